@@ -89,7 +89,7 @@ clean: ## remove what was built
 limits-long: ## ten times the usual streams, users, stored offsets and connections on one node
 	LIMITS=$(or $(LIMITS),10) go test ./integration -run '^TestLimits_manyTimes$$' -count 1 -timeout 30m -v
 docs: ## write the pages of settings, commands, metrics and the HTTP API anew
-	go test ./cmd/millrace/config ./cmd/millrace/cli ./admin -run '^TestPages?$$' -count 1 -args -rewrite
+	go test ./node/config ./cmd/millrace/cli ./admin ./integration/layers -run '^TestPages?$$' -count 1 -args -rewrite
 install-long: ## install the last commit by its version, as without a clone
 	INSTALL=1 go test ./integration -run '^TestInstall_' -count 1 -timeout 15m -v
 .PHONY: thousand-long rolling-long snapshot-kills

@@ -7,7 +7,7 @@ import (
 )
 
 // Health is what a node knows of itself now. Each node fills it for itself
-// (cmd/millrace/node/health.go) and tells the others. Empty fields are no
+// (node/health.go) and tells the others. Empty fields are no
 // problem. A new condition is a field here, a row in nodeConditions, and the line
 // that fills the field.
 type Health struct {

@@ -61,7 +61,7 @@ func freeRange(t *testing.T, n int) int {
 
 func (s *clusterScript) run(args ...string) (string, error) {
 	s.t.Helper()
-	cmd := exec.Command(filepath.Join(root, "scripts", "cluster.sh"), args...)
+	cmd := exec.Command(filepath.Join("..", "scripts", "cluster.sh"), args...)
 	cmd.Env = s.env
 	out, err := cmd.CombinedOutput()
 	return string(out), err

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/cmd/millrace/usertext"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/usertext"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -213,8 +213,8 @@ func triedBy(folder, test string) func(*limit) {
 }
 
 var limitsShownElsewhere = map[string]func(*limit){
-	"connections of all HTTP ports":                                triedBy("cmd/millrace/web", "TestGuard_letsNewConnectionsIn"),
-	"memory of a node":                                             triedBy("cmd/millrace/node", "TestMemoryAlarm_endsLowerThanItBegins"),
+	"connections of all HTTP ports":                                triedBy("node/web", "TestGuard_letsNewConnectionsIn"),
+	"memory of a node":                                             triedBy("node", "TestMemoryAlarm_endsLowerThanItBegins"),
 	"connections of an address":                                    triedBy("broker", "TestAdmission_refusalsNameTheSetting"),
 	"new connections of an address in a second":                    triedBy("broker", "TestAdmission_refusalsNameTheSetting"),
 	"connections that log in at once":                              triedBy("broker", "TestAdmission_aCrowdWaitsForPlaces"),

@@ -17,8 +17,8 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/cmd/millrace/account"
-	"github.com/millrace/millrace/cmd/millrace/node"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/node"
 	"github.com/millrace/millrace/wire"
 )
 

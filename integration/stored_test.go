@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/inspect"
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/cmd/millrace/inspect"
-	"github.com/millrace/millrace/cmd/millrace/node"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/node"
 	"github.com/millrace/millrace/wire"
 )
 

@@ -18,9 +18,9 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/millrace/millrace/cmd/millrace/cli"
-	"github.com/millrace/millrace/cmd/millrace/config"
-	"github.com/millrace/millrace/cmd/millrace/node"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/node"
+	"github.com/millrace/millrace/node/config"
 )
 
 func TestMain(m *testing.M) {

@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/cmd/millrace/account"
 	"github.com/millrace/millrace/cmd/millrace/bench"
-	"github.com/millrace/millrace/cmd/millrace/node"
+	"github.com/millrace/millrace/node"
 )
 
 // trackingOptions are what `bench tracking` was asked for.

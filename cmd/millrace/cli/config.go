@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/millrace/millrace/cmd/millrace/config"
-	"github.com/millrace/millrace/cmd/millrace/node"
+	"github.com/millrace/millrace/node"
+	"github.com/millrace/millrace/node/config"
 )
 
 func configCommand(t *terminal) *cobra.Command {

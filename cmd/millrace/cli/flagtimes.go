@@ -6,8 +6,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/millrace/millrace/cmd/millrace/config"
-	"github.com/millrace/millrace/cmd/millrace/usertext"
+	"github.com/millrace/millrace/node/config"
+	"github.com/millrace/millrace/usertext"
 )
 
 // A timeFlag reads its time as settings are read: 10 is 10 seconds, 7d a week.

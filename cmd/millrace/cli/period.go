@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/cmd/millrace/usertext"
+	"github.com/millrace/millrace/usertext"
 )
 
 const periodExample = "7d, 2w, 12h, 1h30m"

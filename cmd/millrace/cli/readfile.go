@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/millrace/millrace/cmd/millrace/usertext"
+	"github.com/millrace/millrace/usertext"
 )
 
 // definitionsBytesMax is room for a million users.

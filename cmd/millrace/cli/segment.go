@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/cmd/millrace/inspect"
-	"github.com/millrace/millrace/cmd/millrace/node"
+	"github.com/millrace/millrace/admin/inspect"
+	"github.com/millrace/millrace/node"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 

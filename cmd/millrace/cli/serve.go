@@ -15,8 +15,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 
-	"github.com/millrace/millrace/cmd/millrace/config"
-	"github.com/millrace/millrace/cmd/millrace/node"
+	"github.com/millrace/millrace/node"
+	"github.com/millrace/millrace/node/config"
 )
 
 func devCommand(t *terminal) *cobra.Command {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/millrace/millrace/cmd/millrace/usertext"
+	"github.com/millrace/millrace/usertext"
 )
 
 // trust says whose certificate a command believes, and which it shows itself.

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/cmd/millrace/usertext"
+	"github.com/millrace/millrace/usertext"
 )
 
 func userCommand(t *terminal) *cobra.Command {

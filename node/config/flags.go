@@ -1,0 +1,76 @@
+package config
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/millrace/millrace/usertext"
+)
+
+// AddFlags declares a flag for every setting that defaults apply to.
+func AddFlags(flags *pflag.FlagSet, defaults Config) {
+	for _, s := range settings {
+		if !s.server || !defaults.Dev {
+			flags.Var(s.newFlag(&defaults), s.flag(), s.help(&defaults))
+		}
+	}
+}
+
+// A Flag is that of a setting. It keeps what was typed, and Load reads it as it
+// reads the other sources.
+type Flag struct {
+	kind     string // as the help shows it
+	standard string
+	typed    []string
+}
+
+func (s setting) newFlag(defaults *Config) *Flag {
+	f := &Flag{standard: fmt.Sprint(s.shown(defaults))}
+	switch v := s.value(defaults).(type) {
+	case *string:
+		f.kind = "string"
+	case *[]string:
+		f.kind, f.standard = "strings", strings.Join(*v, ",")
+	case *time.Duration:
+		f.kind = "duration"
+	default:
+		f.kind = "int"
+		if n, ok := usertext.Size(f.standard); ok && s.size() {
+			f.kind, f.standard = "size", usertext.SizeText(n)
+		}
+	}
+	return f
+}
+
+func (f *Flag) Set(text string) error {
+	if f.kind != "strings" { // of others the last one counts
+		f.typed = nil
+	}
+	f.typed = append(f.typed, text)
+	return nil
+}
+
+func (f *Flag) Type() string { return f.kind }
+
+func (f *Flag) String() string {
+	if f.typed == nil {
+		return f.standard
+	}
+	return strings.Join(f.typed, ",")
+}
+
+func readFlags(flags *pflag.FlagSet) source {
+	typed := source{}
+	flags.Visit(func(f *pflag.Flag) {
+		if value, ok := f.Value.(*Flag); ok {
+			if s, ok := settingByFlag(f.Name); ok {
+				by := "flag --" + f.Name
+				typed[s.key] = given{texts: value.typed, source: by, place: by}
+			}
+		}
+	})
+	return typed
+}

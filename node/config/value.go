@@ -1,0 +1,111 @@
+package config
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/millrace/millrace/usertext"
+)
+
+// put reads what a source gives into the setting's field. The spellings are the
+// same for the file, the environment and flags.
+func (s setting) put(c *Config, g given) error {
+	text := strings.Join(g.texts, ", ")
+	ok := !g.list
+	switch field := s.value(c).(type) {
+	case *[]string:
+		*field, ok = items(g), true
+	case *string:
+		*field = s.word(text)
+	case *int:
+		ok = ok && whole(field, s.number, text)
+	case *int64:
+		ok = ok && whole(field, s.number, text)
+	case *uint32:
+		ok = ok && whole(field, s.number, text)
+	case *time.Duration:
+		d, is := usertext.Duration(text)
+		if s.key == "stream.heartbeat" && d == 0 {
+			d = -time.Second // none, as in RabbitMQ; the broker takes 0 for its default
+		}
+		*field, ok = d, ok && is
+	}
+	if !ok {
+		return fmt.Errorf("%s is %q, but must be %s (%s)", s.key, text, s.kind(c), g.place)
+	}
+	return nil
+}
+
+// kind says what the value of the setting must be.
+func (s setting) kind(c *Config) string {
+	switch s.value(c).(type) {
+	case *string:
+		return "one value, not a list"
+	case *time.Duration:
+		return "a time such as 10s, 5m or 2h"
+	}
+	if s.size() {
+		return "a size such as 64MB or 1GiB"
+	}
+	return "a whole number"
+}
+
+func (s setting) number(text string) (int64, bool) {
+	if s.size() {
+		return usertext.Size(text)
+	}
+	return usertext.Whole(text)
+}
+
+// whole reads a number. One that the field can't hold is out of any range, so that
+// Validate refuses the nearest one that it can.
+func whole[N int | int64 | uint32](field *N, read func(string) (int64, bool), text string) bool {
+	n, ok := read(text)
+	if *field = N(n); int64(*field) != n {
+		*field = N(min(n, math.MaxInt32))
+	}
+	return ok
+}
+
+// items are those of a list. The word none is an empty one, for variables, where
+// nothing means that nobody has said anything.
+func items(g given) []string {
+	list := []string{}
+	for _, text := range g.texts {
+		if g.list {
+			list = append(list, strings.TrimSpace(text))
+		} else {
+			list = append(list, usertext.List(text)...)
+		}
+	}
+	if len(list) == 1 && strings.EqualFold(list[0], "none") {
+		return []string{}
+	}
+	return list
+}
+
+// synonyms are words of RabbitMQ's and others' settings.
+var synonyms = map[string]string{"log.level warning": "warn", "log.level none": "off"}
+
+// word reads a text. Of known words the case makes no difference; a path stays as
+// it is.
+func (s setting) word(text string) string {
+	if s.path() {
+		return text
+	}
+	text = strings.TrimSpace(text)
+	known := strings.ReplaceAll(strings.ToLower(text), "-", "_")
+	if same, ok := synonyms[s.key+" "+known]; ok {
+		return same
+	}
+	if slices.Contains(choices[s.key], known) {
+		return known
+	}
+	if slices.Contains(mayBeEmpty, s.key) && known == "none" {
+		return ""
+	}
+	return text
+}

@@ -1,0 +1,41 @@
+package node
+
+import (
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/millrace/millrace/budget"
+	"github.com/millrace/millrace/node/web"
+)
+
+func TestServeHTTP_boundsHeaders(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	n := &Node{log: hclog.NewNullLogger(), limits: limits{http: web.NewGuard(16, budget.New(1<<20))}}
+	n.serveHTTP(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), []net.Listener{l})
+	t.Cleanup(func() {
+		n.https[0].Close()
+		n.serving.Wait()
+	})
+	for bytes, want := range map[int]int{web.HeaderBytesMax / 2: http.StatusOK, web.HeaderBytesMax + 8<<10: http.StatusRequestHeaderFieldsTooLarge} {
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+l.Addr().String(), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.Header.Set("X-Long", strings.Repeat("x", bytes))
+		res, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		res.Body.Close()
+		if res.StatusCode != want {
+			t.Errorf("%d bytes of headers: %d, want %d", bytes, res.StatusCode, want)
+		}
+	}
+}

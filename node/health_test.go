@@ -1,0 +1,47 @@
+package node
+
+import (
+	"context"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/millrace/millrace/node/config"
+)
+
+// TestHealth_takesNoLockOfTheNode: whatever holds the node up, health checks are
+// answered.
+func TestHealth_takesNoLockOfTheNode(t *testing.T) {
+	c := config.Dev()
+	c.DataDir, c.StreamAddr, c.HTTPAddr, c.ManagementAddr = t.TempDir(), "localhost:0", "localhost:0", ""
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	n, err := Start(ctx, c, "1.2.3", hclog.NewNullLogger())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		if err := n.Stop(context.Background()); err != nil {
+			t.Error(err)
+		}
+	}()
+	n.metadata.mu.Lock()
+	defer n.metadata.mu.Unlock()
+	n.residents.mu.Lock()
+	defer n.residents.mu.Unlock()
+	n.residents.removing.Lock()
+	defer n.residents.removing.Unlock()
+	client := http.Client{Timeout: 5 * time.Second}
+	for _, path := range []string{"/healthz", "/readyz"} {
+		res, err := client.Get("http://" + n.Addresses().HTTP + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = res.Body.Close()
+		if res.StatusCode != http.StatusOK {
+			t.Errorf("%s answers %s", path, res.Status)
+		}
+	}
+}
