@@ -43,12 +43,12 @@ func (c *DeleteVHost) apply(e *edit) []Outcome {
 		return one(refuse(ErrVHostMissing, "%q", c.Name))
 	}
 	before := e.State // the sequences below run over what was there
-	for stream := range before.StreamsOf(c.Name) {
-		e.dropStream(stream)
-	}
 	for super := range before.SuperStreamsOf(c.Name) {
 		e.supers = e.supers.remove(key(super.VHost, super.Name))
 		e.changes = append(e.changes, Change{Kind: SuperStreamChanged})
+	}
+	for stream := range before.StreamsOf(c.Name) { // after the super streams, so that none is searched
+		e.dropStream(stream)
 	}
 	for _, p := range within(before.permissions, c.Name) {
 		e.permissions = e.permissions.remove(key(p.VHost, p.User))

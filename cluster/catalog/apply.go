@@ -18,7 +18,7 @@ const (
 	NodeChanged
 	// AccessChanged: a virtual host, user or permission is new, gone or other.
 	AccessChanged
-	// SuperStreamChanged: a super stream is new or gone.
+	// SuperStreamChanged: a super stream is new, gone or has other partitions.
 	SuperStreamChanged
 	// GroupChanged: Group is new (GroupBefore is nil), gone (Group is nil) or
 	// has other members or roles.
@@ -90,6 +90,7 @@ func (e *edit) dropStream(s *Stream) {
 	e.names = e.names.remove(key(s.VHost, s.Name))
 	e.host(s.VHost, -1)
 	e.dropGroups(s)
+	e.unbindStream(s)
 	e.changes = append(e.changes, Change{Kind: StreamChanged, Before: s})
 }
 

@@ -141,6 +141,8 @@ func init() { // the registration table
 	enterSince[RaiseVersion](Release02)
 	enterSince[LimitVHost](Release02)
 	enterSince[LimitUser](Release02)
+	enterSince[BindPartition](Release02)
+	enterSince[UnbindPartition](Release02)
 }
 
 // Encode writes the command as JSON.

@@ -94,6 +94,8 @@ func story() []Body {
 		}},
 		&LimitVHost{Name: "/", Limits: []Limit{{MaxQueues, 100}, {MaxConnections, 0}}},
 		&LimitUser{Name: "ada", Limits: []Limit{{MaxChannels, 5}, {MaxConnections, -1}}},
+		&BindPartition{"/", "super", Partition{"full", "f", Given(4)}},
+		&UnbindPartition{"/", "super", "super-0", "k"},
 	}
 }
 

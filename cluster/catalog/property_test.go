@@ -114,6 +114,9 @@ func (g *generator) body(s *State) Body {
 	if g.IntN(3) > 0 {
 		return g.group(st)
 	}
+	if s.Agreed() >= Release02 && g.IntN(3) == 0 {
+		return &BindPartition{st.VHost, g.name(), Partition{st.Name, g.name(), Given(g.Int64N(4))}}
+	}
 	if g.IntN(2) == 0 {
 		return &DeleteSuperStream{VHost: g.vhost(), Name: g.name()}
 	}
@@ -221,6 +224,13 @@ func checkState(t *testing.T, s *State) {
 	t.Helper()
 	if version := newest(reflect.ValueOf(s.snapshot())); version > s.Agreed() {
 		t.Fatalf("a field of version %d is set though the cluster uses version %d: %s", version, s.Agreed(), s.Encode())
+	}
+	for _, super := range s.supers.all() {
+		for i, p := range super.Partitions {
+			if _, ok := s.Stream(super.VHost, p.Stream); !ok && s.Agreed() >= Release02 || i > 0 && super.Order(i) < super.Order(i-1) {
+				t.Fatalf("partition %d is deleted or out of order: %+v", i, super)
+			}
+		}
 	}
 	loads := map[protocol.NodeID]Load{}
 	count := 0

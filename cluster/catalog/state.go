@@ -163,20 +163,6 @@ type Replica struct {
 	Registration protocol.Registration `json:"registration,omitempty"`
 }
 
-// SuperStream is a named, ordered set of partitions with binding keys.
-type SuperStream struct {
-	VHost      string          `json:"vhost"`
-	Name       string          `json:"name"`
-	Created    chunk.Timestamp `json:"created"`
-	Partitions []Partition     `json:"partitions"` // in order; never empty
-}
-
-// Partition is a stream of a super stream and the key that routes to it.
-type Partition struct {
-	Stream string `json:"stream"`
-	Key    string `json:"key"`
-}
-
 // Led says whether the newest epoch has a leader.
 func (s *Stream) Led() bool { return s.Leader.Node != "" }
 
@@ -298,47 +284,6 @@ func (s *State) StreamsOf(vhost string) iter.Seq[*Stream] {
 			}
 		}
 	}
-}
-
-// SuperStream looks a super stream up.
-func (s *State) SuperStream(vhost, name string) (*SuperStream, bool) {
-	return s.supers.get(key(vhost, name))
-}
-
-// SuperStreamsOf yields the super streams of a virtual host by name.
-func (s *State) SuperStreamsOf(vhost string) iter.Seq[*SuperStream] {
-	return values(within(s.supers, vhost))
-}
-
-// PartitionIndex returns a stream's place in a super stream, or Plain if there
-// is no such super stream or the stream is not in it.
-func (s *State) PartitionIndex(vhost, super, stream string) int {
-	p, ok := s.SuperStream(vhost, super)
-	if !ok {
-		return Plain
-	}
-	return slices.Index(p.Streams(), stream) // −1 is Plain
-}
-
-// Route returns the streams whose binding key equals the routing key, in the
-// partitions' order.
-func (p *SuperStream) Route(key string) []string {
-	var streams []string
-	for _, part := range p.Partitions {
-		if part.Key == key {
-			streams = append(streams, part.Stream)
-		}
-	}
-	return streams
-}
-
-// Streams returns the partitions' streams, in order.
-func (p *SuperStream) Streams() []string {
-	streams := make([]string, len(p.Partitions))
-	for i, part := range p.Partitions {
-		streams[i] = part.Stream
-	}
-	return streams
 }
 
 // within yields the entries of a tree whose key begins with the given parts.

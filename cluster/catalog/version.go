@@ -161,5 +161,6 @@ func (c *RaiseVersion) apply(e *edit) []Outcome {
 		return one(refuse(ErrOldMember, "not every node has version %s", ReleaseOf(c.To)))
 	}
 	e.agreed = max(e.agreed, c.To)
+	e.unbindDeleted()
 	return one(nil)
 }

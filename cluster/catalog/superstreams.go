@@ -1,0 +1,290 @@
+package catalog
+
+import (
+	"cmp"
+	"iter"
+	"math"
+	"slices"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// SuperStream is a named, ordered set of partitions with binding keys. RabbitMQ's
+// tools see it as a direct exchange with one binding for each partition.
+type SuperStream struct {
+	VHost   string          `json:"vhost"`
+	Name    string          `json:"name"`
+	Created chunk.Timestamp `json:"created"`
+	// Partitions are sorted by Order. From Release02 on, each names a stream that exists.
+	Partitions []Partition `json:"partitions"`
+}
+
+// Partition is a stream of a super stream and the key that routes to it.
+type Partition struct {
+	Stream string `json:"stream"`
+	Key    string `json:"key"`
+	// Order is absent until the list first changes. Read it with SuperStream.Order.
+	Order Number `json:"order,omitzero" since:"3"`
+}
+
+// Order returns the number of the partition at index i. A partition keeps its number
+// when others are added or removed. A group of single active consumers remembers that
+// number, and would refuse every new member if it changed.
+func (p *SuperStream) Order(i int) int {
+	if order := p.Partitions[i].Order; order.Given {
+		return int(order.Value)
+	}
+	return i
+}
+
+// Index returns the index of the partition that binds a stream by a key, or −1.
+func (p *SuperStream) Index(stream, key string) int {
+	return slices.IndexFunc(p.Partitions, func(part Partition) bool { return part.Stream == stream && part.Key == key })
+}
+
+// Route returns the streams whose binding key equals the routing key, in the
+// partitions' order.
+func (p *SuperStream) Route(key string) []string {
+	var streams []string
+	for _, part := range p.Partitions {
+		if part.Key == key {
+			streams = append(streams, part.Stream)
+		}
+	}
+	return streams
+}
+
+// Streams returns the partitions' streams, in order.
+func (p *SuperStream) Streams() []string {
+	streams := make([]string, len(p.Partitions))
+	for i, part := range p.Partitions {
+		streams[i] = part.Stream
+	}
+	return streams
+}
+
+// SuperStream looks a super stream up.
+func (s *State) SuperStream(vhost, name string) (*SuperStream, bool) {
+	return s.supers.get(key(vhost, name))
+}
+
+// SuperStreamsOf yields the super streams of a virtual host by name.
+func (s *State) SuperStreamsOf(vhost string) iter.Seq[*SuperStream] {
+	return values(within(s.supers, vhost))
+}
+
+// PartitionIndex returns a stream's number in a super stream, or Plain if there
+// is no such super stream or the stream is not in it.
+func (s *State) PartitionIndex(vhost, super, stream string) int {
+	if p, ok := s.SuperStream(vhost, super); ok {
+		if i := slices.Index(p.Streams(), stream); i >= 0 {
+			return p.Order(i)
+		}
+	}
+	return Plain
+}
+
+// NewPartition is one partition of a super stream to be created.
+type NewPartition struct {
+	NewStream
+	Key string `json:"key"` // binding key
+}
+
+// CreateSuperStream creates a super stream and all its partitions, or nothing.
+type CreateSuperStream struct {
+	VHost      string         `json:"vhost"`
+	Name       string         `json:"name"`
+	Partitions []NewPartition `json:"partitions"` // all of the same virtual host
+}
+
+func (*CreateSuperStream) kind() string { return "superstream.create" }
+
+// apply answers one outcome for the whole.
+func (c *CreateSuperStream) apply(e *edit) []Outcome {
+	before := *e
+	r := c.create(e)
+	if r != nil {
+		*e = before // trees are values: this takes everything back
+	}
+	return one(r)
+}
+
+func (c *CreateSuperStream) create(e *edit) *Refusal {
+	name, err := StreamName(c.Name)
+	switch {
+	case err != nil:
+		return refusalOf(err)
+	case name != c.Name:
+		return refuse(ErrBadArgument, "super stream name %q holds a line break", c.Name)
+	case len(c.Partitions) > partitionsMax:
+		return refuse(ErrBadArgument, "super stream %q has %d partitions, at most %d are allowed", c.Name, len(c.Partitions), partitionsMax)
+	}
+	if _, ok := e.vhosts.get(c.VHost); !ok {
+		return refuse(ErrVHostMissing, "%q", c.VHost)
+	}
+	if _, ok := e.SuperStream(c.VHost, c.Name); ok {
+		return refuse(ErrSuperStreamExists, "%q in virtual host %q", c.Name, c.VHost)
+	}
+	super := &SuperStream{VHost: c.VHost, Name: c.Name, Created: e.at, Partitions: make([]Partition, len(c.Partitions))}
+	named := make(map[string]bool, len(c.Partitions))
+	for i, p := range c.Partitions {
+		if named[p.Name] || p.VHost != c.VHost {
+			return refuse(ErrBadArgument, "partition %q is named twice or of another virtual host", p.Name)
+		}
+		named[p.Name] = true
+		if _, ok := e.Stream(p.VHost, p.Name); ok {
+			return refuse(ErrStreamExists, "partition %q in virtual host %q", p.Name, p.VHost)
+		}
+		stream, r := e.newStream(p.NewStream)
+		if r != nil {
+			return r
+		}
+		e.putStream(stream)
+		super.Partitions[i] = Partition{Stream: p.Name, Key: p.Key}
+	}
+	e.putSuper(super)
+	return nil
+}
+
+// DeleteSuperStream deletes a super stream and those of its partitions that
+// are still there, all at once.
+type DeleteSuperStream struct {
+	VHost string `json:"vhost"`
+	Name  string `json:"name"`
+	// Unled: only if none of its partitions ever had a leader.
+	Unled bool `json:"unled,omitempty" since:"3"`
+	// KeepStreams leaves the partitions as plain streams.
+	KeepStreams bool `json:"keep-streams,omitempty" since:"3"`
+}
+
+func (*DeleteSuperStream) kind() string { return "superstream.delete" }
+
+func (c *DeleteSuperStream) apply(e *edit) []Outcome {
+	super, ok := e.SuperStream(c.VHost, c.Name)
+	if !ok {
+		return one(refuse(ErrSuperStreamMissing, "%q in virtual host %q", c.Name, c.VHost))
+	}
+	for _, p := range super.Partitions {
+		if stream, ok := e.Stream(c.VHost, p.Stream); ok && c.Unled && !stream.neverLed() {
+			return one(refuse(ErrUnsafe, "its partition %q has had a leader", p.Stream))
+		}
+	}
+	e.supers = e.supers.remove(key(c.VHost, c.Name))
+	e.changes = append(e.changes, Change{Kind: SuperStreamChanged})
+	for _, p := range super.Partitions {
+		if stream, ok := e.Stream(c.VHost, p.Stream); ok && !c.KeepStreams {
+			e.dropStream(stream)
+		}
+	}
+	return one(nil)
+}
+
+// BindPartition makes an existing stream a partition of a super stream. If the stream
+// is already bound by this key, only its order changes.
+type BindPartition struct {
+	VHost string `json:"vhost"`
+	Name  string `json:"name"` // of the super stream
+	// A new partition without an order goes last.
+	Partition Partition `json:"partition"`
+}
+
+func (*BindPartition) kind() string { return "superstream.bind" }
+
+func (c *BindPartition) apply(e *edit) []Outcome {
+	p := c.Partition
+	old, ok := e.SuperStream(c.VHost, c.Name)
+	if !ok {
+		return one(refuse(ErrSuperStreamMissing, "%q in virtual host %q", c.Name, c.VHost))
+	}
+	if _, ok := e.Stream(c.VHost, p.Stream); !ok {
+		return one(refuse(ErrStreamMissing, "%q in virtual host %q", p.Stream, c.VHost))
+	}
+	super := old.numbered()
+	switch at, count := super.Index(p.Stream, p.Key), len(super.Partitions); {
+	case p.Order.Value < 0 || p.Order.Value > math.MaxInt32:
+		return one(refuse(ErrBadArgument, "the partition order is %d, but must be from 0 to %d", p.Order.Value, math.MaxInt32))
+	case at >= 0:
+		super.Partitions[at].Order = cmp.Or(p.Order, super.Partitions[at].Order)
+	case len(p.Key) > maxNameBytes:
+		return one(refuse(ErrBadArgument, "the binding key has %d bytes, but at most %d are allowed", len(p.Key), maxNameBytes))
+	case count >= partitionsMax:
+		return one(refuse(ErrLimit, "super stream %q has %d partitions, which is the most", c.Name, count))
+	default:
+		var next int64
+		if count > 0 {
+			next = min(super.Partitions[count-1].Order.Value+1, math.MaxInt32)
+		}
+		p.Order = cmp.Or(p.Order, Given(next))
+		super.Partitions = append(super.Partitions, p)
+	}
+	slices.SortStableFunc(super.Partitions, func(a, b Partition) int { return cmp.Compare(a.Order.Value, b.Order.Value) })
+	e.putSuper(super)
+	return one(nil)
+}
+
+// UnbindPartition takes a partition out of a super stream and keeps its stream. It
+// succeeds if there is no such partition.
+type UnbindPartition struct {
+	VHost  string `json:"vhost"`
+	Name   string `json:"name"` // of the super stream
+	Stream string `json:"stream"`
+	Key    string `json:"key"`
+}
+
+func (*UnbindPartition) kind() string { return "superstream.unbind" }
+
+func (c *UnbindPartition) apply(e *edit) []Outcome {
+	super, ok := e.SuperStream(c.VHost, c.Name)
+	if !ok {
+		return one(refuse(ErrSuperStreamMissing, "%q in virtual host %q", c.Name, c.VHost))
+	}
+	e.unbind(super, func(p Partition) bool { return p.Stream == c.Stream && p.Key == c.Key })
+	return one(nil)
+}
+
+// unbindDeleted removes the partitions whose streams no longer exist. Nodes of release
+// 0.1 keep such partitions, so every node must keep them until the version rises.
+func (e *edit) unbindDeleted() {
+	if e.Agreed() < Release02 {
+		return
+	}
+	for _, super := range e.supers.all() {
+		e.unbind(super, func(p Partition) bool {
+			_, exists := e.Stream(super.VHost, p.Stream)
+			return !exists
+		})
+	}
+}
+
+// unbindStream is unbindDeleted for one stream. It needs no look-up for each partition.
+func (e *edit) unbindStream(s *Stream) {
+	if e.Agreed() < Release02 {
+		return
+	}
+	for super := range e.SuperStreamsOf(s.VHost) {
+		e.unbind(super, func(p Partition) bool { return p.Stream == s.Name })
+	}
+}
+
+func (e *edit) unbind(super *SuperStream, matches func(Partition) bool) {
+	if slices.ContainsFunc(super.Partitions, matches) {
+		super = super.numbered()
+		super.Partitions = slices.DeleteFunc(super.Partitions, matches)
+		e.putSuper(super)
+	}
+}
+
+// numbered returns a copy to change, in which every partition states its order.
+func (p *SuperStream) numbered() *SuperStream {
+	c := *p
+	c.Partitions = slices.Clone(p.Partitions)
+	for i := range c.Partitions {
+		c.Partitions[i].Order = Given(int64(p.Order(i)))
+	}
+	return &c
+}
+
+func (e *edit) putSuper(super *SuperStream) {
+	e.supers = e.supers.put(key(super.VHost, super.Name), super)
+	e.changes = append(e.changes, Change{Kind: SuperStreamChanged})
+}
