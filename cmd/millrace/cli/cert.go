@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +13,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/cmd/millrace/command"
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/output"
+	"github.com/millrace/millrace/cmd/millrace/screen"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/usertext"
@@ -25,9 +31,9 @@ const (
 
 const day = 24 * time.Hour
 
-func certCommand(t *terminal) *cobra.Command {
-	cmd := group("cert", "make and check certificates: of nodes, for clients and of clients",
-		examples(
+func certCommand(t *terminal.Terminal) *cobra.Command {
+	cmd := command.Group("cert", "make and check certificates: of nodes, for clients and of clients",
+		command.Examples(
 			"millrace cert init-ca prod --out ca", "an authority for cluster prod: ca/ca.crt and ca/ca.key",
 			"millrace cert issue n1 --ca ca --out n1", "n1/n1.crt and n1/n1.key, for node n1 alone",
 			"millrace cert server broker.example.com --ca ca --out tls", "for tls.cert and tls.key: what clients and operators see",
@@ -47,67 +53,67 @@ same way: the new secret comes second, then first, then alone.`
 	return cmd
 }
 
-func certInit(t *terminal) *cobra.Command {
+func certInit(t *terminal.Terminal) *cobra.Command {
 	var out, format string
 	var days int
 	cmd := &cobra.Command{
-		Use: "init-ca CLUSTER", Short: "make an authority for one cluster", Args: arguments(1, 1),
+		Use: "init-ca CLUSTER", Short: "make an authority for one cluster", Args: command.Arguments(1, 1),
 		Long: `Makes an authority of your own. Every node needs its certificate (ca.crt). Only cert
 issue, server and client need its key (ca.key), so keep that away from the nodes. CLUSTER
 becomes the id of the cluster that is founded with such certificates.`,
-		Example: examples("millrace cert init-ca prod --out ca", "ca/ca.crt, ca/ca.key"),
+		Example: command.Examples("millrace cert init-ca prod --out ca", "ca/ca.crt, ca/ca.key"),
 	}
 	cmd.Flags().StringVar(&out, "out", ".", "folder for the files")
 	cmd.Flags().IntVar(&days, "days", 3650, "how long it is valid")
-	addFormat(cmd, &format)
+	command.AddFormat(cmd, &format)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		a, err := link.NewAuthority(args[0], time.Now(), time.Duration(days)*day)
 		if err != nil {
-			return usage("%w", err)
+			return exit.Usage("%w", err)
 		}
 		cert, key := filepath.Join(out, caCertFile), filepath.Join(out, caKeyFile)
 		if err := writePair(cert, key, a.CertPEM, a.KeyPEM); err != nil {
 			return err
 		}
-		return printOne(t.out, format, map[string]string{"cluster": args[0], "certificate": cert, "key": key}, func(w io.Writer) error {
-			_, err := say(w, "authority of cluster %s: %s for every node, %s for who issues alone\n", args[0], cert, key)
+		return output.PrintOne(t.Out, format, map[string]string{"cluster": args[0], "certificate": cert, "key": key}, func(w io.Writer) error {
+			_, err := screen.Fprintf(w, "authority of cluster %s: %s for every node, %s for who issues alone\n", args[0], cert, key)
 			return err
 		})
 	}
 	return cmd
 }
 
-func certIssue(t *terminal) *cobra.Command {
+func certIssue(t *terminal.Terminal) *cobra.Command {
 	var ca, out, clusterID, format string
 	var hosts []string
 	var days int
 	cmd := &cobra.Command{
-		Use: "issue NODE", Short: "make the certificate of one node", Args: arguments(1, 1),
-		Example: examples("millrace cert issue n1 --ca ca --out n1 --host n1.example.com", "for node.tls.cert and node.tls.key of n1"),
+		Use: "issue NODE", Short: "make the certificate of one node", Args: command.Arguments(1, 1),
+		Example: command.Examples("millrace cert issue n1 --ca ca --out n1 --host n1.example.com", "for node.tls.cert and node.tls.key of n1"),
 	}
 	cmd.Flags().StringVar(&ca, "ca", ".", "folder with ca.crt and ca.key")
 	cmd.Flags().StringVar(&out, "out", ".", "folder for the files")
 	cmd.Flags().StringVar(&clusterID, "cluster", "", "id of the cluster (default: the authority's)")
 	cmd.Flags().StringSliceVar(&hosts, "host", nil, "names and addresses of the machine")
 	cmd.Flags().IntVar(&days, "days", 365, "how long it is valid")
-	addFormat(cmd, &format)
+	command.AddFormat(cmd, &format)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		a, err := readAuthority(ca)
 		if err != nil {
 			return err
 		}
-		id := or(clusterID, a.Cluster())
+		id := cmp.Or(clusterID, a.Cluster())
 		pair, err := a.Issue(id, protocol.NodeID(args[0]), hosts, time.Now(), time.Duration(days)*day)
 		if err != nil {
-			return usage("%w", err)
+			return exit.Usage("%w", err)
 		}
 		cert, key := filesOf(out, args[0])
 		if err := writePair(cert, key, pair.CertPEM, pair.KeyPEM); err != nil {
 			return err
 		}
 		answer := map[string]string{"cluster": id, "node": args[0], "certificate": cert, "key": key}
-		return printOne(t.out, format, answer, func(w io.Writer) error {
-			_, err := say(w, "node %s of cluster %s: --node-tls-cert %s --node-tls-key %s --node-tls-ca %s\n",
+		return output.PrintOne(t.Out, format, answer, func(w io.Writer) error {
+			_, err := screen.Fprintf(w, "node %s of cluster %s: --node-tls-cert %s --node-tls-key %s --node-tls-ca %s\n",
 				args[0], id, cert, key, filepath.Join(ca, caCertFile))
 			return err
 		})
@@ -115,14 +121,14 @@ func certIssue(t *terminal) *cobra.Command {
 	return cmd
 }
 
-func certServer(t *terminal) *cobra.Command {
+func certServer(t *terminal.Terminal) *cobra.Command {
 	var o issuing
 	cmd := &cobra.Command{
-		Use: "server HOST [HOST…]", Short: "make a certificate for clients and operators to see", Args: arguments(1, 100),
+		Use: "server HOST [HOST…]", Short: "make a certificate for clients and operators to see", Args: command.Arguments(1, 100),
 		Long: `Makes the certificate that a node shows to stream clients and on the HTTP API. Name every
 HOST, by name or address, by which clients call the node. If you replace the files, a
 running node takes the new certificate without a restart.`,
-		Example: examples(
+		Example: command.Examples(
 			"millrace cert server localhost 127.0.0.1 ::1 --ca ca --out tls", "to try it on this machine",
 			"millrace server --tls-cert tls/localhost.crt --tls-key tls/localhost.key", "streams over TLS on 5551"),
 	}
@@ -135,13 +141,13 @@ running node takes the new certificate without a restart.`,
 	return cmd
 }
 
-func certClient(t *terminal) *cobra.Command {
+func certClient(t *terminal.Terminal) *cobra.Command {
 	var o issuing
 	cmd := &cobra.Command{
-		Use: "client USER", Short: "make a certificate by which a user logs in", Args: arguments(1, 1),
+		Use: "client USER", Short: "make a certificate by which a user logs in", Args: command.Arguments(1, 1),
 		Long: `Makes a certificate that names a user. A client with it can log in as that user without
 a password (EXTERNAL), if the node's tls.client_ca is this authority.`,
-		Example: examples("millrace cert client billing --ca ca --out billing", "billing/billing.crt and .key",
+		Example: command.Examples("millrace cert client billing --ca ca --out billing", "billing/billing.crt and .key",
 			"millrace consume orders --ca ca/ca.crt --cert billing/billing.crt --key billing/billing.key", "log in by it"),
 	}
 	o.addFlags(cmd)
@@ -170,25 +176,25 @@ func (o *issuing) addFlags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&o.ca, "ca", ".", "folder with ca.crt and ca.key")
 	cmd.Flags().StringVar(&o.out, "out", ".", "folder for the files")
 	cmd.Flags().IntVar(&o.days, "days", 365, "how long it is valid")
-	addFormat(cmd, &o.format)
+	command.AddFormat(cmd, &o.format)
 }
 
 // issue makes the files of a certificate; use says to a person what they are for.
-func (o *issuing) issue(t *terminal, name, kind, use string, make func(*link.Authority, time.Time, time.Duration) (link.Pair, error)) error {
+func (o *issuing) issue(t *terminal.Terminal, name, kind, use string, make func(*link.Authority, time.Time, time.Duration) (link.Pair, error)) error {
 	a, err := readAuthority(o.ca)
 	if err != nil {
 		return err
 	}
 	pair, err := make(a, time.Now(), time.Duration(o.days)*day)
 	if err != nil {
-		return usage("%w", err)
+		return exit.Usage("%w", err)
 	}
 	cert, key := filesOf(o.out, name)
 	if err := writePair(cert, key, pair.CertPEM, pair.KeyPEM); err != nil {
 		return err
 	}
-	return printOne(t.out, o.format, map[string]string{kind: name, "certificate": cert, "key": key}, func(w io.Writer) error {
-		_, err := say(w, "%s %s: "+use+"; the other side believes it by %s\n", kind, name, cert, key, filepath.Join(o.ca, caCertFile))
+	return output.PrintOne(t.Out, o.format, map[string]string{kind: name, "certificate": cert, "key": key}, func(w io.Writer) error {
+		_, err := screen.Fprintf(w, "%s %s: "+use+"; the other side believes it by %s\n", kind, name, cert, key, filepath.Join(o.ca, caCertFile))
 		return err
 	})
 }
@@ -204,23 +210,23 @@ func readAuthority(dir string) (*link.Authority, error) {
 	}
 	a, err := link.ParseAuthority(cert, key)
 	if err != nil {
-		return nil, fail(exitFailed, "%w", err)
+		return nil, exit.Fail(exit.Failed, "%w", err)
 	}
 	return a, nil
 }
 
 func noAuthority(err error) error {
-	p := explain(err)
-	return p.suggest("millrace cert init-ca CLUSTER --out DIR    make one", "--ca DIR    its folder")
+	p := exit.Explain(err)
+	return p.Suggest("millrace cert init-ca CLUSTER --out DIR    make one", "--ca DIR    its folder")
 }
 
-func certShow(t *terminal) *cobra.Command {
+func certShow(t *terminal.Terminal) *cobra.Command {
 	var format string
 	cmd := &cobra.Command{
-		Use: "show FILE", Short: "say what a certificate says", Args: arguments(1, 1),
-		Example: examples("millrace cert show n1/n1.crt", ""),
+		Use: "show FILE", Short: "say what a certificate says", Args: command.Arguments(1, 1),
+		Example: command.Examples("millrace cert show n1/n1.crt", ""),
 	}
-	addFormat(cmd, &format)
+	command.AddFormat(cmd, &format)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		text, err := usertext.ReadPEM(args[0])
 		if err != nil {
@@ -228,9 +234,9 @@ func certShow(t *terminal) *cobra.Command {
 		}
 		v, err := link.Show(text)
 		if err != nil {
-			return fail(exitFailed, "%s: %w", args[0], err)
+			return exit.Fail(exit.Failed, "%s: %w", args[0], err)
 		}
-		return printOne(t.out, format, v, func(w io.Writer) error {
+		return output.PrintOne(t.Out, format, v, func(w io.Writer) error {
 			kind := "server or client"
 			switch {
 			case v.Authority:
@@ -238,8 +244,8 @@ func certShow(t *terminal) *cobra.Command {
 			case len(v.Identities) > 0:
 				kind = "node"
 			}
-			_, err := say(w, "Kind        %s\nSubject     %s\nIssuer      %s\nIdentity    %s\nHosts       %s\nValid       %s to %s\nSHA-256     %s\n",
-				kind, v.Subject, v.Issuer, or(strings.Join(v.Identities, ", "), "-"), or(strings.Join(v.Hosts, ", "), "-"),
+			_, err := screen.Fprintf(w, "Kind        %s\nSubject     %s\nIssuer      %s\nIdentity    %s\nHosts       %s\nValid       %s to %s\nSHA-256     %s\n",
+				kind, v.Subject, v.Issuer, cmp.Or(strings.Join(v.Identities, ", "), "-"), cmp.Or(strings.Join(v.Hosts, ", "), "-"),
 				v.NotBefore.UTC().Format(time.DateTime), v.NotAfter.UTC().Format(time.DateTime), v.Fingerprint)
 			return err
 		})
@@ -254,18 +260,18 @@ type verdict struct {
 	Warnings []string `json:"warnings"`
 }
 
-func certCheck(t *terminal) *cobra.Command {
+func certCheck(t *terminal.Terminal) *cobra.Command {
 	var cert, key, ca, clusterID, node, format string
 	cmd := &cobra.Command{
-		Use: "check", Short: "say whether a node could work with a certificate", Args: arguments(0, 0),
-		Example: examples("millrace cert check --cert n1.crt --key n1.key --ca ca.crt", "exit 1: it could not; exit 8: it ends soon"),
+		Use: "check", Short: "say whether a node could work with a certificate", Args: command.Arguments(0, 0),
+		Example: command.Examples("millrace cert check --cert n1.crt --key n1.key --ca ca.crt", "exit 1: it could not; exit 8: it ends soon"),
 	}
 	cmd.Flags().StringVar(&cert, "cert", "", "file with the node's certificate (needed)")
 	cmd.Flags().StringVar(&key, "key", "", "file with its key (needed)")
 	cmd.Flags().StringVar(&ca, "ca", "", "file with the authorities (needed)")
 	cmd.Flags().StringVar(&clusterID, "cluster", "", "the cluster that it must name (default: the one that it names)")
 	cmd.Flags().StringVar(&node, "node", "", "the node that it must name (default: any)")
-	addFormat(cmd, &format)
+	command.AddFormat(cmd, &format)
 	cmd.RunE = func(*cobra.Command, []string) error {
 		var pair link.Pair
 		var authorities []byte
@@ -274,7 +280,7 @@ func certCheck(t *terminal) *cobra.Command {
 			into       *[]byte
 		}{{"cert", cert, &pair.CertPEM}, {"key", key, &pair.KeyPEM}, {"ca", ca, &authorities}} {
 			if f.path == "" {
-				return usage("--%s is needed", f.flag)
+				return exit.Usage("--%s is needed", f.flag)
 			}
 			text, err := usertext.ReadPEM(f.path)
 			if err != nil {
@@ -294,14 +300,14 @@ func certCheck(t *terminal) *cobra.Command {
 			v.Warnings = append(v.Warnings, err.Error())
 		}
 		v.Good = len(problems) == 0
-		if err := printOne(t.out, format, v, func(w io.Writer) error { return showVerdict(w, v) }); err != nil {
+		if err := output.PrintOne(t.Out, format, v, func(w io.Writer) error { return showVerdict(w, v) }); err != nil {
 			return err
 		}
 		switch {
 		case !v.Good:
-			return fail(exitFailed, "a node could not work with it: %s", strings.Join(v.Problems, "; "))
+			return exit.Fail(exit.Failed, "a node could not work with it: %s", strings.Join(v.Problems, "; "))
 		case len(v.Warnings) > 0:
-			return fail(exitDegraded, "it works, but not for long: %s", strings.Join(v.Warnings, "; "))
+			return exit.Fail(exit.Degraded, "it works, but not for long: %s", strings.Join(v.Warnings, "; "))
 		}
 		return nil
 	}
@@ -329,7 +335,7 @@ func writePair(certPath, keyPath string, cert, key []byte) error {
 	}{{keyPath, 0o600, key}, {certPath, 0o644, cert}} {
 		file, err := os.OpenFile(f.path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, f.mode)
 		if errors.Is(err, fs.ErrExist) {
-			return fail(exitConflict, "%s is there already", f.path).suggest("--out ELSEWHERE", "move the file away, if it is not needed")
+			return exit.Fail(exit.Conflict, "%s is there already", f.path).Suggest("--out ELSEWHERE", "move the file away, if it is not needed")
 		}
 		if err != nil {
 			return err

@@ -9,6 +9,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/command"
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/output"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
 // Exit codes of check alone: those that monitoring knows.
@@ -17,24 +21,24 @@ const (
 	checkUnknown  = 3
 )
 
-func checkCommand(t *terminal) *cobra.Command {
-	g := group("check", "answer yes or no, for monitoring and scripts",
-		examples("millrace check quorum n2", "may n2 be stopped?", "millrace check tls", "are the certificates good for some time yet?"), checkCluster(t), checkQuorum(t), checkStream(t), checkLag(t), checkDisk(t), checkAdvertised(t), checkTLS(t))
+func checkCommand(t *terminal.Terminal) *cobra.Command {
+	g := command.Group("check", "answer yes or no, for monitoring and scripts",
+		command.Examples("millrace check quorum n2", "may n2 be stopped?", "millrace check tls", "are the certificates good for some time yet?"), checkCluster(t), checkQuorum(t), checkStream(t), checkLag(t), checkDisk(t), checkAdvertised(t), checkTLS(t))
 	g.Long = `Answers yes or no. The exit codes are those of monitoring systems: 0 yes, 1 yes, but
 perhaps not for long, 2 no, 3 unknown.`
 	return g
 }
 
-func checkQuorum(t *terminal) *cobra.Command {
-	var l look
+func checkQuorum(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
 	cmd := &cobra.Command{
-		Use: "quorum [NODE]", Short: "may a node be stopped without a majority being lost?", Args: arguments(0, 1),
+		Use: "quorum [NODE]", Short: "may a node be stopped without a majority being lost?", Args: command.Arguments(0, 1),
 		Long: `Says whether publishers to every stream would get their confirms again within
 seconds, and the metadata could change, if NODE (or the node that is asked) stopped
 now. A replica counts if it would soon confirm what is published now. Replicas don't
 count on a node that is down, drained, nearly out of disk space or does not answer.
 Exit 0: you can stop the node; 2: you should not, and why; 3: unknown.`,
-		Example: examples(
+		Example: command.Examples(
 			"millrace check quorum", "the node that is asked",
 			"until millrace check quorum n2; do sleep 1; done", "before n2 is upgraded"),
 	}
@@ -51,15 +55,15 @@ Exit 0: you can stop the node; 2: you should not, and why; 3: unknown.`,
 			node = c.Node
 		}
 		var check admin.StopCheck
-		if err := l.call(cmd.Context(), "GET", "/api/v1/cluster/members/"+url.PathEscape(node)+"/stop", nil, &check); err != nil {
+		if err := l.Call(cmd.Context(), "GET", "/api/v1/cluster/members/"+url.PathEscape(node)+"/stop", nil, &check); err != nil {
 			return unknown(err)
 		}
-		if err := printOne(t.out, l.format, check, func(w io.Writer) error { return showStop(w, &check) }); err != nil {
+		if err := output.PrintOne(t.Out, l.format, check, func(w io.Writer) error { return showStop(w, &check) }); err != nil {
 			return err
 		}
 		if !check.Safe {
-			return fail(checkCritical, "%s must not be stopped now", check.Node).
-				suggest("millrace cluster members", "millrace replica list STREAM    who is behind")
+			return exit.Fail(checkCritical, "%s must not be stopped now", check.Node).
+				Suggest("millrace cluster members", "millrace replica list STREAM    who is behind")
 		}
 		return nil
 	}
@@ -68,8 +72,8 @@ Exit 0: you can stop the node; 2: you should not, and why; 3: unknown.`,
 
 // unknown gives an error the exit code of a check that came to nothing.
 func unknown(err error) error {
-	p := *explain(err)
-	p.code = checkUnknown
+	p := *exit.Explain(err)
+	p.Code = checkUnknown
 	return &p
 }
 
@@ -86,7 +90,7 @@ func showStop(w io.Writer, c *admin.StopCheck) error {
 		lines = append(lines, "stream "+s)
 	}
 	if c.Safe {
-		lines = append(lines, fmt.Sprintf("%s may be stopped: metadata and %s with a replica there go on", c.Node, some(c.Checked, "stream")))
+		lines = append(lines, fmt.Sprintf("%s may be stopped: metadata and %s with a replica there go on", c.Node, output.Plural(c.Checked, "stream")))
 	}
 	_, err := fmt.Fprintln(w, strings.Join(lines, "\n"))
 	return err

@@ -11,10 +11,12 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/cmd/millrace/output"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
 	"github.com/millrace/millrace/wire"
 )
 
-func checkAdvertised(t *terminal) *cobra.Command {
+func checkAdvertised(t *terminal.Terminal) *cobra.Command {
 	return probe(t, "advertised", "do clients here reach the nodes where they are told to?",
 		`Clients connect to a node by any address, and are then told by each stream's metadata
 where its leader is: advertised.host and advertised.port. This resolves and dials
@@ -24,10 +26,10 @@ one answers.`,
 		"millrace check advertised --addr http://n1.example.com:7080", "on a client's machine", 0, inVHost,
 		func(p *probing, cmd *cobra.Command, _ []string, f *finding) error {
 			var c admin.Cluster
-			if err := p.call(cmd.Context(), "GET", "/api/v1/cluster", nil, &c); err != nil {
+			if err := p.Call(cmd.Context(), "GET", "/api/v1/cluster", nil, &c); err != nil {
 				return err
 			}
-			password, err := p.who.password(p.t)
+			password, err := p.Login.Password(p.Terminal)
 			if err != nil {
 				return err
 			}
@@ -50,12 +52,12 @@ func (p *probing) reach(ctx context.Context, addr, password string) error {
 	if err != nil {
 		return fmt.Errorf("%q is no address: %w", addr, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, p.timeout)
+	ctx, cancel := context.WithTimeout(ctx, p.Timeout)
 	defer cancel()
 	if _, err := net.DefaultResolver.LookupHost(ctx, host); err != nil {
 		return fmt.Errorf("%s is not known here: %w", host, err)
 	}
-	conn, err := client.Dial(ctx, client.Config{Addr: addr, User: p.who.user, Password: password, VirtualHost: p.vhost, Name: "millrace check", Timeout: p.timeout})
+	conn, err := client.Dial(ctx, client.Config{Addr: addr, User: p.Login.User, Password: password, VirtualHost: p.vhost, Name: "millrace check", Timeout: p.Timeout})
 	var closed *client.ClosedError
 	switch code := client.Code(err); {
 	case err == nil:
@@ -84,7 +86,7 @@ func judgeAdvertised(f *finding, members []admin.Member, reached []error) {
 			f.because(checkCritical, "%s tells clients to connect to %s: %v (see advertised.host and advertised.port)", m.Node, addr, reached[i])
 		}
 	}
-	f.Summary = fmt.Sprintf("%s reached at the address that it tells clients", some(good, "node"))
+	f.Summary = fmt.Sprintf("%s reached at the address that it tells clients", output.Plural(good, "node"))
 	f.figure("nodes", float64(len(members)))
 	f.figure("nodes_reached", float64(good))
 }

@@ -8,13 +8,18 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/command"
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/output"
+	"github.com/millrace/millrace/cmd/millrace/remote"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
 // probe is a check by its name, of so many things that are named.
-func probe(t *terminal, use, short, long, example, meaning string, named int, flags func(*probing, *cobra.Command),
+func probe(t *terminal.Terminal, use, short, long, example, meaning string, named int, flags func(*probing, *cobra.Command),
 	check func(p *probing, cmd *cobra.Command, args []string, f *finding) error) *cobra.Command {
 	var p probing
-	cmd := &cobra.Command{Use: use, Short: short, Long: long, Args: arguments(named, named), Example: examples(example, meaning)}
+	cmd := &cobra.Command{Use: use, Short: short, Long: long, Args: command.Arguments(named, named), Example: command.Examples(example, meaning)}
 	p.addFlags(cmd, t)
 	if flags != nil {
 		flags(&p, cmd)
@@ -34,7 +39,7 @@ func inVHost(p *probing, cmd *cobra.Command) {
 	cmd.Flags().StringVar(&p.vhost, "vhost", "/", "virtual host")
 }
 
-func checkCluster(t *terminal) *cobra.Command {
+func checkCluster(t *terminal.Terminal) *cobra.Command {
 	return probe(t, "cluster", "are all nodes and streams well?",
 		`Critical: clients suffer or messages are at risk. A stream or the metadata has no
 leader, a replica has stopped, a disk has failed, or the node that is asked is not
@@ -42,8 +47,8 @@ ready. Warning: a node is down or low on disk, or a replica does not count.`,
 		"millrace check cluster --format nagios", "for a monitoring system", 0, nil,
 		func(p *probing, cmd *cobra.Command, _ []string, f *finding) error {
 			var c admin.Cluster
-			if err := p.call(cmd.Context(), "GET", "/api/v1/cluster", nil, &c); err != nil {
-				if errors.Is(err, errNotReady) {
+			if err := p.Call(cmd.Context(), "GET", "/api/v1/cluster", nil, &c); err != nil {
+				if errors.Is(err, remote.ErrNotReady) {
 					f.Level = checkCritical
 				}
 				return err
@@ -71,7 +76,7 @@ func problemsOf(c *admin.Cluster) []admin.Problem {
 }
 
 func judgeCluster(f *finding, c *admin.Cluster) {
-	f.Summary = fmt.Sprintf("%s up, %s led", some(len(c.Members), "node"), some(c.Streams, "stream"))
+	f.Summary = fmt.Sprintf("%s up, %s led", output.Plural(len(c.Members), "node"), output.Plural(c.Streams, "stream"))
 	for _, p := range problemsOf(c) {
 		level := checkWarning
 		if p.Level == admin.LevelCritical {
@@ -86,7 +91,7 @@ func judgeCluster(f *finding, c *admin.Cluster) {
 	f.figure("streams_under_replicated", float64(c.UnderReplicated))
 }
 
-func checkStream(t *terminal) *cobra.Command {
+func checkStream(t *terminal.Terminal) *cobra.Command {
 	return probe(t, "stream NAME", "can a stream be written and read, and are its replicas well?",
 		`Critical: there is no such stream, it has no leader that answers, a replica has
 stopped, or publishers are stopped since disks are low. Warning: a replica is not in
@@ -94,16 +99,16 @@ sync or has damaged segments, or the disk of its node is nearly full. A replica 
 sync if it would soon confirm what is published now.`,
 		"millrace check stream orders", "", 1, inVHost,
 		func(p *probing, cmd *cobra.Command, args []string, f *finding) error {
-			path := streamPath(p.vhost, args[0])
+			path := remote.StreamPath(p.vhost, args[0])
 			var s admin.Stream
 			var replicas []admin.Replica
-			if err := p.call(cmd.Context(), "GET", path, nil, &s); err != nil {
-				if explain(err).code == exitNotFound {
+			if err := p.Call(cmd.Context(), "GET", path, nil, &s); err != nil {
+				if exit.Explain(err).Code == exit.NotFound {
 					f.Level = checkCritical
 				}
 				return err
 			}
-			if err := p.call(cmd.Context(), "GET", path+"/replicas", nil, &replicas); err != nil {
+			if err := p.Call(cmd.Context(), "GET", path+"/replicas", nil, &replicas); err != nil {
 				return err
 			}
 			judgeStream(f, &s, replicas)
@@ -130,7 +135,7 @@ func judgeStream(f *finding, s *admin.Stream, replicas []admin.Replica) {
 			f.because(checkWarning, "the disk of %s is nearly full", r.Node)
 		}
 		if r.Damaged != nil && *r.Damaged > 0 {
-			f.because(checkWarning, "the replica on %s has %s damaged", r.Node, some(*r.Damaged, "segment"))
+			f.because(checkWarning, "the replica on %s has %s damaged", r.Node, output.Plural(*r.Damaged, "segment"))
 		}
 	}
 	switch {
@@ -141,14 +146,14 @@ func judgeStream(f *finding, s *admin.Stream, replicas []admin.Replica) {
 	case s.PublishersStopped:
 		f.because(checkCritical, "publishers are stopped: too many of its nodes are low on disk")
 	}
-	f.Summary = fmt.Sprintf("led by %s, %s in sync", s.Leader, some(counting, "replica"))
+	f.Summary = fmt.Sprintf("led by %s, %s in sync", s.Leader, output.Plural(counting, "replica"))
 	f.figure("messages", float64(s.Messages))
 	f.figure("user_bytes", float64(s.Bytes.User))
 	f.figure("replicas", float64(len(replicas)))
 	f.figure("replicas_in_sync", float64(counting))
 }
 
-func checkDisk(t *terminal) *cobra.Command {
+func checkDisk(t *terminal.Terminal) *cobra.Command {
 	return probe(t, "disk", "has the node's disk room?",
 		`Looks at the disk of the node that is asked. Critical: it has failed, or publishers
 are stopped since less than disk.free_min is free. Warning: so little is free that
@@ -156,7 +161,7 @@ retention runs for it.`,
 		"millrace check disk --addr http://n2.example.com:7080", "n2's", 0, nil,
 		func(p *probing, cmd *cobra.Command, _ []string, f *finding) error {
 			var s admin.Status
-			if err := p.call(cmd.Context(), "GET", "/api/v1/status", nil, &s); err != nil {
+			if err := p.Call(cmd.Context(), "GET", "/api/v1/status", nil, &s); err != nil {
 				return err
 			}
 			return judgeDisk(f, &s)
@@ -169,7 +174,7 @@ func judgeDisk(f *finding, s *admin.Status) error {
 	f.figure("total_bytes", float64(d.TotalBytes))
 	f.figure("low_below_bytes", float64(d.LowBelowBytes))
 	f.figure("alarm_below_bytes", float64(d.AlarmBelowBytes))
-	f.Summary = fmt.Sprintf("%s: %s free of %s", s.Node, size(d.FreeBytes), size(d.TotalBytes))
+	f.Summary = fmt.Sprintf("%s: %s free of %s", s.Node, output.Size(d.FreeBytes), output.Size(d.TotalBytes))
 	if why := s.Health.DiskFailure; why != "" {
 		f.because(checkCritical, "the disk of %s has failed: %s", s.Node, why)
 		return nil
@@ -179,9 +184,9 @@ func judgeDisk(f *finding, s *admin.Status) error {
 	}
 	switch d.Level {
 	case "alarm":
-		f.because(checkCritical, "%s: publishers are stopped, %s free of %s, the limit is %s", s.Node, size(d.FreeBytes), size(d.TotalBytes), size(d.AlarmBelowBytes))
+		f.because(checkCritical, "%s: publishers are stopped, %s free of %s, the limit is %s", s.Node, output.Size(d.FreeBytes), output.Size(d.TotalBytes), output.Size(d.AlarmBelowBytes))
 	case "low":
-		f.because(checkWarning, "%s: %s free of %s, publishers stop below %s", s.Node, size(d.FreeBytes), size(d.TotalBytes), size(d.AlarmBelowBytes))
+		f.because(checkWarning, "%s: %s free of %s, publishers stop below %s", s.Node, output.Size(d.FreeBytes), output.Size(d.TotalBytes), output.Size(d.AlarmBelowBytes))
 	}
 	return nil
 }
@@ -192,7 +197,7 @@ type lagLimits struct {
 	warningAge, criticalAge time.Duration
 }
 
-func checkLag(t *terminal) *cobra.Command {
+func checkLag(t *terminal.Terminal) *cobra.Command {
 	var limits lagLimits
 	var reference, stream, warningAge, criticalAge string
 	return probe(t, "lag", "is any reader too far behind?",
@@ -213,9 +218,9 @@ critical: a stream has no leader to ask.`,
 				text string
 				into *time.Duration
 			}{{warningAge, &limits.warningAge}, {criticalAge, &limits.criticalAge}} {
-				d, ok := parsePeriod(age.text)
+				d, ok := command.ParsePeriod(age.text)
 				if age.text != "" && !ok {
-					return usage("%q is no age, such as %s", age.text, periodExample)
+					return exit.Usage("%q is no age, such as %s", age.text, command.PeriodExample)
 				}
 				*age.into = d
 			}
@@ -254,10 +259,10 @@ func judgeLag(f *finding, list []laggard, reference string, limits lagLimits) {
 			level = checkCritical
 		}
 		if level > 0 {
-			f.because(level, "%s on %s is %s behind, %s", l.Reference.Reference, l.Stream, some(*l.Lag, "message"), period(age))
+			f.because(level, "%s on %s is %s behind, %s", l.Reference.Reference, l.Stream, output.Plural(*l.Lag, "message"), output.Period(age))
 		}
 	}
-	f.Summary = fmt.Sprintf("%s, at most %s and %s behind", some(seen, "reader"), some(most, "message"), period(oldest))
+	f.Summary = fmt.Sprintf("%s, at most %s and %s behind", output.Plural(seen, "reader"), output.Plural(most, "message"), output.Period(oldest))
 	f.figure("readers", float64(seen))
 	f.figure("lag_messages", float64(most))
 	f.figure("lag_seconds", oldest.Seconds())

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -10,22 +11,27 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/command"
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/output"
+	"github.com/millrace/millrace/cmd/millrace/remote"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
 // checkWarning is the exit code of monitoring for what will be wrong soon.
 const checkWarning = 1
 
-func checkTLS(t *terminal) *cobra.Command {
-	var l look
+func checkTLS(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
 	var warning, critical time.Duration
 	cmd := &cobra.Command{
-		Use: "tls [HOST:PORT]", Short: "are the certificates good, and for how long?", Args: arguments(0, 1),
+		Use: "tls [HOST:PORT]", Short: "are the certificates good, and for how long?", Args: command.Arguments(0, 1),
 		Long: `Says how long the certificates of a node are valid. With HOST:PORT the command connects
 there as a client does, and checks the certificate with --ca. Without HOST:PORT it asks
 the node about its certificates for clients and for other nodes. Exit 0: all are valid;
 1: one ends before --warning; 2: one ends before --critical, can't be trusted, or was
 replaced by a file that can't be read; 3: unknown.`,
-		Example: examples(
+		Example: command.Examples(
 			"millrace check tls", "the node's own, by its HTTP API",
 			"millrace check tls broker.example.com:5551 --ca ca/ca.crt", "as clients see it"),
 	}
@@ -38,16 +44,16 @@ replaced by a file that can't be read; 3: unknown.`,
 			return err
 		}
 		code, findings := judgeCertificates(list, time.Now(), warning, critical)
-		out := listing{columns: []column{left("FOR"), left("SUBJECT"), left("HOSTS"), left("ENDS"), right("LEFT")}}
+		out := output.Listing{Columns: []output.Column{output.Left("FOR"), output.Left("SUBJECT"), output.Left("HOSTS"), output.Left("ENDS"), output.Right("LEFT")}}
 		for _, c := range list {
-			out.add(c, c.For, c.Subject, or(strings.Join(c.Hosts, " "), "-"), c.Ends.Format(time.DateTime), daysLeft(c.Ends, time.Now()))
+			out.Add(c, c.For, c.Subject, cmp.Or(strings.Join(c.Hosts, " "), "-"), c.Ends.Format(time.DateTime), daysLeft(c.Ends, time.Now()))
 		}
-		if err := out.print(t.out, l.format); err != nil {
+		if err := out.Print(t.Out, l.format); err != nil {
 			return err
 		}
 		if code != 0 {
-			return fail(code, "%s", strings.Join(findings, "; ")).
-				suggest("millrace cert server HOST --ca DIR --out DIR    make a new one; put in place, a running node takes it")
+			return exit.Fail(code, "%s", strings.Join(findings, "; ")).
+				Suggest("millrace cert server HOST --ca DIR --out DIR    make a new one; put in place, a running node takes it")
 		}
 		return nil
 	}
@@ -55,35 +61,35 @@ replaced by a file that can't be read; 3: unknown.`,
 }
 
 // certificates are those to be judged.
-func (l *look) certificates(ctx context.Context, at []string) ([]admin.Certificate, error) {
+func (l *apiFlags) certificates(ctx context.Context, at []string) ([]admin.Certificate, error) {
 	if len(at) == 1 {
 		return l.shown(ctx, at[0])
 	}
 	var status admin.Status
-	if err := l.call(ctx, "GET", "/api/v1/status", nil, &status); err != nil {
+	if err := l.Call(ctx, "GET", "/api/v1/status", nil, &status); err != nil {
 		return nil, unknown(err)
 	}
 	if len(status.Certificates) == 0 {
-		return nil, fail(checkUnknown, "%s shows no certificate", l.addr).suggest("millrace server --tls-cert FILE --tls-key FILE")
+		return nil, exit.Fail(checkUnknown, "%s shows no certificate", l.Addr).Suggest("millrace server --tls-cert FILE --tls-key FILE")
 	}
 	return status.Certificates, nil
 }
 
 // shown is the certificate that is shown at an address.
-func (l *look) shown(ctx context.Context, addr string) ([]admin.Certificate, error) {
-	settings, err := l.trust.settings()
+func (l *apiFlags) shown(ctx context.Context, addr string) ([]admin.Certificate, error) {
+	settings, err := l.Trust.Settings()
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, l.timeout)
+	ctx, cancel := context.WithTimeout(ctx, l.Timeout)
 	defer cancel()
 	conn, err := (&tls.Dialer{Config: settings}).DialContext(ctx, "tcp", addr)
 	if err != nil {
-		if p := untrusted(addr, err); p != nil {
-			p.code = checkCritical
+		if p := remote.Untrusted(addr, err); p != nil {
+			p.Code = checkCritical
 			return nil, p
 		}
-		return nil, unknown(fail(exitUnreachable, "no answer from %s: %w", addr, err))
+		return nil, unknown(exit.Fail(exit.Unreachable, "no answer from %s: %w", addr, err))
 	}
 	defer conn.Close()
 	leaf := conn.(*tls.Conn).ConnectionState().PeerCertificates[0]

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/url"
@@ -11,16 +12,20 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/command"
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/output"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
 // clients is what the commands about connected clients share.
 type clients struct {
-	query
+	streamFlags
 	node string
 }
 
-func (c *clients) addFlags(cmd *cobra.Command, t *terminal) {
-	c.query.addFlags(cmd, t)
+func (c *clients) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
+	c.streamFlags.addFlags(cmd, t)
 	anyVHost(cmd)
 	cmd.Flags().StringVar(&c.node, "node", "", "only those connected to this node")
 }
@@ -43,40 +48,40 @@ func incomplete(unknown []string) error {
 	if len(unknown) == 0 {
 		return nil
 	}
-	return fail(exitDegraded, "not known: %s", strings.Join(unknown, "; ")).suggest("millrace cluster members")
+	return exit.Fail(exit.Degraded, "not known: %s", strings.Join(unknown, "; ")).Suggest("millrace cluster members")
 }
 
-func connectionCommand(t *terminal) *cobra.Command {
-	return group("connection", "see who is connected, and cut a client off",
-		examples(
+func connectionCommand(t *terminal.Terminal) *cobra.Command {
+	return command.Group("connection", "see who is connected, and cut a client off",
+		command.Examples(
 			"millrace connection list", "all clients, and the node that each is connected to",
 			"millrace connection close 10.0.0.7:51234", "by the client's address"),
 		connectionList(t), connectionClose(t))
 }
 
-func connectionList(t *terminal) *cobra.Command {
+func connectionList(t *terminal.Terminal) *cobra.Command {
 	var c clients
 	cmd := &cobra.Command{
-		Use: "list", Short: "list the clients of all nodes", Args: arguments(0, 0),
+		Use: "list", Short: "list the clients of all nodes", Args: command.Arguments(0, 0),
 		Long:    "Lists the clients of all nodes. Exits with 8 if a node does not say who its clients\nare.",
-		Example: examples("millrace connection list", "", "millrace connection list --node n2", "those of one node"),
+		Example: command.Examples("millrace connection list", "", "millrace connection list --node n2", "those of one node"),
 	}
 	c.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var all admin.Across[admin.Connection]
-		if err := c.call(cmd.Context(), "GET", c.path("connections"), nil, &all); err != nil {
+		if err := c.Call(cmd.Context(), "GET", c.path("connections"), nil, &all); err != nil {
 			return err
 		}
-		out := listing{columns: []column{left("CONNECTION"), left("NODE"), left("USER"), left("CLIENT"), right("PUBLISHERS"),
-			right("CONSUMERS"), right("CONNECTED"), more(left("VHOST")), more(left("PRODUCT")), more(left("TLS"))}}
+		out := output.Listing{Columns: []output.Column{output.Left("CONNECTION"), output.Left("NODE"), output.Left("USER"), output.Left("CLIENT"), output.Right("PUBLISHERS"),
+			output.Right("CONSUMERS"), output.Right("CONNECTED"), output.Wide(output.Left("VHOST")), output.Wide(output.Left("PRODUCT")), output.Wide(output.Left("TLS"))}}
 		for _, k := range all.Items {
 			if c.others(cmd, k.VHost) {
 				continue
 			}
-			out.add(k, k.Name, k.Node, k.User, or(k.Properties["connection_name"], "-"), fmt.Sprint(k.Publishers), fmt.Sprint(k.Subscriptions),
-				ago(time.Since(k.Connected).Milliseconds()), k.VHost, or(k.Properties["product"], "-"), or(k.TLS, "-"))
+			out.Add(k, k.Name, k.Node, k.User, cmp.Or(k.Properties["connection_name"], "-"), fmt.Sprint(k.Publishers), fmt.Sprint(k.Subscriptions),
+				ago(time.Since(k.Connected).Milliseconds()), k.VHost, cmp.Or(k.Properties["product"], "-"), cmp.Or(k.TLS, "-"))
 		}
-		if err := out.print(t.out, c.format); err != nil {
+		if err := out.Print(t.Out, c.format); err != nil {
 			return err
 		}
 		return incomplete(all.Unknown)
@@ -88,18 +93,18 @@ func connectionList(t *terminal) *cobra.Command {
 // node's.
 const clientArrow = " -> "
 
-func connectionClose(t *terminal) *cobra.Command {
+func connectionClose(t *terminal.Terminal) *cobra.Command {
 	var c clients
 	cmd := &cobra.Command{
-		Use: "close ID", Short: "close a client's connection", Args: arguments(1, 1),
+		Use: "close ID", Short: "close a client's connection", Args: command.Arguments(1, 1),
 		Long: `Closes a client's connection, on any node. ID is its name in connection list, or the
 client's address in that name. Most clients connect again at once. To keep a client out,
 change its user.`,
-		Example: examples(
+		Example: command.Examples(
 			"millrace connection close 10.0.0.7:51234", "",
 			"millrace connection close '10.0.0.7:51234 -> 10.0.0.1:5552' --node n1", "where clients of two nodes have one address"),
 	}
-	c.api.addFlags(cmd.Flags(), t)
+	c.API.AddFlags(cmd.Flags(), t)
 	cmd.Flags().StringVar(&c.node, "node", "", "the one connected to this node")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		found, err := c.find(cmd.Context(), args[0])
@@ -107,10 +112,10 @@ change its user.`,
 			return err
 		}
 		c.node = found.Node
-		if err := c.call(cmd.Context(), "DELETE", c.path("connections/"+url.PathEscape(found.Name)), nil, nil); err != nil {
+		if err := c.Call(cmd.Context(), "DELETE", c.path("connections/"+url.PathEscape(found.Name)), nil, nil); err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(t.out, "closed %s on %s\n", found.Name, found.Node)
+		_, err = fmt.Fprintf(t.Out, "closed %s on %s\n", found.Name, found.Node)
 		return err
 	}
 	return cmd
@@ -119,7 +124,7 @@ change its user.`,
 // find is the one connection that goes by a name or an address.
 func (c *clients) find(ctx context.Context, id string) (admin.Connection, error) {
 	var all admin.Across[admin.Connection]
-	if err := c.call(ctx, "GET", c.path("connections"), nil, &all); err != nil {
+	if err := c.Call(ctx, "GET", c.path("connections"), nil, &all); err != nil {
 		return admin.Connection{}, err
 	}
 	found := slices.DeleteFunc(all.Items, func(k admin.Connection) bool {
@@ -132,51 +137,51 @@ func (c *clients) find(ctx context.Context, id string) (admin.Connection, error)
 		for _, k := range found {
 			where = append(where, fmt.Sprintf("%s on %s", k.Name, k.Node))
 		}
-		return admin.Connection{}, fail(exitConflict, "more than one connection is meant by %s: %s", id, strings.Join(where, ", ")).
-			suggest("--node NODE      says which")
+		return admin.Connection{}, exit.Fail(exit.Conflict, "more than one connection is meant by %s: %s", id, strings.Join(where, ", ")).
+			Suggest("--node NODE      says which")
 	case len(found) == 0 && len(all.Unknown) > 0:
-		return admin.Connection{}, fail(exitUnreachable, "no connection %s is known; not known: %s", id, strings.Join(all.Unknown, "; ")).
-			suggest("millrace cluster members")
+		return admin.Connection{}, exit.Fail(exit.Unreachable, "no connection %s is known; not known: %s", id, strings.Join(all.Unknown, "; ")).
+			Suggest("millrace cluster members")
 	case len(found) == 0:
-		return admin.Connection{}, fail(exitNotFound, "no connection %s", id).suggest("millrace connection list")
+		return admin.Connection{}, exit.Fail(exit.NotFound, "no connection %s", id).Suggest("millrace connection list")
 	}
 	return found[0], nil
 }
 
-func publisherCommand(t *terminal) *cobra.Command {
-	return group("publisher", "see who publishes",
-		examples(
+func publisherCommand(t *terminal.Terminal) *cobra.Command {
+	return command.Group("publisher", "see who publishes",
+		command.Examples(
 			"millrace publisher list", "every publisher that is declared, on any node",
 			"millrace publisher list --stream orders", "those of one stream"),
 		publisherList(t))
 }
 
-func publisherList(t *terminal) *cobra.Command {
+func publisherList(t *terminal.Terminal) *cobra.Command {
 	var c clients
 	var stream string
 	cmd := &cobra.Command{
-		Use: "list", Short: "list the publishers that are declared, on all nodes", Args: arguments(0, 0),
+		Use: "list", Short: "list the publishers that are declared, on all nodes", Args: command.Arguments(0, 0),
 		Long: `Lists the publishers on all nodes, with the messages that each has sent since it was
 declared. A sub-batch counts as one message. Exits with 8 if a node does not answer.`,
-		Example: examples("millrace publisher list", "", "millrace publisher list --stream orders -o json", "for scripts"),
+		Example: command.Examples("millrace publisher list", "", "millrace publisher list --stream orders -o json", "for scripts"),
 	}
 	c.addFlags(cmd, t)
 	cmd.Flags().StringVar(&stream, "stream", "", "only this stream")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var all admin.Across[admin.Publisher]
-		if err := c.call(cmd.Context(), "GET", c.path("publishers"), nil, &all); err != nil {
+		if err := c.Call(cmd.Context(), "GET", c.path("publishers"), nil, &all); err != nil {
 			return err
 		}
-		out := listing{columns: []column{left("REFERENCE"), left("STREAM"), left("NODE"), left("CONNECTION"), right("PUBLISHED"),
-			right("CONFIRMED"), right("REFUSED"), more(left("USER")), more(left("VHOST")), more(right("ID"))}}
+		out := output.Listing{Columns: []output.Column{output.Left("REFERENCE"), output.Left("STREAM"), output.Left("NODE"), output.Left("CONNECTION"), output.Right("PUBLISHED"),
+			output.Right("CONFIRMED"), output.Right("REFUSED"), output.Wide(output.Left("USER")), output.Wide(output.Left("VHOST")), output.Wide(output.Right("ID"))}}
 		for _, p := range all.Items {
 			if c.others(cmd, p.VHost) || stream != "" && p.Stream != stream {
 				continue
 			}
-			out.add(p, or(p.Reference, "-"), p.Stream, p.Node, p.Connection, count(p.Published), count(p.Confirmed), count(p.Refused),
+			out.Add(p, cmp.Or(p.Reference, "-"), p.Stream, p.Node, p.Connection, output.Count(p.Published), output.Count(p.Confirmed), output.Count(p.Refused),
 				p.User, p.VHost, fmt.Sprint(p.ID))
 		}
-		if err := out.print(t.out, c.format); err != nil {
+		if err := out.Print(t.Out, c.format); err != nil {
 			return err
 		}
 		return incomplete(all.Unknown)
@@ -184,17 +189,17 @@ declared. A sub-batch counts as one message. Exits with 8 if a node does not ans
 	return cmd
 }
 
-func consumerList(t *terminal) *cobra.Command {
+func consumerList(t *terminal.Terminal) *cobra.Command {
 	var c clients
 	var stream, reference string
 	var over uint64
 	cmd := &cobra.Command{
-		Use: "list", Short: "list the consumers that are connected, on all nodes", Args: arguments(0, 0),
+		Use: "list", Short: "list the consumers that are connected, on all nodes", Args: command.Arguments(0, 0),
 		Long: `Lists the subscriptions on all nodes. LAG is how many committed messages the node has not
 sent yet. To see how far readers have stored their offsets, connected or not, use consumer
 lag. ACTIVITY is for single active consumers, and -o wide says why each is active or waits.
 Exits with 8 if a node does not answer.`,
-		Example: examples(
+		Example: command.Examples(
 			"millrace consumer list --stream orders", "who reads it?",
 			"millrace consumer list --lag-over 100000 -o name", "for scripts"),
 	}
@@ -204,11 +209,11 @@ Exits with 8 if a node does not answer.`,
 	cmd.Flags().Uint64Var(&over, "lag-over", 0, "only those with more messages to be sent")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var all admin.Across[admin.Consumer]
-		if err := c.call(cmd.Context(), "GET", c.path("consumers"), nil, &all); err != nil {
+		if err := c.Call(cmd.Context(), "GET", c.path("consumers"), nil, &all); err != nil {
 			return err
 		}
-		out := listing{columns: []column{left("REFERENCE"), left("STREAM"), left("NODE"), left("CONNECTION"), right("OFFSET"), right("LAG"),
-			right("CONSUMED"), right("CREDIT"), left("ACTIVITY"), more(left("USER")), more(left("VHOST")), more(right("ID")), more(left("WHY"))}}
+		out := output.Listing{Columns: []output.Column{output.Left("REFERENCE"), output.Left("STREAM"), output.Left("NODE"), output.Left("CONNECTION"), output.Right("OFFSET"), output.Right("LAG"),
+			output.Right("CONSUMED"), output.Right("CREDIT"), output.Left("ACTIVITY"), output.Wide(output.Left("USER")), output.Wide(output.Left("VHOST")), output.Wide(output.Right("ID")), output.Wide(output.Left("WHY"))}}
 		for _, k := range all.Items {
 			if c.others(cmd, k.VHost) || stream != "" && k.Stream != stream || reference != "" && k.Reference != reference ||
 				over > 0 && (k.Lag == nil || *k.Lag <= over) {
@@ -216,12 +221,12 @@ Exits with 8 if a node does not answer.`,
 			}
 			offset, lag := "-", "-"
 			if k.Offset != nil && k.Lag != nil {
-				offset, lag = count(*k.Offset), count(*k.Lag)
+				offset, lag = output.Count(*k.Offset), output.Count(*k.Lag)
 			}
-			out.add(k, or(k.Reference, "-"), k.Stream, k.Node, k.Connection, offset, lag, count(k.Consumed), fmt.Sprint(k.Credit),
-				or(k.Activity, "-"), k.User, k.VHost, fmt.Sprint(k.ID), or(k.Why, "-"))
+			out.Add(k, cmp.Or(k.Reference, "-"), k.Stream, k.Node, k.Connection, offset, lag, output.Count(k.Consumed), fmt.Sprint(k.Credit),
+				cmp.Or(k.Activity, "-"), k.User, k.VHost, fmt.Sprint(k.ID), cmp.Or(k.Why, "-"))
 		}
-		if err := out.print(t.out, c.format); err != nil {
+		if err := out.Print(t.Out, c.format); err != nil {
 			return err
 		}
 		return incomplete(all.Unknown)

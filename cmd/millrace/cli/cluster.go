@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -14,31 +15,37 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/cmd/millrace/command"
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/output"
+	"github.com/millrace/millrace/cmd/millrace/remote"
+	"github.com/millrace/millrace/cmd/millrace/screen"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
-func clusterCommand(t *terminal) *cobra.Command {
-	return group("cluster", "look at and change the nodes that work together",
-		examples(
+func clusterCommand(t *terminal.Terminal) *cobra.Command {
+	return command.Group("cluster", "look at and change the nodes that work together",
+		command.Examples(
 			"millrace cluster members", "who is there",
 			"millrace cluster transfer n2", "have n2 lead the metadata",
 			"millrace cluster remove n3", "take a node out that never comes back"),
 		clusterInfo(t), clusterMembers(t), clusterLeader(t), clusterTransfer(t), clusterJoin(t), clusterRemove(t), clusterRecover(t))
 }
 
-// look is what all commands share that ask for the cluster.
-type look struct {
-	api
+// apiFlags is what all commands share that ask for the cluster.
+type apiFlags struct {
+	remote.API
 	format string
 }
 
-func (l *look) addFlags(cmd *cobra.Command, t *terminal) {
-	l.api.addFlags(cmd.Flags(), t)
-	addFormat(cmd, &l.format)
+func (l *apiFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
+	l.API.AddFlags(cmd.Flags(), t)
+	command.AddFormat(cmd, &l.format)
 }
 
 // cluster asks for the cluster. A node that is no member any more does not know
 // how that is.
-func (l *look) cluster(ctx context.Context) (admin.Cluster, error) {
+func (l *apiFlags) cluster(ctx context.Context) (admin.Cluster, error) {
 	c, err := l.lastKnown(ctx)
 	if err == nil && c.Removed {
 		err = noMemberAnyMore(c.Node)
@@ -47,22 +54,22 @@ func (l *look) cluster(ctx context.Context) (admin.Cluster, error) {
 }
 
 // lastKnown is what the node that is asked says of the cluster, member or not.
-func (l *look) lastKnown(ctx context.Context) (c admin.Cluster, err error) {
-	return c, l.call(ctx, "GET", "/api/v1/cluster", nil, &c)
+func (l *apiFlags) lastKnown(ctx context.Context) (c admin.Cluster, err error) {
+	return c, l.Call(ctx, "GET", "/api/v1/cluster", nil, &c)
 }
 
-func noMemberAnyMore(node string) *problem {
-	return fail(exitDegraded, "%s was removed from the cluster and is no member any more", node).
-		because("it serves nobody, and what it says of others may be long past").
-		suggest("--addr http://HOST:7080      ask a member",
+func noMemberAnyMore(node string) *exit.Problem {
+	return exit.Fail(exit.Degraded, "%s was removed from the cluster and is no member any more", node).
+		Because("it serves nobody, and what it says of others may be long past").
+		Suggest("--addr http://HOST:7080      ask a member",
 			"stop it; to have it join again, move its data directory away and start it with --join")
 }
 
-func clusterInfo(t *terminal) *cobra.Command {
-	var l look
+func clusterInfo(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
 	cmd := &cobra.Command{
-		Use: "info", Short: "show the cluster at a glance", Args: arguments(0, 0),
-		Example: examples("millrace cluster info", "", "millrace cluster info -o json", "for scripts"),
+		Use: "info", Short: "show the cluster at a glance", Args: command.Arguments(0, 0),
+		Example: command.Examples("millrace cluster info", "", "millrace cluster info -o json", "for scripts"),
 	}
 	l.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -70,15 +77,15 @@ func clusterInfo(t *terminal) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return printOne(t.out, l.format, c, func(w io.Writer) error {
+		return output.PrintOne(t.Out, l.format, c, func(w io.Writer) error {
 			voters := 0
 			for _, m := range c.Members {
 				if m.Voter {
 					voters++
 				}
 			}
-			_, err := say(w, "Cluster   %s\nLeader    %s (term %d)\nNodes     %d of %d up, %d vote on metadata\nVersion   %s or later on all nodes\nStreams   %d, %d without a leader, %d under-replicated\n",
-				c.ID, or(c.Leader, "none"), c.Term, up(c), len(c.Members), voters, c.CommonVersion, c.Streams, c.WithoutLeader, c.UnderReplicated)
+			_, err := screen.Fprintf(w, "Cluster   %s\nLeader    %s (term %d)\nNodes     %d of %d up, %d vote on metadata\nVersion   %s or later on all nodes\nStreams   %d, %d without a leader, %d under-replicated\n",
+				c.ID, cmp.Or(c.Leader, "none"), c.Term, up(c), len(c.Members), voters, c.CommonVersion, c.Streams, c.WithoutLeader, c.UnderReplicated)
 			return err
 		})
 	}
@@ -94,11 +101,11 @@ func up(c admin.Cluster) (n int) {
 	return n
 }
 
-func clusterMembers(t *terminal) *cobra.Command {
-	var l look
+func clusterMembers(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
 	cmd := &cobra.Command{
-		Use: "members", Short: "list the nodes", Args: arguments(0, 0),
-		Example: examples("millrace cluster members", "", "millrace cluster members -o json | jq '.[] | select(.state==\"down\").node'", "who is down"),
+		Use: "members", Short: "list the nodes", Args: command.Arguments(0, 0),
+		Example: command.Examples("millrace cluster members", "", "millrace cluster members -o json | jq '.[] | select(.state==\"down\").node'", "who is down"),
 	}
 	l.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -106,13 +113,13 @@ func clusterMembers(t *terminal) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		out := listing{columns: []column{left("NODE"), left("STATE"), left("METADATA"), right("LEADERS"), right("REPLICAS"), left("STREAM"), left("HTTP"),
-			more(left("NODES")), more(left("RACK")), more(left("VERSION")), more(left("JOINED"))}}
+		out := output.Listing{Columns: []output.Column{output.Left("NODE"), output.Left("STATE"), output.Left("METADATA"), output.Right("LEADERS"), output.Right("REPLICAS"), output.Left("STREAM"), output.Left("HTTP"),
+			output.Wide(output.Left("NODES")), output.Wide(output.Left("RACK")), output.Wide(output.Left("VERSION")), output.Wide(output.Left("JOINED"))}}
 		for _, m := range c.Members {
-			out.add(m, m.Node, stateOf(m), roleOf(m), strconv.Itoa(m.Leaders), strconv.Itoa(m.Replicas), m.Addresses["stream"], m.Addresses["http"],
+			out.Add(m, m.Node, stateOf(m), roleOf(m), strconv.Itoa(m.Leaders), strconv.Itoa(m.Replicas), m.Addresses["stream"], m.Addresses["http"],
 				m.Addresses["node"], m.Rack, m.Version, m.Joined.Format(time.DateOnly))
 		}
-		return out.print(t.out, l.format)
+		return out.Print(t.Out, l.format)
 	}
 	return cmd
 }
@@ -139,11 +146,11 @@ func roleOf(m admin.Member) string {
 	return "follows"
 }
 
-func clusterLeader(t *terminal) *cobra.Command {
-	var l look
+func clusterLeader(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
 	cmd := &cobra.Command{
-		Use: "leader", Short: "say who leads the metadata", Args: arguments(0, 0),
-		Example: examples("millrace cluster leader", "its name alone; exit 8 if there is none"),
+		Use: "leader", Short: "say who leads the metadata", Args: command.Arguments(0, 0),
+		Example: command.Examples("millrace cluster leader", "its name alone; exit 8 if there is none"),
 	}
 	l.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -152,10 +159,10 @@ func clusterLeader(t *terminal) *cobra.Command {
 			return err
 		}
 		if c.Leader == "" || !c.Seen {
-			return fail(exitDegraded, "nobody leads the metadata now").
-				because("that takes a majority of the nodes that vote").suggest("millrace cluster members    who is there")
+			return exit.Fail(exit.Degraded, "nobody leads the metadata now").
+				Because("that takes a majority of the nodes that vote").Suggest("millrace cluster members    who is there")
 		}
-		return printOne(t.out, l.format, map[string]any{"leader": c.Leader, "term": c.Term}, func(w io.Writer) error {
+		return output.PrintOne(t.Out, l.format, map[string]any{"leader": c.Leader, "term": c.Term}, func(w io.Writer) error {
 			_, err := fmt.Fprintln(w, c.Leader)
 			return err
 		})
@@ -163,11 +170,11 @@ func clusterLeader(t *terminal) *cobra.Command {
 	return cmd
 }
 
-func clusterTransfer(t *terminal) *cobra.Command {
-	var l look
+func clusterTransfer(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
 	cmd := &cobra.Command{
-		Use: "transfer [NODE]", Short: "have another node lead the metadata", Args: arguments(0, 1),
-		Example: examples("millrace cluster transfer n2", "that one", "millrace cluster transfer", "any other"),
+		Use: "transfer [NODE]", Short: "have another node lead the metadata", Args: command.Arguments(0, 1),
+		Example: command.Examples("millrace cluster transfer n2", "that one", "millrace cluster transfer", "any other"),
 	}
 	l.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -176,35 +183,35 @@ func clusterTransfer(t *terminal) *cobra.Command {
 			path += "?to=" + url.QueryEscape(args[0])
 		}
 		var c admin.Cluster
-		if err := l.call(cmd.Context(), "POST", path, nil, &c); err != nil {
+		if err := l.Call(cmd.Context(), "POST", path, nil, &c); err != nil {
 			return err
 		}
-		return printOne(t.out, l.format, c, func(w io.Writer) error {
-			_, err := say(w, "%s leads the metadata\n", or(c.Leader, "nobody yet"))
+		return output.PrintOne(t.Out, l.format, c, func(w io.Writer) error {
+			_, err := screen.Fprintf(w, "%s leads the metadata\n", cmp.Or(c.Leader, "nobody yet"))
 			return err
 		})
 	}
 	return cmd
 }
 
-func clusterJoin(t *terminal) *cobra.Command {
-	var l look
+func clusterJoin(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
 	cmd := &cobra.Command{
-		Use: "join ADDR", Short: "tell a node where another one of its cluster is", Args: arguments(1, 1),
+		Use: "join ADDR", Short: "tell a node where another one of its cluster is", Args: command.Arguments(1, 1),
 		Long: `Introduces the node at ADDR (its node.addr) and the node that is asked to each other. Use
 it when members have lost each other's addresses. It makes no new members: for that,
 start a node with an empty data directory and --join. A member never changes to another
 cluster.`,
-		Example: examples("millrace cluster join n2.example.com:7081", "n2 has another address now"),
+		Example: command.Examples("millrace cluster join n2.example.com:7081", "n2 has another address now"),
 	}
 	l.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		answer := map[string]string{}
-		if err := l.call(cmd.Context(), "POST", "/api/v1/cluster/join", admin.Joining{Address: args[0]}, &answer); err != nil {
+		if err := l.Call(cmd.Context(), "POST", "/api/v1/cluster/join", admin.Joining{Address: args[0]}, &answer); err != nil {
 			return err
 		}
-		return printOne(t.out, l.format, answer, func(w io.Writer) error {
-			_, err := say(w, "%s is %s, of the same cluster\n", args[0], answer["node"])
+		return output.PrintOne(t.Out, l.format, answer, func(w io.Writer) error {
+			_, err := screen.Fprintf(w, "%s is %s, of the same cluster\n", args[0], answer["node"])
 			return err
 		})
 	}
@@ -214,16 +221,16 @@ cluster.`,
 // pollPause is between two looks at something that takes its time.
 const pollPause = 500 * time.Millisecond
 
-func clusterRemove(t *terminal) *cobra.Command {
-	var l look
+func clusterRemove(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
 	var yes, wait bool
 	cmd := &cobra.Command{
-		Use: "remove NODE", Short: "take a node out of the cluster for good", Args: arguments(1, 1),
+		Use: "remove NODE", Short: "take a node out of the cluster for good", Args: command.Arguments(1, 1),
 		Long: `Moves a node's replicas to others and then ends its membership. The node may run or be
 lost for ever. The command refuses (exit 7) if the metadata or a stream would have no
 majority afterwards. A removed node can't come back with its old data, but it can join
 again with an empty data directory.`,
-		Example: examples("millrace cluster remove n3", "asks for the name first", "millrace cluster remove n3 --yes --wait", "in scripts"),
+		Example: command.Examples("millrace cluster remove n3", "asks for the name first", "millrace cluster remove n3 --yes --wait", "in scripts"),
 	}
 	l.addFlags(cmd, t)
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
@@ -238,12 +245,12 @@ again with an empty data directory.`,
 			return noMember(args[0], c)
 		}
 		if !yes {
-			warning := sentence("This moves %s of %s (%s) to other nodes, then ends its membership.", some(m.Replicas, "replica"), m.Node, m.State)
-			if err := confirm(t, warning, m.Node); err != nil {
+			warning := screen.Sprintf("This moves %s of %s (%s) to other nodes, then ends its membership.", output.Plural(m.Replicas, "replica"), m.Node, m.State)
+			if err := terminal.Confirm(t, warning, m.Node); err != nil {
 				return err
 			}
 		}
-		if err := l.call(cmd.Context(), "DELETE", "/api/v1/cluster/members/"+url.PathEscape(m.Node), nil, nil); err != nil {
+		if err := l.Call(cmd.Context(), "DELETE", "/api/v1/cluster/members/"+url.PathEscape(m.Node), nil, nil); err != nil {
 			return err
 		}
 		done := "leaving"
@@ -251,13 +258,13 @@ again with an empty data directory.`,
 			done = "removed"
 			if err := l.until(cmd.Context(), t, func(c admin.Cluster) (bool, string) {
 				m, still := member(c, args[0])
-				return !still, fmt.Sprintf("%s still has %s", m.Node, some(m.Replicas, "replica"))
+				return !still, fmt.Sprintf("%s still has %s", m.Node, output.Plural(m.Replicas, "replica"))
 			}); err != nil {
 				return err
 			}
 		}
-		return printOne(t.out, l.format, map[string]string{"node": args[0], "state": done}, func(w io.Writer) error {
-			_, err := say(w, "%s is %s\n", args[0], done)
+		return output.PrintOne(t.Out, l.format, map[string]string{"node": args[0], "state": done}, func(w io.Writer) error {
+			_, err := screen.Fprintf(w, "%s is %s\n", args[0], done)
 			return err
 		})
 	}
@@ -266,7 +273,7 @@ again with an empty data directory.`,
 
 // until looks at the cluster again and again until done says so; what it says
 // else is what is still to be done.
-func (l *look) until(ctx context.Context, t *terminal, done func(admin.Cluster) (bool, string)) error {
+func (l *apiFlags) until(ctx context.Context, t *terminal.Terminal, done func(admin.Cluster) (bool, string)) error {
 	last := ""
 	for {
 		c, err := l.cluster(ctx)
@@ -277,14 +284,14 @@ func (l *look) until(ctx context.Context, t *terminal, done func(admin.Cluster) 
 		if ok {
 			return nil
 		}
-		if lacks != last && t.errTTY {
-			fmt.Fprintln(t.err, lacks)
+		if lacks != last && t.ErrTTY {
+			fmt.Fprintln(t.Err, lacks)
 		}
 		last = lacks
 		select {
 		case <-time.After(pollPause):
 		case <-ctx.Done():
-			return fail(exitUnreachable, "not done yet: %s", lacks)
+			return exit.Fail(exit.Unreachable, "not done yet: %s", lacks)
 		}
 	}
 }
@@ -302,14 +309,14 @@ func noMember(name string, c admin.Cluster) error {
 	for _, m := range c.Members {
 		names = append(names, m.Node)
 	}
-	return fail(exitNotFound, "%q is no member of the cluster", name).because("its members are " + strings.Join(names, ", "))
+	return exit.Fail(exit.NotFound, "%q is no member of the cluster", name).Because("its members are " + strings.Join(names, ", "))
 }
 
-func clusterRecover(t *terminal) *cobra.Command {
+func clusterRecover(t *terminal.Terminal) *cobra.Command {
 	var dir, format string
 	var sure, look bool
 	cmd := &cobra.Command{
-		Use: "recover", Short: "go on with one node alone after a majority was lost for good", Args: arguments(0, 0),
+		Use: "recover", Short: "go on with one node alone after a majority was lost for good", Args: command.Arguments(0, 0),
 		Long: `Makes a stopped node the only one of its cluster. This is the last resort. Use it only if
 so many of the nodes that vote on metadata are lost for ever that no majority can come
 back.
@@ -320,44 +327,44 @@ nodes are no members any more. They must never come back with their old data, bu
 join again with an empty directory.
 
 Choose the node with the newest data, and start it afterwards as usual.`,
-		Example: examples(
+		Example: command.Examples(
 			"millrace cluster recover --data-dir /var/lib/millrace --dry-run", "what it would cost",
 			"millrace cluster recover --data-dir /var/lib/millrace", "asks for the node's name first"),
 	}
 	cmd.Flags().StringVar(&dir, "data-dir", "./millrace-data", "the stopped node's folder")
 	cmd.Flags().BoolVar(&sure, "i-understand-data-loss", false, "do not ask")
 	cmd.Flags().BoolVar(&look, "dry-run", false, "only say what it would cost")
-	addFormat(cmd, &format)
+	command.AddFormat(cmd, &format)
 	cmd.RunE = func(*cobra.Command, []string) error {
 		plan, err := cluster.PlanRecovery(dir)
 		if err != nil {
 			return recoveryProblem(err)
 		}
 		if look {
-			return printOne(t.out, format, plan, func(w io.Writer) error { return showRecovery(w, plan, "would be") })
+			return output.PrintOne(t.Out, format, plan, func(w io.Writer) error { return showRecovery(w, plan, "would be") })
 		}
 		if !sure {
 			var warning strings.Builder
 			_ = showRecovery(&warning, plan, "will be")
-			if !t.inTTY {
-				return usage("nobody is there to confirm:\n%s", paragraph(strings.TrimRight(warning.String(), "\n"))).suggest("--i-understand-data-loss   if it is meant")
+			if !t.InTTY {
+				return exit.Usage("nobody is there to confirm:\n%s", screen.Paragraph(strings.TrimRight(warning.String(), "\n"))).Suggest("--i-understand-data-loss   if it is meant")
 			}
-			if err := confirm(t, warning.String(), string(plan.Node)); err != nil {
+			if err := terminal.Confirm(t, warning.String(), string(plan.Node)); err != nil {
 				return err
 			}
 		}
 		if err := cluster.Recover(dir); err != nil {
 			return recoveryProblem(err)
 		}
-		return printOne(t.out, format, plan, func(w io.Writer) error { return showRecovery(w, plan, "are") })
+		return output.PrintOne(t.Out, format, plan, func(w io.Writer) error { return showRecovery(w, plan, "are") })
 	}
 	return cmd
 }
 
 func recoveryProblem(err error) error {
-	return fail(exitFailed, "the metadata can't be recovered: %w", err).
-		because("nothing was changed that a further try would not repeat").
-		suggest("stop the node first; --data-dir must be the folder that it was started with")
+	return exit.Fail(exit.Failed, "the metadata can't be recovered: %w", err).
+		Because("nothing was changed that a further try would not repeat").
+		Suggest("stop the node first; --data-dir must be the folder that it was started with")
 }
 
 func showRecovery(w io.Writer, r cluster.Recovery, tense string) error {
@@ -365,8 +372,8 @@ func showRecovery(w io.Writer, r cluster.Recovery, tense string) error {
 	for _, n := range r.GivenUp {
 		nodes = append(nodes, string(n))
 	}
-	_, err := say(w, "Node %s goes on alone as cluster %s.\nGiven up %s: %s\nStreams: %d kept, %d %s lost%s\n",
-		r.Node, r.Cluster, tense, or(strings.Join(nodes, ", "), "nobody"), r.Kept, len(r.Lost), tense, list(r.Lost))
+	_, err := screen.Fprintf(w, "Node %s goes on alone as cluster %s.\nGiven up %s: %s\nStreams: %d kept, %d %s lost%s\n",
+		r.Node, r.Cluster, tense, cmp.Or(strings.Join(nodes, ", "), "nobody"), r.Kept, len(r.Lost), tense, list(r.Lost))
 	return err
 }
 

@@ -11,11 +11,16 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/command"
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/output"
+	"github.com/millrace/millrace/cmd/millrace/remote"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
-func consumerCommand(t *terminal) *cobra.Command {
-	return group("consumer", "see how far consumers are, connected or not",
-		examples(
+func consumerCommand(t *terminal.Terminal) *cobra.Command {
+	return command.Group("consumer", "see how far consumers are, connected or not",
+		command.Examples(
 			"millrace consumer list", "who is connected and reads?",
 			"millrace consumer lag", "who is furthest behind?",
 			"millrace consumer lag --group billing", "one consumer on all of its streams",
@@ -30,16 +35,16 @@ type laggard struct {
 	admin.Reference
 }
 
-func consumerLag(t *terminal) *cobra.Command {
-	var q query
+func consumerLag(t *terminal.Terminal) *cobra.Command {
+	var q streamFlags
 	var reference, stream string
 	var over uint64
 	cmd := &cobra.Command{
-		Use: "lag", Short: "list readers of all streams, the furthest behind first", Args: arguments(0, 0),
+		Use: "lag", Short: "list readers of all streams, the furthest behind first", Args: command.Arguments(0, 0),
 		Long: `Lists every reference that has stored an offset, connected or not. The reader that is
 furthest behind comes first. LAG is how many messages it has not read, and BEHIND is how
 old the first of them is. Exits with 8 if a stream has no leader.`,
-		Example: examples(
+		Example: command.Examples(
 			"millrace consumer lag", "all virtual hosts",
 			"millrace consumer lag --group billing", "one reference",
 			"millrace consumer lag --lag-over 100000 -o name", "for scripts"),
@@ -64,19 +69,19 @@ old the first of them is. Exits with 8 if a stream has no leader.`,
 		if err := printLaggards(t, q.format, list); err != nil || len(unled) == 0 {
 			return err
 		}
-		return fail(exitDegraded, "there is no leader to ask of %s", strings.Join(unled, ", "))
+		return exit.Fail(exit.Degraded, "there is no leader to ask of %s", strings.Join(unled, ", "))
 	}
 	return cmd
 }
 
 // readers are those of all streams, or of one virtual host or stream.
-func (q *query) readers(ctx context.Context, vhost, stream string) (list []laggard, unled []string, err error) {
+func (q *streamFlags) readers(ctx context.Context, vhost, stream string) (list []laggard, unled []string, err error) {
 	path := "/api/v1/streams"
 	if vhost != "" {
 		path += "?vhost=" + url.QueryEscape(vhost)
 	}
 	var streams []admin.Stream
-	if err := q.call(ctx, "GET", path, nil, &streams); err != nil {
+	if err := q.Call(ctx, "GET", path, nil, &streams); err != nil {
 		return nil, nil, err
 	}
 	if stream != "" {
@@ -86,16 +91,16 @@ func (q *query) readers(ctx context.Context, vhost, stream string) (list []lagga
 }
 
 // laggards asks each stream's leader, and tells which streams have none.
-func (q *query) laggards(ctx context.Context, streams []admin.Stream) (list []laggard, unled []string, err error) {
+func (q *streamFlags) laggards(ctx context.Context, streams []admin.Stream) (list []laggard, unled []string, err error) {
 	for _, s := range streams {
 		var references []admin.Reference
-		err := q.call(ctx, "GET", streamPath(s.VHost, s.Name)+"/tracking?kind="+admin.KindOffset, nil, &references)
-		var p *problem
+		err := q.Call(ctx, "GET", remote.StreamPath(s.VHost, s.Name)+"/tracking?kind="+admin.KindOffset, nil, &references)
+		var p *exit.Problem
 		switch {
-		case errors.As(err, &p) && p.code == exitUnreachable && ctx.Err() == nil:
+		case errors.As(err, &p) && p.Code == exit.Unreachable && ctx.Err() == nil:
 			unled = append(unled, s.Name)
 			continue
-		case errors.As(err, &p) && p.code == exitNotFound:
+		case errors.As(err, &p) && p.Code == exit.NotFound:
 			continue // deleted meanwhile
 		case err != nil:
 			return nil, nil, err
@@ -108,11 +113,11 @@ func (q *query) laggards(ctx context.Context, streams []admin.Stream) (list []la
 	return list, unled, nil
 }
 
-func printLaggards(t *terminal, format string, list []laggard) error {
-	out := listing{columns: []column{left("REFERENCE"), left("STREAM"), right("LAG").named("lag_messages"), right("BEHIND").named("lag_ms"),
-		right("STORED").named("value"), right("UPDATED").named("age_ms"), left("STATE"), more(left("VHOST"))}}
+func printLaggards(t *terminal.Terminal, format string, list []laggard) error {
+	out := output.Listing{Columns: []output.Column{output.Left("REFERENCE"), output.Left("STREAM"), output.Right("LAG").Named("lag_messages"), output.Right("BEHIND").Named("lag_ms"),
+		output.Right("STORED").Named("value"), output.Right("UPDATED").Named("age_ms"), output.Left("STATE"), output.Wide(output.Left("VHOST"))}}
 	for _, l := range list {
-		out.add(l, l.Reference.Reference, l.Stream, counted(*l.Lag), behind(l.LagMS), counted(l.Value), ago(*l.AgeMS), referenceState(&l.Reference), l.VHost)
+		out.Add(l, l.Reference.Reference, l.Stream, output.CountCell(*l.Lag), behind(l.LagMS), output.CountCell(l.Value), ago(*l.AgeMS), referenceState(&l.Reference), l.VHost)
 	}
-	return out.print(t.out, format)
+	return out.Print(t.Out, format)
 }

@@ -9,16 +9,20 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/command"
+	"github.com/millrace/millrace/cmd/millrace/output"
+	"github.com/millrace/millrace/cmd/millrace/remote"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
 // groupQuery asks for groups of single active consumers.
 type groupQuery struct {
-	query
+	streamFlags
 	stream, group string
 }
 
-func (q *groupQuery) addFlags(cmd *cobra.Command, t *terminal) {
-	q.query.addFlags(cmd, t)
+func (q *groupQuery) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
+	q.streamFlags.addFlags(cmd, t)
 	anyVHost(cmd)
 	cmd.Flags().StringVar(&q.group, "group", "", "only groups of this name")
 	cmd.Flags().StringVar(&q.stream, "stream", "", "only on this stream")
@@ -32,20 +36,20 @@ func (q *groupQuery) ask(ctx context.Context, cmd *cobra.Command) (groups []admi
 	if q.stream != "" {
 		with.Set("stream", q.stream)
 	}
-	if err := q.call(ctx, "GET", "/api/v1/groups?"+with.Encode(), nil, &groups); err != nil {
+	if err := q.Call(ctx, "GET", "/api/v1/groups?"+with.Encode(), nil, &groups); err != nil {
 		return nil, err
 	}
 	return slices.DeleteFunc(groups, func(g admin.Group) bool { return q.group != "" && g.Name != q.group }), nil
 }
 
-func consumerGroups(t *terminal) *cobra.Command {
+func consumerGroups(t *terminal.Terminal) *cobra.Command {
 	var q groupQuery
 	cmd := &cobra.Command{
-		Use: "groups", Short: "list groups of single active consumers", Args: arguments(0, 0),
+		Use: "groups", Short: "list groups of single active consumers", Args: command.Arguments(0, 0),
 		Long: `Lists the groups of single active consumers. The members of a group read one stream under
 one name, from any node, and one of them is active at a time. consumer list -o wide says
 why each is active or waits.`,
-		Example: examples(
+		Example: command.Examples(
 			"millrace consumer groups", "all virtual hosts",
 			"millrace consumer groups --stream orders -o json", "with every member"),
 	}
@@ -60,8 +64,8 @@ why each is active or waits.`,
 	return cmd
 }
 
-func printGroups(t *terminal, format string, groups []admin.Group) error {
-	out := listing{columns: []column{left("GROUP"), left("STREAM"), right("PARTITION"), right("MEMBERS"), left("ACTIVE"), left("NODE"), more(left("VHOST"))}}
+func printGroups(t *terminal.Terminal, format string, groups []admin.Group) error {
+	out := output.Listing{Columns: []output.Column{output.Left("GROUP"), output.Left("STREAM"), output.Right("PARTITION"), output.Right("MEMBERS"), output.Left("ACTIVE"), output.Left("NODE"), output.Wide(output.Left("VHOST"))}}
 	for _, g := range groups {
 		partition, active, node := "-", "-", "-"
 		if g.Partition != nil {
@@ -72,24 +76,24 @@ func printGroups(t *terminal, format string, groups []admin.Group) error {
 				active, node = m.Connection, m.Node
 			}
 		}
-		out.add(g, g.Name, g.Stream, partition, strconv.Itoa(len(g.Members)), active, node, g.VHost)
+		out.Add(g, g.Name, g.Stream, partition, strconv.Itoa(len(g.Members)), active, node, g.VHost)
 	}
-	return out.print(t.out, format)
+	return out.Print(t.Out, format)
 }
 
-func consumerActivate(t *terminal) *cobra.Command {
-	var q query
+func consumerActivate(t *terminal.Terminal) *cobra.Command {
+	var q streamFlags
 	cmd := &cobra.Command{
-		Use: "activate STREAM REFERENCE", Short: "have a group of single active consumers decided anew", Args: arguments(2, 2),
+		Use: "activate STREAM REFERENCE", Short: "have a group of single active consumers decided anew", Args: command.Arguments(2, 2),
 		Long: `Makes the next member of a group active if the last one was told to stop and does not
 answer. The last one gets no messages meanwhile. If a member is active already, nothing
 changes.`,
-		Example: examples("millrace consumer activate orders billing", "billing is the name that its consumers share"),
+		Example: command.Examples("millrace consumer activate orders billing", "billing is the name that its consumers share"),
 	}
 	q.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var g admin.Group
-		if err := q.call(cmd.Context(), "POST", streamPath(q.vhost, args[0])+"/groups/activate", admin.ActivateGroup{Group: args[1]}, &g); err != nil {
+		if err := q.Call(cmd.Context(), "POST", remote.StreamPath(q.vhost, args[0])+"/groups/activate", admin.ActivateGroup{Group: args[1]}, &g); err != nil {
 			return err
 		}
 		return printGroups(t, q.format, []admin.Group{g})

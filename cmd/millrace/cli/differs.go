@@ -1,12 +1,16 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
 	"github.com/spf13/pflag"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/remote"
+	"github.com/millrace/millrace/cmd/millrace/screen"
 )
 
 // A stream that is there with other arguments may hold messages. The advice changes that
@@ -22,32 +26,32 @@ var changedBy = map[string]string{
 }
 
 // differs adds to the refusal of a create how to change the stream that is there.
-func (q *query) differs(ctx context.Context, refused error, name string, asked map[string]string, flags *pflag.FlagSet) error {
+func (q *streamFlags) differs(ctx context.Context, refused error, name string, asked map[string]string, flags *pflag.FlagSet) error {
 	var there admin.Stream
-	if err := q.call(ctx, "GET", streamPath(q.vhost, name), nil, &there); err != nil {
+	if err := q.Call(ctx, "GET", remote.StreamPath(q.vhost, name), nil, &there); err != nil {
 		return refused // nobody says any more in what it differs
 	}
-	stream := argument(name)
+	stream := screen.ShellWord(name)
 	if q.vhost != "/" {
-		stream += " --vhost " + argument(q.vhost)
+		stream += " --vhost " + screen.ShellWord(q.vhost)
 	}
 	limits := ""
 	var others []string
 	for _, d := range admin.Differences(there.Arguments, asked) {
 		switch d.Argument {
 		case "max-age":
-			limits += " --set max-age=" + or(flags.Lookup("max-age").Value.String(), "none")
+			limits += " --set max-age=" + cmp.Or(flags.Lookup("max-age").Value.String(), "none")
 		case "max-length-bytes":
-			limits += " --set max-bytes=" + or(flags.Lookup("max-bytes").Value.String(), "none")
+			limits += " --set max-bytes=" + cmp.Or(flags.Lookup("max-bytes").Value.String(), "none")
 		default:
 			others = append(others, strings.Replace(changedBy[d.Argument], "STREAM", stream, 1))
 		}
 	}
-	p := *explain(refused)
-	p.try = nil
+	p := *exit.Explain(refused)
+	p.Try = nil
 	if limits != "" {
 		set := "millrace stream retention " + stream + limits
-		p.suggest(set+" --dry-run    what would go then", set+"    change it")
+		p.Suggest(set+" --dry-run    what would go then", set+"    change it")
 	}
-	return p.suggest(others...)
+	return p.Suggest(others...)
 }

@@ -1,10 +1,9 @@
-// Package cli answers: what can be typed?
+// Package cli answers: which commands are there?
 //
-// Each command is a file named after its noun. A command parses its flags,
-// asks the node (its HTTP API, or the stream protocol through package client)
-// and prints a listing; results go to standard output, all else to standard
-// error. Errors are problems: what, why, what to try, and an exit code that
-// scripts can rely on.
+// Each command is in a file named after its noun; publish, consume and bench are in
+// package messages. A command parses its flags, asks a node through package remote, and
+// prints an output.Listing. Results go to standard output, and everything else goes to
+// standard error. A command fails with an exit.Problem.
 //
-// Read first: Main (root.go), problem (problem.go), listing (output.go).
+// Read first: Main (root.go), then streamCreate (stream.go).
 package cli

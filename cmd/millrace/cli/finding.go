@@ -6,6 +6,11 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/output"
+	"github.com/millrace/millrace/cmd/millrace/screen"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
 // A finding is what a check comes to. Its level is the exit code: 0, or
@@ -32,7 +37,7 @@ var findingStates = []string{"ok", "warning", "critical", "unknown"}
 // because adds a reason. The worst counts, and what is critical is worse than
 // what nobody knows.
 func (f *finding) because(level int, format string, args ...any) {
-	f.Reasons = append(f.Reasons, sentence(format, args...))
+	f.Reasons = append(f.Reasons, screen.Sprintf(format, args...))
 	if f.Level != checkCritical && (level > f.Level || level == checkCritical) {
 		f.Level = level
 	}
@@ -44,22 +49,22 @@ func (f *finding) figure(name string, value float64) {
 
 // checkFormats are those of --format.
 var checkFormats = map[string]func(io.Writer, *finding) error{
-	"text": findingText, "nagios": findingNagios, "json": func(w io.Writer, f *finding) error { return printJSON(w, f) },
+	"text": findingText, "nagios": findingNagios, "json": func(w io.Writer, f *finding) error { return output.PrintJSON(w, f) },
 	"prometheus": findingPrometheus,
 }
 
 // probing is what checks share: who is asked, and how the answer is written.
 type probing struct {
-	query
+	streamFlags
 	format string
 }
 
-func (p *probing) addFlags(cmd *cobra.Command, t *terminal) {
-	p.api.addFlags(cmd.Flags(), t)
+func (p *probing) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
+	p.API.AddFlags(cmd.Flags(), t)
 	cmd.Flags().StringVar(&p.format, "format", "text", "text, nagios, json or prometheus")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if checkFormats[p.format] == nil {
-			return usage("--format %s is no form of a check", p.format).suggest("one of text, nagios, json, prometheus")
+			return exit.Usage("--format %s is no form of a check", p.format).Suggest("one of text, nagios, json, prometheus")
 		}
 		return nil
 	}
@@ -72,19 +77,19 @@ func (p *probing) run(name, subject string, check func(*finding) error) error {
 		if f.Level != checkCritical {
 			f.Level = checkUnknown
 		}
-		f.Reasons = append(f.Reasons, explain(err).what)
+		f.Reasons = append(f.Reasons, exit.Explain(err).What)
 	}
 	f.State = findingStates[f.Level]
 	if len(f.Reasons) > 0 {
 		f.Summary = strings.Join(f.Reasons, "; ")
 	}
-	if err := checkFormats[p.format](p.t.out, &f); err != nil {
+	if err := checkFormats[p.format](p.Terminal.Out, &f); err != nil {
 		return err
 	}
 	if f.Level == 0 {
 		return nil
 	}
-	return &problem{code: f.Level, what: f.Summary, said: true}
+	return &exit.Problem{Code: f.Level, What: f.Summary, Reported: true}
 }
 
 func findingText(w io.Writer, f *finding) error {
@@ -97,7 +102,7 @@ func findingText(w io.Writer, f *finding) error {
 func findingNagios(w io.Writer, f *finding) error {
 	var figures []string
 	for _, v := range f.Figures {
-		figures = append(figures, v.Name+"="+decimal(v.Value))
+		figures = append(figures, v.Name+"="+output.Decimal(v.Value))
 	}
 	line := strings.ToUpper("millrace " + f.Check + " " + f.State)
 	_, err := fmt.Fprintf(w, "%s - %s | %s\n", line, strings.ReplaceAll(f.Summary, "|", "/"), strings.Join(figures, " "))
@@ -116,7 +121,7 @@ func findingPrometheus(w io.Writer, f *finding) error {
 		b.WriteString("# HELP millrace_check_figure What the check looked at.\n# TYPE millrace_check_figure gauge\n")
 	}
 	for _, v := range f.Figures {
-		fmt.Fprintf(&b, "millrace_check_figure{%s,figure=%q} %s\n", labels, v.Name, decimal(v.Value))
+		fmt.Fprintf(&b, "millrace_check_figure{%s,figure=%q} %s\n", labels, v.Name, output.Decimal(v.Value))
 	}
 	_, err := io.WriteString(w, b.String())
 	return err

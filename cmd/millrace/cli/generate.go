@@ -12,6 +12,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
 
+	"github.com/millrace/millrace/cmd/millrace/command"
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/output"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
 	"github.com/millrace/millrace/node/config"
 )
 
@@ -20,9 +24,9 @@ import (
 //go:embed millrace.service
 var unit string
 
-func generateCommand(t *terminal) *cobra.Command {
-	return group("generate", "write files for shells, manuals and services",
-		examples(
+func generateCommand(t *terminal.Terminal) *cobra.Command {
+	return command.Group("generate", "write files for shells, manuals and services",
+		command.Examples(
 			"source <(millrace generate completion bash)", "complete commands and flags in this shell",
 			"millrace generate man man", "a page for each command, in the folder man",
 			"millrace generate config >millrace.toml", "every setting, at its default",
@@ -33,12 +37,12 @@ func generateCommand(t *terminal) *cobra.Command {
 }
 
 // generateText is a subcommand that writes a text to standard output.
-func generateText(t *terminal, name, short, text string) *cobra.Command {
+func generateText(t *terminal.Terminal, name, short, text string) *cobra.Command {
 	return &cobra.Command{
-		Use: name, Short: short, Args: arguments(0, 0),
-		Example: examples("millrace generate "+name, ""),
+		Use: name, Short: short, Args: command.Arguments(0, 0),
+		Example: command.Examples("millrace generate "+name, ""),
 		RunE: func(*cobra.Command, []string) error {
-			_, err := io.WriteString(t.out, text)
+			_, err := io.WriteString(t.Out, text)
 			return err
 		},
 	}
@@ -52,29 +56,29 @@ var shells = map[string]func(*cobra.Command, io.Writer) error{
 	"powershell": (*cobra.Command).GenPowerShellCompletionWithDesc,
 }
 
-func generateCompletion(t *terminal) *cobra.Command {
+func generateCompletion(t *terminal.Terminal) *cobra.Command {
 	names := []string{"bash", "zsh", "fish", "powershell"}
 	return &cobra.Command{
-		Use: "completion " + strings.Join(names, "|"), Short: "a script that completes commands and flags in a shell", Args: arguments(1, 1),
+		Use: "completion " + strings.Join(names, "|"), Short: "a script that completes commands and flags in a shell", Args: command.Arguments(1, 1),
 		ValidArgs: names,
-		Example: examples(
+		Example: command.Examples(
 			"source <(millrace generate completion bash)", "in this shell",
 			"millrace generate completion zsh >\"${fpath[1]}/_millrace\"", "in every zsh",
 			"millrace generate completion fish >~/.config/fish/completions/millrace.fish", "in every fish"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			script, ok := shells[args[0]]
 			if !ok {
-				return usage("there is no completion for %q", args[0]).suggest("one of " + strings.Join(names, ", "))
+				return exit.Usage("there is no completion for %q", args[0]).Suggest("one of " + strings.Join(names, ", "))
 			}
-			return script(cmd.Root(), t.out)
+			return script(cmd.Root(), t.Out)
 		},
 	}
 }
 
-func generateMan(t *terminal) *cobra.Command {
+func generateMan(t *terminal.Terminal) *cobra.Command {
 	return &cobra.Command{
-		Use: "man FOLDER", Short: "a manual page for each command", Args: arguments(1, 1),
-		Example: examples("millrace generate man man && man -l man/millrace-stream-create.1", ""),
+		Use: "man FOLDER", Short: "a manual page for each command", Args: command.Arguments(1, 1),
+		Example: command.Examples("millrace generate man man && man -l man/millrace-stream-create.1", ""),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := os.MkdirAll(args[0], 0o755); err != nil {
 				return err
@@ -86,9 +90,9 @@ func generateMan(t *terminal) *cobra.Command {
 			}
 			pages, err := filepath.Glob(filepath.Join(args[0], "millrace*.1"))
 			if len(pages) == 0 {
-				return errors.Join(err, fail(exitFailed, "no page was written to %s", args[0]))
+				return errors.Join(err, exit.Fail(exit.Failed, "no page was written to %s", args[0]))
 			}
-			_, err = fmt.Fprintf(t.out, "%s in %s\n", some(len(pages), "page"), args[0])
+			_, err = fmt.Fprintf(t.Out, "%s in %s\n", output.Plural(len(pages), "page"), args[0])
 			return err
 		},
 	}

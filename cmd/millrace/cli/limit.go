@@ -11,6 +11,10 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cmd/millrace/command"
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/output"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
 // limitable is what limits can be set for.
@@ -27,7 +31,7 @@ A limit of 0 allows none. What is above a new limit stays: it refuses only what 
 The limits are RabbitMQ's, and begin to work once all nodes run a version that knows
 them.`
 
-func vhostLimitCommand(t *terminal) *cobra.Command {
+func vhostLimitCommand(t *terminal.Terminal) *cobra.Command {
 	return limitCommand(t, &limitable{
 		what: "virtual host", collection: "vhosts", example: "shop", names: catalog.VHostLimits,
 		meaning: map[string]string{
@@ -38,7 +42,7 @@ func vhostLimitCommand(t *terminal) *cobra.Command {
 	})
 }
 
-func userLimitCommand(t *terminal) *cobra.Command {
+func userLimitCommand(t *terminal.Terminal) *cobra.Command {
 	return limitCommand(t, &limitable{
 		what: "user", collection: "users", example: "billing", names: catalog.UserLimits,
 		meaning: map[string]string{
@@ -49,26 +53,26 @@ func userLimitCommand(t *terminal) *cobra.Command {
 	})
 }
 
-func limitCommand(t *terminal, of *limitable) *cobra.Command {
-	command := "millrace " + strings.TrimSuffix(of.collection, "s") + " limit"
-	return group("limit", "say how much a "+of.what+" may take", examples(
-		command+" set "+of.example+" --"+of.names[0]+" 100 --"+of.names[1]+" 50", "",
-		command+" list", "",
-		command+" clear "+of.example, "all of its limits"),
-		limitSet(t, of, command), limitClear(t, of, command), limitList(t, of, command))
+func limitCommand(t *terminal.Terminal, of *limitable) *cobra.Command {
+	prefix := "millrace " + strings.TrimSuffix(of.collection, "s") + " limit"
+	return command.Group("limit", "say how much a "+of.what+" may take", command.Examples(
+		prefix+" set "+of.example+" --"+of.names[0]+" 100 --"+of.names[1]+" 50", "",
+		prefix+" list", "",
+		prefix+" clear "+of.example, "all of its limits"),
+		limitSet(t, of, prefix), limitClear(t, of, prefix), limitList(t, of, prefix))
 }
 
 func (of *limitable) path(name string) string {
 	return "/api/v1/" + of.collection + "/" + url.PathEscape(name) + "/limits"
 }
 
-func limitSet(t *terminal, of *limitable, command string) *cobra.Command {
-	var l look
+func limitSet(t *terminal.Terminal, of *limitable, prefix string) *cobra.Command {
+	var l apiFlags
 	values := make([]int64, len(of.names))
 	cmd := &cobra.Command{
-		Use: "set NAME", Short: "set limits of a " + of.what, Args: arguments(1, 1),
+		Use: "set NAME", Short: "set limits of a " + of.what, Args: command.Arguments(1, 1),
 		Long:    of.about + " Limits that are not given stay as they are." + limitsAbout,
-		Example: examples(command+" set "+of.example+" --"+of.names[1]+" 50", ""),
+		Example: command.Examples(prefix+" set "+of.example+" --"+of.names[1]+" 50", ""),
 	}
 	l.addFlags(cmd, t)
 	for i, name := range of.names {
@@ -81,14 +85,14 @@ func limitSet(t *terminal, of *limitable, command string) *cobra.Command {
 				continue
 			}
 			if values[i] < 0 {
-				return usage("--%s is %d, but must be 0 or more", name, values[i]).suggest(command + " clear " + args[0] + " " + name)
+				return exit.Usage("--%s is %d, but must be 0 or more", name, values[i]).Suggest(prefix + " clear " + args[0] + " " + name)
 			}
 			limits[name] = values[i]
 		}
 		if len(limits) == 0 {
-			return usage("--%s is needed", strings.Join(of.names, " or --"))
+			return exit.Usage("--%s is needed", strings.Join(of.names, " or --"))
 		}
-		if err := l.call(cmd.Context(), http.MethodPut, of.path(args[0]), limits, nil); err != nil {
+		if err := l.Call(cmd.Context(), http.MethodPut, of.path(args[0]), limits, nil); err != nil {
 			return err
 		}
 		return l.done(t, limits, "%s: %s\n", args[0], of.show(limits))
@@ -107,19 +111,19 @@ func (of *limitable) show(limits admin.Limits) string {
 	return strings.Join(parts, ", ")
 }
 
-func limitClear(t *terminal, of *limitable, command string) *cobra.Command {
-	var l look
+func limitClear(t *terminal.Terminal, of *limitable, prefix string) *cobra.Command {
+	var l apiFlags
 	cmd := &cobra.Command{
-		Use: "clear NAME [LIMIT…]", Short: "take limits of a " + of.what + " away", Args: arguments(1, 1+len(of.names)),
+		Use: "clear NAME [LIMIT…]", Short: "take limits of a " + of.what + " away", Args: command.Arguments(1, 1+len(of.names)),
 		Long:    "Takes these limits of a " + of.what + " away, or all: " + strings.Join(of.names, ", ") + ".",
-		Example: examples(command+" clear "+of.example, "all of its limits", command+" clear "+of.example+" "+of.names[1], "one"),
+		Example: command.Examples(prefix+" clear "+of.example, "all of its limits", prefix+" clear "+of.example+" "+of.names[1], "one"),
 	}
 	l.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		names := args[1:]
 		for _, name := range names {
 			if !slices.Contains(of.names, name) {
-				return usage("%q is none of %s", name, strings.Join(of.names, ", "))
+				return exit.Usage("%q is none of %s", name, strings.Join(of.names, ", "))
 			}
 		}
 		query := ""
@@ -128,7 +132,7 @@ func limitClear(t *terminal, of *limitable, command string) *cobra.Command {
 		} else {
 			names = of.names
 		}
-		if err := l.call(cmd.Context(), http.MethodDelete, of.path(args[0])+query, nil, nil); err != nil {
+		if err := l.Call(cmd.Context(), http.MethodDelete, of.path(args[0])+query, nil, nil); err != nil {
 			return err
 		}
 		return l.done(t, map[string]any{"name": args[0], "cleared": names}, "%s has no %s any more\n", args[0], strings.Join(names, " or "))
@@ -136,11 +140,11 @@ func limitClear(t *terminal, of *limitable, command string) *cobra.Command {
 	return cmd
 }
 
-func limitList(t *terminal, of *limitable, command string) *cobra.Command {
-	var l look
+func limitList(t *terminal.Terminal, of *limitable, prefix string) *cobra.Command {
+	var l apiFlags
 	cmd := &cobra.Command{
-		Use: "list", Short: "list the limits that are set", Args: arguments(0, 0),
-		Example: examples(command+" list", "", command+" list -o json", "for scripts"),
+		Use: "list", Short: "list the limits that are set", Args: command.Arguments(0, 0),
+		Example: command.Examples(prefix+" list", "", prefix+" list -o json", "for scripts"),
 	}
 	l.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -149,12 +153,12 @@ func limitList(t *terminal, of *limitable, command string) *cobra.Command {
 			Limits admin.Limits `json:"limits"`
 		}
 		var all []entry
-		if err := l.call(cmd.Context(), http.MethodGet, "/api/v1/"+of.collection, nil, &all); err != nil {
+		if err := l.Call(cmd.Context(), http.MethodGet, "/api/v1/"+of.collection, nil, &all); err != nil {
 			return err
 		}
-		out := listing{columns: []column{left("NAME")}}
+		out := output.Listing{Columns: []output.Column{output.Left("NAME")}}
 		for _, name := range of.names {
-			out.columns = append(out.columns, right(strings.ToUpper(strings.ReplaceAll(name, "-", " "))))
+			out.Columns = append(out.Columns, output.Right(strings.ToUpper(strings.ReplaceAll(name, "-", " "))))
 		}
 		for _, e := range all {
 			if len(e.Limits) == 0 {
@@ -168,9 +172,9 @@ func limitList(t *terminal, of *limitable, command string) *cobra.Command {
 				}
 				cells = append(cells, cell)
 			}
-			out.add(e, cells...)
+			out.Add(e, cells...)
 		}
-		return out.print(t.out, l.format)
+		return out.Print(t.Out, l.format)
 	}
 	return cmd
 }

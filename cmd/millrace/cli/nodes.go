@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,22 +13,28 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/command"
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/output"
+	"github.com/millrace/millrace/cmd/millrace/remote"
+	"github.com/millrace/millrace/cmd/millrace/screen"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
-func nodeCommand(t *terminal) *cobra.Command {
-	return group("node", "look at one node, and take it out of service for a while",
-		examples(
+func nodeCommand(t *terminal.Terminal) *cobra.Command {
+	return command.Group("node", "look at one node, and take it out of service for a while",
+		command.Examples(
 			"millrace node info", "the one that is asked",
 			"millrace node drain n2 --wait", "move its leaders away before it is stopped",
 			"millrace node undrain n2", "it may lead again"),
 		nodeInfo(t), nodeDrain(t), nodeUndrain(t))
 }
 
-func nodeInfo(t *terminal) *cobra.Command {
-	var l look
+func nodeInfo(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
 	cmd := &cobra.Command{
-		Use: "info [NODE]", Short: "show one node", Args: arguments(0, 1),
-		Example: examples("millrace node info", "the one that is asked", "millrace node info n2", "another one, as the cluster sees it"),
+		Use: "info [NODE]", Short: "show one node", Args: command.Arguments(0, 1),
+		Example: command.Examples("millrace node info", "the one that is asked", "millrace node info n2", "another one, as the cluster sees it"),
 	}
 	l.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -43,27 +50,27 @@ func nodeInfo(t *terminal) *cobra.Command {
 		if !ok {
 			return noMember(name, c)
 		}
-		return printOne(t.out, l.format, m, func(w io.Writer) error { return showMember(w, m) })
+		return output.PrintOne(t.Out, l.format, m, func(w io.Writer) error { return showMember(w, m) })
 	}
 	return cmd
 }
 
 func showMember(w io.Writer, m admin.Member) error {
-	_, err := say(w, "Node       %s\nState      %s\nMetadata   %s\nStreams    leads %d, has a replica of %d\nStream     %s\nHTTP       %s\nNodes      %s\nRack       %s\nVersion    %s\nJoined     %s\n",
-		m.Node, stateOf(m), roleOf(m), m.Leaders, m.Replicas, or(m.Addresses["stream"], "-"), or(m.Addresses["http"], "-"),
-		or(m.Addresses["node"], "- (alone)"), or(m.Rack, "-"), or(m.Version, "-"), m.Joined.Format(time.DateTime))
+	_, err := screen.Fprintf(w, "Node       %s\nState      %s\nMetadata   %s\nStreams    leads %d, has a replica of %d\nStream     %s\nHTTP       %s\nNodes      %s\nRack       %s\nVersion    %s\nJoined     %s\n",
+		m.Node, stateOf(m), roleOf(m), m.Leaders, m.Replicas, cmp.Or(m.Addresses["stream"], "-"), cmp.Or(m.Addresses["http"], "-"),
+		cmp.Or(m.Addresses["node"], "- (alone)"), cmp.Or(m.Rack, "-"), cmp.Or(m.Version, "-"), m.Joined.Format(time.DateTime))
 	return err
 }
 
-func nodeDrain(t *terminal) *cobra.Command {
-	var l look
+func nodeDrain(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
 	var wait bool
 	cmd := &cobra.Command{
-		Use: "drain NODE", Short: "move leaders away from a node and give it nothing new", Args: arguments(1, 1),
+		Use: "drain NODE", Short: "move leaders away from a node and give it nothing new", Args: command.Arguments(1, 1),
 		Long: `Use this before you stop or upgrade a node. The streams that it leads get leaders on other
 nodes, one after the other and without a gap. The node also stops leading the metadata.
 Its replicas stay.`,
-		Example: examples("millrace node drain n2 --wait --wait-timeout 10m", "until it leads nothing", "millrace node undrain n2", "afterwards"),
+		Example: command.Examples("millrace node drain n2 --wait --wait-timeout 10m", "until it leads nothing", "millrace node undrain n2", "afterwards"),
 	}
 	l.addFlags(cmd, t)
 	cmd.Flags().BoolVar(&wait, "wait", false, "until it leads nothing any more, at most --wait-timeout")
@@ -79,7 +86,7 @@ Its replicas stay.`,
 			if err := l.until(ctx, t, func(now admin.Cluster) (bool, string) {
 				c = now
 				m, _ := member(c, args[0])
-				return m.Leaders == 0 && !m.Leader, fmt.Sprintf("%s still leads %s", m.Node, some(m.Leaders, "stream"))
+				return m.Leaders == 0 && !m.Leader, fmt.Sprintf("%s still leads %s", m.Node, output.Plural(m.Leaders, "stream"))
 			}); err != nil {
 				return err
 			}
@@ -89,11 +96,11 @@ Its replicas stay.`,
 	return cmd
 }
 
-func nodeUndrain(t *terminal) *cobra.Command {
-	var l look
+func nodeUndrain(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
 	cmd := &cobra.Command{
-		Use: "undrain NODE", Short: "let a drained node lead again", Args: arguments(1, 1),
-		Example: examples("millrace node undrain n2", ""),
+		Use: "undrain NODE", Short: "let a drained node lead again", Args: command.Arguments(1, 1),
+		Example: command.Examples("millrace node undrain n2", ""),
 	}
 	l.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -106,17 +113,17 @@ func nodeUndrain(t *terminal) *cobra.Command {
 	return cmd
 }
 
-func mark(cmd *cobra.Command, l *look, method, node string) (c admin.Cluster, err error) {
-	return c, l.call(cmd.Context(), method, "/api/v1/cluster/members/"+url.PathEscape(node)+"/drain", nil, &c)
+func mark(cmd *cobra.Command, l *apiFlags, method, node string) (c admin.Cluster, err error) {
+	return c, l.Call(cmd.Context(), method, "/api/v1/cluster/members/"+url.PathEscape(node)+"/drain", nil, &c)
 }
 
-func showMark(t *terminal, l *look, c admin.Cluster, node string) error {
+func showMark(t *terminal.Terminal, l *apiFlags, c admin.Cluster, node string) error {
 	m, ok := member(c, node)
 	if !ok {
 		return noMember(node, c)
 	}
-	return printOne(t.out, l.format, m, func(w io.Writer) error {
-		_, err := say(w, "%s is %s, leads %s\n", m.Node, stateOf(m), some(m.Leaders, "stream"))
+	return output.PrintOne(t.Out, l.format, m, func(w io.Writer) error {
+		_, err := screen.Fprintf(w, "%s is %s, leads %s\n", m.Node, stateOf(m), output.Plural(m.Leaders, "stream"))
 		return err
 	})
 }
@@ -127,11 +134,11 @@ type summary struct {
 	Node    admin.Status  `json:"node"` // that was asked
 }
 
-func statusCommand(t *terminal) *cobra.Command {
-	var l look
+func statusCommand(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
 	cmd := &cobra.Command{
-		Use: "status", Short: "show the cluster on one screen; exit 8 if it is degraded", Args: arguments(0, 0),
-		Example: examples("millrace status", "exit 0: all is well", "millrace status -o json", "for scripts"),
+		Use: "status", Short: "show the cluster on one screen; exit 8 if it is degraded", Args: command.Arguments(0, 0),
+		Example: command.Examples("millrace status", "exit 0: all is well", "millrace status -o json", "for scripts"),
 	}
 	l.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -140,10 +147,10 @@ func statusCommand(t *terminal) *cobra.Command {
 		if s.Cluster, err = l.lastKnown(cmd.Context()); err != nil {
 			return degradedIfNotReady(err)
 		}
-		if err := l.call(cmd.Context(), "GET", "/api/v1/status", nil, &s.Node); err != nil {
+		if err := l.Call(cmd.Context(), "GET", "/api/v1/status", nil, &s.Node); err != nil {
 			return err
 		}
-		if err := printOne(t.out, l.format, s, func(w io.Writer) error { return showStatus(w, s) }); err != nil {
+		if err := output.PrintOne(t.Out, l.format, s, func(w io.Writer) error { return showStatus(w, s) }); err != nil {
 			return err
 		}
 		if s.Cluster.Removed {
@@ -159,7 +166,7 @@ func statusCommand(t *terminal) *cobra.Command {
 			}
 		}
 		if len(problems) > 0 {
-			return fail(exitDegraded, "degraded: %s", strings.Join(problems, "; ")).suggest("millrace cluster members")
+			return exit.Fail(exit.Degraded, "degraded: %s", strings.Join(problems, "; ")).Suggest("millrace cluster members")
 		}
 		return nil
 	}
@@ -169,32 +176,32 @@ func statusCommand(t *terminal) *cobra.Command {
 // degradedIfNotReady gives the answer of a node that has not started yet the exit
 // code of a degraded cluster: for status this is no failure to reach the node.
 func degradedIfNotReady(err error) error {
-	if !errors.Is(err, errNotReady) {
+	if !errors.Is(err, remote.ErrNotReady) {
 		return err
 	}
-	p := *explain(err)
-	p.code = exitDegraded
+	p := *exit.Explain(err)
+	p.Code = exit.Degraded
 	return &p
 }
 
 func showStatus(w io.Writer, s summary) error {
 	c, n := s.Cluster, s.Node
 	if c.Removed {
-		_, err := say(w, "cluster  %s   %s is no member any more   version %s\n", c.ID, c.Node, n.Version)
+		_, err := screen.Fprintf(w, "cluster  %s   %s is no member any more   version %s\n", c.ID, c.Node, n.Version)
 		return err
 	}
 	var led []string
 	for _, m := range c.Members {
 		led = append(led, fmt.Sprintf("%s %d", m.Node, m.Leaders))
 	}
-	_, err := say(w, "cluster  %s   %d/%d nodes   metadata led by %s (term %d)   version %s\n"+
+	_, err := screen.Fprintf(w, "cluster  %s   %d/%d nodes   metadata led by %s (term %d)   version %s\n"+
 		"streams  %d (leaders %s)   under-replicated %d   without leader %d\n"+
 		"node     %s   up %s   connections %d   publishers %d   subscriptions %d\n"+
 		"disk     %s free of %s (%s)%s\n",
-		c.ID, up(c), len(c.Members), or(c.Leader, "nobody"), c.Term, n.Version,
+		c.ID, up(c), len(c.Members), cmp.Or(c.Leader, "nobody"), c.Term, n.Version,
 		c.Streams, strings.Join(led, " · "), c.UnderReplicated, c.WithoutLeader,
-		n.Node, period(time.Since(n.Started)), n.Connections, n.Publishers, n.Subscriptions,
-		size(n.Disk.FreeBytes), size(n.Disk.TotalBytes), n.Disk.Level, began(&n.Disk))
+		n.Node, output.Period(time.Since(n.Started)), n.Connections, n.Publishers, n.Subscriptions,
+		output.Size(n.Disk.FreeBytes), output.Size(n.Disk.TotalBytes), n.Disk.Level, began(&n.Disk))
 	return err
 }
 

@@ -10,6 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write the page of commands anew")
@@ -34,7 +36,7 @@ func TestPage(t *testing.T) {
 
 func commandsPage() string {
 	var b strings.Builder
-	all := commandsOf(newRoot(&terminal{getenv: func(string) string { return "" }}))
+	all := commandsOf(newRoot(&terminal.Terminal{Getenv: func(string) string { return "" }}))
 	b.WriteString("# Commands\n\n`make docs` writes this page. `millrace COMMAND --help` has examples.\n\n## Flags of many commands\n\n")
 	shared := pflag.NewFlagSet("", pflag.ContinueOnError)
 	for _, c := range all {

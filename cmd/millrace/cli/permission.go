@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"net/url"
 	"strconv"
 	"strings"
@@ -9,11 +10,16 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/command"
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/output"
+	"github.com/millrace/millrace/cmd/millrace/screen"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
-func permissionCommand(t *terminal) *cobra.Command {
-	return group("permission", "say what users may do in virtual hosts",
-		examples(
+func permissionCommand(t *terminal.Terminal) *cobra.Command {
+	return command.Group("permission", "say what users may do in virtual hosts",
+		command.Examples(
 			"millrace permission set billing --read '^orders$'", "read the stream orders",
 			"millrace permission set shop --write '^orders' --configure '^orders'", "make, fill and delete streams that begin so",
 			"millrace permission list --of billing", "",
@@ -33,17 +39,17 @@ func vhostOf(args []string) string {
 	return "/"
 }
 
-func permissionSet(t *terminal) *cobra.Command {
-	var l look
+func permissionSet(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
 	var p admin.Patterns
 	cmd := &cobra.Command{
-		Use: "set USER [VHOST]", Short: "say what a user may do in a virtual host", Args: arguments(1, 2),
+		Use: "set USER [VHOST]", Short: "say what a user may do in a virtual host", Args: command.Arguments(1, 2),
 		Long: `Says what a user may do with the streams and super streams of a virtual host (/ unless
 you name one). Each permission is a regular expression that is searched anywhere in a
 name: '^orders$' allows that stream alone, '.*' all. If you leave a pattern out, it allows
 nothing. The command replaces all three patterns. Open connections lose at once what the
 user may not do any more.`,
-		Example: examples("millrace permission set billing --read '^orders$'", "in /",
+		Example: command.Examples("millrace permission set billing --read '^orders$'", "in /",
 			"millrace permission set admin test --configure '.*' --write '.*' --read '.*'", "everything in the virtual host test"),
 	}
 	l.addFlags(cmd, t)
@@ -53,9 +59,9 @@ user may not do any more.`,
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		vhost := vhostOf(args)
 		if !cmd.Flags().Changed("configure") && !cmd.Flags().Changed("write") && !cmd.Flags().Changed("read") {
-			return usage("--configure, --write or --read is needed").suggest("--read '^orders$'    let it read that stream", "--read ''    let it in, to do nothing")
+			return exit.Usage("--configure, --write or --read is needed").Suggest("--read '^orders$'    let it read that stream", "--read ''    let it in, to do nothing")
 		}
-		if err := l.call(cmd.Context(), "PUT", permissionPath(vhost, args[0]), p, nil); err != nil {
+		if err := l.Call(cmd.Context(), "PUT", permissionPath(vhost, args[0]), p, nil); err != nil {
 			return err
 		}
 		set := admin.Permission{User: args[0], VHost: vhost, Configure: p.Configure, Write: p.Write, Read: p.Read}
@@ -64,14 +70,14 @@ user may not do any more.`,
 	return cmd
 }
 
-func pattern(text string) string { return or(text, "nothing") }
+func pattern(text string) string { return cmp.Or(text, "nothing") }
 
-func permissionList(t *terminal) *cobra.Command {
-	var l look
+func permissionList(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
 	var vhost, of string
 	cmd := &cobra.Command{
-		Use: "list", Short: "list who may do what", Args: arguments(0, 0),
-		Example: examples("millrace permission list", "", "millrace permission list --of billing -o json", "of one user, for scripts"),
+		Use: "list", Short: "list who may do what", Args: command.Arguments(0, 0),
+		Example: command.Examples("millrace permission list", "", "millrace permission list --of billing -o json", "of one user, for scripts"),
 	}
 	l.addFlags(cmd, t)
 	cmd.Flags().StringVar(&vhost, "vhost", "", "in this virtual host alone")
@@ -85,29 +91,29 @@ func permissionList(t *terminal) *cobra.Command {
 			query.Set("user", of)
 		}
 		var list []admin.Permission
-		if err := l.call(cmd.Context(), "GET", "/api/v1/permissions?"+query.Encode(), nil, &list); err != nil {
+		if err := l.Call(cmd.Context(), "GET", "/api/v1/permissions?"+query.Encode(), nil, &list); err != nil {
 			return err
 		}
-		out := listing{columns: []column{left("USER"), left("VHOST"), left("CONFIGURE"), left("WRITE"), left("READ")}}
+		out := output.Listing{Columns: []output.Column{output.Left("USER"), output.Left("VHOST"), output.Left("CONFIGURE"), output.Left("WRITE"), output.Left("READ")}}
 		for _, p := range list {
-			out.add(p, p.User, p.VHost, or(p.Configure, "-"), or(p.Write, "-"), or(p.Read, "-"))
+			out.Add(p, p.User, p.VHost, cmp.Or(p.Configure, "-"), cmp.Or(p.Write, "-"), cmp.Or(p.Read, "-"))
 		}
-		return out.print(t.out, l.format)
+		return out.Print(t.Out, l.format)
 	}
 	return cmd
 }
 
-func permissionClear(t *terminal) *cobra.Command {
-	var l look
+func permissionClear(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
 	cmd := &cobra.Command{
-		Use: "clear USER [VHOST]", Short: "take a user's access to a virtual host away", Args: arguments(1, 2),
+		Use: "clear USER [VHOST]", Short: "take a user's access to a virtual host away", Args: command.Arguments(1, 2),
 		Long:    "Takes a user's access to a virtual host (/ unless named) away. Its connections there are closed.",
-		Example: examples("millrace permission clear billing", ""),
+		Example: command.Examples("millrace permission clear billing", ""),
 	}
 	l.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		vhost := vhostOf(args)
-		if err := l.call(cmd.Context(), "DELETE", permissionPath(vhost, args[0]), nil, nil); err != nil {
+		if err := l.Call(cmd.Context(), "DELETE", permissionPath(vhost, args[0]), nil, nil); err != nil {
 			return err
 		}
 		return l.done(t, map[string]string{"cleared": args[0], "vhost": vhost}, "%s has no access to %s any more\n", args[0], vhost)
@@ -115,22 +121,22 @@ func permissionClear(t *terminal) *cobra.Command {
 	return cmd
 }
 
-func vhostCommand(t *terminal) *cobra.Command {
-	return group("vhost", "add, list and delete virtual hosts: name spaces for streams",
-		examples("millrace vhost add test", "", "millrace vhost list", "", "millrace vhost delete test", "asks for the name first"),
+func vhostCommand(t *terminal.Terminal) *cobra.Command {
+	return command.Group("vhost", "add, list and delete virtual hosts: name spaces for streams",
+		command.Examples("millrace vhost add test", "", "millrace vhost list", "", "millrace vhost delete test", "asks for the name first"),
 		vhostAdd(t), vhostList(t), vhostDelete(t), vhostLimitCommand(t))
 }
 
-func vhostAdd(t *terminal) *cobra.Command {
-	var l look
+func vhostAdd(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
 	cmd := &cobra.Command{
-		Use: "add NAME", Short: "make a virtual host", Args: arguments(1, 1),
+		Use: "add NAME", Short: "make a virtual host", Args: command.Arguments(1, 1),
 		Long:    "Makes a virtual host. You may do everything in it; other users need a permission.",
-		Example: examples("millrace vhost add test", "", "millrace permission set billing test --read '.*'", "let a user in"),
+		Example: command.Examples("millrace vhost add test", "", "millrace permission set billing test --read '.*'", "let a user in"),
 	}
 	l.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := l.call(cmd.Context(), "POST", "/api/v1/vhosts", admin.NewVHost{Name: args[0]}, nil); err != nil {
+		if err := l.Call(cmd.Context(), "POST", "/api/v1/vhosts", admin.NewVHost{Name: args[0]}, nil); err != nil {
 			return err
 		}
 		return l.done(t, map[string]string{"created": args[0]}, "created virtual host %s\n", args[0])
@@ -138,51 +144,51 @@ func vhostAdd(t *terminal) *cobra.Command {
 	return cmd
 }
 
-func vhostList(t *terminal) *cobra.Command {
-	var l look
+func vhostList(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
 	cmd := &cobra.Command{
-		Use: "list", Short: "list virtual hosts", Args: arguments(0, 0),
-		Example: examples("millrace vhost list", ""),
+		Use: "list", Short: "list virtual hosts", Args: command.Arguments(0, 0),
+		Example: command.Examples("millrace vhost list", ""),
 	}
 	l.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var list []admin.VHost
-		if err := l.call(cmd.Context(), "GET", "/api/v1/vhosts", nil, &list); err != nil {
+		if err := l.Call(cmd.Context(), "GET", "/api/v1/vhosts", nil, &list); err != nil {
 			return err
 		}
-		out := listing{columns: []column{left("NAME"), right("STREAMS"), right("SUPER STREAMS"), left("USERS"), left("CREATED")}}
+		out := output.Listing{Columns: []output.Column{output.Left("NAME"), output.Right("STREAMS"), output.Right("SUPER STREAMS"), output.Left("USERS"), output.Left("CREATED")}}
 		for _, v := range list {
-			out.add(v, v.Name, strconv.Itoa(v.Streams), strconv.Itoa(v.SuperStreams), or(strings.Join(v.Users, ","), "-"), v.Created.Format(time.DateTime))
+			out.Add(v, v.Name, strconv.Itoa(v.Streams), strconv.Itoa(v.SuperStreams), cmp.Or(strings.Join(v.Users, ","), "-"), v.Created.Format(time.DateTime))
 		}
-		return out.print(t.out, l.format)
+		return out.Print(t.Out, l.format)
 	}
 	return cmd
 }
 
-func vhostDelete(t *terminal) *cobra.Command {
-	var l look
+func vhostDelete(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "delete NAME", Short: "delete a virtual host with all its streams", Args: arguments(1, 1),
+		Use: "delete NAME", Short: "delete a virtual host with all its streams", Args: command.Arguments(1, 1),
 		Long:    "Deletes a virtual host with its streams, their messages, and its permissions.\nConnections to it are closed.",
-		Example: examples("millrace vhost delete test", "asks for the name first", "millrace vhost delete test --yes", "in scripts"),
+		Example: command.Examples("millrace vhost delete test", "asks for the name first", "millrace vhost delete test --yes", "in scripts"),
 	}
 	l.addFlags(cmd, t)
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var list []admin.VHost
-		if err := l.call(cmd.Context(), "GET", "/api/v1/vhosts", nil, &list); err != nil {
+		if err := l.Call(cmd.Context(), "GET", "/api/v1/vhosts", nil, &list); err != nil {
 			return err
 		}
 		for _, v := range list {
 			if v.Name == args[0] && !yes {
-				warning := sentence("This deletes virtual host %s with %s and all their messages.", v.Name, some(v.Streams, "stream"))
-				if err := confirm(t, warning, v.Name); err != nil {
+				warning := screen.Sprintf("This deletes virtual host %s with %s and all their messages.", v.Name, output.Plural(v.Streams, "stream"))
+				if err := terminal.Confirm(t, warning, v.Name); err != nil {
 					return err
 				}
 			}
 		}
-		if err := l.call(cmd.Context(), "DELETE", "/api/v1/vhosts/"+url.PathEscape(args[0]), nil, nil); err != nil {
+		if err := l.Call(cmd.Context(), "DELETE", "/api/v1/vhosts/"+url.PathEscape(args[0]), nil, nil); err != nil {
 			return err
 		}
 		return l.done(t, map[string]string{"deleted": args[0]}, "deleted virtual host %s\n", args[0])

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -11,21 +12,27 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/command"
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/output"
+	"github.com/millrace/millrace/cmd/millrace/remote"
+	"github.com/millrace/millrace/cmd/millrace/screen"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
-func replicaList(t *terminal) *cobra.Command {
-	var q query
+func replicaList(t *terminal.Terminal) *cobra.Command {
+	var q streamFlags
 	cmd := &cobra.Command{
-		Use: "list STREAM", Short: "show where a stream's replicas are, and how far", Args: arguments(1, 1),
+		Use: "list STREAM", Short: "show where a stream's replicas are, and how far", Args: command.Arguments(1, 1),
 		Long: `Shows where a stream's replicas are, and how far each one is. A replica that COUNTS can be
 part of the majority that confirms messages and elects leaders. The others are being filled
 or removed. COMMITTED and BEHIND are in chunks. A "-" stands for an unknown figure.`,
-		Example: examples("millrace replica list orders", "", "millrace replica list orders -o name", "the nodes alone"),
+		Example: command.Examples("millrace replica list orders", "", "millrace replica list orders -o name", "the nodes alone"),
 	}
 	q.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var list []admin.Replica
-		if err := q.call(cmd.Context(), "GET", streamPath(q.vhost, args[0])+"/replicas", nil, &list); err != nil {
+		if err := q.Call(cmd.Context(), "GET", remote.StreamPath(q.vhost, args[0])+"/replicas", nil, &list); err != nil {
 			return err
 		}
 		return printReplicas(t, q.format, list)
@@ -33,9 +40,9 @@ or removed. COMMITTED and BEHIND are in chunks. A "-" stands for an unknown figu
 	return cmd
 }
 
-func printReplicas(t *terminal, format string, list []admin.Replica) error {
-	out := listing{columns: []column{left("NODE"), left("STATE"), left("COUNTS"), right("NEXT OFFSET"), right("COMMITTED").named("committed_lsn"),
-		right("BEHIND").named("behind_chunks"), right("DISK").named("disk_bytes"), right("DAMAGED").named("damaged_segments")}}
+func printReplicas(t *terminal.Terminal, format string, list []admin.Replica) error {
+	out := output.Listing{Columns: []output.Column{output.Left("NODE"), output.Left("STATE"), output.Left("COUNTS"), output.Right("NEXT OFFSET"), output.Right("COMMITTED").Named("committed_lsn"),
+		output.Right("BEHIND").Named("behind_chunks"), output.Right("DISK").Named("disk_bytes"), output.Right("DAMAGED").Named("damaged_segments")}}
 	for _, r := range list {
 		counts := "no"
 		if r.Voter {
@@ -45,28 +52,28 @@ func printReplicas(t *terminal, format string, list []admin.Replica) error {
 		if r.DiskAlarm {
 			state += ", disk alarm"
 		}
-		out.add(r, r.Node, state, counts, known(r.NextOffset, counted), known(r.CommittedLSN, counted), known(r.Behind, counted), known(r.DiskBytes, sized), known(r.Damaged, counted))
+		out.Add(r, r.Node, state, counts, output.OptionalCell(r.NextOffset, output.CountCell), output.OptionalCell(r.CommittedLSN, output.CountCell), output.OptionalCell(r.Behind, output.CountCell), output.OptionalCell(r.DiskBytes, output.SizeCell), output.OptionalCell(r.Damaged, output.CountCell))
 	}
-	return out.print(t.out, format)
+	return out.Print(t.Out, format)
 }
 
 // change is a command that changes where replicas are, and may wait for it.
 type change struct {
-	query
+	streamFlags
 	wait bool
 }
 
-func (c *change) addFlags(cmd *cobra.Command, t *terminal) {
-	c.query.addFlags(cmd, t)
+func (c *change) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
+	c.streamFlags.addFlags(cmd, t)
 	cmd.Flags().BoolVar(&c.wait, "wait", false, "until it is done, at most --wait-timeout")
 	cmd.Flags().Duration("wait-timeout", time.Hour, "how long --wait waits")
 }
 
 // do asks for a change; done tells when it is, and what is lacking.
-func (c *change) do(cmd *cobra.Command, t *terminal, method, stream, path string, done func([]admin.Replica) (bool, string)) error {
+func (c *change) do(cmd *cobra.Command, t *terminal.Terminal, method, stream, path string, done func([]admin.Replica) (bool, string)) error {
 	var list []admin.Replica
-	at := streamPath(c.vhost, stream) + "/replicas"
-	if err := c.call(cmd.Context(), method, at+path, nil, &list); err != nil {
+	at := remote.StreamPath(c.vhost, stream) + "/replicas"
+	if err := c.Call(cmd.Context(), method, at+path, nil, &list); err != nil {
 		return err
 	}
 	if c.wait {
@@ -83,25 +90,25 @@ func (c *change) do(cmd *cobra.Command, t *terminal, method, stream, path string
 	return printReplicas(t, c.format, list)
 }
 
-func (c *change) until(ctx context.Context, t *terminal, path string, done func([]admin.Replica) (bool, string)) (list []admin.Replica, err error) {
+func (c *change) until(ctx context.Context, t *terminal.Terminal, path string, done func([]admin.Replica) (bool, string)) (list []admin.Replica, err error) {
 	last := ""
 	for {
 		list = nil
-		if err := c.call(ctx, "GET", path, nil, &list); err != nil {
+		if err := c.Call(ctx, "GET", path, nil, &list); err != nil {
 			return nil, err
 		}
 		ok, lacks := done(list)
 		if ok {
 			return list, nil
 		}
-		if lacks != last && t.errTTY {
-			fmt.Fprintln(t.err, lacks)
+		if lacks != last && t.ErrTTY {
+			fmt.Fprintln(t.Err, lacks)
 		}
 		last = lacks
 		select {
 		case <-time.After(pollPause):
 		case <-ctx.Done():
-			return nil, fail(exitUnreachable, "not done yet: %s", lacks)
+			return nil, exit.Fail(exit.Unreachable, "not done yet: %s", lacks)
 		}
 	}
 }
@@ -122,7 +129,7 @@ func counting(node string) func([]admin.Replica) (bool, string) {
 		if r.Behind != nil {
 			behind = fmt.Sprintf(", %d chunks behind", *r.Behind)
 		}
-		return r.Voter, fmt.Sprintf("%s is %s%s", node, or(r.State, "not there yet"), behind)
+		return r.Voter, fmt.Sprintf("%s is %s%s", node, cmp.Or(r.State, "not there yet"), behind)
 	}
 }
 
@@ -134,14 +141,14 @@ func gone(node string) func([]admin.Replica) (bool, string) {
 	}
 }
 
-func replicaAdd(t *terminal) *cobra.Command {
+func replicaAdd(t *terminal.Terminal) *cobra.Command {
 	var c change
 	cmd := &cobra.Command{
-		Use: "add STREAM NODE", Short: "give a stream a replica on one more node", Args: arguments(2, 2),
+		Use: "add STREAM NODE", Short: "give a stream a replica on one more node", Args: command.Arguments(2, 2),
 		Long: `The leader fills the new replica while the stream goes on. The replica counts for confirms
 and elections once it has caught up. The command refuses (exit 7) while another replica of
 the stream catches up or is removed, or if the node is down or drained.`,
-		Example: examples("millrace replica add orders n4", "", "millrace replica add orders n4 --wait", "until it counts"),
+		Example: command.Examples("millrace replica add orders n4", "", "millrace replica add orders n4 --wait", "until it counts"),
 	}
 	c.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -150,21 +157,21 @@ the stream catches up or is removed, or if the node is down or drained.`,
 	return cmd
 }
 
-func replicaRemove(t *terminal) *cobra.Command {
+func replicaRemove(t *terminal.Terminal) *cobra.Command {
 	var c change
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "remove STREAM NODE", Short: "take a stream's replica from a node", Args: arguments(2, 2),
+		Use: "remove STREAM NODE", Short: "take a stream's replica from a node", Args: command.Arguments(2, 2),
 		Long: `The node may run or be lost for ever. If the replica leads, another one takes over first.
 The command refuses (exit 7) if the stream would have no majority of replicas that answer.
 The node deletes the replica's files, at once or when it comes back.`,
-		Example: examples("millrace replica remove orders n3", "asks for the stream's name first", "millrace replica remove orders n3 --yes --wait", "in scripts"),
+		Example: command.Examples("millrace replica remove orders n3", "asks for the stream's name first", "millrace replica remove orders n3 --yes --wait", "in scripts"),
 	}
 	c.addFlags(cmd, t)
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !yes {
-			if err := confirm(t, sentence("This deletes the replica of %s on %s.", args[0], args[1]), args[0]); err != nil {
+			if err := terminal.Confirm(t, screen.Sprintf("This deletes the replica of %s on %s.", args[0], args[1]), args[0]); err != nil {
 				return err
 			}
 		}
@@ -173,13 +180,13 @@ The node deletes the replica's files, at once or when it comes back.`,
 	return cmd
 }
 
-func replicaMove(t *terminal) *cobra.Command {
+func replicaMove(t *terminal.Terminal) *cobra.Command {
 	var c change
 	cmd := &cobra.Command{
-		Use: "move STREAM FROM TO", Short: "have a node take another one's place", Args: arguments(3, 3),
+		Use: "move STREAM FROM TO", Short: "have a node take another one's place", Args: command.Arguments(3, 3),
 		Long: `Adds a replica on TO, and removes the one on FROM once the new one counts. So the stream
 never has fewer replicas than before. FROM may be lost for ever.`,
-		Example: examples("millrace replica move orders n1 n4 --wait", "until n1 has none any more"),
+		Example: command.Examples("millrace replica move orders n1 n4 --wait", "until n1 has none any more"),
 	}
 	c.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -194,37 +201,37 @@ never has fewer replicas than before. FROM may be lost for ever.`,
 	return cmd
 }
 
-func replicaTransfer(t *terminal) *cobra.Command {
-	var q query
+func replicaTransfer(t *terminal.Terminal) *cobra.Command {
+	var q streamFlags
 	cmd := &cobra.Command{
-		Use: "transfer STREAM NODE", Short: "have a stream led from another node", Args: arguments(2, 2),
+		Use: "transfer STREAM NODE", Short: "have a stream led from another node", Args: command.Arguments(2, 2),
 		Long: `The leader commits all its messages before NODE takes over, so nothing is lost. NODE must
 have a replica that counts.`,
-		Example: examples("millrace replica transfer orders n2", ""),
+		Example: command.Examples("millrace replica transfer orders n2", ""),
 	}
 	q.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var s admin.Stream
-		if err := q.call(cmd.Context(), "PUT", streamPath(q.vhost, args[0])+"/leader", admin.LeaderRequest{Node: args[1]}, &s); err != nil {
+		if err := q.Call(cmd.Context(), "PUT", remote.StreamPath(q.vhost, args[0])+"/leader", admin.LeaderRequest{Node: args[1]}, &s); err != nil {
 			return err
 		}
-		return printOne(t.out, q.format, s, func(w io.Writer) error {
-			_, err := say(w, "%s leads %s\n", or(s.Leader, "nobody yet"), s.Name)
+		return output.PrintOne(t.Out, q.format, s, func(w io.Writer) error {
+			_, err := screen.Fprintf(w, "%s leads %s\n", cmp.Or(s.Leader, "nobody yet"), s.Name)
 			return err
 		})
 	}
 	return cmd
 }
 
-func replicaBalance(t *terminal) *cobra.Command {
-	var l look
+func replicaBalance(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
 	var leaders, all, dry bool
 	cmd := &cobra.Command{
-		Use: "balance", Short: "even out leaders, or replicas too, over the nodes", Args: arguments(0, 0),
+		Use: "balance", Short: "even out leaders, or replicas too, over the nodes", Args: command.Arguments(0, 0),
 		Long: `Moves leaders until all nodes lead about the same number of streams. With --all it moves
 replicas too, but never two of a stream into one rack. The command starts the moves and
 does not wait for their end. Nodes that are down or drained get nothing.`,
-		Example: examples("millrace replica balance --dry-run", "what it would do", "millrace replica balance --all", "replicas too"),
+		Example: command.Examples("millrace replica balance --dry-run", "what it would do", "millrace replica balance --all", "replicas too"),
 	}
 	l.addFlags(cmd, t)
 	cmd.Flags().BoolVar(&leaders, "leaders", false, "leaders alone (the default)")
@@ -233,16 +240,16 @@ does not wait for their end. Nodes that are down or drained get nothing.`,
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		what := "leaders"
 		if leaders && all {
-			return usage("--leaders and --all exclude each other").suggest("--all   leaders and replicas")
+			return exit.Usage("--leaders and --all exclude each other").Suggest("--all   leaders and replicas")
 		}
 		if all {
 			what = "all"
 		}
 		var b admin.Balance
-		if err := l.call(cmd.Context(), "POST", fmt.Sprintf("/api/v1/cluster/balance?what=%s&dry_run=%t", what, dry), nil, &b); err != nil {
+		if err := l.Call(cmd.Context(), "POST", fmt.Sprintf("/api/v1/cluster/balance?what=%s&dry_run=%t", what, dry), nil, &b); err != nil {
 			return err
 		}
-		return printOne(t.out, l.format, b, func(w io.Writer) error { return showBalance(w, b) })
+		return output.PrintOne(t.Out, l.format, b, func(w io.Writer) error { return showBalance(w, b) })
 	}
 	return cmd
 }
@@ -257,13 +264,13 @@ func showBalance(w io.Writer, b admin.Balance) error {
 		list []admin.Move
 	}{{"leader", b.Leaders}, {"replica", b.Replicas}} {
 		for _, m := range kind.list {
-			if _, err := say(w, "%s of %s %s from %s to %s\n", kind.what, m.Stream, verb, m.From, m.To); err != nil {
+			if _, err := screen.Fprintf(w, "%s of %s %s from %s to %s\n", kind.what, m.Stream, verb, m.From, m.To); err != nil {
 				return err
 			}
 		}
 	}
 	if b.Later > 0 {
-		if _, err := say(w, "%d more replicas have to wait for these; ask again once they are done\n", b.Later); err != nil {
+		if _, err := screen.Fprintf(w, "%d more replicas have to wait for these; ask again once they are done\n", b.Later); err != nil {
 			return err
 		}
 	}

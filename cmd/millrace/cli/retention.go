@@ -12,15 +12,21 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/command"
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/output"
+	"github.com/millrace/millrace/cmd/millrace/remote"
+	"github.com/millrace/millrace/cmd/millrace/screen"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
 	"github.com/millrace/millrace/usertext"
 )
 
-func streamRetention(t *terminal) *cobra.Command {
-	var q query
+func streamRetention(t *terminal.Terminal) *cobra.Command {
+	var q streamFlags
 	var set []string
 	var run, dry bool
 	cmd := &cobra.Command{
-		Use: "retention NAME", Short: "show, change, try or run a stream's limits", Args: arguments(1, 1),
+		Use: "retention NAME", Short: "show, change, try or run a stream's limits", Args: command.Arguments(1, 1),
 		Long: `Shows which messages a stream's limits delete next. Messages go in whole units, the oldest
 first. A new unit begins whenever a segment is full or old enough.
 
@@ -36,7 +42,7 @@ No single node's clock decides how old messages are. The time is what most nodes
 say, and nodes measure ages by clocks that nobody can set. So no message goes early because
 a clock is wrong or was changed. Only after all nodes were down do the clocks count as they
 are.`,
-		Example: examples(
+		Example: command.Examples(
 			"millrace stream retention orders", "limits, units, and what goes next",
 			"millrace stream retention orders --set max-bytes=20GB --set max-age=7d", "change them; at work at once",
 			"millrace stream retention orders --set max-age=none", "lift one",
@@ -53,24 +59,24 @@ are.`,
 		case err != nil:
 			return err
 		case run && dry:
-			return usage("--run and --dry-run exclude each other").suggest("--dry-run   alone tells what a run would take")
+			return exit.Usage("--run and --dry-run exclude each other").Suggest("--dry-run   alone tells what a run would take")
 		case run && len(set) > 0:
-			return usage("--set needs no --run").because("limits are at work as soon as they are set").suggest("--set … --dry-run   to see first what would go")
+			return exit.Usage("--set needs no --run").Because("limits are at work as soon as they are set").Suggest("--set … --dry-run   to see first what would go")
 		}
-		path := streamPath(q.vhost, args[0]) + "/retention"
+		path := remote.StreamPath(q.vhost, args[0]) + "/retention"
 		var r admin.Retention
 		switch {
 		case run:
-			err = q.call(cmd.Context(), "POST", path+"/run", nil, &r)
+			err = q.Call(cmd.Context(), "POST", path+"/run", nil, &r)
 		case len(set) > 0 && !dry:
-			err = q.call(cmd.Context(), "PUT", path, limits, &r)
+			err = q.Call(cmd.Context(), "PUT", path, limits, &r)
 		default:
-			err = q.call(cmd.Context(), "GET", path+limitQuery(limits), nil, &r)
+			err = q.Call(cmd.Context(), "GET", path+limitQuery(limits), nil, &r)
 		}
 		if err != nil {
 			return err
 		}
-		return showRetention(t.out, q.format, &r, retentionMode{run: run, set: len(set) > 0 && !dry, dry: dry})
+		return showRetention(t.Out, q.format, &r, retentionMode{run: run, set: len(set) > 0 && !dry, dry: dry})
 	}
 	return cmd
 }
@@ -83,33 +89,33 @@ func parseLimits(set []string) (map[string]string, error) {
 		var key string
 		switch {
 		case !ok:
-			return nil, usage("--set %s is no NAME=VALUE", text).suggest("--set max-bytes=20GB", "--set max-age=7d")
+			return nil, exit.Usage("--set %s is no NAME=VALUE", text).Suggest("--set max-bytes=20GB", "--set max-age=7d")
 		case name == "max-bytes":
 			key = "max-length-bytes"
 		case name == "max-age":
 			key = "max-age"
 		case name == "segment-bytes" || name == "replicas" || name == "leader-locator" || name == "filter-size":
-			return nil, usage("%s is fixed when a stream is created", name).suggest("--set max-bytes=20GB", "--set max-age=7d")
+			return nil, exit.Usage("%s is fixed when a stream is created", name).Suggest("--set max-bytes=20GB", "--set max-age=7d")
 		default:
-			return nil, usage("%q is no limit", name).suggest("--set max-bytes=20GB", "--set max-age=7d")
+			return nil, exit.Usage("%q is no limit", name).Suggest("--set max-bytes=20GB", "--set max-age=7d")
 		}
 		if _, twice := limits[key]; twice {
-			return nil, usage("%s is set twice", name)
+			return nil, exit.Usage("%s is set twice", name)
 		}
 		switch {
 		case value == "none":
 			value = ""
 		case value == "":
-			return nil, usage("--set %s has no value", text).suggest("--set " + name + "=none   to lift it")
+			return nil, exit.Usage("--set %s has no value", text).Suggest("--set " + name + "=none   to lift it")
 		case key == "max-length-bytes":
 			n, ok := usertext.Size(value)
 			if !ok || n == 0 {
-				return nil, usage("%s is no size", value).suggest("--set max-bytes=20GB", "--set max-bytes=none   to lift it")
+				return nil, exit.Usage("%s is no size", value).Suggest("--set max-bytes=20GB", "--set max-bytes=none   to lift it")
 			}
 			value = strconv.FormatInt(n, 10)
 		default:
 			var err error
-			if value, err = protocolAge(value); err != nil {
+			if value, err = command.ProtocolAge(value); err != nil {
 				return nil, err
 			}
 		}
@@ -133,38 +139,38 @@ func limitQuery(limits map[string]string) string {
 type retentionMode struct{ run, set, dry bool }
 
 func showRetention(w io.Writer, format string, r *admin.Retention, mode retentionMode) error {
-	units := listing{columns: []column{right("FIRST").named("first_offset"), right("NEXT").named("next_offset"), right("MESSAGES"),
-		right("USER").named("user_bytes"), right("DISK").named("disk_bytes"), right("SEGMENTS"),
-		left("LAST MESSAGE"), left("FATE")}}
+	units := output.Listing{Columns: []output.Column{output.Right("FIRST").Named("first_offset"), output.Right("NEXT").Named("next_offset"), output.Right("MESSAGES"),
+		output.Right("USER").Named("user_bytes"), output.Right("DISK").Named("disk_bytes"), output.Right("SEGMENTS"),
+		output.Left("LAST MESSAGE"), output.Left("FATE")}}
 	for i := range r.Units {
 		u := &r.Units[i]
-		units.add(u, counted(u.FirstOffset), counted(u.NextOffset), counted(u.Messages), sized(u.UserBytes), sized(u.DiskBytes), strconv.Itoa(u.Segments),
+		units.Add(u, output.CountCell(u.FirstOffset), output.CountCell(u.NextOffset), output.CountCell(u.Messages), output.SizeCell(u.UserBytes), output.SizeCell(u.DiskBytes), strconv.Itoa(u.Segments),
 			momentOf(u.LastTime), fate(u, mode))
 	}
 	switch format {
 	case "table":
 	case "json", "ndjson":
-		return printOne(w, format, r, nil)
+		return output.PrintOne(w, format, r, nil)
 	default:
-		return units.print(w, format)
+		return units.Print(w, format)
 	}
-	if _, err := say(w, "Limits      %s\n", limitsText(r.MaxBytes, r.MaxAgeMS)); err != nil {
+	if _, err := screen.Fprintf(w, "Limits      %s\n", limitsText(r.MaxBytes, r.MaxAgeMS)); err != nil {
 		return err
 	}
 	if r.Unknown != "" {
-		_, err := say(w, "Units       unknown: %s\n", r.Unknown)
+		_, err := screen.Fprintf(w, "Units       unknown: %s\n", r.Unknown)
 		return err
 	}
 	if !mode.run && !mode.dry {
-		say(w, "Next look   %s, or when a segment ends\n", r.NextCheck.UTC().Format("2006-01-02 15:04:05 MST"))
+		screen.Fprintf(w, "Next look   %s, or when a segment ends\n", r.NextCheck.UTC().Format("2006-01-02 15:04:05 MST"))
 	}
 	if !r.Leads {
-		say(w, "Leader      another node; this one goes where its leader is\n")
+		screen.Fprintf(w, "Leader      another node; this one goes where its leader is\n")
 	}
 	if r.ClockDoubted {
-		say(w, "Clock       this node's differs from most nodes' clocks, or too few are known; it counts as %s\n", r.Now.UTC().Format("2006-01-02 15:04:05 MST"))
+		screen.Fprintf(w, "Clock       this node's differs from most nodes' clocks, or too few are known; it counts as %s\n", r.Now.UTC().Format("2006-01-02 15:04:05 MST"))
 	}
-	if err := units.print(w, format); err != nil {
+	if err := units.Print(w, format); err != nil {
 		return err
 	}
 	_, err := fmt.Fprintln(w, outcome(r, mode))
@@ -174,7 +180,7 @@ func showRetention(w io.Writer, format string, r *admin.Retention, mode retentio
 func limitsText(bytes, ageMS int64) string {
 	var limits []string
 	if bytes > 0 {
-		limits = append(limits, "max-bytes "+size(uint64(bytes)))
+		limits = append(limits, "max-bytes "+output.Size(uint64(bytes)))
 	}
 	if ageMS > 0 {
 		limits = append(limits, "max-age "+age(time.Duration(ageMS)*time.Millisecond))
@@ -199,11 +205,11 @@ func age(d time.Duration) string {
 	return d.String()
 }
 
-func momentOf(t *time.Time) cell {
+func momentOf(t *time.Time) output.Cell {
 	if t == nil {
-		return word(nothing)
+		return output.TextCell(output.None)
 	}
-	return dated(t.UnixMilli())
+	return output.TimeCell(t.UnixMilli())
 }
 
 // fate says what becomes of a unit, and why.
@@ -225,12 +231,12 @@ func fate(u *admin.Unit, mode retentionMode) string {
 }
 
 func outcome(r *admin.Retention, mode retentionMode) string {
-	what := fmt.Sprintf("%s in %s, %s of user data, %s of disk", some(r.Goes.Messages, "message"), some(r.Goes.Units, "unit"), size(r.Goes.UserBytes), size(r.Goes.DiskBytes))
+	what := fmt.Sprintf("%s in %s, %s of user data, %s of disk", output.Plural(r.Goes.Messages, "message"), output.Plural(r.Goes.Units, "unit"), output.Size(r.Goes.UserBytes), output.Size(r.Goes.DiskBytes))
 	switch {
 	case mode.run && r.Goes.Units == 0:
-		return fmt.Sprintf("nothing was to go; the first offset is %s", count(r.FirstOffset))
+		return fmt.Sprintf("nothing was to go; the first offset is %s", output.Count(r.FirstOffset))
 	case mode.run:
-		return fmt.Sprintf("gone: %s; the first offset is %s", what, count(r.FirstOffset))
+		return fmt.Sprintf("gone: %s; the first offset is %s", what, output.Count(r.FirstOffset))
 	case r.Goes.Units == 0:
 		return "nothing is to go now"
 	case mode.dry:

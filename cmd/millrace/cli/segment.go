@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,13 +15,19 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/inspect"
+	"github.com/millrace/millrace/cmd/millrace/command"
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/output"
+	"github.com/millrace/millrace/cmd/millrace/remote"
+	"github.com/millrace/millrace/cmd/millrace/screen"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
 	"github.com/millrace/millrace/node"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-func segmentCommand(t *terminal) *cobra.Command {
-	return group("segment", "look into a stream's files, of a running node or of a stopped one",
-		examples(
+func segmentCommand(t *terminal.Terminal) *cobra.Command {
+	return command.Group("segment", "look into a stream's files, of a running node or of a stopped one",
+		command.Examples(
 			"millrace segment list orders", "ask the running node",
 			"millrace segment verify orders", "read every byte and check it",
 			"millrace segment verify --all --data-dir ./millrace-data", "the files of a stopped node",
@@ -36,7 +43,7 @@ type source struct {
 	incarnation string
 }
 
-func (s *source) addFlags(cmd *cobra.Command, t *terminal, standard string) {
+func (s *source) addFlags(cmd *cobra.Command, t *terminal.Terminal, standard string) {
 	s.atNode.addFlags(cmd, t, standard)
 	cmd.Flags().StringVar(&s.dataDir, "data-dir", "", "read the files of a stopped node in this folder instead of asking a running one")
 	cmd.Flags().StringVar(&s.incarnation, "incarnation", "", "16 hex digits; for files that were moved out of their stream's folder")
@@ -49,8 +56,8 @@ func (s *source) folders(name string) ([]inspect.Folder, error) {
 	}
 	found, err := inspect.Find(s.dataDir, node.LogName(s.vhost, name))
 	if err == nil && len(found) == 0 {
-		return nil, fail(exitNotFound, "%s has no files of stream %q in virtual host %q", s.dataDir, name, s.vhost).
-			suggest("millrace segment verify --all --data-dir " + s.dataDir)
+		return nil, exit.Fail(exit.NotFound, "%s has no files of stream %q in virtual host %q", s.dataDir, name, s.vhost).
+			Suggest("millrace segment verify --all --data-dir " + s.dataDir)
 	}
 	return found, err
 }
@@ -63,7 +70,7 @@ func (s *source) parent(file string) (inspect.Folder, error) {
 	}
 	folder, err := inspect.Open(filepath.Dir(file), inc)
 	if err != nil {
-		return folder, usage("%w", err).suggest("--incarnation 0123456789abcdef   the second half of the stream folder's name")
+		return folder, exit.Usage("%w", err).Suggest("--incarnation 0123456789abcdef   the second half of the stream folder's name")
 	}
 	return folder, nil
 }
@@ -74,16 +81,16 @@ func (s *source) parseIncarnation() (chunk.Incarnation, error) {
 	}
 	n, err := strconv.ParseUint(s.incarnation, 16, 64)
 	if err != nil {
-		return 0, usage("--incarnation %s is no hexadecimal number", s.incarnation)
+		return 0, exit.Usage("--incarnation %s is no hexadecimal number", s.incarnation)
 	}
 	return chunk.Incarnation(n), nil
 }
 
-func segmentList(t *terminal) *cobra.Command {
+func segmentList(t *terminal.Terminal) *cobra.Command {
 	var s source
 	cmd := &cobra.Command{
-		Use: "list STREAM", Short: "list the files of a stream", Args: arguments(1, 1),
-		Example: examples("millrace segment list orders", "", "millrace segment list orders --data-dir ./millrace-data", "of a stopped node"),
+		Use: "list STREAM", Short: "list the files of a stream", Args: command.Arguments(1, 1),
+		Example: command.Examples("millrace segment list orders", "", "millrace segment list orders --data-dir ./millrace-data", "of a stopped node"),
 	}
 	s.addFlags(cmd, t, "the leader's")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -92,30 +99,30 @@ func segmentList(t *terminal) *cobra.Command {
 			return err
 		}
 		out := segmentListing(list)
-		return out.print(t.out, s.format)
+		return out.Print(t.Out, s.format)
 	}
 	return cmd
 }
 
 // segmentListing shows segments: what their bytes are for, what compaction could
 // gain (DROPPABLE) and has gained since the log was opened (DROPPED).
-func segmentListing(list []admin.Segment) listing {
-	out := listing{columns: []column{left("SEGMENT"), right("FIRST").named("first_offset"), right("NEXT").named("next_offset"), right("MESSAGES"),
-		right("USER").named("user_bytes"), right("TRAILERS").named("trailer_bytes"), right("DELTAS").named("delta_bytes"),
-		right("SNAPSHOTS").named("snapshot_bytes"), right("FILTERS").named("filter_bytes"), right("INDEX").named("index_bytes"),
-		right("DISK").named("disk_bytes"), right("DROPPABLE").named("droppable_bytes"), right("DROPPED").named("dropped_bytes"),
-		left("STATE"), more(right("CHUNKS")), more(right("OFFSETS").named("tracking_bytes")),
-		more(right("SEQUENCES").named("sequence_bytes")), more(left("UNIT")), more(left("OLDEST")), more(left("NEWEST"))}}
+func segmentListing(list []admin.Segment) output.Listing {
+	out := output.Listing{Columns: []output.Column{output.Left("SEGMENT"), output.Right("FIRST").Named("first_offset"), output.Right("NEXT").Named("next_offset"), output.Right("MESSAGES"),
+		output.Right("USER").Named("user_bytes"), output.Right("TRAILERS").Named("trailer_bytes"), output.Right("DELTAS").Named("delta_bytes"),
+		output.Right("SNAPSHOTS").Named("snapshot_bytes"), output.Right("FILTERS").Named("filter_bytes"), output.Right("INDEX").Named("index_bytes"),
+		output.Right("DISK").Named("disk_bytes"), output.Right("DROPPABLE").Named("droppable_bytes"), output.Right("DROPPED").Named("dropped_bytes"),
+		output.Left("STATE"), output.Wide(output.Right("CHUNKS")), output.Wide(output.Right("OFFSETS").Named("tracking_bytes")),
+		output.Wide(output.Right("SEQUENCES").Named("sequence_bytes")), output.Wide(output.Left("UNIT")), output.Wide(output.Left("OLDEST")), output.Wide(output.Left("NEWEST"))}}
 	for _, g := range list {
 		unit := "-"
 		if g.UnitStart {
 			unit = "starts"
 		}
 		b := g.Bytes
-		out.add(g, g.File, counted(g.FirstOffset), counted(g.NextOffset), counted(g.Records), sized(b.User),
-			sized(b.Trailer), sized(b.Delta), sized(b.Snapshot), sized(b.Filter), sized(b.Index), sized(b.Disk),
-			sized(g.Droppable), sized(g.Dropped), g.State, counted(g.Chunks), sized(g.TrackingBytes),
-			sized(g.SequenceBytes), unit, dated(g.FirstTimestamp), dated(g.LastTimestamp))
+		out.Add(g, g.File, output.CountCell(g.FirstOffset), output.CountCell(g.NextOffset), output.CountCell(g.Records), output.SizeCell(b.User),
+			output.SizeCell(b.Trailer), output.SizeCell(b.Delta), output.SizeCell(b.Snapshot), output.SizeCell(b.Filter), output.SizeCell(b.Index), output.SizeCell(b.Disk),
+			output.SizeCell(g.Droppable), output.SizeCell(g.Dropped), g.State, output.CountCell(g.Chunks), output.SizeCell(g.TrackingBytes),
+			output.SizeCell(g.SequenceBytes), unit, output.TimeCell(g.FirstTimestamp), output.TimeCell(g.LastTimestamp))
 	}
 	return out
 }
@@ -123,7 +130,7 @@ func segmentListing(list []admin.Segment) listing {
 func (s *source) segments(ctx context.Context, stream string) ([]admin.Segment, error) {
 	var list []admin.Segment
 	if s.dataDir == "" {
-		err := s.call(ctx, "GET", s.named(streamPath(s.vhost, stream)+"/segments"), nil, &list)
+		err := s.Call(ctx, "GET", s.named(remote.StreamPath(s.vhost, stream)+"/segments"), nil, &list)
 		return list, err
 	}
 	folders, err := s.folders(stream)
@@ -140,11 +147,11 @@ func (s *source) segments(ctx context.Context, stream string) ([]admin.Segment, 
 	return list, nil
 }
 
-func segmentDump(t *terminal) *cobra.Command {
+func segmentDump(t *terminal.Terminal) *cobra.Command {
 	var s source
 	cmd := &cobra.Command{
-		Use: "dump FILE | STREAM SEGMENT", Short: "list the chunks of one file", Args: arguments(1, 2),
-		Example: examples(
+		Use: "dump FILE | STREAM SEGMENT", Short: "list the chunks of one file", Args: command.Arguments(1, 2),
+		Example: command.Examples(
 			"millrace segment dump orders 00000000000000000001.0.seg", "ask the running node",
 			"millrace segment dump 00000000000000000001.0.seg --incarnation 0123456789abcdef", "a file that lies anywhere"),
 	}
@@ -154,15 +161,15 @@ func segmentDump(t *terminal) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		out := listing{columns: []column{right("POSITION"), right("LSN"), right("EPOCH"), left("TYPE"), right("FIRST").named("first_offset"),
-			right("ENTRIES"), right("RECORDS"), right("DATA").named("data_bytes"), right("TRAILER").named("trailer_bytes"),
-			right("FILTER").named("filter_bytes"), left("TIME"), left("FLAGS")}}
+		out := output.Listing{Columns: []output.Column{output.Right("POSITION"), output.Right("LSN"), output.Right("EPOCH"), output.Left("TYPE"), output.Right("FIRST").Named("first_offset"),
+			output.Right("ENTRIES"), output.Right("RECORDS"), output.Right("DATA").Named("data_bytes"), output.Right("TRAILER").Named("trailer_bytes"),
+			output.Right("FILTER").Named("filter_bytes"), output.Left("TIME"), output.Left("FLAGS")}}
 		for _, c := range list {
-			out.add(c, strconv.FormatInt(c.Position, 10), counted(c.LSN), counted(c.Epoch), c.Type, counted(c.FirstOffset),
+			out.Add(c, strconv.FormatInt(c.Position, 10), output.CountCell(c.LSN), output.CountCell(c.Epoch), c.Type, output.CountCell(c.FirstOffset),
 				strconv.Itoa(c.Entries), strconv.FormatUint(uint64(c.Records), 10), strconv.Itoa(c.DataBytes),
-				strconv.Itoa(c.TrailerBytes), strconv.Itoa(c.FilterBytes), dated(c.Timestamp), c.Flags)
+				strconv.Itoa(c.TrailerBytes), strconv.Itoa(c.FilterBytes), output.TimeCell(c.Timestamp), c.Flags)
 		}
-		return out.print(t.out, s.format)
+		return out.Print(t.Out, s.format)
 	}
 	return cmd
 }
@@ -170,8 +177,8 @@ func segmentDump(t *terminal) *cobra.Command {
 func (s *source) chunks(ctx context.Context, args []string) ([]admin.Chunk, error) {
 	if len(args) == 1 {
 		if _, err := os.Stat(args[0]); errors.Is(err, os.ErrNotExist) {
-			return nil, fail(exitNotFound, "there is no file %q: %w", args[0], err).
-				suggest("millrace segment dump "+argument(args[0])+" SEGMENT    where it is a stream", "millrace segment list "+argument(args[0]))
+			return nil, exit.Fail(exit.NotFound, "there is no file %q: %w", args[0], err).
+				Suggest("millrace segment dump "+screen.ShellWord(args[0])+" SEGMENT    where it is a stream", "millrace segment list "+screen.ShellWord(args[0]))
 		} else if err != nil {
 			return nil, err
 		}
@@ -187,7 +194,7 @@ func (s *source) chunks(ctx context.Context, args []string) ([]admin.Chunk, erro
 	}
 	if s.dataDir == "" {
 		var list []admin.Chunk
-		err := s.call(ctx, "GET", s.named(streamPath(s.vhost, stream)+"/segments/"+url.PathEscape(file)+"/chunks"), nil, &list)
+		err := s.Call(ctx, "GET", s.named(remote.StreamPath(s.vhost, stream)+"/segments/"+url.PathEscape(file)+"/chunks"), nil, &list)
 		return list, err
 	}
 	folders, err := s.folders(stream)
@@ -199,29 +206,29 @@ func (s *source) chunks(ctx context.Context, args []string) ([]admin.Chunk, erro
 			return f.Chunks(file)
 		}
 	}
-	return nil, fail(exitNotFound, "stream %q has no segment %s in %s", stream, file, s.dataDir)
+	return nil, exit.Fail(exit.NotFound, "stream %q has no segment %s in %s", stream, file, s.dataDir)
 }
 
-func segmentVerify(t *terminal) *cobra.Command {
+func segmentVerify(t *terminal.Terminal) *cobra.Command {
 	var s source
 	var all bool
 	cmd := &cobra.Command{
-		Use: "verify STREAM | FILE | --all", Short: "read every byte of a stream's files and check it", Args: arguments(0, 1),
+		Use: "verify STREAM | FILE | --all", Short: "read every byte of a stream's files and check it", Args: command.Arguments(0, 1),
 		Long: `Reads every byte of a stream's files and changes nothing. It checks both CRCs of each
 chunk, the order of offsets, digests and epochs, and the footers. Exits with 8 if anything
 is wrong, or if a node does not answer.`,
-		Example: examples(
+		Example: command.Examples(
 			"millrace segment verify orders", "all replicas of a stream",
 			"millrace segment verify orders --node n2", "one replica",
 			"millrace segment verify --all", "all streams",
 			"millrace segment verify --all --data-dir ./millrace-data", "a stopped node's files"),
 	}
 	s.addFlags(cmd, t, "all of them")
-	s.allow(cmd, logTimeout)
+	s.DefaultTimeout(cmd, remote.LogTimeout)
 	cmd.Flags().BoolVar(&all, "all", false, "every stream")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if all == (len(args) == 1) {
-			return usage("name a stream or a file, or say --all").suggest(cmd.UseLine())
+			return exit.Usage("name a stream or a file, or say --all").Suggest(cmd.UseLine())
 		}
 		list, err := s.verdicts(cmd.Context(), args)
 		if err != nil {
@@ -247,9 +254,9 @@ func verdictsOf(vhost, stream string, list []admin.Verdict) []fileVerdict {
 	return of
 }
 
-func printVerdicts(t *terminal, format string, verdicts []fileVerdict) error {
-	out := listing{columns: []column{left("SEGMENT"), right("CHUNKS"), right("RECORDS"), right("BYTES"), left("FOUND"), left("NODE"),
-		left("STREAM"), more(left("VHOST"))}}
+func printVerdicts(t *terminal.Terminal, format string, verdicts []fileVerdict) error {
+	out := output.Listing{Columns: []output.Column{output.Left("SEGMENT"), output.Right("CHUNKS"), output.Right("RECORDS"), output.Right("BYTES"), output.Left("FOUND"), output.Left("NODE"),
+		output.Left("STREAM"), output.Wide(output.Left("VHOST"))}}
 	bad, files := 0, 0
 	var silent []string
 	for _, v := range verdicts {
@@ -266,20 +273,20 @@ func printVerdicts(t *terminal, format string, verdicts []fileVerdict) error {
 				found += " (and " + strconv.Itoa(more) + " more)"
 			}
 		}
-		out.add(v, or(v.File, "-"), counted(v.Chunks), counted(v.Records), sized(uint64(v.Bytes)), found, or(v.Node, "-"), v.Stream, or(v.VHost, "-"))
+		out.Add(v, cmp.Or(v.File, "-"), output.CountCell(v.Chunks), output.CountCell(v.Records), output.SizeCell(uint64(v.Bytes)), found, cmp.Or(v.Node, "-"), v.Stream, cmp.Or(v.VHost, "-"))
 	}
-	if err := out.print(t.out, format); err != nil {
+	if err := out.Print(t.Out, format); err != nil {
 		return err
 	}
 	var wrong []string
 	if bad > 0 {
-		wrong = append(wrong, fmt.Sprintf("not as it should be: %s in %s", some(bad, "place"), some(files, "file")))
+		wrong = append(wrong, fmt.Sprintf("not as it should be: %s in %s", output.Plural(bad, "place"), output.Plural(files, "file")))
 	}
 	if len(silent) > 0 {
-		wrong = append(wrong, fmt.Sprintf("not asked, since the node does not answer: %s%s", some(len(silent), "replica"), list(silent)))
+		wrong = append(wrong, fmt.Sprintf("not asked, since the node does not answer: %s%s", output.Plural(len(silent), "replica"), list(silent)))
 	}
 	if len(wrong) > 0 {
-		return fail(exitDegraded, "%s", paragraph(strings.Join(wrong, "\n")))
+		return exit.Fail(exit.Degraded, "%s", screen.Paragraph(strings.Join(wrong, "\n")))
 	}
 	return nil
 }
@@ -319,14 +326,14 @@ func (s *source) verdicts(ctx context.Context, args []string) ([]fileVerdict, er
 func (s *source) remoteVerdicts(ctx context.Context, name string) ([]fileVerdict, error) {
 	streams := []admin.Stream{{VHost: s.vhost, Name: name}}
 	if name == "" {
-		if err := s.call(ctx, "GET", "/api/v1/streams", nil, &streams); err != nil {
+		if err := s.Call(ctx, "GET", "/api/v1/streams", nil, &streams); err != nil {
 			return nil, err
 		}
 	}
 	var list []fileVerdict
 	for _, stream := range streams {
 		var of []admin.Verdict
-		if err := s.call(ctx, "POST", s.named(streamPath(stream.VHost, stream.Name)+"/verify"), nil, &of); err != nil {
+		if err := s.Call(ctx, "POST", s.named(remote.StreamPath(stream.VHost, stream.Name)+"/verify"), nil, &of); err != nil {
 			return nil, err
 		}
 		list = append(list, verdictsOf(stream.VHost, stream.Name, of)...)

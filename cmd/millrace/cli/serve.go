@@ -15,16 +15,20 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/cmd/millrace/command"
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/screen"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
 	"github.com/millrace/millrace/node"
 	"github.com/millrace/millrace/node/config"
 )
 
-func devCommand(t *terminal) *cobra.Command {
+func devCommand(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "dev", Short: "run one node on this machine, for trying and developing", Args: arguments(0, 0),
+		Use: "dev", Short: "run one node on this machine, for trying and developing", Args: command.Arguments(0, 0),
 		Long: `Runs one node that needs no file, flag or network. It listens on loopback alone and
 lets guest/guest in. Its data is in ./millrace-data.`,
-		Example: examples(
+		Example: command.Examples(
 			"millrace dev", "streams on 5552, page on 7080",
 			"millrace dev --data-dir /tmp/try --stream-addr localhost:0", "elsewhere, on a free port"),
 	}
@@ -40,14 +44,14 @@ lets guest/guest in. Its data is in ./millrace-data.`,
 	return cmd
 }
 
-func serverCommand(t *terminal) *cobra.Command {
+func serverCommand(t *terminal.Terminal) *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
-		Use: "server", Short: "run a node", Args: arguments(0, 0),
+		Use: "server", Short: "run a node", Args: command.Arguments(0, 0),
 		Long: `Runs a node. Every flag is also a key of the TOML file and a variable: --stream-addr is
 stream.addr and MILLRACE_STREAM__ADDR. A flag wins over the environment, and that over the
 file. An unknown key stops the start.`,
-		Example: examples(
+		Example: command.Examples(
 			"millrace server --config /etc/millrace/millrace.toml", "as a service does",
 			"millrace server --data-dir /var/lib/millrace --advertised-host broker.example.com", "without a file"),
 	}
@@ -65,7 +69,7 @@ file. An unknown key stops the start.`,
 }
 
 func configProblem(err error) error {
-	return usage("the configuration is not right:\n%w", err).suggest("millrace server --help    lists every key by its flag")
+	return exit.Usage("the configuration is not right:\n%w", err).Suggest("millrace server --help    lists every key by its flag")
 }
 
 // stopPatience bounds a graceful stop: what is accepted is committed and
@@ -73,14 +77,14 @@ func configProblem(err error) error {
 const stopPatience = 30 * time.Second
 
 // serve runs a node until ctx ends (a signal) or the node fails.
-func serve(ctx context.Context, t *terminal, c config.Config) error {
+func serve(ctx context.Context, t *terminal.Terminal, c config.Config) error {
 	begin := processStart()
-	log := hclog.New(&hclog.LoggerOptions{Name: "millrace", Level: hclog.LevelFromString(c.LogLevel), Output: logLines{t.err}})
+	log := hclog.New(&hclog.LoggerOptions{Name: "millrace", Level: hclog.LevelFromString(c.LogLevel), Output: screen.LogLines{To: t.Err}})
 	n, err := node.Start(ctx, c, Version, log)
 	if err != nil {
 		return startProblem(err, c)
 	}
-	fmt.Fprintln(t.out, readyLine(n, c, time.Since(begin)))
+	fmt.Fprintln(t.Out, readyLine(n, c, time.Since(begin)))
 	select {
 	case <-ctx.Done():
 		log.Info("stopping", "patience", stopPatience.String())
@@ -90,7 +94,7 @@ func serve(ctx context.Context, t *terminal, c config.Config) error {
 	stop, cancel := context.WithTimeout(context.Background(), stopPatience)
 	defer cancel()
 	if err := errors.Join(failure, n.Stop(stop)); err != nil {
-		return fail(exitFailed, "the node did not end well: %w", err)
+		return exit.Fail(exit.Failed, "the node did not end well: %w", err)
 	}
 	return nil
 }
@@ -161,15 +165,15 @@ func freePort(c config.Config, taken net.Addr) string {
 // startProblem says what to do about a node that did not start.
 func startProblem(err error, c config.Config) error {
 	var opErr *net.OpError
-	p := fail(exitFailed, "the node does not start: %w", err)
+	p := exit.Fail(exit.Failed, "the node does not start: %w", err)
 	switch {
 	case errors.Is(err, node.ErrInUse):
-		return p.because("another process, perhaps another millrace, works in that folder").
-			suggest("millrace segment list … --data-dir only reads, and works beside it", "--data-dir ELSEWHERE")
+		return p.Because("another process, perhaps another millrace, works in that folder").
+			Suggest("millrace segment list … --data-dir only reads, and works beside it", "--data-dir ELSEWHERE")
 	case errors.As(err, &opErr) && errors.Is(opErr.Err, syscall.EADDRINUSE):
-		return p.because("another process, perhaps another millrace, listens there").suggest(freePort(c, opErr.Addr))
+		return p.Because("another process, perhaps another millrace, listens there").Suggest(freePort(c, opErr.Addr))
 	case errors.Is(err, os.ErrPermission):
-		return p.because("the process may not use " + c.DataDir).suggest("--data-dir ELSEWHERE")
+		return p.Because("the process may not use " + c.DataDir).Suggest("--data-dir ELSEWHERE")
 	}
 	return p
 }

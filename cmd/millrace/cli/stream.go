@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,12 +14,18 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/command"
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/output"
+	"github.com/millrace/millrace/cmd/millrace/remote"
+	"github.com/millrace/millrace/cmd/millrace/screen"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
 	"github.com/millrace/millrace/usertext"
 )
 
-func streamCommand(t *terminal) *cobra.Command {
-	return group("stream", "create, list, describe and delete streams",
-		examples(
+func streamCommand(t *terminal.Terminal) *cobra.Command {
+	return command.Group("stream", "create, list, describe and delete streams",
+		command.Examples(
 			"millrace stream create orders --max-bytes 20GB --max-age 7d", "keep at most 20 GB and 7 days",
 			"millrace stream list", "all streams",
 			"millrace stream describe orders", "one stream, with its bytes by kind",
@@ -27,20 +34,20 @@ func streamCommand(t *terminal) *cobra.Command {
 		streamCreate(t), streamList(t), streamDescribe(t), streamRetention(t), streamDelete(t))
 }
 
-// query is what all commands that look at streams share.
-type query struct {
-	api
+// streamFlags is what all commands that look at streams share.
+type streamFlags struct {
+	remote.API
 	vhost, format string
 }
 
 // atNode is a query that may be for one replica.
 type atNode struct {
-	query
+	streamFlags
 	node string
 }
 
-func (q *atNode) addFlags(cmd *cobra.Command, t *terminal, standard string) {
-	q.query.addFlags(cmd, t)
+func (q *atNode) addFlags(cmd *cobra.Command, t *terminal.Terminal, standard string) {
+	q.streamFlags.addFlags(cmd, t)
 	cmd.Flags().StringVar(&q.node, "node", "", "the replica on this node; without it "+standard)
 }
 
@@ -52,10 +59,10 @@ func (q *atNode) named(path string) string {
 	return path + "?node=" + url.QueryEscape(q.node)
 }
 
-func (q *query) addFlags(cmd *cobra.Command, t *terminal) {
-	q.api.addFlags(cmd.Flags(), t)
+func (q *streamFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
+	q.API.AddFlags(cmd.Flags(), t)
 	cmd.Flags().StringVar(&q.vhost, "vhost", "/", "virtual host")
-	addFormat(cmd, &q.format)
+	command.AddFormat(cmd, &q.format)
 }
 
 // anyVHost has the help tell that a command looks at all virtual hosts unless
@@ -65,19 +72,13 @@ func anyVHost(cmd *cobra.Command) {
 	flag.Usage, flag.DefValue = "only this virtual host", ""
 }
 
-// addFormat declares -o and checks its value before the command runs.
-func addFormat(cmd *cobra.Command, format *string) {
-	cmd.Flags().StringVarP(format, "output", "o", "table", strings.Join(formats, ", "))
-	cmd.PreRunE = func(*cobra.Command, []string) error { return checkFormat(*format) }
-}
-
-func streamCreate(t *terminal) *cobra.Command {
-	var q query
+func streamCreate(t *terminal.Terminal) *cobra.Command {
+	var q streamFlags
 	var maxBytes, segmentBytes, maxAge, locator string
 	var replicas, filterBytes int
 	cmd := &cobra.Command{
-		Use: "create NAME", Short: "create a stream", Args: arguments(1, 1),
-		Example: examples(
+		Use: "create NAME", Short: "create a stream", Args: command.Arguments(1, 1),
+		Example: command.Examples(
 			"millrace stream create orders", "no limit",
 			"millrace stream create orders --max-bytes 20GB --max-age 7d", "both limits at work"),
 	}
@@ -94,13 +95,13 @@ func streamCreate(t *terminal) *cobra.Command {
 			if text := cmd.Flags().Lookup(flag).Value.String(); text != "" {
 				n, ok := usertext.Size(text)
 				if !ok {
-					return usage("--%s %s is no size", flag, text).suggest("--" + flag + " 500MB")
+					return exit.Usage("--%s %s is no size", flag, text).Suggest("--" + flag + " 500MB")
 				}
 				arguments[key] = strconv.FormatInt(n, 10)
 			}
 		}
 		if maxAge != "" {
-			age, err := protocolAge(maxAge)
+			age, err := command.ProtocolAge(maxAge)
 			if err != nil {
 				return err
 			}
@@ -117,32 +118,32 @@ func streamCreate(t *terminal) *cobra.Command {
 		}
 		var s admin.Stream
 		body := admin.CreateStream{VHost: q.vhost, Name: args[0], Arguments: arguments}
-		err := q.call(cmd.Context(), "POST", "/api/v1/streams", body, &s)
-		if errors.Is(err, errStreamDiffers) {
+		err := q.Call(cmd.Context(), "POST", "/api/v1/streams", body, &s)
+		if errors.Is(err, remote.ErrStreamDiffers) {
 			return q.differs(cmd.Context(), err, args[0], arguments, cmd.Flags())
 		}
 		if err != nil {
 			return err
 		}
-		return printOne(t.out, q.format, s, func(w io.Writer) error {
+		return output.PrintOne(t.Out, q.format, s, func(w io.Writer) error {
 			fewer := ""
 			if n := len(s.Replicas); n > 0 && n < replicas {
-				fewer = fmt.Sprintf(" with %s, not %d: no further node can take one now", some(n, "replica"), replicas)
+				fewer = fmt.Sprintf(" with %s, not %d: no further node can take one now", output.Plural(n, "replica"), replicas)
 			}
-			_, err := say(w, "created %s%s\n", s.Name, fewer)
+			_, err := screen.Fprintf(w, "created %s%s\n", s.Name, fewer)
 			return err
 		})
 	}
 	return cmd
 }
 
-func streamList(t *terminal) *cobra.Command {
-	var q query
+func streamList(t *terminal.Terminal) *cobra.Command {
+	var q streamFlags
 	cmd := &cobra.Command{
-		Use: "list", Short: "list streams", Args: arguments(0, 0),
+		Use: "list", Short: "list streams", Args: command.Arguments(0, 0),
 		Long: `Lists streams with the figures of their leaders' replicas. A "?" stands for a figure
 that is unknown because nodes are down.`,
-		Example: examples("millrace stream list", "all virtual hosts", "millrace stream list -o json | jq '.[].name'", "for scripts"),
+		Example: command.Examples("millrace stream list", "all virtual hosts", "millrace stream list -o json | jq '.[].name'", "for scripts"),
 	}
 	q.addFlags(cmd, t)
 	anyVHost(cmd)
@@ -152,54 +153,56 @@ that is unknown because nodes are down.`,
 			path += "?vhost=" + url.QueryEscape(q.vhost)
 		}
 		var list []admin.Stream
-		if err := q.call(cmd.Context(), "GET", path, nil, &list); err != nil {
+		if err := q.Call(cmd.Context(), "GET", path, nil, &list); err != nil {
 			return err
 		}
-		out := listing{columns: []column{left("NAME"), left("VHOST"), right("MESSAGES"), right("FIRST").named("first_offset"), right("NEXT").named("next_offset"),
-			right("USER").named("user_bytes"), right("TRACKING").named("tracking_bytes"), right("SEGMENTS"), left("LEADER"),
-			more(right("OF USER").named("of_user_ratio")), more(right("OF BOUND").named("of_bound_ratio")),
-			more(right("OFFSETS").named("stored_offsets")), more(right("PUBLISHERS")), more(right("WINDOW").named("window_ms")),
-			more(right("DROPPABLE").named("droppable_bytes")), more(right("DISK").named("disk_bytes"))}}
+		out := output.Listing{Columns: []output.Column{output.Left("NAME"), output.Left("VHOST"), output.Right("MESSAGES"), output.Right("FIRST").Named("first_offset"), output.Right("NEXT").Named("next_offset"),
+			output.Right("USER").Named("user_bytes"), output.Right("TRACKING").Named("tracking_bytes"), output.Right("SEGMENTS"), output.Left("LEADER"),
+			output.Wide(output.Right("OF USER").Named("of_user_ratio")), output.Wide(output.Right("OF BOUND").Named("of_bound_ratio")),
+			output.Wide(output.Right("OFFSETS").Named("stored_offsets")), output.Wide(output.Right("PUBLISHERS")), output.Wide(output.Right("WINDOW").Named("window_ms")),
+			output.Wide(output.Right("DROPPABLE").Named("droppable_bytes")), output.Wide(output.Right("DISK").Named("disk_bytes"))}}
 		for _, s := range list {
 			if s.FiguresOf == "" {
-				out.add(s, unknownFigures(&s)...)
+				out.Add(s, unknownFigures(&s)...)
 				continue
 			}
-			out.add(s, s.Name, s.VHost, counted(s.Messages), counted(s.FirstOffset), counted(s.NextOffset),
-				sized(s.Bytes.User), sized(s.Bytes.Tracking()), strconv.Itoa(s.Segments), ledBy(&s),
-				shared(s.TrackingBytes, s.Bytes.User), shared(s.TrackingBytes, s.TrackingBound),
-				strconv.Itoa(s.StoredOffsets), strconv.Itoa(s.Sequences), lasted(s.WindowMS, milliseconds(s.WindowMS)),
-				sized(s.Compaction.Droppable), sized(s.Bytes.Disk))
+			out.Add(s, s.Name, s.VHost, output.CountCell(s.Messages), output.CountCell(s.FirstOffset), output.CountCell(s.NextOffset),
+				output.SizeCell(s.Bytes.User), output.SizeCell(s.Bytes.Tracking()), strconv.Itoa(s.Segments), ledBy(&s),
+				output.PercentCell(s.TrackingBytes, s.Bytes.User), output.PercentCell(s.TrackingBytes, s.TrackingBound),
+				strconv.Itoa(s.StoredOffsets), strconv.Itoa(s.Sequences), output.DurationCell(s.WindowMS, output.Milliseconds(s.WindowMS)),
+				output.SizeCell(s.Compaction.Droppable), output.SizeCell(s.Bytes.Disk))
 		}
-		return out.print(t.out, q.format)
+		return out.Print(t.Out, q.format)
 	}
 	return cmd
 }
 
 // unknownFigures is a row of a stream whose replicas nobody could ask.
 func unknownFigures(s *admin.Stream) []any {
-	row := []any{s.Name, s.VHost, unknownCell, unknownCell, unknownCell, unknownCell, unknownCell, unknownCell, ledBy(s)}
+	row := []any{s.Name, s.VHost, output.Unknown, output.Unknown, output.Unknown, output.Unknown, output.Unknown, output.Unknown, ledBy(s)}
 	for len(row) < 16 {
-		row = append(row, unknownCell)
+		row = append(row, output.Unknown)
 	}
 	return row
 }
 
-func ledBy(s *admin.Stream) cell { return cell{or(s.Leader, "none"), s.Leader} }
+func ledBy(s *admin.Stream) output.Cell {
+	return output.Cell{Text: cmp.Or(s.Leader, "none"), CSV: s.Leader}
+}
 
-func streamDescribe(t *terminal) *cobra.Command {
+func streamDescribe(t *terminal.Terminal) *cobra.Command {
 	var q atNode
 	cmd := &cobra.Command{
-		Use: "describe NAME", Short: "show one stream", Args: arguments(1, 1),
-		Example: examples("millrace stream describe orders", "", "millrace stream describe orders --node n2", "as n2's replica has it", "millrace stream describe orders -o json", "for scripts"),
+		Use: "describe NAME", Short: "show one stream", Args: command.Arguments(1, 1),
+		Example: command.Examples("millrace stream describe orders", "", "millrace stream describe orders --node n2", "as n2's replica has it", "millrace stream describe orders -o json", "for scripts"),
 	}
 	q.addFlags(cmd, t, "the leader's")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var s admin.Stream
-		if err := q.call(cmd.Context(), "GET", q.named(streamPath(q.vhost, args[0])), nil, &s); err != nil {
+		if err := q.Call(cmd.Context(), "GET", q.named(remote.StreamPath(q.vhost, args[0])), nil, &s); err != nil {
 			return err
 		}
-		return printOne(t.out, q.format, s, func(w io.Writer) error {
+		return output.PrintOne(t.Out, q.format, s, func(w io.Writer) error {
 			if err := describe(w, s); err != nil || q.format != "wide" {
 				return err
 			}
@@ -217,15 +220,15 @@ func describe(w io.Writer, s admin.Stream) error {
 	}
 	b, c := s.Bytes, s.Compaction
 	if s.FiguresOf == "" {
-		_, err := say(w, `Name         %s   vhost %s   created %s%s
+		_, err := screen.Fprintf(w, `Name         %s   vhost %s   created %s%s
 Arguments    %s
 Figures      unknown: %s
 Replicas     %s   leader %s   epoch %d
 `, s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), by, argumentsText(s.Arguments), s.Unknown,
-			strings.Join(s.Replicas, " "), or(s.Leader, "none at present"), s.Epoch)
+			strings.Join(s.Replicas, " "), cmp.Or(s.Leader, "none at present"), s.Epoch)
 		return err
 	}
-	_, err := say(w, `Name         %s   vhost %s   created %s%s
+	_, err := screen.Fprintf(w, `Name         %s   vhost %s   created %s%s
 Arguments    %s
 Messages     %s   offsets %s up to %s
 Size         %s in %s   user %s   trailers %s   deltas %s   snapshots %s   filters %s   indexes %s
@@ -236,28 +239,28 @@ Compaction   could gain %s   has gained %s in %s and %s, %d failed, since the lo
 Replicas     %s   leader %s   epoch %d   these are the figures of %s
 `,
 		s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), by, argumentsText(s.Arguments),
-		count(s.Messages), count(s.FirstOffset), count(s.NextOffset),
-		size(b.Disk), some(s.Segments, "segment"), size(b.User), size(b.Trailer), size(b.Delta), size(b.Snapshot), size(b.Filter), size(b.Index),
-		size(s.TrackingBytes), percent(s.TrackingBytes, b.User), percent(s.TrackingBytes, s.TrackingBound), size(s.TrackingBound),
-		size(s.SequenceBytes),
-		count(uint64(s.StoredOffsets)), count(uint64(s.StoredOffsetsMax)), s.StoredOffsetsEvicted, s.StoredOffsetsPending,
-		count(uint64(s.Sequences)), count(uint64(s.SequencesMax)), s.SequencesEvicted,
-		milliseconds(s.WindowMS), size(c.Droppable), size(c.Dropped), some(c.Drops, "drop"), some(c.Merges, "merge"), c.Failures,
-		strings.Join(s.Replicas, " "), or(s.Leader, "none at present"), s.Epoch, s.FiguresOf)
+		output.Count(s.Messages), output.Count(s.FirstOffset), output.Count(s.NextOffset),
+		output.Size(b.Disk), output.Plural(s.Segments, "segment"), output.Size(b.User), output.Size(b.Trailer), output.Size(b.Delta), output.Size(b.Snapshot), output.Size(b.Filter), output.Size(b.Index),
+		output.Size(s.TrackingBytes), output.Percent(s.TrackingBytes, b.User), output.Percent(s.TrackingBytes, s.TrackingBound), output.Size(s.TrackingBound),
+		output.Size(s.SequenceBytes),
+		output.Count(uint64(s.StoredOffsets)), output.Count(uint64(s.StoredOffsetsMax)), s.StoredOffsetsEvicted, s.StoredOffsetsPending,
+		output.Count(uint64(s.Sequences)), output.Count(uint64(s.SequencesMax)), s.SequencesEvicted,
+		output.Milliseconds(s.WindowMS), output.Size(c.Droppable), output.Size(c.Dropped), output.Plural(c.Drops, "drop"), output.Plural(c.Merges, "merge"), c.Failures,
+		strings.Join(s.Replicas, " "), cmp.Or(s.Leader, "none at present"), s.Epoch, s.FiguresOf)
 	return err
 }
 
 // describeSegments adds what segment list shows.
 func (q *atNode) describeSegments(ctx context.Context, w io.Writer, stream string) error {
 	var list []admin.Segment
-	if err := q.call(ctx, "GET", q.named(streamPath(q.vhost, stream)+"/segments"), nil, &list); err != nil {
+	if err := q.Call(ctx, "GET", q.named(remote.StreamPath(q.vhost, stream)+"/segments"), nil, &list); err != nil {
 		return err
 	}
 	if _, err := fmt.Fprintln(w); err != nil {
 		return err
 	}
 	out := segmentListing(list)
-	return out.print(w, "wide")
+	return out.Print(w, "wide")
 }
 
 func argumentsText(arguments map[string]string) string {
@@ -272,32 +275,32 @@ func argumentsText(arguments map[string]string) string {
 	return strings.Join(pairs, " ")
 }
 
-func streamDelete(t *terminal) *cobra.Command {
-	var q query
+func streamDelete(t *terminal.Terminal) *cobra.Command {
+	var q streamFlags
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "delete NAME", Short: "delete a stream and all its messages", Args: arguments(1, 1),
-		Example: examples("millrace stream delete orders", "asks for the name first", "millrace stream delete orders --yes", "in scripts"),
+		Use: "delete NAME", Short: "delete a stream and all its messages", Args: command.Arguments(1, 1),
+		Example: command.Examples("millrace stream delete orders", "asks for the name first", "millrace stream delete orders --yes", "in scripts"),
 	}
 	q.addFlags(cmd, t)
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var s admin.Stream
-		path := streamPath(q.vhost, args[0])
-		if err := q.call(cmd.Context(), "GET", path, nil, &s); err != nil {
+		path := remote.StreamPath(q.vhost, args[0])
+		if err := q.Call(cmd.Context(), "GET", path, nil, &s); err != nil {
 			return err
 		}
 		if !yes {
-			warning := sentence("This deletes %s with its %s (%s).", s.Name, some(s.Messages, "message"), size(s.Bytes.User))
-			if err := confirm(t, warning, s.Name); err != nil {
+			warning := screen.Sprintf("This deletes %s with its %s (%s).", s.Name, output.Plural(s.Messages, "message"), output.Size(s.Bytes.User))
+			if err := terminal.Confirm(t, warning, s.Name); err != nil {
 				return err
 			}
 		}
-		if err := q.call(cmd.Context(), "DELETE", path, nil, nil); err != nil {
+		if err := q.Call(cmd.Context(), "DELETE", path, nil, nil); err != nil {
 			return err
 		}
-		return printOne(t.out, q.format, map[string]string{"deleted": s.Name}, func(w io.Writer) error {
-			_, err := say(w, "deleted %s\n", s.Name)
+		return output.PrintOne(t.Out, q.format, map[string]string{"deleted": s.Name}, func(w io.Writer) error {
+			_, err := screen.Fprintf(w, "deleted %s\n", s.Name)
 			return err
 		})
 	}

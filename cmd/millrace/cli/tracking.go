@@ -2,21 +2,29 @@ package cli
 
 import (
 	"context"
+	"encoding/base64"
 	"fmt"
 	"io"
 	"net/url"
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/command"
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/output"
+	"github.com/millrace/millrace/cmd/millrace/remote"
+	"github.com/millrace/millrace/cmd/millrace/screen"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
-func trackingCommand(t *terminal) *cobra.Command {
-	g := group("tracking", "see and change what streams remember of readers and publishers",
-		examples(
+func trackingCommand(t *terminal.Terminal) *cobra.Command {
+	g := command.Group("tracking", "see and change what streams remember of readers and publishers",
+		command.Examples(
 			"millrace tracking list orders", "how far each reader is",
 			"millrace tracking set orders billing first", "have it read everything again",
 			"millrace tracking set orders billing @2026-11-30T10:00:00Z", "or all from then on",
@@ -33,8 +41,8 @@ move it: it knows its place, and would store that over yours.`
 }
 
 // referencePath is the API's path of a reference.
-func (q *query) referencePath(stream, reference, kind string) string {
-	path := streamPath(q.vhost, stream) + "/tracking/" + url.PathEscape(reference)
+func (q *streamFlags) referencePath(stream, reference, kind string) string {
+	path := remote.StreamPath(q.vhost, stream) + "/tracking/" + url.PathEscape(reference)
 	if kind != "" {
 		path += "?kind=" + kind
 	}
@@ -46,17 +54,17 @@ func addKind(cmd *cobra.Command, kind *string, standard, what string) {
 	cmd.Flags().StringVar(kind, "kind", standard, what)
 }
 
-func trackingList(t *terminal) *cobra.Command {
-	var q query
+func trackingList(t *terminal.Terminal) *cobra.Command {
+	var q streamFlags
 	var kind string
 	cmd := &cobra.Command{
-		Use: "list STREAM", Short: "list readers and publishers", Args: arguments(1, 1),
+		Use: "list STREAM", Short: "list readers and publishers", Args: command.Arguments(1, 1),
 		Long: `Lists what a stream remembers of readers and publishers.
 
 LAG is how many messages a reader has not read, and BEHIND is how old the first of them is.
 A value is pending until it is in the log. It is stale if retention has deleted the message
 there, and ahead if it is beyond the stream's end.`,
-		Example: examples(
+		Example: command.Examples(
 			"millrace tracking list orders", "",
 			"millrace tracking list orders --kind writer", "publishers alone",
 			"millrace tracking list orders -o json | jq 'map(select(.lag_messages > 1000))'", "for scripts"),
@@ -64,43 +72,45 @@ there, and ahead if it is beyond the stream's end.`,
 	q.addFlags(cmd, t)
 	addKind(cmd, &kind, "", "offset or writer; both without it")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		path := streamPath(q.vhost, args[0]) + "/tracking"
+		path := remote.StreamPath(q.vhost, args[0]) + "/tracking"
 		if kind != "" {
 			path += "?kind=" + url.QueryEscape(kind)
 		}
 		var list []admin.Reference
-		if err := q.call(cmd.Context(), "GET", path, nil, &list); err != nil {
+		if err := q.Call(cmd.Context(), "GET", path, nil, &list); err != nil {
 			return err
 		}
-		return printReferences(t.out, q.format, list)
+		return printReferences(t.Out, q.format, list)
 	}
 	return cmd
 }
 
 func printReferences(w io.Writer, format string, list []admin.Reference) error {
-	out := listing{columns: []column{left("REFERENCE"), left("KIND"), right("VALUE"), right("LAG").named("lag_messages"),
-		right("BEHIND").named("lag_ms"), right("UPDATED").named("age_ms"), left("STATE"), more(left("LAST UPDATE")), more(right("LSN")), more(right("SESSIONS"))}}
+	out := output.Listing{Columns: []output.Column{output.Left("REFERENCE"), output.Left("KIND"), output.Right("VALUE"), output.Right("LAG").Named("lag_messages"),
+		output.Right("BEHIND").Named("lag_ms"), output.Right("UPDATED").Named("age_ms"), output.Left("STATE"), output.Wide(output.Left("LAST UPDATE")), output.Wide(output.Right("LSN")), output.Wide(output.Right("SESSIONS"))}}
 	for _, r := range list {
-		lsn, sessions := word(nothing), nothing
+		lsn, sessions := output.TextCell(output.None), output.None
 		updated := lsn
 		if r.Kind == admin.KindOffset {
 			updated = ago(*r.AgeMS)
 		} else {
-			lsn, sessions = counted(r.LSN), strconv.Itoa(r.Sessions)
+			lsn, sessions = output.CountCell(r.LSN), strconv.Itoa(r.Sessions)
 		}
-		out.add(r, r.Reference, r.Kind, counted(r.Value), known(r.Lag, counted), behind(r.LagMS), updated, referenceState(&r), momentOf(r.Updated), lsn, sessions)
+		out.Add(r, r.Reference, r.Kind, output.CountCell(r.Value), output.OptionalCell(r.Lag, output.CountCell), behind(r.LagMS), updated, referenceState(&r), momentOf(r.Updated), lsn, sessions)
 	}
-	return out.print(w, format)
+	return out.Print(w, format)
 }
 
-func ago(ms int64) cell { return lasted(ms, period(time.Duration(ms)*time.Millisecond)+" ago") }
+func ago(ms int64) output.Cell {
+	return output.DurationCell(ms, output.Period(time.Duration(ms)*time.Millisecond)+" ago")
+}
 
 // behind is the age of the first message that was not read.
-func behind(ms *int64) cell {
+func behind(ms *int64) output.Cell {
 	if ms == nil {
-		return word(nothing)
+		return output.TextCell(output.None)
 	}
-	return lasted(*ms, period(time.Duration(*ms)*time.Millisecond))
+	return output.DurationCell(*ms, output.Period(time.Duration(*ms)*time.Millisecond))
 }
 
 func referenceState(r *admin.Reference) string {
@@ -117,13 +127,13 @@ func referenceState(r *admin.Reference) string {
 	return strings.Join(words, ", ")
 }
 
-func trackingGet(t *terminal) *cobra.Command {
-	var q query
+func trackingGet(t *terminal.Terminal) *cobra.Command {
+	var q streamFlags
 	var kind string
 	var encoded inBase64
 	cmd := &cobra.Command{
-		Use: "get STREAM REFERENCE", Short: "show one reader or publisher", Args: arguments(2, 2),
-		Example: examples("millrace tracking get orders billing", "", "millrace tracking get orders billing -o json | jq .value", "for scripts"),
+		Use: "get STREAM REFERENCE", Short: "show one reader or publisher", Args: command.Arguments(2, 2),
+		Example: command.Examples("millrace tracking get orders billing", "", "millrace tracking get orders billing -o json | jq .value", "for scripts"),
 	}
 	q.addFlags(cmd, t)
 	addKind(cmd, &kind, admin.KindOffset, "offset or writer")
@@ -133,10 +143,10 @@ func trackingGet(t *terminal) *cobra.Command {
 			return err
 		}
 		var r admin.Reference
-		if err := q.call(cmd.Context(), "GET", q.referencePath(args[0], args[1], url.QueryEscape(kind)), nil, &r); err != nil {
+		if err := q.Call(cmd.Context(), "GET", q.referencePath(args[0], args[1], url.QueryEscape(kind)), nil, &r); err != nil {
 			return err
 		}
-		return printOne(t.out, q.format, r, func(w io.Writer) error {
+		return output.PrintOne(t.Out, q.format, r, func(w io.Writer) error {
 			return printReferences(w, q.format, []admin.Reference{r})
 		})
 	}
@@ -146,12 +156,12 @@ func trackingGet(t *terminal) *cobra.Command {
 // changing is what commands that take something away have in common: they say
 // what is lost, have its name typed, and can be asked what they would do.
 type changing struct {
-	query
+	streamFlags
 	yes, dry bool
 }
 
-func (c *changing) addFlags(cmd *cobra.Command, t *terminal) {
-	c.query.addFlags(cmd, t)
+func (c *changing) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
+	c.streamFlags.addFlags(cmd, t)
 	cmd.Flags().BoolVar(&c.yes, "yes", false, "do not ask")
 	cmd.Flags().BoolVar(&c.dry, "dry-run", false, "say what would be done, and do nothing")
 }
@@ -161,21 +171,21 @@ func (c *changing) confirm(warning, name string) error {
 	if c.yes {
 		return nil
 	}
-	return confirm(c.t, warning, name)
+	return terminal.Confirm(c.Terminal, warning, name)
 }
 
-func trackingSet(t *terminal) *cobra.Command {
+func trackingSet(t *terminal.Terminal) *cobra.Command {
 	var c changing
 	var encoded inBase64
 	cmd := &cobra.Command{
-		Use: "set STREAM REFERENCE OFFSET|first|last|next|@TIME", Short: "move a reader", Args: arguments(3, 3),
+		Use: "set STREAM REFERENCE OFFSET|first|last|next|@TIME", Short: "move a reader", Args: command.Arguments(3, 3),
 		Long: `Stores an offset under a reference, and answers once a majority has it on disk.
 
 The command stores a number as it is: the message there counts as read. first, last (the
 first message of the last chunk), next and @TIME name the message to be read next, so the
 offset before it is stored. There is none before offset 0, so that message then counts as
 read. If the reference has an offset already, you must type its name, or give --yes.`,
-		Example: examples(
+		Example: command.Examples(
 			"millrace tracking set orders billing 12000", "goes on at 12001",
 			"millrace tracking set orders billing first", "reads everything again",
 			"millrace tracking set orders billing @2026-11-30T10:00:00Z --yes", "in scripts"),
@@ -203,13 +213,13 @@ func parsePlace(text string) (admin.SetOffset, error) {
 	case "first", "last", "next":
 		return admin.SetOffset{At: text}, nil
 	}
-	if ms, ok := parseMoment(text); ok {
+	if ms, ok := command.ParseMoment(text); ok {
 		return admin.SetOffset{At: "time", TimestampMS: ms}, nil
 	}
 	n, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
-		return admin.SetOffset{}, usage("%s is no place in a stream", text).
-			suggest("first, last, next, a number, @2026-11-30T10:00:00Z, @1764496800000 (ms)")
+		return admin.SetOffset{}, exit.Usage("%s is no place in a stream", text).
+			Suggest("first, last, next, a number, @2026-11-30T10:00:00Z, @1764496800000 (ms)")
 	}
 	return admin.SetOffset{Offset: &n}, nil
 }
@@ -218,12 +228,12 @@ func parsePlace(text string) (admin.SetOffset, error) {
 // over, and does it.
 func (c *changing) move(ctx context.Context, method, path string, body func(dry bool) any) error {
 	var m admin.MovedOffset
-	if err := c.call(ctx, method, path, body(true), &m); err != nil {
+	if err := c.Call(ctx, method, path, body(true), &m); err != nil {
 		return err
 	}
 	if !c.dry {
 		if m.Before != nil && *m.Before != m.Value {
-			warning := sentence("This moves %s from offset %s to %s.", m.Reference, count(*m.Before), count(m.Value))
+			warning := screen.Sprintf("This moves %s from offset %s to %s.", m.Reference, output.Count(*m.Before), output.Count(m.Value))
 			if m.Value > *m.Before {
 				warning += " It will not read what lies between."
 			}
@@ -232,16 +242,16 @@ func (c *changing) move(ctx context.Context, method, path string, body func(dry 
 			}
 		}
 		m = admin.MovedOffset{}
-		if err := c.call(ctx, method, path, body(false), &m); err != nil {
+		if err := c.Call(ctx, method, path, body(false), &m); err != nil {
 			return err
 		}
 	}
-	return printOne(c.t.out, c.format, m, func(w io.Writer) error {
+	return output.PrintOne(c.Terminal.Out, c.format, m, func(w io.Writer) error {
 		from := "nothing"
 		if m.Before != nil {
-			from = count(*m.Before)
+			from = output.Count(*m.Before)
 		}
-		_, err := say(w, "%s %s from %s to %s\n", did(m.DryRun, "moved", "would move"), m.Reference, from, count(m.Value))
+		_, err := screen.Fprintf(w, "%s %s from %s to %s\n", did(m.DryRun, "moved", "would move"), m.Reference, from, output.Count(m.Value))
 		return err
 	})
 }
@@ -253,12 +263,12 @@ func did(dry bool, done, would string) string {
 	return done
 }
 
-func trackingCopy(t *terminal) *cobra.Command {
+func trackingCopy(t *terminal.Terminal) *cobra.Command {
 	var c changing
 	var encoded inBase64
 	cmd := &cobra.Command{
-		Use: "copy STREAM FROM TO", Short: "have one reader begin where another is", Args: arguments(3, 3),
-		Example: examples("millrace tracking copy orders billing billing-v2", "asks first if billing-v2 has an offset"),
+		Use: "copy STREAM FROM TO", Short: "have one reader begin where another is", Args: command.Arguments(3, 3),
+		Example: command.Examples("millrace tracking copy orders billing billing-v2", "asks first if billing-v2 has an offset"),
 	}
 	c.addFlags(cmd, t)
 	encoded.addFlag(cmd)
@@ -266,23 +276,23 @@ func trackingCopy(t *terminal) *cobra.Command {
 		if err := encoded.decode(&args[1], &args[2]); err != nil {
 			return err
 		}
-		return c.move(cmd.Context(), "POST", streamPath(c.vhost, args[0])+"/tracking/copy", func(dry bool) any {
+		return c.move(cmd.Context(), "POST", remote.StreamPath(c.vhost, args[0])+"/tracking/copy", func(dry bool) any {
 			return copyBody(args[1], args[2], dry)
 		})
 	}
 	return cmd
 }
 
-func trackingDelete(t *terminal) *cobra.Command {
+func trackingDelete(t *terminal.Terminal) *cobra.Command {
 	var c changing
 	var kind string
 	var encoded inBase64
 	cmd := &cobra.Command{
-		Use: "delete STREAM REFERENCE", Short: "forget a reader, or a publisher that is not connected", Args: arguments(2, 2),
+		Use: "delete STREAM REFERENCE", Short: "forget a reader, or a publisher that is not connected", Args: command.Arguments(2, 2),
 		Long: `Forgets the offset stored under a reference. Its reader then begins where it chooses. With
 --kind writer the stream forgets a publisher's last publishing id, and stores again what
 that publisher sends again. The publisher must not be connected.`,
-		Example: examples(
+		Example: command.Examples(
 			"millrace tracking delete orders billing", "asks for the name first",
 			"millrace tracking delete orders importer --kind writer --yes", "a publisher's, in scripts"),
 	}
@@ -295,19 +305,19 @@ that publisher sends again. The publisher must not be connected.`,
 		}
 		path := c.referencePath(args[0], args[1], url.QueryEscape(kind))
 		var r admin.Reference
-		if err := c.call(cmd.Context(), "GET", path, nil, &r); err != nil {
+		if err := c.Call(cmd.Context(), "GET", path, nil, &r); err != nil {
 			return err
 		}
 		if !c.dry {
 			if err := c.confirm(lossOf(&r), r.Reference); err != nil {
 				return err
 			}
-			if err := c.call(cmd.Context(), "DELETE", path, nil, nil); err != nil {
+			if err := c.Call(cmd.Context(), "DELETE", path, nil, nil); err != nil {
 				return err
 			}
 		}
-		return printOne(t.out, c.format, r, func(w io.Writer) error {
-			_, err := say(w, "%s %s\n", did(c.dry, "deleted", "would delete"), r.Reference)
+		return output.PrintOne(t.Out, c.format, r, func(w io.Writer) error {
+			_, err := screen.Fprintf(w, "%s %s\n", did(c.dry, "deleted", "would delete"), r.Reference)
 			return err
 		})
 	}
@@ -317,30 +327,30 @@ that publisher sends again. The publisher must not be connected.`,
 // lossOf says what goes with a reference.
 func lossOf(r *admin.Reference) string {
 	if r.Kind == admin.KindWriter {
-		return sentence("This forgets that the publisher %s has sent up to id %s: what it sends again is stored again.", r.Reference, count(r.Value))
+		return screen.Sprintf("This forgets that the publisher %s has sent up to id %s: what it sends again is stored again.", r.Reference, output.Count(r.Value))
 	}
-	return sentence("This forgets that %s has read up to offset %s.", r.Reference, count(r.Value))
+	return screen.Sprintf("This forgets that %s has read up to offset %s.", r.Reference, output.Count(r.Value))
 }
 
-func trackingExpire(t *terminal) *cobra.Command {
+func trackingExpire(t *terminal.Terminal) *cobra.Command {
 	var c changing
 	var olderThan string
 	cmd := &cobra.Command{
-		Use: "expire STREAM --older-than PERIOD", Short: "forget readers that have not been seen for long", Args: arguments(1, 1),
-		Example: examples(
+		Use: "expire STREAM --older-than PERIOD", Short: "forget readers that have not been seen for long", Args: command.Arguments(1, 1),
+		Example: command.Examples(
 			"millrace tracking expire orders --older-than 30d --dry-run", "see who they are",
 			"millrace tracking expire orders --older-than 30d", "asks for the stream's name first"),
 	}
 	c.addFlags(cmd, t)
 	cmd.Flags().StringVar(&olderThan, "older-than", "", "how long ago the last store must be, such as 30d or 12h")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		age, ok := parsePeriod(olderThan)
+		age, ok := command.ParsePeriod(olderThan)
 		if !ok {
-			return usage("--older-than %q is no period", olderThan).suggest("--older-than 30d", "such as "+periodExample)
+			return exit.Usage("--older-than %q is no period", olderThan).Suggest("--older-than 30d", "such as "+command.PeriodExample)
 		}
-		path := streamPath(c.vhost, args[0]) + "/tracking/expire"
+		path := remote.StreamPath(c.vhost, args[0]) + "/tracking/expire"
 		expire := func(dry bool) (list []admin.Reference, err error) {
-			err = c.call(cmd.Context(), "POST", path, admin.ExpireOffsets{OlderThanMS: age.Milliseconds(), DryRun: dry}, &list)
+			err = c.Call(cmd.Context(), "POST", path, admin.ExpireOffsets{OlderThanMS: age.Milliseconds(), DryRun: dry}, &list)
 			return list, err
 		}
 		list, err := expire(true)
@@ -348,7 +358,7 @@ func trackingExpire(t *terminal) *cobra.Command {
 			return err
 		}
 		if !c.dry && len(list) > 0 {
-			warning := sentence("This forgets %s of %s that stored nothing for %s.", some(len(list), "reader"), args[0], olderThan)
+			warning := screen.Sprintf("This forgets %s of %s that stored nothing for %s.", output.Plural(len(list), "reader"), args[0], olderThan)
 			if err := c.confirm(warning, args[0]); err != nil {
 				return err
 			}
@@ -357,9 +367,43 @@ func trackingExpire(t *terminal) *cobra.Command {
 			}
 		}
 		if c.format == "table" || c.format == "wide" {
-			fmt.Fprintf(t.err, "%s %s\n", did(c.dry, "expired", "would expire"), some(len(list), "reference"))
+			fmt.Fprintf(t.Err, "%s %s\n", did(c.dry, "expired", "would expire"), output.Plural(len(list), "reference"))
 		}
-		return printReferences(t.out, c.format, list)
+		return printReferences(t.Out, c.format, list)
 	}
 	return cmd
+}
+
+// copyBody asks for the offset of one reference to be stored under another.
+func copyBody(from, to string, dry bool) admin.CopyOffset {
+	body := admin.CopyOffset{Overwrite: true, DryRun: dry}
+	if utf8.ValidString(from) && utf8.ValidString(to) {
+		body.From, body.To = from, to
+	} else {
+		body.FromBase64, body.ToBase64 = []byte(from), []byte(to)
+	}
+	return body
+}
+
+// inBase64 is a flag for references that can't be arguments as they are: no shell
+// passes on a zero byte, and some pass on Unicode alone.
+type inBase64 bool
+
+func (b *inBase64) addFlag(cmd *cobra.Command) {
+	cmd.Flags().BoolVar((*bool)(b), "base64", false, "the reference is given in base64, as -o json has it where it is not UTF-8")
+}
+
+// decode replaces the arguments that are references by what they stand for.
+func (b inBase64) decode(references ...*string) error {
+	for _, r := range references {
+		if !b {
+			continue
+		}
+		text, err := base64.StdEncoding.DecodeString(*r)
+		if err != nil {
+			return exit.Usage("%q is not base64: %w", *r, err)
+		}
+		*r = string(text)
+	}
+	return nil
 }

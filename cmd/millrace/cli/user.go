@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,12 +14,18 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/command"
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/output"
+	"github.com/millrace/millrace/cmd/millrace/remote"
+	"github.com/millrace/millrace/cmd/millrace/screen"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
 	"github.com/millrace/millrace/usertext"
 )
 
-func userCommand(t *terminal) *cobra.Command {
-	return group("user", "add, list and delete users, and say how they log in",
-		examples(
+func userCommand(t *terminal.Terminal) *cobra.Command {
+	return command.Group("user", "add, list and delete users, and say how they log in",
+		command.Examples(
 			"millrace user add billing", "asks for the password",
 			"millrace user add ops --tags monitoring < ops.txt", "in scripts",
 			"millrace permission set billing --read '^orders$'", "what billing may do",
@@ -41,7 +48,7 @@ func (n *newSecret) addFlags(cmd *cobra.Command) {
 	f.BoolVar(&n.none, "no-password", false, "let the user in by a certificate alone")
 }
 
-func (n *newSecret) read(t *terminal) (admin.Secret, error) {
+func (n *newSecret) read(t *terminal.Terminal) (admin.Secret, error) {
 	given := 0
 	for _, is := range []bool{n.file != "", n.hashFile != "", n.none} {
 		if is {
@@ -50,41 +57,41 @@ func (n *newSecret) read(t *terminal) (admin.Secret, error) {
 	}
 	switch {
 	case given > 1:
-		return admin.Secret{}, usage("--new-password-file, --hash-file and --no-password exclude each other")
+		return admin.Secret{}, exit.Usage("--new-password-file, --hash-file and --no-password exclude each other")
 	case n.none:
 		return admin.Secret{}, nil
 	case n.hashFile != "":
-		text, err := readPassword(n.hashFile)
+		text, err := remote.ReadPassword(n.hashFile)
 		if err != nil {
-			return admin.Secret{}, fail(exitUsage, "read the hash: %w", err)
+			return admin.Secret{}, exit.Fail(exit.BadUsage, "read the hash: %w", err)
 		}
 		return admin.Secret{Hash: strings.TrimSpace(text), Algorithm: n.algorithm}, nil
 	}
 	password, err := n.password(t)
 	if err == nil && password == "" {
-		err = usage("the new password is empty").suggest("--new-password-file FILE    where it is", "--no-password    if the user is to log in by a certificate alone")
+		err = exit.Usage("the new password is empty").Suggest("--new-password-file FILE    where it is", "--no-password    if the user is to log in by a certificate alone")
 	}
 	return admin.Secret{Password: password}, err
 }
 
-func (n *newSecret) password(t *terminal) (string, error) {
-	switch inEnv := t.getenv("MILLRACE_NEW_PASSWORD"); {
+func (n *newSecret) password(t *terminal.Terminal) (string, error) {
+	switch inEnv := t.Getenv("MILLRACE_NEW_PASSWORD"); {
 	case n.file != "" && n.file != "-":
-		password, err := readPassword(n.file)
+		password, err := remote.ReadPassword(n.file)
 		if err != nil {
-			return "", fail(exitUsage, "read the new password: %w", err)
+			return "", exit.Fail(exit.BadUsage, "read the new password: %w", err)
 		}
-		return password, checkNewPassword(password)
+		return password, remote.CheckNewPassword(password)
 	case n.file == "" && inEnv != "":
 		return inEnv, nil
-	case n.file == "" && t.inTTY:
-		return askTwice(t)
+	case n.file == "" && t.InTTY:
+		return terminal.AskTwice(t)
 	}
-	password, err := await(t, func() (string, error) { return usertext.ReadLine(t.in) })
+	password, err := terminal.Await(t, func() (string, error) { return usertext.ReadLine(t.In) })
 	if err != nil {
 		return "", fmt.Errorf("read the new password: %w", err)
 	}
-	return password, checkNewPassword(password)
+	return password, remote.CheckNewPassword(password)
 }
 
 func userPath(name string) string { return "/api/v1/users/" + url.PathEscape(name) }
@@ -96,17 +103,17 @@ const tagMeanings = `  management      see the virtual hosts where the user has 
   monitoring      management, and see all virtual hosts, all clients and the nodes
   administrator   everything`
 
-func userAdd(t *terminal) *cobra.Command {
-	var l look
+func userAdd(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
 	var secret newSecret
 	var tags []string
 	cmd := &cobra.Command{
-		Use: "add NAME", Short: "make a user", Args: arguments(1, 1),
+		Use: "add NAME", Short: "make a user", Args: command.Arguments(1, 1),
 		Long: `Makes a user. It can log in, but do nothing until you give it a permission. Tags say what
 it may do on the HTTP API.
 
 ` + tagMeanings,
-		Example: examples("millrace user add billing", "", "millrace user add ops --tags monitoring --new-password-file ops.txt", "in scripts",
+		Example: command.Examples("millrace user add billing", "", "millrace user add ops --tags monitoring --new-password-file ops.txt", "in scripts",
 			"millrace user add billing --no-password", "by a certificate alone (millrace cert client billing)"),
 	}
 	l.addFlags(cmd, t)
@@ -117,7 +124,7 @@ it may do on the HTTP API.
 		if err != nil {
 			return err
 		}
-		if err := l.call(cmd.Context(), "POST", "/api/v1/users", admin.NewUser{Name: args[0], Tags: tags, Secret: s}, nil); err != nil {
+		if err := l.Call(cmd.Context(), "POST", "/api/v1/users", admin.NewUser{Name: args[0], Tags: tags, Secret: s}, nil); err != nil {
 			return err
 		}
 		return l.done(t, map[string]string{"created": args[0]}, "created user %s\n", args[0])
@@ -126,46 +133,46 @@ it may do on the HTTP API.
 }
 
 // done says that a change is done.
-func (l *look) done(t *terminal, value any, format string, args ...any) error {
-	return printOne(t.out, l.format, value, func(w io.Writer) error {
-		_, err := say(w, format, args...)
+func (l *apiFlags) done(t *terminal.Terminal, value any, format string, args ...any) error {
+	return output.PrintOne(t.Out, l.format, value, func(w io.Writer) error {
+		_, err := screen.Fprintf(w, format, args...)
 		return err
 	})
 }
 
-func userList(t *terminal) *cobra.Command {
-	var l look
+func userList(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
 	cmd := &cobra.Command{
-		Use: "list", Short: "list users", Args: arguments(0, 0),
-		Example: examples("millrace user list", "", "millrace user list -o json", "for scripts"),
+		Use: "list", Short: "list users", Args: command.Arguments(0, 0),
+		Example: command.Examples("millrace user list", "", "millrace user list -o json", "for scripts"),
 	}
 	l.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var list []admin.User
-		if err := l.call(cmd.Context(), "GET", "/api/v1/users", nil, &list); err != nil {
+		if err := l.Call(cmd.Context(), "GET", "/api/v1/users", nil, &list); err != nil {
 			return err
 		}
-		out := listing{columns: []column{left("NAME"), left("TAGS"), left("LOGIN"), left("VHOSTS")}}
+		out := output.Listing{Columns: []output.Column{output.Left("NAME"), output.Left("TAGS"), output.Left("LOGIN"), output.Left("VHOSTS")}}
 		for _, u := range list {
 			login := "password"
 			if !u.Password {
 				login = "certificate"
 			}
-			out.add(u, u.Name, or(strings.Join(u.Tags, ","), "-"), login, or(strings.Join(u.VHosts, ","), "-"))
+			out.Add(u, u.Name, cmp.Or(strings.Join(u.Tags, ","), "-"), login, cmp.Or(strings.Join(u.VHosts, ","), "-"))
 		}
-		return out.print(t.out, l.format)
+		return out.Print(t.Out, l.format)
 	}
 	return cmd
 }
 
-func userPasswd(t *terminal) *cobra.Command {
-	var l look
+func userPasswd(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
 	var secret newSecret
 	cmd := &cobra.Command{
-		Use: "passwd NAME", Short: "give a user another password", Args: arguments(1, 1),
+		Use: "passwd NAME", Short: "give a user another password", Args: command.Arguments(1, 1),
 		Long: `Gives a user another password. Nobody can log in with the old one any more, but open
 connections stay.`,
-		Example: examples("millrace user passwd billing", "asks for it"),
+		Example: command.Examples("millrace user passwd billing", "asks for it"),
 	}
 	l.addFlags(cmd, t)
 	secret.addFlags(cmd)
@@ -174,7 +181,7 @@ connections stay.`,
 		if err != nil {
 			return err
 		}
-		if err := l.call(cmd.Context(), "PUT", userPath(args[0])+"/password", s, nil); err != nil {
+		if err := l.Call(cmd.Context(), "PUT", userPath(args[0])+"/password", s, nil); err != nil {
 			return err
 		}
 		return l.done(t, map[string]string{"changed": args[0]}, "%s has another password\n", args[0])
@@ -182,41 +189,41 @@ connections stay.`,
 	return cmd
 }
 
-func userTags(t *terminal) *cobra.Command {
-	var l look
+func userTags(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
 	cmd := &cobra.Command{
-		Use: "tags NAME [TAG…]", Short: "say what a user may do on the HTTP API", Args: arguments(1, 100),
+		Use: "tags NAME [TAG…]", Short: "say what a user may do on the HTTP API", Args: command.Arguments(1, 100),
 		Long:    "Gives a user these tags and no others. The last administrator stays one.\n\n" + tagMeanings,
-		Example: examples("millrace user tags ops monitoring", "may see everything", "millrace user tags ops", "may not use the HTTP API"),
+		Example: command.Examples("millrace user tags ops monitoring", "may see everything", "millrace user tags ops", "may not use the HTTP API"),
 	}
 	l.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		tags := args[1:]
-		if err := l.call(cmd.Context(), "PUT", userPath(args[0])+"/tags", admin.UserTags{Tags: tags}, nil); err != nil {
+		if err := l.Call(cmd.Context(), "PUT", userPath(args[0])+"/tags", admin.UserTags{Tags: tags}, nil); err != nil {
 			return err
 		}
-		return l.done(t, admin.User{Name: args[0], Tags: tags}, "tags of %s: %s\n", args[0], or(strings.Join(tags, ", "), "none"))
+		return l.done(t, admin.User{Name: args[0], Tags: tags}, "tags of %s: %s\n", args[0], cmp.Or(strings.Join(tags, ", "), "none"))
 	}
 	return cmd
 }
 
-func userDelete(t *terminal) *cobra.Command {
-	var l look
+func userDelete(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "delete NAME", Short: "delete a user and its permissions", Args: arguments(1, 1),
+		Use: "delete NAME", Short: "delete a user and its permissions", Args: command.Arguments(1, 1),
 		Long:    "Deletes a user with its permissions. Its connections are closed.",
-		Example: examples("millrace user delete billing", "asks for the name first", "millrace user delete billing --yes", "in scripts"),
+		Example: command.Examples("millrace user delete billing", "asks for the name first", "millrace user delete billing --yes", "in scripts"),
 	}
 	l.addFlags(cmd, t)
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !yes {
-			if err := confirm(t, sentence("This deletes user %s and closes its connections.", args[0]), args[0]); err != nil {
+			if err := terminal.Confirm(t, screen.Sprintf("This deletes user %s and closes its connections.", args[0]), args[0]); err != nil {
 				return err
 			}
 		}
-		if err := l.call(cmd.Context(), "DELETE", userPath(args[0]), nil, nil); err != nil {
+		if err := l.Call(cmd.Context(), "DELETE", userPath(args[0]), nil, nil); err != nil {
 			return err
 		}
 		return l.done(t, map[string]string{"deleted": args[0]}, "deleted user %s\n", args[0])
@@ -246,15 +253,15 @@ type imported struct {
 	Present     int `json:"present"` // virtual hosts and users that were there, and stay as they are
 }
 
-func userImport(t *terminal) *cobra.Command {
-	var l look
+func userImport(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
 	cmd := &cobra.Command{
-		Use: "import FILE", Short: "take over RabbitMQ's users, permissions and virtual hosts", Args: arguments(1, 1),
+		Use: "import FILE", Short: "take over RabbitMQ's users, permissions and virtual hosts", Args: command.Arguments(1, 1),
 		Long: `Takes users with the hashes of their passwords (salted SHA-256 and SHA-512), their
 permissions and virtual hosts from RabbitMQ's exported definitions. Users and virtual
 hosts that exist stay as they are, and permissions are set, so you can repeat an import.
 Queues, exchanges and policies are ignored.`,
-		Example: examples("rabbitmqctl export_definitions definitions.json", "on the other side",
+		Example: command.Examples("rabbitmqctl export_definitions definitions.json", "on the other side",
 			"millrace user import definitions.json", ""),
 	}
 	l.addFlags(cmd, t)
@@ -268,20 +275,20 @@ Queues, exchanges and policies are ignored.`,
 			return err
 		}
 		return l.done(t, done, "made %s and %s, set %s; %d were there already\n",
-			some(done.VHosts, "virtual host"), some(done.Users, "user"), some(done.Permissions, "permission"), done.Present)
+			output.Plural(done.VHosts, "virtual host"), output.Plural(done.Users, "user"), output.Plural(done.Permissions, "permission"), done.Present)
 	}
 	return cmd
 }
 
 // take carries an import out, in the order in which things need each other.
-func (l *look) take(cmd *cobra.Command, t *terminal, d *definitions) (done imported, err error) {
+func (l *apiFlags) take(cmd *cobra.Command, t *terminal.Terminal, d *definitions) (done imported, err error) {
 	make := func(count *int, path string, body any) error {
-		err := l.call(cmd.Context(), "POST", path, body, nil)
-		var p *problem
+		err := l.Call(cmd.Context(), "POST", path, body, nil)
+		var p *exit.Problem
 		switch {
 		case err == nil:
 			*count++
-		case errors.As(err, &p) && p.code == exitConflict:
+		case errors.As(err, &p) && p.Code == exit.Conflict:
 			done.Present++
 		default:
 			return err
@@ -299,7 +306,7 @@ func (l *look) take(cmd *cobra.Command, t *terminal, d *definitions) (done impor
 			if slices.Contains(admin.Tags, tag) {
 				user.Tags = append(user.Tags, tag)
 			} else {
-				fmt.Fprintf(t.err, "user %s: tag %q means nothing here and is left out\n", u.Name, tag)
+				fmt.Fprintf(t.Err, "user %s: tag %q means nothing here and is left out\n", u.Name, tag)
 			}
 		}
 		if err := make(&done.Users, "/api/v1/users", user); err != nil {
@@ -307,7 +314,7 @@ func (l *look) take(cmd *cobra.Command, t *terminal, d *definitions) (done impor
 		}
 	}
 	for _, p := range d.Permissions {
-		if err := l.call(cmd.Context(), http.MethodPut, permissionPath(p.VHost, p.User), admin.Patterns{Configure: p.Configure, Write: p.Write, Read: p.Read}, nil); err != nil {
+		if err := l.Call(cmd.Context(), http.MethodPut, permissionPath(p.VHost, p.User), admin.Patterns{Configure: p.Configure, Write: p.Write, Read: p.Read}, nil); err != nil {
 			return done, err
 		}
 		done.Permissions++
@@ -328,4 +335,30 @@ func tagsIn(text json.RawMessage) (tags []string) {
 		}
 	}
 	return tags
+}
+
+// definitionsBytesMax is room for a million users.
+const definitionsBytesMax = 256 << 20
+
+// readJSON decodes a file of a person's; what says what it should be.
+func readJSON(path, what string, into any) error {
+	text, err := usertext.Read(path, definitionsBytesMax)
+	if errors.Is(err, usertext.ErrEncoding) || errors.Is(err, usertext.ErrTooLarge) {
+		return exit.Usage("%w", err)
+	}
+	if err != nil {
+		return err
+	}
+	err = json.Unmarshal(text, into)
+	var syntax *json.SyntaxError
+	var kind *json.UnmarshalTypeError
+	switch {
+	case err == nil:
+		return nil
+	case errors.As(err, &syntax):
+		return exit.Usage("%s, line %d: this is no %s: %w", path, usertext.Line(text, int(syntax.Offset)-1), what, err)
+	case errors.As(err, &kind):
+		return exit.Usage("%s, line %d: this is no %s: %w", path, usertext.Line(text, int(kind.Offset)-1), what, err)
+	}
+	return exit.Usage("%s is no %s: %w", path, what, err)
 }

@@ -6,6 +6,11 @@ import (
 	"runtime/debug"
 
 	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/cmd/millrace/command"
+	"github.com/millrace/millrace/cmd/millrace/output"
+	"github.com/millrace/millrace/cmd/millrace/screen"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
 // Version is the release that this is; a release build sets it by -ldflags. The
@@ -20,23 +25,23 @@ type versionInfo struct {
 	Platform string `json:"platform"`
 }
 
-func versionCommand(t *terminal) *cobra.Command {
+func versionCommand(t *terminal.Terminal) *cobra.Command {
 	var format string
 	cmd := &cobra.Command{
-		Use: "version", Short: "say which version this is", Args: arguments(0, 0),
-		Example: examples("millrace version", "", "millrace version -o json", "for scripts"),
+		Use: "version", Short: "say which version this is", Args: command.Arguments(0, 0),
+		Example: command.Examples("millrace version", "", "millrace version -o json", "for scripts"),
 		RunE: func(*cobra.Command, []string) error {
 			return printVersion(t, format)
 		},
 	}
-	addFormat(cmd, &format)
+	command.AddFormat(cmd, &format)
 	return cmd
 }
 
-func printVersion(t *terminal, format string) error {
+func printVersion(t *terminal.Terminal, format string) error {
 	v := currentVersion()
-	return printOne(t.out, format, v, func(w io.Writer) error {
-		_, err := say(w, "millrace %s\n%s %s%s\n", v.Version, v.Go, v.Platform, commitText(v))
+	return output.PrintOne(t.Out, format, v, func(w io.Writer) error {
+		_, err := screen.Fprintf(w, "millrace %s\n%s %s%s\n", v.Version, v.Go, v.Platform, commitText(v))
 		return err
 	})
 }

@@ -1,0 +1,72 @@
+package command
+
+import (
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/output"
+)
+
+// Group is a command that only has subcommands.
+func Group(use, short, example string, subcommands ...*cobra.Command) *cobra.Command {
+	g := &cobra.Command{Use: use, Short: short, Example: example, Args: NoSubcommand, RunE: Help}
+	g.AddCommand(subcommands...)
+	return g
+}
+
+func Help(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+
+// NoSubcommand names a word that is no command of the group.
+func NoSubcommand(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
+	p := exit.Usage("%q is no command of %s", args[0], cmd.CommandPath())
+	cmd.SuggestionsMinimumDistance = 2
+	if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
+		return p.Suggest(cmd.CommandPath() + " " + near[0])
+	}
+	return p.Suggest(cmd.CommandPath() + " --help")
+}
+
+// Arguments checks that as many arguments were given as the use line names, and that
+// none is empty: a script whose variable is not set would otherwise mean something else.
+func Arguments(least, most int) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if slices.Contains(args, "") {
+			return exit.Usage("%s got an empty argument", cmd.CommandPath()).Suggest(cmd.UseLine())
+		}
+		if len(args) >= least && len(args) <= most {
+			return nil
+		}
+		p := exit.Usage("%s needs more: %s given, %s at least", cmd.CommandPath(), output.Plural(len(args), "argument"), output.Plural(least, "argument"))
+		if len(args) > most {
+			p = exit.Usage("%s does not take %q as well", cmd.CommandPath(), strings.Join(args[most:], " "))
+		}
+		return p.Suggest(cmd.UseLine(), cmd.CommandPath()+" --help")
+	}
+}
+
+// Examples lays pairs of a line and its meaning out in two columns.
+func Examples(pairs ...string) string {
+	width := 0
+	for i := 0; i < len(pairs); i += 2 {
+		width = max(width, utf8.RuneCountInString(pairs[i]))
+	}
+	var lines []string
+	for i := 0; i < len(pairs); i += 2 {
+		line := "  " + pairs[i] + strings.Repeat(" ", width-utf8.RuneCountInString(pairs[i])) + "   " + pairs[i+1]
+		lines = append(lines, strings.TrimRight(line, " "))
+	}
+	return strings.Join(lines, "\n")
+}
+
+// AddFormat declares -o and checks its value before the command runs.
+func AddFormat(cmd *cobra.Command, format *string) {
+	cmd.Flags().StringVarP(format, "output", "o", "table", strings.Join(output.Formats, ", "))
+	cmd.PreRunE = func(*cobra.Command, []string) error { return output.CheckFormat(*format) }
+}

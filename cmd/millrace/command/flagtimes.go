@@ -1,0 +1,39 @@
+package command
+
+import (
+	"errors"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/millrace/millrace/node/config"
+	"github.com/millrace/millrace/usertext"
+)
+
+// A timeFlag reads its time as settings are read: 10 is 10 seconds, 7d a week.
+type timeFlag struct{ pflag.Value }
+
+func (f timeFlag) Set(text string) error {
+	d, ok := usertext.Duration(text)
+	if !ok {
+		return errors.New("no time such as 10s, 5m or 2h")
+	}
+	return f.Value.Set(d.String())
+}
+
+// ReadTimes has the flags of a command and of those below it be timeFlags. Those of
+// settings stay: config reads them.
+func ReadTimes(cmd *cobra.Command) {
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if _, is := f.Value.(*config.Flag); is || f.Value.Type() != "duration" {
+			return
+		}
+		f.Value = timeFlag{f.Value}
+		if f.DefValue == "0s" {
+			f.DefValue = "0" // which the help leaves out
+		}
+	})
+	for _, below := range cmd.Commands() {
+		ReadTimes(below)
+	}
+}

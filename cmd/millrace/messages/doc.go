@@ -1,0 +1,2 @@
+// Package messages answers: how do publish, consume and bench move messages?
+package messages

@@ -1,0 +1,350 @@
+package messages
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/cmd/millrace/command"
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/output"
+	"github.com/millrace/millrace/cmd/millrace/remote"
+	"github.com/millrace/millrace/cmd/millrace/screen"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
+	"github.com/millrace/millrace/wire"
+)
+
+// lineMax bounds a line: what fits a frame of the default size.
+const lineMax = 1<<20 - 1024
+
+type publishOptions struct {
+	access       remote.StreamPort
+	format, name string
+	filter       string
+	resume, raw  bool
+}
+
+func PublishCommand(t *terminal.Terminal) *cobra.Command {
+	var o publishOptions
+	cmd := &cobra.Command{
+		Use: "publish STREAM [FILE | -]", Short: "publish lines: a message for each",
+		Args: command.Arguments(1, 2),
+		Long: `Publishes each line of a file, or of standard input, as a message. It waits until all are
+confirmed, which means that they are on the disks of a majority. Each line becomes the data
+section of an AMQP 1.0 message, as with the public clients.
+
+If its node stops or the stream's leader moves, the command goes on at another node and
+sends the unconfirmed lines again. With --name each line is stored once. Without it, some of
+these lines may be stored twice, and the output says how many. If nothing is confirmed for
+--timeout, because too many nodes are down, the command exits with 6. It then says which
+lines are confirmed; the others may be stored as well.`,
+		Example: command.Examples(
+			"seq 1 100000 | millrace publish orders", "a message for each line",
+			"millrace publish orders events.log", "lines of a file",
+			"tail -f events.log | millrace publish orders", "as they come",
+			"millrace publish orders events.log --name import --resume", "can be broken off and started again"),
+	}
+	o.access.AddFlags(cmd.Flags(), t)
+	o.access.GoOn(cmd)
+	command.AddFormat(cmd, &o.format)
+	cmd.Flags().StringVar(&o.name, "name", "", "publisher reference; the broker then drops what it has under it")
+	cmd.Flags().BoolVar(&o.resume, "resume", false, "the n-th line has publishing id n, so lines that are stored already are not stored again (with --name)")
+	cmd.Flags().StringVar(&o.filter, "filter", "", "filter value of all messages")
+	cmd.Flags().BoolVar(&o.raw, "raw", false, "send lines as they are, not as AMQP 1.0 data sections")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if o.resume && o.name == "" {
+			return exit.Usage("--resume needs the name that the lines were sent under").Suggest("--name import")
+		}
+		in := t.In
+		if len(args) == 2 && args[1] != "-" {
+			file, err := os.Open(args[1])
+			if errors.Is(err, os.ErrNotExist) {
+				return exit.Fail(exit.NotFound, "there is no file %q: %w", args[1], err).
+					Suggest("echo " + screen.ShellWord(args[1]) + " | millrace publish " + screen.ShellWord(args[0]) + "    if that is the message")
+			}
+			if err != nil {
+				return err
+			}
+			defer file.Close()
+			in = file
+		}
+		return o.run(cmd.Context(), t, args[0], in)
+	}
+	return cmd
+}
+
+// published is the command's answer.
+type published struct {
+	Stream    string  `json:"stream"`
+	Messages  uint64  `json:"messages"`
+	Confirmed uint64  `json:"confirmed"`
+	Refused   uint64  `json:"refused"`
+	Seconds   float64 `json:"seconds"`
+	// Before is how many of the confirmed lines an earlier run had stored, Repeated how
+	// many may be stored twice.
+	Before   uint64 `json:"stored_before,omitempty"`
+	Repeated uint64 `json:"maybe_stored_twice,omitempty"`
+}
+
+func (r *published) print(w io.Writer) error {
+	text := fmt.Sprintf("%s confirmed in %.2f s", output.Plural(r.Confirmed, "message"), r.Seconds)
+	if r.Before > 0 {
+		text += fmt.Sprintf(", %d of them stored by an earlier run", r.Before)
+	}
+	if r.Repeated > 0 {
+		text += fmt.Sprintf("\n%s sent again after a failure and may be stored twice; --name NAME stores each once", output.Plural(r.Repeated, "message"))
+	}
+	_, err := fmt.Fprintln(w, text)
+	return err
+}
+
+func (o *publishOptions) run(ctx context.Context, t *terminal.Terminal, stream string, in io.Reader) error {
+	p := publishing{publishOptions: o, stream: stream}
+	watch := terminal.Watchdog{Terminal: t, Limit: o.access.Timeout, Poll: p.waits}
+	ctx, end := watch.Start(ctx)
+	defer end()
+	shown := terminal.ShowProgress(t, func() string {
+		return fmt.Sprintf("%s sent, %s confirmed, %s", output.Count(p.sent.Load()), output.Count(p.confirmed.Load()), output.Rate(p.confirmed.Load(), p.took()))
+	})
+	err := p.untilDone(ctx, in)
+	shown.End()
+	result := p.result()
+	if err != nil {
+		return p.broken(ctx, err, result)
+	}
+	if err := output.PrintOne(t.Out, o.format, result, result.print); err != nil {
+		return err
+	}
+	if result.Refused > 0 {
+		return exit.Fail(exit.Failed, "%s refused: %s", output.Plural(result.Refused, "message"), wire.ResponseCode(p.refusedWith.Load()))
+	}
+	return nil
+}
+
+// publishing is a run of the command.
+type publishing struct {
+	*publishOptions
+	stream                   string
+	begin                    time.Time // written before pub
+	last                     uint64    // publishing id that the broker knew at first; written before pub
+	sent, confirmed, refused atomic.Uint64
+	refusedWith              atomic.Uint32
+	before                   atomic.Uint64                            // lines that an earlier run has stored
+	pub                      atomic.Pointer[client.ReliablePublisher] // nil until it is declared
+}
+
+// result is what came of the run so far.
+func (p *publishing) result() published {
+	r := published{
+		Stream: p.stream, Messages: p.sent.Load(), Confirmed: p.confirmed.Load(), Refused: p.refused.Load(),
+		Seconds: p.took().Seconds(), Before: p.before.Load(),
+	}
+	if pub := p.pub.Load(); pub != nil {
+		r.Repeated = pub.Repeated()
+	}
+	return r
+}
+
+// took is the time since there is a publisher.
+func (p *publishing) took() time.Duration {
+	if p.pub.Load() == nil {
+		return 0
+	}
+	return time.Since(p.begin)
+}
+
+// waits is what the run waits for.
+func (p *publishing) waits() (came uint64, what string) {
+	pub := p.pub.Load()
+	if pub == nil {
+		return 0, fmt.Sprintf("a leader of %s (%s)", p.stream, p.access.Addr)
+	}
+	came = 1 + p.confirmed.Load() + p.refused.Load()
+	if err := pub.Outage(); err != nil {
+		return came, fmt.Sprintf("a node that takes messages for %s: %v", p.stream, err)
+	}
+	if n := pub.Unconfirmed(); n > 0 {
+		what = fmt.Sprintf("%s to be confirmed: a majority of the replicas of %s must have them on disk", output.Plural(n, "message"), p.stream)
+	}
+	return came, what
+}
+
+// closingTime is how long a run that is over may take to say so.
+const closingTime = time.Second
+
+// untilDone is all, but for a read of standard input that nothing ends: the
+// process ends with that.
+func (p *publishing) untilDone(ctx context.Context, in io.Reader) error {
+	done := make(chan error, 1)
+	go func() { done <- p.all(ctx, in) }()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+	}
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(closingTime):
+		return ctx.Err()
+	}
+}
+
+// all sends everything and waits until it is confirmed or refused.
+func (p *publishing) all(ctx context.Context, in io.Reader) error {
+	cfg, err := p.access.Config("millrace publish")
+	if err != nil {
+		return err
+	}
+	// The vigil ends the run: it sees whether anything is confirmed, over all failures.
+	how := client.Recovery{Patience: 2 * p.access.Timeout}
+	pub, err := client.NewReliablePublisher(ctx, cfg, how, client.PublisherConfig{
+		Stream: p.stream, Reference: p.name,
+		Confirmed: func(ids []uint64) { p.confirmed.Add(uint64(len(ids))) },
+		Refused: func(list []wire.PublishingError) {
+			p.refused.Add(uint64(len(list)))
+			p.refusedWith.Store(uint32(list[0].Code))
+		},
+	})
+	if err != nil {
+		return err
+	}
+	defer pub.Close()
+	defer context.AfterFunc(ctx, pub.Close)() // sending may wait for room, which no context ends
+	p.begin, p.last = time.Now(), pub.Last()
+	p.pub.Store(pub)
+	if err := p.send(ctx, pub, in); err != nil {
+		return err
+	}
+	return pub.Drain(ctx)
+}
+
+// send publishes line by line. It flushes when no further line is at hand, so that the lines
+// of a pipe don't wait for each other.
+func (p *publishing) send(ctx context.Context, pub *client.ReliablePublisher, in io.Reader) error {
+	lines := bufio.NewReaderSize(in, 64<<10)
+	id := p.offset()
+	var message, text []byte
+	for {
+		if lines.Buffered() == 0 && ctx.Err() != nil { // asked for each line, it would cost a tenth of the time
+			return ctx.Err()
+		}
+		var err error
+		text, err = readLine(lines, text[:0])
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		p.sent.Add(1)
+		if id++; id <= p.last {
+			p.before.Add(1)
+			p.confirmed.Add(1)
+			continue
+		}
+		body := text
+		if !p.raw {
+			message = client.WrapData(message[:0], text)
+			body = message
+		}
+		if err := p.sendOne(pub, id, body); err != nil {
+			return err
+		}
+		if lines.Buffered() == 0 {
+			if err := pub.Flush(); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// offset is the publishing id before that of the first line.
+func (p *publishing) offset() uint64 {
+	if p.resume {
+		return 0
+	}
+	return p.last
+}
+
+func (o *publishOptions) sendOne(pub *client.ReliablePublisher, id uint64, message []byte) error {
+	if o.filter != "" {
+		return pub.SendFiltered(id, o.filter, message)
+	}
+	return pub.Send(id, message)
+}
+
+// readLine appends the next line, without its end, to dst. The last line may
+// lack one.
+func readLine(in *bufio.Reader, dst []byte) ([]byte, error) {
+	for {
+		part, err := in.ReadSlice('\n')
+		dst = append(dst, part...)
+		switch {
+		case len(dst) > lineMax:
+			return nil, exit.Fail(exit.Failed, "a line is longer than %s", output.Size(lineMax))
+		case err == nil:
+			dst = dst[:len(dst)-1]
+			if n := len(dst); n > 0 && dst[n-1] == '\r' {
+				dst = dst[:n-1]
+			}
+			return dst, nil
+		case errors.Is(err, io.EOF) && len(dst) > 0:
+			return dst, nil
+		case !errors.Is(err, bufio.ErrBufferFull):
+			return nil, err
+		}
+	}
+}
+
+// broken is the problem of a run that did not reach its end.
+func (p *publishing) broken(ctx context.Context, err error, result published) error {
+	var b, waited *exit.Problem
+	so := p.known(result)
+	switch {
+	case errors.As(context.Cause(ctx), &waited):
+		b = waited.Because(so).Suggest("millrace replica list "+screen.ShellWord(p.stream)+"    which replicas are there", "--timeout 5m    wait longer")
+	case ctx.Err() != nil:
+		b = exit.Fail(exit.Failed, "broken off after %s, of which %d are confirmed", output.Plural(result.Messages, "message"), result.Confirmed).Because(so)
+	case errors.Is(err, client.ErrTakenOver):
+		b = exit.Fail(exit.Conflict, "another publisher goes on under the name %q", p.name).Because(so)
+	default:
+		b = exit.Explain(remote.StreamProblem(err, p.access.Addr, p.stream))
+		if p.pub.Load() != nil {
+			b.Because(so)
+		}
+	}
+	if p.resume {
+		return b.Suggest("the same command again: what is stored is not stored twice")
+	}
+	return b
+}
+
+// known says which lines are stored for certain.
+func (p *publishing) known(result published) string {
+	pub := p.pub.Load()
+	if pub == nil {
+		return "no line was sent"
+	}
+	upTo := min(pub.SettledUpTo()-min(p.offset(), pub.SettledUpTo()), result.Messages)
+	text := fmt.Sprintf("lines 1 to %d are confirmed", upTo)
+	if result.Refused > 0 {
+		text += fmt.Sprintf(", but for %d that were refused", result.Refused)
+	}
+	rest := output.Plural(result.Messages-upTo, "line")
+	switch {
+	case upTo == 0:
+		return fmt.Sprintf("no line is confirmed; %s may be stored all the same", rest)
+	case upTo < result.Messages:
+		text += fmt.Sprintf("; %s after them may be stored all the same", rest)
+	}
+	return text
+}

@@ -1,0 +1,262 @@
+package output
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/jedib0t/go-pretty/v6/text"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/screen"
+)
+
+// The forms of -o. JSON is a stable contract with golden tests, and CSV has its
+// numbers; the table is for people and may change. What clients may do with the text
+// in all of them is in screen.go and csv.go.
+var Formats = []string{"table", "wide", "json", "ndjson", "yaml", "csv", "name"}
+
+// A Listing is a command's answer: values as JSON sees them, and the cells
+// that a person sees. The first column is the name.
+type Listing struct {
+	Columns []Column
+	rows    [][]Cell
+	values  []any
+}
+
+type Column struct {
+	title string
+	right bool // numbers stand on the right
+	wide  bool // left out of a table unless it is to be wide
+	csv   string
+}
+
+// Left and right declare columns in short form.
+func Left(title string) Column  { return Column{title: title} }
+func Right(title string) Column { return Column{title: title, right: true} }
+
+// Wide declares a column that only a wide table and CSV show.
+func Wide(c Column) Column {
+	c.wide = true
+	return c
+}
+
+// Named declares what the column is called in CSV, where that is not its title:
+// with a number's unit, as JSON has it.
+func (c Column) Named(csv string) Column {
+	c.csv = csv
+	return c
+}
+
+// name is the column's in CSV.
+func (c Column) name() string {
+	if c.csv != "" {
+		return c.csv
+	}
+	return strings.ReplaceAll(strings.ToLower(c.title), " ", "_")
+}
+
+// Add appends a row. A string is a word.
+func (l *Listing) Add(value any, cells ...any) {
+	var row []Cell
+	for _, c := range cells {
+		if text, ok := c.(string); ok {
+			c = TextCell(text)
+		}
+		row = append(row, c.(Cell))
+	}
+	l.values, l.rows = append(l.values, value), append(l.rows, row)
+}
+
+// Print writes l in the form that was asked for.
+func (l *Listing) Print(w io.Writer, format string) error {
+	switch format {
+	case "json":
+		return PrintJSON(w, nonNil(l.values))
+	case "ndjson":
+		enc := json.NewEncoder(w)
+		for _, v := range l.values {
+			if err := enc.Encode(v); err != nil {
+				return err
+			}
+		}
+		return nil
+	case "yaml":
+		return printYAML(w, nonNil(l.values))
+	case "csv":
+		return l.printCSV(w)
+	case "name":
+		for _, row := range l.rows {
+			if _, err := fmt.Fprintln(w, row[0].Text); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	return l.printTable(w, format == "wide")
+}
+
+func (l *Listing) printCSV(w io.Writer) error {
+	var names []string
+	for _, c := range l.Columns {
+		names = append(names, c.name())
+	}
+	lines := [][]string{names}
+	for _, row := range l.rows {
+		var line []string
+		for _, c := range row {
+			line = append(line, c.CSV)
+		}
+		lines = append(lines, line)
+	}
+	return writeCSV(w, lines)
+}
+
+func (l *Listing) printTable(w io.Writer, wide bool) error {
+	t := table.NewWriter()
+	style := table.StyleDefault
+	style.Format.Header = text.FormatDefault // titles are upper case where they should be
+	style.Options = table.OptionsNoBordersAndSeparators
+	style.Box.PaddingLeft, style.Box.PaddingRight = "", "  "
+	t.SetStyle(style)
+	header := table.Row{}
+	var configs []table.ColumnConfig
+	for _, c := range l.Columns {
+		if c.wide && !wide {
+			continue
+		}
+		header = append(header, c.title)
+		if c.right {
+			configs = append(configs, table.ColumnConfig{Number: len(header), Align: text.AlignRight, AlignHeader: text.AlignRight})
+		}
+	}
+	t.SetColumnConfigs(configs)
+	t.AppendHeader(header)
+	for _, cells := range l.rows {
+		row := table.Row{}
+		for i, cell := range cells {
+			if wide || !l.Columns[i].wide {
+				row = append(row, screen.Quote(cell.Text))
+			}
+		}
+		t.AppendRow(row)
+	}
+	for line := range strings.Lines(t.Render()) {
+		if _, err := fmt.Fprintln(w, strings.TrimRight(line, " \n")); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// PrintOne writes a single value: in a form for machines where one is asked for,
+// else by show.
+func PrintOne(w io.Writer, format string, value any, show func(io.Writer) error) error {
+	switch format {
+	case "json":
+		return PrintJSON(w, value)
+	case "ndjson":
+		return json.NewEncoder(w).Encode(value)
+	case "yaml":
+		return printYAML(w, value)
+	case "csv":
+		return printFields(w, value)
+	}
+	return show(w)
+}
+
+// printYAML writes what JSON would, keys in the same order.
+func printYAML(w io.Writer, value any) error {
+	document, err := asYAML(value)
+	if err != nil {
+		return err
+	}
+	enc := yaml.NewEncoder(w)
+	enc.SetIndent(2)
+	if err := enc.Encode(document); err != nil {
+		return err
+	}
+	return enc.Close()
+}
+
+// asYAML takes value through JSON, which is YAML, so that the fields' names and
+// order are JSON's.
+func asYAML(value any) (*yaml.Node, error) {
+	text, err := json.Marshal(value)
+	if err != nil {
+		return nil, err
+	}
+	var document yaml.Node
+	if err := yaml.Unmarshal(text, &document); err != nil {
+		return nil, err
+	}
+	plain(&document)
+	return &document, nil
+}
+
+// plain takes JSON's braces and quotes away where YAML needs none.
+func plain(n *yaml.Node) {
+	if len(n.Content) > 0 || n.Kind == yaml.ScalarNode {
+		n.Style = 0
+	}
+	for _, inner := range n.Content {
+		plain(inner)
+	}
+}
+
+// printFields writes a single value as CSV: a line for each field, those within
+// others joined by dots.
+func printFields(w io.Writer, value any) error {
+	document, err := asYAML(value)
+	if err != nil {
+		return err
+	}
+	lines := [][]string{{"field", "value"}}
+	var fields func(prefix string, n *yaml.Node)
+	fields = func(prefix string, n *yaml.Node) {
+		if n.Kind == yaml.ScalarNode {
+			lines = append(lines, []string{strings.TrimPrefix(prefix, "."), n.Value})
+		}
+		for i, inner := range n.Content {
+			name := prefix
+			switch n.Kind {
+			case yaml.MappingNode:
+				if i%2 == 0 {
+					continue
+				}
+				name += "." + n.Content[i-1].Value
+			case yaml.SequenceNode:
+				name += "." + strconv.Itoa(i)
+			}
+			fields(name, inner)
+		}
+	}
+	fields("", document)
+	return writeCSV(w, lines)
+}
+
+func PrintJSON(w io.Writer, value any) error {
+	enc := json.NewEncoder(w)
+	enc.SetIndent("", "  ")
+	return enc.Encode(value)
+}
+
+// nonNil makes an empty answer [] rather than null.
+func nonNil(values []any) []any {
+	if values == nil {
+		return []any{}
+	}
+	return values
+}
+
+func CheckFormat(format string) error {
+	if slices.Contains(Formats, format) {
+		return nil
+	}
+	return exit.Usage("-o %s is no form of output", format).Suggest("one of " + strings.Join(Formats, ", "))
+}

@@ -1,0 +1,93 @@
+package remote
+
+import (
+	"net"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/cmd/millrace/exit"
+)
+
+// Ports of nodes that are set up as by default.
+const (
+	streamPort    = "5552"
+	streamPortTLS = "5551"
+	httpPort      = "7080"
+)
+
+// addressList splits what --stream or --addr says: one address or several, with
+// commas between them.
+func addressList(text string) []string {
+	var list []string
+	for item := range strings.SplitSeq(text, ",") {
+		if item = strings.TrimSpace(item); item != "" && !slices.Contains(list, item) {
+			list = append(list, item)
+		}
+	}
+	return list
+}
+
+// withPort makes host:port of an address that may lack the port: a name, an IPv4
+// address, or an IPv6 address with or without brackets.
+func withPort(address, port string) (string, error) {
+	bare := strings.TrimSuffix(strings.TrimPrefix(address, "["), "]")
+	if _, err := netip.ParseAddr(bare); err == nil {
+		return net.JoinHostPort(bare, port), nil
+	}
+	if !strings.Contains(address, ":") {
+		return net.JoinHostPort(address, port), nil
+	}
+	host, own, err := net.SplitHostPort(address)
+	if err != nil {
+		return "", err
+	}
+	if _, err := net.LookupPort("tcp", own); err != nil {
+		return "", err
+	}
+	return net.JoinHostPort(host, own), nil
+}
+
+// streamAddresses reads --stream; port is that of addresses without one.
+func streamAddresses(text, port string) ([]string, error) {
+	var list []string
+	for _, item := range addressList(text) {
+		address, err := withPort(item, port)
+		if err != nil || strings.Contains(item, "/") {
+			return nil, exit.Usage("--stream %s is no HOST:PORT", item).Suggest("--stream n1:"+port+",n2:"+port, "--stream n1    with port "+port)
+		}
+		list = append(list, address)
+	}
+	return list, nil
+}
+
+// httpAddresses reads --addr and returns URLs to put a path behind, in the order in
+// which to ask them. secure says what an address without http:// or https:// means.
+// Behind one without a port may be a node at its default port or, as with any URL,
+// a proxy at that of http or https.
+func httpAddresses(text string, secure bool) ([]string, error) {
+	var list []string
+	for _, item := range addressList(text) {
+		scheme, rest, found := strings.Cut(item, "://")
+		if !found {
+			scheme, rest = map[bool]string{false: "http", true: "https"}[secure], item
+		}
+		at, path, _ := strings.Cut(rest, "/")
+		at = at[strings.LastIndex(at, "@")+1:] // the login is given elsewhere
+		host, err := withPort(at, httpPort)
+		var base *url.URL
+		if err == nil {
+			base, err = url.Parse(strings.TrimRight(scheme+"://"+host+"/"+path, "/"))
+		}
+		if err != nil || scheme != "http" && scheme != "https" {
+			return nil, exit.Usage("--addr %s is no URL", item).Suggest("--addr http://localhost:" + httpPort)
+		}
+		list = append(list, base.String())
+		if other, _ := withPort(at, "0"); other != host { // no port is given
+			base.Host = strings.TrimSuffix(host, ":"+httpPort)
+			list = append(list, base.String())
+		}
+	}
+	return slices.Compact(list), nil
+}

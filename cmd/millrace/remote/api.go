@@ -1,0 +1,235 @@
+package remote
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
+)
+
+// API is a node's HTTP API as the commands use it.
+type API struct {
+	Terminal *terminal.Terminal
+	Login    credentials
+	Trust    trust
+	client   *http.Client
+	Addr     string
+	Timeout  time.Duration
+	candidates
+}
+
+func (a *API) AddFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
+	a.Terminal = t
+	a.Login.addFlags(flags, t)
+	a.Trust.addFlags(flags, t)
+	flags.StringVar(&a.Addr, "addr", cmp.Or(t.Getenv("MILLRACE_ADDR"), "http://localhost:7080"), "URL of a node's HTTP API, or several with commas: the first that is ready is asked (MILLRACE_ADDR; port 7080 where none is given)")
+	flags.DurationVar(&a.Timeout, "timeout", 10*time.Second, "how long to wait for an answer")
+}
+
+// LogTimeout bounds the wait for an answer that takes whole logs to be read.
+const LogTimeout = 10 * time.Minute
+
+// DefaultTimeout gives a command another patience than the usual.
+func (a *API) DefaultTimeout(cmd *cobra.Command, timeout time.Duration) {
+	flag := cmd.Flags().Lookup("timeout")
+	flag.DefValue, a.Timeout = strings.TrimSuffix(timeout.String(), "0s"), timeout
+}
+
+// Call sends body (nil: none) and decodes the answer into into (nil: none). Names in
+// address are escaped parts of its path; the node gets them in the query, where
+// none of them can change what the call means. A node of an older version looks
+// for them in the path alone.
+func (a *API) Call(ctx context.Context, method, address string, body, into any) error {
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
+	defer cancel()
+	safe := admin.InQuery(method, address)
+	err := a.ask(ctx, method, safe, body, into)
+	if safe == address || !errors.Is(err, errNoSuchCall) {
+		return err
+	}
+	if inPath, _, _ := strings.Cut(address, "?"); path.Clean(inPath) != inPath {
+		return exit.Fail(exit.Failed, "%s runs an older version of Millrace, which can't be told this name", a.Addr).Suggest("upgrade the node first")
+	}
+	return a.ask(ctx, method, address, body, into)
+}
+
+// errNoSuchCall is that the node has no call of that method and path.
+var errNoSuchCall = errors.New("no such call")
+
+// ErrStreamDiffers is that the stream to be created is there with other arguments.
+var ErrStreamDiffers = errors.New("stream differs")
+
+// ErrNotReady is that the node has not started yet.
+var ErrNotReady = errors.New("not ready")
+
+// ask is call with the address as it is.
+func (a *API) ask(ctx context.Context, method, path string, body, into any) error {
+	if err := a.connect(); err != nil {
+		return err
+	}
+	res, err := a.send(ctx, method, path, body)
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	if res.StatusCode >= 300 {
+		return refusal(res)
+	}
+	if into == nil {
+		return nil
+	}
+	if err := json.NewDecoder(res.Body).Decode(into); err != nil {
+		return exit.Fail(exit.Failed, "the answer of %s is not what this version of millrace expects: %w", a.Addr, err)
+	}
+	restoreNames(into)
+	return nil
+}
+
+// connect makes the client that all calls of a command share.
+func (a *API) connect() error {
+	if a.client != nil {
+		return nil
+	}
+	settings, err := a.Trust.Settings()
+	if err != nil {
+		return err
+	}
+	transport := http.DefaultTransport.(*http.Transport).Clone()
+	transport.TLSClientConfig = settings
+	a.client = &http.Client{Transport: transport, CheckRedirect: checkRedirect}
+	return nil
+}
+
+func (a *API) request(ctx context.Context, method, path string, body any) (*http.Request, error) {
+	var in io.Reader
+	if body != nil {
+		text, err := json.Marshal(body)
+		if err != nil {
+			return nil, err
+		}
+		// This escape stands for bytes that are not UTF-8, and for nothing else.
+		if bytes.Contains(bytes.ReplaceAll(text, []byte(`\\`), nil), []byte(`\ufffd`)) {
+			return nil, exit.Usage("a name or value is not UTF-8")
+		}
+		in = bytes.NewReader(text)
+	}
+	req, err := http.NewRequestWithContext(ctx, method, a.Addr+path, in)
+	if err != nil {
+		return nil, exit.Usage("--addr %s is no URL", a.Addr).Suggest("--addr http://localhost:7080")
+	}
+	password, err := a.Login.Password(a.Terminal)
+	if err != nil {
+		return nil, err
+	}
+	req.SetBasicAuth(a.Login.User, password)
+	req.Header.Set("Content-Type", "application/json")
+	return req, nil
+}
+
+func (a *API) unreachable(err error) error {
+	var urlErr *url.Error
+	if errors.As(err, &urlErr) {
+		err = urlErr.Err
+	}
+	if p := Untrusted(a.Addr, err); p != nil {
+		return p
+	}
+	if errors.Is(err, context.Canceled) {
+		return exit.Fail(exit.Interrupted, "interrupted before %s answered", a.Addr)
+	}
+	p := exit.Fail(exit.Unreachable, "no answer from %s: %w", a.Addr, err)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return p.Because(silence).Suggest("--addr http://HOST:7080      ask another one", "--timeout 1m                 wait longer")
+	}
+	return p.Suggest("millrace dev                 start a node here", "--addr http://HOST:7080      ask another one")
+}
+
+// silence is why nobody answers where nobody refuses the connection either.
+const silence = "the node or its machine hangs, or too few nodes of its cluster are there: its log tells"
+
+// exitCodes maps the API's statuses; others are plain failures.
+var exitCodes = map[int]int{
+	http.StatusBadRequest:         exit.BadUsage,
+	http.StatusUnauthorized:       exit.NotAllowed,
+	http.StatusForbidden:          exit.NotAllowed,
+	http.StatusMisdirectedRequest: exit.NotAllowed,
+	http.StatusNotFound:           exit.NotFound,
+	http.StatusConflict:           exit.Conflict,
+	http.StatusPreconditionFailed: exit.Unsafe,
+	http.StatusServiceUnavailable: exit.Unreachable,
+	http.StatusGatewayTimeout:     exit.Unreachable,
+}
+
+// refusal turns an answer that is no success into a problem.
+func refusal(res *http.Response) error {
+	if p := redirected(res); p != nil {
+		return p
+	}
+	if res.StatusCode == http.StatusRequestHeaderFieldsTooLarge {
+		return exit.Usage("a name or value is too long for a request")
+	}
+	code, ok := exitCodes[res.StatusCode]
+	if !ok {
+		code = exit.Failed
+	}
+	var f admin.Failure
+	if err := json.NewDecoder(io.LimitReader(res.Body, 64<<10)).Decode(&f); err != nil || f.Message == "" {
+		return exit.Fail(code, "%s %s answers %s", res.Request.Method, res.Request.URL.Path, res.Status).
+			Because("this does not look like a Millrace node's HTTP API")
+	}
+	p := exit.Fail(code, "%s", f.Message)
+	switch f.Code {
+	case admin.NoSuchCall:
+		p.Err = errNoSuchCall
+	case admin.NotReady:
+		p.Err = ErrNotReady
+	case admin.StreamDiffers:
+		p.Err = ErrStreamDiffers
+	}
+	if f.Try != "" {
+		p.Suggest(f.Try)
+	}
+	return p
+}
+
+// StreamPath is the API's path of a stream.
+func StreamPath(vhost, name string) string {
+	return fmt.Sprintf("/api/v1/streams/%s/%s", url.PathEscape(vhost), url.PathEscape(name))
+}
+
+// restoreNames puts the bytes of names back that JSON could not hold.
+func restoreNames(answer any) {
+	switch a := answer.(type) {
+	case *[]admin.Reference:
+		for i := range *a {
+			restoreNames(&(*a)[i])
+		}
+	case *admin.Reference:
+		a.Reference = admin.Exact(a.Reference, a.ReferenceBase64)
+	case *admin.MovedOffset:
+		a.Reference = admin.Exact(a.Reference, a.ReferenceBase64)
+	case *admin.Across[admin.Publisher]:
+		for i := range a.Items {
+			a.Items[i].Reference = admin.Exact(a.Items[i].Reference, a.Items[i].ReferenceBase64)
+		}
+	case *admin.Across[admin.Consumer]:
+		for i := range a.Items {
+			a.Items[i].Reference = admin.Exact(a.Items[i].Reference, a.Items[i].ReferenceBase64)
+		}
+	}
+}

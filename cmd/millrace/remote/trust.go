@@ -1,0 +1,87 @@
+package remote
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"net"
+
+	"github.com/spf13/pflag"
+
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
+	"github.com/millrace/millrace/usertext"
+)
+
+// trust says whose certificate a command believes, and which it shows itself.
+type trust struct {
+	ca, cert, key string
+	insecure      bool
+}
+
+func (s *trust) addFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
+	flags.StringVar(&s.ca, "ca", t.Getenv("MILLRACE_CA"), "over TLS: file with the authorities to believe (MILLRACE_CA; default: the system's)")
+	flags.StringVar(&s.cert, "cert", t.Getenv("MILLRACE_CERT"), "over TLS: file with a certificate to show (MILLRACE_CERT)")
+	flags.StringVar(&s.key, "key", t.Getenv("MILLRACE_KEY"), "over TLS: file with its key (MILLRACE_KEY)")
+	flags.BoolVar(&s.insecure, "insecure", false, "over TLS: believe any certificate; whoever is between can read all")
+}
+
+// given says whether anything was said that means TLS alone.
+func (s *trust) given() bool { return s.ca != "" || s.cert != "" || s.key != "" || s.insecure }
+
+// Settings are those for a connection over TLS.
+func (s *trust) Settings() (*tls.Config, error) {
+	c := &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: s.insecure, DynamicRecordSizingDisabled: true}
+	if s.ca != "" {
+		text, err := usertext.ReadPEM(s.ca)
+		if err != nil {
+			return nil, exit.Fail(exit.BadUsage, "read the authorities: %w", err)
+		}
+		c.RootCAs = x509.NewCertPool()
+		if !c.RootCAs.AppendCertsFromPEM(text) {
+			return nil, exit.Usage("--ca %s holds no certificate (PEM, BEGIN CERTIFICATE)", s.ca)
+		}
+	}
+	if (s.cert != "") != (s.key != "") {
+		return nil, exit.Usage("--cert and --key come together")
+	}
+	if s.cert != "" {
+		pair, err := readPair(s.cert, s.key)
+		if err != nil {
+			return nil, exit.Fail(exit.BadUsage, "read the certificate to show: %w", err)
+		}
+		c.Certificates = []tls.Certificate{pair}
+	}
+	return c, nil
+}
+
+// Untrusted says what to do about a TLS handshake that failed, or nil if err is
+// something else.
+func Untrusted(addr string, err error) *exit.Problem {
+	var unverified *tls.CertificateVerificationError
+	var plain tls.RecordHeaderError
+	var remote *net.OpError
+	switch {
+	case errors.As(err, &unverified):
+		return exit.Fail(exit.NotAllowed, "%s shows a certificate that is not to be believed: %w", addr, unverified.Err).
+			Suggest("--ca FILE       the authority that it comes from", "millrace check tls HOST:PORT --insecure    what it shows")
+	case errors.As(err, &plain):
+		return exit.Fail(exit.Unreachable, "%s does not speak TLS: %w", addr, err).Suggest("without --tls or https://, if nobody else can listen")
+	case errors.As(err, &remote) && remote.Op == "remote error":
+		return exit.Fail(exit.NotAllowed, "%s ends the TLS handshake: %w", addr, err).Suggest("--cert FILE --key FILE    if it wants to see a certificate")
+	}
+	return nil
+}
+
+// readPair reads a certificate and its key.
+func readPair(cert, key string) (tls.Certificate, error) {
+	certPEM, err := usertext.ReadPEM(cert)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	keyPEM, err := usertext.ReadPEM(key)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(certPEM, keyPEM)
+}

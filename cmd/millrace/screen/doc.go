@@ -1,0 +1,2 @@
+// Package screen answers: how is text from clients shown safely?
+package screen

@@ -1,0 +1,2 @@
+// Package terminal answers: how does a command ask questions and show progress?
+package terminal
