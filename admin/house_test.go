@@ -343,7 +343,7 @@ func (h *house) Status() Status {
 	if h.hung != nil {
 		<-h.hung
 	}
-	return Status{Node: h.Name(), Version: "1.2.3", Started: time.Unix(1_700_000_000, 0).UTC(), Disk: Disk{Level: "alarm", FreeBytes: 42, TotalBytes: 1000, AlarmBelowBytes: 50}}
+	return Status{Node: h.Name(), Certificates: []Certificate{{For: "clients"}}, Version: "1.2.3", Started: time.Unix(1_700_000_000, 0).UTC(), Disk: Disk{Level: "alarm", FreeBytes: 42, TotalBytes: 1000, AlarmBelowBytes: 50}}
 }
 
 func (h *house) Health() Health {
