@@ -24,37 +24,37 @@ var openAPI []byte
 // same list; a test compares the two.
 func (s *Server) routes() []route {
 	return append([]route{
-		{"GET", "/healthz", anyone, here, (*Server).healthz},
-		{"GET", "/readyz", anyone, here, (*Server).readyz},
-		{"GET", "/metrics", anyone, here, (*Server).metrics},
-		{"GET", "/metrics/streams", anyone, here, (*Server).streamMetrics},
-		{"GET", "/api/v1/openapi.yaml", anyone, here, (*Server).description},
-		{"GET", "/api/v1/status", monitor, here, (*Server).status},
-		{"GET", "/api/v1/streams", tenant, here, (*Server).listStreams},
-		{"POST", "/api/v1/streams", administrator, here, (*Server).createStream},
-		{"GET", "/api/v1/streams/{vhost}/{stream}", tenant, atNamed, (*Server).describeStream},
-		{"DELETE", "/api/v1/streams/{vhost}/{stream}", administrator, here, (*Server).deleteStream},
-		{"GET", "/api/v1/streams/{vhost}/{stream}/retention", tenant, atLeader, (*Server).retention},
-		{"PUT", "/api/v1/streams/{vhost}/{stream}/retention", policymaker, here, (*Server).setRetention},
-		{"POST", "/api/v1/streams/{vhost}/{stream}/retention/run", policymaker, atLeader, (*Server).runRetention},
-		{"PUT", "/api/v1/streams/{vhost}/{stream}/leader", administrator, here, (*Server).moveLeader},
-		{"GET", "/api/v1/streams/{vhost}/{stream}/segments", tenant, atReplica, (*Server).listSegments},
-		{"GET", "/api/v1/streams/{vhost}/{stream}/segments/{file}/chunks", tenant, atReplica, (*Server).listChunks},
-		{"POST", "/api/v1/streams/{vhost}/{stream}/verify", monitor, atNamed, (*Server).verifyStream},
-		{"GET", "/api/v1/streams/{vhost}/{stream}/tracking", tenant, atLeader, (*Server).listTracking},
-		{"GET", "/api/v1/streams/{vhost}/{stream}/tracking/{reference}", tenant, atLeader, (*Server).getTracking},
-		{"PUT", "/api/v1/streams/{vhost}/{stream}/tracking/{reference}", administrator, atLeader, (*Server).setTracking},
-		{"DELETE", "/api/v1/streams/{vhost}/{stream}/tracking/{reference}", administrator, atLeader, (*Server).deleteTracking},
-		{"POST", "/api/v1/streams/{vhost}/{stream}/tracking/copy", administrator, atLeader, (*Server).copyTracking},
-		{"POST", "/api/v1/streams/{vhost}/{stream}/tracking/expire", administrator, atLeader, (*Server).expireTracking},
-		{"POST", "/api/v1/streams/{vhost}/{stream}/repair", administrator, atNamed, (*Server).repairStream},
-		{"POST", "/api/v1/streams/{vhost}/{stream}/groups/activate", administrator, here, (*Server).activateGroup},
-		{"GET", "/api/v1/groups", tenant, here, (*Server).listGroups},
-		{"GET", "/api/v1/replicas", monitor, here, (*Server).ownReplicas},
-		{"GET", connectionsPath, tenant, here, (*Server).listConnections},
-		{"GET", publishersPath, tenant, here, (*Server).listPublishers},
-		{"GET", consumersPath, tenant, here, (*Server).listConsumers},
-		{"DELETE", connectionsPath + "/{name}", tenant, here, (*Server).closeConnection},
+		{"GET", "/healthz", Anyone, here, (*Server).healthz},
+		{"GET", "/readyz", Anyone, here, (*Server).readyz},
+		{"GET", "/metrics", Anyone, here, (*Server).metrics},
+		{"GET", "/metrics/streams", Anyone, here, (*Server).streamMetrics},
+		{"GET", "/api/v1/openapi.yaml", Anyone, here, (*Server).description},
+		{"GET", "/api/v1/status", Monitor, here, (*Server).status},
+		{"GET", "/api/v1/streams", Tenant, here, (*Server).listStreams},
+		{"POST", "/api/v1/streams", Administrator, here, (*Server).createStream},
+		{"GET", "/api/v1/streams/{vhost}/{stream}", Tenant, atNamed, (*Server).describeStream},
+		{"DELETE", "/api/v1/streams/{vhost}/{stream}", Administrator, here, (*Server).deleteStream},
+		{"GET", "/api/v1/streams/{vhost}/{stream}/retention", Tenant, atLeader, (*Server).retention},
+		{"PUT", "/api/v1/streams/{vhost}/{stream}/retention", Policymaker, here, (*Server).setRetention},
+		{"POST", "/api/v1/streams/{vhost}/{stream}/retention/run", Policymaker, atLeader, (*Server).runRetention},
+		{"PUT", "/api/v1/streams/{vhost}/{stream}/leader", Administrator, here, (*Server).moveLeader},
+		{"GET", "/api/v1/streams/{vhost}/{stream}/segments", Tenant, atReplica, (*Server).listSegments},
+		{"GET", "/api/v1/streams/{vhost}/{stream}/segments/{file}/chunks", Tenant, atReplica, (*Server).listChunks},
+		{"POST", "/api/v1/streams/{vhost}/{stream}/verify", Monitor, atNamed, (*Server).verifyStream},
+		{"GET", "/api/v1/streams/{vhost}/{stream}/tracking", Tenant, atLeader, (*Server).listTracking},
+		{"GET", "/api/v1/streams/{vhost}/{stream}/tracking/{reference}", Tenant, atLeader, (*Server).getTracking},
+		{"PUT", "/api/v1/streams/{vhost}/{stream}/tracking/{reference}", Administrator, atLeader, (*Server).setTracking},
+		{"DELETE", "/api/v1/streams/{vhost}/{stream}/tracking/{reference}", Administrator, atLeader, (*Server).deleteTracking},
+		{"POST", "/api/v1/streams/{vhost}/{stream}/tracking/copy", Administrator, atLeader, (*Server).copyTracking},
+		{"POST", "/api/v1/streams/{vhost}/{stream}/tracking/expire", Administrator, atLeader, (*Server).expireTracking},
+		{"POST", "/api/v1/streams/{vhost}/{stream}/repair", Administrator, atNamed, (*Server).repairStream},
+		{"POST", "/api/v1/streams/{vhost}/{stream}/groups/activate", Administrator, here, (*Server).activateGroup},
+		{"GET", "/api/v1/groups", Tenant, here, (*Server).listGroups},
+		{"GET", "/api/v1/replicas", Monitor, here, (*Server).ownReplicas},
+		{"GET", connectionsPath, Tenant, here, (*Server).listConnections},
+		{"GET", publishersPath, Tenant, here, (*Server).listPublishers},
+		{"GET", consumersPath, Tenant, here, (*Server).listConsumers},
+		{"DELETE", connectionsPath + "/{name}", Tenant, here, (*Server).closeConnection},
 	}, slices.Concat(s.accessRoutes(), limitRoutes(), s.clusterRoutes(), s.replicaRoutes(), profileRoutes(), pageRoutes())...)
 }
 
@@ -214,7 +214,7 @@ func readBody(w http.ResponseWriter, req *http.Request, into any, options ...fun
 		err = dec.Decode(into)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %w", errBadBody, err)
+		return fmt.Errorf("%w: %w", ErrBadBody, err)
 	}
 	return nil
 }
@@ -225,10 +225,10 @@ func profileRoutes() []route {
 		return func(_ *Server, w http.ResponseWriter, req *http.Request) error { h(w, req); return nil }
 	}
 	return []route{
-		{"GET", "/debug/pprof", administrator, here, plain(func(w http.ResponseWriter, req *http.Request) {
+		{"GET", "/debug/pprof", Administrator, here, plain(func(w http.ResponseWriter, req *http.Request) {
 			http.Redirect(w, req, "/debug/pprof/", http.StatusTemporaryRedirect) // the list's links are relative
 		})},
-		{"GET", "/debug/pprof/{profile...}", administrator, here, plain(func(w http.ResponseWriter, req *http.Request) {
+		{"GET", "/debug/pprof/{profile...}", Administrator, here, plain(func(w http.ResponseWriter, req *http.Request) {
 			switch strings.TrimPrefix(req.URL.Path, "/debug/pprof/") {
 			case "profile":
 				pprof.Profile(w, req)

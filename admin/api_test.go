@@ -159,7 +159,7 @@ func TestAPI_failures(t *testing.T) {
 			t.Errorf("%s: %d %s, want %d %s", row.name, res.StatusCode, body, row.status, row.code)
 		}
 	}
-	if status, body := failure(errors.New("boom")); status != 500 || body.Code != "internal" {
+	if status, body := FailureOf(errors.New("boom")); status != 500 || body.Code != "internal" {
 		t.Errorf("an error that no row knows: %d %s", status, body.Code)
 	}
 }

@@ -139,7 +139,7 @@ func (s *Server) closeConnection(w http.ResponseWriter, req *http.Request) error
 		return s.passAs(w, req, node, connectionsPath+"/"+escapeName(name), changePatience)
 	}
 	if !s.sessions.Close(name, "closed by "+caller(req)) {
-		return fmt.Errorf("%w: %q", errNoConnection, name)
+		return fmt.Errorf("%w: %q", ErrNoConnection, name)
 	}
 	w.WriteHeader(http.StatusNoContent)
 	return nil
@@ -161,7 +161,7 @@ func (s *Server) connectedTo(req *http.Request, name string) (string, error) {
 			continue
 		}
 		if c.User != in.user && !in.access {
-			return "", fmt.Errorf("%w: %q is a connection of another user", errNotAllowed, name)
+			return "", fmt.Errorf("%w: %q is a connection of another user", ErrNotAllowed, name)
 		}
 		nodes = append(nodes, c.Node)
 	}
@@ -171,7 +171,7 @@ func (s *Server) connectedTo(req *http.Request, name string) (string, error) {
 	case len(nodes) == 0 && len(all.Unknown) > 0:
 		return "", fmt.Errorf("%w: %s; the others have no connection %q", ErrSilent, strings.Join(all.Unknown, "; "), name)
 	case len(nodes) == 0:
-		return "", fmt.Errorf("%w: %q", errNoConnection, name)
+		return "", fmt.Errorf("%w: %q", ErrNoConnection, name)
 	}
 	return nodes[0], nil
 }

@@ -78,13 +78,13 @@ type Joining struct {
 
 func (s *Server) clusterRoutes() []route {
 	return []route{
-		{"GET", "/api/v1/cluster", monitor, here, (*Server).clusterNow},
-		{"POST", "/api/v1/cluster/transfer", administrator, here, (*Server).transferMetadata},
-		{"POST", "/api/v1/cluster/join", administrator, here, (*Server).meet},
-		{"DELETE", "/api/v1/cluster/members/{node}", administrator, here, (*Server).removeMember},
-		{"GET", "/api/v1/cluster/members/{node}/stop", monitor, here, (*Server).stopCheck},
-		{"PUT", "/api/v1/cluster/members/{node}/drain", administrator, here, (*Server).drain},
-		{"DELETE", "/api/v1/cluster/members/{node}/drain", administrator, here, (*Server).undrain},
+		{"GET", "/api/v1/cluster", Monitor, here, (*Server).clusterNow},
+		{"POST", "/api/v1/cluster/transfer", Administrator, here, (*Server).transferMetadata},
+		{"POST", "/api/v1/cluster/join", Administrator, here, (*Server).meet},
+		{"DELETE", "/api/v1/cluster/members/{node}", Administrator, here, (*Server).removeMember},
+		{"GET", "/api/v1/cluster/members/{node}/stop", Monitor, here, (*Server).stopCheck},
+		{"PUT", "/api/v1/cluster/members/{node}/drain", Administrator, here, (*Server).drain},
+		{"DELETE", "/api/v1/cluster/members/{node}/drain", Administrator, here, (*Server).undrain},
 	}
 }
 

@@ -87,8 +87,8 @@ func asked(req *http.Request) (user string, ok bool) {
 func (s *Server) ServePeer(ctx context.Context, r *Asked) Answer {
 	req, err := http.NewRequestWithContext(context.WithValue(ctx, askedKey{}, r.User), r.Method, r.Target, bytes.NewReader(r.Body))
 	if err != nil {
-		err = fmt.Errorf("%w: %w", errBadBody, err)
-		status, body := failure(err)
+		err = fmt.Errorf("%w: %w", ErrBadBody, err)
+		status, body := FailureOf(err)
 		text, _ := json.Marshal(body) // strings alone
 		return Answer{status, text}
 	}
@@ -174,7 +174,7 @@ func (s *Server) pass(w http.ResponseWriter, req *http.Request, node string, pat
 func (s *Server) passAs(w http.ResponseWriter, req *http.Request, node, target string, patience time.Duration) error {
 	body, err := io.ReadAll(http.MaxBytesReader(w, req.Body, bodyMax))
 	if err != nil {
-		return fmt.Errorf("%w: %w", errBadBody, err)
+		return fmt.Errorf("%w: %w", ErrBadBody, err)
 	}
 	ctx, cancel := context.WithTimeout(req.Context(), patience)
 	defer cancel()

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"os"
 
+	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
@@ -37,14 +38,14 @@ var (
 	errLoopbackLogin   = errors.New("the user is let in from loopback alone, and not through a proxy")
 	errLateLogin       = errors.New("the password could not be checked in time")
 	errOtherHost       = errors.New("this node does not go by the name that it was asked under")
-	errNotAllowed      = errors.New("the user's tags do not allow this")
-	errBadBody         = errors.New("the body is not the JSON that this call takes")
-	errNoConnection    = errors.New("no such connection")
+	ErrNotAllowed      = errors.New("the user's tags do not allow this")
+	ErrBadBody         = errors.New("the body is not the JSON that this call takes")
+	ErrNoConnection    = errors.New("no such connection")
 	errManyConnections = errors.New("more than one connection has that name")
 	errNoReference     = errors.New("nothing is stored under the reference")
 	errReferenceTaken  = errors.New("something is stored under the reference already")
 	errUncleanPath     = errors.New("the path is not clean")
-	errBadQuery        = errors.New("a parameter makes no sense")
+	ErrBadQuery        = errors.New("a parameter makes no sense")
 	errNothingRead     = errors.New("the stream is empty: no stored offset says that nothing was read")
 )
 
@@ -71,9 +72,9 @@ var statuses = []struct {
 	{errLimitedLogin, http.StatusUnauthorized, "too_many_guesses", "wait for a minute and log in with the right password"},
 	{errLateLogin, http.StatusServiceUnavailable, "late_login", "ask again in a moment; many passwords are being checked"},
 	{errOtherHost, http.StatusMisdirectedRequest, "other_host", "ask it by its IP address, localhost or its node name, or name the host in its setting http.hosts"},
-	{errNotAllowed, http.StatusForbidden, "not_allowed", "log in as another user, or have an administrator change the tags (millrace user tags)"},
+	{ErrNotAllowed, http.StatusForbidden, "not_allowed", "log in as another user, or have an administrator change the tags (millrace user tags)"},
 	{errUncleanPath, http.StatusBadRequest, "unclean_path", "the calls of /api/v1 take names in the query: see /api/v1/openapi.yaml"},
-	{errBadBody, http.StatusBadRequest, "bad_body", "see /api/v1/openapi.yaml"},
+	{ErrBadBody, http.StatusBadRequest, "bad_body", "see /api/v1/openapi.yaml"},
 	{catalog.ErrBadArgument, http.StatusBadRequest, "bad_argument", ""},
 	{catalog.ErrStreamExists, http.StatusConflict, "stream_exists", "the stream is there with the same arguments: nothing is left to do"},
 	{catalog.ErrStreamDiffers, http.StatusConflict, StreamDiffers, "millrace stream retention STREAM --set changes the limits of a stream; with --dry-run it says first what would go"},
@@ -92,12 +93,13 @@ var statuses = []struct {
 	{ErrReferenceInUse, http.StatusConflict, "reference_in_use", "close the publisher first"},
 	{errNothingRead, http.StatusConflict, "stream_empty", "give an offset, or wait until the stream has messages"},
 	{catalog.ErrGroupMissing, http.StatusNotFound, "group_missing", "see millrace consumer groups"},
-	{errBadQuery, http.StatusBadRequest, "bad_argument", "see /api/v1/openapi.yaml"},
+	{ErrBadQuery, http.StatusBadRequest, "bad_argument", "see /api/v1/openapi.yaml"},
 	{ErrNotLed, http.StatusServiceUnavailable, "not_led", "ask again in a moment; a leader is being elected"},
+	{cluster.ErrNoLeader, http.StatusServiceUnavailable, "not_led", "ask again in a moment; a leader is being elected"},
 	{ErrNotReady, http.StatusServiceUnavailable, NotReady, "ask again in a moment, or another node; the node's log tells more"},
 	{ErrSilent, http.StatusGatewayTimeout, "node_silent", "see millrace cluster members; another replica of the stream answers with --node"},
 	{ErrNoPeer, http.StatusPreconditionFailed, "no_peer", "millrace segment verify STREAM names what is damaged; everything else can still be read"},
-	{errNoConnection, http.StatusNotFound, "no_connection", "see millrace connection list"},
+	{ErrNoConnection, http.StatusNotFound, "no_connection", "see millrace connection list"},
 	{errManyConnections, http.StatusConflict, "many_connections", "say which node's (--node, ?node=)"},
 	{catalog.ErrUnsafe, http.StatusPreconditionFailed, "unsafe", ""},
 	{catalog.ErrOldMember, http.StatusConflict, "old_member", "millrace cluster members -o wide shows the version of each node"},
@@ -105,12 +107,13 @@ var statuses = []struct {
 	{catalog.ErrNodeInUse, http.StatusConflict, "node_in_use", "see millrace cluster members"},
 	{ErrOtherCluster, http.StatusConflict, "other_cluster", "a node changes its cluster only with an empty data directory: stop it, move that away, start it with --join"},
 	{ErrUnavailable, http.StatusServiceUnavailable, "unavailable", "see millrace cluster members; a majority of the metadata's voters must answer"},
+	{cluster.ErrUnavailable, http.StatusServiceUnavailable, "unavailable", "see millrace cluster members; a majority of the metadata's voters must answer"},
 	{catalog.ErrLimit, http.StatusTooManyRequests, "limit", ""},
 	{os.ErrDeadlineExceeded, http.StatusGatewayTimeout, "timeout", "ask again; the node may be electing or its disk slow"},
 }
 
 // failure is the answer that err gets.
-func failure(err error) (int, Failure) {
+func FailureOf(err error) (int, Failure) {
 	if no, ok := errors.AsType[*failedThere](err); ok {
 		return no.status, no.failure
 	}
@@ -123,14 +126,18 @@ func failure(err error) (int, Failure) {
 }
 
 func writeFailure(w http.ResponseWriter, err error) {
-	status, body := failure(err)
-	if status == http.StatusUnauthorized {
-		w.Header().Set("WWW-Authenticate", `Basic realm="Millrace", charset="UTF-8"`)
-	}
+	status, body := FailureOf(err)
 	writeJSON(w, status, body)
 }
 
 func writeJSON(w http.ResponseWriter, status int, body any) {
+	if status == http.StatusUnauthorized {
+		w.Header().Set("WWW-Authenticate", `Basic realm="Millrace", charset="UTF-8"`)
+	}
+	if body == nil {
+		w.WriteHeader(status)
+		return
+	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(status)

@@ -50,8 +50,8 @@ func hostOf(hostPort string) string {
 // addressed refuses a request under a name that is not this node's, before its
 // password is looked at. What anyone may see is shown under any name: probes and
 // Prometheus come under names that only they know.
-func (s *Server) addressed(needed right, req *http.Request) error {
-	if needed == anyone || s.hosts.include(req.Host) {
+func (s *Server) addressed(needed Right, req *http.Request) error {
+	if needed == Anyone || s.hosts.include(req.Host) {
 		return nil
 	}
 	return fmt.Errorf("%w: %q", errOtherHost, hostOf(req.Host))

@@ -15,7 +15,7 @@ import (
 // limit away.
 type Limits map[string]int64
 
-func limitsOf(list catalog.Limits) Limits {
+func LimitsOf(list catalog.Limits) Limits {
 	limits := Limits{}
 	for _, l := range list {
 		limits[l.Name] = l.Most
@@ -63,12 +63,12 @@ var limitedUsers = &limited{
 
 func limitRoutes() []route {
 	return []route{
-		{"GET", "/api/v1/vhosts/{vhost}/limits", tenant, here, limitedVHosts.show},
-		{"PUT", "/api/v1/vhosts/{vhost}/limits", administrator, here, limitedVHosts.set},
-		{"DELETE", "/api/v1/vhosts/{vhost}/limits", administrator, here, limitedVHosts.clear},
-		{"GET", "/api/v1/users/{user}/limits", administrator, here, limitedUsers.show},
-		{"PUT", "/api/v1/users/{user}/limits", administrator, here, limitedUsers.set},
-		{"DELETE", "/api/v1/users/{user}/limits", administrator, here, limitedUsers.clear},
+		{"GET", "/api/v1/vhosts/{vhost}/limits", Tenant, here, limitedVHosts.show},
+		{"PUT", "/api/v1/vhosts/{vhost}/limits", Administrator, here, limitedVHosts.set},
+		{"DELETE", "/api/v1/vhosts/{vhost}/limits", Administrator, here, limitedVHosts.clear},
+		{"GET", "/api/v1/users/{user}/limits", Administrator, here, limitedUsers.show},
+		{"PUT", "/api/v1/users/{user}/limits", Administrator, here, limitedUsers.set},
+		{"DELETE", "/api/v1/users/{user}/limits", Administrator, here, limitedUsers.clear},
 	}
 }
 
@@ -77,7 +77,7 @@ func (l *limited) show(s *Server, w http.ResponseWriter, req *http.Request) erro
 	if err != nil {
 		return err
 	}
-	writeJSON(w, http.StatusOK, limitsOf(limits))
+	writeJSON(w, http.StatusOK, LimitsOf(limits))
 	return nil
 }
 
@@ -119,14 +119,14 @@ func (l *limited) enter(s *Server, w http.ResponseWriter, req *http.Request, cha
 // managementLimitRoutes are RabbitMQ's.
 func managementLimitRoutes() []route {
 	return []route{
-		{"GET", "/api/vhost-limits", tenant, here, managementVHostLimits},
-		{"GET", "/api/vhost-limits/{vhost}", tenant, here, limitedVHosts.managementShow},
-		{"PUT", "/api/vhost-limits/{vhost}/{limit}", administrator, here, limitedVHosts.managementSet},
-		{"DELETE", "/api/vhost-limits/{vhost}/{limit}", administrator, here, limitedVHosts.managementClear},
-		{"GET", "/api/user-limits", administrator, here, managementUserLimits},
-		{"GET", "/api/user-limits/{user}", administrator, here, limitedUsers.managementShow},
-		{"PUT", "/api/user-limits/{user}/{limit}", administrator, here, limitedUsers.managementSet},
-		{"DELETE", "/api/user-limits/{user}/{limit}", administrator, here, limitedUsers.managementClear},
+		{"GET", "/api/vhost-limits", Tenant, here, managementVHostLimits},
+		{"GET", "/api/vhost-limits/{vhost}", Tenant, here, limitedVHosts.managementShow},
+		{"PUT", "/api/vhost-limits/{vhost}/{limit}", Administrator, here, limitedVHosts.managementSet},
+		{"DELETE", "/api/vhost-limits/{vhost}/{limit}", Administrator, here, limitedVHosts.managementClear},
+		{"GET", "/api/user-limits", Administrator, here, managementUserLimits},
+		{"GET", "/api/user-limits/{user}", Administrator, here, limitedUsers.managementShow},
+		{"PUT", "/api/user-limits/{user}/{limit}", Administrator, here, limitedUsers.managementSet},
+		{"DELETE", "/api/user-limits/{user}/{limit}", Administrator, here, limitedUsers.managementClear},
 	}
 }
 
@@ -135,7 +135,7 @@ func (l *limited) managementEntry(name string, limits catalog.Limits) []map[stri
 	if len(limits) == 0 {
 		return []map[string]any{}
 	}
-	return []map[string]any{{l.place: name, "value": limitsOf(limits)}}
+	return []map[string]any{{l.place: name, "value": LimitsOf(limits)}}
 }
 
 func managementVHostLimits(s *Server, w http.ResponseWriter, req *http.Request) error {
@@ -179,7 +179,7 @@ func (l *limited) managementSet(s *Server, w http.ResponseWriter, req *http.Requ
 		return err
 	}
 	if body.Value == nil {
-		return fmt.Errorf("%w: value is missing", errBadBody)
+		return fmt.Errorf("%w: value is missing", ErrBadBody)
 	}
 	return l.enter(s, w, req, Limits{pathName(req, "limit"): *body.Value})
 }

@@ -15,7 +15,7 @@ import (
 // stream clients and their tools read. Names and shapes are the ancestor's;
 // the figures are exact at once, where its are some seconds old.
 func (s *Server) ManagementHandler() http.Handler {
-	nothing := s.guard(route{right: tenant, handle: func(_ *Server, w http.ResponseWriter, req *http.Request) error {
+	nothing := s.guard(route{right: Tenant, handle: func(_ *Server, w http.ResponseWriter, req *http.Request) error {
 		writeJSON(w, http.StatusNotFound, map[string]string{"error": "Object Not Found", "reason": "Not Found"})
 		return nil
 	}})
@@ -27,16 +27,16 @@ func (s *Server) ManagementHandler() http.Handler {
 // managementRoutes: some clients ask for connections with a slash at the end.
 func managementRoutes() []route {
 	return append([]route{
-		{"GET", "/api/connections", tenant, here, (*Server).managementConnections},
-		{"GET", "/api/connections/{$}", tenant, here, (*Server).managementConnections},
-		{"GET", "/api/connections/{name}", tenant, here, (*Server).managementConnection},
-		{"DELETE", "/api/connections/{name}", tenant, here, (*Server).closeConnection},
-		{"PUT", "/api/vhosts/{vhost}", administrator, here, (*Server).managementPutVHost},
-		{"DELETE", "/api/vhosts/{vhost}", administrator, here, (*Server).managementDeleteVHost},
-		{"PUT", "/api/users/{user}", administrator, here, (*Server).managementPutUser},
-		{"DELETE", "/api/users/{user}", administrator, here, (*Server).deleteUser},
-		{"PUT", "/api/permissions/{vhost}/{user}", administrator, here, (*Server).managementPutPermission},
-		{"DELETE", "/api/permissions/{vhost}/{user}", administrator, here, (*Server).clearPermission},
+		{"GET", "/api/connections", Tenant, here, (*Server).managementConnections},
+		{"GET", "/api/connections/{$}", Tenant, here, (*Server).managementConnections},
+		{"GET", "/api/connections/{name}", Tenant, here, (*Server).managementConnection},
+		{"DELETE", "/api/connections/{name}", Tenant, here, (*Server).closeConnection},
+		{"PUT", "/api/vhosts/{vhost}", Administrator, here, (*Server).managementPutVHost},
+		{"DELETE", "/api/vhosts/{vhost}", Administrator, here, (*Server).managementDeleteVHost},
+		{"PUT", "/api/users/{user}", Administrator, here, (*Server).managementPutUser},
+		{"DELETE", "/api/users/{user}", Administrator, here, (*Server).deleteUser},
+		{"PUT", "/api/permissions/{vhost}/{user}", Administrator, here, (*Server).managementPutPermission},
+		{"DELETE", "/api/permissions/{vhost}/{user}", Administrator, here, (*Server).clearPermission},
 	}, managementLimitRoutes()...)
 }
 
@@ -90,7 +90,7 @@ func (s *Server) managementConnection(w http.ResponseWriter, req *http.Request) 
 			return nil
 		}
 	}
-	return fmt.Errorf("%w: %q", errNoConnection, pathName(req, "name"))
+	return fmt.Errorf("%w: %q", ErrNoConnection, pathName(req, "name"))
 }
 
 // managementPutVHost creates a virtual host; one that is there is fine, as
@@ -140,7 +140,7 @@ func (s *Server) managementPutUser(w http.ResponseWriter, req *http.Request) err
 	case !errors.Is(err, catalog.ErrUserExists):
 		return err
 	}
-	if err := s.keepsAdministrator(name, tags); err != nil {
+	if err := KeepAdministrator(s.metadata.View(), name, tags); err != nil {
 		return err
 	}
 	if err := s.metadata.SetPassword(req.Context(), name, secret); err != nil {

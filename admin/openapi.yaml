@@ -1262,6 +1262,9 @@ components:
         connected: {type: string, format: date-time}
         publishers: {type: integer}
         subscriptions: {type: integer}
+        frame_max: {type: integer, description: The negotiated size limit of a frame in bytes}
+        heartbeat_seconds: {type: integer}
+        blocked: {type: boolean, description: A limit or an alarm keeps the node from reading the connection}
         client_properties: {type: object, additionalProperties: {type: string}}
     Publisher:
       type: object
@@ -1294,6 +1297,7 @@ components:
         lag_messages: {type: integer, description: committed behind that}
         consumed: {type: integer, description: messages sent}
         credit: {type: integer, description: chunks that it may be sent}
+        properties: {type: object, additionalProperties: {type: string}, description: "The properties of the subscription, without filter values"}
         activity: {type: string, description: of a single active consumer, enum: [single_active, waiting]}
         why: {type: string, description: 'what a single active consumer waits for, or why it is active'}
     Failure:

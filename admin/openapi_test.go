@@ -75,8 +75,8 @@ func TestOpenAPI_routesSayWhoMayCall(t *testing.T) {
 		if err := node.Decode(&operation); err != nil {
 			t.Fatal(err)
 		}
-		if open := operation.Security != nil; open != (r.right == anyone) {
-			t.Errorf("%s %s: open to anyone is %v, openapi.yaml says %v", r.method, r.path, r.right == anyone, open)
+		if open := operation.Security != nil; open != (r.right == Anyone) {
+			t.Errorf("%s %s: open to anyone is %v, openapi.yaml says %v", r.method, r.path, r.right == Anyone, open)
 		}
 		if least := needs[r.method+" "+r.path]; operation.Tag != least {
 			t.Errorf("%s %s needs the tag %q, openapi.yaml says %q", r.method, r.path, least, operation.Tag)

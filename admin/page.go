@@ -20,8 +20,8 @@ func pageRoutes() []route {
 		}
 	}
 	return []route{
-		{"GET", "/{$}", tenant, here, file("start.html")},
-		{"GET", "/page/start.css", anyone, here, file("start.css")},
-		{"GET", "/page/start.js", anyone, here, file("start.js")},
+		{"GET", "/{$}", Tenant, here, file("start.html")},
+		{"GET", "/page/start.css", Anyone, here, file("start.css")},
+		{"GET", "/page/start.js", Anyone, here, file("start.js")},
 	}
 }

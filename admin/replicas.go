@@ -75,10 +75,10 @@ type Move struct {
 
 func (s *Server) replicaRoutes() []route {
 	return []route{
-		{"GET", "/api/v1/streams/{vhost}/{stream}/replicas", tenant, here, (*Server).listReplicas},
-		{"PUT", "/api/v1/streams/{vhost}/{stream}/replicas/{node}", administrator, here, (*Server).addReplica},
-		{"DELETE", "/api/v1/streams/{vhost}/{stream}/replicas/{node}", administrator, here, (*Server).removeReplica},
-		{"POST", "/api/v1/cluster/balance", administrator, here, (*Server).balance},
+		{"GET", "/api/v1/streams/{vhost}/{stream}/replicas", Tenant, here, (*Server).listReplicas},
+		{"PUT", "/api/v1/streams/{vhost}/{stream}/replicas/{node}", Administrator, here, (*Server).addReplica},
+		{"DELETE", "/api/v1/streams/{vhost}/{stream}/replicas/{node}", Administrator, here, (*Server).removeReplica},
+		{"POST", "/api/v1/cluster/balance", Administrator, here, (*Server).balance},
 	}
 }
 
@@ -223,7 +223,7 @@ func (s *Server) balance(w http.ResponseWriter, req *http.Request) error {
 	q := req.URL.Query()
 	what, dry := q.Get("what"), q.Get("dry_run")
 	if what != "" && what != "leaders" && what != "all" || dry != "" && dry != "true" && dry != "false" {
-		return fmt.Errorf("%w: what is leaders or all, dry_run true or false", errBadQuery)
+		return fmt.Errorf("%w: what is leaders or all, dry_run true or false", ErrBadQuery)
 	}
 	b, err := s.placement.Balance(req.Context(), what == "all", dry == "true")
 	if err != nil {

@@ -28,23 +28,23 @@ const (
 )
 
 // A right is what a caller must prove before a route runs.
-type right int
+type Right int
 
 const (
-	unstated      right = iota // nobody may; no route has it
-	anyone                     // no credentials: probes, metrics and the page's own files
-	tenant                     // sees what is in scope
-	policymaker                // changes the retention of streams in scope
-	monitor                    // sees everything but users and permissions
-	administrator              // may do everything
+	unstated      Right = iota // nobody may; no route has it
+	Anyone                     // no credentials: probes, metrics and the page's own files
+	Tenant                     // sees what is in scope
+	Policymaker                // changes the retention of streams in scope
+	Monitor                    // sees everything but users and permissions
+	Administrator              // may do everything
 )
 
 // tagsFor lists the tags that give each right.
-var tagsFor = map[right][]string{
-	tenant:        {managementTag, policymakerTag, monitoringTag, administratorTag},
-	policymaker:   {policymakerTag, administratorTag},
-	monitor:       {monitoringTag, administratorTag},
-	administrator: {administratorTag},
+var tagsFor = map[Right][]string{
+	Tenant:        {managementTag, policymakerTag, monitoringTag, administratorTag},
+	Policymaker:   {policymakerTag, administratorTag},
+	Monitor:       {monitoringTag, administratorTag},
+	Administrator: {administratorTag},
 }
 
 // guardedRoutes are the routes with the rights that the settings ask for.
@@ -54,20 +54,20 @@ func (s *Server) guardedRoutes() []route {
 		switch r := &routes[i]; {
 		case !s.metricsLogin:
 		case r.path == "/metrics":
-			r.right = monitor
+			r.right = Monitor
 		case r.path == "/metrics/streams":
-			r.right = tenant
+			r.right = Tenant
 		}
 	}
 	return routes
 }
 
 // allows refuses a user whose tags don't give the right.
-func (r right) allows(tags []string) error {
+func (r Right) allows(tags []string) error {
 	if anyOf(tags, tagsFor[r]) {
 		return nil
 	}
-	return fmt.Errorf("%w: it needs the tag %s", errNotAllowed, strings.Join(tagsFor[r], " or "))
+	return fmt.Errorf("%w: it needs the tag %s", ErrNotAllowed, strings.Join(tagsFor[r], " or "))
 }
 
 func anyOf(tags, wanted []string) bool {
@@ -86,14 +86,17 @@ type scope struct {
 // scope returns what the caller may see. Another node that asks has limited its
 // caller itself.
 func (s *Server) scope(req *http.Request) scope {
+	if in, ok := req.Context().Value(scopeKey{}).(scope); ok {
+		return in
+	}
 	view := s.metadata.View()
 	if _, came := asked(req); came {
 		return scope{view: view, all: true, access: true}
 	}
 	in := scope{view: view, user: caller(req)}
 	if user, ok := view.User(in.user); ok {
-		in.all = anyOf(user.Tags, tagsFor[monitor])
-		in.access = anyOf(user.Tags, tagsFor[administrator])
+		in.all = anyOf(user.Tags, tagsFor[Monitor])
+		in.access = anyOf(user.Tags, tagsFor[Administrator])
 	}
 	return in
 }

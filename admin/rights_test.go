@@ -179,7 +179,7 @@ func TestRights_tenantsSeeTheirOwn(t *testing.T) {
 		return text
 	}
 	for _, r := range append(s.routes(), managementRoutes()...) {
-		if r.right == anyone {
+		if r.right == Anyone {
 			continue
 		}
 		handler := main

@@ -169,9 +169,9 @@ func (e *entry) matches(segments []string) bool {
 // address of the same call for other nodes, whatever their version.
 func (e *entry) named(req *http.Request, segments []string) (*http.Request, error) {
 	query, err := url.ParseQuery(req.URL.RawQuery)
-	if err != nil && e.right != anyone {
+	if err != nil && e.right != Anyone {
 		// A parameter that can't be read would be left out, and the call mean more.
-		return nil, fmt.Errorf("%w: %w", errBadQuery, err)
+		return nil, fmt.Errorf("%w: %w", ErrBadQuery, err)
 	}
 	named := req.WithContext(req.Context())
 	for i, s := range e.pattern {
@@ -186,10 +186,10 @@ func (e *entry) named(req *http.Request, segments []string) (*http.Request, erro
 		}
 		switch name := named.PathValue(n); {
 		case name == "":
-			return nil, fmt.Errorf("%w: the call must name one %s", errBadQuery, n)
+			return nil, fmt.Errorf("%w: the call must name one %s", ErrBadQuery, n)
 		case n != "reference" && !utf8.ValidString(name):
 			// The metadata is JSON, in which it would become another name.
-			return nil, fmt.Errorf("%w: %s %q is not UTF-8", errBadQuery, n, name)
+			return nil, fmt.Errorf("%w: %s %q is not UTF-8", ErrBadQuery, n, name)
 		}
 	}
 	inner := *req.URL

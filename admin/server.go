@@ -118,6 +118,10 @@ type Node interface {
 
 // Server serves operators. Make one by New.
 type Server struct {
+	Streams *Streams
+	Clients *Clients
+	Health  *HealthView
+
 	metadata     Metadata
 	replicas     Replicas
 	tracking     Tracking
@@ -167,6 +171,7 @@ func New(parts Parts) *Server {
 		logins: parts.Logins, hosts: hostsOf(parts.Hosts), metricsLogin: parts.MetricsLogin, log: parts.Log,
 	}
 	s.registry = newRegistry(healthCollector{s.lately}, patient{nodeCollector{s}, &latest[[]prometheus.Metric]{}}, clockCollector{s}, memoryCollector{s}, loginCollector{s.logins, s.sessions})
+	s.Streams, s.Clients, s.Health = &Streams{s}, &Clients{s}, &HealthView{s}
 	s.turns = make(turns, answersAtOnce)
 	s.inner = newRouter(s.routes(), s.answer, false)
 	return s
@@ -182,7 +187,7 @@ func (s *Server) Handler() http.Handler {
 // A route is one method and path with its handler.
 type route struct {
 	method, path string
-	right        right
+	right        Right
 	place        place
 	handle       func(*Server, http.ResponseWriter, *http.Request) error
 }
@@ -220,8 +225,8 @@ func (s *Server) answer(r route) http.Handler {
 }
 
 // admit checks that the caller may do what needs the right.
-func (s *Server) admit(needed right, req *http.Request) error {
-	if needed == anyone {
+func (s *Server) admit(needed Right, req *http.Request) error {
+	if needed == Anyone {
 		return nil
 	}
 	name, err := s.login(req)

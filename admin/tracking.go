@@ -84,13 +84,13 @@ func (s *Server) setTracking(w http.ResponseWriter, req *http.Request) error {
 // read.
 func (s *Server) valueOf(req *http.Request, stream *catalog.Stream, body *SetOffset) (uint64, error) {
 	if (body.Offset == nil) == (body.At == "") {
-		return 0, fmt.Errorf("%w: give offset or at", errBadQuery)
+		return 0, fmt.Errorf("%w: give offset or at", ErrBadQuery)
 	}
 	if body.Offset != nil {
 		return *body.Offset, nil
 	}
 	if !slices.Contains([]string{"first", "last", "next", "time"}, body.At) {
-		return 0, fmt.Errorf("%w: at %q is none of first, last, next, time", errBadQuery, body.At)
+		return 0, fmt.Errorf("%w: at %q is none of first, last, next, time", ErrBadQuery, body.At)
 	}
 	next, err := s.tracking.Place(req.Context(), stream, Position{At: "next"})
 	if err != nil {
@@ -188,7 +188,7 @@ func (s *Server) expireTracking(w http.ResponseWriter, req *http.Request) error 
 		return err
 	}
 	if body.OlderThanMS <= 0 {
-		return fmt.Errorf("%w: older_than_ms must be above 0", errBadQuery)
+		return fmt.Errorf("%w: older_than_ms must be above 0", ErrBadQuery)
 	}
 	list, err := s.tracking.References(req.Context(), stream, TrackingQuery{Kind: KindOffset})
 	if err != nil {
@@ -234,7 +234,7 @@ func (s *Server) reference(req *http.Request) (*catalog.Stream, string, error) {
 
 func checkReference(reference string) error {
 	if len(reference) == 0 || len(reference) > referenceMax {
-		return fmt.Errorf("%w: a reference has 1 to %d bytes", errBadQuery, referenceMax)
+		return fmt.Errorf("%w: a reference has 1 to %d bytes", ErrBadQuery, referenceMax)
 	}
 	return nil
 }
@@ -248,7 +248,7 @@ func kindOf(req *http.Request, standard string) (string, error) {
 	case KindOffset, KindWriter:
 		return kind, nil
 	}
-	return "", fmt.Errorf("%w: kind %q is none of %s, %s", errBadQuery, kind, KindOffset, KindWriter)
+	return "", fmt.Errorf("%w: kind %q is none of %s, %s", ErrBadQuery, kind, KindOffset, KindWriter)
 }
 
 // find returns one reference of a stream.

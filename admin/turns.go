@@ -17,7 +17,7 @@ type turns chan struct{}
 // begins to leave, since the client decides how long that takes.
 func (t turns) handle(s *Server, r *route, w http.ResponseWriter, req *http.Request) error {
 	_, came := asked(req) // whoever asks has its turn there: two nodes must not wait for each other
-	if came || r.method != http.MethodGet || r.right == anyone || strings.HasPrefix(r.path, "/debug/") {
+	if came || r.method != http.MethodGet || r.right == Anyone || strings.HasPrefix(r.path, "/debug/") {
 		return r.handle(s, w, req)
 	}
 	select {

@@ -24,7 +24,7 @@ func TestTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all, ready, goOn := make(turns, 2), make(chan struct{}), make(chan struct{})
 		var making, ended atomic.Int32
-		r := &route{method: http.MethodGet, path: "/api/v1/streams", right: tenant, handle: func(_ *Server, w http.ResponseWriter, _ *http.Request) error {
+		r := &route{method: http.MethodGet, path: "/api/v1/streams", right: Tenant, handle: func(_ *Server, w http.ResponseWriter, _ *http.Request) error {
 			making.Add(1)
 			<-ready
 			making.Add(-1)

@@ -1,12 +1,14 @@
 package admin
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
@@ -79,17 +81,17 @@ type VHost struct {
 
 func (s *Server) accessRoutes() []route {
 	return []route{
-		{"GET", "/api/v1/vhosts", tenant, here, (*Server).listVHosts},
-		{"POST", "/api/v1/vhosts", administrator, here, (*Server).createVHost},
-		{"DELETE", "/api/v1/vhosts/{vhost}", administrator, here, (*Server).deleteVHost},
-		{"GET", "/api/v1/users", administrator, here, (*Server).listUsers},
-		{"POST", "/api/v1/users", administrator, here, (*Server).createUser},
-		{"DELETE", "/api/v1/users/{user}", administrator, here, (*Server).deleteUser},
-		{"PUT", "/api/v1/users/{user}/password", administrator, here, (*Server).setPassword},
-		{"PUT", "/api/v1/users/{user}/tags", administrator, here, (*Server).setTags},
-		{"GET", "/api/v1/permissions", administrator, here, (*Server).listPermissions},
-		{"PUT", "/api/v1/permissions/{vhost}/{user}", administrator, here, (*Server).setPermission},
-		{"DELETE", "/api/v1/permissions/{vhost}/{user}", administrator, here, (*Server).clearPermission},
+		{"GET", "/api/v1/vhosts", Tenant, here, (*Server).listVHosts},
+		{"POST", "/api/v1/vhosts", Administrator, here, (*Server).createVHost},
+		{"DELETE", "/api/v1/vhosts/{vhost}", Administrator, here, (*Server).deleteVHost},
+		{"GET", "/api/v1/users", Administrator, here, (*Server).listUsers},
+		{"POST", "/api/v1/users", Administrator, here, (*Server).createUser},
+		{"DELETE", "/api/v1/users/{user}", Administrator, here, (*Server).deleteUser},
+		{"PUT", "/api/v1/users/{user}/password", Administrator, here, (*Server).setPassword},
+		{"PUT", "/api/v1/users/{user}/tags", Administrator, here, (*Server).setTags},
+		{"GET", "/api/v1/permissions", Administrator, here, (*Server).listPermissions},
+		{"PUT", "/api/v1/permissions/{vhost}/{user}", Administrator, here, (*Server).setPermission},
+		{"DELETE", "/api/v1/permissions/{vhost}/{user}", Administrator, here, (*Server).clearPermission},
 	}
 }
 
@@ -105,7 +107,7 @@ func (s *Server) listVHosts(w http.ResponseWriter, req *http.Request) error {
 	for _, v := range vhosts {
 		out := VHost{
 			Name: v.Name, Created: time.UnixMilli(int64(v.Created)).UTC(), Users: []string{},
-			Streams: in.view.StreamCountIn(v.Name), Limits: limitsOf(v.Limits),
+			Streams: in.view.StreamCountIn(v.Name), Limits: LimitsOf(v.Limits),
 		}
 		for range in.view.SuperStreamsOf(v.Name) {
 			out.SuperStreams++
@@ -154,7 +156,7 @@ func (s *Server) listUsers(w http.ResponseWriter, _ *http.Request) error {
 	for u := range view.Users() {
 		list = append(list, User{
 			Name: u.Name, Tags: append([]string{}, u.Tags...), Password: u.Hash != "", VHosts: append([]string{}, vhosts[u.Name]...),
-			Limits: limitsOf(u.Limits),
+			Limits: LimitsOf(u.Limits),
 		})
 	}
 	writeJSON(w, http.StatusOK, list)
@@ -179,7 +181,7 @@ func (s *Server) createUser(w http.ResponseWriter, req *http.Request) error {
 
 func (s *Server) deleteUser(w http.ResponseWriter, req *http.Request) error {
 	name := pathName(req, "user")
-	if err := s.keepsAdministrator(name, nil); err != nil {
+	if err := KeepAdministrator(s.metadata.View(), name, nil); err != nil {
 		return err
 	}
 	if err := s.metadata.DeleteUser(req.Context(), name); err != nil {
@@ -213,7 +215,7 @@ func (s *Server) setTags(w http.ResponseWriter, req *http.Request) error {
 		return err
 	}
 	name := pathName(req, "user")
-	if err := s.keepsAdministrator(name, body.Tags); err != nil {
+	if err := KeepAdministrator(s.metadata.View(), name, body.Tags); err != nil {
 		return err
 	}
 	if err := s.metadata.SetTags(req.Context(), name, body.Tags); err != nil {
@@ -233,10 +235,9 @@ func checkTags(tags []string) error {
 	return nil
 }
 
-// keepsAdministrator refuses to leave a cluster without anybody who could change
+// KeepAdministrator refuses to leave a cluster without anybody who could change
 // it, by a user that loses its tags but these, or goes.
-func (s *Server) keepsAdministrator(name string, tags []string) error {
-	view := s.metadata.View()
+func KeepAdministrator(view *catalog.State, name string, tags []string) error {
 	user, ok := view.User(name)
 	if !ok || !slices.Contains(user.Tags, administratorTag) || slices.Contains(tags, administratorTag) {
 		return nil
@@ -297,4 +298,37 @@ func (s *Server) clearPermission(w http.ResponseWriter, req *http.Request) error
 	s.log.Info("permission cleared", "user", user, "vhost", vhost, "by", caller(req))
 	w.WriteHeader(http.StatusNoContent)
 	return nil
+}
+
+// passwordBytesMax bounds a password: what a client may send before it is let in
+// is a frame of 8 KiB.
+const passwordBytesMax = 4 << 10
+
+// Stored is what is stored of a secret; "" is none, so that a certificate alone
+// lets the user in.
+func (s Secret) Stored() (string, error) {
+	switch {
+	case s.Password != "" && s.Hash != "":
+		return "", fmt.Errorf("%w: a password or a hash, not both", catalog.ErrBadArgument)
+	case s.Hash != "":
+		algorithm := s.Algorithm
+		if algorithm == "" {
+			algorithm = "rabbit_password_hashing_sha256"
+		}
+		hash, err := cluster.ImportHash(algorithm, s.Hash)
+		if errors.Is(err, cluster.ErrBadHash) {
+			err = fmt.Errorf("%w: %w", catalog.ErrBadArgument, err)
+		}
+		return hash, err
+	case s.Password == "":
+		return "", nil
+	case len(s.Password) > passwordBytesMax:
+		return "", fmt.Errorf("%w: the password has %d bytes, at most %d are allowed", catalog.ErrBadArgument, len(s.Password), passwordBytesMax)
+	}
+	for _, b := range []byte(s.Password) {
+		if b == 0 {
+			return "", fmt.Errorf("%w: the password has a zero byte, which no client can send", catalog.ErrBadArgument)
+		}
+	}
+	return cluster.HashPassword([]byte(s.Password)), nil
 }

@@ -317,16 +317,19 @@ type Repair struct {
 
 // Connection is one client.
 type Connection struct {
-	Name          string            `json:"name"` // peer -> us, as the ancestor names it
-	Node          string            `json:"node"` // that it is connected to
-	User          string            `json:"user"`
-	VHost         string            `json:"vhost"`
-	Mechanism     string            `json:"mechanism"`     // by which it logged in
-	TLS           string            `json:"tls,omitempty"` // version and cipher; absent on the plain port
-	Connected     time.Time         `json:"connected"`
-	Publishers    int               `json:"publishers"`
-	Subscriptions int               `json:"subscriptions"`
-	Properties    map[string]string `json:"client_properties"`
+	Name             string            `json:"name"` // peer -> us, as the ancestor names it
+	Node             string            `json:"node"` // that it is connected to
+	User             string            `json:"user"`
+	VHost            string            `json:"vhost"`
+	Mechanism        string            `json:"mechanism"`     // by which it logged in
+	TLS              string            `json:"tls,omitempty"` // version and cipher; absent on the plain port
+	Connected        time.Time         `json:"connected"`
+	Publishers       int               `json:"publishers"`
+	Subscriptions    int               `json:"subscriptions"`
+	Properties       map[string]string `json:"client_properties"`
+	FrameMax         uint32            `json:"frame_max"`
+	HeartbeatSeconds int               `json:"heartbeat_seconds"`
+	Blocked          bool              `json:"blocked"` // a limit or an alarm keeps the node from reading it
 }
 
 // AtStream is what a connection has at a stream.
@@ -361,6 +364,8 @@ type Consumer struct {
 	// what it waits for, or why it is it. Both are empty for others.
 	Activity string `json:"activity,omitempty"`
 	Why      string `json:"why,omitempty"`
+	// Properties are those of the Subscribe command, without filter values.
+	Properties map[string]string `json:"properties,omitempty"`
 }
 
 // CreateStream is the body of a create.

@@ -2,11 +2,9 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
@@ -24,7 +22,7 @@ func (m metadata) CreateUser(ctx context.Context, name string, secret admin.Secr
 	if _, exists := m.View().User(name); exists {
 		return fmt.Errorf("%w: %q", catalog.ErrUserExists, name) // before the work of a hash
 	}
-	hash, err := hashOf(secret)
+	hash, err := secret.Stored()
 	if err != nil {
 		return err
 	}
@@ -35,7 +33,7 @@ func (m metadata) SetPassword(ctx context.Context, name string, secret admin.Sec
 	if _, exists := m.View().User(name); !exists {
 		return fmt.Errorf("%w: %q", catalog.ErrUserMissing, name)
 	}
-	hash, err := hashOf(secret)
+	hash, err := secret.Stored()
 	if err != nil {
 		return err
 	}
@@ -66,37 +64,4 @@ func (m metadata) LimitVHost(ctx context.Context, name string, limits []catalog.
 
 func (m metadata) LimitUser(ctx context.Context, name string, limits []catalog.Limit) error {
 	return answered(m.Cluster.LimitUser(ctx, name, limits))
-}
-
-// passwordBytesMax bounds a password: what a client may send before it is let in
-// is a frame of 8 KiB.
-const passwordBytesMax = 4 << 10
-
-// hashOf is what is stored of a secret; "" is none, so that a certificate alone
-// lets the user in.
-func hashOf(s admin.Secret) (string, error) {
-	switch {
-	case s.Password != "" && s.Hash != "":
-		return "", fmt.Errorf("%w: a password or a hash, not both", catalog.ErrBadArgument)
-	case s.Hash != "":
-		algorithm := s.Algorithm
-		if algorithm == "" {
-			algorithm = "rabbit_password_hashing_sha256"
-		}
-		hash, err := cluster.ImportHash(algorithm, s.Hash)
-		if errors.Is(err, cluster.ErrBadHash) {
-			err = fmt.Errorf("%w: %w", catalog.ErrBadArgument, err)
-		}
-		return hash, err
-	case s.Password == "":
-		return "", nil
-	case len(s.Password) > passwordBytesMax:
-		return "", fmt.Errorf("%w: the password has %d bytes, at most %d are allowed", catalog.ErrBadArgument, len(s.Password), passwordBytesMax)
-	}
-	for _, b := range []byte(s.Password) {
-		if b == 0 {
-			return "", fmt.Errorf("%w: the password has a zero byte, which no client can send", catalog.ErrBadArgument)
-		}
-	}
-	return cluster.HashPassword([]byte(s.Password)), nil
 }

@@ -122,6 +122,7 @@ func (s sessions) Connections() []admin.Connection {
 		list = append(list, admin.Connection{
 			Name: c.Name, User: c.User, VHost: c.VHost, Mechanism: c.Mechanism, TLS: c.TLS, Connected: c.Connected,
 			Publishers: len(c.Publishers), Subscriptions: len(c.Consumers), Properties: c.Properties,
+			FrameMax: c.FrameMax, HeartbeatSeconds: int(c.Heartbeat.Seconds()), Blocked: c.Blocked,
 		})
 	}
 	return list
@@ -148,7 +149,7 @@ func (s sessions) Consumers() []admin.Consumer {
 				AtStream: admin.AtStream{
 					Stream: q.Stream, VHost: c.VHost, Reference: q.Properties["name"], Connection: c.Name, User: c.User, ID: int(q.SubscriptionID),
 				},
-				Consumed: q.Consumed, Credit: q.Credits,
+				Consumed: q.Consumed, Credit: q.Credits, Properties: q.Properties,
 			}
 			if q.Activity != "up" {
 				consumer.Activity = q.Activity

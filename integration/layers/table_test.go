@@ -65,7 +65,7 @@ var layers = []layer{
 	{path: "client", libraries: "any", question: "how do our own tools talk to any broker of this protocol?",
 		may: []string{"wire", "segstore/chunk"}, reason: "a client that knew our broker could not be pointed at another one"},
 	{path: "admin", libraries: "any", question: "serve operators: HTTP API `/api/v1`, management subset, metrics, embedded page",
-		may: []string{"cluster/catalog", "segstore/chunk", "logins"}, testsMay: []string{"replication/protocol"}, reason: "operators' answers come through small interfaces, so that the page never reaches into a replica"},
+		may: []string{"cluster/...", "segstore/chunk", "logins"}, testsMay: []string{"replication/protocol"}, reason: "operators' answers come through small interfaces, so that the page never reaches into a replica"},
 	{path: "admin/inspect", question: "what is in a stream's files?",
 		may: []string{"segstore", "segstore/chunk", "segstore/manifest", "segstore/vfs", "admin"}, testsMay: []string{"tracking", "integration/harness"},
 		reason: "files must be readable while their node is stopped"},
