@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/node/repair"
 )
 
 var (
@@ -26,7 +27,7 @@ var (
 	// ErrReferenceInUse: a publisher is connected under the reference.
 	ErrReferenceInUse = errors.New("the reference is in use")
 	// ErrNoPeer: no other replica of the stream has what is damaged here.
-	ErrNoPeer = errors.New("there is no other replica to fetch from")
+	ErrNoPeer = repair.ErrNoPeer
 	// ErrNotReady: the node has not started yet.
 	ErrNotReady = errors.New("is not ready")
 	// ErrSilent: another node that the request is for did not answer.

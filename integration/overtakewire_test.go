@@ -18,7 +18,7 @@ import (
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/cmd/millrace/account"
 	"github.com/millrace/millrace/integration/harness"
-	"github.com/millrace/millrace/node"
+	"github.com/millrace/millrace/node/hosting"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -383,7 +383,7 @@ func (w *wireTest) onDisk() {
 	if code := w.node.Stop(); code != 0 {
 		w.t.Errorf("the node ends with %d", code)
 	}
-	a, err := account.Of(w.node.DataDir, node.LogName("/", "orders"), "orders")
+	a, err := account.Of(w.node.DataDir, hosting.LogName("/", "orders"), "orders")
 	if err != nil {
 		w.t.Fatal(err)
 	}

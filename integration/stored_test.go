@@ -14,7 +14,7 @@ import (
 	"github.com/millrace/millrace/admin/inspect"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
-	"github.com/millrace/millrace/node"
+	"github.com/millrace/millrace/node/hosting"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -214,7 +214,7 @@ func (d *describeTest) startsWithDamage(newest int) {
 // snapshotPlace finds the nth newest head snapshot in a stopped node's files.
 func snapshotPlace(t *testing.T, dataDir string, nth int) (file string, position int64) {
 	t.Helper()
-	folders, err := inspect.Find(dataDir, node.LogName("/", "orders"))
+	folders, err := inspect.Find(dataDir, hosting.LogName("/", "orders"))
 	if err != nil || len(folders) != 1 {
 		t.Fatalf("%d folders, %v", len(folders), err)
 	}

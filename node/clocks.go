@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -259,3 +260,5 @@ func (k *clocks) trouble() string {
 	}
 	return ""
 }
+
+var errAnswer = errors.New("malformed answer")

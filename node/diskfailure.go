@@ -98,19 +98,7 @@ func (n *Node) mended(file string) {
 
 // missing hears that a replica's files are gone. The metadata says what happens next, as after
 // a start: other nodes fill the replica again, or it waits for an operator.
-func (n *Node) missing(stream chunk.Incarnation) { n.residents.missing(stream) }
-
-// missing is the node's.
-func (r *residents) missing(i chunk.Incarnation) {
-	r.work.Go(func() {
-		r.await(i)
-		err := r.replicas.Drop(r.ctx, i)
-		r.end(i)
-		if err == nil {
-			r.touch(i)
-		}
-	})
-}
+func (n *Node) missing(stream chunk.Incarnation) { n.hosting.FilesMissing(stream) }
 
 // beginAnew says that the data directory has no node yet. For a new node that is as
 // it should be. Where there was one, its disk may not be mounted.

@@ -4,10 +4,10 @@
 // interface for what it needs, this one implements that by the package that has it (join.go).
 // It decides nothing itself.
 //
-//	disk ── segstore.Store ── replication.Node ◄── residents ── cluster.Cluster
+//	disk ── segstore.Store ── replication.Node ◄─── hosting ─── cluster.Cluster
 //	                               ▲                                  ▲
 //	                               └── broker.Broker (clients) ───────┤
 //	                                   admin.Server (operators) ──────┘
 //
-// Read first: Start (node.go), residents (residents.go).
+// Read first: Start (node.go).
 package node

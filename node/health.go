@@ -58,6 +58,6 @@ func (n *Node) Health() admin.Health {
 		h.ConnectionsHold, h.ConnectionsClosed = clients.Held(), clients.Cuts()
 	}
 	h.Clock, h.ClockAheadMS = n.clocks.trouble(), n.clocks.Ahead().Milliseconds()
-	h.StoppedReplicas, h.Stopped = n.stopped.list()
+	h.StoppedReplicas, h.Stopped = n.stopped.List()
 	return h
 }

@@ -1,10 +1,12 @@
 package node
 
 import (
+	"errors"
 	"testing"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/node/hosting"
 )
 
 // A fence may bring a stream that is deleted before the catalog here has shown it,
@@ -17,7 +19,11 @@ func TestResidents_heardOfAndGone(t *testing.T) {
 		VHost: "/", Name: "gone", Incarnation: 7, Epoch: 1, ConfigVersion: 1,
 		Replicas: []catalog.Replica{{Node: "n1", Voter: true}},
 	}
-	if err := n.residents.open(s); err != nil {
+	fence := func() error {
+		answers, err := hosting.Fencer{Host: n.hosting}.Fence(t.Context(), "n1", []catalog.FenceRequest{{Stream: s}})
+		return errors.Join(err, answers[0].Err)
+	}
+	if err := fence(); err != nil {
 		t.Fatal(err)
 	}
 	if _, runs := n.replicas.Replica(7); !runs {
@@ -30,7 +36,7 @@ func TestResidents_heardOfAndGone(t *testing.T) {
 			t.Fatal("the replica of a stream that the catalog does not have is still here")
 		}
 	}
-	if err := n.residents.open(s); err == nil {
+	if err := fence(); err == nil {
 		t.Error("a late fence brings the stream back")
 	}
 }

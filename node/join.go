@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/node/hosting"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
@@ -183,7 +184,7 @@ type figures struct{ n *Node }
 func (f figures) replica(stream chunk.Incarnation) (*replication.Replica, error) {
 	r, ok := f.n.replicas.Replica(stream)
 	if !ok {
-		if why := f.n.stopped.of(stream); why != nil {
+		if why := f.n.stopped.Reason(stream); why != nil {
 			return nil, fmt.Errorf("%w: it has stopped: %w", admin.ErrNoReplica, why)
 		}
 		return nil, fmt.Errorf("%w: %s", admin.ErrNoReplica, stream)
@@ -235,7 +236,7 @@ func (f figures) Figures(stream chunk.Incarnation) (admin.Figures, error) {
 		TrackingBytes: uint64(log.TrackingBytes), TrackingBound: uint64(log.TrackingBound), SequenceBytes: uint64(log.SequenceBytes),
 		Compaction: compactionOf(&log.Compaction),
 	}
-	if why := f.n.stopped.of(stream); why != nil {
+	if why := f.n.stopped.Reason(stream); why != nil {
 		out.Stopped = why.Error()
 	}
 	out.Leads, out.PublishersStopped = s.Epoch != 0, s.Starved
@@ -275,7 +276,7 @@ func (f figures) folder(stream chunk.Incarnation) (inspect.Folder, error) {
 	if !ok {
 		return inspect.Folder{}, fmt.Errorf("%w: %s", catalog.ErrStreamMissing, stream)
 	}
-	name := segstore.Hash(LogName(s.VHost, s.Name)) + "-" + stream.String()
+	name := segstore.Hash(hosting.LogName(s.VHost, s.Name)) + "-" + stream.String()
 	folder, err := inspect.Open(filepath.Join(f.n.config.DataDir, "streams", name), stream)
 	return folder.Until(commit), err
 }
@@ -337,9 +338,10 @@ func (n *Node) Status() admin.Status {
 
 func (n *Node) scrubStatus() admin.Scrub {
 	st := n.scrubber.Stats()
+	compared, differing := n.comparer.Counts()
 	return admin.Scrub{
 		Rounds: st.Rounds, RoundBegan: st.RoundBegan.UTC(), RoundBytes: st.RoundBytes, RoundDone: st.RoundDone,
 		Bytes: st.Bytes, Damaged: st.Damaged, Unread: st.Unread,
-		Compared: n.mender.compared.Load(), Differing: n.mender.differing.Load(),
+		Compared: compared, Differing: differing,
 	}
 }

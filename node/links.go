@@ -16,6 +16,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/node/config"
+	"github.com/millrace/millrace/node/hosting"
+	"github.com/millrace/millrace/node/repair"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
 )
@@ -39,16 +41,18 @@ func (n *Node) gossipPlace() (addr, host string, err error) {
 
 // Requests between nodes are grouped by the high byte of their method.
 const (
-	groupCluster = 1 // metadata: cluster
-	groupForward = 2 // clients' commands that belong elsewhere: broker
-	groupAdmin   = 3 // operators' requests: admin
-	groupRepair  = 4 // segments, and whatever else replicas ask each other
-	groupReplica = 5 // the coordinator's, to replicas
+	groupCluster = 1             // metadata: cluster
+	groupForward = 2             // clients' commands that belong elsewhere: broker
+	groupAdmin   = 3             // operators' requests: admin
+	groupRepair  = repair.Group  // segments, and whatever else replicas ask each other
+	groupReplica = hosting.Group // the coordinator's, to replicas
 )
 
-// Statuses that every group may answer beside its own, which begin at 1.
+// Statuses that every group may answer.
 const (
 	statusDone uint16 = 0
+	// statusRefused: nothing of the request was done; the body says why.
+	statusRefused uint16 = 1
 	// statusUnknown: this node knows no such method; it may be older.
 	statusUnknown uint16 = 0xfe00
 )
@@ -93,6 +97,45 @@ func (n *Node) waiting(serve func(ctx context.Context, peer protocol.NodeID, met
 			r.Reply(status, body)
 		})
 	}
+}
+
+// reply turns a handler's result into a status and a body.
+func reply(answer []byte, err error) (uint16, []byte) {
+	switch {
+	case err == nil:
+		return statusDone, answer
+	case errors.Is(err, errors.ErrUnsupported):
+		return statusUnknown, nil
+	}
+	return statusRefused, []byte(err.Error())
+}
+
+// serveFences answers other nodes' coordinators, and returns the fencer for this node's.
+func (n *Node) serveFences(host *hosting.Host) hosting.Fencer {
+	f := hosting.Fencer{Host: host, Ask: n.ask}
+	n.requests.handle(groupReplica, n.waiting(func(ctx context.Context, _ protocol.NodeID, method uint16, body []byte) (uint16, []byte) {
+		return reply(f.Serve(ctx, method, body))
+	}))
+	return f
+}
+
+var errNoLink = errors.New("this node has no link to others")
+
+// ask sends one request to another node.
+func (n *Node) ask(ctx context.Context, to protocol.NodeID, method uint16, body []byte) ([]byte, error) {
+	links := n.transport.opened()
+	if links == nil {
+		return nil, fmt.Errorf("ask node %s: %w", to, errNoLink)
+	}
+	links.Connect(to)
+	answer, err := links.Request(ctx, to, method, body)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("ask node %s: %w", to, err)
+	case answer.Status != statusDone:
+		return nil, fmt.Errorf("node %s: %s", to, answer.Body)
+	}
+	return answer.Body, nil
 }
 
 // handler is whom the links work for: requests are dispatched, the rest is the

@@ -12,7 +12,6 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,6 +24,8 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/logins"
 	"github.com/millrace/millrace/node/config"
+	"github.com/millrace/millrace/node/hosting"
+	"github.com/millrace/millrace/node/repair"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
@@ -56,8 +57,9 @@ type Node struct {
 	stopScrub context.CancelFunc
 	scrubbed  sync.WaitGroup
 	replicas  *replication.Node
-	residents *residents
-	mender    *mender
+	hosting   *hosting.Host
+	repairer  *repair.Repairer
+	comparer  repair.Comparer
 	clocks    clocks
 	cluster   *cluster.Cluster
 	// metadata is cluster, for what replicas say while it is still opening.
@@ -78,14 +80,12 @@ type Node struct {
 	certificates *certificates
 	// host is the metadata as other nodes reach it; nil before it opens.
 	host atomic.Pointer[cluster.Host]
-	// ask sends a request to another node.
-	ask func(ctx context.Context, to protocol.NodeID, method uint16, body []byte) ([]byte, error)
 	// nodeAddress is where other nodes find this one.
 	nodeAddress string
 	broker      *broker.Broker
 	logins      *logins.Guard
 	vitals      vitals
-	stopped     stoppedReplicas
+	stopped     hosting.Stopped
 	alarm       diskAlarm
 	lows        lowDisks
 	https       []*http.Server
@@ -214,7 +214,7 @@ const retryAfter = 250
 
 // openStore opens the disk and starts what runs replicas.
 func (n *Node) openStore(context.Context) error {
-	n.mender = newMender(n)
+	n.repairer = repair.NewRepairer()
 	store, err := segstore.NewStore(segstore.Options{Dir: n.config.DataDir, CacheBytes: n.limits.cache, HandlesMax: n.limits.segments, Damaged: n.damaged, Mended: n.mended})
 	if errors.Is(err, vfs.ErrLocked) {
 		return fmt.Errorf("%w: %s", ErrInUse, n.config.DataDir)
@@ -233,13 +233,13 @@ func (n *Node) openStore(context.Context) error {
 		RetainEvery: n.config.RetentionInterval, Disk: replication.DiskConfig{Rule: n.config.Disk, Changed: n.diskChanged, Failed: n.diskFailed}, Missing: n.missing,
 		Clocks: n.clocks.all, TimeChanged: n.timeChanged, Neighbour: n.lows.neighbour, Propose: n.propose, Lost: n.lost, Begun: n.begun, Yield: n.yield, Evicted: n.evicted,
 	})
-	n.residents = newResidents(&n.config, n.store, n.replicas, &n.stopped, n.log.Named("residents"))
+	n.hosting = hosting.New(&n.config, n.store, n.replicas, &n.stopped, n.log.Named("hosting"))
 	if _, err := n.identity(); err == nil {
-		n.residents.forgot = store.Journal().Made()
+		n.hosting.JournalLost = store.Journal().Made()
 	} else if errors.Is(err, fs.ErrNotExist) {
 		n.beginAnew()
 	}
-	n.transport.replicas, n.transport.standing = n.replicas, n.residents.standing
+	n.transport.replicas, n.transport.standing = n.replicas, n.hosting.Standing
 	n.vitals.replicas.Store(n.replicas)
 	n.scrub()
 	return nil
@@ -254,16 +254,14 @@ func (n *Node) scrub() {
 }
 
 func (n *Node) openCluster(ctx context.Context) error {
-	fences := fencer{n.residents, n.transport}
-	n.requests.handle(groupReplica, n.waiting(fences.serve))
+	fences := n.serveFences(n.hosting)
 	n.requests.handle(groupRepair, n.waiting(n.serveRepair))
 	n.requests.handle(groupClocks, n.waiting(n.clocks.serve))
-	n.ask = fences.ask
 	config := cluster.Config{
 		Dir: n.config.DataDir, Node: protocol.NodeID(n.config.NodeName), Version: n.version, Streams: len(n.store.List()),
 		Endpoints: catalog.Endpoints{Stream: n.addresses.Advertised, StreamTLS: n.addresses.AdvertisedTLS, HTTP: n.addresses.HTTP, Node: n.nodeAddress},
 		Users:     n.firstUsers(),
-		Fencer:    fences, Registered: n.residents.registered,
+		Fencer:    fences, Registered: n.hosting.Registered,
 		Joins:         cluster.Joins{Addresses: n.config.Join, Expect: n.config.BootstrapExpect},
 		LowChanged:    n.lowChanged,
 		Time:          n.replicas.Time,
@@ -298,8 +296,10 @@ func (n *Node) openCluster(ctx context.Context) error {
 		}
 	})
 	n.clocks.start(ctx)
-	n.residents.follow(meta)
-	n.mender.start(n.running)
+	n.hosting.Follow(meta)
+	repairs := repair.Config{Node: config.Node, Replicas: n.replicas, View: meta.View, Ask: n.ask, Log: n.log}
+	n.repairer.Start(n.running, repairs)
+	n.scrubbed.Go(func() { n.comparer.Run(n.running, repairs) })
 	return nil
 }
 
@@ -408,13 +408,7 @@ func (n *Node) propose(stream chunk.Incarnation, p protocol.Proposal) {
 // lost tells the coordinator that a replica's run ended, and with it the epoch
 // that it led.
 func (n *Node) lost(stream chunk.Incarnation, err error) {
-	name := stream.String()
-	if s, known := n.residents.stream(stream); known {
-		name = LogName(s.VHost, s.Name)
-	}
-	if n.stopped.stopped(stream, name, err) {
-		n.log.Warn("a replica has stopped; it is started again if that can help", "stream", name, "error", err)
-	}
+	n.hosting.RunEnded(stream, err)
 	n.metadata.tell(func(c *cluster.Cluster) {
 		if s, ok := c.View().Incarnation(stream); ok && string(s.Leader.Node) == n.config.NodeName {
 			c.LeaderOver(stream, s.Epoch)
@@ -422,13 +416,7 @@ func (n *Node) lost(stream chunk.Incarnation, err error) {
 	})
 }
 
-// begun looks at a replica whose next run has begun: the catalog here may have shown
-// only behind the end of the last one that that one led. The next is then another
-// than the leader's, which ends the epoch.
-func (n *Node) begun(stream chunk.Incarnation) {
-	n.stopped.began(stream)
-	n.residents.touch(stream)
-}
+func (n *Node) begun(stream chunk.Incarnation) { n.hosting.RunBegan(stream) }
 
 // evicted says that a stream has more readers or publishers than it keeps.
 func (n *Node) evicted(stream chunk.Incarnation, s tracking.Stats) {
@@ -481,11 +469,11 @@ func (n *Node) Stop(ctx context.Context) error {
 	}
 	n.listeners.close()
 	n.halt()
-	if n.mender != nil {
-		n.mender.work.Wait()
+	if n.repairer != nil {
+		n.repairer.Wait()
 	}
-	if n.residents != nil {
-		n.residents.stop()
+	if n.hosting != nil {
+		n.hosting.Stop()
 	}
 	if n.scrubber != nil {
 		n.stopScrub()
@@ -522,12 +510,4 @@ func shutdown(ctx context.Context, server *http.Server) error {
 		return server.Close()
 	}
 	return nil
-}
-
-// LogName is what stands for a stream in the names of folders.
-func LogName(vhost, name string) string {
-	if vhost == "/" {
-		return name
-	}
-	return strings.Join([]string{vhost, name}, "/")
 }

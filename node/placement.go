@@ -57,7 +57,7 @@ func (n *Node) serveProgress(body []byte) (uint16, []byte) {
 	stream := chunk.Incarnation(be.Uint64(body))
 	f, err := figures{n}.Figures(stream)
 	if err == nil {
-		err = n.stopped.of(stream)
+		err = n.stopped.Reason(stream)
 	}
 	if err != nil {
 		return statusRefused, []byte(err.Error())

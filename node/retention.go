@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/node/hosting"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -25,7 +26,7 @@ func (f figures) Retention(ctx context.Context, stream chunk.Incarnation, q admi
 	}
 	query := replication.RetentionQuery{Run: q.Run}
 	if q.Limits != nil {
-		limits := settings(*q.Limits, &f.n.residents.tracking)
+		limits := hosting.Settings(*q.Limits, &f.n.config.Tracking)
 		query.Bytes, query.Age = &limits.RetainBytes, &limits.RetainAge
 	}
 	type answer struct {

@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/fence"
 	"github.com/millrace/millrace/node/config"
+	"github.com/millrace/millrace/node/hosting"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
@@ -34,11 +35,11 @@ type secret struct{}
 func (secret) Certificate() (*tls.Certificate, *x509.CertPool, error) { return nil, nil, nil }
 func (secret) Secrets() ([][]byte, error)                             { return [][]byte{bytes.Repeat([]byte{7}, 32)}, nil }
 
-// bench is a node's data side: store, replicas, residents and links. Its
+// bench is a node's data side: store, replicas, hosting and links. Its
 // metadata is of its own, so that all it hears of the streams comes by fences.
 type bench struct {
 	*Node
-	fencer fencer
+	fencer hosting.Fencer
 }
 
 // company is three of them, linked.
@@ -75,13 +76,12 @@ func (c *company) start(id protocol.NodeID, l net.Listener, address func(protoco
 	n.config.DataDir, n.config.NodeName = filepath.Join(c.t.TempDir(), "data"), string(id)
 	b := &bench{Node: n}
 	c.must(n.openStore(c.context()))
-	b.fencer = fencer{n.residents, n.transport}
-	n.requests.handle(groupReplica, n.waiting(b.fencer.serve))
+	b.fencer = n.serveFences(n.hosting)
 	var err error
 	n.cluster, err = cluster.Open(c.context(), cluster.Config{Dir: n.config.DataDir, Node: id, Fencer: b.fencer})
 	c.must(err)
-	n.residents.patience = time.Hour // the company's stream is in no catalog
-	n.residents.follow(n.cluster)
+	n.hosting.LookupEvery = time.Hour // the company's stream is in no catalog
+	n.hosting.Follow(n.cluster)
 	n.mux, err = link.NewMux(link.MuxConfig{Listener: l, Cluster: "c", Node: id, Security: secret{}, Address: address})
 	c.must(err)
 	n.links = link.New(n.mux, link.Config{BackoffMin: 5 * time.Millisecond}, handler{n.transport, &n.requests, func(protocol.NodeID, bool) {}, n.forwards.down})
@@ -209,7 +209,7 @@ func TestTransport_threeNodes(t *testing.T) {
 	c.agree(l)
 	c.must(c.nodes["n1"].fencer.HandOver(c.context(), catalog.Handover{Stream: c.stream.Incarnation, Epoch: 1, From: "n2", To: "n3"}))
 	next := c.elect(2, "n3", "n1", "n2", "n3")
-	if at := next.Standing(); at.Leads != 2 || c.nodes["n3"].residents.node != "n3" {
+	if at := next.Standing(); at.Leads != 2 || c.nodes["n3"].config.NodeName != "n3" {
 		t.Fatalf("after the handover: %+v", at)
 	}
 	if err := c.publish(l, 1); !errors.Is(err, replication.ErrNotLeader) {
@@ -281,10 +281,10 @@ func TestTransport_promiseCountsAtOnce(t *testing.T) {
 func TestTransport_notEntered(t *testing.T) {
 	c := newCompany(t)
 	c.elect(1, "n1", "n1", "n2", "n3")
-	r := c.nodes["n3"].residents
-	r.mu.Lock()
-	r.meta = nil
-	r.mu.Unlock()
+	n3 := c.nodes["n3"]
+	starting := hosting.New(&n3.config, n3.store, n3.replicas, &n3.stopped, n3.log)
+	defer starting.Stop()
+	n3.serveFences(starting)
 	s := c.stream
 	s.Epoch = 2
 	_, err := c.nodes["n1"].fencer.Fence(c.context(), "n3", []catalog.FenceRequest{{Stream: &s}})

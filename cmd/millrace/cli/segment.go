@@ -21,7 +21,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/remote"
 	"github.com/millrace/millrace/cmd/millrace/screen"
 	"github.com/millrace/millrace/cmd/millrace/terminal"
-	"github.com/millrace/millrace/node"
+	"github.com/millrace/millrace/node/hosting"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -54,7 +54,7 @@ func (s *source) folders(name string) ([]inspect.Folder, error) {
 	if name == "" {
 		return inspect.Streams(s.dataDir)
 	}
-	found, err := inspect.Find(s.dataDir, node.LogName(s.vhost, name))
+	found, err := inspect.Find(s.dataDir, hosting.LogName(s.vhost, name))
 	if err == nil && len(found) == 0 {
 		return nil, exit.Fail(exit.NotFound, "%s has no files of stream %q in virtual host %q", s.dataDir, name, s.vhost).
 			Suggest("millrace segment verify --all --data-dir " + s.dataDir)

@@ -18,7 +18,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/output"
 	"github.com/millrace/millrace/cmd/millrace/remote"
 	"github.com/millrace/millrace/cmd/millrace/terminal"
-	"github.com/millrace/millrace/node"
+	"github.com/millrace/millrace/node/hosting"
 )
 
 // trackingOptions are what `bench tracking` was asked for.
@@ -122,7 +122,7 @@ func (o *trackingOptions) run(ctx context.Context, t *terminal.Terminal) error {
 		return remote.StreamProblem(err, o.access.Addr, o.name)
 	}
 	if o.dataDir != "" {
-		a, err := account.Of(o.dataDir, node.LogName(o.access.VHost, o.name), o.name)
+		a, err := account.Of(o.dataDir, hosting.LogName(o.access.VHost, o.name), o.name)
 		if err != nil {
 			return exit.Fail(exit.Failed, "%w", err).Suggest("--data-dir FOLDER   the running broker's own, on this machine")
 		}

@@ -1,4 +1,4 @@
-package node
+package repair
 
 import (
 	"bytes"
@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -50,7 +49,7 @@ func TestHolders_askOneAfterAnother(t *testing.T) {
 }
 
 func TestHoldersOf_areTheOthers(t *testing.T) {
-	n := &Node{config: config.Config{NodeName: "n2"}}
+	n := &Config{Node: "n2"}
 	s := &catalog.Stream{Incarnation: chunk.Incarnation(7)}
 	for _, id := range []protocol.NodeID{"n1", "n2", "n3"} {
 		s.Replicas = append(s.Replicas, catalog.Replica{Node: id})

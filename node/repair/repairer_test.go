@@ -1,4 +1,4 @@
-package node
+package repair
 
 import (
 	"context"
@@ -47,30 +47,30 @@ func TestMend_compare(t *testing.T) {
 }
 
 // TestMend_foundMeanwhile: damage that is found while an attempt is under way is
-// mended too, behind it, whatever becomes of the attempt.
+// repaired too, behind it, whatever becomes of the attempt.
 func TestMend_foundMeanwhile(t *testing.T) {
-	m := newMender(nil)
+	r := NewRepairer()
 	now := time.Now()
-	m.found(1)
-	due, _ := m.due(now)
+	r.Damaged(1)
+	due, _ := r.due(now)
 	if len(due) != 1 {
 		t.Fatalf("%d streams are due, want 1", len(due))
 	}
-	m.found(1)
-	if again, _ := m.due(now); len(again) != 0 {
+	r.Damaged(1)
+	if again, _ := r.due(now); len(again) != 0 {
 		t.Error("a stream is tried twice at a time")
 	}
-	m.over(1, due[1], true)
-	if due, _ = m.due(now); len(due) != 1 {
+	r.finish(1, due[1], true)
+	if due, _ = r.due(now); len(due) != 1 {
 		t.Error("what was found meanwhile is forgotten")
 	}
-	m.over(1, due[1], false)
-	if due, rest := m.due(time.Now()); len(due) != 0 || rest > mendFirst || rest < mendFirst/2 {
+	r.finish(1, due[1], false)
+	if due, rest := r.due(time.Now()); len(due) != 0 || rest > retryMin || rest < retryMin/2 {
 		t.Errorf("behind an attempt that failed %d streams are due, the next in %v", len(due), rest)
 	}
-	due, _ = m.due(now.Add(time.Hour))
-	m.over(1, due[1], true)
-	if due, rest := m.due(now.Add(2 * time.Hour)); len(due) != 0 || rest != mendMost {
+	due, _ = r.due(now.Add(time.Hour))
+	r.finish(1, due[1], true)
+	if due, rest := r.due(now.Add(2 * time.Hour)); len(due) != 0 || rest != retryMax {
 		t.Errorf("after the mending %d streams are due, the next in %v", len(due), rest)
 	}
 }
@@ -79,18 +79,18 @@ func TestMend_foundMeanwhile(t *testing.T) {
 // waiting, until so many wait that it would be too much at a time.
 func TestMend_besideEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newMender(nil)
+		r := NewRepairer()
 		ctx, cancel := context.WithCancel(t.Context())
 		var mu sync.Mutex
 		tried := map[chunk.Incarnation]int{}
 		now, most := 0, 0
-		m.try = func(ctx context.Context, stream chunk.Incarnation) bool {
+		r.try = func(ctx context.Context, stream chunk.Incarnation) bool {
 			mu.Lock()
 			tried[stream]++
 			now++
 			most = max(most, now)
 			mu.Unlock()
-			if stream < mendsMax {
+			if stream < repairsMax {
 				<-ctx.Done() // a peer that does not answer
 			}
 			time.Sleep(time.Second)
@@ -99,18 +99,18 @@ func TestMend_besideEachOther(t *testing.T) {
 			mu.Unlock()
 			return true
 		}
-		m.work.Go(func() { m.mendAll(ctx) })
+		r.work.Go(func() { r.run(ctx) })
 		for stream := range chunk.Incarnation(20) {
-			m.found(stream + 1)
+			r.Damaged(stream + 1)
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		mu.Lock()
-		if len(tried) != 20 || most > mendsMax || now != mendsMax-1 {
+		if len(tried) != 20 || most > repairsMax || now != repairsMax-1 {
 			t.Errorf("%d of 20 streams were tried, %d at most at a time, %d are", len(tried), most, now)
 		}
 		mu.Unlock()
 		cancel()
-		m.work.Wait()
+		r.work.Wait()
 	})
 }

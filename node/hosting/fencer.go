@@ -1,0 +1,193 @@
+package hosting
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/fence"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/replication/protocol"
+)
+
+// Group is the high byte of the methods that Fencer.Serve answers.
+const Group = 5
+
+// Methods of the coordinator's requests to replicas.
+const (
+	methodFence uint16 = Group<<8 + 1 + iota
+	methodInstall
+	methodHandOver
+)
+
+// Fencer implements cluster.Fencer. It calls this node's replicas directly, and asks other
+// nodes for theirs.
+type Fencer struct {
+	Host *Host
+	Ask  func(ctx context.Context, to protocol.NodeID, method uint16, body []byte) ([]byte, error)
+}
+
+// Fence asks a node's replicas to promise an epoch and report. One frame carries many
+// streams.
+func (f Fencer) Fence(ctx context.Context, node protocol.NodeID, requests []catalog.FenceRequest) ([]fence.Answer, error) {
+	if node == f.Host.local.Node {
+		return f.fence(ctx, requests), nil
+	}
+	var all []fence.Answer
+	for len(requests) > 0 {
+		n := min(len(requests), fence.FrameStreams)
+		body, err := fence.EncodeRequests(requests[:n])
+		if err != nil {
+			return nil, err
+		}
+		answer, err := f.Ask(ctx, node, methodFence, body)
+		if err != nil {
+			return nil, err
+		}
+		list, err := fence.DecodeAnswers(answer)
+		if err != nil {
+			return nil, fmt.Errorf("answer of node %s: %w", node, err)
+		}
+		all, requests = append(all, list...), requests[n:]
+	}
+	return all, nil
+}
+
+// fence starts this node's replicas where necessary, and fences them.
+func (f Fencer) fence(ctx context.Context, requests []catalog.FenceRequest) []fence.Answer {
+	answers := make([]fence.Answer, len(requests))
+	var work sync.WaitGroup
+	slots := make(chan struct{}, opensMax)
+	for i, q := range requests {
+		slots <- struct{}{}
+		work.Go(func() {
+			answers[i].Err = f.Host.startFenced(q.Stream)
+			<-slots
+		})
+	}
+	work.Wait()
+	var fences []replication.FenceRequest
+	var of []int // each fence's index in answers
+	for i, q := range requests {
+		if answers[i].Err == nil {
+			fences = append(fences, replication.FenceRequest{Stream: q.Stream.Incarnation, Epoch: q.Stream.Epoch})
+			of = append(of, i)
+		}
+	}
+	for k, result := range f.Host.local.Replicas.Fence(ctx, fences) {
+		answers[of[k]] = fence.Answer{Report: result.Report, Err: result.Err}
+	}
+	return answers
+}
+
+// Install tells a node's replicas that they lead. It limits each frame's bytes too,
+// because a new leader inherits the pending updates of all replicas that reported.
+func (f Fencer) Install(ctx context.Context, node protocol.NodeID, list []catalog.Installation) ([]error, error) {
+	if node == f.Host.local.Node {
+		return f.installAll(ctx, list), nil
+	}
+	var all []error
+	for len(list) > 0 {
+		n, bytes := 1, fence.InstallBytes(&list[0])
+		for n < len(list) && n < fence.FrameStreams && bytes < fence.FrameBytes {
+			bytes += fence.InstallBytes(&list[n])
+			n++
+		}
+		answer, err := f.Ask(ctx, node, methodInstall, fence.EncodeInstalls(list[:n]))
+		if err != nil {
+			return nil, err
+		}
+		outcomes, err := fence.DecodeOutcomes(answer)
+		if err != nil {
+			return nil, fmt.Errorf("answer of node %s: %w", node, err)
+		}
+		all, list = append(all, outcomes...), list[n:]
+	}
+	return all, nil
+}
+
+func (f Fencer) installAll(ctx context.Context, list []catalog.Installation) []error {
+	answers := make([]error, len(list))
+	var work sync.WaitGroup
+	for i := range list {
+		work.Go(func() {
+			err := f.Host.local.Replicas.Assign(ctx, list[i].Assignment, &list[i].Inheritance)
+			answers[i] = f.Host.local.InstallOutcome(&list[i], err)
+		})
+	}
+	work.Wait()
+	return answers
+}
+
+// HandOver asks a leader to stop accepting messages and to commit those that it has.
+func (f Fencer) HandOver(ctx context.Context, h catalog.Handover) error {
+	if h.From == f.Host.local.Node {
+		return f.handOver(ctx, h)
+	}
+	answer, err := f.Ask(ctx, h.From, methodHandOver, fence.EncodeHandover(h))
+	if err != nil {
+		return err
+	}
+	outcomes, err := fence.DecodeOutcomes(answer)
+	if err != nil || len(outcomes) != 1 {
+		return fmt.Errorf("answer of node %s: %w", h.From, fence.ErrRequest)
+	}
+	return outcomes[0]
+}
+
+func (f Fencer) handOver(ctx context.Context, h catalog.Handover) error {
+	if !f.Host.local.leads(h.Stream, h.Epoch) {
+		return fmt.Errorf("stream %s: epoch %d is not led here: %w", h.Stream, h.Epoch, replication.ErrNotLeader)
+	}
+	return f.Host.local.Replicas.Handover(ctx, h.Stream, h.To)
+}
+
+// answerMargin is the part of a request's deadline that is reserved for the answer's way
+// back. The answer holds the results that are ready by then.
+const answerMargin = 50 * time.Millisecond
+
+// Serve answers another node's coordinator. An unknown method gives errors.ErrUnsupported.
+func (f Fencer) Serve(ctx context.Context, method uint16, body []byte) ([]byte, error) {
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-answerMargin))
+		defer cancel()
+	}
+	var answer []byte
+	var err error
+	switch method {
+	case methodFence:
+		answer, err = f.serveFence(ctx, body)
+	case methodInstall:
+		var list []catalog.Installation
+		if list, err = fence.DecodeInstalls(body); err == nil {
+			answer = fence.EncodeOutcomes(f.installAll(ctx, list))
+		}
+	case methodHandOver:
+		var h catalog.Handover
+		if h, err = fence.DecodeHandover(body); err == nil {
+			answer = fence.EncodeOutcomes([]error{f.handOver(ctx, h)})
+		}
+	default:
+		err = errors.ErrUnsupported
+	}
+	return answer, err
+}
+
+func (f Fencer) serveFence(ctx context.Context, body []byte) ([]byte, error) {
+	// Until the catalog shows this very data directory as the node's, its replicas may have
+	// lost what they acknowledged (D1).
+	if meta := f.Host.meta.Load(); meta == nil || !meta.Entered() {
+		return nil, errNotEntered
+	}
+	requests, err := fence.DecodeRequests(body)
+	if err != nil {
+		return nil, err
+	}
+	return fence.EncodeAnswers(f.fence(ctx, requests)), nil
+}
+
+var errNotEntered = errors.New("the node is starting: its membership is not known to it yet")

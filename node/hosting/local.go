@@ -1,0 +1,164 @@
+package hosting
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/fence"
+	"github.com/millrace/millrace/node/config"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
+)
+
+// Local applies the catalog's state of a stream to this node's replica. It starts no
+// goroutine and reads no clock, so that the simulator can run it.
+type Local struct {
+	Node     protocol.NodeID
+	Store    *segstore.Store
+	Replicas *replication.Node
+	Settings func(*catalog.Stream) replication.Settings
+	// Propose and EndEpoch send to the metadata. They must not block.
+	Propose  func(chunk.Incarnation, protocol.Proposal)
+	EndEpoch func(chunk.Incarnation, chunk.Epoch)
+}
+
+// ErrRegistering means that a replica starts once the metadata has registered it again.
+var ErrRegistering = errors.New("the replica has lost its files and is being entered anew")
+
+// Open starts a replica that does not run, and reports which way it took.
+func (l *Local) Open(s *catalog.Stream) (how catalog.Residence, err error) {
+	stream := replication.Stream{Incarnation: s.Incarnation, Name: LogName(s.VHost, s.Name), Settings: l.Settings(s)}
+	l.Store.Find(stream.Name, s.Incarnation)
+	switch how = s.Residence(l.Node, l.onDisk(s.Incarnation)); how {
+	case catalog.OpenFiles, catalog.MakeEmpty:
+		_, err = l.Replicas.Open(stream, how == catalog.MakeEmpty)
+	case catalog.JoinEmpty:
+		entry, _ := s.Replica(l.Node)
+		_, err = l.Replicas.Join(stream, s.Epoch, entry.Registration)
+	case catalog.LostAlone:
+		err = fmt.Errorf("%w: they were the only ones of %q; put them back from a backup, or delete the stream", segstore.ErrMissing, s.Name)
+	case catalog.EnterAnew:
+		l.register(s.Incarnation)
+		err = ErrRegistering
+	}
+	return how, err
+}
+
+// Runs reports whether the stream's replica is open.
+func (l *Local) Runs(i chunk.Incarnation) bool {
+	_, ok := l.Replicas.Replica(i)
+	return ok
+}
+
+// Configure gives a running replica its registration, configuration and settings.
+func (l *Local) Configure(s *catalog.Stream) {
+	switch s.Entry(l.Node, l.onDisk(s.Incarnation)) {
+	case catalog.EntryIsNew:
+		entry, _ := s.Replica(l.Node)
+		l.Replicas.BeginRegistered(s.Incarnation, s.Epoch, entry.Registration, ignore)
+	case catalog.EntryOfOther:
+		l.register(s.Incarnation)
+	case catalog.EntryKnown:
+	}
+	l.Replicas.BeginConfigure(s.Incarnation, s.Configuration(), ignore)
+	if replica, ok := l.Replicas.Replica(s.Incarnation); ok {
+		replica.SetSettings(l.Settings(s))
+		// A leader never continues its epoch after a restart (A5).
+		if s.Leader.Node == l.Node && s.Leader.Run != replica.Standing().Run {
+			l.EndEpoch(s.Incarnation, s.Epoch)
+		}
+	}
+}
+
+// Registered passes on the registration that a replica has asked for. A replica that lost
+// its journal accepts no other. If the replica does not run, Registered returns false and
+// the caller reconciles the stream: the view shows the registration now or soon.
+func (l *Local) Registered(i chunk.Incarnation, epoch chunk.Epoch, as protocol.Registration) bool {
+	runs := l.Runs(i)
+	if runs {
+		l.Replicas.BeginRegistered(i, epoch, as, ignore)
+	}
+	return runs
+}
+
+// InstallOutcome turns a replica's answer to an installation into the coordinator's. An
+// installation may arrive twice. Any other refusal ends the epoch (A5).
+func (l *Local) InstallOutcome(i *catalog.Installation, err error) error {
+	var refused *replication.RefusedError
+	switch {
+	case errors.As(err, &refused) && refused.Reason == protocol.ReasonLeads && l.leads(i.Stream, i.Epoch):
+		return nil
+	case errors.As(err, &refused), errors.Is(err, replication.ErrMissing), errors.Is(err, replication.ErrUnavailable):
+		return fmt.Errorf("%w: %w", fence.ErrVoid, err)
+	}
+	return err
+}
+
+func (l *Local) leads(i chunk.Incarnation, epoch chunk.Epoch) bool {
+	r, ok := l.Replicas.Replica(i)
+	return ok && r.Standing().Leads == epoch
+}
+
+// Unjournaled returns the streams placed here that the journal does not know. A member that
+// has lost its journal applies MarkJournalLost to each before it starts the replica.
+func (l *Local) Unjournaled(view *catalog.State) (streams []chunk.Incarnation) {
+	for s := range view.Streams() {
+		if _, placed := s.Replica(l.Node); placed && !l.onDisk(s.Incarnation).Remembered {
+			streams = append(streams, s.Incarnation)
+		}
+	}
+	return streams
+}
+
+// MarkJournalLost records that a replica's promises are unknown. Without this record, a
+// replica that has also lost its files would pass for a new one.
+func MarkJournalLost(s *segstore.StreamState) { s.Aside = segstore.AsideJournalLost }
+
+func (l *Local) onDisk(i chunk.Incarnation) catalog.Found {
+	state, remembered := l.Store.Journal().State(i)
+	return catalog.Found{
+		Files: l.Store.Has(i), Remembered: remembered, Registration: protocol.Registration(state.Registration),
+		Forgotten: state.Aside == segstore.AsideJournalLost,
+	}
+}
+
+func (l *Local) register(i chunk.Incarnation) {
+	l.Propose(i, protocol.Proposal{Kind: protocol.ProposeRegister, Node: l.Node})
+}
+
+func ignore(error) {}
+
+// LogName is the name from which a stream's folder name is derived.
+func LogName(vhost, name string) string {
+	if vhost == "/" {
+		return name
+	}
+	return vhost + "/" + name
+}
+
+// Settings combines a stream's arguments with the node's settings.
+func Settings(a catalog.Arguments, t *config.Tracking) replication.Settings {
+	s := replication.Settings{
+		Log: segstore.Config{
+			SegmentBytes: a.SegmentSize(), ControlBytes: t.ControlRollBytes,
+			Caps: tracking.Caps{Offsets: t.StoredOffsets, Publishers: t.Publishers},
+		},
+		FilterLength: a.FilterSize(), Pacing: t.Pacing(), Grace: t.Grace,
+	}
+	if t.Grace == 0 {
+		s.Grace = -1 // no grace; zero would mean the default
+	}
+	if bytes, ok := a.MaxLength(); ok {
+		s.RetainBytes = bytes
+	}
+	if seconds, ok := a.MaxAgeSeconds(); ok {
+		s.RetainAge = time.Duration(seconds) * time.Second
+		s.Log.MaxAge = s.RetainAge
+	}
+	return s
+}

@@ -1,0 +1,91 @@
+package hosting
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// Stopped lists the replicas that should run on this node and don't. A failed disk, damage
+// or a broken rule has ended them, or they could not start. The lock is held only briefly,
+// so health checks may take it.
+type Stopped struct {
+	mu  sync.Mutex // guards all
+	all map[chunk.Incarnation]*stoppedReplica
+}
+
+type stoppedReplica struct {
+	name        string // of the stream
+	why         error
+	restartedAt time.Time // zero until the replica has restarted
+}
+
+// steadyAfter is how long a restarted replica must run before it leaves the list.
+const steadyAfter = time.Second
+
+// record adds a replica and reports whether that is worth a log line. A disk that fails
+// every write ends run after run for the same reason.
+func (s *Stopped) record(i chunk.Incarnation, name string, why error) (news bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.all == nil {
+		s.all = map[chunk.Incarnation]*stoppedReplica{}
+	}
+	before := s.all[i]
+	s.all[i] = &stoppedReplica{name: name, why: why}
+	return before == nil || before.steady() || before.why.Error() != why.Error()
+}
+
+func (s *Stopped) restarted(i chunk.Incarnation) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if r := s.all[i]; r != nil {
+		r.restartedAt = time.Now()
+	}
+}
+
+// forget drops a replica that was reopened or removed.
+func (s *Stopped) forget(i chunk.Incarnation) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.all, i)
+}
+
+// Reason returns why a replica has stopped, or nil.
+func (s *Stopped) Reason(i chunk.Incarnation) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r := s.all[i]
+	if r == nil || r.steady() {
+		return nil
+	}
+	return r.why
+}
+
+func (r *stoppedReplica) steady() bool {
+	return !r.restartedAt.IsZero() && time.Since(r.restartedAt) >= steadyAfter
+}
+
+// namedMax bounds the replicas that List names. A failed disk stops thousands.
+const namedMax = 5
+
+// List counts the stopped replicas, and names some of them with their reasons.
+func (s *Stopped) List() (count int, some []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i, r := range s.all {
+		if r.steady() {
+			delete(s.all, i)
+			continue
+		}
+		count++
+		if len(some) < namedMax {
+			some = append(some, fmt.Sprintf("%s (%v)", r.name, r.why))
+		}
+	}
+	slices.Sort(some)
+	return count, some
+}
