@@ -73,7 +73,7 @@ func TestSavedFiles_users(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)
 	for form, text := range savedForms(`{
-  "users": [{"name": "jörg", "password_hash": "AQIDBPDcHrFdghwZj2ivFqPDGec699aizJka6I3fNdD1fDrJ", "hashing_algorithm": "rabbit_password_hashing_sha256", "tags": "monitoring"}],
+  "users": [{"name": "jörg", "password_hash": "AQIDBPDcHrFdghwZj2ivFqPDGec699aizJka6I3fNdD1fDrJ", "hashing_algorithm": "rabbit_password_hashing_sha256", "tags": "administrator"}],
   "vhosts": [], "permissions": []
 }
 `) {
@@ -86,7 +86,7 @@ func TestSavedFiles_users(t *testing.T) {
 		harness.Run(t, "user", "list", "--addr", n.HTTP, "--user", "jörg", "--password-file", writeFile(t, "password", password))
 		harness.Run(t, "user", "delete", "jörg", "--yes", "--addr", n.HTTP)
 
-		c = harness.StartCommand(t, strings.NewReader(password), "user", "add", form, "--tags", "monitoring", "--addr", n.HTTP)
+		c = harness.StartCommand(t, strings.NewReader(password), "user", "add", form, "--tags", "administrator", "--addr", n.HTTP)
 		if code := c.Wait(settingsWithin); code != 0 {
 			t.Errorf("%s from a pipe: exit %d: %s", form, code, c.Err())
 		}
