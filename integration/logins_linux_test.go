@@ -67,7 +67,7 @@ func retry(t *testing.T, addr, user, password string) {
 }
 
 func TestLogins_aCrowdFromOneAddress(t *testing.T) {
-	t.Parallel()
+	// Not parallel: the test times password checks, which need the cores.
 	n := harness.StartAway(t)
 	n.AddUser("app", "new")
 	retry(t, n.Stream, "app", "old")
@@ -177,7 +177,7 @@ func TestLogins_anOldPassword(t *testing.T) {
 // TestLogins_guesses has a stranger guess at one user over both HTTP ports at once, with
 // no more tries than it would have at the stream port. Others get in meanwhile.
 func TestLogins_guesses(t *testing.T) {
-	t.Parallel()
+	// Not parallel: the test times password checks, which need the cores.
 	const (
 		guesses  = 250
 		limit    = 10 // a minute
