@@ -22,7 +22,7 @@ import (
 func TestBenchCluster(t *testing.T) {
 	text := os.Getenv("BENCH_CLUSTER")
 	if text == "" {
-		t.Skip("measures for minutes; make bench-cluster runs it")
+		t.Skip("measures for minutes; make bench OF=cluster runs it")
 	}
 	span, err := time.ParseDuration(text)
 	if err != nil {

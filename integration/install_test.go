@@ -26,7 +26,7 @@ func TestInstall_needsNoClone(t *testing.T) {
 // which takes a minute or two.
 func TestInstall_byVersion(t *testing.T) {
 	if os.Getenv("INSTALL") == "" {
-		t.Skip("runs in make install-long")
+		t.Skip("runs in make long STEP=install")
 	}
 	const module = "github.com/millrace/millrace"
 	dir := t.TempDir()

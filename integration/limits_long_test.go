@@ -94,7 +94,7 @@ func fastest(t *testing.T, n *harness.Node, path string) time.Duration {
 func TestLimits_manyTimes(t *testing.T) {
 	times := number(t, "LIMITS", 0)
 	if times == 0 {
-		t.Skip("this takes minutes; make limits-long has it")
+		t.Skip("this takes minutes; make long STEP=limits has it")
 	}
 	for _, c := range multitudes {
 		t.Run(c.of, func(t *testing.T) {

@@ -26,7 +26,7 @@ import (
 // quiet stream under many stores. So that a minute does what otherwise takes
 // hours, the intervals are a hundredth of the defaults, and a control roll comes
 // at 64 KiB instead of 1 MiB. OVERTAKE_WIRE is how long offsets are stored before
-// the kills (make overtake-wire: 60 s).
+// the kills (make long STEP=overtake-wire: 60 s).
 
 const (
 	wireSpanDefault = 2 * time.Second

@@ -23,7 +23,7 @@ const (
 func TestThousand_rolling(t *testing.T) {
 	streams := number(t, "ROLLING", 0)
 	if streams == 0 {
-		t.Skip("many streams take long; make rolling-long has them")
+		t.Skip("many streams take long; make soak has them")
 	}
 	c := &thousandTest{t: t, cluster: harness.StartCluster(t, 3)}
 	c.create(streams)

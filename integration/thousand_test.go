@@ -50,7 +50,7 @@ func newThousandTest(t *testing.T, args ...string) (c *thousandTest, streams int
 	t.Helper()
 	streams = number(t, "THOUSAND", 0)
 	if streams == 0 {
-		t.Skip("many streams take long; make thousand-long has them")
+		t.Skip("many streams take long; make long STEP=thousand has them")
 	}
 	return &thousandTest{t: t, cluster: harness.StartCluster(t, 3, args...)}, streams
 }

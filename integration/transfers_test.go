@@ -15,7 +15,7 @@ import (
 
 const (
 	// transferGapGoal is the longest time that publishers may be without a confirm
-	// when a leader moves; make transfers-long holds a quiet machine to it.
+	// when a leader moves; make long STEP=transfers holds a quiet machine to it.
 	transferGapGoal = 200 * time.Millisecond
 	// transferGapMax is the same for a machine that others use too.
 	transferGapMax = time.Second
@@ -92,7 +92,7 @@ const (
 func TestCluster_transfersToStopped(t *testing.T) {
 	times := number(t, "CLUSTER_STOPPED_TARGETS", 0)
 	if times == 0 {
-		t.Skip("each takes longer than the five seconds of a transfer's patience; make transfers-long has them")
+		t.Skip("each takes longer than the five seconds of a transfer's patience; make long STEP=transfers has them")
 	}
 	c := newClusterTest(t)
 	c.start()

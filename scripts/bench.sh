@@ -1,52 +1,121 @@
 #!/usr/bin/env bash
-# Measures bin/millrace on this machine: publish, consume and end to end, with
-# every confirm behind an fdatasync, beside what this disk does by itself. Writes
-# build/bench/*.json and prints a table with ratios. PROFILE=1 adds CPU profiles
-# of node and benchmark; PEER=host:port measures another broker of the protocol
-# in turn; TIME and MESSAGES change the length.
+# Measures bin/millrace on this machine. The argument chooses what:
+#
+#   node      publish, consume and end to end on one node, beside the disk's own speed
+#   cluster   three nodes beside one, with and without TLS between them
+#   tls       clients over TLS beside the plain port, ROUNDS (3) times in turn
+#   tracking  a publisher with and without 50,000 stored offsets a second
+#   start     the start of a node that holds 100 GB (in sparse files)
+#
+# TIME and MESSAGES set the length of a run. For node and cluster, PROFILE=1 writes CPU
+# profiles to build/. For node, PEER=host:port measures another broker in turn.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-out=build/bench
-dir=$(mktemp -d "${TMPDIR:-/tmp}/millrace-bench-XXXXXX")
-mkdir -p "$out"
-rm -f "$out"/*.json
-time_each=${TIME:-10s}
 messages=${MESSAGES:-5000000}
+dir=$(mktemp -d "${TMPDIR:-/tmp}/millrace-bench-XXXXXX")
+node=
+trap '[ -z "$node" ] || { kill "$node"; wait "$node"; } || true; rm -rf "$dir"' EXIT
 
-coproc NODE { exec bin/millrace dev --data-dir "$dir/data" --stream-addr localhost:0 --http-addr localhost:0 --management-addr localhost:0 2>"$dir/log"; }
-node=$NODE_PID
-trap 'kill "$node" 2>/dev/null || true; wait "$node" 2>/dev/null || true; rm -rf "$dir"' EXIT
-IFS= read -r line <&"${NODE[0]}" || { cat "$dir/log"; exit 1; }
-stream=$(sed -E 's/.*streams ([^ ]+).*/\1/' <<<"$line")
-http=$(sed -E 's|.*page http://([^ ]+).*|\1|' <<<"$line")
-
-run() { # name command…
-  local name=$1
-  shift
-  echo "bench: $name"
-  if [ -n "${PROFILE:-}" ]; then
-    curl -s -u guest:guest -o "$out/$name.node.pprof" "http://$http/debug/pprof/profile?seconds=8" &
-    local profile=$!
-    bin/millrace bench "$@" --stream "$stream" --server-pid "$node" --cpuprofile "$out/$name.bench.pprof" -o json >"$out/$name.json"
-    wait "$profile" || true
-  else
-    bin/millrace bench "$@" --stream "$stream" --server-pid "$node" -o json >"$out/$name.json"
-  fi
-  if [ -n "${PEER:-}" ]; then
-    bin/millrace bench "$@" --stream "$PEER" -o json >"$out/$name.peer.json" || echo "bench: the peer failed at $name"
-  fi
+# start_node FLAGS… starts a node on free ports, and sets node, stream and http.
+start_node() {
+  bin/millrace dev --data-dir "$dir/data" --{stream,http,management,node,gossip}-addr=localhost:0 "$@" >"$dir/out" 2>"$dir/log" &
+  node=$!
+  until grep -qs 'is ready' "$dir/out"; do
+    kill -0 "$node" || { cat "$dir/log"; exit 1; }
+    sleep 0.1
+  done
+  stream=$(address 'streams ')
+  http=$(address 'page http://')
 }
 
-bin/millrace bench disk --dir "$dir" --time 2s -o json >"$out/disk.json"
-run P1-publish-100B produce --time "$time_each"
-run P2-publish-100B-large-frames produce --frame 1000 --window 200000 --time "$time_each"
-run P3-publish-1KiB produce --size 1024 --time "$time_each"
-run P4-publish-4-streams produce --producers 4 --streams 4 --time "$time_each"
-run P5-publish-single produce --frame 1 --window 1000 --time "$time_each"
-run P9-consume-100B consume --messages "$messages"
-run P9-consume-1KiB consume --size 1024 --messages $((messages / 5))
-run P11-e2e-1000 e2e --rate 1000 --time "$time_each"
-run P12-e2e-20000 e2e --rate 20000 --frame 20 --time "$time_each"
+# address LABEL prints the address that follows LABEL in the node's output.
+address() { sed -nE "\|$1localhost|{s|$1(localhost:[0-9]+).*|\n\1|; s|.*\n||p; q}" "$dir/out"; }
 
-bin/millrace bench report "$out"
+bench_node() {
+  local out=build/bench time=${TIME:-10s}
+  mkdir -p "$out"
+  rm -f "$out"/*.json
+  start_node
+  run() { # name command…
+    local name=$1 profile=()
+    shift
+    echo "bench: $name"
+    if [ -n "${PROFILE:-}" ]; then
+      curl -s -u guest:guest -o "$out/$name.node.pprof" "http://$http/debug/pprof/profile?seconds=8" &
+      profile=(--cpuprofile "$out/$name.bench.pprof")
+    fi
+    bin/millrace bench "$@" --stream "$stream" --server-pid "$node" "${profile[@]}" -o json >"$out/$name.json"
+    [ -z "${PROFILE:-}" ] || wait $! || true
+    [ -z "${PEER:-}" ] || bin/millrace bench "$@" --stream "$PEER" -o json >"$out/$name.peer.json" || echo "bench: the peer failed at $name"
+  }
+  bin/millrace bench disk --dir "$dir" --time 2s -o json >"$out/disk.json"
+  run publish-100B produce --time "$time"
+  run publish-100B-large-frames produce --frame 1000 --window 200000 --time "$time"
+  run publish-1KiB produce --size 1024 --time "$time"
+  run publish-4-streams produce --producers 4 --streams 4 --time "$time"
+  run publish-single produce --frame 1 --window 1000 --time "$time"
+  run consume-100B consume --messages "$messages"
+  run consume-1KiB consume --size 1024 --messages $((messages / 5))
+  run e2e-1000 e2e --rate 1000 --time "$time"
+  run e2e-20000 e2e --rate 20000 --frame 20 --time "$time"
+  bin/millrace bench report "$out"
+}
+
+bench_cluster() {
+  MILLRACE_BINARY=$PWD/bin/millrace BENCH_CLUSTER=${TIME:-3s} BENCH_PROFILE=${PROFILE:+$PWD/build/bench-cluster} \
+    go test ./integration -run '^TestBenchCluster$' -count 1 -timeout 10m -v
+}
+
+bench_tls() {
+  local rounds=${ROUNDS:-3} kind size
+  bin/millrace cert init-ca bench --out "$dir/ca" >/dev/null
+  bin/millrace cert server localhost 127.0.0.1 ::1 --ca "$dir/ca" --out "$dir/tls" >/dev/null
+  start_node --stream-tls-addr localhost:0 --tls-cert "$dir/tls/localhost.crt" --tls-key "$dir/tls/localhost.key"
+  rate() { bin/millrace bench "$@" -o json | sed -nE 's/.*"messages_per_second": *([0-9.]+).*/\1/p'; }
+  both() { # kind size flags…
+    rate "$1" --size "${@:2}" --stream "$stream" >>"$dir/$1-$2-plain"
+    rate "$1" --size "${@:2}" --stream "$(address 'over TLS ')" --ca "$dir/ca/ca.crt" >>"$dir/$1-$2-tls"
+  }
+  median() { sort -n "$dir/$1" | awk '{v[NR] = $1} END {print v[int((NR + 1) / 2)]}'; }
+  for _ in $(seq "$rounds"); do
+    for size in 100 1024; do
+      both produce "$size" --time "${TIME:-3s}"
+      both consume "$size" --messages $((messages * 100 / size))
+    done
+  done
+  for kind in produce consume; do
+    for size in 100 1024; do
+      awk -v k="$kind" -v b="$size" -v p="$(median "$kind-$size-plain")" -v s="$(median "$kind-$size-tls")" -v r="$rounds" \
+        'BEGIN {printf "FIGURE clients over TLS: %s %d B: %d messages/s, plain %d; %.2f of plain, medians of %d\n", k, b, s, p, s / p, r}'
+    done
+  done
+}
+
+bench_tracking() {
+  start_node
+  run() { # name flags…
+    bin/millrace bench tracking --stream "$stream" --server-pid "$node" --data-dir "$dir/data" --time "${TIME:-10s}" \
+      --max-length-bytes 1000000000 --segment-bytes 100000000 "${@:2}" -o csv | tee "$dir/$1.csv"
+  }
+  column() { # run column format
+    awk -F, -v name="$2" -v format="$3" 'NR == 1 { for (i = 1; i <= NF; i++) if ($i == name) at = i } NR == 2 { printf format, $at }' "$dir/$1.csv"
+  }
+  stores() { echo "$(column "$1" stores_per_second %.0f)/s accepted, query p99 $(column "$1" query_p99_ms %.2f) ms"; }
+  run beside --rounds 10
+  run alone --producers 0 --references 10 --connections 1 --store-rate 0
+  echo "FIGURE stores beside a publisher: $(stores beside); publish throughput $(column beside throughput_ratio %.2f) of without (goal 0.90)," \
+    "CPU for each message $(column beside cpu_ratio %.2f) of without (goal 1.20)"
+  echo "FIGURE stores without a publisher: $(stores alone)"
+  go test ./replication -run '^$' -bench '^BenchmarkPublish_names$' -benchtime 2s -count 3
+}
+
+bench_start() {
+  go test ./segstore -run '^TestStart_bigNode$' -count 1 -v -start.gb 100
+  go test ./segstore -run '^TestStart_bigNode$' -count 1 -v -start.gb 200 -start.streams 1
+}
+
+case ${1:-node} in
+  node | cluster | tls | tracking | start) "bench_${1:-node}" ;;
+  *) echo "usage: $0 [node|cluster|tls|tracking|start]" >&2; exit 2 ;;
+esac

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Few linters, each with a reason:
 #   gofmt        one layout, so that a diff shows only what changed
+#   go vet       wrong format strings, copied locks, lost cancels
 #   staticcheck  misuse of the standard library, dead code, unused names
 #   errorlint    errors compared and unwrapped so that wrapping never breaks them
 # Their versions are those of tools/go.mod, apart from the product's own.
@@ -13,10 +14,11 @@ if [ -n "$unformatted" ]; then
   exit 1
 fi
 tool() { go tool -modfile=tools/go.mod "$@"; }
+go vet ./...
 tool staticcheck ./...
 tool go-errorlint ./...
-# The official client's tests are a module of their own: whoever gives the
-# product a requirement must tidy there too. Better heard here, at the start.
+# The official client's tests are a module of their own. A new requirement of the
+# product must be tidied there too, and this check says so early.
 go -C integration/goclient mod tidy -diff
 go -C integration/goclient vet ./...
 echo "lint: clean"

@@ -1,18 +1,23 @@
 #!/usr/bin/env bash
-# What takes too long for every change, step by step. A step that passed on this
-# commit is noted in build/long/COMMIT and not run again, so that an interrupted
-# run goes on where it was. All figures are printed at the end.
+# Runs the tests that take too long for every change, and prints their figures at the
+# end. A step that passed on this commit is noted in build/long/COMMIT and skipped, so
+# an interrupted run resumes. With a step's name as its argument, it runs that step only.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 commit=$(git describe --always --dirty --abbrev=12)
 notes=build/long/$commit
 mkdir -p "$notes"
+only=${1:-}
+names=
 
 step() { # name command…
   local name=$1 begin=$SECONDS
   shift
-  if [ -e "$notes/$name.passed" ]; then
+  names+=" $name"
+  if [ -n "$only" ]; then
+    [ "$only" = "$name" ] || return 0
+  elif [ -e "$notes/$name.passed" ]; then
     echo "=== $name: passed before"
     return
   fi
@@ -22,22 +27,24 @@ step() { # name command…
   echo "--- $name: $((SECONDS - begin)) s"
 }
 
-# First what prints figures in time or has a cluster wait for its faults, then
-# what only walks: an hour in all on two cores. What is worth more time than
-# that goes round in scripts/soak.sh.
-step transfers make transfers-long
-step thousand env STARVED=20 make thousand-long
+integration() { # pattern variable=value…
+  env "${@:2}" go test ./integration -run "$1" -count 1 -timeout 60m -v
+}
+
+# The steps that measure times come first. They need a quiet machine.
+step transfers integration '^TestCluster_transfers' CLUSTER_TRANSFERS=100 CLUSTER_QUIET=1 CLUSTER_STOPPED_TARGETS=4
+step thousand integration '^TestThousand_' THOUSAND=1000 STARVED=20
 step bench make bench
-step bench-cluster make bench-cluster
-step bench-tls make bench-tls
-step bench-tracking make bench-tracking
-step start make start-bench
-step install make install-long
-step limits make limits-long
-step overtake-wire make overtake-wire
+step bench-cluster make bench OF=cluster
+step bench-tls make bench OF=tls
+step bench-tracking make bench OF=tracking
+step start make bench OF=start
+step install integration '^TestInstall_' INSTALL=1
+step limits integration '^TestLimits_manyTimes$' LIMITS=10
+step overtake-wire integration '^TestOvertakeWire$' OVERTAKE_WIRE=60s
 step cluster make cluster-long
-step goclient make goclient-long
-step partition make partition-long
+step goclient env GOCLIENT_KILLS=20 go -C integration/goclient test -run '^TestReliable_' -count 1 -timeout 60m -v ./...
+step partition make partition-test PARTITIONS=9
 step namespaces make namespaces-long
 step replicas make replicas-long
 step refill make refill-long
@@ -48,5 +55,9 @@ step crash-states make crash-states STATES=500000
 step readers go test -race ./segstore -run '^TestReaders_' -count 1 -timeout 60m -v -crowd.readers 500 -crowd.rounds 40
 step fuzz env FUZZTIME="${FUZZTIME:-5s}" scripts/fuzz.sh
 
+if [[ -n $only && "$names " != *" $only "* ]]; then
+  echo "There is no step $only. The steps are:$names" >&2
+  exit 2
+fi
 echo "=== figures"
 grep -hoE 'FIGURE .*' "$notes"/*.log || true

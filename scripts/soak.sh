@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
-# What finds more the longer it runs, in turn, for HOURS (8) hours: kills, seeds
-# and scripts that no round had before, fuzzing, and deliberate defects. Ends
-# at the first failure. What was reached is noted in build/soak, so that the
-# next soak goes on behind it.
+# Looks for new faults for HOURS (8) hours: kills, new seeds, fuzzing and deliberate
+# defects, in turn. It ends at the first failure. It notes its progress in build/soak,
+# and the next run continues there.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 mkdir -p build/soak
@@ -16,8 +15,12 @@ run() { # command…: unless the time is over
   "$@"
 }
 
+integration() { # pattern variable=value…
+  env "${@:2}" go test ./integration -run "$1" -count 1 -timeout 60m -v
+}
+
 run make crash-states STATES=2000000
-run make overtake-long
+run env OVERTAKE_MANY_HOURS=24 go test ./integration/overtake -run '^TestOvertake_manyReferences$' -count 1 -timeout 60m -v
 while :; do
   run make kill-test ROUNDS=50
   seed=$(reached seeds 20001)
@@ -28,9 +31,9 @@ while :; do
   run make namespaces-long
   run make company-long
   run make hostile-test HOSTILE_PACKETS=1000000
-  run make thousand-long THOUSAND=5000
-  run make rolling-long
-  run make snapshot-kills
-  run make overtake-wire WIRE=600s
+  run integration '^TestThousand_' THOUSAND=5000
+  run integration '^TestThousand_rolling$' ROLLING=500
+  run env SNAPSHOT_KILLS=200 go test ./cluster/... -run '^TestSnapshots_killed$' -count 1 -timeout 60m -v
+  run integration '^TestOvertakeWire$' OVERTAKE_WIRE=600s
   run env FUZZTIME=60s scripts/fuzz.sh
 done

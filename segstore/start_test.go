@@ -119,7 +119,7 @@ func (b *bigNode) stream(dataDir string, inc chunk.Incarnation, segments int) {
 
 // A start reads what the manifests say and the unsealed files' ends, whatever
 // the size of the log, and an attach opens the one segment it is for.
-// `make start-bench` has a node of 100 GB in 5,000 segments.
+// `make bench OF=start` has a node of 100 GB in 5,000 segments.
 func TestStart_bigNode(t *testing.T) {
 	dir := t.TempDir()
 	segments := max(*startGB*1_000_000_000/bigSegment / *startStreams, 1)
