@@ -30,6 +30,8 @@ const (
 	// bytes: together twice what the node has.
 	holdersAtOnce = 128
 	frameBytes    = 8 << 20
+	// trickleBytes is how many single bytes a slow writer sends.
+	trickleBytes = 10
 	// steadyWithin is how long a client that does its part may wait for a confirm
 	// meanwhile, five times the goal: the machine may be busy.
 	steadyWithin = 10 * time.Second
@@ -44,9 +46,37 @@ func TestSafety_holding_halfFrames(t *testing.T) {
 	binary.BigEndian.PutUint32(frame, frameBytes)
 	binary.BigEndian.PutUint16(frame[4:], uint16(wire.KeyPublish))
 	binary.BigEndian.PutUint16(frame[6:], 1)
+	var conns []net.Conn
 	for range holdersAtOnce {
-		send(t, enter(t, n), frame)
+		conn := enter(t, n)
+		send(t, conn, frame[:frameBytes-trickleBytes])
+		conns = append(conns, conn)
 	}
+	s.trickle(conns)
+	s.end(n)
+}
+
+// Clients without a login open more connections than the node may have files, and send
+// their first frame slowly. New streams still get their files.
+func TestSafety_holding_beforeLogin(t *testing.T) {
+	harness.Safety(t)
+	t.Parallel()
+	n := harness.StartWithin(t, small)
+	s := newSteady(t, n, "steady")
+	half := binary.BigEndian.AppendUint32(nil, 8000)
+	half = binary.BigEndian.AppendUint16(half, uint16(wire.KeyPeerProperties))
+	half = append(binary.BigEndian.AppendUint16(half, 1), make([]byte, 4000)...)
+	var conns []net.Conn
+	for range small.Files + 100 {
+		conns = append(conns, hold(t, n.Stream, string(half)))
+	}
+	s.trickle(conns)
+	healthy(t, n)
+	newStream := "new"
+	if err := s.conn.Create(t.Context(), newStream, nil); err != nil {
+		t.Fatal(err)
+	}
+	fill(t, s.conn, newStream)
 	s.end(n)
 }
 
@@ -244,6 +274,18 @@ func (s *steady) await(messages int64) {
 		if time.Now().After(late) {
 			s.t.Fatalf("%d of %d messages were read", s.read.Load(), messages)
 		}
+	}
+}
+
+// trickle makes slow writers of the connections. Each sends one byte at a time, and the
+// steady reader must get a new message in between.
+func (s *steady) trickle(conns []net.Conn) {
+	s.t.Helper()
+	for range trickleBytes {
+		for _, conn := range conns {
+			send(s.t, conn, []byte(" "))
+		}
+		s.await(s.read.Load() + 1)
 	}
 }
 

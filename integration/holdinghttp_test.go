@@ -12,7 +12,10 @@ import (
 	"github.com/millrace/millrace/integration/harness"
 )
 
-// Somebody without a login opens more connections to the HTTP ports than a node may have
+// guestLogin is the header that logs in as guest.
+const guestLogin = "Authorization: Basic Z3Vlc3Q6Z3Vlc3Q=\r\n"
+
+// A client, with or without a login, opens more connections to the HTTP ports than a node may have
 // files, and sends half of a request. Health checks are answered, publishers go on, and
 // new streams get their files.
 func TestSafety_holding_halfRequests(t *testing.T) {
@@ -20,12 +23,15 @@ func TestSafety_holding_halfRequests(t *testing.T) {
 	t.Parallel()
 	n := harness.StartWithin(t, small)
 	s := newSteady(t, n, "steady")
-	for i := range small.Files + 100 {
-		at := n.HTTP
-		if i%2 == 0 {
-			at = n.Management
+	const half = "Content-Type: application/json\r\nContent-Length: 60000\r\n\r\n{"
+	for _, login := range []string{"", guestLogin} {
+		var conns []net.Conn
+		for range small.Files/2 + 50 {
+			conns = append(conns,
+				hold(t, n.HTTP, "PUT /api/v1/streams/%2F/s HTTP/1.1\r\nHost: localhost\r\n"+login+half),
+				hold(t, n.Management, "PUT /api/permissions/%2F/guest HTTP/1.1\r\nHost: localhost\r\n"+login+half))
 		}
-		hold(t, at, "POST /api/v1/streams HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\n{")
+		s.trickle(conns)
 	}
 	healthy(t, n)
 	for i := range 5 {
@@ -37,7 +43,7 @@ func TestSafety_holding_halfRequests(t *testing.T) {
 }
 
 // The same with answers that nobody reads.
-func TestSafety_holding_unreadMetrics(t *testing.T) {
+func TestSafety_holding_unreadAnswers(t *testing.T) {
 	harness.Safety(t)
 	t.Parallel()
 	const streams = 300 // whose metrics take 4 MB
@@ -54,11 +60,15 @@ func TestSafety_holding_unreadMetrics(t *testing.T) {
 		hold(t, n.HTTP, "GET /metrics/streams HTTP/1.1\r\nHost: localhost\r\n\r\n")
 	}
 	healthy(t, n)
+	for range small.Files - 200 {
+		hold(t, n.HTTP, "GET /api/v1/streams HTTP/1.1\r\nHost: localhost\r\n"+guestLogin+"\r\n")
+	}
+	healthy(t, n)
 	s.end(n)
 }
 
 // hold sends a request on a connection of its own and reads nothing. The node may end it.
-func hold(t *testing.T, url, request string) {
+func hold(t *testing.T, url, request string) net.Conn {
 	t.Helper()
 	conn, err := net.DialTimeout("tcp", strings.TrimPrefix(url, "http://"), steadyWithin)
 	if err != nil {
@@ -71,6 +81,7 @@ func hold(t *testing.T, url, request string) {
 	if _, err := io.WriteString(conn, request); err != nil && !closedByPeer(err) {
 		t.Fatal(err)
 	}
+	return conn
 }
 
 // healthy asks the node as an orchestrator does.

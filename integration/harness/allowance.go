@@ -1,31 +1,73 @@
 package harness
 
 import (
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 )
 
-// Allowance is what the system gives a node's process; 0: as much as this process has.
+// Allowance limits a node's process.
 type Allowance struct {
-	// Memory is in bytes. The kernel refuses what the process maps beyond it, and the
-	// Go runtime then ends the process, as it would in a full control group.
-	Memory int64
-	Files  int // and sockets
+	Memory int64 // in bytes; the process dies beyond it
+	Files  int   // open files and sockets
 }
 
-// StartWithin is Start for a process with less than the machine has.
+// StartWithin is Start for a node in a memory cgroup and under ulimit -n. If this
+// process may not make a cgroup, ulimit -d limits the memory instead.
 func StartWithin(t testing.TB, a Allowance, args ...string) *Node {
 	t.Helper()
-	script := ""
-	if a.Memory > 0 {
-		script += fmt.Sprintf("ulimit -d %d; ", a.Memory>>10)
-	}
-	if a.Files > 0 {
-		script += fmt.Sprintf("ulimit -n %d; ", a.Files)
+	group, err := memoryCgroup(t, a.Memory)
+	limit, source := `echo $$ >"$0/cgroup.procs"`, "control group"
+	if err != nil {
+		t.Logf("no memory cgroup: %v", err)
+		limit, source = fmt.Sprintf("ulimit -d %d", a.Memory>>10), "ulimit -d"
 	}
 	n := newNode(t, "", t.TempDir(), args)
-	n.enter = []string{"sh", "-c", script + `exec "$@"`, "sh"}
+	n.enter = []string{"sh", "-ec", fmt.Sprintf(`%s; ulimit -n %d; exec "$@"`, limit, a.Files), group}
 	at := freePorts(t, 3)
 	n.start(at[0], at[1], at[2])
+	t.Logf("FIGURE the node is limited to %d MiB (%s) and %d files", a.Memory>>20, source, a.Files)
 	return n
+}
+
+// memoryCgroup makes a cgroup for the time of the test and returns its folder. The
+// cgroup lies below this process's own, so the limits of that one still apply.
+func memoryCgroup(t testing.TB, bytes int64) (string, error) {
+	parent, limitFile, err := ownCgroup()
+	if err != nil {
+		return "", err
+	}
+	group, err := os.MkdirTemp(parent, "millrace-test-")
+	if err != nil {
+		return "", err
+	}
+	t.Cleanup(func() { _ = os.Remove(group) })
+	// The kernel makes this file if the memory controller is on.
+	limit, err := os.OpenFile(filepath.Join(group, limitFile), os.O_WRONLY, 0)
+	if err != nil {
+		return "", err
+	}
+	_, err = fmt.Fprint(limit, bytes)
+	return group, errors.Join(err, limit.Close())
+}
+
+// ownCgroup returns the folder of this process's memory cgroup, and the name of the
+// file that holds a limit in that version of cgroups.
+func ownCgroup() (dir, limitFile string, err error) {
+	text, err := os.ReadFile("/proc/self/cgroup")
+	if err != nil {
+		return "", "", err
+	}
+	for line := range strings.SplitSeq(string(text), "\n") {
+		if _, path, ok := strings.Cut(line, ":memory:"); ok {
+			return "/sys/fs/cgroup/memory" + path, "memory.limit_in_bytes", nil
+		}
+		if path, ok := strings.CutPrefix(line, "0::"); ok {
+			return "/sys/fs/cgroup" + path, "memory.max", nil
+		}
+	}
+	return "", "", errors.New("this process is in no memory cgroup")
 }
