@@ -83,7 +83,8 @@ func (r *Roster) Changed(changes []catalog.Change, nowMillis int64) (affected []
 			continue
 		}
 		i := cmp.Or(c.Stream, c.Before).Incarnation
-		if r.Placed(c.Before) || r.Placed(c.Stream) {
+		// A snapshot may skip every state that placed a fenced replica here.
+		if r.Placed(c.Before) || r.Placed(c.Stream) || r.Placed(r.fenced[i]) {
 			affected = append(affected, i)
 		}
 		if c.Stream == nil {
