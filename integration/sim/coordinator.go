@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/fence"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -225,7 +226,7 @@ func ask[A any](r *metaReign, n *node, question func(answer func(A)), take func(
 func (r *metaReign) fence(n *node, q catalog.FenceRequest) {
 	s := r.m.w.streamOf(q.Stream.Incarnation)
 	ask(r, n, func(answer func(replication.FenceResult)) {
-		if err := n.openFor(s, q.Stream); err != nil {
+		if err := n.host.startFenced(q.Stream); err != nil {
 			answer(replication.FenceResult{Err: err})
 			return
 		}
@@ -255,27 +256,20 @@ func (r *metaReign) fence(n *node, q catalog.FenceRequest) {
 func (r *metaReign) install(n *node, i *catalog.Installation) {
 	s := r.m.w.streamOf(i.Stream)
 	ask(r, n, func(answer func(error)) {
-		inheritance := i.Inheritance
+		local, inheritance := &n.host.local, i.Inheritance
 		for _, pending := range inheritance.Pending {
 			if len(pending) > 0 {
 				r.m.w.reach(markInherited)
 			}
 		}
-		n.repl.BeginAssign(i.Assignment, &inheritance, func(err error) {
-			var refused *replication.RefusedError
-			if errors.As(err, &refused) && refused.Reason == protocol.ReasonLeads && n.leadsEpoch(s.inc, i.Epoch) {
-				err = nil
-			}
-			answer(err)
-		})
+		n.repl.BeginAssign(i.Assignment, &inheritance, func(err error) { answer(local.InstallOutcome(i, err)) })
 	}, func(err error) {
 		r.post(s.inc, func(view *catalog.State) {
-			var refused *replication.RefusedError
 			c, ok := view.Incarnation(s.inc)
 			switch {
 			case err == nil:
 				r.sight.Installed(s.inc, i.Epoch)
-			case ok && (errors.As(err, &refused) || errors.Is(err, replication.ErrMissing) || errors.Is(err, replication.ErrUnavailable)):
+			case ok && errors.Is(err, fence.ErrVoid):
 				r.m.w.log("over", "s%d e%d: %s says %v", s.index, i.Epoch, n.id, err)
 				r.sight.Over(c, i.Epoch)
 			default:

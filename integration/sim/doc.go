@@ -38,7 +38,7 @@
 // each node from raft's log or a snapshot, with equal hashes at equal entries; and
 // the product's decisions about it, which are functions of package catalog: what
 // the coordinator does next and when (NextSteps, Sight, Agenda), what replicas'
-// wishes become (Wishes), how a node comes to its replica (Residence, Entry), who
+// wishes become (Wishes), how a node comes to its replica (node/hosting), who
 // gets a stream (Placer), what operators may do (CanAdd …, LostWithout). Around
 // them stand short stand-ins for package cluster's loops (raft.go, coordinator.go,
 // metadata.go, operators.go), with its delays, repetitions and time-outs. Leaders

@@ -156,7 +156,7 @@ func (m *metadata) enterHere(leader, n *node, life int, again func()) {
 		}
 		m.seen(n, index, func() bool { return n.lives(life) }, func() {
 			n.joined = true
-			n.awaitClocks(life, w.now+clocksPatience, n.follow)
+			n.awaitClocks(life, w.now+clocksPatience, n.host.follow)
 		})
 	}
 	if member && old.Disk == put.Disk {
@@ -220,7 +220,7 @@ func (n *node) carryWishes(life int) {
 				again(x)
 			case o.Refusal == nil:
 				n.w.reach(markRegistered)
-				n.registered(n.w.streamOf(x.Stream), o.Epoch, o.Registration)
+				n.host.registered(x.Stream, o.Epoch, o.Registration)
 			}
 		}
 	}, func() {

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -51,10 +52,7 @@ type node struct {
 	broken   map[protocol.NodeID]bool // to whom its link has broken
 	wishes   *catalog.Wishes
 	carrying bool // wishes are on their way
-	// heard are streams as fences brought them, while that is newer than the view;
-	// deleted are those that the view has given up in this life.
-	heard   map[chunk.Incarnation]*catalog.Stream
-	deleted map[chunk.Incarnation]bool
+	host     *host
 
 	known map[chunk.Incarnation]*replicaGhost
 	// given is what was known of replicas that this node has given up.
@@ -122,7 +120,6 @@ func (n *node) start() {
 	n.entered, n.joined, n.carrying = false, false, false
 	n.gone, n.broken = map[protocol.NodeID]bool{}, map[protocol.NodeID]bool{}
 	n.wishes = catalog.NewWishes(n.id)
-	n.heard, n.deleted = map[chunk.Incarnation]*catalog.Stream{}, map[chunk.Incarnation]bool{}
 	life := n.life
 	w.log("start", "%s life %d", n.id, n.life)
 	w.stats.Starts++
@@ -155,12 +152,14 @@ func (n *node) start() {
 		RunID:   func() protocol.RunID { return protocol.RunID(w.rng.Uint64()) },
 		Propose: func(inc chunk.Incarnation, p protocol.Proposal) { n.propose(life, inc, p) },
 		Lost:    func(inc chunk.Incarnation, err error) { n.lost(life, inc, err) },
+		Begun:   func(inc chunk.Incarnation) { n.host.reconcileAfter(1, inc) },
 		Yield: func(inc chunk.Incarnation, e chunk.Epoch, heir protocol.NodeID) {
 			if n.lives(life) {
 				n.ended(inc, e, heir)
 			}
 		},
 	})
+	n.host = newHost(n)
 	n.scrubber = store.NewScrubber(segstore.ScrubOptions{Period: 2 * time.Second})
 	n.housekeep(life)
 	n.askClocks(life)
@@ -248,4 +247,46 @@ func (n *node) down() {
 			n.start()
 		}
 	})
+}
+
+// changed hears of changes that the view shows.
+func (n *node) changed(changes []catalog.Change) {
+	if r := n.w.meta.reign; r != nil && r.n == n {
+		r.changed(changes)
+	}
+	if n.wishes.Changed(changes) {
+		n.carrySoon()
+	}
+	n.host.changed(changes)
+}
+
+// propose takes a replica's wish.
+func (n *node) propose(life int, inc chunk.Incarnation, p protocol.Proposal) {
+	if !n.lives(life) {
+		return
+	}
+	n.w.log("propose", "%s s%d %s %s e%d v%d", n.id, n.w.streamOf(inc).index, p.Kind, p.Node, p.Epoch, p.Config)
+	n.wishFor(inc, p)
+}
+
+// lost hears that a run ended; after damage or an alarm it says why.
+func (n *node) lost(life int, inc chunk.Incarnation, err error) {
+	if !n.lives(life) {
+		return
+	}
+	s := n.w.streamOf(inc)
+	n.w.log("lost", "%s s%d", n.id, s.index)
+	n.w.observeCommit(n, s) // of the same turn
+	if g := n.known[inc]; g != nil {
+		g.endRun()
+		g.torn = true // what failed may have been a cut
+	}
+	if errors.Is(err, replication.ErrUnavailable) {
+		n.w.violate("alarm", "%s stops %s: %v", n.id, s, err)
+	} else if n.w.opts.diskEvery == 0 && n.w.rotten != n {
+		n.w.violate("disk", "%s loses a run of %s without a fault: %v", n.id, s, err)
+	}
+	if c, ok := n.view.Incarnation(inc); ok && c.Leader.Node == n.id {
+		n.ended(inc, c.Epoch, "")
+	}
 }

@@ -173,7 +173,7 @@ func (w *World) unsettled() string {
 	}
 	for _, n := range w.nodes {
 		for _, s := range w.streams {
-			if s.deleted && n.has(s.inc) {
+			if s.deleted && n.store.Has(s.inc) {
 				return fmt.Sprintf("%s still has the deleted %s", n.id, s)
 			}
 		}

@@ -1,0 +1,198 @@
+package sim
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/node/hosting"
+	"github.com/millrace/millrace/node/hosting/roster"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// host stands in for hosting.Host during one life of a node. The real Roster decides and
+// the real Local acts. Only the goroutines and timers are replaced by events.
+type host struct {
+	n         *node
+	life      int
+	roster    *roster.Roster
+	local     hosting.Local
+	lookingUp bool // dropUnlisted is scheduled
+}
+
+func newHost(n *node) *host {
+	return &host{n: n, life: n.life, roster: roster.New(n.id), local: hosting.Local{
+		Node: n.id, Store: n.store, Replicas: n.repl, Propose: n.wishFor,
+		Settings: func(c *catalog.Stream) replication.Settings { return n.w.streamOf(c.Incarnation).settings.Settings },
+		EndEpoch: func(i chunk.Incarnation, e chunk.Epoch) { n.ended(i, e, "") },
+	}}
+}
+
+func (h *host) lives() bool { return h.n.lives(h.life) }
+
+// follow starts the replicas once the node is a member with a current view.
+func (h *host) follow() {
+	n, w := h.n, h.n.w
+	if n.entered {
+		return
+	}
+	n.entered = true
+	w.log("entered", "%s at %d", n.id, n.server.applied)
+	var unjournaled []chunk.Incarnation
+	if n.store.Journal().Made() && !n.meta.fresh {
+		unjournaled = h.local.Unjournaled(n.view)
+	}
+	n.meta.fresh = false
+	for _, i := range unjournaled {
+		n.store.Journal().Change(i, hosting.MarkJournalLost, func(error) { h.reconcileAfter(1, i) })
+	}
+	for _, folder := range n.store.List() {
+		// The simulated metadata keeps no record of deletions. The next loop removes folders.
+		if i := folder.Incarnation; h.roster.Folder(h.roster.Stream(n.view, i), false) == roster.Quarantine {
+			w.reach(markQuarantine)
+			w.log("put away", "%s s%d", n.id, w.streamOf(i).index)
+			if err := n.store.Quarantine(i); err != nil {
+				h.reconcileAfter(retryDelay, i)
+			}
+		}
+	}
+	for _, s := range w.streams {
+		if !slices.Contains(unjournaled, s.inc) {
+			h.reconcile(s.inc)
+		}
+		if n.dead {
+			n.die()
+			return
+		}
+	}
+}
+
+func (h *host) changed(changes []catalog.Change) {
+	for _, i := range h.roster.Changed(changes, h.n.w.now/millisecond) {
+		h.reconcile(i)
+	}
+}
+
+var errNotEntered = errors.New("the node does not know its membership yet")
+
+// startFenced starts the replica that a fence asks for.
+func (h *host) startFenced(carried *catalog.Stream) error {
+	n := h.n
+	if !n.entered {
+		return errNotEntered
+	}
+	known := h.roster.Stream(n.view, carried.Incarnation)
+	c, err := h.roster.Fenced(n.view, carried)
+	if err != nil {
+		return err
+	}
+	if c != known {
+		n.w.reach(markFenceAhead)
+	}
+	if known == nil && !h.lookingUp {
+		n.w.reach(markHeardAlone)
+		h.dropUnlisted()
+	}
+	return h.start(c)
+}
+
+// dropUnlisted looks up streams that are known only from fences, every second while
+// there are any.
+func (h *host) dropUnlisted() {
+	n, w := h.n, h.n.w
+	h.lookingUp = true
+	w.after(second, func() {
+		switch leader, unlisted := w.raft.leader, h.roster.Unlisted(n.view); {
+		case !h.lives() || len(unlisted) == 0:
+			h.lookingUp = false
+		case leader == nil || !w.raft.leads(leader) || !w.reaches(n, leader):
+			h.dropUnlisted()
+		default:
+			w.meta.seen(n, len(w.raft.log), h.lives, func() {
+				for _, i := range h.roster.DropUnlisted(n.view, unlisted, w.now/millisecond) {
+					h.reconcile(i)
+				}
+				h.dropUnlisted()
+			})
+		}
+	})
+}
+
+// retryDelay is shorter than a real node's, because a run lasts only seconds.
+const retryDelay = 100 * millisecond
+
+func (h *host) reconcileAfter(delay int64, i chunk.Incarnation) {
+	h.n.w.after(delay, func() { h.reconcile(i) })
+}
+
+// reconcile starts, configures or removes the replica of a stream.
+func (h *host) reconcile(i chunk.Incarnation) {
+	if !h.lives() || !h.n.entered {
+		return
+	}
+	if c := h.roster.Stream(h.n.view, i); h.roster.Placed(c) {
+		_ = h.start(c) // open schedules the retry
+	} else if h.local.Runs(i) || h.n.store.Has(i) {
+		h.remove(i)
+	}
+}
+
+func (h *host) start(c *catalog.Stream) error {
+	if !h.local.Runs(c.Incarnation) {
+		if err := h.open(c); err != nil || h.n.dead {
+			return err
+		}
+	}
+	h.local.Configure(c)
+	return nil
+}
+
+// open opens a replica and checks the outcome.
+func (h *host) open(c *catalog.Stream) error {
+	n, w, s := h.n, h.n.w, h.n.w.streamOf(c.Incarnation)
+	how, err := h.local.Open(c)
+	if how == catalog.JoinEmpty {
+		w.log("join", "%s s%d at e%d", n.id, s.index, c.Epoch)
+		delete(n.known, s.inc)
+		delete(n.given, s.inc)
+	}
+	switch {
+	case how == catalog.EnterAnew:
+		w.log("anew", "%s s%d", n.id, s.index)
+	case how == catalog.LostAlone:
+		w.violate("D1", "%s has lost the only replica of %s", n.id, s)
+	case n.dead:
+	case err == nil:
+		r, _ := n.repl.Replica(s.inc)
+		w.checkOpened(n, s, r)
+	case w.opts.diskEvery > 0 || errors.Is(err, segstore.ErrMissing):
+		w.log("open", "%s s%d: failed", n.id, s.index)
+		h.reconcileAfter(retryDelay, s.inc)
+	default:
+		w.violate("I25", "%s does not open %s: %v", n.id, s, err)
+	}
+	return err
+}
+
+func (h *host) remove(i chunk.Incarnation) {
+	n := h.n
+	n.w.log("remove", "%s s%d", n.id, n.w.streamOf(i).index)
+	if g := n.known[i]; g != nil {
+		n.given[i] = g
+	}
+	delete(n.known, i)
+	n.repl.BeginRemove(i, func(err error) {
+		if err != nil {
+			h.reconcileAfter(retryDelay, i)
+		}
+	})
+}
+
+func (h *host) registered(i chunk.Incarnation, e chunk.Epoch, as protocol.Registration) {
+	if !h.local.Registered(i, e, as) {
+		h.reconcile(i)
+	}
+}
