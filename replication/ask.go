@@ -10,33 +10,32 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// The coordinator and the metadata ask replicas by these methods. Each question has two
-// forms. The one named Begin never blocks and answers by a callback, from a turn or at once.
-// The other waits for the answer.
+// The coordinator and the metadata control replicas through these methods. A method named
+// Begin… never blocks and answers through a callback. Its twin without the prefix waits for
+// the answer, and returns the context's error if the context ends first.
 
-// FenceRequest asks for one stream's promise of an epoch (A2).
+// FenceRequest asks a stream's replica to promise an epoch (A2).
 type FenceRequest struct {
 	Stream chunk.Incarnation
 	Epoch  chunk.Epoch
 }
 
-// FenceResult is a replica's report, or why there is none.
+// FenceResult is a replica's report or an error.
 type FenceResult struct {
 	Report protocol.Report
 	Err    error
 }
 
-// BeginFence has a replica promise an epoch and report what it has.
+// BeginFence asks a replica to promise an epoch and to report the end of its log.
 //
-// Errors: ErrMissing, *RefusedError, ErrUnavailable, ErrClosed, what the journal
-// says.
+// Errors: ErrMissing, *RefusedError, ErrUnavailable, ErrClosed, journal errors.
 func (n *Node) BeginFence(q FenceRequest, answer func(FenceResult)) {
 	r, ok := n.Replica(q.Stream)
 	if !ok {
 		answer(FenceResult{Err: fmt.Errorf("fence %s: %w", q.Stream, ErrMissing)})
 		return
 	}
-	e := event{
+	r.inbox.ask(event{
 		kind: eventStep, input: &protocol.Input{Kind: protocol.InFence, Epoch: q.Epoch},
 		report: func(report *protocol.Report, err error) {
 			result := FenceResult{Err: err}
@@ -45,16 +44,13 @@ func (n *Node) BeginFence(q FenceRequest, answer func(FenceResult)) {
 			}
 			answer(result)
 		},
-	}
-	if !r.post(e) {
-		e.refuse(ErrClosed)
-	}
+	})
 }
 
-// Fence has replicas promise epochs and report what they have. All promises of
-// one call share the journal's sync. The results are in the order of requests.
+// Fence fences several replicas and waits. Their promises share one sync of the journal.
+// The results are in the order of the requests.
 //
-// Errors, one for each request: those of BeginFence, the context's.
+// Each result may hold an error of BeginFence or of the context.
 func (n *Node) Fence(ctx context.Context, requests []FenceRequest) []FenceResult {
 	results := make([]FenceResult, len(requests))
 	type answer struct {
@@ -85,86 +81,82 @@ func (n *Node) Fence(ctx context.Context, requests []FenceRequest) []FenceResult
 	return results
 }
 
-// BeginAssign makes this node's replica lead an epoch, if it still is what it
-// reported (A5); left is what the election's reports leave to it, and may be
-// nil. The answer comes when the replica leads or has refused; the barrier's
-// commit comes later.
+// BeginAssign makes this node's replica the leader of an epoch, provided that its report is
+// still true (A5). left is the state that it inherits from the other reports, or nil. The
+// answer comes when the replica leads or refuses, before its barrier is committed.
 //
 // Errors: ErrMissing, *RefusedError, ErrUnavailable, ErrClosed.
 func (n *Node) BeginAssign(a protocol.Assignment, left *protocol.Inheritance, done func(error)) {
 	n.begin(a.Stream, &protocol.Input{Kind: protocol.InAssign, Assignment: &a, Inheritance: left}, done)
 }
 
-// Assign is BeginAssign that waits. Errors: the same, the context's.
+// Assign calls BeginAssign and waits.
 func (n *Node) Assign(ctx context.Context, a protocol.Assignment, left *protocol.Inheritance) error {
 	return await(ctx, func(done func(error)) { n.BeginAssign(a, left, done) })
 }
 
-// BeginConfigure tells a replica the newest configuration of its stream's
-// replicas. Errors: as BeginAssign's.
+// BeginConfigure gives a replica its stream's newest membership. It fails like BeginAssign.
 func (n *Node) BeginConfigure(stream chunk.Incarnation, c protocol.Configuration, done func(error)) {
 	n.begin(stream, &protocol.Input{Kind: protocol.InConfig, Config: &c}, done)
 }
 
-// Configure is BeginConfigure that waits.
+// Configure calls BeginConfigure and waits.
 func (n *Node) Configure(ctx context.Context, stream chunk.Incarnation, c protocol.Configuration) error {
 	return await(ctx, func(done func(error)) { n.BeginConfigure(stream, c, done) })
 }
 
-// BeginRegistered tells a replica that asked for it that the metadata has
-// entered it anew, and at which epoch that is (D1).
+// BeginRegistered gives a replica the new registration that it asked for, and the stream's
+// epoch at that moment (D1).
 func (n *Node) BeginRegistered(stream chunk.Incarnation, epoch chunk.Epoch, as protocol.Registration, done func(error)) {
 	n.begin(stream, &protocol.Input{Kind: protocol.InRegistered, Epoch: epoch, Registration: as}, done)
 }
 
-// Registered is BeginRegistered that waits.
+// Registered calls BeginRegistered and waits.
 func (n *Node) Registered(ctx context.Context, stream chunk.Incarnation, epoch chunk.Epoch, as protocol.Registration) error {
 	return await(ctx, func(done func(error)) { n.BeginRegistered(stream, epoch, as, done) })
 }
 
-// BeginHandover has the leader stop accepting and commit all that it has, and
-// answers nil when the target, "" for whom the leader likes, holds it durably:
-// it shall be elected then (D4).
+// BeginHandover makes the leader hold new batches and commit its whole log. It answers nil
+// when the target has that log durably; the caller should then have the target elected
+// (D4). If to is empty, the leader chooses the target.
 //
 // Errors: ErrHandover, *RefusedError, ErrMissing, ErrUnavailable, ErrClosed.
 func (n *Node) BeginHandover(stream chunk.Incarnation, to protocol.NodeID, done func(error)) {
 	n.begin(stream, &protocol.Input{Kind: protocol.InTransfer, Peer: to}, done)
 }
 
-// Handover is BeginHandover that waits.
+// Handover calls BeginHandover and waits.
 func (n *Node) Handover(ctx context.Context, stream chunk.Incarnation, to protocol.NodeID) error {
 	return await(ctx, func(done func(error)) { n.BeginHandover(stream, to, done) })
 }
 
-// begin steps a replica with an input and has done called with its outcome.
+// begin steps a replica with an input and passes the outcome to done.
 func (n *Node) begin(stream chunk.Incarnation, in *protocol.Input, done func(error)) {
 	n.post(stream, event{kind: eventStep, input: in, done: done})
 }
 
-// post gives a replica an event that ends with its done.
+// post sends an event to a stream's replica. e.done always gets an answer.
 func (n *Node) post(stream chunk.Incarnation, e event) {
 	r, ok := n.Replica(stream)
 	if !ok {
 		e.done(fmt.Errorf("stream %s: %w", stream, ErrMissing))
 		return
 	}
-	if !r.post(e) {
-		e.done(ErrClosed)
-	}
+	r.inbox.ask(e)
 }
 
-// Join makes the replica of a stream that is new on this node, or of which the
-// node has lost everything: the metadata has entered it under a registration at
-// an epoch. The replica remembers both before anything else, receives, and
-// counts for nothing until it is cleared (D1, D2). Errors: as Open's.
+// Join creates the replica of a stream that is new on this node, or whose files are all
+// lost. It first saves the registration and epoch that the metadata has given it. The
+// replica then receives chunks, but counts towards no majority until it is cleared (D1,
+// D2). Join fails like Open.
 func (n *Node) Join(s Stream, epoch chunk.Epoch, as protocol.Registration) (*Replica, error) {
-	made := n.store.Create(s.Name, s.Incarnation)
+	made := n.config.Store.Create(s.Name, s.Incarnation)
 	if made != nil && !errors.Is(made, segstore.ErrExists) {
 		return nil, made
 	}
-	err := n.store.Remember(s.Incarnation, func(state *segstore.StreamState) {
+	err := n.config.Store.Remember(s.Incarnation, func(state *segstore.StreamState) {
 		if made == nil {
-			state.Mark, state.Commit = 0, 0 // of files that are lost
+			state.Mark, state.Commit = 0, 0 // these described the lost files
 		}
 		if uint64(as) <= state.Registration && state.Registration != uint64(protocol.Unregistered) {
 			return // it has joined before
@@ -183,7 +175,7 @@ func (n *Node) Join(s Stream, epoch chunk.Epoch, as protocol.Registration) (*Rep
 func (n *Node) BeginRemove(stream chunk.Incarnation, done func(error)) {
 	n.post(stream, event{kind: eventRemove, done: func(err error) {
 		if errors.Is(err, ErrMissing) || errors.Is(err, ErrClosed) {
-			err = n.store.Remove(stream)
+			err = n.config.Store.Remove(stream)
 		}
 		if err == nil {
 			n.mu.Lock()
@@ -195,7 +187,7 @@ func (n *Node) BeginRemove(stream chunk.Incarnation, done func(error)) {
 	}})
 }
 
-// Remove is BeginRemove that waits.
+// Remove calls BeginRemove and waits.
 func (n *Node) Remove(ctx context.Context, stream chunk.Incarnation) error {
 	return await(ctx, func(done func(error)) { n.BeginRemove(stream, done) })
 }
@@ -212,7 +204,7 @@ func (n *Node) Drop(ctx context.Context, stream chunk.Incarnation) error {
 	})
 }
 
-// await waits for what begin answers. Error: the answer, the context's.
+// await calls begin and waits for its answer or for the end of the context.
 func await(ctx context.Context, begin func(done func(error))) error {
 	answered := make(chan error, 1)
 	begin(func(err error) { answered <- err })

@@ -7,25 +7,24 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// assembler collects entries for the next user chunk. Entries are copied in as
-// their batches come, so that when the disk is ready for the chunk only its
-// CRCs are missing.
+// assembler builds the next user chunk. It copies entries as their batches arrive, so only
+// the CRCs remain to be computed when the disk is ready.
 type assembler struct {
 	builder      chunk.Builder
 	filter       chunk.Filter
-	filterLength int // bytes of a filter, where an entry has a value
+	filterLength int // size of the filter in bytes, if any entry has a filter value
 
 	open bool // the builder has buffers, and at least one entry
-	// batches are those whose last entries are in this chunk.
+	// batches are the batches whose last entry is in this chunk.
 	batches []*Batch
-	// references are those with entries in this chunk, in order of their first.
+	// references are the named publishers in this chunk, in order of first appearance.
 	references []*reference
-	// trailerLength bounds the bytes of their sequences.
+	// trailerLength is an upper bound on the encoded size of their sequences.
 	trailerLength int
 }
 
-// run returns the end of the longest run of entries from i on that may join the
-// chunk by one copy; i if not even one may. Duplicates end a run.
+// run returns the largest j for which the entries from i up to j can join the chunk in one
+// copy. It returns i if the chunk must be finished first. A duplicate ends a run.
 func (a *assembler) run(b *Batch, i int) int {
 	ref := b.Publisher.reference
 	if ref != nil && !ref.building && a.open &&
@@ -69,8 +68,8 @@ func rising(ids []uint64, i int) int {
 	return j
 }
 
-// append copies the entries from i up to j into the chunk. Run has said that
-// they fit, and the assembler is open.
+// append copies the entries from i up to j into the chunk. The assembler must be open, and
+// j must come from run.
 func (a *assembler) append(b *Batch, i, j int) {
 	a.builder.AppendRun(b.Data[b.start(i):b.Ends[j-1]], j-i, b.records(i, j))
 	if b.Filters == nil {
@@ -107,8 +106,8 @@ func (a *assembler) sequences(dst []tracking.SequenceUpdate) []tracking.Sequence
 	return dst
 }
 
-// finished notes that the chunk was appended at an LSN, and hands its batches
-// over to wait for the commit.
+// finished records the LSN that the chunk got, and queues its batches to wait for the
+// commit.
 func (a *assembler) finished(lsn chunk.LSN, to *queue[waiting]) {
 	for i, ref := range a.references {
 		ref.lsn, ref.building = lsn, false
@@ -121,8 +120,7 @@ func (a *assembler) finished(lsn chunk.LSN, to *queue[waiting]) {
 	a.reset()
 }
 
-// abandon drops the chunk; what its references have published since their last
-// one in the log was not stored.
+// abandon drops the chunk. Its references must reload their sequences from the log.
 func (a *assembler) abandon() {
 	for i, ref := range a.references {
 		ref.building, ref.loaded = false, false

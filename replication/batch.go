@@ -2,9 +2,8 @@ package replication
 
 import "github.com/millrace/millrace/segstore/chunk"
 
-// Batch is one Publish frame, parsed and checked: entries of one publisher in
-// the order sent. Whoever makes it must leave it alone, the bytes too, until
-// its Sink has it back; then it may be used again.
+// Batch is one parsed and checked Publish frame: a publisher's entries in the order sent.
+// The caller must not change or reuse a Batch or its bytes until its Sink is called.
 type Batch struct {
 	Publisher *Publisher
 	// IDs are the publishing ids of the entries.
@@ -14,21 +13,19 @@ type Batch struct {
 	// the last is len(Data).
 	Ends []uint32
 	Data []byte
-	// Records counts the records of each entry; nil where all are simple.
+	// Records is the number of records in each entry. It is nil if no entry is a sub-batch.
 	Records []uint32
-	// Filters is each entry's filter value, empty for none; nil where all are.
+	// Filters is each entry's filter value, which may be empty. It is nil if all are empty.
 	Filters [][]byte
 	Sink    Sink
 }
 
-// Sink takes batches back. It is called from turns, in the order in which the
-// batches of one publisher became certain, or from Publish itself where that
-// refuses; it must not block.
+// Sink gets the result of each batch. Turns call it in the order in which a publisher's
+// results become known. Publish calls it directly to refuse a batch. It must not block.
 type Sink interface {
-	// Confirmed: every entry is committed, here or as the duplicate of one
-	// that is.
+	// Confirmed means that every entry is committed or duplicates a committed entry.
 	Confirmed(b *Batch)
-	// Failed: not every entry is known to be stored, and none will be confirmed.
+	// Failed means that no entry will be confirmed. Some or all may be stored anyway.
 	Failed(b *Batch, err error)
 }
 
@@ -52,14 +49,13 @@ func (b *Batch) records(i, j int) uint32 {
 	return n
 }
 
-// isSubBatch tells whether entry i is a sub-batch, which needs a chunk of its
-// own: the top bit of its first byte.
+// isSubBatch reports whether entry i is a sub-batch, which the top bit of its first byte
+// marks. A sub-batch needs a chunk of its own.
 func (b *Batch) isSubBatch(i int) bool {
 	return b.Records != nil && b.Data[b.start(i)]&0x80 != 0
 }
 
-// waiting is a batch whose entries are all in chunks, until the last of these
-// is committed.
+// waiting is a batch that is confirmed when the chunk at lsn is committed.
 type waiting struct {
 	batch *Batch
 	lsn   chunk.LSN

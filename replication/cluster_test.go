@@ -320,7 +320,7 @@ func TestCluster_damagedOnTheWay(t *testing.T) {
 	p := l.declare("p")
 	l.publish(p, message{id: 1, body: "a"})
 	c.agree(l, "n2", "n3")
-	leader, _ := l.replica.turns.run.protocol.Leading()
+	leader, _ := l.replica.core.run.protocol.Leading()
 	session := leader.Peers()[1].Session()
 	bad := segstore.NewChunk(0)
 	bad.Head = append(bad.Head, make([]byte, chunk.StorageHeaderLength+chunk.ClientHeaderLength)...)
@@ -340,7 +340,7 @@ func TestCluster_framesOfAStreamDropped(t *testing.T) {
 	p := l.declare("p")
 	l.publish(p, message{id: 1, body: "a"})
 	c.agree(l, "n2", "n3")
-	leader, _ := l.replica.turns.run.protocol.Leading()
+	leader, _ := l.replica.core.run.protocol.Leading()
 	before := leader.Peers()[1].Session()
 	c.mu.Lock()
 	c.cut["n3"] = true
@@ -407,13 +407,13 @@ func TestCluster_readingEndsTheReign(t *testing.T) {
 		until(t, "it is durable", func() bool { return l.replica.Stats().Log.Durable.LSN == chunk.LSN(i+2) })
 	}
 	readings := make(chan int, 1)
-	l.replica.post(event{kind: eventCompact, call: func() { // in a turn
-		leader, _ := l.replica.turns.run.protocol.Leading()
+	l.replica.inbox.post(event{kind: eventCall, done: func(error) { // in a turn
+		leader, _ := l.replica.core.run.protocol.Leading()
 		for _, peer := range leader.Peers() {
 			ack := protocol.Message{Kind: protocol.MsgAck, Epoch: 1, Session: peer.Session(), LSN: 2}
-			l.replica.step(protocol.Input{Kind: protocol.InMessage, Peer: peer.Node(), Message: &ack})
+			l.replica.core.step(protocol.Input{Kind: protocol.InMessage, Peer: peer.Node(), Message: &ack})
 		}
-		reads := l.replica.turns.reads
+		reads := l.replica.peers.reads
 		for i := range reads {
 			reads[i].lsn++ // as if chunk 3 were missing, which is not committed (C5)
 		}

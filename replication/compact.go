@@ -8,23 +8,23 @@ import (
 	"github.com/millrace/millrace/segstore"
 )
 
-// compaction steps the store's Compactor on the node's clock. What must happen
-// in a log's turn is an event of its replica; the copying happens here, beside
-// all turns. While no log has anything to compact there is no timer.
+// compaction drives the store's Compactor. The copying runs on a timer's goroutine, in
+// parallel with turns. Only planning and installing run inside a replica's turn. There is
+// no timer while no log needs compaction.
 type compaction struct {
 	node      *Node
 	compactor *segstore.Compactor
 
 	mu      sync.Mutex // guards the fields below
 	running bool
-	again   bool // something came while it ran
+	again   bool // arm was called during the current step
 	closed  bool
-	ended   chan struct{} // closed once a run that was on at close has ended
-	stop    func() bool   // of the timer
+	ended   chan struct{} // closed when compaction is closed and no step is running
+	stop    func() bool   // stops the timer
 	due     time.Time     // when it fires
 }
 
-// newCompaction has the node's logs compacted, unless the rate is negative.
+// newCompaction starts compacting the node's logs, unless the rate is negative.
 func newCompaction(n *Node, bytesPerSecond int64) *compaction {
 	c := &compaction{node: n, ended: make(chan struct{})}
 	if bytesPerSecond < 0 {
@@ -32,24 +32,28 @@ func newCompaction(n *Node, bytesPerSecond int64) *compaction {
 		close(c.ended)
 		return c
 	}
-	c.compactor = n.store.NewCompactor(segstore.CompactorOptions{
+	c.compactor = n.config.Store.NewCompactor(segstore.CompactorOptions{
 		BytesPerSecond: bytesPerSecond, Enter: n.enterLog, Wake: func() { c.arm(0) },
 	})
 	c.arm(0)
 	return c
 }
 
-// enterLog has f called in the turn of the replica whose log it is.
+// enterLog runs f inside a turn of the replica that owns the log.
 func (n *Node) enterLog(l *segstore.Log, f func()) bool {
 	r, ok := n.Replica(l.Incarnation())
-	return ok && r.post(event{kind: eventCompact, call: f})
+	return ok && r.inbox.post(event{kind: eventCall, done: func(err error) {
+		if err == nil {
+			f() // does nothing if the log was closed meanwhile
+		}
+	}})
 }
 
-// arm has a step come after a while, or earlier if one will.
+// arm schedules a step after wait, unless one is scheduled earlier.
 func (c *compaction) arm(wait time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	switch due := c.node.clock.Now().Add(wait); {
+	switch due := c.node.config.Clock.Now().Add(wait); {
 	case c.closed:
 	case c.running:
 		c.again = true
@@ -59,7 +63,7 @@ func (c *compaction) arm(wait time.Duration) {
 			c.stop()
 		}
 		c.due = due
-		c.stop = c.node.clock.AfterFunc(wait, c.run)
+		c.stop = c.node.config.Clock.AfterFunc(wait, c.run)
 	}
 }
 
@@ -67,7 +71,7 @@ func (c *compaction) run() {
 	if !c.begin() {
 		return
 	}
-	wait := c.compactor.Step(c.node.clock.Now())
+	wait := c.compactor.Step(c.node.config.Clock.Now())
 	if c.end() {
 		wait = 0
 	}
@@ -97,7 +101,7 @@ func (c *compaction) end() (again bool) {
 	return c.again
 }
 
-// close ends compaction; a step that is on is waited for.
+// close stops compaction and waits for the current step.
 func (c *compaction) close(ctx context.Context) error {
 	c.mu.Lock()
 	if !c.closed {

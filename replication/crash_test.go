@@ -152,7 +152,7 @@ func (s *crashState) check(t *testing.T) {
 // window.
 func (s *crashState) checkOffset(t *testing.T, f *fixture) {
 	t.Helper()
-	const window = 5*time.Second + storesEvery + rideWithin*time.Millisecond
+	const window = 5*time.Second + storesEvery + trailerWait*time.Millisecond
 	got, ok, err := f.replica.QueryOffset("c")
 	f.must(err)
 	oldest := chunk.Offset(0)

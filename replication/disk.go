@@ -5,38 +5,39 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// DiskConfig has a node watch its disk. The zero value watches nothing.
+// DiskConfig configures how a node monitors its disk. The zero value turns monitoring off.
 type DiskConfig struct {
 	Rule segstore.DiskRule
-	// Every is the time between two measurements: 1 s.
+	// Every is the time between two measurements. The default is 1 s.
 	Every time.Duration
-	// Changed hears of each new level. It is called by one goroutine at a time.
+	// Changed is called with each new level, by one goroutine at a time.
 	Changed func(DiskStatus)
-	// Failed, if not nil, has the node look for its files each time. It hears why the
-	// disk has failed, with final if no replica can go on before the node starts anew,
-	// and nil when that is over. It is called by one goroutine at a time.
+	// Failed, if set, makes each measurement also check the node's files. It is called with
+	// the reason when the disk fails, and with nil when the disk recovers. final means that
+	// no replica can run until the node restarts. One goroutine calls it at a time.
 	Failed func(why error, final bool)
 }
 
-// DiskStatus is the last measurement of the disk and what it came to.
+// DiskStatus is the result of the last measurement.
 type DiskStatus struct {
 	Level       segstore.DiskLevel
 	Since       time.Time // when the level was reached
 	Free, Total uint64    // bytes
 	Limits      segstore.DiskLimits
-	Err         error // of the last measurement; Free is then of an older one
+	Err         error // if set, the measurement failed and Free is from an earlier one
 }
 
 const diskEveryDefault = time.Second
 
-// diskWatch measures the disk from time to time. When it is low, retention runs
-// in all replicas first; only if that does not help are publishers stopped. Below
-// the floor no batch becomes a chunk any more: between two measurements the bytes
-// that are written are counted.
+// diskWatch measures free space at an interval. When space is low, it first runs retention
+// on all replicas, and stops publishers only if that does not help. Below the floor
+// (DiskLimits.Floor) no message is written. To notice the floor between two measurements,
+// it counts the bytes written.
 type diskWatch struct {
 	node    *Node
 	rule    segstore.DiskRule
@@ -44,10 +45,10 @@ type diskWatch struct {
 	changed func(DiskStatus)
 	watched bool
 
-	// room is how many bytes may be written before the floor; short tells that
-	// somebody found none left.
-	room  atomic.Int64
-	short atomic.Bool
+	// room is the number of bytes left above the floor. exhausted is set once a replica has
+	// found none.
+	room      atomic.Int64
+	exhausted atomic.Bool
 
 	checking sync.Mutex // held by the goroutine that measures
 
@@ -55,30 +56,30 @@ type diskWatch struct {
 	status DiskStatus
 	round  diskRound
 	closed bool
-	stop   func() bool // of the timer
+	stop   func() bool // stops the timer
 }
 
 // diskRound is one run of retention over all replicas for a low disk.
 type diskRound struct {
-	began   time.Time // zero: none since the disk is low
+	began   time.Time // zero if no round has run since the disk became low
 	waiting int       // replicas that have not had their turn
 }
 
 func newDiskWatch(n *Node, c DiskConfig) *diskWatch {
-	n.failures = &diskFailures{node: n, tell: c.Failed, of: map[chunk.Incarnation]*stalled{}}
+	n.failures = &diskFailures{node: n, report: c.Failed, stalled: map[chunk.Incarnation]*stalled{}}
 	d := &diskWatch{node: n, rule: c.Rule, every: c.Every, changed: c.Changed}
 	if d.every <= 0 {
 		d.every = diskEveryDefault
 	}
 	d.watched = c.Rule.FreeMin > 0 || c.Rule.FreeMinPercent > 0
 	if d.watched {
-		d.status.Since = n.clock.Now()
-		d.room.Store(1) // until it was measured
+		d.status.Since = n.config.Clock.Now()
+		d.room.Store(1) // allows writes until the first measurement
 	}
 	return d
 }
 
-// Disk returns how the node's disk is; ok is false if it is not watched.
+// Disk returns the status of the node's disk, or false if free space is not monitored.
 func (n *Node) Disk() (status DiskStatus, ok bool) {
 	d := n.disk
 	d.mu.Lock()
@@ -86,48 +87,48 @@ func (n *Node) Disk() (status DiskStatus, ok bool) {
 	return d.status, d.watched
 }
 
-// full tells whether no message may be written. Replicas that hear so are woken when that is
-// over.
+// full reports whether the disk is at its floor. If so, all replicas are woken when there
+// is space again.
 func (d *diskWatch) full() bool {
 	if !d.watched || d.room.Load() > 0 {
 		return false
 	}
-	if !d.short.Swap(true) {
-		d.arm(0) // what is counted since the last measurement may be wrong
+	if !d.exhausted.Swap(true) {
+		d.arm(0) // room is only an estimate, so measure now
 	}
 	return true
 }
 
-// wrote counts bytes that a chunk took.
+// wrote subtracts a chunk's length from room.
 func (d *diskWatch) wrote(bytes int) {
 	if d.watched {
 		d.room.Add(-int64(bytes))
 	}
 }
 
-// looks tells whether the disk is looked at at all.
-func (d *diskWatch) looks() bool { return d.watched || d.node.failures.tell != nil }
+// enabled reports whether there is anything to check.
+func (d *diskWatch) enabled() bool { return d.watched || d.node.failures.report != nil }
 
-// check looks for the files and measures, and does what follows.
+// check verifies the files, measures free space and acts on the result.
 func (d *diskWatch) check() {
 	d.checking.Lock()
 	defer d.checking.Unlock()
-	if d.node.failures.tell != nil {
-		d.node.failures.look(d.node.clock.Now())
+	if d.node.failures.report != nil {
+		d.node.failures.check(d.node.config.Clock.Now())
 	}
 	if !d.watched {
 		d.arm(d.every)
 		return
 	}
-	free, err := d.node.store.FreeSpace()
+	free, err := d.node.config.Store.FreeSpace()
 	var total uint64
 	if err == nil {
-		total, err = d.node.store.Capacity()
+		total, err = d.node.config.Store.Capacity()
 	}
-	now := d.node.clock.Now()
+	now := d.node.config.Clock.Now()
 
 	d.mu.Lock()
-	if d.closed { // the disk has hung, and the node has not waited
+	if d.closed { // the node closed while the measurement was hanging
 		d.mu.Unlock()
 		return
 	}
@@ -136,7 +137,7 @@ func (d *diskWatch) check() {
 	begin := false
 	if err == nil {
 		d.status.Free, d.status.Total, d.status.Limits = free, total, d.rule.Limits(total)
-		begin = d.judge(now)
+		begin = d.updateLevel(now)
 	}
 	status := d.status
 	d.mu.Unlock()
@@ -149,16 +150,16 @@ func (d *diskWatch) check() {
 	}
 	d.arm(d.every)
 	if begin {
-		d.retain() // which may have a measurement come earlier
+		d.retain() // after arm, because it may bring the next measurement forward
 	}
 }
 
-// judge finds the level, and tells whether retention should run. It is called
-// with mu held.
-func (d *diskWatch) judge(now time.Time) (begin bool) {
+// updateLevel computes the level and reports whether retention should run. The caller holds
+// mu.
+func (d *diskWatch) updateLevel(now time.Time) (begin bool) {
 	s := &d.status
-	// A disk that hangs must not keep publishers going: after the time between
-	// two measurements a round counts as over.
+	// A round counts as finished after one interval, so that a hanging disk cannot delay
+	// stopping the publishers.
 	retained := !d.round.began.IsZero() && (d.round.waiting == 0 || now.Sub(d.round.began) >= d.every)
 	level := s.Limits.Next(s.Level, s.Free, retained)
 	if level != s.Level {
@@ -169,25 +170,24 @@ func (d *diskWatch) judge(now time.Time) (begin bool) {
 		return false
 	}
 	// At the start there are no replicas yet, and no publishers.
-	begin = d.node.hasReplicas() && (d.round.began.IsZero() || now.Sub(d.round.began) >= d.node.retainEvery)
+	begin = d.node.hasReplicas() && (d.round.began.IsZero() || now.Sub(d.round.began) >= d.node.config.RetainEvery)
 	if begin {
 		d.round.began = now
 	}
 	return begin
 }
 
-// refill counts anew how much may be written, and wakes those who found that
-// nothing may.
+// refill resets room from a measurement, and wakes replicas that wait for space.
 func (d *diskWatch) refill(s *DiskStatus) {
 	room := max(int64(min(s.Free, 1<<62))-int64(min(s.Limits.Floor, 1<<62)), 0)
 	d.room.Store(room)
-	if room > 0 && d.short.Swap(false) {
-		d.node.Replicas((*Replica).wake)
+	if room > 0 && d.exhausted.Swap(false) {
+		d.node.DisksChanged()
 	}
 }
 
-// retain has every replica give up what its bounds allow, and compaction look.
-// When all had their turn, the disk is measured again.
+// retain runs retention on every replica and starts compaction. The disk is measured again
+// when all replicas have answered.
 func (d *diskWatch) retain() {
 	var list []*Replica
 	d.node.Replicas(func(r *Replica) { list = append(list, r) })
@@ -197,7 +197,7 @@ func (d *diskWatch) retain() {
 	for _, r := range list {
 		r.Retention(RetentionQuery{Run: true}, func(*RetentionReport, error) { d.retained() })
 	}
-	d.retained() // the one more: not before all were asked
+	d.retained() // the extra count kept the round open until all replicas were asked
 	d.node.compaction.arm(0)
 }
 
@@ -212,18 +212,17 @@ func (d *diskWatch) retained() {
 	}
 }
 
-// arm has the next measurement come after a while, in place of the one that was
-// to come.
+// arm reschedules the next measurement.
 func (d *diskWatch) arm(wait time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.closed || !d.looks() {
+	if d.closed || !d.enabled() {
 		return
 	}
 	if d.stop != nil {
 		d.stop()
 	}
-	d.stop = d.node.clock.AfterFunc(wait, d.check)
+	d.stop = d.node.config.Clock.AfterFunc(wait, d.check)
 }
 
 func (d *diskWatch) close() {
@@ -233,4 +232,40 @@ func (d *diskWatch) close() {
 	if d.stop != nil {
 		d.stop()
 	}
+}
+
+// Neighbour says whether another node can store messages.
+type Neighbour uint8
+
+const (
+	NeighbourWell Neighbour = iota
+	// NeighbourLow means that the node has stopped its publishers for lack of space.
+	NeighbourLow
+	// NeighbourGone means that the node is unreachable.
+	NeighbourGone
+)
+
+// DisksChanged makes all replicas check free space and Config.Neighbour again.
+func (n *Node) DisksChanged() { n.Replicas(func(r *Replica) { r.inbox.wake() }) }
+
+// majorityLacksSpace reports whether some voter's disk is low and the healthy voters are no
+// majority. Unreachable voters alone do not count as lack of space: B7 bounds what the
+// leader accepts then.
+func majorityLacksSpace(members []protocol.Member, self protocol.NodeID, is func(protocol.NodeID) Neighbour) bool {
+	voters, well, low := 0, 0, 0
+	for i := range members {
+		if members[i].Learner {
+			continue
+		}
+		voters++
+		switch {
+		case members[i].Node == self: // a low local disk stops all publishers of the node anyway
+			well++
+		case is(members[i].Node) == NeighbourLow:
+			low++
+		case is(members[i].Node) == NeighbourWell:
+			well++
+		}
+	}
+	return low > 0 && well < voters/2+1
 }

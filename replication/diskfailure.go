@@ -14,49 +14,49 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// A node's disk has failed when the node can't find, make or write its files, for whatever
-// reason. There are two degrees:
+// A disk has failed when the node cannot find, create or write its files. There are two
+// degrees:
 //
-//   - A replica can't go on. Its run has ended (A7), and it tries to begin the next
-//     one. Others on the node go on.
-//   - The node can't: its data directory is not there any more, or its metadata can't
-//     be written. All runs end, and none begins before the node starts anew, since
-//     nothing that is confirmed here would be found again.
+//   - One replica has failed. Its run has ended (A7), and it keeps trying to start a new
+//     one. The node's other replicas continue.
+//   - The node has failed: its data directory is gone, or it cannot write its metadata.
+//     All runs end until the node restarts, because messages confirmed now would not be
+//     found again.
 
-// diskFailures are what the disk keeps this node from.
+// diskFailures tracks the failures of both degrees.
 type diskFailures struct {
-	node *Node
-	tell func(why error, final bool) // DiskConfig.Failed; nil: nobody looks
+	node   *Node
+	report func(why error, final bool) // DiskConfig.Failed; nil turns check off
 
-	// failed and over are what was told last; whoever looks owns them.
+	// failed and over are the state that was last reported. Only check uses them.
 	failed, over bool
 
-	mu    sync.Mutex // guards the fields below
-	final error      // the node can't go on
-	last  error      // of the last look at the directory
-	of    map[chunk.Incarnation]*stalled
+	mu      sync.Mutex // guards the fields below
+	final   error      // why the whole node cannot continue
+	last    error      // the result of the last check of the data directory
+	stalled map[chunk.Incarnation]*stalled
 }
 
-// stalled is a replica that could not go on.
+// stalled is a replica whose run a disk error has ended.
 type stalled struct {
 	name string
 	err  error
-	// since is when its present run was first seen to be well, zero if it is not.
+	// since is when its log was first seen to be writable again, or zero.
 	since time.Time
 }
 
-// wellAfter is how long a run must last until its disk counts as repaired: the next
-// write may fail as the last one did.
-const wellAfter = 3 * time.Second
+// repairedAfter is how long a new run must last before the failure is cleared. A log that
+// opens may still fail at its next write.
+const repairedAfter = 3 * time.Second
 
-// DiskFailure tells why the disk has failed; nil if it has not.
+// DiskFailure returns why the disk has failed, or nil.
 func (n *Node) DiskFailure() error { return n.failures.reason() }
 
-// FailDisk ends the runs of all replicas, for good: the node can't go on with its
-// disk. The first reason counts.
+// FailDisk ends the runs of all replicas until the node restarts. It keeps the first reason
+// that it gets.
 func (n *Node) FailDisk(why error) {
-	if err := n.store.Found(); err != nil {
-		why = err // whatever else is missing was in there
+	if err := n.config.Store.Found(); err != nil {
+		why = err // a missing data directory explains any other missing file
 	}
 	f := n.failures
 	f.mu.Lock()
@@ -68,7 +68,7 @@ func (n *Node) FailDisk(why error) {
 	if !first {
 		return
 	}
-	n.Replicas(func(r *Replica) { r.post(event{kind: eventFailed, err: why}) })
+	n.Replicas(func(r *Replica) { r.inbox.post(event{kind: eventFailed, err: why}) })
 	n.disk.arm(0)
 }
 
@@ -82,28 +82,28 @@ func (f *diskFailures) ended() error {
 func (f *diskFailures) reason() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := cmp.Or(f.final, f.last); err != nil || len(f.of) == 0 {
+	if err := cmp.Or(f.final, f.last); err != nil || len(f.stalled) == 0 {
 		return err
 	}
-	first := f.of[slices.Min(slices.Collect(maps.Keys(f.of)))]
+	first := f.stalled[slices.Min(slices.Collect(maps.Keys(f.stalled)))]
 	why := first.err
 	if file := (*fs.PathError)(nil); errors.As(why, &file) {
-		why = file // what led there is in the log
+		why = file // the full error chain is in the node's log output
 	}
-	if more := len(f.of) - 1; more > 0 {
+	if more := len(f.stalled) - 1; more > 0 {
 		return fmt.Errorf("stream %s and %d more: %w", first.name, more, why)
 	}
 	return fmt.Errorf("stream %s: %w", first.name, why)
 }
 
-// stall notes that the disk keeps a replica from going on. Damage does not count: the disk
-// that shows it still works.
-func (f *diskFailures) stall(r *Replica, err error) {
+// stall records that a disk error stops a replica. Damaged data does not count, because the
+// disk itself still works.
+func (f *diskFailures) stall(stream *Stream, err error) {
 	if errors.Is(err, segstore.ErrDamaged) && !errors.Is(err, segstore.ErrGone) {
 		return
 	}
 	f.mu.Lock()
-	f.of[r.stream.Incarnation] = &stalled{name: r.stream.Name, err: err}
+	f.stalled[stream.Incarnation] = &stalled{name: stream.Name, err: err}
 	f.mu.Unlock()
 	f.node.disk.arm(0)
 }
@@ -112,49 +112,48 @@ func (f *diskFailures) stall(r *Replica, err error) {
 func (f *diskFailures) forget(stream chunk.Incarnation) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.of, stream)
+	delete(f.stalled, stream)
 }
 
-// look looks for the files, finds out which replicas go on again, and tells what
-// has changed.
-func (f *diskFailures) look(now time.Time) {
-	err := f.node.store.Look(f.reason() != nil)
+// check verifies the data directory, notices replicas that have recovered, and reports any
+// change.
+func (f *diskFailures) check(now time.Time) {
+	err := f.node.config.Store.Look(f.reason() != nil)
 	if errors.Is(err, segstore.ErrGone) {
 		f.node.FailDisk(err)
 	}
 	f.mu.Lock()
 	f.last = err
-	of := maps.Clone(f.of)
+	all := maps.Clone(f.stalled)
 	f.mu.Unlock()
-	for stream, s := range of { // unlocked: a log that waits for the disk must not hold up reason
+	for stream, s := range all { // without the lock, so that a hanging log cannot block reason
 		r, runs := f.node.Replica(stream)
-		f.see(stream, s, runs && r.well(), now)
+		f.observe(stream, s, runs && r.writable(), now)
 	}
 	why, over := f.reason(), f.ended() != nil
 	if failed := why != nil; failed != f.failed || over != f.over {
 		f.failed, f.over = failed, over
-		f.tell(why, over)
+		f.report(why, over)
 	}
 }
 
-// see notes whether a replica that was stalled is well, and forgets it once it has
-// been so for a while.
-func (f *diskFailures) see(stream chunk.Incarnation, s *stalled, well bool, now time.Time) {
+// observe forgets a stalled replica once it has been writable for repairedAfter.
+func (f *diskFailures) observe(stream chunk.Incarnation, s *stalled, writable bool, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
-	case f.of[stream] != s: // it has stalled again
-	case !well:
+	case f.stalled[stream] != s: // it has stalled again
+	case !writable:
 		s.since = time.Time{}
 	case s.since.IsZero():
 		s.since = now
-	case now.Sub(s.since) >= wellAfter:
-		delete(f.of, stream)
+	case now.Sub(s.since) >= repairedAfter:
+		delete(f.stalled, stream)
 	}
 }
 
-// well tells whether a run is on whose log takes chunks.
-func (r *Replica) well() bool {
+// writable reports whether the replica has a run whose log accepts chunks.
+func (r *Replica) writable() bool {
 	log := r.log.Load()
 	return log != nil && log.Err() == nil
 }

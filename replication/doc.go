@@ -1,10 +1,9 @@
 // Package replication answers: how does a node run its replicas?
 //
-// A Node holds one Replica for each stream that lives here. What a replica may
-// do is decided by protocol, a pure state machine; this package does it: it
-// writes and syncs the log, keeps the journal's promises, tells publishers
-// what is confirmed. A stream with one replica goes the same way as one with
-// three; its majority is itself.
+// A Node holds one Replica for each of its streams. Package protocol, a pure state
+// machine, decides what a replica does. This package carries the decisions out: it
+// writes and syncs the log, saves promises and confirms batches. A stream with one
+// replica takes the same path as one with three, because it is its own majority.
 //
 //	Publish ─▶ inbox ─▶ turn: assemble chunk ─▶ log.Append ─▶ log.Sync
 //	                      ▲                                       │ (Syncer)
@@ -12,21 +11,30 @@
 //	                      │
 //	                      └─▶ protocol.Step ─▶ commit ─▶ Sink, watchers
 //
-// A turn is the one place where a replica's state changes. It runs when the
-// replica has events, on one of as many workers as there are cores, and never
-// twice at once for a replica. A replica without events owns no goroutine,
-// timer or buffer.
+// A replica changes only in a turn: one pass over the work in its inbox. A pool of
+// workers runs the turns, one at a time for each replica. An idle replica has no
+// goroutine, timer or buffer.
 //
-// Not here: what is agreed and when (protocol), bytes on disk (segstore), how
-// nodes talk (link), who leads what (cluster, joined in cmd).
+// Read Replica.Turn first. It calls these parts, each of which has its own state:
 //
-// Read Replica and turn.go first, then assembler, then Node.
+//	core       steps the protocol and writes the log, for all other parts
+//	retention  deletes old messages
+//	damage     decides whether a damaged replica still counts
+//	pacing     writes stored offsets, and the snapshots that start segments
+//	assembly   turns batches into chunks and confirms them
+//	editor     applies operators' changes to offsets and sequences
+//	requests   answers the coordinator and sequence queries
+//	peers      sends and receives frames
+//	lifecycle  starts, restarts and closes the replica
+//
+// Other packages define the bytes on disk (segstore), connect nodes (link) and choose
+// leaders (cluster). Labels such as F2 refer to the rules in PROTOCOL.md.
 //
 // Invariants:
-//   - A batch is confirmed only when all its chunks are committed, a duplicate
-//     only when its original is (F2).
-//   - A publisher's sequence rides in the chunk that holds its messages (F1).
-//   - Nothing is answered for an epoch that is no longer promised (A2).
-//   - After a failed write or sync the run is over: nothing above the last
-//     successful sync is believed.
+//   - A batch is confirmed only when all its chunks are committed. A duplicate is
+//     confirmed only when its original is (F2).
+//   - A publisher's sequence is stored in the same chunk as its messages (F1).
+//   - A replica answers nothing for an epoch below its promise (A2).
+//   - A failed write or sync ends the run. The next run trusts nothing that was
+//     written after the last successful sync.
 package replication

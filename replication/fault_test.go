@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/replication/timing"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs"
@@ -413,7 +414,7 @@ func TestClock_mayGoBack(t *testing.T) {
 
 // settableClock tells the time that a test sets.
 type settableClock struct {
-	systemClock
+	timing.SystemClock
 	now atomic.Int64 // milliseconds
 }
 

@@ -18,7 +18,7 @@ type forger struct {
 }
 
 func newForger(f *fixture) *forger {
-	log := f.replica.turns.run.log
+	log := f.replica.core.run.log
 	return &forger{f, chunk.Meta{
 		Incarnation: streamUnderTest, LSN: log.Tail().LSN + 1, DigestBefore: log.Digest(),
 		Timestamp: log.LastTimestamp() + 1, Epoch: log.Tail().Epoch, BaseOffset: log.Next(),
@@ -124,7 +124,7 @@ func TestHostile_leadersChunks(t *testing.T) {
 	n3 := c.nodes["n3"]
 	for _, r := range rows {
 		before := n3.replica.Stats()
-		leader, _ := l.replica.turns.run.protocol.Leading()
+		leader, _ := l.replica.core.run.protocol.Leading()
 		session := leader.Peers()[1].Session()
 		n3.node.Deliver("n1", &Frame{
 			Stream: streamUnderTest, Chunk: r.make(newForger(n3)),
@@ -150,6 +150,6 @@ func TestHostile_leadersChunks(t *testing.T) {
 func (f *fixture) turn(what func()) {
 	f.t.Helper()
 	done := make(chan struct{})
-	f.replica.post(event{kind: eventCompact, call: func() { what(); close(done) }})
+	f.replica.inbox.post(event{kind: eventCall, done: func(error) { what(); close(done) }})
 	<-done
 }

@@ -7,141 +7,140 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// inbox is where events wait for a replica's turn.
+// inbox holds a replica's work until its next turn. Any goroutine may post to it.
 type inbox struct {
-	mu sync.Mutex // guards the fields below
-	// scheduled: the replica is in the run queue or in a turn.
-	scheduled bool
-	// closed: no turn comes any more; batches are refused.
-	closed bool
-	// woken: a turn is asked for without an event, as time has passed.
-	woken   bool
-	batches []*Batch
-	events  []event
-	// arrivals came over links.
+	ready func() // gives the replica to the Scheduler
+
+	mu        sync.Mutex // guards the fields below
+	scheduled bool       // the replica is in the run queue or in a turn
+	closed    bool       // no further turn will run
+	woken     bool       // a turn is wanted even without work
+	work      work
+}
+
+// work is the input of one turn.
+type work struct {
+	batches  []*Batch
+	events   []event
 	arrivals []arrival
 }
 
-// event is anything but a batch that a turn must hear of.
+// event is any input other than a batch or a frame.
 type event struct {
 	kind      eventKind
-	run       *run            // whose event it is; nil: whichever run is on
+	run       *run            // if set, other runs ignore the event
 	reference *reference      // eventForget
 	name      string          // eventSequence, eventOffset
-	id        uint64          // eventPersisted: of the request
-	tail      chunk.Tail      // eventSynced: what is durable
+	id        uint64          // eventSynced, eventPersisted: the protocol's request
+	tail      chunk.Tail      // eventSynced: how far the log is durable
 	input     *protocol.Input // eventStep
 	err       error           // eventSynced, eventPersisted, eventFailed
 	settings  *Settings       // eventSettings
-	call      func()          // eventCompact
-	operate   func(error)     // eventOperate: nil in a turn, else why none comes
-	sequence  func(uint64, bool, error)
-	offset    func(chunk.Offset, bool, error)
-	report    func(*protocol.Report, error)
-	done      func(error)
+
+	// At most one of these is set. It gets the answer.
+	sequence func(uint64, bool, error)
+	offset   func(chunk.Offset, bool, error)
+	report   func(*protocol.Report, error)
+	done     func(error)
 }
 
 type eventKind uint8
 
 const (
-	// eventWake: look what there is to do; time has passed.
-	eventWake eventKind = iota
-	// eventSynced: a sync of the log ended.
-	eventSynced
-	// eventPersisted: the journal has answered.
-	eventPersisted
-	// eventStep: an input for the protocol; report or done hears what it came to.
-	eventStep
-	// eventForget: a reference may have lost its last session.
-	eventForget
-	// eventSequence and eventOffset: a client's queries.
-	eventSequence
-	eventOffset
-	// eventOperate: an operator looks at tracking or changes it.
-	eventOperate
-	// eventSettings: the stream's settings have changed.
-	eventSettings
-	// eventRetain: give up what retention allows.
-	eventRetain
-	// eventCompact: plan or install a piece of compaction.
-	eventCompact
-	// eventHurt: damage was met in a segment.
-	eventHurt
-	// eventFailed: the node can't go on with its disk.
-	eventFailed
-	// eventClose: flush and close; eventRemove: delete.
-	eventClose
-	eventRemove
+	eventSynced    eventKind = iota // a sync of the log has ended
+	eventPersisted                  // a write to the journal has ended
+	eventStep                       // the coordinator has an input for the protocol
+	eventForget                     // a reference may have lost its last session
+	eventSequence                   // a client asks for a publisher's sequence
+	eventOffset                     // a client asks for a stored offset
+	eventCall                       // call done inside the turn
+	eventSettings                   // the stream's settings have changed
+	eventRetain                     // apply retention
+	eventDamage                     // a segment was found to be damaged
+	eventFailed                     // the node's disk has failed for good
+	eventClose                      // flush and close the replica
+	eventRemove                     // delete the replica
 )
 
-// post puts an event into the inbox and has a turn come. It returns false, and
-// the event is lost, once the replica is closed.
-func (r *Replica) post(e event) bool {
-	in := &r.inbox
+// refuse answers an event with an error.
+func (e *event) refuse(err error) {
+	switch {
+	case e.sequence != nil:
+		e.sequence(0, false, err)
+	case e.offset != nil:
+		e.offset(0, false, err)
+	case e.report != nil:
+		e.report(nil, err)
+	case e.done != nil:
+		e.done(err)
+	}
+}
+
+// post adds an event and schedules a turn. It returns false if the inbox is closed.
+func (in *inbox) post(e event) bool { return add(in, &in.work.events, e) }
+
+// postBatch is post for a batch.
+func (in *inbox) postBatch(b *Batch) bool { return add(in, &in.work.batches, b) }
+
+// postArrival is post for a frame or a link change.
+func (in *inbox) postArrival(a arrival) bool { return add(in, &in.work.arrivals, a) }
+
+func add[T any](in *inbox, list *[]T, item T) bool {
 	in.mu.Lock()
-	if in.closed {
-		in.mu.Unlock()
-		return false
+	open := !in.closed
+	if open {
+		*list = append(*list, item)
 	}
-	if e.kind == eventWake {
-		in.woken = true
-	} else {
-		in.events = append(in.events, e)
-	}
-	r.schedule()
-	return true
+	in.unlockAndSchedule()
+	return open
 }
 
-func (r *Replica) wake() { r.post(event{kind: eventWake}) }
+// ask posts an event, or answers it with ErrClosed.
+func (in *inbox) ask(e event) {
+	if !in.post(e) {
+		e.refuse(ErrClosed)
+	}
+}
 
-// enqueue puts a batch into the inbox; false as post.
-func (r *Replica) enqueue(b *Batch) bool {
-	in := &r.inbox
+// call runs f(nil) inside a turn, or f(ErrClosed) if the replica closes first.
+func (in *inbox) call(f func(error)) { in.ask(event{kind: eventCall, done: f}) }
+
+// wake schedules a turn without work.
+func (in *inbox) wake() {
 	in.mu.Lock()
-	if in.closed {
-		in.mu.Unlock()
-		return false
-	}
-	in.batches = append(in.batches, b)
-	r.schedule()
-	return true
+	in.woken = true
+	in.unlockAndSchedule()
 }
 
-// schedule has a turn come, unless one will. It is entered with inbox.mu held
-// and lets it go.
-func (r *Replica) schedule() {
-	wake := !r.inbox.scheduled
-	r.inbox.scheduled = true
-	r.inbox.mu.Unlock()
-	if wake {
-		r.node.queue.Ready(r)
+func (in *inbox) unlockAndSchedule() {
+	idle := !in.scheduled && !in.closed
+	in.scheduled = true
+	in.mu.Unlock()
+	if idle {
+		in.ready()
 	}
 }
 
-// collect moves what has come into the given slices, whose memory the inbox
-// gets in exchange.
-func (in *inbox) collect(batches []*Batch, events []event, arrivals []arrival) ([]*Batch, []event, []arrival) {
-	clear(batches)
-	clear(events)
-	clear(arrivals)
+// swap replaces the finished work w with the new work. The inbox reuses w's memory.
+func (in *inbox) swap(w *work) {
+	clear(w.batches)
+	clear(w.events)
+	clear(w.arrivals)
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	batches, in.batches = in.batches, batches[:0]
-	events, in.events = in.events, events[:0]
-	arrivals, in.arrivals = in.arrivals, arrivals[:0]
+	*w, in.work = in.work, work{w.batches[:0], w.events[:0], w.arrivals[:0]}
 	in.woken = false
-	return batches, events, arrivals
 }
 
-// leave ends a turn; it tells whether more has come meanwhile.
+// leave ends a turn and reports whether another one is needed.
 func (in *inbox) leave() (more bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.scheduled = !in.closed && (in.woken || len(in.batches)+len(in.events)+len(in.arrivals) > 0)
+	in.scheduled = !in.closed && (in.woken || len(in.work.batches)+len(in.work.events)+len(in.work.arrivals) > 0)
 	return in.scheduled
 }
 
-// open has turns come; nothing was scheduled before.
+// open allows turns. A new inbox counts as scheduled until then.
 func (in *inbox) open() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -154,10 +153,10 @@ func (in *inbox) isClosed() bool {
 	return in.closed
 }
 
-// close lets nothing more in, and returns what came too late.
-func (in *inbox) close() ([]*Batch, []event, []arrival) {
+// close refuses further work and returns the work that no turn has taken.
+func (in *inbox) close() work {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.closed = true
-	return in.batches, in.events, in.arrivals
+	return in.work
 }

@@ -13,66 +13,62 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/replication/timing"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 )
 
-// Config says what a Node is made of. Zero fields take the defaults.
+// Config configures a Node. Zero fields take their defaults. Every callback may be nil, and
+// none may block.
 type Config struct {
 	// ID names this node to the others.
 	ID protocol.NodeID
 	// Store holds the logs. The Node does not close it.
 	Store *segstore.Store
-	// Transport reaches the other nodes; without one they stay unreached.
+	// Transport reaches the other nodes. It may be nil on a single node.
 	Transport Transport
-	// Workers run the turns; as many as cores by default.
+	// Workers is the number of goroutines that run turns. The default is GOMAXPROCS.
 	Workers int
 	// Scheduler runs the turns in place of Workers.
 	Scheduler Scheduler
-	// Clock is the machine's by default.
-	Clock Clock
+	// Clock defaults to the system clock.
+	Clock timing.Clock
 	// Duplicates decides between two sessions of one reference.
 	Duplicates Duplicates
 	// Limits bound what a replica queues for others.
 	Limits protocol.Limits
-	// RetainEvery is the time between two looks at retention: 10 s.
+	// RetainEvery is the interval of retention. The default is 10 s.
 	RetainEvery time.Duration
-	// Disk has the free space watched.
+	// Disk configures the monitoring of the disk.
 	Disk DiskConfig
-	// Clocks tells what is known of the members' clocks; nil: this node is the only
-	// one. It must not block.
+	// Clocks returns the known clocks of the cluster's members.
 	Clocks func() segstore.Clocks
-	// TimeChanged hears what an operator should know of the time (look). It must not
-	// block.
+	// TimeChanged is called when clocks jump or disagree, for the operator's log.
 	TimeChanged func(change segstore.TimeChange, by time.Duration)
-	// Neighbour tells what is known of other nodes; nil: there are none.
-	// DisksChanged is to be called when that changes. It must not block.
+	// Neighbour returns the state of another node. Call DisksChanged when its answer
+	// changes.
 	Neighbour func(protocol.NodeID) Neighbour
-	// CompactBytesPerSecond bounds what is read for compaction: 20 MB; negative:
-	// nothing is compacted.
+	// CompactBytesPerSecond limits how fast compaction reads. The default is 20 MB. A
+	// negative value turns compaction off.
 	CompactBytesPerSecond int64
-	// Propose passes a replica's wish to the metadata. It must not block.
+	// Propose passes a replica's proposal to the metadata.
 	Propose func(chunk.Incarnation, protocol.Proposal)
-	// Yield hears that a leader that is none of the stream's voters any more has
-	// handed everything over to another replica, which shall be elected (D3, D4).
-	// It must not block.
+	// Yield is called when a leader that is no longer a voter has handed its whole log to
+	// heir. The heir should be elected next (D3, D4).
 	Yield func(stream chunk.Incarnation, epoch chunk.Epoch, heir protocol.NodeID)
-	// RunID draws the ids of runs: random numbers that never come twice. The
-	// system's by default.
+	// RunID returns a new, unique ID for a run. The default uses crypto/rand.
 	RunID func() protocol.RunID
-	// Lost hears that a run of a replica ended, and with it any epoch that it
-	// led: the coordinator elects anew. It must not block.
+	// Lost is called when a replica's run has ended. If it was the leader, the stream needs
+	// an election.
 	Lost func(chunk.Incarnation, error)
-	// Begun hears that the next run of a replica has begun, behind one that ended.
-	// It must not block.
+	// Begun is called when a replica has started a new run after Lost.
 	Begun func(chunk.Incarnation)
-	// Missing hears that a replica can't begin its next run since its files are not
-	// there any more. Drop ends it, for the metadata to say how it goes on. It must
-	// not block.
+	// Missing is called when a replica cannot restart because its files are gone. The
+	// caller should Drop it and let the metadata decide what follows.
 	Missing func(chunk.Incarnation)
-	// Evicted hears, once a minute of a stream at most, that the caps of tracking
-	// have taken more references since the last time. It must not block.
+	// Evicted is called when a stream has evicted references because it has too many, at
+	// most once a minute for each stream.
 	Evicted func(chunk.Incarnation, tracking.Stats)
 }
 
@@ -80,37 +76,21 @@ const retainEveryDefault = 10 * time.Second
 
 // Node runs this node's replicas.
 type Node struct {
-	id          protocol.NodeID
-	store       *segstore.Store
-	clock       Clock
-	started     time.Time
-	duplicates  Duplicates
-	limits      protocol.Limits
-	retainEvery time.Duration
-	proposeFunc func(chunk.Incarnation, protocol.Proposal)
-	lostFunc    func(chunk.Incarnation, error)
-	begunFunc   func(chunk.Incarnation)
-	missingFunc func(chunk.Incarnation)
-	evictedFunc func(chunk.Incarnation, tracking.Stats)
+	config  Config // with the defaults filled in
+	started time.Time
 
-	transport Transport
-	yieldFunc func(chunk.Incarnation, chunk.Epoch, protocol.NodeID)
-	newRun    func() protocol.RunID
-
-	queue      Scheduler
-	alarms     *alarms
+	timers     timing.Timers
 	compaction *compaction
-	time       timekeeper
+	time       *timing.Keeper
 	disk       *diskWatch
 	failures   *diskFailures
-	neighbour  func(protocol.NodeID) Neighbour
 	parked     atomic.Int64 // bytes of chunks that wait for room on the disk
 
 	mu       sync.RWMutex // guards the fields below
 	replicas map[chunk.Incarnation]*Replica
 	linked   map[protocol.NodeID]bool
 	closed   bool
-	stop     func() bool // of the retention timer
+	stop     func() bool // stops the retention timer
 	sweepAt  time.Time   // when it fires
 }
 
@@ -120,46 +100,40 @@ func NewNode(c Config) *Node {
 		c.Workers = runtime.GOMAXPROCS(0)
 	}
 	if c.Clock == nil {
-		c.Clock = systemClock{}
+		c.Clock = timing.SystemClock{}
 	}
 	if c.RetainEvery <= 0 {
 		c.RetainEvery = retainEveryDefault
 	}
+	if c.Scheduler == nil {
+		c.Scheduler = newRunQueue(c.Workers)
+	}
+	if c.RunID == nil {
+		c.RunID = randomRun
+	}
 	n := &Node{
-		id: c.ID, store: c.Store, clock: c.Clock, started: c.Clock.Now(), duplicates: c.Duplicates,
-		limits: c.Limits, retainEvery: c.RetainEvery, proposeFunc: c.Propose, lostFunc: c.Lost, begunFunc: c.Begun, missingFunc: c.Missing, evictedFunc: c.Evicted,
-		transport: c.Transport, yieldFunc: c.Yield, newRun: c.RunID,
-		queue: c.Scheduler, alarms: &alarms{clock: c.Clock},
+		config: c, started: c.Clock.Now(), timers: timing.Timers{Clock: c.Clock},
+		time:     timing.NewKeeper(c.Clock, c.Clocks, c.TimeChanged),
 		replicas: map[chunk.Incarnation]*Replica{}, linked: map[protocol.NodeID]bool{},
 	}
-	if n.queue == nil {
-		n.queue = newRunQueue(c.Workers)
-	}
-	if n.newRun == nil {
-		n.newRun = randomRun
-	}
-	n.time.clocks, n.time.changed, n.neighbour = c.Clocks, c.TimeChanged, c.Neighbour
-	n.look(n.started)
-	n.sweepAt = n.started.Add(n.retainEvery)
-	n.stop = n.clock.AfterFunc(n.retainEvery, n.sweep)
+	n.sweepAt = n.started.Add(n.config.RetainEvery)
+	n.stop = n.config.Clock.AfterFunc(n.config.RetainEvery, n.sweep)
 	n.compaction = newCompaction(n, c.CompactBytesPerSecond)
 	n.disk = newDiskWatch(n, c.Disk)
-	if n.disk.looks() {
+	if n.disk.enabled() {
 		n.disk.check()
 	}
 	return n
 }
 
-// Open starts the replica of a stream, or returns the one that runs. Its log is
-// made if isNew, which only the metadata can know: a log that should be here and
-// is not is an error. Open may be called for many streams at once, but not for
-// one that is being opened or removed.
+// Open starts the replica of a stream, or returns the running one. It creates the log only
+// if isNew, which only the metadata can know; otherwise a missing log is an error. Open may
+// run for many streams at once, but not for a stream that is being opened or removed.
 //
-// Errors: segstore.ErrMissing, segstore.ErrVersion, ErrClosed, what the disk
-// says.
+// Errors: segstore.ErrMissing, segstore.ErrVersion, ErrClosed, disk errors.
 func (n *Node) Open(s Stream, isNew bool) (*Replica, error) {
 	if isNew {
-		if err := n.store.Create(s.Name, s.Incarnation); err != nil && !errors.Is(err, segstore.ErrExists) {
+		if err := n.config.Store.Create(s.Name, s.Incarnation); err != nil && !errors.Is(err, segstore.ErrExists) {
 			return nil, err
 		}
 	}
@@ -173,12 +147,12 @@ func (n *Node) Open(s Stream, isNew bool) (*Replica, error) {
 		return n.replicas[s.Incarnation], nil
 	}
 	n.mu.Unlock()
-	// The store opens a log once; of two that open at a time one is refused.
+	// If two calls race here, the store refuses to open the log a second time.
 	r := newReplica(n, s)
-	if err := r.startRun(); err != nil {
+	if err := r.lifecycle.startRun(); err != nil {
 		return nil, err
 	}
-	n.time.found(r.turns.run.log.LastTimestamp())
+	n.time.Found(r.core.run.log.LastTimestamp())
 	n.mu.Lock()
 	n.replicas[s.Incarnation] = r
 	closed := n.closed
@@ -187,22 +161,8 @@ func (n *Node) Open(s Stream, isNew bool) (*Replica, error) {
 	if closed {
 		return nil, errors.Join(ErrClosed, n.closeReplicas(context.Background()))
 	}
-	r.wake()
+	r.inbox.wake()
 	return r, nil
-}
-
-func newReplica(n *Node, s Stream) *Replica {
-	r := &Replica{node: n, stream: s}
-	r.inbox.scheduled = true // no turn before Open is through
-	r.publishers.duplicates = n.duplicates
-	r.publishers.unused = func(ref *reference) { r.post(event{kind: eventForget, reference: ref}) }
-	r.alarm.ring = r.wake
-	r.turns.requests = map[uint64]request{}
-	r.turns.queries = map[uint64]query{}
-	r.turns.assembler.filterLength = s.Settings.FilterLength
-	r.turns.assembler.reset()
-	r.retains.Store(s.Settings.retains())
-	return r
 }
 
 // Replica returns the replica of a stream on this node.
@@ -247,15 +207,15 @@ func (n *Node) Close(ctx context.Context) error {
 	n.disk.close()
 	err := n.compaction.close(ctx)
 	err = errors.Join(err, n.closeReplicas(ctx))
-	n.alarms.close()
+	n.timers.Close()
 	ended := make(chan struct{})
 	go func() {
-		n.queue.Close()
+		n.config.Scheduler.Close()
 		close(ended)
 	}()
 	select {
 	case <-ended:
-	case <-ctx.Done(): // a disk that hangs keeps a worker
+	case <-ctx.Done(): // a hanging disk blocks a worker
 		err = errors.Join(err, context.Cause(ctx))
 	}
 	return err
@@ -265,7 +225,7 @@ func (n *Node) closeReplicas(ctx context.Context) error {
 	var waiting []chan error
 	n.Replicas(func(r *Replica) {
 		done := make(chan error, 1)
-		if r.post(event{kind: eventClose, done: func(err error) { done <- err }}) {
+		if r.inbox.post(event{kind: eventClose, done: func(err error) { done <- err }}) {
 			waiting = append(waiting, done)
 		}
 	})
@@ -273,7 +233,7 @@ func (n *Node) closeReplicas(ctx context.Context) error {
 	for _, done := range waiting {
 		select {
 		case err := <-done:
-			if !errors.Is(err, ErrClosed) { // it was being removed
+			if !errors.Is(err, ErrClosed) { // ErrClosed means that it was being removed
 				errs = append(errs, err)
 			}
 		case <-ctx.Done():
@@ -283,31 +243,40 @@ func (n *Node) closeReplicas(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// sweep has retention looked at, for streams that have any, and takes from idle
-// streams their open files.
+// sweep closes the files of idle streams and runs retention on streams that have limits.
 func (n *Node) sweep() {
-	n.store.CloseUnused()
+	n.config.Store.CloseUnused()
 	n.Replicas(func(r *Replica) {
-		if r.retains.Load() {
-			r.post(event{kind: eventRetain})
+		if r.retention.limited.Load() {
+			r.inbox.post(event{kind: eventRetain})
 		}
 	})
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !n.closed {
-		n.sweepAt = n.clock.Now().Add(n.retainEvery)
-		n.stop = n.clock.AfterFunc(n.retainEvery, n.sweep)
+		n.sweepAt = n.config.Clock.Now().Add(n.config.RetainEvery)
+		n.stop = n.config.Clock.AfterFunc(n.config.RetainEvery, n.sweep)
 	}
 }
 
-// nextSweep is when retention is looked at next without another reason.
+// nextSweep returns the time of the next periodic retention.
 func (n *Node) nextSweep() time.Time {
 	n.mu.RLock()
 	defer n.mu.RUnlock()
 	return n.sweepAt
 }
 
-// tick is the protocol's clock; timeOf its inverse.
+// Time returns the cluster time.
+func (n *Node) Time() time.Time { return time.UnixMilli(int64(n.time.Time(n.config.Clock.Now()))) }
+
+// Clock returns the clock and cluster time that this node reports to others.
+func (n *Node) Clock() segstore.OtherClock { return n.time.Announcement(n.config.Clock.Now()) }
+
+// MostClocks returns the time that most members' clocks show, or false if too few
+// clocks are known.
+func (n *Node) MostClocks() (time.Time, bool) { return n.time.Majority(n.config.Clock.Now()) }
+
+// tick converts a time to the protocol's clock, and timeOf converts back.
 func (n *Node) tick(now time.Time) protocol.Tick {
 	return protocol.Tick(now.Sub(n.started).Milliseconds())
 }
@@ -320,22 +289,4 @@ func randomRun() protocol.RunID {
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // never fails
 	return protocol.RunID(binary.BigEndian.Uint64(id[:]))
-}
-
-func (n *Node) propose(inc chunk.Incarnation, p protocol.Proposal) {
-	if n.proposeFunc != nil {
-		n.proposeFunc(inc, p)
-	}
-}
-
-func (n *Node) lost(inc chunk.Incarnation, err error) {
-	if n.lostFunc != nil {
-		n.lostFunc(inc, err)
-	}
-}
-
-func (n *Node) begun(inc chunk.Incarnation) {
-	if n.begunFunc != nil {
-		n.begunFunc(inc)
-	}
 }

@@ -10,8 +10,7 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// Duplicates says what happens when a reference is declared that another
-// session has (F4).
+// Duplicates selects what happens when two sessions declare the same reference (F4).
 type Duplicates uint8
 
 const (
@@ -19,7 +18,7 @@ const (
 	Takeover Duplicates = iota
 	// Refuse fails the newcomer with ErrReferenceInUse.
 	Refuse
-	// Share lets both publish under one sequence, as the ancestor does.
+	// Share lets both publish under one sequence, as RabbitMQ does.
 	Share
 )
 
@@ -29,17 +28,17 @@ type Publisher struct {
 	home      *publishers
 	epoch     chunk.Epoch
 	reference *reference // nil: no de-duplication
-	// place is the declaration's number among those of the reference.
+	// place numbers this declaration among all declarations of the reference.
 	place uint64
 	state atomic.Uint32
-	// holed: a batch was refused that may be sent again. What comes behind it must
-	// not be stored, or the refused one would then count as a duplicate (F2).
-	holed atomic.Bool
+	// refusedBefore is set once a batch was refused that the client may resend. Later
+	// batches must be refused too, or the resent one would count as a duplicate (F2).
+	refusedBefore atomic.Bool
 }
 
-// The states of a Publisher. A closed one's batches that are queued already are
-// still stored, unless the reference is declared again before their turn; a fenced
-// one's are not.
+// These are the states of a Publisher. The queued batches of a closed publisher are still
+// stored, unless its reference is declared again first. Those of a fenced publisher are
+// not.
 const (
 	publisherOpen uint32 = iota
 	publisherClosed
@@ -54,17 +53,16 @@ func (p *Publisher) Reference() string {
 	return p.reference.name
 }
 
-// refused notes that a batch was refused for a reason that passes.
+// refused records that a batch was refused for a temporary reason.
 func (p *Publisher) refused() {
 	if p.reference != nil {
-		p.holed.Store(true)
+		p.refusedBefore.Store(true)
 	}
 }
 
-// isFenced tells whether another declaration of the reference has voided what of
-// this publisher's is not stored yet (F4). That goes for a closed one whatever is to
-// become of duplicates: who declares next asks for the sequence, and goes on from
-// there.
+// isFenced reports whether a newer declaration of the reference has voided this publisher's
+// unstored batches (F4). A closed publisher is fenced under every Duplicates setting,
+// because its successor queries the sequence and continues from there.
 func (p *Publisher) isFenced() bool {
 	switch p.state.Load() {
 	case publisherFenced:
@@ -91,18 +89,18 @@ type reference struct {
 
 	// The turn owns the rest.
 
-	// loaded: the fields below hold what tracking knows.
+	// loaded is set once the fields below were read from the log's tracking.
 	loaded bool
-	// seen tells that the reference has published before; last is its highest
-	// publishing id taken, lsn the chunk that carries it.
+	// seen is set if the reference has published before. last is then its highest accepted
+	// publishing id, and lsn is the chunk that carries that id.
 	seen bool
 	last uint64
 	lsn  chunk.LSN
-	// building: last is in the chunk that is being built; lsn is an older one.
+	// building is set while last is in the open chunk. lsn is out of date until then.
 	building bool
 }
 
-// load takes over what the log says of the reference.
+// load reads the reference's sequence from the log's tracking, once.
 func (r *reference) load(state *tracking.State) {
 	if r.loaded {
 		return
@@ -117,23 +115,22 @@ func (r *reference) isDuplicate(id uint64) bool { return r.seen && id <= r.last 
 // publishers knows the sessions that publish to a replica while it leads.
 type publishers struct {
 	duplicates Duplicates
-	// unused is told, with nothing locked, of a reference that may have lost its
-	// last session.
+	// unused is called, with no lock held, when a reference may have lost its last session.
 	unused func(*reference)
 
 	mu    sync.Mutex  // guards the fields below and the sessions of references
-	epoch chunk.Epoch // of the reign; 0 while the replica does not lead
+	epoch chunk.Epoch // the epoch that the replica leads, or 0
 	named map[string]*reference
 }
 
-// begin opens the declarations of a reign.
+// begin starts accepting declarations for an epoch.
 func (ps *publishers) begin(epoch chunk.Epoch) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	ps.epoch, ps.named = epoch, nil
 }
 
-// end makes every publisher of the reign worthless: its epoch is over.
+// end stops accepting declarations. Existing publishers expire with their epoch.
 func (ps *publishers) end() { ps.begin(0) }
 
 func (ps *publishers) declare(name string) (*Publisher, error) {
@@ -171,7 +168,7 @@ func (ps *publishers) declare(name string) (*Publisher, error) {
 	return p, nil
 }
 
-// closed takes a session from its reference.
+// closed removes a session from its reference.
 func (ps *publishers) closed(p *Publisher) {
 	ps.mu.Lock()
 	if i := slices.Index(p.reference.sessions, p); i >= 0 {
@@ -191,7 +188,7 @@ func (ps *publishers) forget(ref *reference) {
 	}
 }
 
-// find returns a reference that has, or lately had, a session.
+// find returns the reference with that name, or nil if it has had no session recently.
 func (ps *publishers) find(name string) *reference {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()

@@ -117,7 +117,7 @@ func TestPublish_besideTheClose(t *testing.T) {
 	sink := newCollector()
 	f.replica.Publish(batchOf(p, sink, message{id: 2, body: "second"}))
 	closed := make(chan error, 1)
-	if !f.replica.post(event{kind: eventClose, done: func(err error) { closed <- err }}) {
+	if !f.replica.inbox.post(event{kind: eventClose, done: func(err error) { closed <- err }}) {
 		t.Fatal("the replica takes no event")
 	}
 	close(gate.open)
@@ -128,7 +128,7 @@ func TestPublish_besideTheClose(t *testing.T) {
 	if len(sink.errs) != 1 {
 		t.Errorf("the batch is answered %d times: %v", len(sink.errs), sink.errs)
 	}
-	if q := f.replica.queued.Load(); q != 0 {
+	if q := f.replica.assembly.queued.Load(); q != 0 {
 		t.Errorf("%d bytes count as queued", q)
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Damage tells what of the replica's log is known to be damaged: segments, and
-// the log's end if it sets the replica aside. Empty if all is well.
+// Damage lists the known damage in the replica's segments, and at the end of its log if
+// that has set the replica aside.
 func (r *Replica) Damage() []*segstore.DamageError {
 	log := r.log.Load()
 	if log == nil {
@@ -28,9 +28,8 @@ func (r *Replica) Damage() []*segstore.DamageError {
 	return all
 }
 
-// Check reads one file of the log through, by name, and returns the damage in it,
-// which the log then knows. Errors: segstore.ErrMissing, ErrUnavailable, what the
-// disk says.
+// Check reads one whole file of the log and returns any damage in it. The log remembers the
+// damage. Errors: segstore.ErrMissing, ErrUnavailable, disk errors.
 func (r *Replica) Check(file string) (*segstore.DamageError, error) {
 	log := r.log.Load()
 	if log == nil {
@@ -39,9 +38,8 @@ func (r *Replica) Check(file string) (*segstore.DamageError, error) {
 	return log.Check(file)
 }
 
-// ReadRange gives another node's replica committed chunks to repair its log by:
-// it answers segstore.Source's. Errors: those of segstore.Log.ReadRange,
-// ErrUnavailable.
+// ReadRange returns committed chunks for another replica's repair; it is the serving side
+// of segstore.Source. Errors: those of segstore.Log.ReadRange, ErrUnavailable.
 func (r *Replica) ReadRange(from, last chunk.LSN, max int) (chunks []byte, next chunk.LSN, err error) {
 	log := r.log.Load()
 	if log == nil {
@@ -50,9 +48,9 @@ func (r *Replica) ReadRange(from, last chunk.LSN, max int) (chunks []byte, next 
 	return log.ReadRange(from, last, max)
 }
 
-// Repair fetches every damaged sealed segment of the log from another replica,
-// while the log goes on, and returns the files that it has replaced. What it
-// can't repair is told by the error and left as it is; Damage still names it.
+// Repair fetches each damaged sealed segment from another replica while the log stays in
+// use, and returns the files that it replaced. A segment that it cannot repair stays
+// unchanged and appears in the error and in Damage.
 //
 // Errors: those of segstore.Log.Repair, Repair.Fetch and InstallRepair;
 // ErrUnavailable, ErrClosed; the context's.
@@ -83,11 +81,11 @@ func (r *Replica) Repair(ctx context.Context, source segstore.Source) (files []s
 	return files, errors.Join(problems...)
 }
 
-// operateOn has f called in a turn of the replica, as long as its log is still
-// this one, and waits for it: also where the context ends, since f may be on.
+// operateOn runs f inside a turn, provided that log is still the replica's log. It waits
+// even after the context ends, because f may be running.
 func (r *Replica) operateOn(ctx context.Context, log *segstore.Log, f func() error) error {
 	answered := make(chan error, 1)
-	e := event{kind: eventOperate, operate: func(err error) {
+	r.inbox.call(func(err error) {
 		switch {
 		case err != nil:
 		case r.log.Load() != log:
@@ -98,9 +96,30 @@ func (r *Replica) operateOn(ctx context.Context, log *segstore.Log, f func() err
 			err = f()
 		}
 		answered <- err
-	}}
-	if !r.post(e) {
-		return ErrClosed
-	}
+	})
 	return <-answered
+}
+
+// Boundary is the position before a segment. Replicas with the same messages have the same
+// running digest there, however differently they are compacted.
+type Boundary struct {
+	LSN    chunk.LSN // of the segment's first chunk
+	Offset chunk.Offset
+	Digest chunk.Digest
+}
+
+// Boundaries returns the log's committed boundaries in ascending order, or nil between
+// runs.
+func (r *Replica) Boundaries() []Boundary {
+	log := r.log.Load()
+	if log == nil {
+		return nil
+	}
+	var list []Boundary
+	for _, s := range log.Segments() {
+		if s.FirstLSN <= log.Commit()+1 {
+			list = append(list, Boundary{s.FirstLSN, s.BaseOffset, s.DigestBefore})
+		}
+	}
+	return list
 }

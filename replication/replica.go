@@ -11,31 +11,63 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// Replica is this node's copy of one stream. Its methods may be called from
-// anywhere and, QueryOffset apart, do not wait for the disk or for others: what
-// takes time ends in a callback from a turn.
+// Replica is this node's copy of one stream. Any goroutine may call its methods. Those
+// with a callback never wait for the disk or for other nodes: they answer at once or
+// from a later turn.
 type Replica struct {
-	node   *Node
-	stream Stream
-
+	// Callers and turns share these. Each has its own lock or is atomic.
 	inbox      inbox
 	publishers publishers
 	stores     stores
-	progress   progress
+	committed  commitPoint
 	watchers   watchers
-	log        atomic.Pointer[segstore.Log] // of the present run
-	queued     atomic.Int64                 // bytes published and not yet in the log
-	retains    atomic.Bool                  // there is a bound for what is kept
+	epochs     epochs
 	counters   counters
-	alarm      alarm
-	standing   standing
-	starved    atomic.Bool // others' disks stop the publishers (lookAround)
+	log        atomic.Pointer[segstore.Log] // nil between runs
 
-	// turns is owned by whoever runs a turn: one worker at a time.
-	turns turns
+	// Turns own these. Each part points only to parts above it, except lifecycle.
+	core      core
+	retention retention
+	damage    damage
+	pacing    pacing
+	assembly  assembly
+	editor    editor
+	requests  requests
+	peers     peers
+	lifecycle lifecycle
+
+	work        work // the input of the current turn
+	flushWanted bool // the protocol wants everything appended, for a handover
 }
 
-// Stream names a stream and says how it is kept.
+func newReplica(n *Node, s Stream) *Replica {
+	r := &Replica{}
+	r.inbox.scheduled = true // no turn may run before Open has finished
+	r.inbox.ready = func() { n.config.Scheduler.Ready(r) }
+	r.publishers.duplicates = n.config.Duplicates
+	r.publishers.unused = func(ref *reference) { r.inbox.post(event{kind: eventForget, reference: ref}) }
+
+	c := &r.core
+	*c = core{node: n, stream: s, inbox: &r.inbox, counters: &r.counters, epochs: &r.epochs, perform: r.perform}
+	c.timer.Fire = r.inbox.wake
+	r.retention = retention{core: c}
+	r.damage = damage{core: c, retention: &r.retention}
+	r.pacing = pacing{core: c, retention: &r.retention, stores: &r.stores, pending: tracking.NewPending(s.Settings.Log.Caps)}
+	r.assembly = assembly{core: c, pacing: &r.pacing, publishers: &r.publishers}
+	r.editor = editor{core: c, pacing: &r.pacing, publishers: &r.publishers}
+	r.requests = requests{
+		core: c, assembly: &r.assembly, pacing: &r.pacing, publishers: &r.publishers,
+		open: map[uint64]request{}, queries: map[uint64]sequenceQuery{},
+	}
+	r.peers = peers{core: c, pacing: &r.pacing, damage: &r.damage}
+	r.lifecycle = lifecycle{core: c, replica: r}
+
+	r.retention.limited.Store(s.Settings.retains())
+	r.assembly.assembler.filterLength = s.Settings.FilterLength
+	return r
+}
+
+// Stream identifies a stream and holds its settings.
 type Stream struct {
 	Incarnation chunk.Incarnation
 	Name        string // for errors and operators
@@ -43,64 +75,38 @@ type Stream struct {
 }
 
 // Incarnation names the stream.
-func (r *Replica) Incarnation() chunk.Incarnation { return r.stream.Incarnation }
+func (r *Replica) Incarnation() chunk.Incarnation { return r.core.stream.Incarnation }
 
-// queuedBytesMax bounds what a stream's publishers may have sent that is not in
-// its log yet, while the log is slow; without a majority the protocol refuses
-// much earlier (B7). It is what a node's connections may have unconfirmed.
-const queuedBytesMax = 256 << 20
+// Publish takes a batch and answers its Sink later. One caller's batches are stored in
+// the order of its calls.
+func (r *Replica) Publish(b *Batch) { r.assembly.enqueue(b) }
 
-// Publish takes a batch and answers its Sink later. Batches of one caller are
-// stored in the order of its calls.
-func (r *Replica) Publish(b *Batch) {
-	size := int64(len(b.Data))
-	switch {
-	case size > chunk.DataLengthMax:
-		b.Sink.Failed(b, ErrEntry)
-	case b.Publisher.state.Load() != publisherOpen:
-		b.Sink.Failed(b, ErrFenced)
-	case r.queued.Add(size) > queuedBytesMax:
-		r.queued.Add(-size)
-		r.counters.refused.Add(uint64(len(b.IDs)))
-		b.Publisher.refused()
-		b.Sink.Failed(b, ErrBacklog)
-	default:
-		if !r.enqueue(b) {
-			r.queued.Add(-size)
-			b.Sink.Failed(b, ErrClosed)
-		}
-	}
-}
-
-// Declare opens a session that publishes under a reference, or without one
-// under "". An older session of the reference is fenced, unless the node is
-// told to refuse the newcomer or to share (F4).
+// Declare opens a publisher session. An empty reference turns de-duplication off. If
+// another session has the same reference, Config.Duplicates decides which one may publish
+// (F4).
 //
-// Errors: ErrNotLeader, ErrReferenceLength, ErrReferenceInUse.
+// Errors: ErrNotLeader, ErrStarved, ErrReferenceLength, ErrReferenceInUse.
 func (r *Replica) Declare(reference string) (*Publisher, error) {
-	if r.starved.Load() {
+	if r.assembly.starved.Load() {
 		return nil, ErrStarved
 	}
 	return r.publishers.declare(reference)
 }
 
-// Sequence answers, from a turn or at once, the highest publishing id that is
-// stored under a reference, and whether there is one. The answer waits until
-// that is committed and a majority has confirmed that this replica still leads
-// (F3).
+// Sequence answers with the highest publishing id stored under a reference, if there is
+// one. The answer waits until that id is committed and a majority has confirmed that this
+// replica still leads (F3).
 func (r *Replica) Sequence(reference string, answer func(sequence uint64, ok bool, err error)) {
 	if err := checkReference(reference); err != nil {
 		answer(0, false, err)
 		return
 	}
-	if !r.post(event{kind: eventSequence, name: reference, sequence: answer}) {
-		answer(0, false, ErrClosed)
-	}
+	r.inbox.ask(event{kind: eventSequence, name: reference, sequence: answer})
 }
 
-// StoreOffset stores an offset under a reference: it is answered by QueryOffset
-// at once and reaches the log within the window that Stats tells. The string is
-// not kept.
+// StoreOffset stores an offset under a reference. QueryOffset returns it at once, and it
+// reaches the log within Stats.WindowMilliseconds. The caller may reuse the memory of
+// reference.
 //
 // Errors: ErrNotLeader, ErrReferenceLength.
 func (r *Replica) StoreOffset(reference string, offset chunk.Offset) error {
@@ -108,8 +114,8 @@ func (r *Replica) StoreOffset(reference string, offset chunk.Offset) error {
 	return err
 }
 
-// StoreOffsetFrom is StoreOffset for another node, and returns the store's place in
-// the reign's order. Errors: ErrOvertaken, as StoreOffset's.
+// StoreOffsetFrom is StoreOffset for an offset that another node forwards. It returns the
+// store's position among all stores of this epoch. It can also fail with ErrOvertaken.
 func (r *Replica) StoreOffsetFrom(from Origin, reference string, offset chunk.Offset) (place uint64, err error) {
 	if err := checkReference(reference); err != nil {
 		return 0, err
@@ -118,10 +124,10 @@ func (r *Replica) StoreOffsetFrom(from Origin, reference string, offset chunk.Of
 	switch {
 	case err != nil || !ask:
 		return place, err
-	case due.After(r.node.clock.Now()):
-		r.node.alarms.set(&r.alarm, due)
+	case due.After(r.core.node.config.Clock.Now()):
+		r.core.wakeAt(due)
 	default:
-		r.wake()
+		r.inbox.wake()
 	}
 	return place, nil
 }
@@ -144,7 +150,7 @@ func (r *Replica) QueryOffset(reference string) (chunk.Offset, bool, error) {
 	return a.offset, a.ok, a.err
 }
 
-// BeginQueryOffset is QueryOffset that answers from a turn, or at once.
+// BeginQueryOffset is like QueryOffset, but answers through a callback.
 func (r *Replica) BeginQueryOffset(reference string, answer func(offset chunk.Offset, ok bool, err error)) {
 	if err := checkReference(reference); err != nil {
 		answer(0, false, err)
@@ -154,15 +160,13 @@ func (r *Replica) BeginQueryOffset(reference string, answer func(offset chunk.Of
 		answer(offset, true, nil)
 		return
 	}
-	if !r.post(event{kind: eventOffset, name: reference, offset: answer}) {
-		answer(0, false, ErrClosed)
-	}
+	r.inbox.ask(event{kind: eventOffset, name: reference, offset: answer})
 }
 
-// Inspect returns the log and the protocol of the present run, nil between
-// runs. It is for simulators, which look between turns.
+// Inspect returns the log and the protocol of the current run, or nil between runs. The
+// simulator calls it between turns.
 func (r *Replica) Inspect() (*segstore.Log, *protocol.Replica) {
-	if u := r.turns.run; u != nil {
+	if u := r.core.run; u != nil {
 		return u.log, u.protocol
 	}
 	return nil, nil
@@ -175,21 +179,20 @@ func checkReference(reference string) error {
 	return nil
 }
 
-// Committed returns the known commit and the offset behind its last record.
-func (r *Replica) Committed() (chunk.LSN, chunk.Offset) { return r.progress.get() }
+// Committed returns the known commit and the offset after its last record.
+func (r *Replica) Committed() (chunk.LSN, chunk.Offset) { return r.committed.get() }
 
-// Watch has call called, from turns, whenever there are new committed records,
-// until cancel. It must not block; it may be called once more while cancel runs.
+// Watch registers a callback that turns run whenever new records are committed. The
+// callback must not block. It may run once more while cancel is running.
 func (r *Replica) Watch(call func()) (cancel func()) { return r.watchers.add(call) }
 
-// Attach opens a reader of the log. What it may give, its callers bound by
-// Committed at each step.
+// Attach opens a reader on the log. The caller must limit each read to Committed.
 func (r *Replica) Attach(spec segstore.Spec) (*segstore.Reader, error) {
 	log := r.log.Load()
 	if log == nil {
 		return nil, ErrUnavailable
 	}
-	commit, _ := r.progress.get()
+	commit, _ := r.committed.get()
 	reader, err := log.Attach(spec, commit)
 	if errors.Is(err, segstore.ErrClosed) {
 		return nil, errors.Join(ErrClosed, err)
@@ -197,7 +200,7 @@ func (r *Replica) Attach(spec segstore.Spec) (*segstore.Reader, error) {
 	return reader, err
 }
 
-// SetSettings changes how the stream is kept, from the next turn on.
+// SetSettings changes the stream's settings from the next turn on.
 func (r *Replica) SetSettings(s Settings) {
-	r.post(event{kind: eventSettings, settings: &s})
+	r.inbox.post(event{kind: eventSettings, settings: &s})
 }

@@ -304,8 +304,8 @@ func TestIdle_ownsNothing(t *testing.T) {
 		if n := clock.running.Load(); n != 1 { // the node's retention timer
 			t.Fatalf("%d timers while nothing happens", n)
 		}
-		r := &f.replica.turns
-		if r.held.ring != nil || r.waiting.ring != nil || r.growing != nil || r.batches != nil || r.outputs != nil {
+		r := &f.replica.assembly
+		if r.held.ring != nil || r.waiting.ring != nil || r.growing != nil || f.replica.work.batches != nil || r.core.outputs != nil {
 			t.Fatal("an idle replica keeps buffers")
 		}
 		state, _ := f.store.Journal().State(streamUnderTest)

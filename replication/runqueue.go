@@ -2,14 +2,14 @@ package replication
 
 import "sync"
 
-// Scheduler decides when replicas have their turns. The default has as many
-// workers as Config says; a simulation brings its own, on one goroutine.
+// Scheduler decides when replicas have their turns. The default uses Config.Workers
+// goroutines. The simulator has its own, on a single goroutine.
 type Scheduler interface {
-	// Ready tells that a replica has events: Turn shall be called, once at a
-	// time, and again while it says so. It is not told of a replica twice before
-	// its Turn has returned false. It must not call Turn itself.
+	// Ready announces that a replica has work. The Scheduler must then call Turn, one call
+	// at a time, until it returns false. The replica is not announced again before that.
+	// Ready itself must not call Turn.
 	Ready(r *Replica)
-	// Close lets what is ready have its turns, and returns when no turn is on.
+	// Close runs the remaining turns and waits for them.
 	Close()
 }
 
@@ -24,8 +24,7 @@ type runQueue struct {
 	done    sync.WaitGroup
 }
 
-// runner is a replica, as the queue sees it: Turn handles what has come and
-// reports whether more has come meanwhile.
+// runner is the part of a Replica that the queue uses.
 type runner interface {
 	Turn() (again bool)
 }
@@ -42,8 +41,7 @@ func newRunQueue(workers int) *runQueue {
 // Ready implements Scheduler.
 func (q *runQueue) Ready(r *Replica) { q.push(r) }
 
-// push makes a replica ready. The caller sees to it that no replica is in the
-// queue, or at a worker, twice.
+// push queues a replica. The caller ensures that it is not already queued or running.
 func (q *runQueue) push(r runner) {
 	q.mu.Lock()
 	q.waiting.push(r)

@@ -7,7 +7,7 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// Settings say how a stream is kept. The zero value is every default.
+// Settings configure how a stream is stored. Zero fields take their defaults.
 type Settings struct {
 	// Log sets the sizes of segments and the caps of tracking.
 	Log segstore.Config
@@ -20,8 +20,8 @@ type Settings struct {
 	FilterLength int
 	// Pacing paces the writing of stored offsets.
 	Pacing tracking.Pacing
-	// Grace is how long a stored offset stays that retention has overtaken:
-	// 24 h by default, negative: not at all.
+	// Grace is how long a stored offset is kept after retention has deleted its message.
+	// The default is 24 h. A negative value means no grace.
 	Grace time.Duration
 }
 
@@ -44,14 +44,13 @@ func (s *Settings) offsetsMax() int {
 
 func (s *Settings) retains() bool { return s.RetainBytes > 0 || s.RetainAge > 0 }
 
-// configure takes new settings.
+// configure applies new settings inside a turn.
 func (r *Replica) configure(s Settings) {
-	t := &r.turns
-	r.stream.Settings = s
-	r.retains.Store(s.retains())
-	t.assembler.filterLength = s.FilterLength
-	if t.run != nil {
-		t.run.log.Configure(s.Log)
+	r.core.stream.Settings = s
+	r.retention.limited.Store(s.retains())
+	r.assembly.assembler.filterLength = s.FilterLength
+	if r.core.run != nil {
+		r.core.run.log.Configure(s.Log)
 	}
-	t.retainWant, t.ageWant = true, true
+	r.retention.request()
 }

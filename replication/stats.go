@@ -17,12 +17,12 @@ type Role uint8
 
 // The roles.
 const (
-	// RoleFollowing: it leads nothing.
+	// RoleFollowing is any running replica that does not lead.
 	RoleFollowing Role = iota
-	// RoleElected: it leads, but its barrier is not committed yet.
+	// RoleElected is a leader whose barrier is not committed yet.
 	RoleElected
 	RoleLeading
-	// RoleStopped: it takes nothing; Stats.Err tells why.
+	// RoleStopped is a replica that accepts nothing. Stats.Err has the reason.
 	RoleStopped
 )
 
@@ -30,20 +30,20 @@ func (r Role) String() string {
 	return [...]string{"following", "elected", "leading", "stopped"}[r]
 }
 
-// Stats describes a replica in figures. Counts are since the node's start.
+// Stats are a replica's statistics. Counters start with the node.
 type Stats struct {
 	Role  Role
-	Epoch chunk.Epoch // led; 0 if not leading
+	Epoch chunk.Epoch // the epoch that the replica leads, or 0
 	Err   error       // why the last run ended, or what went wrong since
 	Runs  uint64
 
 	Commit    chunk.LSN
-	Next      chunk.Offset // behind the last committed record
+	Next      chunk.Offset // the offset after the last committed record
 	Published uint64       // entries that were stored
-	Bytes     uint64       // of their data
-	Confirmed uint64       // entries, duplicates among them
+	Bytes     uint64       // data bytes of those entries
+	Confirmed uint64       // entries confirmed, including duplicates
 	Duplicate uint64       // entries that were stored already
-	Refused   uint64       // entries refused for want of a majority or of memory
+	Refused   uint64       // entries refused for lack of a majority or of memory
 	Chunks    uint64       // user chunks
 	Controls  uint64       // deltas, snapshots and barriers
 	Rolls     uint64
@@ -52,9 +52,9 @@ type Stats struct {
 	Stores    uint64 // offsets stored by clients
 	Retained  uint64 // times that the log start was moved
 
-	// Followers are what a leader knows of the others; nobody else does.
+	// Followers is set only on the leader.
 	Followers []Follower
-	// Starved: too many of their disks are low, so that publishers are stopped.
+	// Starved means that publishers are stopped because too many followers' disks are low.
 	Starved bool
 	// QueuedBytes were published and are not in the log.
 	QueuedBytes int64
@@ -70,30 +70,29 @@ type Stats struct {
 // Follower is a leader's view of another replica.
 type Follower struct {
 	Node protocol.NodeID
-	// Linked: chunks flow. Behind is how many chunks of the log are not known to
-	// be durable there; of one that is not linked, all.
+	// Linked means that the follower receives chunks. Behind counts the chunks that are not
+	// known to be durable there, which is all chunks if it is not linked.
 	Linked bool
 	Behind uint64
 }
 
-// counters are what turns and sessions count.
+// counters are the source of Stats. Turns and sessions update them.
 type counters struct {
 	published, bytes, confirmed, duplicates, refused                 atomic.Uint64
 	chunks, controls, rolls, syncs, turns, runs, malformed, retained atomic.Uint64
 
-	mu       sync.Mutex // guards the fields below
-	role     Role
-	epoch    chunk.Epoch
-	err      error
-	pending  int
-	outlook  tracking.Outlook // of the pacer; zero while there is none
-	tracking tracking.Stats
-	// followers have the leader's tail less the LSN that is durable there.
+	mu        sync.Mutex // guards the fields below
+	role      Role
+	epoch     chunk.Epoch
+	err       error
+	pending   int
+	outlook   tracking.Outlook // zero while there is no pacer
+	tracking  tracking.Stats
 	followers []Follower
 }
 
-// follow notes how far the others are.
-func (c *counters) follow(p *protocol.Replica) {
+// setFollowers records how far each follower lags.
+func (c *counters) setFollowers(p *protocol.Replica) {
 	leader, leads := p.Leading()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -125,7 +124,7 @@ func (c *counters) setRole(role Role, epoch chunk.Epoch) {
 	c.role, c.epoch = role, epoch
 }
 
-// begin notes the start of a run, and the damage that it begins with.
+// begin records the start of a run and any damage that recovery found.
 func (c *counters) begin(found segstore.Recovery) {
 	c.runs.Add(1)
 	c.setRole(RoleFollowing, 0)
@@ -138,18 +137,19 @@ func (c *counters) begin(found segstore.Recovery) {
 	}
 }
 
-// fail notes an error for operators.
+// fail records an error for operators.
 func (c *counters) fail(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.err = err
 }
 
-// look notes how full tracking is, with all that was taken from the stores.
-func (c *counters) look(state *tracking.State, pending *tracking.Pending, pacer *tracking.Pacer, from *stores) {
+// setTracking records the tracking figures, which now include all values taken from the
+// stores.
+func (c *counters) setTracking(stats tracking.Stats, pending *tracking.Pending, pacer *tracking.Pacer, from *stores) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.tracking, c.pending = state.Stats(), pending.Len()
+	c.tracking, c.pending = stats, pending.Len()
 	from.counted()
 	c.outlook = tracking.Outlook{}
 	if pacer != nil {
@@ -157,29 +157,29 @@ func (c *counters) look(state *tracking.State, pending *tracking.Pending, pacer 
 	}
 }
 
-// stop notes that no run is on.
+// stop records why the replica has no run.
 func (c *counters) stop(err error) {
 	c.fail(err)
 	c.setRole(RoleStopped, 0)
 }
 
-// Stats returns the figures of now.
+// Stats returns the current statistics.
 func (r *Replica) Stats() Stats {
 	c := &r.counters
 	st := Stats{
 		Runs: c.runs.Load(), Published: c.published.Load(), Bytes: c.bytes.Load(), Confirmed: c.confirmed.Load(),
 		Duplicate: c.duplicates.Load(), Refused: c.refused.Load(), Chunks: c.chunks.Load(), Controls: c.controls.Load(),
-		Rolls: c.rolls.Load(), Syncs: c.syncs.Load(), Turns: c.turns.Load(), QueuedBytes: r.queued.Load(), Publishers: r.publishers.count(),
+		Rolls: c.rolls.Load(), Syncs: c.syncs.Load(), Turns: c.turns.Load(), QueuedBytes: r.assembly.queued.Load(), Publishers: r.publishers.count(),
 		Stores: r.stores.stored(), Retained: c.retained.Load(),
 	}
-	st.Commit, st.Next = r.progress.get()
-	st.Starved = r.starved.Load()
+	st.Commit, st.Next = r.committed.get()
+	st.Starved = r.assembly.starved.Load()
 	c.mu.Lock()
 	st.Role, st.Epoch, st.Err = c.role, c.epoch, c.err
 	st.PendingOffsets, st.Tracking = c.pending+r.stores.waiting(), c.tracking
 	st.Followers = slices.Clone(c.followers)
-	// An idle stream has no turns, and its window falls all the same.
-	st.WindowMilliseconds = c.outlook.Window(chunk.Timestamp(r.node.steady(r.node.clock.Now()).Milliseconds()))
+	// The window shrinks even on an idle stream, which has no turns to update it.
+	st.WindowMilliseconds = c.outlook.Window(chunk.Timestamp(r.core.node.time.Steady(r.core.node.config.Clock.Now()).Milliseconds()))
 	c.mu.Unlock()
 	if log := r.log.Load(); log != nil {
 		st.Log = log.Stats()
@@ -197,9 +197,9 @@ func (r *Replica) Segments() ([]segstore.SegmentFigures, error) {
 	return log.SegmentFigures(), nil
 }
 
-// TimestampAt returns when the record with an offset was written, up to which
-// offset others were with it, and whether it is in the log. Errors:
-// ErrUnavailable, those of segstore.Log.TimestampAt.
+// TimestampAt returns when the record at an offset was written, the offset up to which
+// records share that time, and whether the record is in the log. Errors: ErrUnavailable,
+// those of segstore.Log.TimestampAt.
 func (r *Replica) TimestampAt(o chunk.Offset) (at chunk.Timestamp, until chunk.Offset, ok bool, err error) {
 	log := r.log.Load()
 	if log == nil {

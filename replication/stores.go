@@ -8,27 +8,27 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// storesEvery is how often a turn takes over the offsets that clients store, at
-// most: what comes in between collapses to the last value of each reference.
-// It is what a leader's crash can lose beside what is on its way.
+// storesEvery is how long stored offsets collect before a turn takes them. Only the last
+// value of each reference remains. A leader's crash can lose these offsets and those still
+// in transit to the followers.
 const storesEvery = 20 * time.Millisecond
 
-// stores is where clients put offsets and ask for them, without waiting for a
-// turn: the newest value of each reference that was stored in this reign.
+// stores lets clients store and query offsets without waiting for a turn. It holds the
+// newest value of each reference that was stored in this epoch.
 type stores struct {
 	mu sync.Mutex // guards the fields below
-	// epoch is the reign's whose stores are taken; 0: none are.
+	// epoch is the epoch that the replica leads. While it is 0, stores are refused.
 	epoch  chunk.Epoch
 	latest map[string]*latestStore
-	// changed are those with values that no turn has taken over, each once.
+	// changed lists each reference whose value no turn has taken yet.
 	changed []*latestStore
-	// moving are those that a turn has taken over and not counted yet.
+	// moving counts the values that a turn has taken but not yet added to the statistics.
 	moving int
-	taken  time.Time // when a turn last took over
-	count  uint64    // of stores
-	// order numbers the stores of this reign, and what else changes a value.
-	// What changed up to blind is not known here any more.
-	order, blind uint64
+	taken  time.Time // when a turn last took values
+	count  uint64    // stores since the node started
+	// order numbers the changes of this epoch. For changes up to forgotten, it is no longer
+	// known which reference or node they came from.
+	order, forgotten uint64
 }
 
 // latestStore is a reference's newest value.
@@ -36,27 +36,27 @@ type latestStore struct {
 	reference []byte
 	offset    chunk.Offset
 	changed   bool
-	// node is whose client stored it, and at its place in the order; foreign is
-	// the place of the last store by way of another node.
+	// node is the node whose client stored the value, and at is that store's position in
+	// the order. foreign is the position of the last store through any other node.
 	node        string
 	at, foreign uint64
 }
 
-// Origin says where a store comes from that another node hands on.
+// Origin describes a store that another node forwards.
 type Origin struct {
 	Node string
-	// Epoch is the reign that the store is for; in a later one it must not pass for
-	// newer than what was stored meanwhile. 0 is any reign.
+	// Epoch is the epoch that the store was sent to, or 0 for any. A later leader refuses
+	// it, because it might overwrite a newer value.
 	Epoch chunk.Epoch
-	// Since, if not 0, is of a store that is sent once more: the place in the reign's
-	// order that the node had heard of when its client stored, and one. Only if
-	// nothing has been stored under the reference by way of another node since
-	// then is the store the newest for sure (F5).
+	// Since is set when the node resends a store. It is one more than the last position
+	// that the node knew when its client stored. The leader accepts the store only if no
+	// other node has stored under the reference from that position on (F5).
 	Since uint64
 }
 
-// put takes a store, and returns its place in the order. If ask, a turn should take
-// over at the time due, or at once if that is past; otherwise one comes anyway.
+// put records a store and returns its position in the order. If ask is true, the caller
+// must schedule a turn for due, which may be in the past. Otherwise a turn is already
+// scheduled.
 func (s *stores) put(from Origin, reference string, offset chunk.Offset) (place uint64, due time.Time, ask bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -69,8 +69,7 @@ func (s *stores) put(from Origin, reference string, offset chunk.Offset) (place 
 	}
 	s.count++
 	s.order++
-	// A value below the one before must not be lost (F6), and one that is not
-	// known here may be such.
+	// A rewind must not be lost (F6). Without a previous value, any store may be one.
 	urgent := e == nil || offset < e.offset
 	if e == nil {
 		e = &latestStore{reference: []byte(reference), node: from.Node}
@@ -97,19 +96,19 @@ func (s *stores) put(from Origin, reference string, offset chunk.Offset) (place 
 	return s.order, time.Time{}, false, nil
 }
 
-// lastOfOthers is the place of the last store of a reference by way of another
-// node, or of the last of which that is not known.
+// lastOfOthers returns the latest position at which another node may have stored under the
+// reference.
 func (s *stores) lastOfOthers(e *latestStore, node string) uint64 {
 	switch {
 	case e == nil:
-		return s.blind
+		return s.forgotten
 	case e.node != node:
-		return max(e.at, s.blind)
+		return max(e.at, s.forgotten)
 	}
-	return max(e.foreign, s.blind)
+	return max(e.foreign, s.forgotten)
 }
 
-// lookup returns the newest value of a reference stored in this reign.
+// lookup returns the newest value stored under a reference in this epoch.
 func (s *stores) lookup(reference string) (chunk.Offset, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -119,15 +118,14 @@ func (s *stores) lookup(reference string) (chunk.Offset, bool) {
 	return 0, false
 }
 
-// storedOffset is one value that a turn takes over.
+// storedOffset is one value that a turn takes.
 type storedOffset struct {
 	reference []byte
 	offset    chunk.Offset
 }
 
-// take appends what has changed since the last call. It forgets the values of
-// references that did not change if more than most are known: the turn still
-// knows them.
+// take appends the values that changed since the last call. If more than most references
+// are cached, it empties the cache; queries then go through a turn.
 func (s *stores) take(dst []storedOffset, now time.Time, most int) []storedOffset {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -144,48 +142,48 @@ func (s *stores) take(dst []storedOffset, now time.Time, most int) []storedOffse
 	s.taken = now
 	if len(s.latest) > most {
 		clear(s.latest)
-		s.blind = s.order
+		s.forgotten = s.order
 	}
 	return dst
 }
 
-// forget drops the values that a turn has taken over, since some may have left
-// the log's tracking.
+// forget drops the values that a turn has taken, because a new snapshot may have expired
+// some of them.
 func (s *stores) forget() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.blind = s.order
+	s.forgotten = s.order
 	if len(s.changed) == 0 {
 		clear(s.latest)
 		return
 	}
-	for reference, e := range s.latest { // each is judged alone
+	for reference, e := range s.latest {
 		if !e.changed {
 			delete(s.latest, reference)
 		}
 	}
 }
 
-// drop forgets what was stored under a reference, since an operator has changed
-// it, unless a store has come that no turn has taken over.
+// drop forgets a reference that an operator has changed, unless a client has stored a newer
+// value that no turn has taken yet.
 func (s *stores) drop(reference string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.order++
-	s.blind = s.order
+	s.forgotten = s.order
 	if e := s.latest[reference]; e != nil && !e.changed {
 		delete(s.latest, reference)
 	}
 }
 
-// counted tells that what turns have taken over is in their figures.
+// counted records that the statistics now include all taken values.
 func (s *stores) counted() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.moving = 0
 }
 
-// waiting counts the references with values that are in no turn's figures.
+// waiting returns the number of values that the statistics do not include yet.
 func (s *stores) waiting() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -199,10 +197,10 @@ func (s *stores) stored() uint64 {
 	return s.count
 }
 
-// lead opens the taking of stores in a reign, or ends it: 0.
+// lead starts accepting stores for an epoch. Epoch 0 stops it.
 func (s *stores) lead(epoch chunk.Epoch) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.epoch, s.latest, s.changed, s.moving = epoch, nil, nil, 0
-	s.order, s.blind = 0, 0
+	s.order, s.forgotten = 0, 0
 }

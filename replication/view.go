@@ -3,25 +3,27 @@ package replication
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 
+	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// progress is what anybody may read of a replica's commit.
-type progress struct {
+// commitPoint is a copy of the replica's commit that any goroutine may read.
+type commitPoint struct {
 	mu     sync.Mutex // guards the fields below
 	commit chunk.LSN
-	next   chunk.Offset // behind the last committed record
+	next   chunk.Offset // the offset after the last committed record
 }
 
-func (p *progress) get() (chunk.LSN, chunk.Offset) {
+func (p *commitPoint) get() (chunk.LSN, chunk.Offset) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.commit, p.next
 }
 
-// set moves the commit; it tells whether there are new records to read.
-func (p *progress) set(commit chunk.LSN, next chunk.Offset) (records bool) {
+// set moves the commit and reports whether there are new records to read.
+func (p *commitPoint) set(commit chunk.LSN, next chunk.Offset) (records bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	records = next > p.next
@@ -29,8 +31,8 @@ func (p *progress) set(commit chunk.LSN, next chunk.Offset) (records bool) {
 	return records
 }
 
-// watchers are told when there are new committed records. Control chunks wake
-// nobody: a stored offset must not wake every reader of the stream.
+// watchers are notified of new committed records. Control chunks notify nobody, so that a
+// stored offset does not wake every reader of the stream.
 type watchers struct {
 	mu   sync.Mutex // guards list; the slice itself is never changed in place
 	list []*watcher
@@ -54,11 +56,54 @@ func (ws *watchers) remove(w *watcher) {
 	}
 }
 
-func (ws *watchers) tell() {
+func (ws *watchers) notify() {
 	ws.mu.Lock()
 	list := ws.list
 	ws.mu.Unlock()
 	for _, w := range list {
 		w.call()
+	}
+}
+
+// Standing is a replica's election state. It lets the node check a frame or a request
+// without waiting for a turn.
+type Standing struct {
+	// Promise is the lowest epoch that the replica still accepts. It applies even before it
+	// is synced.
+	Promise chunk.Epoch
+	// Leads is the epoch that the replica leads, 0 if it leads none.
+	Leads chunk.Epoch
+	// Run is the id of the present run.
+	Run protocol.RunID
+}
+
+// epochs publishes Standing after each step of the protocol. The fields are read one by
+// one, so a reader may mix two steps and misjudge one frame.
+type epochs struct{ promise, leads, run atomic.Uint64 }
+
+// update must run before a step's outputs are performed, because a peer may answer a sent
+// message at once.
+func (s *epochs) update(p *protocol.Replica) {
+	storeIfChanged(&s.promise, uint64(p.Promise()))
+	leads := uint64(0)
+	if leader, ok := p.Leading(); ok {
+		leads = uint64(leader.Epoch())
+	}
+	storeIfChanged(&s.leads, leads)
+}
+
+// storeIfChanged avoids dirtying a cache line that other cores read. Most steps change
+// nothing.
+func storeIfChanged(to *atomic.Uint64, v uint64) {
+	if to.Load() != v {
+		to.Store(v)
+	}
+}
+
+// Standing returns the replica's election state. It takes no lock.
+func (r *Replica) Standing() Standing {
+	return Standing{
+		Promise: chunk.Epoch(r.epochs.promise.Load()), Leads: chunk.Epoch(r.epochs.leads.Load()),
+		Run: protocol.RunID(r.epochs.run.Load()),
 	}
 }

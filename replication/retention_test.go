@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/millrace/millrace/replication/timing"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs"
@@ -15,7 +16,7 @@ import (
 // jumpingClock is the machine's clock, set forward or back by the test; its
 // steady half is never set.
 type jumpingClock struct {
-	systemClock
+	timing.SystemClock
 	began time.Time
 	jump  atomic.Int64
 }

@@ -1,4 +1,4 @@
-package replication
+package timing
 
 import (
 	"slices"
@@ -8,22 +8,22 @@ import (
 	"time"
 )
 
-func TestAlarms_ringInTimeByOneTimer(t *testing.T) {
+func TestTimers_fireInTimeByOneTimer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock := &countingClock{}
-		a := &alarms{clock: clock}
+		ts := &Timers{Clock: clock}
 		start := time.Now()
 		var rung []string
-		newAlarm := func(name string) *alarm {
-			return &alarm{ring: func() { rung = append(rung, name+" "+time.Since(start).String()) }}
+		newTimer := func(name string) *Timer {
+			return &Timer{Fire: func() { rung = append(rung, name+" "+time.Since(start).String()) }}
 		}
-		one, two, three := newAlarm("one"), newAlarm("two"), newAlarm("three")
-		a.set(two, start.Add(2*time.Second))
-		a.set(one, start.Add(time.Second))
-		a.set(three, start.Add(3*time.Second))
-		a.set(one, start.Add(time.Hour))     // later than set: does not count
-		a.set(three, start.Add(time.Second)) // earlier: counts
-		a.clear(two)
+		one, two, three := newTimer("one"), newTimer("two"), newTimer("three")
+		ts.Set(two, start.Add(2*time.Second))
+		ts.Set(one, start.Add(time.Second))
+		ts.Set(three, start.Add(3*time.Second))
+		ts.Set(one, start.Add(time.Hour))     // later than set: does not count
+		ts.Set(three, start.Add(time.Second)) // earlier: counts
+		ts.Clear(two)
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		slices.Sort(rung)
@@ -31,16 +31,16 @@ func TestAlarms_ringInTimeByOneTimer(t *testing.T) {
 			t.Fatalf("rung %q, want %q", rung, want)
 		}
 		if n := clock.running.Load(); n != 0 {
-			t.Fatalf("%d timers without an alarm", n)
+			t.Fatalf("%d timers run although none is set", n)
 		}
-		a.set(two, time.Now().Add(-time.Second)) // past: at once
+		ts.Set(two, time.Now().Add(-time.Second)) // past: at once
 		synctest.Wait()
 		if len(rung) != 3 {
 			t.Fatalf("rung %q", rung)
 		}
-		a.set(one, time.Now().Add(time.Second))
-		a.close()
-		a.set(two, time.Now().Add(time.Second))
+		ts.Set(one, time.Now().Add(time.Second))
+		ts.Close()
+		ts.Set(two, time.Now().Add(time.Second))
 		time.Sleep(time.Minute)
 		if len(rung) != 3 {
 			t.Fatalf("rung after close: %q", rung)
@@ -50,7 +50,7 @@ func TestAlarms_ringInTimeByOneTimer(t *testing.T) {
 
 // countingClock counts the timers that run.
 type countingClock struct {
-	systemClock
+	SystemClock
 	running atomic.Int64
 }
 

@@ -246,7 +246,7 @@ func TestShort_decision(t *testing.T) {
 		is := func(n protocol.NodeID) Neighbour {
 			return map[byte]Neighbour{'w': NeighbourWell, 'l': NeighbourLow, 'g': NeighbourGone}[c.others[n[0]-'b']]
 		}
-		if got := short(c.members, "a", is); got != c.want {
+		if got := majorityLacksSpace(c.members, "a", is); got != c.want {
 			t.Errorf("%s: %v, want %v", c.name, got, c.want)
 		}
 	}

@@ -1,4 +1,4 @@
-package replication
+package timing
 
 import (
 	"time"
@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// suspended returns how long the machine has been suspended since it was started:
-// the clock that Go measures by stands still meanwhile.
+// suspended returns how long the machine has been suspended since it booted. Go's monotonic
+// clock does not count that time.
 func suspended() time.Duration {
 	var all, awake unix.Timespec
 	if unix.ClockGettime(unix.CLOCK_MONOTONIC, &awake) != nil || unix.ClockGettime(unix.CLOCK_BOOTTIME, &all) != nil {

@@ -1,0 +1,297 @@
+package replication
+
+import (
+	"cmp"
+	"sync/atomic"
+
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
+)
+
+// assembly takes a leader's batches from publish to confirm. It drops duplicates,
+// copies entries into chunks, appends the chunks, and answers each batch when the
+// chunk with its last entry is committed.
+type assembly struct {
+	core       *core
+	pacing     *pacing
+	publishers *publishers
+
+	// Any goroutine may use these two.
+	queued  atomic.Int64 // bytes that are published and not yet in the log
+	starved atomic.Bool  // low disks on other nodes stop the publishers
+
+	held    queue[*Batch]  // batches that may not be appended yet
+	waiting queue[waiting] // batches that are in the log and not committed
+
+	assembler assembler
+	growing   *segstore.Chunk // owns the buffers that the assembler fills
+	dataGuess int             // the data length of recent chunks
+	sequences []tracking.SequenceUpdate
+	unused    []*reference // references that may have lost their last session
+}
+
+// queuedBytesMax bounds the published bytes that wait for a slow log. It equals the
+// bytes that a node's connections may have unconfirmed. Without a majority, the protocol
+// refuses batches much earlier (B7).
+const queuedBytesMax = 256 << 20
+
+// enqueue puts a batch into the inbox, or fails it. Any goroutine may call it.
+func (a *assembly) enqueue(b *Batch) {
+	switch size := int64(len(b.Data)); {
+	case size > chunk.DataLengthMax:
+		b.Sink.Failed(b, ErrEntry)
+	case b.Publisher.state.Load() != publisherOpen:
+		b.Sink.Failed(b, ErrFenced)
+	case a.queued.Add(size) > queuedBytesMax:
+		a.refuseForBacklog(b)
+	case !a.core.inbox.postBatch(b):
+		a.fail(b, ErrClosed)
+	}
+}
+
+// takeBatches queues new batches behind the held ones, and copies as many as the
+// protocol and the disks allow into chunks. It clears batches.
+func (a *assembly) takeBatches(batches []*Batch) {
+	for _, b := range batches {
+		a.held.push(b)
+	}
+	clear(batches)
+	for a.held.len() > 0 {
+		switch a.accept() {
+		case protocol.Hold:
+			return
+		case protocol.Refuse:
+			a.refuseForBacklog(a.held.pop())
+		default:
+			a.take(a.held.pop())
+		}
+	}
+}
+
+// accept decides what happens to the next batch. A replica that does not lead or is
+// closing answers Take, so that take fails the batch with the right error.
+func (a *assembly) accept() protocol.Accept {
+	c := a.core
+	if !c.leads() {
+		return protocol.Take
+	}
+	leader, leads := c.run.protocol.Leading()
+	if !leads {
+		return protocol.Take
+	}
+	if (c.node.disk.full() || a.starved.Load()) && !c.ending() {
+		return protocol.Hold
+	}
+	return leader.Accept()
+}
+
+// take copies a batch's entries into chunks and skips duplicates (F2).
+func (a *assembly) take(b *Batch) {
+	c := a.core
+	if err := a.refusal(b.Publisher); err != nil {
+		a.fail(b, err)
+		return
+	}
+	ref := b.Publisher.reference
+	if ref != nil {
+		ref.load(c.run.log.Tracking())
+	}
+	placed := false
+	for i := 0; i < len(b.IDs); {
+		if ref != nil && ref.isDuplicate(b.IDs[i]) {
+			i++
+			c.counters.duplicates.Add(1)
+			continue
+		}
+		j := a.assembler.run(b, i)
+		if j == i {
+			if !a.finishChunk() {
+				a.fail(b, cmp.Or(a.refusal(b.Publisher), ErrUnavailable))
+				return
+			}
+			continue
+		}
+		a.makeRoom(int(b.Ends[j-1] - b.start(i)))
+		a.assembler.append(b, i, j)
+		placed = true
+		i = j
+	}
+	if placed || ref != nil && ref.building {
+		a.assembler.batches = append(a.assembler.batches, b)
+		return
+	}
+	// All entries are duplicates. The confirm waits for the commit of the originals.
+	a.queued.Add(-int64(len(b.Data)))
+	if ref != nil && !c.run.protocol.Confirmable(ref.lsn) {
+		a.waiting.push(waiting{b, ref.lsn})
+	} else {
+		a.confirm(b)
+	}
+}
+
+// refusal returns why a publisher's batches must not be stored, or nil.
+func (a *assembly) refusal(p *Publisher) error {
+	switch {
+	case a.core.failed != nil:
+		return ErrUnavailable
+	case a.core.epoch == 0 || p.epoch != a.core.epoch:
+		return ErrNotLeader
+	case p.isFenced():
+		return ErrFenced
+	case p.refusedBefore.Load():
+		return ErrBacklog
+	case a.core.ending():
+		return ErrClosed
+	}
+	return nil
+}
+
+// makeRoom gives the open chunk a buffer with room for more bytes. The first buffer is
+// sized like recent chunks: one that is too small costs a copy, and one that is too
+// large wastes cache.
+func (a *assembly) makeRoom(bytes int) {
+	if !a.assembler.open {
+		a.growing = segstore.NewChunk(max(bytes, a.dataGuess))
+		a.assembler.begin(a.growing.Head, a.growing.Data)
+		return
+	}
+	total := a.assembler.builder.DataLength() + bytes
+	if total <= cap(a.growing.Data) {
+		return
+	}
+	larger := segstore.NewChunk(max(total, min(4*cap(a.growing.Data), chunk.DataLengthTarget)))
+	larger.Head, a.growing.Head = a.growing.Head, larger.Head
+	a.growing.Data = a.assembler.builder.Move(larger.Data)
+	a.growing.Release()
+	a.growing = larger
+}
+
+// earlyBytes is the size from which the open chunk is appended although a sync is in
+// flight. Such a write takes long enough to be worth overlapping with the sync, and the
+// chunk is large enough to be read efficiently.
+const earlyBytes = 256 << 10
+
+// finishIfDue appends the open chunk, unless it should keep growing until the current
+// sync ends.
+func (a *assembly) finishIfDue(flush bool) {
+	if a.assembler.open && (!a.core.run.syncing || flush || a.assembler.builder.DataLength() >= earlyBytes) {
+		a.finishChunk()
+	}
+}
+
+// finishChunk appends the open chunk, in a new segment if one is due. It returns false
+// if the run is over; stepDown then fails the chunk's batches.
+func (a *assembly) finishChunk() bool {
+	if !a.pacing.roll(segstore.AppendingUser) {
+		return false
+	}
+	built := a.growing
+	a.growing = nil
+	a.sequences = a.assembler.sequences(a.sequences[:0])
+	trailer, offsetBytes := a.pacing.userTrailer(a.sequences, chunk.TrailerLengthMax-a.assembler.trailerLength)
+	meta := a.core.meta(0)
+	meta.Filter, meta.Trailer = a.assembler.filter.Bytes(), trailer
+	built.Head, built.Data, built.Header = a.assembler.builder.Finish(&meta)
+	dataLength := len(built.Data)
+	a.dataGuess = min(max(dataLength, a.dataGuess-a.dataGuess/8), chunk.DataLengthTarget)
+	if !a.core.append(built) {
+		return false
+	}
+	for _, b := range a.assembler.batches {
+		a.queued.Add(-int64(len(b.Data)))
+	}
+	a.assembler.finished(meta.LSN, &a.waiting)
+	a.pacing.userWritten(chunk.ClientHeaderLength+dataLength, offsetBytes)
+	return true
+}
+
+// committed confirms the batches that end at or below lsn.
+func (a *assembly) committed(lsn chunk.LSN) {
+	for a.waiting.len() > 0 && a.waiting.first().lsn <= lsn {
+		a.confirm(a.waiting.pop().batch)
+	}
+}
+
+func (a *assembly) confirm(b *Batch) {
+	a.core.counters.confirmed.Add(uint64(len(b.IDs)))
+	b.Sink.Confirmed(b)
+}
+
+// fail answers a batch that still counts as queued.
+func (a *assembly) fail(b *Batch, err error) {
+	a.queued.Add(-int64(len(b.Data)))
+	b.Sink.Failed(b, err)
+}
+
+func (a *assembly) refuseForBacklog(b *Batch) {
+	a.core.counters.refused.Add(uint64(len(b.IDs)))
+	b.Publisher.refused()
+	a.fail(b, ErrBacklog)
+}
+
+// stepDown drops the open chunk and fails all unconfirmed batches.
+func (a *assembly) stepDown() {
+	for _, b := range a.assembler.batches {
+		a.fail(b, ErrNotLeader)
+	}
+	a.assembler.abandon()
+	if a.growing != nil {
+		a.growing.Release()
+		a.growing = nil
+	}
+	for a.held.len() > 0 {
+		a.fail(a.held.pop(), ErrNotLeader)
+	}
+	for a.waiting.len() > 0 {
+		b := a.waiting.pop().batch
+		b.Sink.Failed(b, ErrNotLeader)
+	}
+}
+
+// checkPeerDisks stops the publishers while low disks leave no majority that could
+// store their messages. This happens before those disks are full.
+func (a *assembly) checkPeerDisks() {
+	config := &a.core.node.config
+	if config.Neighbour == nil {
+		return
+	}
+	starved := false
+	if u := a.core.run; u != nil {
+		if leader, leads := u.protocol.Leading(); leads {
+			starved = majorityLacksSpace(leader.Adopted().Members, config.ID, config.Neighbour)
+		}
+	}
+	if a.starved.Load() != starved {
+		a.starved.Store(starved)
+	}
+}
+
+func (a *assembly) markUnused(ref *reference) { a.unused = append(a.unused, ref) }
+
+// forgetUnused drops references without sessions once all their batches are in the log.
+func (a *assembly) forgetUnused() {
+	if a.held.len() > 0 {
+		return
+	}
+	kept := a.unused[:0]
+	for _, ref := range a.unused {
+		if ref.building {
+			kept = append(kept, ref)
+		} else {
+			a.publishers.forget(ref)
+		}
+	}
+	clear(a.unused[len(kept):])
+	a.unused = kept
+}
+
+// idle reports whether every accepted batch is in the log.
+func (a *assembly) idle() bool { return !a.assembler.open && a.held.len() == 0 }
+
+func (a *assembly) releaseBuffers() {
+	a.held.release()
+	a.waiting.release()
+	a.sequences, a.dataGuess = nil, 0
+}

@@ -1,0 +1,278 @@
+package replication
+
+import (
+	"time"
+
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/replication/timing"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// core is the state that all parts of a replica share: the time of the current turn,
+// the current run, and the way to its protocol and log. Only turns may change it.
+type core struct {
+	node     *Node
+	stream   Stream
+	inbox    *inbox
+	counters *counters
+	epochs   *epochs
+	timer    timing.Timer
+	// perform is Replica.perform, which routes each output to the part that handles it.
+	perform func(*protocol.Output, payload)
+
+	now   time.Time       // the local clock
+	stamp chunk.Timestamp // the timestamp of chunks written in this turn
+	// steady is a monotonic time in milliseconds. It advances even while stamp waits for
+	// the clock to catch up with the log.
+	steady chunk.Timestamp
+
+	run     *run            // nil between runs
+	failed  error           // a write or sync failed, so the run ends with this turn
+	stopped protocol.Reason // why the protocol ended the run in this turn
+	epoch   chunk.Epoch     // the epoch that this replica leads, or 0
+	// elected is set from the protocol's OutLead until the barrier is written.
+	elected           bool
+	closing, removing bool
+
+	outputs []protocol.Output
+	// results are inputs that performing an output produced. They wait until all
+	// outputs of the step are performed.
+	results []protocol.Input
+}
+
+// run is the life of a replica from one opening of its log to the next. Reports,
+// requests and answers of one run are void in any other (A5).
+type run struct {
+	log      *segstore.Log
+	protocol *protocol.Replica
+
+	syncWanted bool // the protocol has asked for the sync wantedID
+	wantedID   uint64
+	syncing    bool // the sync syncID is in flight
+	syncID     uint64
+	synced     func(chunk.Tail, error) // created once, so that a sync allocates nothing
+}
+
+// payload is the bytes that belong to an input. The protocol sees only a description of
+// them, and its outputs OutWrite, OutSend and OutHold refer to them.
+type payload struct {
+	chunk    *segstore.Chunk
+	pending  []byte // encoded stored offsets
+	received bool   // the bytes came from another node
+}
+
+// readClock sets the times of a new turn. Timestamps in a log never decrease.
+func (c *core) readClock() {
+	c.now = c.node.config.Clock.Now()
+	c.stamp = c.node.time.Time(c.now)
+	if c.run != nil {
+		c.stamp = max(c.stamp, c.run.log.LastTimestamp())
+	}
+	c.steady = chunk.Timestamp(c.node.time.Steady(c.now).Milliseconds())
+}
+
+// wakeAt schedules a turn for no later than at. Any goroutine may call it.
+func (c *core) wakeAt(at time.Time) { c.node.timers.Set(&c.timer, at) }
+
+// healthy reports whether there is a run whose disk has not failed.
+func (c *core) healthy() bool { return c.run != nil && c.failed == nil }
+
+// leads reports whether the replica is the leader and can write.
+func (c *core) leads() bool { return c.epoch != 0 && c.failed == nil }
+
+// ending reports whether the replica is being closed or removed.
+func (c *core) ending() bool { return c.closing || c.removing }
+
+// fail records that a write or sync failed. The run ends with this turn.
+func (c *core) fail(err error) {
+	if c.failed == nil {
+		c.failed = err
+	}
+}
+
+// step gives the protocol an input that has no payload.
+func (c *core) step(in protocol.Input) { c.stepWith(in, payload{}) }
+
+// stepWith gives the protocol one input and performs its outputs. It reports whether
+// the protocol accepted the payload's chunk for the log.
+func (c *core) stepWith(in protocol.Input, p payload) (accepted bool) {
+	if c.run == nil {
+		return false
+	}
+	c.outputs = c.run.protocol.Step(c.node.tick(c.now), in, c.outputs[:0])
+	c.epochs.update(c.run.protocol)
+	for i := range c.outputs {
+		accepted = accepted || c.outputs[i].Kind == protocol.OutWrite
+		c.perform(&c.outputs[i], p)
+	}
+	clear(c.outputs)
+	for len(c.results) > 0 {
+		in := c.results[0]
+		c.results = c.results[1:]
+		c.stepWith(in, p)
+	}
+	return accepted
+}
+
+// tick lets the protocol repeat unanswered messages once their deadline has passed.
+func (c *core) tick() {
+	if c.run == nil {
+		return
+	}
+	if at, ok := c.run.protocol.Deadline(); ok && at <= c.node.tick(c.now) {
+		c.step(protocol.Input{Kind: protocol.InTick})
+	}
+}
+
+// meta returns the header fields of the next chunk that the leader builds.
+func (c *core) meta(flags chunk.Flags) chunk.Meta {
+	lsn, base, digest := c.run.protocol.Next()
+	return chunk.Meta{
+		Incarnation: c.stream.Incarnation, Flags: flags, LSN: lsn, SyncedLSN: c.run.protocol.Durable().LSN,
+		DigestBefore: digest, Timestamp: c.stamp, Epoch: c.epoch, BaseOffset: base,
+	}
+}
+
+// append offers a chunk that the leader has built to the protocol, which has it written
+// and sent to the followers. append releases the chunk. It returns false if the run is
+// over, which is the only reason for the protocol to refuse.
+func (c *core) append(built *segstore.Chunk) bool {
+	defer built.Release()
+	in := protocol.Input{Kind: protocol.InAppend, Chunk: protocol.ChunkOf(&built.Header)}
+	if !c.stepWith(in, payload{chunk: built}) {
+		return false
+	}
+	c.counters.appended(&built.Header)
+	return c.failed == nil
+}
+
+// appendControl builds and appends a chunk without messages, and returns its length.
+func (c *core) appendControl(kind chunk.Type, flags chunk.Flags, trailer []byte) (length int, ok bool) {
+	built := segstore.NewChunk(0)
+	meta := c.meta(flags)
+	meta.Trailer = trailer
+	built.Head, built.Header = chunk.BuildControl(kind, &meta, built.Head)
+	length = len(built.Head)
+	return length, c.append(built)
+}
+
+// write adds the payload's chunk to the log. It returns false if this or an earlier
+// write failed.
+func (c *core) write(p payload) bool {
+	if p.received {
+		c.run.log.Stamp(p.chunk)
+	}
+	if c.failed != nil {
+		return false
+	}
+	if err := c.run.log.Append(p.chunk); err != nil {
+		c.fail(err)
+		return false
+	}
+	c.node.disk.wrote(p.chunk.Header.Length())
+	return true
+}
+
+// startSync starts the sync that the protocol asked for. A turn calls it once, after
+// its appends, so that one sync covers all of them.
+func (c *core) startSync() {
+	if u := c.run; c.healthy() && u.syncWanted {
+		u.syncWanted, u.syncing, u.syncID = false, true, u.wantedID
+		u.log.Sync(u.synced)
+	}
+}
+
+// finishSync tells the protocol how far the log is durable.
+func (c *core) finishSync(e *event) {
+	c.run.syncing = false
+	if e.err != nil {
+		c.fail(e.err)
+		return
+	}
+	c.counters.syncs.Add(1)
+	c.step(protocol.Input{Kind: protocol.InDurable, ID: e.id, LSN: e.tail.LSN})
+}
+
+// skip moves a follower's log past chunks that the leader has compacted away (C5).
+func (c *core) skip(out *protocol.Output) {
+	if c.failed != nil {
+		return
+	}
+	gap := segstore.Gap{Last: out.LSN}
+	for _, l := range out.Gap.Lines {
+		if l.LSN <= out.LSN {
+			gap.Lines = append(gap.Lines, segstore.EpochLine{Epoch: l.Epoch, LSN: l.LSN, Offset: l.Offset})
+		}
+	}
+	for _, s := range out.Gap.Segments {
+		gap.Segments = append(gap.Segments, segstore.GapSegment{FirstLSN: s.LSN, UnitStart: s.Unit})
+	}
+	if err := c.run.log.Skip(gap); err != nil {
+		c.fail(err)
+	}
+}
+
+// truncate removes a follower's chunks above n, which the leader does not have (C3).
+func (c *core) truncate(n chunk.LSN) {
+	if c.failed != nil {
+		return
+	}
+	if _, err := c.run.log.Truncate(n); err != nil {
+		c.fail(err)
+		return
+	}
+	log := c.run.log
+	c.results = append(c.results, protocol.Input{
+		Kind: protocol.InTruncated, LSN: n, Offset: log.Next(), Digest: log.Digest(),
+	})
+}
+
+// reset empties a follower's log and restarts it at the leader's log start (C4). Chunks
+// at or above that start were never committed, so it truncates them first.
+func (c *core) reset(start protocol.LogStart) {
+	if c.failed != nil {
+		return
+	}
+	log := c.run.log
+	if log.Tail().LSN >= start.LSN {
+		if _, err := log.Truncate(start.LSN - 1); err != nil {
+			c.fail(err)
+			return
+		}
+	}
+	_, err := log.Reset(segstore.Start{
+		LSN: start.LSN, Offset: start.Offset, Digest: start.Digest,
+		Line: segstore.EpochLine{Epoch: start.Line.Epoch, LSN: start.Line.LSN, Offset: start.Line.Offset},
+	})
+	if err != nil {
+		c.fail(err)
+		return
+	}
+	c.results = append(c.results, protocol.Input{Kind: protocol.InReset})
+}
+
+// persist writes the protocol's promise and registration to the journal (A2).
+func (c *core) persist(out *protocol.Output) {
+	run, id, keep := c.run, out.ID, out.Journal
+	c.node.config.Store.Journal().Change(c.stream.Incarnation, func(s *segstore.StreamState) {
+		s.Promise = max(s.Promise, keep.Promise)
+		s.Registration = uint64(keep.Registration)
+		s.Aside = asideReason(keep, s.Aside)
+	}, func(err error) {
+		c.inbox.post(event{kind: eventPersisted, run: run, id: id, err: err})
+	})
+}
+
+// asideReason returns why the journal excludes a replica from majorities, if it does.
+func asideReason(keep protocol.Journal, was segstore.Aside) segstore.Aside {
+	switch {
+	case !keep.Aside:
+		return segstore.NotAside
+	case keep.Mark != chunk.Tail{}:
+		return segstore.AsideDamaged
+	case was == segstore.NotAside:
+		return segstore.AsideLearner
+	}
+	return was
+}

@@ -1,0 +1,118 @@
+package replication
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// damage decides what a damaged segment means for the replica (A7).
+//
+// Damage at or below the known commit affects only that segment, and a peer can repair
+// it. Above the commit, no other replica need have the same chunks, so this one cannot
+// prove what it has acknowledged. It is set aside: it counts towards no majority until a
+// leader has refilled its log.
+type damage struct {
+	core      *core
+	retention *retention
+
+	unproven chunk.Tail // how far the log was durable when the replica was set aside
+	suspect  bool       // segments above the known commit may be damaged
+}
+
+// assessRecovery handles the damage that opening the log has found.
+func (d *damage) assessRecovery(found segstore.Recovery) {
+	u := d.core.run
+	d.suspect = false
+	if found.Aside == segstore.AsideDamaged {
+		d.setAside(chunk.Tail{Epoch: found.Tail.Epoch, LSN: found.Mark})
+	} else if u.log.DamagedAbove(u.log.Commit()) != nil {
+		d.setAside(u.protocol.Durable()) // a sealed file is missing or has the wrong length
+	}
+}
+
+// assess handles damage that was found during a run. Damage above the commit ends the
+// run, because a leader with such damage could neither serve its followers nor commit.
+func (d *damage) assess() {
+	c := d.core
+	if c.failed != nil || c.stopped != 0 || d.suspect {
+		return
+	}
+	if err := c.run.log.Err(); errors.Is(err, segstore.ErrGone) {
+		c.fail(err)
+		return
+	}
+	commit, _ := c.run.protocol.Commit()
+	found := c.run.log.DamagedAbove(commit)
+	if found == nil {
+		d.retention.rollCheck = true // only a sealed segment can be fetched from a peer
+		return
+	}
+	d.setAside(c.run.protocol.Durable())
+	c.fail(fmt.Errorf("%s is set aside, with damage above its known commit %d: %w", c.stream.Name, commit, found))
+}
+
+func (d *damage) setAside(durable chunk.Tail) {
+	if d.unproven.Compare(durable) < 0 {
+		d.unproven = durable
+	}
+	d.suspect = true
+	d.core.step(protocol.Input{Kind: protocol.InDamaged, Tail: d.unproven})
+}
+
+// dropIfLed cuts the damage from the log once a leader has opened a session. A damaged
+// replica accepts a session only after it has registered again. A majority elected that
+// leader without this replica, so the leader has every committed chunk. Until then
+// nothing is cut: a stream's only replica keeps its damage and reports it at every start.
+func (d *damage) dropIfLed() {
+	if !d.core.healthy() {
+		return
+	}
+	if follower, ok := d.core.run.protocol.Following(); ok && follower.Opened() {
+		d.dropEnd()
+		d.dropUnproven()
+	}
+}
+
+// dropEnd cuts the damaged end that recovery has found.
+func (d *damage) dropEnd() {
+	c := d.core
+	if !errors.Is(c.run.log.Err(), segstore.ErrDamaged) {
+		return
+	}
+	found, err := c.run.log.DropDamaged()
+	if err == nil && found.Tail != c.run.protocol.Tail() {
+		// The previous segment, which recovery had not read, is damaged too.
+		// The protocol must not continue from a tail that no longer exists.
+		err = fmt.Errorf("%s has lost more than the end of its log: %w", c.stream.Name, segstore.ErrDamaged)
+	}
+	if err != nil {
+		c.fail(err)
+	}
+}
+
+// dropUnproven cuts the log at damage between the known commit and an intact end. A cut
+// ends the run, because its protocol knows of chunks that are gone.
+func (d *damage) dropUnproven() {
+	c := d.core
+	if !d.suspect || c.failed != nil || c.run.log.Err() != nil {
+		return
+	}
+	commit, _ := c.run.protocol.Commit()
+	found, err := c.run.log.CheckAbove(commit)
+	switch {
+	case err != nil:
+		c.fail(err)
+	case found == nil:
+		d.suspect = false
+	default:
+		if _, err := c.run.log.DropFrom(found); err != nil {
+			c.fail(err)
+			return
+		}
+		c.fail(fmt.Errorf("%s gives up what was damaged, for its leader to fill it again: %w", c.stream.Name, found))
+	}
+}

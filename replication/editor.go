@@ -1,0 +1,205 @@
+package replication
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
+)
+
+// editor lets operators read and change stored offsets and publishers' sequences. It runs
+// in the leader's turn, which orders the changes among those of clients. It answers a
+// change when the chunk that carries it is committed.
+type editor struct {
+	core       *core
+	pacing     *pacing
+	publishers *publishers
+
+	uncommitted []uncommittedChange // in order of LSN
+}
+
+// Tracked is the leader's snapshot of a stream's stored offsets and sequences.
+type Tracked struct {
+	Time      chunk.Timestamp      // when the snapshot was taken
+	Offsets   []tracking.Reference // the least recently stored first
+	Sequences []TrackedSequence    // the least recently written first
+}
+
+// TrackedSequence is the state of one named publisher.
+type TrackedSequence struct {
+	Reference string
+	Sequence  uint64
+	LSN       chunk.LSN // the chunk that carries the sequence
+	Sessions  int       // how many sessions use the reference now
+}
+
+// BeginTracked answers with all stored offsets and sequences. It leaves sorting to the
+// caller, to keep the turn short. Errors: ErrNotLeader, ErrTrackingUnknown, ErrClosed.
+func (r *Replica) BeginTracked(answer func(*Tracked, error)) {
+	r.inbox.call(func(err error) {
+		if err != nil {
+			answer(nil, err)
+			return
+		}
+		answer(r.editor.tracked())
+	})
+}
+
+func (e *editor) tracked() (*Tracked, error) {
+	if !e.accepts() {
+		return nil, ErrNotLeader
+	}
+	state := e.core.run.log.Tracking()
+	if !state.Known() {
+		return nil, ErrTrackingUnknown
+	}
+	e.pacing.takeStores()
+	list := &Tracked{Time: e.core.node.time.Time(e.core.now), Offsets: e.pacing.pending.References(state)}
+	sessions := e.publishers.sessions()
+	for ref, s := range state.Publishers() {
+		list.Sequences = append(list.Sequences, TrackedSequence{ref, s.Last, s.LSN, sessions[ref]})
+	}
+	return list, nil
+}
+
+// accepts tells whether the turn may change the stream's tracking.
+func (e *editor) accepts() bool {
+	return e.pacing.accepts() && !e.core.ending()
+}
+
+// TrackingChange is an operator's change of one reference.
+type TrackingChange struct {
+	Reference string
+	// Forget deletes the reference's stored offset, or its sequence if Publisher is set.
+	// Without Forget, the change stores Offset.
+	Forget    bool
+	Publisher bool
+	Offset    chunk.Offset
+	// Before, if not 0, lets the change happen only if the last update of the
+	// stored offset is older.
+	Before chunk.Timestamp
+	// New lets the change happen only if nothing is stored.
+	New bool
+}
+
+// BeginChangeTracking applies all changes in one turn, writes them at once, and answers
+// when they are committed. The answer lists the references that changed. It omits those
+// that had nothing to forget or did not meet Before or New.
+//
+// After ErrReferenceLength or ErrReferenceInUse (a publisher to be forgotten is connected),
+// nothing has changed. After ErrNotLeader, ErrUnavailable or ErrClosed, the changes may or
+// may not persist.
+func (r *Replica) BeginChangeTracking(changes []TrackingChange, done func(changed []string, err error)) {
+	for i := range changes {
+		if err := checkReference(changes[i].Reference); err != nil {
+			done(nil, err)
+			return
+		}
+	}
+	r.inbox.call(func(err error) {
+		if err == nil {
+			err = r.editor.changeTracking(changes, done)
+		}
+		if err != nil {
+			done(nil, err)
+		}
+	})
+}
+
+// changesAtOnce bounds the changes between two flushes. The stream's limit on offsets
+// bounds them too, because tracking.Pending drops its oldest entries beyond that.
+const changesAtOnce = 1000
+
+// changeTracking applies the changes. If it returns nil, done is called later.
+func (e *editor) changeTracking(changes []TrackingChange, done func([]string, error)) error {
+	if !e.accepts() {
+		return ErrNotLeader
+	}
+	for i := range changes {
+		if c := &changes[i]; c.Publisher && e.publishers.find(c.Reference) != nil {
+			return ErrReferenceInUse
+		}
+	}
+	e.pacing.takeStores() // clients' earlier stores go first
+	e.pacing.flush()
+	atOnce := min(changesAtOnce, e.core.stream.Settings.offsetsMax())
+	var changed []string
+	var writers []tracking.SequenceUpdate
+	for i := range changes {
+		c := &changes[i]
+		switch {
+		case c.Publisher:
+			if _, ok := e.core.run.log.Tracking().Sequence([]byte(c.Reference)); !ok {
+				continue
+			}
+			writers = append(writers, tracking.SequenceUpdate{Ref: c.Reference, Forget: true})
+		case !e.pacing.change(c):
+			continue
+		}
+		changed = append(changed, c.Reference)
+		if len(changed)%atOnce == 0 {
+			e.pacing.flush()
+		}
+	}
+	e.pacing.flush()
+	e.forgetSequences(writers)
+	if e.core.failed != nil {
+		return ErrUnavailable
+	}
+	e.uncommitted = append(e.uncommitted, uncommittedChange{e.core.run.protocol.Tail().LSN, changed, done})
+	commit, _ := e.core.run.protocol.Commit()
+	e.committed(commit) // if nothing was written, no further commit will come
+	return nil
+}
+
+// forgetSequences writes delta chunks that delete publishers' sequences. Pacing does not
+// apply to sequences (F7).
+func (e *editor) forgetSequences(writers []tracking.SequenceUpdate) {
+	slices.SortFunc(writers, func(a, b tracking.SequenceUpdate) int { return strings.Compare(a.Ref, b.Ref) })
+	writers = slices.Compact(writers) // a chunk may name each reference only once
+	for n := 0; len(writers) > 0; writers = writers[n:] {
+		size := 0
+		for n = 0; n < len(writers) && size < chunk.TrailerLengthMax; n++ {
+			size += tracking.SequenceLengthMax(len(writers[n].Ref))
+		}
+		if size > chunk.TrailerLengthMax {
+			n--
+		}
+		if !e.pacing.roll(segstore.AppendingDelta) {
+			return
+		}
+		payload := e.core.run.log.Tracking().EncodeTrailer(nil, false, writers[:n], nil)
+		if _, ok := e.core.appendControl(chunk.Delta, 0, payload); !ok {
+			return
+		}
+	}
+}
+
+// uncommittedChange is answered when the chunk at lsn is committed.
+type uncommittedChange struct {
+	lsn     chunk.LSN
+	changed []string
+	done    func([]string, error)
+}
+
+// committed answers the changes that are committed.
+func (e *editor) committed(commit chunk.LSN) {
+	for len(e.uncommitted) > 0 && e.uncommitted[0].lsn <= commit {
+		e.uncommitted[0].done(e.uncommitted[0].changed, nil)
+		e.uncommitted[0] = uncommittedChange{}
+		e.uncommitted = e.uncommitted[1:]
+	}
+	if len(e.uncommitted) == 0 {
+		e.uncommitted = nil
+	}
+}
+
+// stepDown fails the uncommitted changes. The next leader may or may not keep them.
+func (e *editor) stepDown() {
+	for _, o := range e.uncommitted {
+		o.done(nil, ErrNotLeader)
+	}
+	e.uncommitted = nil
+}

@@ -1,0 +1,302 @@
+package replication
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// lifecycle starts a replica's runs, restarts it after a disk failure, lets it go idle
+// and closes it. These steps concern all parts, so it alone knows the whole Replica.
+type lifecycle struct {
+	core    *core
+	replica *Replica
+
+	startedAt  time.Time // when the current run began
+	lastCommit time.Time
+	marked     chunk.LSN // how far the journal knows the log to be durable
+
+	retryAt  time.Time     // between runs: when to start the next one
+	retryIn  time.Duration // the last delay between runs
+	unclosed *segstore.Log // a failed log that must be closed before the next run
+
+	onClosed   []func(error)
+	aloneSince time.Time // while closing: since when no majority is reachable
+}
+
+// startRun opens the log and starts a run with a new ID. The replica is a follower
+// until it is assigned an epoch.
+func (l *lifecycle) startRun() error {
+	c, config := l.core, &l.core.node.config
+	if err := c.node.failures.ended(); err != nil {
+		return err
+	}
+	log, found, err := config.Store.Open(c.stream.Incarnation, c.stream.Settings.Log)
+	if err != nil {
+		return err
+	}
+	from := recovered(c.stream.Incarnation, log, config.Store.Journal())
+	id := config.RunID()
+	p, err := protocol.New(config.ID, id, config.Limits, from)
+	if err != nil {
+		return fmt.Errorf("start %s: %w", c.stream.Name, errors.Join(err, log.Close()))
+	}
+	u := &run{log: log, protocol: p}
+	u.synced = func(tail chunk.Tail, err error) {
+		c.inbox.post(event{kind: eventSynced, run: u, id: u.syncID, tail: tail, err: err})
+	}
+	c.run, c.failed, c.stopped = u, nil, 0
+	log.OnDamage(func() { c.inbox.post(event{kind: eventDamage, run: u}) })
+	c.epochs.run.Store(uint64(id))
+	c.epochs.update(p)
+	c.stamp = max(c.stamp, log.LastTimestamp())
+	l.startedAt, l.marked = config.Clock.Now(), found.Mark
+	l.replica.log.Store(log)
+	l.replica.committed.set(p.Commit())
+	c.counters.begin(found)
+	l.replica.damage.assessRecovery(found)
+	return nil
+}
+
+// recovered describes the state on disk for the protocol.
+func recovered(inc chunk.Incarnation, log *segstore.Log, journal *segstore.Journal) protocol.Recovered {
+	kept, _ := journal.State(inc)
+	from := protocol.Recovered{
+		Stream: inc,
+		Journal: protocol.Journal{
+			Promise: kept.Promise, Registration: protocol.Registration(kept.Registration),
+			Aside: kept.Aside != segstore.NotAside,
+		},
+		Start: logStart(log),
+		Tail:  log.Tail().LSN, Next: log.Next(), Digest: log.Digest(),
+		Commit: log.Commit(),
+	}
+	if kept.Aside == segstore.AsideJournalLost {
+		// The replica's promises are lost, so it must register again (D1).
+		from.Journal.Registration = protocol.Unregistered
+	}
+	if from.Commit < from.Tail {
+		if next, err := log.OffsetAfter(from.Commit); err == nil { // on error, a lower offset is safe
+			from.CommitOffset = next
+		}
+	}
+	for _, l := range log.Epochs() {
+		from.Lines = append(from.Lines, protocol.EpochLine{Epoch: l.Epoch, LSN: l.LSN, Offset: l.Offset})
+	}
+	return from
+}
+
+func logStart(log *segstore.Log) protocol.LogStart {
+	start := log.LogStart()
+	return protocol.LogStart{
+		LSN: start.LSN, Offset: start.Offset, Digest: start.Digest,
+		Line: protocol.EpochLine{Epoch: start.Line.Epoch, LSN: start.Line.LSN, Offset: start.Line.Offset},
+	}
+}
+
+// checkRun ends a run that failed or that the protocol stopped. After a disk failure the
+// log is cut to its durable part and opened again, as after a power loss. Any other
+// reason needs an operator.
+func (l *lifecycle) checkRun() {
+	c := l.core
+	if c.run == nil {
+		l.retry()
+		return
+	}
+	if c.failed != nil && c.stopped == 0 {
+		c.step(protocol.Input{Kind: protocol.InFailed})
+	}
+	reason, cause := c.stopped, c.failed
+	if reason == 0 {
+		return
+	}
+	if cause == nil {
+		cause = fmt.Errorf("%w: %s", ErrUnavailable, reason)
+	}
+	c.stopped = 0
+	c.counters.fail(cause)
+	l.replica.requests.failAll(cause)
+	if reason == protocol.ReasonStorage {
+		l.endRun(cause)
+	} else {
+		c.counters.setRole(RoleStopped, 0)
+	}
+	if lost := c.node.config.Lost; lost != nil {
+		lost(c.stream.Incarnation, cause)
+	}
+}
+
+// A replica whose disk fails again soon after a restart backs off, so that a full disk
+// does not keep the cluster busy with elections.
+const (
+	retryAfterMin = 100 * time.Millisecond
+	retryAfterMax = 5 * time.Second
+	healthyAfter  = 10 * time.Second // a run that lasts this long resets the delay
+)
+
+// endRun closes the log of a run whose disk failed, and starts or schedules the next run.
+func (l *lifecycle) endRun(cause error) {
+	c, log := l.core, l.core.run.log
+	c.run, c.failed = nil, nil
+	l.replica.log.Store(nil)
+	poisoned := errors.Is(log.Err(), segstore.ErrPoisoned)
+	if err := log.Close(); err != nil && poisoned {
+		// Close could not record where the log must be cut. A new run might take
+		// unsynced bytes for durable, so Close must succeed first.
+		l.unclosed = log
+		l.backOff(fmt.Errorf("%w: %w", cause, err))
+		return
+	}
+	if c.now.Sub(l.startedAt) >= healthyAfter {
+		l.retryIn = 0
+	}
+	if l.retryIn > 0 {
+		l.backOff(cause)
+		return
+	}
+	c.node.failures.stall(&c.stream, cause) // cleared when the next run has lasted a while
+	l.retryIn = retryAfterMin
+	l.restart()
+}
+
+// backOff records why the replica has no run, and sets the time of the next attempt.
+func (l *lifecycle) backOff(why error) {
+	l.core.counters.stop(why)
+	l.core.node.failures.stall(&l.core.stream, why)
+	l.retryIn = min(max(2*l.retryIn, retryAfterMin), retryAfterMax)
+	l.retryAt = l.core.now.Add(l.retryIn)
+}
+
+func (l *lifecycle) retry() {
+	if l.core.ending() || l.core.now.Before(l.retryAt) {
+		return
+	}
+	if l.unclosed != nil {
+		if err := l.unclosed.Close(); err != nil {
+			l.backOff(err)
+			return
+		}
+		l.unclosed = nil
+	}
+	l.restart()
+}
+
+func (l *lifecycle) restart() {
+	config, stream := &l.core.node.config, l.core.stream.Incarnation
+	if err := l.startRun(); err != nil {
+		l.backOff(err)
+		if errors.Is(err, segstore.ErrMissing) && config.Missing != nil {
+			config.Missing(stream)
+		}
+	} else if config.Begun != nil {
+		config.Begun(stream)
+	}
+}
+
+// beginClose starts closing or removing the replica. done gets the result.
+func (l *lifecycle) beginClose(remove bool, done func(error)) {
+	if remove {
+		l.core.removing = true
+	} else {
+		l.core.closing = true
+	}
+	l.onClosed = append(l.onClosed, done)
+}
+
+// checkClosing removes the replica at once, or closes it when its writes are committed.
+func (l *lifecycle) checkClosing() {
+	switch c := l.core; {
+	case c.removing:
+		l.finishClose(c.node.config.Store.Remove(c.stream.Incarnation))
+	case !c.closing:
+	case c.run == nil:
+		l.finishClose(nil)
+	case c.epoch == 0 || l.replica.quiet() || l.majorityGone():
+		l.finishClose(c.run.log.Close())
+	}
+}
+
+// closeAlone is how long a closing leader waits for an unreachable majority. A broken
+// link reconnects within that time.
+const closeAlone = 500 * time.Millisecond
+
+// majorityGone reports whether a closing leader should stop waiting for a commit. Its
+// uncommitted chunks then stay in the log, unconfirmed.
+func (l *lifecycle) majorityGone() bool {
+	c := l.core
+	leader, leads := c.run.protocol.Leading()
+	if !leads || leader.InReach() || c.run.syncing || c.run.syncWanted {
+		l.aloneSince = time.Time{}
+		return false
+	}
+	if l.aloneSince.IsZero() {
+		l.aloneSince = c.now
+	}
+	until := l.aloneSince.Add(closeAlone)
+	c.wakeAt(until)
+	return !c.now.Before(until)
+}
+
+// finishClose closes the inbox and answers everything that is still open.
+func (l *lifecycle) finishClose(err error) {
+	c, r := l.core, l.replica
+	r.stepDown()
+	late := c.inbox.close()
+	for _, b := range late.batches {
+		r.assembly.fail(b, ErrClosed)
+	}
+	c.node.timers.Clear(&c.timer)
+	r.log.Store(nil)
+	c.run = nil
+	r.requests.failAll(ErrClosed)
+	for i := range late.events {
+		late.events[i].refuse(ErrClosed)
+	}
+	for i := range late.arrivals {
+		late.arrivals[i].release()
+	}
+	r.peers.dropParked("")
+	for _, done := range l.onClosed {
+		done(err)
+	}
+	l.onClosed = nil
+}
+
+// idleAfter is the time without a commit after which a replica saves its durable and
+// committed positions in the journal and frees its buffers.
+const idleAfter = time.Second
+
+func (l *lifecycle) committed() { l.lastCommit = l.core.now }
+
+// scheduleNextTurn updates the statistics and sets the timer to the earliest deadline.
+// An idle replica has no timer.
+func (l *lifecycle) scheduleNextTurn() {
+	c, r := l.core, l.replica
+	if c.run == nil {
+		if !c.inbox.isClosed() {
+			c.wakeAt(l.retryAt)
+		}
+		return
+	}
+	c.counters.setFollowers(c.run.protocol)
+	r.pacing.updateStats()
+	r.pacing.scheduleWrite()
+	if at, ok := c.run.protocol.Deadline(); ok {
+		c.wakeAt(c.node.timeOf(at))
+	}
+	durable := c.run.protocol.Durable().LSN
+	if durable == l.marked || !r.quiet() {
+		return // only an event can change that, and it brings a turn
+	}
+	if due := l.lastCommit.Add(idleAfter); c.now.Before(due) {
+		c.wakeAt(due)
+		return
+	}
+	l.marked = durable
+	c.run.log.SaveProgress(nil)
+	r.releaseBuffers()
+}

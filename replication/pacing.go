@@ -1,0 +1,304 @@
+package replication
+
+import (
+	"time"
+
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
+)
+
+// pacing holds the stored offsets that are not in the log yet, and writes them when
+// tracking.Pacer allows. An offset reaches the log in the trailer of a user chunk, in a
+// delta chunk, in the snapshot that starts a segment, or in the barrier that starts an
+// epoch. A follower keeps a copy of its leader's pending offsets, so that they survive
+// an election (F5).
+type pacing struct {
+	core      *core
+	retention *retention
+	stores    *stores
+
+	pending  *tracking.Pending
+	pacer    *tracking.Pacer // nil unless the replica leads
+	urgent   bool            // the pending offsets must not wait for a user chunk
+	lastUser chunk.Timestamp // steady time of this leader's last user chunk
+
+	evictions         uint64 // the count at the last call of Config.Evicted
+	evictionsReported time.Time
+
+	// These buffers are reused between calls.
+	stored  []storedOffset
+	updates []tracking.Update
+	trailer []byte
+}
+
+// trailerWait is how many milliseconds after a user chunk the pending offsets wait for
+// the next one, because a trailer costs less than a chunk of their own. Every user
+// chunk consults the pacer, so a flow of messages cannot hide a deadline.
+const trailerWait = 250
+
+// inherit merges the pending offsets from the election's reports into this replica's (F5).
+func (p *pacing) inherit(left *protocol.Inheritance) {
+	if left == nil {
+		return
+	}
+	for _, encoded := range left.Pending {
+		if updates, ok := p.decode(nil, encoded); ok {
+			p.pending.Merge(updates)
+		}
+	}
+}
+
+// decode reads pending offsets from another node. Malformed ones are counted and
+// dropped, which loses no more than a leader's crash may lose.
+func (p *pacing) decode(dst []tracking.Update, encoded []byte) ([]tracking.Update, bool) {
+	updates, err := tracking.DecodeUpdates(dst, encoded, p.core.stream.Settings.offsetsMax())
+	if err != nil {
+		p.core.counters.malformed.Add(1)
+	}
+	return updates, err == nil
+}
+
+// lead writes a new leader's barrier with the inherited offsets (A6, F5), and starts
+// accepting offsets. It returns false if the run is over.
+func (p *pacing) lead() bool {
+	c := p.core
+	if c.failed != nil {
+		return false
+	}
+	c.stamp = max(c.stamp, c.run.log.LastTimestamp()) // the last leader's clock may have been ahead
+	updates := p.pending.ForBarrier(c.run.log.Tracking(), c.run.protocol.Tail())
+	p.pending.Lead(c.epoch)
+	p.lastUser = c.steady - trailerWait
+	p.pacer = tracking.NewPacer(c.stream.Settings.Pacing, p.pending, c.steady)
+	p.trailer = tracking.EncodeBarrier(p.trailer[:0], updates)
+	if _, ok := c.appendControl(chunk.Delta, chunk.FlagEpochStart, p.trailer); !ok {
+		return false
+	}
+	p.stores.lead(c.epoch)
+	return true
+}
+
+func (p *pacing) stepDown() {
+	p.stores.lead(0)
+	p.pacer = nil
+}
+
+// accepts reports whether stored offsets may change now.
+func (p *pacing) accepts() bool { return p.core.leads() && p.pacer != nil }
+
+// takeStores passes the offsets that clients have stored to the pacer.
+func (p *pacing) takeStores() {
+	c := p.core
+	if !p.accepts() {
+		return
+	}
+	p.stored = p.stores.take(p.stored[:0], c.now, 2*c.stream.Settings.offsetsMax())
+	state := c.run.log.Tracking()
+	before := p.pending.Version()
+	for _, s := range p.stored {
+		if p.pacer.Store(state, s.reference, s.offset, c.stamp, c.steady) == tracking.Back {
+			p.urgent = true
+		}
+	}
+	if v := p.pending.Version(); v != before {
+		c.step(protocol.Input{Kind: protocol.InStored, ID: v})
+	}
+}
+
+// change applies an operator's change to a stored offset. It returns false if the
+// change's conditions do not hold.
+func (p *pacing) change(c *TrackingChange) bool {
+	state, ref := p.core.run.log.Tracking(), []byte(c.Reference)
+	now, has := p.pending.Reference(state, ref)
+	switch {
+	case has && c.New, !has && c.Forget, c.Before != 0 && (!has || now.Updated >= c.Before):
+		return false
+	case c.Forget:
+		p.pacer.Forget(state, ref, p.core.stamp, p.core.steady)
+	default:
+		p.pacer.Store(state, ref, c.Offset, p.core.stamp, p.core.steady)
+	}
+	p.stores.drop(c.Reference)
+	return true
+}
+
+// lookup returns a reference's pending offset, or else the one in the log.
+func (p *pacing) lookup(reference string) (chunk.Offset, bool, error) {
+	if p.core.run == nil {
+		return 0, false, ErrUnavailable
+	}
+	state := p.core.run.log.Tracking()
+	offset, ok := p.pending.Current(state, []byte(reference))
+	if !ok && !state.Known() {
+		return 0, false, ErrTrackingUnknown
+	}
+	return offset, ok, nil
+}
+
+// dueInTrailer reports whether the next user chunk should carry the pending offsets.
+func (p *pacing) dueInTrailer() bool {
+	return p.pacer.Decide(p.core.steady, true).Action == tracking.Ride
+}
+
+// userTrailer encodes the trailer of a user chunk: the publishers' sequences and, if
+// they are due, up to room bytes of pending offsets.
+func (p *pacing) userTrailer(sequences []tracking.SequenceUpdate, room int) (trailer []byte, offsetBytes int) {
+	p.updates = p.updates[:0]
+	if p.dueInTrailer() {
+		p.updates = p.pending.Take(p.updates, room)
+	}
+	p.trailer = p.core.run.log.Tracking().EncodeTrailer(p.trailer[:0], false, sequences, nil)
+	sequenceBytes := len(p.trailer)
+	p.trailer = tracking.EncodeDelta(p.trailer, p.updates)
+	return p.trailer, len(p.trailer) - sequenceBytes
+}
+
+// userWritten updates the pacer's budget after a user chunk was appended.
+func (p *pacing) userWritten(userBytes, offsetBytes int) {
+	p.lastUser = p.core.steady
+	p.pacer.UserBytes(p.lastUser, int64(userBytes))
+	if offsetBytes > 0 {
+		p.pacer.Written(p.lastUser, int64(offsetBytes))
+	}
+}
+
+// expedite makes all pending offsets due at once, regardless of the budget.
+func (p *pacing) expedite() {
+	p.pacer.Flush()
+	p.urgent = true
+}
+
+// flush writes all pending offsets now.
+func (p *pacing) flush() {
+	p.expedite()
+	p.writeDelta()
+}
+
+// writeDelta writes the pending offsets in delta chunks if they are due.
+func (p *pacing) writeDelta() {
+	c := p.core
+	if !p.urgent && c.steady < p.lastUser+trailerWait {
+		return
+	}
+	p.urgent = false
+	for c.failed == nil && p.pacer.Decide(c.steady, false).Action == tracking.WriteDelta {
+		if !p.roll(segstore.AppendingDelta) {
+			return
+		}
+		if p.pending.Len() == 0 {
+			return // the new segment's snapshot included them
+		}
+		p.updates = p.pending.Take(p.updates[:0], chunk.TrailerLengthMax)
+		p.trailer = tracking.EncodeDelta(p.trailer[:0], p.updates)
+		length, ok := c.appendControl(chunk.Delta, 0, p.trailer)
+		if !ok {
+			return
+		}
+		p.pacer.Written(c.steady, int64(length))
+	}
+}
+
+// roll starts a new segment if one is due before next is appended. A segment starts
+// with a snapshot of all sequences and offsets, including the pending ones (F1). roll
+// returns false if the run is over.
+func (p *pacing) roll(next segstore.Appending) bool {
+	c, log := p.core, p.core.run.log
+	var offsetBytes int64 // that the next chunk will carry
+	if next == segstore.AppendingDelta || next == segstore.AppendingUser && p.dueInTrailer() {
+		offsetBytes = int64(p.pending.Bytes())
+	}
+	kind := log.ShouldRoll(p.retention.rollTime(), next, offsetBytes)
+	if kind == segstore.RollNone {
+		return true
+	}
+	start := chunk.FlagSegmentStart
+	if kind.StartsUnit() {
+		start |= chunk.FlagUnitStart
+	}
+	parts := log.Tracking().EncodeSnapshot(tracking.SnapshotOptions{
+		Now: c.stamp, Epoch: c.epoch, First: log.First(), Grace: p.retention.grace(),
+	}, p.pending)
+	for i, part := range parts {
+		flags := chunk.Flags(0)
+		if i == 0 {
+			flags |= start | chunk.FlagSnapshotFirst
+		}
+		if i == len(parts)-1 {
+			flags |= chunk.FlagSnapshotLast
+		}
+		if _, ok := c.appendControl(chunk.Snapshot, flags, part); !ok {
+			return false
+		}
+	}
+	p.pending.Clear()
+	p.pacer.Carried(c.steady)
+	p.stores.forget()
+	p.retention.rolled(kind.StartsUnit())
+	c.counters.rolls.Add(1)
+	return true
+}
+
+// since returns the pending offsets above a version, in a buffer that pacing reuses.
+func (p *pacing) since(version uint64) []tracking.Update {
+	p.updates = p.pending.AppendSince(p.updates[:0], version)
+	return p.updates
+}
+
+// hold keeps the leader's pending offsets in a follower's memory (F5). It ignores updates
+// from other epochs, which cannot be this leader's.
+func (p *pacing) hold(out *protocol.Output, encoded []byte) {
+	if out.First {
+		p.pending.Clear()
+	}
+	var ok bool
+	if p.updates, ok = p.decode(p.updates[:0], encoded); !ok {
+		return
+	}
+	for i := range p.updates {
+		if p.updates[i].Epoch == out.Epoch {
+			p.pending.Add(p.updates[i])
+		}
+	}
+}
+
+// observe drops the offsets that a follower holds once a chunk brings them into its log.
+func (p *pacing) observe(c *segstore.Chunk) { p.pending.Observe(&c.Header, c.Header.TrailerOf(c.Head)) }
+
+// scheduleWrite asks for a turn at the time when the pending offsets become due.
+func (p *pacing) scheduleWrite() {
+	c := p.core
+	if p.pacer == nil {
+		return
+	}
+	if d := p.pacer.Decide(c.steady, false); d.Until != tracking.Never {
+		at := max(d.Until, p.lastUser+trailerWait, c.steady+1)
+		c.wakeAt(c.now.Add(time.Duration(at-c.steady) * time.Millisecond))
+	}
+}
+
+// evictionsEvery is the shortest time between two reports of one stream's evictions.
+const evictionsEvery = time.Minute
+
+// updateStats publishes the tracking figures, and reports references that were evicted
+// because the stream has too many.
+func (p *pacing) updateStats() {
+	c := p.core
+	stats := c.run.log.Tracking().Stats()
+	c.counters.setTracking(stats, p.pending, p.pacer, p.stores)
+	evictions := stats.OffsetsEvicted + stats.PublishersEvicted
+	if evictions < p.evictions {
+		p.evictions = 0 // a new run counts from 0
+	}
+	report := c.node.config.Evicted
+	if evictions != p.evictions && report != nil && c.now.Sub(p.evictionsReported) >= evictionsEvery {
+		p.evictions, p.evictionsReported = evictions, c.now
+		report(c.stream.Incarnation, stats)
+	}
+}
+
+// idle reports whether the replica has no offsets to write.
+func (p *pacing) idle() bool { return p.core.epoch == 0 || p.pending.Len() == 0 }
+
+func (p *pacing) releaseBuffers() { p.stored, p.updates, p.trailer = nil, nil, nil }

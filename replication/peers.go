@@ -1,0 +1,270 @@
+package replication
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
+)
+
+// peers exchanges frames with the stream's other replicas.
+type peers struct {
+	core   *core
+	pacing *pacing
+	damage *damage
+
+	// parked are received chunks that wait for disk space. The majority continues without
+	// this follower, which catches up when it has space again.
+	parked []arrival
+	reads  []catchUpRead
+
+	// These buffers are reused for each frame that is sent.
+	frame   Frame
+	encoded []byte
+}
+
+// receive processes frames and link changes in their order of arrival.
+func (p *peers) receive(arrivals []arrival) {
+	for len(p.parked) > 0 && !p.core.node.disk.full() {
+		p.receiveFrame(&p.parked[0])
+		p.releaseParked(&p.parked[0])
+		if p.parked = p.parked[1:]; len(p.parked) == 0 {
+			p.parked = nil // a full disk is rare, so the memory is not kept
+		}
+	}
+	for i := range arrivals {
+		switch a := &arrivals[i]; {
+		case a.kind == arrivalUp:
+			p.core.step(protocol.Input{Kind: protocol.InConnected, Peer: a.peer})
+		case a.kind == arrivalDown:
+			p.dropParked(a.peer)
+			p.core.step(protocol.Input{Kind: protocol.InDisconnected, Peer: a.peer})
+		case p.mustPark(a):
+			p.park(a)
+		default:
+			if a.Message.Kind == protocol.MsgHello {
+				p.dropParked(a.peer)
+			}
+			p.receiveFrame(a)
+			a.release()
+		}
+	}
+}
+
+// receiveFrame passes one message to the protocol.
+func (p *peers) receiveFrame(a *arrival) {
+	if p.core.failed != nil {
+		return
+	}
+	received := payload{chunk: a.Chunk, pending: a.Pending, received: true}
+	if a.Message.Kind == protocol.MsgChunk {
+		a.Message.Chunk = p.verify(received.chunk)
+	}
+	p.core.stepWith(protocol.Input{Kind: protocol.InMessage, Peer: a.peer, Message: &a.Message}, received)
+	if a.Message.Kind == protocol.MsgHello {
+		p.damage.dropIfLed()
+	}
+}
+
+// verify checks a received chunk and describes it for the protocol. A bad chunk gets the
+// zero description, which continues no log. The check must precede the write: a malformed
+// trailer or a decreasing timestamp would end the run once it was in the file.
+func (p *peers) verify(c *segstore.Chunk) protocol.Chunk {
+	if c == nil {
+		return protocol.Chunk{}
+	}
+	h, err := chunk.Verify(p.core.stream.Incarnation, c.Head, c.Data)
+	if run := p.core.run; err == nil && run != nil {
+		if err = run.log.Tracking().Check(&h, h.TrailerOf(c.Head)); err == nil && h.Timestamp < run.log.LastTimestamp() {
+			err = errTimeGoesBack
+		}
+	}
+	if err != nil {
+		p.core.counters.malformed.Add(1)
+		return protocol.Chunk{}
+	}
+	c.Header = h
+	return protocol.ChunkOf(&h)
+}
+
+var errTimeGoesBack = errors.New("a chunk is older than the one before")
+
+// mustPark reports whether a frame must wait for disk space. A user chunk waits while
+// the disk is full, and later chunks wait behind it. Other messages pass, because a new
+// log start may free space.
+func (p *peers) mustPark(a *arrival) bool {
+	if a.Message.Kind != protocol.MsgChunk || a.Chunk == nil {
+		return false
+	}
+	return len(p.parked) > 0 || len(a.Chunk.Data) > 0 && p.core.node.disk.full()
+}
+
+// parkedBytesMax bounds the parked chunks of a whole node. Further chunks are dropped.
+// The gap ends the session at the next chunk, and a new session resends them.
+const parkedBytesMax = 64 << 20
+
+// park keeps a frame for later. It returns the link credit at once, so that the leader's
+// other messages still arrive. The leader's own window bounds the chunks.
+func (p *peers) park(a *arrival) {
+	if a.Taken != nil {
+		a.Taken(a.Credit)
+		a.Taken = nil
+	}
+	if p.core.node.parked.Add(bytesOf(a.Chunk)) > parkedBytesMax {
+		p.releaseParked(a)
+		return
+	}
+	p.parked = append(p.parked, *a)
+	a.Frame = Frame{}
+}
+
+func (p *peers) releaseParked(a *arrival) {
+	p.core.node.parked.Add(-bytesOf(a.Chunk))
+	a.release()
+}
+
+func bytesOf(c *segstore.Chunk) int64 { return int64(len(c.Head) + len(c.Data)) }
+
+// dropParked discards the parked chunks of a peer whose session is over. The peer ""
+// stands for all peers.
+func (p *peers) dropParked(peer protocol.NodeID) {
+	kept := p.parked[:0]
+	for i := range p.parked {
+		if peer != "" && p.parked[i].peer != peer {
+			kept = append(kept, p.parked[i])
+			continue
+		}
+		p.releaseParked(&p.parked[i])
+	}
+	clear(p.parked[len(kept):])
+	if p.parked = kept; len(kept) == 0 {
+		p.parked = nil
+	}
+}
+
+// send gives a message to the transport. A MsgChunk carries c.
+func (p *peers) send(out *protocol.Output, c *segstore.Chunk) {
+	transport := p.core.node.config.Transport
+	if transport == nil {
+		return
+	}
+	f := &p.frame
+	*f = Frame{Stream: p.core.stream.Incarnation, Message: out.Message}
+	if out.Message.Kind == protocol.MsgPending {
+		p.sendPending(out.Peer, f)
+		return
+	}
+	if out.Message.Kind == protocol.MsgChunk {
+		f.Chunk = c
+	}
+	transport.Send(out.Peer, f)
+	f.Chunk = nil
+}
+
+// pendingBytesMax bounds one frame of pending offsets.
+const pendingBytesMax = 1 << 20
+
+// sendPending sends all pending offsets above the message's version, in as many frames
+// as needed. A leader's crash would lose any that were left out, however old they are.
+func (p *peers) sendPending(to protocol.NodeID, f *Frame) {
+	since := f.Message.ID
+	if f.Message.First {
+		since = 0
+	}
+	for rest := p.pacing.since(since); ; f.Message.First = false {
+		n := tracking.UpdatesWithin(rest, pendingBytesMax)
+		p.encoded = tracking.EncodeUpdates(p.encoded[:0], rest[:n], pendingBytesMax)
+		f.Pending = p.encoded
+		p.core.node.config.Transport.Send(to, f)
+		if rest = rest[n:]; len(rest) == 0 {
+			return
+		}
+	}
+}
+
+// catchUpRead is a range of chunks that a follower lacks.
+type catchUpRead struct {
+	peer  protocol.NodeID
+	id    uint64
+	lsn   chunk.LSN
+	limit chunk.LSN
+	bytes int64
+}
+
+// A turn reads at most this much for one follower, so that a follower that catches up
+// does not delay publishers.
+const (
+	readBytesMax  = 1 << 20
+	readChunksMax = 256
+)
+
+func (p *peers) queueRead(out *protocol.Output) {
+	p.reads = append(p.reads, catchUpRead{out.Peer, out.ID, out.LSN, out.Limit, out.Bytes})
+}
+
+func (p *peers) dropReads() { p.reads = p.reads[:0] }
+
+// idle reports whether no follower waits for a read.
+func (p *peers) idle() bool { return len(p.reads) == 0 }
+
+// serveReads sends followers the chunks that they lack, from the cache or the files.
+func (p *peers) serveReads() {
+	if !p.core.healthy() {
+		p.dropReads()
+		return
+	}
+	// A read may queue more reads, which wait for the next turn. Stepping down drops all.
+	for n := len(p.reads); n > 0 && len(p.reads) > 0; n-- {
+		want := p.reads[0]
+		p.reads = slices.Delete(p.reads, 0, 1)
+		p.serveRead(want)
+	}
+	if len(p.reads) > 0 {
+		p.core.inbox.wake()
+	}
+}
+
+func (p *peers) serveRead(want catchUpRead) {
+	c := p.core
+	reader := c.run.log.AttachLSN(want.lsn)
+	defer reader.Close()
+	last, bytes := want.lsn-1, int64(0)
+	for range readChunksMax {
+		view, ok, err := reader.Next(want.limit)
+		if err != nil {
+			c.counters.fail(err) // the leader ends the session and starts a new one
+		}
+		if !ok || err != nil {
+			break
+		}
+		read := view.Chunk()
+		in := protocol.Input{
+			Kind: protocol.InRead, Peer: want.peer, ID: want.id, Chunk: protocol.ChunkOf(&view.Header),
+		}
+		if view.Header.LSN > last+1 {
+			in.Segments = p.segmentsBetween(last, view.Header.LSN)
+		}
+		last = view.Header.LSN
+		bytes += int64(view.Header.Length())
+		view.Release()
+		c.stepWith(in, payload{chunk: read})
+		read.Release()
+		if bytes >= min(want.bytes, readBytesMax) || c.run == nil {
+			break
+		}
+	}
+	c.step(protocol.Input{Kind: protocol.InReadEnd, Peer: want.peer, ID: want.id})
+}
+
+// segmentsBetween lists the segments that begin between two chunks (C5).
+func (p *peers) segmentsBetween(after, before chunk.LSN) (marks []protocol.SegmentMark) {
+	for _, s := range p.core.run.log.Segments() {
+		if s.FirstLSN > after && s.FirstLSN < before {
+			marks = append(marks, protocol.SegmentMark{LSN: s.FirstLSN, Unit: s.UnitStart})
+		}
+	}
+	return marks
+}

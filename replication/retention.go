@@ -1,0 +1,221 @@
+package replication
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// retention deletes old messages by moving the log start. It runs after a roll, at an
+// interval, when settings change and when the disk is low. The leader decides and tells
+// the protocol the new log start. Followers move theirs to it as soon as E3 allows.
+type retention struct {
+	core    *core
+	limited atomic.Bool // the stream has a size or age limit; any goroutine may read this
+
+	due         bool      // check the limits at the end of this turn
+	rollCheck   bool      // check whether age or damage calls for a new segment
+	leaderStart chunk.LSN // the log start that the protocol asks for, or 0
+	snapshot    chunk.LSN // the end of the newest snapshot, until it is committed
+	queries     []retentionQuery
+
+	// A node with a wrong clock may have written a timestamp in the future. Timestamps
+	// never decrease, so all later messages repeat it until that time comes. Meanwhile
+	// these two fields measure age by the steady clock.
+	sightings segstore.Sightings // when the log reached which LSN
+	unitBegan chunk.Timestamp    // when the newest unit began, or 0 if unknown
+}
+
+// request makes this turn check the limits and the age of the open segment.
+func (r *retention) request() { r.due, r.rollCheck = true, true }
+
+// takeRollCheck returns and clears rollCheck.
+func (r *retention) takeRollCheck() (wanted bool) {
+	wanted, r.rollCheck = r.rollCheck, false
+	return wanted
+}
+
+// follow makes this turn move the log start towards the leader's.
+func (r *retention) follow(start chunk.LSN) { r.leaderStart = start }
+
+// rolled records that the log now ends with the snapshot of a new segment.
+func (r *retention) rolled(startsUnit bool) {
+	r.snapshot = r.core.run.protocol.Tail().LSN
+	if startsUnit {
+		r.unitBegan = r.core.steady
+	}
+}
+
+// committed makes retention due once the newest snapshot is committed, because the
+// segments before it may then be deleted (E3).
+func (r *retention) committed(lsn chunk.LSN) {
+	if r.snapshot != 0 && r.snapshot <= lsn {
+		r.snapshot, r.due = 0, true
+	}
+}
+
+// apply deletes what is due and answers this turn's queries.
+func (r *retention) apply() {
+	c, queries, due := r.core, r.queries, r.due
+	r.queries, r.due = nil, false
+	if !c.healthy() {
+		r.leaderStart = 0
+		for _, q := range queries {
+			q.answer(nil, ErrUnavailable)
+		}
+		return
+	}
+	for i := range queries {
+		queries[i].report = r.describe(queries[i].query)
+	}
+	if due {
+		c.run.log.RetryRemovals()
+		if age := c.stream.Settings.RetainAge; age > 0 && r.logInFuture() {
+			r.sightings.See(int64(c.steady), c.run.log.Commit(), age.Milliseconds())
+		}
+	}
+	if due && c.epoch != 0 || r.leaderStart != 0 {
+		r.moveStart()
+	}
+	for _, q := range queries {
+		if q.query.Run && c.epoch == 0 {
+			q.answer(nil, ErrNotLeader)
+			continue
+		}
+		q.report.First = c.run.log.First()
+		q.answer(q.report, nil)
+	}
+}
+
+// moveStart advances the log start as far as the protocol or the limits ask and E3
+// allows, and tells the protocol.
+func (r *retention) moveStart() {
+	c := r.core
+	log, s := c.run.log, &c.stream.Settings
+	before := log.LogStart().LSN
+	var err error
+	if r.leaderStart != 0 {
+		err = log.RaiseLogStart(r.leaderStart)
+		r.leaderStart = 0 // the protocol asks again when a snapshot is committed
+	}
+	if err == nil && s.retains() && c.epoch != 0 {
+		now, _ := c.node.time.TimeForAge(s.RetainAge, c.now)
+		_, err = log.Retention(r.policy(s), now)
+	}
+	if err != nil {
+		c.counters.fail(err)
+	}
+	if log.LogStart().LSN != before {
+		c.counters.retained.Add(1)
+		start := logStart(log)
+		c.step(protocol.Input{Kind: protocol.InLogStart, Start: &start})
+	}
+}
+
+func (r *retention) policy(s *Settings) segstore.Policy {
+	age := s.RetainAge.Milliseconds()
+	return segstore.Policy{BytesMax: s.RetainBytes, AgeMax: age, Aged: r.sightings.Older(int64(r.core.steady), age)}
+}
+
+// logInFuture reports whether the log's newest timestamp is ahead of the cluster time.
+func (r *retention) logInFuture() bool {
+	c := r.core
+	return c.run.log.LastTimestamp() > c.node.time.Time(c.now)+segstore.ClockSlack
+}
+
+// rollTime returns the time against which the age of the newest unit is checked.
+func (r *retention) rollTime() time.Time {
+	c := r.core
+	ageMax := c.stream.Settings.Log.MaxAge
+	if ageMax <= 0 {
+		return c.now
+	}
+	if !r.logInFuture() {
+		now, _ := c.node.time.TimeForAge(ageMax/4, c.now)
+		return time.UnixMilli(int64(now))
+	}
+	if r.unitBegan == 0 {
+		r.unitBegan = c.steady
+	}
+	return time.UnixMilli(int64(c.run.log.LastTimestamp() + c.steady - r.unitBegan))
+}
+
+// grace returns how many milliseconds a stored offset that points below the log start
+// is kept, counted back from this turn's timestamp.
+func (r *retention) grace() int64 {
+	grace := r.core.stream.Settings.grace()
+	if grace == 0 {
+		return 0
+	}
+	now, known := r.core.node.time.TimeForAge(time.Duration(grace)*time.Millisecond, r.core.now)
+	if !known {
+		return int64(r.core.stamp) // reaches back to 1970, so no offset expires
+	}
+	return grace + int64(r.core.stamp-now)
+}
+
+// RetentionQuery asks which messages retention would delete.
+type RetentionQuery struct {
+	// Bytes and Age, if set, replace the stream's limits in the report. Zero means no limit.
+	Bytes *int64
+	Age   *time.Duration
+	// Run also applies retention now, always with the stream's own limits.
+	Run bool
+}
+
+// RetentionReport answers a RetentionQuery.
+type RetentionReport struct {
+	Leads bool // this replica is the leader, so it decides on retention
+	Bytes int64
+	Age   time.Duration
+	Units []segstore.Unit // the units before the run
+	First chunk.Offset    // the log's first offset after the run
+	Now   time.Time       // the cluster time
+	// Doubted means that this machine's clock disagrees with Now, or that the time is
+	// still unknown and nothing expires by age.
+	Doubted bool
+	Next    time.Time // when retention runs next at the latest
+}
+
+// retentionQuery is a query that waits for the end of the turn.
+type retentionQuery struct {
+	query  RetentionQuery
+	answer func(*RetentionReport, error)
+	report *RetentionReport
+}
+
+// Retention answers a query from a turn.
+//
+// Errors: ErrNotLeader for a Run, ErrUnavailable, ErrClosed.
+func (r *Replica) Retention(q RetentionQuery, answer func(*RetentionReport, error)) {
+	r.inbox.call(func(err error) {
+		if err != nil {
+			answer(nil, err)
+			return
+		}
+		r.retention.queries = append(r.retention.queries, retentionQuery{query: q, answer: answer})
+		if q.Run && r.core.epoch != 0 {
+			r.retention.request()
+		}
+	})
+}
+
+// describe reports on the log as it is before this turn deletes anything.
+func (r *retention) describe(q RetentionQuery) *RetentionReport {
+	c, s := r.core, r.core.stream.Settings
+	if q.Bytes != nil {
+		s.RetainBytes = *q.Bytes
+	}
+	if q.Age != nil {
+		s.RetainAge = *q.Age
+	}
+	judged, known := c.node.time.TimeForAge(s.RetainAge, c.now)
+	now := time.UnixMilli(int64(c.node.time.Time(c.now)))
+	return &RetentionReport{
+		Leads: c.epoch != 0, Bytes: s.RetainBytes, Age: s.RetainAge, Units: c.run.log.Units(r.policy(&s), judged),
+		Now: now, Doubted: !known || c.now.Sub(now).Abs() > 2*segstore.ClockSlack*time.Millisecond, Next: c.node.nextSweep(),
+	}
+}

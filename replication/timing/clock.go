@@ -1,0 +1,28 @@
+package timing
+
+import "time"
+
+// Clock is the source of time. Tests replace it.
+type Clock interface {
+	Now() time.Time
+	// AfterFunc calls f on its own goroutine after d. stop cancels the call and reports
+	// whether it was in time.
+	AfterFunc(d time.Duration, f func()) (stop func() bool)
+}
+
+// SteadyClock is a Clock with a separate monotonic reading. For other clocks the Keeper
+// uses differences of Now, which are monotonic for the system clock.
+type SteadyClock interface {
+	Clock
+	// Steady returns the time since a fixed moment.
+	Steady() time.Duration
+}
+
+// SystemClock is the machine's clock.
+type SystemClock struct{}
+
+func (SystemClock) Now() time.Time { return time.Now() }
+
+func (SystemClock) AfterFunc(d time.Duration, f func()) func() bool {
+	return time.AfterFunc(d, f).Stop
+}

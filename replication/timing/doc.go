@@ -1,0 +1,8 @@
+// Package timing answers: what time is it for a node's replicas, and when must each wake?
+//
+// Clock is the source of time, which tests and the simulator replace. Keeper turns its
+// readings into the cluster time. Timers serves the deadlines of all replicas with one
+// system timer.
+//
+// The rules that decide between clocks that disagree are in segstore/plan.
+package timing

@@ -1,0 +1,122 @@
+package timing
+
+import (
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// A Keeper compares the clocks every compareEvery, and more often until it knows the
+// time. A clock that is set takes effect at the next comparison.
+const (
+	compareEvery      = time.Second
+	compareEveryFirst = 20 * time.Millisecond
+)
+
+// Keeper keeps the cluster time for one node. Timestamps and ages follow the clocks
+// of all members, so one wrong clock cannot expire messages. Methods take now, a
+// recent reading of the local clock, which saves reading it again.
+type Keeper struct {
+	clock   Clock
+	started time.Time
+	clocks  func() segstore.Clocks
+	changed func(change segstore.TimeChange, by time.Duration)
+
+	mu     sync.Mutex // guards the fields below
+	keeper segstore.Timekeeper
+	due    time.Duration // steady time of the next comparison
+	slept  time.Duration // how long the machine had been suspended at the last one
+}
+
+// NewKeeper returns a Keeper that reads the members' clocks from clocks and reports
+// jumps and disagreements to changed. Both may be nil; neither may block.
+func NewKeeper(clock Clock, clocks func() segstore.Clocks, changed func(segstore.TimeChange, time.Duration)) *Keeper {
+	k := &Keeper{clock: clock, started: clock.Now(), clocks: clocks, changed: changed}
+	k.compare(k.started)
+	return k
+}
+
+// Steady returns the time since a fixed moment. Setting the clock does not affect it.
+func (k *Keeper) Steady(now time.Time) time.Duration {
+	if c, ok := k.clock.(SteadyClock); ok {
+		return c.Steady()
+	}
+	return now.Sub(k.started)
+}
+
+// compare compares the clocks if that is due. It returns the steady time in
+// milliseconds, including the time for which the machine was suspended.
+func (k *Keeper) compare(now time.Time) (steady int64) {
+	passed := k.Steady(now)
+	k.mu.Lock()
+	steady, due := (passed + k.slept).Milliseconds(), passed >= k.due
+	if due {
+		k.due = passed + compareEveryFirst
+		if k.keeper.Settled() {
+			k.due = passed + compareEvery
+		}
+	}
+	k.mu.Unlock()
+	if !due {
+		return steady
+	}
+	clocks := segstore.Clocks{Members: 1}
+	if k.clocks != nil {
+		clocks = k.clocks()
+	}
+	k.mu.Lock()
+	if _, real := k.clock.(SystemClock); real {
+		k.slept = suspended()
+	}
+	steady = (passed + k.slept).Milliseconds()
+	change, by := k.keeper.Look(chunk.Timestamp(now.UnixMilli()), steady, clocks)
+	k.mu.Unlock()
+	if change != segstore.TimeGoesOn && k.changed != nil {
+		k.changed(change, time.Duration(by)*time.Millisecond)
+	}
+	return steady
+}
+
+// Time returns the cluster time.
+func (k *Keeper) Time(now time.Time) chunk.Timestamp {
+	steady := k.compare(now)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.keeper.Now(steady)
+}
+
+// TimeForAge returns the time against which a maximum age is checked. It returns false
+// while the time is too uncertain for anything to expire.
+func (k *Keeper) TimeForAge(age time.Duration, now time.Time) (chunk.Timestamp, bool) {
+	steady := k.compare(now)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.keeper.ForAge(age.Milliseconds(), steady)
+}
+
+// Found records the newest timestamp of a log that was just opened.
+func (k *Keeper) Found(newest chunk.Timestamp) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.keeper.Found(newest)
+}
+
+// Announcement returns the clock and cluster time that this node reports to others.
+func (k *Keeper) Announcement(now time.Time) segstore.OtherClock {
+	steady := k.compare(now)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.keeper.Told(chunk.Timestamp(now.UnixMilli()), steady)
+}
+
+// Majority returns the time that most members' clocks show, or false if too few
+// clocks are known.
+func (k *Keeper) Majority(now time.Time) (time.Time, bool) {
+	steady := k.compare(now)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	most, known := k.keeper.Most(steady)
+	return time.UnixMilli(int64(most)), known
+}
