@@ -7,15 +7,13 @@ import (
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
-	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// transport joins the replicas with the links: frames go both ways, a chunk's
-// bytes by their count alone. Replicas run before there are links; whom they
-// ask for is connected once there are.
+// transport connects the replicas to the links. Replicas start before the links exist,
+// so it remembers the nodes that they ask for and connects to them later.
 //
-// It is all of link.Handler but Serve.
+// It implements all of link.Handler except Serve.
 type transport struct {
 	// replicas and standing are set before anything is called.
 	replicas *replication.Node
@@ -27,7 +25,7 @@ type transport struct {
 	wanted []protocol.NodeID
 }
 
-// open has frames pass from now on.
+// open starts passing frames.
 func (t *transport) open(links *link.Links) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -44,7 +42,7 @@ func (t *transport) opened() *link.Links {
 	return t.links
 }
 
-// Connect is replication.Transport's.
+// Connect implements replication.Transport.
 func (t *transport) Connect(to protocol.NodeID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -56,21 +54,13 @@ func (t *transport) Connect(to protocol.NodeID) {
 	}
 }
 
-// Send is replication.Transport's. The link takes its own count of the chunk
-// and copies Pending.
-func (t *transport) Send(to protocol.NodeID, f *replication.Frame) {
-	links := t.opened()
-	if links == nil {
-		return
+// Send implements replication.Transport.
+func (t *transport) Send(to protocol.NodeID, f *link.Frame) {
+	if links := t.opened(); links != nil {
+		links.Send(to, f)
 	}
-	out := link.Frame{Stream: f.Stream, Message: f.Message, Pending: f.Pending}
-	if f.Chunk != nil {
-		out.Head, out.Data, out.Held = f.Chunk.Head, f.Chunk.Data, f.Chunk
-	}
-	links.Send(to, &out)
 }
 
-// Up, Down, StreamUp and StreamDown are link.Handler's.
 func (t *transport) Up(peer protocol.NodeID) { t.replicas.LinkUp(peer) }
 
 func (t *transport) Down(peer protocol.NodeID, _ error) { t.replicas.LinkDown(peer) }
@@ -83,27 +73,13 @@ func (t *transport) StreamDown(peer protocol.NodeID, stream chunk.Incarnation) {
 	t.replicas.StreamDown(peer, stream)
 }
 
-// Admit lets in what the metadata and this node's promises allow.
+// Admit accepts the frames that the metadata and this node's promises allow.
 func (t *transport) Admit(peer protocol.NodeID, f *link.Frame) error {
 	return link.Judge(t.standing(f.Stream, peer), peer, f)
 }
 
-// Buffer gives a chunk of the store's pools, where it stays: a follower appends
-// it and its readers deliver it.
 func (t *transport) Buffer(headBytes, dataBytes int) (head, data []byte, held link.Held) {
-	c := segstore.NewChunk(dataBytes)
-	c.Head = slices.Grow(c.Head[:0], headBytes)[:headBytes]
-	c.Data = slices.Grow(c.Data[:0], dataBytes)[:dataBytes]
-	return c.Head, c.Data, c
+	return replication.NewBuffer(headBytes, dataBytes)
 }
 
-// Deliver hands a frame to its replica, with the count of its chunk.
-func (t *transport) Deliver(peer protocol.NodeID, f *link.Frame) {
-	in := replication.Frame{
-		Stream: f.Stream, Message: f.Message, Pending: f.Pending, Taken: f.Taken, Credit: f.Credit(),
-	}
-	if f.Held != nil {
-		in.Chunk = f.Held.(*segstore.Chunk) // Buffer's
-	}
-	t.replicas.Deliver(peer, &in)
-}
+func (t *transport) Deliver(peer protocol.NodeID, f *link.Frame) { t.replicas.Deliver(peer, f) }

@@ -243,7 +243,7 @@ func TestTransport_promiseCountsAtOnce(t *testing.T) {
 		x := segstore.NewChunk(0)
 		x.Head = append(x.Head, make([]byte, chunk.StorageHeaderLength+chunk.ClientHeaderLength)...)
 		send(from, to, &replication.Frame{
-			Stream: stream, Chunk: x,
+			Stream: stream, Head: x.Head, Held: x,
 			Message: protocol.Message{Kind: protocol.MsgChunk, Epoch: epoch, Session: 1},
 		})
 		x.Release()

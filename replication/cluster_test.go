@@ -43,10 +43,10 @@ func (w wire) Send(to protocol.NodeID, f *Frame) {
 	}
 	g := *f
 	g.Pending = slices.Clone(f.Pending)
-	if f.Chunk != nil {
-		g.Chunk = segstore.NewChunk(len(f.Chunk.Data))
-		g.Chunk.Head = append(g.Chunk.Head, f.Chunk.Head...)
-		g.Chunk.Data = append(g.Chunk.Data, f.Chunk.Data...)
+	if f.Held != nil {
+		g.Head, g.Data, g.Held = NewBuffer(len(f.Head), len(f.Data))
+		copy(g.Head, f.Head)
+		copy(g.Data, f.Data)
 	}
 	w.nodes[to].node.Deliver(w.from, &g)
 }
@@ -325,7 +325,7 @@ func TestCluster_damagedOnTheWay(t *testing.T) {
 	bad := segstore.NewChunk(0)
 	bad.Head = append(bad.Head, make([]byte, chunk.StorageHeaderLength+chunk.ClientHeaderLength)...)
 	c.nodes["n3"].node.Deliver("n1", &Frame{
-		Stream: streamUnderTest, Chunk: bad,
+		Stream: streamUnderTest, Head: bad.Head, Held: bad,
 		Message: protocol.Message{Kind: protocol.MsgChunk, Epoch: 1, Session: session, Chunk: protocol.Chunk{LSN: 3}},
 	})
 	l.publish(p, message{id: 2, body: "b"})
@@ -366,7 +366,7 @@ func TestCluster_creditGoesBack(t *testing.T) {
 		taken := make(chan int, 2)
 		c.nodes["n3"].node.Deliver("n1", &Frame{
 			Stream: stream, Message: protocol.Message{Kind: protocol.MsgPending, Epoch: 1, Session: 99},
-			Taken: func(n int) { taken <- n }, Credit: 7,
+			Taken: func(n int) { taken <- n }, Pending: make([]byte, 7),
 		})
 		if n := <-taken; n != 7 || len(taken) > 0 {
 			t.Errorf("stream %v: %d taken", stream, n)

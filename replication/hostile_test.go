@@ -126,8 +126,9 @@ func TestHostile_leadersChunks(t *testing.T) {
 		before := n3.replica.Stats()
 		leader, _ := l.replica.core.run.protocol.Leading()
 		session := leader.Peers()[1].Session()
+		forged := r.make(newForger(n3))
 		n3.node.Deliver("n1", &Frame{
-			Stream: streamUnderTest, Chunk: r.make(newForger(n3)),
+			Stream: streamUnderTest, Head: forged.Head, Data: forged.Data, Held: forged,
 			Message: protocol.Message{Kind: protocol.MsgChunk, Epoch: 2, Session: session},
 		})
 		n3.turn(func() {}) // links are heard before it

@@ -257,7 +257,7 @@ func (l *lifecycle) finishClose(err error) {
 		late.events[i].refuse(ErrClosed)
 	}
 	for i := range late.arrivals {
-		late.arrivals[i].release()
+		late.arrivals[i].Release()
 	}
 	r.peers.dropParked("")
 	for _, done := range l.onClosed {

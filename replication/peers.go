@@ -49,7 +49,7 @@ func (p *peers) receive(arrivals []arrival) {
 				p.dropParked(a.peer)
 			}
 			p.receiveFrame(a)
-			a.release()
+			a.Release()
 		}
 	}
 }
@@ -59,8 +59,9 @@ func (p *peers) receiveFrame(a *arrival) {
 	if p.core.failed != nil {
 		return
 	}
-	received := payload{chunk: a.Chunk, pending: a.Pending, received: true}
+	received := payload{pending: a.Pending, received: true}
 	if a.Message.Kind == protocol.MsgChunk {
+		received.chunk, _ = a.Held.(*segstore.Chunk) // from NewBuffer
 		a.Message.Chunk = p.verify(received.chunk)
 	}
 	p.core.stepWith(protocol.Input{Kind: protocol.InMessage, Peer: a.peer, Message: &a.Message}, received)
@@ -96,10 +97,10 @@ var errTimeGoesBack = errors.New("a chunk is older than the one before")
 // the disk is full, and later chunks wait behind it. Other messages pass, because a new
 // log start may free space.
 func (p *peers) mustPark(a *arrival) bool {
-	if a.Message.Kind != protocol.MsgChunk || a.Chunk == nil {
+	if a.Message.Kind != protocol.MsgChunk || a.Held == nil {
 		return false
 	}
-	return len(p.parked) > 0 || len(a.Chunk.Data) > 0 && p.core.node.disk.full()
+	return len(p.parked) > 0 || len(a.Data) > 0 && p.core.node.disk.full()
 }
 
 // parkedBytesMax bounds the parked chunks of a whole node. Further chunks are dropped.
@@ -109,11 +110,8 @@ const parkedBytesMax = 64 << 20
 // park keeps a frame for later. It returns the link credit at once, so that the leader's
 // other messages still arrive. The leader's own window bounds the chunks.
 func (p *peers) park(a *arrival) {
-	if a.Taken != nil {
-		a.Taken(a.Credit)
-		a.Taken = nil
-	}
-	if p.core.node.parked.Add(bytesOf(a.Chunk)) > parkedBytesMax {
+	a.ReturnCredit()
+	if p.core.node.parked.Add(int64(a.Credit())) > parkedBytesMax {
 		p.releaseParked(a)
 		return
 	}
@@ -122,11 +120,9 @@ func (p *peers) park(a *arrival) {
 }
 
 func (p *peers) releaseParked(a *arrival) {
-	p.core.node.parked.Add(-bytesOf(a.Chunk))
-	a.release()
+	p.core.node.parked.Add(-int64(a.Credit()))
+	a.Release()
 }
-
-func bytesOf(c *segstore.Chunk) int64 { return int64(len(c.Head) + len(c.Data)) }
 
 // dropParked discards the parked chunks of a peer whose session is over. The peer ""
 // stands for all peers.
@@ -158,10 +154,10 @@ func (p *peers) send(out *protocol.Output, c *segstore.Chunk) {
 		return
 	}
 	if out.Message.Kind == protocol.MsgChunk {
-		f.Chunk = c
+		f.Head, f.Data, f.Held = c.Head, c.Data, c
 	}
 	transport.Send(out.Peer, f)
-	f.Chunk = nil
+	f.Head, f.Data, f.Held = nil, nil, nil
 }
 
 // pendingBytesMax bounds one frame of pending offsets.

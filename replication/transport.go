@@ -1,6 +1,9 @@
 package replication
 
 import (
+	"slices"
+
+	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -20,20 +23,18 @@ type Transport interface {
 	Send(to protocol.NodeID, f *Frame)
 }
 
-// Frame is one message between two replicas of a stream, with what rides beside.
-type Frame struct {
-	Stream  chunk.Incarnation
-	Message protocol.Message
-	// Chunk goes with MsgChunk. The sender's bytes never change; those that are
-	// delivered belong to the receiver alone, which writes its own synced LSN
-	// into them.
-	Chunk *segstore.Chunk
-	// Pending are encoded pending updates, with MsgPending.
-	Pending []byte
-	// Taken, if not nil, is called once with Credit when a delivered frame has
-	// been dealt with: the sender may send so many bytes more of the stream.
-	Taken  func(credit int)
-	Credit int
+// Frame is one message between two replicas of a stream. Replicas and links share the
+// type, so a frame needs no conversion. In a delivered frame, Head, Data and Held must
+// come from NewBuffer. The receiver owns them and writes its own synced LSN into Head.
+type Frame = link.Frame
+
+// NewBuffer returns pooled memory for a chunk that is about to be received. The follower
+// appends this same memory to its log, and its consumers are served from it.
+func NewBuffer(headBytes, dataBytes int) (head, data []byte, held link.Held) {
+	c := segstore.NewChunk(dataBytes)
+	c.Head = slices.Grow(c.Head[:0], headBytes)[:headBytes]
+	c.Data = slices.Grow(c.Data[:0], dataBytes)[:dataBytes]
+	return c.Head, c.Data, c
 }
 
 // arrival is a frame or a change of a link. Both share one queue to keep their order.
@@ -56,18 +57,7 @@ const (
 func (n *Node) Deliver(from protocol.NodeID, f *Frame) {
 	r, ok := n.Replica(f.Stream)
 	if !ok || !r.inbox.postArrival(arrival{arrivalFrame, from, *f}) {
-		f.release()
-	}
-}
-
-func (f *Frame) release() {
-	if f.Chunk != nil {
-		f.Chunk.Release()
-		f.Chunk = nil
-	}
-	if f.Taken != nil {
-		f.Taken(f.Credit)
-		f.Taken = nil
+		f.Release()
 	}
 }
 

@@ -55,7 +55,7 @@ var layers = []layer{
 	{path: "replication/timing", question: "what time is it for the replicas, and when must each wake?",
 		may: []string{"segstore/chunk", "segstore"}, reason: "one clock and one timer serve all replicas, so they know none of them"},
 	{path: "replication", question: "run this node's replicas: one short turn for each event",
-		may:      []string{"segstore/chunk", "tracking", "segstore", "replication/protocol", "replication/timing"},
+		may:      []string{"segstore/chunk", "tracking", "segstore", "replication/protocol", "replication/link", "replication/timing"},
 		reason:   "replicas take assignments as values; where these come from is the business of node",
 		testsMay: []string{"segstore/vfs"}},
 	{path: "node/repair", libraries: "any", question: "how does a replica use the other replicas to stay intact?",

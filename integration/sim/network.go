@@ -6,7 +6,6 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
-	"github.com/millrace/millrace/segstore"
 )
 
 // link joins two nodes while it is up. A frame that gets lost takes the link
@@ -64,7 +63,7 @@ func (t transport) Send(to protocol.NodeID, f *replication.Frame) {
 	m := &g.Message
 	w.log("send", "%s→%s s%d %-8s e%d #%d lsn %d commit %d", n.id, to, w.streamOf(f.Stream).index, m.Kind, m.Epoch, m.Session, max(m.LSN, m.Chunk.LSN), m.Commit)
 	if l.cut[from] || !w.calm && w.chance(w.opts.resetPerMille) {
-		g.drop()
+		g.Release()
 		l.doom()
 		return
 	}
@@ -82,38 +81,28 @@ func (t transport) Send(to protocol.NodeID, f *replication.Frame) {
 	}
 }
 
-// frame is a copy of one on its way.
-type frame struct{ replication.Frame }
-
-func copyFrame(f *replication.Frame) *frame {
-	g := &frame{*f}
+func copyFrame(f *replication.Frame) *replication.Frame {
+	g := *f
 	g.Pending = slices.Clone(f.Pending)
-	if f.Chunk != nil {
-		g.Chunk = segstore.NewChunk(len(f.Chunk.Data))
-		g.Chunk.Head = append(g.Chunk.Head[:0], f.Chunk.Head...)
-		g.Chunk.Data = append(g.Chunk.Data[:0], f.Chunk.Data...)
+	if f.Held != nil {
+		g.Head, g.Data, g.Held = replication.NewBuffer(len(f.Head), len(f.Data))
+		copy(g.Head, f.Head)
+		copy(g.Data, f.Data)
 		g.Message.Chunk = protocol.Chunk{LSN: f.Message.Chunk.LSN} // all else is read from the bytes
 	}
-	return g
-}
-
-func (f *frame) drop() {
-	if f.Chunk != nil {
-		f.Chunk.Release()
-		f.Chunk = nil
-	}
+	return &g
 }
 
 // arrive delivers a frame. One of a broken link is lost, or comes late.
-func (l *link) arrive(number int, from, to *node, f *frame) {
+func (l *link) arrive(number int, from, to *node, f *replication.Frame) {
 	if number != l.number && (l.w.calm || !l.w.chance(l.w.opts.latePerMille)) || !to.up {
-		f.drop()
+		f.Release()
 		return
 	}
 	s := l.w.streamOf(f.Stream)
 	l.w.log("recv", "%s→%s s%d %-8s e%d #%d", from.id, to.id, s.index, f.Message.Kind, f.Message.Epoch, f.Message.Session)
 	l.w.markFrame(from, to, s, &f.Message)
-	to.repl.Deliver(from.id, &f.Frame)
+	to.repl.Deliver(from.id, f)
 }
 
 // markFrame notes frames that say nothing any more.

@@ -35,6 +35,23 @@ type Frame struct {
 // Credit is what the frame costs of its stream's credit, in bytes.
 func (f *Frame) Credit() int { return len(f.Head) + len(f.Data) + len(f.Pending) }
 
+// ReturnCredit calls Taken, once.
+func (f *Frame) ReturnCredit() {
+	if f.Taken != nil {
+		f.Taken(f.Credit())
+		f.Taken = nil
+	}
+}
+
+// Release frees a delivered frame's chunk and returns its credit.
+func (f *Frame) Release() {
+	if f.Held != nil {
+		f.Held.Release()
+	}
+	f.ReturnCredit()
+	f.Head, f.Data, f.Held = nil, nil, nil
+}
+
 // FromLeader tells whether a message is one that a leader sends.
 func FromLeader(k protocol.MessageKind) bool {
 	switch k {
