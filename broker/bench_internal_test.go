@@ -5,6 +5,7 @@ import (
 	"net"
 	"testing"
 
+	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
@@ -39,8 +40,10 @@ func BenchmarkSession_publish(b *testing.B) {
 	defer server.Close()
 	defer client.Close()
 	s := newSession(&Broker{config: config}, server, nil, nil)
-	s.frameMax = config.FrameMax
-	s.publishers[1] = &publisher{session: s, id: 1, tie: &tie{session: s}, handle: &localPublisher{replica: instant{}}}
+	s.handshake.frameMax = config.FrameMax
+	_, leader := instantLeader(b)
+	declared, _ := leader.Declare("", nil)
+	s.publishers.byID[1] = &publisher{session: s, id: 1, use: &streamUse{}, leader: declared}
 	w := &writer{session: s}
 	var build wire.PublishBuilder
 	build.Begin(nil, 1, 1)
@@ -52,17 +55,17 @@ func BenchmarkSession_publish(b *testing.B) {
 	b.SetBytes(messages * size)
 	sent := 0
 	for b.Loop() {
-		if err := s.publish(payload); err != nil {
+		if err := s.publishers.publish(payload); err != nil {
 			b.Fatal(err)
 		}
 		if sent += messages; sent%window == 0 {
 			s.out.take(w)
-			w.settle(w.settled)
-			clear(w.settled)
-			if n := binary.BigEndian.Uint32(w.run[9:]); n != window {
+			w.appendOutcomes(w.outcomes)
+			clear(w.outcomes)
+			if n := binary.BigEndian.Uint32(w.socket.Buf[9:]); n != window {
 				b.Fatalf("confirm of %d ids, want those of the whole window", n)
 			}
-			w.giveBack()
+			w.socket.Buf = w.socket.Buf[:0]
 		}
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/messages, "ns/message")
@@ -81,10 +84,10 @@ func (u unchanged) View() *catalog.State { return u.view }
 func storingSession(tb testing.TB) (*session, []byte) {
 	server, client := net.Pipe()
 	tb.Cleanup(func() { server.Close(); client.Close() })
-	view := catalog.New()
+	view, leader := instantLeader(tb)
 	s := newSession(&Broker{config: Config{}.withDefaults(), directory: unchanged{view: view}}, server, nil, nil)
-	s.state = open
-	s.storing = storing{view: view, stream: "orders", leader: &local{s, instant{}}}
+	s.handshake.state = open
+	s.offsets.view, s.offsets.leader = view, leader
 	return s, wire.Append(nil, &wire.StoreOffset{Reference: "a consumer", Stream: "orders", Offset: 7})[wire.SizeSize:]
 }
 
@@ -92,7 +95,7 @@ func storingSession(tb testing.TB) (*session, []byte) {
 func TestSession_storeOffsetAllocatesNothing(t *testing.T) {
 	s, payload := storingSession(t)
 	n := testing.AllocsPerRun(1000, func() {
-		if err := s.carryOut(payload); err != nil {
+		if err := s.handle(payload); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -106,8 +109,29 @@ func BenchmarkSession_storeOffset(b *testing.B) {
 	s, payload := storingSession(b)
 	b.ReportAllocs()
 	for b.Loop() {
-		if err := s.carryOut(payload); err != nil {
+		if err := s.handle(payload); err != nil {
 			b.Fatal(err)
 		}
 	}
+}
+
+func (instant) Replica(chunk.Incarnation) (Replica, bool) { return instant{}, true }
+
+// instantLeader returns a catalog with the stream "orders", and its leader on this node.
+func instantLeader(tb testing.TB) (*catalog.State, route.Target) {
+	view := catalog.New()
+	do := func(body catalog.Body) { view, _, _ = view.Do(catalog.Command{At: 1, Body: body}) }
+	orders := catalog.NewStream{VHost: "/", Name: "orders", Incarnation: 1}
+	orders.Replicas = append(orders.Replicas, "n1")
+	do(&catalog.PutNode{ID: "n1", Disk: "d"})
+	do(&catalog.CreateVHost{Name: "/"})
+	do(&catalog.CreateStreams{Streams: []catalog.NewStream{orders}})
+	s, _ := view.Incarnation(1)
+	do(&catalog.AssignLeaders{Leaders: []catalog.Assign{{Stream: 1, Epoch: s.Epoch, Node: "n1", Run: 1, ConfigVersion: s.ConfigVersion}}})
+	router := route.New(tb.Context(), route.Config{Node: "n1", Catalog: unchanged{view: view}, Replicas: instant{}})
+	leader, err := router.Leader(nil, "/", "orders")
+	if err != nil {
+		tb.Fatal(err)
+	}
+	return view, leader
 }

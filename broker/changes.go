@@ -1,135 +1,113 @@
 package broker
 
 import (
+	"cmp"
+	"maps"
+	"slices"
 	"sync"
 
+	"github.com/millrace/millrace/broker/wait"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// changeQueue takes the catalog's changes without blocking, for follow.
+// changeQueue buffers the catalog's changes, because Directory.Subscribe must not be blocked.
 type changeQueue struct {
-	mu      sync.Mutex // guards waiting and ended
+	mu      sync.Mutex // guards waiting
 	waiting []catalog.Change
-	ended   bool
 	wake    chan struct{}
 }
-
-func (q *changeQueue) init() { q.wake = make(chan struct{}, 1) }
 
 func (q *changeQueue) put(changes []catalog.Change) {
 	q.mu.Lock()
 	q.waiting = append(q.waiting, changes...)
 	q.mu.Unlock()
-	signal(q.wake)
+	wait.Signal(q.wake)
 }
 
-func (q *changeQueue) close() {
-	q.mu.Lock()
-	q.ended = true
-	q.mu.Unlock()
-	signal(q.wake)
-}
-
-func (q *changeQueue) take() (changes []catalog.Change, ended bool) {
+func (q *changeQueue) take() (changes []catalog.Change) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	changes, q.waiting = q.waiting, nil
-	return changes, q.ended
+	return changes
 }
 
-// follow carries the catalog's changes to the sessions that they touch.
-func (b *Broker) follow() {
-	for g := range b.directory.View().Groups() { // of an earlier run of this node
-		b.groupChanged(groupRef(g))
+// followCatalog applies the catalog's changes until the broker closes.
+func (b *Broker) followCatalog() {
+	for g := range b.directory.View().Groups() { // may have members from this node's previous run
+		b.groups.changed(g)
 	}
-	for range b.changes.wake {
-		changes, ended := b.changes.take()
-		if ended {
-			return
+	for b.context.Err() == nil {
+		b.apply(b.changes.take())
+		select {
+		case <-b.changes.wake:
+		case <-b.context.Done():
 		}
-		access := false
-		for _, change := range changes {
-			switch change.Kind {
-			case catalog.StreamChanged:
-				b.streamChanged(change.Before, change.Stream)
-			case catalog.GroupChanged:
-				b.groupChanged(groupOf(change))
-			case catalog.AccessChanged:
-				access = true
+	}
+}
+
+// apply passes changes on to the sessions that they affect.
+func (b *Broker) apply(changes []catalog.Change) {
+	accessChanged := false
+	for _, change := range changes {
+		switch change.Kind {
+		case catalog.StreamChanged:
+			for _, s := range b.users.of(cmp.Or(change.Stream, change.Before).Incarnation) {
+				s.uses.streamChanged(change.Before, change.Stream)
 			}
+		case catalog.GroupChanged:
+			b.groups.changed(cmp.Or(change.Group, change.GroupBefore))
+		case catalog.AccessChanged:
+			accessChanged = true
 		}
-		b.news.announce()
-		if access {
-			b.recheck()
+	}
+	b.catalogChanged.Announce()
+	if accessChanged {
+		for _, s := range b.openSessions() {
+			s.recheckAccess()
 		}
 	}
 }
 
-func (b *Broker) streamChanged(before, after *catalog.Stream) {
-	stream := after
-	if stream == nil {
-		stream = before
-	}
-	for _, s := range b.ties.of(stream.Incarnation) {
-		s.streamChanged(before, after, b.config.NodeName)
-	}
-}
-
-// groupOf names the group that a change is about.
-func groupOf(change catalog.Change) catalog.GroupRef {
-	if change.Group == nil {
-		return groupRef(change.GroupBefore)
-	}
-	return groupRef(change.Group)
-}
-
-func groupRef(g *catalog.Group) catalog.GroupRef {
-	return catalog.GroupRef{VHost: g.VHost, Stream: g.Stream, Name: g.Name}
-}
-
-// recheck looks again at what every open connection may do.
-func (b *Broker) recheck() {
-	for _, s := range b.openSessions() {
-		s.recheck()
-	}
-}
-
-// tieIndex finds the sessions that have to do with a stream.
-type tieIndex struct {
+// streamUsers finds the sessions that use a stream.
+type streamUsers struct {
 	mu       sync.Mutex // guards sessions
-	sessions map[chunk.Incarnation]map[*session]struct{}
+	sessions multimap[chunk.Incarnation, *session]
 }
 
-func (x *tieIndex) init() { x.sessions = map[chunk.Incarnation]map[*session]struct{}{} }
-
-func (x *tieIndex) add(t *tie) {
+func (x *streamUsers) add(stream chunk.Incarnation, s *session) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	tied := x.sessions[t.stream.Incarnation]
-	if tied == nil {
-		tied = map[*session]struct{}{}
-		x.sessions[t.stream.Incarnation] = tied
-	}
-	tied[t.session] = struct{}{}
+	x.sessions.add(stream, s)
 }
 
-func (x *tieIndex) remove(t *tie) {
+func (x *streamUsers) remove(stream chunk.Incarnation, s *session) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	tied := x.sessions[t.stream.Incarnation]
-	delete(tied, t.session)
-	if len(tied) == 0 {
-		delete(x.sessions, t.stream.Incarnation)
-	}
+	x.sessions.remove(stream, s)
 }
 
-func (x *tieIndex) of(stream chunk.Incarnation) []*session {
+func (x *streamUsers) of(stream chunk.Incarnation) []*session {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	tied := make([]*session, 0, len(x.sessions[stream]))
-	for s := range x.sessions[stream] {
-		tied = append(tied, s)
+	return slices.Collect(maps.Keys(x.sessions[stream]))
+}
+
+// multimap has a non-empty set of values for each key. The zero value is ready to use.
+type multimap[K, V comparable] map[K]map[V]struct{}
+
+func (m *multimap[K, V]) add(key K, value V) {
+	if *m == nil {
+		*m = multimap[K, V]{}
 	}
-	return tied
+	if (*m)[key] == nil {
+		(*m)[key] = map[V]struct{}{}
+	}
+	(*m)[key][value] = struct{}{}
+}
+
+func (m *multimap[K, V]) remove(key K, value V) {
+	if delete((*m)[key], value); len((*m)[key]) == 0 {
+		delete(*m, key)
+	}
 }

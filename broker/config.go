@@ -7,11 +7,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace/millrace/broker/sasl"
 	"github.com/millrace/millrace/budget"
 	"github.com/millrace/millrace/wire"
 )
 
-// Config holds what an operator may choose about the stream port. The zero
+// Config holds the settings of the stream port. The zero
 // value of each field means its default. The name in brackets is the field's
 // name in the configuration file, and the one that errors mention.
 type Config struct {
@@ -21,7 +22,7 @@ type Config struct {
 	AdvertisedHost string
 	AdvertisedPort int
 	// AdvertisedTLSHost and AdvertisedTLSPort [advertised.tls_host,
-	// advertised.tls_port] are the same for clients that came by TLS. Default:
+	// advertised.tls_port] are the same for clients that connect with TLS. Default:
 	// AdvertisedHost and the TLS listener's port.
 	AdvertisedTLSHost string
 	AdvertisedTLSPort int
@@ -42,7 +43,7 @@ type Config struct {
 	Heartbeat time.Duration
 
 	// HandshakeTimeout [stream.handshake_timeout] is the time from the accepted
-	// socket to a successful Open, whatever trickles in. The time that a password check
+	// socket to a successful Open, however often bytes arrive. The time that a password check
 	// takes is not counted. Default 10 s.
 	HandshakeTimeout time.Duration
 	// TLSHandshakeTimeout [stream.tls.handshake_timeout] is the part of it that
@@ -50,7 +51,7 @@ type Config struct {
 	// handshake waits for the others' computations.
 	TLSHandshakeTimeout time.Duration
 	// FailedLoginDelay [stream.failed_login_delay] is how long the answer to a
-	// failed login or Open is withheld. Default 3 s.
+	// failed login or Open is delayed. Default 3 s.
 	FailedLoginDelay time.Duration
 	// CloseTimeout [stream.close_timeout] is how long a client may take to
 	// answer our Close. Default 10 s.
@@ -59,7 +60,7 @@ type Config struct {
 	// may take to arrive whole where no heartbeat was agreed. Default 120 s.
 	PartialFrameTimeout time.Duration
 	// BlockedSocketTimeout [stream.blocked_socket_timeout] is how long a client
-	// may leave its socket full before it is cut. Default 60 s.
+	// may leave its socket full before it is disconnected. Default 60 s.
 	BlockedSocketTimeout time.Duration
 	// MetadataWait [stream.metadata_wait] is how long Metadata holds its answer
 	// for a stream that has no leader yet. Default 2 s.
@@ -69,36 +70,36 @@ type Config struct {
 	// 10, and would never learn why.
 	RequestTimeout time.Duration
 	// ConsumerUpdateTimeout [stream.consumer_update_timeout] is how long a single
-	// active consumer may take to answer that it begins or has stopped, before its
-	// connection is closed and another has its turn. Default 60 s.
+	// active consumer may take to answer a ConsumerUpdate. After that its
+	// connection is closed, and the next member becomes active. Default 60 s.
 	ConsumerUpdateTimeout time.Duration
-	// GroupPatience [stream.group_patience] is after how long out of contact a
-	// node's single active consumers are passed over; after half of it they get
-	// nothing more. It must be the same on all nodes. Default 10 s.
+	// GroupPatience [stream.group_patience] is how long a node may be out of contact before
+	// its single active consumers are replaced. It stops delivering to them after half of
+	// that time. It must be the same on all nodes. Default 10 s.
 	GroupPatience time.Duration
 
-	// Connections [stream.connections] is the most for the node.
+	// Connections [stream.connections] limits the connections of the node.
 	// Default 10,000.
 	Connections int
-	// ConnectionsPerAddress [stream.connections_per_address] is the most for one
+	// ConnectionsPerAddress [stream.connections_per_address] limits those of one
 	// peer address other than loopback. A proxy has one address for all of its
 	// clients. Default 5,000.
 	ConnectionsPerAddress int
-	// NewConnectionsPerAddress [stream.new_connections_per_address] is how many a
-	// second one peer address other than loopback may open for long. As many as
+	// NewConnectionsPerAddress [stream.new_connections_per_address] is the sustained rate
+	// of new connections per second from one address other than loopback. As many as
 	// ConnectionsPerAddress may come at once. Default 1,000.
 	NewConnectionsPerAddress int
-	// Unopened [stream.unopened_connections] is how many may be on their way to
-	// Open at once, at most half of Connections. Further ones wait in the system's
-	// queue. Only those that keep the node waiting for 3 s are dropped for them.
+	// Unopened [stream.unopened_connections] is how many connections may be logging
+	// in at once, at most half of Connections. Further ones wait in the system's
+	// queue. A connection that stays silent for 3 s is dropped to make room for them.
 	// Default 2,000.
 	Unopened int
-	// UnopenedPerAddress [stream.unopened_connections_per_address] is from how many
-	// of them on those of one address are dropped after 2 s. Default 16.
+	// UnopenedPerAddress [stream.unopened_connections_per_address] shortens that time
+	// to 2 s for an address with more unopened connections than this. Default 16.
 	UnopenedPerAddress int
 	// FailedLogins [stream.failed_logins_per_minute] is how many different wrong
 	// passwords in a minute a user may have from one address other than loopback
-	// before further ones are refused there unseen. It holds for both HTTP ports too,
+	// before further ones are refused without a check. It holds for both HTTP ports too,
 	// and not for certificates. Default 10.
 	FailedLogins int
 
@@ -108,17 +109,16 @@ type Config struct {
 	// Default common_name.
 	CertificateLogin string
 	// LoopbackUsers [stream.loopback_users] may log in from loopback only.
-	// Nil means guest; an empty list means that none is held to it.
+	// Nil means guest; an empty list means that no user is restricted.
 	LoopbackUsers []string
 
 	// Publishers and Subscriptions [stream.publishers_per_connection,
-	// stream.subscriptions_per_connection]. Default and most 256: their ids
+	// stream.subscriptions_per_connection]. Default and maximum 256: their ids
 	// are a byte.
 	Publishers    int
 	Subscriptions int
-	// UnconfirmedBytes [stream.unconfirmed_bytes] is how much a connection may
-	// have published and not yet been told of before its socket is no longer
-	// read. Default 8 MiB.
+	// UnconfirmedBytes [stream.unconfirmed_bytes] is how many unconfirmed bytes a connection
+	// may have before the broker stops reading from it. Default 8 MiB.
 	UnconfirmedBytes int64
 	// UnconfirmedBytesNode [stream.unconfirmed_bytes_node] is the same for all
 	// connections together. Default 256 MiB; a quarter of the memory limit is
@@ -129,20 +129,20 @@ type Config struct {
 	// most. Default: twice UnconfirmedBytesNode, and 64 MiB at least.
 	Memory *budget.Budget
 	// AnswerBytes [stream.answer_bytes] is how much may wait to be written to a
-	// connection, deliveries apart, before its socket is no longer read.
+	// connection, not counting deliveries, before the broker stops reading from it.
 	// Default 1 MiB.
 	AnswerBytes int
 	// DeliverBytes [stream.deliver_bytes] is how much one round of deliveries
 	// takes from the log before answers and confirms get their turn again; one
 	// chunk always fits. Default 256 KiB.
 	DeliverBytes int
-	// Streams [stream.streams_per_node] is the most that clients may create, for
+	// Streams [stream.streams_per_node] is how many streams clients may create, for
 	// each node of the cluster. Default 10,000.
 	Streams int
 	// Credit [stream.credit] is the most chunks a subscription may be owed.
-	// Default and most 65,535.
+	// Default and maximum 65,535.
 	Credit int
-	// Log receives changes of life cycle, never a line a message. hclog's and
+	// Log receives life cycle events, never a line per message. hclog's and
 	// slog's loggers both fit. Nil: nothing is logged.
 	Log Logger
 }
@@ -159,12 +159,11 @@ const (
 	initialFrameMaxCeiling = 64 << 10
 	idsMax                 = 256
 	creditMax              = 65535
-	// memoryMin has place for the buffers of some dozen busy connections.
+	// memoryMin has room for the buffers of some dozen busy connections.
 	memoryMin = 64 << 20
 )
 
-// Defaults is the configuration with every default filled in, for whoever shows
-// them to people.
+// Defaults returns the configuration with every default filled in.
 func Defaults() Config { return Config{}.withDefaults() }
 
 // withDefaults returns the configuration with every zero field filled in.
@@ -178,7 +177,7 @@ func (config Config) withDefaults() Config {
 	fill(&config.Heartbeat, 60*time.Second)
 	fill(&config.HandshakeTimeout, 10*time.Second)
 	fill(&config.TLSHandshakeTimeout, 10*time.Second)
-	fill(&config.CertificateLogin, byCommonName)
+	fill(&config.CertificateLogin, sasl.ByCommonName)
 	fill(&config.FailedLoginDelay, 3*time.Second)
 	fill(&config.CloseTimeout, 10*time.Second)
 	fill(&config.PartialFrameTimeout, 120*time.Second)
@@ -276,8 +275,8 @@ func (config Config) Validate() error {
 			problems = append(problems, fmt.Errorf("%s is longer than 255 bytes: use a host name or an address", host.name))
 		}
 	}
-	if !slices.Contains(certificateLogins, config.CertificateLogin) {
-		problems = append(problems, fmt.Errorf("tls.login_from is %q: use one of %s", config.CertificateLogin, strings.Join(certificateLogins, ", ")))
+	if !slices.Contains(sasl.CertificateLogins, config.CertificateLogin) {
+		problems = append(problems, fmt.Errorf("tls.login_from is %q: use one of %s", config.CertificateLogin, strings.Join(sasl.CertificateLogins, ", ")))
 	}
 	return errors.Join(problems...)
 }

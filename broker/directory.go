@@ -2,48 +2,36 @@ package broker
 
 import (
 	"context"
-	"time"
 
+	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
-	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Directory is what sessions ask of the cluster's metadata: what streams there
-// are, where, and who may use them. It is joined in cmd.
+// Directory is the cluster's metadata: which streams exist, where they are, and who may use them.
+// Package node implements it. The methods that create and delete return the catalog's errors, or ErrMetadata.
 type Directory interface {
-	// View is the catalog as this node knows it now. It must not be changed.
-	View() *catalog.State
-	// Up tells whether a node is there, as far as this one sees. It may be wrong
-	// for a moment, and for as long as nodes are cut off from each other alone.
-	Up(node string) bool
-	// Subscribe has changes told, in order, as soon as View shows them. The
-	// function must not block.
-	Subscribe(told func([]catalog.Change)) (cancel func())
-	// CreateStream makes a stream that this node's client asked for. Its errors, as
-	// those of the three below, are the catalog's, and ErrMetadata.
+	route.Catalog
+	// Subscribe calls notify with all changes, in order, once View shows them. notify must not block.
+	Subscribe(notify func([]catalog.Change)) (cancel func())
 	CreateStream(ctx context.Context, request CreateStream) error
-	// DeleteStream removes a stream everywhere.
 	DeleteStream(ctx context.Context, vhost, name string) error
-	// CreateSuperStream makes a super stream with all its partitions, or nothing.
+	// CreateSuperStream creates a super stream with all its partitions, or nothing.
 	CreateSuperStream(ctx context.Context, request CreateSuperStream) error
-	// DeleteSuperStream removes a super stream and its partitions.
+	// DeleteSuperStream deletes a super stream and its partitions.
 	DeleteSuperStream(ctx context.Context, vhost, name string) error
-	// ChangeGroups has members of this node join and leave groups, and say that
-	// they have stopped, in the order of the calls and without blocking. answered
-	// hears of each once View shows it, from any goroutine and with nothing held:
-	// the catalog's refusal, or another error where a join could not be brought
-	// to an end. Every change except a join is retried until the metadata answers or
-	// the node stops.
+	// ChangeGroups reports that members on this node join, leave or have stopped. It does not block,
+	// and changes take effect in the order of the calls. It calls answered for each change once View
+	// shows it, from any goroutine and with no lock held. The error is the catalog's refusal, or says
+	// that the outcome of a join is unknown. Every change except a join is retried until the metadata
+	// answers or the node stops.
 	ChangeGroups(changes []catalog.GroupChange, answered func(change int, err error))
-	// Current waits until View shows all that was decided before the call.
+	// Current waits until View shows everything that was decided before the call.
 	Current(ctx context.Context) error
-	// Contact is how long ago this node heard last from the metadata's leader.
-	Contact() time.Duration
 }
 
-// CreateStream is what a client wants created.
+// CreateStream is a client's request for a new stream.
 type CreateStream struct {
 	VHost     string
 	Name      string
@@ -51,8 +39,7 @@ type CreateStream struct {
 	Creator   string // user name
 }
 
-// CreateSuperStream is what a client wants created: partitions in their order,
-// all with the same arguments.
+// CreateSuperStream is a client's request for a new super stream. All partitions get the same arguments.
 type CreateSuperStream struct {
 	VHost      string
 	Name       string
@@ -61,35 +48,22 @@ type CreateSuperStream struct {
 	Creator    string // user name
 }
 
-// Replicas finds the replicas that this node holds.
-type Replicas interface {
-	Replica(chunk.Incarnation) (Replica, bool)
-}
+// The broker reaches replicas and other nodes through these types. Package route describes them.
+type (
+	Replicas = route.Replicas
+	Replica  = route.Replica
+	Peers    = route.Peers
+	Method   = route.Method
+	Status   = route.Status
+)
 
-// Replica is what sessions use of a stream's replica on this node.
-type Replica interface {
-	// Declare opens a publisher on the leading replica.
-	Declare(reference string) (*replication.Publisher, error)
-	// Publish hands a batch over; its Sink has it back, perhaps at once.
-	Publish(*replication.Batch)
-	// Sequence asks for the last publishing id of a reference (F3). It is
-	// answered once, from any goroutine.
-	Sequence(reference string, answer func(sequence uint64, known bool, err error))
-	// StoreOffset and QueryOffset keep how far a reference has read. StoreOffset
-	// must not keep the reference's string; StoreOffsetFrom is for another node, and
-	// returns the store's place in the reign's order.
-	StoreOffset(reference string, offset chunk.Offset) error
-	StoreOffsetFrom(from replication.Origin, reference string, offset chunk.Offset) (place uint64, err error)
-	QueryOffset(reference string) (offset chunk.Offset, known bool, err error)
-	// Committed is the last committed chunk and the offset behind its records.
-	Committed() (chunk.LSN, chunk.Offset)
-	// Watch calls wake, which must not block, when the commit has advanced.
-	Watch(wake func()) (cancel func())
-	// Attach opens a reader at a place.
-	Attach(segstore.Spec) (*segstore.Reader, error)
-}
+// The errors of Peers.
+var (
+	ErrPeerBusy = route.ErrPeerBusy
+	ErrPeerGone = route.ErrPeerGone
+)
 
-// ReplicasOf lets sessions find the replicas of a node.
+// ReplicasOf returns the replicas of a node.
 func ReplicasOf(node *replication.Node) Replicas { return nodeReplicas{node} }
 
 type nodeReplicas struct{ node *replication.Node }

@@ -2,156 +2,117 @@ package broker
 
 import (
 	"errors"
-	"time"
 
 	"github.com/millrace/millrace/wire"
 )
 
-// state is how far a connection has come.
+// state is how far a connection's handshake has come. Each state is one bit, so that several
+// combine into a set.
 //
 //	connected ─PeerProperties→ identified ─SaslHandshake→ authenticating
-//	  ─SaslAuthenticate→ tuning ─Tune→ tuned ─Open→ open ─→ ended
+//	  ─SaslAuthenticate→ tuning ─Tune→ tuned ─Open→ open
 type state uint8
 
 const (
-	connected state = iota
+	connected state = 1 << iota
 	identified
 	authenticating
 	tuning
 	tuned
 	open
+
+	anyState = open<<1 - 1
 )
 
-var stateNames = [...]string{"connected", "identified", "authenticating", "tuning", "tuned", "open"}
-
-func (s state) String() string { return stateNames[s] }
-
-// states is a set of them.
-type states uint8
-
-func in(all ...state) (set states) {
-	for _, s := range all {
-		set |= 1 << s
-	}
-	return set
-}
-
-func (set states) has(s state) bool { return set&(1<<s) != 0 }
-
-var anyState = in(connected, identified, authenticating, tuning, tuned, open)
-
-// handler carries out one command. It answers by itself; an error ends the
-// connection, see ending.
+// handler carries out one frame and queues its answer. An error ends the connection.
 type handler func(*session, []byte) error
 
-// command says in which states a command may come and who carries it out.
-type command struct {
-	legal states
+// dispatch lists the commands that a client may send, with the states in which each is legal.
+// Anything else is an unknown frame. Publish and StoreOffset are frequent, so their handlers read
+// the frame in place.
+var dispatch = map[wire.Key]struct {
+	legal state
 	run   handler
+}{
+	wire.KeyPeerProperties:          {connected | identified, command(toHandshake, (*handshake).peerProperties)},
+	wire.KeySaslHandshake:           {identified | authenticating, command(toHandshake, (*handshake).saslHandshake)},
+	wire.KeySaslAuthenticate:        {authenticating | open, command(toHandshake, (*handshake).saslAuthenticate)},
+	wire.KeyTune:                    {tuning | tuned, command(toHandshake, (*handshake).tune)},
+	wire.KeyTune.Answer():           {tuning | tuned, command(toHandshake, (*handshake).tune)},
+	wire.KeyOpen:                    {tuning | tuned, command(toHandshake, (*handshake).open)},
+	wire.KeyExchangeCommandVersions: {open, command(toHandshake, (*handshake).exchangeCommandVersions)},
+	wire.KeyHeartbeat:               {anyState, command(toSession, (*session).heartbeat)},
+	wire.KeyClose:                   {open, command(toSession, (*session).closeByClient)},
+
+	wire.KeyDeclarePublisher: {open, command(toPublishers, (*publishers).declare)},
+	wire.KeyPublish:          {open, func(s *session, frame []byte) error { return s.publishers.publish(frame) }},
+	wire.KeyDeletePublisher:  {open, command(toPublishers, (*publishers).delete)},
+
+	wire.KeySubscribe:               {open, command(toSubscriptions, (*subscriptions).subscribe)},
+	wire.KeyCredit:                  {open, command(toSubscriptions, (*subscriptions).credit)},
+	wire.KeyUnsubscribe:             {open, command(toSubscriptions, (*subscriptions).unsubscribe)},
+	wire.KeyConsumerUpdate.Answer(): {open, command(toUpdates, (*consumerUpdates).answered)},
+	wire.KeyStoreOffset:             {open, func(s *session, frame []byte) error { return s.offsets.store(frame) }},
+
+	wire.KeyQueryPublisherSequence: {open, query((*session).queryPublisherSequence)},
+	wire.KeyQueryOffset:            {open, query((*session).queryOffset)},
+	wire.KeyStreamStats:            {open, query((*session).streamStats)},
+	wire.KeyResolveOffsetSpec:      {open, query((*session).resolveOffsetSpec)},
+
+	wire.KeyCreate:            {open, command(toSession, (*session).create)},
+	wire.KeyDelete:            {open, command(toSession, (*session).delete)},
+	wire.KeyMetadata:          {open, limitLarge(command(toSession, (*session).metadata))},
+	wire.KeyRoute:             {open, query((*session).route)},
+	wire.KeyPartitions:        {open, query((*session).partitions)},
+	wire.KeyCreateSuperStream: {open, command(toSession, (*session).createSuperStream)},
+	wire.KeyDeleteSuperStream: {open, command(toSession, (*session).deleteSuperStream)},
 }
 
-// dispatch is every command that a client may send. A command that is not in it, or that
-// comes in another state, is an unknown frame.
-var dispatch map[wire.Key]command
+func toSession(s *session) *session             { return s }
+func toHandshake(s *session) *handshake         { return &s.handshake }
+func toPublishers(s *session) *publishers       { return &s.publishers }
+func toSubscriptions(s *session) *subscriptions { return &s.subscriptions }
+func toUpdates(s *session) *consumerUpdates     { return &s.updates }
 
-// The table is filled by init because handlers lead back to it.
-func init() {
-	dispatch = map[wire.Key]command{
-		wire.KeyPeerProperties:   {in(connected, identified), with((*session).peerProperties)},
-		wire.KeySaslHandshake:    {in(identified, authenticating), with((*session).saslHandshake)},
-		wire.KeySaslAuthenticate: {in(authenticating, open), with((*session).saslAuthenticate)},
-		wire.KeyTune:             {in(tuning, tuned), with((*session).tune)},
-		wire.KeyTune.Answer():    {in(tuning, tuned), with((*session).tune)},
-		wire.KeyOpen:             {in(tuning, tuned), with((*session).open)},
-		wire.KeyHeartbeat:        {anyState, with((*session).heartbeat)},
-		wire.KeyClose:            {in(open), with((*session).closeByClient)},
-
-		wire.KeyDeclarePublisher:       {in(open), with((*session).declarePublisher)},
-		wire.KeyPublish:                {in(open), (*session).publish},
-		wire.KeyDeletePublisher:        {in(open), with((*session).deletePublisher)},
-		wire.KeyQueryPublisherSequence: {in(open), with((*session).queryPublisherSequence)},
-
-		wire.KeySubscribe:               {in(open), with((*session).subscribe)},
-		wire.KeyCredit:                  {in(open), with((*session).credit)},
-		wire.KeyUnsubscribe:             {in(open), with((*session).unsubscribe)},
-		wire.KeyConsumerUpdate.Answer(): {in(open), with((*session).consumerUpdated)},
-		wire.KeyStoreOffset:             {in(open), (*session).storeOffset},
-		wire.KeyQueryOffset:             {in(open), with((*session).queryOffset)},
-
-		wire.KeyCreate:                  {in(open), with((*session).create)},
-		wire.KeyDelete:                  {in(open), with((*session).delete)},
-		wire.KeyMetadata:                {in(open), (*session).askMetadata},
-		wire.KeyStreamStats:             {in(open), with((*session).streamStats)},
-		wire.KeyResolveOffsetSpec:       {in(open), with((*session).resolveOffsetSpec)},
-		wire.KeyExchangeCommandVersions: {in(open), with((*session).exchangeCommandVersions)},
-
-		wire.KeyRoute:             {in(open), with((*session).route)},
-		wire.KeyPartitions:        {in(open), with((*session).partitions)},
-		wire.KeyCreateSuperStream: {in(open), with((*session).createSuperStream)},
-		wire.KeyDeleteSuperStream: {in(open), with((*session).deleteSuperStream)},
-	}
-}
-
-// with decodes a command for the method that carries it out. Publish and
-// StoreOffset have no use for it: their frames are read in place.
-func with[C any, P interface {
+// request is a pointer to the command C.
+type request[C any] interface {
 	*C
 	wire.Command
-}](run func(*session, P) error) handler {
+}
+
+// command returns a handler that decodes a frame and passes it to a method of one part of the session.
+func command[Part, C any, R request[C]](part func(*session) Part, run func(Part, R) error) handler {
 	return func(s *session, payload []byte) error {
 		var c C
-		if err := wire.Decode(payload, P(&c)); err != nil {
+		if err := wire.Decode(payload, R(&c)); err != nil {
 			return violation{wire.CodeUnknownFrame, err}
 		}
-		return run(s, &c)
+		return run(part(s), &c)
 	}
 }
 
-// ending is how a connection ends; serve returns one or an error of the socket.
-// Whatever it is, the publishers and subscriptions are given up first.
-type ending interface {
-	error
-	end(*session)
+// query returns a handler for a command that only reads. It retries while the stream has no leader.
+// An error becomes the response code, and the connection goes on.
+func query[C any, R request[C]](run func(*session, R) (wire.Command, error)) handler {
+	return command(toSession, func(s *session, q R) error {
+		if answer, err := awaitLeader(s, func() (wire.Command, error) { return run(s, q) }); err != nil {
+			s.refuse(q, err)
+		} else {
+			s.out.answer(answer)
+		}
+		return nil
+	})
 }
-
-// violation ends a connection that broke the protocol. Before Open the socket
-// is closed without a word; after it the client is asked to close.
-type violation struct {
-	code  wire.ResponseCode
-	cause error
-}
-
-func (v violation) Error() string { return v.code.String() + ": " + v.cause.Error() }
-func (v violation) Unwrap() error { return v.cause }
-
-// answered ends a connection whose last answer is given: it is written, and the
-// socket closed.
-type answered struct{ cause error }
-
-func (a answered) Error() string { return "answered and closed: " + a.cause.Error() }
-func (a answered) Unwrap() error { return a.cause }
-
-// withheld ends a connection by an answer that is held back for a while, so
-// that guessing is slow.
-type withheld struct {
-	answer wire.Command
-	cause  error
-	until  time.Time
-}
-
-func (w withheld) Error() string { return "refused: " + w.cause.Error() }
-func (w withheld) Unwrap() error { return w.cause }
 
 var (
-	errOutOfTurn    = errors.New("command out of turn")
-	errUnknown      = errors.New("no such command")
-	errClientClosed = errors.New("closed by the client")
+	errOutOfTurn = errors.New("command out of turn")
+	errUnknown   = errors.New("no such command")
 )
 
-// serve carries out frame after frame until the connection ends.
+// serve handles frames until the connection ends, and returns the reason.
 func (s *session) serve() error {
 	for {
-		payload, err := s.frames.next()
+		payload, err := s.frames.Next()
 		switch {
 		case errors.Is(err, wire.ErrFrameTooLarge):
 			return violation{wire.CodeFrameTooLarge, err}
@@ -160,29 +121,28 @@ func (s *session) serve() error {
 		case err != nil:
 			return err
 		}
-		if s.state != open {
-			s.ticket.answering()
+		if s.handshake.state != open {
+			s.ticket.Answering()
 		}
-		if err := s.carryOut(payload); err != nil {
+		if err := s.handle(payload); err != nil {
 			return err
 		}
-		if s.state != open {
-			s.ticket.listening()
+		if s.handshake.state != open {
+			s.ticket.Listening()
 		}
-		if err := s.out.awaitSpace(s.limits.AnswerBytes, s.leaving, s.dying); err != nil {
+		if err := s.out.awaitSpace(s.config.AnswerBytes, &s.waiter); err != nil {
 			return err
 		}
 	}
 }
 
-// carryOut does what one frame asks for.
-func (s *session) carryOut(payload []byte) error {
+func (s *session) handle(payload []byte) error {
 	key, _ := wire.Header(payload)
 	to, known := dispatch[key]
 	switch {
 	case !known:
 		return violation{wire.CodeUnknownFrame, errUnknown}
-	case !to.legal.has(s.state):
+	case to.legal&s.handshake.state == 0:
 		return violation{wire.CodeUnknownFrame, errOutOfTurn}
 	}
 	return to.run(s, payload)

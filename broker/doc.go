@@ -1,38 +1,34 @@
 // Package broker answers: how are clients served?
 //
-// It listens on the stream port and keeps one session for each connection. It passes each
-// command of the stream protocol on to the package that can carry it out: Publish to the
-// leading replica, Subscribe to a reader of the log, Create to the catalog.
+// It listens on the stream port and keeps one session for each connection. A session passes each
+// command on to the package that can carry it out: Publish to the leading replica, Subscribe to a
+// reader of the log, Create to the catalog.
 //
-//	            ┌ reader goroutine: frame → dispatch → answer
+//	            ┌ reader goroutine: frame → dispatch → outbox
 //	socket ─────┤
-//	            └ writer goroutine: answers, confirms, Deliver frames
+//	            └ writer goroutine: outbox → answers, confirms, Deliver frames
 //
-// If another node leads a stream, the broker sends it the requests that need the leader
-// (leader.go, lane.go). It also asks other nodes when the replica here lags or there is
-// none: for the extent of a stream (extent.go) and where a reader begins (begin.go).
-// forward.go has the format of these requests, and guests.go serves those of other nodes:
+// Read first: the table in dispatch.go, which names the handler of each command. Messages come in
+// through publish.go and go out through deliver.go. session.go lists the parts of a connection.
 //
-//	session → leader ┬ local  ───────────────────────────→ Replica
-//	                 └ remote → lane ═ Peers ═ ServePeer ─→ Replica
+// The packages below this one each answer a smaller question:
 //
-// Read first: dispatch in dispatch.go (which command is legal when, and who
-// carries it out), session.publish (the way in) and writer.deliver (the way
-// out).
+//	route      Which replica carries out a command, on this node or on another?
+//	socket     How do bytes get to and from a client?
+//	admission  May one more connection come in?
+//	quota      May a user have one more connection, publisher or stream?
+//	sasl       Which user does a client claim to be?
+//	wait       How does a connection wait without outliving its client?
 //
-// Not here: the frames' bytes (wire), what a stream is (segstore), when a
-// message is safe (replication), who may do what (the Directory joined in cmd).
+// Not here: the bytes of frames (wire), the log (segstore), and when a message is safe (replication).
 //
 // Invariants:
-//   - Frames of one connection are carried out one after another; answers
-//     leave in that order.
-//   - Nothing a client sends makes the broker hold more memory than the limits
-//     of Config allow; a limit that bites says its name.
-//   - A Publish frame is checked whole before any of it is handed over.
-//   - A publishing id is confirmed only to the publisher that sent it, never to
-//     a later one with the same number.
-//   - Rights are looked at where the client is connected, and nowhere else.
-//   - Each Deliver costs one credit and no Deliver goes out without one.
-//   - A member of a group that is not active gets nothing, and nothing behind the
-//     ConsumerUpdate that ends its turn (groups.go).
+//   - The frames of a connection are handled one after another, and answered in that order.
+//   - No client can make the broker hold more memory than Config allows. An error names the limit.
+//   - A Publish frame is checked completely before any of it is passed on.
+//   - A confirm goes to the publisher that sent the message, never to a later one with the same id.
+//   - Permissions are checked on the client's node, and nowhere else.
+//   - Each Deliver costs one credit, and none is sent without credit.
+//   - A member of a group gets messages only while it is active, and none after the ConsumerUpdate
+//     that stops it (members.go).
 package broker

@@ -3,6 +3,9 @@ package broker
 import (
 	"errors"
 
+	"github.com/millrace/millrace/broker/quota"
+	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/broker/sasl"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/logins"
 	"github.com/millrace/millrace/replication"
@@ -10,48 +13,41 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// ErrMetadata is for a Directory to say: the cluster's metadata could not be
-// changed in time, or the outcome is unknown. Trying again is safe.
+// ErrMetadata is returned by a Directory if the metadata could not be changed in time, or the
+// outcome is unknown. Retrying is safe.
 var ErrMetadata = errors.New("the cluster's metadata can't be changed now")
 
-// The conditions that the broker itself finds. The table codes, below, says which response
-// code a client gets for each.
+// The reasons for which a session itself refuses a command.
 var (
 	errVHostAccess       = errors.New("user has no access to the virtual host")
 	errAccess            = errors.New("access refused")
-	errStreamMissing     = errors.New("stream does not exist")
-	errUnavailable       = errors.New("stream has no leader, or no open replica on this node, at the moment")
-	errNoReplica         = errors.New("stream has no replica on this node")
-	errLedElsewhere      = errors.New("another node leads the stream")
-	errTooMany           = errors.New("connection has as many as it may have")
+	errOtherUser         = errors.New("a connection can't change its user")
+	errNoCertificate     = errors.New("the client has shown no certificate that names a user: see tls.client_ca, tls.verify and tls.login_from")
+	errTooMany           = errors.New("a limit of the connection is reached")
 	errReferenceTooLong  = errors.New("reference is longer than 255 bytes")
 	errReferenceInUse    = errors.New("connection has a publisher of the stream with this reference")
 	errPublisherInUse    = errors.New("publisher id is in use on this connection")
 	errSubscriptionInUse = errors.New("subscription id is in use on this connection")
-	errNoOffset          = errors.New("no offset")
-	errAlarm             = errors.New("publishers are held up by an alarm")
 	errPartitions        = errors.New("partitions of the super stream are wrong")
 	errNameMissing       = errors.New("a single active consumer needs a name")
 	errArguments         = errors.New("too many arguments")
-	errQuota             = errors.New("limit reached")
-	errStreams           = errors.New("the cluster has as many streams as stream.streams_per_node allows")
 )
 
-// codes is the one table from errors to what clients are told. The first row
-// that matches counts; what no row matches is an internal error.
+// codes maps errors to response codes. The first matching row counts. An error without a row is
+// an internal error.
 var codes = []struct {
 	err  error
 	code wire.ResponseCode
 }{
-	{errMechanism, wire.CodeSaslMechanismNotSupported},
-	{errMalformed, wire.CodeSaslError},
+	{sasl.ErrMechanism, wire.CodeSaslMechanismNotSupported},
+	{sasl.ErrMalformed, wire.CodeSaslError},
 	{logins.ErrWrong, wire.CodeAuthenticationFailure},
 	{logins.ErrLimited, wire.CodeAuthenticationFailure},
 	{logins.ErrLoopbackOnly, wire.CodeLoopbackOnly},
 	{errVHostAccess, wire.CodeVirtualHostAccessFailure},
 	{errAccess, wire.CodeAccessRefused},
 
-	{errStreamMissing, wire.CodeStreamDoesNotExist},
+	{route.ErrStreamMissing, wire.CodeStreamDoesNotExist},
 	{catalog.ErrStreamMissing, wire.CodeStreamDoesNotExist},
 	{catalog.ErrSuperStreamMissing, wire.CodeStreamDoesNotExist},
 	{catalog.ErrStreamExists, wire.CodeStreamAlreadyExists},
@@ -66,14 +62,14 @@ var codes = []struct {
 	{errReferenceTooLong, wire.CodePreconditionFailed},
 	{errReferenceInUse, wire.CodePreconditionFailed},
 	{errPublisherInUse, wire.CodePreconditionFailed},
-	{errAlarm, wire.CodePreconditionFailed},
+	{route.ErrAlarm, wire.CodePreconditionFailed},
 	{catalog.ErrGroupDiffers, wire.CodePreconditionFailed},
 	{errPartitions, wire.CodePreconditionFailed},
 	{errNameMissing, wire.CodePreconditionFailed},
 	{errArguments, wire.CodePreconditionFailed},
-	{errStreams, wire.CodePreconditionFailed},
-	{errQuota, wire.CodePreconditionFailed},
-	{errNoOffset, wire.CodeNoOffset},
+	{quota.ErrStreams, wire.CodePreconditionFailed},
+	{quota.ErrExceeded, wire.CodePreconditionFailed},
+	{route.ErrNoOffset, wire.CodeNoOffset},
 
 	{replication.ErrFenced, wire.CodePublisherDoesNotExist},
 	{replication.ErrStarved, wire.CodePreconditionFailed},
@@ -88,14 +84,13 @@ var codes = []struct {
 	{replication.ErrClosed, wire.CodeStreamNotAvailable},
 	{segstore.ErrClosed, wire.CodeStreamNotAvailable},
 	{segstore.ErrDamaged, wire.CodeStreamNotAvailable},
-	{errUnavailable, wire.CodeStreamNotAvailable},
-	// RabbitMQ says 15 where its consensus fails; clients take that for a fault, and
-	// this for what passes.
+	{route.ErrUnavailable, wire.CodeStreamNotAvailable},
+	// RabbitMQ answers 15 when its consensus fails. Clients give up on that code, but retry on this one.
 	{ErrMetadata, wire.CodeStreamNotAvailable},
-	{errNoReplica, wire.CodeStreamNotAvailable},
-	{errLedElsewhere, wire.CodeStreamNotAvailable},
-	{errPublisherUnknown, wire.CodeStreamNotAvailable},
-	{errPeer, wire.CodeStreamNotAvailable},
+	{route.ErrNoReplica, wire.CodeStreamNotAvailable},
+	{route.ErrLedElsewhere, wire.CodeStreamNotAvailable},
+	{route.ErrPublisherUnknown, wire.CodeStreamNotAvailable},
+	{route.ErrPeerFailed, wire.CodeStreamNotAvailable},
 }
 
 func codeOf(err error) wire.ResponseCode {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/segstore"
 )
 
@@ -18,17 +19,17 @@ type contacts struct {
 
 func (c *contacts) Contact() time.Duration { return time.Duration(c.ago.Load()) }
 
-// TestServe_endOfAloofness: a member's turn that is cut short for aloofness ends
+// TestServe_endOfStaleness: a member's turn that is cut short for staleness ends
 // after that is over and all members were looked at; it has another turn then.
-func TestServe_endOfAloofness(t *testing.T) {
+func TestServe_endOfStaleness(t *testing.T) {
 	server, client := net.Pipe()
 	defer server.Close()
 	defer client.Close()
 	directory := new(contacts)
-	b := &Broker{config: Config{}.withDefaults(), directory: directory, began: time.Now()}
+	b := &Broker{config: Config{}.withDefaults(), directory: directory, groups: newGroups(directory, "n1", Defaults().GroupPatience)}
 	s := newSession(b, server, nil, nil)
-	sub := &subscription{session: s, tie: &tie{session: s}, member: new(membership), credit: 1}
-	s.out.begin(sub, new(segstore.Reader), beginning{})
+	sub := &subscription{session: s, use: &streamUse{}, member: new(member), credit: 1}
+	s.out.activate(sub, new(segstore.Reader), route.Start{})
 	_, _, seen := s.out.next()
 	directory.ago.Store(int64(time.Hour))
 
@@ -38,11 +39,11 @@ func TestServe_endOfAloofness(t *testing.T) {
 		_, err := (&writer{session: s}).serve(sub, 1, seen)
 		ended <- err
 	}()
-	for !b.aloof.Load() {
+	for !b.groups.stale.Load() {
 		runtime.Gosched()
 	}
 	directory.ago.Store(0)
-	b.aloof.Store(false)
+	b.groups.stale.Store(false)
 	s.out.enqueueLocked(sub) // as resume does
 	s.out.mu.Unlock()
 	if err := <-ended; err != nil {

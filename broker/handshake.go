@@ -1,32 +1,47 @@
 package broker
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/broker/quota"
+	"github.com/millrace/millrace/broker/sasl"
 	"github.com/millrace/millrace/logins"
 	"github.com/millrace/millrace/wire"
 )
 
-// protocolVersion is what clients look for in the property version to decide
-// what they may use; 4.3.0 would promise ResolveOffsetSpec.
+// protocolVersion is the RabbitMQ version that the broker announces. Clients derive from it which
+// features they may use.
 const protocolVersion = "4.2.0"
 
-func (s *session) peerProperties(q *wire.PeerProperties) error {
-	s.mu.Lock()
-	s.properties = q.Properties.Map()
-	s.mu.Unlock()
-	s.state = identified
-	s.answer(&wire.PeerPropertiesResponse{
-		Correlation: q.Correlation, Code: wire.CodeOK, Properties: s.broker.properties,
+// handshake takes a connection from its first frame to Open, and keeps what was negotiated.
+// Other goroutines may read it once opened is true; only the atomic fields change after that.
+type handshake struct {
+	session          *session
+	state            state
+	properties       map[string]string // what the client says about itself
+	mechanism        string
+	frameMax         uint32 // in force from Open on
+	heartbeatSeconds uint32
+	opened           atomic.Bool
+	deliverV2        atomic.Bool // the client understands version 2 of Deliver
+}
+
+func (h *handshake) peerProperties(q *wire.PeerProperties) error {
+	h.state, h.properties = identified, q.Properties.Map()
+	h.session.out.answer(&wire.PeerPropertiesResponse{
+		Correlation: q.Correlation, Code: wire.CodeOK, Properties: h.session.broker.properties,
 	})
 	return nil
 }
 
-// serverProperties are the same six as the ancestor's; only version is read.
+// serverProperties has the same six keys as RabbitMQ. Clients read only the version.
 func serverProperties(config Config) wire.Properties {
 	return wire.PropertiesOf(
 		"cluster_name", config.ClusterName,
@@ -38,168 +53,137 @@ func serverProperties(config Config) wire.Properties {
 	)
 }
 
-func (s *session) saslHandshake(q *wire.SaslHandshake) error {
-	s.state = authenticating
-	s.answer(&wire.SaslHandshakeResponse{
-		Correlation: q.Correlation, Code: wire.CodeOK, Mechanisms: wire.StringsOf(s.mechanisms()...),
+func (h *handshake) saslHandshake(q *wire.SaslHandshake) error {
+	h.state = authenticating
+	h.session.out.answer(&wire.SaslHandshakeResponse{
+		Correlation: q.Correlation, Code: wire.CodeOK, Mechanisms: wire.StringsOf(sasl.Mechanisms(h.session.conn.Secure())...),
 	})
 	return nil
 }
 
-// saslAuthenticate logs the client in, or in an open connection renews what it
-// is allowed.
-func (s *session) saslAuthenticate(q *wire.SaslAuthenticate) error {
-	arrived := time.Now()
-	renewal := s.state == open
-	if renewal && q.Mechanism != s.mechanism {
-		return s.withhold(q, wire.CodeSaslCannotChangeMechanism, errMechanism, arrived)
+// saslAuthenticate logs the client in. On an open connection it renews the login.
+func (h *handshake) saslAuthenticate(q *wire.SaslAuthenticate) error {
+	s, arrived := h.session, time.Now()
+	renewal := h.state == open
+	if renewal && q.Mechanism != h.mechanism {
+		return h.refuseLater(q, wire.CodeSaslCannotChangeMechanism, sasl.ErrMechanism, arrived)
 	}
-	found, err := s.prove(q)
+	user, err := h.logIn(q)
 	if !renewal {
-		s.frames.until = s.frames.until.Add(time.Since(arrived)) // it was the node's time, not the client's
+		s.frames.Until = s.frames.Until.Add(time.Since(arrived)) // the check does not count against the client
 	}
 	switch {
-	case errors.Is(err, errMechanism), errors.Is(err, errMalformed), errors.Is(err, logins.ErrLoopbackOnly):
+	case errors.Is(err, sasl.ErrMechanism), errors.Is(err, sasl.ErrMalformed), errors.Is(err, logins.ErrLoopbackOnly):
 		s.refuse(q, err)
 		return answered{err}
 	case errors.Is(err, logins.ErrLate):
 		return err // an answer would say that the password is wrong
 	case err != nil:
 		s.broker.stats.failedLogins.Add(1)
-		return s.withhold(q, wire.CodeAuthenticationFailure, err, arrived)
-	case renewal && found.user != s.user:
-		return s.withhold(q, wire.CodeSaslCannotChangeUsername, errOtherUser, arrived)
-	case renewal && !s.mayEnter(s.vhost):
-		return s.withhold(q, wire.CodeVirtualHostAccessFailure, errVHostAccess, arrived)
+		return h.refuseLater(q, wire.CodeAuthenticationFailure, err, arrived)
+	case renewal && user != s.access.user:
+		return h.refuseLater(q, wire.CodeSaslCannotChangeUsername, errOtherUser, arrived)
+	case renewal && !s.access.mayEnter(s.access.vhost):
+		return h.refuseLater(q, wire.CodeVirtualHostAccessFailure, errVHostAccess, arrived)
 	}
 	s.respond(q.Key(), q.Correlation, wire.CodeOK)
 	if renewal {
-		s.recheck()
+		s.recheckAccess()
 		return nil
 	}
-	s.mu.Lock()
-	s.user, s.mechanism = found.user, found.mechanism
-	s.mu.Unlock()
-	s.state = tuning
-	s.answer(&wire.Tune{FrameMax: s.limits.FrameMax, Heartbeat: s.limits.heartbeatSeconds()})
+	s.access.user, h.mechanism = user, q.Mechanism
+	h.state = tuning
+	s.out.answer(&wire.Tune{FrameMax: s.config.FrameMax, Heartbeat: s.config.heartbeatSeconds()})
 	return nil
 }
 
-// mechanisms are those that are offered on the connection, in the order they are
-// listed. EXTERNAL is offered to clients without a certificate too: some hang when
-// their mechanism is missing, and none does when it is refused.
-func (s *session) mechanisms() []string {
-	if s.tls != nil {
-		return mechanismsTLS
+// logIn checks the client's password or certificate, and returns its user.
+func (h *handshake) logIn(q *wire.SaslAuthenticate) (string, error) {
+	b, conn := h.session.broker, h.session.conn
+	origin := logins.Origin{Port: logins.Stream, Address: conn.Peer.Addr()}
+	if q.Mechanism != sasl.External || !conn.Secure() {
+		user, password, err := sasl.Parse(q.Mechanism, q.Data)
+		if err != nil {
+			return "", err
+		}
+		return user, b.logins.Password(b.context, origin, user, password)
 	}
-	return mechanisms
-}
-
-// prove has the client logged in.
-func (s *session) prove(q *wire.SaslAuthenticate) (credentials, error) {
-	if q.Mechanism == mechanismExternal && s.tls != nil {
-		return s.broker.loginByCertificate(s)
+	var names []string
+	if chains := conn.TLS().VerifiedChains; len(chains) > 0 { // verified against tls.client_ca
+		names = sasl.CertifiedUsers(chains[0][0], b.config.CertificateLogin)
 	}
-	found, err := parseCredentials(q.Mechanism, q.Data)
-	if err == nil {
-		err = s.broker.logins.Password(s.broker.context, s.origin(), found.user, found.password)
+	if len(names) == 0 {
+		return "", errNoCertificate
 	}
-	return found, err
+	user := names[0]
+	for _, name := range slices.Backward(names) { // the first name that exists wins
+		if _, exists := b.directory.View().User(name); exists {
+			user = name
+		}
+	}
+	return user, b.logins.Certified(origin, user)
 }
 
-func (s *session) origin() logins.Origin {
-	return logins.Origin{Port: logins.Stream, Address: s.peer.Addr()}
+// refuseLater answers a fixed time after the request arrived. This slows down guessing, and hides
+// how long the check took.
+func (h *handshake) refuseLater(q wire.Command, code wire.ResponseCode, cause error, arrived time.Time) error {
+	h.session.broker.stats.count(code)
+	return delayedRefusal{answer: wire.Refusal(q, code), cause: cause, until: arrived.Add(h.session.config.FailedLoginDelay)}
 }
 
-// withhold refuses by an answer that leaves only some seconds after the request
-// came, so that neither guessing nor the time to check tells anything.
-func (s *session) withhold(q wire.Command, code wire.ResponseCode, cause error, arrived time.Time) error {
-	s.broker.stats.count(code)
-	return withheld{answer: wire.Refusal(q, code), cause: cause, until: arrived.Add(s.limits.FailedLoginDelay)}
-}
-
-// tune takes the client's decision. The frame limit holds from Open on, the
-// heartbeat at once.
-func (s *session) tune(q *wire.Tune) error {
-	s.frameMax = effectiveFrameMax(s.limits.FrameMax, q.FrameMax)
-	s.mu.Lock()
-	s.heartbeatSeconds = q.Heartbeat
-	s.mu.Unlock()
-	s.state = tuned
-	s.out.beat(heartbeatInterval(q.Heartbeat) / 2)
+// tune takes the client's choice. The client may lower the frame limit but not raise it, and 0
+// keeps ours. Heartbeats start at once.
+func (h *handshake) tune(q *wire.Tune) error {
+	h.state, h.frameMax, h.heartbeatSeconds = tuned, min(q.FrameMax, h.session.config.FrameMax), q.Heartbeat
+	h.session.out.setHeartbeat(h.heartbeatInterval() / 2)
 	return nil
 }
 
-// effectiveFrameMax lets the client lower our limit, however far; 0 leaves it,
-// and more than ours is clamped.
-func effectiveFrameMax(ours, theirs uint32) uint32 {
-	if theirs == 0 || theirs > ours {
-		return ours
-	}
-	return theirs
+// heartbeatInterval is 0 without heartbeats. It is capped so that multiples of it don't overflow.
+func (h *handshake) heartbeatInterval() time.Duration {
+	return min(time.Duration(h.heartbeatSeconds)*time.Second, 24*time.Hour)
 }
 
-// heartbeatInterval is the client's value, bounded so that no arithmetic with
-// it overflows. 0 is none.
-func heartbeatInterval(seconds uint32) time.Duration {
-	return min(time.Duration(seconds)*time.Second, 24*time.Hour)
-}
-
-func (s *session) open(q *wire.Open) error {
-	arrived := time.Now()
-	if s.state == tuning {
-		s.frameMax = s.limits.FrameMax
+func (h *handshake) open(q *wire.Open) (err error) {
+	s, b := h.session, h.session.broker
+	arrived, user, vhost := time.Now(), s.access.user, q.VirtualHost
+	if !s.access.mayEnter(vhost) {
+		return h.refuseLater(q, wire.CodeVirtualHostAccessFailure, fmt.Errorf("%w: user %q, virtual host %q", errVHostAccess, user, vhost), arrived)
 	}
-	if !s.mayEnter(q.VirtualHost) {
-		return s.withhold(q, wire.CodeVirtualHostAccessFailure,
-			fmt.Errorf("%w: user %q, virtual host %q", errVHostAccess, s.user, q.VirtualHost), arrived)
-	}
-	if err := s.takeConnection(q.VirtualHost); err != nil {
+	remote := func() quota.Counts { return b.router.RemoteCounts(&s.waiter, user, vhost) }
+	if s.quota, err = b.quotas.Connect(b.directory.View(), user, vhost, remote); err != nil {
 		s.refuse(q, err)
 		return answered{err}
 	}
-	s.mu.Lock()
-	s.vhost = q.VirtualHost
-	s.mu.Unlock()
-	host, port := s.broker.advertised(s.tls != nil)
-	s.answer(&wire.OpenResponse{
+	h.state, h.frameMax, s.access.vhost = open, cmp.Or(h.frameMax, s.config.FrameMax), vhost
+	interval := h.heartbeatInterval()
+	s.frames.SetLimit(h.frameMax)
+	s.frames.Until = time.Time{}
+	s.frames.IdleTimeout = interval*2 + interval/2
+	s.frames.FrameTimeout = cmp.Or(2*interval, s.config.PartialFrameTimeout)
+
+	host, port := b.advertised(s.conn.Secure())
+	s.out.answer(&wire.OpenResponse{
 		Correlation: q.Correlation, Code: wire.CodeOK,
-		Properties: wire.PropertiesOf(
-			"advertised_host", host,
-			"advertised_port", strconv.Itoa(port),
-		),
+		Properties: wire.PropertiesOf("advertised_host", host, "advertised_port", strconv.Itoa(port)),
 	})
-	s.state = open
-	interval := heartbeatInterval(s.heartbeatSeconds)
-	s.frames.splitter.SetLimit(s.frameMax)
-	s.frames.until = time.Time{}
-	s.frames.idle = interval*2 + interval/2
-	s.frames.whole = s.limits.PartialFrameTimeout
-	if interval > 0 {
-		s.frames.whole = 2 * interval
-	}
-	s.broker.opened(s)
-	s.still(s.mayEnter(q.VirtualHost))
+	h.opened.Store(true)
+	b.admission.Opened(s.ticket)
+	b.stats.opened.Add(1)
+	b.config.Log.Debug("connection opened", "connection", s.name, "user", user, "vhost", vhost)
+	s.recheckUnless(s.access.mayEnter(vhost))
 	return nil
 }
 
-// heartbeat shows that the client lives; that it came has been noted already.
-func (s *session) heartbeat(*wire.Heartbeat) error { return nil }
-
-func (s *session) closeByClient(q *wire.Close) error {
-	s.respond(q.Key(), q.Correlation, wire.CodeOK)
-	return answered{errClientClosed}
-}
-
-// exchangeCommandVersions notes whether the client understands Deliver 2, also
-// for subscriptions that run already. Nothing turns that off again.
-func (s *session) exchangeCommandVersions(q *wire.ExchangeCommandVersions) error {
+// exchangeCommandVersions switches to version 2 of Deliver if the client understands it. The switch
+// is permanent, and applies to existing subscriptions too.
+func (h *handshake) exchangeCommandVersions(q *wire.ExchangeCommandVersions) error {
 	for version := range q.Versions.All() {
 		if version.Key == wire.KeyDeliver && version.Max >= 2 {
-			s.deliverV2.Store(true)
+			h.deliverV2.Store(true)
 		}
 	}
-	s.answer(&wire.ExchangeCommandVersionsResponse{
+	h.session.out.answer(&wire.ExchangeCommandVersionsResponse{
 		Correlation: q.Correlation, Code: wire.CodeOK, Versions: wire.ServerVersions,
 	})
 	return nil

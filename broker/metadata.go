@@ -1,42 +1,48 @@
 package broker
 
 import (
+	"cmp"
 	"fmt"
+	"iter"
+	"maps"
+	"net"
+	"strconv"
 	"time"
 
+	"github.com/millrace/millrace/broker/wait"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/wire"
 )
 
-// namesAtOnce is up to how many bytes of names are looked up without waiting for a
-// turn: clients ask for the streams that they use. Larger requests are carried out one
-// after the other on a node, since each takes some ten times its size meanwhile.
-const namesAtOnce = 64 << 10
+// largeMetadataBytes is the size above which a node handles Metadata requests one at a time. Each
+// needs about ten times its size in memory. Normal clients ask only for the streams that they use.
+const largeMetadataBytes = 64 << 10
 
-// askMetadata decodes a Metadata request when it is its turn.
-func (s *session) askMetadata(payload []byte) error {
-	if len(payload) > namesAtOnce {
-		select {
-		case s.broker.large <- struct{}{}:
-			defer func() { <-s.broker.large }()
-		case <-s.leaving:
-			return errLeaving
-		case <-s.dying:
-			return errEnded
+// limitLarge makes large requests wait for each other before they are decoded.
+func limitLarge(run handler) handler {
+	return func(s *session, payload []byte) error {
+		if len(payload) > largeMetadataBytes {
+			select {
+			case s.broker.largeMetadata <- struct{}{}:
+				defer func() { <-s.broker.largeMetadata }()
+			case <-s.waiter.Stopping:
+				return wait.ErrStopping
+			case <-s.waiter.Closed:
+				return wait.ErrClosed
+			}
 		}
+		return run(s, payload)
 	}
-	return with((*session).metadata)(s, payload)
 }
 
-// metadata says where streams are. For one without a leader, as during an
-// election, the answer is held for a moment: clients take "no leader" badly, and
-// connect in vain to one that is gone.
+// metadata answers where streams are. During an election it delays the answer for a moment: clients
+// handle "no leader" badly, and would connect in vain to a leader that is gone.
 func (s *session) metadata(q *wire.Metadata) error {
-	s.broker.awaitLeaders(s.vhost, q.Streams.All(), time.Now().Add(s.limits.MetadataWait), s.leaving, s.dying)
+	s.awaitElections(q.Streams.All())
 	view := s.broker.directory.View()
-	nodes := &places{broker: s.broker, secure: s.tls != nil, numbers: map[string]uint16{}}
-	rights, _ := view.Permission(s.vhost, s.user)
-	missing := codeOf(s.broker.missing())
+	nodes := &brokerList{broker: s.broker, secure: s.conn.Secure(), numbers: map[string]uint16{}}
+	rights, _ := view.Permission(s.access.vhost, s.access.user)
+	missing := codeOf(s.broker.router.Missing())
 	seen := map[string]struct{}{}
 	streams := wire.StreamsMetadataFrom(func(yield func(wire.StreamMetadata) bool) {
 		for name := range q.Streams.All() {
@@ -47,8 +53,8 @@ func (s *session) metadata(q *wire.Metadata) error {
 			m := wire.StreamMetadata{Stream: name, Code: wire.CodeOK, Leader: wire.NoLeader}
 			if rights == nil || !rights.Allows(catalog.Read, name) && !rights.Allows(catalog.Write, name) {
 				m.Code = wire.CodeAccessRefused
-			} else if stream, ok := view.Stream(s.vhost, name); ok {
-				s.place(&m, view, stream, nodes)
+			} else if stream, ok := view.Stream(s.access.vhost, name); ok {
+				nodes.locate(&m, view, stream)
 			} else {
 				m.Code = missing
 			}
@@ -57,19 +63,70 @@ func (s *session) metadata(q *wire.Metadata) error {
 			}
 		}
 	})
-	s.answer(&wire.MetadataResponse{Correlation: q.Correlation, Brokers: wire.BrokersOf(nodes.brokers...), Streams: streams})
+	s.out.answer(&wire.MetadataResponse{Correlation: q.Correlation, Brokers: wire.BrokersOf(nodes.brokers...), Streams: streams})
 	return nil
 }
 
-// place says where clients find a stream's leader and its other replicas.
-func (s *session) place(m *wire.StreamMetadata, view *catalog.State, stream *catalog.Stream, nodes *places) {
+// awaitElections waits until none of the streams expects a leader, at most for MetadataWait.
+func (s *session) awaitElections(names iter.Seq[string]) {
+	timeout := time.After(s.config.MetadataWait)
+	for {
+		changed := s.broker.catalogChanged.Next()
+		view, electing := s.broker.directory.View(), map[string]bool{}
+		for name := range names {
+			if stream, ok := view.Stream(s.access.vhost, name); ok && s.broker.expectsLeader(stream) {
+				electing[stream.Name] = true
+			}
+		}
+		if len(electing) == 0 {
+			return
+		}
+		if _, err := wait.For(&s.waiter, changed, timeout); err != nil {
+			return
+		}
+		names = maps.Keys(electing)
+	}
+}
+
+// expectsLeader reports whether a stream is about to get a leader. Either it has none, or the
+// leader's node is down and a majority of the voters is up.
+func (b *Broker) expectsLeader(stream *catalog.Stream) bool {
+	if !stream.Led() {
+		return true
+	}
+	if b.directory.Up(string(stream.Leader.Node)) {
+		return false
+	}
+	up, of := 0, 0
+	for _, replica := range stream.Replicas {
+		if !replica.Voter {
+			continue
+		}
+		of++
+		if b.directory.Up(string(replica.Node)) {
+			up++
+		}
+	}
+	return 2*up > of
+}
+
+// brokerList numbers the nodes that one Metadata answer mentions.
+type brokerList struct {
+	broker  *Broker
+	secure  bool              // the client uses TLS
+	numbers map[string]uint16 // by endpoint
+	brokers []wire.Broker
+}
+
+// locate fills in the leader and the other replicas of a stream.
+func (l *brokerList) locate(m *wire.StreamMetadata, view *catalog.State, stream *catalog.Stream) {
 	for _, replica := range stream.Replicas {
 		leads := replica.Node == stream.Leader.Node
 		member, ok := view.Node(replica.Node)
-		if !ok || !leads && (!replica.Voter || member.Draining || !s.broker.directory.Up(string(replica.Node))) {
-			continue // no place to connect to, or one that has not all yet
+		if !ok || !leads && (!replica.Voter || member.Draining || !l.broker.directory.Up(string(replica.Node))) {
+			continue // the replica is unreachable, about to go, or still catching up
 		}
-		reference, ok := nodes.reference(member)
+		reference, ok := l.reference(member)
 		switch {
 		case !ok:
 		case leads:
@@ -80,27 +137,47 @@ func (s *session) place(m *wire.StreamMetadata, view *catalog.State, stream *cat
 	}
 }
 
-// places numbers the nodes that one Metadata answer mentions.
-type places struct {
-	broker  *Broker
-	secure  bool              // the client came by TLS
-	numbers map[string]uint16 // by endpoint
-	brokers []wire.Broker
-}
-
-// reference returns the number of a node that clients can connect to. Nodes
-// with one endpoint have one number.
-func (p *places) reference(member *catalog.Node) (uint16, bool) {
-	host, port, ok := p.broker.endpoint(member, p.secure)
+// reference returns the number of a node that clients can connect to. Nodes with the same endpoint
+// share a number.
+func (l *brokerList) reference(member *catalog.Node) (uint16, bool) {
+	host, port, ok := l.broker.endpoint(member, l.secure)
 	if !ok {
 		return 0, false
 	}
 	key := fmt.Sprintf("%s:%d", host, port)
-	if number, known := p.numbers[key]; known {
+	if number, known := l.numbers[key]; known {
 		return number, true
 	}
-	number := uint16(len(p.brokers))
-	p.numbers[key] = number
-	p.brokers = append(p.brokers, wire.Broker{Reference: number, Host: host, Port: uint32(port)})
+	number := uint16(len(l.brokers))
+	l.numbers[key] = number
+	l.brokers = append(l.brokers, wire.Broker{Reference: number, Host: host, Port: uint32(port)})
 	return number, true
+}
+
+// endpoint returns the address at which clients reach a node, or false if it has none.
+func (b *Broker) endpoint(member *catalog.Node, secure bool) (host string, port int, ok bool) {
+	if string(member.ID) == b.config.NodeName {
+		host, port = b.advertised(secure)
+		return host, port, true
+	}
+	address := member.Endpoints.Stream
+	if secure {
+		address = member.Endpoints.StreamTLS
+	}
+	host, text, err := net.SplitHostPort(address)
+	if err != nil {
+		return "", 0, false
+	}
+	port, err = strconv.Atoi(text)
+	return host, port, err == nil
+}
+
+// advertised returns this node's plain or TLS address. Open and Metadata must give the same one.
+func (b *Broker) advertised(secure bool) (host string, port int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if secure {
+		return cmp.Or(b.config.AdvertisedTLSHost, b.config.AdvertisedHost), cmp.Or(b.config.AdvertisedTLSPort, b.portTLS)
+	}
+	return b.config.AdvertisedHost, cmp.Or(b.config.AdvertisedPort, b.port)
 }

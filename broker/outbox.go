@@ -1,42 +1,37 @@
 package broker
 
 import (
-	"errors"
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/broker/socket"
+	"github.com/millrace/millrace/broker/wait"
 	"github.com/millrace/millrace/budget"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/wire"
 )
 
-var errEnded = errors.New("connection has ended")
-
-// outbox is what a connection's writer goroutine has to do. Everybody may put
-// something in; nobody waits there but a reader whose client does not read.
+// outbox holds the work of a connection's writer goroutine. Any goroutine may add to it without
+// blocking. Only the connection's reader waits, in awaitSpace, if the client does not read.
 type outbox struct {
-	// mu guards everything but the channels: held to put in and take out, never
-	// over I/O.
-	mu      sync.Mutex
-	answers []byte       // whole frames, in order
-	settled []settlement // batches whose fate is known
-	// While held, notices wait in held for the answer that they must follow.
-	holding bool
-	held    []byte
-	// ready holds the subscriptions that may have something to deliver, first
-	// come first served. Invariant: each is in it at most once, with phase queued.
+	mu       sync.Mutex // guards all but the channels; never held during I/O
+	answers  []byte     // whole frames, in order
+	outcomes []outcome
+	holding  bool // notices go to held; see holdNotices
+	held     []byte
+	// ready lists the subscriptions whose phase is queued, each once, in order of arrival.
 	ready     []*subscription
-	pace      time.Duration // between looks whether a heartbeat is due; 0: none
-	finishing bool          // nothing more will come: write what is here and end
-	dead      bool          // nothing more will be written
-	account   *budget.Account
+	heartbeat time.Duration   // between two checks whether a heartbeat is due; 0 for never
+	finishing bool            // the writer ends once the outbox is empty
+	dead      bool            // nothing more will be written
+	account   *budget.Account // is charged for answers
 
-	wake  chan struct{} // holds a token when the writer has to look
-	space chan struct{} // holds a token when answers have been taken
+	wake  chan struct{} // gets a token when the writer has work
+	space chan struct{} // gets a token when the writer has taken the answers
 }
 
-// settlement is a batch that the client must be told of.
-type settlement struct {
+// outcome is a batch that was confirmed or has failed.
+type outcome struct {
 	publisher *publisher
 	batch     *replication.Batch
 	err       error // nil: it is confirmed
@@ -47,32 +42,18 @@ func (o *outbox) init() {
 	o.space = make(chan struct{}, 1)
 }
 
-// count has the answers that wait counted from now on.
-func (o *outbox) count(account *budget.Account) {
+func (o *outbox) setAccount(account *budget.Account) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.account = account
 }
 
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
-// answer puts a whole frame behind those that wait.
+// answer queues a frame.
 func (o *outbox) answer(command wire.Command) {
-	o.mu.Lock()
-	if !o.dead {
-		o.answers = wire.Append(o.answers, command)
-		o.account.Hold(budget.Queued, len(o.answers))
-	}
-	o.mu.Unlock()
-	signal(o.wake)
+	o.answerRaw(func(frames []byte) []byte { return wire.Append(frames, command) })
 }
 
-// answerRaw is the same for frames that are encoded already.
+// answerRaw queues the frames that encode appends.
 func (o *outbox) answerRaw(encode func([]byte) []byte) {
 	o.mu.Lock()
 	if !o.dead {
@@ -80,11 +61,10 @@ func (o *outbox) answerRaw(encode func([]byte) []byte) {
 		o.account.Hold(budget.Queued, len(o.answers))
 	}
 	o.mu.Unlock()
-	signal(o.wake)
+	wait.Signal(o.wake)
 }
 
-// notify puts a frame that nobody asked for behind the answer that is being
-// made, if one has asked for that by hold.
+// notify queues a notice, which is a frame that the client did not ask for.
 func (o *outbox) notify(command wire.Command) {
 	o.mu.Lock()
 	switch {
@@ -95,11 +75,11 @@ func (o *outbox) notify(command wire.Command) {
 		o.answers = wire.Append(o.answers, command)
 	}
 	o.mu.Unlock()
-	signal(o.wake)
+	wait.Signal(o.wake)
 }
 
-// hold keeps notices back until the returned function lets them go.
-func (o *outbox) hold() (release func()) {
+// holdNotices delays notices until release is called, so that an answer can leave before them.
+func (o *outbox) holdNotices() (release func()) {
 	o.mu.Lock()
 	o.holding = true
 	o.mu.Unlock()
@@ -108,74 +88,99 @@ func (o *outbox) hold() (release func()) {
 		o.answers = append(o.answers, o.held...)
 		o.holding, o.held = false, nil
 		o.mu.Unlock()
-		signal(o.wake)
+		wait.Signal(o.wake)
 	}
 }
 
-// settle notes the fate of a batch. It is called from a replica's turn.
-func (o *outbox) settle(p *publisher, b *replication.Batch, err error) {
+// addOutcome queues a finished batch. Only the first of a round wakes the writer.
+func (o *outbox) addOutcome(p *publisher, b *replication.Batch, err error) {
 	o.mu.Lock()
 	if o.dead {
 		o.mu.Unlock()
-		p.session.forget(b)
+		p.session.flow.release(b)
 		return
 	}
-	o.settled = append(o.settled, settlement{p, b, err})
-	first := len(o.settled) == 1
+	o.outcomes = append(o.outcomes, outcome{p, b, err})
+	first := len(o.outcomes) == 1
 	o.mu.Unlock()
 	if first {
-		signal(o.wake)
+		wait.Signal(o.wake)
 	}
 }
 
-// beat sets how often the writer looks whether a heartbeat is due.
-func (o *outbox) beat(pace time.Duration) {
+func (o *outbox) setHeartbeat(heartbeat time.Duration) {
 	o.mu.Lock()
-	o.pace = pace
+	o.heartbeat = heartbeat
 	o.mu.Unlock()
-	signal(o.wake)
+	wait.Signal(o.wake)
 }
 
-// finish lets the writer write what is here and end.
+// finish lets the writer write what is queued and end.
 func (o *outbox) finish() {
 	o.mu.Lock()
 	o.finishing = true
 	o.mu.Unlock()
-	signal(o.wake)
+	wait.Signal(o.wake)
 }
 
-// die ends the writer without writing anything more.
-func (o *outbox) die() {
+// discard drops what is queued and ends the writer.
+func (o *outbox) discard() {
 	o.mu.Lock()
 	o.dead = true
-	lost := o.settled
-	o.settled, o.answers = nil, nil
+	lost := o.outcomes
+	o.outcomes, o.answers = nil, nil
 	o.account.Hold(budget.Queued, 0)
 	o.mu.Unlock()
-	for _, settlement := range lost {
-		settlement.publisher.session.forget(settlement.batch)
+	for _, outcome := range lost {
+		outcome.publisher.session.flow.release(outcome.batch)
 	}
-	signal(o.wake)
+	wait.Signal(o.wake)
 }
 
-// awaitSpace waits until fewer bytes of answers wait than the bound allows.
-func (o *outbox) awaitSpace(most int, leaving, dying <-chan struct{}) error {
+// awaitSpace blocks while more than most bytes of answers are queued.
+func (o *outbox) awaitSpace(most int, w *wait.Waiter) error {
 	for {
 		o.mu.Lock()
 		held, dead := len(o.answers), o.dead
 		o.mu.Unlock()
 		switch {
 		case dead:
-			return errEnded
+			return wait.ErrClosed
 		case held <= most:
 			return nil
 		}
-		select {
-		case <-o.space:
-		case <-leaving:
-			return errLeaving
-		case <-dying:
-			return errEnded
+		if _, err := wait.For(w, o.space, nil); err != nil {
+			return err
 		}
+	}
+}
+
+// writerState is the writer's copy of the outbox's fields of the same names.
+type writerState struct {
+	heartbeat       time.Duration
+	finishing, dead bool
+}
+
+// take swaps the queued answers and outcomes with the writer's empty buffers.
+func (o *outbox) take(w *writer) writerState {
+	o.mu.Lock()
+	state := writerState{heartbeat: o.heartbeat, finishing: o.finishing, dead: o.dead}
+	w.socket.Buf, o.answers = o.answers, w.socket.Buf // which flush has emptied
+	if w.socket.Buf == nil {
+		w.socket.Buf = socket.TakeOutput()
+	}
+	w.outcomes, o.outcomes = o.outcomes, w.outcomes[:0]
+	o.account.Hold(budget.Queued, 0) // flush counts them from now on
+	o.mu.Unlock()
+	wait.Signal(o.space)
+	return state
+}
+
+// releaseBuffer recycles the buffer of answers if it is empty.
+func (o *outbox) releaseBuffer() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(o.answers) == 0 {
+		o.answers = socket.RecycleOutput(o.answers)
 	}
 }

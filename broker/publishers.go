@@ -4,206 +4,162 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
 )
 
-// referenceMax is the longest reference, of publishers and consumers alike.
+// referenceMax is the length of the longest reference, of a publisher or a consumer.
 const referenceMax = 255
 
-// publisher is one declared publisher of a connection. A number that is used
-// again gets a new one, so that late confirms find the old and are dropped.
+// publisher is one declared publisher. An id that is declared again gets a new publisher, so late
+// confirms still find the old one and are dropped.
 type publisher struct {
 	session   *session
 	id        uint8
 	reference string
-	tie       *tie
-	handle    handle
-	epoch     chunk.Epoch // of the leader that it was declared with
+	use       *streamUse
+	leader    route.Publisher
+	epoch     chunk.Epoch // of that leader
 
-	// gone is set when the id no longer means this publisher; fenced when
-	// another session took its reference over; holed when a batch was refused that
-	// may be sent again.
-	gone, fenced, holed atomic.Bool
-	// Entries, for operators.
-	published, confirmed, errored atomic.Uint64
+	closed                        atomic.Bool   // the id no longer means this publisher
+	fenced                        atomic.Bool   // a newer publisher has taken the reference over
+	hasGap                        atomic.Bool   // a batch was refused; see route.LeavesGap
+	published, confirmed, errored atomic.Uint64 // entries, for operators
 }
 
-func (s *session) declarePublisher(q *wire.DeclarePublisher) error {
-	if err := s.addPublisher(q); err != nil {
-		s.refuse(q, err)
-		return nil
+// publishers are the publishers of one connection.
+type publishers struct {
+	session *session
+	byID    map[uint8]*publisher // guarded by session.mu
+}
+
+func (ps *publishers) find(id uint8) *publisher {
+	ps.session.mu.Lock()
+	defer ps.session.mu.Unlock()
+	return ps.byID[id]
+}
+
+func (ps *publishers) declare(q *wire.DeclarePublisher) error {
+	if s := ps.session; s.reply(q, q.Correlation, ps.add(q)) {
+		s.recheckUnless(s.access.may(catalog.Write, q.Stream))
 	}
-	s.respond(q.Key(), q.Correlation, wire.CodeOK)
-	s.still(s.may(catalog.Write, q.Stream))
 	return nil
 }
 
-// addPublisher checks in the order in which clients are used to the codes.
-func (s *session) addPublisher(q *wire.DeclarePublisher) error {
-	if s.broker.alarms.on() {
-		return errAlarm
-	}
+// add makes its checks in RabbitMQ's order, so that clients get the same codes.
+func (ps *publishers) add(q *wire.DeclarePublisher) error {
+	s := ps.session
 	s.mu.Lock()
-	count := len(s.publishers)
-	_, used := s.publishers[q.PublisherID]
+	count, idInUse, referenceInUse := len(ps.byID), ps.byID[q.PublisherID] != nil, false
+	for _, p := range ps.byID {
+		referenceInUse = referenceInUse || p.reference == q.Reference && p.use.stream.Name == q.Stream
+	}
 	s.mu.Unlock()
-	mayWrite := s.may(catalog.Write, q.Stream)
 	switch {
-	case count >= s.limits.Publishers:
-		return fmt.Errorf("%w: stream.publishers_per_connection is %d", errTooMany, s.limits.Publishers)
-	case len(q.Reference) > referenceMax && mayWrite:
-		return errReferenceTooLong
-	case !mayWrite:
+	case s.broker.flow.alarm.Load():
+		return route.ErrAlarm
+	case count >= s.config.Publishers:
+		return fmt.Errorf("%w: stream.publishers_per_connection is %d", errTooMany, s.config.Publishers)
+	case !s.access.may(catalog.Write, q.Stream):
 		return errAccess
-	case used:
+	case len(q.Reference) > referenceMax:
+		return errReferenceTooLong
+	case idInUse:
 		return errPublisherInUse
-	case q.Reference != "" && s.declared(q.Stream, q.Reference):
+	case q.Reference != "" && referenceInUse:
 		return errReferenceInUse
 	}
-	defer s.settleChannel()
-	if err := s.takeChannel(); err != nil {
+	defer s.quota.EndReservation()
+	if err := s.quota.ReserveChannel(s.broker.directory.View()); err != nil {
 		return err
 	}
-	return s.awaitLeader(func() error { return s.openPublisher(q) })
+	_, err := awaitLeader(s, func() (*publisher, error) { return ps.open(q) })
+	return err
 }
 
-// openPublisher declares the publisher with the stream's leader.
-func (s *session) openPublisher(q *wire.DeclarePublisher) error {
-	stream, leader, err := s.leader(q.Stream)
+// open declares the publisher with the stream's leader, and registers it.
+func (ps *publishers) open(q *wire.DeclarePublisher) (*publisher, error) {
+	s := ps.session
+	leader, err := s.leader(q.Stream)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	t, err := s.tieTo(q.Stream)
+	use, err := s.uses.reserve(q.Stream)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	handle, err := leader.declare(q.Reference)
-	if err != nil {
-		s.abandon(t)
-		return err
+	stream := leader.Stream.Incarnation
+	p := &publisher{session: s, id: q.PublisherID, reference: q.Reference, use: use, epoch: leader.Stream.Epoch}
+	if p.leader, err = leader.Declare(q.Reference, func() { s.uses.drop(stream, lostPublishers) }); err != nil {
+		s.uses.cancel(use)
+		return nil, err
 	}
-	p := &publisher{session: s, id: q.PublisherID, reference: q.Reference, tie: t, handle: handle, epoch: stream.Epoch}
-	if !s.attach(t, func() { s.publishers[p.id] = p; t.publishers++ }) {
-		handle.close()
-		return errStreamMissing
+	if !s.uses.attach(use, func() { ps.byID[p.id] = p; use.publishers++ }) {
+		p.leader.Close()
+		return nil, route.ErrStreamMissing
 	}
 	s.broker.stats.publishers.Add(1)
-	s.channelOpened()
-	// An election that was told before the publisher was there is seen here.
-	if now, ok := s.broker.directory.View().Incarnation(stream.Incarnation); !ok || now.Epoch != p.epoch {
-		if s.removePublisher(p) {
-			s.loosen(t)
-		}
-		return errUnavailable
+	s.quota.ChannelOpened()
+	// An election may have begun before the publisher was registered.
+	if now, ok := s.broker.directory.View().Incarnation(stream); !ok || now.Epoch != p.epoch {
+		ps.remove(p)
+		return nil, route.ErrUnavailable
 	}
+	return p, nil
+}
+
+func (ps *publishers) delete(q *wire.DeletePublisher) error {
+	code := wire.CodePublisherDoesNotExist
+	if p := ps.find(q.PublisherID); p != nil && ps.remove(p) {
+		code = wire.CodeOK
+	}
+	ps.session.respond(q.Key(), q.Correlation, code)
 	return nil
 }
 
-// declared says whether this connection has a publisher of the stream with the
-// reference already.
-func (s *session) declared(stream, reference string) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, p := range s.publishers {
-		if p.reference == reference && p.tie.stream.Name == stream {
-			return true
+// remove frees a publisher's id and closes it. It returns false if it was removed already.
+func (ps *publishers) remove(p *publisher) bool {
+	ps.session.mu.Lock()
+	taken := ps.takeLocked(p.use, func(other *publisher) bool { return other == p })
+	if taken != nil {
+		ps.session.uses.pruneLocked(p.use)
+	}
+	ps.session.mu.Unlock()
+	ps.close(taken...)
+	return taken != nil
+}
+
+// takeLocked frees the ids of the selected publishers of a stream, and returns them for close.
+func (ps *publishers) takeLocked(use *streamUse, selected func(*publisher) bool) (taken []*publisher) {
+	for id, p := range ps.byID {
+		if p.use == use && selected != nil && selected(p) {
+			delete(ps.byID, id)
+			use.publishers--
+			taken = append(taken, p)
 		}
 	}
-	return false
+	return taken
 }
 
-func (s *session) deletePublisher(q *wire.DeletePublisher) error {
-	s.mu.Lock()
-	p := s.publishers[q.PublisherID]
-	s.mu.Unlock()
-	if p == nil || !s.removePublisher(p) {
-		s.respond(q.Key(), q.Correlation, wire.CodePublisherDoesNotExist)
-		return nil
+func (ps *publishers) close(taken ...*publisher) {
+	for _, p := range taken {
+		p.closed.Store(true)
+		p.leader.Close()
+		ps.session.broker.stats.publishers.Add(-1)
+		ps.session.quota.ChannelClosed()
 	}
-	s.loosen(p.tie)
-	s.respond(q.Key(), q.Correlation, wire.CodeOK)
-	return nil
 }
 
-// removePublisher frees the publisher's id. It says false where somebody else
-// has done so.
-func (s *session) removePublisher(p *publisher) bool {
-	s.mu.Lock()
-	mine := s.publishers[p.id] == p
-	if mine {
-		delete(s.publishers, p.id)
-		p.tie.publishers--
-	}
-	s.mu.Unlock()
-	if mine {
-		p.close()
-	}
-	return mine
-}
-
-// close ends the publisher; its id is free already.
-func (p *publisher) close() {
-	p.gone.Store(true)
-	p.handle.close()
-	p.session.broker.stats.publishers.Add(-1)
-	p.session.channelClosed()
-}
-
-// fence frees the id of a publisher whose reference was taken over.
-func (s *session) fence(p *publisher) {
+// fence removes a publisher whose reference was taken over.
+func (ps *publishers) fence(p *publisher) {
 	p.fenced.Store(true)
-	if s.removePublisher(p) {
-		s.loosen(p.tie)
-	}
+	ps.remove(p)
 }
 
-// endPublishers takes a stream's publishers away, one of which has a hole, and
-// tells the client, which looks where they stand and declares them anew: clients
-// take the message for all of them.
-func (s *session) endPublishers(stream chunk.Incarnation) {
-	s.dropTie(stream, loss{
-		publisher:    func(*publisher) bool { return true },
-		subscription: func(*subscription) bool { return false },
-	})
-}
-
-// hears says whether confirms and errors of the publisher's batches mean
-// something to the client: also after it was fenced, until somebody else has its id.
-func (p *publisher) hears() bool {
-	if !p.gone.Load() {
-		return true
-	}
-	p.session.mu.Lock()
-	defer p.session.mu.Unlock()
-	return p.fenced.Load() && p.session.publishers[p.id] == nil
-}
-
-// queryPublisherSequence answers the last publishing id of a reference, 0 where
-// none is known. The replica asks its majority first, so the answer may take a
-// moment; the connection's other commands wait for it.
-func (s *session) queryPublisherSequence(q *wire.QueryPublisherSequence) error {
-	var sequence uint64
-	err := s.awaitLeader(func() (err error) {
-		sequence, err = s.sequence(q.Stream, q.Reference)
-		return err
-	})
-	if err != nil {
-		s.refuse(q, err)
-		return nil
-	}
-	s.answer(&wire.QueryPublisherSequenceResponse{Correlation: q.Correlation, Code: wire.CodeOK, Sequence: sequence})
-	return nil
-}
-
-func (s *session) sequence(stream, reference string) (uint64, error) {
-	if !s.may(catalog.Read, stream) {
-		return 0, errAccess
-	}
-	_, leader, err := s.leader(stream)
-	if err != nil {
-		return 0, err
-	}
-	return leader.sequence(reference)
+// wantsOutcomes reports whether the client expects confirms and errors for this publisher. It does
+// so even after the publisher was fenced, until it uses the id for another one.
+func (p *publisher) wantsOutcomes() bool {
+	return !p.closed.Load() || p.fenced.Load() && p.session.publishers.find(p.id) == nil
 }

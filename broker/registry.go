@@ -22,7 +22,7 @@ type Connection struct {
 	FrameMax   uint32
 	Heartbeat  time.Duration
 	Connected  time.Time
-	Blocked    bool              // not read from, for a limit or an alarm
+	Blocked    bool              // a limit or an alarm keeps the broker from reading
 	Properties map[string]string // what the client told about itself
 	Publishers []Publisher       // by id
 	Consumers  []Consumer        // by subscription id
@@ -42,8 +42,8 @@ type Consumer struct {
 	Stream         string
 	Credits        int
 	Consumed       uint64 // records
-	// Offset is that of the last chunk sent, plus its entries but one; -1 before
-	// the first. Lag is how far the last committed record is ahead of it.
+	// Offset is the base offset of the last chunk sent plus its entries minus one, or -1 before
+	// the first chunk. Lag is how far the last committed record is ahead of it.
 	Offset     int64
 	Lag        int64
 	Properties map[string]string
@@ -51,7 +51,7 @@ type Consumer struct {
 	Activity string
 }
 
-// Connections lists the open connections by name, exact at the moment.
+// Connections lists the connections that are open now, sorted by name.
 func (b *Broker) Connections() []Connection {
 	sessions := b.openSessions()
 	all := make([]Connection, 0, len(sessions))
@@ -62,8 +62,8 @@ func (b *Broker) Connections() []Connection {
 	return all
 }
 
-// CloseConnection closes the named connection's socket, as operators do; the
-// client is not asked. False: there is none.
+// CloseConnection closes the named connection's socket without sending Close.
+// It returns false if there is no such connection.
 func (b *Broker) CloseConnection(name, reason string) bool {
 	for _, s := range b.openSessions() {
 		if s.name == name {
@@ -80,7 +80,7 @@ func (b *Broker) openSessions() []*session {
 	defer b.mu.Unlock()
 	open := make([]*session, 0, len(b.sessions))
 	for s := range b.sessions {
-		if s.isOpen.Load() {
+		if s.handshake.opened.Load() {
 			open = append(open, s)
 		}
 	}
@@ -92,24 +92,24 @@ func (s *session) describe() Connection {
 	defer s.mu.Unlock()
 	c := Connection{
 		Name:     s.name,
-		PeerHost: s.peer.Addr().String(), PeerPort: int(s.peer.Port()),
-		Host: s.local.Addr().String(), Port: int(s.local.Port()),
-		User: s.user, VHost: s.vhost, Mechanism: s.mechanism,
-		FrameMax: s.frameMax, Heartbeat: time.Duration(s.heartbeatSeconds) * time.Second,
-		Connected: s.since, Blocked: s.blocked.Load(),
-		Properties: maps.Clone(s.properties),
+		PeerHost: s.conn.Peer.Addr().String(), PeerPort: int(s.conn.Peer.Port()),
+		Host: s.conn.Local.Addr().String(), Port: int(s.conn.Local.Port()),
+		User: s.access.user, VHost: s.access.vhost, Mechanism: s.handshake.mechanism,
+		FrameMax: s.handshake.frameMax, Heartbeat: time.Duration(s.handshake.heartbeatSeconds) * time.Second,
+		Connected: s.since, Blocked: s.waiter.Blocked.Load(),
+		Properties: maps.Clone(s.handshake.properties),
 	}
-	if s.tls != nil {
-		state := s.tls.ConnectionState()
+	if s.conn.Secure() {
+		state := s.conn.TLS()
 		c.TLS = tls.VersionName(state.Version) + " " + tls.CipherSuiteName(state.CipherSuite)
 	}
-	for _, p := range s.publishers {
+	for _, p := range s.publishers.byID {
 		c.Publishers = append(c.Publishers, Publisher{
-			ID: p.id, Stream: p.tie.stream.Name, Reference: p.reference,
+			ID: p.id, Stream: p.use.stream.Name, Reference: p.reference,
 			Published: p.published.Load(), Confirmed: p.confirmed.Load(), Errored: p.errored.Load(),
 		})
 	}
-	for _, sub := range s.subscriptions {
+	for _, sub := range s.subscriptions.byID {
 		c.Consumers = append(c.Consumers, sub.describe())
 	}
 	slices.SortFunc(c.Publishers, func(x, y Publisher) int { return cmp.Compare(x.ID, y.ID) })
@@ -120,7 +120,7 @@ func (s *session) describe() Connection {
 func (sub *subscription) describe() Consumer {
 	_, next := sub.replica.Committed()
 	c := Consumer{
-		SubscriptionID: sub.id, Stream: sub.tie.stream.Name,
+		SubscriptionID: sub.id, Stream: sub.use.stream.Name,
 		Credits: int(sub.creditsLeft.Load()), Consumed: sub.consumed.Load(),
 		Offset: sub.last.Load(), Properties: sub.properties, Activity: sub.activity(),
 	}

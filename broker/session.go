@@ -6,11 +6,14 @@ import (
 	"errors"
 	"io"
 	"net"
-	"net/netip"
 	"sync"
-	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/broker/quota"
+	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/broker/socket"
+	"github.com/millrace/millrace/broker/wait"
 	"github.com/millrace/millrace/budget"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
@@ -18,269 +21,252 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// session is one client's connection: a reader goroutine, which runs serve and
-// owns what is not marked otherwise, and a writer goroutine (writer.go). Others
-// reach it through out, dying and what mu guards.
+// session is one client's connection. Its reader goroutine runs serve, and owns all state that is
+// not marked otherwise. Its writer goroutine (writer.go) empties the outbox.
 type session struct {
-	broker *Broker
-	limits *Config
-	// conn is what is read and written: socket, or tls over it.
-	conn   net.Conn
-	socket net.Conn
-	tls    *tls.Conn // nil on the plain port
-	cork   *cork     // under tls
-	ticket *ticket
-	// account is what the connection holds of the node's memory. run sets it.
-	account *budget.Account
+	broker  *Broker
+	config  *Config
+	name    string // for operators: "peer -> local"
 	since   time.Time
-	// name tells operators which connection it is: peer -> local.
-	name  string
-	peer  netip.AddrPort
-	local netip.AddrPort
+	conn    *socket.Conn
+	frames  *socket.Reader
+	ticket  *admission.Ticket
+	account *budget.Account   // the connection's share of the node's memory; set by run
+	quota   *quota.Connection // nil before Open
 
-	frames   *frameReader
-	state    state
-	storing  storing
-	frameMax uint32 // agreed by Tune, in force from Open on
-	held     held
-
+	handshake handshake
+	access    access
+	flow      flow
+	offsets   offsetStore
 	out       outbox
-	deliverV2 atomic.Bool // the client understands Deliver 2
-	// unconfirmed counts the bytes that are published and not yet settled.
-	unconfirmed atomic.Int64
-	isOpen      atomic.Bool   // Open has succeeded
-	blocked     atomic.Bool   // reading has stopped for a limit or an alarm
-	room        chan struct{} // holds a token when a batch was settled meanwhile
 
-	// leaving is closed when the broker closes, by leave; dying when the socket
-	// is, by kill.
-	leaving   chan struct{}
-	leaveOnce sync.Once
-	dying     chan struct{}
-	once      sync.Once
-	// written is closed when the writer goroutine has ended.
-	written chan struct{}
+	// mu guards the four parts below, since a change in the catalog removes from all of them at
+	// once. It is never held during I/O. out.mu may be taken inside it, but not the other way round.
+	mu            sync.Mutex
+	publishers    publishers
+	subscriptions subscriptions
+	updates       consumerUpdates
+	uses          streamUses
 
-	// mu guards what the reader goroutine writes and others look at, or take
-	// away when a stream goes: held for look-ups only, never over I/O or a call
-	// out. out.mu may be taken inside of it, not the other way round.
-	mu               sync.Mutex
-	user             string
-	vhost            string
-	mechanism        string
-	properties       map[string]string
-	heartbeatSeconds uint32
-	publishers       map[uint8]*publisher
-	subscriptions    map[uint8]*subscription
-	ties             map[chunk.Incarnation]*tie
-	// updates are the ConsumerUpdates that wait for an answer, by correlation id.
-	updates    map[uint32]*subscription
-	nextUpdate uint32
+	waiter             wait.Waiter
+	stopOnce, killOnce sync.Once
+	writerDone         chan struct{}
 }
 
-// newSession makes a connection's; settings are nil on the plain port.
-func newSession(b *Broker, conn net.Conn, settings *tls.Config, t *ticket) *session {
+// newSession returns the session of an accepted socket. The settings are nil on the plain port.
+func newSession(b *Broker, conn net.Conn, settings *tls.Config, ticket *admission.Ticket) *session {
 	s := &session{
-		broker: b, limits: &b.config, conn: conn, socket: conn, ticket: t, since: time.Now(),
-		peer: addrPort(conn.RemoteAddr()), local: addrPort(conn.LocalAddr()),
-		room:          make(chan struct{}, 1),
-		leaving:       make(chan struct{}),
-		dying:         make(chan struct{}),
-		written:       make(chan struct{}),
-		publishers:    map[uint8]*publisher{},
-		subscriptions: map[uint8]*subscription{},
-		ties:          map[chunk.Incarnation]*tie{},
-		updates:       map[uint32]*subscription{},
+		broker: b, config: &b.config, since: time.Now(), conn: socket.New(conn, settings), ticket: ticket,
+		access:     access{directory: b.directory},
+		waiter:     wait.Waiter{Stopping: make(chan struct{}), Closed: make(chan struct{}), Gauge: &b.stats.blocked},
+		writerDone: make(chan struct{}),
 	}
-	if settings != nil {
-		s.secure(settings)
-	}
-	s.frames = newFrameReader(s.conn, b.config.InitialFrameMax)
-	s.name = s.peer.String() + " -> " + s.local.String()
-	s.frames.tally = &b.stats.receivedBytes
-	s.frames.until = s.since.Add(b.config.HandshakeTimeout)
+	s.name = s.conn.Peer.String() + " -> " + s.conn.Local.String()
+	s.frames = socket.NewReader(s.conn.Stream, b.config.InitialFrameMax)
+	s.frames.Counter, s.frames.Until = &b.stats.receivedBytes, s.since.Add(b.config.HandshakeTimeout)
+	s.handshake = handshake{session: s, state: connected}
+	s.flow = flow{node: &b.flow, config: s.config, waiter: &s.waiter, room: make(chan struct{}, 1)}
+	s.offsets = offsetStore{session: s}
+	s.publishers = publishers{session: s, byID: map[uint8]*publisher{}}
+	s.subscriptions = subscriptions{session: s, byID: map[uint8]*subscription{}}
+	s.updates = consumerUpdates{session: s, pending: map[uint32]*member{}}
+	s.uses = streamUses{session: s, byStream: map[chunk.Incarnation]*streamUse{}}
 	s.out.init()
 	return s
 }
 
-func addrPort(a net.Addr) netip.AddrPort {
-	if tcp, ok := a.(*net.TCPAddr); ok {
-		port := tcp.AddrPort()
-		return netip.AddrPortFrom(port.Addr().Unmap(), port.Port())
-	}
-	return netip.AddrPort{}
-}
-
-// run serves the connection until it ends, and leaves nothing behind.
+// run serves the connection until it ends, and then releases everything that it holds.
 func (s *session) run() {
-	s.account = s.broker.memory.Open(s.kill)
+	s.account = s.config.Memory.Open(s.kill)
 	defer s.account.Close()
-	s.frames.account = s.account
-	s.out.count(s.account)
-	if err := s.shakeHands(); err != nil {
+	s.frames.Account = s.account
+	s.out.setAccount(s.account)
+	if err := s.conn.Handshake(s.broker.context, s.since, s.config.TLSHandshakeTimeout); err != nil {
 		s.kill()
-		s.broker.note(s, err)
+		s.broker.logEnd(s, err)
 		return
 	}
 	go s.write()
 	err := s.serve()
-	if errors.Is(err, errLeaving) {
-		s.awaitConfirms()
+	if errors.Is(err, wait.ErrStopping) {
+		s.flow.awaitConfirms()
 	}
-	s.giveUp()
-	s.leaveQuotas()
-	var kind ending
-	switch {
-	case errors.As(err, &kind):
+	s.uses.dropAll()
+	if s.quota != nil {
+		s.quota.Close()
+	}
+	if kind, ok := errors.AsType[ending](err); ok {
 		kind.end(s)
-	case errors.Is(err, io.EOF), errors.Is(err, errLeaving):
-		s.part() // the client may still read
+	} else if errors.Is(err, io.EOF) || errors.Is(err, wait.ErrStopping) {
+		s.shutDown() // the client may still be reading
 	}
 	s.kill()
-	<-s.written
-	s.frames.release()
-	s.broker.note(s, err)
+	<-s.writerDone
+	s.frames.Release()
+	s.broker.logEnd(s, err)
 }
 
-// leave lets the connection end in order: nothing more is read, what was
-// published is confirmed as far as that comes soon. It may be called from
-// anywhere, and more than once.
-func (s *session) leave() {
-	s.leaveOnce.Do(func() {
-		close(s.leaving)
-		s.frames.interrupt()
+// stop ends the connection gracefully: it reads no more, but still sends the confirms that arrive
+// soon. Any goroutine may call it, more than once.
+func (s *session) stop() {
+	s.stopOnce.Do(func() {
+		close(s.waiter.Stopping)
+		s.frames.Interrupt()
 	})
 }
 
-// kill closes the socket and ends both goroutines. It may be called from
-// anywhere, and more than once.
+// kill closes the socket and ends both goroutines. Any goroutine may call it, more than once.
 func (s *session) kill() {
-	s.once.Do(func() {
-		close(s.dying)
-		s.socket.Close()
-		s.out.die()
+	s.killOnce.Do(func() {
+		close(s.waiter.Closed)
+		s.conn.Close()
+		s.out.discard()
 	})
 }
 
-// end closes without a word before Open. After it, the client is asked to
-// close: what it sends meanwhile is not looked at.
+// heartbeat has nothing to do, because any frame resets the read deadline.
+func (s *session) heartbeat(*wire.Heartbeat) error { return nil }
+
+func (s *session) closeByClient(q *wire.Close) error {
+	s.respond(q.Key(), q.Correlation, wire.CodeOK)
+	return answered{errClientClosed}
+}
+
+var errClientClosed = errors.New("closed by the client")
+
+// ending is an error of a handler that also says how to close the connection. The publishers and
+// subscriptions are dropped before end is called.
+type ending interface {
+	error
+	end(*session)
+}
+
+// violation ends a connection that broke the protocol. Before Open the broker just closes the
+// socket. After Open it sends Close, and ignores all input except the response.
+type violation struct {
+	code  wire.ResponseCode
+	cause error
+}
+
+func (v violation) Error() string { return v.code.String() + ": " + v.cause.Error() }
+func (v violation) Unwrap() error { return v.cause }
+
+// closeResponse is the start of a Close response: size, key and version. The broker searches for
+// these bytes, because frame boundaries are unknown after a violation.
+var closeResponse = wire.Append(nil, &wire.Response{To: wire.KeyClose})[:8]
+
 func (v violation) end(s *session) {
-	if s.state != open {
+	if s.handshake.state != open {
 		return
 	}
 	s.broker.stats.count(v.code)
 	s.out.answer(&wire.Close{Correlation: 1, Code: v.code, Reason: v.code.String()})
-	s.awaitCloseResponse(time.Now().Add(s.limits.CloseTimeout))
-	s.part()
+	_ = s.frames.Find(closeResponse, time.Now().Add(s.config.CloseTimeout))
+	s.shutDown()
 }
 
-func (a answered) end(s *session) { s.part() }
+// answered ends a connection once the answers in its outbox are written.
+type answered struct{ cause error }
 
-// end waits with the answer. The time is spent in reading, so that a client
-// that goes away frees its place at once.
-func (w withheld) end(s *session) {
-	s.broker.admission.refuse(s.ticket)
-	if err := s.frames.discard(w.until); !timedOut(err) {
+func (a answered) Error() string  { return "answered and closed: " + a.cause.Error() }
+func (a answered) Unwrap() error  { return a.cause }
+func (a answered) end(s *session) { s.shutDown() }
+
+// delayedRefusal ends a connection with an answer that is held back, to slow down guessing.
+type delayedRefusal struct {
+	answer wire.Command
+	cause  error
+	until  time.Time
+}
+
+func (d delayedRefusal) Error() string { return "refused: " + d.cause.Error() }
+func (d delayedRefusal) Unwrap() error { return d.cause }
+
+// end keeps reading during the delay, so that a client that disconnects frees its slot at once.
+func (d delayedRefusal) end(s *session) {
+	s.broker.admission.Refuse(s.ticket)
+	if err := s.frames.Discard(d.until); !socket.TimedOut(err) {
 		return
 	}
-	s.answer(w.answer)
-	s.part()
-}
-
-// closeResponse is how a client's Close response begins: size, key, version.
-var closeResponse = wire.Append(nil, &wire.Response{To: wire.KeyClose})[:8]
-
-// awaitCloseResponse reads until the client agrees to close, goes away, or the
-// time is over. It looks for the response wherever it is, since behind a frame
-// that broke the protocol nobody knows where the next begins.
-func (s *session) awaitCloseResponse(until time.Time) {
-	_ = s.frames.find(closeResponse, until)
+	s.out.answer(d.answer)
+	s.shutDown()
 }
 
 const (
-	// lastWordsTime is how long the last answers may take to be written.
-	lastWordsTime = 500 * time.Millisecond
-	// partingTime is how long a client may take to close its side after them.
-	// Without it, bytes still under way would reset the connection and destroy
-	// the answers.
-	partingTime = 250 * time.Millisecond
+	// flushTimeout bounds each step of a graceful end, such as writing the last answers.
+	flushTimeout = 500 * time.Millisecond
+	// lingerTimeout is how long the client then has to close its side. If the broker closed at
+	// once, bytes still in transit would reset the connection and destroy the answers.
+	lingerTimeout = 250 * time.Millisecond
 )
 
-// part lets the writer finish, says that nothing follows, and waits a moment
-// for the client to have read it.
-func (s *session) part() {
+// shutDown lets the writer finish, closes the sending side, and gives the client time to read.
+func (s *session) shutDown() {
 	s.out.finish()
-	late := time.NewTimer(lastWordsTime)
-	defer late.Stop()
 	select {
-	case <-s.written:
-	case <-s.dying:
-		return
-	case <-late.C:
-		return
-	}
-	if s.cork != nil {
-		s.cork.put(false)
-	}
-	if half, ok := s.conn.(interface{ CloseWrite() error }); ok {
-		if half.CloseWrite() == nil {
-			s.frames.discard(time.Now().Add(partingTime))
+	case <-s.writerDone:
+		if s.conn.CloseWrite() {
+			s.frames.Discard(time.Now().Add(lingerTimeout))
 		}
+	case <-s.waiter.Closed:
+	case <-time.After(flushTimeout):
 	}
 }
 
-// answer queues a command for the client.
-func (s *session) answer(command wire.Command) { s.out.answer(command) }
-
-// respond queues the plain answer to a request.
+// respond queues an answer that consists of a code.
 func (s *session) respond(to wire.Key, correlation uint32, code wire.ResponseCode) {
 	s.broker.stats.count(code)
 	s.out.answer(&wire.Response{To: to, Correlation: correlation, Code: code})
 }
 
-// refuse queues the answer that a request gets for an error.
+// refuse queues the answer to a request that failed.
 func (s *session) refuse(request wire.Command, err error) {
 	code := codeOf(err)
 	s.broker.stats.count(code)
-	if errors.Is(err, errQuota) || errors.Is(err, errStreams) || errors.Is(err, catalog.ErrLimit) {
-		s.broker.complain(s.peer, err, "connection", s.name)
+	if errors.Is(err, quota.ErrExceeded) || errors.Is(err, quota.ErrStreams) || errors.Is(err, catalog.ErrLimit) {
+		s.broker.warn(s.conn.Peer, err, "connection", s.name)
 	}
 	if answer := wire.Refusal(request, code); answer != nil {
 		s.out.answer(answer)
 	}
 }
 
-// leaderPause is between two looks whether a leader that the catalog knows has
-// begun to lead: nobody tells.
+// reply queues "ok", or the refusal for err. It reports whether the request succeeded.
+func (s *session) reply(request wire.Command, correlation uint32, err error) bool {
+	if err != nil {
+		s.refuse(request, err)
+		return false
+	}
+	s.respond(request.Key(), correlation, wire.CodeOK)
+	return true
+}
+
+// leaderPause is the time between two attempts of awaitLeader. It polls, because no event tells
+// when an elected replica starts to lead.
 const leaderPause = 10 * time.Millisecond
 
-// awaitLeader tries something that needs the stream's leader here. While there
-// is none, as after a start, it tries again for a moment: clients take "not
-// available" badly.
-func (s *session) awaitLeader(try func() error) error {
-	until := time.Now().Add(s.limits.MetadataWait)
+// awaitLeader retries an operation while its stream has no leader, at most for MetadataWait.
+// Clients handle "stream not available" badly, and an election is usually short.
+func awaitLeader[T any](s *session, try func() (T, error)) (T, error) {
+	until := time.Now().Add(s.config.MetadataWait)
 	for {
-		err := try()
-		waiting := errors.Is(err, errUnavailable) || errors.Is(err, replication.ErrNotLeader)
-		if !waiting || time.Now().After(until) {
-			return err
+		result, err := try()
+		retry := errors.Is(err, route.ErrUnavailable) || errors.Is(err, replication.ErrNotLeader)
+		if !retry || time.Now().After(until) {
+			return result, err
 		}
-		select {
-		case <-time.After(leaderPause):
-		case <-s.leaving:
-			return err
-		case <-s.dying:
-			return err
+		if _, ended := wait.For(&s.waiter, time.After(leaderPause), nil); ended != nil {
+			return result, err
 		}
 	}
 }
 
-// request bounds what one command may wait for.
-func (s *session) request() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(s.broker.context, s.limits.RequestTimeout)
+// leader finds the leader of a stream in the connection's virtual host.
+func (s *session) leader(stream string) (route.Target, error) {
+	return s.broker.router.Leader(&s.waiter, s.access.vhost, stream)
 }
 
-func timedOut(err error) bool {
-	var netErr net.Error
-	return errors.As(err, &netErr) && netErr.Timeout()
+// requestContext bounds the time of one command.
+func (s *session) requestContext() (context.Context, context.CancelFunc) {
+	return context.WithTimeout(s.broker.context, s.config.RequestTimeout)
 }

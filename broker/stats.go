@@ -6,7 +6,7 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// counters count since the start, or what is now where the name says a state.
+// counters are the live values behind Stats.
 type counters struct {
 	accepted, opened, refused      atomic.Uint64 // connections
 	failedLogins                   atomic.Uint64
@@ -21,7 +21,7 @@ type counters struct {
 
 const codesCounted = int(wire.CodeSaslCannotChangeUsername) + 1
 
-// count notes an answer that is no success.
+// count counts an answer other than "ok".
 func (c *counters) count(code wire.ResponseCode) {
 	if code != wire.CodeOK && int(code) < codesCounted {
 		c.answers[code].Add(1)
@@ -30,7 +30,7 @@ func (c *counters) count(code wire.ResponseCode) {
 
 // Stats are figures of the stream port. Counts are since the start.
 type Stats struct {
-	Connections int // now, those not open yet too
+	Connections int // now, including those not open yet
 	Unopened    int // now
 	Publishers  int // now
 	Consumers   int // now
@@ -42,7 +42,7 @@ type Stats struct {
 	FailedLogins uint64
 	CutConsumers uint64 // connections that did not read
 	Unanswered   uint64 // connections whose single active consumer did not answer in time
-	Overtaken    uint64 // times that retention took what a subscription had not read
+	Overtaken    uint64 // times that retention deleted what a subscription had not read
 
 	Published       uint64 // records
 	Confirmed       uint64 // entries
@@ -57,7 +57,7 @@ type Stats struct {
 	Errors map[wire.ResponseCode]uint64
 }
 
-// Stats returns the figures of the moment.
+// Stats returns the current figures.
 func (b *Broker) Stats() Stats {
 	c := &b.stats
 	s := Stats{
@@ -67,10 +67,10 @@ func (b *Broker) Stats() Stats {
 		Published: c.published.Load(), Confirmed: c.confirmed.Load(), Errored: c.errored.Load(),
 		Delivered: c.delivered.Load(), DeliveredChunks: c.deliveredChunks.Load(),
 		SentBytes: c.sentBytes.Load(), ReceivedBytes: c.receivedBytes.Load(),
-		Unconfirmed: b.unconfirmed.Load(),
+		Unconfirmed: b.flow.unconfirmed.Load(),
 		Errors:      map[wire.ResponseCode]uint64{},
 	}
-	s.Connections, s.Unopened = b.admission.counts()
+	s.Connections, s.Unopened = b.admission.Counts()
 	for code := range c.answers {
 		if n := c.answers[code].Load(); n > 0 {
 			s.Errors[wire.ResponseCode(code)] = n

@@ -3,33 +3,28 @@ package broker
 import (
 	"fmt"
 	"slices"
-	"time"
 
+	"github.com/millrace/millrace/broker/quota"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
 )
 
-// argumentsMax bounds the arguments of a create: clients know six.
+// argumentsMax bounds the arguments of a new stream. Clients know six.
 const argumentsMax = 256
 
 func (s *session) create(q *wire.Create) error {
-	if err := s.createStream(q.Stream, q.Arguments); err != nil {
-		s.refuse(q, err)
-		return nil
-	}
-	s.respond(q.Key(), q.Correlation, wire.CodeOK)
+	s.reply(q, q.Correlation, s.createStream(q.Stream, q.Arguments))
 	return nil
 }
 
-// createStream makes a stream and returns once its leader can be found, since
-// clients go on with Metadata at once.
+// createStream returns once the new stream has a leader, because clients ask for it at once.
 func (s *session) createStream(given string, properties wire.Properties) error {
 	name, err := catalog.StreamName(given)
 	if err != nil {
 		return err
 	}
-	if !s.may(catalog.Configure, name) {
+	if !s.access.may(catalog.Configure, name) {
 		return errAccess
 	}
 	if properties.Len() > argumentsMax {
@@ -39,59 +34,40 @@ func (s *session) createStream(given string, properties wire.Properties) error {
 	if err != nil {
 		return err
 	}
-	if err := s.roomForStreams(name, 1); err != nil {
+	if err := quota.CheckStreams(s.broker.directory.View(), s.access.vhost, name, 1, s.config.Streams); err != nil {
 		return err
 	}
-	ctx, cancel := s.request()
+	ctx, cancel := s.requestContext()
 	defer cancel()
 	if err := s.broker.directory.CreateStream(ctx, CreateStream{
-		VHost: s.vhost, Name: name, Arguments: arguments, Creator: s.user,
+		VHost: s.access.vhost, Name: name, Arguments: arguments, Creator: s.access.user,
 	}); err != nil {
 		return err
 	}
-	s.broker.awaitLeaders(s.vhost, slices.Values([]string{name}), time.Now().Add(s.limits.MetadataWait), s.leaving, s.dying)
+	s.awaitElections(slices.Values([]string{name}))
 	return nil
 }
 
-// roomForStreams says whether so many more streams may be made. The catalog refuses names
-// that exist.
-func (s *session) roomForStreams(name string, more int) error {
-	view := s.broker.directory.View()
-	_, exists := view.Stream(s.vhost, name)
-	most := s.limits.Streams * max(view.NodeCount(), 1)
-	if !exists && view.StreamCount()+more > most {
-		return fmt.Errorf("%w (%d)", errStreams, most)
-	}
-	if !exists {
-		return s.shareOfStreams(view, more, most)
-	}
-	return nil
-}
-
-// delete removes a stream. The client has the answer before it is told, by
-// MetadataUpdate, of what it had on the stream.
+// delete deletes a stream. The client gets the answer first, and then the MetadataUpdate for its
+// publishers and subscriptions on the stream.
 func (s *session) delete(q *wire.Delete) error {
-	release := s.out.hold()
+	release := s.out.holdNotices()
 	defer release()
-	incarnation, err := s.deleteStream(q.Stream)
-	if err != nil {
-		s.refuse(q, err)
-		return nil
+	if incarnation, err := s.deleteStream(q.Stream); s.reply(q, q.Correlation, err) {
+		s.uses.drop(incarnation, everything)
 	}
-	s.respond(q.Key(), q.Correlation, wire.CodeOK)
-	s.dropTie(incarnation, everything)
 	return nil
 }
 
 func (s *session) deleteStream(name string) (chunk.Incarnation, error) {
-	if !s.may(catalog.Configure, name) {
+	if !s.access.may(catalog.Configure, name) {
 		return 0, errAccess
 	}
-	stream, ok := s.broker.directory.View().Stream(s.vhost, name)
+	stream, ok := s.broker.directory.View().Stream(s.access.vhost, name)
 	if !ok {
-		return 0, s.broker.missing()
+		return 0, s.broker.router.Missing()
 	}
-	ctx, cancel := s.request()
+	ctx, cancel := s.requestContext()
 	defer cancel()
-	return stream.Incarnation, s.broker.directory.DeleteStream(ctx, s.vhost, name)
+	return stream.Incarnation, s.broker.directory.DeleteStream(ctx, s.access.vhost, name)
 }

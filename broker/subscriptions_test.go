@@ -31,15 +31,15 @@ func TestSubscribe_isAnsweredFirst(t *testing.T) {
 			s := &session{}
 			o, w := &s.out, &writer{session: s}
 			o.init()
-			sub := &subscription{session: s, tie: &tie{}, reader: &segstore.Reader{}}
+			sub := &subscription{session: s, use: &streamUse{}, reader: &segstore.Reader{}}
 			steps(o, w, func() { o.start(sub, 1) })
-			if len(w.run) == 0 {
+			if len(w.socket.Buf) == 0 {
 				t.Fatal("the writer has no answer")
 			}
 			if early, _, _ := o.next(); early != nil {
 				t.Error("a chunk leaves with the answer")
 			}
-			w.run = w.run[:0] // as flush does
+			w.socket.Buf = w.socket.Buf[:0] // as flush does
 			o.take(w)
 			if now, _, _ := o.next(); now != sub {
 				t.Error("nothing is delivered behind the answer")

@@ -1,0 +1,115 @@
+package broker
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/broker/wait"
+	"github.com/millrace/millrace/replication"
+)
+
+// nodeFlow is the back pressure on all publishers of a node.
+type nodeFlow struct {
+	unconfirmed atomic.Int64   // bytes of all connections
+	alarm       atomic.Bool    // reasons is not empty
+	room        wait.Broadcast // unconfirmed fell below its limit, or an alarm ended
+
+	mu      sync.Mutex // guards reasons
+	reasons []string   // why publishers are blocked, such as a full disk
+}
+
+func (n *nodeFlow) setAlarm(reason string, on bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.reasons = without(n.reasons, reason)
+	if on {
+		n.reasons = append(n.reasons, reason)
+	}
+	n.alarm.Store(len(n.reasons) > 0)
+}
+
+// flow is the back pressure on one connection. The protocol has no command for it: the broker
+// stops reading, and TCP slows the client down.
+type flow struct {
+	node        *nodeFlow
+	config      *Config
+	waiter      *wait.Waiter
+	unconfirmed atomic.Int64  // bytes
+	room        chan struct{} // gets a token when a batch is released while the connection is blocked
+}
+
+// batchBytes is the memory that an unconfirmed batch counts as.
+func batchBytes(b *replication.Batch) int64 {
+	const perEntry = 8 + 4 // id and end
+	return int64(len(b.Data) + perEntry*len(b.IDs))
+}
+
+// add counts a batch as unconfirmed.
+func (f *flow) add(b *replication.Batch) {
+	size := batchBytes(b)
+	f.unconfirmed.Add(size)
+	f.node.unconfirmed.Add(size)
+	f.config.Memory.Add(size)
+}
+
+// release undoes add, and frees the batch.
+func (f *flow) release(b *replication.Batch) {
+	size := batchBytes(b)
+	route.FreeBatch(b)
+	f.unconfirmed.Add(-size)
+	if f.waiter.Blocked.Load() {
+		wait.Signal(f.room)
+	}
+	f.config.Memory.Add(-size)
+	most := f.config.UnconfirmedBytesNode
+	if left := f.node.unconfirmed.Add(-size); left < most && left+size >= most {
+		f.node.room.Announce()
+	}
+}
+
+func (f *flow) hasRoom() bool {
+	return f.unconfirmed.Load() < f.config.UnconfirmedBytes &&
+		f.node.unconfirmed.Load() < f.config.UnconfirmedBytesNode &&
+		!f.node.alarm.Load()
+}
+
+// awaitRoom blocks while the connection or the node has too many unconfirmed bytes, or an alarm is on.
+func (f *flow) awaitRoom() error {
+	if f.hasRoom() {
+		return nil
+	}
+	f.waiter.Block()
+	defer f.waiter.Unblock()
+	for {
+		changed := f.node.room.Next()
+		if f.hasRoom() {
+			return nil
+		}
+		select {
+		case <-f.room:
+		case <-changed:
+		case <-f.waiter.Stopping:
+			return wait.ErrStopping
+		case <-f.waiter.Closed:
+			return wait.ErrClosed
+		}
+	}
+}
+
+// awaitConfirms waits a moment for the outstanding batches, so that the client need not resend them.
+func (f *flow) awaitConfirms() {
+	f.waiter.Blocked.Store(true) // so that release signals room
+	timeout := time.NewTimer(flushTimeout)
+	defer timeout.Stop()
+	for f.unconfirmed.Load() > 0 {
+		select {
+		case <-f.room:
+		case <-timeout.C:
+			return
+		case <-f.waiter.Closed:
+			return
+		}
+	}
+}

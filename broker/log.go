@@ -1,0 +1,111 @@
+package broker
+
+import (
+	"bytes"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"net/netip"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/millrace/millrace/broker/socket"
+	"github.com/millrace/millrace/logins"
+)
+
+// logEnd logs why a connection ended, unless it ended normally.
+func (b *Broker) logEnd(s *session, err error) {
+	var broken violation
+	switch {
+	case s.account.Dropped():
+		b.warn(s.conn.Peer, errMemory, "connection", s.name)
+	case errors.Is(err, socket.ErrHandshake) && (disconnected(err) || s.broker.context.Err() != nil):
+		// a probe that only checks whether the port is open
+	case errors.Is(err, socket.ErrHandshake):
+		b.warn(s.conn.Peer, err, "guess", guessTLSFailure(err))
+	case errors.As(err, &broken) && s.handshake.state != open:
+		b.warn(s.conn.Peer, err, "guess", guessProtocol(s.frames.First[:]))
+	case errors.As(err, &broken), errors.Is(err, socket.ErrBlocked), errors.Is(err, socket.ErrKeyUpdates):
+		b.warn(s.conn.Peer, err, "connection", s.name)
+	case errors.Is(err, logins.ErrWrong), errors.Is(err, logins.ErrLimited), errors.Is(err, logins.ErrLoopbackOnly), errors.Is(err, logins.ErrLate):
+		// the guard has logged it
+	case errors.As(err, new(delayedRefusal)):
+		b.warn(s.conn.Peer, err)
+	case err == nil, errors.Is(err, io.EOF), errors.Is(err, net.ErrClosed):
+	default:
+		b.config.Log.Debug("connection ended", "connection", s.name, "error", err)
+	}
+}
+
+// errMemory says that the connection was closed to free memory for others.
+var errMemory = errors.New("the memory for connections is spent, and this one kept much of it waiting: see memory.limit")
+
+// disconnected reports whether err only says that one side closed the socket.
+func disconnected(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, syscall.ECONNRESET)
+}
+
+// warn logs a client's mistake. All clients share one rate limit, so that they can't flood the log.
+func (b *Broker) warn(peer netip.AddrPort, err error, pairs ...any) {
+	suppressed, due := b.warnings.due(time.Now())
+	if !due {
+		return
+	}
+	pairs = append([]any{"peer", peer.String(), "error", err, "more", suppressed}, pairs...)
+	b.config.Log.Warn("client turned away", pairs...)
+}
+
+// guessProtocol names a foreign protocol by a connection's first bytes.
+func guessProtocol(first []byte) string {
+	switch {
+	case first[0] == 0x16:
+		return "TLS: this port is plain; clients over TLS have a port of their own, stream.tls.addr"
+	case bytes.HasPrefix(first, []byte("AMQP")):
+		return "AMQP: this port speaks the stream protocol"
+	case bytes.Equal(first, []byte("GET ")), bytes.Equal(first, []byte("POST")),
+		bytes.Equal(first, []byte("HEAD")), bytes.Equal(first, []byte("PUT ")):
+		return "HTTP: this port speaks the stream protocol"
+	}
+	return "not the stream protocol"
+}
+
+// guessTLSFailure names the likely cause of a failed TLS handshake.
+func guessTLSFailure(err error) string {
+	var header tls.RecordHeaderError
+	var remote *net.OpError
+	switch {
+	case errors.As(err, &header) && bytes.HasPrefix(header.RecordHeader[:], []byte{0, 0}):
+		return "a stream client without TLS: plain clients have a port of their own, stream.addr"
+	case errors.As(err, &header):
+		return "not TLS: this port speaks the stream protocol over TLS"
+	case errors.As(err, &remote) && remote.Op == "remote error":
+		return "the client does not trust the certificate of this node, or has no protocol in common with it"
+	case errors.As(err, new(*tls.CertificateVerificationError)):
+		return "the client's certificate is not signed by tls.client_ca, or has expired"
+	}
+	return "see tls.verify"
+}
+
+// logLimiter allows one line per warningPause.
+type logLimiter struct {
+	mu         sync.Mutex // guards the fields below
+	next       time.Time
+	suppressed int
+}
+
+const warningPause = 5 * time.Second
+
+// due reports whether to log now, and how many lines were suppressed since the last one.
+func (l *logLimiter) due(now time.Time) (suppressed int, due bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if now.Before(l.next) {
+		l.suppressed++
+		return 0, false
+	}
+	suppressed, l.suppressed = l.suppressed, 0
+	l.next = now.Add(warningPause)
+	return suppressed, true
+}

@@ -1,0 +1,69 @@
+package route
+
+import (
+	"sync"
+
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/wire"
+)
+
+var batches = sync.Pool{New: func() any { return new(replication.Batch) }}
+
+// batchBytesKept is the size of the largest batch that is kept for reuse.
+const batchBytesKept = 4 << 20
+
+// NewBatch copies the accepted entries of a frame into a pooled batch, in the layout of a chunk.
+func NewBatch(frame *wire.Publish) *replication.Batch {
+	b := batches.Get().(*replication.Batch)
+	entries := frame.Entries()
+	simple, filtered := true, false
+	for range frame.Accepted {
+		entry, _ := entries.Next()
+		b.IDs = append(b.IDs, entry.PublishingID)
+		b.Data = append(b.Data, entry.Raw...)
+		b.Ends = append(b.Ends, uint32(len(b.Data)))
+		simple = simple && !entry.SubBatch()
+		filtered = filtered || len(entry.Filter) > 0
+	}
+	if !simple {
+		fillRecords(b, frame)
+	}
+	if filtered {
+		fillFilters(b, frame)
+	}
+	return b
+}
+
+// FreeBatch returns a batch to the pool.
+func FreeBatch(b *replication.Batch) {
+	if cap(b.Data) > batchBytesKept {
+		return
+	}
+	*b = replication.Batch{IDs: b.IDs[:0], Data: b.Data[:0], Ends: b.Ends[:0]}
+	batches.Put(b)
+}
+
+func fillRecords(b *replication.Batch, frame *wire.Publish) {
+	entries := frame.Entries()
+	for range frame.Accepted {
+		entry, _ := entries.Next()
+		b.Records = append(b.Records, entry.Records)
+	}
+}
+
+// fillFilters copies all filter values with one allocation.
+func fillFilters(b *replication.Batch, frame *wire.Publish) {
+	size := 0
+	for entries, i := frame.Entries(), 0; i < frame.Accepted; i++ {
+		entry, _ := entries.Next()
+		size += len(entry.Filter)
+	}
+	values := make([]byte, 0, size)
+	entries := frame.Entries()
+	for range frame.Accepted {
+		entry, _ := entries.Next()
+		from := len(values)
+		values = append(values, entry.Filter...)
+		b.Filters = append(b.Filters, values[from:len(values):len(values)])
+	}
+}

@@ -1,0 +1,19 @@
+// Package route answers: which replica carries out a client's command, and how does it get there?
+//
+// A client may be connected to any node. Router finds the stream's leader and returns a Target.
+// A local Target calls the replica on this node. A remote Target forwards the command to the
+// leader's node, where Server makes the same call:
+//
+//	session → Target ┬ local ─────────────────────────────→ Replica
+//	                 └ remote → peer ═ Peers ═ Server ────→ Replica
+//
+// Read first: router.go. Publishers are in local.go and remote.go, forwarded offsets in offsets.go.
+// queries.go has both ends of each question that a replica answers, and format.go has the bytes.
+//
+// The package knows nothing of sockets or users. The client's node checks permissions beforehand.
+//
+// Invariants:
+//   - The frames of one publisher reach the replica in the order in which the client sent them.
+//   - After a batch of a named publisher is refused, none of its later batches is stored (LeavesGap).
+//   - A query for an offset sees the stores that its connection made before.
+package route

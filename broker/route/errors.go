@@ -1,0 +1,120 @@
+package route
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/millrace/millrace/replication"
+)
+
+// The reasons why a command does not reach a replica, or finds nothing there.
+var (
+	ErrStreamMissing = errors.New("stream does not exist")
+	// ErrUnavailable is temporary, so the caller may retry.
+	ErrUnavailable      = errors.New("stream has no leader, or no open replica on this node, at the moment")
+	ErrNoReplica        = errors.New("stream has no replica on this node")
+	ErrLedElsewhere     = errors.New("another node leads the stream")
+	ErrNoOffset         = errors.New("no offset")
+	ErrAlarm            = errors.New("publishers are held up by an alarm")
+	ErrPublisherUnknown = errors.New("the leader's node does not know the publisher any more")
+	ErrPeerFailed       = errors.New("the leader's node failed")
+	// ErrPeerBusy says that the link to a node is full. It will have room again soon.
+	ErrPeerBusy = errors.New("broker: too many requests wait for the node")
+	// ErrPeerGone says that there is no link to a node, or that it broke before the answer.
+	ErrPeerGone = errors.New("broker: node is not reached")
+
+	errPeerTimeout      = errors.New("the leader's node did not answer in time")
+	errMalformedRequest = errors.New("request of another node is malformed")
+)
+
+// retryable adds ErrUnavailable to a failure to reach the leader. The link may come back soon, or
+// another node may be elected.
+func retryable(err error) error {
+	if errors.Is(err, ErrPeerGone) || errors.Is(err, ErrPeerBusy) || errors.Is(err, errPeerTimeout) || errors.Is(err, ErrPeerFailed) || errors.Is(err, replication.ErrUnavailable) {
+		return errors.Join(ErrUnavailable, err)
+	}
+	return err
+}
+
+// OutcomeUnknown reports whether a failed batch may be stored all the same, because its leader
+// went away. The client then gets a MetadataUpdate and no PublishError.
+func OutcomeUnknown(err error) bool {
+	return errors.Is(err, replication.ErrNotLeader) || errors.Is(err, replication.ErrUnavailable) ||
+		errors.Is(err, replication.ErrClosed) || errors.Is(err, ErrPublisherUnknown)
+}
+
+// LeavesGap reports whether a named publisher must end after a batch failed with err. If a later
+// batch were stored, the failed one would count as a duplicate when the client resends it. It
+// would then be confirmed without being stored.
+func LeavesGap(err error) bool {
+	return err != nil && !OutcomeUnknown(err) && !errors.Is(err, replication.ErrFenced)
+}
+
+// Status is the outcome of a request to another node.
+type Status uint16
+
+const (
+	statusDone      Status = iota
+	statusNotLeader        // the node does not lead the stream in that epoch; a batch may or may not be stored
+	statusFenced
+	statusReferenceInUse
+	statusReferenceLength
+	statusEntry
+	statusBacklog
+	statusUnavailable
+	statusPublisher // the node knows no publisher of that number
+	statusMalformed // the method is unknown, or the body can't be decoded
+	statusAlarm
+	statusInternal
+	statusNoOffset
+)
+
+// statuses maps errors to statuses and back. The first matching row counts. An error without a
+// row is statusInternal.
+var statuses = []struct {
+	status Status
+	err    error
+}{
+	{statusNotLeader, replication.ErrNotLeader},
+	{statusNotLeader, replication.ErrMissing},
+	{statusFenced, replication.ErrFenced},
+	{statusReferenceInUse, replication.ErrReferenceInUse},
+	{statusReferenceLength, replication.ErrReferenceLength},
+	{statusEntry, replication.ErrEntry},
+	{statusBacklog, replication.ErrBacklog},
+	{statusUnavailable, replication.ErrUnavailable},
+	{statusUnavailable, ErrUnavailable},
+	{statusUnavailable, replication.ErrClosed},
+	{statusUnavailable, replication.ErrTrackingUnknown},
+	{statusPublisher, ErrPublisherUnknown},
+	{statusMalformed, errMalformedRequest},
+	{statusAlarm, ErrAlarm},
+	{statusAlarm, replication.ErrStarved},
+	{statusNoOffset, ErrNoOffset},
+	{statusInternal, ErrPeerFailed},
+}
+
+func statusOf(err error) Status {
+	if err == nil {
+		return statusDone
+	}
+	for _, row := range statuses {
+		if errors.Is(err, row.err) {
+			return row.status
+		}
+	}
+	return statusInternal
+}
+
+// errorOf returns the error for a status. An unknown status, from a newer node, is ErrPeerFailed.
+func errorOf(status Status) error {
+	if status == statusDone {
+		return nil
+	}
+	for _, row := range statuses {
+		if row.status == status {
+			return row.err
+		}
+	}
+	return fmt.Errorf("%w: status %d", ErrPeerFailed, status)
+}

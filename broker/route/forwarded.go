@@ -1,0 +1,93 @@
+package route
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/replication"
+)
+
+// forwardedBatch is a batch of another node's client. As the batch's Sink it answers that node.
+type forwardedBatch struct {
+	node      string
+	publisher *localPublisher
+	batch     *replication.Batch
+	reply     func(Status, []byte)
+	until     time.Time // when the other node stops waiting
+}
+
+func (f forwardedBatch) publish() {
+	if f.publisher.hasGap.Load() {
+		f.finish(f.batch, ErrPublisherUnknown)
+		return
+	}
+	f.batch.Publisher, f.batch.Sink = f.publisher.publisher, &f
+	f.publisher.replica.Publish(f.batch)
+}
+
+func (f *forwardedBatch) Confirmed(b *replication.Batch) { f.finish(b, nil) }
+
+func (f *forwardedBatch) Failed(b *replication.Batch, err error) {
+	if f.publisher.named && LeavesGap(err) {
+		f.publisher.hasGap.Store(true) // before a later batch comes
+	}
+	f.finish(b, err)
+}
+
+func (f *forwardedBatch) finish(b *replication.Batch, err error) {
+	FreeBatch(b)
+	f.reply(statusOf(err), nil)
+}
+
+// alarmQueue holds forwarded batches while an alarm blocks publishers. The link's credit bounds
+// it. The sender regains credit when a request times out or the link breaks, so the queue must
+// drop those batches too.
+type alarmQueue struct {
+	mu      sync.Mutex       // guards batches; held while they are published, which keeps them in order
+	batches []forwardedBatch // oldest first
+}
+
+// add publishes a batch, or queues it if an alarm is on or other batches are waiting.
+func (q *alarmQueue) add(f forwardedBatch, now time.Time, alarm func() bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.dropLocked(func(f *forwardedBatch) bool { return now.After(f.until) })
+	if len(q.batches) > 0 || alarm() {
+		q.batches = append(q.batches, f)
+		return
+	}
+	f.publish()
+}
+
+// publish empties the queue, unless an alarm is on again.
+func (q *alarmQueue) publish(now time.Time, alarm func() bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if alarm() {
+		return
+	}
+	q.dropLocked(func(f *forwardedBatch) bool { return now.After(f.until) })
+	for _, f := range q.batches {
+		f.publish()
+	}
+	q.batches = nil
+}
+
+// forget drops the batches of one node.
+func (q *alarmQueue) forget(node string) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.dropLocked(func(f *forwardedBatch) bool { return f.node == node })
+}
+
+func (q *alarmQueue) dropLocked(which func(*forwardedBatch) bool) {
+	q.batches = slices.DeleteFunc(q.batches, func(f forwardedBatch) bool {
+		if !which(&f) {
+			return false
+		}
+		f.publisher.hasGap.Store(true)
+		f.finish(f.batch, ErrPublisherUnknown)
+		return true
+	})
+}

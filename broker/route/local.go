@@ -1,0 +1,62 @@
+package route
+
+import (
+	"sync/atomic"
+
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// Replicas finds the replicas that this node holds.
+type Replicas interface {
+	Replica(chunk.Incarnation) (Replica, bool)
+}
+
+// Replica is a stream's replica on this node. *replication.Replica implements it.
+type Replica interface {
+	// Declare opens a publisher on the leading replica.
+	Declare(reference string) (*replication.Publisher, error)
+	// Publish takes a batch and returns it through its Sink, perhaps at once.
+	Publish(*replication.Batch)
+	// Sequence finds the last publishing id of a reference. It calls answer once, from any goroutine.
+	Sequence(reference string, answer func(sequence uint64, known bool, err error))
+	// StoreOffset records how far a reference has read. It must not keep the reference's memory.
+	StoreOffset(reference string, offset chunk.Offset) error
+	// StoreOffsetFrom does the same for another node, and returns the store's number in the epoch.
+	StoreOffsetFrom(from replication.Origin, reference string, offset chunk.Offset) (position uint64, err error)
+	QueryOffset(reference string) (offset chunk.Offset, known bool, err error)
+	// Committed returns the last committed chunk and the offset after its records.
+	Committed() (chunk.LSN, chunk.Offset)
+	// Watch calls wake whenever the commit advances. wake must not block.
+	Watch(wake func()) (cancel func())
+	// Attach opens a reader.
+	Attach(segstore.Spec) (*segstore.Reader, error)
+}
+
+// localPublisher publishes to a leader on this node, for a client of this node or of another.
+type localPublisher struct {
+	replica   Replica
+	publisher *replication.Publisher
+	named     bool
+	// hasGap is set once a forwarded batch was refused. Later batches are then refused too.
+	hasGap atomic.Bool
+}
+
+func declareLocal(replica Replica, reference string) (*localPublisher, error) {
+	p, err := replica.Declare(reference)
+	if err != nil {
+		return nil, err
+	}
+	return &localPublisher{replica: replica, publisher: p, named: reference != ""}, nil
+}
+
+func (p *localPublisher) Publish(b *replication.Batch, _ []byte) error {
+	b.Publisher = p.publisher
+	p.replica.Publish(b)
+	return nil
+}
+
+func (p *localPublisher) Lost() bool { return false }
+
+func (p *localPublisher) Close() { p.publisher.Close() }

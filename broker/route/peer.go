@@ -1,0 +1,88 @@
+package route
+
+import (
+	"cmp"
+	"errors"
+	"time"
+
+	"github.com/millrace/millrace/broker/wait"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// Peers carries requests to the brokers of other nodes.
+type Peers interface {
+	// Ask sends a request to a node, where Server.Serve answers it. Requests to one node arrive in
+	// order. done gets the answer or an error, once and from any goroutine; it must not block.
+	// If Ask fails, nothing was sent and done is not called. The body must not change afterwards.
+	// Both may report ErrPeerBusy, ErrPeerGone or other errors.
+	Ask(node string, method Method, body []byte, deadline time.Time, done func(Status, []byte, error)) error
+}
+
+// busyPause is the time between two attempts while the link is full.
+const busyPause = 5 * time.Millisecond
+
+// peer holds what this node's clients have under way to one other node.
+type peer struct {
+	router     *Router
+	node       string
+	window     frameWindow
+	publishers remotePublishers
+	offsets    *offsetQueue
+}
+
+func (r *Router) peer(node string) *peer {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	p := r.peers[node]
+	if p == nil {
+		p = &peer{router: r, node: node, window: frameWindow{byStream: map[chunk.Incarnation]int{}}}
+		p.publishers = remotePublishers{peer: p, open: map[uint64]*remotePublisher{}}
+		p.offsets = newOffsetQueue(p)
+		r.peers[node] = p
+	}
+	return p
+}
+
+// PeerGone marks the publishers on a node as lost, because the link to it broke.
+func (r *Router) PeerGone(node string) {
+	p := r.peer(node)
+	p.publishers.loseAll()
+	p.window.room.Announce()
+}
+
+func (p *peer) ask(method Method, body []byte, timeout time.Duration, done func(Status, []byte, error)) error {
+	return p.router.config.Peers.Ask(p.node, method, body, time.Now().Add(timeout), done)
+}
+
+// call sends a request and waits for its answer, at most for RequestTimeout.
+func (p *peer) call(w *wait.Waiter, method Method, body []byte) ([]byte, error) {
+	type result struct {
+		body []byte
+		err  error
+	}
+	answer := make(chan result, 1)
+	timeout := p.router.config.RequestTimeout
+	deadline := time.Now().Add(timeout)
+	for {
+		err := p.ask(method, body, timeout, func(status Status, body []byte, err error) {
+			answer <- result{body, cmp.Or(err, errorOf(status))}
+		})
+		if err == nil {
+			break
+		}
+		if !errors.Is(err, ErrPeerBusy) || time.Now().After(deadline) {
+			return nil, retryable(err)
+		}
+		if err := w.Pause(nil, time.After(busyPause)); err != nil {
+			return nil, err
+		}
+	}
+	select {
+	case got := <-answer:
+		return got.body, retryable(got.err)
+	case <-time.After(time.Until(deadline)):
+		return nil, retryable(errPeerTimeout)
+	case <-w.Closed:
+		return nil, wait.ErrClosed
+	}
+}

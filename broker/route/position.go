@@ -1,0 +1,143 @@
+package route
+
+import (
+	"errors"
+
+	"github.com/millrace/millrace/broker/wait"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// Bounds is the range of a stream's committed messages. First and Last are the base offsets of its
+// first and last chunk, or -1 if it has none. Next is the offset after the last record it ever had.
+type Bounds struct{ First, Last, Next int64 }
+
+// boundsOf returns the bounds of a local replica. It fails with ErrUnavailable if no message is
+// known to be committed although there may be some.
+func boundsOf(replica Replica) (Bounds, error) {
+	first, err := startOffset(replica, segstore.Spec{Kind: segstore.First})
+	if err != nil {
+		return Bounds{}, err
+	}
+	last, err := startOffset(replica, segstore.Spec{Kind: segstore.Last})
+	if err != nil {
+		return Bounds{}, err
+	}
+	commit, next := replica.Committed() // read last, so that it covers the chunks found
+	if first < next {
+		return Bounds{int64(first), int64(last), int64(next)}, nil
+	}
+	end, err := replica.Attach(segstore.Spec{Kind: segstore.Next})
+	if err != nil {
+		return Bounds{}, err
+	}
+	defer end.Close()
+	if commit == 0 || end.LSN() > commit+1 { // a stream begins with its leader's barrier
+		return Bounds{}, ErrUnavailable
+	}
+	return Bounds{-1, -1, int64(next)}, nil
+}
+
+func resolve(replica Replica, spec segstore.Spec) (chunk.Offset, error) {
+	offset, err := startOffset(replica, spec)
+	if err != nil && !errors.Is(err, ErrUnavailable) {
+		err = errors.Join(ErrNoOffset, err)
+	}
+	return offset, err
+}
+
+// startOffset opens a reader to see where it starts.
+func startOffset(replica Replica, spec segstore.Spec) (chunk.Offset, error) {
+	reader, err := replica.Attach(spec)
+	if errors.Is(err, replication.ErrUnavailable) {
+		return 0, errors.Join(ErrUnavailable, err) // it is being opened
+	}
+	if err != nil {
+		return 0, err
+	}
+	defer reader.Close()
+	return reader.Offset(), nil
+}
+
+// Start is where a subscription starts.
+type Start struct {
+	Spec  segstore.Spec
+	Ahead bool // the local replica has not reached Spec yet
+}
+
+// FindStart finds the position that a subscriber asks for. It fails with ErrUnavailable if no node
+// can tell at the moment.
+//
+// The local replica may lag, and the end of its log then looks like the end of the stream. A reader
+// that asks for offset 1950 could start at 1000, and one that asks for "next" would get everything
+// that the replica still lacks. So if the replica does not hold the position, FindStart asks other
+// nodes. The subscription then waits until Reached is true.
+func (r *Router) FindStart(w *wait.Waiter, incarnation chunk.Incarnation, replica Replica, spec segstore.Spec) (Start, error) {
+	here := Start{Spec: spec}
+	stream, ok := r.config.Catalog.View().Incarnation(incarnation)
+	switch {
+	case !ok:
+		return here, ErrStreamMissing
+	case r.config.Peers == nil, r.leads(stream), Reached(replica, spec):
+		return here, nil
+	}
+	offset, err := r.remoteStart(w, stream, spec)
+	_, next := replica.Committed()
+	switch {
+	case err == nil:
+		return Start{segstore.Spec{Kind: segstore.AtOffset, Offset: offset}, offset > next}, nil
+	case spec.Kind == segstore.AtOffset, spec.Kind == segstore.AtTimestamp:
+		return Start{spec, true}, nil
+	case spec.Kind == segstore.Last:
+		return here, nil // without a majority, readers get the last chunk that is known here
+	}
+	return here, err // "next" is refused, since no new message can reach this node now
+}
+
+// Reached reports whether a position is in the committed part of a replica's log, on which all
+// replicas agree.
+func Reached(replica Replica, spec segstore.Spec) bool {
+	commit, next := replica.Committed()
+	switch spec.Kind {
+	case segstore.First:
+		return true
+	case segstore.AtOffset:
+		return spec.Offset < next
+	case segstore.AtTimestamp:
+		reader, err := replica.Attach(spec)
+		if err != nil {
+			return false
+		}
+		defer reader.Close()
+		return reader.LSN() <= commit && reader.Offset() < next
+	}
+	return false
+}
+
+// remoteStart asks other nodes for a position, the leader first. The result is never beyond what
+// the answering node has committed.
+func (r *Router) remoteStart(w *wait.Waiter, stream *catalog.Stream, spec segstore.Spec) (chunk.Offset, error) {
+	var last error = ErrUnavailable
+	for _, target := range r.remotes(w, stream) {
+		bounds, err := target.Bounds()
+		offset := chunk.Offset(bounds.Next)
+		switch {
+		case err != nil:
+		case spec.Kind == segstore.AtOffset:
+			offset = min(offset, spec.Offset)
+		case spec.Kind == segstore.Last && bounds.Last >= 0:
+			offset = chunk.Offset(bounds.Last)
+		case spec.Kind == segstore.AtTimestamp:
+			var at chunk.Offset
+			at, err = target.Resolve(spec)
+			offset = min(offset, at)
+		}
+		if err == nil {
+			return offset, nil
+		}
+		last = err
+	}
+	return 0, errors.Join(ErrUnavailable, last)
+}

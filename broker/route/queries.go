@@ -1,0 +1,197 @@
+package route
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/millrace/millrace/broker/quota"
+	"github.com/millrace/millrace/broker/wait"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// This file has both ends of each query. A method of Target asks the local replica or calls the
+// other node. There, a function of this table asks the replica and replies. These functions must
+// not block, so some start a goroutine; the link's limit on requests bounds their number.
+var queries = map[Method]func(s *Server, body []byte, reply replyFunc){
+	methodSequence: (*Server).sequence,
+	methodOffset:   (*Server).offset,
+	methodBounds:   (*Server).bounds,
+	methodResolve:  (*Server).resolve,
+}
+
+// Sequence asks the leader for the last publishing id of a reference. It is 0 if there is none.
+func (t *Target) Sequence(reference string) (uint64, error) {
+	if t.peer != nil {
+		sequence, _, err := t.askLeader(methodSequence, reference)
+		return sequence, err
+	}
+	var sequence uint64
+	done := make(chan error, 1)
+	t.replica.Sequence(reference, func(last uint64, known bool, err error) {
+		if known {
+			sequence = last
+		}
+		done <- err
+	})
+	ctx, cancel := context.WithTimeout(t.router.context, t.router.config.RequestTimeout)
+	defer cancel()
+	select {
+	case err := <-done:
+		return sequence, err
+	case <-ctx.Done():
+		return 0, ErrUnavailable
+	case <-t.waiter.Closed:
+		return 0, wait.ErrClosed
+	}
+}
+
+func (s *Server) sequence(body []byte, reply replyFunc) {
+	s.asLeader(body, reply, func(replica Replica, q question) { replica.Sequence(q.reference, reply.known) })
+}
+
+// QueryOffset asks the leader for the offset that is stored under a reference.
+func (t *Target) QueryOffset(reference string) (offset chunk.Offset, known bool, err error) {
+	if t.peer == nil {
+		return t.replica.QueryOffset(reference)
+	}
+	deadline := time.Now().Add(t.router.config.RequestTimeout)
+	for !t.peer.offsets.flush(true) { // the query must not overtake earlier stores
+		if time.Now().After(deadline) {
+			return 0, false, retryable(errPeerTimeout)
+		}
+		if err := t.waiter.Pause(nil, time.After(busyPause)); err != nil {
+			return 0, false, err
+		}
+	}
+	value, known, err := t.askLeader(methodOffset, reference)
+	return chunk.Offset(value), known, err
+}
+
+func (s *Server) offset(body []byte, reply replyFunc) {
+	s.asLeader(body, reply, func(replica Replica, q question) {
+		go func() {
+			offset, known, err := replica.QueryOffset(q.reference)
+			reply.known(uint64(offset), known, err)
+		}()
+	})
+}
+
+// Bounds asks a replica for the range of its committed messages.
+func (t *Target) Bounds() (Bounds, error) {
+	if t.peer == nil {
+		return boundsOf(t.replica)
+	}
+	body, err := t.peer.call(t.waiter, methodBounds, appendU64(nil, uint64(t.Stream.Incarnation)))
+	if err != nil {
+		return Bounds{}, err
+	}
+	return decodeBounds(body)
+}
+
+func (s *Server) bounds(body []byte, reply replyFunc) {
+	stream, err := decodeU64(body)
+	s.asReplica(chunk.Incarnation(stream), err, reply, func(replica Replica) {
+		bounds, err := boundsOf(replica)
+		reply.with(bounds.append(nil), err)
+	})
+}
+
+// Resolve asks a replica at which offset a reader would start. It fails with ErrNoOffset if the
+// replica can't find out.
+func (t *Target) Resolve(spec segstore.Spec) (chunk.Offset, error) {
+	if t.peer == nil {
+		return resolve(t.replica, spec)
+	}
+	q := resolution{t.Stream.Incarnation, spec}
+	body, err := t.peer.call(t.waiter, methodResolve, q.append(nil))
+	if err != nil {
+		return 0, err
+	}
+	offset, err := decodeU64(body)
+	return chunk.Offset(offset), err
+}
+
+func (s *Server) resolve(body []byte, reply replyFunc) {
+	q, err := decodeResolution(body)
+	s.asReplica(q.stream, err, reply, func(replica Replica) {
+		offset, err := resolve(replica, q.spec)
+		reply.with(appendU64(nil, uint64(offset)), err)
+	})
+}
+
+// askLeader sends a question about a reference to the leader's node, where asLeader receives it.
+func (t *Target) askLeader(method Method, reference string) (value uint64, known bool, err error) {
+	q := question{t.Stream.Incarnation, t.Stream.Epoch, reference}
+	body, err := t.peer.call(t.waiter, method, q.append(nil))
+	if err != nil {
+		return 0, false, err
+	}
+	return decodeKnown(body)
+}
+
+// asLeader calls answer if this node leads the question's stream. Otherwise it replies with an error.
+func (s *Server) asLeader(body []byte, reply replyFunc, answer func(Replica, question)) {
+	q, err := decodeQuestion(body)
+	var replica Replica
+	if err == nil {
+		replica, err = s.leader(q.stream, q.epoch)
+	}
+	if err != nil {
+		reply.with(nil, err)
+		return
+	}
+	answer(replica, q)
+}
+
+// asReplica calls answer in a new goroutine, where it may read the disk. It replies with an error
+// if the request was malformed or this node has no replica.
+func (s *Server) asReplica(stream chunk.Incarnation, malformed error, reply replyFunc, answer func(Replica)) {
+	replica, ok := s.router.config.Replicas.Replica(stream)
+	if malformed != nil || !ok {
+		reply.with(nil, cmp.Or(malformed, replication.ErrMissing))
+		return
+	}
+	go answer(replica)
+}
+
+// countTimeout bounds the wait for other nodes' counts. The clients of a node that does not answer
+// are not counted, because a quota must not keep clients out while a node is down.
+const countTimeout = 500 * time.Millisecond
+
+// RemoteCounts sums up what a user and a virtual host have on all other nodes.
+func (r *Router) RemoteCounts(w *wait.Waiter, user, vhost string) (sum quota.Counts) {
+	if r.config.Peers == nil {
+		return sum
+	}
+	view := r.config.Catalog.View()
+	body := appendCounted(nil, user, vhost)
+	answers, asked := make(chan quota.Counts, view.NodeCount()), 0
+	for n := range view.Nodes() {
+		node := string(n.ID)
+		if node == r.config.Node || !r.config.Catalog.Up(node) {
+			continue
+		}
+		err := r.peer(node).ask(methodCount, body, countTimeout, func(_ Status, body []byte, _ error) {
+			c, _ := decodeCounts(body) // zero without an answer
+			answers <- c
+		})
+		if err == nil {
+			asked++
+		}
+	}
+	timeout := time.After(countTimeout)
+	for range asked {
+		select {
+		case c := <-answers:
+			sum = sum.Plus(c)
+		case <-timeout:
+			return sum
+		case <-w.Closed:
+			return sum
+		}
+	}
+	return sum
+}

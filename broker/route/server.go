@@ -1,0 +1,208 @@
+package route
+
+import (
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/broker/quota"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/wire"
+)
+
+// Server carries out the commands that other nodes forward for their clients.
+type Server struct {
+	router *Router
+	quotas *quota.Table
+	alarm  func() bool // reports whether an alarm blocks publishers
+	held   alarmQueue
+
+	mu         sync.Mutex                            // guards publishers
+	publishers map[string]map[uint64]*localPublisher // by node and number
+}
+
+// publishersMax bounds the publishers of one other node. It is more than its connections can
+// declare with the default settings.
+const publishersMax = 4 << 20
+
+// NewServer returns the Server of the router's node.
+func NewServer(router *Router, quotas *quota.Table, alarm func() bool) *Server {
+	return &Server{router: router, quotas: quotas, alarm: alarm, publishers: map[string]map[uint64]*localPublisher{}}
+}
+
+// replyFunc answers a request.
+type replyFunc func(Status, []byte)
+
+// with replies with the body, or with the error if there is one.
+func (reply replyFunc) with(body []byte, err error) {
+	if err != nil {
+		body = nil
+	}
+	reply(statusOf(err), body)
+}
+
+// known replies to a question.
+func (reply replyFunc) known(value uint64, known bool, err error) {
+	reply.with(appendKnown(nil, value, known), err)
+}
+
+// Serve carries out a request of another node without blocking. The requests of one node take
+// effect in the order of the calls. It calls answer once, from any goroutine.
+func (s *Server) Serve(node string, method Method, body []byte, answer func(Status, []byte)) {
+	reply := replyFunc(answer)
+	switch {
+	case s.router.context.Err() != nil:
+		reply.with(nil, replication.ErrClosed)
+	case method == methodPublish:
+		if err := s.publish(node, body, reply); err != nil {
+			reply.with(nil, err)
+		}
+	case method == methodDeclare:
+		reply.with(nil, s.declare(node, body))
+	case method == methodClose:
+		reply.with(nil, s.close(node, body))
+	case method == methodStore:
+		receipts, err := s.store(node, body)
+		reply(statusOf(err), receipts)
+	case method == methodCount:
+		user, vhost, err := decodeCounted(body)
+		reply.with(appendCounts(nil, s.quotas.CountsFor(node, user, vhost)), err)
+	case queries[method] != nil:
+		queries[method](s, body, reply)
+	default:
+		reply.with(nil, errMalformedRequest)
+	}
+}
+
+// leader returns the replica of a stream that this node leads in an epoch. Epoch 0 matches any.
+func (s *Server) leader(incarnation chunk.Incarnation, epoch chunk.Epoch) (Replica, error) {
+	stream, ok := s.router.config.Catalog.View().Incarnation(incarnation)
+	if !ok || !s.router.leads(stream) || epoch != 0 && stream.Epoch != epoch {
+		return nil, replication.ErrNotLeader
+	}
+	replica, ok := s.router.config.Replicas.Replica(incarnation)
+	if !ok {
+		return nil, replication.ErrMissing
+	}
+	return replica, nil
+}
+
+func (s *Server) declare(node string, body []byte) error {
+	d, err := decodeDeclaration(body)
+	if err != nil {
+		return err
+	}
+	if s.alarm() {
+		return ErrAlarm
+	}
+	replica, err := s.leader(d.stream, d.epoch)
+	if err != nil {
+		return err
+	}
+	// Check the number first, because declaring fences an older publisher. A node's requests come
+	// one at a time, so the number stays free.
+	if p, count := s.find(node, d.publisher); p != nil || count >= publishersMax {
+		return errMalformedRequest
+	}
+	p, err := declareLocal(replica, d.reference)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.publishers[node] == nil {
+		s.publishers[node] = map[uint64]*localPublisher{}
+	}
+	s.publishers[node][d.publisher] = p
+	return nil
+}
+
+// find returns a node's publisher or nil, and how many publishers the node has.
+func (s *Server) find(node string, number uint64) (p *localPublisher, count int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	ofNode := s.publishers[node]
+	return ofNode[number], len(ofNode)
+}
+
+func (s *Server) publish(node string, body []byte, reply replyFunc) error {
+	number, entries, payload, err := decodePublish(body)
+	if err != nil {
+		return err
+	}
+	p, _ := s.find(node, number)
+	if p == nil {
+		return ErrPublisherUnknown
+	}
+	frame, err := wire.DecodePublish(payload)
+	if err != nil || frame.Accepted != entries {
+		return errMalformedRequest
+	}
+	now := time.Now()
+	s.held.add(forwardedBatch{node, p, NewBatch(&frame), reply, now.Add(publishTimeout)}, now, s.alarm)
+	return nil
+}
+
+func (s *Server) close(node string, body []byte) error {
+	numbers, err := decodeClosed(body)
+	for _, number := range numbers {
+		s.mu.Lock()
+		p := s.publishers[node][number]
+		delete(s.publishers[node], number)
+		s.mu.Unlock()
+		if p != nil {
+			p.Close()
+		}
+	}
+	return err
+}
+
+// store stores as many offsets as it can, and returns one receipt for each stream. It leaves the
+// check of the epoch to the replica, which learns of an election before the catalog does.
+func (s *Server) store(node string, body []byte) (receipts []byte, err error) {
+	list, err := decodeStored(body)
+	if err != nil {
+		return nil, err
+	}
+	at := map[chunk.Incarnation]int{}
+	var streams []storeReceipt
+	for _, one := range list {
+		replica, ok := s.router.config.Replicas.Replica(one.stream)
+		if !ok {
+			err = replication.ErrMissing
+			continue
+		}
+		from := replication.Origin{Node: node, Epoch: one.epoch, Since: one.since}
+		position, refused := replica.StoreOffsetFrom(from, one.reference, one.offset)
+		if refused != nil {
+			err = refused
+			continue
+		}
+		i, known := at[one.stream]
+		if !known {
+			i = len(streams)
+			at[one.stream] = i
+			streams = append(streams, storeReceipt{stream: one.stream})
+		}
+		streams[i].epoch, streams[i].position = one.epoch, position
+	}
+	for i := range streams {
+		receipts = streams[i].append(receipts)
+	}
+	return receipts, err
+}
+
+// AlarmEnded publishes the batches that arrived during an alarm.
+func (s *Server) AlarmEnded() { s.held.publish(time.Now(), s.alarm) }
+
+// PeerGone closes all publishers of a node, because the link to it broke.
+func (s *Server) PeerGone(node string) {
+	s.held.forget(node)
+	s.mu.Lock()
+	publishers := s.publishers[node]
+	delete(s.publishers, node)
+	s.mu.Unlock()
+	for _, p := range publishers {
+		p.Close()
+	}
+}

@@ -1,0 +1,202 @@
+package broker
+
+import (
+	"slices"
+
+	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/broker/wait"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/wire"
+)
+
+// phase is a subscription's state in the outbox, which decides whose turn it is to deliver.
+//
+//	         Credit, new data
+//	idle ─────────────────────→ queued ─→ running (the writer delivers)
+//	  ↑                            ↑          │
+//	  └──── no credit or no data ──┴── both ──┘
+type phase uint8
+
+const (
+	idle phase = iota
+	queued
+	running
+)
+
+// advanced queues the subscriptions of a stream that has new committed records. The replica calls it.
+func (o *outbox) advanced(use *streamUse) {
+	woken := false
+	o.mu.Lock()
+	use.advances++
+	for _, sub := range use.readers {
+		woken = o.enqueueLocked(sub) || woken
+	}
+	o.mu.Unlock()
+	if woken {
+		wait.Signal(o.wake)
+	}
+}
+
+// start gives a new subscription its credit. Deliveries begin if it has a reader.
+func (o *outbox) start(sub *subscription, credit int) {
+	o.mu.Lock()
+	if !sub.closed {
+		sub.credit = credit
+		sub.creditsLeft.Store(int64(credit))
+		sub.unanswered = true
+		if sub.reader != nil {
+			o.attachLocked(sub)
+		}
+	}
+	o.mu.Unlock()
+	wait.Signal(o.wake)
+}
+
+func (o *outbox) attachLocked(sub *subscription) {
+	sub.attached = true
+	sub.use.readers = append(sub.use.readers, sub)
+	o.enqueueLocked(sub)
+}
+
+// addCredit adds credit up to a maximum, and reports whether the subscription gets deliveries.
+func (o *outbox) addCredit(sub *subscription, credit, most int) (attached bool) {
+	o.mu.Lock()
+	sub.credit = min(sub.credit+credit, most)
+	sub.creditsLeft.Store(int64(sub.credit))
+	woken := o.enqueueLocked(sub)
+	attached = sub.attached
+	o.mu.Unlock()
+	if woken {
+		wait.Signal(o.wake)
+	}
+	return attached
+}
+
+// remove ends a subscription's deliveries for good. It returns the reader for the caller to close.
+// During a turn it returns nil, and the writer closes the reader afterwards.
+func (o *outbox) remove(sub *subscription) *segstore.Reader {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	sub.closed = true
+	if !o.detachLocked(sub) {
+		return nil
+	}
+	return sub.reader
+}
+
+// detachLocked prevents further turns. It returns false if a turn is still running.
+func (o *outbox) detachLocked(sub *subscription) bool {
+	sub.attached = false
+	sub.use.readers = without(sub.use.readers, sub)
+	if sub.phase == queued {
+		o.ready = without(o.ready, sub)
+		sub.phase = idle
+	}
+	return sub.phase != running
+}
+
+func without[T comparable](list []T, item T) []T {
+	return slices.DeleteFunc(list, func(other T) bool { return other == item })
+}
+
+// enqueueLocked queues a subscription if it is idle and has credit.
+func (o *outbox) enqueueLocked(sub *subscription) bool {
+	if sub.phase != idle || sub.credit == 0 || sub.closed || !sub.attached || o.dead {
+		return false
+	}
+	sub.phase = queued
+	o.ready = append(o.ready, sub)
+	return true
+}
+
+// next starts the next subscription's turn. It returns its credit, and the count of the stream's
+// advances for served.
+func (o *outbox) next() (sub *subscription, credit int, seen uint64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(o.ready) == 0 || o.dead {
+		return nil, 0, 0
+	}
+	sub = o.ready[0]
+	if sub.unanswered { // end the round, so that the answer to Subscribe is written first
+		sub.unanswered = len(o.answers) > 0
+		wait.Signal(o.wake)
+		return nil, 0, 0
+	}
+	copy(o.ready, o.ready[1:])
+	o.ready = o.ready[:len(o.ready)-1]
+	sub.phase = running
+	return sub, sub.credit, sub.use.advances
+}
+
+// served ends a turn. The subscription is queued again, unless it reached the end of the log and
+// the commit has not advanced during the turn.
+func (o *outbox) served(sub *subscription, used int, seen uint64, atEnd bool) (closeReader bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	sub.credit -= used
+	sub.creditsLeft.Store(int64(sub.credit))
+	sub.phase = idle
+	if !atEnd || sub.use.advances != seen {
+		o.enqueueLocked(sub)
+	}
+	if sub.stopNotice == nil || sub.closed {
+		return sub.closed
+	}
+	if !o.dead {
+		o.answers = wire.Append(o.answers, sub.stopNotice)
+		wait.Signal(o.wake)
+	}
+	sub.stopNotice, sub.reader = nil, nil
+	return true
+}
+
+// activate starts deliveries to a member of a group. It returns false if the subscription is
+// closed, or if the writer is still in a turn with the previous reader.
+func (o *outbox) activate(sub *subscription, reader *segstore.Reader, start route.Start) bool {
+	o.mu.Lock()
+	if sub.closed || o.dead || sub.phase == running {
+		o.mu.Unlock()
+		return false
+	}
+	sub.reader, sub.start, sub.jumps = reader, start, 0
+	o.attachLocked(sub)
+	o.mu.Unlock()
+	wait.Signal(o.wake)
+	return true
+}
+
+// deactivate ends deliveries to a member, and queues the notice after the last of them. It returns
+// the reader for the caller to close, unless the writer is using it.
+func (o *outbox) deactivate(sub *subscription, notice wire.Command) (unused *segstore.Reader) {
+	o.mu.Lock()
+	if !o.detachLocked(sub) {
+		sub.stopNotice = notice
+		o.mu.Unlock()
+		return nil
+	}
+	if !o.dead {
+		o.answers = wire.Append(o.answers, notice)
+	}
+	unused, sub.reader = sub.reader, nil
+	o.mu.Unlock()
+	wait.Signal(o.wake)
+	return unused
+}
+
+// owesStopNotice reports whether the notice of deactivate still waits for the end of a turn.
+func (o *outbox) owesStopNotice(sub *subscription) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return sub.stopNotice != nil
+}
+
+// resume queues a member whose deliveries were paused.
+func (o *outbox) resume(sub *subscription) {
+	o.mu.Lock()
+	woken := o.enqueueLocked(sub)
+	o.mu.Unlock()
+	if woken {
+		wait.Signal(o.wake)
+	}
+}

@@ -1,0 +1,76 @@
+package socket
+
+import (
+	"math/bits"
+	"sync"
+)
+
+// Read buffers come in powers of two from 4 KiB to 32 MiB. The smallest is enough for a handshake.
+// The largest holds a frame of the greatest frame_max together with its size field.
+const (
+	bufferBitsMin = 12
+	bufferBitsMax = 25
+)
+
+// buffer is a pooled read buffer. Its slice always has the full length.
+type buffer struct{ bytes []byte }
+
+// bufferPools has one pool for each size.
+type bufferPools [bufferBitsMax - bufferBitsMin + 1]sync.Pool
+
+var buffers bufferPools
+
+// take returns a buffer of at least size bytes (at most 32 MiB).
+func (pools *bufferPools) take(size int) *buffer {
+	class := bufferClass(size)
+	if pooled, ok := pools[class].Get().(*buffer); ok {
+		return pooled
+	}
+	return &buffer{bytes: make([]byte, 1<<(class+bufferBitsMin))}
+}
+
+// give returns a buffer to its pool. The caller must not use it afterwards.
+func (pools *bufferPools) give(b *buffer) {
+	pools[bufferClass(len(b.bytes))].Put(b)
+}
+
+func bufferClass(size int) int {
+	if size <= 1<<bufferBitsMin {
+		return 0
+	}
+	class := bits.Len(uint(size-1)) - bufferBitsMin
+	return min(class, bufferBitsMax-bufferBitsMin)
+}
+
+// outputBytesKept is the largest output buffer that an idle connection keeps.
+const outputBytesKept = 4 << 10
+
+// outputs pools large, empty output buffers. A sync.Pool needs a pointer to each slice, so holders
+// pools these pointers. That way neither taking nor recycling allocates.
+var outputs, holders sync.Pool
+
+// TakeOutput returns an empty output buffer from the pool, or nil.
+func TakeOutput() []byte {
+	holder, ok := outputs.Get().(*[]byte)
+	if !ok {
+		return nil
+	}
+	buf := *holder
+	*holder = nil
+	holders.Put(holder)
+	return buf
+}
+
+// RecycleOutput puts a large empty buffer into the pool and returns nil. It returns a small one as it is.
+func RecycleOutput(buf []byte) []byte {
+	if cap(buf) <= outputBytesKept {
+		return buf
+	}
+	holder, ok := holders.Get().(*[]byte)
+	if !ok {
+		holder = new([]byte)
+	}
+	*holder = buf[:0]
+	outputs.Put(holder)
+	return nil
+}

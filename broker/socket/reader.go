@@ -1,0 +1,216 @@
+package socket
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"net"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/millrace/millrace/broker/wait"
+	"github.com/millrace/millrace/budget"
+	"github.com/millrace/millrace/wire"
+)
+
+// Reader reads the frames of a connection. It holds a buffer only while there are bytes in it.
+type Reader struct {
+	// Until is a fixed deadline that arriving bytes do not extend. If it is zero, a read may take
+	// IdleTimeout, and a frame that has begun must be complete within FrameTimeout. 0 is no limit.
+	Until                     time.Time
+	IdleTimeout, FrameTimeout time.Duration
+	Counter                   *atomic.Uint64 // of received bytes; may be nil
+	Account                   *budget.Account
+	First                     [4]byte // the connection's first bytes, which identify a foreign protocol
+
+	conn   net.Conn
+	raw    syscall.RawConn // nil unless conn is a plain socket
+	socket socketReader
+
+	splitter wire.Splitter
+	buffer   *buffer   // the splitter's memory; nil while it has none
+	want     int       // size of the next buffer
+	begun    time.Time // when the incomplete frame began; zero if there is none
+	stopped  atomic.Bool
+	received uint64   // bytes
+	peek     [16]byte // see readPortable
+}
+
+// NewReader returns a Reader for frames of at most limit bytes.
+func NewReader(conn net.Conn, limit uint32) *Reader {
+	r := &Reader{conn: conn}
+	r.SetLimit(limit)
+	r.raw, _ = rawConn(conn)
+	return r
+}
+
+// SetLimit changes the size of the largest frame.
+func (r *Reader) SetLimit(limit uint32) { r.splitter.SetLimit(limit) }
+
+// Next returns the next frame without its size field. The bytes are valid until the next call.
+// A bad size gives an error of package wire at once. io.EOF means that the client closed the
+// connection between two frames.
+func (r *Reader) Next() ([]byte, error) {
+	for {
+		payload, err := r.splitter.Next()
+		if payload != nil || err != nil {
+			r.begun = time.Time{}
+			return payload, err
+		}
+		if err := r.fill(); err != nil {
+			if errors.Is(err, io.EOF) && r.splitter.Buffered() > 0 {
+				err = io.ErrUnexpectedEOF
+			}
+			return nil, err
+		}
+	}
+}
+
+// Interrupt ends the current and all later reads with wait.ErrStopping. Any goroutine may call it.
+func (r *Reader) Interrupt() {
+	r.stopped.Store(true)
+	_ = r.conn.SetReadDeadline(time.Unix(1, 0))
+}
+
+// Find reads until the pattern arrives or the deadline passes. It ignores frame boundaries.
+func (r *Reader) Find(pattern []byte, until time.Time) error {
+	held := bytes.Clone(r.splitter.Held())
+	r.Release()
+	if err := r.setDeadline(until); err != nil {
+		return err
+	}
+	piece := make([]byte, 4<<10)
+	for !bytes.Contains(held, pattern) {
+		n, err := r.conn.Read(piece)
+		if err != nil {
+			return err
+		}
+		held = append(held[max(0, len(held)-len(pattern)+1):], piece[:n]...)
+	}
+	return nil
+}
+
+// Discard drops all input until the client closes or the deadline passes.
+func (r *Reader) Discard(until time.Time) error {
+	r.Release()
+	if err := r.setDeadline(until); err != nil {
+		return err
+	}
+	_, err := io.Copy(io.Discard, r.conn)
+	return err
+}
+
+// Release returns the buffer to its pool, and drops what is in it.
+func (r *Reader) Release() {
+	r.splitter = wire.Splitter{}
+	if r.buffer != nil {
+		buffers.give(r.buffer)
+		r.buffer = nil
+	}
+	r.charge()
+}
+
+// charge records the buffer's size in the account. It is not called when a buffer is returned
+// between two successful reads, so a busy connection changes no shared counter.
+func (r *Reader) charge() { r.Account.Hold(budget.Received, r.splitter.Size()) }
+
+// fill waits for more bytes and appends them to the buffer.
+func (r *Reader) fill() error {
+	r.releaseIfEmpty()
+	if r.begun.IsZero() {
+		r.Account.Progress(budget.Received) // the last frame was whole
+	}
+	if err := r.setDeadline(r.deadline(time.Now())); err != nil {
+		return err
+	}
+	n, err := r.read()
+	switch {
+	case n > 0:
+		r.count(n)
+		return nil
+	case r.stopped.Load():
+		return wait.ErrStopping
+	case err == nil:
+		return io.ErrNoProgress
+	}
+	return err
+}
+
+// setDeadline sets the deadline of the next read. It may overwrite the deadline of Interrupt,
+// so it checks stopped afterwards; Interrupt sets stopped first.
+func (r *Reader) setDeadline(until time.Time) error {
+	_ = r.conn.SetReadDeadline(until) // the read reports a broken socket
+	if r.stopped.Load() {
+		return wait.ErrStopping
+	}
+	return nil
+}
+
+// deadline returns when the next read gives up. The zero time means never.
+func (r *Reader) deadline(now time.Time) time.Time {
+	if !r.Until.IsZero() {
+		return r.Until
+	}
+	var deadline time.Time
+	if r.IdleTimeout > 0 {
+		deadline = now.Add(r.IdleTimeout)
+	}
+	if r.splitter.Buffered() > 0 && r.FrameTimeout > 0 {
+		if r.begun.IsZero() {
+			r.begun = now
+		}
+		if whole := r.begun.Add(r.FrameTimeout); deadline.IsZero() || whole.Before(deadline) {
+			deadline = whole
+		}
+	}
+	return deadline
+}
+
+// space returns the memory to read into. It takes a buffer if there is none.
+func (r *Reader) space() []byte {
+	if r.buffer == nil {
+		r.buffer = buffers.take(r.want)
+		r.splitter.Attach(r.buffer.bytes)
+	}
+	return r.splitter.Space()
+}
+
+func (r *Reader) releaseIfEmpty() {
+	if r.buffer == nil {
+		return
+	}
+	if buf := r.splitter.Detach(); buf != nil {
+		r.buffer.bytes, r.want = buf, len(buf) // it may have grown
+		buffers.give(r.buffer)
+		r.buffer = nil
+	}
+}
+
+// count records n bytes that were just read.
+func (r *Reader) count(n int) {
+	if r.received < uint64(len(r.First)) {
+		copy(r.First[:], r.splitter.Held())
+	}
+	r.received += uint64(n)
+	if r.Counter != nil {
+		r.Counter.Add(uint64(n))
+	}
+	r.charge()
+}
+
+// readPortable reads from a connection that can't be polled, such as one under TLS. It waits with
+// the small array peek, and takes a buffer only once bytes have arrived.
+func (r *Reader) readPortable() (int, error) {
+	r.charge()
+	if r.buffer != nil {
+		n, err := r.conn.Read(r.space())
+		r.splitter.Received(n)
+		return n, err
+	}
+	n, err := r.conn.Read(r.peek[:])
+	if n > 0 {
+		r.splitter.Received(copy(r.space(), r.peek[:n]))
+	}
+	return n, err
+}

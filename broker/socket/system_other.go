@@ -1,0 +1,10 @@
+//go:build !linux
+
+package socket
+
+import "io"
+
+// SendFile sends a section of a file. Call Flush first.
+func (w *Writer) SendFile(from io.ReaderAt, position, length int64) error {
+	return w.copySection(from, position, length)
+}

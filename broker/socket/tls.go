@@ -1,0 +1,128 @@
+package socket
+
+import (
+	"net"
+	"sync"
+)
+
+// cork sits between TLS and the socket. TLS writes one record at a time; cork collects the records
+// of a flush, so that they leave in one system call. It is off during the handshake and the close.
+// TLS also writes from within a read, to reply to a key update. Such replies leave with the next flush.
+type cork struct {
+	net.Conn
+	mu      sync.Mutex // guards the fields below
+	on      bool
+	records []byte
+	writing bool  // a Writer is at work, so new records are its output
+	replies int   // bytes of records that TLS wrote by itself
+	failed  error // once set, reads and the Writer's writes return it
+}
+
+const (
+	// recordBytesMax is how many bytes of records are collected before they are sent.
+	recordBytesMax = 256 << 10
+	// replyBytesMax bounds the collected replies, which a client can cause without logging in.
+	// It allows about 2,400 key updates. An honest client makes one in many gigabytes.
+	replyBytesMax = 64 << 10
+	// tlsPiece is how much is passed to TLS at once.
+	tlsPiece = 64 << 10
+)
+
+func (c *cork) Write(p []byte) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case !c.on:
+		return c.Conn.Write(p)
+	case c.writing && c.failed != nil:
+		return 0, c.failed
+	case !c.writing && c.replies+len(p) > replyBytesMax:
+		c.failed = ErrKeyUpdates // the next read returns it; TLS would not report an error from here
+		return len(p), nil
+	case !c.writing:
+		c.replies += len(p)
+	}
+	c.records = append(c.records, p...)
+	return len(p), nil
+}
+
+// Read fails once too many replies have piled up.
+func (c *cork) Read(p []byte) (int, error) {
+	c.mu.Lock()
+	failed := c.failed
+	c.mu.Unlock()
+	if failed != nil {
+		return 0, failed
+	}
+	return c.Conn.Read(p)
+}
+
+func (c *cork) set(on bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.on = on
+}
+
+// begin starts a write of the given size, and end ends it.
+func (c *cork) begin(bytes int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.writing = true
+	if len(c.records) > 0 || cap(c.records) >= bytes {
+		return
+	}
+	if buf := TakeOutput(); buf != nil {
+		c.records = buf
+	}
+}
+
+func (c *cork) end() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.writing = false
+}
+
+func (c *cork) full() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.records) >= recordBytesMax
+}
+
+// drain sends the collected records. It holds the lock meanwhile, which keeps the records in order.
+func (c *cork) drain(send func([]byte) error) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.records) == 0 {
+		return nil
+	}
+	err := send(c.records)
+	c.records, c.replies = RecycleOutput(c.records[:0]), 0
+	return err
+}
+
+// writeTLS encrypts the pieces and writes them with as few system calls as possible.
+func (w *Writer) writeTLS(pieces ...[]byte) error {
+	c := w.conn
+	size := 0
+	for _, p := range pieces {
+		size += len(p)
+	}
+	c.cork.begin(size)
+	defer c.cork.end()
+	for _, p := range pieces {
+		for len(p) > 0 {
+			n := min(len(p), tlsPiece)
+			if _, err := c.tls.Write(p[:n]); err != nil {
+				return err
+			}
+			p = p[n:]
+			if !c.cork.full() {
+				continue
+			}
+			if err := c.cork.drain(w.writeRaw); err != nil {
+				return err
+			}
+		}
+	}
+	return c.cork.drain(w.writeRaw)
+}

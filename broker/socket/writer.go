@@ -1,0 +1,156 @@
+package socket
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/budget"
+)
+
+const (
+	// vectorsMax keeps a flush within what the kernel takes in one call.
+	vectorsMax = 1000
+	// sectionPiece is how much of a file is copied at a time where sendfile can't be used.
+	sectionPiece = 64 << 10
+)
+
+// Writer gathers output and writes it with one system call. Bytes that the caller appends to Buf
+// alternate with slices that Refer adds without a copy:
+//
+//	Buf │ slice │ Buf │ slice │ Buf
+type Writer struct {
+	Buf   []byte
+	Wrote bool // set by every write; the caller clears it
+
+	conn     *Conn
+	account  *budget.Account
+	counter  *atomic.Uint64 // of sent bytes
+	timeout  time.Duration
+	patience *budget.Patience
+
+	begun   int // Buf[begun:] is not in vectors yet
+	vectors net.Buffers
+	left    net.Buffers // the unwritten rest of vectors; a local variable would escape to the heap
+	size    int         // bytes in vectors
+}
+
+// NewWriter returns a Writer that fails with ErrBlocked if the client reads nothing for the time
+// of timeout. A client that reads slowly is not an error.
+func NewWriter(conn *Conn, timeout time.Duration, account *budget.Account, counter *atomic.Uint64) Writer {
+	return Writer{conn: conn, account: account, counter: counter, timeout: timeout, patience: budget.NewPatience(conn.raw, timeout, account)}
+}
+
+// Full reports whether the caller should flush before it calls Refer again.
+func (w *Writer) Full() bool { return len(w.vectors) >= vectorsMax }
+
+// Refer adds data after the current content of Buf. The data must not change until Flush returns.
+func (w *Writer) Refer(data []byte) {
+	w.cutBuf()
+	w.vectors = append(w.vectors, data)
+	w.size += len(data)
+}
+
+func (w *Writer) cutBuf() {
+	if len(w.Buf) > w.begun {
+		w.vectors = append(w.vectors, w.Buf[w.begun:])
+		w.size += len(w.Buf) - w.begun
+		w.begun = len(w.Buf)
+	}
+}
+
+// Flush writes all output and empties Buf.
+func (w *Writer) Flush() error {
+	w.cutBuf()
+	defer w.reset()
+	if w.size == 0 {
+		return nil
+	}
+	w.count(w.size)
+	w.account.Hold(budget.Answered, w.size)
+	if w.conn.tls != nil {
+		return w.writeTLS(w.vectors...)
+	}
+	w.left = w.vectors
+	w.patience.Begin()
+	for len(w.left) > 0 {
+		if err := w.setDeadline(); err != nil {
+			return err
+		}
+		n, err := w.left.WriteTo(w.conn.Stream)
+		if err != nil && !w.patience.Left(int(n), err) {
+			return w.explain(err)
+		}
+	}
+	return nil
+}
+
+func (w *Writer) reset() {
+	clear(w.vectors)
+	w.vectors, w.Buf, w.begun, w.size = w.vectors[:0], w.Buf[:0], 0, 0
+}
+
+// Idle releases the Writer's memory. Call it after Flush, before waiting for more output.
+func (w *Writer) Idle() {
+	w.account.Hold(budget.Answered, 0)
+	w.Buf = RecycleOutput(w.Buf)
+}
+
+// copySection writes a section of a file through a buffer.
+func (w *Writer) copySection(from io.ReaderAt, position, length int64) error {
+	w.count(int(length))
+	w.account.Hold(budget.Answered, sectionPiece)
+	piece := buffers.take(sectionPiece)
+	defer buffers.give(piece)
+	for left := length; left > 0; {
+		b := piece.bytes[:min(left, int64(len(piece.bytes)))]
+		if _, err := from.ReadAt(b, position+length-left); err != nil {
+			return fmt.Errorf("read chunk to deliver: %w", err)
+		}
+		if err := w.writeAll(b); err != nil {
+			return err
+		}
+		left -= int64(len(b))
+	}
+	return nil
+}
+
+func (w *Writer) writeAll(b []byte) error {
+	if w.conn.tls != nil {
+		return w.writeTLS(b)
+	}
+	return w.writeRaw(b)
+}
+
+// writeRaw writes to the socket itself, for as long as the client keeps reading.
+func (w *Writer) writeRaw(b []byte) error {
+	w.patience.Begin()
+	for len(b) > 0 {
+		if err := w.setDeadline(); err != nil {
+			return err
+		}
+		n, err := w.conn.raw.Write(b)
+		if err != nil && !w.patience.Left(n, err) {
+			return w.explain(err)
+		}
+		b = b[n:]
+	}
+	return nil
+}
+
+func (w *Writer) count(bytes int) {
+	w.Wrote = true
+	w.counter.Add(uint64(bytes))
+}
+
+func (w *Writer) setDeadline() error { return w.conn.raw.SetWriteDeadline(w.patience.Deadline()) }
+
+// explain turns a write timeout into ErrBlocked.
+func (w *Writer) explain(err error) error {
+	if TimedOut(err) {
+		return fmt.Errorf("%w for %s: see stream.blocked_socket_timeout", ErrBlocked, w.timeout)
+	}
+	return err
+}
