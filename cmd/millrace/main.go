@@ -1,8 +1,7 @@
-// Command millrace is all of Millrace in one binary: the server, the
-// operator's command line, the benchmark and the inspection of files offline.
+// Command millrace is the server, the operator's command line, the benchmarks and the offline file
+// inspector in one binary.
 //
-// Of the packages below it, config says how a node is set up, node connects all other packages
-// to a running node, cli has the commands, and bench has those that measure.
+// Start reading at package cli, which defines the commands. Package node runs the server.
 package main
 
 import (

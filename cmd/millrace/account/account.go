@@ -18,7 +18,7 @@ const (
 	Osiris   = "osiris"
 )
 
-// Account says what a stream's files consist of. Its JSON is a contract.
+// Account breaks a stream's disk usage down by kind. Scripts rely on its JSON.
 type Account struct {
 	Format   string `json:"format"`
 	Folder   string `json:"folder"`
@@ -29,41 +29,38 @@ type Account struct {
 	SnapshotChunks uint64 `json:"snapshot_chunks"`
 	Messages       uint64 `json:"messages"`
 
-	// UserBytes are client headers and data of user chunks, the bytes that
-	// consumers get. DeltaBytes and SnapshotBytes are whole chunks.
+	// UserBytes is what consumers receive: the client headers and data of user chunks. DeltaBytes
+	// and SnapshotBytes count whole chunks.
 	UserBytes     int64 `json:"user_bytes"`
 	FilterBytes   int64 `json:"filter_bytes"`
 	TrailerBytes  int64 `json:"trailer_bytes"`
 	DeltaBytes    int64 `json:"delta_bytes"`
 	SnapshotBytes int64 `json:"snapshot_bytes"`
 	IndexBytes    int64 `json:"index_bytes"`
-	// OtherBytes are headers, footers, manifests and whatever is none of the
-	// above; all kinds sum up to DiskBytes.
+	// OtherBytes covers headers, footers, manifests and anything else. All kinds add up to
+	// DiskBytes.
 	OtherBytes int64 `json:"other_bytes"`
 	DiskBytes  int64 `json:"disk_bytes"`
 }
 
-// TrackingBytes are those of trailers, deltas and snapshots.
+// TrackingBytes returns the total of trailers, deltas and snapshots.
 func (a *Account) TrackingBytes() int64 { return a.TrailerBytes + a.DeltaBytes + a.SnapshotBytes }
 
-// settle gives what no kind has claimed to the other bytes.
-func (a *Account) settle() {
+// countOther sets OtherBytes to the bytes that belong to no other kind.
+func (a *Account) countOther() {
 	a.OtherBytes = a.DiskBytes - a.UserBytes - a.FilterBytes - a.TrackingBytes() - a.IndexBytes
 }
 
-// ErrNoStream: no folder below the one given holds the stream's files in a
-// format that is known.
+// ErrNoStream means that no subfolder holds the stream's files in a known format.
 var ErrNoStream = errors.New("no files of the stream")
 
-// triesMax bounds how often a folder is read whose files change under the
-// reader: compaction and retention replace and remove them.
+// triesMax bounds the attempts to read a folder while compaction or retention removes its files.
 const triesMax = 5
 
-// Of accounts for a stream's files somewhere below dir. logName is the stream's
-// name as our folders hash it, name the one that clients use, which osiris'
-// folders spell out.
+// Of finds a stream's files below dir and measures them. Millrace names the folder after the hash
+// of logName. Osiris names it after name, the name that clients use.
 //
-// Errors: ErrNoStream, what the disk says, *FormatError.
+// Errors: ErrNoStream, *FormatError and I/O errors.
 func Of(dir, logName, name string) (Account, error) {
 	found, err := find(dir, logName, name)
 	if err != nil {
@@ -79,25 +76,25 @@ func Of(dir, logName, name string) (Account, error) {
 		return Account{}, fmt.Errorf("account for %s: %w", found.path, err)
 	}
 	a.Folder = found.path
-	a.settle()
+	a.countOther()
 	return a, nil
 }
 
-// folder is a stream's, with the function that reads its format.
+// folder is a stream's folder and the function that reads its format.
 type folder struct {
 	path string
 	read func(dir string) (Account, error)
 }
 
-// find looks for the stream's folder. Of several incarnations' it takes the one
-// that was changed last.
+// find looks for the stream's folder. If there are several incarnations, it takes the one modified
+// last.
 func find(dir, logName, name string) (folder, error) {
 	var best folder
 	var changed int64
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || !e.IsDir() {
 			if errors.Is(err, fs.ErrNotExist) && path != dir {
-				return nil // it went while we looked
+				return nil // removed during the walk
 			}
 			return err
 		}
@@ -120,7 +117,7 @@ func find(dir, logName, name string) (folder, error) {
 	return best, err
 }
 
-// formatOf tells how to read a folder: nil if it is not the stream's.
+// formatOf returns the function that reads dir, or nil if dir does not belong to the stream.
 func formatOf(dir, logName, name string) func(string) (Account, error) {
 	base := filepath.Base(dir)
 	if hash, _, ok := segstore.ParseDirName(base); ok && hash == segstore.Hash(logName) {
@@ -132,8 +129,8 @@ func formatOf(dir, logName, name string) func(string) (Account, error) {
 	return nil
 }
 
-// sizes sums a folder's files up, and lists those with the suffix in the order
-// of their names.
+// sizes returns the sorted paths that end in suffix, the total size of all files, and the total for
+// each extension.
 func sizes(dir, suffix string) (list []string, all int64, of map[string]int64, err error) {
 	entries, err := os.ReadDir(dir)
 	of = map[string]int64{}

@@ -10,8 +10,8 @@ import (
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-// readMillrace accounts for one of our folders: from summaries, and for the
-// unsealed segment from its chunks' heads.
+// readMillrace measures a Millrace folder. It uses the summaries of sealed segments and the chunk
+// headers of the unsealed one.
 func readMillrace(dir string) (Account, error) {
 	_, inc, _ := segstore.ParseDirName(filepath.Base(dir))
 	in, err := segstore.Inspect(vfs.OS{}, dir, inc)
@@ -22,7 +22,7 @@ func readMillrace(dir string) (Account, error) {
 	for i := range in.Segments {
 		s := &in.Segments[i]
 		if _, err := os.Stat(s.File); errors.Is(err, fs.ErrNotExist) {
-			return Account{}, err // compaction or retention was quicker
+			return Account{}, err // compaction or retention has just removed it
 		}
 		a.UserChunks += s.UserChunks
 		a.DeltaChunks += s.DeltaChunks

@@ -35,7 +35,7 @@ const (
 	osirisMagic       = 0x50
 )
 
-// FormatError tells where a file is none of its format.
+// FormatError reports where a file violates its format.
 type FormatError struct {
 	File     string
 	Position int64
@@ -46,8 +46,8 @@ func (e *FormatError) Error() string {
 	return fmt.Sprintf("%s: at %d: %s", e.File, e.Position, e.What)
 }
 
-// osirisName is how a stream's name stands in its folder's: what is not safe in
-// a file name is an underscore.
+// osirisName returns a stream's name as it appears in the folder name, with unsafe characters
+// replaced by underscores.
 func osirisName(name string) string {
 	return strings.Map(func(r rune) rune {
 		if r < 0x80 && (r == '-' || r == '_' || r == '=' || r >= '0' && r <= '9' || r >= 'A' && r <= 'Z' || r >= 'a' && r <= 'z') {
@@ -57,8 +57,7 @@ func osirisName(name string) string {
 	}, name)
 }
 
-// holdsOsiris tells whether the folder has a segment file that begins as
-// osiris' do.
+// holdsOsiris reports whether dir has a segment file that starts with segmentMagic.
 func holdsOsiris(dir string) bool {
 	files, _ := filepath.Glob(filepath.Join(dir, "*"+osirisSuffix)) // the pattern is good
 	for _, file := range files {
@@ -76,7 +75,7 @@ func holdsOsiris(dir string) bool {
 	return false
 }
 
-// readOsiris accounts for one of osiris' folders from its chunks' heads.
+// readOsiris measures an osiris folder from its chunk headers.
 func readOsiris(dir string) (Account, error) {
 	files, all, of, err := sizes(dir, osirisSuffix)
 	if err != nil {
@@ -112,7 +111,7 @@ func readMagic(f io.Reader, file string, magic []byte) error {
 	switch {
 	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF):
 		if bytes.HasPrefix(magic, head[:n]) {
-			return nil // it is being made
+			return nil // the broker is still creating the file
 		}
 	case err != nil:
 		return err
@@ -123,8 +122,8 @@ func readMagic(f io.Reader, file string, magic []byte) error {
 	return nil
 }
 
-// addOsiris walks one segment file. A chunk that is not there whole ends it: the
-// broker is writing it, or was killed while it did.
+// addOsiris adds up one segment file. It stops at an incomplete chunk, which the broker is still
+// writing or left behind in a crash.
 func (a *Account) addOsiris(file string) error {
 	f, err := os.Open(file)
 	if err != nil {

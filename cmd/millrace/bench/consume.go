@@ -14,8 +14,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Consume reads each consumer's stream from the first record on until it has
-// read load.Messages, which must be there.
+// Consume makes each consumer read load.Messages from the start of its stream. The stream must hold
+// that many.
 func (r *Runner) Consume(ctx context.Context, load Load) (Result, error) {
 	result := Result{Kind: "consume", Load: load, Started: time.Now()}
 	begin := time.Now()
@@ -45,7 +45,7 @@ func (r *Runner) collect(ctx context.Context, consumers []*consumer, result *Res
 		}
 	}
 	for _, c := range consumers {
-		c.conn.Close() // deliver runs no more behind this
+		c.conn.Close() // deliver is not called after Close
 		result.Messages += c.taken
 		result.OutOfOrder += c.disorder
 		bytes += c.bytes
@@ -59,7 +59,7 @@ type consumer struct {
 	total    *Counters
 	messages uint64 // stop after so many
 	done     chan error
-	latency  *hdrhistogram.Histogram // nil: only chunks are looked at
+	latency  *hdrhistogram.Histogram // nil: count chunks without decoding their records
 
 	taken, bytes, disorder uint64
 	next                   chunk.Offset
@@ -136,8 +136,7 @@ func (c *consumer) measure(d *client.Delivery) error {
 	return nil
 }
 
-// end tells once that the consumer is done. It runs on the connection's
-// goroutine alone.
+// end reports the consumer's result once. Only the connection's goroutine calls it.
 func (c *consumer) end(err error) {
 	if !c.ended {
 		c.ended = true

@@ -8,25 +8,25 @@ import (
 	"time"
 )
 
-// Process watches a process of this machine, the broker's, from outside.
+// Process measures a local broker's CPU time and memory through /proc.
 type Process struct {
 	pid int
 	cpu time.Duration
 }
 
-// ticksPerSecond is USER_HZ, which Linux fixes for what it shows in /proc.
+// ticksPerSecond is USER_HZ, the fixed unit of CPU times in /proc.
 const ticksPerSecond = 100
 
-// resetPeak written to clear_refs sets VmHWM back to the present.
+// Writing resetPeak to clear_refs resets VmHWM to the current usage.
 const resetPeak = "5"
 
-// Watch begins to count the CPU time of the process and, where the system lets
-// us, its peak memory anew; 0 watches nothing.
+// Watch starts measuring a process, and resets its peak memory if permitted. Pid 0 measures
+// nothing.
 func Watch(pid int) (*Process, error) {
 	p := &Process{pid: pid}
 	var err error
 	if pid != 0 {
-		_ = os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", pid), []byte(resetPeak), 0) // else the peak is since its start
+		_ = os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", pid), []byte(resetPeak), 0) // on failure, the peak covers the process's whole life
 	}
 	p.cpu, err = p.cpuTime()
 	return p, err
@@ -40,7 +40,7 @@ func (p *Process) cpuTime() (time.Duration, error) {
 	if err != nil {
 		return 0, fmt.Errorf("read the CPU time of process %d: %w", p.pid, err)
 	}
-	// The name, in brackets, may hold anything; fields are counted behind it.
+	// The process name in parentheses may contain spaces, so count the fields after it.
 	_, fields, _ := strings.Cut(string(text), ") ")
 	parts := strings.Fields(fields)
 	if len(parts) < 13 {

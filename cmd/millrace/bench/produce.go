@@ -14,13 +14,13 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Counters are read by whoever shows progress.
+// Counters feed the progress line.
 type Counters struct{ Sent, Confirmed, Consumed atomic.Uint64 }
 
 // Runner runs loads against one broker.
 type Runner struct {
 	Config  client.Config
-	Streams []string // one or more; producers and consumers take turns on them
+	Streams []string // at least one; assigned round-robin to producers and consumers
 	Server  *Process // nil: not watched
 	// Here has consumers read from the broker at Config.Addr, whether it leads
 	// their streams or not.
@@ -28,8 +28,8 @@ type Runner struct {
 	Counters
 }
 
-// Produce publishes as fast as the window allows, or at the load's rate, and
-// waits for all confirms. With an error the result has what was measured before.
+// Produce publishes as fast as the window allows, or at the load's rate, and waits for all
+// confirms. After an error, the result covers the time until then.
 func (r *Runner) Produce(ctx context.Context, load Load) (Result, error) {
 	result := Result{Kind: "produce", Load: load, Started: time.Now()}
 	producers, err := r.producers(ctx, load, &result)
@@ -44,7 +44,7 @@ func (r *Runner) Produce(ctx context.Context, load Load) (Result, error) {
 		if failure != nil {
 			p.conn.Abort() // its broker may hang
 		}
-		p.conn.Close() // no confirm comes behind this
+		p.conn.Close() // confirm is not called after Close
 		confirms.Merge(p.latency)
 		result.Messages += p.confirmed
 		result.Refused += p.refused
@@ -82,9 +82,9 @@ type producer struct {
 
 	// due holds when each frame in flight was due, by number modulo its length.
 	due   []atomic.Int64 // nanoseconds since the epoch
-	frame uint64         // number of the frame in the making
+	frame uint64         // number of the frame being built
 
-	mu                 sync.Mutex // guards what confirms write
+	mu                 sync.Mutex // guards the fields below
 	latency            *hdrhistogram.Histogram
 	confirmed, refused uint64
 }
@@ -183,7 +183,7 @@ func (p *producer) run(ctx context.Context, begin time.Time) error {
 	return nil
 }
 
-// sendFrame sends n messages that were due at the time; each begins with it.
+// sendFrame sends n messages. Each body starts with the due time.
 func (p *producer) sendFrame(due time.Time, n int) error {
 	p.due[p.frame%uint64(len(p.due))].Store(due.UnixNano())
 	p.frame++

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// A Line is one load of a report: what was measured, and beside what.
+// A Line is one result of a report, with its comparisons.
 type Line struct {
 	Name    string  `json:"name"`
 	Result  Result  `json:"result"`
@@ -17,8 +17,8 @@ type Line struct {
 	Against string  `json:"against"`        // the ratio in words
 }
 
-// Report reads the results of a folder (NAME.json, NAME.peer.json, disk.json)
-// and sets each beside the disk's own figures and the peer's.
+// Report reads the results of a folder (NAME.json, NAME.peer.json, disk.json) and compares each
+// with the disk's own figures and the peer's.
 func Report(dir string) ([]Line, error) {
 	disk, err := readDisk(filepath.Join(dir, "disk.json"))
 	if err != nil {

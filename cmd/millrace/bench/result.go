@@ -6,7 +6,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Load says what to do. Zero fields take the value of the comment.
+// Load describes the traffic that a benchmark generates.
 type Load struct {
 	Producers int           `json:"producers,omitempty"`
 	Consumers int           `json:"consumers,omitempty"`
@@ -28,14 +28,14 @@ type Result struct {
 	Seconds  float64           `json:"seconds"`
 	Messages uint64            `json:"messages"` // confirmed, or consumed
 	Refused  uint64            `json:"refused"`
-	// OutOfOrder counts records whose offset was not the one due.
+	// OutOfOrder counts the chunks that did not start at the expected offset.
 	OutOfOrder uint64  `json:"out_of_order"`
 	PerSecond  float64 `json:"messages_per_second"`
 	MBPerSec   float64 `json:"megabytes_per_second"`
 	Confirm    Latency `json:"confirm_latency,omitzero"`
 	EndToEnd   Latency `json:"end_to_end_latency,omitzero"`
-	// ServerCPU is the broker's CPU time for each message, and ServerRSS the
-	// most memory it had, if its process was named.
+	// ServerCPU is the broker's CPU time per message, and ServerRSS is its peak memory. Both need
+	// the broker's pid.
 	ServerCPU float64 `json:"server_cpu_microseconds_per_message,omitempty"`
 	ServerRSS uint64  `json:"server_peak_rss_bytes,omitempty"`
 }

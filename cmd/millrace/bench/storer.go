@@ -12,9 +12,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// storer stores the offsets of its references in turn, on a connection of its
-// own, and asks for the last one every so often: stores have no answer, but the
-// query behind them has.
+// A storer stores offsets for its references round-robin, on its own connection. StoreOffset has no
+// response, so the storer regularly queries the last offset to learn that the stores arrived.
 type storer struct {
 	conn    *client.Conn
 	stream  string
@@ -24,8 +23,8 @@ type storer struct {
 	rate    float64  // stores a second; 0: as fast as queries are answered
 	every   int      // stores for each query
 
-	turn       int // whose turn it is
-	unanswered int // stores behind the last query
+	turn       int // index of the reference stored last
+	unanswered int // stores since the last query
 	frames     []byte
 
 	latency                    *hdrhistogram.Histogram
@@ -35,10 +34,10 @@ type storer struct {
 // storesAtOnce bounds how many stores go into one write.
 const storesAtOnce = 256
 
-// tickEvery is how often a storer with a rate looks what is due.
+// tickEvery is how often a rate-limited storer wakes up.
 const tickEvery = time.Millisecond
 
-// storers connects the references.
+// storers opens the connections and spreads the references over them.
 func (r *Runner) storers(ctx context.Context, load *TrackingLoad, result *TrackingResult) ([]*storer, error) {
 	conns := min(load.Connections, load.References)
 	var list []*storer
@@ -61,7 +60,7 @@ func (r *Runner) storers(ctx context.Context, load *TrackingLoad, result *Tracki
 	return list, nil
 }
 
-// storeAll has all storers store for a while, and returns the first failure.
+// storeAll runs all storers for span and returns the first failure.
 func storeAll(ctx context.Context, storers []*storer, span time.Duration) error {
 	if len(storers) == 0 {
 		return wait(ctx, span)
@@ -109,8 +108,8 @@ func (s *storer) run(ctx context.Context, span time.Duration) error {
 	return s.query(ctx)
 }
 
-// store sends stores of the next n references: each at the last message, as
-// consumers that keep up would, and further than before.
+// store stores offsets for the next n references. Like a consumer that keeps up, it stores the end
+// of the stream. Each reference's offset always grows.
 func (s *storer) store(n int) error {
 	s.frames = s.frames[:0]
 	confirmed := s.total.Confirmed.Load()
@@ -125,8 +124,8 @@ func (s *storer) store(n int) error {
 	return s.conn.SendFrames(s.frames)
 }
 
-// query asks for the last store. The broker takes a connection's commands in
-// order, so the answer tells that it has taken all.
+// query reads the last store back. The broker handles a connection's commands in order, so the
+// right answer proves that it has handled all earlier stores.
 func (s *storer) query(ctx context.Context) error {
 	begin := time.Now()
 	offset, err := s.conn.QueryOffset(ctx, s.refs[s.turn], s.stream)
@@ -163,8 +162,8 @@ func (s *storer) verify(ctx context.Context) error {
 // reading reads a stream to its end.
 type reading struct {
 	published uint64
-	progress  chan bool  // true once everything was found; a place for one
-	ended     chan error // the subscription's; a place for one
+	progress  chan bool  // capacity 1; true once all messages were read
+	ended     chan error // capacity 1; why the subscription ended
 
 	records, first, gaps uint64
 	next                 chunk.Offset
@@ -187,7 +186,7 @@ func (r *reading) deliver(d *client.Delivery) {
 	r.next = d.Header.Next()
 	r.records += uint64(d.Header.Records)
 	select {
-	case <-r.progress: // the older word
+	case <-r.progress: // discard the unread value
 	default:
 	}
 	r.progress <- r.records >= r.published

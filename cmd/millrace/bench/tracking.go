@@ -10,27 +10,25 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/account"
 )
 
-// TrackingLoad is many references that store offsets beside a publisher.
+// TrackingLoad describes a run in which many references store offsets during publishing.
 type TrackingLoad struct {
 	References  int `json:"references"`  // 0: nothing is stored, a control run
-	Connections int `json:"connections"` // that the references are spread over
+	Connections int `json:"connections"` // the references are spread over them
 	StoreRate   int `json:"stores_per_second,omitempty"`
 	QueryEvery  int `json:"stores_per_query"` // of one connection
 	// Fill is published before anything is measured.
 	Fill uint64 `json:"fill_messages,omitempty"`
-	// Rounds is into how many parts the time is cut; before each, the publisher
-	// goes on alone for as long. 0: it never does.
+	// Rounds divides the time into parts. Before each part, the publisher runs equally long
+	// without stores, for comparison. 0 skips the comparison.
 	Rounds int `json:"rounds"`
-	// Publish is the publisher's load; without Producers nothing is published
-	// but what fills the stream.
+	// Publish is the publisher's load. Without Producers, only Fill is published.
 	Publish Load `json:"publish"`
-	// MaxLengthBytes and SegmentBytes are the stream's; 0: no limit, and the
-	// broker's choice.
+	// MaxLengthBytes and SegmentBytes are stream arguments. 0 leaves the argument out.
 	MaxLengthBytes int64 `json:"max_length_bytes,omitempty"`
 	SegmentBytes   int64 `json:"segment_bytes,omitempty"`
 }
 
-// TrackingResult is what became of it. Its JSON is a contract.
+// TrackingResult is the result of a TrackingLoad. Scripts rely on its JSON.
 type TrackingResult struct {
 	Kind    string            `json:"kind"`
 	Broker  map[string]string `json:"broker,omitempty"`
@@ -38,14 +36,13 @@ type TrackingResult struct {
 	Started time.Time         `json:"started"`
 	Seconds float64           `json:"seconds"` // with stores
 
-	// Stores were accepted: a query behind them was answered, with the value of
-	// the last of them.
+	// Stores counts the stores that a later query proved to be accepted.
 	Stores          uint64  `json:"stores"`
 	StoresPerSecond float64 `json:"stores_per_second"`
 	Queries         uint64  `json:"queries"`
 	Query           Latency `json:"query_latency,omitzero"`
-	// Wrong counts queries that did not answer the connection's own last store,
-	// Forgotten references whose last store was not answered at the end.
+	// Wrong counts the queries that did not return the connection's last store. Forgotten counts
+	// the references whose last store was missing at the end.
 	Wrong     uint64 `json:"wrong"`
 	Forgotten uint64 `json:"forgotten"`
 
@@ -53,12 +50,12 @@ type TrackingResult struct {
 	Confirm Latency  `json:"confirm_latency,omitzero"`
 	With    *Publish `json:"publish_with_stores,omitempty"`
 	Without *Publish `json:"publish_without_stores,omitempty"`
-	// ThroughputRatio and CPURatio are With by Without.
+	// ThroughputRatio and CPURatio are With divided by Without.
 	ThroughputRatio float64 `json:"throughput_ratio,omitempty"`
 	CPURatio        float64 `json:"cpu_ratio,omitempty"`
 
-	// Published were confirmed, Readable found at the end, from FirstOffset on.
-	// OffsetGaps counts the offsets between them that hold no message.
+	// Published counts confirmed messages. Readable counts the messages found at the end, starting
+	// at FirstOffset. OffsetGaps counts the offsets among them that hold no message.
 	Published   uint64           `json:"published"`
 	Readable    uint64           `json:"readable"`
 	FirstOffset uint64           `json:"first_offset"`
@@ -66,12 +63,12 @@ type TrackingResult struct {
 	Disk        *account.Account `json:"disk,omitempty"`
 }
 
-// Publish is how publishing went over a while.
+// Publish is the publisher's throughput over some period.
 type Publish struct {
 	Seconds   float64 `json:"seconds"`
 	Messages  uint64  `json:"messages"`
 	PerSecond float64 `json:"messages_per_second"`
-	// ServerCPU is the broker's CPU time, that for stores too, for each message.
+	// ServerCPU is the broker's CPU time per message, including the time spent on stores.
 	ServerCPU float64 `json:"server_cpu_microseconds_per_message,omitempty"`
 
 	cpu time.Duration
@@ -87,7 +84,7 @@ func (p *Publish) add(messages uint64, elapsed, cpu time.Duration) {
 	}
 }
 
-// warmUp is how long the publisher has before it is measured, at most.
+// warmUp is the longest time that the publisher runs before measuring starts.
 const warmUp = time.Second
 
 // Tracking fills the runner's one stream, has references store offsets for
@@ -157,8 +154,7 @@ func (r *Runner) storeBeside(ctx context.Context, result *TrackingResult) error 
 	return err
 }
 
-// measured has f run and counts into p, if there is one, what is published and
-// what CPU time that takes meanwhile.
+// measured runs f and adds the messages and CPU time of that period to p, unless p is nil.
 func (r *Runner) measured(p *Publish, f func() error) error {
 	if p == nil {
 		return f()
@@ -176,7 +172,7 @@ func (r *Runner) measured(p *Publish, f func() error) error {
 	return err
 }
 
-// wait is a sleep that ctx ends.
+// wait sleeps for span or until ctx ends.
 func wait(ctx context.Context, span time.Duration) error {
 	select {
 	case <-ctx.Done():
@@ -208,14 +204,14 @@ func (result *TrackingResult) take(storers []*storer) {
 	}
 }
 
-// publishing is a load of producers that goes on until it is ended.
+// publishing is a set of producers that run until end is called.
 type publishing struct {
 	producers []*producer
 	cancel    context.CancelFunc
 	ended     chan error
 }
 
-// publishing begins to publish; nil without producers.
+// publishing starts the producers. It returns nil if the load has none.
 func (r *Runner) publishing(ctx context.Context, load Load) (*publishing, error) {
 	if load.Producers == 0 {
 		return nil, nil
@@ -240,7 +236,7 @@ func (p *publishing) end(ctx context.Context, result *TrackingResult) error {
 	p.cancel()
 	err := <-p.ended
 	if errors.Is(err, context.Canceled) {
-		err = ctx.Err() // it was we who ended it, or the caller
+		err = ctx.Err() // our own cancel is no error, but the caller's is
 	}
 	confirms := newHistogram()
 	for _, q := range p.producers {
@@ -255,8 +251,8 @@ func (p *publishing) end(ctx context.Context, result *TrackingResult) error {
 	return err
 }
 
-// idleAfter is how long nothing comes from a stream until it counts as read to
-// its end: brokers do not tell where that is in the same way.
+// idleAfter is how long a stream must be silent to count as fully read. Brokers differ in how they
+// report its end.
 const idleAfter = time.Second
 
 // readBack reads the stream from its first message on.
@@ -283,7 +279,7 @@ func (r *Runner) readBack(ctx context.Context, result *TrackingResult) error {
 			return ctx.Err()
 		}
 	}
-	conn.Close() // deliver runs no more behind this
+	conn.Close() // deliver is not called after Close
 	result.Readable, result.FirstOffset, result.OffsetGaps = reading.records, reading.first, reading.gaps
 	return nil
 }

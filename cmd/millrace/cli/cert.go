@@ -23,7 +23,7 @@ import (
 	"github.com/millrace/millrace/usertext"
 )
 
-// Files that init-ca and issue make.
+// The files of an authority, as init-ca creates them.
 const (
 	caCertFile = "ca.crt"
 	caKeyFile  = "ca.key"
@@ -122,7 +122,7 @@ func certIssue(t *terminal.Terminal) *cobra.Command {
 }
 
 func certServer(t *terminal.Terminal) *cobra.Command {
-	var o issuing
+	var o issueFlags
 	cmd := &cobra.Command{
 		Use: "server HOST [HOST…]", Short: "make a certificate for clients and operators to see", Args: command.Arguments(1, 100),
 		Long: `Makes the certificate that a node shows to stream clients and on the HTTP API. Name every
@@ -142,7 +142,7 @@ running node takes the new certificate without a restart.`,
 }
 
 func certClient(t *terminal.Terminal) *cobra.Command {
-	var o issuing
+	var o issueFlags
 	cmd := &cobra.Command{
 		Use: "client USER", Short: "make a certificate by which a user logs in", Args: command.Arguments(1, 1),
 		Long: `Makes a certificate that names a user. A client with it can log in as that user without
@@ -159,28 +159,27 @@ a password (EXTERNAL), if the node's tls.client_ca is this authority.`,
 	return cmd
 }
 
-// filesOf are the files of a certificate and its key in a folder. Whatever the name
-// is, they are in that folder itself.
+// filesOf returns the paths of a certificate and its key. No name can lead out of folder.
 func filesOf(folder, name string) (cert, key string) {
 	file := filepath.Join(folder, strings.NewReplacer("/", "_", `\`, "_", ":", "_", "*", "_").Replace(name)+".")
 	return file + "crt", file + "key"
 }
 
-// issuing are the flags of commands that issue.
-type issuing struct {
+// issueFlags holds the flags of the commands that issue certificates.
+type issueFlags struct {
 	ca, out, format string
 	days            int
 }
 
-func (o *issuing) addFlags(cmd *cobra.Command) {
+func (o *issueFlags) addFlags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&o.ca, "ca", ".", "folder with ca.crt and ca.key")
 	cmd.Flags().StringVar(&o.out, "out", ".", "folder for the files")
 	cmd.Flags().IntVar(&o.days, "days", 365, "how long it is valid")
 	command.AddFormat(cmd, &o.format)
 }
 
-// issue makes the files of a certificate; use says to a person what they are for.
-func (o *issuing) issue(t *terminal.Terminal, name, kind, use string, make func(*link.Authority, time.Time, time.Duration) (link.Pair, error)) error {
+// issue writes a certificate and its key. use is a format for the flags that take the two files.
+func (o *issueFlags) issue(t *terminal.Terminal, name, kind, use string, make func(*link.Authority, time.Time, time.Duration) (link.Pair, error)) error {
 	a, err := readAuthority(o.ca)
 	if err != nil {
 		return err
@@ -253,7 +252,7 @@ func certShow(t *terminal.Terminal) *cobra.Command {
 	return cmd
 }
 
-// verdict is what check says.
+// verdict is the result of cert check.
 type verdict struct {
 	Good     bool     `json:"good"`
 	Problems []string `json:"problems"`
@@ -319,11 +318,11 @@ func showVerdict(w io.Writer, v verdict) error {
 		_, err := fmt.Fprintln(w, "good")
 		return err
 	}
-	return nil // the problem says all
+	return nil // the caller's error lists the details
 }
 
-// writePair writes a certificate and its key, which its owner alone may read,
-// and replaces neither.
+// writePair writes a certificate and its key, and never overwrites a file. Only the owner can read
+// the key.
 func writePair(certPath, keyPath string, cert, key []byte) error {
 	if err := os.MkdirAll(filepath.Dir(certPath), 0o755); err != nil {
 		return err

@@ -15,7 +15,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
-// Exit codes of check alone: those that monitoring knows.
+// The check commands use the exit codes of monitoring systems, not those of package exit.
 const (
 	checkCritical = 2
 	checkUnknown  = 3
@@ -33,11 +33,12 @@ func checkQuorum(t *terminal.Terminal) *cobra.Command {
 	var l apiFlags
 	cmd := &cobra.Command{
 		Use: "quorum [NODE]", Short: "may a node be stopped without a majority being lost?", Args: command.Arguments(0, 1),
-		Long: `Says whether publishers to every stream would get their confirms again within
-seconds, and the metadata could change, if NODE (or the node that is asked) stopped
-now. A replica counts if it would soon confirm what is published now. Replicas don't
-count on a node that is down, drained, nearly out of disk space or does not answer.
-Exit 0: you can stop the node; 2: you should not, and why; 3: unknown.`,
+		Long: `Checks whether NODE (by default the node at --addr) can be stopped now. It can
+if every stream would confirm messages again within seconds and the metadata
+could still change. A replica counts if it would soon confirm a message
+published now. Replicas don't count on a node that is down, drained, nearly out
+of disk space or does not answer. Exit 0: you can stop the node; 2: you should
+not; 3: unknown.`,
 		Example: command.Examples(
 			"millrace check quorum", "the node that is asked",
 			"until millrace check quorum n2; do sleep 1; done", "before n2 is upgraded"),
@@ -70,7 +71,7 @@ Exit 0: you can stop the node; 2: you should not, and why; 3: unknown.`,
 	return cmd
 }
 
-// unknown gives an error the exit code of a check that came to nothing.
+// unknown gives err the exit code of a check that could not be completed.
 func unknown(err error) error {
 	p := *exit.Explain(err)
 	p.Code = checkUnknown

@@ -17,14 +17,14 @@ import (
 )
 
 func checkAdvertised(t *terminal.Terminal) *cobra.Command {
-	return probe(t, "advertised", "do clients here reach the nodes where they are told to?",
-		`Clients connect to a node by any address, and are then told by each stream's metadata
-where its leader is: advertised.host and advertised.port. This resolves and dials
-that address of every node from the machine it runs on, as a client there would,
-and looks whether that very node answers. Critical: one can't be reached, or another
-one answers.`,
+	return newCheck(t, "advertised", "do clients here reach the nodes where they are told to?",
+		`A client may connect to any address. The node then sends it to the
+advertised.host and advertised.port of the stream's leader. This command dials
+the advertised address of every node from this machine, and checks that the
+right node answers. Critical: an address is unreachable, or a different node
+answers there.`,
 		"millrace check advertised --addr http://n1.example.com:7080", "on a client's machine", 0, inVHost,
-		func(p *probing, cmd *cobra.Command, _ []string, f *finding) error {
+		func(p *checkFlags, cmd *cobra.Command, _ []string, f *checkResult) error {
 			var c admin.Cluster
 			if err := p.Call(cmd.Context(), "GET", "/api/v1/cluster", nil, &c); err != nil {
 				return err
@@ -46,8 +46,8 @@ one answers.`,
 		})
 }
 
-// reach connects as a client does, and wants the address to be the node's own.
-func (p *probing) reach(ctx context.Context, addr, password string) error {
+// reach connects like a client and checks that the node at addr advertises addr.
+func (p *checkFlags) reach(ctx context.Context, addr, password string) error {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
 		return fmt.Errorf("%q is no address: %w", addr, err)
@@ -73,8 +73,8 @@ func (p *probing) reach(ctx context.Context, addr, password string) error {
 	return nil
 }
 
-// judgeAdvertised says which addresses are of no use to clients here.
-func judgeAdvertised(f *finding, members []admin.Member, reached []error) {
+// judgeAdvertised reports the addresses that clients on this machine can't use.
+func judgeAdvertised(f *checkResult, members []admin.Member, reached []error) {
 	good := 0
 	for i, m := range members {
 		switch addr := m.Addresses["stream"]; {

@@ -15,10 +15,10 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
-// probe is a check by its name, of so many things that are named.
-func probe(t *terminal.Terminal, use, short, long, example, meaning string, named int, flags func(*probing, *cobra.Command),
-	check func(p *probing, cmd *cobra.Command, args []string, f *finding) error) *cobra.Command {
-	var p probing
+// newCheck builds a check subcommand. named is its number of arguments.
+func newCheck(t *terminal.Terminal, use, short, long, example, meaning string, named int, flags func(*checkFlags, *cobra.Command),
+	check func(p *checkFlags, cmd *cobra.Command, args []string, f *checkResult) error) *cobra.Command {
+	var p checkFlags
 	cmd := &cobra.Command{Use: use, Short: short, Long: long, Args: command.Arguments(named, named), Example: command.Examples(example, meaning)}
 	p.addFlags(cmd, t)
 	if flags != nil {
@@ -29,23 +29,23 @@ func probe(t *terminal.Terminal, use, short, long, example, meaning string, name
 		if len(args) == 1 {
 			subject = args[0]
 		}
-		return p.run(cmd.Name(), subject, func(f *finding) error { return check(&p, cmd, args, f) })
+		return p.run(cmd.Name(), subject, func(f *checkResult) error { return check(&p, cmd, args, f) })
 	}
 	return cmd
 }
 
-// inVHost is for checks of what is in a virtual host.
-func inVHost(p *probing, cmd *cobra.Command) {
+// inVHost adds --vhost to a check.
+func inVHost(p *checkFlags, cmd *cobra.Command) {
 	cmd.Flags().StringVar(&p.vhost, "vhost", "/", "virtual host")
 }
 
 func checkCluster(t *terminal.Terminal) *cobra.Command {
-	return probe(t, "cluster", "are all nodes and streams well?",
+	return newCheck(t, "cluster", "are all nodes and streams well?",
 		`Critical: clients suffer or messages are at risk. A stream or the metadata has no
 leader, a replica has stopped, a disk has failed, or the node that is asked is not
 ready. Warning: a node is down or low on disk, or a replica does not count.`,
 		"millrace check cluster --format nagios", "for a monitoring system", 0, nil,
-		func(p *probing, cmd *cobra.Command, _ []string, f *finding) error {
+		func(p *checkFlags, cmd *cobra.Command, _ []string, f *checkResult) error {
 			var c admin.Cluster
 			if err := p.Call(cmd.Context(), "GET", "/api/v1/cluster", nil, &c); err != nil {
 				if errors.Is(err, remote.ErrNotReady) {
@@ -58,8 +58,8 @@ ready. Warning: a node is down or low on disk, or a replica does not count.`,
 		})
 }
 
-// problemsOf are a cluster's problems with their levels. A node that runs an earlier
-// version tells their texts alone.
+// problemsOf returns a cluster's problems with their levels. Older nodes send no levels, so it
+// derives one from the cluster's state.
 func problemsOf(c *admin.Cluster) []admin.Problem {
 	if c.ProblemDetails != nil {
 		return c.ProblemDetails
@@ -75,7 +75,7 @@ func problemsOf(c *admin.Cluster) []admin.Problem {
 	return list
 }
 
-func judgeCluster(f *finding, c *admin.Cluster) {
+func judgeCluster(f *checkResult, c *admin.Cluster) {
 	f.Summary = fmt.Sprintf("%s up, %s led", output.Plural(len(c.Members), "node"), output.Plural(c.Streams, "stream"))
 	for _, p := range problemsOf(c) {
 		level := checkWarning
@@ -85,20 +85,20 @@ func judgeCluster(f *finding, c *admin.Cluster) {
 		f.because(level, "%s", p.Text)
 	}
 	f.figure("nodes", float64(len(c.Members)))
-	f.figure("nodes_up", float64(up(*c)))
+	f.figure("nodes_up", float64(nodesUp(*c)))
 	f.figure("streams", float64(c.Streams))
 	f.figure("streams_without_leader", float64(c.WithoutLeader))
 	f.figure("streams_under_replicated", float64(c.UnderReplicated))
 }
 
 func checkStream(t *terminal.Terminal) *cobra.Command {
-	return probe(t, "stream NAME", "can a stream be written and read, and are its replicas well?",
+	return newCheck(t, "stream NAME", "can a stream be written and read, and are its replicas well?",
 		`Critical: there is no such stream, it has no leader that answers, a replica has
 stopped, or publishers are stopped since disks are low. Warning: a replica is not in
 sync or has damaged segments, or the disk of its node is nearly full. A replica is in
 sync if it would soon confirm what is published now.`,
 		"millrace check stream orders", "", 1, inVHost,
-		func(p *probing, cmd *cobra.Command, args []string, f *finding) error {
+		func(p *checkFlags, cmd *cobra.Command, args []string, f *checkResult) error {
 			path := remote.StreamPath(p.vhost, args[0])
 			var s admin.Stream
 			var replicas []admin.Replica
@@ -116,7 +116,7 @@ sync if it would soon confirm what is published now.`,
 		})
 }
 
-func judgeStream(f *finding, s *admin.Stream, replicas []admin.Replica) {
+func judgeStream(f *checkResult, s *admin.Stream, replicas []admin.Replica) {
 	counting := 0
 	for _, r := range replicas {
 		switch {
@@ -124,7 +124,7 @@ func judgeStream(f *finding, s *admin.Stream, replicas []admin.Replica) {
 			f.because(checkCritical, "the replica on %s has stopped: %s", r.Node, r.Why)
 		case r.InSync != nil && !*r.InSync:
 			f.because(checkWarning, "the replica on %s is not in sync: %s", r.Node, r.Why)
-		case r.NextOffset == nil: // as below, said by a node of an earlier version
+		case r.NextOffset == nil: // older nodes don't send InSync
 			f.because(checkWarning, "the replica on %s does not answer", r.Node)
 		case !r.Voter:
 			f.because(checkWarning, "the replica on %s does not count: %s", r.Node, r.State)
@@ -154,12 +154,12 @@ func judgeStream(f *finding, s *admin.Stream, replicas []admin.Replica) {
 }
 
 func checkDisk(t *terminal.Terminal) *cobra.Command {
-	return probe(t, "disk", "has the node's disk room?",
-		`Looks at the disk of the node that is asked. Critical: it has failed, or publishers
-are stopped since less than disk.free_min is free. Warning: so little is free that
-retention runs for it.`,
+	return newCheck(t, "disk", "has the node's disk room?",
+		`Checks the disk of the node at --addr. Critical: the disk has failed, or
+publishers are stopped because less than disk.free_min is free. Warning: space
+is low enough to trigger retention.`,
 		"millrace check disk --addr http://n2.example.com:7080", "n2's", 0, nil,
-		func(p *probing, cmd *cobra.Command, _ []string, f *finding) error {
+		func(p *checkFlags, cmd *cobra.Command, _ []string, f *checkResult) error {
 			var s admin.Status
 			if err := p.Call(cmd.Context(), "GET", "/api/v1/status", nil, &s); err != nil {
 				return err
@@ -168,7 +168,7 @@ retention runs for it.`,
 		})
 }
 
-func judgeDisk(f *finding, s *admin.Status) error {
+func judgeDisk(f *checkResult, s *admin.Status) error {
 	d := s.Disk
 	f.figure("free_bytes", float64(d.FreeBytes))
 	f.figure("total_bytes", float64(d.TotalBytes))
@@ -191,7 +191,7 @@ func judgeDisk(f *finding, s *admin.Status) error {
 	return nil
 }
 
-// lagLimits are what a reader may be behind; zero ones are no limit.
+// lagLimits are the thresholds of check lag. Zero means no limit.
 type lagLimits struct {
 	warning, critical       uint64 // messages
 	warningAge, criticalAge time.Duration
@@ -200,12 +200,12 @@ type lagLimits struct {
 func checkLag(t *terminal.Terminal) *cobra.Command {
 	var limits lagLimits
 	var reference, stream, warningAge, criticalAge string
-	return probe(t, "lag", "is any reader too far behind?",
-		`Looks at every reference that has stored an offset, connected or not, and says who is
-behind by more messages, or by older ones, than it may be. Unknown, if it is not
-critical: a stream has no leader to ask.`,
+	return newCheck(t, "lag", "is any reader too far behind?",
+		`Checks every reference that has stored an offset, connected or not. It reports
+the readers whose lag reaches a threshold, in messages or in age. If a stream
+has no leader and nothing is critical, the result is unknown.`,
 		"millrace check lag --group billing --warning-age 1m --critical-age 10m", "one reference", 0,
-		func(_ *probing, cmd *cobra.Command) {
+		func(_ *checkFlags, cmd *cobra.Command) {
 			cmd.Flags().Uint64Var(&limits.warning, "warning", 0, "messages behind from which on to warn; 0 = never")
 			cmd.Flags().Uint64Var(&limits.critical, "critical", 0, "messages behind from which on to say no; 0 = never")
 			cmd.Flags().StringVar(&warningAge, "warning-age", "", "age of the first unread message from which on to warn, such as 5m or 2h")
@@ -213,7 +213,7 @@ critical: a stream has no leader to ask.`,
 			cmd.Flags().StringVar(&reference, "group", "", "only this reference")
 			cmd.Flags().StringVar(&stream, "stream", "", "only this stream")
 		},
-		func(p *probing, cmd *cobra.Command, _ []string, f *finding) error {
+		func(p *checkFlags, cmd *cobra.Command, _ []string, f *checkResult) error {
 			for _, age := range []struct {
 				text string
 				into *time.Duration
@@ -224,11 +224,11 @@ critical: a stream has no leader to ask.`,
 				}
 				*age.into = d
 			}
-			list, unled, err := p.readers(cmd.Context(), "", stream)
+			list, leaderless, err := p.readers(cmd.Context(), "", stream)
 			if err != nil {
 				return err
 			}
-			for _, name := range unled {
+			for _, name := range leaderless {
 				f.because(checkUnknown, "%s has no leader to ask", name)
 			}
 			judgeLag(f, list, reference, limits)
@@ -236,7 +236,7 @@ critical: a stream has no leader to ask.`,
 		})
 }
 
-func judgeLag(f *finding, list []laggard, reference string, limits lagLimits) {
+func judgeLag(f *checkResult, list []readerLag, reference string, limits lagLimits) {
 	most, oldest, seen := uint64(0), time.Duration(0), 0
 	for _, l := range list {
 		if reference != "" && l.Reference.Reference != reference {

@@ -14,28 +14,28 @@ func TestChecks_levels(t *testing.T) {
 	ms := func(v int64) *int64 { return &v }
 	whole := []admin.Replica{{Node: "n1", Voter: true, NextOffset: n(1)}, {Node: "n2", Voter: true, NextOffset: n(1)}}
 	led := admin.Stream{Leader: "n1", FiguresOf: "n1"}
-	cluster := func(c admin.Cluster) func(*finding) {
-		return func(f *finding) { judgeCluster(f, &c) }
+	cluster := func(c admin.Cluster) func(*checkResult) {
+		return func(f *checkResult) { judgeCluster(f, &c) }
 	}
-	stream := func(s admin.Stream, replicas ...admin.Replica) func(*finding) {
-		return func(f *finding) { judgeStream(f, &s, replicas) }
+	stream := func(s admin.Stream, replicas ...admin.Replica) func(*checkResult) {
+		return func(f *checkResult) { judgeStream(f, &s, replicas) }
 	}
-	disk := func(level string) func(*finding) {
-		return func(f *finding) { _ = judgeDisk(f, &admin.Status{Node: "n1", Disk: admin.Disk{Level: level}}) }
+	disk := func(level string) func(*checkResult) {
+		return func(f *checkResult) { _ = judgeDisk(f, &admin.Status{Node: "n1", Disk: admin.Disk{Level: level}}) }
 	}
-	lag := func(limits lagLimits) func(*finding) {
-		list := []laggard{{Stream: "s", Reference: admin.Reference{Reference: "app", Lag: n(10), LagMS: ms(60_000)}}}
-		return func(f *finding) { judgeLag(f, list, "", limits) }
+	lag := func(limits lagLimits) func(*checkResult) {
+		list := []readerLag{{Stream: "s", Reference: admin.Reference{Reference: "app", Lag: n(10), LagMS: ms(60_000)}}}
+		return func(f *checkResult) { judgeLag(f, list, "", limits) }
 	}
 	address := map[string]string{"stream": "n1:5552"}
-	advertised := func(state string, err error) func(*finding) {
-		return func(f *finding) {
+	advertised := func(state string, err error) func(*checkResult) {
+		return func(f *checkResult) {
 			judgeAdvertised(f, []admin.Member{{Node: "n1", State: state, Addresses: address}}, []error{err})
 		}
 	}
 	for _, row := range []struct {
 		name  string
-		judge func(*finding)
+		judge func(*checkResult)
 		level int
 		says  string
 	}{
@@ -56,7 +56,7 @@ func TestChecks_levels(t *testing.T) {
 		{"damage", stream(led, whole[0], admin.Replica{Node: "n2", Voter: true, NextOffset: n(1), Damaged: n(2)}), checkWarning, "2 segments damaged"},
 		{"room", disk("ok"), 0, ""},
 		{"little room", disk("low"), checkWarning, "n1"},
-		{"a failed disk", func(f *finding) {
+		{"a failed disk", func(f *checkResult) {
 			_ = judgeDisk(f, &admin.Status{Node: "n1", Health: admin.Health{DiskFailure: "input/output error"}})
 		}, checkCritical, "n1 has failed: input/output error"},
 		{"no room", disk("alarm"), checkCritical, "publishers are stopped"},
@@ -69,7 +69,7 @@ func TestChecks_levels(t *testing.T) {
 		{"not reached", advertised("up", errors.New("no")), checkCritical, "n1:5552: no"},
 		{"not there", advertised("down", errors.New("no")), checkWarning, "n1 is down"},
 	} {
-		var f finding
+		var f checkResult
 		row.judge(&f)
 		if got := strings.Join(f.Reasons, "; "); f.Level != row.level || (got == "") != (row.level == 0) || !strings.Contains(got, row.says) || f.Summary == "" || len(f.Figures) == 0 {
 			t.Errorf("%s: %+v, want level %d that says %q", row.name, f, row.level, row.says)
@@ -79,10 +79,10 @@ func TestChecks_levels(t *testing.T) {
 
 // What is critical stays so, whatever nobody knows.
 func TestFinding_worstCounts(t *testing.T) {
-	var f finding
+	var f checkResult
 	for _, step := range [][2]int{{checkWarning, checkWarning}, {checkUnknown, checkUnknown}, {checkWarning, checkUnknown}, {checkCritical, checkCritical}, {checkUnknown, checkCritical}} {
 		if f.because(step[0], "x"); f.Level != step[1] {
-			t.Errorf("after %s it is %s, want %s", findingStates[step[0]], findingStates[f.Level], findingStates[step[1]])
+			t.Errorf("after %s it is %s, want %s", checkStates[step[0]], checkStates[f.Level], checkStates[step[1]])
 		}
 	}
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
-// checkWarning is the exit code of monitoring for what will be wrong soon.
+// checkWarning is the exit code for a warning.
 const checkWarning = 1
 
 func checkTLS(t *terminal.Terminal) *cobra.Command {
@@ -60,10 +60,11 @@ replaced by a file that can't be read; 3: unknown.`,
 	return cmd
 }
 
-// certificates are those to be judged.
+// certificates returns the certificate served at the address in at. Without an address it asks the
+// node for all of its certificates.
 func (l *apiFlags) certificates(ctx context.Context, at []string) ([]admin.Certificate, error) {
 	if len(at) == 1 {
-		return l.shown(ctx, at[0])
+		return l.servedCertificate(ctx, at[0])
 	}
 	var status admin.Status
 	if err := l.Call(ctx, "GET", "/api/v1/status", nil, &status); err != nil {
@@ -75,8 +76,8 @@ func (l *apiFlags) certificates(ctx context.Context, at []string) ([]admin.Certi
 	return status.Certificates, nil
 }
 
-// shown is the certificate that is shown at an address.
-func (l *apiFlags) shown(ctx context.Context, addr string) ([]admin.Certificate, error) {
+// servedCertificate returns the certificate that the server at addr presents.
+func (l *apiFlags) servedCertificate(ctx context.Context, addr string) ([]admin.Certificate, error) {
 	settings, err := l.Trust.Settings()
 	if err != nil {
 		return nil, err

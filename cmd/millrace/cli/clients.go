@@ -18,32 +18,32 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
-// clients is what the commands about connected clients share.
-type clients struct {
+// clientFlags are the flags of the commands about connected clients.
+type clientFlags struct {
 	streamFlags
 	node string
 }
 
-func (c *clients) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
+func (c *clientFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
 	c.streamFlags.addFlags(cmd, t)
 	anyVHost(cmd)
 	cmd.Flags().StringVar(&c.node, "node", "", "only those connected to this node")
 }
 
-// path is one of the API's, for the node that is asked for.
-func (c *clients) path(of string) string {
+// path returns an API path with --node applied.
+func (c *clientFlags) path(of string) string {
 	if c.node == "" {
 		return "/api/v1/" + of
 	}
 	return "/api/v1/" + of + "?node=" + url.QueryEscape(c.node)
 }
 
-// others tells which rows a --vhost leaves out.
-func (c *clients) others(cmd *cobra.Command, vhost string) bool {
+// excludes reports whether --vhost filters out this virtual host.
+func (c *clientFlags) excludes(cmd *cobra.Command, vhost string) bool {
 	return cmd.Flags().Changed("vhost") && vhost != c.vhost
 }
 
-// incomplete is the end of a list that lacks the part of some nodes.
+// incomplete returns an error if some nodes are missing from a listing.
 func incomplete(unknown []string) error {
 	if len(unknown) == 0 {
 		return nil
@@ -60,7 +60,7 @@ func connectionCommand(t *terminal.Terminal) *cobra.Command {
 }
 
 func connectionList(t *terminal.Terminal) *cobra.Command {
-	var c clients
+	var c clientFlags
 	cmd := &cobra.Command{
 		Use: "list", Short: "list the clients of all nodes", Args: command.Arguments(0, 0),
 		Long:    "Lists the clients of all nodes. Exits with 8 if a node does not say who its clients\nare.",
@@ -75,7 +75,7 @@ func connectionList(t *terminal.Terminal) *cobra.Command {
 		out := output.Listing{Columns: []output.Column{output.Left("CONNECTION"), output.Left("NODE"), output.Left("USER"), output.Left("CLIENT"), output.Right("PUBLISHERS"),
 			output.Right("CONSUMERS"), output.Right("CONNECTED"), output.Wide(output.Left("VHOST")), output.Wide(output.Left("PRODUCT")), output.Wide(output.Left("TLS"))}}
 		for _, k := range all.Items {
-			if c.others(cmd, k.VHost) {
+			if c.excludes(cmd, k.VHost) {
 				continue
 			}
 			out.Add(k, k.Name, k.Node, k.User, cmp.Or(k.Properties["connection_name"], "-"), fmt.Sprint(k.Publishers), fmt.Sprint(k.Subscriptions),
@@ -89,12 +89,11 @@ func connectionList(t *terminal.Terminal) *cobra.Command {
 	return cmd
 }
 
-// clientArrow stands in a connection's name between the client's address and the
-// node's.
+// clientArrow separates the client's address from the node's in a connection name.
 const clientArrow = " -> "
 
 func connectionClose(t *terminal.Terminal) *cobra.Command {
-	var c clients
+	var c clientFlags
 	cmd := &cobra.Command{
 		Use: "close ID", Short: "close a client's connection", Args: command.Arguments(1, 1),
 		Long: `Closes a client's connection, on any node. ID is its name in connection list, or the
@@ -121,8 +120,8 @@ change its user.`,
 	return cmd
 }
 
-// find is the one connection that goes by a name or an address.
-func (c *clients) find(ctx context.Context, id string) (admin.Connection, error) {
+// find returns the single connection with this name or client address.
+func (c *clientFlags) find(ctx context.Context, id string) (admin.Connection, error) {
 	var all admin.Across[admin.Connection]
 	if err := c.Call(ctx, "GET", c.path("connections"), nil, &all); err != nil {
 		return admin.Connection{}, err
@@ -157,7 +156,7 @@ func publisherCommand(t *terminal.Terminal) *cobra.Command {
 }
 
 func publisherList(t *terminal.Terminal) *cobra.Command {
-	var c clients
+	var c clientFlags
 	var stream string
 	cmd := &cobra.Command{
 		Use: "list", Short: "list the publishers that are declared, on all nodes", Args: command.Arguments(0, 0),
@@ -175,7 +174,7 @@ declared. A sub-batch counts as one message. Exits with 8 if a node does not ans
 		out := output.Listing{Columns: []output.Column{output.Left("REFERENCE"), output.Left("STREAM"), output.Left("NODE"), output.Left("CONNECTION"), output.Right("PUBLISHED"),
 			output.Right("CONFIRMED"), output.Right("REFUSED"), output.Wide(output.Left("USER")), output.Wide(output.Left("VHOST")), output.Wide(output.Right("ID"))}}
 		for _, p := range all.Items {
-			if c.others(cmd, p.VHost) || stream != "" && p.Stream != stream {
+			if c.excludes(cmd, p.VHost) || stream != "" && p.Stream != stream {
 				continue
 			}
 			out.Add(p, cmp.Or(p.Reference, "-"), p.Stream, p.Node, p.Connection, output.Count(p.Published), output.Count(p.Confirmed), output.Count(p.Refused),
@@ -190,7 +189,7 @@ declared. A sub-batch counts as one message. Exits with 8 if a node does not ans
 }
 
 func consumerList(t *terminal.Terminal) *cobra.Command {
-	var c clients
+	var c clientFlags
 	var stream, reference string
 	var over uint64
 	cmd := &cobra.Command{
@@ -215,7 +214,7 @@ Exits with 8 if a node does not answer.`,
 		out := output.Listing{Columns: []output.Column{output.Left("REFERENCE"), output.Left("STREAM"), output.Left("NODE"), output.Left("CONNECTION"), output.Right("OFFSET"), output.Right("LAG"),
 			output.Right("CONSUMED"), output.Right("CREDIT"), output.Left("ACTIVITY"), output.Wide(output.Left("USER")), output.Wide(output.Left("VHOST")), output.Wide(output.Right("ID")), output.Wide(output.Left("WHY"))}}
 		for _, k := range all.Items {
-			if c.others(cmd, k.VHost) || stream != "" && k.Stream != stream || reference != "" && k.Reference != reference ||
+			if c.excludes(cmd, k.VHost) || stream != "" && k.Stream != stream || reference != "" && k.Reference != reference ||
 				over > 0 && (k.Lag == nil || *k.Lag <= over) {
 				continue
 			}

@@ -32,7 +32,7 @@ func clusterCommand(t *terminal.Terminal) *cobra.Command {
 		clusterInfo(t), clusterMembers(t), clusterLeader(t), clusterTransfer(t), clusterJoin(t), clusterRemove(t), clusterRecover(t))
 }
 
-// apiFlags is what all commands share that ask for the cluster.
+// apiFlags are the flags of the commands that call the HTTP API.
 type apiFlags struct {
 	remote.API
 	format string
@@ -43,8 +43,7 @@ func (l *apiFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
 	command.AddFormat(cmd, &l.format)
 }
 
-// cluster asks for the cluster. A node that is no member any more does not know
-// how that is.
+// cluster fetches the cluster's state. It fails on a removed node, whose view is out of date.
 func (l *apiFlags) cluster(ctx context.Context) (admin.Cluster, error) {
 	c, err := l.lastKnown(ctx)
 	if err == nil && c.Removed {
@@ -53,7 +52,7 @@ func (l *apiFlags) cluster(ctx context.Context) (admin.Cluster, error) {
 	return c, err
 }
 
-// lastKnown is what the node that is asked says of the cluster, member or not.
+// lastKnown fetches the node's view of the cluster, even if the node was removed.
 func (l *apiFlags) lastKnown(ctx context.Context) (c admin.Cluster, err error) {
 	return c, l.Call(ctx, "GET", "/api/v1/cluster", nil, &c)
 }
@@ -85,14 +84,14 @@ func clusterInfo(t *terminal.Terminal) *cobra.Command {
 				}
 			}
 			_, err := screen.Fprintf(w, "Cluster   %s\nLeader    %s (term %d)\nNodes     %d of %d up, %d vote on metadata\nVersion   %s or later on all nodes\nStreams   %d, %d without a leader, %d under-replicated\n",
-				c.ID, cmp.Or(c.Leader, "none"), c.Term, up(c), len(c.Members), voters, c.CommonVersion, c.Streams, c.WithoutLeader, c.UnderReplicated)
+				c.ID, cmp.Or(c.Leader, "none"), c.Term, nodesUp(c), len(c.Members), voters, c.CommonVersion, c.Streams, c.WithoutLeader, c.UnderReplicated)
 			return err
 		})
 	}
 	return cmd
 }
 
-func up(c admin.Cluster) (n int) {
+func nodesUp(c admin.Cluster) (n int) {
 	for _, m := range c.Members {
 		if m.State == admin.StateOf(true) {
 			n++
@@ -218,7 +217,7 @@ cluster.`,
 	return cmd
 }
 
-// pollPause is between two looks at something that takes its time.
+// pollPause is the polling interval of --wait.
 const pollPause = 500 * time.Millisecond
 
 func clusterRemove(t *terminal.Terminal) *cobra.Command {
@@ -271,8 +270,7 @@ again with an empty data directory.`,
 	return cmd
 }
 
-// until looks at the cluster again and again until done says so; what it says
-// else is what is still to be done.
+// until polls the cluster until done returns true. done also describes what is still missing.
 func (l *apiFlags) until(ctx context.Context, t *terminal.Terminal, done func(admin.Cluster) (bool, string)) error {
 	last := ""
 	for {
@@ -280,18 +278,18 @@ func (l *apiFlags) until(ctx context.Context, t *terminal.Terminal, done func(ad
 		if err != nil {
 			return err
 		}
-		ok, lacks := done(c)
+		ok, missing := done(c)
 		if ok {
 			return nil
 		}
-		if lacks != last && t.ErrTTY {
-			fmt.Fprintln(t.Err, lacks)
+		if missing != last && t.ErrTTY {
+			fmt.Fprintln(t.Err, missing)
 		}
-		last = lacks
+		last = missing
 		select {
 		case <-time.After(pollPause):
 		case <-ctx.Done():
-			return exit.Fail(exit.Unreachable, "not done yet: %s", lacks)
+			return exit.Fail(exit.Unreachable, "not done yet: %s", missing)
 		}
 	}
 }
@@ -314,7 +312,7 @@ func noMember(name string, c admin.Cluster) error {
 
 func clusterRecover(t *terminal.Terminal) *cobra.Command {
 	var dir, format string
-	var sure, look bool
+	var sure, dryRun bool
 	cmd := &cobra.Command{
 		Use: "recover", Short: "go on with one node alone after a majority was lost for good", Args: command.Arguments(0, 0),
 		Long: `Makes a stopped node the only one of its cluster. This is the last resort. Use it only if
@@ -333,14 +331,14 @@ Choose the node with the newest data, and start it afterwards as usual.`,
 	}
 	cmd.Flags().StringVar(&dir, "data-dir", "./millrace-data", "the stopped node's folder")
 	cmd.Flags().BoolVar(&sure, "i-understand-data-loss", false, "do not ask")
-	cmd.Flags().BoolVar(&look, "dry-run", false, "only say what it would cost")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what it would cost")
 	command.AddFormat(cmd, &format)
 	cmd.RunE = func(*cobra.Command, []string) error {
 		plan, err := cluster.PlanRecovery(dir)
 		if err != nil {
 			return recoveryProblem(err)
 		}
-		if look {
+		if dryRun {
 			return output.PrintOne(t.Out, format, plan, func(w io.Writer) error { return showRecovery(w, plan, "would be") })
 		}
 		if !sure {
@@ -373,12 +371,12 @@ func showRecovery(w io.Writer, r cluster.Recovery, tense string) error {
 		nodes = append(nodes, string(n))
 	}
 	_, err := screen.Fprintf(w, "Node %s goes on alone as cluster %s.\nGiven up %s: %s\nStreams: %d kept, %d %s lost%s\n",
-		r.Node, r.Cluster, tense, cmp.Or(strings.Join(nodes, ", "), "nobody"), r.Kept, len(r.Lost), tense, list(r.Lost))
+		r.Node, r.Cluster, tense, cmp.Or(strings.Join(nodes, ", "), "nobody"), r.Kept, len(r.Lost), tense, nameList(r.Lost))
 	return err
 }
 
-// list shows a few names.
-func list(names []string) string {
+// nameList formats the first few names in parentheses.
+func nameList(names []string) string {
 	const most = 10
 	switch {
 	case len(names) == 0:

@@ -28,8 +28,8 @@ func consumerCommand(t *terminal.Terminal) *cobra.Command {
 		consumerList(t), consumerLag(t), consumerGroups(t), consumerActivate(t))
 }
 
-// laggard is a reader on one stream.
-type laggard struct {
+// readerLag is a reader's position on one stream.
+type readerLag struct {
 	Stream string `json:"stream"`
 	VHost  string `json:"vhost"`
 	admin.Reference
@@ -59,23 +59,23 @@ old the first of them is. Exits with 8 if a stream has no leader.`,
 		if cmd.Flags().Changed("vhost") {
 			vhost = q.vhost
 		}
-		list, unled, err := q.readers(cmd.Context(), vhost, stream)
+		list, leaderless, err := q.readers(cmd.Context(), vhost, stream)
 		if err != nil {
 			return err
 		}
-		list = slices.DeleteFunc(list, func(l laggard) bool {
+		list = slices.DeleteFunc(list, func(l readerLag) bool {
 			return reference != "" && l.Reference.Reference != reference || over > 0 && *l.Lag <= over
 		})
-		if err := printLaggards(t, q.format, list); err != nil || len(unled) == 0 {
+		if err := printLags(t, q.format, list); err != nil || len(leaderless) == 0 {
 			return err
 		}
-		return exit.Fail(exit.Degraded, "there is no leader to ask of %s", strings.Join(unled, ", "))
+		return exit.Fail(exit.Degraded, "there is no leader to ask of %s", strings.Join(leaderless, ", "))
 	}
 	return cmd
 }
 
-// readers are those of all streams, or of one virtual host or stream.
-func (q *streamFlags) readers(ctx context.Context, vhost, stream string) (list []laggard, unled []string, err error) {
+// readers lists the readers of all streams, or of one virtual host or stream.
+func (q *streamFlags) readers(ctx context.Context, vhost, stream string) (list []readerLag, leaderless []string, err error) {
 	path := "/api/v1/streams"
 	if vhost != "" {
 		path += "?vhost=" + url.QueryEscape(vhost)
@@ -87,18 +87,18 @@ func (q *streamFlags) readers(ctx context.Context, vhost, stream string) (list [
 	if stream != "" {
 		streams = slices.DeleteFunc(streams, func(s admin.Stream) bool { return s.Name != stream })
 	}
-	return q.laggards(ctx, streams)
+	return q.readerLags(ctx, streams)
 }
 
-// laggards asks each stream's leader, and tells which streams have none.
-func (q *streamFlags) laggards(ctx context.Context, streams []admin.Stream) (list []laggard, unled []string, err error) {
+// readerLags asks each stream's leader for its readers. It also returns the streams without a leader.
+func (q *streamFlags) readerLags(ctx context.Context, streams []admin.Stream) (list []readerLag, leaderless []string, err error) {
 	for _, s := range streams {
 		var references []admin.Reference
 		err := q.Call(ctx, "GET", remote.StreamPath(s.VHost, s.Name)+"/tracking?kind="+admin.KindOffset, nil, &references)
 		var p *exit.Problem
 		switch {
 		case errors.As(err, &p) && p.Code == exit.Unreachable && ctx.Err() == nil:
-			unled = append(unled, s.Name)
+			leaderless = append(leaderless, s.Name)
 			continue
 		case errors.As(err, &p) && p.Code == exit.NotFound:
 			continue // deleted meanwhile
@@ -106,14 +106,14 @@ func (q *streamFlags) laggards(ctx context.Context, streams []admin.Stream) (lis
 			return nil, nil, err
 		}
 		for _, r := range references {
-			list = append(list, laggard{s.Name, s.VHost, r})
+			list = append(list, readerLag{s.Name, s.VHost, r})
 		}
 	}
-	slices.SortStableFunc(list, func(a, b laggard) int { return cmp.Compare(*b.Lag, *a.Lag) })
-	return list, unled, nil
+	slices.SortStableFunc(list, func(a, b readerLag) int { return cmp.Compare(*b.Lag, *a.Lag) })
+	return list, leaderless, nil
 }
 
-func printLaggards(t *terminal.Terminal, format string, list []laggard) error {
+func printLags(t *terminal.Terminal, format string, list []readerLag) error {
 	out := output.Listing{Columns: []output.Column{output.Left("REFERENCE"), output.Left("STREAM"), output.Right("LAG").Named("lag_messages"), output.Right("BEHIND").Named("lag_ms"),
 		output.Right("STORED").Named("value"), output.Right("UPDATED").Named("age_ms"), output.Left("STATE"), output.Wide(output.Left("VHOST"))}}
 	for _, l := range list {

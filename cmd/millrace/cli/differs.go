@@ -13,11 +13,9 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/screen"
 )
 
-// A stream that is there with other arguments may hold messages. The advice changes that
-// stream and never deletes it.
+// An existing stream may hold messages, so the advice in this file never suggests deleting it.
 
-// changedBy says what changes an argument of a stream that is there, where that is not
-// stream retention.
+// changedBy holds the advice for each stream argument that stream retention can't change.
 var changedBy = map[string]string{
 	"initial-cluster-size":          "millrace replica add STREAM NODE    one more replica",
 	"queue-leader-locator":          "millrace replica transfer STREAM NODE    have another node lead it",
@@ -25,11 +23,11 @@ var changedBy = map[string]string{
 	"stream-filter-size-bytes":      "--filter-size as it was: it is fixed when a stream is created",
 }
 
-// differs adds to the refusal of a create how to change the stream that is there.
+// differs adds advice to a refused create: how to give the existing stream the requested arguments.
 func (q *streamFlags) differs(ctx context.Context, refused error, name string, asked map[string]string, flags *pflag.FlagSet) error {
 	var there admin.Stream
 	if err := q.Call(ctx, "GET", remote.StreamPath(q.vhost, name), nil, &there); err != nil {
-		return refused // nobody says any more in what it differs
+		return refused // the differences are unknown
 	}
 	stream := screen.ShellWord(name)
 	if q.vhost != "/" {

@@ -19,7 +19,7 @@ import (
 	"github.com/millrace/millrace/node/config"
 )
 
-// unit is a systemd unit for a node that packages install.
+// unit is the systemd unit that the packages install.
 //
 //go:embed millrace.service
 var unit string
@@ -48,7 +48,7 @@ func generateText(t *terminal.Terminal, name, short, text string) *cobra.Command
 	}
 }
 
-// shells are those that commands can be completed in.
+// shells maps each shell to the generator of its completion script.
 var shells = map[string]func(*cobra.Command, io.Writer) error{
 	"bash":       func(c *cobra.Command, w io.Writer) error { return c.GenBashCompletionV2(w, true) },
 	"zsh":        (*cobra.Command).GenZshCompletion,
@@ -84,7 +84,7 @@ func generateMan(t *terminal.Terminal) *cobra.Command {
 				return err
 			}
 			root := cmd.Root()
-			root.DisableAutoGenTag = true // the same pages on every day
+			root.DisableAutoGenTag = true // omit the dated footer
 			if err := doc.GenManTree(root, &doc.GenManHeader{Title: "MILLRACE", Section: "1", Source: "Millrace " + Version, Manual: "Millrace"}, args[0]); err != nil {
 				return err
 			}

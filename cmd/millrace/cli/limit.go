@@ -17,19 +17,19 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
-// limitable is what limits can be set for.
+// limitable describes something that has limits: a user or a virtual host.
 type limitable struct {
-	what, collection string // as in help and in the API
+	what, collection string // its name in help texts and in API paths
 	example          string
-	names            []string          // of its limits
-	meaning          map[string]string // of those
+	names            []string          // the names of its limits
+	meaning          map[string]string // the help text of each limit
 	about            string
 }
 
 const limitsAbout = `
-A limit of 0 allows none. What is above a new limit stays: it refuses only what is new.
-The limits are RabbitMQ's, and begin to work once all nodes run a version that knows
-them.`
+A limit of 0 allows none. A lower limit closes and deletes nothing; it only refuses new
+requests. The limits are the same as RabbitMQ's. They take effect once all nodes run a
+version that supports them.`
 
 func vhostLimitCommand(t *terminal.Terminal) *cobra.Command {
 	return limitCommand(t, &limitable{
@@ -100,7 +100,7 @@ func limitSet(t *terminal.Terminal, of *limitable, prefix string) *cobra.Command
 	return cmd
 }
 
-// show writes limits in the order in which help has them.
+// show formats limits in the order of the help text.
 func (of *limitable) show(limits admin.Limits) string {
 	var parts []string
 	for _, name := range of.names {

@@ -74,14 +74,14 @@ Its replicas stay.`,
 	}
 	l.addFlags(cmd, t)
 	cmd.Flags().BoolVar(&wait, "wait", false, "until it leads nothing any more, at most --wait-timeout")
-	patience := cmd.Flags().Duration("wait-timeout", 2*time.Minute, "how long --wait waits")
+	timeout := cmd.Flags().Duration("wait-timeout", 2*time.Minute, "how long --wait waits")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		c, err := mark(cmd, &l, "PUT", args[0])
+		c, err := setDrain(cmd, &l, "PUT", args[0])
 		if err != nil {
 			return err
 		}
 		if wait {
-			ctx, cancel := context.WithTimeout(cmd.Context(), *patience)
+			ctx, cancel := context.WithTimeout(cmd.Context(), *timeout)
 			defer cancel()
 			if err := l.until(ctx, t, func(now admin.Cluster) (bool, string) {
 				c = now
@@ -91,7 +91,7 @@ Its replicas stay.`,
 				return err
 			}
 		}
-		return showMark(t, &l, c, args[0])
+		return showDrain(t, &l, c, args[0])
 	}
 	return cmd
 }
@@ -104,20 +104,20 @@ func nodeUndrain(t *terminal.Terminal) *cobra.Command {
 	}
 	l.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		c, err := mark(cmd, &l, "DELETE", args[0])
+		c, err := setDrain(cmd, &l, "DELETE", args[0])
 		if err != nil {
 			return err
 		}
-		return showMark(t, &l, c, args[0])
+		return showDrain(t, &l, c, args[0])
 	}
 	return cmd
 }
 
-func mark(cmd *cobra.Command, l *apiFlags, method, node string) (c admin.Cluster, err error) {
+func setDrain(cmd *cobra.Command, l *apiFlags, method, node string) (c admin.Cluster, err error) {
 	return c, l.Call(cmd.Context(), method, "/api/v1/cluster/members/"+url.PathEscape(node)+"/drain", nil, &c)
 }
 
-func showMark(t *terminal.Terminal, l *apiFlags, c admin.Cluster, node string) error {
+func showDrain(t *terminal.Terminal, l *apiFlags, c admin.Cluster, node string) error {
 	m, ok := member(c, node)
 	if !ok {
 		return noMember(node, c)
@@ -131,7 +131,7 @@ func showMark(t *terminal.Terminal, l *apiFlags, c admin.Cluster, node string) e
 // summary is what status prints.
 type summary struct {
 	Cluster admin.Cluster `json:"cluster"`
-	Node    admin.Status  `json:"node"` // that was asked
+	Node    admin.Status  `json:"node"` // the node that answered
 }
 
 func statusCommand(t *terminal.Terminal) *cobra.Command {
@@ -157,7 +157,7 @@ func statusCommand(t *terminal.Terminal) *cobra.Command {
 			return noMemberAnyMore(s.Cluster.Node)
 		}
 		problems := s.Cluster.Problems
-		if s.Cluster.ProblemDetails == nil { // an earlier version leaves these out
+		if s.Cluster.ProblemDetails == nil { // older nodes don't list their own problems
 			if !s.Node.Ready {
 				problems = append(problems, s.Node.Node+" is not ready: "+s.Node.Reason)
 			}
@@ -173,8 +173,8 @@ func statusCommand(t *terminal.Terminal) *cobra.Command {
 	return cmd
 }
 
-// degradedIfNotReady gives the answer of a node that has not started yet the exit
-// code of a degraded cluster: for status this is no failure to reach the node.
+// degradedIfNotReady reports a starting node as degraded rather than unreachable, because it did
+// answer.
 func degradedIfNotReady(err error) error {
 	if !errors.Is(err, remote.ErrNotReady) {
 		return err
@@ -198,15 +198,15 @@ func showStatus(w io.Writer, s summary) error {
 		"streams  %d (leaders %s)   under-replicated %d   without leader %d\n"+
 		"node     %s   up %s   connections %d   publishers %d   subscriptions %d\n"+
 		"disk     %s free of %s (%s)%s\n",
-		c.ID, up(c), len(c.Members), cmp.Or(c.Leader, "nobody"), c.Term, n.Version,
+		c.ID, nodesUp(c), len(c.Members), cmp.Or(c.Leader, "nobody"), c.Term, n.Version,
 		c.Streams, strings.Join(led, " · "), c.UnderReplicated, c.WithoutLeader,
 		n.Node, output.Period(time.Since(n.Started)), n.Connections, n.Publishers, n.Subscriptions,
-		output.Size(n.Disk.FreeBytes), output.Size(n.Disk.TotalBytes), n.Disk.Level, began(&n.Disk))
+		output.Size(n.Disk.FreeBytes), output.Size(n.Disk.TotalBytes), n.Disk.Level, emptyStartNote(&n.Disk))
 	return err
 }
 
-// began tells of a node that has started without data.
-func began(d *admin.Disk) string {
+// emptyStartNote returns a note if the node started with an empty data directory.
+func emptyStartNote(d *admin.Disk) string {
 	if d.BeganEmpty {
 		return "   empty when the node started"
 	}

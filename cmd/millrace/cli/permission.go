@@ -31,7 +31,7 @@ func permissionPath(vhost, user string) string {
 	return "/api/v1/permissions/" + url.PathEscape(vhost) + "/" + url.PathEscape(user)
 }
 
-// vhostOf is the second argument, or the virtual host that clients begin with.
+// vhostOf returns the second argument, or the default virtual host.
 func vhostOf(args []string) string {
 	if len(args) > 1 {
 		return args[1]

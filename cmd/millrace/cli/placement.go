@@ -57,31 +57,31 @@ func printReplicas(t *terminal.Terminal, format string, list []admin.Replica) er
 	return out.Print(t.Out, format)
 }
 
-// change is a command that changes where replicas are, and may wait for it.
-type change struct {
+// placementFlags are the flags of the commands that add, remove or move replicas.
+type placementFlags struct {
 	streamFlags
 	wait bool
 }
 
-func (c *change) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
+func (c *placementFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
 	c.streamFlags.addFlags(cmd, t)
 	cmd.Flags().BoolVar(&c.wait, "wait", false, "until it is done, at most --wait-timeout")
 	cmd.Flags().Duration("wait-timeout", time.Hour, "how long --wait waits")
 }
 
-// do asks for a change; done tells when it is, and what is lacking.
-func (c *change) do(cmd *cobra.Command, t *terminal.Terminal, method, stream, path string, done func([]admin.Replica) (bool, string)) error {
+// do requests a change. With --wait it polls until done returns true.
+func (c *placementFlags) do(cmd *cobra.Command, t *terminal.Terminal, method, stream, path string, done func([]admin.Replica) (bool, string)) error {
 	var list []admin.Replica
 	at := remote.StreamPath(c.vhost, stream) + "/replicas"
 	if err := c.Call(cmd.Context(), method, at+path, nil, &list); err != nil {
 		return err
 	}
 	if c.wait {
-		patience, err := cmd.Flags().GetDuration("wait-timeout")
+		timeout, err := cmd.Flags().GetDuration("wait-timeout")
 		if err != nil {
 			return err
 		}
-		ctx, cancel := context.WithTimeout(cmd.Context(), patience)
+		ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 		defer cancel()
 		if list, err = c.until(ctx, t, at, done); err != nil {
 			return err
@@ -90,25 +90,25 @@ func (c *change) do(cmd *cobra.Command, t *terminal.Terminal, method, stream, pa
 	return printReplicas(t, c.format, list)
 }
 
-func (c *change) until(ctx context.Context, t *terminal.Terminal, path string, done func([]admin.Replica) (bool, string)) (list []admin.Replica, err error) {
+func (c *placementFlags) until(ctx context.Context, t *terminal.Terminal, path string, done func([]admin.Replica) (bool, string)) (list []admin.Replica, err error) {
 	last := ""
 	for {
 		list = nil
 		if err := c.Call(ctx, "GET", path, nil, &list); err != nil {
 			return nil, err
 		}
-		ok, lacks := done(list)
+		ok, missing := done(list)
 		if ok {
 			return list, nil
 		}
-		if lacks != last && t.ErrTTY {
-			fmt.Fprintln(t.Err, lacks)
+		if missing != last && t.ErrTTY {
+			fmt.Fprintln(t.Err, missing)
 		}
-		last = lacks
+		last = missing
 		select {
 		case <-time.After(pollPause):
 		case <-ctx.Done():
-			return nil, exit.Fail(exit.Unreachable, "not done yet: %s", lacks)
+			return nil, exit.Fail(exit.Unreachable, "not done yet: %s", missing)
 		}
 	}
 }
@@ -121,7 +121,7 @@ func replicaOn(list []admin.Replica, node string) (admin.Replica, bool) {
 	return list[at], true
 }
 
-// counting is when a node's replica counts.
+// counting is the --wait condition that the node's replica is a voter.
 func counting(node string) func([]admin.Replica) (bool, string) {
 	return func(list []admin.Replica) (bool, string) {
 		r, _ := replicaOn(list, node)
@@ -133,7 +133,7 @@ func counting(node string) func([]admin.Replica) (bool, string) {
 	}
 }
 
-// gone is when a node has no replica any more.
+// gone is the --wait condition that the node has no replica.
 func gone(node string) func([]admin.Replica) (bool, string) {
 	return func(list []admin.Replica) (bool, string) {
 		r, there := replicaOn(list, node)
@@ -142,7 +142,7 @@ func gone(node string) func([]admin.Replica) (bool, string) {
 }
 
 func replicaAdd(t *terminal.Terminal) *cobra.Command {
-	var c change
+	var c placementFlags
 	cmd := &cobra.Command{
 		Use: "add STREAM NODE", Short: "give a stream a replica on one more node", Args: command.Arguments(2, 2),
 		Long: `The leader fills the new replica while the stream goes on. The replica counts for confirms
@@ -158,7 +158,7 @@ the stream catches up or is removed, or if the node is down or drained.`,
 }
 
 func replicaRemove(t *terminal.Terminal) *cobra.Command {
-	var c change
+	var c placementFlags
 	var yes bool
 	cmd := &cobra.Command{
 		Use: "remove STREAM NODE", Short: "take a stream's replica from a node", Args: command.Arguments(2, 2),
@@ -181,7 +181,7 @@ The node deletes the replica's files, at once or when it comes back.`,
 }
 
 func replicaMove(t *terminal.Terminal) *cobra.Command {
-	var c change
+	var c placementFlags
 	cmd := &cobra.Command{
 		Use: "move STREAM FROM TO", Short: "have a node take another one's place", Args: command.Arguments(3, 3),
 		Long: `Adds a replica on TO, and removes the one on FROM once the new one counts. So the stream
@@ -192,8 +192,8 @@ never has fewer replicas than before. FROM may be lost for ever.`,
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		path := "/" + url.PathEscape(args[2]) + "?instead=" + url.QueryEscape(args[1])
 		return c.do(cmd, t, "PUT", args[0], path, func(list []admin.Replica) (bool, string) {
-			if ok, lacks := counting(args[2])(list); !ok {
-				return false, lacks
+			if ok, missing := counting(args[2])(list); !ok {
+				return false, missing
 			}
 			return gone(args[1])(list)
 		})

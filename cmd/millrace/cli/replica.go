@@ -29,7 +29,7 @@ func replicaCommand(t *terminal.Terminal) *cobra.Command {
 
 // repairCommand is a subcommand of replica and of segment.
 func repairCommand(t *terminal.Terminal, of string) *cobra.Command {
-	var q atNode
+	var q replicaFlags
 	cmd := &cobra.Command{
 		Use: "repair STREAM", Short: "fetch a stream's damaged segments from another replica", Args: command.Arguments(1, 1),
 		Long: `Fetches the damaged segments of a stream's replicas from other replicas. A node takes a
@@ -45,7 +45,7 @@ node does not answer, and with 7 if there is no other replica.`,
 	q.DefaultTimeout(cmd, remote.LogTimeout)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var done admin.Repair
-		if err := q.Call(cmd.Context(), "POST", q.named(remote.StreamPath(q.vhost, args[0])+"/repair"), nil, &done); err != nil {
+		if err := q.Call(cmd.Context(), "POST", q.withNode(remote.StreamPath(q.vhost, args[0])+"/repair"), nil, &done); err != nil {
 			return err
 		}
 		if err := output.PrintOne(t.Out, q.format, done, func(w io.Writer) error { return printRepair(w, done) }); err != nil {

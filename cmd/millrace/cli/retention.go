@@ -81,7 +81,7 @@ are.`,
 	return cmd
 }
 
-// parseLimits turns what --set was given into the API's terms.
+// parseLimits converts the values of --set to the API's stream arguments.
 func parseLimits(set []string) (map[string]string, error) {
 	limits := map[string]string{}
 	for _, text := range set {
@@ -135,7 +135,7 @@ func limitQuery(limits map[string]string) string {
 	return "?" + values.Encode()
 }
 
-// retentionMode says what was asked for.
+// retentionMode records which of --run, --set and --dry-run apply.
 type retentionMode struct{ run, set, dry bool }
 
 func showRetention(w io.Writer, format string, r *admin.Retention, mode retentionMode) error {
@@ -192,7 +192,7 @@ func limitsText(bytes, ageMS int64) string {
 	return strings.Join(limits, ", ")
 }
 
-// age is a duration as people write it in --max-age.
+// age formats a duration in the syntax of --max-age.
 func age(d time.Duration) string {
 	for _, unit := range []struct {
 		name string
@@ -212,7 +212,7 @@ func momentOf(t *time.Time) output.Cell {
 	return output.TimeCell(t.UnixMilli())
 }
 
-// fate says what becomes of a unit, and why.
+// fate says whether retention deletes a unit, and why.
 func fate(u *admin.Unit, mode retentionMode) string {
 	why := map[string]string{"size": "over max-bytes", "age": "over max-age"}[u.Verdict]
 	switch {

@@ -38,18 +38,18 @@ func segmentCommand(t *terminal.Terminal) *cobra.Command {
 // source is where a segment command finds files: the API of a running node, or
 // the folders of a stopped one.
 type source struct {
-	atNode
+	replicaFlags
 	dataDir     string
 	incarnation string
 }
 
-func (s *source) addFlags(cmd *cobra.Command, t *terminal.Terminal, standard string) {
-	s.atNode.addFlags(cmd, t, standard)
+func (s *source) addFlags(cmd *cobra.Command, t *terminal.Terminal, byDefault string) {
+	s.replicaFlags.addFlags(cmd, t, byDefault)
 	cmd.Flags().StringVar(&s.dataDir, "data-dir", "", "read the files of a stopped node in this folder instead of asking a running one")
 	cmd.Flags().StringVar(&s.incarnation, "incarnation", "", "16 hex digits; for files that were moved out of their stream's folder")
 }
 
-// folders are those of the named stream, or of all streams.
+// folders returns the folders of the named stream, or of all streams if name is empty.
 func (s *source) folders(name string) ([]inspect.Folder, error) {
 	if name == "" {
 		return inspect.Streams(s.dataDir)
@@ -62,7 +62,7 @@ func (s *source) folders(name string) ([]inspect.Folder, error) {
 	return found, err
 }
 
-// parent is the folder of a file that was named by its path.
+// parent opens the stream folder that contains file.
 func (s *source) parent(file string) (inspect.Folder, error) {
 	inc, err := s.parseIncarnation()
 	if err != nil {
@@ -104,8 +104,8 @@ func segmentList(t *terminal.Terminal) *cobra.Command {
 	return cmd
 }
 
-// segmentListing shows segments: what their bytes are for, what compaction could
-// gain (DROPPABLE) and has gained since the log was opened (DROPPED).
+// segmentListing lists segments with their bytes by kind. DROPPABLE is what compaction could free,
+// and DROPPED is what it has freed since the log was opened.
 func segmentListing(list []admin.Segment) output.Listing {
 	out := output.Listing{Columns: []output.Column{output.Left("SEGMENT"), output.Right("FIRST").Named("first_offset"), output.Right("NEXT").Named("next_offset"), output.Right("MESSAGES"),
 		output.Right("USER").Named("user_bytes"), output.Right("TRAILERS").Named("trailer_bytes"), output.Right("DELTAS").Named("delta_bytes"),
@@ -130,7 +130,7 @@ func segmentListing(list []admin.Segment) output.Listing {
 func (s *source) segments(ctx context.Context, stream string) ([]admin.Segment, error) {
 	var list []admin.Segment
 	if s.dataDir == "" {
-		err := s.Call(ctx, "GET", s.named(remote.StreamPath(s.vhost, stream)+"/segments"), nil, &list)
+		err := s.Call(ctx, "GET", s.withNode(remote.StreamPath(s.vhost, stream)+"/segments"), nil, &list)
 		return list, err
 	}
 	folders, err := s.folders(stream)
@@ -194,7 +194,7 @@ func (s *source) chunks(ctx context.Context, args []string) ([]admin.Chunk, erro
 	}
 	if s.dataDir == "" {
 		var list []admin.Chunk
-		err := s.Call(ctx, "GET", s.named(remote.StreamPath(s.vhost, stream)+"/segments/"+url.PathEscape(file)+"/chunks"), nil, &list)
+		err := s.Call(ctx, "GET", s.withNode(remote.StreamPath(s.vhost, stream)+"/segments/"+url.PathEscape(file)+"/chunks"), nil, &list)
 		return list, err
 	}
 	folders, err := s.folders(stream)
@@ -239,10 +239,10 @@ is wrong, or if a node does not answer.`,
 	return cmd
 }
 
-// fileVerdict says whose file it is about: files of all streams have the same names.
+// fileVerdict adds the stream to a verdict, because file names repeat across streams.
 type fileVerdict struct {
 	VHost  string `json:"vhost,omitempty"`
-	Stream string `json:"stream"` // of a stopped node: its folder, whose name is not the stream's
+	Stream string `json:"stream"` // with --data-dir, the folder's name instead
 	admin.Verdict
 }
 
@@ -283,7 +283,7 @@ func printVerdicts(t *terminal.Terminal, format string, verdicts []fileVerdict) 
 		wrong = append(wrong, fmt.Sprintf("not as it should be: %s in %s", output.Plural(bad, "place"), output.Plural(files, "file")))
 	}
 	if len(silent) > 0 {
-		wrong = append(wrong, fmt.Sprintf("not asked, since the node does not answer: %s%s", output.Plural(len(silent), "replica"), list(silent)))
+		wrong = append(wrong, fmt.Sprintf("not asked, since the node does not answer: %s%s", output.Plural(len(silent), "replica"), nameList(silent)))
 	}
 	if len(wrong) > 0 {
 		return exit.Fail(exit.Degraded, "%s", screen.Paragraph(strings.Join(wrong, "\n")))
@@ -322,7 +322,7 @@ func (s *source) verdicts(ctx context.Context, args []string) ([]fileVerdict, er
 	return list, nil
 }
 
-// remoteVerdicts asks the node for one stream, or for each that it lists.
+// remoteVerdicts asks the node to verify one stream, or all streams if name is empty.
 func (s *source) remoteVerdicts(ctx context.Context, name string) ([]fileVerdict, error) {
 	streams := []admin.Stream{{VHost: s.vhost, Name: name}}
 	if name == "" {
@@ -333,7 +333,7 @@ func (s *source) remoteVerdicts(ctx context.Context, name string) ([]fileVerdict
 	var list []fileVerdict
 	for _, stream := range streams {
 		var of []admin.Verdict
-		if err := s.Call(ctx, "POST", s.named(remote.StreamPath(stream.VHost, stream.Name)+"/verify"), nil, &of); err != nil {
+		if err := s.Call(ctx, "POST", s.withNode(remote.StreamPath(stream.VHost, stream.Name)+"/verify"), nil, &of); err != nil {
 			return nil, err
 		}
 		list = append(list, verdictsOf(stream.VHost, stream.Name, of)...)

@@ -72,9 +72,8 @@ func configProblem(err error) error {
 	return exit.Usage("the configuration is not right:\n%w", err).Suggest("millrace server --help    lists every key by its flag")
 }
 
-// stopPatience bounds a graceful stop: what is accepted is committed and
-// tracking is flushed within it.
-const stopPatience = 30 * time.Second
+// stopTimeout bounds a graceful stop, which commits accepted messages and flushes stored offsets.
+const stopTimeout = 30 * time.Second
 
 // serve runs a node until ctx ends (a signal) or the node fails.
 func serve(ctx context.Context, t *terminal.Terminal, c config.Config) error {
@@ -87,11 +86,11 @@ func serve(ctx context.Context, t *terminal.Terminal, c config.Config) error {
 	fmt.Fprintln(t.Out, readyLine(n, c, time.Since(begin)))
 	select {
 	case <-ctx.Done():
-		log.Info("stopping", "patience", stopPatience.String())
+		log.Info("stopping", "patience", stopTimeout.String())
 	case <-n.Failed():
 	}
 	failure := n.Err()
-	stop, cancel := context.WithTimeout(context.Background(), stopPatience)
+	stop, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
 	if err := errors.Join(failure, n.Stop(stop)); err != nil {
 		return exit.Fail(exit.Failed, "the node did not end well: %w", err)
@@ -99,8 +98,8 @@ func serve(ctx context.Context, t *terminal.Terminal, c config.Config) error {
 	return nil
 }
 
-// processStart is when this process began, as far as the system tells: the
-// ready line counts from there, not from when main got control.
+// processStart returns when this process started, or now if the system doesn't say. The ready line
+// uses it to include the time before main.
 func processStart() time.Time {
 	now := time.Now()
 	info, err := os.Stat("/proc/self")
@@ -110,8 +109,7 @@ func processStart() time.Time {
 	return info.ModTime()
 }
 
-// readyLine says where everything is and what to try. integration/harness
-// reads it too.
+// readyLine lists the node's addresses and a first command to try. integration/harness parses it.
 func readyLine(n *node.Node, c config.Config, after time.Duration) string {
 	a := n.Addresses()
 	parts := []string{fmt.Sprintf("millrace is ready after %d ms: streams %s", after.Milliseconds(), a.Stream), "page http://" + a.HTTP}
@@ -123,23 +121,23 @@ func readyLine(n *node.Node, c config.Config, after time.Duration) string {
 	if a.Management != "" {
 		parts = append(parts, "management http://"+a.Management)
 	}
-	try := "try: " + invocation() + " stream create orders" + apart(c, a.HTTP)
+	try := "try: " + invocation() + " stream create orders" + addrFlag(c, a.HTTP)
 	if c.Dev {
 		try = "log in as guest/guest · " + try
 	}
 	return strings.Join(append(parts, try), " · ")
 }
 
-// apart is what a command must be told where the page is not at its default.
-func apart(c config.Config, http string) string {
+// addrFlag returns the --addr flag that commands need if the HTTP address is not the default.
+func addrFlag(c config.Config, http string) string {
 	if http == config.Dev().HTTPAddr {
 		return ""
 	}
 	return " --addr http://" + http
 }
 
-// invocation is how this program was started, to be copied: `go run` leaves
-// no binary behind.
+// invocation returns the command that starts this program. After `go run` there is no binary to
+// name.
 func invocation() string {
 	if build, ok := debug.ReadBuildInfo(); ok && build.Main.Path != "" && strings.Contains(os.Args[0], string(filepath.Separator)+"go-build") {
 		return "go run ./cmd/millrace"
@@ -147,8 +145,8 @@ func invocation() string {
 	return "millrace"
 }
 
-// freePort suggests other addresses in place of one that is taken. Others must
-// know where this node is, so its own ports are not left to chance.
+// freePort suggests flags for an address that is in use. It never suggests port 0 for the node and
+// gossip addresses, because other nodes must know them.
 func freePort(c config.Config, taken net.Addr) string {
 	for _, own := range []struct{ flag, addr string }{{"--node-addr", c.NodeAddr}, {"--gossip-addr", c.GossipAddr}} {
 		if _, port, err := net.SplitHostPort(own.addr); err == nil && taken != nil && strings.HasSuffix(taken.String(), ":"+port) {

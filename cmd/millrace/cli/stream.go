@@ -34,25 +34,25 @@ func streamCommand(t *terminal.Terminal) *cobra.Command {
 		streamCreate(t), streamList(t), streamDescribe(t), streamRetention(t), streamDelete(t))
 }
 
-// streamFlags is what all commands that look at streams share.
+// streamFlags are the flags of the commands about streams.
 type streamFlags struct {
 	remote.API
 	vhost, format string
 }
 
-// atNode is a query that may be for one replica.
-type atNode struct {
+// replicaFlags adds --node, which selects one replica.
+type replicaFlags struct {
 	streamFlags
 	node string
 }
 
-func (q *atNode) addFlags(cmd *cobra.Command, t *terminal.Terminal, standard string) {
+func (q *replicaFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal, byDefault string) {
 	q.streamFlags.addFlags(cmd, t)
-	cmd.Flags().StringVar(&q.node, "node", "", "the replica on this node; without it "+standard)
+	cmd.Flags().StringVar(&q.node, "node", "", "the replica on this node; without it "+byDefault)
 }
 
-// named adds the node to a path of the API.
-func (q *atNode) named(path string) string {
+// withNode adds the node to a path of the API.
+func (q *replicaFlags) withNode(path string) string {
 	if q.node == "" {
 		return path
 	}
@@ -65,8 +65,7 @@ func (q *streamFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
 	command.AddFormat(cmd, &q.format)
 }
 
-// anyVHost has the help tell that a command looks at all virtual hosts unless
-// it is given one.
+// anyVHost changes the help of --vhost for a command that covers all virtual hosts by default.
 func anyVHost(cmd *cobra.Command) {
 	flag := cmd.Flags().Lookup("vhost")
 	flag.Usage, flag.DefValue = "only this virtual host", ""
@@ -177,7 +176,7 @@ that is unknown because nodes are down.`,
 	return cmd
 }
 
-// unknownFigures is a row of a stream whose replicas nobody could ask.
+// unknownFigures is the row of a stream whose replicas are all unreachable.
 func unknownFigures(s *admin.Stream) []any {
 	row := []any{s.Name, s.VHost, output.Unknown, output.Unknown, output.Unknown, output.Unknown, output.Unknown, output.Unknown, ledBy(s)}
 	for len(row) < 16 {
@@ -191,7 +190,7 @@ func ledBy(s *admin.Stream) output.Cell {
 }
 
 func streamDescribe(t *terminal.Terminal) *cobra.Command {
-	var q atNode
+	var q replicaFlags
 	cmd := &cobra.Command{
 		Use: "describe NAME", Short: "show one stream", Args: command.Arguments(1, 1),
 		Example: command.Examples("millrace stream describe orders", "", "millrace stream describe orders --node n2", "as n2's replica has it", "millrace stream describe orders -o json", "for scripts"),
@@ -199,7 +198,7 @@ func streamDescribe(t *terminal.Terminal) *cobra.Command {
 	q.addFlags(cmd, t, "the leader's")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var s admin.Stream
-		if err := q.Call(cmd.Context(), "GET", q.named(remote.StreamPath(q.vhost, args[0])), nil, &s); err != nil {
+		if err := q.Call(cmd.Context(), "GET", q.withNode(remote.StreamPath(q.vhost, args[0])), nil, &s); err != nil {
 			return err
 		}
 		return output.PrintOne(t.Out, q.format, s, func(w io.Writer) error {
@@ -212,7 +211,7 @@ func streamDescribe(t *terminal.Terminal) *cobra.Command {
 	return cmd
 }
 
-// describe shows a stream to a person.
+// describe prints a stream's details as text.
 func describe(w io.Writer, s admin.Stream) error {
 	by := ""
 	if s.Creator != "" {
@@ -251,9 +250,9 @@ Replicas     %s   leader %s   epoch %d   these are the figures of %s
 }
 
 // describeSegments adds what segment list shows.
-func (q *atNode) describeSegments(ctx context.Context, w io.Writer, stream string) error {
+func (q *replicaFlags) describeSegments(ctx context.Context, w io.Writer, stream string) error {
 	var list []admin.Segment
-	if err := q.Call(ctx, "GET", q.named(remote.StreamPath(q.vhost, stream)+"/segments"), nil, &list); err != nil {
+	if err := q.Call(ctx, "GET", q.withNode(remote.StreamPath(q.vhost, stream)+"/segments"), nil, &list); err != nil {
 		return err
 	}
 	if _, err := fmt.Fprintln(w); err != nil {

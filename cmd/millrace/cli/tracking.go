@@ -31,12 +31,13 @@ func trackingCommand(t *terminal.Terminal) *cobra.Command {
 			"millrace tracking delete orders billing", "asks for the name first",
 			"millrace tracking expire orders --older-than 30d --dry-run", "who has not been seen for a month?"),
 		trackingList(t), trackingGet(t), trackingSet(t), trackingDelete(t), trackingExpire(t), trackingCopy(t))
-	g.Long = `Shows and changes what streams remember of readers (their stored offsets) and of
-publishers (their last publishing ids).
+	g.Long = `Shows and changes the stored offsets of readers and the last publishing ids of
+publishers.
 
-A stored offset is that of the last message that was read, so a reader goes on at the next
-one. first, last, next and @TIME name the message to be read next. Stop a reader before you
-move it: it knows its place, and would store that over yours.`
+A stored offset names the last message that was read, so the reader continues at
+the next one. first, last, next and @TIME name the message to read next. Stop a
+reader before you move it, or it will overwrite your change with its own
+position.`
 	return g
 }
 
@@ -50,8 +51,8 @@ func (q *streamFlags) referencePath(stream, reference, kind string) string {
 }
 
 // addKind declares --kind. The node checks its value.
-func addKind(cmd *cobra.Command, kind *string, standard, what string) {
-	cmd.Flags().StringVar(kind, "kind", standard, what)
+func addKind(cmd *cobra.Command, kind *string, byDefault, what string) {
+	cmd.Flags().StringVar(kind, "kind", byDefault, what)
 }
 
 func trackingList(t *terminal.Terminal) *cobra.Command {
@@ -153,21 +154,20 @@ func trackingGet(t *terminal.Terminal) *cobra.Command {
 	return cmd
 }
 
-// changing is what commands that take something away have in common: they say
-// what is lost, have its name typed, and can be asked what they would do.
-type changing struct {
+// destructiveFlags add --yes and --dry-run to the commands that overwrite or delete references.
+type destructiveFlags struct {
 	streamFlags
 	yes, dry bool
 }
 
-func (c *changing) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
+func (c *destructiveFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
 	c.streamFlags.addFlags(cmd, t)
 	cmd.Flags().BoolVar(&c.yes, "yes", false, "do not ask")
 	cmd.Flags().BoolVar(&c.dry, "dry-run", false, "say what would be done, and do nothing")
 }
 
-// confirm asks, unless it was said that nobody needs to.
-func (c *changing) confirm(warning, name string) error {
+// confirm prompts the user unless --yes is set.
+func (c *destructiveFlags) confirm(warning, name string) error {
 	if c.yes {
 		return nil
 	}
@@ -175,7 +175,7 @@ func (c *changing) confirm(warning, name string) error {
 }
 
 func trackingSet(t *terminal.Terminal) *cobra.Command {
-	var c changing
+	var c destructiveFlags
 	var encoded inBase64
 	cmd := &cobra.Command{
 		Use: "set STREAM REFERENCE OFFSET|first|last|next|@TIME", Short: "move a reader", Args: command.Arguments(3, 3),
@@ -224,9 +224,8 @@ func parsePlace(text string) (admin.SetOffset, error) {
 	return admin.SetOffset{Offset: &n}, nil
 }
 
-// move asks what a set or copy would do, has it confirmed if something is stored
-// over, and does it.
-func (c *changing) move(ctx context.Context, method, path string, body func(dry bool) any) error {
+// move performs a set or copy. It does a dry run first, and asks before overwriting an offset.
+func (c *destructiveFlags) move(ctx context.Context, method, path string, body func(dry bool) any) error {
 	var m admin.MovedOffset
 	if err := c.Call(ctx, method, path, body(true), &m); err != nil {
 		return err
@@ -264,7 +263,7 @@ func did(dry bool, done, would string) string {
 }
 
 func trackingCopy(t *terminal.Terminal) *cobra.Command {
-	var c changing
+	var c destructiveFlags
 	var encoded inBase64
 	cmd := &cobra.Command{
 		Use: "copy STREAM FROM TO", Short: "have one reader begin where another is", Args: command.Arguments(3, 3),
@@ -284,14 +283,15 @@ func trackingCopy(t *terminal.Terminal) *cobra.Command {
 }
 
 func trackingDelete(t *terminal.Terminal) *cobra.Command {
-	var c changing
+	var c destructiveFlags
 	var kind string
 	var encoded inBase64
 	cmd := &cobra.Command{
 		Use: "delete STREAM REFERENCE", Short: "forget a reader, or a publisher that is not connected", Args: command.Arguments(2, 2),
-		Long: `Forgets the offset stored under a reference. Its reader then begins where it chooses. With
---kind writer the stream forgets a publisher's last publishing id, and stores again what
-that publisher sends again. The publisher must not be connected.`,
+		Long: `Deletes the offset stored under a reference. Its reader then chooses where to
+start. With --kind writer it deletes a publisher's last publishing id, so the
+stream no longer recognises messages that the publisher resends. The publisher
+must not be connected.`,
 		Example: command.Examples(
 			"millrace tracking delete orders billing", "asks for the name first",
 			"millrace tracking delete orders importer --kind writer --yes", "a publisher's, in scripts"),
@@ -324,7 +324,7 @@ that publisher sends again. The publisher must not be connected.`,
 	return cmd
 }
 
-// lossOf says what goes with a reference.
+// lossOf returns the warning shown before a reference is deleted.
 func lossOf(r *admin.Reference) string {
 	if r.Kind == admin.KindWriter {
 		return screen.Sprintf("This forgets that the publisher %s has sent up to id %s: what it sends again is stored again.", r.Reference, output.Count(r.Value))
@@ -333,7 +333,7 @@ func lossOf(r *admin.Reference) string {
 }
 
 func trackingExpire(t *terminal.Terminal) *cobra.Command {
-	var c changing
+	var c destructiveFlags
 	var olderThan string
 	cmd := &cobra.Command{
 		Use: "expire STREAM --older-than PERIOD", Short: "forget readers that have not been seen for long", Args: command.Arguments(1, 1),
@@ -385,15 +385,15 @@ func copyBody(from, to string, dry bool) admin.CopyOffset {
 	return body
 }
 
-// inBase64 is a flag for references that can't be arguments as they are: no shell
-// passes on a zero byte, and some pass on Unicode alone.
+// inBase64 is the --base64 flag. Some references can't be passed as arguments: no shell passes a
+// zero byte, and some pass only Unicode.
 type inBase64 bool
 
 func (b *inBase64) addFlag(cmd *cobra.Command) {
 	cmd.Flags().BoolVar((*bool)(b), "base64", false, "the reference is given in base64, as -o json has it where it is not UTF-8")
 }
 
-// decode replaces the arguments that are references by what they stand for.
+// decode decodes the references in place if the flag is set.
 func (b inBase64) decode(references ...*string) error {
 	for _, r := range references {
 		if !b {

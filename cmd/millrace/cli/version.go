@@ -13,8 +13,8 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
-// Version is the release that this is; a release build sets it by -ldflags. The
-// metadata tells it to the other nodes, see catalog.KnownBy.
+// Version is this binary's version. A release build sets it with -ldflags. Other nodes learn it
+// from the metadata; see catalog.KnownBy.
 var Version = "0.2.0-dev"
 
 type versionInfo struct {

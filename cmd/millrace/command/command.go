@@ -18,9 +18,10 @@ func Group(use, short, example string, subcommands ...*cobra.Command) *cobra.Com
 	return g
 }
 
+// Help is a RunE function that prints the command's help.
 func Help(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 
-// NoSubcommand names a word that is no command of the group.
+// NoSubcommand rejects an unknown subcommand and suggests a similar one.
 func NoSubcommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
@@ -33,8 +34,8 @@ func NoSubcommand(cmd *cobra.Command, args []string) error {
 	return p.Suggest(cmd.CommandPath() + " --help")
 }
 
-// Arguments checks that as many arguments were given as the use line names, and that
-// none is empty: a script whose variable is not set would otherwise mean something else.
+// Arguments checks the number of arguments. It also rejects empty ones, so that an unset variable
+// in a script can't change what the command does.
 func Arguments(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if slices.Contains(args, "") {
@@ -51,7 +52,7 @@ func Arguments(least, most int) cobra.PositionalArgs {
 	}
 }
 
-// Examples lays pairs of a line and its meaning out in two columns.
+// Examples formats pairs of a command line and its explanation in two columns.
 func Examples(pairs ...string) string {
 	width := 0
 	for i := 0; i < len(pairs); i += 2 {

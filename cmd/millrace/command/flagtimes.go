@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/usertext"
 )
 
-// A timeFlag reads its time as settings are read: 10 is 10 seconds, 7d a week.
+// A timeFlag parses a duration like a setting: 10 is 10 seconds, 7d is a week.
 type timeFlag struct{ pflag.Value }
 
 func (f timeFlag) Set(text string) error {
@@ -21,8 +21,8 @@ func (f timeFlag) Set(text string) error {
 	return f.Value.Set(d.String())
 }
 
-// ReadTimes has the flags of a command and of those below it be timeFlags. Those of
-// settings stay: config reads them.
+// ReadTimes turns the duration flags of cmd and its subcommands into timeFlags. It skips the flags
+// of settings, which package config parses.
 func ReadTimes(cmd *cobra.Command) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if _, is := f.Value.(*config.Flag); is || f.Value.Type() != "duration" {
@@ -30,7 +30,7 @@ func ReadTimes(cmd *cobra.Command) {
 		}
 		f.Value = timeFlag{f.Value}
 		if f.DefValue == "0s" {
-			f.DefValue = "0" // which the help leaves out
+			f.DefValue = "0" // the help omits this default
 		}
 	})
 	for _, below := range cmd.Commands() {

@@ -10,19 +10,20 @@ import (
 	"github.com/millrace/millrace/usertext"
 )
 
+// PeriodExample lists valid ages, for error messages.
 const PeriodExample = "7d, 2w, 12h, 1h30m"
 
-// ParsePeriod reads an age: 2w, 36h, 1h30m. It needs a unit, where other times are
-// seconds without one: ages say what is deleted, and whoever writes 7 means days.
+// ParsePeriod parses an age: 2w, 36h, 1h30m. Unlike other durations, it requires a unit. Ages
+// decide what is deleted, and a user who writes 7 probably means days, not seconds.
 func ParsePeriod(text string) (time.Duration, bool) {
 	age, ok := usertext.Duration(text)
 	alone := strings.Trim(text, "0123456789.,_ ") == ""
 	return age, ok && age > 0 && !alone
 }
 
-// ProtocolAge turns an age that a person wrote into the protocol's form, a whole number of
-// one unit. Text in that form stays as it is, since the broker compares it with the text of
-// clients that declare the stream anew.
+// ProtocolAge converts an age to the protocol's form, a whole number of one unit. It leaves text in
+// that form unchanged, because the broker compares the text when a client declares the stream
+// again.
 func ProtocolAge(text string) (string, error) {
 	if _, err := catalog.ParseRetention(map[string]string{"max-age": text}); err == nil && text != "" {
 		return text, nil

@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/screen"
 )
 
-// Exit codes, a contract with scripts (README, "Exit codes").
+// Exit codes. Scripts rely on them, so they must not change.
 const (
 	OK          = 0
 	Failed      = 1
@@ -23,31 +23,35 @@ const (
 	Unreachable = 6
 	Unsafe      = 7
 	Degraded    = 8
-	Interrupted = 130 // as shells have it
+	Interrupted = 130 // 128 + SIGINT, the shells' convention
 )
 
-// A Problem is an error as a person should meet it: what happened, why it
-// matters or came about, and what to try. Its code is the process's exit code.
+// A Problem is an error for the user: what happened, why, and what to try. Code is the exit code.
 type Problem struct {
 	Code     int
 	What     string
 	Why      string
 	Try      []string
 	Err      error // the cause, for errors.Is
-	Reported bool  // it was told already: only the code is left
+	Reported bool  // already printed; Report only returns the code
 }
 
 func (p *Problem) Error() string { return p.What }
 func (p *Problem) Unwrap() error { return p.Err }
 
-func (p *Problem) Because(why string) *Problem      { p.Why = why; return p }
+// Because sets the "why" line.
+func (p *Problem) Because(why string) *Problem { p.Why = why; return p }
+
+// Suggest adds "try" lines.
 func (p *Problem) Suggest(lines ...string) *Problem { p.Try = append(p.Try, lines...); return p }
 
+// Fail formats a Problem like fmt.Errorf. It quotes strings that a terminal can't show.
 func Fail(code int, format string, args ...any) *Problem {
 	err := fmt.Errorf(format, screen.QuoteArgs(args)...)
 	return &Problem{Code: code, What: err.Error(), Err: errors.Unwrap(err)}
 }
 
+// Usage is Fail with the code BadUsage.
 func Usage(format string, args ...any) *Problem { return Fail(BadUsage, format, args...) }
 
 // Explain turns any error into a problem.

@@ -21,6 +21,7 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
+// BenchCommand returns "millrace bench".
 func BenchCommand(t *terminal.Terminal) *cobra.Command {
 	return command.Group("bench", "measure a broker of the stream protocol, ours or another",
 		command.Examples(
@@ -36,7 +37,7 @@ func BenchCommand(t *terminal.Terminal) *cobra.Command {
 		benchTracking(t), benchDisk(t), benchReport(t))
 }
 
-// benchOptions are what the three loads share.
+// benchOptions are the flags of bench produce, consume and e2e.
 type benchOptions struct {
 	access     remote.StreamPort
 	kind       string
@@ -145,8 +146,8 @@ func (o *benchOptions) run(ctx context.Context, t *terminal.Terminal) error {
 	return nil
 }
 
-// ended says why a run did not reach its end. It does not go on elsewhere: a pause in the
-// middle would spoil its figures.
+// ended explains why a run stopped early. A benchmark does not reconnect, because the pause would
+// distort its figures.
 func (o *benchOptions) ended(ctx context.Context, err error) *exit.Problem {
 	switch {
 	case ctx.Err() != nil:
@@ -183,8 +184,7 @@ func (o *benchOptions) measure(ctx context.Context, t *terminal.Terminal, runner
 	return runner.EndToEnd(ctx, o.load)
 }
 
-// profile writes a CPU profile of this process to the file, if one is named,
-// until stop.
+// profile writes a CPU profile to path until stop is called. An empty path disables it.
 func profile(path string) (stop func(), err error) {
 	if path == "" {
 		return func() {}, nil
@@ -198,7 +198,7 @@ func profile(path string) (stop func(), err error) {
 	}
 	return func() {
 		pprof.StopCPUProfile()
-		_ = file.Close() // of no use if it is not whole, and seen then
+		_ = file.Close() // pprof reports a truncated profile
 	}, nil
 }
 
@@ -226,7 +226,7 @@ func (o *benchOptions) makeStreams(ctx context.Context, cfg client.Config, runne
 	return made, nil
 }
 
-// makeStream creates a stream unless it is there, with whatever arguments.
+// makeStream creates a stream. It accepts an existing one, even with different arguments.
 func makeStream(ctx context.Context, conn *client.Conn, name string, arguments map[string]string) (isNew bool, err error) {
 	switch err := conn.Create(ctx, name, arguments); client.Code(err) {
 	case wire.CodeOK:
@@ -238,8 +238,7 @@ func makeStream(ctx context.Context, conn *client.Conn, name string, arguments m
 	}
 }
 
-// deleteStreams takes the benchmark's own streams away, also after an
-// interrupt.
+// deleteStreams deletes the streams that the benchmark created, even after an interrupt.
 func deleteStreams(t *terminal.Terminal, cfg client.Config, made []string) {
 	ctx, cancel := context.WithTimeout(context.Background(), cfg.Timeout)
 	defer cancel()
@@ -256,10 +255,10 @@ func deleteStreams(t *terminal.Terminal, cfg client.Config, made []string) {
 	}
 }
 
-// fill publishes what a consume run reads into the streams that it made.
+// fill publishes the messages for bench consume into the newly created streams.
 func (o *benchOptions) fill(ctx context.Context, t *terminal.Terminal, runner *bench.Runner, made []string) error {
 	if len(made) == 0 {
-		return nil // the streams were there, with what is to be read
+		return nil // existing streams must already hold the messages
 	}
 	filler := &bench.Runner{Config: runner.Config, Streams: made}
 	load := o.load

@@ -21,7 +21,7 @@ import (
 	"github.com/millrace/millrace/node/hosting"
 )
 
-// trackingOptions are what `bench tracking` was asked for.
+// trackingOptions are the flags of bench tracking.
 type trackingOptions struct {
 	access     remote.StreamPort
 	load       bench.TrackingLoad

@@ -38,6 +38,7 @@ type consumeOptions struct {
 
 var consumeFormats = []string{"text", "json", "hex"}
 
+// ConsumeCommand returns "millrace consume".
 func ConsumeCommand(t *terminal.Terminal) *cobra.Command {
 	var o consumeOptions
 	cmd := &cobra.Command{
@@ -60,7 +61,7 @@ name.`,
 			"millrace consume orders --name billing -f", "go on where billing stopped"),
 	}
 	o.access.AddFlags(cmd.Flags(), t)
-	o.access.GoOn(cmd)
+	o.access.UseReconnectTimeout(cmd)
 	cmd.Flags().StringVar(&o.offset, "offset", "", "first, last, next, a number, or @TIME (RFC 3339 or Unix milliseconds); default first, with -f next")
 	cmd.Flags().StringVar(&o.name, "name", "", "reference under which the offset is stored")
 	cmd.Flags().Uint64Var(&o.count, "count", 0, "stop after so many messages; 0 = no limit")
@@ -81,7 +82,7 @@ name.`,
 	return cmd
 }
 
-// spec is what --offset says.
+// spec parses --offset.
 func (o *consumeOptions) spec() (wire.OffsetSpec, error) {
 	text := o.offset
 	if text == "" {
@@ -105,26 +106,27 @@ func (o *consumeOptions) spec() (wire.OffsetSpec, error) {
 		Suggest("first, last, next, a number, @2026-11-30T10:00:00Z, @1764496800000 (ms)")
 }
 
-// A reader prints what is delivered. Deliver runs on the connection's goroutine; wait,
-// on the command's, looks on.
+// A reader prints delivered messages. deliver runs on the connection's goroutine, and wait runs on
+// the command's.
 type reader struct {
 	o    *consumeOptions
 	name string // of the stream
 	spec wire.OffsetSpec
 	end  uint64        // stop once the record before this offset was printed; 0: no end
-	idle time.Duration // silence that means the end; 0: none does
-	// toPeople shows messages on a terminal: each on a line, and none can command it.
-	toPeople bool
-	done     chan struct{}
-	// arrived: something came since wait's last look.
+	idle time.Duration // stop after this long without a delivery; 0: never
+	// escape is set for a terminal. Each message then takes one line, with control characters
+	// escaped.
+	escape bool
+	done   chan struct{}
+	// arrived is set by each delivery and cleared by each tick of wait.
 	arrived atomic.Bool
 	from    atomic.Pointer[client.ReliableConsumer] // nil until it is subscribed
 
 	mu     sync.Mutex // guards what follows
 	out    *bufio.Writer
 	taken  uint64
-	stored uint64 // behind the last offset that was stored
-	last   uint64 // behind the last offset that was printed
+	stored uint64 // the last stored offset + 1
+	last   uint64 // the last printed offset + 1
 	lastAt time.Time
 	failed error
 	ended  bool
@@ -135,9 +137,9 @@ func (o *consumeOptions) run(ctx context.Context, t *terminal.Terminal, stream s
 	if err != nil {
 		return err
 	}
-	r := &reader{o: o, name: stream, spec: spec, toPeople: t.OutTTY, out: bufio.NewWriterSize(t.Out, 64<<10), done: make(chan struct{})}
-	// It only tells: the consumer itself gives up in time.
-	watch := terminal.Watchdog{Terminal: t, Limit: 2 * o.access.Timeout, Poll: r.waits}
+	r := &reader{o: o, name: stream, spec: spec, escape: t.OutTTY, out: bufio.NewWriterSize(t.Out, 64<<10), done: make(chan struct{})}
+	// The watchdog only reports waits here. The consumer times out before it does.
+	watch := terminal.Watchdog{Terminal: t, Limit: 2 * o.access.Timeout, Poll: r.waitingFor}
 	ctx, end := watch.Start(ctx)
 	defer end()
 	properties := map[string]string{}
@@ -163,8 +165,8 @@ func (o *consumeOptions) run(ctx context.Context, t *terminal.Terminal, stream s
 	return remote.StreamProblem(r.wait(ctx, failed), o.access.Addr, stream)
 }
 
-// waits is what the command waits for, other than messages.
-func (r *reader) waits() (came uint64, what string) {
+// waitingFor is the watchdog's Poll. Waiting for new messages is not a stall.
+func (r *reader) waitingFor() (counter uint64, what string) {
 	c := r.from.Load()
 	if c == nil {
 		return 0, fmt.Sprintf("a node that has %s (%s)", r.name, r.o.access.Addr)
@@ -192,8 +194,8 @@ func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec,
 
 var errNothing = errors.New("nothing to read")
 
-// idleEnd is how long silence is taken for the end, of a broker that does not
-// tell the last committed offset.
+// idleEnd is how long a stream must be silent to count as fully read, when the last offset to
+// expect is unknown.
 const idleEnd = time.Second
 
 // findEnd decides where to stop without -f: at the last committed record.
@@ -217,12 +219,12 @@ func (r *reader) findEnd(ctx context.Context, conn *client.Conn, spec wire.Offse
 	}
 	r.end = uint64(last) + 1
 	if spec.Type == wire.OffsetTimestamp || len(r.o.filters) > 0 {
-		r.idle = idleEnd // the last record may not be among those that come
+		r.idle = idleEnd // the last record may never be delivered
 	}
 	return nil
 }
 
-// wait returns when the reader is done, or why it cannot be.
+// wait blocks until the reader finishes or fails.
 func (r *reader) wait(ctx context.Context, failed <-chan error) error {
 	every := r.idle
 	if every == 0 {
@@ -247,7 +249,7 @@ func (r *reader) wait(ctx context.Context, failed <-chan error) error {
 	}
 }
 
-// lost says what a reader that can't go on leaves behind.
+// lost adds a warning to err if the reader printed messages beyond its stored offset.
 func (r *reader) lost(err error) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -259,12 +261,11 @@ func (r *reader) lost(err error) error {
 		Because(fmt.Sprintf("the offset of the last message, %d, is not stored: the next run shows some messages again", r.last-1))
 }
 
-// lastStoreWithin is how long the last offset may take to be stored once people want the
-// command to end.
+// lastStoreWithin bounds the final offset store after an interrupt.
 const lastStoreWithin = 2 * time.Second
 
-// finish stores how far the reader got. It holds no lock while it asks the node: the
-// answer comes by the goroutine that delivers.
+// finish stores the reader's position. It must not hold mu while it waits, because the goroutine
+// that runs deliver also reads the node's response.
 func (r *reader) finish(ctx context.Context) error {
 	r.mu.Lock()
 	r.ended = true
@@ -291,7 +292,7 @@ func (r *reader) finish(ctx context.Context) error {
 	return nil
 }
 
-// Offsets are stored each storeRecords messages, or storeEvery when less come.
+// A delivery stores the offset after storeRecords messages or storeEvery, whichever comes first.
 const (
 	storeRecords = 1000
 	storeEvery   = 5 * time.Second
@@ -326,7 +327,7 @@ func (r *reader) deliver(d *client.Delivery) {
 	if r.o.name != "" && (r.last-r.stored >= storeRecords || time.Since(r.lastAt) > storeEvery) {
 		r.stored, r.lastAt = r.last, time.Now()
 		if from := r.from.Load(); from != nil {
-			_ = from.StoreOffset(r.o.name, r.last-1) // what ends the consumer ends the command
+			_ = from.StoreOffset(r.o.name, r.last-1) // wait reports the consumer's failure
 		}
 	}
 }
@@ -357,7 +358,7 @@ func (r *reader) print(m client.Record) error {
 		_, err := fmt.Fprintln(r.out, hex.EncodeToString(body))
 		return err
 	}
-	if r.toPeople {
+	if r.escape {
 		body = screen.Escape(nil, body)
 	}
 	_, err := r.out.Write(append(body[:len(body):len(body)], '\n'))

@@ -1,2 +1,5 @@
 // Package messages answers: how do publish, consume and bench move messages?
+//
+// These commands use the stream protocol instead of the HTTP API, so they also work with other
+// brokers. publish and consume reconnect after a failure. Package bench does the measuring.
 package messages

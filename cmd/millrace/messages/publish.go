@@ -22,7 +22,7 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// lineMax bounds a line: what fits a frame of the default size.
+// lineMax is the longest line. It fits into a frame of the default size.
 const lineMax = 1<<20 - 1024
 
 type publishOptions struct {
@@ -32,6 +32,7 @@ type publishOptions struct {
 	resume, raw  bool
 }
 
+// PublishCommand returns "millrace publish".
 func PublishCommand(t *terminal.Terminal) *cobra.Command {
 	var o publishOptions
 	cmd := &cobra.Command{
@@ -53,7 +54,7 @@ lines are confirmed; the others may be stored as well.`,
 			"millrace publish orders events.log --name import --resume", "can be broken off and started again"),
 	}
 	o.access.AddFlags(cmd.Flags(), t)
-	o.access.GoOn(cmd)
+	o.access.UseReconnectTimeout(cmd)
 	command.AddFormat(cmd, &o.format)
 	cmd.Flags().StringVar(&o.name, "name", "", "publisher reference; the broker then drops what it has under it")
 	cmd.Flags().BoolVar(&o.resume, "resume", false, "the n-th line has publishing id n, so lines that are stored already are not stored again (with --name)")
@@ -88,8 +89,8 @@ type published struct {
 	Confirmed uint64  `json:"confirmed"`
 	Refused   uint64  `json:"refused"`
 	Seconds   float64 `json:"seconds"`
-	// Before is how many of the confirmed lines an earlier run had stored, Repeated how
-	// many may be stored twice.
+	// Before counts the confirmed lines that an earlier run had stored. Repeated counts the lines
+	// that may be stored twice.
 	Before   uint64 `json:"stored_before,omitempty"`
 	Repeated uint64 `json:"maybe_stored_twice,omitempty"`
 }
@@ -107,8 +108,8 @@ func (r *published) print(w io.Writer) error {
 }
 
 func (o *publishOptions) run(ctx context.Context, t *terminal.Terminal, stream string, in io.Reader) error {
-	p := publishing{publishOptions: o, stream: stream}
-	watch := terminal.Watchdog{Terminal: t, Limit: o.access.Timeout, Poll: p.waits}
+	p := publishRun{publishOptions: o, stream: stream}
+	watch := terminal.Watchdog{Terminal: t, Limit: o.access.Timeout, Poll: p.waitingFor}
 	ctx, end := watch.Start(ctx)
 	defer end()
 	shown := terminal.ShowProgress(t, func() string {
@@ -118,7 +119,7 @@ func (o *publishOptions) run(ctx context.Context, t *terminal.Terminal, stream s
 	shown.End()
 	result := p.result()
 	if err != nil {
-		return p.broken(ctx, err, result)
+		return p.explainFailure(ctx, err, result)
 	}
 	if err := output.PrintOne(t.Out, o.format, result, result.print); err != nil {
 		return err
@@ -129,20 +130,20 @@ func (o *publishOptions) run(ctx context.Context, t *terminal.Terminal, stream s
 	return nil
 }
 
-// publishing is a run of the command.
-type publishing struct {
+// publishRun is the state of one run of the command.
+type publishRun struct {
 	*publishOptions
 	stream                   string
 	begin                    time.Time // written before pub
-	last                     uint64    // publishing id that the broker knew at first; written before pub
+	last                     uint64    // the broker's last publishing id at the start; written before pub
 	sent, confirmed, refused atomic.Uint64
 	refusedWith              atomic.Uint32
 	before                   atomic.Uint64                            // lines that an earlier run has stored
 	pub                      atomic.Pointer[client.ReliablePublisher] // nil until it is declared
 }
 
-// result is what came of the run so far.
-func (p *publishing) result() published {
+// result returns the counts so far.
+func (p *publishRun) result() published {
 	r := published{
 		Stream: p.stream, Messages: p.sent.Load(), Confirmed: p.confirmed.Load(), Refused: p.refused.Load(),
 		Seconds: p.took().Seconds(), Before: p.before.Load(),
@@ -153,38 +154,38 @@ func (p *publishing) result() published {
 	return r
 }
 
-// took is the time since there is a publisher.
-func (p *publishing) took() time.Duration {
+// took returns the time since the publisher was declared.
+func (p *publishRun) took() time.Duration {
 	if p.pub.Load() == nil {
 		return 0
 	}
 	return time.Since(p.begin)
 }
 
-// waits is what the run waits for.
-func (p *publishing) waits() (came uint64, what string) {
+// waitingFor is the watchdog's Poll.
+func (p *publishRun) waitingFor() (counter uint64, what string) {
 	pub := p.pub.Load()
 	if pub == nil {
 		return 0, fmt.Sprintf("a leader of %s (%s)", p.stream, p.access.Addr)
 	}
-	came = 1 + p.confirmed.Load() + p.refused.Load()
+	counter = 1 + p.confirmed.Load() + p.refused.Load()
 	if err := pub.Outage(); err != nil {
-		return came, fmt.Sprintf("a node that takes messages for %s: %v", p.stream, err)
+		return counter, fmt.Sprintf("a node that takes messages for %s: %v", p.stream, err)
 	}
 	if n := pub.Unconfirmed(); n > 0 {
 		what = fmt.Sprintf("%s to be confirmed: a majority of the replicas of %s must have them on disk", output.Plural(n, "message"), p.stream)
 	}
-	return came, what
+	return counter, what
 }
 
-// closingTime is how long a run that is over may take to say so.
+// closingTime is how long a cancelled run gets to return its own error.
 const closingTime = time.Second
 
-// untilDone is all, but for a read of standard input that nothing ends: the
-// process ends with that.
-func (p *publishing) untilDone(ctx context.Context, in io.Reader) error {
+// untilDone calls publishAll, and abandons it shortly after ctx ends. A read of standard input can't be
+// cancelled and may block until the process exits.
+func (p *publishRun) untilDone(ctx context.Context, in io.Reader) error {
 	done := make(chan error, 1)
-	go func() { done <- p.all(ctx, in) }()
+	go func() { done <- p.publishAll(ctx, in) }()
 	select {
 	case err := <-done:
 		return err
@@ -198,13 +199,13 @@ func (p *publishing) untilDone(ctx context.Context, in io.Reader) error {
 	}
 }
 
-// all sends everything and waits until it is confirmed or refused.
-func (p *publishing) all(ctx context.Context, in io.Reader) error {
+// publishAll sends everything and waits until it is confirmed or refused.
+func (p *publishRun) publishAll(ctx context.Context, in io.Reader) error {
 	cfg, err := p.access.Config("millrace publish")
 	if err != nil {
 		return err
 	}
-	// The vigil ends the run: it sees whether anything is confirmed, over all failures.
+	// The watchdog times out first. It tracks confirms across all reconnections.
 	how := client.Recovery{Patience: 2 * p.access.Timeout}
 	pub, err := client.NewReliablePublisher(ctx, cfg, how, client.PublisherConfig{
 		Stream: p.stream, Reference: p.name,
@@ -218,7 +219,7 @@ func (p *publishing) all(ctx context.Context, in io.Reader) error {
 		return err
 	}
 	defer pub.Close()
-	defer context.AfterFunc(ctx, pub.Close)() // sending may wait for room, which no context ends
+	defer context.AfterFunc(ctx, pub.Close)() // only Close unblocks a Send that waits for the window
 	p.begin, p.last = time.Now(), pub.Last()
 	p.pub.Store(pub)
 	if err := p.send(ctx, pub, in); err != nil {
@@ -227,14 +228,14 @@ func (p *publishing) all(ctx context.Context, in io.Reader) error {
 	return pub.Drain(ctx)
 }
 
-// send publishes line by line. It flushes when no further line is at hand, so that the lines
-// of a pipe don't wait for each other.
-func (p *publishing) send(ctx context.Context, pub *client.ReliablePublisher, in io.Reader) error {
+// send publishes line by line. It flushes whenever the input buffer is empty, so that lines from a
+// slow pipe are not delayed.
+func (p *publishRun) send(ctx context.Context, pub *client.ReliablePublisher, in io.Reader) error {
 	lines := bufio.NewReaderSize(in, 64<<10)
 	id := p.offset()
 	var message, text []byte
 	for {
-		if lines.Buffered() == 0 && ctx.Err() != nil { // asked for each line, it would cost a tenth of the time
+		if lines.Buffered() == 0 && ctx.Err() != nil { // checking ctx for every line would cost 10 %
 			return ctx.Err()
 		}
 		var err error
@@ -267,8 +268,8 @@ func (p *publishing) send(ctx context.Context, pub *client.ReliablePublisher, in
 	}
 }
 
-// offset is the publishing id before that of the first line.
-func (p *publishing) offset() uint64 {
+// offset returns the first line's publishing id minus one.
+func (p *publishRun) offset() uint64 {
 	if p.resume {
 		return 0
 	}
@@ -282,8 +283,7 @@ func (o *publishOptions) sendOne(pub *client.ReliablePublisher, id uint64, messa
 	return pub.Send(id, message)
 }
 
-// readLine appends the next line, without its end, to dst. The last line may
-// lack one.
+// readLine appends the next line to dst and strips the line ending, which the last line may lack.
 func readLine(in *bufio.Reader, dst []byte) ([]byte, error) {
 	for {
 		part, err := in.ReadSlice('\n')
@@ -305,10 +305,10 @@ func readLine(in *bufio.Reader, dst []byte) ([]byte, error) {
 	}
 }
 
-// broken is the problem of a run that did not reach its end.
-func (p *publishing) broken(ctx context.Context, err error, result published) error {
+// explainFailure explains why a run stopped early.
+func (p *publishRun) explainFailure(ctx context.Context, err error, result published) error {
 	var b, waited *exit.Problem
-	so := p.known(result)
+	so := p.confirmedLines(result)
 	switch {
 	case errors.As(context.Cause(ctx), &waited):
 		b = waited.Because(so).Suggest("millrace replica list "+screen.ShellWord(p.stream)+"    which replicas are there", "--timeout 5m    wait longer")
@@ -328,8 +328,8 @@ func (p *publishing) broken(ctx context.Context, err error, result published) er
 	return b
 }
 
-// known says which lines are stored for certain.
-func (p *publishing) known(result published) string {
+// confirmedLines says which lines are stored for certain.
+func (p *publishRun) confirmedLines(result published) string {
 	pub := p.pub.Load()
 	if pub == nil {
 		return "no line was sent"

@@ -6,12 +6,11 @@ import (
 	"time"
 )
 
-// A Cell is one value of a listing: as a person reads it, and as CSV has it for
-// programs, which is the number alone, in the unit that the column's name tells.
+// A Cell is one value of a listing. Text is for tables. CSV holds the bare number, in the unit that
+// the column's name gives.
 type Cell struct{ Text, CSV string }
 
-// TextCell is a cell that reads the same for both, but for "-" and "?": they show a
-// person that there is nothing, or that nobody knows, which CSV leaves empty.
+// TextCell has the same text in tables and CSV, except that None and Unknown are empty in CSV.
 func TextCell(text string) Cell {
 	if text == None || text == Unknown {
 		return Cell{text, ""}
@@ -24,12 +23,13 @@ const (
 	Unknown = "?"
 )
 
+// CountCell is a whole number, with thousands separators in tables.
 func CountCell(n uint64) Cell { return Cell{Count(n), strconv.FormatUint(n, 10)} }
 
 // SizeCell is a number of bytes.
 func SizeCell(n uint64) Cell { return Cell{Size(n), strconv.FormatUint(n, 10)} }
 
-// PercentCell is a share: a percentage, or the ratio alone.
+// PercentCell is a percentage in tables and a ratio in CSV.
 func PercentCell(part, whole uint64) Cell {
 	c := Cell{Text: Percent(part, whole)}
 	if whole > 0 {
@@ -38,10 +38,10 @@ func PercentCell(part, whole uint64) Cell {
 	return c
 }
 
-// DurationCell is a time in milliseconds, shown as text.
+// DurationCell is text in tables and milliseconds in CSV.
 func DurationCell(ms int64, text string) Cell { return Cell{text, strconv.FormatInt(ms, 10)} }
 
-// TimeCell is a moment in milliseconds; 0 is none.
+// TimeCell is a time in Unix milliseconds. It shows 0 as None.
 func TimeCell(ms int64) Cell {
 	if ms == 0 {
 		return TextCell(None)
@@ -49,8 +49,7 @@ func TimeCell(ms int64) Cell {
 	return Cell{moment(ms), time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z")}
 }
 
-// NumberCell is a figure with so many decimals and a unit, as people read it; 0 is
-// none.
+// NumberCell is a number that tables round and show with its unit. It shows 0 as None.
 func NumberCell(v float64, decimals int, unit string) Cell {
 	if v == 0 {
 		return TextCell(None)
@@ -58,12 +57,13 @@ func NumberCell(v float64, decimals int, unit string) Cell {
 	return Cell{fmt.Sprintf("%.*f%s", decimals, v, unit), Decimal(v)}
 }
 
-// RateCell is a figure of which people do not want the decimals.
+// RateCell is a number that tables show without decimals.
 func RateCell(v float64) Cell { return Cell{Count(uint64(v)), Decimal(v)} }
 
+// Decimal formats v at full precision, without an exponent.
 func Decimal(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
 
-// OptionalCell is a cell of a number, or that there is none.
+// OptionalCell returns of(*n), or None if n is nil.
 func OptionalCell(n *uint64, of func(uint64) Cell) Cell {
 	if n == nil {
 		return TextCell(None)

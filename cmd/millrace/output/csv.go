@@ -7,17 +7,15 @@ import (
 	"slices"
 )
 
-// Spreadsheets run a cell that begins like a formula, also one in quotes:
-// =HYPERLINK(…) sends what stands beside it away. Numbers begin with a sign as well,
-// and stay numbers.
+// Spreadsheets evaluate a cell that starts like a formula, even a quoted one. For example,
+// =HYPERLINK(…) can leak other cells. Signed numbers start the same way but must stay numbers.
 var (
 	formula = regexp.MustCompile("^[=+\\-@\t\r\n＝＋－＠]")
 	signed  = regexp.MustCompile(`^[+-]([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?$`)
 )
 
-// inert is a cell as a spreadsheet takes it for text: an apostrophe stands before what
-// would be a formula.
-func inert(cell string) string {
+// escapeFormula prefixes an apostrophe to a cell that a spreadsheet would evaluate.
+func escapeFormula(cell string) string {
 	if formula.MatchString(cell) && !signed.MatchString(cell) {
 		return "'" + cell
 	}
@@ -30,7 +28,7 @@ func writeCSV(w io.Writer, lines [][]string) error {
 	for _, line := range lines {
 		cells := slices.Clone(line)
 		for i := range cells {
-			cells[i] = inert(cells[i])
+			cells[i] = escapeFormula(cells[i])
 		}
 		if err := out.Write(cells); err != nil {
 			return err

@@ -1,2 +1,5 @@
 // Package output answers: how is a result printed as a table, JSON, YAML or CSV?
+//
+// Use Listing for rows and PrintOne for a single value. Text from clients stays text: tables quote
+// control characters, and CSV escapes formulas.
 package output

@@ -9,9 +9,10 @@ import (
 	"github.com/dustin/go-humanize"
 )
 
+// Count formats n with thousands separators.
 func Count(n uint64) string { return humanize.BigComma(new(big.Int).SetUint64(n)) }
 
-// Plural is a number of things as a person says it: 1 segment, 2 segments.
+// Plural formats a count with its noun: 1 segment, 2 segments.
 func Plural[N int | uint64](n N, thing string) string {
 	if n == 1 {
 		return "1 " + thing
@@ -19,9 +20,10 @@ func Plural[N int | uint64](n N, thing string) string {
 	return Count(uint64(n)) + " " + thing + "s"
 }
 
+// Size formats bytes in decimal units: 20 GB.
 func Size(n uint64) string { return humanize.Bytes(n) }
 
-// Percent is a share; of nothing there is none.
+// Percent formats part/whole as a percentage, or "-" if whole is 0.
 func Percent(part, whole uint64) string {
 	if whole == 0 {
 		return "-"
@@ -29,7 +31,7 @@ func Percent(part, whole uint64) string {
 	return fmt.Sprintf("%.2f %%", 100*float64(part)/float64(whole))
 }
 
-// Period shows how long something took, or takes, at a glance: 37d, 4h12m, 31s.
+// Period formats a duration roughly: 37d, 4h12m, 31s.
 func Period(d time.Duration) string {
 	switch {
 	case d >= 48*time.Hour:
@@ -42,6 +44,7 @@ func Period(d time.Duration) string {
 	return d.Round(time.Millisecond).String()
 }
 
+// Milliseconds formats a duration exactly: 1.5s.
 func Milliseconds(ms int64) string {
 	return (time.Duration(ms) * time.Millisecond).String()
 }
@@ -54,6 +57,7 @@ func moment(ms int64) string {
 	return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04:05.000")
 }
 
+// Rate formats n per second.
 func Rate(n uint64, elapsed time.Duration) string {
 	return fmt.Sprintf("%s/s", humanize.Comma(int64(float64(n)/max(elapsed.Seconds(), 1e-9))))
 }

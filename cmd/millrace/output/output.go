@@ -16,27 +16,27 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/screen"
 )
 
-// The forms of -o. JSON is a stable contract with golden tests, and CSV has its
-// numbers; the table is for people and may change. What clients may do with the text
-// in all of them is in screen.go and csv.go.
+// Formats are the values of -o. JSON is a stable contract with golden tests, and CSV has the same
+// numbers. Tables are for people and may change.
 var Formats = []string{"table", "wide", "json", "ndjson", "yaml", "csv", "name"}
 
-// A Listing is a command's answer: values as JSON sees them, and the cells
-// that a person sees. The first column is the name.
+// A Listing is a result with rows. Each row has a value for JSON and YAML, and cells for tables and
+// CSV. -o name prints the first column.
 type Listing struct {
 	Columns []Column
 	rows    [][]Cell
 	values  []any
 }
 
+// Column describes one column of a Listing.
 type Column struct {
 	title string
-	right bool // numbers stand on the right
-	wide  bool // left out of a table unless it is to be wide
+	right bool // right-aligned
+	wide  bool // only in wide tables and CSV
 	csv   string
 }
 
-// Left and right declare columns in short form.
+// Left and Right declare a column with that alignment.
 func Left(title string) Column  { return Column{title: title} }
 func Right(title string) Column { return Column{title: title, right: true} }
 
@@ -46,14 +46,13 @@ func Wide(c Column) Column {
 	return c
 }
 
-// Named declares what the column is called in CSV, where that is not its title:
-// with a number's unit, as JSON has it.
+// Named sets the column's CSV header. Like a JSON field, the name should end in its unit.
 func (c Column) Named(csv string) Column {
 	c.csv = csv
 	return c
 }
 
-// name is the column's in CSV.
+// name returns the column's CSV header.
 func (c Column) name() string {
 	if c.csv != "" {
 		return c.csv
@@ -61,7 +60,7 @@ func (c Column) name() string {
 	return strings.ReplaceAll(strings.ToLower(c.title), " ", "_")
 }
 
-// Add appends a row. A string is a word.
+// Add appends a row. Each cell is a Cell or a string.
 func (l *Listing) Add(value any, cells ...any) {
 	var row []Cell
 	for _, c := range cells {
@@ -73,7 +72,7 @@ func (l *Listing) Add(value any, cells ...any) {
 	l.values, l.rows = append(l.values, value), append(l.rows, row)
 }
 
-// Print writes l in the form that was asked for.
+// Print writes l in one of Formats.
 func (l *Listing) Print(w io.Writer, format string) error {
 	switch format {
 	case "json":
@@ -120,7 +119,7 @@ func (l *Listing) printCSV(w io.Writer) error {
 func (l *Listing) printTable(w io.Writer, wide bool) error {
 	t := table.NewWriter()
 	style := table.StyleDefault
-	style.Format.Header = text.FormatDefault // titles are upper case where they should be
+	style.Format.Header = text.FormatDefault // keep the case of the titles
 	style.Options = table.OptionsNoBordersAndSeparators
 	style.Box.PaddingLeft, style.Box.PaddingRight = "", "  "
 	t.SetStyle(style)
@@ -154,8 +153,7 @@ func (l *Listing) printTable(w io.Writer, wide bool) error {
 	return nil
 }
 
-// PrintOne writes a single value: in a form for machines where one is asked for,
-// else by show.
+// PrintOne writes a single value as JSON, YAML or CSV. For the other formats it calls show.
 func PrintOne(w io.Writer, format string, value any, show func(io.Writer) error) error {
 	switch format {
 	case "json":
@@ -170,7 +168,7 @@ func PrintOne(w io.Writer, format string, value any, show func(io.Writer) error)
 	return show(w)
 }
 
-// printYAML writes what JSON would, keys in the same order.
+// printYAML writes value with the same keys and key order as its JSON.
 func printYAML(w io.Writer, value any) error {
 	document, err := asYAML(value)
 	if err != nil {
@@ -184,8 +182,7 @@ func printYAML(w io.Writer, value any) error {
 	return enc.Close()
 }
 
-// asYAML takes value through JSON, which is YAML, so that the fields' names and
-// order are JSON's.
+// asYAML encodes value as JSON and parses that as YAML, which keeps the field names and order.
 func asYAML(value any) (*yaml.Node, error) {
 	text, err := json.Marshal(value)
 	if err != nil {
@@ -209,8 +206,7 @@ func plain(n *yaml.Node) {
 	}
 }
 
-// printFields writes a single value as CSV: a line for each field, those within
-// others joined by dots.
+// printFields writes a single value as CSV, one line per field. Nested fields get dotted names.
 func printFields(w io.Writer, value any) error {
 	document, err := asYAML(value)
 	if err != nil {
@@ -240,6 +236,7 @@ func printFields(w io.Writer, value any) error {
 	return writeCSV(w, lines)
 }
 
+// PrintJSON writes value as indented JSON.
 func PrintJSON(w io.Writer, value any) error {
 	enc := json.NewEncoder(w)
 	enc.SetIndent("", "  ")
@@ -254,6 +251,7 @@ func nonNil(values []any) []any {
 	return values
 }
 
+// CheckFormat returns a usage error unless format is one of Formats.
 func CheckFormat(format string) error {
 	if slices.Contains(Formats, format) {
 		return nil

@@ -23,12 +23,12 @@ func TestScreen_json(t *testing.T) {
 
 func TestInert(t *testing.T) {
 	for _, text := range []string{"", "a", "a=1", "-1", "+1.5", "-.5", "-1e-7", "1-2", "'=1", "2026-12-21"} {
-		if got := inert(text); got != text {
+		if got := escapeFormula(text); got != text {
 			t.Errorf("%q is %q, want it as it is", text, got)
 		}
 	}
 	for _, text := range []string{"=1+1", "+cmd|' /C calc'!A0", "-1+2", "@SUM(1)", "\t=1", "\r=1", "\n=1", "-", "--1", "＝1", "-0x1", "+Inf"} {
-		if got := inert(text); got != "'"+text {
+		if got := escapeFormula(text); got != "'"+text {
 			t.Errorf("%q is %q, which a spreadsheet may run", text, got)
 		}
 	}

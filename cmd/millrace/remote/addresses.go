@@ -10,15 +10,14 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/exit"
 )
 
-// Ports of nodes that are set up as by default.
+// The default ports of a node.
 const (
 	streamPort    = "5552"
 	streamPortTLS = "5551"
 	httpPort      = "7080"
 )
 
-// addressList splits what --stream or --addr says: one address or several, with
-// commas between them.
+// addressList splits the comma-separated value of --stream or --addr and drops duplicates.
 func addressList(text string) []string {
 	var list []string
 	for item := range strings.SplitSeq(text, ",") {
@@ -29,8 +28,8 @@ func addressList(text string) []string {
 	return list
 }
 
-// withPort makes host:port of an address that may lack the port: a name, an IPv4
-// address, or an IPv6 address with or without brackets.
+// withPort adds port to an address that has none. The host may be a name, an IPv4 address, or an
+// IPv6 address with or without brackets.
 func withPort(address, port string) (string, error) {
 	bare := strings.TrimSuffix(strings.TrimPrefix(address, "["), "]")
 	if _, err := netip.ParseAddr(bare); err == nil {
@@ -49,7 +48,7 @@ func withPort(address, port string) (string, error) {
 	return net.JoinHostPort(host, own), nil
 }
 
-// streamAddresses reads --stream; port is that of addresses without one.
+// streamAddresses parses --stream, with port as the default port.
 func streamAddresses(text, port string) ([]string, error) {
 	var list []string
 	for _, item := range addressList(text) {
@@ -62,10 +61,9 @@ func streamAddresses(text, port string) ([]string, error) {
 	return list, nil
 }
 
-// httpAddresses reads --addr and returns URLs to put a path behind, in the order in
-// which to ask them. secure says what an address without http:// or https:// means.
-// Behind one without a port may be a node at its default port or, as with any URL,
-// a proxy at that of http or https.
+// httpAddresses parses --addr and returns base URLs in the order to try them. secure makes https
+// the default scheme. An address without a port gives two URLs: first a node's default port, then
+// the scheme's port, where a proxy may listen.
 func httpAddresses(text string, secure bool) ([]string, error) {
 	var list []string
 	for _, item := range addressList(text) {
@@ -74,7 +72,7 @@ func httpAddresses(text string, secure bool) ([]string, error) {
 			scheme, rest = map[bool]string{false: "http", true: "https"}[secure], item
 		}
 		at, path, _ := strings.Cut(rest, "/")
-		at = at[strings.LastIndex(at, "@")+1:] // the login is given elsewhere
+		at = at[strings.LastIndex(at, "@")+1:] // credentials come from other flags
 		host, err := withPort(at, httpPort)
 		var base *url.URL
 		if err == nil {

@@ -22,17 +22,18 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
-// API is a node's HTTP API as the commands use it.
+// API is the commands' client for a node's HTTP API.
 type API struct {
 	Terminal *terminal.Terminal
 	Login    credentials
-	Trust    trust
+	Trust    tlsFlags
 	client   *http.Client
 	Addr     string
 	Timeout  time.Duration
 	candidates
 }
 
+// AddFlags declares the flags for address, login, TLS and timeout.
 func (a *API) AddFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
 	a.Terminal = t
 	a.Login.addFlags(flags, t)
@@ -41,19 +42,19 @@ func (a *API) AddFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
 	flags.DurationVar(&a.Timeout, "timeout", 10*time.Second, "how long to wait for an answer")
 }
 
-// LogTimeout bounds the wait for an answer that takes whole logs to be read.
+// LogTimeout is the timeout for calls that make the node read whole logs.
 const LogTimeout = 10 * time.Minute
 
-// DefaultTimeout gives a command another patience than the usual.
+// DefaultTimeout changes the default of a command's --timeout.
 func (a *API) DefaultTimeout(cmd *cobra.Command, timeout time.Duration) {
 	flag := cmd.Flags().Lookup("timeout")
 	flag.DefValue, a.Timeout = strings.TrimSuffix(timeout.String(), "0s"), timeout
 }
 
-// Call sends body (nil: none) and decodes the answer into into (nil: none). Names in
-// address are escaped parts of its path; the node gets them in the query, where
-// none of them can change what the call means. A node of an older version looks
-// for them in the path alone.
+// Call sends body and decodes the response into into. Either may be nil.
+//
+// The caller puts names into address as escaped path segments. Call moves them to the query, where
+// a name such as ".." can't change the route. It falls back to the path for older nodes.
 func (a *API) Call(ctx context.Context, method, address string, body, into any) error {
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
@@ -68,16 +69,16 @@ func (a *API) Call(ctx context.Context, method, address string, body, into any) 
 	return a.ask(ctx, method, address, body, into)
 }
 
-// errNoSuchCall is that the node has no call of that method and path.
+// errNoSuchCall means that the node has no route for the method and path.
 var errNoSuchCall = errors.New("no such call")
 
-// ErrStreamDiffers is that the stream to be created is there with other arguments.
+// ErrStreamDiffers means that the stream already exists with different arguments.
 var ErrStreamDiffers = errors.New("stream differs")
 
-// ErrNotReady is that the node has not started yet.
+// ErrNotReady means that the node is still starting.
 var ErrNotReady = errors.New("not ready")
 
-// ask is call with the address as it is.
+// ask is Call without rewriting the address.
 func (a *API) ask(ctx context.Context, method, path string, body, into any) error {
 	if err := a.connect(); err != nil {
 		return err
@@ -122,7 +123,7 @@ func (a *API) request(ctx context.Context, method, path string, body any) (*http
 		if err != nil {
 			return nil, err
 		}
-		// This escape stands for bytes that are not UTF-8, and for nothing else.
+		// json.Marshal writes this escape only for invalid UTF-8.
 		if bytes.Contains(bytes.ReplaceAll(text, []byte(`\\`), nil), []byte(`\ufffd`)) {
 			return nil, exit.Usage("a name or value is not UTF-8")
 		}
@@ -154,13 +155,13 @@ func (a *API) unreachable(err error) error {
 	}
 	p := exit.Fail(exit.Unreachable, "no answer from %s: %w", a.Addr, err)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return p.Because(silence).Suggest("--addr http://HOST:7080      ask another one", "--timeout 1m                 wait longer")
+		return p.Because(timeoutReason).Suggest("--addr http://HOST:7080      ask another one", "--timeout 1m                 wait longer")
 	}
 	return p.Suggest("millrace dev                 start a node here", "--addr http://HOST:7080      ask another one")
 }
 
-// silence is why nobody answers where nobody refuses the connection either.
-const silence = "the node or its machine hangs, or too few nodes of its cluster are there: its log tells"
+// timeoutReason explains a request that timed out instead of being refused.
+const timeoutReason = "the node or its machine hangs, or too few nodes of its cluster are there: its log tells"
 
 // exitCodes maps the API's statuses; others are plain failures.
 var exitCodes = map[int]int{
@@ -175,7 +176,7 @@ var exitCodes = map[int]int{
 	http.StatusGatewayTimeout:     exit.Unreachable,
 }
 
-// refusal turns an answer that is no success into a problem.
+// refusal turns an error response into an exit.Problem.
 func refusal(res *http.Response) error {
 	if p := redirected(res); p != nil {
 		return p
@@ -212,7 +213,7 @@ func StreamPath(vhost, name string) string {
 	return fmt.Sprintf("/api/v1/streams/%s/%s", url.PathEscape(vhost), url.PathEscape(name))
 }
 
-// restoreNames puts the bytes of names back that JSON could not hold.
+// restoreNames decodes the names that the node sent in base64 because they are not UTF-8.
 func restoreNames(answer any) {
 	switch a := answer.(type) {
 	case *[]admin.Reference:

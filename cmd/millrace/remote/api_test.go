@@ -21,8 +21,8 @@ func TestCall_silence(t *testing.T) {
 	defer l.Close()
 	a := API{Terminal: &terminal.Terminal{Getenv: func(string) string { return "" }}, Addr: "http://" + l.Addr().String(), Timeout: 100 * time.Millisecond}
 	p := exit.Explain(a.Call(context.Background(), "GET", "/api/v1/streams", nil, nil))
-	if p.Code != exit.Unreachable || p.Why != silence {
-		t.Errorf("a silent port gives code %d because %q, want %d because %q", p.Code, p.Why, exit.Unreachable, silence)
+	if p.Code != exit.Unreachable || p.Why != timeoutReason {
+		t.Errorf("a silent port gives code %d because %q, want %d because %q", p.Code, p.Why, exit.Unreachable, timeoutReason)
 	}
 	if try := strings.Join(p.Try, "\n"); strings.Contains(try, "millrace dev") || !strings.Contains(try, "--timeout") {
 		t.Errorf("a silent port suggests %q", try)

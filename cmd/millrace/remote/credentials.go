@@ -12,11 +12,11 @@ import (
 	"github.com/millrace/millrace/usertext"
 )
 
-// credentials are who asks. The password never is a flag's value, where other
-// users of the machine would see it.
+// credentials are the login flags. No flag takes the password itself, because other users of the
+// machine can see a command line.
 type credentials struct {
 	User, passwordFile string
-	doubted            bool // doubtPassword has spoken
+	warned             bool // warnOfStraySpace has printed its note
 }
 
 func (c *credentials) addFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
@@ -33,36 +33,35 @@ func (c *credentials) Password(t *terminal.Terminal) (string, error) {
 	if err != nil {
 		return "", exit.Fail(exit.BadUsage, "read the password: %w", err)
 	}
-	c.doubtPassword(t, password)
+	c.warnOfStraySpace(t, password)
 	return password, nil
 }
 
-// ReadPassword reads a file that holds a password, which ends before the last line
-// ends.
+// ReadPassword reads a password file and strips trailing newlines.
 func ReadPassword(path string) (string, error) {
 	text, err := usertext.Read(path, usertext.SecretBytesMax)
 	return strings.TrimRight(string(text), "\n"), err
 }
 
-// ragged tells whether a password has blanks around it or more than one line. Such
-// are rarely meant: echo on Windows, for one, writes a blank before the line's end.
-func ragged(password string) bool {
+// hasStraySpace reports whether a password has surrounding white space or several lines. That is usually a
+// mistake: for example, echo on Windows adds a trailing space.
+func hasStraySpace(password string) bool {
 	return strings.TrimSpace(password) != password || strings.Contains(password, "\n")
 }
 
-// doubtPassword tells once that the file's password looks odd. It counts as it is,
-// since a user may have such a one.
-func (c *credentials) doubtPassword(t *terminal.Terminal, password string) {
-	if ragged(password) && !c.doubted {
-		c.doubted = true
+// warnOfStraySpace warns once about such white space. The password is used unchanged, because it may
+// be correct.
+func (c *credentials) warnOfStraySpace(t *terminal.Terminal, password string) {
+	if hasStraySpace(password) && !c.warned {
+		c.warned = true
 		fmt.Fprintf(t.Err, "note: the password in %s has a blank before or after it, or a second line, which counts\n", c.passwordFile)
 	}
 }
 
-// CheckNewPassword refuses such a password from a file or a pipe: other programs
-// would log in with something else.
+// CheckNewPassword rejects a new password from a file or pipe if it has such white space. Clients
+// would probably log in without it, and fail.
 func CheckNewPassword(password string) error {
-	if !ragged(password) {
+	if !hasStraySpace(password) {
 		return nil
 	}
 	return exit.Usage("the new password has a blank before or after it, or a second line").

@@ -17,17 +17,16 @@ import (
 
 // candidates are the nodes that a command may ask.
 type candidates struct {
-	nodes  []string // as httpAddresses returns them; nil: not read yet
-	picked bool     // api.addr is the one that is asked
+	nodes  []string // from httpAddresses; nil until --addr is parsed
+	picked bool     // API.Addr is now the chosen node
 }
 
-// probeWithin is how long one of several nodes has to say that it is ready: many
-// times what that takes, and short for a person whose first node has vanished.
-const probeWithin = 2 * time.Second
+// probeTimeout is the timeout of a readiness probe. It is ample for a healthy node, yet keeps the
+// wait short when the first node is down.
+const probeTimeout = 2 * time.Second
 
-// pick settles which of the nodes in a.addr is asked, before anything is sent that
-// may change something: the first that is ready, else the first that answers at
-// all. A single node is asked without a probe.
+// pick chooses a node from a.Addr before any request is sent. It takes the first node that is
+// ready, or else the first that answers. It does not probe if there is only one.
 func (a *API) pick(ctx context.Context) (err error) {
 	if a.nodes == nil {
 		if a.nodes, err = httpAddresses(a.Addr, a.Trust.given()); err != nil {
@@ -68,7 +67,7 @@ func (a *API) pick(ctx context.Context) (err error) {
 
 // probe asks a node whether it serves clients.
 func (a *API) probe(ctx context.Context, node string) (ready bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, probeWithin)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, node+"/readyz", nil)
 	if err != nil {
@@ -77,7 +76,7 @@ func (a *API) probe(ctx context.Context, node string) (ready bool, err error) {
 	res, err := a.client.Do(req)
 	var request *url.Error
 	if errors.As(err, &request) {
-		err = request.Err // people did not type the rest
+		err = request.Err // drop the URL, which the user did not type
 	}
 	if err != nil {
 		return false, err
@@ -86,16 +85,15 @@ func (a *API) probe(ctx context.Context, node string) (ready bool, err error) {
 	return res.StatusCode == http.StatusOK, nil
 }
 
-// send sends a request to the picked node. If that one has gone since, another node
-// gets the request, but only where it can't have been carried out already: it
-// changes nothing, or it has not left.
+// send sends a request to the chosen node. If that node does not answer, send tries another one,
+// but only when that is safe: the request is a GET, or it was never written.
 func (a *API) send(ctx context.Context, method, path string, body any) (*http.Response, error) {
 	for tried := 1; ; tried++ {
 		if err := a.pick(ctx); err != nil {
 			return nil, err
 		}
-		var left atomic.Bool
-		traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { left.Store(true) }})
+		var written atomic.Bool
+		traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { written.Store(true) }})
 		req, err := a.request(traced, method, path, body)
 		if err != nil {
 			return nil, err
@@ -105,8 +103,8 @@ func (a *API) send(ctx context.Context, method, path string, body any) (*http.Re
 			return res, nil
 		}
 		failure := exit.Explain(a.unreachable(err))
-		if left.Load() && method != http.MethodGet {
-			failure = doubtful(failure)
+		if written.Load() && method != http.MethodGet {
+			failure = outcomeUnknown(failure)
 			tried = len(a.nodes)
 		}
 		if a.passOver(); tried >= len(a.nodes) || ctx.Err() != nil {
@@ -115,15 +113,15 @@ func (a *API) send(ctx context.Context, method, path string, body any) (*http.Re
 	}
 }
 
-// passOver has the next call pick anew, and ask the present node last.
+// passOver makes the next call choose again, with the current node last.
 func (a *API) passOver() {
 	others := slices.DeleteFunc(slices.Clone(a.nodes), func(node string) bool { return node == a.Addr })
 	a.nodes, a.picked = append(others, a.Addr), false
 }
 
-// doubtful says of a change without an answer what is known. To repeat it at another
-// node could do it twice.
-func doubtful(p *exit.Problem) *exit.Problem {
+// outcomeUnknown explains that an unanswered change may have been applied. It drops the advice to try
+// another node, which could apply the change twice.
+func outcomeUnknown(p *exit.Problem) *exit.Problem {
 	p.Try = nil
 	return p.Because("the node has got the request, and may have carried it out").
 		Suggest("look whether it was done before you repeat it")

@@ -7,24 +7,22 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/exit"
 )
 
-// redirectsMax bounds how often a request is sent on: from http to https, and
-// perhaps past one more proxy.
+// redirectsMax allows for a redirect from http to https and for a further proxy.
 const redirectsMax = 3
 
-// checkRedirect lets the client follow a redirect only if nothing can go wrong:
-// the request changes nothing, and the new address has the same path and query.
-// A proxy that leads from http to https does that. Any other redirect leads to
-// something that the command did not name.
+// checkRedirect follows a redirect only for a read-only request that keeps its path and query, as
+// when a proxy redirects from http to https. Any other redirect could make the command act on
+// something that the user did not name.
 func checkRedirect(next *http.Request, via []*http.Request) error {
 	first := via[0]
-	looks := first.Method == http.MethodGet || first.Method == http.MethodHead
-	if looks && len(via) <= redirectsMax && next.URL.RequestURI() == first.URL.RequestURI() {
+	readOnly := first.Method == http.MethodGet || first.Method == http.MethodHead
+	if readOnly && len(via) <= redirectsMax && next.URL.RequestURI() == first.URL.RequestURI() {
 		return nil
 	}
 	return http.ErrUseLastResponse
 }
 
-// redirected says where an answer would have led, or is nil if that is no redirect.
+// redirected reports a redirect that was not followed. It returns nil for other responses.
 func redirected(res *http.Response) *exit.Problem {
 	to, err := res.Location()
 	if err != nil || res.StatusCode < 300 || res.StatusCode >= 400 {

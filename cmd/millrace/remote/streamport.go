@@ -18,22 +18,22 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// StreamPort is how a command reaches a broker by the stream protocol: ours
-// or any other that speaks it.
+// StreamPort holds the flags for connecting to any broker that speaks the stream protocol.
 type StreamPort struct {
 	t           *terminal.Terminal
-	who         credentials
-	trust       trust
+	login       credentials
+	tlsFlags    tlsFlags
 	tls         bool
 	Addr, VHost string
 	Timeout     time.Duration
 	flags       *pflag.FlagSet
 }
 
+// AddFlags declares the flags for address, login, TLS, virtual host and timeout.
 func (a *StreamPort) AddFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
 	a.t = t
-	a.who.addFlags(flags, t)
-	a.trust.addFlags(flags, t)
+	a.login.addFlags(flags, t)
+	a.tlsFlags.addFlags(flags, t)
 	flags.StringVar(&a.Addr, "stream", t.Getenv("MILLRACE_STREAM"), "HOST[:PORT] of a node, or several with commas: the first that answers is taken (MILLRACE_STREAM; default localhost; port 5552, over TLS 5551)")
 	flags.BoolVar(&a.tls, "tls", t.Getenv("MILLRACE_TLS") != "", "connect over TLS; --ca, --cert and --insecure mean it too (MILLRACE_TLS=1)")
 	a.flags = flags
@@ -41,25 +41,24 @@ func (a *StreamPort) AddFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
 	flags.DurationVar(&a.Timeout, "timeout", 10*time.Second, "how long to wait for an answer")
 }
 
-// goOnWithin is how long a command that goes on after failures waits for a node: a node
-// that restarts, or the second one of a cluster, often is back within it.
-const goOnWithin = 30 * time.Second
+// reconnectTimeout is how long a reconnecting command waits for a node. It usually covers a restart.
+const reconnectTimeout = 30 * time.Second
 
-// GoOn gives a command that goes on after failures its patience.
-func (a *StreamPort) GoOn(cmd *cobra.Command) {
+// UseReconnectTimeout sets the default and help text of --timeout for a command that reconnects.
+func (a *StreamPort) UseReconnectTimeout(cmd *cobra.Command) {
 	flag := cmd.Flags().Lookup("timeout")
 	flag.Usage = "how long to wait for an answer or a confirm, and after a failure for a node"
-	flag.DefValue, a.Timeout = goOnWithin.String(), goOnWithin
+	flag.DefValue, a.Timeout = reconnectTimeout.String(), reconnectTimeout
 }
 
-// Config is what to dial with; name is shown by the broker's tools.
+// Config returns the client's settings. The broker lists the connection under name.
 func (a *StreamPort) Config(name string) (client.Config, error) {
-	password, err := a.who.Password(a.t)
+	password, err := a.login.Password(a.t)
 	if err != nil {
 		return client.Config{}, err
 	}
-	cfg := client.Config{User: a.who.User, Password: password, VirtualHost: a.VHost, Name: name, Timeout: a.Timeout}
-	secure := a.tls || a.trust.given()
+	cfg := client.Config{User: a.login.User, Password: password, VirtualHost: a.VHost, Name: name, Timeout: a.Timeout}
+	secure := a.tls || a.tlsFlags.given()
 	port := streamPort
 	if secure {
 		port = streamPortTLS
@@ -71,9 +70,9 @@ func (a *StreamPort) Config(name string) (client.Config, error) {
 	if !secure {
 		return cfg, nil
 	}
-	cfg.TLS, err = a.trust.Settings()
+	cfg.TLS, err = a.tlsFlags.Settings()
 	// With a certificate and no user name, the user is the one that the certificate names.
-	cfg.External = a.trust.cert != "" && !a.flags.Changed("user") && a.t.Getenv("MILLRACE_USER") == ""
+	cfg.External = a.tlsFlags.cert != "" && !a.flags.Changed("user") && a.t.Getenv("MILLRACE_USER") == ""
 	return cfg, err
 }
 
@@ -89,11 +88,11 @@ var codeExits = map[wire.ResponseCode]int{
 	wire.CodePreconditionFailed:       exit.Conflict,
 }
 
-// StreamProblem says what to do about an error of the stream protocol.
+// StreamProblem adds an exit code and advice to an error from package client.
 func StreamProblem(err error, addr, stream string) error {
 	var p *exit.Problem
 	if errors.As(err, &p) {
-		return err // it is said already
+		return err // already explained
 	}
 	var closed *client.ClosedError
 	code := client.Code(err)
@@ -118,7 +117,7 @@ func StreamProblem(err error, addr, stream string) error {
 	case code != 0 || errors.Is(err, client.ErrTooLarge), errors.Is(err, client.ErrName):
 		return exit.Fail(exit.Failed, "%w", err)
 	case errors.Is(err, client.ErrNoBroker):
-		return exit.Fail(exit.Unreachable, "%w", err).Because(silence).Suggest("--stream HOST,HOST      name more nodes", "--timeout 5m            wait longer")
+		return exit.Fail(exit.Unreachable, "%w", err).Because(timeoutReason).Suggest("--stream HOST,HOST      name more nodes", "--timeout 5m            wait longer")
 	case errors.Is(err, context.Canceled):
 		return err
 	}
@@ -126,8 +125,8 @@ func StreamProblem(err error, addr, stream string) error {
 		return p
 	}
 	p = exit.Fail(exit.Unreachable, "no answer from %s: %w", addr, err)
-	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, net.ErrClosed) { // a dial out of time closes its socket
-		return p.Because(silence).Suggest("--stream HOST:5552      ask another one", "--timeout 1m            wait longer")
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, net.ErrClosed) { // a dial that times out closes its socket
+		return p.Because(timeoutReason).Suggest("--stream HOST:5552      ask another one", "--timeout 1m            wait longer")
 	}
 	return p.Suggest("millrace dev            start a node here", "--stream HOST:5552      ask another one")
 }

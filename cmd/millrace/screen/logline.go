@@ -5,8 +5,8 @@ import (
 	"io"
 )
 
-// LogLines keeps each entry of a log on one line. hclog begins a new line for a value
-// that has several, so that a client could write lines into the log by a name:
+// LogLines keeps each log entry on one line. hclog prints a multi-line value on several lines, so a
+// client could otherwise forge entries with a name:
 //
 //	… [INFO]  millrace: stream created:
 //	  stream=
@@ -16,8 +16,8 @@ import (
 type LogLines struct{ To io.Writer }
 
 var (
-	keyAhead   = []byte("  ")
-	valueAhead = []byte("  | ")
+	keyPrefix   = []byte("  ")
+	valuePrefix = []byte("  | ")
 )
 
 // Write takes one entry, as hclog writes it.
@@ -28,18 +28,18 @@ func (l LogLines) Write(entry []byte) (int, error) {
 	return len(entry), nil
 }
 
-// oneLine returns an entry with its values of several lines in quotes.
+// oneLine joins the lines of an entry and quotes its multi-line values.
 func oneLine(entry []byte) []byte {
 	lines := bytes.Split(bytes.TrimSuffix(entry, []byte("\n")), []byte("\n"))
 	if len(lines) == 1 {
 		return entry
 	}
 	out := bytes.Clone(lines[0])
-	quoted, values := false, 0 // in a value, and how many lines of it there were
+	quoted, values := false, 0 // whether we are inside a value, and its lines so far
 	for i, line := range lines[1:] {
-		value, isValue := bytes.CutPrefix(line, valueAhead)
-		key, isKey := bytes.CutPrefix(line, keyAhead)
-		begins := i+2 < len(lines) && bytes.HasPrefix(lines[i+2], valueAhead)
+		value, isValue := bytes.CutPrefix(line, valuePrefix)
+		key, isKey := bytes.CutPrefix(line, keyPrefix)
+		begins := i+2 < len(lines) && bytes.HasPrefix(lines[i+2], valuePrefix)
 		switch {
 		case quoted && isValue:
 			if values++; values > 1 {

@@ -7,11 +7,9 @@ import (
 	"unicode/utf8"
 )
 
-// Names are users' own text, and clients may choose any bytes for a reference. Where a
-// terminal can't show a name, tables and messages have it as the shell writes it,
-// $'\377', so that it can be pasted as an argument. Programs get the bytes as they are.
-
-// shown is a name as a person reads it. No two names are shown alike.
+// Quote returns a name for display. Clients may put any bytes in a name. If a terminal can't show
+// them, Quote uses the shell's $'\377' notation, which users can paste as an argument. Different
+// names never give the same result.
 func Quote(name string) string {
 	if utf8.ValidString(name) && !strings.ContainsFunc(name, isControl) && !strings.HasPrefix(name, "$'") {
 		return name
@@ -34,7 +32,7 @@ func Quote(name string) string {
 	return "$'" + quoted.String() + "'"
 }
 
-// ShellWord is a name as the shell takes it for one word.
+// ShellWord quotes a name, if needed, so that a shell reads it as one argument.
 func ShellWord(name string) string {
 	if quoted := Quote(name); quoted != name {
 		return quoted

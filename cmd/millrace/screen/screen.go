@@ -10,23 +10,16 @@ import (
 	"unicode/utf8"
 )
 
-// Clients choose the names of connections, publishers, readers and streams, and what
-// messages hold. A terminal obeys some characters instead of showing them: they clear
-// it, change its title, or write over what stands there. So nothing reaches a
-// terminal as a command that isn't ours.
-
-// obeyed tells whether a terminal obeys the character, or its order of right-to-left
-// text does, instead of showing it.
+// isControl reports whether r controls the terminal or the text direction instead of being shown.
 func isControl(r rune) bool {
 	return unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r) || r == '\u2028' || r == '\u2029'
 }
 
-// short are the escapes that are shorter than their number.
+// short holds the characters that have a two-character escape.
 var short = map[rune]string{'\n': `\n`, '\r': `\r`, '\t': `\t`}
 
-// Escape appends text to into, with an escape for each character that is obeyed, but
-// for those to keep, and for each byte that is not UTF-8. JSON has the same escapes, so that
-// it stays JSON.
+// Escape appends text to into. It escapes invalid UTF-8 and all control characters except those in
+// keep. It uses JSON's escapes for the latter, so valid JSON stays valid.
 func Escape(into, text []byte, keep ...rune) []byte {
 	for len(text) > 0 {
 		r, n := utf8.DecodeRune(text)
@@ -45,18 +38,17 @@ func Escape(into, text []byte, keep ...rune) []byte {
 	return into
 }
 
-// A Writer writes to people. It escapes all that a terminal would obey, but for the ends
-// of lines and tabs. One value may be used by several goroutines.
+// A Writer escapes all control characters except newline and tab. It is safe for concurrent use.
 type Writer struct {
-	To   io.Writer
-	mu   sync.Mutex
-	half []byte // of a character whose other half is in the next Write
+	To      io.Writer
+	mu      sync.Mutex
+	partial []byte // an incomplete character that the next Write completes
 }
 
 func (s *Writer) Write(text []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := append(s.half, text...)
+	all := append(s.partial, text...)
 	whole := len(all)
 	for i := 1; i < utf8.UTFMax && i <= len(all); i++ {
 		if last := all[len(all)-i:]; utf8.RuneStart(last[0]) {
@@ -67,18 +59,17 @@ func (s *Writer) Write(text []byte) (int, error) {
 		}
 	}
 	plain := Escape(make([]byte, 0, whole), all[:whole], '\n', '\t')
-	s.half = bytes.Clone(all[whole:])
+	s.partial = bytes.Clone(all[whole:])
 	if _, err := s.To.Write(plain); err != nil {
 		return 0, err
 	}
 	return len(text), nil
 }
 
-// A quotedArg is text in a message, most often a name. %q quotes it as ever; other verbs
-// show it as shown does.
+// A quotedArg is a string argument, usually a name. Every verb except %q passes it through Quote.
 type quotedArg string
 
-// A Paragraph is text of several lines in a message. The names in it are shown already.
+// A Paragraph is a multi-line argument that is not quoted. The caller must quote the names in it.
 type Paragraph string
 
 // Format implements fmt.Formatter.
@@ -90,17 +81,17 @@ func (p quotedArg) Format(f fmt.State, verb rune) {
 	fmt.Fprintf(f, fmt.FormatString(f, verb), text)
 }
 
-// Sprintf is fmt.Sprintf for text that people read: a name with a line end in it stays
-// on its line.
+// Sprintf is fmt.Sprintf with string arguments passed through Quote.
 func Sprintf(format string, args ...any) string {
 	return fmt.Sprintf(format, QuoteArgs(args)...)
 }
 
-// Fprintf writes a sentence.
+// Fprintf is fmt.Fprintf with string arguments passed through Quote.
 func Fprintf(w io.Writer, format string, args ...any) (int, error) {
 	return fmt.Fprintf(w, format, QuoteArgs(args)...)
 }
 
+// QuoteArgs wraps the strings in args so that package fmt passes them through Quote.
 func QuoteArgs(args []any) []any {
 	args = slices.Clone(args)
 	for i, arg := range args {

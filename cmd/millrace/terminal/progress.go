@@ -6,21 +6,21 @@ import (
 	"time"
 )
 
-// progressEvery is how often a running command tells a person how far it is.
+// progressEvery is how often the progress line is redrawn.
 const progressEvery = 200 * time.Millisecond
 
-// clearLine has a terminal begin its line anew.
+// clearLine erases the terminal's current line.
 const clearLine = "\r\033[K"
 
-// progress writes one line over and over, on a terminal only.
-type progress struct {
+// Progress is a status line that is redrawn in place. It appears only on a terminal.
+type Progress struct {
 	stop chan struct{}
 	done sync.WaitGroup
 }
 
-// ShowProgress calls line until End.
-func ShowProgress(t *Terminal, line func() string) *progress {
-	p := &progress{stop: make(chan struct{})}
+// ShowProgress keeps showing the result of line until End is called.
+func ShowProgress(t *Terminal, line func() string) *Progress {
+	p := &Progress{stop: make(chan struct{})}
 	if !t.ErrTTY {
 		return p
 	}
@@ -41,8 +41,8 @@ func ShowProgress(t *Terminal, line func() string) *progress {
 	return p
 }
 
-// End takes the line away.
-func (p *progress) End() {
+// End erases the progress line.
+func (p *Progress) End() {
 	close(p.stop)
 	p.done.Wait()
 }

@@ -15,13 +15,12 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/screen"
 )
 
-// Questions to a person. An interrupt ends every one of them at once and leaves
-// the terminal as it was.
+// An interrupt ends any prompt at once and restores the terminal's mode.
 
 func interrupted() error { return exit.Fail(exit.Interrupted, "interrupted: nothing was done") }
 
-// Await returns what read returns, or that the process was told to end. A read from
-// a terminal can't be called off: it goes on alone until the process ends.
+// Await returns the result of read, or an error if the process is interrupted first. A read from a
+// terminal can't be cancelled, so its goroutine then lives until the process exits.
 func Await[T any](t *Terminal, read func() (T, error)) (T, error) {
 	type result struct {
 		value T
@@ -42,7 +41,7 @@ func Await[T any](t *Terminal, read func() (T, error)) (T, error) {
 	}
 }
 
-// readLine reads a line without its end. The last one may lack that.
+// readLine reads a line and strips the line ending, which the last line may lack.
 func (t *Terminal) readLine() (string, error) {
 	line, err := Await(t, func() (string, error) { return bufio.NewReader(t.In).ReadString('\n') })
 	if errors.Is(err, io.EOF) && line != "" {
@@ -51,7 +50,7 @@ func (t *Terminal) readLine() (string, error) {
 	return strings.TrimRight(line, "\r\n"), err
 }
 
-// Confirm has a person type the name of what is going to be lost.
+// Confirm prints the warning and makes the user type name before a destructive change.
 func Confirm(t *Terminal, warning, name string) error {
 	if !t.InTTY {
 		return exit.Usage("nobody is there to confirm: %s", warning).Suggest("--yes   if it is meant")
@@ -70,10 +69,10 @@ func Confirm(t *Terminal, warning, name string) error {
 	return nil
 }
 
-// AskTwice has a person type a password that is not shown.
+// AskTwice prompts twice for a new password, without echo.
 func AskTwice(t *Terminal) (string, error) {
 	fd := int(os.Stdin.Fd())
-	before, err := term.MakeRaw(fd) // each key comes as it is typed, an interrupt too
+	before, err := term.MakeRaw(fd) // in raw mode, Ctrl-C arrives as a key
 	if err != nil {
 		return "", fmt.Errorf("read the new password: %w", err)
 	}
@@ -94,7 +93,7 @@ func AskTwice(t *Terminal) (string, error) {
 	return typed[0], nil
 }
 
-// Keys as a terminal sends them that passes all on.
+// Control keys, as a terminal in raw mode sends them.
 const (
 	keyInterrupt = 'C' & 0x1f
 	keyEnd       = 'D' & 0x1f

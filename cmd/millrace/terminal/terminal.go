@@ -13,15 +13,16 @@ import (
 type Terminal struct {
 	In       io.Reader
 	Out, Err io.Writer
-	// draw is err for what a terminal has to obey, such as the end of a line of
-	// progress.
+	// draw is standard error without escaping, for our own control sequences.
 	draw io.Writer
-	// The streams are a person's: progress is shown, questions may be asked.
+	// These report which streams are terminals. Prompts and progress lines need one.
 	InTTY, OutTTY, ErrTTY bool
 	Getenv                func(string) string
-	Interrupted           <-chan struct{} // closed once the process is to end
+	Interrupted           <-chan struct{} // closed when a signal asks the process to exit
 }
 
+// OfProcess returns the standard streams of this process. It escapes control characters on standard
+// error, and on standard output if that is a terminal.
 func OfProcess() *Terminal {
 	t := &Terminal{
 		In: os.Stdin, Out: os.Stdout, Err: &screen.Writer{To: os.Stderr}, draw: os.Stderr,

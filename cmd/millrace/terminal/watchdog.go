@@ -9,37 +9,36 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/exit"
 )
 
-// A Watchdog is kept over a command that may have to wait: once nothing has come for
-// a while it says what is waited for, then when the command goes on; after limit it ends
-// the command.
+// A Watchdog tells the user what a stalled command is waiting for, and when it continues. It
+// cancels the command after Limit without progress.
 type Watchdog struct {
 	Terminal *Terminal
 	Limit    time.Duration
-	// Poll returns a figure that changes whenever something has come, and what
-	// is waited for; "" is nothing.
-	Poll func() (came uint64, what string)
+	// Poll returns a counter that changes with any progress, and what the command is waiting for.
+	// An empty string means that it is not waiting.
+	Poll func() (counter uint64, what string)
 }
 
 const (
-	vigilLook = 100 * time.Millisecond
-	// tellAfter is how long nobody wonders.
-	tellAfter = 3 * time.Second
+	pollEvery = 100 * time.Millisecond
+	// reportAfter is how long a command may wait before the user is told why.
+	reportAfter = 3 * time.Second
 )
 
-// Start begins the vigil. The context that it returns ends with a *problem as
-// its cause if the wait took too long. End must be called.
-func (v *Watchdog) Start(ctx context.Context) (watched context.Context, end func()) {
+// Start starts the watchdog. If the wait exceeds Limit, it cancels the returned context with an
+// *exit.Problem as the cause. The caller must call end.
+func (w *Watchdog) Start(ctx context.Context) (watched context.Context, end func()) {
 	watched, cancel := context.WithCancelCause(ctx)
 	var done sync.WaitGroup
-	done.Go(func() { v.watch(watched, cancel) })
+	done.Go(func() { w.watch(watched, cancel) })
 	return watched, func() {
 		cancel(nil)
 		done.Wait()
 	}
 }
 
-func (v *Watchdog) watch(ctx context.Context, cancel context.CancelCauseFunc) {
-	tick := time.NewTicker(vigilLook)
+func (w *Watchdog) watch(ctx context.Context, cancel context.CancelCauseFunc) {
+	tick := time.NewTicker(pollEvery)
 	defer tick.Stop()
 	before, since, told := uint64(0), time.Now(), false
 	for {
@@ -48,28 +47,28 @@ func (v *Watchdog) watch(ctx context.Context, cancel context.CancelCauseFunc) {
 			return
 		case <-tick.C:
 		}
-		came, what := v.Poll()
+		counter, what := w.Poll()
 		waited := time.Since(since)
 		switch {
-		case what == "" || came != before:
+		case what == "" || counter != before:
 			if told {
-				v.tell("going on")
+				w.tell("going on")
 			}
-			before, since, told = came, time.Now(), false
-		case waited >= v.Limit:
-			cancel(exit.Fail(exit.Unreachable, "nothing came for %s: waited for %s", v.Limit, what))
+			before, since, told = counter, time.Now(), false
+		case waited >= w.Limit:
+			cancel(exit.Fail(exit.Unreachable, "nothing came for %s: waited for %s", w.Limit, what))
 			return
-		case waited >= tellAfter && !told:
+		case waited >= reportAfter && !told:
 			told = true
-			v.tell("waiting for " + what)
+			w.tell("waiting for " + what)
 		}
 	}
 }
 
-// tell writes a line to people, over the one that shows progress.
-func (v *Watchdog) tell(text string) {
-	if v.Terminal.ErrTTY {
-		fmt.Fprint(v.Terminal.draw, clearLine)
+// tell prints a line in place of the progress line.
+func (w *Watchdog) tell(text string) {
+	if w.Terminal.ErrTTY {
+		fmt.Fprint(w.Terminal.draw, clearLine)
 	}
-	fmt.Fprintln(v.Terminal.Err, text)
+	fmt.Fprintln(w.Terminal.Err, text)
 }

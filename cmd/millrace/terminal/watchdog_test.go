@@ -17,15 +17,15 @@ import (
 func TestVigil(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var told strings.Builder
-		var came atomic.Uint64
+		var counter atomic.Uint64
 		var idle atomic.Bool
-		v := Watchdog{Terminal: &Terminal{Err: &told}, Limit: 10 * time.Second, Poll: func() (uint64, string) {
+		w := Watchdog{Terminal: &Terminal{Err: &told}, Limit: 10 * time.Second, Poll: func() (uint64, string) {
 			if idle.Load() {
-				return came.Load(), ""
+				return counter.Load(), ""
 			}
-			return came.Load(), "a confirm"
+			return counter.Load(), "a confirm"
 		}}
-		ctx, end := v.Start(t.Context())
+		ctx, end := w.Start(t.Context())
 		lines := func(after time.Duration, want int) {
 			t.Helper()
 			time.Sleep(after)
@@ -35,10 +35,10 @@ func TestVigil(t *testing.T) {
 			}
 		}
 		lines(2*time.Second, 0)
-		came.Add(1)
+		counter.Add(1)
 		lines(2*time.Second, 0)
 		lines(7*time.Second, 1)
-		came.Add(1)
+		counter.Add(1)
 		lines(4*time.Second, 2)
 		idle.Store(true) // for as long as it likes
 		lines(time.Hour, 2)

@@ -13,11 +13,11 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
-// A finding is what a check comes to. Its level is the exit code: 0, or
-// checkWarning, checkCritical, checkUnknown.
-type finding struct {
+// A checkResult is the result of a check. Level is the exit code: 0, checkWarning, checkCritical or
+// checkUnknown.
+type checkResult struct {
 	Check   string   `json:"check"`
-	Subject string   `json:"subject,omitempty"` // what was checked, where there are several
+	Subject string   `json:"subject,omitempty"` // the check's argument, such as a stream name
 	State   string   `json:"state"`
 	Level   int      `json:"level"`
 	Reasons []string `json:"reasons"` // why it is not ok
@@ -25,41 +25,40 @@ type finding struct {
 	Figures []figure `json:"figures"`
 }
 
-// A figure is a number that a check looked at. Names have their unit, as in JSON.
+// A figure is a number that a check measured. Its name ends in its unit.
 type figure struct {
 	Name  string  `json:"name"`
 	Value float64 `json:"value"`
 }
 
-// findingStates are the names of levels.
-var findingStates = []string{"ok", "warning", "critical", "unknown"}
+// checkStates are the names of levels.
+var checkStates = []string{"ok", "warning", "critical", "unknown"}
 
-// because adds a reason. The worst counts, and what is critical is worse than
-// what nobody knows.
-func (f *finding) because(level int, format string, args ...any) {
+// because adds a reason and keeps the worst level. Critical is worse than unknown.
+func (f *checkResult) because(level int, format string, args ...any) {
 	f.Reasons = append(f.Reasons, screen.Sprintf(format, args...))
 	if f.Level != checkCritical && (level > f.Level || level == checkCritical) {
 		f.Level = level
 	}
 }
 
-func (f *finding) figure(name string, value float64) {
+func (f *checkResult) figure(name string, value float64) {
 	f.Figures = append(f.Figures, figure{name, value})
 }
 
-// checkFormats are those of --format.
-var checkFormats = map[string]func(io.Writer, *finding) error{
-	"text": findingText, "nagios": findingNagios, "json": func(w io.Writer, f *finding) error { return output.PrintJSON(w, f) },
-	"prometheus": findingPrometheus,
+// checkFormats maps each value of --format to its printer.
+var checkFormats = map[string]func(io.Writer, *checkResult) error{
+	"text": printCheckText, "nagios": printCheckNagios, "json": func(w io.Writer, f *checkResult) error { return output.PrintJSON(w, f) },
+	"prometheus": printCheckPrometheus,
 }
 
-// probing is what checks share: who is asked, and how the answer is written.
-type probing struct {
+// checkFlags holds the flags that the checks share.
+type checkFlags struct {
 	streamFlags
 	format string
 }
 
-func (p *probing) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
+func (p *checkFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
 	p.API.AddFlags(cmd.Flags(), t)
 	cmd.Flags().StringVar(&p.format, "format", "text", "text, nagios, json or prometheus")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
@@ -70,16 +69,17 @@ func (p *probing) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
 	}
 }
 
-// run makes a check and reports it: an error is a check that came to nothing.
-func (p *probing) run(name, subject string, check func(*finding) error) error {
-	f := finding{Check: name, Subject: subject, Reasons: []string{}, Figures: []figure{}}
+// run runs a check and prints its result. An error makes the result unknown, unless it is already
+// critical.
+func (p *checkFlags) run(name, subject string, check func(*checkResult) error) error {
+	f := checkResult{Check: name, Subject: subject, Reasons: []string{}, Figures: []figure{}}
 	if err := check(&f); err != nil {
 		if f.Level != checkCritical {
 			f.Level = checkUnknown
 		}
 		f.Reasons = append(f.Reasons, exit.Explain(err).What)
 	}
-	f.State = findingStates[f.Level]
+	f.State = checkStates[f.Level]
 	if len(f.Reasons) > 0 {
 		f.Summary = strings.Join(f.Reasons, "; ")
 	}
@@ -92,14 +92,13 @@ func (p *probing) run(name, subject string, check func(*finding) error) error {
 	return &exit.Problem{Code: f.Level, What: f.Summary, Reported: true}
 }
 
-func findingText(w io.Writer, f *finding) error {
+func printCheckText(w io.Writer, f *checkResult) error {
 	_, err := fmt.Fprintf(w, "%s: %s\n", f.State, f.Summary)
 	return err
 }
 
-// findingNagios is the form that plug-ins of Nagios and its heirs have: a line,
-// and behind the bar the figures.
-func findingNagios(w io.Writer, f *finding) error {
+// printCheckNagios prints the Nagios plug-in format: a status line, "|", then the figures.
+func printCheckNagios(w io.Writer, f *checkResult) error {
 	var figures []string
 	for _, v := range f.Figures {
 		figures = append(figures, v.Name+"="+output.Decimal(v.Value))
@@ -109,8 +108,8 @@ func findingNagios(w io.Writer, f *finding) error {
 	return err
 }
 
-// findingPrometheus is for a textfile collector.
-func findingPrometheus(w io.Writer, f *finding) error {
+// printCheckPrometheus prints metrics for the node exporter's textfile collector.
+func printCheckPrometheus(w io.Writer, f *checkResult) error {
 	labels := fmt.Sprintf("check=%q", f.Check)
 	if f.Subject != "" {
 		labels += fmt.Sprintf(",subject=%q", f.Subject)

@@ -13,24 +13,24 @@ import (
 	"github.com/millrace/millrace/usertext"
 )
 
-// trust says whose certificate a command believes, and which it shows itself.
-type trust struct {
+// tlsFlags name the authorities that a command trusts and its client certificate.
+type tlsFlags struct {
 	ca, cert, key string
 	insecure      bool
 }
 
-func (s *trust) addFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
+func (s *tlsFlags) addFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
 	flags.StringVar(&s.ca, "ca", t.Getenv("MILLRACE_CA"), "over TLS: file with the authorities to believe (MILLRACE_CA; default: the system's)")
 	flags.StringVar(&s.cert, "cert", t.Getenv("MILLRACE_CERT"), "over TLS: file with a certificate to show (MILLRACE_CERT)")
 	flags.StringVar(&s.key, "key", t.Getenv("MILLRACE_KEY"), "over TLS: file with its key (MILLRACE_KEY)")
 	flags.BoolVar(&s.insecure, "insecure", false, "over TLS: believe any certificate; whoever is between can read all")
 }
 
-// given says whether anything was said that means TLS alone.
-func (s *trust) given() bool { return s.ca != "" || s.cert != "" || s.key != "" || s.insecure }
+// given reports whether a flag that implies TLS is set.
+func (s *tlsFlags) given() bool { return s.ca != "" || s.cert != "" || s.key != "" || s.insecure }
 
-// Settings are those for a connection over TLS.
-func (s *trust) Settings() (*tls.Config, error) {
+// Settings loads the files and returns the TLS configuration.
+func (s *tlsFlags) Settings() (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: s.insecure, DynamicRecordSizingDisabled: true}
 	if s.ca != "" {
 		text, err := usertext.ReadPEM(s.ca)
@@ -55,8 +55,7 @@ func (s *trust) Settings() (*tls.Config, error) {
 	return c, nil
 }
 
-// Untrusted says what to do about a TLS handshake that failed, or nil if err is
-// something else.
+// Untrusted explains a failed TLS handshake. It returns nil for other errors.
 func Untrusted(addr string, err error) *exit.Problem {
 	var unverified *tls.CertificateVerificationError
 	var plain tls.RecordHeaderError
