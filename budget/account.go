@@ -9,11 +9,11 @@ import (
 type Use int
 
 const (
-	// Received are bytes of requests that are not whole or not carried out.
+	// Received counts requests that are incomplete or not yet executed.
 	Received Use = iota
-	// Queued are answers that wait for those before them.
+	// Queued counts responses that wait for earlier ones.
 	Queued
-	// Answered are bytes that the client has not read.
+	// Answered counts response bytes that the client has not read.
 	Answered
 	uses
 )
@@ -24,8 +24,7 @@ type Account struct {
 	budget *Budget
 	cut    func()
 	held   [uses]atomic.Int64
-	// since is when the client last did its part, in nanoseconds since the budget
-	// began.
+	// since is when the client last made progress, in nanoseconds since Budget.began.
 	since   [uses]atomic.Int64
 	dropped bool // chosen to be closed
 }
@@ -60,21 +59,21 @@ func (a *Account) Hold(use Use, bytes int) {
 	a.budget.add(now - was)
 }
 
-// Progress says that the client did its part: a request became whole, or it read.
+// Progress records that the client completed a request or read part of a response.
 func (a *Account) Progress(use Use) {
 	if a != nil && a.held[use].Load() > 0 {
 		a.since[use].Store(a.budget.now())
 	}
 }
 
-// progress is Progress at a moment that the caller knows.
+// progress is Progress for a caller that has already read the clock.
 func (a *Account) progress(use Use, at time.Time) {
 	if a != nil && a.held[use].Load() > 0 {
 		a.since[use].Store(int64(at.Sub(a.budget.began)))
 	}
 }
 
-// Dropped tells whether the connection was closed for others.
+// Dropped reports whether the budget closed the connection to free memory.
 func (a *Account) Dropped() bool {
 	if a == nil {
 		return false
@@ -97,7 +96,8 @@ func (a *Account) Close() {
 	delete(a.budget.accounts, a)
 }
 
-// load returns what the connection holds, and the sum of bytes times seconds.
+// load returns the bytes that the connection holds, and their weight: bytes × time without
+// progress.
 func (a *Account) load(now int64) (bytes int64, weight float64) {
 	for use := range uses {
 		held := a.held[use].Load()

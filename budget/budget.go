@@ -14,28 +14,29 @@ type Budget struct {
 	began time.Time
 	held  atomic.Int64
 	cuts  atomic.Uint64
-	// relieving is true while one caller chooses whom to close. The others go on.
+	// relieving is true while a caller chooses connections to close. Other callers don't wait for
+	// it.
 	relieving atomic.Bool
-	// again is when to choose next, in nanoseconds since began.
+	// again is the earliest time of the next choice, in nanoseconds since began.
 	again atomic.Int64
 
-	mu       sync.Mutex // guards accounts, and dropped of each
+	mu       sync.Mutex // guards accounts and Account.dropped
 	accounts map[*Account]struct{}
 }
 
 const (
-	// relievedPercent of the budget is left in use after connections were closed,
-	// so that not every byte that follows closes another one.
+	// relievedPercent is the usage at which closing stops. The headroom keeps the next few bytes
+	// from closing another connection.
 	relievedPercent = 90
-	// chooseEvery bounds the time that goes into choosing while nobody can be
-	// closed: with 10,000 connections it takes about a millisecond.
+	// chooseEvery is the pause after a choice that found nothing to close. Choosing among 10,000
+	// connections takes about a millisecond.
 	chooseEvery = 20 * time.Millisecond
-	// smallBytes are not counted, so that connections at rest and short requests
-	// cost no shared counter. 10,000 connections have 40 MiB of them at most.
+	// smallBytes is the largest amount that is not counted, so that idle connections and short
+	// requests don't touch the shared counter. For 10,000 connections that is 40 MiB per Use.
 	smallBytes = 4 << 10
 )
 
-// New returns a budget of so many bytes.
+// New returns a budget of the given size.
 func New(bytes int64) *Budget {
 	return &Budget{max: bytes, began: time.Now(), accounts: map[*Account]struct{}{}}
 }
@@ -46,11 +47,11 @@ func (b *Budget) Max() int64 { return b.max }
 // Held is how many bytes are in use.
 func (b *Budget) Held() int64 { return b.held.Load() }
 
-// Cuts counts the connections that were closed for others.
+// Cuts counts the connections that were closed to free memory.
 func (b *Budget) Cuts() uint64 { return b.cuts.Load() }
 
-// Add counts bytes that the node itself has to deal with, such as messages that are
-// not on disk yet; below 0, they are dealt with.
+// Add counts bytes that wait for the node rather than a client, such as messages that are not on
+// disk yet. A negative value releases them.
 func (b *Budget) Add(bytes int64) { b.add(bytes) }
 
 func (b *Budget) add(bytes int64) {
@@ -75,12 +76,12 @@ func (b *Budget) relieve() {
 	}
 	for _, victim := range victims {
 		b.cuts.Add(1)
-		go victim.cut() // the caller may hold what it needs
+		go victim.cut() // the caller may hold a lock that cut needs
 	}
 }
 
-// choose marks the accounts to close: those with the highest product of bytes and
-// time. What was chosen before counts as gone, though it takes a moment to end.
+// choose marks the accounts to close, highest weight first. Accounts marked earlier count as freed,
+// although closing takes a moment.
 func (b *Budget) choose(now int64) []*Account {
 	type load struct {
 		account *Account

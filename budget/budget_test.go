@@ -30,7 +30,7 @@ func (c *closed) list() []string {
 	return c.names
 }
 
-// Who holds most for the longest time goes, and nobody else.
+// Only the connection that holds the most for the longest is closed.
 func TestBudget_closesThoseWhoKeepItWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, gone := New(1<<20), &closed{}
@@ -53,7 +53,7 @@ func TestBudget_closesThoseWhoKeepItWaiting(t *testing.T) {
 		if list := gone.list(); !slices.Equal(list, []string{"half a frame"}) {
 			t.Fatalf("closed: %q", list)
 		}
-		// The one that is closed counts as gone before it has ended.
+		// A chosen connection's memory counts as freed before it has closed.
 		idle.Hold(Answered, 120<<10)
 		if list := gone.list(); len(list) != 1 || !half.Dropped() || idle.Dropped() {
 			t.Fatalf("closed: %q", list)
@@ -67,7 +67,7 @@ func TestBudget_closesThoseWhoKeepItWaiting(t *testing.T) {
 	})
 }
 
-// What the node itself is busy with counts, and nobody is closed who holds nothing.
+// The node's own backlog counts, but a connection that holds nothing is never closed.
 func TestBudget_unconfirmed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, gone := New(1<<20), &closed{}

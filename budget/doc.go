@@ -1,13 +1,11 @@
-// Package budget answers: what may clients' connections hold of a node?
+// Package budget answers: how much of a node's memory may client connections hold?
 //
-// A connection costs memory while the node waits for its client: bytes of a request
-// that is not whole, and bytes of an answer that the client does not read. A Budget
-// bounds the sum of all connections. While it is spent, the connections that hold
-// most for the longest time are closed, so that the others go on. Clients that do
-// their part in time hold little for a short time and are never among them.
+// A connection holds memory while the node waits for its client: incomplete requests and unread
+// responses. A Budget bounds the total. When it is exceeded, the Budget closes the connections that
+// have held the most for the longest. Prompt clients hold little, briefly, and so are spared.
 //
-// Patience says when a client that does not read has had its time.
+// Patience is the write timeout for a client that stops reading.
 //
-// The package knows neither protocols nor sockets' owners: an Account has a function
-// that closes its connection. Read Budget first, then Account.
+// The package knows no protocol. Each Account has a callback that closes its connection. Read
+// Budget first, then Account.
 package budget

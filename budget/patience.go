@@ -8,12 +8,11 @@ import (
 	"time"
 )
 
-// Patience bounds the time that a client may leave its socket full. Only what the
-// client's machine takes counts: a write that fills the kernel's buffers says nothing
-// of the client. One goroutine at a time uses it.
+// Patience bounds how long a client may leave its socket full. Only bytes that the client's machine
+// acknowledges count as progress, because a write may merely fill our kernel's buffers. It is not
+// safe for concurrent use.
 //
-// A write is tried until a Deadline. Where it was too late for some of the bytes,
-// Left says whether the client gets more time:
+// Write until Deadline. If the write times out, Left says whether the client gets more time:
 //
 //	for p.Begin(); len(b) > 0; b = b[n:] {
 //		conn.SetWriteDeadline(p.Deadline())
@@ -26,46 +25,46 @@ type Patience struct {
 	raw     syscall.RawConn // nil where the kernel can't be asked
 	account *Account
 
-	since   time.Time // when the client last took something
-	looked  bool      // taken is known
-	written int64     // bytes since Begin
-	taken   int64     // of them, less what was under way at Begin
+	since    time.Time // when the client last made progress
+	measured bool      // taken has been measured
+	written  int64     // bytes since Begin
+	taken    int64     // written minus the socket's unacknowledged bytes
 }
 
-// looksPerLimit is how often a waiting client is looked at within its time. So late a
-// client may be found to have read.
-const looksPerLimit = 12
+// checksPerLimit is how often progress is checked within the limit. So progress may be noticed a
+// twelfth of the limit late.
+const checksPerLimit = 12
 
-// NewPatience returns the patience with a connection's client.
+// NewPatience returns a Patience that allows limit without progress on conn.
 func NewPatience(conn net.Conn, limit time.Duration, account *Account) *Patience {
 	p := &Patience{limit: limit, conn: conn, account: account}
 	if socket, ok := conn.(syscall.Conn); ok {
-		p.raw, _ = socket.SyscallConn() // without it, what a write takes must do
+		p.raw, _ = socket.SyscallConn() // without it, written bytes count as progress
 	}
 	return p
 }
 
-// Begin starts the time anew, before bytes that the client has not been sent yet.
+// Begin restarts the timeout. Call it before writing new data.
 func (p *Patience) Begin() {
 	p.since = time.Now()
-	p.looked, p.written, p.taken = false, 0, 0
+	p.measured, p.written, p.taken = false, 0, 0
 	p.account.progress(Answered, p.since)
 }
 
-// Deadline is until when to write before the client is looked at.
+// Deadline returns the write deadline, which is the time of the next progress check.
 func (p *Patience) Deadline() time.Time {
 	now := p.since // right after Begin
-	if p.looked {
+	if p.measured {
 		now = time.Now()
 	}
-	next, last := now.Add(p.limit/looksPerLimit), p.since.Add(p.limit)
+	next, last := now.Add(p.limit/checksPerLimit), p.since.Add(p.limit)
 	if last.Before(next) {
 		return last
 	}
 	return next
 }
 
-// Left tells whether a write that sent n bytes and failed may go on.
+// Left reports whether to retry a write that failed after n bytes.
 func (p *Patience) Left(n int, err error) bool {
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		return false
@@ -75,10 +74,10 @@ func (p *Patience) Left(n int, err error) bool {
 	if unread, ok := unacknowledged(p.raw); ok {
 		taken -= int64(unread)
 	}
-	if p.looked && taken > p.taken {
+	if p.measured && taken > p.taken {
 		p.since = time.Now()
 		p.account.progress(Answered, p.since)
 	}
-	p.looked, p.taken = true, taken
+	p.measured, p.taken = true, taken
 	return time.Since(p.since) < p.limit
 }

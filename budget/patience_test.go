@@ -54,7 +54,7 @@ func TestPatience_endsWithoutReading(t *testing.T) {
 	t.Logf("FIGURE patience: over after %.2f s; goal %.2f s", took.Seconds(), limit.Seconds())
 }
 
-// Somebody who reads slowly is waited for, however long all of it takes.
+// A slow reader never times out while it makes progress.
 func TestPatience_waitsForSlowReaders(t *testing.T) {
 	const limit = 500 * time.Millisecond
 	writer, reader := pair(t)

@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// unacknowledged is how many bytes of a socket the client's machine has not taken.
+// unacknowledged returns how many written bytes the client's machine has not acknowledged.
 func unacknowledged(raw syscall.RawConn) (bytes int, ok bool) {
 	if raw == nil {
 		return 0, false

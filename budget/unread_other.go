@@ -4,5 +4,5 @@ package budget
 
 import "syscall"
 
-// unacknowledged is not known here.
+// unacknowledged is available only on Linux.
 func unacknowledged(syscall.RawConn) (bytes int, ok bool) { return 0, false }

@@ -2,9 +2,9 @@ package client
 
 import "encoding/binary"
 
-// The public clients exchange AMQP 1.0 messages: sections, each a described
-// value of descriptor 0x70 (header) to 0x78 (footer). To a line of text we are
-// such a client: it is one data section.
+// The public clients exchange AMQP 1.0 messages. A message is a series of sections, with
+// descriptors from 0x70 (header) to 0x78 (footer). This package wraps a body in a single data
+// section:
 //
 //	00 53 75 | a0 length u8 | bytes      a data section of up to 255 bytes
 //	00 53 75 | b0 length u32 | bytes     a longer one
@@ -31,9 +31,8 @@ func WrapData(dst, body []byte) []byte {
 	return append(dst, body...)
 }
 
-// UnwrapData returns the body of an AMQP 1.0 message: its data sections, joined
-// if there are several, or a text or binary value. It is false for all else,
-// also for bytes that are no AMQP 1.0 message. The body may share message's
+// UnwrapData returns the body of an AMQP 1.0 message: its data sections, joined if there are
+// several, or a text or binary value. ok is false for any other input. The body may share message's
 // memory.
 func UnwrapData(message []byte) (body []byte, ok bool) {
 	for rest := message; len(rest) > 0; {
@@ -73,8 +72,8 @@ func amqpSection(b []byte) (section byte, value []byte, ok bool) {
 	return section, value, section >= 0x70 && section <= 0x78
 }
 
-// amqpSize is the length of an encoded value with its constructor, 0 if it
-// cannot be told. The constructor's high half gives the width of what follows.
+// amqpSize returns the length of an encoded value including its constructor byte, or 0 if it is
+// unknown. The constructor's high nibble gives the width of the rest.
 func amqpSize(b []byte) int {
 	if len(b) == 0 {
 		return 0

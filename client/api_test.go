@@ -22,8 +22,7 @@ const apiFile = "testdata/api.txt"
 // module is where our packages are; the API shows types of some of them.
 const module = "github.com/millrace/millrace/"
 
-// TestAPI holds the exported API of this package, and every type of ours that can
-// be reached from it, against the list of what programs may rely on.
+// TestAPI compares the exported API, including every type of ours that it exposes, with apiFile.
 func TestAPI(t *testing.T) {
 	now := exportedAPI(t)
 	if os.Getenv("UPDATE_API") != "" {
@@ -61,8 +60,8 @@ func exportedAPI(t *testing.T) []string {
 	return slices.Sorted(maps.Keys(api.lines))
 }
 
-// compiled imports this package as the go command has built it, and before it those
-// of ours that it imports: else their constants would be missing.
+// compiled loads this package's export data. It loads our dependencies first, or their constants
+// would be missing.
 func compiled(t *testing.T) (client *types.Package) {
 	t.Helper()
 	list := exec.Command("go", "list", "-export", "-deps", "-f", "{{.ImportPath}}\t{{.Export}}", ".")
@@ -72,7 +71,7 @@ func compiled(t *testing.T) (client *types.Package) {
 		t.Fatalf("go list: %v", err)
 	}
 	files := map[string]string{}
-	var ours []string // each behind what it imports
+	var ours []string // in dependency order
 	for line := range strings.Lines(string(out)) {
 		path, file, _ := strings.Cut(strings.TrimSpace(line), "\t")
 		files[path] = file

@@ -6,8 +6,7 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// request sends a request, made for a correlation id, and checks the type of
-// its answer.
+// request builds a request with a new correlation id, sends it and checks the response's type.
 func request[A wire.Command](ctx context.Context, c *Conn, make func(id uint32) wire.Command) (A, error) {
 	id := c.nextID()
 	q := make(id)
@@ -23,8 +22,8 @@ func request[A wire.Command](ctx context.Context, c *Conn, make func(id uint32) 
 	return a, nil
 }
 
-// plain sends a request that a Response answers.
-func (c *Conn) plain(ctx context.Context, make func(id uint32) wire.Command) error {
+// requestOK sends a request whose response carries only a code.
+func (c *Conn) requestOK(ctx context.Context, make func(id uint32) wire.Command) error {
 	a, err := request[*wire.Response](ctx, c, make)
 	if err != nil {
 		return err
@@ -37,7 +36,7 @@ func (c *Conn) Create(ctx context.Context, stream string, arguments map[string]s
 	if err := checkNames(stream); err != nil {
 		return err
 	}
-	return c.plain(ctx, func(id uint32) wire.Command {
+	return c.requestOK(ctx, func(id uint32) wire.Command {
 		return &wire.Create{Correlation: id, Stream: stream, Arguments: wire.PropertiesFrom(arguments)}
 	})
 }
@@ -47,10 +46,10 @@ func (c *Conn) Delete(ctx context.Context, stream string) error {
 	if err := checkNames(stream); err != nil {
 		return err
 	}
-	return c.plain(ctx, func(id uint32) wire.Command { return &wire.Delete{Correlation: id, Stream: stream} })
+	return c.requestOK(ctx, func(id uint32) wire.Command { return &wire.Delete{Correlation: id, Stream: stream} })
 }
 
-// Metadata asks where streams are; each has a code of its own in the answer.
+// Metadata returns the leaders and replicas of streams. Each stream has its own response code.
 func (c *Conn) Metadata(ctx context.Context, streams ...string) (*wire.MetadataResponse, error) {
 	if err := checkNames(streams...); err != nil {
 		return nil, err
@@ -60,7 +59,7 @@ func (c *Conn) Metadata(ctx context.Context, streams ...string) (*wire.MetadataR
 	})
 }
 
-// Stats returns a stream's numbers by name, −1 where it is empty.
+// Stats returns a stream's statistics by name. Offsets are −1 if the stream is empty.
 func (c *Conn) Stats(ctx context.Context, stream string) (map[string]int64, error) {
 	if err := checkNames(stream); err != nil {
 		return nil, err
@@ -78,8 +77,8 @@ func (c *Conn) Stats(ctx context.Context, stream string) (map[string]int64, erro
 	return stats, check(wire.KeyStreamStats, a.Code)
 }
 
-// StoreOffset remembers how far the reference has read. The broker does not
-// answer, so no error is no proof.
+// StoreOffset stores how far the reference has read. The broker does not respond, so a nil error
+// does not prove that it was stored.
 func (c *Conn) StoreOffset(reference, stream string, offset uint64) error {
 	if err := checkNames(reference, stream); err != nil {
 		return err
@@ -87,8 +86,7 @@ func (c *Conn) StoreOffset(reference, stream string, offset uint64) error {
 	return c.SendCommand(&wire.StoreOffset{Reference: reference, Stream: stream, Offset: offset})
 }
 
-// QueryOffset returns what StoreOffset remembered; without that, Code of the
-// error is CodeNoOffset.
+// QueryOffset returns the reference's stored offset. If there is none, Code(err) is CodeNoOffset.
 func (c *Conn) QueryOffset(ctx context.Context, reference, stream string) (uint64, error) {
 	if err := checkNames(reference, stream); err != nil {
 		return 0, err
@@ -117,8 +115,7 @@ func (c *Conn) QuerySequence(ctx context.Context, reference, stream string) (uin
 	return a.Sequence, check(wire.KeyQueryPublisherSequence, a.Code)
 }
 
-// ResolveOffset returns the base offset of the chunk that a subscription with
-// the place would begin with.
+// ResolveOffset returns the base offset of the first chunk that a subscription at spec would get.
 func (c *Conn) ResolveOffset(ctx context.Context, stream string, spec wire.OffsetSpec) (uint64, error) {
 	if err := checkNames(stream); err != nil {
 		return 0, err
@@ -137,7 +134,7 @@ func (c *Conn) CreateSuperStream(ctx context.Context, name string, partitions, k
 	if err := checkNames(append(append([]string{name}, partitions...), keys...)...); err != nil {
 		return err
 	}
-	return c.plain(ctx, func(id uint32) wire.Command {
+	return c.requestOK(ctx, func(id uint32) wire.Command {
 		return &wire.CreateSuperStream{Correlation: id, Name: name, Partitions: wire.StringsOf(partitions...),
 			BindingKeys: wire.StringsOf(keys...), Arguments: wire.PropertiesFrom(arguments)}
 	})
@@ -148,7 +145,7 @@ func (c *Conn) DeleteSuperStream(ctx context.Context, name string) error {
 	if err := checkNames(name); err != nil {
 		return err
 	}
-	return c.plain(ctx, func(id uint32) wire.Command { return &wire.DeleteSuperStream{Correlation: id, Name: name} })
+	return c.requestOK(ctx, func(id uint32) wire.Command { return &wire.DeleteSuperStream{Correlation: id, Name: name} })
 }
 
 // Partitions returns the partitions of a super stream, in their order.

@@ -15,8 +15,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// ErrCompression: a sub-batch's data is damaged, not of the size that its
-// header claims, or of a compression that the protocol does not name.
+// ErrCompression means that a sub-batch is damaged, differs from its declared size, or uses an
+// unknown compression.
 var ErrCompression = errors.New("bad compressed data")
 
 // packer compresses sub-batches; what it returns is valid until the next call.
@@ -27,7 +27,7 @@ type packer struct {
 	snappy *s2.Writer
 	lz4    *lz4.Writer
 	zstd   *zstd.Encoder
-	frame  []byte // zstd's
+	frame  []byte // output buffer for zstd
 }
 
 // pack returns the data of a sub-batch and its size when uncompressed.
@@ -77,8 +77,8 @@ func writeAll(w io.WriteCloser, b []byte) error {
 	return errors.Join(err, w.Close())
 }
 
-// unpacker decompresses sub-batches; what it returns is valid until the next
-// call. It never makes more bytes than a sub-batch may claim.
+// unpacker decompresses sub-batches; what it returns is valid until the next call. It stops at the
+// declared size, which is itself bounded.
 type unpacker struct {
 	plain  []byte
 	source bytes.Reader
@@ -88,7 +88,7 @@ type unpacker struct {
 	zstd   *zstd.Decoder
 }
 
-// unpack returns the plain bytes of a sub-batch, which must be size of them.
+// unpack decompresses a sub-batch and checks that it has exactly size bytes.
 func (u *unpacker) unpack(c chunk.Compression, data []byte, size int) ([]byte, error) {
 	if c == chunk.CompressionNone {
 		return data, nil

@@ -11,8 +11,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Conn is an open connection. Its methods may be called by any goroutine, but
-// those that wait for an answer not by a callback.
+// Conn is an open connection. It is safe for concurrent use. A callback must not call a method that
+// waits for a response.
 type Conn struct {
 	Server Server
 
@@ -22,14 +22,14 @@ type Conn struct {
 	writing sync.Mutex // held while frames are written
 	wrote   atomic.Bool
 
-	// urgent is what the reader wants sent; wake tells the tender.
+	// urgent holds the frames that sendSoon has queued. wake signals sendLoop to write them.
 	urgentMu sync.Mutex
 	urgent   []byte
 	wake     chan struct{}
 
-	// leaving is set when the owner ends the connection: whatever happens next
-	// is ErrClosed.
-	leaving atomic.Bool
+	// closing is set when the owner closes the connection. Any later failure is reported as
+	// ErrClosed.
+	closing atomic.Bool
 
 	mu          sync.Mutex // guards what follows, and the choice of ids
 	correlation uint32
@@ -41,20 +41,20 @@ type Conn struct {
 	publishers [256]atomic.Pointer[Publisher]
 	consumers  [256]atomic.Pointer[Consumer]
 
-	// The reader's own, reused from frame to frame.
+	// Only the reading goroutine uses these. It reuses them for every frame.
 	confirm wire.PublishConfirm
 	refused wire.PublishError
 	deliver wire.Deliver
 }
 
-// Close takes leave of the broker and ends the connection. It is nil if the
-// connection had ended already.
+// Close tells the broker and closes the connection. It returns nil if the connection has already
+// ended.
 func (c *Conn) Close() error {
 	defer c.loops.Wait()
 	if c.Err() != nil {
 		return nil
 	}
-	c.leaving.Store(true)
+	c.closing.Store(true)
 	ctx, cancel := context.WithTimeout(context.Background(), c.cfg.Timeout)
 	defer cancel()
 	id := c.nextID()
@@ -63,18 +63,18 @@ func (c *Conn) Close() error {
 	return err
 }
 
-// partWithin is how long part waits for the broker.
-const partWithin = time.Second
+// quickCloseTimeout is how long closeQuickly waits for the broker.
+const quickCloseTimeout = time.Second
 
-// part is Close for a broker that may not answer.
-func (c *Conn) part() {
-	defer time.AfterFunc(partWithin, func() { c.fail(ErrClosed) }).Stop()
-	_ = c.Close() // nothing is left to lose
+// closeQuickly is Close for a broker that may not answer.
+func (c *Conn) closeQuickly() {
+	defer time.AfterFunc(quickCloseTimeout, func() { c.fail(ErrClosed) }).Stop()
+	_ = c.Close() // the connection is being discarded
 }
 
-// Abort drops the connection without a word, as a killed process does.
+// Abort drops the connection without telling the broker, as a killed process would.
 func (c *Conn) Abort() {
-	c.leaving.Store(true)
+	c.closing.Store(true)
 	c.fail(ErrClosed)
 	c.loops.Wait()
 }
@@ -89,9 +89,9 @@ func (c *Conn) Err() error {
 	return c.err
 }
 
-// fail ends the connection and everything on it; the first reason stays.
+// fail ends the connection with its publishers and consumers. Only the first error is kept.
 func (c *Conn) fail(err error) {
-	if c.leaving.Load() {
+	if c.closing.Load() {
 		err = ErrClosed
 	}
 	c.mu.Lock()
@@ -188,7 +188,7 @@ func (c *Conn) read() {
 	}
 }
 
-// receive handles one frame; the frequent ones without an allocation.
+// receive handles one frame. It does not allocate for the frequent kinds.
 func (c *Conn) receive(payload []byte) error {
 	switch key, _ := wire.Header(payload); key {
 	case wire.KeyPublishConfirm:
@@ -258,7 +258,7 @@ func (c *Conn) receiveCommand(command wire.Command, payload []byte) error {
 	return nil
 }
 
-// streamGone ends what the broker says is gone.
+// streamGone ends the publishers and consumers of a stream that has become unavailable.
 func (c *Conn) streamGone(m *wire.MetadataUpdate) {
 	err := fmt.Errorf("%w: %q", ErrStreamUnavailable, m.Stream)
 	for i := range c.publishers {
@@ -276,7 +276,7 @@ func (c *Conn) streamGone(m *wire.MetadataUpdate) {
 	}
 }
 
-// sendSoon has the tender send a command; the reader never waits for writing.
+// sendSoon queues a command for sendLoop, so that the reading goroutine never blocks on a write.
 func (c *Conn) sendSoon(command wire.Command) {
 	c.urgentMu.Lock()
 	c.urgent = wire.Append(c.urgent, command)
@@ -287,8 +287,8 @@ func (c *Conn) sendSoon(command wire.Command) {
 	}
 }
 
-// tend is the goroutine that sends what is urgent and keeps the heartbeats.
-func (c *Conn) tend() {
+// sendLoop is the goroutine that sends queued commands and heartbeats.
+func (c *Conn) sendLoop() {
 	var ticks <-chan time.Time
 	if c.Server.Heartbeat > 0 {
 		ticker := time.NewTicker(c.Server.Heartbeat / 2)
@@ -319,9 +319,9 @@ func (c *Conn) tend() {
 // broker.
 const silentMax = 4
 
-// listen gives the broker up once it has been silent for too long. It has timers of
-// its own: a broker that hangs does not read either, and then tend waits in write.
-func (c *Conn) listen(silent int) {
+// watchSilence fails the connection once the broker has been silent for too long. It needs its own timer,
+// because a hung broker also stops reading, which blocks sendLoop in write.
+func (c *Conn) watchSilence(silent int) {
 	time.AfterFunc(c.Server.Heartbeat/2, func() {
 		if silent++; c.raw.heard.Swap(false) {
 			silent = 0
@@ -330,7 +330,7 @@ func (c *Conn) listen(silent int) {
 		case silent > silentMax:
 			c.fail(ErrSilent)
 		case c.Err() == nil:
-			c.listen(silent)
+			c.watchSilence(silent)
 		}
 	})
 }

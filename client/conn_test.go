@@ -164,7 +164,7 @@ func TestDialLeader_waitsForALeader(t *testing.T) {
 	}
 }
 
-// Where the leader's process has ended Metadata still names it for a while.
+// Metadata still names a dead leader for a while.
 func TestDialLeader_waitsForTheNext(t *testing.T) {
 	s, gone := newFakeServer(t), freeAddress(t)
 	s.stream("s")
@@ -380,8 +380,7 @@ func TestConn_heartbeats(t *testing.T) {
 	}
 }
 
-// A broker that hangs does not read either. The connection ends all the same, and
-// with it whoever waits to write.
+// A hung broker also stops reading. The connection must still fail and unblock its writers.
 func TestConn_silentWhileWriting(t *testing.T) {
 	t.Parallel() // it takes two intervals, and the shortest is a second
 	s := newFakeServer(t)
@@ -409,7 +408,7 @@ func TestConn_silentWhileWriting(t *testing.T) {
 	}
 }
 
-// A frame that cannot be, and an answer of another kind than was asked for.
+// The client rejects a malformed frame and a response of the wrong type.
 func TestConn_strangeFrames(t *testing.T) {
 	s := newFakeServer(t)
 	s.answerTo(wire.KeyDelete, func(f *fakeSession, q wire.Command) bool {

@@ -15,15 +15,15 @@ import (
 type ConsumerConfig struct {
 	Stream string
 	Offset wire.OffsetSpec
-	// Start, if set, takes the place of Offset: it may ask the connection, for a stored
-	// offset say. An error of it ends the attempt.
+	// Start, if set, computes the offset instead of Offset, for example by querying a stored one.
+	// If it fails, so does the subscription.
 	Start func(context.Context, *Conn) (wire.OffsetSpec, error)
-	// Deliver hears of each chunk.
+	// Deliver is called for each chunk.
 	Deliver func(*Delivery)
 	// Credit is how many chunks may be on their way; default 10.
 	Credit uint16
-	// ManualCredit leaves it to the owner to call Consumer.Credit. Else each
-	// chunk is paid for when Deliver returns.
+	// ManualCredit makes the caller responsible for Consumer.Credit. Otherwise the consumer grants
+	// one credit whenever Deliver returns.
 	ManualCredit bool
 	// Properties go with Subscribe: name, single-active-consumer, filter.0, …
 	Properties map[string]string
@@ -32,8 +32,8 @@ type ConsumerConfig struct {
 	// Update, if set, answers the broker's ConsumerUpdate; without it, a member
 	// that becomes active reads from Offset.
 	Update func(active bool) wire.OffsetSpec
-	// CreditRefused and Ended, if set, hear of refused credits, and of an end
-	// that did not come by Close; ErrClosed is that of the connection.
+	// CreditRefused, if set, is called when the broker refuses credit. Ended, if set, is called
+	// when the consumer ends other than by its Close. It gets ErrClosed if the Conn was closed.
 	CreditRefused func(wire.ResponseCode)
 	Ended         func(error)
 }
@@ -44,8 +44,8 @@ type Consumer struct {
 	id    uint8
 	cfg   ConsumerConfig
 	ended atomic.Bool
-	// delivery is the reader's own, reused from chunk to chunk; its from is the
-	// offset that was asked for.
+	// delivery belongs to the reading goroutine, which reuses it for every chunk. delivery.from is
+	// the requested start offset.
 	delivery Delivery
 }
 
@@ -68,7 +68,7 @@ func (c *Conn) Subscribe(ctx context.Context, cfg ConsumerConfig) (*Consumer, er
 	if s.id, err = freeID(c, &c.consumers, s); err != nil {
 		return nil, err
 	}
-	err = c.plain(ctx, func(id uint32) wire.Command {
+	err = c.requestOK(ctx, func(id uint32) wire.Command {
 		return &wire.Subscribe{Correlation: id, SubscriptionID: s.id, Stream: cfg.Stream, Offset: cfg.Offset,
 			Credit: cfg.Credit, Properties: wire.PropertiesFrom(cfg.Properties)}
 	})
@@ -91,9 +91,9 @@ func (s *Consumer) Credit(n uint16) {
 func (s *Consumer) Close(ctx context.Context) error {
 	s.ended.Store(true)
 	if s.conn.consumers[s.id].Load() != s {
-		return nil // gone, and the id may be another's
+		return nil // already ended, and the id may have been reused
 	}
-	err := s.conn.plain(ctx, func(id uint32) wire.Command {
+	err := s.conn.requestOK(ctx, func(id uint32) wire.Command {
 		return &wire.Unsubscribe{Correlation: id, SubscriptionID: s.id}
 	})
 	s.conn.consumers[s.id].CompareAndSwap(s, nil)
@@ -166,15 +166,15 @@ type Delivery struct {
 	unpack unpacker
 }
 
-// Record is one message. Message is valid until the next one.
+// Record is one message. Message is valid until the next record is read.
 type Record struct {
 	Offset    chunk.Offset
 	Timestamp chunk.Timestamp // the chunk's
 	Message   []byte
 }
 
-// Records yields the records from the offset asked for on, those of sub-batches
-// unpacked. After an error it ends.
+// Records yields the chunk's records, unpacking sub-batches. It skips records before the requested
+// offset and stops after an error.
 func (d *Delivery) Records() iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		going := true
@@ -206,7 +206,7 @@ func (d *Delivery) Records() iter.Seq2[Record, error] {
 	}
 }
 
-// messages gives those of a sub-batch.
+// messages calls give for each message of a sub-batch.
 func (d *Delivery) messages(e *chunk.Entry, give func(chunk.Offset, []byte)) error {
 	body, err := d.unpack.unpack(e.Compression, e.Body, int(e.Uncompressed))
 	if err != nil {

@@ -84,7 +84,7 @@ func TestConsumer_everySpecIsSent(t *testing.T) {
 	}
 }
 
-// Each chunk is paid for by one credit, unless the owner does it.
+// The consumer grants one credit per chunk, unless ManualCredit is set.
 func TestConsumer_credit(t *testing.T) {
 	s := filled(t)
 	credits := make(chan wire.Credit, 10)
@@ -154,7 +154,7 @@ func TestConsumer_deliverVersions(t *testing.T) {
 	}
 }
 
-// A flipped bit in the data ends the connection, unless nobody looks.
+// A flipped bit in the data ends the connection, unless SkipCRC is set.
 func TestConsumer_crc(t *testing.T) {
 	s := filled(t)
 	b := s.stream("s").chunks[2]
@@ -180,7 +180,7 @@ func TestConsumer_crc(t *testing.T) {
 	}
 }
 
-// What cannot be unpacked is an error in its place; what went before is given.
+// Records yields the records before a damaged sub-batch, then an error.
 func TestDelivery_badSubBatch(t *testing.T) {
 	s := newFakeServer(t)
 	stream := s.stream("s")
@@ -221,7 +221,7 @@ func TestDelivery_recordsCanBeLeft(t *testing.T) {
 	}
 }
 
-// A member of a group answers where to read from, and goes by that.
+// A single active consumer reads from the offset that it gave in its response.
 func TestConsumer_updates(t *testing.T) {
 	s := filled(t)
 	answers := make(chan wire.ConsumerUpdateResponse, 10)

@@ -33,12 +33,12 @@ func Dial(ctx context.Context, cfg Config) (*Conn, error) {
 		if err == nil || len(addrs) == 1 || refusal(err) != 0 || ctx.Err() != nil {
 			return c, err
 		}
-		// The broker ended in the middle of the handshake. The others go on.
+		// The broker went away during the handshake. Try the others.
 		addrs = slices.DeleteFunc(addrs, func(addr string) bool { return addr == g.cfg.Addr })
 	}
 }
 
-// addresses are those of all brokers that the configuration names, each once.
+// addresses returns Addr and Addrs without duplicates.
 func (c Config) addresses() []string {
 	var list []string
 	for _, addr := range append([]string{c.Addr}, c.Addrs...) {
@@ -55,20 +55,20 @@ func (c Config) at(addr string) Config {
 	return c
 }
 
-// nextBroker is how long one broker has to answer before the next one is tried
-// beside it: far longer than an answer takes, and short for a person who waits.
-const nextBroker = 300 * time.Millisecond
+// dialStagger is how long a broker may take to answer before the next one is tried in parallel. It
+// is ample for a healthy broker, yet short for a waiting user.
+const dialStagger = 300 * time.Millisecond
 
-// greeting is a connection on which the broker has answered once, before the
-// login: a login that fails must not be tried at every broker.
+// greeting is a connection that has exchanged peer properties but has not logged in. Dial races
+// brokers only up to this point, so that a wrong password is not tried on all of them.
 type greeting struct {
 	cfg    Config // for this broker
 	raw    *Raw
 	server Server
 }
 
-// greet connects to the brokers at addrs, one after the other, and returns the
-// first that answers. A broker that is only slow can still win.
+// greet dials the brokers at staggered times and returns the first that answers. Earlier attempts
+// keep running, so a slow broker can still win.
 func greet(ctx context.Context, cfg Config, addrs []string) (*greeting, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the attempts that are left
@@ -92,7 +92,7 @@ func greet(ctx context.Context, cfg Config, addrs []string) (*greeting, error) {
 		}()
 	}
 	begin()
-	next := time.NewTicker(nextBroker)
+	next := time.NewTicker(dialStagger)
 	defer next.Stop()
 	var failures error
 	for failed := 0; failed < len(addrs); {
@@ -101,10 +101,10 @@ func greet(ctx context.Context, cfg Config, addrs []string) (*greeting, error) {
 			if r.err == nil {
 				return r.greeting, nil
 			}
-			failures = also(failures, r.err)
+			failures = joinErrors(failures, r.err)
 			if failed++; begun == failed && begun < len(addrs) {
 				begin()
-				next.Reset(nextBroker)
+				next.Reset(dialStagger)
 			}
 		case <-next.C:
 			if begun < len(addrs) {
@@ -115,8 +115,8 @@ func greet(ctx context.Context, cfg Config, addrs []string) (*greeting, error) {
 	return nil, failures
 }
 
-// also joins errors in one line.
-func also(first, second error) error {
+// joinErrors joins errors in one line.
+func joinErrors(first, second error) error {
 	if first == nil {
 		return second
 	}
@@ -135,8 +135,7 @@ func greetOne(ctx context.Context, cfg Config) (*greeting, error) {
 	return g, nil
 }
 
-// within does something on the connection, which it closes on failure and when ctx
-// ends.
+// within runs do. It closes the connection if do fails or ctx ends.
 func (g *greeting) within(ctx context.Context, do func() error) error {
 	stop := context.AfterFunc(ctx, func() { g.raw.Close() })
 	err := do()
@@ -149,7 +148,7 @@ func (g *greeting) within(ctx context.Context, do func() error) error {
 	return err
 }
 
-// open takes the rest of the handshake.
+// open completes the handshake.
 func (g *greeting) open(ctx context.Context) (*Conn, error) {
 	raw := g.raw
 	if err := g.within(ctx, func() error {
@@ -160,17 +159,16 @@ func (g *greeting) open(ctx context.Context) (*Conn, error) {
 	c := &Conn{Server: g.server, cfg: g.cfg, raw: raw, wake: make(chan struct{}, 1), correlation: 5,
 		pending: map[uint32]chan wire.Command{}, done: make(chan struct{})}
 	c.loops.Go(c.read)
-	c.loops.Go(c.tend)
+	c.loops.Go(c.sendLoop)
 	if c.Server.Heartbeat > 0 {
-		c.listen(0)
+		c.watchSilence(0)
 	}
 	return c, nil
 }
 
-// DialLeader connects to the broker that leads the stream: by way of the one
-// that Dial finds, which may be it. It waits for a leader until ctx ends, at most
-// cfg.Timeout; so it does where nobody listens at the leader's address, which has
-// ended, and another one is to be elected.
+// DialLeader dials any broker, asks it for the stream's leader and connects there. While there is
+// no leader, or the leader's address refuses connections, it waits for an election. It gives up
+// when ctx ends or after cfg.Timeout.
 func DialLeader(ctx context.Context, cfg Config, stream string) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, cfg.withDefaults().Timeout)
 	defer cancel()
@@ -197,7 +195,7 @@ func DialLeader(ctx context.Context, cfg Config, stream string) (*Conn, error) {
 // leaderPause is how long to wait before Metadata is asked again for a leader.
 const leaderPause = 50 * time.Millisecond
 
-// pause waits; false: ctx has ended.
+// pause sleeps for d. It returns false if ctx ends first.
 func pause(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
@@ -221,21 +219,21 @@ func (c *Conn) awaitLeader(ctx context.Context, stream string) (string, error) {
 
 // Leader returns host:port of the stream's leader, ErrNoLeader if it has none.
 func (c *Conn) Leader(ctx context.Context, stream string) (string, error) {
-	p, err := c.places(ctx, stream)
+	p, err := c.topology(ctx, stream)
 	if err == nil && p.leader == "" {
 		err = ErrNoLeader
 	}
 	return p.leader, err
 }
 
-// places are where a stream's replicas are, host:port each.
-type places struct {
+// topology holds the host:port of a stream's leader and replicas.
+type topology struct {
 	leader   string // "": there is none
 	replicas []string
 }
 
-func (c *Conn) places(ctx context.Context, stream string) (places, error) {
-	var found places
+func (c *Conn) topology(ctx context.Context, stream string) (topology, error) {
+	var found topology
 	m, err := c.Metadata(ctx, stream)
 	if err != nil {
 		return found, err

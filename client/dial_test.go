@@ -28,8 +28,8 @@ func TestDial_severalBrokers(t *testing.T) {
 		f.send(wire.Refusal(q, wire.CodeAuthenticationFailure))
 		return true
 	})
-	leaving := newFakeServer(t)
-	leaving.answerTo(wire.KeySaslHandshake, func(f *fakeSession, _ wire.Command) bool {
+	closing := newFakeServer(t)
+	closing.answerTo(wire.KeySaslHandshake, func(f *fakeSession, _ wire.Command) bool {
 		f.conn.Close()
 		return true
 	})
@@ -44,7 +44,7 @@ func TestDial_severalBrokers(t *testing.T) {
 		{"the first answers", first.addr(), []string{second.addr()}, first.addr(), 0},
 		{"nobody listens at the first", gone, []string{second.addr()}, second.addr(), 0},
 		{"the first hangs", silent, []string{gone, second.addr()}, second.addr(), 0},
-		{"the first ends in the handshake", leaving.addr(), []string{second.addr()}, second.addr(), 0},
+		{"the first ends in the handshake", closing.addr(), []string{second.addr()}, second.addr(), 0},
 		{"only further ones are named", "", []string{gone, second.addr()}, second.addr(), 0},
 		{"a refused login is an answer", refused.addr(), []string{second.addr()}, "", wire.CodeAuthenticationFailure},
 	}

@@ -5,15 +5,14 @@
 //
 //   - Conn is one connection with its publishers and consumers, with as few copies and
 //     locks as the protocol allows. When it breaks, everything on it ends with the reason.
-//   - ReliablePublisher and ReliableConsumer go on at another broker. They find it by the
-//     configured addresses and by what the cluster says of itself (seeker.go).
+//   - ReliablePublisher and ReliableConsumer reconnect to another broker. They find it through the
+//     configured addresses and the cluster's metadata (seeker.go).
 //
 // Read first: Dial and Config, then Publisher and Consumer, then recovery.go. Raw is the layer
 // below, for tests: it sends any bytes, right or wrong, and reads frames.
 //
-// Each Conn has two goroutines. One reads, and calls the callbacks: they must
-// return soon, and must not wait for an answer on the same connection (nothing
-// would read it). One sends heartbeats, credits and the answers to the broker's
-// requests, so that reading never waits for writing; else a broker that stops
-// reading until it is read from would stop us for good.
+// Each Conn has two goroutines. One reads frames and runs the callbacks. A callback must return
+// quickly and must not wait for a response on the same connection, because nothing would read it.
+// The other sends heartbeats, credits and responses to the broker's requests. So reading never
+// waits for writing, which would deadlock with a broker that is waiting for us to read.
 package client

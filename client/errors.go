@@ -15,8 +15,8 @@ var (
 	// ErrStreamUnavailable: the broker gave up a publisher or consumer, because
 	// the stream was deleted or its leader changed.
 	ErrStreamUnavailable = errors.New("stream became unavailable")
-	// ErrStreamReplaced: the stream was deleted, and another one has its name. The offsets
-	// of the one mean nothing in the other.
+	// ErrStreamReplaced: the stream was deleted and created again, so its old offsets mean
+	// nothing.
 	ErrStreamReplaced = errors.New("it was deleted and created again")
 	// ErrTooLarge: a message does not fit into a frame.
 	ErrTooLarge = errors.New("message too large")
@@ -27,7 +27,7 @@ var (
 	// ErrNoBroker: a reliable publisher or consumer has given up, since no broker served
 	// the stream for as long as its Recovery allows.
 	ErrNoBroker = errors.New("no broker serves the stream")
-	// ErrTakenOver: another publisher goes on under the same reference.
+	// ErrTakenOver: another publisher now uses the same reference.
 	ErrTakenOver = errors.New("another publisher has taken over the reference")
 	// ErrOrder: a publishing id that is not above the one before.
 	ErrOrder = errors.New("publishing ids must increase")
@@ -57,7 +57,7 @@ func Code(err error) wire.ResponseCode {
 	return 0
 }
 
-// ClosedError is the broker's own end of a connection.
+// ClosedError means that the broker closed the connection.
 type ClosedError struct {
 	Code   wire.ResponseCode
 	Reason string
@@ -88,7 +88,7 @@ func check(command wire.Key, code wire.ResponseCode) error {
 	return &CodeError{Command: command, Code: code}
 }
 
-// checkNames holds names against what a string of the protocol can be.
+// checkNames rejects names that are too long for a protocol string.
 func checkNames(names ...string) error {
 	for _, name := range names {
 		if len(name) > wire.StringMax {

@@ -8,21 +8,21 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// framer gathers messages into Publish frames, each of one version of the command.
+// framer batches messages into Publish frames. All entries of a frame use the same command version.
 type framer struct {
 	publisher   uint8 // its id on the wire
-	frameMax    int   // bytes, without those of the size
+	frameMax    int   // in bytes, without the size field
 	messagesMax int
-	// hand takes a frame that is full, or flushed, with the number of its entries. It
-	// returns a buffer for the next one.
-	hand func(frame []byte, entries int) ([]byte, error)
+	// emit receives each finished frame and its number of entries. It returns a buffer for the
+	// next frame.
+	emit func(frame []byte, entries int) ([]byte, error)
 
 	pack    packer
 	frame   wire.PublishBuilder
 	buf     []byte
 	version uint16 // of the frame being built
-	first   uint64 // publishing id in it
-	last    uint64 // publishing id in it
+	first   uint64 // first publishing id of that frame
+	last    uint64 // last publishing id of that frame
 }
 
 // frameMaxOf is the largest frame that a broker takes.
@@ -82,7 +82,7 @@ func (f *framer) addEntry(version uint16, e *wire.Entry) error {
 	return f.added(e.PublishingID)
 }
 
-// begin sees to it that a frame of the version is open with room for size bytes.
+// begin ensures that a frame of this version is open and has room for size bytes.
 func (f *framer) begin(version uint16, size int) error {
 	if size+wire.PublishOverhead-12 > f.frameMax {
 		return fmt.Errorf("%w: entry of %d bytes in frames of %d", ErrTooLarge, size, f.frameMax)
@@ -118,6 +118,6 @@ func (f *framer) flush() (err error) {
 	}
 	frame := f.frame.End()
 	f.frame = wire.PublishBuilder{}
-	f.buf, err = f.hand(frame, n)
+	f.buf, err = f.emit(frame, n)
 	return err
 }

@@ -12,17 +12,17 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Config says how to connect. Only Addr is needed, or Addrs.
+// Config says how to connect. Only Addr or Addrs is required.
 type Config struct {
 	Addr string // host:port
-	// Addrs are further brokers of the same cluster, host:port. Dial takes the
-	// first broker that answers, Addr's if that does.
+	// Addrs lists more brokers of the same cluster, as host:port. Dial tries Addr first and uses
+	// the first broker that answers.
 	Addrs       []string
 	User        string // default guest
 	Password    string // default guest, with the default user
 	VirtualHost string // default /
-	// Name is shown by the broker's tools (connection_name), Properties go
-	// beside it.
+	// Name is the connection_name that the broker's tools show. Properties are further client
+	// properties.
 	Name       string
 	Properties map[string]string
 	// FrameMax is the largest frame asked for, in bytes; default 1 MiB.
@@ -33,14 +33,15 @@ type Config struct {
 	// Timeout bounds connecting, and each request without a deadline of its
 	// own; default 10 s.
 	Timeout time.Duration
-	// TLS, if set, is spoken from the first byte on.
+	// TLS, if set, secures the connection.
 	TLS *tls.Config
-	// External logs in by the certificate in TLS, as the user whom that names;
-	// User and Password are not looked at.
+	// External logs in as the user named in the TLS client certificate. User and Password are
+	// ignored.
 	External bool
-	// DeliverV1 keeps silent about what we can receive, as older clients do.
+	// DeliverV1 skips the exchange of command versions, as older clients do. The broker then sends
+	// version 1 of Deliver.
 	DeliverV1 bool
-	// MetadataUpdate, if set, hears of streams that became unavailable.
+	// MetadataUpdate, if set, is called when a stream becomes unavailable.
 	MetadataUpdate func(stream string, code wire.ResponseCode)
 }
 
@@ -63,14 +64,14 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Server is what the broker told while the connection was opened.
+// Server is what the broker reported during the handshake.
 type Server struct {
 	Properties map[string]string
 	// AdvertisedAddr is host:port as Metadata gives it for this broker.
 	AdvertisedAddr string
 	FrameMax       uint32 // 0 = no limit
 	Heartbeat      time.Duration
-	// Versions are the versions of commands that it takes; nil if not asked.
+	// Versions are the command versions that the broker accepts. It is nil with DeliverV1.
 	Versions []wire.CommandVersion
 }
 
@@ -103,7 +104,7 @@ func (r *Raw) Handshake(cfg Config) (Server, error) {
 	return s, r.shakeHands(cfg, &s, r.introduce, r.authenticate, r.tuneAndOpen, r.exchangeVersions)
 }
 
-// shakeHands takes steps of the handshake.
+// shakeHands runs the given steps of the handshake.
 func (r *Raw) shakeHands(cfg Config, s *Server, steps ...func(Config, *Server) error) error {
 	for _, step := range steps {
 		if err := step(cfg, s); err != nil {
@@ -158,7 +159,7 @@ func (r *Raw) tuneAndOpen(cfg Config, s *Server) error {
 	}
 	tune := proposal.(*wire.Tune)
 	seconds := uint32((max(0, cfg.Heartbeat) + time.Second - 1) / time.Second)
-	tune.FrameMax = settle(tune.FrameMax, cfg.FrameMax)
+	tune.FrameMax = negotiateFrameMax(tune.FrameMax, cfg.FrameMax)
 	if seconds == 0 || tune.Heartbeat == 0 {
 		tune.Heartbeat = seconds
 	}
@@ -181,9 +182,8 @@ func (r *Raw) tuneAndOpen(cfg Config, s *Server) error {
 	return nil
 }
 
-// settle is the frame size that the public clients answer: the smaller, where
-// 0 means that there is no limit.
-func settle(theirs, ours uint32) uint32 {
+// negotiateFrameMax returns the smaller limit, as the public clients do. 0 means no limit.
+func negotiateFrameMax(theirs, ours uint32) uint32 {
 	if theirs == 0 || ours == 0 {
 		return max(theirs, ours)
 	}

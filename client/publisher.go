@@ -13,20 +13,19 @@ import (
 // PublisherConfig says what to publish to, and how. Only Stream is needed.
 type PublisherConfig struct {
 	Stream string
-	// Reference makes the broker drop what it has already; publishing ids then
-	// go on behind the last one that it knows.
+	// Reference turns on deduplication. Publishing ids then continue after the last one that the
+	// broker has stored under this name.
 	Reference string
 	// FrameMessages is how many messages go into a frame; default 100.
 	FrameMessages int
-	// Window is how many messages may be neither confirmed nor refused before
-	// publishing waits; default 10,000.
+	// Window is how many messages may be outstanding before publishing blocks; default 10,000.
 	Window int
-	// Confirmed and Refused, if set, hear of messages frame by frame, in the
-	// order of arrival. The slices are valid during the call only.
+	// Confirmed and Refused, if set, are called for each frame of confirms or errors, in the order
+	// of arrival. The slices are valid during the call only.
 	Confirmed func(ids []uint64)
 	Refused   func(refused []wire.PublishingError)
-	// Ended, if set, hears of an end that did not come by Close; ErrClosed is that of
-	// the connection.
+	// Ended, if set, is called when the publisher ends other than by its Close. It gets ErrClosed
+	// if the Conn was closed.
 	Ended func(error)
 }
 
@@ -40,8 +39,8 @@ func (c PublisherConfig) withDefaults() PublisherConfig {
 	return c
 }
 
-// Publisher gathers messages into frames. Its sending methods are for one
-// goroutine. A message is on its way once its frame is full, or flushed.
+// Publisher batches messages into frames. A frame is sent when it is full or flushed. Only one
+// goroutine may call the sending methods.
 type Publisher struct {
 	conn   *Conn
 	id     uint8
@@ -67,8 +66,8 @@ func (c *Conn) DeclarePublisher(ctx context.Context, cfg PublisherConfig) (*Publ
 	if p.id, err = freeID(c, &c.publishers, p); err != nil {
 		return nil, err
 	}
-	p.frames = framer{publisher: p.id, frameMax: frameMaxOf(&c.Server), messagesMax: cfg.FrameMessages, hand: p.send}
-	err = c.plain(ctx, func(id uint32) wire.Command {
+	p.frames = framer{publisher: p.id, frameMax: frameMaxOf(&c.Server), messagesMax: cfg.FrameMessages, emit: p.send}
+	err = c.requestOK(ctx, func(id uint32) wire.Command {
 		return &wire.DeclarePublisher{Correlation: id, PublisherID: p.id, Reference: cfg.Reference, Stream: cfg.Stream}
 	})
 	if err != nil {
@@ -86,8 +85,8 @@ func (c *Conn) DeclarePublisher(ctx context.Context, cfg PublisherConfig) (*Publ
 // ID is the publisher's id on the wire.
 func (p *Publisher) ID() uint8 { return p.id }
 
-// Last is the publishing id that Publish gave last: for a reference, at first,
-// the last that the broker knows.
+// Last returns the last publishing id that Publish assigned. With a reference, it starts at the
+// broker's last id.
 func (p *Publisher) Last() uint64 { return p.last }
 
 // Publish adds a message under the next publishing id, which it returns.
@@ -117,7 +116,7 @@ func (p *Publisher) Flush() error {
 	return p.frames.flush()
 }
 
-// send writes a frame, whose buffer can be used again.
+// send writes a frame and returns its buffer for reuse.
 func (p *Publisher) send(frame []byte, n int) ([]byte, error) {
 	if err := p.reserve(n); err != nil {
 		return frame, err
@@ -125,8 +124,8 @@ func (p *Publisher) send(frame []byte, n int) ([]byte, error) {
 	return frame, p.conn.write(frame)
 }
 
-// reserve waits until n more messages fit into the window; a frame larger than
-// the window waits until nothing is open.
+// reserve waits until n more messages fit into the window; a frame larger than the window waits
+// until nothing is outstanding.
 func (p *Publisher) reserve(n int) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -180,9 +179,9 @@ func (p *Publisher) Err() error {
 func (p *Publisher) Close(ctx context.Context) error {
 	p.finish(ErrClosed)
 	if p.conn.publishers[p.id].Load() != p {
-		return nil // gone, and the id may be another's
+		return nil // already ended, and the id may have been reused
 	}
-	err := p.conn.plain(ctx, func(id uint32) wire.Command {
+	err := p.conn.requestOK(ctx, func(id uint32) wire.Command {
 		return &wire.DeletePublisher{Correlation: id, PublisherID: p.id}
 	})
 	p.conn.publishers[p.id].CompareAndSwap(p, nil)
@@ -216,7 +215,7 @@ func (p *Publisher) end(err error) {
 	}
 }
 
-// finish notes why the publisher has ended, unless it had before.
+// finish records why the publisher ended. Only the first error is kept.
 func (p *Publisher) finish(err error) (first bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

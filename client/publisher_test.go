@@ -59,7 +59,7 @@ func TestPublisher_framesConfirmsAndOrder(t *testing.T) {
 	}
 }
 
-// A reference goes on behind the last id that the broker knows.
+// A named publisher continues after the broker's last publishing id.
 func TestPublisher_referenceGoesOn(t *testing.T) {
 	s := newFakeServer(t)
 	s.stream("s").sequences["ref"] = 41
@@ -144,7 +144,7 @@ func TestPublisher_refusedMessages(t *testing.T) {
 	}
 }
 
-// The stream goes: its publishers end, and their ids are free again.
+// When a stream becomes unavailable, its publishers end and their ids are freed.
 func TestPublisher_streamGone(t *testing.T) {
 	s := newFakeServer(t)
 	gone := make(chan string, 1)
@@ -197,7 +197,7 @@ func TestPublisher_largestMessage(t *testing.T) {
 	}
 }
 
-// Frames hold one kind of entry: a filter value, and a sub-batch, begin another.
+// A frame holds one kind of entry. Switching to or from filter values starts a new frame.
 func TestPublisher_mixedKinds(t *testing.T) {
 	s := newFakeServer(t)
 	var got []string

@@ -16,12 +16,12 @@ import (
 // may exceed what was negotiated.
 const frameMaxTaken = 256 << 20
 
-// Raw is a connection without a memory: it sends what it is given and reads
-// frame by frame. One goroutine may read while another writes.
+// Raw is a connection without protocol state. It sends any bytes and reads frame by frame. One
+// goroutine may read while another writes.
 type Raw struct {
 	conn   net.Conn
 	frames *wire.Splitter
-	heard  atomic.Bool // bytes came since somebody reset it
+	heard  atomic.Bool // set by every read; cleared by Conn.watchSilence
 }
 
 // DialRaw connects to addr (host:port) and sends nothing yet.
@@ -51,9 +51,8 @@ func (r *Raw) Send(commands ...wire.Command) error {
 	return err
 }
 
-// Next waits for the next frame and returns its payload, valid until the next
-// call. io.EOF says that the broker ended between two frames,
-// io.ErrUnexpectedEOF that it did inside of one.
+// Next waits for the next frame and returns its payload, valid until the next call. It returns
+// io.EOF if the broker closed between frames, and io.ErrUnexpectedEOF if it closed inside one.
 func (r *Raw) Next() ([]byte, error) {
 	for {
 		payload, err := r.frames.Next()
@@ -82,8 +81,8 @@ func (r *Raw) NextCommand() (wire.Command, error) {
 	return wire.FromServer(payload)
 }
 
-// Request sends a request and waits for its answer. Heartbeats on the way are
-// dropped; any other command is an error, the broker's Close a *ClosedError.
+// Request sends a request and waits for its response. It skips heartbeats. A Close from the broker
+// gives a *ClosedError, and any other command is an error too.
 func (r *Raw) Request(request wire.Command) (wire.Command, error) {
 	if err := r.Send(request); err != nil {
 		return nil, err
@@ -116,7 +115,7 @@ func (r *Raw) SetDeadline(t time.Time) error { return r.conn.SetDeadline(t) }
 // LocalAddr is our end of the connection.
 func (r *Raw) LocalAddr() net.Addr { return r.conn.LocalAddr() }
 
-// CloseWrite ends our side only, where the connection can do that.
+// CloseWrite half-closes the connection, or closes it if that is not supported.
 func (r *Raw) CloseWrite() error {
 	if c, ok := r.conn.(interface{ CloseWrite() error }); ok {
 		return c.CloseWrite()
@@ -124,5 +123,5 @@ func (r *Raw) CloseWrite() error {
 	return r.conn.Close()
 }
 
-// Close drops the connection without a word.
+// Close drops the connection without telling the broker.
 func (r *Raw) Close() error { return r.conn.Close() }

@@ -11,30 +11,28 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Recovery says how a reliable publisher or consumer meets failures. The zero value
-// is fine.
+// Recovery configures how a reliable publisher or consumer reconnects. The zero value is valid.
 type Recovery struct {
-	// Patience is how long to look for a broker that serves the stream before it
-	// ends with ErrNoBroker; default 30 s.
+	// Patience is how long to try reconnecting before failing with ErrNoBroker; default 30 s.
 	Patience time.Duration
 }
 
 const (
 	patienceDefault = 30 * time.Second
-	// beatDefault is the heartbeat of connections that shall notice a machine that has
-	// vanished: after two and a half of them.
-	beatDefault = 3 * time.Second
+	// heartbeatDefault is the heartbeat interval of reliable connections. They detect a dead machine
+	// after two and a half intervals.
+	heartbeatDefault = 3 * time.Second
 	// Pauses between attempts double from the first to the longest.
 	pauseFirst   = 50 * time.Millisecond
 	pauseLongest = time.Second
-	// refusedFor is how long a refusal that does not pass by itself must last, since a
-	// broker that has just started may not know of the stream or the user yet.
+	// refusedFor is how long a permanent refusal must persist to be believed. A broker that has
+	// just started may not know the stream or the user yet.
 	refusedFor = 2 * time.Second
-	// steadyAfter is how long a connection must last, or bring something, until the
-	// next failure counts as a new one.
+	// steadyAfter is how long a connection without progress must last for its failure to count as
+	// a new outage.
 	steadyAfter = 5 * time.Second
-	// idleLook is how often a connection on which nothing comes is doubted.
-	idleLook = time.Second
+	// stallCheckEvery is how often a live connection is checked for a stall.
+	stallCheckEvery = time.Second
 )
 
 // recovery keeps a publisher or consumer on a broker that serves its stream.
@@ -42,24 +40,24 @@ type recovery struct {
 	seek     seeker
 	patience time.Duration
 	attach   func(context.Context, *session) error // declares or subscribes
-	doubt    func(context.Context, *Conn) bool     // asked each second: look at another broker?
-	over     func(error)                           // hears of the end
+	stalled  func(context.Context, *Conn) bool     // polled every second; true: try another broker
+	onEnd    func(error)                           // called once, when recovery ends for good
 
 	cancel   context.CancelFunc
 	done     chan struct{} // closed when keep has returned
-	progress atomic.Bool   // something came since the last failure
+	progress atomic.Bool   // a confirm or chunk arrived since the last failure
 
 	mu      sync.Mutex // guards what follows
 	present *session
 	outage  error // why there is no session; nil: there is one
-	err     error // why there will be none any more
+	err     error // why recovery has ended for good
 }
 
-// session is what was opened on one connection.
+// session is the publisher or subscription on one connection.
 type session struct {
 	conn *Conn
-	// lost gets why the session is of no more use, though its connection may live. It
-	// has room for two reasons; more are dropped.
+	// lost receives the reason when the session becomes unusable, even if its connection is alive.
+	// It buffers two errors and drops any more.
 	lost chan error
 	// fenced is done once the broker has said that it does not know the publisher.
 	fenced sync.Once
@@ -72,11 +70,11 @@ func (s *session) lose(err error) {
 	}
 }
 
-// begin opens the first session within cfg.Timeout. It waits for a leader, but not for
-// a broker to begin with.
+// begin opens the first session within cfg.Timeout. It waits for a leader, but fails at once if no
+// broker is reachable.
 func (r *recovery) begin(ctx context.Context, cfg Config, how Recovery) error {
 	if cfg.Heartbeat == 0 {
-		cfg.Heartbeat = beatDefault
+		cfg.Heartbeat = heartbeatDefault
 	}
 	cfg = cfg.withDefaults()
 	r.seek.cfg = cfg
@@ -99,7 +97,7 @@ func (r *recovery) begin(ctx context.Context, cfg Config, how Recovery) error {
 		if last == nil || first.Err() == nil {
 			last = err
 		}
-		if final(err) || refusal(err) == wire.CodePreconditionFailed || !pause(first, pauseFirst) {
+		if isPermanent(err) || refusal(err) == wire.CodePreconditionFailed || !pause(first, pauseFirst) {
 			return last
 		}
 		conn = nil
@@ -123,24 +121,24 @@ func (r *recovery) connect(ctx context.Context, present *Conn) (*session, error)
 // keep opens a new session whenever the last one is lost.
 func (r *recovery) keep(ctx context.Context) {
 	defer close(r.done)
-	var trouble trouble
+	var backoff backoff
 	for {
 		present, cause := r.watch(ctx)
 		if ctx.Err() != nil {
 			if present != nil {
-				present.part()
+				present.closeQuickly()
 			}
 			r.finish(ErrClosed)
 			return
 		}
 		r.set(nil, cause)
 		if errors.Is(cause, ErrTakenOver) {
-			present.part()
+			present.closeQuickly()
 			r.finish(cause)
 			return
 		}
-		trouble.begin(r.progress.Swap(false))
-		next, err := r.restore(ctx, present, cause, &trouble)
+		backoff.begin(r.progress.Swap(false))
+		next, err := r.restore(ctx, present, cause, &backoff)
 		if err != nil {
 			r.finish(err)
 			return
@@ -155,12 +153,12 @@ func (r *recovery) set(present *session, outage error) {
 	r.present, r.outage = present, outage
 }
 
-// watch returns when the session is lost, with a connection from which to look for
-// the next broker, if one lives.
+// watch blocks until the session is lost. It returns a live connection, if there is one, on which
+// to ask for the next broker.
 func (r *recovery) watch(ctx context.Context) (present *Conn, cause error) {
 	s := r.present
-	look := time.NewTicker(idleLook)
-	defer look.Stop()
+	tick := time.NewTicker(stallCheckEvery)
+	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
@@ -169,9 +167,9 @@ func (r *recovery) watch(ctx context.Context) (present *Conn, cause error) {
 			return nil, fmt.Errorf("connection to %s lost: %w", s.conn.cfg.Addr, s.conn.Err())
 		case err := <-s.lost:
 			return s.conn, err
-		case <-look.C:
+		case <-tick.C:
 		}
-		if !r.doubt(ctx, s.conn) {
+		if !r.stalled(ctx, s.conn) {
 			continue
 		}
 		if other := r.seek.elsewhere(ctx, s.conn); other != nil {
@@ -181,22 +179,21 @@ func (r *recovery) watch(ctx context.Context) (present *Conn, cause error) {
 	}
 }
 
-// trouble is a time of failures, perhaps with sessions in between that brought
-// nothing.
-type trouble struct {
+// backoff is the retry state of one outage. Short sessions without progress do not reset it.
+type backoff struct {
 	since, restored time.Time
 	pause           time.Duration
 }
 
-func (t *trouble) begin(moved bool) {
+func (t *backoff) begin(moved bool) {
 	if moved || time.Since(t.restored) > steadyAfter {
-		*t = trouble{since: time.Now()}
+		*t = backoff{since: time.Now()}
 	}
 }
 
-// restore looks for a broker as long as patience lasts. It closes present unless it goes
-// on there.
-func (r *recovery) restore(ctx context.Context, present *Conn, last error, t *trouble) (*session, error) {
+// restore reconnects until Recovery.Patience runs out. It closes present unless the new session
+// uses it.
+func (r *recovery) restore(ctx context.Context, present *Conn, last error, t *backoff) (*session, error) {
 	within, cancel := context.WithDeadline(ctx, t.since.Add(r.patience))
 	defer cancel()
 	var refused time.Time
@@ -205,13 +202,13 @@ func (r *recovery) restore(ctx context.Context, present *Conn, last error, t *tr
 			break
 		}
 		t.pause = min(max(2*t.pause, pauseFirst), pauseLongest)
-		asked := present != nil && present.Err() == nil // it knows the stream, if any broker does
+		asked := present != nil && present.Err() == nil // this broker has not just started, so its refusal is believed
 		s, err := r.connect(within, present)
 		switch {
 		case err == nil:
 			t.restored = time.Now()
 			return s, nil
-		case !final(err):
+		case !isPermanent(err):
 			refused = time.Time{}
 		case asked, errors.Is(err, ErrTakenOver), !refused.IsZero() && time.Since(refused) > refusedFor:
 			return nil, err
@@ -225,7 +222,7 @@ func (r *recovery) restore(ctx context.Context, present *Conn, last error, t *tr
 		present = nil
 	}
 	if present != nil {
-		present.part()
+		present.closeQuickly()
 	}
 	if ctx.Err() != nil {
 		return nil, ErrClosed
@@ -241,15 +238,15 @@ func (r *recovery) finish(err error) {
 	}
 	err, r.outage = r.err, r.err
 	r.mu.Unlock()
-	r.over(err)
+	r.onEnd(err)
 }
 
-// end stops looking for brokers, and takes leave of the present one.
+// end stops reconnecting and closes the current connection.
 func (r *recovery) end() {
 	r.cancel()
 	<-r.done
 	if r.present != nil {
-		r.present.conn.part()
+		r.present.conn.closeQuickly()
 	}
 }
 

@@ -46,7 +46,7 @@ func (f *fakeStream) messages(t *testing.T) (all []string) {
 	return all
 }
 
-// unreliable has a server drop connections: before it stores a frame, or behind it.
+// unreliable makes a server drop connections, before or after it stores a frame.
 func (s *fakeServer) unreliable(seed uint64) {
 	random := rand.New(rand.NewPCG(seed, seed))
 	s.answerTo(wire.KeyPublish, func(f *fakeSession, q wire.Command) bool {
@@ -108,14 +108,13 @@ func TestReliablePublisher_lostConnections(t *testing.T) {
 	}
 }
 
-// number is that of a message.
+// number returns a message's number.
 func number(message string) (n int) {
 	_, _ = fmt.Sscanf(message, "message %d", &n)
 	return n
 }
 
-// Every kind of entry comes again as it was, though the next broker takes only smaller
-// frames.
+// Every kind of entry is resent unchanged, even if the next broker has a smaller frame limit.
 func TestReliablePublisher_sendsAgainAsItWas(t *testing.T) {
 	s := newFakeServer(t)
 	s.stream("s")
@@ -170,9 +169,9 @@ func TestReliablePublisher_sendsAgainAsItWas(t *testing.T) {
 	}
 }
 
-// What ends a publisher for good, and how soon.
+// Permanent errors end a publisher within the expected time.
 func TestReliablePublisher_ends(t *testing.T) {
-	t.Parallel() // some broker may change its mind
+	t.Parallel() // it waits in case a refusal is temporary
 	const patience = 300 * time.Millisecond
 	rows := []struct {
 		name   string
@@ -221,7 +220,7 @@ func TestReliablePublisher_ends(t *testing.T) {
 	}
 }
 
-// Without a single answer there is nothing to recover.
+// The constructor fails if no broker answers.
 func TestReliable_neverConnected(t *testing.T) {
 	gone := freeAddress(t)
 	_, err := NewReliablePublisher(t.Context(), Config{Addr: gone}, Recovery{}, PublisherConfig{Stream: "s"})
@@ -235,8 +234,8 @@ func TestReliable_neverConnected(t *testing.T) {
 	}
 }
 
-// A refusal that another broker would repeat settles the message; one that passes has it
-// sent again, with all behind it.
+// A permanent refusal settles the message. After a temporary one, the message and all later ones
+// are resent.
 func TestReliablePublisher_refusals(t *testing.T) {
 	s := newFakeServer(t)
 	s.stream("s")

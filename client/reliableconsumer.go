@@ -11,42 +11,41 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// ReliableConsumer is a consumer that goes on when its connection breaks, or its broker
-// ends or gives up the replica. It subscribes at another broker right behind the last
-// chunk that Deliver took, so each message is delivered once and in order.
+// ReliableConsumer is a consumer that reconnects when its connection breaks, or its broker stops or
+// loses the replica. It resubscribes right after the last delivered chunk, so each message is
+// delivered once and in order.
 //
-// A member of a group of single active consumers begins where ConsumerConfig.Update
-// says, since others may have read on meanwhile.
+// A single active consumer resumes where ConsumerConfig.Update says, because other members of its
+// group may have read further.
 type ReliableConsumer struct {
-	link recovery
-	cfg  ConsumerConfig
-	now  atomic.Pointer[Consumer]
-	next atomic.Uint64 // offset behind the last chunk that was delivered; 0: none was
-	// incarnation is that of the stream which is being read; 0: no broker has told.
+	link    recovery
+	cfg     ConsumerConfig
+	current atomic.Pointer[Consumer]
+	next    atomic.Uint64 // the offset after the last delivered chunk; 0: none yet
+	// incarnation identifies the stream being read. It is 0 until a broker reports it.
 	incarnation int64
 
 	chunks atomic.Uint64 // delivered
-	seen   uint64        // what chunks was at the last look
-	looks  int           // in a row that found no new chunk
+	seen   uint64        // the value of chunks at the last stall check
+	checks int           // consecutive checks without a new chunk
 
 	mu     sync.Mutex        // guards stored
 	stored map[string]uint64 // offsets by reference, as StoreOffset got them
 }
 
-// idleLooks is after how many seconds without a chunk the broker must show that it
-// reaches the stream's leader: cut off from it, it would get nothing new.
-const idleLooks = 10
+// idleChecks is the number of seconds without a chunk after which the consumer checks that its
+// broker can reach the leader. A partitioned broker would never get new messages.
+const idleChecks = 10
 
-// NewReliableConsumer subscribes by way of the first broker of cfg that answers; if none
-// does, it fails at once. It reads from the stream's leader, or where that can't be
-// reached from another replica. The default of cfg.Heartbeat is 3 s here, so that a
-// machine that has vanished is noticed within 8 s.
+// NewReliableConsumer subscribes through the first broker in cfg that answers, and fails at once if
+// none does. It reads from the stream's leader, or from another replica if the leader is
+// unreachable. cfg.Heartbeat defaults to 3 s here, so a dead machine is detected within 8 s.
 func NewReliableConsumer(ctx context.Context, cfg Config, how Recovery, consumer ConsumerConfig) (*ReliableConsumer, error) {
 	if err := checkNames(consumer.Stream); err != nil {
 		return nil, err
 	}
 	c := &ReliableConsumer{cfg: consumer, stored: map[string]uint64{}}
-	c.link = recovery{attach: c.subscribe, doubt: c.cutOff, over: c.over}
+	c.link = recovery{attach: c.subscribe, stalled: c.cutOff, onEnd: c.onEnd}
 	c.link.seek.stream, c.link.seek.reads = consumer.Stream, true
 	if err := c.link.begin(ctx, cfg, how); err != nil {
 		return nil, err
@@ -54,12 +53,12 @@ func NewReliableConsumer(ctx context.Context, cfg Config, how Recovery, consumer
 	return c, nil
 }
 
-// subscribe reads on over a session's connection.
+// subscribe starts or resumes reading on a session's connection.
 func (c *ReliableConsumer) subscribe(ctx context.Context, s *session) error {
-	if err := c.recognize(ctx, s.conn); err != nil {
+	if err := c.checkIncarnation(ctx, s.conn); err != nil {
 		return err
 	}
-	if err := c.settle(ctx, s.conn); err != nil {
+	if err := c.resolveStart(ctx, s.conn); err != nil {
 		return err
 	}
 	cfg := c.cfg
@@ -77,35 +76,35 @@ func (c *ReliableConsumer) subscribe(ctx context.Context, s *session) error {
 		c.chunks.Add(1)
 		c.link.progress.Store(true)
 	}
-	now, err := s.conn.Subscribe(ctx, cfg)
+	current, err := s.conn.Subscribe(ctx, cfg)
 	if err != nil {
 		return err
 	}
-	c.now.Store(now)
-	return c.storeAll(s.conn) // the last broker may have ended before it passed them on
+	c.current.Store(current)
+	return c.storeAll(s.conn) // the previous broker may have stopped before forwarding them
 }
 
-// recognize returns ErrStreamReplaced if another stream has got the name since the last
-// subscription. Reading on there at the old offset would skip messages, or wait in silence
-// until the stream is that long.
-func (c *ReliableConsumer) recognize(ctx context.Context, conn *Conn) error {
+// checkIncarnation returns ErrStreamReplaced if the stream was recreated since the last subscription.
+// Resuming at the old offset would skip messages, or wait silently until the new stream is that
+// long.
+func (c *ReliableConsumer) checkIncarnation(ctx context.Context, conn *Conn) error {
 	stats, err := conn.Stats(ctx, c.cfg.Stream)
 	if Code(err) == wire.CodeStreamNotAvailable {
-		return nil // no replica tells how long it is, and still one may be read
+		return nil // a replica may be readable even though statistics are unavailable
 	}
 	if err != nil {
 		return err
 	}
-	now := stats[wire.StatIncarnation]
-	if now != 0 && c.incarnation != 0 && now != c.incarnation {
+	current := stats[wire.StatIncarnation]
+	if current != 0 && c.incarnation != 0 && current != c.incarnation {
 		return ErrStreamReplaced
 	}
-	c.incarnation = cmp.Or(now, c.incarnation)
+	c.incarnation = cmp.Or(current, c.incarnation)
 	return nil
 }
 
-// StoreOffset remembers how far the reference has read. The next broker gets the offset
-// too, should the present one end. No error is no proof; AwaitStored gives one.
+// StoreOffset stores how far the reference has read, and resends the offset after a reconnect. A
+// nil error does not prove that it was stored; use AwaitStored for that.
 func (c *ReliableConsumer) StoreOffset(reference string, offset uint64) error {
 	if err := checkNames(reference); err != nil {
 		return err
@@ -114,7 +113,7 @@ func (c *ReliableConsumer) StoreOffset(reference string, offset uint64) error {
 	c.stored[reference] = offset
 	c.mu.Unlock()
 	if conn := c.Conn(); conn != nil {
-		_ = conn.StoreOffset(reference, c.cfg.Stream, offset) // it goes to the next one as well
+		_ = conn.StoreOffset(reference, c.cfg.Stream, offset) // resent after a reconnect
 	}
 	return c.Err()
 }
@@ -130,7 +129,7 @@ func (c *ReliableConsumer) storeAll(conn *Conn) error {
 	return nil
 }
 
-// AwaitStored waits until a broker has taken every offset that StoreOffset got.
+// AwaitStored waits until a broker has accepted every offset passed to StoreOffset.
 func (c *ReliableConsumer) AwaitStored(ctx context.Context) error {
 	for {
 		err := c.confirmStored(ctx)
@@ -140,8 +139,8 @@ func (c *ReliableConsumer) AwaitStored(ctx context.Context) error {
 	}
 }
 
-// confirmStored stores the offsets once more and asks for one of them: a broker takes
-// a connection's commands in order, so its answer shows that it has taken all.
+// confirmStored resends the offsets and queries one of them. A broker handles a connection's
+// commands in order, so the response proves that it has handled them all.
 func (c *ReliableConsumer) confirmStored(ctx context.Context) error {
 	conn := c.Conn()
 	if conn == nil {
@@ -162,15 +161,15 @@ func (c *ReliableConsumer) confirmStored(ctx context.Context) error {
 	return err
 }
 
-// settle finds out, once, at which offset to begin. "Next" and "last" are what they mean
-// now: else a failure before the first chunk would move them on, past messages that
-// nobody has read. A member of a group begins later, and elsewhere.
-func (c *ReliableConsumer) settle(ctx context.Context, conn *Conn) (err error) {
+// resolveStart fixes the start offset on the first subscription. It resolves "next" and "last" to a
+// number, or else a reconnect before the first chunk would skip messages. It leaves them alone for
+// a single active consumer, which starts only when it is activated.
+func (c *ReliableConsumer) resolveStart(ctx context.Context, conn *Conn) (err error) {
 	offset := c.cfg.Offset
 	if c.cfg.Start != nil {
 		switch offset, err = c.cfg.Start(ctx, conn); {
 		case err != nil && conn.Err() == nil && Code(err) != wire.CodeStreamNotAvailable:
-			return &ownError{err}
+			return &callbackError{err}
 		case err != nil:
 			return err // another broker may serve it
 		}
@@ -190,18 +189,17 @@ func (c *ReliableConsumer) settle(ctx context.Context, conn *Conn) (err error) {
 	return nil
 }
 
-// cutOff tells whether the broker has been silent about the stream for a while and
-// does not reach its leader.
+// cutOff reports whether the broker has delivered nothing for a while and can't reach the leader.
 func (c *ReliableConsumer) cutOff(ctx context.Context, conn *Conn) bool {
-	if now := c.chunks.Load(); now != c.seen {
-		c.looks, c.seen = 0, now
+	if current := c.chunks.Load(); current != c.seen {
+		c.checks, c.seen = 0, current
 		return false
 	}
-	c.looks++
-	return c.looks%idleLooks == 0 && !led(ctx, conn, c.cfg.Stream)
+	c.checks++
+	return c.checks%idleChecks == 0 && !reachesLeader(ctx, conn, c.cfg.Stream)
 }
 
-func (c *ReliableConsumer) over(err error) {
+func (c *ReliableConsumer) onEnd(err error) {
 	if c.cfg.Ended != nil && !errors.Is(err, ErrClosed) {
 		c.cfg.Ended(err)
 	}
@@ -209,20 +207,19 @@ func (c *ReliableConsumer) over(err error) {
 
 // Credit allows n more chunks, with ConsumerConfig.ManualCredit. A new subscription
 // begins with ConsumerConfig.Credit again.
-func (c *ReliableConsumer) Credit(n uint16) { c.now.Load().Credit(n) }
+func (c *ReliableConsumer) Credit(n uint16) { c.current.Load().Credit(n) }
 
 // Conn is the present connection, nil while there is none. It may end at any time.
 func (c *ReliableConsumer) Conn() *Conn { return c.link.conn() }
 
-// Outage is nil while the consumer is subscribed, else why it is not.
+// Outage returns why the consumer is not subscribed, or nil if it is.
 func (c *ReliableConsumer) Outage() error {
 	outage, _ := c.link.why()
 	return outage
 }
 
-// Err is nil until nothing will be delivered any more: after Close, after ErrNoBroker,
-// or when the stream or the right to read it has gone. ErrStreamReplaced says that there
-// is another stream of the same name.
+// Err returns why the consumer has ended for good, or nil. The reasons are ErrClosed, ErrNoBroker,
+// ErrStreamReplaced, a deleted stream and a lost permission.
 func (c *ReliableConsumer) Err() error {
 	_, err := c.link.why()
 	return err

@@ -73,7 +73,7 @@ func TestReliableConsumer_lostConnections(t *testing.T) {
 	}
 }
 
-// "next" is a place in the stream: messages that come while no broker is there are read.
+// "next" is resolved once, so messages published during an outage are not skipped.
 func TestReliableConsumer_nextIsPinned(t *testing.T) {
 	s := newFakeServer(t)
 	stream := s.stream("s")
@@ -171,24 +171,23 @@ func TestReliableConsumer_laggingReplica(t *testing.T) {
 	}
 }
 
-// A stream of the same name is another stream. What can't be told does not keep a reader
-// from a replica that it may read.
+// The consumer detects a recreated stream. Missing statistics don't stop it from reading a replica.
 func TestReliableConsumer_recognizesTheStream(t *testing.T) {
 	s := newFakeServer(t)
 	s.stream("s").fill(2)
 	told := []wire.Stats{wire.StatsOf(), wire.StatsOf(wire.Stat{Name: wire.StatIncarnation, Value: -7}), {}, wire.StatsOf(wire.Stat{Name: wire.StatIncarnation, Value: -7})}
-	looks, subscribed := 0, 0
+	checks, subscribed := 0, 0
 	s.answerTo(wire.KeyStreamStats, func(f *fakeSession, q wire.Command) bool {
 		answer := &wire.StreamStatsResponse{Correlation: q.(*wire.StreamStats).Correlation, Code: wire.CodeOK}
 		switch {
-		case looks == 2:
+		case checks == 2:
 			answer.Code = wire.CodeStreamNotAvailable
-		case looks < len(told):
-			answer.Stats = told[looks]
+		case checks < len(told):
+			answer.Stats = told[checks]
 		default:
 			answer.Stats = wire.StatsOf(wire.Stat{Name: wire.StatIncarnation, Value: 8})
 		}
-		looks++
+		checks++
 		f.send(answer)
 		return true
 	})

@@ -10,14 +10,13 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// ReliablePublisher is a publisher that goes on when its connection breaks, its broker
-// ends or the stream's leader moves. It finds a broker that serves the stream and sends
-// again what is not confirmed, in order. With a reference the broker stores each
-// message once. Without one, a message whose confirm was lost is stored again; Repeated
-// counts those that may be.
+// ReliablePublisher is a publisher that reconnects when its connection breaks, its broker stops or
+// the stream's leader moves. It then resends the unconfirmed messages in order. With a reference,
+// the broker stores each message once. Without one, a message whose confirm was lost is stored
+// twice; Repeated counts the possible duplicates.
 //
-// Its sending methods are for one goroutine. While there is no broker they keep
-// messages for the next one, and wait once the window is full.
+// Only one goroutine may call the sending methods. During an outage they buffer messages, and block
+// once the window is full.
 type ReliablePublisher struct {
 	link   recovery
 	cfg    PublisherConfig
@@ -27,52 +26,51 @@ type ReliablePublisher struct {
 	mu      sync.Mutex // guards what follows
 	changed sync.Cond
 	kept    unsettled
-	begun   bool   // a broker has told the last publishing id that it knows
-	sent    uint64 // the last publishing id in kept, now or before
+	begun   bool   // the first broker has reported its last publishing id
+	sent    uint64 // the highest publishing id ever added to kept
 	open    int    // messages that are neither confirmed nor refused
-	settled uint64 // messages that are
-	// to takes frames; nil: no broker does. Only one goroutine writes to it at a time,
-	// so that frames arrive in order: the sender, or the one that declares.
+	settled uint64 // messages that are confirmed or refused
+	// to is the current broker's publisher, or nil during an outage. Both the sender and declare
+	// write to it, but never at the same time, so frames arrive in order.
 	to       *Publisher
-	busy     bool // somebody writes
+	busy     bool // a write is in progress
 	repeated uint64
-	looks    int    // in a row that found no progress
-	seen     uint64 // what settled was at the last look
+	checks   int    // consecutive stall checks without progress
+	seen     uint64 // the value of settled at the last check
 }
 
 const (
-	// keptBytesMax bounds what is kept for the next broker. A broker reads 8 MiB ahead
-	// of its confirms by default.
+	// keptBytesMax bounds the frames kept for resending. By default a broker reads 8 MiB ahead of
+	// its confirms.
 	keptBytesMax = 64 << 20
-	// stalledLooks is for how many seconds no confirm comes until another broker is
-	// asked whether the stream has a new leader.
-	stalledLooks = 3
-	// fencedDoubt is how long a publisher that its broker does not know any more waits
-	// for a reason: the broker tells at once when the leader has changed.
-	fencedDoubt = 2 * time.Second
+	// stalledChecks is the number of seconds without a confirm after which the publisher asks
+	// another broker whether the leader has changed.
+	stalledChecks = 3
+	// takeoverDelay is how long to wait after "publisher does not exist" before assuming
+	// ErrTakenOver. If the cause is a leader change, the broker says so at once.
+	takeoverDelay = 2 * time.Second
 )
 
-// NewReliablePublisher declares a publisher by way of the first broker of cfg that
-// answers; if none does, it fails at once. The default of cfg.Heartbeat is 3 s here, so
-// that a machine that has vanished is noticed within 8 s.
+// NewReliablePublisher declares a publisher through the first broker in cfg that answers, and fails
+// at once if none does. cfg.Heartbeat defaults to 3 s here, so a dead machine is detected within 8
+// s.
 func NewReliablePublisher(ctx context.Context, cfg Config, how Recovery, publisher PublisherConfig) (*ReliablePublisher, error) {
 	if err := checkNames(publisher.Stream, publisher.Reference); err != nil {
 		return nil, err
 	}
 	p := &ReliablePublisher{cfg: publisher.withDefaults()}
 	p.changed.L = &p.mu
-	p.link = recovery{attach: p.declare, doubt: p.stalled, over: p.over}
+	p.link = recovery{attach: p.declare, stalled: p.stalled, onEnd: p.onEnd}
 	p.link.seek.stream = publisher.Stream
 	if err := p.link.begin(ctx, cfg, how); err != nil {
 		return nil, err
 	}
 	p.last = p.sent
-	p.frames = framer{frameMax: frameMaxOf(&p.link.conn().Server), messagesMax: p.cfg.FrameMessages, hand: p.keep}
+	p.frames = framer{frameMax: frameMaxOf(&p.link.conn().Server), messagesMax: p.cfg.FrameMessages, emit: p.keep}
 	return p, nil
 }
 
-// Last is the publishing id that was given last: for a reference, at first, the last
-// that the broker knows.
+// Last returns the last publishing id used. With a reference, it starts at the broker's last id.
 func (p *ReliablePublisher) Last() uint64 { return p.last }
 
 // Publish adds a message under the next publishing id, which it returns.
@@ -81,7 +79,7 @@ func (p *ReliablePublisher) Publish(message []byte) (uint64, error) {
 	return p.last, p.frames.add(p.last, message)
 }
 
-// Send adds a message under a publishing id of the caller's choice, above all before.
+// Send adds a message with the caller's publishing id, which must be higher than all earlier ones.
 func (p *ReliablePublisher) Send(id uint64, message []byte) error {
 	if err := p.next(id); err != nil {
 		return err
@@ -144,16 +142,14 @@ func (p *ReliablePublisher) wake() {
 	p.changed.Broadcast()
 }
 
-// Unconfirmed is how many messages left the sender and are neither confirmed nor
-// refused.
+// Unconfirmed counts the flushed messages that are neither confirmed nor refused.
 func (p *ReliablePublisher) Unconfirmed() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.open
 }
 
-// SettledUpTo is the highest publishing id of which it is true that its message and all
-// before it are confirmed or refused.
+// SettledUpTo returns the publishing id up to which every message is confirmed or refused.
 func (p *ReliablePublisher) SettledUpTo() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -171,14 +167,14 @@ func (p *ReliablePublisher) Repeated() uint64 {
 // Conn is the present connection, nil while there is none. It may end at any time.
 func (p *ReliablePublisher) Conn() *Conn { return p.link.conn() }
 
-// Outage is nil while a broker serves the publisher, else why the last one does not.
+// Outage returns why the publisher has no broker, or nil if it has one.
 func (p *ReliablePublisher) Outage() error {
 	outage, _ := p.link.why()
 	return outage
 }
 
-// Err is nil while the publisher can send: ErrNoBroker, ErrTakenOver, ErrClosed and
-// refusals that no other broker would take back end it.
+// Err returns why the publisher has ended for good, or nil. The reasons are ErrNoBroker,
+// ErrTakenOver, ErrClosed and a permanent refusal.
 func (p *ReliablePublisher) Err() error {
 	_, err := p.link.why()
 	return err
@@ -188,11 +184,10 @@ func (p *ReliablePublisher) Err() error {
 // A callback must not call it.
 func (p *ReliablePublisher) Close() { p.link.end() }
 
-// over wakes whoever waits: there will be no further broker.
-func (p *ReliablePublisher) over(error) { p.wake() }
+// onEnd wakes blocked callers when recovery has ended for good.
+func (p *ReliablePublisher) onEnd(error) { p.wake() }
 
-// keep takes a frame when the window has room for it, and sends it if a broker is
-// there.
+// keep waits for room in the window, saves the frame for resending, and sends it if connected.
 func (p *ReliablePublisher) keep(frame []byte, n int) (next []byte, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -215,8 +210,8 @@ func (p *ReliablePublisher) keep(frame []byte, n int) (next []byte, err error) {
 	return next, nil
 }
 
-// writing has write called with busy set and mu free. An error ends the connection, and
-// the next one gets the frames again.
+// writing calls write with busy set and mu released. A failed write ends the connection, and the
+// frames are resent on the next one.
 func (p *ReliablePublisher) writing(write func() error) {
 	p.busy = true
 	p.mu.Unlock()
@@ -229,8 +224,7 @@ func (p *ReliablePublisher) writing(write func() error) {
 	p.changed.Broadcast()
 }
 
-// declare makes a session's connection the one that frames go to, once it has got what
-// is kept.
+// declare opens the publisher on a new session and resends the kept frames before any new ones.
 func (p *ReliablePublisher) declare(ctx context.Context, s *session) error {
 	p.retire(ctx, s.conn)
 	to, err := s.conn.DeclarePublisher(ctx, PublisherConfig{
@@ -246,12 +240,12 @@ func (p *ReliablePublisher) declare(ctx context.Context, s *session) error {
 	case !p.begun:
 		p.begun, p.sent = true, to.last
 	case to.last > p.sent:
-		return ErrTakenOver // what we send would count as stored
+		return ErrTakenOver // the broker would drop our messages as duplicates
 	}
 	out := framer{publisher: to.id, frameMax: frameMaxOf(&s.conn.Server), messagesMax: p.cfg.FrameMessages}
 	p.to = to
 	for all := true; p.to != nil; all = false {
-		frames, repeated, err := p.kept.again(out, all)
+		frames, repeated, err := p.kept.resend(out, all)
 		if err != nil {
 			p.to = nil
 			return err
@@ -267,8 +261,8 @@ func (p *ReliablePublisher) declare(ctx context.Context, s *session) error {
 	return s.conn.Err()
 }
 
-// retire sees to it that nobody writes to the last broker any more: a frame that came to
-// it behind the declaration would overtake those that are sent again.
+// retire stops all writes to the previous publisher. A frame that arrived after the new declaration
+// would overtake the resent ones.
 func (p *ReliablePublisher) retire(ctx context.Context, next *Conn) {
 	p.mu.Lock()
 	last := p.to
@@ -278,7 +272,7 @@ func (p *ReliablePublisher) retire(ctx context.Context, next *Conn) {
 	}
 	p.mu.Unlock()
 	if last != nil && last.conn == next {
-		_ = last.Close(ctx) // what matters is whether the next one can be declared
+		_ = last.Close(ctx) // only the following declaration has to succeed
 	}
 }
 
@@ -290,7 +284,7 @@ func (p *ReliablePublisher) confirmed(ids []uint64) {
 	p.settle(len(ids))
 }
 
-// take returns the ids of messages that were open.
+// take marks ids as settled and returns those that were still outstanding.
 func (p *ReliablePublisher) take(ids []uint64) []uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -305,36 +299,36 @@ func (p *ReliablePublisher) settle(n int) {
 	p.changed.Broadcast()
 }
 
-// refused settles the messages that no broker will take. It keeps those that another broker
-// may take, and ends the session.
+// refused reports the messages that are refused permanently. If another broker may accept a
+// message, it keeps the message and ends the session.
 func (p *ReliablePublisher) refused(s *session, refused []wire.PublishingError) {
-	hopeless := refused[:0]
+	permanent := refused[:0]
 	for _, r := range refused {
 		switch r.Code {
 		case wire.CodePreconditionFailed, wire.CodeAccessRefused:
 			if len(p.take([]uint64{r.ID})) > 0 {
-				hopeless = append(hopeless, r)
+				permanent = append(permanent, r)
 			}
 		case wire.CodePublisherDoesNotExist:
-			s.fenced.Do(func() { time.AfterFunc(fencedDoubt, func() { s.lose(ErrTakenOver) }) })
+			s.fenced.Do(func() { time.AfterFunc(takeoverDelay, func() { s.lose(ErrTakenOver) }) })
 		default:
 			s.lose(&CodeError{Command: wire.KeyPublish, Code: r.Code})
 		}
 	}
-	if len(hopeless) > 0 && p.cfg.Refused != nil {
-		p.cfg.Refused(hopeless)
+	if len(permanent) > 0 && p.cfg.Refused != nil {
+		p.cfg.Refused(permanent)
 	}
-	p.settle(len(hopeless))
+	p.settle(len(permanent))
 }
 
-// stalled tells whether nothing was settled for a while, though something is open.
+// stalled reports whether messages are outstanding and none has been settled for a while.
 func (p *ReliablePublisher) stalled(context.Context, *Conn) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.open == 0 || p.settled != p.seen {
-		p.looks, p.seen = 0, p.settled
+		p.checks, p.seen = 0, p.settled
 		return false
 	}
-	p.looks++
-	return p.looks%stalledLooks == 0
+	p.checks++
+	return p.checks%stalledChecks == 0
 }

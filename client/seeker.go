@@ -13,50 +13,49 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// seeker finds a broker that serves a stream, again and again, and remembers what it
-// has learned of the cluster meanwhile.
+// seeker finds a broker that serves a stream. It remembers the cluster's addresses between
+// reconnects.
 //
-// Brokers advertise where clients can connect to them. These addresses are not always
-// of use here: behind a port mapping or a tunnel they lead nowhere, and one with
-// "localhost" leads to whatever runs on this machine. So the addresses of the
-// configuration always come first, and an advertised one is only taken in their place
-// if the broker that told it is itself where it says it is.
+// The addresses that brokers advertise don't always work from the client's machine. They are
+// unreachable behind a port mapping or a tunnel, and "localhost" leads to the wrong machine. So the
+// seeker dials the configured addresses first. It falls back to advertised ones only if the broker
+// that listed them was itself reached at its advertised address.
 type seeker struct {
 	cfg    Config
 	stream string
-	reads  bool // any replica will do; else it must be the leader, or lead there
+	reads  bool // any replica will do; publishers need the leader or a broker that forwards
 
-	entry greeted              // the broker that was asked last
-	found places               // what it said of the stream
-	deaf  map[string]time.Time // when advertised addresses did not answer
+	entry       brokerAddress        // the broker that was asked last
+	found       topology             // that broker's metadata for the stream
+	unreachable map[string]time.Time // when each advertised address last failed to answer
 }
 
-// greeted is where a broker was found, and where it says that it is.
-type greeted struct {
+// brokerAddress holds the address at which a broker was reached and the one that it advertises.
+type brokerAddress struct {
 	at         net.Addr
 	advertised string
 }
 
 const (
-	// reachWithin bounds an attempt to reach a broker at an address that it
-	// advertises: the broker that told it is there already, and may do.
+	// reachWithin bounds a dial to an advertised address. It is short because the broker that is
+	// already connected can serve as a fallback.
 	reachWithin = 2 * time.Second
-	// deafFor is how long such an address is left alone once it did not answer.
-	deafFor = time.Minute
-	// electionWait is how long to ask for the leader again where nobody listens at its
-	// address: it has ended, and another one is elected within about a second.
+	// unreachableFor is how long an advertised address is skipped after it failed to answer.
+	unreachableFor = time.Minute
+	// electionWait is how long to wait for a new leader when the old one refuses connections. An
+	// election takes about a second.
 	electionWait = 2 * time.Second
-	// elsewhereWithin bounds a look at another broker, which may hang too.
+	// elsewhereWithin bounds a probe of another broker, which may hang too.
 	elsewhereWithin = 5 * time.Second
-	// lookupWithin bounds the question where an advertised name leads.
+	// lookupWithin bounds the DNS lookup of an advertised host.
 	lookupWithin = time.Second
 )
 
 // opener declares or subscribes what is needed on a connection.
 type opener func(context.Context, *Conn) error
 
-// connect finds a broker on which open succeeds. It begins with present, if that
-// connection still lives, and closes it unless it is the one that it returns.
+// connect finds a broker on which open succeeds. It starts with present if that connection is
+// alive, and closes present unless it returns it.
 func (s *seeker) connect(ctx context.Context, present *Conn, open opener) (*Conn, error) {
 	if present == nil || present.Err() != nil {
 		var err error
@@ -66,34 +65,34 @@ func (s *seeker) connect(ctx context.Context, present *Conn, open opener) (*Conn
 	}
 	conn, err := s.from(ctx, present, open)
 	if conn != present {
-		present.part()
+		present.closeQuickly()
 	}
 	return conn, err
 }
 
-// from finds the broker by asking another one.
+// from asks entry for the stream's brokers and tries them.
 func (s *seeker) from(ctx context.Context, entry *Conn, open opener) (*Conn, error) {
 	until := time.Now().Add(electionWait)
 	for {
-		found, err := entry.places(ctx, s.stream)
+		found, err := entry.topology(ctx, s.stream)
 		if err != nil {
 			return nil, err
 		}
 		s.learn(entry, found)
 		conn, err := s.atReplicas(ctx, entry, found, open)
-		if err == nil || final(err) {
+		if err == nil || isPermanent(err) {
 			return conn, err
 		}
 		if errors.Is(err, errUnreachable) || time.Now().After(until) || !pause(ctx, leaderPause) {
 			break
 		}
 	}
-	// A broker carries what it gets to the leader, and may have a replica.
+	// Fall back to entry. It forwards publishes to the leader, and may have a replica.
 	err := open(ctx, entry)
 	if err == nil {
 		return entry, nil
 	}
-	if !s.reads || final(err) {
+	if !s.reads || isPermanent(err) {
 		return nil, err
 	}
 	for _, addr := range s.cfg.addresses() {
@@ -104,13 +103,13 @@ func (s *seeker) from(ctx context.Context, entry *Conn, open opener) (*Conn, err
 		if open(ctx, conn) == nil {
 			return conn, nil
 		}
-		conn.part()
+		conn.closeQuickly()
 	}
 	return nil, err
 }
 
 // atReplicas tries the stream's leader, and for readers the other replicas.
-func (s *seeker) atReplicas(ctx context.Context, entry *Conn, found places, open opener) (*Conn, error) {
+func (s *seeker) atReplicas(ctx context.Context, entry *Conn, found topology, open opener) (*Conn, error) {
 	addrs := []string{found.leader}
 	if s.reads {
 		addrs = append(addrs, found.replicas...)
@@ -126,10 +125,10 @@ func (s *seeker) atReplicas(ctx context.Context, entry *Conn, found places, open
 				return conn, nil
 			}
 			if conn != entry {
-				conn.part()
+				conn.closeQuickly()
 			}
 		}
-		if failure = err; final(err) {
+		if failure = err; isPermanent(err) {
 			break
 		}
 	}
@@ -144,17 +143,17 @@ func (s *seeker) reach(ctx context.Context, entry *Conn, addr string) (*Conn, er
 	if addr == entry.Server.AdvertisedAddr {
 		return entry, nil
 	}
-	if time.Since(s.deaf[addr]) < deafFor || onLoopback(addr) && !remoteOnLoopback(entry) {
+	if time.Since(s.unreachable[addr]) < unreachableFor || onLoopback(addr) && !remoteOnLoopback(entry) {
 		return nil, fmt.Errorf("%w: %s", errUnreachable, addr)
 	}
 	conn, err := s.dial(ctx, addr)
 	if err == nil || refusal(err) != 0 || errors.Is(err, syscall.ECONNREFUSED) || ctx.Err() != nil {
 		return conn, err
 	}
-	if s.deaf == nil {
-		s.deaf = map[string]time.Time{}
+	if s.unreachable == nil {
+		s.unreachable = map[string]time.Time{}
 	}
-	s.deaf[addr] = time.Now()
+	s.unreachable[addr] = time.Now()
 	return nil, fmt.Errorf("%w: %w", errUnreachable, err)
 }
 
@@ -164,16 +163,16 @@ func (s *seeker) dial(ctx context.Context, addr string) (*Conn, error) {
 	return Dial(ctx, s.cfg.at(addr))
 }
 
-// learn remembers who has told what of the stream's brokers.
-func (s *seeker) learn(entry *Conn, found places) {
-	s.entry = greeted{entry.raw.conn.RemoteAddr(), entry.Server.AdvertisedAddr}
+// learn records the stream's metadata and the broker that supplied it.
+func (s *seeker) learn(entry *Conn, found topology) {
+	s.entry = brokerAddress{entry.raw.conn.RemoteAddr(), entry.Server.AdvertisedAddr}
 	s.found = found
 }
 
-// known is the configuration with all brokers that may be asked.
+// known returns the configuration extended by the advertised addresses, if they can be trusted.
 func (s *seeker) known(ctx context.Context) Config {
 	cfg := s.cfg
-	if s.entry.at == nil || !s.entry.isWhereItSays(ctx) {
+	if s.entry.at == nil || !s.entry.matchesAdvertised(ctx) {
 		return cfg
 	}
 	cfg.Addrs = slices.Concat(cfg.Addrs, s.found.replicas)
@@ -183,9 +182,8 @@ func (s *seeker) known(ctx context.Context) Config {
 	return cfg
 }
 
-// elsewhere is asked when nothing comes over a connection that lives, as from a
-// broker that has lost the rest of its cluster. It returns a connection to another
-// broker if the stream goes on there without this one, else nil.
+// elsewhere is called when a live connection stalls, for example because its broker is partitioned.
+// It returns a connection to another broker if the stream works there, or else nil.
 func (s *seeker) elsewhere(ctx context.Context, present *Conn) *Conn {
 	cfg := s.known(ctx)
 	cfg.Addrs = slices.DeleteFunc(cfg.addresses(), func(addr string) bool {
@@ -200,25 +198,25 @@ func (s *seeker) elsewhere(ctx context.Context, present *Conn) *Conn {
 	if err != nil {
 		return nil
 	}
-	found, err := other.places(ctx, s.stream)
-	if err == nil && found.leader != "" && (found.leader != s.found.leader || s.reads && led(ctx, other, s.stream)) {
+	found, err := other.topology(ctx, s.stream)
+	if err == nil && found.leader != "" && (found.leader != s.found.leader || s.reads && reachesLeader(ctx, other, s.stream)) {
 		return other
 	}
-	other.part()
+	other.closeQuickly()
 	return nil
 }
 
-// led tells whether a broker reaches a leader that has a majority: one that has must
-// ask it for a publisher's sequence.
-func led(ctx context.Context, c *Conn, stream string) bool {
+// reachesLeader reports whether a broker can reach a leader that has a majority. It queries a publisher's
+// sequence, which only such a leader can answer.
+func reachesLeader(ctx context.Context, c *Conn, stream string) bool {
 	ctx, cancel := context.WithTimeout(ctx, elsewhereWithin)
 	defer cancel()
 	_, err := c.QuerySequence(ctx, "millrace-probe", stream)
 	return err == nil
 }
 
-// isWhereItSays tells whether the broker's advertised address leads to it from here.
-func (g greeted) isWhereItSays(ctx context.Context) bool {
+// matchesAdvertised reports whether the advertised address resolves to the one that was reached.
+func (g brokerAddress) matchesAdvertised(ctx context.Context) bool {
 	host, port, err := net.SplitHostPort(g.advertised)
 	at, ok := g.at.(*net.TCPAddr)
 	if err != nil || !ok || port != fmt.Sprint(at.Port) {
@@ -226,7 +224,7 @@ func (g greeted) isWhereItSays(ctx context.Context) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupWithin)
 	defer cancel()
-	addrs, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host) // nowhere is elsewhere
+	addrs, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host) // a failed lookup matches nothing
 	return slices.ContainsFunc(addrs, func(a netip.Addr) bool { return a.Unmap() == at.AddrPort().Addr().Unmap() })
 }
 
@@ -241,15 +239,14 @@ func remoteOnLoopback(c *Conn) bool {
 	return !ok || at.IP.IsLoopback()
 }
 
-// ownError is an error of the program that uses this package.
-type ownError struct{ error }
+// callbackError wraps an error from the caller's Start callback, so that it is not retried.
+type callbackError struct{ error }
 
-func (e *ownError) Unwrap() error { return e.error }
+func (e *callbackError) Unwrap() error { return e.error }
 
-// final says that a broker, or the program, has refused for a reason that does not pass
-// by itself.
-func final(err error) bool {
-	var own *ownError
+// isPermanent reports whether retrying would not help.
+func isPermanent(err error) bool {
+	var own *callbackError
 	switch refusal(err) {
 	case wire.CodeStreamDoesNotExist, wire.CodeSaslMechanismNotSupported, wire.CodeAuthenticationFailure,
 		wire.CodeLoopbackOnly, wire.CodeVirtualHostAccessFailure, wire.CodeAccessRefused:

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// where opens nothing, and notes each broker on which that was tried.
+// where is an opener that only records the brokers it was called for.
 func where(tried *[]string, refuse ...string) opener {
 	return func(_ context.Context, c *Conn) error {
 		*tried = append(*tried, c.Server.AdvertisedAddr)
@@ -57,9 +57,9 @@ func TestSeeker_findsTheBroker(t *testing.T) {
 	}
 }
 
-// Brokers that only Metadata names are asked once those of the configuration are gone,
-// but not if the one that told is elsewhere than it says: then its "localhost" is another
-// machine's.
+// The seeker falls back to the brokers from Metadata when the configured ones are down. It does not
+// if their source was reached at an address other than its advertised one, because its "localhost"
+// may be another machine.
 func TestSeeker_learnsOfOthers(t *testing.T) {
 	for _, honest := range []bool{true, false} {
 		first, second := newFakeServer(t), newFakeServer(t)
@@ -87,7 +87,7 @@ func TestSeeker_learnsOfOthers(t *testing.T) {
 	}
 }
 
-// A stream that is not there is no matter of brokers.
+// A missing stream is a permanent error, so no other broker is tried.
 func TestSeeker_missingStream(t *testing.T) {
 	entry := newFakeServer(t)
 	s := seeker{cfg: Config{Addr: entry.addr()}.withDefaults(), stream: "s"}

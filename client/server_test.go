@@ -13,11 +13,10 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// hangs bounds what should come at once.
+// hangs is the timeout for events that should happen at once.
 const hangs = 10 * time.Second
 
-// fakeServer is a broker of one node, in memory and without rules: enough for
-// a client to talk to. A test changes one answer by on.
+// fakeServer is a minimal in-memory broker. A test overrides a response with on.
 type fakeServer struct {
 	t        testing.TB
 	listener net.Listener
@@ -49,7 +48,7 @@ type fakeSession struct {
 	publishers map[uint8]wire.DeclarePublisher
 	deliverV2  bool
 	heartbeats int
-	gone       bool // what has come already is not looked at
+	gone       bool // ignore the frames that are already buffered
 }
 
 // drop ends the connection as a killed broker does.
@@ -257,7 +256,7 @@ func (s *fakeSession) handle(command wire.Command) bool {
 	return true
 }
 
-// inTurn has a test's answers made one at a time.
+// inTurn serialises a test's response handlers.
 func (s *fakeSession) inTurn(on func(*fakeSession, wire.Command) bool, command wire.Command) bool {
 	s.server.turn.Lock()
 	defer s.server.turn.Unlock()
@@ -357,7 +356,7 @@ func (s *fakeSession) deliver(subscription uint8, chunk []byte) {
 	s.send(d)
 }
 
-// dial connects to the server and sees to it that nothing is left running.
+// dial connects to the server and cleans up when the test ends.
 func (s *fakeServer) dial(change func(*Config)) *Conn {
 	s.t.Helper()
 	cfg := Config{Addr: s.addr(), Timeout: hangs, Name: "test"}
@@ -384,7 +383,7 @@ func receive[T any](t testing.TB, from <-chan T, what string) T {
 	}
 }
 
-// ended tells whether the error is that of a connection the other side ended.
+// ended reports whether err means that the peer closed the connection.
 func ended(err error) bool {
 	var op *net.OpError
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.As(err, &op)

@@ -21,13 +21,13 @@ type keptFrame struct {
 	bytes       []byte
 	first, last uint64   // publishing ids
 	open        int      // entries that are not settled
-	settled     []uint64 // those that are, while others are open
+	settled     []uint64 // the settled ids, while the frame is only partly settled
 	sent        bool     // a broker may have got it
 	repeated    bool     // it was sent again
 }
 
-// spareMax bounds the buffers that wait for reuse. With the default window 100 full frames
-// are on their way, and some more where a pipe's lines leave before a frame is full.
+// spareMax bounds the buffers kept for reuse. The default window holds 100 full frames, or more if
+// frames are flushed early.
 const spareMax = 256
 
 // keep adds a frame and returns a buffer for the next one.
@@ -41,8 +41,7 @@ func (u *unsettled) keep(f keptFrame) (next []byte) {
 	return make([]byte, 0, cap(f.bytes))
 }
 
-// settle notes that entries are settled. It returns those that were not before, in
-// the memory of ids.
+// settle marks ids as settled. It returns the newly settled ones, reusing the memory of ids.
 func (u *unsettled) settle(ids []uint64) (fresh []uint64) {
 	fresh = ids[:0]
 	for len(ids) > 0 {
@@ -92,8 +91,7 @@ func (u *unsettled) release() {
 	u.frames = u.frames[n:]
 }
 
-// upTo is the highest publishing id of which it is true that it and all before it are
-// settled; last is the last that was given.
+// upTo returns the publishing id up to which every entry is settled, or last if all are.
 func (u *unsettled) upTo(last uint64) uint64 {
 	for i := range u.frames {
 		for e := range u.frames[i].entries() {
@@ -103,12 +101,12 @@ func (u *unsettled) upTo(last uint64) uint64 {
 	return last
 }
 
-// entries yields those that are open, with the version of their frame.
+// entries yields the unsettled entries with the frame's version.
 func (f *keptFrame) entries() iter.Seq2[wire.Entry, uint16] {
 	return func(yield func(wire.Entry, uint16) bool) {
 		frame, err := wire.DecodePublish(f.bytes[wire.SizeSize:])
 		if err != nil || f.open == 0 {
-			return // there is no error: we have encoded it
+			return // err is always nil, because we encoded the frame
 		}
 		entries := frame.Entries()
 		for e, ok := entries.Next(); ok; e, ok = entries.Next() {
@@ -119,11 +117,11 @@ func (f *keptFrame) entries() iter.Seq2[wire.Entry, uint16] {
 	}
 }
 
-// again returns frames with all entries that are open, or only with those that no broker
-// has got, for the publisher and within the limits of out. Repeated is how many a broker
-// may have got before, each counted the first time.
-func (u *unsettled) again(out framer, all bool) (frames []byte, repeated int, err error) {
-	out.hand = func(frame []byte, _ int) ([]byte, error) {
+// resend encodes the unsettled entries as new frames for out's publisher. Unless all is set, it
+// skips the frames that were already sent. repeated counts the entries that are resent for the
+// first time.
+func (u *unsettled) resend(out framer, all bool) (frames []byte, repeated int, err error) {
+	out.emit = func(frame []byte, _ int) ([]byte, error) {
 		frames = append(frames, frame...)
 		return frame, nil
 	}

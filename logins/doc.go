@@ -1,30 +1,27 @@
-// Package logins answers one question: may this client log in now? The stream port
-// and both HTTP ports ask the same Guard, so that their limits are one.
+// Package logins answers one question: may this client log in now? The stream port and both HTTP
+// ports ask the same Guard, so they share its limits.
 //
 // It knows neither sockets nor how passwords are hashed. Start with Guard.Password.
 //
 // # What is limited
 //
-// The Guard counts different wrong passwords for each pair of user and address. A
-// client that repeats one old password for ever has made one guess. Beyond the limit
-// only that pair is refused, until its minute is over. A password that was right there
-// in the last ten minutes is still let in. A guess is counted before it is checked and
-// given back if it was right, so that many guesses at once count as many.
+// The Guard counts distinct wrong passwords for each pair of user and address. A client that keeps
+// repeating one old password has made one guess. Beyond the limit, only that pair is refused, until
+// its minute is over. A password that succeeded from that address in the last ten minutes is still
+// accepted. A guess is counted before the check and refunded if it was right, so parallel guesses
+// can't exceed the limit.
 //
-// An address that guesses at many users is slowed instead: refusing it would lock out
-// the other clients behind the same proxy. Its passwords are checked one at a time,
-// with pauses. Addresses take turns, so that one with many logins under way holds up
-// another by one check at most.
+// An address that guesses for many users is only slowed, because refusing it would lock out other
+// clients behind the same proxy. Its passwords are checked one at a time, with pauses. Addresses
+// are served round-robin, so a busy address delays another by at most one check.
 //
 // # What is remembered
 //
-// A check costs tens of milliseconds of a core by intent. A thousand clients that
-// connect again after a restart must not stall the node, and neither must one that
-// repeats a wrong password. So outcomes are remembered for ten minutes, and clients
-// that bring the same password at the same time share one check.
+// A check deliberately costs tens of milliseconds of CPU. Neither a thousand reconnecting clients
+// nor one that repeats a wrong password may stall the node. So results are cached for ten minutes,
+// and simultaneous logins with the same password share one check.
 //
-// Passwords are not kept. What is kept is an HMAC-SHA-256 of user, stored hash and
-// password, under a random key of this process. It is never written to disk. Since the
-// stored hash is part of it, a changed password ends what was remembered at once, and
-// a client that was refused for the old one may try again.
+// The cache holds no passwords and is never written to disk. Its keys are an HMAC-SHA-256 of user,
+// stored hash and password, under a random key of this process. So changing a password invalidates
+// the cached results at once, and a client that was refused may try again.
 package logins

@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// Why a login fails. What a client is told must not say more than that it failed;
-// the text is for the log.
+// The reasons why a login fails. They are for the log. A client must learn only that the login
+// failed.
 var (
 	ErrWrong        = errors.New("user or password is wrong")
 	ErrLimited      = errors.New("too many different wrong passwords within a minute: see stream.failed_logins_per_minute")
@@ -27,20 +27,20 @@ var (
 
 const (
 	guessWindow = time.Minute
-	// rememberedFor is how long outcomes are remembered, and for how long a password
-	// that was right at an address is let in there whatever others guess.
+	// rememberedFor is how long results are cached. It is also how long a password that succeeded
+	// from an address is exempt from the limit there.
 	rememberedFor = 10 * time.Minute
-	// keptMax bounds each kind of thing that is remembered.
+	// keptMax bounds the entries of each map.
 	keptMax = 16 << 10
-	// userBytesMax is the longest name that a user can have. Longer ones are not
-	// counted, so that strangers don't choose how much is kept.
+	// userBytesMax is the longest user name. Longer names are rejected without being counted, so
+	// that attackers can't fill memory with them.
 	userBytesMax = 255
 )
 
 // Config is what a Guard needs to know.
 type Config struct {
-	// WrongMax is how many different wrong passwords a minute a user may have from an
-	// address other than loopback.
+	// WrongMax is how many distinct wrong passwords a user may try per minute from one address.
+	// Loopback has no limit.
 	WrongMax int
 	// LoopbackUsers may log in from loopback only.
 	LoopbackUsers []string
@@ -49,10 +49,10 @@ type Config struct {
 	// Stored returns the stored hash of a user's password, "" if there is none. known
 	// tells whether the user exists.
 	Stored func(user string) (hash string, known bool)
-	// Proves tells whether a password belongs to a stored hash. It takes the same time
-	// for "", so that nobody learns which users exist.
+	// Proves reports whether a password matches a stored hash. It must take as long for an empty
+	// hash, so that timing does not reveal which users exist.
 	Proves func(hash string, password []byte) bool
-	// Warn logs failures, a bounded number of lines.
+	// Warn logs a failure. The Guard limits how often it is called.
 	Warn func(message string, pairs ...any)
 }
 
@@ -62,38 +62,38 @@ type Origin struct {
 	Address netip.Addr
 }
 
-// Guard decides about logins. It may be used from anywhere.
+// Guard accepts or refuses logins. It is safe for concurrent use.
 type Guard struct {
-	config Config
-	key    [32]byte // of this process
-	counts counts
-	said   said
+	config     Config
+	key        [32]byte // random HMAC key
+	counts     counts
+	logLimiter logLimiter
 
-	mu      sync.Mutex // guards all below, for look-ups only
-	pairs   map[pairKey]*pair
-	right   map[digest]time.Time // until when it is remembered; so below
-	wrong   map[digest]time.Time
-	trusted map[place]time.Time // right at this address
-	turns   turns
+	mu        sync.Mutex // guards the fields below; never held during a password check
+	pairs     map[pairKey]*pair
+	right     map[digest]time.Time // these three maps hold expiry times
+	wrong     map[digest]time.Time
+	trusted   map[attempt]time.Time // credentials that succeeded from an address
+	scheduler scheduler
 }
 
-// digest stands for user, stored hash and password together.
+// digest is the HMAC of user, stored hash and password.
 type digest [sha256.Size]byte
 
-// place is a password at an address.
-type place struct {
+// attempt identifies credentials used from one address.
+type attempt struct {
 	address netip.Addr
 	id      digest
 }
 
-// pairKey is a user at an address. With another stored hash it is another one, so that
-// new passwords begin without old guesses.
+// pairKey identifies a user at an address. It includes the stored hash, so that a password change
+// resets the count.
 type pairKey struct {
 	address      netip.Addr
 	user, stored string
 }
 
-// pair counts the different wrong passwords of a minute, with those being checked.
+// pair holds one minute's distinct wrong passwords, including those still being checked.
 type pair struct {
 	since   time.Time
 	guesses map[digest]bool
@@ -105,14 +105,14 @@ func New(config Config) *Guard {
 		config.Warn = func(string, ...any) {}
 	}
 	g := &Guard{
-		config: config, pairs: map[pairKey]*pair{}, right: map[digest]time.Time{}, wrong: map[digest]time.Time{}, trusted: map[place]time.Time{},
+		config: config, pairs: map[pairKey]*pair{}, right: map[digest]time.Time{}, wrong: map[digest]time.Time{}, trusted: map[attempt]time.Time{},
 	}
-	g.turns = turns{free: runtime.GOMAXPROCS(0), checks: map[place]*check{}, sources: map[netip.Addr]*source{}}
+	g.scheduler = scheduler{free: runtime.GOMAXPROCS(0), checks: map[attempt]*check{}, sources: map[netip.Addr]*source{}}
 	rand.Read(g.key[:]) // never fails
 	return g
 }
 
-// Password lets a user in by a password, or says why not by one of the errors above.
+// Password checks a login by password. It returns nil or wraps one of this package's errors.
 func (g *Guard) Password(ctx context.Context, from Origin, user string, password []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, g.config.Patience)
 	defer cancel()
@@ -120,20 +120,20 @@ func (g *Guard) Password(ctx context.Context, from Origin, user string, password
 	if err == nil {
 		err = g.allowed(from.Address, user)
 	}
-	return g.noted(from, user, err)
+	return g.recordFailure(from, user, err)
 }
 
-// Certified lets a user in whose certificate TLS has verified. Nobody guesses those, so
-// there is no limit.
+// Certified checks a login by a certificate that TLS has verified. Certificates can't be guessed,
+// so there is no limit.
 func (g *Guard) Certified(from Origin, user string) error {
 	err := error(ErrWrong)
 	if _, known := g.config.Stored(user); known {
 		err = g.allowed(from.Address, user)
 	}
-	return g.noted(from, user, err)
+	return g.recordFailure(from, user, err)
 }
 
-// allowed looks whether a proven user may come from an address.
+// allowed checks that an authenticated user may connect from address.
 func (g *Guard) allowed(address netip.Addr, user string) error {
 	if !address.Unmap().IsLoopback() && slices.Contains(g.config.LoopbackUsers, user) {
 		return ErrLoopbackOnly
@@ -148,7 +148,7 @@ func (g *Guard) password(ctx context.Context, peer netip.Addr, user string, pass
 	stored, _ := g.config.Stored(user)
 	id := g.digest(user, stored, password)
 	address, local := AddressKey(peer)
-	at := place{address, id}
+	at := attempt{address, id}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now := time.Now()
@@ -166,11 +166,11 @@ func (g *Guard) password(ctx context.Context, peer netip.Addr, user string, pass
 		here.count(id)
 		return ErrWrong
 	}
-	c := g.turns.ask(at, stored, password, here, now)
+	c := g.scheduler.ask(at, stored, password, here, now)
 	if c == nil {
 		return ErrLate
 	}
-	here.count(id) // a right one is given back
+	here.count(id) // refunded if it is right
 	g.startLocked(now)
 	g.mu.Unlock()
 	select {
@@ -180,8 +180,8 @@ func (g *Guard) password(ctx context.Context, peer netip.Addr, user string, pass
 	g.mu.Lock()
 	switch {
 	case !c.over:
-		if g.turns.leave(c) {
-			here.giveBack(id) // nobody knows whether it was wrong
+		if g.scheduler.leave(c) {
+			here.refund(id) // it was never checked
 		}
 		return fmt.Errorf("%w: %w", ErrLate, ctx.Err())
 	case !c.right:
@@ -191,15 +191,15 @@ func (g *Guard) password(ctx context.Context, peer netip.Addr, user string, pass
 	return nil
 }
 
-// startLocked has as many checks run as there are cores.
+// startLocked starts waiting checks, up to one per core.
 func (g *Guard) startLocked(now time.Time) {
 	for {
-		c, again := g.turns.next(now)
+		c, again := g.scheduler.next(now)
 		if c == nil {
 			g.wakeLocked(again)
 			return
 		}
-		// Another address may have had it checked meanwhile.
+		// A login from another address may have cached the result meanwhile.
 		switch right := now.Before(g.right[c.at.id]); {
 		case right, now.Before(g.wrong[c.at.id]):
 			g.endLocked(c, right, now)
@@ -209,16 +209,16 @@ func (g *Guard) startLocked(now time.Time) {
 	}
 }
 
-// wakeLocked has checks start when a pause is over; 0 is none.
+// wakeLocked schedules startLocked for the end of a pause. It does nothing if after is 0.
 func (g *Guard) wakeLocked(after time.Duration) {
-	if after == 0 || g.turns.waking {
+	if after == 0 || g.scheduler.waking {
 		return
 	}
-	g.turns.waking = true
+	g.scheduler.waking = true
 	time.AfterFunc(after, func() {
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		g.turns.waking = false
+		g.scheduler.waking = false
 		g.startLocked(time.Now())
 	})
 }
@@ -241,12 +241,12 @@ func (g *Guard) check(c *check) {
 
 func (g *Guard) endLocked(c *check, right bool, now time.Time) {
 	if right {
-		c.here.giveBack(c.at.id)
+		c.here.refund(c.at.id)
 	}
-	g.turns.end(c, right, now)
+	g.scheduler.end(c, right, now)
 }
 
-// pairLocked is the count of a user at an address in this minute.
+// pairLocked returns the current minute's guesses for a user at an address.
 func (g *Guard) pairLocked(key pairKey, now time.Time) *pair {
 	p := g.pairs[key]
 	switch {
@@ -260,8 +260,7 @@ func (g *Guard) pairLocked(key pairKey, now time.Time) *pair {
 	return p
 }
 
-// full tells whether one more password would be too many. Those that are counted are
-// none more.
+// full reports whether trying id would exceed the limit. Repeating a counted guess never does.
 func (p *pair) full(most int, id digest) bool {
 	return p != nil && len(p.guesses) >= most && !p.guesses[id]
 }
@@ -276,19 +275,19 @@ func (p *pair) count(id digest) {
 	p.guesses[id] = true
 }
 
-func (p *pair) giveBack(id digest) {
+func (p *pair) refund(id digest) {
 	if p != nil {
 		delete(p.guesses, id)
 	}
 }
 
-func (g *Guard) trustLocked(at place, now time.Time) {
+func (g *Guard) trustLocked(at attempt, now time.Time) {
 	if at.address.IsValid() {
 		keep(g.trusted, at, now.Add(rememberedFor), now)
 	}
 }
 
-// digest stands for credentials without holding them.
+// digest computes a cache key that does not reveal the credentials.
 func (g *Guard) digest(user, stored string, password []byte) (id digest) {
 	m := hmac.New(sha256.New, g.key[:])
 	for _, part := range [][]byte{[]byte(user), []byte(stored), password} {
@@ -301,7 +300,7 @@ func (g *Guard) digest(user, stored string, password []byte) (id digest) {
 	return id
 }
 
-// keep remembers a key until a moment.
+// keep stores key with its expiry time.
 func keep[K comparable](kept map[K]time.Time, key K, until, now time.Time) {
 	if _, has := kept[key]; !has {
 		makeSpace(kept, func(until time.Time) bool { return !now.Before(until) })
@@ -309,8 +308,8 @@ func keep[K comparable](kept map[K]time.Time, key K, until, now time.Time) {
 	kept[key] = until
 }
 
-// makeSpace has a full map take one more: what has expired goes, else some of the rest.
-// To forget all would give every guesser a new minute.
+// makeSpace frees room in a full map. It removes expired entries, then arbitrary ones if needed.
+// Clearing the whole map would reset every attacker's count.
 func makeSpace[K comparable, V any](kept map[K]V, expired func(V) bool) {
 	if len(kept) < keptMax {
 		return
@@ -328,9 +327,9 @@ func makeSpace[K comparable, V any](kept map[K]V, expired func(V) bool) {
 	}
 }
 
-// AddressKey is what limits for an address count by: IPv4 by the address, IPv6 by its
-// /64, which one host can choose from freely. Loopback and unknown addresses are local
-// and have no limits.
+// AddressKey returns the key for per-address limits. It is the address for IPv4, and the /64 for
+// IPv6 because one host can use all of it. Loopback and unknown addresses are local and have no
+// limits.
 func AddressKey(address netip.Addr) (key netip.Addr, local bool) {
 	address = address.Unmap()
 	if !address.IsValid() || address.IsLoopback() {

@@ -57,7 +57,7 @@ func inWorld(t *testing.T, test func(t *testing.T, w *world)) {
 				w.lines = append(w.lines, fmt.Sprint(message, pairs))
 			},
 		})
-		w.turns.free = 2
+		w.scheduler.free = 2
 		test(t, w)
 	})
 }
@@ -101,8 +101,8 @@ func TestGuard_countsDifferentPasswordsOfAPair(t *testing.T) {
 			w.want(t, ErrWrong, stranger, "ann", fmt.Sprint("guess", i))
 		}
 		w.want(t, ErrLimited, stranger, "ann", "guess3")
-		w.want(t, ErrWrong, stranger, "ann", "old") // is known
-		w.want(t, nil, stranger, "ann", "right")    // was right there
+		w.want(t, ErrWrong, stranger, "ann", "old") // already counted
+		w.want(t, nil, stranger, "ann", "right")    // it succeeded from this address before
 		w.want(t, nil, stranger, "bob", "right")
 		w.want(t, nil, other, "ann", "right")
 		w.want(t, nil, home, "ann", "right")
@@ -123,7 +123,7 @@ func TestGuard_refusesAPairUntilItsMinuteIsOver(t *testing.T) {
 	})
 }
 
-// A new password ends what was remembered of the old one, and its guesses.
+// A password change clears the cached results and the count of guesses.
 func TestGuard_newPasswordsBeginAnew(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.want(t, nil, stranger, "ann", "right")
@@ -165,8 +165,7 @@ func TestGuard_sharesChecks(t *testing.T) {
 	})
 }
 
-// A flood of guesses at many users keeps nobody out: not from another address, nor
-// from the same.
+// A flood of guesses for many users locks nobody out, even at the same address.
 func TestGuard_guessesAtManyUsersKeepNobodyOut(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -192,8 +191,8 @@ func TestGuard_guessesAtManyUsersKeepNobodyOut(t *testing.T) {
 		quick(slowedPause+2*proofTime, stranger, "eve")
 		cancel()
 		synctest.Wait()
-		if len(w.turns.checks) > 1 || len(w.turns.order) > 0 {
-			t.Errorf("%d checks are left of clients that have gone", len(w.turns.checks))
+		if len(w.scheduler.checks) > 1 || len(w.scheduler.order) > 0 {
+			t.Errorf("%d checks are left of clients that have gone", len(w.scheduler.checks))
 		}
 		time.Sleep(time.Second)
 	})
@@ -201,11 +200,11 @@ func TestGuard_guessesAtManyUsersKeepNobodyOut(t *testing.T) {
 
 func TestGuard_lateIsNotWrong(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		w.turns.free = 0 // all cores are busy for ever
+		w.scheduler.free = 0 // all cores are busy for ever
 		for i := range 5 {
 			w.want(t, ErrLate, stranger, "ann", fmt.Sprint(i))
 		}
-		w.turns.free = 1
+		w.scheduler.free = 1
 		w.want(t, nil, stranger, "ann", "right")
 		if f := w.Failures()[7]; f != (Failures{HTTP, "late", 5}) {
 			t.Errorf("counted is %v", f)
@@ -266,7 +265,7 @@ func TestGuard_logIsShort(t *testing.T) {
 		if len(w.lines) != linesMax {
 			t.Fatalf("%d lines in a minute", len(w.lines))
 		}
-		time.Sleep(saidFor)
+		time.Sleep(logWindow)
 		w.want(t, ErrWrong, stranger, "ann", "old")
 		if last := w.lines[len(w.lines)-1]; len(w.lines) != linesMax+1 || !strings.HasSuffix(last, "repeated 99 others 81]") {
 			t.Errorf("the next line is %q", last)

@@ -19,7 +19,7 @@ const (
 
 func (p Port) String() string { return [...]string{"stream", "http"}[p] }
 
-// reasons are the errors of logins with their names in metrics.
+// reasons gives each login error its metric label.
 var reasons = [...]struct {
 	err  error
 	name string
@@ -28,7 +28,7 @@ var reasons = [...]struct {
 // counts are the failed logins since the start.
 type counts [ports][len(reasons)]atomic.Uint64
 
-// Failures is how many logins failed at a kind of port for a reason since the start.
+// Failures counts the failed logins since startup for one port and reason.
 type Failures struct {
 	Port   Port
 	Reason string // wrong, limited, loopback_only or late
@@ -45,8 +45,8 @@ func (g *Guard) Failures() (list []Failures) {
 	return list
 }
 
-// noted counts and logs a failure, and returns it with what the log should say.
-func (g *Guard) noted(from Origin, user string, err error) error {
+// recordFailure counts and logs a failure. It returns err with the user and address added.
+func (g *Guard) recordFailure(from Origin, user string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -59,22 +59,20 @@ func (g *Guard) noted(from Origin, user string, err error) error {
 		user = fmt.Sprintf("a name of %d bytes", len(user))
 	}
 	address := from.Address.String()
-	if repeated, others, due := g.said.due(user+" "+address, time.Now()); due {
+	if repeated, others, due := g.logLimiter.due(user+" "+address, time.Now()); due {
 		g.config.Warn("login failed", "user", user, "address", address, "port", from.Port.String(), "error", err, "repeated", repeated, "others", others)
 	}
 	return fmt.Errorf("%w: user %q from %s", err, user, address)
 }
 
 const (
-	// linesMax bounds the lines about failed logins in a minute, however many users and
-	// addresses they are of.
-	linesMax = 20
-	saidFor  = time.Minute
+	// linesMax bounds the log lines per minute about failed logins, over all users and addresses.
+	linesMax  = 20
+	logWindow = time.Minute
 )
 
-// said keeps the log short while clients retry: a user at an address has a line a
-// minute.
-type said struct {
+// logLimiter limits the log to one line per minute for each user and address.
+type logLimiter struct {
 	mu    sync.Mutex // guards the fields below
 	since time.Time  // when the minute began
 	lines map[string]*int
@@ -84,10 +82,10 @@ type said struct {
 
 // due says whether to log a failure now, how often it was repeated since its last line,
 // and how many others were left out.
-func (s *said) due(who string, now time.Time) (repeated, others int, due bool) {
+func (s *logLimiter) due(who string, now time.Time) (repeated, others int, due bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.lines == nil || now.Sub(s.since) >= saidFor {
+	if s.lines == nil || now.Sub(s.since) >= logWindow {
 		s.since, s.last, s.lines = now, s.lines, map[string]*int{}
 	}
 	if again := s.lines[who]; again != nil {

@@ -9,10 +9,9 @@ import (
 
 const checkpointVersion = 1
 
-// AppendCheckpoint appends the whole state, short ids included, so that a fold
-// can go on from here. Equal states give equal bytes. It must not be called
-// between the parts of a snapshot (Assembling): ok is then false and nothing is
-// appended.
+// AppendCheckpoint appends the whole state, short ids included, so that Apply can resume from here.
+// Equal states give equal bytes. It must not be called between the parts of a snapshot
+// (Assembling): ok is then false and nothing is appended.
 //
 //	+----+-------+-----+-------+------------+------------+-----------+---
 //	| 01 | flags | LSN | epoch | publishers | references | short ids | items …
@@ -64,8 +63,7 @@ func flag(set bool, bit byte) byte {
 	return 0
 }
 
-// DecodeCheckpoint restores a state; what exceeds the caps goes at once.
-// Error: ErrMalformed.
+// DecodeCheckpoint restores a state and evicts any entries beyond the caps. Error: ErrMalformed.
 func DecodeCheckpoint(caps Caps, b []byte) (*State, error) {
 	r := &reader{b: b}
 	s := New(caps, 0)
@@ -110,7 +108,7 @@ func (s *State) loadPublisher(r *reader, shorts uint64) error {
 	ref, lsn := r.ref(), r.uvarint()
 	sequence, short := r.uvarint(), r.uvarint()
 	if r.failed {
-		return nil // the caller sees it
+		return nil // the caller checks r.failed
 	}
 	if s.publishers.find(ref) != nil || short > shorts || lsn > uint64(s.last.LSN) {
 		return malformed("checkpoint's publisher %q", ref)
@@ -131,7 +129,7 @@ func (s *State) loadStored(r *reader) error {
 	forgotten, time := r.byte(), r.varint()
 	offset := r.uvarint()
 	if r.failed {
-		return nil // the caller sees it
+		return nil // the caller checks r.failed
 	}
 	if s.offsets.find(ref) != nil || forgotten > 1 || epoch > uint64(s.last.Epoch) {
 		return malformed("checkpoint's reference %q", ref)
@@ -142,7 +140,7 @@ func (s *State) loadStored(r *reader) error {
 	return ordered(s.offsets, e)
 }
 
-// ordered tells whether e, just added, came last in order.
+// ordered returns an error unless the newly added e sorts last.
 func ordered[V any](t *table[V], e *entry[V]) error {
 	if e != t.back() {
 		return malformed("%q out of order", e.ref)

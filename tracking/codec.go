@@ -6,17 +6,17 @@ import (
 	"fmt"
 )
 
-// ErrMalformed: a payload is not what any encoder here writes.
+// ErrMalformed means that no encoder of this package could have written the payload.
 var ErrMalformed = errors.New("tracking: malformed payload")
 
-// ErrOrder: a chunk is applied that does not come after the one before.
+// ErrOrder means that a chunk does not come after the last applied one.
 var ErrOrder = errors.New("tracking: chunk out of order")
 
 // ReferenceLengthMax is the client protocol's limit for a reference, in bytes.
 const ReferenceLengthMax = 255
 
-// Item tags. The first group stands in trailers and deltas, sequences only in
-// trailers; the second in snapshot parts.
+// Item tags. Tags 0x0_ and 0x1_ appear in trailers and deltas, but sequence values only in
+// trailers. Tags 0x2_ appear in snapshot parts.
 const (
 	tagSequence       = 0x01 // ref, sequence
 	tagSequenceDefine = 0x02 // short id, ref, sequence
@@ -34,8 +34,7 @@ func malformed(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrMalformed, fmt.Sprintf(format, args...))
 }
 
-// Numbers are uvarints in their shortest form; references have their length, 1
-// to 255, in a byte before them.
+// Numbers are uvarints in their shortest form. A reference starts with a length byte, 1 to 255.
 func appendRef(dst []byte, ref string) []byte {
 	if len(ref) == 0 || len(ref) > ReferenceLengthMax {
 		panic(fmt.Sprintf("tracking: reference of %d bytes", len(ref)))
@@ -53,7 +52,7 @@ func uvarintLength(v uint64) int {
 	return n
 }
 
-// reader takes a payload apart; its first failure sticks.
+// reader decodes a payload. Once a read fails, failed stays set.
 type reader struct {
 	b      []byte
 	failed bool

@@ -1,20 +1,17 @@
-// Package tracking answers: who has read and written how far, and when is it
-// worth writing?
+// Package tracking answers: how far has each consumer read and each publisher written, and when is
+// that saved in the log?
 //
-// State is what a log's chunks say: reference → stored offset, publisher →
-// last sequence. It is the fold of trailers, deltas and snapshots in LSN order
-// and nothing else, so that every replica with the same chunks has the same
-// State, and after truncation it is folded again. Known tells whether a fold
-// says everything (rule F9).
+// State maps each reference to its stored offset and each publisher to its last sequence. It is a
+// fold: the result of applying trailers, deltas and snapshots in LSN order, and nothing else. So
+// replicas with the same chunks have the same State, and it is rebuilt after a truncation. Known
+// reports whether it is complete (rule F9).
 //
-// Pending holds stores that no chunk carries so far: a leader's own, or those
-// that a follower keeps for an election (F5). Pacer decides when they are worth
-// a trailer or a delta chunk, within the Pacer's budget.
+// Pending holds the stores that are not in a chunk yet. A leader holds its own, and a follower
+// holds copies for the next election (F5). Pacer decides when to write them, within a byte budget.
 //
-// Everything here is a value that one goroutine at a time uses: no clock, no
-// I/O; "now" is always given. Orders run on LSN, epoch and version, never on
-// time or on a map's order, and equal states encode to equal bytes.
+// No type here is safe for concurrent use, reads a clock or does I/O. Callers pass the time in.
+// Ordering depends only on LSN, epoch and version, and equal states encode to equal bytes.
 //
-// Read State first, then Update and Pending, then Pacer. The bytes are drawn
-// above the codecs and told in segstore/FORMAT.md section 3.
+// Read State first, then Update and Pending, then Pacer. Section 3 of segstore/FORMAT.md specifies
+// the bytes. Numbers such as F5 name rules in replication/PROTOCOL.md.
 package tracking

@@ -6,9 +6,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// FuzzApply: any payload gives a verdict without a panic; one that is refused
-// leaves the state as it was, one that is accepted leaves a state that a
-// checkpoint and a snapshot carry on whole.
+// FuzzApply: no payload panics. A rejected one leaves the state unchanged. After an accepted one,
+// the state survives a checkpoint and a snapshot.
 func FuzzApply(f *testing.F) {
 	for _, name := range []string{"filter-trailer", "trailer-short", "delta", "barrier", "snapshot-first", "snapshot-last"} {
 		r := goldenChunk(f, name)

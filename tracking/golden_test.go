@@ -29,7 +29,7 @@ func unhex(t testing.TB, path string) []byte {
 	return out
 }
 
-// goldenChunk reads one of the chunk room's golden files.
+// goldenChunk reads one of package chunk's golden files.
 func goldenChunk(t testing.TB, name string) record {
 	t.Helper()
 	raw := unhex(t, filepath.Join("..", "segstore", "chunk", "testdata", name+".hex"))
@@ -52,8 +52,8 @@ func goldenLog(t testing.TB) *State {
 	return s
 }
 
-// TestGoldens folds the golden chunks one after the other, and encodes each
-// payload again from what it is to say.
+// TestGoldens folds the golden chunks one after the other, and encodes each payload again from its
+// expected content.
 func TestGoldens(t *testing.T) {
 	s := goldenLog(t)
 	steps := []struct {

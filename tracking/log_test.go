@@ -14,8 +14,7 @@ type record struct {
 	payload []byte
 }
 
-// testLog is a leader's log: what it writes goes to its own state at once and
-// is kept for others to fold.
+// testLog is a leader's log. It applies each chunk to its own state and keeps it for replay.
 type testLog struct {
 	t       testing.TB
 	state   *State
@@ -89,7 +88,7 @@ func partFlags(i, n int) (f chunk.Flags) {
 	return f
 }
 
-// step does something at random; small numbers of references make them meet.
+// step performs a random operation. It uses few references, so that operations collide.
 func (l *testLog) step(r *rand.Rand) {
 	l.now += chunk.Timestamp(r.Intn(1000))
 	switch n := r.Intn(20); {

@@ -2,18 +2,18 @@ package tracking
 
 import "github.com/millrace/millrace/segstore/chunk"
 
-// Reference is a stored offset as the leader answers it, for operators.
+// Reference is the leader's view of a stored offset, for operators.
 type Reference struct {
 	Ref    string
 	Offset chunk.Offset
-	// Updated is the time of the last store, also of an equal value.
+	// Updated is the time of the last store, even one that did not change the value.
 	Updated chunk.Timestamp
-	// Pending: no chunk carries this value so far.
+	// Pending means that the value is not in a chunk yet.
 	Pending bool
 }
 
-// References returns every reference that has an offset, pending updates on top
-// of the state's, in the order of (epoch, version).
+// References lists every reference that has an offset, by (epoch, version). Pending updates
+// override the state.
 func (p *Pending) References(s *State) []Reference {
 	list := make([]Reference, 0, s.offsets.len()+p.updates.len())
 	s.storedAndPending(p, func(e *entry[stored]) {
@@ -27,7 +27,7 @@ func (p *Pending) References(s *State) []Reference {
 	return list
 }
 
-// Reference returns what References tells of one.
+// Reference is References for a single reference.
 func (p *Pending) Reference(s *State, ref []byte) (Reference, bool) {
 	if e := p.updates.find(ref); e != nil {
 		if e.value.forget {

@@ -13,9 +13,9 @@ type Pacing struct {
 	// RatioPPM is the share of user bytes that tracking may take, in millionths:
 	// 20,000, i.e. 2 %.
 	RatioPPM int64
-	// FloorBytesPerSecond accrues beside that: 1,024.
+	// FloorBytesPerSecond is the budget earned even without messages: 1,024.
 	FloorBytesPerSecond int64
-	// TokensMax caps what accrues, and the debt of forced writes: 4 MiB.
+	// TokensMax caps both the saved budget and the debt from forced writes: 4 MiB.
 	TokensMax int64
 	// IntervalMin is the least time between two writes that are not forced: 250.
 	IntervalMin int64
@@ -66,7 +66,7 @@ func (c Pacing) Validate() error {
 type Action uint8
 
 const (
-	// Wait: nothing, until Decision.Until or the next event.
+	// Wait: do nothing until Decision.Until or the next event.
 	Wait Action = iota
 	// Ride: put them into the trailer of the user chunk being written.
 	Ride
@@ -76,32 +76,31 @@ const (
 
 func (a Action) String() string { return [...]string{"wait", "ride", "write delta"}[a] }
 
-// Never is the Until of a decision that no time will change.
+// Never as Decision.Until means that no timer is needed.
 const Never chunk.Timestamp = math.MaxInt64
 
 // Decision is the Pacer's answer.
 type Decision struct {
 	Action Action
-	// Until tells, with Wait, when to ask again if nothing happens before.
+	// Until is when to ask again after Wait, unless an event comes first.
 	Until chunk.Timestamp
 }
 
-// Pacer decides when a leader's pending updates are written: with
-// a user chunk or, without one, as a delta chunk, as soon as tokens cover them
-// and the minimum interval has passed since the last write; at the latest when
-// the oldest has waited for Window. A store that moves back, and Flush, write
-// everything at once; what that takes beyond the tokens is owed.
+// Pacer is a token bucket that decides when a leader writes its pending updates. They go into the
+// trailer of a user chunk, or into a delta chunk if there is none. They are written once the tokens
+// cover them and IntervalMin has passed, or at the latest when the oldest has waited for Window.
+// Flush, or a store that moves an offset back, forces a write and may run up a debt.
 //
-// Its times are those of a clock that runs evenly, wherever that began: by the
-// machine's, which may be set back by hours, a store would wait that much longer
-// than Window. The timestamps of stores come from another clock.
+// Every "now" must come from a monotonic clock, with any origin. If a wall clock were set back by
+// hours, a store would wait that much longer than Window. The timestamps of stores come from a
+// different clock.
 //
-// One cycle of the turn is Decide, then Pending.Take, encode and append the
-// chunk, then Written; user chunks are told to UserBytes.
+// The caller calls Decide, then Pending.Take, appends the chunk, and calls Written. It reports each
+// user chunk to UserBytes.
 type Pacer struct {
 	pacing  Pacing
 	pending *Pending
-	// now is the latest time seen; a clock that goes back stands still here.
+	// now is the latest time seen. It never goes back.
 	now chunk.Timestamp
 	// milliTokens are bytes times 1,000; below zero they are debt.
 	milliTokens int64
@@ -120,7 +119,7 @@ func NewPacer(c Pacing, pending *Pending, now chunk.Timestamp) *Pacer {
 	return p
 }
 
-// Store takes a client's store, made at the stamp; see Pending.Store.
+// Store records a client's store with the timestamp stamp; see Pending.Store.
 func (p *Pacer) Store(s *State, ref []byte, offset chunk.Offset, stamp, now chunk.Timestamp) Outcome {
 	p.arrive(now)
 	o := p.pending.Store(s, ref, offset, stamp)
@@ -154,7 +153,7 @@ func (p *Pacer) UserBytes(now chunk.Timestamp, n int64) {
 	p.share.slot(p.now).user += n
 }
 
-// Decide says what to do now; userChunk tells that one is about to be written.
+// Decide says what to do now. userChunk is true if a user chunk is about to be written.
 func (p *Pacer) Decide(now chunk.Timestamp, userChunk bool) Decision {
 	p.advance(now)
 	if p.pending.Len() == 0 {
@@ -177,8 +176,8 @@ func (p *Pacer) Decide(now chunk.Timestamp, userChunk bool) Decision {
 	}
 }
 
-// untilCovered returns after how many milliseconds the floor alone will have
-// the tokens cover the cost: 0 if they do, and a day at most.
+// untilCovered returns the milliseconds until the tokens cover cost at the floor rate, at most a
+// day.
 func (p *Pacer) untilCovered(cost int64) int64 {
 	missing := cost*1000 - p.milliTokens
 	const day = 24 * 60 * 60 * 1000
@@ -192,8 +191,8 @@ func (p *Pacer) untilCovered(cost int64) int64 {
 	return min((missing+floor-1)/floor, day)
 }
 
-// Written counts a write of stored offsets: their part of a trailer, or a whole
-// delta chunk. If more is pending, the decision that led here stands for it.
+// Written charges n bytes of stored offsets: their part of a trailer, or a whole delta chunk. Any
+// updates that did not fit are written next, without waiting.
 func (p *Pacer) Written(now chunk.Timestamp, n int64) {
 	p.advance(now)
 	p.earn(-n * 1000)
@@ -203,30 +202,28 @@ func (p *Pacer) Written(now chunk.Timestamp, n int64) {
 	p.since = p.now
 }
 
-// Carried notes that a snapshot has carried everything; Pending.Clear is the
-// caller's.
+// Carried records that a snapshot included all pending updates. The caller must call Pending.Clear.
 func (p *Pacer) Carried(now chunk.Timestamp) {
 	p.advance(now)
 	p.lastWrite, p.since, p.forced = p.now, p.now, false
 }
 
-// Window returns the present maximum interval in milliseconds: what a crash of
-// the whole cluster can lose of the stored offsets.
+// Window returns the current maximum interval in milliseconds. A crash of the whole cluster can
+// lose the stores of that period.
 func (p *Pacer) Window() int64 { return window(&p.pacing, &p.share, p.now) }
 
-// Outlook is a Pacer's window at later moments too, as long as nothing is
-// written: what was, leaves the span.
+// Outlook predicts a Pacer's window, assuming no further writes. The window changes as old writes
+// fall out of ShareSpan.
 type Outlook struct {
 	pacing Pacing
 	share  share
 	from   chunk.Timestamp
 }
 
-// Outlook returns the present one.
+// Outlook returns a prediction based on the writes so far.
 func (p *Pacer) Outlook() Outlook { return Outlook{p.pacing, p.share, p.now} }
 
-// Window returns what Pacer.Window will return at a moment. Of the zero value it
-// is 0.
+// Window returns what Pacer.Window will return at now. It returns 0 for the zero Outlook.
 func (o *Outlook) Window(now chunk.Timestamp) int64 {
 	if o.share.span == 0 {
 		return 0
@@ -246,8 +243,8 @@ func window(c *Pacing, s *share, now chunk.Timestamp) int64 {
 	return int64(min(max(w, float64(c.IntervalMax)), float64(c.IntervalLongest)))
 }
 
-// Share returns the bytes of user data and of stored offsets that were written
-// within the last ShareSpan, at its grain.
+// Share returns the bytes of user data and of stored offsets that were written within the last
+// ShareSpan, rounded to whole slots.
 func (p *Pacer) Share() (user, tracking int64) { return p.share.sums(p.now) }
 
 // Tokens returns the bytes that may be written early; debt is negative.
@@ -257,7 +254,7 @@ func (p *Pacer) advance(now chunk.Timestamp) {
 	if now <= p.now {
 		return
 	}
-	// Longer than a day fills any budget, and might overflow.
+	// A day fills any budget, and a longer time might overflow.
 	elapsed := min(int64(now-p.now), 24*60*60*1000)
 	p.now = now
 	p.earn(elapsed * p.pacing.FloorBytesPerSecond)
@@ -270,7 +267,7 @@ func (p *Pacer) earn(milli int64) {
 
 const shareSlots = 20
 
-// share keeps sums over the last span in slots of a twentieth of it.
+// share is a sliding window of byte counts, divided into shareSlots slots.
 type share struct {
 	span  int64 // milliseconds
 	slots [shareSlots]shareSlot

@@ -13,8 +13,8 @@ type paced struct {
 	*testLog
 	pacer     *Pacer
 	userBytes int64
-	// written are the bytes of stored offsets; early those that no deadline, no
-	// move back and no flush demanded.
+	// written counts the bytes of stored offsets. early counts those not forced by a deadline, a
+	// move back or a flush.
 	written, early int64
 	writes         []chunk.Timestamp
 }
@@ -191,9 +191,8 @@ func TestPacer_rules(t *testing.T) {
 	}
 }
 
-// TestPacer_budget: over random hours, what was written early never exceeds
-// what has accrued, the early writes keep the minimum interval, no update waits
-// longer than the window of the moment, and waiting until Until is enough.
+// TestPacer_budget simulates hours of random load. Early writes stay within the budget and the
+// minimum interval. No update waits longer than the current window, and waking at Until is enough.
 func TestPacer_budget(t *testing.T) {
 	for seed := range int64(20) {
 		r := rand.New(rand.NewSource(seed))
@@ -285,8 +284,7 @@ func TestPacer_windowFollowsTheShare(t *testing.T) {
 	}
 }
 
-// TestPacer_debtIsPaid: what moves back write beyond the tokens holds the early
-// writes up afterwards.
+// TestPacer_debtIsPaid: the debt from forced writes delays later early writes.
 func TestPacer_debtIsPaid(t *testing.T) {
 	p := newPaced(t, Pacing{})
 	for i := range 50 {
@@ -341,8 +339,8 @@ func TestPacing_validate(t *testing.T) {
 	}
 }
 
-// TestOutlook_isTheWindowToCome: while nothing is written, an outlook tells at
-// each later moment what the pacer does, and falls to the least.
+// TestOutlook_isTheWindowToCome: without further writes, an Outlook predicts the pacer's window as
+// it falls to the minimum.
 func TestOutlook_isTheWindowToCome(t *testing.T) {
 	p := newPaced(t, Pacing{IntervalMax: 1000, IntervalLongest: 20_000, ShareSpan: 60_000})
 	for i := range 600 { // a minute of tracking and next to no messages

@@ -7,7 +7,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Outcome is what a store came to.
+// Outcome says how a store changed a reference's offset.
 type Outcome uint8
 
 const (
@@ -15,15 +15,14 @@ const (
 	Same Outcome = iota
 	// Forward: the value waits to be written, under the budget.
 	Forward
-	// Back: the value is below the one before, and must be written at once
-	// (F6): its loss would be a skip.
+	// Back: the offset decreased and must be written at once (F6). If it were lost, the consumer
+	// would skip messages.
 	Back
 )
 
-// Pending holds the last update of each reference that no chunk of this log
-// carries so far: on a leader its own, on a follower those the leader has told
-// it of (F5). A replica has one for life; a deposed leader's own updates stay in
-// it under their old epoch. Make one with NewPending.
+// Pending holds each reference's latest update that is not in this log yet. A leader holds its own
+// updates, and a follower holds those that the leader sent it (F5). A replica keeps one Pending for
+// its whole life, so a deposed leader's updates remain under their old epoch. Use NewPending.
 type Pending struct {
 	// updates are in the order of (epoch, version).
 	updates *table[update]
@@ -42,8 +41,8 @@ type update struct {
 	forget bool
 }
 
-// NewPending makes an empty set of at most caps.Offsets references; beyond
-// that the oldest update goes, as it would from the state.
+// NewPending returns an empty set. Like State, it evicts the oldest update beyond caps.Offsets
+// references.
 func NewPending(caps Caps) *Pending {
 	return &Pending{updates: newTable[update](), most: caps.orDefault().Offsets}
 }
@@ -57,14 +56,13 @@ func (p *Pending) Lead(epoch chunk.Epoch) {
 // Len returns the number of updates.
 func (p *Pending) Len() int { return p.updates.len() }
 
-// Bytes estimates what the updates take in a trailer or delta.
+// Bytes estimates the size of the updates in a trailer or delta.
 func (p *Pending) Bytes() int { return p.bytes }
 
-// Dropped counts the updates that went because the set was full.
+// Dropped counts the updates that were evicted for lack of room.
 func (p *Pending) Dropped() uint64 { return p.dropped }
 
-// Version returns the newest version of the leader's epoch: what AppendSince
-// goes on from.
+// Version returns the newest version of the leader's epoch, for a later AppendSince.
 func (p *Pending) Version() uint64 { return p.version }
 
 // Lookup returns a reference's pending update.
@@ -76,8 +74,7 @@ func (p *Pending) Lookup(ref []byte) (Update, bool) {
 	return updateOf(e), true
 }
 
-// Current returns a reference's stored offset as the leader answers it: the
-// pending one, else the state's.
+// Current returns a reference's pending offset, or else its offset in s.
 func (p *Pending) Current(s *State, ref []byte) (chunk.Offset, bool) {
 	return value(p.find(s, ref))
 }
@@ -111,8 +108,7 @@ func (p *Pending) Forget(s *State, ref []byte, now chunk.Timestamp) bool {
 	return true
 }
 
-// find returns a reference's pending update and, only if there is none, what
-// the state has of it.
+// find returns a reference's pending update, or else its entry in s.
 func (p *Pending) find(s *State, ref []byte) (*entry[update], *entry[stored]) {
 	if e := p.updates.find(ref); e != nil {
 		return e, nil
@@ -120,7 +116,7 @@ func (p *Pending) find(s *State, ref []byte) (*entry[update], *entry[stored]) {
 	return nil, s.offsets.find(ref)
 }
 
-// value is the offset that what find has found stands for.
+// value extracts the offset from the results of find.
 func value(e *entry[update], known *entry[stored]) (offset chunk.Offset, has bool) {
 	switch {
 	case e != nil:
@@ -131,8 +127,8 @@ func value(e *entry[update], known *entry[stored]) (offset chunk.Offset, has boo
 	return 0, false
 }
 
-// set gives a reference its newest update. The reference's string is the
-// state's where that has it, so that nothing is allocated in the long run.
+// set records a reference's newest update. It reuses the state's string for the reference, so that
+// the steady state allocates nothing.
 func (p *Pending) set(e *entry[update], known *entry[stored], ref []byte, u update) {
 	p.version++
 	switch {
@@ -173,19 +169,18 @@ func (p *Pending) trim() {
 	}
 }
 
-// Clear drops every update: a snapshot carries them, or a session's new set
-// replaces them.
+// Clear drops every update. Call it when a snapshot includes them or a new session replaces them.
 func (p *Pending) Clear() {
 	p.updates.clear()
 	p.bytes = 0
 }
 
-// Take moves updates into dst, the oldest first, as many as fit into bytesMax
-// of payload. What it takes is on its way into a chunk, or lost with the run.
+// Take moves as many updates as fit into bytesMax to dst, oldest first. They are lost unless the
+// caller writes them into a chunk.
 func (p *Pending) Take(dst []Update, bytesMax int) []Update {
 	if p.updates.refBytes+p.updates.len()*UpdateLengthMax(0) <= bytesMax {
 		dst = p.Append(dst)
-		p.Clear() // costs less than one removal after the other
+		p.Clear() // cheaper than removing them one by one
 		return dst
 	}
 	for e := p.updates.front(); e != nil; e = p.updates.front() {
@@ -199,8 +194,8 @@ func (p *Pending) Take(dst []Update, bytesMax int) []Update {
 	return dst
 }
 
-// AppendSince appends the leader's own updates above the given version, the
-// oldest first: what the followers have not been told of.
+// AppendSince appends the leader's own updates after version, oldest first. The leader uses it to
+// find the updates that its followers lack.
 func (p *Pending) AppendSince(dst []Update, version uint64) []Update {
 	e := p.updates.back()
 	if e == nil || chunk.Epoch(e.major) != p.epoch || e.minor <= version {
@@ -215,8 +210,8 @@ func (p *Pending) AppendSince(dst []Update, version uint64) []Update {
 	return dst
 }
 
-// Append appends every update in the order of (epoch, version): the report of
-// an election, or the first frame of a session.
+// Append appends every update by (epoch, version), for an election report or a session's first
+// frame.
 func (p *Pending) Append(dst []Update) []Update {
 	for e := p.updates.front(); e != nil; e = p.updates.after(e) {
 		dst = append(dst, updateOf(e))
@@ -224,8 +219,8 @@ func (p *Pending) Append(dst []Update) []Update {
 	return dst
 }
 
-// Add takes one update of whatever epoch; of two for one reference the one with
-// the highest (epoch, version) stays, never the larger offset (F5).
+// Add merges an update from any epoch. For each reference the highest (epoch, version) wins,
+// whichever offset is larger (F5).
 func (p *Pending) Add(u Update) {
 	e := p.updates.byRef[u.Ref]
 	if e == nil {
@@ -242,7 +237,7 @@ func (p *Pending) Add(u Update) {
 	p.trim()
 }
 
-// Merge takes updates as Add does.
+// Merge calls Add for each update.
 func (p *Pending) Merge(updates []Update) {
 	for i := range updates {
 		p.Add(updates[i])
@@ -256,10 +251,9 @@ func newer(epoch chunk.Epoch, version uint64, than *entry[update]) bool {
 	return version > than.minor
 }
 
-// Observe drops what a chunk that a follower has taken makes void (F5): all
-// updates of earlier epochs, and of its own epoch those whose reference has an
-// item with a version that is not lower. The payload is one that State.Apply
-// has accepted.
+// Observe drops a follower's updates that a new chunk supersedes (F5). These are all updates of
+// earlier epochs, and each update for which the chunk has the same or a later version. State.Apply
+// must have accepted the payload.
 func (p *Pending) Observe(h *chunk.Header, payload []byte) {
 	for e := p.updates.front(); e != nil && chunk.Epoch(e.major) < h.Epoch; e = p.updates.front() {
 		p.remove(e)
@@ -288,10 +282,9 @@ func (p *Pending) cover(ref []byte, epoch chunk.Epoch, version uint64) {
 	}
 }
 
-// ForBarrier takes what the winner of an election writes into its barrier out
-// of the merged set: updates of an epoch above the tail's, and those of the
-// tail's own that the state does not cover. The rest is dropped, and so are the
-// oldest that don't fit one chunk. The set is then empty.
+// ForBarrier empties the set and returns the updates that a new leader writes into its barrier
+// chunk. These are the updates from epochs after the tail's, and those from the tail's epoch that s
+// lacks. If they exceed one chunk, the oldest are dropped.
 func (p *Pending) ForBarrier(s *State, tail chunk.Tail) []Update {
 	var out []Update
 	room := chunk.TrailerLengthMax
@@ -316,8 +309,8 @@ func writes(s *State, tail chunk.Tail, e *entry[update]) bool {
 	return in == nil || in.before(&entry[stored]{ref: e.ref, major: e.major, minor: e.minor})
 }
 
-// EncodeUpdates appends updates as links and election reports carry them: at
-// most bytesMax bytes, for which those at the front, the oldest, are left out.
+// EncodeUpdates appends updates in the format of links and election reports. It leaves out the
+// oldest ones, at the front, to stay within bytesMax.
 //
 //	+-------+-----+-----------+-------+---------+--------+------+
 //	| 0 | 1 | len | reference | epoch | version | offset | time |  …
@@ -342,8 +335,7 @@ func EncodeUpdates(dst []byte, updates []Update, bytesMax int) []byte {
 	return dst
 }
 
-// UpdatesWithin is how many updates, from the front, EncodeUpdates writes into so
-// many bytes.
+// UpdatesWithin returns how many of the first updates EncodeUpdates can fit into bytesMax.
 func UpdatesWithin(updates []Update, bytesMax int) int {
 	for i := range updates {
 		if bytesMax -= encodedLength(&updates[i]); bytesMax < 0 {
@@ -360,8 +352,8 @@ func encodedLength(u *Update) int {
 
 func zigzag(v int64) uint64 { return uint64(v)<<1 ^ uint64(v>>63) }
 
-// DecodeUpdates appends the updates that EncodeUpdates wrote, at most most of
-// them. Their references are copies. Error: ErrMalformed.
+// DecodeUpdates decodes the output of EncodeUpdates and copies the references. It returns
+// ErrMalformed for bad input or if the count exceeds most.
 func DecodeUpdates(dst []Update, b []byte, most int) ([]Update, error) {
 	r := &reader{b: b}
 	for n := 0; !r.done(); n++ {

@@ -25,7 +25,7 @@ func want(t *testing.T, got []Update, want ...string) {
 	}
 }
 
-// TestPending_outcomes is 4.2 and F6 on one reference, step by step.
+// TestPending_outcomes checks rule F6 on one reference, step by step.
 func TestPending_outcomes(t *testing.T) {
 	l := newTestLog(t, Caps{})
 	for i, step := range []struct {
@@ -198,9 +198,9 @@ func TestPending_observe(t *testing.T) {
 	}
 }
 
-// TestPending_nothingIsLostBetweenLeaders plays leader, follower and election
-// with one register for each id: the winner's state is the last value that the
-// follower was told of, or a later one from the log; never an older one (4.2).
+// TestPending_nothingIsLostBetweenLeaders plays leader, follower and election with one register for
+// each id: the winner's state is the last value that the follower was told of, or a later one from
+// the log; never an older one.
 func TestPending_nothingIsLostBetweenLeaders(t *testing.T) {
 	for seed := range int64(200) {
 		r := rand.New(rand.NewSource(seed))
@@ -229,7 +229,7 @@ func TestPending_nothingIsLostBetweenLeaders(t *testing.T) {
 						leader.delta()
 					}
 				case 3:
-					// The lane is ordered: chunks first, then what is pending.
+					// The link is ordered: chunks first, then what is pending.
 					take(len(leader.records))
 					held.Merge(leader.pending.AppendSince(nil, sent))
 					sent = leader.pending.Version()

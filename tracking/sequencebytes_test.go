@@ -6,7 +6,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// What stored offsets take is the rest: the parts of a payload add up.
+// The bytes of sequences and of stored offsets add up to the payload.
 func TestSequenceBytes_countsPublishersAlone(t *testing.T) {
 	s := New(Caps{}, 1)
 	long := "a-publisher-with-a-long-reference"

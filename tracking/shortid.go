@@ -18,8 +18,8 @@ type shortIDs struct {
 	refs []string // by id
 	// valid is false after a gap inside of a segment: definitions may be missing.
 	valid bool
-	// segment tells the ids of one segment from those of another; it is never 0,
-	// which is a publisher's that has no short id.
+	// segment distinguishes the ids of different segments. It is never 0, because 0 marks a
+	// publisher without a short id.
 	segment uint32
 }
 
@@ -29,7 +29,7 @@ type shortID struct {
 	id      uint16
 }
 
-// at returns the ids as they hold for the payload of h.
+// at returns the short ids that apply to the payload of h.
 func (t shortIDs) at(h *chunk.Header, gap bool) shortIDs {
 	if h.Has(chunk.FlagSegmentStart) {
 		return shortIDs{refs: t.refs[:0], valid: true, segment: t.segment + 1}

@@ -11,10 +11,10 @@ const (
 	partHeaderLength = 4
 	// partsMax is what the part header can count.
 	partsMax = math.MaxUint16
-	// GraceDefault is how long a stale id stays, in milliseconds: 24 h.
+	// GraceDefault is how long a stale reference is kept, in milliseconds: 24 h.
 	GraceDefault = 24 * 60 * 60 * 1000
 
-	// The most bytes of a snapshot's item beside the reference.
+	// The maximum size of a snapshot item, without its reference.
 	publisherLengthMax = 1 + 1 + 2*binary.MaxVarintLen64
 	storedLengthMax    = 1 + 1 + 4*binary.MaxVarintLen64
 )
@@ -23,21 +23,20 @@ const (
 type SnapshotOptions struct {
 	Now   chunk.Timestamp // the timestamp of all its parts
 	Epoch chunk.Epoch     // the epoch of all its parts
-	// First is the first available offset: an id stored before it is stale and
-	// leaves, once Grace milliseconds have passed since its last update (0: at
-	// once).
+	// First is the stream's first available offset. A reference stored below it is stale. The
+	// snapshot omits it once Grace milliseconds have passed since its last update.
 	First chunk.Offset
 	Grace int64
 	// PartBytesMax bounds each part; 0 means chunk.TrailerLengthMax.
 	PartBytesMax int
 }
 
-// EncodeSnapshot returns the payloads of a snapshot's parts, at least one: the
-// sequences of exactly the chunks applied so far, and the stored offsets with
-// what is pending on top (F1); pending may be nil. Parts must become consecutive
-// chunks, the first flagged FlagSnapshotFirst, the last FlagSnapshotLast. What
-// was pending is carried by them and has to be dropped by the caller, with
-// Pending.Clear, once they are applied.
+// EncodeSnapshot returns the payloads of a snapshot, in one or more parts. They hold the sequences
+// of exactly the applied chunks, and the stored offsets including pending ones (F1). pending may be
+// nil.
+//
+// The caller must write the parts as consecutive chunks, with FlagSnapshotFirst on the first and
+// FlagSnapshotLast on the last. After applying them it must call Pending.Clear.
 func (s *State) EncodeSnapshot(o SnapshotOptions, pending *Pending) [][]byte {
 	w := partWriter{max: o.PartBytesMax}
 	if w.max <= 0 || w.max > chunk.TrailerLengthMax {
@@ -56,8 +55,8 @@ func (s *State) EncodeSnapshot(o SnapshotOptions, pending *Pending) [][]byte {
 	return w.finish()
 }
 
-// storedAndPending visits state and pending updates as one list in the order of
-// keys; of a reference that both hold, only the pending update counts.
+// storedAndPending visits stored offsets and pending updates, merged in key order. A pending update
+// hides the stored offset of the same reference.
 func (s *State) storedAndPending(pending *Pending, visit func(*entry[stored])) {
 	var p *entry[update]
 	if pending != nil {
@@ -110,9 +109,9 @@ func lastUpdate(v *stored) chunk.Timestamp { return max(v.time, v.refreshed) }
 //	| 23 | len | reference | version |                               forgotten in
 //	+----+-----+-----------+---------+                               this epoch
 //
-// in uvarints; age is the chunk's timestamp less the last update's, in
-// milliseconds. Publishers come first, by (LSN, reference), then the others by
-// (epoch, version, reference), through all parts.
+// Numbers are uvarints. The age is the milliseconds from the last update to the chunk's timestamp.
+// Across all parts, publishers come first, by (LSN, reference). The other items follow by (epoch,
+// version, reference).
 type partWriter struct {
 	max   int
 	parts [][]byte
@@ -126,8 +125,7 @@ func (w *partWriter) start() {
 	w.part = make([]byte, partHeaderLength, 512)
 }
 
-// end closes an item that starts at the given index: one that does not fit
-// moves on to the next part.
+// end finishes the item that starts at index at. If it does not fit, it moves to a new part.
 func (w *partWriter) end(at int) {
 	if len(w.part) <= w.max || at == partHeaderLength {
 		return
@@ -193,8 +191,7 @@ type SnapshotItem struct {
 	Stored    Stored
 }
 
-// PartItems walks one snapshot part; the loop of callers is that of
-// chunk.Entries.
+// PartItems iterates over one snapshot part. Call Next and Item in a loop, then Err.
 type PartItems struct {
 	Part, Parts uint16
 	r           reader
@@ -236,7 +233,7 @@ func (it *PartItems) Next() bool {
 }
 
 func (it *PartItems) time(age uint64) chunk.Timestamp {
-	// All of the 64-bit circle down to the least timestamp, and no further.
+	// Reject an age that would underflow the timestamp.
 	if age > uint64(it.h.Timestamp)-uint64(1<<63) {
 		it.r.failed = true
 	}
@@ -254,8 +251,8 @@ func (it *PartItems) Err() error {
 	return nil
 }
 
-// checkPart proves what one part shows by itself: numbers, flags and items, and
-// that no item is from the future.
+// checkPart validates a single part: its numbers, flags and items. No item may be newer than the
+// chunk.
 func checkPart(h *chunk.Header, payload []byte) (partHeader, error) {
 	it := PartItemsIn(h, payload)
 	p := partHeader{it.Part, it.Parts}
@@ -272,8 +269,8 @@ func checkPart(h *chunk.Header, payload []byte) (partHeader, error) {
 	return p, it.Err()
 }
 
-// staging is a snapshot whose parts are arriving. They are consecutive chunks
-// of one epoch; anything else between them ends it (E1).
+// staging is a snapshot whose parts are arriving. They are consecutive chunks of one epoch; any
+// other chunk between them aborts the snapshot (E1).
 type staging struct {
 	epoch      chunk.Epoch
 	next       partHeader
@@ -288,8 +285,8 @@ func newStaging(h *chunk.Header, p partHeader) *staging {
 	return &staging{epoch: h.Epoch, next: p, offsets: newTable[stored](), publishers: newTable[publisher]()}
 }
 
-// stage takes the next part and returns the set it belongs to; nil if the start
-// of that set was lost.
+// stage adds a part and returns the snapshot that it belongs to, or nil if earlier parts are
+// missing.
 func (s *State) stage(h *chunk.Header, payload []byte, gap bool) (*staging, error) {
 	p, err := checkPart(h, payload)
 	if err != nil {
@@ -309,7 +306,7 @@ func (s *State) stage(h *chunk.Header, payload []byte, gap bool) (*staging, erro
 	return g, nil
 }
 
-// load adds one part's items, which must go on in the order of all.
+// load adds one part's items. They must continue the order of the earlier parts.
 func (g *staging) load(h *chunk.Header, payload []byte) error {
 	it := PartItemsIn(h, payload)
 	for it.Next() {

@@ -7,8 +7,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Caps bound a stream's state. Beyond them the least recently used goes, by LSN
-// or (epoch, version). A zero field takes the default.
+// Caps bound a stream's state. Beyond them the least recently updated entry is evicted, by LSN or
+// (epoch, version). A zero field takes the default.
 type Caps struct {
 	Offsets    int // stored offsets, 10,000 by default
 	Publishers int // publishers with a sequence, 65,536 by default
@@ -33,8 +33,8 @@ func (c Caps) orDefault() Caps {
 // Stored is a reference's stored offset.
 type Stored struct {
 	Offset chunk.Offset
-	// Time is that of the chunk that carried the last update, or what a
-	// snapshot said.
+	// Time is the timestamp of the chunk with the last update, or the time that a snapshot
+	// recorded.
 	Time chunk.Timestamp
 	// Epoch and Version order the stores (F8); a barrier's version is 0.
 	Epoch   chunk.Epoch
@@ -48,8 +48,8 @@ type Sequence struct {
 	LSN  chunk.LSN
 }
 
-// State is the fold of a log's tracking up to its last applied chunk. Make one
-// with New; one goroutine at a time uses it.
+// State holds the stored offsets and publisher sequences of a log, up to the last applied chunk.
+// Use New. It is not safe for concurrent use.
 type State struct {
 	caps       Caps
 	offsets    *table[stored]
@@ -59,7 +59,7 @@ type State struct {
 	staging *staging
 	last    chunk.Tail
 	known   bool
-	// forgotten counts the entries of offsets that only remember a deletion.
+	// forgotten counts the tombstones in offsets.
 	forgotten         int
 	offsetsEvicted    uint64
 	publishersEvicted uint64
@@ -69,11 +69,11 @@ type State struct {
 type stored struct {
 	offset chunk.Offset
 	time   chunk.Timestamp
-	// refreshed is the time of a later store of the same value, which no chunk
-	// carries: not part of the fold, but a snapshot's time for the id.
+	// refreshed is when the same value was last stored again. No chunk records such a store, so it
+	// is not part of the fold. The next snapshot uses it as the reference's time.
 	refreshed chunk.Timestamp
-	// forgotten keeps a deletion's version for the rest of its epoch, so that no
-	// older pending update brings the id back (F5).
+	// forgotten marks a tombstone. It stays for the rest of its epoch, so that an older pending
+	// update can't bring the reference back (F5).
 	forgotten bool
 }
 
@@ -99,15 +99,14 @@ func New(caps Caps, first chunk.LSN) *State {
 	return s
 }
 
-// Known tells whether the fold says everything (F9). If not, no lookup here
-// proves anything: such queries go to the leader.
+// Known reports whether the state is complete (F9). If it is not, lookups are unreliable and
+// queries must go to the leader.
 func (s *State) Known() bool { return s.known }
 
-// Last returns the place of the last applied chunk.
+// Last returns the LSN and epoch of the last applied chunk.
 func (s *State) Last() chunk.Tail { return s.last }
 
-// Assembling tells whether the last applied chunk is a snapshot part that is
-// not the last of its set.
+// Assembling reports whether only some parts of a snapshot have been applied.
 func (s *State) Assembling() bool { return s.staging != nil }
 
 // Offset returns a reference's stored offset.
@@ -154,19 +153,19 @@ func (s *State) Publishers() iter.Seq2[string, Sequence] {
 	}
 }
 
-// Stats tells how full the state is and whether its caps have bitten.
+// Stats reports the size of the state and its evictions.
 type Stats struct {
 	Known                     bool
 	Offsets, OffsetsMax       int
 	Publishers, PublishersMax int
 	ShortIDs                  int // in the present segment
-	// Evicted count what the caps took since New or DecodeCheckpoint.
+	// These count evictions since New or DecodeCheckpoint.
 	OffsetsEvicted, PublishersEvicted uint64
-	// SnapshotBytesMax is no less than a snapshot's payloads taken together.
+	// SnapshotBytesMax is an upper bound for the total payload of a snapshot.
 	SnapshotBytesMax int64
 }
 
-// Stats returns the figures of now.
+// Stats returns the current figures.
 func (s *State) Stats() Stats {
 	return Stats{
 		Known:             s.known,
@@ -182,8 +181,8 @@ func (s *State) Stats() Stats {
 	}
 }
 
-// Refresh notes that a reference stored the value it has already: nothing is
-// written, but the next snapshot gives the id this time.
+// Refresh records that a reference stored its current value again. Nothing is written, but the next
+// snapshot has the new time.
 func (s *State) Refresh(ref []byte, now chunk.Timestamp) {
 	if e := s.offsets.find(ref); e != nil && !e.value.forgotten {
 		e.value.refreshed = max(e.value.refreshed, now)
@@ -194,8 +193,8 @@ func (s *State) Refresh(ref []byte, now chunk.Timestamp) {
 // payload. An LSN that leaves a gap, and a stripped chunk, make the state
 // unknown until the next complete snapshot.
 //
-// Errors: ErrOrder, ErrMalformed. The state is then as before, except that a
-// snapshot whose parts were arriving is given up.
+// Errors: ErrOrder, ErrMalformed. An error leaves the state unchanged, except that it may discard a
+// partly applied snapshot.
 func (s *State) Apply(h *chunk.Header, payload []byte) error {
 	if h.LSN <= s.last.LSN || h.Epoch < s.last.Epoch {
 		return fmt.Errorf("%w: %v after %v", ErrOrder, h.Tail(), s.last)
@@ -229,9 +228,8 @@ func (s *State) Apply(h *chunk.Header, payload []byte) error {
 	return nil
 }
 
-// Check tells what Apply would find wrong with a chunk's payload taken alone,
-// before anything of the chunk is written. Whether parts of a snapshot belong
-// together only Apply tells. Error: ErrMalformed.
+// Check validates a chunk's payload before the chunk is written. Only Apply checks that the parts
+// of a snapshot belong together. Error: ErrMalformed.
 func (s *State) Check(h *chunk.Header, payload []byte) error {
 	var err error
 	if h.Type == chunk.Snapshot {
@@ -248,8 +246,8 @@ func (s *State) Check(h *chunk.Header, payload []byte) error {
 	return nil
 }
 
-// dropForgotten lets go of deletions once a later epoch has begun: pending
-// updates of theirs can't be written any more (F5).
+// dropForgotten removes tombstones when a new epoch starts. Pending updates from their epoch can no
+// longer be written (F5).
 func (s *State) dropForgotten() {
 	for e := s.offsets.front(); e != nil && s.forgotten > 0; {
 		next := s.offsets.after(e)
@@ -278,8 +276,8 @@ func (s *State) setOffset(ref []byte, epoch chunk.Epoch, version uint64, v store
 	s.trimOffsets()
 }
 
-// trimOffsets keeps to the cap. Deletions go first: what an operator has cleared
-// away must push out nobody who is there.
+// trimOffsets enforces the cap. It removes tombstones first, so that a deleted reference never
+// evicts a live one.
 func (s *State) trimOffsets() {
 	for s.offsets.len() > s.caps.Offsets {
 		e := s.offsets.front()

@@ -68,8 +68,7 @@ func TestState_lookups(t *testing.T) {
 	}
 }
 
-// TestState_known is F9 as a table: what a fold from the given LSN has seen,
-// and whether it says everything.
+// TestState_known checks rule F9: after which chunks a state is complete.
 func TestState_known(t *testing.T) {
 	user := func(f chunk.Flags) record { return record{h: chunk.Header{Type: chunk.User, Flags: f}} }
 	parts := New(Caps{}, 1).EncodeSnapshot(SnapshotOptions{}, nil)
@@ -119,8 +118,7 @@ func TestState_known(t *testing.T) {
 	}
 }
 
-// TestState_partsOfTwoEpochs: a set that the next leader would go on with does
-// not count (E1).
+// TestState_partsOfTwoEpochs: a snapshot with parts from two epochs is ignored (E1).
 func TestState_partsOfTwoEpochs(t *testing.T) {
 	s := New(Caps{}, 5)
 	apply(t, s, chunk.Header{Type: chunk.Snapshot, Flags: partFlags(0, 2), LSN: 5, Epoch: 1}, []byte{0, 0, 0, 2})
@@ -179,8 +177,8 @@ func TestState_capsTakeTheLeastRecentlyUsed(t *testing.T) {
 	}
 }
 
-// TestState_staleIDs is 4.3: an id before the first available offset leaves at
-// a snapshot, after the grace since its last store, an equal one included.
+// TestState_staleIDs: a snapshot drops a reference stored below the first offset once the grace
+// period is over. Storing the same value restarts that period.
 func TestState_staleIDs(t *testing.T) {
 	const hour = 3600 * 1000
 	l := newTestLog(t, Caps{})
@@ -243,8 +241,8 @@ func TestState_shortIDs(t *testing.T) {
 	}
 }
 
-// TestState_shortIDsOfASegmentWithoutSnapshot: a head snapshot whose end never
-// came opens its segment all the same, and with it new short ids (E1).
+// TestState_shortIDsOfASegmentWithoutSnapshot: even an incomplete snapshot opens a segment and
+// resets the short ids (E1).
 func TestState_shortIDsOfASegmentWithoutSnapshot(t *testing.T) {
 	const long = "0123456789-0123456789"
 	l := newTestLog(t, Caps{})
@@ -258,8 +256,7 @@ func TestState_shortIDsOfASegmentWithoutSnapshot(t *testing.T) {
 	}
 }
 
-// TestState_shortIDBehindAGap: what a definition in dropped chunks meant can't
-// be guessed.
+// TestState_shortIDBehindAGap: a short id defined in a missing chunk can't be resolved.
 func TestState_shortIDBehindAGap(t *testing.T) {
 	const long = "0123456789-0123456789"
 	l := newTestLog(t, Caps{})
@@ -327,9 +324,8 @@ func TestState_deletionsPushNobodyOut(t *testing.T) {
 	}
 }
 
-// TestState_versionsThatGoBack: a delta says less than one before it, with a lower
-// version. The log's order decides, from any base alike, and what the leader
-// writes next is a snapshot that everybody can read.
+// TestState_versionsThatGoBack: a later delta has a lower version. Log order wins from any starting
+// point, and the leader's next snapshot is still valid.
 func TestState_versionsThatGoBack(t *testing.T) {
 	l := newTestLog(t, Caps{})
 	l.user([]Update{{Ref: "a", Offset: 9, Epoch: 1, Version: 7}, {Ref: "b", Offset: 9, Epoch: 1, Version: 8}}, SequenceUpdate{Ref: "p", Sequence: 3})

@@ -19,10 +19,9 @@ func (e *entry[V]) before(f *entry[V]) bool {
 	return e.ref < f.ref
 }
 
-// table finds entries by reference and keeps them in the order of their keys,
-// so that the least recently used one is in front and the order is the same
-// however the table came about. Updating an entry that exists allocates
-// nothing; removed entries are used again.
+// table is a map by reference plus a list sorted by key. The least recently updated entry is in
+// front, and the order does not depend on how the table was built. Updates don't allocate, and
+// removed entries are reused.
 type table[V any] struct {
 	byRef map[string]*entry[V]
 	// root closes the ring: root.next is the front, root.prev the back.
@@ -51,7 +50,7 @@ func (t *table[V]) back() *entry[V] {
 	return t.root.prev
 }
 
-// after returns the entry behind e, nil at the end.
+// after returns the entry after e, nil at the end.
 func (t *table[V]) after(e *entry[V]) *entry[V] {
 	if e.next == &t.root {
 		return nil
@@ -81,8 +80,8 @@ func (t *table[V]) add(ref string, major, minor uint64) *entry[V] {
 	return e
 }
 
-// place links e in by its key, looking from the back: new keys are the highest
-// but for those of one chunk among each other.
+// place inserts e in key order. It searches from the back, because only keys from the same chunk
+// are usually higher than a new one.
 func (t *table[V]) place(e *entry[V]) {
 	at := t.root.prev
 	for at != &t.root && e.before(at) {
@@ -101,8 +100,8 @@ func (t *table[V]) remove(e *entry[V]) {
 	t.free = e
 }
 
-// trim removes from the front until at most most are left, and returns how
-// many went.
+// trim removes entries from the front until the length is within most. It returns how many it
+// removed.
 func (t *table[V]) trim(most int) (removed uint64) {
 	for t.len() > most {
 		t.remove(t.front())

@@ -16,7 +16,7 @@ type Update struct {
 	// Forget says that the reference was deleted; Offset is then 0.
 	Forget  bool
 	Time    chunk.Timestamp // when it was stored
-	Epoch   chunk.Epoch     // that of the leader which took it
+	Epoch   chunk.Epoch     // the epoch of the leader that accepted it
 	Version uint64          // counts from 1 within the epoch
 }
 
@@ -28,20 +28,16 @@ type SequenceUpdate struct {
 	Forget bool
 }
 
-// SequenceLengthMax returns the most bytes that a sequence of a reference of n
-// bytes takes in a trailer; a turn closes its chunk before they exceed
-// chunk.TrailerLengthMax.
+// SequenceLengthMax returns the maximum size of a sequence item whose reference has n bytes. The
+// leader uses it to close a chunk before the trailer exceeds chunk.TrailerLengthMax.
 func SequenceLengthMax(n int) int { return 1 + 3 + 1 + n + binary.MaxVarintLen64 }
 
-// UpdateLengthMax returns the most bytes that an update of a reference of n
-// bytes takes in a trailer or delta.
+// UpdateLengthMax returns the maximum size of an update whose reference has n bytes.
 func UpdateLengthMax(n int) int { return 1 + 1 + n + 2*binary.MaxVarintLen64 }
 
-// EncodeTrailer appends the trailer of the user chunk that follows the last
-// applied one: the sequences of its own messages (F1), one for each publisher,
-// and any updates that ride along. It sorts both slices. segmentStart tells
-// that the chunk will open a segment, so that no short id of the present one
-// holds.
+// EncodeTrailer appends the trailer of the next user chunk. It holds one sequence for each
+// publisher with messages in that chunk (F1), then the updates. It sorts both slices. Set
+// segmentStart if the chunk opens a segment, which resets the short ids.
 func (s *State) EncodeTrailer(dst []byte, segmentStart bool, sequences []SequenceUpdate, updates []Update) []byte {
 	shorts := s.shorts
 	if segmentStart {
@@ -59,7 +55,7 @@ func (s *State) EncodeTrailer(dst []byte, segmentStart bool, sequences []Sequenc
 	return EncodeDelta(dst, updates)
 }
 
-// appendSequence draws one of
+// appendSequence appends one of
 //
 //	+----+-----+-----------+----------+
 //	| 01 | len | reference | sequence |             in full
@@ -71,8 +67,7 @@ func (s *State) EncodeTrailer(dst []byte, segmentStart bool, sequences []Sequenc
 //	| 04 | len | reference |                        the publisher is forgotten
 //	+----+-----+-----------+
 //
-// where short id and sequence are uvarints, and tells whether it gave out the
-// short id next.
+// where short id and sequence are uvarints. It reports whether it assigned next as a short id.
 func (s *State) appendSequence(dst []byte, shorts *shortIDs, next int, u *SequenceUpdate) ([]byte, bool) {
 	if u.Forget {
 		return appendRef(append(dst, tagSequenceForget), u.Ref), false
@@ -90,9 +85,8 @@ func (s *State) appendSequence(dst []byte, shorts *shortIDs, next int, u *Sequen
 	return binary.AppendUvarint(dst, u.Sequence), defines
 }
 
-// EncodeDelta appends the payload of a delta chunk, or what rides in a trailer
-// behind the sequences. It sorts the updates by version. All must be of the
-// epoch of the chunk they go into.
+// EncodeDelta appends updates, as a delta chunk's payload or as the end of a trailer. It sorts them
+// by version. They must all be from the chunk's epoch.
 func EncodeDelta(dst []byte, updates []Update) []byte {
 	slices.SortFunc(updates, func(a, b Update) int {
 		if a.Version != b.Version {
@@ -122,7 +116,7 @@ func EncodeBarrier(dst []byte, updates []Update) []byte {
 	return dst
 }
 
-// appendUpdate draws one of
+// appendUpdate appends one of
 //
 //	+----+-----+-----------+------+--------+
 //	| 11 | len | reference | step | offset |    a stored offset
@@ -130,7 +124,7 @@ func EncodeBarrier(dst []byte, updates []Update) []byte {
 //	| 12 | len | reference | step |             forgotten by an operator
 //	+----+-----+-----------+------+
 //
-// where step, a uvarint, is the version less that of the item before.
+// where step, a uvarint, is the version minus the previous item's version.
 func appendUpdate(dst []byte, u *Update, step uint64) []byte {
 	if u.Forget {
 		dst = appendRef(append(dst, tagOffsetForget), u.Ref)
@@ -141,13 +135,13 @@ func appendUpdate(dst []byte, u *Update, step uint64) []byte {
 	return binary.AppendUvarint(dst, uint64(u.Offset))
 }
 
-// Item is one item of a trailer or delta, as bytes alone tell it.
+// Item is a decoded item of a trailer or delta. Short ids are not resolved.
 type Item struct {
-	// Publisher tells a sequence from a stored offset.
+	// Publisher is true for a sequence and false for a stored offset.
 	Publisher bool
 	// Ref aliases the payload; nil for a sequence under a short id.
 	Ref []byte
-	// Short is the id that the item uses, or with Defines gives out.
+	// Short is the short id that the item uses, or assigns if Defines is set.
 	Short             uint64
 	HasShort, Defines bool
 	Forget            bool
@@ -156,8 +150,7 @@ type Item struct {
 	Version uint64 // of a stored offset
 }
 
-// Items walks the payload of a trailer or delta; the loop of callers is that of
-// chunk.Entries.
+// Items iterates over a trailer or delta. Call Next and Item in a loop, then Err.
 type Items struct {
 	r       reader
 	item    Item
@@ -218,9 +211,8 @@ func (it *Items) Err() error {
 	return nil
 }
 
-// SequenceBytes returns how many of a chunk's payload bytes are publisher
-// sequences, which the budget leaves out (F7): they stand in front. The payload
-// is one that State.Apply has accepted, or will.
+// SequenceBytes returns the size of the publisher sequences at the front of a payload. The budget
+// does not count them (F7). The payload must be valid for State.Apply.
 func SequenceBytes(h *chunk.Header, payload []byte) int64 {
 	left := len(payload)
 	if h.Type == chunk.Snapshot {
@@ -238,8 +230,8 @@ func SequenceBytes(h *chunk.Header, payload []byte) int64 {
 	return int64(len(payload) - left)
 }
 
-// checkUpdates proves that applyUpdates will take the payload: order, kinds and
-// short ids as the encoders write them.
+// checkUpdates validates a payload's order, item kinds and short ids, so that applyUpdates can't
+// fail.
 func checkUpdates(h *chunk.Header, payload []byte, shorts *shortIDs) error {
 	c := checker{h: h, shorts: shorts, next: uint64(len(shorts.refs))}
 	it := ItemsIn(payload)
@@ -254,9 +246,9 @@ func checkUpdates(h *chunk.Header, payload []byte, shorts *shortIDs) error {
 type checker struct {
 	h      *chunk.Header
 	shorts *shortIDs
-	next   uint64 // short id to be given out
-	// last and lastShort are the reference of the item before, one of them
-	// empty; updates tells the kind of that item.
+	next   uint64 // the next short id to assign
+	// Either last or lastShort holds the previous item's reference. updates is true if that item
+	// was a stored offset.
 	last      []byte
 	lastShort string
 	version   uint64

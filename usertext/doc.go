@@ -1,9 +1,7 @@
-// Package usertext answers: what does a person's text mean?
+// Package usertext answers: how are files and values that people write parsed?
 //
-// Read and ReadPEM open files however an editor, a shell or another system has
-// saved them. Duration, Size, Whole and List read the values that settings and
-// flags have in common, so that a spelling means the same wherever it stands.
+// Read and ReadPEM accept UTF-8 and UTF-16 with any line endings. Duration, Size, Whole and List
+// parse the values of both settings and flags, so a value means the same everywhere.
 //
-// Text that could mean two things is refused, never guessed at: a file in an old
-// code page, for example, of which there are dozens.
+// The package rejects ambiguous input, such as a file in a legacy code page, instead of guessing.
 package usertext

@@ -13,14 +13,14 @@ import (
 	"unicode/utf8"
 )
 
-// ErrEncoding is a file whose characters can't be told for certain.
+// ErrEncoding means that a file is neither UTF-8 nor UTF-16.
 var ErrEncoding = errors.New("the text is not in UTF-8")
 
-// ErrTooLarge is a file of more bytes than any of its kind has.
+// ErrTooLarge means that a file exceeds the size limit for its kind.
 var ErrTooLarge = errors.New("the file is too large")
 
-// SecretBytesMax bounds files of passwords, hashes and secrets, and PEMBytesMax
-// those of certificates: ten times what all public authorities together take.
+// SecretBytesMax bounds files with passwords, hashes and secrets. PEMBytesMax bounds certificate
+// files, at ten times the size of a bundle of all public authorities.
 const (
 	SecretBytesMax = 64 << 10
 	PEMBytesMax    = 4 << 20
@@ -35,9 +35,8 @@ func Read(path string, bytesMax int64) ([]byte, error) {
 	return Decode(path, raw)
 }
 
-// Decode returns what a file holds in UTF-8, without a byte-order mark and with \n
-// at the end of each line. The file may be in UTF-8 or UTF-16. The error of any
-// other encoding names the line.
+// Decode converts UTF-8 or UTF-16 to UTF-8 with \n line endings and no byte-order mark. For any
+// other encoding, the error names the first bad line.
 func Decode(path string, raw []byte) ([]byte, error) {
 	text := unixLines(toUTF8(raw))
 	if err := check(text); err != nil {
@@ -46,8 +45,8 @@ func Decode(path string, raw []byte) ([]byte, error) {
 	return text, nil
 }
 
-// ReadPEM is Read for certificates and keys. Between their blocks anything may
-// stand, in any encoding, and blocks may be indented, as copies from YAML are.
+// ReadPEM is Read for certificates and keys. It allows any bytes between the blocks, and indented
+// blocks such as those copied from YAML.
 func ReadPEM(path string) ([]byte, error) {
 	raw, err := read(path, PEMBytesMax)
 	if err != nil {
@@ -60,8 +59,8 @@ func ReadPEM(path string) ([]byte, error) {
 	return text, nil
 }
 
-// ReadLine returns the first line of r, without its end. It waits for no more than
-// that: r may be a pipe that stays open.
+// ReadLine returns the first line of r without its line ending. It does not wait for EOF, because r
+// may be a pipe that stays open.
 func ReadLine(r io.Reader) (string, error) {
 	in := bufio.NewReader(io.LimitReader(r, SecretBytesMax+1))
 	var raw []byte
@@ -74,7 +73,7 @@ func ReadLine(r io.Reader) (string, error) {
 			return "", ErrTooLarge
 		}
 		if err == nil && len(raw)%2 == 1 && order(raw) == binary.LittleEndian {
-			if half, err := in.ReadByte(); err == nil { // of the line's end
+			if half, err := in.ReadByte(); err == nil { // the second byte of a UTF-16 newline
 				raw = append(raw, half)
 			}
 		}
@@ -86,7 +85,7 @@ func ReadLine(r io.Reader) (string, error) {
 	}
 }
 
-// Line is the number of the line that the offset is in, from 1 on.
+// Line returns the 1-based number of the line that contains offset.
 func Line(text []byte, offset int) int {
 	return 1 + bytes.Count(text[:min(max(offset, 0), len(text))], []byte{'\n'})
 }
@@ -104,11 +103,11 @@ func read(path string, bytesMax int64) ([]byte, error) {
 	return raw, err
 }
 
-// ByteOrderMark begins files in UTF-8 of some Windows programs.
+// ByteOrderMark is the prefix that some Windows programs add to UTF-8 files.
 const ByteOrderMark = "\uFEFF"
 
-// noCharacter is a byte that UTF-8 never has. It stands for broken UTF-16, so that
-// check finds both.
+// noCharacter never occurs in UTF-8. toUTF8 writes it for invalid UTF-16, so that check rejects
+// that too.
 const noCharacter = 0xFF
 
 // toUTF8 decodes UTF-16 and takes byte-order marks away. Anything else stays as
@@ -138,9 +137,8 @@ func toUTF8(raw []byte) []byte {
 	return bytes.TrimPrefix(text, []byte(ByteOrderMark))
 }
 
-// order tells UTF-16 by its mark or, without one, by its zeros: in a text that
-// begins with a Latin letter and is mostly such, every second byte is one. It is
-// nil for other encodings.
+// order returns the byte order of UTF-16 text, or nil for other encodings. Without a byte-order
+// mark it looks for zeros: in mostly Latin text, every second byte is zero.
 func order(raw []byte) binary.ByteOrder {
 	switch {
 	case bytes.HasPrefix(raw, []byte{0xFF, 0xFE}):
@@ -160,7 +158,7 @@ func order(raw []byte) binary.ByteOrder {
 	return binary.LittleEndian
 }
 
-// unixLines ends lines with \n that end with \r\n or, on old Macs, \r alone.
+// unixLines replaces \r\n and a lone \r with \n.
 func unixLines(text []byte) []byte {
 	if bytes.IndexByte(text, '\r') < 0 {
 		return text
@@ -168,7 +166,7 @@ func unixLines(text []byte) []byte {
 	return bytes.ReplaceAll(bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")), []byte("\r"), []byte("\n"))
 }
 
-// check finds bytes that are no character. Its error shows nothing of the text, which may be a
+// check rejects invalid UTF-8 and zero bytes. Its error does not quote the text, which may be
 // secret.
 func check(text []byte) error {
 	for at := 0; at < len(text); {

@@ -12,8 +12,8 @@ import (
 
 const day = 24 * time.Hour
 
-// spans are the units of times. A capital M is a month, as in the protocol's
-// ages; of all others the case makes no difference.
+// spans are the units of durations. Case is ignored, except that M is a month, as in the protocol's
+// max-age.
 var spans = map[string]time.Duration{
 	"ns": time.Nanosecond, "us": time.Microsecond, "µs": time.Microsecond, "μs": time.Microsecond, "ms": time.Millisecond,
 	"s": time.Second, "sec": time.Second, "second": time.Second,
@@ -70,8 +70,7 @@ func Duration(text string) (d time.Duration, ok bool) {
 	return d, true
 }
 
-// units are those of sizes. Millrace shows sizes in powers of 1,000, and so G is
-// short for GB.
+// units are the units of sizes. G means GB, because Millrace shows sizes in powers of 1,000.
 var units = []struct {
 	name  string
 	bytes uint64
@@ -98,7 +97,7 @@ func Size(text string) (n int64, ok bool) {
 	return 0, false
 }
 
-// SizeText is the shortest spelling of a size that Size reads back to the byte.
+// SizeText returns the shortest text that Size parses to exactly n.
 func SizeText(n int64) string {
 	shortest := strconv.FormatInt(n, 10)
 	for _, u := range units {
@@ -110,8 +109,8 @@ func SizeText(n int64) string {
 	return shortest
 }
 
-// Whole reads a whole number. It is decimal, also with zeros before it, unless it
-// begins with 0x, 0o or 0b.
+// Whole parses an integer. It is decimal, even with leading zeros, unless it starts with 0x, 0o or
+// 0b.
 func Whole(text string) (n int64, ok bool) {
 	text = strings.TrimSpace(text)
 	if len(text) > 2 && text[0] == '0' && strings.ContainsRune("xXoObB", rune(text[1])) {
@@ -129,8 +128,8 @@ func Whole(text string) (n int64, ok bool) {
 	return n, ok
 }
 
-// List reads items with commas between them. Blanks around an item and empty
-// items count for nothing; an item with a comma in it stands in double quotes.
+// List parses a comma-separated list. It trims spaces and drops empty items. An item that contains
+// a comma needs double quotes.
 func List(text string) (items []string) {
 	r := csv.NewReader(strings.NewReader(text))
 	r.LazyQuotes, r.TrimLeadingSpace, r.FieldsPerRecord = true, true, -1
@@ -148,17 +147,17 @@ func List(text string) (items []string) {
 	return items
 }
 
-// number is one without a sign: 1500.25 is 1500 and 0.25.
+// number is an unsigned decimal, split at the point: 1500.25 is 1500 and 0.25.
 type number struct {
 	whole uint64
 	part  float64
 }
 
-// Commas and underscores may stand between groups of digits. Elsewhere a comma is
-// refused: 1,5 may be meant as one and a half.
+// Commas and underscores may separate groups of digits. Any other comma is rejected, because 1,5
+// may mean one and a half.
 var numberAhead = regexp.MustCompile(`^\+?([0-9]{1,3}(?:,[0-9]{3})+|[0-9]+(?:_[0-9]+)*|)(\.[0-9]*)?`)
 
-// cutNumber takes the number off that text begins with.
+// cutNumber splits text into its leading number and the rest.
 func cutNumber(text string) (n number, rest string, ok bool) {
 	m := numberAhead.FindStringSubmatch(text)
 	if !strings.ContainsAny(m[0], "0123456789") {
@@ -166,11 +165,11 @@ func cutNumber(text string) (n number, rest string, ok bool) {
 	}
 	n.part, _ = strconv.ParseFloat("0"+m[2], 64)
 	n.whole, _ = strconv.ParseUint("0"+strings.NewReplacer(",", "", "_", "").Replace(m[1]), 10, 64)
-	return n, text[len(m[0]):], n.whole < math.MaxUint64 // which stands for all above, too
+	return n, text[len(m[0]):], n.whole < math.MaxUint64 // ParseUint returns MaxUint64 on overflow
 }
 
-// times is the number of units; a part of a unit counts if it is one of a larger
-// unit, as half a second is.
+// times returns n × unit. It fails on overflow, and on a fraction of the smallest unit, such as
+// half a byte.
 func (n number) times(unit uint64) (int64, bool) {
 	high, low := bits.Mul64(n.whole, unit)
 	part := math.Round(n.part * float64(unit))

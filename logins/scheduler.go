@@ -7,54 +7,53 @@ import (
 )
 
 const (
-	// slowedFrom is from how many wrong passwords a minute on an address is slowed:
-	// those of ten users who each reach the default limit.
+	// slowedFrom is the number of wrong passwords per minute at which an address is slowed. It
+	// equals ten users at the default limit.
 	slowedFrom = 100
-	// slowedPause is between two checks of such an address. It leaves 300 guesses a
-	// minute, and a client with the right password waits for one pause.
+	// slowedPause separates the checks of a slowed address. It allows 300 guesses a minute, and
+	// delays a correct login by one pause.
 	slowedPause = 200 * time.Millisecond
-	// waitingMax bounds the checks that wait for an address: far more than can be made
-	// before the clients give up.
+	// waitingMax bounds an address's queue. Clients time out long before that many checks are
+	// done.
 	waitingMax = 1000
 )
 
-// turns decides whose password is checked next. It is a plain value: the Guard has the
-// lock and runs the checks.
-type turns struct {
-	free    int              // cores without a check
-	checks  map[place]*check // that wait or run
+// scheduler decides which password is checked next. The Guard locks it and runs the checks.
+type scheduler struct {
+	free    int                // cores without a check
+	checks  map[attempt]*check // waiting or running
 	sources map[netip.Addr]*source
-	order   []*source // those with checks that wait; the first is next
-	waking  bool      // somebody will call next when a pause is over
+	order   []*source // round-robin queue of the sources with waiting checks
+	waking  bool      // a timer will call next when a pause ends
 }
 
-// source is an address. Its newest check comes first: where there are more guesses than
-// can be checked, none would come in time if they came in order.
+// source holds the checks of one address. The newest runs first, because under overload every check
+// would time out in a first-in, first-out queue.
 type source struct {
 	waiting []*check // the newest is last
 	running int
-	since   time.Time // when the minute of wrong began
+	since   time.Time // start of the minute that wrong counts
 	wrong   int
-	rest    time.Time // no check begins before
+	rest    time.Time // if slowed, no check starts before this time
 	local   bool
 }
 
-// check is one password whose hash is wanted, by one client or more.
+// check is one password verification, shared by all clients that wait for it.
 type check struct {
-	at       place
+	at       attempt
 	stored   string
 	password []byte // its own copy
 	from     *source
-	here     *pair // that counts it; nil for loopback
+	here     *pair // counts this guess; nil for loopback
 	asked    int   // clients that wait for it
 	running  bool
-	over     bool // with right as the outcome
+	over     bool // finished; right holds the result
 	right    bool
 	done     chan struct{} // closed once it is over
 }
 
-// ask has a password checked. It returns nil if too many wait already.
-func (t *turns) ask(at place, stored string, password []byte, here *pair, now time.Time) *check {
+// ask queues a check, or joins an identical one. It returns nil if the queue is full.
+func (t *scheduler) ask(at attempt, stored string, password []byte, here *pair, now time.Time) *check {
 	if c := t.checks[at]; c != nil {
 		c.asked++
 		return c
@@ -77,9 +76,8 @@ func (t *turns) ask(at place, stored string, password []byte, here *pair, now ti
 	return c
 }
 
-// next takes the check that is to run now. Without one, again is when a pause ends; 0
-// is never.
-func (t *turns) next(now time.Time) (c *check, again time.Duration) {
+// next returns the check to run now. If there is none, again is the time until a pause ends, or 0.
+func (t *scheduler) next(now time.Time) (c *check, again time.Duration) {
 	if t.free == 0 {
 		return nil, 0
 	}
@@ -109,8 +107,8 @@ func (t *turns) next(now time.Time) (c *check, again time.Duration) {
 	return nil, again
 }
 
-// end tells the outcome of a check that next gave out.
-func (t *turns) end(c *check, right bool, now time.Time) {
+// end records the result of a check that next returned.
+func (t *scheduler) end(c *check, right bool, now time.Time) {
 	t.free++
 	c.from.running--
 	if !right {
@@ -128,8 +126,8 @@ func (t *turns) end(c *check, right bool, now time.Time) {
 	}
 }
 
-// leave is for a client that waits no longer. It tells whether the check goes with it.
-func (t *turns) leave(c *check) (gone bool) {
+// leave removes a client that has stopped waiting. It reports whether that cancelled the check.
+func (t *scheduler) leave(c *check) (gone bool) {
 	c.asked--
 	if c.asked > 0 || c.running {
 		return false
@@ -155,7 +153,7 @@ func (s *source) slowed(now time.Time) bool {
 	return !s.local && s.wrong >= slowedFrom && now.Sub(s.since) < guessWindow
 }
 
-// idle tells whether nothing would be lost with the source.
+// idle reports whether the source has no checks and no recent failures, and so can be dropped.
 func (s *source) idle(now time.Time) bool {
 	return s.running == 0 && len(s.waiting) == 0 && (s.wrong == 0 || now.Sub(s.since) >= guessWindow)
 }
