@@ -29,9 +29,8 @@ func TestMain(m *testing.M) {
 	})
 }
 
-// TestScripts runs testdata/script: what people type, what they get, and the
-// exit codes. Each script has a node of its own, named by the environment as a
-// person would; -rewrite is testscript's -update.
+// TestScripts runs the commands in testdata/script and checks their output and exit codes. Each
+// script gets its own node through environment variables. -rewrite is testscript's -update.
 func TestScripts(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir:                 "testdata/script",
@@ -168,7 +167,7 @@ func flip(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(harness.Flip(files[0], bit))
 }
 
-// unhex FROM TO writes the bytes that a file tells in hex digits and comments.
+// unhex FROM TO decodes a file of hex digits and comments.
 func unhex(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 2 {
 		ts.Fatalf("usage: unhex FROM TO")

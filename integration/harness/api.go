@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// Call asks the node's HTTP API as guest, with a JSON body unless it is nil, and
-// decodes the answer of a success into into, unless that is nil.
+// Call calls the node's HTTP API as guest. It sends body as JSON and decodes a successful response
+// into into. Either may be nil.
 func (n *Node) Call(method, path string, body, into any) error {
 	var in io.Reader
 	if body != nil {

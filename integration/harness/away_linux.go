@@ -12,18 +12,17 @@ import (
 	"testing"
 )
 
-// AwayNode is a node on a machine of its own, as far as it can tell: its clients come
-// from other addresses than loopback. The test has two addresses there, and which one
-// the node sees depends on the door.
+// AwayNode is a node in its own network namespace, so its clients don't come from loopback. It has
+// two addresses, which lets a test appear as two different clients.
 type AwayNode struct {
 	*Node
-	// Doors are the hosts under which the node is found, Faces the test's own address
-	// behind each. All ports are open at both doors.
+	// Doors are the node's addresses, and both serve all ports. A client that dials Doors[i] comes
+	// from Faces[i].
 	Doors, Faces [2]string
 	namespace    string
 }
 
-// The ports of an AwayNode are the usual ones, since it has them for itself.
+// An AwayNode uses the default ports, because its namespace is private.
 const (
 	awayStream     = "5552"
 	awayHTTP       = "7080"
@@ -32,8 +31,8 @@ const (
 
 var (
 	noNamespaces = sync.OnceValue(NoNamespaces)
-	// aways counts them, since each has a network of its own. The first networks of
-	// a process are those of StartInNamespaces.
+	// aways numbers the AwayNodes to give each its own subnet. The subnets below awayFirst belong
+	// to StartInNamespaces.
 	aways atomic.Int64
 )
 
@@ -42,8 +41,8 @@ const (
 	awayMost  = 50
 )
 
-// StartAway is Start with the node in a network namespace that goes when the test
-// ends. It skips the test where that can't be had.
+// StartAway is Start in a network namespace, which is removed when the test ends. It skips the test
+// if namespaces are unavailable.
 func StartAway(t testing.TB, args ...string) *AwayNode {
 	t.Helper()
 	if why := noNamespaces(); why != "" {
@@ -75,10 +74,10 @@ func StartAway(t testing.TB, args ...string) *AwayNode {
 	return n
 }
 
-// StreamAt is host:port of the stream protocol at a door.
+// StreamAt returns the stream protocol's host:port at Doors[door].
 func (n *AwayNode) StreamAt(door int) string { return net.JoinHostPort(n.Doors[door], awayStream) }
 
-// Inside runs a command on the node's own machine. It has to succeed.
+// Inside runs a millrace command in the node's namespace. The command must succeed.
 func (n *AwayNode) Inside(in string, args ...string) string {
 	n.t.Helper()
 	program, err := Binary()
@@ -105,13 +104,13 @@ func (n *AwayNode) AddUser(name, password string, tags ...string) {
 	n.Inside("", "permission", "set", name, "--configure", ".*", "--write", ".*", "--read", ".*")
 }
 
-// open makes the namespace with its doors.
+// open creates the namespace and its veth pair.
 func (n *AwayNode) open(t testing.TB) error {
 	if err := ip("netns", "add", n.namespace); err != nil {
 		return err
 	}
 	mine := n.namespace + "d"
-	t.Cleanup(func() { // the door first: with the namespace it would go at leisure
+	t.Cleanup(func() { // delete the veth first: deleting the namespace removes it only later
 		if err := errors.Join(ip("link", "del", mine), ip("netns", "del", n.namespace)); err != nil {
 			t.Error(err)
 		}

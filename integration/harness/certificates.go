@@ -22,7 +22,7 @@ func StartTLSCluster(t testing.TB, n int, args ...string) *Cluster {
 // certifiedCluster is the cluster that certificates name.
 const certifiedCluster = "harness"
 
-// certificates is the identity by a certificate for each node.
+// certificates is the identity that gives each node a certificate.
 func certificates(c *Cluster, dir string) func(node string) []string {
 	t := c.t
 	t.Helper()

@@ -14,12 +14,12 @@ import (
 	"time"
 )
 
-// A node whose clock a test sets is another build of the same sources: package time
-// adds what a file says to every reading of the machine's clock in the process, from
-// the next reading on. The steady clock stays as it is, and so does the machine's.
+// To set a node's clock, the harness builds the binary with a patched package time. time.Now then
+// adds an offset from a memory-mapped file. The monotonic clock and the machine's clock are not
+// affected.
 
-// StartClusterWithClocks is StartCluster with nodes whose clocks can be set. ahead
-// says how far each is ahead when the cluster is founded; those without are right.
+// StartClusterWithClocks is StartCluster with nodes whose clocks can be set. ahead holds each
+// node's initial offset; missing entries are 0.
 func StartClusterWithClocks(t testing.TB, n int, ahead []time.Duration, args ...string) *Cluster {
 	t.Helper()
 	c := prepareCluster(t, onLoopback(t, n, nil), sharedSecret, args)
@@ -39,11 +39,10 @@ func StartWithClock(t testing.TB, ahead time.Duration, args ...string) *Node {
 	return startNode(t, clockBinary(t), n.DataDir, append(args, clockFileEnv+"="+n.clockFile()))
 }
 
-// SetClock sets the clock of a node, which may run or not, ahead of the machine's
-// or behind it.
+// SetClock sets a node's offset from the machine's clock. The node may be running.
 func (n *Node) SetClock(ahead time.Duration) {
 	n.t.Helper()
-	// The process has the file in its memory, so it must stay the same file.
+	// The node has mapped the file, so write it in place.
 	file, err := os.OpenFile(n.clockFile(), os.O_WRONLY|os.O_CREATE, 0o600)
 	if err == nil {
 		_, err = file.WriteAt(binary.NativeEndian.AppendUint64(nil, uint64(ahead)), 0)
@@ -68,9 +67,9 @@ func clockBinary(t testing.TB) string {
 	return path
 }
 
-// ClockBinary returns the path of a millrace binary whose clock can be set, built
-// once for the calling process. Where MILLRACE_BINARY names a binary of other
-// sources than these, it is the one beside it with "-clock" behind its name.
+// ClockBinary returns the path of a millrace binary whose clock can be set, built once for the
+// calling process. If MILLRACE_BINARY lies outside this repository, it returns that path plus
+// "-clock".
 func ClockBinary() (string, error) { return buildClock() }
 
 var buildClock = sync.OnceValues(func() (string, error) {

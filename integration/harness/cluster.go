@@ -21,15 +21,15 @@ import (
 	"github.com/millrace/millrace/replication/link"
 )
 
-// Cluster is several nodes that found a cluster together, each a process with a
-// data directory and ports of its own, which it keeps.
+// Cluster is a set of node processes that bootstrap a cluster. Each keeps its data directory and
+// ports across restarts.
 type Cluster struct {
 	t     testing.TB
 	Nodes []*Node
 	// Ready is how long the start took, from the first process's start until the
 	// last node was ready.
 	Ready time.Duration
-	// Secret or Authority is what the nodes prove themselves by to each other.
+	// The nodes authenticate each other with either Secret or Authority.
 	Secret    []byte
 	Authority *link.Authority
 }
@@ -72,11 +72,11 @@ func StartClusterIn(t testing.TB, dirs []string, args ...string) *Cluster {
 	return startCluster(t, places, sharedSecret, args)
 }
 
-// identity makes what a cluster's nodes prove themselves with to each other in dir,
-// and returns each node's arguments for it.
+// An identity writes the nodes' credentials to dir. It returns a function that gives each node's
+// flags.
 type identity func(c *Cluster, dir string) func(node string) []string
 
-// sharedSecret is the identity by one secret for all.
+// sharedSecret is the identity that gives all nodes one secret.
 func sharedSecret(c *Cluster, dir string) func(node string) []string {
 	c.t.Helper()
 	secret := filepath.Join(dir, "secret")
@@ -89,17 +89,16 @@ func sharedSecret(c *Cluster, dir string) func(node string) []string {
 	return func(string) []string { return []string{"--cluster-secret-file", secret} }
 }
 
-// place is where a node of a cluster is.
+// place holds a cluster node's addresses and data directory.
 type place struct {
 	stream, http, node, gossip string   // host:port to listen on
 	advertised                 string   // host:port that other nodes are told
-	host                       string   // that clients are told
-	enter                      []string // what leads into its namespace, if it has one
-	dir                        string   // data directory; one of its own if empty
+	host                       string   // host advertised to clients
+	enter                      []string // command prefix that enters its namespace, if any
+	dir                        string   // data directory; empty for a temporary one
 }
 
-// onLoopback has n nodes on one machine. They reach each other by way of a
-// network, if one is given.
+// onLoopback places n nodes on loopback. If network is not nil, their links pass through it.
 func onLoopback(t testing.TB, n int, network *Network) []place {
 	t.Helper()
 	ports := freePorts(t, 4*n)
@@ -108,7 +107,7 @@ func onLoopback(t testing.TB, n int, network *Network) []place {
 		at := ports[4*i : 4*i+4]
 		p := place{stream: at[0], http: at[1], node: at[2], gossip: at[3], advertised: at[2], host: "localhost"}
 		if network != nil {
-			p.advertised = network.gate(t, nodeName(i), p.node)
+			p.advertised = network.proxy(t, nodeName(i), p.node)
 		}
 		places = append(places, p)
 	}
@@ -118,7 +117,7 @@ func onLoopback(t testing.TB, n int, network *Network) []place {
 func startCluster(t testing.TB, places []place, prove identity, args []string) *Cluster {
 	t.Helper()
 	c := prepareCluster(t, places, prove, args)
-	if _, err := Binary(); err != nil { // before the clock runs
+	if _, err := Binary(); err != nil { // keep the build out of c.Ready
 		t.Fatal(err)
 	}
 	begin := time.Now()
@@ -127,7 +126,7 @@ func startCluster(t testing.TB, places []place, prove identity, args []string) *
 	return c
 }
 
-// prepareCluster makes nodes that nobody has started yet.
+// prepareCluster creates the nodes without starting them.
 func prepareCluster(t testing.TB, places []place, prove identity, args []string) *Cluster {
 	t.Helper()
 	dir := t.TempDir()
@@ -164,8 +163,7 @@ func prepareCluster(t testing.TB, places []place, prove identity, args []string)
 
 func nodeName(i int) string { return fmt.Sprintf("n%d", i+1) }
 
-// SwapPlaces has two stopped nodes, of one cluster or two, take each other's
-// addresses at their next start.
+// SwapPlaces swaps the addresses of two stopped nodes, which may belong to different clusters.
 func SwapPlaces(a, b *Node) {
 	a.where, b.where = b.where, a.where
 	a.Stream, b.Stream = b.Stream, a.Stream
@@ -220,8 +218,7 @@ func (c *Cluster) Named(name string) *Node {
 	return nil
 }
 
-// Leader returns the node that leads a stream, as the first node that runs
-// says; it waits for a leader.
+// Leader waits until a stream has a running leader, and returns it.
 func (c *Cluster) Leader(stream string) *Node {
 	c.t.Helper()
 	var last error

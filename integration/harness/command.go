@@ -38,7 +38,7 @@ func StartCommand(t testing.TB, in io.Reader, args ...string) *Command {
 	c.process = exec.Command(path, args...)
 	c.process.Env, c.process.Stdout, c.process.Stderr = environment, &c.out, &c.err
 	var input io.WriteCloser
-	if in != nil { // by a pipe of our own: Wait would wait until in has ended
+	if in != nil { // use our own pipe, or Wait would block until in ends
 		if input, err = c.process.StdinPipe(); err != nil {
 			t.Fatal(err)
 		}
@@ -70,8 +70,7 @@ func (c *Command) Signal(s syscall.Signal) {
 	}
 }
 
-// Out is what the command has written to its standard output; Err is the same of its
-// standard error.
+// Out and Err return the command's standard output and standard error so far.
 func (c *Command) Out() string { return c.out.String() }
 func (c *Command) Err() string { return c.err.String() }
 

@@ -11,32 +11,32 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Copy is what one replica holds of a stream's messages, as its files or the
-// clients of its node tell: a line for each user chunk.
+// Copy summarises one replica's messages, read from its files or through a client. It has a Line
+// for each user chunk.
 type Copy struct {
-	// Where it was seen, for the words of problems.
+	// Where describes the source, for error messages.
 	Where       string
 	First, Next chunk.Offset
 	Chunks      []Line
-	// Problem is what is wrong with it taken alone.
+	// Problem holds the errors found without comparing it to other copies.
 	Problem error
 }
 
-// Line stands for a user chunk: it holds all that the running digest covers, so
-// that equal lines are equal messages.
+// Line summarises a user chunk. It has every field that the running digest covers, so equal lines
+// mean equal messages.
 type Line struct {
 	Base    chunk.Offset
 	Records uint32
 	Time    chunk.Timestamp
 	Epoch   chunk.Epoch
-	CRC     uint32 // of the data, which is checked where the line is made
+	CRC     uint32 // of the data; the reader has verified it
 }
 
 func newCopy(where string, first chunk.Offset) Copy {
 	return Copy{Where: where, First: first, Next: first}
 }
 
-// add takes the next user chunk: offsets are dense.
+// add appends the next user chunk and checks that there is no gap in the offsets.
 func (c *Copy) add(h *chunk.Header) {
 	if h.BaseOffset != c.Next {
 		c.fail("K2: a chunk begins at offset %d where %d is due", h.BaseOffset, c.Next)
@@ -59,8 +59,7 @@ func (c *Copy) from(o chunk.Offset) []Line {
 	return nil
 }
 
-// SameMessages compares two copies from the later of their log starts on, which
-// may differ.
+// SameMessages compares two copies. Their first offsets may differ, so it starts at the higher one.
 func (c *Copy) SameMessages(other *Copy) error {
 	if c.Next != other.Next {
 		return fmt.Errorf("replicas differ in their ends: offset %d %s, %d %s", c.Next, c.Where, other.Next, other.Where)
@@ -80,8 +79,7 @@ func (c *Copy) SameMessages(other *Copy) error {
 	return nil
 }
 
-// ReadCopy has a client read what a node's replica of a stream holds, from one
-// offset up to another.
+// ReadCopy reads the offsets [first, next) from a node's replica through a client.
 func (n *Node) ReadCopy(stream string, first, next uint64) Copy {
 	return n.ReadCopyWithin(stream, first, next, time.Minute)
 }
@@ -110,7 +108,7 @@ func (n *Node) ReadCopyWithin(stream string, first, next uint64, patience time.D
 	_, err = conn.Subscribe(ctx, client.ConsumerConfig{
 		Stream: stream, Offset: wire.FromOffset(first), Ended: end, // CRCs are checked by the client
 		Deliver: func(d *client.Delivery) {
-			if len(c.Chunks) == 0 { // retention may have gone on
+			if len(c.Chunks) == 0 { // retention may have advanced the start
 				c.First, c.Next = d.Header.BaseOffset, d.Header.BaseOffset
 			}
 			c.add(&d.Header)

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Deafen takes ports of this machine (host:port) from a node that does not run. Who
-// connects there then gets no answer at all, as from a machine that has vanished.
+// Deafen occupies the local ports (host:port) of a stopped node. Connection attempts then hang, as
+// they would to a dead machine.
 func Deafen(t testing.TB, addrs ...string) {
 	t.Helper()
 	for _, addr := range addrs {
@@ -36,7 +36,7 @@ func Deafen(t testing.TB, addrs ...string) {
 	}
 }
 
-// fill connects until the kernel has no place for another connection.
+// fill connects until the listen backlog is full.
 func fill(t testing.TB, addr string) {
 	t.Helper()
 	const placesMax = 16 // the kernel keeps one or two more than it was asked for

@@ -1,9 +1,6 @@
-// Package harness answers: how is a node treated badly, and did it keep its
-// promises?
+// Package harness answers: how do tests run real nodes, inject faults and check the results?
 //
-// It starts nodes as processes of the real binary on free ports (Node), kills,
-// stops and continues them, cuts and flips their files (files.go), and judges
-// what a stream holds afterwards against what was sent and confirmed (Ledger,
-// the checks K1 to K6). It knows a node only from outside: its ports, its
-// files and its ready line.
+// Node and Cluster run the real binary on free ports, and can kill or pause it. Network and Wires
+// partition the nodes, and files.go damages their files. Ledger compares a stream with what was
+// sent and confirmed (checks K1 to K6). The harness sees only a node's ports, files and output.
 package harness

@@ -6,13 +6,11 @@ import (
 	"testing"
 )
 
-// KeyFiles are what the nodes of a cluster prove themselves by, in a folder for each
-// node.
+// KeyFiles holds the nodes' secrets or certificates, in one folder per node.
 type KeyFiles struct{ dir string }
 
-// StartClusterByFiles is StartCluster with key files that the test writes, and may
-// change later. Flags are the nodes' flags for them, with the files' names; first
-// returns what a node begins with.
+// StartClusterByFiles is StartCluster with key files that the test writes, and may change later.
+// flags maps each node flag to a file name. first returns a node's initial files.
 func StartClusterByFiles(t testing.TB, n int, flags map[string]string, first func(node string) map[string][]byte) (*Cluster, KeyFiles) {
 	t.Helper()
 	files := KeyFiles{t.TempDir()}
@@ -29,7 +27,7 @@ func StartClusterByFiles(t testing.TB, n int, flags map[string]string, first fun
 	}, nil), files
 }
 
-// Put puts a new file in the place of a node's old one.
+// Put atomically replaces one of a node's files.
 func (f KeyFiles) Put(t testing.TB, node, name string, text []byte) {
 	t.Helper()
 	path := filepath.Join(f.dir, node, name)

@@ -8,8 +8,8 @@ import (
 	"sync"
 )
 
-// Ledger holds what producers sent and what was confirmed, and judges what a
-// reader finds against it.
+// Ledger records what producers sent and what was confirmed. It checks a reader's view against
+// that:
 //
 //	K1  every confirmed message is there exactly once
 //	K2  offsets are dense and grow by one
@@ -17,8 +17,8 @@ import (
 //	K4  first and next offset never step back
 //	K6  nothing is there that was not sent
 //
-// and, of each producer, messages stand in the order in which they were sent.
-// (K5, a node that is usable again within 30 s, is Node's.)
+// It also checks that each producer's messages are in order. Node checks K5: a restarted node is
+// usable within 30 s.
 type Ledger struct {
 	mu        sync.Mutex // guards all below
 	producers map[uint32]*account
@@ -30,7 +30,7 @@ type Ledger struct {
 	first, next uint64
 }
 
-// account is one producer's.
+// account is the record of one producer.
 type account struct {
 	sent      uint64 // counters 1 to sent were sent
 	confirmed map[uint64]bool
@@ -41,8 +41,8 @@ func NewLedger() *Ledger {
 	return &Ledger{producers: map[uint32]*account{}, seed: maphash.MakeSeed()}
 }
 
-// Sent notes that the producer is about to send the counter: before the bytes
-// leave, since the node may store them and die before the call returns.
+// Sent records a message. Call it before sending, because the node may store the message and die
+// before the send returns.
 func (l *Ledger) Sent(producer uint32, counter uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -77,7 +77,7 @@ func (l *Ledger) account(producer uint32) *account {
 	return a
 }
 
-// Bounds checks K4 on first and next offset as the node tells them.
+// Bounds checks K4 for the first and next offset that the node reports.
 func (l *Ledger) Bounds(first, next uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -100,7 +100,7 @@ type Reading struct {
 	problems []error
 }
 
-// problemsMax bounds how many violations one reading tells.
+// problemsMax bounds how many violations one reading reports.
 const problemsMax = 20
 
 // Read begins a reading.
@@ -162,8 +162,8 @@ func (r *Reading) Next() uint64 { return r.next }
 // Count is how many records the reading took.
 func (r *Reading) Count() int { return len(r.hashes) }
 
-// End judges the whole: what was confirmed before the reading began must have
-// been found (K1), and what an earlier reading saw must be there unchanged (K3).
+// End finishes the reading. It must have found every message confirmed before it began (K1), and
+// everything that earlier readings saw, unchanged (K3).
 func (r *Reading) End() error {
 	l := r.ledger
 	l.mu.Lock()
@@ -184,7 +184,7 @@ func (r *Reading) End() error {
 	return errors.Join(r.problems...)
 }
 
-// compare holds this reading against the longest one before (K3).
+// compare checks this reading against the longest earlier one (K3).
 func (r *Reading) compare() {
 	l := r.ledger
 	if l.seen == nil {

@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 )
 
-// A message body proves whose it is and that it is whole:
+// A message body names its producer and carries a checksum:
 //
 //	 0          4            12         20                    −4
 //	+----------+------------+----------+---------------------+----------+
@@ -30,7 +30,7 @@ func AppendMessage(dst []byte, producer uint32, counter uint64, length int) []by
 	return binary.BigEndian.AppendUint32(dst, crc32.ChecksumIEEE(dst[from:]))
 }
 
-// ParseMessage proves a body and says whose message it is.
+// ParseMessage verifies a body's checksum and returns its producer and counter.
 func ParseMessage(body []byte) (producer uint32, counter uint64, err error) {
 	if len(body) < messageMin {
 		return 0, 0, ErrForged

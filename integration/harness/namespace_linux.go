@@ -18,30 +18,28 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// namespace is the room of one node: a network of its own, with a plug by which
-// it reaches the other nodes and a door for clients. The test's process holds
-// the other end of both.
+// namespace is one node's network namespace. It has two interfaces: "plug" is a TAP device that
+// leads to the other nodes, and "door" is a veth for clients. The test holds the other end of both.
 //
 //	198.19.K.I   plug   other nodes, by way of Wires
 //	198.18.K.…   door   clients, in the test's own network
 type namespace struct {
 	name string // of the namespace
 	node string
-	net  byte // K, the same for all rooms of a process
-	at   int  // I, from 1 on
+	net  byte // K, the same for all namespaces of a process
+	at   int  // I, starting at 1
 	plug *os.File
-	out  bool // the plug is
+	out  bool // the plug interface is down
 }
 
 const (
 	plugName = "plug"
 	doorName = "door"
-	// namespaces is where ip keeps them by name.
+	// namespaces is the folder where ip keeps named namespaces.
 	namespaces = "/run/netns"
 )
 
-// NoNamespaces says why this process can't give nodes networks of their own, ""
-// if it can.
+// NoNamespaces returns why this process can't create network namespaces, or "" if it can.
 func NoNamespaces() string {
 	if os.Getuid() != 0 {
 		return "network namespaces need root"
@@ -64,11 +62,9 @@ func NoNamespaces() string {
 	return ""
 }
 
-// StartInNamespaces is StartCluster with each node on a machine of its own, as
-// far as it can tell, and a network between them that can be cut, in each
-// direction for itself. Nodes prove themselves by certificates that their own
-// program issued, or with secret by a shared one alone. It needs what
-// NoNamespaces names.
+// StartInNamespaces is StartCluster with each node in its own network namespace. The returned Wires
+// can cut each direction separately. The nodes use certificates from "millrace cert", or a shared
+// secret if secret is set. Check NoNamespaces first.
 func StartInNamespaces(t testing.TB, n int, secret bool, args ...string) (*Cluster, *Wires) {
 	t.Helper()
 	c, w := PrepareInNamespaces(t, n, secret, args...)
@@ -76,36 +72,36 @@ func StartInNamespaces(t testing.TB, n int, secret bool, args ...string) (*Clust
 	return c, w
 }
 
-// PrepareInNamespaces is StartInNamespaces with nodes that nobody has started yet.
+// PrepareInNamespaces is StartInNamespaces without starting the nodes.
 func PrepareInNamespaces(t testing.TB, n int, secret bool, args ...string) (*Cluster, *Wires) {
 	t.Helper()
 	sweep(t)
-	var rooms []*namespace
+	var nodes []*namespace
 	for i := range n {
-		room, err := openNamespace(t, i)
+		ns, err := openNamespace(t, i)
 		if err != nil {
 			t.Fatal(err)
 		}
-		rooms = append(rooms, room)
+		nodes = append(nodes, ns)
 	}
-	for _, room := range rooms {
-		if err := room.acquaint(rooms); err != nil {
+	for _, ns := range nodes {
+		if err := ns.addNeighbors(nodes); err != nil {
 			t.Fatal(err)
 		}
 	}
-	w := joinPlugs(t, rooms)
-	t.Cleanup(func() { // before the rooms go, after the nodes
-		for _, room := range rooms {
-			_ = room.plug.Close()
+	w := joinPlugs(t, nodes)
+	t.Cleanup(func() { // runs after the nodes stop and before the namespaces are removed
+		for _, ns := range nodes {
+			_ = ns.plug.Close()
 		}
 		w.ended.Wait()
 	})
 	var places []place
-	for _, room := range rooms {
+	for _, ns := range nodes {
 		places = append(places, place{
-			stream: net.JoinHostPort(room.door(), "5552"), http: net.JoinHostPort(room.door(), "7080"), host: room.door(),
-			node: net.JoinHostPort(room.addr(), "7081"), advertised: net.JoinHostPort(room.addr(), "7081"), gossip: net.JoinHostPort(room.addr(), "7946"),
-			enter: []string{"ip", "netns", "exec", room.name},
+			stream: net.JoinHostPort(ns.door(), "5552"), http: net.JoinHostPort(ns.door(), "7080"), host: ns.door(),
+			node: net.JoinHostPort(ns.addr(), "7081"), advertised: net.JoinHostPort(ns.addr(), "7081"), gossip: net.JoinHostPort(ns.addr(), "7946"),
+			enter: []string{"ip", "netns", "exec", ns.name},
 		})
 	}
 	prove := issued
@@ -115,7 +111,7 @@ func PrepareInNamespaces(t testing.TB, n int, secret bool, args ...string) (*Clu
 	return prepareCluster(t, places, prove, append([]string{"--stream-loopback-users", "nobody"}, args...)), w
 }
 
-// issued is the identity by certificates that the program itself issues.
+// issued is the identity that uses certificates from "millrace cert".
 func issued(c *Cluster, dir string) func(node string) []string {
 	t := c.t
 	t.Helper()
@@ -139,14 +135,14 @@ func issued(c *Cluster, dir string) func(node string) []string {
 	}
 }
 
-// openNamespace makes node i's room, which goes when the test ends.
+// openNamespace creates node i's namespace, which is removed when the test ends.
 func openNamespace(t testing.TB, i int) (*namespace, error) {
 	n := &namespace{name: fmt.Sprintf("mr%d%s", os.Getpid(), nodeName(i)), node: nodeName(i), net: byte(os.Getpid()), at: i + 1}
 	if err := ip("netns", "add", n.name); err != nil {
 		return nil, err
 	}
 	mine := n.name + "d"
-	t.Cleanup(func() { // the door first: with the namespace it would go at leisure
+	t.Cleanup(func() { // delete the veth first: deleting the namespace removes it only later
 		if err := errors.Join(ip("link", "del", mine), ip("netns", "del", n.name)); err != nil {
 			t.Error(err)
 		}
@@ -166,11 +162,11 @@ func openNamespace(t testing.TB, i int) (*namespace, error) {
 		ip("-n", n.name, "link", "set", plugName, "address", n.mac().String(), "mtu", strconv.Itoa(wiresMTU), "up"))
 }
 
-// acquaint tells a room where the others are: asking them would need both
-// directions of a line where one may be cut.
-func (n *namespace) acquaint(rooms []*namespace) error {
+// addNeighbors adds static ARP entries for the other nodes. ARP needs both directions, so it would fail
+// across a one-way cut.
+func (n *namespace) addNeighbors(nodes []*namespace) error {
 	var problems []error
-	for _, other := range rooms {
+	for _, other := range nodes {
 		if other != n {
 			problems = append(problems, ip("-n", n.name, "neigh", "replace", other.addr(), "lladdr", other.mac().String(), "dev", plugName, "nud", "permanent"))
 		}
@@ -178,15 +174,15 @@ func (n *namespace) acquaint(rooms []*namespace) error {
 	return errors.Join(problems...)
 }
 
-// addr is where other nodes find the node, door where clients do.
+// addr is the node's address for other nodes, and door is its address for clients.
 func (n *namespace) addr() string { return fmt.Sprintf("198.19.%d.%d", n.net, n.at) }
 func (n *namespace) door() string { return fmt.Sprintf("198.18.%d.%d", n.net, 4*n.at+2) }
 
-// mac is the plug's address; its last byte is the room's number.
+// mac is the plug's address; its last byte is the node's number.
 func (n *namespace) mac() net.HardwareAddr { return net.HardwareAddr{2, 0, 0, 0, 0, byte(n.at)} }
 
-// openPlug makes a TAP device in a namespace and returns the end that is this
-// process's. Namespaces are threads' own: one enters and comes back.
+// openPlug creates a TAP device in a namespace and returns our end. Namespaces apply per thread, so
+// a locked thread enters it and returns.
 func openPlug(namespace string) (plug *os.File, err error) {
 	done := make(chan struct{})
 	go func() {
@@ -232,18 +228,18 @@ func openPlugHere(namespace string) (plug *os.File, back bool, err error) {
 	return os.NewFile(uintptr(fd), namespace+" "+plugName), false, nil
 }
 
-// left is what the name of a namespace says of who made it.
-var left = regexp.MustCompile(`^mr(\d+)(n\d+|try)$`)
+// namespaceName matches our namespaces and captures the pid of their creator.
+var namespaceName = regexp.MustCompile(`^mr(\d+)(n\d+|try)$`)
 
-// sweep removes what processes left that were killed before they could.
+// sweep removes the namespaces that killed test processes left behind.
 func sweep(t testing.TB) {
 	t.Helper()
 	entries, err := os.ReadDir(namespaces)
 	if err != nil {
-		return // ip makes the folder with the first one
+		return // the folder does not exist before the first namespace
 	}
 	for _, e := range entries {
-		found := left.FindStringSubmatch(e.Name())
+		found := namespaceName.FindStringSubmatch(e.Name())
 		if found == nil {
 			continue
 		}
@@ -255,7 +251,7 @@ func sweep(t testing.TB) {
 		if out, err := exec.Command("ip", "netns", "pids", e.Name()).Output(); err == nil {
 			for pid := range strings.FieldsSeq(string(out)) {
 				if number, err := strconv.Atoi(pid); err == nil {
-					_ = syscall.Kill(number, syscall.SIGKILL) // a node that was left too
+					_ = syscall.Kill(number, syscall.SIGKILL) // an orphaned node
 				}
 			}
 		}

@@ -9,17 +9,14 @@ import (
 	"testing"
 )
 
-// Network is what lies between the nodes of a cluster: each node is told to the
-// others by the address of its gate, which passes connections on. Who dials is
-// known from the first bytes of a connection, so each direction between two nodes
-// can be cut for itself.
+// Network puts a TCP proxy in front of each node's cluster port. The first bytes of a connection
+// name the dialer, so each direction between two nodes can be cut separately.
 //
-// What is said in a cut direction is held, not dropped, as on a real network that
-// comes back: it arrives late, in order, or never if the sender gives up first.
-// Gossip is not cut, and is wrong about who can talk to whom.
+// A cut delays data instead of dropping it, as TCP does across an outage. The data arrives late and
+// in order, unless the sender gives up first. Gossip bypasses the proxies and so never sees a cut.
 type Network struct {
 	mu   sync.Mutex // guards all below
-	cond *sync.Cond // on mu: cut has changed, or all is over
+	cond *sync.Cond // on mu; signals a change of cut or over
 	cut  map[direction]bool
 	over bool
 	// passed counts bytes.
@@ -36,20 +33,20 @@ func StartPartitionable(t testing.TB, n int, args ...string) (*Cluster, *Network
 	return startCluster(t, onLoopback(t, n, network), sharedSecret, args), network
 }
 
-// Cut holds what one node says to another from now on.
+// Cut blocks the traffic from one node to another.
 func (w *Network) Cut(from, to *Node) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.cut[direction{from.Name, to.Name}] = true
 }
 
-// CutBoth holds what two nodes say to each other.
+// CutBoth blocks the traffic between two nodes in both directions.
 func (w *Network) CutBoth(a, b *Node) {
 	w.Cut(a, b)
 	w.Cut(b, a)
 }
 
-// Heal lets everything pass, what was held first.
+// Heal removes all cuts. Delayed data is delivered first.
 func (w *Network) Heal() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -65,7 +62,7 @@ func (w *Network) close() {
 	w.cond.Broadcast()
 }
 
-// await returns once a direction is open; false if all is over.
+// await blocks while a direction is cut. It returns false if the network is closed.
 func (w *Network) await(d direction) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -75,8 +72,8 @@ func (w *Network) await(d direction) bool {
 	return !w.over
 }
 
-// gate listens for the node at an address, and returns where.
-func (w *Network) gate(t testing.TB, node, addr string) string {
+// proxy starts a proxy for the node at addr and returns the proxy's address.
+func (w *Network) proxy(t testing.TB, node, addr string) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "localhost:0")
 	if err != nil {
@@ -122,11 +119,11 @@ func (w *Network) pass(in net.Conn, node, addr string) {
 	<-back
 }
 
-// pump carries one direction to its end; the end is held like all else. What
-// nobody takes any more is read and dropped: the sender must not learn from it,
-// since the news would have to come the other way.
+// pump copies one direction until EOF, which a cut delays too. If the receiver has gone, pump
+// discards the data. The sender must learn of that only through the opposite direction, which may
+// be cut.
 func (w *Network) pump(from, to net.Conn, d direction) {
-	defer to.Close() // the nodes never close one half
+	defer to.Close() // nodes never half-close
 	buf := make([]byte, 64<<10)
 	for taken := true; ; {
 		n, err := from.Read(buf)
@@ -147,7 +144,7 @@ func (w *Network) count(d direction, n int) {
 	w.passed[d] += int64(n)
 }
 
-// Passed is how many bytes one node has said to another, whoever dialed.
+// Passed returns the bytes sent from one node to another, whichever of them dialed.
 func (w *Network) Passed(from, to *Node) int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -156,10 +153,9 @@ func (w *Network) Passed(from, to *Node) int64 {
 
 var errNoHello = errors.New("this is not how nodes begin to talk")
 
-// readHello reads what a dialing node says first (replication/link), and who it
-// is.
+// readHello reads a dialing node's hello (replication/link) and extracts its name.
 func readHello(r io.Reader) (raw []byte, from string, err error) {
-	const fixed = 4 + 8 + 32 // of what the length counts, before the names
+	const fixed = 4 + 8 + 32 // bytes between the length field and the names
 	raw = make([]byte, 6)
 	if _, err = io.ReadFull(r, raw); err != nil {
 		return nil, "", err

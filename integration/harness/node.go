@@ -18,8 +18,8 @@ import (
 	"time"
 )
 
-// readyWithin bounds how long a start may take before a test gives up: ten
-// times the goal and more, since a machine may be busy.
+// readyWithin bounds a node's start. It is over ten times the target, because the machine may be
+// busy.
 const readyWithin = 30 * time.Second
 
 // Node is one broker process and its data directory. Its addresses are chosen
@@ -27,24 +27,23 @@ const readyWithin = 30 * time.Second
 type Node struct {
 	t    testing.TB
 	args []string
-	// program is the binary that runs; empty: Binary's.
+	// program is the binary to run. If it is empty, Binary is used.
 	program string
-	// command is how the node is run: dev, or server as one of a Cluster.
+	// command is "dev", or "server" in a Cluster.
 	command string
-	// enter is put in front of the command line: what leads into the node's
-	// namespace, if it has one.
+	// enter is a prefix for the command line, for example to enter a namespace.
 	enter []string
-	// where are the flags with the addresses of one of a Cluster.
+	// where holds a cluster node's address flags.
 	where []string
 
-	// Name is the node's in its cluster.
+	// Name is the node's name in its cluster.
 	Name string
 	// DataDir is the node's data directory; tests may damage what is in it
 	// while the node is stopped.
 	DataDir string
 	// Stream is host:port of the stream protocol; HTTP and Management are URLs.
 	Stream, HTTP, Management string
-	// Peers and Gossip are host:port between nodes, of one of a Cluster.
+	// Peers and Gossip are a cluster node's host:port for other nodes.
 	Peers, Gossip string
 	// Ready is how long the last start took, from the process's start to its
 	// ready line.
@@ -71,7 +70,7 @@ func StartIn(t testing.TB, dir string, args ...string) *Node {
 	return startNode(t, "", dir, args)
 }
 
-// startNode starts a node of its own by a binary; empty: Binary's.
+// startNode starts a standalone node. An empty program means Binary.
 func startNode(t testing.TB, program, dir string, args []string) *Node {
 	t.Helper()
 	n := newNode(t, program, dir, args)
@@ -80,7 +79,7 @@ func startNode(t testing.TB, program, dir string, args []string) *Node {
 	return n
 }
 
-// newNode is a node of its own that has not started.
+// newNode creates a standalone node without starting it.
 func newNode(t testing.TB, program, dir string, args []string) *Node {
 	n := &Node{t: t, program: program, args: args, command: "dev", Name: "dev", DataDir: dir, log: &lockedBuffer{}}
 	t.Cleanup(func() {
@@ -116,8 +115,7 @@ func (n *Node) tryStart(stream, http, management string) error {
 	return ready()
 }
 
-// Launch starts the node again without waiting until it is ready: that is ready's
-// part.
+// Launch restarts the node without waiting. Call ready to wait until it is ready.
 func (n *Node) Launch() (ready func() error, err error) {
 	return n.launch(n.Stream, hostPort(n.HTTP), hostPort(n.Management))
 }
@@ -132,8 +130,8 @@ func (n *Node) launch(stream, http, management string) (awaitReady func() error,
 	line := append(slices.Clone(n.enter), program)
 	line = append(line, n.command, "--data-dir", n.DataDir, "--stream-addr", stream, "--http-addr", http,
 		"--management-addr", management, "--node-addr", "localhost:0", "--gossip-addr", "localhost:0", "--log-level", "info")
-	// How full the machine's own disk is says nothing of what is tested; tests of
-	// low disks give their nodes disks and floors by flags, which come first.
+	// Keep a nearly full test machine from raising disk alarms. Tests of low disks override these
+	// variables with flags.
 	environment := append(os.Environ(), "MILLRACE_DISK__FREE_MIN=67108864", "MILLRACE_DISK__FREE_MIN_PERCENT=0")
 	line = append(line, n.where...)
 	for _, arg := range n.args {
@@ -196,7 +194,7 @@ func (n *Node) Stop() int {
 	return n.process.ProcessState.ExitCode()
 }
 
-// ExitCode is that of the process that ended last.
+// ExitCode returns the exit code of the node's last process.
 func (n *Node) ExitCode() int { return n.process.ProcessState.ExitCode() }
 
 // Pause stops the process by SIGSTOP; Continue lets it go on.
@@ -278,7 +276,7 @@ func (n *Node) Send(method, path string, body any) (status int, answer []byte, e
 	return send(method, n.HTTP+path, bytes.NewReader(text))
 }
 
-// Post has the node's HTTP API do something, as guest.
+// Post sends a POST without a body to the node's HTTP API, as guest.
 func (n *Node) Post(path string) (status int, answer []byte, err error) {
 	return ask(http.MethodPost, n.HTTP+path)
 }

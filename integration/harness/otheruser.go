@@ -8,8 +8,7 @@ import (
 	"testing"
 )
 
-// StartAs is StartIn as another user, whose number and group are id. It skips the
-// test for whoever may not do that. The node finds its data directory at dir.
+// StartAs is StartIn with id as the node's uid and gid. It skips the test unless it runs as root.
 func StartAs(t testing.TB, id int, dir string, args ...string) *Node {
 	t.Helper()
 	if os.Getuid() != 0 {
@@ -26,7 +25,7 @@ func StartAs(t testing.TB, id int, dir string, args ...string) *Node {
 	if err != nil {
 		t.Fatal(err)
 	}
-	path = filepath.Join(OpenDir(t), "millrace") // the first one may be in a folder of root's
+	path = filepath.Join(OpenDir(t), "millrace") // the original may be in a folder that only root can read
 	if err := os.WriteFile(path, program, 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -38,12 +37,12 @@ func StartAs(t testing.TB, id int, dir string, args ...string) *Node {
 	return n
 }
 
-// OpenDir makes a folder that every user can reach, which t.TempDir's are not.
+// OpenDir creates a temporary folder that, unlike t.TempDir, every user can enter.
 func OpenDir(t testing.TB) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "millrace-open-")
 	if err == nil {
-		t.Cleanup(func() { _ = os.RemoveAll(dir) }) // the system clears it else
+		t.Cleanup(func() { _ = os.RemoveAll(dir) }) // best effort
 		err = os.Chmod(dir, 0o755)
 	}
 	if err != nil {

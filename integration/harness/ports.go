@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// Ports of nodes lie below those that the kernel gives to connections, and to
-// whoever asks for any: a node that is down would lose its own to them.
+// Nodes use ports below the kernel's ephemeral range. Otherwise another socket could take a stopped
+// node's port.
 const (
 	portsFrom = 16_000
 	portsTo   = 32_000
@@ -17,14 +17,13 @@ const (
 	portTries = 1000
 )
 
-// ports were given out in this process.
+// ports records the ports that this process has handed out.
 var ports struct {
 	mu    sync.Mutex // guards given
 	given map[int]bool
 }
 
-// freePorts returns addresses on loopback that nobody listens on, and that are
-// nobody else's in this process.
+// freePorts returns n free loopback addresses. It never returns the same one twice.
 func freePorts(t testing.TB, n int) []string {
 	t.Helper()
 	ports.mu.Lock()

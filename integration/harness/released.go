@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// releasedCommit is the last release: what it wrote must open whole, and its
-// nodes must go on beside newer ones.
+// releasedCommit is the last release. Its data must open intact, and its nodes must work with newer
+// ones.
 const releasedCommit = "de96cd3"
 
 // Released returns the path of the last release's millrace binary: the one that
@@ -47,7 +47,7 @@ var buildReleased = sync.OnceValues(func() (string, error) {
 	if err := checkOut(root, releasedCommit, source); err != nil {
 		return "", err
 	}
-	// Another process may be at it too: each puts a whole file in place.
+	// Another process may be building it too, so rename the finished file into place.
 	made := fmt.Sprintf("%s.%d", path, os.Getpid())
 	defer os.Remove(made)
 	compile := exec.Command("go", "build", "-buildvcs=false", "-o", made, "./cmd/millrace")
@@ -85,7 +85,7 @@ func StartReleased(t testing.TB, args ...string) *Node {
 func StartReleasedCluster(t testing.TB, n int, args ...string) *Cluster {
 	t.Helper()
 	program := Released(t)
-	if _, err := Binary(); err != nil { // TryUpgrade is to take no time for that
+	if _, err := Binary(); err != nil { // build now, so that TryUpgrade is quick
 		t.Fatal(err)
 	}
 	c := prepareCluster(t, onLoopback(t, n, nil), sharedSecret, args)

@@ -9,12 +9,11 @@ import (
 	"github.com/millrace/millrace/admin"
 )
 
-// settledFor is how long nothing may happen to a stream before its replicas are
-// taken for level.
+// settledFor is how long a stream must be idle before its replicas count as caught up.
 const settledFor = 300 * time.Millisecond
 
-// AwaitLevel waits until all replicas of a stream know the same commit, and
-// nothing more comes. Somebody must have ended the traffic.
+// AwaitLevel waits until all replicas of a stream have the same commit LSN and it stops changing.
+// Stop the traffic first.
 func (c *Cluster) AwaitLevel(stream string) error {
 	deadline := time.Now().Add(readyWithin)
 	var last, now []admin.Stream
@@ -44,7 +43,7 @@ func commits(list []admin.Stream) (text string) {
 	return text
 }
 
-// figures are those of each replica, asked on its own node.
+// figures fetches each replica's statistics from its own node.
 func (c *Cluster) figures(stream string) ([]admin.Stream, error) {
 	ask := func(n *Node, query string) (s admin.Stream, err error) {
 		return s, n.Call(http.MethodGet, "/api/v1/streams/%2F/"+stream+query, nil, &s)
@@ -76,8 +75,7 @@ func (c *Cluster) figures(stream string) ([]admin.Stream, error) {
 	return list, nil
 }
 
-// AwaitFollowed waits until every replica of a stream knows a commit that is at
-// least what any knew when it was called.
+// AwaitFollowed waits until every replica reaches the highest commit LSN at the time of the call.
 func (c *Cluster) AwaitFollowed(stream string) error {
 	var most uint64
 	var list []admin.Stream

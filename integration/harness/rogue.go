@@ -13,23 +13,22 @@ import (
 	"time"
 )
 
-// Rogue speaks to the port between nodes, by the bytes of replication/PROTOCOL.md
-// and with whatever credentials it is given; what it says once it is let in is the
-// caller's.
+// Rogue is a fake peer. It performs the handshake of replication/PROTOCOL.md with any credentials,
+// and then hands the connection to the caller.
 type Rogue struct {
 	// Purpose is R for raft, L for a link, J for a knock.
 	Purpose byte
 	// Cluster, From and To are what its hello says.
 	Cluster, From, To string
-	// Secret and Certificate are what it proves itself by, if there are any; Bare
-	// shows no certificate where the node wants TLS.
+	// Secret and Certificate are its credentials, if any. Bare uses TLS without a client
+	// certificate.
 	Secret      []byte
 	Certificate *tls.Certificate
 	Bare        bool
 	// Slot of Slots is the connection's place in a bundle, 0 of 1 by default.
 	Slot, Slots byte
 	Bundle      uint64
-	// Hello and Proof are said instead of its own, if set: a recording.
+	// Hello and Proof, if set, are recorded messages to replay.
 	Hello, Proof []byte
 }
 
@@ -38,10 +37,10 @@ type RefusedError byte
 
 func (e RefusedError) Error() string { return fmt.Sprintf("refused with code %d", byte(e)) }
 
-// Said is what a Rogue has said of itself, to be said again.
+// Said records a Rogue's handshake, for a replay.
 type Said struct {
 	Hello, Proof []byte
-	Bundle       uint64 // that the welcome gave
+	Bundle       uint64 // from the node's welcome
 }
 
 const (
@@ -49,7 +48,7 @@ const (
 	answerBytes   = 42 // of challenge and welcome
 )
 
-// alpn are TLS's names of the purposes.
+// alpn maps each purpose to its ALPN protocol name.
 var alpn = map[byte]string{'R': "millrace-raft/1", 'L': "millrace-link/1", 'J': "millrace-knock/1"}
 
 // Dial goes through the whole handshake.
@@ -117,7 +116,7 @@ func (r Rogue) tls() *tls.Config {
 	return config
 }
 
-// Greeting is its hello, with a nonce drawn anew.
+// Greeting returns a hello with a fresh nonce.
 func (r Rogue) Greeting() []byte {
 	b := append([]byte{r.Purpose}, "MRL\x00\x00\x01\x01"...)
 	b = append(b, r.Slot, max(r.Slots, 1))

@@ -5,9 +5,8 @@ import (
 	"testing"
 )
 
-// Safety skips a test that takes more than some seconds, unless SAFETY=1 asks for
-// it. `make safety-test` and CI do: these tests show that no command, clock or
-// disk costs a confirmed message.
+// Safety skips a slow test unless SAFETY=1 is set, as in `make safety-test` and CI. These tests
+// show that no command, clock or disk fault loses a confirmed message.
 func Safety(t testing.TB) {
 	t.Helper()
 	if os.Getenv("SAFETY") == "" {

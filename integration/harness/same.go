@@ -16,12 +16,11 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// SameReplicas judges all streams of the cluster after the traffic has ended, in
-// the two ways in which a replica can be seen: it waits until the replicas are
-// level, reads each of them as a client of its node, kills all nodes, and reads
-// copies of their directories. On every replica, and in both views of it, user
-// chunks are the same, offsets are dense from the log's start to its end, each
-// chunk continues the running digest, and tracking is equal.
+// SameReplicas checks that the replicas of every stream agree. Stop the traffic first.
+//
+// It waits for the replicas to catch up and reads each one through a client. Then it kills all
+// nodes and reads copies of their files. All views must have the same user chunks, without gaps in
+// the offsets. The files must also have an unbroken running digest and equal tracking.
 func (c *Cluster) SameReplicas() error {
 	c.t.Helper()
 	streams, err := c.streams()
@@ -30,12 +29,12 @@ func (c *Cluster) SameReplicas() error {
 	}
 	seen := make([][]Copy, len(streams)) // a copy for each replica
 	errs := make([]error, len(streams))
-	turns := make(chan struct{}, lookedAtOnce)
+	turns := make(chan struct{}, parallelChecks)
 	var all sync.WaitGroup
 	for i, s := range streams {
 		turns <- struct{}{}
 		all.Go(func() {
-			seen[i], errs[i] = c.look(s)
+			seen[i], errs[i] = c.readReplicas(s)
 			<-turns
 		})
 	}
@@ -69,12 +68,12 @@ func (c *Cluster) SameReplicas() error {
 	return nil
 }
 
-// lookedAtOnce bounds the streams that are looked at side by side; most of what
-// one needs is waiting until it is surely level.
-const lookedAtOnce = 16
+// parallelChecks bounds the streams that are checked in parallel. Each spends most of its time in
+// AwaitLevel.
+const parallelChecks = 16
 
-// look waits until a stream's replicas are level, and reads each.
-func (c *Cluster) look(s admin.Stream) (copies []Copy, err error) {
+// readReplicas waits for a stream's replicas to catch up, and reads each of them.
+func (c *Cluster) readReplicas(s admin.Stream) (copies []Copy, err error) {
 	if err := c.AwaitLevel(s.Name); err != nil {
 		return nil, err
 	}
@@ -103,7 +102,7 @@ func judgeReplicas(disks []*Disk, seen []Copy) error {
 	return errors.Join(problems...)
 }
 
-// streams lists all of the cluster's default virtual host.
+// streams lists the streams of the default virtual host.
 func (c *Cluster) streams() (list []admin.Stream, err error) {
 	for _, n := range c.Nodes {
 		if n.Running() {
@@ -127,14 +126,14 @@ func (n *Node) readAsClient(stream string) (Copy, error) {
 	return n.ReadCopy(stream, s.FirstOffset, s.NextOffset), nil
 }
 
-// Disk is one replica as its files say.
+// Disk is one replica as read from its files.
 type Disk struct {
 	Copy
 	Tail       chunk.Tail
 	Digest     chunk.Digest
 	Offsets    map[string]tracking.Stored
 	Publishers map[string]tracking.Sequence
-	// Registration is the metadata's entry of the replica that the journal knows.
+	// Registration is the replica's metadata registration, as recorded in the journal.
 	Registration uint64
 }
 
@@ -151,7 +150,7 @@ func ReadDisk(t testing.TB, dir string) (map[string]*Disk, error) {
 	if err := readLogs(to, dir, found); err != nil {
 		return nil, err
 	}
-	// The store has cut what a kill tore; what is left must be good to the bit.
+	// Recovery has truncated any torn write. Everything else must verify.
 	for incarnation, d := range found {
 		folders, err := Folders(to, "*-"+incarnation)
 		if err != nil || len(folders) != 1 {

@@ -173,7 +173,7 @@ func TestSame_findsWhatIsPlanted(t *testing.T) {
 	}
 }
 
-// TestSame_asReadersSee: what a node's readers get is held against the disks.
+// TestSame_asReadersSee: the checker compares what readers get with the files on disk.
 func TestSame_asReadersSee(t *testing.T) {
 	good := disk(t, writeReplica(t, asOthers()))
 	seen := func(change func([]Line) []Line) Copy {

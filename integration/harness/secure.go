@@ -17,7 +17,7 @@ type SecureNode struct {
 	*Node
 	// StreamTLS and HTTPTLS are host:port.
 	StreamTLS, HTTPTLS string
-	// Authority issues what the node believes of clients, and has issued its own.
+	// Authority issued the node's certificate. The node also trusts it for client certificates.
 	Authority *link.Authority
 	// Dir holds ca.crt, tls.crt and tls.key.
 	Dir string
@@ -42,7 +42,7 @@ func StartSecure(t testing.TB, args ...string) *SecureNode {
 	return n
 }
 
-// Renew puts a new certificate in the place of the node's, which is returned.
+// Renew replaces the node's certificate and returns the new one.
 func (n *SecureNode) Renew(t testing.TB) *x509.Certificate {
 	t.Helper()
 	pair, err := n.Authority.IssueServer([]string{"localhost", "127.0.0.1", "::1"}, time.Now(), certificatesLast)
@@ -72,8 +72,8 @@ func (n *SecureNode) write(t testing.TB, name string, text []byte) {
 	}
 }
 
-// Client are the settings of a client that believes the node and shows the
-// certificate of a user; "" shows none.
+// Client returns a TLS configuration that trusts the node. It has a client certificate for user,
+// unless user is empty.
 func (n *SecureNode) Client(t testing.TB, user string) *tls.Config {
 	t.Helper()
 	roots := x509.NewCertPool()

@@ -12,10 +12,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Terminal is a real terminal with a command in its foreground, as a person has it.
+// Terminal is a pseudo-terminal with a command running in its foreground.
 type Terminal struct {
 	t       testing.TB
-	keys    *os.File // what a person types goes in, what he sees comes out
+	keys    *os.File // the user's side: keys go in, output comes out
 	line    *os.File // the command's side
 	shown   *lockedBuffer
 	command *exec.Cmd
@@ -88,8 +88,8 @@ func (x *Terminal) Await(text string) {
 // Shown is all that the terminal has shown.
 func (x *Terminal) Shown() string { return x.shown.String() }
 
-// All is all that the terminal has shown when the command has ended: its last lines
-// may still be on their way then.
+// All returns the complete output of a finished command. Unlike Shown, it waits for buffered
+// output.
 func (x *Terminal) All() string {
 	x.t.Helper()
 	const end = "<end of the command>"
@@ -111,8 +111,7 @@ func (x *Terminal) Type(keys string) {
 // Signal sends a signal to the command.
 func (x *Terminal) Signal(s os.Signal) { _ = x.command.Process.Signal(s) }
 
-// Exit waits for the command's end, and returns its exit code; ok is false if it goes
-// on for the patience.
+// Exit waits for the command and returns its exit code. ok is false on timeout.
 func (x *Terminal) Exit(patience time.Duration) (code int, ok bool) {
 	select {
 	case <-x.ended:
@@ -122,8 +121,7 @@ func (x *Terminal) Exit(patience time.Duration) (code int, ok bool) {
 	}
 }
 
-// Modes are the terminal's settings: whether it shows what is typed, passes on lines or
-// keys, and makes an interrupt of Ctrl-C.
+// Modes returns the terminal's ECHO, ICANON and ISIG flags.
 func (x *Terminal) Modes() (echo, lines, interrupts bool) {
 	x.t.Helper()
 	is, err := unix.IoctlGetTermios(int(x.line.Fd()), unix.TCGETS)

@@ -14,13 +14,11 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Traffic is clients of one stream that go on whatever happens to the nodes:
-// named publishers, which send again what was not confirmed, and a consumer that
-// stores its offset. What must not happen is collected in Problems.
+// Traffic is a background load on one stream that survives node failures. Named publishers resend
+// unconfirmed messages, and one client stores offsets. Problems reports any violations.
 //
-// Each publisher connects to the stream's leader by way of any node, and looks
-// for it anew when its connection ends, a message is refused, or nothing is
-// confirmed for a while.
+// Each publisher finds the stream's leader through any node. It reconnects when its connection
+// ends, a message is refused, or confirms stall.
 type Traffic struct {
 	stream string
 	addrs  []string
@@ -32,7 +30,7 @@ type Traffic struct {
 	// stopping: publishers send nothing new, and end when all is confirmed.
 	stopping chan struct{}
 
-	publishers []*persistent
+	publishers []*trafficPublisher
 	stores     storer
 
 	mu       sync.Mutex // guards all below
@@ -54,14 +52,12 @@ const (
 // TrafficReference is the consumer whose offset is stored.
 const TrafficReference = "traffic"
 
-// StartTraffic begins with so many publishers, which the ledger knows by the
-// numbers from first on.
+// StartTraffic starts the publishers. The ledger numbers them first, first+1 and so on.
 func StartTraffic(addrs []string, stream string, ledger *Ledger, first uint32, publishers int) *Traffic {
 	return startTraffic(addrs, stream, ledger, first, publishers, false)
 }
 
-// StartTrafficAnywhere is StartTraffic with clients that do not look for the
-// leader: any node must do.
+// StartTrafficAnywhere is StartTraffic with clients that connect to any node instead of the leader.
 func StartTrafficAnywhere(addrs []string, stream string, ledger *Ledger, first uint32, publishers int) *Traffic {
 	return startTraffic(addrs, stream, ledger, first, publishers, true)
 }
@@ -70,7 +66,7 @@ func startTraffic(addrs []string, stream string, ledger *Ledger, first uint32, p
 	ctx, cancel := context.WithCancel(context.Background())
 	f := &Traffic{anywhere: anywhere, stream: stream, addrs: addrs, ledger: ledger, cancel: cancel, stopping: make(chan struct{})}
 	for i := range publishers {
-		p := &persistent{Traffic: f, producer: first + uint32(i), unconfirmed: map[uint64][]byte{}}
+		p := &trafficPublisher{Traffic: f, producer: first + uint32(i), unconfirmed: map[uint64][]byte{}}
 		p.last = time.Now()
 		f.publishers = append(f.publishers, p)
 		f.work.Go(func() { p.run(ctx) })
@@ -79,8 +75,8 @@ func startTraffic(addrs []string, stream string, ledger *Ledger, first uint32, p
 	return f
 }
 
-// Stop has the publishers finish: all that was sent is confirmed when it
-// returns, or it is a problem.
+// Stop ends the traffic and waits for all confirms. It returns Problems, which include missing
+// confirms.
 func (f *Traffic) Stop() error {
 	close(f.stopping)
 	ended := make(chan struct{})
@@ -106,7 +102,7 @@ func (f *Traffic) problem(err error) {
 	}
 }
 
-// Problems tells what must not have happened so far, nil if nothing did.
+// Problems returns the violations seen so far, or nil.
 func (f *Traffic) Problems() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -117,33 +113,32 @@ func (f *Traffic) Problems() error {
 // may be lost.
 func (f *Traffic) Killed(at time.Time) { f.stores.killed(at, StoreWindow, false) }
 
-// Cut notes when nodes were cut off from others, and Healed that the cut is over:
-// what leaders without a majority answer in between may be lost.
+// Cut records the start of a partition. Until Healed, offsets stored at a leader without a majority
+// may be lost.
 func (f *Traffic) Cut(at time.Time) { f.stores.killed(at, StoreWindow, true) }
 
-// Healed is to be called once all nodes follow again.
+// Healed records the end of a partition. Call it once all nodes have caught up.
 func (f *Traffic) Healed() {
 	f.stores.mu.Lock()
 	defer f.stores.mu.Unlock()
 	f.stores.lasting = false
 }
 
-// KilledAll notes when all nodes were: offsets stored within the window that the
-// leader announced may be lost.
+// KilledAll records when all nodes were killed. Offsets stored within the leader's announced window
+// may be lost.
 func (f *Traffic) KilledAll(at time.Time, window time.Duration) {
 	f.stores.killed(at, window, false)
 }
 
-// Stalest is how old a stored offset was at worst at a kill, and how many kills
-// that was measured at.
+// Stalest returns the longest period of stores that a kill lost, and the number of kills measured.
 func (f *Traffic) Stalest() (worst time.Duration, of int) {
 	f.stores.mu.Lock()
 	defer f.stores.mu.Unlock()
 	return f.stores.stalest, f.stores.judged
 }
 
-// Gap returns the longest time without a confirm that any publisher has met
-// since the last call, the time since its last one included.
+// Gap returns any publisher's longest wait for a confirm since the last call, including a wait in
+// progress.
 func (f *Traffic) Gap() time.Duration {
 	var worst time.Duration
 	for _, p := range f.publishers {
@@ -152,21 +147,20 @@ func (f *Traffic) Gap() time.Duration {
 	return worst
 }
 
-// Outage is what a publisher went through in its longest time without a confirm.
-// Told, Reached and Declared are zero if it stayed with its connection.
+// Outage is the timeline of a publisher's longest gap between confirms. Told, Reached and Declared
+// are zero if it did not reconnect.
 type Outage struct {
-	Last     time.Time // confirm before
-	Told     time.Time // that its leader leads no more
-	Reached  time.Time // the next leader
-	Declared time.Time // itself there
-	First    time.Time // confirm after
+	Last     time.Time // the last confirm before the gap
+	Told     time.Time // it gave up on the old leader
+	Reached  time.Time // it connected to the new leader
+	Declared time.Time // it was declared there
+	First    time.Time // the first confirm after the gap
 }
 
-// Length is how long it was.
+// Length returns the duration of the gap.
 func (o Outage) Length() time.Duration { return o.First.Sub(o.Last) }
 
-// Outage returns the longest of any publisher that has ended since the last call
-// of Gap or Outage.
+// Outage returns the longest outage that has ended since the last call of Gap or Outage.
 func (f *Traffic) Outage() (worst Outage) {
 	for _, p := range f.publishers {
 		p.mu.Lock()
@@ -179,8 +173,7 @@ func (f *Traffic) Outage() (worst Outage) {
 	return worst
 }
 
-// AwaitConfirms waits until each publisher has had something confirmed that it
-// sent from now on.
+// AwaitConfirms waits until each publisher gets a confirm for a message sent after the call.
 func (f *Traffic) AwaitConfirms(ctx context.Context) error {
 	for _, p := range f.publishers {
 		p.mu.Lock()
@@ -197,7 +190,7 @@ func (f *Traffic) AwaitConfirms(ctx context.Context) error {
 	return nil
 }
 
-// reach connects to the stream's leader by way of some node, or to that node.
+// reach connects to the stream's leader, or to any node if anywhere is set.
 func (f *Traffic) reach(ctx context.Context) *client.Conn {
 	for at := rand.N(len(f.addrs)); ctx.Err() == nil; at++ {
 		attempt, cancel := context.WithTimeout(ctx, dialPatience)
@@ -221,8 +214,8 @@ func (f *Traffic) reach(ctx context.Context) *client.Conn {
 	return nil
 }
 
-// persistent is a publisher under a reference: publishing id n is message n.
-type persistent struct {
+// trafficPublisher is a publisher under a reference: publishing id n is message n.
+type trafficPublisher struct {
 	*Traffic
 	producer uint32
 
@@ -231,12 +224,12 @@ type persistent struct {
 	highest     uint64            // the highest id confirmed
 	unconfirmed map[uint64][]byte // bodies by id
 	last        time.Time         // of the last confirm
-	outage      Outage            // the longest time between two
-	change      Outage            // of the connection, the last
-	refused     bool              // since the last connection
+	outage      Outage            // the longest gap between confirms
+	change      Outage            // the times of the last reconnect
+	refused     bool              // a message was refused on this connection
 }
 
-func (p *persistent) run(ctx context.Context) {
+func (p *trafficPublisher) run(ctx context.Context) {
 	for ctx.Err() == nil && !p.finished() {
 		conn := p.reach(ctx)
 		if conn == nil {
@@ -249,15 +242,15 @@ func (p *persistent) run(ctx context.Context) {
 	}
 }
 
-// note sets one of the times of the last change of the connection.
-func (p *persistent) note(of *time.Time) {
+// note sets a field of p.change to now.
+func (p *trafficPublisher) note(of *time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	*of = time.Now()
 }
 
-// told notes that a connection has led nowhere, the first since a confirm.
-func (p *persistent) told() {
+// told records the first failed connection since the last confirm.
+func (p *trafficPublisher) told() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.change.Told.After(p.last) {
@@ -265,8 +258,8 @@ func (p *persistent) told() {
 	}
 }
 
-// finished: the end was asked for, and everything is confirmed.
-func (p *persistent) finished() bool {
+// finished reports whether Stop was called and everything is confirmed.
+func (p *trafficPublisher) finished() bool {
 	select {
 	case <-p.stopping:
 	default:
@@ -278,7 +271,7 @@ func (p *persistent) finished() bool {
 }
 
 // publish sends over one connection for as long as that goes well.
-func (p *persistent) publish(ctx context.Context, conn *client.Conn) {
+func (p *trafficPublisher) publish(ctx context.Context, conn *client.Conn) {
 	p.mu.Lock()
 	p.refused = false
 	p.mu.Unlock()
@@ -333,8 +326,8 @@ func (p *persistent) publish(ctx context.Context, conn *client.Conn) {
 	}
 }
 
-// lost: this connection leads nowhere any more.
-func (p *persistent) lost(begun time.Time) bool {
+// lost reports whether the connection has refused a message or stalled.
+func (p *trafficPublisher) lost(begun time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	since := p.last
@@ -344,9 +337,9 @@ func (p *persistent) lost(begun time.Time) bool {
 	return p.refused || len(p.unconfirmed) > 0 && time.Since(since) > stalled
 }
 
-// resend sends in order what earlier connections left unconfirmed. What was
-// confirmed the node must know.
-func (p *persistent) resend(pub *client.Publisher) error {
+// resend resends the unconfirmed messages in order. It also checks that the node knows the highest
+// confirmed id.
+func (p *trafficPublisher) resend(pub *client.Publisher) error {
 	p.mu.Lock()
 	known := pub.Last()
 	if known < p.highest {
@@ -362,7 +355,7 @@ func (p *persistent) resend(pub *client.Publisher) error {
 	return pub.Flush()
 }
 
-func (p *persistent) sendNew(pub *client.Publisher) error {
+func (p *trafficPublisher) sendNew(pub *client.Publisher) error {
 	p.mu.Lock()
 	p.next++
 	id := p.next
@@ -373,7 +366,7 @@ func (p *persistent) sendNew(pub *client.Publisher) error {
 	return pub.Send(id, body)
 }
 
-func (p *persistent) confirmed(ids []uint64) {
+func (p *trafficPublisher) confirmed(ids []uint64) {
 	p.mu.Lock()
 	now := time.Now()
 	if now.Sub(p.last) > p.outage.Length() {
@@ -393,13 +386,13 @@ func (p *persistent) confirmed(ids []uint64) {
 	}
 }
 
-func (p *persistent) confirmedUpTo() uint64 {
+func (p *trafficPublisher) confirmedUpTo() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.highest
 }
 
-func (p *persistent) takeGap() time.Duration {
+func (p *trafficPublisher) takeGap() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	gap := p.outage.Length()
@@ -410,15 +403,14 @@ func (p *persistent) takeGap() time.Duration {
 	return gap
 }
 
-// storer stores a growing offset, and judges after each change of the leader
-// what is left of it.
+// storer stores a growing offset, and checks how much of it survives each leader change.
 type storer struct {
 	mu      sync.Mutex // guards all below
 	sent    uint64
 	taken   []taken       // in the order of time and value
-	kill    time.Time     // the last; zero once it is judged
-	window  time.Duration // what it may cost
-	lasting bool          // more may be lost since: a cut is not healed
+	kill    time.Time     // the last kill; zero once it is checked
+	window  time.Duration // the period of stores that the kill may lose
+	lasting bool          // a partition is still open, so more may be lost
 	stalest time.Duration
 	judged  int
 }
@@ -429,8 +421,7 @@ type taken struct {
 	value uint64
 }
 
-// StoreWindow is how far a stored offset may fall back when a leader dies
-// whose followers live.
+// StoreWindow is the period of stores that may be lost when only the leader dies.
 const StoreWindow = 50 * time.Millisecond
 
 // takenKept bounds what is remembered.
@@ -458,7 +449,7 @@ func (s *storer) run(ctx context.Context, f *Traffic) {
 	}
 }
 
-// store goes on over one connection.
+// store stores offsets until the connection fails.
 func (s *storer) store(ctx context.Context, conn *client.Conn, f *Traffic) {
 	got, err := query(ctx, conn, f.stream)
 	if err != nil {
@@ -489,7 +480,7 @@ func (s *storer) store(ctx context.Context, conn *client.Conn, f *Traffic) {
 		}
 		got, err := query(ctx, conn, f.stream)
 		if err != nil || got < value {
-			return // it leads no more; whoever does is judged
+			return // the leader has changed; the next connection checks the new one
 		}
 		s.note(value)
 	}
@@ -514,8 +505,8 @@ func (s *storer) note(value uint64) {
 	}
 }
 
-// judge holds what a leader answers first against what was stored before: what
-// is newer than the window before a kill may be lost, and nothing else.
+// judge checks a leader's first answer against the earlier stores. Every store older than the
+// window before a kill must have survived.
 func (s *storer) judge(got uint64, f *Traffic) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -540,12 +531,12 @@ func (s *storer) judge(got uint64, f *Traffic) {
 	if least := s.takenBy(moment.Add(-window)); got < least {
 		f.problem(fmt.Errorf("stream %s: offset %d is answered, and %d was stored more than %v before", f.stream, got, least, window))
 	}
-	// What is lost is judged; from here on this value counts.
+	// The loss has been checked. This value is the new baseline.
 	s.taken = append(slices.DeleteFunc(s.taken, func(t taken) bool { return t.value > got }), taken{time.Now(), got})
 }
 
-// forget drops what is lost: a leader that was cut off may have answered with
-// it for long. It expects mu to be held.
+// forget drops the lost values, which a partitioned leader may have reported for a long time. The
+// caller holds mu.
 func (s *storer) forget(above uint64) {
 	for i, t := range s.taken {
 		if t.value > above {

@@ -2,8 +2,8 @@ package harness
 
 import "net"
 
-// Twin prepares another process under the name of a node, with ports and a data
-// directory of its own. Nobody has started it yet.
+// Twin prepares, but does not start, a second process with a node's name. It has its own ports and
+// data directory.
 func (c *Cluster) Twin(of *Node, dir string) *Node {
 	c.t.Helper()
 	at := freePorts(c.t, 4)

@@ -9,12 +9,10 @@ import (
 	"time"
 )
 
-// clockTicks is how many of /proc's ticks a second has; Linux shows user space
-// 100, whatever the kernel counts in.
+// clockTicks is USER_HZ, the fixed unit of CPU times in /proc.
 const clockTicks = 100
 
-// CPU is the time that the node's process has had on processors since its start,
-// in steps of 10 ms.
+// CPU returns the node's CPU time since its start, in steps of 10 ms.
 func (n *Node) CPU() time.Duration {
 	n.t.Helper()
 	text := n.proc("stat")
@@ -31,7 +29,7 @@ func (n *Node) CPU() time.Duration {
 	return time.Duration(ticks) * time.Second / clockTicks
 }
 
-// Resident is the memory that the node's process has in pages, in bytes.
+// Resident returns the node's resident memory in bytes.
 func (n *Node) Resident() int64 {
 	n.t.Helper()
 	for line := range strings.Lines(n.proc("status")) {
@@ -56,7 +54,7 @@ func (n *Node) Descriptors() int {
 
 var heapInUse = regexp.MustCompile(`(?m)^# HeapAlloc = (\d+)$`)
 
-// Heap has the node collect its garbage, and returns the bytes that are left.
+// Heap triggers a garbage collection in the node and returns its live heap in bytes.
 func (n *Node) Heap() int64 {
 	n.t.Helper()
 	text, err := n.Get("/debug/pprof/heap?gc=1&debug=1")

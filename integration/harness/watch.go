@@ -12,9 +12,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Watcher is a reader on one node that reads a stream as it grows, whatever
-// happens to the node's links, and remembers what it saw at each offset. What a
-// reader has seen must not vanish, and must not change.
+// Watcher follows a stream on one node, reconnecting as needed, and remembers the record at each
+// offset. A record that a reader has seen must never vanish or change.
 type Watcher struct {
 	node, stream string
 	seed         maphash.Seed
@@ -124,8 +123,8 @@ func (w *Watcher) arrived() {
 	}
 }
 
-// Await waits until the reader has seen all before an offset. One caller at a
-// time.
+// Await waits until the reader has seen every offset below next. Only one goroutine may call it at
+// a time.
 func (w *Watcher) Await(ctx context.Context, next uint64) error {
 	w.mu.Lock()
 	reached := make(chan struct{})
@@ -146,7 +145,7 @@ func (w *Watcher) Stop() {
 	<-w.done
 }
 
-// Against holds what was seen against what is there at the end, read by final.
+// Against checks that final, which read the stream at the end, saw every record that w saw.
 func (w *Watcher) Against(final *Watcher) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()

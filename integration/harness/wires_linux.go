@@ -9,10 +9,9 @@ import (
 	"time"
 )
 
-// Wires is the network between nodes that are machines of their own
-// (StartInNamespaces): every node has one plug, and every two nodes a line in
-// each direction. What a cut line is given is lost, as on a real network, gossip
-// too. Lines may also lose some of it, be long, or be slow.
+// Wires is a simulated switch between the nodes of StartInNamespaces. Each node has a TAP device
+// (its plug), and each pair of nodes has one line per direction. A cut line drops all frames,
+// including gossip. A line can also add loss, delay or a bandwidth limit.
 //
 //	n1 ── plug ─┐             ┌─ plug ── n2
 //	            ├── Wires ────┤
@@ -20,7 +19,7 @@ import (
 //	         a line each way
 type Wires struct {
 	t     testing.TB
-	rooms []*namespace
+	nodes []*namespace
 	lines map[direction]*line
 	ended sync.WaitGroup // one for each plug and line
 }
@@ -31,17 +30,17 @@ type Behaviour struct {
 	Loss float64
 	// Delay is how long each frame is under way.
 	Delay time.Duration
-	// BytesPerSecond is what it carries; 0: anything.
+	// BytesPerSecond limits the bandwidth. 0 means no limit.
 	BytesPerSecond int
 }
 
 const (
-	// wiresMTU is a bigger frame than most networks have: each one costs time.
+	// wiresMTU allows jumbo frames, because forwarding each frame costs time.
 	wiresMTU = 9000
 	// ethernetBytes are in front of each packet: two addresses and a type.
 	ethernetBytes = 14
-	// lineFrames bounds what is under way on a line, and lineBacklog how long a
-	// frame may wait for a slow one; a switch drops more too.
+	// lineFrames bounds the frames in flight on a line. lineBacklog bounds their wait for
+	// bandwidth. Like a real switch, a line drops the excess.
 	lineFrames  = 4096
 	lineBacklog = 200 * time.Millisecond
 )
@@ -55,7 +54,7 @@ type line struct {
 	cut    bool
 	is     Behaviour
 	random *rand.Rand
-	free   time.Time // when what it has been given is on its way
+	free   time.Time // when the queued frames will all have been sent
 }
 
 type underway struct {
@@ -67,18 +66,18 @@ func newLine(to *os.File, seed, number uint64) *line {
 	return &line{frames: make(chan underway, lineFrames), to: to, random: rand.New(rand.NewPCG(seed, number))}
 }
 
-// joinPlugs strings the lines between rooms.
-func joinPlugs(t testing.TB, rooms []*namespace) *Wires {
-	w := &Wires{t: t, rooms: rooms, lines: map[direction]*line{}}
+// joinPlugs creates the lines between all namespaces.
+func joinPlugs(t testing.TB, nodes []*namespace) *Wires {
+	w := &Wires{t: t, nodes: nodes, lines: map[direction]*line{}}
 	seed := rand.Uint64()
 	t.Logf("the wires' seed is %d", seed)
-	for i, from := range rooms {
+	for i, from := range nodes {
 		outgoing := map[byte]*line{}
-		for k, to := range rooms {
+		for k, to := range nodes {
 			if i == k {
 				continue
 			}
-			l := newLine(to.plug, seed, uint64(i*len(rooms)+k))
+			l := newLine(to.plug, seed, uint64(i*len(nodes)+k))
 			w.lines[direction{from.node, to.node}], outgoing[to.mac()[5]] = l, l
 			w.ended.Go(l.carry)
 		}
@@ -87,8 +86,8 @@ func joinPlugs(t testing.TB, rooms []*namespace) *Wires {
 	return w
 }
 
-// send gives each frame that leaves a node to the line that it is for. Plugs
-// that are closed end it, and its lines.
+// send forwards each frame from a node to the line of its destination. It closes the lines when the
+// plug is closed.
 func (n *namespace) send(outgoing map[byte]*line) {
 	defer func() {
 		for _, l := range outgoing {
@@ -101,16 +100,16 @@ func (n *namespace) send(outgoing map[byte]*line) {
 		if errors.Is(err, os.ErrClosed) {
 			return
 		}
-		if err != nil || size < ethernetBytes { // a plug that is out is no end
+		if err != nil || size < ethernetBytes { // the interface may come up again
 			continue
 		}
-		if l := outgoing[buf[5]]; l != nil && buf[12] == 0x08 && buf[13] == 0 { // IPv4 alone
+		if l := outgoing[buf[5]]; l != nil && buf[12] == 0x08 && buf[13] == 0 { // IPv4 only
 			l.take(time.Now(), buf[:size])
 		}
 	}
 }
 
-// take decides what becomes of a frame.
+// take drops a frame or schedules its delivery.
 func (l *line) take(now time.Time, frame []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -140,7 +139,7 @@ func (l *line) carry() {
 		if wait := time.Until(f.due); wait > 0 {
 			<-time.After(wait)
 		}
-		_, _ = l.to.Write(f.frame) // a plug that is out takes nothing
+		_, _ = l.to.Write(f.frame) // fails while the interface is down
 	}
 }
 
@@ -152,40 +151,40 @@ func (w *Wires) change(from, to *Node, how func(*line)) {
 	how(l)
 }
 
-// Cut has all be lost that one node says to another from now on.
+// Cut drops all frames from one node to another.
 func (w *Wires) Cut(from, to *Node) { w.change(from, to, func(l *line) { l.cut = true }) }
 
-// CutBoth has all be lost that two nodes say to each other.
+// CutBoth drops all frames between two nodes.
 func (w *Wires) CutBoth(a, b *Node) {
 	w.Cut(a, b)
 	w.Cut(b, a)
 }
 
-// Shape gives the line from one node to another a behaviour.
+// Shape sets the loss, delay and bandwidth from one node to another.
 func (w *Wires) Shape(from, to *Node, as Behaviour) { w.change(from, to, func(l *line) { l.is = as }) }
 
-// Unplug pulls a node's plug: unlike behind a cut, it is told so by its system.
+// Unplug takes a node's interface down. Unlike with Cut, the node's kernel reports errors.
 func (w *Wires) Unplug(n *Node) { w.link(n, "down") }
 
 func (w *Wires) link(n *Node, state string) {
 	w.t.Helper()
-	for _, room := range w.rooms {
-		if room.node != n.Name {
+	for _, ns := range w.nodes {
+		if ns.node != n.Name {
 			continue
 		}
-		if err := ip("-n", room.name, "link", "set", plugName, state); err != nil {
+		if err := ip("-n", ns.name, "link", "set", plugName, state); err != nil {
 			w.t.Fatal(err)
 		}
-		room.out = state == "down"
-		if !room.out {
-			if err := room.acquaint(w.rooms); err != nil {
+		ns.out = state == "down"
+		if !ns.out {
+			if err := ns.addNeighbors(w.nodes); err != nil {
 				w.t.Fatal(err)
 			}
 		}
 	}
 }
 
-// Heal makes all lines pass everything at once, and puts every plug in.
+// Heal removes all cuts and shaping, and brings every interface up.
 func (w *Wires) Heal() {
 	w.t.Helper()
 	for _, l := range w.lines {
@@ -193,9 +192,9 @@ func (w *Wires) Heal() {
 		l.cut, l.is = false, Behaviour{}
 		l.mu.Unlock()
 	}
-	for _, room := range w.rooms {
-		if room.out {
-			w.link(&Node{Name: room.node}, "up")
+	for _, ns := range w.nodes {
+		if ns.out {
+			w.link(&Node{Name: ns.node}, "up")
 		}
 	}
 }

@@ -28,8 +28,7 @@ func golden(t *testing.T, name string) []byte {
 	return b
 }
 
-// osirisFolder lays a stream's folder out as RabbitMQ does, below a directory of
-// its own, which it returns.
+// osirisFolder creates a stream's folder in RabbitMQ's layout and returns its root directory.
 func osirisFolder(t *testing.T, segment, index []byte) (dir, folder string) {
 	t.Helper()
 	dir = t.TempDir()
@@ -62,8 +61,8 @@ func TestOf_osiris(t *testing.T) {
 	}
 }
 
-// TestOf_osirisEnds cuts the segment at every byte: what is not there whole is
-// other bytes, and what is whole is counted.
+// TestOf_osirisEnds truncates the segment at every byte. Complete chunks are counted, and the rest
+// is other bytes.
 func TestOf_osirisEnds(t *testing.T) {
 	whole, index := golden(t, "osiris-segment.hex"), golden(t, "osiris-index.hex")
 	ends := map[int]uint64{93: 1, 203: 2, 268: 3, 348: 4, 404: 5} // chunks up to there

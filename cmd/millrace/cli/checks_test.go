@@ -8,7 +8,7 @@ import (
 	"github.com/millrace/millrace/admin"
 )
 
-// What each check makes of what it is told.
+// Each check derives the right level from a node's response.
 func TestChecks_levels(t *testing.T) {
 	n := func(v uint64) *uint64 { return &v }
 	ms := func(v int64) *int64 { return &v }
@@ -77,7 +77,7 @@ func TestChecks_levels(t *testing.T) {
 	}
 }
 
-// What is critical stays so, whatever nobody knows.
+// An unknown result never hides a critical one.
 func TestFinding_worstCounts(t *testing.T) {
 	var f checkResult
 	for _, step := range [][2]int{{checkWarning, checkWarning}, {checkUnknown, checkUnknown}, {checkWarning, checkUnknown}, {checkCritical, checkCritical}, {checkUnknown, checkCritical}} {

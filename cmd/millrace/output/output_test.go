@@ -8,7 +8,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/screen"
 )
 
-// JSON on a terminal is still what it was.
+// Escaping for a terminal does not change the meaning of JSON.
 func TestScreen_json(t *testing.T) {
 	const name = "\x1b\u009b31m\u202e\x7f\n"
 	var shown bytes.Buffer

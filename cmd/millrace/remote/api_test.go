@@ -11,8 +11,8 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
-// A node that waits for its cluster has its ports and answers nobody: the
-// command says so, and does not advise to start another one.
+// If a node accepts connections but does not answer, the command says so. It does not suggest
+// starting another node.
 func TestCall_silence(t *testing.T) {
 	l, err := net.Listen("tcp", "localhost:0")
 	if err != nil {

@@ -96,7 +96,7 @@ func TestPick(t *testing.T) {
 	}
 }
 
-// A command that goes on while its node ends asks another one.
+// A command switches to another node when its node stops.
 func TestSend_nodeEndsMeanwhile(t *testing.T) {
 	first, second := newFakeNode(t, "first", 200, nil), newFakeNode(t, "second", 200, nil)
 	a := apiOf(first.URL, second.URL)
@@ -113,8 +113,8 @@ func TestSend_nodeEndsMeanwhile(t *testing.T) {
 	}
 }
 
-// A change whose answer is lost may have been carried out: no other node gets it. A
-// question is asked again.
+// A change whose response is lost may have been applied, so it is not retried on another node. A
+// read is retried.
 func TestSend_lostAnswer(t *testing.T) {
 	hangUp := func(w http.ResponseWriter, _ *http.Request) {
 		if conn, _, err := w.(http.Hijacker).Hijack(); err == nil {

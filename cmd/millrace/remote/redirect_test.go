@@ -12,8 +12,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
-// TestCall_redirects puts a server in the way that redirects: a command follows
-// only where that can't lead to anything but what it named.
+// TestCall_redirects checks that a command follows only redirects that keep the request's meaning.
 func TestCall_redirects(t *testing.T) {
 	reached := ""
 	end := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {

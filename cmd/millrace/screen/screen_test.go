@@ -21,7 +21,7 @@ func TestEscape(t *testing.T) {
 	}
 }
 
-// A screen shows the same however its text is cut into writes.
+// A Writer's output does not depend on how the text is split into writes.
 func TestScreen_anyWrites(t *testing.T) {
 	const text = "a\tgröße 👩\x1b[2J\n\u202e\xff€\r\n"
 	const want = "a\tgröße 👩\\u001b[2J\n\\u202e\\xff€\\r\n"

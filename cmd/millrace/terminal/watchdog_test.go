@@ -12,8 +12,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/exit"
 )
 
-// A command that waits says so once for each wait, and only one that waits too
-// long is ended.
+// The watchdog reports each wait once, and cancels only a wait that exceeds the limit.
 func TestVigil(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var told strings.Builder
@@ -40,7 +39,7 @@ func TestVigil(t *testing.T) {
 		lines(7*time.Second, 1)
 		counter.Add(1)
 		lines(4*time.Second, 2)
-		idle.Store(true) // for as long as it likes
+		idle.Store(true) // an idle command is never cancelled
 		lines(time.Hour, 2)
 		idle.Store(false)
 		lines(4*time.Second, 3)
