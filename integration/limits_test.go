@@ -220,6 +220,7 @@ var limitsShownElsewhere = map[string]func(*limit){
 	"connections that log in at once":                              triedBy("broker/admission", "TestAdmission_aCrowdWaitsForPlaces"),
 	"connections of an address that log in at once":                triedBy("broker/admission", "TestAdmission_silenceMakesRoom"),
 	"wrong passwords of a user from an address in a minute":        triedBy("logins", "TestGuard_refusesAPairUntilItsMinuteIsOver"),
+	"messages in the first chunk after a quiet second":             triedBy("integration", "TestChunks_startSmallAndGrow"),
 	"chunks that a subscription is owed":                           triedBy("broker", "TestCredit_isCapped"),
 	"unconfirmed bytes of a connection":                            triedBy("broker", "TestPublish_unconfirmedBytesStopTheReading"),
 	"unconfirmed bytes of a node":                                  triedBy("broker", "TestPublish_nodeLimitStopsTheReadingOfAll"),

@@ -14,6 +14,8 @@ type assembler struct {
 	filter       chunk.Filter
 	filterLength int // size of the filter in bytes, if any entry has a filter value
 
+	limit chunkLimit
+
 	open bool // the builder has buffers, and at least one entry
 	// batches are the batches whose last entry is in this chunk.
 	batches []*Batch
@@ -21,6 +23,45 @@ type assembler struct {
 	references []*reference
 	// trailerLength is an upper bound on the encoded size of their sequences.
 	trailerLength int
+}
+
+// chunkLimit bounds the entries of a chunk. A consumer's credit and the offset "last"
+// both count in chunks, so large chunks swamp slow consumers. Small chunks cost
+// throughput. The limit therefore starts low, doubles whenever a chunk reaches it, and
+// starts over when the load has ended.
+//
+// A batch may span chunks. Each of them carries the sequence and the filter of its own
+// entries, so a new leader that has only the first ones still de-duplicates correctly.
+// A sub-batch is one entry and is never split.
+type chunkLimit struct {
+	doublings int             // at most 8, because no chunk exceeds chunk.EntriesMax
+	busyAt    chunk.Timestamp // steady time of the last chunk with firstChunkEntries or more
+}
+
+const (
+	firstChunkEntries = 256
+	// loadEndsAfter is how many milliseconds after busyAt the limit starts over. It spans
+	// many syncs, so an occasional small chunk under load does not shrink the next ones.
+	loadEndsAfter = 1000
+)
+
+func (l *chunkLimit) entries() int { return firstChunkEntries << l.doublings }
+
+// appended adapts the limit to a chunk that was appended.
+func (l *chunkLimit) appended(entries int, now chunk.Timestamp) {
+	if entries >= firstChunkEntries {
+		l.busyAt = now
+	}
+	if entries == l.entries() {
+		l.doublings++
+	}
+}
+
+// resetIfIdle lowers the limit if the load has ended. No chunk may be open.
+func (l *chunkLimit) resetIfIdle(now chunk.Timestamp) {
+	if now-l.busyAt >= loadEndsAfter {
+		l.doublings = 0
+	}
 }
 
 // run returns the largest j for which the entries from i up to j can join the chunk in one
@@ -37,9 +78,12 @@ func (a *assembler) run(b *Batch, i int) int {
 		}
 		return i + 1
 	}
-	j := len(b.IDs)
+	j := min(len(b.IDs), i+a.limit.entries()-a.builder.Entries())
+	if j == i {
+		return i
+	}
 	if ref != nil {
-		j = rising(b.IDs, i)
+		j = rising(b.IDs[:j], i)
 	}
 	if b.Records != nil {
 		for k := i + 1; k < j; k++ {

@@ -115,7 +115,7 @@ func TestAssembler_runs(t *testing.T) {
 }
 
 func TestAssembler_boundsEntriesAndKeepsAllBytes(t *testing.T) {
-	var a assembler
+	a := assembler{limit: chunkLimit{doublings: 8}} // under full load
 	b := batchOf(&Publisher{}, nil, make([]message, 70_000)...)
 	a.begin(nil, nil)
 	j := a.run(b, 0)

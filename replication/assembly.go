@@ -98,6 +98,9 @@ func (a *assembly) take(b *Batch) {
 	if ref != nil {
 		ref.load(c.run.log.Tracking())
 	}
+	if !a.assembler.open {
+		a.assembler.limit.resetIfIdle(c.steady)
+	}
 	placed := false
 	for i := 0; i < len(b.IDs); {
 		if ref != nil && ref.isDuplicate(b.IDs[i]) {
@@ -202,6 +205,7 @@ func (a *assembly) finishChunk() bool {
 	for _, b := range a.assembler.batches {
 		a.queued.Add(-int64(len(b.Data)))
 	}
+	a.assembler.limit.appended(a.assembler.builder.Entries(), a.core.steady)
 	a.assembler.finished(meta.LSN, &a.waiting)
 	a.pacing.userWritten(chunk.ClientHeaderLength+dataLength, offsetBytes)
 	return true

@@ -18,13 +18,14 @@ import (
 // cluster is a stream with a replica on each of three nodes, joined by links
 // that lose nothing until they are cut.
 type cluster struct {
-	t      testing.TB
-	config protocol.Configuration
-	nodes  map[protocol.NodeID]*fixture
-	wishes chan protocol.Proposal
+	t         testing.TB
+	config    protocol.Configuration
+	nodes     map[protocol.NodeID]*fixture
+	proposals chan protocol.Proposal
 
-	mu  sync.Mutex // guards cut
-	cut map[protocol.NodeID]bool
+	mu    sync.Mutex // guards cut
+	cut   map[protocol.NodeID]bool
+	drops func(*protocol.Message) bool // if set, selects messages to lose; guarded by mu
 }
 
 // wire is one node's way to the others.
@@ -38,7 +39,7 @@ func (w wire) Connect(protocol.NodeID) {}
 func (w wire) Send(to protocol.NodeID, f *Frame) {
 	w.mu.Lock()
 	defer w.mu.Unlock() // until it is delivered, so that a cut is one
-	if w.cut[to] || w.cut[w.from] {
+	if w.cut[to] || w.cut[w.from] || w.drops != nil && w.drops(&f.Message) {
 		return
 	}
 	g := *f
@@ -60,13 +61,13 @@ func newCluster(t testing.TB, change ...func(*fixture)) *cluster {
 // newClusterOn has the nodes on disks of the test's choice.
 func newClusterOn(t testing.TB, disks map[protocol.NodeID]*vfs.Mem, change ...func(*fixture)) *cluster {
 	t.Helper()
-	c := &cluster{t: t, nodes: map[protocol.NodeID]*fixture{}, cut: map[protocol.NodeID]bool{}, wishes: make(chan protocol.Proposal, 1000)}
+	c := &cluster{t: t, nodes: map[protocol.NodeID]*fixture{}, cut: map[protocol.NodeID]bool{}, proposals: make(chan protocol.Proposal, 1000)}
 	c.config.Version = 1
 	for _, id := range []protocol.NodeID{"n1", "n2", "n3"} {
 		c.config.Members = append(c.config.Members, protocol.Member{Node: id})
 		c.nodes[id] = newFixture(t, disks[id], "data", append(change, func(f *fixture) {
 			f.config.ID, f.config.Transport = id, wire{c, id}
-			f.config.Propose = func(_ chunk.Incarnation, p protocol.Proposal) { c.wishes <- p }
+			f.config.Propose = func(_ chunk.Incarnation, p protocol.Proposal) { c.proposals <- p }
 		})...)
 	}
 	for from := range c.nodes {
