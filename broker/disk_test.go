@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/wire"
 )
@@ -37,7 +37,7 @@ func TestDisk_oneFailureIsOneStreams(t *testing.T) {
 			bad.wantConfirms(1, 1, 1)
 
 			release := make(chan struct{})
-			rule.Path = fmt.Sprintf("data/streams/%s-*/*.seg", segstore.Hash("bad"))
+			rule.Path = fmt.Sprintf("data/streams/%s-*/*.seg", segfile.Hash("bad"))
 			rule.Hang, rule.Times = release, 1
 			struck := faulty.Add(rule)
 			bad.publish(1, 2, "lost")

@@ -18,7 +18,7 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
-	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/segfile"
 )
 
 // Three real processes. After every test here the replicas must be the same on
@@ -390,7 +390,7 @@ func TestCluster_refills(t *testing.T) {
 	victim := c.cluster.Others(c.cluster.MetaLeader())[0]
 	flipped, emptied := c.streams[0], c.streams[1]
 	folder := func(s *clusterStream) string {
-		return filepath.Join(victim.DataDir, "streams", segstore.Hash(s.name)+"-"+c.figures(victim, s).Incarnation)
+		return filepath.Join(victim.DataDir, "streams", segfile.Hash(s.name)+"-"+c.figures(victim, s).Incarnation)
 	}
 	flip, empty := folder(flipped), folder(emptied)
 	c.until("a segment is sealed", func() bool { return c.figures(victim, flipped).Segments > 1 })

@@ -11,8 +11,8 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/integration/harness"
-	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/segfile"
 )
 
 // Three real processes that lose what they hold, while their streams are written:
@@ -236,7 +236,7 @@ const mendedLine = "a damaged segment was fetched"
 // says which.
 func (c *clusterTest) flip(n *harness.Node, s *clusterStream, seed int64) string {
 	c.t.Helper()
-	files, err := filepath.Glob(filepath.Join(n.DataDir, "streams", segstore.Hash(s.name)+"-"+c.figures(n, s).Incarnation, "*.seg"))
+	files, err := filepath.Glob(filepath.Join(n.DataDir, "streams", segfile.Hash(s.name)+"-"+c.figures(n, s).Incarnation, "*.seg"))
 	if err != nil || len(files) < 3 {
 		c.t.Fatalf("segments %v, %v", files, err)
 	}

@@ -14,6 +14,8 @@ import (
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/offline"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/wire"
 )
@@ -139,7 +141,7 @@ func (r *rotten) wantAll(lost ...uint64) {
 // dir is the stream's folder.
 func (r *rotten) dir() string {
 	r.t.Helper()
-	found, err := filepath.Glob(filepath.Join(r.node.DataDir, "streams", segstore.Hash(r.stream)+"-*"))
+	found, err := filepath.Glob(filepath.Join(r.node.DataDir, "streams", segfile.Hash(r.stream)+"-*"))
 	if err != nil || len(found) != 1 {
 		r.t.Fatalf("folders of %s: %v, %v", r.stream, found, err)
 	}
@@ -204,7 +206,7 @@ type rotChunk struct {
 // chunks lists a file's chunks.
 func (r *rotten) chunks(file string) (list []rotChunk) {
 	r.t.Helper()
-	r.must(segstore.DumpFile(vfs.OS{}, file, r.incarnation(), func(d *segstore.DumpedChunk) error {
+	r.must(offline.DumpFile(vfs.OS{}, file, r.incarnation(), func(d *offline.DumpedChunk) error {
 		if d.Err != nil {
 			return d.Err
 		}
@@ -216,7 +218,7 @@ func (r *rotten) chunks(file string) (list []rotChunk) {
 
 func (r *rotten) incarnation() chunk.Incarnation {
 	r.t.Helper()
-	_, inc, ok := segstore.ParseDirName(filepath.Base(r.dir()))
+	_, inc, ok := segfile.ParseDirName(filepath.Base(r.dir()))
 	if !ok {
 		r.t.Fatal(r.dir())
 	}

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/integration/harness"
-	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/offline"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -70,7 +70,7 @@ func (r *rotten) publishUntil(done func() bool) {
 // proven is the last chunk that a file itself says was durable. The node may be
 // writing to the file.
 func (r *rotten) proven(file string) (synced chunk.LSN) {
-	_ = segstore.DumpFile(vfs.OS{}, file, r.incarnation(), func(d *segstore.DumpedChunk) error {
+	_ = offline.DumpFile(vfs.OS{}, file, r.incarnation(), func(d *offline.DumpedChunk) error {
 		if d.Err == nil {
 			synced = max(synced, d.Header.SyncedLSN)
 		}

@@ -10,15 +10,15 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/replication/protocol"
-	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/plan"
 )
 
 // groupClocks are requests for another node's clock. Nodes up to 0.1 don't know it;
 // theirs come with gossip's pings.
 const groupClocks = 6
 
-// methodClock asks for a segstore.OtherClock, as JSON.
+// methodClock asks for a plan.OtherClock, as JSON.
 const methodClock uint16 = groupClocks<<8 + 1
 
 const (
@@ -52,7 +52,7 @@ type clocks struct {
 }
 
 type clockAnswer struct {
-	says segstore.OtherClock
+	says plan.OtherClock
 	at   time.Time
 }
 
@@ -114,7 +114,7 @@ func (k *clocks) ask(ctx context.Context, node protocol.NodeID) {
 	begun := time.Now()
 	body, err := k.n.ask(ctx, node, methodClock, nil)
 	now := time.Now()
-	var says segstore.OtherClock
+	var says plan.OtherClock
 	if err == nil {
 		says, err = readClock(body)
 	}
@@ -127,7 +127,7 @@ func (k *clocks) ask(ctx context.Context, node protocol.NodeID) {
 }
 
 // readClock reads another node's answer.
-func readClock(body []byte) (says segstore.OtherClock, err error) {
+func readClock(body []byte) (says plan.OtherClock, err error) {
 	if err := json.Unmarshal(body, &says); err != nil {
 		return says, fmt.Errorf("%w: %w", errAnswer, err)
 	}
@@ -157,12 +157,12 @@ func (k *clocks) others() (list []protocol.NodeID) {
 }
 
 // now returns what is known of the members' clocks, by node.
-func (k *clocks) now() map[protocol.NodeID]segstore.OtherClock {
+func (k *clocks) now() map[protocol.NodeID]plan.OtherClock {
 	c := k.n.metadata.opened()
 	if c == nil {
 		return nil
 	}
-	pinged, known := c.Clocks(), map[protocol.NodeID]segstore.OtherClock{}
+	pinged, known := c.Clocks(), map[protocol.NodeID]plan.OtherClock{}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, node := range k.others() {
@@ -171,7 +171,7 @@ func (k *clocks) now() map[protocol.NodeID]segstore.OtherClock {
 		if answered && passed <= clockFresh {
 			known[node] = answer.says.After(passed.Milliseconds())
 		} else if wall, ok := pinged[node]; ok {
-			known[node] = segstore.OtherClock{Wall: chunk.Timestamp(wall.UnixMilli())}
+			known[node] = plan.OtherClock{Wall: chunk.Timestamp(wall.UnixMilli())}
 		}
 	}
 	return known
@@ -184,11 +184,11 @@ func (k *clocks) enough() bool {
 }
 
 // all is replication.Config's Clocks.
-func (k *clocks) all() segstore.Clocks {
+func (k *clocks) all() plan.Clocks {
 	if k.n.metadata.opened() == nil {
-		return segstore.Clocks{} // who the members are is not known
+		return plan.Clocks{} // who the members are is not known
 	}
-	c := segstore.Clocks{Members: 1 + len(k.others())}
+	c := plan.Clocks{Members: 1 + len(k.others())}
 	for _, says := range k.now() { // order-free: they are sorted by what they say
 		c.Others = append(c.Others, says)
 	}
@@ -217,13 +217,13 @@ func (k *clocks) start(ctx context.Context) {
 }
 
 // timeChanged is replication.Config's TimeChanged.
-func (n *Node) timeChanged(change segstore.TimeChange, by time.Duration) {
+func (n *Node) timeChanged(change plan.TimeChange, by time.Duration) {
 	switch change {
-	case segstore.TimeBegins:
+	case plan.TimeBegins:
 		n.log.Info("no other node has kept the time: the age of messages is judged by the clocks as they are", "clocks", len(n.clocks.now())+1)
-	case segstore.TimeTaken:
+	case plan.TimeTaken:
 		n.log.Info("another node has kept the time, which counts here too")
-	case segstore.TimeSet:
+	case plan.TimeSet:
 		n.log.Warn("most clocks were set, or this machine was suspended; messages stay for as long as they should", "by", by.String())
 	}
 }

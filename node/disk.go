@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
-	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/plan"
 )
 
 // diskAlarm stops publishers for a low disk. The disk is watched before there is
@@ -64,16 +64,16 @@ func (a *diskAlarm) fail() *broker.Broker {
 
 // diskChanged follows the level of the disk: one line each way.
 func (n *Node) diskChanged(s replication.DiskStatus) {
-	stopped := n.alarm.set(s.Level == segstore.DiskAlarm)
-	n.metadata.tell(func(c *cluster.Cluster) { c.SetLow(s.Level == segstore.DiskAlarm) })
+	stopped := n.alarm.set(s.Level == plan.DiskAlarm)
+	n.metadata.tell(func(c *cluster.Cluster) { c.SetLow(s.Level == plan.DiskAlarm) })
 	figures := []any{
 		"free", humanize.IBytes(s.Free), "alarm_below", humanize.IBytes(s.Limits.Alarm), "low_below", humanize.IBytes(s.Limits.Low),
 		"settings", "disk.free_min, disk.free_min_percent, disk.low_water_percent",
 	}
 	switch {
-	case s.Level == segstore.DiskAlarm:
+	case s.Level == plan.DiskAlarm:
 		n.log.Error("disk alarm: publishers are stopped; readers and deletions go on", figures...)
-	case s.Level == segstore.DiskLow:
+	case s.Level == plan.DiskLow:
 		n.log.Warn("the disk is getting low: retention runs now", figures...)
 	case stopped:
 		n.log.Info("disk alarm is over: publishers go on", figures...)

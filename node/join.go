@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/segfile"
 )
 
 // late is the metadata as replicas reach it: they run, and may have something
@@ -276,7 +277,7 @@ func (f figures) folder(stream chunk.Incarnation) (inspect.Folder, error) {
 	if !ok {
 		return inspect.Folder{}, fmt.Errorf("%w: %s", catalog.ErrStreamMissing, stream)
 	}
-	name := segstore.Hash(hosting.LogName(s.VHost, s.Name)) + "-" + stream.String()
+	name := segfile.Hash(hosting.LogName(s.VHost, s.Name)) + "-" + stream.String()
 	folder, err := inspect.Open(filepath.Join(f.n.config.DataDir, "streams", name), stream)
 	return folder.Until(commit), err
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/segfile"
 )
 
 // forOthers are the permissions of everybody but a file's owner.
@@ -57,7 +57,7 @@ func nodeFolders(dir string) (folders []string, shared bool, err error) {
 	if err != nil {
 		return nil, false, err
 	}
-	own := append(segstore.Folders(), "raft")
+	own := append(segfile.Folders(), "raft")
 	shared = info.Mode()&fs.ModeSticky != 0
 	for _, e := range found {
 		switch {

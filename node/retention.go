@@ -10,8 +10,8 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/node/hosting"
 	"github.com/millrace/millrace/replication"
-	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/plan"
 )
 
 func (m metadata) SetRetention(ctx context.Context, vhost, name string, change catalog.RetentionChange) error {
@@ -66,7 +66,7 @@ func retentionView(r *replication.RetentionReport) admin.Retention {
 	return view
 }
 
-func unitView(u *segstore.Unit) admin.Unit {
+func unitView(u *plan.Unit) admin.Unit {
 	view := admin.Unit{
 		FirstLSN: uint64(u.FirstLSN), FirstOffset: uint64(u.FirstOffset), NextOffset: uint64(u.NextOffset),
 		Segments: u.To - u.From, Messages: u.Records, UserBytes: uint64(u.UserBytes), DiskBytes: uint64(u.DiskBytes),

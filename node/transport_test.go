@@ -24,6 +24,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 )
 
 // patience bounds waits; nothing is measured by it.
@@ -302,7 +303,7 @@ func TestResidents_lostFiles(t *testing.T) {
 	c.agree(l)
 	n3 := c.nodes["n3"]
 	c.must(n3.replicas.Remove(c.context(), c.stream.Incarnation))
-	c.must(n3.store.Remember(c.stream.Incarnation, func(s *segstore.StreamState) { s.Promise, s.Mark = 1, 5 }))
+	c.must(n3.store.Remember(c.stream.Incarnation, func(s *journal.StreamState) { s.Promise, s.Mark = 1, 5 }))
 	s := c.stream
 	s.Epoch = 2
 	answers, err := c.nodes["n1"].fencer.Fence(c.context(), "n3", []catalog.FenceRequest{{Stream: &s}})

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 )
 
 // The coordinator and the metadata control replicas through these methods. A method named
@@ -154,7 +155,7 @@ func (n *Node) Join(s Stream, epoch chunk.Epoch, as protocol.Registration) (*Rep
 	if made != nil && !errors.Is(made, segstore.ErrExists) {
 		return nil, made
 	}
-	err := n.config.Store.Remember(s.Incarnation, func(state *segstore.StreamState) {
+	err := n.config.Store.Remember(s.Incarnation, func(state *journal.StreamState) {
 		if made == nil {
 			state.Mark, state.Commit = 0, 0 // these described the lost files
 		}
@@ -162,7 +163,7 @@ func (n *Node) Join(s Stream, epoch chunk.Epoch, as protocol.Registration) (*Rep
 			return // it has joined before
 		}
 		state.Promise = max(state.Promise, epoch)
-		state.Registration, state.Aside = uint64(as), segstore.AsideLearner
+		state.Registration, state.Aside = uint64(as), journal.AsideLearner
 	})
 	if err != nil {
 		return nil, err

@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/plan"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -187,7 +188,7 @@ func (a *assembly) finishIfDue(flush bool) {
 // finishChunk appends the open chunk, in a new segment if one is due. It returns false
 // if the run is over; stepDown then fails the chunk's batches.
 func (a *assembly) finishChunk() bool {
-	if !a.pacing.roll(segstore.AppendingUser) {
+	if !a.pacing.roll(plan.AppendingUser) {
 		return false
 	}
 	built := a.growing

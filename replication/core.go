@@ -7,6 +7,8 @@ import (
 	"github.com/millrace/millrace/replication/timing"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
+	"github.com/millrace/millrace/segstore/manifest"
 )
 
 // core is the state that all parts of a replica share: the time of the current turn,
@@ -202,7 +204,7 @@ func (c *core) skip(out *protocol.Output) {
 	gap := segstore.Gap{Last: out.LSN}
 	for _, l := range out.Gap.Lines {
 		if l.LSN <= out.LSN {
-			gap.Lines = append(gap.Lines, segstore.EpochLine{Epoch: l.Epoch, LSN: l.LSN, Offset: l.Offset})
+			gap.Lines = append(gap.Lines, manifest.EpochLine{Epoch: l.Epoch, LSN: l.LSN, Offset: l.Offset})
 		}
 	}
 	for _, s := range out.Gap.Segments {
@@ -241,9 +243,9 @@ func (c *core) reset(start protocol.LogStart) {
 			return
 		}
 	}
-	_, err := log.Reset(segstore.Start{
+	_, err := log.Reset(manifest.Start{
 		LSN: start.LSN, Offset: start.Offset, Digest: start.Digest,
-		Line: segstore.EpochLine{Epoch: start.Line.Epoch, LSN: start.Line.LSN, Offset: start.Line.Offset},
+		Line: manifest.EpochLine{Epoch: start.Line.Epoch, LSN: start.Line.LSN, Offset: start.Line.Offset},
 	})
 	if err != nil {
 		c.fail(err)
@@ -255,7 +257,7 @@ func (c *core) reset(start protocol.LogStart) {
 // persist writes the protocol's promise and registration to the journal (A2).
 func (c *core) persist(out *protocol.Output) {
 	run, id, keep := c.run, out.ID, out.Journal
-	c.node.config.Store.Journal().Change(c.stream.Incarnation, func(s *segstore.StreamState) {
+	c.node.config.Store.Journal().Change(c.stream.Incarnation, func(s *journal.StreamState) {
 		s.Promise = max(s.Promise, keep.Promise)
 		s.Registration = uint64(keep.Registration)
 		s.Aside = asideReason(keep, s.Aside)
@@ -265,14 +267,14 @@ func (c *core) persist(out *protocol.Output) {
 }
 
 // asideReason returns why the journal excludes a replica from majorities, if it does.
-func asideReason(keep protocol.Journal, was segstore.Aside) segstore.Aside {
+func asideReason(keep protocol.Journal, was journal.Aside) journal.Aside {
 	switch {
 	case !keep.Aside:
-		return segstore.NotAside
+		return journal.NotAside
 	case keep.Mark != chunk.Tail{}:
-		return segstore.AsideDamaged
-	case was == segstore.NotAside:
-		return segstore.AsideLearner
+		return journal.AsideDamaged
+	case was == journal.NotAside:
+		return journal.AsideLearner
 	}
 	return was
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 )
 
 // damage decides what a damaged segment means for the replica (A7).
@@ -27,9 +28,9 @@ type damage struct {
 func (d *damage) assessRecovery(found segstore.Recovery) {
 	u := d.core.run
 	d.suspect = false
-	if found.Aside == segstore.AsideDamaged {
+	if found.Aside == journal.AsideDamaged {
 		d.setAside(chunk.Tail{Epoch: found.Tail.Epoch, LSN: found.Mark})
-	} else if u.log.DamagedAbove(u.log.Commit()) != nil {
+	} else if u.log.Integrity.DamagedAbove(u.log.Commit()) != nil {
 		d.setAside(u.protocol.Durable()) // a sealed file is missing or has the wrong length
 	}
 }
@@ -46,7 +47,7 @@ func (d *damage) assess() {
 		return
 	}
 	commit, _ := c.run.protocol.Commit()
-	found := c.run.log.DamagedAbove(commit)
+	found := c.run.log.Integrity.DamagedAbove(commit)
 	if found == nil {
 		d.retention.rollCheck = true // only a sealed segment can be fetched from a peer
 		return
@@ -83,7 +84,7 @@ func (d *damage) dropEnd() {
 	if !errors.Is(c.run.log.Err(), segstore.ErrDamaged) {
 		return
 	}
-	found, err := c.run.log.DropDamaged()
+	found, err := c.run.log.Integrity.DropDamaged()
 	if err == nil && found.Tail != c.run.protocol.Tail() {
 		// The previous segment, which recovery had not read, is damaged too.
 		// The protocol must not continue from a tail that no longer exists.
@@ -102,14 +103,14 @@ func (d *damage) dropUnproven() {
 		return
 	}
 	commit, _ := c.run.protocol.Commit()
-	found, err := c.run.log.CheckAbove(commit)
+	found, err := c.run.log.Integrity.CheckAbove(commit)
 	switch {
 	case err != nil:
 		c.fail(err)
 	case found == nil:
 		d.suspect = false
 	default:
-		if _, err := c.run.log.DropFrom(found); err != nil {
+		if _, err := c.run.log.Integrity.DropFrom(found); err != nil {
 			c.fail(err)
 			return
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -239,7 +240,7 @@ func TestHurt_unsealedFollower(t *testing.T) {
 			file, middle := l.publishUnsealed(p, 2)
 			before.agree(l, "n2", "n3")
 			forgotten := make(chan error, 1) // as if what was committed had not been noted yet
-			before.nodes["n3"].store.Journal().Change(streamUnderTest, func(s *segstore.StreamState) { s.Commit = 1 }, func(err error) { forgotten <- err })
+			before.nodes["n3"].store.Journal().Change(streamUnderTest, func(s *journal.StreamState) { s.Commit = 1 }, func(err error) { forgotten <- err })
 			l.must(<-forgotten)
 			disks := map[protocol.NodeID]*vfs.Mem{}
 			for id, f := range before.nodes {
@@ -368,7 +369,7 @@ func TestHurt_sealedMissingAtStart(t *testing.T) {
 	segments := before.replica.log.Load().Segments()
 	last := segments[len(segments)-2]
 	kept := make(chan error, 1)
-	before.store.Journal().Change(streamUnderTest, func(s *segstore.StreamState) { s.Commit = last.FirstLSN }, func(err error) { kept <- err })
+	before.store.Journal().Change(streamUnderTest, func(s *journal.StreamState) { s.Commit = last.FirstLSN }, func(err error) { kept <- err })
 	before.must(<-kept)
 	crashed := m.Crash(vfs.Policy{Writes: vfs.KeepAll, Names: vfs.KeepAll}, vfs.Seeded(1))
 	before.must(crashed.Remove(before.segmentFile(last)))
@@ -392,7 +393,7 @@ func TestHurt_soleVoter(t *testing.T) {
 		before.publish(p, numbered(1+10*i, 10, 1000)...)
 	}
 	kept := make(chan error, 1) // as if what was committed had not been noted yet
-	before.store.Journal().Change(streamUnderTest, func(s *segstore.StreamState) { s.Commit = 1 }, func(err error) { kept <- err })
+	before.store.Journal().Change(streamUnderTest, func(s *journal.StreamState) { s.Commit = 1 }, func(err error) { kept <- err })
 	before.must(<-kept)
 	f := before.on(m.Crash(vfs.Policy{Writes: vfs.KeepAll, Names: vfs.KeepAll}, vfs.Seeded(1)))
 	segments := f.replica.log.Load().Segments()

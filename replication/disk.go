@@ -6,13 +6,13 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/replication/protocol"
-	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/plan"
 )
 
 // DiskConfig configures how a node monitors its disk. The zero value turns monitoring off.
 type DiskConfig struct {
-	Rule segstore.DiskRule
+	Rule plan.DiskRule
 	// Every is the time between two measurements. The default is 1 s.
 	Every time.Duration
 	// Changed is called with each new level, by one goroutine at a time.
@@ -25,10 +25,10 @@ type DiskConfig struct {
 
 // DiskStatus is the result of the last measurement.
 type DiskStatus struct {
-	Level       segstore.DiskLevel
+	Level       plan.DiskLevel
 	Since       time.Time // when the level was reached
 	Free, Total uint64    // bytes
-	Limits      segstore.DiskLimits
+	Limits      plan.DiskLimits
 	Err         error // if set, the measurement failed and Free is from an earlier one
 }
 
@@ -40,7 +40,7 @@ const diskEveryDefault = time.Second
 // it counts the bytes written.
 type diskWatch struct {
 	node    *Node
-	rule    segstore.DiskRule
+	rule    plan.DiskRule
 	every   time.Duration
 	changed func(DiskStatus)
 	watched bool
@@ -165,7 +165,7 @@ func (d *diskWatch) updateLevel(now time.Time) (begin bool) {
 	if level != s.Level {
 		s.Level, s.Since = level, now
 	}
-	if level == segstore.DiskRoomy {
+	if level == plan.DiskRoomy {
 		d.round.began = time.Time{}
 		return false
 	}

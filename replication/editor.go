@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/plan"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -167,7 +167,7 @@ func (e *editor) forgetSequences(writers []tracking.SequenceUpdate) {
 		if size > chunk.TrailerLengthMax {
 			n--
 		}
-		if !e.pacing.roll(segstore.AppendingDelta) {
+		if !e.pacing.roll(plan.AppendingDelta) {
 			return
 		}
 		payload := e.core.run.log.Tracking().EncodeTrailer(nil, false, writers[:n], nil)

@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/replication/timing"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -340,7 +341,7 @@ func TestJournalLost(t *testing.T) {
 	f.lead(7)
 	f.wantRecords("x")
 	f.wantSequence("p", 1)
-	if state, _ := f.store.Journal().State(streamUnderTest); state.Aside != segstore.NotAside || state.Promise != 7 {
+	if state, _ := f.store.Journal().State(streamUnderTest); state.Aside != journal.NotAside || state.Promise != 7 {
 		t.Fatalf("journal %+v", state)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 )
 
 // lifecycle starts a replica's runs, restarts it after a disk failure, lets it go idle
@@ -50,7 +51,7 @@ func (l *lifecycle) startRun() error {
 		c.inbox.post(event{kind: eventSynced, run: u, id: u.syncID, tail: tail, err: err})
 	}
 	c.run, c.failed, c.stopped = u, nil, 0
-	log.OnDamage(func() { c.inbox.post(event{kind: eventDamage, run: u}) })
+	log.Integrity.OnDamage(func() { c.inbox.post(event{kind: eventDamage, run: u}) })
 	c.epochs.run.Store(uint64(id))
 	c.epochs.update(p)
 	c.stamp = max(c.stamp, log.LastTimestamp())
@@ -63,19 +64,19 @@ func (l *lifecycle) startRun() error {
 }
 
 // recovered describes the state on disk for the protocol.
-func recovered(inc chunk.Incarnation, log *segstore.Log, journal *segstore.Journal) protocol.Recovered {
-	kept, _ := journal.State(inc)
+func recovered(inc chunk.Incarnation, log *segstore.Log, j *journal.Journal) protocol.Recovered {
+	kept, _ := j.State(inc)
 	from := protocol.Recovered{
 		Stream: inc,
 		Journal: protocol.Journal{
 			Promise: kept.Promise, Registration: protocol.Registration(kept.Registration),
-			Aside: kept.Aside != segstore.NotAside,
+			Aside: kept.Aside != journal.NotAside,
 		},
 		Start: logStart(log),
 		Tail:  log.Tail().LSN, Next: log.Next(), Digest: log.Digest(),
 		Commit: log.Commit(),
 	}
-	if kept.Aside == segstore.AsideJournalLost {
+	if kept.Aside == journal.AsideJournalLost {
 		// The replica's promises are lost, so it must register again (D1).
 		from.Journal.Registration = protocol.Unregistered
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/plan"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -184,7 +185,7 @@ func (p *pacing) writeDelta() {
 	}
 	p.urgent = false
 	for c.failed == nil && p.pacer.Decide(c.steady, false).Action == tracking.WriteDelta {
-		if !p.roll(segstore.AppendingDelta) {
+		if !p.roll(plan.AppendingDelta) {
 			return
 		}
 		if p.pending.Len() == 0 {
@@ -203,14 +204,14 @@ func (p *pacing) writeDelta() {
 // roll starts a new segment if one is due before next is appended. A segment starts
 // with a snapshot of all sequences and offsets, including the pending ones (F1). roll
 // returns false if the run is over.
-func (p *pacing) roll(next segstore.Appending) bool {
+func (p *pacing) roll(next plan.Appending) bool {
 	c, log := p.core, p.core.run.log
 	var offsetBytes int64 // that the next chunk will carry
-	if next == segstore.AppendingDelta || next == segstore.AppendingUser && p.dueInTrailer() {
+	if next == plan.AppendingDelta || next == plan.AppendingUser && p.dueInTrailer() {
 		offsetBytes = int64(p.pending.Bytes())
 	}
 	kind := log.ShouldRoll(p.retention.rollTime(), next, offsetBytes)
-	if kind == segstore.RollNone {
+	if kind == plan.RollNone {
 		return true
 	}
 	start := chunk.FlagSegmentStart

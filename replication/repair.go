@@ -35,7 +35,7 @@ func (r *Replica) Check(file string) (*segstore.DamageError, error) {
 	if log == nil {
 		return nil, ErrUnavailable
 	}
-	return log.Check(file)
+	return log.Integrity.Check(file)
 }
 
 // ReadRange returns committed chunks for another replica's repair; it is the serving side
@@ -60,15 +60,15 @@ func (r *Replica) Repair(ctx context.Context, source segstore.Source) (files []s
 		return nil, ErrUnavailable
 	}
 	var problems []error
-	for _, name := range log.Damaged() {
+	for _, name := range log.Integrity.Damaged() {
 		var job *segstore.Repair
 		err := r.operateOn(ctx, log, func() (err error) {
-			job, err = log.Repair(name)
+			job, err = log.Integrity.Repair(name)
 			return err
 		})
 		if err == nil {
 			if err = job.Fetch(ctx, source); err == nil {
-				err = r.operateOn(ctx, log, func() error { return log.InstallRepair(job) })
+				err = r.operateOn(ctx, log, func() error { return job.Install() })
 			}
 			job.Abandon()
 		}

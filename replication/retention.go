@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/replication/protocol"
-	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/plan"
 )
 
 // retention deletes old messages by moving the log start. It runs after a roll, at an
@@ -25,8 +25,8 @@ type retention struct {
 	// A node with a wrong clock may have written a timestamp in the future. Timestamps
 	// never decrease, so all later messages repeat it until that time comes. Meanwhile
 	// these two fields measure age by the steady clock.
-	sightings segstore.Sightings // when the log reached which LSN
-	unitBegan chunk.Timestamp    // when the newest unit began, or 0 if unknown
+	sightings plan.Sightings  // when the log reached which LSN
+	unitBegan chunk.Timestamp // when the newest unit began, or 0 if unknown
 }
 
 // request makes this turn check the limits and the age of the open segment.
@@ -72,7 +72,7 @@ func (r *retention) apply() {
 		queries[i].report = r.describe(queries[i].query)
 	}
 	if due {
-		c.run.log.RetryRemovals()
+		c.run.log.Retention.RetryRemovals()
 		if age := c.stream.Settings.RetainAge; age > 0 && r.logInFuture() {
 			r.sightings.See(int64(c.steady), c.run.log.Commit(), age.Milliseconds())
 		}
@@ -98,12 +98,12 @@ func (r *retention) moveStart() {
 	before := log.LogStart().LSN
 	var err error
 	if r.leaderStart != 0 {
-		err = log.RaiseLogStart(r.leaderStart)
+		err = log.Retention.RaiseLogStart(r.leaderStart)
 		r.leaderStart = 0 // the protocol asks again when a snapshot is committed
 	}
 	if err == nil && s.retains() && c.epoch != 0 {
 		now, _ := c.node.time.TimeForAge(s.RetainAge, c.now)
-		_, err = log.Retention(r.policy(s), now)
+		_, err = log.Retention.Apply(r.policy(s), now)
 	}
 	if err != nil {
 		c.counters.fail(err)
@@ -115,15 +115,15 @@ func (r *retention) moveStart() {
 	}
 }
 
-func (r *retention) policy(s *Settings) segstore.Policy {
+func (r *retention) policy(s *Settings) plan.Policy {
 	age := s.RetainAge.Milliseconds()
-	return segstore.Policy{BytesMax: s.RetainBytes, AgeMax: age, Aged: r.sightings.Older(int64(r.core.steady), age)}
+	return plan.Policy{BytesMax: s.RetainBytes, AgeMax: age, Aged: r.sightings.Older(int64(r.core.steady), age)}
 }
 
 // logInFuture reports whether the log's newest timestamp is ahead of the cluster time.
 func (r *retention) logInFuture() bool {
 	c := r.core
-	return c.run.log.LastTimestamp() > c.node.time.Time(c.now)+segstore.ClockSlack
+	return c.run.log.LastTimestamp() > c.node.time.Time(c.now)+plan.ClockSlack
 }
 
 // rollTime returns the time against which the age of the newest unit is checked.
@@ -171,9 +171,9 @@ type RetentionReport struct {
 	Leads bool // this replica is the leader, so it decides on retention
 	Bytes int64
 	Age   time.Duration
-	Units []segstore.Unit // the units before the run
-	First chunk.Offset    // the log's first offset after the run
-	Now   time.Time       // the cluster time
+	Units []plan.Unit  // the units before the run
+	First chunk.Offset // the log's first offset after the run
+	Now   time.Time    // the cluster time
 	// Doubted means that this machine's clock disagrees with Now, or that the time is
 	// still unknown and nothing expires by age.
 	Doubted bool
@@ -215,7 +215,7 @@ func (r *retention) describe(q RetentionQuery) *RetentionReport {
 	judged, known := c.node.time.TimeForAge(s.RetainAge, c.now)
 	now := time.UnixMilli(int64(c.node.time.Time(c.now)))
 	return &RetentionReport{
-		Leads: c.epoch != 0, Bytes: s.RetainBytes, Age: s.RetainAge, Units: c.run.log.Units(r.policy(&s), judged),
-		Now: now, Doubted: !known || c.now.Sub(now).Abs() > 2*segstore.ClockSlack*time.Millisecond, Next: c.node.nextSweep(),
+		Leads: c.epoch != 0, Bytes: s.RetainBytes, Age: s.RetainAge, Units: c.run.log.Retention.Units(r.policy(&s), judged),
+		Now: now, Doubted: !known || c.now.Sub(now).Abs() > 2*plan.ClockSlack*time.Millisecond, Next: c.node.nextSweep(),
 	}
 }

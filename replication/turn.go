@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	"github.com/millrace/millrace/replication/protocol"
-	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/plan"
 )
 
 // Turn processes everything that has arrived since the last turn, and reports whether
@@ -116,7 +116,7 @@ func (r *Replica) appendDue() {
 	r.assembly.finishIfDue(flush)
 	r.pacing.writeDelta()
 	if r.retention.takeRollCheck() && c.failed == nil {
-		r.pacing.roll(segstore.AppendingNothing)
+		r.pacing.roll(plan.AppendingNothing)
 	}
 	if r.flushWanted && c.failed == nil {
 		r.flushWanted = false

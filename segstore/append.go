@@ -4,11 +4,29 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/tracking"
 )
+
+// writer holds the end of a log, where chunks are appended. Only the mutator uses it.
+type writer struct {
+	log     *Log
+	active  *segment // nil if the log ends without an unsealed segment
+	unit    unitCount
+	skipped chunk.LSN // if above the tail, the end of a gap that follows the tail
+	// These four describe the last chunk.
+	digest  chunk.Digest // the running digest after it
+	last    chunk.Timestamp
+	lastAt  int64  // its position in the active segment
+	lastCRC uint32 // of its head
+
+	buffers     [][]byte // reused for each write
+	checkpoints checkpointing
+}
 
 // Stamp writes this replica's durable LSN into a chunk that came from a leader
 // and was verified; a follower does so before it appends. Mutator.
@@ -29,7 +47,7 @@ func (l *Log) Append(chunks ...*Chunk) error {
 	if err := l.Err(); err != nil {
 		return err
 	}
-	if err := l.checkContinues(chunks); err != nil {
+	if err := l.writer.checkContinues(chunks); err != nil {
 		return err
 	}
 	for len(chunks) > 0 {
@@ -37,7 +55,7 @@ func (l *Log) Append(chunks ...*Chunk) error {
 		for run < len(chunks) && !chunks[run].Header.Has(chunk.FlagSegmentStart) {
 			run++
 		}
-		if err := l.appendRun(chunks[:run]); err != nil {
+		if err := l.writer.appendRun(chunks[:run]); err != nil {
 			return l.wrap(fmt.Sprintf("append chunk %d", chunks[0].Header.LSN), err)
 		}
 		chunks = chunks[run:]
@@ -46,12 +64,12 @@ func (l *Log) Append(chunks ...*Chunk) error {
 }
 
 // checkContinues holds every chunk against the one before it (B2).
-func (l *Log) checkContinues(chunks []*Chunk) error {
-	tail, next, digest, last := l.before(), l.next, l.digest, l.last
+func (w *writer) checkContinues(chunks []*Chunk) error {
+	tail, next, digest, last := w.predecessor(), w.log.next, w.digest, w.last
 	for _, c := range chunks {
 		h := &c.Header
 		if err := continues(h, tail, next, digest, last); err != nil {
-			return l.wrap("append", err)
+			return w.log.wrap("append", err)
 		}
 		tail, next, digest, last = h.Tail(), h.Next(), h.DigestAfter(), h.Timestamp
 	}
@@ -80,77 +98,80 @@ func continues(h *chunk.Header, tail chunk.Tail, next chunk.Offset, digest chunk
 }
 
 // appendRun writes chunks that go to one segment.
-func (l *Log) appendRun(run []*Chunk) error {
+func (w *writer) appendRun(run []*Chunk) error {
+	l := w.log
 	first := &run[0].Header
-	if l.active != nil && first.Has(chunk.FlagSegmentStart) && l.summary.Size > 0 {
-		if err := l.seal(); err != nil {
+	if w.active != nil && first.Has(chunk.FlagSegmentStart) && l.summary.Size > 0 {
+		if err := w.seal(); err != nil {
 			return err
 		}
 	}
 	switch {
-	case l.active == nil:
-		if err := l.begin(first); err != nil {
+	case w.active == nil:
+		if err := w.beginSegment(first); err != nil {
 			return err
 		}
 	case l.summary.Size == 0: // the chunk that it was begun for could not be written
-		l.setSummary(l.newSummary(l.active.name, first))
+		w.setSummary(w.newSummary(w.active.name, first))
 	}
-	s := l.active
+	s := w.active
 	h, err := l.store.handles.acquire(s)
 	if err != nil {
 		return err
 	}
 	defer l.store.handles.release(h)
 
-	l.buffers = l.buffers[:0]
+	w.buffers = w.buffers[:0]
 	total := 0
 	for _, c := range run {
-		l.buffers = append(l.buffers, c.Head)
+		w.buffers = append(w.buffers, c.Head)
 		if len(c.Data) > 0 {
-			l.buffers = append(l.buffers, c.Data)
+			w.buffers = append(w.buffers, c.Data)
 		}
 		total += len(c.Head) + len(c.Data)
 	}
 	position := l.summary.Size
-	n, err := h.WriteVAt(l.buffers, position)
-	clear(l.buffers)
+	n, err := h.WriteVAt(w.buffers, position)
+	clear(w.buffers)
 	if err != nil || n < total {
 		// Nothing of a failed append may be found by a later recovery.
-		return l.condemn(fmt.Errorf("wrote %d of %d bytes: %w", n, total, err), h.Truncate(position))
+		return l.poisonIf(fmt.Errorf("wrote %d of %d bytes: %w", n, total, err), h.Truncate(position))
 	}
-	return l.adopt(s, run)
+	return w.account(s, run)
 }
 
-// adopt takes chunks that are in the file into all that is kept about the log.
-func (l *Log) adopt(s *segment, run []*Chunk) error {
+// account takes chunks that are in the file into all that is kept about the log.
+func (w *writer) account(s *segment, run []*Chunk) error {
+	l := w.log
 	for _, c := range run {
 		h := &c.Header
-		l.passGap(h.LSN - 1)
+		w.passGap(h.LSN - 1)
 		c.segment, c.position = s, l.summary.Size
 		if err := l.tracking.Apply(h, h.TrailerOf(c.Head)); err != nil {
 			// The bytes are good and yet not tracking: a faulty writer. Going on
 			// would let tracking drift from the log.
-			return l.condemn(err, err)
+			return l.poisonIf(err, err)
 		}
 		if x := s.sparse.Load(); x != nil {
-			x.note(h, c.position)
+			x.Note(h, c.position)
 		}
-		l.unit.count(h)
-		l.last, l.lastAt, l.lastCRC = h.Timestamp, c.position, h.HeadCRC
+		w.unit.count(h)
+		w.last, w.lastAt, w.lastCRC = h.Timestamp, c.position, h.HeadCRC
 		// First the bytes, then the tail: who sees the tail finds the chunk.
 		s.end.Store(c.position + int64(h.Length()))
-		l.advance(h, h.TrailerOf(c.Head))
+		w.advance(h, h.TrailerOf(c.Head))
 		l.store.cache.put(&l.cached, c)
 	}
-	l.check.due(l)
+	w.checkpoints.due(l)
 	return nil
 }
 
 // advance takes a chunk at the active segment's end into summary and tail.
-func (l *Log) advance(h *chunk.Header, payload []byte) {
-	l.digest = h.DigestAfter()
+func (w *writer) advance(h *chunk.Header, payload []byte) {
+	l := w.log
+	w.digest = h.DigestAfter()
 	sequences := tracking.SequenceBytes(h, payload)
-	l.spend(h, sequences)
+	l.Compaction.trackingAppended(h, sequences)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.summary.Add(h, l.tail.Epoch)
@@ -158,55 +179,81 @@ func (l *Log) advance(h *chunk.Header, payload []byte) {
 	l.tail, l.next = h.Tail(), h.Next()
 }
 
-// spend has the log looked at again once compaction, which found nothing worth
-// it, must take tracking after all.
-func (l *Log) spend(h *chunk.Header, sequences int64) {
-	if l.spare <= 0 {
-		return
-	}
-	if l.spare -= h.TrackingBytes() - sequences; l.spare <= 0 {
-		l.store.candidates.add(candidate{log: l})
-	}
+func (w *writer) setSummary(s manifest.Summary) {
+	w.log.mu.Lock()
+	defer w.log.mu.Unlock()
+	w.log.summary = s
 }
 
-func (l *Log) setSummary(s manifest.Summary) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.summary = s
-}
-
-// condemn makes the log take no more chunks if fatal is set, and returns err.
-func (l *Log) condemn(err, fatal error) error {
-	if fatal != nil {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		if l.poison == nil {
-			l.poison = fmt.Errorf("%w: %w", ErrPoisoned, fatal)
-		}
-	}
-	return err
-}
-
-// begin creates the segment's file that starts with this chunk. Its name is
+// beginSegment creates the segment's file that starts with this chunk. Its name is
 // synced before any chunk in it can count as durable.
-func (l *Log) begin(first *chunk.Header) error {
+func (w *writer) beginSegment(first *chunk.Header) error {
+	l := w.log
 	lsn, _, _, _ := l.state.End() // the first chunk's, unless its head is in a gap
 	s := &segment{log: l, name: manifest.Name{FirstLSN: lsn}, base: first.BaseOffset}
-	s.sparse.Store(&sparse{})
-	f, err := l.store.fs.OpenFile(s.path(), os.O_RDWR|os.O_CREATE|os.O_EXCL, filePerm)
+	s.sparse.Store(&segfile.Sparse{})
+	f, err := l.store.fs.OpenFile(s.path(), os.O_RDWR|os.O_CREATE|os.O_EXCL, segfile.FilePerm)
 	if err != nil {
 		return fmt.Errorf("create segment %s: %w", s.name, err)
 	}
 	if err := l.store.fs.SyncDir(l.dir); err != nil {
 		// Whether the name is there after a power loss is unknown, and a later
 		// success of the same call proves nothing.
-		return l.condemn(errors.Join(err, f.Close()), err)
+		return l.poisonIf(errors.Join(err, f.Close()), err)
 	}
 	l.store.handles.release(l.store.handles.adopt(s, f))
-	l.active = s
-	l.check.reset()
-	l.setSummary(l.newSummary(s.name, first))
+	w.active = s
+	w.checkpoints.reset()
+	w.setSummary(w.newSummary(s.name, first))
 	lay := l.layout.Load()
 	l.publish(append(lay.segments[:len(lay.segments):len(lay.segments)], s))
 	return nil
+}
+
+// unitCount is what has been written since the last size or age roll.
+type unitCount struct {
+	userBytes int64
+	first     chunk.Timestamp // of the first user chunk, if used
+	used      bool
+}
+
+// count takes a chunk into the unit's counters.
+func (u *unitCount) count(h *chunk.Header) {
+	if h.Has(chunk.FlagUnitStart) {
+		*u = unitCount{}
+	}
+	if h.Type == chunk.User {
+		if !u.used {
+			u.first, u.used = h.Timestamp, true
+		}
+		u.userBytes += h.UserBytes()
+	}
+}
+
+// countSegment takes a sealed segment into the unit's counters.
+func (u *unitCount) countSegment(s *manifest.Summary) {
+	if s.UnitStart {
+		*u = unitCount{}
+	}
+	if s.UserChunks > 0 {
+		if !u.used {
+			u.first, u.used = s.FirstTimestamp, true
+		}
+		u.userBytes += s.UserBytes
+	}
+}
+
+// setTail says where the log ends, before more chunks are read.
+func (w *writer) setTail(tail chunk.Tail, next chunk.Offset, digest chunk.Digest) {
+	w.log.mu.Lock()
+	defer w.log.mu.Unlock()
+	w.log.tail, w.log.next, w.digest = tail, next, digest
+}
+
+// summaries returns the summaries of all segments, the active one last.
+func (w *writer) summaries() []manifest.Summary {
+	if w.active == nil {
+		return w.log.state.Segments
+	}
+	return append(slices.Clip(w.log.state.Segments), w.log.summary)
 }

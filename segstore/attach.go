@@ -7,8 +7,61 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 )
+
+// SpecKind says where a Reader starts.
+type SpecKind uint8
+
+const (
+	// First: the first chunk that is there.
+	First SpecKind = iota + 1
+	// Last: the last committed user chunk; like Next without any.
+	Last
+	// Next: behind everything written so far.
+	Next
+	// AtOffset: the chunk that holds Spec.Offset. Before the first chunk like
+	// First, behind the last like Next.
+	AtOffset
+	// AtTimestamp: the first chunk whose timestamp is not below Spec.Timestamp;
+	// like Next where there is none.
+	AtTimestamp
+)
+
+func (k SpecKind) String() string {
+	switch k {
+	case First:
+		return "first"
+	case Last:
+		return "last"
+	case Next:
+		return "next"
+	case AtOffset:
+		return "offset"
+	case AtTimestamp:
+		return "timestamp"
+	}
+	return fmt.Sprintf("spec %d", uint8(k))
+}
+
+// Spec names the place where a Reader starts. Offset and Timestamp count only
+// for their kinds.
+type Spec struct {
+	Kind      SpecKind
+	Offset    chunk.Offset
+	Timestamp chunk.Timestamp
+}
+
+func (s Spec) String() string {
+	switch s.Kind {
+	case AtOffset:
+		return "offset " + s.Offset.String()
+	case AtTimestamp:
+		return fmt.Sprintf("timestamp %d", s.Timestamp)
+	}
+	return s.Kind.String()
+}
 
 // Attach returns a Reader of user chunks that starts where spec says. commit
 // bounds what Last may choose; the other places are fixed at this moment by what
@@ -17,9 +70,10 @@ import (
 // Errors: ErrClosed, what the disk says. A place in a damaged segment is found
 // by Next, not here.
 func (l *Log) Attach(spec Spec, commit chunk.LSN) (*Reader, error) {
-	r, err := l.attach(spec, commit)
+	r := &Reader{log: l}
+	err := r.seek(spec, commit)
 	for tries := 1; errors.Is(err, errMoved) && tries < triesMax; tries++ {
-		r, err = l.attach(spec, commit) // the file was replaced or given up meanwhile
+		err = r.seek(spec, commit) // the file was replaced or given up meanwhile
 	}
 	if err != nil {
 		return nil, l.wrap("attach at "+spec.String(), err)
@@ -31,11 +85,12 @@ func (l *Log) Attach(spec Spec, commit chunk.LSN) (*Reader, error) {
 // must have changed in between.
 const triesMax = 100
 
-func (l *Log) attach(spec Spec, commit chunk.LSN) (*Reader, error) {
+func (r *Reader) seek(spec Spec, commit chunk.LSN) error {
+	l := r.log
 	if l.closed() {
-		return nil, ErrClosed
+		return ErrClosed
 	}
-	r := &Reader{log: l}
+	*r = Reader{log: l}
 	tail, next := l.end() // before the layout, which then holds all that is below
 	lay := l.layout.Load()
 	r.lsn, r.offset = tail.LSN+1, next // Next, and the fallback of the others
@@ -55,7 +110,7 @@ func (l *Log) attach(spec Spec, commit chunk.LSN) (*Reader, error) {
 	case AtTimestamp:
 		err = r.toTimestamp(lay, spec.Timestamp)
 	}
-	return r, err
+	return err
 }
 
 // AttachLSN returns a Reader of all chunks, control chunks too, from an LSN on:
@@ -63,8 +118,8 @@ func (l *Log) attach(spec Spec, commit chunk.LSN) (*Reader, error) {
 func (l *Log) AttachLSN(lsn chunk.LSN) *Reader { return &Reader{log: l, all: true, lsn: lsn} }
 
 func (l *Log) end() (chunk.Tail, chunk.Offset) {
-	l.reading.RLock()
-	defer l.reading.RUnlock()
+	l.reloading.RLock()
+	defer l.reloading.RUnlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.tail, l.next
@@ -123,13 +178,13 @@ func (l *Log) headAt(o chunk.Offset) (h chunk.Header, ok bool, err error) {
 		return h, false, d
 	}
 	_, h, err = r.segment.find(
-		func(e indexEntry) bool { return e.base <= o },
+		func(e segfile.IndexEntry) bool { return e.Base <= o },
 		func(h *chunk.Header) bool { return h.Type == chunk.User && h.Contains(o) })
 	switch {
 	case errors.Is(err, io.EOF):
 		return h, false, errMoved // it was cut, or replaced, meanwhile
 	case err != nil:
-		return h, false, r.explain(err)
+		return h, false, r.diagnose(err)
 	}
 	return h, true, nil
 }
@@ -139,14 +194,14 @@ func (l *Log) headAt(o chunk.Offset) (h chunk.Header, ok bool, err error) {
 func (r *Reader) nextOffset() (chunk.Offset, error) {
 	defer r.Rest()
 	if err := r.locate(); err != nil || r.segment == nil {
-		return r.log.First(), errors.Join(err, r.log.unproven())
+		return r.log.First(), errors.Join(err, r.log.tailDamage())
 	}
 	if sum := r.segment.summary.Load(); sum != nil && r.position >= sum.Size {
 		return sum.NextOffset, nil // compaction has dropped the rest
 	}
 	h, _, err := r.head()
 	if err != nil {
-		return 0, r.explain(err)
+		return 0, r.diagnose(err)
 	}
 	return h.BaseOffset, nil
 }
@@ -174,18 +229,18 @@ func (r *Reader) locate() error {
 	}
 	s := lay.segments[i]
 	if sum := s.summary.Load(); sum != nil && r.lsn > sum.LastLSN {
-		return r.log.unproven()
+		return r.log.tailDamage()
 	}
 	if r.lsn == s.name.FirstLSN || s.damage.Load() != nil {
 		r.arrive(s, 0)
 		return nil
 	}
 	at, _, err := s.find(
-		func(e indexEntry) bool { return e.lsn <= r.lsn },
+		func(e segfile.IndexEntry) bool { return e.LSN <= r.lsn },
 		func(h *chunk.Header) bool { return h.LSN >= r.lsn })
 	r.arrive(s, at)
 	if err != nil && !errors.Is(err, io.EOF) {
-		return r.explain(err)
+		return r.diagnose(err)
 	}
 	return nil
 }
@@ -217,7 +272,7 @@ func (r *Reader) toOffset(lay *layout, o chunk.Offset) error {
 		return nil
 	}
 	return r.startIn(lay.segments[i],
-		func(e indexEntry) bool { return e.base <= o },
+		func(e segfile.IndexEntry) bool { return e.Base <= o },
 		func(h *chunk.Header) bool { return h.Type == chunk.User && h.Contains(o) })
 }
 
@@ -227,7 +282,7 @@ func (r *Reader) toTimestamp(lay *layout, t chunk.Timestamp) error {
 			continue
 		}
 		return r.startIn(s,
-			func(e indexEntry) bool { return e.timestamp < t },
+			func(e segfile.IndexEntry) bool { return e.Timestamp < t },
 			func(h *chunk.Header) bool { return h.Type == chunk.User && h.Timestamp >= t })
 	}
 	return nil
@@ -235,7 +290,7 @@ func (r *Reader) toTimestamp(lay *layout, t chunk.Timestamp) error {
 
 // startIn places the Reader at the first chunk of a segment that is wanted. By
 // the segment's summary there is one.
-func (r *Reader) startIn(s *segment, before func(indexEntry) bool, wanted func(*chunk.Header) bool) error {
+func (r *Reader) startIn(s *segment, before func(segfile.IndexEntry) bool, wanted func(*chunk.Header) bool) error {
 	r.cuts = r.log.cuts.Load()
 	if r.startDamaged(s) {
 		return nil
@@ -249,7 +304,7 @@ func (r *Reader) startIn(s *segment, before func(indexEntry) bool, wanted func(*
 	}
 	if err != nil {
 		r.segment = s
-		return r.explain(err)
+		return r.diagnose(err)
 	}
 	r.start(s, at, &h)
 	return nil
@@ -296,7 +351,7 @@ func (r *Reader) toLast(lay *layout, commit chunk.LSN) error {
 			continue // its user chunks are all above the commit
 		case err != nil:
 			r.segment = s
-			return r.explain(err)
+			return r.diagnose(err)
 		}
 		r.start(s, at, &h)
 		return nil
@@ -312,17 +367,17 @@ func (s *segment) lastAt(sum *manifest.Summary, lsn chunk.LSN) (at int64, h chun
 		return 0, h, err
 	}
 	defer w.release()
-	w.position = sum.LastUser
-	if h, _, _, at, err = w.next(); err != nil || h.LSN <= lsn {
+	w.Position = sum.LastUser
+	if h, _, _, at, err = w.Next(); err != nil || h.LSN <= lsn {
 		return at, h, err
 	}
 	until := at
-	i, _ := before(x, func(e indexEntry) bool { return e.lsn <= lsn })
+	i, _ := segfile.Search(x, func(e segfile.IndexEntry) bool { return e.LSN <= lsn })
 	for ; i >= 0; i-- {
-		from := x.at(i).position
+		from := x.At(i).Position
 		found := false
-		for w.position = from; w.position < until; {
-			g, _, _, position, err := w.next()
+		for w.Position = from; w.Position < until; {
+			g, _, _, position, err := w.Next()
 			if err != nil {
 				return 0, h, err
 			}
@@ -340,7 +395,7 @@ func (s *segment) lastAt(sum *manifest.Summary, lsn chunk.LSN) (at int64, h chun
 
 // segmentWalk is a walker over a segment's file, which stays open meanwhile.
 type segmentWalk struct {
-	*walker
+	*segfile.Walker
 	handles *handles
 	file    *handle
 }
@@ -348,14 +403,14 @@ type segmentWalk struct {
 func (w *segmentWalk) release() { w.handles.release(w.file) }
 
 // walk opens the segment and its index.
-func (s *segment) walk() (*segmentWalk, index, error) {
+func (s *segment) walk() (*segmentWalk, segfile.Index, error) {
 	hs := &s.log.store.handles
 	h, err := hs.acquire(s)
 	if err != nil {
 		return nil, nil, err
 	}
-	w := &segmentWalk{walker: newWalker(h, s.log.inc, 0, s.end.Load(), false), handles: hs, file: h}
-	x, err := s.index(w.walker)
+	w := &segmentWalk{Walker: segfile.NewWalker(h, s.log.inc, 0, s.end.Load(), false), handles: hs, file: h}
+	x, err := s.index(w.Walker)
 	if err != nil {
 		w.release()
 		return nil, nil, err
@@ -374,57 +429,57 @@ func (s *segment) walk() (*segmentWalk, index, error) {
 //
 // Errors: io.EOF if there is none, chunk.ErrMalformed where the file is not this
 // segment's, those of the walker.
-func (s *segment) find(indexed func(indexEntry) bool, wanted func(*chunk.Header) bool) (at int64, h chunk.Header, err error) {
+func (s *segment) find(indexed func(segfile.IndexEntry) bool, wanted func(*chunk.Header) bool) (at int64, h chunk.Header, err error) {
 	w, x, err := s.walk()
 	if err != nil {
 		return 0, h, err
 	}
 	defer w.release()
-	_, w.position = before(x, indexed)
-	var hurt error // of a bad chunk right before
+	_, w.Position = segfile.Search(x, indexed)
+	var skippedErr error // of a bad chunk right before
 	for {
-		h, _, _, at, err = w.next()
+		h, _, _, at, err = w.Next()
 		switch {
-		case isBadChunk(err) && s.summary.Load() == nil && w.resume(at+1):
-			hurt = err
+		case segfile.IsBadChunk(err) && s.summary.Load() == nil && w.Resume(at+1):
+			skippedErr = err
 		case err != nil:
 			return at, h, err
 		case !s.mayHold(&h):
 			return at, h, fmt.Errorf("%w: chunk %d is not of this segment", chunk.ErrMalformed, h.LSN)
 		case wanted(&h):
-			return at, h, hurt
+			return at, h, skippedErr
 		default:
-			hurt = nil
+			skippedErr = nil
 		}
 	}
 }
 
 // index returns the segment's index: from memory, from its file or, if that is
 // of no use, by reading the segment's heads.
-func (s *segment) index(w *walker) (index, error) {
+func (s *segment) index(w *segfile.Walker) (segfile.Index, error) {
 	if x := s.sparse.Load(); x != nil {
 		return x, nil
 	}
 	sum := s.sum()
 	fsys := s.log.store.fs
 	if b, err := vfs.ReadFile(fsys, s.indexPath()); err == nil {
-		if x, err := decodeIndex(s.log.inc, b, sum.FirstLSN, sum.LastLSN, sum.Size); err == nil {
+		if x, err := segfile.DecodeIndex(s.log.inc, b, sum.FirstLSN, sum.LastLSN, sum.Size); err == nil {
 			return x, nil
 		}
 	}
-	x := &sparse{}
+	x := &segfile.Sparse{}
 	for {
-		h, _, _, at, err := w.next()
+		h, _, _, at, err := w.Next()
 		if errors.Is(err, io.EOF) {
 			break
 		}
 		if err != nil {
 			return nil, err
 		}
-		x.note(&h, at)
+		x.Note(&h, at)
 	}
 	if !s.gone.Load() {
-		_ = writeCache(fsys, s.indexPath(), encodeIndex(s.log.inc, x))
+		_ = writeCache(fsys, s.indexPath(), segfile.EncodeIndex(s.log.inc, x))
 		s.indexBytes.Store(0)
 	}
 	return x, nil
@@ -436,7 +491,7 @@ func (r *Reader) Skip() {
 	if s := r.segment; s != nil {
 		if sum := s.summary.Load(); sum != nil {
 			r.lsn, r.offset = sum.LastLSN+1, sum.NextOffset
-			r.leave()
+			r.forgetPlace()
 		}
 	}
 }

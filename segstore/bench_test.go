@@ -45,7 +45,7 @@ func BenchmarkAppend(b *testing.B) {
 					b.StopTimer()
 					f.roll(true)
 					f.sync()
-					f.must(f.log.SetLogStart(f.log.summary.FirstLSN))
+					f.must(f.log.Retention.SetLogStart(f.log.summary.FirstLSN))
 					b.StartTimer()
 				}
 			}

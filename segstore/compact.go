@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/segstore/segfile"
 )
 
 // ErrStale reports a piece of compaction whose sources are not the log's any
@@ -18,9 +19,9 @@ var ErrStale = errors.New("segstore: compaction was overtaken")
 // Compaction is one piece of work on a log's sealed segments: one
 // of them loses its control chunks and trailers, or several become one.
 //
-//	job := log.Compact()           in the log's turn
+//	job := log.Compaction.Plan()           in the log's turn
 //	for !done { job.Step(bytes) }  anywhere, while the log goes on
-//	log.Install(job)               in the log's turn; or job.Abandon()
+//	job.Install()               in the log's turn; or job.Abandon()
 //
 // Readers and appends never wait for it. The new file is complete and synced
 // before Install, whose *replaced* record is the one moment at which the log's
@@ -34,7 +35,7 @@ type Compaction struct {
 	rewriting
 
 	source *handle // open file of sources[at]
-	walk   *walker
+	walk   *segfile.Walker
 	at     int
 
 	next   chunk.Offset
@@ -56,20 +57,30 @@ type CompactionStats struct {
 	BytesPinned int64
 }
 
-// Compact plans the next piece of compaction and returns nil if none is worth
+// CompactionPlanner finds the next Compaction of one log, and counts the finished ones.
+type CompactionPlanner struct {
+	log *Log
+	// spare is how many bytes of tracking may be appended before the log needs a new plan.
+	// It is 0 if the next seal is early enough.
+	spare int64
+	stats CompactionStats // guarded by log.mu; RetryRemovals sets BytesPinned
+}
+
+// Plan plans the next piece of compaction and returns nil if none is worth
 // it now; until is then the LSN that commit and durable tail must reach before
 // asking again makes sense, 0 if only a new segment can change it. It tells
 // nothing about a log whose tracking is unknown: such a one compacts nothing
 // (C4). Mutator.
-func (l *Log) Compact() (job *Compaction, until chunk.LSN) {
+func (p *CompactionPlanner) Plan() (job *Compaction, until chunk.LSN) {
+	l := p.log
 	if l.Err() != nil {
 		return nil, 0
 	}
-	l.retryRemovals()
-	if !l.tracking.Known() || l.rewriting() {
+	l.Retention.RetryRemovals()
+	if !l.tracking.Known() || l.rewriter.running() {
 		return nil, 0
 	}
-	in := l.compactInput()
+	in := p.input()
 	if in.FreeBytes = math.MaxUint64; plan.Compact(&in).Kind != plan.CompactNone {
 		free, err := l.store.FreeSpace()
 		if err != nil {
@@ -79,23 +90,21 @@ func (l *Log) Compact() (job *Compaction, until chunk.LSN) {
 	}
 	c := plan.Compact(&in)
 	if c.Kind == plan.CompactNone {
-		l.spare = c.Spare
+		p.spare = c.Spare
 		return nil, c.Until
 	}
 	old := in.Segments[c.From:c.To]
 	job = &Compaction{Compaction: c, next: old[0].BaseOffset, digest: old[0].DigestBefore, lsn: old[0].FirstLSN - 1}
 	job.dropped = c.DroppedBytes
-	l.rewrite(&job.rewriting, l.layout.Load().segments[c.From:c.To], old)
+	job.start(l, l.layout.Load().segments[c.From:c.To], old)
 	return job, 0
 }
 
-func (l *Log) compactInput() plan.CompactInput {
+func (p *CompactionPlanner) input() plan.CompactInput {
+	l := p.log
 	in := plan.CompactInput{
-		Segments: l.state.Segments, Commit: l.Commit(), Durable: l.Durable().LSN, SegmentBytes: l.config.SegmentBytes,
-	}
-	if l.active != nil {
-		in.Segments = append(in.Segments[:len(in.Segments):len(in.Segments)], l.summary)
-		in.Active = true
+		Segments: l.writer.summaries(), Active: l.writer.active != nil,
+		Commit: l.Commit(), Durable: l.Durable().LSN, SegmentBytes: l.config.SegmentBytes,
 	}
 	for i, s := range l.layout.Load().segments {
 		if s.damage.Load() == nil {
@@ -141,7 +150,7 @@ func (c *Compaction) step() (read int64, err error) {
 	case c.walk == nil:
 		return 0, c.open()
 	}
-	h, head, data, at, err := c.walk.next()
+	h, head, data, at, err := c.walk.Next()
 	if errors.Is(err, io.EOF) {
 		return 0, c.close()
 	}
@@ -149,7 +158,7 @@ func (c *Compaction) step() (read int64, err error) {
 		err = c.continues(&h)
 	}
 	if err != nil {
-		return 0, c.explain(at, err)
+		return 0, c.diagnose(at, err)
 	}
 	return int64(h.Length()), c.take(&h, head, data)
 }
@@ -166,10 +175,10 @@ func (c *Compaction) open() error {
 	s := c.sources[c.at]
 	h, err := c.log.store.handles.acquire(s)
 	if err != nil {
-		return c.explain(0, err)
+		return c.diagnose(0, err)
 	}
 	c.source = h
-	c.walk = newWalker(h, c.log.inc, 0, s.end.Load(), true)
+	c.walk = segfile.NewWalker(h, c.log.inc, 0, s.end.Load(), true)
 	return nil
 }
 
@@ -177,15 +186,15 @@ func (c *Compaction) open() error {
 func (c *Compaction) close() error {
 	s := &c.old[c.at]
 	if c.next != s.NextOffset || c.digest != s.DigestAfter || c.lsn > s.LastLSN {
-		return c.explain(s.Size, fmt.Errorf("%w: ends at chunk %d, offset %d, digest %s", chunk.ErrMalformed, c.lsn, c.next, c.digest))
+		return c.diagnose(s.Size, fmt.Errorf("%w: ends at chunk %d, offset %d, digest %s", chunk.ErrMalformed, c.lsn, c.next, c.digest))
 	}
 	c.lsn = s.LastLSN
-	c.leave()
+	c.releaseSource()
 	c.at++
 	return nil
 }
 
-func (c *Compaction) leave() {
+func (c *Compaction) releaseSource() {
 	if c.source != nil {
 		c.log.store.handles.release(c.source)
 		c.source, c.walk = nil, nil
@@ -212,79 +221,84 @@ func (c *Compaction) take(h *chunk.Header, head, data []byte) error {
 	return c.keepStripped(h, head, data)
 }
 
-// explain turns a failure to read a source into what it means: the source is not
+// diagnose turns a failure to read a source into what it means: the source is not
 // the log's any more, or it is damaged, which is noted on it.
-func (c *Compaction) explain(at int64, err error) error {
+func (c *Compaction) diagnose(at int64, err error) error {
 	s := c.sources[c.at]
 	if s.gone.Load() {
 		return fmt.Errorf("%w: %w", ErrStale, err)
 	}
-	if !isBadChunk(err) {
+	if !segfile.IsBadChunk(err) {
 		return err // a disk that refuses to read may do so later
 	}
 	sum := &c.old[c.at]
 	d := &DamageError{File: s.path(), Position: at, Segment: s.name, First: max(sum.FirstLSN, c.lsn+1), Last: sum.LastLSN, Offset: max(sum.BaseOffset, c.next), Next: sum.NextOffset, Cause: err}
-	s.note(&s.damage, d)
+	s.reportDamage(&s.damage, d)
 	return d
 }
 
 // Abandon drops the work and its file. The log is as if it had never begun. It
 // may be called after any error, and does nothing after Install.
 func (c *Compaction) Abandon() {
-	c.leave()
+	c.releaseSource()
 	c.at = len(c.sources)
 	c.abandon()
 }
 
-// Install makes a finished piece of compaction part of the log: one record, then
-// readers go on in the new file, then the old ones go. Mutator.
+// Install puts the finished file in the place of its sources. Mutator.
 //
-// Errors: ErrStale, then the work was for nothing; what the disk says. The new
-// file is removed unless a record may name it.
-func (l *Log) Install(c *Compaction) error {
-	if err := l.install(&c.rewriting); err != nil {
+// Errors: ErrStale, I/O errors. The new file is then removed, unless a record may name it.
+func (c *Compaction) Install() error {
+	if err := c.install(); err != nil {
 		return err
 	}
-	l.compacted(c)
+	c.log.mu.Lock()
+	defer c.log.mu.Unlock()
+	stats := &c.log.Compaction.stats
+	if c.Kind == plan.CompactMerge {
+		stats.Merges++
+	} else {
+		stats.Drops++
+	}
+	stats.BytesDropped += c.DroppedBytes
+	stats.BytesRewritten += c.out.Size
 	return nil
 }
 
-// compacted counts a piece of compaction.
-func (l *Log) compacted(c *Compaction) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if c.Kind == plan.CompactMerge {
-		l.compaction.Merges++
-	} else {
-		l.compaction.Drops++
+// trackingAppended has the log looked at again once compaction, which found nothing worth
+// it, must take tracking after all.
+func (p *CompactionPlanner) trackingAppended(h *chunk.Header, sequences int64) {
+	if p.spare <= 0 {
+		return
 	}
-	l.compaction.BytesDropped += c.DroppedBytes
-	l.compaction.BytesRewritten += c.out.Size
+	if p.spare -= h.TrackingBytes() - sequences; p.spare <= 0 {
+		p.log.store.candidates.add(candidate{log: p.log})
+	}
 }
 
 // failed counts a piece of compaction that came to nothing.
-func (l *Log) failed(err error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.compaction.Failures++
-	l.compaction.LastError = err
+func (p *CompactionPlanner) failed(err error) {
+	p.log.mu.Lock()
+	defer p.log.mu.Unlock()
+	p.stats.Failures++
+	p.stats.LastError = err
 }
 
-// Compaction tells what compaction has done since the log was opened, and what
+// Stats tells what compaction has done since the log was opened, and what
 // it could do now.
-func (l *Log) Compaction() CompactionStats { return l.compactionOf(l.Segments()) }
+func (p *CompactionPlanner) Stats() CompactionStats { return p.statsOf(p.log.Segments()) }
 
-func (l *Log) compactionOf(infos []SegmentInfo) CompactionStats {
-	droppable := plan.Droppable(l.droppableInput(infos))
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	st := l.compaction
+func (p *CompactionPlanner) statsOf(infos []SegmentInfo) CompactionStats {
+	droppable := plan.Droppable(p.droppableInput(infos))
+	p.log.mu.Lock()
+	defer p.log.mu.Unlock()
+	st := p.stats
 	st.BytesDroppable = droppable
 	return st
 }
 
-func (l *Log) droppableInput(infos []SegmentInfo) *plan.CompactInput {
-	in := &plan.CompactInput{Commit: l.Commit(), Durable: l.Durable().LSN}
+func (p *CompactionPlanner) droppableInput(infos []SegmentInfo) *plan.CompactInput {
+	in := &plan.CompactInput{Commit: p.log.Commit(), Durable: p.log.Durable().LSN}
 	for i := range infos {
 		in.Segments = append(in.Segments, infos[i].Summary)
 		in.Unreadable = append(in.Unreadable, infos[i].Damage != nil)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/tracking"
 )
@@ -81,14 +82,14 @@ func (w *compactWalk) judgeFiles(l *Log, mem *vfs.Mem) error {
 	}
 	var want, found []string
 	for _, s := range l.Segments() {
-		want = append(want, segmentFile(s.Name()))
+		want = append(want, segfile.SegmentFile(s.Name()))
 	}
 	entries, err := mem.List(l.dir)
 	if err != nil {
 		return err
 	}
 	for _, e := range entries {
-		if _, suffix, ours := parseFile(e.Name); ours && suffix == segmentSuffix {
+		if _, suffix, ours := segfile.ParseFile(e.Name); ours && suffix == segfile.SegmentSuffix {
 			found = append(found, e.Name)
 		}
 	}
@@ -147,7 +148,7 @@ func TestCrash_compaction(t *testing.T) {
 	w.syncAll()
 	drops, merges := 0, 0
 	for step := 0; ; step++ {
-		job, _ := w.log.Compact()
+		job, _ := w.log.Compaction.Plan()
 		if job == nil {
 			break
 		}
@@ -157,7 +158,7 @@ func TestCrash_compaction(t *testing.T) {
 		}
 		w.finish(job)
 		w.foreseeLayout(job)
-		w.must(w.log.Install(job))
+		w.must(job.Install())
 		w.laidOut()
 		if job.From+1 == job.To {
 			drops++
@@ -176,7 +177,7 @@ func TestCrash_compaction(t *testing.T) {
 	for i := range after {
 		w.layouts = append(w.layouts, after[i:])
 	}
-	w.must(w.log.SetLogStart(w.log.Segments()[len(w.log.Segments())-2].FirstLSN))
+	w.must(w.log.Retention.SetLogStart(w.log.Segments()[len(w.log.Segments())-2].FirstLSN))
 	w.start = w.log.LogStart().LSN
 	w.publish(1)
 	w.syncAll()
@@ -214,7 +215,7 @@ func TestCrash_compactionAndLostManifest(t *testing.T) {
 		t.Errorf("only %d states were looked at", len(states))
 	}
 	for i, after := range states {
-		must(t, after.Remove(k.log.file(manifestName)))
+		must(t, after.Remove(k.log.file(segfile.ManifestName)))
 		f := &fixture{t: t, fs: after, dir: k.dir, config: k.config, wrote: k.wrote}
 		f.openInline()
 		f.openLog()

@@ -11,6 +11,8 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/tracking"
 )
@@ -27,11 +29,11 @@ func TestCompact_waitsForTheCommit(t *testing.T) {
 	k.roll(true)
 	head := k.log.Tail().LSN
 	k.deltas(1)
-	if job, until := k.log.Compact(); job != nil || until != head {
+	if job, until := k.log.Compaction.Plan(); job != nil || until != head {
 		t.Fatalf("above the commit: %v, until %d, want %d", job, until, head)
 	}
 	k.log.commit.Store(uint64(head)) // committed by others, and not durable here
-	if job, until := k.log.Compact(); job != nil || until != head {
+	if job, until := k.log.Compaction.Plan(); job != nil || until != head {
 		t.Fatalf("above the durable tail: %v, until %d, want %d", job, until, head)
 	}
 	k.log.commit.Store(uint64(commit))
@@ -46,7 +48,7 @@ func TestCompact_notWithUnknownTracking(t *testing.T) {
 	k := newTracker(t)
 	k.mixed()
 	k.log.tracking = tracking.New(tracking.Caps{}, k.log.Tail().LSN+1)
-	if job, _ := k.log.Compact(); job != nil {
+	if job, _ := k.log.Compaction.Plan(); job != nil {
 		t.Errorf("planned %+v", job.Compaction)
 	}
 }
@@ -62,7 +64,7 @@ func TestCompact_gapProvesTheCommit(t *testing.T) {
 		dropped = max(dropped, s.DroppedLSN)
 	}
 	must(t, k.store.Close())
-	must(t, k.fs.(*vfs.Mem).Edit("data/journal/"+journalName, func([]byte) []byte { return nil }))
+	must(t, k.fs.(*vfs.Mem).Edit("data/journal/"+segfile.JournalName, func([]byte) []byte { return nil }))
 	k.open()
 	k.openLog()
 	if got := k.log.Commit(); got < dropped || dropped == 0 {
@@ -117,7 +119,7 @@ func TestCompact_thenRetention(t *testing.T) {
 		k.mixed()
 		k.compactAll()
 		for _, f := range []*tracker{plain, k} {
-			_, err := f.log.Retention(Policy{BytesMax: most}, f.now)
+			_, err := f.log.Retention.Apply(plan.Policy{BytesMax: most}, f.now)
 			must(t, err)
 		}
 		want := plain.portrait()
@@ -142,7 +144,7 @@ func TestCompact_survivesLostManifest(t *testing.T) {
 	}
 	want := names()
 	must(t, k.store.Close())
-	must(t, k.fs.Remove(k.log.file(manifestName)))
+	must(t, k.fs.Remove(k.log.file(segfile.ManifestName)))
 	k.open()
 	k.openLog()
 	if !k.found.ManifestRebuilt || !slices.Equal(names(), want) {
@@ -156,11 +158,11 @@ func TestCompact_damagedSource(t *testing.T) {
 	k := newTracker(t)
 	k.mixed()
 	infos := k.log.Segments()
-	bad := segmentFile(infos[1].Name())
+	bad := segfile.SegmentFile(infos[1].Name())
 	k.edit(bad, func(b []byte) []byte { b[infos[1].Size/2] ^= 4; return b })
 	var failures []error
 	for {
-		job, _ := k.log.Compact()
+		job, _ := k.log.Compaction.Plan()
 		if job == nil {
 			break
 		}
@@ -174,7 +176,7 @@ func TestCompact_damagedSource(t *testing.T) {
 			job.Abandon()
 			continue
 		}
-		must(t, k.log.Install(job))
+		must(t, job.Install())
 	}
 	var d *DamageError
 	if len(failures) != 1 || !errors.As(failures[0], &d) || d.Segment != infos[1].Name() || d.Position == 0 {
@@ -206,11 +208,11 @@ func TestCompact_failingDisk(t *testing.T) {
 			faulty := k.faulty()
 			k.log.SetCommit(k.log.Tail().LSN)
 			before.Tracking = trackingBytes(t, k.log.Tracking())
-			job, _ := k.log.Compact()
+			job, _ := k.log.Compaction.Plan()
 			for job.KeptBytes == 0 { // of which nothing would be read
 				k.finish(job)
-				k.must(k.log.Install(job))
-				job, _ = k.log.Compact()
+				k.must(job.Install())
+				job, _ = k.log.Compaction.Plan()
 			}
 			rule := faulty.Add(vfs.Rule{Ops: ops, After: after, Times: 1, Fault: vfs.Fault{Err: syscall.EIO}})
 			var done bool
@@ -219,7 +221,7 @@ func TestCompact_failingDisk(t *testing.T) {
 				_, done, err = job.Step(1 << 20)
 			}
 			if err == nil {
-				err = k.log.Install(job)
+				err = job.Install()
 			} else {
 				job.Abandon()
 			}
@@ -267,7 +269,7 @@ func TestCompact_headroom(t *testing.T) {
 	}
 	k.fs.(*vfs.Mem).Limit(used + infos[0].UserBytes)
 	if n := k.compactAll(); n != 1 || k.log.Segments()[1].Generation != 1 {
-		t.Errorf("%d pieces of work without room: %+v", n, k.log.Compaction())
+		t.Errorf("%d pieces of work without room: %+v", n, k.log.Compaction.Stats())
 	}
 	k.fs.(*vfs.Mem).Limit(0)
 	if n := k.compactAll(); n != 1 || k.log.Segments()[0].Generation != 1 {
@@ -283,7 +285,7 @@ func TestCompact_overtaken(t *testing.T) {
 		want error
 	}{
 		{"by retention", func(k *tracker) {
-			_, err := k.log.Retention(Policy{BytesMax: 1}, k.now)
+			_, err := k.log.Retention.Apply(plan.Policy{BytesMax: 1}, k.now)
 			k.must(err)
 		}, ErrStale},
 		{"by a cut", func(k *tracker) {
@@ -297,10 +299,10 @@ func TestCompact_overtaken(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			k := newTracker(t)
 			k.mixed()
-			job, _ := k.log.Compact()
+			job, _ := k.log.Compaction.Plan()
 			k.finish(job)
 			c.by(k)
-			if err := k.log.Install(job); !errors.Is(err, c.want) {
+			if err := job.Install(); !errors.Is(err, c.want) {
 				t.Fatalf("installed: %v, want %v", err, c.want)
 			}
 			if exists, _ := vfs.Exists(k.fs, job.path()); exists {
@@ -344,12 +346,12 @@ func TestCompact_readFileStays(t *testing.T) {
 	want := make([]byte, length)
 	_, err = file.ReadAt(want, position)
 	must(t, err)
-	old := k.log.file(segmentFile(k.log.Segments()[0].Name()))
+	old := k.log.file(segfile.SegmentFile(k.log.Segments()[0].Name()))
 	if k.compactAll() == 0 {
 		t.Fatal("nothing was compacted")
 	}
-	if exists, _ := vfs.Exists(k.fs, old); !exists || k.log.Compaction().BytesPinned == 0 {
-		t.Errorf("the file that is read: there %v, pinned %d bytes", exists, k.log.Compaction().BytesPinned)
+	if exists, _ := vfs.Exists(k.fs, old); !exists || k.log.Compaction.Stats().BytesPinned == 0 {
+		t.Errorf("the file that is read: there %v, pinned %d bytes", exists, k.log.Compaction.Stats().BytesPinned)
 	}
 	got := make([]byte, length)
 	if _, err = file.ReadAt(got, position); err != nil || !bytes.Equal(got, want) {
@@ -357,8 +359,8 @@ func TestCompact_readFileStays(t *testing.T) {
 	}
 	v.Release()
 	k.compactAll()
-	if exists, _ := vfs.Exists(k.fs, old); exists || k.log.Compaction().BytesPinned != 0 {
-		t.Errorf("after the last reader: there %v, pinned %d bytes", exists, k.log.Compaction().BytesPinned)
+	if exists, _ := vfs.Exists(k.fs, old); exists || k.log.Compaction.Stats().BytesPinned != 0 {
+		t.Errorf("after the last reader: there %v, pinned %d bytes", exists, k.log.Compaction.Stats().BytesPinned)
 	}
 	if again := k.content(Spec{Kind: First}); !slices.Equal(again, content) {
 		t.Errorf("content %v, was %v", ends(again), ends(content))

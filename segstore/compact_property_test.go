@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/plan"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/tracking"
 )
@@ -18,14 +19,14 @@ type twins struct {
 	random         *rand.Rand
 	tracked, plain *tracker
 	compactor      *Compactor
-	policy         Policy
+	policy         plan.Policy
 	stored         map[string]chunk.Offset // the last store of each reference
-	rolls          map[RollKind]int
+	rolls          map[plan.RollKind]int
 	pieces         uint64
 }
 
 func newTwins(t *testing.T, seed uint64) *twins {
-	w := &twins{t: t, random: rand.New(rand.NewPCG(seed, 9)), stored: map[string]chunk.Offset{}, rolls: map[RollKind]int{}}
+	w := &twins{t: t, random: rand.New(rand.NewPCG(seed, 9)), stored: map[string]chunk.Offset{}, rolls: map[plan.RollKind]int{}}
 	config := Config{
 		SegmentBytes: SegmentBytesMin, ControlBytes: 1 << (8 + w.random.IntN(4)), CheckpointBytes: 1 << 14,
 	}
@@ -33,7 +34,7 @@ func newTwins(t *testing.T, seed uint64) *twins {
 		config.MaxAge = 100 * time.Second
 	}
 	limits := []int64{0, 1000, SegmentBytesMin, 3 * SegmentBytesMin, 7 * SegmentBytesMin}
-	w.policy = Policy{BytesMax: limits[w.random.IntN(len(limits))], AgeMax: config.MaxAge.Milliseconds()}
+	w.policy = plan.Policy{BytesMax: limits[w.random.IntN(len(limits))], AgeMax: config.MaxAge.Milliseconds()}
 	for _, k := range []**tracker{&w.tracked, &w.plain} {
 		f := newFixture(t, vfs.NewMem(), "data")
 		f.config = config
@@ -52,9 +53,9 @@ func (w *twins) tick(ms int) {
 }
 
 // rolled rolls a log if it should, as its leader does before an append.
-func (w *twins) rolled(k *tracker, next Appending) {
+func (w *twins) rolled(k *tracker, next plan.Appending) {
 	kind := k.log.ShouldRoll(timeOf(k.now), next, 0)
-	if kind == RollNone {
+	if kind == plan.RollNone {
 		return
 	}
 	now := k.now
@@ -99,7 +100,7 @@ func (w *twins) updates() []tracking.Update {
 func (w *twins) publish() {
 	records, size := 1+w.random.IntN(3), w.random.IntN(8000)
 	for _, k := range []*tracker{w.tracked, w.plain} {
-		w.rolled(k, AppendingUser)
+		w.rolled(k, plan.AppendingUser)
 		var riding []tracking.Update
 		if k == w.tracked && w.random.IntN(2) == 0 {
 			riding = w.updates()
@@ -117,7 +118,7 @@ func (w *twins) step() {
 	case n < 6:
 		w.publish()
 	case n < 14:
-		w.rolled(w.tracked, AppendingDelta)
+		w.rolled(w.tracked, plan.AppendingDelta)
 		now := w.tracked.now
 		w.tracked.now -= 10
 		w.tracked.append(w.tracked.control(chunk.Delta, 0, tracking.EncodeDelta(nil, w.updates())))
@@ -141,13 +142,13 @@ func (w *twins) step() {
 		w.tracked.sync()
 		w.plain.sync()
 		for _, k := range []*tracker{w.tracked, w.plain} {
-			w.rolled(k, AppendingNothing)
+			w.rolled(k, plan.AppendingNothing)
 			k.sync()
-			_, err := k.log.Retention(w.policy, k.now)
+			_, err := k.log.Retention.Apply(w.policy, k.now)
 			must(w.t, err)
 		}
 	default:
-		st := w.tracked.log.Compaction()
+		st := w.tracked.log.Compaction.Stats()
 		w.pieces += st.Drops + st.Merges
 		w.tracked.restart()
 		w.plain.restart()
@@ -206,7 +207,7 @@ func (f *fixture) refold() *tracking.State {
 // tracking, the fold is the state after every step, manifests are what a fresh
 // scan finds, and compaction changes no digest (I17 to I21, I24).
 func TestCompact_anyInput(t *testing.T) {
-	rolls := map[RollKind]int{}
+	rolls := map[plan.RollKind]int{}
 	var pieces uint64
 	for seed := range uint64(25) {
 		w := newTwins(t, seed)
@@ -225,13 +226,13 @@ func TestCompact_anyInput(t *testing.T) {
 		for kind, n := range w.rolls {
 			rolls[kind] += n
 		}
-		st := w.tracked.log.Compaction()
+		st := w.tracked.log.Compaction.Stats()
 		pieces += w.pieces + st.Drops + st.Merges
 		must(t, w.tracked.store.Close())
 		must(t, w.plain.store.Close())
 	}
 	t.Logf("rolls %v, %d pieces of compaction", rolls, pieces)
-	if rolls[RollSize] < 50 || rolls[RollControl] < 150 || rolls[RollAge] < 20 || pieces < 80 {
+	if rolls[plan.RollSize] < 50 || rolls[plan.RollControl] < 150 || rolls[plan.RollAge] < 20 || pieces < 80 {
 		t.Errorf("too little happened: rolls %v, %d pieces of compaction", rolls, pieces)
 	}
 }

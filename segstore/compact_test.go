@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -74,12 +75,12 @@ func (k *tracker) mixed() {
 func (f *fixture) compactAll() (pieces int) {
 	f.t.Helper()
 	for {
-		job, _ := f.log.Compact()
+		job, _ := f.log.Compaction.Plan()
 		if job == nil {
 			return pieces
 		}
 		f.finish(job)
-		f.must(f.log.Install(job))
+		f.must(job.Install())
 		pieces++
 	}
 }
@@ -166,7 +167,7 @@ func (f *fixture) rescan() {
 // comes from the old one: bounds, lines, and what was dropped.
 func (f *fixture) scanSegment(s *manifest.Summary) manifest.Summary {
 	f.t.Helper()
-	file, err := f.fs.OpenFile(f.log.file(segmentFile(s.Name())), 0, 0)
+	file, err := f.fs.OpenFile(f.log.file(segfile.SegmentFile(s.Name())), 0, 0)
 	f.must(err)
 	defer func() { f.must(file.Close()) }()
 	got := manifest.Summary{
@@ -174,9 +175,9 @@ func (f *fixture) scanSegment(s *manifest.Summary) manifest.Summary {
 		FirstEpoch: s.FirstEpoch, BaseOffset: s.BaseOffset, NextOffset: s.BaseOffset,
 		DigestBefore: s.DigestBefore, DigestAfter: s.DigestBefore,
 	}
-	w := newWalker(file, testIncarnation, 0, s.Size, true)
-	for w.position < s.Size {
-		h, head, _, _, err := w.next()
+	w := segfile.NewWalker(file, testIncarnation, 0, s.Size, true)
+	for w.Position < s.Size {
+		h, head, _, _, err := w.Next()
 		f.must(err)
 		got.Add(&h, h.Epoch)
 		got.AddSequences(&h, tracking.SequenceBytes(&h, h.TrailerOf(head)))
@@ -193,7 +194,7 @@ func TestCompact_dropsTrackingAndNothingElse(t *testing.T) {
 	k.mixed()
 	before := k.portrait()
 	tracked := k.log.Stats().TrackingBytes
-	if got := k.log.Compaction().BytesDroppable; got < tracked/2 || got > tracked+1000 {
+	if got := k.log.Compaction.Stats().BytesDroppable; got < tracked/2 || got > tracked+1000 {
 		t.Errorf("%d bytes could be dropped, of %d of tracking", got, tracked)
 	}
 	droppable := k.droppable()
@@ -212,13 +213,13 @@ func TestCompact_dropsTrackingAndNothingElse(t *testing.T) {
 			t.Errorf("segment %s has lost chunk %d, says %d", s.Name(), droppable[i-1], s.DroppedLSN)
 		}
 	}
-	if spare := infos[len(infos)-2]; spare.Generation != 0 || spare.SnapshotLast.LSN == 0 {
+	if spare := infos[len(infos)-2]; spare.Generation != 0 || spare.Snapshot.Last.LSN == 0 {
 		t.Errorf("the spare was touched: %+v", spare.Summary)
 	}
-	if got := k.log.Compaction().BytesDroppable; got != 0 {
+	if got := k.log.Compaction.Stats().BytesDroppable; got != 0 {
 		t.Errorf("%d bytes could still be dropped", got)
 	}
-	st := k.log.Compaction()
+	st := k.log.Compaction.Stats()
 	if st.BytesDropped < tracked/2 || st.Drops == 0 || st.Failures != 0 || st.BytesPinned != 0 {
 		t.Errorf("compacted %+v", st)
 	}
@@ -260,14 +261,14 @@ func TestCompact_leavesNoFile(t *testing.T) {
 	k.compactAll()
 	var named []string
 	for _, s := range k.log.Segments() {
-		named = append(named, segmentFile(s.Name()))
+		named = append(named, segfile.SegmentFile(s.Name()))
 	}
 	var found []string
 	for _, name := range k.files() {
-		if strings.HasSuffix(name, segmentSuffix) {
+		if strings.HasSuffix(name, segfile.SegmentSuffix) {
 			found = append(found, name)
 		}
-		if base, ok := strings.CutSuffix(name, indexSuffix); ok && !slices.Contains(named, base+segmentSuffix) {
+		if base, ok := strings.CutSuffix(name, segfile.IndexSuffix); ok && !slices.Contains(named, base+segfile.SegmentSuffix) {
 			t.Errorf("index %s is of no segment", name)
 		}
 	}
@@ -295,7 +296,7 @@ func TestCompact_footersAlone(t *testing.T) {
 	if len(infos) > 6 {
 		t.Errorf("%d segments are left", len(infos))
 	}
-	if st := k.log.Compaction(); st.Merges == 0 {
+	if st := k.log.Compaction.Stats(); st.Merges == 0 {
 		t.Errorf("nothing was merged: %+v", st)
 	}
 	empty := 0
@@ -369,7 +370,7 @@ func TestCompact_placesAreFound(t *testing.T) {
 	k.uncached()
 	look()
 	for _, name := range k.files() { // indexes are caches
-		if strings.HasSuffix(name, indexSuffix) {
+		if strings.HasSuffix(name, segfile.IndexSuffix) {
 			must(t, k.fs.Remove(k.log.file(name)))
 		}
 	}

@@ -159,7 +159,7 @@ func (c *Compactor) Run(ctx context.Context) {
 // Step does what is due and the rate allows, and returns when to call it again
 // unless a log seals a segment before. One goroutine at a time calls it.
 func (c *Compactor) Step(now time.Time) time.Duration {
-	c.earn(now)
+	c.refill(now)
 	for {
 		job, asked := c.state(now)
 		switch {
@@ -199,7 +199,7 @@ func (c *Compactor) Stop() {
 	}
 }
 
-func (c *Compactor) earn(now time.Time) {
+func (c *Compactor) refill(now time.Time) {
 	if c.last.IsZero() {
 		c.tokens = c.rate / compactBurst
 	} else if d := now.Sub(c.last); d > 0 {
@@ -259,11 +259,11 @@ func (c *Compactor) end() {
 
 // plan looks for work in a log's turn.
 func (c *Compactor) plan(l *Log) {
-	job, until := l.Compact()
+	job, until := l.Compaction.Plan()
 	switch {
 	case job != nil:
 		c.set(job)
-	case len(l.removals) > 0:
+	case len(l.Retention.removals) > 0:
 		c.later(l, compactRetry)
 	case until != 0:
 		c.store.candidates.add(candidate{log: l, until: until})
@@ -287,21 +287,21 @@ func (c *Compactor) later(l *Log, wait time.Duration) {
 // installed when it is done.
 func (c *Compactor) work(job *Compaction) {
 	if job.Log().closed() {
-		c.give(job, ErrClosed)
+		c.jobFailed(job, ErrClosed)
 		return
 	}
 	read, done, err := job.Step(c.tokens)
 	c.tokens -= read
 	switch {
 	case err != nil:
-		c.give(job, err)
+		c.jobFailed(job, err)
 	case done:
 		l := job.Log()
 		c.ask(l, func() {
 			c.set(nil)
-			err := l.Install(job)
+			err := job.Install()
 			if err != nil && !errors.Is(err, ErrStale) {
-				l.failed(err)
+				l.Compaction.failed(err)
 				c.later(l, compactRetryFailed)
 				return
 			}
@@ -317,8 +317,8 @@ func (c *Compactor) work(job *Compaction) {
 	}
 }
 
-// give ends a piece of work that has failed.
-func (c *Compactor) give(job *Compaction, err error) {
+// jobFailed ends a piece of work that has failed.
+func (c *Compactor) jobFailed(job *Compaction, err error) {
 	job.Abandon()
 	c.set(nil)
 	l := job.Log()
@@ -330,7 +330,7 @@ func (c *Compactor) give(job *Compaction, err error) {
 		wait = compactRetry // the next plan will differ
 	}
 	if !errors.Is(err, ErrStale) {
-		l.failed(err)
+		l.Compaction.failed(err)
 	}
 	c.later(l, wait)
 }

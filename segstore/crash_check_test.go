@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/tracking"
@@ -63,7 +64,7 @@ func (w *world) check() (*outcome, error) {
 func (w *world) checkClean() error {
 	r := &w.found
 	lost := w.store.Journal().Lost()
-	if w.log.Err() != nil || len(r.Damage) > 0 || r.Aside != segstore.NotAside || lost != nil {
+	if w.log.Err() != nil || len(r.Damage) > 0 || r.Aside != journal.NotAside || lost != nil {
 		return fmt.Errorf("I25: a crash is called damage: %v, journal %v, aside %s, found %+v", w.log.Err(), lost, r.Aside, *r)
 	}
 	if len(r.Quarantined)+len(r.Ignored) > 0 || r.ManifestRebuilt {
@@ -181,7 +182,7 @@ func (w *world) checkJournal(out *outcome) error {
 	case s.Commit > s.Mark:
 		return fmt.Errorf("B5: commit %d above the mark %d", s.Commit, s.Mark)
 	}
-	if other, ok := w.store.Journal().State(otherIncarnation); !ok || other.Promise != otherPromise || other.Aside != segstore.NotAside {
+	if other, ok := w.store.Journal().State(otherIncarnation); !ok || other.Promise != otherPromise || other.Aside != journal.NotAside {
 		return fmt.Errorf("A2: another stream's record is %+v, %v", other, ok)
 	}
 	return nil

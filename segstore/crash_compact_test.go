@@ -138,7 +138,7 @@ func (w *world) beginCompaction() (bool, error) {
 	if w.job != nil {
 		return false, nil
 	}
-	job, _ := w.log.Compact()
+	job, _ := w.log.Compaction.Plan()
 	if job == nil {
 		return false, nil
 	}
@@ -166,7 +166,7 @@ func (w *world) install() (bool, error) {
 	}
 	job := w.job
 	w.job = nil
-	err := w.log.Install(job)
+	err := job.Install()
 	switch {
 	case errors.Is(err, segstore.ErrStale):
 		w.ghost.compacted(false)

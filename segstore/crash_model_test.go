@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"fmt"
 
-	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/tracking"
 )
@@ -182,7 +182,7 @@ type outcome struct {
 	next       chunk.Offset
 	digest     chunk.Digest
 	commit     chunk.LSN
-	journal    segstore.StreamState
+	journal    journal.StreamState
 	tracking   string
 	chunks     string // digest of the bytes of all chunks
 	histories  int    // which one came back

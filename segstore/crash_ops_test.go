@@ -46,7 +46,7 @@ var ops = []op{
 	{'c', "commit what is durable, and save it", func(w *world) (bool, error) {
 		idle := w.log.Commit() == w.log.Durable().LSN
 		w.commit()
-		return !idle, w.saveProgress()
+		return !idle, w.SaveProgress()
 	}},
 	{'r', "roll, a new unit", func(w *world) (bool, error) { return true, w.append(w.snapshot(true, 0)...) }},
 	{'v', "roll within the unit", func(w *world) (bool, error) { return true, w.append(w.snapshot(false, 0)...) }},
@@ -110,7 +110,7 @@ var rareOps = []op{
 		tail := w.ghost.now().tail().LSN
 		w.ghost.commitMax = max(w.ghost.commitMax, tail)
 		w.log.SetCommit(tail)
-		return w.log.Durable().LSN < tail, w.saveProgress()
+		return w.log.Durable().LSN < tail, w.SaveProgress()
 	}},
 	{'Z', "die behind the rename of a MANIFEST, and start", func(w *world) (bool, error) { return true, w.dieAtRename() }},
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -120,7 +121,7 @@ func (g *ghost) rotBefore(state *vfs.Mem, seed uint64) (flipped bool, err error)
 	if hit < w.log.LogStart().LSN {
 		return false, nil // a file that was given up
 	}
-	if w.log.Tail().LSN < hit && hit <= proof && (w.log.Err() == nil || w.found.Aside != segstore.AsideDamaged || w.found.Mark < proof) {
+	if w.log.Tail().LSN < hit && hit <= proof && (w.log.Err() == nil || w.found.Aside != journal.AsideDamaged || w.found.Mark < proof) {
 		return false, fmt.Errorf("I25: chunk %d of %s was rotten and is called torn, but %d is known durable: %+v", hit, file, proof, w.found)
 	}
 	met, err := w.readRotten(&outcome{tail: g.now().tail(), start: w.log.LogStart()}, hit)
@@ -177,10 +178,10 @@ func (w *world) checkAside(out *outcome) error {
 	whole := w.ghost.histories[out.histories]
 	w.epoch = out.tail.Epoch + 1
 	for range 2 {
-		if w.found.Aside != segstore.AsideDamaged || w.found.Mark != out.tail.LSN {
+		if w.found.Aside != journal.AsideDamaged || w.found.Mark != out.tail.LSN {
 			return fmt.Errorf("I27: aside %s, mark %d, want that of chunk %d", w.found.Aside, w.found.Mark, out.tail.LSN)
 		}
-		if s, _ := w.store.Journal().State(crashIncarnation); s.Aside != segstore.AsideDamaged {
+		if s, _ := w.store.Journal().State(crashIncarnation); s.Aside != journal.AsideDamaged {
 			return fmt.Errorf("I27: the journal says %s", s.Aside)
 		}
 		if d := w.log.Durable(); d.LSN > out.tail.LSN || d != w.log.Tail() {

@@ -8,7 +8,9 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -66,7 +68,7 @@ func (f *fixture) openInline() {
 // note takes the log's present state into the possible ones.
 func (w *crashWalk) note() {
 	b, _ := w.log.tracking.AppendCheckpoint(nil)
-	w.histories = append(w.histories, history{w.log.tail, w.log.next, w.log.digest, string(b)})
+	w.histories = append(w.histories, history{w.log.tail, w.log.next, w.log.writer.digest, string(b)})
 }
 
 // cut truncates the log. Once it has returned, nothing above n may come back.
@@ -164,10 +166,10 @@ func (w *crashWalk) recovered(mem *vfs.Mem) (h history, err error) {
 		return h, err
 	}
 	b, _ := l.tracking.AppendCheckpoint(nil)
-	h = history{l.tail, l.next, l.digest, string(b)}
+	h = history{l.tail, l.next, l.writer.digest, string(b)}
 	state, _ := store.Journal().State(testIncarnation)
 	switch {
-	case l.Err() != nil || len(found.Damage) > 0 || found.Aside != NotAside:
+	case l.Err() != nil || len(found.Damage) > 0 || found.Aside != journal.NotAside:
 		return h, fmt.Errorf("found %+v, %w", found, errors.Join(l.Err(), found.errors()))
 	case l.tail.LSN < w.durable:
 		return h, fmt.Errorf("tail %s, chunk %d was durable", l.tail, w.durable)
@@ -185,7 +187,7 @@ func (w *crashWalk) recovered(mem *vfs.Mem) (h history, err error) {
 			return h, fmt.Errorf("segment %d: %w", i, err)
 		}
 	}
-	if quarantined, err := mem.List("data/" + quarantineDir); err != nil || len(quarantined) > 0 {
+	if quarantined, err := mem.List("data/" + segfile.QuarantineDir); err != nil || len(quarantined) > 0 {
 		return h, fmt.Errorf("quarantined %v: %w", quarantined, err)
 	}
 	if err := readAll(l); err != nil {
@@ -257,7 +259,7 @@ func TestCrash_everyOperation(t *testing.T) {
 	w.syncAll()
 
 	// Retention.
-	w.must(w.log.SetLogStart(w.log.Segments()[1].FirstLSN))
+	w.must(w.log.Retention.SetLogStart(w.log.Segments()[1].FirstLSN))
 	w.start = w.log.LogStart().LSN
 
 	// A cut inside of the active segment, one back into a sealed one.
@@ -266,7 +268,7 @@ func TestCrash_everyOperation(t *testing.T) {
 	w.chunk(w.control(chunk.Delta, chunk.FlagEpochStart, nil))
 	publish(3)
 	w.must(w.log.syncNow())
-	w.must(awaited(w.log.saveProgress)) // so that no later sync of the file is needed
+	w.must(awaited(w.log.SaveProgress)) // so that no later sync of the file is needed
 	w.cut(committed + 1)
 	w.epoch = 3
 	w.chunk(w.control(chunk.Delta, chunk.FlagEpochStart, nil))
@@ -285,13 +287,12 @@ func TestCrash_everyOperation(t *testing.T) {
 	w.openLog()
 	publish(1)
 	w.must(w.log.records.rewrite(w.log.state.Records()))
-	w.store.journal.mu.Lock()
-	w.must(w.store.journal.rewrite())
-	w.store.journal.mu.Unlock()
+	w.must(w.store.journal.Close())
+	w.must(w.store.openJournal()) // rewrites the file
 	w.syncAll()
 	w.rollTo(true)
 	w.syncAll()
-	if _, err := w.log.Retention(plan.Policy{BytesMax: 1}, w.now); err != nil {
+	if _, err := w.log.Retention.Apply(plan.Policy{BytesMax: 1}, w.now); err != nil {
 		t.Fatal(err)
 	}
 	w.start = w.log.LogStart().LSN

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/tracking"
 )
@@ -29,7 +30,7 @@ const (
 var crashConfig = segstore.Config{CheckpointBytes: 1024}
 
 // streamPath is where the log's files lie.
-var streamPath = path.Join(crashDir, "streams", segstore.Hash(crashStream)+"-"+crashIncarnation.String())
+var streamPath = path.Join(crashDir, "streams", segfile.Hash(crashStream)+"-"+crashIncarnation.String())
 
 // errDead is what a killed process gets from the disk: nothing.
 var errDead = errors.New("process is dead")
@@ -347,8 +348,8 @@ func (w *world) syncInFlight() {
 	w.log.Sync(func(durable chunk.Tail, err error) { w.reported(durable) })
 }
 
-// saveProgress has mark and commit written, and notes that they were.
-func (w *world) saveProgress() error {
+// SaveProgress has mark and commit written, and notes that they were.
+func (w *world) SaveProgress() error {
 	mark, commit := w.log.Durable().LSN, w.log.Commit()
 	err := wait(w.log.SaveProgress)
 	if err == nil {
@@ -409,7 +410,7 @@ func (w *world) setStart() (bool, error) {
 		to := infos[i].FirstLSN
 		was := w.ghost.startMax
 		w.ghost.startMax = max(was, to)
-		err := w.log.SetLogStart(to)
+		err := w.log.Retention.SetLogStart(to)
 		if errors.Is(err, segstore.ErrNoSnapshot) {
 			w.ghost.startMax = was
 			continue

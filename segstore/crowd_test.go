@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -114,13 +116,13 @@ func (c *crowd) round(i int) {
 		c.elect()
 	case 2:
 		for range 2 {
-			if job, _ := c.log.Compact(); job != nil {
+			if job, _ := c.log.Compaction.Plan(); job != nil {
 				c.finish(job)
-				c.must(c.log.Install(job))
+				c.must(job.Install())
 			}
 		}
 	case 3:
-		moved, err := c.log.Retention(Policy{BytesMax: 300_000}, c.now)
+		moved, err := c.log.Retention.Apply(plan.Policy{BytesMax: 300_000}, c.now)
 		c.must(err)
 		if moved && !c.shortened {
 			c.shortened = true
@@ -325,8 +327,8 @@ func TestReaders_hundreds(t *testing.T) {
 	if busy := crowdHandles + 16; most > busy || idle > crowdHandles+6 {
 		t.Errorf("%d descriptors, %d at the end", most, idle)
 	}
-	if c.jumps.Load() == 0 || c.log.Compaction().Merges+c.log.Compaction().Drops == 0 {
-		t.Errorf("%d jumps, %+v", c.jumps.Load(), c.log.Compaction())
+	if c.jumps.Load() == 0 || c.log.Compaction.Stats().Merges+c.log.Compaction.Stats().Drops == 0 {
+		t.Errorf("%d jumps, %+v", c.jumps.Load(), c.log.Compaction.Stats())
 	}
 }
 
@@ -465,9 +467,9 @@ type openFS struct {
 
 func (o *openFS) OpenFile(name string, flag int, perm os.FileMode) (vfs.File, error) {
 	switch {
-	case strings.HasSuffix(name, segmentSuffix):
+	case strings.HasSuffix(name, segfile.SegmentSuffix):
 		o.segments.Add(1)
-	case strings.HasSuffix(name, indexSuffix):
+	case strings.HasSuffix(name, segfile.IndexSuffix):
 		o.indexes.Add(1)
 	}
 	return o.FS.OpenFile(name, flag, perm)

@@ -103,23 +103,23 @@ func TestLog_Check(t *testing.T) {
 			f := rolledFixture(t)
 			heard := f.heard()
 			f.wantAll(0, 22) // opens the files
-			if d, err := f.log.Check(segmentOf(5)); d != nil || err != nil {
+			if d, err := f.log.Integrity.Check(segmentOf(5)); d != nil || err != nil {
 				t.Fatalf("a good file: %v, %v", d, err)
 			}
 			damage(f)
 			for range 2 {
-				d, err := f.log.Check(segmentOf(5))
+				d, err := f.log.Integrity.Check(segmentOf(5))
 				if err != nil || d == nil || d.Last != 8 || d.Next != 12 {
 					t.Fatalf("%v, %v", d, err)
 				}
 			}
-			if len(*heard) != 1 || !slices.Equal(f.log.Damaged(), []manifest.Name{nameOf(5)}) {
-				t.Errorf("heard %v, damaged %v", *heard, f.log.Damaged())
+			if len(*heard) != 1 || !slices.Equal(f.log.Integrity.Damaged(), []manifest.Name{nameOf(5)}) {
+				t.Errorf("heard %v, damaged %v", *heard, f.log.Integrity.Damaged())
 			}
 		})
 	}
 	f := rolledFixture(t)
-	if _, err := f.log.Check("x"); !errors.Is(err, ErrMissing) {
+	if _, err := f.log.Integrity.Check("x"); !errors.Is(err, ErrMissing) {
 		t.Errorf("no file: %v", err)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -145,12 +146,12 @@ func TestDamage_renamedAndSwappedFiles(t *testing.T) {
 	t.Run("both generations, one without a footer", func(t *testing.T) {
 		f := rolledFixture(t)
 		f.stopped(func() {
-			file, err := f.fs.OpenFile(f.log.file(segmentFile(manifest.Name{FirstLSN: 5, Generation: 1})), os.O_CREATE|os.O_RDWR, 0o644)
+			file, err := f.fs.OpenFile(f.log.file(segfile.SegmentFile(manifest.Name{FirstLSN: 5, Generation: 1})), os.O_CREATE|os.O_RDWR, 0o644)
 			f.must(err)
 			_, err = file.WriteAt([]byte("half a compaction"), 0)
 			f.must(err)
 			f.must(file.Close())
-			f.must(f.fs.Remove(f.log.file(manifestName)))
+			f.must(f.fs.Remove(f.log.file(segfile.ManifestName)))
 		})
 		f.wantAll(0, 22)
 		if len(f.found.Damage) != 0 {
@@ -188,7 +189,7 @@ func TestDamage_newerVersion(t *testing.T) {
 }
 
 // A disk that does not give bytes says nothing about them: the end of the log is
-// unproven, and nothing is cut.
+// tailDamage, and nothing is cut.
 func TestDamage_unreadableTail(t *testing.T) {
 	f := newFixture(t, vfs.NewMem(), "data")
 	faulty := f.faulty()
@@ -219,7 +220,7 @@ func TestHandles_keepDirtyFiles(t *testing.T) {
 	f.roll(true)
 	f.sync()
 	f.publish(1, 20)
-	active := f.log.active
+	active := f.log.writer.active
 	f.content(Spec{Kind: First}) // opens the sealed file too
 	has := func() bool {
 		f.store.handles.mu.Lock()

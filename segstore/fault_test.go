@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/offline"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -24,7 +25,7 @@ func TestFailedSync_cutsToTheLastSuccess(t *testing.T) {
 			f.sync()
 			f.publish(3, 40)
 			f.log.SetCommit(6) // others hold it
-			f.must(awaited(f.log.saveProgress))
+			f.must(awaited(f.log.SaveProgress))
 			faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: "*.seg", Times: 1, Fault: vfs.Fault{Err: syscall.EIO, Sync: how}})
 			for range 3 {
 				if err := f.log.syncNow(); !errors.Is(err, ErrPoisoned) {
@@ -147,7 +148,7 @@ func faultAt(t *testing.T, ops vfs.Op, fault vfs.Fault, after int) bool {
 					return err
 				}
 				f.log.SetCommit(f.log.Durable().LSN)
-				if err := f.log.SetLogStart(f.log.Segments()[1].FirstLSN); err != nil {
+				if err := f.log.Retention.SetLogStart(f.log.Segments()[1].FirstLSN); err != nil {
 					return err
 				}
 			}
@@ -218,7 +219,7 @@ func TestFailedWrite_ofASegmentsFirstChunk(t *testing.T) {
 		t.Errorf("unit start %t, epoch %d, want %d", info.UnitStart, info.FirstEpoch, f.epoch)
 	}
 	f.must(f.log.Close())
-	v, err := VerifyDir(f.fs, f.log.dir, testIncarnation)
+	v, err := offline.VerifyDir(f.fs, f.log.dir, testIncarnation)
 	if f.must(err); len(v.Problems) > 0 {
 		t.Errorf("%v", v.Problems)
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/segfile"
 )
 
 // What compaction could gain and has gained is told of each segment, and sums up
@@ -19,7 +20,7 @@ func TestSegmentFigures_tellWhatCompactionGains(t *testing.T) {
 			droppable += s.DroppableBytes
 			dropped += s.DroppedBytes
 			index += s.IndexBytes
-			if s.Sealed && s.IndexBytes != k.fileSize(indexFile(s.Name())) || !s.Sealed && s.IndexBytes == 0 {
+			if s.Sealed && s.IndexBytes != k.fileSize(segfile.IndexFile(s.Name())) || !s.Sealed && s.IndexBytes == 0 {
 				t.Errorf("segment %s: index of %d bytes", s.Name(), s.IndexBytes)
 			}
 		}

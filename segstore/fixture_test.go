@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/tracking"
 )
@@ -105,7 +107,7 @@ func (f *fixture) powerOff() {
 func (f *fixture) meta(flags chunk.Flags) chunk.Meta {
 	f.now += 10
 	return chunk.Meta{
-		Incarnation: testIncarnation, Flags: flags, LSN: f.log.before().LSN + 1, SyncedLSN: f.log.Durable().LSN,
+		Incarnation: testIncarnation, Flags: flags, LSN: f.log.writer.predecessor().LSN + 1, SyncedLSN: f.log.Durable().LSN,
 		DigestBefore: f.log.Digest(), Timestamp: max(f.now, f.log.LastTimestamp()), Epoch: f.epoch, BaseOffset: f.log.Next(),
 	}
 }
@@ -286,7 +288,7 @@ func (f *fixture) edit(name string, change func([]byte) []byte) {
 	f.must(f.fs.(*vfs.Mem).Edit(f.log.file(name), change))
 }
 
-func segmentOf(first chunk.LSN) string { return segmentFile(nameOf(first)) }
+func segmentOf(first chunk.LSN) string { return segfile.SegmentFile(nameOf(first)) }
 
 // wantDamage checks that the log was set aside for chunks from an LSN on.
 func (f *fixture) wantDamage(first chunk.LSN) {
@@ -295,7 +297,7 @@ func (f *fixture) wantDamage(first chunk.LSN) {
 	if err := f.log.Err(); !errors.As(err, &d) || d.First != first {
 		f.t.Fatalf("log says %v, want damage from chunk %d on", err, first)
 	}
-	if f.found.Aside != AsideDamaged {
+	if f.found.Aside != journal.AsideDamaged {
 		f.t.Fatalf("replica is %s", f.found.Aside)
 	}
 }
@@ -345,4 +347,4 @@ func manifestFrame(inc chunk.Incarnation, body []byte) []byte {
 func nameOf(first chunk.LSN) manifest.Name { return manifest.Name{FirstLSN: first} }
 
 // awaited waits for the answer of an operation, of a store with workers.
-func awaited(start func(done func(error))) error { return await(vfs.NewSyncer(1), start) }
+func awaited(start func(done func(error))) error { return vfs.NewSyncer(1).Await(start) }

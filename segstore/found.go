@@ -8,6 +8,7 @@ import (
 	"path"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -17,16 +18,10 @@ import (
 // that was locked. Otherwise the node could write to another node's disk, or take files that
 // are missing there for damage.
 
-// anchored is the file system while the data directory is the one that was locked.
-type anchored struct {
-	vfs.FS
-	lock vfs.Named
-}
-
 // anchor ties what is done from now on to the directory that was locked.
 func (s *Store) anchor() {
 	if lock, ok := s.lock.(vfs.Named); ok {
-		s.fs = anchored{s.fs, lock}
+		s.fs = vfs.Anchor(s.fs, lock)
 		s.handles.fs = s.fs
 	}
 }
@@ -51,24 +46,24 @@ func (s *Store) Look(suspicious bool) error {
 	if err := s.Found(); err != nil {
 		return err
 	}
-	if err := s.journal.find(); err != nil {
+	if err := s.journal.Restore(); err != nil {
 		return err
 	}
 	if s.search.looks++; suspicious || s.search.looks%triedEvery == 0 {
-		if err := s.try(); err != nil {
+		if err := s.probe(); err != nil {
 			return err
 		}
 	}
 	for _, l := range s.search.next(s) {
-		l.look()
+		l.Integrity.checkFilesExist()
 	}
 	return nil
 }
 
-// try makes a file and removes it.
-func (s *Store) try() error {
-	name := path.Join(s.dir, trialName)
-	f, err := s.fs.OpenFile(name, os.O_RDWR|os.O_CREATE, filePerm)
+// probe makes a file and removes it.
+func (s *Store) probe() error {
+	name := path.Join(s.dir, segfile.TrialName)
+	f, err := s.fs.OpenFile(name, os.O_RDWR|os.O_CREATE, segfile.FilePerm)
 	if err != nil {
 		return fmt.Errorf("no file can be made: %w", err)
 	}
@@ -103,105 +98,9 @@ func (r *search) next(s *Store) []*Log {
 	return now
 }
 
-// look compares the log's segments with the files in its folder. Without the folder the log
-// takes nothing more. A missing file counts as damaged.
-func (l *Log) look() {
-	lay := l.layout.Load()
-	if lay == nil || l.closed() {
-		return
-	}
-	found, err := l.store.fs.List(l.dir)
-	if errors.Is(err, fs.ErrNotExist) && !l.closed() {
-		err = l.wrap("look", &fs.PathError{Op: "find", Path: l.dir, Err: ErrGone})
-		_ = l.condemn(err, err)
-		l.tellHurt()
-	}
-	if err != nil {
-		return // whoever needs the disk hears of other errors too
-	}
-	there := make(map[string]bool, len(found))
-	for _, e := range found {
-		there[e.Name] = true
-	}
-	for _, s := range lay.segments {
-		if there[segmentFile(s.name)] || s.harm() != nil {
-			continue
-		}
-		f := newScrubbed(s, nil)
-		f.err = fmt.Errorf("%w: %w", ErrGone, fs.ErrNotExist)
-		f.damage()
-	}
-}
-
-// OpenFile implements vfs.FS.
-func (a anchored) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
-	if err := a.lock.Found(); err != nil {
-		return nil, err
-	}
-	return a.FS.OpenFile(name, flag, perm)
-}
-
-// Remove implements vfs.FS.
-func (a anchored) Remove(name string) error {
-	if err := a.lock.Found(); err != nil {
-		return err
-	}
-	return a.FS.Remove(name)
-}
-
-// Rename implements vfs.FS.
-func (a anchored) Rename(oldName, newName string) error {
-	if err := a.lock.Found(); err != nil {
-		return err
-	}
-	return a.FS.Rename(oldName, newName)
-}
-
-// MkdirAll implements vfs.FS.
-func (a anchored) MkdirAll(dir string, perm fs.FileMode) error {
-	if err := a.lock.Found(); err != nil {
-		return err
-	}
-	return a.FS.MkdirAll(dir, perm)
-}
-
-// List implements vfs.FS.
-func (a anchored) List(dir string) ([]vfs.Entry, error) {
-	if err := a.lock.Found(); err != nil {
-		return nil, err
-	}
-	return a.FS.List(dir)
-}
-
-// Stat implements vfs.FS.
-func (a anchored) Stat(name string) (vfs.Entry, error) {
-	if err := a.lock.Found(); err != nil {
-		return vfs.Entry{}, err
-	}
-	return a.FS.Stat(name)
-}
-
-// SyncDir implements vfs.FS.
-func (a anchored) SyncDir(dir string) error {
-	if err := a.lock.Found(); err != nil {
-		return err
-	}
-	return a.FS.SyncDir(dir)
-}
-
-// noteGone writes down how far a file that is gone was durable, so that the next opening
-// misses it.
-func (l *Log) noteGone() error {
-	err := await(l.store.syncer, l.saveProgress)
-	if errors.Is(err, ErrGone) {
-		return nil // the journal is gone with it
-	}
-	return err
-}
-
-// unopened gives up a log that could not be read, and tells why. Error: ErrMissing
+// openFailed gives up a log that could not be read, and tells why. Error: ErrMissing
 // if its folder is gone.
-func (s *Store) unopened(l *Log, err error) error {
+func (s *Store) openFailed(l *Log, err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		if exists, looked := vfs.Exists(s.fs, l.dir); looked == nil && !exists {
 			s.forget(l.inc)
@@ -220,7 +119,7 @@ func (s *Store) Find(name string, inc chunk.Incarnation) bool {
 	if s.Has(inc) {
 		return true
 	}
-	dir := dirName(name, inc)
+	dir := segfile.DirName(name, inc)
 	e, err := s.fs.Stat(s.streamDir(dir))
 	if err != nil || !e.IsDir() {
 		return false

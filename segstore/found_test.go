@@ -9,12 +9,16 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
 func (f *fixture) mem() *vfs.Mem { return f.fs.(*vfs.Mem) }
 
-func (f *fixture) streamDir() string { return f.store.streamDir(dirName(testName, testIncarnation)) }
+func (f *fixture) streamDir() string {
+	return f.store.streamDir(segfile.DirName(testName, testIncarnation))
+}
 
 // below are the files of a directory with their content.
 func (f *fixture) below(dir string) map[string]string {
@@ -40,7 +44,7 @@ func TestGone_unsealedFile(t *testing.T) {
 			f.publish(3, 20)
 			f.sync()
 			durable := f.log.Durable()
-			f.must(f.mem().Remove(f.log.active.path()))
+			f.must(f.mem().Remove(f.log.writer.active.path()))
 			f.must(f.mem().SyncDir(f.streamDir()))
 			f.publish(1, 20)
 			if err := f.log.syncNow(); !errors.Is(err, ErrGone) || f.log.Durable() != durable {
@@ -51,7 +55,7 @@ func TestGone_unsealedFile(t *testing.T) {
 			}
 			f.must(f.log.Close())
 			again(f)
-			if f.found.Mark != durable.LSN || f.found.Aside != AsideDamaged || !errors.Is(f.log.Err(), ErrDamaged) {
+			if f.found.Mark != durable.LSN || f.found.Aside != journal.AsideDamaged || !errors.Is(f.log.Err(), ErrDamaged) {
 				t.Errorf("found %+v, log: %v", f.found, f.log.Err())
 			}
 		})
@@ -64,7 +68,7 @@ func TestGone_folder(t *testing.T) {
 	f.publish(3, 20)
 	f.sync()
 	hurt := 0
-	f.log.OnDamage(func() { hurt++ })
+	f.log.Integrity.OnDamage(func() { hurt++ })
 	f.must(f.store.Look(false))
 	if hurt > 0 {
 		t.Error("a log is hurt that is there")
@@ -112,15 +116,16 @@ func TestGone_journal(t *testing.T) {
 	for name, remember := range map[string]func(f *fixture){
 		"by a look": func(f *fixture) { f.must(f.store.Look(false)) },
 		"by a change": func(f *fixture) {
-			f.must(f.store.Remember(testIncarnation, func(s *StreamState) { s.Promise++ }))
+			f.must(f.store.Remember(testIncarnation, func(s *journal.StreamState) { s.Promise++ }))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := memFixture(t)
 			var mended []string
-			f.store.journal.mended = func(file string) { mended = append(mended, file) }
-			f.must(f.store.Remember(testIncarnation, func(s *StreamState) { s.Promise = 7 }))
-			f.must(f.mem().Rename("data/"+journalDir, "away"))
+			f.store.mended = func(file string) { mended = append(mended, file) }
+			f.must(errors.Join(f.store.journal.Close(), f.store.openJournal()))
+			f.must(f.store.Remember(testIncarnation, func(s *journal.StreamState) { s.Promise = 7 }))
+			f.must(f.mem().Rename("data/"+segfile.JournalDir, "away"))
 			remember(f)
 			want, _ := f.store.Journal().State(testIncarnation)
 			if len(mended) != 1 || want.Promise < 7 {
@@ -137,7 +142,7 @@ func TestGone_journal(t *testing.T) {
 // MANIFEST is written anew by the record that misses it.
 func TestGone_manifest(t *testing.T) {
 	f := rolledFixture(t)
-	f.must(f.mem().Remove(path.Join(f.streamDir(), manifestName)))
+	f.must(f.mem().Remove(path.Join(f.streamDir(), segfile.ManifestName)))
 	f.roll(true)
 	f.publish(1, 20)
 	f.sync()
@@ -175,7 +180,7 @@ func TestGone_dataDirectory(t *testing.T) {
 		t.Errorf("synced: %v", err)
 	}
 	for what, err := range map[string]error{
-		"create": f.store.Create("/other", 1), "remember": f.store.Remember(2, func(s *StreamState) { s.Promise = 1 }),
+		"create": f.store.Create("/other", 1), "remember": f.store.Remember(2, func(s *journal.StreamState) { s.Promise = 1 }),
 		"quarantine": f.store.Quarantine(testIncarnation), "remove": f.store.Remove(testIncarnation),
 	} {
 		if !errors.Is(err, ErrGone) {
@@ -198,7 +203,7 @@ func TestLook_triesToMakeAFile(t *testing.T) {
 	faulty := vfs.NewFaulty(vfs.NewMem())
 	f := newFixture(t, faulty, "data")
 	f.must(f.store.Look(true))
-	if exists, err := vfs.Exists(f.fs, "data/"+trialName); exists || err != nil {
+	if exists, err := vfs.Exists(f.fs, "data/"+segfile.TrialName); exists || err != nil {
 		t.Errorf("the file is left: %v", err)
 	}
 	rule := faulty.Add(vfs.Rule{Ops: vfs.OpCreate, Fault: vfs.Fault{Err: syscall.EROFS}})

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -28,7 +29,7 @@ func twoSegments(f testing.TB) *vfs.Mem {
 
 // replaceFile puts other bytes in the place of a file of the log.
 func replaceFile(t testing.TB, disk *vfs.Mem, file string, content []byte) {
-	name := "data/streams/" + dirName(testName, testIncarnation) + "/" + file
+	name := "data/streams/" + segfile.DirName(testName, testIncarnation) + "/" + file
 	f, err := disk.OpenFile(name, os.O_CREATE|os.O_RDWR|os.O_TRUNC, 0o644)
 	must(t, err)
 	_, err = f.WriteAt(content, 0)
@@ -60,15 +61,15 @@ func opened(t testing.TB, disk *vfs.Mem) string {
 }
 
 // FuzzIndex: whatever stands in an index file, places are found as without one.
-func FuzzIndex(f *testing.F) { fuzzCache(f, indexFile(nameOf(1))) }
+func FuzzIndex(f *testing.F) { fuzzCache(f, segfile.IndexFile(nameOf(1))) }
 
 // FuzzCheckpoint: whatever stands in a checkpoint, the log opens as without one.
-func FuzzCheckpoint(f *testing.F) { fuzzCache(f, checkpointName) }
+func FuzzCheckpoint(f *testing.F) { fuzzCache(f, segfile.CheckpointName) }
 
 // fuzzCache fuzzes a file that is a cache: the log is the same without it.
 func fuzzCache(f *testing.F, file string) {
 	disk := twoSegments(f)
-	good, err := vfs.ReadFile(disk, "data/streams/"+dirName(testName, testIncarnation)+"/"+file)
+	good, err := vfs.ReadFile(disk, "data/streams/"+segfile.DirName(testName, testIncarnation)+"/"+file)
 	must(f, err)
 	f.Add(good)
 	f.Add(good[:len(good)-1])

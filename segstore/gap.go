@@ -40,64 +40,53 @@ func (l *Log) Skip(g Gap) error {
 	if g.Last <= l.tail.LSN {
 		return l.wrap("skip", fmt.Errorf("%w: gap to %d after %s", ErrNotContiguous, g.Last, l.tail))
 	}
-	if err := l.noteLines(g.Lines); err != nil {
+	if err := l.writer.recordLines(g.Lines); err != nil {
 		return l.wrap(fmt.Sprintf("skip to %d", g.Last), err)
 	}
-	if err := l.beginBehind(g.Segments); err != nil {
+	if err := l.writer.beginAfterGap(g.Segments); err != nil {
 		return l.wrap(fmt.Sprintf("skip to %d", g.Last), err)
 	}
-	l.skipped = g.Last
+	l.writer.skipped = g.Last
 	return nil
 }
 
-// beginBehind sees to it that the chunk behind a gap begins a segment if any
+// beginAfterGap sees to it that the chunk behind a gap begins a segment if any
 // begin inside, and a unit if any of these does: no chunk will say so, so
 // MANIFEST must.
-func (l *Log) beginBehind(inside []GapSegment) error {
+func (w *writer) beginAfterGap(inside []GapSegment) error {
 	if len(inside) == 0 {
 		return nil
 	}
-	if l.active != nil && l.summary.Size > 0 {
-		if err := l.seal(); err != nil {
+	if w.active != nil && w.log.summary.Size > 0 {
+		if err := w.seal(); err != nil {
 			return err
 		}
 	}
-	lsn, _, _, _ := l.state.End()
-	if l.state.UnitStart == lsn || !slices.ContainsFunc(inside, func(s GapSegment) bool { return s.UnitStart }) {
+	lsn, _, _, _ := w.log.state.End()
+	if w.log.state.UnitStart == lsn || !slices.ContainsFunc(inside, func(s GapSegment) bool { return s.UnitStart }) {
 		return nil
 	}
-	return l.note(&manifest.Record{Kind: manifest.KindUnit, LSN: lsn})
+	return w.log.record(&manifest.Record{Kind: manifest.KindUnit, LSN: lsn})
 }
 
-// note writes a record to MANIFEST and folds it.
-func (l *Log) note(r *manifest.Record) error {
-	if err := l.records.append(r); err != nil {
-		return l.condemn(err, l.records.broken)
-	}
-	if err := l.state.Apply(r); err != nil {
-		return l.condemn(err, err)
-	}
-	return nil
-}
-
-// before returns what the next chunk must follow on: the tail, or the end of a
+// predecessor returns what the next chunk must follow on: the tail, or the end of a
 // gap behind it.
-func (l *Log) before() chunk.Tail {
-	if l.skipped > l.tail.LSN {
-		return l.tailAt(l.skipped)
+func (w *writer) predecessor() chunk.Tail {
+	if w.skipped > w.log.tail.LSN {
+		return w.tailAt(w.skipped)
 	}
-	return l.tail
+	return w.log.tail
 }
 
-// noteLines writes epoch lines to MANIFEST, those of the active segment first:
+// recordLines writes epoch lines to MANIFEST, those of the active segment first:
 // they stand there in order.
-func (l *Log) noteLines(lines []manifest.EpochLine) error {
+func (w *writer) recordLines(lines []manifest.EpochLine) error {
 	if len(lines) == 0 {
 		return nil
 	}
-	all := append(append([]manifest.EpochLine(nil), l.summary.Lines...), lines...)
+	all := append(append([]manifest.EpochLine(nil), w.log.summary.Lines...), lines...)
 	for _, line := range all {
-		if err := l.note(&manifest.Record{Kind: manifest.KindLine, Line: line}); err != nil {
+		if err := w.log.record(&manifest.Record{Kind: manifest.KindLine, Line: line}); err != nil {
 			return err
 		}
 	}
@@ -105,9 +94,9 @@ func (l *Log) noteLines(lines []manifest.EpochLine) error {
 }
 
 // tailAt is the place of a missing chunk behind the tail.
-func (l *Log) tailAt(lsn chunk.LSN) chunk.Tail {
-	epoch := l.tail.Epoch
-	for _, line := range l.state.Lines {
+func (w *writer) tailAt(lsn chunk.LSN) chunk.Tail {
+	epoch := w.log.tail.Epoch
+	for _, line := range w.log.state.Lines {
 		if line.LSN <= lsn {
 			epoch = max(epoch, line.Epoch)
 		}
@@ -117,12 +106,13 @@ func (l *Log) tailAt(lsn chunk.LSN) chunk.Tail {
 
 // passGap moves the tail over missing chunks up to an LSN, right before the
 // chunk behind them is counted.
-func (l *Log) passGap(to chunk.LSN) {
-	l.skipped = 0
+func (w *writer) passGap(to chunk.LSN) {
+	l := w.log
+	w.skipped = 0
 	if to <= l.tail.LSN {
 		return
 	}
-	tail := l.tailAt(to)
+	tail := w.tailAt(to)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.tail = tail
@@ -152,16 +142,16 @@ func (l *Log) lastChunk(n chunk.LSN) (chunk.LSN, error) {
 
 // newSummary returns the summary of a segment whose first chunk will be h. In a
 // segment whose head is missing that chunk is not where the segment begins.
-func (l *Log) newSummary(name manifest.Name, h *chunk.Header) manifest.Summary {
-	s := manifest.NewSummary(l.inc, name.Generation, h)
-	if l.state.UnitStart == name.FirstLSN {
-		s.UnitStart, l.unit = true, unitCount{}
+func (w *writer) newSummary(name manifest.Name, h *chunk.Header) manifest.Summary {
+	s := manifest.NewSummary(w.log.inc, name.Generation, h)
+	if w.log.state.UnitStart == name.FirstLSN {
+		s.UnitStart, w.unit = true, unitCount{}
 	}
 	if h.LSN > name.FirstLSN {
-		_, _, _, before := l.state.End()
+		_, _, _, before := w.log.state.End()
 		s.FirstLSN, s.LastLSN = name.FirstLSN, name.FirstLSN-1
 		s.FirstEpoch = before.Epoch
-		for _, line := range l.state.Lines {
+		for _, line := range w.log.state.Lines {
 			if line.LSN <= name.FirstLSN {
 				s.FirstEpoch = max(s.FirstEpoch, line.Epoch)
 			}

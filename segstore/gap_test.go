@@ -70,8 +70,8 @@ func TestSkip_copiesACompactedLog(t *testing.T) {
 		if got, want := units(f.log), units(k.log); !slices.Equal(got, want) || len(want) < 2 {
 			t.Errorf("%s: units begin at offsets %v, want %v", when, got, want)
 		}
-		if f.log.unit != k.log.unit {
-			t.Errorf("%s: the unit holds %+v, want %+v", when, f.log.unit, k.log.unit)
+		if f.log.writer.unit != k.log.writer.unit {
+			t.Errorf("%s: the unit holds %+v, want %+v", when, f.log.writer.unit, k.log.writer.unit)
 		}
 		if !f.log.Tracking().Known() || !slices.Equal(f.snapshot(), k.snapshot()) {
 			t.Errorf("%s: tracking differs", when)
@@ -115,8 +115,8 @@ func TestSkip_unitStartSurvives(t *testing.T) {
 	g := Gap{Last: tail.LSN + 3, Segments: []GapSegment{{FirstLSN: tail.LSN + 1, UnitStart: true}}}
 	want := func(when string, size int64) {
 		t.Helper()
-		if got := units(f.log); len(got) == 0 || got[len(got)-1] != 4 || f.log.unit.userBytes != size {
-			t.Fatalf("%s: units begin at %v, the last has %d bytes, want %d", when, got, f.log.unit.userBytes, size)
+		if got := units(f.log); len(got) == 0 || got[len(got)-1] != 4 || f.log.writer.unit.userBytes != size {
+			t.Fatalf("%s: units begin at %v, the last has %d bytes, want %d", when, got, f.log.writer.unit.userBytes, size)
 		}
 	}
 	behind := func() int64 {

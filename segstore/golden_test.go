@@ -12,7 +12,9 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/tracking"
 )
@@ -101,11 +103,11 @@ func unhex(t *testing.T, text string) (out []byte) {
 }
 
 // goldenSegment is the segment of the worked example: a barrier and one message.
-func goldenSegment(t testing.TB) (file []byte, sum manifest.Summary, places []indexEntry, state *tracking.State) {
+func goldenSegment(t testing.TB) (file []byte, sum manifest.Summary, places []segfile.IndexEntry, state *tracking.State) {
 	t.Helper()
 	state = tracking.New(tracking.Caps{}, 1)
 	add := func(head, data []byte, h *chunk.Header, before chunk.Epoch) {
-		places = append(places, indexEntry{h.BaseOffset, h.LSN, h.Timestamp, sum.Size})
+		places = append(places, segfile.IndexEntry{Base: h.BaseOffset, LSN: h.LSN, Timestamp: h.Timestamp, Position: sum.Size})
 		sum.Add(h, before)
 		sum.AddSequences(h, tracking.SequenceBytes(h, h.TrailerOf(head)))
 		must(t, state.Apply(h, h.TrailerOf(head)))
@@ -156,7 +158,7 @@ func TestGolden_segment(t *testing.T) {
 	parts = append(parts, summaryParts(1)...)
 	parts = append(parts, part{4, "CRC-32C"}, part{4, "length of the footer"}, part{4, "magic"})
 	golden(t, "segment", "A sealed segment; incarnation 0123456789abcdef", b, parts)
-	got, err := readFooter(bytes.NewReader(b), testIncarnation, int64(len(b)))
+	got, err := segfile.ReadFooter(bytes.NewReader(b), testIncarnation, int64(len(b)))
 	if err != nil || !reflect.DeepEqual(got, sum) {
 		t.Errorf("%+v, %v", got, err)
 	}
@@ -193,14 +195,14 @@ func TestGolden_manifest(t *testing.T) {
 
 func TestGolden_index(t *testing.T) {
 	_, sum, places, _ := goldenSegment(t)
-	b := encodeIndex(testIncarnation, entries(places))
+	b := segfile.EncodeIndex(testIncarnation, segfile.Entries(places))
 	parts := []part{{4, "magic, version 1"}, {4, "entries"}, {4, "CRC-32C"}, {4, "reserved"}}
 	for range places {
 		parts = append(parts, part{8, "base offset"}, part{8, "LSN"}, part{8, "timestamp"}, part{8, "position"})
 	}
 	golden(t, "index", "An index of the example's segment, with an entry for each chunk", b, parts)
-	got, err := decodeIndex(testIncarnation, b, sum.FirstLSN, sum.LastLSN, sum.Size)
-	if err != nil || !reflect.DeepEqual(got, entries(places)) {
+	got, err := segfile.DecodeIndex(testIncarnation, b, sum.FirstLSN, sum.LastLSN, sum.Size)
+	if err != nil || !reflect.DeepEqual(got, segfile.Entries(places)) {
 		t.Errorf("%v, %v", got, err)
 	}
 }
@@ -208,20 +210,20 @@ func TestGolden_index(t *testing.T) {
 func TestGolden_checkpoint(t *testing.T) {
 	_, sum, places, state := goldenSegment(t)
 	encoded, _ := state.AppendCheckpoint(nil)
-	c := checkpoint{summary: sum, last: testTime + 5, lastAt: 96, lastCRC: 0x01020304, tracking: encoded}
-	b := encodeCheckpoint(testIncarnation, &c, entries(places[:1]))
+	c := segfile.Checkpoint{Summary: sum, Last: testTime + 5, LastAt: 96, LastCRC: 0x01020304, Tracking: encoded}
+	b := segfile.EncodeCheckpoint(testIncarnation, &c, segfile.Entries(places[:1]))
 	parts := []part{{4, "magic, version 1"}, {4, "CRC-32C"}, {8, "length of the body"}, {8, "last chunk: timestamp"}, {8, "position"}, {4, "head CRC"},
 		{4, "length of the footer"}, {4, "index entries"}, {8 + 288 + 12, "footer, as in a sealed segment"}}
 	parts = append(parts, part{8, "index entry: base offset"}, part{8, "LSN"}, part{8, "timestamp"}, part{8, "position"},
 		part{len(encoded), "tracking"})
 	golden(t, "checkpoint", "A checkpoint of the example's segment", b, parts)
-	got, err := decodeCheckpoint(testIncarnation, b)
-	if err != nil || !reflect.DeepEqual(got.summary, sum) || got.lastAt != 96 || got.last != testTime+5 || !bytes.Equal(got.tracking, encoded) {
+	got, err := segfile.DecodeCheckpoint(testIncarnation, b)
+	if err != nil || !reflect.DeepEqual(got.Summary, sum) || got.LastAt != 96 || got.Last != testTime+5 || !bytes.Equal(got.Tracking, encoded) {
 		t.Errorf("%+v, %v", got, err)
 	}
 	for i := range b {
 		b[i] ^= 1 << (i % 8)
-		if _, err := decodeCheckpoint(testIncarnation, b); err == nil {
+		if _, err := segfile.DecodeCheckpoint(testIncarnation, b); err == nil {
 			t.Fatalf("byte %d flipped: accepted", i)
 		}
 		b[i] ^= 1 << (i % 8)
@@ -230,17 +232,17 @@ func TestGolden_checkpoint(t *testing.T) {
 
 func TestGolden_journal(t *testing.T) {
 	const id = 0x1122334455667788
-	b := appendJournalBegin(nil, id)
-	want := StreamState{Promise: 3, Commit: 40, Mark: 42, Registration: 2, Aside: AsideLearner}
-	b = appendJournalState(b, id, testIncarnation, 24, &want)
-	b = appendJournalGone(b, id, testIncarnation+1, 24)
+	b := journal.AppendBegin(nil, id)
+	want := journal.StreamState{Promise: 3, Commit: 40, Mark: 42, Registration: 2, Aside: journal.AsideLearner}
+	b = journal.AppendState(b, id, testIncarnation, 24, &want)
+	b = journal.AppendGone(b, id, testIncarnation+1, 24)
 	golden(t, "journal", "A node journal", b, []part{
 		{0, "begin"}, {4, "length of the body"}, {4, "CRC-32C, from 0"}, {4, "kind, reserved"}, {4, "magic, version 1"}, {8, "id of the journal"},
 		{0, "state"}, {4, "length of the body"}, {4, "CRC-32C, from the id"}, {4, "kind, set aside: learner, reserved"},
 		{8, "incarnation"}, {8, "synced up to"}, {8, "promise"}, {8, "commit"}, {8, "durable mark"}, {8, "registration"},
 		{0, "gone"}, {4, "length of the body"}, {4, "CRC-32C"}, {4, "kind, reserved"}, {8, "incarnation"}, {8, "synced up to"},
 	})
-	got, states, good, err := decodeJournal(b)
+	got, states, good, err := journal.Decode(b)
 	if err != nil || good != len(b) || got != id || len(states) != 1 || states[testIncarnation] != want {
 		t.Errorf("%s, %v, %d of %d, %v", got, states, good, len(b), err)
 	}
@@ -262,8 +264,8 @@ func FuzzRecover(f *testing.F) {
 		store, err := NewStore(Options{FS: mem, Dir: "data", Syncer: vfs.NewInlineSyncer()})
 		must(t, err)
 		must(t, store.Create(testName, testIncarnation))
-		dir := "data/streams/" + dirName(testName, testIncarnation) + "/"
-		must(t, mem.Edit(dir+manifestName, func([]byte) []byte { return manifestBytes }))
+		dir := "data/streams/" + segfile.DirName(testName, testIncarnation) + "/"
+		must(t, mem.Edit(dir+segfile.ManifestName, func([]byte) []byte { return manifestBytes }))
 		file, err := mem.OpenFile(dir+segmentOf(1), os.O_CREATE|os.O_RDWR, 0o644)
 		must(t, err)
 		_, err = file.WriteAt(segment, 0)

@@ -9,10 +9,12 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/offline"
+	"github.com/millrace/millrace/segstore/segfile"
 )
 
 // describe is an inspection in a line for each segment.
-func describe(in *Inspection) string {
+func describe(in *offline.Inspection) string {
 	var b strings.Builder
 	for _, s := range in.Segments {
 		fmt.Fprintf(&b, "%s sealed %v, LSN %d–%d, offsets %d–%d, %d problems\n",
@@ -26,11 +28,11 @@ func TestInspect_describesAStoppedLog(t *testing.T) {
 	infos := f.log.Segments()
 	f.must(f.store.Close())
 	before := f.snapshotDir()
-	dirs, err := StreamDirs(f.fs, f.dir)
-	if err != nil || len(dirs) != 1 || dirs[0].Hash != Hash(testName) || dirs[0].Incarnation != testIncarnation {
+	dirs, err := offline.StreamDirs(f.fs, f.dir)
+	if err != nil || len(dirs) != 1 || dirs[0].Hash != segfile.Hash(testName) || dirs[0].Incarnation != testIncarnation {
 		t.Fatalf("%v, %v", dirs, err)
 	}
-	in, err := Inspect(f.fs, dirs[0].Dir, testIncarnation)
+	in, err := offline.Inspect(f.fs, dirs[0].Dir, testIncarnation)
 	f.must(err)
 	want := `00000000000000000001.0 sealed true, LSN 1–4, offsets 0–6, 0 problems
 00000000000000000005.0 sealed true, LSN 5–8, offsets 6–12, 0 problems
@@ -41,14 +43,14 @@ func TestInspect_describesAStoppedLog(t *testing.T) {
 		t.Errorf("got\n%s%v %v", got, in.Problems, in.Unnamed)
 	}
 	for i := range infos {
-		if !sameSummary(&in.Segments[i].Summary, &infos[i].Summary) {
+		if !segfile.SameSummary(&in.Segments[i].Summary, &infos[i].Summary) {
 			t.Errorf("segment %d\n%+v, running store had\n%+v", i, in.Segments[i].Summary, infos[i].Summary)
 		}
 		var sealed *manifest.Summary
 		if infos[i].Sealed {
 			sealed = &in.Segments[i].Summary
 		}
-		read, problems, err := VerifySegment(f.fs, in.Segments[i].File, testIncarnation, sealed)
+		read, problems, err := offline.VerifySegment(f.fs, in.Segments[i].File, testIncarnation, sealed)
 		if err != nil || len(problems) > 0 || read != infos[i].Size {
 			t.Errorf("segment %d: %d bytes, %v, %v", i, read, problems, err)
 		}
@@ -68,12 +70,12 @@ func TestVerifySegment_everyFlippedByte(t *testing.T) {
 	for at := int64(0); at < size; at++ {
 		flip := func(b []byte) []byte { b[at] ^= byte(1) << (at % 8); return b }
 		f.edit(segmentOf(5), flip)
-		if _, problems, err := VerifySegment(f.fs, file, testIncarnation, &sum); err != nil || len(problems) == 0 {
+		if _, problems, err := offline.VerifySegment(f.fs, file, testIncarnation, &sum); err != nil || len(problems) == 0 {
 			t.Fatalf("byte %d: %v, %v", at, problems, err)
 		}
 		f.edit(segmentOf(5), flip)
 	}
-	if _, problems, err := VerifySegment(f.fs, file, testIncarnation, &sum); err != nil || len(problems) > 0 {
+	if _, problems, err := offline.VerifySegment(f.fs, file, testIncarnation, &sum); err != nil || len(problems) > 0 {
 		t.Fatal(problems, err)
 	}
 }
@@ -90,7 +92,7 @@ func TestDumpFile_skipsWhatIsBad(t *testing.T) {
 	})
 	var good, bad []chunk.LSN
 	var stretches []int64
-	f.must(DumpFile(f.fs, f.log.file(segmentOf(1)), testIncarnation, func(d *DumpedChunk) error {
+	f.must(offline.DumpFile(f.fs, f.log.file(segmentOf(1)), testIncarnation, func(d *offline.DumpedChunk) error {
 		if d.Err != nil {
 			bad = append(bad, d.Header.LSN)
 			stretches = append(stretches, d.Bytes)
@@ -106,7 +108,7 @@ func TestDumpFile_skipsWhatIsBad(t *testing.T) {
 		t.Errorf("bad %v of %v bytes, want %v", bad, stretches, want)
 	}
 	stop := errors.New("enough")
-	if err := DumpFile(f.fs, f.log.file(segmentOf(1)), testIncarnation, func(*DumpedChunk) error { return stop }); !errors.Is(err, stop) {
+	if err := offline.DumpFile(f.fs, f.log.file(segmentOf(1)), testIncarnation, func(*offline.DumpedChunk) error { return stop }); !errors.Is(err, stop) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -117,8 +119,8 @@ func TestInspect_namesWhatIsWrong(t *testing.T) {
 	f.must(f.fs.Remove(f.log.file(segmentOf(5))))
 	f.edit(segmentOf(1), func(b []byte) []byte { return b[:10] })
 	f.edit(segmentOf(13), func(b []byte) []byte { return b[:len(b)-1] })
-	f.edit(manifestName, func(b []byte) []byte { return b[:len(b)-1] })
-	in, err := Inspect(f.fs, f.log.dir, testIncarnation)
+	f.edit(segfile.ManifestName, func(b []byte) []byte { return b[:len(b)-1] })
+	in, err := offline.Inspect(f.fs, f.log.dir, testIncarnation)
 	f.must(err)
 	if len(in.Problems) != 1 || len(in.Segments) != 4 {
 		t.Fatalf("%v\n%s", in.Problems, describe(in))
@@ -135,18 +137,18 @@ func TestVerifyDir(t *testing.T) {
 	f := rolledFixture(t)
 	size := f.log.Stats().DiskBytes
 	f.must(f.store.Close())
-	v, err := VerifyDir(f.fs, f.log.dir, testIncarnation)
+	v, err := offline.VerifyDir(f.fs, f.log.dir, testIncarnation)
 	if err != nil || len(v.Problems) > 0 || v.Segments != 4 || v.Bytes != size {
 		t.Fatalf("%+v, %v; want %d bytes", v, err, size)
 	}
 	for name, change := range map[string]func(){
 		"flip":    func() { f.edit(segmentOf(5), func(b []byte) []byte { b[100] ^= 1; return b }) },
 		"missing": func() { f.must(f.fs.Remove(f.log.file(segmentOf(9)))) },
-		"unnamed": func() { f.must(f.fs.Rename(f.log.file(indexFile(nameOf(1))), f.log.file("x"))) },
+		"unnamed": func() { f.must(f.fs.Rename(f.log.file(segfile.IndexFile(nameOf(1))), f.log.file("x"))) },
 	} {
 		change()
 		before := len(v.Problems)
-		v, err = VerifyDir(f.fs, f.log.dir, testIncarnation)
+		v, err = offline.VerifyDir(f.fs, f.log.dir, testIncarnation)
 		if err != nil || len(v.Problems) <= before {
 			t.Errorf("%s: %v, %v", name, v.Problems, err)
 		}

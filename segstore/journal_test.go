@@ -9,10 +9,14 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-func journalOf(t *testing.T, s *Store) string { return s.dir + "/" + journalDir + "/" + journalName }
+func journalOf(t *testing.T, s *Store) string {
+	return s.dir + "/" + segfile.JournalDir + "/" + segfile.JournalName
+}
 
 func TestJournal_remembersOverRestarts(t *testing.T) {
 	f := memFixture(t)
@@ -22,7 +26,7 @@ func TestJournal_remembersOverRestarts(t *testing.T) {
 		func(done func(error)) { j.Promise(1, 5, done) }, // never goes down
 		func(done func(error)) { j.Progress(1, 20, 30, done) },
 		func(done func(error)) { j.Progress(1, 10, 3, done) },
-		func(done func(error)) { j.SetAside(2, AsideLearner, done) },
+		func(done func(error)) { j.SetAside(2, journal.AsideLearner, done) },
 		func(done func(error)) { j.Progress(3, 9, 9, done) },
 		func(done func(error)) { j.Lower(3, 4, done) },
 		func(done func(error)) { j.Promise(4, 1, done) },
@@ -31,9 +35,9 @@ func TestJournal_remembersOverRestarts(t *testing.T) {
 		f.must(awaited(change))
 	}
 	f.powerOff()
-	for inc, want := range map[chunk.Incarnation]StreamState{
+	for inc, want := range map[chunk.Incarnation]journal.StreamState{
 		1: {Promise: 7, Mark: 20, Commit: 20},
-		2: {Aside: AsideLearner},
+		2: {Aside: journal.AsideLearner},
 		3: {Mark: 4, Commit: 4},
 	} {
 		if got, ok := f.store.Journal().State(inc); !ok || got != want {
@@ -81,7 +85,7 @@ func TestJournal_groupCommit(t *testing.T) {
 	s, err := NewStore(Options{FS: faulty, Dir: "data", Syncer: syncer})
 	must(t, err)
 	release := make(chan struct{})
-	slow := faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: journalName, Times: 1, Fault: vfs.Fault{Hang: release}})
+	slow := faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: segfile.JournalName, Times: 1, Fault: vfs.Fault{Hang: release}})
 	var all sync.WaitGroup
 	const streams = 1000
 	for i := range streams {
@@ -151,7 +155,7 @@ func TestJournal_damage(t *testing.T) {
 		{"flipped middle", func(b []byte) []byte { b[60] ^= 1; return b }, true},
 		{"flipped last", func(b []byte) []byte { b[len(b)-3] ^= 1; return b }, true},
 		{"empty", func([]byte) []byte { return nil }, true},
-		{"another's", func(b []byte) []byte { return appendJournalBegin(nil, 99)[:20] }, true},
+		{"another's", func(b []byte) []byte { return journal.AppendBegin(nil, 99)[:20] }, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := memFixture(t)
@@ -169,19 +173,19 @@ func TestJournal_damage(t *testing.T) {
 				t.Fatalf("lost: %v", f.store.Journal().Lost())
 			}
 			s, _ := f.store.Journal().State(testIncarnation)
-			kept, err := f.fs.List("data/" + quarantineDir)
+			kept, err := f.fs.List("data/" + segfile.QuarantineDir)
 			f.must(err)
 			if c.lost {
-				if f.found.Aside != AsideJournalLost || len(kept) != 1 {
+				if f.found.Aside != journal.AsideJournalLost || len(kept) != 1 {
 					t.Errorf("aside: %s, kept %v", f.found.Aside, kept)
 				}
 				f.restart()
-				if f.found.Aside != AsideJournalLost || f.store.Journal().Lost() != nil {
+				if f.found.Aside != journal.AsideJournalLost || f.store.Journal().Lost() != nil {
 					t.Errorf("after a restart: %s, %v", f.found.Aside, f.store.Journal().Lost())
 				}
 				return
 			}
-			if f.found.Aside != NotAside || s.Promise < 2 || len(kept) != 0 {
+			if f.found.Aside != journal.NotAside || s.Promise < 2 || len(kept) != 0 {
 				t.Errorf("aside: %s, state %+v, kept %v", f.found.Aside, s, kept)
 			}
 		})
@@ -192,14 +196,14 @@ func TestJournal_damage(t *testing.T) {
 		f.must(f.fs.Remove(journalOf(t, f.store)))
 		f.open()
 		f.openLog()
-		if f.found.Aside != AsideJournalLost {
+		if f.found.Aside != journal.AsideJournalLost {
 			t.Errorf("aside: %s", f.found.Aside)
 		}
 	})
 	t.Run("newer version", func(t *testing.T) {
 		f := memFixture(t)
 		f.must(f.store.Close())
-		b := appendJournalBegin(nil, 7)
+		b := journal.AppendBegin(nil, 7)
 		f.must(f.fs.(*vfs.Mem).Edit(journalOf(t, f.store), func([]byte) []byte {
 			body := bytes.Clone(b[8:])
 			body[7]++
@@ -225,7 +229,7 @@ func TestJournal_holeInUnsyncedRecordsIsTorn(t *testing.T) {
 	s, err := NewStore(Options{FS: faulty, Dir: "data"})
 	must(t, err)
 	release := make(chan struct{})
-	faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: journalName, Times: 1, Fault: vfs.Fault{Hang: release}})
+	faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: segfile.JournalName, Times: 1, Fault: vfs.Fault{Hang: release}})
 	answered := make(chan error, 3)
 	for i := range 3 {
 		s.journal.Promise(chunk.Incarnation(100+i), 7, func(err error) { answered <- err })
@@ -254,46 +258,13 @@ func TestJournal_holeInUnsyncedRecordsIsTorn(t *testing.T) {
 	must(t, s.Close())
 }
 
-// Rot in such records is told from a torn end by its single bit, and by any
-// record that was written once they were durable.
-func TestJournal_rotInRecordsOfOneSync(t *testing.T) {
-	const id = 5
-	begin := appendJournalBegin(nil, id)
-	first := appendJournalState(bytes.Clone(begin), id, 1, int64(len(begin)), &StreamState{Promise: 3})
-	second := appendJournalState(bytes.Clone(first), id, 2, int64(len(begin)), &StreamState{Promise: 3})
-	later := appendJournalGone(bytes.Clone(second), id, 2, int64(len(second)))
-	for _, c := range []struct {
-		name    string
-		file    []byte
-		zeros   int
-		flip    byte
-		damaged bool
-	}{
-		{"torn, and one of the same sync behind it", second, 20, 0, false},
-		{"torn, and one of a later sync behind it", later, 20, 0, true},
-		{"a bit flipped, and one of the same sync behind it", second, 0, 1, true},
-		{"two bits flipped, and one of a later sync behind it", later, 0, 3, true},
-	} {
-		b := bytes.Clone(c.file)
-		clear(b[len(begin)+12 : len(begin)+12+c.zeros])
-		b[len(begin)+15] ^= c.flip
-		_, states, good, err := decodeJournal(b)
-		if damaged := errors.Is(err, errJournalDamaged); damaged != c.damaged {
-			t.Errorf("%s: %v", c.name, err)
-		}
-		if !c.damaged && (good != len(begin) || len(states) != 0) {
-			t.Errorf("%s: %d bytes are good, %v", c.name, good, states)
-		}
-	}
-}
-
 // A write that fails is told, changes nothing, and is repeated in full: a value
 // that never became durable is not taken for one (ENOSPC).
 func TestJournal_failedWrite(t *testing.T) {
 	f := newFixture(t, vfs.NewMem(), "data")
 	faulty := f.faulty()
 	j := f.store.Journal()
-	rule := faulty.Add(vfs.Rule{Ops: vfs.OpWrite, Path: journalName, Fault: vfs.Fault{Err: syscall.ENOSPC, Short: 7}})
+	rule := faulty.Add(vfs.Rule{Ops: vfs.OpWrite, Path: segfile.JournalName, Fault: vfs.Fault{Err: syscall.ENOSPC, Short: 7}})
 	promise := func() error { return awaited(func(done func(error)) { j.Promise(5, 2, done) }) }
 	if err := promise(); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("got %v", err)
@@ -320,7 +291,7 @@ func TestJournal_failedSync(t *testing.T) {
 	f := newFixture(t, mem, "data")
 	faulty := f.faulty()
 	j := f.store.Journal()
-	faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: journalName, Times: 1, Fault: vfs.Fault{Err: syscall.EIO, Sync: vfs.BytesLostAtCrash}})
+	faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: segfile.JournalName, Times: 1, Fault: vfs.Fault{Err: syscall.EIO, Sync: vfs.BytesLostAtCrash}})
 	promise := func(inc chunk.Incarnation) error {
 		return awaited(func(done func(error)) { j.Promise(inc, 2, done) })
 	}
@@ -346,7 +317,7 @@ func TestJournal_failedSyncBeforeTheEnd(t *testing.T) {
 	f := newFixture(t, mem, "data")
 	faulty := f.faulty()
 	j := f.store.Journal()
-	faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: journalName, Times: 1, Fault: vfs.Fault{Err: syscall.EIO, Sync: vfs.BytesLostAtCrash}})
+	faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: segfile.JournalName, Times: 1, Fault: vfs.Fault{Err: syscall.EIO, Sync: vfs.BytesLostAtCrash}})
 	if err := awaited(func(done func(error)) { j.Promise(5, 2, done) }); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("got %v", err)
 	}
@@ -360,20 +331,20 @@ func TestJournal_failedSyncBeforeTheEnd(t *testing.T) {
 }
 
 func FuzzJournal(f *testing.F) {
-	b := appendJournalBegin(nil, 5)
+	b := journal.AppendBegin(nil, 5)
 	f.Add(bytes.Clone(b))
-	b = appendJournalState(b, 5, testIncarnation, 24, &StreamState{Promise: 3})
-	f.Add(appendJournalGone(b, 5, testIncarnation, 24))
+	b = journal.AppendState(b, 5, testIncarnation, 24, &journal.StreamState{Promise: 3})
+	f.Add(journal.AppendGone(b, 5, testIncarnation, 24))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		id, states, good, err := decodeJournal(b)
+		id, states, good, err := journal.Decode(b)
 		if err != nil {
 			return
 		}
 		if good > len(b) {
 			t.Fatalf("%d good bytes of %d", good, len(b))
 		}
-		again, same, n, err := decodeJournal(b[:good])
+		again, same, n, err := journal.Decode(b[:good])
 		if err != nil || again != id || n != good || fmt.Sprint(same) != fmt.Sprint(states) {
 			t.Fatalf("the good part reads as something else: %v", err)
 		}
@@ -391,7 +362,7 @@ func TestJournal_lossIsDurableAtOnce(t *testing.T) {
 	f.must(f.log.Close())
 	f.must(f.store.Close())
 	f.must(mem.Remove(journalOf(t, f.store)))
-	f.must(mem.SyncDir("data/" + journalDir))
+	f.must(mem.SyncDir("data/" + segfile.JournalDir))
 
 	var states []*vfs.Mem
 	mem.Observe(func(vfs.Op, string) {
@@ -407,7 +378,7 @@ func TestJournal_lossIsDurableAtOnce(t *testing.T) {
 		s, err := NewStore(Options{FS: state, Dir: "data"})
 		must(t, err)
 		for _, inc := range []chunk.Incarnation{testIncarnation, testIncarnation + 1} {
-			if kept, _ := s.journal.State(inc); kept.Aside != AsideJournalLost {
+			if kept, _ := s.journal.State(inc); kept.Aside != journal.AsideJournalLost {
 				t.Errorf("state %d of %d: stream %s is %s", i, len(states), inc, kept.Aside)
 			}
 		}
@@ -429,37 +400,16 @@ func TestJournal_fullDiskBehindRename(t *testing.T) {
 	must(t, first.Create(testName, testIncarnation))
 	must(t, first.Close())
 	dying := vfs.NewFaulty(mem)
-	dying.Add(vfs.Rule{Ops: vfs.OpSyncDir, Path: journalDir, Times: 1, Fault: vfs.Fault{Err: syscall.EIO}})
+	dying.Add(vfs.Rule{Ops: vfs.OpSyncDir, Path: segfile.JournalDir, Times: 1, Fault: vfs.Fault{Err: syscall.EIO}})
 	if _, err := NewStore(Options{FS: dying, Dir: "data", Syncer: vfs.NewInlineSyncer()}); err == nil {
 		t.Fatal("the process has not died")
 	}
 	full := vfs.NewFaulty(mem)
-	full.Add(vfs.Rule{Ops: vfs.OpWrite, Path: "*" + temporary, Fault: vfs.Fault{Err: syscall.ENOSPC}})
+	full.Add(vfs.Rule{Ops: vfs.OpWrite, Path: "*" + segfile.TempSuffix, Fault: vfs.Fault{Err: syscall.ENOSPC}})
 	second := open(full)
 	must(t, awaited(func(done func(error)) { second.Journal().Promise(testIncarnation, 9, done) }))
 	after := open(mem.Crash(vfs.Policy{}, func(int) int { return 0 }))
 	if s, _ := after.Journal().State(testIncarnation); s.Promise != 9 {
 		t.Errorf("promise is %d", s.Promise)
-	}
-}
-
-// A record that a border between the file's sectors parts, and whose end holds a
-// single set bit, is torn if that end is zero, and no damage: the journal stays.
-func TestJournal_tornToOneBit(t *testing.T) {
-	const id = 7
-	b := appendJournalBegin(nil, id)
-	states := 0
-	for end := 0; end <= 1024; states++ {
-		b = appendJournalState(b, id, chunk.Incarnation(1+states), int64(len(b)), &StreamState{Promise: 3, Registration: 2})
-		end = len(b)
-	}
-	clear(b[1024:])
-	_, got, good, err := decodeJournal(b)
-	if err != nil || len(got) != states-1 || good >= 1024 {
-		t.Errorf("%d of %d states, %d bytes are good, %v", len(got), states, good, err)
-	}
-	b[700] ^= 4
-	if _, _, _, err := decodeJournal(b); !errors.Is(err, errJournalDamaged) {
-		t.Errorf("rot before it is %v", err)
 	}
 }

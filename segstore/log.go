@@ -27,31 +27,23 @@ import (
 // One goroutine at a time calls the methods that change it; they are marked by
 // "mutator" in their comments. The others may be called at any time.
 type Log struct {
+	// The upkeep of the log.
+	Retention  Retention
+	Compaction CompactionPlanner
+	Integrity  Integrity
+
 	store *Store
 	dir   string
 	inc   chunk.Incarnation
 
 	// The mutator's own.
-	config   Config
-	records  manifestFile
-	state    manifest.State
-	active   *segment // nil when the log ends without an unsealed segment
-	tracking *tracking.State
-	unit     unitCount
-	// spare is how many bytes tracking may grow by until compaction must look at
-	// the log before its next seal; 0 if it need not.
-	spare int64
-	// skipped is the end of a gap behind the tail, if it is above the tail.
-	skipped  chunk.LSN
-	digest   chunk.Digest
-	last     chunk.Timestamp // of the last chunk
-	lastAt   int64           // its position in the active segment
-	lastCRC  uint32          // of its head
-	buffers  [][]byte        // for one write, reused
-	removals []removal       // files that could not be removed yet
-	check    checkpointing
-	rewriter *rewriting // the last one that was begun
-	unread   bool       // the last recovery has failed: the fields above say nothing
+	config         Config
+	records        manifestFile
+	state          manifest.State
+	writer         writer
+	tracking       *tracking.State
+	rewriter       *rewriting // the last one that was begun
+	recoveryFailed bool       // the last recovery has failed: the fields above say nothing
 	// fresh: nobody has opened the files before, and they are durable.
 	fresh bool
 
@@ -66,31 +58,62 @@ type Log struct {
 
 	// reading is held while a cut reads the files anew. Tail and segments are true of no
 	// log then, so that attaching and describing wait. Taken before mu.
-	reading sync.RWMutex
-
-	hurt atomic.Pointer[func()] // who hears of damage in a segment
+	reloading sync.RWMutex
 
 	// mu guards the fields below, which syncs and readers touch too.
-	mu      sync.Mutex
-	summary manifest.Summary // of the active segment; written by the mutator only
-	tail    chunk.Tail
-	next    chunk.Offset
-	durable chunk.Tail
-	marked  chunk.LSN // the durable mark that the journal was told when it last was
-	run     uint64    // counts recoveries and cuts: a sync asked for before says nothing after
-	// compaction counts; its BytesPinned are those of the last look.
-	compaction CompactionStats
-	repaired   uint64 // segments, since the log was opened
-	poison     error  // a failed sync
-	damage     error  // what makes the end of the log unproven
-	isClosed   bool
+	mu       sync.Mutex
+	summary  manifest.Summary // of the active segment; written by the mutator only
+	tail     chunk.Tail
+	next     chunk.Offset
+	durable  chunk.Tail
+	marked   chunk.LSN // the durable mark that the journal was told when it last was
+	run      uint64    // counts recoveries and cuts: a sync asked for before says nothing after
+	poison   error     // a failed sync
+	damage   error     // what makes the end of the log unproven
+	isClosed bool
 }
 
-// unitCount is what has been written since the last size or age roll.
-type unitCount struct {
-	userBytes int64
-	first     chunk.Timestamp // of the first user chunk, if used
-	used      bool
+// Config is what a stream's arguments and the node's settings say about a log.
+// Zero fields take the defaults.
+type Config struct {
+	// SegmentBytes is the user bytes after which a unit rolls: 500,000,000 by
+	// default, and no less than 64 KiB.
+	SegmentBytes int64
+	// MaxAge is the stream's age limit; a quarter of it rolls. 0 = none.
+	MaxAge time.Duration
+	// ControlBytes is the least that deltas and barriers must take of the active
+	// segment before they roll it: 1 MiB.
+	ControlBytes int64
+	// ControlPerMille is the share of control bytes, in thousandths of the active
+	// segment's user bytes, above which they roll it: 20.
+	ControlPerMille int64
+	// CheckpointBytes is the distance between two checkpoints: 64 MiB.
+	CheckpointBytes int64
+	// Caps bound the tracking state.
+	Caps tracking.Caps
+}
+
+// The defaults of Config.
+const (
+	SegmentBytesDefault    = 500_000_000
+	SegmentBytesMin        = 64 << 10
+	ControlBytesDefault    = 1 << 20
+	ControlPerMilleDefault = 20
+	CheckpointBytesDefault = 64 << 20
+)
+
+func (c Config) orDefault() Config {
+	set := func(v *int64, fallback int64) {
+		if *v <= 0 {
+			*v = fallback
+		}
+	}
+	set(&c.SegmentBytes, SegmentBytesDefault)
+	c.SegmentBytes = max(c.SegmentBytes, SegmentBytesMin)
+	set(&c.ControlBytes, ControlBytesDefault)
+	set(&c.ControlPerMille, ControlPerMilleDefault)
+	set(&c.CheckpointBytes, CheckpointBytesDefault)
+	return c
 }
 
 // Incarnation returns the incarnation whose log this is.
@@ -139,11 +162,11 @@ func (l *Log) SetCommit(lsn chunk.LSN) {
 }
 
 // Digest returns the running digest after the last chunk. Mutator.
-func (l *Log) Digest() chunk.Digest { return l.digest }
+func (l *Log) Digest() chunk.Digest { return l.writer.digest }
 
 // LastTimestamp returns the last chunk's timestamp, below which no later one's
 // may be. Mutator.
-func (l *Log) LastTimestamp() chunk.Timestamp { return l.last }
+func (l *Log) LastTimestamp() chunk.Timestamp { return l.writer.last }
 
 // Tracking returns the fold of the log up to its tail. Appending and cutting
 // change it (I17); nobody else may. Mutator.
@@ -162,9 +185,6 @@ func (l *Log) Epochs() []manifest.EpochLine {
 	}
 	return lines
 }
-
-// Config returns the settings in force. Mutator.
-func (l *Log) Config() Config { return l.config }
 
 // Configure changes the settings. Caps of tracking take effect when the log is
 // opened again. Mutator.
@@ -188,6 +208,18 @@ func (l *Log) err() error {
 	return l.damage
 }
 
+// poisonIf makes the log take no more chunks if fatal is set, and returns err.
+func (l *Log) poisonIf(err, fatal error) error {
+	if fatal != nil {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if l.poison == nil {
+			l.poison = fmt.Errorf("%w: %w", ErrPoisoned, fatal)
+		}
+	}
+	return err
+}
+
 // closed tells whether the log's files must not be touched any more.
 func (l *Log) closed() bool {
 	l.mu.Lock()
@@ -198,183 +230,33 @@ func (l *Log) closed() bool {
 // ShouldRoll tells whether the next append should begin a new segment, and why. The leader asks before it builds a chunk, and tells of what kind
 // that is and how many bytes of stored offsets it will carry; a follower rolls
 // when it is sent a chunk flagged segment-start. Mutator.
-func (l *Log) ShouldRoll(now time.Time, appending Appending, stored int64) RollKind {
-	if l.active == nil {
-		return RollNone
+func (l *Log) ShouldRoll(now time.Time, appending plan.Appending, stored int64) plan.RollKind {
+	if l.writer.active == nil {
+		return plan.RollNone
 	}
 	s := &l.summary
 	// The head snapshot says best how big one is. What State estimates is an
 	// upper bound, by which tracking could pile up beyond nine snapshots.
 	snapshot, next := s.SnapshotBytes, l.tracking.Stats().SnapshotBytesMax
-	if s.SnapshotLast.LSN == 0 {
+	if s.Snapshot.Last.LSN == 0 {
 		snapshot = next
 	}
 	held, bound := plan.HeldTracking(l.state.Segments, s, next)
 	return plan.Roll(&plan.RollInput{
 		Holds: s.UserChunks+s.DeltaChunks > 0, Appending: appending,
-		UnitUserBytes: l.unit.userBytes, SegmentBytes: l.config.SegmentBytes,
-		UnitFirst: l.unit.first, UnitUsed: l.unit.used,
+		UnitUserBytes: l.writer.unit.userBytes, SegmentBytes: l.config.SegmentBytes,
+		UnitFirst: l.writer.unit.first, UnitUsed: l.writer.unit.used,
 		Now: chunk.Timestamp(now.UnixMilli()), MaxAge: l.config.MaxAge.Milliseconds(),
 		ControlBytes: s.ControlBytes(), UserBytes: s.UserBytes,
 		SnapshotBytes:   snapshot,
 		ControlBytesMin: l.config.ControlBytes, ControlPerMille: l.config.ControlPerMille,
-		HeldBytes: held + stored, HeldBound: bound, Damaged: l.active.harm() != nil,
+		HeldBytes: held + stored, HeldBound: bound, Damaged: l.writer.active.knownDamage() != nil,
 	})
-}
-
-// count takes a chunk into the unit's counters.
-func (u *unitCount) count(h *chunk.Header) {
-	if h.Has(chunk.FlagUnitStart) {
-		*u = unitCount{}
-	}
-	if h.Type == chunk.User {
-		if !u.used {
-			u.first, u.used = h.Timestamp, true
-		}
-		u.userBytes += h.UserBytes()
-	}
-}
-
-// countSegment takes a sealed segment into the unit's counters.
-func (u *unitCount) countSegment(s *manifest.Summary) {
-	if s.UnitStart {
-		*u = unitCount{}
-	}
-	if s.UserChunks > 0 {
-		if !u.used {
-			u.first, u.used = s.FirstTimestamp, true
-		}
-		u.userBytes += s.UserBytes
-	}
 }
 
 // publish shows readers the present files.
 func (l *Log) publish(segments []*segment) {
 	l.layout.Store(&layout{start: l.state.Start, segments: segments})
-}
-
-// SegmentInfo describes one segment of a log.
-type SegmentInfo struct {
-	manifest.Summary
-	Sealed bool
-	// Damage is set if the segment can't be read as a whole, as far as that is
-	// known: from the start on, or since a reader has met it.
-	Damage *DamageError
-	// DroppedBytes have been gained by compaction since the log was opened.
-	DroppedBytes int64
-}
-
-// SegmentFigures is a segment with what costs a little more to know.
-type SegmentFigures struct {
-	SegmentInfo
-	IndexBytes int64
-	// DroppableBytes could be gained by compaction now, whether it is worth the
-	// work or not.
-	DroppableBytes int64
-}
-
-// SegmentFigures describes all segments from the log start on, for operators.
-func (l *Log) SegmentFigures() []SegmentFigures {
-	l.reading.RLock()
-	infos, segments := l.describe()
-	l.reading.RUnlock()
-	list := make([]SegmentFigures, len(infos))
-	for i := range infos {
-		list[i].SegmentInfo, list[i].IndexBytes = infos[i], segments[i].indexSize()
-	}
-	plan.DroppableBy(l.droppableInput(infos), func(i int, bytes int64) { list[i].DroppableBytes = bytes })
-	return list
-}
-
-// Segments describes all segments from the log start on.
-func (l *Log) Segments() []SegmentInfo {
-	l.reading.RLock()
-	defer l.reading.RUnlock()
-	infos, _ := l.describe()
-	return infos
-}
-
-// describe returns the segments as well, one for each description. reading is
-// held for reading.
-func (l *Log) describe() ([]SegmentInfo, []*segment) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	segments := l.layout.Load().segments
-	infos := make([]SegmentInfo, 0, len(segments))
-	for _, s := range segments {
-		info := SegmentInfo{Damage: s.harm(), DroppedBytes: s.dropped.Load()}
-		if sealed := s.summary.Load(); sealed != nil {
-			info.Summary, info.Sealed = *sealed, true
-		} else {
-			info.Summary = l.summary
-		}
-		infos = append(infos, info)
-	}
-	return infos, segments
-}
-
-// Stats describes a log in figures. Bytes are those of chunks on disk.
-type Stats struct {
-	Tail, Durable chunk.Tail
-	Commit        chunk.LSN
-	First, Next   chunk.Offset
-	Segments      int
-	// Records counts messages: from summaries, without reading anything (M5).
-	Records       uint64
-	UserChunks    uint64
-	UserBytes     int64
-	TrailerBytes  int64
-	FilterBytes   int64
-	DeltaBytes    int64
-	SnapshotBytes int64
-	// SequenceBytes is the part of TrailerBytes and SnapshotBytes that publishers'
-	// sequences take; TrackingBytes is what stored offsets take (F7).
-	SequenceBytes int64
-	TrackingBytes int64
-	// TrackingBound is what TrackingBytes may be at most: see plan.TrackingBound.
-	TrackingBound int64
-	DiskBytes     int64
-	IndexBytes    int64 // in files beside the segments, and in memory for the active one
-	Compaction    CompactionStats
-	// Damaged counts segments that are known to be damaged, Repaired those
-	// that were fetched from another replica since the log was opened.
-	Damaged  int
-	Repaired uint64
-	// Err is what Log.Err tells.
-	Err error
-}
-
-// Stats returns the figures of now.
-func (l *Log) Stats() Stats {
-	l.reading.RLock()
-	infos, segments := l.describe()
-	l.mu.Lock()
-	st := Stats{Tail: l.tail, Durable: l.durable, Next: l.next, Repaired: l.repaired, Err: l.err()}
-	l.mu.Unlock()
-	l.reading.RUnlock()
-	st.Commit, st.First, st.Segments = l.Commit(), l.First(), len(infos)
-	st.Compaction = l.compactionOf(infos)
-	summaries := make([]manifest.Summary, len(infos))
-	for i := range infos {
-		s := &infos[i]
-		summaries[i] = s.Summary
-		if s.Damage != nil {
-			st.Damaged++
-		}
-		st.Records += s.Records
-		st.UserChunks += s.UserChunks
-		st.UserBytes += s.UserBytes
-		st.TrailerBytes += s.TrailerBytes
-		st.FilterBytes += s.FilterBytes
-		st.DeltaBytes += s.DeltaBytes
-		st.SnapshotBytes += s.SnapshotBytes
-		st.SequenceBytes += s.TrailerSequenceBytes + s.SnapshotSequenceBytes
-		st.TrackingBytes += s.TrackingBytes()
-		st.DiskBytes += s.Size
-		st.IndexBytes += segments[i].indexSize()
-	}
-	st.TrackingBound = plan.TrackingBound(summaries)
-	return st
 }
 
 func (l *Log) wrap(step string, err error) error {
@@ -397,12 +279,15 @@ func (l *Log) Close() error {
 	poison, durable, damage := l.poison, l.durable, l.damage
 	l.mu.Unlock()
 	switch {
-	case l.unread:
+	case l.recoveryFailed:
 		err = nil // nothing is known, so nothing may be noted
 	case errors.Is(poison, ErrGone):
-		err = l.noteGone()
+		// Record how far the vanished file was durable, so that the next opening misses it.
+		if err = l.store.syncer.Await(l.SaveProgress); errors.Is(err, ErrGone) {
+			err = nil // the journal has vanished too
+		}
 	case poison != nil:
-		if err = l.noteFailedSync(durable.LSN); err != nil {
+		if err = l.recordFailedSync(durable.LSN); err != nil {
 			if there, looked := vfs.Exists(l.store.fs, l.dir); there || looked != nil {
 				return err
 			}
@@ -411,18 +296,18 @@ func (l *Log) Close() error {
 	case damage != nil:
 		err = nil // told by Err; the files stay as they are
 	case err == nil:
-		l.check.last(l)
-		err = await(l.store.syncer, l.saveProgress)
+		l.writer.checkpoints.last(l)
+		err = l.store.syncer.Await(l.SaveProgress)
 	}
 	l.shut()
 	return err
 }
 
-// noteFailedSync makes sure that the next opening takes nothing above n for
+// recordFailedSync makes sure that the next opening takes nothing above n for
 // durable, whatever the system's cache then shows. MANIFEST is
 // replaced by a new file, since the sync that failed may have been its own.
-func (l *Log) noteFailedSync(n chunk.LSN) error {
-	lowered := await(l.store.syncer, func(done func(error)) { l.store.journal.Lower(l.inc, n, done) })
+func (l *Log) recordFailedSync(n chunk.LSN) error {
+	lowered := l.store.syncer.Await(func(done func(error)) { l.store.journal.Lower(l.inc, n, done) })
 	records := append(l.state.Records(), manifest.Record{Kind: manifest.KindCut, LSN: n})
 	return errors.Join(lowered, l.records.rewrite(records))
 }
@@ -435,8 +320,7 @@ func (l *Log) shut() {
 	l.mu.Unlock()
 	if lay := l.layout.Load(); lay != nil {
 		for _, s := range lay.segments {
-			s.gone.Store(true)
-			l.store.handles.drop(s)
+			s.retire()
 		}
 	}
 	l.store.cache.cut(&l.cached, 0)
@@ -446,24 +330,8 @@ func (l *Log) shut() {
 	delete(l.store.logs, l.inc)
 }
 
-// damagedPlaces counts the segments that are known to be damaged, and the log's
-// end if it is.
-func (l *Log) damagedPlaces() (n int) {
-	if lay := l.layout.Load(); lay != nil {
-		for _, s := range lay.segments {
-			if s.harm() != nil {
-				n++
-			}
-		}
-	}
-	if l.unproven() != nil {
-		n++
-	}
-	return n
-}
-
-// unproven returns the damage at the end of the log, if there is any.
-func (l *Log) unproven() error {
+// tailDamage returns the damage at the end of the log, if there is any.
+func (l *Log) tailDamage() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.damage

@@ -6,6 +6,8 @@ import (
 	"io/fs"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/segfile"
+	"github.com/millrace/millrace/segstore/vfs"
 )
 
 const (
@@ -87,7 +89,7 @@ func (r *Reader) Next(commit chunk.LSN) (v View, ok bool, err error) {
 		} else {
 			v, ok, err = r.fromFile(commit)
 			if errors.Is(err, errMoved) {
-				r.leave()
+				r.forgetPlace()
 				continue
 			}
 			if err != nil {
@@ -131,8 +133,8 @@ func (r *Reader) fromCache(c *Chunk) (View, bool) {
 // errMoved reports that the place the Reader remembered is not valid any more.
 var errMoved = errors.New("segstore: place has moved")
 
-// leave forgets the place, not the LSN.
-func (r *Reader) leave() {
+// forgetPlace forgets the place, not the LSN.
+func (r *Reader) forgetPlace() {
 	r.Rest()
 	r.segment = nil
 }
@@ -141,7 +143,7 @@ func (r *Reader) leave() {
 // not want it or, with segment nil, if there is none now.
 func (r *Reader) fromFile(commit chunk.LSN) (v View, ok bool, err error) {
 	if r.segment == nil || r.segment.gone.Load() || r.cuts != r.log.cuts.Load() {
-		r.leave()
+		r.forgetPlace()
 		if err := r.locate(); err != nil || r.segment == nil || r.lsn > commit {
 			return View{}, false, err
 		}
@@ -155,7 +157,7 @@ func (r *Reader) fromFile(commit chunk.LSN) (v View, ok bool, err error) {
 	}
 	h, head, err := r.head()
 	if err != nil {
-		return View{}, false, r.explain(err)
+		return View{}, false, r.diagnose(err)
 	}
 	if h.LSN > commit {
 		r.lsn = h.LSN // compaction dropped what was before
@@ -164,7 +166,7 @@ func (r *Reader) fromFile(commit chunk.LSN) (v View, ok bool, err error) {
 	at := r.position
 	if r.wants(&h) {
 		if v, err = r.view(&h, head, at); err != nil {
-			return View{}, false, r.explain(err)
+			return View{}, false, r.diagnose(err)
 		}
 		ok = true
 	}
@@ -185,14 +187,14 @@ func (r *Reader) nextSegment() error {
 	if sum == nil {
 		// The active segment ends before the commit: the owner is ahead of the
 		// bytes for a moment.
-		r.leave()
-		return r.log.unproven()
+		r.forgetPlace()
+		return r.log.tailDamage()
 	}
 	if r.anchored && r.offset != sum.NextOffset {
-		return r.explain(fmt.Errorf("%w: it ends at offset %d, and not at %d", chunk.ErrMalformed, r.offset, sum.NextOffset))
+		return r.diagnose(fmt.Errorf("%w: it ends at offset %d, and not at %d", chunk.ErrMalformed, r.offset, sum.NextOffset))
 	}
 	r.lsn = max(r.lsn, sum.LastLSN+1)
-	r.leave()
+	r.forgetPlace()
 	return errMoved
 }
 
@@ -249,7 +251,7 @@ func (r *Reader) read(b []byte, at int64) error {
 		return err
 	}
 	defer r.log.store.handles.release(h)
-	return readFull(h, b, at)
+	return segfile.ReadFull(h, b, at)
 }
 
 // view makes the View of a chunk whose head is in the block. Data that was not
@@ -285,33 +287,78 @@ func (r *Reader) view(h *chunk.Header, head []byte, at int64) (View, error) {
 	return v, nil
 }
 
-// explain turns a failure at the present place into what the caller should do:
+// diagnose turns a failure at the present place into what the caller should do:
 // look again, because the file is not the log's any more, or report damage.
-func (r *Reader) explain(err error) error {
+func (r *Reader) diagnose(err error) error {
 	s := r.segment
 	if s.gone.Load() || r.cuts != r.log.cuts.Load() {
 		return errMoved
 	}
-	if errors.Is(err, fs.ErrNotExist) || isBadChunk(err) || errors.Is(err, errRead) {
+	if errors.Is(err, fs.ErrNotExist) || segfile.IsBadChunk(err) || errors.Is(err, segfile.ErrRead) {
 		d := &DamageError{File: s.path(), Position: r.position, Segment: s.name, First: r.lsn, Last: r.lsn, Offset: r.offset, Cause: err}
 		if sum := s.summary.Load(); sum != nil {
 			d.Last, d.Next = sum.LastLSN, sum.NextOffset
 		}
-		s.note(&s.found, d)
+		s.reportDamage(&s.found, d)
 		return d
 	}
 	return err
 }
 
-// isBadChunk tells whether bytes were read that are no good chunk.
-func isBadChunk(err error) bool {
-	for _, bad := range []error{
-		chunk.ErrShort, chunk.ErrMagic, chunk.ErrVersion, chunk.ErrLength, chunk.ErrHeadCRC,
-		chunk.ErrDataCRC, chunk.ErrReserved, chunk.ErrMalformed,
-	} {
-		if errors.Is(err, bad) {
-			return true
-		}
+// View is one chunk as a Reader gives it out: in memory, or as a section of a
+// file that can be sent as it is. Nothing in it changes until Release, whatever
+// happens to the log meanwhile.
+type View struct {
+	Header chunk.Header
+	// Head is the whole head: storage header, filter, trailer, client header.
+	Head []byte
+	// Data is the data section; nil when it is in a file.
+	Data []byte
+
+	owner    *Chunk
+	handles  *handles
+	file     *handle
+	position int64 // of the client header in the file
+}
+
+// Delivery returns what a Deliver frame carries, in two runs: the client header
+// and the data. It is only for a View whose data is in memory.
+func (v *View) Delivery() (clientHeader, data []byte) { return chunk.ClientHeaderOf(v.Head), v.Data }
+
+// Chunk returns the chunk with a count for the caller, for a link: the one in
+// memory, or a copy of what was read from a file. It is only for a View whose
+// data is in memory.
+func (v *View) Chunk() *Chunk {
+	if v.owner != nil && v.owner.Header.LSN == v.Header.LSN { // no block of a file
+		v.owner.Retain()
+		return v.owner
 	}
-	return false
+	c := NewChunk(len(v.Data))
+	c.Header = v.Header
+	c.Head, c.Data = append(c.Head[:0], v.Head...), append(c.Data[:0], v.Data...)
+	return c
+}
+
+// Filter returns the chunk's filter, empty if it has none.
+func (v *View) Filter() []byte { return v.Header.FilterOf(v.Head) }
+
+// Section tells whether the data is in a file, and where what a Deliver frame
+// carries lies there: client header and data as one run of length bytes at
+// position. The file stays open until Release.
+func (v *View) Section() (file vfs.File, position, length int64, ok bool) {
+	if v.file == nil {
+		return nil, 0, 0, false
+	}
+	return v.file.File, v.position, chunk.ClientHeaderLength + int64(v.Header.DataLength), true
+}
+
+// Release gives back what the View holds; it must not be used after.
+func (v *View) Release() {
+	if v.owner != nil {
+		v.owner.Release()
+	}
+	if v.file != nil {
+		v.handles.release(v.file)
+	}
+	*v = View{}
 }

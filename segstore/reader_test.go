@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/plan"
 	"github.com/millrace/millrace/segstore/vfs"
 )
@@ -80,7 +81,7 @@ func TestAttach_specs(t *testing.T) {
 			f.roll(true)
 			f.publish(3, 20)
 			f.sync()
-			f.must(f.log.SetLogStart(5))
+			f.must(f.log.Retention.SetLogStart(5))
 		},
 	}
 	for name, build := range logs {
@@ -259,7 +260,7 @@ func TestReader_overtakenByRetention(t *testing.T) {
 		if !ok || err != nil {
 			t.Fatal(ok, err)
 		}
-		must(t, f.log.SetLogStart(7))
+		must(t, f.log.Retention.SetLogStart(7))
 		if got := f.check(&v); !slices.Equal(got, []chunk.Offset{0}) {
 			t.Errorf("the view holds %v", got)
 		}
@@ -401,7 +402,7 @@ func TestReader_missingSegment(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := rolledFixture(t)
 			f.stopped(func() { change(f) })
-			if f.log.Err() != nil || len(f.found.Damage) != 1 || f.found.Aside != NotAside {
+			if f.log.Err() != nil || len(f.found.Damage) != 1 || f.found.Aside != journal.NotAside {
 				t.Fatalf("found %+v, %v", f.found, f.log.Err())
 			}
 			r, err := f.log.Attach(Spec{Kind: AtOffset, Offset: 8}, f.log.Commit())
@@ -413,7 +414,7 @@ func TestReader_missingSegment(t *testing.T) {
 			if got := f.read(r); len(got) != 10 || got[0] != 12 {
 				t.Errorf("behind it: %v", got)
 			}
-			must(t, f.log.SetLogStart(9))
+			must(t, f.log.Retention.SetLogStart(9))
 			f.wantAll(12, 22)
 		})
 	}
@@ -530,7 +531,7 @@ func TestReader_concurrent(t *testing.T) {
 		}
 		if i%150 == 149 {
 			f.sync()
-			if _, err := f.log.Retention(plan.Policy{BytesMax: 40_000}, f.now); err != nil {
+			if _, err := f.log.Retention.Apply(plan.Policy{BytesMax: 40_000}, f.now); err != nil {
 				t.Error(err)
 			}
 		}

@@ -1,16 +1,14 @@
 package segstore
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
-	"io"
-	"path"
 	"slices"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/manifest"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/segfile"
 )
 
 // Recovery tells what opening a log found and did.
@@ -24,7 +22,7 @@ type Recovery struct {
 	// Aside = AsideDamaged), or sealed segments.
 	Damage []*DamageError
 	// Aside is what the journal remembers after recovery.
-	Aside Aside
+	Aside journal.Aside
 	// TornBytes were cut from the end of the unsealed file.
 	TornBytes int64
 	// Sealed counts seals that were done but not on record, CutDone tells of a
@@ -79,15 +77,16 @@ type recovery struct {
 func (l *Log) recover() (Recovery, error) {
 	var out Recovery
 	r := &recovery{Recovery: &out, l: l, files: map[manifest.Name]int64{}, indexes: map[manifest.Name]bool{}}
-	l.shed()
-	l.unread = true
+	r.resetLog()
+	l.recoveryFailed = true
 	err := r.run()
-	l.unread = err != nil
+	l.recoveryFailed = err != nil
 	return out, err
 }
 
-// shed drops what is known about the files, before they are read anew.
-func (l *Log) shed() {
+// resetLog drops what is known about the files, before they are read anew.
+func (r *recovery) resetLog() {
+	l := r.l
 	l.mu.Lock()
 	l.run++
 	l.poison, l.damage = nil, nil
@@ -96,15 +95,12 @@ func (l *Log) shed() {
 	l.cuts.Add(1)
 	if lay := l.layout.Load(); lay != nil {
 		for _, s := range lay.segments {
-			s.gone.Store(true)
-			l.store.handles.drop(s)
+			s.retire()
 		}
 	}
 	l.store.cache.cut(&l.cached, 0)
-	l.active, l.unit, l.digest, l.last, l.lastAt, l.lastCRC = nil, unitCount{}, 0, 0, 0, 0
-	l.skipped = 0
-	l.check.reset()
-	l.removals = nil
+	l.writer = writer{log: l}
+	l.Retention.removals = nil
 }
 
 func (r *recovery) run() error {
@@ -140,16 +136,16 @@ func (r *recovery) list() error {
 		return err
 	}
 	for _, e := range found {
-		name, suffix, ours := parseFile(e.Name)
+		name, suffix, ours := segfile.ParseFile(e.Name)
 		switch {
 		case !e.IsRegular():
 			r.unknown = append(r.unknown, e.Name)
-		case ours && suffix == segmentSuffix:
+		case ours && suffix == segfile.SegmentSuffix:
 			r.files[name] = e.Size
 		case ours:
 			r.indexes[name] = true
-		case e.Name == manifestName || e.Name == checkpointName:
-		case isTemporary(e.Name):
+		case e.Name == segfile.ManifestName || e.Name == segfile.CheckpointName:
+		case segfile.IsTemporary(e.Name):
 			if err := r.remove(e.Name); err != nil {
 				return err
 			}
@@ -160,72 +156,22 @@ func (r *recovery) list() error {
 	return nil
 }
 
-// isTemporary tells whether a file is what a crash leaves of replacing one of
-// ours: its content is in no file's place yet.
-func isTemporary(file string) bool {
-	base, ok := cutSuffix(file, temporary)
-	if !ok {
-		return false
+// record appends a record to MANIFEST and applies it.
+func (r *recovery) record(record *manifest.Record) error {
+	if err := r.l.records.append(record); err != nil {
+		return err
 	}
-	_, _, ours := parseFile(base)
-	return ours || base == manifestName || base == checkpointName
+	return r.l.state.Apply(record)
 }
-
-func cutSuffix(s, suffix string) (string, bool) {
-	if len(s) < len(suffix) || s[len(s)-len(suffix):] != suffix {
-		return s, false
-	}
-	return s[:len(s)-len(suffix)], true
-}
-
-func (r *recovery) path(file string) string { return path.Join(r.l.dir, file) }
 
 func (r *recovery) remove(file string) error {
 	r.Removed = append(r.Removed, file)
-	return r.l.store.fs.Remove(r.path(file))
+	return r.l.store.fs.Remove(r.l.file(file))
 }
 
 func (r *recovery) quarantine(file string) error {
 	r.Quarantined = append(r.Quarantined, file)
-	return r.l.store.quarantine(r.path(file))
-}
-
-// manifest reads and folds MANIFEST.
-func (r *recovery) manifest() error {
-	l := r.l
-	l.records = manifestFile{fs: l.store.fs, dir: l.dir, inc: l.inc, state: &l.state}
-	b, exists, err := readIfThere(l.store.fs, l.records.path())
-	if err != nil {
-		return err
-	}
-	records, good, err := manifest.Decode(l.inc, b)
-	if errors.Is(err, manifest.ErrVersion) {
-		return fmt.Errorf("%w: %w", ErrVersion, err)
-	}
-	if err == nil && good > 0 {
-		l.state, err = manifest.Fold(l.inc, records)
-	}
-	if err != nil || good == 0 {
-		return r.rebuild(exists)
-	}
-	l.records.size = int64(good)
-	live := int64(len(manifest.Encode(l.inc, l.state.Records())))
-	if good < len(b) || manifest.WorthRewriting(int64(good), live) && len(l.state.Obsolete) == 0 {
-		return l.records.rewrite(l.state.Records())
-	}
-	if l.fresh {
-		l.fresh = false
-		return nil
-	}
-	return l.records.settle(records)
-}
-
-func readIfThere(fsys vfs.FS, name string) (b []byte, exists bool, err error) {
-	if exists, err = vfs.Exists(fsys, name); err != nil || !exists {
-		return nil, false, err
-	}
-	b, err = vfs.ReadFile(fsys, name)
-	return b, true, err
+	return r.l.store.quarantine(r.l.file(file))
 }
 
 // finishSeals writes the records of footers that have none although other files
@@ -250,29 +196,26 @@ func (r *recovery) finishSeals() error {
 		if l.state.CutOpen && sum.LastLSN >= l.state.Cut {
 			return nil // the cut is about to take it
 		}
-		if !r.vouched(&sum) {
+		if !r.footerProvesSync(&sum) {
 			return nil
 		}
 		record := manifest.Record{Kind: manifest.KindSealed, Summary: sum}
 		if trial := l.state; trial.Apply(&record) != nil {
 			return nil // not a segment of this log; the scan judges the bytes
 		}
-		if err := l.syncFile(name); err != nil {
+		if err := r.syncFile(name); err != nil {
 			return err
 		}
-		if err := l.records.append(&record); err != nil {
-			return err
-		}
-		if err := l.state.Apply(&record); err != nil {
+		if err := r.record(&record); err != nil {
 			return err
 		}
 		r.Sealed++
 	}
 }
 
-// vouched tells whether the chunks before a footer were synced: another file
+// footerProvesSync tells whether the chunks before a footer were synced: another file
 // follows, or it is of a compaction, which syncs them before it writes one.
-func (r *recovery) vouched(footer *manifest.Summary) bool {
+func (r *recovery) footerProvesSync(footer *manifest.Summary) bool {
 	_, followed := r.newest(footer.LastLSN + 1)
 	return followed || footer.Generation > 0
 }
@@ -290,53 +233,21 @@ func (r *recovery) newest(first chunk.LSN) (name manifest.Name, found bool) {
 // footer reads a file's footer; ok is false if there is no valid one. The
 // footer's claims are held against the file's name and length.
 func (r *recovery) footer(name manifest.Name) (s manifest.Summary, ok bool, err error) {
-	f, err := r.l.openFile(name, false)
+	f, err := r.openFile(name, false)
 	if err != nil {
 		return s, false, err
 	}
 	defer func() { _ = f.Close() }()
-	s, err = readFooter(f, r.l.inc, r.files[name])
+	s, err = segfile.ReadFooter(f, r.l.inc, r.files[name])
 	switch {
 	case errors.Is(err, manifest.ErrVersion):
-		return s, false, fmt.Errorf("%w: %s: %w", ErrVersion, segmentFile(name), err)
-	case errors.Is(err, errRead):
+		return s, false, fmt.Errorf("%w: %s: %w", ErrVersion, segfile.SegmentFile(name), err)
+	case errors.Is(err, segfile.ErrRead):
 		return s, false, err
 	case err != nil || s.Name() != name:
 		return s, false, nil
 	}
 	return s, true, nil
-}
-
-// readFooter returns the summary that a segment file ends with.
-// Errors: those of manifest.DecodeFooter, errRead.
-func readFooter(f io.ReaderAt, inc chunk.Incarnation, size int64) (manifest.Summary, error) {
-	tail := make([]byte, manifest.FooterTailLength)
-	if size < int64(len(tail)) {
-		return manifest.Summary{}, manifest.ErrNoFooter
-	}
-	if err := readFull(f, tail, size-int64(len(tail))); err != nil {
-		return manifest.Summary{}, err
-	}
-	n := int64(manifest.FooterLength(tail))
-	if n == 0 || n > size {
-		return manifest.Summary{}, manifest.ErrNoFooter
-	}
-	block := make([]byte, n)
-	if err := readFull(f, block, size-n); err != nil {
-		return manifest.Summary{}, err
-	}
-	s, err := manifest.DecodeFooter(inc, block)
-	if err == nil && s.Size != size-n {
-		err = fmt.Errorf("%w: it is of a file of %d bytes of chunks", manifest.ErrNoFooter, s.Size)
-	}
-	return s, err
-}
-
-func readFull(f io.ReaderAt, b []byte, at int64) error {
-	if n, err := f.ReadAt(b, at); n < len(b) {
-		return fmt.Errorf("%w: %d bytes at %d: %w", errRead, len(b), at, err)
-	}
-	return nil
 }
 
 // tidy brings the directory in line with the records. Files below the log start
@@ -350,30 +261,30 @@ func (r *recovery) tidy() error {
 	}
 	var below, above []manifest.Name
 	for name := range r.files {
-		switch r.judge(name) {
+		switch r.classify(name) {
 		case superfluous:
 			below = append(below, name)
 		case cutAway:
 			above = append(above, name)
 		case unexplained:
-			if err := r.quarantine(segmentFile(name)); err != nil {
+			if err := r.quarantine(segfile.SegmentFile(name)); err != nil {
 				return err
 			}
 			delete(r.files, name)
 		}
 	}
-	slices.SortFunc(below, compareNames)
-	slices.SortFunc(above, compareNames)
+	slices.SortFunc(below, segfile.CompareNames)
+	slices.SortFunc(above, segfile.CompareNames)
 	slices.Reverse(above)
 	for _, name := range append(below, above...) {
-		if err := r.remove(segmentFile(name)); err != nil {
+		if err := r.remove(segfile.SegmentFile(name)); err != nil {
 			return err
 		}
 		delete(r.files, name)
 	}
 	for name := range r.indexes {
 		if _, used := r.files[name]; !used {
-			if err := r.remove(indexFile(name)); err != nil {
+			if err := r.remove(segfile.IndexFile(name)); err != nil {
 				return err
 			}
 		}
@@ -388,13 +299,6 @@ func (r *recovery) tidy() error {
 	return nil
 }
 
-func compareNames(a, b manifest.Name) int {
-	if c := cmp.Compare(a.FirstLSN, b.FirstLSN); c != 0 {
-		return c
-	}
-	return cmp.Compare(a.Generation, b.Generation)
-}
-
 type verdict uint8
 
 const (
@@ -405,9 +309,9 @@ const (
 	unsealed            // it continues the log
 )
 
-// judge says what a segment file is. Only what the records call replaced, cut or
+// classify says what a segment file is. Only what the records call replaced, cut or
 // below the log start, or what whole named files cover, may be removed.
-func (r *recovery) judge(name manifest.Name) verdict {
+func (r *recovery) classify(name manifest.Name) verdict {
 	state := &r.l.state
 	end, _, _, _ := state.End()
 	switch {
@@ -452,20 +356,20 @@ func (r *recovery) openTail() error {
 	segments := make([]*segment, 0, len(l.state.Segments)+1)
 	for i := range l.state.Segments {
 		segments = append(segments, r.sealedSegment(&l.state.Segments[i]))
-		l.unit.countSegment(&l.state.Segments[i])
+		l.writer.unit.countSegment(&l.state.Segments[i])
 	}
 	if active != nil {
-		l.active = active
-		l.unit.countSegment(&l.summary)
+		l.writer.active = active
+		l.writer.unit.countSegment(&l.summary)
 		segments = append(segments, active)
 	}
-	r.track(segments)
+	r.foldTracking(segments)
 	r.proveCommit()
 	l.mu.Lock()
 	l.durable, l.marked = l.tail, l.tail.LSN // see remember
 	l.mu.Unlock()
 	r.Tail = l.tail
-	if err := r.remember(); err != nil {
+	if err := r.updateJournal(); err != nil {
 		return err
 	}
 	l.publish(segments)
@@ -478,7 +382,7 @@ func (r *recovery) openTail() error {
 func (r *recovery) findActive() (*segment, error) {
 	for {
 		end, next, digest, tail := r.l.state.End()
-		r.l.setTail(tail, next, digest)
+		r.l.writer.setTail(tail, next, digest)
 		name, ok := r.newest(end)
 		if !ok {
 			reopened, err := r.reopen()
@@ -488,13 +392,13 @@ func (r *recovery) findActive() (*segment, error) {
 			if reopened {
 				continue
 			}
-			return nil, r.judgeEnd(&DamageError{File: r.l.dir, Segment: manifest.Name{FirstLSN: end}, Cause: errMissingEnd})
+			return nil, r.checkEnd(&DamageError{File: r.l.dir, Segment: manifest.Name{FirstLSN: end}, Cause: errMissingEnd})
 		}
 		s, err := r.scan(name)
 		if err != nil || s != nil || r.l.damage != nil {
 			return s, err
 		}
-		if err := errors.Join(r.remove(segmentFile(name)), r.l.store.fs.SyncDir(r.l.dir)); err != nil {
+		if err := errors.Join(r.remove(segfile.SegmentFile(name)), r.l.store.fs.SyncDir(r.l.dir)); err != nil {
 			return nil, err
 		}
 		delete(r.files, name)
@@ -503,34 +407,27 @@ func (r *recovery) findActive() (*segment, error) {
 
 var errMissingEnd = errors.New("no file holds them")
 
-// setTail says where the log ends, before more chunks are read.
-func (l *Log) setTail(tail chunk.Tail, next chunk.Offset, digest chunk.Digest) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.tail, l.next, l.digest = tail, next, digest
-}
-
 // sealedSegment makes the segment of a summary; a file that is missing or has
 // another length marks it damaged, and the log goes on without it.
 func (r *recovery) sealedSegment(sum *manifest.Summary) *segment {
-	s := &segment{log: r.l, name: sum.Name(), base: sum.BaseOffset}
-	s.end.Store(sum.Size)
-	s.synced.Store(sum.Size)
-	s.summary.Store(sum)
+	s := newSealedSegment(r.l, sum)
 	if size, ok := r.files[s.name]; !ok || size != sum.FileSize() {
 		cause := fmt.Errorf("file has %d bytes, want %d", size, sum.FileSize())
 		if !ok {
 			cause = errors.New("file is missing")
 		}
-		r.damaged(s, &DamageError{
-			File: s.path(), Segment: s.name, First: sum.FirstLSN, Last: sum.LastLSN,
-			Offset: sum.BaseOffset, Next: sum.NextOffset, Cause: cause,
-		})
+		r.damaged(s, cause)
 	}
 	return s
 }
 
-func (r *recovery) damaged(s *segment, d *DamageError) {
+// damaged marks a whole segment as unreadable.
+func (r *recovery) damaged(s *segment, cause error) {
+	sum := s.sum()
+	d := &DamageError{
+		File: s.path(), Segment: s.name, First: sum.FirstLSN, Last: sum.LastLSN,
+		Offset: sum.BaseOffset, Next: sum.NextOffset, Cause: cause,
+	}
 	s.damage.Store(d)
 	r.Damage = append(r.Damage, d)
 }
@@ -544,19 +441,19 @@ func (r *recovery) proveCommit() {
 	}
 }
 
-// remember writes to the journal what recovery came to.
-func (r *recovery) remember() error {
+// updateJournal writes to the journal what recovery came to.
+func (r *recovery) updateJournal() error {
 	l := r.l
 	l.mu.Lock()
 	damage := l.damage
 	l.mu.Unlock()
 	if damage != nil {
-		r.Aside = AsideDamaged
+		r.Aside = journal.AsideDamaged
 	}
-	return await(l.store.syncer, func(done func(error)) {
-		l.store.journal.Change(l.inc, func(s *StreamState) {
+	return l.store.syncer.Await(func(done func(error)) {
+		l.store.journal.Change(l.inc, func(s *journal.StreamState) {
 			if damage != nil {
-				s.Aside = AsideDamaged
+				s.Aside = journal.AsideDamaged
 				s.Mark = max(s.Mark, r.Mark)
 			}
 			s.Mark = max(s.Mark, l.tail.LSN)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/segfile"
 )
 
 // finishCut carries out a cut that MANIFEST says was begun (C3). The files that
@@ -19,7 +20,7 @@ func (r *recovery) finishCut() error {
 	}
 	n := l.state.Cut
 	r.mark = min(r.mark, n)
-	if err := await(l.store.syncer, func(done func(error)) { l.store.journal.Lower(l.inc, n, done) }); err != nil {
+	if err := l.store.syncer.Await(func(done func(error)) { l.store.journal.Lower(l.inc, n, done) }); err != nil {
 		return err
 	}
 	end, _, _, _ := l.state.End()
@@ -32,12 +33,8 @@ func (r *recovery) finishCut() error {
 	if err := l.store.fs.SyncDir(l.dir); err != nil {
 		return err
 	}
-	done := manifest.Record{Kind: manifest.KindCutDone, LSN: n}
-	if err := l.records.append(&done); err != nil {
-		return err
-	}
 	r.CutDone = true
-	return l.state.Apply(&done)
+	return r.record(&manifest.Record{Kind: manifest.KindCutDone, LSN: n})
 }
 
 // endCut ends a cut whose place torn chunks have hidden, at the tail that the
@@ -50,11 +47,7 @@ func (r *recovery) endCut() error {
 	}
 	r.CutDone = true
 	for _, kind := range []manifest.Kind{manifest.KindCut, manifest.KindCutDone} {
-		record := manifest.Record{Kind: kind, LSN: l.tail.LSN}
-		if err := l.records.append(&record); err != nil {
-			return err
-		}
-		if err := l.state.Apply(&record); err != nil {
+		if err := r.record(&manifest.Record{Kind: kind, LSN: l.tail.LSN}); err != nil {
 			return err
 		}
 	}
@@ -69,14 +62,14 @@ func (r *recovery) cutFile(name manifest.Name, n chunk.LSN) (found bool, err err
 	if err != nil {
 		return false, err
 	}
-	f, err := l.openFile(name, true)
+	f, err := r.openFile(name, true)
 	if err != nil {
 		return false, err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	position, err := endOf(f, l.inc, n, from, r.files[name])
 	if err != nil {
-		if errors.Is(err, errRead) {
+		if errors.Is(err, segfile.ErrRead) {
 			return false, err
 		}
 		return false, nil
@@ -85,7 +78,7 @@ func (r *recovery) cutFile(name manifest.Name, n chunk.LSN) (found bool, err err
 		return false, err
 	}
 	r.files[name] = position
-	return true, l.sync(f)
+	return true, r.sync(f)
 }
 
 // dropCaches removes the index of a file that is cut behind n, and the
@@ -94,19 +87,19 @@ func (r *recovery) cutFile(name manifest.Name, n chunk.LSN) (found bool, err err
 func (r *recovery) dropCaches(name manifest.Name, n chunk.LSN) (from int64, err error) {
 	var stale []string
 	if r.indexes[name] {
-		stale = append(stale, indexFile(name))
+		stale = append(stale, segfile.IndexFile(name))
 		delete(r.indexes, name)
 	}
-	b, exists, err := readIfThere(r.l.store.fs, r.path(checkpointName))
+	b, exists, err := readIfThere(r.l.store.fs, r.l.file(segfile.CheckpointName))
 	if err != nil {
 		return 0, err
 	}
-	c, bad := decodeCheckpoint(r.l.inc, b)
+	c, bad := segfile.DecodeCheckpoint(r.l.inc, b)
 	switch {
-	case bad == nil && c.summary.Name() == name && c.summary.LastLSN <= n && c.lastAt <= r.files[name]:
-		from = c.lastAt
+	case bad == nil && c.Summary.Name() == name && c.Summary.LastLSN <= n && c.LastAt <= r.files[name]:
+		from = c.LastAt
 	case exists:
-		stale = append(stale, checkpointName)
+		stale = append(stale, segfile.CheckpointName)
 	}
 	for _, file := range stale {
 		if err := r.remove(file); err != nil {
@@ -120,12 +113,12 @@ func (r *recovery) dropCaches(name manifest.Name, n chunk.LSN) (from int64, err 
 // file's first limit bytes, from a chunk on that is none above either. A footer
 // or the end of the file ends the chunks; a bad chunk before n is an error.
 func endOf(f io.ReaderAt, inc chunk.Incarnation, n chunk.LSN, from, limit int64) (int64, error) {
-	if s, err := readFooter(f, inc, limit); err == nil {
+	if s, err := segfile.ReadFooter(f, inc, limit); err == nil {
 		limit = s.Size
 	}
-	w := newWalker(f, inc, min(from, limit), limit, false)
+	w := segfile.NewWalker(f, inc, min(from, limit), limit, false)
 	for {
-		h, _, _, at, err := w.next()
+		h, _, _, at, err := w.Next()
 		switch {
 		case errors.Is(err, io.EOF):
 			return at, nil
@@ -134,7 +127,7 @@ func endOf(f io.ReaderAt, inc chunk.Incarnation, n chunk.LSN, from, limit int64)
 		case h.LSN > n:
 			return at, nil
 		case h.LSN == n:
-			return w.position, nil
+			return w.Position, nil
 		}
 	}
 }
@@ -152,11 +145,7 @@ func (r *recovery) reopen() (bool, error) {
 		// and a damaged one must keep its summary.
 		return false, nil
 	}
-	cut := manifest.Record{Kind: manifest.KindCut, LSN: last.LastLSN}
-	if err := l.records.append(&cut); err != nil {
-		return false, err
-	}
-	if err := l.state.Apply(&cut); err != nil {
+	if err := r.record(&manifest.Record{Kind: manifest.KindCut, LSN: last.LastLSN}); err != nil {
 		return false, err
 	}
 	was := r.CutDone

@@ -1,12 +1,53 @@
 package segstore
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/segfile"
+	"github.com/millrace/millrace/segstore/vfs"
 )
+
+// manifest reads and folds MANIFEST.
+func (r *recovery) manifest() error {
+	l := r.l
+	l.records = manifestFile{fs: l.store.fs, dir: l.dir, inc: l.inc, state: &l.state}
+	b, exists, err := readIfThere(l.store.fs, l.records.path())
+	if err != nil {
+		return err
+	}
+	records, good, err := manifest.Decode(l.inc, b)
+	if errors.Is(err, manifest.ErrVersion) {
+		return fmt.Errorf("%w: %w", ErrVersion, err)
+	}
+	if err == nil && good > 0 {
+		l.state, err = manifest.Fold(l.inc, records)
+	}
+	if err != nil || good == 0 {
+		return r.rebuild(exists)
+	}
+	l.records.size = int64(good)
+	live := int64(len(manifest.Encode(l.inc, l.state.Records())))
+	if good < len(b) || manifest.WorthRewriting(int64(good), live) && len(l.state.Obsolete) == 0 {
+		return l.records.rewrite(l.state.Records())
+	}
+	if l.fresh {
+		l.fresh = false
+		return nil
+	}
+	return l.records.resync(records)
+}
+
+func readIfThere(fsys vfs.FS, name string) (b []byte, exists bool, err error) {
+	if exists, err = vfs.Exists(fsys, name); err != nil || !exists {
+		return nil, false, err
+	}
+	b, err = vfs.ReadFile(fsys, name)
+	return b, true, err
+}
 
 // rebuild makes MANIFEST anew from the footers: the log starts at the lowest
 // file, and where several generations begin at one LSN, the highest with a valid
@@ -17,7 +58,7 @@ func (r *recovery) rebuild(exists bool) error {
 	l := r.l
 	r.ManifestRebuilt = true
 	if exists {
-		if err := r.quarantine(manifestName); err != nil {
+		if err := r.quarantine(segfile.ManifestName); err != nil {
 			return err
 		}
 	}
@@ -50,7 +91,7 @@ func (r *recovery) chain() error {
 			if err != nil {
 				return err
 			}
-			if ok && r.vouched(&sum) && l.state.Apply(&manifest.Record{Kind: manifest.KindSealed, Summary: sum}) == nil {
+			if ok && r.footerProvesSync(&sum) && l.state.Apply(&manifest.Record{Kind: manifest.KindSealed, Summary: sum}) == nil {
 				applied = true
 				break
 			}
@@ -70,7 +111,7 @@ func (r *recovery) generations(first chunk.LSN) []manifest.Name {
 			names = append(names, n)
 		}
 	}
-	slices.SortFunc(names, compareNames)
+	slices.SortFunc(names, segfile.CompareNames)
 	slices.Reverse(names)
 	return names
 }
@@ -79,7 +120,7 @@ func (r *recovery) generations(first chunk.LSN) []manifest.Name {
 func (r *recovery) lowestStart() (manifest.Start, error) {
 	lowest := manifest.Name{FirstLSN: ^chunk.LSN(0)}
 	for n := range r.files {
-		if compareNames(n, lowest) < 0 {
+		if segfile.CompareNames(n, lowest) < 0 {
 			lowest = n
 		}
 	}
@@ -93,15 +134,15 @@ func (r *recovery) lowestStart() (manifest.Start, error) {
 			return startBefore(s.FirstLSN, s.BaseOffset, s.DigestBefore, s.FirstEpoch), nil
 		}
 	}
-	f, err := r.l.openFile(lowest, false)
+	f, err := r.openFile(lowest, false)
 	if err != nil {
 		return manifest.Start{}, err
 	}
 	defer func() { _ = f.Close() }()
-	h, _, _, _, err := newWalker(f, r.l.inc, 0, r.files[lowest], false).next()
+	h, _, _, _, err := segfile.NewWalker(f, r.l.inc, 0, r.files[lowest], false).Next()
 	if err != nil || h.LSN != lowest.FirstLSN {
 		return manifest.Start{}, fmt.Errorf("MANIFEST is lost, and %w", &DamageError{
-			File: r.path(segmentFile(lowest)), Segment: lowest, First: lowest.FirstLSN, Cause: err,
+			File: r.l.file(segfile.SegmentFile(lowest)), Segment: lowest, First: lowest.FirstLSN, Cause: err,
 		})
 	}
 	return startBefore(h.LSN, h.BaseOffset, h.DigestBefore, h.Epoch), nil

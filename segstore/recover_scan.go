@@ -7,31 +7,33 @@ import (
 	"os"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/tracking"
 )
 
-func (l *Log) openFile(name manifest.Name, write bool) (vfs.File, error) {
+func (r *recovery) openFile(name manifest.Name, write bool) (vfs.File, error) {
 	flag := os.O_RDONLY
 	if write {
 		flag = os.O_RDWR
 	}
-	return l.store.fs.OpenFile(l.file(segmentFile(name)), flag, 0)
+	return r.l.store.fs.OpenFile(r.l.file(segfile.SegmentFile(name)), flag, 0)
 }
 
 // syncFile makes a segment file durable, through the node's Syncer as all.
-func (l *Log) syncFile(name manifest.Name) error {
-	f, err := l.openFile(name, true)
+func (r *recovery) syncFile(name manifest.Name) error {
+	f, err := r.openFile(name, true)
 	if err != nil {
 		return err
 	}
-	return errors.Join(l.sync(f), f.Close())
+	return errors.Join(r.sync(f), f.Close())
 }
 
-func (l *Log) sync(f vfs.File) error {
-	err := await(l.store.syncer, func(done func(error)) { l.store.syncer.Submit(f, done) })
-	l.store.syncer.Forget(f)
+func (r *recovery) sync(f vfs.File) error {
+	err := r.l.store.syncer.Sync(f)
+	r.l.store.syncer.Forget(f)
 	return err
 }
 
@@ -41,27 +43,27 @@ func (l *Log) sync(f vfs.File) error {
 // a torn tail and kept if it is damage.
 func (r *recovery) scan(name manifest.Name) (*segment, error) {
 	l := r.l
-	f, err := l.openFile(name, true)
+	f, err := r.openFile(name, true)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }()
 	size := r.files[name]
 	s := &segment{log: l, name: name, base: l.next}
-	s.sparse.Store(&sparse{})
+	s.sparse.Store(&segfile.Sparse{})
 	l.tracking = tracking.New(l.config.Caps, l.state.Start.LSN)
-	l.setSummary(manifest.Summary{})
-	if c, state := l.loadCheckpoint(f, name, size); c != nil && c.summary.DigestBefore == l.digest {
+	l.writer.setSummary(manifest.Summary{})
+	if c, state := r.loadCheckpoint(f, name, size); c != nil && c.Summary.DigestBefore == l.writer.digest {
 		r.resume(c, state, s.sparse.Load())
 	}
 	from := l.summary.Size
-	w := newWalker(f, l.inc, from, size, true)
+	w := segfile.NewWalker(f, l.inc, from, size, true)
 	unproven, cause := r.readChunks(w, name, s.sparse.Load())
-	r.ReadBytes += w.position - from
+	r.ReadBytes += w.Position - from
 	if errors.Is(cause, chunk.ErrVersion) {
-		return nil, fmt.Errorf("%w: %s at byte %d: %w", ErrVersion, segmentFile(name), w.position, cause)
+		return nil, fmt.Errorf("%w: %s at byte %d: %w", ErrVersion, segfile.SegmentFile(name), w.Position, cause)
 	}
-	if err := r.judgeBehind(f, w.position, size, name, cause); err != nil {
+	if err := r.checkRest(f, w.Position, size, name, cause); err != nil {
 		return nil, err
 	}
 	if l.summary.Size == 0 {
@@ -77,26 +79,26 @@ func (r *recovery) scan(name manifest.Name) (*segment, error) {
 }
 
 // resume takes over what a checkpoint says. Everything in it was synced.
-func (r *recovery) resume(c *checkpoint, state *tracking.State, x *sparse) {
+func (r *recovery) resume(c *segfile.Checkpoint, state *tracking.State, x *segfile.Sparse) {
 	l := r.l
 	l.tracking = state
-	l.setSummary(c.summary)
-	l.setTail(c.summary.Tail(), c.summary.NextOffset, c.summary.DigestAfter)
-	l.last, l.lastAt, l.lastCRC = c.last, c.lastAt, c.lastCRC
-	l.check.at = c.summary.Size
-	r.mark = max(r.mark, c.summary.LastLSN)
-	for i := range c.index.len() {
-		x.add(c.index.at(i))
+	l.writer.setSummary(c.Summary)
+	l.writer.setTail(c.Summary.Tail(), c.Summary.NextOffset, c.Summary.DigestAfter)
+	l.writer.last, l.writer.lastAt, l.writer.lastCRC = c.Last, c.LastAt, c.LastCRC
+	l.writer.checkpoints.at = c.Summary.Size
+	r.mark = max(r.mark, c.Summary.LastLSN)
+	for i := range c.Index.Len() {
+		x.Add(c.Index.At(i))
 	}
 }
 
 // readChunks takes over good chunks and returns the position of the first that
 // no mark proves durable, and why it stopped: nil at the end of the file.
-func (r *recovery) readChunks(w *walker, name manifest.Name, x *sparse) (unproven int64, cause error) {
+func (r *recovery) readChunks(w *segfile.Walker, name manifest.Name, x *segfile.Sparse) (unproven int64, cause error) {
 	proven := r.mark
 	unproven = -1
 	for {
-		h, head, _, at, err := w.next()
+		h, head, _, at, err := w.Next()
 		if errors.Is(err, io.EOF) {
 			return unproven, nil
 		}
@@ -104,7 +106,7 @@ func (r *recovery) readChunks(w *walker, name manifest.Name, x *sparse) (unprove
 			err = r.take(&h, head, at, name, x)
 		}
 		if err != nil {
-			w.position = at
+			w.Position = at
 			return unproven, err
 		}
 		if unproven < 0 && h.LSN > proven {
@@ -114,51 +116,52 @@ func (r *recovery) readChunks(w *walker, name manifest.Name, x *sparse) (unprove
 }
 
 // take adds one chunk that the file holds to the log.
-func (r *recovery) take(h *chunk.Header, head []byte, at int64, name manifest.Name, x *sparse) error {
+func (r *recovery) take(h *chunk.Header, head []byte, at int64, name manifest.Name, x *segfile.Sparse) error {
 	l := r.l
-	if h.LSN > l.tail.LSN+1 && h.BaseOffset == l.next && h.DigestBefore == l.digest {
+	if h.LSN > l.tail.LSN+1 && h.BaseOffset == l.next && h.DigestBefore == l.writer.digest {
 		// Only control chunks are missing: compaction had dropped them at the
 		// leader. What was dropped had been committed (C5).
-		l.skipped = h.LSN - 1
+		l.writer.skipped = h.LSN - 1
 	}
-	if err := continues(h, l.before(), l.next, l.digest, l.last); err != nil {
+	if err := continues(h, l.writer.predecessor(), l.next, l.writer.digest, l.writer.last); err != nil {
 		return err
 	}
 	if err := l.tracking.Apply(h, h.TrailerOf(head)); err != nil {
 		return err
 	}
 	if at == 0 {
-		l.setSummary(l.newSummary(name, h))
+		l.writer.setSummary(l.writer.newSummary(name, h))
 	}
 	if h.LSN > l.tail.LSN+1 {
 		l.SetCommit(h.LSN - 1)
 	}
-	l.passGap(h.LSN - 1)
-	x.note(h, at)
-	l.advance(h, h.TrailerOf(head))
-	l.last, l.lastAt, l.lastCRC = h.Timestamp, at, h.HeadCRC
+	l.writer.passGap(h.LSN - 1)
+	x.Note(h, at)
+	l.writer.advance(h, h.TrailerOf(head))
+	l.writer.last, l.writer.lastAt, l.writer.lastCRC = h.Timestamp, at, h.HeadCRC
 	r.mark = max(r.mark, h.SyncedLSN)
 	return nil
 }
 
-// judgeBehind decides what the bytes behind the good chunks are. Chunks that are
+// checkRest decides what the bytes behind the good chunks are. Chunks that are
 // whole there say how far the file was synced.
-func (r *recovery) judgeBehind(f vfs.File, position, size int64, name manifest.Name, cause error) error {
+func (r *recovery) checkRest(f vfs.File, position, size int64, name manifest.Name, cause error) error {
 	l := r.l
 	if position < size {
-		err := scanBehind(f, l.inc, position, size, func(h *chunk.Header, _ int64) {
+		err := segfile.ScanHeads(f, l.inc, position, size, func(h *chunk.Header, _ int64) bool {
 			if h.LSN > l.tail.LSN && h.Epoch >= l.tail.Epoch {
 				r.mark = max(r.mark, h.SyncedLSN)
 			}
+			return true
 		})
-		if err != nil && !errors.Is(err, errRead) {
+		if err != nil && !errors.Is(err, segfile.ErrRead) {
 			return err
 		}
 	}
 	if cause == nil {
 		cause = errMissingEnd
 	}
-	if err := r.judgeEnd(&DamageError{File: l.file(segmentFile(name)), Position: position, Segment: name, Cause: cause}); err != nil || l.damage != nil {
+	if err := r.checkEnd(&DamageError{File: l.file(segfile.SegmentFile(name)), Position: position, Segment: name, Cause: cause}); err != nil || l.damage != nil {
 		return err
 	}
 	if position < size {
@@ -170,12 +173,12 @@ func (r *recovery) judgeBehind(f vfs.File, position, size int64, name manifest.N
 	return nil
 }
 
-// judgeEnd sets the log aside if chunks above its tail had been durable, or if
+// checkEnd sets the log aside if chunks above its tail had been durable, or if
 // the disk does not tell what follows.
-func (r *recovery) judgeEnd(d *DamageError) error {
+func (r *recovery) checkEnd(d *DamageError) error {
 	l := r.l
 	r.Mark = max(r.Mark, r.mark)
-	if r.mark <= l.tail.LSN && !errors.Is(d.Cause, errRead) {
+	if r.mark <= l.tail.LSN && !errors.Is(d.Cause, segfile.ErrRead) {
 		return nil
 	}
 	d.First, d.Offset = l.tail.LSN+1, l.next
@@ -204,7 +207,7 @@ func (r *recovery) makeDurable(f vfs.File, unproven, size int64) error {
 	}
 	for at := unproven; at >= 0 && at < end; {
 		b := buffer[:min(int64(len(buffer)), end-at)]
-		if err := readFull(f, b, at); err != nil {
+		if err := segfile.ReadFull(f, b, at); err != nil {
 			return err
 		}
 		if _, err := f.WriteAt(b, at); err != nil {
@@ -212,15 +215,15 @@ func (r *recovery) makeDurable(f vfs.File, unproven, size int64) error {
 		}
 		at += int64(len(b))
 	}
-	if err := l.sync(f); err != nil {
+	if err := r.sync(f); err != nil {
 		return err
 	}
 	return l.store.fs.SyncDir(l.dir)
 }
 
-// track folds tracking from earlier segments where the unsealed one does not
+// foldTracking folds tracking from earlier segments where the unsealed one does not
 // suffice: its head snapshot is not complete, or it is not there (E1, F9).
-func (r *recovery) track(segments []*segment) {
+func (r *recovery) foldTracking(segments []*segment) {
 	l := r.l
 	if l.tracking == nil {
 		l.tracking = tracking.New(l.config.Caps, l.state.Start.LSN)
@@ -231,14 +234,9 @@ func (r *recovery) track(segments []*segment) {
 	from, position, first := trackingBase(l.state.Start.LSN, segments)
 	state := tracking.New(l.config.Caps, first)
 	for _, s := range segments[min(from, len(segments)):] {
-		if err := l.foldSegment(state, s, position); err != nil {
-			sum := s.sum()
-			d := &DamageError{
-				File: s.path(), Segment: s.name, First: sum.FirstLSN, Last: sum.LastLSN,
-				Offset: sum.BaseOffset, Next: sum.NextOffset, Cause: err,
-			}
-			r.damaged(s, d)
-			r.Aside = AsideDamaged
+		if err := r.foldSegment(state, s, position); err != nil {
+			r.damaged(s, err)
+			r.Aside = journal.AsideDamaged
 			return
 		}
 		position = 0
@@ -250,25 +248,25 @@ func (r *recovery) track(segments []*segment) {
 // snapshot of a sealed segment, or the log's beginning.
 func trackingBase(start chunk.LSN, segments []*segment) (from int, position int64, first chunk.LSN) {
 	for i := len(segments) - 1; i >= 0; i-- {
-		if s := segments[i].summary.Load(); s != nil && s.SnapshotLast.LSN != 0 {
-			return i, s.SnapshotFirst.Position, s.SnapshotFirst.LSN
+		if s := segments[i].summary.Load(); s != nil && s.Snapshot.Last.LSN != 0 {
+			return i, s.Snapshot.First.Position, s.Snapshot.First.LSN
 		}
 	}
 	return 0, 0, start
 }
 
-func (l *Log) foldSegment(state *tracking.State, s *segment, position int64) error {
+func (r *recovery) foldSegment(state *tracking.State, s *segment, position int64) error {
 	if d := s.damage.Load(); d != nil {
 		return d
 	}
-	f, err := l.openFile(s.name, false)
+	f, err := r.openFile(s.name, false)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = f.Close() }()
-	w := newWalker(f, l.inc, position, s.end.Load(), false)
+	w := segfile.NewWalker(f, r.l.inc, position, s.end.Load(), false)
 	for {
-		h, head, _, _, err := w.next()
+		h, head, _, _, err := w.Next()
 		if errors.Is(err, io.EOF) {
 			return nil
 		}

@@ -10,7 +10,9 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -25,11 +27,11 @@ func tailFixture(t testing.TB) *fixture {
 // places returns where each chunk of the unsealed segment starts, and the end.
 func (f *fixture) places() (at []int64) {
 	f.t.Helper()
-	b, err := vfs.ReadFile(f.fs, f.log.active.path())
+	b, err := vfs.ReadFile(f.fs, f.log.writer.active.path())
 	f.must(err)
-	w := newWalker(bytes.NewReader(b), testIncarnation, 0, int64(len(b)), true)
+	w := segfile.NewWalker(bytes.NewReader(b), testIncarnation, 0, int64(len(b)), true)
 	for {
-		_, _, _, position, err := w.next()
+		_, _, _, position, err := w.Next()
 		at = append(at, position)
 		if err != nil {
 			return at
@@ -193,7 +195,7 @@ func TestRecovery_everyFlippedBitBelowTheMark(t *testing.T) {
 		flip := func(b []byte) []byte { b[at] ^= bit; return b }
 		f.must(f.fs.(*vfs.Mem).Edit(file, flip))
 		f.open()
-		f.must(f.store.journal.changeNow(testIncarnation, func(s *StreamState) { *s = StreamState{Mark: 6} }))
+		f.must(f.store.Remember(testIncarnation, func(s *journal.StreamState) { *s = journal.StreamState{Mark: 6} }))
 		f.openLog()
 		f.wantDamage(broken + 1)
 		f.readUpTo(broken)
@@ -201,10 +203,6 @@ func TestRecovery_everyFlippedBitBelowTheMark(t *testing.T) {
 		f.must(f.store.Close())
 		f.must(f.fs.(*vfs.Mem).Edit(file, flip))
 	}
-}
-
-func (j *Journal) changeNow(inc chunk.Incarnation, change func(*StreamState)) error {
-	return awaited(func(done func(error)) { j.Change(inc, change, done) })
 }
 
 // Without a mark in the journal, the synced LSNs of chunks behind a bad one tell
@@ -314,7 +312,7 @@ func (f *fixture) stopped(change func()) {
 func TestRecovery_manifest(t *testing.T) {
 	other := newFixture(t, vfs.NewMem(), "data")
 	other.must(other.store.Create("/other", testIncarnation+1))
-	foreign, err := vfs.ReadFile(other.fs, "data/streams/"+dirName("/other", testIncarnation+1)+"/"+manifestName)
+	foreign, err := vfs.ReadFile(other.fs, "data/streams/"+segfile.DirName("/other", testIncarnation+1)+"/"+segfile.ManifestName)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -333,7 +331,7 @@ func TestRecovery_manifest(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := rolledFixture(t)
-			f.stopped(func() { f.edit(manifestName, change) })
+			f.stopped(func() { f.edit(segfile.ManifestName, change) })
 			f.wantAll(0, 22)
 			if f.log.Err() != nil || len(f.log.Segments()) != 4 {
 				t.Errorf("%d segments, %v", len(f.log.Segments()), f.log.Err())
@@ -351,7 +349,7 @@ func TestRecovery_manifest(t *testing.T) {
 	}
 	t.Run("missing", func(t *testing.T) {
 		f := rolledFixture(t)
-		f.stopped(func() { f.must(f.fs.Remove(f.log.file(manifestName))) })
+		f.stopped(func() { f.must(f.fs.Remove(f.log.file(segfile.ManifestName))) })
 		f.wantAll(0, 22)
 		if !f.found.ManifestRebuilt {
 			t.Errorf("found %+v", f.found)
@@ -359,9 +357,9 @@ func TestRecovery_manifest(t *testing.T) {
 	})
 	t.Run("missing, and the log start with it", func(t *testing.T) {
 		f := rolledFixture(t)
-		f.must(f.log.SetLogStart(9))
+		f.must(f.log.Retention.SetLogStart(9))
 		digest := f.log.Digest()
-		f.stopped(func() { f.must(f.fs.Remove(f.log.file(manifestName))) })
+		f.stopped(func() { f.must(f.fs.Remove(f.log.file(segfile.ManifestName))) })
 		f.wantAll(12, 22)
 		if s := f.log.LogStart(); s.LSN != 9 || s.Offset != 12 || f.log.Digest() != digest {
 			t.Errorf("log start %+v", s)
@@ -379,7 +377,7 @@ func TestRecovery_manifest(t *testing.T) {
 	t.Run("of a newer version", func(t *testing.T) {
 		f := rolledFixture(t)
 		f.must(f.store.Close())
-		f.edit(manifestName, func(b []byte) []byte {
+		f.edit(segfile.ManifestName, func(b []byte) []byte {
 			return manifest.AppendFrame(b, testIncarnation, []byte{99, 0, 0, 0, 0, 0, 0, 0})
 		})
 		before := f.snapshotDir()
@@ -396,21 +394,21 @@ func TestRecovery_manifest(t *testing.T) {
 // An index is a cache: whatever happens to it, reading by offset and by time is
 // right, and it is there again afterwards.
 func TestRecovery_index(t *testing.T) {
-	index := indexFile(manifest.Name{FirstLSN: 5})
+	index := segfile.IndexFile(manifest.Name{FirstLSN: 5})
 	for name, change := range map[string]func(b []byte) []byte{
 		"empty":            func([]byte) []byte { return nil },
 		"cut":              func(b []byte) []byte { return b[:len(b)-5] },
 		"flipped":          func(b []byte) []byte { b[len(b)-9] ^= 1; return b },
 		"too long":         func(b []byte) []byte { return append(bytes.Clone(b), b...) },
-		"another stream's": func([]byte) []byte { return encodeIndex(testIncarnation+1, entries{{lsn: 5}}) },
+		"another stream's": func([]byte) []byte { return segfile.EncodeIndex(testIncarnation+1, segfile.Entries{{LSN: 5}}) },
 		"another segment's": func([]byte) []byte {
-			return encodeIndex(testIncarnation, entries{{lsn: 9, base: 12, position: 0}})
+			return segfile.EncodeIndex(testIncarnation, segfile.Entries{{LSN: 9, Base: 12, Position: 0}})
 		},
 		"out of order": func([]byte) []byte {
-			return encodeIndex(testIncarnation, entries{{lsn: 6, position: 50}, {lsn: 5, position: 90}})
+			return segfile.EncodeIndex(testIncarnation, segfile.Entries{{LSN: 6, Position: 50}, {LSN: 5, Position: 90}})
 		},
 		"pointing past the end": func([]byte) []byte {
-			return encodeIndex(testIncarnation, entries{{lsn: 5, position: 1 << 40}})
+			return segfile.EncodeIndex(testIncarnation, segfile.Entries{{LSN: 5, Position: 1 << 40}})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -431,7 +429,7 @@ func TestRecovery_index(t *testing.T) {
 	})
 	t.Run("without a segment", func(t *testing.T) {
 		f := rolledFixture(t)
-		stray := indexFile(manifest.Name{FirstLSN: 7})
+		stray := segfile.IndexFile(manifest.Name{FirstLSN: 7})
 		f.stopped(func() {
 			file, err := f.fs.OpenFile(f.log.file(stray), 0x42, 0o644)
 			f.must(err)

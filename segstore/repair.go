@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/segfile"
 )
 
 var (
@@ -42,9 +43,9 @@ const repairRead = 1 << 20
 
 // Repair fetches one damaged sealed segment from another replica.
 //
-//	rep := log.Repair(name)          in the log's turn
+//	rep := log.Integrity.Repair(name)          in the log's turn
 //	rep.Fetch(ctx, source)           anywhere, while the log goes on
-//	log.InstallRepair(rep)           in the log's turn; or rep.Abandon()
+//	rep.Install()           in the log's turn; or rep.Abandon()
 //
 // The new file is of the next generation and takes the damaged one's place as a
 // compacted file does. Two replicas' files differ, since each writes its own
@@ -67,26 +68,13 @@ type Repair struct {
 	last   chunk.Timestamp
 }
 
-// Damaged lists the sealed segments that are known to be damaged, ascending.
-func (l *Log) Damaged() (names []manifest.Name) {
-	lay := l.layout.Load()
-	if lay == nil {
-		return nil // it is being opened
-	}
-	for _, s := range lay.segments {
-		if s.summary.Load() != nil && s.harm() != nil {
-			names = append(names, s.name)
-		}
-	}
-	return names
-}
-
 // Repair begins to repair a damaged sealed segment. A chunk behind it must be
 // committed and durable, so that neither a cut nor a power loss ever makes it the
 // last one again. Mutator.
 //
 // Errors: ErrMissing, ErrSound, ErrBusy, ErrNotYet; ErrClosed, ErrPoisoned.
-func (l *Log) Repair(name manifest.Name) (*Repair, error) {
+func (g *Integrity) Repair(name manifest.Name) (*Repair, error) {
+	l := g.log
 	step := "repair segment " + name.String()
 	if err := l.mayRewrite(); err != nil {
 		return nil, l.wrap(step, err)
@@ -98,30 +86,26 @@ func (l *Log) Repair(name manifest.Name) (*Repair, error) {
 	segments := l.layout.Load().segments
 	safe := min(l.Commit(), l.Durable().LSN)
 	switch {
-	case segments[i].harm() == nil:
+	case segments[i].knownDamage() == nil:
 		return nil, l.wrap(step, ErrSound)
-	case l.rewriting():
+	case l.rewriter.running():
 		return nil, l.wrap(step, ErrBusy)
 	case safe <= l.state.Segments[i].LastLSN:
 		return nil, l.wrap(step, ErrNotYet)
 	}
-	r := &Repair{mayStrip: l.snapshotBehind(i, safe)}
-	l.rewrite(&r.rewriting, segments[i:i+1], slices.Clone(l.state.Segments[i:i+1]))
+	r := &Repair{mayStrip: g.snapshotAfter(i, safe)}
+	r.start(l, segments[i:i+1], slices.Clone(l.state.Segments[i:i+1]))
 	// Chunks that compaction or a gap has taken here must not come back from a replica that
 	// still has them: the summary would be wrong.
 	r.strip = r.old[0].Generation > 0 || r.old[0].DroppedLSN != 0
 	return r, nil
 }
 
-// snapshotBehind tells whether a later segment begins with a complete snapshot
+// snapshotAfter tells whether a later segment begins with a complete snapshot
 // up to an LSN.
-func (l *Log) snapshotBehind(i int, safe chunk.LSN) bool {
-	later := l.state.Segments[i+1:]
-	if l.active != nil {
-		later = append(slices.Clone(later), l.summary)
-	}
-	return slices.ContainsFunc(later, func(s manifest.Summary) bool {
-		return s.SnapshotLast.LSN != 0 && s.SnapshotLast.LSN <= safe
+func (g *Integrity) snapshotAfter(i int, safe chunk.LSN) bool {
+	return slices.ContainsFunc(g.log.writer.summaries()[i+1:], func(s manifest.Summary) bool {
+		return s.Snapshot.Last.LSN != 0 && s.Snapshot.Last.LSN <= safe
 	})
 }
 
@@ -264,12 +248,12 @@ func (r *Repair) complete() error {
 func sameContent(a, b *manifest.Summary) bool {
 	c := *a
 	c.Generation, c.Chain = b.Generation, b.Chain
-	return sameSummary(&c, b)
+	return segfile.SameSummary(&c, b)
 }
 
 // keepDamaged copies the damaged file to quarantine, as far as it can be read.
 func (r *Repair) keepDamaged() error {
-	err := r.log.store.keepCopy(r.sources[0].path(), true)
+	err := r.log.store.quarantineCopy(r.sources[0].path(), true)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // it is what is missing
 	}
@@ -283,19 +267,17 @@ func (r *Repair) Abandon() {
 	r.log.store.candidates.add(candidate{log: r.log})
 }
 
-// InstallRepair makes a fetched segment part of the log, in the place of the
-// damaged one. Mutator.
+// Install puts the fetched segment in the place of the damaged one. Mutator.
 //
-// Errors: ErrStale, then the segment is not the log's any more; what the disk
-// says.
-func (l *Log) InstallRepair(r *Repair) error {
-	if err := l.install(&r.rewriting); err != nil {
+// Errors: ErrStale if the log no longer holds the segment, I/O errors.
+func (r *Repair) Install() error {
+	if err := r.install(); err != nil {
 		return err
 	}
-	l.mu.Lock()
-	l.repaired++
-	l.mu.Unlock()
-	l.store.candidates.add(candidate{log: l})
+	r.log.mu.Lock()
+	r.log.Integrity.repaired++
+	r.log.mu.Unlock()
+	r.log.store.candidates.add(candidate{log: r.log})
 	return nil
 }
 

@@ -10,7 +10,9 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -58,7 +60,7 @@ func replicas(t testing.TB) (here, peer *tracker) {
 // repair fetches a segment and installs it.
 func (f *fixture) repair(name manifest.Name, source Source) error {
 	f.t.Helper()
-	rep, err := f.log.Repair(name)
+	rep, err := f.log.Integrity.Repair(name)
 	if err != nil {
 		return err
 	}
@@ -66,7 +68,7 @@ func (f *fixture) repair(name manifest.Name, source Source) error {
 		rep.Abandon()
 		return err
 	}
-	return f.log.InstallRepair(rep)
+	return rep.Install()
 }
 
 // meet reads a segment's chunks until the damage in it is found.
@@ -86,7 +88,7 @@ func (f *fixture) meet(name manifest.Name) {
 		}
 		v.Release()
 	}
-	if got := f.log.Damaged(); !slices.Equal(got, []manifest.Name{name}) {
+	if got := f.log.Integrity.Damaged(); !slices.Equal(got, []manifest.Name{name}) {
 		f.t.Fatalf("damaged are %v, want %s", got, name)
 	}
 }
@@ -123,7 +125,7 @@ func TestRepair_fetchesADamagedSegment(t *testing.T) {
 					target = segments[1]
 				}
 				name := target.Name()
-				here.stopped(func() { damage(here.fixture, segmentFile(name)) })
+				here.stopped(func() { damage(here.fixture, segfile.SegmentFile(name)) })
 				here.meet(name)
 				must(t, here.repair(name, logSource{log: peer.log}))
 				here.wantOwnMarks(name.FirstLSN)
@@ -196,7 +198,7 @@ func TestRepair_refusesForeignBytes(t *testing.T) {
 			here, peer := replicas(t)
 			want := here.portrait()
 			target := here.log.Segments()[1].Name()
-			here.stopped(func() { harms["a flip in data"](here.fixture, segmentFile(target)) })
+			here.stopped(func() { harms["a flip in data"](here.fixture, segfile.SegmentFile(target)) })
 			here.meet(target)
 			before := here.snapshotDir()
 			if err := here.repair(target, logSource{peer.log, change}); !errors.Is(err, ErrForeign) {
@@ -216,7 +218,7 @@ func TestRepair_refusesForeignBytes(t *testing.T) {
 	t.Run("another history", func(t *testing.T) {
 		here, _ := replicas(t)
 		target := here.log.Segments()[1].Name()
-		here.stopped(func() { harms["a flip in data"](here.fixture, segmentFile(target)) })
+		here.stopped(func() { harms["a flip in data"](here.fixture, segfile.SegmentFile(target)) })
 		here.meet(target)
 		fork := newTracker(t)
 		fork.now++ // other timestamps, so other digests
@@ -287,23 +289,23 @@ func TestRepair_refusals(t *testing.T) {
 	if err := here.repair(segments[len(segments)-1].Name(), nil); !errors.Is(err, ErrMissing) {
 		t.Errorf("of the active segment: %v", err)
 	}
-	here.stopped(func() { harms["missing"](here.fixture, segmentFile(target)) })
-	rep, err := here.log.Repair(target)
+	here.stopped(func() { harms["missing"](here.fixture, segfile.SegmentFile(target)) })
+	rep, err := here.log.Integrity.Repair(target)
 	must(t, err)
-	if _, err := here.log.Repair(target); !errors.Is(err, ErrBusy) {
+	if _, err := here.log.Integrity.Repair(target); !errors.Is(err, ErrBusy) {
 		t.Errorf("of one that is being repaired: %v", err)
 	}
-	if job, _ := here.log.Compact(); job != nil {
+	if job, _ := here.log.Compaction.Plan(); job != nil {
 		t.Error("compaction began beside a repair")
 	}
 	rep.Abandon()
 
 	// Retention takes the segment while it is fetched.
-	rep, err = here.log.Repair(target)
+	rep, err = here.log.Integrity.Repair(target)
 	must(t, err)
 	must(t, rep.Fetch(context.Background(), logSource{log: peer.log}))
-	must(t, here.log.SetLogStart(segments[2].FirstLSN))
-	if err := here.log.InstallRepair(rep); !errors.Is(err, ErrStale) {
+	must(t, here.log.Retention.SetLogStart(segments[2].FirstLSN))
+	if err := rep.Install(); !errors.Is(err, ErrStale) {
 		t.Errorf("of one that retention took: %v", err)
 	}
 	here.restart()
@@ -317,13 +319,13 @@ func TestRepair_refusals(t *testing.T) {
 func TestRepair_waitsForWhatFollows(t *testing.T) {
 	here, peer := replicas(t)
 	target := here.log.Segments()[4]
-	here.stopped(func() { harms["missing"](here.fixture, segmentFile(target.Name())) })
+	here.stopped(func() { harms["missing"](here.fixture, segfile.SegmentFile(target.Name())) })
 	here.log.commit.Store(uint64(target.LastLSN))
 	if err := here.repair(target.Name(), logSource{log: peer.log}); !errors.Is(err, ErrNotYet) {
 		t.Errorf("nothing behind it is committed: %v", err)
 	}
 	here.log.SetCommit(here.log.Tail().LSN)
-	rep, err := here.log.Repair(target.Name())
+	rep, err := here.log.Integrity.Repair(target.Name())
 	must(t, err)
 	rep.mayStrip = false
 	compacted := logSource{peer.log, func(b []byte, next chunk.LSN) ([]byte, chunk.LSN) {
@@ -353,7 +355,7 @@ func TestReadRange(t *testing.T) {
 		}
 		var want []byte
 		for _, s := range segments {
-			b, err := vfs.ReadFile(here.fs, here.log.file(segmentFile(s.Name())))
+			b, err := vfs.ReadFile(here.fs, here.log.file(segfile.SegmentFile(s.Name())))
 			must(t, err)
 			want = append(want, b[:s.Size]...)
 		}
@@ -364,12 +366,12 @@ func TestReadRange(t *testing.T) {
 	if _, _, err := here.log.ReadRange(1, here.log.Commit()+1, 1); !errors.Is(err, ErrNotYet) {
 		t.Errorf("above the commit: %v", err)
 	}
-	harms["a flip in data"](here.fixture, segmentFile(segments[1].Name()))
+	harms["a flip in data"](here.fixture, segfile.SegmentFile(segments[1].Name()))
 	here.uncached()
 	if _, _, err := here.log.ReadRange(segments[1].FirstLSN, segments[1].LastLSN, 1<<20); !errors.Is(err, ErrDamaged) {
 		t.Errorf("of a damaged segment: %v", err)
 	}
-	must(t, here.log.SetLogStart(segments[2].FirstLSN))
+	must(t, here.log.Retention.SetLogStart(segments[2].FirstLSN))
 	if _, _, err := here.log.ReadRange(1, segments[2].FirstLSN, 1); !errors.Is(err, ErrMissing) {
 		t.Errorf("below the log start: %v", err)
 	}
@@ -384,7 +386,7 @@ func TestRepair_failingDisk(t *testing.T) {
 			here, peer := replicas(t)
 			want := here.portrait()
 			target := here.log.Segments()[1].Name()
-			harms["a flip in data"](here.fixture, segmentFile(target))
+			harms["a flip in data"](here.fixture, segfile.SegmentFile(target))
 			faulty := here.faulty()
 			here.meet(target)
 			rule := faulty.Add(vfs.Rule{Ops: ops, After: after, Times: 1, Fault: fault})
@@ -398,8 +400,8 @@ func TestRepair_failingDisk(t *testing.T) {
 				must(t, here.log.Close())
 				here.openLog()
 			}
-			if slices.Contains(here.log.Damaged(), target) || err != nil && here.log.Segments()[1].Name() == target {
-				if len(here.log.Damaged()) == 0 {
+			if slices.Contains(here.log.Integrity.Damaged(), target) || err != nil && here.log.Segments()[1].Name() == target {
+				if len(here.log.Integrity.Damaged()) == 0 {
 					here.meet(target)
 				}
 				if err := here.repair(target, logSource{log: peer.log}); err != nil {
@@ -439,7 +441,7 @@ func TestCrash_repair(t *testing.T) {
 		t.Run(harm, func(t *testing.T) {
 			here, peer := replicas(t)
 			want, target := here.portrait(), here.log.Segments()[1].Name()
-			here.stopped(func() { damage(here.fixture, segmentFile(target)) })
+			here.stopped(func() { damage(here.fixture, segfile.SegmentFile(target)) })
 			here.meet(target)
 			must(t, here.store.Close())
 			here.openInline()
@@ -492,8 +494,8 @@ func (w *repairWalk) judge(mem *vfs.Mem, before string, policy int) (repaired bo
 	// Where the damaged file is gone or short, what was fetched may hold the only
 	// good bytes: it is not removed.
 	half := manifest.Name{FirstLSN: w.target.FirstLSN, Generation: w.target.Generation + 1}
-	unknown := slices.DeleteFunc(slices.Clone(f.found.Quarantined), func(file string) bool { return file == segmentFile(half) })
-	if f.log.Err() != nil || f.found.Aside != NotAside || len(unknown) > 0 || f.found.ManifestRebuilt {
+	unknown := slices.DeleteFunc(slices.Clone(f.found.Quarantined), func(file string) bool { return file == segfile.SegmentFile(half) })
+	if f.log.Err() != nil || f.found.Aside != journal.NotAside || len(unknown) > 0 || f.found.ManifestRebuilt {
 		bad("%v, found %+v", f.log.Err(), f.found)
 	}
 	name := f.log.Segments()[1].Name()
@@ -503,7 +505,7 @@ func (w *repairWalk) judge(mem *vfs.Mem, before string, policy int) (repaired bo
 	}
 	if repaired {
 		f.wantPortrait(w.want)
-		if _, err := mem.Stat(f.log.file(segmentFile(w.target))); err == nil {
+		if _, err := mem.Stat(f.log.file(segfile.SegmentFile(w.target))); err == nil {
 			bad("the damaged file is still there")
 		}
 		return true

@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/tracking"
 )
@@ -22,7 +23,7 @@ type rewriting struct {
 	cuts    uint64 // of the log when the work was planned
 
 	out   manifest.Summary
-	index sparse
+	index segfile.Sparse
 	file  vfs.File
 	// buffer holds what is kept and not written yet; it goes to the file at
 	// out.Size less its own length.
@@ -42,11 +43,11 @@ const (
 	copySync = 16 << 20
 )
 
-// rewriting tells whether sealed segments are being rewritten now.
-func (l *Log) rewriting() bool { return l.rewriter != nil && !l.rewriter.over.Load() }
+// running tells whether sealed segments are being rewritten now.
+func (w *rewriting) running() bool { return w != nil && !w.over.Load() }
 
-// rewrite begins the rewriting of consecutive sealed segments. Mutator.
-func (l *Log) rewrite(w *rewriting, sources []*segment, old []manifest.Summary) {
+// start begins the rewriting of consecutive sealed segments. Mutator.
+func (w *rewriting) start(l *Log, sources []*segment, old []manifest.Summary) {
 	w.log, w.sources, w.old, w.cuts = l, sources, old, l.cuts.Load()
 	w.begin()
 	l.rewriter = w
@@ -59,7 +60,7 @@ func (w *rewriting) begin() {
 		generation = max(generation, w.old[i].Generation)
 	}
 	w.out = manifest.Replacing(w.old, generation+1)
-	w.index, w.buffer, w.unsynced = sparse{}, w.buffer[:0], 0
+	w.index, w.buffer, w.unsynced = segfile.Sparse{}, w.buffer[:0], 0
 	if w.file != nil {
 		w.log.store.syncer.Forget(w.file)
 		_ = w.file.Close() // nothing in it counts
@@ -87,7 +88,7 @@ func (w *rewriting) keep(h *chunk.Header, head, data []byte) error {
 // kept counts a chunk whose head is in the buffer.
 func (w *rewriting) kept(h *chunk.Header, data []byte) error {
 	w.buffer = append(w.buffer, data...)
-	w.index.note(h, w.out.Size)
+	w.index.Note(h, w.out.Size)
 	w.out.Keep(h)
 	if len(w.buffer) < copyBuffer {
 		return nil
@@ -100,7 +101,7 @@ func (w *rewriting) flush() error {
 	if w.file == nil {
 		// A leftover of the same name is of a piece of work that was given up in
 		// this run: no record names it.
-		f, err := w.log.store.fs.OpenFile(w.path(), os.O_RDWR|os.O_CREATE|os.O_TRUNC, filePerm)
+		f, err := w.log.store.fs.OpenFile(w.path(), os.O_RDWR|os.O_CREATE|os.O_TRUNC, segfile.FilePerm)
 		if err != nil {
 			return err
 		}
@@ -118,7 +119,7 @@ func (w *rewriting) flush() error {
 	return w.sync()
 }
 
-func (w *rewriting) path() string { return w.log.file(segmentFile(w.out.Name())) }
+func (w *rewriting) path() string { return w.log.file(segfile.SegmentFile(w.out.Name())) }
 
 // finish makes the new file whole and durable. The chunks are synced before the
 // footer is written, so that a footer vouches for them even where no record does
@@ -153,7 +154,7 @@ func (w *rewriting) finish() error {
 
 func (w *rewriting) sync() error {
 	w.unsynced = 0
-	return await(w.log.store.syncer, func(done func(error)) { w.log.store.syncer.Submit(w.file, done) })
+	return w.log.store.syncer.Sync(w.file)
 }
 
 // abandon drops the work and its file, unless it is installed.
@@ -176,9 +177,10 @@ func (w *rewriting) abandon() {
 //
 // Errors: ErrStale, then the work was for nothing; what the disk says. The new
 // file is removed unless a record may name it.
-func (l *Log) install(w *rewriting) error {
-	if !w.done || w.log != l {
-		panic("segstore: install of a file that is not finished, or of another log's")
+func (w *rewriting) install() error {
+	l := w.log
+	if !w.done {
+		panic("segstore: install of a file that is not finished")
 	}
 	if err := l.Err(); err != nil {
 		w.abandon()
@@ -199,25 +201,23 @@ func (l *Log) install(w *rewriting) error {
 			w.done = false // a record may name the file: it must stay
 		}
 		w.abandon()
-		return l.condemn(l.wrap("install "+w.out.Name().String(), err), l.records.broken)
+		return l.poisonIf(l.wrap("install "+w.out.Name().String(), err), l.records.broken)
 	}
 	l.state = after
-	l.adopted(w)
+	w.publish()
 	return nil
 }
 
-// adopted shows readers the new segment and lets the old ones go.
-func (l *Log) adopted(w *rewriting) {
-	s := &segment{log: l, name: w.out.Name(), base: w.out.BaseOffset}
-	s.end.Store(w.out.Size)
-	s.synced.Store(w.out.Size)
-	s.summary.Store(&w.out)
+// publish shows readers the new segment and lets the old ones go.
+func (w *rewriting) publish() {
+	l := w.log
+	s := newSealedSegment(l, &w.out)
 	s.dropped.Store(w.dropped)
 	for _, g := range w.sources {
 		s.dropped.Add(g.dropped.Load())
 	}
-	if w.index.len() > 0 {
-		_ = writeCache(l.store.fs, s.indexPath(), encodeIndex(l.inc, &w.index))
+	if w.index.Len() > 0 {
+		_ = writeCache(l.store.fs, s.indexPath(), segfile.EncodeIndex(l.inc, &w.index))
 	}
 	before := l.layout.Load().segments
 	segments := make([]*segment, 0, len(before))
@@ -231,12 +231,11 @@ func (l *Log) adopted(w *rewriting) {
 	}
 	l.publish(segments)
 	for _, g := range w.sources {
-		g.gone.Store(true)
-		l.store.handles.drop(g)
-		l.removals = append(l.removals, removal{segmentFile(g.name), g}, removal{indexFile(g.name), nil})
+		g.retire()
+		l.Retention.removals = append(l.Retention.removals, removal{segfile.SegmentFile(g.name), g}, removal{segfile.IndexFile(g.name), nil})
 	}
 	w.done = false
 	w.over.Store(true)
-	l.retryRemovals()
-	l.compactRecords()
+	l.Retention.RetryRemovals()
+	l.Retention.shrinkManifest()
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/plan"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -12,16 +13,16 @@ import (
 type roller struct {
 	*tracker
 	refs  int
-	rolls map[RollKind]int
+	rolls map[plan.RollKind]int
 	// user and control are what was written outside of head snapshots.
 	user, control int64
 }
 
 // roll writes a head snapshot before an append if the log should have one.
-func (r *roller) roll(next Appending) {
+func (r *roller) roll(next plan.Appending) {
 	r.t.Helper()
 	kind := r.log.ShouldRoll(timeOf(r.now), next, 0)
-	if kind == RollNone {
+	if kind == plan.RollNone {
 		return
 	}
 	r.rolls[kind]++
@@ -37,7 +38,7 @@ func (r *roller) roll(next Appending) {
 		r.append(r.snapshotPart(flags, part))
 		flags = 0
 	}
-	if again := r.log.ShouldRoll(timeOf(r.now), next, 0); again != RollNone {
+	if again := r.log.ShouldRoll(timeOf(r.now), next, 0); again != plan.RollNone {
 		r.t.Fatalf("right behind a %s roll: %s", kind, again)
 	}
 }
@@ -49,7 +50,7 @@ func (r *roller) snapshotPart(flags chunk.Flags, payload []byte) *Chunk {
 
 func (r *roller) delta() {
 	r.t.Helper()
-	r.roll(AppendingDelta)
+	r.roll(plan.AppendingDelta)
 	var u []tracking.Update
 	for i := range r.refs {
 		r.version++
@@ -62,7 +63,7 @@ func (r *roller) delta() {
 
 func (r *roller) publishOne() {
 	r.t.Helper()
-	r.roll(AppendingUser)
+	r.roll(plan.AppendingUser)
 	c := r.fixture.user(2, 4000)
 	r.user += c.Header.UserBytes()
 	r.append(c)
@@ -74,7 +75,7 @@ func (r *roller) publishOne() {
 func TestRoll_noEndlessRoll(t *testing.T) {
 	for _, refs := range []int{0, 10, 1000, 4000} { // snapshots of 10 B to 120 KB
 		for _, deltas := range []int{0, 1, 5} { // for each user chunk
-			r := &roller{tracker: newTracker(t), refs: refs, rolls: map[RollKind]int{}}
+			r := &roller{tracker: newTracker(t), refs: refs, rolls: map[plan.RollKind]int{}}
 			r.log.Configure(Config{SegmentBytes: SegmentBytesMin, ControlBytes: 8 << 10})
 			if refs > 0 {
 				r.delta()
@@ -85,9 +86,9 @@ func TestRoll_noEndlessRoll(t *testing.T) {
 					r.delta()
 				}
 			}
-			c := r.log.Config()
-			if most := r.user/c.SegmentBytes + 1; int64(r.rolls[RollSize]) > most {
-				t.Errorf("%d references, %d deltas: %d size rolls for %d bytes", refs, deltas, r.rolls[RollSize], r.user)
+			c := r.log.config
+			if most := r.user/c.SegmentBytes + 1; int64(r.rolls[plan.RollSize]) > most {
+				t.Errorf("%d references, %d deltas: %d size rolls for %d bytes", refs, deltas, r.rolls[plan.RollSize], r.user)
 			}
 			// Snapshots cost no more than what they let compaction drop, and one for
 			// each segment of user data.
@@ -96,13 +97,13 @@ func TestRoll_noEndlessRoll(t *testing.T) {
 				snapshots += s.SnapshotBytes
 				largest = max(largest, s.SnapshotBytes)
 			}
-			if most := r.control/max(c.ControlBytes, largest*9/10) + 2; int64(r.rolls[RollControl]) > most {
-				t.Errorf("%d references, %d deltas: %d control rolls for %d bytes, snapshots of %d", refs, deltas, r.rolls[RollControl], r.control, largest)
+			if most := r.control/max(c.ControlBytes, largest*9/10) + 2; int64(r.rolls[plan.RollControl]) > most {
+				t.Errorf("%d references, %d deltas: %d control rolls for %d bytes, snapshots of %d", refs, deltas, r.rolls[plan.RollControl], r.control, largest)
 			}
-			if most := 2*r.control + largest*int64(r.rolls[RollSize]+2); snapshots > most {
+			if most := 2*r.control + largest*int64(r.rolls[plan.RollSize]+2); snapshots > most {
 				t.Errorf("%d references, %d deltas: %d bytes of snapshots for %d of deltas", refs, deltas, snapshots, r.control)
 			}
-			if deltas > 0 && refs > 0 && r.rolls[RollControl] == 0 && r.control > 3*(c.ControlBytes+largest) {
+			if deltas > 0 && refs > 0 && r.rolls[plan.RollControl] == 0 && r.control > 3*(c.ControlBytes+largest) {
 				t.Errorf("%d references, %d deltas: no control roll for %d bytes", refs, deltas, r.control)
 			}
 		}
@@ -112,7 +113,7 @@ func TestRoll_noEndlessRoll(t *testing.T) {
 // Each segment but the first starts with a complete snapshot, each unit but the
 // first at a size or age roll.
 func TestRoll_headsAndUnits(t *testing.T) {
-	r := &roller{tracker: newTracker(t), refs: 20, rolls: map[RollKind]int{}}
+	r := &roller{tracker: newTracker(t), refs: 20, rolls: map[plan.RollKind]int{}}
 	r.log.Configure(Config{SegmentBytes: SegmentBytesMin, ControlBytes: 2000})
 	for range 60 {
 		r.publishOne()
@@ -124,14 +125,14 @@ func TestRoll_headsAndUnits(t *testing.T) {
 		if s.UnitStart {
 			units++
 		}
-		if i > 0 && (s.SnapshotFirst.LSN != s.FirstLSN || s.SnapshotLast.LSN == 0) {
-			t.Errorf("segment %s starts without a complete snapshot: %+v", s.Name(), s.SnapshotFirst)
+		if i > 0 && (s.Snapshot.First.LSN != s.FirstLSN || s.Snapshot.Last.LSN == 0) {
+			t.Errorf("segment %s starts without a complete snapshot: %+v", s.Name(), s.Snapshot.First)
 		}
 	}
-	if !infos[0].UnitStart || units != 1+r.rolls[RollSize] || len(infos) != 1+r.rolls[RollSize]+r.rolls[RollControl] {
+	if !infos[0].UnitStart || units != 1+r.rolls[plan.RollSize] || len(infos) != 1+r.rolls[plan.RollSize]+r.rolls[plan.RollControl] {
 		t.Errorf("%d segments, %d units, rolls %v", len(infos), units, r.rolls)
 	}
-	if r.rolls[RollSize] < 3 || r.rolls[RollControl] < 3 {
+	if r.rolls[plan.RollSize] < 3 || r.rolls[plan.RollControl] < 3 {
 		t.Errorf("rolls %v", r.rolls)
 	}
 }

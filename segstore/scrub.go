@@ -1,7 +1,6 @@
 package segstore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/segfile"
 )
 
 const (
@@ -57,7 +57,7 @@ type Scrubber struct {
 	// The stepper's own.
 	queue  []*segment
 	joined map[*Log]bool // the logs of this round
-	file   *scrubbed     // the one that is being read
+	file   *fileCheck    // the one that is being read
 	tokens int64         // bytes that may be read now
 	rate   int64         // bytes a second
 	last   time.Time
@@ -115,7 +115,7 @@ func (k *Scrubber) Stats() ScrubStats {
 	return k.stats
 }
 
-func (k *Scrubber) note(change func(*ScrubStats)) {
+func (k *Scrubber) updateStats(change func(*ScrubStats)) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	change(&k.stats)
@@ -135,10 +135,10 @@ func (k *Scrubber) Step(now time.Time) time.Duration {
 	k.last = now
 	for k.tokens > 0 {
 		if k.file == nil && !k.next() {
-			if k.join() {
+			if k.addNewLogs() {
 				continue
 			}
-			k.note(func(s *ScrubStats) { s.Rounds++; s.RoundDone = s.RoundBytes })
+			k.updateStats(func(s *ScrubStats) { s.Rounds++; s.RoundDone = s.RoundBytes })
 			return k.begin(now)
 		}
 		n := int64(0)
@@ -146,7 +146,7 @@ func (k *Scrubber) Step(now time.Time) time.Duration {
 			n = k.file.step()
 		}
 		k.tokens -= n
-		k.note(func(s *ScrubStats) { s.Bytes += uint64(n); s.RoundDone = min(s.RoundDone+n, s.RoundBytes) })
+		k.updateStats(func(s *ScrubStats) { s.Bytes += uint64(n); s.RoundDone = min(s.RoundDone+n, s.RoundBytes) })
 		if k.file.done {
 			k.finish()
 		}
@@ -160,19 +160,19 @@ func (k *Scrubber) begin(now time.Time) (wait time.Duration) {
 		return began.Add(k.period).Sub(now)
 	}
 	k.queue, k.joined = k.queue[:0], map[*Log]bool{}
-	k.note(func(s *ScrubStats) { s.RoundBytes, s.RoundDone = 0, 0 })
-	if !k.join() {
+	k.updateStats(func(s *ScrubStats) { s.RoundBytes, s.RoundDone = 0, 0 })
+	if !k.addNewLogs() {
 		return min(k.period, scrubLook)
 	}
-	k.turn(now)
+	k.rotate(now)
 	k.last = now
-	k.note(func(s *ScrubStats) { s.RoundBegan = now })
+	k.updateStats(func(s *ScrubStats) { s.RoundBegan = now })
 	return 0
 }
 
-// join takes the logs into the round that are open and not in it yet; false if
+// addNewLogs takes the logs into the round that are open and not in it yet; false if
 // there is none with anything to read.
-func (k *Scrubber) join() bool {
+func (k *Scrubber) addNewLogs() bool {
 	total, before := k.Stats().RoundBytes, len(k.queue)
 	for _, l := range k.store.openLogs() {
 		lay := l.layout.Load()
@@ -186,13 +186,13 @@ func (k *Scrubber) join() bool {
 		}
 	}
 	k.rate = max(total*8/scrubShare/max(int64(k.period/time.Second), 1), scrubRateMin)
-	k.note(func(s *ScrubStats) { s.RoundBytes = total })
+	k.updateStats(func(s *ScrubStats) { s.RoundBytes = total })
 	return len(k.queue) > before
 }
 
-// turn has a round begin with the segment at which one would be now that is
+// rotate has a round begin with the segment at which one would be now that is
 // through in a round's share of the period and begins again at once.
-func (k *Scrubber) turn(now time.Time) {
+func (k *Scrubber) rotate(now time.Time) {
 	span := k.period * scrubShare / 8
 	part := float64(now.UnixNano()%int64(span)) / float64(span)
 	at := int64(part * float64(k.Stats().RoundBytes))
@@ -204,18 +204,6 @@ func (k *Scrubber) turn(now time.Time) {
 	}
 }
 
-// openLogs returns the logs that are open now, in the order of incarnations.
-func (s *Store) openLogs() []*Log {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	logs := make([]*Log, 0, len(s.logs))
-	for _, l := range s.logs {
-		logs = append(logs, l)
-	}
-	slices.SortFunc(logs, func(a, b *Log) int { return cmp.Compare(a.inc, b.inc) })
-	return logs
-}
-
 // next opens the next file; false at the end of the round.
 func (k *Scrubber) next() bool {
 	for len(k.queue) > 0 {
@@ -224,37 +212,16 @@ func (k *Scrubber) next() bool {
 		if s.gone.Load() || s.damage.Load() != nil || s.log.closed() {
 			continue
 		}
-		f, err := openScrubbed(s)
+		f, err := openFileCheck(s)
 		if err == nil {
 			k.file = f
 			return true
 		}
 		if !s.gone.Load() {
-			k.note(func(st *ScrubStats) { st.Unread++; st.Last = fmt.Errorf("scrub %s: %w", s.path(), err) })
+			k.updateStats(func(st *ScrubStats) { st.Unread++; st.Last = fmt.Errorf("scrub %s: %w", s.path(), err) })
 		}
 	}
 	return false
-}
-
-// Check reads one segment through as a scrub does and returns the damage in it,
-// which is noted as if the scrub had found it; nil if all is well, or the
-// segment is not the log's any more. Errors: ErrMissing, what the disk says.
-func (l *Log) Check(file string) (*DamageError, error) {
-	for _, s := range l.layout.Load().segments {
-		if segmentFile(s.name) != file {
-			continue
-		}
-		f, err := openScrubbed(s)
-		if err != nil {
-			return nil, err
-		}
-		defer f.release()
-		for !f.done {
-			f.step()
-		}
-		return f.damage(), nil
-	}
-	return nil, fmt.Errorf("check %s: %w", file, ErrMissing)
 }
 
 // finish judges the file that was read.
@@ -265,24 +232,24 @@ func (k *Scrubber) finish() {
 	if d == nil {
 		return
 	}
-	k.note(func(st *ScrubStats) { st.Damaged++; st.Last = d })
+	k.updateStats(func(st *ScrubStats) { st.Damaged++; st.Last = d })
 	if k.found != nil {
 		k.found(f.segment.log, d)
 	}
 }
 
 // damage notes what is wrong with a file that was read, and returns it.
-func (f *scrubbed) damage() *DamageError {
+func (f *fileCheck) damage() *DamageError {
 	if f.err == nil || f.overtaken() {
 		return nil
 	}
 	s := f.segment
-	d := &DamageError{File: s.path(), Position: f.walk.position, Segment: s.name, First: f.next, Offset: f.offset, Cause: f.err}
+	d := &DamageError{File: s.path(), Position: f.walk.Position, Segment: s.name, First: f.next, Offset: f.offset, Cause: f.err}
 	if f.sealed != nil {
 		d.Last, d.Next = f.sealed.LastLSN, f.sealed.NextOffset
-		s.note(&s.damage, d)
+		s.reportDamage(&s.damage, d)
 	} else {
-		s.note(&s.found, d)
+		s.reportDamage(&s.found, d)
 	}
 	return d
 }
@@ -294,13 +261,13 @@ func (k *Scrubber) leave() {
 	}
 }
 
-// scrubbed is a file that is being read through.
-type scrubbed struct {
+// fileCheck is a file that is being read through.
+type fileCheck struct {
 	segment *segment
 	handle  *handle
 	sealed  *manifest.Summary // nil for the unsealed one, of which synced bytes are read
 	cuts    uint64
-	walk    *walker
+	walk    *segfile.Walker
 	sum     manifest.Summary
 	next    chunk.LSN // the chunk that is due, and its first record
 	offset  chunk.Offset
@@ -308,13 +275,13 @@ type scrubbed struct {
 	err     error
 }
 
-// openScrubbed begins to read a file. One that is not there is damaged, although
+// openFileCheck begins to read a file. One that is not there is damaged, although
 // a descriptor of it may be open still. Error: what the disk says.
-func openScrubbed(s *segment) (*scrubbed, error) {
+func openFileCheck(s *segment) (*fileCheck, error) {
 	store := s.log.store
 	_, err := store.fs.Stat(s.path())
 	if errors.Is(err, fs.ErrNotExist) {
-		f := newScrubbed(s, nil)
+		f := newFileCheck(s, nil)
 		f.done, f.err = true, err
 		return f, nil
 	}
@@ -325,40 +292,40 @@ func openScrubbed(s *segment) (*scrubbed, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newScrubbed(s, h), nil
+	return newFileCheck(s, h), nil
 }
 
-func (f *scrubbed) release() {
+func (f *fileCheck) release() {
 	if f.handle != nil {
 		f.segment.log.store.handles.release(f.handle)
 	}
 }
 
-func newScrubbed(s *segment, h *handle) *scrubbed {
-	f := &scrubbed{segment: s, handle: h, sealed: s.summary.Load(), cuts: s.log.cuts.Load(), next: s.name.FirstLSN, offset: s.base}
+func newFileCheck(s *segment, h *handle) *fileCheck {
+	f := &fileCheck{segment: s, handle: h, sealed: s.summary.Load(), cuts: s.log.cuts.Load(), next: s.name.FirstLSN, offset: s.base}
 	limit := s.synced.Load()
 	if f.sealed != nil {
 		limit = f.sealed.Size
 	}
-	f.walk = newWalker(h, s.log.inc, 0, limit, true)
+	f.walk = segfile.NewWalker(h, s.log.inc, 0, limit, true)
 	return f
 }
 
 // overtaken: the file is not the log's any more, or was cut meanwhile.
-func (f *scrubbed) overtaken() bool {
+func (f *fileCheck) overtaken() bool {
 	return f.segment.gone.Load() || f.cuts != f.segment.log.cuts.Load() || f.segment.log.closed()
 }
 
 // step reads one chunk, or at the end the footer, and returns the bytes it took.
-func (f *scrubbed) step() int64 {
+func (f *fileCheck) step() int64 {
 	if f.overtaken() {
 		f.done = true
 		return 0
 	}
-	h, _, _, _, err := f.walk.next()
+	h, _, _, _, err := f.walk.Next()
 	switch {
 	case errors.Is(err, io.EOF):
-		f.done, f.err = true, f.judge()
+		f.done, f.err = true, f.checkSummary()
 		return 0
 	case err != nil:
 		f.done, f.err = true, err
@@ -369,17 +336,17 @@ func (f *scrubbed) step() int64 {
 	return int64(h.Length())
 }
 
-// judge holds a sealed file as a whole against what MANIFEST says of it.
-func (f *scrubbed) judge() error {
+// checkSummary holds a sealed file as a whole against what MANIFEST says of it.
+func (f *fileCheck) checkSummary() error {
 	want := f.sealed
 	if want == nil {
 		return nil
 	}
-	footer, err := readFooter(f.handle, f.segment.log.inc, want.FileSize())
+	footer, err := segfile.ReadFooter(f.handle, f.segment.log.inc, want.FileSize())
 	switch {
 	case err != nil:
 		return err
-	case !sameSummary(&footer, want):
+	case !segfile.SameSummary(&footer, want):
 		return errors.New("footer differs from MANIFEST")
 	case f.sum.Size != want.Size || f.sum.Chain != want.Chain || f.sum.UserBytes != want.UserBytes || f.sum.Records != want.Records:
 		return errors.New("chunks and MANIFEST's counts differ")

@@ -166,7 +166,7 @@ func TestScrubber_unsealedFile(t *testing.T) {
 // What retention, a cut or a removal takes during a round is no damage.
 func TestScrubber_isOvertaken(t *testing.T) {
 	for name, overtake := range map[string]func(s *scrubbing){
-		"retention":  func(s *scrubbing) { s.must(s.log.SetLogStart(s.log.Segments()[3].FirstLSN)) },
+		"retention":  func(s *scrubbing) { s.must(s.log.Retention.SetLogStart(s.log.Segments()[3].FirstLSN)) },
 		"truncation": func(s *scrubbing) { _, err := s.log.Truncate(s.log.Tail().LSN - 1); s.must(err) },
 		"removal":    func(s *scrubbing) { s.must(s.store.Remove(testIncarnation)) },
 	} {

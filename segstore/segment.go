@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/segfile"
 )
 
 // segment is one file of chunks as readers see it. It stays the same value from
@@ -21,7 +22,7 @@ type segment struct {
 	// summary is nil while the segment is active.
 	summary atomic.Pointer[manifest.Summary]
 	// sparse is the index in memory: of the active segment only.
-	sparse atomic.Pointer[sparse]
+	sparse atomic.Pointer[segfile.Sparse]
 	// gone: the log does not hold this file any more; readers look for the next.
 	gone atomic.Bool
 	// pins counts the uses of the open file.
@@ -40,9 +41,23 @@ type segment struct {
 	checked    checkedSet
 }
 
-func (s *segment) path() string { return s.log.file(segmentFile(s.name)) }
+func newSealedSegment(l *Log, sum *manifest.Summary) *segment {
+	s := &segment{log: l, name: sum.Name(), base: sum.BaseOffset}
+	s.end.Store(sum.Size)
+	s.synced.Store(sum.Size)
+	s.summary.Store(sum)
+	return s
+}
 
-func (s *segment) indexPath() string { return s.log.file(indexFile(s.name)) }
+// retire sends readers elsewhere, and closes the file after its last use.
+func (s *segment) retire() {
+	s.gone.Store(true)
+	s.log.store.handles.drop(s)
+}
+
+func (s *segment) path() string { return s.log.file(segfile.SegmentFile(s.name)) }
+
+func (s *segment) indexPath() string { return s.log.file(segfile.IndexFile(s.name)) }
 
 // mayHold tells whether a chunk can be one of this segment: one that was found in
 // its file may be another segment's, if files were swapped.
@@ -51,23 +66,23 @@ func (s *segment) mayHold(h *chunk.Header) bool {
 	return h.LSN >= s.name.FirstLSN && h.BaseOffset >= s.base && (sum == nil || h.LSN <= sum.LastLSN && h.Next() <= sum.NextOffset)
 }
 
-// harm returns the damage that is known of a segment, nil if none is.
-func (s *segment) harm() *DamageError {
+// knownDamage returns the damage that is known of a segment, nil if none is.
+func (s *segment) knownDamage() *DamageError {
 	if d := s.damage.Load(); d != nil {
 		return d
 	}
 	return s.found.Load()
 }
 
-// note keeps the first damage of a segment that is met in one of two ways, and
+// reportDamage keeps the first damage of a segment that is met in one of two ways, and
 // tells the node of the segment's first. The log's owner hears of each: it may lead
 // by now, and be unable to serve its followers.
-func (s *segment) note(as *atomic.Pointer[DamageError], d *DamageError) {
-	first := s.harm() == nil
+func (s *segment) reportDamage(as *atomic.Pointer[DamageError], d *DamageError) {
+	first := s.knownDamage() == nil
 	if as.CompareAndSwap(nil, d) && first {
 		s.log.store.damaged(s.log, d)
 	}
-	s.log.tellHurt()
+	s.log.Integrity.notify()
 }
 
 // dirty: the file holds bytes that no sync has covered.
@@ -120,4 +135,24 @@ func (c *checkedSet) add(from, to int64) {
 		}
 		c.bits[b/64] |= 1 << (b % 64)
 	}
+}
+
+// noIndex is the size of an index file that is not there.
+const noIndex = -1
+
+// indexSize returns the bytes that the segment's index takes, in memory while
+// the segment is active and in its file then.
+func (s *segment) indexSize() int64 {
+	if x := s.sparse.Load(); x != nil {
+		return x.FileSize()
+	}
+	n := s.indexBytes.Load()
+	if n == 0 {
+		n = noIndex // it is a cache, and may be missing
+		if info, err := s.log.store.fs.Stat(s.indexPath()); err == nil {
+			n = info.Size
+		}
+		s.indexBytes.Store(n)
+	}
+	return max(n, 0)
 }

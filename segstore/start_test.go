@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -105,7 +106,7 @@ func (b *bigNode) segment(i int, sealed bool) manifest.Summary {
 // stream writes a stream of so many sealed segments and an unsealed one.
 func (b *bigNode) stream(dataDir string, inc chunk.Incarnation, segments int) {
 	b.inc, b.digest, b.lsn, b.offset = inc, 0, 1, 0
-	b.dir = filepath.Join(dataDir, "streams", segstore.Hash(fmt.Sprint("/", inc))+"-"+inc.String())
+	b.dir = filepath.Join(dataDir, "streams", segfile.Hash(fmt.Sprint("/", inc))+"-"+inc.String())
 	b.template()
 	var records []manifest.Record
 	for i := range segments {

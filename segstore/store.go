@@ -14,6 +14,8 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -23,10 +25,8 @@ type Options struct {
 	Dir string
 	// FS is vfs.OS by default.
 	FS vfs.FS
-	// Syncer is what syncs segment files; a nil one is made, with SyncParallel
-	// syncs at once (4 by default), and closed with the store.
-	Syncer       *vfs.Syncer
-	SyncParallel int
+	// Syncer syncs the files. If it is nil, the store makes its own and closes it.
+	Syncer *vfs.Syncer
 	// CacheBytes bounds the chunks in memory, 64 MiB by default; HandlesMax the
 	// open segment files, 1,024 by default.
 	CacheBytes int64
@@ -40,6 +40,9 @@ type Options struct {
 	Mended func(file string)
 }
 
+// syncsMax bounds the syncs that a store's own Syncer runs at once.
+const syncsMax = 4
+
 // Store is a node's data directory. Its methods may be called concurrently.
 type Store struct {
 	fs         vfs.FS
@@ -47,7 +50,7 @@ type Store struct {
 	syncer     *vfs.Syncer
 	ownsSyncer bool
 	lock       io.Closer
-	journal    *Journal
+	journal    *journal.Journal
 	handles    handles
 	cache      cache
 	candidates candidates
@@ -56,7 +59,7 @@ type Store struct {
 	search     search
 
 	// names is the sync of streams/.
-	names sharedSync
+	names vfs.SharedSync
 
 	// mu guards the fields below.
 	mu   sync.Mutex
@@ -86,11 +89,7 @@ func NewStore(o Options) (*Store, error) {
 		s.mended = func(string) {}
 	}
 	if s.syncer == nil {
-		parallel := o.SyncParallel
-		if parallel <= 0 {
-			parallel = 4
-		}
-		s.syncer, s.ownsSyncer = vfs.NewSyncer(parallel), true
+		s.syncer, s.ownsSyncer = vfs.NewSyncer(syncsMax), true
 	}
 	s.candidates.wake = make(chan struct{}, 1)
 	s.cache.max = o.CacheBytes
@@ -111,12 +110,12 @@ func (s *Store) open() error {
 	if err := s.makeDir(); err != nil {
 		return err
 	}
-	for _, name := range Folders() {
-		if err := s.fs.MkdirAll(path.Join(s.dir, name), dirPerm); err != nil {
+	for _, name := range segfile.Folders() {
+		if err := s.fs.MkdirAll(path.Join(s.dir, name), segfile.DirPerm); err != nil {
 			return err
 		}
 	}
-	lock, err := s.fs.Lock(path.Join(s.dir, lockName))
+	lock, err := s.fs.Lock(path.Join(s.dir, segfile.LockName))
 	if err != nil {
 		return err
 	}
@@ -142,10 +141,10 @@ func (s *Store) makeDir() error {
 		}
 		parents = append(parents, path.Dir(dir))
 	}
-	if err := s.fs.MkdirAll(path.Dir(s.dir), parentPerm); err != nil {
+	if err := s.fs.MkdirAll(path.Dir(s.dir), segfile.ParentPerm); err != nil {
 		return err
 	}
-	if err := s.fs.MkdirAll(s.dir, dirPerm); err != nil {
+	if err := s.fs.MkdirAll(s.dir, segfile.DirPerm); err != nil {
 		return err
 	}
 	for _, dir := range parents {
@@ -163,20 +162,25 @@ func (s *Store) openLocked() error {
 	if err := s.listStreams(); err != nil {
 		return err
 	}
-	journal, err := s.openJournal(maps.Keys(s.dirs))
-	s.journal = journal
+	return s.openJournal()
+}
+
+func (s *Store) openJournal() (err error) {
+	s.journal, err = journal.Open(journal.Options{
+		FS: s.fs, Syncer: s.syncer, DataDir: s.dir, Streams: maps.Keys(s.dirs), Quarantine: s.quarantine, Restored: s.mended,
+	})
 	return err
 }
 
 func (s *Store) listStreams() error {
-	found, err := s.fs.List(path.Join(s.dir, streamsDir))
+	found, err := s.fs.List(path.Join(s.dir, segfile.StreamsDir))
 	if err != nil {
 		return err
 	}
 	for _, e := range found {
-		name := path.Join(s.dir, streamsDir, e.Name)
-		base, removed := strings.CutSuffix(e.Name, removedSuffix)
-		_, inc, ours := ParseDirName(base)
+		name := path.Join(s.dir, segfile.StreamsDir, e.Name)
+		base, removed := strings.CutSuffix(e.Name, segfile.RemovedSuffix)
+		_, inc, ours := segfile.ParseDirName(base)
 		_, twice := s.dirs[inc]
 		switch {
 		case ours && removed && e.IsDir():
@@ -204,26 +208,26 @@ func (s *Store) quarantine(name string) error {
 	if err != nil {
 		return fmt.Errorf("quarantine %s: %w", name, err)
 	}
-	return errors.Join(s.fs.SyncDir(path.Join(s.dir, quarantineDir)), s.fs.SyncDir(path.Dir(name)))
+	return errors.Join(s.fs.SyncDir(path.Join(s.dir, segfile.QuarantineDir)), s.fs.SyncDir(path.Dir(name)))
 }
 
 // quarantineName returns a free name for something in quarantine.
 func (s *Store) quarantineName(name string) (string, error) {
-	if err := s.fs.MkdirAll(path.Join(s.dir, quarantineDir), dirPerm); err != nil { // somebody may have tidied up
+	if err := s.fs.MkdirAll(path.Join(s.dir, segfile.QuarantineDir), segfile.DirPerm); err != nil { // somebody may have tidied up
 		return "", err
 	}
 	flat := strings.ReplaceAll(strings.TrimPrefix(strings.TrimPrefix(name, s.dir), "/"), "/", "~")
 	for i := 0; ; i++ {
-		to := path.Join(s.dir, quarantineDir, fmt.Sprintf("%s.%d", flat, i))
+		to := path.Join(s.dir, segfile.QuarantineDir, fmt.Sprintf("%s.%d", flat, i))
 		if exists, err := vfs.Exists(s.fs, to); err != nil || !exists {
 			return to, err
 		}
 	}
 }
 
-// keepCopy copies a file to quarantine, durably. Where the disk does not give
+// quarantineCopy copies a file to quarantine, durably. Where the disk does not give
 // its bytes there is no copy, or, with holes, one that has zeros in their place.
-func (s *Store) keepCopy(name string, holes bool) error {
+func (s *Store) quarantineCopy(name string, holes bool) error {
 	to, err := s.quarantineName(name)
 	if err != nil {
 		return err
@@ -233,14 +237,14 @@ func (s *Store) keepCopy(name string, holes bool) error {
 		return err
 	}
 	defer func() { _ = from.Close() }()
-	f, err := s.fs.OpenFile(to, os.O_RDWR|os.O_CREATE|os.O_EXCL, filePerm)
+	f, err := s.fs.OpenFile(to, os.O_RDWR|os.O_CREATE|os.O_EXCL, segfile.FilePerm)
 	if err != nil {
 		return err
 	}
 	if err = copyFile(f, from, holes); err == nil {
 		err = f.Sync()
 	}
-	return errors.Join(err, f.Close(), s.fs.SyncDir(path.Join(s.dir, quarantineDir)))
+	return errors.Join(err, f.Close(), s.fs.SyncDir(path.Join(s.dir, segfile.QuarantineDir)))
 }
 
 // copyFile copies a file's bytes by buffers, and by sectors where one can't be
@@ -274,7 +278,7 @@ func copyFile(to, from vfs.File, holes bool) error {
 }
 
 // Journal returns the node journal.
-func (s *Store) Journal() *Journal { return s.journal }
+func (s *Store) Journal() *journal.Journal { return s.journal }
 
 // Dir returns the data directory.
 func (s *Store) Dir() string { return s.dir }
@@ -294,8 +298,8 @@ type Stream struct {
 
 // Remember changes, durably, what the journal knows of a stream, before its log
 // is opened. Error: what the disk says.
-func (s *Store) Remember(inc chunk.Incarnation, change func(*StreamState)) error {
-	return await(s.syncer, func(done func(error)) { s.journal.Change(inc, change, done) })
+func (s *Store) Remember(inc chunk.Incarnation, change func(*journal.StreamState)) error {
+	return s.syncer.Await(func(done func(error)) { s.journal.Change(inc, change, done) })
 }
 
 // List returns the streams that have files here, in the order of their
@@ -305,7 +309,7 @@ func (s *Store) List() []Stream {
 	defer s.mu.Unlock()
 	var out []Stream
 	for _, dir := range s.dirs {
-		hash, inc, _ := ParseDirName(dir)
+		hash, inc, _ := segfile.ParseDirName(dir)
 		out = append(out, Stream{Hash: hash, Incarnation: inc})
 	}
 	slices.SortFunc(out, func(a, b Stream) int { return cmp.Compare(a.Incarnation, b.Incarnation) })
@@ -320,13 +324,13 @@ func (s *Store) Has(inc chunk.Incarnation) bool {
 	return found
 }
 
-func (s *Store) streamDir(dir string) string { return path.Join(s.dir, streamsDir, dir) }
+func (s *Store) streamDir(dir string) string { return path.Join(s.dir, segfile.StreamsDir, dir) }
 
 // Create makes the files of a new stream and remembers it in the journal. name
 // is the stream's full name, virtual host included; only its hash is used.
 // Error: ErrExists.
 func (s *Store) Create(name string, inc chunk.Incarnation) error {
-	dir := dirName(name, inc)
+	dir := segfile.DirName(name, inc)
 	s.mu.Lock()
 	_, exists := s.dirs[inc]
 	if !exists && !s.closed {
@@ -351,7 +355,7 @@ func (s *Store) Create(name string, inc chunk.Incarnation) error {
 }
 
 func (s *Store) create(dir string, inc chunk.Incarnation) error {
-	if err := s.fs.MkdirAll(dir, dirPerm); err != nil {
+	if err := s.fs.MkdirAll(dir, segfile.DirPerm); err != nil {
 		return err
 	}
 	records := manifestFile{fs: s.fs, dir: dir, inc: inc}
@@ -361,12 +365,12 @@ func (s *Store) create(dir string, inc chunk.Incarnation) error {
 	if err := s.syncNames(); err != nil {
 		return err
 	}
-	return await(s.syncer, func(done func(error)) { s.journal.Change(inc, func(*StreamState) {}, done) })
+	return s.Remember(inc, func(*journal.StreamState) {})
 }
 
 // syncNames makes the names of streams' folders durable.
 func (s *Store) syncNames() error {
-	return s.names.do(func() error { return s.fs.SyncDir(path.Join(s.dir, streamsDir)) })
+	return s.names.Do(func() error { return s.fs.SyncDir(path.Join(s.dir, segfile.StreamsDir)) })
 }
 
 func (s *Store) forget(inc chunk.Incarnation) {
@@ -388,6 +392,7 @@ func (s *Store) Open(inc chunk.Incarnation, c Config) (*Log, Recovery, error) {
 	dir, found := s.dirs[inc]
 	open := s.logs[inc]
 	l := &Log{store: s, dir: s.streamDir(dir), inc: inc, config: c.orDefault()}
+	l.Retention.log, l.Compaction.log, l.Integrity.log = l, l, l
 	if found && open == nil && !s.closed {
 		s.logs[inc] = l
 		_, l.fresh = s.fresh[inc]
@@ -405,7 +410,7 @@ func (s *Store) Open(inc chunk.Incarnation, c Config) (*Log, Recovery, error) {
 	}
 	r, err := l.recover()
 	if err != nil {
-		return nil, r, fmt.Errorf("open %s: %w", dir, s.unopened(l, err))
+		return nil, r, fmt.Errorf("open %s: %w", dir, s.openFailed(l, err))
 	}
 	s.candidates.add(candidate{log: l})
 	for _, d := range r.Damage {
@@ -422,28 +427,46 @@ func (s *Store) reopened(l *Log) bool {
 	return other != nil && other != l
 }
 
-// Remove removes a stream with all its files. It may be repeated until it
-// succeeds; a crash inside of it is finished at the next start. A log that is
-// open is closed without a last sync. No error if the stream is not here.
-func (s *Store) Remove(inc chunk.Incarnation) error {
+// shutLog closes a stream's log without a last sync, if it is open, and returns its folder.
+func (s *Store) shutLog(inc chunk.Incarnation) (dir string, found bool) {
 	s.mu.Lock()
-	dir, found := s.dirs[inc]
+	dir, found = s.dirs[inc]
 	l := s.logs[inc]
 	s.mu.Unlock()
 	if l != nil {
 		l.shut()
 	}
+	return dir, found
+}
+
+// openLogs returns the logs that are open now, in the order of incarnations.
+func (s *Store) openLogs() []*Log {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	logs := make([]*Log, 0, len(s.logs))
+	for _, l := range s.logs {
+		logs = append(logs, l)
+	}
+	slices.SortFunc(logs, func(a, b *Log) int { return cmp.Compare(a.inc, b.inc) })
+	return logs
+}
+
+// Remove removes a stream with all its files. It may be repeated until it
+// succeeds; a crash inside of it is finished at the next start. A log that is
+// open is closed without a last sync. No error if the stream is not here.
+func (s *Store) Remove(inc chunk.Incarnation) error {
+	dir, found := s.shutLog(inc)
 	if !found {
 		return nil
 	}
-	from, to := s.streamDir(dir), s.streamDir(dir+removedSuffix)
+	from, to := s.streamDir(dir), s.streamDir(dir+segfile.RemovedSuffix)
 	if err := s.fs.Rename(from, to); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove %s: %w", dir, err)
 	}
 	if err := s.syncNames(); err != nil {
 		return fmt.Errorf("remove %s: %w", dir, err)
 	}
-	if err := await(s.syncer, func(done func(error)) { s.journal.Remove(inc, done) }); err != nil {
+	if err := s.syncer.Await(func(done func(error)) { s.journal.Remove(inc, done) }); err != nil {
 		return fmt.Errorf("remove %s: %w", dir, err)
 	}
 	if err := vfs.RemoveAll(s.fs, to); err != nil {
@@ -456,13 +479,7 @@ func (s *Store) Remove(inc chunk.Incarnation) error {
 // Quarantine moves a stream's files out of the way and forgets it: what to do
 // with a stream that the catalog does not know. Nothing is deleted.
 func (s *Store) Quarantine(inc chunk.Incarnation) error {
-	s.mu.Lock()
-	dir, found := s.dirs[inc]
-	l := s.logs[inc]
-	s.mu.Unlock()
-	if l != nil {
-		l.shut()
-	}
+	dir, found := s.shutLog(inc)
 	if !found {
 		return nil
 	}
@@ -470,7 +487,7 @@ func (s *Store) Quarantine(inc chunk.Incarnation) error {
 		return err
 	}
 	s.forget(inc)
-	return await(s.syncer, func(done func(error)) { s.journal.Remove(inc, done) })
+	return s.syncer.Await(func(done func(error)) { s.journal.Remove(inc, done) })
 }
 
 // CloseUnused closes the segment files that nobody has used since the last call;
@@ -484,7 +501,7 @@ type StoreStats struct {
 	// Damaged counts the segments, and ends of logs, that are known to be damaged.
 	Damaged int
 	Cache   CacheStats
-	Journal JournalStats
+	Journal journal.Stats
 	Syncs   vfs.SyncStats
 }
 
@@ -494,7 +511,7 @@ func (s *Store) Stats() StoreStats {
 	st := StoreStats{Streams: len(s.dirs), OpenLogs: len(s.logs)}
 	s.mu.Unlock()
 	for _, l := range s.openLogs() {
-		st.Damaged += l.damagedPlaces()
+		st.Damaged += l.Integrity.count()
 	}
 	st.OpenFiles = s.handles.count()
 	st.Cache, st.Journal, st.Syncs = s.cache.snapshot(), s.journal.Stats(), s.syncer.Stats()
@@ -509,17 +526,13 @@ func (s *Store) Close() error {
 		return nil
 	}
 	s.closed = true
-	var open []*Log
-	for _, l := range s.logs {
-		open = append(open, l)
-	}
 	s.mu.Unlock()
 	var errs []error
-	for _, l := range open {
+	for _, l := range s.openLogs() {
 		errs = append(errs, l.Close())
 		l.shut()
 	}
-	errs = append(errs, s.journal.close())
+	errs = append(errs, s.journal.Close())
 	if s.ownsSyncer {
 		errs = append(errs, s.syncer.Close())
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -27,7 +28,7 @@ func TestStore_createListRemove(t *testing.T) {
 		if _, _, err := f.store.Open(77, Config{}); !errors.Is(err, ErrMissing) {
 			t.Errorf("opened what is not there: %v", err)
 		}
-		if got := f.store.List(); len(got) != 1 || got[0] != (Stream{Hash(testName), testIncarnation}) {
+		if got := f.store.List(); len(got) != 1 || got[0] != (Stream{segfile.Hash(testName), testIncarnation}) {
 			t.Errorf("%v", got)
 		}
 		r, err := f.log.Attach(Spec{Kind: First}, f.log.Commit())
@@ -70,7 +71,7 @@ func TestStore_removalIsFinished(t *testing.T) {
 	f.must(f.store.Close())
 	faulty.Lift(rule)
 	f.open()
-	if left, err := f.fs.List("data/" + streamsDir); err != nil || len(left) != 0 || len(f.store.List()) != 0 {
+	if left, err := f.fs.List("data/" + segfile.StreamsDir); err != nil || len(left) != 0 || len(f.store.List()) != 0 {
 		t.Errorf("left: %v, %v", left, err)
 	}
 }
@@ -111,12 +112,12 @@ func TestStore_quarantinesTheUnknown(t *testing.T) {
 	for name, make := range strange {
 		must(t, make(filepath.Join(log, name)))
 	}
-	must(t, os.Mkdir(filepath.Join(dir, streamsDir, "orders"), 0o700))
-	must(t, os.Symlink(outside, filepath.Join(dir, streamsDir, dirName("/x", 5))))
+	must(t, os.Mkdir(filepath.Join(dir, segfile.StreamsDir, "orders"), 0o700))
+	must(t, os.Symlink(outside, filepath.Join(dir, segfile.StreamsDir, segfile.DirName("/x", 5))))
 	f.open()
 	f.openLog()
 	f.wantAll(0, 8)
-	kept, err := os.ReadDir(filepath.Join(dir, quarantineDir))
+	kept, err := os.ReadDir(filepath.Join(dir, segfile.QuarantineDir))
 	must(t, err)
 	if len(kept) != len(strange)+2 || len(f.found.Quarantined) != len(strange) {
 		t.Errorf("kept %v, quarantined %v", kept, f.found.Quarantined)
@@ -140,7 +141,7 @@ func TestStore_removesTemporaries(t *testing.T) {
 	f := memFixture(t)
 	f.sync()
 	f.must(f.store.Close())
-	for _, n := range []string{manifestName + temporary, checkpointName + temporary, indexFile(nameOf(1)) + temporary} {
+	for _, n := range []string{segfile.ManifestName + segfile.TempSuffix, segfile.CheckpointName + segfile.TempSuffix, segfile.IndexFile(nameOf(1)) + segfile.TempSuffix} {
 		file, err := f.fs.OpenFile(f.log.file(n), os.O_CREATE|os.O_RDWR, 0o644)
 		f.must(err)
 		f.must(file.Close())
@@ -148,7 +149,7 @@ func TestStore_removesTemporaries(t *testing.T) {
 	f.open()
 	f.openLog()
 	for _, n := range f.files() {
-		if strings.HasSuffix(n, temporary) {
+		if strings.HasSuffix(n, segfile.TempSuffix) {
 			t.Errorf("%s is still there", n)
 		}
 	}
@@ -161,22 +162,22 @@ func TestStore_quarantineAStream(t *testing.T) {
 	f := memFixture(t)
 	f.sync()
 	f.must(f.store.Quarantine(testIncarnation))
-	kept, err := f.fs.List("data/" + quarantineDir)
+	kept, err := f.fs.List("data/" + segfile.QuarantineDir)
 	if err != nil || len(kept) != 1 || len(f.store.List()) != 0 {
 		t.Errorf("kept %v, %v", kept, err)
 	}
 }
 
 func TestParseDirName(t *testing.T) {
-	good := dirName("/orders", 0xfedcba9876543210)
-	if hash, inc, ok := ParseDirName(good); !ok || hash != Hash("/orders") || inc != 0xfedcba9876543210 {
+	good := segfile.DirName("/orders", 0xfedcba9876543210)
+	if hash, inc, ok := segfile.ParseDirName(good); !ok || hash != segfile.Hash("/orders") || inc != 0xfedcba9876543210 {
 		t.Errorf("%s: %s, %s, %v", good, hash, inc, ok)
 	}
 	for _, bad := range []string{
 		"", "orders", good[1:], good + "0", strings.ToUpper(good), strings.Replace(good, "-", "_", 1),
 		"zz" + good[2:], good[:20] + "xx" + good[22:],
 	} {
-		if _, _, ok := ParseDirName(bad); ok {
+		if _, _, ok := segfile.ParseDirName(bad); ok {
 			t.Errorf("%q is taken for ours", bad)
 		}
 	}
@@ -188,7 +189,7 @@ func TestCheckpoint(t *testing.T) {
 	build := func() *fixture {
 		f := newFixture(t, vfs.NewMem(), "data")
 		f.log.Configure(Config{CheckpointBytes: 2000})
-		f.config = f.log.Config()
+		f.config = f.log.config
 		f.barrier()
 		for range 26 {
 			f.publish(2, 40)
@@ -212,10 +213,10 @@ func TestCheckpoint(t *testing.T) {
 	}
 	f = build()
 	f.must(f.store.Close())
-	f.must(f.fs.Remove(f.log.file(checkpointName)))
+	f.must(f.fs.Remove(f.log.file(segfile.CheckpointName)))
 	f.open()
 	f.openLog()
-	if f.found.ReadBytes != size || !sameSummary(&f.log.summary, &want) {
+	if f.found.ReadBytes != size || !segfile.SameSummary(&f.log.summary, &want) {
 		t.Errorf("read %d bytes; from the head\n%+v, from the checkpoint\n%+v", f.found.ReadBytes, f.log.summary, want)
 	}
 	for name, change := range map[string]func([]byte) []byte{
@@ -227,18 +228,18 @@ func TestCheckpoint(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := build()
 			f.must(f.store.Close())
-			f.edit(checkpointName, change)
+			f.edit(segfile.CheckpointName, change)
 			f.open()
 			f.openLog()
 			f.wantAll(0, 104)
-			if !sameSummary(&f.log.summary, &want) || trackingBytes(t, f.log.tracking) != trackingBytes(t, full) {
+			if !segfile.SameSummary(&f.log.summary, &want) || trackingBytes(t, f.log.tracking) != trackingBytes(t, full) {
 				t.Error("the log is not the same")
 			}
 		})
 	}
 	t.Run("older than a cut", func(t *testing.T) {
 		f := build()
-		old, err := vfs.ReadFile(f.fs, f.log.file(checkpointName))
+		old, err := vfs.ReadFile(f.fs, f.log.file(segfile.CheckpointName))
 		f.must(err)
 		f.log.commit.Store(0)
 		_, err = f.log.Truncate(5)
@@ -247,7 +248,7 @@ func TestCheckpoint(t *testing.T) {
 		f.publish(60, 40)
 		f.sync()
 		f.must(f.store.Close())
-		f.edit(checkpointName, func([]byte) []byte { return old })
+		f.edit(segfile.CheckpointName, func([]byte) []byte { return old })
 		f.open()
 		f.openLog()
 		f.wantAll(0, 128)

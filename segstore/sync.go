@@ -42,14 +42,14 @@ func (l *Log) Sync(done func(durable chunk.Tail, err error)) {
 	l.mu.Lock()
 	durable, tail, run, err := l.durable, l.tail, l.run, l.err()
 	l.mu.Unlock()
-	s := l.active
+	s := l.writer.active
 	if err != nil || s == nil || durable == tail {
 		done(durable, err)
 		return
 	}
 	h, err := l.store.handles.acquire(s)
 	if err != nil {
-		done(durable, l.condemn(l.wrap("sync", err), err))
+		done(durable, l.poisonIf(l.wrap("sync", err), err))
 		return
 	}
 	r := newSyncRequest()
@@ -61,7 +61,7 @@ func (r *syncRequest) finish(err error) {
 	l, done := r.log, r.done
 	durable, err := l.synced(r.segment, r.tail, r.end, r.run, err)
 	if err == nil {
-		l.markFirst(r.segment)
+		r.markFirst()
 	}
 	l.store.handles.release(r.handle)
 	answer := r.answer
@@ -101,7 +101,8 @@ func (l *Log) synced(s *segment, tail chunk.Tail, end int64, run uint64, err err
 // A cut must not be overtaken by the mark of what it takes. It forgets the durable
 // tail under mu first, and lowers the journal's mark behind that: what is marked
 // under mu was so before, or is what the cut has left.
-func (l *Log) markFirst(s *segment) {
+func (r *syncRequest) markFirst() {
+	l, s := r.log, r.segment
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.marked < s.name.FirstLSN && l.durable.LSN >= s.name.FirstLSN {
@@ -112,5 +113,9 @@ func (l *Log) markFirst(s *segment) {
 
 // syncNow waits for everything appended so far.
 func (l *Log) syncNow() error {
-	return await(l.store.syncer, func(done func(error)) { l.Sync(func(_ chunk.Tail, err error) { done(err) }) })
+	return l.store.syncer.Await(func(done func(error)) { l.Sync(func(_ chunk.Tail, err error) { done(err) }) })
+}
+
+func (l *Log) SaveProgress(done func(error)) {
+	l.store.journal.Progress(l.inc, l.Durable().LSN, l.Commit(), done)
 }

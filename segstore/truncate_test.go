@@ -7,8 +7,10 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/tracking"
 )
@@ -59,7 +61,7 @@ func TestTruncate_anywhere(t *testing.T) {
 	var moments []moment
 	build(func(f *fixture) {
 		moments = append(moments, moment{
-			f.log.Next(), f.log.Digest(), f.log.Tail(), f.log.Epochs(), trackingBytes(t, f.log.Tracking()), f.log.unit,
+			f.log.Next(), f.log.Digest(), f.log.Tail(), f.log.Epochs(), trackingBytes(t, f.log.Tracking()), f.log.writer.unit,
 		})
 	})
 	for n, want := range moments {
@@ -81,8 +83,8 @@ func TestTruncate_anywhere(t *testing.T) {
 			if got := trackingBytes(t, l.Tracking()); got != want.tracking {
 				t.Fatalf("cut to %d: tracking\n%q, want\n%q", n, got, want.tracking)
 			}
-			if l.unit != want.unit {
-				t.Fatalf("cut to %d: unit %+v, want %+v", n, l.unit, want.unit)
+			if l.writer.unit != want.unit {
+				t.Fatalf("cut to %d: unit %+v, want %+v", n, l.writer.unit, want.unit)
 			}
 			f.wantAll(0, want.next)
 			f.epoch = 9
@@ -122,7 +124,7 @@ func TestTruncate_oldSyncIsNotBelieved(t *testing.T) {
 	f.publish(3, 40)
 	f.must(f.log.syncNow())
 	f.publish(3, 40)
-	old := syncRequest{log: f.log, segment: f.log.active, tail: f.log.Tail(), end: f.log.summary.Size, run: f.log.run}
+	old := syncRequest{log: f.log, segment: f.log.writer.active, tail: f.log.Tail(), end: f.log.summary.Size, run: f.log.run}
 	_, err := f.log.Truncate(4)
 	f.must(err)
 	f.elect()
@@ -146,7 +148,7 @@ func TestReset_dropsTheLogAndBeginsAnew(t *testing.T) {
 		if f.log.Tail() != (chunk.Tail{Epoch: 6, LSN: 999}) || f.log.Next() != 500 || f.log.Commit() != 999 || f.log.Tracking().Known() {
 			t.Fatalf("tail %s, next %d, commit %d, tracking known %v", f.log.Tail(), f.log.Next(), f.log.Commit(), f.log.Tracking().Known())
 		}
-		if want := []string{manifestName}; !slices.Equal(f.files(), want) {
+		if want := []string{segfile.ManifestName}; !slices.Equal(f.files(), want) {
 			t.Fatalf("files %v", f.files())
 		}
 	}
@@ -174,18 +176,18 @@ func TestSetLogStart(t *testing.T) {
 	f := rolledFixture(t)
 	f.log.commit.Store(7)
 	for lsn, want := range map[chunk.LSN]error{6: ErrNotSegmentStart, 99: ErrNotSegmentStart, 9: ErrNoSnapshot} {
-		if err := f.log.SetLogStart(lsn); !errors.Is(err, want) {
+		if err := f.log.Retention.SetLogStart(lsn); !errors.Is(err, want) {
 			t.Errorf("log start %d: %v, want %v", lsn, err, want)
 		}
 	}
 	f.wantAll(0, 22)
-	f.must(f.log.SetLogStart(5))
+	f.must(f.log.Retention.SetLogStart(5))
 	f.wantAll(6, 22)
-	f.must(f.log.SetLogStart(1)) // below the present one: nothing
+	f.must(f.log.Retention.SetLogStart(1)) // below the present one: nothing
 	f.log.SetCommit(15)
-	f.must(f.log.SetLogStart(13)) // the active segment alone
+	f.must(f.log.Retention.SetLogStart(13)) // the active segment alone
 	f.wantAll(18, 22)
-	if want := []string{segmentOf(13), manifestName}; !slices.Equal(f.files(), want) {
+	if want := []string{segmentOf(13), segfile.ManifestName}; !slices.Equal(f.files(), want) {
 		t.Errorf("files %v, want %v", f.files(), want)
 	}
 	f.restart()
@@ -201,15 +203,15 @@ func TestSetLogStart(t *testing.T) {
 func TestRetention_keepsTheLongestRunThatFits(t *testing.T) {
 	f := rolledFixture(t) // units of 3, 3, 3 and 2 chunks of 2 × 44 B and 48 B
 	const chunkBytes = 48 + 88
-	if moved, err := f.log.Retention(plan.Policy{BytesMax: 8 * chunkBytes}, f.now); err != nil || !moved {
+	if moved, err := f.log.Retention.Apply(plan.Policy{BytesMax: 8 * chunkBytes}, f.now); err != nil || !moved {
 		t.Fatalf("%v, %v", moved, err)
 	}
 	f.wantAll(6, 22)
-	if moved, err := f.log.Retention(plan.Policy{BytesMax: 8 * chunkBytes}, f.now); err != nil || moved {
+	if moved, err := f.log.Retention.Apply(plan.Policy{BytesMax: 8 * chunkBytes}, f.now); err != nil || moved {
 		t.Errorf("moved again: %v, %v", moved, err)
 	}
-	var gone Unit
-	for _, u := range f.log.Units(plan.Policy{BytesMax: 1}, f.now) {
+	var gone plan.Unit
+	for _, u := range f.log.Retention.Units(plan.Policy{BytesMax: 1}, f.now) {
 		if u.Goes() {
 			gone.To, gone.UserBytes, gone.Records = u.To, gone.UserBytes+u.UserBytes, gone.Records+u.Records
 		}
@@ -218,7 +220,7 @@ func TestRetention_keepsTheLongestRunThatFits(t *testing.T) {
 		t.Errorf("to go: %+v", gone)
 	}
 	f.wantAll(6, 22)
-	if moved, err := f.log.Retention(plan.Policy{AgeMax: 1}, f.now+1000); err != nil || !moved {
+	if moved, err := f.log.Retention.Apply(plan.Policy{AgeMax: 1}, f.now+1000); err != nil || !moved {
 		t.Fatalf("%v, %v", moved, err)
 	}
 	f.wantAll(18, 22)
@@ -234,13 +236,13 @@ func TestSetLogStart_retriesRemovals(t *testing.T) {
 	f.publish(1, 10)
 	f.sync()
 	rule := faulty.Add(failRemove())
-	f.must(f.log.SetLogStart(3))
+	f.must(f.log.Retention.SetLogStart(3))
 	f.wantAll(2, 4)
 	if !slices.Contains(f.files(), segmentOf(1)) {
 		t.Fatal("the file went although it could not")
 	}
 	faulty.Lift(rule)
-	_, err := f.log.Retention(plan.Policy{}, f.now)
+	_, err := f.log.Retention.Apply(plan.Policy{}, f.now)
 	f.must(err)
 	if slices.Contains(f.files(), segmentOf(1)) {
 		t.Error("the file is still there")
@@ -256,7 +258,7 @@ func TestSetLogStart_isLookedAtByCompaction(t *testing.T) {
 	f.publish(1, 10)
 	f.sync()
 	f.log.store.candidates.drop(f.log)
-	f.must(f.log.SetLogStart(3))
+	f.must(f.log.Retention.SetLogStart(3))
 	if l, _ := f.log.store.candidates.take(time.Now()); l != f.log {
 		t.Error("compaction does not look at the log")
 	}
@@ -266,12 +268,12 @@ func TestSetLogStart_isLookedAtByCompaction(t *testing.T) {
 func TestShouldRoll(t *testing.T) {
 	f := newFixture(t, memFS(), "data")
 	f.log.Configure(Config{SegmentBytes: SegmentBytesMin, ControlBytes: 1000})
-	f.config = f.log.Config()
+	f.config = f.log.config
 	f.barrier()
 	should := func(want plan.RollKind) {
 		t.Helper()
-		if got := f.log.ShouldRoll(timeOf(f.now), AppendingUser, 0); got != want {
-			t.Fatalf("got %s, want %s; unit %+v", got, want, f.log.unit)
+		if got := f.log.ShouldRoll(timeOf(f.now), plan.AppendingUser, 0); got != want {
+			t.Fatalf("got %s, want %s; unit %+v", got, want, f.log.writer.unit)
 		}
 	}
 	should(plan.RollNone)
@@ -279,7 +281,7 @@ func TestShouldRoll(t *testing.T) {
 	should(plan.RollNone)
 	f.publish(1, 4000)
 	should(plan.RollSize)
-	if got := f.log.ShouldRoll(timeOf(f.now), AppendingDelta, 0); got != plan.RollNone {
+	if got := f.log.ShouldRoll(timeOf(f.now), plan.AppendingDelta, 0); got != plan.RollNone {
 		t.Errorf("before a delta: %s", got)
 	}
 	f.sync()
@@ -324,13 +326,13 @@ func TestDropDamaged(t *testing.T) {
 			f := rolledFixture(t)
 			f.stopped(func() {
 				c.change(f)
-				f.must(f.fs.Remove(f.log.file(checkpointName))) // it would vouch for what it covers
+				f.must(f.fs.Remove(f.log.file(segfile.CheckpointName))) // it would vouch for what it covers
 			})
 			if !errors.Is(f.log.Err(), ErrDamaged) {
 				t.Fatalf("log says %v", f.log.Err())
 			}
 			before := len(f.quarantined())
-			_, err := f.log.DropDamaged()
+			_, err := f.log.Integrity.DropDamaged()
 			must(t, err)
 			if n := len(f.quarantined()) - before; n != c.copies {
 				t.Errorf("%d copies in quarantine", n)
@@ -341,10 +343,10 @@ func TestDropDamaged(t *testing.T) {
 			f.sync()
 			f.restart()
 			f.wantAll(0, c.next+2)
-			if f.log.Err() != nil || f.found.Aside != AsideDamaged {
+			if f.log.Err() != nil || f.found.Aside != journal.AsideDamaged {
 				t.Errorf("%v, aside: %s", f.log.Err(), f.found.Aside)
 			}
-			if _, err := f.log.DropDamaged(); err != nil {
+			if _, err := f.log.Integrity.DropDamaged(); err != nil {
 				t.Errorf("with nothing damaged: %v", err)
 			}
 		})
@@ -353,7 +355,7 @@ func TestDropDamaged(t *testing.T) {
 
 func (f *fixture) quarantined() (names []string) {
 	f.t.Helper()
-	found, err := f.fs.List(f.dir + "/" + quarantineDir)
+	found, err := f.fs.List(f.dir + "/" + segfile.QuarantineDir)
 	f.must(err)
 	for _, e := range found {
 		names = append(names, e.Name)
@@ -377,7 +379,7 @@ func TestTruncate_rotBefore(t *testing.T) {
 	}
 	f.restart()
 	f.wantDamage(f.log.Tail().LSN + 1)
-	_, err := f.log.DropDamaged()
+	_, err := f.log.Integrity.DropDamaged()
 	f.must(err)
 	f.elect()
 	f.publish(2, 40)

@@ -10,6 +10,8 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/offline"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -57,7 +59,7 @@ func sixteenKiB(t *testing.T) (file string, content []byte, sum manifest.Summary
 			last += int(missing)
 			continue
 		}
-		file = k.log.file(segmentFile(sum.Name()))
+		file = k.log.file(segfile.SegmentFile(sum.Name()))
 		content, err := vfs.ReadFile(k.fs, file)
 		must(t, err)
 		return file, content, sum
@@ -72,11 +74,11 @@ type chunkAt struct {
 
 func chunksOf(t *testing.T, content []byte, sum *manifest.Summary) (all []chunkAt) {
 	t.Helper()
-	w := newWalker(bytesFile{o: &oneFile{content: content}}, testIncarnation, 0, sum.Size, true)
-	for w.position < sum.Size {
-		h, _, _, at, err := w.next()
+	w := segfile.NewWalker(bytesFile{o: &oneFile{content: content}}, testIncarnation, 0, sum.Size, true)
+	for w.Position < sum.Size {
+		h, _, _, at, err := w.Next()
 		must(t, err)
-		all = append(all, chunkAt{at, w.position, h})
+		all = append(all, chunkAt{at, w.Position, h})
 	}
 	return all
 }
@@ -100,7 +102,7 @@ func TestVerifySegment_everyBitOf16KiB(t *testing.T) {
 					i++
 				}
 				one.content[at] ^= 1 << (bit % 8)
-				_, problems, err := VerifySegment(one, file, testIncarnation, &sum)
+				_, problems, err := offline.VerifySegment(one, file, testIncarnation, &sum)
 				one.content[at] ^= 1 << (bit % 8)
 				if err != nil || len(problems) != 1 {
 					t.Errorf("bit %d: %v, %v", bit, problems, err)
@@ -145,7 +147,7 @@ func TestScrubber_everyBitOf16KiB(t *testing.T) {
 			i++
 		}
 		one.content[at] ^= 1 << (bit % 8)
-		f := newScrubbed(s, &handle{File: bytesFile{o: one}})
+		f := newFileCheck(s, &handle{File: bytesFile{o: one}})
 		for !f.done {
 			f.step()
 		}

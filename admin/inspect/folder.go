@@ -19,6 +19,8 @@ import (
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/offline"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -42,7 +44,7 @@ func Open(path string, inc chunk.Incarnation) (Folder, error) {
 		if err != nil {
 			return Folder{}, err
 		}
-		_, named, ok := segstore.ParseDirName(filepath.Base(absolute))
+		_, named, ok := segfile.ParseDirName(filepath.Base(absolute))
 		if !ok {
 			return Folder{}, fmt.Errorf("%w: %s", ErrUnknownIncarnation, path)
 		}
@@ -53,7 +55,7 @@ func Open(path string, inc chunk.Incarnation) (Folder, error) {
 
 // Streams lists the folders of a data directory that hold streams.
 func Streams(dataDir string) ([]Folder, error) {
-	dirs, err := segstore.StreamDirs(vfs.OS{}, dataDir)
+	dirs, err := offline.StreamDirs(vfs.OS{}, dataDir)
 	var list []Folder
 	for _, d := range dirs {
 		list = append(list, Folder{path: d.Dir, inc: d.Incarnation})
@@ -69,8 +71,8 @@ func Find(dataDir, name string) ([]Folder, error) {
 		return nil, err
 	}
 	return slices.DeleteFunc(all, func(f Folder) bool {
-		hash, _, _ := segstore.ParseDirName(filepath.Base(f.path))
-		return hash != segstore.Hash(name)
+		hash, _, _ := segfile.ParseDirName(filepath.Base(f.path))
+		return hash != segfile.Hash(name)
 	}), nil
 }
 
@@ -86,7 +88,7 @@ func (f Folder) Until(lsn chunk.LSN) Folder {
 
 // Segments sums each file up, oldest first.
 func (f Folder) Segments() ([]admin.Segment, error) {
-	found, err := segstore.Inspect(f.files(), f.path, f.inc)
+	found, err := offline.Inspect(f.files(), f.path, f.inc)
 	if err != nil {
 		return nil, err
 	}
@@ -98,8 +100,8 @@ func (f Folder) Segments() ([]admin.Segment, error) {
 	return list, nil
 }
 
-func describe(s *segstore.InspectedSegment) admin.Segment {
-	out := describeFigures(&segstore.SegmentFigures{SegmentInfo: s.SegmentInfo, IndexBytes: s.IndexBytes})
+func describe(s *offline.InspectedSegment) admin.Segment {
+	out := describeFigures(&segstore.SegmentFigures{SegmentInfo: segstore.SegmentInfo{Summary: s.Summary, Sealed: s.Sealed}, IndexBytes: s.IndexBytes})
 	out.Bytes.Disk = uint64(s.FileBytes)
 	if len(s.Problems) > 0 {
 		out.State = "damaged"
@@ -145,7 +147,7 @@ func describeFigures(s *segstore.SegmentFigures) admin.Segment {
 			User: uint64(s.UserBytes), Trailer: uint64(s.TrailerBytes), Filter: uint64(s.FilterBytes),
 			Delta: uint64(s.DeltaBytes), Snapshot: uint64(s.SnapshotBytes), Index: uint64(s.IndexBytes), Disk: uint64(disk),
 		},
-		TrackingBytes: uint64(s.TrackingBytes()), SequenceBytes: uint64(s.TrailerSequenceBytes + s.SnapshotSequenceBytes),
+		TrackingBytes: uint64(s.TrackingBytes()), SequenceBytes: uint64(s.SequenceBytes.Trailer + s.SequenceBytes.Snapshot),
 		Droppable: uint64(s.DroppableBytes), Dropped: uint64(s.DroppedBytes),
 	}
 }
@@ -156,7 +158,7 @@ func (f Folder) Chunks(name string) ([]admin.Chunk, error) {
 		return nil, fmt.Errorf("%w: %q", admin.ErrNoSegment, name)
 	}
 	list := []admin.Chunk{}
-	err := segstore.DumpFile(f.files(), filepath.Join(f.path, name), f.inc, func(d *segstore.DumpedChunk) error {
+	err := offline.DumpFile(f.files(), filepath.Join(f.path, name), f.inc, func(d *offline.DumpedChunk) error {
 		if d.Err != nil || d.Footer != nil {
 			return nil
 		}
@@ -178,7 +180,7 @@ func (f Folder) Chunks(name string) ([]admin.Chunk, error) {
 // for each segment that it names, and for the unsealed one.
 func (f Folder) Verify(ctx context.Context) ([]admin.Verdict, error) {
 	files := f.files()
-	found, err := segstore.Inspect(files, f.path, f.inc)
+	found, err := offline.Inspect(files, f.path, f.inc)
 	if err != nil {
 		return nil, err
 	}
@@ -207,12 +209,12 @@ func (f Folder) Verify(ctx context.Context) ([]admin.Verdict, error) {
 	return list, nil
 }
 
-func (f Folder) verify(files vfs.FS, s *segstore.InspectedSegment) (admin.Verdict, error) {
+func (f Folder) verify(files vfs.FS, s *offline.InspectedSegment) (admin.Verdict, error) {
 	var want *manifest.Summary
 	if s.Sealed {
 		want = &s.Summary
 	}
-	_, problems, err := segstore.VerifySegment(files, s.File, f.inc, want)
+	_, problems, err := offline.VerifySegment(files, s.File, f.inc, want)
 	if err != nil && !(errors.Is(err, os.ErrNotExist) && f.until == 0) {
 		return admin.Verdict{}, err
 	}
@@ -224,13 +226,13 @@ func (f Folder) verify(files vfs.FS, s *segstore.InspectedSegment) (admin.Verdic
 
 // VerifyFile reads every byte of one file, wherever MANIFEST is.
 func (f Folder) VerifyFile(name string) (admin.Verdict, error) {
-	s := &segstore.InspectedSegment{File: filepath.Join(f.path, name)}
+	s := &offline.InspectedSegment{File: filepath.Join(f.path, name)}
 	info, err := os.Stat(s.File)
 	if err != nil {
 		return admin.Verdict{}, err
 	}
 	s.FileBytes = info.Size()
-	err = segstore.DumpFile(f.files(), s.File, f.inc, func(d *segstore.DumpedChunk) error {
+	err = offline.DumpFile(f.files(), s.File, f.inc, func(d *offline.DumpedChunk) error {
 		switch {
 		case d.Footer != nil:
 			s.Summary, s.Sealed = *d.Footer, true
@@ -249,7 +251,7 @@ func (f Folder) VerifyFile(name string) (admin.Verdict, error) {
 	return f.verify(f.files(), s)
 }
 
-func verdict(file string, s *segstore.InspectedSegment, problems []error) admin.Verdict {
+func verdict(file string, s *offline.InspectedSegment, problems []error) admin.Verdict {
 	v := admin.Verdict{File: file, Problems: []string{}}
 	if s != nil {
 		v.Chunks, v.Records, v.Bytes = s.Chunks(), s.Records, s.FileBytes

@@ -5,8 +5,8 @@ import (
 	"io/fs"
 	"path/filepath"
 
-	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/offline"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -43,7 +43,7 @@ var errBehind = errors.New("behind the last written chunk")
 // it are damage and stay in sight; a sealed file is believed to its end.
 func (f Folder) writtenEnd(name string) (end int64, err error) {
 	var last chunk.LSN
-	err = segstore.DumpFile(vfs.OS{}, name, f.inc, func(d *segstore.DumpedChunk) error {
+	err = offline.DumpFile(vfs.OS{}, name, f.inc, func(d *offline.DumpedChunk) error {
 		if d.Footer == nil && last >= f.until {
 			return errBehind
 		}

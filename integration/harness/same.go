@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/offline"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/tracking"
 )
@@ -160,7 +161,7 @@ func ReadDisk(t testing.TB, dir string) (map[string]*Disk, error) {
 		if err := inc.UnmarshalText([]byte(incarnation)); err != nil {
 			return nil, err
 		}
-		v, err := segstore.VerifyDir(vfs.OS{}, folders[0], inc)
+		v, err := offline.VerifyDir(vfs.OS{}, folders[0], inc)
 		if err != nil {
 			return nil, err
 		}

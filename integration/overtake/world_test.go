@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -303,7 +304,7 @@ const (
 // segmentBytes sums the segment files in the stream's directory.
 func (s *stream) segmentBytes() (n int64) {
 	s.t.Helper()
-	dir := fmt.Sprintf("data/streams/%s-%s", segstore.Hash(s.about.Name), s.about.Incarnation)
+	dir := fmt.Sprintf("data/streams/%s-%s", segfile.Hash(s.about.Name), s.about.Incarnation)
 	entries, err := s.disk.List(dir)
 	s.must(err)
 	for _, e := range entries {

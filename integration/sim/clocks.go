@@ -4,7 +4,7 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/plan"
 )
 
 // clock is a machine's clock during one life of its node. It can be set; what has
@@ -63,7 +63,7 @@ const (
 
 // reading is what another node said of its clock and time, and when.
 type reading struct {
-	says segstore.OtherClock
+	says plan.OtherClock
 	at   int64
 }
 
@@ -105,7 +105,7 @@ func (n *node) awaitClocks(life int, until int64, then func()) {
 }
 
 // otherClocks is replication.Config's Clocks.
-func (n *node) otherClocks() (c segstore.Clocks) {
+func (n *node) otherClocks() (c plan.Clocks) {
 	if !n.joined {
 		return c // who the members are is not known
 	}

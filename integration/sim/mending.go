@@ -52,8 +52,8 @@ func (n *node) mend() {
 		if p == nil || log.Err() != nil {
 			continue
 		}
-		for _, name := range log.Damaged() {
-			repair, err := log.Repair(name)
+		for _, name := range log.Integrity.Damaged() {
+			repair, err := log.Integrity.Repair(name)
 			if err != nil {
 				continue
 			}
@@ -61,7 +61,7 @@ func (n *node) mend() {
 				repair.Abandon()
 				continue
 			}
-			if err := log.InstallRepair(repair); err == nil {
+			if err := repair.Install(); err == nil {
 				n.w.log("mend", "%s s%d %s", n.id, s.index, name)
 				n.w.reach(markRotRepaired)
 			}

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/offline"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -253,7 +254,7 @@ func (w *World) checkWhole(n *node, s *stream, log *segstore.Log) {
 		v, ok, err := reader.Next(g.commit)
 		if err != nil {
 			switch {
-			case w.rotten == n && !n.scrubbed() && len(log.Damaged()) == 0:
+			case w.rotten == n && !n.scrubbed() && len(log.Integrity.Damaged()) == 0:
 				w.violate("I26", "%s reads rot of %s that nobody has noticed: %v", n.id, s, err)
 			case w.opts.diskEvery == 0 && w.rotten != n:
 				w.violate("I26", "%s: %v", n.id, err)
@@ -312,7 +313,7 @@ func (w *World) checkFiles(n *node, s *stream) {
 		if d.Incarnation != s.inc {
 			continue
 		}
-		in, err := segstore.Inspect(n.mem, path.Join("d/streams", fmt.Sprintf("%s-%s", d.Hash, d.Incarnation)), s.inc)
+		in, err := offline.Inspect(n.mem, path.Join("d/streams", fmt.Sprintf("%s-%s", d.Hash, d.Incarnation)), s.inc)
 		if err != nil {
 			w.violate("I24", "%s: %s: %v", n.id, s, err)
 			return

@@ -19,6 +19,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/plan"
 	"github.com/millrace/millrace/tracking"
 	"github.com/millrace/millrace/usertext"
 )
@@ -63,7 +64,7 @@ type Config struct {
 	// MemoryLimit is what the process may use, in bytes; 0: what the system says.
 	MemoryLimit int64
 	// Disk tells how much of the disk stays free.
-	Disk segstore.DiskRule
+	Disk plan.DiskRule
 	// Join, BootstrapExpect and SecretFile are about clusters.
 	Join            []string
 	BootstrapExpect int
@@ -126,7 +127,7 @@ func Server() Config {
 	c.PublisherDuplicate = "takeover"
 	c.RetentionInterval = 10 * time.Second
 	c.ScrubPeriod = segstore.ScrubPeriodDefault
-	c.Disk = segstore.DiskRule{FreeMin: 2 << 30, FreeMinPercent: 5, LowPercent: 125, FloorPercent: 25}
+	c.Disk = plan.DiskRule{FreeMin: 2 << 30, FreeMinPercent: 5, LowPercent: 125, FloorPercent: 25}
 	c.BootstrapExpect = 1
 	c.Tracking = Tracking{
 		IntervalMin: 250 * time.Millisecond, IntervalMax: 5 * time.Second, IntervalLongest: time.Minute, ShareSpan: 10 * time.Minute,

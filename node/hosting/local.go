@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -117,13 +118,13 @@ func (l *Local) Unjournaled(view *catalog.State) (streams []chunk.Incarnation) {
 
 // MarkJournalLost records that a replica's promises are unknown. Without this record, a
 // replica that has also lost its files would pass for a new one.
-func MarkJournalLost(s *segstore.StreamState) { s.Aside = segstore.AsideJournalLost }
+func MarkJournalLost(s *journal.StreamState) { s.Aside = journal.AsideJournalLost }
 
 func (l *Local) onDisk(i chunk.Incarnation) catalog.Found {
 	state, remembered := l.Store.Journal().State(i)
 	return catalog.Found{
 		Files: l.Store.Has(i), Remembered: remembered, Registration: protocol.Registration(state.Registration),
-		Forgotten: state.Aside == segstore.AsideJournalLost,
+		Forgotten: state.Aside == journal.AsideJournalLost,
 	}
 }
 

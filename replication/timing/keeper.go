@@ -4,8 +4,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/plan"
 )
 
 // A Keeper compares the clocks every compareEvery, and more often until it knows the
@@ -21,18 +21,18 @@ const (
 type Keeper struct {
 	clock   Clock
 	started time.Time
-	clocks  func() segstore.Clocks
-	changed func(change segstore.TimeChange, by time.Duration)
+	clocks  func() plan.Clocks
+	changed func(change plan.TimeChange, by time.Duration)
 
 	mu     sync.Mutex // guards the fields below
-	keeper segstore.Timekeeper
+	keeper plan.Timekeeper
 	due    time.Duration // steady time of the next comparison
 	slept  time.Duration // how long the machine had been suspended at the last one
 }
 
 // NewKeeper returns a Keeper that reads the members' clocks from clocks and reports
 // jumps and disagreements to changed. Both may be nil; neither may block.
-func NewKeeper(clock Clock, clocks func() segstore.Clocks, changed func(segstore.TimeChange, time.Duration)) *Keeper {
+func NewKeeper(clock Clock, clocks func() plan.Clocks, changed func(plan.TimeChange, time.Duration)) *Keeper {
 	k := &Keeper{clock: clock, started: clock.Now(), clocks: clocks, changed: changed}
 	k.compare(k.started)
 	return k
@@ -62,7 +62,7 @@ func (k *Keeper) compare(now time.Time) (steady int64) {
 	if !due {
 		return steady
 	}
-	clocks := segstore.Clocks{Members: 1}
+	clocks := plan.Clocks{Members: 1}
 	if k.clocks != nil {
 		clocks = k.clocks()
 	}
@@ -73,7 +73,7 @@ func (k *Keeper) compare(now time.Time) (steady int64) {
 	steady = (passed + k.slept).Milliseconds()
 	change, by := k.keeper.Look(chunk.Timestamp(now.UnixMilli()), steady, clocks)
 	k.mu.Unlock()
-	if change != segstore.TimeGoesOn && k.changed != nil {
+	if change != plan.TimeGoesOn && k.changed != nil {
 		k.changed(change, time.Duration(by)*time.Millisecond)
 	}
 	return steady
@@ -104,7 +104,7 @@ func (k *Keeper) Found(newest chunk.Timestamp) {
 }
 
 // Announcement returns the clock and cluster time that this node reports to others.
-func (k *Keeper) Announcement(now time.Time) segstore.OtherClock {
+func (k *Keeper) Announcement(now time.Time) plan.OtherClock {
 	steady := k.compare(now)
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -21,6 +21,13 @@ type Place struct {
 	Position int64 // bytes from the file's start
 }
 
+// Span locates the first and the last part of a snapshot. Last is zero until the snapshot
+// is complete.
+type Span struct{ First, Last Place }
+
+// SequenceBytes are the shares of trailers and snapshots that publisher sequences take (F7).
+type SequenceBytes struct{ Trailer, Snapshot int64 }
+
 // Name names a segment's file: the LSN of its first chunk and the generation,
 // 0 as written and higher after each compaction or merge.
 type Name struct {
@@ -59,12 +66,10 @@ type Summary struct {
 	TrailerBytes, FilterBytes    int64 // of user chunks
 	DeltaChunks, SnapshotChunks  uint64
 	DeltaBytes, SnapshotBytes    int64 // whole chunks
-	// TrailerSequenceBytes and SnapshotSequenceBytes are the parts of
-	// TrailerBytes and SnapshotBytes that publisher sequences take (F7).
-	TrailerSequenceBytes, SnapshotSequenceBytes int64
-	Size                                        int64 // bytes of all chunks: where the footer starts
-	LastUser                                    int64 // position of the last user chunk; 0 without any
-	SnapshotFirst, SnapshotLast                 Place // parts of the head snapshot; Last only if complete
+	SequenceBytes                SequenceBytes
+	Size                         int64 // bytes of all chunks: where the footer starts
+	LastUser                     int64 // position of the last user chunk; 0 without any
+	Snapshot                     Span  // the snapshot at the head of the segment
 	// DroppedLSN is the highest LSN whose chunk or trailer compaction took, 0
 	// if none: proof that everything up to it is committed (C5), and where
 	// folding tracking may not start below (F9).
@@ -110,10 +115,10 @@ func (s *Summary) count(h *chunk.Header) {
 		s.SnapshotChunks++
 		s.SnapshotBytes += length
 		if h.Has(chunk.FlagSnapshotFirst) {
-			s.SnapshotFirst = place
+			s.Snapshot.First = place
 		}
-		if h.Has(chunk.FlagSnapshotLast) && s.SnapshotFirst.LSN != 0 {
-			s.SnapshotLast = place
+		if h.Has(chunk.FlagSnapshotLast) && s.Snapshot.First.LSN != 0 {
+			s.Snapshot.Last = place
 		}
 	}
 	s.Chain = chain(s.Chain, h.HeadCRC)
@@ -153,9 +158,9 @@ func (s *Summary) addUser(h *chunk.Header) {
 func (s *Summary) AddSequences(h *chunk.Header, n int64) {
 	switch h.Type {
 	case chunk.User:
-		s.TrailerSequenceBytes += n
+		s.SequenceBytes.Trailer += n
 	case chunk.Snapshot:
-		s.SnapshotSequenceBytes += n
+		s.SequenceBytes.Snapshot += n
 	}
 }
 
@@ -175,7 +180,7 @@ func (s *Summary) ControlBytes() int64 { return s.DeltaBytes }
 // TrackingBytes returns what stored offsets take: trailers, deltas with barriers,
 // and snapshots, without the publishers' sequences.
 func (s *Summary) TrackingBytes() int64 {
-	return s.TrailerBytes + s.DeltaBytes + s.SnapshotBytes - s.TrailerSequenceBytes - s.SnapshotSequenceBytes
+	return s.TrailerBytes + s.DeltaBytes + s.SnapshotBytes - s.SequenceBytes.Trailer - s.SequenceBytes.Snapshot
 }
 
 // FileSize returns the bytes of the sealed file, its footer included.
@@ -201,8 +206,8 @@ func (s *Summary) Check() error {
 		return bad("offsets and records differ")
 	case s.UserBytes < 0 || s.TrailerBytes < 0 || s.FilterBytes < 0 || s.DeltaBytes < 0 || s.SnapshotBytes < 0 || s.Size != sum:
 		return bad("bytes by kind and size differ")
-	case s.TrailerSequenceBytes < 0 || s.TrailerSequenceBytes > s.TrailerBytes ||
-		s.SnapshotSequenceBytes < 0 || s.SnapshotSequenceBytes > s.SnapshotBytes:
+	case s.SequenceBytes.Trailer < 0 || s.SequenceBytes.Trailer > s.TrailerBytes ||
+		s.SequenceBytes.Snapshot < 0 || s.SequenceBytes.Snapshot > s.SnapshotBytes:
 		return bad("bytes of sequences")
 	case s.FirstTimestamp > s.LastTimestamp || s.LastUser < 0 || s.LastUser > s.Size:
 		return bad("timestamps or last user chunk")

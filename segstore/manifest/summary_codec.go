@@ -44,9 +44,9 @@ func appendSummary(dst []byte, s *Summary) []byte {
 		s.UserChunks, s.Entries, s.Records, uint64(s.UserBytes), uint64(s.TrailerBytes), uint64(s.FilterBytes),
 		s.DeltaChunks, uint64(s.DeltaBytes), s.SnapshotChunks, uint64(s.SnapshotBytes),
 		uint64(s.Size), uint64(s.LastUser),
-		uint64(s.SnapshotFirst.LSN), uint64(s.SnapshotFirst.Position),
-		uint64(s.SnapshotLast.LSN), uint64(s.SnapshotLast.Position),
-		uint64(s.DroppedLSN), uint64(s.TrailerSequenceBytes), uint64(s.SnapshotSequenceBytes),
+		uint64(s.Snapshot.First.LSN), uint64(s.Snapshot.First.Position),
+		uint64(s.Snapshot.Last.LSN), uint64(s.Snapshot.Last.Position),
+		uint64(s.DroppedLSN), uint64(s.SequenceBytes.Trailer), uint64(s.SequenceBytes.Snapshot),
 	} {
 		dst = be.AppendUint64(dst, v)
 	}
@@ -91,9 +91,9 @@ func readSummary(b []byte) (Summary, error) {
 	s.DeltaChunks, s.DeltaBytes = next(), int64(next())
 	s.SnapshotChunks, s.SnapshotBytes = next(), int64(next())
 	s.Size, s.LastUser = int64(next()), int64(next())
-	s.SnapshotFirst, s.SnapshotLast = place(), place()
+	s.Snapshot.First, s.Snapshot.Last = place(), place()
 	s.DroppedLSN = chunk.LSN(next())
-	s.TrailerSequenceBytes, s.SnapshotSequenceBytes = int64(next()), int64(next())
+	s.SequenceBytes.Trailer, s.SequenceBytes.Snapshot = int64(next()), int64(next())
 	if flags&^summaryUnitStart != 0 || !allZero(b[at:summaryFixedLength]) {
 		return Summary{}, fmt.Errorf("%w: reserved bits of a summary are set", ErrContradiction)
 	}

@@ -43,13 +43,13 @@ func TestSummary_snapshotCountsWhenComplete(t *testing.T) {
 	first := l.header(chunk.Snapshot, chunk.FlagSegmentStart|chunk.FlagSnapshotFirst, 1000)
 	s := NewSummary(testIncarnation, 0, &first)
 	s.Add(&first, l.epoch)
-	if s.SnapshotFirst != (Place{LSN: 3}) || s.SnapshotLast != (Place{}) {
-		t.Fatalf("after the first part: %v to %v", s.SnapshotFirst, s.SnapshotLast)
+	if s.Snapshot.First != (Place{LSN: 3}) || s.Snapshot.Last != (Place{}) {
+		t.Fatalf("after the first part: %v to %v", s.Snapshot.First, s.Snapshot.Last)
 	}
 	last := l.header(chunk.Snapshot, chunk.FlagSnapshotLast, 500)
 	s.Add(&last, l.epoch)
-	if want := (Place{LSN: 4, Position: 1096}); s.SnapshotLast != want {
-		t.Errorf("last part at %v, want %v", s.SnapshotLast, want)
+	if want := (Place{LSN: 4, Position: 1096}); s.Snapshot.Last != want {
+		t.Errorf("last part at %v, want %v", s.Snapshot.Last, want)
 	}
 	if s.SnapshotChunks != 2 || s.SnapshotBytes != 1096+596 || s.ControlBytes() != 0 {
 		t.Errorf("%d snapshot chunks, %d bytes, %d control bytes", s.SnapshotChunks, s.SnapshotBytes, s.ControlBytes())
@@ -86,8 +86,8 @@ func TestSummary_checkRefuses(t *testing.T) {
 		"offsets go down":    func(s *Summary) { s.BaseOffset = s.NextOffset + 1 },
 		"size":               func(s *Summary) { s.Size++ },
 		"negative bytes":     func(s *Summary) { s.UserBytes -= 1 << 40; s.TrailerBytes += 1 << 40 },
-		"sequences":          func(s *Summary) { s.TrailerSequenceBytes = s.TrailerBytes + 1 },
-		"snapshot sequences": func(s *Summary) { s.SnapshotSequenceBytes = s.SnapshotBytes + 1 },
+		"sequences":          func(s *Summary) { s.SequenceBytes.Trailer = s.TrailerBytes + 1 },
+		"snapshot sequences": func(s *Summary) { s.SequenceBytes.Snapshot = s.SnapshotBytes + 1 },
 		"time goes back":     func(s *Summary) { s.LastTimestamp = s.FirstTimestamp - 1 },
 		"last user chunk":    func(s *Summary) { s.LastUser = s.Size + 1 },
 		"dropped the future": func(s *Summary) { s.DroppedLSN = s.LastLSN + 1 },
@@ -124,7 +124,7 @@ func TestSummary_countsSequencesApart(t *testing.T) {
 	}
 	b := AppendFooter(nil, &s)
 	got, err := DecodeFooter(testIncarnation, b)
-	if err != nil || got.TrailerSequenceBytes != 20 || got.SnapshotSequenceBytes != 200 {
+	if err != nil || got.SequenceBytes.Trailer != 20 || got.SequenceBytes.Snapshot != 200 {
 		t.Errorf("read back %+v, %v", got, err)
 	}
 }

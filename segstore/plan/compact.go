@@ -145,7 +145,7 @@ func aim(segments []manifest.Summary) int64 {
 	var user, newest int64
 	for i := range segments {
 		user += segments[i].UserBytes
-		if segments[i].SnapshotLast.LSN != 0 {
+		if segments[i].Snapshot.Last.LSN != 0 {
 			newest = snapshotOf(&segments[i])
 		}
 	}
@@ -159,10 +159,10 @@ func bound(user, snapshot int64) int64 {
 // snapshotOf returns the bytes of stored offsets in a segment's snapshot, 0 if it
 // has no complete one.
 func snapshotOf(s *manifest.Summary) int64 {
-	if s.SnapshotLast.LSN == 0 {
+	if s.Snapshot.Last.LSN == 0 {
 		return 0
 	}
-	return s.SnapshotBytes - s.SnapshotSequenceBytes
+	return s.SnapshotBytes - s.SequenceBytes.Snapshot
 }
 
 // pressing tells whether tracking is so near to a bound that work is due.
@@ -178,7 +178,7 @@ func HeldTracking(sealed []manifest.Summary, active *manifest.Summary, next int6
 	for i := len(sealed); ; s = &sealed[i] {
 		user += s.UserBytes
 		tracking += s.TrackingBytes()
-		if s.SnapshotLast.LSN != 0 {
+		if s.Snapshot.Last.LSN != 0 {
 			if complete++; complete == 1 {
 				newest = snapshotOf(s)
 			}
@@ -197,7 +197,7 @@ func compactable(in *CompactInput) (n int, until chunk.LSN) {
 	safe := min(in.Commit, in.Durable)
 	complete := 0
 	for i := len(in.Segments) - 1; i >= 0; i-- {
-		switch last := in.Segments[i].SnapshotLast.LSN; {
+		switch last := in.Segments[i].Snapshot.Last.LSN; {
 		case last == 0:
 		case last > safe:
 			until = last

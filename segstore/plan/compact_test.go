@@ -37,7 +37,7 @@ func (h *history) add(parts ...part) *history {
 		s := manifest.Summary{
 			UnitStart: p.unit || h.lsn == 1, FirstLSN: h.lsn, FirstEpoch: 1, LastEpoch: 1,
 			BaseOffset: h.offset, UserBytes: p.user, TrailerBytes: p.trailer, DeltaBytes: p.deltas,
-			TrailerSequenceBytes: p.sequences,
+			SequenceBytes: manifest.SequenceBytes{Trailer: p.sequences},
 		}
 		if p.user > 0 {
 			s.UserChunks, s.Records = 1, 1
@@ -48,9 +48,9 @@ func (h *history) add(parts ...part) *history {
 		}
 		if h.lsn > 1 && !p.noSnapshot {
 			s.SnapshotChunks, s.SnapshotBytes = 1, max(p.snapshot, 100)
-			s.SnapshotFirst = manifest.Place{LSN: h.lsn}
+			s.Snapshot.First = manifest.Place{LSN: h.lsn}
 			if !p.incomplete {
-				s.SnapshotLast = s.SnapshotFirst
+				s.Snapshot.Last = s.Snapshot.First
 			}
 		}
 		h.lsn += 10
@@ -283,7 +283,7 @@ func breach(in *CompactInput, c Compaction) string {
 	}
 	snapshots := 0
 	for i := c.To; i < len(in.Segments); i++ {
-		if last := in.Segments[i].SnapshotLast.LSN; last != 0 && last <= in.Commit && last <= in.Durable {
+		if last := in.Segments[i].Snapshot.Last.LSN; last != 0 && last <= in.Commit && last <= in.Durable {
 			snapshots++
 		}
 	}

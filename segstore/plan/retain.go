@@ -128,7 +128,7 @@ func holds(in *RetainInput, segment int) Hold {
 		return HoldUncommitted
 	}
 	for i := segment; i < len(in.Segments); i++ {
-		switch last := in.Segments[i].SnapshotLast.LSN; {
+		switch last := in.Segments[i].Snapshot.Last.LSN; {
 		case last == 0:
 		case last > in.Commit:
 			return HoldSnapshotUncommitted

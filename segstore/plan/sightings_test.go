@@ -30,7 +30,7 @@ func TestSightings(t *testing.T) {
 func TestRetain_agedWhateverTheTimestamp(t *testing.T) {
 	unit := func(first, last chunk.LSN) manifest.Summary {
 		s := manifest.Summary{UnitStart: true, FirstLSN: first, LastLSN: last, UserChunks: 1, UserBytes: 100, LastTimestamp: noon + 30*day}
-		s.SnapshotLast.LSN = first
+		s.Snapshot.Last.LSN = first
 		return s
 	}
 	in := RetainInput{

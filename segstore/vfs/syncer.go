@@ -103,6 +103,25 @@ func (s *Syncer) Submit(f File, done func(error)) {
 	}
 }
 
+// Sync submits f and waits for the outcome.
+func (s *Syncer) Sync(f File) error {
+	return s.Await(func(done func(error)) { s.Submit(f, done) })
+}
+
+// Await starts an operation that ends in a sync, and waits for its outcome. An inline
+// Syncer runs the requests that it holds back now, because nobody else would.
+func (s *Syncer) Await(start func(done func(error))) error {
+	answered := make(chan error, 1)
+	start(func(err error) { answered <- err })
+	select {
+	case err := <-answered:
+		return err
+	default:
+		s.Resume()
+		return <-answered
+	}
+}
+
 // Forget drops the memory of a failed sync of f. The owner calls it when it
 // closes the file; the same bytes are believed again only through a new File.
 func (s *Syncer) Forget(f File) {

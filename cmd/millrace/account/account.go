@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/segfile"
 )
 
 // The formats by name.
@@ -120,7 +120,7 @@ func find(dir, logName, name string) (folder, error) {
 // formatOf returns the function that reads dir, or nil if dir does not belong to the stream.
 func formatOf(dir, logName, name string) func(string) (Account, error) {
 	base := filepath.Base(dir)
-	if hash, _, ok := segstore.ParseDirName(base); ok && hash == segstore.Hash(logName) {
+	if hash, _, ok := segfile.ParseDirName(base); ok && hash == segfile.Hash(logName) {
 		return readMillrace
 	}
 	if strings.Contains(base, "_"+osirisName(name)+"_") && holdsOsiris(dir) {

@@ -6,15 +6,16 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/offline"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
 // readMillrace measures a Millrace folder. It uses the summaries of sealed segments and the chunk
 // headers of the unsealed one.
 func readMillrace(dir string) (Account, error) {
-	_, inc, _ := segstore.ParseDirName(filepath.Base(dir))
-	in, err := segstore.Inspect(vfs.OS{}, dir, inc)
+	_, inc, _ := segfile.ParseDirName(filepath.Base(dir))
+	in, err := offline.Inspect(vfs.OS{}, dir, inc)
 	if err != nil {
 		return Account{}, err
 	}

@@ -1,4 +1,4 @@
-package segstore
+package offline
 
 import (
 	"errors"
@@ -10,30 +10,29 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/tracking"
 )
 
-// The functions of this file look at the files of a stopped node. They change
-// nothing and need no Store.
-
 // StreamDir is a stream's directory below a data directory.
 type StreamDir struct {
-	Stream
-	Dir string
+	Hash        string
+	Incarnation chunk.Incarnation
+	Dir         string
 }
 
 // StreamDirs lists the streams of a data directory, by name of directory.
 func StreamDirs(fsys vfs.FS, dataDir string) ([]StreamDir, error) {
-	parent := path.Join(dataDir, streamsDir)
+	parent := path.Join(dataDir, segfile.StreamsDir)
 	found, err := fsys.List(parent)
 	if err != nil {
 		return nil, err
 	}
 	var dirs []StreamDir
 	for _, e := range found {
-		if hash, inc, ok := ParseDirName(e.Name); ok && e.IsDir() {
-			dirs = append(dirs, StreamDir{Stream{hash, inc}, path.Join(parent, e.Name)})
+		if hash, inc, ok := segfile.ParseDirName(e.Name); ok && e.IsDir() {
+			dirs = append(dirs, StreamDir{hash, inc, path.Join(parent, e.Name)})
 		}
 	}
 	return dirs, nil
@@ -58,7 +57,8 @@ type Inspection struct {
 // InspectedSegment is one segment's summary and files. The summary of an
 // unsealed segment is counted from its chunks.
 type InspectedSegment struct {
-	SegmentInfo
+	manifest.Summary
+	Sealed     bool
 	File       string
 	FileBytes  int64
 	IndexBytes int64
@@ -86,9 +86,9 @@ func Inspect(fsys vfs.FS, dir string, inc chunk.Incarnation) (*Inspection, error
 			sizes[e.Name] = e.Size
 		}
 	}
-	used := map[string]bool{manifestName: true, checkpointName: true}
+	used := map[string]bool{segfile.ManifestName: true, segfile.CheckpointName: true}
 	add := func(sum manifest.Summary, sealed bool, problems []error) {
-		file, index := segmentFile(sum.Name()), indexFile(sum.Name())
+		file, index := segfile.SegmentFile(sum.Name()), segfile.IndexFile(sum.Name())
 		used[file], used[index] = true, true
 		size, exists := sizes[file]
 		if !exists {
@@ -97,8 +97,8 @@ func Inspect(fsys vfs.FS, dir string, inc chunk.Incarnation) (*Inspection, error
 			problems = append(problems, fmt.Errorf("file has %d bytes, want %d", size, sum.FileSize()))
 		}
 		in.Segments = append(in.Segments, InspectedSegment{
-			SegmentInfo: SegmentInfo{Summary: sum, Sealed: sealed},
-			File:        path.Join(dir, file), FileBytes: size, IndexBytes: sizes[index], Problems: problems,
+			Summary: sum, Sealed: sealed,
+			File: path.Join(dir, file), FileBytes: size, IndexBytes: sizes[index], Problems: problems,
 		})
 	}
 	for i := range state.Segments {
@@ -107,13 +107,13 @@ func Inspect(fsys vfs.FS, dir string, inc chunk.Incarnation) (*Inspection, error
 	end, _, _, tail := state.End()
 	var names []manifest.Name
 	for file := range sizes {
-		if n, suffix, ok := parseFile(file); ok && suffix == segmentSuffix && n.FirstLSN >= end {
+		if n, suffix, ok := segfile.ParseFile(file); ok && suffix == segfile.SegmentSuffix && n.FirstLSN >= end {
 			names = append(names, n)
 		}
 	}
-	slices.SortFunc(names, compareNames)
+	slices.SortFunc(names, segfile.CompareNames)
 	for _, n := range names {
-		sum, err := countFile(fsys, path.Join(dir, segmentFile(n)), inc, n, tail.Epoch)
+		sum, err := countFile(fsys, path.Join(dir, segfile.SegmentFile(n)), inc, n, tail.Epoch)
 		sum.UnitStart = sum.UnitStart || state.UnitStart == n.FirstLSN
 		var problems []error
 		if err != nil {
@@ -131,7 +131,7 @@ func Inspect(fsys vfs.FS, dir string, inc chunk.Incarnation) (*Inspection, error
 
 // readState folds MANIFEST as far as it can be read.
 func readState(fsys vfs.FS, dir string, inc chunk.Incarnation) (manifest.State, error) {
-	b, err := vfs.ReadFile(fsys, path.Join(dir, manifestName))
+	b, err := vfs.ReadFile(fsys, path.Join(dir, segfile.ManifestName))
 	if err != nil {
 		return manifest.NewState(inc), err
 	}
@@ -202,25 +202,26 @@ func walkFile(fsys vfs.FS, file string, inc chunk.Incarnation, data bool, visit 
 		return err
 	}
 	limit := size
-	footer, err := readFooter(f, inc, size)
+	footer, err := segfile.ReadFooter(f, inc, size)
 	sealed := err == nil
 	if sealed {
 		limit = footer.Size
 	}
-	w := newWalker(f, inc, 0, limit, data)
+	w := segfile.NewWalker(f, inc, 0, limit, data)
 	for {
 		d := DumpedChunk{}
-		d.Header, d.Head, d.Data, d.Position, d.Err = w.next()
+		d.Header, d.Head, d.Data, d.Position, d.Err = w.Next()
 		if errors.Is(d.Err, io.EOF) {
 			break
 		}
-		d.Bytes = w.position - d.Position
-		if d.Err != nil {
-			if d.Bytes, err = badStretch(f, w, &d); err != nil {
-				return err
-			}
-			w.position = d.Position + d.Bytes
+		switch {
+		case d.Err == nil:
+		case d.Header.LSN != 0 && errors.Is(d.Err, chunk.ErrDataCRC):
+			w.Position += int64(d.Header.Length()) // the head is good, so the length is
+		case !w.Resume(d.Position + 1):
+			w.Position = limit
 		}
+		d.Bytes = w.Position - d.Position
 		if err := visit(&d); err != nil {
 			return err
 		}
@@ -229,22 +230,4 @@ func walkFile(fsys vfs.FS, file string, inc chunk.Incarnation, data bool, visit 
 		return visit(&DumpedChunk{Position: limit, Bytes: size - limit, Footer: &footer})
 	}
 	return nil
-}
-
-// badStretch tells how many bytes a dump skips: a chunk with bad data as a
-// whole, else up to the next good head.
-func badStretch(f io.ReaderAt, w *walker, d *DumpedChunk) (int64, error) {
-	if d.Header.LSN != 0 && errors.Is(d.Err, chunk.ErrDataCRC) {
-		return int64(d.Header.Length()), nil
-	}
-	next := w.limit
-	errFound := errors.New("found")
-	err := scanBehindUntil(f, w.inc, d.Position+1, w.limit, func(_ *chunk.Header, at int64) error {
-		next = at
-		return errFound
-	})
-	if err != nil && !errors.Is(err, errFound) && !errors.Is(err, errRead) {
-		return 0, err
-	}
-	return next - d.Position, nil
 }

@@ -1,4 +1,4 @@
-package segstore
+package journal
 
 import (
 	"encoding/binary"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/segfile"
 )
 
 // Aside says why a replica receives but counts for nothing.
@@ -54,18 +55,18 @@ type StreamState struct {
 }
 
 const (
-	journalMagic      = 0xD34D4A01 // D3 'M' 'J', version 1
-	journalHeadLength = 4 + 8
-	journalKindHead   = 1
-	journalKindState  = 2
-	journalKindGone   = 3
-	journalBegin      = 4 + journalHeadLength
-	journalState      = 4 + 48
-	journalGone       = 4 + 16
+	magic       = 0xD34D4A01 // D3 'M' 'J', version 1
+	headLength  = 4 + 8
+	kindHead    = 1
+	kindState   = 2
+	kindGone    = 3
+	beginLength = 4 + headLength
+	stateLength = 4 + 48
+	goneLength  = 4 + 16
 )
 
-// errJournalDamaged reports a journal that can't be believed.
-var errJournalDamaged = errors.New("segstore: node journal is damaged")
+// ErrDamaged reports a journal that can't be believed.
+var ErrDamaged = errors.New("segstore: node journal is damaged")
 
 // The journal is a file of frames, as MANIFEST is (manifest.AppendFrame). Its
 // CRCs start from the id in the first record, which is written before the id
@@ -80,19 +81,19 @@ var errJournalDamaged = errors.New("segstore: node journal is damaged")
 // position in the file up to which everything was durable when the record was
 // written: since one sync covers many records, a power loss may keep a later one
 // and lose an earlier.
-func appendJournalBegin(dst []byte, id chunk.Incarnation) []byte {
+func AppendBegin(dst []byte, id chunk.Incarnation) []byte {
 	be := binary.BigEndian
-	b := make([]byte, 0, journalBegin)
-	b = append(b, journalKindHead, 0, 0, 0)
-	b = be.AppendUint32(b, journalMagic)
+	b := make([]byte, 0, beginLength)
+	b = append(b, kindHead, 0, 0, 0)
+	b = be.AppendUint32(b, magic)
 	b = be.AppendUint64(b, uint64(id))
 	return manifest.AppendFrame(dst, 0, b)
 }
 
-func appendJournalState(dst []byte, id, inc chunk.Incarnation, synced int64, s *StreamState) []byte {
+func AppendState(dst []byte, id, inc chunk.Incarnation, synced int64, s *StreamState) []byte {
 	be := binary.BigEndian
-	var room [journalState]byte
-	b := append(room[:0], journalKindState, byte(s.Aside), 0, 0)
+	var room [stateLength]byte
+	b := append(room[:0], kindState, byte(s.Aside), 0, 0)
 	b = be.AppendUint64(b, uint64(inc))
 	b = be.AppendUint64(b, uint64(synced))
 	b = be.AppendUint64(b, uint64(s.Promise))
@@ -102,72 +103,72 @@ func appendJournalState(dst []byte, id, inc chunk.Incarnation, synced int64, s *
 	return manifest.AppendFrame(dst, id, b)
 }
 
-func appendJournalGone(dst []byte, id, inc chunk.Incarnation, synced int64) []byte {
+func AppendGone(dst []byte, id, inc chunk.Incarnation, synced int64) []byte {
 	be := binary.BigEndian
-	b := be.AppendUint64([]byte{journalKindGone, 0, 0, 0}, uint64(inc))
+	b := be.AppendUint64([]byte{kindGone, 0, 0, 0}, uint64(inc))
 	b = be.AppendUint64(b, uint64(synced))
 	return manifest.AppendFrame(dst, id, b)
 }
 
-func journalBodyLength(b []byte) int {
+func bodyLength(b []byte) int {
 	if len(b) < 1 {
 		return -1
 	}
 	switch b[0] {
-	case journalKindHead:
-		return journalBegin
-	case journalKindState:
-		return journalState
-	case journalKindGone:
-		return journalGone
+	case kindHead:
+		return beginLength
+	case kindState:
+		return stateLength
+	case kindGone:
+		return goneLength
 	}
 	return -1
 }
 
-// journalFirst is where the records behind the first begin.
-const journalFirst = 8 + journalBegin
+// recordsStart is where the records behind the first begin.
+const recordsStart = 8 + beginLength
 
-// journalSynced tells how many bytes behind the first record a record at a
+// syncedBytes tells how many bytes behind the first record a record at a
 // position proves to have been durable.
-func journalSynced(body []byte, at int) int {
-	if body[0] == journalKindHead {
+func syncedBytes(body []byte, at int) int {
+	if body[0] == kindHead {
 		return at // it has no place here, so nothing is torn
 	}
 	synced := binary.BigEndian.Uint64(body[12:])
-	return int(min(synced, math.MaxInt32)) - journalFirst
+	return int(min(synced, math.MaxInt32)) - recordsStart
 }
 
-// decodeJournal reads a whole journal: its id, the states, and how many bytes
+// Decode reads a whole journal: its id, the states, and how many bytes
 // are good; behind them is a torn append.
-// Errors: errJournalDamaged, ErrVersion.
-func decodeJournal(b []byte) (id chunk.Incarnation, states map[chunk.Incarnation]StreamState, good int, err error) {
+// Errors: ErrDamaged, segfile.ErrVersion.
+func Decode(b []byte) (id chunk.Incarnation, states map[chunk.Incarnation]StreamState, good int, err error) {
 	be := binary.BigEndian
-	const first = journalFirst
+	const first = recordsStart
 	if len(b) < first {
-		return 0, nil, 0, fmt.Errorf("%w: %d bytes", errJournalDamaged, len(b))
+		return 0, nil, 0, fmt.Errorf("%w: %d bytes", ErrDamaged, len(b))
 	}
-	head, _, err := manifest.Frames(0, b[:first], 0, journalBodyLength, manifest.AllBefore)
-	if err != nil || len(head) != 1 || len(head[0]) != journalBegin || head[0][0] != journalKindHead {
-		return 0, nil, 0, fmt.Errorf("%w: first record", errJournalDamaged)
+	head, _, err := manifest.Frames(0, b[:first], 0, bodyLength, manifest.AllBefore)
+	if err != nil || len(head) != 1 || len(head[0]) != beginLength || head[0][0] != kindHead {
+		return 0, nil, 0, fmt.Errorf("%w: first record", ErrDamaged)
 	}
 	switch m := be.Uint32(head[0][4:]); {
-	case m > journalMagic && m|0xff == journalMagic|0xff:
-		return 0, nil, 0, fmt.Errorf("%w: journal %08x", ErrVersion, m)
-	case m != journalMagic:
-		return 0, nil, 0, fmt.Errorf("%w: magic %08x", errJournalDamaged, m)
+	case m > magic && m|0xff == magic|0xff:
+		return 0, nil, 0, fmt.Errorf("%w: journal %08x", segfile.ErrVersion, m)
+	case m != magic:
+		return 0, nil, 0, fmt.Errorf("%w: magic %08x", ErrDamaged, m)
 	}
 	id = chunk.Incarnation(be.Uint64(head[0][8:]))
-	bodies, good, err := manifest.Frames(id, b[first:], first, journalBodyLength, journalSynced)
+	bodies, good, err := manifest.Frames(id, b[first:], first, bodyLength, syncedBytes)
 	if err != nil {
-		return 0, nil, 0, fmt.Errorf("%w: %w", errJournalDamaged, err)
+		return 0, nil, 0, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	states = make(map[chunk.Incarnation]StreamState)
 	for _, r := range bodies {
-		if len(r) == 0 || len(r) != journalBodyLength(r) || r[0] == journalKindHead {
-			return 0, nil, 0, fmt.Errorf("%w: record of %d bytes", errJournalDamaged, len(r))
+		if len(r) == 0 || len(r) != bodyLength(r) || r[0] == kindHead {
+			return 0, nil, 0, fmt.Errorf("%w: record of %d bytes", ErrDamaged, len(r))
 		}
 		inc := chunk.Incarnation(be.Uint64(r[4:]))
-		if r[0] == journalKindGone {
+		if r[0] == kindGone {
 			delete(states, inc)
 			continue
 		}

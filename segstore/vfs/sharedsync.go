@@ -1,13 +1,13 @@
-package segstore
+package vfs
 
 import "sync"
 
-// sharedSync does a sync for all who want it: whoever asks while one runs shares
+// SharedSync does a sync for all who want it: whoever asks while one runs shares
 // the next, since the running one may have begun before what he has done.
 //
 //	asked for  a      b c      d
 //	sync       |--a--||--b,c--||--d--|
-type sharedSync struct {
+type SharedSync struct {
 	turn sync.Mutex // held while a sync runs
 	mu   sync.Mutex // guards next and its callers; taken inside of turn
 	next *syncRound // that has not begun
@@ -19,8 +19,8 @@ type syncRound struct {
 	err     error
 }
 
-// do returns what a sync said that began after the call.
-func (s *sharedSync) do(sync func() error) error {
+// Do returns what a sync said that began after the call.
+func (s *SharedSync) Do(sync func() error) error {
 	s.mu.Lock()
 	r := s.next
 	mine := r == nil

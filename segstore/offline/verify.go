@@ -1,13 +1,13 @@
-package segstore
+package offline
 
 import (
 	"errors"
 	"fmt"
 	"path"
-	"slices"
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/tracking"
 )
@@ -16,10 +16,10 @@ import (
 // its CRCs, every chunk against the one before, and all together against the
 // summary that MANIFEST has of it (I24). want is nil for an unsealed segment.
 // read counts the bytes of good chunks; problems is empty if all is well. A
-// problem with chunks is a *DamageError, which names the range.
+// problem with chunks is a *segfile.DamageError, which names the range.
 func VerifySegment(fsys vfs.FS, file string, inc chunk.Incarnation, want *manifest.Summary) (read int64, problems []error, err error) {
 	v := verification{file: file, inc: inc, want: want}
-	if v.segment, _, _ = parseFile(path.Base(file)); want != nil {
+	if v.segment, _, _ = segfile.ParseFile(path.Base(file)); want != nil {
 		v.segment = want.Name()
 	}
 	if err := DumpFile(fsys, file, inc, v.visit); err != nil {
@@ -40,14 +40,14 @@ type verification struct {
 	last   chunk.Header // the last good chunk
 	sealed bool
 	// open is damage of which no good chunk has told the end yet.
-	open     *DamageError
+	open     *segfile.DamageError
 	read     int64
 	problems []error
 }
 
 // damaged notes that what is behind the last good chunk is not good.
-func (v *verification) damaged(at int64, cause error) *DamageError {
-	d := &DamageError{File: v.file, Position: at, Segment: v.segment, First: v.segment.FirstLSN, Cause: cause}
+func (v *verification) damaged(at int64, cause error) *segfile.DamageError {
+	d := &segfile.DamageError{File: v.file, Position: at, Segment: v.segment, First: v.segment.FirstLSN, Cause: cause}
 	if v.last.LSN != 0 {
 		d.First, d.Offset = v.last.LSN+1, v.last.Next()
 	} else if v.want != nil {
@@ -69,7 +69,7 @@ func (v *verification) visit(d *DumpedChunk) error {
 	switch {
 	case d.Footer != nil:
 		v.sealed = true
-		if want != nil && !sameSummary(d.Footer, want) {
+		if want != nil && !segfile.SameSummary(d.Footer, want) {
 			v.bad(d.Position, "footer differs from MANIFEST")
 		}
 		return nil
@@ -99,7 +99,7 @@ func (v *verification) visit(d *DumpedChunk) error {
 
 // chunk notes that one chunk is whole and yet wrong.
 func (v *verification) chunk(at int64, h *chunk.Header, cause error) {
-	v.problems = append(v.problems, &DamageError{
+	v.problems = append(v.problems, &segfile.DamageError{
 		File: v.file, Position: at, Segment: v.segment, First: h.LSN, Last: h.LSN, Offset: h.BaseOffset, Next: h.Next(), Cause: cause,
 	})
 }
@@ -119,7 +119,7 @@ func (v *verification) place(at int64, h *chunk.Header) {
 		v.open = nil
 	case last.LSN != 0 && (h.LSN <= last.LSN || h.BaseOffset != last.Next() || h.DigestBefore != last.DigestAfter() ||
 		h.Timestamp < last.Timestamp || h.Epoch < last.Epoch):
-		v.chunk(at, h, fmt.Errorf("%w: chunk %d after %d", ErrNotContiguous, h.LSN, last.LSN))
+		v.chunk(at, h, fmt.Errorf("%w: chunk %d after %d", segfile.ErrNotContiguous, h.LSN, last.LSN))
 	}
 }
 
@@ -133,7 +133,7 @@ func (v *verification) end() {
 	if !v.sealed {
 		whole("no footer")
 	}
-	if want.Generation == 0 && !sameSummary(sum, want) {
+	if want.Generation == 0 && !segfile.SameSummary(sum, want) {
 		whole("chunks differ from MANIFEST's summary")
 	}
 	if sum.Size != want.Size || sum.Chain != want.Chain || sum.UserBytes != want.UserBytes || sum.Records != want.Records {
@@ -162,7 +162,7 @@ func VerifyDir(fsys vfs.FS, dir string, inc chunk.Incarnation) (*Verification, e
 			v.Problems = append(v.Problems, fmt.Errorf("%s: %w", file, p))
 		}
 	}
-	add(manifestName, in.Problems)
+	add(segfile.ManifestName, in.Problems)
 	for _, file := range in.Unnamed {
 		add(file, []error{errors.New("belongs to no segment of the log")})
 	}
@@ -188,8 +188,4 @@ func VerifyDir(fsys vfs.FS, dir string, inc chunk.Incarnation) (*Verification, e
 // startsEpoch tells whether a segment's first chunk begins an epoch.
 func startsEpoch(want *manifest.Summary, h *chunk.Header) bool {
 	return want != nil && len(want.Lines) > 0 && want.Lines[0].LSN == h.LSN
-}
-
-func sameSummary(a, b *manifest.Summary) bool {
-	return slices.Equal(manifest.AppendFooter(nil, a), manifest.AppendFooter(nil, b))
 }

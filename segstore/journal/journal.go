@@ -1,4 +1,4 @@
-package segstore
+package journal
 
 import (
 	"crypto/rand"
@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"iter"
+	"maps"
 	"os"
 	"path"
 	"slices"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -26,29 +28,29 @@ import (
 // A file whose sync has failed is not believed again: what was asked for fails,
 // and the next change writes a new file with everything.
 type Journal struct {
-	fs     vfs.FS
-	dir    string
-	syncer *vfs.Syncer
-	lost   error
-	mended func(file string) // Options.Mended
+	fs       vfs.FS
+	dir      string
+	syncer   *vfs.Syncer
+	lost     error
+	restored func(file string)
 
 	// mu guards everything below.
 	mu     sync.Mutex
 	id     chunk.Incarnation
 	states map[chunk.Incarnation]StreamState
-	file   *journalFile
+	file   *file
 	size   int64 // bytes of good records in the file
 	// made: there was none when the store was opened.
 	made bool
 	// suspect: a write or sync of the file has failed.
 	suspect bool
 	closed  bool
-	stats   JournalStats
+	stats   Stats
 }
 
-// journalFile is one generation of the file. The one that a rewrite replaces is
+// file is one generation of the file. The one that a rewrite replaces is
 // closed when its last sync has been answered.
-type journalFile struct {
+type file struct {
 	vfs.File
 	// Guarded by Journal.mu.
 	synced  int64 // everything before this position is durable
@@ -56,35 +58,48 @@ type journalFile struct {
 	retired bool
 }
 
-// JournalStats counts a journal's work since it was opened.
-type JournalStats struct {
+// Stats counts a journal's work since it was opened.
+type Stats struct {
 	Streams  int
 	Bytes    int64
 	Records  uint64
 	Rewrites uint64
 }
 
-// openJournal reads the node's journal. One that is missing although there are
+// Options are what a Journal needs of its store.
+type Options struct {
+	FS      vfs.FS
+	Syncer  *vfs.Syncer
+	DataDir string
+	// Streams are those that have files in the data directory.
+	Streams iter.Seq[chunk.Incarnation]
+	// Quarantine moves a damaged journal out of the way.
+	Quarantine func(file string) error
+	// Restored is called after a vanished file was written again. It must not block.
+	Restored func(file string)
+}
+
+// Open reads the node's journal. One that is missing although there are
 // streams, or damaged, is kept in quarantine and replaced by one that sets every
 // stream aside, since what they promised is not known any more; lost tells why.
-func (s *Store) openJournal(streams iter.Seq[chunk.Incarnation]) (*Journal, error) {
-	fsys := s.fs
-	j := &Journal{fs: fsys, dir: path.Join(s.dir, journalDir), syncer: s.syncer, mended: s.mended}
-	if err := fsys.MkdirAll(j.dir, dirPerm); err != nil {
+func Open(o Options) (*Journal, error) {
+	fsys, streams := o.FS, o.Streams
+	j := &Journal{fs: fsys, dir: path.Join(o.DataDir, segfile.JournalDir), syncer: o.Syncer, restored: o.Restored}
+	if err := fsys.MkdirAll(j.dir, segfile.DirPerm); err != nil {
 		return nil, err
 	}
-	name := path.Join(j.dir, journalName)
+	name := path.Join(j.dir, segfile.JournalName)
 	b, err := vfs.ReadFile(fsys, name)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return j, j.create(streams, fmt.Errorf("%w: %s is missing", errJournalDamaged, name))
+		return j, j.create(streams, fmt.Errorf("%w: %s is missing", ErrDamaged, name))
 	case err != nil:
 		return nil, err
 	}
 	var good int
-	j.id, j.states, good, err = decodeJournal(b)
-	if errors.Is(err, errJournalDamaged) {
-		if err := s.quarantine(name); err != nil {
+	j.id, j.states, good, err = Decode(b)
+	if errors.Is(err, ErrDamaged) {
+		if err := o.Quarantine(name); err != nil {
 			return nil, err
 		}
 		return j, j.create(streams, err)
@@ -106,7 +121,7 @@ func (s *Store) openJournal(streams iter.Seq[chunk.Incarnation]) (*Journal, erro
 // file. It writes the same bytes to the same place again, which needs none, and changes
 // nothing that the disk has already.
 func (j *Journal) writeOver(name string, good []byte) error {
-	if err := j.fs.Remove(name + temporary); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := j.fs.Remove(name + segfile.TempSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	f, err := j.fs.OpenFile(name, os.O_RDWR, 0)
@@ -121,7 +136,7 @@ func (j *Journal) writeOver(name string, good []byte) error {
 		return errors.Join(err, f.Close())
 	}
 	j.size = int64(len(good))
-	j.file = &journalFile{File: f, synced: j.size}
+	j.file = &file{File: f, synced: j.size}
 	return nil
 }
 
@@ -198,7 +213,7 @@ func (j *Journal) Change(inc chunk.Incarnation, change func(*StreamState), done 
 		return
 	}
 	j.states[inc] = s
-	j.append(appendJournalState(nil, j.id, inc, j.file.synced, &s), done, func() {
+	j.append(AppendState(nil, j.id, inc, j.file.synced, &s), done, func() {
 		if j.states[inc] = was; !known {
 			delete(j.states, inc)
 		}
@@ -210,7 +225,7 @@ func (j *Journal) Remove(inc chunk.Incarnation, done func(error)) {
 	j.mu.Lock()
 	was, known := j.states[inc]
 	delete(j.states, inc)
-	j.append(appendJournalGone(nil, j.id, inc, j.file.synced), done, func() {
+	j.append(AppendGone(nil, j.id, inc, j.file.synced), done, func() {
 		if known {
 			j.states[inc] = was
 		}
@@ -234,29 +249,29 @@ func (j *Journal) append(record []byte, done func(error), undo func()) {
 	}
 	j.syncer.Submit(f.File, func(err error) {
 		j.synced(f, end, err)
-		if errors.Is(err, vfs.ErrPoisoned) || errors.Is(err, ErrGone) {
-			err = j.again(f)
+		if errors.Is(err, vfs.ErrPoisoned) || errors.Is(err, vfs.ErrGone) {
+			err = j.replace(f)
 		}
 		answer(done, err)
 	})
 }
 
-// again writes everything to a new file, unless a newer one has taken it already. It is for
+// replace writes everything to a new file, unless a newer one has taken it already. It is for
 // records that were written after a sync had failed and before that was known here, and for
 // a file that is not there under its name any more.
-func (j *Journal) again(f *journalFile) error {
+func (j *Journal) replace(f *file) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if f != j.file {
 		return nil
 	}
 	if j.closed {
-		return ErrClosed
+		return segfile.ErrClosed
 	}
 	gone := f.Found()
 	err := j.rewrite()
-	if j.suspect = err != nil; err == nil && errors.Is(gone, ErrGone) {
-		j.mended(f.Name())
+	if j.suspect = err != nil; err == nil && errors.Is(gone, vfs.ErrGone) {
+		j.restored(f.Name())
 	}
 	return err
 }
@@ -269,7 +284,7 @@ func answer(done func(error), err error) {
 
 func (j *Journal) write(record []byte) error {
 	if j.closed {
-		return ErrClosed
+		return segfile.ErrClosed
 	}
 	if j.suspect || manifest.WorthRewriting(j.size+int64(len(record)), j.live()) {
 		err := j.rewrite()
@@ -287,7 +302,7 @@ func (j *Journal) write(record []byte) error {
 	return nil
 }
 
-func (j *Journal) synced(f *journalFile, end int64, err error) {
+func (j *Journal) synced(f *file, end int64, err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	f.waiting--
@@ -302,37 +317,32 @@ func (j *Journal) synced(f *journalFile, end int64, err error) {
 	}
 }
 
-func (j *Journal) closeFile(f *journalFile) {
+func (j *Journal) closeFile(f *file) {
 	j.syncer.Forget(f.File)
 	_ = f.Close() // everything that counts was synced
 }
 
-const journalStateFrame = 8 + journalState
+const stateFrameLength = 8 + stateLength
 
 func (j *Journal) live() int64 {
-	return 8 + journalBegin + int64(len(j.states))*journalStateFrame
+	return 8 + beginLength + int64(len(j.states))*stateFrameLength
 }
 
 // rewrite replaces the file by one that holds the present states only. A crash
 // leaves the old or the new one, as a whole: so each record may say that all
 // before it is durable.
 func (j *Journal) rewrite() error {
-	b := appendJournalBegin(nil, j.id)
-	incs := make([]chunk.Incarnation, 0, len(j.states))
-	for inc := range j.states {
-		incs = append(incs, inc)
-	}
-	slices.Sort(incs)
-	for _, inc := range incs {
+	b := AppendBegin(nil, j.id)
+	for _, inc := range slices.Sorted(maps.Keys(j.states)) {
 		s := j.states[inc]
-		b = appendJournalState(b, j.id, inc, int64(len(b)), &s)
+		b = AppendState(b, j.id, inc, int64(len(b)), &s)
 	}
-	name := path.Join(j.dir, journalName)
-	err := vfs.WriteFileSynced(j.fs, name, b, filePerm)
+	name := path.Join(j.dir, segfile.JournalName)
+	err := vfs.WriteFileSynced(j.fs, name, b, segfile.FilePerm)
 	if errors.Is(err, fs.ErrNotExist) { // the folder was removed
-		err = errors.Join(j.fs.MkdirAll(j.dir, dirPerm), j.fs.SyncDir(path.Dir(j.dir)))
+		err = errors.Join(j.fs.MkdirAll(j.dir, segfile.DirPerm), j.fs.SyncDir(path.Dir(j.dir)))
 		if err == nil {
-			err = vfs.WriteFileSynced(j.fs, name, b, filePerm)
+			err = vfs.WriteFileSynced(j.fs, name, b, segfile.FilePerm)
 		}
 	}
 	if err != nil {
@@ -349,26 +359,26 @@ func (j *Journal) rewrite() error {
 		}
 	}
 	j.size = int64(len(b))
-	j.file = &journalFile{File: f, synced: j.size}
+	j.file = &file{File: f, synced: j.size}
 	j.stats.Rewrites++
 	return nil
 }
 
-// find looks for the file, and writes it anew if it is gone: all that it held is in
+// Restore looks for the file, and writes it anew if it is gone: all that it held is in
 // memory. Error: what the disk says.
-func (j *Journal) find() error {
+func (j *Journal) Restore() error {
 	j.mu.Lock()
 	f := j.file
 	err := f.Found()
 	j.mu.Unlock()
-	if errors.Is(err, ErrGone) {
-		err = j.again(f)
+	if errors.Is(err, vfs.ErrGone) {
+		err = j.replace(f)
 	}
 	return err
 }
 
 // Stats returns the figures of now.
-func (j *Journal) Stats() JournalStats {
+func (j *Journal) Stats() Stats {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	s := j.stats
@@ -376,10 +386,10 @@ func (j *Journal) Stats() JournalStats {
 	return s
 }
 
-// close syncs what is left and closes the file. After a sync that failed, which
+// Close syncs what is left and closes the file. After a sync that failed, which
 // no later change has made good, a new file takes all that is remembered.
-func (j *Journal) close() error {
-	err := await(j.syncer, func(done func(error)) { j.syncer.Submit(j.file.File, done) })
+func (j *Journal) Close() error {
+	err := j.syncer.Sync(j.file.File)
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.closed = true
@@ -388,18 +398,4 @@ func (j *Journal) close() error {
 	}
 	j.closeFile(j.file)
 	return err
-}
-
-// await calls an operation that answers later, and waits for its answer. An
-// inline Syncer that holds requests back does them now: nobody else would.
-func await(syncer *vfs.Syncer, start func(done func(error))) error {
-	answered := make(chan error, 1)
-	start(func(err error) { answered <- err })
-	select {
-	case err := <-answered:
-		return err
-	default:
-		syncer.Resume()
-		return <-answered
-	}
 }

@@ -1,6 +1,7 @@
-package segstore
+package segfile
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
@@ -14,19 +15,19 @@ import (
 
 // The names below a data directory (FORMAT.md section 4).
 const (
-	streamsDir    = "streams"
-	journalDir    = "journal"
-	quarantineDir = "quarantine"
-	lockName      = "LOCK"
-	trialName     = "TRIAL"
+	StreamsDir    = "streams"
+	JournalDir    = "journal"
+	QuarantineDir = "quarantine"
+	LockName      = "LOCK"
+	TrialName     = "TRIAL"
 
-	journalName    = "JOURNAL"
-	manifestName   = "MANIFEST"
-	checkpointName = "CHECKPOINT"
-	segmentSuffix  = ".seg"
-	indexSuffix    = ".idx"
-	temporary      = ".tmp"
-	removedSuffix  = ".removed"
+	JournalName    = "JOURNAL"
+	ManifestName   = "MANIFEST"
+	CheckpointName = "CHECKPOINT"
+	SegmentSuffix  = ".seg"
+	IndexSuffix    = ".idx"
+	TempSuffix     = ".tmp"
+	RemovedSuffix  = ".removed"
 )
 
 // Nobody but the node's own user may read messages. The folders' permissions keep
@@ -34,13 +35,13 @@ const (
 // volume whose root belongs to another user, and for a directory that was opened to
 // a group. Parents of the data directory may hold what is for others.
 const (
-	dirPerm    = 0o700
-	filePerm   = 0o600
-	parentPerm = 0o755
+	DirPerm    = 0o700
+	FilePerm   = 0o600
+	ParentPerm = 0o755
 )
 
 // Folders returns the names of the folders that a store keeps in its data directory.
-func Folders() []string { return []string{streamsDir, quarantineDir, journalDir} }
+func Folders() []string { return []string{StreamsDir, QuarantineDir, JournalDir} }
 
 // HashLength is the number of hex digits that stand for a stream's name in the
 // name of its directory.
@@ -53,8 +54,8 @@ func Hash(name string) string {
 	return hex.EncodeToString(sum[:HashLength/2])
 }
 
-// dirName returns the name of a stream's directory.
-func dirName(name string, inc chunk.Incarnation) string { return Hash(name) + "-" + inc.String() }
+// DirName returns the name of a stream's directory.
+func DirName(name string, inc chunk.Incarnation) string { return Hash(name) + "-" + inc.String() }
 
 // ParseDirName takes the name of a stream's directory apart.
 func ParseDirName(dir string) (hash string, inc chunk.Incarnation, ok bool) {
@@ -69,14 +70,14 @@ func ParseDirName(dir string) (hash string, inc chunk.Incarnation, ok bool) {
 	return hash, chunk.Incarnation(n), err == nil
 }
 
-func segmentFile(n manifest.Name) string { return n.String() + segmentSuffix }
-func indexFile(n manifest.Name) string   { return n.String() + indexSuffix }
+func SegmentFile(n manifest.Name) string { return n.String() + SegmentSuffix }
+func IndexFile(n manifest.Name) string   { return n.String() + IndexSuffix }
 
-// parseFile takes the name of a segment's or index's file apart. Only the exact
+// ParseFile takes the name of a segment's or index's file apart. Only the exact
 // form that this program writes is ours.
-func parseFile(file string) (n manifest.Name, suffix string, ok bool) {
+func ParseFile(file string) (n manifest.Name, suffix string, ok bool) {
 	suffix = path.Ext(file)
-	if suffix != segmentSuffix && suffix != indexSuffix {
+	if suffix != SegmentSuffix && suffix != IndexSuffix {
 		return n, "", false
 	}
 	lsn, generation, found := strings.Cut(strings.TrimSuffix(file, suffix), ".")
@@ -93,4 +94,22 @@ func parseFile(file string) (n manifest.Name, suffix string, ok bool) {
 	}
 	n = manifest.Name{FirstLSN: chunk.LSN(first), Generation: uint32(g)}
 	return n, suffix, fmt.Sprintf("%s%s", n, suffix) == file
+}
+
+// IsTemporary tells whether a file is what a crash leaves of replacing one of
+// ours: its content is in no file's place yet.
+func IsTemporary(file string) bool {
+	base, ok := strings.CutSuffix(file, TempSuffix)
+	if !ok {
+		return false
+	}
+	_, _, ours := ParseFile(base)
+	return ours || base == ManifestName || base == CheckpointName
+}
+
+func CompareNames(a, b manifest.Name) int {
+	if c := cmp.Compare(a.FirstLSN, b.FirstLSN); c != 0 {
+		return c
+	}
+	return cmp.Compare(a.Generation, b.Generation)
 }

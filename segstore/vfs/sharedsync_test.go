@@ -1,4 +1,4 @@
-package segstore
+package vfs
 
 import (
 	"errors"
@@ -10,12 +10,12 @@ import (
 // with all who come meanwhile, its failure too.
 func TestSharedSync(t *testing.T) {
 	const many = 10
-	var s sharedSync
+	var s SharedSync
 	bad := errors.New("bad")
 	running, release := make(chan struct{}), make(chan struct{})
 	first, others := make(chan error), make(chan error)
 	go func() {
-		first <- s.do(func() error {
+		first <- s.Do(func() error {
 			close(running)
 			<-release
 			return nil
@@ -25,7 +25,7 @@ func TestSharedSync(t *testing.T) {
 	runs := 0
 	for range many {
 		go func() {
-			others <- s.do(func() error {
+			others <- s.Do(func() error {
 				runs++
 				return bad
 			})
@@ -50,7 +50,7 @@ func TestSharedSync(t *testing.T) {
 	if runs != 1 {
 		t.Errorf("%d syncs for %d who came while another ran", runs, many)
 	}
-	if err := s.do(func() error { return nil }); err != nil {
+	if err := s.Do(func() error { return nil }); err != nil {
 		t.Errorf("a failure stays: %v", err)
 	}
 }

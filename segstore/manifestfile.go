@@ -1,0 +1,100 @@
+package segstore
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/segfile"
+	"github.com/millrace/millrace/segstore/vfs"
+)
+
+// manifestFile appends records to a stream's MANIFEST. It opens the file for
+// each, since they are rare and an idle log owns no descriptor.
+type manifestFile struct {
+	fs  vfs.FS
+	dir string
+	inc chunk.Incarnation
+	// state is what the file says, nil while that is not known.
+	state *manifest.State
+	size  int64
+	// broken is a failed sync: what the file holds is unknown from then on.
+	broken error
+}
+
+func (m *manifestFile) path() string { return path.Join(m.dir, segfile.ManifestName) }
+
+// append writes one record and syncs it.
+func (m *manifestFile) append(r *manifest.Record) error {
+	if m.broken != nil {
+		return m.broken
+	}
+	f, err := m.fs.OpenFile(m.path(), os.O_RDWR, 0)
+	if errors.Is(err, fs.ErrNotExist) && m.state != nil {
+		if there, _ := vfs.Exists(m.fs, m.dir); there { // somebody has removed the file alone
+			return m.rewrite(append(m.state.Records(), *r))
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("append %s record: %w", r.Kind, err)
+	}
+	b := manifest.AppendRecord(nil, m.inc, r)
+	if _, err := f.WriteAt(b, m.size); err != nil {
+		m.broken = f.Truncate(m.size)
+		return errors.Join(fmt.Errorf("append %s record: %w", r.Kind, err), f.Close())
+	}
+	if err := f.Datasync(); err != nil {
+		m.broken = fmt.Errorf("%w: MANIFEST: %w", ErrPoisoned, err)
+		return errors.Join(m.broken, f.Close())
+	}
+	m.size += int64(len(b))
+	return f.Close()
+}
+
+// resync makes the records that were read durable, before anything relies on them. The
+// process that wrote the last record may have died before the sync, or the sync may have
+// failed; all earlier records were synced. So settle writes the last one again, since the
+// system may take its pages for clean. The same bytes in the same place do no harm.
+func (m *manifestFile) resync(records []manifest.Record) error {
+	f, err := m.fs.OpenFile(m.path(), os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	if n := len(records); n > 0 {
+		last := manifest.AppendRecord(nil, m.inc, &records[n-1])
+		_, err = f.WriteAt(last, m.size-int64(len(last)))
+	}
+	if err == nil {
+		err = f.Datasync()
+	}
+	if err = errors.Join(err, f.Close()); err != nil {
+		return err
+	}
+	return m.fs.SyncDir(m.dir)
+}
+
+// rewrite replaces the file by one that holds these records only.
+func (m *manifestFile) rewrite(records []manifest.Record) error {
+	b := manifest.Encode(m.inc, records)
+	if err := vfs.WriteFileSynced(m.fs, m.path(), b, segfile.FilePerm); err != nil {
+		m.broken = fmt.Errorf("%w: MANIFEST: %w", ErrPoisoned, err)
+		return m.broken
+	}
+	m.size = int64(len(b))
+	return nil
+}
+
+// record writes a record to MANIFEST and folds it.
+func (l *Log) record(r *manifest.Record) error {
+	if err := l.records.append(r); err != nil {
+		return l.poisonIf(err, l.records.broken)
+	}
+	if err := l.state.Apply(r); err != nil {
+		return l.poisonIf(err, err)
+	}
+	return nil
+}

@@ -1,0 +1,85 @@
+package segfile
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/manifest"
+)
+
+// checkpoint is everything recovery would otherwise learn by reading the active
+// segment from its head. It is a cache: of synced bytes only, checked against
+// the chunk it ends with, and of no use is no harm.
+type Checkpoint struct {
+	Summary  manifest.Summary // up to the position Size
+	Last     chunk.Timestamp  // of the last chunk
+	LastAt   int64            // position of the last chunk
+	LastCRC  uint32           // of its head
+	Index    Entries
+	Tracking []byte
+}
+
+const (
+	checkpointMagic = 0xD34D4301 // D3 'M' 'C', version 1
+	checkpointHead  = 16
+	checkpointFixed = 8 + 8 + 4 + 4 + 4
+)
+
+var errBadCheckpoint = errors.New("segstore: bad checkpoint")
+
+// EncodeCheckpoint returns a checkpoint file:
+//
+//	 0        4        8                16
+//	+--------+--------+----------------+
+//	| magic  | CRC-32C| length of body |
+//	+--------+--------+----------------+-----------------------------------+
+//	| last timestamp u64 | last position u64 | last head CRC u32           |
+//	| bytes of footer u32 | index entries u32 | footer | entries | tracking|
+//	+----------------------------------------------------------------------+
+//
+// The footer is the summary so far, in its own block; entries are 32 B each;
+// the tracking state takes the rest. The CRC starts from the incarnation and
+// covers the body.
+func EncodeCheckpoint(inc chunk.Incarnation, c *Checkpoint, x Index) []byte {
+	be := binary.BigEndian
+	footer := manifest.AppendFooter(nil, &c.Summary)
+	b := make([]byte, checkpointHead, checkpointHead+checkpointFixed+len(footer)+indexEntryLength*x.Len()+len(c.Tracking))
+	b = be.AppendUint64(b, uint64(c.Last))
+	b = be.AppendUint64(b, uint64(c.LastAt))
+	b = be.AppendUint32(b, c.LastCRC)
+	b = be.AppendUint32(b, uint32(len(footer)))
+	b = be.AppendUint32(b, uint32(x.Len()))
+	b = append(b, footer...)
+	b = appendEntries(b, x)
+	b = append(b, c.Tracking...)
+	be.PutUint32(b[0:], checkpointMagic)
+	be.PutUint32(b[4:], chunk.CRC(inc, b[checkpointHead:]))
+	be.PutUint64(b[8:], uint64(len(b)-checkpointHead))
+	return b
+}
+
+func DecodeCheckpoint(inc chunk.Incarnation, b []byte) (*Checkpoint, error) {
+	be := binary.BigEndian
+	if len(b) < checkpointHead+checkpointFixed || be.Uint32(b) != checkpointMagic ||
+		be.Uint64(b[8:]) != uint64(len(b)-checkpointHead) || chunk.CRC(inc, b[checkpointHead:]) != be.Uint32(b[4:]) {
+		return nil, errBadCheckpoint
+	}
+	b = b[checkpointHead:]
+	c := &Checkpoint{
+		Last: chunk.Timestamp(be.Uint64(b)), LastAt: int64(be.Uint64(b[8:])), LastCRC: be.Uint32(b[16:]),
+	}
+	footer, n := int(be.Uint32(b[20:])), int(be.Uint32(b[24:]))
+	b = b[checkpointFixed:]
+	if len(b) < footer || (len(b)-footer)/indexEntryLength < n {
+		return nil, errBadCheckpoint
+	}
+	var err error
+	if c.Summary, err = manifest.DecodeFooter(inc, b[:footer]); err != nil {
+		return nil, fmt.Errorf("%w: %w", errBadCheckpoint, err)
+	}
+	c.Index = readEntries(b[footer:][:n*indexEntryLength])
+	c.Tracking = b[footer+n*indexEntryLength:]
+	return c, nil
+}

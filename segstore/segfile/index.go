@@ -1,0 +1,162 @@
+package segfile
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"sort"
+	"sync/atomic"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// indexStride is the distance in bytes of file between two index entries.
+const indexStride = 64 << 10
+
+// IndexEntry tells where one chunk of a segment lies, of whatever type. The
+// first chunk always has one.
+type IndexEntry struct {
+	Base      chunk.Offset
+	LSN       chunk.LSN
+	Timestamp chunk.Timestamp
+	Position  int64
+}
+
+// Index finds a place to start looking from; the segment's bytes decide.
+type Index interface {
+	Len() int
+	At(i int) IndexEntry
+}
+
+// Search returns the position of the last entry for which ok holds; ok must
+// hold for a run of entries from the first on. Without any it is the segment's
+// start.
+func Search(x Index, ok func(IndexEntry) bool) (i int, position int64) {
+	i = sort.Search(x.Len(), func(i int) bool { return !ok(x.At(i)) }) - 1
+	if i < 0 {
+		return -1, 0
+	}
+	return i, x.At(i).Position
+}
+
+const sparseBlock = 256
+
+// Sparse is the index of an active segment. One goroutine adds, any may read.
+type Sparse struct {
+	blocks atomic.Pointer[[]*[sparseBlock]IndexEntry]
+	n      atomic.Int64
+}
+
+func (x *Sparse) Len() int { return int(x.n.Load()) }
+
+func (x *Sparse) At(i int) IndexEntry { return (*x.blocks.Load())[i/sparseBlock][i%sparseBlock] }
+
+func (x *Sparse) Add(e IndexEntry) {
+	i := x.Len()
+	var blocks []*[sparseBlock]IndexEntry
+	if p := x.blocks.Load(); p != nil {
+		blocks = *p
+	}
+	if i/sparseBlock == len(blocks) {
+		blocks = append(blocks[:len(blocks):len(blocks)], new([sparseBlock]IndexEntry))
+		x.blocks.Store(&blocks)
+	}
+	blocks[i/sparseBlock][i%sparseBlock] = e
+	x.n.Store(int64(i) + 1)
+}
+
+// Note adds an entry for a chunk if it is due.
+func (x *Sparse) Note(h *chunk.Header, position int64) {
+	if n := x.Len(); n > 0 && position < x.At(n-1).Position+indexStride {
+		return
+	}
+	x.Add(IndexEntry{Base: h.BaseOffset, LSN: h.LSN, Timestamp: h.Timestamp, Position: position})
+}
+
+// FileSize returns the size that the index would have as a file.
+func (x *Sparse) FileSize() int64 { return indexHeaderLength + indexEntryLength*int64(x.Len()) }
+
+// Entries is an index read from a file.
+type Entries []IndexEntry
+
+func (x Entries) Len() int            { return len(x) }
+func (x Entries) At(i int) IndexEntry { return x[i] }
+
+const (
+	indexMagic        = 0xD34D4901 // D3 'M' 'I', version 1
+	indexHeaderLength = 16
+	indexEntryLength  = 32
+)
+
+// errBadIndex reports an index file that is of no use. It is a cache: whoever
+// meets one builds it anew from the segment.
+var errBadIndex = errors.New("segstore: bad index file")
+
+// EncodeIndex returns an index file:
+//
+//	 0        4        8        12       16        48
+//	+--------+--------+--------+--------+---------+-- -
+//	| magic  | count  | CRC-32C|   0    | entry 0 | …
+//	+--------+--------+--------+--------+---------+-- -
+//
+// An entry is base offset, LSN, timestamp, position, u64 each. The CRC starts
+// from the incarnation and covers the entries.
+func EncodeIndex(inc chunk.Incarnation, x Index) []byte {
+	be := binary.BigEndian
+	b := make([]byte, indexHeaderLength, indexHeaderLength+indexEntryLength*x.Len())
+	b = appendEntries(b, x)
+	be.PutUint32(b[0:], indexMagic)
+	be.PutUint32(b[4:], uint32(x.Len()))
+	be.PutUint32(b[8:], chunk.CRC(inc, b[indexHeaderLength:]))
+	return b
+}
+
+func appendEntries(b []byte, x Index) []byte {
+	be := binary.BigEndian
+	for i := range x.Len() {
+		e := x.At(i)
+		b = be.AppendUint64(b, uint64(e.Base))
+		b = be.AppendUint64(b, uint64(e.LSN))
+		b = be.AppendUint64(b, uint64(e.Timestamp))
+		b = be.AppendUint64(b, uint64(e.Position))
+	}
+	return b
+}
+
+func readEntries(b []byte) Entries {
+	be := binary.BigEndian
+	x := make(Entries, len(b)/indexEntryLength)
+	for i := range x {
+		e := b[i*indexEntryLength:]
+		x[i] = IndexEntry{
+			Base: chunk.Offset(be.Uint64(e)), LSN: chunk.LSN(be.Uint64(e[8:])),
+			Timestamp: chunk.Timestamp(be.Uint64(e[16:])), Position: int64(be.Uint64(e[24:])),
+		}
+	}
+	return x
+}
+
+// DecodeIndex reads an index file of a segment that spans these LSNs and has so
+// many bytes of chunks. Error: errBadIndex.
+func DecodeIndex(inc chunk.Incarnation, b []byte, first, last chunk.LSN, size int64) (Entries, error) {
+	be := binary.BigEndian
+	if len(b) < indexHeaderLength || be.Uint32(b) != indexMagic || be.Uint32(b[12:]) != 0 {
+		return nil, fmt.Errorf("%w: header", errBadIndex)
+	}
+	body := b[indexHeaderLength:]
+	if uint64(len(body)) != indexEntryLength*uint64(be.Uint32(b[4:])) || chunk.CRC(inc, body) != be.Uint32(b[8:]) {
+		return nil, fmt.Errorf("%w: length or CRC", errBadIndex)
+	}
+	x := readEntries(body)
+	for i, e := range x {
+		if e.LSN < first || e.LSN > last || e.Position < 0 || e.Position >= size {
+			return nil, fmt.Errorf("%w: entry %d is not of this segment", errBadIndex, i)
+		}
+		if i > 0 {
+			if p := x[i-1]; e.LSN <= p.LSN || e.Position <= p.Position || e.Base < p.Base || e.Timestamp < p.Timestamp {
+				return nil, fmt.Errorf("%w: entry %d is out of order", errBadIndex, i)
+			}
+		}
+	}
+	return x, nil
+}
