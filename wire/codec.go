@@ -190,7 +190,7 @@ func (c *codec) bytes(field string, v *[]byte) {
 	}
 }
 
-// count is an array's i32 count, held against the bytes that are left: an
+// count is an array's i32 count, checked against the bytes that are left: an
 // element takes at least sizeMin of them.
 func (c *codec) count(field string, n *int, sizeMin int) {
 	if c.mode == writing {

@@ -42,11 +42,11 @@ func Header(payload []byte) (Key, uint16) {
 }
 
 // FromClient decodes a payload that a client sent. The value owns its memory,
-// but for *Publish, which refers to payload. The error is a *DecodeError.
+// except for *Publish, which refers to payload. The error is a *DecodeError.
 func FromClient(payload []byte) (Command, error) { return decodeNew(payload, clientCommand) }
 
 // FromServer decodes a payload that a server sent. The value owns its memory,
-// but for *Deliver, which refers to payload. The error is a *DecodeError.
+// except for *Deliver, which refers to payload. The error is a *DecodeError.
 func FromServer(payload []byte) (Command, error) { return decodeNew(payload, serverCommand) }
 
 // Decode decodes payload into c, a new value of the payload's key. The types of
@@ -138,119 +138,4 @@ func finishFrame(buf []byte, start int) {
 		panic("wire: frame above 2 GiB")
 	}
 	binary.BigEndian.PutUint32(buf[start:], uint32(size))
-}
-
-// clientCommand returns a new value for a key that clients send, else nil.
-func clientCommand(key Key) Command {
-	switch key {
-	case KeyDeclarePublisher:
-		return new(DeclarePublisher)
-	case KeyPublish:
-		return new(Publish)
-	case KeyQueryPublisherSequence:
-		return new(QueryPublisherSequence)
-	case KeyDeletePublisher:
-		return new(DeletePublisher)
-	case KeySubscribe:
-		return new(Subscribe)
-	case KeyCredit:
-		return new(Credit)
-	case KeyStoreOffset:
-		return new(StoreOffset)
-	case KeyQueryOffset:
-		return new(QueryOffset)
-	case KeyUnsubscribe:
-		return new(Unsubscribe)
-	case KeyCreate:
-		return new(Create)
-	case KeyDelete:
-		return new(Delete)
-	case KeyMetadata:
-		return new(Metadata)
-	case KeyPeerProperties:
-		return new(PeerProperties)
-	case KeySaslHandshake:
-		return new(SaslHandshake)
-	case KeySaslAuthenticate:
-		return new(SaslAuthenticate)
-	case KeyTune, KeyTune.Answer():
-		return &Tune{Answer: key.IsAnswer()}
-	case KeyOpen:
-		return new(Open)
-	case KeyClose:
-		return new(Close)
-	case KeyClose.Answer():
-		return &Response{To: KeyClose}
-	case KeyHeartbeat:
-		return new(Heartbeat)
-	case KeyRoute:
-		return new(Route)
-	case KeyPartitions:
-		return new(Partitions)
-	case KeyConsumerUpdate.Answer():
-		return new(ConsumerUpdateResponse)
-	case KeyExchangeCommandVersions:
-		return new(ExchangeCommandVersions)
-	case KeyStreamStats:
-		return new(StreamStats)
-	case KeyCreateSuperStream:
-		return new(CreateSuperStream)
-	case KeyDeleteSuperStream:
-		return new(DeleteSuperStream)
-	case KeyResolveOffsetSpec:
-		return new(ResolveOffsetSpec)
-	}
-	return nil
-}
-
-// serverCommand returns a new value for a key that servers send, else nil.
-func serverCommand(key Key) Command {
-	switch key {
-	case KeyPublishConfirm:
-		return new(PublishConfirm)
-	case KeyPublishError:
-		return new(PublishError)
-	case KeyQueryPublisherSequence.Answer():
-		return new(QueryPublisherSequenceResponse)
-	case KeyDeliver:
-		return new(Deliver)
-	case KeyCredit.Answer():
-		return new(CreditResponse)
-	case KeyQueryOffset.Answer():
-		return new(QueryOffsetResponse)
-	case KeyMetadata.Answer():
-		return new(MetadataResponse)
-	case KeyMetadataUpdate:
-		return new(MetadataUpdate)
-	case KeyPeerProperties.Answer():
-		return new(PeerPropertiesResponse)
-	case KeySaslHandshake.Answer():
-		return new(SaslHandshakeResponse)
-	case KeyTune:
-		return new(Tune)
-	case KeyOpen.Answer():
-		return new(OpenResponse)
-	case KeyClose:
-		return new(Close)
-	case KeyHeartbeat:
-		return new(Heartbeat)
-	case KeyRoute.Answer():
-		return new(RouteResponse)
-	case KeyPartitions.Answer():
-		return new(PartitionsResponse)
-	case KeyConsumerUpdate:
-		return new(ConsumerUpdate)
-	case KeyExchangeCommandVersions.Answer():
-		return new(ExchangeCommandVersionsResponse)
-	case KeyStreamStats.Answer():
-		return new(StreamStatsResponse)
-	case KeyResolveOffsetSpec.Answer():
-		return new(ResolveOffsetSpecResponse)
-	case KeyDeclarePublisher.Answer(), KeyDeletePublisher.Answer(), KeySubscribe.Answer(),
-		KeyUnsubscribe.Answer(), KeyCreate.Answer(), KeyDelete.Answer(),
-		KeySaslAuthenticate.Answer(), KeyClose.Answer(),
-		KeyCreateSuperStream.Answer(), KeyDeleteSuperStream.Answer():
-		return &Response{To: key.Command()}
-	}
-	return nil
 }

@@ -1,6 +1,6 @@
 package wire
 
-// PeerProperties is what a client tells about itself first of all.
+// PeerProperties is a client's first command, in which it describes itself.
 type PeerProperties struct {
 	Correlation uint32
 	Properties  Properties
@@ -13,7 +13,11 @@ func (p *PeerProperties) fields(c *codec) {
 	p.Properties.field(c, "properties")
 }
 
-// PeerPropertiesResponse is what the server tells about itself. Clients look
+func (p *PeerProperties) refusal(code ResponseCode) Command {
+	return &PeerPropertiesResponse{Correlation: p.Correlation, Code: code}
+}
+
+// PeerPropertiesResponse describes the server. Clients look
 // for the first three numbers joined by dots in "version".
 type PeerPropertiesResponse struct {
 	Correlation uint32
@@ -34,6 +38,10 @@ type SaslHandshake struct{ Correlation uint32 }
 
 func (*SaslHandshake) Key() Key          { return KeySaslHandshake }
 func (s *SaslHandshake) fields(c *codec) { c.correlation(&s.Correlation) }
+
+func (s *SaslHandshake) refusal(code ResponseCode) Command {
+	return &SaslHandshakeResponse{Correlation: s.Correlation, Code: code}
+}
 
 // SaslHandshakeResponse lists the mechanisms, by their upper-case names.
 type SaslHandshakeResponse struct {
@@ -100,6 +108,10 @@ func (*Open) Key() Key { return KeyOpen }
 func (o *Open) fields(c *codec) {
 	c.correlation(&o.Correlation)
 	c.str("virtual host", &o.VirtualHost)
+}
+
+func (o *Open) refusal(code ResponseCode) Command {
+	return &OpenResponse{Correlation: o.Correlation, Code: code}
 }
 
 // OpenResponse answers Open. Properties exist with code 1 only, and hold

@@ -49,20 +49,20 @@ func (d *Deliver) Decode(payload []byte) error {
 	return c.finish(KeyDeliver)
 }
 
-// The lengths of what stands before the chunk, size bytes included.
+// The lengths of the frame heads before the chunk, size bytes included.
 const (
 	DeliverV1HeadSize = SizeSize + HeaderSize + 1
 	DeliverV2HeadSize = DeliverV1HeadSize + 8
 )
 
-// AppendDeliverV1 appends what stands before a chunk of chunkSize bytes
+// AppendDeliverV1 appends the frame head for a chunk of chunkSize bytes
 // (header and data) in Deliver version 1.
 func AppendDeliverV1(dst []byte, subscriptionID uint8, chunkSize int) []byte {
 	dst = appendHeader(dst, uint32(DeliverV1HeadSize-SizeSize+chunkSize), KeyDeliver, 1)
 	return append(dst, subscriptionID)
 }
 
-// AppendDeliverV2 appends what stands before a chunk of chunkSize bytes in
+// AppendDeliverV2 appends the frame head for a chunk of chunkSize bytes in
 // Deliver version 2.
 func AppendDeliverV2(dst []byte, subscriptionID uint8, committedChunkID uint64, chunkSize int) []byte {
 	dst = appendHeader(dst, uint32(DeliverV2HeadSize-SizeSize+chunkSize), KeyDeliver, 2)

@@ -17,54 +17,16 @@
 // Each command lists its fields once, in wire order, in its fields method; the
 // same list encodes and decodes.
 //
-// # Commands
-//
-//	id     name                     sent by         version  file
-//	01     DeclarePublisher         client          1        publisher.go
-//	02     Publish                  client          1, 2     publish.go
-//	03     PublishConfirm           server          1        confirm.go
-//	04     PublishError             server          1        confirm.go
-//	05/85  QueryPublisherSequence   client          1        publisher.go
-//	06     DeletePublisher          client          1        publisher.go
-//	07     Subscribe                client          1        subscription.go
-//	08     Deliver                  server          1, 2     deliver.go
-//	09/89  Credit                   client          1        subscription.go
-//	0a     StoreOffset              client          1        tracking.go
-//	0b/8b  QueryOffset              client          1        tracking.go
-//	0c     Unsubscribe              client          1        subscription.go
-//	0d     Create                   client          1        stream.go
-//	0e     Delete                   client          1        stream.go
-//	0f/8f  Metadata                 client          1        metadata.go
-//	10     MetadataUpdate           server          1        metadata.go
-//	11/91  PeerProperties           client          1        connection.go
-//	12/92  SaslHandshake            client          1        connection.go
-//	13     SaslAuthenticate         client          1        connection.go
-//	14/94  Tune                     server, client  1        connection.go
-//	15/95  Open                     client          1        connection.go
-//	16     Close                    both            1        connection.go
-//	17     Heartbeat                both            1        connection.go
-//	18/98  Route                    client          1        superstream.go
-//	19/99  Partitions               client          1        superstream.go
-//	1a/9a  ConsumerUpdate           server          1        subscription.go
-//	1b/9b  ExchangeCommandVersions  client          1        versions.go
-//	1c/9c  StreamStats              client          1        stream.go
-//	1d     CreateSuperStream        client          1        superstream.go
-//	1e     DeleteSuperStream        client          1        superstream.go
-//	1f/9f  ResolveOffsetSpec        client          1        stream.go
-//
-// The id is the low byte of the request's key, and after the stroke, with bit
-// 15 shown as bit 7, of an answer of its own layout. The other requests have
-// the plain Response (response.go) as their answer; Publish, PublishConfirm,
-// PublishError, Deliver, StoreOffset, MetadataUpdate and Heartbeat have none.
+// The table in keys.go lists all commands, who sends them, and how they are answered.
 //
 // # Where we differ
 //
 // The reference broker reads arrays until the frame ends and lets lengths that
 // do not add up crash the connection. Here decoding is strict, by one policy
-// for all commands, and what is wrong is a *DecodeError:
+// for all commands, and every fault is a *DecodeError:
 //
 //   - An array has exactly as many elements as its count says, and nothing may
-//     stand behind the last field. Two exceptions, as in the reference: the
+//     follow the last field. Two exceptions, as in the reference: the
 //     properties of Subscribe and ResolveOffsetSpec may be missing, and bytes
 //     may follow a ConsumerUpdate response whose offset type has no value.
 //   - String lengths are signed, as the written protocol has it: −1 is null,
@@ -83,15 +45,15 @@
 //     "no limit" was negotiated too.
 //
 // Empty messages and empty arrays are legal, as in the reference. Names are
-// byte strings here; what a name may be is the broker's to say.
+// byte strings here; the broker decides which names are valid.
 //
 // # Invariants
 //
-//   - Decoding allocates at most twice the frame and 4 KiB: counts are held
+//   - Decoding allocates at most twice the frame and 4 KiB: counts are checked
 //     against the bytes that are left before anything is allocated, and arrays
 //     of strings stay in their wire form (List, Strings, Properties).
-//   - Values own their memory, but for Publish and Deliver, which refer to the
+//   - Values own their memory, except for Publish and Deliver, which refer to the
 //     frame.
-//   - Encoding what was decoded gives the same bytes, but for the exceptions
+//   - Encoding what was decoded gives the same bytes, except for the exceptions
 //     above.
 package wire

@@ -21,7 +21,7 @@ var (
 	ErrTruncated = errors.New("truncated")
 	// ErrTrailing: bytes are left after the last field.
 	ErrTrailing = errors.New("trailing bytes")
-	// ErrNull: a null string or null bytes where none may stand.
+	// ErrNull: a null string or null bytes where null is not allowed.
 	ErrNull = errors.New("null value")
 	// ErrNegativeLength: a length or count below zero.
 	ErrNegativeLength = errors.New("negative length")
@@ -31,11 +31,11 @@ var (
 	ErrOffsetType = errors.New("invalid offset type")
 	// ErrBool: a truth value other than 0 and 1.
 	ErrBool = errors.New("neither 0 nor 1")
-	// ErrSubBatch: a sub-batch where only simple messages may stand.
+	// ErrSubBatch: a sub-batch where only simple messages are allowed.
 	ErrSubBatch = errors.New("sub-batch not valid here")
 )
 
-// DecodeError tells where in a frame what is wrong; it unwraps to one of the
+// DecodeError says what is wrong with a frame, and where; it unwraps to one of the
 // sentinels above.
 type DecodeError struct {
 	Key   Key

@@ -43,38 +43,86 @@ const (
 	KeyResolveOffsetSpec       Key = 31
 )
 
-var keyNames = [...]string{
-	KeyDeclarePublisher:        "DeclarePublisher",
-	KeyPublish:                 "Publish",
-	KeyPublishConfirm:          "PublishConfirm",
-	KeyPublishError:            "PublishError",
-	KeyQueryPublisherSequence:  "QueryPublisherSequence",
-	KeyDeletePublisher:         "DeletePublisher",
-	KeySubscribe:               "Subscribe",
-	KeyDeliver:                 "Deliver",
-	KeyCredit:                  "Credit",
-	KeyStoreOffset:             "StoreOffset",
-	KeyQueryOffset:             "QueryOffset",
-	KeyUnsubscribe:             "Unsubscribe",
-	KeyCreate:                  "Create",
-	KeyDelete:                  "Delete",
-	KeyMetadata:                "Metadata",
-	KeyMetadataUpdate:          "MetadataUpdate",
-	KeyPeerProperties:          "PeerProperties",
-	KeySaslHandshake:           "SaslHandshake",
-	KeySaslAuthenticate:        "SaslAuthenticate",
-	KeyTune:                    "Tune",
-	KeyOpen:                    "Open",
-	KeyClose:                   "Close",
-	KeyHeartbeat:               "Heartbeat",
-	KeyRoute:                   "Route",
-	KeyPartitions:              "Partitions",
-	KeyConsumerUpdate:          "ConsumerUpdate",
-	KeyExchangeCommandVersions: "ExchangeCommandVersions",
-	KeyStreamStats:             "StreamStats",
-	KeyCreateSuperStream:       "CreateSuperStream",
-	KeyDeleteSuperStream:       "DeleteSuperStream",
-	KeyResolveOffsetSpec:       "ResolveOffsetSpec",
+// commands describes every command. A new one needs a key, a row here and its types. A request whose
+// answer has a layout of its own also needs a refusal method; see Refusal.
+var commands = [...]struct {
+	name  string
+	flags commandFlags
+	// request and answer return an empty value to decode into. answer is nil if there is none.
+	request, answer func(Key) Command
+}{
+	KeyDeclarePublisher:        {"DeclarePublisher", byClient | announced, newOf[DeclarePublisher], plainAnswer},
+	KeyPublish:                 {"Publish", byClient | announced, newOf[Publish], nil},
+	KeyPublishConfirm:          {"PublishConfirm", byServer, newOf[PublishConfirm], nil},
+	KeyPublishError:            {"PublishError", byServer, newOf[PublishError], nil},
+	KeyQueryPublisherSequence:  {"QueryPublisherSequence", byClient | announced, newOf[QueryPublisherSequence], newOf[QueryPublisherSequenceResponse]},
+	KeyDeletePublisher:         {"DeletePublisher", byClient | announced, newOf[DeletePublisher], plainAnswer},
+	KeySubscribe:               {"Subscribe", byClient | announced, newOf[Subscribe], plainAnswer},
+	KeyDeliver:                 {"Deliver", byServer, newOf[Deliver], nil},
+	KeyCredit:                  {"Credit", byClient | announced, newOf[Credit], newOf[CreditResponse]},
+	KeyStoreOffset:             {"StoreOffset", byClient | announced, newOf[StoreOffset], nil},
+	KeyQueryOffset:             {"QueryOffset", byClient | announced, newOf[QueryOffset], newOf[QueryOffsetResponse]},
+	KeyUnsubscribe:             {"Unsubscribe", byClient | announced, newOf[Unsubscribe], plainAnswer},
+	KeyCreate:                  {"Create", byClient | announced, newOf[Create], plainAnswer},
+	KeyDelete:                  {"Delete", byClient | announced, newOf[Delete], plainAnswer},
+	KeyMetadata:                {"Metadata", byClient | announced, newOf[Metadata], newOf[MetadataResponse]},
+	KeyMetadataUpdate:          {"MetadataUpdate", byServer, newOf[MetadataUpdate], nil},
+	KeyPeerProperties:          {"PeerProperties", byClient, newOf[PeerProperties], newOf[PeerPropertiesResponse]},
+	KeySaslHandshake:           {"SaslHandshake", byClient, newOf[SaslHandshake], newOf[SaslHandshakeResponse]},
+	KeySaslAuthenticate:        {"SaslAuthenticate", byClient, newOf[SaslAuthenticate], plainAnswer},
+	KeyTune:                    {"Tune", byClient | byServer, newOf[Tune], nil},
+	KeyOpen:                    {"Open", byClient, newOf[Open], newOf[OpenResponse]},
+	KeyClose:                   {"Close", byClient | byServer | announced, newOf[Close], plainAnswer},
+	KeyHeartbeat:               {"Heartbeat", byClient | byServer | announced, newOf[Heartbeat], nil},
+	KeyRoute:                   {"Route", byClient | announced, newOf[Route], newOf[RouteResponse]},
+	KeyPartitions:              {"Partitions", byClient | announced, newOf[Partitions], newOf[PartitionsResponse]},
+	KeyConsumerUpdate:          {"ConsumerUpdate", byServer, newOf[ConsumerUpdate], newOf[ConsumerUpdateResponse]},
+	KeyExchangeCommandVersions: {"ExchangeCommandVersions", byClient, newOf[ExchangeCommandVersions], newOf[ExchangeCommandVersionsResponse]},
+	KeyStreamStats:             {"StreamStats", byClient | announced, newOf[StreamStats], newOf[StreamStatsResponse]},
+	KeyCreateSuperStream:       {"CreateSuperStream", byClient | announced, newOf[CreateSuperStream], plainAnswer},
+	KeyDeleteSuperStream:       {"DeleteSuperStream", byClient | announced, newOf[DeleteSuperStream], plainAnswer},
+	KeyResolveOffsetSpec:       {"ResolveOffsetSpec", byClient | announced, newOf[ResolveOffsetSpec], newOf[ResolveOffsetSpecResponse]},
+}
+
+type commandFlags uint8
+
+const (
+	byClient  commandFlags = 1 << iota // clients send the request, and servers answer
+	byServer                           // servers send the request, and clients answer
+	announced                          // ServerVersions lists the command
+)
+
+func newOf[C any, P interface {
+	*C
+	Command
+}](Key) Command {
+	return P(new(C))
+}
+
+func plainAnswer(key Key) Command { return &Response{To: key.Command()} }
+
+// clientCommand returns an empty value for a key that clients send, or nil.
+func clientCommand(key Key) Command {
+	if key == KeyTune.Answer() { // some clients send their Tune as an answer
+		return &Tune{Answer: true}
+	}
+	return newCommand(key, byClient, byServer)
+}
+
+// serverCommand returns an empty value for a key that servers send, or nil.
+func serverCommand(key Key) Command { return newCommand(key, byServer, byClient) }
+
+func newCommand(key Key, sender, receiver commandFlags) Command {
+	if !key.Known() {
+		return nil
+	}
+	switch row := &commands[key.Command()]; {
+	case !key.IsAnswer() && row.flags&sender != 0:
+		return row.request(key)
+	case key.IsAnswer() && row.flags&receiver != 0 && row.answer != nil:
+		return row.answer(key)
+	}
+	return nil
 }
 
 // Answer returns the key of the answer to a command.
@@ -89,7 +137,7 @@ func (k Key) IsAnswer() bool { return k&responseBit != 0 }
 // Known tells whether the id is one of the protocol's.
 func (k Key) Known() bool {
 	id := k.Command()
-	return id >= KeyDeclarePublisher && id <= KeyResolveOffsetSpec
+	return id >= KeyDeclarePublisher && int(id) < len(commands)
 }
 
 func (k Key) String() string {
@@ -97,7 +145,7 @@ func (k Key) String() string {
 		return fmt.Sprintf("command %04x", uint16(k))
 	}
 	if k.IsAnswer() {
-		return keyNames[k.Command()] + " response"
+		return commands[k.Command()].name + " response"
 	}
-	return keyNames[k]
+	return commands[k].name
 }

@@ -95,3 +95,12 @@ func (m *MetadataUpdate) fields(c *codec) {
 	c.code(&m.Code)
 	c.str("stream", &m.Stream)
 }
+
+// refusal gives each stream the code, because the answer has no code of its own.
+func (m *Metadata) refusal(code ResponseCode) Command {
+	var streams []StreamMetadata
+	for name := range m.Streams.All() {
+		streams = append(streams, StreamMetadata{Stream: name, Code: code, Leader: NoLeader})
+	}
+	return &MetadataResponse{Correlation: m.Correlation, Streams: StreamsMetadataOf(streams...)}
+}

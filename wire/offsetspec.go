@@ -2,10 +2,10 @@ package wire
 
 import "fmt"
 
-// OffsetType says how an OffsetSpec names a place in a stream.
+// OffsetType says how an OffsetSpec names a position in a stream.
 type OffsetType uint16
 
-// The offset types. OffsetNone stands in ConsumerUpdateResponse only.
+// The offset types. OffsetNone is valid only in ConsumerUpdateResponse.
 const (
 	OffsetNone      OffsetType = 0
 	OffsetFirst     OffsetType = 1
@@ -15,7 +15,7 @@ const (
 	OffsetTimestamp OffsetType = 5
 )
 
-// OffsetSpec is a place in a stream to read from. Only the field that its type
+// OffsetSpec is a position in a stream to read from. Only the field that its type
 // needs is sent.
 type OffsetSpec struct {
 	Type      OffsetType

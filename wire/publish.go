@@ -29,7 +29,7 @@ type Publish struct {
 	PublisherID uint8
 	Count       int // entries
 	// Accepted is how many entries, from the first on, may be stored. The first
-	// one behind them is a sub-batch that breaks a rule; it and all that follow
+	// one after them is a sub-batch that breaks a rule; it and all that follow
 	// are refused by PublishError 17, so that a sequence has no hole.
 	Accepted int
 	// Records is the number of records in the accepted entries.
@@ -194,7 +194,7 @@ type Entries struct {
 	filtered bool
 }
 
-// Next returns the next entry, and false behind the last.
+// Next returns the next entry, and false after the last.
 func (s *Entries) Next() (e Entry, ok bool) {
 	b := s.rest
 	raw, end, err := bounds(b, s.filtered)

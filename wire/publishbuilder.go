@@ -21,7 +21,7 @@ type PublishBuilder struct {
 	v2    bool
 }
 
-// Begin starts a frame behind buf.
+// Begin starts a frame at the end of buf.
 func (b *PublishBuilder) Begin(buf []byte, version uint16, publisherID uint8) {
 	b.start, b.count, b.v2 = len(buf), 0, version == 2
 	b.buf = append(appendHeader(buf, 0, KeyPublish, version), publisherID)

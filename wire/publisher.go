@@ -45,6 +45,10 @@ func (q *QueryPublisherSequence) fields(c *codec) {
 	c.str("stream", &q.Stream)
 }
 
+func (q *QueryPublisherSequence) refusal(code ResponseCode) Command {
+	return &QueryPublisherSequenceResponse{Correlation: q.Correlation, Code: code}
+}
+
 // QueryPublisherSequenceResponse: Sequence is 0 if none is known, or on error.
 type QueryPublisherSequenceResponse struct {
 	Correlation uint32

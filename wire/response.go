@@ -19,33 +19,10 @@ func (r *Response) fields(c *codec) {
 
 // Refusal returns the answer to a client's request that could not be carried
 // out, with the fields that its layout asks for even then. It returns nil for
-// what is never answered.
+// a command that is never answered.
 func Refusal(request Command, code ResponseCode) Command {
-	switch q := request.(type) {
-	case *QueryPublisherSequence:
-		return &QueryPublisherSequenceResponse{Correlation: q.Correlation, Code: code}
-	case *QueryOffset:
-		return &QueryOffsetResponse{Correlation: q.Correlation, Code: code}
-	case *Credit:
-		return &CreditResponse{Code: code, SubscriptionID: q.SubscriptionID}
-	case *PeerProperties:
-		return &PeerPropertiesResponse{Correlation: q.Correlation, Code: code}
-	case *SaslHandshake:
-		return &SaslHandshakeResponse{Correlation: q.Correlation, Code: code}
-	case *Open:
-		return &OpenResponse{Correlation: q.Correlation, Code: code}
-	case *Route:
-		return &RouteResponse{Correlation: q.Correlation, Code: code}
-	case *Partitions:
-		return &PartitionsResponse{Correlation: q.Correlation, Code: code}
-	case *ExchangeCommandVersions:
-		return &ExchangeCommandVersionsResponse{Correlation: q.Correlation, Code: code}
-	case *StreamStats:
-		return &StreamStatsResponse{Correlation: q.Correlation, Code: code}
-	case *ResolveOffsetSpec:
-		return &ResolveOffsetSpecResponse{Correlation: q.Correlation, Code: code}
-	case *Metadata:
-		return refuseMetadata(q, code)
+	if q, ok := request.(interface{ refusal(ResponseCode) Command }); ok {
+		return q.refusal(code)
 	}
 	if id, ok := plainlyAnswered(request); ok {
 		return &Response{To: request.Key(), Correlation: id, Code: code}
@@ -78,13 +55,4 @@ func plainlyAnswered(request Command) (uint32, bool) {
 		return q.Correlation, true
 	}
 	return 0, false
-}
-
-// refuseMetadata gives each stream the code: Metadata has none for the whole.
-func refuseMetadata(q *Metadata, code ResponseCode) *MetadataResponse {
-	var streams []StreamMetadata
-	for name := range q.Streams.All() {
-		streams = append(streams, StreamMetadata{Stream: name, Code: code, Leader: NoLeader})
-	}
-	return &MetadataResponse{Correlation: q.Correlation, Streams: StreamsMetadataOf(streams...)}
 }

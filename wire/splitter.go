@@ -8,7 +8,7 @@ const (
 	FrameMaxBeforeOpen = 8 << 10
 	// FrameMaxDefault is what a server proposes.
 	FrameMaxDefault = 1 << 20
-	// FrameMaxCeiling is what a limit of 0, "no limit", comes to.
+	// FrameMaxCeiling applies where 0, "no limit", was negotiated.
 	FrameMaxCeiling = 16 << 20
 )
 
@@ -18,8 +18,8 @@ const (
 	// readsPerLimit keeps the buffer small while the limit is.
 	readsPerLimit = 2
 	spaceIdle     = 64 << 10 // an empty buffer above this is given back in time
-	// roomyReads is after how many reads in a row that used less than a quarter
-	// of a large buffer it is given back.
+	// roomyReads is how many reads in a row may use less than a quarter of a large
+	// buffer before it is released.
 	roomyReads = 64
 )
 
@@ -92,7 +92,7 @@ func (s *Splitter) Received(n int) {
 
 // Next returns the payload of the next whole frame, nil if there is none yet.
 // The payload is at least HeaderSize long and valid until Space is called. The
-// error is ErrFrameTooLarge or ErrFrameTooSmall, and stays.
+// error is ErrFrameTooLarge or ErrFrameTooSmall, and later calls repeat it.
 func (s *Splitter) Next() ([]byte, error) {
 	have := s.buf[s.start:s.end]
 	if len(have) < SizeSize {
@@ -141,7 +141,7 @@ func (s *Splitter) Attach(buf []byte) {
 	}
 }
 
-// makeRoom makes a full buffer have space behind what is still needed.
+// makeRoom frees space in a full buffer, and keeps the bytes that are still needed.
 func (s *Splitter) makeRoom() {
 	if s.start >= len(s.buf)/4 {
 		s.end = copy(s.buf, s.buf[s.start:s.end])

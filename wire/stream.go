@@ -41,14 +41,18 @@ func (s *StreamStats) fields(c *codec) {
 	c.str("stream", &s.Stream)
 }
 
+func (s *StreamStats) refusal(code ResponseCode) Command {
+	return &StreamStatsResponse{Correlation: s.Correlation, Code: code}
+}
+
 // The names of the statistics; −1 where the stream is empty.
 const (
 	StatFirstChunkID     = "first_chunk_id"
 	StatLastChunkID      = "last_chunk_id"
 	StatCommittedChunkID = "committed_chunk_id"
 	StatCommittedOffset  = "committed_offset"
-	// StatIncarnation tells a stream from an earlier one of the same name. Brokers of
-	// other makes and older ones don't send it.
+	// StatIncarnation tells a stream from an earlier one of the same name. RabbitMQ and
+	// older versions of Millrace don't send it.
 	StatIncarnation = "incarnation"
 )
 
@@ -84,7 +88,7 @@ func (s *StreamStatsResponse) fields(c *codec) {
 	listField(c, "stats", &s.Stats, 10)
 }
 
-// ResolveOffsetSpec asks where a subscription with this place would begin.
+// ResolveOffsetSpec asks where a subscription with this specification would begin.
 // Properties may be missing at the end of the frame.
 type ResolveOffsetSpec struct {
 	Correlation uint32
@@ -100,6 +104,10 @@ func (r *ResolveOffsetSpec) fields(c *codec) {
 	c.str("stream", &r.Stream)
 	r.Offset.fields(c, OffsetFirst)
 	r.Properties.optionalField(c, "properties")
+}
+
+func (r *ResolveOffsetSpec) refusal(code ResponseCode) Command {
+	return &ResolveOffsetSpecResponse{Correlation: r.Correlation, Code: code}
 }
 
 // ResolveOffsetSpecResponse gives the base offset of the chunk, 0 on error. On

@@ -49,6 +49,10 @@ func (x *Credit) fields(c *codec) {
 	c.u16("credit", &x.Credit)
 }
 
+func (x *Credit) refusal(code ResponseCode) Command {
+	return &CreditResponse{Code: code, SubscriptionID: x.SubscriptionID}
+}
+
 // Decode decodes payload into x.
 func (x *Credit) Decode(payload []byte) error {
 	c, err := beginDecode(payload, KeyCredit)
@@ -89,8 +93,8 @@ func (u *ConsumerUpdate) fields(c *codec) {
 }
 
 // ConsumerUpdateResponse says where the member wants to read from; type none
-// means the subscription's own place. It is the one command with bytes allowed
-// behind it: one public client always sends eight behind the types that have
+// means the subscription's own position. It is the only command that may have trailing
+// bytes: one public client always sends eight after the types that have
 // no value. They are dropped.
 type ConsumerUpdateResponse struct {
 	Correlation uint32

@@ -15,6 +15,10 @@ func (r *Route) fields(c *codec) {
 	c.str("super stream", &r.SuperStream)
 }
 
+func (r *Route) refusal(code ResponseCode) Command {
+	return &RouteResponse{Correlation: r.Correlation, Code: code}
+}
+
 // RouteResponse: no match is code 1 and no streams.
 type RouteResponse struct {
 	Correlation uint32
@@ -43,6 +47,10 @@ func (p *Partitions) fields(c *codec) {
 	c.str("super stream", &p.SuperStream)
 }
 
+func (p *Partitions) refusal(code ResponseCode) Command {
+	return &PartitionsResponse{Correlation: p.Correlation, Code: code}
+}
+
 // PartitionsResponse: Streams is in the order of the partitions.
 type PartitionsResponse struct {
 	Correlation uint32
@@ -59,8 +67,8 @@ func (p *PartitionsResponse) fields(c *codec) {
 }
 
 // CreateSuperStream makes a super stream and its partitions; its answer is a
-// Response. Partition i is bound by key i; that the two arrays are of one
-// length is the server's to check.
+// Response. Partition i is bound by key i; the server checks that both arrays
+// have the same length.
 type CreateSuperStream struct {
 	Correlation uint32
 	Name        string

@@ -44,6 +44,10 @@ func (q *QueryOffset) fields(c *codec) {
 	c.str("stream", &q.Stream)
 }
 
+func (q *QueryOffset) refusal(code ResponseCode) Command {
+	return &QueryOffsetResponse{Correlation: q.Correlation, Code: code}
+}
+
 // QueryOffsetResponse: Offset is 0 on error; code 19 means that none is stored.
 type QueryOffsetResponse struct {
 	Correlation uint32

@@ -34,6 +34,10 @@ func (e *ExchangeCommandVersions) fields(c *codec) {
 	listField(c, "versions", &e.Versions, 6)
 }
 
+func (e *ExchangeCommandVersions) refusal(code ResponseCode) Command {
+	return &ExchangeCommandVersionsResponse{Correlation: e.Correlation, Code: code}
+}
+
 // ExchangeCommandVersionsResponse announces what the server can receive.
 type ExchangeCommandVersionsResponse struct {
 	Correlation uint32
@@ -51,26 +55,13 @@ func (e *ExchangeCommandVersionsResponse) fields(c *codec) {
 
 // ServerVersions is what a server announces: the commands that clients send
 // after Open, without the handshake and the exchange itself. One public client
-// takes Publish by its place, the second.
-var ServerVersions = CommandVersionsOf(
-	CommandVersion{KeyDeclarePublisher, 1, 1},
-	CommandVersion{KeyPublish, 1, 2},
-	CommandVersion{KeyQueryPublisherSequence, 1, 1},
-	CommandVersion{KeyDeletePublisher, 1, 1},
-	CommandVersion{KeySubscribe, 1, 1},
-	CommandVersion{KeyCredit, 1, 1},
-	CommandVersion{KeyStoreOffset, 1, 1},
-	CommandVersion{KeyQueryOffset, 1, 1},
-	CommandVersion{KeyUnsubscribe, 1, 1},
-	CommandVersion{KeyCreate, 1, 1},
-	CommandVersion{KeyDelete, 1, 1},
-	CommandVersion{KeyMetadata, 1, 1},
-	CommandVersion{KeyClose, 1, 1},
-	CommandVersion{KeyHeartbeat, 1, 1},
-	CommandVersion{KeyRoute, 1, 1},
-	CommandVersion{KeyPartitions, 1, 1},
-	CommandVersion{KeyStreamStats, 1, 1},
-	CommandVersion{KeyCreateSuperStream, 1, 1},
-	CommandVersion{KeyDeleteSuperStream, 1, 1},
-	CommandVersion{KeyResolveOffsetSpec, 1, 1},
-)
+// expects Publish to be the second entry.
+var ServerVersions = func() CommandVersions {
+	var versions []CommandVersion
+	for key, row := range commands {
+		if row.flags&announced != 0 {
+			versions = append(versions, CommandVersion{Key(key), 1, versionMax(Key(key))})
+		}
+	}
+	return CommandVersionsOf(versions...)
+}()
