@@ -16,6 +16,7 @@ import (
 type outbox struct {
 	mu       sync.Mutex // guards all but the channels; never held during I/O
 	answers  []byte     // whole frames, in order
+	cuts     []int      // positions in answers at which a write must end
 	outcomes []outcome
 	holding  bool // notices go to held; see holdNotices
 	held     []byte
@@ -62,6 +63,15 @@ func (o *outbox) answerRaw(encode func([]byte) []byte) {
 	}
 	o.mu.Unlock()
 	wait.Signal(o.wake)
+}
+
+// cut makes sure that later frames leave in another write than those that are queued now.
+func (o *outbox) cut() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(o.answers) > 0 {
+		o.cuts = append(o.cuts, len(o.answers))
+	}
 }
 
 // notify queues a notice, which is a frame that the client did not ask for.
@@ -157,6 +167,7 @@ func (o *outbox) awaitSpace(most int, w *wait.Waiter) error {
 
 // writerState is the writer's copy of the outbox's fields of the same names.
 type writerState struct {
+	cuts            []int
 	heartbeat       time.Duration
 	finishing, dead bool
 }
@@ -164,7 +175,8 @@ type writerState struct {
 // take swaps the queued answers and outcomes with the writer's empty buffers.
 func (o *outbox) take(w *writer) writerState {
 	o.mu.Lock()
-	state := writerState{heartbeat: o.heartbeat, finishing: o.finishing, dead: o.dead}
+	state := writerState{cuts: o.cuts, heartbeat: o.heartbeat, finishing: o.finishing, dead: o.dead}
+	o.cuts = nil
 	w.socket.Buf, o.answers = o.answers, w.socket.Buf // which flush has emptied
 	if w.socket.Buf == nil {
 		w.socket.Buf = socket.TakeOutput()

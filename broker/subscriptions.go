@@ -97,6 +97,7 @@ func (ss *subscriptions) subscribe(q *wire.Subscribe) error {
 	s.out.start(sub, min(int(q.Credit), s.config.Credit)) // only now, so that the answer leaves first
 	s.recheckUnless(s.access.may(catalog.Read, q.Stream))
 	if sub.member != nil {
+		s.out.cut() // the first ConsumerUpdate must not share a write with the answer either
 		sub.member.start()
 	}
 	return nil

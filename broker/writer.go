@@ -36,13 +36,7 @@ func (s *session) write() {
 			return
 		}
 		w.heartbeat.set(state.heartbeat)
-		w.appendOutcomes(w.outcomes)
-		clear(w.outcomes)
-		w.socket.Wrote = false
-		more, err := w.deliver()
-		if err == nil {
-			err = w.flush()
-		}
+		more, err := w.round(state.cuts)
 		switch {
 		case err != nil:
 			if errors.Is(err, socket.ErrBlocked) {
@@ -60,6 +54,20 @@ func (s *session) write() {
 			w.sleep()
 		}
 	}
+}
+
+// round writes what was taken from the outbox, and some deliveries. more is true if others are ready.
+func (w *writer) round(cuts []int) (more bool, err error) {
+	w.appendOutcomes(w.outcomes)
+	clear(w.outcomes)
+	w.socket.Wrote = false
+	if err := w.socket.WriteUpTo(cuts); err != nil {
+		return false, err
+	}
+	if more, err = w.deliver(); err != nil {
+		return false, err
+	}
+	return more, w.flush()
 }
 
 // sleep releases the writer's memory, and waits for work or the next heartbeat.
