@@ -28,7 +28,12 @@ type twoNodes struct {
 
 func serveTwo(t *testing.T, change func(*broker.Config)) *twoNodes {
 	t.Helper()
-	leader := serve(t, change)
+	return forwardTo(t, serve(t, change), change)
+}
+
+// forwardTo starts an entry node for a leader.
+func forwardTo(t *testing.T, leader *house, change func(*broker.Config)) *twoNodes {
+	t.Helper()
 	link := &fakeLink{leader: leader.broker, open: true, waiting: map[int]func(broker.Status, []byte, error){}}
 	entry := startPeer(t, leader.fakeNode, noReplicas{}, link, func(c *broker.Config) {
 		c.NodeName = entryNode

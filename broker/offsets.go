@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"unsafe"
 
 	"github.com/millrace/millrace/broker/route"
@@ -8,6 +9,11 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
 )
+
+// emptyReference is the name under which the offset of the reference "" is stored. The protocol
+// allows that reference, but the formats on disk and between nodes do not. An ordinary name can be
+// read by nodes of every version. It is stored in streams, so it must never change.
+const emptyReference = "(empty reference)"
 
 // offsetStore handles StoreOffset. Consumers store often and in the same stream, so it caches the
 // permission and the leader of the last stream until the catalog changes.
@@ -29,6 +35,7 @@ func (o *offsetStore) store(payload []byte) error {
 	if len(q.Reference) > referenceMax {
 		return nil
 	}
+	q.Reference = cmp.Or(q.Reference, emptyReference)
 	if o.view == nil || o.view != o.session.broker.directory.View() || o.leader.Stream.Name != q.Stream {
 		o.storeUncached(q)
 	} else if o.leader.StoreOffset(q.Reference, chunk.Offset(q.Offset)) != nil {

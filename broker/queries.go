@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/millrace/millrace/broker/route"
@@ -19,7 +20,10 @@ func (s *session) queryPublisherSequence(q *wire.QueryPublisherSequence) (wire.C
 	if err != nil {
 		return nil, err
 	}
-	sequence, err := leader.Sequence(q.Reference)
+	var sequence uint64
+	if q.Reference != "" && len(q.Reference) <= referenceMax { // no other reference can have a sequence
+		sequence, err = leader.Sequence(q.Reference)
+	}
 	return &wire.QueryPublisherSequenceResponse{Correlation: q.Correlation, Code: wire.CodeOK, Sequence: sequence}, err
 }
 
@@ -29,7 +33,10 @@ func (s *session) queryOffset(q *wire.QueryOffset) (wire.Command, error) {
 		return nil, err
 	}
 	s.uses.usedOffsets(leader.Stream)
-	offset, known, err := leader.QueryOffset(q.Reference)
+	if len(q.Reference) > referenceMax {
+		return nil, route.ErrNoOffset // StoreOffset drops such references
+	}
+	offset, known, err := leader.QueryOffset(cmp.Or(q.Reference, emptyReference))
 	if err == nil && !known {
 		err = route.ErrNoOffset
 	}
