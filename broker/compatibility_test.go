@@ -3,6 +3,7 @@ package broker_test
 import (
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 
@@ -89,5 +90,34 @@ func TestReferences_emptyAndTooLong(t *testing.T) {
 		wantOffset("(empty reference)", wire.CodeOK, 9) // the name on disk, which must not change
 		wantOffset(long, wire.CodeNoOffset, 0)
 		wantOffset(long[:255], wire.CodeNoOffset, 0)
+	}
+}
+
+func TestConfirm_duplicatesHaveTheirOwnFrame(t *testing.T) {
+	p := serveReal(t, vfs.NewMem(), "data", nil).open(t)
+	p.create("s")
+	for id, row := range []struct {
+		reference string
+		ids       []uint64
+		frames    [][]uint64
+	}{
+		{"rising", []uint64{0, 1, 5}, [][]uint64{{0, 1, 5}}},
+		{"pairs", []uint64{0, 0, 1, 1}, [][]uint64{{0, 1}, {0, 1}}},
+		{"three times", []uint64{4, 4, 4}, [][]uint64{{4}, {4}, {4}}},
+		{"resent", []uint64{1, 2, 3, 2, 3, 4}, [][]uint64{{1, 2, 3, 4}, {2, 3}}},
+		{"", []uint64{9, 9, 2}, [][]uint64{{9, 9, 2}}}, // all three are stored
+	} {
+		p.declare(uint8(id), row.reference, "s")
+		var b wire.PublishBuilder
+		b.Begin(nil, 1, uint8(id))
+		for _, n := range row.ids {
+			b.Add(n, []byte("m"))
+		}
+		p.write(b.End())
+		for _, want := range row.frames {
+			if got := p.await(wire.KeyPublishConfirm).(*wire.PublishConfirm).IDs; !slices.Equal(got, want) {
+				t.Fatalf("%q: confirm of %v, want %v", row.reference, got, want)
+			}
+		}
 	}
 }

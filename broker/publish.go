@@ -120,12 +120,40 @@ func (w *writer) appendOutcomes(outcomes []outcome) {
 	}
 }
 
+// confirmed confirms at least one id. It overwrites ids.
 func (w *writer) confirmed(p *publisher, ids []uint64) {
 	w.session.broker.stats.confirmed.Add(uint64(len(ids)))
 	p.confirmed.Add(uint64(len(ids)))
 	if !p.wantsOutcomes() {
 		return
 	}
+	if p.reference == "" { // its ids are opaque, and a repeated one is not a duplicate
+		w.appendConfirms(p, ids)
+		return
+	}
+	// Clients fail on a frame that names an id twice. So the rising ids are confirmed first, and
+	// the duplicates follow in frames of their own. Each of those ends where its ids stop rising.
+	rising, duplicates := ids[:1], w.duplicates[:0]
+	for _, id := range ids[1:] {
+		if id > rising[len(rising)-1] {
+			rising = append(rising, id)
+		} else {
+			duplicates = append(duplicates, id)
+		}
+	}
+	w.appendConfirms(p, rising)
+	from := 0
+	for i, id := range duplicates {
+		if i+1 == len(duplicates) || duplicates[i+1] <= id {
+			w.appendConfirms(p, duplicates[from:i+1])
+			from = i + 1
+		}
+	}
+	w.duplicates = duplicates
+}
+
+// appendConfirms appends PublishConfirm frames within the negotiated size.
+func (w *writer) appendConfirms(p *publisher, ids []uint64) {
 	most := wire.ConfirmIDsMax(w.session.handshake.frameMax)
 	for len(ids) > 0 {
 		n := min(most, len(ids))

@@ -13,12 +13,13 @@ import (
 // confirms from the outbox, adds a bounded amount of deliveries, and writes everything at once.
 // So an answer waits for at most one round of deliveries.
 type writer struct {
-	session   *session
-	socket    socket.Writer
-	heartbeat heartbeatTimer
-	views     []segstore.View // the chunks that the unflushed output refers to
-	outcomes  []outcome       // taken from the outbox
-	ids       []uint64        // scratch
+	session    *session
+	socket     socket.Writer
+	heartbeat  heartbeatTimer
+	views      []segstore.View // the chunks that the unflushed output refers to
+	outcomes   []outcome       // taken from the outbox
+	ids        []uint64        // scratch
+	duplicates []uint64        // scratch
 }
 
 // idsKept is the largest capacity of ids that an idle writer keeps.
@@ -75,7 +76,7 @@ func (w *writer) sleep() {
 	w.socket.Idle()
 	w.session.out.releaseBuffer()
 	if cap(w.ids) > idsKept {
-		w.ids = nil
+		w.ids, w.duplicates = nil, nil
 	}
 	select {
 	case <-w.session.out.wake:
