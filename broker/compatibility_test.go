@@ -3,9 +3,11 @@ package broker_test
 import (
 	"fmt"
 	"net"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/wire"
@@ -120,4 +122,27 @@ func TestConfirm_duplicatesHaveTheirOwnFrame(t *testing.T) {
 			}
 		}
 	}
+}
+
+// With Nagle's algorithm a client sends Open only after its Tune is acknowledged. A delayed
+// acknowledgement takes 40 ms every time, so one fast attempt shows that there is none.
+func TestOpen_doesNotWaitForADelayedAcknowledgement(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux has TCP_QUICKACK")
+	}
+	h := serve(t, nil)
+	for range 50 {
+		conn, err := net.Dial("tcp", h.addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn.(*net.TCPConn).SetNoDelay(false)
+		begin := time.Now()
+		newPeer(t, conn).advance(5, "guest", "guest", &wire.Tune{})
+		if took := time.Since(begin); took < 30*time.Millisecond {
+			t.Logf("the handshake took %s", took)
+			return
+		}
+	}
+	t.Error("none of 50 handshakes took less than 30 ms")
 }

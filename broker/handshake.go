@@ -135,6 +135,7 @@ func (h *handshake) refuseLater(q wire.Command, code wire.ResponseCode, cause er
 // keeps ours. Heartbeats start at once.
 func (h *handshake) tune(q *wire.Tune) error {
 	h.state, h.frameMax, h.heartbeatSeconds = tuned, min(q.FrameMax, h.session.config.FrameMax), q.Heartbeat
+	h.session.conn.Acknowledge() // Tune has no answer
 	h.session.out.setHeartbeat(h.heartbeatInterval() / 2)
 	return nil
 }

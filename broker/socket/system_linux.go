@@ -8,6 +8,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// Acknowledge makes TCP acknowledge the received bytes now. Otherwise it waits 40 ms for an answer to
+// carry the acknowledgement, and a client with Nagle's algorithm holds back its next frame that long.
+func (c *Conn) Acknowledge() {
+	if raw, ok := rawConn(c.raw); ok { // a failure costs only that delay
+		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_QUICKACK, 1) })
+	}
+}
+
 // SendFile sends a section of a file without copying it through memory. Call Flush first.
 // It leaves the file's own position alone, so many connections can share one descriptor.
 func (w *Writer) SendFile(from io.ReaderAt, position, length int64) error {

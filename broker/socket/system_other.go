@@ -8,3 +8,6 @@ import "io"
 func (w *Writer) SendFile(from io.ReaderAt, position, length int64) error {
 	return w.copySection(from, position, length)
 }
+
+// Acknowledge does nothing, because only Linux has TCP_QUICKACK.
+func (c *Conn) Acknowledge() {}
