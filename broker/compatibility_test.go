@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/wire"
 )
@@ -145,4 +146,40 @@ func TestOpen_doesNotWaitForADelayedAcknowledgement(t *testing.T) {
 		}
 	}
 	t.Error("none of 50 handshakes took less than 30 ms")
+}
+
+func TestMetadata_drainedLeader(t *testing.T) {
+	h := serve(t, nil)
+	p := h.open(t)
+	p.create("s")
+	wantNamed := func(when string, want bool) {
+		t.Helper()
+		answer := p.ask(&wire.Metadata{Streams: wire.StringsOf("s")}).(*wire.MetadataResponse)
+		got := answer.Streams.Slice()[0]
+		if got.Code != wire.CodeOK || (got.Leader != wire.NoLeader) != want || (answer.Brokers.Len() > 0) != want {
+			t.Errorf("%s: %+v of %+v", when, got, answer.Brokers.Slice())
+		}
+	}
+	h.drain(t, nodeName)
+	wantNamed("the only node is drained", false)
+	h.do(t, &catalog.MarkNode{ID: nodeName})
+	wantNamed("after the drain", true)
+	h.addReplica(t, "s", "n2", "two.example:1234")
+	h.promote(t, "s", "n2")
+	h.drain(t, nodeName)
+	wantNamed("until the other replica takes over", true)
+	h.drain(t, "n2")
+	wantNamed("all replicas are drained", false)
+	h.do(t, &catalog.MarkNode{ID: nodeName, Leaving: true})
+	wantNamed("until the replica has moved", true)
+}
+
+func TestSasl_anonymousIsNotOffered(t *testing.T) {
+	p := serve(t, nil).dial(t)
+	p.advance(1, "", "", nil)
+	if offered := p.ask(&wire.SaslHandshake{}).(*wire.SaslHandshakeResponse).Mechanisms.Slice(); slices.Contains(offered, "ANONYMOUS") {
+		t.Errorf("mechanisms %q", offered)
+	}
+	p.wantCode(p.ask(&wire.SaslAuthenticate{Mechanism: "ANONYMOUS"}), wire.CodeSaslMechanismNotSupported)
+	p.wantEnd()
 }

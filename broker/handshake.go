@@ -17,8 +17,8 @@ import (
 )
 
 // protocolVersion is the RabbitMQ version that the broker announces. Clients derive from it which
-// features they may use.
-const protocolVersion = "4.2.0"
+// features they may use. 4.3.0 added ResolveOffsetSpec and the statistic committed_offset.
+const protocolVersion = "4.3.0"
 
 // handshake takes a connection from its first frame to Open, and keeps what was negotiated.
 // Other goroutines may read it once opened is true; only the atomic fields change after that.

@@ -126,6 +126,9 @@ func (l *brokerList) locate(m *wire.StreamMetadata, view *catalog.State, stream 
 		if !ok || !leads && (!replica.Voter || member.Draining || !l.broker.directory.Up(string(replica.Node))) {
 			continue // the replica is unreachable, about to go, or still catching up
 		}
+		if leads && drained(view, stream) {
+			continue
+		}
 		reference, ok := l.reference(member)
 		switch {
 		case !ok:
@@ -135,6 +138,18 @@ func (l *brokerList) locate(m *wire.StreamMetadata, view *catalog.State, stream 
 			m.Replicas = append(m.Replicas, reference)
 		}
 	}
+}
+
+// drained reports whether all replicas of a stream are on drained nodes, and stay there. Metadata then
+// names no leader, like RabbitMQ in maintenance mode. If another node can take over, Metadata names
+// the old leader until it has, so that a drain does not interrupt clients.
+func drained(view *catalog.State, stream *catalog.Stream) bool {
+	for _, replica := range stream.Replicas {
+		if node, ok := view.Node(replica.Node); ok && (!node.Draining || node.Leaving) {
+			return false
+		}
+	}
+	return true
 }
 
 // reference returns the number of a node that clients can connect to. Nodes with the same endpoint

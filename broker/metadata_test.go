@@ -69,7 +69,7 @@ func TestPeerProperties_tellAVersionClientsUnderstand(t *testing.T) {
 	p := h.dial(t)
 	answer := p.ask(&wire.PeerProperties{Correlation: 1}).(*wire.PeerPropertiesResponse)
 	got := answer.Properties.Map()
-	if got["version"] != "4.2.0" || got["product"] != "Millrace" || len(got) != 6 {
+	if got["version"] != "4.3.0" || got["product"] != "Millrace" || len(got) != 6 {
 		t.Fatalf("%v", got)
 	}
 }
