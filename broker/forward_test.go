@@ -436,7 +436,7 @@ func TestForward_noRights(t *testing.T) {
 	p.send(&wire.StoreOffset{Reference: "r", Stream: "s", Offset: 1})
 	p.wantCode(p.ask(&wire.QueryOffset{Correlation: 1, Reference: "r", Stream: "s"}), wire.CodeAccessRefused)
 	p.wantCode(p.ask(&wire.QueryPublisherSequence{Correlation: 1, Reference: "r", Stream: "s"}), wire.CodeAccessRefused)
-	for method := range broker.Method(10) {
+	for method := range broker.Method(11) {
 		if got := n.wire.asked(method); got != 0 {
 			t.Errorf("method %d was asked for %d times", method, got)
 		}
@@ -583,6 +583,9 @@ func TestServePeer_badRequests(t *testing.T) {
 		{"sequence cut", 4, stream + epoch, malformed},
 		{"sequence of no stream", 4, empty + epoch + "0161", notLeader},
 		{"sequence", 4, stream + epoch + "0161", done},
+		{"in use cut", 10, stream + epoch + "0261", malformed},
+		{"in use on no stream", 10, empty + epoch + "0161", notLeader},
+		{"in use", 10, stream + epoch + "0161", done},
 		{"offset cut", 5, stream + epoch + "0261", malformed},
 		{"offset", 5, stream + epoch + "0161", done},
 		{"extent cut", 7, "00000000", malformed},

@@ -100,6 +100,9 @@ func (ps *publishers) open(q *wire.DeclarePublisher) (*publisher, error) {
 		p.leader.Close()
 		return nil, route.ErrStreamMissing
 	}
+	s.fenced.forget(func(old *publisher) bool {
+		return old.id == p.id || old.reference == p.reference && old.use.stream.Name == q.Stream
+	})
 	s.broker.stats.publishers.Add(1)
 	s.quota.ChannelOpened()
 	// An election may have begun before the publisher was registered.
@@ -115,6 +118,7 @@ func (ps *publishers) delete(q *wire.DeletePublisher) error {
 	if p := ps.find(q.PublisherID); p != nil && ps.remove(p) {
 		code = wire.CodeOK
 	}
+	ps.session.fenced.forget(func(old *publisher) bool { return old.id == q.PublisherID })
 	ps.session.respond(q.Key(), q.Correlation, code)
 	return nil
 }
@@ -155,7 +159,10 @@ func (ps *publishers) close(taken ...*publisher) {
 // fence removes a publisher whose reference was taken over.
 func (ps *publishers) fence(p *publisher) {
 	p.fenced.Store(true)
-	ps.remove(p)
+	ps.session.fenced.add(p) // before the id is free, so that the next declaration finds the entry
+	if !ps.remove(p) {
+		ps.session.fenced.forget(func(old *publisher) bool { return old == p })
+	}
 }
 
 // wantsOutcomes reports whether the client expects confirms and errors for this publisher. It does

@@ -38,6 +38,7 @@ type session struct {
 	access    access
 	flow      flow
 	offsets   offsetStore
+	fenced    fencedPublishers
 	out       outbox
 
 	// mu guards the four parts below, since a change in the catalog removes from all of them at
@@ -66,6 +67,7 @@ func newSession(b *Broker, conn net.Conn, settings *tls.Config, ticket *admissio
 	s.frames.Counter, s.frames.Until = &b.stats.receivedBytes, s.since.Add(b.config.HandshakeTimeout)
 	s.handshake = handshake{session: s, state: connected}
 	s.flow = flow{node: &b.flow, config: s.config, waiter: &s.waiter, room: make(chan struct{}, 1)}
+	s.fenced = fencedPublishers{session: s}
 	s.offsets = offsetStore{session: s}
 	s.publishers = publishers{session: s, byID: map[uint8]*publisher{}}
 	s.subscriptions = subscriptions{session: s, byID: map[uint8]*subscription{}}

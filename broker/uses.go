@@ -139,23 +139,28 @@ var (
 )
 
 // drop closes the selected publishers and subscriptions of a stream, and frees their ids. If it
-// removed anything, it sends one MetadataUpdate.
-func (us *streamUses) drop(stream chunk.Incarnation, which selection) {
+// removed anything, it sends one MetadataUpdate and returns true.
+func (us *streamUses) drop(stream chunk.Incarnation, which selection) bool {
 	s := us.session
 	s.mu.Lock()
 	use := us.byStream[stream]
 	if use == nil {
 		s.mu.Unlock()
-		return
+		return false
 	}
 	pubs, subs, notify := us.takeLocked(use, which)
 	s.mu.Unlock()
 	s.publishers.close(pubs...)
 	s.subscriptions.close(subs...)
 	if notify {
-		s.broker.stats.count(wire.CodeStreamNotAvailable)
-		s.out.notify(&wire.MetadataUpdate{Code: wire.CodeStreamNotAvailable, Stream: use.stream.Name})
+		us.sendUpdate(use.stream.Name)
 	}
+	return notify
+}
+
+func (us *streamUses) sendUpdate(stream string) {
+	us.session.broker.stats.count(wire.CodeStreamNotAvailable)
+	us.session.out.notify(&wire.MetadataUpdate{Code: wire.CodeStreamNotAvailable, Stream: stream})
 }
 
 // dropAll closes everything when the connection ends. It sends no MetadataUpdate.

@@ -35,6 +35,9 @@ const (
 	methodResolve
 	// methodCount: user text, virtual host text. Answer: the three fields of quota.Counts, u64 each.
 	methodCount
+	// methodInUse has the layout of methodSequence. known says whether a publisher holds the
+	// reference, and the value is 0. A node without this method answers statusMalformed.
+	methodInUse
 )
 
 // declaration is the body of methodDeclare.

@@ -29,7 +29,7 @@ func (f forwardedBatch) publish() {
 func (f *forwardedBatch) Confirmed(b *replication.Batch) { f.finish(b, nil) }
 
 func (f *forwardedBatch) Failed(b *replication.Batch, err error) {
-	if f.publisher.named && LeavesGap(err) {
+	if f.publisher.key.reference != "" && LeavesGap(err) {
 		f.publisher.hasGap.Store(true) // before a later batch comes
 	}
 	f.finish(b, err)

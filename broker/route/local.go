@@ -1,6 +1,7 @@
 package route
 
 import (
+	"sync"
 	"sync/atomic"
 
 	"github.com/millrace/millrace/replication"
@@ -15,7 +16,7 @@ type Replicas interface {
 
 // Replica is a stream's replica on this node. *replication.Replica implements it.
 type Replica interface {
-	// Declare opens a publisher on the leading replica.
+	// Declare opens a publisher on the leading replica. It does not block.
 	Declare(reference string) (*replication.Publisher, error)
 	// Publish takes a batch and returns it through its Sink, perhaps at once.
 	Publish(*replication.Batch)
@@ -38,17 +39,10 @@ type Replica interface {
 type localPublisher struct {
 	replica   Replica
 	publisher *replication.Publisher
-	named     bool
+	holders   *holders
+	key       referenceKey
 	// hasGap is set once a forwarded batch was refused. Later batches are then refused too.
 	hasGap atomic.Bool
-}
-
-func declareLocal(replica Replica, reference string) (*localPublisher, error) {
-	p, err := replica.Declare(reference)
-	if err != nil {
-		return nil, err
-	}
-	return &localPublisher{replica: replica, publisher: p, named: reference != ""}, nil
 }
 
 func (p *localPublisher) Publish(b *replication.Batch, _ []byte) error {
@@ -59,4 +53,48 @@ func (p *localPublisher) Publish(b *replication.Batch, _ []byte) error {
 
 func (p *localPublisher) Lost() bool { return false }
 
-func (p *localPublisher) Close() { p.publisher.Close() }
+func (p *localPublisher) Close() {
+	p.publisher.Close()
+	p.holders.remove(p)
+}
+
+// referenceKey names a reference in one stream.
+type referenceKey struct {
+	stream    chunk.Incarnation
+	reference string
+}
+
+// holders knows the newest publisher of each reference on this node's leaders, until it closes.
+type holders struct {
+	mu     sync.Mutex // guards newest; held while declaring, so that the replica sees the same order
+	newest map[referenceKey]*localPublisher
+}
+
+// declare opens a publisher on a local leader.
+func (h *holders) declare(replica Replica, key referenceKey) (*localPublisher, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	declared, err := replica.Declare(key.reference)
+	if err != nil {
+		return nil, err
+	}
+	p := &localPublisher{replica: replica, publisher: declared, holders: h, key: key}
+	if key.reference != "" {
+		h.newest[key] = p
+	}
+	return p, nil
+}
+
+func (h *holders) remove(p *localPublisher) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.newest[p.key] == p {
+		delete(h.newest, p.key)
+	}
+}
+
+func (h *holders) has(key referenceKey) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.newest[key] != nil
+}

@@ -25,23 +25,18 @@ type offsetQueue struct {
 	sending sync.Mutex
 
 	mu         sync.Mutex                         // guards the fields below; never held during a request
-	pending    map[storeKey]*storeValue           // not sent yet
+	pending    map[referenceKey]*storeValue       // not sent yet
 	inFlight   int                                // requests
-	unanswered map[storeKey]*storeValue           // to be resent
+	unanswered map[referenceKey]*storeValue       // to be resent
 	timerSet   bool                               // the timer for resend is running
 	receipts   map[chunk.Incarnation]storeReceipt // the newest of each stream
 	last       uint64                             // the number of the newest store
-	newest     map[storeKey]uint64                // the same for each reference; cleared when full
-}
-
-type storeKey struct {
-	stream    chunk.Incarnation
-	reference string
+	newest     map[referenceKey]uint64            // the same for each reference; cleared when full
 }
 
 // storeValue is the last offset of a reference, for the leader of one epoch.
 type storeValue struct {
-	key    storeKey // owns its memory
+	key    referenceKey // owns its memory
 	epoch  chunk.Epoch
 	offset chunk.Offset
 	number uint64    // from offsetQueue.last
@@ -63,8 +58,8 @@ const (
 
 func newOffsetQueue(p *peer) *offsetQueue {
 	return &offsetQueue{
-		peer: p, pending: map[storeKey]*storeValue{}, unanswered: map[storeKey]*storeValue{},
-		receipts: map[chunk.Incarnation]storeReceipt{}, newest: map[storeKey]uint64{},
+		peer: p, pending: map[referenceKey]*storeValue{}, unanswered: map[referenceKey]*storeValue{},
+		receipts: map[chunk.Incarnation]storeReceipt{}, newest: map[referenceKey]uint64{},
 	}
 }
 
@@ -72,7 +67,7 @@ func newOffsetQueue(p *peer) *offsetQueue {
 // queue is full.
 func (q *offsetQueue) store(stream chunk.Incarnation, epoch chunk.Epoch, reference string, offset chunk.Offset) bool {
 	q.mu.Lock()
-	key := storeKey{stream, reference}
+	key := referenceKey{stream, reference}
 	if queued := q.pending[key]; queued != nil {
 		if epoch >= queued.epoch { // else its session has not heard of the election yet
 			*queued = q.newValue(queued.key, epoch, offset)
@@ -97,7 +92,7 @@ func (q *offsetQueue) store(stream chunk.Incarnation, epoch chunk.Epoch, referen
 
 // newValue numbers a store, and cancels the resend of an older one. The key must own its memory:
 // a map assignment keeps the new key even if the map has an equal one.
-func (q *offsetQueue) newValue(key storeKey, epoch chunk.Epoch, offset chunk.Offset) storeValue {
+func (q *offsetQueue) newValue(key referenceKey, epoch chunk.Epoch, offset chunk.Offset) storeValue {
 	if _, known := q.newest[key]; !known && len(q.newest) >= referencesMax {
 		clear(q.newest)
 	}
@@ -116,17 +111,17 @@ func (q *offsetQueue) newValue(key storeKey, epoch chunk.Epoch, offset chunk.Off
 func (q *offsetQueue) flush(resend bool) (all bool) {
 	q.sending.Lock()
 	defer q.sending.Unlock()
-	var unanswered map[storeKey]*storeValue
+	var unanswered map[referenceKey]*storeValue
 	q.mu.Lock()
 	if resend {
-		unanswered, q.unanswered = q.unanswered, map[storeKey]*storeValue{}
+		unanswered, q.unanswered = q.unanswered, map[referenceKey]*storeValue{}
 	}
 	if len(q.pending)+len(unanswered) == 0 {
 		q.mu.Unlock()
 		return true
 	}
 	waiting := q.pending // ours alone from here on
-	q.pending = map[storeKey]*storeValue{}
+	q.pending = map[referenceKey]*storeValue{}
 	q.inFlight++
 	q.mu.Unlock()
 	defer q.requestDone()
@@ -135,7 +130,7 @@ func (q *offsetQueue) flush(resend bool) (all bool) {
 }
 
 // sendAll sends offsets in requests of a bounded size.
-func (q *offsetQueue) sendAll(values map[storeKey]*storeValue, resend bool) (all bool) {
+func (q *offsetQueue) sendAll(values map[referenceKey]*storeValue, resend bool) (all bool) {
 	all = true
 	r := storeRequest{resend: resend}
 	for key, value := range values {

@@ -77,7 +77,7 @@ func TestOffsetQueue_storesKeepNoBytes(t *testing.T) {
 		q.store(1, 5, unsafe.String(&frame[0], len(frame)), offset)
 		frame[0] = 'x'
 	}
-	key := storeKey{1, "r"}
+	key := referenceKey{1, "r"}
 	if v := q.pending[key]; v == nil || q.newest[key] != v.number {
 		t.Errorf("of %+v the last number is known as %d", v, q.newest[key])
 	}
@@ -135,7 +135,7 @@ func TestOffsetQueue_lateIsBounded(t *testing.T) {
 		t.Errorf("%d are kept, at most %d may be", n, referencesMax)
 	}
 	q.store(1, 4, "older epoch", 1)
-	if q.unanswered[storeKey{1, "older epoch"}] != nil {
+	if q.unanswered[referenceKey{1, "older epoch"}] != nil {
 		t.Error("a store of another epoch than is known is kept")
 	}
 }
@@ -171,7 +171,7 @@ func TestOffsetQueue_lateIsTheNewest(t *testing.T) {
 	p := storeReceipt{1, 5, 7}
 	q.takeReceipts(p.append(nil))
 	request := func(offset chunk.Offset) storeRequest {
-		key := storeKey{1, "r"}
+		key := referenceKey{1, "r"}
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		v := q.newValue(key, 5, offset)
@@ -180,12 +180,12 @@ func TestOffsetQueue_lateIsTheNewest(t *testing.T) {
 	first, second := request(1), request(2)
 	q.keepUnanswered(second)
 	q.keepUnanswered(first)
-	if v := q.unanswered[storeKey{1, "r"}]; v == nil || v.offset != 2 || v.since != 8 {
+	if v := q.unanswered[referenceKey{1, "r"}]; v == nil || v.offset != 2 || v.since != 8 {
 		t.Fatalf("kept is %+v", v)
 	}
 	request(3) // which is answered
 	q.keepUnanswered(second)
-	if v := q.unanswered[storeKey{1, "r"}]; v != nil {
+	if v := q.unanswered[referenceKey{1, "r"}]; v != nil {
 		t.Errorf("kept is %+v behind one that was taken", v)
 	}
 }

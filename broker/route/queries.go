@@ -20,6 +20,7 @@ var queries = map[Method]func(s *Server, body []byte, reply replyFunc){
 	methodOffset:   (*Server).offset,
 	methodBounds:   (*Server).bounds,
 	methodResolve:  (*Server).resolve,
+	methodInUse:    (*Server).inUse,
 }
 
 // Sequence asks the leader for the last publishing id of a reference. It is 0 if there is none.
@@ -76,6 +77,21 @@ func (s *Server) offset(body []byte, reply replyFunc) {
 			offset, known, err := replica.QueryOffset(q.reference)
 			reply.known(uint64(offset), known, err)
 		}()
+	})
+}
+
+// InUse asks the leader's node whether a publisher holds a reference.
+func (t *Target) InUse(reference string) (bool, error) {
+	if t.peer == nil {
+		return t.router.holders.has(referenceKey{t.Stream.Incarnation, reference}), nil
+	}
+	_, inUse, err := t.askLeader(methodInUse, reference)
+	return inUse, err
+}
+
+func (s *Server) inUse(body []byte, reply replyFunc) {
+	s.asLeader(body, reply, func(_ Replica, q question) {
+		reply.known(0, s.router.holders.has(referenceKey{q.stream, q.reference}), nil)
 	})
 }
 

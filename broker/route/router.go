@@ -37,6 +37,7 @@ type Config struct {
 type Router struct {
 	config  Config
 	context context.Context // ends when the broker closes
+	holders holders
 
 	mu    sync.Mutex // guards peers
 	peers map[string]*peer
@@ -44,7 +45,7 @@ type Router struct {
 
 // New returns a Router that works until ctx ends.
 func New(ctx context.Context, config Config) *Router {
-	return &Router{config: config, context: ctx, peers: map[string]*peer{}}
+	return &Router{config: config, context: ctx, holders: holders{newest: map[referenceKey]*localPublisher{}}, peers: map[string]*peer{}}
 }
 
 // Target is a replica of a stream, as one connection uses it. Either replica or peer is set.
@@ -170,7 +171,7 @@ func (t *Target) Declare(reference string, lost func()) (Publisher, error) {
 	if t.peer != nil {
 		return t.peer.publishers.declare(t, reference, lost)
 	}
-	return declareLocal(t.replica, reference)
+	return t.router.holders.declare(t.replica, referenceKey{t.Stream.Incarnation, reference})
 }
 
 // StoreOffset stores an offset with the leader. It does not keep the reference's memory. It blocks

@@ -1,0 +1,102 @@
+package broker
+
+import (
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/broker/wait"
+)
+
+const (
+	// fencedCheckEvery is how often a connection asks whether its fenced publishers may come back.
+	fencedCheckEvery = time.Second
+	// fencedFreeChecks is how many checks in a row must find a reference free. The delay lets the
+	// newer publisher reconnect, so that the two don't keep fencing each other.
+	fencedFreeChecks = 5
+)
+
+// fencedPublishers are the publishers of a connection whose reference a newer publisher has taken over.
+//
+// The client gets code 18 for their messages, but the public clients declare a publisher again only
+// after a MetadataUpdate. If they got it at once, they would take the reference back from the newer
+// publisher. So the broker sends it when the newer publisher has been gone for some seconds. It polls
+// for that, which needs no state on the leader's node and survives elections and link failures.
+type fencedPublishers struct {
+	session *session
+
+	mu       sync.Mutex   // guards the fields below
+	waiting  []*publisher // at most one for each id, because declaring an id forgets the old one
+	watching bool         // the goroutine of watch is running
+}
+
+func (f *fencedPublishers) add(p *publisher) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.waiting = append(f.waiting, p)
+	if !f.watching {
+		f.watching = true
+		f.session.broker.working.Go(f.watch)
+	}
+}
+
+// forget stops waiting for the selected publishers, and reports whether there were any.
+func (f *fencedPublishers) forget(selected func(*publisher) bool) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	before := len(f.waiting)
+	f.waiting = slices.DeleteFunc(f.waiting, selected)
+	return len(f.waiting) < before
+}
+
+// watch runs until no publisher waits, or the connection ends.
+func (f *fencedPublishers) watch() {
+	// The session's own Waiter would show these waits as back pressure on the connection.
+	w := &wait.Waiter{Stopping: f.session.waiter.Stopping, Closed: f.session.waiter.Closed, Gauge: new(atomic.Int64)}
+	var freeChecks map[*publisher]int
+	for w.Pause(nil, time.After(fencedCheckEvery)) == nil {
+		f.mu.Lock()
+		waiting := slices.Clone(f.waiting)
+		f.watching = len(waiting) > 0
+		f.mu.Unlock()
+		if len(waiting) == 0 {
+			return
+		}
+		before := freeChecks
+		freeChecks = map[*publisher]int{}
+		for _, p := range waiting {
+			if f.isFree(w, p) {
+				freeChecks[p] = before[p] + 1
+			}
+		}
+		// A MetadataUpdate brings back all publishers of a stream, so all their references must be free.
+		for _, p := range waiting {
+			sameStream := func(other *publisher) bool { return other.use.stream.Name == p.use.stream.Name }
+			held := slices.ContainsFunc(waiting, func(other *publisher) bool { return sameStream(other) && freeChecks[other] < fencedFreeChecks })
+			if !held && f.forget(sameStream) {
+				f.notify(p.use.stream.Name)
+			}
+		}
+	}
+}
+
+// isFree reports whether no other publisher holds p's reference. It is false if the leader can't tell.
+func (f *fencedPublishers) isFree(w *wait.Waiter, p *publisher) bool {
+	leader, err := f.session.broker.router.Leader(w, f.session.access.vhost, p.use.stream.Name)
+	if err != nil {
+		return errors.Is(err, route.ErrStreamMissing)
+	}
+	inUse, err := leader.InUse(p.reference)
+	return err == nil && !inUse
+}
+
+// notify sends one MetadataUpdate. It drops the stream's other publishers too; see allPublishers.
+func (f *fencedPublishers) notify(name string) {
+	s := f.session
+	if stream, ok := s.broker.directory.View().Stream(s.access.vhost, name); !ok || !s.uses.drop(stream.Incarnation, allPublishers) {
+		s.uses.sendUpdate(name)
+	}
+}
