@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// balancer is a load balancer before the nodes: each connection goes to the next
-// node that takes one. Clients see its address alone.
+// balancer is a load balancer in front of the nodes. Each connection goes to the next
+// node that accepts it. Clients know only the balancer's address.
 type balancer struct {
 	listener net.Listener
 	nodes    []string
@@ -23,9 +23,9 @@ const segmentBytes = 8 << 10
 
 func startBalancer(t *testing.T, nodes []string) *balancer {
 	t.Helper()
-	// The client's receive buffer is smaller than loopback's segments, by which it
-	// would be fed in drops of 200 ms: segments are kept small, as on a network and
-	// as the nodes do themselves.
+	// The client's receive buffer is smaller than a TCP segment on loopback, which would
+	// stall each delivery for 200 ms. So the balancer keeps segments small, as the nodes
+	// do.
 	small := net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn) (err error) {
 		failed := raw.Control(func(fd uintptr) {
 			err = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, syscall.TCP_MAXSEG, segmentBytes)

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// goesOnWithin is how soon the official client's reliable producers and
-	// consumers shall go on by themselves; they wait for up to 22 s of it on
-	// purpose. goesOnMax is what fails a test.
+	// goesOnWithin is the goal for the recovery of the official client's reliable
+	// producers and consumers. Their own backoff takes up to 22 s of it. The test fails at
+	// goesOnMax.
 	goesOnWithin = 30 * time.Second
 	goesOnMax    = 10 * goesOnWithin
 )
@@ -33,7 +33,7 @@ const (
 	everyNode    role = "nodes all at once, from their start on"
 )
 
-// flow is a stream with all who publish to it and read it.
+// flow is a stream with its producers and consumers.
 type flow struct {
 	name      string
 	ledger    *harness.Ledger
@@ -42,12 +42,12 @@ type flow struct {
 	consumers []*consumer
 }
 
-// town is three nodes with the official client's reliable producers and consumers:
-// given the addresses of all nodes, of one, or of a load balancer before them.
+// town is three nodes with the official client's reliable producers and consumers.
+// Each client knows all nodes, one node, or only a load balancer.
 type town struct {
 	t       *testing.T
 	cluster *harness.Cluster
-	seed    *harness.Node // the one that some know alone
+	seed    *harness.Node // the only node that some clients know
 	front   *balancer
 	flows   []*flow
 	app     *tracked
@@ -83,8 +83,8 @@ func newTown(t *testing.T) *town {
 	a.consumers = append(a.consumers, startConsumer(t, balanced, a.name, "alpha: consumer, balanced", 1, a.ledger))
 	b.producers = append(b.producers, startProducer(t, one, b.name, "beta: named producer, one address", 4, b.ledger, true))
 	b.consumers = append(b.consumers, startConsumer(t, one, b.name, "beta: consumer, one address", 1, b.ledger))
-	// An environment of its own: one whose consumer is closed while its node dies
-	// lends the dead connection to others for 10 s.
+	// The application gets its own environment. If a consumer closes while its node dies,
+	// the environment hands the dead connection to others for 10 s.
 	town.app = &tracked{env: environmentOf(t, c.Addrs(), nil), stream: b.name, ledger: b.ledger, again: make(chan struct{}, 1), handled: -1}
 	for _, f := range town.flows {
 		town.working.Go(func() { f.steady.run(town.stop) })
@@ -125,8 +125,8 @@ func (w *town) problem(err error) {
 	w.problems = append(w.problems, err)
 }
 
-// goneOn waits until everybody has something new of what was sent since the
-// mark, and notes how long that took.
+// goneOn waits until every client has handled a message that was sent after the mark.
+// It records how long that took.
 func (w *town) goneOn(since time.Time, roles map[string]role, who func(label string) bool) {
 	w.t.Helper()
 	for _, f := range w.flows {
@@ -152,7 +152,7 @@ func (w *town) goneOn(since time.Time, roles map[string]role, who func(label str
 	}
 }
 
-// mark has what is sent from now on count.
+// mark starts a measurement: only messages sent from now on count.
 func (w *town) mark() {
 	for _, f := range w.flows {
 		sent := f.steady.mark()
@@ -165,8 +165,8 @@ func (w *town) mark() {
 	}
 }
 
-// victim picks whom to kill so that a stream loses what is asked for: leadership
-// of the metadata is moved where it has to be.
+// victim returns a node that has the wanted role for a stream. It moves the leadership
+// of the metadata if necessary.
 func (w *town) victim(f *flow, wanted role) *harness.Node {
 	w.t.Helper()
 	leader := w.cluster.Leader(f.name)
@@ -207,12 +207,12 @@ func (w *town) roles(n *harness.Node) map[string]role {
 
 func everybody(string) bool { return true }
 
-// soonAfter is when a supervisor starts a process again that was killed.
+// soonAfter is how long a supervisor takes to restart a killed process.
 const soonAfter = time.Second
 
-// kill kills a node, and waits until all go on: without it, or while it is started
-// again soon. Who knows that node alone needs it to find another: such go on after
-// its start.
+// kill kills a node and waits until all clients recover. If soon is set, the node
+// restarts during that wait. Clients that know only this node recover after its
+// restart.
 func (w *town) kill(n *harness.Node, soon bool, meanwhile func()) {
 	w.t.Helper()
 	roles := w.roles(n)
@@ -223,7 +223,7 @@ func (w *town) kill(n *harness.Node, soon bool, meanwhile func()) {
 	killed := time.Now()
 	w.app.killedAt(killed)
 	n.Kill()
-	w.mark() // what is sent from now on does not come of the dead node
+	w.mark() // later messages can't come from the dead node
 	w.t.Logf("node %s is killed: %v", n.Name, roles)
 	restarted := make(chan error, 1)
 	if soon {
@@ -266,7 +266,7 @@ func knowsOne(label string) bool {
 	return label == "beta: named producer, one address" || label == "beta: consumer, one address"
 }
 
-// finish ends all that goes on and judges it.
+// finish stops all clients and checks their results.
 func (w *town) finish() {
 	w.t.Helper()
 	close(w.stop)
@@ -295,8 +295,8 @@ func (w *town) finish() {
 		w.app.resumed, w.app.stalest.Milliseconds(), storeWindow.Milliseconds())
 }
 
-// judge has each consumer come to the end, and holds what it saw against what was
-// confirmed.
+// judge waits until each consumer reaches the end. It compares the messages that they
+// read with those that were confirmed.
 func (w *town) judge(f *flow) {
 	w.t.Helper()
 	if err := w.cluster.AwaitLevel(f.name); err != nil {
@@ -316,7 +316,7 @@ func (w *town) judge(f *flow) {
 		if err != nil {
 			w.t.Errorf("%s: %v", c.label, err)
 		}
-		_ = c.reliable.Close() // the environment ends what this leaves
+		_ = c.reliable.Close() // closing the environment cleans up after a failure
 	}
 	for _, p := range f.producers {
 		_ = p.reliable.Close()
@@ -329,11 +329,10 @@ func (w *town) judge(f *flow) {
 		f.name, sent, confirmed)
 }
 
-// TestReliable_kills kills nodes of three by kill -9 under reliable producers and
-// consumers, GOCLIENT_KILLS times. The first kill takes one stream's leader, which
-// leads the metadata too, so that the other stream loses the raft leader alone;
-// the second takes that one's leader. Behind three kills and more all nodes die at
-// once.
+// TestReliable_kills kills one of three nodes GOCLIENT_KILLS times, while reliable
+// producers and consumers run. The first victim leads one stream and the metadata, so
+// the other stream loses only the raft leader. The second victim leads the other
+// stream. A run with three or more kills ends by killing all nodes at once.
 func TestReliable_kills(t *testing.T) {
 	kills := 2
 	if text := os.Getenv("GOCLIENT_KILLS"); text != "" {
@@ -372,8 +371,8 @@ func TestReliable_kills(t *testing.T) {
 	w.finish()
 }
 
-// whereConnected looks whether the producer behind the load balancer has ended on
-// the leader, whichever nodes it was led to before.
+// whereConnected checks that the producer behind the load balancer ended up on the
+// leader.
 func (w *town) whereConnected() {
 	w.t.Helper()
 	leader := w.cluster.Leader("alpha")

@@ -1,8 +1,7 @@
-// Package goclient holds Millrace against the official Go client, in the
-// newest release and unmodified. It is a module of its own, so that the
-// client's dependencies never reach Millrace's.
+// Package goclient tests Millrace with the unmodified official Go client. It is a
+// separate module, so that Millrace does not inherit the client's dependencies.
+// integration/clients tests the clients for other languages.
 //
-// Most tests have one node. TestReliable_kills has three, and holds the client's
-// reliable producers and consumers to going on by themselves; steady_test.go is
-// our own client beside them, by which they are measured.
+// Most tests use one node. TestReliable_kills uses three, and checks that the
+// client's reliable producers and consumers recover by themselves.
 package goclient

@@ -23,8 +23,8 @@ type doomed struct {
 
 const (
 	doomedName = "doomed"
-	// goneWithin is how soon no node may know a deleted stream any more, goneFor
-	// how long that is looked at.
+	// Every node must forget a deleted stream within goneWithin. The test keeps asking for
+	// goneFor.
 	goneWithin = 50 * time.Millisecond
 	goneMax    = 10 * goneWithin
 	goneFor    = 2 * time.Second
@@ -41,8 +41,8 @@ func (w *town) doom(leader *harness.Node) *doomed {
 	}
 }
 
-// remove deletes the stream, and asks every node about it by every command: once
-// the deletion is confirmed it does not exist, and never is merely not available.
+// remove deletes the stream and asks every node about it. Once the deletion is
+// confirmed, the answer must be "does not exist", never "not available".
 func (d *doomed) remove() {
 	w := d.w
 	w.t.Helper()
@@ -71,7 +71,7 @@ func (d *doomed) remove() {
 	}
 }
 
-// ask asks a node by every command that names a stream.
+// ask sends a node every command that names a stream.
 func (d *doomed) ask(n *harness.Node) map[string]wire.ResponseCode {
 	w := d.w
 	w.t.Helper()
@@ -110,8 +110,8 @@ func (d *doomed) ask(n *harness.Node) map[string]wire.ResponseCode {
 	return codes
 }
 
-// end waits until the clients have given up, as they shall: the stream is gone.
-// The node that was down all the time knows that too.
+// end waits until the clients have given up on the deleted stream. It checks that the
+// node that was down also knows of the deletion.
 func (d *doomed) end() {
 	d.w.t.Helper()
 	eventually(d.w.t, "the deleted stream's reliable clients give up", goesOnMax, func() bool {

@@ -14,7 +14,7 @@ import (
 	"github.com/millrace/millrace/integration/harness"
 )
 
-// heardBy is who of a group got a message.
+// heardBy is a message and the group member that received it.
 type heardBy struct{ member, body string }
 
 // groupMembers are consumers of the official client that share a name; each has
@@ -24,15 +24,16 @@ type groupMembers struct {
 	heard chan heardBy
 
 	mu     sync.Mutex          // guards the fields below
-	active map[string][]string // by stream: who is active, as they were told
-	next   map[string]int64    // by stream: behind what was heard
+	active map[string][]string // by stream: the members that were told they are active
+	next   map[string]int64    // by stream: the offset after the last message received
 }
 
 func newGroup(t *testing.T) *groupMembers {
 	return &groupMembers{t: t, heard: make(chan heardBy, 100), active: map[string][]string{}, next: map[string]int64{}}
 }
 
-// closed is what nobody tells of: a consumer that is closed is not active.
+// closed marks a member as inactive. The node sends no update to a consumer that has
+// closed.
 func (g *groupMembers) closed(name, member string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -11,10 +11,10 @@ import (
 	"github.com/millrace/millrace/integration/harness"
 )
 
-// TestNext_endedBeforeAnything: a consumer at next whose connection is closed by
-// an operator before it has received anything, and one whose node is killed, read
-// new messages alone when they subscribe at next again. (The client's own reliable
-// consumer asks for offset 1 then, whatever it began at.)
+// TestNext_endedBeforeAnything disconnects a consumer at "next" before it has received
+// anything: an operator closes its connection, or its node is killed. It reads only
+// new messages when it subscribes at "next" again. The client's own reliable consumer
+// would ask for offset 1 instead, wherever it began.
 func TestNext_endedBeforeAnything(t *testing.T) {
 	n := harness.Start(t)
 	env := environment(t, n)

@@ -27,14 +27,14 @@ func TestOffsetSpecs(t *testing.T) {
 	}
 	send(0, 500)
 	middle := time.Now().UnixMilli() + 1
-	<-time.After(10 * time.Millisecond) // chunks are stamped by the clock: the next is later than the middle
+	<-time.After(10 * time.Millisecond) // the next chunk must get a later timestamp than the middle
 	send(500, 1000)
 
 	rows := []struct {
 		name string
 		from stream.OffsetSpecification
-		// exact: the first message is least. Else it is within a chunk's
-		// reach: at most most.
+		// The first offset delivered lies between least and most. They differ where the start
+		// depends on the boundaries of chunks.
 		least, most int64
 	}{
 		{"first", stream.OffsetSpecification{}.First(), 0, 0},
@@ -100,8 +100,7 @@ func TestOffsetSpecs(t *testing.T) {
 	t.Log("FIGURE official Go client: all offset specifications start where they should")
 }
 
-// TestNamedPublisher sends again, after a reconnect, what it does not know to
-// be confirmed; each message is stored once.
+// TestNamedPublisher resends messages after a reconnect. Each message is stored once.
 func TestNamedPublisher(t *testing.T) {
 	n := harness.Start(t)
 	env := environment(t, n)
@@ -187,7 +186,7 @@ func TestStoredOffset(t *testing.T) {
 	env = environment(t, n)
 	query("after a clean restart", 42)
 
-	if err := env.StoreOffset("reader", "stored", 17); err != nil { // back: flushed at once
+	if err := env.StoreOffset("reader", "stored", 17); err != nil { // an offset that moves back is flushed at once
 		t.Fatal(err)
 	}
 	query("moved back", 17)

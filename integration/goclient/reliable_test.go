@@ -14,8 +14,7 @@ import (
 	"github.com/millrace/millrace/integration/harness"
 )
 
-// environmentOf is an environment that is given some addresses, of nodes or of a
-// load balancer.
+// environmentOf connects to the given nodes or to a load balancer.
 func environmentOf(t *testing.T, addrs []string, front *balancer) *stream.Environment {
 	t.Helper()
 	options := stream.NewEnvironmentOptions()
@@ -33,7 +32,7 @@ func environmentOf(t *testing.T, addrs []string, front *balancer) *stream.Enviro
 	}
 	t.Cleanup(func() {
 		if !env.IsClosed() {
-			_ = env.Close() // what it is connected to may be gone
+			_ = env.Close() // its node may be gone
 		}
 	})
 	return env
@@ -41,13 +40,13 @@ func environmentOf(t *testing.T, addrs []string, front *balancer) *stream.Enviro
 
 const (
 	producerPace = 10 * time.Millisecond
-	// producerBatch is what a named producer has under way at a time. It sends a
-	// batch again as it was until all of it is confirmed: a producer that went on
-	// meanwhile could not send the earlier messages any more. After a reconnect it
-	// sends the batch before once more too, as one that has lost count would.
+	// producerBatch is how many messages a named producer has in flight. It resends the
+	// same batch until all of it is confirmed, because the node would drop the earlier ids
+	// after later ones. After a reconnect it also resends the previous batch, like an
+	// application that has lost count.
 	producerBatch = 20
-	// unanswered is how long a batch may be without an answer from the client: its
-	// own patience is 10 s.
+	// unanswered is how long a batch may wait for the client's answer. The client's own
+	// timeout is 10 s.
 	unanswered = 20 * time.Second
 )
 
@@ -64,9 +63,9 @@ type producer struct {
 	answers struct {
 		sync.Mutex
 		open   map[uint64]bool // numbers sent and not answered yet
-		failed bool            // one of them
+		failed bool            // one of them was not confirmed
 	}
-	answered chan struct{} // one place: answers changed
+	answered chan struct{} // signals that answers changed
 }
 
 func startProducer(t *testing.T, env *stream.Environment, name, label string, number uint32, ledger *harness.Ledger, named bool) *producer {
@@ -84,7 +83,7 @@ func startProducer(t *testing.T, env *stream.Environment, name, label string, nu
 	return p
 }
 
-// heard takes the client's word on messages.
+// heard records the confirms and failures that the client reports.
 func (p *producer) heard(list []*stream.ConfirmationStatus) {
 	for _, c := range list {
 		_, number, err := harness.ParseMessage(c.GetMessage().GetData()[0])
@@ -106,12 +105,12 @@ func (p *producer) heard(list []*stream.ConfirmationStatus) {
 	}
 }
 
-// run publishes until stop, and until all is confirmed that will be.
+// run publishes until stop, and then waits for the outstanding confirms.
 func (p *producer) run(stop <-chan struct{}) error {
 	tick := time.NewTicker(producerPace)
 	defer tick.Stop()
 	var under, before []message.StreamMessage // the batch that is not confirmed yet, and the one before it
-	again := false                            // before too
+	again := false                            // the previous batch must be resent too
 	for next := uint64(1); ; {
 		select {
 		case <-stop:
@@ -191,8 +190,8 @@ func (p *producer) send(list []message.StreamMessage) (bool, error) {
 	}
 }
 
-// consumer is a reliable consumer of the official client in an application. It
-// must see every record once, in order, over all that happens.
+// consumer is a reliable consumer of the official client in an application. It must
+// see every record once and in order, across all failures.
 type consumer struct {
 	label    string
 	of       uint32 // the steady producer's number, by which it is measured

@@ -15,16 +15,16 @@ import (
 )
 
 const (
-	// steadyPace is between two messages, steadyPatience how long one waits for
-	// its confirm before the leader is looked for anew.
+	// steadyPace is the pause between two messages. steadyPatience is how long the
+	// publisher waits for a confirm before it looks for the leader again.
 	steadyPace     = 5 * time.Millisecond
 	steadyPatience = 700 * time.Millisecond
 	messageBytes   = 100
 )
 
-// steady publishes by our own client, which goes on as soon as the cluster does:
-// consumers are measured by its messages, whatever the official producers wait
-// for. There is one message under way at a time.
+// steady publishes one message at a time with Millrace's own client, which recovers as
+// soon as the cluster does. Its messages time the consumers' recovery independently of
+// the official producers' backoff.
 type steady struct {
 	addrs  []string
 	stream string
@@ -51,7 +51,7 @@ func (s *steady) run(stop <-chan struct{}) {
 	}
 }
 
-// publish goes on from a message that is not known to be confirmed.
+// publish resumes at the first unconfirmed message.
 func (s *steady) publish(conn *client.Conn, id uint64, stop <-chan struct{}) (uint64, bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), steadyPatience)
 	defer cancel()
@@ -94,12 +94,12 @@ func (s *steady) publish(conn *client.Conn, id uint64, stop <-chan struct{}) (ui
 	}
 }
 
-// news is how soon something new came of what was sent since a mark.
+// news records the first arrival of a message that was sent after a mark.
 type news struct {
 	mu     sync.Mutex // guards all below
 	sent   uint64     // the last number
-	marked uint64     // that at the mark
-	first  time.Time  // when a later one came first; zero: not yet
+	marked uint64     // the last number before the mark
+	first  time.Time  // when the first later number arrived; zero until then
 }
 
 func (n *news) sends(number uint64) {
@@ -116,14 +116,14 @@ func (n *news) comes(number uint64) {
 	}
 }
 
-// markAt has what is above a number count from now on.
+// markAt starts a measurement: only higher numbers count.
 func (n *news) markAt(number uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.marked, n.first = number, time.Time{}
 }
 
-// mark has what is sent from now on count.
+// mark starts a measurement: only messages sent from now on count.
 func (n *news) mark() uint64 {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -131,7 +131,7 @@ func (n *news) mark() uint64 {
 	return n.marked
 }
 
-// came is when the first came of what counts.
+// came returns when the first message after the mark arrived.
 func (n *news) came() (time.Time, bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -13,19 +13,19 @@ import (
 	"github.com/millrace/millrace/integration/harness"
 )
 
-// tracked is an application that stores its offset as it reads, and after each
-// end of its consumer begins behind what it finds stored: it sees every record at
-// least once, in order.
+// tracked is an application that stores its offset as it reads. Whenever its consumer
+// ends, it resumes after the stored offset. It must see every record at least once, in
+// order.
 type tracked struct {
 	env    *stream.Environment
 	stream string
 	ledger *harness.Ledger
 
-	again chan struct{} // has the application start anew
+	again chan struct{} // restarts the application
 
 	mu       sync.Mutex // guards all below
 	stored   []storedAt // in the order of time; offsets grow
-	killed   time.Time  // the last kill that no answer was held against
+	killed   time.Time  // the last kill that judge has not accounted for
 	handled  int64      // the highest offset, -1: none
 	resumed  int        // from a stored offset
 	stalest  time.Duration
@@ -40,13 +40,13 @@ type storedAt struct {
 const (
 	trackedReference = "tracked"
 	storeEach        = 10 // records
-	// storeWindow is how far a stored offset may fall back when a node is killed,
-	// storeWindowMax the same for a machine that others use too.
+	// storeWindow is how far a stored offset may fall back when a node is killed.
+	// storeWindowMax allows for a busy machine.
 	storeWindow    = 50 * time.Millisecond
 	storeWindowMax = 10 * storeWindow
 	trackedPause   = 100 * time.Millisecond
-	// quiet is how long an application goes without a record before it begins
-	// anew: its consumer may have ended before it could be told.
+	// quiet is how long the application waits for a record before it restarts. Its
+	// consumer may have ended before the close listener was registered.
 	quiet = 20 * time.Second
 )
 
@@ -105,7 +105,7 @@ func (a *tracked) consume(stop <-chan struct{}) error {
 	}
 }
 
-// trackedRun is what one consumer gives.
+// trackedRun is the state of one consumer.
 type trackedRun struct {
 	app  *tracked
 	next int64
@@ -151,7 +151,7 @@ func (a *tracked) killedAt(moment time.Time) {
 	a.killed = moment
 }
 
-// restart has the application begin anew.
+// restart makes the application resume from its stored offset.
 func (a *tracked) restart() {
 	select {
 	case a.again <- struct{}{}:
@@ -159,8 +159,8 @@ func (a *tracked) restart() {
 	}
 }
 
-// judge holds an answer against what was stored before it was asked for, or
-// before a node was killed.
+// judge compares a queried offset with the offsets stored before the query, or before
+// the last kill.
 func (a *tracked) judge(from int64, asked time.Time) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -183,5 +183,5 @@ func (a *tracked) judge(from int64, asked time.Time) {
 	if a.stalest > storeWindowMax {
 		a.problems = append(a.problems, fmt.Errorf("offset %d is answered, and a later one was stored %v before", from, a.stalest))
 	}
-	a.stored = nil // what is not stored is lost, and stored again
+	a.stored = nil // the application stores lost offsets again
 }
