@@ -1,0 +1,45 @@
+// Package clients answers: do RabbitMQ's official stream clients and its tools
+// work with Millrace, unmodified?
+//
+// The tests run only for the names in CLIENTS, because they download packages and
+// need other toolchains. The Go client's tests are in integration/goclient.
+//
+//	CLIENTS=all go test ./integration/clients -count 1 -timeout 30m -v
+//
+//	name        needs
+//	java        JDK 17, Maven
+//	javascript  Node.js 20, npm
+//	python      Python 3.11, pip
+//	rust        cargo, a C compiler
+//	tools       Debian 12's apt-get, Python 3.11, pip, Node.js 20, npm
+//
+// Downloads and build output go to millrace/clients in the user's cache directory.
+//
+// # Programs
+//
+// Each language's folder has one program. The programs check nothing; all checks
+// are in features_test.go, so every client meets the same ones. A program connects
+// to localhost at PORT, over TLS if CA_FILE is set. It plays the ROLE on the STREAM
+// until the test kills it.
+//
+// A publisher prints "ready". Each line of its input then starts a round: the line
+// is a number, and the program publishes the 100 numbers from there as text. It
+// prints "confirmed" for each confirmed message.
+//
+//	publish               creates the stream first
+//	publish-named         is named "writer" and gives number n the publishing id n+1
+//	publish-batches       sends sub-batches compressed with gzip
+//	publish-filtered      sets the filter value "red" in even hundreds, "blue" in odd ones
+//	publish-partitioned   creates a super stream of three partitions and routes by hash
+//	publish-reconnecting  is publish-named, and survives the loss of its node
+//
+// A consumer prints "message STREAM OFFSET BODY" for each message.
+//
+//	consume               starts at the first message
+//	consume-filtered      asks for "blue" and does no filtering of its own
+//	consume-group         joins the group "reader" on a super stream, and reads each
+//	                      partition that it is given from the first message
+//	consume-stored        reads 100 messages after the offset stored for "reader",
+//	                      and stores the offset of the last one
+//	consume-reconnecting  is consume, and survives the loss of its node
+package clients

@@ -1,0 +1,230 @@
+package clients
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/wire"
+)
+
+var features = []struct {
+	name  string
+	check func(*testing.T, program)
+}{
+	{"confirms", confirms},
+	{"named publisher", namedPublisher},
+	{"sub-batches", subBatches},
+	{"filter", filter},
+	{"super stream group", func(t *testing.T, p program) { superStreamGroup(t, p, harness.Start(t)) }},
+	{"stored offsets", storedOffsets},
+	{"TLS", overTLS},
+	{"reconnection", reconnection},
+}
+
+// Confirmed messages are there after the node is killed and restarted.
+func confirms(t *testing.T, p program) {
+	n := harness.Start(t)
+	publisher := p.play(t, "publish", n.Stream)
+	publisher.publish(0, 1000)
+	publisher.kill()
+	n.Kill()
+	n.Restart()
+	p.play(t, "consume", n.Stream).receives(0, 1000)
+}
+
+// A restarted publisher repeats messages. The node confirms them and stores them once.
+func namedPublisher(t *testing.T, p program) {
+	n := harness.Start(t)
+	conn := createStream(t, n)
+	first := p.play(t, "publish-named", n.Stream)
+	first.publish(0, 200)
+	first.kill()
+	p.play(t, "publish-named", n.Stream).publish(100, 300)
+	p.play(t, "consume", n.Stream).receives(0, 300)
+	if id, err := conn.QuerySequence(t.Context(), "writer", stream); id != 300 {
+		t.Errorf("the last publishing id is %d, want 300; error: %v", id, err)
+	}
+}
+
+// The node stores sub-batches as they are, and each message in them has its own offset.
+func subBatches(t *testing.T, p program) {
+	n := harness.Start(t)
+	conn := createStream(t, n)
+	p.play(t, "publish-batches", n.Stream).publish(0, 300)
+	consumer := p.play(t, "consume", n.Stream)
+	for number := range 300 {
+		offset := number
+		if p.batchOffsetsFromZero {
+			offset %= round
+		}
+		consumer.expect(fmt.Sprintf("message %s %d %d", stream, offset, number))
+	}
+
+	var batched atomic.Bool
+	_, err := conn.Subscribe(t.Context(), client.ConsumerConfig{
+		Stream: stream, Offset: wire.OffsetSpec{Type: wire.OffsetFirst},
+		Deliver: func(d *client.Delivery) {
+			if d.Header.Records > uint32(d.Header.Entries) {
+				batched.Store(true)
+			}
+		},
+	})
+	must(t, err)
+	eventually(t, "a chunk with a sub-batch arrives", batched.Load)
+}
+
+// The node skips red chunks. No chunk has both colours, because each round waits for its confirms.
+func filter(t *testing.T, p program) {
+	n := harness.Start(t)
+	createStream(t, n)
+	p.play(t, "publish-filtered", n.Stream).publish(0, 400)
+	consumer := p.play(t, "consume-filtered", n.Stream)
+	consumer.receives(100, 200)
+	consumer.receives(300, 400)
+}
+
+// Two single active consumers share three partitions. The second gets all three when the first dies.
+func superStreamGroup(t *testing.T, p program, n *harness.Node) {
+	const total = 300
+	publisher := p.play(t, "publish-partitioned", n.Stream)
+	first := p.play(t, "consume-group", n.Stream)
+	awaitGroups(t, n, 1)
+	second := p.play(t, "consume-group", n.Stream)
+	awaitGroups(t, n, 2)
+	publisher.publish(0, total)
+
+	shares := map[*process][]string{}
+	owners := map[string]*process{stream + "-0": first, stream + "-1": second, stream + "-2": first}
+	seen := map[int]bool{}
+	for range total {
+		from, line := nextOfEither(first, second)
+		var partition string
+		var offset, number int
+		_, err := fmt.Sscanf(line, "message %s %d %d", &partition, &offset, &number)
+		if err != nil || owners[partition] != from || seen[number] || number >= total {
+			t.Fatalf("%q is malformed, repeated, or reached the wrong consumer", line)
+		}
+		seen[number], shares[from] = true, append(shares[from], line)
+	}
+	if len(shares) != 2 {
+		t.Fatal("one consumer received every message")
+	}
+
+	first.kill()
+	var inherited []string
+	for range shares[first] {
+		inherited = append(inherited, second.next())
+	}
+	slices.Sort(inherited)
+	slices.Sort(shares[first])
+	if !slices.Equal(inherited, shares[first]) {
+		t.Errorf("the second consumer took over %q, want %q", inherited, shares[first])
+	}
+}
+
+func nextOfEither(a, b *process) (*process, string) {
+	select {
+	case line := <-a.lines:
+		return a, line
+	case line := <-b.lines:
+		return b, line
+	case <-time.After(hangs):
+		a.t.Fatalf("neither consumer printed anything for %v", hangs)
+		return nil, ""
+	}
+}
+
+// awaitGroups waits until each partition has that many consumers and the right one is active.
+func awaitGroups(t *testing.T, n *harness.Node, members int) {
+	t.Helper()
+	eventually(t, fmt.Sprintf("%d consumers share the partitions", members), func() bool {
+		var groups []struct {
+			Partition int
+			Members   []struct{ Role string }
+		}
+		must(t, n.Call(http.MethodGet, "/api/v1/groups", nil, &groups))
+		for _, g := range groups {
+			if len(g.Members) != members || g.Members[g.Partition%members].Role != "active" {
+				return false
+			}
+		}
+		return len(groups) == 3
+	})
+}
+
+// A restarted consumer continues after the offset that it stored.
+func storedOffsets(t *testing.T, p program) {
+	n := harness.Start(t)
+	conn := createStream(t, n)
+	p.play(t, "publish-named", n.Stream).publish(0, 300)
+	for _, first := range []int{0, 100} {
+		consumer := p.play(t, "consume-stored", n.Stream)
+		consumer.receives(first, first+100)
+		eventually(t, "the offset is stored", func() bool {
+			offset, err := conn.QueryOffset(t.Context(), "reader", stream)
+			return err == nil && offset == uint64(first+99)
+		})
+		consumer.kill()
+	}
+}
+
+// The client verifies the node's certificate and follows Metadata to the TLS port.
+func overTLS(t *testing.T, p program) {
+	n := harness.StartSecure(t)
+	p.env = []string{"CA_FILE=" + n.File("ca.crt")}
+	p.play(t, "publish", n.StreamTLS).publish(0, 300)
+	p.play(t, "consume", n.StreamTLS).receives(0, 300)
+}
+
+// The stream's leader is killed, and later the consumer's node. Every message arrives once, in order.
+func reconnection(t *testing.T, p program) {
+	c := harness.StartCluster(t, 3)
+	createStream(t, c.Nodes[0])
+	must(t, c.AwaitFollowed(stream))
+	leader := c.Leader(stream)
+	seed := c.Others(leader)[0]
+	publisher := p.play(t, "publish-reconnecting", seed.Stream)
+	consumer := p.play(t, "consume-reconnecting", seed.Stream)
+	publisher.publish(0, 100)
+	consumer.receives(0, 100)
+
+	leader.Pause() // Only the next leader can confirm this round.
+	publisher.startRound(100)
+	leader.Kill()
+	publisher.awaitConfirms()
+	consumer.receives(100, 200)
+	c.Restart(leader)
+
+	// This node restarts at once, because it may be the only one that the program knows.
+	serving := consumerNode(t, c, seed)
+	serving.Kill()
+	c.Restart(serving)
+	publisher.publish(200, 300)
+	consumer.receives(200, 300)
+}
+
+func consumerNode(t *testing.T, c *harness.Cluster, ask *harness.Node) *harness.Node {
+	t.Helper()
+	var consumers struct{ Items []struct{ Node string } }
+	eventually(t, "the consumer is listed", func() bool {
+		must(t, ask.Call(http.MethodGet, "/api/v1/consumers", nil, &consumers))
+		return len(consumers.Items) > 0
+	})
+	return c.Named(consumers.Items[0].Node)
+}
+
+// createStream uses Millrace's own client and returns its connection.
+func createStream(t *testing.T, n *harness.Node) *client.Conn {
+	t.Helper()
+	conn, err := client.Dial(t.Context(), client.Config{Addr: n.Stream})
+	must(t, err)
+	t.Cleanup(conn.Abort)
+	must(t, conn.Create(t.Context(), stream, nil))
+	return conn
+}

@@ -1,0 +1,105 @@
+import com.rabbitmq.stream.*;
+import com.rabbitmq.stream.compression.Compression;
+import io.netty.handler.ssl.SslContextBuilder;
+import java.io.File;
+import java.util.Scanner;
+
+/** Plays one role with the official Java client. ../doc.go describes the roles. */
+public class Program {
+  static final String STREAM = System.getenv("STREAM");
+
+  public static void main(String[] args) {
+    try {
+      play(System.getenv("ROLE"), connect());
+      Thread.currentThread().join();
+    } catch (Throwable failure) {
+      failure.printStackTrace();
+      System.exit(1); // The client's threads would keep the process alive.
+    }
+  }
+
+  static Environment connect() throws Exception {
+    // For guest at "localhost", the client would ignore the addresses of the other nodes.
+    String address = "guest:guest@127.0.0.1:" + System.getenv("PORT");
+    String authority = System.getenv("CA_FILE");
+    if (authority == null) {
+      return Environment.builder().uri("rabbitmq-stream://" + address).build();
+    }
+    var context = SslContextBuilder.forClient().trustManager(new File(authority)).build();
+    var builder = Environment.builder().uri("rabbitmq-stream+tls://" + address);
+    return builder.tls().sslContext(context).environmentBuilder().build();
+  }
+
+  static void play(String role, Environment broker) {
+    var producer = broker.producerBuilder();
+    var consumer = broker.consumerBuilder().offset(OffsetSpecification.first()).messageHandler(Program::print);
+    switch (role) {
+      case "publish" -> {
+        broker.streamCreator().stream(STREAM).create();
+        publish(producer.stream(STREAM), false);
+      }
+      case "publish-named", "publish-reconnecting" -> publish(producer.stream(STREAM).name("writer"), true);
+      case "publish-batches" -> publish(producer.stream(STREAM).subEntrySize(100).compression(Compression.GZIP), false);
+      case "publish-filtered" -> publish(producer.stream(STREAM).filterValue(Program::colour), false);
+      case "publish-partitioned" -> {
+        broker.streamCreator().name(STREAM).superStream().partitions(3).creator().create();
+        publish(producer.superStream(STREAM).routing(Program::body).producerBuilder(), false);
+      }
+      case "consume" -> consumer.stream(STREAM).build();
+      case "consume-reconnecting" -> consumer.stream(STREAM).subscriptionListener(Program::skipLastHandled).build();
+      case "consume-filtered" -> consumer.stream(STREAM).filter().values("blue").postFilter(m -> true).builder().build();
+      case "consume-group" -> consumer.superStream(STREAM).name("reader").singleActiveConsumer()
+          .noTrackingStrategy().consumerUpdateListener(context -> OffsetSpecification.first()).build();
+      case "consume-stored" -> consumer.stream(STREAM).name("reader").manualTrackingStrategy().builder()
+          .messageHandler(Program::printAndStore).build();
+      default -> throw new IllegalArgumentException("unknown role " + role);
+    }
+  }
+
+  static void publish(ProducerBuilder builder, boolean withIds) {
+    Producer producer = builder.build();
+    System.out.println("ready");
+    for (var rounds = new Scanner(System.in); rounds.hasNextInt(); ) {
+      int first = rounds.nextInt();
+      for (int n = first; n < first + 100; n++) {
+        var message = producer.messageBuilder().addData(String.valueOf(n).getBytes());
+        if (withIds) {
+          message.publishingId(n + 1);
+        }
+        producer.send(message.build(),
+            status -> System.out.println(status.isConfirmed() ? "confirmed" : "refused " + status.getCode()));
+      }
+    }
+  }
+
+  /** The client resubscribes at the last offset that it handled, which would repeat that message. */
+  static void skipLastHandled(SubscriptionListener.SubscriptionContext context) {
+    var start = context.offsetSpecification();
+    if (start.isOffset()) {
+      context.offsetSpecification(OffsetSpecification.offset(start.getOffset() + 1));
+    }
+  }
+
+  static int received;
+
+  static void printAndStore(MessageHandler.Context context, Message message) {
+    if (++received <= 100) {
+      print(context, message);
+    }
+    if (received == 100) {
+      context.storeOffset();
+    }
+  }
+
+  static void print(MessageHandler.Context context, Message message) {
+    System.out.println("message " + context.stream() + " " + context.offset() + " " + body(message));
+  }
+
+  static String body(Message message) {
+    return new String(message.getBodyAsBinary());
+  }
+
+  static String colour(Message message) {
+    return Integer.parseInt(body(message)) / 100 % 2 == 0 ? "red" : "blue";
+  }
+}
