@@ -6,12 +6,14 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/budget"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
 )
+
 
 // instant confirms every batch at once and keeps nothing.
 type instant struct{}
@@ -35,7 +37,7 @@ func (instant) Attach(segstore.Spec) (*segstore.Reader, error) { return nil, seg
 // left out.
 func BenchmarkSession_publish(b *testing.B) {
 	const messages, size, window = 100, 100, 10_000
-	config := Config{}.withDefaults()
+	config := Config{Memory: budget.New(memoryMin)}.withDefaults()
 	server, client := net.Pipe()
 	defer server.Close()
 	defer client.Close()
