@@ -15,7 +15,7 @@ type Allowance struct {
 	Files  int   // open files and sockets
 }
 
-// StartWithin is Start with resource limits.
+// StartWithin is Start for a node in a memory cgroup and under ulimit -n. If this
 // process may not make a cgroup, ulimit -d limits the memory instead.
 func StartWithin(t testing.TB, a Allowance, args ...string) *Node {
 	t.Helper()
