@@ -40,7 +40,7 @@ func TestFullDisk(t *testing.T) {
 	f.publishInVain()
 	f.changeMetadata()
 	// It may say that there was no room for its last notes, and must end.
-	if code := n.Stop(); code != 0 && !strings.Contains(n.Log(), "did not end well") {
+	if code := n.Stop(); code != 0 && !strings.Contains(n.Log(), "stopped with an error") {
 		t.Errorf("stopped on a full disk with %d, and no word why", code)
 	}
 	f.restart()

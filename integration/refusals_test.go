@@ -46,7 +46,7 @@ func TestOperators_refusals(t *testing.T) {
 		{[]string{"replica", "transfer", "all", "nobody"}, 4, "nobody"},
 		{[]string{"replica", "repair", "none"}, 3, "none"},
 		{[]string{"cluster", "remove", "nobody", "--yes"}, 3, "its members are"},
-		{[]string{"cluster", "remove", home}, 2, "nobody is there to confirm"},
+		{[]string{"cluster", "remove", home}, 2, "there is no terminal to confirm on"},
 		{[]string{"cluster", "transfer", "nobody"}, 3, "nobody"},
 		{[]string{"cluster", "recover", "--data-dir", asked.DataDir, "--i-understand-data-loss"}, 1, "stop the node first"},
 		{[]string{"node", "drain", "nobody"}, 3, "nobody"},

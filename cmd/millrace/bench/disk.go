@@ -27,7 +27,7 @@ func Disk(dir string, size int, span time.Duration) (result DiskResult, err erro
 	path := filepath.Join(dir, "millrace-bench-disk")
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if errors.Is(err, fs.ErrExist) {
-		return result, fmt.Errorf("measure the disk: %s is there already, remove it: %w", path, err)
+		return result, fmt.Errorf("measure the disk: %s already exists, remove it: %w", path, err)
 	}
 	if err != nil {
 		return result, fmt.Errorf("measure the disk: %w", err)

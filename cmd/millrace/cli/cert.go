@@ -32,18 +32,18 @@ const (
 const day = 24 * time.Hour
 
 func certCommand(t *terminal.Terminal) *cobra.Command {
-	cmd := command.Group("cert", "make and check certificates: of nodes, for clients and of clients",
+	cmd := command.Group("cert", "make and check node, server and client certificates",
 		command.Examples(
 			"millrace cert init-ca prod --out ca", "an authority for cluster prod: ca/ca.crt and ca/ca.key",
 			"millrace cert issue n1 --ca ca --out n1", "n1/n1.crt and n1/n1.key, for node n1 alone",
 			"millrace cert server broker.example.com --ca ca --out tls", "for tls.cert and tls.key: what clients and operators see",
-			"millrace cert client billing --ca ca --out billing", "by which user billing logs in, where tls.client_ca is ca/ca.crt",
+			"millrace cert client billing --ca ca --out billing", "lets user billing log in if tls.client_ca is ca/ca.crt",
 			"millrace cert check --cert n1/n1.crt --key n1/n1.key --ca ca/ca.crt", "would it work?"),
 		certInit(t), certIssue(t), certServer(t), certClient(t), certShow(t), certCheck(t))
 	cmd.Long = `Makes and checks certificates. A cluster whose nodes share one secret file
 (cluster.secret_file) needs no certificates between its nodes: they speak TLS as well.
 But anyone with the secret can pose as any node. A certificate stands for one node
-alone, also if it is stolen. The certificates that clients and operators see, and those
+only, even if it is stolen. The certificates that clients and operators see, and those
 that clients log in with, are separate ones.
 
 Nodes read these files again when they change. To change the authority, add the new
@@ -76,7 +76,7 @@ becomes the id of the cluster that is founded with such certificates.`,
 			return err
 		}
 		return output.PrintOne(t.Out, format, map[string]string{"cluster": args[0], "certificate": cert, "key": key}, func(w io.Writer) error {
-			_, err := screen.Fprintf(w, "authority of cluster %s: %s for every node, %s for who issues alone\n", args[0], cert, key)
+			_, err := screen.Fprintf(w, "authority of cluster %s: %s for every node, %s only for issuing certificates\n", args[0], cert, key)
 			return err
 		})
 	}
@@ -124,7 +124,7 @@ func certIssue(t *terminal.Terminal) *cobra.Command {
 func certServer(t *terminal.Terminal) *cobra.Command {
 	var o issueFlags
 	cmd := &cobra.Command{
-		Use: "server HOST [HOST…]", Short: "make a certificate for clients and operators to see", Args: command.Arguments(1, 100),
+		Use: "server HOST [HOST…]", Short: "make a server certificate for the stream and HTTP ports", Args: command.Arguments(1, 100),
 		Long: `Makes the certificate that a node shows to stream clients and on the HTTP API. Name every
 HOST, by name or address, by which clients call the node. If you replace the files, a
 running node takes the new certificate without a restart.`,
@@ -144,11 +144,11 @@ running node takes the new certificate without a restart.`,
 func certClient(t *terminal.Terminal) *cobra.Command {
 	var o issueFlags
 	cmd := &cobra.Command{
-		Use: "client USER", Short: "make a certificate by which a user logs in", Args: command.Arguments(1, 1),
+		Use: "client USER", Short: "make a client certificate that a user logs in with", Args: command.Arguments(1, 1),
 		Long: `Makes a certificate that names a user. A client with it can log in as that user without
 a password (EXTERNAL), if the node's tls.client_ca is this authority.`,
 		Example: command.Examples("millrace cert client billing --ca ca --out billing", "billing/billing.crt and .key",
-			"millrace consume orders --ca ca/ca.crt --cert billing/billing.crt --key billing/billing.key", "log in by it"),
+			"millrace consume orders --ca ca/ca.crt --cert billing/billing.crt --key billing/billing.key", "log in with it"),
 	}
 	o.addFlags(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
@@ -193,7 +193,7 @@ func (o *issueFlags) issue(t *terminal.Terminal, name, kind, use string, make fu
 		return err
 	}
 	return output.PrintOne(t.Out, o.format, map[string]string{kind: name, "certificate": cert, "key": key}, func(w io.Writer) error {
-		_, err := screen.Fprintf(w, "%s %s: "+use+"; the other side believes it by %s\n", kind, name, cert, key, filepath.Join(o.ca, caCertFile))
+		_, err := screen.Fprintf(w, "%s %s: "+use+"; the other side verifies it with %s\n", kind, name, cert, key, filepath.Join(o.ca, caCertFile))
 		return err
 	})
 }
@@ -222,7 +222,7 @@ func noAuthority(err error) error {
 func certShow(t *terminal.Terminal) *cobra.Command {
 	var format string
 	cmd := &cobra.Command{
-		Use: "show FILE", Short: "say what a certificate says", Args: command.Arguments(1, 1),
+		Use: "show FILE", Short: "show a certificate's details", Args: command.Arguments(1, 1),
 		Example: command.Examples("millrace cert show n1/n1.crt", ""),
 	}
 	command.AddFormat(cmd, &format)
@@ -263,11 +263,11 @@ func certCheck(t *terminal.Terminal) *cobra.Command {
 	var cert, key, ca, clusterID, node, format string
 	cmd := &cobra.Command{
 		Use: "check", Short: "say whether a node could work with a certificate", Args: command.Arguments(0, 0),
-		Example: command.Examples("millrace cert check --cert n1.crt --key n1.key --ca ca.crt", "exit 1: it could not; exit 8: it ends soon"),
+		Example: command.Examples("millrace cert check --cert n1.crt --key n1.key --ca ca.crt", "exit 1: unusable; exit 8: expires soon"),
 	}
-	cmd.Flags().StringVar(&cert, "cert", "", "file with the node's certificate (needed)")
-	cmd.Flags().StringVar(&key, "key", "", "file with its key (needed)")
-	cmd.Flags().StringVar(&ca, "ca", "", "file with the authorities (needed)")
+	cmd.Flags().StringVar(&cert, "cert", "", "file with the node's certificate (required)")
+	cmd.Flags().StringVar(&key, "key", "", "file with its key (required)")
+	cmd.Flags().StringVar(&ca, "ca", "", "file with the authorities (required)")
 	cmd.Flags().StringVar(&clusterID, "cluster", "", "the cluster that it must name (default: the one that it names)")
 	cmd.Flags().StringVar(&node, "node", "", "the node that it must name (default: any)")
 	command.AddFormat(cmd, &format)
@@ -334,7 +334,7 @@ func writePair(certPath, keyPath string, cert, key []byte) error {
 	}{{keyPath, 0o600, key}, {certPath, 0o644, cert}} {
 		file, err := os.OpenFile(f.path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, f.mode)
 		if errors.Is(err, fs.ErrExist) {
-			return exit.Fail(exit.Conflict, "%s is there already", f.path).Suggest("--out ELSEWHERE", "move the file away, if it is not needed")
+			return exit.Fail(exit.Conflict, "%s already exists", f.path).Suggest("--out ELSEWHERE", "move the file away, if it is not needed")
 		}
 		if err != nil {
 			return err

@@ -23,7 +23,7 @@ const (
 
 func checkCommand(t *terminal.Terminal) *cobra.Command {
 	g := command.Group("check", "answer yes or no, for monitoring and scripts",
-		command.Examples("millrace check quorum n2", "may n2 be stopped?", "millrace check tls", "are the certificates good for some time yet?"), checkCluster(t), checkQuorum(t), checkStream(t), checkLag(t), checkDisk(t), checkAdvertised(t), checkTLS(t))
+		command.Examples("millrace check quorum n2", "may n2 be stopped?", "millrace check tls", "does a certificate expire soon?"), checkCluster(t), checkQuorum(t), checkStream(t), checkLag(t), checkDisk(t), checkAdvertised(t), checkTLS(t))
 	g.Long = `Answers yes or no. The exit codes are those of monitoring systems: 0 yes, 1 yes, but
 perhaps not for long, 2 no, 3 unknown.`
 	return g
@@ -32,7 +32,7 @@ perhaps not for long, 2 no, 3 unknown.`
 func checkQuorum(t *terminal.Terminal) *cobra.Command {
 	var l apiFlags
 	cmd := &cobra.Command{
-		Use: "quorum [NODE]", Short: "may a node be stopped without a majority being lost?", Args: command.Arguments(0, 1),
+		Use: "quorum [NODE]", Short: "can a node be stopped without losing a majority?", Args: command.Arguments(0, 1),
 		Long: `Checks whether NODE (by default the node at --addr) can be stopped now. It can
 if every stream would confirm messages again within seconds and the metadata
 could still change. A replica counts if it would soon confirm a message
@@ -40,7 +40,7 @@ published now. Replicas don't count on a node that is down, drained, nearly out
 of disk space or does not answer. Exit 0: you can stop the node; 2: you should
 not; 3: unknown.`,
 		Example: command.Examples(
-			"millrace check quorum", "the node that is asked",
+			"millrace check quorum", "the node at --addr",
 			"until millrace check quorum n2; do sleep 1; done", "before n2 is upgraded"),
 	}
 	l.addFlags(cmd, t)
@@ -85,7 +85,7 @@ func showStop(w io.Writer, c *admin.StopCheck) error {
 	}
 	for i, s := range c.Streams {
 		if i == 10 {
-			lines = append(lines, fmt.Sprintf("and %d streams more", len(c.Streams)-i))
+			lines = append(lines, fmt.Sprintf("and %d more streams", len(c.Streams)-i))
 			break
 		}
 		lines = append(lines, "stream "+s)

@@ -17,7 +17,7 @@ import (
 )
 
 func checkAdvertised(t *terminal.Terminal) *cobra.Command {
-	return newCheck(t, "advertised", "do clients here reach the nodes where they are told to?",
+	return newCheck(t, "advertised", "can this machine reach the advertised addresses?",
 		`A client may connect to any address. The node then sends it to the
 advertised.host and advertised.port of the stream's leader. This command dials
 the advertised address of every node from this machine, and checks that the
@@ -50,12 +50,12 @@ answers there.`,
 func (p *checkFlags) reach(ctx context.Context, addr, password string) error {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
-		return fmt.Errorf("%q is no address: %w", addr, err)
+		return fmt.Errorf("%q is not an address: %w", addr, err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.Timeout)
 	defer cancel()
 	if _, err := net.DefaultResolver.LookupHost(ctx, host); err != nil {
-		return fmt.Errorf("%s is not known here: %w", host, err)
+		return fmt.Errorf("%s does not resolve on this machine: %w", host, err)
 	}
 	conn, err := client.Dial(ctx, client.Config{Addr: addr, User: p.Login.User, Password: password, VirtualHost: p.vhost, Name: "millrace check", Timeout: p.Timeout})
 	var closed *client.ClosedError

@@ -63,7 +63,7 @@ func (p *checkFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
 	cmd.Flags().StringVar(&p.format, "format", "text", "text, nagios, json or prometheus")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if checkFormats[p.format] == nil {
-			return exit.Usage("--format %s is no form of a check", p.format).Suggest("one of text, nagios, json, prometheus")
+			return exit.Usage("--format %s is not an output format of check", p.format).Suggest("one of text, nagios, json, prometheus")
 		}
 		return nil
 	}

@@ -40,7 +40,7 @@ func inVHost(p *checkFlags, cmd *cobra.Command) {
 }
 
 func checkCluster(t *terminal.Terminal) *cobra.Command {
-	return newCheck(t, "cluster", "are all nodes and streams well?",
+	return newCheck(t, "cluster", "are all nodes and streams healthy?",
 		`Critical: clients suffer or messages are at risk. A stream or the metadata has no
 leader, a replica has stopped, a disk has failed, or the node that is asked is not
 ready. Warning: a node is down or low on disk, or a replica does not count.`,
@@ -92,7 +92,7 @@ func judgeCluster(f *checkResult, c *admin.Cluster) {
 }
 
 func checkStream(t *terminal.Terminal) *cobra.Command {
-	return newCheck(t, "stream NAME", "can a stream be written and read, and are its replicas well?",
+	return newCheck(t, "stream NAME", "can a stream be written and read, and are its replicas healthy?",
 		`Critical: there is no such stream, it has no leader that answers, a replica has
 stopped, or publishers are stopped since disks are low. Warning: a replica is not in
 sync or has damaged segments, or the disk of its node is nearly full. A replica is in
@@ -154,11 +154,11 @@ func judgeStream(f *checkResult, s *admin.Stream, replicas []admin.Replica) {
 }
 
 func checkDisk(t *terminal.Terminal) *cobra.Command {
-	return newCheck(t, "disk", "has the node's disk room?",
+	return newCheck(t, "disk", "does the node have enough disk space?",
 		`Checks the disk of the node at --addr. Critical: the disk has failed, or
 publishers are stopped because less than disk.free_min is free. Warning: space
 is low enough to trigger retention.`,
-		"millrace check disk --addr http://n2.example.com:7080", "n2's", 0, nil,
+		"millrace check disk --addr http://n2.example.com:7080", "check n2", 0, nil,
 		func(p *checkFlags, cmd *cobra.Command, _ []string, f *checkResult) error {
 			var s admin.Status
 			if err := p.Call(cmd.Context(), "GET", "/api/v1/status", nil, &s); err != nil {
@@ -206,10 +206,10 @@ the readers whose lag reaches a threshold, in messages or in age. If a stream
 has no leader and nothing is critical, the result is unknown.`,
 		"millrace check lag --group billing --warning-age 1m --critical-age 10m", "one reference", 0,
 		func(_ *checkFlags, cmd *cobra.Command) {
-			cmd.Flags().Uint64Var(&limits.warning, "warning", 0, "messages behind from which on to warn; 0 = never")
-			cmd.Flags().Uint64Var(&limits.critical, "critical", 0, "messages behind from which on to say no; 0 = never")
-			cmd.Flags().StringVar(&warningAge, "warning-age", "", "age of the first unread message from which on to warn, such as 5m or 2h")
-			cmd.Flags().StringVar(&criticalAge, "critical-age", "", "the same from which on to say no")
+			cmd.Flags().Uint64Var(&limits.warning, "warning", 0, "lag in messages that gives a warning; 0 = never")
+			cmd.Flags().Uint64Var(&limits.critical, "critical", 0, "lag in messages that is critical; 0 = never")
+			cmd.Flags().StringVar(&warningAge, "warning-age", "", "age of the first unread message that gives a warning, such as 5m or 2h")
+			cmd.Flags().StringVar(&criticalAge, "critical-age", "", "age of the first unread message that is critical")
 			cmd.Flags().StringVar(&reference, "group", "", "only this reference")
 			cmd.Flags().StringVar(&stream, "stream", "", "only this stream")
 		},
@@ -220,7 +220,7 @@ has no leader and nothing is critical, the result is unknown.`,
 			}{{warningAge, &limits.warningAge}, {criticalAge, &limits.criticalAge}} {
 				d, ok := command.ParsePeriod(age.text)
 				if age.text != "" && !ok {
-					return exit.Usage("%q is no age, such as %s", age.text, command.PeriodExample)
+					return exit.Usage("%q is not an age, such as %s", age.text, command.PeriodExample)
 				}
 				*age.into = d
 			}

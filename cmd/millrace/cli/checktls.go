@@ -29,15 +29,15 @@ func checkTLS(t *terminal.Terminal) *cobra.Command {
 		Long: `Says how long the certificates of a node are valid. With HOST:PORT the command connects
 there as a client does, and checks the certificate with --ca. Without HOST:PORT it asks
 the node about its certificates for clients and for other nodes. Exit 0: all are valid;
-1: one ends before --warning; 2: one ends before --critical, can't be trusted, or was
+1: one expires within --warning; 2: one expires within --critical, can't be trusted, or was
 replaced by a file that can't be read; 3: unknown.`,
 		Example: command.Examples(
 			"millrace check tls", "the node's own, by its HTTP API",
 			"millrace check tls broker.example.com:5551 --ca ca/ca.crt", "as clients see it"),
 	}
 	l.addFlags(cmd, t)
-	cmd.Flags().DurationVar(&warning, "warning", 30*day, "time left from which on to warn")
-	cmd.Flags().DurationVar(&critical, "critical", 7*day, "time left from which on to say no")
+	cmd.Flags().DurationVar(&warning, "warning", 30*day, "warn if a certificate expires within this time")
+	cmd.Flags().DurationVar(&critical, "critical", 7*day, "critical if a certificate expires within this time")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		list, err := l.certificates(cmd.Context(), args)
 		if err != nil {
@@ -53,7 +53,7 @@ replaced by a file that can't be read; 3: unknown.`,
 		}
 		if code != 0 {
 			return exit.Fail(code, "%s", strings.Join(findings, "; ")).
-				Suggest("millrace cert server HOST --ca DIR --out DIR    make a new one; put in place, a running node takes it")
+				Suggest("millrace cert server HOST --ca DIR --out DIR    make a new one; a running node reloads the files")
 		}
 		return nil
 	}
@@ -108,7 +108,7 @@ func judgeCertificates(list []admin.Certificate, now time.Time, warning, critica
 		switch {
 		case left <= 0:
 			code = checkCritical
-			findings = append(findings, fmt.Sprintf("the certificate for %s has ended on %s", c.For, c.Ends.Format(time.DateTime)))
+			findings = append(findings, fmt.Sprintf("the certificate for %s expired on %s", c.For, c.Ends.Format(time.DateTime)))
 		case left < critical, left < warning:
 			if left < critical {
 				code = checkCritical
@@ -118,7 +118,7 @@ func judgeCertificates(list []admin.Certificate, now time.Time, warning, critica
 		}
 		if c.Error != "" {
 			code = checkCritical
-			findings = append(findings, fmt.Sprintf("the certificate for %s has been exchanged, and can't be taken: %s", c.For, c.Error))
+			findings = append(findings, fmt.Sprintf("the certificate for %s was replaced by a file that can't be loaded: %s", c.For, c.Error))
 		}
 	}
 	return code, findings

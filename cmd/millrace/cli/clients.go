@@ -63,7 +63,7 @@ func connectionList(t *terminal.Terminal) *cobra.Command {
 	var c clientFlags
 	cmd := &cobra.Command{
 		Use: "list", Short: "list the clients of all nodes", Args: command.Arguments(0, 0),
-		Long:    "Lists the clients of all nodes. Exits with 8 if a node does not say who its clients\nare.",
+		Long:    "Lists the clients of all nodes. Exits with 8 if a node does not answer.",
 		Example: command.Examples("millrace connection list", "", "millrace connection list --node n2", "those of one node"),
 	}
 	c.addFlags(cmd, t)
@@ -101,7 +101,7 @@ client's address in that name. Most clients connect again at once. To keep a cli
 change its user.`,
 		Example: command.Examples(
 			"millrace connection close 10.0.0.7:51234", "",
-			"millrace connection close '10.0.0.7:51234 -> 10.0.0.1:5552' --node n1", "where clients of two nodes have one address"),
+			"millrace connection close '10.0.0.7:51234 -> 10.0.0.1:5552' --node n1", "if two connections have the same address"),
 	}
 	c.API.AddFlags(cmd.Flags(), t)
 	cmd.Flags().StringVar(&c.node, "node", "", "the one connected to this node")
@@ -136,7 +136,7 @@ func (c *clientFlags) find(ctx context.Context, id string) (admin.Connection, er
 		for _, k := range found {
 			where = append(where, fmt.Sprintf("%s on %s", k.Name, k.Node))
 		}
-		return admin.Connection{}, exit.Fail(exit.Conflict, "more than one connection is meant by %s: %s", id, strings.Join(where, ", ")).
+		return admin.Connection{}, exit.Fail(exit.Conflict, "more than one connection matches %s: %s", id, strings.Join(where, ", ")).
 			Suggest("--node NODE      says which")
 	case len(found) == 0 && len(all.Unknown) > 0:
 		return admin.Connection{}, exit.Fail(exit.Unreachable, "no connection %s is known; not known: %s", id, strings.Join(all.Unknown, "; ")).
@@ -205,7 +205,7 @@ Exits with 8 if a node does not answer.`,
 	c.addFlags(cmd, t)
 	cmd.Flags().StringVar(&stream, "stream", "", "only this stream")
 	cmd.Flags().StringVar(&reference, "group", "", "only this reference")
-	cmd.Flags().Uint64Var(&over, "lag-over", 0, "only those with more messages to be sent")
+	cmd.Flags().Uint64Var(&over, "lag-over", 0, "only consumers that lag by more than this many messages")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var all admin.Across[admin.Consumer]
 		if err := c.Call(cmd.Context(), "GET", c.path("consumers"), nil, &all); err != nil {

@@ -26,7 +26,7 @@ import (
 func clusterCommand(t *terminal.Terminal) *cobra.Command {
 	return command.Group("cluster", "look at and change the nodes that work together",
 		command.Examples(
-			"millrace cluster members", "who is there",
+			"millrace cluster members", "list the nodes",
 			"millrace cluster transfer n2", "have n2 lead the metadata",
 			"millrace cluster remove n3", "take a node out that never comes back"),
 		clusterInfo(t), clusterMembers(t), clusterLeader(t), clusterTransfer(t), clusterJoin(t), clusterRemove(t), clusterRecover(t))
@@ -58,8 +58,8 @@ func (l *apiFlags) lastKnown(ctx context.Context) (c admin.Cluster, err error) {
 }
 
 func noMemberAnyMore(node string) *exit.Problem {
-	return exit.Fail(exit.Degraded, "%s was removed from the cluster and is no member any more", node).
-		Because("it serves nobody, and what it says of others may be long past").
+	return exit.Fail(exit.Degraded, "%s was removed from the cluster and is no longer a member", node).
+		Because("it serves no clients, and its view of the cluster may be out of date").
 		Suggest("--addr http://HOST:7080      ask a member",
 			"stop it; to have it join again, move its data directory away and start it with --join")
 }
@@ -149,7 +149,7 @@ func clusterLeader(t *terminal.Terminal) *cobra.Command {
 	var l apiFlags
 	cmd := &cobra.Command{
 		Use: "leader", Short: "say who leads the metadata", Args: command.Arguments(0, 0),
-		Example: command.Examples("millrace cluster leader", "its name alone; exit 8 if there is none"),
+		Example: command.Examples("millrace cluster leader", "prints only the name; exit 8 if there is none"),
 	}
 	l.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -173,7 +173,7 @@ func clusterTransfer(t *terminal.Terminal) *cobra.Command {
 	var l apiFlags
 	cmd := &cobra.Command{
 		Use: "transfer [NODE]", Short: "have another node lead the metadata", Args: command.Arguments(0, 1),
-		Example: command.Examples("millrace cluster transfer n2", "that one", "millrace cluster transfer", "any other"),
+		Example: command.Examples("millrace cluster transfer n2", "to n2", "millrace cluster transfer", "to any other node"),
 	}
 	l.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -196,7 +196,7 @@ func clusterTransfer(t *terminal.Terminal) *cobra.Command {
 func clusterJoin(t *terminal.Terminal) *cobra.Command {
 	var l apiFlags
 	cmd := &cobra.Command{
-		Use: "join ADDR", Short: "tell a node where another one of its cluster is", Args: command.Arguments(1, 1),
+		Use: "join ADDR", Short: "give a node the address of another member", Args: command.Arguments(1, 1),
 		Long: `Introduces the node at ADDR (its node.addr) and the node that is asked to each other. Use
 it when members have lost each other's addresses. It makes no new members: for that,
 start a node with an empty data directory and --join. A member never changes to another
@@ -232,8 +232,8 @@ again with an empty data directory.`,
 		Example: command.Examples("millrace cluster remove n3", "asks for the name first", "millrace cluster remove n3 --yes --wait", "in scripts"),
 	}
 	l.addFlags(cmd, t)
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
-	cmd.Flags().BoolVar(&wait, "wait", false, "until it is no member any more")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
+	cmd.Flags().BoolVar(&wait, "wait", false, "wait until it is no longer a member")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c, err := l.cluster(cmd.Context())
 		if err != nil {
@@ -307,31 +307,31 @@ func noMember(name string, c admin.Cluster) error {
 	for _, m := range c.Members {
 		names = append(names, m.Node)
 	}
-	return exit.Fail(exit.NotFound, "%q is no member of the cluster", name).Because("its members are " + strings.Join(names, ", "))
+	return exit.Fail(exit.NotFound, "%q is not a member of the cluster", name).Because("its members are " + strings.Join(names, ", "))
 }
 
 func clusterRecover(t *terminal.Terminal) *cobra.Command {
 	var dir, format string
 	var sure, dryRun bool
 	cmd := &cobra.Command{
-		Use: "recover", Short: "go on with one node alone after a majority was lost for good", Args: command.Arguments(0, 0),
+		Use: "recover", Short: "rebuild the cluster from one node after a majority is lost for good", Args: command.Arguments(0, 0),
 		Long: `Makes a stopped node the only one of its cluster. This is the last resort. Use it only if
 so many of the nodes that vote on metadata are lost for ever that no majority can come
 back.
 
 You lose the messages, stored offsets and changes that the lost nodes have confirmed and
 this one has not got. You also lose every stream without a replica on this node. The other
-nodes are no members any more. They must never come back with their old data, but they can
+nodes are no longer members. They must never come back with their old data, but they can
 join again with an empty directory.
 
 Choose the node with the newest data, and start it afterwards as usual.`,
 		Example: command.Examples(
-			"millrace cluster recover --data-dir /var/lib/millrace --dry-run", "what it would cost",
+			"millrace cluster recover --data-dir /var/lib/millrace --dry-run", "what would be lost",
 			"millrace cluster recover --data-dir /var/lib/millrace", "asks for the node's name first"),
 	}
 	cmd.Flags().StringVar(&dir, "data-dir", "./millrace-data", "the stopped node's folder")
-	cmd.Flags().BoolVar(&sure, "i-understand-data-loss", false, "do not ask")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what it would cost")
+	cmd.Flags().BoolVar(&sure, "i-understand-data-loss", false, "do not ask for confirmation")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would be lost")
 	command.AddFormat(cmd, &format)
 	cmd.RunE = func(*cobra.Command, []string) error {
 		plan, err := cluster.PlanRecovery(dir)
@@ -345,7 +345,7 @@ Choose the node with the newest data, and start it afterwards as usual.`,
 			var warning strings.Builder
 			_ = showRecovery(&warning, plan, "will be")
 			if !t.InTTY {
-				return exit.Usage("nobody is there to confirm:\n%s", screen.Paragraph(strings.TrimRight(warning.String(), "\n"))).Suggest("--i-understand-data-loss   if it is meant")
+				return exit.Usage("there is no terminal to confirm on:\n%s", screen.Paragraph(strings.TrimRight(warning.String(), "\n"))).Suggest("--i-understand-data-loss   to skip the confirmation")
 			}
 			if err := terminal.Confirm(t, warning.String(), string(plan.Node)); err != nil {
 				return err
@@ -361,7 +361,7 @@ Choose the node with the newest data, and start it afterwards as usual.`,
 
 func recoveryProblem(err error) error {
 	return exit.Fail(exit.Failed, "the metadata can't be recovered: %w", err).
-		Because("nothing was changed that a further try would not repeat").
+		Because("it is safe to try again").
 		Suggest("stop the node first; --data-dir must be the folder that it was started with")
 }
 

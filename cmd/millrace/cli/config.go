@@ -51,7 +51,7 @@ func configShow(t *terminal.Terminal) *cobra.Command {
 	var file, format string
 	var all bool
 	cmd := &cobra.Command{
-		Use: "show", Short: "show what a server started like this would have, and who set it", Args: command.Arguments(0, 0),
+		Use: "show", Short: "show the settings that a server would use, and their sources", Args: command.Arguments(0, 0),
 		Long: `Reads the file, the environment and the flags as millrace server does, and shows where
 each setting comes from. It does not ask a running node.`,
 		Example: command.Examples(
@@ -60,7 +60,7 @@ each setting comes from. It does not ask a running node.`,
 	}
 	config.AddFlags(cmd.Flags(), config.Server())
 	cmd.Flags().StringVar(&file, "config", "", "TOML file with the configuration")
-	cmd.Flags().BoolVar(&all, "effective", false, "settings that nobody set, too")
+	cmd.Flags().BoolVar(&all, "effective", false, "include settings that have their default")
 	command.AddFormat(cmd, &format)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		list, err := config.Explain(config.Server(), file, os.Environ(), cmd.Flags())

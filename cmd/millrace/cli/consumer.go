@@ -24,7 +24,7 @@ func consumerCommand(t *terminal.Terminal) *cobra.Command {
 			"millrace consumer list", "who is connected and reads?",
 			"millrace consumer lag", "who is furthest behind?",
 			"millrace consumer lag --group billing", "one consumer on all of its streams",
-			"millrace consumer groups", "who is active, of those that share a name?"),
+			"millrace consumer groups", "which member of each group is active?"),
 		consumerList(t), consumerLag(t), consumerGroups(t), consumerActivate(t))
 }
 
@@ -53,7 +53,7 @@ old the first of them is. Exits with 8 if a stream has no leader.`,
 	anyVHost(cmd)
 	cmd.Flags().StringVar(&reference, "group", "", "only this reference")
 	cmd.Flags().StringVar(&stream, "stream", "", "only this stream")
-	cmd.Flags().Uint64Var(&over, "lag-over", 0, "only those with more messages to read")
+	cmd.Flags().Uint64Var(&over, "lag-over", 0, "only readers that lag by more than this many messages")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		vhost := ""
 		if cmd.Flags().Changed("vhost") {
@@ -69,7 +69,7 @@ old the first of them is. Exits with 8 if a stream has no leader.`,
 		if err := printLags(t, q.format, list); err != nil || len(leaderless) == 0 {
 			return err
 		}
-		return exit.Fail(exit.Degraded, "there is no leader to ask of %s", strings.Join(leaderless, ", "))
+		return exit.Fail(exit.Degraded, "these streams have no leader: %s", strings.Join(leaderless, ", "))
 	}
 	return cmd
 }

@@ -84,7 +84,7 @@ func printGroups(t *terminal.Terminal, format string, groups []admin.Group) erro
 func consumerActivate(t *terminal.Terminal) *cobra.Command {
 	var q streamFlags
 	cmd := &cobra.Command{
-		Use: "activate STREAM REFERENCE", Short: "have a group of single active consumers decided anew", Args: command.Arguments(2, 2),
+		Use: "activate STREAM REFERENCE", Short: "choose the active member of a consumer group again", Args: command.Arguments(2, 2),
 		Long: `Makes the next member of a group active if the last one was told to stop and does not
 answer. The last one gets no messages meanwhile. If a member is active already, nothing
 changes.`,

@@ -55,7 +55,7 @@ func userLimitCommand(t *terminal.Terminal) *cobra.Command {
 
 func limitCommand(t *terminal.Terminal, of *limitable) *cobra.Command {
 	prefix := "millrace " + strings.TrimSuffix(of.collection, "s") + " limit"
-	return command.Group("limit", "say how much a "+of.what+" may take", command.Examples(
+	return command.Group("limit", "limit the resources of a "+of.what, command.Examples(
 		prefix+" set "+of.example+" --"+of.names[0]+" 100 --"+of.names[1]+" 50", "",
 		prefix+" list", "",
 		prefix+" clear "+of.example, "all of its limits"),
@@ -114,8 +114,8 @@ func (of *limitable) show(limits admin.Limits) string {
 func limitClear(t *terminal.Terminal, of *limitable, prefix string) *cobra.Command {
 	var l apiFlags
 	cmd := &cobra.Command{
-		Use: "clear NAME [LIMIT…]", Short: "take limits of a " + of.what + " away", Args: command.Arguments(1, 1+len(of.names)),
-		Long:    "Takes these limits of a " + of.what + " away, or all: " + strings.Join(of.names, ", ") + ".",
+		Use: "clear NAME [LIMIT…]", Short: "remove limits of a " + of.what, Args: command.Arguments(1, 1+len(of.names)),
+		Long:    "Removes the named limits of a " + of.what + ", or all of them: " + strings.Join(of.names, ", ") + ".",
 		Example: command.Examples(prefix+" clear "+of.example, "all of its limits", prefix+" clear "+of.example+" "+of.names[1], "one"),
 	}
 	l.addFlags(cmd, t)
@@ -123,7 +123,7 @@ func limitClear(t *terminal.Terminal, of *limitable, prefix string) *cobra.Comma
 		names := args[1:]
 		for _, name := range names {
 			if !slices.Contains(of.names, name) {
-				return exit.Usage("%q is none of %s", name, strings.Join(of.names, ", "))
+				return exit.Usage("%q is not one of %s", name, strings.Join(of.names, ", "))
 			}
 		}
 		query := ""

@@ -24,7 +24,7 @@ import (
 func nodeCommand(t *terminal.Terminal) *cobra.Command {
 	return command.Group("node", "look at one node, and take it out of service for a while",
 		command.Examples(
-			"millrace node info", "the one that is asked",
+			"millrace node info", "the node at --addr",
 			"millrace node drain n2 --wait", "move its leaders away before it is stopped",
 			"millrace node undrain n2", "it may lead again"),
 		nodeInfo(t), nodeDrain(t), nodeUndrain(t))
@@ -34,7 +34,7 @@ func nodeInfo(t *terminal.Terminal) *cobra.Command {
 	var l apiFlags
 	cmd := &cobra.Command{
 		Use: "info [NODE]", Short: "show one node", Args: command.Arguments(0, 1),
-		Example: command.Examples("millrace node info", "the one that is asked", "millrace node info n2", "another one, as the cluster sees it"),
+		Example: command.Examples("millrace node info", "the node at --addr", "millrace node info n2", "another one, as the cluster sees it"),
 	}
 	l.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -73,7 +73,7 @@ Its replicas stay.`,
 		Example: command.Examples("millrace node drain n2 --wait --wait-timeout 10m", "until it leads nothing", "millrace node undrain n2", "afterwards"),
 	}
 	l.addFlags(cmd, t)
-	cmd.Flags().BoolVar(&wait, "wait", false, "until it leads nothing any more, at most --wait-timeout")
+	cmd.Flags().BoolVar(&wait, "wait", false, "wait until it leads nothing any more, at most --wait-timeout")
 	timeout := cmd.Flags().Duration("wait-timeout", 2*time.Minute, "how long --wait waits")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c, err := setDrain(cmd, &l, "PUT", args[0])
@@ -187,7 +187,7 @@ func degradedIfNotReady(err error) error {
 func showStatus(w io.Writer, s summary) error {
 	c, n := s.Cluster, s.Node
 	if c.Removed {
-		_, err := screen.Fprintf(w, "cluster  %s   %s is no member any more   version %s\n", c.ID, c.Node, n.Version)
+		_, err := screen.Fprintf(w, "cluster  %s   %s is no longer a member   version %s\n", c.ID, c.Node, n.Version)
 		return err
 	}
 	var led []string

@@ -21,9 +21,9 @@ func permissionCommand(t *terminal.Terminal) *cobra.Command {
 	return command.Group("permission", "say what users may do in virtual hosts",
 		command.Examples(
 			"millrace permission set billing --read '^orders$'", "read the stream orders",
-			"millrace permission set shop --write '^orders' --configure '^orders'", "make, fill and delete streams that begin so",
+			"millrace permission set shop --write '^orders' --configure '^orders'", "make, fill and delete streams with that prefix",
 			"millrace permission list --of billing", "",
-			"millrace permission clear billing", "take all of it away"),
+			"millrace permission clear billing", "revoke the permission"),
 		permissionSet(t), permissionList(t), permissionClear(t))
 }
 
@@ -59,7 +59,7 @@ user may not do any more.`,
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		vhost := vhostOf(args)
 		if !cmd.Flags().Changed("configure") && !cmd.Flags().Changed("write") && !cmd.Flags().Changed("read") {
-			return exit.Usage("--configure, --write or --read is needed").Suggest("--read '^orders$'    let it read that stream", "--read ''    let it in, to do nothing")
+			return exit.Usage("--configure, --write or --read is needed").Suggest("--read '^orders$'    let it read that stream", "--read ''    let it connect, without access to streams")
 		}
 		if err := l.Call(cmd.Context(), "PUT", permissionPath(vhost, args[0]), p, nil); err != nil {
 			return err
@@ -80,8 +80,8 @@ func permissionList(t *terminal.Terminal) *cobra.Command {
 		Example: command.Examples("millrace permission list", "", "millrace permission list --of billing -o json", "of one user, for scripts"),
 	}
 	l.addFlags(cmd, t)
-	cmd.Flags().StringVar(&vhost, "vhost", "", "in this virtual host alone")
-	cmd.Flags().StringVar(&of, "of", "", "of this user alone")
+	cmd.Flags().StringVar(&vhost, "vhost", "", "only this virtual host")
+	cmd.Flags().StringVar(&of, "of", "", "only this user")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		query := url.Values{}
 		if vhost != "" {
@@ -174,7 +174,7 @@ func vhostDelete(t *terminal.Terminal) *cobra.Command {
 		Example: command.Examples("millrace vhost delete test", "asks for the name first", "millrace vhost delete test --yes", "in scripts"),
 	}
 	l.addFlags(cmd, t)
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var list []admin.VHost
 		if err := l.Call(cmd.Context(), "GET", "/api/v1/vhosts", nil, &list); err != nil {

@@ -23,11 +23,11 @@ import (
 func replicaList(t *terminal.Terminal) *cobra.Command {
 	var q streamFlags
 	cmd := &cobra.Command{
-		Use: "list STREAM", Short: "show where a stream's replicas are, and how far", Args: command.Arguments(1, 1),
+		Use: "list STREAM", Short: "list a stream's replicas and their progress", Args: command.Arguments(1, 1),
 		Long: `Shows where a stream's replicas are, and how far each one is. A replica that COUNTS can be
 part of the majority that confirms messages and elects leaders. The others are being filled
 or removed. COMMITTED and BEHIND are in chunks. A "-" stands for an unknown figure.`,
-		Example: command.Examples("millrace replica list orders", "", "millrace replica list orders -o name", "the nodes alone"),
+		Example: command.Examples("millrace replica list orders", "", "millrace replica list orders -o name", "only the node names"),
 	}
 	q.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -65,7 +65,7 @@ type placementFlags struct {
 
 func (c *placementFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
 	c.streamFlags.addFlags(cmd, t)
-	cmd.Flags().BoolVar(&c.wait, "wait", false, "until it is done, at most --wait-timeout")
+	cmd.Flags().BoolVar(&c.wait, "wait", false, "wait until it is done, at most --wait-timeout")
 	cmd.Flags().Duration("wait-timeout", time.Hour, "how long --wait waits")
 }
 
@@ -148,7 +148,7 @@ func replicaAdd(t *terminal.Terminal) *cobra.Command {
 		Long: `The leader fills the new replica while the stream goes on. The replica counts for confirms
 and elections once it has caught up. The command refuses (exit 7) while another replica of
 the stream catches up or is removed, or if the node is down or drained.`,
-		Example: command.Examples("millrace replica add orders n4", "", "millrace replica add orders n4 --wait", "until it counts"),
+		Example: command.Examples("millrace replica add orders n4", "", "millrace replica add orders n4 --wait", "wait until it has caught up"),
 	}
 	c.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -161,14 +161,14 @@ func replicaRemove(t *terminal.Terminal) *cobra.Command {
 	var c placementFlags
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "remove STREAM NODE", Short: "take a stream's replica from a node", Args: command.Arguments(2, 2),
+		Use: "remove STREAM NODE", Short: "remove a stream's replica from a node", Args: command.Arguments(2, 2),
 		Long: `The node may run or be lost for ever. If the replica leads, another one takes over first.
 The command refuses (exit 7) if the stream would have no majority of replicas that answer.
 The node deletes the replica's files, at once or when it comes back.`,
 		Example: command.Examples("millrace replica remove orders n3", "asks for the stream's name first", "millrace replica remove orders n3 --yes --wait", "in scripts"),
 	}
 	c.addFlags(cmd, t)
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !yes {
 			if err := terminal.Confirm(t, screen.Sprintf("This deletes the replica of %s on %s.", args[0], args[1]), args[0]); err != nil {
@@ -183,10 +183,10 @@ The node deletes the replica's files, at once or when it comes back.`,
 func replicaMove(t *terminal.Terminal) *cobra.Command {
 	var c placementFlags
 	cmd := &cobra.Command{
-		Use: "move STREAM FROM TO", Short: "have a node take another one's place", Args: command.Arguments(3, 3),
+		Use: "move STREAM FROM TO", Short: "move a replica to another node", Args: command.Arguments(3, 3),
 		Long: `Adds a replica on TO, and removes the one on FROM once the new one counts. So the stream
 never has fewer replicas than before. FROM may be lost for ever.`,
-		Example: command.Examples("millrace replica move orders n1 n4 --wait", "until n1 has none any more"),
+		Example: command.Examples("millrace replica move orders n1 n4 --wait", "wait until the replica on n1 is removed"),
 	}
 	c.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -204,7 +204,7 @@ never has fewer replicas than before. FROM may be lost for ever.`,
 func replicaTransfer(t *terminal.Terminal) *cobra.Command {
 	var q streamFlags
 	cmd := &cobra.Command{
-		Use: "transfer STREAM NODE", Short: "have a stream led from another node", Args: command.Arguments(2, 2),
+		Use: "transfer STREAM NODE", Short: "move a stream's leader to another node", Args: command.Arguments(2, 2),
 		Long: `The leader commits all its messages before NODE takes over, so nothing is lost. NODE must
 have a replica that counts.`,
 		Example: command.Examples("millrace replica transfer orders n2", ""),
@@ -234,7 +234,7 @@ does not wait for their end. Nodes that are down or drained get nothing.`,
 		Example: command.Examples("millrace replica balance --dry-run", "what it would do", "millrace replica balance --all", "replicas too"),
 	}
 	l.addFlags(cmd, t)
-	cmd.Flags().BoolVar(&leaders, "leaders", false, "leaders alone (the default)")
+	cmd.Flags().BoolVar(&leaders, "leaders", false, "only leaders (the default)")
 	cmd.Flags().BoolVar(&all, "all", false, "leaders and replicas")
 	cmd.Flags().BoolVar(&dry, "dry-run", false, "only say what it would do")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

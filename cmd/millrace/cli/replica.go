@@ -18,8 +18,8 @@ import (
 func replicaCommand(t *terminal.Terminal) *cobra.Command {
 	return command.Group("replica", "look after the copies of a stream",
 		command.Examples(
-			"millrace replica list orders", "where they are, and how far",
-			"millrace replica add orders n4 --wait", "one more, until it counts",
+			"millrace replica list orders", "their nodes and progress",
+			"millrace replica add orders n4 --wait", "add a replica and wait until it has caught up",
 			"millrace replica move orders n1 n4", "n4 takes n1's place",
 			"millrace replica transfer orders n2", "have n2 lead the stream",
 			"millrace replica balance --all --dry-run", "what would even out the nodes",
@@ -38,7 +38,7 @@ quarantine/. The stream goes on meanwhile. Exits with 8 if something is still da
 node does not answer, and with 7 if there is no other replica.`,
 		Example: command.Examples(
 			"millrace "+of+" repair orders", "all replicas",
-			"millrace "+of+" repair orders --node n2", "n2's alone",
+			"millrace "+of+" repair orders --node n2", "only the replica on n2",
 			"millrace segment verify orders", "what is damaged"),
 	}
 	q.addFlags(cmd, t, "all of them")
@@ -52,7 +52,7 @@ node does not answer, and with 7 if there is no other replica.`,
 			return err
 		}
 		if n := len(done.Damaged); n > 0 {
-			return exit.Fail(exit.Degraded, "damaged still: %s", output.Plural(n, "place"))
+			return exit.Fail(exit.Degraded, "still damaged: %s", output.Plural(n, "place"))
 		}
 		if n := len(done.Unknown); n > 0 {
 			return exit.Fail(exit.Degraded, "not known to be whole: %s", output.Plural(n, "replica"))

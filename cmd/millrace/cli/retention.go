@@ -44,24 +44,24 @@ a clock is wrong or was changed. Only after all nodes were down do the clocks co
 are.`,
 		Example: command.Examples(
 			"millrace stream retention orders", "limits, units, and what goes next",
-			"millrace stream retention orders --set max-bytes=20GB --set max-age=7d", "change them; at work at once",
-			"millrace stream retention orders --set max-age=none", "lift one",
-			"millrace stream retention orders --set max-bytes=1GB --dry-run", "what would go, changing nothing",
-			"millrace stream retention orders --run", "look now"),
+			"millrace stream retention orders --set max-bytes=20GB --set max-age=7d", "change the limits, effective at once",
+			"millrace stream retention orders --set max-age=none", "remove a limit",
+			"millrace stream retention orders --set max-bytes=1GB --dry-run", "show what would be deleted",
+			"millrace stream retention orders --run", "apply the limits now"),
 	}
 	q.addFlags(cmd, t)
 	cmd.Flags().StringArrayVar(&set, "set", nil, "max-bytes=SIZE or max-age=AGE; none lifts it (repeatable)")
-	cmd.Flags().BoolVar(&run, "run", false, "look now, and give up what may go")
-	cmd.Flags().BoolVar(&dry, "dry-run", false, "only tell what would go, with --set under those limits")
+	cmd.Flags().BoolVar(&run, "run", false, "apply the limits now")
+	cmd.Flags().BoolVar(&dry, "dry-run", false, "only show what would be deleted; with --set, under the new limits")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		limits, err := parseLimits(set)
 		switch {
 		case err != nil:
 			return err
 		case run && dry:
-			return exit.Usage("--run and --dry-run exclude each other").Suggest("--dry-run   alone tells what a run would take")
+			return exit.Usage("--run and --dry-run exclude each other").Suggest("--dry-run   shows what a run would delete")
 		case run && len(set) > 0:
-			return exit.Usage("--set needs no --run").Because("limits are at work as soon as they are set").Suggest("--set … --dry-run   to see first what would go")
+			return exit.Usage("--set needs no --run").Because("limits apply as soon as they are set").Suggest("--set … --dry-run   to see first what would go")
 		}
 		path := remote.StreamPath(q.vhost, args[0]) + "/retention"
 		var r admin.Retention
@@ -89,7 +89,7 @@ func parseLimits(set []string) (map[string]string, error) {
 		var key string
 		switch {
 		case !ok:
-			return nil, exit.Usage("--set %s is no NAME=VALUE", text).Suggest("--set max-bytes=20GB", "--set max-age=7d")
+			return nil, exit.Usage("--set %s is not NAME=VALUE", text).Suggest("--set max-bytes=20GB", "--set max-age=7d")
 		case name == "max-bytes":
 			key = "max-length-bytes"
 		case name == "max-age":
@@ -97,7 +97,7 @@ func parseLimits(set []string) (map[string]string, error) {
 		case name == "segment-bytes" || name == "replicas" || name == "leader-locator" || name == "filter-size":
 			return nil, exit.Usage("%s is fixed when a stream is created", name).Suggest("--set max-bytes=20GB", "--set max-age=7d")
 		default:
-			return nil, exit.Usage("%q is no limit", name).Suggest("--set max-bytes=20GB", "--set max-age=7d")
+			return nil, exit.Usage("%q is not a limit", name).Suggest("--set max-bytes=20GB", "--set max-age=7d")
 		}
 		if _, twice := limits[key]; twice {
 			return nil, exit.Usage("%s is set twice", name)
@@ -110,7 +110,7 @@ func parseLimits(set []string) (map[string]string, error) {
 		case key == "max-length-bytes":
 			n, ok := usertext.Size(value)
 			if !ok || n == 0 {
-				return nil, exit.Usage("%s is no size", value).Suggest("--set max-bytes=20GB", "--set max-bytes=none   to lift it")
+				return nil, exit.Usage("%s is not a size", value).Suggest("--set max-bytes=20GB", "--set max-bytes=none   to lift it")
 			}
 			value = strconv.FormatInt(n, 10)
 		default:
@@ -165,7 +165,7 @@ func showRetention(w io.Writer, format string, r *admin.Retention, mode retentio
 		screen.Fprintf(w, "Next look   %s, or when a segment ends\n", r.NextCheck.UTC().Format("2006-01-02 15:04:05 MST"))
 	}
 	if !r.Leads {
-		screen.Fprintf(w, "Leader      another node; this one goes where its leader is\n")
+		screen.Fprintf(w, "Leader      another node; this replica deletes what the leader deletes\n")
 	}
 	if r.ClockDoubted {
 		screen.Fprintf(w, "Clock       this node's differs from most nodes' clocks, or too few are known; it counts as %s\n", r.Now.UTC().Format("2006-01-02 15:04:05 MST"))
@@ -234,11 +234,11 @@ func outcome(r *admin.Retention, mode retentionMode) string {
 	what := fmt.Sprintf("%s in %s, %s of user data, %s of disk", output.Plural(r.Goes.Messages, "message"), output.Plural(r.Goes.Units, "unit"), output.Size(r.Goes.UserBytes), output.Size(r.Goes.DiskBytes))
 	switch {
 	case mode.run && r.Goes.Units == 0:
-		return fmt.Sprintf("nothing was to go; the first offset is %s", output.Count(r.FirstOffset))
+		return fmt.Sprintf("nothing was deleted; the first offset is %s", output.Count(r.FirstOffset))
 	case mode.run:
 		return fmt.Sprintf("gone: %s; the first offset is %s", what, output.Count(r.FirstOffset))
 	case r.Goes.Units == 0:
-		return "nothing is to go now"
+		return "nothing to delete now"
 	case mode.dry:
 		return "would go: " + what
 	}

@@ -81,7 +81,7 @@ func (s *source) parseIncarnation() (chunk.Incarnation, error) {
 	}
 	n, err := strconv.ParseUint(s.incarnation, 16, 64)
 	if err != nil {
-		return 0, exit.Usage("--incarnation %s is no hexadecimal number", s.incarnation)
+		return 0, exit.Usage("--incarnation %s is not a hexadecimal number", s.incarnation)
 	}
 	return chunk.Incarnation(n), nil
 }
@@ -153,7 +153,7 @@ func segmentDump(t *terminal.Terminal) *cobra.Command {
 		Use: "dump FILE | STREAM SEGMENT", Short: "list the chunks of one file", Args: command.Arguments(1, 2),
 		Example: command.Examples(
 			"millrace segment dump orders 00000000000000000001.0.seg", "ask the running node",
-			"millrace segment dump 00000000000000000001.0.seg --incarnation 0123456789abcdef", "a file that lies anywhere"),
+			"millrace segment dump 00000000000000000001.0.seg --incarnation 0123456789abcdef", "a file outside its stream's folder"),
 	}
 	s.addFlags(cmd, t, "the leader's")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -178,7 +178,7 @@ func (s *source) chunks(ctx context.Context, args []string) ([]admin.Chunk, erro
 	if len(args) == 1 {
 		if _, err := os.Stat(args[0]); errors.Is(err, os.ErrNotExist) {
 			return nil, exit.Fail(exit.NotFound, "there is no file %q: %w", args[0], err).
-				Suggest("millrace segment dump "+screen.ShellWord(args[0])+" SEGMENT    where it is a stream", "millrace segment list "+screen.ShellWord(args[0]))
+				Suggest("millrace segment dump "+screen.ShellWord(args[0])+" SEGMENT    if that is a stream", "millrace segment list "+screen.ShellWord(args[0]))
 		} else if err != nil {
 			return nil, err
 		}
@@ -280,10 +280,10 @@ func printVerdicts(t *terminal.Terminal, format string, verdicts []fileVerdict) 
 	}
 	var wrong []string
 	if bad > 0 {
-		wrong = append(wrong, fmt.Sprintf("not as it should be: %s in %s", output.Plural(bad, "place"), output.Plural(files, "file")))
+		wrong = append(wrong, fmt.Sprintf("damaged: %s in %s", output.Plural(bad, "place"), output.Plural(files, "file")))
 	}
 	if len(silent) > 0 {
-		wrong = append(wrong, fmt.Sprintf("not asked, since the node does not answer: %s%s", output.Plural(len(silent), "replica"), nameList(silent)))
+		wrong = append(wrong, fmt.Sprintf("not verified, since the node does not answer: %s%s", output.Plural(len(silent), "replica"), nameList(silent)))
 	}
 	if len(wrong) > 0 {
 		return exit.Fail(exit.Degraded, "%s", screen.Paragraph(strings.Join(wrong, "\n")))

@@ -69,7 +69,7 @@ file. An unknown key stops the start.`,
 }
 
 func configProblem(err error) error {
-	return exit.Usage("the configuration is not right:\n%w", err).Suggest("millrace server --help    lists every key by its flag")
+	return exit.Usage("the configuration is invalid:\n%w", err).Suggest("millrace server --help    lists every key by its flag")
 }
 
 // stopTimeout bounds a graceful stop, which commits accepted messages and flushes stored offsets.
@@ -93,7 +93,7 @@ func serve(ctx context.Context, t *terminal.Terminal, c config.Config) error {
 	stop, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
 	if err := errors.Join(failure, n.Stop(stop)); err != nil {
-		return exit.Fail(exit.Failed, "the node did not end well: %w", err)
+		return exit.Fail(exit.Failed, "the node stopped with an error: %w", err)
 	}
 	return nil
 }

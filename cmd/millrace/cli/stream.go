@@ -79,7 +79,7 @@ func streamCreate(t *terminal.Terminal) *cobra.Command {
 		Use: "create NAME", Short: "create a stream", Args: command.Arguments(1, 1),
 		Example: command.Examples(
 			"millrace stream create orders", "no limit",
-			"millrace stream create orders --max-bytes 20GB --max-age 7d", "both limits at work"),
+			"millrace stream create orders --max-bytes 20GB --max-age 7d", "limit both size and age"),
 	}
 	q.addFlags(cmd, t)
 	cmd.Flags().StringVar(&maxBytes, "max-bytes", "", "user bytes to keep, such as 20GB; oldest segments go first")
@@ -94,7 +94,7 @@ func streamCreate(t *terminal.Terminal) *cobra.Command {
 			if text := cmd.Flags().Lookup(flag).Value.String(); text != "" {
 				n, ok := usertext.Size(text)
 				if !ok {
-					return exit.Usage("--%s %s is no size", flag, text).Suggest("--" + flag + " 500MB")
+					return exit.Usage("--%s %s is not a size", flag, text).Suggest("--" + flag + " 500MB")
 				}
 				arguments[key] = strconv.FormatInt(n, 10)
 			}
@@ -233,7 +233,7 @@ Messages     %s   offsets %s up to %s
 Size         %s in %s   user %s   trailers %s   deltas %s   snapshots %s   filters %s   indexes %s
 Tracking     %s of stored offsets, each leader's barrier included: %s of user bytes, %s of the %s that they may take   %s of publishers' sequences
 References   %s of %s stored offsets, %d evicted, %d not written yet   %s of %s publishers, %d evicted
-Window       %s: so far back a stored offset may fall if all power is lost
+Window       %s: stored offsets may fall back this far if all nodes lose power
 Compaction   could gain %s   has gained %s in %s and %s, %d failed, since the log was opened
 Replicas     %s   leader %s   epoch %d   these are the figures of %s
 `,
@@ -282,7 +282,7 @@ func streamDelete(t *terminal.Terminal) *cobra.Command {
 		Example: command.Examples("millrace stream delete orders", "asks for the name first", "millrace stream delete orders --yes", "in scripts"),
 	}
 	q.addFlags(cmd, t)
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var s admin.Stream
 		path := remote.StreamPath(q.vhost, args[0])

@@ -27,7 +27,7 @@ func trackingCommand(t *terminal.Terminal) *cobra.Command {
 		command.Examples(
 			"millrace tracking list orders", "how far each reader is",
 			"millrace tracking set orders billing first", "have it read everything again",
-			"millrace tracking set orders billing @2026-11-30T10:00:00Z", "or all from then on",
+			"millrace tracking set orders billing @2026-11-30T10:00:00Z", "or everything since that time",
 			"millrace tracking delete orders billing", "asks for the name first",
 			"millrace tracking expire orders --older-than 30d --dry-run", "who has not been seen for a month?"),
 		trackingList(t), trackingGet(t), trackingSet(t), trackingDelete(t), trackingExpire(t), trackingCopy(t))
@@ -67,11 +67,11 @@ A value is pending until it is in the log. It is stale if retention has deleted 
 there, and ahead if it is beyond the stream's end.`,
 		Example: command.Examples(
 			"millrace tracking list orders", "",
-			"millrace tracking list orders --kind writer", "publishers alone",
+			"millrace tracking list orders --kind writer", "only publishers",
 			"millrace tracking list orders -o json | jq 'map(select(.lag_messages > 1000))'", "for scripts"),
 	}
 	q.addFlags(cmd, t)
-	addKind(cmd, &kind, "", "offset or writer; both without it")
+	addKind(cmd, &kind, "", "offset or writer; default: both")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		path := remote.StreamPath(q.vhost, args[0]) + "/tracking"
 		if kind != "" {
@@ -162,7 +162,7 @@ type destructiveFlags struct {
 
 func (c *destructiveFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
 	c.streamFlags.addFlags(cmd, t)
-	cmd.Flags().BoolVar(&c.yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&c.yes, "yes", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&c.dry, "dry-run", false, "say what would be done, and do nothing")
 }
 
@@ -218,7 +218,7 @@ func parsePlace(text string) (admin.SetOffset, error) {
 	}
 	n, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
-		return admin.SetOffset{}, exit.Usage("%s is no place in a stream", text).
+		return admin.SetOffset{}, exit.Usage("%s is not a position in a stream", text).
 			Suggest("first, last, next, a number, @2026-11-30T10:00:00Z, @1764496800000 (ms)")
 	}
 	return admin.SetOffset{Offset: &n}, nil
@@ -234,7 +234,7 @@ func (c *destructiveFlags) move(ctx context.Context, method, path string, body f
 		if m.Before != nil && *m.Before != m.Value {
 			warning := screen.Sprintf("This moves %s from offset %s to %s.", m.Reference, output.Count(*m.Before), output.Count(m.Value))
 			if m.Value > *m.Before {
-				warning += " It will not read what lies between."
+				warning += " It will skip the messages in between."
 			}
 			if err := c.confirm(warning, m.Reference); err != nil {
 				return err
@@ -346,7 +346,7 @@ func trackingExpire(t *terminal.Terminal) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		age, ok := command.ParsePeriod(olderThan)
 		if !ok {
-			return exit.Usage("--older-than %q is no period", olderThan).Suggest("--older-than 30d", "such as "+command.PeriodExample)
+			return exit.Usage("--older-than %q is not a period", olderThan).Suggest("--older-than 30d", "such as "+command.PeriodExample)
 		}
 		path := remote.StreamPath(c.vhost, args[0]) + "/tracking/expire"
 		expire := func(dry bool) (list []admin.Reference, err error) {
@@ -390,7 +390,7 @@ func copyBody(from, to string, dry bool) admin.CopyOffset {
 type inBase64 bool
 
 func (b *inBase64) addFlag(cmd *cobra.Command) {
-	cmd.Flags().BoolVar((*bool)(b), "base64", false, "the reference is given in base64, as -o json has it where it is not UTF-8")
+	cmd.Flags().BoolVar((*bool)(b), "base64", false, "the reference is given in base64, as -o json shows references that are not UTF-8")
 }
 
 // decode decodes the references in place if the flag is set.

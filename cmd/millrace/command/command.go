@@ -26,7 +26,7 @@ func NoSubcommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
-	p := exit.Usage("%q is no command of %s", args[0], cmd.CommandPath())
+	p := exit.Usage("%q is not a command of %s", args[0], cmd.CommandPath())
 	cmd.SuggestionsMinimumDistance = 2
 	if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
 		return p.Suggest(cmd.CommandPath() + " " + near[0])
@@ -44,9 +44,9 @@ func Arguments(least, most int) cobra.PositionalArgs {
 		if len(args) >= least && len(args) <= most {
 			return nil
 		}
-		p := exit.Usage("%s needs more: %s given, %s at least", cmd.CommandPath(), output.Plural(len(args), "argument"), output.Plural(least, "argument"))
+		p := exit.Usage("%s got %s but needs at least %s", cmd.CommandPath(), output.Plural(len(args), "argument"), output.Plural(least, "argument"))
 		if len(args) > most {
-			p = exit.Usage("%s does not take %q as well", cmd.CommandPath(), strings.Join(args[most:], " "))
+			p = exit.Usage("%s got extra arguments: %q", cmd.CommandPath(), strings.Join(args[most:], " "))
 		}
 		return p.Suggest(cmd.UseLine(), cmd.CommandPath()+" --help")
 	}

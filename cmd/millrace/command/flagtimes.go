@@ -16,7 +16,7 @@ type timeFlag struct{ pflag.Value }
 func (f timeFlag) Set(text string) error {
 	d, ok := usertext.Duration(text)
 	if !ok {
-		return errors.New("no time such as 10s, 5m or 2h")
+		return errors.New("not a duration such as 10s, 5m or 2h")
 	}
 	return f.Value.Set(d.String())
 }

@@ -30,7 +30,7 @@ func ProtocolAge(text string) (string, error) {
 	}
 	age, ok := ParsePeriod(text)
 	if !ok || age%time.Second != 0 {
-		return "", exit.Usage("max-age is %q, but must be whole seconds or more, of the units s m h d w M Y", text).Suggest("such as " + PeriodExample)
+		return "", exit.Usage("max-age is %q, but must be whole seconds or more, in the units s m h d w M Y", text).Suggest("such as " + PeriodExample)
 	}
 	for _, unit := range []struct {
 		name string

@@ -27,13 +27,13 @@ func BenchCommand(t *terminal.Terminal) *cobra.Command {
 		command.Examples(
 			"millrace bench produce", "as fast as it goes, frames of 100, at most 10,000 unconfirmed",
 			"millrace bench consume --messages 5000000", "fill a stream, then read it",
-			"millrace bench e2e --rate 1000 --time 30s", "from due to consumed, at a fixed rate",
+			"millrace bench e2e --rate 1000 --time 30s", "end-to-end latency at a fixed rate",
 			"millrace bench tracking", "1,000 references that store offsets beside a publisher",
 			"millrace bench produce --stream other:5552 -o json", "another broker, for scripts",
-			"millrace bench disk --dir .", "what this disk can do at all"),
+			"millrace bench disk --dir .", "the disk's own speed"),
 		benchLoad(t, "produce", "publish and wait for confirms", bench.Load{Producers: 1, Frame: 100}),
 		benchLoad(t, "consume", "read a filled stream from the first message on", bench.Load{Consumers: 1, Frame: 100, Messages: 5_000_000}),
-		benchLoad(t, "e2e", "publish at a fixed rate and measure until a consumer has it", bench.Load{Producers: 1, Consumers: 1, Rate: 1000, Frame: 1}),
+		benchLoad(t, "e2e", "publish at a fixed rate and measure the end-to-end latency", bench.Load{Producers: 1, Consumers: 1, Rate: 1000, Frame: 1}),
 		benchTracking(t), benchDisk(t), benchReport(t))
 }
 
@@ -54,7 +54,7 @@ func benchLoad(t *terminal.Terminal, kind, short string, defaults bench.Load) *c
 	o := benchOptions{kind: kind}
 	cmd := &cobra.Command{
 		Use: kind + " [NAME]", Short: short, Args: command.Arguments(0, 1),
-		Long: "Streams called NAME (bench-… by default), NAME-2 and so on are made for the run and\ndeleted behind it, unless --keep is given or they were there before.",
+		Long: "Streams called NAME (bench-… by default), NAME-2 and so on are made for the run and\ndeleted afterwards, unless --keep is given or they were there before.",
 		Example: command.Examples(
 			"millrace bench "+kind, "",
 			"millrace bench "+kind+" --size 1024 -o json", "for scripts",
@@ -105,7 +105,7 @@ func (o *benchOptions) check() error {
 	case o.kind == "consume" && l.Messages == 0:
 		return exit.Usage("--messages says how much to read")
 	case o.kind == "e2e" && l.Rate <= 0:
-		return exit.Usage("--rate must be above 0: the delay at full speed is that of a queue")
+		return exit.Usage("--rate must be above 0: at full speed, latency only measures queueing")
 	case l.Messages == 0 && l.Time <= 0:
 		return exit.Usage("--messages or --time must be above 0")
 	}
@@ -138,7 +138,7 @@ func (o *benchOptions) run(ctx context.Context, t *terminal.Terminal) error {
 		return err
 	}
 	if failure != nil {
-		return o.ended(ctx, failure).Because("the figures are those of the time before")
+		return o.ended(ctx, failure).Because("the figures cover the time before the failure")
 	}
 	if result.Refused > 0 || result.OutOfOrder > 0 {
 		return exit.Fail(exit.Degraded, "%d messages were refused, %d chunks came out of order", result.Refused, result.OutOfOrder)
@@ -326,7 +326,7 @@ func benchDisk(t *terminal.Terminal) *cobra.Command {
 	var blocks []int
 	var span time.Duration
 	cmd := &cobra.Command{
-		Use: "disk", Short: "append and sync, as a log does: what this disk can do at all", Args: command.Arguments(0, 0),
+		Use: "disk", Short: "measure how fast a disk appends and syncs", Args: command.Arguments(0, 0),
 		Example: command.Examples("millrace bench disk --dir ./millrace-data", "4 KiB to 1 MiB", "millrace bench disk --size 4096 --time 5s -o json", ""),
 	}
 	cmd.Flags().StringVar(&dir, "dir", ".", "folder on the disk to measure")

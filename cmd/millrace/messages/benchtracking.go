@@ -36,7 +36,7 @@ type trackingOptions struct {
 func benchTracking(t *terminal.Terminal) *cobra.Command {
 	var o trackingOptions
 	cmd := &cobra.Command{
-		Use: "tracking [NAME]", Short: "store offsets beside a publisher: how fast, and at whose cost", Args: command.Arguments(0, 1),
+		Use: "tracking [NAME]", Short: "measure offset stores and their effect on publishing", Args: command.Arguments(0, 1),
 		Long: `Fills a stream, stores offsets over a few connections while a publisher goes on, and
 then reads the stream back. Each round first measures the publisher alone, so that you
 can compare the two. A store counts once a query returns its value.
@@ -60,8 +60,8 @@ at the end, unless you give --keep or the stream existed before.`,
 	f.IntVar(&l.Connections, "connections", 8, "connections that they are spread over")
 	f.IntVar(&l.StoreRate, "store-rate", 50_000, "stores a second in all; 0 = as fast as possible")
 	f.IntVar(&l.QueryEvery, "query-every", 1000, "stores of a connection for each query")
-	f.IntVar(&l.Rounds, "rounds", 3, "into how many parts the time is cut, each behind as long a part without stores; 0 = no comparison")
-	f.Uint64Var(&l.Fill, "fill", 0, "messages that are published before")
+	f.IntVar(&l.Rounds, "rounds", 3, "rounds to split --time into; each follows an equally long run without stores; 0 = no comparison")
+	f.Uint64Var(&l.Fill, "fill", 0, "messages to publish before measuring")
 	f.DurationVar(&l.Publish.Time, "time", 10*time.Second, "how long offsets are stored in all")
 	f.IntVar(&l.Publish.Producers, "producers", 1, "producers, each with a connection of its own; 0 = nobody publishes")
 	f.IntVar(&l.Publish.Rate, "rate", 0, "messages a second of all producers; 0 = as fast as possible")

@@ -71,7 +71,7 @@ name.`,
 	cmd.Flags().StringVarP(&o.format, "output", "o", "text", strings.Join(consumeFormats, ", "))
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !slices.Contains(consumeFormats, o.format) {
-			return exit.Usage("-o %s is no form of output", o.format).Suggest("one of " + strings.Join(consumeFormats, ", "))
+			return exit.Usage("-o %s is not an output format", o.format).Suggest("one of " + strings.Join(consumeFormats, ", "))
 		}
 		spec, err := o.spec()
 		if err != nil {
@@ -102,7 +102,7 @@ func (o *consumeOptions) spec() (wire.OffsetSpec, error) {
 	if n, err := strconv.ParseUint(text, 10, 64); err == nil {
 		return wire.FromOffset(n), nil
 	}
-	return wire.OffsetSpec{}, exit.Usage("--offset %s is no place in a stream", text).
+	return wire.OffsetSpec{}, exit.Usage("--offset %s is not a position in a stream", text).
 		Suggest("first, last, next, a number, @2026-11-30T10:00:00Z, @1764496800000 (ms)")
 }
 

@@ -51,12 +51,12 @@ lines are confirmed; the others may be stored as well.`,
 			"seq 1 100000 | millrace publish orders", "a message for each line",
 			"millrace publish orders events.log", "lines of a file",
 			"tail -f events.log | millrace publish orders", "as they come",
-			"millrace publish orders events.log --name import --resume", "can be broken off and started again"),
+			"millrace publish orders events.log --name import --resume", "can be interrupted and run again"),
 	}
 	o.access.AddFlags(cmd.Flags(), t)
 	o.access.UseReconnectTimeout(cmd)
 	command.AddFormat(cmd, &o.format)
-	cmd.Flags().StringVar(&o.name, "name", "", "publisher reference; the broker then drops what it has under it")
+	cmd.Flags().StringVar(&o.name, "name", "", "publisher reference, which lets the broker drop duplicates")
 	cmd.Flags().BoolVar(&o.resume, "resume", false, "the n-th line has publishing id n, so lines that are stored already are not stored again (with --name)")
 	cmd.Flags().StringVar(&o.filter, "filter", "", "filter value of all messages")
 	cmd.Flags().BoolVar(&o.raw, "raw", false, "send lines as they are, not as AMQP 1.0 data sections")
@@ -313,9 +313,9 @@ func (p *publishRun) explainFailure(ctx context.Context, err error, result publi
 	case errors.As(context.Cause(ctx), &waited):
 		b = waited.Because(so).Suggest("millrace replica list "+screen.ShellWord(p.stream)+"    which replicas are there", "--timeout 5m    wait longer")
 	case ctx.Err() != nil:
-		b = exit.Fail(exit.Failed, "broken off after %s, of which %d are confirmed", output.Plural(result.Messages, "message"), result.Confirmed).Because(so)
+		b = exit.Fail(exit.Failed, "interrupted after %s, of which %d are confirmed", output.Plural(result.Messages, "message"), result.Confirmed).Because(so)
 	case errors.Is(err, client.ErrTakenOver):
-		b = exit.Fail(exit.Conflict, "another publisher goes on under the name %q", p.name).Because(so)
+		b = exit.Fail(exit.Conflict, "another publisher has taken over the name %q", p.name).Because(so)
 	default:
 		b = exit.Explain(remote.StreamProblem(err, p.access.Addr, p.stream))
 		if p.pub.Load() != nil {
@@ -337,7 +337,7 @@ func (p *publishRun) confirmedLines(result published) string {
 	upTo := min(pub.SettledUpTo()-min(p.offset(), pub.SettledUpTo()), result.Messages)
 	text := fmt.Sprintf("lines 1 to %d are confirmed", upTo)
 	if result.Refused > 0 {
-		text += fmt.Sprintf(", but for %d that were refused", result.Refused)
+		text += fmt.Sprintf(", except %d that were refused", result.Refused)
 	}
 	rest := output.Plural(result.Messages-upTo, "line")
 	switch {

@@ -256,5 +256,5 @@ func CheckFormat(format string) error {
 	if slices.Contains(Formats, format) {
 		return nil
 	}
-	return exit.Usage("-o %s is no form of output", format).Suggest("one of " + strings.Join(Formats, ", "))
+	return exit.Usage("-o %s is not an output format", format).Suggest("one of " + strings.Join(Formats, ", "))
 }

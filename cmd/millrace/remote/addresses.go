@@ -54,7 +54,7 @@ func streamAddresses(text, port string) ([]string, error) {
 	for _, item := range addressList(text) {
 		address, err := withPort(item, port)
 		if err != nil || strings.Contains(item, "/") {
-			return nil, exit.Usage("--stream %s is no HOST:PORT", item).Suggest("--stream n1:"+port+",n2:"+port, "--stream n1    with port "+port)
+			return nil, exit.Usage("--stream %s is not HOST:PORT", item).Suggest("--stream n1:"+port+",n2:"+port, "--stream n1    with port "+port)
 		}
 		list = append(list, address)
 	}
@@ -79,7 +79,7 @@ func httpAddresses(text string, secure bool) ([]string, error) {
 			base, err = url.Parse(strings.TrimRight(scheme+"://"+host+"/"+path, "/"))
 		}
 		if err != nil || scheme != "http" && scheme != "https" {
-			return nil, exit.Usage("--addr %s is no URL", item).Suggest("--addr http://localhost:" + httpPort)
+			return nil, exit.Usage("--addr %s is not a URL", item).Suggest("--addr http://localhost:" + httpPort)
 		}
 		list = append(list, base.String())
 		if other, _ := withPort(at, "0"); other != host { // no port is given

@@ -64,7 +64,7 @@ func (a *API) Call(ctx context.Context, method, address string, body, into any) 
 		return err
 	}
 	if inPath, _, _ := strings.Cut(address, "?"); path.Clean(inPath) != inPath {
-		return exit.Fail(exit.Failed, "%s runs an older version of Millrace, which can't be told this name", a.Addr).Suggest("upgrade the node first")
+		return exit.Fail(exit.Failed, "%s runs an older version of Millrace, which can't handle this name", a.Addr).Suggest("upgrade the node first")
 	}
 	return a.ask(ctx, method, address, body, into)
 }
@@ -131,7 +131,7 @@ func (a *API) request(ctx context.Context, method, path string, body any) (*http
 	}
 	req, err := http.NewRequestWithContext(ctx, method, a.Addr+path, in)
 	if err != nil {
-		return nil, exit.Usage("--addr %s is no URL", a.Addr).Suggest("--addr http://localhost:7080")
+		return nil, exit.Usage("--addr %s is not a URL", a.Addr).Suggest("--addr http://localhost:7080")
 	}
 	password, err := a.Login.Password(a.Terminal)
 	if err != nil {
@@ -155,13 +155,13 @@ func (a *API) unreachable(err error) error {
 	}
 	p := exit.Fail(exit.Unreachable, "no answer from %s: %w", a.Addr, err)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return p.Because(timeoutReason).Suggest("--addr http://HOST:7080      ask another one", "--timeout 1m                 wait longer")
+		return p.Because(timeoutReason).Suggest("--addr http://HOST:7080      use another node", "--timeout 1m                 wait longer")
 	}
-	return p.Suggest("millrace dev                 start a node here", "--addr http://HOST:7080      ask another one")
+	return p.Suggest("millrace dev                 start a node here", "--addr http://HOST:7080      use another node")
 }
 
 // timeoutReason explains a request that timed out instead of being refused.
-const timeoutReason = "the node or its machine hangs, or too few nodes of its cluster are there: its log tells"
+const timeoutReason = "the node or its machine hangs, or too few nodes of its cluster are up: see its log"
 
 // exitCodes maps the API's statuses; others are plain failures.
 var exitCodes = map[int]int{

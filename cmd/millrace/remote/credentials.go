@@ -54,7 +54,7 @@ func hasStraySpace(password string) bool {
 func (c *credentials) warnOfStraySpace(t *terminal.Terminal, password string) {
 	if hasStraySpace(password) && !c.warned {
 		c.warned = true
-		fmt.Fprintf(t.Err, "note: the password in %s has a blank before or after it, or a second line, which counts\n", c.passwordFile)
+		fmt.Fprintf(t.Err, "note: the password in %s has a blank before or after it, or a second line; it is used unchanged\n", c.passwordFile)
 	}
 }
 
@@ -66,5 +66,5 @@ func CheckNewPassword(password string) error {
 	}
 	return exit.Usage("the new password has a blank before or after it, or a second line").
 		Because("echo on Windows writes a blank before the end of the line").
-		Suggest("take it away", "MILLRACE_NEW_PASSWORD=…    if it is a part of the password")
+		Suggest("remove it", "MILLRACE_NEW_PASSWORD=…    if it is a part of the password")
 }

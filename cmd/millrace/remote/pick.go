@@ -124,5 +124,5 @@ func (a *API) passOver() {
 func outcomeUnknown(p *exit.Problem) *exit.Problem {
 	p.Try = nil
 	return p.Because("the node has got the request, and may have carried it out").
-		Suggest("look whether it was done before you repeat it")
+		Suggest("check whether it was done before you repeat it")
 }

@@ -35,7 +35,7 @@ func (a *StreamPort) AddFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
 	a.login.addFlags(flags, t)
 	a.tlsFlags.addFlags(flags, t)
 	flags.StringVar(&a.Addr, "stream", t.Getenv("MILLRACE_STREAM"), "HOST[:PORT] of a node, or several with commas: the first that answers is taken (MILLRACE_STREAM; default localhost; port 5552, over TLS 5551)")
-	flags.BoolVar(&a.tls, "tls", t.Getenv("MILLRACE_TLS") != "", "connect over TLS; --ca, --cert and --insecure mean it too (MILLRACE_TLS=1)")
+	flags.BoolVar(&a.tls, "tls", t.Getenv("MILLRACE_TLS") != "", "connect over TLS; --ca, --cert and --insecure imply it (MILLRACE_TLS=1)")
 	a.flags = flags
 	flags.StringVar(&a.VHost, "vhost", "/", "virtual host")
 	flags.DurationVar(&a.Timeout, "timeout", 10*time.Second, "how long to wait for an answer")
@@ -47,7 +47,7 @@ const reconnectTimeout = 30 * time.Second
 // UseReconnectTimeout sets the default and help text of --timeout for a command that reconnects.
 func (a *StreamPort) UseReconnectTimeout(cmd *cobra.Command) {
 	flag := cmd.Flags().Lookup("timeout")
-	flag.Usage = "how long to wait for an answer or a confirm, and after a failure for a node"
+	flag.Usage = "how long to wait for an answer or a confirm, and how long to try reconnecting"
 	flag.DefValue, a.Timeout = reconnectTimeout.String(), reconnectTimeout
 }
 
@@ -111,7 +111,7 @@ func StreamProblem(err error, addr, stream string) error {
 	case code == wire.CodeAuthenticationFailure:
 		return exit.Fail(exit.NotAllowed, "%s does not accept user or password: %w", addr, err).Suggest("--user NAME --password-file FILE")
 	case code == wire.CodeVirtualHostAccessFailure:
-		return exit.Fail(exit.NotAllowed, "the virtual host is not there, or not for this user: %w", err).Suggest("--vhost /")
+		return exit.Fail(exit.NotAllowed, "the virtual host does not exist, or this user has no permission for it: %w", err).Suggest("--vhost /")
 	case codeExits[code] != 0:
 		return exit.Fail(codeExits[code], "%w", err)
 	case code != 0 || errors.Is(err, client.ErrTooLarge), errors.Is(err, client.ErrName):
@@ -126,7 +126,7 @@ func StreamProblem(err error, addr, stream string) error {
 	}
 	p = exit.Fail(exit.Unreachable, "no answer from %s: %w", addr, err)
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, net.ErrClosed) { // a dial that times out closes its socket
-		return p.Because(timeoutReason).Suggest("--stream HOST:5552      ask another one", "--timeout 1m            wait longer")
+		return p.Because(timeoutReason).Suggest("--stream HOST:5552      use another node", "--timeout 1m            wait longer")
 	}
-	return p.Suggest("millrace dev            start a node here", "--stream HOST:5552      ask another one")
+	return p.Suggest("millrace dev            start a node here", "--stream HOST:5552      use another node")
 }

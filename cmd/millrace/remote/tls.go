@@ -20,10 +20,10 @@ type tlsFlags struct {
 }
 
 func (s *tlsFlags) addFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
-	flags.StringVar(&s.ca, "ca", t.Getenv("MILLRACE_CA"), "over TLS: file with the authorities to believe (MILLRACE_CA; default: the system's)")
-	flags.StringVar(&s.cert, "cert", t.Getenv("MILLRACE_CERT"), "over TLS: file with a certificate to show (MILLRACE_CERT)")
+	flags.StringVar(&s.ca, "ca", t.Getenv("MILLRACE_CA"), "over TLS: file with the authorities to trust (MILLRACE_CA; default: the system's)")
+	flags.StringVar(&s.cert, "cert", t.Getenv("MILLRACE_CERT"), "over TLS: file with a client certificate (MILLRACE_CERT)")
 	flags.StringVar(&s.key, "key", t.Getenv("MILLRACE_KEY"), "over TLS: file with its key (MILLRACE_KEY)")
-	flags.BoolVar(&s.insecure, "insecure", false, "over TLS: believe any certificate; whoever is between can read all")
+	flags.BoolVar(&s.insecure, "insecure", false, "over TLS: accept any certificate; a man in the middle can then read everything")
 }
 
 // given reports whether a flag that implies TLS is set.
@@ -43,12 +43,12 @@ func (s *tlsFlags) Settings() (*tls.Config, error) {
 		}
 	}
 	if (s.cert != "") != (s.key != "") {
-		return nil, exit.Usage("--cert and --key come together")
+		return nil, exit.Usage("--cert and --key must be used together")
 	}
 	if s.cert != "" {
 		pair, err := readPair(s.cert, s.key)
 		if err != nil {
-			return nil, exit.Fail(exit.BadUsage, "read the certificate to show: %w", err)
+			return nil, exit.Fail(exit.BadUsage, "read the client certificate: %w", err)
 		}
 		c.Certificates = []tls.Certificate{pair}
 	}
@@ -62,12 +62,12 @@ func Untrusted(addr string, err error) *exit.Problem {
 	var remote *net.OpError
 	switch {
 	case errors.As(err, &unverified):
-		return exit.Fail(exit.NotAllowed, "%s shows a certificate that is not to be believed: %w", addr, unverified.Err).
-			Suggest("--ca FILE       the authority that it comes from", "millrace check tls HOST:PORT --insecure    what it shows")
+		return exit.Fail(exit.NotAllowed, "%s shows a certificate that is not trusted: %w", addr, unverified.Err).
+			Suggest("--ca FILE       trust the authority that issued it", "millrace check tls HOST:PORT --insecure    what it shows")
 	case errors.As(err, &plain):
 		return exit.Fail(exit.Unreachable, "%s does not speak TLS: %w", addr, err).Suggest("without --tls or https://, if nobody else can listen")
 	case errors.As(err, &remote) && remote.Op == "remote error":
-		return exit.Fail(exit.NotAllowed, "%s ends the TLS handshake: %w", addr, err).Suggest("--cert FILE --key FILE    if it wants to see a certificate")
+		return exit.Fail(exit.NotAllowed, "%s ends the TLS handshake: %w", addr, err).Suggest("--cert FILE --key FILE    if it requires a client certificate")
 	}
 	return nil
 }

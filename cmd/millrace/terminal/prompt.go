@@ -53,7 +53,7 @@ func (t *Terminal) readLine() (string, error) {
 // Confirm prints the warning and makes the user type name before a destructive change.
 func Confirm(t *Terminal, warning, name string) error {
 	if !t.InTTY {
-		return exit.Usage("nobody is there to confirm: %s", warning).Suggest("--yes   if it is meant")
+		return exit.Usage("there is no terminal to confirm on: %s", warning).Suggest("--yes   to skip the confirmation")
 	}
 	fmt.Fprintf(t.Err, "%s\nType its name to go on: ", warning)
 	line, err := t.readLine()
@@ -88,7 +88,7 @@ func AskTwice(t *Terminal) (string, error) {
 		}
 	}
 	if typed[0] != typed[1] {
-		return "", exit.Fail(exit.Failed, "the two are not the same: nothing was done")
+		return "", exit.Fail(exit.Failed, "the passwords differ: nothing was done")
 	}
 	return typed[0], nil
 }

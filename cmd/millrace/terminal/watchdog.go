@@ -56,7 +56,7 @@ func (w *Watchdog) watch(ctx context.Context, cancel context.CancelCauseFunc) {
 			}
 			before, since, told = counter, time.Now(), false
 		case waited >= w.Limit:
-			cancel(exit.Fail(exit.Unreachable, "nothing came for %s: waited for %s", w.Limit, what))
+			cancel(exit.Fail(exit.Unreachable, "no progress for %s: waited for %s", w.Limit, what))
 			return
 		case waited >= reportAfter && !told:
 			told = true
