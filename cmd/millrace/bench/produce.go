@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -59,15 +60,17 @@ func (r *Runner) Produce(ctx context.Context, load Load) (Result, error) {
 
 // run runs all producers and returns the first failure.
 func (r *Runner) run(ctx context.Context, producers []*producer, begin time.Time) error {
-	failures := make(chan error, len(producers))
-	for _, p := range producers {
-		go func() { failures <- p.run(ctx, begin) }()
+	return inParallel(producers, func(p *producer) error { return p.run(ctx, begin) })
+}
+
+// inParallel calls run for all workers at once, waits for them and returns the first failure.
+func inParallel[T any](workers []T, run func(T) error) (first error) {
+	failures := make(chan error, len(workers))
+	for _, w := range workers {
+		go func() { failures <- run(w) }()
 	}
-	var first error
-	for range producers {
-		if err := <-failures; err != nil && first == nil {
-			first = err
-		}
+	for range workers {
+		first = cmp.Or(first, <-failures)
 	}
 	return first
 }
@@ -177,10 +180,7 @@ func (p *producer) run(ctx context.Context, begin time.Time) error {
 		}
 		sent += n
 	}
-	if err := p.pub.Drain(ctx); err != nil {
-		return err
-	}
-	return nil
+	return p.pub.Drain(ctx)
 }
 
 // sendFrame sends n messages. Each body starts with the due time.

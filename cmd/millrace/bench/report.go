@@ -20,8 +20,8 @@ type Line struct {
 // Report reads the results of a folder (NAME.json, NAME.peer.json, disk.json) and compares each
 // with the disk's own figures and the peer's.
 func Report(dir string) ([]Line, error) {
-	disk, err := readDisk(filepath.Join(dir, "disk.json"))
-	if err != nil {
+	var disk []DiskResult
+	if err := readJSON(filepath.Join(dir, "disk.json"), &disk); err != nil {
 		return nil, err
 	}
 	files, err := filepath.Glob(filepath.Join(dir, "*.json"))
@@ -47,12 +47,6 @@ func Report(dir string) ([]Line, error) {
 		lines = append(lines, line)
 	}
 	return lines, nil
-}
-
-func readDisk(file string) ([]DiskResult, error) {
-	var disk []DiskResult
-	err := readJSON(file, &disk)
-	return disk, err
 }
 
 func readJSON(file string, into any) error {

@@ -65,17 +65,7 @@ func storeAll(ctx context.Context, storers []*storer, span time.Duration) error 
 	if len(storers) == 0 {
 		return wait(ctx, span)
 	}
-	failures := make(chan error, len(storers))
-	for _, s := range storers {
-		go func() { failures <- s.run(ctx, span) }()
-	}
-	var first error
-	for range storers {
-		if err := <-failures; err != nil && first == nil {
-			first = err
-		}
-	}
-	return first
+	return inParallel(storers, func(s *storer) error { return s.run(ctx, span) })
 }
 
 func (s *storer) run(ctx context.Context, span time.Duration) error {

@@ -75,48 +75,34 @@ becomes the id of the cluster that is founded with such certificates.`,
 		if err := writePair(cert, key, a.CertPEM, a.KeyPEM); err != nil {
 			return err
 		}
-		return output.PrintOne(t.Out, format, map[string]string{"cluster": args[0], "certificate": cert, "key": key}, func(w io.Writer) error {
-			_, err := screen.Fprintf(w, "authority of cluster %s: %s for every node, %s only for issuing certificates\n", args[0], cert, key)
-			return err
-		})
+		return output.Printf(t.Out, format, map[string]string{"cluster": args[0], "certificate": cert, "key": key},
+			"authority of cluster %s: %s for every node, %s only for issuing certificates\n", args[0], cert, key)
 	}
 	return cmd
 }
 
 func certIssue(t *terminal.Terminal) *cobra.Command {
-	var ca, out, clusterID, format string
+	var o issueFlags
+	var clusterID string
 	var hosts []string
-	var days int
 	cmd := &cobra.Command{
 		Use: "issue NODE", Short: "make the certificate of one node", Args: command.Arguments(1, 1),
 		Example: command.Examples("millrace cert issue n1 --ca ca --out n1 --host n1.example.com", "for node.tls.cert and node.tls.key of n1"),
 	}
-	cmd.Flags().StringVar(&ca, "ca", ".", "folder with ca.crt and ca.key")
-	cmd.Flags().StringVar(&out, "out", ".", "folder for the files")
+	o.addFlags(cmd)
 	cmd.Flags().StringVar(&clusterID, "cluster", "", "id of the cluster (default: the authority's)")
 	cmd.Flags().StringSliceVar(&hosts, "host", nil, "names and addresses of the machine")
-	cmd.Flags().IntVar(&days, "days", 365, "how long it is valid")
-	command.AddFormat(cmd, &format)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		a, err := readAuthority(ca)
-		if err != nil {
-			return err
-		}
-		id := cmp.Or(clusterID, a.Cluster())
-		pair, err := a.Issue(id, protocol.NodeID(args[0]), hosts, time.Now(), time.Duration(days)*day)
-		if err != nil {
-			return exit.Usage("%w", err)
-		}
-		cert, key := filesOf(out, args[0])
-		if err := writePair(cert, key, pair.CertPEM, pair.KeyPEM); err != nil {
-			return err
-		}
-		answer := map[string]string{"cluster": id, "node": args[0], "certificate": cert, "key": key}
-		return output.PrintOne(t.Out, format, answer, func(w io.Writer) error {
-			_, err := screen.Fprintf(w, "node %s of cluster %s: --node-tls-cert %s --node-tls-key %s --node-tls-ca %s\n",
-				args[0], id, cert, key, filepath.Join(ca, caCertFile))
-			return err
+		cert, key, err := o.write(args[0], func(a *link.Authority, now time.Time, valid time.Duration) (link.Pair, error) {
+			clusterID = cmp.Or(clusterID, a.Cluster())
+			return a.Issue(clusterID, protocol.NodeID(args[0]), hosts, now, valid)
 		})
+		if err != nil {
+			return err
+		}
+		answer := map[string]string{"cluster": clusterID, "node": args[0], "certificate": cert, "key": key}
+		return output.Printf(t.Out, o.format, answer, "node %s of cluster %s: --node-tls-cert %s --node-tls-key %s --node-tls-ca %s\n",
+			args[0], clusterID, cert, key, filepath.Join(o.ca, caCertFile))
 	}
 	return cmd
 }
@@ -178,24 +164,31 @@ func (o *issueFlags) addFlags(cmd *cobra.Command) {
 	command.AddFormat(cmd, &o.format)
 }
 
-// issue writes a certificate and its key. use is a format for the flags that take the two files.
-func (o *issueFlags) issue(t *terminal.Terminal, name, kind, use string, make func(*link.Authority, time.Time, time.Duration) (link.Pair, error)) error {
+// A signer makes one kind of certificate.
+type signer func(a *link.Authority, now time.Time, valid time.Duration) (link.Pair, error)
+
+// write signs a certificate, saves it with its key, and returns the two paths.
+func (o *issueFlags) write(name string, sign signer) (cert, key string, err error) {
 	a, err := readAuthority(o.ca)
 	if err != nil {
-		return err
+		return "", "", err
 	}
-	pair, err := make(a, time.Now(), time.Duration(o.days)*day)
+	pair, err := sign(a, time.Now(), time.Duration(o.days)*day)
 	if err != nil {
-		return exit.Usage("%w", err)
+		return "", "", exit.Usage("%w", err)
 	}
-	cert, key := filesOf(o.out, name)
-	if err := writePair(cert, key, pair.CertPEM, pair.KeyPEM); err != nil {
+	cert, key = filesOf(o.out, name)
+	return cert, key, writePair(cert, key, pair.CertPEM, pair.KeyPEM)
+}
+
+// issue writes a server or client certificate. use is a format for the flags that take its files.
+func (o *issueFlags) issue(t *terminal.Terminal, name, kind, use string, sign signer) error {
+	cert, key, err := o.write(name, sign)
+	if err != nil {
 		return err
 	}
-	return output.PrintOne(t.Out, o.format, map[string]string{kind: name, "certificate": cert, "key": key}, func(w io.Writer) error {
-		_, err := screen.Fprintf(w, "%s %s: "+use+"; the other side verifies it with %s\n", kind, name, cert, key, filepath.Join(o.ca, caCertFile))
-		return err
-	})
+	return output.Printf(t.Out, o.format, map[string]string{kind: name, "certificate": cert, "key": key},
+		"%s %s: "+use+"; the other side verifies it with %s\n", kind, name, cert, key, filepath.Join(o.ca, caCertFile))
 }
 
 func readAuthority(dir string) (*link.Authority, error) {

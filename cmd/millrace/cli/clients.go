@@ -43,10 +43,10 @@ func (c *clientFlags) excludes(cmd *cobra.Command, vhost string) bool {
 	return cmd.Flags().Changed("vhost") && vhost != c.vhost
 }
 
-// incomplete returns an error if some nodes are missing from a listing.
-func incomplete(unknown []string) error {
-	if len(unknown) == 0 {
-		return nil
+// print prints a listing, and then fails if some nodes are missing from it.
+func (c *clientFlags) print(out *output.Listing, unknown []string) error {
+	if err := out.Print(c.Terminal.Out, c.format); err != nil || len(unknown) == 0 {
+		return err
 	}
 	return exit.Fail(exit.Degraded, "not known: %s", strings.Join(unknown, "; ")).Suggest("millrace cluster members")
 }
@@ -81,10 +81,7 @@ func connectionList(t *terminal.Terminal) *cobra.Command {
 			out.Add(k, k.Name, k.Node, k.User, cmp.Or(k.Properties["connection_name"], "-"), fmt.Sprint(k.Publishers), fmt.Sprint(k.Subscriptions),
 				ago(time.Since(k.Connected).Milliseconds()), k.VHost, cmp.Or(k.Properties["product"], "-"), cmp.Or(k.TLS, "-"))
 		}
-		if err := out.Print(t.Out, c.format); err != nil {
-			return err
-		}
-		return incomplete(all.Unknown)
+		return c.print(&out, all.Unknown)
 	}
 	return cmd
 }
@@ -180,10 +177,7 @@ declared. A sub-batch counts as one message. Exits with 8 if a node does not ans
 			out.Add(p, cmp.Or(p.Reference, "-"), p.Stream, p.Node, p.Connection, output.Count(p.Published), output.Count(p.Confirmed), output.Count(p.Refused),
 				p.User, p.VHost, fmt.Sprint(p.ID))
 		}
-		if err := out.Print(t.Out, c.format); err != nil {
-			return err
-		}
-		return incomplete(all.Unknown)
+		return c.print(&out, all.Unknown)
 	}
 	return cmd
 }
@@ -225,10 +219,7 @@ Exits with 8 if a node does not answer.`,
 			out.Add(k, cmp.Or(k.Reference, "-"), k.Stream, k.Node, k.Connection, offset, lag, output.Count(k.Consumed), fmt.Sprint(k.Credit),
 				cmp.Or(k.Activity, "-"), k.User, k.VHost, fmt.Sprint(k.ID), cmp.Or(k.Why, "-"))
 		}
-		if err := out.Print(t.Out, c.format); err != nil {
-			return err
-		}
-		return incomplete(all.Unknown)
+		return c.print(&out, all.Unknown)
 	}
 	return cmd
 }

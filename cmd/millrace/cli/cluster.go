@@ -185,10 +185,7 @@ func clusterTransfer(t *terminal.Terminal) *cobra.Command {
 		if err := l.Call(cmd.Context(), "POST", path, nil, &c); err != nil {
 			return err
 		}
-		return output.PrintOne(t.Out, l.format, c, func(w io.Writer) error {
-			_, err := screen.Fprintf(w, "%s leads the metadata\n", cmp.Or(c.Leader, "nobody yet"))
-			return err
-		})
+		return output.Printf(t.Out, l.format, c, "%s leads the metadata\n", cmp.Or(c.Leader, "nobody yet"))
 	}
 	return cmd
 }
@@ -209,10 +206,7 @@ cluster.`,
 		if err := l.Call(cmd.Context(), "POST", "/api/v1/cluster/join", admin.Joining{Address: args[0]}, &answer); err != nil {
 			return err
 		}
-		return output.PrintOne(t.Out, l.format, answer, func(w io.Writer) error {
-			_, err := screen.Fprintf(w, "%s is %s, of the same cluster\n", args[0], answer["node"])
-			return err
-		})
+		return output.Printf(t.Out, l.format, answer, "%s is %s, of the same cluster\n", args[0], answer["node"])
 	}
 	return cmd
 }
@@ -255,32 +249,29 @@ again with an empty data directory.`,
 		done := "leaving"
 		if wait {
 			done = "removed"
-			if err := l.until(cmd.Context(), t, func(c admin.Cluster) (bool, string) {
+			if _, err := poll(cmd.Context(), t, l.cluster, func(c admin.Cluster) (bool, string) {
 				m, still := member(c, args[0])
 				return !still, fmt.Sprintf("%s still has %s", m.Node, output.Plural(m.Replicas, "replica"))
 			}); err != nil {
 				return err
 			}
 		}
-		return output.PrintOne(t.Out, l.format, map[string]string{"node": args[0], "state": done}, func(w io.Writer) error {
-			_, err := screen.Fprintf(w, "%s is %s\n", args[0], done)
-			return err
-		})
+		return output.Printf(t.Out, l.format, map[string]string{"node": args[0], "state": done}, "%s is %s\n", args[0], done)
 	}
 	return cmd
 }
 
-// until polls the cluster until done returns true. done also describes what is still missing.
-func (l *apiFlags) until(ctx context.Context, t *terminal.Terminal, done func(admin.Cluster) (bool, string)) error {
+// poll calls fetch until done accepts its result. done also describes what is still missing.
+func poll[T any](ctx context.Context, t *terminal.Terminal, fetch func(context.Context) (T, error), done func(T) (bool, string)) (T, error) {
 	last := ""
 	for {
-		c, err := l.cluster(ctx)
+		state, err := fetch(ctx)
 		if err != nil {
-			return err
+			return state, err
 		}
-		ok, missing := done(c)
+		ok, missing := done(state)
 		if ok {
-			return nil
+			return state, nil
 		}
 		if missing != last && t.ErrTTY {
 			fmt.Fprintln(t.Err, missing)
@@ -289,7 +280,7 @@ func (l *apiFlags) until(ctx context.Context, t *terminal.Terminal, done func(ad
 		select {
 		case <-time.After(pollPause):
 		case <-ctx.Done():
-			return exit.Fail(exit.Unreachable, "not done yet: %s", missing)
+			return state, exit.Fail(exit.Unreachable, "not done yet: %s", missing)
 		}
 	}
 }

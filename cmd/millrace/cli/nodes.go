@@ -83,8 +83,7 @@ Its replicas stay.`,
 		if wait {
 			ctx, cancel := context.WithTimeout(cmd.Context(), *timeout)
 			defer cancel()
-			if err := l.until(ctx, t, func(now admin.Cluster) (bool, string) {
-				c = now
+			if c, err = poll(ctx, t, l.cluster, func(c admin.Cluster) (bool, string) {
 				m, _ := member(c, args[0])
 				return m.Leaders == 0 && !m.Leader, fmt.Sprintf("%s still leads %s", m.Node, output.Plural(m.Leaders, "stream"))
 			}); err != nil {
@@ -122,10 +121,7 @@ func showDrain(t *terminal.Terminal, l *apiFlags, c admin.Cluster, node string) 
 	if !ok {
 		return noMember(node, c)
 	}
-	return output.PrintOne(t.Out, l.format, m, func(w io.Writer) error {
-		_, err := screen.Fprintf(w, "%s is %s, leads %s\n", m.Node, stateOf(m), output.Plural(m.Leaders, "stream"))
-		return err
-	})
+	return output.Printf(t.Out, l.format, m, "%s is %s, leads %s\n", m.Node, stateOf(m), output.Plural(m.Leaders, "stream"))
 }
 
 // summary is what status prints.

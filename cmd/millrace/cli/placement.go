@@ -83,34 +83,15 @@ func (c *placementFlags) do(cmd *cobra.Command, t *terminal.Terminal, method, st
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 		defer cancel()
-		if list, err = c.until(ctx, t, at, done); err != nil {
+		fetch := func(ctx context.Context) (now []admin.Replica, err error) {
+			err = c.Call(ctx, "GET", at, nil, &now)
+			return now, err
+		}
+		if list, err = poll(ctx, t, fetch, done); err != nil {
 			return err
 		}
 	}
 	return printReplicas(t, c.format, list)
-}
-
-func (c *placementFlags) until(ctx context.Context, t *terminal.Terminal, path string, done func([]admin.Replica) (bool, string)) (list []admin.Replica, err error) {
-	last := ""
-	for {
-		list = nil
-		if err := c.Call(ctx, "GET", path, nil, &list); err != nil {
-			return nil, err
-		}
-		ok, missing := done(list)
-		if ok {
-			return list, nil
-		}
-		if missing != last && t.ErrTTY {
-			fmt.Fprintln(t.Err, missing)
-		}
-		last = missing
-		select {
-		case <-time.After(pollPause):
-		case <-ctx.Done():
-			return nil, exit.Fail(exit.Unreachable, "not done yet: %s", missing)
-		}
-	}
 }
 
 func replicaOn(list []admin.Replica, node string) (admin.Replica, bool) {
@@ -215,10 +196,7 @@ have a replica that counts.`,
 		if err := q.Call(cmd.Context(), "PUT", remote.StreamPath(q.vhost, args[0])+"/leader", admin.LeaderRequest{Node: args[1]}, &s); err != nil {
 			return err
 		}
-		return output.PrintOne(t.Out, q.format, s, func(w io.Writer) error {
-			_, err := screen.Fprintf(w, "%s leads %s\n", cmp.Or(s.Leader, "nobody yet"), s.Name)
-			return err
-		})
+		return output.Printf(t.Out, q.format, s, "%s leads %s\n", cmp.Or(s.Leader, "nobody yet"), s.Name)
 	}
 	return cmd
 }

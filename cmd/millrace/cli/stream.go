@@ -298,10 +298,7 @@ func streamDelete(t *terminal.Terminal) *cobra.Command {
 		if err := q.Call(cmd.Context(), "DELETE", path, nil, nil); err != nil {
 			return err
 		}
-		return output.PrintOne(t.Out, q.format, map[string]string{"deleted": s.Name}, func(w io.Writer) error {
-			_, err := screen.Fprintf(w, "deleted %s\n", s.Name)
-			return err
-		})
+		return output.Printf(t.Out, q.format, map[string]string{"deleted": s.Name}, "deleted %s\n", s.Name)
 	}
 	return cmd
 }

@@ -50,11 +50,6 @@ func (q *streamFlags) referencePath(stream, reference, kind string) string {
 	return path
 }
 
-// addKind declares --kind. The node checks its value.
-func addKind(cmd *cobra.Command, kind *string, byDefault, what string) {
-	cmd.Flags().StringVar(kind, "kind", byDefault, what)
-}
-
 func trackingList(t *terminal.Terminal) *cobra.Command {
 	var q streamFlags
 	var kind string
@@ -71,7 +66,7 @@ there, and ahead if it is beyond the stream's end.`,
 			"millrace tracking list orders -o json | jq 'map(select(.lag_messages > 1000))'", "for scripts"),
 	}
 	q.addFlags(cmd, t)
-	addKind(cmd, &kind, "", "offset or writer; default: both")
+	cmd.Flags().StringVar(&kind, "kind", "", "offset or writer; default: both")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		path := remote.StreamPath(q.vhost, args[0]) + "/tracking"
 		if kind != "" {
@@ -137,7 +132,7 @@ func trackingGet(t *terminal.Terminal) *cobra.Command {
 		Example: command.Examples("millrace tracking get orders billing", "", "millrace tracking get orders billing -o json | jq .value", "for scripts"),
 	}
 	q.addFlags(cmd, t)
-	addKind(cmd, &kind, admin.KindOffset, "offset or writer")
+	cmd.Flags().StringVar(&kind, "kind", admin.KindOffset, "offset or writer")
 	encoded.addFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := encoded.decode(&args[1]); err != nil {
@@ -297,7 +292,7 @@ must not be connected.`,
 			"millrace tracking delete orders importer --kind writer --yes", "a publisher's, in scripts"),
 	}
 	c.addFlags(cmd, t)
-	addKind(cmd, &kind, admin.KindOffset, "offset or writer")
+	cmd.Flags().StringVar(&kind, "kind", admin.KindOffset, "offset or writer")
 	encoded.addFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := encoded.decode(&args[1]); err != nil {
@@ -316,10 +311,7 @@ must not be connected.`,
 				return err
 			}
 		}
-		return output.PrintOne(t.Out, c.format, r, func(w io.Writer) error {
-			_, err := screen.Fprintf(w, "%s %s\n", did(c.dry, "deleted", "would delete"), r.Reference)
-			return err
-		})
+		return output.Printf(t.Out, c.format, r, "%s %s\n", did(c.dry, "deleted", "would delete"), r.Reference)
 	}
 	return cmd
 }

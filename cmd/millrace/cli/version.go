@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"io"
 	"runtime"
 	"runtime/debug"
 
@@ -9,7 +8,6 @@ import (
 
 	"github.com/millrace/millrace/cmd/millrace/command"
 	"github.com/millrace/millrace/cmd/millrace/output"
-	"github.com/millrace/millrace/cmd/millrace/screen"
 	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
@@ -40,10 +38,7 @@ func versionCommand(t *terminal.Terminal) *cobra.Command {
 
 func printVersion(t *terminal.Terminal, format string) error {
 	v := currentVersion()
-	return output.PrintOne(t.Out, format, v, func(w io.Writer) error {
-		_, err := screen.Fprintf(w, "millrace %s\n%s %s%s\n", v.Version, v.Go, v.Platform, commitText(v))
-		return err
-	})
+	return output.Printf(t.Out, format, v, "millrace %s\n%s %s%s\n", v.Version, v.Go, v.Platform, commitText(v))
 }
 
 func currentVersion() versionInfo {

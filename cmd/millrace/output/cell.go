@@ -46,7 +46,7 @@ func TimeCell(ms int64) Cell {
 	if ms == 0 {
 		return TextCell(None)
 	}
-	return Cell{moment(ms), time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z")}
+	return Cell{time.UnixMilli(ms).UTC().Format("2006-01-02 15:04:05.000"), time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z")}
 }
 
 // NumberCell is a number that tables round and show with its unit. It shows 0 as None.

@@ -75,8 +75,8 @@ func (l *Listing) Add(value any, cells ...any) {
 // Print writes l in one of Formats.
 func (l *Listing) Print(w io.Writer, format string) error {
 	switch format {
-	case "json":
-		return PrintJSON(w, nonNil(l.values))
+	case "json", "yaml":
+		return PrintOne(w, format, append([]any{}, l.values...), nil) // empty is [], not null
 	case "ndjson":
 		enc := json.NewEncoder(w)
 		for _, v := range l.values {
@@ -85,8 +85,6 @@ func (l *Listing) Print(w io.Writer, format string) error {
 			}
 		}
 		return nil
-	case "yaml":
-		return printYAML(w, nonNil(l.values))
 	case "csv":
 		return l.printCSV(w)
 	case "name":
@@ -168,6 +166,14 @@ func PrintOne(w io.Writer, format string, value any, show func(io.Writer) error)
 	return show(w)
 }
 
+// Printf is PrintOne for a value that people see as formatted text.
+func Printf(w io.Writer, format string, value any, text string, args ...any) error {
+	return PrintOne(w, format, value, func(w io.Writer) error {
+		_, err := screen.Fprintf(w, text, args...)
+		return err
+	})
+}
+
 // printYAML writes value with the same keys and key order as its JSON.
 func printYAML(w io.Writer, value any) error {
 	document, err := asYAML(value)
@@ -241,14 +247,6 @@ func PrintJSON(w io.Writer, value any) error {
 	enc := json.NewEncoder(w)
 	enc.SetIndent("", "  ")
 	return enc.Encode(value)
-}
-
-// nonNil makes an empty answer [] rather than null.
-func nonNil(values []any) []any {
-	if values == nil {
-		return []any{}
-	}
-	return values
 }
 
 // CheckFormat returns a usage error unless format is one of Formats.
