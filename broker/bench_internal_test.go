@@ -14,7 +14,6 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-
 // instant confirms every batch at once and keeps nothing.
 type instant struct{}
 
