@@ -208,7 +208,7 @@ func TestCertificates_authoritiesOfClients(t *testing.T) {
 		t.Errorf("the authorities are the same as before (error %v)", err)
 	}
 	r.write("clients.crt", r.pair("no.authority").CertPEM)
-	if err := c.refresh(); err == nil || !strings.Contains(err.Error(), "no authority") {
+	if err := c.refresh(); err == nil || !strings.Contains(err.Error(), "not an authority") {
 		t.Errorf("a certificate that is no authority's: %v", err)
 	}
 }

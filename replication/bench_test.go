@@ -14,7 +14,7 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// windowSink is a publisher's side of a window: batches go round.
+// windowSink returns confirmed batches to the publisher for reuse.
 type windowSink struct {
 	free   chan *Batch
 	failed atomic.Pointer[error]
@@ -94,9 +94,8 @@ func publishWindow(b *testing.B, r *Replica, p *Publisher, frame, size, frames, 
 	}
 }
 
-// TestPublish_allocatesNothingPerMessage counts what a window that goes round
-// allocates on all goroutines: a few values for each chunk and sync, none for a
-// message or a frame.
+// Steady publishing may allocate a few values for each chunk and sync, on any goroutine,
+// but none for a message or a frame.
 func TestPublish_allocatesNothingPerMessage(t *testing.T) {
 	f := newFixture(t, vfs.OS{}, t.TempDir())
 	f.lead(1)
@@ -129,8 +128,8 @@ func TestPublish_allocatesNothingPerMessage(t *testing.T) {
 	}
 }
 
-// crowd publishes frames of 100 messages under as many names in turn, with 50
-// frames not confirmed at a time; 0 names is one unnamed publisher.
+// crowd publishes frames of 100 messages, rotating through its publisher names, with up to
+// 50 frames unconfirmed. With no names it uses one unnamed publisher.
 type crowd struct {
 	f          *fixture
 	publishers []*Publisher
@@ -180,9 +179,8 @@ func (c *crowd) publish(frames int) {
 	}
 }
 
-// TestPublish_namesCostLittle counts what names cost, one and 255 of them: a few
-// bytes for each frame and the name itself once in a segment, no chunk besides,
-// and no allocation. What that is in time, BenchmarkPublish_names tells.
+// A publisher's name costs a few bytes in each frame, and the name itself once in each
+// segment. It costs no extra chunk or allocation. BenchmarkPublish_names measures the time.
 func TestPublish_namesCostLittle(t *testing.T) {
 	const frames = 4 * 255
 	var unnamed uint64 // deltas, snapshots and barriers

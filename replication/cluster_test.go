@@ -28,7 +28,7 @@ type cluster struct {
 	drops func(*protocol.Message) bool // if set, selects messages to lose; guarded by mu
 }
 
-// wire is one node's way to the others.
+// wire is one node's Transport.
 type wire struct {
 	*cluster
 	from protocol.NodeID
@@ -38,7 +38,7 @@ func (w wire) Connect(protocol.NodeID) {}
 
 func (w wire) Send(to protocol.NodeID, f *Frame) {
 	w.mu.Lock()
-	defer w.mu.Unlock() // until it is delivered, so that a cut is one
+	defer w.mu.Unlock() // held during delivery, so that no frame passes after a cut
 	if w.cut[to] || w.cut[w.from] || w.drops != nil && w.drops(&f.Message) {
 		return
 	}
@@ -73,7 +73,7 @@ func newClusterOn(t testing.TB, disks map[protocol.NodeID]*vfs.Mem, change ...fu
 	for from := range c.nodes {
 		c.link(from, true)
 	}
-	t.Cleanup(func() { // before the nodes stop: those that go on send to nobody
+	t.Cleanup(func() { // runs first, so that no node sends to a stopped one
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		for id := range c.nodes {
@@ -110,8 +110,7 @@ func (c *cluster) lead(epoch chunk.Epoch, of ...protocol.NodeID) *fixture {
 	return f
 }
 
-// elect has a leader begin, chosen from the reports of some nodes as the coordinator
-// does.
+// elect fences the given nodes and assigns the winner, as the coordinator does.
 func (c *cluster) elect(epoch chunk.Epoch, of ...protocol.NodeID) *fixture {
 	c.t.Helper()
 	var reports []protocol.Report
@@ -129,7 +128,7 @@ func (c *cluster) elect(epoch chunk.Epoch, of ...protocol.NodeID) *fixture {
 	return f
 }
 
-// agree waits until nodes hold and know to be committed what the leader does.
+// agree waits until the nodes have the leader's log and commit.
 func (c *cluster) agree(leader *fixture, of ...protocol.NodeID) {
 	c.t.Helper()
 	for _, id := range of {
@@ -169,7 +168,7 @@ func TestCluster_catchesUp(t *testing.T) {
 	l.wantSequence("p", 700)
 }
 
-// What a deposed leader wrote and nobody has is cut; a new leader's goes on.
+// A deposed leader truncates the chunks that only it has, and follows the new leader.
 func TestCluster_divergence(t *testing.T) {
 	c := newCluster(t)
 	l := c.lead(1, "n1", "n2", "n3")
@@ -194,7 +193,7 @@ func TestCluster_divergence(t *testing.T) {
 	}
 }
 
-// Without a majority nothing is confirmed; with it again all is.
+// Confirms stop without a majority and resume when it is back.
 func TestCluster_needsAMajority(t *testing.T) {
 	c := newCluster(t)
 	l := c.lead(1, "n1", "n2", "n3")
@@ -236,7 +235,7 @@ func TestCluster_pendingOffsetsSurvive(t *testing.T) {
 	n2.wantOffset("c", 3)
 }
 
-// Of more than fits one frame none is left out.
+// A follower gets all pending offsets even if they need several frames.
 func TestCluster_manyPendingOffsetsSurvive(t *testing.T) {
 	c := newCluster(t, func(f *fixture) { f.stream.Settings.Pacing = tracking.Pacing{IntervalMax: 3_600_000} }) // none is written
 	l := c.lead(1, "n1", "n2", "n3")
@@ -288,7 +287,7 @@ func TestCluster_handsOver(t *testing.T) {
 	p := l.declare("p")
 	l.publish(p, message{id: 1, body: "a"})
 	l.must(l.replica.StoreOffset("c", 1))
-	c.agree(l, "n3") // who has not caught up is refused as a target
+	c.agree(l, "n3") // a target that lags would be refused
 	l.must(l.node.Handover(l.context(), streamUnderTest, "n3"))
 	n3 := c.lead(2, "n3", "n2")
 	if n3.config.ID != "n3" {
@@ -300,8 +299,8 @@ func TestCluster_handsOver(t *testing.T) {
 	c.agree(n3, "n1", "n2")
 }
 
-// A handover after which nobody is elected ends, and what publishers sent
-// meanwhile is stored though nothing else happens.
+// If no election follows a handover, it times out, and the held batches are stored without
+// any further event.
 func TestCluster_handsOverForNothing(t *testing.T) {
 	c := newCluster(t, func(f *fixture) { f.config.Limits.TransferAfter = 100 })
 	l := c.lead(1, "n1", "n2", "n3")
@@ -309,7 +308,7 @@ func TestCluster_handsOverForNothing(t *testing.T) {
 	l.publish(p, message{id: 1, body: "a"})
 	c.agree(l, "n2", "n3")
 	l.must(l.node.Handover(l.context(), streamUnderTest, "n3"))
-	l.publish(p, message{id: 2, body: "b"}) // held, until the patience is over
+	l.publish(p, message{id: 2, body: "b"}) // held until the handover times out
 	c.agree(l, "n2", "n3")
 	l.wantRecords("a", "b")
 }
@@ -358,8 +357,7 @@ func TestCluster_framesOfAStreamDropped(t *testing.T) {
 	}
 }
 
-// Every delivered frame gives its credit back, once, whether it says anything or
-// not.
+// Every delivered frame returns its credit exactly once, even if it is ignored.
 func TestCluster_creditGoesBack(t *testing.T) {
 	c := newCluster(t)
 	c.lead(1, "n1", "n2", "n3")
@@ -375,8 +373,8 @@ func TestCluster_creditGoesBack(t *testing.T) {
 	}
 }
 
-// An assignment that comes twice brings nothing back that the election left and
-// that was stored over since (F5).
+// A repeated assignment does not restore inherited offsets that clients have overwritten
+// since (F5).
 func TestCluster_assignedTwice(t *testing.T) {
 	c := newCluster(t)
 	l := c.lead(1, "n1", "n2", "n3")
@@ -393,7 +391,7 @@ func TestCluster_assignedTwice(t *testing.T) {
 	}
 }
 
-// A reading that ends the reign takes those behind it with it.
+// If a read makes the leader stop, the reads queued behind it are dropped.
 func TestCluster_readingEndsTheReign(t *testing.T) {
 	c := newCluster(t, func(f *fixture) { f.config.Limits.WindowChunks = 1 })
 	l := c.lead(1, "n1", "n2", "n3")

@@ -20,8 +20,8 @@ func busyTracking(f *fixture) {
 	}
 }
 
-// A node compacts what its replicas seal, in their turns and beside them, while
-// they go on; a restart finds the same.
+// A node compacts sealed segments while the replicas run, and the stored offsets survive a
+// restart.
 func TestCompaction_inTurns(t *testing.T) {
 	f := newFixture(t, vfs.NewMem(), "/data", busyTracking)
 	f.lead(1)
@@ -60,7 +60,7 @@ func TestCompaction_inTurns(t *testing.T) {
 	}
 }
 
-// Closing gives up what is under way and leaves no file of it.
+// Closing abandons a running compaction and removes its files.
 func TestCompaction_closes(t *testing.T) {
 	for range 4 {
 		f := newFixture(t, vfs.NewMem(), "/data", busyTracking, func(f *fixture) { f.config.CompactBytesPerSecond = 20_000 })

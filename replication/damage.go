@@ -114,6 +114,6 @@ func (d *damage) dropUnproven() {
 			c.fail(err)
 			return
 		}
-		c.fail(fmt.Errorf("%s gives up what was damaged, for its leader to fill it again: %w", c.stream.Name, found))
+		c.fail(fmt.Errorf("%s dropped its damaged chunks and will get them from its leader: %w", c.stream.Name, found))
 	}
 }

@@ -70,8 +70,8 @@ func (f *fixture) publishUnsealed(p *Publisher, from uint64) (file string, middl
 	return f.segmentFile(segments[len(segments)-1]), middle
 }
 
-// rotAt rots the chunk at a position and perhaps the file's last, so that no
-// checkpoint holds, which the log's closing writes.
+// rotAt damages the chunk at a position. It can also damage the file's last chunk, which
+// invalidates the checkpoint that closing the log writes.
 func (f *fixture) rotAt(file string, at int, last bool) {
 	f.t.Helper()
 	f.must(f.fs.(*vfs.Mem).Edit(file, func(b []byte) []byte {
@@ -88,8 +88,8 @@ func smallSegments(f *fixture) {
 	f.config.Limits.UncommittedBytes = 64 << 20
 }
 
-// A leader's segment rots of which its followers have nothing yet: the leader says
-// so and ends its reign, and a follower is elected without it.
+// A leader finds damage in a segment that no follower has yet. It reports that and steps
+// down, and a follower is elected without it.
 func TestHurt_leaderAboveCommit(t *testing.T) {
 	c := newCluster(t, smallSegments)
 	l := c.lead(1, "n1", "n2", "n3")
@@ -118,9 +118,8 @@ func TestHurt_leaderAboveCommit(t *testing.T) {
 	}
 }
 
-// Whoever is set aside like that gives up what is damaged when a leader comes,
-// and no earlier, and is filled again. Registered it is a second time: the run
-// that has cut its log is over.
+// A replica that is set aside drops its damaged chunks only when a leader connects, and is
+// then refilled. It registers twice, because cutting the log ends its run.
 func TestHurt_filledAgain(t *testing.T) {
 	c := newCluster(t, smallSegments)
 	l := c.lead(1, "n1", "n2", "n3")
@@ -160,9 +159,9 @@ func TestHurt_filledAgain(t *testing.T) {
 	}
 }
 
-// What rots in the unsealed file above the commit is as unproven as in a sealed
-// one. Whether the next start meets the damage or begins to read behind it, at a
-// checkpoint: nothing is cut before a leader comes, and then the log is filled.
+// Damage above the commit in the unsealed file is treated as in a sealed one, whether
+// recovery meets it or starts at a later checkpoint. Nothing is cut before a leader
+// connects, and then the log is refilled.
 func TestHurt_unsealed(t *testing.T) {
 	for name, last := range map[string]bool{"met by the next start": true, "behind a checkpoint": false} {
 		t.Run(name, func(t *testing.T) {
@@ -193,7 +192,7 @@ func TestHurt_unsealed(t *testing.T) {
 			}
 			register := func(as protocol.Registration) {
 				t.Helper()
-				until(t, "it is entered anew", func() bool { // a run that ends soon is not followed by the next at once
+				until(t, "it is entered anew", func() bool { // the replica backs off after a short run
 					return l.node.Registered(l.context(), streamUnderTest, 2, as) == nil
 				})
 			}
@@ -227,9 +226,9 @@ func TestHurt_unsealed(t *testing.T) {
 	}
 }
 
-// A follower that has just started does not know how far its log is committed. Its
-// end rots: it gives up what is behind, and gets it back from the leader, though
-// nothing parts their logs.
+// A follower that has just started does not know its commit. If the end of its log is
+// damaged, it drops the chunks from there on and gets them back from the leader, although
+// their logs never diverged.
 func TestHurt_unsealedFollower(t *testing.T) {
 	for name, last := range map[string]bool{"met by the next start": true, "behind a checkpoint": false} {
 		t.Run(name, func(t *testing.T) {
@@ -278,8 +277,8 @@ func TestHurt_unsealedFollower(t *testing.T) {
 	}
 }
 
-// What rots in the leader's unsealed file below the commit is a majority's: the
-// leader seals the file, idle as it is, and has it from a peer; the reign goes on.
+// A majority has the chunks below the commit. If one is damaged in the leader's unsealed
+// file, the leader seals the file, fetches it from a peer and keeps leading.
 func TestHurt_unsealedBelowCommit(t *testing.T) {
 	c := newCluster(t)
 	l := c.lead(1, "n1", "n2", "n3")
@@ -328,8 +327,8 @@ func TestHurt_unsealedBeforeItLeads(t *testing.T) {
 	c.agree(c.lead(3, "n3", "n1", "n2"), "n1")
 }
 
-// Where the unsealed file is gone, what is appended to it goes with it: that is no
-// matter of one chunk, above the commit or below.
+// If the unsealed file is deleted, later appends would be lost too. The replica is set
+// aside wherever its commit is.
 func TestHurt_unsealedGone(t *testing.T) {
 	c := newCluster(t)
 	l := c.lead(1, "n1", "n2", "n3")
@@ -355,8 +354,8 @@ func TestHurt_unsealedGone(t *testing.T) {
 	c.agree(l, "n3")
 }
 
-// A sealed file is missing at a start, which reaches above what the replica knows
-// to be committed: others may not have it, so it counts for nothing and is filled.
+// A start misses a sealed file that reaches above the known commit. Others may not have
+// those chunks, so the replica is set aside and refilled.
 func TestHurt_sealedMissingAtStart(t *testing.T) {
 	m := vfs.NewMem()
 	before := newFixture(t, m, "/data", smallSegments)
@@ -448,7 +447,7 @@ func TestHurt_soleVotersEnd(t *testing.T) {
 	}
 }
 
-// Wholly below the known commit it is the segment's alone.
+// Damage entirely below the known commit affects only its segment.
 func TestHurt_belowCommit(t *testing.T) {
 	f := newFixture(t, vfs.NewMem(), "/data", smallSegments)
 	f.lead(1)

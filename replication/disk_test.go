@@ -45,7 +45,7 @@ func newSmallDisk(t *testing.T, change ...func(*fixture)) *smallDisk {
 	return d
 }
 
-// leave lets the ballast file leave so many bytes free.
+// leave sizes a ballast file so that the given number of bytes stay free.
 func (d *smallDisk) leave(bytes int64) {
 	d.t.Helper()
 	file, err := d.mem.OpenFile("/ballast", os.O_RDWR|os.O_CREATE, 0o644)
@@ -146,7 +146,7 @@ func TestDisk_belowTheFloorNothingIsWrittenAndNothingIsLost(t *testing.T) {
 			t.Fatalf("%d bytes are left, the floor is %d", free, 256<<10)
 		}
 		d.wait()
-		// What is not a message goes on: stored offsets, a new log, a deletion.
+		// Other writes still succeed: stored offsets, a new log and a deletion.
 		d.must(d.replica.StoreOffset("c", 1))
 		d.wait()
 		d.wantOffset("c", 1)
@@ -234,9 +234,9 @@ func TestDisk_lowAtTheStart(t *testing.T) {
 	})
 }
 
-// What a closed session has left in a queue is void once its reference is declared
-// again (F4): the newcomer asks where the sequence is, and its next message must
-// not count as a duplicate of one that nobody was promised.
+// A closed session's queued batches are void once its reference is declared again (F4).
+// Otherwise the new session's first message could count as a duplicate of an unconfirmed
+// one.
 func TestDisk_whatAClosedSessionLeftIsFenced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSmallDisk(t)

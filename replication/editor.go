@@ -64,7 +64,7 @@ func (e *editor) tracked() (*Tracked, error) {
 	return list, nil
 }
 
-// accepts tells whether the turn may change the stream's tracking.
+// accepts reports whether the turn may change the stream's tracking.
 func (e *editor) accepts() bool {
 	return e.pacing.accepts() && !e.core.ending()
 }

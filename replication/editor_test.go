@@ -69,8 +69,7 @@ func set(reference string, offset chunk.Offset) TrackingChange {
 	return TrackingChange{Reference: reference, Offset: offset}
 }
 
-// What is answered has a majority on disk: it is there after the power fails at
-// that very moment.
+// An answered change survives a power loss at that very moment.
 func TestChangeTracking_isDurableWhenAnswered(t *testing.T) {
 	m := vfs.NewMem()
 	f := newFixture(t, m, "/data")
@@ -127,8 +126,7 @@ func TestChangeTracking_forgottenStaysForgotten(t *testing.T) {
 	g.wantOffset("b", 1)
 }
 
-// What followers hold in memory of a reference does not bring it back after its
-// deletion, whoever leads next (F5).
+// The followers' pending offsets do not restore a deleted reference after an election (F5).
 func TestChangeTracking_heldUpdatesBringNothingBack(t *testing.T) {
 	c := newCluster(t)
 	l := c.lead(1, "n1", "n2", "n3")
@@ -292,9 +290,8 @@ func TestChangeTracking_forgetsPublishers(t *testing.T) {
 	}
 }
 
-// TestChangeTracking_crashes crashes the node at any change of its disk while an
-// operator sets and deletes, and wants of each reference what was answered last,
-// or what was on its way.
+// The node crashes at each disk operation while an operator sets and deletes offsets. Each
+// reference must then have its last answered value or the one in progress.
 func TestChangeTracking_crashes(t *testing.T) {
 	total := 0
 	for seed := range uint64(6) {
@@ -403,7 +400,7 @@ func TestStats_windowOfAnIdleStream(t *testing.T) {
 	})
 }
 
-// When the caps bite, operators are told, once a minute at most.
+// Evictions are reported at most once a minute.
 func TestEvictions_areTold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		told := make(chan tracking.Stats, 100)

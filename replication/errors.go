@@ -26,7 +26,7 @@ var (
 	// ErrEntry: an entry fits no chunk.
 	ErrEntry = errors.New("replication: entry is larger than a chunk may be")
 	// ErrOvertaken: a resent offset was refused because a newer one may be stored.
-	ErrOvertaken = errors.New("replication: the offset was stored by way of another node meanwhile")
+	ErrOvertaken = errors.New("replication: another node has stored the offset since")
 	// ErrTrackingUnknown: this replica's tracking is incomplete (F9). Ask the leader.
 	ErrTrackingUnknown = errors.New("replication: tracking is not known here")
 	// ErrUnavailable: damage or a disk failure has ended the replica's run. Stats.Err has
@@ -34,7 +34,7 @@ var (
 	ErrUnavailable = errors.New("replication: replica is not available")
 	// ErrHandover: the target of a handover did not catch up in time, or the leader was
 	// deposed. The current leader continues.
-	ErrHandover = errors.New("replication: handover did not come about")
+	ErrHandover = errors.New("replication: handover failed")
 	// ErrMissing: no replica of that stream is on this node.
 	ErrMissing = errors.New("replication: no such replica on this node")
 	// ErrClosed: the node or the replica is closed.

@@ -21,8 +21,8 @@ import (
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-// TestDisk_failingForLong: every write fails for a minute. The replica tries
-// again, but ever more slowly; then it leads as if nothing had been.
+// Every write fails for a minute. The replica retries with growing delays, and leads
+// normally afterwards.
 func TestDisk_failingForLong(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -87,9 +87,8 @@ func TestDisk_failingForLong(t *testing.T) {
 	}
 }
 
-// TestRun_begunIsTold: whoever looks at a replica when its next run is told of finds
-// the new run's id: an epoch that the old one led is over then, however late that
-// is heard.
+// When Config.Begun is called, the replica already shows the new run's id, so the caller
+// can see that the old run's epoch is over.
 func TestRun_begunIsTold(t *testing.T) {
 	faulty := vfs.NewFaulty(vfs.NewMem())
 	begun := make(chan protocol.RunID, 1)
@@ -146,8 +145,8 @@ func TestMinority(t *testing.T) {
 	f.must(nonNil(sink.wait(t, 100)))
 }
 
-// What was refused for want of a majority is not a duplicate when it is sent
-// again: nothing behind it was taken, though the majority came back between two
+// A batch that was refused without a majority must not count as a duplicate when it is
+// resent. Later batches are therefore refused too, even if the majority returns between two
 // turns (B7, F2).
 func TestMinority_refusedIsNotOvertaken(t *testing.T) {
 	c := newCluster(t, func(f *fixture) { f.config.Limits.UncommittedBytes = 1 << 20 })
@@ -191,8 +190,8 @@ func TestMinority_refusedIsNotOvertaken(t *testing.T) {
 	}
 }
 
-// A reference that tracking had to forget because of chunks that are not committed
-// is not called unknown before these are (F3, I15).
+// If uncommitted chunks have evicted a reference, a query calls it unknown only after they
+// are committed (F3, I15).
 func TestSequence_forgottenByUncommitted(t *testing.T) {
 	faulty := vfs.NewFaulty(vfs.NewMem())
 	f := newFixture(t, faulty, "/data", func(f *fixture) { f.stream.Settings.Log.Caps.Publishers = 1 })
@@ -214,7 +213,7 @@ func TestSequence_forgottenByUncommitted(t *testing.T) {
 	f.wantSequence("p", 0) // it is gone by now
 }
 
-// answered tells whether a sequence query was answered by the time that a later
+// answered reports whether a sequence query was answered by the time that a later
 // event was.
 func (f *fixture) answered(reference string) (uint64, error, bool) {
 	var sequence uint64
@@ -375,7 +374,7 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// TestClock_mayGoBack: timestamps of chunks do not.
+// The timestamps of chunks never decrease, even if the clock does.
 func TestClock_mayGoBack(t *testing.T) {
 	clock := &settableClock{}
 	clock.now.Store(time.Now().UnixMilli())

@@ -60,7 +60,7 @@ func (f *fixture) start(isNew bool) {
 	f.must(err)
 }
 
-// stop closes everything in order; what fails then matters to no test.
+// stop closes the node and the store, and ignores their errors.
 func (f *fixture) stop() {
 	if f.node != nil {
 		// A leader that is cut off never gets its last offsets committed.

@@ -10,8 +10,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// forger makes chunks that would continue a replica's log, but for what a test
-// spoils. Its replica must be at rest.
+// forger builds chunks that continue an idle replica's log, except for the field that a
+// test spoils.
 type forger struct {
 	f    *fixture
 	meta chunk.Meta
@@ -50,9 +50,8 @@ func bent(c *segstore.Chunk, change func(head []byte)) *segstore.Chunk {
 	return c
 }
 
-// TestHostile_leadersChunks: who rightfully leads sends chunks whose CRCs are
-// right and which can't be the next ones. A follower stores none of them, has the
-// session end, and follows again in the next one.
+// The rightful leader sends chunks that have valid CRCs but cannot continue the log. The
+// follower stores none, ends the session, and follows again in the next one.
 func TestHostile_leadersChunks(t *testing.T) {
 	be := binary.BigEndian
 	rows := []struct {

@@ -97,8 +97,8 @@ func TestOffsets_rideWithUserChunks(t *testing.T) {
 	})
 }
 
-// What a QueryOffset has answered goes into the report of an election, though no
-// turn has taken it over yet.
+// An offset that QueryOffset has returned is in the election report, even if no turn had
+// taken it yet.
 func TestOffsets_answeredBeforeAFence(t *testing.T) {
 	for range 20 {
 		f := newFixture(t, vfs.NewMem(), "/data")

@@ -35,7 +35,7 @@ func newShortDisks(t *testing.T) *shortDisks {
 	return s
 }
 
-// leave lets a ballast leave so many bytes of a node's disk free.
+// leave sizes a ballast file so that the given number of bytes stay free on a node.
 func (s *shortDisks) leave(id protocol.NodeID, bytes int64) {
 	s.t.Helper()
 	disk := s.disks[id]
@@ -52,9 +52,8 @@ func (s *shortDisks) leave(id protocol.NodeID, bytes int64) {
 	until(s.t, "the disk is measured", func() bool { return s.nodes[id].node.disk.full() == full })
 }
 
-// TestShort_followerOnAFullDisk: it takes nothing below its floor, the others go
-// on without it, the leader knows how far it is behind; with room it catches up
-// in the same session.
+// A follower with a full disk stores nothing. The others continue, and the leader knows its
+// lag. When it has space, it catches up in the same session.
 func TestShort_followerOnAFullDisk(t *testing.T) {
 	s := newShortDisks(t)
 	leader := s.lead(1, "n1", "n2", "n3")
@@ -98,8 +97,8 @@ func TestShort_followerOnAFullDisk(t *testing.T) {
 	}
 }
 
-// TestShort_barrierOnAFullDisk: one that has all that was committed makes a
-// majority for a new leader.
+// A follower with a full disk that has all committed chunks can still commit a new leader's
+// barrier.
 func TestShort_barrierOnAFullDisk(t *testing.T) {
 	s := newShortDisks(t)
 	leader := s.lead(1, "n1", "n2", "n3")
@@ -118,10 +117,9 @@ func TestShort_barrierOnAFullDisk(t *testing.T) {
 	}
 }
 
-// TestShort_oneGoneOneFull: the leader is gone, one follower's disk is at its floor
-// and lacks chunks, or takes not a byte. There is no majority with room: who leads
-// has publishers wait and newcomers refused, readers go on, and with room all goes
-// on by itself.
+// The leader is gone, and one follower's disk is at its floor or completely full. The new
+// leader holds existing publishers, refuses new ones and serves readers. Everything resumes
+// when there is space.
 func TestShort_oneGoneOneFull(t *testing.T) {
 	for name, free := range map[string]int64{"at its floor": 1<<20 - 1, "not a byte": 0} {
 		t.Run(name, func(t *testing.T) {
@@ -185,8 +183,7 @@ func TestShort_oneGoneOneFull(t *testing.T) {
 	}
 }
 
-// TestShort_publishersAreTold: where no majority has room, newcomers are
-// refused and what is sent waits; with room it goes on.
+// While no majority has space, new publishers are refused and published batches wait.
 func TestShort_publishersAreTold(t *testing.T) {
 	s := newShortDisks(t)
 	leader := s.lead(1, "n1", "n2", "n3")
@@ -229,7 +226,7 @@ func TestShort_decision(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		members []protocol.Member
-		others  string // of each but a: w, l or g
+		others  string // the state of each node but a: well, low or gone
 		want    bool
 	}{
 		{"alone", members(1), "", false},

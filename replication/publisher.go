@@ -109,7 +109,7 @@ func (r *reference) load(state *tracking.State) {
 	r.loaded, r.seen, r.last, r.lsn = true, ok, s.Last, s.LSN
 }
 
-// isDuplicate tells whether a publishing id is stored already (F2).
+// isDuplicate reports whether a publishing id is stored already (F2).
 func (r *reference) isDuplicate(id uint64) bool { return r.seen && id <= r.last }
 
 // publishers knows the sessions that publish to a replica while it leads.

@@ -45,8 +45,8 @@ func (f *fixture) segmentFile(info segstore.SegmentInfo) string {
 	return path.Join(f.store.Dir(), "streams", dir, info.Name().String()+".seg")
 }
 
-// A follower's segment rots while it runs: a reader is told the range, the
-// stream goes on everywhere, and what the leader has mends it.
+// A running follower's segment is damaged. A reader gets an error with the range, the
+// stream continues, and the leader's copy repairs the segment.
 func TestRepair_fromTheLeader(t *testing.T) {
 	c := newCluster(t, func(f *fixture) { f.stream.Settings.Log.SegmentBytes = 64 << 10 })
 	l := c.lead(1, "n1", "n2", "n3")
@@ -86,8 +86,8 @@ func TestRepair_fromTheLeader(t *testing.T) {
 	}
 }
 
-// A peer that does not have it either leaves all as it is; a stream that is gone
-// is no harm.
+// A repair from a peer that lacks the segment changes nothing. Repairing a removed stream
+// is harmless.
 func TestRepair_failures(t *testing.T) {
 	c := newCluster(t, func(f *fixture) { f.stream.Settings.Log.SegmentBytes = 64 << 10 })
 	l := c.lead(1, "n1", "n2", "n3")

@@ -147,7 +147,7 @@ func TestDuplicates_areConfirmedAndNotStored(t *testing.T) {
 		if st := f.replica.Stats(); st.Duplicate != 10 || st.Published != 13 || st.Confirmed != 23 {
 			t.Fatalf("duplicates %d, published %d, confirmed %d", st.Duplicate, st.Published, st.Confirmed)
 		}
-		// Another reference has its own sequence, and none has none.
+		// Another reference has its own sequence, and an unnamed publisher has none.
 		f.publish(f.declare("q"), message{id: 1, body: "q"})
 		nameless := f.declare("")
 		f.publish(nameless, message{id: 1, body: "n"}, message{id: 1, body: "n"})
@@ -197,7 +197,7 @@ func TestPublish_collectsWhileASyncIsInFlight(t *testing.T) {
 		}
 	}
 	_, _, _ = f.replica.QueryOffset("behind all")
-	// What is worth a write is written meanwhile, the rest waits for the disk.
+	// Large chunks are written during the sync, and the rest waits for it.
 	if st := f.replica.Stats(); st.Chunks < 2 || st.Chunks > 4 || len(sink.ids()) != 0 {
 		t.Fatalf("%d chunks while the first's sync hangs, %d messages confirmed", st.Chunks, len(sink.ids()))
 	}
@@ -260,7 +260,7 @@ func TestSequence_countsWhatIsStillBeingBuilt(t *testing.T) {
 	f.must(sink.wait(t, 2))
 }
 
-// TestTurns_comeOnlyForAReason: what waits for time to pass does not spin.
+// A replica that waits for a deadline does not spin.
 func TestTurns_comeOnlyForAReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, vfs.NewMem(), "/data", func(f *fixture) { f.config.RetainEvery = time.Hour })

@@ -42,8 +42,8 @@ func clocksOf(ahead ...time.Duration) func() plan.Clocks {
 	}
 }
 
-// Messages go when they are as old as they may be, whatever the clocks are set to
-// meanwhile: this node's, or all.
+// Messages expire at their maximum age, even if this node's clock or all clocks are set
+// meanwhile.
 func TestRetention_whateverTheClocksSay(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -87,8 +87,7 @@ func TestRetention_whateverTheClocksSay(t *testing.T) {
 	}
 }
 
-// TestTurn_stampsByMostClocks: what a leader writes bears the time that most clocks
-// say.
+// A leader stamps chunks with the time that most clocks show.
 func TestTurn_stampsByMostClocks(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -123,10 +122,9 @@ func TestTurn_stampsByMostClocks(t *testing.T) {
 	}
 }
 
-// A clock that is ahead only for a while takes nothing, neither then nor when
-// records that it has stamped are the newest after a restart. These go once they
-// have been there for as long as they may, though by their timestamps they would
-// stay for a month.
+// A clock that is ahead for a while expires nothing, not even after a restart. The records
+// that it stamped expire by their real age, although their timestamps would keep them for a
+// month.
 func TestRetention_forgivesAClockThatComesBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock, mem := newJumpingClock(), vfs.NewMem()

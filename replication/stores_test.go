@@ -166,8 +166,8 @@ func TestStores_countAtOnce(t *testing.T) {
 	})
 }
 
-// A store that was on its way to a leader counts in no later reign, not even of
-// the same replica: its client has stored elsewhere since.
+// A store that was sent to one epoch's leader is refused in later epochs, even by the same
+// replica. Its client may have stored a newer value since.
 func TestStores_ofAnotherReign(t *testing.T) {
 	var s stores
 	s.lead(5)
@@ -188,8 +188,8 @@ func TestStores_ofAnotherReign(t *testing.T) {
 	}
 }
 
-// A store that is sent once more is taken only if nobody stored by way of another
-// node since its client did, as far as its own node had heard then.
+// A resent store is accepted only if no other node has stored under the reference since the
+// position that its node knew.
 func TestStores_sentOnceMore(t *testing.T) {
 	put := func(s *stores, node string, since, offset uint64) uint64 {
 		t.Helper()

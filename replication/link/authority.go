@@ -22,13 +22,12 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// Authority issues the certificates of one cluster's nodes. It is a small local
-// one, for who has none of their own; any authority whose certificates name
-// millrace:///CLUSTER/NODE as URI will do.
+// Authority is a small certificate authority for clusters that have none. Any other
+// authority works too, if its certificates carry the URI millrace:///CLUSTER/NODE.
 type Authority struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
-	// CertPEM is for every node; KeyPEM only for who issues.
+	// Every node needs CertPEM. Only the issuer needs KeyPEM.
 	CertPEM, KeyPEM []byte
 }
 
@@ -37,10 +36,10 @@ type Pair struct {
 	CertPEM, KeyPEM []byte
 }
 
-// clockSlack is how far clocks of nodes may be apart at the start of validity.
+// clockSlack backdates certificates, so that a node whose clock is behind accepts them.
 const clockSlack = time.Hour
 
-// NewAuthority makes one for a cluster.
+// NewAuthority creates an authority for a cluster.
 func NewAuthority(cluster string, now time.Time, valid time.Duration) (*Authority, error) {
 	if cluster == "" || len(cluster) > nameBytesMax {
 		return nil, fmt.Errorf("%w: cluster id must have 1 to %d bytes", ErrAuthority, nameBytesMax)
@@ -68,13 +67,13 @@ func ParseAuthority(certPEM, keyPEM []byte) (*Authority, error) {
 	}
 	key, is := pair.PrivateKey.(*ecdsa.PrivateKey)
 	if !is || !pair.Leaf.IsCA {
-		return nil, fmt.Errorf("%w: this is no authority that init-ca made", ErrAuthority)
+		return nil, fmt.Errorf("%w: not an authority created by init-ca", ErrAuthority)
 	}
 	return &Authority{cert: pair.Leaf, key: key, CertPEM: certPEM, KeyPEM: keyPEM}, nil
 }
 
-// Issue makes the certificate of a node. Hosts are names and addresses that
-// clients and operators may call it by; the nodes go by its id.
+// Issue creates a node's certificate. Clients and operators verify it by hosts, a list of
+// names and addresses. Other nodes verify it by the node's id.
 func (a *Authority) Issue(cluster string, node protocol.NodeID, hosts []string, now time.Time, valid time.Duration) (Pair, error) {
 	if node == "" || len(node) > nameBytesMax || cluster == "" || len(cluster) > nameBytesMax {
 		return Pair{}, fmt.Errorf("%w: cluster and node must have 1 to %d bytes", ErrAuthority, nameBytesMax)
@@ -94,16 +93,16 @@ func (a *Authority) Issue(cluster string, node protocol.NodeID, hosts []string, 
 	return sign(t, a.cert, a.key)
 }
 
-// IssueServer makes a certificate that clients and operators see: for the hosts,
-// and good for nothing between nodes.
+// IssueServer creates a certificate for the client and operator ports of the given hosts.
+// It is not valid between nodes.
 func (a *Authority) IssueServer(hosts []string, now time.Time, valid time.Duration) (Pair, error) {
 	if len(hosts) == 0 {
-		return Pair{}, fmt.Errorf("%w: a server's certificate names a host at least", ErrAuthority)
+		return Pair{}, fmt.Errorf("%w: a server's certificate needs at least one host", ErrAuthority)
 	}
 	return a.issueOther(hosts[0], hosts, x509.ExtKeyUsageServerAuth, now, valid)
 }
 
-// IssueClient makes a certificate by which a user logs in, if a broker believes
+// IssueClient creates a certificate with which a user can log in to a broker that trusts
 // the authority.
 func (a *Authority) IssueClient(user string, now time.Time, valid time.Duration) (Pair, error) {
 	return a.issueOther(user, nil, x509.ExtKeyUsageClientAuth, now, valid)
@@ -130,11 +129,11 @@ func (a *Authority) issueOther(name string, hosts []string, usage x509.ExtKeyUsa
 	return sign(t, a.cert, a.key)
 }
 
-// until is when a certificate ends: not behind its authority.
+// until returns when a new certificate expires, at the latest with its authority.
 func (a *Authority) until(now time.Time, valid time.Duration) (time.Time, error) {
 	until := now.Add(valid)
 	if until.After(a.cert.NotAfter) {
-		until = a.cert.NotAfter // it would end with its authority anyway
+		until = a.cert.NotAfter
 	}
 	if !until.After(now) {
 		return until, fmt.Errorf("%w: the authority ended on %s; make a new one (cert init-ca)", ErrAuthority, a.cert.NotAfter.UTC().Format(time.DateOnly))
@@ -152,7 +151,8 @@ func setHosts(t *x509.Certificate, hosts []string) {
 	}
 }
 
-// sign makes a key and a certificate over it; without a parent it signs itself.
+// sign generates a key and a certificate for it. Without a parent, the certificate is
+// self-signed.
 func sign(t, parent *x509.Certificate, by *ecdsa.PrivateKey) (Pair, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -190,7 +190,7 @@ type CertificateView struct {
 	Fingerprint string    `json:"fingerprint"` // SHA-256
 }
 
-// Show tells what the first certificate in a PEM file says.
+// Show describes the first certificate in a PEM file.
 func Show(certPEM []byte) (CertificateView, error) {
 	certs, err := parseCertificates(certPEM)
 	if err != nil {
@@ -211,11 +211,11 @@ func Show(certPEM []byte) (CertificateView, error) {
 	return v, nil
 }
 
-// soon is when Check begins to warn that a certificate ends.
+// soon is how long before a certificate expires Check starts to warn.
 const soon = 30 * 24 * time.Hour
 
-// Check returns all that keeps a node from working with a certificate, its key
-// and the authorities; warnings are what will soon.
+// Check lists the problems that would keep a node from using a certificate, its key and the
+// authorities. It warns if the certificate expires soon.
 func Check(p Pair, authorities []byte, cluster string, node protocol.NodeID, now time.Time) (problems, warnings []error) {
 	roots, err := ParseAuthorities(authorities)
 	if err != nil {
@@ -232,7 +232,7 @@ func Check(p Pair, authorities []byte, cluster string, node protocol.NodeID, now
 		for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 			if err := verifyPeer(certs, roots, usage, cluster, node, now); err != nil {
 				problems = append(problems, err)
-				break // the other says the same, but for a certificate good for one end alone
+				break // the second usage would usually repeat the error
 			}
 		}
 	}
@@ -243,8 +243,8 @@ func Check(p Pair, authorities []byte, cluster string, node protocol.NodeID, now
 	return problems, warnings
 }
 
-// ParseAuthorities reads the certificates of one or more authorities; more than
-// one while they are exchanged.
+// ParseAuthorities reads the certificates of the trusted authorities. There are several
+// during a rotation.
 func ParseAuthorities(authorities []byte) (*x509.CertPool, error) {
 	certs, err := parseCertificates(authorities)
 	if err != nil {
@@ -253,7 +253,7 @@ func ParseAuthorities(authorities []byte) (*x509.CertPool, error) {
 	pool := x509.NewCertPool()
 	for _, c := range certs {
 		if !c.IsCA {
-			return nil, fmt.Errorf("%w: %s is no authority", ErrAuthority, c.Subject)
+			return nil, fmt.Errorf("%w: %s is not an authority", ErrAuthority, c.Subject)
 		}
 		pool.AddCert(c)
 	}
@@ -281,7 +281,7 @@ func parseCertificates(text []byte) (certs []*x509.Certificate, err error) {
 	return certs, nil
 }
 
-// authorityName begins an authority's name, before its cluster.
+// authorityName precedes the cluster in an authority's common name.
 const authorityName = "millrace authority "
 
 // Cluster returns the cluster that the authority was made for.

@@ -22,8 +22,7 @@ func authority(t *testing.T, cluster string) *Authority {
 	return a
 }
 
-// identity is the security of a node with a certificate of one authority that
-// believes those of others too.
+// identity gives a node a certificate from one authority, and makes it trust further ones.
 func identity(t *testing.T, a *Authority, cluster string, node protocol.NodeID, others ...*Authority) *security {
 	t.Helper()
 	p, err := a.Issue(cluster, node, nil, time.Now(), time.Hour)

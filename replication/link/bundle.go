@@ -7,12 +7,12 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// bundle is the connections of one link's life. It is up when all are there,
-// and down as soon as one breaks.
+// bundle is the set of connections that form one link. It is up when all are connected, and
+// ends as soon as one breaks.
 type bundle struct {
 	peer   *peer
 	id     uint64 // not 0
-	dialed bool   // by this node
+	dialed bool   // this node dialed, not the peer
 	full   chan struct{}
 	broken chan struct{}
 
@@ -29,7 +29,7 @@ func newBundle(p *peer, id uint64, slots int) *bundle {
 	}
 }
 
-// join adds a connection; nil is one that broke before.
+// join adds a connection. nil stands for one whose handshake failed.
 func (b *bundle) join(c *peerConn) {
 	if c == nil {
 		b.fail(ErrUnreachable)
@@ -64,7 +64,8 @@ func (b *bundle) fail(err error) {
 	}
 }
 
-// live sees the bundle through its life; false if it never came up.
+// live waits for all connections and runs them until the bundle breaks. It returns false if
+// the bundle never came up.
 func (b *bundle) live() bool {
 	patience := time.NewTimer(b.peer.links.mux.config.HandshakeTimeout)
 	defer patience.Stop()
@@ -101,14 +102,14 @@ func (b *bundle) live() bool {
 	return true
 }
 
-// doubt is called when the peer dials though there is a bundle: it may have
-// lost its end. If the bundle is silent too, it is over.
-func (b *bundle) doubt() {
+// checkAlive is called when the peer dials although a bundle exists, which suggests that
+// the peer has lost its end. It breaks the bundle if that has gone silent.
+func (b *bundle) checkAlive() {
 	select {
 	case <-b.full:
 	default:
 		if !b.dialed {
-			go b.fail(ErrBusy) // the peer has given it up
+			go b.fail(ErrBusy) // the peer has abandoned this incomplete bundle
 		}
 		return
 	}

@@ -8,17 +8,16 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// A frame's length, then its fields; what rides beside follows, with lengths
-// that the fields tell.
+// A frame is a length, fields and a payload. The fields include the payload's length.
 //
 //	 0        4    5    6        14       22        30
 //	+--------+----+----+--------+--------+---------+--- - - -+- - - - -+
-//	| length |kind|flag| stream | epoch  | session | kind's  | beside  |
+//	| length |kind|flag| stream | epoch  | session | kind's  | payload |
 //	+--------+----+----+--------+--------+---------+--- - - -+- - - - -+
 //	         |<------------- length bytes ------------------>|
 //
-// appendFrame appends length and fields of f. A gap that has no room in a frame
-// is an ErrTooLarge.
+// appendFrame appends the length and fields of f. It returns ErrTooLarge if a gap or the
+// payload exceeds its bound.
 func appendFrame(dst []byte, f *Frame) ([]byte, error) {
 	be := binary.BigEndian
 	m := &f.Message
@@ -135,16 +134,15 @@ func bit(b bool) byte {
 	return 0
 }
 
-// beside is what follows a frame's fields, in bytes.
-type beside struct {
+// payloadSizes are the lengths of the payload that follows a frame's fields.
+type payloadSizes struct {
 	head, data, pending int
 }
 
-// decodeFrame reads the fields of a protocol message into f, whose bytes beside
-// are left to the caller. Every field is checked; a byte too few or too many is
-// an ErrFrame.
-func decodeFrame(p []byte, f *Frame) (beside, error) {
-	var b beside
+// decodeFrame checks and reads the fields of a protocol message into f. The caller reads
+// the payload. Missing or extra bytes are an ErrFrame.
+func decodeFrame(p []byte, f *Frame) (payloadSizes, error) {
+	var b payloadSizes
 	*f = Frame{}
 	c := cursor{p: p}
 	kind, flags := c.u8(), c.u8()
@@ -206,7 +204,7 @@ type control struct {
 	stream  chunk.Incarnation // credit
 	bytes   uint32            // credit
 	id      uint64            // request, response
-	method  uint16            // request; of a response its status
+	method  uint16            // request; in a response, the status
 	timeout uint32            // request, in milliseconds
 	body    int               // request, response: bytes that follow
 }

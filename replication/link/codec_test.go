@@ -78,8 +78,8 @@ func encoded(t testing.TB, f *Frame) []byte {
 	return p
 }
 
-// TestCodec_golden ties PROTOCOL.md's layouts to bytes: fields only, what rides
-// beside follows as it is.
+// The golden files fix the layouts of PROTOCOL.md. They hold only fields, because the
+// payload is not encoded.
 func TestCodec_golden(t *testing.T) {
 	all := map[string][]byte{}
 	for name, f := range samples() {
@@ -155,7 +155,7 @@ func TestCodec_roundTrip(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		if b != (beside{len(f.Head), len(f.Data), len(f.Pending)}) {
+		if b != (payloadSizes{len(f.Head), len(f.Data), len(f.Pending)}) {
 			t.Errorf("%s: beside %+v", name, b)
 		}
 		got.Head, got.Data, got.Pending = f.Head, f.Data, f.Pending

@@ -10,24 +10,23 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// conn is one connection of a bundle: one reader, one writer, and what waits
-// between the writer and those who send.
+// conn is one connection of a bundle, with one reader, one writer and the writer's queue.
 type conn struct {
 	b       *bundle
-	from    *peerConn // to be closed
-	net     net.Conn  // its own
-	cork    *cork     // under TLS
-	plain   bool      // the kernel takes many runs at once
+	from    *peerConn // used only to close the connection
+	net     net.Conn  // from's underlying connection
+	cork    *cork     // the buffer below TLS, or nil
+	plain   bool      // no TLS, so one system call can write many buffers
 	serves  bool      // carries requests, not streams
 	in      input
 	reader  *bufio.Reader
-	heard   atomic.Int64 // when bytes came last, in Unix nanoseconds
-	written atomic.Bool  // something was since the last tick
+	heard   atomic.Int64 // when bytes last arrived, in Unix nanoseconds
+	written atomic.Bool  // something was written since the last tick
 	wake    chan struct{}
 
 	mu      sync.Mutex // guards the fields below
 	closed  bool
-	control []byte // frames of the link, ahead of all others
+	control []byte // heartbeats and credit, sent before all other frames
 	queue   queue
 	flow    flow
 	asks    asks
@@ -47,7 +46,7 @@ func newConn(b *bundle, c *peerConn, serves bool) *conn {
 	return n
 }
 
-// poke has the writer look.
+// poke wakes the writer.
 func (c *conn) poke() {
 	select {
 	case c.wake <- struct{}{}:
@@ -55,8 +54,8 @@ func (c *conn) poke() {
 	}
 }
 
-// send queues a frame. One too many, or too large, has the stream dropped and
-// told.
+// send queues a frame. If the queue is full or the frame too large, it drops the stream's
+// frames and reports StreamDown.
 func (c *conn) send(f *Frame) {
 	c.mu.Lock()
 	if c.closed {
@@ -71,8 +70,7 @@ func (c *conn) send(f *Frame) {
 	c.poke()
 }
 
-// taken gives credit back to the peer; enough of it at once, or at the next
-// tick, goes out.
+// taken returns credit to the peer: at once from half a window, otherwise at the next tick.
 func (c *conn) taken(s chunk.Incarnation, n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -82,7 +80,7 @@ func (c *conn) taken(s chunk.Incarnation, n int) {
 	}
 }
 
-// shut drops all that waits.
+// shut drops the queued frames and fails the open requests.
 func (c *conn) shut(err error) {
 	c.mu.Lock()
 	c.closed = true
@@ -91,15 +89,15 @@ func (c *conn) shut(err error) {
 	c.failAsks(err)
 }
 
-// input reads from the connection, and breaks it off in silence: without bytes
-// for the time-out, or with a frame that takes longer than its length excuses.
+// input reads from the connection with a deadline. A read fails if the peer is silent for
+// the timeout, or sends a frame too slowly.
 type input struct {
 	conn    *conn
 	timeout time.Duration
-	until   time.Time // for the frame being read; zero between frames
+	until   time.Time // the deadline of the current frame; zero between frames
 }
 
-// slowestBytes is what a peer must send of a frame each second.
+// slowestBytes is the lowest accepted rate within a frame, in bytes a second.
 const slowestBytes = 1 << 20
 
 func (i *input) Read(p []byte) (int, error) {
@@ -118,7 +116,7 @@ func (i *input) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// allow bounds the time for so many bytes more.
+// allow sets the deadline for reading that many more bytes.
 func (i *input) allow(bytes int) {
 	i.until = time.Now().Add(i.timeout + time.Duration(bytes)*time.Second/slowestBytes)
 }

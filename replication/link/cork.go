@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// cork collects what TLS writes, a record at a time, so that many records leave
-// by one system call. Until it is put in, it lets everything through.
+// cork buffers TLS records, so that one system call sends many. Until put is called, it
+// passes each write through.
 type cork struct {
 	net.Conn
 	mu  sync.Mutex // TLS also writes from reads

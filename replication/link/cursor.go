@@ -7,8 +7,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// cursor reads fields one after the other. What is too short or out of bounds
-// makes it bad; then it reads zeros, and done says no.
+// cursor reads fields in sequence. After a field that is truncated or out of bounds, all
+// reads return zero and done returns false.
 type cursor struct {
 	p   []byte
 	bad bool
@@ -69,12 +69,12 @@ func (c *cursor) text() string {
 	return string(c.take(n))
 }
 
-// words is text that may be empty.
-func (c *cursor) words() string { return string(c.take(int(c.u8()))) }
+// optionalText is like text, but allows a length of zero.
+func (c *cursor) optionalText() string { return string(c.take(int(c.u8()))) }
 
 func (c *cursor) require(ok bool) { c.bad = c.bad || !ok }
 
-// done tells whether everything was good and nothing is left.
+// done reports whether all fields were valid and no bytes are left.
 func (c *cursor) done() bool { return !c.bad && len(c.p) == 0 }
 
 func (c *cursor) tail() chunk.Tail {
@@ -94,8 +94,8 @@ func (c *cursor) start() protocol.LogStart {
 
 const lineBytes, markBytes = 24, 9
 
-// gap reads a gap to the end of the fields. Nothing is allocated before the
-// counts are known to be those of the bytes at hand.
+// gap reads a gap, which must be the last field. It checks the counts against the remaining
+// bytes before it allocates.
 func (c *cursor) gap() *protocol.Gap {
 	lines, segments := uint64(c.u32()), uint64(c.u32())
 	if c.bad || lines*lineBytes+segments*markBytes != uint64(len(c.p)) {

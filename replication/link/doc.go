@@ -1,30 +1,29 @@
 // Package link answers: how do nodes talk?
 //
-// Two nodes that have to do with each other share a bundle of a few
-// connections: streams are hashed over all but the last, which carries requests
-// alone, so that none waits behind chunks. A message of the protocol goes out
-// as a frame, a chunk's bytes beside it, never copied on the way to the kernel.
+// A link between two nodes is a bundle of a few connections. Streams are hashed over all
+// but the last, which carries only requests, so that no request waits behind chunks. Each
+// protocol message is one frame. A chunk follows as its payload and is queued without
+// copying.
 //
 //	replica ─Send─▶ queue of the stream ─▶ writer ═══ conn ═══▶ reader ─Admit─▶ Deliver
 //	                    ▲   one for each stream,                  │
 //	                    └── credit ◀──────────────────────────────┘ taken
 //
-// Every connection between nodes, raft's too, comes through one port, the Mux:
-// mutual TLS or a cluster secret says who is there before anything else is read.
+// All connections between nodes, including raft's, use one port. Its Mux authenticates
+// the peer by mutual TLS or a cluster secret before anything else is read.
 //
-// Not here: what a message means (protocol), who may lead (asked by Admit),
-// what a chunk's bytes say (the replica checks them), what a request is about.
+// The link does not interpret messages, chunks or requests. It asks its Handler whether
+// a sender may lead a stream.
 //
-// Read Frame first, then Mux (who is it?), Links (whom do I talk to?), conn (how
-// do bytes go?). The bytes are under "Link bytes" in ../PROTOCOL.md.
+// Read Frame first, then Mux, Links and conn. "Link bytes" in ../PROTOCOL.md gives the
+// encoding.
 //
 // Invariants:
-//   - Frames of a stream to a node arrive in the order sent, or StreamDown or
-//     Down tells that some did not.
-//   - Up comes before the first Deliver of a bundle, Down after the last.
-//   - Nothing blocks its caller but Request: what can't be queued is dropped, the
-//     stream is told, and goes on once the queue is empty.
-//   - Memory for what comes in grows with the bytes that came, not with those
-//     that a length claims.
-//   - A stream without frames sends nothing and owns nothing here.
+//   - A stream's frames to a node arrive in the order sent, or else StreamDown or Down
+//     reports the loss.
+//   - Up comes before a bundle's first Deliver, and Down after its last.
+//   - Send and Ask never block. A stream whose queue overflows loses its frames, and
+//     resumes after StreamUp.
+//   - Memory for a large frame grows with the bytes received, not with its claimed length.
+//   - An idle stream sends nothing and uses no memory here.
 package link

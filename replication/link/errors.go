@@ -3,14 +3,14 @@ package link
 import "errors"
 
 var (
-	// ErrFrame: bytes that are no frame of this version. The bundle ends.
+	// ErrFrame: the peer sent a malformed frame. The bundle ends.
 	ErrFrame = errors.New("link: malformed frame")
 	// ErrTooLarge: a frame, a chunk or a body beyond its bound.
 	ErrTooLarge = errors.New("link: larger than the bound")
 	// ErrCredit: the peer sent more than it was allowed to. The bundle ends.
 	ErrCredit = errors.New("link: sent beyond its credit")
 
-	// ErrHandshake: bytes that begin no connection between nodes.
+	// ErrHandshake: the first bytes of a connection are not a valid handshake.
 	ErrHandshake = errors.New("link: not a handshake")
 	// ErrVersion: the nodes have no version of the link in common.
 	ErrVersion = errors.New("link: no common version of the link")
@@ -23,7 +23,7 @@ var (
 	ErrUnproven = errors.New("link: cluster secret not proven")
 	// ErrPlain: one end speaks without TLS on a connection that leaves the machine.
 	// It may be of an older version.
-	ErrPlain = errors.New("link: TLS is needed but between loopback addresses")
+	ErrPlain = errors.New("link: TLS is needed except between loopback addresses")
 	// ErrCertificate: the other side's certificate is missing, or not of this
 	// cluster's authority.
 	ErrCertificate = errors.New("link: certificate refused")
@@ -31,14 +31,14 @@ var (
 	ErrStranger = errors.New("link: not a member")
 	// ErrBusy: the two nodes are connected already, or about to be.
 	ErrBusy = errors.New("link: connected already")
-	// ErrTooMany: more handshakes at once than allowed; this one had to go.
+	// ErrTooMany: this handshake was dropped because too many were in progress.
 	ErrTooMany = errors.New("link: too many handshakes at once")
 
 	// ErrUnreachable: there is no link to that node now.
 	ErrUnreachable = errors.New("link: node is not connected")
 	// ErrTimeout: the node did not answer in time.
 	ErrTimeout = errors.New("link: no answer in time")
-	// ErrBacklog: as many requests to that node wait for answers as may.
+	// ErrBacklog: the limit of unanswered requests to that node is reached.
 	ErrBacklog = errors.New("link: too many requests wait for that node")
 	// ErrClosed: the mux or the links are closed.
 	ErrClosed = errors.New("link: closed")

@@ -6,18 +6,18 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// flow is what a connection's peer has sent of each stream and is not yet told
-// that it was taken. At most a window of it, and one frame, is ever there.
+// flow tracks, for each stream, the received bytes whose credit has not been returned to
+// the peer. They never exceed one window plus one frame.
 type flow struct {
 	window int
 	in     map[chunk.Incarnation]*inflow
-	owing  []*inflow // owe something; told at the next tick
+	owing  []*inflow // streams with credit to return at the next tick
 }
 
 type inflow struct {
 	stream  chunk.Incarnation
-	waiting int // delivered and not taken
-	owed    int // taken and not told
+	waiting int // bytes delivered and not yet processed
+	owed    int // bytes processed whose credit is not yet returned
 	listed  bool
 	taken   func(int) // made once, so that a frame costs no allocation
 }
@@ -41,8 +41,7 @@ func (f *flow) arrived(s chunk.Incarnation, n int, taken func(chunk.Incarnation)
 	return in.taken, nil
 }
 
-// taken counts bytes that were dealt with, and returns what the peer is to be
-// told right now.
+// taken counts processed bytes, and returns the credit to send to the peer now.
 func (f *flow) taken(s chunk.Incarnation, n int) (give int) {
 	in := f.in[s]
 	if in == nil {
@@ -64,7 +63,7 @@ func (f *flow) taken(s chunk.Incarnation, n int) (give int) {
 	return 0
 }
 
-// tick tells what is owed, and forgets streams that have nothing under way.
+// tick returns all owed credit, and forgets streams with nothing in flight.
 func (f *flow) tick(give func(s chunk.Incarnation, n int)) {
 	for _, in := range f.owing {
 		in.listed = false

@@ -13,22 +13,21 @@ import (
 	"time"
 )
 
-// A connection between nodes has one of three forms. Both ends tell which from
-// what they have and from the addresses of the connection itself; nothing that
-// is said on it can change that.
+// A connection between nodes has one of three forms. Each end chooses from its own
+// credentials and the connection's addresses. Nothing that the peer sends can weaken the
+// choice.
 //
 //	certificates       TLS; each end shows one, and checks the other's
-//	a secret           TLS by a key of this process alone, which nobody checks:
+//	a secret           TLS with an ephemeral key that nobody checks:
 //	                   the proofs that follow are bound to the connection
 //	a secret, and both
-//	ends on loopback   plain: what passes never leaves the machine
+//	ends on loopback   no TLS: the traffic never leaves the machine
 //
-// So who comes between two machines can be neither end: he has to make two
-// connections of TLS, and what is exported from one is not what is exported from
-// the other. Nor can he talk them out of TLS: a dialer begins in plain towards
-// loopback alone, and an acceptor takes plain from loopback alone.
+// A man in the middle needs two TLS connections. They export different keys, so a relayed
+// proof is invalid. A downgrade fails too: a dialer omits TLS only towards loopback, and an
+// acceptor allows that only from loopback.
 
-// near tells whether what passes on a connection stays on this machine.
+// near reports whether a connection stays on this machine.
 func near(conn net.Conn) bool {
 	return loopback(conn.LocalAddr()) && loopback(conn.RemoteAddr())
 }
@@ -38,8 +37,8 @@ func loopback(a net.Addr) bool {
 	return ok && t.IP.IsLoopback()
 }
 
-// dialed brings a connection that this node made into its form; binding is what
-// its two ends have in common and nobody else knows, nil in plain.
+// dialed adds TLS to an outgoing connection if its form needs that. binding is a key that
+// only the two ends know, or nil without TLS.
 func (m *Mux) dialed(ctx context.Context, conn net.Conn, cred *credentials, h *hello) (over net.Conn, under *cork, binding []byte, err error) {
 	names := []string{protocolNames[h.purpose]}
 	var config *tls.Config
@@ -60,11 +59,11 @@ func (m *Mux) dialed(ctx context.Context, conn net.Conn, cred *credentials, h *h
 	return over, under, binding, err
 }
 
-// firstOfTLS is the first byte of a client's hello of TLS, and of no other hello.
+// firstOfTLS is the first byte of a TLS client hello. No Purpose has this value.
 const firstOfTLS = 0x16
 
-// accepted is dialed for a connection that came in. Early is what was read of it
-// in plain, where the dialer chose that.
+// accepted is like dialed for an incoming connection. If the dialer does not use TLS, early
+// holds the byte that was read to find that out.
 func (m *Mux) accepted(conn net.Conn, cred *credentials) (over net.Conn, under *cork, binding, early []byte, err error) {
 	names := []string{protocolNames[PurposeLink], protocolNames[PurposeRaft], protocolNames[PurposeKnock]}
 	var config *tls.Config
@@ -75,15 +74,15 @@ func (m *Mux) accepted(conn net.Conn, cred *credentials) (over net.Conn, under *
 		if _, err = io.ReadFull(conn, first); err != nil || first[0] != firstOfTLS {
 			return conn, nil, nil, first, err
 		}
-		conn = &begun{conn, first}
-		config = boundConfig(m.moment, names)
+		conn = &peekedConn{conn, first}
+		config = boundConfig(m.ephemeral, names)
 	}
 	under = &cork{Conn: conn}
 	over, binding, err = m.shake(m.ctx, tls.Server(under, config))
 	return over, under, binding, nil, err
 }
 
-// shake makes the handshake of TLS.
+// shake performs the TLS handshake and exports the binding key.
 func (m *Mux) shake(ctx context.Context, over *tls.Conn) (net.Conn, []byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, m.config.TLSTimeout)
 	defer cancel()
@@ -100,13 +99,13 @@ const (
 	bindingBytes = 32
 )
 
-// begun is a connection of which the first bytes were read already.
-type begun struct {
+// peekedConn replays the bytes that were already read from a connection.
+type peekedConn struct {
 	net.Conn
 	first []byte
 }
 
-func (b *begun) Read(p []byte) (int, error) {
+func (b *peekedConn) Read(p []byte) (int, error) {
 	if len(b.first) == 0 {
 		return b.Conn.Read(p)
 	}
@@ -115,11 +114,11 @@ func (b *begun) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// boundConfig is for either end where a secret alone proves who is there; cert is
-// the acceptor's, of this process.
+// boundConfig configures TLS for nodes that authenticate by the secret alone. The acceptor
+// passes its ephemeral certificate, and the dialer nil.
 func boundConfig(cert *tls.Certificate, names []string) *tls.Config {
 	c := &tls.Config{
-		MinVersion:             tls.VersionTLS13, // whose exporter depends on all of the handshake
+		MinVersion:             tls.VersionTLS13, // its exported key depends on the whole handshake
 		NextProtos:             names,
 		InsecureSkipVerify:     true, // proofs are bound to the connection instead
 		SessionTicketsDisabled: true,
@@ -138,16 +137,17 @@ func sameProtocol(s tls.ConnectionState) error {
 	return nil
 }
 
-// momentYears is longer than any process lives; nobody looks at it.
-const momentYears = 10
+// ephemeralYears outlasts any process. No peer checks the expiry.
+const ephemeralYears = 10
 
-// newMoment makes the certificate that TLS needs where a secret is what proves.
-func newMoment(now time.Time) (*tls.Certificate, error) {
+// newEphemeral creates the self-signed certificate that TLS needs when nodes authenticate
+// by the secret.
+func newEphemeral(now time.Time) (*tls.Certificate, error) {
 	pair, err := sign(&x509.Certificate{
 		Subject:     pkix.Name{CommonName: "a millrace node with a cluster secret"},
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
-		NotBefore:   now.Add(-clockSlack), NotAfter: now.AddDate(momentYears, 0, 0),
+		NotBefore:   now.Add(-clockSlack), NotAfter: now.AddDate(ephemeralYears, 0, 0),
 	}, nil, nil)
 	if err != nil {
 		return nil, err

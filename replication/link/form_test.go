@@ -77,8 +77,8 @@ func between(t *testing.T, local, remote string) net.Conn {
 	return addressed{nil, l, r}
 }
 
-// Between machines a node with a secret says nothing that can be read or put in
-// plain; between loopback addresses it does, for speed.
+// Nodes with a secret encrypt all traffic between machines. They skip TLS between loopback
+// addresses, for speed.
 func TestForm_whatGoesOverTheWire(t *testing.T) {
 	for _, f := range []form{{"here", near}, {"elsewhere", far}} {
 		w := newTown(t)
@@ -101,8 +101,7 @@ func TestForm_whatGoesOverTheWire(t *testing.T) {
 	}
 }
 
-// An acceptor takes no plain hello from another machine, says so, and so does the
-// dialer; that is what a node of before this rule meets too.
+// An acceptor refuses a hello without TLS from another machine, and both ends report why.
 func TestForm_plainFromElsewhere(t *testing.T) {
 	for _, purpose := range []Purpose{PurposeRaft, PurposeLink, PurposeKnock} {
 		w := newTown(t)
@@ -120,8 +119,7 @@ func TestForm_plainFromElsewhere(t *testing.T) {
 	}
 }
 
-// The other way round: where an older node, or none at all, answers a hello of
-// TLS, the dialer says what may be wrong, and does not wait.
+// If the other end does not speak TLS, the dialer fails at once with a hint.
 func TestForm_nobodySpeaksTLSThere(t *testing.T) {
 	for name, answers := range map[string]func(net.Conn){
 		"an older node": func(c net.Conn) { _, _, _ = readHello(c) }, // and closes
@@ -151,18 +149,18 @@ func TestForm_nobodySpeaksTLSThere(t *testing.T) {
 	}
 }
 
-// relay is somebody between two nodes: whoever dials him, he ends its TLS, or
-// none, with a certificate of his own, dials on, and passes all bytes.
+// relay is a man in the middle. It terminates any TLS with its own certificate, dials the
+// real node and copies all bytes.
 type relay struct {
 	l       net.Listener
-	in, out bool // TLS on his two sides
+	in, out bool // whether each side uses TLS
 	cert    *tls.Certificate
 	to      string
 }
 
 func newRelay(t *testing.T, to string, in, out bool) *relay {
 	t.Helper()
-	cert, err := newMoment(time.Now())
+	cert, err := newEphemeral(time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -203,9 +201,8 @@ func (r *relay) between(in net.Conn) {
 	_, _ = io.Copy(in, out)
 }
 
-// TestForm_betweenTwoNodes: who comes between two nodes and relays their words is
-// refused by the acceptor, and the dialer has no connection, whether he speaks TLS
-// to both, or has one of them believe that the other speaks plain.
+// The acceptor refuses a relayed handshake, whether the relay uses TLS on both sides or on
+// only one.
 func TestForm_betweenTwoNodes(t *testing.T) {
 	here := form{"plain", near}
 	there := form{"TLS", far}
@@ -213,7 +210,7 @@ func TestForm_betweenTwoNodes(t *testing.T) {
 		dialer, acceptor form
 		want             error // at the acceptor; nil: comes through
 	}{
-		{here, here, nil}, // of one machine: whoever is there can read along, and is not kept from it
+		{here, here, nil}, // without TLS, a relay on the same machine is not detected
 		{there, there, ErrUnproven},
 		{there, here, ErrUnproven}, // the acceptor takes TLS and plain
 		{here, there, ErrUnproven},
@@ -260,8 +257,7 @@ func over(t *testing.T, h *host, purpose Purpose) (*tls.Conn, []byte) {
 	return c, binding
 }
 
-// TestForm_proofsOfAnotherConnection: who knows what was said within one connection
-// can't say it in another, and no half of it, nor what the acceptor says itself.
+// No part of one connection's handshake, from either side, is valid on another connection.
 func TestForm_proofsOfAnotherConnection(t *testing.T) {
 	w := newTown(t)
 	b := w.host(t, "b", withSecret(1), elsewhere)
@@ -310,10 +306,9 @@ func TestForm_proofsOfAnotherConnection(t *testing.T) {
 	}
 }
 
-// An acceptor that does not know the secret has nothing that it could answer:
-// neither the dialer's own words nor its own.
+// An acceptor without the secret cannot pass by echoing the dialer's bytes or its own.
 func TestForm_rogueAcceptor(t *testing.T) {
-	cert, err := newMoment(time.Now())
+	cert, err := newEphemeral(time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -361,8 +356,8 @@ func TestForm_rogueAcceptor(t *testing.T) {
 	}
 }
 
-// TestForm_truncated: a dialer that stops at any byte of what it says, within TLS
-// or of TLS's own, is let go, and nobody is let in.
+// A dialer that stops at any byte of the handshake, or of TLS's, is disconnected and never
+// admitted.
 func TestForm_truncated(t *testing.T) {
 	w := newTown(t)
 	b := w.host(t, "b", withSecret(1), elsewhere)
@@ -432,8 +427,8 @@ func TestForm_flippedBit(t *testing.T) {
 	b.waitEvent("up a", 2)
 }
 
-// FuzzAccept: whoever does not know the secret gets nowhere, whatever he says
-// first; the acceptor neither waits for ever nor says more than an answer.
+// No input gets in without the secret. The acceptor never hangs, and sends nothing but
+// handshake answers.
 func FuzzAccept(f *testing.F) {
 	for _, purpose := range []Purpose{PurposeLink, PurposeRaft, PurposeKnock} {
 		h := hello{purpose: purpose, min: 1, max: 1, slots: 1, cluster: "c1", from: "a", to: "b"}
@@ -445,14 +440,14 @@ func FuzzAccept(f *testing.F) {
 	}
 	f.Add([]byte{firstOfTLS, 3, 1, 0, 5, 1, 0, 0, 1, 3}, true)
 	f.Add([]byte("GET / HTTP/1.1\r\n\r\n"), false)
-	moment, err := newMoment(time.Now())
+	ephemeral, err := newEphemeral(time.Now())
 	if err != nil {
 		f.Fatal(err)
 	}
 	f.Fuzz(func(t *testing.T, said []byte, here bool) {
 		m := &Mux{
-			config: MuxConfig{Cluster: "c1", Node: "b", Security: withSecret(1), near: func(net.Conn) bool { return here }},
-			moment: moment, ctx: context.Background(),
+			config:    MuxConfig{Cluster: "c1", Node: "b", Security: withSecret(1), near: func(net.Conn) bool { return here }},
+			ephemeral: ephemeral, ctx: context.Background(),
 		}
 		m.config.setDefaults()
 		in, out := net.Pipe()

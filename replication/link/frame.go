@@ -5,34 +5,32 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Held is the count that keeps a chunk's bytes in memory.
+// Held is the reference count that keeps a chunk's bytes in memory.
 type Held interface {
 	Retain()
 	Release()
 }
 
-// Frame is one message between two replicas of a stream, with what rides
-// beside. It is a value: neither side keeps the pointer that it is given.
+// Frame is one message between two replicas of a stream, with its payload. A function that
+// is given a *Frame must not keep the pointer.
 type Frame struct {
 	Stream chunk.Incarnation
-	// Message.Chunk does not travel; the receiver reads it from the bytes.
-	// Message.Stream is Stream in a hello and else not set.
+	// Message.Chunk is not sent; the receiver derives it from the chunk's bytes.
+	// Message.Stream is set only in a hello, where it equals Stream.
 	Message protocol.Message
-	// Head and Data are the chunk's two runs, with MsgChunk. Sent, they never
-	// change and Held keeps them; delivered, they are the receiver's alone, and
-	// so is the count.
+	// Head and Data are the bytes of a MsgChunk. The sender must not change them, and Held
+	// keeps them alive. The receiver of a delivered frame owns the bytes and one reference.
 	Head, Data []byte
 	Held       Held
-	// Pending are encoded pending updates, with MsgPending. Send copies them;
-	// delivered, they are the receiver's.
+	// Pending holds the encoded stored offsets of a MsgPending. Send copies them. The
+	// receiver of a delivered frame owns them.
 	Pending []byte
-	// Taken is to be called with Credit when a delivered frame has been dealt
-	// with, from any goroutine. Until then it counts against what the peer may
-	// send of the stream. Nil in a frame that costs no credit.
+	// Taken returns the frame's Credit to the peer. The receiver calls it, from any
+	// goroutine, when it has processed the frame. It is nil if the frame costs no credit.
 	Taken func(credit int)
 }
 
-// Credit is what the frame costs of its stream's credit, in bytes.
+// Credit returns how many bytes of its stream's window the frame uses.
 func (f *Frame) Credit() int { return len(f.Head) + len(f.Data) + len(f.Pending) }
 
 // ReturnCredit calls Taken, once.
@@ -52,7 +50,7 @@ func (f *Frame) Release() {
 	f.Head, f.Data, f.Held = nil, nil, nil
 }
 
-// FromLeader tells whether a message is one that a leader sends.
+// FromLeader reports whether a message is one that a leader sends.
 func FromLeader(k protocol.MessageKind) bool {
 	switch k {
 	case protocol.MsgHello, protocol.MsgFound, protocol.MsgChunk,
@@ -94,7 +92,7 @@ var wireKinds = [...]byte{
 	protocol.MsgAck: kindAck, protocol.MsgChecked: kindChecked, protocol.MsgRefuse: kindRefuse,
 }
 
-// messageKinds is the way back; 0 is no message.
+// messageKinds is the inverse of wireKinds. Other kinds map to 0.
 var messageKinds = func() (m [256]protocol.MessageKind) {
 	for k, wire := range wireKinds {
 		if wire != 0 {
@@ -119,7 +117,7 @@ const (
 	lengthBytes = 4
 	// fieldsMax leaves room for a gap of 40,000 epochs or 100,000 segments.
 	fieldsMax = 1 << 20
-	// pendingMax is what replication puts into one frame, with room to spare.
+	// pendingMax is twice what package replication puts into one frame.
 	pendingMax = 2 << 20
 	// bodyMax holds the largest frame of a client that is forwarded.
 	bodyMax = 17 << 20

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/replication/protocol"
@@ -19,16 +20,16 @@ import (
 // peerConn is a connection to a node that has proven who it is.
 type peerConn struct {
 	net.Conn
-	// cork is under TLS, nil without.
+	// cork is the buffer below TLS, or nil without TLS.
 	cork   *cork
 	peer   protocol.NodeID
 	hello  hello
 	bundle uint64
 }
 
-// Close ends the connection at once. TLS would say goodbye first, and wait for
-// seconds until there is room to say it where nobody listens any more; all that is
-// said here tells its length, so that an end needs no proof.
+// Close ends the connection without TLS's closing alert, which could block for seconds if
+// the peer has stopped reading. Every message states its length, so truncation is detected
+// anyway.
 func (c *peerConn) Close() error {
 	if c.cork != nil {
 		return c.cork.Conn.Close()
@@ -36,12 +37,12 @@ func (c *peerConn) Close() error {
 	return c.Conn.Close()
 }
 
-// credentials is what Security said for one connection.
+// credentials are the values that Security returned for one connection.
 type credentials struct {
 	cert    *tls.Certificate
 	roots   *x509.CertPool
 	secrets [][]byte
-	cluster string // that this node belongs to, or is certified for
+	cluster string // the cluster that this node belongs to, or that its certificate names
 }
 
 func (m *Mux) credentials() (c credentials, err error) {
@@ -63,7 +64,7 @@ func (m *Mux) credentials() (c credentials, err error) {
 		return c, errNoSecurity
 	}
 	if c.cert != nil && c.roots == nil {
-		return c, fmt.Errorf("%w: a certificate needs the authority that the others' are from", ErrAuthority)
+		return c, fmt.Errorf("%w: a certificate needs the authority that issued the other nodes' certificates", ErrAuthority)
 	}
 	if c.cluster = m.belongs(); c.cluster == "" && c.cert != nil {
 		c.cluster, err = clusterIn(c.cert, m.config.Node)
@@ -71,7 +72,8 @@ func (m *Mux) credentials() (c credentials, err error) {
 	return c, err
 }
 
-// Dial makes a connection for raft or, within the package, one of a bundle.
+// dial connects to the node h.to. It calls made when TCP is connected, before the
+// handshake.
 func (m *Mux) dial(ctx context.Context, h hello, made func()) (*peerConn, error) {
 	addr, err := m.config.Address(h.to)
 	if err != nil {
@@ -80,13 +82,12 @@ func (m *Mux) dial(ctx context.Context, h hello, made func()) (*peerConn, error)
 	return m.dialAt(ctx, addr, h, made)
 }
 
-// addressPatience is what each address of a host is given at least, while others
-// are left to be tried.
+// addressPatience is the least time that each of a host's addresses gets.
 const addressPatience = 2 * time.Second
 
-// dialAt makes a connection to the node at an address, within ctx and the time
-// of a handshake. Where a host has several addresses, each is tried until a node
-// there proves itself: one may lead nowhere, or to somebody else.
+// dialAt connects to an address within ctx and the handshake timeout. It tries each of the
+// host's IP addresses until a node authenticates, because some may be dead or belong to
+// another machine.
 func (m *Mux) dialAt(ctx context.Context, addr string, h hello, made func()) (*peerConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, m.config.HandshakeTimeout)
 	defer cancel()
@@ -114,7 +115,8 @@ func (m *Mux) dialAt(ctx context.Context, addr string, h hello, made func()) (*p
 	return nil, fmt.Errorf("%s, %d addresses: %w", host, len(found), errors.Join(problems...))
 }
 
-// dialOne is dialAt for one address of so many that are left.
+// dialOne tries one IP address. It shares the remaining time among the addresses that are
+// left.
 func (m *Mux) dialOne(ctx context.Context, addr string, left int, h hello, made func()) (*peerConn, error) {
 	if deadline, ok := ctx.Deadline(); ok && left > 1 {
 		var cancel context.CancelFunc
@@ -179,8 +181,8 @@ func (m *Mux) dialHandshake(ctx context.Context, conn net.Conn, h hello) (*peerC
 	return &peerConn{Conn: over, cork: under, peer: h.to, hello: h, bundle: welcome.bundle}, nil
 }
 
-// acceptHandshake is the other end. For a link it also returns what to do with
-// the connection.
+// acceptHandshake performs the acceptor's side of the handshake. For a link, it also
+// returns the function that adds the connection to its bundle.
 func (m *Mux) acceptHandshake(conn net.Conn) (*peerConn, func(*peerConn), error) {
 	cred, err := m.credentials()
 	if err != nil {
@@ -212,7 +214,7 @@ func (m *Mux) acceptHandshake(conn net.Conn) (*peerConn, func(*peerConn), error)
 	if len(cred.secrets) > 0 && secret == nil || len(cred.secrets) == 0 && !isEmpty(third) {
 		return nil, nil, refuse(over, fmt.Errorf("%s: %w", h.from, ErrUnproven))
 	}
-	if h.purpose != PurposeKnock { // strangers may ask
+	if h.purpose != PurposeKnock { // a knock needs no membership
 		if err := m.config.Member(h.purpose, h.from); err != nil {
 			return nil, nil, refuse(over, fmt.Errorf("%s: %w: %w", h.from, ErrStranger, err))
 		}
@@ -232,20 +234,19 @@ func (m *Mux) acceptHandshake(conn net.Conn) (*peerConn, func(*peerConn), error)
 	return c, join, err
 }
 
-// checkHello compares what the dialer says with what it showed and with what
-// this node is.
+// checkHello checks the dialer's hello against its TLS handshake and this node's identity.
 func (m *Mux) checkHello(conn net.Conn, cred *credentials, h *hello) error {
 	if over, is := conn.(*tls.Conn); is {
 		if err := checkTLS(over.ConnectionState(), cred, h); err != nil {
 			return err
 		}
 	} else if !m.config.near(conn) {
-		return fmt.Errorf("%s comes without: %w", h.from, ErrPlain)
+		return fmt.Errorf("%s connected without TLS: %w", h.from, ErrPlain)
 	}
 	switch cluster := m.belongs(); {
 	case h.max < versionMin || h.min > versionMax:
 		return fmt.Errorf("versions %d to %d: %w", h.min, h.max, ErrVersion)
-	case h.purpose == PurposeKnock: // who answers it, says who belongs where
+	case h.purpose == PurposeKnock: // MuxConfig.Knocked checks the cluster
 		return nil
 	case h.cluster != cluster || cluster == "":
 		return fmt.Errorf("cluster %q: %w", h.cluster, ErrCluster)
@@ -257,31 +258,22 @@ func (m *Mux) checkHello(conn net.Conn, cred *credentials, h *hello) error {
 	return nil
 }
 
-// checkTLS compares a hello with what was shown before it.
+// checkTLS checks a hello against the negotiated protocol and the peer's certificate.
 func checkTLS(state tls.ConnectionState, cred *credentials, h *hello) error {
 	if state.NegotiatedProtocol != protocolNames[h.purpose] {
 		return fmt.Errorf("protocol %q for purpose %q: %w", state.NegotiatedProtocol, h.purpose, ErrHandshake)
 	}
 	if cred.cert == nil {
-		return nil // the proof says who it is
+		return nil // the secret authenticates the peer
 	}
 	nodes, _ := nodesIn(state.PeerCertificates[0], cred.cluster)
-	if !contains(nodes, h.from) {
+	if !slices.Contains(nodes, h.from) {
 		return fmt.Errorf("certificate is of %q, the hello of %q: %w", nodes, h.from, ErrNode)
 	}
 	return nil
 }
 
-func contains(nodes []protocol.NodeID, n protocol.NodeID) bool {
-	for _, o := range nodes {
-		if o == n {
-			return true
-		}
-	}
-	return false
-}
-
-// refuse tells the dialer why, as far as it may know, and returns err.
+// refuse sends the dialer the code for err, if there is one, and returns err.
 func refuse(conn net.Conn, err error) error {
 	a := answer{version: versionMax}
 	for code, what := range refusals {

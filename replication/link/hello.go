@@ -11,14 +11,15 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// Purpose is what a connection between nodes is for. It is its first byte, and
-// over TLS agrees with the protocol name (ALPN).
+// Purpose says what a connection between nodes is for. It is the first byte of the hello.
+// Over TLS it must match the protocol name (ALPN).
 type Purpose byte
 
 const (
 	PurposeRaft Purpose = 'R'
 	PurposeLink Purpose = 'L'
-	// PurposeKnock: one question, by whoever proves to be a node.
+	// PurposeKnock is a single question from an authenticated node, which need not be a
+	// member.
 	PurposeKnock Purpose = 'J'
 )
 
@@ -38,16 +39,16 @@ const (
 	helloFixed    = 4 + 2 + 2 + 2 + 8 + nonceBytes
 )
 
-// hello is what the dialer says first.
+// hello is the dialer's first message.
 //
 //	 0   1     4      6    7    8    9    10      18       50
 //	+---+-----+------+----+----+----+----+-------+--------+------+--------+----+----+
 //	|LRJ| MRL |length|min |max |slot|slots bundle| nonce  |  n cluster | n from | n to |
 //	+---+-----+------+----+----+----+----+-------+--------+------+--------+----+----+
 //
-// The length counts all after it. Slot and slots number a bundle's connections;
-// bundle is 0 in the first one and else what its welcome said. In a knock the
-// cluster may be empty, and whom it is for always is.
+// The length counts the bytes after it. slot is this connection's index among the bundle's
+// slots. bundle is 0 on the first connection, and the others repeat the number from its
+// welcome. In a knock, to is empty and cluster may be.
 type hello struct {
 	purpose     Purpose
 	min, max    byte // versions
@@ -74,7 +75,7 @@ func (h *hello) append(dst []byte) []byte {
 	return dst
 }
 
-// readHello reads a hello and returns its bytes too, which proofs are over.
+// readHello reads a hello. It also returns the raw bytes, which the proofs cover.
 func readHello(r io.Reader) (h hello, raw []byte, err error) {
 	raw = make([]byte, 6, helloBytesMax)
 	if _, err = io.ReadFull(r, raw); err != nil {
@@ -92,7 +93,7 @@ func readHello(r io.Reader) (h hello, raw []byte, err error) {
 	c := cursor{p: raw[6:]}
 	h.min, h.max, h.slot, h.slots, h.bundle = c.u8(), c.u8(), c.u8(), c.u8(), c.u64()
 	copy(h.nonce[:], c.take(nonceBytes))
-	h.cluster, h.from, h.to = c.words(), protocol.NodeID(c.text()), protocol.NodeID(c.words())
+	h.cluster, h.from, h.to = c.optionalText(), protocol.NodeID(c.text()), protocol.NodeID(c.optionalText())
 	knock := h.purpose == PurposeKnock
 	c.require(knock == (h.to == "") && (knock || h.cluster != ""))
 	c.require(h.slot < h.slots && h.slots <= slotsMax && h.min <= h.max)
@@ -102,8 +103,8 @@ func readHello(r io.Reader) (h hello, raw []byte, err error) {
 	return h, raw, nil
 }
 
-// answer is what the acceptor says, twice: after the hello (challenge) and after
-// the dialer's proof (welcome).
+// answer is the layout of the acceptor's two messages: the challenge after the hello, and
+// the welcome after the dialer's proof.
 //
 //	 0    1    2       10       42
 //	+----+----+-------+--------+
@@ -127,7 +128,7 @@ func (a *answer) append(dst []byte) []byte {
 	return append(dst, a.value[:]...)
 }
 
-// readAnswer reads an answer; a refusal comes as the error that it stands for.
+// readAnswer reads an answer and turns a refusal into its error.
 func readAnswer(r io.Reader) (a answer, raw []byte, err error) {
 	raw = make([]byte, answerBytes)
 	if _, err = io.ReadFull(r, raw); err != nil {
@@ -155,10 +156,9 @@ func refusal(code byte) error {
 	return ErrHandshake
 }
 
-// proof shows that its maker knows the secret and speaks in this very
-// conversation: the hello with the dialer's nonce, the challenge with the
-// acceptor's, and over TLS a key that only both ends of this connection have.
-// Each side has a label of its own, so that no proof can be sent back.
+// proof computes the HMAC that shows knowledge of the secret. The transcript has both
+// nonces and, over TLS, the binding key, so a proof is valid on one connection only. Each
+// side uses its own label, so a proof cannot be reflected.
 func proof(secret []byte, label string, transcript ...[]byte) (p [proofBytes]byte) {
 	mac := hmac.New(sha256.New, secret)
 	var n [4]byte
@@ -187,7 +187,7 @@ func provedBy(secrets [][]byte, p []byte, label string, transcript ...[]byte) []
 	return by
 }
 
-// emptyProof is what stands in a proof's place where no secret is used.
+// emptyProof is sent in place of a proof when no secret is configured.
 var emptyProof [proofBytes]byte
 
 func isEmpty(p []byte) bool { return bytes.Equal(p, emptyProof[:]) }

@@ -213,13 +213,13 @@ func listen(t testing.TB) net.Listener {
 	return l
 }
 
-// quick has the beats of tests.
+// quick has short heartbeats for tests.
 var quick = Config{
 	HeartbeatEvery: 20 * time.Millisecond, HeartbeatTimeout: 2 * time.Second,
 	BackoffMin: 5 * time.Millisecond, BackoffMax: 50 * time.Millisecond,
 }
 
-// host founds a node; change may alter what it is made of.
+// host starts a node. change may alter its configuration.
 func (w *town) host(t *testing.T, name protocol.NodeID, s Security, change func(*MuxConfig, *Config)) *host {
 	t.Helper()
 	h := &host{t: t, name: name, changed: make(chan struct{})}

@@ -5,24 +5,22 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Standing is what this node knows of a stream and of the node that sent a
-// frame of it.
+// Standing is this node's view of a stream and of the sender of one of its frames.
 type Standing struct {
-	// Known: the metadata has the stream.
+	// Known is set if the metadata has the stream.
 	Known bool
-	// Replica: the sender has a replica of it.
+	// Replica is set if the sender has a replica of it.
 	Replica bool
-	// Epoch is the newest that the metadata gave out or that was promised here,
-	// and Leader who leads it; "" if that is not known yet.
+	// Epoch is the newest epoch that the metadata has issued or this node has promised.
+	// Leader is its leader, or "" if that is not known yet.
 	Epoch  chunk.Epoch
 	Leader protocol.NodeID
 	// Leads is the epoch in which this node leads the stream, 0 if it does not.
 	Leads chunk.Epoch
 }
 
-// Judge says what is wrong with a frame before anything of it is believed: a
-// valid node can't push chunks for a stream that it does not lead. What merely
-// comes late passes where the protocol answers it.
+// Judge returns an error if the sender may not send this frame. Even an authenticated node
+// must not push chunks for a stream that it does not lead.
 func Judge(s Standing, from protocol.NodeID, f *Frame) error {
 	m := &f.Message
 	switch leader := FromLeader(m.Kind); {
@@ -37,7 +35,7 @@ func Judge(s Standing, from protocol.NodeID, f *Frame) error {
 	case m.Epoch > s.Epoch:
 		return ErrEpochAhead
 	case m.Epoch < s.Epoch:
-		// A leader that was deposed hears of it by the answer (A2).
+		// The protocol refuses these two, which tells a deposed leader to step down (A2).
 		if m.Kind == protocol.MsgHello || m.Kind == protocol.MsgCheck {
 			return nil
 		}
@@ -45,9 +43,9 @@ func Judge(s Standing, from protocol.NodeID, f *Frame) error {
 	case s.Leader != "" && s.Leader != from:
 		return ErrNotLeader
 	case s.Leads == m.Epoch:
-		return ErrNotLeader // this node leads it, whatever the metadata has told so far
+		return ErrNotLeader // this node leads that epoch, although the metadata may lag
 	case s.Leader == "" && !s.Replica:
-		return ErrNotReplica // a removed leader leads on, but wins no election
+		return ErrNotReplica // a removed leader may finish its epoch, but cannot win a new one
 	}
 	return nil
 }

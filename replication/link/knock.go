@@ -7,15 +7,16 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// A knock is one question to the node at an address, whoever it is: a node that
-// joins knows neither the names of the others nor, without certificates, their
-// cluster. Both ends prove themselves as on every other connection; that they
-// are of one cluster only a certificate says. Then, both ways:
+// A knock is one question to whichever node listens at an address. A joining node needs it,
+// because it knows neither the other nodes' names nor, without certificates, their cluster.
+// Both ends authenticate as usual, but only certificates show that they are in the same
+// cluster. Question and answer have this layout:
 //
 //	0        4
 //	+--------+- - - -+
@@ -77,7 +78,7 @@ func (m *Mux) answerKnock(c *peerConn) {
 	}
 	ctx, cancel := context.WithTimeout(m.ctx, knockTimeout)
 	defer cancel()
-	_ = writeText(c, m.config.Knocked(ctx, c.peer, question)) // who has gone does not want it
+	_ = writeText(c, m.config.Knocked(ctx, c.peer, question)) // an error means that the asker has gone
 }
 
 func writeText(c net.Conn, text []byte) error {
@@ -113,7 +114,7 @@ func (m *Mux) Certified() (string, error) {
 func clusterIn(cert *tls.Certificate, node protocol.NodeID) (string, error) {
 	_, others := nodesIn(cert.Leaf, "")
 	for _, cluster := range others {
-		if nodes, _ := nodesIn(cert.Leaf, cluster); contains(nodes, node) {
+		if nodes, _ := nodesIn(cert.Leaf, cluster); slices.Contains(nodes, node) {
 			return cluster, nil
 		}
 	}

@@ -21,8 +21,8 @@ type Layer struct {
 	open map[*layerConn]struct{}
 }
 
-// layerConn is a connection of raft, which is over with its layer: raft itself
-// leaves some open when it is shut down.
+// layerConn is a raft connection that closes with its layer. Raft itself leaves some open
+// when it shuts down.
 type layerConn struct {
 	net.Conn
 	layer *Layer
@@ -35,7 +35,7 @@ func (c *layerConn) Close() error {
 	return c.Conn.Close()
 }
 
-// hold wraps a connection, or closes it if the layer is over.
+// hold registers a connection, or closes it if the layer is closed.
 func (l *Layer) hold(c net.Conn) (net.Conn, error) {
 	held := &layerConn{c, l}
 	l.mu.Lock()
@@ -102,7 +102,7 @@ func (l *Layer) put(c net.Conn) {
 		case l.conns <- c:
 			return
 		case <-l.ctx.Done():
-		default: // raft does not accept; it dials again
+		default: // raft is not accepting, and the peer will dial again
 		}
 	}
 	_ = c.Close()

@@ -10,50 +10,47 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Handler is who the links work for. None of its methods may block: each is
-// called by a reader, a writer, or whoever calls Send.
+// Handler receives the events of the links. Its methods must not block, because they run on
+// a reader, on a writer or inside Send.
 type Handler interface {
-	// Up: frames to and from the node pass from now on.
+	// Up announces that frames to and from the node pass from now on.
 	Up(peer protocol.NodeID)
-	// Down: the link broke, and why. Frames that were not delivered will never
-	// be.
+	// Down announces that the link broke. Its undelivered frames are lost.
 	Down(peer protocol.NodeID, why error)
-	// StreamDown: frames of one stream to the node were dropped, as it takes
-	// them too slowly; more are dropped until StreamUp.
+	// StreamDown announces that one stream's frames are dropped until StreamUp, because the
+	// node reads them too slowly.
 	StreamDown(peer protocol.NodeID, stream chunk.Incarnation)
 	StreamUp(peer protocol.NodeID, stream chunk.Incarnation)
-	// Admit says what is wrong with a frame before its chunk is read; such a
-	// frame is skipped. Judge does it from what the metadata knows.
+	// Admit checks a frame before its payload is read, usually with Judge. An error makes
+	// the link skip the frame.
 	Admit(peer protocol.NodeID, f *Frame) error
-	// Buffer gives memory for a chunk, of exactly these lengths, with one count.
+	// Buffer returns memory of exactly these lengths for a chunk, with one reference.
 	Buffer(headBytes, dataBytes int) (head, data []byte, held Held)
-	// Deliver brings a frame, valid during the call but for what Frame says is
-	// the receiver's.
+	// Deliver passes on a frame. The handler owns its payload, but must not keep f.
 	Deliver(peer protocol.NodeID, f *Frame)
-	// Serve brings a request. Those of one node come in the order asked.
+	// Serve passes on a request. One node's requests arrive in the order sent.
 	Serve(peer protocol.NodeID, r *Request)
 }
 
-// Config is about bundles; zero values mean the defaults.
+// Config configures the links. Zero fields take their defaults.
 type Config struct {
-	// Connections carry streams; one more carries requests. 0: 2.
+	// Connections is how many connections carry streams, 2 by default. One more carries
+	// requests.
 	Connections int
-	// HeartbeatEvery is how often a connection without frames says that it is
-	// there; 0: 250 ms. Silence for HeartbeatTimeout breaks the link; 0: five
-	// times as long.
+	// An idle connection sends a heartbeat every HeartbeatEvery, 250 ms by default. Silence
+	// for HeartbeatTimeout, five heartbeats by default, breaks the link.
 	HeartbeatEvery, HeartbeatTimeout time.Duration
-	// WindowBytes is what a stream may have under way to one node and not taken
-	// by it; 0: 8 MiB. It is the same on all nodes.
+	// WindowBytes bounds the bytes that a stream has sent and the peer has not processed.
+	// It must be the same on all nodes. The default is 8 MiB.
 	WindowBytes int
-	// StreamQueueBytes and StreamQueueFrames bound what one stream may have
-	// queued for a node, QueueBytes what all streams of a connection have. A
-	// stream beyond is dropped and told. 0: 16 MiB, 16,384 and 64 MiB.
+	// StreamQueueBytes (16 MiB) and StreamQueueFrames (16,384) bound one stream's queue to
+	// a node. QueueBytes (64 MiB) bounds all queues of a connection. A stream that exceeds
+	// a bound gets StreamDown.
 	StreamQueueBytes, StreamQueueFrames, QueueBytes int
-	// Requests and RequestBytes bound the unanswered requests to one node. They
-	// are the same on all nodes. 0: 1024 and 64 MiB.
+	// Requests (1024) and RequestBytes (64 MiB) bound the unanswered requests to one node.
+	// They must be the same on all nodes.
 	Requests, RequestBytes int
-	// BackoffMin and BackoffMax bound the rest between two tries to connect; 0:
-	// 50 ms and 2 s.
+	// BackoffMin (50 ms) and BackoffMax (2 s) bound the pause between attempts to connect.
 	BackoffMin, BackoffMax time.Duration
 }
 
@@ -84,7 +81,7 @@ type Links struct {
 	stop    context.CancelFunc
 	wg      sync.WaitGroup
 	sent    atomic.Int64 // bytes
-	refused atomic.Int64 // frames that Admit did not let in
+	refused atomic.Int64 // frames that Admit refused
 
 	mu     sync.RWMutex // guards the fields below
 	peers  map[protocol.NodeID]*peer
@@ -111,14 +108,14 @@ func (l *Links) Close() {
 	l.wg.Wait()
 }
 
-// Connect has a node connected, and connected again whenever that breaks.
+// Connect connects to a node, and reconnects whenever the link breaks.
 func (l *Links) Connect(to protocol.NodeID) {
 	if p := l.peer(to); p != nil {
 		p.want(true)
 	}
 }
 
-// Forget breaks the link to a node that is no member any more.
+// Forget breaks the link to a node that is no longer a member.
 func (l *Links) Forget(node protocol.NodeID) {
 	if p := l.find(node); p != nil {
 		p.want(false)
@@ -126,9 +123,8 @@ func (l *Links) Forget(node protocol.NodeID) {
 	}
 }
 
-// Send takes a frame, without blocking, and a count of its chunk for as long as
-// it needs it. Without a link it does nothing: Down has been called, or Up has
-// not.
+// Send queues a frame without blocking, and retains its chunk until it is written. While
+// the link is down, Send drops the frame.
 func (l *Links) Send(to protocol.NodeID, f *Frame) {
 	p := l.find(to)
 	if p == nil {
@@ -139,23 +135,22 @@ func (l *Links) Send(to protocol.NodeID, f *Frame) {
 	}
 }
 
-// Connected tells whether frames to a node pass now.
+// Connected reports whether frames to a node pass now.
 func (l *Links) Connected(node protocol.NodeID) bool {
 	p := l.find(node)
 	return p != nil && p.up.Load() != nil
 }
 
-// Stats counts since the start, but for what is now.
+// Stats holds two counters since the start and two current values.
 type Stats struct {
 	SentBytes     int64
-	RefusedFrames int64 // that Admit did not let in
-	// Connected is the number of nodes that frames pass to, WaitingBytes what is
-	// queued for all.
+	RefusedFrames int64 // frames that Admit refused
+	// Connected counts the links that are up. WaitingBytes is the size of all their queues.
 	Connected    int
 	WaitingBytes int64
 }
 
-// Stats tells how the links are.
+// Stats returns the current statistics.
 func (l *Links) Stats() Stats {
 	s := Stats{SentBytes: l.sent.Load(), RefusedFrames: l.refused.Load()}
 	l.mu.RLock()
@@ -181,7 +176,7 @@ func (l *Links) find(node protocol.NodeID) *peer {
 	return l.peers[node]
 }
 
-// peer finds or makes one; nil once closed, and for this node itself.
+// peer finds or creates a peer. It returns nil after Close, and for this node itself.
 func (l *Links) peer(node protocol.NodeID) *peer {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -197,8 +192,8 @@ func (l *Links) peer(node protocol.NodeID) *peer {
 	return p
 }
 
-// admit takes a connection of a node that has proven who it is, or says why
-// not; join brings it once the welcome is sent.
+// admit accepts or refuses a connection from an authenticated node. The caller passes the
+// connection to join after it has sent the welcome.
 func (l *Links) admit(h *hello) (bundle uint64, join func(*peerConn), err error) {
 	if l == nil {
 		return 0, nil, ErrClosed

@@ -146,7 +146,7 @@ func TestLinks_slowStreamIsDroppedAlone(t *testing.T) {
 	if got > most {
 		t.Errorf("%d bytes came of a stream that takes none, the window allows %d", got, most)
 	}
-	// What was taken is given back, and the stream goes on.
+	// Returning the credit lets the stream continue.
 	b.mu.Lock()
 	b.keep = false
 	for _, f := range b.frames {
@@ -199,8 +199,8 @@ func TestLinks_halfOpenIsNoticed(t *testing.T) {
 	a.waitEvent("up b", 2)
 }
 
-// A peer that takes nothing any more is down as soon as its silence tells, though
-// more is waiting for it than the sockets hold: TLS's goodbye would wait for room.
+// A silent peer is down after the heartbeat timeout, even if the sockets are full. TLS's
+// closing alert would block then.
 func TestLinks_fullAndHalfOpenIsNoticed(t *testing.T) {
 	ca := authority(t, "c1")
 	w := newTown(t)
@@ -213,11 +213,11 @@ func TestLinks_fullAndHalfOpenIsNoticed(t *testing.T) {
 	a.waitEvent("up b", 1)
 	b.waitEvent("up a", 1)
 	p.stall()
-	// The bound is of the silence's order, and below that of TLS's patience.
+	// The bound is a few heartbeat timeouts, and shorter than TLS's timeout for closing.
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
 	defer cancel()
-	// One at a time and smaller than what TLS's writes are collected to, so that it
-	// is their flush that finds no room. Each stream's window is 8 MiB.
+	// The chunks go one at a time and are smaller than the cork, so that its flush is what
+	// blocks. Each stream's window is 8 MiB.
 	const streams, bytes = 16, corkBytes * 3 / 4
 	down := func() bool { return a.count("down b") > 0 }
 	for n := 0; ; n++ {
@@ -235,7 +235,7 @@ func TestLinks_fullAndHalfOpenIsNoticed(t *testing.T) {
 	}
 }
 
-// told is a count whose changes a host waits for.
+// told is a reference count that wakes a host when it changes.
 type told struct {
 	counted
 	to *host
@@ -307,7 +307,7 @@ func TestLinks_requestsAreServedInOrder(t *testing.T) {
 	}
 }
 
-// A request passes while a stream has filled its connection's way.
+// A request passes while a stream has filled its connection.
 func TestLinks_requestsPassChunks(t *testing.T) {
 	a, b := pair(t, func(_ *MuxConfig, c *Config) { c.WindowBytes = 1 << 20 })
 	b.mu.Lock()
@@ -366,15 +366,15 @@ func TestLinks_requestsEnd(t *testing.T) {
 	b.mu.Unlock()
 	errs := make(chan error, 1)
 	done := func(_ Response, err error) { errs <- err }
-	// In time or never.
+	// A request times out, and its late answer is ignored.
 	if err := a.links.Ask("b", 1, nil, time.Now().Add(30*time.Millisecond), done); err != nil {
 		t.Fatal(err)
 	}
 	if err := <-errs; !errors.Is(err, ErrTimeout) {
 		t.Fatalf("late: %v", err)
 	}
-	(<-held).Reply(0, nil) // says nothing any more
-	// With the link.
+	(<-held).Reply(0, nil)
+	// A request fails when the link breaks.
 	if err := a.links.Ask("b", 1, nil, time.Now().Add(patience), done); err != nil {
 		t.Fatal(err)
 	}

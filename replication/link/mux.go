@@ -12,12 +12,12 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// MuxConfig is what a node shows and asks of the others.
+// MuxConfig holds a node's identity and its checks on other nodes.
 type MuxConfig struct {
 	// Listener is the port between nodes; the mux closes it.
 	Listener net.Listener
-	// Cluster is the id of the cluster that the node belongs to; "" until Belong
-	// tells it, and until then every connection is refused.
+	// Cluster is the id of the node's cluster. It may be empty until Belong sets it.
+	// Meanwhile only knocks are accepted.
 	Cluster  string
 	Node     protocol.NodeID
 	Security Security
@@ -25,24 +25,23 @@ type MuxConfig struct {
 	Address func(protocol.NodeID) (string, error)
 	// Resolve returns the addresses of a host; nil asks the system.
 	Resolve func(ctx context.Context, host string) ([]string, error)
-	// Member says what is wrong with a node that has proven who it is; nil takes
-	// all that have. It is asked for each connection.
+	// Member is called for each authenticated connection, and returns an error to refuse
+	// it. nil accepts all.
 	Member func(Purpose, protocol.NodeID) error
-	// Knocked answers a knock; nil answers nothing. It may block as long as ctx.
+	// Knocked answers a knock. It may block until ctx ends. nil gives empty answers.
 	Knocked func(ctx context.Context, from protocol.NodeID, question []byte) []byte
-	// Refused hears of each incoming connection that was refused, and must not
-	// block. Who logs it limits the rate.
+	// Refused is called for each refused incoming connection. It must not block, and should
+	// limit the rate of its logging.
 	Refused func(from net.Addr, err error)
 
-	// TLSTimeout and HandshakeTimeout bound the TLS handshake, and that and all
-	// else before the first frame. They are absolute: who drips does not extend
-	// them. 0: 3 s and 10 s.
+	// TLSTimeout (3 s) bounds the TLS handshake. HandshakeTimeout (10 s) bounds everything
+	// before the first frame. A peer cannot extend either by sending slowly.
 	TLSTimeout, HandshakeTimeout time.Duration
-	// Handshakes and HandshakesPerAddress bound how many go on at once; the
-	// oldest has to go. 0: 256 and 16. Loopback counts for the first alone.
+	// Handshakes (256) and HandshakesPerAddress (16) bound concurrent handshakes. Beyond
+	// them, the oldest is dropped. The second bound does not apply to loopback.
 	Handshakes, HandshakesPerAddress int
 
-	near func(net.Conn) bool // a connection may be plain; another one for tests
+	near func(net.Conn) bool // reports whether a connection stays on this machine
 }
 
 func (c *MuxConfig) setDefaults() {
@@ -74,15 +73,15 @@ func def[T comparable](v *T, to T) {
 	}
 }
 
-// Mux is the one port between nodes. It finds out who is there and what for,
-// and hands the connection on: to raft's layer, or to the links.
+// Mux serves the one port between nodes. It authenticates each connection and passes it to
+// raft or to the links, according to its Purpose.
 type Mux struct {
-	config MuxConfig
-	ctx    context.Context
-	stop   context.CancelFunc
-	wg     sync.WaitGroup
-	knocks chan struct{}    // one for each that is being answered
-	moment *tls.Certificate // TLS's, where a secret is what proves this node
+	config    MuxConfig
+	ctx       context.Context
+	stop      context.CancelFunc
+	wg        sync.WaitGroup
+	knocks    chan struct{}    // holds a token for each knock that is being answered
+	ephemeral *tls.Certificate // for TLS when nodes authenticate by the secret
 
 	mu    sync.Mutex // guards config.Cluster and the fields below
 	raft  *Layer     // nil: raft takes no connections
@@ -108,15 +107,15 @@ func NewMux(config MuxConfig) (*Mux, error) {
 		return nil, err
 	}
 	var err error
-	if m.moment, err = newMoment(time.Now()); err != nil {
+	if m.ephemeral, err = newEphemeral(time.Now()); err != nil {
 		return nil, err
 	}
 	m.wg.Go(m.accept)
 	return m, nil
 }
 
-// Raft returns a new layer for raft's transport and closes the one before: raft
-// is shut down and opened again where a second voter joins.
+// Raft returns a new layer for raft's transport and closes the previous one. Raft needs
+// that because it restarts when a second voter joins.
 func (m *Mux) Raft() *Layer {
 	l := newLayer(m)
 	m.mu.Lock()
@@ -129,7 +128,7 @@ func (m *Mux) Raft() *Layer {
 	return l
 }
 
-// Belong tells the cluster that the node belongs to from now on.
+// Belong sets the node's cluster.
 func (m *Mux) Belong(cluster string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -143,8 +142,8 @@ func (m *Mux) belongs() string {
 	return m.config.Cluster
 }
 
-// Close ends the listener, handshakes, and raft's layer. Connections that were
-// handed on are their owner's.
+// Close closes the listener, the open handshakes and raft's layer. The Links close their
+// own connections.
 func (m *Mux) Close() error {
 	m.stop()
 	err := m.config.Listener.Close()
@@ -161,8 +160,7 @@ func (m *Mux) Close() error {
 	return err
 }
 
-// retryAccept is how long accepting rests after an error that may pass, such as
-// too many open files.
+// retryAccept is the pause after a temporary error of Accept, such as too many open files.
 const retryAccept = 50 * time.Millisecond
 
 func (m *Mux) accept() {
@@ -170,7 +168,7 @@ func (m *Mux) accept() {
 		conn, err := m.config.Listener.Accept()
 		switch {
 		case err == nil:
-			g := m.enter(conn) // here, so that the oldest is the first that came
+			g := m.enter(conn) // on this goroutine, to keep the order of arrival
 			m.wg.Go(func() { m.greet(g) })
 		case m.ctx.Err() != nil || errors.Is(err, net.ErrClosed):
 			return
@@ -184,7 +182,7 @@ func (m *Mux) accept() {
 	}
 }
 
-// greet finds out who is there, and hands the connection on.
+// greet authenticates a connection and passes it on.
 func (m *Mux) greet(g *greeting) {
 	conn := g.conn
 	_ = conn.SetDeadline(time.Now().Add(m.config.HandshakeTimeout))
@@ -215,7 +213,7 @@ func (m *Mux) greet(g *greeting) {
 	}
 }
 
-// enter counts a handshake; if there are too many, the oldest has to go.
+// enter registers a handshake, and drops the oldest if there are too many.
 func (m *Mux) enter(conn net.Conn) *greeting {
 	g := &greeting{conn: conn, host: hostOf(conn.RemoteAddr())}
 	m.mu.Lock()
@@ -246,7 +244,7 @@ func (m *Mux) evict(i int) {
 	m.open = append(m.open[:i], m.open[i+1:]...)
 }
 
-// leave ends a handshake; false if it had to go, or the mux is closed.
+// leave unregisters a handshake. It returns false if that was dropped or the mux is closed.
 func (m *Mux) leave(g *greeting) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

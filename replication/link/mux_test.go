@@ -204,7 +204,7 @@ func TestMux_triesAllAddresses(t *testing.T) {
 	b.waitEvent("up a", 1)
 }
 
-// Who opens connections and lets them go, a thousand times, keeps nobody out.
+// A thousand abandoned connections keep no node out.
 func TestMux_portScanner(t *testing.T) {
 	ca := authority(t, "c1")
 	w := newTown(t)
@@ -410,7 +410,7 @@ func TestMux_protocolNames(t *testing.T) {
 	}
 }
 
-// Who drips bytes does not extend the time that it has.
+// Sending slowly does not extend the handshake timeout.
 func TestMux_dripIsCut(t *testing.T) {
 	w := newTown(t)
 	b := w.host(t, "b", withSecret(1), func(c *MuxConfig, _ *Config) { c.HandshakeTimeout = 300 * time.Millisecond })

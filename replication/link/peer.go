@@ -12,22 +12,21 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// peer is another node. It has one bundle at most, dialed by either side. Where
-// both dial at once, the bundle of the lesser name stands: the greater one's
-// node has its own dialing given up, the lesser one's refuses.
+// peer is another node. It has at most one bundle, which either side may dial. If both dial
+// at once, the node with the lower name wins: it refuses the incoming connection, and the
+// other node cancels its own attempt.
 type peer struct {
 	links *Links
 	node  protocol.NodeID
-	kick  chan struct{} // something below has changed
+	kick  chan struct{} // signals a change of the fields below
 	up    atomic.Pointer[bundle]
 
 	mu     sync.Mutex // guards the fields below
 	wanted bool
 	// bundle is the one that is up or being put together.
 	bundle *bundle
-	// meeting is set while a connection that this node dialed shakes hands; it
-	// gives the dialing up.
-	meeting context.CancelFunc
+	// cancelDial is set during the handshake of a connection that this node has dialed.
+	cancelDial context.CancelFunc
 }
 
 func (p *peer) want(yes bool) {
@@ -56,8 +55,7 @@ func (p *peer) breakLink(err error) {
 	}
 }
 
-// run dials while there is no bundle and one is wanted, and sees each one
-// through.
+// run serves each bundle until it breaks, and dials a new one while the peer is wanted.
 func (p *peer) run() {
 	backoff := time.Duration(0)
 	for p.links.ctx.Err() == nil {
@@ -76,7 +74,7 @@ func (p *peer) run() {
 			p.rest(-1)
 		default:
 			if backoff > 0 && p.rest(backoff/2+mathrand.N(backoff/2)) {
-				continue // look again: somebody came, or it is not wanted any more
+				continue // the peer has dialed, or is no longer wanted
 			}
 			backoff = min(max(2*backoff, p.links.config.BackoffMin), p.links.config.BackoffMax)
 			p.dial()
@@ -91,8 +89,8 @@ func (p *peer) run() {
 	}
 }
 
-// rest waits for that long, or for ever if it is negative; true if it was cut
-// short.
+// rest waits for d, or indefinitely if d is negative. It returns true if it was woken
+// early.
 func (p *peer) rest(d time.Duration) bool {
 	var after <-chan time.Time
 	if d >= 0 {
@@ -109,7 +107,7 @@ func (p *peer) rest(d time.Duration) bool {
 	return true
 }
 
-// dial puts a bundle together; what goes wrong is tried again by run.
+// dial connects a whole bundle. run retries after a failure.
 func (p *peer) dial() {
 	ctx, cancel := context.WithCancel(p.links.ctx)
 	defer cancel()
@@ -117,11 +115,11 @@ func (p *peer) dial() {
 	h := hello{purpose: PurposeLink, slots: slots, to: p.node}
 	first, err := p.links.mux.dial(ctx, h, func() {
 		p.mu.Lock()
-		p.meeting = cancel
+		p.cancelDial = cancel
 		p.mu.Unlock()
 	})
 	p.mu.Lock()
-	p.meeting = nil
+	p.cancelDial = nil
 	if err != nil || p.bundle != nil {
 		p.mu.Unlock()
 		if err == nil {
@@ -159,12 +157,12 @@ func (p *peer) admit(h *hello) (*bundle, error) {
 	case h.bundle != 0 || h.slots < 2:
 		return nil, ErrHandshake
 	case b != nil:
-		b.doubt()
+		b.checkAlive()
 		return nil, ErrBusy
-	case p.meeting != nil && self < p.node:
+	case p.cancelDial != nil && self < p.node:
 		return nil, ErrBusy
-	case p.meeting != nil:
-		p.meeting()
+	case p.cancelDial != nil:
+		p.cancelDial()
 	}
 	var id [8]byte
 	_, _ = rand.Read(id[:])

@@ -18,7 +18,7 @@ type proxy struct {
 	conns   []net.Conn
 	said    [][]byte // by the dialer of each connection
 	heard   []byte   // by any of them
-	flips   bool     // the next of the dialer's bytes is to be another
+	flips   bool     // flip a bit in the dialer's next bytes
 }
 
 func newProxy(t *testing.T, to string) *proxy {

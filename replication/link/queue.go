@@ -2,9 +2,9 @@ package link
 
 import "github.com/millrace/millrace/segstore/chunk"
 
-// queue is what waits for a connection's writer: one line for each stream, so
-// that none waits behind a stream that has no credit, and messages go before
-// chunks of other streams.
+// queue holds the frames that wait for a connection's writer. Each stream has its own line,
+// so a stream without credit blocks no other, and small messages overtake other streams'
+// chunks.
 //
 //	line A  ack                  ─▶ urgent ─┐
 //	line B  chunk chunk commit   ─▶ bulk   ─┼─▶ batch ─▶ writer
@@ -20,8 +20,8 @@ type queue struct {
 	free                []*line
 	plain               line // requests and responses
 	urgent, bulk        ring[*line]
-	bytes               int     // of all lines, and of the batch being written
-	down                []*line // dropped, and to be told when the queue is shorter
+	bytes               int     // in all lines and in the batch being written
+	down                []*line // dropped lines, which get StreamUp when the queue is half empty
 }
 
 // line is one stream's items, in order.
@@ -29,19 +29,19 @@ type line struct {
 	stream chunk.Incarnation
 	items  ring[item]
 	bytes  int
-	credit int  // what may be sent; a frame may overdraw it, once
+	credit int  // bytes that may still be sent; one frame may overdraw it
 	ready  bool // in a ring
-	down   bool // dropped; takes nothing
+	down   bool // the line was dropped and accepts no frames
 }
 
 // item is a frame that waits.
 type item struct {
 	header     [headerRoom]byte // length and fields
-	size       int              // of header; 0: they are in large
+	size       int              // bytes used in header, or 0 if large holds the frame
 	large      []byte
-	head, data []byte // beside
+	head, data []byte // the payload
 	held       Held
-	cost       int // of credit
+	cost       int // the credit that the frame uses
 }
 
 func (i *item) bytes() int { return i.size + len(i.large) + len(i.head) + len(i.data) }
@@ -59,7 +59,7 @@ func (q *queue) init(c *Config) {
 func (q *queue) push(f *Frame) bool {
 	l := q.line(f.Stream)
 	if l.down {
-		return true // has been told
+		return true // StreamDown was already reported
 	}
 	cost := f.Credit()
 	full := l.items.n >= q.lineSize || cost > 0 && l.items.n > 0 && (l.bytes+cost > q.lineBytes || q.bytes+cost > q.bytesMax)
@@ -129,7 +129,7 @@ func (q *queue) place(l *line) {
 	l.ready = true
 }
 
-// Bounds of a batch: what is written at once.
+// These bound a batch, which is the unit of writing.
 const (
 	batchBytes = 256 << 10
 	batchItems = 256
@@ -137,7 +137,7 @@ const (
 	urgentRun = 64
 )
 
-// batch moves what goes next into b.
+// batch moves the next frames to be written into b.
 func (q *queue) batch(b []item) []item {
 	bytes := 0
 	for run := 0; bytes < batchBytes && len(b) < batchItems; {
@@ -165,8 +165,8 @@ func (q *queue) batch(b []item) []item {
 	return b
 }
 
-// done takes a written batch off the count, and returns the streams that were
-// dropped and may go on.
+// done subtracts a written batch from the queue's size. It returns the dropped streams that
+// may send again.
 func (q *queue) done(b []item) (up []chunk.Incarnation) {
 	for i := range b {
 		q.bytes -= b[i].bytes()
@@ -183,8 +183,8 @@ func (q *queue) done(b []item) (up []chunk.Incarnation) {
 	return up
 }
 
-// credited lets a stream send so much more; false if that is more than it can
-// have spent.
+// credited returns n bytes of credit to a stream. It returns false if the stream has not
+// spent that much.
 func (q *queue) credited(s chunk.Incarnation, n int) bool {
 	l := q.lines[s]
 	if l == nil || l.credit+n > q.window {
@@ -196,7 +196,7 @@ func (q *queue) credited(s chunk.Incarnation, n int) bool {
 	return true
 }
 
-// retire forgets a line that is as it was when it was made.
+// retire forgets a line that is empty and has all its credit.
 func (q *queue) retire(l *line) {
 	if l == &q.plain || l.items.n > 0 || l.down || l.credit != q.window {
 		return

@@ -9,8 +9,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// read takes frames until the connection breaks or brings something that is
-// none; it returns why.
+// read processes frames until the connection breaks or a frame is malformed.
 func (c *conn) read() error {
 	var f Frame
 	for {
@@ -37,8 +36,8 @@ func (c *conn) read() error {
 	}
 }
 
-// fields returns the next n bytes. Where they have room in the reader's buffer
-// they are there, and skip of them are to be discarded.
+// fields returns the next n bytes. If they fit the reader's buffer, p points into it, and
+// the caller must discard skip bytes when it is done.
 func (c *conn) fields(n int) (p []byte, skip int, err error) {
 	if c.reader.Buffered() < n {
 		c.in.allow(n)
@@ -51,7 +50,7 @@ func (c *conn) fields(n int) (p []byte, skip int, err error) {
 	return p, 0, err
 }
 
-// grow reads n bytes into memory that grows with what has come.
+// grow reads n bytes. It allocates as they arrive, so a false length cannot exhaust memory.
 func (c *conn) grow(n int) ([]byte, error) {
 	p := make([]byte, 0, min(n, readerBytes))
 	for len(p) < n {
@@ -69,7 +68,7 @@ func (c *conn) grow(n int) ([]byte, error) {
 	return p, nil
 }
 
-// take deals with one frame, the bytes beside included.
+// take processes one frame and its payload.
 func (c *conn) take(fields []byte, skip int, f *Frame) error {
 	if messageKinds[fields[0]] == 0 {
 		ctl, err := decodeControl(fields)
@@ -79,23 +78,23 @@ func (c *conn) take(fields []byte, skip int, f *Frame) error {
 		if _, err := c.reader.Discard(skip); err != nil {
 			return err
 		}
-		return c.obey(&ctl)
+		return c.handleControl(&ctl)
 	}
 	if c.serves {
 		return fmt.Errorf("a message among requests: %w", ErrFrame)
 	}
-	beside, err := decodeFrame(fields, f)
+	sizes, err := decodeFrame(fields, f)
 	if err != nil {
 		return err
 	}
 	if _, err := c.reader.Discard(skip); err != nil {
 		return err
 	}
-	return c.deliver(f, beside)
+	return c.deliver(f, sizes)
 }
 
-// deliver asks for admittance before anything of a chunk is read.
-func (c *conn) deliver(f *Frame, b beside) error {
+// deliver asks the handler to admit a frame, then reads its payload and passes it on.
+func (c *conn) deliver(f *Frame, b payloadSizes) error {
 	peer, handler := c.b.peer.node, c.b.peer.links.handler
 	cost := b.head + b.data + b.pending
 	if c.reader.Buffered() < cost {
@@ -118,7 +117,7 @@ func (c *conn) deliver(f *Frame, b beside) error {
 		_, err := c.reader.Discard(cost)
 		return err
 	}
-	if err := c.beside(f, b); err != nil {
+	if err := c.readPayload(f, b); err != nil {
 		return err
 	}
 	handler.Deliver(peer, f)
@@ -129,9 +128,9 @@ func (c *conn) takenOf(s chunk.Incarnation) func(int) {
 	return func(n int) { c.taken(s, n) }
 }
 
-// beside reads a chunk into the handler's memory, pending updates into new. What
-// is larger than usual is asked for only when it is here.
-func (c *conn) beside(f *Frame, b beside) (err error) {
+// readPayload reads a chunk into the handler's memory, or pending offsets into new memory.
+// For an unusually large chunk, it asks for the memory only after all bytes have arrived.
+func (c *conn) readPayload(f *Frame, b payloadSizes) (err error) {
 	if f.Message.Kind != protocol.MsgChunk {
 		if b.pending > 0 {
 			f.Pending, err = c.grow(b.pending)
@@ -159,8 +158,8 @@ func (c *conn) beside(f *Frame, b beside) (err error) {
 	return nil
 }
 
-// obey does what a frame of the link itself asks.
-func (c *conn) obey(ctl *control) error {
+// handleControl processes a heartbeat, credit, request or response.
+func (c *conn) handleControl(ctl *control) error {
 	switch {
 	case ctl.kind == kindHeartbeat:
 		return nil

@@ -41,8 +41,8 @@ func frameOf(fields ...byte) []byte {
 	return append(binary.BigEndian.AppendUint32(nil, uint32(len(fields))), fields...)
 }
 
-// TestRead_badFrames: a member sends what is no frame. Its link ends, the memory
-// stays bounded, and another node's link stays up.
+// A member sends malformed frames. Its link ends, memory stays bounded, and another node's
+// link stays up.
 func TestRead_badFrames(t *testing.T) {
 	w := newTown(t)
 	b := w.host(t, "b", withSecret(1), func(_ *MuxConfig, c *Config) { c.WindowBytes, c.Requests = 64<<10, 4 })
@@ -116,8 +116,8 @@ func TestRead_badFrames(t *testing.T) {
 	}
 }
 
-// A peer that begins a frame and does not go on is cut, though it says
-// heartbeats elsewhere.
+// A peer that stalls within a frame is cut off, although its other connections send
+// heartbeats.
 func TestRead_frameThatDripsIsCut(t *testing.T) {
 	w := newTown(t)
 	b := w.host(t, "b", withSecret(1), func(_ *MuxConfig, c *Config) { c.HeartbeatTimeout = 300 * time.Millisecond })

@@ -10,19 +10,19 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// Request is what another node asks of this one.
+// Request is a request from another node.
 type Request struct {
 	Method   uint16
-	Body     []byte // the receiver's
+	Body     []byte // owned by the receiver
 	Deadline time.Time
 	conn     *conn
 	id       uint64
-	bytes    int // of Body
+	bytes    int // the original length of Body
 	answered atomic.Bool
 }
 
-// Response is an answer. What methods and statuses mean is the callers'; those
-// from StatusReserved on are the link's.
+// Response answers a Request. Callers define the methods and statuses, except for statuses
+// from StatusReserved on.
 type Response struct {
 	Status uint16
 	Body   []byte
@@ -35,7 +35,8 @@ const (
 	statusExpired  = 0xffff // the node did not answer in time
 )
 
-// Reply answers, once, from any goroutine. The body must not change any more.
+// Reply sends the response. Any goroutine may call it, and only the first call counts. The
+// body must not change afterwards.
 func (r *Request) Reply(status uint16, body []byte) {
 	if r.answered.Swap(true) {
 		return
@@ -58,15 +59,15 @@ func (r *Request) Reply(status uint16, body []byte) {
 // asks are the requests of both directions that wait for an answer.
 type asks struct {
 	last    uint64
-	waiting map[uint64]*ask     // by this node
-	bytes   int                 // of their bodies
-	serving map[uint64]*Request // by the peer
+	waiting map[uint64]*ask     // sent by this node
+	bytes   int                 // the size of their bodies
+	serving map[uint64]*Request // sent by the peer
 	served  int                 // bytes of their bodies
-	room    chan struct{}       // closed when an answer came
+	room    chan struct{}       // closed and replaced whenever an answer arrives
 }
 
 type ask struct {
-	done     func(Response, error) // nil: given up
+	done     func(Response, error) // nil after the request has timed out
 	bytes    int
 	deadline time.Time
 }
@@ -75,9 +76,9 @@ func (a *asks) init() {
 	a.waiting, a.serving, a.room = map[uint64]*ask{}, map[uint64]*Request{}, make(chan struct{})
 }
 
-// Ask sends a request without waiting; done hears of the answer once, from a
-// goroutine of the link, and must not block. Requests to a node arrive in the
-// order asked. The body must not change until then.
+// Ask sends a request without waiting. Requests to one node arrive in the order sent. done
+// is called once, on a goroutine of the link, and must not block. The body must not change
+// until then.
 func (l *Links) Ask(to protocol.NodeID, method uint16, body []byte, deadline time.Time, done func(Response, error)) error {
 	_, err := l.ask(to, method, body, deadline, done)
 	return err
@@ -121,7 +122,8 @@ func (l *Links) ask(to protocol.NodeID, method uint16, body []byte, deadline tim
 // requestTimeout is the deadline of a request whose context has none.
 const requestTimeout = 30 * time.Second
 
-// Request asks and waits for the answer; for room too, where too many wait.
+// Request sends a request and waits for the answer. If too many are open, it first waits
+// for room.
 func (l *Links) Request(ctx context.Context, to protocol.NodeID, method uint16, body []byte) (Response, error) {
 	deadline, has := ctx.Deadline()
 	if !has {
@@ -164,7 +166,7 @@ func (c *conn) answered(ctl *control) error {
 	a := c.asks.waiting[ctl.id]
 	if a == nil {
 		c.mu.Unlock()
-		return fmt.Errorf("response %d to nothing: %w", ctl.id, ErrFrame)
+		return fmt.Errorf("response %d matches no request: %w", ctl.id, ErrFrame)
 	}
 	delete(c.asks.waiting, ctl.id)
 	c.asks.bytes -= a.bytes
@@ -223,7 +225,7 @@ func (c *conn) asked(ctl *control) error {
 	return nil
 }
 
-// expire gives up what has waited beyond its deadline, in both directions.
+// expire times out overdue requests in both directions.
 func (c *conn) expire(now time.Time) {
 	var late []*Request
 	var given []func(Response, error)
@@ -231,7 +233,7 @@ func (c *conn) expire(now time.Time) {
 	for _, a := range c.asks.waiting {
 		if a.done != nil && now.After(a.deadline) {
 			given = append(given, a.done)
-			a.done = nil // its credit is free when the peer answers
+			a.done = nil // it counts against the limits until the peer answers
 		}
 	}
 	for _, r := range c.asks.serving {
@@ -248,7 +250,7 @@ func (c *conn) expire(now time.Time) {
 	}
 }
 
-// failAsks tells everyone who waits that no answer will come.
+// failAsks fails all open requests.
 func (c *conn) failAsks(err error) {
 	c.mu.Lock()
 	waiting := c.asks.waiting

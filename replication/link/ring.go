@@ -1,6 +1,6 @@
 package link
 
-// ring is a queue in an array that grows, by powers of two, and is kept.
+// ring is a queue in a reusable array that grows by powers of two.
 type ring[T any] struct {
 	items []T
 	head  int
@@ -47,7 +47,7 @@ func (r *ring[T]) remove(drop func(T) bool) {
 	r.n = kept
 }
 
-// ringKept is what an empty ring may keep, in items.
+// ringKept is the largest capacity that shrink leaves to an empty ring.
 const ringKept = 16
 
 func (r *ring[T]) shrink() {

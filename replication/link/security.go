@@ -9,37 +9,37 @@ import (
 	"io/fs"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// Security is how nodes prove who they are: certificates, a secret, or both. It
-// is asked anew for each connection, so that keys rotate while old connections
-// live on.
+// Security supplies a node's credentials: certificates, a secret, or both. The mux asks for
+// each new connection, so keys can rotate while old connections stay up.
 type Security interface {
-	// Certificate returns this node's certificate and the authorities that the
-	// others' must come from; nil for no TLS.
+	// Certificate returns this node's certificate and the trusted authorities, or nil if
+	// nodes use no certificates.
 	Certificate() (*tls.Certificate, *x509.CertPool, error)
-	// Secrets returns the cluster secrets, the one to prove by first; the
-	// others are still believed. None: certificates alone.
+	// Secrets returns the cluster secrets, if any. The node authenticates with the first
+	// and accepts all.
 	Secrets() ([][]byte, error)
 }
 
-// secretBytesMin is what can't be guessed offline: 256 bits.
+// secretBytesMin is long enough to resist offline guessing.
 const secretBytesMin = 32
 
-// ReadSecrets reads a file of cluster secrets, one a line, the newest first. A
-// file that others may read, or a secret under 32 bytes, is an ErrSecret. The text
-// comes from decode, which knows how people save files.
+// ReadSecrets reads a file with one cluster secret on each line, the newest first. It
+// returns ErrSecret if other users may read the file or a secret has under 32 bytes. decode
+// converts the file's encoding.
 func ReadSecrets(path string, decode func(path string, raw []byte) ([]byte, error)) ([][]byte, error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, fmt.Errorf("read cluster secret: %w", err)
 	}
 	if info.Mode().Perm()&(fs.ModePerm^0o600) != 0 {
-		return nil, fmt.Errorf("%w: %s has rights %v; take those of others away (chmod 600)", ErrSecret, path, info.Mode().Perm())
+		return nil, fmt.Errorf("%w: %s has permissions %v; only its owner may have access (chmod 600)", ErrSecret, path, info.Mode().Perm())
 	}
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -78,7 +78,8 @@ func identityURI(cluster string, node protocol.NodeID) *url.URL {
 	return &url.URL{Scheme: "millrace", Path: plain, RawPath: path}
 }
 
-// nodesIn returns the nodes of a cluster that a certificate names.
+// nodesIn returns the nodes that a certificate names in a cluster, and the other clusters
+// that it names.
 func nodesIn(cert *x509.Certificate, cluster string) (nodes []protocol.NodeID, others []string) {
 	for _, u := range cert.URIs {
 		if u.Scheme != "millrace" {
@@ -121,26 +122,20 @@ func verifyPeer(chain []*x509.Certificate, roots *x509.CertPool, usage x509.ExtK
 	case len(nodes) == 0:
 		return fmt.Errorf("%w: it names no node (%sCLUSTER/NODE)", ErrCertificate, identityScheme)
 	}
-	if node == "" {
+	if node == "" || slices.Contains(nodes, node) {
 		return nil
-	}
-	for _, n := range nodes {
-		if n == node {
-			return nil
-		}
 	}
 	return fmt.Errorf("certificate is of node %q, not %q: %w", nodes[0], node, ErrNode)
 }
 
-// tlsConfig is one for either end: both show a certificate, and both check it
-// in the same way.
+// tlsConfig configures mutual TLS. Both ends check the other's certificate in the same way.
 func (m *Mux) tlsConfig(cert *tls.Certificate, roots *x509.CertPool, names []string, usage x509.ExtKeyUsage, cluster string, peer protocol.NodeID) *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
 		Certificates:           []tls.Certificate{*cert},
 		NextProtos:             names,
 		ClientAuth:             tls.RequireAnyClientCert, // VerifyConnection checks it
-		InsecureSkipVerify:     true,                     // as above: by node id, not host name
+		InsecureSkipVerify:     true,                     // VerifyConnection checks the node id in place of a host name
 		SessionTicketsDisabled: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			if err := sameProtocol(s); err != nil {
@@ -151,5 +146,4 @@ func (m *Mux) tlsConfig(cert *tls.Certificate, roots *x509.CertPool, names []str
 	}
 }
 
-// errNoSecurity is what a mux without certificate and secret ends in.
 var errNoSecurity = errors.New("link: neither a certificate nor a cluster secret is configured")

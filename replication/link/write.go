@@ -9,12 +9,12 @@ import (
 
 var noTime time.Time
 
-// writer is what write keeps between batches.
+// writer holds the buffers that write reuses between batches.
 type writer struct {
 	batch   []item
 	control []byte
-	runs    net.Buffers // of the batch; WriteTo eats its slice, not its memory
-	eaten   net.Buffers
+	runs    net.Buffers // the batch's byte slices; WriteTo consumes the copy in unsent
+	unsent  net.Buffers
 	staged  []byte
 }
 
@@ -46,8 +46,8 @@ func (c *conn) write() error {
 	}
 }
 
-// tick says that this end is there, if it has said nothing else, and tells what
-// it owes. Streams at rest cost nothing.
+// tick returns owed credit, sends a heartbeat if the connection was idle, and expires
+// requests. Idle streams cost it nothing.
 func (c *conn) tick() {
 	c.mu.Lock()
 	c.flow.tick(func(s chunk.Incarnation, n int) {
@@ -115,15 +115,16 @@ func (w *writer) gather() (bytes int) {
 	return bytes
 }
 
-// stagedMax is what is copied together for TLS, which takes one run at a time.
+// stagedMax bounds the small slices that are joined for TLS, which writes one slice at a
+// time.
 const stagedMax = 16 << 10
 
-// put writes the runs: as they are where the kernel takes many at once, else
-// the small ones together.
+// put writes the batch. Without TLS that is one vectored write. With TLS it joins small
+// slices first.
 func (c *conn) put(w *writer) error {
 	if c.plain {
-		w.eaten = w.runs
-		_, err := w.eaten.WriteTo(c.net)
+		w.unsent = w.runs
+		_, err := w.unsent.WriteTo(c.net)
 		return err
 	}
 	w.staged = w.staged[:0]

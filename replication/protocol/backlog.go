@@ -20,8 +20,8 @@ type mark struct {
 
 func (b *backlog) at(i int) *mark { return &b.ring[(b.head+i)&(len(b.ring)-1)] }
 
-// push adds a chunk; one that does not follow the last starts afresh, since
-// only what is committed can be missing.
+// push adds a chunk. After a gap it starts over, because everything up to a gap is
+// committed.
 func (b *backlog) push(c *Chunk) {
 	if b.n == 0 || c.LSN != b.first+chunk.LSN(b.n) {
 		b.head, b.n, b.bytes, b.first = 0, 0, 0, c.LSN
@@ -42,8 +42,8 @@ func (b *backlog) grow() {
 	b.ring, b.head = ring, 0
 }
 
-// release drops what is committed up to n and returns where its records end;
-// ok is false if nothing seen here was at or below n.
+// release drops the chunks up to n and returns the offset after their records. ok is false
+// if there were none.
 func (b *backlog) release(n chunk.LSN) (next chunk.Offset, ok bool) {
 	for b.n > 0 && b.first <= n {
 		m := b.at(0)

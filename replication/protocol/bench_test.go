@@ -8,9 +8,9 @@ import (
 
 var threeVoters = Configuration{Version: 1, Members: []Member{{Node: "a"}, {Node: "b"}, {Node: "c"}}}
 
-// reign brings a replica to lead epoch 1, with its followers in session and
+// newLeader brings a replica to lead epoch 1, with its followers in session and
 // its barrier appended, durable and committed.
-func reign(tb testing.TB, limits Limits, c Configuration) *Replica {
+func newLeader(tb testing.TB, limits Limits, c Configuration) *Replica {
 	r, err := New("a", 1, limits, Recovered{Stream: 1})
 	if err != nil {
 		tb.Fatal(err)
@@ -43,10 +43,10 @@ func reign(tb testing.TB, limits Limits, c Configuration) *Replica {
 	return r
 }
 
-// leaderLoop returns what one chunk is at a leader of three: appended, sent to
-// both followers, durable here, acked by both, committed.
+// leaderLoop returns a function that takes one chunk through a leader of three: append,
+// send, sync, both acks and commit.
 func leaderLoop(tb testing.TB) func() {
-	r := reign(tb, Limits{}, threeVoters)
+	r := newLeader(tb, Limits{}, threeVoters)
 	l, _ := r.Leading()
 	acks := [2]Message{}
 	for i := range acks {
@@ -88,8 +88,8 @@ func follow(tb testing.TB) *Replica {
 	return r
 }
 
-// followerLoop returns what one chunk is at a follower: taken, durable, acked,
-// committed with the next.
+// followerLoop returns a function that takes one chunk through a follower: receive, sync
+// and ack. The next chunk commits it.
 func followerLoop(tb testing.TB) func() {
 	r := follow(tb)
 	out := make([]Output, 0, 64)

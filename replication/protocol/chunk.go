@@ -2,13 +2,13 @@ package protocol
 
 import "github.com/millrace/millrace/segstore/chunk"
 
-// Chunk is all that the protocol knows of a chunk: its place, never its bytes.
+// Chunk describes a chunk's position and size. The protocol never sees its bytes.
 type Chunk struct {
 	LSN     chunk.LSN
 	Epoch   chunk.Epoch
 	Offset  chunk.Offset // base offset
 	Records uint32
-	Bytes   uint32 // of the whole chunk; what windows and bounds count
+	Bytes   uint32 // the full length, which windows and limits count
 	Type    chunk.Type
 	Flags   chunk.Flags
 	// Before and After are the running digest around the chunk.

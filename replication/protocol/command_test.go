@@ -48,7 +48,7 @@ func (w *world) command(words []string) {
 	case "same":
 		w.same()
 		return
-	case "calm": // the worst has happened; only the nets are left
+	case "calm": // from here on the script tests only the safety nets
 		w.calm = true
 		return
 	}
@@ -356,7 +356,7 @@ func (w *world) query(p *peer) {
 	w.step(p, Input{Kind: InQuery, ID: uint64(len(w.asked)), LSN: p.mem.lsn}, packet{})
 }
 
-// harm does what befalls a node; it is back at once.
+// harm applies a fault to a node and restarts it at once.
 func (w *world) harm(cmd string, p *peer, a args) {
 	switch cmd {
 	case "cut", "heal":

@@ -14,13 +14,13 @@ type Commitment struct {
 	// Quorum is a majority of all voters, those set aside included.
 	Quorum int
 
-	acks []chunk.LSN // of the voters that count, in no order
+	acks []chunk.LSN // the durable LSNs of the voters that count, unordered
 }
 
 // Begin starts a new count.
 func (c *Commitment) Begin() { c.acks = c.acks[:0] }
 
-// Count enters what one counting voter holds durably.
+// Count adds the durable LSN of one voter that counts.
 func (c *Commitment) Count(n chunk.LSN) { c.acks = append(c.acks, n) }
 
 // Held is the highest LSN that a majority holds, of whatever epoch.

@@ -6,33 +6,33 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// DecisionKind says what an election came to.
+// DecisionKind is the outcome of an election.
 type DecisionKind uint8
 
 const (
 	// Wait: too few voters have reported; ask again when more have.
 	Wait DecisionKind = iota
-	// Elected: Node leads, if it still is what it reported.
+	// Elected: Node becomes the leader, provided that its report is still true.
 	Elected
-	// Lost: every voter has reported and it is not enough; an operator decides.
+	// Lost: every voter has reported, but too few of them count. An operator must decide.
 	Lost
 )
 
 func (k DecisionKind) String() string { return [...]string{"wait", "elected", "lost"}[k] }
 
-// Decision is what SelectLeader makes of a set of reports.
+// Decision is the result of SelectLeader.
 type Decision struct {
 	Kind DecisionKind
-	// Elected:
+	// These four describe the winner.
 	Node        NodeID
 	Run         RunID
 	Tail        chunk.Tail // the winner's durable tail
 	Inheritance Inheritance
 	// Wait: voters that have not reported, in the configuration's order.
 	Missing []NodeID
-	// Wait or Lost: a damaged replica held chunks durably up to Mark, above
-	// what the clean reports hold. Tail is then the best clean one. An operator
-	// reads it; it decides nothing.
+	// After Wait or Lost, Mark is how far a damaged replica's log was durable, and Tail is
+	// the best undamaged tail. The difference shows an operator what may be lost. Mark
+	// never affects the decision.
 	Mark chunk.Tail
 }
 
@@ -42,10 +42,10 @@ type Decision struct {
 // Among equal tails the first of prefer wins, then the first in the
 // configuration's order.
 //
-// Set-aside voters neither win nor help to a majority, but the majority is
-// one of all voters. So every majority that has committed a chunk shares a voter
-// with the one that elects, and this voter still holds the chunk. A chunk that only damaged
-// replicas held was never committed.
+// A voter that is set aside cannot win or vote, but a majority is still counted over all
+// voters. Every majority that committed a chunk therefore shares a voter with the electing
+// majority, and that voter still has the chunk. A chunk that only damaged replicas held was
+// never committed.
 func SelectLeader(epoch chunk.Epoch, reports []Report, c Configuration, prefer ...NodeID) Decision {
 	var d Decision
 	var best *Report
@@ -89,9 +89,9 @@ func SelectLeader(epoch chunk.Epoch, reports []Report, c Configuration, prefer .
 	return d
 }
 
-// counts: neither the replica nor the metadata sets it aside. A sole voter
-// that lost its journal but not its log is taken back, as nobody else could lead.
-// One whose log is gone or damaged is not.
+// counts reports whether neither the replica nor the metadata has set it aside. A sole
+// voter that lost only its journal still counts, because nobody else could lead. One whose
+// log is gone or damaged does not.
 func counts(r *Report, m Member, c Configuration) bool {
 	if r.Damaged {
 		return false
@@ -112,8 +112,8 @@ func reportOf(reports []Report, n NodeID, e chunk.Epoch) *Report {
 	return nil
 }
 
-// better: a higher durable tail, epoch first; then the preferred node. Equal
-// in both, the earlier in the configuration stays.
+// better reports whether r beats best: by the higher durable tail, then by preference. In a
+// tie, best stays.
 func better(r, best *Report, prefer []NodeID) bool {
 	if c := r.Tail.Compare(best.Tail); c != 0 {
 		return c > 0

@@ -14,9 +14,9 @@ type EpochLine struct {
 	Offset chunk.Offset // of that chunk
 }
 
-// EpochTable is a log's epochs in order (C1). It says which epoch an LSN is
-// of even where compaction has dropped the chunk, and so finds where two logs
-// part without looking at a chunk.
+// EpochTable lists a log's epochs in order (C1). It knows the epoch of an LSN even after
+// compaction has dropped the chunk, so replicas can find where their logs diverge without
+// reading chunks.
 //
 // Invariant: epochs and LSNs of the lines both strictly increase.
 type EpochTable struct {
@@ -143,12 +143,12 @@ func (t *EpochTable) reset(s LogStart) {
 
 // search is the follower's side of the divergence search.
 type search struct {
-	at   chunk.Tail // candidate; its epoch strictly falls until done
+	at   chunk.Tail // the candidate; its epoch decreases with every step
 	done bool
 }
 
-// step takes the leader's answer (le, end) to s.at. The follower's own table
-// bounds the next candidate too: the leader's alone is not enough.
+// step applies the leader's answer (le, end) for s.at. The follower's own table must bound
+// the next candidate too (C2).
 func (s *search) step(t *EpochTable, le chunk.Epoch, end chunk.LSN) {
 	n := min(s.at.LSN, end)
 	if le >= s.at.Epoch || n == 0 {

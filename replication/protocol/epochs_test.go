@@ -132,9 +132,8 @@ func tableOf(log []chunk.Epoch) EpochTable {
 	return t
 }
 
-// TestEpochTable_commonPoint compares the search with the chunks themselves.
-// In logs that elections made, two chunks with the same epoch and LSN are one,
-// and so is all before them.
+// The search must agree with a comparison of the chunks. In logs that elections produce,
+// equal epoch and LSN imply equal chunks up to that point.
 func TestEpochTable_commonPoint(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 20_000 {

@@ -22,7 +22,7 @@ func (r *Replica) fenced(in *Input, out []Output) []Output {
 	return r.report(out)
 }
 
-// report answers the fence when nothing is in its way.
+// report answers the open fence once the promise is synced and no truncation is running.
 func (r *Replica) report(out []Output) []Output {
 	if !r.fence.open || r.busy || r.synced.Promise < r.fence.epoch {
 		return out
@@ -37,7 +37,7 @@ func (r *Replica) report(out []Output) []Output {
 	return append(out, Output{Kind: OutReport, ID: r.fence.id, Epoch: rep.Epoch, Report: &rep})
 }
 
-// assigned starts to lead if this replica still is what it reported (A5).
+// assigned makes this replica the leader if its report is still true (A5).
 func (r *Replica) assigned(now Tick, in *Input, out []Output) []Output {
 	a := in.Assignment
 	if why := r.startCheck(a); why != 0 {
@@ -49,7 +49,7 @@ func (r *Replica) assigned(now Tick, in *Input, out []Output) []Output {
 	if !in.Known {
 		return r.stop(ReasonTrackingUnknown, out)
 	}
-	if r.journal.Aside { // a sole voter, taken back
+	if r.journal.Aside { // an elected sole voter counts again
 		m, _ := a.Replicas.Find(r.self)
 		r.journal.Aside, r.journal.Registration = false, m.Registration
 		out = r.persist(out)
@@ -92,8 +92,9 @@ func (r *Replica) startCheck(a *Assignment) Reason {
 	return 0
 }
 
-// configured takes the newest configuration. Once that counts this replica's own entry, the
-// replica is not set aside any more. An older entry of the same node means nothing (D2).
+// configured records a newer configuration. If that lets the replica's current registration
+// count, the replica is no longer set aside. An older registration of the same node does
+// not clear it (D2).
 func (r *Replica) configured(c *Configuration, out []Output) []Output {
 	if c.Version < r.config.Version {
 		return out
@@ -116,9 +117,8 @@ func (r *Replica) askRegistration(out []Output) []Output {
 		Kind: ProposeRegister, Node: r.self, Epoch: r.journal.Promise, Config: r.config.Version}})
 }
 
-// registered: the metadata has entered this replica anew. The replica may have forgotten its
-// earlier promises, so before anything else it promises the epoch that the metadata is at
-// (D1).
+// registered records a new registration. The replica may have forgotten earlier promises,
+// so it first promises the metadata's current epoch (D1).
 func (r *Replica) registered(in *Input, out []Output) []Output {
 	r.journal.Registration, r.journal.Aside = in.Registration, true
 	if in.Epoch > r.journal.Promise {
@@ -128,7 +128,7 @@ func (r *Replica) registered(in *Input, out []Output) []Output {
 	return r.persist(out)
 }
 
-// damaged sets the replica aside and has it entered anew.
+// damaged sets the replica aside and asks for a new registration.
 func (r *Replica) damaged(mark chunk.Tail, out []Output) []Output {
 	out = r.follower.leave(ReasonAside, r.stepDown(out))
 	r.setAside(mark)

@@ -2,13 +2,13 @@ package protocol
 
 import "github.com/millrace/millrace/segstore/chunk"
 
-// followPhase is how far the session has come on the follower's side.
+// followPhase is the state of the session on the follower's side.
 type followPhase uint8
 
 const (
 	followIdle      followPhase = iota // no session
-	followPromising                    // hello is in; its epoch's promise is being synced
-	followSearching                    // find is out
+	followPromising                    // hello has arrived, and the promise is being synced
+	followSearching                    // waiting for the answer to find
 	followCutting                      // a truncation or reset is under way
 	followStreaming                    // chunks may come
 )
@@ -17,34 +17,33 @@ func (p followPhase) String() string {
 	return [...]string{"idle", "promising", "searching", "cutting", "streaming"}[p]
 }
 
-// Follower is a replica's half that takes what the leader of its promised
-// epoch sends. Replica.Following returns it; all its inputs go through
-// Replica.Step.
+// Follower is the role that copies the log from the leader of the promised epoch.
+// Replica.Following returns it. All its inputs go through Replica.Step.
 type Follower struct {
 	*local
 	phase   followPhase
-	leader  NodeID // of epoch; remembered beyond the session (I1)
+	leader  NodeID // the leader of epoch, kept after the session to detect a second one (I1)
 	epoch   chunk.Epoch
 	session SessionID
 
 	search       search
 	leaderStart  LogStart
-	leaderCommit chunk.LSN // as told in this session
+	leaderCommit chunk.LSN // the highest commit received in this session
 	first        bool      // the next frame must name the chunk before it
-	acked        chunk.LSN // in this session
-	welcomed     Journal   // what the leader was told of this replica
+	acked        chunk.LSN // the highest LSN acknowledged in this session
+	welcomed     Journal   // the state that the last welcome announced
 
-	alarm Reason
+	stopReason Reason
 }
 
-// endSession forgets the session, not who led the epoch.
+// endSession forgets the session, but remembers the epoch's leader.
 func (f *Follower) endSession() {
 	f.phase = followIdle
 	f.leaderCommit = 0
 }
 
-// leave tells the leader why the session ends, so that one that is deposed and
-// does not know stops at once.
+// leave ends the session and tells the leader why, so that a deposed leader steps down at
+// once.
 func (f *Follower) leave(why Reason, out []Output) []Output {
 	if f.phase == followIdle {
 		return out
@@ -87,10 +86,10 @@ func (f *Follower) hello(from NodeID, m *Message, out []Output) []Output {
 	case f.journal.Registration == Unregistered:
 		return append(out, f.refusal(from, m, ReasonAside))
 	case m.Epoch == f.epoch && f.leader != "" && from != f.leader:
-		f.alarm = ReasonTwoLeaders
+		f.stopReason = ReasonTwoLeaders
 		return out
 	case m.Epoch == f.epoch && m.Session <= f.session && f.leader != "":
-		return out // an old session's, late
+		return out // a late hello of an older session
 	}
 	if m.Epoch > f.journal.Promise {
 		out = f.promise(m.Epoch, out)
@@ -101,14 +100,14 @@ func (f *Follower) hello(from NodeID, m *Message, out []Output) []Output {
 	return f.promised(out)
 }
 
-// refusal tells another leader what is promised here.
+// refusal rejects a leader's message and tells it this replica's promise.
 func (l *local) refusal(to NodeID, m *Message, why Reason) Output {
 	return Output{Kind: OutSend, Peer: to, Message: Message{
 		Kind: MsgRefuse, Epoch: m.Epoch, Session: m.Session, Reason: why, Promised: l.journal.Promise}}
 }
 
-// promised welcomes the leader when the journal is synced and no cut of an
-// earlier session is under way; later it tells it when the marks change.
+// promised sends the welcome once the journal is synced and no earlier session's truncation
+// is running. It sends another whenever the registration or the set-aside state changes.
 func (f *Follower) promised(out []Output) []Output {
 	if f.phase == followIdle || f.busy || f.synced != f.journal {
 		return out
@@ -135,7 +134,7 @@ func (f *Follower) post(m Message, out []Output) []Output {
 	return append(out, Output{Kind: OutSend, Peer: f.leader, Message: m})
 }
 
-// message takes what the leader says in its session.
+// message handles any message from a leader except hello.
 func (f *Follower) message(in *Input, out []Output) []Output {
 	m := in.Message
 	if !f.inSession(in.Peer, m) {
@@ -156,12 +155,14 @@ func (f *Follower) message(in *Input, out []Output) []Output {
 	return out
 }
 
-// inSession: of the promised epoch, the present session, and from its leader.
+// inSession reports whether a message is from the current session's leader, in the promised
+// epoch.
 func (f *Follower) inSession(from NodeID, m *Message) bool {
 	return f.phase != followIdle && from == f.leader && m.Epoch == f.epoch && m.Session == f.session && m.Epoch == f.journal.Promise
 }
 
-// outside: such a message says nothing. A lower epoch's leader is told.
+// outside ignores a message that is not of the session. It only refuses a check from an
+// older epoch, so that its leader steps down.
 func (f *Follower) outside(in *Input, out []Output) []Output {
 	m := in.Message
 	switch {
@@ -184,7 +185,7 @@ func (f *Follower) chunk(m *Message, out []Output) []Output {
 	f.first = false
 	if gap {
 		out = f.skip(m, out)
-		if f.alarm != 0 {
+		if f.stopReason != 0 {
 			return out
 		}
 	}
@@ -206,19 +207,19 @@ func (f *Follower) continues(m *Message, gap bool) bool {
 	return c.Epoch >= f.table.Last() && c.Epoch <= m.Epoch
 }
 
-// skip passes a gap: what is missing was committed, and its epoch lines and
-// segment boundaries come with it (C5).
+// skip crosses a gap. The missing chunks must be committed, and the message carries their
+// epoch lines and segment boundaries (C5).
 func (f *Follower) skip(m *Message, out []Output) []Output {
 	end := m.Chunk.LSN - 1
 	if m.Commit < end {
-		f.alarm = ReasonGapUncommitted
+		f.stopReason = ReasonGapUncommitted
 		return out
 	}
 	for _, l := range m.Gap.Lines {
 		f.table.add(l)
 	}
 	f.backlog.release(f.tail)
-	f.ends = f.next // a gap holds no records
+	f.commitOffset = f.next // a gap holds no records
 	return append(out, Output{Kind: OutGap, LSN: end, Chunk: m.Chunk, Gap: m.Gap})
 }
 
@@ -244,8 +245,7 @@ func (f *Follower) ack(out []Output) []Output {
 	return f.post(Message{Kind: MsgAck, LSN: f.reach()}, out)
 }
 
-// hold has the leader's pending updates kept in memory (F5). They are of its
-// epoch, or the message would not be of this session.
+// hold asks the driver to keep the leader's pending offsets in memory (F5).
 func (f *Follower) hold(m *Message, out []Output) []Output {
 	if f.phase != followStreaming {
 		return out
@@ -253,16 +253,6 @@ func (f *Follower) hold(m *Message, out []Output) []Output {
 	return append(out, Output{Kind: OutHold, First: m.First, Epoch: m.Epoch})
 }
 
-// Session is who leads this replica, in which epoch and session; ok while
-// chunks may come.
-func (f *Follower) Session() (leader NodeID, e chunk.Epoch, s SessionID, ok bool) {
-	return f.leader, f.epoch, f.session, f.phase == followStreaming
-}
-
-// Opened tells whether the leader of the promised epoch has opened a session,
+// Opened reports whether the leader of the promised epoch has opened a session,
 // perhaps without a chunk yet.
 func (f *Follower) Opened() bool { return f.phase != followIdle }
-
-// LeaderCommit is the commit that the leader told last; the distance to the
-// own tail is what is missing here.
-func (f *Follower) LeaderCommit() chunk.LSN { return f.leaderCommit }

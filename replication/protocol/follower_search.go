@@ -1,7 +1,7 @@
 package protocol
 
-// found takes one answer of the divergence search (C2), and when it was the
-// last, cuts what the leader lacks.
+// found handles one answer of the divergence search (C2). After the last one, it truncates
+// the chunks that the leader does not have.
 func (f *Follower) found(m *Message, out []Output) []Output {
 	if f.phase != followSearching {
 		return out
@@ -16,7 +16,7 @@ func (f *Follower) found(m *Message, out []Output) []Output {
 	case n+1 < f.leaderStart.LSN:
 		return f.startOver(out)
 	case n < f.commit:
-		f.alarm = ReasonCutCommitted // B6: keep the data, stop
+		f.stopReason = ReasonCutCommitted // B6: keep the data, stop
 		return out
 	case n < f.tail:
 		f.phase, f.busy = followCutting, true
@@ -25,18 +25,18 @@ func (f *Follower) found(m *Message, out []Output) []Output {
 	return f.join(out)
 }
 
-// startOver: the two logs share nothing that the leader still has (C4).
+// startOver resets the log, because it shares nothing with the leader's (C4).
 func (f *Follower) startOver(out []Output) []Output {
 	if f.commit >= f.leaderStart.LSN {
-		f.alarm = ReasonResetCommitted
+		f.stopReason = ReasonResetCommitted
 		return out
 	}
 	f.phase, f.busy, f.resetTo = followCutting, true, f.leaderStart
 	return append(out, Output{Kind: OutReset, LSN: f.leaderStart.LSN, Start: f.leaderStart})
 }
 
-// cutDone goes on after a truncation or reset; if the session it was for is
-// over, a newer one may have waited for it.
+// cutDone continues after a truncation or reset. If that session has ended, a newer one may
+// be waiting.
 func (f *Follower) cutDone(out []Output) []Output {
 	if f.phase == followCutting {
 		return f.join(out)
@@ -44,7 +44,7 @@ func (f *Follower) cutDone(out []Output) []Output {
 	return f.promised(out)
 }
 
-// join ends the search: from here chunks may come.
+// join ends the search and starts accepting chunks.
 func (f *Follower) join(out []Output) []Output {
 	f.phase, f.first, f.acked = followStreaming, true, 0
 	out = f.post(Message{Kind: MsgJoined, LSN: f.tail}, out)

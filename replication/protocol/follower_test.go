@@ -154,8 +154,7 @@ func TestFollower_gapAboveTheCommitStops(t *testing.T) {
 	}
 }
 
-// TestFollower_syncsBeforeACutSayNothing: what was durable before a cut is not
-// what was written after it.
+// A sync that was requested before a truncation does not cover chunks written after it.
 func TestFollower_syncsBeforeACutSayNothing(t *testing.T) {
 	d := following(t)
 	d.step(hear(Message{Kind: MsgChunk, Chunk: user(2, 0)}))
@@ -265,7 +264,7 @@ func TestFollower_resetsOnlyWhatNobodyKnowsCommitted(t *testing.T) {
 			continue
 		}
 		d.want(Input{Kind: InReset}, "commit joined>b ack>b")
-		if lsn, next, digest := d.r.Next(); lsn != start || next != 40 || digest != 7 || d.r.Tail() != begin.Tail() {
+		if lsn, next, digest := d.r.Next(); lsn != start || next != 40 || digest != 7 || d.r.Tail() != (chunk.Tail{Epoch: begin.Line.Epoch, LSN: begin.LSN - 1}) {
 			t.Errorf("begins at %d, %d, %v after %v", lsn, next, digest, d.r.Tail())
 		}
 		if n, end := d.r.Commit(); n != start-1 || end != 40 {

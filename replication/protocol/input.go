@@ -19,12 +19,13 @@ const (
 	InConfig
 	// InRegistered ends a registration (D1): Epoch and Registration.
 	InRegistered
-	// InTransfer asks the leader to hand over to Peer, "" for whom it likes.
+	// InTransfer asks the leader to hand over to Peer. If Peer is empty, the leader
+	// chooses.
 	InTransfer
-	// InCancel ends a transfer that did not come about.
+	// InCancel abandons a handover.
 	InCancel
 
-	// From the own disk.
+	// From the local disk.
 
 	// InPersisted: the journal holds what OutPersist ID asked for, synced.
 	InPersisted
@@ -37,7 +38,7 @@ const (
 	InReset
 	// InLogStart: retention moved the log start to Start.
 	InLogStart
-	// InDamaged: the log is proven only below what Tail says was durable (A7).
+	// InDamaged: the log was durable up to Tail, but is damaged below it (A7).
 	InDamaged
 	// InFailed: a write or sync failed; this run of the replica is over.
 	InFailed
@@ -61,9 +62,8 @@ const (
 	InDisconnected
 	// InMessage brings Message from Peer.
 	InMessage
-	// InRead brings Chunk, read for OutRead ID to Peer, and Segments if chunks
-	// are missing before it. InReadEnd ends that reading; one that brought no
-	// chunk counts as failed.
+	// InRead brings a Chunk that was read for Peer after OutRead ID, with Segments if a gap
+	// precedes it. InReadEnd ends the read. A read without any chunk has failed.
 	InRead
 	InReadEnd
 
@@ -77,7 +77,7 @@ var inputNames = [...]string{"none", "fence", "assign", "config", "registered", 
 
 func (k InputKind) String() string { return inputNames[k] }
 
-// Input is one event; Kind says which fields count.
+// Input is one event. Kind determines which fields are used.
 type Input struct {
 	Kind   InputKind
 	Known  bool

@@ -6,36 +6,35 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Leader is a replica's half that appends, in one epoch. Replica.Leading
-// returns it; all its inputs go through Replica.Step.
+// Leader is the role that appends to the log, for one epoch. Replica.Leading returns it.
+// All its inputs go through Replica.Step.
 type Leader struct {
 	*local
 	epoch   chunk.Epoch
-	adopted Configuration // the one it counts with (D3)
-	me      Member        // its own entry there
-	member  bool          // it is still one of the replicas
+	adopted Configuration // the configuration that defines majorities (D3)
+	me      Member        // the leader's own entry in adopted
+	member  bool          // adopted still has that entry
 	peers   []Progress
-	// sessions counts the sessions of the reign with whomever, so that one
-	// that was removed and added again meets no number twice.
+	// sessions numbers the sessions with all peers in this epoch, so that a peer that is
+	// removed and added again never sees a number twice.
 	sessions SessionID
 	count    Commitment
 
 	ready   bool // the barrier is committed
 	settled bool // adopted is settled (D3)
 
-	version  uint64   // of the newest pending update
-	transfer transfer // D4
-	queries  []query  // F3
+	version  uint64   // the version of the newest pending offset
+	transfer transfer // the current handover (D4)
+	queries  []query  // the waiting sequence queries (F3)
 	round    uint64   // last check round begun
 	asking   bool     // that round is open
 	checked  uint64   // last round that a majority confirmed
 
 	superseded bool   // a higher epoch was promised by a follower
-	alarm      Reason // this run must stop
+	stopReason Reason // if set, this run must stop
 }
 
-// begin starts the reign: a merged barrier first, everything else after it
-// (A6).
+// begin starts leading an epoch. The barrier must be its first chunk (A6).
 func (l *Leader) begin(now Tick, a *Assignment, left Inheritance, out []Output) []Output {
 	*l = Leader{local: l.local, epoch: a.Epoch, peers: l.peers[:0], queries: l.queries[:0], count: l.count}
 	l.count.First = 0
@@ -44,7 +43,7 @@ func (l *Leader) begin(now Tick, a *Assignment, left Inheritance, out []Output) 
 	return l.adopt(now, a.Replicas, out)
 }
 
-// end leaves the reign.
+// end stops leading and refuses the waiting queries.
 func (l *Leader) end(out []Output) []Output {
 	for _, q := range l.queries {
 		out = append(out, Output{Kind: OutRefuse, ID: q.id, Reason: ReasonNotLeader, Epoch: l.journal.Promise})
@@ -92,8 +91,8 @@ func (l *Leader) step(now Tick, in *Input, out []Output) []Output {
 	return out
 }
 
-// appended takes the next chunk: have it written, send it at once to who is
-// at the tail, and only then sync.
+// appended accepts the next chunk. It sends the chunk to all followers that are up to date
+// before it asks for the local sync, so that the syncs overlap.
 func (l *Leader) appended(now Tick, in *Input, out []Output) []Output {
 	c := &in.Chunk
 	l.check(c)
@@ -115,7 +114,7 @@ func (l *Leader) appended(now Tick, in *Input, out []Output) []Output {
 	return l.sync(out)
 }
 
-// check: a chunk that does not continue the log is a bug of the driver.
+// check panics if a chunk does not continue the log, which is a bug in the driver.
 func (l *Leader) check(c *Chunk) {
 	barrier := c.has(chunk.FlagEpochStart)
 	switch {
@@ -130,7 +129,7 @@ func (l *Leader) check(c *Chunk) {
 	}
 }
 
-// recount finds what is committed now (B4), and does what waited for it.
+// recount recomputes the commit (B4) and continues everything that waits for it.
 func (l *Leader) recount(now Tick, out []Output) []Output {
 	l.tally()
 	if n := l.count.Committed(); n > l.commit {
@@ -141,12 +140,12 @@ func (l *Leader) recount(now Tick, out []Output) []Output {
 		l.ready = true
 		out = append(out, Output{Kind: OutReady, Epoch: l.epoch, LSN: l.commit})
 	}
-	out = l.settle(now, out)
+	out = l.proposeChanges(now, out)
 	out = l.answer(out)
-	return l.handing(now, out)
+	return l.advanceHandover(now, out)
 }
 
-// tally enters what each voter that counts holds durably (B3).
+// tally collects the durable LSN of each voter that counts (B3).
 func (l *Leader) tally() {
 	l.count.Begin()
 	if l.countsItself() {
@@ -160,14 +159,14 @@ func (l *Leader) tally() {
 	}
 }
 
-// counts: neither the metadata nor the replica itself sets it aside, and both
-// mean the same entry.
+// counts reports whether neither the metadata nor the replica has set it aside, and both
+// agree on its registration.
 func (l *Leader) counts(m Member, aside bool, r Registration) bool {
 	return m.Counts() && !aside && r == m.Registration
 }
 
-// countsItself: by the same rule; but a sole voter that was elected has been
-// taken back, whatever the metadata's mark says.
+// countsItself applies counts to the leader. An elected sole voter always counts, even if
+// the metadata still has it set aside.
 func (l *Leader) countsItself() bool {
 	if l.member && !l.me.Learner && l.adopted.Voters() == 1 {
 		return true
@@ -175,7 +174,7 @@ func (l *Leader) countsItself() bool {
 	return l.member && l.counts(l.me, l.journal.Aside, l.journal.Registration)
 }
 
-// tell propagates commit and log start (B5).
+// tell sends a changed commit or log start to the followers (B5).
 func (l *Leader) tell(out []Output) []Output {
 	for i := range l.peers {
 		p := &l.peers[i]
@@ -206,23 +205,17 @@ func (l *Leader) peer(n NodeID) *Progress {
 	return nil
 }
 
-// Epoch is the one led.
+// Epoch returns the epoch that the replica leads.
 func (l *Leader) Epoch() chunk.Epoch { return l.epoch }
 
-// Ready tells whether the barrier is committed.
+// Ready reports whether the barrier is committed.
 func (l *Leader) Ready() bool { return l.ready }
 
-// Adopted is the configuration that the leader counts with.
+// Adopted returns the configuration that defines the leader's majorities.
 func (l *Leader) Adopted() Configuration { return l.adopted }
 
-// Settled tells whether the next change of the voters may come (D3).
-func (l *Leader) Settled() bool { return l.settled }
-
-// Peers is what the leader knows of the other replicas; not to be changed.
+// Peers returns the state of the other replicas. The caller must not change it.
 func (l *Leader) Peers() []Progress { return l.peers }
-
-// Uncommitted is the bytes appended in this run and not committed.
-func (l *Leader) Uncommitted() int64 { return l.backlog.bytes }
 
 // Accept says what to do with new publishes.
 type Accept uint8
@@ -230,11 +223,11 @@ type Accept uint8
 const (
 	// Take: append them.
 	Take Accept = iota
-	// Hold: keep them; the barrier is not written, a transfer is on, or the
-	// followers lag (F2, D4).
+	// Hold: keep them waiting. The barrier is not written yet, a handover is running, or
+	// the followers lag (F2, D4).
 	Hold
-	// Refuse: answer with an error; no majority is in reach and what may be
-	// accepted without one has been (B7).
+	// Refuse: fail them. No majority is reachable, and the limit of uncommitted bytes is
+	// reached (B7).
 	Refuse
 )
 
@@ -253,7 +246,7 @@ func (l *Leader) Accept() Accept {
 	return Refuse
 }
 
-// InReach tells whether a majority that counts is in session.
+// InReach reports whether the leader has sessions with a majority of voters that count.
 func (l *Leader) InReach() bool {
 	l.tally()
 	return len(l.count.acks) >= l.count.Quorum

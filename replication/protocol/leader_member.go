@@ -6,8 +6,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// adopt counts with a newer configuration from now on (D3). Sessions of
-// members that stay go on.
+// adopt switches to a newer configuration (D3). Members that stay keep their sessions.
 func (l *Leader) adopt(now Tick, c Configuration, out []Output) []Output {
 	if c.Version < l.adopted.Version || c.Version == l.adopted.Version && l.adopted.Members != nil {
 		return out
@@ -33,9 +32,9 @@ func (l *Leader) adopt(now Tick, c Configuration, out []Output) []Output {
 	return l.recount(now, out)
 }
 
-// settle tells the metadata when the next change may come (D3), and proposes
-// to count those that have caught up (D2).
-func (l *Leader) settle(now Tick, out []Output) []Output {
+// proposeChanges tells the metadata when the configuration is settled (D3), and asks it to
+// let replicas count that have caught up (D2).
+func (l *Leader) proposeChanges(now Tick, out []Output) []Output {
 	if !l.settled && l.ready && l.count.Held() >= l.commit {
 		l.settled = true
 		out = append(out, l.proposal(ProposeSettled, Member{Node: l.self}))
@@ -66,28 +65,28 @@ func (l *Leader) proposal(k ProposalKind, m Member) Output {
 		Kind: k, Node: m.Node, Epoch: l.epoch, Config: l.adopted.Version, Registration: m.Registration}}
 }
 
-// caughtUp: the barrier is committed, and in this session the replica's
-// durable tail has reached the commit (D2).
+// caughtUp reports whether the barrier is committed and the replica has acknowledged the
+// commit in this session (D2).
 func (l *Leader) caughtUp(p *Progress) bool {
 	return p.phase == phaseStreaming && l.ready && p.acked >= l.commit
 }
 
-// transfer is a handing over on its way (D4). Publishers are held only once the
-// target has shown that it keeps up: by having what the leader had at first.
+// transfer is a handover in progress (D4). Publishers are held only after the target has
+// reached the initial tail, which shows that it keeps up.
 type transfer struct {
 	on        bool
 	target    NodeID
 	id        uint64
 	since     Tick
-	had       chunk.LSN // the tail at first
-	held      bool      // publishers are, since heldSince
+	had       chunk.LSN // the tail when the handover began
+	held      bool      // publishers have been held since heldSince
 	heldSince Tick
 	flushed   bool
 	told      bool
 }
 
-// handOver waits until the target keeps up, stops accepting, has tracking
-// flushed, and waits for the target again.
+// handOver starts a handover. The leader waits for the target to catch up, holds
+// publishers, flushes stored offsets, and waits for the target again.
 func (l *Leader) handOver(now Tick, in *Input, out []Output) []Output {
 	why := Reason(0)
 	target := in.Peer
@@ -104,11 +103,11 @@ func (l *Leader) handOver(now Tick, in *Input, out []Output) []Output {
 		return append(out, Output{Kind: OutRefuse, ID: in.ID, Reason: why, Epoch: l.epoch})
 	}
 	l.transfer = transfer{on: true, target: target, id: in.ID, since: now, had: l.tail}
-	return l.handing(now, out)
+	return l.advanceHandover(now, out)
 }
 
-// leave hands over after this node's removal has settled; what fails is tried
-// again at the next occasion.
+// leave starts a handover after this node's removal has settled. The next recount retries
+// if that fails.
 func (l *Leader) leave(now Tick, out []Output) []Output {
 	if l.transfer.on || !l.ready || l.successor() == "" {
 		return out
@@ -116,7 +115,7 @@ func (l *Leader) leave(now Tick, out []Output) []Output {
 	return l.handOver(now, &Input{Kind: InTransfer}, out)
 }
 
-// successor is the counting follower that is farthest, the first among equals.
+// successor returns the counting follower with the highest ack, or the first of several.
 func (l *Leader) successor() NodeID {
 	var best NodeID
 	var far chunk.LSN
@@ -131,12 +130,12 @@ func (l *Leader) successor() NodeID {
 
 func (l *Leader) flushed(now Tick, out []Output) []Output {
 	l.transfer.flushed = l.transfer.held
-	return l.handing(now, out)
+	return l.advanceHandover(now, out)
 }
 
-// handing says when the switch may come: everything committed, the target
-// durable at the tail.
-func (l *Leader) handing(now Tick, out []Output) []Output {
+// advanceHandover moves a handover on or times it out. It is complete when the whole log is
+// committed and durable on the target.
+func (l *Leader) advanceHandover(now Tick, out []Output) []Output {
 	t := &l.transfer
 	if !t.on {
 		if l.settled && (!l.member || l.me.Learner) {

@@ -2,7 +2,7 @@ package protocol
 
 import "github.com/millrace/millrace/segstore/chunk"
 
-// stored: there are pending updates to share, up to a version.
+// stored shares the pending offsets up to a new version.
 func (l *Leader) stored(now Tick, version uint64, out []Output) []Output {
 	l.version = max(l.version, version)
 	for i := range l.peers {
@@ -11,9 +11,9 @@ func (l *Leader) stored(now Tick, version uint64, out []Output) []Output {
 	return out
 }
 
-// share sends the pending updates (F5) to a follower that has the barrier on
-// its way: before that it keeps those of the epoch before, which the barrier
-// holds. They go in the chunks' lane and in their order.
+// share sends pending offsets to a follower (F5), in order with the chunks. It waits until
+// the barrier is sent: the follower must keep the previous epoch's offsets until it has the
+// barrier that contains them.
 func (l *Leader) share(p *Progress, now Tick, out []Output) []Output {
 	if !l.shareable(p) || p.pendingSet && now-p.pendingAt < l.limits.PendingEvery {
 		return out
@@ -28,15 +28,15 @@ func (l *Leader) shareable(p *Progress) bool {
 		(!p.pendingSet || p.pendingTo < l.version)
 }
 
-// query is a sequence query on its way (F3).
+// query is a waiting sequence query (F3).
 type query struct {
 	id    uint64
 	lsn   chunk.LSN // chunk that applied the sequence
-	round uint64    // check that began after the query came
+	round uint64    // the first round of checks that begins after the query arrived
 }
 
-// query holds a sequence query until a majority confirms, after it came in,
-// that the epoch stands, and until what it answers is committed.
+// query queues a sequence query. It is answered when its chunk is committed and a majority
+// has confirmed, after its arrival, that the epoch is still current.
 func (l *Leader) query(in *Input, out []Output) []Output {
 	if len(l.queries) >= l.limits.Queries {
 		return append(out, Output{Kind: OutRefuse, ID: in.ID, Reason: ReasonBusy, Epoch: l.epoch})
@@ -49,7 +49,7 @@ func (l *Leader) query(in *Input, out []Output) []Output {
 	return l.answer(out)
 }
 
-// ask begins a round; one at a time, so that many queries share it.
+// ask begins a round of checks. Only one runs at a time, so many queries share the next.
 func (l *Leader) ask(out []Output) []Output {
 	l.round++
 	l.asking = true
@@ -61,7 +61,8 @@ func (l *Leader) ask(out []Output) []Output {
 	return out
 }
 
-// answer closes a round that a majority confirmed and answers what may be.
+// answer closes a round that a majority has confirmed, and releases the queries that are
+// ready.
 func (l *Leader) answer(out []Output) []Output {
 	if l.asking && l.confirmed() {
 		l.asking, l.checked = false, l.round
@@ -88,7 +89,7 @@ func (l *Leader) answerable(q query) bool {
 	return q.round <= l.checked && l.ready && q.lsn <= l.commit
 }
 
-// confirmed tells whether a majority of the voters has confirmed the round.
+// confirmed reports whether a majority of the voters has confirmed the round.
 func (l *Leader) confirmed() bool {
 	n := 0
 	if l.countsItself() {

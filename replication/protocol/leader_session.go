@@ -10,7 +10,7 @@ func (l *Leader) connected(now Tick, n NodeID, out []Output) []Output {
 	return out
 }
 
-// hello begins a new session; what the old one taught is void (B3).
+// hello begins a new session and forgets the acks of the old one (B3).
 func (l *Leader) hello(p *Progress, now Tick, out []Output) []Output {
 	l.drop(p, phaseHello, now)
 	l.sessions++
@@ -25,13 +25,12 @@ func (l *Leader) drop(p *Progress, to phase, now Tick) {
 	*p = Progress{Member: p.Member, session: p.session, phase: to, since: now, flight: flight}
 }
 
-// message takes what a follower says. Whatever is not of this epoch and of
-// the present session says nothing.
+// message handles a follower's message. It ignores other epochs and sessions.
 func (l *Leader) message(now Tick, in *Input, out []Output) []Output {
 	m, p := in.Message, l.peer(in.Peer)
 	switch {
 	case m.Epoch < l.epoch && m.Kind == MsgCheck:
-		return append(out, l.refusal(in.Peer, m, ReasonPromised)) // it does not know yet
+		return append(out, l.refusal(in.Peer, m, ReasonPromised)) // the sender does not know yet that it is deposed
 	case p == nil:
 		return out
 	case m.Epoch != l.epoch || m.Session != p.session:
@@ -62,8 +61,8 @@ func (l *Leader) message(now Tick, in *Input, out []Output) []Output {
 	return out
 }
 
-// welcomed: the follower has promised the epoch, or its marks changed. One that
-// restarted since is no party to this session.
+// welcomed records that the follower has promised the epoch, or that its registration has
+// changed. It ignores a follower that has restarted since the session began.
 func (l *Leader) welcomed(p *Progress, m *Message, now Tick, out []Output) []Output {
 	switch {
 	case p.phase == phaseHello:
@@ -75,7 +74,7 @@ func (l *Leader) welcomed(p *Progress, m *Message, now Tick, out []Output) []Out
 	return l.recount(now, out)
 }
 
-// joined: the search is done, both logs are equal up to n.
+// joined starts streaming after the search has found both logs equal up to n.
 func (l *Leader) joined(p *Progress, n chunk.LSN, now Tick, out []Output) []Output {
 	if p.phase != phaseSearching {
 		return out
@@ -94,7 +93,7 @@ func (l *Leader) joined(p *Progress, n chunk.LSN, now Tick, out []Output) []Outp
 	return l.recount(now, out)
 }
 
-// acknowledged: all up to n is durable there.
+// acknowledged records that the follower's log is durable up to n.
 func (l *Leader) acknowledged(p *Progress, n chunk.LSN, now Tick, out []Output) []Output {
 	if n <= p.acked || p.phase == phaseStreaming && n >= p.next {
 		return out
@@ -105,13 +104,13 @@ func (l *Leader) acknowledged(p *Progress, n chunk.LSN, now Tick, out []Output) 
 	return l.pump(p, now, out)
 }
 
-// pump has chunks read for a follower that is behind and has room.
+// pump asks for chunks to be read for a follower that lags and has room in its window.
 func (l *Leader) pump(p *Progress, now Tick, out []Output) []Output {
 	switch {
 	case p.phase != phaseStreaming || p.reading || p.next > l.tail || p.flight.full(l.limits):
 		return out
 	case p.next < l.start.LSN:
-		return l.hello(p, now, out) // what it needs next is gone (C4)
+		return l.hello(p, now, out) // retention has deleted the next chunk (C4)
 	}
 	p.reading, p.readFrom = true, p.next
 	return append(out, Output{Kind: OutRead, Peer: p.Member.Node, ID: uint64(p.session), LSN: p.next, Limit: l.tail,
@@ -128,7 +127,7 @@ func (l *Leader) read(now Tick, in *Input, out []Output) []Output {
 	var gap *Gap
 	if c.LSN > p.next {
 		if c.LSN-1 > l.commit {
-			l.alarm = ReasonGapUncommitted
+			l.stopReason = ReasonGapUncommitted
 			return out
 		}
 		gap = &Gap{Lines: l.table.Between(p.next-1, c.LSN), Segments: in.Segments}
@@ -136,8 +135,7 @@ func (l *Leader) read(now Tick, in *Input, out []Output) []Output {
 	return l.send(p, c, gap, now, out)
 }
 
-// readEnd ends a reading; one that brought nothing failed, and the session
-// with it.
+// readEnd ends a read. A read without any chunk has failed and ends the session.
 func (l *Leader) readEnd(now Tick, in *Input, out []Output) []Output {
 	p := l.peer(in.Peer)
 	if p == nil || !p.reading || in.ID != uint64(p.session) {
@@ -170,7 +168,7 @@ func (l *Leader) send(p *Progress, c *Chunk, gap *Gap, now Tick, out []Output) [
 	return out
 }
 
-// tick repeats what was not answered.
+// tick repeats unanswered hellos and proposals, and sends pending offsets that are due.
 func (l *Leader) tick(now Tick, out []Output) []Output {
 	for i := range l.peers {
 		p := &l.peers[i]

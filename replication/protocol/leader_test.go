@@ -65,7 +65,7 @@ func (d *desk) next(bytes uint32) Input {
 }
 
 func leading(t *testing.T, l Limits, c Configuration) (*desk, *Leader) {
-	r := reign(t, l, c)
+	r := newLeader(t, l, c)
 	lead, _ := r.Leading()
 	return &desk{t: t, r: r}, lead
 }
@@ -74,8 +74,8 @@ func leading(t *testing.T, l Limits, c Configuration) (*desk, *Leader) {
 func TestLeader_acceptsABoundedAmount(t *testing.T) {
 	d, l := leading(t, Limits{UncommittedBytes: 1000}, threeVoters)
 	d.step(d.next(600))
-	if l.Accept() != Take || l.Uncommitted() != 600 {
-		t.Fatalf("%v at %d", l.Accept(), l.Uncommitted())
+	if l.Accept() != Take || l.backlog.bytes != 600 {
+		t.Fatalf("%v at %d", l.Accept(), l.backlog.bytes)
 	}
 	d.step(d.next(600))
 	if l.Accept() != Hold {
@@ -97,8 +97,8 @@ func TestLeader_acceptsABoundedAmount(t *testing.T) {
 	d.step(d.say("b", Message{Kind: MsgWelcome}))
 	d.step(d.say("b", Message{Kind: MsgJoined, LSN: 3}))
 	d.step(d.say("b", Message{Kind: MsgAck, LSN: 3}))
-	if l.Accept() != Take || l.Uncommitted() != 0 {
-		t.Fatalf("%v at %d after the commit", l.Accept(), l.Uncommitted())
+	if l.Accept() != Take || l.backlog.bytes != 0 {
+		t.Fatalf("%v at %d after the commit", l.Accept(), l.backlog.bytes)
 	}
 }
 
@@ -194,7 +194,7 @@ func TestLeader_queryWaitsForItsChunk(t *testing.T) {
 	d.want(d.say("b", Message{Kind: MsgAck, LSN: 2}), "commit commit>b answer")
 }
 
-// TestLeader_isDeposedByAPromise: whoever has promised more ends the reign.
+// A follower that has promised a higher epoch deposes the leader.
 func TestLeader_isDeposedByAPromise(t *testing.T) {
 	d, _ := leading(t, Limits{}, threeVoters)
 	d.step(Input{Kind: InQuery, ID: 7, LSN: 9})

@@ -4,7 +4,7 @@ import "github.com/millrace/millrace/segstore/chunk"
 
 // Limits bound what a replica queues. Zero fields take the defaults.
 type Limits struct {
-	// UncommittedBytes is what a leader accepts beyond its commit (B7).
+	// UncommittedBytes bounds the bytes that a leader appends beyond its commit (B7).
 	UncommittedBytes int64
 	// WindowBytes and WindowChunks bound what is sent to one follower and not
 	// acked by it.
@@ -14,10 +14,9 @@ type Limits struct {
 	Queries int
 	// RetryAfter is when an unanswered hello or proposal is repeated.
 	RetryAfter Tick
-	// TransferAfter is when a transfer that does not come about is given up.
+	// TransferAfter is the timeout of a whole handover.
 	TransferAfter Tick
-	// HoldAfter is the same for one whose target does not reach the tail once
-	// publishers are held for it.
+	// HoldAfter is how long publishers are held for a target that does not reach the tail.
 	HoldAfter Tick
 	// PendingEvery is the shortest time between two frames of pending updates
 	// to one follower.
@@ -43,8 +42,8 @@ func def[T comparable](v *T, to T) {
 	}
 }
 
-// Recovered is what a replica finds on its disk at a start. All of it is
-// durable: recovery syncs before it reports.
+// Recovered is the state that a replica finds on disk when it starts. All of it is durable,
+// because recovery syncs first.
 type Recovered struct {
 	Stream  chunk.Incarnation
 	Journal Journal
@@ -53,24 +52,24 @@ type Recovered struct {
 	Tail    chunk.LSN
 	Next    chunk.Offset
 	Digest  chunk.Digest
-	// Commit as persisted, and where the records at or below it end; a lower
-	// offset will do.
+	// Commit is the persisted commit. CommitOffset is the offset after its records, or any
+	// lower one.
 	Commit       chunk.LSN
 	CommitOffset chunk.Offset
-	// Proof is the highest LSN that is missing or stripped: proof that it was
-	// committed (C5).
+	// Proof is the highest LSN that compaction has dropped or stripped, which proves that
+	// it was committed (C5).
 	Proof chunk.LSN
 }
 
-// local is the replica itself, whatever its role.
+// local is the state that both roles share.
 type local struct {
 	self   NodeID
 	run    RunID
 	stream chunk.Incarnation
 	limits Limits
 
-	// journal is in force at once; synced is what a restart would find.
-	// Invariant (I2): whatever rests on a promise waits for synced.
+	// journal applies at once, and synced is what a restart would find. Invariant (I2): no
+	// message relies on a promise before it is in synced.
 	journal   Journal
 	synced    Journal
 	persistID uint64
@@ -78,22 +77,22 @@ type local struct {
 	config Configuration // the newest known
 
 	// The log. Invariant: start.LSN − 1 <= commit <= tail, durable <= tail.
-	table   EpochTable
-	start   LogStart
-	tail    chunk.LSN
-	next    chunk.Offset
-	digest  chunk.Digest
-	durable chunk.LSN
-	commit  chunk.LSN
-	ends    chunk.Offset // where the records at or below commit end, as far as known
-	backlog backlog
+	table        EpochTable
+	start        LogStart
+	tail         chunk.LSN
+	next         chunk.Offset
+	digest       chunk.Digest
+	durable      chunk.LSN
+	commit       chunk.LSN
+	commitOffset chunk.Offset // the offset after the committed records, as far as known
+	backlog      backlog
 
-	// Syncs asked for before a cut say nothing about what came after it, so
-	// each cut begins a new generation.
+	// A sync requested before a truncation does not cover chunks written after it, so each
+	// truncation starts a new generation.
 	generation uint64
 	syncing    bool
 	busy       bool     // a truncation or reset is under way
-	resetTo    LogStart // of that reset
+	resetTo    LogStart // the target of that reset
 
 	startWanted  chunk.LSN // log start that the leader has, or that was inherited
 	lastSnapshot chunk.LSN // last part of the newest complete snapshot seen in this run
@@ -104,12 +103,12 @@ func (l *local) tailOf(n chunk.LSN) chunk.Tail {
 	return chunk.Tail{Epoch: l.table.At(n), LSN: n}
 }
 
-// reach is the LSN that acks and reports may speak of (A3, B3).
+// reach returns the highest LSN that acks and reports may claim (A3, B3).
 func (l *local) reach() chunk.LSN {
 	return l.durable
 }
 
-// persist asks for the journal as it now is.
+// persist asks the driver to write the journal.
 func (l *local) persist(out []Output) []Output {
 	l.persistID++
 	return append(out, Output{Kind: OutPersist, ID: l.persistID, Journal: l.journal})
@@ -121,7 +120,7 @@ func (l *local) promise(e chunk.Epoch, out []Output) []Output {
 	return l.persist(out)
 }
 
-// write takes a chunk that was checked, and has it written.
+// write records a checked chunk and asks the driver to write it.
 func (l *local) write(c *Chunk, out []Output) []Output {
 	l.table.add(EpochLine{c.Epoch, c.LSN, c.Offset})
 	l.tail, l.next, l.digest = c.LSN, c.Next(), c.After
@@ -132,8 +131,8 @@ func (l *local) write(c *Chunk, out []Output) []Output {
 	return append(out, Output{Kind: OutWrite, LSN: c.LSN, Chunk: *c})
 }
 
-// sync asks for a sync if one is due and none is out: what is written while
-// one runs is covered by the next.
+// sync asks for a sync if one is needed and none is in flight. The next sync covers chunks
+// that are written meanwhile.
 func (l *local) sync(out []Output) []Output {
 	if l.syncing || l.durable >= l.tail {
 		return out
@@ -142,7 +141,7 @@ func (l *local) sync(out []Output) []Output {
 	return append(out, Output{Kind: OutSync, ID: l.generation})
 }
 
-// synchronised takes the end of a sync.
+// synchronised handles the end of a sync.
 func (l *local) synchronised(in *Input, out []Output) []Output {
 	if in.ID != l.generation {
 		return out
@@ -161,12 +160,12 @@ func (l *local) advance(n chunk.LSN, out []Output) []Output {
 	before := l.persistable()
 	l.commit = n
 	if end, ok := l.backlog.release(n); ok {
-		l.ends = end
+		l.commitOffset = end
 	}
 	if n == l.tail {
-		l.ends = l.next
+		l.commitOffset = l.next
 	}
-	out = append(out, Output{Kind: OutCommit, LSN: n, Offset: l.ends})
+	out = append(out, Output{Kind: OutCommit, LSN: n, Offset: l.commitOffset})
 	return l.passed(before, out)
 }
 
@@ -188,7 +187,7 @@ func (l *local) wantStart(n chunk.LSN, out []Output) []Output {
 	return append(out, Output{Kind: OutLogStart, LSN: l.startWanted})
 }
 
-// moved takes a log start that the disk has moved to.
+// moved records that retention has moved the log start.
 func (l *local) moved(s LogStart, out []Output) []Output {
 	if s.LSN <= l.start.LSN {
 		return out
@@ -198,7 +197,7 @@ func (l *local) moved(s LogStart, out []Output) []Output {
 	return l.advance(s.LSN-1, out)
 }
 
-// cut takes a truncation that is durable.
+// cut records a finished truncation.
 func (l *local) cut(n chunk.LSN, next chunk.Offset, d chunk.Digest) {
 	l.table.truncate(n)
 	l.backlog.truncate(n)
@@ -212,20 +211,20 @@ func (l *local) cut(n chunk.LSN, next chunk.Offset, d chunk.Digest) {
 	l.syncing, l.busy = false, false
 }
 
-// restarted takes a reset that is durable (C4).
+// restarted records a finished reset (C4).
 func (l *local) restarted(out []Output) []Output {
 	s := l.resetTo
 	l.cut(0, 0, 0)
 	l.table.reset(s)
 	l.start, l.startWanted = s, s.LSN
 	l.tail, l.durable = s.LSN-1, s.LSN-1
-	l.next, l.digest, l.ends = s.Offset, s.Digest, s.Offset
+	l.next, l.digest, l.commitOffset = s.Offset, s.Digest, s.Offset
 	l.commit = l.tail
-	return append(out, Output{Kind: OutCommit, LSN: l.commit, Offset: l.ends})
+	return append(out, Output{Kind: OutCommit, LSN: l.commit, Offset: l.commitOffset})
 }
 
-// persistable is the commit that may be remembered, and by which chunks may be
-// compacted or retired (B5).
+// persistable returns the commit that the journal, compaction and retention may rely on
+// (B5).
 func (l *local) persistable() chunk.LSN {
 	return min(l.commit, l.durable)
 }

@@ -5,8 +5,8 @@ import "github.com/millrace/millrace/segstore/chunk"
 // MessageKind says what one replica tells another.
 type MessageKind uint8
 
-// Each message carries Epoch and Session; the fields named here come on top.
-// Order within a session is kept, as on one connection.
+// Each message carries Epoch and Session, and the fields named below. Messages of a session
+// arrive in order.
 const (
 	_ MessageKind = iota
 
@@ -17,16 +17,16 @@ const (
 	// MsgFound answers MsgFind: Tail is the leader's largest epoch at or below
 	// the one asked for and its last LSN; Start is where its log begins.
 	MsgFound
-	// MsgChunk brings one chunk: Chunk, Commit, First and Tail (the chunk
-	// before) where it is the first or follows a gap, and Gap. The bytes ride
-	// beside.
+	// MsgChunk carries Chunk and Commit, with the chunk's bytes as payload. A session's
+	// first chunk, and one after a Gap, also sets First and names the previous chunk in
+	// Tail.
 	MsgChunk
-	// MsgPending brings pending updates of the leader's epoch, which ride
-	// beside: those of a version above ID. First: they replace all others.
+	// MsgPending carries, as payload, the leader's pending offsets with a version above ID.
+	// If First is set, they replace all that the follower holds.
 	MsgPending
 	// MsgCommit moves commit and log start: Commit, Start.LSN.
 	MsgCommit
-	// MsgCheck asks whether the epoch still stands: ID.
+	// MsgCheck asks whether the epoch is still current: ID.
 	MsgCheck
 
 	// From a follower.
@@ -39,7 +39,7 @@ const (
 	MsgJoined
 	// MsgAck: everything up to LSN is durable here.
 	MsgAck
-	// MsgChecked: the epoch stood when ID was asked.
+	// MsgChecked: the epoch was current when the check ID arrived.
 	MsgChecked
 	// MsgRefuse ends the session: Promised, Reason.
 	MsgRefuse
@@ -50,7 +50,8 @@ func (k MessageKind) String() string {
 		"welcome", "find", "joined", "ack", "checked", "refuse"}[k]
 }
 
-// Message is one message between replicas, flat so that none is allocated.
+// Message is one message between replicas. One flat struct serves all kinds, to avoid
+// allocations.
 type Message struct {
 	Kind    MessageKind
 	First   bool

@@ -22,24 +22,24 @@ const (
 	// OutTransferFailed: the transfer to Peer took too long; appends go on.
 	OutTransferFailed
 
-	// Of the own role.
+	// Changes of role.
 
 	// OutLead: this replica leads Epoch. Append the barrier at LSN, a delta with
 	// the flag epoch-start that holds the merged pending updates or nothing.
 	OutLead
 	// OutReady: the barrier of Epoch is committed.
 	OutReady
-	// OutDeposed: this replica no longer leads Epoch. Fail what waits.
+	// OutDeposed: this replica no longer leads Epoch. Fail all unconfirmed publishes.
 	OutDeposed
-	// OutStopped: Reason; this run of the replica is over. Alarm it.
+	// OutStopped: this run of the replica is over. Report Reason to the operator.
 	OutStopped
 
-	// To the own disk. Writes are done in the order given.
+	// To the local disk. The driver performs these in order.
 
 	// OutPersist: sync Journal to the node journal, then InPersisted ID.
 	OutPersist
-	// OutGap: before the next write the LSNs up to Chunk.LSN − 1 are missing;
-	// Gap holds what must be remembered of them.
+	// OutGap: skip the LSNs up to Chunk.LSN − 1 before the next write. Gap lists the epochs
+	// and segments that begin among them.
 	OutGap
 	// OutWrite: append Chunk.
 	OutWrite
@@ -54,14 +54,14 @@ const (
 	// InLogStart if it moved.
 	OutLogStart
 
-	// OutHold: hold the pending updates of the message just stepped; First:
-	// instead of all that are held.
+	// OutHold: keep the pending offsets of the message just stepped. If First is set, drop
+	// all others.
 	OutHold
 
 	// To clients.
 
-	// OutCommit: all up to LSN is committed. Offset is the next one of the
-	// newest chunk at or below LSN that this run has seen.
+	// OutCommit: all chunks up to LSN are committed. Offset follows the last committed
+	// record that this run has seen.
 	OutCommit
 	// OutAnswer: the query ID may be answered now.
 	OutAnswer
@@ -86,7 +86,7 @@ var outputNames = [...]string{"none", "report", "refuse", "propose", "transfer",
 
 func (k OutputKind) String() string { return outputNames[k] }
 
-// Output is one thing to do; Kind says which fields count.
+// Output is one action for the driver. Kind determines which fields are used.
 type Output struct {
 	Kind    OutputKind
 	First   bool
@@ -110,14 +110,14 @@ type Output struct {
 
 // Journal is what a replica must remember apart from its log.
 type Journal struct {
-	// Promise is the epoch below which the replica takes nothing (A2).
+	// Promise is the lowest epoch that the replica still accepts (A2).
 	Promise chunk.Epoch
-	// Registration is the metadata's entry that the replica knows itself by.
+	// Registration is the last registration that the replica has received.
 	Registration Registration
-	// Aside: the replica counts for nothing until the metadata clears that
-	// entry.
+	// Aside excludes the replica from majorities until the metadata clears that
+	// registration.
 	Aside bool
-	// Mark is not zero if the log is damaged: up to here it was durable (A7).
+	// Mark is set if the log is damaged. It is how far the log was durable (A7).
 	Mark chunk.Tail
 }
 
@@ -126,8 +126,8 @@ type ProposalKind uint8
 
 const (
 	_ ProposalKind = iota
-	// ProposeRegister: Node is emptied or damaged, enter it anew as set aside
-	// and tell it Epoch and Registration (D1).
+	// ProposeRegister: Node has lost data. Register it again as set aside, and tell it
+	// Epoch and Registration (D1).
 	ProposeRegister
 	// ProposeClear: the set-aside Node has caught up; count it again (D2).
 	ProposeClear
@@ -141,8 +141,8 @@ func (k ProposalKind) String() string {
 	return [...]string{"none", "register", "clear", "promote", "settled"}[k]
 }
 
-// Proposal is a metadata command. The metadata takes it only while Epoch is
-// the stream's current one and Config its newest.
+// Proposal is a metadata command. The metadata accepts it only while Epoch and Config are
+// the stream's current ones.
 type Proposal struct {
 	Kind         ProposalKind
 	Node         NodeID
@@ -164,11 +164,11 @@ const (
 	ReasonNotLeader   // this replica does not lead (any more)
 	ReasonNoReport    // no report for this epoch in this run (A5)
 	ReasonOtherRun    // the report is another run's (A5)
-	ReasonAside       // this replica counts for nothing
+	ReasonAside       // this replica is set aside
 	ReasonLostTail    // the durable tail is below the report (A5)
 	ReasonStaleConfig // a newer configuration is known here
 	ReasonTarget      // the target can't take over
-	ReasonBusy        // another transfer is on
+	ReasonBusy        // a handover or truncation is running, or too many queries wait
 	ReasonStream      // another incarnation
 	ReasonOrder       // a frame does not continue the log (B2)
 	ReasonStoppedRun  // this run is over

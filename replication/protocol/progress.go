@@ -2,14 +2,14 @@ package protocol
 
 import "github.com/millrace/millrace/segstore/chunk"
 
-// phase is how far a session has come.
+// phase is the state of a session on the leader's side.
 type phase uint8
 
 const (
 	phaseDown      phase = iota // no link
 	phaseRefused                // waits for the next try
 	phaseHello                  // hello is sent
-	phaseSearching              // welcome is in, the search goes on
+	phaseSearching              // welcome has arrived, and the search is running
 	phaseStreaming              // chunks flow
 )
 
@@ -17,14 +17,14 @@ func (p phase) String() string {
 	return [...]string{"down", "refused", "hello", "searching", "streaming"}[p]
 }
 
-// Progress is what a leader knows of one other replica. All but the member
-// entry is void when a session ends (B3).
+// Progress is a leader's state for one other replica. The end of a session resets all of it
+// except Member (B3).
 type Progress struct {
 	Member  Member
 	phase   phase
 	session SessionID
-	since   Tick // of the phase
-	// What the follower said in this session's welcome.
+	since   Tick // when the phase began
+	// These three come from the follower's welcome in this session.
 	run          RunID
 	registration Registration
 	aside        bool
@@ -33,7 +33,7 @@ type Progress struct {
 	next  chunk.LSN // first LSN not sent yet; 0 until joined
 	first bool      // the next frame names the chunk before it
 
-	reading  bool      // an OutRead is out
+	reading  bool      // an OutRead is unanswered
 	readFrom chunk.LSN // where it began
 	flight   flight
 
@@ -48,16 +48,16 @@ type Progress struct {
 	proposedAt Tick
 }
 
-// Node is whose progress this is.
+// Node returns the follower's node.
 func (p *Progress) Node() NodeID { return p.Member.Node }
 
-// Session is the present one's number.
+// Session returns the number of the current session.
 func (p *Progress) Session() SessionID { return p.session }
 
-// Streaming tells whether the search is done.
+// Streaming reports whether the search is done.
 func (p *Progress) Streaming() bool { return p.phase == phaseStreaming }
 
-// Acked is what is known durable there in this session.
+// Acked returns the highest LSN that the follower has acknowledged in this session.
 func (p *Progress) Acked() chunk.LSN { return p.acked }
 
 // flight is the window of chunks sent and not acked: a ring of (LSN, bytes).
@@ -75,7 +75,7 @@ type sent struct {
 
 func (f *flight) reset() { f.head, f.n, f.bytes = 0, 0, 0 }
 
-// full tells whether the window has no room. An empty window always has.
+// full reports whether the window is used up. An empty window takes a chunk of any size.
 func (f *flight) full(l Limits) bool {
 	return f.n > 0 && (f.n >= l.WindowChunks || f.bytes >= l.WindowBytes)
 }

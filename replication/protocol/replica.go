@@ -10,11 +10,11 @@ import (
 type Role uint8
 
 const (
-	// Following: it takes what the leader of its promised epoch sends, if any.
+	// Following: the replica copies the leader of its promised epoch, if there is one.
 	Following Role = iota
 	// Leading: it appends.
 	Leading
-	// Stopped: this run is over, by an alarm or a storage failure.
+	// Stopped: a violated invariant or a storage failure has ended this run.
 	Stopped
 )
 
@@ -29,10 +29,10 @@ type Replica struct {
 	follower Follower
 
 	fence    fence
-	reported Report // the last one of this run; Epoch 0: none that may still be used
+	reported Report // this run's last report; Epoch is 0 if none is valid
 }
 
-// fence is a promise on its way to its report.
+// fence is a fence request that waits for its report.
 type fence struct {
 	open  bool
 	epoch chunk.Epoch
@@ -56,7 +56,7 @@ func New(self NodeID, run RunID, limits Limits, from Recovered) (*Replica, error
 		journal: from.Journal, synced: from.Journal,
 		table: table, start: from.Start, startWanted: from.Start.LSN,
 		tail: from.Tail, durable: from.Tail, next: from.Next, digest: from.Digest,
-		commit: from.Commit, ends: from.CommitOffset,
+		commit: from.Commit, commitOffset: from.CommitOffset,
 	}}
 	r.commit = max(r.commit, from.Proof, from.Start.LSN-1)
 	if r.commit > r.tail {
@@ -67,14 +67,13 @@ func New(self NodeID, run RunID, limits Limits, from Recovered) (*Replica, error
 		r.synced = r.journal
 	}
 	if r.commit == r.tail {
-		r.ends = r.next
+		r.commitOffset = r.next
 	}
 	r.leader.local, r.follower.local = &r.local, &r.local
 	return r, nil
 }
 
-// Step takes one input and appends what is to be done to out. now must not go
-// back.
+// Step handles one input and appends the resulting actions to out. now must never decrease.
 func (r *Replica) Step(now Tick, in Input, out []Output) []Output {
 	if r.role == Stopped {
 		return r.stoppedStep(&in, out)
@@ -114,7 +113,8 @@ func (r *Replica) Step(now Tick, in Input, out []Output) []Output {
 	return r.roleStep(now, &in, out)
 }
 
-// roleStep passes an input on and acts on what the role came to.
+// roleStep passes an input to the current role, and steps down or stops if the role asks
+// for it.
 func (r *Replica) roleStep(now Tick, in *Input, out []Output) []Output {
 	var why Reason
 	if r.role == Leading {
@@ -122,10 +122,10 @@ func (r *Replica) roleStep(now Tick, in *Input, out []Output) []Output {
 		if r.leader.superseded {
 			return r.stepDown(out)
 		}
-		why = r.leader.alarm
+		why = r.leader.stopReason
 	} else {
 		out = r.follower.step(now, in, out)
-		why = r.follower.alarm
+		why = r.follower.stopReason
 	}
 	if why != 0 {
 		return r.stop(why, out)
@@ -133,7 +133,7 @@ func (r *Replica) roleStep(now Tick, in *Input, out []Output) []Output {
 	return out
 }
 
-// stepDown ends a reign; the replica follows whoever comes.
+// stepDown turns a leader into a follower.
 func (r *Replica) stepDown(out []Output) []Output {
 	if r.role != Leading {
 		return out
@@ -143,7 +143,7 @@ func (r *Replica) stepDown(out []Output) []Output {
 	return append(out, Output{Kind: OutDeposed, Epoch: r.leader.epoch})
 }
 
-// stop ends this run. Nothing is cut, nothing is dropped.
+// stop ends this run and leaves the log untouched.
 func (r *Replica) stop(why Reason, out []Output) []Output {
 	out = r.follower.leave(why, r.stepDown(out))
 	r.role = Stopped
@@ -158,7 +158,7 @@ func (r *Replica) stoppedStep(in *Input, out []Output) []Output {
 	return out
 }
 
-// challenged: another replica says that it leads too.
+// challenged handles a hello that arrives while this replica leads.
 func (r *Replica) challenged(now Tick, in *Input, out []Output) []Output {
 	switch m := in.Message; {
 	case m.Stream != r.stream:
@@ -174,10 +174,10 @@ func (r *Replica) challenged(now Tick, in *Input, out []Output) []Output {
 // Role tells what the replica does now.
 func (r *Replica) Role() Role { return r.role }
 
-// Leading returns the leader's half and true while this replica leads.
+// Leading returns the Leader, and whether it is the current role.
 func (r *Replica) Leading() (*Leader, bool) { return &r.leader, r.role == Leading }
 
-// Following returns the follower's half and true while this replica follows.
+// Following returns the Follower, and whether it is the current role.
 func (r *Replica) Following() (*Follower, bool) { return &r.follower, r.role == Following }
 
 // Tail is the last chunk written.
@@ -192,26 +192,26 @@ func (r *Replica) Next() (chunk.LSN, chunk.Offset, chunk.Digest) { return r.tail
 
 // Commit is the known commit and where its records end; the offset may lag
 // behind what an earlier run knew.
-func (r *Replica) Commit() (chunk.LSN, chunk.Offset) { return r.commit, r.ends }
+func (r *Replica) Commit() (chunk.LSN, chunk.Offset) { return r.commit, r.commitOffset }
 
-// Persistable is the commit that may be written to the journal, and by which
-// chunks may be compacted or retired (B5).
+// Persistable returns the commit that the journal, compaction and retention may rely on
+// (B5).
 func (r *Replica) Persistable() chunk.LSN { return r.persistable() }
 
-// Promise is the epoch below which this replica takes nothing.
+// Promise returns the lowest epoch that this replica still accepts.
 func (r *Replica) Promise() chunk.Epoch { return r.journal.Promise }
 
-// Aside tells whether the replica counts for nothing by its own account.
+// Aside reports whether the replica's own journal has it set aside.
 func (r *Replica) Aside() bool { return r.journal.Aside }
 
 // Epochs are the log's epoch lines; the caller must not change them.
 func (r *Replica) Epochs() []EpochLine { return r.table.Lines() }
 
-// Confirmable tells whether a publish that the chunk at n carries, or carried
-// when it was sent the first time, may be confirmed (F2).
+// Confirmable reports whether a message in the chunk at n, or a duplicate of it, may be
+// confirmed (F2).
 func (r *Replica) Confirmable(n chunk.LSN) bool { return n <= r.commit }
 
-// Deadline is when Step wants an InTick at the latest; false: not at all.
+// Deadline returns when Step needs the next InTick, or false if it needs none.
 func (r *Replica) Deadline() (Tick, bool) {
 	if r.role == Leading {
 		return r.leader.deadline()

@@ -69,8 +69,8 @@ func TestReplica_alone(t *testing.T) {
 	if out[0].LSN != 3 || out[0].Offset != 15 || out[1].ID != 4 {
 		t.Fatalf("commit %+v", out[0])
 	}
-	if l.Uncommitted() != 0 || !l.Settled() {
-		t.Fatalf("uncommitted %d, settled %v", l.Uncommitted(), l.Settled())
+	if l.backlog.bytes != 0 || !l.settled {
+		t.Fatalf("uncommitted %d, settled %v", l.backlog.bytes, l.settled)
 	}
 	step(Input{Kind: InAssign, Assignment: &a, Known: true}, "refuse")
 	step(Input{Kind: InFence, Epoch: 2, ID: 5}, "deposed persist")

@@ -13,20 +13,18 @@ type NodeID string
 // replica that restarted since its report from one that did not (A5).
 type RunID uint64
 
-// SessionID numbers the talks of one leader about one stream; it grows with
-// each within the leader's epoch, whoever the peer is.
+// SessionID numbers a leader's sessions with all its peers, within one epoch.
 type SessionID uint64
 
 // ConfigVersion counts the changes of a stream's voters and their marks (D3).
 type ConfigVersion uint64
 
-// Registration names the metadata's entry of a replica. It grows each time that
-// the replica is entered anew, being new, emptied or damaged (D1); 0 came with
-// the stream.
+// Registration numbers a replica's entry in the metadata. It increases whenever a new,
+// emptied or damaged replica registers (D1). A stream's original replicas have 0.
 type Registration uint64
 
-// Unregistered is the registration of a replica that lost its disk, or found
-// damage, and has not been entered anew. It equals no entry of the metadata.
+// Unregistered marks a replica that has lost data and has not registered again. It matches
+// no entry in the metadata.
 const Unregistered = ^Registration(0)
 
 // Tick is the caller's monotonic clock in milliseconds. Only differences
@@ -36,16 +34,16 @@ type Tick uint64
 // Member is one replica as the metadata sees it.
 type Member struct {
 	Node NodeID
-	// Learner receives but is not a voter; it counts for nothing.
+	// A Learner receives chunks but is not a voter.
 	Learner bool
-	// Aside is a voter that receives but counts for nothing until the leader
-	// has it cleared (D2). It stays in the denominator.
+	// A voter that is set Aside receives chunks, but its acks and reports do not count
+	// until the leader has it cleared (D2). It still adds to the size of a majority.
 	Aside bool
-	// Registration is the entry that these marks are about.
+	// Registration is the registration that these flags apply to.
 	Registration Registration
 }
 
-// Counts tells whether the metadata lets this member count.
+// Counts reports whether the metadata lets this member count.
 func (m Member) Counts() bool { return !m.Learner && !m.Aside }
 
 // Configuration is a stream's replicas. Values are shared and never changed
@@ -87,9 +85,9 @@ type Assignment struct {
 	Replicas Configuration
 }
 
-// Inheritance is what the reports of an election leave to its winner beside
-// the log (A6, F5). It travels with the assignment but never through raft;
-// losing it costs one loss window of stored offsets and nothing else.
+// Inheritance is the state that an election's winner gets from the other reports (A6, F5).
+// It travels with the assignment, but never through raft. Losing it loses only stored
+// offsets that were not in the log yet.
 type Inheritance struct {
 	// LogStart is the highest first LSN that a reporting replica still holds.
 	LogStart chunk.LSN
@@ -98,8 +96,8 @@ type Inheritance struct {
 	Pending [][]byte
 }
 
-// Report is a replica's answer to a fence: what it has, after it has promised
-// never to follow a lower epoch again (A2, A3).
+// Report is a replica's answer to a fence. It describes the log after the replica has
+// promised never to follow a lower epoch again (A2, A3).
 type Report struct {
 	Stream       chunk.Incarnation
 	Epoch        chunk.Epoch // the one promised
@@ -109,29 +107,21 @@ type Report struct {
 	Tail         chunk.Tail // durable
 	Commit       chunk.LSN  // known to be committed
 	LogStart     chunk.LSN  // first LSN held
-	// Aside: the replica counts for nothing, whatever the metadata says.
+	// Aside excludes the replica from majorities, whatever the metadata says.
 	Aside bool
-	// Damaged: the log is proven only below Mark, which was durable here.
+	// Damaged means that the log was durable up to Mark, but is damaged below it.
 	Damaged bool
 	Mark    chunk.Tail
-	// Pending are the pending updates held in memory, as tracking encodes
-	// them, at most 1 MiB; the driver adds them. They mean nothing here.
+	// Pending holds up to 1 MiB of encoded stored offsets that are only in memory. The
+	// driver adds them, and the protocol does not read them.
 	Pending []byte
 }
 
-// LogStart is the place where a log begins, with all that a replica needs to
-// begin there too (C4).
+// LogStart is the position where a log begins, with everything that another replica needs
+// to begin there too (C4).
 type LogStart struct {
 	LSN    chunk.LSN    // of the first chunk held; 1 for a whole log
 	Offset chunk.Offset // of the first record at or after LSN
 	Line   EpochLine    // of the epoch of LSN − 1; zero for a whole log
 	Digest chunk.Digest // running digest before LSN
-}
-
-// Tail is the position just below the start: that of a log reset to it.
-func (s LogStart) Tail() chunk.Tail {
-	if s.LSN <= 1 {
-		return chunk.Tail{}
-	}
-	return chunk.Tail{Epoch: s.Line.Epoch, LSN: s.LSN - 1}
 }

@@ -46,8 +46,8 @@ func TestWalk(t *testing.T) {
 	t.Logf("%d walks: %v", *walks, reached)
 }
 
-// walker draws commands. What it does stays within what the design survives:
-// so many emptied disks at a time as a majority can spare.
+// walker draws random commands. It empties only as many disks at a time as a majority can
+// spare.
 type walker struct {
 	rng   *rand.Rand
 	w     *world
@@ -208,8 +208,8 @@ func (k *walker) ask(l *peer) {
 	k.do("query %s", l.id)
 }
 
-// reborn: the publisher restarted, and has asked where it stands (F3). It does
-// not know what became of the messages of its life before.
+// reborn handles a publisher that has restarted and queried its sequence (F3). It does not
+// know which of its earlier messages were stored.
 func (k *walker) reborn(p *peer) {
 	k.first, k.base, k.own, k.asked = k.sent+1, p.answer, "", 0
 }
@@ -230,7 +230,7 @@ func (k *walker) elect() {
 	}
 }
 
-// trouble is what befalls a cluster, and what operators do to it.
+// trouble draws a fault or an operator's action.
 func (k *walker) trouble() {
 	p, q := k.any(), k.any()
 	switch k.rng.IntN(14) {
@@ -285,7 +285,7 @@ func (k *walker) trouble() {
 	}
 }
 
-// spare tells whether one more replica may lose its disk: those that count
+// spare reports whether one more replica may lose its disk: those that count
 // must hold a majority.
 func (k *walker) spare() bool { return k.counting("") > k.w.config.Quorum() }
 
@@ -310,7 +310,7 @@ func (k *walker) member(p *peer) {
 	}
 }
 
-// wasMember: here nobody comes back before he has heard that he was removed.
+// wasMember keeps a node from being added again before it knows that it was removed.
 func (w *world) wasMember(p *peer) bool {
 	_, ok := p.r.config.Find(p.id)
 	return ok

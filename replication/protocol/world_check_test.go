@@ -130,9 +130,9 @@ func (w *world) decide(p *peer, l *Leader, n chunk.LSN) {
 	}
 }
 
-// rotted: a replica had a chunk durably when it said so in the leader's present
-// session, damage has taken it since, and the leader has not heard. Such a commit
-// is sound: the replica is set aside, so it helps nobody to win who lacks the chunk.
+// rotted reports whether a replica acknowledged a chunk in the current session and then
+// lost it to damage, unknown to the leader. The commit is still safe: the replica is set
+// aside, so it cannot help a node without the chunk to win.
 func (w *world) rotted(l *Leader, id NodeID, n chunk.LSN) bool {
 	q, ack := w.node(string(id)), w.acks[id]
 	p := l.peer(id)

@@ -24,7 +24,7 @@ type entry struct {
 
 func (e *entry) snapshot() bool { return e.c.Type == chunk.Snapshot && !e.part }
 
-// same tells whether two chunks are one, compaction apart.
+// same reports whether two chunks are one, compaction apart.
 func (e entry) same(g entry) bool {
 	return e.c.Epoch == g.c.Epoch && e.c.Type == g.c.Type && e.msg == g.msg && e.c.Offset == g.c.Offset &&
 		(e.stripped || e.seq == g.seq && e.off == g.off)
@@ -99,7 +99,8 @@ func (t *track) apply(e *entry, n chunk.LSN, w worldRules) {
 	}
 }
 
-// disk is what survives: all of it a crash, the durable part power loss.
+// disk is a node's persistent state. All of it survives a crash, and the durable part
+// survives a power loss.
 type disk struct {
 	log     []entry // log[i] is LSN i+1; below start they are zero
 	lines   []EpochLine

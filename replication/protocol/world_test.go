@@ -41,7 +41,7 @@ func (u update) newer(v update) bool {
 	return u.epoch > v.epoch || u.epoch == v.epoch && u.ver > v.ver
 }
 
-// packet is a message on its way, with what rides beside it.
+// packet is a message in transit, with its payload.
 type packet struct {
 	m    Message
 	e    entry
