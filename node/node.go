@@ -239,7 +239,7 @@ func (n *Node) openStore(context.Context) error {
 	} else if errors.Is(err, fs.ErrNotExist) {
 		n.beginAnew()
 	}
-	n.transport.replicas, n.transport.standing = n.replicas, n.hosting.Standing
+	n.transport.replicas, n.transport.view = n.replicas, n.hosting.StreamView
 	n.vitals.replicas.Store(n.replicas)
 	n.scrub()
 	return nil

@@ -15,10 +15,10 @@ import (
 //
 // It implements all of link.Handler except Serve.
 type transport struct {
-	// replicas and standing are set before anything is called.
+	// replicas and view are set before anything is called.
 	replicas *replication.Node
-	// standing tells what this node knows of a stream and a node.
-	standing func(stream chunk.Incarnation, from protocol.NodeID) link.Standing
+	// view returns what this node knows of a stream and of a sender.
+	view func(stream chunk.Incarnation, from protocol.NodeID) link.StreamView
 
 	mu     sync.RWMutex // guards all below
 	links  *link.Links
@@ -75,7 +75,7 @@ func (t *transport) StreamDown(peer protocol.NodeID, stream chunk.Incarnation) {
 
 // Admit accepts the frames that the metadata and this node's promises allow.
 func (t *transport) Admit(peer protocol.NodeID, f *link.Frame) error {
-	return link.Judge(t.standing(f.Stream, peer), peer, f)
+	return link.Judge(t.view(f.Stream, peer), peer, f)
 }
 
 func (t *transport) Buffer(headBytes, dataBytes int) (head, data []byte, held link.Held) {

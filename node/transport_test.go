@@ -210,7 +210,7 @@ func TestTransport_threeNodes(t *testing.T) {
 	c.agree(l)
 	c.must(c.nodes["n1"].fencer.HandOver(c.context(), catalog.Handover{Stream: c.stream.Incarnation, Epoch: 1, From: "n2", To: "n3"}))
 	next := c.elect(2, "n3", "n1", "n2", "n3")
-	if at := next.Standing(); at.Leads != 2 || c.nodes["n3"].config.NodeName != "n3" {
+	if at := next.ElectionState(); at.Leads != 2 || c.nodes["n3"].config.NodeName != "n3" {
 		t.Fatalf("after the handover: %+v", at)
 	}
 	if err := c.publish(l, 1); !errors.Is(err, replication.ErrNotLeader) {

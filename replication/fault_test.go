@@ -94,10 +94,10 @@ func TestRun_begunIsTold(t *testing.T) {
 	begun := make(chan protocol.RunID, 1)
 	var f *fixture
 	f = newFixture(t, faulty, "/data", func(g *fixture) {
-		g.config.Begun = func(chunk.Incarnation) { begun <- f.replica.Standing().Run }
+		g.config.Begun = func(chunk.Incarnation) { begun <- f.replica.ElectionState().Run }
 	})
 	f.lead(1)
-	led := f.replica.Standing().Run
+	led := f.replica.ElectionState().Run
 	faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: "*.seg", Times: 1, Fault: vfs.Fault{Err: syscall.EIO}})
 	sink := newCollector()
 	f.replica.Publish(batchOf(f.declare("p"), sink, message{id: 1, body: "lost"}))

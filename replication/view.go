@@ -65,9 +65,9 @@ func (ws *watchers) notify() {
 	}
 }
 
-// Standing is a replica's election state. It lets the node check a frame or a request
+// ElectionState is a replica's election state. It lets the node check a frame or a request
 // without waiting for a turn.
-type Standing struct {
+type ElectionState struct {
 	// Promise is the lowest epoch that the replica still accepts. It applies even before it
 	// is synced.
 	Promise chunk.Epoch
@@ -77,7 +77,7 @@ type Standing struct {
 	Run protocol.RunID
 }
 
-// epochs publishes Standing after each step of the protocol. The fields are read one by
+// epochs publishes ElectionState after each step of the protocol. The fields are read one by
 // one, so a reader may mix two steps and misjudge one frame.
 type epochs struct{ promise, leads, run atomic.Uint64 }
 
@@ -100,9 +100,9 @@ func storeIfChanged(to *atomic.Uint64, v uint64) {
 	}
 }
 
-// Standing returns the replica's election state. It takes no lock.
-func (r *Replica) Standing() Standing {
-	return Standing{
+// ElectionState returns the replica's election state. It takes no lock.
+func (r *Replica) ElectionState() ElectionState {
+	return ElectionState{
 		Promise: chunk.Epoch(r.epochs.promise.Load()), Leads: chunk.Epoch(r.epochs.leads.Load()),
 		Run: protocol.RunID(r.epochs.run.Load()),
 	}

@@ -283,7 +283,7 @@ func (r *metaReign) install(n *node, i *catalog.Installation) {
 
 func (n *node) leadsEpoch(i chunk.Incarnation, e chunk.Epoch) bool {
 	replica, ok := n.repl.Replica(i)
-	return ok && replica.Standing().Leads == e
+	return ok && replica.ElectionState().Leads == e
 }
 
 func (r *metaReign) handover(n *node, h catalog.Handover) {

@@ -162,12 +162,12 @@ func (h *Host) stream(i chunk.Incarnation) *catalog.Stream {
 	return h.roster.Stream(h.view(), i)
 }
 
-// Standing returns what the link needs to admit or refuse a peer's frame. A promise of the
+// StreamView returns what the link needs to admit or refuse a peer's frame. A promise of the
 // local replica counts at once, even if the catalog does not show its epoch yet.
-func (h *Host) Standing(stream chunk.Incarnation, from protocol.NodeID) link.Standing {
-	var out link.Standing
+func (h *Host) StreamView(stream chunk.Incarnation, from protocol.NodeID) link.StreamView {
+	var out link.StreamView
 	if replica, ok := h.local.Replicas.Replica(stream); ok {
-		at := replica.Standing()
+		at := replica.ElectionState()
 		out.Epoch, out.Leads = at.Promise, at.Leads
 	}
 	s := h.stream(stream)

@@ -70,7 +70,7 @@ func (l *Local) Configure(s *catalog.Stream) {
 	if replica, ok := l.Replicas.Replica(s.Incarnation); ok {
 		replica.SetSettings(l.Settings(s))
 		// A leader never continues its epoch after a restart (A5).
-		if s.Leader.Node == l.Node && s.Leader.Run != replica.Standing().Run {
+		if s.Leader.Node == l.Node && s.Leader.Run != replica.ElectionState().Run {
 			l.EndEpoch(s.Incarnation, s.Epoch)
 		}
 	}
@@ -102,7 +102,7 @@ func (l *Local) InstallOutcome(i *catalog.Installation, err error) error {
 
 func (l *Local) leads(i chunk.Incarnation, epoch chunk.Epoch) bool {
 	r, ok := l.Replicas.Replica(i)
-	return ok && r.Standing().Leads == epoch
+	return ok && r.ElectionState().Leads == epoch
 }
 
 // Unjournaled returns the streams placed here that the journal does not know. A member that

@@ -5,8 +5,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Standing is this node's view of a stream and of the sender of one of its frames.
-type Standing struct {
+// StreamView is this node's view of a stream and of the sender of one of its frames.
+type StreamView struct {
 	// Known is set if the metadata has the stream.
 	Known bool
 	// Replica is set if the sender has a replica of it.
@@ -21,7 +21,7 @@ type Standing struct {
 
 // Judge returns an error if the sender may not send this frame. Even an authenticated node
 // must not push chunks for a stream that it does not lead.
-func Judge(s Standing, from protocol.NodeID, f *Frame) error {
+func Judge(s StreamView, from protocol.NodeID, f *Frame) error {
 	m := &f.Message
 	switch leader := FromLeader(m.Kind); {
 	case !s.Known:
