@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/identity"
+	"github.com/millrace/millrace/cluster/password"
 	"github.com/millrace/millrace/cluster/raftstore"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -38,7 +40,7 @@ func TestOpen_foundsACluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var id identity
+	var id identity.Identity
 	if err := json.Unmarshal(b, &id); err != nil || id.Node != "n1" || id.Cluster != c.ID() || id.Disk != n.Disk || id.Founding {
 		t.Errorf("identity %s: %v", b, err)
 	}
@@ -155,21 +157,21 @@ func TestCreateStream_forNobody(t *testing.T) {
 	var batch []*creation
 	for _, name := range []string{"wanted", "forsaken"} {
 		batch = append(batch, &creation{ctx: ctx, answered: make(chan struct{}), request: CreateStream{
-			VHost: "/", Name: name, Local: c.config.Node, Incarnation: drawIncarnation(),
+			VHost: "/", Name: name, Local: c.node, Incarnation: newIncarnation(),
 		}})
 	}
-	c.createBatch(batch)
+	c.creator.propose(t.Context(), batch)
 	if n := c.View().StreamCount(); n != 2 {
 		t.Fatalf("%d streams are made", n)
 	}
-	batch[1].over.Store(true) // as ask does
-	c.hand(batch)
+	batch[1].decided.Store(true) // as enqueue does
+	c.creator.answer(t.Context(), batch)
 	cancel()
 	if _, ok := c.View().Stream("/", "wanted"); !ok || c.View().StreamCount() != 1 {
 		t.Errorf("%d streams are left; the one that is wanted: %v", c.View().StreamCount(), ok)
 	}
 	given := &creation{ctx: ctx, answered: make(chan struct{}), request: batch[1].request}
-	c.createBatch([]*creation{given})
+	c.creator.propose(t.Context(), []*creation{given})
 	if !errors.Is(given.err, ErrUnavailable) || c.View().StreamCount() != 1 {
 		t.Errorf("a create that was given up before: %v, %d streams", given.err, c.View().StreamCount())
 	}
@@ -275,7 +277,7 @@ func TestOpen_finishesAFounding(t *testing.T) {
 	for _, step := range []string{"identity only", "raft is empty", "commands in part"} {
 		t.Run(step, func(t *testing.T) {
 			dir := t.TempDir()
-			id, err := openIdentity(dir, "n1", false, 0)
+			id, err := identity.Open(dir, "n1", false, 0)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -293,7 +295,7 @@ func TestOpen_finishesAFounding(t *testing.T) {
 				}
 				c.Close()
 				id.Founding = true
-				if err := id.write(dir); err != nil {
+				if err := id.Write(dir); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -312,18 +314,18 @@ func TestOpen_refusesWhatDoesNotFit(t *testing.T) {
 		reason string
 	}{
 		{"another name", func(dir string) error {
-			return rewriteIdentity(dir, func(id *identity) { id.Node = "n2" })
+			return rewriteIdentity(dir, func(id *identity.Identity) { id.Node = "n2" })
 		}, `belongs to node "n2"`},
 		{"a later format", func(dir string) error {
-			return rewriteIdentity(dir, func(id *identity) { id.Format = 2 })
+			return rewriteIdentity(dir, func(id *identity.Identity) { id.Format = 2 })
 		}, "upgrade this node"},
 		{"no cluster", func(dir string) error {
-			return rewriteIdentity(dir, func(id *identity) { id.Cluster = "" })
+			return rewriteIdentity(dir, func(id *identity.Identity) { id.Cluster = "" })
 		}, "lacks"},
 		{"not JSON", func(dir string) error {
-			return os.WriteFile(filepath.Join(dir, identityFile), []byte("x"), 0o600)
+			return os.WriteFile(filepath.Join(dir, identity.File), []byte("x"), 0o600)
 		}, "cp "},
-		{"identity gone", func(dir string) error { return os.Remove(filepath.Join(dir, identityFile)) }, "is missing, though its node has run; its copy is sound"},
+		{"identity gone", func(dir string) error { return os.Remove(filepath.Join(dir, identity.File)) }, "is missing, though its node has run; its copy is sound"},
 		{"raft gone", func(dir string) error { return os.RemoveAll(filepath.Join(dir, raftstore.Folder)) }, "is empty"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
@@ -336,20 +338,20 @@ func TestOpen_refusesWhatDoesNotFit(t *testing.T) {
 			if err == nil {
 				c.Close()
 			}
-			if !errors.Is(err, ErrIdentity) || !strings.Contains(err.Error(), row.reason) {
+			if !errors.Is(err, identity.ErrMismatch) || !strings.Contains(err.Error(), row.reason) {
 				t.Errorf("error %v, want one about %q", err, row.reason)
 			}
 		})
 	}
 }
 
-func rewriteIdentity(dir string, f func(*identity)) error {
-	id, err := openIdentity(dir, "n1", false, 0)
+func rewriteIdentity(dir string, f func(*identity.Identity)) error {
+	id, err := identity.Open(dir, "n1", false, 0)
 	if err != nil {
 		return err
 	}
 	f(&id)
-	return id.write(dir)
+	return id.Write(dir)
 }
 
 func TestOpen_refusesAStoreInUse(t *testing.T) {
@@ -528,7 +530,7 @@ func TestAccess_calls(t *testing.T) {
 	if !v.Allowed("v", "guest", catalog.Configure, "x") || !v.Allowed("v", "ada", catalog.Read, "abc") || v.Allowed("v", "ada", catalog.Write, "abc") {
 		t.Error("permissions")
 	}
-	if err := c.PutUser(ctx, catalog.User{Name: "bob", Hash: "plain text"}); !errors.Is(err, ErrBadHash) {
+	if err := c.PutUser(ctx, catalog.User{Name: "bob", Hash: "plain text"}); !errors.Is(err, password.ErrBadHash) {
 		t.Errorf("a password in place of its hash: %v", err)
 	}
 	if err := errors.Join(c.ClearPermission(ctx, "v", "ada"), c.DeleteUser(ctx, "ada"), c.DeleteVHost(ctx, "v")); err != nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"strings"
 	"sync/atomic"
@@ -27,9 +26,9 @@ type brokenStore struct {
 var errDisk = errors.New("input/output error")
 
 func breakStore(c *Cluster, err error) *brokenStore {
-	s := &brokenStore{LogStore: c.meta.store.Latch.LogStore}
+	s := &brokenStore{LogStore: c.raft.Store().Latch.LogStore}
 	s.err.Store(&err)
-	c.meta.store.Latch.LogStore = s // nothing is under way on an idle node
+	c.raft.Store().Latch.LogStore = s // nothing is under way on an idle node
 	return s
 }
 
@@ -70,7 +69,7 @@ func TestCluster_unknownCommandStopsTheNode(t *testing.T) {
 	dir := t.TempDir()
 	c := open(t, dir, newReplicas(newDisk(), 1))
 	later := []byte(`{"v":1,"type":"stream.polish","at":1,"body":{}}`)
-	if err := c.meta.instance().Apply(later, time.Second).Error(); err != nil {
+	if err := c.raft.Instance().Apply(later, time.Second).Error(); err != nil {
 		t.Fatal(err)
 	}
 	<-c.Failed()
@@ -83,7 +82,7 @@ func TestCluster_unknownCommandStopsTheNode(t *testing.T) {
 	if _, ok := c.View().VHost("v"); ok {
 		t.Error("a command behind the unknown one was applied")
 	}
-	if err := c.meta.instance().Snapshot().Error(); err == nil {
+	if err := c.raft.Instance().Snapshot().Error(); err == nil {
 		t.Error("a snapshot without the unknown command")
 	}
 	c.Close()
@@ -93,50 +92,6 @@ func TestCluster_unknownCommandStopsTheNode(t *testing.T) {
 		if err == nil {
 			c.Close()
 		}
-	}
-}
-
-func TestMachine_refusesASnapshotOfALaterVersion(t *testing.T) {
-	var reason error
-	m := &machine{view: new(atomic.Pointer[catalog.State]), shown: new(watermark), told: &listeners{}, failed: func(err error) { reason = err }, state: catalog.New()}
-	later := io.NopCloser(strings.NewReader(`{"format":99}`))
-	if err := m.Restore(later); !errors.Is(err, catalog.ErrNewerVersion) || !errors.Is(reason, catalog.ErrNewerVersion) {
-		t.Errorf("restore: %v, told %v", err, reason)
-	}
-	if got := m.Apply(&raft.Log{Index: 9, Type: raft.LogCommand}); !errors.Is(got.(error), ErrFailed) {
-		t.Errorf("applied behind it: %v", got)
-	}
-}
-
-// What was published before is not shown or told again while it is applied
-// again, however many batches that takes.
-func TestMachine_holdsTheViewWhileItCatchesUp(t *testing.T) {
-	entry := func(index uint64, name string) *raft.Log {
-		command := catalog.Command{Body: &catalog.CreateVHost{Name: name}}
-		return &raft.Log{Index: index, Type: raft.LogCommand, Data: command.Encode()}
-	}
-	view := new(atomic.Pointer[catalog.State])
-	view.Store(catalog.New())
-	told := 0
-	l := &listeners{}
-	l.add(func([]catalog.Change) { told++ })
-	fail := func(err error) { t.Error(err) }
-	first := &machine{view: view, shown: new(watermark), told: l, failed: fail, state: catalog.New()}
-	for i, name := range []string{"a", "b", "c"} {
-		first.Apply(entry(uint64(i+1), name))
-	}
-	published := view.Load()
-	told = 0
-	second := &machine{view: view, shown: new(watermark), told: l, failed: fail, state: catalog.New(), hold: first.applied}
-	for i, name := range []string{"a", "b"} {
-		second.Apply(entry(uint64(i+1), name))
-		if view.Load() != published || told != 0 {
-			t.Fatalf("at entry %d the view is at version %d, told %d times", i+1, view.Load().Version(), told)
-		}
-	}
-	second.ApplyBatch([]*raft.Log{entry(3, "c"), entry(4, "d")})
-	if _, ok := view.Load().VHost("d"); !ok || told != 1 {
-		t.Errorf("beyond it the view is at version %d, told %d times", view.Load().Version(), told)
 	}
 }
 
@@ -158,7 +113,7 @@ func TestReopen_keepsAll(t *testing.T) {
 		}
 	})
 	view := c.View()
-	if err := c.meta.reopen(timing{100 * time.Millisecond, 100 * time.Millisecond, 50 * time.Millisecond}); err != nil {
+	if err := c.raft.Reopen(); err != nil {
 		t.Fatal(err)
 	}
 	if c.View() != view {
@@ -181,7 +136,7 @@ func TestReopen_keepsAll(t *testing.T) {
 // disk does not blame the others.
 func TestEnter_saysThatTheDiskIsFull(t *testing.T) {
 	c := open(t, t.TempDir(), newReplicas(newDisk(), 1))
-	if lacks := c.whatLacks(); strings.Contains(lacks, "disk") {
+	if lacks := c.local.WaitsFor(); strings.Contains(lacks, "disk") {
 		t.Errorf("with space: %q", lacks)
 	}
 	s := breakStore(c, &fs.PathError{Op: "write", Path: raftstore.File, Err: syscall.ENOSPC})
@@ -189,11 +144,11 @@ func TestEnter_saysThatTheDiskIsFull(t *testing.T) {
 	go func() { created <- c.CreateVHost(within(t), "", "v") }()
 	tick, hung := time.NewTicker(time.Millisecond), time.After(patience)
 	defer tick.Stop()
-	for !strings.Contains(c.whatLacks(), "space on this node's disk") {
+	for !strings.Contains(c.local.WaitsFor(), "space on this node's disk") {
 		select {
 		case <-tick.C:
 		case <-hung:
-			t.Fatalf("without: %q", c.whatLacks())
+			t.Fatalf("without: %q", c.local.WaitsFor())
 		}
 	}
 	s.err.Store(nil)

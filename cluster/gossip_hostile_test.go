@@ -15,6 +15,8 @@ import (
 	"runtime"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/cluster/gossip"
 )
 
 // The bytes of memberlist's messages that a hostile member of the gossip sends;
@@ -35,7 +37,7 @@ type insider struct {
 }
 
 func newInsider(t *testing.T, s *site) *insider {
-	keys, err := gossipKeys(s.gossip.Secrets)
+	keys, err := gossip.Keys(s.gossipConfig.Secrets)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +67,7 @@ func (i *insider) label() []byte {
 // packet sends one over UDP.
 func (i *insider) packet(plain []byte) {
 	i.t.Helper()
-	c, err := net.Dial("udp", i.s.Cluster.gossip.addr)
+	c, err := net.Dial("udp", i.s.gossip.Addr())
 	if err != nil {
 		i.t.Fatal(err)
 	}
@@ -78,7 +80,7 @@ func (i *insider) packet(plain []byte) {
 // stream sends one over TCP and waits until the node has closed it.
 func (i *insider) stream(plain []byte) {
 	i.t.Helper()
-	c, err := net.Dial("tcp", i.s.Cluster.gossip.addr)
+	c, err := net.Dial("tcp", i.s.gossip.Addr())
 	if err != nil {
 		i.t.Fatal(err)
 	}
@@ -96,7 +98,7 @@ func (i *insider) stream(plain []byte) {
 // end of the answer.
 func (i *insider) raw(network string, b []byte) {
 	i.t.Helper()
-	c, err := net.Dial(network, i.s.Cluster.gossip.addr)
+	c, err := net.Dial(network, i.s.gossip.Addr())
 	if err != nil {
 		i.t.Fatal(err)
 	}
@@ -159,8 +161,8 @@ func TestGossip_streamsAreBounded(t *testing.T) {
 	const own = 9 * time.Second // memberlist by itself ends them after 10
 	ends := time.Now().Add(own)
 	var idle []net.Conn
-	for n := range 4 * gossipStreamsMax {
-		c, err := net.Dial("tcp", s.Cluster.gossip.addr)
+	for n := range 4 * gossip.StreamsMax {
+		c, err := net.Dial("tcp", s.gossip.Addr())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -170,13 +172,13 @@ func TestGossip_streamsAreBounded(t *testing.T) {
 		}
 		idle = append(idle, c)
 	}
-	for _, c := range idle[:3*gossipStreamsMax] {
+	for _, c := range idle[:3*gossip.StreamsMax] {
 		_ = c.SetReadDeadline(ends)
 		if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Fatal("an old stream is still open")
 		}
 	}
-	c, err := net.Dial("tcp", s.Cluster.gossip.addr)
+	c, err := net.Dial("tcp", s.gossip.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -248,7 +250,7 @@ func TestGossip_bombs(t *testing.T) {
 		"packets in packets, a thousand deep": func() { i.packet(bytes.Repeat([]byte{7, 1, 0xff, 0xff}, 1000)) },
 	} {
 		send()
-		if n := len(s.Cluster.gossip.list.Members()); n != 1 {
+		if n := len(s.gossip.Alive()); n != 1 {
 			t.Errorf("%s: %d members", name, n)
 		}
 	}

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"bytes"
-	"fmt"
 	"log"
 	"math/rand/v2"
 	"net"
@@ -15,6 +14,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/gossip"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -30,7 +30,7 @@ func (w *town) chattyAs(change func(*site), names ...protocol.NodeID) []*site {
 	var sites []*site
 	for i, name := range names {
 		s := w.site(name)
-		s.gossip = Gossip{
+		s.gossipConfig = gossip.Config{
 			Addr: "127.0.0.1:0", Host: "127.0.0.1", Secrets: [][]byte{bytes.Repeat([]byte{1}, 32)},
 			JoinEvery: 50 * time.Millisecond, PingEvery: 200 * time.Millisecond,
 		}
@@ -45,19 +45,10 @@ func (w *town) chattyAs(change func(*site), names ...protocol.NodeID) []*site {
 	return sites
 }
 
-// members are the names that gossip knows at a site.
-func (s *site) members() map[string]bool {
-	known := map[string]bool{}
-	for _, n := range s.Cluster.gossip.list.Members() {
-		known[n.Name] = true
-	}
-	return known
-}
-
 // stranger joins in the gossip of a site from outside, as its configuration says.
 func stranger(t *testing.T, s *site, change func(*memberlist.Config)) (*memberlist.Memberlist, error) {
 	t.Helper()
-	keys, err := gossipKeys(s.gossip.Secrets)
+	keys, err := gossip.Keys(s.gossipConfig.Secrets)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +66,7 @@ func stranger(t *testing.T, s *site, change func(*memberlist.Config)) (*memberli
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = l.Shutdown() })
-	_, err = l.Join([]string{s.Cluster.gossip.addr})
+	_, err = l.Join([]string{s.gossip.Addr()})
 	return l, err
 }
 
@@ -83,10 +74,10 @@ func TestGossip_knowsTheMembersAndNobodyElse(t *testing.T) {
 	t.Parallel()
 	sites := newTown(t).chatty("n1", "n2", "n3")
 	for _, s := range sites {
-		until(t, "gossip has all members", func() bool { return len(s.members()) == 3 })
+		until(t, "gossip has all members", func() bool { return len(s.gossip.Alive()) == 3 })
 		eventually(t, s.Cluster, "the catalog has the gossip's addresses", func(v *catalog.State) bool {
 			n, _ := v.Node("n3")
-			return n != nil && n.Endpoints.Gossip == sites[2].Cluster.gossip.addr
+			return n != nil && n.Endpoints.Gossip == sites[2].gossip.Addr()
 		})
 	}
 	for name, change := range map[string]func(*memberlist.Config){
@@ -106,7 +97,7 @@ func TestGossip_knowsTheMembersAndNobodyElse(t *testing.T) {
 	_, _ = stranger(t, sites[0], func(m *memberlist.Config) { m.Name = "n2" })
 	until(t, "the clash is told", func() bool { return sites[0].lines.has("two nodes go by one name") })
 	for _, s := range sites {
-		if m := s.members(); len(m) != 3 || m["stranger"] {
+		if m := s.gossip.Alive(); len(m) != 3 || m["stranger"] {
 			t.Errorf("%s has %v", s.name, m)
 		}
 		create(t, s.Cluster, "after-"+string(s.name))
@@ -117,18 +108,18 @@ func TestGossip_knowsTheMembersAndNobodyElse(t *testing.T) {
 // is drawn once, that members alone learn, and that is there after all have gone.
 func TestGossip_keyOfTheCatalog(t *testing.T) {
 	t.Parallel()
-	sites := newTown(t).chattyAs(func(s *site) { s.gossip.Secrets = nil }, "n1", "n2", "n3")
+	sites := newTown(t).chattyAs(func(s *site) { s.gossipConfig.Secrets = nil }, "n1", "n2", "n3")
 	key := sites[0].View().GossipKey()
-	if len(key) != gossipKeyBytes {
+	if len(key) != gossip.KeyBytes {
 		t.Fatalf("a key of %d bytes", len(key))
 	}
 	whole := func() {
 		t.Helper()
 		for _, s := range sites {
-			until(t, "gossip has all members", func() bool { return len(s.members()) == 3 })
+			until(t, "gossip has all members", func() bool { return len(s.gossip.Alive()) == 3 })
 			eventually(t, s.Cluster, "the catalog has the gossip's addresses, and the key", func(v *catalog.State) bool {
 				for _, o := range sites {
-					if n, _ := v.Node(o.name); n == nil || n.Endpoints.Gossip != o.Cluster.gossip.addr {
+					if n, _ := v.Node(o.name); n == nil || n.Endpoints.Gossip != o.gossip.Addr() {
 						return false
 					}
 				}
@@ -167,45 +158,15 @@ func TestGossip_keyOfTheCatalog(t *testing.T) {
 	whole()
 }
 
-// A farewell that cannot be told, since no round of gossip comes any more, keeps
-// no node from its end.
-func TestGossip_farewellToNobody(t *testing.T) {
-	var lists []*memberlist.Memberlist
-	for _, name := range []string{"a", "b"} {
-		m := memberlist.DefaultLANConfig()
-		m.Name, m.BindAddr, m.BindPort, m.AdvertisePort, m.GossipInterval = name, "127.0.0.1", 0, 0, 0
-		m.Logger = log.New(&lines{}, "", 0)
-		l, err := memberlist.Create(m)
-		if err != nil {
-			t.Fatal(err)
-		}
-		lists = append(lists, l)
-	}
-	defer func() { _ = lists[1].Shutdown() }()
-	if _, err := lists[0].Join([]string{lists[1].LocalNode().Address()}); err != nil {
-		t.Fatal(err)
-	}
-	ended := make(chan struct{})
-	go func() {
-		(&gossip{list: lists[0]}).close()
-		close(ended)
-	}()
-	select {
-	case <-ended:
-	case <-time.After(6 * gossipFarewell): // memberlist's own end comes later, or never
-		t.Fatal("the node does not end")
-	}
-}
-
 // Noise on the port ends nothing and does not grow.
 func TestGossip_noise(t *testing.T) {
 	t.Parallel()
 	s := newTown(t).chatty("n1")[0]
-	keys, err := gossipKeys(s.gossip.Secrets)
-	if err != nil || len(keys[0]) != gossipKeyBytes || bytes.Equal(keys[0], s.gossip.Secrets[0]) {
+	keys, err := gossip.Keys(s.gossipConfig.Secrets)
+	if err != nil || len(keys[0]) != gossip.KeyBytes || bytes.Equal(keys[0], s.gossipConfig.Secrets[0]) {
 		t.Fatalf("keys %v, %v", keys, err)
 	}
-	udp, err := net.Dial("udp", s.Cluster.gossip.addr)
+	udp, err := net.Dial("udp", s.gossip.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -226,7 +187,7 @@ func TestGossip_noise(t *testing.T) {
 		_, _ = udp.Write(b)
 	}
 	for _, b := range [][]byte{{}, {0xff, 0xff, 0xff, 0xff}, bytes.Repeat([]byte{244, 255}, 4096), []byte("GET / HTTP/1.1\r\n\r\n")} {
-		c, err := net.Dial("tcp", s.Cluster.gossip.addr)
+		c, err := net.Dial("tcp", s.gossip.Addr())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -246,41 +207,6 @@ func TestGossip_noise(t *testing.T) {
 	}
 }
 
-// What gossip says is believed of members on their own disk alone, and a dead
-// one without a link is missed at once.
-func TestGossip_isAHint(t *testing.T) {
-	b := &book{entry: map[protocol.NodeID]entry{"n2": {Address: "old:1", Disk: "d"}}, told: map[protocol.NodeID]string{}}
-	gone := map[protocol.NodeID]catalog.Presence{}
-	c := &Cluster{book: b}
-	c.presence = newPresence(func(n protocol.NodeID, p catalog.Presence) { gone[n] = p })
-	g := &gossip{c: c}
-	now := time.Now()
-	for _, n := range []protocol.NodeID{"n2", "n3"} {
-		c.presence.expect(n)
-	}
-	c.presence.set("n3", true)
-	g.look(&memberlist.Node{Name: "n2", Meta: []byte(`{"a":"new:1","d":"another"}`)})
-	if b.find("n2") != "old:1" {
-		t.Error("another disk's word is taken")
-	}
-	g.look(&memberlist.Node{Name: "n2", Meta: []byte("{")})
-	g.look(&memberlist.Node{Name: "n2", Meta: []byte(`{"a":"new:1","d":"d"}`)})
-	if b.find("n2") != "new:1" {
-		t.Errorf("n2 is at %s", b.find("n2"))
-	}
-	c.presence.look(now)
-	if len(gone) != 0 {
-		t.Errorf("told already: %v", gone)
-	}
-	for _, n := range []string{"n2", "n3"} {
-		g.look(&memberlist.Node{Name: n, State: memberlist.StateDead})
-	}
-	c.presence.look(now)
-	if want := map[protocol.NodeID]catalog.Presence{"n2": catalog.Gone}; fmt.Sprint(gone) != fmt.Sprint(want) {
-		t.Errorf("told %v, want %v: a link outweighs gossip", gone, want)
-	}
-}
-
 // TestGossip_tellsClocks: every node knows what the others' clocks say, also one
 // that is wrong; a node that is silent is forgotten, and so is one that is no
 // member any more.
@@ -290,7 +216,7 @@ func TestGossip_tellsClocks(t *testing.T) {
 	const ahead = 30 * 24 * time.Hour
 	sites := w.chattyAs(func(s *site) {
 		if s.name == "n2" {
-			s.gossip.Wall = func() time.Time { return time.Now().Add(ahead) }
+			s.gossipConfig.Wall = func() time.Time { return time.Now().Add(ahead) }
 		}
 	}, "n1", "n2", "n3")
 	off := func(s *site) (list []time.Duration) {
@@ -302,14 +228,6 @@ func TestGossip_tellsClocks(t *testing.T) {
 	}
 	for i, want := range [][]time.Duration{{0, ahead}, {0, 0}, {0, ahead}} {
 		until(t, "clocks are known", func() bool { return slices.Equal(off(sites[i]), want) })
-	}
-	k := &sites[0].Cluster.gossip.clocks
-	k.mu.Lock()
-	k.read["n2"] = reading{time.Now(), time.Now().Add(-clockFresh - time.Second)}
-	k.read["stranger"] = reading{time.Now(), time.Now()}
-	k.mu.Unlock()
-	if list := off(sites[0]); len(list) > 2 || len(list) == 2 && list[1] != ahead { // n2 may have answered since
-		t.Errorf("an old reading and a stranger's count: %v", list)
 	}
 }
 
@@ -325,7 +243,7 @@ func TestGossip_tellsLowDisks(t *testing.T) {
 		}
 	}, "n1", "n2", "n3")
 	for _, s := range sites {
-		until(t, "gossip has all members", func() bool { return len(s.members()) == 3 })
+		until(t, "gossip has all members", func() bool { return len(s.gossip.Alive()) == 3 })
 	}
 	knows := func(s *site, names ...protocol.NodeID) bool {
 		low := s.Low()

@@ -3,15 +3,14 @@ package cluster
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"io"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/metaraft"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
 )
@@ -27,43 +26,40 @@ func TestHostile_knocksAndRequests(t *testing.T) {
 	me := introduction{Node: "x", Disk: "d", Boot: "b", Address: "nowhere:1"}
 	for name, q := range map[string]any{
 		"nothing": "", "a list": []int{1}, "a number": 4,
-		"another's name":           question{Ask: askJoin, Me: introduction{Node: "n2", Disk: "d"}},
+		"another's name":           question{Ask: "join", Me: introduction{Node: "n2", Disk: "d"}},
 		"an unknown question":      question{Ask: "riddle", Me: me},
-		"a join without a node":    question{Ask: askJoin, Me: me},
-		"a join of another node":   question{Ask: askJoin, Me: me, Join: &catalog.PutNode{ID: "y", Disk: "d"}},
-		"a join of another disk":   question{Ask: askJoin, Me: me, Join: &catalog.PutNode{ID: "x", Disk: "e"}},
-		"of another cluster":       question{Ask: askHello, Me: introduction{Node: "x", Cluster: "another"}},
-		"a bad name":               question{Ask: askJoin, Me: introduction{Node: "x\n", Disk: "d"}, Join: &catalog.PutNode{ID: "x\n", Disk: "d"}},
-		"a pledge from a member":   question{Ask: askPledge, Me: introduction{Node: "n2", Disk: "d", Cluster: leader.ID(), Boot: "b"}},
-		"a member's name, another": question{Ask: askJoin, Me: introduction{Node: others(sites, leader)[0].name, Disk: "z", Boot: "b"}, Join: &catalog.PutNode{ID: others(sites, leader)[0].name, Disk: "z"}},
+		"a join without a node":    question{Ask: "join", Me: me},
+		"a join of another node":   question{Ask: "join", Me: me, Join: &catalog.PutNode{ID: "y", Disk: "d"}},
+		"a join of another disk":   question{Ask: "join", Me: me, Join: &catalog.PutNode{ID: "x", Disk: "e"}},
+		"of another cluster":       question{Ask: "hello", Me: introduction{Node: "x", Cluster: "another"}},
+		"a bad name":               question{Ask: "join", Me: introduction{Node: "x\n", Disk: "d"}, Join: &catalog.PutNode{ID: "x\n", Disk: "d"}},
+		"a pledge from a member":   question{Ask: "pledge", Me: introduction{Node: "n2", Disk: "d", Cluster: leader.ID(), Boot: "b"}},
+		"a member's name, another": question{Ask: "join", Me: introduction{Node: others(sites, leader)[0].name, Disk: "z", Boot: "b"}, Join: &catalog.PutNode{ID: others(sites, leader)[0].name, Disk: "z"}},
 	} {
 		from := protocol.NodeID("x")
 		if typed, ok := q.(question); ok && name != "another's name" {
 			from = typed.Me.Node
 		}
-		var w welcome
-		if err := json.Unmarshal(leader.Knocked(ctx, from, encode(q)), &w); err != nil {
-			t.Errorf("%s: answer can't be read: %v", name, err)
-		}
+		w := knock(t, leader.Cluster, from, q)
 		if w.Failure == nil && !(name == "a pledge from a member" && !w.Pledged) {
 			t.Errorf("%s: answered %+v", name, w)
 		}
 	}
-	unknown := encode(proposal{Commands: [][]byte{[]byte(`{"v":1,"type":"stream.polish","at":1,"body":{}}`)}})
+	unknown := metaraft.Encode(proposal{Commands: [][]byte{[]byte(`{"v":1,"type":"stream.polish","at":1,"body":{}}`)}})
 	for name, r := range map[string]struct {
 		method uint16
 		body   []byte
 	}{
 		"no method":           {0x01ff, nil},
-		"no JSON":             {methodPropose, []byte{0xff, 0}},
-		"cut short":           {methodCreate, []byte(`{"VHost":"/","Na`)},
-		"an unknown command":  {methodPropose, unknown},
-		"a later version":     {methodPropose, encode(proposal{Commands: [][]byte{[]byte(`{"v":99,"type":"vhost.create","at":1,"body":{}}`)}})},
-		"an unknown field":    {methodPropose, encode(proposal{Commands: [][]byte{[]byte(`{"v":1,"type":"vhost.create","at":1,"body":{"name":"v","colour":1}}`)}})},
-		"a stream of no name": {methodCreate, encode(CreateStream{VHost: "/", Incarnation: 7})},
-		"a node that is none": {methodRemove, encode("n9")},
+		"no JSON":             {metaraft.MethodPropose, []byte{0xff, 0}},
+		"cut short":           {metaraft.MethodCreate, []byte(`{"VHost":"/","Na`)},
+		"an unknown command":  {metaraft.MethodPropose, unknown},
+		"a later version":     {metaraft.MethodPropose, metaraft.Encode(proposal{Commands: [][]byte{[]byte(`{"v":99,"type":"vhost.create","at":1,"body":{}}`)}})},
+		"an unknown field":    {metaraft.MethodPropose, metaraft.Encode(proposal{Commands: [][]byte{[]byte(`{"v":1,"type":"vhost.create","at":1,"body":{"name":"v","colour":1}}`)}})},
+		"a stream of no name": {metaraft.MethodCreate, metaraft.Encode(CreateStream{VHost: "/", Incarnation: 7})},
+		"a node that is none": {metaraft.MethodRemove, metaraft.Encode("n9")},
 	} {
-		if status, body := leader.Asked(ctx, "n2", r.method, r.body); status != statusFailed {
+		if status, body := leader.local.Asked(ctx, "n2", r.method, r.body); status != metaraft.StatusFailed {
 			t.Errorf("%s: status %d, %s", name, status, body)
 		}
 	}
@@ -96,7 +92,7 @@ func TestHostile_raftBytes(t *testing.T) {
 	}
 	defer rogue.Close()
 	layer := rogue.Raft()
-	term := leader.meta.instance().CurrentTerm()
+	term := leader.raft.Instance().CurrentTerm()
 	for name, b := range map[string][]byte{
 		"zeros":               make([]byte, 64),
 		"an unknown command":  {0xee, 1, 2, 3},
@@ -117,41 +113,10 @@ func TestHostile_raftBytes(t *testing.T) {
 		_ = c.Close()
 	}
 	create(t, leader.Cluster, "goes-on")
-	if now := leader.meta.instance().CurrentTerm(); now != term || !leader.leads() {
+	if now := leader.raft.Instance().CurrentTerm(); now != term || !leader.raft.Leads() {
 		t.Errorf("the term went from %d to %d", term, now)
 	}
 }
-
-// A snapshot that is cut short anywhere is refused as a whole.
-func TestHostile_snapshotCutShort(t *testing.T) {
-	next, _, _ := catalog.New().Do(catalog.Command{Body: &catalog.CreateVHost{Name: "v"}})
-	var sink discardSink
-	if err := (&frozen{next, 77}).Persist(&sink); err != nil {
-		t.Fatal(err)
-	}
-	whole := sink.Bytes()
-	for cut := range len(whole) {
-		failed := error(nil)
-		m := &machine{view: new(atomic.Pointer[catalog.State]), shown: new(watermark), told: &listeners{}, failed: func(err error) { failed = err }, state: catalog.New()}
-		if err := m.Restore(io.NopCloser(bytes.NewReader(whole[:cut]))); err == nil || failed == nil || m.view.Load() != nil {
-			t.Fatalf("cut to %d of %d bytes: %v, told %v", cut, len(whole), err, failed)
-		}
-	}
-	m, failed := offlineMachine()
-	if err := m.Restore(io.NopCloser(bytes.NewReader(whole))); err != nil || *failed != nil || m.applied != 77 {
-		t.Fatalf("whole: %v, applied %d", err, m.applied)
-	}
-	// One that was made before snapshots had an index is read too.
-	if err := m.Restore(io.NopCloser(bytes.NewReader(next.Encode()))); err != nil || m.applied != 0 {
-		t.Fatalf("without an index: %v", err)
-	}
-}
-
-type discardSink struct{ bytes.Buffer }
-
-func (*discardSink) ID() string    { return "1" }
-func (*discardSink) Cancel() error { return nil }
-func (*discardSink) Close() error  { return nil }
 
 // An entry of an unknown type in the log stops every node alike, each with a
 // reason that says what to do.
@@ -160,7 +125,7 @@ func TestHostile_unknownEntryStopsAllAlike(t *testing.T) {
 	sites := newTown(t).gather("n1", "n2", "n3")
 	voting(t, sites, 3, 0)
 	later := []byte(`{"v":1,"type":"stream.polish","at":1,"body":{}}`)
-	if err := leaderOf(t, sites).meta.instance().Apply(later, time.Second).Error(); err != nil {
+	if err := leaderOf(t, sites).raft.Instance().Apply(later, time.Second).Error(); err != nil {
 		t.Fatal(err)
 	}
 	for _, s := range sites {

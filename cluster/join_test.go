@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/identity"
+	"github.com/millrace/millrace/cluster/metaraft"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -23,18 +25,18 @@ func TestRemove_comesBack(t *testing.T) {
 	gone := others(sites, leaderOf(t, sites))[0]
 	rest := others(sites, gone)
 	gone.stop()
-	until(t, "the node is missed", func() bool { return !leaderOf(t, rest).coord.isUp(gone.name) })
-	if err := rest[0].Remove(within(t), gone.name); err != nil {
+	until(t, "the node is missed", func() bool { return !leaderOf(t, rest).Up(gone.name) })
+	if err := rest[0].Members().Remove(within(t), gone.name); err != nil {
 		t.Fatal(err)
 	}
 	voting(t, rest, 2, 0)
-	term := leaderOf(t, rest).meta.instance().CurrentTerm()
+	term := leaderOf(t, rest).raft.Instance().CurrentTerm()
 	joins := Joins{Addresses: []string{rest[0].addr}}
 	err := gone.open(within(t), gone.bind(), joins)
 	if !errors.Is(err, ErrRemoved) || !strings.Contains(err.Error(), "move its data directory away") {
 		t.Fatalf("back with old data: %v", err)
 	}
-	if now := leaderOf(t, rest).meta.instance().CurrentTerm(); now != term {
+	if now := leaderOf(t, rest).raft.Instance().CurrentTerm(); now != term {
 		t.Errorf("the removed node moved the term from %d to %d", term, now)
 	}
 	gone.wipe()
@@ -55,15 +57,15 @@ func TestRemove_keepsTheMajority(t *testing.T) {
 	rest := others(sites, leader)
 	down, healthy := rest[0], rest[1]
 	down.stop()
-	until(t, "the node is missed", func() bool { return !leader.coord.isUp(down.name) })
-	err := leader.Remove(within(t), healthy.name)
+	until(t, "the node is missed", func() bool { return !leader.Up(down.name) })
+	err := leader.Members().Remove(within(t), healthy.name)
 	if !errors.Is(err, catalog.ErrUnsafe) || !strings.Contains(err.Error(), string(down.name)) {
 		t.Errorf("remove a healthy node while another is down: %v", err)
 	}
-	if err := leader.Remove(within(t), "n9"); !errors.Is(err, catalog.ErrNodeMissing) {
+	if err := leader.Members().Remove(within(t), "n9"); !errors.Is(err, catalog.ErrNodeMissing) {
 		t.Errorf("remove a stranger: %v", err)
 	}
-	if err := healthy.Remove(within(t), down.name); err != nil {
+	if err := healthy.Members().Remove(within(t), down.name); err != nil {
 		t.Errorf("remove the dead one: %v", err)
 	}
 }
@@ -151,8 +153,8 @@ func TestJoin_anotherCluster(t *testing.T) {
 		t.Error("a knows b")
 	}
 	half := w.site("half")
-	text, _ := json.Marshal(identity{Format: 1, Node: "half", Disk: "d", Cluster: id, Joining: true, Together: true})
-	if err := os.WriteFile(filepath.Join(half.dir, identityFile), text, 0o600); err != nil {
+	text, _ := json.Marshal(identity.Identity{Format: 1, Node: "half", Disk: "d", Cluster: id, Joining: true, Together: true})
+	if err := os.WriteFile(filepath.Join(half.dir, identity.File), text, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if err := half.open(within(t), half.bind(), Joins{Addresses: []string{a.addr}}); !errors.Is(err, ErrOtherCluster) {
@@ -194,25 +196,25 @@ func TestDrain_movesTheMetadata(t *testing.T) {
 	sites := newTown(t).gather("n1", "n2", "n3")
 	voting(t, sites, 3, 0)
 	leader := leaderOf(t, sites)
-	if err := leader.Drain(within(t), leader.name, true); err != nil {
+	if err := leader.Members().Drain(within(t), leader.name, true); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "another node leads", func() bool { return !leader.leads() && leaderOf(t, others(sites, leader)) != nil })
+	until(t, "another node leads", func() bool { return !leader.raft.Leads() && leaderOf(t, others(sites, leader)) != nil })
 	other := others(sites, leader)[0]
-	if err := other.Drain(within(t), leader.name, false); err != nil {
+	if err := other.Members().Drain(within(t), leader.name, false); err != nil {
 		t.Fatal(err)
 	}
-	if err := other.Transfer(within(t), leader.name); err != nil {
+	if err := other.Members().Transfer(within(t), leader.name); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "it leads again where it was asked to", func() bool { return leader.leads() })
+	until(t, "it leads again where it was asked to", func() bool { return leader.raft.Leads() })
 	until(t, "only who leads is as slow as a leader", func() bool {
 		return !slices.ContainsFunc(sites, func(s *site) bool {
-			pace := togetherTiming.heartbeat
-			if s.leads() {
-				pace = leadingHeartbeat
+			pace := metaraft.Timeout
+			if s.raft.Leads() {
+				pace = metaraft.LeaderTimeout
 			}
-			return s.meta.instance().ReloadableConfig().HeartbeatTimeout != pace
+			return s.raft.Instance().ReloadableConfig().HeartbeatTimeout != pace
 		})
 	})
 }

@@ -38,11 +38,11 @@ func TestMoveLeader_refused(t *testing.T) {
 func TestDrain_ofALeavingNode(t *testing.T) {
 	c := openThree(t, nil)
 	ctx := within(t)
-	if err := c.do(ctx, &catalog.MarkNode{ID: "n2", Leaving: true}); err != nil {
+	if err := c.raft.Do(ctx, &catalog.MarkNode{ID: "n2", Leaving: true}); err != nil {
 		t.Fatal(err)
 	}
 	for _, drain := range []bool{true, false} {
-		if err := c.Drain(ctx, "n2", drain); err != nil {
+		if err := c.Members().Drain(ctx, "n2", drain); err != nil {
 			t.Fatal(err)
 		}
 		if n, _ := c.View().Node("n2"); n.Leaving != drain || n.Draining != drain {

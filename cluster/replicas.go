@@ -9,41 +9,35 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Up tells whether a node answers, as this one sees it.
-func (c *Cluster) Up(node protocol.NodeID) bool {
-	return node == c.config.Node || c.coord.isUp(node)
-}
-
-// AddReplica has a stream get a replica on one more node. It returns once that is
-// entered; the replica counts once it has caught up (D2, D3).
+// AddReplica adds a replica on a node. It returns once the catalog lists it. The replica votes when
+// it has caught up (D2, D3).
 func (c *Cluster) AddReplica(ctx context.Context, stream chunk.Incarnation, node protocol.NodeID) error {
 	return c.withStream(stream, func(view *catalog.State, s *catalog.Stream) error {
 		if err := view.CanAdd(s, node, c.Up); err != nil {
 			return err
 		}
-		return c.do(ctx, &catalog.AddReplicas{Replicas: []catalog.Added{{Stream: stream, Node: node}}})
+		return c.raft.Do(ctx, &catalog.AddReplicas{Replicas: []catalog.Added{{Stream: stream, Node: node}}})
 	})
 }
 
-// RemoveReplica has a stream do without its replica on a node, be the node there
-// or not. It returns once that is entered; a leader hands over before it goes.
+// RemoveReplica starts to remove the replica on a node, which need not be up. A leader hands over
+// first.
 func (c *Cluster) RemoveReplica(ctx context.Context, stream chunk.Incarnation, node protocol.NodeID) error {
 	return c.withStream(stream, func(view *catalog.State, s *catalog.Stream) error {
 		if err := view.CanRemove(s, node, c.Up); err != nil {
 			return err
 		}
-		return c.do(ctx, &catalog.RetireReplicas{Replicas: []catalog.Retired{{Stream: stream, Node: node}}})
+		return c.raft.Do(ctx, &catalog.RetireReplicas{Replicas: []catalog.Retired{{Stream: stream, Node: node}}})
 	})
 }
 
-// MoveReplica has a replica on one node take the place of that on another, which
-// goes once the new one counts.
+// MoveReplica adds a replica on one node, and removes the one on another once the new one votes.
 func (c *Cluster) MoveReplica(ctx context.Context, stream chunk.Incarnation, from, to protocol.NodeID) error {
 	return c.withStream(stream, func(view *catalog.State, s *catalog.Stream) error {
 		if err := view.CanMove(s, from, to, c.Up); err != nil {
 			return err
 		}
-		return c.do(ctx, &catalog.AddReplicas{Replicas: []catalog.Added{{Stream: stream, Node: to, Instead: from}}})
+		return c.raft.Do(ctx, &catalog.AddReplicas{Replicas: []catalog.Added{{Stream: stream, Node: to, Instead: from}}})
 	})
 }
 
@@ -56,16 +50,16 @@ func (c *Cluster) withStream(i chunk.Incarnation, do func(*catalog.State, *catal
 	return do(view, s)
 }
 
-// Balance is what evens out leaders or replicas over the nodes.
+// Balance lists the moves that spread leaders and replicas evenly over the nodes.
 type Balance struct {
-	Leaders  []catalog.Move // from and to is who leads
+	Leaders  []catalog.Move
 	Replicas []catalog.Move
-	// Later are moves of replicas for which the nodes have no room at once.
+	// Later counts the moves of replicas that must wait, because their nodes can't take more at once.
 	Later int
 }
 
-// Balance plans, and unless it is to be dry asks for, what evens out: leaders, or
-// with all replicas too. It returns once that is entered; streams go on.
+// Balance plans moves of leaders, and with all also of replicas. Unless dry is set, it starts them.
+// It does not wait for them, and the streams stay available.
 func (c *Cluster) Balance(ctx context.Context, all, dry bool) (Balance, error) {
 	view := c.View()
 	var b Balance
@@ -87,7 +81,7 @@ func (c *Cluster) Balance(ctx context.Context, all, dry bool) (Balance, error) {
 		for _, m := range b.Replicas {
 			body.Replicas = append(body.Replicas, catalog.Added{Stream: m.Stream, Node: m.To, Instead: m.From})
 		}
-		if _, err := c.Propose(ctx, body); err != nil { // what is refused, something newer stands against
+		if _, err := c.Propose(ctx, body); err != nil { // a refused move is outdated, which is no error
 			return b, err
 		}
 	}

@@ -19,15 +19,15 @@ func TestOpen_tenThousandStreams(t *testing.T) {
 	c := open(t, dir, r)
 	for first := 0; first < streams; first += batch {
 		command := &catalog.CreateStreams{}
-		placer := catalog.NewPlacer(c.View(), c.coord.isUp)
+		placer := catalog.NewPlacer(c.View(), c.Up)
 		for i := range batch {
-			s, err := c.newStream(placer, CreateStream{Incarnation: drawIncarnation(), VHost: "/", Name: fmt.Sprintf("s%d", first+i)})
+			s, err := c.creator.place(placer, CreateStream{Incarnation: newIncarnation(), VHost: "/", Name: fmt.Sprintf("s%d", first+i)})
 			if err != nil {
 				t.Fatal(err)
 			}
 			command.Streams = append(command.Streams, s)
 		}
-		if err := c.do(within(t), command); err != nil {
+		if err := c.raft.Do(within(t), command); err != nil {
 			t.Fatal(err)
 		}
 	}

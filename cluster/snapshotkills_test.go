@@ -97,7 +97,7 @@ func changeUntilKilled(t *testing.T, dir string) {
 			t.Fatalf("change %d of %d is not there", i, last)
 		}
 	}
-	r := c.meta.instance()
+	r := c.raft.Instance()
 	now := r.ReloadableConfig()
 	now.TrailingLogs = 1
 	if err := r.ReloadConfig(now); err != nil {
@@ -110,12 +110,12 @@ func changeUntilKilled(t *testing.T, dir string) {
 		}
 	}()
 	for i := last + 1; ; i++ {
-		if err := c.do(within(t), &catalog.CreateVHost{Name: fmt.Sprint("v", i)}); err != nil {
+		if err := c.raft.Do(within(t), &catalog.CreateVHost{Name: fmt.Sprint("v", i)}); err != nil {
 			t.Fatal(err)
 		}
 		fmt.Println("changed", i)
 		if i > changesKept {
-			if err := c.do(within(t), &catalog.DeleteVHost{Name: fmt.Sprint("v", i-changesKept)}); err != nil {
+			if err := c.raft.Do(within(t), &catalog.DeleteVHost{Name: fmt.Sprint("v", i-changesKept)}); err != nil {
 				t.Fatal(err)
 			}
 		}

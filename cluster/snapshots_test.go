@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/cluster/raftstore"
 )
 
@@ -55,7 +56,7 @@ func TestSnapshots_damaged(t *testing.T) {
 						again.Close()
 					case can:
 						t.Errorf("%s: it does not start: %v", name, err)
-					case !errors.Is(err, ErrIdentity) && !strings.Contains(err.Error(), folder) || !strings.Contains(err.Error(), "backup"):
+					case !errors.Is(err, identity.ErrMismatch) && !strings.Contains(err.Error(), folder) || !strings.Contains(err.Error(), "backup"):
 						t.Errorf("%s: not said what to do: %v", name, err)
 					}
 				}
@@ -112,7 +113,7 @@ func TestSnapshots_lostWhileRunning(t *testing.T) {
 			if now := streams(n2.Cluster); now != before {
 				t.Errorf("the follower has %s, and the leader %s", now, before)
 			}
-			if lacks, err := n1.meta.store.LacksSnapshot(); lacks || err != nil {
+			if lacks, err := n1.raft.Store().LacksSnapshot(); lacks || err != nil {
 				t.Errorf("the leader lacks a snapshot still: %v, %v", lacks, err)
 			}
 		})
@@ -125,10 +126,10 @@ func snapshotted(t *testing.T, log string, older bool) (dir, newest, before stri
 	dir = t.TempDir()
 	c := open(t, dir, newReplicas(newDisk(), 1))
 	snapshot := func() uint64 {
-		if err := c.meta.instance().Snapshot().Error(); err != nil {
+		if err := c.raft.Instance().Snapshot().Error(); err != nil {
 			t.Fatal(err)
 		}
-		list, err := c.meta.store.Snapshots.List()
+		list, err := c.raft.Store().Snapshots.List()
 		if err != nil || len(list) == 0 {
 			t.Fatalf("snapshots: %v, %v", list, err)
 		}

@@ -11,7 +11,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/identity"
+	"github.com/millrace/millrace/cluster/membership"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -91,12 +95,12 @@ func TestTogether_founderStopsAtOnce(t *testing.T) {
 	sites := newTown(t).gather("n1", "n2", "n3")
 	voting(t, sites, 3, 0)
 	first := sites[slices.IndexFunc(sites, func(s *site) bool { return s.lines.has("cluster founded") })]
-	b, err := openBook(first.dir) // what a crash here would leave
+	b, err := identity.OpenAddressBook(first.dir) // what a crash here would leave
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !slices.ContainsFunc(others(sites, first), func(s *site) bool { return b.find(s.name) == s.addr }) {
-		t.Errorf("three nodes vote, and %s has written down where none of the others is: %v", first.name, b.all())
+	if !slices.ContainsFunc(others(sites, first), func(s *site) bool { return b.Address(s.name) == s.addr }) {
+		t.Errorf("three nodes vote, and %s has written down where none of the others is: %v", first.name, b.Peers())
 	}
 	first.stop()
 	first.start(Joins{}) // another port, and nobody to ask but those it knows
@@ -109,13 +113,13 @@ func TestClose_keepsAddresses(t *testing.T) {
 	t.Parallel()
 	s := newTown(t).site("n1")
 	s.start(Joins{})
-	s.book.put("n2", entry{Address: "there:1", Disk: "disk"})
+	s.addresses.Put("n2", identity.Peer{Address: "there:1", Disk: "disk"})
 	s.stop()
-	b, err := openBook(s.dir)
+	b, err := identity.OpenAddressBook(s.dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := b.find("n2"); got != "there:1" {
+	if got := b.Address("n2"); got != "there:1" {
 		t.Errorf("after the stop n2 is at %q", got)
 	}
 }
@@ -238,55 +242,6 @@ func TestFound_oneAtMostInEveryHalf(t *testing.T) {
 	}
 }
 
-// A pledge survives a restart, is given to one founder alone, and is free again
-// once that founder says that it founds nothing.
-func TestFound_pledges(t *testing.T) {
-	t.Parallel()
-	w := newTown(t)
-	s := w.site("p")
-	c, err := prepare(Config{Dir: s.dir, Node: "p", Fencer: faraway{w}, Network: unwired{}, Log: nullLog, Joins: Joins{Addresses: []string{"x:1"}, Expect: 3}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.stop()
-	for i, row := range []struct {
-		to   introduction
-		want bool
-	}{
-		{introduction{Node: "f", Disk: "1"}, true},
-		{introduction{Node: "f", Disk: "1"}, true},
-		{introduction{Node: "f", Disk: "2"}, false}, // that founder was emptied: it does not know of the word
-		{introduction{Node: "g", Disk: "1"}, false},
-	} {
-		if got, err := c.givePledge(row.to); got != row.want || err != nil {
-			t.Errorf("%d: %v, %v", i, got, err)
-		}
-	}
-	id, err := openIdentity(s.dir, "p", true, 0)
-	if err != nil || id.Pledge == nil || id.Pledge.Founder != "f" {
-		t.Fatalf("after a restart: %+v, %v", id.Pledge, err)
-	}
-	g := gathering{c: c}
-	still := introduction{Node: "f", Disk: "1", Pledge: &pledge{"f", "1"}}
-	for _, row := range []struct {
-		name string
-		seen []introduction
-		free bool
-	}{
-		{"nobody is there", nil, false},
-		{"it still founds", []introduction{still}, false},
-		{"another of its name", []introduction{{Node: "f", Disk: "2"}}, false},
-		{"it gave up", []introduction{{Node: "f", Disk: "1"}}, true},
-	} {
-		if err := g.await(c.introduce(), row.seen); err != nil {
-			t.Fatal(err)
-		}
-		if free := c.identity().Pledge == nil; free != row.free {
-			t.Errorf("%s: free %v", row.name, free)
-		}
-	}
-}
-
 // A member's restart behind a cut founds nothing and changes nothing; an emptied
 // one neither.
 func TestTogether_cutOffNodeIsNoCluster(t *testing.T) {
@@ -336,8 +291,8 @@ func TestTogether_sevenNodes(t *testing.T) {
 	leader := leaderOf(t, sites)
 	gone := others(sites[:5], leader)[0]
 	gone.stop()
-	until(t, "the node is missed", func() bool { return !leader.coord.isUp(gone.name) })
-	if err := sites[6].Remove(within(t), gone.name); err != nil {
+	until(t, "the node is missed", func() bool { return !leader.Up(gone.name) })
+	if err := sites[6].Members().Remove(within(t), gone.name); err != nil {
 		t.Fatal(err)
 	}
 	rest := others(sites, gone)
@@ -368,7 +323,7 @@ func TestTogether_readsWithoutAMajority(t *testing.T) {
 	if _, ok := last.View().Stream("/", "s"); !ok {
 		t.Error("the stream can't be read any more")
 	}
-	if o := last.Overview(ctx); o.Seen || len(o.Members) != 3 {
+	if o := last.Members().Overview(ctx); o.Seen || len(o.Members) != 3 {
 		t.Errorf("overview: %+v", o)
 	}
 }
@@ -381,7 +336,7 @@ func TestRecover_oneGoesOnAlone(t *testing.T) {
 	voting(t, sites, 3, 0)
 	create(t, sites[0].Cluster, "everywhere")
 	left := sites[2]
-	if err := Recover(left.dir); err == nil || !strings.Contains(err.Error(), "in use") {
+	if err := membership.Recover(left.dir); err == nil || !strings.Contains(err.Error(), "in use") {
 		t.Errorf("beside the running node: %v", err)
 	}
 	eventually(t, left.Cluster, "the last sees the stream", func(v *catalog.State) bool { _, ok := v.Stream("/", "everywhere"); return ok })
@@ -389,12 +344,12 @@ func TestRecover_oneGoesOnAlone(t *testing.T) {
 	for _, s := range sites {
 		s.stop()
 	}
-	plan, err := PlanRecovery(left.dir)
+	plan, err := membership.PlanRecovery(left.dir)
 	if err != nil || plan.Node != "n3" || plan.Kept != 1 || len(plan.GivenUp) != 2 || len(plan.Lost) != 0 {
 		t.Fatalf("plan %+v, %v", plan, err)
 	}
 	for range 2 { // it may be cut short and repeated
-		if err := Recover(left.dir); err != nil {
+		if err := membership.Recover(left.dir); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -430,15 +385,11 @@ func TestTogether_followersSeeAtOnce(t *testing.T) {
 		create(t, follower.Cluster, fmt.Sprintf("s%d", i))
 	}
 	t.Logf("FIGURE a create by way of a follower took %d ms", (time.Since(begin) / creates).Milliseconds())
-	told := func() (wanted, done uint64) {
-		leader.spread.mu.Lock()
-		defer leader.spread.mu.Unlock()
-		return leader.spread.wanted, leader.spread.done
-	}
-	if wanted, _ := told(); wanted < creates {
-		t.Errorf("followers were to hear of index %d", wanted)
-	}
-	until(t, "they have heard", func() bool { wanted, done := told(); return wanted == done })
+	until(t, "the leader appends a barrier after the last command", func() bool {
+		var last raft.Log
+		err := leader.raft.Store().Logs.GetLog(leader.raft.Instance().LastIndex(), &last)
+		return err == nil && last.Type == raft.LogBarrier
+	})
 }
 
 // Halves that don't see each other found nothing: each lacks somebody's word.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -18,6 +19,8 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/fence"
+	"github.com/millrace/millrace/cluster/gossip"
+	"github.com/millrace/millrace/cluster/metaraft"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -48,9 +51,9 @@ type site struct {
 	run   protocol.RunID
 	log   hclog.Logger
 	lines *lines
-	// gossip is for nodes that talk that way too.
-	gossip     Gossip
-	lowChanged func()
+	// gossipConfig turns gossip on.
+	gossipConfig gossip.Config
+	lowChanged   func()
 
 	mux   *link.Mux
 	links *link.Links
@@ -109,7 +112,7 @@ func (s *site) open(ctx context.Context, l net.Listener, joins Joins) error {
 	c, err := Open(ctx, Config{
 		Dir: s.dir, Node: s.name, Endpoints: catalog.Endpoints{Stream: "stream-of-" + string(s.name), Node: l.Addr().String()},
 		Users:  []catalog.User{{Name: "guest", Hash: guestHash}},
-		Fencer: faraway{s.town}, Network: n, Joins: joins, Log: s.log, Gossip: s.gossip, LowChanged: s.lowChanged,
+		Fencer: faraway{s.town}, Network: n, Joins: joins, Log: s.log, Gossip: s.gossipConfig, LowChanged: s.lowChanged,
 		GroupPatience: s.town.groupPatience,
 	})
 	if err != nil {
@@ -320,7 +323,7 @@ func leaderOf(t *testing.T, sites []*site) *site {
 	var leader *site
 	until(t, "one leader of the metadata", func() bool {
 		for _, s := range sites {
-			if s.Cluster != nil && s.leads() {
+			if s.Cluster != nil && s.raft.Leads() {
 				leader = s
 				return true
 			}
@@ -345,7 +348,7 @@ func others(sites []*site, not *site) []*site {
 func voting(t *testing.T, sites []*site, voters, rest int) {
 	t.Helper()
 	until(t, fmt.Sprintf("%d voters and %d others", voters, rest), func() bool {
-		o := leaderOf(t, sites).Overview(within(t))
+		o := leaderOf(t, sites).Members().Overview(within(t))
 		v := 0
 		for _, m := range o.Members {
 			if m.Voter {
@@ -367,19 +370,30 @@ func (l *lines) has(part string) bool {
 	return false
 }
 
-// unwired is a Network that reaches nobody.
-type unwired struct{}
+// These types repeat the wire format of knocks and requests, so that tests can pose as a peer.
+type (
+	introduction struct {
+		Node                         protocol.NodeID
+		Disk, Boot, Address, Cluster string
+	}
+	question struct {
+		Ask  string
+		Me   introduction
+		Join *catalog.PutNode
+	}
+	response struct {
+		Others  []string
+		Pledged bool
+		Failure *metaraft.Failure
+	}
+	proposal struct{ Commands [][]byte }
+)
 
-func (unwired) Open(Host)                  {}
-func (unwired) Certified() (string, error) { return "", nil }
-func (unwired) Belong(string)              {}
-func (unwired) Raft() raft.StreamLayer     { return nil }
-func (unwired) Knock(context.Context, string, []byte) ([]byte, error) {
-	return nil, errDown
+// knock sends a question to c as if it came from another node.
+func knock(t *testing.T, c *Cluster, from protocol.NodeID, q any) (r response) {
+	t.Helper()
+	if err := json.Unmarshal(c.local.Knocked(within(t), from, metaraft.Encode(q)), &r); err != nil {
+		t.Fatalf("the answer to %+v can't be read: %v", q, err)
+	}
+	return r
 }
-
-func (unwired) Ask(context.Context, protocol.NodeID, uint16, []byte) (uint16, []byte, error) {
-	return 0, nil, errDown
-}
-func (unwired) Connect(protocol.NodeID) {}
-func (unwired) Forget(protocol.NodeID)  {}

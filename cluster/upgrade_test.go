@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/metaraft"
 )
 
 // A node that joins with an older release than the cluster uses is told so in a
@@ -16,9 +17,12 @@ func TestEnter_refusesAnOlderRelease(t *testing.T) {
 	if got := c.View().Agreed(); got != catalog.Version {
 		t.Errorf("a new cluster uses version %d of %d", got, catalog.Version)
 	}
-	_, err := c.enterHere(within(t), entering{Node: catalog.PutNode{ID: "n2", Disk: "d", Version: "0.1.0"}, Boot: "b"})
-	told := failureOf(err).err()
-	if !final(told) || !strings.Contains(told.Error(), `"n2" runs 0.1.0; upgrade this node`) {
+	join := &catalog.PutNode{ID: "n2", Disk: "d", Version: "0.1.0"}
+	r := knock(t, c, "n2", question{Ask: "join", Me: introduction{Node: "n2", Disk: "d", Boot: "b"}, Join: join})
+	if r.Failure == nil {
+		t.Fatal("it is admitted")
+	}
+	if told := r.Failure.Err(); !errors.Is(told, ErrRemoved) || !strings.Contains(told.Error(), `"n2" runs 0.1.0; upgrade this node`) {
 		t.Errorf("it is told: %v", told)
 	}
 	if _, member := c.View().Node("n2"); member {
@@ -41,7 +45,7 @@ func TestPropose_waitsForTheOldestMember(t *testing.T) {
 		}
 	}
 	text := catalog.Command{Body: newer}.Encode()
-	if _, err := leader.proposeHere(within(t), proposal{[][]byte{text}}); err == nil {
+	if status, _ := leader.raft.Serve(within(t), metaraft.MethodPropose, metaraft.Encode(proposal{[][]byte{text}})); status != metaraft.StatusFailed {
 		t.Error("the leader takes it from another node")
 	}
 	if err := follower.CreateVHost(within(t), "", "v"); err != nil {

@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // PutNode makes a node a member, or tells its new addresses and properties.
@@ -175,4 +176,15 @@ func (c *GiveUpNodes) apply(e *edit) []Outcome {
 		}
 	}
 	return one(nil)
+}
+
+// Held returns the streams with a replica on a node, in order.
+func (s *State) Held(node protocol.NodeID) []chunk.Incarnation {
+	var held []chunk.Incarnation
+	for stream := range s.Streams() {
+		if stream.replica(node) >= 0 {
+			held = append(held, stream.Incarnation)
+		}
+	}
+	return held
 }

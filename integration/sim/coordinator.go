@@ -5,29 +5,25 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/fence"
+	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// metaReign is the coordinator beside one leader of the metadata: the loop of
-// cluster's, with the same decisions by the same functions, on what this node has
-// applied. One whose leader was deposed goes on until it hears of it, so two may
-// be at work.
+// metaReign drives a planner.Planner on one leader of the metadata, as package
+// coordinator does on a real node. A deposed leader continues until it learns of
+// its successor, so two may be at work.
 type metaReign struct {
-	m      *metadata
-	n      *node
-	life   int
-	over   bool
-	start  int64
-	sight  *catalog.Sight
-	agenda *catalog.Agenda
-	busy   bool // commands of a round are on their way
-	due    bool // a round is to come
+	m     *metadata
+	n     *node
+	life  int
+	over  bool
+	start int64
+	plan  *planner.Planner
+	busy  bool // commands of a round are on their way
+	due   bool // a round is to come
 }
-
-// sweepInterval is cluster's.
-const sweepInterval = 10 * second
 
 // begin starts the reign of a new leader, maybe before the last one has heard.
 func (m *metadata) begin(n *node) {
@@ -37,11 +33,11 @@ func (m *metadata) begin(n *node) {
 			old.over = true
 		}
 	}
-	r := &metaReign{m: m, n: n, life: n.life, start: m.w.now, sight: catalog.NewSight(), agenda: catalog.NewAgenda()}
+	r := &metaReign{m: m, n: n, life: n.life, start: m.w.now, plan: planner.New()}
 	m.reign = r
 	for _, other := range m.w.nodes {
 		if n.gone[other.id] {
-			r.sight.See(other.id, catalog.Gone)
+			r.plan.SetPresence(n.view, other.id, catalog.Gone)
 		}
 	}
 	r.sweep()
@@ -58,19 +54,18 @@ func (r *metaReign) sweep() {
 		return
 	}
 	r.touchAll()
-	r.m.w.after(sweepInterval, r.sweep)
+	r.m.w.after(int64(planner.SweepEvery)*millisecond, r.sweep)
 }
 
 func (r *metaReign) touchAll() {
-	for s := range r.n.view.Streams() {
-		r.agenda.Touch(s.Incarnation)
-	}
+	r.plan.Sweep(r.n.view)
 	r.soon()
 }
 
 // changed hears of changes in this node's view.
 func (r *metaReign) changed(changes []catalog.Change) {
-	if r.lives() && r.agenda.Changed(r.n.view, changes) {
+	if streams := planner.Affected(r.n.view, changes); len(streams) > 0 {
+		r.plan.Touch(streams...)
 		r.soon()
 	}
 }
@@ -84,16 +79,6 @@ func (r *metaReign) soon() {
 	r.m.w.after(r.m.w.between(100*microsecond, 2*millisecond), r.round)
 }
 
-// post takes the outcome of something and has its stream looked at.
-func (r *metaReign) post(i chunk.Incarnation, event func(view *catalog.State)) {
-	if !r.lives() {
-		return
-	}
-	event(r.n.view)
-	r.agenda.Touch(i)
-	r.soon()
-}
-
 // round looks once at all that has changed.
 func (r *metaReign) round() {
 	r.due = false
@@ -101,7 +86,7 @@ func (r *metaReign) round() {
 		return // its end brings another
 	}
 	w := r.m.w
-	steps := catalog.NextSteps(r.n.view, r.sight, r.agenda.Take(r.tick()), r.tick())
+	steps, _ := r.plan.Round(r.n.view, r.tick())
 	for _, f := range steps.Fences {
 		for _, q := range f.Requests {
 			r.fence(w.node(f.Node), q)
@@ -115,80 +100,54 @@ func (r *metaReign) round() {
 	for _, h := range steps.Handovers {
 		r.handover(w.node(h.From), h)
 	}
-	r.agenda.Keep(&steps)
-	if wake := r.agenda.Wake(); wake != 0 {
+	if wake := r.plan.WakeAt(); wake != 0 {
 		w.after(max(r.start+int64(wake-1)*millisecond-w.now, 0)+millisecond, r.soon)
 	}
-	r.command(&steps)
+	if commands := planner.Commands(&steps); len(commands) > 0 {
+		r.propose(commands)
+	}
 }
 
-// command proposes what a round decided, one kind after the other.
-func (r *metaReign) command(steps *catalog.Steps) {
-	w := r.m.w
-	var todo []func(then func())
-	propose := func(body catalog.Body, count int, stream func(i int) chunk.Incarnation) {
-		if count == 0 {
-			return
-		}
-		if count > 1 {
-			w.reach(markMetaBatch)
-		}
-		todo = append(todo, func(then func()) {
-			r.m.call(r.n, body, r.lives, func(result catalog.Result) {
-				for i, o := range result.Outcomes {
-					if o.Refusal != nil {
-						w.reach(markMetaStale)
-						r.agenda.Touch(stream(i))
-					}
-				}
-				then()
-			})
-		})
+// propose sends the commands of a round, one after the other.
+func (r *metaReign) propose(commands []planner.Command) {
+	if r.busy = len(commands) > 0; !r.busy {
+		r.soon()
+		return
 	}
-	propose(&catalog.GrantEpochs{Streams: steps.Grants}, len(steps.Grants), func(i int) chunk.Incarnation { return steps.Grants[i].Stream })
-	propose(&catalog.AssignLeaders{Leaders: steps.Elected}, len(steps.Elected), func(i int) chunk.Incarnation { return steps.Elected[i].Stream })
-	propose(&catalog.AddReplicas{Replicas: steps.Added}, len(steps.Added), func(i int) chunk.Incarnation { return steps.Added[i].Stream })
-	propose(&catalog.RetireReplicas{Replicas: steps.Retired}, len(steps.Retired), func(i int) chunk.Incarnation { return steps.Retired[i].Stream })
-	propose(&catalog.RemoveReplicas{Replicas: steps.Removed}, len(steps.Removed), func(i int) chunk.Incarnation { return steps.Removed[i].Stream })
-	var next func()
-	next = func() {
-		if len(todo) == 0 {
-			r.busy = false
-			r.soon()
-			return
+	if len(commands[0].Streams) > 1 {
+		r.m.w.reach(markMetaBatch)
+	}
+	r.m.call(r.n, commands[0].Body, r.lives, func(result catalog.Result) {
+		if r.plan.CommandAnswered(commands[0], result) {
+			r.m.w.reach(markMetaStale)
 		}
-		do := todo[0]
-		todo = todo[1:]
-		do(next)
-	}
-	if len(todo) > 0 {
-		r.busy = true
-		next()
-	}
+		r.propose(commands[1:])
+	})
 }
 
 // patience is how long an answer is waited for.
 const patience = 600 * millisecond
 
-// ask carries a question to a node and its one answer back, through delays and
-// losses. Where no answer came in time it calls late. A question does not outlive
-// the connection, but may come twice.
-func ask[A any](r *metaReign, n *node, question func(answer func(A)), take func(A), late func(why string)) {
+// ask carries a question to a node and one answer back, through delays and losses.
+// If no answer comes in time, take gets an error. A question does not outlive the
+// connection, but may arrive twice. Only the answer to a fence has a report.
+func (r *metaReign) ask(n *node, question func(answer func(fence.Answer)), take func(fence.Answer)) {
 	w := r.m.w
 	answered := false
-	fail := func(after int64, why string) {
+	reply := func(after int64, a fence.Answer) {
 		w.after(after, func() {
 			if !answered && r.lives() {
 				answered = true
-				late(why)
+				take(a)
+				r.soon()
 			}
 		})
 	}
 	if !w.reaches(r.n, n) {
-		fail(r.m.delay(), "no link")
+		reply(r.m.delay(), fence.Answer{Err: errors.New("no link")})
 		return
 	}
-	fail(patience, "late")
+	reply(patience, fence.Answer{Err: errors.New("late")})
 	if r.m.lost() {
 		w.reach(markFenceLost)
 		return
@@ -198,7 +157,7 @@ func ask[A any](r *metaReign, n *node, question func(answer func(A)), take func(
 		if !n.lives(life) || n != r.n && !w.reaches(r.n, n) {
 			return
 		}
-		question(func(a A) {
+		question(func(a fence.Answer) {
 			if !n.lives(life) {
 				return
 			}
@@ -206,12 +165,7 @@ func ask[A any](r *metaReign, n *node, question func(answer func(A)), take func(
 				w.reach(markFenceLost)
 				return
 			}
-			w.after(r.m.delay(), func() {
-				if !answered && r.lives() {
-					answered = true
-					take(a)
-				}
-			})
+			reply(r.m.delay(), a)
 		})
 		if n.dead {
 			n.die()
@@ -225,9 +179,9 @@ func ask[A any](r *metaReign, n *node, question func(answer func(A)), take func(
 
 func (r *metaReign) fence(n *node, q catalog.FenceRequest) {
 	s := r.m.w.streamOf(q.Stream.Incarnation)
-	ask(r, n, func(answer func(replication.FenceResult)) {
+	r.ask(n, func(answer func(fence.Answer)) {
 		if err := n.host.startFenced(q.Stream); err != nil {
-			answer(replication.FenceResult{Err: err})
+			answer(fence.Answer{Err: err})
 			return
 		}
 		if n.dead {
@@ -238,46 +192,26 @@ func (r *metaReign) fence(n *node, q catalog.FenceRequest) {
 				r.m.w.log("report", "%s s%d e%d tail %v commit %d start %d aside %v", n.id, s.index, f.Report.Epoch, f.Report.Tail, f.Report.Commit, f.Report.LogStart, f.Report.Aside)
 				r.m.w.checkReport(n, s, &f.Report)
 			}
-			answer(f)
+			answer(fence.Answer{Report: f.Report, Err: f.Err})
 		})
-	}, func(f replication.FenceResult) {
-		r.post(s.inc, func(*catalog.State) {
-			if f.Err != nil {
-				r.sight.FenceFailed(s.inc, q.Stream.Epoch, n.id, "refused", r.tick())
-				return
-			}
-			r.sight.Reported(f.Report)
-		})
-	}, func(why string) {
-		r.post(s.inc, func(*catalog.State) { r.sight.FenceFailed(s.inc, q.Stream.Epoch, n.id, why, r.tick()) })
-	})
+	}, func(a fence.Answer) { r.plan.FenceAnswered(n.id, q, a, r.tick()) })
 }
 
 func (r *metaReign) install(n *node, i *catalog.Installation) {
 	s := r.m.w.streamOf(i.Stream)
-	ask(r, n, func(answer func(error)) {
+	r.ask(n, func(answer func(fence.Answer)) {
 		local, inheritance := &n.host.local, i.Inheritance
 		for _, pending := range inheritance.Pending {
 			if len(pending) > 0 {
 				r.m.w.reach(markInherited)
 			}
 		}
-		n.repl.BeginAssign(i.Assignment, &inheritance, func(err error) { answer(local.InstallOutcome(i, err)) })
-	}, func(err error) {
-		r.post(s.inc, func(view *catalog.State) {
-			c, ok := view.Incarnation(s.inc)
-			switch {
-			case err == nil:
-				r.sight.Installed(s.inc, i.Epoch)
-			case ok && errors.Is(err, fence.ErrVoid):
-				r.m.w.log("over", "s%d e%d: %s says %v", s.index, i.Epoch, n.id, err)
-				r.sight.Over(c, i.Epoch)
-			default:
-				r.sight.InstallFailed(s.inc, i.Epoch, r.tick())
-			}
-		})
-	}, func(string) {
-		r.post(s.inc, func(*catalog.State) { r.sight.InstallFailed(s.inc, i.Epoch, r.tick()) })
+		n.repl.BeginAssign(i.Assignment, &inheritance, func(err error) { answer(fence.Answer{Err: local.InstallOutcome(i, err)}) })
+	}, func(a fence.Answer) {
+		if _, ok := r.n.view.Incarnation(s.inc); ok && errors.Is(a.Err, fence.ErrVoid) {
+			r.m.w.log("over", "s%d e%d: %s says %v", s.index, i.Epoch, n.id, a.Err)
+		}
+		r.plan.InstallAnswered(r.n.view, i.Assignment, a.Err, r.tick())
 	})
 }
 
@@ -287,23 +221,16 @@ func (n *node) leadsEpoch(i chunk.Incarnation, e chunk.Epoch) bool {
 }
 
 func (r *metaReign) handover(n *node, h catalog.Handover) {
-	ask(r, n, func(answer func(error)) {
+	r.ask(n, func(answer func(fence.Answer)) {
 		if !n.leadsEpoch(h.Stream, h.Epoch) {
-			answer(replication.ErrNotLeader)
+			answer(fence.Answer{Err: replication.ErrNotLeader})
 			return
 		}
-		n.repl.BeginHandover(h.Stream, h.To, answer)
-	}, func(err error) {
-		r.post(h.Stream, func(view *catalog.State) {
-			if c, ok := view.Incarnation(h.Stream); ok && err == nil {
-				r.m.w.reach(markHandover)
-				r.sight.HandedOver(c, h.Epoch, h.To)
-				return
-			}
-			r.sight.HandoverFailed(h.Stream, h.Epoch, r.tick())
-		})
-	}, func(string) {
-		r.post(h.Stream, func(*catalog.State) { r.sight.HandoverFailed(h.Stream, h.Epoch, r.tick()) })
+		n.repl.BeginHandover(h.Stream, h.To, func(err error) { answer(fence.Answer{Err: err}) })
+	}, func(a fence.Answer) {
+		if r.plan.HandoverAnswered(r.n.view, h, a.Err, r.tick()) {
+			r.m.w.reach(markHandover)
+		}
 	})
 }
 
@@ -339,8 +266,7 @@ func (n *node) see(node protocol.NodeID, p catalog.Presence) {
 		if p == catalog.Gone && n.w.reaches(n, n.w.node(node)) {
 			n.w.reach(markSeenWrongly)
 		}
-		r.sight.See(node, p)
-		r.agenda.Touch(n.view.Held(node)...)
+		r.plan.SetPresence(n.view, node, p)
 		r.soon()
 	}
 }

@@ -150,8 +150,7 @@ func (m *metadata) enterHere(leader, n *node, life int, again func()) {
 	}
 	done := func(index int) {
 		if r := m.reign; n != leader && r.n == leader && r.lives() {
-			r.sight.Restarted(leader.view, n.id)
-			r.agenda.Touch(leader.view.Held(n.id)...)
+			r.plan.Restarted(leader.view, n.id)
 			r.soon()
 		}
 		m.seen(n, index, func() bool { return n.lives(life) }, func() {
@@ -281,15 +280,7 @@ func (n *node) ended(i chunk.Incarnation, e chunk.Epoch, heir protocol.NodeID) {
 			again(retryPause)
 			return
 		}
-		r.post(i, func(view *catalog.State) {
-			c, ok := view.Incarnation(i)
-			switch {
-			case !ok:
-			case heir != "":
-				r.sight.HandedOver(c, e, heir)
-			default:
-				r.sight.Over(c, e)
-			}
-		})
+		r.plan.Resigned(r.n.view, i, e, heir)
+		r.soon()
 	})
 }

@@ -1,0 +1,69 @@
+package cluster
+
+import (
+	"context"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/password"
+)
+
+// CreateVHost creates a virtual host. If the user exists, it gets all permissions there.
+func (c *Cluster) CreateVHost(ctx context.Context, user, name string) error {
+	return c.raft.Do(ctx, &catalog.CreateVHost{Name: name, Owner: user})
+}
+
+// DeleteVHost deletes a virtual host with all its streams.
+func (c *Cluster) DeleteVHost(ctx context.Context, name string) error {
+	return c.raft.Do(ctx, &catalog.DeleteVHost{Name: name})
+}
+
+// LimitVHost changes the given limits of a virtual host. A negative value removes the limit.
+func (c *Cluster) LimitVHost(ctx context.Context, name string, limits []catalog.Limit) error {
+	return c.raft.Do(ctx, &catalog.LimitVHost{Name: name, Limits: limits})
+}
+
+// LimitUser does the same for a user.
+func (c *Cluster) LimitUser(ctx context.Context, name string, limits []catalog.Limit) error {
+	return c.raft.Do(ctx, &catalog.LimitUser{Name: name, Limits: limits})
+}
+
+// PutUser creates a user, or replaces its hash and tags. An empty hash matches no password.
+func (c *Cluster) PutUser(ctx context.Context, user catalog.User) error {
+	if err := password.Check(user.Hash); err != nil {
+		return err
+	}
+	return c.raft.Do(ctx, &catalog.PutUser{Name: user.Name, Hash: user.Hash, Tags: user.Tags})
+}
+
+// CreateUser creates a user, and fails if it exists.
+func (c *Cluster) CreateUser(ctx context.Context, user catalog.User) error {
+	if err := password.Check(user.Hash); err != nil {
+		return err
+	}
+	return c.raft.Do(ctx, &catalog.PutUser{Name: user.Name, Hash: user.Hash, Tags: user.Tags, New: true})
+}
+
+// ChangeUser replaces a user's hash, tags or both. nil keeps the current value.
+func (c *Cluster) ChangeUser(ctx context.Context, name string, hash *string, tags *[]string) error {
+	if hash != nil {
+		if err := password.Check(*hash); err != nil {
+			return err
+		}
+	}
+	return c.raft.Do(ctx, &catalog.ChangeUser{Name: name, Hash: hash, Tags: tags})
+}
+
+// DeleteUser deletes a user and its permissions.
+func (c *Cluster) DeleteUser(ctx context.Context, name string) error {
+	return c.raft.Do(ctx, &catalog.DeleteUser{Name: name})
+}
+
+// SetPermission sets what a user may do in a virtual host.
+func (c *Cluster) SetPermission(ctx context.Context, p catalog.SetPermission) error {
+	return c.raft.Do(ctx, &p)
+}
+
+// ClearPermission removes a user's access to a virtual host.
+func (c *Cluster) ClearPermission(ctx context.Context, vhost, user string) error {
+	return c.raft.Do(ctx, &catalog.ClearPermission{VHost: vhost, User: user})
+}

@@ -1,0 +1,137 @@
+package coordinator
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/fence"
+	"github.com/millrace/millrace/cluster/metaraft"
+	"github.com/millrace/millrace/cluster/planner"
+	"github.com/millrace/millrace/cluster/presence"
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// Fencer reaches the replicas of any node. Its methods may be called concurrently, and return soon
+// after ctx ends. Fence and Install return one answer for each request, in order, or one error if
+// the node could not be reached.
+type Fencer interface {
+	// Fence makes replicas promise their streams' newest epochs and report (A2, A3). The node
+	// creates replicas that it does not have yet.
+	Fence(ctx context.Context, node protocol.NodeID, requests []catalog.FenceRequest) ([]fence.Answer, error)
+	// Install tells replicas that they lead (A5). An answer is nil if the replica leads the
+	// epoch, and fence.ErrVoid if it never will. Any other error allows a retry.
+	Install(ctx context.Context, node protocol.NodeID, installations []catalog.Installation) ([]error, error)
+	// HandOver makes a leader stop accepting messages and commit all that it has (D4). It returns
+	// nil once the heir holds everything durably. The leader then accepts nothing until it learns
+	// of the next epoch or times out. After an error it continues to lead.
+	HandOver(ctx context.Context, handover catalog.Handover) error
+}
+
+// Coordinator exists on every node, and is active during Run. It is safe for concurrent use.
+type Coordinator struct {
+	raft     *metaraft.Raft
+	presence *presence.Tracker
+	fencer   Fencer
+	log      hclog.Logger
+	wake     metaraft.Signal
+
+	mu      sync.Mutex // guards all below; raft's goroutine takes it, so never wait under it
+	running bool
+	events  []event
+	waiters map[chunk.Incarnation][]*waiter
+}
+
+// event runs on the loop's goroutine, before the next round.
+type event func(*planner.Planner, *catalog.State)
+
+// New makes an inactive Coordinator.
+func New(r *metaraft.Raft, p *presence.Tracker, fencer Fencer, log hclog.Logger) *Coordinator {
+	return &Coordinator{raft: r, presence: p, fencer: fencer, log: log, wake: metaraft.NewSignal(), waiters: map[chunk.Incarnation][]*waiter{}}
+}
+
+// Run coordinates until ctx ends. This node must lead the metadata and have applied all entries.
+func (c *Coordinator) Run(ctx context.Context) {
+	t := &term{
+		c: c, ctx: ctx, plan: planner.New(), start: time.Now(),
+		leaderless: map[chunk.Incarnation]*outage{}, moves: map[chunk.Incarnation]*move{},
+	}
+	defer t.calls.Wait()
+	c.setRunning(true)
+	defer c.setRunning(false)
+	defer c.raft.Subscribe(func(changes []catalog.Change) { c.touch(planner.Affected(c.raft.View(), changes)) })()
+	for n := range c.raft.View().Nodes() {
+		c.PresenceChanged(n.ID)
+	}
+	c.post((*planner.Planner).Sweep)
+	for sweep := time.Tick(time.Duration(planner.SweepEvery) * time.Millisecond); ; {
+		select {
+		case <-c.wake:
+		case <-t.timer():
+		case <-sweep:
+			t.plan.Sweep(c.raft.View())
+			t.plan.Touch(c.awaited()...) // these streams may no longer exist
+		case <-ctx.Done():
+			return
+		}
+		t.round()
+	}
+}
+
+// setRunning opens or closes the inbox. Callers that still wait turn to the next leader.
+func (c *Coordinator) setRunning(running bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.running, c.events = running, nil
+	for _, waiters := range c.waiters {
+		for _, w := range waiters {
+			w.released <- metaraft.ErrNotLeader
+		}
+	}
+	clear(c.waiters)
+}
+
+// post queues an event. It returns false if the coordinator is not active.
+func (c *Coordinator) post(e event) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.running {
+		c.events = append(c.events, e)
+		c.wake.Notify()
+	}
+	return c.running
+}
+
+func (c *Coordinator) takeEvents() (events []event) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	events, c.events = c.events, nil
+	return events
+}
+
+func (c *Coordinator) touch(streams []chunk.Incarnation) {
+	if len(streams) > 0 {
+		c.post(func(p *planner.Planner, _ *catalog.State) { p.Touch(streams...) })
+	}
+}
+
+// PresenceChanged reports that a node has gone or returned. The loop reads the state itself, so
+// the order of concurrent reports does not matter.
+func (c *Coordinator) PresenceChanged(node protocol.NodeID) {
+	c.post(func(p *planner.Planner, view *catalog.State) {
+		is := catalog.Gone
+		if c.presence.Up(node) {
+			is = catalog.Up
+		}
+		p.SetPresence(view, node, is)
+	})
+}
+
+// Restarted reports that a node runs a new process.
+func (c *Coordinator) Restarted(node protocol.NodeID) {
+	c.post(func(p *planner.Planner, view *catalog.State) { p.Restarted(view, node) })
+}

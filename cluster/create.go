@@ -1,0 +1,87 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// CreateStream is a request for a new stream.
+type CreateStream struct {
+	VHost     string
+	Name      string // as the client sent it; line breaks are dropped
+	Arguments catalog.Arguments
+	Creator   string // user name
+	// Local is the node that the client is connected to; "" is this one.
+	Local protocol.NodeID
+	// Incarnation is set by Cluster. It lets a retry recognize the stream of an earlier attempt.
+	Incarnation chunk.Incarnation
+}
+
+// CreateStream creates a stream and waits for its leader. A stream that gets no leader before ctx
+// ends is deleted again.
+func (c *Cluster) CreateStream(ctx context.Context, request CreateStream) (err error) {
+	if request.Name, err = catalog.StreamName(request.Name); err != nil {
+		return err
+	}
+	request.Local, request.Incarnation = cmp.Or(request.Local, c.node), newIncarnation()
+	return c.creator.create(ctx, request)
+}
+
+// NewSuperStream is a request for a new super stream.
+type NewSuperStream struct {
+	VHost      string
+	Name       string
+	Partitions []catalog.Partition
+	Arguments  catalog.Arguments // of each partition
+	Creator    string            // user name
+	Local      protocol.NodeID   // the node that the client is connected to; "" is this one
+}
+
+// CreateSuperStream creates a super stream with all its partitions, or nothing, and waits for
+// their leaders. Without a leader locator, the leaders are balanced over the nodes.
+func (c *Cluster) CreateSuperStream(ctx context.Context, request NewSuperStream) error {
+	name, err := catalog.StreamName(request.Name)
+	if err != nil {
+		return err
+	}
+	local := cmp.Or(request.Local, c.node)
+	if request.Arguments.LeaderLocator == "" {
+		local = "" // balances the leaders without storing a locator
+	}
+	var streams []CreateStream
+	for _, p := range request.Partitions {
+		partition, err := catalog.StreamName(p.Stream)
+		if err != nil {
+			return err
+		}
+		streams = append(streams, CreateStream{
+			VHost: request.VHost, Name: partition, Arguments: request.Arguments, Creator: request.Creator, Local: local,
+			Incarnation: newIncarnation(),
+		})
+	}
+	return c.creator.createSuper(ctx, superCreation{request.VHost, name, streams, request.Partitions})
+}
+
+// superCreation is the request of MethodCreateSuper.
+type superCreation struct {
+	VHost, Name string
+	Streams     []CreateStream
+	Partitions  []catalog.Partition
+}
+
+// newIncarnation returns 64 random bits, but never 0.
+func newIncarnation() chunk.Incarnation {
+	var b [8]byte
+	for {
+		rand.Read(b[:]) // never fails
+		if i := binary.BigEndian.Uint64(b[:]); i != 0 {
+			return chunk.Incarnation(i)
+		}
+	}
+}

@@ -1,0 +1,226 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/coordinator"
+	"github.com/millrace/millrace/cluster/metaraft"
+	"github.com/millrace/millrace/replication/protocol"
+)
+
+const (
+	// createsMax bounds the queue and one batch. It is far above what clients have in flight.
+	// Further creates wait for room.
+	createsMax = 1_024
+	// undoTimeout bounds the command that takes back the effect of a failed call.
+	undoTimeout = 5 * time.Second
+)
+
+// creator creates streams on the raft leader. Creates that arrive while a command is in flight
+// share the next one, so they need one sync and their placements take each other into account.
+type creator struct {
+	stopped     <-chan struct{}
+	raft        *metaraft.Raft
+	coordinator *coordinator.Coordinator
+	up          func(protocol.NodeID) bool
+	log         hclog.Logger
+	queue       chan *creation
+
+	// create and createSuper reach the leader's creator from any node.
+	create      func(context.Context, CreateStream) error
+	createSuper func(context.Context, superCreation) error
+}
+
+// creation is one queued create.
+type creation struct {
+	ctx     context.Context // the caller's
+	request CreateStream
+	// decided is set by whichever comes first: the answer, or the caller giving up.
+	decided  atomic.Bool
+	answered chan struct{} // closed when err is set
+	err      error
+}
+
+// errGivenUp reports that the caller stopped waiting for a queued create.
+var errGivenUp = fmt.Errorf("%w: the outcome is unknown", ErrUnavailable)
+
+func newCreator(life context.Context, r *metaraft.Raft, k *coordinator.Coordinator, up func(protocol.NodeID) bool, log hclog.Logger) *creator {
+	c := &creator{stopped: life.Done(), raft: r, coordinator: k, up: up, log: log, queue: make(chan *creation, createsMax)}
+	c.create = metaraft.RegisterAction(r, metaraft.MethodCreate, c.createHere)
+	c.createSuper = metaraft.RegisterAction(r, metaraft.MethodCreateSuper, c.createSuperHere)
+	return c
+}
+
+func (c *creator) createHere(ctx context.Context, request CreateStream) error {
+	err := c.enqueue(ctx, request)
+	made := c.exist(request)
+	abandoned := made && errors.Is(err, errGivenUp)
+	if err == nil || made && errors.Is(err, catalog.ErrStreamExists) {
+		err = c.coordinator.Await(ctx, request.Incarnation)
+		abandoned = err != nil && !metaraft.Retryable(err)
+	}
+	if abandoned {
+		return errors.Join(err, c.undo(ctx, &catalog.DeleteStreams{Streams: []catalog.OldStream{request.old()}, Unled: c.spareLed()}))
+	}
+	return err
+}
+
+func (c *creator) createSuperHere(ctx context.Context, request superCreation) error {
+	body := &catalog.CreateSuperStream{VHost: request.VHost, Name: request.Name}
+	placer := catalog.NewPlacer(c.raft.View(), c.up)
+	for i, s := range request.Streams {
+		stream, err := c.place(placer, s)
+		if err != nil {
+			return err
+		}
+		body.Partitions = append(body.Partitions, catalog.NewPartition{NewStream: stream, Key: request.Partitions[i].Key})
+	}
+	err := c.raft.Do(ctx, body)
+	if retried := errors.Is(err, catalog.ErrSuperStreamExists) && c.exist(request.Streams...); err != nil && !retried {
+		return err
+	}
+	for _, s := range request.Streams {
+		if err := c.coordinator.Await(ctx, s.Incarnation); metaraft.Retryable(err) {
+			return err
+		} else if err != nil {
+			return errors.Join(err, c.undo(ctx, &catalog.DeleteSuperStream{VHost: request.VHost, Name: request.Name, Unled: c.spareLed()}))
+		}
+	}
+	return nil
+}
+
+// exist tells whether these very requests have created their streams, in this or an earlier attempt.
+func (c *creator) exist(requests ...CreateStream) bool {
+	for _, q := range requests {
+		if s, ok := c.raft.View().Stream(q.VHost, q.Name); !ok || s.Incarnation != q.Incarnation {
+			return false
+		}
+	}
+	return true
+}
+
+// enqueue waits until a create is in the catalog or refused. If the caller gives up, propose skips
+// the create, or answer deletes its stream again.
+func (c *creator) enqueue(ctx context.Context, request CreateStream) error {
+	x := &creation{ctx: ctx, request: request, answered: make(chan struct{})}
+	select {
+	case c.queue <- x:
+	case <-ctx.Done():
+		return fmt.Errorf("%w: %w", ErrUnavailable, ctx.Err())
+	case <-c.stopped:
+		return ErrStopped
+	}
+	select {
+	case <-x.answered:
+	case <-ctx.Done():
+		if x.decided.CompareAndSwap(false, true) {
+			return fmt.Errorf("%w: %w", errGivenUp, ctx.Err())
+		}
+		<-x.answered
+	case <-c.stopped:
+		return ErrStopped
+	}
+	return x.err
+}
+
+func (c *creator) run(ctx context.Context) {
+	for {
+		select {
+		case x := <-c.queue:
+			batch := []*creation{x}
+			for len(batch) < createsMax && len(c.queue) > 0 {
+				batch = append(batch, <-c.queue)
+			}
+			c.propose(ctx, batch)
+			c.answer(ctx, batch)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// propose places the streams of a batch and creates them with one command.
+func (c *creator) propose(ctx context.Context, batch []*creation) {
+	placer := catalog.NewPlacer(c.raft.View(), c.up)
+	command := &catalog.CreateStreams{}
+	var proposed []*creation
+	for _, x := range batch {
+		if x.ctx.Err() != nil {
+			x.err = errGivenUp
+		} else if stream, err := c.place(placer, x.request); err != nil {
+			x.err = err
+		} else {
+			command.Streams, proposed = append(command.Streams, stream), append(proposed, x)
+		}
+	}
+	if len(proposed) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, metaraft.CallTimeout)
+	defer cancel()
+	result, err := c.raft.Propose(ctx, command)
+	for i, x := range proposed {
+		if x.err = err; err == nil {
+			x.err = result.Outcomes[i].Err()
+		}
+	}
+}
+
+// answer releases the callers of a batch, and deletes the streams whose callers have given up.
+func (c *creator) answer(ctx context.Context, batch []*creation) {
+	var unwanted []catalog.OldStream
+	for _, x := range batch {
+		if waits := x.decided.CompareAndSwap(false, true); !waits && x.err == nil {
+			unwanted = append(unwanted, x.request.old())
+		}
+		close(x.answered)
+	}
+	if len(unwanted) == 0 {
+		return
+	}
+	if err := c.undo(ctx, &catalog.DeleteStreams{Streams: unwanted}); err != nil {
+		c.log.Warn("streams of abandoned creates could not be deleted", "first", unwanted[0].Name, "streams", len(unwanted), "error", err)
+	}
+}
+
+// place chooses a stream's nodes. If the name is taken it ignores placement errors, so that the
+// caller gets the command's more useful refusal.
+func (c *creator) place(placer *catalog.Placer, request CreateStream) (catalog.NewStream, error) {
+	place, err := placer.Place(catalog.Wanted{
+		Arguments: request.Arguments, Local: request.Local, Salt: uint64(request.Incarnation),
+	})
+	if _, taken := c.raft.View().Stream(request.VHost, request.Name); err != nil && !taken {
+		return catalog.NewStream{}, err
+	}
+	return catalog.NewStream{
+		VHost: request.VHost, Name: request.Name, Arguments: request.Arguments, Creator: request.Creator,
+		Incarnation: request.Incarnation, Replicas: place.Replicas, Preferred: place.Leader,
+	}, nil
+}
+
+// old names the request's stream for a deletion.
+func (r CreateStream) old() catalog.OldStream {
+	return catalog.OldStream{VHost: r.VHost, Name: r.Name, Incarnation: r.Incarnation}
+}
+
+// spareLed tells whether all members know the flag Unled. With it, an undo spares a stream that has
+// had a leader: another client may already have published there.
+func (c *creator) spareLed() bool { return c.raft.View().Agreed() >= catalog.Release02 }
+
+// undo runs a deletion even if ctx has ended. A stream that is already gone or must stay is no error.
+func (c *creator) undo(ctx context.Context, deletion catalog.Body) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
+	defer cancel()
+	err := c.raft.Do(ctx, deletion)
+	if errors.Is(err, catalog.ErrStreamMissing) || errors.Is(err, catalog.ErrSuperStreamMissing) || errors.Is(err, catalog.ErrUnsafe) {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,227 @@
+package gossip
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/memberlist"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/identity"
+	"github.com/millrace/millrace/cluster/presence"
+	"github.com/millrace/millrace/replication/protocol"
+)
+
+// Config holds the settings of gossip.
+type Config struct {
+	// Addr is the host:port to listen on, UDP and TCP. "" turns gossip off.
+	Addr string
+	// Host is advertised to the others if Addr names no single address.
+	Host string
+	// Secrets are the cluster's secrets; the first one encrypts. Without any, the nodes use
+	// a key from the catalog.
+	Secrets [][]byte
+	// Renew, if set, returns the current secrets.
+	Renew func() ([][]byte, error)
+	// Wall is the clock that is reported to the others. The default is the machine's.
+	Wall func() time.Time
+	// JoinEvery is how often members unknown to gossip are contacted. The default is 10 s.
+	JoinEvery time.Duration
+	// PingEvery is how often another node is pinged. The default is memberlist's for a LAN.
+	PingEvery time.Duration
+}
+
+// Local is what gossip uses of its node.
+type Local struct {
+	Node      protocol.NodeID
+	Address   string // for raft and links
+	View      func() *catalog.State
+	Addresses *identity.AddressBook
+	Presence  *presence.Tracker
+	// Member returns an error for a node that may not take part.
+	Member func(protocol.NodeID) error
+	// LowChanged, if set, is called when another node enters or leaves LowDisks.
+	LowChanged func()
+	Log        hclog.Logger
+}
+
+const (
+	defaultJoinEvery = 10 * time.Second
+	// reclaimAfter is how soon a dead node's name may return from another address.
+	reclaimAfter = 10 * time.Second
+	// leaveTimeout bounds the announcement that this node leaves. Without a bound,
+	// memberlist waits for ever if no other node is left.
+	leaveTimeout = 500 * time.Millisecond
+	// eventsMax bounds the waiting events. The next scan of all members makes up for
+	// dropped ones.
+	eventsMax = 256
+)
+
+// Gossip is this node's part in the gossip. Before Listen it knows nothing about others.
+type Gossip struct {
+	config Config
+	local  Local
+	disk   string
+	list   *memberlist.Memberlist // nil before Listen
+	ring   *memberlist.Keyring
+	events chan *memberlist.Node
+	closed sync.Once
+
+	mu       sync.Mutex // guards all below
+	lowDisks map[protocol.NodeID]bool
+	clocks   map[protocol.NodeID]reading
+}
+
+// New makes a Gossip that does not listen yet.
+func New(config Config, local Local) *Gossip {
+	if config.Wall == nil {
+		config.Wall = time.Now
+	}
+	return &Gossip{
+		config: config, local: local, events: make(chan *memberlist.Node, eventsMax),
+		lowDisks: map[protocol.NodeID]bool{}, clocks: map[protocol.NodeID]reading{},
+	}
+}
+
+// Addr returns the address to advertise. It is "" before Listen unless the port is fixed.
+func (g *Gossip) Addr() string {
+	host, text, _ := net.SplitHostPort(g.config.Addr)
+	port, _ := strconv.Atoi(text)
+	if g.list != nil {
+		port = int(g.list.LocalNode().Port)
+	}
+	if port == 0 {
+		return ""
+	}
+	if host == "" || net.ParseIP(host).IsUnspecified() {
+		host = g.config.Host
+	}
+	return net.JoinHostPort(host, strconv.Itoa(port))
+}
+
+// Listen opens the port. The node must know its cluster, and without secrets the catalog
+// must have a key. Outgoing connections end with ctx.
+func (g *Gossip) Listen(ctx context.Context, id identity.Identity) error {
+	keys, err := Keys(g.config.Secrets)
+	if err != nil {
+		return err
+	}
+	if len(keys) == 0 {
+		keys = [][]byte{g.local.View().GossipKey()}
+	}
+	if g.ring, err = memberlist.NewKeyring(keys[1:], keys[0]); err != nil {
+		return fmt.Errorf("gossip keys: %w", err)
+	}
+	g.disk = id.Disk
+	m := memberlist.DefaultLANConfig()
+	m.Name, m.Label, m.Keyring = string(id.Node), id.Cluster, g.ring
+	m.GossipVerifyIncoming, m.GossipVerifyOutgoing = true, true
+	m.EnableCompression = false
+	m.DeadNodeReclaimTime = reclaimAfter
+	m.ProbeInterval = cmp.Or(g.config.PingEvery, m.ProbeInterval)
+	m.ProbeTimeout = min(m.ProbeTimeout, m.ProbeInterval/2)
+	d := delegate{g}
+	m.Delegate, m.Events, m.Conflict, m.Alive, m.Ping = d, d, d, d, d
+	m.Logger = newThrottledLog(g.local.Log)
+	if err := g.bind(ctx, m); err != nil {
+		return fmt.Errorf("gossip on %s: %w", g.config.Addr, err)
+	}
+	return nil
+}
+
+// Listens tells whether Listen has succeeded.
+func (g *Gossip) Listens() bool { return g.list != nil }
+
+// bind starts memberlist on the configured address, behind a guard.
+func (g *Gossip) bind(ctx context.Context, m *memberlist.Config) error {
+	at, err := net.ResolveTCPAddr("tcp", g.config.Addr)
+	if err != nil {
+		return err
+	}
+	m.BindAddr = "0.0.0.0"
+	if at.IP != nil && !at.IP.IsUnspecified() {
+		m.BindAddr = at.IP.String()
+	} else {
+		addresses, err := net.DefaultResolver.LookupHost(ctx, g.config.Host)
+		if err != nil {
+			return fmt.Errorf("advertise gossip at %s: %w", g.config.Host, err)
+		}
+		m.AdvertiseAddr = addresses[0]
+	}
+	guard, err := openGuard(ctx, m.BindAddr, at.Port, m.Logger)
+	if err != nil {
+		return err
+	}
+	m.Transport, m.BindPort, m.AdvertisePort = guard, guard.GetAutoBindPort(), guard.GetAutoBindPort()
+	if g.list, err = memberlist.Create(m); err != nil {
+		_ = guard.Shutdown()
+	}
+	return err
+}
+
+// Run handles events until ctx ends. Call Listen first.
+func (g *Gossip) Run(ctx context.Context) {
+	scan, renew := time.Tick(cmp.Or(g.config.JoinEvery, defaultJoinEvery)), time.Tick(renewEvery)
+	g.joinMissing(ctx)
+	for {
+		select {
+		case <-renew:
+			if err := g.renew(); err != nil {
+				g.local.Log.Warn("gossip keeps the keys that it has", "error", err)
+			}
+		case n := <-g.events:
+			g.observe(n)
+		case <-scan:
+			for _, n := range g.list.Members() {
+				g.observe(n)
+			}
+			g.joinMissing(ctx)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// Alive returns the names of the nodes that gossip takes for alive. Call Listen first.
+func (g *Gossip) Alive() map[string]bool {
+	alive := make(map[string]bool)
+	for _, n := range g.list.Members() {
+		alive[n.Name] = true
+	}
+	return alive
+}
+
+// joinMissing contacts the members that gossip does not know. It is needed for as long as the
+// node runs, because the two sides of a long partition forget each other. It resolves names
+// itself, because memberlist's lookups cannot be cancelled.
+func (g *Gossip) joinMissing(ctx context.Context) {
+	alive := g.Alive()
+	for n := range g.local.View().Nodes() {
+		host, port, err := net.SplitHostPort(n.Endpoints.Gossip)
+		if err != nil || alive[string(n.ID)] {
+			continue
+		}
+		addresses, _ := net.DefaultResolver.LookupHost(ctx, host)
+		for i := range addresses {
+			addresses[i] = net.JoinHostPort(addresses[i], port)
+		}
+		_, _ = g.list.Join(addresses) // the next scan tries again
+	}
+}
+
+// Close tells the others that this node leaves, and closes the port. It may be repeated.
+func (g *Gossip) Close() {
+	if g.list == nil {
+		return
+	}
+	g.closed.Do(func() {
+		_ = g.list.Leave(leaveTimeout) // the others also notice by themselves
+		_ = g.list.Shutdown()
+	})
+}

@@ -1,0 +1,51 @@
+package gossip
+
+import (
+	"log"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+)
+
+// throttledLog passes on one line of memberlist a second at most. Memberlist logs a line for
+// every packet from a stranger.
+type throttledLog struct {
+	log hclog.Logger
+
+	mu      sync.Mutex // guards the two below
+	last    time.Time
+	dropped int
+}
+
+func newThrottledLog(to hclog.Logger) *log.Logger { return log.New(&throttledLog{log: to}, "", 0) }
+
+func (h *throttledLog) Write(b []byte) (int, error) {
+	line, level := cutLevel(string(b))
+	if level < h.log.GetLevel() { // a hidden line must not suppress a visible one
+		return len(b), nil
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if time.Since(h.last) < time.Second {
+		h.dropped++
+		return len(b), nil
+	}
+	h.last = time.Now()
+	h.log.Log(level, line, "others", h.dropped)
+	h.dropped = 0
+	return len(b), nil
+}
+
+// cutLevel takes the level from the front of a line and lowers it. Most of memberlist's
+// errors are about packets from strangers, which are no fault of this node.
+func cutLevel(line string) (string, hclog.Level) {
+	line = strings.TrimSpace(line)
+	for mark, level := range map[string]hclog.Level{"[ERR]": hclog.Warn, "[WARN]": hclog.Info, "[INFO]": hclog.Debug, "[DEBUG]": hclog.Trace} {
+		if rest, ok := strings.CutPrefix(line, mark); ok {
+			return strings.TrimSpace(strings.TrimPrefix(strings.TrimSpace(rest), "memberlist:")), level
+		}
+	}
+	return line, hclog.Debug
+}

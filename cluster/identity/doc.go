@@ -1,0 +1,11 @@
+// Package identity answers: whose data directory is this, and where were the other nodes?
+//
+// A starting node needs both answers before it can read the catalog. Identity is the
+// content of node.json, and Store holds it while the node runs. AddressBook is the
+// content of nodes.json. The package talks to no other node.
+//
+// Invariants:
+//
+//   - A change of the identity is durable before anybody sees it.
+//   - A damaged identity stops the start. A damaged address is only forgotten.
+package identity

@@ -1,0 +1,108 @@
+package membership
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/metaraft"
+	"github.com/millrace/millrace/replication/protocol"
+)
+
+// applicant is a new or restarted node that asks to be admitted.
+type applicant struct {
+	Node    catalog.PutNode `json:"node"`
+	Boot    string          `json:"boot"`
+	Cluster string          `json:"cluster,omitempty"` // "" if it has never been a member
+}
+
+// tooOld refuses a node whose release is too old for the cluster. It wraps ErrRemoved, because
+// nodes of every release end their start at that error and show its text.
+type tooOld struct{ error }
+
+func (tooOld) Unwrap() error { return metaraft.ErrRemoved }
+
+// admitHere runs on the leader. It records a node in the catalog; Run then adds it to raft.
+func (m *Members) admitHere(ctx context.Context, a applicant) error {
+	// The decision needs all earlier entries, applied without a failure.
+	if err := cmp.Or(m.c.Raft.Barrier(ctx), m.c.Raft.Err()); err != nil {
+		return err
+	}
+	put, id := a.Node, m.c.Identity.Get()
+	if err := m.c.Raft.View().Admits(put.ID, put.Version); err != nil {
+		return tooOld{err}
+	}
+	founder := put.ID == id.Node && id.Founding // it is in raft before it is in the catalog
+	switch old, ok := m.c.Raft.View().Node(put.ID); {
+	case a.Cluster != "" && a.Cluster != id.Cluster:
+		return fmt.Errorf("%w: node %q is of cluster %s, this is %s", metaraft.ErrOtherCluster, put.ID, a.Cluster, id.Cluster)
+	case !ok && a.Cluster != "" && !founder:
+		return fmt.Errorf("%w: %q; to join anew, move its data directory away and start it with --join", metaraft.ErrRemoved, put.ID)
+	case ok && old.Disk != put.Disk:
+		if err := m.dropOldDisk(ctx, put.ID, a.Boot); err != nil {
+			return err
+		}
+		put.Replace = true
+	}
+	if err := m.peers.checkTwin(ctx, put.ID, a.Boot); err != nil {
+		return err
+	}
+	old, ok := m.c.Raft.View().Node(put.ID)
+	if !ok || old.Disk != put.Disk || old.Endpoints != put.Endpoints || old.Rack != put.Rack || old.Version != put.Version {
+		if err := m.c.Raft.Do(ctx, &put); err != nil {
+			return err
+		}
+	}
+	if err := m.raiseVersion(ctx); err != nil {
+		return err
+	}
+	if put.ID != id.Node { // a new coordinator checks the replicas of its own node anyway
+		m.c.Admitted(put.ID)
+	}
+	m.Wake()
+	return nil
+}
+
+// dropOldDisk removes a member from raft because it returns with another disk. Its votes and
+// entries were on the old one, so raft must add it as a new server. The PutNode that follows
+// sets its replicas aside (D1).
+func (m *Members) dropOldDisk(ctx context.Context, node protocol.NodeID, boot string) error {
+	if node == m.c.Node {
+		return fmt.Errorf("%w: %q leads the metadata with another data directory", metaraft.ErrTwin, node)
+	}
+	if err := m.peers.checkTwin(ctx, node, boot); err != nil {
+		return err
+	}
+	if m.c.Presence.Linked(node) {
+		return fmt.Errorf("%w: %q is linked with another data directory; try again once it is gone", metaraft.ErrUnavailable, node)
+	}
+	up := func(n protocol.NodeID) bool { return n != node && m.c.Presence.Up(n) }
+	if err := catalog.MajorityWithout(votersOf(m.servers()), node, up); err != nil {
+		return fmt.Errorf("%w: %q comes with an empty disk: %w", catalog.ErrUnsafe, node, err)
+	}
+	if streams := m.c.Raft.View().LostWithout(node, up); len(streams) > 0 {
+		return fmt.Errorf("%w: %q comes with an empty disk, and without what it had these streams have too few replicas that answer: %s; "+
+			"bring its old data directory back, or delete them", catalog.ErrUnsafe, node, some(streams))
+	}
+	m.c.Log.Warn("a member comes back with another data directory: its replicas count again once they have caught up", "node", node)
+	return m.c.Raft.With(ctx, voterChange{dismiss, node}.apply)
+}
+
+// raiseVersion switches the cluster to the newest version that all members know. The leader calls
+// it after each admission, and periodically in case that call was interrupted.
+func (m *Members) raiseVersion(ctx context.Context) error {
+	body := m.c.Raft.View().Raise()
+	if body == nil {
+		return nil
+	}
+	err := m.c.Raft.Do(ctx, body)
+	if errors.Is(err, catalog.ErrOldMember) {
+		return nil // an older node has joined meanwhile
+	}
+	if err == nil {
+		m.c.Log.Info("all nodes are upgraded", "to at least", catalog.ReleaseOf(m.c.Raft.View().Agreed()))
+	}
+	return err
+}

@@ -1,0 +1,216 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/cluster/identity"
+	"github.com/millrace/millrace/cluster/metaraft"
+	"github.com/millrace/millrace/cluster/raftstore"
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/vfs"
+)
+
+// A restarting member first asks the others which data directory they know it by. An operator
+// may have put an old directory back after the node ran with another one. The old one lacks the
+// votes, metadata entries and messages that the node acknowledged in between. With its vote, a
+// minority could elect a leader and lose confirmed messages.
+//
+// So the node takes part in nothing until a majority knows it by this directory. If another
+// directory has replaced this one, the node drops its metadata and joins again under a new disk
+// id. It keeps its streams' files, and the cluster sets those replicas aside until they have
+// caught up (D1, D2).
+//
+// The node that answers may be out of date too. The catalog's version tells which of two disks
+// is the newer one.
+
+// ErrReplaced reports that the cluster knows this node by a newer data directory.
+var ErrReplaced = fmt.Errorf("%w: it has taken this one's place with another data directory", metaraft.ErrTwin)
+
+var errAlone = errors.New("too few of the cluster's other nodes answer")
+
+// record is what another node has on file about this one.
+type record struct {
+	identity.Peer
+	entered bool // that node has caught up with the catalog since its start
+}
+
+// verdict says whether a data directory is its node's newest one.
+type verdict int
+
+const (
+	unsure verdict = iota
+	current
+	replaced
+)
+
+// judge decides from the records received so far. others is the number of other members.
+//
+// The directory is current once a majority, this node included, knows the node by it. It is
+// replaced only if a newer one is on record and every possible majority contains a node that has
+// answered. One answer is not enough, because that node may be out of date and this node's
+// metadata may be needed. The wait costs nothing: the others need a majority of their own to
+// admit this node again.
+func judge(id identity.Identity, records map[protocol.NodeID]record, others int) verdict {
+	since := id.Since // the last version that is known to show this directory
+	for _, r := range records {
+		if r.Disk == id.Disk {
+			since = max(since, r.Version)
+		}
+	}
+	agree, later, doubt := 0, false, false
+	for _, r := range records {
+		switch {
+		case r.Disk == "" || r.Disk == id.Disk: // an older release sends no record
+			agree++
+		case since > 0 && r.Version > 0:
+			later = later || r.Version > since // else that node is behind
+		case r.entered: // an older release stored no version
+			later = true
+		default:
+			doubt = true
+		}
+	}
+	majority := (others+1)/2 + 1
+	switch {
+	case later && len(records) > others+1-majority:
+		return replaced
+	case !later && !doubt && (!id.Together || agree+1 >= majority):
+		return current
+	}
+	return unsure
+}
+
+// comeBack waits for a verdict on this data directory. Its knocks also give the others the
+// node's current address. It returns an ErrTwin if another process has the node's name.
+func (l *Local) comeBack(ctx context.Context) (verdict, error) {
+	id, others := l.Identity.Get(), l.Addresses.Others(l.Node)
+	records := map[protocol.NodeID]record{}
+	enough := func() bool { return id.Together && len(others) > 0 && judge(id, records, len(others)) != unsure }
+	for reported := time.Now(); ; {
+		if err := l.peers.collectRecords(ctx, records, enough); err != nil {
+			return unsure, err
+		}
+		if v := judge(id, records, len(others)); v != unsure {
+			return v, nil
+		}
+		answered := slices.Sorted(maps.Keys(records))
+		missing := slices.DeleteFunc(slices.Clone(others), func(n protocol.NodeID) bool { return slices.Contains(answered, n) })
+		l.Waiting(waitsForNodes(missing))
+		if time.Since(reported) >= reportEvery {
+			reported = time.Now()
+			l.Log.Warn("waiting for the cluster's other nodes", "missing", missing, "answered", answered)
+		}
+		if err := l.Raft.Pause(ctx, enterPause, errAlone); err != nil {
+			return unsure, err
+		}
+	}
+}
+
+// collectRecords asks every linked node and every known address once. It stops early when enough
+// returns true. The only error is an ErrTwin.
+func (p *peers) collectRecords(ctx context.Context, records map[protocol.NodeID]record, enough func() bool) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type answer struct {
+		from protocol.NodeID
+		record
+		err error
+	}
+	known, linked := p.known(), p.Presence.Nodes(true)
+	answers := make(chan answer, len(known)+len(linked))
+	for _, addr := range known {
+		go func() {
+			r, err := p.knock(ctx, addr, question{Ask: askHello})
+			if errors.Is(err, metaraft.ErrOtherCluster) {
+				p.Log.Error("another cluster's node is at an address that was given for this one's; it is left alone", "address", addr, "error", err)
+			}
+			answers <- answer{r.Me.Node, record{r.You, r.Me.Member}, err}
+		}()
+	}
+	for _, node := range linked {
+		go func() {
+			s, err := p.status(ctx, node)
+			answers <- answer{node, record{s.You, s.Entered}, err}
+		}()
+	}
+	for range cap(answers) {
+		switch a := <-answers; {
+		case errors.Is(a.err, metaraft.ErrTwin):
+			return a.err
+		case a.err == nil && a.from != p.Node:
+			records[a.from] = a.record
+		}
+		if enough() {
+			break
+		}
+	}
+	return nil
+}
+
+// replacedInCatalog tells whether the current catalog lists this node with another data
+// directory. comeBack misses that if the others run an older release, which sends no records.
+func (l *Local) replacedInCatalog(ctx context.Context) bool {
+	if l.Network == nil || l.Identity.Get().Joining || !l.listedWithOtherDisk() {
+		return false
+	}
+	return l.Raft.Current(ctx) == nil && l.listedWithOtherDisk()
+}
+
+func (l *Local) listedWithOtherDisk() bool {
+	n, member := l.Raft.View().Node(l.Node)
+	return member && n.Disk != l.Identity.Get().Disk
+}
+
+// StartOver prepares a replaced data directory for joining again. Raft must not be running.
+func (l *Local) StartOver() error {
+	l.Log.Warn("this node has run with another data directory since this one was in use: it joins anew, " +
+		"and its replicas count again once they have caught up")
+	if err := l.Identity.Change((*identity.Identity).StartOver); err != nil {
+		return err
+	}
+	// The leader would not admit the new disk id while the old one has links.
+	l.Network.Belong("")
+	for _, node := range l.Presence.Nodes(true) {
+		l.Network.Forget(node)
+	}
+	return nil
+}
+
+// dropStale deletes the raft store of a replaced directory.
+func (l *Local) dropStale() error {
+	if !l.Identity.Get().Stale {
+		return nil
+	}
+	if err := errors.Join(os.RemoveAll(filepath.Join(l.Dir, raftstore.Folder)), vfs.OS{}.SyncDir(l.Dir)); err != nil {
+		return fmt.Errorf("remove outdated metadata: %w", err)
+	}
+	return l.Identity.Change(func(id *identity.Identity) { id.Stale = false })
+}
+
+const replacementCheckEvery = 3 * time.Second
+
+// WatchReplacement makes the metadata fail if another process has taken this node's place, which
+// can happen while this one hangs. It asks only while the node has no links.
+func (l *Local) WatchReplacement(ctx context.Context) {
+	for tick := time.Tick(replacementCheckEvery); l.Network != nil && next(ctx, tick); {
+		if !l.peers.entered.Load() || len(l.Presence.Nodes(true)) > 0 {
+			continue
+		}
+		records := map[protocol.NodeID]record{}
+		err := l.peers.collectRecords(ctx, records, func() bool { return false })
+		if err == nil && judge(l.Identity.Get(), records, len(l.Addresses.Others(l.Node))) == replaced {
+			err = ErrReplaced
+		}
+		if err != nil {
+			l.Raft.Fail(err)
+			return
+		}
+	}
+}

@@ -1,0 +1,21 @@
+// Package membership answers: which nodes belong to the cluster, and how does this one get in?
+//
+// Local is this node's side. A start takes two steps:
+//
+//	FindCluster   before raft opens: join (join.go), found (found.go) or return (comeback.go)
+//	Enter         after raft opens: the leader admits the node, which then catches up (enter.go)
+//
+// Members is the leader's side. It admits nodes (admit.go), keeps raft's servers equal to the
+// catalog's nodes (voters.go) and serves the operator's calls (members.go).
+//
+// Nodes without a link talk by knocks. A knock is one question and its answer on a connection
+// of its own, which an authenticated node may open without being a member (peers.go).
+//
+// Invariants:
+//
+//   - A node is pledged to one founder at most. An empty node never founds a cluster alone
+//     while its settings name other nodes.
+//   - A data directory takes part in nothing until a majority confirms that it is the node's
+//     newest one.
+//   - Only raft and the catalog define membership. Links and gossip are hints.
+package membership

@@ -1,0 +1,177 @@
+package membership
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/identity"
+	"github.com/millrace/millrace/cluster/metaraft"
+	"github.com/millrace/millrace/replication/protocol"
+)
+
+const (
+	// enterPause is the time between two attempts of a starting node.
+	enterPause = 50 * time.Millisecond
+	// enterStagger is how long one address gets before the next one is asked too. A dead
+	// machine would otherwise delay the start for seconds.
+	enterStagger = 200 * time.Millisecond
+	// enterRound is how long one list of addresses is used before it is refreshed.
+	enterRound = 2 * time.Second
+	// waitingEvery is how often Config.Waiting is updated.
+	waitingEvery = 200 * time.Millisecond
+)
+
+// Enter waits until the leader has admitted this node and the node has caught up with the
+// catalog. It first finishes a founding or a recovery.
+func (l *Local) Enter(ctx context.Context) error {
+	id := l.Identity.Get()
+	if id.Founding {
+		if err := l.initCatalog(ctx); err != nil {
+			return err
+		}
+	}
+	if id.Recovered {
+		if err := l.finishRecovery(ctx); err != nil {
+			return err
+		}
+	}
+	var reporter sync.WaitGroup
+	reporting, stop := context.WithCancel(ctx)
+	reporter.Go(func() { l.reportWaiting(reporting) })
+	err := l.Register(ctx)
+	stop()
+	reporter.Wait()
+	if err != nil {
+		return fmt.Errorf("enter cluster: %w", err)
+	}
+	l.peers.entered.Store(true)
+	err = l.Identity.Change(func(id *identity.Identity) {
+		id.Founding, id.Joining, id.Recovered = false, false, false
+		id.Since = cmp.Or(id.Since, l.Raft.View().Version())
+	})
+	if err == nil && id.Founding {
+		l.Log.Info("cluster founded", "cluster", id.Cluster, "node", l.Node)
+	}
+	return err
+}
+
+// Register has the leader record this node with its current Endpoints. It uses knocks, because a
+// removed node gets no link and must still learn why.
+func (l *Local) Register(ctx context.Context) error {
+	me := applicant{*l.self(), l.peers.boot, l.Identity.Get().Cluster}
+	for {
+		var err error
+		if l.Network == nil || l.Raft.Leads() {
+			err = l.members.admitHere(ctx, me)
+			if err == nil || final(err) && l.Raft.Leads() || l.Network == nil && !metaraft.Retryable(err) {
+				return err
+			}
+		} else {
+			var index uint64
+			if index, err = l.askToEnter(ctx, &me.Node); err == nil {
+				return l.Raft.AwaitApplied(ctx, index)
+			}
+			if rejected(err) {
+				return err
+			}
+		}
+		if l.replacedInCatalog(ctx) {
+			return ErrReplaced
+		}
+		if err := l.Raft.Pause(ctx, enterPause, err); err != nil {
+			return err
+		}
+	}
+}
+
+// rejected tells whether this node's own cluster has refused it for good. A node of another
+// cluster may have taken over a known address, and its refusal does not count.
+func rejected(err error) bool { return final(err) && !errors.Is(err, metaraft.ErrOtherCluster) }
+
+// askToEnter keeps knocking at all known addresses until this node is admitted, and returns a log
+// index that shows the admission. It gives up after enterRound, or when this node becomes leader.
+func (l *Local) askToEnter(ctx context.Context, self *catalog.PutNode) (uint64, error) {
+	type answer struct {
+		index uint64
+		err   error
+	}
+	answers := make(chan answer)
+	var knocks sync.WaitGroup
+	defer knocks.Wait()
+	ctx, cancel := context.WithTimeout(ctx, enterRound)
+	defer cancel()
+	for i, addr := range l.peers.known() {
+		knocks.Go(func() {
+			for pause := time.Duration(i) * enterStagger; l.Raft.Pause(ctx, pause, nil) == nil; pause = enterPause {
+				r, err := l.peers.knock(ctx, addr, question{Ask: askJoin, Join: self})
+				select {
+				case answers <- answer{r.Index, err}:
+				case <-ctx.Done():
+				}
+			}
+		})
+	}
+	last := fmt.Errorf("%w, and no other node is known", metaraft.ErrNotLeader)
+	for tick := time.Tick(enterPause); ; {
+		select {
+		case a := <-answers:
+			if a.err == nil || rejected(a.err) {
+				return a.index, a.err
+			}
+			last = a.err
+		case <-tick:
+			if l.Raft.Leads() {
+				return 0, last
+			}
+		case <-ctx.Done():
+			return 0, last
+		}
+	}
+}
+
+// reportWaiting passes WaitsFor to the health checks, and now and then to the log.
+func (l *Local) reportWaiting(ctx context.Context) {
+	for logged := time.Now(); ; {
+		why := l.WaitsFor()
+		l.Waiting(why)
+		if time.Since(logged) >= reportEvery {
+			logged = time.Now()
+			l.Log.Warn("the node is not ready", "why", why)
+		}
+		if !next(ctx, time.After(waitingEvery)) {
+			return
+		}
+	}
+}
+
+// WaitsFor explains why Enter has not returned yet.
+func (l *Local) WaitsFor() string {
+	if full := l.Raft.Store().Waits(); full != nil {
+		return fmt.Sprintf("it waits for space on this node's disk: %v", full)
+	}
+	if missing := l.Presence.Nodes(false); len(missing) > 0 {
+		return waitsForNodes(missing)
+	}
+	if leader, known := l.Raft.Leader(); known {
+		return fmt.Sprintf("it waits for %s, which leads the metadata, to let it in", leader)
+	}
+	return "it waits for a leader of the metadata"
+}
+
+func waitsForNodes(missing []protocol.NodeID) string {
+	return "it waits for a majority of the cluster's nodes; missing: " + commaList(missing)
+}
+
+func commaList(nodes []protocol.NodeID) string {
+	list := make([]string, len(nodes))
+	for i, n := range nodes {
+		list[i] = string(n)
+	}
+	return strings.Join(list, ", ")
+}

@@ -1,0 +1,190 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/identity"
+	"github.com/millrace/millrace/cluster/metaraft"
+	"github.com/millrace/millrace/cluster/presence"
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/vfs"
+)
+
+// Config is what the package uses of its node.
+type Config struct {
+	Dir  string
+	Node protocol.NodeID
+	// Streams is the number of streams with files in Dir.
+	Streams int
+	// Endpoints, Rack and Version go into the catalog.
+	Endpoints catalog.Endpoints
+	Rack      string
+	Version   string
+	// Users are created if this node founds the cluster.
+	Users []catalog.User
+	Joins Joins
+
+	Network   Network // nil for a node that stays alone
+	Identity  *identity.Store
+	Addresses *identity.AddressBook
+	Presence  *presence.Tracker
+	Raft      *metaraft.Raft
+	Log       hclog.Logger
+
+	// Waiting receives what the start is waiting for.
+	Waiting func(what string)
+	// Admitted is called on the leader when another node has joined or restarted.
+	Admitted func(protocol.NodeID)
+	// Forgotten is called when a removed node stops counting as gone.
+	Forgotten func(protocol.NodeID)
+}
+
+// Local is this node's own membership.
+type Local struct {
+	*Config
+	peers   *peers
+	members *Members
+}
+
+// New makes both sides of membership. Local answers knocks at once, before raft is open.
+func New(config Config) (*Local, *Members) {
+	p := &peers{Config: &config, boot: identity.NewID()}
+	l := &Local{Config: &config, peers: p, members: newMembers(&config, p)}
+	config.Raft.Subscribe(l.nodesChanged)
+	return l, l.members
+}
+
+// CheckCertificate refuses a certificate of another cluster. A node that founds a cluster
+// alone takes the cluster's id from its certificate.
+func (l *Local) CheckCertificate() error {
+	cluster, err := l.Network.Certified()
+	switch id := l.Identity.Get(); {
+	case err != nil || cluster == "" || id.Cluster == "" || id.Cluster == cluster:
+		return err
+	case id.Founding:
+		return l.Identity.Change(func(id *identity.Identity) { id.Cluster = cluster })
+	default:
+		return fmt.Errorf("%w: node %q is of cluster %s, its certificate of %s; issue one for its cluster (millrace cert issue)",
+			metaraft.ErrOtherCluster, id.Node, id.Cluster, cluster)
+	}
+}
+
+// self is this node as the catalog should list it.
+func (l *Local) self() *catalog.PutNode {
+	return &catalog.PutNode{ID: l.Node, Disk: l.Identity.Get().Disk, Endpoints: l.Endpoints, Rack: l.Rack, Version: l.Version}
+}
+
+// nodesChanged keeps addresses and links in step with the catalog. It runs on raft's goroutine.
+func (l *Local) nodesChanged(changes []catalog.Change) {
+	view := l.Raft.View()
+	for _, change := range changes {
+		if change.Kind != catalog.NodeChanged {
+			continue
+		}
+		switch n, member := view.Node(change.Node); {
+		case change.Node == l.Node:
+			if l.peers.entered.Load() && l.listedWithOtherDisk() {
+				l.Raft.Fail(ErrReplaced)
+			}
+			continue
+		case member:
+			newDisk := l.Addresses.Peers()[n.ID].Disk != n.Disk
+			l.Addresses.Put(n.ID, identity.Peer{Address: n.Endpoints.Node, Disk: n.Disk, Version: view.Version()})
+			if newDisk { // a crash must not make this node vouch for the old disk
+				l.SaveAddresses()
+			}
+			l.Connect(n.ID)
+		default:
+			l.forget(change.Node)
+		}
+		l.members.Wake()
+	}
+}
+
+// Connect keeps a link to another node and tracks its presence.
+func (l *Local) Connect(node protocol.NodeID) {
+	if l.Network != nil {
+		l.Presence.Expect(node)
+		l.Network.Connect(node)
+	}
+}
+
+func (l *Local) forget(node protocol.NodeID) {
+	l.Addresses.Drop(node)
+	if l.Presence.Forget(node) {
+		l.Forgotten(node)
+	}
+	if l.Network != nil {
+		l.Network.Forget(node)
+	}
+}
+
+// WatchPeers checks presence, logs when the majority is lost or regained, and saves new
+// addresses. It returns when ctx ends.
+func (l *Local) WatchPeers(ctx context.Context) {
+	before := ""
+	for tick := time.Tick(presence.CheckEvery); ; {
+		select {
+		case now := <-tick:
+			l.Presence.Check(now)
+		case <-ctx.Done():
+			return
+		}
+		missing := l.members.NoMajority()
+		switch {
+		case missing != "" && before == "":
+			l.Log.Warn("this node is without a majority: streams get no leaders, and messages wait for their confirms", "why", missing)
+		case missing == "" && before != "":
+			l.Log.Info("this node is one of a majority again")
+		}
+		before = missing
+		l.SaveAddresses()
+	}
+}
+
+// SaveAddresses writes the address book, unless the data directory has been swapped. After a
+// failure WatchPeers tries again.
+func (l *Local) SaveAddresses() {
+	if err := l.Addresses.Save(l.Raft.CheckDir); err != nil && !errors.Is(err, vfs.ErrGone) {
+		l.Log.Warn("the other nodes' addresses could not be written; they are tried again", "error", err)
+	}
+}
+
+const filesCheckEvery = time.Second
+
+// WatchFiles checks that the rarely written files still exist, until ctx ends. A lost identity
+// is rewritten. A lost raft store makes the metadata fail, because the node would forget its
+// votes and entries at the next start.
+func (l *Local) WatchFiles(ctx context.Context) {
+	path := filepath.Join(l.Dir, identity.File)
+	for tick := time.Tick(filesCheckEvery); next(ctx, tick); {
+		if err := l.Raft.CheckDir(); errors.Is(err, vfs.ErrGone) {
+			l.Raft.FailDisk(err)
+			return
+		} else if err != nil {
+			continue
+		}
+		if missing, err := l.Identity.Restore(); err != nil {
+			l.Log.Error("the node's identity is gone, and can't be written anew; it is tried again", "file", path, "error", err)
+		} else if missing {
+			l.Log.Warn("the node's identity was gone and was written anew", "file", path)
+		}
+	}
+}
+
+// next waits for a tick. It returns false if ctx ends first.
+func next(ctx context.Context, tick <-chan time.Time) bool {
+	select {
+	case <-tick:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,149 @@
+package membership
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/millrace/millrace/cluster/identity"
+	"github.com/millrace/millrace/cluster/metaraft"
+	"github.com/millrace/millrace/replication/protocol"
+)
+
+// Network connects this node to the others. Package node implements it with the link. Every
+// peer has proven which node it is.
+type Network interface {
+	metaraft.Network
+	// Open starts to accept requests. Only Certified is called before it.
+	Open(Host)
+	// Certified returns the cluster that this node's certificate names, or "" if the node
+	// has only a secret.
+	Certified() (string, error)
+	// Belong sets this node's cluster. Links and raft's connections work only afterwards.
+	Belong(cluster string)
+	// Knock sends a question to whichever node is at an address.
+	Knock(ctx context.Context, addr string, question []byte) ([]byte, error)
+	// Connect keeps a link to a node until Forget.
+	Connect(node protocol.NodeID)
+	Forget(node protocol.NodeID)
+}
+
+// Host is what a Network calls on its node. Local implements it.
+type Host interface {
+	// Knocked answers a knock.
+	Knocked(ctx context.Context, from protocol.NodeID, question []byte) []byte
+	// Asked answers a request from a linked node.
+	Asked(ctx context.Context, from protocol.NodeID, method uint16, body []byte) (status uint16, answer []byte)
+	// Linked reports that a link came up or broke. It does not block.
+	Linked(node protocol.NodeID, up bool)
+	// Address returns where a node listens.
+	Address(node protocol.NodeID) (string, error)
+	// Member returns an error for a node that may not connect.
+	Member(node protocol.NodeID) error
+}
+
+// Linked implements Host.
+func (l *Local) Linked(node protocol.NodeID, up bool) {
+	l.Presence.SetLinked(node, up)
+	if up {
+		l.Presence.Check(time.Now())
+		l.members.Wake()
+	}
+}
+
+// Address implements Host.
+func (l *Local) Address(node protocol.NodeID) (string, error) {
+	if addr := l.Addresses.Address(node); addr != "" {
+		return addr, nil
+	}
+	return "", fmt.Errorf("%w, and so is its address", nodeMissing(node))
+}
+
+// Member implements Host. A node without a catalog accepts every node of its cluster.
+func (l *Local) Member(node protocol.NodeID) error {
+	view, peers := l.Raft.View(), l.Addresses.Peers()
+	_, known := peers[node]
+	if _, member := view.Node(node); member || known || len(peers) == 0 && view.Version() == 0 {
+		return nil
+	}
+	return nodeMissing(node)
+}
+
+// Asked implements Host.
+func (l *Local) Asked(ctx context.Context, from protocol.NodeID, method uint16, body []byte) (uint16, []byte) {
+	if method != metaraft.MethodWho {
+		return l.Raft.Serve(ctx, method, body)
+	}
+	return metaraft.StatusDone, metaraft.Encode(status{
+		Boot: l.peers.boot, Entered: l.peers.entered.Load(), Applied: l.Raft.Applied(), You: l.Addresses.Peers()[from],
+	})
+}
+
+// Knocked implements Host.
+func (l *Local) Knocked(ctx context.Context, from protocol.NodeID, text []byte) []byte {
+	var q question
+	var r response
+	err := json.Unmarshal(text, &q)
+	if err == nil && q.Me.Node != from {
+		err = fmt.Errorf("node %q says that it is %q", from, q.Me.Node)
+	}
+	if err == nil {
+		r, err = l.respond(ctx, q)
+	}
+	if err != nil {
+		f := metaraft.FailureOf(err)
+		r.Failure = &f
+	}
+	if !errors.Is(err, metaraft.ErrOtherCluster) {
+		r.Others = l.peers.neighbours.addresses()
+	}
+	r.Me, r.You = l.peers.introduce(), l.Addresses.Peers()[from]
+	return metaraft.Encode(r)
+}
+
+// respond answers a peer that has proven to be q.Me.Node.
+func (l *Local) respond(ctx context.Context, q question) (response, error) {
+	if q.Me.Boot == l.peers.boot {
+		return response{}, nil // this process has knocked at its own address
+	}
+	if err := l.peers.checkCaller(ctx, q.Me); err != nil {
+		if l.peers.neighbours.mayLog() {
+			l.Log.Warn("a node was turned away", "node", q.Me.Node, "address", q.Me.Address, "error", err)
+		}
+		return response{}, err
+	}
+	l.peers.neighbours.met(q.Me)
+	if q.Me.Cluster == l.Identity.Get().Cluster {
+		l.Addresses.Announce(q.Me.Node, q.Me.Disk, q.Me.Address)
+	}
+	switch q.Ask {
+	case askHello:
+		return response{}, nil
+	case askPledge:
+		pledged, err := l.givePledge(q.Me)
+		return response{Pledged: pledged}, err
+	case askJoin:
+		return l.forwardJoin(ctx, q)
+	}
+	return response{}, fmt.Errorf("unknown question %q; this node may be of an older version", q.Ask)
+}
+
+// forwardJoin asks the leader to admit the node that knocks.
+func (l *Local) forwardJoin(ctx context.Context, q question) (response, error) {
+	if q.Join == nil || q.Join.ID != q.Me.Node || q.Join.Disk != q.Me.Disk {
+		return response{}, errors.New("the join is not the node's own")
+	}
+	if !l.peers.entered.Load() {
+		return response{}, fmt.Errorf("%w: node %s has not been admitted itself yet", metaraft.ErrUnavailable, l.Node)
+	}
+	err := l.members.admit(ctx, applicant{*q.Join, q.Me.Boot, q.Me.Cluster})
+	members := l.Addresses.Peers()
+	members[l.Node] = identity.Peer{Address: l.Endpoints.Node, Disk: l.Identity.Get().Disk, Version: l.Raft.View().Version()}
+	delete(members, q.Me.Node)
+	if err == nil && l.Raft.Leads() {
+		l.Raft.AnnounceCommit()
+	}
+	return response{Members: members, Index: l.Raft.Applied()}, err
+}

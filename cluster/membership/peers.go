@@ -1,0 +1,163 @@
+package membership
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/identity"
+	"github.com/millrace/millrace/cluster/metaraft"
+	"github.com/millrace/millrace/replication/protocol"
+)
+
+// The questions of a knock.
+const (
+	askHello  = "hello"  // who are you?
+	askPledge = "pledge" // may I found a cluster with you?
+	askJoin   = "join"   // admit me, as a new or a returning member
+)
+
+const (
+	// knockTimeout bounds every knock except a join, which needs a commit.
+	knockTimeout  = 2 * time.Second
+	statusTimeout = time.Second
+)
+
+// introduction is what each side of a knock says about itself.
+type introduction struct {
+	Node    protocol.NodeID `json:"node"`
+	Disk    string          `json:"disk"`
+	Boot    string          `json:"boot"`    // the random id of the process
+	Address string          `json:"address"` // where it listens for other nodes
+	Cluster string          `json:"cluster,omitempty"`
+	// Member means that the node has been admitted, so it can forward joins.
+	Member bool            `json:"member,omitempty"`
+	Expect int             `json:"expect,omitempty"`
+	Pledge identity.Pledge `json:"pledge,omitzero"`
+}
+
+func byNode(a, b introduction) int { return cmp.Compare(a.Node, b.Node) }
+
+type question struct {
+	Ask  string           `json:"ask"`
+	Me   introduction     `json:"me"`
+	Join *catalog.PutNode `json:"join,omitempty"`
+}
+
+type response struct {
+	Me introduction `json:"me"`
+	// Others are the addresses of the responder's neighbours.
+	Others []string `json:"others,omitempty"`
+	// Pledged answers askPledge.
+	Pledged bool `json:"pledged,omitempty"`
+	// Members and Index answer askJoin. Index is a log position that shows the admission.
+	Members map[protocol.NodeID]identity.Peer `json:"members,omitempty"`
+	Index   uint64                            `json:"index,omitempty"`
+	Failure *metaraft.Failure                 `json:"failure,omitempty"`
+	// You is the asker's entry in the responder's address book.
+	You identity.Peer `json:"you,omitzero"`
+}
+
+// status is a linked node's answer to MethodWho.
+type status struct {
+	Boot    string `json:"boot"`
+	Applied uint64 `json:"applied"`
+	// Entered means that the node has caught up with the catalog since its start.
+	Entered bool          `json:"entered,omitempty"`
+	You     identity.Peer `json:"you,omitzero"`
+}
+
+// peers asks other nodes about themselves, and introduces this process to them.
+type peers struct {
+	*Config
+	boot       string      // the random id of this process
+	entered    atomic.Bool // this node has been admitted and has caught up
+	neighbours neighbours
+}
+
+func (p *peers) introduce() introduction {
+	id := p.Identity.Get()
+	return introduction{
+		Node: id.Node, Disk: id.Disk, Boot: p.boot, Address: p.Endpoints.Node, Cluster: id.Cluster,
+		Member: p.entered.Load(), Expect: p.Joins.Expect, Pledge: id.Pledge,
+	}
+}
+
+// known returns all configured, saved and overheard addresses except this node's own.
+func (p *peers) known() []string {
+	list := slices.Concat(p.Joins.Addresses, p.Addresses.Addresses(), p.neighbours.addresses(), p.neighbours.told())
+	slices.Sort(list)
+	return slices.DeleteFunc(slices.Compact(list), func(a string) bool { return a == p.Endpoints.Node })
+}
+
+// knock asks the node at an address, and records the addresses in its response.
+func (p *peers) knock(ctx context.Context, addr string, q question) (response, error) {
+	timeout := knockTimeout
+	if q.Ask == askJoin {
+		timeout = metaraft.CallTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	q.Me = p.introduce()
+	text, err := p.Network.Knock(ctx, addr, metaraft.Encode(q))
+	if err != nil {
+		return response{}, err
+	}
+	var r response
+	if err := json.Unmarshal(text, &r); err != nil {
+		return response{}, fmt.Errorf("answer from %s can't be read: %w", addr, err)
+	}
+	p.neighbours.hear(r.Others)
+	if r.Me.Cluster == q.Me.Cluster {
+		p.Addresses.Announce(r.Me.Node, r.Me.Disk, r.Me.Address)
+	}
+	if r.Failure != nil {
+		return r, r.Failure.Err()
+	}
+	return r, nil
+}
+
+// final tells whether a refusal is permanent.
+func final(err error) bool {
+	return errors.Is(err, metaraft.ErrTwin) || errors.Is(err, metaraft.ErrOtherCluster) || errors.Is(err, metaraft.ErrRemoved)
+}
+
+// status asks a linked node.
+func (p *peers) status(ctx context.Context, node protocol.NodeID) (s status, err error) {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	_, body, err := p.Network.Ask(ctx, node, metaraft.MethodWho, nil)
+	if err == nil {
+		err = json.Unmarshal(body, &s)
+	}
+	return s, err
+}
+
+// checkCaller refuses a node of another cluster, and one with the name of a running node.
+func (p *peers) checkCaller(ctx context.Context, other introduction) error {
+	mine := p.Identity.Get()
+	if other.Cluster != "" && mine.Cluster != "" && other.Cluster != mine.Cluster {
+		return fmt.Errorf("%w: node %q is of cluster %s, node %q of %s", metaraft.ErrOtherCluster, other.Node, other.Cluster, mine.Node, mine.Cluster)
+	}
+	if other.Node == mine.Node {
+		return fmt.Errorf("%w: %q at %s; give one of the two another name (node.name)", metaraft.ErrTwin, mine.Node, p.Endpoints.Node)
+	}
+	return p.checkTwin(ctx, other.Node, other.Boot)
+}
+
+// checkTwin returns an ErrTwin if another process of that name is linked and answers.
+func (p *peers) checkTwin(ctx context.Context, node protocol.NodeID, boot string) error {
+	if !p.Presence.Linked(node) {
+		return nil
+	}
+	if s, err := p.status(ctx, node); err != nil || s.Boot == boot {
+		return nil // the link belongs to a dead process, or to the caller
+	}
+	return fmt.Errorf("%w: %q at %s; give one of the two another name (node.name), or stop the other", metaraft.ErrTwin, node, p.Addresses.Address(node))
+}

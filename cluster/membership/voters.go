@@ -1,0 +1,197 @@
+package membership
+
+import (
+	"context"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/identity"
+	"github.com/millrace/millrace/replication/protocol"
+)
+
+const (
+	// votersMax bounds raft's voters, because each one slows every change down. Further nodes
+	// receive the log without voting.
+	votersMax = 5
+	// votersCheckEvery is how often the voters are checked without a known reason.
+	votersCheckEvery = time.Second
+	// promoteLagMax is the number of entries that a node may lack when it becomes a voter.
+	promoteLagMax = 64
+	// changeTimeout bounds the wait for a place in raft's queue.
+	changeTimeout = 5 * time.Second
+)
+
+// Wake makes Run check the voters now. It does not block.
+func (m *Members) Wake() { m.wake.Notify() }
+
+// Run keeps raft's servers equal to the catalog's nodes while this node leads. It makes one
+// change at a time, and decides each from the current state.
+func (m *Members) Run(ctx context.Context) {
+	for tick := time.Tick(votersCheckEvery); ; {
+		m.FinishRemovals(ctx)
+		if err := m.raiseVersion(ctx); err != nil {
+			m.c.Log.Debug("the cluster does not use the members' new version yet; it will be tried again", "error", err)
+		}
+		for m.changeVoter(ctx) {
+			// until nothing is left to do
+		}
+		select {
+		case <-m.wake:
+		case <-tick:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// voterChange is one change of raft's servers.
+type voterChange struct {
+	kind voterKind
+	node protocol.NodeID
+}
+
+type voterKind int
+
+const (
+	keep    voterKind = iota // change nothing
+	admit                    // add the node as a non-voter
+	promote                  // make it a voter, if it has caught up
+	dismiss                  // remove it
+	yield                    // transfer leadership to it
+)
+
+func (k voterKind) String() string {
+	return [...]string{"none", "a node is added", "a node becomes a voter", "a node is taken out", "leadership moves"}[k]
+}
+
+func (change voterChange) apply(r *raft.Raft) error {
+	id, addr := raft.ServerID(change.node), raft.ServerAddress(change.node)
+	switch change.kind {
+	case admit:
+		return r.AddNonvoter(id, addr, 0, changeTimeout).Error()
+	case promote:
+		return r.AddVoter(id, addr, 0, changeTimeout).Error()
+	case dismiss:
+		return r.RemoveServer(id, 0, changeTimeout).Error()
+	case yield:
+		return r.LeadershipTransferToServer(id, addr).Error()
+	}
+	return nil
+}
+
+// nextVoterChange decides the next change of raft's servers.
+func nextVoterChange(servers []raft.Server, view *catalog.State, self protocol.NodeID, up func(protocol.NodeID) bool) voterChange {
+	var voting int
+	in := make(map[protocol.NodeID]raft.ServerSuffrage)
+	for _, s := range servers {
+		in[protocol.NodeID(s.ID)] = s.Suffrage
+		if s.Suffrage == raft.Voter {
+			voting++
+		}
+	}
+	there := func(id protocol.NodeID) bool { return id == self || up(id) }
+	heir := func() (protocol.NodeID, bool) {
+		for n := range view.Nodes() {
+			if s, ok := in[n.ID]; ok && s == raft.Voter && n.ID != self && up(n.ID) && !n.Draining {
+				return n.ID, true
+			}
+		}
+		return "", false
+	}
+	for _, s := range servers {
+		id := protocol.NodeID(s.ID)
+		if _, member := view.Node(id); member {
+			continue
+		}
+		if id == self {
+			if to, ok := heir(); ok {
+				return voterChange{yield, to}
+			}
+			continue
+		}
+		if s.Suffrage == raft.Voter && catalog.MajorityWithout(votersOf(servers), id, there) != nil {
+			continue // the remaining voters would have no majority
+		}
+		return voterChange{dismiss, id}
+	}
+	for n := range view.Nodes() {
+		if _, ok := in[n.ID]; !ok && up(n.ID) {
+			return voterChange{admit, n.ID}
+		}
+	}
+	if voting < votersMax {
+		for n := range view.Nodes() {
+			if s, ok := in[n.ID]; ok && s != raft.Voter && up(n.ID) && !n.Leaving {
+				return voterChange{promote, n.ID}
+			}
+		}
+	}
+	if me, ok := view.Node(self); ok && me.Draining {
+		if to, ok := heir(); ok {
+			return voterChange{yield, to}
+		}
+	}
+	return voterChange{}
+}
+
+// changeVoter makes one change, and tells whether another one may follow at once.
+func (m *Members) changeVoter(ctx context.Context) bool {
+	if ctx.Err() != nil || m.c.Raft.Err() != nil || !m.c.Raft.Leads() || m.c.Raft.View().Version() == 0 {
+		return false
+	}
+	var err error
+	change := nextVoterChange(m.servers(), m.c.Raft.View(), m.c.Node, m.c.Presence.Linked)
+	switch {
+	case change.kind == keep, change.kind == promote && !m.caughtUp(ctx, change.node):
+		return false
+	case change.kind == admit && !m.c.Identity.Get().Together:
+		m.stopBeingAlone()
+		return false // Run starts again when the reopened raft has elected this node
+	case change.kind == admit, change.kind == promote:
+		// Once other nodes vote, this one can't start without them. It must be able to find
+		// them after a crash.
+		err = m.c.Addresses.Save(m.c.Raft.CheckDir)
+	}
+	if err == nil {
+		err = m.c.Raft.With(ctx, change.apply)
+	}
+	if err != nil {
+		m.c.Log.Warn("a change of the metadata's voters failed; it will be tried again", "change", change.kind.String(), "node", change.node, "error", err)
+		return false
+	}
+	m.c.Log.Info("metadata's voters", "change", change.kind.String(), "node", change.node)
+	return change.kind != yield
+}
+
+// stopBeingAlone switches raft to the timeouts that several voters need.
+func (m *Members) stopBeingAlone() {
+	err := m.c.Identity.Change(func(id *identity.Identity) { id.Together = true })
+	if err == nil {
+		err = m.c.Raft.Reopen()
+	}
+	if err != nil {
+		m.c.Raft.Fail(err)
+	}
+}
+
+func (m *Members) caughtUp(ctx context.Context, node protocol.NodeID) bool {
+	s, err := m.peers.status(ctx, node)
+	return err == nil && s.Applied+promoteLagMax >= m.c.Raft.Applied()
+}
+
+// servers returns raft's latest configuration. Raft answers from memory, at once and without fail.
+func (m *Members) servers() []raft.Server {
+	return m.c.Raft.Instance().GetConfiguration().Configuration().Servers
+}
+
+func votersOf(servers []raft.Server) []protocol.NodeID {
+	var voters []protocol.NodeID
+	for _, s := range servers {
+		if s.Suffrage == raft.Voter {
+			voters = append(voters, protocol.NodeID(s.ID))
+		}
+	}
+	return voters
+}

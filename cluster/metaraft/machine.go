@@ -1,0 +1,132 @@
+package metaraft
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"io"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// machine is raft's state machine. Raft calls it from one goroutine at a time.
+type machine struct {
+	view    *view
+	failed  func(error)
+	state   *catalog.State
+	applied uint64 // index of the last entry in state
+	// published is the index that an earlier raft instance has brought the view to. The
+	// machine publishes nothing while it replays the entries before it.
+	published uint64
+	broken    error // once set, nothing more is applied
+}
+
+// Apply applies one entry.
+func (m *machine) Apply(log *raft.Log) any { return m.ApplyBatch([]*raft.Log{log})[0] }
+
+// ApplyBatch applies entries and publishes the state after the last one.
+func (m *machine) ApplyBatch(logs []*raft.Log) []any {
+	answers := make([]any, len(logs))
+	var changes []catalog.Change
+	for i, log := range logs {
+		m.applied = log.Index
+		if log.Type != raft.LogCommand {
+			continue
+		}
+		if m.broken != nil {
+			answers[i] = m.broken
+			continue
+		}
+		next, result, changed, err := m.state.Apply(log.Data)
+		if err != nil {
+			m.stop(fmt.Errorf("apply catalog command at index %d: %w", log.Index, err))
+			answers[i] = m.broken
+			continue
+		}
+		m.state = next
+		changes = append(changes, changed...)
+		answers[i] = result
+	}
+	m.publish(changes)
+	return answers
+}
+
+func (m *machine) publish(changes []catalog.Change) {
+	if m.applied < m.published || m.broken != nil {
+		return
+	}
+	if m.published > 0 { // the replay is over: report only what is new
+		m.published = 0
+		changes = catalog.Diff(m.view.state.Load(), m.state)
+	}
+	m.view.publish(m.state, m.applied, changes)
+}
+
+func (m *machine) stop(err error) {
+	m.broken = fmt.Errorf("%w: %w", ErrFailed, err)
+	m.failed(err)
+}
+
+// Snapshot is cheap because the state is immutable. Persist encodes it.
+func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
+	if m.broken != nil {
+		return nil, m.broken // the state lacks what could not be applied
+	}
+	return &snapshot{m.state, m.applied}, nil
+}
+
+// Restore replaces the state with a snapshot.
+func (m *machine) Restore(r io.ReadCloser) error {
+	defer r.Close()
+	b, err := io.ReadAll(r)
+	if err != nil {
+		return fmt.Errorf("read catalog snapshot: %w", err)
+	}
+	index, body := unframe(b)
+	next, err := catalog.Restore(body)
+	if err != nil {
+		m.stop(err)
+		return err
+	}
+	before := m.state
+	m.state, m.applied = next, index
+	if m.published == 0 {
+		m.publish(catalog.Diff(before, next))
+	}
+	return nil
+}
+
+// snapshotMagic begins a snapshot. The index of its last entry follows, because raft does not
+// pass that to Restore.
+const snapshotMagic = "MRCAT1\r\n"
+
+// unframe returns the index and the state of a snapshot. Old snapshots hold only the state.
+func unframe(b []byte) (uint64, []byte) {
+	rest, framed := bytes.CutPrefix(b, []byte(snapshotMagic))
+	if !framed || len(rest) < 8 {
+		return 0, b
+	}
+	return binary.BigEndian.Uint64(rest), rest[8:]
+}
+
+// snapshot is a state that waits to be written.
+type snapshot struct {
+	state   *catalog.State
+	applied uint64
+}
+
+func (f *snapshot) Persist(sink raft.SnapshotSink) error {
+	if _, err := sink.Write(binary.BigEndian.AppendUint64([]byte(snapshotMagic), f.applied)); err != nil {
+		sink.Cancel()
+		return fmt.Errorf("write catalog snapshot: %w", err)
+	}
+	if _, err := sink.Write(f.state.Encode()); err != nil {
+		sink.Cancel()
+		return fmt.Errorf("write catalog snapshot: %w", err)
+	}
+	return sink.Close()
+}
+
+func (f *snapshot) Release() {}

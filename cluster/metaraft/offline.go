@@ -1,0 +1,64 @@
+package metaraft
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/raftstore"
+	"github.com/millrace/millrace/replication/protocol"
+)
+
+// ForceAlone makes node the only voter in a stopped node's store. Every entry in the store
+// then counts as committed.
+func ForceAlone(s *raftstore.Store, node protocol.NodeID) error {
+	m, failed := offlineMachine()
+	_, transport := raft.NewInmemTransport(raft.ServerAddress(node))
+	config := raft.DefaultConfig()
+	config.LocalID, config.Logger = raft.ServerID(node), hclog.NewNullLogger()
+	if err := raft.RecoverCluster(config, m, s.Logs, s.Latch, s.Snapshots, transport, onlyVoter(node)); err != nil {
+		return fmt.Errorf("recover metadata: %w", errors.Join(err, *failed))
+	}
+	return nil
+}
+
+// offlineMachine returns a machine without subscribers, and the place of its failure.
+func offlineMachine() (*machine, *error) {
+	failed := new(error)
+	return &machine{view: newView(), failed: func(err error) { *failed = err }, state: catalog.New()}, failed
+}
+
+// Replay returns the catalog after all entries in a store, committed or not.
+func Replay(s *raftstore.Store) (*catalog.State, error) {
+	m, failed := offlineMachine()
+	snapshots, err := s.Snapshots.List()
+	if err != nil {
+		return nil, fmt.Errorf("list catalog snapshots: %w", err)
+	}
+	first := uint64(1)
+	if len(snapshots) > 0 {
+		_, source, err := s.Snapshots.Open(snapshots[0].ID)
+		if err == nil {
+			err = m.Restore(source)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("read catalog snapshot: %w", err)
+		}
+		first = snapshots[0].Index + 1
+	}
+	last, err := s.Logs.LastIndex()
+	if err != nil {
+		return nil, fmt.Errorf("read raft log: %w", err)
+	}
+	for index := first; index <= last; index++ {
+		var entry raft.Log
+		if err := s.Logs.GetLog(index, &entry); err != nil {
+			return nil, fmt.Errorf("read raft log at index %d: %w", index, err)
+		}
+		m.Apply(&entry)
+	}
+	return m.state, *failed
+}

@@ -1,0 +1,245 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/coordinator"
+	"github.com/millrace/millrace/cluster/gossip"
+	"github.com/millrace/millrace/cluster/identity"
+	"github.com/millrace/millrace/cluster/membership"
+	"github.com/millrace/millrace/cluster/metaraft"
+	"github.com/millrace/millrace/cluster/presence"
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// Config holds a node's settings and callbacks. No callback may block.
+type Config struct {
+	// Dir is the data directory. The cluster owns node.json, nodes.json and raft/ in it.
+	Dir string
+	// Node is this node's name. It can't change for a directory.
+	Node protocol.NodeID
+	// Streams is the number of streams with files in Dir. If there are any, no new cluster is
+	// founded there, because it would not know them.
+	Streams int
+	// Endpoints, Rack and Version are published in the catalog.
+	Endpoints catalog.Endpoints
+	Rack      string
+	Version   string
+	// Users are created with a new cluster, and get all permissions in virtual host "/".
+	Users []catalog.User
+	// Fencer reaches replicas. It must already answer while Open runs.
+	Fencer Fencer
+	// Registered, if set, answers a registration that a local replica has Proposed. The replica
+	// must promise the epoch before it does anything else (D1).
+	Registered func(chunk.Incarnation, chunk.Epoch, protocol.Registration)
+	// Network reaches the other nodes. It is nil for a node that stays alone.
+	Network Network
+	Gossip  gossip.Config
+	Joins   Joins
+	// Time stamps commands. The default is the machine's clock.
+	Time func() time.Time
+	// LowChanged, if set, is called when another node enters or leaves Low.
+	LowChanged func()
+	// Waiting, if set, receives what Open is waiting for.
+	Waiting func(what string)
+	// GroupPatience is how long a node may be gone before its single active consumers are
+	// replaced. The default is 10 s.
+	GroupPatience time.Duration
+	Log           hclog.Logger // nil logs nothing
+}
+
+// The types of the parts that a Config needs.
+type (
+	Fencer  = coordinator.Fencer
+	Network = membership.Network
+	Host    = membership.Host
+	Joins   = membership.Joins
+)
+
+// openAloneTimeout bounds the start of a node that needs no other node.
+const openAloneTimeout = 30 * time.Second
+
+// Open starts this node's part in the metadata. When it returns, the node is a member and View
+// shows all earlier commits. Streams may still lack leaders; see AwaitLeaders. A node that needs
+// other nodes waits for them until ctx ends.
+func Open(ctx context.Context, config Config) (*Cluster, error) {
+	if config.Fencer == nil || config.Node == "" || config.Dir == "" {
+		return nil, errors.New("cluster: a data directory, a node name and a Fencer are needed")
+	}
+	if config.Waiting == nil {
+		config.Waiting = func(string) {}
+	}
+	if config.Time == nil {
+		config.Time = time.Now
+	}
+	if config.Log == nil {
+		config.Log = hclog.NewNullLogger()
+	}
+	if err := os.MkdirAll(config.Dir, 0o700); err != nil {
+		return nil, fmt.Errorf("make data directory: %w", err)
+	}
+	id, err := identity.Open(config.Dir, config.Node, config.Network != nil && !config.Joins.Alone(), config.Streams)
+	if err != nil {
+		return nil, err
+	}
+	addresses, err := identity.OpenAddressBook(config.Dir)
+	if err != nil {
+		return nil, err
+	}
+	c := assemble(config, id, addresses)
+	if err = c.start(ctx, config); err == nil {
+		return c, nil
+	}
+	c.stop()
+	c.gossip.Close()
+	if !errors.Is(err, membership.ErrReplaced) || c.identity.Get().Joining {
+		return nil, err
+	}
+	if err := c.local.StartOver(); err != nil {
+		return nil, err
+	}
+	return Open(ctx, config)
+}
+
+// assemble connects the parts. It starts nothing.
+func assemble(config Config, id identity.Identity, addresses *identity.AddressBook) *Cluster {
+	c := &Cluster{node: config.Node, log: config.Log.Named("cluster"), addresses: addresses}
+	c.life, c.stop = context.WithCancel(context.Background())
+	c.presence = presence.New(func(node protocol.NodeID, is catalog.Presence) {
+		if is == catalog.Gone {
+			c.log.Warn("a node does not answer; its streams get leaders elsewhere", "node", node)
+		} else {
+			c.log.Info("a node answers again", "node", node)
+		}
+		c.coordinator.PresenceChanged(node)
+		c.members.Wake()
+		c.groups.presenceChanged.Notify()
+	})
+	c.raft = metaraft.New(c.life, metaraft.Config{
+		Node: c.node, Dir: config.Dir, Network: config.Network, Presence: c.presence, Addresses: addresses,
+		Time: config.Time, Log: config.Log.Named("raft"),
+	})
+	c.identity = identity.NewStore(config.Dir, id, c.raft.CheckDir)
+	c.coordinator = coordinator.New(c.raft, c.presence, config.Fencer, c.log)
+	c.resignations = coordinator.NewResignations(c.coordinator)
+	c.awaitLeaders = metaraft.RegisterAction(c.raft, metaraft.MethodAwait, c.coordinator.AwaitAll)
+	c.local, c.members = membership.New(membership.Config{
+		Dir: config.Dir, Node: c.node, Streams: config.Streams, Users: config.Users, Joins: config.Joins,
+		Endpoints: config.Endpoints, Rack: config.Rack, Version: catalog.Announce(config.Version),
+		Network: config.Network, Identity: c.identity, Addresses: addresses, Presence: c.presence, Raft: c.raft, Log: c.log,
+		Waiting: config.Waiting, Admitted: c.coordinator.Restarted, Forgotten: c.coordinator.PresenceChanged,
+	})
+	c.gossip = gossip.New(config.Gossip, gossip.Local{
+		Node: c.node, Address: config.Endpoints.Node, View: c.raft.View, Addresses: addresses, Presence: c.presence,
+		Member: c.local.Member, LowChanged: config.LowChanged, Log: config.Log.Named("gossip"),
+	})
+	c.creator = newCreator(c.life, c.raft, c.coordinator, c.presence.Up, c.log)
+	c.groups = &groups{
+		raft: c.raft, presence: c.presence, patience: cmp.Or(config.GroupPatience, 10*time.Second), log: c.log,
+		wake: metaraft.NewSignal(), presenceChanged: metaraft.NewSignal(),
+	}
+	c.proposer = &proposer{
+		node: c.node, raft: c.raft, reachable: c.presence.Reachable, registered: config.Registered,
+		wake: metaraft.NewSignal(), queue: catalog.NewWishes(c.node),
+	}
+	c.raft.Subscribe(c.proposer.catalogChanged)
+	c.raft.Subscribe(c.deletions.changed)
+	return c
+}
+
+// start finds the cluster, opens raft and enters. With secrets, gossip starts before raft. Without
+// them it starts last, because its key is in the catalog.
+func (c *Cluster) start(ctx context.Context, config Config) error {
+	leaderTasks := []func(context.Context){c.coordinator.Run}
+	if config.Network != nil {
+		if err := c.local.CheckCertificate(); err != nil {
+			return err
+		}
+		config.Network.Open(c.local)
+		leaderTasks = append(leaderTasks, c.members.Run, c.groups.watchNodes)
+	}
+	if err := c.local.FindCluster(ctx); err != nil {
+		return err
+	}
+	gossips := config.Network != nil && config.Gossip.Addr != ""
+	bySecrets := gossips && len(config.Gossip.Secrets) > 0
+	if bySecrets {
+		if err := c.gossip.Listen(c.life, c.identity.Get()); err != nil {
+			return err
+		}
+	}
+	if gossips { // if the address is known now, one command registers all endpoints
+		c.local.Endpoints.Gossip = cmp.Or(c.gossip.Addr(), config.Endpoints.Gossip)
+	}
+	if err := c.raft.Open(c.identity.Get(), c.local.Connect); err != nil {
+		return err
+	}
+	c.tasks.Go(func() { c.raft.WhileLeading(leaderTasks...) })
+	for _, task := range []func(context.Context){
+		c.creator.run, c.proposer.run, c.resignations.Run, c.groups.run,
+		c.raft.WatchSnapshots, c.local.WatchPeers, c.local.WatchFiles, c.local.WatchReplacement,
+	} {
+		c.tasks.Go(func() { task(c.life) })
+	}
+	if bySecrets {
+		c.tasks.Go(func() { c.gossip.Run(c.life) })
+	}
+	if config.Network == nil {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, openAloneTimeout)
+		defer cancel()
+	}
+	err := c.local.Enter(ctx)
+	if err == nil && gossips && !bySecrets {
+		err = c.gossipByCatalog(ctx)
+	}
+	if err != nil {
+		return errors.Join(err, c.Close())
+	}
+	return nil
+}
+
+// gossipByCatalog starts gossip with the catalog's key. The first member generates that key.
+func (c *Cluster) gossipByCatalog(ctx context.Context) error {
+	if c.View().GossipKey() == nil {
+		key := make([]byte, gossip.KeyBytes)
+		rand.Read(key) // never fails
+		if err := c.raft.Do(ctx, &catalog.SetGossipKey{Key: key}); err != nil {
+			return fmt.Errorf("set gossip key: %w", err)
+		}
+	}
+	if err := c.gossip.Listen(c.life, c.identity.Get()); err != nil {
+		return err
+	}
+	c.local.Endpoints.Gossip = c.gossip.Addr()
+	c.tasks.Go(func() { c.gossip.Run(c.life) })
+	if n, ok := c.View().Node(c.node); ok && n.Endpoints.Gossip == c.local.Endpoints.Gossip {
+		return nil
+	}
+	return c.local.Register(ctx)
+}
+
+// Close stops all parts. It may be repeated.
+func (c *Cluster) Close() (err error) {
+	c.closed.Do(func() {
+		c.stop()
+		c.tasks.Wait()
+		c.gossip.Close()
+		swapped := c.raft.CheckDir()
+		err = c.raft.Close()
+		if e := c.addresses.Save(func() error { return swapped }); e != nil && swapped == nil {
+			c.log.Warn("the other nodes' addresses could not be written; the next start may need --join", "error", e)
+		}
+	})
+	return err
+}

@@ -1,0 +1,73 @@
+package password
+
+import (
+	"crypto/rand"
+	"runtime"
+	"runtime/debug"
+	"sync"
+	"time"
+)
+
+const (
+	// freeAfter is how long after the last proof its memory goes back to the system. A
+	// burst of logins is over by then.
+	freeAfter = 2 * time.Second
+	// idleHeapMax is the largest heap for which that is done. A node with a larger heap is
+	// busy and will collect garbage soon anyway.
+	idleHeapMax = 256 << 20
+)
+
+// Prover compares passwords with stored hashes. A proof takes tens of milliseconds of a
+// core and 19 MiB by intent, so callers bound how many run at once.
+type Prover struct {
+	decoy argonHash // is checked when the user has no argon2 hash
+	free  func()    // gives memory back
+
+	mu   sync.Mutex  // guards idle
+	idle *time.Timer // calls free; nil before the first proof
+}
+
+// NewProver makes a Prover.
+func NewProver() *Prover {
+	p := &Prover{
+		decoy: argonHash{
+			memoryKiB: argonMemoryKiB, passes: argonPasses, lanes: argonLanes, salt: make([]byte, saltBytes), sum: make([]byte, keyBytes),
+		},
+		free: freeMemory,
+	}
+	rand.Read(p.decoy.sum) // never fails
+	return p
+}
+
+// Proves tells whether a password matches a stored hash. An empty hash never matches but
+// takes as long, so timing does not reveal whether a user exists.
+func (p *Prover) Proves(stored string, password []byte) bool {
+	defer p.freeLater()
+	h, err := parseHash(stored)
+	_, argon := h.(argonHash)
+	ok := err == nil && h.proves(password)
+	if !argon {
+		p.decoy.proves(password)
+	}
+	return ok
+}
+
+// freeLater frees the memory of proofs once none has run for a while. That memory is most
+// of an idle node's heap, and an idle node does not collect garbage by itself.
+func (p *Prover) freeLater() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.idle == nil {
+		p.idle = time.AfterFunc(freeAfter, p.free)
+		return
+	}
+	p.idle.Reset(freeAfter)
+}
+
+func freeMemory() {
+	var heap runtime.MemStats
+	runtime.ReadMemStats(&heap)
+	if heap.HeapAlloc <= idleHeapMax {
+		debug.FreeOSMemory()
+	}
+}

@@ -1,0 +1,9 @@
+// Package planner answers: what does an event or an answer mean for the coordinator's next round?
+//
+// A Planner knows which streams need attention. It asks catalog.NextSteps what they need, and
+// interprets the answers to those steps. It is pure: package coordinator and the simulator both
+// drive it, and differ only in how they wait and deliver.
+//
+//	events, answers ──► Planner ──► Round ──► fences, installations, handovers ──► replicas
+//	                                  └─────► Commands ──► raft
+package planner

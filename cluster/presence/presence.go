@@ -1,0 +1,189 @@
+package presence
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication/protocol"
+)
+
+const (
+	// grace is how long a node may be without a link before it counts as gone. The link to
+	// a healthy node comes back sooner.
+	grace = 300 * time.Millisecond
+	// firstGrace replaces grace for a node that has not been linked to this process yet.
+	firstGrace = 2 * time.Second
+	// CheckEvery is how often the owner of a Tracker calls Check.
+	CheckEvery = 100 * time.Millisecond
+)
+
+// Tracker follows the links to the other nodes. It is safe for concurrent use.
+type Tracker struct {
+	changed func(protocol.NodeID, catalog.Presence)
+
+	mu    sync.Mutex // guards links
+	links map[protocol.NodeID]*link
+}
+
+type link struct {
+	up    bool
+	wasUp bool          // at some time since this process started
+	since time.Time     // when up was last set
+	gone  bool          // the result of the last Check
+	back  chan struct{} // closed to end AwaitLink; nil while nobody waits
+}
+
+// New makes a Tracker. It calls changed, without holding a lock, when a node goes or returns.
+func New(changed func(protocol.NodeID, catalog.Presence)) *Tracker {
+	return &Tracker{links: make(map[protocol.NodeID]*link), changed: changed}
+}
+
+// Expect starts to track a node, which will count as gone unless it gets a link.
+func (t *Tracker) Expect(node protocol.NodeID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.links[node] == nil {
+		t.links[node] = &link{since: time.Now()}
+	}
+}
+
+// SetLinked records that the link to a node came up or broke.
+func (t *Tracker) SetLinked(node protocol.NodeID, up bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	l := t.links[node]
+	if l == nil {
+		if !up {
+			return // the node is no longer a member
+		}
+		l = &link{}
+		t.links[node] = l
+	}
+	if up {
+		l.release()
+	}
+	l.up, l.wasUp, l.since = up, l.wasUp || up, time.Now()
+}
+
+// Suspect ends the grace period of a node that has no link.
+func (t *Tracker) Suspect(node protocol.NodeID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if l := t.links[node]; l != nil && !l.up {
+		l.since = time.Time{}
+	}
+}
+
+// Forget drops a node that is no longer a member. A new node of that name starts as up.
+func (t *Tracker) Forget(node protocol.NodeID) (wasGone bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	l := t.links[node]
+	if l == nil {
+		return false
+	}
+	delete(t.links, node)
+	l.release()
+	return l.gone
+}
+
+func (l *link) release() {
+	if l.back != nil {
+		close(l.back)
+		l.back = nil
+	}
+}
+
+// AwaitLink waits until a broken link is back, the node is forgotten, the timeout passes or
+// quit is closed. It does not wait for a node that has never been linked.
+func (t *Tracker) AwaitLink(node protocol.NodeID, timeout time.Duration, quit <-chan struct{}) {
+	t.mu.Lock()
+	l := t.links[node]
+	if l == nil || l.up || !l.wasUp {
+		t.mu.Unlock()
+		return
+	}
+	if l.back == nil {
+		l.back = make(chan struct{})
+	}
+	back := l.back
+	t.mu.Unlock()
+	select {
+	case <-back:
+	case <-time.After(timeout):
+	case <-quit:
+	}
+}
+
+// Check decides which nodes have gone or returned, and reports them.
+func (t *Tracker) Check(now time.Time) {
+	news := map[protocol.NodeID]catalog.Presence{}
+	t.mu.Lock()
+	for node, l := range t.links {
+		allowed := firstGrace
+		if l.wasUp {
+			allowed = grace
+		}
+		switch {
+		case l.up && l.gone:
+			l.gone, news[node] = false, catalog.Up
+		case !l.up && !l.gone && now.Sub(l.since) >= allowed:
+			l.gone, news[node] = true, catalog.Gone
+		}
+	}
+	t.mu.Unlock()
+	for node, p := range news {
+		t.changed(node, p)
+	}
+}
+
+func (t *Tracker) get(node protocol.NodeID) link {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if l := t.links[node]; l != nil {
+		return *l
+	}
+	return link{}
+}
+
+// Linked tells whether a node has a link now.
+func (t *Tracker) Linked(node protocol.NodeID) bool { return t.get(node).up }
+
+// Up tells whether a node does not count as gone. Untracked nodes, such as this one, are up.
+func (t *Tracker) Up(node protocol.NodeID) bool { return !t.get(node).gone }
+
+// Reachable is stricter than Up: it gives a broken link no grace period.
+func (t *Tracker) Reachable(node protocol.NodeID) bool {
+	l := t.get(node)
+	return !l.gone && (l.up || !l.wasUp)
+}
+
+// Nodes returns the sorted names of the nodes with a link, or of those without one.
+func (t *Tracker) Nodes(linked bool) []protocol.NodeID {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(t.links)), func(n protocol.NodeID) bool { return t.links[n].up != linked })
+}
+
+// Away returns how long each node has been gone. It counts from the first call that found
+// the node gone, and keeps these times in since. A node that has never been linked is
+// catalog.Unseen during its grace period.
+func (t *Tracker) Away(since map[protocol.NodeID]time.Time, now time.Time) catalog.Away {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	maps.DeleteFunc(since, func(n protocol.NodeID, _ time.Time) bool { return t.links[n] == nil || !t.links[n].gone })
+	away := catalog.Away{}
+	for node, l := range t.links {
+		if l.gone {
+			since[node] = cmp.Or(since[node], now)
+			away[node] = now.Sub(since[node]).Milliseconds()
+		} else if !l.wasUp {
+			away[node] = catalog.Unseen
+		}
+	}
+	return away
+}

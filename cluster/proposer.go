@@ -1,0 +1,106 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/metaraft"
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// Proposed queues a local replica's proposal (D1, D2, D3). It never blocks. A failed proposal is
+// dropped, because the replica repeats it for as long as it applies. Two kinds are retried here,
+// because a replica sends them only once: a registration, and the news that its voters are settled.
+func (c *Cluster) Proposed(stream chunk.Incarnation, p protocol.Proposal) { c.proposer.add(stream, p) }
+
+// retryPause is the time before a failed proposal or group change is tried again.
+const retryPause = 100 * time.Millisecond
+
+// proposer turns the proposals of local replicas into commands, in batches.
+type proposer struct {
+	node       protocol.NodeID
+	raft       *metaraft.Raft
+	reachable  func(protocol.NodeID) bool
+	registered func(chunk.Incarnation, chunk.Epoch, protocol.Registration)
+	wake       metaraft.Signal
+
+	mu    sync.Mutex // guards queue
+	queue *catalog.Wishes
+}
+
+func (p *proposer) add(stream chunk.Incarnation, proposal protocol.Proposal) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.queue.Add(stream, proposal)
+	p.wake.Notify()
+}
+
+// catalogChanged runs on raft's goroutine.
+func (p *proposer) catalogChanged(changes []catalog.Change) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.queue.Changed(changes) {
+		p.wake.Notify()
+	}
+}
+
+func (p *proposer) run(ctx context.Context) {
+	for p.wake.Wait(ctx) {
+		p.mu.Lock()
+		list := p.queue.Take()
+		p.mu.Unlock()
+		p.register(ctx, list)
+		if body := catalog.Clearings(list); len(body.Replicas) > 0 {
+			_, _ = p.propose(ctx, body) // the replicas repeat these (D2)
+		}
+		p.changeVoters(ctx, list)
+	}
+}
+
+// register registers local replicas again, and tells each which epoch to promise (D1).
+func (p *proposer) register(ctx context.Context, list []catalog.Wish) {
+	body, asked := catalog.Registrations(p.raft.View(), p.node, list)
+	if len(asked) == 0 {
+		return
+	}
+	result, err := p.propose(ctx, body)
+	for i, x := range asked {
+		switch {
+		case err != nil, errors.Is(result.Outcomes[i].Err(), catalog.ErrStaleVersion):
+			p.retry(x)
+		case result.Outcomes[i].Refusal == nil && p.registered != nil:
+			p.registered(x.Stream, result.Outcomes[i].Epoch, result.Outcomes[i].Registration)
+		}
+	}
+}
+
+// changeVoters changes the voters of streams that this node leads (D3).
+func (p *proposer) changeVoters(ctx context.Context, list []catalog.Wish) {
+	body, settled, later := catalog.VoterChanges(p.raft.View(), p.node, list, p.reachable)
+	if len(body.Changes) > 0 {
+		if _, err := p.propose(ctx, body); err != nil {
+			later = append(later, settled...)
+		}
+	}
+	if len(later) > 0 {
+		p.retry(later...)
+	}
+}
+
+func (p *proposer) retry(list ...catalog.Wish) {
+	time.AfterFunc(retryPause, func() {
+		for _, x := range list {
+			p.add(x.Stream, x.Proposal)
+		}
+	})
+}
+
+func (p *proposer) propose(ctx context.Context, body catalog.Body) (catalog.Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, metaraft.CallTimeout)
+	defer cancel()
+	return p.raft.Propose(ctx, body)
+}

@@ -1,0 +1,71 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// SetRetention changes a stream's retention limits. This node knows them when the call returns,
+// and the other nodes soon after.
+func (c *Cluster) SetRetention(ctx context.Context, vhost, name string, change catalog.RetentionChange) error {
+	stream, ok := c.View().Stream(vhost, name)
+	if !ok {
+		return missing(vhost, name)
+	}
+	return c.raft.Do(ctx, &catalog.SetRetention{VHost: vhost, Name: name, Incarnation: stream.Incarnation, Change: change})
+}
+
+// DeleteStream deletes a stream on all nodes. The name is free when it returns. The files are
+// removed in the background.
+func (c *Cluster) DeleteStream(ctx context.Context, vhost, name string) error {
+	stream, ok := c.View().Stream(vhost, name)
+	if !ok {
+		return missing(vhost, name)
+	}
+	old := catalog.OldStream{VHost: vhost, Name: name, Incarnation: stream.Incarnation}
+	return c.raft.Do(ctx, &catalog.DeleteStreams{Streams: []catalog.OldStream{old}})
+}
+
+func missing(vhost, name string) error {
+	return fmt.Errorf(`%w: "%s" in virtual host "%s"`, catalog.ErrStreamMissing, name, vhost)
+}
+
+// DeleteSuperStream deletes a super stream and its partitions.
+func (c *Cluster) DeleteSuperStream(ctx context.Context, vhost, name string) error {
+	return c.raft.Do(ctx, &catalog.DeleteSuperStream{VHost: vhost, Name: name})
+}
+
+// Deleted tells whether this process has seen the deletion of a stream.
+func (c *Cluster) Deleted(i chunk.Incarnation) bool {
+	c.deletions.mu.Lock()
+	defer c.deletions.mu.Unlock()
+	return c.deletions.streams[i]
+}
+
+// deletions remembers the deletions that this process has applied, including those replayed from
+// raft's log. The files of such a stream can go, because an incarnation is never reused. A stream
+// that is merely absent from a snapshot is different: the catalog may have been rolled back.
+type deletions struct {
+	mu      sync.Mutex // guards streams
+	streams map[chunk.Incarnation]bool
+}
+
+// deletionsMax bounds that memory. The folders of further streams go to quarantine instead.
+const deletionsMax = 1 << 16
+
+func (d *deletions) changed(changes []catalog.Change) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for i := range changes {
+		if c := &changes[i]; c.Kind == catalog.StreamChanged && c.Stream == nil && len(d.streams) < deletionsMax {
+			if d.streams == nil {
+				d.streams = map[chunk.Incarnation]bool{}
+			}
+			d.streams[c.Before.Incarnation] = true
+		}
+	}
+}
