@@ -1,6 +1,7 @@
 package segstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -71,11 +72,7 @@ func (s Spec) String() string {
 // by Next, not here.
 func (l *Log) Attach(spec Spec, commit chunk.LSN) (*Reader, error) {
 	r := &Reader{log: l}
-	err := r.seek(spec, commit)
-	for tries := 1; errors.Is(err, errMoved) && tries < triesMax; tries++ {
-		err = r.seek(spec, commit) // the file was replaced or given up meanwhile
-	}
-	if err != nil {
+	if err := r.lookUp(func() error { return r.seek(spec, commit) }); err != nil {
 		return nil, l.wrap("attach at "+spec.String(), err)
 	}
 	return r, nil
@@ -85,12 +82,26 @@ func (l *Log) Attach(spec Spec, commit chunk.LSN) (*Reader, error) {
 // must have changed in between.
 const triesMax = 100
 
+// lookUp runs a search for a place in the log, each time with a fresh Reader. It keeps cuts
+// out meanwhile: during one, the tail, the layout and the files disagree. Retention and
+// compaction may still replace a file, and then the search starts again.
+func (r *Reader) lookUp(search func() error) error {
+	l := r.log
+	l.reloading.RLock()
+	defer l.reloading.RUnlock()
+	err := errMoved
+	for tries := 0; errors.Is(err, errMoved) && tries < triesMax; tries++ {
+		if l.closed() {
+			return ErrClosed
+		}
+		*r = Reader{log: l, cuts: l.cuts.Load()}
+		err = search()
+	}
+	return err
+}
+
 func (r *Reader) seek(spec Spec, commit chunk.LSN) error {
 	l := r.log
-	if l.closed() {
-		return ErrClosed
-	}
-	*r = Reader{log: l}
 	tail, next := l.end() // before the layout, which then holds all that is below
 	lay := l.layout.Load()
 	r.lsn, r.offset = tail.LSN+1, next // Next, and the fallback of the others
@@ -118,8 +129,6 @@ func (r *Reader) seek(spec Spec, commit chunk.LSN) error {
 func (l *Log) AttachLSN(lsn chunk.LSN) *Reader { return &Reader{log: l, all: true, lsn: lsn} }
 
 func (l *Log) end() (chunk.Tail, chunk.Offset) {
-	l.reloading.RLock()
-	defer l.reloading.RUnlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.tail, l.next
@@ -127,20 +136,12 @@ func (l *Log) end() (chunk.Tail, chunk.Offset) {
 
 // OffsetAfter returns the offset behind the last record of the chunks up to an
 // LSN that is in the log, or the one before its start.
-func (l *Log) OffsetAfter(lsn chunk.LSN) (chunk.Offset, error) {
-	tail, next := l.end()
-	lay := l.layout.Load()
-	switch {
-	case lsn >= tail.LSN:
-		return next, nil
-	case lsn < lay.start.LSN:
-		return lay.start.Offset, nil
-	}
-	r := &Reader{log: l, lsn: lsn + 1}
-	o, err := r.nextOffset()
-	for tries := 1; errors.Is(err, errMoved) && tries < triesMax; tries++ {
-		o, err = r.nextOffset()
-	}
+func (l *Log) OffsetAfter(lsn chunk.LSN) (o chunk.Offset, err error) {
+	r := &Reader{log: l}
+	err = r.lookUp(func() (err error) {
+		o, err = r.offsetAfter(lsn)
+		return err
+	})
 	return o, err
 }
 
@@ -150,20 +151,20 @@ func (l *Log) OffsetAfter(lsn chunk.LSN) (chunk.Offset, error) {
 //
 // Errors: a *DamageError, ErrClosed, what the disk says.
 func (l *Log) TimestampAt(o chunk.Offset) (at chunk.Timestamp, until chunk.Offset, ok bool, err error) {
-	h, ok, err := l.headAt(o)
-	for tries := 1; errors.Is(err, errMoved) && tries < triesMax; tries++ {
-		h, ok, err = l.headAt(o)
-	}
+	var h chunk.Header
+	r := &Reader{log: l}
+	err = r.lookUp(func() (err error) {
+		h, ok, err = r.headAt(o)
+		return err
+	})
 	if err != nil {
 		err = l.wrap("look for offset "+o.String(), err)
 	}
 	return h.Timestamp, h.Next(), ok, err
 }
 
-func (l *Log) headAt(o chunk.Offset) (h chunk.Header, ok bool, err error) {
-	if l.closed() {
-		return h, false, ErrClosed
-	}
+func (r *Reader) headAt(o chunk.Offset) (h chunk.Header, ok bool, err error) {
+	l := r.log
 	_, next := l.end() // before the layout, which then holds all that is below
 	lay := l.layout.Load()
 	if o < lay.start.Offset || o >= next {
@@ -173,7 +174,7 @@ func (l *Log) headAt(o chunk.Offset) (h chunk.Header, ok bool, err error) {
 	if i < 0 {
 		return h, false, nil
 	}
-	r := &Reader{log: l, segment: lay.segments[i], cuts: l.cuts.Load()}
+	r.segment = lay.segments[i]
 	if d := r.segment.damage.Load(); d != nil {
 		return h, false, d
 	}
@@ -189,12 +190,19 @@ func (l *Log) headAt(o chunk.Offset) (h chunk.Header, ok bool, err error) {
 	return h, true, nil
 }
 
-// nextOffset returns the offset that the first record from the Reader's LSN on
-// has.
-func (r *Reader) nextOffset() (chunk.Offset, error) {
+func (r *Reader) offsetAfter(lsn chunk.LSN) (chunk.Offset, error) {
+	tail, next := r.log.end()
+	lay := r.log.layout.Load()
+	switch {
+	case lsn >= tail.LSN:
+		return next, nil
+	case lsn < lay.start.LSN:
+		return lay.start.Offset, nil
+	}
+	r.lsn = lsn + 1
 	defer r.Rest()
 	if err := r.locate(); err != nil || r.segment == nil {
-		return r.log.First(), errors.Join(err, r.log.tailDamage())
+		return r.log.First(), cmp.Or(errors.Join(err, r.log.tailDamage()), r.log.Err(), errMoved)
 	}
 	if sum := r.segment.summary.Load(); sum != nil && r.position >= sum.Size {
 		return sum.NextOffset, nil // compaction has dropped the rest
@@ -291,7 +299,6 @@ func (r *Reader) toTimestamp(lay *layout, t chunk.Timestamp) error {
 // startIn places the Reader at the first chunk of a segment that is wanted. By
 // the segment's summary there is one.
 func (r *Reader) startIn(s *segment, before func(segfile.IndexEntry) bool, wanted func(*chunk.Header) bool) error {
-	r.cuts = r.log.cuts.Load()
 	if r.startDamaged(s) {
 		return nil
 	}
@@ -335,7 +342,6 @@ func (s *segment) sum() manifest.Summary {
 
 // toLast places the Reader at the last user chunk that is not above the commit.
 func (r *Reader) toLast(lay *layout, commit chunk.LSN) error {
-	r.cuts = r.log.cuts.Load()
 	for i := lay.holding(commit); i >= 0; i-- {
 		s := lay.segments[i]
 		sum := s.sum()
