@@ -35,13 +35,12 @@ func (l *Log) Stamp(c *Chunk) {
 	c.Header.HeadCRC = chunk.Restamp(l.inc, c.Head, c.Header.SyncedLSN)
 }
 
-// Append adds chunks that continue the log, in one write as far as they share a
-// segment; a chunk flagged segment-start seals the active segment first. The
-// log and its cache take counts of the chunks, whose bytes must not change from
-// now on; they count as durable once Sync says so. After an error the chunks
-// that are in the log are those up to Tail, and the file ends there. Mutator.
+// Append adds chunks that continue the log, with one write for each segment. A chunk flagged
+// segment-start first seals the active segment. The cache retains the chunks, so their bytes
+// must not change any more. They are durable once Sync says so. After an error, Tail is the
+// last chunk in the log and in the file. Mutator.
 //
-// Errors: ErrNotContiguous before anything is written, what the disk says,
+// Errors: ErrNotContiguous before anything is written, I/O errors,
 // ErrPoisoned, ErrDamaged, ErrClosed.
 func (l *Log) Append(chunks ...*Chunk) error {
 	if err := l.Err(); err != nil {
@@ -63,7 +62,7 @@ func (l *Log) Append(chunks ...*Chunk) error {
 	return nil
 }
 
-// checkContinues holds every chunk against the one before it (B2).
+// checkContinues checks that each chunk follows its predecessor (B2).
 func (w *writer) checkContinues(chunks []*Chunk) error {
 	tail, next, digest, last := w.predecessor(), w.log.next, w.digest, w.last
 	for _, c := range chunks {
@@ -76,8 +75,7 @@ func (w *writer) checkContinues(chunks []*Chunk) error {
 	return nil
 }
 
-// continues tells whether a chunk follows on what is before it.
-// Error: ErrNotContiguous.
+// continues returns ErrNotContiguous unless h can follow the given end of a log.
 func continues(h *chunk.Header, tail chunk.Tail, next chunk.Offset, digest chunk.Digest, last chunk.Timestamp) error {
 	bad := func(what string, got, want any) error {
 		return fmt.Errorf("%w: chunk %d after %s: %s %v, want %v", ErrNotContiguous, h.LSN, tail, what, got, want)
@@ -111,7 +109,7 @@ func (w *writer) appendRun(run []*Chunk) error {
 		if err := w.beginSegment(first); err != nil {
 			return err
 		}
-	case l.summary.Size == 0: // the chunk that it was begun for could not be written
+	case l.summary.Size == 0: // the first write to this segment failed
 		w.setSummary(w.newSummary(w.active.name, first))
 	}
 	s := w.active
@@ -134,13 +132,13 @@ func (w *writer) appendRun(run []*Chunk) error {
 	n, err := h.WriteVAt(w.buffers, position)
 	clear(w.buffers)
 	if err != nil || n < total {
-		// Nothing of a failed append may be found by a later recovery.
+		// A later recovery must not find any part of a failed append.
 		return l.poisonIf(fmt.Errorf("wrote %d of %d bytes: %w", n, total, err), h.Truncate(position))
 	}
 	return w.account(s, run)
 }
 
-// account takes chunks that are in the file into all that is kept about the log.
+// account adds written chunks to tracking, index, summary, tail and cache.
 func (w *writer) account(s *segment, run []*Chunk) error {
 	l := w.log
 	for _, c := range run {
@@ -148,8 +146,8 @@ func (w *writer) account(s *segment, run []*Chunk) error {
 		w.passGap(h.LSN - 1)
 		c.segment, c.position = s, l.summary.Size
 		if err := l.tracking.Apply(h, h.TrailerOf(c.Head)); err != nil {
-			// The bytes are good and yet not tracking: a faulty writer. Going on
-			// would let tracking drift from the log.
+			// The CRCs match but the tracking data is invalid, so its writer has a bug.
+			// Tracking would drift from the log if appends continued.
 			return l.poisonIf(err, err)
 		}
 		if x := s.sparse.Load(); x != nil {
@@ -157,7 +155,7 @@ func (w *writer) account(s *segment, run []*Chunk) error {
 		}
 		w.unit.count(h)
 		w.last, w.lastAt, w.lastCRC = h.Timestamp, c.position, h.HeadCRC
-		// First the bytes, then the tail: who sees the tail finds the chunk.
+		// The end moves before the tail, so a reader that sees the tail finds the chunk.
 		s.end.Store(c.position + int64(h.Length()))
 		w.advance(h, h.TrailerOf(c.Head))
 		l.store.cache.put(&l.cached, c)
@@ -166,7 +164,7 @@ func (w *writer) account(s *segment, run []*Chunk) error {
 	return nil
 }
 
-// advance takes a chunk at the active segment's end into summary and tail.
+// advance adds the active segment's newest chunk to its summary and moves the tail.
 func (w *writer) advance(h *chunk.Header, payload []byte) {
 	l := w.log
 	w.digest = h.DigestAfter()
@@ -185,8 +183,8 @@ func (w *writer) setSummary(s manifest.Summary) {
 	w.log.summary = s
 }
 
-// beginSegment creates the segment's file that starts with this chunk. Its name is
-// synced before any chunk in it can count as durable.
+// beginSegment creates the file that starts with this chunk. It syncs the directory before
+// any chunk in the file can count as durable.
 func (w *writer) beginSegment(first *chunk.Header) error {
 	l := w.log
 	lsn, _, _, _ := l.state.End() // the first chunk's, unless its head is in a gap
@@ -197,8 +195,8 @@ func (w *writer) beginSegment(first *chunk.Header) error {
 		return fmt.Errorf("create segment %s: %w", s.name, err)
 	}
 	if err := l.store.fs.SyncDir(l.dir); err != nil {
-		// Whether the name is there after a power loss is unknown, and a later
-		// success of the same call proves nothing.
+		// The name may not survive a power loss. Even a successful retry would not prove
+		// that it does.
 		return l.poisonIf(errors.Join(err, f.Close()), err)
 	}
 	l.store.handles.release(l.store.handles.adopt(s, f))
@@ -217,7 +215,6 @@ type unitCount struct {
 	used      bool
 }
 
-// count takes a chunk into the unit's counters.
 func (u *unitCount) count(h *chunk.Header) {
 	if h.Has(chunk.FlagUnitStart) {
 		*u = unitCount{}
@@ -230,7 +227,6 @@ func (u *unitCount) count(h *chunk.Header) {
 	}
 }
 
-// countSegment takes a sealed segment into the unit's counters.
 func (u *unitCount) countSegment(s *manifest.Summary) {
 	if s.UnitStart {
 		*u = unitCount{}

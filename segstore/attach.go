@@ -16,17 +16,17 @@ import (
 type SpecKind uint8
 
 const (
-	// First: the first chunk that is there.
+	// First is the oldest chunk in the log.
 	First SpecKind = iota + 1
-	// Last: the last committed user chunk; like Next without any.
+	// Last is the last committed user chunk. Without one, it equals Next.
 	Last
-	// Next: behind everything written so far.
+	// Next is the place after everything written so far.
 	Next
-	// AtOffset: the chunk that holds Spec.Offset. Before the first chunk like
-	// First, behind the last like Next.
+	// AtOffset is the chunk that holds Spec.Offset. It equals First for an offset before the
+	// log, and Next for one after it.
 	AtOffset
-	// AtTimestamp: the first chunk whose timestamp is not below Spec.Timestamp;
-	// like Next where there is none.
+	// AtTimestamp is the first chunk not older than Spec.Timestamp. Without one, it equals
+	// Next.
 	AtTimestamp
 )
 
@@ -64,11 +64,11 @@ func (s Spec) String() string {
 	return s.Kind.String()
 }
 
-// Attach returns a Reader of user chunks that starts where spec says. commit
-// bounds what Last may choose; the other places are fixed at this moment by what
-// is in the log. No segment but the one that holds the place is opened.
+// Attach returns a Reader of user chunks that starts where spec says. Only Last depends on
+// commit; the other places depend on what the log holds now. Attach opens one segment at
+// most.
 //
-// Errors: ErrClosed, what the disk says. A place in a damaged segment is found
+// Errors: ErrClosed, I/O errors. A place in a damaged segment is found
 // by Next, not here.
 func (l *Log) Attach(spec Spec, commit chunk.LSN) (*Reader, error) {
 	r := &Reader{log: l}
@@ -78,8 +78,7 @@ func (l *Log) Attach(spec Spec, commit chunk.LSN) (*Reader, error) {
 	return r, nil
 }
 
-// triesMax bounds how often a place is looked for anew. Each time the files
-// must have changed in between.
+// triesMax bounds the attempts of one search. Each retry means that a file has changed.
 const triesMax = 100
 
 // lookUp runs a search for a place in the log, each time with a fresh Reader. It keeps cuts
@@ -102,7 +101,7 @@ func (r *Reader) lookUp(search func() error) error {
 
 func (r *Reader) seek(spec Spec, commit chunk.LSN) error {
 	l := r.log
-	tail, next := l.end() // before the layout, which then holds all that is below
+	tail, next := l.end() // read first, so that the layout covers it
 	lay := l.layout.Load()
 	r.lsn, r.offset = tail.LSN+1, next // Next, and the fallback of the others
 	var err error
@@ -124,8 +123,8 @@ func (r *Reader) seek(spec Spec, commit chunk.LSN) error {
 	return err
 }
 
-// AttachLSN returns a Reader of all chunks, control chunks too, from an LSN on:
-// for a link that feeds a follower.
+// AttachLSN returns a Reader of all chunks from an LSN on, including control chunks. A
+// leader feeds its followers from it.
 func (l *Log) AttachLSN(lsn chunk.LSN) *Reader { return &Reader{log: l, all: true, lsn: lsn} }
 
 func (l *Log) end() (chunk.Tail, chunk.Offset) {
@@ -134,8 +133,8 @@ func (l *Log) end() (chunk.Tail, chunk.Offset) {
 	return l.tail, l.next
 }
 
-// OffsetAfter returns the offset behind the last record of the chunks up to an
-// LSN that is in the log, or the one before its start.
+// OffsetAfter returns the offset of the first record after the chunk lsn. That chunk is in
+// the log, or directly before its start.
 func (l *Log) OffsetAfter(lsn chunk.LSN) (o chunk.Offset, err error) {
 	r := &Reader{log: l}
 	err = r.lookUp(func() (err error) {
@@ -145,11 +144,10 @@ func (l *Log) OffsetAfter(lsn chunk.LSN) (o chunk.Offset, err error) {
 	return o, err
 }
 
-// TimestampAt returns the timestamp of the user chunk that holds an offset, and
-// the offset behind that chunk's last record; ok is false if no chunk of the log
-// holds it. It reads heads alone, from the index's place on.
+// TimestampAt returns the timestamp of the user chunk that holds an offset, and the first
+// offset after that chunk. ok is false if no chunk holds it. Only chunk heads are read.
 //
-// Errors: a *DamageError, ErrClosed, what the disk says.
+// Errors: a *DamageError, ErrClosed, I/O errors.
 func (l *Log) TimestampAt(o chunk.Offset) (at chunk.Timestamp, until chunk.Offset, ok bool, err error) {
 	var h chunk.Header
 	r := &Reader{log: l}
@@ -165,7 +163,7 @@ func (l *Log) TimestampAt(o chunk.Offset) (at chunk.Timestamp, until chunk.Offse
 
 func (r *Reader) headAt(o chunk.Offset) (h chunk.Header, ok bool, err error) {
 	l := r.log
-	_, next := l.end() // before the layout, which then holds all that is below
+	_, next := l.end() // read first, so that the layout covers it
 	lay := l.layout.Load()
 	if o < lay.start.Offset || o >= next {
 		return h, false, nil
@@ -296,8 +294,8 @@ func (r *Reader) toTimestamp(lay *layout, t chunk.Timestamp) error {
 	return nil
 }
 
-// startIn places the Reader at the first chunk of a segment that is wanted. By
-// the segment's summary there is one.
+// startIn places the Reader at the segment's first wanted chunk. The caller knows from the
+// summary that there is one.
 func (r *Reader) startIn(s *segment, before func(segfile.IndexEntry) bool, wanted func(*chunk.Header) bool) error {
 	if r.startDamaged(s) {
 		return nil
@@ -365,8 +363,8 @@ func (r *Reader) toLast(lay *layout, commit chunk.LSN) error {
 	return nil
 }
 
-// lastAt finds the last user chunk of a segment at or below an LSN: the last one
-// of all as a rule, else backwards by the index. Error: io.EOF if there is none.
+// lastAt finds the segment's last user chunk at or below an LSN, or returns io.EOF. Usually
+// that is its very last user chunk. Otherwise lastAt searches backwards through the index.
 func (s *segment) lastAt(sum *manifest.Summary, lsn chunk.LSN) (at int64, h chunk.Header, err error) {
 	w, x, err := s.walk()
 	if err != nil {
@@ -424,14 +422,12 @@ func (s *segment) walk() (*segmentWalk, segfile.Index, error) {
 	return w, x, nil
 }
 
-// find returns the first chunk that is wanted, and where it lies. indexed must
-// hold for every index entry in front of which no chunk is wanted; the search
-// starts at the last of these.
+// find returns the first wanted chunk and its position. The search starts at the last index
+// entry for which indexed is true, so no wanted chunk may precede such an entry.
 //
-// In a segment that is not sealed, and so can't be repaired yet, a bad chunk hides
-// those behind it no longer than until the next good one: a leader that goes on in
-// such a file must be able to bring up its followers. What is wanted is believed
-// to be found only behind a good chunk that is not: it might else be the bad one.
+// An unsealed segment can't be repaired yet, but its leader must still feed followers. So
+// find skips bad chunks there. A match directly after a bad chunk is an error, because the
+// bad chunk may have been the first match.
 //
 // Errors: io.EOF if there is none, chunk.ErrMalformed where the file is not this
 // segment's, those of the walker.
@@ -460,8 +456,8 @@ func (s *segment) find(indexed func(segfile.IndexEntry) bool, wanted func(*chunk
 	}
 }
 
-// index returns the segment's index: from memory, from its file or, if that is
-// of no use, by reading the segment's heads.
+// index returns the segment's index from memory or from its file. If the file is unusable,
+// index rebuilds it from the chunk heads.
 func (s *segment) index(w *segfile.Walker) (segfile.Index, error) {
 	if x := s.sparse.Load(); x != nil {
 		return x, nil
@@ -491,8 +487,7 @@ func (s *segment) index(w *segfile.Walker) (segfile.Index, error) {
 	return x, nil
 }
 
-// Skip leaves the sealed segment in which Next has reported damage: it goes on
-// behind it.
+// Skip moves the Reader past the sealed segment in which Next has reported damage.
 func (r *Reader) Skip() {
 	if s := r.segment; s != nil {
 		if sum := s.summary.Load(); sum != nil {

@@ -7,12 +7,12 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Chunk is one chunk in memory, counted and pooled. It is filled by its owner
-// (a Builder over Head and Data, or a frame from a leader), then appended; from
-// that moment on its bytes never change, and whoever still needs them (cache,
-// links, deliveries) holds a count. The last Release gives the buffers back.
+// Chunk is a pooled, reference-counted chunk in memory. Its owner fills it, from a Builder
+// or from a leader's frame, and appends it. After that its bytes never change. The cache,
+// links and deliveries each hold a reference. The last Release returns the buffers to the
+// pool.
 //
-//	c := store.NewChunk(bytes)
+//	c := segstore.NewChunk(bytes)
 //	builder.Reset(c.Head, c.Data)
 //	…
 //	c.Head, c.Data, c.Header = builder.Finish(&meta)
@@ -29,9 +29,9 @@ type Chunk struct {
 	position int64
 }
 
-// dataClasses are the capacities of pooled data buffers, in bytes. A chunk's
-// memory counts with its capacity, so that small chunks must not sit in big
-// buffers. The last class is for readers' blocks: a full chunk with its head.
+// dataClasses are the capacities of pooled data buffers, in bytes. The cache charges a chunk
+// by capacity, so small chunks need small buffers. The last class is for readers' blocks,
+// which hold a full chunk with its head.
 var dataClasses = [...]int{
 	0, 1 << 10, 4 << 10, 16 << 10, 64 << 10, 256 << 10, chunk.DataLengthTarget, chunk.DataLengthTarget + headPooledMax,
 }
@@ -41,8 +41,8 @@ const headPooledMax = 64 << 10
 
 var chunkPools [len(dataClasses)]sync.Pool
 
-// NewChunk returns an empty chunk whose Data has room for so many bytes, with
-// one count held by the caller.
+// NewChunk returns an empty chunk with room for dataBytes. The caller holds its one
+// reference.
 func NewChunk(dataBytes int) *Chunk {
 	class := classFor(dataBytes)
 	if class < 0 {
@@ -71,14 +71,14 @@ func classFor(n int) int {
 	return -1
 }
 
-// Retain adds a count. The caller must hold one already.
+// Retain adds a reference. The caller must hold one already.
 func (c *Chunk) Retain() {
 	if c.refs.Add(1) <= 1 {
 		panic("segstore: Retain of a released chunk")
 	}
 }
 
-// Release gives a count back; with the last one the chunk must not be touched.
+// Release drops a reference. Nobody may touch the chunk after the last one.
 func (c *Chunk) Release() {
 	switch n := c.refs.Add(-1); {
 	case n > 0:
@@ -101,7 +101,7 @@ func (c *Chunk) Release() {
 	}
 }
 
-// memory returns the bytes that the chunk keeps from other use.
+// memory returns the capacity of the chunk's buffers.
 func (c *Chunk) memory() int64 { return int64(cap(c.Head)) + int64(cap(c.Data)) }
 
 // Delivery returns what a Deliver frame carries, in two runs: the client header

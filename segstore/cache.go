@@ -35,7 +35,7 @@ type cachedLog struct {
 	chunks ring[*Chunk]
 }
 
-// put adds a log's newest chunk and takes a count of it.
+// put retains and adds a log's newest chunk.
 func (c *cache) put(l *cachedLog, ch *Chunk) {
 	if ch.memory() > c.max {
 		return
@@ -70,7 +70,7 @@ func (c *cache) forget(ch *Chunk) {
 	ch.Release()
 }
 
-// get returns a log's chunk with a count for the caller, nil if it is not here.
+// get returns a chunk that the caller must release, or nil.
 func (c *cache) get(l *cachedLog, lsn chunk.LSN) *Chunk {
 	c.mu.Lock()
 	defer c.mu.Unlock()

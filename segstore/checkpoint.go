@@ -10,16 +10,16 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// checkpointing decides when the log writes its checkpoint. The state is that
-// of the tail, which is not durable yet, so the bytes wait until it is.
+// checkpointing decides when the log writes a checkpoint. A checkpoint describes the tail,
+// so it waits in memory until that tail is durable.
 type checkpointing struct {
-	at      int64 // position up to which the newest one, or a waiting one, reaches
+	at      int64 // the position that the newest checkpoint covers
 	waiting []byte
-	lsn     chunk.LSN // durable from here on the waiting one may be written
+	lsn     chunk.LSN // the waiting checkpoint is written once this is durable
 }
 
-// due writes the checkpoint that waits if it may, and takes one if enough was
-// written since the last.
+// due writes the waiting checkpoint once its chunks are durable. It takes a new one after
+// CheckpointBytes.
 func (k *checkpointing) due(l *Log) {
 	if k.waiting != nil && l.Durable().LSN >= k.lsn {
 		k.write(l)
@@ -29,8 +29,7 @@ func (k *checkpointing) due(l *Log) {
 	}
 }
 
-// last writes a checkpoint of the log's end, all of which is durable, so that
-// the next opening reads nothing.
+// last writes a checkpoint of a fully synced log, so that the next opening scans nothing.
 func (k *checkpointing) last(l *Log) {
 	if l.writer.active != nil && l.summary.Size > k.at {
 		k.take(l)
@@ -40,7 +39,7 @@ func (k *checkpointing) last(l *Log) {
 	}
 }
 
-// take encodes the present state. Between the parts of a snapshot there is none.
+// take encodes the current state. It does nothing between the parts of a snapshot.
 func (k *checkpointing) take(l *Log) {
 	x := l.writer.active.sparse.Load()
 	state, ok := l.tracking.AppendCheckpoint(nil)
@@ -58,11 +57,11 @@ func (k *checkpointing) write(l *Log) {
 	k.waiting = nil
 }
 
-// reset forgets what waits: another segment is active, or the log was cut.
+// reset drops the waiting checkpoint when a new segment begins.
 func (k *checkpointing) reset() { *k = checkpointing{} }
 
-// loadCheckpoint returns the checkpoint if it is one of this segment, ends at or
-// below limit, and the chunk that it ends with is really there.
+// loadCheckpoint returns the checkpoint if it belongs to this segment, ends at or below
+// limit, and matches the chunk at its end.
 func (r *recovery) loadCheckpoint(f vfs.File, name manifest.Name, limit int64) (*segfile.Checkpoint, *tracking.State) {
 	l := r.l
 	b, err := vfs.ReadFile(l.store.fs, path.Join(l.dir, segfile.CheckpointName))

@@ -12,22 +12,21 @@ import (
 	"github.com/millrace/millrace/segstore/segfile"
 )
 
-// ErrStale reports a piece of compaction whose sources are not the log's any
-// more: retention or a cut came between. Its result is dropped.
+// ErrStale means that retention or a cut took a job's source segments while it ran. Its
+// result is dropped.
 var ErrStale = errors.New("segstore: compaction was overtaken")
 
-// Compaction is one piece of work on a log's sealed segments: one
-// of them loses its control chunks and trailers, or several become one.
+// Compaction is one job on a log's sealed segments. It strips the control chunks and
+// trailers from one segment, or merges several.
 //
-//	job := log.Compaction.Plan()           in the log's turn
+//	job := log.Compaction.Plan()   as the log's mutator
 //	for !done { job.Step(bytes) }  anywhere, while the log goes on
-//	job.Install()               in the log's turn; or job.Abandon()
+//	job.Install()                  as the log's mutator; or job.Abandon()
 //
-// Readers and appends never wait for it. The new file is complete and synced
-// before Install, whose *replaced* record is the one moment at which the log's
-// files change; a crash before it leaves a file that no record names, a crash
-// after it files that the record calls obsolete. Recovery removes either. Client
-// header and data of every user chunk are copied as they are.
+// Readers and appends never wait for it. The new file is complete and synced before Install
+// writes the "replaced" record, which switches the files atomically. A crash before that
+// record leaves an unnamed file, and a crash after it leaves obsolete files. Recovery
+// removes both kinds. The client header and data of each user chunk are copied unchanged.
 //
 // A Compaction is used by one goroutine at a time.
 type Compaction struct {
@@ -47,7 +46,7 @@ type Compaction struct {
 // and what it could do.
 type CompactionStats struct {
 	Drops, Merges uint64
-	// BytesDropped have been gained, BytesRewritten were copied for it.
+	// BytesDropped were freed, at the cost of copying BytesRewritten.
 	BytesDropped, BytesRewritten int64
 	// BytesDroppable could be gained now, whether it is worth the work or not.
 	BytesDroppable int64
@@ -66,11 +65,10 @@ type CompactionPlanner struct {
 	stats CompactionStats // guarded by log.mu; RetryRemovals sets BytesPinned
 }
 
-// Plan plans the next piece of compaction and returns nil if none is worth
-// it now; until is then the LSN that commit and durable tail must reach before
-// asking again makes sense, 0 if only a new segment can change it. It tells
-// nothing about a log whose tracking is unknown: such a one compacts nothing
-// (C4). Mutator.
+// Plan returns the next job, or nil if none is worth the work. With nil, until is the LSN
+// that the commit and the durable tail must reach before the answer can change. It is 0 if
+// only a new segment can change it. A log with unknown tracking is never compacted (C4).
+// Mutator.
 func (p *CompactionPlanner) Plan() (job *Compaction, until chunk.LSN) {
 	l := p.log
 	if l.Err() != nil {
@@ -84,7 +82,7 @@ func (p *CompactionPlanner) Plan() (job *Compaction, until chunk.LSN) {
 	if in.FreeBytes = math.MaxUint64; plan.Compact(&in).Kind != plan.CompactNone {
 		free, err := l.store.FreeSpace()
 		if err != nil {
-			free = 0 // what keeps nothing needs no room
+			free = 0 // a job that keeps no chunk can still run
 		}
 		in.FreeBytes = free
 	}
@@ -118,12 +116,12 @@ func (p *CompactionPlanner) input() plan.CompactInput {
 	return in
 }
 
-// Step reads at least bytes bytes of the sources, unless the work ends before,
-// and copies what stays. done tells that the new file is whole and durable, and
-// Install may follow. After an error only Abandon may.
+// Step reads about that many bytes of the sources and copies the user chunks. done means
+// that the new file is complete and durable, and Install may follow. After an error, call
+// Abandon.
 //
 // Errors: a *DamageError, with which the source is marked damaged; ErrStale;
-// ErrClosed; what the disk says.
+// ErrClosed; I/O errors.
 func (c *Compaction) Step(bytes int64) (read int64, done bool, err error) {
 	for read < bytes && !c.done {
 		if c.log.closed() {
@@ -144,7 +142,7 @@ func (c *Compaction) step() (read int64, err error) {
 	case c.at == len(c.sources):
 		return 0, c.finish()
 	case c.old[c.at].UserChunks == 0:
-		// Nothing of it stays, so nothing of it need be read.
+		// Only user chunks are kept, so this source need not be read.
 		c.skip(&c.old[c.at])
 		return 0, nil
 	case c.walk == nil:
@@ -182,7 +180,7 @@ func (c *Compaction) open() error {
 	return nil
 }
 
-// close ends the reading of a source: its summary must have told the truth.
+// close finishes a source and checks its chunks against its summary.
 func (c *Compaction) close() error {
 	s := &c.old[c.at]
 	if c.next != s.NextOffset || c.digest != s.DigestAfter || c.lsn > s.LastLSN {
@@ -201,8 +199,8 @@ func (c *Compaction) releaseSource() {
 	}
 }
 
-// continues holds a chunk against the one before it: what does not fit is
-// damage, and must not be copied (I26).
+// continues checks a chunk against its predecessor. A mismatch is damage, which must not be
+// copied (I26).
 func (c *Compaction) continues(h *chunk.Header) error {
 	if h.LSN <= c.lsn || h.LSN > c.old[c.at].LastLSN || h.BaseOffset != c.next || h.DigestBefore != c.digest {
 		return fmt.Errorf("%w: chunk %d, offset %d after chunk %d, want offset %d", chunk.ErrMalformed, h.LSN, h.BaseOffset, c.lsn, c.next)
@@ -221,15 +219,15 @@ func (c *Compaction) take(h *chunk.Header, head, data []byte) error {
 	return c.keepStripped(h, head, data)
 }
 
-// diagnose turns a failure to read a source into what it means: the source is not
-// the log's any more, or it is damaged, which is noted on it.
+// diagnose classifies a failed read. Either the log has dropped the source, or the source is
+// damaged and gets marked so.
 func (c *Compaction) diagnose(at int64, err error) error {
 	s := c.sources[c.at]
 	if s.gone.Load() {
 		return fmt.Errorf("%w: %w", ErrStale, err)
 	}
 	if !segfile.IsBadChunk(err) {
-		return err // a disk that refuses to read may do so later
+		return err // an I/O error may pass
 	}
 	sum := &c.old[c.at]
 	d := &DamageError{File: s.path(), Position: at, Segment: s.name, First: max(sum.FirstLSN, c.lsn+1), Last: sum.LastLSN, Offset: max(sum.BaseOffset, c.next), Next: sum.NextOffset, Cause: err}
@@ -265,8 +263,7 @@ func (c *Compaction) Install() error {
 	return nil
 }
 
-// trackingAppended has the log looked at again once compaction, which found nothing worth
-// it, must take tracking after all.
+// trackingAppended queues the log for a new plan once it has used up its spare bytes.
 func (p *CompactionPlanner) trackingAppended(h *chunk.Header, sequences int64) {
 	if p.spare <= 0 {
 		return
@@ -276,7 +273,7 @@ func (p *CompactionPlanner) trackingAppended(h *chunk.Header, sequences int64) {
 	}
 }
 
-// failed counts a piece of compaction that came to nothing.
+// failed counts a failed job.
 func (p *CompactionPlanner) failed(err error) {
 	p.log.mu.Lock()
 	defer p.log.mu.Unlock()

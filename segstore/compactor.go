@@ -12,24 +12,23 @@ import (
 
 // CompactorOptions set how a node compacts.
 type CompactorOptions struct {
-	// BytesPerSecond bounds what is read for it: 20,000,000 by default.
+	// BytesPerSecond bounds compaction's reads. The default is 20,000,000.
 	BytesPerSecond int64
-	// Enter has f called as the log's mutator: once, now or later. It returns
-	// false if f will not be called. A nil Enter calls it at once, for whoever
-	// steps the Compactor as the mutator of all logs.
+	// Enter calls f once as the log's mutator, now or later. It returns false if it never
+	// will. If Enter is nil, Step calls f directly, and its caller must be the mutator of
+	// all logs.
 	Enter func(l *Log, f func()) bool
-	// Wake, if not nil, is called whenever Step has something to do earlier than
-	// it said; from anywhere, also from logs' turns. Run needs none.
+	// Wake, if set, is called when Step has work earlier than it announced. Any goroutine
+	// may call it, including a log's mutator. Run does not need it.
 	Wake func()
 }
 
 const (
 	compactBytesPerSecond = 20_000_000
-	// compactBurst is how much may be read at once, in parts of a second's worth.
+	// One step reads at most a second's budget divided by compactBurst.
 	compactBurst = 10
-	// compactRetry is how often a log is looked at that waits for its commit or
-	// for readers of replaced files, compactRetryFailed how long one waits whose
-	// disk has failed.
+	// compactRetry is the wait for a log's commit or for readers of replaced files.
+	// compactRetryFailed is the wait after an I/O error.
 	compactRetry       = time.Second
 	compactRetryFailed = time.Minute
 	// CompactorIdle is what Step returns when nothing is to be done until a log
@@ -37,29 +36,27 @@ const (
 	CompactorIdle = time.Hour
 )
 
-// Compactor compacts a node's logs: one piece of work at a time, at a bounded
-// rate. It owns no goroutine: Run is a loop around Step, which a simulator calls
-// with its own clock.
+// Compactor compacts a node's logs, one job at a time and at a bounded rate. It owns no
+// goroutine. Run is a loop around Step, and the simulator calls Step with its own clock.
 //
-// A log is looked at after it was opened and after each seal, and again when its
-// commit has reached what the last look was waiting for; an idle log costs
-// nothing.
+// The Compactor plans for a log after it opens, after each seal, and when its commit reaches
+// the LSN that the last plan waited for. An idle log costs nothing.
 type Compactor struct {
 	store *Store
 	enter func(l *Log, f func()) bool
 	rate  int64
 
-	// The stepper's own.
+	// Only the caller of Step uses these.
 	tokens int64 // bytes that may be read now; below zero they are owed
 	last   time.Time
 
-	// mu guards what turns of logs change.
+	// mu guards the fields below, which the logs' mutators change too.
 	mu  sync.Mutex
 	job *Compaction
-	// asked is a log whose turn is to plan or install; ticket tells its answer
-	// from that of one that was given up.
+	// asked is the log whose mutator was asked to plan or install. ticket numbers these
+	// requests, so that a cancelled one does nothing.
 	asked  *Log
-	busy   bool // the answer is being worked on
+	busy   bool // the mutator is running the request
 	ticket uint64
 	now    time.Time
 }
@@ -67,12 +64,13 @@ type Compactor struct {
 // candidate is a log that may have something to be compacted.
 type candidate struct {
 	log *Log
-	// until is what commit and durable tail must have reached, after when.
+	// The log is due when its commit and durable tail reach until, and the clock reaches
+	// after.
 	until chunk.LSN
 	after time.Time
 }
 
-// candidates are those of a store, the one that waits longest in front.
+// candidates is a store's queue of logs to plan for, oldest first.
 type candidates struct {
 	mu     sync.Mutex // guards list and notify
 	list   []candidate
@@ -80,7 +78,7 @@ type candidates struct {
 	wake   chan struct{} // tells Run of a new one
 }
 
-// add puts a log in, or lets one that is in be looked at again.
+// add puts a log at the end of the queue, replacing its earlier entry.
 func (c *candidates) add(n candidate) {
 	c.mu.Lock()
 	c.list = slices.DeleteFunc(c.list, func(o candidate) bool { return o.log == n.log })
@@ -110,7 +108,7 @@ func (c *candidates) drop(l *Log) {
 	c.list = slices.DeleteFunc(c.list, func(o candidate) bool { return o.log == l })
 }
 
-// take removes and returns the first log that is due, and tells whether others
+// take removes and returns the first log that is due, and reports whether others
 // wait.
 func (c *candidates) take(now time.Time) (l *Log, waiting bool) {
 	c.mu.Lock()
@@ -181,8 +179,7 @@ func (c *Compactor) Step(now time.Time) time.Duration {
 	}
 }
 
-// Stop gives up the piece of work that is under way. Whoever calls Step calls
-// it.
+// Stop abandons the current job. Call it from the goroutine that calls Step.
 func (c *Compactor) Stop() {
 	c.mu.Lock()
 	job := c.job
@@ -208,8 +205,8 @@ func (c *Compactor) refill(now time.Time) {
 	c.last = now
 }
 
-// state returns the piece of work to go on with, or that a log's turn is waited
-// for. A turn that can't come any more, since its log is closed, is not.
+// state returns the current job, and whether a request to a mutator is pending. It cancels
+// the request if that log has closed.
 func (c *Compactor) state(now time.Time) (job *Compaction, asked bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -220,7 +217,7 @@ func (c *Compactor) state(now time.Time) (job *Compaction, asked bool) {
 	return c.job, c.asked != nil
 }
 
-// ask has f called in a log's turn.
+// ask runs f as the log's mutator.
 func (c *Compactor) ask(l *Log, f func()) {
 	c.mu.Lock()
 	c.ticket++
@@ -257,7 +254,7 @@ func (c *Compactor) end() {
 	c.store.candidates.signal()
 }
 
-// plan looks for work in a log's turn.
+// plan runs as the log's mutator.
 func (c *Compactor) plan(l *Log) {
 	job, until := l.Compaction.Plan()
 	switch {
@@ -283,8 +280,7 @@ func (c *Compactor) later(l *Log, wait time.Duration) {
 	c.store.candidates.add(candidate{log: l, after: after})
 }
 
-// work goes on with a piece of work, as far as there are tokens, and has it
-// installed when it is done.
+// work advances a job as far as the tokens allow, and installs it when it is done.
 func (c *Compactor) work(job *Compaction) {
 	if job.Log().closed() {
 		c.jobFailed(job, ErrClosed)
@@ -305,7 +301,7 @@ func (c *Compactor) work(job *Compaction) {
 				c.later(l, compactRetryFailed)
 				return
 			}
-			// There may be more, and files that are still read are to be removed.
+			// The next plan finds further work, and removes files that readers held open.
 			c.store.candidates.add(candidate{log: l})
 		})
 		c.mu.Lock()
@@ -317,7 +313,7 @@ func (c *Compactor) work(job *Compaction) {
 	}
 }
 
-// jobFailed ends a piece of work that has failed.
+// jobFailed abandons a job and schedules the next plan.
 func (c *Compactor) jobFailed(job *Compaction, err error) {
 	job.Abandon()
 	c.set(nil)

@@ -16,19 +16,18 @@ var (
 	ErrClosed = segfile.ErrClosed
 	// ErrNotContiguous reports a chunk that does not continue the log (B2).
 	ErrNotContiguous = segfile.ErrNotContiguous
-	// ErrPoisoned reports a log one of whose syncs has failed: nothing above its
-	// durable tail is believed any more, and it takes no chunk until it is cut
-	// there and opened again.
+	// ErrPoisoned means that a sync of the log has failed. Nothing above its durable tail is
+	// trusted. The log accepts no chunk until it is reopened, which cuts it there.
 	ErrPoisoned = errors.New("segstore: an earlier sync failed")
 	// ErrDamaged reports bytes that were durable and can't be read any more. The
 	// error is a *DamageError.
 	ErrDamaged = segfile.ErrDamaged
 	// ErrBelowCommit refuses to remove what is committed (B6).
 	ErrBelowCommit = errors.New("segstore: would remove committed chunks")
-	// ErrNoSnapshot refuses a log start behind which no complete, committed and
-	// durable snapshot lies (E3).
+	// ErrNoSnapshot refuses a log start that no complete, committed and durable snapshot
+	// follows (E3).
 	ErrNoSnapshot = errors.New("segstore: no complete snapshot behind the new log start")
-	// ErrNotSegmentStart refuses a log start inside of a segment (E3).
+	// ErrNotSegmentStart refuses a log start inside a segment (E3).
 	ErrNotSegmentStart = errors.New("segstore: no segment starts there")
 	// ErrGone reports that the data directory, or a file that is being written, is not there
 	// under its name any more. The next start would find nothing there, or something else.

@@ -18,7 +18,7 @@ import (
 // that was locked. Otherwise the node could write to another node's disk, or take files that
 // are missing there for damage.
 
-// anchor ties what is done from now on to the directory that was locked.
+// anchor ties all later file operations to the directory that was locked.
 func (s *Store) anchor() {
 	if lock, ok := s.lock.(vfs.Named); ok {
 		s.fs = vfs.Anchor(s.fs, lock)
@@ -26,8 +26,8 @@ func (s *Store) anchor() {
 	}
 }
 
-// Found tells whether the data directory is still there, under its name.
-// Errors: ErrGone, what the disk says.
+// Found reports whether the data directory is still there, under its name.
+// Errors: ErrGone, I/O errors.
 func (s *Store) Found() error {
 	if lock, ok := s.lock.(vfs.Named); ok {
 		if err := lock.Found(); err != nil {
@@ -37,11 +37,10 @@ func (s *Store) Found() error {
 	return nil
 }
 
-// Look tells whether the data directory is still there, and looks for the files in it: for
-// the journal each time, and for those of the streams in turn. A stream's log hears of a
-// missing file as it hears of damage. Now and then Look also makes a file and removes it; if
-// suspicious, it does so each time. One goroutine at a time calls Look, about once a second.
-// Errors: as Found's.
+// Look checks that the data directory, the journal and the files of some streams still
+// exist. It takes the streams in turn, and reports a missing file to its log as damage. It
+// also creates and removes a probe file: now and then, or every time if suspicious is set.
+// One goroutine calls Look, about once a second. The errors are those of Found.
 func (s *Store) Look(suspicious bool) error {
 	if err := s.Found(); err != nil {
 		return err
@@ -70,7 +69,7 @@ func (s *Store) probe() error {
 	return errors.Join(f.Close(), s.fs.Remove(name))
 }
 
-// search goes round the open logs.
+// search is Look's position in its round through the open logs.
 type search struct {
 	left  []*Log
 	step  int // logs at a time
@@ -78,13 +77,12 @@ type search struct {
 }
 
 const (
-	// triedEvery is how many looks pass until a file is made though nothing is
-	// suspicious: an idle node should let its disk rest.
+	// triedEvery is the number of Looks between two probes. An idle node lets its disk rest.
 	triedEvery = 30
-	// searchSteps is how many looks go round all logs, so that 10,000 idle streams
-	// cost next to nothing.
+	// searchSteps spreads a round over this many Looks, so that 10,000 idle streams cost
+	// little.
 	searchSteps = 30
-	// searchStepMin has a node with few streams miss a file at once.
+	// searchStepMin lets a node with few streams check them all in each Look.
 	searchStepMin = 16
 )
 
@@ -98,8 +96,8 @@ func (r *search) next(s *Store) []*Log {
 	return now
 }
 
-// openFailed gives up a log that could not be read, and tells why. Error: ErrMissing
-// if its folder is gone.
+// openFailed unregisters a log whose recovery failed. It returns ErrMissing if the folder is
+// gone, and err otherwise.
 func (s *Store) openFailed(l *Log, err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		if exists, looked := vfs.Exists(s.fs, l.dir); looked == nil && !exists {
@@ -114,7 +112,7 @@ func (s *Store) openFailed(l *Log, err error) error {
 }
 
 // Find looks for the files of a stream that were missing and may have been put
-// back, and tells whether they are there. name is the stream's full name.
+// back, and reports whether they are there. name is the stream's full name.
 func (s *Store) Find(name string, inc chunk.Incarnation) bool {
 	if s.Has(inc) {
 		return true

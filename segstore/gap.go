@@ -12,9 +12,9 @@ import (
 // got them (C5). All of them were control chunks below the leader's commit.
 type Gap struct {
 	Last chunk.LSN // of the missing chunks; the first follows the tail
-	// Lines are those of epochs that begin inside.
+	// Lines lists the epochs that begin in the gap.
 	Lines []manifest.EpochLine
-	// Segments begin inside, ascending.
+	// Segments lists the leader's segments that begin in the gap, ascending.
 	Segments []GapSegment
 }
 
@@ -24,14 +24,14 @@ type GapSegment struct {
 	UnitStart bool
 }
 
-// Skip passes a gap: the next chunk follows on Gap.Last. Epoch lines are durable
-// when it returns; that there is a gap is known from the chunk behind it alone,
-// so a crash in between leaves the log before the gap.
+// Skip passes a gap, so that the next chunk follows Gap.Last. The epoch lines are durable
+// when it returns. Only the next chunk records the gap itself, so after a crash before that
+// chunk the log ends before the gap.
 //
-// Where segments begin inside, one begins here too, right behind the tail, so
-// that no segment ends in a gap; the others would hold nothing. Mutator.
+// If the leader began segments in the gap, this log begins one directly after its tail. So
+// no segment ends in a gap, and none is empty. Mutator.
 //
-// Errors: ErrNotContiguous, what the disk says, ErrPoisoned, ErrDamaged,
+// Errors: ErrNotContiguous, I/O errors, ErrPoisoned, ErrDamaged,
 // ErrClosed.
 func (l *Log) Skip(g Gap) error {
 	if err := l.Err(); err != nil {
@@ -50,9 +50,8 @@ func (l *Log) Skip(g Gap) error {
 	return nil
 }
 
-// beginAfterGap sees to it that the chunk behind a gap begins a segment if any
-// begin inside, and a unit if any of these does: no chunk will say so, so
-// MANIFEST must.
+// beginAfterGap makes the next chunk begin a segment if one began in the gap. If a retention
+// unit began there, it records that in MANIFEST, because the flagged chunk is missing.
 func (w *writer) beginAfterGap(inside []GapSegment) error {
 	if len(inside) == 0 {
 		return nil
@@ -70,7 +69,7 @@ func (w *writer) beginAfterGap(inside []GapSegment) error {
 }
 
 // predecessor returns what the next chunk must follow on: the tail, or the end of a
-// gap behind it.
+// gap after it.
 func (w *writer) predecessor() chunk.Tail {
 	if w.skipped > w.log.tail.LSN {
 		return w.tailAt(w.skipped)
@@ -78,8 +77,8 @@ func (w *writer) predecessor() chunk.Tail {
 	return w.log.tail
 }
 
-// recordLines writes epoch lines to MANIFEST, those of the active segment first:
-// they stand there in order.
+// recordLines writes epoch lines to MANIFEST. The lines must ascend there, so the active
+// segment's come first.
 func (w *writer) recordLines(lines []manifest.EpochLine) error {
 	if len(lines) == 0 {
 		return nil
@@ -93,7 +92,7 @@ func (w *writer) recordLines(lines []manifest.EpochLine) error {
 	return nil
 }
 
-// tailAt is the place of a missing chunk behind the tail.
+// tailAt is the place of a missing chunk after the tail.
 func (w *writer) tailAt(lsn chunk.LSN) chunk.Tail {
 	epoch := w.log.tail.Epoch
 	for _, line := range w.log.state.Lines {
@@ -105,7 +104,7 @@ func (w *writer) tailAt(lsn chunk.LSN) chunk.Tail {
 }
 
 // passGap moves the tail over missing chunks up to an LSN, right before the
-// chunk behind them is counted.
+// chunk after them is counted.
 func (w *writer) passGap(to chunk.LSN) {
 	l := w.log
 	w.skipped = 0
@@ -140,8 +139,8 @@ func (l *Log) lastChunk(n chunk.LSN) (chunk.LSN, error) {
 	}
 }
 
-// newSummary returns the summary of a segment whose first chunk will be h. In a
-// segment whose head is missing that chunk is not where the segment begins.
+// newSummary returns the summary of a segment whose first stored chunk is h. After a gap,
+// the segment begins at a lower LSN than h.
 func (w *writer) newSummary(name manifest.Name, h *chunk.Header) manifest.Summary {
 	s := manifest.NewSummary(w.log.inc, name.Generation, h)
 	if w.log.state.UnitStart == name.FirstLSN {

@@ -14,10 +14,9 @@ import (
 // handlesMaxDefault bounds the open segment files of a node.
 const handlesMaxDefault = 1024
 
-// handles opens segment files on demand and closes the least recently used
-// ones, and those that nobody has used for a while, so that neither idle streams
-// nor idle readers own a descriptor. A handle in use, or one with bytes that are
-// not synced, stays.
+// handles opens segment files on demand. It closes idle and least recently used files, so
+// that idle streams and idle readers hold no descriptor. It never closes a file that is in
+// use or has unsynced bytes.
 type handles struct {
 	fs     vfs.FS
 	syncer *vfs.Syncer
@@ -35,7 +34,7 @@ type handle struct {
 	vfs.File
 	segment *segment
 	refs    int
-	round   uint64 // of the table, when a use began last
+	round   uint64 // handles.round at the last acquire
 	gone    bool   // out of the map: the last release closes
 	element *list.Element
 }
@@ -79,7 +78,8 @@ func (hs *handles) openFile(s *segment) (vfs.File, error) {
 	return f, err
 }
 
-// adopt takes an open file into the table, unless another one was quicker.
+// adopt adds an open file to the table. If another goroutine was faster, adopt uses its
+// file.
 func (hs *handles) adopt(s *segment, f vfs.File) *handle {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
@@ -100,8 +100,7 @@ func (hs *handles) adopt(s *segment, f vfs.File) *handle {
 	return h
 }
 
-// shrink closes the least recently used files that can be, until at most most
-// are open. mu is held.
+// shrink closes least recently used files until the limit is met. mu is held.
 func (hs *handles) shrink(most int) {
 	for e := hs.lru.Back(); e != nil && len(hs.open) > most; {
 		h := e.Value.(*handle)
@@ -113,7 +112,7 @@ func (hs *handles) shrink(most int) {
 	}
 }
 
-// closeUnused closes the files of which no use has begun since the last call.
+// closeUnused closes the files that nobody has acquired since the last call.
 func (hs *handles) closeUnused() {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
@@ -137,8 +136,7 @@ func (hs *handles) take(h *handle) {
 	h.gone = true
 }
 
-// close drops the file. Nothing can be lost by an error here: what counts was
-// synced before.
+// close ignores errors, because all data that matters was synced before.
 func (hs *handles) close(h *handle) {
 	hs.syncer.Forget(h.File)
 	_ = h.File.Close()
@@ -158,7 +156,7 @@ func (hs *handles) release(h *handle) {
 	}
 }
 
-// drop closes the segment's file once nobody uses it; later uses open it anew.
+// drop closes the segment's file once nobody uses it; later uses open it again.
 func (hs *handles) drop(s *segment) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()

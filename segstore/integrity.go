@@ -18,9 +18,8 @@ type Integrity struct {
 	repaired uint64 // segments since the log was opened; guarded by log.mu
 }
 
-// OnDamage has f called each time that somebody meets damage in one of the log's segments,
-// known or new, and when the log's folder is gone. Any goroutine may call f, so f must not
-// block.
+// OnDamage sets a function that is called whenever a read meets damage in the log, known or
+// new, and when the log's folder is gone. Any goroutine may call f, so f must not block.
 func (g *Integrity) OnDamage(f func()) { g.listener.Store(&f) }
 
 func (g *Integrity) notify() {
@@ -59,9 +58,8 @@ func (g *Integrity) count() (n int) {
 	return n
 }
 
-// Check reads one segment through as a scrub does and returns the damage in it,
-// which is noted as if the scrub had found it; nil if all is well, or the
-// segment is not the log's any more. Errors: ErrMissing, what the disk says.
+// Check verifies one segment as a scrub does, and records and returns its damage. It returns
+// nil if the segment is intact or leaves the log meanwhile. Errors: ErrMissing, I/O errors.
 func (g *Integrity) Check(file string) (*DamageError, error) {
 	for _, s := range g.log.layout.Load().segments {
 		if segfile.SegmentFile(s.name) != file {
@@ -80,8 +78,8 @@ func (g *Integrity) Check(file string) (*DamageError, error) {
 	return nil, fmt.Errorf("check %s: %w", file, ErrMissing)
 }
 
-// checkFilesExist compares the log's segments with the files in its folder. Without the folder the log
-// takes nothing more. A missing file counts as damaged.
+// checkFilesExist marks each segment whose file is missing as damaged. A missing folder
+// poisons the log.
 func (g *Integrity) checkFilesExist() {
 	l := g.log
 	lay := l.layout.Load()
@@ -95,7 +93,7 @@ func (g *Integrity) checkFilesExist() {
 		g.notify()
 	}
 	if err != nil {
-		return // whoever needs the disk hears of other errors too
+		return // the next read or write reports other errors
 	}
 	there := make(map[string]bool, len(found))
 	for _, e := range found {
@@ -111,11 +109,10 @@ func (g *Integrity) checkFilesExist() {
 	}
 }
 
-// DamagedAbove returns what is known to be damaged of the log above the chunk n,
-// nil if nothing is. Above the known commit nobody else need have it, so that the
-// log's tail is unproven (A7). A sealed segment is one thing: it counts if it
-// reaches above n. In the unsealed one the damaged chunk must be above n itself;
-// or the file is gone, and what is appended to it with it.
+// DamagedAbove returns known damage above the chunk n, or nil. No other replica need have
+// the chunks above the known commit, so damage there leaves the tail unproven (A7). A sealed
+// segment counts as a whole if it reaches above n. In the unsealed one, the damaged chunk
+// must lie above n, or the whole file must be gone.
 func (g *Integrity) DamagedAbove(n chunk.LSN) *DamageError {
 	for _, s := range g.segmentsAbove(n) {
 		if d := s.knownDamage(); s.damagedAbove(d, n) {
@@ -125,9 +122,8 @@ func (g *Integrity) DamagedAbove(n chunk.LSN) *DamageError {
 	return nil
 }
 
-// CheckAbove reads the segments that reach above the chunk n, until damage is
-// found as DamagedAbove means it, and returns that; nil if all is good. It reads
-// all that there is above n. Error: what the disk says.
+// CheckAbove is DamagedAbove, but it also reads every segment that reaches above n to find
+// new damage. It may return I/O errors.
 func (g *Integrity) CheckAbove(n chunk.LSN) (*DamageError, error) {
 	for _, s := range g.segmentsAbove(n) {
 		d := s.knownDamage()
@@ -163,11 +159,11 @@ func (g *Integrity) segmentsAbove(n chunk.LSN) (above []*segment) {
 	return above
 }
 
-// DropFrom gives up a damaged sealed segment, or the damaged chunks of the unsealed one, and
+// DropFrom drops a damaged sealed segment, or the damaged chunks of the unsealed one, and
 // everything after them. DropDamaged does the same with the log's end. It is for a replica
 // that is set aside and that a leader is about to fill again. A copy of the file's readable
 // part goes to quarantine. Mark and known commit are lowered to the chunk before the damage,
-// so the log must be opened anew afterwards. Mutator.
+// so the log must be opened again afterwards. Mutator.
 func (g *Integrity) DropFrom(d *DamageError) (Recovery, error) {
 	l := g.log
 	n := d.Segment.FirstLSN - 1
@@ -184,11 +180,10 @@ func (g *Integrity) DropFrom(d *DamageError) (Recovery, error) {
 	return l.Truncate(n)
 }
 
-// DropDamaged gives up the damaged end of the log: the file that holds it is
-// copied to quarantine, then the log is cut behind its last good chunk, and mark
-// and known commit are lowered to that. It is for a replica that is set aside
-// and about to be filled again by a leader, or for an operator who has nobody
-// else; the journal goes on calling the replica damaged. Mutator.
+// DropDamaged cuts off the damaged end of the log. It copies the file to quarantine, cuts
+// after the last good chunk, and lowers the mark and the known commit to it. Use it on a
+// replica that is set aside and that a leader will fill again, or when no other copy exists.
+// The journal still lists the replica as damaged. Mutator.
 func (g *Integrity) DropDamaged() (Recovery, error) {
 	l := g.log
 	var d *DamageError
@@ -196,7 +191,7 @@ func (g *Integrity) DropDamaged() (Recovery, error) {
 		return Recovery{Tail: l.Durable()}, err
 	}
 	n := l.Tail().LSN
-	if d.File != l.dir { // else no file holds what is missing
+	if d.File != l.dir { // otherwise the file is missing
 		if err := l.store.quarantineCopy(d.File, false); err != nil {
 			return Recovery{}, l.wrap("keep a copy of the damaged file", err)
 		}

@@ -24,8 +24,8 @@ import (
 //	  ├────────┼────────┼──────────┤
 //	                ▲ commit (told by the owner)
 //
-// One goroutine at a time calls the methods that change it; they are marked by
-// "mutator" in their comments. The others may be called at any time.
+// One goroutine at a time, the mutator, calls the methods whose comment says "Mutator". Any
+// goroutine may call the others.
 type Log struct {
 	// The upkeep of the log.
 	Retention  Retention
@@ -36,15 +36,15 @@ type Log struct {
 	dir   string
 	inc   chunk.Incarnation
 
-	// The mutator's own.
+	// Only the mutator uses these.
 	config         Config
 	records        manifestFile
 	state          manifest.State
 	writer         writer
 	tracking       *tracking.State
 	rewriter       *rewriting // the last one that was begun
-	recoveryFailed bool       // the last recovery has failed: the fields above say nothing
-	// fresh: nobody has opened the files before, and they are durable.
+	recoveryFailed bool       // the fields above are invalid
+	// fresh means that Create has just made and synced the files.
 	fresh bool
 
 	// layout is what readers see of the files.
@@ -52,12 +52,12 @@ type Log struct {
 	cached cachedLog
 	// commit is what the owner knows to be committed.
 	commit atomic.Uint64
-	// cuts counts the times that files were cut or replaced: places that readers
-	// remember from before are void.
+	// cuts counts the recoveries, which include all cuts. Each one invalidates the file
+	// positions that readers remember.
 	cuts atomic.Uint64
 
-	// reading is held while a cut reads the files anew. Tail and segments are true of no
-	// log then, so that attaching and describing wait. Taken before mu.
+	// reloading is held while a cut rereads the files. Tail and segments are inconsistent
+	// then, so lookups and statistics wait. Take it before mu.
 	reloading sync.RWMutex
 
 	// mu guards the fields below, which syncs and readers touch too.
@@ -66,8 +66,8 @@ type Log struct {
 	tail     chunk.Tail
 	next     chunk.Offset
 	durable  chunk.Tail
-	marked   chunk.LSN // the durable mark that the journal was told when it last was
-	run      uint64    // counts recoveries and cuts: a sync asked for before says nothing after
+	marked   chunk.LSN // the last durable mark that markFirst or recovery wrote to the journal
+	run      uint64    // counts recoveries and cuts, which invalidate pending syncs
 	poison   error     // a failed sync
 	damage   error     // what makes the end of the log unproven
 	isClosed bool
@@ -79,13 +79,13 @@ type Config struct {
 	// SegmentBytes is the user bytes after which a unit rolls: 500,000,000 by
 	// default, and no less than 64 KiB.
 	SegmentBytes int64
-	// MaxAge is the stream's age limit; a quarter of it rolls. 0 = none.
+	// MaxAge is the stream's age limit, or 0. A unit rolls after a quarter of it.
 	MaxAge time.Duration
-	// ControlBytes is the least that deltas and barriers must take of the active
-	// segment before they roll it: 1 MiB.
+	// ControlBytes is the least size of deltas and barriers that rolls the active segment.
+	// The default is 1 MiB.
 	ControlBytes int64
-	// ControlPerMille is the share of control bytes, in thousandths of the active
-	// segment's user bytes, above which they roll it: 20.
+	// ControlPerMille is the share of the segment's user bytes that they must exceed too.
+	// The default is 20.
 	ControlPerMille int64
 	// CheckpointBytes is the distance between two checkpoints: 64 MiB.
 	CheckpointBytes int64
@@ -164,18 +164,18 @@ func (l *Log) SetCommit(lsn chunk.LSN) {
 // Digest returns the running digest after the last chunk. Mutator.
 func (l *Log) Digest() chunk.Digest { return l.writer.digest }
 
-// LastTimestamp returns the last chunk's timestamp, below which no later one's
-// may be. Mutator.
+// LastTimestamp returns the last chunk's timestamp. No later chunk may have a lower one.
+// Mutator.
 func (l *Log) LastTimestamp() chunk.Timestamp { return l.writer.last }
 
-// Tracking returns the fold of the log up to its tail. Appending and cutting
-// change it (I17); nobody else may. Mutator.
+// Tracking returns the stored offsets and publisher sequences as of the tail. Only appends
+// and cuts may change them (I17). Mutator.
 func (l *Log) Tracking() *tracking.State { return l.tracking }
 
 // Epochs returns the epoch table (C1), ascending. Mutator.
 func (l *Log) Epochs() []manifest.EpochLine {
 	lines := append([]manifest.EpochLine(nil), l.state.Lines...)
-	// A gap's lines are written before the chunk behind it.
+	// A gap's lines are written before the chunk after it.
 	lines = slices.DeleteFunc(lines, func(line manifest.EpochLine) bool { return line.LSN > l.tail.LSN })
 	for _, line := range l.summary.Lines {
 		// A segment that was opened again has its lines in both places.
@@ -220,23 +220,23 @@ func (l *Log) poisonIf(err, fatal error) error {
 	return err
 }
 
-// closed tells whether the log's files must not be touched any more.
+// closed reports whether the log's files must not be touched any more.
 func (l *Log) closed() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.isClosed
 }
 
-// ShouldRoll tells whether the next append should begin a new segment, and why. The leader asks before it builds a chunk, and tells of what kind
-// that is and how many bytes of stored offsets it will carry; a follower rolls
-// when it is sent a chunk flagged segment-start. Mutator.
+// ShouldRoll reports whether the next append should begin a new segment, and why. The leader
+// asks before it builds a chunk. It passes the chunk's kind and its bytes of stored offsets.
+// A follower rolls when it receives a chunk flagged segment-start. Mutator.
 func (l *Log) ShouldRoll(now time.Time, appending plan.Appending, stored int64) plan.RollKind {
 	if l.writer.active == nil {
 		return plan.RollNone
 	}
 	s := &l.summary
-	// The head snapshot says best how big one is. What State estimates is an
-	// upper bound, by which tracking could pile up beyond nine snapshots.
+	// Prefer the real size of this segment's snapshot. The estimate is an upper bound, and
+	// would let tracking grow beyond nine snapshots.
 	snapshot, next := s.SnapshotBytes, l.tracking.Stats().SnapshotBytesMax
 	if s.Snapshot.Last.LSN == 0 {
 		snapshot = next
@@ -254,7 +254,7 @@ func (l *Log) ShouldRoll(now time.Time, appending plan.Appending, stored int64) 
 	})
 }
 
-// publish shows readers the present files.
+// publish shows readers the current files.
 func (l *Log) publish(segments []*segment) {
 	l.layout.Store(&layout{start: l.state.Start, segments: segments})
 }
@@ -266,10 +266,9 @@ func (l *Log) wrap(step string, err error) error {
 // file returns the path of a file of the log.
 func (l *Log) file(name string) string { return path.Join(l.dir, name) }
 
-// Close syncs the log, remembers its mark and commit, and writes a checkpoint.
-// A log whose sync has failed is cut back to its last successful one at the next
-// opening; Close notes that, and if it can't, the log stays open, and Close may be
-// called again. Mutator.
+// Close syncs the log, records its mark and commit, and writes a checkpoint. After a failed
+// sync, Close records that the next opening must cut the log back to its durable tail. If it
+// can't record that, the log stays open and Close may be called again. Mutator.
 func (l *Log) Close() error {
 	if l.closed() {
 		return nil
@@ -303,9 +302,8 @@ func (l *Log) Close() error {
 	return err
 }
 
-// recordFailedSync makes sure that the next opening takes nothing above n for
-// durable, whatever the system's cache then shows. MANIFEST is
-// replaced by a new file, since the sync that failed may have been its own.
+// recordFailedSync keeps the next opening from trusting anything above n, whatever the page
+// cache shows. It replaces MANIFEST, because the failed sync may have been that file's.
 func (l *Log) recordFailedSync(n chunk.LSN) error {
 	lowered := l.store.syncer.Await(func(done func(error)) { l.store.journal.Lower(l.inc, n, done) })
 	records := append(l.state.Records(), manifest.Record{Kind: manifest.KindCut, LSN: n})

@@ -22,7 +22,7 @@ type manifestFile struct {
 	// state is what the file says, nil while that is not known.
 	state *manifest.State
 	size  int64
-	// broken is a failed sync: what the file holds is unknown from then on.
+	// broken holds the error of a failed sync. The file's content is unknown from then on.
 	broken error
 }
 
@@ -55,10 +55,10 @@ func (m *manifestFile) append(r *manifest.Record) error {
 	return f.Close()
 }
 
-// resync makes the records that were read durable, before anything relies on them. The
-// process that wrote the last record may have died before the sync, or the sync may have
-// failed; all earlier records were synced. So settle writes the last one again, since the
-// system may take its pages for clean. The same bytes in the same place do no harm.
+// resync makes the records that were read durable, before anything relies on them. Only the
+// last record is in doubt: its writer may have died before the sync, or the sync may have
+// failed. The kernel may then consider the pages clean, so resync writes the same bytes
+// again.
 func (m *manifestFile) resync(records []manifest.Record) error {
 	f, err := m.fs.OpenFile(m.path(), os.O_RDWR, 0)
 	if err != nil {

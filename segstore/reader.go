@@ -11,8 +11,7 @@ import (
 )
 
 const (
-	// readAhead is what a Reader reads at once from a file. Small chunks come by
-	// the dozen.
+	// readAhead is the size of a Reader's reads. One read covers many small chunks.
 	readAhead = 128 << 10
 	// sendFileMin is the data length from which a chunk that was checked before
 	// is given out as a section of the file.
@@ -31,20 +30,20 @@ type Reader struct {
 	all    bool         // control chunks too
 	lsn    chunk.LSN    // of the next chunk to look at
 	offset chunk.Offset // first record that the Reader has not given out
-	// anchored: offset is what the chunk lsn must begin at, since the one before
-	// it was looked at and nothing was cut since.
+	// anchored means that the chunk lsn must begin at offset: the Reader has seen its
+	// predecessor, and nothing was cut since.
 	anchored bool
 	jumps    uint64
 
-	// The place of lsn, if segment is not nil and cuts is still the log's.
+	// These locate the chunk lsn. They are valid while segment is set and cuts equals the
+	// log's.
 	segment  *segment
 	position int64
 	cuts     uint64
 
 	block   *Chunk // bytes of segment from blockAt on
 	blockAt int64
-	// checkedFrom starts the run of chunks, without one left out, whose data on
-	// disk was checked; it ends at position.
+	// The data of every chunk from checkedFrom to position was verified on disk.
 	checkedFrom int64
 }
 
@@ -52,8 +51,7 @@ type Reader struct {
 // Right after Attach it is that of the chunk where the Reader starts.
 func (r *Reader) Offset() chunk.Offset { return r.offset }
 
-// LSN returns the LSN of the next chunk that the Reader looks at. Nothing is to
-// be had while it is above the commit.
+// LSN returns the LSN of the next chunk. Next returns nothing while it is above the commit.
 func (r *Reader) LSN() chunk.LSN { return r.lsn }
 
 // Jumps counts the times that retention took what the Reader had not read.
@@ -77,8 +75,8 @@ func (r *Reader) Close() {
 // Next returns the next chunk at or below the commit; ok is false when there is
 // none so far. The caller releases the View.
 //
-// Errors: a *DamageError for a chunk that can't be read; the Reader stays there,
-// and Skip leaves the segment. ErrClosed. What the disk says.
+// Errors: ErrClosed, I/O errors, or a *DamageError. The Reader stays at a damaged chunk
+// until Skip is called.
 func (r *Reader) Next(commit chunk.LSN) (v View, ok bool, err error) {
 	for r.lsn <= commit {
 		if r.log.closed() {
@@ -96,7 +94,7 @@ func (r *Reader) Next(commit chunk.LSN) (v View, ok bool, err error) {
 				return View{}, false, err
 			}
 			if !ok && r.segment == nil {
-				return View{}, false, nil // nothing to be had at this moment
+				return View{}, false, nil // no chunk is available now
 			}
 		}
 		if ok {
@@ -114,12 +112,12 @@ func (r *Reader) passed(h *chunk.Header) {
 	r.anchored = true
 }
 
-// wants tells whether the Reader gives out chunks of a header's type.
+// wants reports whether the Reader gives out chunks of a header's type.
 func (r *Reader) wants(h *chunk.Header) bool { return r.all || h.Type == chunk.User }
 
 func (r *Reader) fromCache(c *Chunk) (View, bool) {
 	r.Rest()
-	// What was read from the file ends here: chunks in memory are not checked.
+	// A cached chunk says nothing about the disk, so the verified range starts over.
 	r.segment, r.position = c.segment, c.position+int64(c.Header.Length())
 	r.cuts, r.checkedFrom = r.log.cuts.Load(), r.position
 	r.passed(&c.Header)
@@ -185,8 +183,7 @@ func (r *Reader) nextSegment() error {
 	s := r.segment
 	sum := s.summary.Load()
 	if sum == nil {
-		// The active segment ends before the commit: the owner is ahead of the
-		// bytes for a moment.
+		// The owner has announced a commit whose bytes are not in the segment yet.
 		r.forgetPlace()
 		return r.log.tailDamage()
 	}
@@ -222,7 +219,7 @@ func (r *Reader) head() (h chunk.Header, head []byte, err error) {
 }
 
 // bytes returns at least n bytes of the segment from the position on, reading a
-// new block if the present one does not hold them.
+// new block if the current one does not hold them.
 func (r *Reader) bytes(n int) ([]byte, error) {
 	if r.block != nil {
 		if skip := r.position - r.blockAt; skip >= 0 && skip+int64(n) <= int64(len(r.block.Data)) {
@@ -254,9 +251,8 @@ func (r *Reader) read(b []byte, at int64) error {
 	return segfile.ReadFull(h, b, at)
 }
 
-// view makes the View of a chunk whose head is in the block. Data that was not
-// checked since the store was opened is read and checked; after that, big data
-// stays in the file.
+// view returns the View of a chunk whose head is in the block. The first read of a chunk
+// verifies its data. Later reads leave large data in the file, for sendfile.
 func (r *Reader) view(h *chunk.Header, head []byte, at int64) (View, error) {
 	v := View{Header: *h, Head: head}
 	checked := r.segment.checked.has(at)
@@ -267,7 +263,7 @@ func (r *Reader) view(h *chunk.Header, head []byte, at int64) (View, error) {
 		}
 		v.handles, v.file = &r.log.store.handles, file
 		v.position = at + int64(len(head)-chunk.ClientHeaderLength)
-		// The head must outlive the block: the block's count is taken.
+		// The head points into the block, so the View retains the block.
 		r.block.Retain()
 		v.owner = r.block
 		return v, nil
@@ -287,8 +283,8 @@ func (r *Reader) view(h *chunk.Header, head []byte, at int64) (View, error) {
 	return v, nil
 }
 
-// diagnose turns a failure at the present place into what the caller should do:
-// look again, because the file is not the log's any more, or report damage.
+// diagnose classifies a failed read. It returns errMoved if the file was cut or dropped
+// meanwhile, and reports bad or unreadable bytes as damage.
 func (r *Reader) diagnose(err error) error {
 	s := r.segment
 	if s.gone.Load() || r.cuts != r.log.cuts.Load() {
@@ -325,11 +321,10 @@ type View struct {
 // and the data. It is only for a View whose data is in memory.
 func (v *View) Delivery() (clientHeader, data []byte) { return chunk.ClientHeaderOf(v.Head), v.Data }
 
-// Chunk returns the chunk with a count for the caller, for a link: the one in
-// memory, or a copy of what was read from a file. It is only for a View whose
-// data is in memory.
+// Chunk returns the cached chunk, or a copy of the bytes read from a file. The caller must
+// release it. The View's data must be in memory.
 func (v *View) Chunk() *Chunk {
-	if v.owner != nil && v.owner.Header.LSN == v.Header.LSN { // no block of a file
+	if v.owner != nil && v.owner.Header.LSN == v.Header.LSN { // not a read-ahead block
 		v.owner.Retain()
 		return v.owner
 	}
@@ -342,9 +337,8 @@ func (v *View) Chunk() *Chunk {
 // Filter returns the chunk's filter, empty if it has none.
 func (v *View) Filter() []byte { return v.Header.FilterOf(v.Head) }
 
-// Section tells whether the data is in a file, and where what a Deliver frame
-// carries lies there: client header and data as one run of length bytes at
-// position. The file stays open until Release.
+// Section reports whether the data is in a file. If so, it returns the range that a Deliver
+// frame carries: the client header and the data. The file stays open until Release.
 func (v *View) Section() (file vfs.File, position, length int64, ok bool) {
 	if v.file == nil {
 		return nil, 0, 0, false

@@ -15,46 +15,41 @@ import (
 type Recovery struct {
 	// Tail is the last chunk of the log, and durable.
 	Tail chunk.Tail
-	// Mark is the durable mark that was believed: chunks up to it had been
-	// synced. Above Tail's LSN it means damage.
+	// Mark is the highest LSN known to have been synced. A Mark above Tail means damage.
 	Mark chunk.LSN
-	// Damage lists what can't be read: at the end of the log (the first, with
-	// Aside = AsideDamaged), or sealed segments.
+	// Damage lists unreadable sealed segments. Damage at the log's end comes first, and sets
+	// Aside to AsideDamaged.
 	Damage []*DamageError
 	// Aside is what the journal remembers after recovery.
 	Aside journal.Aside
 	// TornBytes were cut from the end of the unsealed file.
 	TornBytes int64
-	// Sealed counts seals that were done but not on record, CutDone tells of a
-	// half-done cut.
+	// Sealed counts the seals that MANIFEST lacked. CutDone means that an interrupted cut
+	// was finished.
 	Sealed  int
 	CutDone bool
-	// ManifestRebuilt: MANIFEST was missing or damaged and made anew from the
+	// ManifestRebuilt: MANIFEST was missing or damaged and made again from the
 	// segments' footers.
 	ManifestRebuilt bool
 	// Reopened: the log ended in a sealed segment, which was opened again.
 	Reopened bool
-	// Quarantined, Ignored and Removed list files, by their names at the time;
-	// what is ignored is unknown and could not be moved.
+	// These list file names. Ignored files are unknown and could not be moved.
 	Quarantined, Ignored, Removed []string
 	// ReadBytes were read of the unsealed file, from the checkpoint on.
 	ReadBytes int64
 }
 
-// recovery is one run of it. Its steps, in order:
+// recovery reads a log's files and brings them into a consistent state, in these steps:
 //
-//  1. list    what lies in the directory
-//  2. manifest  fold it; rebuild it from the footers if it is lost or damaged
-//  3. seals   a footer without its record in front of another file: write the
-//     record; without a file behind it, it is part of the torn tail
-//  4. tidy    remove what the records call gone, quarantine the unknown
-//  5. cut     finish a cut that was begun, before any length or mark is judged;
-//     where torn chunks hide its place, 7 does
-//  6. reopen  a log must not end in a sealed segment
-//  7. scan    the unsealed file, from the checkpoint on, past the mark as far as
-//     chunks are valid; what follows is a torn tail (cut) or damage (kept)
-//  8. sync    what was read past the mark, and only then call it durable
-//  9. track   fold tracking from the last complete snapshot, if 7 did not
+//  1. List the directory.
+//  2. Read MANIFEST, or rebuild it from the footers.
+//  3. Add the sealed records that MANIFEST lacks.
+//  4. Remove obsolete files, and quarantine unknown ones.
+//  5. Finish an interrupted cut, before any length or mark is checked.
+//  6. Reopen the last segment if it is sealed.
+//  7. Scan the unsealed file. Cut off a torn tail, but keep damage.
+//  8. Sync the chunks above the durable mark. Only then do they count as durable.
+//  9. Rebuild tracking from the last complete snapshot, unless the scan did.
 //
 // Two invariants: nothing that may be below the durable mark is cut or deleted,
 // and a crash at any point leaves a state from which the same steps lead to the
@@ -73,7 +68,7 @@ type recovery struct {
 	mark chunk.LSN
 }
 
-// recover reads the log's files anew and replaces everything known about it.
+// recover reads the log's files again and replaces everything known about it.
 func (l *Log) recover() (Recovery, error) {
 	var out Recovery
 	r := &recovery{Recovery: &out, l: l, files: map[manifest.Name]int64{}, indexes: map[manifest.Name]bool{}}
@@ -84,7 +79,7 @@ func (l *Log) recover() (Recovery, error) {
 	return out, err
 }
 
-// resetLog drops what is known about the files, before they are read anew.
+// resetLog drops what is known about the files, before they are read again.
 func (r *recovery) resetLog() {
 	l := r.l
 	l.mu.Lock()
@@ -174,13 +169,12 @@ func (r *recovery) quarantine(file string) error {
 	return r.l.store.quarantine(r.l.file(file))
 }
 
-// finishSeals writes the records of footers that have none although other files
-// follow, where MANIFEST is an old copy.
+// finishSeals adds the sealed records that an outdated copy of MANIFEST lacks. It takes them
+// from the footers of files that another file follows.
 //
-// A footer that nothing follows is what a crash inside of a seal leaves, and
-// proves little: it may have reached the disk before the chunks in front of it.
-// The scan reads these and takes the footer for the torn tail, which comes to
-// the same as sealing the file and opening it again.
+// A crash during a seal leaves a footer in the last file. That footer proves little, because
+// it may have reached the disk before its chunks. The scan verifies the chunks and cuts the
+// footer off as a torn tail. The result equals sealing the file and reopening it.
 func (r *recovery) finishSeals() error {
 	l := r.l
 	for {
@@ -213,8 +207,9 @@ func (r *recovery) finishSeals() error {
 	}
 }
 
-// footerProvesSync tells whether the chunks before a footer were synced: another file
-// follows, or it is of a compaction, which syncs them before it writes one.
+// footerProvesSync reports whether the chunks before a footer were synced. They were if
+// another file follows, or if compaction wrote the file: it syncs before it writes the
+// footer.
 func (r *recovery) footerProvesSync(footer *manifest.Summary) bool {
 	_, followed := r.newest(footer.LastLSN + 1)
 	return followed || footer.Generation > 0
@@ -230,8 +225,8 @@ func (r *recovery) newest(first chunk.LSN) (name manifest.Name, found bool) {
 	return name, found
 }
 
-// footer reads a file's footer; ok is false if there is no valid one. The
-// footer's claims are held against the file's name and length.
+// footer reads a file's footer. ok is false unless it is valid and matches the file's name
+// and length.
 func (r *recovery) footer(name manifest.Name) (s manifest.Summary, ok bool, err error) {
 	f, err := r.openFile(name, false)
 	if err != nil {
@@ -250,9 +245,9 @@ func (r *recovery) footer(name manifest.Name) (s manifest.Summary, ok bool, err 
 	return s, true, nil
 }
 
-// tidy brings the directory in line with the records. Files below the log start
-// go oldest first and files above a cut newest first, so that what is left is
-// one run even if MANIFEST is lost in between.
+// tidy makes the directory match the records. It removes files below the log start oldest
+// first, and files above a cut newest first. So the remaining files are contiguous even if a
+// crash interrupts it and MANIFEST is lost.
 func (r *recovery) tidy() error {
 	r.sealed = make(map[manifest.Name]*manifest.Summary, len(r.l.state.Segments))
 	for i := range r.l.state.Segments {
@@ -290,8 +285,8 @@ func (r *recovery) tidy() error {
 		}
 	}
 	for _, file := range r.unknown {
-		// A thing that can't be moved (a mount point, say) is let be: it has none
-		// of our names.
+		// An entry that can't be moved, such as a mount point, may stay. Its name collides
+		// with none of the log's.
 		if err := r.quarantine(file); err != nil {
 			r.Ignored = append(r.Ignored, file)
 		}
@@ -309,8 +304,8 @@ const (
 	unsealed            // it continues the log
 )
 
-// classify says what a segment file is. Only what the records call replaced, cut or
-// below the log start, or what whole named files cover, may be removed.
+// classify decides what a segment file is. It may be removed only if it was replaced, was
+// cut, lies below the log start, or is covered by a complete recorded file.
 func (r *recovery) classify(name manifest.Name) verdict {
 	state := &r.l.state
 	end, _, _, _ := state.End()
@@ -331,8 +326,7 @@ func (r *recovery) classify(name manifest.Name) verdict {
 	return unexplained
 }
 
-// covered tells whether a named file that is there as a whole holds the LSNs of
-// this one.
+// covered reports whether a recorded file of the right length holds this file's first LSN.
 func (r *recovery) covered(name manifest.Name) bool {
 	for i := range r.l.state.Segments {
 		s := &r.l.state.Segments[i]
@@ -366,7 +360,7 @@ func (r *recovery) openTail() error {
 	r.foldTracking(segments)
 	r.proveCommit()
 	l.mu.Lock()
-	l.durable, l.marked = l.tail, l.tail.LSN // see remember
+	l.durable, l.marked = l.tail, l.tail.LSN // see updateJournal
 	l.mu.Unlock()
 	r.Tail = l.tail
 	if err := r.updateJournal(); err != nil {
@@ -376,9 +370,9 @@ func (r *recovery) openTail() error {
 	return nil
 }
 
-// findActive returns the segment that the log goes on in, nil if it is empty or
-// its end is unproven. A file without a single good chunk is a creation that
-// nobody relied on; a log that then ends in a sealed segment opens that again.
+// findActive returns the segment to append to, or nil if the log is empty or its end is
+// unproven. It removes a file without any good chunk, because nothing relied on that file.
+// If the log then ends in a sealed segment, findActive reopens it.
 func (r *recovery) findActive() (*segment, error) {
 	for {
 		end, next, digest, tail := r.l.state.End()
@@ -407,8 +401,8 @@ func (r *recovery) findActive() (*segment, error) {
 
 var errMissingEnd = errors.New("no file holds them")
 
-// sealedSegment makes the segment of a summary; a file that is missing or has
-// another length marks it damaged, and the log goes on without it.
+// sealedSegment returns the segment for a summary. If its file is missing or has the wrong
+// length, the segment is marked damaged and the rest of the log stays usable.
 func (r *recovery) sealedSegment(sum *manifest.Summary) *segment {
 	s := newSealedSegment(r.l, sum)
 	if size, ok := r.files[s.name]; !ok || size != sum.FileSize() {
@@ -432,8 +426,8 @@ func (r *recovery) damaged(s *segment, cause error) {
 	r.Damage = append(r.Damage, d)
 }
 
-// proveCommit raises the known commit to what the log's own state proves: what
-// retention or compaction took had been committed (C5).
+// proveCommit raises the known commit. Retention and compaction drop only committed chunks,
+// so everything up to a dropped chunk is committed (C5).
 func (r *recovery) proveCommit() {
 	r.l.SetCommit(r.l.state.Start.LSN - 1)
 	for i := range r.l.state.Segments {
@@ -441,7 +435,7 @@ func (r *recovery) proveCommit() {
 	}
 }
 
-// updateJournal writes to the journal what recovery came to.
+// updateJournal records the result of the recovery.
 func (r *recovery) updateJournal() error {
 	l := r.l
 	l.mu.Lock()

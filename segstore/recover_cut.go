@@ -10,9 +10,8 @@ import (
 	"github.com/millrace/millrace/segstore/segfile"
 )
 
-// finishCut carries out a cut that MANIFEST says was begun (C3). The files that
-// begin above it are gone already. Where a bad chunk hides the place, the cut
-// stays open until the scan has kept what is before the bad chunk, see endCut.
+// finishCut completes a cut that MANIFEST records as begun (C3). tidy has removed the files
+// above it. If a bad chunk hides the place of the cut, endCut completes it after the scan.
 func (r *recovery) finishCut() error {
 	l := r.l
 	if !l.state.CutOpen {
@@ -37,9 +36,9 @@ func (r *recovery) finishCut() error {
 	return r.record(&manifest.Record{Kind: manifest.KindCutDone, LSN: n})
 }
 
-// endCut ends a cut whose place torn chunks have hidden, at the tail that the
-// scan has come to. An open cut would take at the next start what is appended
-// until then. A damaged log keeps it open, for nothing is appended.
+// endCut closes a cut that is still open, at the tail that the scan has reached. Otherwise
+// the next start would cut off everything appended until then. A damaged log accepts no
+// appends, so its cut stays open.
 func (r *recovery) endCut() error {
 	l := r.l
 	if !l.state.CutOpen || l.damage != nil {
@@ -54,7 +53,7 @@ func (r *recovery) endCut() error {
 	return nil
 }
 
-// cutFile cuts a file behind the chunk n, which drops its footer too. found is
+// cutFile cuts a file after the chunk n, which drops its footer too. found is
 // false if a bad chunk comes before.
 func (r *recovery) cutFile(name manifest.Name, n chunk.LSN) (found bool, err error) {
 	l := r.l
@@ -81,9 +80,8 @@ func (r *recovery) cutFile(name manifest.Name, n chunk.LSN) (found bool, err err
 	return true, r.sync(f)
 }
 
-// dropCaches removes the index of a file that is cut behind n, and the
-// checkpoint if it reaches beyond. A checkpoint that stays says from where the
-// chunk n must be looked for.
+// dropCaches removes the index of a file that is cut after n, and the checkpoint if it
+// reaches beyond n. It returns the position from which to search for the chunk n.
 func (r *recovery) dropCaches(name manifest.Name, n chunk.LSN) (from int64, err error) {
 	var stale []string
 	if r.indexes[name] {
@@ -109,9 +107,9 @@ func (r *recovery) dropCaches(name manifest.Name, n chunk.LSN) (from int64, err 
 	return from, nil
 }
 
-// endOf returns the position behind the last chunk that is not above n, in the
-// file's first limit bytes, from a chunk on that is none above either. A footer
-// or the end of the file ends the chunks; a bad chunk before n is an error.
+// endOf returns the position after the last chunk at or below n. It searches between from,
+// which must not lie beyond that chunk, and the footer or limit. A bad chunk on the way is
+// an error.
 func endOf(f io.ReaderAt, inc chunk.Incarnation, n chunk.LSN, from, limit int64) (int64, error) {
 	if s, err := segfile.ReadFooter(f, inc, limit); err == nil {
 		limit = s.Size
@@ -132,8 +130,8 @@ func endOf(f io.ReaderAt, inc chunk.Incarnation, n chunk.LSN, from, limit int64)
 	}
 }
 
-// reopen opens the log's last segment again, if it was sealed and nothing
-// follows it: the next chunk may belong to it. It is a cut to its own end.
+// reopen unseals the last segment if no file follows it, because the next chunk may belong
+// to it. It does so by a cut at the segment's last chunk.
 func (r *recovery) reopen() (bool, error) {
 	l := r.l
 	if len(l.state.Segments) == 0 {

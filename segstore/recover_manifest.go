@@ -49,11 +49,11 @@ func readIfThere(fsys vfs.FS, name string) (b []byte, exists bool, err error) {
 	return b, true, err
 }
 
-// rebuild makes MANIFEST anew from the footers: the log starts at the lowest
-// file, and where several generations begin at one LSN, the highest with a valid
-// footer wins. What was known only to MANIFEST is lost without harm: a log start
-// inside of what is there (it moves up again), lines of epochs that left no
-// chunk, an open cut (the search for the common point is repeated).
+// rebuild recreates MANIFEST from the footers. The log starts at the lowest file. Among
+// files that begin at one LSN, the highest generation with a valid footer wins. Three things
+// are lost without harm: a higher log start, which retention sets again; epochs without
+// chunks; and an open cut, which the next search for the common point with the leader
+// repeats.
 func (r *recovery) rebuild(exists bool) error {
 	l := r.l
 	r.ManifestRebuilt = true
@@ -79,8 +79,8 @@ func (r *recovery) rebuild(exists bool) error {
 	return l.records.rewrite(l.state.Records())
 }
 
-// chain seals, in the state, one segment after the other as footers tell, but
-// for a last one: nothing proves that it was synced, and the log goes on in it.
+// chain adds one sealed segment after another to the state, from their footers. It leaves
+// the last file unsealed, because nothing proves that it was synced.
 func (r *recovery) chain() error {
 	l := r.l
 	for {
@@ -148,9 +148,8 @@ func (r *recovery) lowestStart() (manifest.Start, error) {
 	return startBefore(h.LSN, h.BaseOffset, h.DigestBefore, h.Epoch), nil
 }
 
-// startBefore is a log start of which only the first chunk is known. Its line
-// can't be: that the first chunk's epoch began before is the lowest that is
-// certain.
+// startBefore derives a log start from its first chunk. The true beginning of that chunk's
+// epoch is unknown, so the line is placed directly before the chunk.
 func startBefore(lsn chunk.LSN, offset chunk.Offset, digest chunk.Digest, epoch chunk.Epoch) manifest.Start {
 	return manifest.Start{
 		LSN: lsn, Offset: offset, Digest: digest,

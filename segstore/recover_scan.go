@@ -22,7 +22,6 @@ func (r *recovery) openFile(name manifest.Name, write bool) (vfs.File, error) {
 	return r.l.store.fs.OpenFile(r.l.file(segfile.SegmentFile(name)), flag, 0)
 }
 
-// syncFile makes a segment file durable, through the node's Syncer as all.
 func (r *recovery) syncFile(name manifest.Name) error {
 	f, err := r.openFile(name, true)
 	if err != nil {
@@ -37,10 +36,9 @@ func (r *recovery) sync(f vfs.File) error {
 	return err
 }
 
-// scan reads the unsealed file, from the checkpoint on, as far as its chunks are
-// valid and continue the log. It returns the segment that the log goes on in,
-// nil if not one chunk is good. What is behind the good chunks is cut if it is
-// a torn tail and kept if it is damage.
+// scan reads the unsealed file from the checkpoint on, while its chunks are valid and
+// contiguous. It returns the active segment, or nil if no chunk is good. It cuts off a torn
+// tail, but keeps damage.
 func (r *recovery) scan(name manifest.Name) (*segment, error) {
 	l := r.l
 	f, err := r.openFile(name, true)
@@ -78,7 +76,7 @@ func (r *recovery) scan(name manifest.Name) (*segment, error) {
 	return s, nil
 }
 
-// resume takes over what a checkpoint says. Everything in it was synced.
+// resume restores the state from a checkpoint, which covers only synced chunks.
 func (r *recovery) resume(c *segfile.Checkpoint, state *tracking.State, x *segfile.Sparse) {
 	l := r.l
 	l.tracking = state
@@ -92,8 +90,8 @@ func (r *recovery) resume(c *segfile.Checkpoint, state *tracking.State, x *segfi
 	}
 }
 
-// readChunks takes over good chunks and returns the position of the first that
-// no mark proves durable, and why it stopped: nil at the end of the file.
+// readChunks adds good chunks to the log. It returns the position of the first chunk above
+// the durable mark, or -1, and the error that stopped it before the end of the file.
 func (r *recovery) readChunks(w *segfile.Walker, name manifest.Name, x *segfile.Sparse) (unproven int64, cause error) {
 	proven := r.mark
 	unproven = -1
@@ -143,8 +141,8 @@ func (r *recovery) take(h *chunk.Header, head []byte, at int64, name manifest.Na
 	return nil
 }
 
-// checkRest decides what the bytes behind the good chunks are. Chunks that are
-// whole there say how far the file was synced.
+// checkRest decides whether the bytes after the good chunks are torn or damaged. Intact
+// heads among them show how far the file had been synced.
 func (r *recovery) checkRest(f vfs.File, position, size int64, name manifest.Name, cause error) error {
 	l := r.l
 	if position < size {
@@ -173,8 +171,8 @@ func (r *recovery) checkRest(f vfs.File, position, size int64, name manifest.Nam
 	return nil
 }
 
-// checkEnd sets the log aside if chunks above its tail had been durable, or if
-// the disk does not tell what follows.
+// checkEnd marks the log damaged if chunks above its tail were once durable, or if an I/O
+// error hides what follows.
 func (r *recovery) checkEnd(d *DamageError) error {
 	l := r.l
 	r.Mark = max(r.Mark, r.mark)
@@ -192,9 +190,9 @@ func (r *recovery) checkEnd(d *DamageError) error {
 	return nil
 }
 
-// makeDurable syncs what was read past the mark, and the cut of a torn tail. The
-// bytes are written once more before: the process may have died after a failed
-// sync, and then the system takes pages for clean that never reached the disk.
+// makeDurable syncs the chunks above the mark, and the removal of a torn tail. It first
+// writes the chunks again: after a failed sync, the kernel considers pages clean that never
+// reached the disk.
 func (r *recovery) makeDurable(f vfs.File, unproven, size int64) error {
 	l := r.l
 	end := l.summary.Size
@@ -221,8 +219,8 @@ func (r *recovery) makeDurable(f vfs.File, unproven, size int64) error {
 	return l.store.fs.SyncDir(l.dir)
 }
 
-// foldTracking folds tracking from earlier segments where the unsealed one does not
-// suffice: its head snapshot is not complete, or it is not there (E1, F9).
+// foldTracking rebuilds tracking from earlier segments if the unsealed segment is missing or
+// lacks a complete snapshot (E1, F9).
 func (r *recovery) foldTracking(segments []*segment) {
 	l := r.l
 	if l.tracking == nil {

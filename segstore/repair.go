@@ -17,24 +17,20 @@ var (
 	ErrSound = errors.New("segstore: segment is not damaged")
 	// ErrBusy refuses to rewrite a segment while the log is rewriting one.
 	ErrBusy = errors.New("segstore: another segment is being rewritten")
-	// ErrNotYet refuses to repair a segment behind which nothing is committed and
-	// durable yet.
+	// ErrNotYet refuses to repair a segment that no committed and durable chunk follows yet.
 	ErrNotYet = errors.New("segstore: what follows the segment is not committed and durable yet")
 	// ErrForeign reports bytes from a Source that are not those of the segment.
 	ErrForeign = errors.New("segstore: the source's chunks are not those of the segment")
 )
 
-// Source is where the good bytes of a damaged segment come from: another
-// replica's log, over a link. Each call is one request, so that a link carries it
-// in its request lane with credit and deadline, and the other end answers it by
+// Source supplies the chunks of a damaged segment from another replica. Each call is one
+// request on a link, with its own credit and deadline. The other node answers with
 // Log.ReadRange.
 type Source interface {
-	// ReadRange returns whole chunks of a stream, head and data as in a segment
-	// file, back to back: from the first at or above from on, those up to last
-	// that fit in about max bytes, at least one if there is any. next is the LSN
-	// to ask for then; above last it means that this was all. What compaction
-	// has taken there is missing: control chunks, trailers. The bytes are the
-	// caller's, who believes none of them unproven.
+	// ReadRange returns whole chunks between from and last, laid out as in a segment file.
+	// It returns about max bytes, and at least one chunk if there is any. next is the LSN to
+	// ask for next; above last, the range is complete. Control chunks and trailers may be
+	// missing after compaction. The caller owns the bytes and verifies them.
 	ReadRange(ctx context.Context, stream chunk.Incarnation, from, last chunk.LSN, max int) (chunks []byte, next chunk.LSN, err error)
 }
 
@@ -43,23 +39,20 @@ const repairRead = 1 << 20
 
 // Repair fetches one damaged sealed segment from another replica.
 //
-//	rep := log.Integrity.Repair(name)          in the log's turn
-//	rep.Fetch(ctx, source)           anywhere, while the log goes on
-//	rep.Install()           in the log's turn; or rep.Abandon()
+//	rep := log.Integrity.Repair(name)  as the log's mutator
+//	rep.Fetch(ctx, source)             anywhere, while the log goes on
+//	rep.Install()                      as the log's mutator; or rep.Abandon()
 //
-// The new file is of the next generation and takes the damaged one's place as a
-// compacted file does. Two replicas' files differ, since each writes its own
-// synced LSNs and compacts when it likes; what must agree is the digest chain
-// over the user chunks, and the counts in MANIFEST's summary. So a fetched file
-// is right if every chunk is whole, follows the one before from the neighbour's
-// digest to the neighbour's digest, and all together are what was summed up when
-// the segment was sealed here.
+// The new file has the next generation and replaces the damaged one, as in compaction.
+// Replicas' files are not identical: each stamps its own synced LSNs and compacts on its own
+// schedule. So a fetched file is accepted if every chunk is intact, the digest chain
+// connects both neighbouring segments, and the counts match the summary in MANIFEST.
 //
 // A Repair is used by one goroutine at a time.
 type Repair struct {
 	rewriting
-	// strip: user chunks are kept without their trailers, and no others.
-	// mayStrip: the log needs none of the segment's tracking (E1).
+	// strip keeps only user chunks, without their trailers. mayStrip means that the log
+	// needs none of the segment's tracking (E1).
 	strip, mayStrip bool
 
 	next   chunk.Offset
@@ -68,7 +61,7 @@ type Repair struct {
 	last   chunk.Timestamp
 }
 
-// Repair begins to repair a damaged sealed segment. A chunk behind it must be
+// Repair begins to repair a damaged sealed segment. A chunk after it must be
 // committed and durable, so that neither a cut nor a power loss ever makes it the
 // last one again. Mutator.
 //
@@ -101,7 +94,7 @@ func (g *Integrity) Repair(name manifest.Name) (*Repair, error) {
 	return r, nil
 }
 
-// snapshotAfter tells whether a later segment begins with a complete snapshot
+// snapshotAfter reports whether a later segment begins with a complete snapshot
 // up to an LSN.
 func (g *Integrity) snapshotAfter(i int, safe chunk.LSN) bool {
 	return slices.ContainsFunc(g.log.writer.summaries()[i+1:], func(s manifest.Summary) bool {
@@ -109,12 +102,11 @@ func (g *Integrity) snapshotAfter(i int, safe chunk.LSN) bool {
 	})
 }
 
-// Fetch gets the segment's chunks and makes a file of them that is whole and
-// durable; the damaged file is copied to quarantine then. After an error only
-// Abandon may follow.
+// Fetch writes the segment's chunks to a new durable file, then copies the damaged file to
+// quarantine. After an error, call Abandon.
 //
-// Errors: ErrForeign; ErrNoSnapshot where the source has no tracking any more
-// that this log still needs; ErrClosed; what source and disk say.
+// Errors: ErrForeign; ErrNoSnapshot if the source has dropped tracking that this log needs;
+// ErrClosed; errors of the source and the disk.
 func (r *Repair) Fetch(ctx context.Context, source Source) error {
 	err := errCompacted
 	if !r.strip {
@@ -216,7 +208,7 @@ func (r *Repair) take(head, data []byte) error {
 	return err
 }
 
-// follows holds a chunk against the one before it, over what is missing between.
+// follows checks a chunk against its predecessor. LSNs may be missing between them.
 func (r *Repair) follows(h *chunk.Header) error {
 	if h.LSN <= r.before.LSN || h.LSN > r.old[0].LastLSN || h.Epoch > r.old[0].LastEpoch {
 		return fmt.Errorf("%w: chunk %d of epoch %d", ErrNotContiguous, h.LSN, h.Epoch)
@@ -225,8 +217,8 @@ func (r *Repair) follows(h *chunk.Header) error {
 	return continues(h, before, r.next, r.digest, r.last)
 }
 
-// complete holds all chunks together against the summary of the damaged file,
-// and makes the new one durable.
+// complete checks the totals against the damaged file's summary, and makes the new file
+// durable.
 func (r *Repair) complete() error {
 	old := &r.old[0]
 	if !r.strip && r.before.LSN != old.LastLSN {
@@ -243,7 +235,7 @@ func (r *Repair) complete() error {
 	return r.finish()
 }
 
-// sameContent tells whether two files hold the same chunks but for the synced
+// sameContent reports whether two files hold the same chunks but for the synced
 // LSNs in them.
 func sameContent(a, b *manifest.Summary) bool {
 	c := *a
@@ -255,13 +247,13 @@ func sameContent(a, b *manifest.Summary) bool {
 func (r *Repair) keepDamaged() error {
 	err := r.log.store.quarantineCopy(r.sources[0].path(), true)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // it is what is missing
+		return nil // the damage is that the file is missing
 	}
 	return err
 }
 
-// Abandon drops the work and its file. It may be called after any error, and
-// does nothing after InstallRepair.
+// Abandon drops the job and its file. It may follow any error, and does nothing after
+// Install.
 func (r *Repair) Abandon() {
 	r.abandon()
 	r.log.store.candidates.add(candidate{log: r.log})
@@ -281,12 +273,11 @@ func (r *Repair) Install() error {
 	return nil
 }
 
-// ReadRange returns chunks of the log for another replica's Repair: see Source.
-// Only what is committed is given, and data that was not checked since the start
-// is checked.
+// ReadRange answers another replica's Source. It returns only committed chunks, with
+// verified data.
 //
 // Errors: ErrNotYet for chunks above the commit; ErrMissing for those below the
-// log start; a *DamageError; ErrClosed; what the disk says.
+// log start; a *DamageError; ErrClosed; I/O errors.
 func (l *Log) ReadRange(from, last chunk.LSN, max int) (chunks []byte, next chunk.LSN, err error) {
 	step := fmt.Sprintf("read chunks %d to %d", from, last)
 	if commit := l.Commit(); last > commit {
@@ -305,7 +296,7 @@ func (l *Log) ReadRange(from, last chunk.LSN, max int) (chunks []byte, next chun
 		chunks = append(append(chunks, v.Head...), v.Data...)
 		v.Release()
 	}
-	// Checked behind the reading: retention may have come between.
+	// Check the start last, because retention may have moved it during the read.
 	if start := l.LogStart().LSN; from < start {
 		return nil, 0, l.wrap(step, fmt.Errorf("%w: the log starts at %d", ErrMissing, start))
 	}

@@ -18,9 +18,8 @@ type Retention struct {
 	removals []removal // files that could not be removed yet
 }
 
-// Apply applies a policy as far as E3 allows, and tells whether
-// the log start moved. Files that could not be removed before are tried again.
-// Mutator.
+// Apply drops the segments that a policy and rule E3 allow, and reports whether the log
+// start moved. It also retries failed removals.
 func (r *Retention) Apply(policy plan.Policy, now chunk.Timestamp) (moved bool, err error) {
 	if err := r.log.Err(); err != nil {
 		return false, err
@@ -35,19 +34,17 @@ func (r *Retention) Apply(policy plan.Policy, now chunk.Timestamp) (moved bool, 
 	return true, r.moveStart(in.Segments, n)
 }
 
-// Units tells, without changing anything, what a policy makes of each unit of
-// the log now, the oldest first. Mutator.
+// Units reports what a policy would do with each retention unit now, oldest first.
 func (r *Retention) Units(policy plan.Policy, now chunk.Timestamp) []plan.Unit {
 	in := r.input()
 	in.Policy, in.Now = policy, now
 	return plan.Units(&in)
 }
 
-// SetLogStart gives up everything before a segment (E3): a leader by its policy,
-// a follower because its leader says so. Readers that are there are moved to the
-// new start. A start at or below the present one changes nothing. Mutator.
+// SetLogStart drops everything before the segment that begins at lsn (E3). Readers in the
+// dropped part move to the new start. A start at or below the current one changes nothing.
 //
-// Errors: ErrNotSegmentStart, ErrNoSnapshot, what the disk says.
+// Errors: ErrNotSegmentStart, ErrNoSnapshot, I/O errors.
 func (r *Retention) SetLogStart(lsn chunk.LSN) error {
 	if err := r.log.Err(); err != nil {
 		return err
@@ -68,10 +65,9 @@ func (r *Retention) SetLogStart(lsn chunk.LSN) error {
 	return r.log.wrap(fmt.Sprintf("log start %d", lsn), ErrNotSegmentStart)
 }
 
-// RaiseLogStart gives up everything before the highest segment start at or below
-// lsn that E3 allows now. A follower does so because its leader's log starts at
-// lsn: segments that compaction has merged here, or there, may begin elsewhere.
-// Mutator. Error: what the disk says.
+// RaiseLogStart follows a leader whose log starts at lsn. Compaction merges different
+// segments on each replica, so it takes the highest segment start at or below lsn that E3
+// allows.
 func (r *Retention) RaiseLogStart(lsn chunk.LSN) error {
 	if err := r.log.Err(); err != nil {
 		return err
@@ -89,8 +85,8 @@ func (r *Retention) input() plan.RetainInput {
 	return plan.RetainInput{Segments: r.log.writer.summaries(), Commit: r.log.Commit(), Durable: r.log.Durable().LSN}
 }
 
-// moveStart moves the log start to a segment: record, then readers, then files,
-// oldest first. A crash in between leaves files that the next start removes.
+// moveStart writes the record, switches the readers, and then removes the files, oldest
+// first. After a crash in between, recovery removes the rest.
 func (r *Retention) moveStart(segments []manifest.Summary, to int) error {
 	l := r.log
 	s := &segments[to]
@@ -126,14 +122,14 @@ func (r *Retention) lineBefore(lsn chunk.LSN) (line manifest.EpochLine) {
 	return line
 }
 
-// removal is a file that the log has given up. One that was replaced stays as
-// long as somebody reads it, so that its bytes are seen where they are.
+// removal is a file that the log no longer holds. A replaced file stays while somebody reads
+// it, so that its disk usage remains visible.
 type removal struct {
 	file string
 	read *segment // nil if readers don't matter
 }
 
-// RetryRemovals removes files that the log has given up. If that fails, it is tried again at
+// RetryRemovals removes files that the log has dropped. If that fails, it is tried again at
 // the next retention or compaction, and at the next start.
 func (r *Retention) RetryRemovals() {
 	l := r.log

@@ -12,10 +12,9 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// rewriting is a file on its way that shall take the place of sealed segments:
-// what a Compaction copies or a Repair fetches. It is complete and synced before
-// install, whose *replaced* record is the one moment at which the log's files
-// change. A log has one at a time, so that no two write to one name.
+// rewriting is the new file of a Compaction or a Repair, which will replace sealed segments.
+// It is complete and synced before install writes the "replaced" record. A log has one at a
+// time, so that two jobs never write the same file.
 type rewriting struct {
 	log     *Log
 	sources []*segment
@@ -25,13 +24,12 @@ type rewriting struct {
 	out   manifest.Summary
 	index segfile.Sparse
 	file  vfs.File
-	// buffer holds what is kept and not written yet; it goes to the file at
-	// out.Size less its own length.
+	// buffer holds the last bytes of out, which are not written yet.
 	buffer   []byte
 	unsynced int64
 	dropped  int64 // bytes that the file is smaller than what it replaces
 	done     bool
-	// over: it was installed or given up.
+	// over is set once the file is installed or abandoned.
 	over atomic.Bool
 }
 
@@ -43,7 +41,7 @@ const (
 	copySync = 16 << 20
 )
 
-// running tells whether sealed segments are being rewritten now.
+// running reports whether sealed segments are being rewritten now.
 func (w *rewriting) running() bool { return w != nil && !w.over.Load() }
 
 // start begins the rewriting of consecutive sealed segments. Mutator.
@@ -63,7 +61,7 @@ func (w *rewriting) begin() {
 	w.index, w.buffer, w.unsynced = segfile.Sparse{}, w.buffer[:0], 0
 	if w.file != nil {
 		w.log.store.syncer.Forget(w.file)
-		_ = w.file.Close() // nothing in it counts
+		_ = w.file.Close() // its content is discarded
 		w.file = nil       // flush empties it
 	}
 }
@@ -99,8 +97,7 @@ func (w *rewriting) kept(h *chunk.Header, data []byte) error {
 // flush writes what has been collected.
 func (w *rewriting) flush() error {
 	if w.file == nil {
-		// A leftover of the same name is of a piece of work that was given up in
-		// this run: no record names it.
+		// A file of this name can only be left from an abandoned job. No record names it.
 		f, err := w.log.store.fs.OpenFile(w.path(), os.O_RDWR|os.O_CREATE|os.O_TRUNC, segfile.FilePerm)
 		if err != nil {
 			return err
@@ -172,10 +169,10 @@ func (w *rewriting) abandon() {
 	w.over.Store(true)
 }
 
-// install makes a finished file part of the log: one record, then readers go on
-// in it, then the old ones go. Mutator.
+// install writes the record, switches the readers to the new file, and removes the old ones.
+// Mutator.
 //
-// Errors: ErrStale, then the work was for nothing; what the disk says. The new
+// Errors: ErrStale, then the work was for nothing; I/O errors. The new
 // file is removed unless a record may name it.
 func (w *rewriting) install() error {
 	l := w.log
@@ -191,7 +188,7 @@ func (w *rewriting) install() error {
 		record.Old = append(record.Old, w.old[i].Name())
 	}
 	after := l.state
-	// Recovery, which every cut is, has removed the file.
+	// Every cut runs recovery, which has removed the new file.
 	if w.cuts != l.cuts.Load() || after.Apply(&record) != nil {
 		w.abandon()
 		return l.wrap("install "+w.out.Name().String(), ErrStale)

@@ -18,15 +18,14 @@ import (
 const (
 	// ScrubPeriodDefault is the time within which every byte is read once.
 	ScrubPeriodDefault = 7 * 24 * time.Hour
-	// scrubShare is the part of a period, in eighths, in which a round is to be
-	// through, so that what is appended meanwhile does not make it late.
+	// scrubShare is the planned length of a round, in eighths of the period. The rest is a
+	// reserve for data that is appended meanwhile.
 	scrubShare = 6
 	// scrubRateMin keeps the rounds of small nodes short, in bytes a second.
 	scrubRateMin = 256 << 10
 	// scrubBurst bounds what is read in one step, in bytes.
 	scrubBurst = 1 << 20
-	// scrubLook is how soon a scrub looks again that found no log to read: a
-	// node's logs are opened after its store.
+	// scrubLook is the wait when no log is open. A node opens its logs after its store.
 	scrubLook = time.Minute
 )
 
@@ -39,14 +38,10 @@ type ScrubOptions struct {
 	Found func(l *Log, d *DamageError)
 }
 
-// Scrubber reads a node's open logs through again and again, and holds every
-// byte against its CRCs and every sealed file against its summary: rot is to be
-// found while another replica still has the bytes. A sealed segment
-// that fails is marked damaged, as if a reader had met it. Rounds begin a period
-// apart; within one the rate follows from what there is to read. Logs that are
-// opened during a round are read at its end. Where in the logs a round begins
-// follows from the time, so that a node that is started again and again does not
-// read the first of them each time and the last ones never.
+// Scrubber finds bit rot while another replica still has the data. It reads all open logs
+// once a period, checks every CRC, and compares each sealed file with its summary. It marks
+// a failing segment as damaged. The amount of data sets a round's rate. Logs that open
+// during a round are read at its end.
 //
 // It owns no goroutine: Run is a loop around Step, which one goroutine calls.
 type Scrubber struct {
@@ -54,7 +49,7 @@ type Scrubber struct {
 	period time.Duration
 	found  func(*Log, *DamageError)
 
-	// The stepper's own.
+	// Only the caller of Step uses these.
 	queue  []*segment
 	joined map[*Log]bool // the logs of this round
 	file   *fileCheck    // the one that is being read
@@ -69,11 +64,11 @@ type Scrubber struct {
 // ScrubStats tells how far a Scrubber is and what it has found since it was
 // made.
 type ScrubStats struct {
-	// Rounds that were finished, and when the present or last one began.
+	// Rounds that were finished, and when the current or last one began.
 	Rounds     uint64
 	RoundBegan time.Time
-	// RoundBytes are to be read in this round, RoundDone of them were; bytes that
-	// went away meanwhile count as done.
+	// RoundBytes is the size of this round, and RoundDone its progress. Data that was
+	// deleted meanwhile counts as done.
 	RoundBytes, RoundDone int64
 	// Bytes were read in all rounds.
 	Bytes uint64
@@ -108,7 +103,7 @@ func (k *Scrubber) Run(ctx context.Context) {
 	}
 }
 
-// Stats returns the figures of now.
+// Stats returns the current figures.
 func (k *Scrubber) Stats() ScrubStats {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -170,8 +165,8 @@ func (k *Scrubber) begin(now time.Time) (wait time.Duration) {
 	return 0
 }
 
-// addNewLogs takes the logs into the round that are open and not in it yet; false if
-// there is none with anything to read.
+// addNewLogs adds the open logs that the round lacks, and reports whether that added a
+// segment.
 func (k *Scrubber) addNewLogs() bool {
 	total, before := k.Stats().RoundBytes, len(k.queue)
 	for _, l := range k.store.openLogs() {
@@ -190,8 +185,8 @@ func (k *Scrubber) addNewLogs() bool {
 	return len(k.queue) > before
 }
 
-// rotate has a round begin with the segment at which one would be now that is
-// through in a round's share of the period and begins again at once.
+// rotate picks the round's first segment by the clock, as if rounds had been running without
+// a pause. Otherwise a node that restarts often would never reach its last logs.
 func (k *Scrubber) rotate(now time.Time) {
 	span := k.period * scrubShare / 8
 	part := float64(now.UnixNano()%int64(span)) / float64(span)
@@ -224,7 +219,7 @@ func (k *Scrubber) next() bool {
 	return false
 }
 
-// finish judges the file that was read.
+// finish closes the current file and reports its damage.
 func (k *Scrubber) finish() {
 	f := k.file
 	k.leave()
@@ -275,8 +270,8 @@ type fileCheck struct {
 	err     error
 }
 
-// openFileCheck begins to read a file. One that is not there is damaged, although
-// a descriptor of it may be open still. Error: what the disk says.
+// openFileCheck starts to verify a file. A file that has lost its name counts as damaged,
+// even if it is still open.
 func openFileCheck(s *segment) (*fileCheck, error) {
 	store := s.log.store
 	_, err := store.fs.Stat(s.path())
@@ -311,7 +306,7 @@ func newFileCheck(s *segment, h *handle) *fileCheck {
 	return f
 }
 
-// overtaken: the file is not the log's any more, or was cut meanwhile.
+// overtaken reports whether the log has dropped or cut the file meanwhile, or has closed.
 func (f *fileCheck) overtaken() bool {
 	return f.segment.gone.Load() || f.cuts != f.segment.log.cuts.Load() || f.segment.log.closed()
 }
@@ -336,7 +331,7 @@ func (f *fileCheck) step() int64 {
 	return int64(h.Length())
 }
 
-// checkSummary holds a sealed file as a whole against what MANIFEST says of it.
+// checkSummary compares a sealed file's footer and totals with MANIFEST.
 func (f *fileCheck) checkSummary() error {
 	want := f.sealed
 	if want == nil {

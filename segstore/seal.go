@@ -10,9 +10,8 @@ import (
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-// seal ends the active segment: footer, sync, sealed record, sync. Only then
-// may the next file be created, so that one file at most is unsealed. The next
-// append begins it.
+// seal writes and syncs the active segment's footer, and then its record in MANIFEST. Only
+// then may the next append create a file, so at most one file is unsealed.
 func (w *writer) seal() error {
 	l := w.log
 	s := w.active
@@ -30,10 +29,10 @@ func (w *writer) seal() error {
 	}
 	if err := l.records.append(&manifest.Record{Kind: manifest.KindSealed, Summary: sealed}); err != nil {
 		if fatal := l.records.broken; fatal != nil {
-			// The record may be there or not; the footer goes with both.
+			// The record may have reached the disk. Keeping the footer is safe either way.
 			return l.poisonIf(err, fatal)
 		}
-		// No record: the segment goes on, if the footer can be taken away.
+		// No record was written. The segment stays active if the footer can be removed.
 		return l.poisonIf(fmt.Errorf("seal %s: %w", s.name, err), h.Truncate(sealed.Size))
 	}
 	if err := l.state.Apply(&manifest.Record{Kind: manifest.KindSealed, Summary: sealed}); err != nil {
@@ -49,7 +48,7 @@ func (w *writer) seal() error {
 	return nil
 }
 
-// syncFooter makes the file durable with its footer, and so the tail.
+// syncFooter syncs the file, which also makes the tail durable.
 func (w *writer) syncFooter(h *handle, s *segment) error {
 	l := w.log
 	l.mu.Lock()
@@ -60,16 +59,16 @@ func (w *writer) syncFooter(h *handle, s *segment) error {
 	return err
 }
 
-// writeIndex writes the sparse index beside the segment. It is a cache, neither
-// synced nor missed: a failure leaves it to be built anew when it is needed.
+// writeIndex writes the sparse index beside the segment. It ignores errors, because a reader
+// rebuilds a missing index.
 func (w *writer) writeIndex(s *segment) {
 	if x := s.sparse.Load(); x != nil {
 		_ = writeCache(w.log.store.fs, s.indexPath(), segfile.EncodeIndex(w.log.inc, x))
 	}
 }
 
-// writeCache writes a file that may get lost: temporary and renamed, so that no
-// half of one is met often, but without a sync.
+// writeCache writes a file that may be lost, so it does not sync. The rename makes partial
+// files rare.
 func writeCache(fsys vfs.FS, name string, content []byte) error {
 	f, err := fsys.OpenFile(name+segfile.TempSuffix, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, segfile.FilePerm)
 	if err != nil {

@@ -10,18 +10,17 @@ import (
 	"github.com/millrace/millrace/segstore/segfile"
 )
 
-// segment is one file of chunks as readers see it. It stays the same value from
-// its creation over its sealing to its removal.
+// segment is one file of chunks as readers see it. Sealing does not replace the value.
 type segment struct {
 	log  *Log
 	name manifest.Name
 	base chunk.Offset
-	// end is the position behind the last chunk; it grows while the segment is
+	// end is the position after the last chunk; it grows while the segment is
 	// active. synced ≤ end is what is known durable.
 	end, synced atomic.Int64
 	// summary is nil while the segment is active.
 	summary atomic.Pointer[manifest.Summary]
-	// sparse is the index in memory: of the active segment only.
+	// sparse is the index in memory. Only the active segment has one.
 	sparse atomic.Pointer[segfile.Sparse]
 	// gone: the log does not hold this file any more; readers look for the next.
 	gone atomic.Bool
@@ -29,8 +28,8 @@ type segment struct {
 	pins atomic.Int32
 	// damage is set for a sealed segment that can't be read as a whole.
 	damage atomic.Pointer[DamageError]
-	// found is the first damage that was met in a segment whose other chunks go
-	// on being read: by a reader, or by the scrub in the unsealed one.
+	// found is the first damage in a segment whose other chunks stay readable. Readers set
+	// it, and so does a scrub of the unsealed segment.
 	found atomic.Pointer[DamageError]
 	// dropped counts what compaction has taken from the segment, and from those
 	// that were merged into it, since the log was opened.
@@ -59,8 +58,7 @@ func (s *segment) path() string { return s.log.file(segfile.SegmentFile(s.name))
 
 func (s *segment) indexPath() string { return s.log.file(segfile.IndexFile(s.name)) }
 
-// mayHold tells whether a chunk can be one of this segment: one that was found in
-// its file may be another segment's, if files were swapped.
+// mayHold reports whether a chunk fits this segment's range. It detects swapped files.
 func (s *segment) mayHold(h *chunk.Header) bool {
 	sum := s.summary.Load()
 	return h.LSN >= s.name.FirstLSN && h.BaseOffset >= s.base && (sum == nil || h.LSN <= sum.LastLSN && h.Next() <= sum.NextOffset)
@@ -74,9 +72,9 @@ func (s *segment) knownDamage() *DamageError {
 	return s.found.Load()
 }
 
-// reportDamage keeps the first damage of a segment that is met in one of two ways, and
-// tells the node of the segment's first. The log's owner hears of each: it may lead
-// by now, and be unable to serve its followers.
+// reportDamage stores d in s.damage or s.found, unless that is set. The node is told once
+// for each segment. The log's owner is told every time, because it may have become a leader
+// that can't feed its followers.
 func (s *segment) reportDamage(as *atomic.Pointer[DamageError], d *DamageError) {
 	first := s.knownDamage() == nil
 	if as.CompareAndSwap(nil, d) && first {
@@ -88,20 +86,18 @@ func (s *segment) reportDamage(as *atomic.Pointer[DamageError], d *DamageError) 
 // dirty: the file holds bytes that no sync has covered.
 func (s *segment) dirty() bool { return s.summary.Load() == nil && s.end.Load() != s.synced.Load() }
 
-// layout is what the log consists of at one moment; it never changes.
+// layout is an immutable snapshot of a log's segments.
 type layout struct {
 	start    manifest.Start
 	segments []*segment // ascending; the last may be active
 }
 
-// holding returns the index of the segment in which the chunk with that LSN is
-// or, behind all, would be; −1 without any segment or below the first.
+// holding returns the index of the last segment that begins at or below lsn, or -1.
 func (l *layout) holding(lsn chunk.LSN) int {
 	return sort.Search(len(l.segments), func(i int) bool { return l.segments[i].name.FirstLSN > lsn }) - 1
 }
 
-// at returns the index of the segment in which the record with that offset is
-// or, behind all, would be; −1 as holding.
+// at is holding for an offset.
 func (l *layout) at(o chunk.Offset) int {
 	return sort.Search(len(l.segments), func(i int) bool { return l.segments[i].base > o }) - 1
 }
@@ -110,8 +106,8 @@ func (l *layout) at(o chunk.Offset) int {
 // checked.
 const checkedBlock = 1 << 20
 
-// checkedSet remembers, a bit per MiB, where the data CRCs of all chunks that
-// begin there were checked since the store was opened.
+// checkedSet has a bit for each block of a file. The bit is set once the data CRCs of all
+// chunks that begin in the block are verified.
 type checkedSet struct {
 	mu   sync.Mutex // guards bits
 	bits []uint64
@@ -124,8 +120,7 @@ func (c *checkedSet) has(position int64) bool {
 	return int(b/64) < len(c.bits) && c.bits[b/64]&(1<<(b%64)) != 0
 }
 
-// add notes that the chunks that begin in [from, to) were checked, without one
-// left out; complete blocks count.
+// add records that every chunk beginning in [from, to) is verified. Only whole blocks count.
 func (c *checkedSet) add(from, to int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -10,14 +10,13 @@ import (
 type SegmentInfo struct {
 	manifest.Summary
 	Sealed bool
-	// Damage is set if the segment can't be read as a whole, as far as that is
-	// known: from the start on, or since a reader has met it.
+	// Damage is the segment's known damage, or nil.
 	Damage *DamageError
 	// DroppedBytes have been gained by compaction since the log was opened.
 	DroppedBytes int64
 }
 
-// SegmentFigures is a segment with what costs a little more to know.
+// SegmentFigures adds the figures that cost more to compute.
 type SegmentFigures struct {
 	SegmentInfo
 	IndexBytes int64
@@ -47,8 +46,7 @@ func (l *Log) Segments() []SegmentInfo {
 	return infos
 }
 
-// describe returns the segments as well, one for each description. reading is
-// held for reading.
+// describe returns the descriptions and their segments. The caller holds reloading.
 func (l *Log) describe() ([]SegmentInfo, []*segment) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -72,7 +70,7 @@ type Stats struct {
 	Commit        chunk.LSN
 	First, Next   chunk.Offset
 	Segments      int
-	// Records counts messages: from summaries, without reading anything (M5).
+	// Records counts messages. It comes from the summaries, without I/O.
 	Records       uint64
 	UserChunks    uint64
 	UserBytes     int64
@@ -97,7 +95,7 @@ type Stats struct {
 	Err error
 }
 
-// Stats returns the figures of now.
+// Stats returns the current figures.
 func (l *Log) Stats() Stats {
 	l.reloading.RLock()
 	infos, segments := l.describe()

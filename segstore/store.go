@@ -31,12 +31,11 @@ type Options struct {
 	// open segment files, 1,024 by default.
 	CacheBytes int64
 	HandlesMax int
-	// Damaged, if not nil, hears of each damage once: when a log is opened, when
-	// a reader, the scrub or compaction meets it. It is called from anywhere and
-	// must not block.
+	// Damaged, if set, is called once for each damage that recovery, a reader, the scrub or
+	// compaction finds. Any goroutine may call it, so it must not block.
 	Damaged func(l *Log, d *DamageError)
-	// Mended, if not nil, hears of files that were gone below the running store, and
-	// were written anew since all of them was in memory. It must not block.
+	// Mended, if set, is called when a vanished file was written again from memory. It must
+	// not block.
 	Mended func(file string)
 }
 
@@ -58,14 +57,13 @@ type Store struct {
 	mended     func(string)
 	search     search
 
-	// names is the sync of streams/.
+	// names syncs the directory streams/.
 	names vfs.SharedSync
 
 	// mu guards the fields below.
 	mu   sync.Mutex
 	dirs map[chunk.Incarnation]string // names below streams/
-	// fresh are the streams that were made since the start and not opened yet: all
-	// of their files is known to be durable.
+	// fresh holds the streams that were created but not opened yet. Their files are durable.
 	fresh  map[chunk.Incarnation]struct{}
 	logs   map[chunk.Incarnation]*Log // open ones
 	closed bool
@@ -75,7 +73,7 @@ type Store struct {
 // journal, and finishes removals that a crash interrupted. Files in it whose names this
 // program never writes go to quarantine.
 //
-// Errors: vfs.ErrLocked, ErrVersion, what the disk says.
+// Errors: vfs.ErrLocked, ErrVersion, I/O errors.
 func NewStore(o Options) (*Store, error) {
 	s := &Store{fs: o.FS, dir: o.Dir, syncer: o.Syncer, dirs: map[chunk.Incarnation]string{}, logs: map[chunk.Incarnation]*Log{},
 		fresh: map[chunk.Incarnation]struct{}{}}
@@ -127,8 +125,8 @@ func (s *Store) open() error {
 	return nil
 }
 
-// makeDir makes the data directory and its missing parents, durably. Where a
-// parent can't be opened, somebody else made what is in it.
+// makeDir durably creates the data directory and its missing parents. It skips the sync of a
+// parent that it may not open, because somebody else created the entries there.
 func (s *Store) makeDir() error {
 	parents := []string{path.Dir(s.dir)} // its own name may be new since the last start
 	for dir := parents[0]; dir != path.Dir(dir); dir = path.Dir(dir) {
@@ -198,8 +196,7 @@ func (s *Store) listStreams() error {
 	return nil
 }
 
-// quarantine moves something unknown or not to be believed out of the way. It
-// keeps it: an operator decides.
+// quarantine moves an unknown or untrusted file out of the way, for an operator to inspect.
 func (s *Store) quarantine(name string) error {
 	to, err := s.quarantineName(name)
 	if err == nil {
@@ -225,8 +222,8 @@ func (s *Store) quarantineName(name string) (string, error) {
 	}
 }
 
-// quarantineCopy copies a file to quarantine, durably. Where the disk does not give
-// its bytes there is no copy, or, with holes, one that has zeros in their place.
+// quarantineCopy durably copies a file to quarantine. Unreadable bytes become zeros if holes
+// is set, and are an error otherwise.
 func (s *Store) quarantineCopy(name string, holes bool) error {
 	to, err := s.quarantineName(name)
 	if err != nil {
@@ -247,8 +244,7 @@ func (s *Store) quarantineCopy(name string, holes bool) error {
 	return errors.Join(err, f.Close(), s.fs.SyncDir(path.Join(s.dir, segfile.QuarantineDir)))
 }
 
-// copyFile copies a file's bytes by buffers, and by sectors where one can't be
-// read as a whole.
+// copyFile falls back to single sectors after a read error, if holes is set.
 func copyFile(to, from vfs.File, holes bool) error {
 	const sector = 4096
 	size, err := from.Size()
@@ -291,19 +287,18 @@ func (s *Store) Capacity() (uint64, error) { return s.fs.Capacity(s.dir) }
 
 // Stream is a stream that has files here.
 type Stream struct {
-	// Hash is Hash of the stream's name.
+	// Hash is segfile.Hash of the stream's name.
 	Hash        string
 	Incarnation chunk.Incarnation
 }
 
 // Remember changes, durably, what the journal knows of a stream, before its log
-// is opened. Error: what the disk says.
+// is opened. It may return I/O errors.
 func (s *Store) Remember(inc chunk.Incarnation, change func(*journal.StreamState)) error {
 	return s.syncer.Await(func(done func(error)) { s.journal.Change(inc, change, done) })
 }
 
-// List returns the streams that have files here, in the order of their
-// incarnations: whoever goes through them does so the same way each time.
+// List returns the streams that have files here, sorted by incarnation.
 func (s *Store) List() []Stream {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -316,7 +311,7 @@ func (s *Store) List() []Stream {
 	return out
 }
 
-// Has tells whether a stream has files here.
+// Has reports whether a stream has files here.
 func (s *Store) Has(inc chunk.Incarnation) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -381,12 +376,10 @@ func (s *Store) forget(inc chunk.Incarnation) {
 	delete(s.logs, inc)
 }
 
-// Open recovers a stream's log; only one can be open at a time. The Recovery
-// tells what was found; damage that sets the replica aside is told there and by
-// Log.Err, and is no error here.
+// Open recovers and returns a stream's log. Damage is not an error here: the Recovery and
+// Log.Err report it.
 //
-// Errors: ErrMissing, ErrExists if the log is open, ErrVersion, what the disk
-// says.
+// Errors: ErrMissing, ErrExists if the log is open, ErrVersion, I/O errors.
 func (s *Store) Open(inc chunk.Incarnation, c Config) (*Log, Recovery, error) {
 	s.mu.Lock()
 	dir, found := s.dirs[inc]
@@ -419,7 +412,7 @@ func (s *Store) Open(inc chunk.Incarnation, c Config) (*Log, Recovery, error) {
 	return l, r, nil
 }
 
-// reopened tells whether the log was closed and its files are open as another.
+// reopened reports whether another Log has opened this closed log's files.
 func (s *Store) reopened(l *Log) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -451,9 +444,8 @@ func (s *Store) openLogs() []*Log {
 	return logs
 }
 
-// Remove removes a stream with all its files. It may be repeated until it
-// succeeds; a crash inside of it is finished at the next start. A log that is
-// open is closed without a last sync. No error if the stream is not here.
+// Remove deletes a stream's files, if there are any. It closes an open log without a last
+// sync. It may be retried, and the next start finishes a removal that a crash interrupted.
 func (s *Store) Remove(inc chunk.Incarnation) error {
 	dir, found := s.shutLog(inc)
 	if !found {
@@ -476,8 +468,8 @@ func (s *Store) Remove(inc chunk.Incarnation) error {
 	return nil
 }
 
-// Quarantine moves a stream's files out of the way and forgets it: what to do
-// with a stream that the catalog does not know. Nothing is deleted.
+// Quarantine moves a stream's files out of the way and forgets the stream. It deletes
+// nothing, so it suits a stream that the catalog does not know.
 func (s *Store) Quarantine(inc chunk.Incarnation) error {
 	dir, found := s.shutLog(inc)
 	if !found {
@@ -491,7 +483,7 @@ func (s *Store) Quarantine(inc chunk.Incarnation) error {
 }
 
 // CloseUnused closes the segment files that nobody has used since the last call;
-// the next use of one opens it anew. Called from time to time, it leaves idle
+// the next use of one opens it again. Called from time to time, it leaves idle
 // streams without a descriptor.
 func (s *Store) CloseUnused() { s.handles.closeUnused() }
 
@@ -505,7 +497,7 @@ type StoreStats struct {
 	Syncs   vfs.SyncStats
 }
 
-// Stats returns the figures of now.
+// Stats returns the current figures.
 func (s *Store) Stats() StoreStats {
 	s.mu.Lock()
 	st := StoreStats{Streams: len(s.dirs), OpenLogs: len(s.logs)}

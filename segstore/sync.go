@@ -70,8 +70,8 @@ func (r *syncRequest) finish(err error) {
 	done(durable, err)
 }
 
-// synced takes the outcome of a sync into account that covered the chunks up to
-// tail, if nothing was cut since it was asked for.
+// synced records the outcome of a sync that covered the chunks up to tail. It ignores a sync
+// that was requested before the last cut.
 func (l *Log) synced(s *segment, tail chunk.Tail, end int64, run uint64, err error) (chunk.Tail, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -93,14 +93,13 @@ func (l *Log) synced(s *segment, tail chunk.Tail, end int64, run uint64, err err
 	return l.durable, nil
 }
 
-// markFirst writes the durable mark to the journal when the first chunks of a
-// segment have become durable: from then on its file is missed if it is lost as
-// a whole, with all that its chunks say of what was synced. Nobody waits for
-// that.
+// markFirst writes the durable mark to the journal after a segment's first sync, without
+// waiting. The chunks carry the mark too, but only the journal can reveal that the whole
+// file was lost.
 //
-// A cut must not be overtaken by the mark of what it takes. It forgets the durable
-// tail under mu first, and lowers the journal's mark behind that: what is marked
-// under mu was so before, or is what the cut has left.
+// Holding mu keeps this from undoing a cut. A cut clears the durable tail under mu and then
+// lowers the journal's mark. So a mark written under mu either precedes the lowering, or
+// covers only chunks that the cut has kept.
 func (r *syncRequest) markFirst() {
 	l, s := r.log, r.segment
 	l.mu.Lock()
@@ -116,6 +115,8 @@ func (l *Log) syncNow() error {
 	return l.store.syncer.Await(func(done func(error)) { l.Sync(func(_ chunk.Tail, err error) { done(err) }) })
 }
 
+// SaveProgress writes the durable mark and the known commit to the journal. The owner
+// calls it when the log becomes idle. done may be nil. Mutator.
 func (l *Log) SaveProgress(done func(error)) {
 	l.store.journal.Progress(l.inc, l.Durable().LSN, l.Commit(), done)
 }

@@ -9,14 +9,13 @@ import (
 	"github.com/millrace/millrace/segstore/manifest"
 )
 
-// Truncate cuts the log behind the chunk n, which may be the one before the log
-// start (C3). Tracking is folded back exactly (I18). The cut is noted before a
-// byte is touched, so a crash inside of it is finished at the next start; the
-// files are then read again as they are at a start. Mutator.
+// Truncate cuts the log after the chunk n, which may directly precede the log start (C3).
+// Tracking returns to its exact state at n (I18). Truncate only records the cut and then
+// runs recovery, which carries it out. So the next start finishes an interrupted cut.
+// Mutator.
 //
-// Errors: ErrBelowCommit if n is below the known commit (B6), then nothing is
-// changed; a *DamageError or what the disk says, then the log takes no chunk until it is opened
-// again.
+// ErrBelowCommit means that n is below the known commit (B6), and nothing has changed. After
+// a *DamageError or an I/O error, the log accepts no chunk until it is reopened.
 func (l *Log) Truncate(n chunk.LSN) (Recovery, error) {
 	if err := l.mayRewrite(); err != nil {
 		return Recovery{}, err
@@ -30,8 +29,8 @@ func (l *Log) Truncate(n chunk.LSN) (Recovery, error) {
 	}
 	to, err := l.lastChunk(n)
 	if damage := (*DamageError)(nil); errors.As(err, &damage) {
-		// There is rot before n. Recovery finds n in spite of it, or calls the log
-		// damaged: then the leader fills it anew.
+		// A chunk before n is damaged. Recovery either finds n anyway, or marks the log as
+		// damaged so that the leader fills it again.
 		to, err = n, nil
 	}
 	if err != nil {
@@ -48,12 +47,12 @@ func (l *Log) Truncate(n chunk.LSN) (Recovery, error) {
 	if err != nil || to == n {
 		return r, err
 	}
-	// n is missing: what is cut is the chunk behind the gap, and the gap stays.
+	// n lies in a gap. The cut went back to the chunk before the gap, so restore the gap.
 	lines = slices.DeleteFunc(lines, func(line manifest.EpochLine) bool { return line.LSN <= to || line.LSN > n })
 	return r, l.Skip(Gap{Last: n, Lines: lines})
 }
 
-// Reset drops the whole log and begins anew at a start above the tail, which a
+// Reset drops the whole log and begins again at a start above the tail, which a
 // leader has proven (C4). Tracking is unknown until a complete snapshot has
 // passed. Mutator.
 //
@@ -73,8 +72,7 @@ func (l *Log) Reset(start manifest.Start) (Recovery, error) {
 	return l.reload(fmt.Sprintf("reset to %d", start.LSN), start.LSN-1)
 }
 
-// mayRewrite lets a damaged log through: cutting and resetting is how one comes
-// back.
+// mayRewrite is Err without damage, because a cut or a reset is how a damaged log recovers.
 func (l *Log) mayRewrite() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -84,9 +82,8 @@ func (l *Log) mayRewrite() error {
 	return l.poison
 }
 
-// reload reads the files anew. Should that fail, the log is known to be durable
-// up to keep all the same: Close must not take the failure for a log that never
-// had anything, and cut it all away.
+// reload runs recovery again. If that fails, it sets the durable tail to keep. Otherwise
+// Close would see an empty durable tail and record a cut of the whole log.
 func (l *Log) reload(step string, keep chunk.LSN) (Recovery, error) {
 	l.reloading.Lock()
 	r, err := l.recover()

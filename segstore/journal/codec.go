@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/segstore/segfile"
 )
 
-// Aside says why a replica receives but counts for nothing.
+// Aside says why a replica receives chunks but counts towards no majority.
 type Aside uint8
 
 const (
@@ -48,8 +48,8 @@ type StreamState struct {
 	Commit chunk.LSN
 	// Mark is the durable mark: everything up to it was synced.
 	Mark chunk.LSN
-	// Registration is the metadata's entry that the replica knows itself by
-	// (D1); 0 is the one that came with the stream.
+	// Registration is the number under which the metadata has registered the replica (D1).
+	// The replicas of a new stream have 0.
 	Registration uint64
 	Aside        Aside
 }
@@ -65,22 +65,21 @@ const (
 	goneLength  = 4 + 16
 )
 
-// ErrDamaged reports a journal that can't be believed.
+// ErrDamaged reports a journal that can't be trusted.
 var ErrDamaged = errors.New("segstore: node journal is damaged")
 
-// The journal is a file of frames, as MANIFEST is (manifest.AppendFrame). Its
-// CRCs start from the id in the first record, which is written before the id
-// is known and so starts from 0:
+// AppendBegin appends the first record. Like MANIFEST, the journal is a file of frames
+// (manifest.AppendFrame). The id in the first record seeds the CRCs of all others. The first
+// record's own seed is 0.
 //
 //	begin  1 0 0 0 | magic u32 | id u64
 //	state  2 aside 0 0 | incarnation u64 | synced u64 | promise u64 |
 //	       commit u64 | mark u64 | registration u64
 //	gone   3 0 0 0 | incarnation u64 | synced u64
 //
-// A state record says all about its stream; the last one counts. Synced is the
-// position in the file up to which everything was durable when the record was
-// written: since one sync covers many records, a power loss may keep a later one
-// and lose an earlier.
+// A state record is complete, so a stream's last one counts. synced is the length of the
+// file that was durable when the record was written. Decode needs it to tell a torn write
+// from damage: one sync covers many records, and a power loss may keep any of them.
 func AppendBegin(dst []byte, id chunk.Incarnation) []byte {
 	be := binary.BigEndian
 	b := make([]byte, 0, beginLength)
@@ -90,6 +89,7 @@ func AppendBegin(dst []byte, id chunk.Incarnation) []byte {
 	return manifest.AppendFrame(dst, 0, b)
 }
 
+// AppendState appends a record with a stream's state.
 func AppendState(dst []byte, id, inc chunk.Incarnation, synced int64, s *StreamState) []byte {
 	be := binary.BigEndian
 	var room [stateLength]byte
@@ -103,6 +103,7 @@ func AppendState(dst []byte, id, inc chunk.Incarnation, synced int64, s *StreamS
 	return manifest.AppendFrame(dst, id, b)
 }
 
+// AppendGone appends a record that removes a stream.
 func AppendGone(dst []byte, id, inc chunk.Incarnation, synced int64) []byte {
 	be := binary.BigEndian
 	b := be.AppendUint64([]byte{kindGone, 0, 0, 0}, uint64(inc))
@@ -125,22 +126,21 @@ func bodyLength(b []byte) int {
 	return -1
 }
 
-// recordsStart is where the records behind the first begin.
+// recordsStart is the position of the second record.
 const recordsStart = 8 + beginLength
 
-// syncedBytes tells how many bytes behind the first record a record at a
-// position proves to have been durable.
+// syncedBytes returns how many bytes from recordsStart on a record proves to have been
+// durable.
 func syncedBytes(body []byte, at int) int {
 	if body[0] == kindHead {
-		return at // it has no place here, so nothing is torn
+		return at // a second begin record is damage, not a torn write
 	}
 	synced := binary.BigEndian.Uint64(body[12:])
 	return int(min(synced, math.MaxInt32)) - recordsStart
 }
 
-// Decode reads a whole journal: its id, the states, and how many bytes
-// are good; behind them is a torn append.
-// Errors: ErrDamaged, segfile.ErrVersion.
+// Decode reads a whole journal. The bytes after good are a torn append. Errors: ErrDamaged,
+// segfile.ErrVersion.
 func Decode(b []byte) (id chunk.Incarnation, states map[chunk.Incarnation]StreamState, good int, err error) {
 	be := binary.BigEndian
 	const first = recordsStart

@@ -19,14 +19,11 @@ import (
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-// Journal remembers, for all streams of a node, what a replica must not forget
-// and can't read from its chunks: promise, known commit, durable mark, whether
-// it is set aside. One file takes the records of all streams, and one sync
-// covers everything written before it, so fencing a thousand streams costs what
-// fencing one does.
+// Journal keeps a StreamState for each stream of a node. All streams share one file and its
+// syncs, so fencing a thousand streams costs as many syncs as fencing one.
 //
-// A file whose sync has failed is not believed again: what was asked for fails,
-// and the next change writes a new file with everything.
+// A file is never trusted after a failed sync. The waiting changes fail, and the next change
+// writes all states to a new file.
 type Journal struct {
 	fs       vfs.FS
 	dir      string
@@ -79,9 +76,9 @@ type Options struct {
 	Restored func(file string)
 }
 
-// Open reads the node's journal. One that is missing although there are
-// streams, or damaged, is kept in quarantine and replaced by one that sets every
-// stream aside, since what they promised is not known any more; lost tells why.
+// Open reads the node's journal, and moves a damaged one to quarantine. If the journal is
+// damaged or missing, the replicas' promises are unknown. Open then creates a journal that
+// sets every stream aside, and Lost returns the reason.
 func Open(o Options) (*Journal, error) {
 	fsys, streams := o.FS, o.Streams
 	j := &Journal{fs: fsys, dir: path.Join(o.DataDir, segfile.JournalDir), syncer: o.Syncer, restored: o.Restored}
@@ -109,7 +106,7 @@ func Open(o Options) (*Journal, error) {
 	}
 	// The bytes that were read may never have reached the disk: the process may have died
 	// before they were synced, or after a failed sync, when the system takes the pages for
-	// clean. Writing them anew also removes a torn end.
+	// clean. Writing them again also removes a torn end.
 	err = j.rewrite()
 	if vfs.Full(err) {
 		err = j.writeOver(name, b[:good])
@@ -117,9 +114,8 @@ func Open(o Options) (*Journal, error) {
 	return j, err
 }
 
-// writeOver makes the bytes that were read durable where the disk has no space for a second
-// file. It writes the same bytes to the same place again, which needs none, and changes
-// nothing that the disk has already.
+// writeOver makes the journal durable on a disk without room for a second file. Writing the
+// same bytes to the same place needs no space and can't harm them.
 func (j *Journal) writeOver(name string, good []byte) error {
 	if err := j.fs.Remove(name + segfile.TempSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -131,7 +127,7 @@ func (j *Journal) writeOver(name string, good []byte) error {
 	if _, err := f.WriteAt(good, 0); err != nil {
 		return errors.Join(err, f.Close())
 	}
-	// The name may be as new as the bytes.
+	// The file's name may be unsynced too.
 	if err := errors.Join(f.Truncate(int64(len(good))), f.Datasync(), j.fs.SyncDir(j.dir)); err != nil {
 		return errors.Join(err, f.Close())
 	}
@@ -140,10 +136,9 @@ func (j *Journal) writeOver(name string, good []byte) error {
 	return nil
 }
 
-// create starts a journal under a new id. Streams that are there already are set
-// aside in the same write: were it a later one, a crash in between would leave a
-// journal in which nobody has promised anything. Without streams nothing is lost:
-// the node is new, or died while it made its first journal.
+// create starts a journal with a new id. It sets the existing streams aside in the same
+// write. With two writes, a crash could leave a valid journal without any promises. Without
+// streams nothing was lost: the node is new, or died while it created its first journal.
 func (j *Journal) create(streams iter.Seq[chunk.Incarnation], lost error) error {
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // never fails
@@ -155,17 +150,14 @@ func (j *Journal) create(streams iter.Seq[chunk.Incarnation], lost error) error 
 	return j.rewrite()
 }
 
-// Lost tells why the journal that was expected could not be believed; nil
-// almost always.
+// Lost returns why Open set all streams aside, or nil.
 func (j *Journal) Lost() error { return j.lost }
 
-// Made tells whether the journal was made when the store was opened, since there
-// was none that could be believed. A node that was a member before has lost then
-// what its replicas promised, of streams without files here too.
+// Made reports whether Open had to create the journal. A node that was a member before has
+// then lost its promises, even for streams without files here.
 func (j *Journal) Made() bool { return j.made }
 
-// State returns what is remembered of a stream. Changes whose done has not been
-// called yet are in it already.
+// State returns a stream's state, including changes that are not durable yet.
 func (j *Journal) State(inc chunk.Incarnation) (StreamState, bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -193,15 +185,14 @@ func (j *Journal) Lower(inc chunk.Incarnation, n chunk.LSN, done func(error)) {
 	j.Change(inc, func(s *StreamState) { s.Mark, s.Commit = min(s.Mark, n), min(s.Commit, n) }, done)
 }
 
-// SetAside remembers that the replica counts for nothing, or, with NotAside,
-// that it counts again (D2).
+// SetAside records why the replica counts towards no majority. NotAside ends that (D2).
 func (j *Journal) SetAside(inc chunk.Incarnation, why Aside, done func(error)) {
 	j.Change(inc, func(s *StreamState) { s.Aside = why }, done)
 }
 
-// Change applies a change to what is remembered of a stream, which begins as
-// zero, and calls done once that is durable: later on another goroutine, or at
-// once if nothing changes. done must be short; nil means that nobody waits.
+// Change modifies a stream's state, which starts as the zero value. It calls done when the
+// state is durable: later on another goroutine, or at once if nothing changes. done must be
+// short, and may be nil.
 func (j *Journal) Change(inc chunk.Incarnation, change func(*StreamState), done func(error)) {
 	j.mu.Lock()
 	was, known := j.states[inc]
@@ -232,8 +223,8 @@ func (j *Journal) Remove(inc chunk.Incarnation, done func(error)) {
 	})
 }
 
-// append writes a record and asks for a sync; if it can't be written, undo takes
-// the change back. It is entered with mu held and lets it go.
+// append writes a record and requests a sync. It calls undo if the write fails. The caller
+// holds mu, and append releases it.
 func (j *Journal) append(record []byte, done func(error), undo func()) {
 	err := j.write(record)
 	f, end := j.file, j.size
@@ -256,9 +247,8 @@ func (j *Journal) append(record []byte, done func(error), undo func()) {
 	})
 }
 
-// replace writes everything to a new file, unless a newer one has taken it already. It is for
-// records that were written after a sync had failed and before that was known here, and for
-// a file that is not there under its name any more.
+// replace writes all states to a new file, unless f is replaced already. That saves the
+// records of a vanished file, and those written before a failed sync was noticed.
 func (j *Journal) replace(f *file) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -328,9 +318,8 @@ func (j *Journal) live() int64 {
 	return 8 + beginLength + int64(len(j.states))*stateFrameLength
 }
 
-// rewrite replaces the file by one that holds the present states only. A crash
-// leaves the old or the new one, as a whole: so each record may say that all
-// before it is durable.
+// rewrite atomically replaces the file with one that holds only the current states. So each
+// record may declare everything before it durable.
 func (j *Journal) rewrite() error {
 	b := AppendBegin(nil, j.id)
 	for _, inc := range slices.Sorted(maps.Keys(j.states)) {
@@ -364,8 +353,7 @@ func (j *Journal) rewrite() error {
 	return nil
 }
 
-// Restore looks for the file, and writes it anew if it is gone: all that it held is in
-// memory. Error: what the disk says.
+// Restore writes the file again from memory if it has vanished.
 func (j *Journal) Restore() error {
 	j.mu.Lock()
 	f := j.file
@@ -377,7 +365,7 @@ func (j *Journal) Restore() error {
 	return err
 }
 
-// Stats returns the figures of now.
+// Stats returns the current figures.
 func (j *Journal) Stats() Stats {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -386,8 +374,7 @@ func (j *Journal) Stats() Stats {
 	return s
 }
 
-// Close syncs what is left and closes the file. After a sync that failed, which
-// no later change has made good, a new file takes all that is remembered.
+// Close syncs and closes the file. If a sync of it has failed, Close first writes a new one.
 func (j *Journal) Close() error {
 	err := j.syncer.Sync(j.file.File)
 	j.mu.Lock()

@@ -31,8 +31,8 @@ var ErrVersion = errors.New("manifest: written by a newer version of the format"
 //	| magic  | length | summary        | CRC-32C | total  | magic  |
 //	+--------+--------+----------------+---------+--------+--------+
 //
-// length is the summary's, total the block's. The CRC covers what is before it
-// and what is behind it.
+// length is that of the summary, and total that of the block. The CRC covers all other
+// bytes.
 func AppendFooter(dst []byte, s *Summary) []byte {
 	be := binary.BigEndian
 	from := len(dst)

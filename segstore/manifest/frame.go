@@ -19,9 +19,8 @@ const (
 	bodyLengthMax = 4 << 20
 )
 
-// ErrDamaged reports a record that is bad and not merely the torn end of the
-// last append: records follow that prove it to have been durable, or it is whole
-// but for one bit.
+// ErrDamaged reports a bad record that can't be a torn append. Either later records prove
+// that it was durable, or only a single bit is wrong.
 var ErrDamaged = errors.New("manifest: damaged record")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -59,13 +58,11 @@ func frameAt(inc chunk.Incarnation, b []byte) (body []byte, ok bool) {
 	return body, frameCRC(inc, b[:4], body) == binary.BigEndian.Uint32(b[4:])
 }
 
-// Frames splits a file of frames. It returns the bodies of the valid records
-// from the start, which alias b, and the bytes they take; what is behind good
-// is the torn end of the last append. before is how many bytes of the file are in
-// front of b. bodyLength tells the length that a body
-// must have, judged by its first bytes, or −1 for a body of no known kind; it
-// keeps the search for later records cheap. durable tells up to where a record
-// at a position proves the file to have been durable when it was written.
+// Frames splits a file into frames. It returns the bodies of the leading valid records,
+// which alias b, and their total length. The bytes after good are a torn append. before is
+// b's position in the file. bodyLength returns a body's length from its first bytes, or -1
+// for an unknown kind; it keeps the search for later records cheap. durable returns how much
+// of the file a record proves to have been durable.
 //
 // Error: ErrDamaged if the first bad record is not a torn end; bodies and good
 // are still those before it.
@@ -81,12 +78,11 @@ func Frames(inc chunk.Incarnation, b []byte, before int, bodyLength func(body []
 	return bodies, good, nil
 }
 
-// AllBefore is the durable of files whose records are synced one by one: where
-// there is a record, everything before it was durable.
+// AllBefore is the durable function for a file whose records are synced one by one.
 func AllBefore(_ []byte, at int) int { return at }
 
-// judgeBad decides between a torn end and damage: nothing that follows a torn end
-// proves it to have been durable, and it does not look like rot.
+// judgeBad tells a torn end from damage. A record is torn if no later record proves it
+// durable and it does not look like bit rot.
 func judgeBad(inc chunk.Incarnation, b []byte, before, bad int, bodyLength func([]byte) int, durable func([]byte, int) int) error {
 	end := len(b) // of what is bad
 	for at := bad + 1; at+frameHeaderLength < len(b); at++ {
@@ -112,22 +108,20 @@ func judgeBad(inc chunk.Incarnation, b []byte, before, bad int, bodyLength func(
 // sectorLength is what a disk writes wholly or not at all.
 const sectorLength = 512
 
-// tornBefore tells whether the wrong byte of a record looks like one that was
-// never written: from a border between sectors inside of the record on,
-// everything is zero. Where a record's end holds a single bit that is set, its
-// torn write differs from it by that bit alone.
+// tornBefore reports whether a record's wrong byte looks unwritten: all is zero from a
+// sector boundary inside the record on. If the lost part held a single set bit, the torn
+// write would otherwise pass for bit rot.
 func tornBefore(b []byte, before, record, wrong int) bool {
 	border := wrong - (before+wrong)%sectorLength
 	return border > record && len(bytes.Trim(b[border:], "\x00")) == 0
 }
 
-// flippedOnce tells whether b is one whole frame but for a single bit, and in
-// which byte: a torn write seldom looks like that (see tornBefore), rot does. The
-// chance that one does by accident is its bits in 2^32.
+// flippedOnce reports whether b is a valid frame except for one bit, and in which byte. That
+// is typical of bit rot and rare for a torn write (see tornBefore). A frame of n bits
+// matches by accident with a chance of n in 2^32.
 //
-// A CRC is linear: a flipped bit changes it by what depends on the bit's distance
-// from the end alone. So one pass over the distances finds the bit, if there is
-// one.
+// A CRC is linear: the effect of a flipped bit depends only on its distance from the end. So
+// one pass over the distances finds the bit.
 func flippedOnce(inc chunk.Incarnation, b []byte) (at int, ok bool) {
 	if len(b) < frameHeaderLength {
 		return 0, false
@@ -147,7 +141,7 @@ func flippedOnce(inc chunk.Incarnation, b []byte) (at int, ok bool) {
 		change[bit] = castagnoli[1<<bit]
 	}
 	for distance := range len(length) + len(body) {
-		// The length is right, so its own bits are not asked.
+		// The length is right, so its bits are skipped.
 		if distance >= len(length) && slices.Contains(change[:], difference) {
 			return len(b) - 1 - (distance - len(length)), true
 		}

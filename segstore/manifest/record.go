@@ -195,10 +195,10 @@ func checkBegin(inc chunk.Incarnation, b []byte) error {
 	return nil
 }
 
-// Decode reads a whole MANIFEST: its records without the first, and the bytes
-// of the file that are good; what is behind them is a torn append. An empty or
-// wholly torn file gives no record and good 0.
-// Errors: ErrDamaged, ErrVersion, ErrContradiction, with the records before.
+// Decode returns a MANIFEST's records without the first, and the length of its valid part.
+// The rest is a torn append. An empty or wholly torn file gives no records and a length of
+// 0. With ErrDamaged, ErrVersion or ErrContradiction, it returns the records before the bad
+// one.
 func Decode(inc chunk.Incarnation, file []byte) (records []Record, good int, err error) {
 	bodies, good, err := Frames(inc, file, 0, bodyLength, AllBefore)
 	records = make([]Record, 0, max(len(bodies)-1, 0))
@@ -226,9 +226,8 @@ func Encode(inc chunk.Incarnation, records []Record) []byte {
 	return b
 }
 
-// rewriteFloor spares small files the rewriting.
+// Files smaller than rewriteFloor are never rewritten.
 const rewriteFloor = 64 << 10
 
-// WorthRewriting tells whether a file of so many bytes, of which live would
-// remain, should be rewritten: at twice its live size.
+// WorthRewriting reports whether a file has grown to twice the size of its live records.
 func WorthRewriting(size, live int64) bool { return size > rewriteFloor && size > 2*live }

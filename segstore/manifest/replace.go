@@ -7,10 +7,9 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Replacing returns the summary of a segment that is about to take the place of
-// consecutive older ones: their place in the log, their epoch lines and what
-// they had lost before, and no chunk so far. Keep and Drop go over the old
-// chunks in their order.
+// Replacing starts the summary of a segment that will replace consecutive older ones. It has
+// their range, epoch lines and DroppedLSN, but no chunks. Call Keep or Drop for each old
+// chunk, in order.
 func Replacing(old []Summary, generation uint32) Summary {
 	first, last := &old[0], &old[len(old)-1]
 	s := Summary{
@@ -33,9 +32,8 @@ func (s *Summary) Keep(h *chunk.Header) { s.count(h) }
 // Drop notes a control chunk that does not go to the new file.
 func (s *Summary) Drop(h *chunk.Header) { s.DroppedLSN = max(s.DroppedLSN, h.LSN) }
 
-// Replaces tells whether s can stand for consecutive older segments: the same
-// place in the log and the same user chunks, with no tracking that they had not.
-// Error: ErrContradiction.
+// Replaces returns ErrContradiction unless s has the same range and user chunks as the older
+// segments, and no additional tracking.
 func (s *Summary) Replaces(old []Summary) error {
 	if len(old) == 0 {
 		return fmt.Errorf("%w: %s replaces nothing", ErrContradiction, s.Name())

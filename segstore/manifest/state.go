@@ -8,7 +8,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// State is what the records of a MANIFEST come to.
+// State is the result of applying a MANIFEST's records.
 type State struct {
 	Incarnation chunk.Incarnation
 	Start       Start
@@ -23,8 +23,8 @@ type State struct {
 	// Cut is the LSN of a cut that was begun and not finished, if CutOpen.
 	Cut     chunk.LSN
 	CutOpen bool
-	// UnitStart is where the segment behind the sealed ones begins if that begins
-	// a unit by a record, not by its first chunk; else 0.
+	// UnitStart is the first LSN of the unsealed segment if a KindUnit record says that it
+	// begins a unit. Otherwise it is 0.
 	UnitStart chunk.LSN
 }
 
@@ -197,8 +197,8 @@ func (s *State) cut(n chunk.LSN) {
 	s.Cut, s.CutOpen = n, true
 }
 
-// Records returns the fewest records that fold to this state, without the
-// obsolete names: whoever rewrites has removed these files.
+// Records returns the fewest records that give this state. It omits the obsolete names, so
+// remove those files before a rewrite.
 func (s *State) Records() []Record {
 	var out []Record
 	if s.Start != (Start{LSN: 1}) {

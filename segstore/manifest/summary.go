@@ -70,9 +70,8 @@ type Summary struct {
 	Size                         int64 // bytes of all chunks: where the footer starts
 	LastUser                     int64 // position of the last user chunk; 0 without any
 	Snapshot                     Span  // the snapshot at the head of the segment
-	// DroppedLSN is the highest LSN whose chunk or trailer compaction took, 0
-	// if none: proof that everything up to it is committed (C5), and where
-	// folding tracking may not start below (F9).
+	// DroppedLSN is the highest LSN whose chunk or trailer compaction dropped, or 0.
+	// Everything up to it is committed (C5). Tracking can't be rebuilt from below it (F9).
 	DroppedLSN chunk.LSN
 	// Chain is a CRC-32C over the head CRCs of all chunks in their order: the
 	// digest of the file as it lies on this replica.
@@ -101,7 +100,7 @@ func (s *Summary) Add(h *chunk.Header, before chunk.Epoch) {
 	s.count(h)
 }
 
-// count takes a chunk at position Size into what is counted of each kind.
+// count adds the chunk at position Size to the totals.
 func (s *Summary) count(h *chunk.Header) {
 	place := Place{LSN: h.LSN, Position: s.Size}
 	length := int64(h.Length())

@@ -62,8 +62,8 @@ type InspectedSegment struct {
 	File       string
 	FileBytes  int64
 	IndexBytes int64
-	// Problems is what is wrong with the file at first sight; VerifySegment
-	// reads it all.
+	// Problems lists what the file's length and heads reveal. VerifySegment checks all
+	// bytes.
 	Problems []error
 }
 
@@ -170,7 +170,7 @@ func countFile(fsys vfs.FS, file string, inc chunk.Incarnation, name manifest.Na
 	return sum, err
 }
 
-// DumpedChunk is one chunk in a file, or one stretch of bytes that is none.
+// DumpedChunk is a chunk, a footer, or a range of invalid bytes.
 type DumpedChunk struct {
 	Position int64
 	// Bytes is the chunk's length, or that of the bad stretch.

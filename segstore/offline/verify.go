@@ -12,11 +12,9 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// VerifySegment reads a whole segment file and holds every byte of it against
-// its CRCs, every chunk against the one before, and all together against the
-// summary that MANIFEST has of it (I24). want is nil for an unsealed segment.
-// read counts the bytes of good chunks; problems is empty if all is well. A
-// problem with chunks is a *segfile.DamageError, which names the range.
+// VerifySegment checks a file's CRCs, each chunk against its predecessor, and the totals
+// against want, the summary in MANIFEST (I24). want is nil for an unsealed segment. read
+// counts the bytes of good chunks. A problem with chunks is a *segfile.DamageError.
 func VerifySegment(fsys vfs.FS, file string, inc chunk.Incarnation, want *manifest.Summary) (read int64, problems []error, err error) {
 	v := verification{file: file, inc: inc, want: want}
 	if v.segment, _, _ = segfile.ParseFile(path.Base(file)); want != nil {
@@ -39,13 +37,13 @@ type verification struct {
 	sum    manifest.Summary
 	last   chunk.Header // the last good chunk
 	sealed bool
-	// open is damage of which no good chunk has told the end yet.
+	// open is the current damage. The next good chunk ends it.
 	open     *segfile.DamageError
 	read     int64
 	problems []error
 }
 
-// damaged notes that what is behind the last good chunk is not good.
+// damaged records damage that begins after the last good chunk.
 func (v *verification) damaged(at int64, cause error) *segfile.DamageError {
 	d := &segfile.DamageError{File: v.file, Position: at, Segment: v.segment, First: v.segment.FirstLSN, Cause: cause}
 	if v.last.LSN != 0 {
@@ -97,14 +95,14 @@ func (v *verification) visit(d *DumpedChunk) error {
 	return nil
 }
 
-// chunk notes that one chunk is whole and yet wrong.
+// chunk records a chunk with valid CRCs but wrong content.
 func (v *verification) chunk(at int64, h *chunk.Header, cause error) {
 	v.problems = append(v.problems, &segfile.DamageError{
 		File: v.file, Position: at, Segment: v.segment, First: h.LSN, Last: h.LSN, Offset: h.BaseOffset, Next: h.Next(), Cause: cause,
 	})
 }
 
-// place holds a good chunk against the one before, or ends the damage between.
+// place checks a good chunk against its predecessor, or ends the damage between them.
 func (v *verification) place(at int64, h *chunk.Header) {
 	if v.last.LSN == 0 {
 		v.sum = manifest.NewSummary(v.inc, v.segment.Generation, h)
@@ -123,7 +121,7 @@ func (v *verification) place(at int64, h *chunk.Header) {
 	}
 }
 
-// end holds the file as a whole against its summary.
+// end compares the file's totals with its summary.
 func (v *verification) end() {
 	want, sum := v.want, &v.sum
 	if want == nil || len(v.problems) > 0 {
@@ -185,7 +183,7 @@ func VerifyDir(fsys vfs.FS, dir string, inc chunk.Incarnation) (*Verification, e
 	return v, nil
 }
 
-// startsEpoch tells whether a segment's first chunk begins an epoch.
+// startsEpoch reports whether a segment's first chunk begins an epoch.
 func startsEpoch(want *manifest.Summary, h *chunk.Header) bool {
 	return want != nil && len(want.Lines) > 0 && want.Lines[0].LSN == h.LSN
 }

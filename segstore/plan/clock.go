@@ -6,7 +6,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Bounds of the trust in clocks, in milliseconds.
+// Limits on how far clocks are trusted, in milliseconds.
 const (
 	// ClockSlack is how far apart two clocks may be that are both right. NTP keeps
 	// them within a hundredth of it; the rest is for reading another node's clock
@@ -15,22 +15,22 @@ const (
 	// ClocksWait is how long a node that has started waits for the clocks of
 	// members that don't answer. Until then no message is too old.
 	ClocksWait = 10_000
-	// A node without others asks its newest record whether the clock is right. One
-	// that is LoneJump ahead of it may have been down for long, or may be wrong:
-	// it counts once it has run for LoneWait.
+	// A single node checks its clock against its newest record. If the clock is LoneJump
+	// ahead, the node was down for long or the clock is wrong. The clock counts once the
+	// node has run for LoneWait.
 	LoneJump = 3_600_000
 	LoneWait = 600_000
-	// slowness is how much slower time runs while it is ahead of the clocks. The
-	// slower, the more a difference between two nodes' times is in age.
+	// slowness divides the speed of the kept time while it is ahead of the clocks. A higher
+	// value turns a small difference between two nodes' times into a larger difference in
+	// age.
 	slowness = 2
-	// shiftsMax bounds what is remembered of changes of the clocks. Beyond it the
-	// oldest two count as one, which keeps messages longer.
+	// shiftsMax bounds the remembered clock changes. Beyond it the oldest two are merged,
+	// which only keeps messages longer.
 	shiftsMax = 32
 )
 
-// Timekeeper decides what time it is, by the clocks of all members of a cluster:
-// for the timestamps of what is written, and for the age at which messages go.
-// No single machine decides either.
+// Timekeeper derives the time from the clocks of all members. That time stamps new chunks
+// and decides when messages expire, so no single machine's clock decides either.
 //
 //   - Time is what most clocks say: the median of those that are known. Where
 //     they are even in number, the time so far has the casting vote.
@@ -43,14 +43,13 @@ const (
 //     before, from one that has kept running with a majority. If there is none, the
 //     clocks of a majority count.
 //
-// The zero value knows nothing yet. A simulator may run it: steady is any count of
-// milliseconds that never goes back.
+// The zero value is ready to use. The parameter steady is a monotonic clock in milliseconds.
 type Timekeeper struct {
 	begun   bool
 	since   int64 // of the first look, or when the clocks were set last before settled
 	settled bool  // a majority has agreed on the time, now or at some moment before
 
-	// At the steady time at, most clocks said most, and it was time.
+	// At the monotonic time at, the median clock showed most, and the kept time was time.
 	at         int64
 	most, time chunk.Timestamp
 	asked      bool // a majority of the clocks was known then
@@ -63,15 +62,15 @@ type Timekeeper struct {
 	drift  Shift // gathers changes that are too small for a Shift of their own
 }
 
-// Shift says that between two moments of the steady clock, or at one, time gained
-// By milliseconds on it.
+// Shift records that the kept time gained By milliseconds on the monotonic clock, over an
+// interval or in one jump.
 type Shift struct {
 	From int64 `json:"from"`
 	To   int64 `json:"to"`
 	By   int64 `json:"by"`
 }
 
-// TimeChange is what an operator should hear of a look at the clocks.
+// TimeChange is the result of a Look, for the operator's log.
 type TimeChange uint8
 
 // The changes.
@@ -89,8 +88,8 @@ const (
 // Found notes the newest record of a log that was opened.
 func (k *Timekeeper) Found(newest chunk.Timestamp) { k.newest = max(k.newest, newest) }
 
-// Look takes what all clocks say now. It is due every second or so. by is how far
-// most clocks were set, with TimeSet.
+// Look takes the current readings of all clocks. Call it about once a second. With TimeSet,
+// by is how far the majority of the clocks was moved.
 func (k *Timekeeper) Look(wall chunk.Timestamp, steady int64, c Clocks) (change TimeChange, by int64) {
 	if !k.begun {
 		k.begun, k.since, k.at, k.most, k.time = true, steady, steady, wall, wall
@@ -130,7 +129,7 @@ func (k *Timekeeper) Look(wall chunk.Timestamp, steady int64, c Clocks) (change 
 	return change, by
 }
 
-// settle begins the time once enough is known of the clocks.
+// settle starts to keep the time once enough clocks are known.
 func (k *Timekeeper) settle(wall chunk.Timestamp, steady int64, c *Clocks, asked bool) TimeChange {
 	if keeper := c.keeper(); keeper != nil {
 		k.take(keeper, steady)
@@ -145,7 +144,7 @@ func (k *Timekeeper) settle(wall chunk.Timestamp, steady int64, c *Clocks, asked
 	return TimeBegins
 }
 
-// take takes over the time of another node, and what it was before.
+// take adopts another node's time and its history of shifts.
 func (k *Timekeeper) take(keeper *OtherClock, steady int64) {
 	k.settled, k.asked, k.at, k.most, k.time = true, false, steady, keeper.Time, keeper.Time
 	k.shifts, k.drift = nil, Shift{}
@@ -154,9 +153,8 @@ func (k *Timekeeper) take(keeper *OtherClock, steady int64) {
 	}
 }
 
-// rejoin takes the others' time if this node could not read their clocks for a
-// while and they were set meanwhile: its time would be another one, and what the
-// others write too old or too young by the difference.
+// rejoin adopts the other nodes' time if their clocks were set while this node could not
+// read them. Otherwise their messages would look too old or too young here.
 func (k *Timekeeper) rejoin(steady int64, c *Clocks) bool {
 	now := k.Now(steady)
 	keeper := c.keeper()
@@ -179,15 +177,15 @@ func (k *Timekeeper) Now(steady int64) chunk.Timestamp {
 	return now
 }
 
-// Settled tells whether it is known what time it is.
+// Settled reports whether the time is known.
 func (k *Timekeeper) Settled() bool { return k.settled }
 
-// Most returns what most clocks say; false: too few are known.
+// Most returns the median of the clocks, or false if too few are known.
 func (k *Timekeeper) Most(steady int64) (chunk.Timestamp, bool) {
 	return k.most + chunk.Timestamp(max(steady-k.at, 0)), k.settled && k.asked
 }
 
-// Told returns what other nodes are told.
+// Told returns this node's answer when another node reads its clock.
 func (k *Timekeeper) Told(wall chunk.Timestamp, steady int64) OtherClock {
 	told := OtherClock{Wall: wall}
 	if k.settled {
@@ -199,9 +197,8 @@ func (k *Timekeeper) Told(wall chunk.Timestamp, steady int64) OtherClock {
 	return told
 }
 
-// ForAge returns the time by which to judge what is older than age: messages whose
-// timestamp is more than age below it. false: nothing is too old yet, since nobody
-// can tell what time it is.
+// ForAge returns the time for a retention by age: a message expires if its timestamp is more
+// than age below it. It returns false while the time is unknown, and then nothing expires.
 func (k *Timekeeper) ForAge(age, steady int64) (chunk.Timestamp, bool) {
 	if !k.settled || k.lone && k.newest > 0 && steady-k.since < LoneWait && k.Now(k.since) > k.newest+LoneJump {
 		return 0, false
@@ -227,8 +224,8 @@ func (k *Timekeeper) before(steady, ago int64) chunk.Timestamp {
 	return chunk.Timestamp(time)
 }
 
-// adjust remembers the small changes by which time follows the clocks once they
-// make a difference.
+// adjust sums up the small corrections that follow the clocks, and records them once they
+// matter.
 func (k *Timekeeper) adjust(s Shift) {
 	if k.drift.By == 0 {
 		k.drift.From = s.From
@@ -250,7 +247,7 @@ func (k *Timekeeper) push(s Shift) {
 	k.shifts = append(k.shifts, s)
 	if len(k.shifts) > shiftsMax {
 		first, second := k.shifts[0], &k.shifts[1]
-		// As if time had jumped late, and had never been slow: so nothing goes early.
+		// The merged shift is a late jump without any slowdown, so no message expires early.
 		*second = Shift{second.To, second.To, max(first.By, 0) + max(second.By, 0)}
 		k.shifts = slices.Delete(k.shifts, 0, 1)
 	}

@@ -19,9 +19,9 @@ type Clocks struct {
 type OtherClock struct {
 	// Wall is its machine's clock.
 	Wall chunk.Timestamp `json:"wall"`
-	// Time is the time that it keeps, 0 if it has not settled on one. Slow: it is
-	// ahead of the clocks. Alone: it can't read the clocks of a majority. Shifts are
-	// how the time has changed, as milliseconds ago.
+	// Time is the node's kept time, or 0. Slow means that it is ahead of the clocks. Alone
+	// means that the node can't read a majority of the clocks. Shifts are dated in
+	// milliseconds before now.
 	Time   chunk.Timestamp `json:"time,omitempty"`
 	Slow   bool            `json:"slow,omitempty"`
 	Alone  bool            `json:"alone,omitempty"`

@@ -22,10 +22,10 @@ const (
 func (k CompactKind) String() string { return [...]string{"none", "drop", "merge"}[k] }
 
 const (
-	// dropBytesMin makes dropping worth it, however much of the segment stays.
+	// Dropping dropBytesMin is always worth it, however much must be copied.
 	dropBytesMin = 64 << 20
-	// mergeSegmentsMin is the least run that is merged before it makes a full
-	// segment: so each byte is rewritten a few times at most.
+	// mergeSegmentsMin is the shortest run of small segments that is merged. So each byte is
+	// rewritten only a few times.
 	mergeSegmentsMin = 4
 	// mergeSegmentsMax and mergeLinesMax bound one merge's record.
 	mergeSegmentsMax = 4096
@@ -40,9 +40,8 @@ const (
 	freeForEachKeptMin = 2
 )
 
-// CompactInput is what the decision rests on: the log's segments from the log
-// start on, the last being the active one if there is one, and how far the log
-// is safe.
+// CompactInput holds a log's segments, with the active one last, and how far the log is
+// committed and durable.
 type CompactInput struct {
 	Segments []manifest.Summary
 	// Active tells that the last of Segments is unsealed.
@@ -53,30 +52,26 @@ type CompactInput struct {
 	SegmentBytes int64
 	// FreeBytes may still be written to the disk.
 	FreeBytes uint64
-	// Unreadable, if given, tells of each segment whether it is damaged: such a
-	// one is never touched.
+	// Unreadable, if set, marks the damaged segments. Compaction never touches them.
 	Unreadable []bool
 }
 
-// Compaction is the decision: what becomes of Segments[From:To], and what that
-// takes and gains.
+// Compaction says what to do with Segments[From:To], and what that costs and frees.
 type Compaction struct {
 	Kind     CompactKind
 	From, To int
 	// KeptBytes go to the new file; DroppedBytes don't.
 	KeptBytes, DroppedBytes int64
-	// Until, with CompactNone, is the LSN that commit and durable tail must reach
-	// before asking again can find more; 0 if only a new segment can change it, or
-	// Spare.
+	// Until is set with CompactNone. The answer may change once the commit and the durable
+	// tail reach it. If it is 0, only a new segment or Spare changes the answer.
 	Until chunk.LSN
-	// Spare, with CompactNone, is how many bytes of tracking may come until what is
-	// droppable must go; 0 if nothing is.
+	// Spare is set with CompactNone. After that many more bytes of tracking, the droppable
+	// bytes must go. It is 0 if nothing is droppable.
 	Spare int64
 }
 
-// Compact returns the next piece of compaction that is worth it, the
-// one that drops most for each kept byte first, and merges only when nothing is
-// to be dropped.
+// Compact returns the next job that is worth the work. It prefers the job that frees the
+// most for each copied byte. It merges only when nothing is left to drop.
 func Compact(in *CompactInput) Compaction {
 	n, until := compactable(in)
 	if c := bestDrop(in, n); c.Kind != CompactNone {
@@ -92,7 +87,7 @@ func Compact(in *CompactInput) Compaction {
 	return Compaction{Until: until, Spare: spare(in, n)}
 }
 
-// spare returns how many bytes tracking may grow by until it presses, 0 if that
+// spare returns how much tracking may grow before compaction becomes urgent, or 0 if growth
 // changes nothing.
 func spare(in *CompactInput, n int) int64 {
 	if TrackingBytes(in.Segments[:n]) == 0 {
@@ -108,8 +103,8 @@ func Droppable(in *CompactInput) (n int64) {
 	return n
 }
 
-// DroppableBy tells of each segment with something droppable, by its index, what
-// that is.
+// DroppableBy calls a function with the index and the droppable bytes of each segment that
+// has any.
 func DroppableBy(in *CompactInput, each func(segment int, bytes int64)) {
 	most, _ := compactable(in)
 	for i := range most {
@@ -127,10 +122,9 @@ func TrackingBytes(segments []manifest.Summary) (n int64) {
 	return n
 }
 
-// TrackingBound returns what stored offsets may take on disk: 5 % of
-// user bytes, or nine snapshots and 4 MiB if that is more. Of complete snapshots
-// on disk the largest counts: where references have gone, the newest is small,
-// but those before it go only when two are newer.
+// TrackingBound returns the disk space that stored offsets may take: 5 % of user bytes, or
+// nine snapshots and 4 MiB if that is more. It uses the largest complete snapshot on disk.
+// The newest may be smaller, but an older one stays until two newer ones exist.
 func TrackingBound(segments []manifest.Summary) int64 {
 	var user, largest int64
 	for i := range segments {
@@ -140,7 +134,7 @@ func TrackingBound(segments []manifest.Summary) int64 {
 	return bound(user, largest)
 }
 
-// aim is the bound by the newest complete snapshot, which work keeps to.
+// aim is the bound that compaction works towards. It uses the newest complete snapshot.
 func aim(segments []manifest.Summary) int64 {
 	var user, newest int64
 	for i := range segments {
@@ -168,10 +162,10 @@ func snapshotOf(s *manifest.Summary) int64 {
 // pressing tells whether tracking is so near to a bound that work is due.
 func pressing(tracking, bound int64) bool { return tracking > bound/boundQuarters*pressingQuarters }
 
-// HeldTracking returns what stored offsets take from the second newest complete
-// snapshot on, which no compaction takes before a newer snapshot is written, and
-// the bound of those segments alone: retention may leave no others. It goes by the
-// newest snapshot, or by the most that the next one can take if that is less.
+// HeldTracking returns the bytes of stored offsets from the second newest complete snapshot
+// on. Compaction can't drop them before another snapshot is written. It also returns the
+// bound for those segments alone, because retention may remove all others. That bound uses
+// the newest snapshot, or the largest possible next one if that is smaller.
 func HeldTracking(sealed []manifest.Summary, active *manifest.Summary, next int64) (tracking, most int64) {
 	var user, newest int64
 	s, complete := active, 0
@@ -189,10 +183,9 @@ func HeldTracking(sealed []manifest.Summary, active *manifest.Summary, next int6
 	}
 }
 
-// compactable returns how many segments, from the front, lie before the second
-// newest complete snapshot that is committed and durable (E2): what they carry
-// of tracking is superseded, with one snapshot to spare. until is the end of the
-// oldest snapshot that is not committed and durable so far.
+// compactable counts the segments before the second newest snapshot that is complete,
+// committed and durable (E2). Their tracking is superseded, with one snapshot to spare.
+// until is the end of the oldest snapshot that is not yet committed and durable.
 func compactable(in *CompactInput) (n int, until chunk.LSN) {
 	safe := min(in.Commit, in.Durable)
 	complete := 0
@@ -212,7 +205,7 @@ func compactable(in *CompactInput) (n int, until chunk.LSN) {
 
 func (in *CompactInput) readable(i int) bool { return len(in.Unreadable) == 0 || !in.Unreadable[i] }
 
-// room tells whether the disk has twice what a piece of work keeps.
+// room reports whether the disk has twice the space that a job's new file needs.
 func (in *CompactInput) room(kept int64) bool { return uint64(kept)*freeForEachKeptMin <= in.FreeBytes }
 
 // kept returns the bytes of a segment that stay: user chunks without trailers.
@@ -244,20 +237,20 @@ func bestDrop(in *CompactInput, n int) (best Compaction) {
 	return best
 }
 
-// denser tells whether the first work drops more for each byte that it keeps.
+// denser reports whether the first job frees more for each byte that it copies.
 func denser(drop, keep, otherDrop, otherKeep int64) bool {
 	hi, lo := bits.Mul64(uint64(drop), uint64(otherKeep)+1)
 	otherHi, otherLo := bits.Mul64(uint64(otherDrop), uint64(keep)+1)
 	return hi > otherHi || hi == otherHi && lo > otherLo
 }
 
-// nextRun returns the oldest run of segments among the first n, all of them fit,
-// that is worth merging: neighbours of one unit that make no more than a full
-// segment together, none of which is more than half of it. It is worth it from
-// four segments on, or as soon as it makes half a full one.
+// nextRun returns the oldest run among the first n segments that is worth merging. A run
+// consists of eligible neighbours in one unit. Together they fill at most one segment, and
+// none is more than half of the run. A run is worth merging with four segments, or at half a
+// full segment.
 //
-// The rule of the half bounds the work: a byte is rewritten only into a segment
-// of at least twice the size, so a few times until the segment is full.
+// So a merge at least doubles the size of a byte's segment, which bounds how often the byte
+// is rewritten.
 func nextRun(in *CompactInput, n int, fit func(*manifest.Summary) bool) (from, to int) {
 	for from = 0; from < n; from++ {
 		to = from

@@ -51,10 +51,9 @@ const (
 
 func (l DiskLevel) String() string { return [...]string{"ok", "low", "alarm"}[l] }
 
-// Next returns the level that follows from a measurement. Between Alarm and Low
-// an alarm stays, lest publishers be stopped and let go all the time. retained
-// tells that retention has run since the disk became low: publishers are not
-// stopped before, if they leave it the time, that is above the floor.
+// Next returns the level after a measurement. An alarm stays until Low is reached, so that
+// publishers are not stopped and released constantly. retained says that retention has run
+// since the disk became low. Before that, publishers are stopped only at the floor.
 func (d DiskLimits) Next(level DiskLevel, free uint64, retained bool) DiskLevel {
 	switch {
 	case free >= d.Low:

@@ -17,9 +17,8 @@ type Policy struct {
 	Aged chunk.LSN
 }
 
-// RetainInput is what the decision rests on: the log's segments from the log
-// start on, the last being the active one if there is one, and how far the log
-// is safe.
+// RetainInput holds a log's segments, with the active one last, and how far the log is
+// committed and durable.
 type RetainInput struct {
 	Segments []manifest.Summary
 	Policy   Policy
@@ -28,12 +27,11 @@ type RetainInput struct {
 	Commit, Durable chunk.LSN
 }
 
-// Retain returns how many segments, from the front, should go. Units go as wholes.
+// Retain returns how many of the oldest segments to remove. It removes whole units only.
 //
-// BytesMax never takes the newest unit with user data: a leader that failed right
-// behind a roll leaves an empty unit, which must not take the messages before it
-// along. AgeMax can still take those messages, because a roll by age starts an empty
-// unit after them.
+// BytesMax never removes the newest unit with messages, even if an empty unit follows it. A
+// leader that fails directly after a roll leaves such an empty unit. AgeMax can still remove
+// those messages, because a roll by age starts an empty unit after them.
 //
 // Retain keeps the longest run of newest units that fits the policy. Where E3 does not
 // allow the log to start there, it starts at the highest unit below where E3 does.
@@ -49,8 +47,8 @@ func Retain(in *RetainInput) int {
 	return starts[keep]
 }
 
-// wanted returns the first unit that the policy keeps, whatever E3 says, and why
-// what is before it should go.
+// wanted returns the first unit that the policy keeps, ignoring E3, and why the earlier ones
+// should go.
 func wanted(in *RetainInput, starts []int) (keep int, why Verdict) {
 	keep = len(starts) - 1
 	if keep <= 0 {
@@ -119,7 +117,7 @@ func expired(in *RetainInput, starts []int, unit int) bool {
 // below the commit and the durable tail.
 func MayStart(in *RetainInput, segment int) bool { return holds(in, segment) == HoldNone }
 
-// holds tells what keeps the log from starting at a segment.
+// holds returns the reason why the log can't start at a segment.
 func holds(in *RetainInput, segment int) Hold {
 	if segment == 0 {
 		return HoldNone

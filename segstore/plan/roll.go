@@ -23,10 +23,9 @@ func (k RollKind) String() string { return [...]string{"none", "size", "age", "c
 // StartsUnit tells whether the new segment begins a unit of retention.
 func (k RollKind) StartsUnit() bool { return k == RollSize || k == RollAge }
 
-// Appending says what is about to be appended. Units of retention begin by user data
-// and time alone: if tracking could begin one, the full one before it would not
-// be the newest any more, and might be retired although no message has come
-// (I21).
+// Appending says what is about to be appended. Only messages and time begin a retention
+// unit. If tracking could begin one, retention might remove the full unit before it although
+// no message had arrived (I21).
 type Appending uint8
 
 const (
@@ -34,16 +33,15 @@ const (
 	AppendingUser Appending = iota
 	// AppendingDelta: a delta. Only a control roll may.
 	AppendingDelta
-	// AppendingNothing: it is only looked whether the log is due by age or for its
-	// damage, the rolls that need no append.
+	// AppendingNothing asks only for the rolls that need no append: by age and for damage.
 	AppendingNothing
 )
 
 // RollInput is what the decision rests on (E4). Byte counts are of
 // chunks already written.
 type RollInput struct {
-	// Holds tells that the active segment has a chunk beside its head snapshot;
-	// without one it must not roll for its control chunks, or it would for ever.
+	// Holds says that the active segment has a chunk besides its snapshot. Without this
+	// condition, each new snapshot could trigger the next control roll.
 	Holds     bool
 	Appending Appending
 	// UnitUserBytes counts since the last size or age roll.
@@ -61,20 +59,18 @@ type RollInput struct {
 	SnapshotBytes   int64
 	ControlBytesMin int64
 	ControlPerMille int64
-	// HeldBytes and HeldBound are what HeldTracking tells of the log with what is
-	// about to be appended.
+	// HeldBytes and HeldBound come from HeldTracking, and include the coming append.
 	HeldBytes, HeldBound int64
-	// Damaged: the active segment is known to be. Only a sealed one can be fetched
-	// again from another replica.
+	// Damaged says that the active segment is damaged. It must be sealed before it can be
+	// repaired.
 	Damaged bool
 }
 
 // Roll decides. Size goes before age, age before control.
 func Roll(in *RollInput) RollKind {
 	switch {
-	// A unit that is full, or old, ends where it would without tracking, also
-	// right behind a roll for control chunks: what retention takes must not
-	// depend on those (I21).
+	// A full or old unit ends where it would without tracking, even directly after a control
+	// roll. What retention removes must not depend on control chunks (I21).
 	case in.Appending == AppendingUser && in.UnitUsed && in.UnitUserBytes >= in.SegmentBytes:
 		return RollSize
 	case in.Appending != AppendingDelta && in.UnitUsed && in.MaxAge > 0 && int64(in.Now-in.UnitFirst) > in.MaxAge/4:

@@ -15,24 +15,22 @@ type Sightings struct {
 	list []sighting // the oldest first
 }
 
-// sighting says that last was in the log, for good, at a moment of the steady
-// clock.
+// sighting records that the chunk last was committed at a moment of the monotonic clock.
 type sighting struct {
 	steady int64
 	last   chunk.LSN
 }
 
-// sightingsEach is how many are taken while a message grows as old as it may: it
-// stays for longer by an eighth at most.
+// sightingsEach is the number of sightings within the age limit. So a message stays at most
+// an eighth too long.
 const sightingsEach = 8
 
-// See notes the last chunk that is committed, in a stream whose messages may be
-// that old.
+// See records the last committed chunk of a stream with the given age limit.
 func (s *Sightings) See(steady int64, last chunk.LSN, ageMax int64) {
 	if n := len(s.list); n > 0 && steady-s.list[n-1].steady < ageMax/sightingsEach {
 		return
 	}
-	// Of those that are old enough the newest says all that the others do.
+	// The newest sighting that is old enough makes all older ones redundant.
 	for len(s.list) > 1 && steady-s.list[1].steady > ageMax {
 		s.list = slices.Delete(s.list, 0, 1)
 	}

@@ -9,10 +9,10 @@ type Verdict uint8
 const (
 	// Stays: it is within the policy.
 	Stays Verdict = iota
-	// Newest: it is over a limit, but stays as long as no newer unit begins. For age
-	// one does by itself, for size only with the next message.
+	// Newest means that the unit exceeds a limit but stays until a newer unit begins. An age
+	// limit begins one by itself; a size limit needs the next message.
 	Newest
-	// TooMuch, TooOld: it goes, or a newer one is over a limit, and units go
+	// TooMuch and TooOld mean that this unit or a newer one exceeds the limit. Units go
 	// oldest first.
 	TooMuch
 	TooOld
@@ -22,7 +22,7 @@ func (v Verdict) String() string {
 	return [...]string{"stays", "newest", "size", "age"}[v]
 }
 
-// Hold is what keeps a unit that the policy would take (E3).
+// Hold is the reason why a unit stays although the policy would remove it (E3).
 type Hold uint8
 
 // The holds.
@@ -30,7 +30,7 @@ const (
 	HoldNone Hold = iota
 	// HoldUncommitted: it, or what is before it, is not committed yet.
 	HoldUncommitted
-	// HoldNoSnapshot: no complete snapshot lies behind it.
+	// HoldNoSnapshot: no complete snapshot follows it.
 	HoldNoSnapshot
 	// HoldSnapshotUncommitted, HoldSnapshotUnsynced: there is one, but a power
 	// loss could still take it.
@@ -45,7 +45,7 @@ func (h Hold) String() string {
 	}[h]
 }
 
-// Unit is one unit of retention, as a person would want to know it.
+// Unit describes one retention unit for operators.
 type Unit struct {
 	From, To                int // its segments: From up to, without, To
 	FirstLSN                chunk.LSN

@@ -9,9 +9,9 @@ import (
 	"github.com/millrace/millrace/segstore/manifest"
 )
 
-// checkpoint is everything recovery would otherwise learn by reading the active
-// segment from its head. It is a cache: of synced bytes only, checked against
-// the chunk it ends with, and of no use is no harm.
+// Checkpoint saves recovery from reading the active segment from its start. It covers only
+// synced chunks. It is a cache: recovery checks it against its last chunk, and ignores a bad
+// one.
 type Checkpoint struct {
 	Summary  manifest.Summary // up to the position Size
 	Last     chunk.Timestamp  // of the last chunk
@@ -60,6 +60,7 @@ func EncodeCheckpoint(inc chunk.Incarnation, c *Checkpoint, x Index) []byte {
 	return b
 }
 
+// DecodeCheckpoint reads what EncodeCheckpoint wrote.
 func DecodeCheckpoint(inc chunk.Incarnation, b []byte) (*Checkpoint, error) {
 	be := binary.BigEndian
 	if len(b) < checkpointHead+checkpointFixed || be.Uint32(b) != checkpointMagic ||

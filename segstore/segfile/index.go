@@ -22,15 +22,14 @@ type IndexEntry struct {
 	Position  int64
 }
 
-// Index finds a place to start looking from; the segment's bytes decide.
+// Index gives a position at which to start a search. It is only a hint.
 type Index interface {
 	Len() int
 	At(i int) IndexEntry
 }
 
-// Search returns the position of the last entry for which ok holds; ok must
-// hold for a run of entries from the first on. Without any it is the segment's
-// start.
+// Search returns the last entry for which ok is true, and its position. ok must be true for
+// a prefix of the entries. Without a match, Search returns -1 and the segment's start.
 func Search(x Index, ok func(IndexEntry) bool) (i int, position int64) {
 	i = sort.Search(x.Len(), func(i int) bool { return !ok(x.At(i)) }) - 1
 	if i < 0 {
@@ -65,7 +64,7 @@ func (x *Sparse) Add(e IndexEntry) {
 	x.n.Store(int64(i) + 1)
 }
 
-// Note adds an entry for a chunk if it is due.
+// Note adds an entry for the first chunk, and then one every indexStride bytes.
 func (x *Sparse) Note(h *chunk.Header, position int64) {
 	if n := x.Len(); n > 0 && position < x.At(n-1).Position+indexStride {
 		return
@@ -88,8 +87,7 @@ const (
 	indexEntryLength  = 32
 )
 
-// errBadIndex reports an index file that is of no use. It is a cache: whoever
-// meets one builds it anew from the segment.
+// errBadIndex reports an unusable index file. The reader then rebuilds it from the segment.
 var errBadIndex = errors.New("segstore: bad index file")
 
 // EncodeIndex returns an index file:

@@ -30,10 +30,9 @@ const (
 	RemovedSuffix  = ".removed"
 )
 
-// Nobody but the node's own user may read messages. The folders' permissions keep
-// others out. Those of the files hold where the folders' don't: in a backup, on a
-// volume whose root belongs to another user, and for a directory that was opened to
-// a group. Parents of the data directory may hold what is for others.
+// Only the node's user may read messages. The files have strict permissions too, because the
+// folders' may not apply: in a backup, on a volume with another owner, or in a directory
+// opened to a group. Parents of the data directory may hold other users' files.
 const (
 	DirPerm    = 0o700
 	FilePerm   = 0o600
@@ -70,8 +69,11 @@ func ParseDirName(dir string) (hash string, inc chunk.Incarnation, ok bool) {
 	return hash, chunk.Incarnation(n), err == nil
 }
 
+// SegmentFile returns the name of a segment's file.
 func SegmentFile(n manifest.Name) string { return n.String() + SegmentSuffix }
-func IndexFile(n manifest.Name) string   { return n.String() + IndexSuffix }
+
+// IndexFile returns the name of a segment's index file.
+func IndexFile(n manifest.Name) string { return n.String() + IndexSuffix }
 
 // ParseFile takes the name of a segment's or index's file apart. Only the exact
 // form that this program writes is ours.
@@ -96,8 +98,8 @@ func ParseFile(file string) (n manifest.Name, suffix string, ok bool) {
 	return n, suffix, fmt.Sprintf("%s%s", n, suffix) == file
 }
 
-// IsTemporary tells whether a file is what a crash leaves of replacing one of
-// ours: its content is in no file's place yet.
+// IsTemporary reports whether a file is the leftover of an interrupted replacement. Nothing
+// relies on its content.
 func IsTemporary(file string) bool {
 	base, ok := strings.CutSuffix(file, TempSuffix)
 	if !ok {
@@ -107,6 +109,7 @@ func IsTemporary(file string) bool {
 	return ours || base == ManifestName || base == CheckpointName
 }
 
+// CompareNames orders segments by first LSN, then by generation.
 func CompareNames(a, b manifest.Name) int {
 	if c := cmp.Compare(a.FirstLSN, b.FirstLSN); c != 0 {
 		return c

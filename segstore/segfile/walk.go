@@ -32,6 +32,8 @@ type Walker struct {
 	buffer   []byte
 }
 
+// NewWalker returns a Walker over [from, limit). With data set, it verifies data sections
+// too.
 func NewWalker(file io.ReaderAt, inc chunk.Incarnation, from, limit int64, data bool) *Walker {
 	return &Walker{file: file, inc: inc, Position: from, limit: limit, data: data}
 }
@@ -78,8 +80,7 @@ func (w *Walker) Next() (h chunk.Header, head, data []byte, at int64, err error)
 	return h, head, data, at, nil
 }
 
-// ErrRead reports that the disk refused to give bytes, which says nothing about
-// what they are.
+// ErrRead reports an I/O error. The bytes themselves may be intact.
 var ErrRead = errors.New("segstore: read failed")
 
 // need returns at least n bytes from the position on, or all up to the limit.
@@ -119,7 +120,9 @@ func (w *Walker) Resume(from int64) (found bool) {
 	return found
 }
 
-// ScanHeads is scanBehind with an end: the first error of found.
+// ScanHeads searches [from, limit) byte by byte for intact heads of this incarnation. It
+// calls found for each until that returns false. Heads after a bad chunk show how far the
+// file had been written and synced.
 func ScanHeads(file io.ReaderAt, inc chunk.Incarnation, from, limit int64, found func(h *chunk.Header, at int64) (more bool)) error {
 	buffer := make([]byte, max(0, min(1<<20, limit-from)))
 	for from < limit {
@@ -131,7 +134,7 @@ func ScanHeads(file io.ReaderAt, inc chunk.Incarnation, from, limit int64, found
 			}
 			return fmt.Errorf("%w: %d bytes at %d: %w", ErrRead, want, from, err)
 		}
-		// A file that ends below its limit has nothing more to say either.
+		// A short read means that the file ends before limit.
 		final := from+int64(got) >= limit || got < want
 		window := buffer[:got]
 		for {
@@ -156,7 +159,7 @@ func ScanHeads(file io.ReaderAt, inc chunk.Incarnation, from, limit int64, found
 	return nil
 }
 
-// IsBadChunk tells whether bytes were read that are no good chunk.
+// IsBadChunk reports whether err means that the bytes were read but are not a valid chunk.
 func IsBadChunk(err error) bool {
 	for _, bad := range []error{
 		chunk.ErrShort, chunk.ErrMagic, chunk.ErrVersion, chunk.ErrLength, chunk.ErrHeadCRC,
@@ -194,6 +197,7 @@ func ReadFooter(f io.ReaderAt, inc chunk.Incarnation, size int64) (manifest.Summ
 	return s, err
 }
 
+// ReadFull fills b, or returns ErrRead.
 func ReadFull(f io.ReaderAt, b []byte, at int64) error {
 	if n, err := f.ReadAt(b, at); n < len(b) {
 		return fmt.Errorf("%w: %d bytes at %d: %w", ErrRead, len(b), at, err)
@@ -201,6 +205,7 @@ func ReadFull(f io.ReaderAt, b []byte, at int64) error {
 	return nil
 }
 
+// SameSummary reports whether two summaries have the same encoding.
 func SameSummary(a, b *manifest.Summary) bool {
 	return slices.Equal(manifest.AppendFooter(nil, a), manifest.AppendFooter(nil, b))
 }

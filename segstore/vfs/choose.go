@@ -5,9 +5,8 @@ import (
 	"math/rand/v2"
 )
 
-// Choose picks one of n ≥ 1 alternatives, 0 to n−1. Whatever has several
-// possible outcomes asks one, so that who calls decides whether to walk all of
-// them or some.
+// Choose picks a number from 0 to n−1, with n ≥ 1. Every operation with several possible
+// outcomes calls one, so a test can enumerate the outcomes or sample them.
 type Choose func(n int) int
 
 // Enumerate calls run once for each path through the choices that run makes,

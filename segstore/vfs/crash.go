@@ -19,8 +19,7 @@ const (
 	KeepAny                   // any subset: the disk has its own order
 )
 
-// Tears says what may stand behind the border at which the last surviving write
-// of a file was cut, as a set of bits.
+// Tears is the set of contents that may follow the point where a file's last write was torn.
 type Tears uint8
 
 // What a torn write leaves of its rest.
@@ -45,17 +44,17 @@ type Policy struct {
 	// BordersMax bounds the borders tried in one torn write, spread over it;
 	// 0 tries each multiple of 512 bytes.
 	BordersMax int
-	// Grown adds the outcome that a file has its new size but of its unsynced
-	// bytes none: zeros.
+	// Grown adds the outcome that a file has its new size, but zeros in place of its
+	// unsynced bytes.
 	Grown bool
 	// Ordered keeps what came before one moment for the whole file system, in
 	// place of Writes and Names.
 	Ordered bool
 }
 
-// Crash returns the file system as a power loss at this moment could leave it;
-// which of the states that the policy allows, choose decides. The file system
-// itself goes on unharmed, and locks are not carried over.
+// Crash returns a copy of the file system as a power loss could leave it now. choose picks
+// among the states that the policy allows. The copy has no locks, and the original is
+// unchanged.
 func (m *Mem) Crash(policy Policy, choose Choose) *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -246,10 +245,9 @@ func (c *crash) bytes(kept []byte, pending []change, size int64) []byte {
 	return kept
 }
 
-// torn returns a write as it may have reached the disk: whole, or cut at a
-// border between sectors. Where it goes over bytes that are durable its rest
-// leaves them old, for a sector that was there is written or it is not; only a
-// new one may come out as anything.
+// torn returns a write as it may have reached the disk: whole, or cut at a sector boundary.
+// Existing sectors after the cut keep their old bytes. Only new sectors can hold anything
+// else.
 func (c *crash) torn(w change, durable []byte) change {
 	var rests []Tears
 	for _, rest := range []Tears{TearOld, TearZero, TearGarbage} {
@@ -303,8 +301,7 @@ func (c *crash) borders(w change) []int64 {
 	return spread
 }
 
-// garbage is a byte of something else, the same in each run; its top bit tells
-// it from text.
+// garbage returns a deterministic junk byte. Its top bit is set, unlike that of text.
 func garbage(position int64) byte {
 	x := uint64(position)*0x9e3779b97f4a7c15 + 0x7f4a7c15
 	return byte(x>>56) | 0x80

@@ -11,21 +11,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Found. A system lets a program write and sync a file that has no name any more,
-// and says that all is well. So the name is looked up, and what it leads to is
-// compared with the open file, by device and inode.
+// A program can write and sync a file that has lost its name, without any error. So Found
+// looks the name up and compares device and inode with those of the open file.
 //
-// Some network and FUSE file systems number a file anew from time to time. There
-// the numbers prove only that two files are the same, never that they differ, and
-// what differs by them is held against each other in another way.
+// Some network and FUSE file systems renumber files. There, equal numbers prove that two
+// files are the same, but different numbers need a second check.
 
-// place is what tells an open file from all others.
+// place identifies an open file.
 type place struct{ device, inode uint64 }
 
 func placeOf(st *unix.Stat_t) place { return place{uint64(st.Dev), uint64(st.Ino)} } //nolint:unconvert // of other types elsewhere
 
-// Found implements File. Where the numbers differ, length and time of change
-// decide: behind a write they are the same for one file alone.
+// Found implements File. If the inode numbers differ, it compares length and modification
+// time. Directly after a write, no other file has the same.
 func (f *osFile) Found() error {
 	var named unix.Stat_t
 	if err := lookUp(f.Name(), &named); err != nil {
@@ -58,8 +56,7 @@ func (f *osFile) stat() (st unix.Stat_t, err error) {
 	return st, err
 }
 
-// lookUp describes what a name leads to. Errors: ErrGone if that is nothing, what
-// the disk says.
+// lookUp returns the file that a name leads to, or ErrGone if there is none.
 func lookUp(name string, st *unix.Stat_t) error {
 	err := retryInterrupted(func() error { return unix.Lstat(name, st) })
 	switch {

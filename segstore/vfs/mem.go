@@ -28,7 +28,7 @@ import (
 // Mem is stricter than usual systems: syncing a file does not make its name
 // durable, and nothing becomes durable on its own.
 type Mem struct {
-	// mu guards the whole tree: tests want simple truth, not speed.
+	// mu guards the whole tree. Mem is for tests, so simplicity beats speed.
 	mu       sync.Mutex
 	root     *node
 	sequence uint64 // numbers every pending change, over all files and names
@@ -225,7 +225,7 @@ func (m *Mem) Rename(oldName, newName string) error {
 	return nil
 }
 
-// change makes a change of names seen and pending.
+// change makes a change of names visible, but not durable.
 func (m *Mem) change(op *nameOp) {
 	m.sequence++
 	op.sequence = m.sequence

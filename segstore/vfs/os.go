@@ -173,7 +173,7 @@ func (f *osFile) pwritev(bufs [][]byte, off int64) (int, error) {
 	return max(c.n, 0), c.err
 }
 
-// writeRest writes what lies behind the first skip bytes of the buffers.
+// writeRest writes the buffers without their first skip bytes.
 func (f *osFile) writeRest(bufs [][]byte, skip int, off int64) (int, error) {
 	written := 0
 	for _, b := range bufs {

@@ -2,24 +2,24 @@ package vfs
 
 import "sync"
 
-// SharedSync does a sync for all who want it: whoever asks while one runs shares
-// the next, since the running one may have begun before what he has done.
+// SharedSync lets concurrent callers share syncs. A caller that arrives during a sync waits
+// for the next one, because the running sync may miss its changes.
 //
 //	asked for  a      b c      d
 //	sync       |--a--||--b,c--||--d--|
 type SharedSync struct {
 	turn sync.Mutex // held while a sync runs
-	mu   sync.Mutex // guards next and its callers; taken inside of turn
-	next *syncRound // that has not begun
+	mu   sync.Mutex // guards next and its callers; taken inside turn
+	next *syncRound // the round that has not begun yet
 }
 
 type syncRound struct {
-	callers int           // that it answers
+	callers int           // how many share this sync
 	over    chan struct{} // closed when err is set
 	err     error
 }
 
-// Do returns what a sync said that began after the call.
+// Do returns the result of a sync that began after the call.
 func (s *SharedSync) Do(sync func() error) error {
 	s.mu.Lock()
 	r := s.next
@@ -37,7 +37,7 @@ func (s *SharedSync) Do(sync func() error) error {
 	s.turn.Lock()
 	defer s.turn.Unlock()
 	s.mu.Lock()
-	s.next = nil // who comes now shares the one behind
+	s.next = nil // later callers share the next sync
 	s.mu.Unlock()
 	r.err = sync()
 	close(r.over)

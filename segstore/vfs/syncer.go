@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// ErrPoisoned reports a sync of a file one of whose syncs has failed before:
-// the system may have dropped the bytes and called them clean, so no later
-// success is believed. The cause is wrapped beside it.
+// ErrPoisoned means that an earlier sync of the file has failed. The kernel may have dropped
+// the bytes and marked the pages clean, so a later success proves nothing. The error also
+// wraps the cause.
 var ErrPoisoned = errors.New("vfs: an earlier sync of this file failed")
 
 // ErrSyncerClosed reports a request made after Close.
@@ -122,8 +122,7 @@ func (s *Syncer) Await(start func(done func(error))) error {
 	}
 }
 
-// Forget drops the memory of a failed sync of f. The owner calls it when it
-// closes the file; the same bytes are believed again only through a new File.
+// Forget drops the record of a failed sync of f. Call it when closing f.
 func (s *Syncer) Forget(f File) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -180,7 +179,7 @@ func (s *Syncer) enqueue(fs *fileSyncs) {
 	}
 }
 
-// push adds a file to the queue, in the space of those that have left it.
+// push adds a file to the queue, reusing the space of finished entries.
 func (s *Syncer) push(fs *fileSyncs) {
 	if len(s.queue) == cap(s.queue) && s.first > 0 {
 		n := copy(s.queue, s.queue[s.first:])

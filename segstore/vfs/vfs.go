@@ -51,10 +51,9 @@ type FS interface {
 	Lock(name string) (io.Closer, error)
 }
 
-// Named is what was opened by a name.
+// Named is a file or lock that was opened by name.
 type Named interface {
-	// Found returns nil while the name leads to what was opened by it.
-	// Errors: ErrGone, what the disk says of the name.
+	// Found returns nil while the name still leads to it. Errors: ErrGone, I/O errors.
 	Found() error
 }
 
@@ -63,8 +62,8 @@ type Named interface {
 type File interface {
 	io.ReaderAt
 	io.WriterAt
-	// WriteVAt writes the buffers one behind the other from position off, as
-	// one write where the system can. It returns the bytes written.
+	// WriteVAt writes the buffers in order from position off, in one system call if
+	// possible. It returns the bytes written.
 	WriteVAt(bufs [][]byte, off int64) (int, error)
 	// Truncate sets the size in bytes; growing fills with zeros.
 	Truncate(size int64) error
@@ -81,9 +80,8 @@ type File interface {
 	io.Closer
 }
 
-// OSFile is what a File of OS is besides: a way to the descriptor, for
-// sendfile. The position of the descriptor is shared and must not be used;
-// every system call names its own.
+// OSFile gives access to the descriptor of a File of OS, for sendfile. The descriptor's
+// position is shared, so every system call must pass its own.
 type OSFile interface {
 	File
 	OSFile() *os.File
