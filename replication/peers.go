@@ -77,9 +77,11 @@ func (p *peers) verify(c *segstore.Chunk) protocol.Chunk {
 	if c == nil {
 		return protocol.Chunk{}
 	}
-	h, err := chunk.Verify(p.core.stream.Incarnation, c.Head, c.Data)
+	h := &c.Header // a local header would escape to the heap
+	var err error
+	*h, err = chunk.Verify(p.core.stream.Incarnation, c.Head, c.Data)
 	if run := p.core.run; err == nil && run != nil {
-		if err = run.log.Tracking().Check(&h, h.TrailerOf(c.Head)); err == nil && h.Timestamp < run.log.LastTimestamp() {
+		if err = run.log.Tracking().Check(h, h.TrailerOf(c.Head)); err == nil && h.Timestamp < run.log.LastTimestamp() {
 			err = errTimeGoesBack
 		}
 	}
@@ -87,8 +89,7 @@ func (p *peers) verify(c *segstore.Chunk) protocol.Chunk {
 		p.core.counters.malformed.Add(1)
 		return protocol.Chunk{}
 	}
-	c.Header = h
-	return protocol.ChunkOf(&h)
+	return protocol.ChunkOf(h)
 }
 
 var errTimeGoesBack = errors.New("a chunk is older than the one before")
