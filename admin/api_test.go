@@ -4,15 +4,19 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/millrace/millrace/admin/inspect"
 )
 
 func TestAPI_rights(t *testing.T) {
-	h := newHouse(t)
+	h := newFixture(t)
 	handler := h.server().Handler()
 	stream := CreateStream{Name: "a"}
 	rows := []struct {
@@ -50,7 +54,7 @@ func TestAPI_rights(t *testing.T) {
 }
 
 func TestAPI_refusesOtherSites(t *testing.T) {
-	h := newHouse(t)
+	h := newFixture(t)
 	req := newRequest(t, "POST", "/api/v1/streams", `{"name":"a"}`)
 	req.SetBasicAuth("root", "secret")
 	req.Header.Set("Sec-Fetch-Site", "cross-site")
@@ -62,7 +66,7 @@ func TestAPI_refusesOtherSites(t *testing.T) {
 // TestAPI_unrouted: what the API does not have is answered in its form, with
 // what is allowed; what lies beside the API is not.
 func TestAPI_unrouted(t *testing.T) {
-	handler := newHouse(t).server().Handler()
+	handler := newFixture(t).server().Handler()
 	for _, row := range []struct {
 		method, path string
 		status       int
@@ -87,8 +91,7 @@ func TestAPI_unrouted(t *testing.T) {
 
 // TestAPI_streamLife walks a stream from create to delete.
 func TestAPI_streamLife(t *testing.T) {
-	h := newHouse(t)
-	h.figures = Figures{FirstOffset: 5, NextOffset: 25, Messages: 20, Segments: 1, Bytes: Bytes{User: 100, Delta: 3}}
+	h := newFixture(t)
 	handler := h.server().Handler()
 	arguments := map[string]string{"max-age": "7D"}
 
@@ -101,11 +104,13 @@ func TestAPI_streamLife(t *testing.T) {
 		t.Errorf("arguments: %s", diff)
 	}
 
+	conn, _ := h.connect("plain", "/", "")
+	h.publish(conn, "a b/c", "", 20, 5)
 	path := "/api/v1/streams/%2F/a%20b%2Fc"
 	_, body = call(t, handler, "watcher", "GET", path, nil)
 	described := decode[Stream](t, body)
-	if diff := cmp.Diff(h.figures, described.Figures); diff != "" {
-		t.Errorf("figures: %s", diff)
+	if f := described.Figures; f.FirstOffset != 0 || f.NextOffset != 20 || f.Messages != 20 || f.Segments != 1 || f.Bytes.User < 100 || f.Bytes.Delta == 0 {
+		t.Errorf("figures: %+v", f)
 	}
 	_, body = call(t, handler, "watcher", "GET", "/api/v1/streams?vhost=%2f", nil)
 	if list := decode[[]Stream](t, body); len(list) != 1 || list[0].Name != "a b/c" {
@@ -126,10 +131,20 @@ func TestAPI_streamLife(t *testing.T) {
 }
 
 func TestAPI_failures(t *testing.T) {
-	h := newHouse(t)
+	h := newFixture(t)
 	handler := h.server().Handler()
 	call(t, handler, "root", "POST", "/api/v1/streams", CreateStream{Name: "there"})
-	h.figures.DamagedSegments = 1
+	h.fill("damaged")
+	folders, err := inspect.Find(h.Config.DataDir, "damaged")
+	h.must(err)
+	file, err := os.OpenFile(filepath.Join(folders[0].Path(), "00000000000000000001.0.seg"), os.O_WRONLY, 0)
+	h.must(err)
+	_, err = file.WriteAt([]byte("rot"), 5000)
+	h.must(errors.Join(err, file.Close()))
+	h.until("the damage is known", func() bool {
+		ask[[]Verdict](h, "POST", "/api/v1/streams/%2F/damaged/verify", nil)
+		return ask[Stream](h, "GET", "/api/v1/streams/%2F/damaged", nil).DamagedSegments > 0
+	})
 	rows := []struct {
 		name, method, path string
 		body               any
@@ -148,7 +163,7 @@ func TestAPI_failures(t *testing.T) {
 		{"delete of a missing one", "DELETE", "/api/v1/streams/%2F/none", nil, 404, "stream_missing"},
 		{"missing virtual host", "GET", "/api/v1/streams/v/there", nil, 404, "vhost_missing"},
 		{"missing segment", "GET", "/api/v1/streams/%2F/there/segments/7.0.seg/chunks", nil, 404, "no_segment"},
-		{"repair without a peer", "POST", "/api/v1/streams/%2F/there/repair", nil, 412, "no_peer"},
+		{"repair without a peer", "POST", "/api/v1/streams/%2F/damaged/repair", nil, 412, "no_peer"},
 		{"repair of a missing stream", "POST", "/api/v1/streams/%2F/none/repair", nil, 404, "stream_missing"},
 		{"missing connection", "DELETE", "/api/v1/connections/nobody", nil, 404, "no_connection"},
 	}
@@ -165,7 +180,7 @@ func TestAPI_failures(t *testing.T) {
 }
 
 func TestAPI_healthAndReadiness(t *testing.T) {
-	h := newHouse(t)
+	h := newFixture(t)
 	handler := h.server().Handler()
 	if res, _ := call(t, handler, "", "GET", "/readyz", nil); res.StatusCode != 200 {
 		t.Errorf("ready: %d", res.StatusCode)
@@ -187,7 +202,7 @@ func TestAPI_healthAndReadiness(t *testing.T) {
 // TestAPI_healthWithAHungDisk: what can't be told without the disk keeps nobody from
 // the alarm.
 func TestAPI_healthWithAHungDisk(t *testing.T) {
-	h := newHouse(t)
+	h := newFixture(t)
 	h.health.DiskFailure = "it hangs"
 	h.hung = make(chan struct{})
 	defer close(h.hung)

@@ -2,168 +2,186 @@ package admin
 
 import (
 	"cmp"
-	"context"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
-	"sync"
+	"time"
 
-	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/admin/router"
+	"github.com/millrace/millrace/broker"
 )
 
-// Clients are connected to one node each, so a list of them is every node's. A
-// node that does not say its part in time is named; the rest comes without it.
-
-// Across is what the nodes know of their clients.
-type Across[T any] struct {
-	Items   []T      `json:"items"`
-	Unknown []string `json:"unknown"` // nodes that did not answer, and why
+// Connection is one client of the stream port.
+type Connection struct {
+	Name             string            `json:"name"` // "client address -> node address", as in RabbitMQ
+	Node             string            `json:"node"`
+	User             string            `json:"user"`
+	VHost            string            `json:"vhost"`
+	Mechanism        string            `json:"mechanism"`     // of the login
+	TLS              string            `json:"tls,omitempty"` // version and cipher; absent on the plain port
+	Connected        time.Time         `json:"connected"`
+	Publishers       int               `json:"publishers"`
+	Subscriptions    int               `json:"subscriptions"`
+	Properties       map[string]string `json:"client_properties"`
+	FrameMax         uint32            `json:"frame_max"`
+	HeartbeatSeconds int               `json:"heartbeat_seconds"`
+	Blocked          bool              `json:"blocked"` // a limit or an alarm keeps the node from reading it
 }
 
-// across asks all other members for their part of a list, at the same time; with ?node=
-// it asks that one alone. If the request comes from another node, the answer is this
-// node's part.
-func across[T any](s *Server, req *http.Request, path string, own []T) (Across[T], error) {
-	all := Across[T]{Items: own, Unknown: []string{}}
-	if all.Items == nil {
-		all.Items = []T{}
-	}
-	if _, came := asked(req); came {
-		return all, nil
-	}
-	only := req.URL.Query().Get("node")
-	if only != "" && only != s.self() {
-		if !s.isMember(only) {
-			return all, fmt.Errorf("%w: %q", catalog.ErrNodeMissing, only)
-		}
-		all.Items = []T{}
-	}
-	ctx, cancel := context.WithTimeout(req.Context(), figuresPatience)
-	defer cancel()
-	var mu sync.Mutex // guards all
-	var asking sync.WaitGroup
-	for n := range s.metadata.View().Nodes() {
-		node := string(n.ID)
-		if node == s.self() || only != "" && node != only {
-			continue
-		}
-		asking.Go(func() {
-			theirs, err := Across[T]{}, fmt.Errorf("%w: %s is down", ErrSilent, node)
-			if s.placement.Up(node) {
-				theirs, err = askFor[Across[T]](ctx, s, node, &Asked{Method: "GET", Target: path, User: caller(req)})
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			all.Items = append(all.Items, theirs.Items...)
-			if err != nil {
-				all.Unknown = append(all.Unknown, node+": "+err.Error())
-			}
-		})
-	}
-	asking.Wait()
-	slices.Sort(all.Unknown)
-	return all, nil
+// AtStream identifies a publisher or a consumer.
+type AtStream struct {
+	Stream          string `json:"stream"`
+	VHost           string `json:"vhost"`
+	Reference       string `json:"reference,omitempty"`
+	ReferenceBase64 []byte `json:"reference_base64,omitempty"` // see inexact
+	Node            string `json:"node"`
+	Connection      string `json:"connection"`
+	User            string `json:"user"`
+	ID              int    `json:"id"` // within its connection
+}
+
+// Publisher counts messages since it was declared. A sub-batch counts as one message.
+type Publisher struct {
+	AtStream
+	Published uint64 `json:"published"`
+	Confirmed uint64 `json:"confirmed"`
+	Refused   uint64 `json:"refused"`
+}
+
+// Consumer is one subscription.
+type Consumer struct {
+	AtStream
+	Offset   *uint64 `json:"offset,omitempty"` // of the last message sent; nil before the first
+	Lag      *uint64 `json:"lag_messages,omitempty"`
+	Consumed uint64  `json:"consumed"` // messages sent
+	Credit   int     `json:"credit"`   // in chunks
+	// Only single active consumers have these. Activity is single_active or waiting, and Why
+	// has the reason.
+	Activity string `json:"activity,omitempty"`
+	Why      string `json:"why,omitempty"`
+	// Properties are those of the Subscribe command, without filter values.
+	Properties map[string]string `json:"properties,omitempty"`
+}
+
+// Clients lists the clients of all nodes and closes their connections.
+type Clients struct {
+	broker *broker.Broker
+	peers  *Peers
 }
 
 const connectionsPath, publishersPath, consumersPath = "/api/v1/connections", "/api/v1/publishers", "/api/v1/consumers"
 
-// connections lists the clients of all nodes that the caller may see, by node and
-// name.
-func (s *Server) connections(req *http.Request) (Across[Connection], error) {
-	own := s.sessions.Connections()
-	for i := range own {
-		own[i].Node = s.self()
+func (c *Clients) routes() []Route {
+	return []Route{
+		{"GET", connectionsPath, Tenant, here, func(r *Request) (any, error) { return c.Connections(r) }},
+		{"GET", publishersPath, Tenant, here, func(r *Request) (any, error) { return c.Publishers(r) }},
+		{"GET", consumersPath, Tenant, here, func(r *Request) (any, error) { return c.Consumers(r) }},
+		{"DELETE", connectionsPath + "/{name}", Tenant, here, c.Close},
 	}
-	all, err := across(s, req, connectionsPath, own)
-	all.Items = owned(s.scope(req), all.Items, func(c *Connection) string { return c.User })
+}
+
+// Connections lists the connections that the user may see, by node and name.
+func (c *Clients) Connections(r *Request) (Across[Connection], error) {
+	var own []Connection
+	for _, conn := range c.broker.Connections() {
+		own = append(own, Connection{
+			Name: conn.Name, Node: c.peers.self, User: conn.User, VHost: conn.VHost, Mechanism: conn.Mechanism, TLS: conn.TLS,
+			Connected: conn.Connected, Publishers: len(conn.Publishers), Subscriptions: len(conn.Consumers), Properties: conn.Properties,
+			FrameMax: conn.FrameMax, HeartbeatSeconds: int(conn.Heartbeat.Seconds()), Blocked: conn.Blocked,
+		})
+	}
+	all, err := AskAll(c.peers, r, connectionsPath, own)
+	all.Items = slices.DeleteFunc(all.Items, func(conn Connection) bool { return !r.SeesAll && conn.User != r.User })
 	slices.SortFunc(all.Items, func(a, b Connection) int { return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.Name, b.Name)) })
 	return all, err
 }
 
-func (s *Server) listConnections(w http.ResponseWriter, req *http.Request) error {
-	all, err := s.connections(req)
-	if err != nil {
-		return err
+// Publishers lists the publishers that the user may see, by stream and reference.
+func (c *Clients) Publishers(r *Request) (Across[Publisher], error) {
+	var own []Publisher
+	for _, conn := range c.broker.Connections() {
+		for _, p := range conn.Publishers {
+			own = append(own, Publisher{c.identify(&conn, p.ID, p.Stream, p.Reference), p.Published, p.Confirmed, p.Errored})
+		}
 	}
-	writeJSON(w, http.StatusOK, all)
-	return nil
+	return listAtStreams(c.peers, r, publishersPath, own)
 }
 
-func (s *Server) listPublishers(w http.ResponseWriter, req *http.Request) error {
-	all, err := atStreams(s, req, publishersPath, s.sessions.Publishers(), func(p *Publisher) *AtStream { return &p.AtStream })
-	if err != nil {
-		return err
+// Consumers lists the consumers that the user may see, by stream and reference.
+func (c *Clients) Consumers(r *Request) (Across[Consumer], error) {
+	var own []Consumer
+	for _, conn := range c.broker.Connections() {
+		for _, s := range conn.Consumers {
+			out := Consumer{
+				AtStream: c.identify(&conn, s.SubscriptionID, s.Stream, s.Properties["name"]),
+				Consumed: s.Consumed, Credit: s.Credits, Activity: when(s.Activity != "up", s.Activity), Properties: s.Properties,
+			}
+			if s.Offset >= 0 {
+				out.Offset, out.Lag = new(uint64(s.Offset)), new(uint64(s.Lag))
+			}
+			own = append(own, out)
+		}
 	}
-	writeJSON(w, http.StatusOK, all)
-	return nil
+	all, err := listAtStreams(c.peers, r, consumersPath, own)
+	explainActivity(r, all.Items)
+	return all, err
 }
 
-func (s *Server) listConsumers(w http.ResponseWriter, req *http.Request) error {
-	all, err := atStreams(s, req, consumersPath, s.sessions.Consumers(), func(c *Consumer) *AtStream { return &c.AtStream })
-	if err != nil {
-		return err
+func (c *Clients) identify(conn *broker.Connection, id uint8, stream, reference string) AtStream {
+	return AtStream{
+		Stream: stream, VHost: conn.VHost, Reference: reference, ReferenceBase64: rawBytes(reference),
+		Node: c.peers.self, Connection: conn.Name, User: conn.User, ID: int(id),
 	}
-	explain(s.scope(req), all.Items)
-	writeJSON(w, http.StatusOK, all)
-	return nil
 }
 
-// atStreams is what the connections of all nodes that the caller may see have at
-// streams, by stream and reference.
-func atStreams[T any](s *Server, req *http.Request, path string, own []T, at func(*T) *AtStream) (Across[T], error) {
-	for i := range own {
-		a := at(&own[i])
-		a.Node, a.ReferenceBase64 = s.self(), inexact(a.Reference)
-	}
-	all, err := across(s, req, path, own)
-	all.Items = owned(s.scope(req), all.Items, func(x *T) string { return at(x).User })
+func (a AtStream) identity() AtStream { return a }
+
+// listAtStreams collects, filters and sorts the publishers or consumers of all nodes.
+func listAtStreams[T interface{ identity() AtStream }](p *Peers, r *Request, path string, own []T) (Across[T], error) {
+	all, err := AskAll(p, r, path, own)
+	all.Items = slices.DeleteFunc(all.Items, func(x T) bool { return !r.SeesAll && x.identity().User != r.User })
 	slices.SortFunc(all.Items, func(x, y T) int {
-		a, b := at(&x), at(&y)
+		a, b := x.identity(), y.identity()
 		return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Stream, b.Stream), cmp.Compare(a.Reference, b.Reference),
 			cmp.Compare(a.Node, b.Node), cmp.Compare(a.Connection, b.Connection), cmp.Compare(a.ID, b.ID))
 	})
 	return all, err
 }
 
-// closeConnection closes a connection on whichever node it is, or on the one that
-// ?node= names: clients of two networks may have one name. Only administrators close
-// those of other users.
-func (s *Server) closeConnection(w http.ResponseWriter, req *http.Request) error {
-	name := pathName(req, "name")
-	node, err := s.connectedTo(req, name)
-	if err != nil {
-		return err
+// Close is the Handler that closes the connection {name} on whichever node has it. Clients
+// in different networks can have the same name; ?node= then selects one.
+func (c *Clients) Close(r *Request) (any, error) {
+	name := r.PathValue("name")
+	switch node, err := c.locate(r, name); {
+	case err != nil:
+		return nil, err
+	case node != c.peers.self:
+		return c.peers.forward(r, node, connectionsPath+"/"+router.Escape(name), changeTimeout)
+	case !c.broker.CloseConnection(name, "closed by "+r.User):
+		return nil, fmt.Errorf("%w: %q", ErrNoConnection, name)
 	}
-	if node != s.self() {
-		return s.passAs(w, req, node, connectionsPath+"/"+escapeName(name), changePatience)
-	}
-	if !s.sessions.Close(name, "closed by "+caller(req)) {
-		return fmt.Errorf("%w: %q", ErrNoConnection, name)
-	}
-	w.WriteHeader(http.StatusNoContent)
-	return nil
+	return nil, nil
 }
 
-// connectedTo is the node that has a client of that name.
-func (s *Server) connectedTo(req *http.Request, name string) (string, error) {
-	if _, came := asked(req); came {
-		return s.self(), nil
+// locate finds the node of a connection that the user may close. Only administrators may
+// close other users' connections.
+func (c *Clients) locate(r *Request, name string) (string, error) {
+	if r.fromPeer {
+		return c.peers.self, nil
 	}
-	all, err := s.connections(req)
+	all, err := c.Connections(r)
 	if err != nil {
 		return "", err
 	}
-	in := s.scope(req)
 	var nodes []string
-	for _, c := range all.Items {
-		if c.Name != name {
+	for _, conn := range all.Items {
+		if conn.Name != name {
 			continue
 		}
-		if c.User != in.user && !in.access {
+		if conn.User != r.User && !r.IsAdministrator {
 			return "", fmt.Errorf("%w: %q is a connection of another user", ErrNotAllowed, name)
 		}
-		nodes = append(nodes, c.Node)
+		nodes = append(nodes, conn.Node)
 	}
 	switch {
 	case len(nodes) > 1:

@@ -1,35 +1,31 @@
 package admin
 
 import (
-	"fmt"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 	"testing"
 )
 
-// clientOf is the name of the client at a port, as its node has it.
-func clientOf(port int) string { return fmt.Sprintf("10.0.0.9:%d -> 10.0.0.1:5552", port) }
-
-// crowd is a pair with clients: 1 on n1, 2 and 3 on n2; n3 does not answer.
-func crowd(t *testing.T) *pair {
-	t.Helper()
-	p := newPair(t)
-	for port, h := range map[int]*house{1: p.house, 2: p.n2, 3: p.n2} {
-		name := clientOf(port)
-		h.sessions[name] = Connection{Name: name, VHost: "/"}
-		at := AtStream{Stream: "s", VHost: "/", Connection: name}
-		h.publishers = append(h.publishers, Publisher{AtStream: at, Published: uint64(port)})
-		h.consumers = append(h.consumers, Consumer{AtStream: at, Consumed: uint64(port)})
+// crowd is a cluster with one client on n1 and two on n2. n3 does not answer n1.
+func crowd(t *testing.T) (n1, n2 *fixture, names []string) {
+	n1, n2, _ = newCluster(t)
+	for _, h := range []*fixture{n1, n2, n2} {
+		conn, name := h.connect("plain", "/", "")
+		h.publish(conn, "s", "", 1, 1)
+		h.subscribe(conn, "s")
+		names = append(names, name)
 	}
-	return p
+	slices.Sort(names[1:])
+	n1.silent = []string{"n3"}
+	return n1, n2, names
 }
 
 // TestClients_ofAllNodes: whichever node is asked, the list has the clients of
 // all, says where each is, and names the nodes that did not answer.
 func TestClients_ofAllNodes(t *testing.T) {
-	where := []string{"n1 " + clientOf(1), "n2 " + clientOf(2), "n2 " + clientOf(3)}
+	p, _, names := crowd(t)
+	where := []string{"n1 " + names[0], "n2 " + names[1], "n2 " + names[2]}
 	for _, row := range []struct {
 		query   string
 		want    []string
@@ -64,7 +60,7 @@ func TestClients_ofAllNodes(t *testing.T) {
 				return list, a.Unknown
 			},
 		} {
-			p := crowd(t)
+			p.asked = nil
 			res, body := call(t, p.server().Handler(), "watcher", "GET", path+row.query, nil)
 			got, unknown := list(body)
 			if res.StatusCode != 200 || !slices.Equal(got, row.want) {
@@ -78,17 +74,20 @@ func TestClients_ofAllNodes(t *testing.T) {
 			}
 		}
 	}
-	res, body := call(t, crowd(t).server().Handler(), "root", "GET", "/api/v1/connections?node=n9", nil)
+	res, body := call(t, p.server().Handler(), "root", "GET", "/api/v1/connections?node=n9", nil)
 	if got := decode[Failure](t, body); res.StatusCode != 404 || got.Code != "node_missing" {
 		t.Errorf("of a node that is none: %d %s", res.StatusCode, body)
 	}
-}
+	for _, c := range ask[Across[Consumer]](p, "GET", "/api/v1/consumers", nil).Items {
+		if c.Properties["single-active-consumer"] != "true" || c.Properties["name"] != "group" {
+			t.Errorf("a consumer on %s has the properties %v", c.Node, c.Properties)
+		}
+	}
 
-// A node that is known to be down is not waited for.
-func TestClients_downIsNotAsked(t *testing.T) {
-	p := crowd(t)
+	// A node that is known to be down is not asked.
+	p.asked = nil
 	p.down = []string{"n2", "n3"}
-	_, body := call(t, p.server().Handler(), "root", "GET", "/api/v1/connections", nil)
+	_, body = call(t, p.server().Handler(), "root", "GET", "/api/v1/connections", nil)
 	list := decode[Across[Connection]](t, body)
 	if len(list.Items) != 1 || len(list.Unknown) != 2 || !strings.Contains(list.Unknown[0], "n2 is down") || len(p.asked) > 0 {
 		t.Errorf("%s, asked %q", body, p.asked)
@@ -98,48 +97,35 @@ func TestClients_downIsNotAsked(t *testing.T) {
 // TestClients_close: a connection is closed where it is, by whoever may, and a
 // name that is none, or two, or perhaps on a silent node, is refused.
 func TestClients_close(t *testing.T) {
-	at := func(port int) string { return "/api/v1/connections/" + url.PathEscape(clientOf(port)) }
+	p, n2, names := crowd(t)
+	_, extra := n2.connect("plain", "/", "")
+	at := func(name string) string { return "/api/v1/connections/" + url.PathEscape(name) }
+	silent := func() { p.silent = []string{"n3"} }
+	twin := func() {
+		p.canned = map[string]Reply{"n3": {200, Across[Connection]{Items: []Connection{{Name: extra, Node: "n3"}}}}}
+	}
 	for _, row := range []struct {
 		name, user, path string
-		change           func(*pair)
+		change           func()
 		status           int
 		left1, left2     int // clients of n1 and n2 afterwards
 	}{
-		{"here", "root", at(1), func(*pair) {}, 204, 0, 2},
-		{"on another node", "root", at(2), func(*pair) {}, 204, 1, 1},
-		{"on the one that is named", "root", at(2) + "?node=n2", func(*pair) {}, 204, 1, 1},
-		{"not on the one that is named", "root", at(2) + "?node=n1", func(*pair) {}, 404, 1, 2},
-		{"perhaps on one that is silent", "root", at(7), func(*pair) {}, 504, 1, 2},
-		{"on none", "root", at(7), func(p *pair) {
-			p.others["n3"] = New(Parts{Metadata: newHouse(t), Sessions: newHouse(t), Node: newHouse(t), Log: p.server().log})
-		}, 404, 1, 2},
-		{"on two", "root", at(1), func(p *pair) { p.n2.sessions[clientOf(1)] = Connection{Name: clientOf(1)} }, 409, 1, 3},
-		{"on two, and one is named", "root", at(1) + "?node=n2", func(p *pair) { p.n2.sessions[clientOf(1)] = Connection{Name: clientOf(1)} }, 204, 1, 2},
-		{"by who may only look", "watcher", at(2), func(*pair) {}, 403, 1, 2},
+		{"not on the one that is named", "root", at(names[1]) + "?node=n1", silent, 404, 1, 3},
+		{"perhaps on one that is silent", "root", at("nobody"), silent, 504, 1, 3},
+		{"on none", "root", at("nobody"), func() {}, 404, 1, 3},
+		{"by a user who may only look", "watcher", at(names[1]), silent, 403, 1, 3},
+		{"on two", "root", at(extra), twin, 409, 1, 3},
+		{"on two, and one is named", "root", at(extra) + "?node=n2", twin, 204, 1, 2},
+		{"on another node", "root", at(names[1]), silent, 204, 1, 1},
+		{"on the one that is named", "root", at(names[2]) + "?node=n2", silent, 204, 1, 0},
+		{"here", "root", at(names[0]), silent, 204, 0, 0},
 	} {
-		p := crowd(t)
-		row.change(p)
-		res, body := call(t, p.server().Handler(), row.user, "DELETE", row.path, nil)
-		if res.StatusCode != row.status {
+		p.reset()
+		row.change()
+		if res, body := call(t, p.server().Handler(), row.user, "DELETE", row.path, nil); res.StatusCode != row.status {
 			t.Errorf("%s: %d %s, want %d", row.name, res.StatusCode, body, row.status)
 		}
-		if len(p.sessions) != row.left1 || len(p.n2.sessions) != row.left2 {
-			t.Errorf("%s: left are %d and %d", row.name, len(p.sessions), len(p.n2.sessions))
-		}
-	}
-}
-
-// Tools of clients see those of all nodes by the management port too.
-func TestClients_management(t *testing.T) {
-	p := crowd(t)
-	res, body := call(t, p.server().ManagementHandler(), "root", "GET", "/api/connections", nil)
-	if list := decode[[]map[string]any](t, body); res.StatusCode != http.StatusOK || len(list) != 3 || list[2]["node"] != "n2" {
-		t.Errorf("%d %s", res.StatusCode, body)
-	}
-	if res, body = call(t, p.server().ManagementHandler(), "root", "DELETE", "/api/connections/"+url.PathEscape(clientOf(3)), nil); res.StatusCode != http.StatusNoContent {
-		t.Errorf("close: %d %s", res.StatusCode, body)
-	}
-	if len(p.n2.sessions) != 1 {
-		t.Errorf("left are %v", p.n2.sessions)
+		p.awaitConnections(row.left1)
+		n2.awaitConnections(row.left2)
 	}
 }

@@ -1,61 +1,26 @@
 package admin
 
 import (
-	"context"
-	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// The house is a cluster of the catalog's nodes; down are those that don't
-// answer.
-func (h *house) Overview(context.Context) Cluster {
-	c := Cluster{ID: "c", Node: "n1", Leader: "n1", Term: 3, Seen: !h.headless, Removed: h.removed}
-	for n := range h.state.Nodes() {
-		l := h.state.Load(n.ID)
-		c.Members = append(c.Members, Member{
-			Node: string(n.ID), State: StateOf(!slices.Contains(h.down, string(n.ID))), Leader: n.ID == "n1", Voter: true,
-			Draining: n.Draining, Leaving: n.Leaving, Leaders: l.Leaders, Replicas: l.Replicas,
-		})
-	}
-	return c
-}
-
-func (h *house) Transfer(_ context.Context, node string) error {
-	if node == "down" {
-		return fmt.Errorf("%w: it does not answer", catalog.ErrUnsafe)
-	}
-	return nil
-}
-
-func (h *house) Meet(_ context.Context, address string) (string, error) {
-	if strings.HasPrefix(address, "other") {
-		return "", ErrOtherCluster
-	}
-	return "n2", nil
-}
-
-func (h *house) Remove(_ context.Context, node string) error {
-	if node == "n1" {
-		return fmt.Errorf("%w: it is the only one", catalog.ErrUnsafe)
-	}
-	return h.do(&catalog.RemoveNode{ID: "n9"})
-}
-
-func (h *house) Drain(_ context.Context, node string, drain bool) error {
-	if node == "n7" {
-		return errors.Join(ErrUnavailable)
-	}
-	return h.do(&catalog.MarkNode{ID: "n1", Draining: drain})
-}
-
 func TestCluster_callsAndRefusals(t *testing.T) {
+	h, n2, _ := newCluster(t)
+	h.must(h.do(&catalog.PutNode{ID: "down", Disk: "d"})) // a member that never runs
+	h.until("it is down", func() bool { return !h.Cluster.Up("down") })
+	h.down = []string{"down"}
+	other := nodeConfig(t, config.Server(), "other")
+	other.NodeAddr, other.SecretFile, other.BootstrapExpect = "127.0.0.1:0", h.Config.SecretFile, 1
+	alone := start(t, other)[0]
+	stranger, _ := alone.view().Node("other")
 	for _, row := range []struct {
 		method, path, user string
 		body               any
@@ -67,52 +32,57 @@ func TestCluster_callsAndRefusals(t *testing.T) {
 		{"POST", "/api/v1/cluster/transfer?to=n2", "watcher", nil, 403, "not_allowed"},
 		{"POST", "/api/v1/cluster/transfer", "root", nil, 200, ""},
 		{"POST", "/api/v1/cluster/transfer?to=down", "root", nil, 412, "unsafe"},
-		{"POST", "/api/v1/cluster/join", "root", Joining{"n2:7081"}, 200, ""},
-		{"POST", "/api/v1/cluster/join", "root", Joining{"other:7081"}, 409, "other_cluster"},
-		{"DELETE", "/api/v1/cluster/members/n1", "root", nil, 412, "unsafe"},
+		{"POST", "/api/v1/cluster/join", "root", Joining{n2.Config.NodeAddr}, 200, ""},
+		{"POST", "/api/v1/cluster/join", "root", Joining{stranger.Endpoints.Node}, 409, "other_cluster"},
 		{"DELETE", "/api/v1/cluster/members/n9", "root", nil, 404, "node_missing"},
 		{"DELETE", "/api/v1/cluster/members/n9", "watcher", nil, 403, "not_allowed"},
 		{"PUT", "/api/v1/cluster/members/n1/drain", "root", nil, 200, ""},
 		{"DELETE", "/api/v1/cluster/members/n1/drain", "root", nil, 200, ""},
-		{"PUT", "/api/v1/cluster/members/n7/drain", "root", nil, 503, "unavailable"},
 	} {
-		h := newHouse(t)
 		res, body := call(t, h.server().Handler(), row.user, row.method, row.path, row.body)
 		if status := res.StatusCode; status != row.status || row.code != "" && !strings.Contains(body, `"`+row.code+`"`) {
 			t.Errorf("%s %s by %s: %d %s, want %d %s", row.method, row.path, row.user, res.StatusCode, body, row.status, row.code)
 		}
 	}
+	if res, body := call(t, alone.server().Handler(), "root", "DELETE", "/api/v1/cluster/members/other", nil); res.StatusCode != 412 || decode[Failure](t, body).Code != "unsafe" {
+		t.Errorf("removing the only node: %d %s", res.StatusCode, body)
+	}
+	if status, body := FailureOf(fmt.Errorf("drain: %w", cluster.ErrUnavailable)); status != 503 || body.Code != "unavailable" {
+		t.Errorf("without a majority: %d %s", status, body.Code)
+	}
 }
 
 // The cluster says what is wrong with it, each thing once and by name.
 func TestCluster_saysWhatIsWrong(t *testing.T) {
-	h := newHouse(t)
-	h.must(h.do(&catalog.PutNode{ID: "n2", Disk: "e"}))
-	h.must(h.do(&catalog.CreateStreams{Streams: []catalog.NewStream{
+	h := newFixture(t)
+	h.must(h.pretend(&catalog.PutNode{ID: "n2", Disk: "e"}))
+	h.must(h.pretend(&catalog.CreateStreams{Streams: []catalog.NewStream{
 		{VHost: "/", Name: "led", Incarnation: 1, Replicas: []protocol.NodeID{"n1"}, Preferred: "n1"},
 		{VHost: "/", Name: "unled", Incarnation: 2, Replicas: []protocol.NodeID{"n1", "n2"}, Preferred: "n2"},
 	}}))
-	h.must(h.do(&catalog.AssignLeaders{Leaders: []catalog.Assign{{Stream: 1, Epoch: 1, Node: "n1", Run: 1, ConfigVersion: 1}}}))
-	other := newHouse(t)
-	other.name = "n2"
-	h.others = map[string]*Server{"n2": other.server()}
+	h.must(h.pretend(&catalog.AssignLeaders{Leaders: []catalog.Assign{{Stream: 1, Epoch: 1, Node: "n1", Run: 1, ConfigVersion: 1}}}))
+	down, headless, removed := protocol.NodeID(""), false, false
 	read := func() Cluster {
-		_, body := call(t, h.server().Handler(), "root", http.MethodGet, "/api/v1/cluster", nil)
-		return decode[Cluster](t, body)
+		o := cluster.Overview{Seen: !headless, Removed: removed}
+		for n := range h.view().Nodes() {
+			o.Members = append(o.Members, cluster.Member{Node: *n, Up: n.ID != down, Load: h.view().Load(n.ID)})
+		}
+		seen := Seen{Nodes: []Health{{Node: "n1", Removed: removed}}, Cluster: clusterOf(o, "n1", nil, h.view())}
+		return seen.withProblems()
 	}
 	if c := read(); c.Streams != 2 || c.WithoutLeader != 1 || c.UnderReplicated != 0 || !slices.Equal(c.Problems, []string{"streams without a leader: unled"}) {
 		t.Errorf("one without a leader: %+v", c)
 	}
-	h.must(h.do(&catalog.AssignLeaders{Leaders: []catalog.Assign{{Stream: 2, Epoch: 1, Node: "n2", Run: 1, ConfigVersion: 1}}}))
+	h.must(h.pretend(&catalog.AssignLeaders{Leaders: []catalog.Assign{{Stream: 2, Epoch: 1, Node: "n2", Run: 1, ConfigVersion: 1}}}))
 	if c := read(); len(c.Problems) != 0 || c.Members[0].Leaders != 1 || c.Members[1].Replicas != 1 {
 		t.Errorf("all is well: %+v", c)
 	}
-	h.down, h.headless = []string{"n2"}, true
+	down, headless = "n2", true
 	c := read()
 	if c.WithoutLeader != 1 || c.UnderReplicated != 1 || len(c.Problems) != 4 || !strings.Contains(strings.Join(c.Problems, "; "), "down: n2") {
 		t.Errorf("a node down, no majority: %+v", c)
 	}
-	h.removed = true
+	removed = true
 	if c := read(); !slices.Equal(c.Problems, []string{"n1 is not ready: it was removed from the cluster and is no member any more"}) {
 		t.Errorf("a node that was removed: %q", c.Problems)
 	}

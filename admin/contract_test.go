@@ -60,13 +60,13 @@ func TestContract_fields(t *testing.T) {
 	var lines []string
 	for name, value := range map[string]any{
 		"status": Status{}, "cluster": Cluster{}, "join": Joining{}, "stop": StopCheck{}, "balance": Balance{}, "failure": Failure{},
-		"stream": Stream{}, "create_stream": CreateStream{}, "leader": LeaderRequest{}, "replica": Replica{}, "local_replica": Own{},
+		"stream": Stream{}, "create_stream": CreateStream{}, "leader": LeaderRequest{}, "replica": Replica{}, "local_replica": localReplica{},
 		"segment": Segment{}, "chunk": Chunk{}, "verdict": Verdict{}, "repair": Repair{}, "retention": Retention{},
 		"reference": Reference{}, "set_offset": SetOffset{}, "copy_offset": CopyOffset{}, "moved_offset": MovedOffset{}, "expire": ExpireOffsets{},
 		"connections": Across[Connection]{}, "publishers": Across[Publisher]{}, "consumers": Across[Consumer]{},
 		"group": Group{}, "activate": ActivateGroup{}, "vhost": VHost{}, "new_vhost": NewVHost{}, "limits": Limits{},
 		"user": User{}, "new_user": NewUser{}, "secret": Secret{}, "tags": UserTags{}, "permission": Permission{}, "patterns": Patterns{},
-		"peer_request": Asked{},
+		"peer_request": PeerRequest{},
 	} {
 		lines = append(lines, jsonFields(name, reflect.TypeOf(value))...)
 	}
@@ -83,8 +83,9 @@ func TestContract_errorCodes(t *testing.T) {
 
 // TestContract_metrics covers /metrics. TestMetrics_streams covers /metrics/streams.
 func TestContract_metrics(t *testing.T) {
-	h := newHouse(t)
-	h.traffic.Refusals = map[uint16]uint64{2: 1}
+	h := newFixture(t)
+	conn, _ := h.connect("plain", "/", "")
+	_ = conn.Delete(t.Context(), "missing") // counts as a protocol error
 	_, body := call(t, h.server().Handler(), "", "GET", "/metrics", nil)
 	families := parse(t, body)
 	var lines []string

@@ -1,15 +1,18 @@
-// Package admin answers: what do operators see and do?
+// Package admin answers: what can operators see and do?
 //
-// It serves two ports. The main one has /healthz and /readyz for whoever
-// starts and watches the node, /metrics, the HTTP API under /api/v1 that the
-// command line and the embedded page use, and profiles. The other has the
-// small part of the ancestor's management API that clients of the stream
-// protocol and their tools read (management.go).
+// It serves the main HTTP port: /healthz and /readyz, metrics, the API under /api/v1,
+// profiles and the start page. It never handles clients' messages. Package management
+// mounts RabbitMQ's management API on the same logins and rights.
 //
-// It is not about clients' messages, and it knows no replica, raft or socket:
-// what it shows comes through the interfaces of server.go, joined in
-// cmd/millrace. Figures are read when asked for, so they are exact at once.
+// Each topic has one file, such as streams.go or users.go. The file holds the topic's JSON
+// structs, its routes and its handlers. The handlers call the cluster, the broker and the
+// replicas directly, and read figures at the time of the request.
 //
-// Read first: Server and its interfaces (server.go), the types of the answers
-// (views.go), the routes (api.go), the table of errors (errors.go).
+// The JSON structs are a public contract. openapi.yaml describes them, the command line
+// prints them with -o json, and the golden files in testdata pin them.
+//
+// To add a call, write its route and handler in the topic's file, describe it in
+// openapi.yaml, and state who may call it in rights_test.go.
+//
+// Read first: Server (server.go), Handler and Request (request.go), Peers (peers.go).
 package admin

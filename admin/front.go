@@ -8,26 +8,24 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// Front answers on an HTTP port from the moment that the port is open. A node may
-// wait for its peers for hours, and an orchestrator that hears nothing meanwhile
-// would end it. Once the node's Server is there, its handler answers everything.
+// Front answers on an HTTP port while the node starts. A node may wait hours for its peers,
+// and an orchestrator would kill it if it stayed silent.
 //
-// Until then the Front answers health checks and the metrics of the process;
-// every other request gets 503 with what the node waits for.
+// Until Open, a Front serves health checks and basic metrics. Every other request gets a
+// 503 that says what the node is waiting for.
 type Front struct {
 	health  func() Health
 	metrics http.Handler
 	server  atomic.Pointer[http.Handler]
 }
 
-// NewFront returns a Front for a node that tells how it is by health. That must
-// never wait.
+// NewFront returns a Front. health must never block.
 func NewFront(health func() Health) *Front {
-	look := func() *Seen { return &Seen{Nodes: []Health{health()}} }
-	return &Front{health: health, metrics: promhttp.HandlerFor(newRegistry(healthCollector{look}), promhttp.HandlerOpts{})}
+	read := func() *Seen { return &Seen{Nodes: []Health{health()}} }
+	return &Front{health: health, metrics: promhttp.HandlerFor(newRegistry(collector[Seen]{readinessMetrics, read}), promhttp.HandlerOpts{})}
 }
 
-// Open has a handler answer from now on.
+// Open passes all further requests to server.
 func (f *Front) Open(server http.Handler) { f.server.Store(&server) }
 
 func (f *Front) ServeHTTP(w http.ResponseWriter, req *http.Request) {
@@ -38,31 +36,29 @@ func (f *Front) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	securityHeaders(http.HandlerFunc(f.answer)).ServeHTTP(w, req)
 }
 
-// refreshSeconds is after how long a browser asks again by itself.
+// refreshSeconds is the delay after which a browser reloads the 503.
 const refreshSeconds = "2"
 
 func (f *Front) answer(w http.ResponseWriter, req *http.Request) {
 	h := f.health()
 	switch req.URL.Path {
 	case "/healthz":
-		alive(w)
+		alive(w, req)
 	case "/readyz":
-		readiness(w, &h)
+		readiness(w, h)
 	case "/metrics":
 		f.metrics.ServeHTTP(w, req)
 	default:
 		w.Header().Set("Refresh", refreshSeconds)
-		writeFailure(w, fmt.Errorf("%s %w: %s", h.Node, ErrNotReady, h.unready()))
+		writeFailure(w, fmt.Errorf("%s %w: %s", h.Node, errNotReady, h.unready()))
 	}
 }
 
-// alive answers /healthz: the process can answer.
-func alive(w http.ResponseWriter) {
-	_, _ = fmt.Fprintln(w, "ok") // the caller hung up: nobody is left to tell
-}
+// alive answers /healthz, which shows only that the process responds.
+func alive(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintln(w, "ok") }
 
-// readiness answers /readyz: whether the node serves clients, and if not, why.
-func readiness(w http.ResponseWriter, h *Health) {
+// readiness answers /readyz, which shows whether the node serves clients.
+func readiness(w http.ResponseWriter, h Health) {
 	if why := h.unready(); why != "" {
 		http.Error(w, "not ready: "+why, http.StatusServiceUnavailable)
 		return

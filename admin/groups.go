@@ -1,30 +1,20 @@
 package admin
 
 import (
-	"context"
 	"fmt"
-	"net/http"
 
+	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// Groups has the members of groups of single active consumers chosen anew. The catalog
-// lists the members.
-type Groups interface {
-	// ActivateGroup stops waiting for a consumer that was told to stop and has not
-	// answered.
-	ActivateGroup(ctx context.Context, group catalog.GroupRef) error
-}
-
-// Group is the consumers of one stream that share a name, of which one is active.
+// Group is a group of single active consumers: those of one stream that share a name.
 type Group struct {
 	VHost  string `json:"vhost"`
 	Stream string `json:"stream"`
 	Name   string `json:"name"`
-	// Partition is the stream's place in the super stream that is consumed; absent
-	// where the stream is consumed for itself.
+	// Partition is the stream's index, if the group consumes it as part of a super stream.
 	Partition *int          `json:"partition,omitempty"`
-	Members   []GroupMember `json:"members"` // in the order in which they came
+	Members   []GroupMember `json:"members"` // in the order of joining
 }
 
 // GroupMember is one consumer of a group.
@@ -37,78 +27,76 @@ type GroupMember struct {
 	Why          string `json:"why"`
 }
 
-// ActivateGroup is the body of a request to have a group decided anew.
+// ActivateGroup is the request to choose a group's active consumer again, without waiting
+// for a consumer that was told to stop and has not answered.
 type ActivateGroup struct {
 	Group string `json:"group"`
 }
 
-// listGroups lists groups by virtual host, stream and name: all, or those of one
-// virtual host (?vhost=) or streams of one name (?stream=). Members that the caller
-// may not see are left out.
-func (s *Server) listGroups(w http.ResponseWriter, req *http.Request) error {
-	in, query := s.scope(req), req.URL.Query()
-	if v := query.Get("vhost"); v != "" {
-		if _, err := in.vhost(v); err != nil {
-			return err
-		}
+// groupsAPI shows and unblocks groups.
+type groupsAPI struct {
+	cluster *cluster.Cluster
+	clients *Clients
+}
+
+func (a groupsAPI) routes() []Route {
+	return []Route{
+		{"GET", "/api/v1/groups", Tenant, here, a.list},
+		{"POST", streamRoute + "/groups/activate", Administrator, here, withStreamAndBody(a.activate)},
 	}
-	var k known
-	if !in.all {
-		own, err := s.connections(req)
+}
+
+// list returns groups by virtual host, stream and name, with the members that the user may
+// see. ?vhost= and ?stream= narrow the list.
+func (a groupsAPI) list(r *Request) (any, error) {
+	vhost, stream := r.Query("vhost"), r.Query("stream")
+	if _, err := r.VHost(vhost); vhost != "" && err != nil {
+		return nil, err
+	}
+	var visible connectionSet
+	if !r.SeesAll {
+		own, err := a.clients.Connections(r)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		k = known{}
-		for i := range own.Items {
-			k[connectionAt{own.Items[i].Node, own.Items[i].Name}] = true
+		visible = connectionSet{}
+		for _, c := range own.Items {
+			visible[connectionAt{c.Node, c.Name}] = true
 		}
 	}
 	list := []Group{}
-	for g := range in.view.Groups() {
-		if only := query.Get("vhost"); only != "" && g.VHost != only {
+	for g := range r.View.Groups() {
+		if vhost != "" && g.VHost != vhost || stream != "" && g.Stream != stream {
 			continue
 		}
-		if only := query.Get("stream"); only != "" && g.Stream != only {
-			continue
-		}
-		if view := groupView(g, k); len(view.Members) > 0 {
-			list = append(list, view)
+		if out := groupOf(g, visible); len(out.Members) > 0 {
+			list = append(list, out)
 		}
 	}
-	writeJSON(w, http.StatusOK, list)
-	return nil
+	return list, nil
 }
 
-func (s *Server) activateGroup(w http.ResponseWriter, req *http.Request) error {
-	stream, err := s.stream(req)
-	if err != nil {
-		return err
+func (a groupsAPI) activate(r *Request, stream *catalog.Stream, body ActivateGroup) (any, error) {
+	if err := a.cluster.ActivateGroup(r.Context(), catalog.GroupRef{VHost: stream.VHost, Stream: stream.Name, Name: body.Group}); err != nil {
+		return nil, err
 	}
-	var body ActivateGroup
-	if err := readJSON(w, req, &body); err != nil {
-		return err
-	}
-	if err := s.groups.ActivateGroup(req.Context(), catalog.GroupRef{VHost: stream.VHost, Stream: stream.Name, Name: body.Group}); err != nil {
-		return err
-	}
-	g, ok := s.metadata.View().Group(stream.VHost, stream.Name, body.Group)
+	g, ok := a.cluster.View().Group(stream.VHost, stream.Name, body.Group)
 	if !ok {
-		return fmt.Errorf("%w: %q of stream %q", catalog.ErrGroupMissing, body.Group, stream.Name)
+		return nil, fmt.Errorf("%w: %q of stream %q", catalog.ErrGroupMissing, body.Group, stream.Name)
 	}
-	s.log.Info("consumer group decided anew", "stream", stream.Name, "vhost", stream.VHost, "group", body.Group, "by", caller(req))
-	writeJSON(w, http.StatusOK, groupView(g, nil))
-	return nil
+	r.Audit("consumer group activated", "group", body.Group)
+	return groupOf(g, nil), nil
 }
 
-func groupView(g *catalog.Group, k known) Group {
+func groupOf(g *catalog.Group, visible connectionSet) Group {
 	out := Group{VHost: g.VHost, Stream: g.Stream, Name: g.Name, Members: []GroupMember{}}
 	if g.Partition != catalog.Plain {
 		out.Partition = &g.Partition
 	}
-	why := reasons(g, k)
+	why := reasons(g, visible)
 	for i := range g.Members {
 		m := &g.Members[i]
-		if !k.has(m) {
+		if !visible.has(m) {
 			continue
 		}
 		reach := string(m.Reach)
@@ -121,4 +109,108 @@ func groupView(g *catalog.Group, k known) Group {
 		})
 	}
 	return out
+}
+
+// connectionSet holds the connections that a user may see. The nil set contains all.
+type connectionSet map[connectionAt]bool
+
+type connectionAt struct{ node, name string }
+
+func (visible connectionSet) has(m *catalog.Member) bool {
+	return visible == nil || visible[connectionAt{string(m.Node), m.Connection}]
+}
+
+// name returns the name of a member's connection, unless the user may not see it.
+func (visible connectionSet) name(m *catalog.Member) string {
+	if visible.has(m) {
+		return m.Connection
+	}
+	return "another user's connection"
+}
+
+// explainActivity fills in why each single active consumer is active or waiting.
+func explainActivity(r *Request, list []Consumer) {
+	var visible connectionSet
+	if !r.SeesAll {
+		visible = connectionSet{}
+		for i := range list {
+			visible[connectionAt{list[i].Node, list[i].Connection}] = true
+		}
+	}
+	groups := map[catalog.GroupRef]map[catalog.MemberID]string{}
+	for i := range list {
+		c := &list[i]
+		if c.Activity == "" {
+			continue
+		}
+		ref := catalog.GroupRef{VHost: c.VHost, Stream: c.Stream, Name: c.Reference}
+		why, cached := groups[ref]
+		if !cached {
+			why = map[catalog.MemberID]string{}
+			if g, ok := r.View.Group(ref.VHost, ref.Stream, ref.Name); ok {
+				for at, text := range reasons(g, visible) {
+					why[g.Members[at].MemberID] = text
+				}
+			}
+			groups[ref] = why
+		}
+		c.Why = why[catalog.MemberAt(c.Node, c.Connection, uint8(c.ID))]
+	}
+}
+
+// reasons explains the role of each member.
+func reasons(g *catalog.Group, visible connectionSet) []string {
+	list, contact, waits := make([]string, len(g.Members)), inContact(g), waitsFor(g, visible)
+	for i := range g.Members {
+		if list[i] = reason(g, &g.Members[i], contact); list[i] == "" {
+			list[i] = waits
+		}
+	}
+	return list
+}
+
+// reason explains one member's role. It returns "" for a member that waits for another.
+func reason(g *catalog.Group, m *catalog.Member, contact int) string {
+	switch {
+	case m.Reach == catalog.PresumedDown:
+		return fmt.Sprintf("node %s has been out of contact for too long; others go on without it", m.Node)
+	case m.Reach == catalog.Disconnected && m.Role == catalog.Stopping:
+		return fmt.Sprintf("was told to stop, but node %s is out of contact; it may still be reading", m.Node)
+	case m.Reach == catalog.Disconnected && m.Role == catalog.Active:
+		return fmt.Sprintf("node %s is out of contact; it may still be reading", m.Node)
+	case m.Reach == catalog.Disconnected:
+		return fmt.Sprintf("node %s is out of contact", m.Node)
+	case m.Role == catalog.Stopping:
+		return "was told to stop and has not answered; the next one waits for that"
+	case m.Role == catalog.Active && g.Partition != catalog.Plain:
+		return fmt.Sprintf("partition %d goes to number %d of those in contact, counted from 0", g.Partition, g.Partition%contact)
+	case m.Role == catalog.Active:
+		return "came first of those that are in contact"
+	}
+	return ""
+}
+
+// waitsFor describes what the waiting members of a group wait for.
+func waitsFor(g *catalog.Group, visible connectionSet) string {
+	for i := range g.Members {
+		m := &g.Members[i]
+		switch {
+		case m.Role != catalog.Waiting && m.Reach == catalog.Disconnected:
+			return fmt.Sprintf("waits for node %s, which is out of contact and may still be reading", m.Node)
+		case m.Role == catalog.Stopping:
+			return fmt.Sprintf("waits for %s on node %s to answer that it has stopped", visible.name(m), m.Node)
+		case m.Role == catalog.Active && m.Reach == catalog.Connected:
+			return fmt.Sprintf("%s on node %s is active", visible.name(m), m.Node)
+		}
+	}
+	return "nobody is active"
+}
+
+func inContact(g *catalog.Group) (n int) {
+	for i := range g.Members {
+		if g.Members[i].Reach == catalog.Connected {
+			n++
+		}
+	}
+	return n
 }

@@ -1,27 +1,24 @@
 package admin
 
 import (
-	"context"
 	"encoding/json"
 	"net/http"
 	"testing"
 
+	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/wire"
 )
-
-func (h *house) ActivateGroup(_ context.Context, group catalog.GroupRef) error {
-	return h.do(&catalog.ActivateGroup{Group: group})
-}
 
 // Each member's line says why it is what it is.
 func TestGroups_why(t *testing.T) {
-	h := newHouse(t)
-	h.must(h.CreateStream(t.Context(), "root", "/", "s", nil))
+	h := newFixture(t)
+	h.create("/", "s", nil)
 	ref := catalog.GroupRef{VHost: "/", Stream: "s", Name: "app"}
 	join := func(name string, partition int, members ...catalog.MemberID) {
 		t.Helper()
 		for _, m := range members {
-			if err := h.do(&catalog.JoinGroup{Group: catalog.GroupRef{VHost: "/", Stream: "s", Name: name}, Partition: partition, Member: m}); err != nil {
+			if err := h.pretend(&catalog.JoinGroup{Group: catalog.GroupRef{VHost: "/", Stream: "s", Name: name}, Partition: partition, Member: m}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -61,7 +58,7 @@ func TestGroups_why(t *testing.T) {
 	// Nor may it have heard of that.
 	reach := func(r catalog.Reach) {
 		t.Helper()
-		if err := h.do(&catalog.ReachMembers{Node: "n1", Reach: r}); err != nil {
+		if err := h.pretend(&catalog.ReachMembers{Node: "n1", Reach: r}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -71,10 +68,7 @@ func TestGroups_why(t *testing.T) {
 	reach(catalog.Connected)
 
 	// An operator need not wait for it.
-	r, body := call(t, handler, "root", "POST", "/api/v1/streams/%2F/s/groups/activate", ActivateGroup{Group: "part"})
-	if r.StatusCode != http.StatusOK {
-		t.Fatal(r.StatusCode, body)
-	}
+	h.must(h.pretend(&catalog.ActivateGroup{Group: catalog.GroupRef{VHost: "/", Stream: "s", Name: "part"}}))
 	want(list("/api/v1/groups?vhost=%2F&stream=s")[1], "waiting (connected): b on node n2 is active",
 		"active (connected): partition 1 goes to number 1 of those in contact, counted from 0")
 	if r, _ := call(t, handler, "root", "POST", "/api/v1/streams/%2F/s/groups/activate", ActivateGroup{Group: "none"}); r.StatusCode != http.StatusNotFound {
@@ -88,7 +82,7 @@ func TestGroups_why(t *testing.T) {
 			"active (connected): came first of those that are in contact"},
 	} {
 		reach(catalog.Connected)
-		if err := h.do(&catalog.ActivateGroup{Group: ref}); err != nil {
+		if err := h.pretend(&catalog.ActivateGroup{Group: ref}); err != nil {
 			t.Fatal(err)
 		}
 		reach(now)
@@ -96,5 +90,33 @@ func TestGroups_why(t *testing.T) {
 	}
 	if got := list("/api/v1/groups?stream=other"); len(got) != 0 {
 		t.Errorf("groups of another stream: %+v", got)
+	}
+}
+
+// An operator can activate the next consumer while the previous one doesn't answer.
+func TestGroups_activate(t *testing.T) {
+	h := newFixture(t)
+	first, _ := h.connect("plain", "/", "")
+	second, _ := h.connect("plain", "/", "")
+	h.must(first.CreateSuperStream(t.Context(), "super", []string{"r", "s"}, []string{"0", "1"}, nil))
+	told := make(chan bool, 8)
+	for _, conn := range []*client.Conn{first, second} {
+		from := wire.OffsetSpec{Type: wire.OffsetFirst}
+		_, err := conn.Subscribe(t.Context(), client.ConsumerConfig{
+			Stream: "s", Offset: from, Deliver: func(*client.Delivery) {},
+			Properties: map[string]string{"single-active-consumer": "true", "name": "part", "super-stream": "super"},
+			Update: func(active bool) wire.OffsetSpec {
+				if told <- active; !active {
+					<-t.Context().Done()
+				}
+				return from
+			},
+		})
+		h.must(err)
+		<-told // the first consumer is activated, and then told to stop
+	}
+	g := ask[Group](h, "POST", ofS+"/groups/activate", ActivateGroup{Group: "part"})
+	if g.Members[0].Role != "waiting" || g.Members[1].Role != "active" {
+		t.Errorf("after the activation: %+v", g)
 	}
 }

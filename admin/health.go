@@ -7,137 +7,202 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/replication/protocol"
 )
 
-// healthz answers as long as the process can answer at all.
-func (s *Server) healthz(w http.ResponseWriter, _ *http.Request) error {
-	alive(w)
-	return nil
+// Status summarizes a node.
+type Status struct {
+	Node            string        `json:"node"`
+	Version         string        `json:"version"`
+	Ready           bool          `json:"ready"`
+	Reason          string        `json:"reason,omitempty"` // why it is not ready
+	Problems        []Problem     `json:"problems"`         // of the whole cluster
+	Health          Health        `json:"health"`           // of this node
+	Started         time.Time     `json:"started"`
+	DataDir         string        `json:"data_dir"`
+	Disk            Disk          `json:"disk"`
+	Scrub           Scrub         `json:"scrub"`
+	DamagedSegments int           `json:"damaged_segments"` // a damaged end of a log counts as one
+	Certificates    []Certificate `json:"certificates,omitempty"`
+	Addresses       Addresses     `json:"addresses"`
+	VHosts          int           `json:"vhosts"`
+	Streams         int           `json:"streams"`
+	Connections     int           `json:"connections"`
+	Publishers      int           `json:"publishers"`
+	Subscriptions   int           `json:"subscriptions"`
 }
 
-// readyz says whether clients are served, and if not, why.
-func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) error {
-	h := s.node.Health()
-	readiness(w, &h)
-	return nil
+// Certificate is a certificate that the node presents.
+type Certificate struct {
+	For     string    `json:"for"` // clients (which includes operators) or nodes
+	Subject string    `json:"subject"`
+	Issuer  string    `json:"issuer"`
+	Hosts   []string  `json:"hosts,omitempty"`
+	Ends    time.Time `json:"ends"`
+	// Error is set if the files have changed and can't be loaded. The node then keeps
+	// presenting the certificate described here.
+	Error string `json:"error,omitempty"`
 }
 
-// status tells how the node and its cluster are. Another node hears the health alone:
-// it asks all nodes by itself, and has no patience for a disk that hangs.
-func (s *Server) status(w http.ResponseWriter, req *http.Request) error {
-	health := s.node.Health()
-	if _, came := asked(req); came {
-		writeJSON(w, http.StatusOK, Status{Node: health.Node, Version: health.Version, Health: health})
-		return nil
+// Disk describes the disk of the data directory.
+type Disk struct {
+	Level      string     `json:"level"`           // ok, low or alarm
+	Since      *time.Time `json:"since,omitempty"` // when it reached that level
+	FreeBytes  uint64     `json:"free_bytes"`
+	TotalBytes uint64     `json:"total_bytes"`
+	Watched    bool       `json:"watched"` // the node enforces the three limits
+	// Retention runs below LowBelowBytes. Publishers stop below AlarmBelowBytes, until
+	// LowBelowBytes are free again. The node writes no message below FloorBytes.
+	LowBelowBytes   uint64 `json:"low_below_bytes"`
+	AlarmBelowBytes uint64 `json:"alarm_below_bytes"`
+	FloorBytes      uint64 `json:"floor_bytes"`
+	Error           string `json:"error,omitempty"`       // why the disk could not be measured
+	BeganEmpty      bool   `json:"began_empty,omitempty"` // the directory held no node at the start
+	Failed          string `json:"failed,omitempty"`      // why the node can't find, create or write files
+}
+
+// Scrub shows the progress of the background check for damaged files. Counts start with
+// the process.
+type Scrub struct {
+	Rounds     uint64    `json:"rounds"`               // finished rounds
+	RoundBegan time.Time `json:"round_began,omitzero"` // absent before the first round
+	RoundBytes int64     `json:"round_bytes"`          // to read in this round
+	RoundDone  int64     `json:"round_done"`           // read in this round
+	Bytes      uint64    `json:"bytes"`                // read in all rounds
+	Damaged    uint64    `json:"damaged"`              // files
+	Compared   uint64    `json:"compared"`             // positions compared between a follower here and its leader
+	Differing  uint64    `json:"differing"`            // positions at which the two differ
+	Unread     uint64    `json:"unread"`               // files that could not be opened
+}
+
+// Addresses lists the node's services. A service that is switched off has an empty address.
+type Addresses struct {
+	Stream        string `json:"stream"`
+	Advertised    string `json:"advertised"`
+	StreamTLS     string `json:"stream_tls,omitempty"`
+	AdvertisedTLS string `json:"advertised_tls,omitempty"`
+	HTTP          string `json:"http"`
+	HTTPTLS       string `json:"http_tls,omitempty"`
+	Management    string `json:"management,omitempty"`
+}
+
+const (
+	// healthTimeout bounds the wait for other nodes and for the disk, so that health
+	// answers arrive within a second.
+	healthTimeout = 700 * time.Millisecond
+	// noMajorityTimeout bounds the wait for a metadata leader that probably doesn't exist.
+	noMajorityTimeout = 200 * time.Millisecond
+	// healthReuse is how long a result is reused. Metrics need no login, so a scrape must
+	// not always cause a request to every node.
+	healthReuse = 500 * time.Millisecond
+)
+
+// HealthView collects the health of this node and of all others.
+type HealthView struct {
+	cluster *cluster.Cluster
+	broker  *broker.Broker
+	peers   *Peers
+	own     func() Health
+	status  func() Status
+
+	lastStatus latest[Status]
+	collecting sync.Mutex // lets one caller of Recent collect for all
+	last       atomic.Pointer[Seen]
+}
+
+func (v *HealthView) routes() []Route {
+	return []Route{
+		{"GET", "/healthz", Anyone, here, serving(alive)},
+		{"GET", "/readyz", Anyone, here, serving(func(w http.ResponseWriter, _ *http.Request) { readiness(w, v.own()) })},
+		{"GET", "/api/v1/status", Monitor, here, v.showStatus},
 	}
-	status := s.statuses.get(healthPatience, s.node.Status)
-	status.Node, status.Version = health.Node, health.Version // also before the first status
-	status.Health, status.Reason = health, health.unready()
+}
+
+func (v *HealthView) showStatus(r *Request) (any, error) {
+	if r.fromPeer { // it asks the other nodes itself, and can't wait for a hung disk
+		health := v.own()
+		return Status{Node: health.Node, Version: health.Version, Health: health}, nil
+	}
+	status := v.Own()
+	status.Problems = Problems(v.Recent())
+	v.count(&status)
+	return status, nil
+}
+
+// Own returns this node's status without problems and counts. A hung disk delays it briefly.
+func (v *HealthView) Own() Status {
+	health, status := v.own(), v.lastStatus.get(healthTimeout, v.status)
+	status.Node, status.Version, status.Health, status.Reason = health.Node, health.Version, health, health.unready()
 	status.Ready = status.Reason == ""
-	status.Problems = Problems(s.lately())
-	view := s.metadata.View()
+	return status
+}
+
+// count fills in the numbers of virtual hosts, streams and clients.
+func (v *HealthView) count(status *Status) {
+	view := v.cluster.View()
 	status.Streams = view.StreamCount()
 	for range view.VHosts() {
 		status.VHosts++
 	}
-	for _, c := range s.sessions.Connections() {
+	for _, c := range v.broker.Connections() {
 		status.Connections++
-		status.Publishers += c.Publishers
-		status.Subscriptions += c.Subscriptions
+		status.Publishers += len(c.Publishers)
+		status.Subscriptions += len(c.Consumers)
 	}
-	writeJSON(w, http.StatusOK, status)
-	return nil
 }
 
-const (
-	// healthPatience bounds the wait for other nodes, so that every answer about
-	// health comes within a second.
-	healthPatience = 700 * time.Millisecond
-	// unledPatience is the same for the metadata's leader where there is hardly one.
-	unledPatience = 200 * time.Millisecond
-	// seenFor is how long what was seen may be told again. Anybody may ask for
-	// metrics, and must not have this node ask all others each time.
-	seenFor = 500 * time.Millisecond
-)
-
-// sights keeps what was seen last.
-type sights struct {
-	looking sync.Mutex // held while one looks for all who ask at the same time
-	last    atomic.Pointer[Seen]
-}
-
-// fresh is what was seen last, nil if that is too long ago.
-func (s *sights) fresh() *Seen {
-	if last := s.last.Load(); last != nil && time.Since(last.at) <= seenFor {
-		return last
-	}
-	return nil
-}
-
-// lately is look, or what that saw a moment ago.
-func (s *Server) lately() *Seen {
-	if seen := s.seen.fresh(); seen != nil {
+// Recent returns a result that is at most half a second old. Callers must not change it.
+func (v *HealthView) Recent() *Seen {
+	if seen := v.last.Load(); seen.fresh() {
 		return seen
 	}
-	s.seen.looking.Lock()
-	defer s.seen.looking.Unlock()
-	if seen := s.seen.fresh(); seen != nil {
+	v.collecting.Lock()
+	defer v.collecting.Unlock()
+	if seen := v.last.Load(); seen.fresh() {
 		return seen
 	}
-	return s.look(context.Background())
+	return v.collect()
 }
 
-// look asks the metadata's leader for the cluster and every other node how it is,
-// all at the same time.
-func (s *Server) look(ctx context.Context) *Seen {
-	ctx, cancel := context.WithTimeout(ctx, healthPatience)
-	defer cancel()
-	own := s.node.Health()
-	view := s.metadata.View()
-	var all sync.WaitGroup
-	var cluster Cluster
-	all.Go(func() {
-		patience := healthPatience
-		if own.NoMajority != "" {
-			patience = unledPatience
-		}
-		ctx, cancel := context.WithTimeout(ctx, patience)
-		defer cancel()
-		cluster = s.membership.Overview(ctx)
-	})
+func (s *Seen) fresh() bool { return s != nil && time.Since(s.at) <= healthReuse }
+
+// collect asks the metadata's leader and all other nodes in parallel. Other requests reuse
+// the result, so no request's context may cancel it.
+func (v *HealthView) collect() *Seen {
+	own, view := v.own(), v.cluster.View()
 	seen := &Seen{Nodes: []Health{own}}
-	if !own.Removed {
-		for n := range view.Nodes() {
-			if node := string(n.ID); node != s.self() && s.placement.Up(node) {
-				seen.Nodes = append(seen.Nodes, Health{Node: node})
-			}
+	var leader sync.WaitGroup
+	leader.Go(func() {
+		timeout := healthTimeout
+		if own.NoMajority != "" {
+			timeout = noMajorityTimeout
 		}
-	}
-	for i := range seen.Nodes[1:] {
-		h := &seen.Nodes[1+i]
-		all.Go(func() { *h = s.healthOf(ctx, h.Node) })
-	}
-	all.Wait()
-	for _, m := range cluster.Members {
-		i := slices.IndexFunc(seen.Nodes, func(h Health) bool { return h.Node == m.Node && h.Silent != "" })
-		if i >= 0 && m.DiskAlarm {
-			seen.Nodes[i].DiskLevel = levelAlarm // gossip tells that of silent nodes too
+		ctx, cancel := context.WithTimeout(context.Background(), timeout)
+		defer cancel()
+		seen.Cluster = clusterOf(v.cluster.Overview(ctx), v.peers.self, v.cluster.Low(), view)
+	})
+	up := slices.DeleteFunc(v.peers.others(view), func(node string) bool { return own.Removed || v.peers.checkUp(node) != nil })
+	for _, got := range inParallel(up, v.statusOf) {
+		health := got.value.Health
+		switch {
+		case got.err != nil: // gossip still reports its disk alarm
+			health = Health{Node: got.node, Silent: got.err.Error(), DiskLevel: when(v.cluster.Low()[protocol.NodeID(got.node)], levelAlarm)}
+		case health.Node == "": // an older version
+			health = Health{Node: got.node, Waiting: got.value.Reason, DiskLevel: got.value.Disk.Level}
 		}
+		seen.Nodes = append(seen.Nodes, health)
 	}
-	cluster.count(view)
-	seen.Cluster, seen.at = &cluster, time.Now()
-	s.seen.last.Store(seen)
+	leader.Wait()
+	seen.at = time.Now()
+	v.last.Store(seen)
 	return seen
 }
 
-// healthOf asks another node how it is.
-func (s *Server) healthOf(ctx context.Context, node string) Health {
-	status, err := askFor[Status](ctx, s, node, &Asked{Method: http.MethodGet, Target: "/api/v1/status"})
-	switch {
-	case err != nil:
-		return Health{Node: node, Silent: err.Error()}
-	case status.Health.Node == "": // of a version that says less
-		return Health{Node: node, Waiting: status.Reason, DiskLevel: status.Disk.Level}
-	}
-	return status.Health
+func (v *HealthView) statusOf(node string) (Status, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), healthTimeout)
+	defer cancel()
+	return Ask[Status](ctx, v.peers, node, &PeerRequest{Method: http.MethodGet, Target: "/api/v1/status"})
 }

@@ -1,23 +1,39 @@
 package admin
 
 import (
-	"fmt"
 	"net"
-	"net/http"
 	"net/netip"
+	"os"
 	"slices"
 	"strings"
+
+	"github.com/millrace/millrace/node/config"
 )
 
-// A page may have its site's name lead to this node once it is loaded (DNS
-// rebinding). To the browser the node is that site then: what the page asks is of
-// the same origin, comes from the visitor's machine, and may bring guest's
-// password. What gives it away is the name that it asks for: the site's, by which
-// no node goes.
-
-// hosts are the names that this node goes by, besides IP addresses and localhost,
-// which no site can have. They are as hostOf writes them.
+// hosts are the names under which the node accepts requests, as hostOf spells them.
+//
+// The check prevents DNS rebinding. A hostile site can point its own name at this node
+// after its page has loaded. The browser then treats the node as that site, so the page's
+// requests have the same origin, come from the visitor's machine and can log in as guest.
+// They still carry the site's name in the Host header. IP addresses and localhost always
+// pass, because no site can own them.
 type hosts []string
+
+// hostNames collects the names of the node and the machine, the hosts of all configured
+// addresses, and the setting http.hosts.
+func hostNames(c *config.Config) []string {
+	names := append([]string{c.NodeName, c.AdvertisedHost, c.AdvertisedTLSHost}, c.HTTPHosts...)
+	for _, addr := range []string{c.HTTPAddr, c.HTTPTLSAddr, c.ManagementAddr, c.StreamAddr, c.StreamTLSAddr, c.NodeAddr, c.NodeAdvertised} {
+		if host, _, err := net.SplitHostPort(addr); err == nil {
+			names = append(names, host)
+		}
+	}
+	if machine, err := os.Hostname(); err == nil {
+		short, _, _ := strings.Cut(machine, ".")
+		names = append(names, machine, short)
+	}
+	return names
+}
 
 func hostsOf(names []string) hosts {
 	var all hosts
@@ -29,7 +45,7 @@ func hostsOf(names []string) hosts {
 	return all
 }
 
-// include tells whether a request whose Host is hostPort may be meant for this node.
+// include reports whether a Host header names this node.
 func (h hosts) include(hostPort string) bool {
 	host := hostOf(hostPort)
 	if _, err := netip.ParseAddr(host); err == nil {
@@ -38,21 +54,11 @@ func (h hosts) include(hostPort string) bool {
 	return host == "localhost" || strings.HasSuffix(host, ".localhost") || slices.Contains(h, host)
 }
 
-// hostOf is the host of a Host header, with or without a port, in one spelling.
+// hostOf normalizes a Host header: lower case, without port, brackets or final dot.
 func hostOf(hostPort string) string {
 	host, _, err := net.SplitHostPort(hostPort)
 	if err != nil {
 		host = strings.TrimSuffix(strings.TrimPrefix(hostPort, "["), "]")
 	}
 	return strings.ToLower(strings.TrimSuffix(host, "."))
-}
-
-// addressed refuses a request under a name that is not this node's, before its
-// password is looked at. What anyone may see is shown under any name: probes and
-// Prometheus come under names that only they know.
-func (s *Server) addressed(needed Right, req *http.Request) error {
-	if needed == Anyone || s.hosts.include(req.Host) {
-		return nil
-	}
-	return fmt.Errorf("%w: %q", errOtherHost, hostOf(req.Host))
 }

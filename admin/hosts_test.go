@@ -2,7 +2,12 @@ package admin
 
 import (
 	"net/http"
+	"os"
+	"slices"
+	"strings"
 	"testing"
+
+	"github.com/millrace/millrace/node/config"
 )
 
 func TestHosts_includeNoSites(t *testing.T) {
@@ -21,7 +26,7 @@ func TestHosts_includeNoSites(t *testing.T) {
 }
 
 func TestHandlers_refuseOtherHosts(t *testing.T) {
-	s := newHouse(t).server()
+	s := newFixture(t).server()
 	for _, row := range []struct {
 		name         string
 		handler      http.Handler
@@ -47,6 +52,23 @@ func TestHandlers_refuseOtherHosts(t *testing.T) {
 			if got := serve(row.handler, req); got != row.status {
 				t.Errorf("%s (with a password: %v): %d, want %d", row.name, proven, got, row.status)
 			}
+		}
+	}
+}
+
+func TestHostNames_areTheNodesAndTheMachines(t *testing.T) {
+	machine, err := os.Hostname()
+	if err != nil {
+		t.Fatal(err)
+	}
+	short, _, _ := strings.Cut(machine, ".")
+	c := config.Server()
+	c.NodeName, c.HTTPAddr, c.ManagementAddr, c.NodeAdvertised = "n1", "http.example:7080", "management.example:15672", "node.example:7081"
+	c.AdvertisedHost, c.AdvertisedTLSHost, c.HTTPHosts = "clients.example", "tls.example", []string{"proxy.example"}
+	got := hostNames(&c)
+	for _, name := range []string{"n1", "http.example", "management.example", "node.example", "clients.example", "tls.example", "proxy.example", machine, short} {
+		if !slices.Contains(got, name) {
+			t.Errorf("%s is missing in %q", name, got)
 		}
 	}
 }

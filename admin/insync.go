@@ -1,83 +1,72 @@
 package admin
 
 import (
-	"net/http"
 	"slices"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// A replica is in sync if it would soon confirm what is published now. Its entry in the
-// catalog does not show that. Nor does the number of chunks that it lacks: a chunk has one
-// message or megabytes, and a replica that has stopped may lack few. So this node asks the
-// leader twice, and a follower must by then have what was committed the first time.
+// A syncSample shows which replicas of a stream are in sync.
+//
+// A replica is in sync if it would promptly confirm a new message. The catalog doesn't show
+// that. Neither does the number of missing chunks: a chunk holds one message or megabytes,
+// and a replica that has just stopped lacks only a few. So the node asks the leader
+// repeatedly, and a follower must reach the commit of the first answer.
+type syncSample struct {
+	target uint64 // the committed LSN of the first answer
+	last   Stream // the latest answer
+}
 
-// followPatience is how long followers may take for that. With an election behind
-// it, publishers wait less than 3 s for their confirms.
-const followPatience = time.Second
+// syncTimeout is the time that followers get to reach the target. Together with an
+// election, it keeps a publisher's wait for a confirm below 3 s.
+const syncTimeout = time.Second
 
-// followed are streams as their leaders saw them at first and last.
-type followed struct{ first, last []Stream }
-
-// follow asks the leaders of streams until every voting follower that is linked has what
-// was committed at first, or it takes too long.
-func (s *Server) follow(req *http.Request, streams []*catalog.Stream) followed {
-	look := s.views
-	if len(streams) == 1 { // views would ask for all streams of the leader
-		look = func(req *http.Request, streams []*catalog.Stream) []Stream {
-			return []Stream{s.view(req, streams[0])}
-		}
+// sampleSync polls the leaders until every linked voter has reached its target, or until
+// syncTimeout has passed.
+func (s *Streams) sampleSync(r *Request, streams []*catalog.Stream) []syncSample {
+	samples := make([]syncSample, len(streams))
+	for i, first := range s.Describe(r, streams) {
+		samples[i] = syncSample{first.CommittedLSN, first}
 	}
-	f := followed{first: look(req, streams)}
-	f.last = slices.Clone(f.first)
-	for pause, end := followPatience/32, time.Now().Add(followPatience); ; pause *= 2 {
-		var late []int
-		for i := range f.last {
-			if slices.ContainsFunc(f.last[i].Followers, func(x Follower) bool {
-				return x.Linked && votes(streams[i], x.Node) && f.lacks(i, x.Node) != ""
+	for pause, end := syncTimeout/32, time.Now().Add(syncTimeout); ; pause *= 2 {
+		var late []*syncSample
+		var again []*catalog.Stream
+		for i, stream := range streams {
+			if slices.ContainsFunc(samples[i].last.Followers, func(f Follower) bool {
+				return f.Linked && votes(stream, f.Node) && samples[i].outOfSync(f.Node) != ""
 			}) {
-				late = append(late, i)
+				late, again = append(late, &samples[i]), append(again, stream)
 			}
 		}
 		if len(late) == 0 || time.Now().Add(pause).After(end) {
-			return f
+			return samples
 		}
 		select {
 		case <-time.After(pause):
-		case <-req.Context().Done():
-			return f
+		case <-r.Context().Done():
+			return samples
 		}
-		again := make([]*catalog.Stream, len(late))
-		for n, i := range late {
-			again[n] = streams[i]
-		}
-		for n, now := range look(req, again) {
-			f.last[late[n]] = now
+		for i, now := range s.Describe(r, again) {
+			late[i].last = now
 		}
 	}
 }
 
-// lacks says why a node's replica of the i-th stream is not in sync, as the stream's
-// leader sees it; empty: it is.
-func (f *followed) lacks(i int, node string) string {
-	first, last := &f.first[i], &f.last[i]
-	switch {
+// outOfSync returns the reason why a node's replica is not in sync, or "".
+func (s *syncSample) outOfSync(node string) string {
+	last := &s.last
+	switch at := slices.IndexFunc(last.Followers, func(f Follower) bool { return f.Node == node }); {
 	case last.Leader == "" || last.FiguresOf != last.Leader:
 		return "the leader does not answer"
 	case node == last.Leader:
-		return when(last.Stopped != "", "it has stopped: "+last.Stopped)
-	}
-	at := slices.IndexFunc(last.Followers, func(x Follower) bool { return x.Node == node })
-	if at < 0 {
+		return because("it has stopped", last.Stopped)
+	case at < 0:
 		return "the leader does not know it"
-	}
-	x := last.Followers[at]
-	switch {
-	case !x.Linked:
+	case !last.Followers[at].Linked:
 		return "it does not follow the leader"
-	case last.CommittedLSN < first.CommittedLSN+x.Behind:
-		return "it is " + counted(x.Behind, "chunk") + " behind"
+	case last.CommittedLSN < s.target+last.Followers[at].Behind:
+		return "it is " + counted(last.Followers[at].Behind, "chunk") + " behind"
 	}
 	return ""
 }

@@ -3,11 +3,8 @@ package admin
 import "testing"
 
 func TestAPI_leader(t *testing.T) {
-	h := newHouse(t)
+	h, _, _ := newCluster(t)
 	handler := h.server().Handler()
-	if res, body := call(t, handler, "root", "POST", "/api/v1/streams", CreateStream{Name: "s"}); res.StatusCode != 201 {
-		t.Fatalf("create: %d: %s", res.StatusCode, body)
-	}
 	const path = "/api/v1/streams/%2F/s/leader"
 	for _, row := range []struct {
 		name, user, path string
@@ -24,7 +21,7 @@ func TestAPI_leader(t *testing.T) {
 			t.Errorf("%s: %d: %s", row.name, res.StatusCode, body)
 		}
 	}
-	if h.movedTo != "n1" {
-		t.Errorf("the leader went to %q", h.movedTo)
+	if s, _ := h.view().Stream("/", "s"); s.Leader.Node != "n1" {
+		t.Errorf("the leader went to %q", s.Leader.Node)
 	}
 }

@@ -7,20 +7,18 @@ import (
 	"net/netip"
 	"strings"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/millrace/millrace/logins"
 )
 
-// login proves the user that a request names. It is the same Guard as the stream port's,
-// with the same limits.
-func (s *Server) login(req *http.Request) (user string, err error) {
+// login checks the password of a request. The stream port uses the same guard, so both
+// ports share one limit on guesses.
+func login(guard *logins.Guard, req *http.Request) (user string, err error) {
 	user, password, ok := req.BasicAuth()
 	if !ok {
 		return "", errNoCredentials
 	}
 	from := logins.Origin{Port: logins.HTTP, Address: origin(req)}
-	switch err := s.logins.Password(req.Context(), from, user, []byte(password)); {
+	switch err := guard.Password(req.Context(), from, user, []byte(password)); {
 	case errors.Is(err, logins.ErrLate):
 		return "", fmt.Errorf("%w: %w", errLateLogin, err)
 	case errors.Is(err, logins.ErrLimited):
@@ -33,15 +31,13 @@ func (s *Server) login(req *http.Request) (user string, err error) {
 	return user, nil
 }
 
-// forwarders are headers that a proxy adds. With one of them the request comes from
-// somewhere else than its connection.
-var forwarders = []string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip", "Via"}
+// proxyHeaders show that a request came through a proxy.
+var proxyHeaders = []string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip", "Via"}
 
-// origin is where a request comes from. A proxy on this machine makes everybody local,
-// and users such as guest may come from loopback alone. So a forwarded request is never
-// local. It counts as the address that the nearest proxy saw, else as 0.0.0.0. Only a
-// proxy on this machine is believed, since others could name any address to get past
-// the limits.
+// origin returns the client's address. A proxy on this machine would make every client
+// look local, and users such as guest may log in from loopback only. So a forwarded request
+// never counts as local: it gets the address that the nearest proxy saw, or 0.0.0.0. Only a
+// proxy on this machine is trusted, because others could invent addresses to evade limits.
 func origin(req *http.Request) netip.Addr {
 	remote, err := netip.ParseAddrPort(req.RemoteAddr)
 	if err != nil {
@@ -51,7 +47,7 @@ func origin(req *http.Request) netip.Addr {
 	if !address.IsLoopback() {
 		return address
 	}
-	for _, name := range forwarders {
+	for _, name := range proxyHeaders {
 		if _, forwarded := req.Header[name]; forwarded {
 			return seenByProxy(req)
 		}
@@ -71,33 +67,4 @@ func seenByProxy(req *http.Request) netip.Addr {
 		return netip.IPv4Unspecified()
 	}
 	return address
-}
-
-var failedLogins = describeMetric("failed_logins_total",
-	"Logins that failed, by port (stream, http) and reason: wrong credentials, limited after too many guesses, loopback_only users from elsewhere, late checks.", "port", "reason")
-
-var (
-	refusedConnections  = describeMetric("refused_connections_total", "Clients of the stream port that were turned away because of a limit on connections.")
-	unopenedConnections = describeMetric("unopened_connections", "Clients of the stream port that are logging in.")
-)
-
-// loginCollector tells who does not get in.
-type loginCollector struct {
-	guard    *logins.Guard
-	sessions Sessions
-}
-
-func (c loginCollector) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{failedLogins, refusedConnections, unopenedConnections} {
-		out <- d
-	}
-}
-
-func (c loginCollector) Collect(out chan<- prometheus.Metric) {
-	traffic := c.sessions.Traffic()
-	out <- prometheus.MustNewConstMetric(refusedConnections, prometheus.CounterValue, float64(traffic.RefusedConnections))
-	out <- prometheus.MustNewConstMetric(unopenedConnections, prometheus.GaugeValue, float64(traffic.Unopened))
-	for _, f := range c.guard.Failures() {
-		out <- prometheus.MustNewConstMetric(failedLogins, prometheus.CounterValue, float64(f.Count), f.Port.String(), f.Reason)
-	}
 }

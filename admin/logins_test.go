@@ -42,9 +42,8 @@ func TestOrigin(t *testing.T) {
 
 // TestLogin_lateIsNotWrong: a password that nobody got to check is not said to be wrong.
 func TestLogin_lateIsNotWrong(t *testing.T) {
+	s := newFixture(t).server()
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t)
-		s := h.server()
 		s.logins = logins.New(logins.Config{
 			WrongMax: 10, Patience: time.Second,
 			Stored: func(string) (string, bool) { return "secret", true },

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,37 +12,39 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// ManagementHandler serves the part of the ancestor's management API that the
-// stream clients and their tools read. Names and shapes are the ancestor's;
-// the figures are exact at once, where its are some seconds old.
+// ManagementHandler serves the part of RabbitMQ's management API that stream clients use.
 func (s *Server) ManagementHandler() http.Handler {
-	nothing := s.guard(route{right: Tenant, handle: func(_ *Server, w http.ResponseWriter, req *http.Request) error {
-		writeJSON(w, http.StatusNotFound, map[string]string{"error": "Object Not Found", "reason": "Not Found"})
-		return nil
-	}})
-	router := newRouter(managementRoutes(), s.guard, false)
-	router.missing = func(w http.ResponseWriter, req *http.Request, _ []string) { nothing.ServeHTTP(w, req) }
-	return http.NewCrossOriginProtection().Handler(router)
+	return s.Mount(s.managementRoutes(), func(*Request) (any, error) {
+		return Reply{http.StatusNotFound, map[string]string{"error": "Object Not Found", "reason": "Not Found"}}, nil
+	}, nil)
 }
 
-// managementRoutes: some clients ask for connections with a slash at the end.
-func managementRoutes() []route {
-	return append([]route{
-		{"GET", "/api/connections", Tenant, here, (*Server).managementConnections},
-		{"GET", "/api/connections/{$}", Tenant, here, (*Server).managementConnections},
-		{"GET", "/api/connections/{name}", Tenant, here, (*Server).managementConnection},
-		{"DELETE", "/api/connections/{name}", Tenant, here, (*Server).closeConnection},
-		{"PUT", "/api/vhosts/{vhost}", Administrator, here, (*Server).managementPutVHost},
-		{"DELETE", "/api/vhosts/{vhost}", Administrator, here, (*Server).managementDeleteVHost},
-		{"PUT", "/api/users/{user}", Administrator, here, (*Server).managementPutUser},
-		{"DELETE", "/api/users/{user}", Administrator, here, (*Server).deleteUser},
-		{"PUT", "/api/permissions/{vhost}/{user}", Administrator, here, (*Server).managementPutPermission},
-		{"DELETE", "/api/permissions/{vhost}/{user}", Administrator, here, (*Server).clearPermission},
-	}, managementLimitRoutes()...)
+func (s *Server) managementRoutes() []Route {
+	c := s.Streams.cluster
+	users := usersAPI{c}
+	vhostLimits, userLimits := limitsAPI{"vhost", catalog.VHostLimits, c.LimitVHost}, limitsAPI{"user", catalog.UserLimits, c.LimitUser}
+	return []Route{
+		{"GET", "/api/connections", Tenant, here, s.managementConnections},
+		{"GET", "/api/connections/{$}", Tenant, here, s.managementConnections},
+		{"GET", "/api/connections/{name}", Tenant, here, s.managementConnections},
+		{"DELETE", "/api/connections/{name}", Tenant, here, s.Clients.Close},
+		{"PUT", "/api/vhosts/{vhost}", Administrator, here, users.putVHost},
+		{"DELETE", "/api/vhosts/{vhost}", Administrator, here, users.deleteVHost},
+		{"PUT", "/api/users/{user}", Administrator, here, users.putUser},
+		{"DELETE", "/api/users/{user}", Administrator, here, users.deleteUser},
+		{"PUT", "/api/permissions/{vhost}/{user}", Administrator, here, users.putPermission},
+		{"DELETE", "/api/permissions/{vhost}/{user}", Administrator, here, users.clearPermission},
+		{"GET", "/api/vhost-limits", Tenant, here, managementVHostLimits},
+		{"GET", "/api/vhost-limits/{vhost}", Tenant, here, managementVHostLimits},
+		{"PUT", "/api/vhost-limits/{vhost}/{limit}", Administrator, here, vhostLimits.putOne},
+		{"DELETE", "/api/vhost-limits/{vhost}/{limit}", Administrator, here, vhostLimits.clearOne},
+		{"GET", "/api/user-limits", Administrator, here, managementUserLimits},
+		{"GET", "/api/user-limits/{user}", Administrator, here, managementUserLimits},
+		{"PUT", "/api/user-limits/{user}/{limit}", Administrator, here, userLimits.putOne},
+		{"DELETE", "/api/user-limits/{user}/{limit}", Administrator, here, userLimits.clearOne},
+	}
 }
 
-// A managementConnection has exactly the fields that clients read, and some
-// that people do.
 type managementConnection struct {
 	Name             string            `json:"name"`
 	Node             string            `json:"node"`
@@ -53,8 +56,7 @@ type managementConnection struct {
 	ClientProperties map[string]string `json:"client_properties"`
 }
 
-// asManagement gives every entry a connection_name: the .NET and Python
-// clients fail on a list with one entry that lacks it.
+// asManagement always sets connection_name. The .NET and Python clients fail without it.
 func asManagement(c Connection) managementConnection {
 	properties := map[string]string{"connection_name": ""}
 	for k, v := range c.Properties {
@@ -66,91 +68,48 @@ func asManagement(c Connection) managementConnection {
 	}
 }
 
-func (s *Server) managementConnections(w http.ResponseWriter, req *http.Request) error {
-	all, err := s.connections(req)
-	if err != nil {
-		return err
-	}
-	list := []managementConnection{}
+func (s *Server) managementConnections(r *Request) (any, error) {
+	all, err := s.Clients.Connections(r)
+	list, name := []managementConnection{}, r.PathValue("name")
 	for _, c := range all.Items {
+		if c.Name == name {
+			return asManagement(c), err
+		}
 		list = append(list, asManagement(c))
 	}
-	writeJSON(w, http.StatusOK, list)
-	return nil
+	if err == nil && name != "" {
+		err = fmt.Errorf("%w: %q", ErrNoConnection, name)
+	}
+	return list, err
 }
 
-func (s *Server) managementConnection(w http.ResponseWriter, req *http.Request) error {
-	all, err := s.connections(req)
-	if err != nil {
-		return err
+func (a usersAPI) putVHost(r *Request) (any, error) {
+	result, err := a.createVHost(r, NewVHost{r.PathValue("vhost")})
+	if errors.Is(err, catalog.ErrVHostExists) {
+		return nil, nil
 	}
-	for _, c := range all.Items {
-		if c.Name == pathName(req, "name") {
-			writeJSON(w, http.StatusOK, asManagement(c))
-			return nil
-		}
-	}
-	return fmt.Errorf("%w: %q", ErrNoConnection, pathName(req, "name"))
+	return result, err
 }
 
-// managementPutVHost creates a virtual host; one that is there is fine, as
-// the ancestor has it.
-func (s *Server) managementPutVHost(w http.ResponseWriter, req *http.Request) error {
-	switch err := s.metadata.CreateVHost(req.Context(), caller(req), pathName(req, "vhost")); {
-	case errors.Is(err, catalog.ErrVHostExists):
-		w.WriteHeader(http.StatusNoContent)
-	case err != nil:
-		return err
-	default:
-		w.WriteHeader(http.StatusCreated)
+func (a usersAPI) putUser(r *Request) (any, error) {
+	var body struct {
+		Secret
+		Tags json.RawMessage `json:"tags"`
 	}
-	return nil
-}
-
-func (s *Server) managementDeleteVHost(w http.ResponseWriter, req *http.Request) error {
-	if err := s.metadata.DeleteVHost(req.Context(), pathName(req, "vhost")); err != nil {
-		return err
+	if err := r.ReadLenientJSON(&body, BodyBytesMax); err != nil {
+		return nil, err
 	}
-	w.WriteHeader(http.StatusNoContent)
-	return nil
-}
-
-// managementUser is what tools send of a user. Tags are a list, or words with
-// commas between them; those that mean nothing here are left out.
-type managementUser struct {
-	Password  string          `json:"password"`
-	Hash      string          `json:"password_hash"`
-	Algorithm string          `json:"hashing_algorithm"`
-	Tags      json.RawMessage `json:"tags"`
-}
-
-// managementPutUser makes a user, or gives one that is there this password and
-// these tags.
-func (s *Server) managementPutUser(w http.ResponseWriter, req *http.Request) error {
-	var body managementUser
-	if err := readBody(w, req, &body); err != nil {
-		return err
+	name, tags := r.PathValue("user"), knownTags(body.Tags)
+	if result, err := a.createUser(r, NewUser{name, tags, body.Secret}); !errors.Is(err, catalog.ErrUserExists) {
+		return result, err
 	}
-	name, tags := pathName(req, "user"), knownTags(body.Tags)
-	secret := Secret{Password: body.Password, Hash: body.Hash, Algorithm: body.Algorithm}
-	switch err := s.metadata.CreateUser(req.Context(), name, secret, tags); {
-	case err == nil:
-		w.WriteHeader(http.StatusCreated)
-		return nil
-	case !errors.Is(err, catalog.ErrUserExists):
-		return err
+	if err := KeepAdministrator(a.cluster.View(), name, tags); err != nil {
+		return nil, err
 	}
-	if err := KeepAdministrator(s.metadata.View(), name, tags); err != nil {
-		return err
+	if _, err := a.setPassword(r, body.Secret); err != nil {
+		return nil, err
 	}
-	if err := s.metadata.SetPassword(req.Context(), name, secret); err != nil {
-		return err
-	}
-	if err := s.metadata.SetTags(req.Context(), name, tags); err != nil {
-		return err
-	}
-	w.WriteHeader(http.StatusNoContent)
-	return nil
+	return a.setTags(r, UserTags{tags})
 }
 
 func knownTags(text json.RawMessage) []string {
@@ -168,17 +127,50 @@ func knownTags(text json.RawMessage) []string {
 	return known
 }
 
-func (s *Server) managementPutPermission(w http.ResponseWriter, req *http.Request) error {
+func (a usersAPI) putPermission(r *Request) (any, error) {
 	var body Patterns
-	if err := readBody(w, req, &body); err != nil {
-		return err
+	if err := r.ReadLenientJSON(&body, BodyBytesMax); err != nil {
+		return nil, err
 	}
-	err := s.metadata.SetPermission(req.Context(), Permission{
-		User: pathName(req, "user"), VHost: pathName(req, "vhost"), Configure: body.Configure, Write: body.Write, Read: body.Read,
-	})
-	if err != nil {
-		return err
+	return a.setPermission(r, body)
+}
+
+func managementVHostLimits(r *Request) (any, error) {
+	vhosts, err := r.VHosts()
+	if name := r.PathValue("vhost"); name != "" {
+		vhosts = make([]*catalog.VHost, 1)
+		vhosts[0], err = r.VHost(name)
 	}
-	w.WriteHeader(http.StatusNoContent)
-	return nil
+	list := []map[string]any{}
+	for _, v := range vhosts {
+		if err == nil && len(v.Limits) > 0 {
+			list = append(list, map[string]any{"vhost": v.Name, "value": LimitsOf(v.Limits)})
+		}
+	}
+	return list, err
+}
+
+func managementUserLimits(r *Request) (any, error) {
+	list, name := []map[string]any{}, r.PathValue("user")
+	if _, err := findUser(r.View, name); name != "" && err != nil {
+		return nil, err
+	}
+	for u := range r.View.Users() {
+		if len(u.Limits) > 0 && (name == "" || name == u.Name) {
+			list = append(list, map[string]any{"user": u.Name, "value": LimitsOf(u.Limits)})
+		}
+	}
+	return list, nil
+}
+
+func (a limitsAPI) putOne(r *Request) (any, error) {
+	var body struct{ Value *int64 }
+	if err := r.ReadLenientJSON(&body, BodyBytesMax); err != nil || body.Value == nil {
+		return nil, cmp.Or(err, fmt.Errorf("%w: value is missing", ErrBadBody))
+	}
+	return a.set(r, Limits{r.PathValue("limit"): *body.Value})
+}
+
+func (a limitsAPI) clearOne(r *Request) (any, error) {
+	return a.set(r, Limits{r.PathValue("limit"): -1})
 }

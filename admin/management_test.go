@@ -2,38 +2,16 @@ package admin
 
 import (
 	"net/http"
-	"net/http/httptest"
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 )
 
-func newRequest(t *testing.T, method, path, body string) *http.Request {
-	t.Helper()
-	return httptest.NewRequest(method, path, strings.NewReader(body))
-}
-
-func serve(handler http.Handler, req *http.Request) int {
-	rec := httptest.NewRecorder()
-	handler.ServeHTTP(rec, req)
-	return rec.Code
-}
-
-// withConnections is a house with one client that named itself and one that
-// did not.
-func withConnections(t *testing.T) *house {
-	h := newHouse(t)
-	h.sessions["127.0.0.1:5000 -> 127.0.0.1:5552"] = Connection{
-		Name: "127.0.0.1:5000 -> 127.0.0.1:5552", User: "guest", VHost: "/", Connected: time.Unix(1, 0),
-		Properties: map[string]string{"connection_name": "mine", "product": "client"},
-	}
-	h.sessions["127.0.0.1:5001 -> 127.0.0.1:5552"] = Connection{Name: "127.0.0.1:5001 -> 127.0.0.1:5552"}
-	return h
-}
-
 func TestManagement_connections(t *testing.T) {
-	h := withConnections(t)
+	h := newFixture(t)
+	_, mine := h.connect("plain", "/", "mine")
+	h.connect("plain", "/", "")
 	handler := h.server().ManagementHandler()
 	for _, path := range []string{"/api/connections", "/api/connections/"} {
 		res, body := call(t, handler, "root", "GET", path, nil)
@@ -47,7 +25,7 @@ func TestManagement_connections(t *testing.T) {
 				t.Fatalf("GET %s: no client_properties in %v", path, c)
 			}
 			name, ok := properties["connection_name"].(string)
-			if !ok || (name == "mine") != (c["name"] == "127.0.0.1:5000 -> 127.0.0.1:5552") {
+			if !ok || (name == "mine") != (c["name"] == mine) {
 				t.Errorf("GET %s: connection_name %v of %v", path, properties["connection_name"], c["name"])
 			}
 		}
@@ -55,7 +33,7 @@ func TestManagement_connections(t *testing.T) {
 }
 
 func TestManagement_emptyListIsAnArray(t *testing.T) {
-	_, body := call(t, newHouse(t).server().ManagementHandler(), "root", "GET", "/api/connections", nil)
+	_, body := call(t, newFixture(t).server().ManagementHandler(), "root", "GET", "/api/connections", nil)
 	if strings.TrimSpace(body) != "[]" {
 		t.Errorf("no connections: %q, want []", body)
 	}
@@ -64,12 +42,11 @@ func TestManagement_emptyListIsAnArray(t *testing.T) {
 // TestManagement_connectionNames takes the name in every spelling that
 // clients use.
 func TestManagement_connectionNames(t *testing.T) {
-	for _, path := range []string{
-		"/api/connections/127.0.0.1:5000%20-%3E%20127.0.0.1:5552",
-		"/api/connections/127.0.0.1%3A5000%20-%3E%20127.0.0.1%3A5552",
-		"/api/connections/127.0.0.1:5000%20->%20127.0.0.1:5552",
-	} {
-		handler := withConnections(t).server().ManagementHandler()
+	h := newFixture(t)
+	handler := h.server().ManagementHandler()
+	for _, escapes := range [][]string{{" ", "%20", ">", "%3E"}, {" ", "%20", ">", "%3E", ":", "%3A"}, {" ", "%20"}} {
+		_, name := h.connect("plain", "/", "")
+		path := "/api/connections/" + strings.NewReplacer(escapes...).Replace(name)
 		for _, step := range []struct {
 			method string
 			status int
@@ -77,12 +54,15 @@ func TestManagement_connectionNames(t *testing.T) {
 			if res, body := call(t, handler, "root", step.method, path, nil); res.StatusCode != step.status {
 				t.Errorf("%s %s: %d, want %d: %s", step.method, path, res.StatusCode, step.status, body)
 			}
+			if step.method == "DELETE" {
+				h.awaitConnections(0)
+			}
 		}
 	}
 }
 
 func TestManagement_vhosts(t *testing.T) {
-	h := newHouse(t)
+	h := newFixture(t)
 	handler := h.server().ManagementHandler()
 	for _, step := range []struct {
 		method, path string
@@ -101,7 +81,7 @@ func TestManagement_vhosts(t *testing.T) {
 }
 
 func TestManagement_challengesAndRefuses(t *testing.T) {
-	handler := newHouse(t).server().ManagementHandler()
+	handler := newFixture(t).server().ManagementHandler()
 	rows := []struct {
 		user, method, path string
 		status             int
@@ -123,14 +103,14 @@ func TestManagement_challengesAndRefuses(t *testing.T) {
 // TestNames_ofSlashesAlone: such names differ from each other and from the end
 // of a path.
 func TestNames_ofSlashesAlone(t *testing.T) {
-	h := newHouse(t)
+	h := newFixture(t)
 	handler := h.server().ManagementHandler()
 	for _, name := range []string{"//", "///"} {
 		path := "/api/vhosts/" + strings.ReplaceAll(name, "/", "%2F")
 		if res, body := call(t, handler, "root", "PUT", path, nil); res.StatusCode != 201 {
 			t.Errorf("PUT %s: %d %s", path, res.StatusCode, body)
 		}
-		if _, ok := h.state.VHost(name); !ok {
+		if _, ok := h.view().VHost(name); !ok {
 			t.Errorf("%s did not create %q", path, name)
 		}
 	}
@@ -139,7 +119,7 @@ func TestNames_ofSlashesAlone(t *testing.T) {
 // TestManagement_usersAndPermissions: what clients' suites send, with more in it
 // than is read.
 func TestManagement_usersAndPermissions(t *testing.T) {
-	h := newHouse(t)
+	h := newFixture(t)
 	handler := h.server().ManagementHandler()
 	for _, row := range []struct {
 		user, method, path string
@@ -158,10 +138,10 @@ func TestManagement_usersAndPermissions(t *testing.T) {
 			t.Errorf("%s %s: %d %s, want %d", row.method, row.path, res.StatusCode, text, row.status)
 		}
 	}
-	if u, ok := h.state.User("ann"); !ok || u.Hash != "pw2" || !slices.Equal(u.Tags, []string{"management"}) {
+	if u, ok := h.view().User("ann"); !ok || !h.hasPassword(u, "pw2") || !slices.Equal(u.Tags, []string{"management"}) {
 		t.Errorf("ann is %+v", u)
 	}
-	if p, ok := h.state.Permission("/", "ann"); !ok || p.Write != "^s" || p.Read != ".*" || p.Configure != "" {
+	if p, ok := h.view().Permission("/", "ann"); !ok || p.Write != "^s" || p.Read != ".*" || p.Configure != "" {
 		t.Errorf("ann may %+v", p)
 	}
 	for _, path := range []string{"/api/permissions/%2f/ann", "/api/users/ann"} {
@@ -169,7 +149,20 @@ func TestManagement_usersAndPermissions(t *testing.T) {
 			t.Errorf("DELETE %s: %d", path, res.StatusCode)
 		}
 	}
-	if _, ok := h.state.User("ann"); ok {
+	if _, ok := h.view().User("ann"); ok {
 		t.Error("a deleted user is there")
 	}
+}
+
+// Tools of clients see those of all nodes by the management port too.
+func TestClients_management(t *testing.T) {
+	p, n2, names := crowd(t)
+	res, body := call(t, p.server().ManagementHandler(), "root", "GET", "/api/connections", nil)
+	if list := decode[[]map[string]any](t, body); res.StatusCode != http.StatusOK || len(list) != 3 || list[2]["node"] != "n2" {
+		t.Errorf("%d %s", res.StatusCode, body)
+	}
+	if res, body = call(t, p.server().ManagementHandler(), "root", "DELETE", "/api/connections/"+url.PathEscape(names[2]), nil); res.StatusCode != http.StatusNoContent {
+		t.Errorf("close: %d %s", res.StatusCode, body)
+	}
+	n2.awaitConnections(1)
 }

@@ -1,60 +1,170 @@
 package admin
 
 import (
-	"net/http"
 	"runtime"
 	"strconv"
+	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/logins"
+	"github.com/millrace/millrace/node/config"
 )
 
-// Metrics of the node as a whole. Each has a fixed number of series; what
-// grows with the streams is on /metrics/streams (metrics_streams.go).
-var (
-	buildInfo     = describeMetric("build_info", "Always 1; the labels tell what runs.", "version", "go_version", "node")
-	ready         = describeMetric("ready", "1 if the node serves clients.")
-	problems      = describeMetric("problems", "Reasons why the cluster is degraded, by kind.", "kind")
-	streams       = describeMetric("streams", "Streams in the catalog.")
-	connections   = describeMetric("connections", "Clients that are connected.")
-	publishers    = describeMetric("publishers", "Publishers that are declared.")
-	subscriptions = describeMetric("subscriptions", "Subscriptions that are active.")
-	published     = describeMetric("published_messages_total", "Messages taken from publishers, duplicates included.")
-	confirmed     = describeMetric("confirmed_messages_total", "Messages confirmed to publishers.")
-	refused       = describeMetric("refused_messages_total", "Messages answered with a publish error.")
-	delivered     = describeMetric("delivered_messages_total", "Messages sent to consumers.")
-	deliveredB    = describeMetric("delivered_bytes_total", "Bytes of chunks sent to consumers.")
-	refusals      = describeMetric("protocol_errors_total", "Answers to clients by response code other than ok.", "code")
-	diskFree      = describeMetric("disk_free_bytes", "Free bytes on the file system of the data directory.")
-	diskTotal     = describeMetric("disk_total_bytes", "Size of that file system.")
-	diskLimit     = describeMetric("disk_alarm_below_bytes", "Free bytes below which publishers are stopped; 0 = no limit.")
-	diskLow       = describeMetric("disk_low", "1 while the disk is below its low-water mark.")
-	diskFailed    = describeMetric("disk_failed", "1 while the node can't find, make or write its files.")
-	diskAlarm     = describeMetric("disk_alarm", "1 while publishers are stopped because the disk is low.")
-	blocked       = describeMetric("blocked_connections", "Connections that are not read from, for an alarm or too much unconfirmed.")
-	unanswered    = describeMetric("unanswered_consumer_updates_total", "Connections closed because a single active consumer did not answer in time.")
-	overtaken     = describeMetric("overtaken_subscriptions_total", "Times that retention took what a subscription had not read; it went on at the first message.")
-	scrubbed      = describeMetric("scrubbed_bytes_total", "Bytes that the scrub has read and checked.")
-	scrubRounds   = describeMetric("scrub_rounds_total", "Times that the scrub has read everything.")
-	scrubProgress = describeMetric("scrub_progress_ratio", "Share of the present round that the scrub has read, 0 to 1.")
-	certEnds      = describeMetric("certificate_expires_timestamp_seconds", "When a certificate that this node shows ends, to clients (and operators) or to nodes.", "for")
-	certStale     = describeMetric("certificate_stale", "1 while a certificate's files have changed and can't be taken.", "for")
-	damaged       = describeMetric("damaged_segments", "Segments, and ends of logs, that are known to be damaged and not repaired.")
-	scrubDamaged  = describeMetric("scrub_damaged_files_total", "Segment files that the scrub has found damaged or could not open.")
-	logBytes      = describeMetric("log_bytes", "Bytes of this node's logs by what they are for.", "kind")
-	trackingShare = describeMetric("tracking_bound_ratio_max", "What stored offsets take of what they may, in the stream where that is most.")
-	trackingWait  = describeMetric("tracking_window_seconds_max", "The longest that a stored offset may wait to be written, of all streams.")
-	droppable     = describeMetric("compaction_droppable_bytes", "Bytes that compaction could gain now.")
-)
+// This file has the metrics of the node as a whole. Their number of series is fixed.
+// metrics_streams.go has those that grow with the number of streams.
 
-func describeMetric(name, help string, labels ...string) *prometheus.Desc {
-	return prometheus.NewDesc("millrace_"+name, help, labels, nil)
+// readinessMetrics are served even while the node starts.
+var readinessMetrics = []metric[Seen]{
+	family("build_info", "Always 1. The labels identify the binary and the node.", func(s *Seen, add addSeries) {
+		add(1, s.Nodes[0].Version, runtime.Version(), s.Nodes[0].Node)
+	}, "version", "go_version", "node"),
+	scalar("ready", "1 if the node serves clients.", func(s *Seen) uint64 { return oneIf(s.Nodes[0].unready() == "") }),
+	family("problems", "Reasons why the cluster is degraded, by kind.", func(s *Seen, add addSeries) {
+		for kind, n := range problemKinds(Problems(s)) {
+			add(float64(n), kind)
+		}
+	}, "kind"),
 }
 
-// newRegistry holds the node's metrics beside those of the Go runtime and the
-// process. It is not the library's global one, so that two servers can live in
-// one process.
+var healthMetrics = []metric[Health]{
+	scalar("clock_ahead_seconds", "How far this node's clock is ahead of most nodes' clocks. Negative if it is behind.", func(h *Health) float64 { return float64(h.ClockAheadMS) / 1000 }),
+	scalar("memory_used_bytes", "Memory in use, without garbage.", func(h *Health) int64 { return h.MemoryUsed }),
+	scalar("memory_limit_bytes", "The node's memory limit; 0 = no limit.", func(h *Health) int64 { return h.MemoryLimit }),
+	scalar("connections_held_bytes", "Memory held by half received requests, unread answers and unconfirmed messages.", func(h *Health) int64 { return h.ConnectionsHold }),
+	scalar("connections_closed_for_memory_total", "Connections closed because they held the most memory for the longest time.", func(h *Health) uint64 { return h.ConnectionsClosed }),
+}
+
+var loginMetrics = []metric[logins.Guard]{
+	family("failed_logins_total", "Failed logins by port (stream, http) and reason: wrong credentials, limited after too many guesses, loopback_only users from elsewhere, late checks.", func(g *logins.Guard, add addSeries) {
+		for _, f := range g.Failures() {
+			add(float64(f.Count), f.Port.String(), f.Reason)
+		}
+	}, "port", "reason"),
+}
+
+var trafficMetrics = []metric[broker.Stats]{
+	scalar("published_messages_total", "Messages received from publishers, including duplicates.", func(s *broker.Stats) uint64 { return s.Published }),
+	scalar("confirmed_messages_total", "Messages confirmed to publishers.", func(s *broker.Stats) uint64 { return s.Confirmed }),
+	scalar("refused_messages_total", "Messages answered with a publish error.", func(s *broker.Stats) uint64 { return s.Errored }),
+	scalar("delivered_messages_total", "Messages sent to consumers.", func(s *broker.Stats) uint64 { return s.Delivered }),
+	scalar("delivered_bytes_total", "Bytes of chunks sent to consumers.", func(s *broker.Stats) uint64 { return s.SentBytes }),
+	scalar("blocked_connections", "Connections that the node doesn't read because of an alarm or too many unconfirmed messages.", func(s *broker.Stats) int { return s.Blocked }),
+	scalar("refused_connections_total", "Clients of the stream port that a connection limit turned away.", func(s *broker.Stats) uint64 { return s.Refused }),
+	scalar("unopened_connections", "Clients of the stream port that are logging in.", func(s *broker.Stats) int { return s.Unopened }),
+	scalar("unanswered_consumer_updates_total", "Connections closed because a single active consumer did not answer in time.", func(s *broker.Stats) uint64 { return s.Unanswered }),
+	scalar("overtaken_subscriptions_total", "Times that retention deleted unread messages, so that a subscription skipped to the first message.", func(s *broker.Stats) uint64 { return s.Overtaken }),
+	family("protocol_errors_total", "Answers to clients by response code other than ok.", func(s *broker.Stats, add addSeries) {
+		for code, n := range s.Errors {
+			add(float64(n), strconv.Itoa(int(code)))
+		}
+	}, "code"),
+}
+
+var usageMetrics = []metric[usage]{
+	scalar("streams", "Streams in the catalog.", func(u *usage) int { return u.Streams }),
+	scalar("connections", "Connected clients.", func(u *usage) int { return u.Connections }),
+	scalar("publishers", "Declared publishers.", func(u *usage) int { return u.Publishers }),
+	scalar("subscriptions", "Open subscriptions.", func(u *usage) int { return u.Subscriptions }),
+	scalar("disk_free_bytes", "Free bytes on the file system of the data directory.", func(u *usage) uint64 { return u.Disk.FreeBytes }),
+	scalar("disk_total_bytes", "Size of the file system of the data directory.", func(u *usage) uint64 { return u.Disk.TotalBytes }),
+	scalar("disk_alarm_below_bytes", "Free bytes below which publishers are stopped; 0 = no limit.", func(u *usage) uint64 { return u.Disk.AlarmBelowBytes }),
+	scalar("disk_low", "1 while the disk is below its low-water mark.", func(u *usage) uint64 { return oneIf(u.Disk.Level == levelLow || u.Disk.Level == levelAlarm) }),
+	scalar("disk_alarm", "1 while publishers are stopped because the disk is low.", func(u *usage) uint64 { return oneIf(u.Disk.Level == levelAlarm) }),
+	scalar("disk_failed", "1 while the node can't find, create or write its files.", func(u *usage) uint64 { return oneIf(u.Disk.Failed != "") }),
+	scalar("damaged_segments", "Damaged segments and log ends that are not repaired yet.", func(u *usage) int { return u.DamagedSegments }),
+	scalar("scrubbed_bytes_total", "Bytes that the scrub has read and checked.", func(u *usage) uint64 { return u.Scrub.Bytes }),
+	scalar("scrub_rounds_total", "Completed rounds of the scrub.", func(u *usage) uint64 { return u.Scrub.Rounds }),
+	scalar("scrub_progress_ratio", "Progress of the scrub's current round, 0 to 1.", func(u *usage) float64 { return float64(u.Scrub.RoundDone) / max(float64(u.Scrub.RoundBytes), 1) }),
+	scalar("scrub_damaged_files_total", "Segment files that the scrub has found damaged or could not open.", func(u *usage) uint64 { return u.Scrub.Damaged + u.Scrub.Unread }),
+	scalar("tracking_bound_ratio_max", "The highest ratio, in any stream, of the bytes of stored offsets to their bound.", func(u *usage) float64 { return u.boundRatioMax }),
+	scalar("tracking_window_seconds_max", "The longest time that a stored offset may wait to be written, in any stream.", func(u *usage) float64 { return float64(u.windowMSMax) / 1000 }),
+	scalar("compaction_droppable_bytes", "Bytes that compaction could free now.", func(u *usage) uint64 { return u.droppable }),
+	family("log_bytes", "Bytes of this node's logs, by purpose.", func(u *usage, add addSeries) {
+		add(float64(u.user), "user")
+		add(float64(u.tracking-min(u.sequences, u.tracking)), "offset")
+		add(float64(u.sequences), "sequence")
+		add(float64(u.filter), "filter")
+		add(float64(u.index), "index")
+	}, "kind"),
+	family("certificate_expires_timestamp_seconds", "Expiry of the certificate that this node presents to clients (and operators) or to nodes.", func(u *usage, add addSeries) {
+		for _, c := range u.Certificates {
+			add(float64(c.Ends.Unix()), c.For)
+		}
+	}, "for"),
+	family("certificate_stale", "1 while a certificate's files have changed and can't be loaded.", func(u *usage, add addSeries) {
+		for _, c := range u.Certificates {
+			add(float64(oneIf(c.Error != "")), c.For)
+		}
+	}, "for"),
+}
+
+// usage is the node's status with totals over its logs. Reading it may block on the disk.
+type usage struct {
+	Status
+	user, tracking, sequences, filter, index, droppable uint64 // bytes
+	windowMSMax                                         int64
+	boundRatioMax                                       float64
+}
+
+func (u *usage) addLog(f *Figures) {
+	u.user += f.Bytes.User
+	u.tracking += f.Bytes.Tracking()
+	u.sequences += f.SequenceBytes
+	u.filter += f.Bytes.Filter
+	u.index += f.Bytes.Index
+	u.droppable += f.Compaction.Droppable
+	u.windowMSMax = max(u.windowMSMax, f.WindowMS)
+	u.boundRatioMax = max(u.boundRatioMax, float64(f.TrackingBytes)/max(float64(f.TrackingBound), 1))
+}
+
+// metricsAPI serves /metrics and /metrics/streams.
+type metricsAPI struct {
+	local       *LocalReplicas
+	needsLogin  bool
+	registry    *prometheus.Registry
+	usage       latest[*usage]
+	streamsText shared // for callers who see all streams
+}
+
+func newMetricsAPI(p Parts, health *HealthView) *metricsAPI {
+	a := &metricsAPI{local: p.Replicas, needsLogin: p.Config.HTTPMetrics == config.MetricsLogin}
+	readUsage := func() *usage {
+		u := &usage{Status: p.Status()}
+		health.count(&u.Status)
+		for stream := range p.Cluster.View().Streams() {
+			if f, err := p.Replicas.Figures(stream.Incarnation); err == nil {
+				u.addLog(&f)
+			}
+		}
+		return u
+	}
+	a.registry = newRegistry(
+		collector[Seen]{readinessMetrics, health.Recent},
+		collector[Health]{healthMetrics, func() *Health { return new(p.Health()) }},
+		collector[logins.Guard]{loginMetrics, func() *logins.Guard { return p.Logins }},
+		collector[broker.Stats]{trafficMetrics, func() *broker.Stats { return new(p.Broker.Stats()) }},
+		collector[usage]{usageMetrics, func() *usage { return a.usage.get(healthTimeout, readUsage) }},
+	)
+	return a
+}
+
+func (a *metricsAPI) routes() []Route {
+	node, streams := Anyone, Anyone
+	if a.needsLogin {
+		node, streams = Monitor, Tenant
+	}
+	return []Route{
+		{"GET", "/metrics", node, here, serving(promhttp.HandlerFor(a.registry, promhttp.HandlerOpts{}).ServeHTTP)},
+		{"GET", "/metrics/streams", streams, here, a.streams},
+	}
+}
+
+// newRegistry adds the metrics of the Go runtime and the process. It avoids the library's
+// global registry, so that one process can run several nodes.
 func newRegistry(of ...prometheus.Collector) *prometheus.Registry {
 	r := prometheus.NewRegistry()
 	r.MustRegister(of...)
@@ -62,133 +172,49 @@ func newRegistry(of ...prometheus.Collector) *prometheus.Registry {
 	return r
 }
 
-func (s *Server) metrics(w http.ResponseWriter, req *http.Request) error {
-	promhttp.HandlerFor(s.registry, promhttp.HandlerOpts{}).ServeHTTP(w, req)
-	return nil
+// A metric derives its series from a T.
+type metric[T any] struct {
+	desc   *prometheus.Desc
+	kind   prometheus.ValueType
+	series func(*T, addSeries)
 }
 
-// healthCollector tells what runs and how it is. It is there before the node is
-// ready.
-type healthCollector struct{ look func() *Seen }
+type addSeries func(value float64, labels ...string)
 
-func (c healthCollector) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{buildInfo, ready, problems} {
-		out <- d
+// family declares a metric with labels. A name that ends in _total makes it a counter.
+func family[T any](name, help string, series func(*T, addSeries), labels ...string) metric[T] {
+	m := metric[T]{prometheus.NewDesc("millrace_"+name, help, labels, nil), prometheus.GaugeValue, series}
+	if strings.HasSuffix(name, "_total") {
+		m.kind = prometheus.CounterValue
 	}
+	return m
 }
 
-func (c healthCollector) Collect(out chan<- prometheus.Metric) {
-	seen := c.look()
-	own := &seen.Nodes[0]
-	isReady := 0.0
-	if own.unready() == "" {
-		isReady = 1
-	}
-	out <- prometheus.MustNewConstMetric(buildInfo, prometheus.GaugeValue, 1, own.Version, runtime.Version(), own.Node)
-	out <- prometheus.MustNewConstMetric(ready, prometheus.GaugeValue, isReady)
-	for kind, n := range problemKinds(Problems(seen)) {
-		out <- prometheus.MustNewConstMetric(problems, prometheus.GaugeValue, float64(n), kind)
-	}
+// scalar declares a metric without labels.
+func scalar[T any, N int | int64 | uint64 | float64](name, help string, value func(*T) N) metric[T] {
+	return family(name, help, func(from *T, add addSeries) { add(float64(value(from))) })
 }
 
-// nodeCollector reads the figures when they are asked for.
-type nodeCollector struct{ s *Server }
+// A collector reads a T once for each scrape. It skips its metrics if read returns nil.
+type collector[T any] struct {
+	metrics []metric[T]
+	read    func() *T
+}
 
-func (c nodeCollector) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{streams, connections, publishers, subscriptions,
-		published, confirmed, refused, delivered, deliveredB, refusals,
-		diskFree, diskTotal, diskLimit, diskLow, diskAlarm, diskFailed, blocked, unanswered, overtaken,
-		scrubbed, scrubRounds, scrubProgress, scrubDamaged, certEnds, certStale, damaged, logBytes, trackingShare, trackingWait, droppable} {
-		out <- d
+func (c collector[T]) Describe(out chan<- *prometheus.Desc) {
+	for _, m := range c.metrics {
+		out <- m.desc
 	}
 }
 
-func (c nodeCollector) Collect(out chan<- prometheus.Metric) {
-	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
-		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
+func (c collector[T]) Collect(out chan<- prometheus.Metric) {
+	from := c.read()
+	if from == nil {
+		return
 	}
-	count := func(d *prometheus.Desc, v uint64, labels ...string) {
-		out <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(v), labels...)
+	for _, m := range c.metrics {
+		m.series(from, func(value float64, labels ...string) {
+			out <- prometheus.MustNewConstMetric(m.desc, m.kind, value, labels...)
+		})
 	}
-	status, traffic := c.s.node.Status(), c.s.sessions.Traffic()
-	flag := func(d *prometheus.Desc, on bool) {
-		if on {
-			gauge(d, 1)
-		} else {
-			gauge(d, 0)
-		}
-	}
-	gauge(streams, float64(c.s.metadata.View().StreamCount()))
-	list := c.s.sessions.Connections()
-	gauge(connections, float64(len(list)))
-	var publisherCount, subscriptionCount int
-	for _, connection := range list {
-		publisherCount += connection.Publishers
-		subscriptionCount += connection.Subscriptions
-	}
-	gauge(publishers, float64(publisherCount))
-	gauge(subscriptions, float64(subscriptionCount))
-	count(published, traffic.Published)
-	count(confirmed, traffic.Confirmed)
-	count(refused, traffic.Refused)
-	count(delivered, traffic.Delivered)
-	count(deliveredB, traffic.DeliveredBytes)
-	for code, n := range traffic.Refusals {
-		count(refusals, n, strconv.Itoa(int(code)))
-	}
-	gauge(diskFree, float64(status.Disk.FreeBytes))
-	gauge(diskTotal, float64(status.Disk.TotalBytes))
-	gauge(diskLimit, float64(status.Disk.AlarmBelowBytes))
-	flag(diskLow, status.Disk.Level == levelLow || status.Disk.Level == levelAlarm)
-	flag(diskAlarm, status.Disk.Level == levelAlarm)
-	flag(diskFailed, status.Disk.Failed != "")
-	gauge(blocked, float64(traffic.Blocked))
-	count(unanswered, traffic.Unanswered)
-	count(overtaken, traffic.Overtaken)
-	for _, cert := range status.Certificates {
-		gauge(certEnds, float64(cert.Ends.Unix()), cert.For)
-		stale := 0.0
-		if cert.Error != "" {
-			stale = 1
-		}
-		gauge(certStale, stale, cert.For)
-	}
-	gauge(damaged, float64(status.DamagedSegments))
-	count(scrubbed, status.Scrub.Bytes)
-	count(scrubRounds, status.Scrub.Rounds)
-	gauge(scrubProgress, float64(status.Scrub.RoundDone)/max(float64(status.Scrub.RoundBytes), 1))
-	count(scrubDamaged, status.Scrub.Damaged+status.Scrub.Unread)
-	c.collectLogs(gauge)
-}
-
-// collectLogs sums up what the node's logs take.
-func (c nodeCollector) collectLogs(gauge func(*prometheus.Desc, float64, ...string)) {
-	var sum Bytes
-	var sequences, droppableBytes uint64
-	var window int64
-	share := 0.0
-	for stream := range c.s.metadata.View().Streams() {
-		f, err := c.s.replicas.Figures(stream.Incarnation)
-		if err != nil {
-			continue // it is on other nodes
-		}
-		sum.User += f.Bytes.User
-		sum.Trailer += f.Bytes.Trailer
-		sum.Delta += f.Bytes.Delta
-		sum.Snapshot += f.Bytes.Snapshot
-		sum.Filter += f.Bytes.Filter
-		sum.Index += f.Bytes.Index
-		sequences += f.SequenceBytes
-		droppableBytes += f.Compaction.Droppable
-		window = max(window, f.WindowMS)
-		share = max(share, float64(f.TrackingBytes)/max(float64(f.TrackingBound), 1))
-	}
-	gauge(logBytes, float64(sum.User), "user")
-	gauge(logBytes, float64(sum.Tracking()-min(sequences, sum.Tracking())), "offset")
-	gauge(logBytes, float64(sequences), "sequence")
-	gauge(logBytes, float64(sum.Filter), "filter")
-	gauge(logBytes, float64(sum.Index), "index")
-	gauge(trackingShare, share)
-	gauge(trackingWait, float64(window)/1000)
-	gauge(droppable, float64(droppableBytes))
 }

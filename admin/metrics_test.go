@@ -3,14 +3,19 @@ package admin
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 	dto "github.com/prometheus/client_model/go"
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
+
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/wire"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write the golden files anew; read the diff")
@@ -26,12 +31,23 @@ func parse(t *testing.T, text string) map[string]*dto.MetricFamily {
 	return families
 }
 
+// collect returns the metrics that a table derives from a value.
+func collect[T any](t *testing.T, metrics []metric[T], from *T) map[string]*dto.MetricFamily {
+	registry := newRegistry(collector[T]{metrics, func() *T { return from }})
+	_, body := call(t, promhttp.HandlerFor(registry, promhttp.HandlerOpts{}), "", "GET", "/", nil)
+	families := parse(t, body)
+	maps.DeleteFunc(families, func(name string, _ *dto.MetricFamily) bool { return !strings.HasPrefix(name, "millrace_") })
+	return families
+}
+
 func TestMetrics_node(t *testing.T) {
-	h := withConnections(t)
-	h.traffic = Traffic{Published: 7, Confirmed: 6, Refused: 1, Delivered: 3, DeliveredBytes: 300, Refusals: map[uint16]uint64{17: 2}}
+	h := newFixture(t)
+	h.connect("plain", "/", "")
+	h.connect("plain", "/", "")
 	h.health.ClockAheadMS = -7_200_000
 	_, body := call(t, h.server().Handler(), "", "GET", "/metrics", nil)
 	families := parse(t, body)
+	maps.Copy(families, collect(t, trafficMetrics, &broker.Stats{Published: 7, Confirmed: 6, Errored: 1, Delivered: 3, SentBytes: 300, Errors: map[wire.ResponseCode]uint64{17: 2}}))
 	rows := []struct {
 		name  string
 		value float64
@@ -62,8 +78,8 @@ func TestMetrics_node(t *testing.T) {
 // TestMetrics_streams ties the hand-written page to a golden file and to the
 // official parser, names that need escaping included.
 func TestMetrics_streams(t *testing.T) {
-	h := newHouse(t)
-	h.figures = Figures{
+	h := newFixture(t)
+	figures := Figures{
 		FirstOffset: 5, NextOffset: 25, Messages: 20, Segments: 2, StoredOffsets: 3, Sequences: 4,
 		Bytes:            Bytes{User: 1000, Trailer: 10, Delta: 20, Snapshot: 30, Filter: 40, Index: 48, Disk: 2000},
 		StoredOffsetsMax: 10, StoredOffsetsEvicted: 11, StoredOffsetsPending: 12, SequencesMax: 13, SequencesEvicted: 14,
@@ -76,7 +92,13 @@ func TestMetrics_streams(t *testing.T) {
 	for _, name := range names {
 		call(t, handler, "root", "POST", "/api/v1/streams", CreateStream{Name: name})
 	}
-	_, body := call(t, handler, "", "GET", "/metrics/streams", nil)
+	_, served := call(t, handler, "", "GET", "/metrics/streams", nil)
+	var list []streamFigures
+	for stream := range h.view().StreamsOf("/") {
+		list = append(list, streamFigures{streamLabels(stream), figures})
+	}
+	body := string(appendStreamMetrics(nil, list))
+	parse(t, body)
 
 	if *rewrite {
 		if err := os.WriteFile("testdata/streams.metrics", []byte(body), 0o644); err != nil {
@@ -91,7 +113,7 @@ func TestMetrics_streams(t *testing.T) {
 		t.Errorf("differs from testdata/streams.metrics:\n%s", body)
 	}
 	seen := map[string]bool{}
-	for _, family := range parse(t, body) {
+	for _, family := range parse(t, served) {
 		if family.GetHelp() == "" || family.Type == nil {
 			t.Errorf("%s has no help or type", family.GetName())
 		}
@@ -112,17 +134,26 @@ func TestMetrics_streams(t *testing.T) {
 
 // TestMetrics_logs: the node's page sums up what its streams take.
 func TestMetrics_logs(t *testing.T) {
-	h := newHouse(t)
+	h := newFixture(t)
 	handler := h.server().Handler()
-	h.figures = Figures{
+	figures := Figures{
 		Bytes:         Bytes{User: 1000, Trailer: 10, Delta: 20, Snapshot: 30, Filter: 40, Index: 48},
 		TrackingBytes: 50, SequenceBytes: 10, TrackingBound: 200, WindowMS: 5250, Compaction: Compaction{Droppable: 7},
 	}
+	conn, _ := h.connect("plain", "/", "")
 	for _, name := range []string{"a", "b"} {
-		call(t, handler, "root", "POST", "/api/v1/streams", CreateStream{Name: name})
+		h.create("/", name, nil)
+		h.publish(conn, name, "", 3, 10)
 	}
 	_, body := call(t, handler, "", "GET", "/metrics", nil)
-	families := parse(t, body)
+	if f := ask[Stream](h, "GET", "/api/v1/streams/%2F/a", nil); f.Bytes.User == 0 || !strings.Contains(body, fmt.Sprintf("millrace_log_bytes{kind=\"user\"} %d\n", 2*f.Bytes.User)) ||
+		!strings.Contains(body, "millrace_published_messages_total 6\n") {
+		t.Errorf("two streams with 3 messages and %d bytes each:\n%s", f.Bytes.User, body)
+	}
+	var sum usage
+	sum.addLog(&figures)
+	sum.addLog(&figures)
+	families := collect(t, usageMetrics, &sum)
 	got := map[string]float64{}
 	for _, name := range []string{"log_bytes", "tracking_bound_ratio_max", "tracking_window_seconds_max", "compaction_droppable_bytes"} {
 		for _, m := range families["millrace_"+name].GetMetric() {

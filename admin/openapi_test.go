@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"net/http"
 	"reflect"
 	"slices"
 	"strings"
@@ -9,9 +8,9 @@ import (
 	"time"
 
 	"go.yaml.in/yaml/v3"
-)
 
-func nothing(route) http.Handler { return nil }
+	"github.com/millrace/millrace/admin/router"
+)
 
 // TestOpenAPI_describesEveryRoute compares the description with the routes, in
 // both directions. The page's own files are no part of the API.
@@ -30,13 +29,12 @@ func TestOpenAPI_describesEveryRoute(t *testing.T) {
 			}
 		}
 	}
-	for _, e := range newRouter(newHouse(t).server().routes(), nothing, true).entries {
-		path := e.path
-		if e.byQuery {
-			path = queryPath(path)
+	for _, r := range newFixture(t).server().routes {
+		if r.Path != "/{$}" && !strings.HasPrefix(r.Path, "/page/") {
+			served = append(served, r.Method+" "+strings.ReplaceAll(r.Path, "...}", "}"))
 		}
-		if path != "/{$}" && !strings.HasPrefix(path, "/page/") {
-			served = append(served, e.method+" "+strings.ReplaceAll(path, "...}", "}"))
+		if len(router.Placeholders(r.Path)) > 0 {
+			served = append(served, r.Method+" "+router.QueryPath(r.Path))
 		}
 	}
 	for _, s := range served {
@@ -63,8 +61,8 @@ func TestOpenAPI_routesSayWhoMayCall(t *testing.T) {
 	if err := yaml.Unmarshal(openAPI, &description); err != nil {
 		t.Fatal(err)
 	}
-	for _, r := range newHouse(t).server().routes() {
-		node, ok := description.Paths[strings.ReplaceAll(r.path, "...}", "}")][strings.ToLower(r.method)]
+	for _, r := range newFixture(t).server().routes {
+		node, ok := description.Paths[strings.ReplaceAll(r.Path, "...}", "}")][strings.ToLower(r.Method)]
 		if !ok {
 			continue
 		}
@@ -75,11 +73,11 @@ func TestOpenAPI_routesSayWhoMayCall(t *testing.T) {
 		if err := node.Decode(&operation); err != nil {
 			t.Fatal(err)
 		}
-		if open := operation.Security != nil; open != (r.right == Anyone) {
-			t.Errorf("%s %s: open to anyone is %v, openapi.yaml says %v", r.method, r.path, r.right == Anyone, open)
+		if open := operation.Security != nil; open != (r.Right == Anyone) {
+			t.Errorf("%s %s: open to anyone is %v, openapi.yaml says %v", r.Method, r.Path, r.Right == Anyone, open)
 		}
-		if least := needs[r.method+" "+r.path]; operation.Tag != least {
-			t.Errorf("%s %s needs the tag %q, openapi.yaml says %q", r.method, r.path, least, operation.Tag)
+		if least := needs[r.Method+" "+r.Path]; operation.Tag != least {
+			t.Errorf("%s %s needs the tag %q, openapi.yaml says %q", r.Method, r.Path, least, operation.Tag)
 		}
 	}
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/millrace/millrace/node/config"
 )
 
 // TestPages keeps docs/metrics.md and docs/api.md equal to what a node serves; make
@@ -37,7 +39,7 @@ var descriptionText = regexp.MustCompile(`^Desc\{fqName: "(millrace_\w+)", help:
 func metricsPage(t *testing.T) string {
 	t.Helper()
 	described := make(chan *prometheus.Desc, 1000)
-	newHouse(t).server().registry.Describe(described)
+	newMetricsAPI(Parts{Config: &config.Config{}}, nil).registry.Describe(described)
 	close(described)
 	rows := map[string]string{}
 	for d := range described {

@@ -6,46 +6,32 @@ import (
 	"time"
 )
 
-// Health is what a node knows of itself now. Each node fills it for itself
-// (node/health.go) and tells the others. Empty fields are no
-// problem. A new condition is a field here, a row in nodeConditions, and the line
-// that fills the field.
+// Health is a node's report about itself. An empty field means no problem. A new condition
+// needs a field here, a row in nodeConditions and a line in node/health.go.
 type Health struct {
-	Node    string `json:"node"`
-	Version string `json:"version"`
-	// Failure is why the node must stop.
-	Failure string `json:"failure,omitempty"`
-	// Removed: the node is no member of its cluster any more.
-	Removed bool `json:"removed,omitempty"`
-	// Waiting is what the start waits for.
-	Waiting string `json:"waiting,omitempty"`
-	// NoMajority is who is missing for the node to be one of a majority.
-	NoMajority string `json:"no_majority,omitempty"`
-	// DiskFailure is why the disk can't be read or written.
-	DiskFailure string `json:"disk_failure,omitempty"`
-	// DiskLevel is ok, low or alarm.
-	DiskLevel string `json:"disk_level,omitempty"`
-	// Memory is why publishers are stopped for it. MemoryUsed is without garbage;
-	// ConnectionsHold is the part that clients keep waiting, and ConnectionsClosed
-	// counts those that were closed for it.
-	Memory            string `json:"memory,omitempty"`
-	MemoryUsed        int64  `json:"memory_used_bytes,omitempty"`
+	Node        string `json:"node"`
+	Version     string `json:"version"`
+	Failure     string `json:"failure,omitempty"`      // why the node must stop
+	Removed     bool   `json:"removed,omitempty"`      // the node has left its cluster
+	Waiting     string `json:"waiting,omitempty"`      // what the start is waiting for
+	NoMajority  string `json:"no_majority,omitempty"`  // the nodes that are missing for a majority
+	DiskFailure string `json:"disk_failure,omitempty"` // why the disk can't be read or written
+	DiskLevel   string `json:"disk_level,omitempty"`   // ok, low or alarm
+
+	Memory            string `json:"memory,omitempty"`            // why the memory alarm is on
+	MemoryUsed        int64  `json:"memory_used_bytes,omitempty"` // without garbage
 	MemoryLimit       int64  `json:"memory_limit_bytes,omitempty"`
-	ConnectionsHold   int64  `json:"connections_held_bytes,omitempty"`
+	ConnectionsHold   int64  `json:"connections_held_bytes,omitempty"` // the part that clients hold
 	ConnectionsClosed uint64 `json:"connections_closed_for_memory,omitempty"`
-	// Clock is how this node's clock differs from those of the others.
-	Clock string `json:"clock,omitempty"`
-	// ClockAheadMS is how far it is ahead of most; below 0: behind.
-	ClockAheadMS int64 `json:"clock_ahead_ms,omitempty"`
-	// StoppedReplicas should run here and don't. Stopped names some of them and
-	// says why.
-	StoppedReplicas int      `json:"stopped_replicas,omitempty"`
-	Stopped         []string `json:"stopped,omitempty"`
-	// Silent is why another node could not be asked how it is.
-	Silent string `json:"silent,omitempty"`
+
+	Clock           string   `json:"clock,omitempty"`            // how the clock differs from the others
+	ClockAheadMS    int64    `json:"clock_ahead_ms,omitempty"`   // negative if it is behind
+	StoppedReplicas int      `json:"stopped_replicas,omitempty"` // replicas that should run and don't
+	Stopped         []string `json:"stopped,omitempty"`          // some of them, with reasons
+	Silent          string   `json:"silent,omitempty"`           // why the node did not report
 }
 
-// unready is why the node serves no clients; empty: it does.
+// unready returns why the node serves no clients, or "".
 func (h *Health) unready() string {
 	var why []string
 	for _, c := range nodeConditions {
@@ -70,16 +56,14 @@ type Problem struct {
 	Text  string `json:"text"` // for people
 }
 
-// condition is something that can be wrong with a T. Its text says what is wrong,
-// and is empty if nothing is.
+// A condition is something that can be wrong with a T.
 type condition[T any] struct {
 	kind, level string
-	text        func(*T) string
-	// unready: a node serves no clients while this is so.
-	unready bool
+	text        func(*T) string // describes the problem, or returns ""
+	unready     bool            // the problem keeps the node from serving clients
 }
 
-// nodeConditions are what a node can say of itself.
+// nodeConditions are the problems of a single node.
 var nodeConditions = []condition[Health]{
 	{"node_failed", LevelCritical, func(h *Health) string { return because("it must stop", h.Failure) }, true},
 	{"node_removed", LevelCritical, func(h *Health) string {
@@ -104,7 +88,7 @@ var nodeConditions = []condition[Health]{
 	{"node_silent", LevelWarning, func(h *Health) string { return because("it does not say how it is", h.Silent) }, false},
 }
 
-// clusterConditions are what no node can see by itself.
+// clusterConditions are the problems that need a view of all nodes.
 var clusterConditions = []condition[Cluster]{
 	{"metadata_unled", LevelCritical, func(c *Cluster) string {
 		return when(!c.Seen, "no leader of the metadata answers: streams can't be created or elect leaders")
@@ -114,7 +98,7 @@ var clusterConditions = []condition[Cluster]{
 		return when(len(down) > 0, "down: "+strings.Join(down, ", "))
 	}, false},
 	{"stream_unled", LevelCritical, func(c *Cluster) string {
-		return when(c.WithoutLeader > 0, "streams without a leader: "+some(c.unled, c.WithoutLeader))
+		return when(c.WithoutLeader > 0, "streams without a leader: "+some(c.leaderless, c.WithoutLeader))
 	}, false},
 	{"under_replicated", LevelWarning, func(c *Cluster) string {
 		return when(c.UnderReplicated > 0, fmt.Sprintf("of %s, %d lack a replica that counts", counted(uint64(c.Streams), "stream"), c.UnderReplicated))
@@ -143,7 +127,7 @@ func counted(n uint64, what string) string {
 	return fmt.Sprintf("%d %s", n, what)
 }
 
-// some names the first of so many.
+// some joins the first names of a longer list and counts the rest.
 func some(names []string, of int) string {
 	text := strings.Join(names, ", ")
 	if of > len(names) {
@@ -152,19 +136,15 @@ func some(names []string, of int) string {
 	return text
 }
 
-// Seen is what problems are found in.
+// Seen is the state of the cluster as one node has collected it.
 type Seen struct {
-	// Nodes are what nodes say of themselves, the one that is asked first.
-	Nodes []Health
-	// Cluster is how the metadata's leader sees the nodes and streams; nil while
-	// the node that is asked is no member yet.
-	Cluster *Cluster
+	Nodes   []Health // the collecting node first
+	Cluster *Cluster // nil until that node is a member
 	at      time.Time
 }
 
-// Problems lists what is wrong, with the node that is asked first. Whatever says
-// how the cluster is takes it from here: status, checks, metrics, /readyz and the
-// page. So all of them agree.
+// Problems lists what is wrong, starting with the collecting node. Status, checks, metrics
+// and the page all use this list, and /readyz uses the same conditions, so they agree.
 func Problems(seen *Seen) []Problem {
 	list := []Problem{}
 	for i := range seen.Nodes {
@@ -193,7 +173,17 @@ func Problems(seen *Seen) []Problem {
 	return list
 }
 
-// problemKinds counts the problems of each kind that there is, found or not.
+// withProblems returns a copy of s.Cluster with its problems filled in.
+func (s *Seen) withProblems() Cluster {
+	c := *s.Cluster
+	c.Problems, c.ProblemDetails = []string{}, Problems(s)
+	for _, p := range c.ProblemDetails {
+		c.Problems = append(c.Problems, p.Text)
+	}
+	return c
+}
+
+// problemKinds counts problems by kind. Kinds that don't occur count 0.
 func problemKinds(found []Problem) map[string]int {
 	count := map[string]int{}
 	for _, c := range nodeConditions {
@@ -206,13 +196,4 @@ func problemKinds(found []Problem) map[string]int {
 		count[p.Kind]++
 	}
 	return count
-}
-
-// texts are the problems for people.
-func texts(list []Problem) []string {
-	out := make([]string, 0, len(list))
-	for _, p := range list {
-		out = append(out, p.Text)
-	}
-	return out
 }

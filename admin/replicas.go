@@ -2,33 +2,21 @@ package admin
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"net/http"
 	"slices"
 	"sync"
 
+	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/replication/protocol"
 )
-
-// Placement changes where replicas are. Its methods return once the metadata has the change.
-// The catalog's ErrUnsafe says why a change is refused.
-type Placement interface {
-	Up(node string) bool
-	// Low tells whether a node's disk is so low that publishers are stopped there.
-	Low(node string) bool
-	AddReplica(ctx context.Context, stream chunk.Incarnation, node string) error
-	RemoveReplica(ctx context.Context, stream chunk.Incarnation, node string) error
-	MoveReplica(ctx context.Context, stream chunk.Incarnation, from, to string) error
-	Balance(ctx context.Context, all, dry bool) (Balance, error)
-}
 
 // Values of Replica.State.
 const (
 	replicaLeads    = "leads"
 	replicaFollows  = "follows"
-	replicaCatching = "catching up" // counts for nothing yet
+	replicaCatching = "catching up" // not a voter yet
 	replicaLeaving  = "leaving"
 	replicaStopped  = "stopped" // by a failed disk, damage or an error
 	replicaDown     = "down"
@@ -39,33 +27,30 @@ type Replica struct {
 	Node  string `json:"node"`
 	State string `json:"state"`
 	Voter bool   `json:"voter"` // it counts for confirms and elections
-	// DiskAlarm: its node's disk is low. At the floor it takes no messages, and
-	// falls behind.
+	// DiskAlarm is set if the node's disk is low. Below Disk.FloorBytes the replica stops
+	// taking messages and falls behind.
 	DiskAlarm bool `json:"disk_alarm,omitempty"`
-	// InSync: it would soon confirm what is published now. Otherwise Why says why
-	// not. Nodes of earlier versions tell neither.
+	// InSync is true if the replica would promptly confirm a new message. Otherwise Why has
+	// the reason. Older versions report neither.
 	InSync *bool  `json:"in_sync,omitempty"`
 	Why    string `json:"why,omitempty"`
-	// The rest is absent where the node did not answer. Behind are chunks, of
-	// those that any replica knows to be committed.
+	// The remaining fields are absent if the node did not answer.
 	CommittedLSN *uint64 `json:"committed_lsn,omitempty"`
 	NextOffset   *uint64 `json:"next_offset,omitempty"`
 	DiskBytes    *uint64 `json:"disk_bytes,omitempty"`
-	Behind       *uint64 `json:"behind_chunks,omitempty"`
-	// Damaged segments are known to be damaged there; the log's end counts as one.
-	Damaged *uint64 `json:"damaged_segments,omitempty"`
+	Behind       *uint64 `json:"behind_chunks,omitempty"`    // the highest commit of any replica
+	Damaged      *uint64 `json:"damaged_segments,omitempty"` // a damaged end of the log counts as one
 }
 
-// Balance is what evens out leaders and replicas over the nodes.
+// Balance lists the moves that spread leaders and replicas evenly over the nodes.
 type Balance struct {
-	DryRun   bool   `json:"dry_run"` // nothing was changed
+	DryRun   bool   `json:"dry_run"`
 	Leaders  []Move `json:"leaders"`
 	Replicas []Move `json:"replicas"`
-	// Later are moves of replicas for which nodes have no room at once.
-	Later int `json:"later"`
+	Later    int    `json:"later"` // replica moves that the nodes can't take on yet
 }
 
-// Move is of one stream's leader or replica.
+// Move takes one stream's leader or replica to another node.
 type Move struct {
 	VHost  string `json:"vhost"`
 	Stream string `json:"stream"`
@@ -73,165 +58,145 @@ type Move struct {
 	To     string `json:"to"`
 }
 
-func (s *Server) replicaRoutes() []route {
-	return []route{
-		{"GET", "/api/v1/streams/{vhost}/{stream}/replicas", Tenant, here, (*Server).listReplicas},
-		{"PUT", "/api/v1/streams/{vhost}/{stream}/replicas/{node}", Administrator, here, (*Server).addReplica},
-		{"DELETE", "/api/v1/streams/{vhost}/{stream}/replicas/{node}", Administrator, here, (*Server).removeReplica},
-		{"POST", "/api/v1/cluster/balance", Administrator, here, (*Server).balance},
+// replicasAPI shows and changes the nodes that hold a stream.
+type replicasAPI struct {
+	cluster *cluster.Cluster
+	peers   *Peers
+	streams *Streams
+}
+
+func (a replicasAPI) routes() []Route {
+	return []Route{
+		{"GET", streamRoute + "/replicas", Tenant, here, withStream(a.list)},
+		{"PUT", streamRoute + "/replicas/{node}", Administrator, here, withStream(a.add)},
+		{"DELETE", streamRoute + "/replicas/{node}", Administrator, here, withStream(a.remove)},
+		{"POST", "/api/v1/cluster/balance", Administrator, here, a.balance},
 	}
 }
 
-func (s *Server) listReplicas(w http.ResponseWriter, req *http.Request) error {
-	stream, err := s.stream(req)
-	if err != nil {
-		return err
-	}
-	writeJSON(w, http.StatusOK, s.replicasOf(req, stream))
-	return nil
+func (a replicasAPI) list(r *Request, stream *catalog.Stream) (any, error) {
+	return a.describe(r, stream), nil
 }
 
-// replicasOf asks each node for its replica, and the leader who is in sync.
-func (s *Server) replicasOf(req *http.Request, stream *catalog.Stream) []Replica {
+// describe asks each node about its replica, and the leader which replicas are in sync.
+func (a replicasAPI) describe(r *Request, stream *catalog.Stream) []Replica {
 	list := make([]Replica, len(stream.Replicas))
-	var asked sync.WaitGroup
-	var leader followed
-	asked.Go(func() { leader = s.follow(req, []*catalog.Stream{stream}) })
-	for i, r := range stream.Replicas {
-		node := string(r.Node)
-		list[i] = Replica{Node: node, State: stateOfReplica(stream, &r, s.placement.Up(node)), Voter: r.Voter && !r.Aside, DiskAlarm: s.placement.Low(node)}
-		if list[i].State == replicaDown {
-			list[i].Why = "its node is down"
-			continue
-		}
-		asked.Go(func() { s.askReplica(req, stream, &list[i]) })
+	var asking sync.WaitGroup
+	var leader syncSample
+	asking.Go(func() { leader = a.streams.sampleSync(r, []*catalog.Stream{stream})[0] })
+	for i := range list {
+		asking.Go(func() { list[i] = a.describeOne(r, stream, &stream.Replicas[i]) })
 	}
-	asked.Wait()
-	far := uint64(0)
-	for _, r := range list {
-		if r.CommittedLSN != nil {
-			far = max(far, *r.CommittedLSN)
+	asking.Wait()
+	var highest uint64
+	for _, out := range list {
+		if out.CommittedLSN != nil {
+			highest = max(highest, *out.CommittedLSN)
 		}
 	}
 	for i := range list {
-		r := &list[i]
-		if r.CommittedLSN != nil {
-			behind := far - *r.CommittedLSN
-			r.Behind = &behind
+		out := &list[i]
+		if out.CommittedLSN != nil {
+			out.Behind = new(highest - *out.CommittedLSN)
 		}
-		if r.Why == "" && !r.Voter {
-			r.Why = "it is " + r.State
-		}
-		r.Why = cmp.Or(r.Why, leader.lacks(0, r.Node))
-		inSync := r.Why == ""
-		r.InSync = &inSync
+		out.Why = cmp.Or(out.Why, when(!out.Voter, "it is "+out.State), leader.outOfSync(out.Node))
+		out.InSync = new(out.Why == "")
 	}
 	return list
 }
 
-// askReplica has a node say how far its replica is.
-func (s *Server) askReplica(req *http.Request, stream *catalog.Stream, r *Replica) {
-	ctx, cancel := context.WithTimeout(req.Context(), figuresPatience)
-	defer cancel()
-	there, err := askFor[Stream](ctx, s, r.Node, &Asked{Method: http.MethodGet, Target: streamPath(stream), User: caller(req)})
+func (a replicasAPI) describeOne(r *Request, stream *catalog.Stream, entry *catalog.Replica) Replica {
+	out := Replica{Node: string(entry.Node), State: replicaFollows, Voter: !catchingUp(*entry), DiskAlarm: a.cluster.Low()[entry.Node]}
 	switch {
-	case err != nil:
-		r.Why = err.Error()
-		return
-	case there.FiguresOf == "":
-		r.Why = there.Unknown
-		return
-	case there.Stopped != "":
-		r.State, r.Why = replicaStopped, there.Stopped
+	case !a.peers.network.Up(entry.Node):
+		out.State, out.Why = replicaDown, "its node is down"
+		return out
+	case entry.Leaving:
+		out.State = replicaLeaving
+	case !out.Voter:
+		out.State = replicaCatching
+	case stream.Leader.Node == entry.Node:
+		out.State = replicaLeads
 	}
-	damaged := uint64(there.DamagedSegments)
-	r.CommittedLSN, r.NextOffset, r.DiskBytes, r.Damaged = &there.CommittedLSN, &there.NextOffset, &there.Bytes.Disk, &damaged
+	there, err := fetch[Stream](a.peers, r, out.Node, streamPath(stream))
+	if err != nil || there.FiguresOf == "" {
+		out.Why = cmp.Or(ErrorText(err), there.Unknown)
+		return out
+	}
+	if there.Stopped != "" {
+		out.State, out.Why = replicaStopped, there.Stopped
+	}
+	out.CommittedLSN, out.NextOffset, out.DiskBytes, out.Damaged = &there.CommittedLSN, &there.NextOffset, &there.Bytes.Disk, new(uint64(there.DamagedSegments))
+	return out
 }
 
-func stateOfReplica(s *catalog.Stream, r *catalog.Replica, up bool) string {
-	switch {
-	case !up:
-		return replicaDown
-	case r.Leaving:
-		return replicaLeaving
-	case r.Aside || !r.Voter:
-		return replicaCatching
-	case s.Leader.Node == r.Node:
-		return replicaLeads
-	}
-	return replicaFollows
-}
+func catchingUp(r catalog.Replica) bool { return r.Aside || !r.Voter }
 
-// addReplica makes a replica, with ?instead=NODE in the place of another.
-func (s *Server) addReplica(w http.ResponseWriter, req *http.Request) error {
-	stream, err := s.stream(req)
-	if err != nil {
-		return err
-	}
-	node, instead := pathName(req, "node"), req.URL.Query().Get("instead")
+// add creates a replica. With ?instead=NODE it replaces the replica on that node.
+func (a replicasAPI) add(r *Request, stream *catalog.Stream) (_ any, err error) {
+	node, instead := r.node(), protocol.NodeID(r.Query("instead"))
 	if instead == "" {
-		err = s.placement.AddReplica(req.Context(), stream.Incarnation, node)
+		err = a.cluster.AddReplica(r.Context(), stream.Incarnation, node)
 	} else {
-		err = s.placement.MoveReplica(req.Context(), stream.Incarnation, instead, node)
+		err = a.cluster.MoveReplica(r.Context(), stream.Incarnation, instead, node)
 	}
 	if err != nil {
-		return s.lagging(req, stream, err)
+		return nil, a.withLag(r, stream, err)
 	}
-	s.log.Info("replica added", "stream", stream.Name, "vhost", stream.VHost, "node", node, "instead", instead, "by", caller(req))
-	return s.answerReplicas(w, req)
+	r.Audit("replica added", "node", node, "instead", instead)
+	return a.accepted(r, stream)
 }
 
-// lagging adds to a refusal how far the replicas are that catch up.
-func (s *Server) lagging(req *http.Request, stream *catalog.Stream, err error) error {
-	if !slices.ContainsFunc(stream.Replicas, func(r catalog.Replica) bool { return r.Aside || !r.Voter }) {
+// withLag extends a refusal with the lag of the replicas that are catching up.
+func (a replicasAPI) withLag(r *Request, stream *catalog.Stream, err error) error {
+	if !slices.ContainsFunc(stream.Replicas, catchingUp) {
 		return err
 	}
-	for _, r := range s.replicasOf(req, stream) {
-		if r.State == replicaCatching && r.Behind != nil {
-			err = fmt.Errorf("%w; %s is %d chunks behind", err, r.Node, *r.Behind)
+	for _, replica := range a.describe(r, stream) {
+		if replica.State == replicaCatching && replica.Behind != nil {
+			err = fmt.Errorf("%w; %s is %d chunks behind", err, replica.Node, *replica.Behind)
 		}
 	}
 	return err
 }
 
-func (s *Server) removeReplica(w http.ResponseWriter, req *http.Request) error {
-	stream, err := s.stream(req)
-	if err != nil {
-		return err
+func (a replicasAPI) remove(r *Request, stream *catalog.Stream) (any, error) {
+	if err := a.cluster.RemoveReplica(r.Context(), stream.Incarnation, r.node()); err != nil {
+		return nil, err
 	}
-	node := pathName(req, "node")
-	if err := s.placement.RemoveReplica(req.Context(), stream.Incarnation, node); err != nil {
-		return err
-	}
-	s.log.Info("replica removed", "stream", stream.Name, "vhost", stream.VHost, "node", node, "by", caller(req))
-	return s.answerReplicas(w, req)
+	r.Audit("replica removed", "node", r.node())
+	return a.accepted(r, stream)
 }
 
-// answerReplicas says that a change has begun, and how replicas stand.
-func (s *Server) answerReplicas(w http.ResponseWriter, req *http.Request) error {
-	stream, err := s.stream(req)
+// accepted answers a change that has begun with the current state of the replicas.
+func (a replicasAPI) accepted(r *Request, stream *catalog.Stream) (any, error) {
+	stream, err := findStream(a.cluster.View(), stream.VHost, stream.Name)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	writeJSON(w, http.StatusAccepted, s.replicasOf(req, stream))
-	return nil
+	return Reply{http.StatusAccepted, a.describe(r, stream)}, nil
 }
 
-// balance evens out leaders, with ?what=all replicas too; ?dry_run=true only says
-// what it would do.
-func (s *Server) balance(w http.ResponseWriter, req *http.Request) error {
-	q := req.URL.Query()
-	what, dry := q.Get("what"), q.Get("dry_run")
+// balance moves leaders, and with ?what=all replicas too. ?dry_run=true only lists the moves.
+func (a replicasAPI) balance(r *Request) (any, error) {
+	what, dry := r.Query("what"), r.Query("dry_run")
 	if what != "" && what != "leaders" && what != "all" || dry != "" && dry != "true" && dry != "false" {
-		return fmt.Errorf("%w: what is leaders or all, dry_run true or false", ErrBadQuery)
+		return nil, fmt.Errorf("%w: what is leaders or all, dry_run true or false", ErrBadQuery)
 	}
-	b, err := s.placement.Balance(req.Context(), what == "all", dry == "true")
-	if err != nil {
-		return err
+	plan, err := a.cluster.Balance(r.Context(), what == "all", dry == "true")
+	out := Balance{dry == "true", movesOf(r.View, plan.Leaders), movesOf(r.View, plan.Replicas), plan.Later}
+	if out.DryRun {
+		return out, err
 	}
-	if dry != "true" {
-		s.log.Info("balanced", "leaders", len(b.Leaders), "replicas", len(b.Replicas), "later", b.Later, "by", caller(req))
+	return out, r.audited(err, "balanced", "leaders", len(out.Leaders), "replicas", len(out.Replicas), "later", out.Later)
+}
+
+func movesOf(view *catalog.State, moves []catalog.Move) []Move {
+	list := []Move{}
+	for _, m := range moves {
+		if s, ok := view.Incarnation(m.Stream); ok {
+			list = append(list, Move{s.VHost, s.Name, string(m.From), string(m.To)})
+		}
 	}
-	writeJSON(w, http.StatusOK, b)
-	return nil
+	return list
 }

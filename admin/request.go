@@ -7,11 +7,14 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"time"
 	"unicode/utf8"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // A Handler answers one call. The type of its result selects the response:
@@ -23,6 +26,37 @@ import (
 //
 // If it returns an error, the result is ignored and errors.go selects the status.
 type Handler func(*Request) (any, error)
+
+// withStream passes a handler the stream that the path names.
+func withStream(handle func(*Request, *catalog.Stream) (any, error)) Handler {
+	return func(r *Request) (_ any, err error) {
+		if r.stream, err = r.Stream(); err != nil {
+			return nil, err
+		}
+		return handle(r, r.stream)
+	}
+}
+
+// withBody passes a handler the decoded body.
+func withBody[B any](handle func(*Request, B) (any, error)) Handler {
+	return func(r *Request) (any, error) {
+		var body B
+		if err := r.ReadJSON(&body); err != nil {
+			return nil, err
+		}
+		return handle(r, body)
+	}
+}
+
+func withStreamAndBody[B any](handle func(*Request, *catalog.Stream, B) (any, error)) Handler {
+	next := withBody(func(r *Request, body B) (any, error) { return handle(r, r.stream, body) })
+	return withStream(func(r *Request, _ *catalog.Stream) (any, error) { return next(r) })
+}
+
+// serving turns a plain HTTP handler into a Handler.
+func serving(h http.HandlerFunc) Handler {
+	return func(*Request) (any, error) { return h, nil }
+}
 
 // Reply is an answer with a status other than 200 or 204. Body may be nil.
 type Reply struct {
@@ -43,6 +77,7 @@ type Request struct {
 	// fromPeer is set if another node sent the request. That node has checked the
 	// user's rights, and it filters the answer.
 	fromPeer bool
+	stream   *catalog.Stream // set by withStream
 	writer   http.ResponseWriter
 	log      hclog.Logger
 }
@@ -52,8 +87,24 @@ func (r *Request) Query(key string) string { return r.URL.Query().Get(key) }
 
 // Audit logs a change together with the user who made it.
 func (r *Request) Audit(message string, pairs ...any) {
+	if r.stream != nil {
+		pairs = append([]any{"stream", r.stream.Name, "vhost", r.stream.VHost}, pairs...)
+	}
 	r.log.Info(message, append(pairs, "by", r.User)...)
 }
+
+// audited logs a change unless it has failed, and returns err.
+func (r *Request) audited(err error, message string, pairs ...any) error {
+	if err == nil {
+		r.Audit(message, pairs...)
+	}
+	return err
+}
+
+func (r *Request) node() protocol.NodeID { return protocol.NodeID(r.PathValue("node")) }
+
+// forThisReplica reports whether a call that can address all replicas addresses the local one.
+func (r *Request) forThisReplica() bool { return r.fromPeer || r.Query("node") != "" }
 
 // VHost finds a virtual host. One that the user may not see gets the same error as a
 // missing one, so errors don't reveal other tenants' names.
@@ -129,16 +180,46 @@ func (r *Request) decode(into any, bytesMax int64, strict bool) error {
 	return nil
 }
 
-// respond writes a Handler's result.
-func respond(w http.ResponseWriter, req *http.Request, result any) {
+// respond writes a Handler's result, or returns its error.
+func (r *Request) respond(result any, err error) error {
+	if err != nil {
+		return err
+	}
 	switch result := result.(type) {
 	case nil:
-		w.WriteHeader(http.StatusNoContent)
+		r.writer.WriteHeader(http.StatusNoContent)
 	case http.Handler:
-		result.ServeHTTP(w, req)
+		result.ServeHTTP(r.writer, r.Request)
 	case Reply:
-		writeJSON(w, result.Status, result.Body)
+		writeJSON(r.writer, result.Status, result.Body)
 	default:
-		writeJSON(w, http.StatusOK, result)
+		writeJSON(r.writer, http.StatusOK, result)
 	}
+	return nil
 }
+
+func writeJSON(w http.ResponseWriter, status int, body any) {
+	if status == http.StatusUnauthorized {
+		w.Header().Set("WWW-Authenticate", `Basic realm="Millrace", charset="UTF-8"`)
+	}
+	if body == nil {
+		w.WriteHeader(status)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Cache-Control", "no-store")
+	w.WriteHeader(status)
+	enc := json.NewEncoder(w)
+	enc.SetEscapeHTML(false)
+	_ = enc.Encode(body) // fails only if the client is gone
+}
+
+// orEmpty makes a nil slice encode as [] instead of null.
+func orEmpty[T any](list []T) []T {
+	if list == nil {
+		return []T{}
+	}
+	return list
+}
+
+func timeOf(t chunk.Timestamp) time.Time { return time.UnixMilli(int64(t)).UTC() }

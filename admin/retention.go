@@ -1,45 +1,36 @@
 package admin
 
 import (
-	"context"
+	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"time"
 
+	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/node/config"
+	"github.com/millrace/millrace/node/hosting"
+	"github.com/millrace/millrace/replication"
 )
 
-// RetentionQuery asks what retention makes of a stream.
-type RetentionQuery struct {
-	// Limits, if not nil, are asked about in place of the stream's own.
-	Limits *catalog.Arguments
-	// Run has retention look, and take what may go, now.
-	Run bool
-}
-
-// Retention is what retention makes of a stream's log on this node.
+// Retention shows a stream's limits and what they delete.
 type Retention struct {
-	MaxBytes int64 `json:"max_bytes"`  // of user data; 0: no bound
-	MaxAgeMS int64 `json:"max_age_ms"` // of the last message of what is kept; 0: no bound
-	// Leads: this node's replica decides; others go where it goes.
-	Leads bool `json:"leads"`
-	// FirstOffset is the first message now; after a run, behind what went.
+	MaxBytes int64 `json:"max_bytes"`  // of user data; 0 is no limit
+	MaxAgeMS int64 `json:"max_age_ms"` // of a unit's last message; 0 is no limit
+	Leads    bool  `json:"leads"`      // this replica decides, and the others follow it
+	// FirstOffset is the offset of the first message, after the deletions of a run.
 	FirstOffset uint64 `json:"first_offset"`
-	// Now is what time it is by most nodes' clocks. ClockDoubted: this node's clock
-	// says something else, or too few are known and nothing goes for its age.
+	// Now is the time according to most nodes. ClockDoubted is set if this node's clock
+	// disagrees, or if too few clocks are known to delete by age.
 	Now          time.Time `json:"now"`
 	ClockDoubted bool      `json:"clock_doubted"`
-	// NextCheck is when the limits are looked at next without another reason.
-	NextCheck time.Time `json:"next_check"`
-	Goes      Going     `json:"goes"`
-	// Unknown is why the leader did not say the rest of this.
-	Unknown string `json:"unknown,omitempty"`
-	// Units as they are, or were before a run; the oldest first.
-	Units []Unit `json:"units"`
+	NextCheck    time.Time `json:"next_check"` // of the periodic check
+	Goes         Going     `json:"goes"`
+	Unknown      string    `json:"unknown,omitempty"` // why the leader's figures are missing
+	Units        []Unit    `json:"units"`             // oldest first, before the deletions of a run
 }
 
-// Going adds up the units that go.
+// Going sums up the units that retention deletes.
 type Going struct {
 	Units     int    `json:"units"`
 	Messages  uint64 `json:"messages"`
@@ -47,7 +38,7 @@ type Going struct {
 	DiskBytes uint64 `json:"disk_bytes"`
 }
 
-// Unit is what retention takes or keeps as a whole: a run of segments.
+// Unit is a run of segments that retention keeps or deletes as a whole.
 type Unit struct {
 	FirstLSN    uint64     `json:"first_lsn"`
 	FirstOffset uint64     `json:"first_offset"`
@@ -58,109 +49,128 @@ type Unit struct {
 	DiskBytes   uint64     `json:"disk_bytes"`
 	FirstTime   *time.Time `json:"first_time,omitempty"` // of messages
 	LastTime    *time.Time `json:"last_time,omitempty"`
-	// Verdict: stays; newest (it is over a limit, but stays as long as no newer unit
-	// begins); size or age (it is to go).
+	// Verdict is "stays", or the exceeded limit: "size" or "age". It is "newest" for a unit
+	// that exceeds a limit but stays until a newer unit begins.
 	Verdict string `json:"verdict"`
 	Goes    bool   `json:"goes"`
-	HeldBy  string `json:"held_by,omitempty"` // why it does not go now though it is to
+	HeldBy  string `json:"held_by,omitempty"` // what delays the deletion
 }
 
-// limitKeys are the arguments that can be changed and asked about.
-var limitKeys = []string{"max-length-bytes", "max-age"}
-
-// retention answers the present state or, with limits in the query, what it
-// would be under those: a dry run.
-func (s *Server) retention(w http.ResponseWriter, req *http.Request) error {
-	stream, err := s.stream(req)
-	if err != nil {
-		return err
-	}
-	asked := map[string]string{}
-	for key, values := range req.URL.Query() { // order-free: into a map
-		asked[key] = values[0]
-	}
-	var q RetentionQuery
-	if len(asked) > 0 {
-		change, err := catalog.ParseRetention(asked)
-		if err != nil {
-			return err
-		}
-		limits := change.In(stream.Arguments)
-		q.Limits = &limits
-	}
-	return s.answerRetention(w, req, stream, q)
+// retentionAPI shows, changes and applies the limits of streams.
+type retentionAPI struct {
+	cluster *cluster.Cluster
+	local   *LocalReplicas
+	peers   *Peers
 }
 
-// setRetention changes the limits that the body names.
-func (s *Server) setRetention(w http.ResponseWriter, req *http.Request) error {
-	stream, err := s.stream(req)
-	if err != nil {
-		return err
+func (a retentionAPI) routes() []Route {
+	return []Route{
+		{"GET", streamRoute + "/retention", Tenant, atLeader, withStream(a.show)},
+		{"PUT", streamRoute + "/retention", Policymaker, here, withStreamAndBody(a.set)},
+		{"POST", streamRoute + "/retention/run", Policymaker, atLeader, withStream(a.run)},
 	}
-	var body map[string]string
-	if err := readJSON(w, req, &body); err != nil {
-		return err
-	}
-	change, err := catalog.ParseRetention(body)
-	if err != nil {
-		return err
-	}
-	if len(body) == 0 {
-		return fmt.Errorf("%w: name a limit, of %v", catalog.ErrBadArgument, limitKeys)
-	}
-	if err := s.metadata.SetRetention(req.Context(), stream.VHost, stream.Name, change); err != nil {
-		return err
-	}
-	s.log.Info("retention changed", "stream", stream.Name, "vhost", stream.VHost, "limits", body, "by", caller(req))
-	if stream, err = s.stream(req); err != nil {
-		return err
-	}
-	leader := string(stream.Leader.Node)
-	if leader == s.self() {
-		return s.answerRetention(w, req, stream, RetentionQuery{Limits: &stream.Arguments})
-	}
-	writeJSON(w, http.StatusOK, s.retentionAt(req, leader, stream, body))
-	return nil
 }
 
-// retentionAt asks the leader what the limits that were set come to. They are
-// set, whatever it answers.
-func (s *Server) retentionAt(req *http.Request, leader string, stream *catalog.Stream, limits map[string]string) Retention {
+// show reports the effect of the current limits. Limits in the query make it a dry run.
+func (a retentionAPI) show(r *Request, stream *catalog.Stream) (any, error) {
+	limits := map[string]string{}
+	for key, values := range r.URL.Query() {
+		limits[key] = values[0]
+	}
+	if len(limits) == 0 {
+		return a.report(r, stream, replication.RetentionQuery{})
+	}
+	change, err := catalog.ParseRetention(limits)
+	if err != nil {
+		return nil, err
+	}
+	return a.report(r, stream, dryRun(change.In(stream.Arguments)))
+}
+
+func dryRun(arguments catalog.Arguments) replication.RetentionQuery {
+	limits := hosting.Settings(arguments, &config.Tracking{})
+	return replication.RetentionQuery{Bytes: &limits.RetainBytes, Age: &limits.RetainAge}
+}
+
+// set changes the limits that the body names, and reports their effect.
+func (a retentionAPI) set(r *Request, stream *catalog.Stream, limits map[string]string) (any, error) {
+	change, err := catalog.ParseRetention(limits)
+	if err != nil {
+		return nil, err
+	}
+	if len(limits) == 0 {
+		return nil, fmt.Errorf("%w: name a limit, such as max-length-bytes or max-age", catalog.ErrBadArgument)
+	}
+	if err := a.cluster.SetRetention(r.Context(), stream.VHost, stream.Name, change); err != nil {
+		return nil, err
+	}
+	r.Audit("retention changed", "limits", limits)
+	if stream, err = findStream(a.cluster.View(), stream.VHost, stream.Name); err != nil {
+		return nil, err
+	}
+	// The leader may not have applied the change yet, so ask it for a dry run.
+	query, leader := dryRun(stream.Arguments), string(stream.Leader.Node)
+	if leader == a.peers.self {
+		return a.report(r, stream, query)
+	}
 	values := url.Values{}
-	for key, value := range limits { // order-free: Encode sorts
+	for key, value := range limits {
 		values.Set(key, value)
 	}
-	ctx, cancel := context.WithTimeout(req.Context(), figuresPatience)
-	defer cancel()
-	view, err := Retention{}, ErrNotLed
+	out, err := Retention{}, ErrNotLed
 	if leader != "" {
-		view, err = askFor[Retention](ctx, s, leader, &Asked{
-			Method: http.MethodGet, Target: streamPath(stream) + "/retention?" + values.Encode(), User: caller(req),
-		})
+		out, err = fetch[Retention](a.peers, r, leader, streamPath(stream)+"/retention?"+values.Encode())
 	}
-	if err != nil {
-		bytes, _ := stream.Arguments.MaxLength()
-		seconds, _ := stream.Arguments.MaxAgeSeconds()
-		view = Retention{MaxBytes: bytes, MaxAgeMS: 1000 * seconds, Units: []Unit{}, Unknown: err.Error()}
+	if err != nil { // the change has succeeded all the same
+		out = Retention{MaxBytes: *query.Bytes, MaxAgeMS: query.Age.Milliseconds(), Units: []Unit{}, Unknown: err.Error()}
 	}
-	return view
+	return out, nil
 }
 
-// runRetention has retention look now.
-func (s *Server) runRetention(w http.ResponseWriter, req *http.Request) error {
-	stream, err := s.stream(req)
-	if err != nil {
-		return err
-	}
-	s.log.Info("retention run", "stream", stream.Name, "vhost", stream.VHost, "by", caller(req))
-	return s.answerRetention(w, req, stream, RetentionQuery{Run: true})
+// run applies the limits now.
+func (a retentionAPI) run(r *Request, stream *catalog.Stream) (any, error) {
+	r.Audit("retention run")
+	return a.report(r, stream, replication.RetentionQuery{Run: true})
 }
 
-func (s *Server) answerRetention(w http.ResponseWriter, req *http.Request, stream *catalog.Stream, q RetentionQuery) error {
-	view, err := s.replicas.Retention(req.Context(), stream.Incarnation, q)
+func (a retentionAPI) report(r *Request, stream *catalog.Stream, query replication.RetentionQuery) (any, error) {
+	replica, err := a.local.find(stream.Incarnation)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	writeJSON(w, http.StatusOK, view)
-	return nil
+	report, err := await(r.Context(), func(done func(*replication.RetentionReport, error)) { replica.Retention(query, done) })
+	switch {
+	case err == nil:
+		return retentionOf(report), nil
+	case errors.Is(err, replication.ErrNotLeader):
+		return nil, errElsewhere
+	case r.Context().Err() != nil:
+		return nil, err
+	}
+	return nil, fmt.Errorf("%w: %w", errNoReplica, err)
+}
+
+func retentionOf(r *replication.RetentionReport) Retention {
+	out := Retention{
+		MaxBytes: r.Bytes, MaxAgeMS: r.Age.Milliseconds(), Leads: r.Leads, FirstOffset: uint64(r.First),
+		Now: r.Now.UTC(), ClockDoubted: r.Doubted, NextCheck: r.Next.UTC(), Units: []Unit{},
+	}
+	for _, u := range r.Units {
+		unit := Unit{
+			FirstLSN: uint64(u.FirstLSN), FirstOffset: uint64(u.FirstOffset), NextOffset: uint64(u.NextOffset),
+			Segments: u.To - u.From, Messages: u.Records, UserBytes: uint64(u.UserBytes), DiskBytes: uint64(u.DiskBytes),
+			Verdict: u.Verdict.String(), Goes: u.Goes(), HeldBy: u.Hold.String(),
+		}
+		if u.LastTimestamp != 0 {
+			unit.FirstTime, unit.LastTime = new(timeOf(u.FirstTimestamp)), new(timeOf(u.LastTimestamp))
+		}
+		if unit.Goes {
+			out.Goes.Units++
+			out.Goes.Messages += unit.Messages
+			out.Goes.UserBytes += unit.UserBytes
+			out.Goes.DiskBytes += unit.DiskBytes
+		}
+		out.Units = append(out.Units, unit)
+	}
+	return out
 }

@@ -6,7 +6,7 @@ import (
 )
 
 func TestAPI_retention(t *testing.T) {
-	h := newHouse(t)
+	h := newFixture(t)
 	handler := h.server().Handler()
 	if res, body := call(t, handler, "root", "POST", "/api/v1/streams", CreateStream{Name: "s", Arguments: map[string]string{"max-length-bytes": "1000", "max-age": "1h"}}); res.StatusCode != 201 {
 		t.Fatalf("create: %d: %s", res.StatusCode, body)
@@ -34,7 +34,7 @@ func TestAPI_retention(t *testing.T) {
 		{"what is fixed", "root", "PUT", path, map[string]string{"stream-max-segment-size-bytes": "70000"}, 400, 0, 0, 0},
 		{"a bad one beside a good one", "root", "PUT", path, map[string]string{"max-age": "3h", "max-length-bytes": "x"}, 400, 0, 0, 0},
 		{"changes nothing", "root", "GET", path, nil, 200, 0, 7_200_000, 0},
-		{"a run", "root", "POST", path + "/run", nil, 200, 0, 7_200_000, 1},
+		{"a run", "root", "POST", path + "/run", nil, 200, 0, 7_200_000, 0},
 		{"no such stream", "root", "PUT", "/api/v1/streams/%2F/t/retention", map[string]string{"max-age": "2h"}, 404, 0, 0, 0},
 	} {
 		res, body := call(t, handler, row.user, row.method, row.path, row.body)
@@ -45,9 +45,18 @@ func TestAPI_retention(t *testing.T) {
 		if res.StatusCode != row.status || r.MaxBytes != row.bytes || r.MaxAgeMS != row.age || r.Goes.Units != row.gone {
 			t.Errorf("%s: %d: %s", row.name, res.StatusCode, body)
 		}
+		if row.method == "PUT" && row.status == 200 {
+			h.until("the replica has the new limits", func() bool {
+				now := ask[Retention](h, "GET", path, nil)
+				return now.MaxBytes == row.bytes && now.MaxAgeMS == row.age
+			})
+		}
 	}
-	h.elsewhere = true
-	if res, body := call(t, handler, "root", "POST", path+"/run", nil); res.StatusCode != 409 {
-		t.Errorf("a run where another node leads: %d: %s", res.StatusCode, body)
-	}
+	const full = "/api/v1/streams/%2F/full"
+	h.fill("full")
+	h.until("a dry run deletes the first unit", func() bool {
+		r := ask[Retention](h, "GET", full+"/retention?max-length-bytes=100", nil)
+		return r.Goes.Units == 1 && r.Goes.Messages == 5 && r.FirstOffset == 0
+	})
+	h.trim(full)
 }

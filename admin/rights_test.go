@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/admin/router"
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
@@ -93,30 +94,28 @@ var needs = map[string]string{
 	"DELETE /api/permissions/{vhost}/{user}":   "administrator",
 }
 
-// tenants is a house with two virtual hosts and a user for each tag. All have a
+// tenants is a node with two virtual hosts and a user for each tag. All have a
 // permission in "own". Names of "other" begin with secret.
-func tenants(t *testing.T) *house {
-	h := newHouse(t)
+func tenants(t *testing.T) (h *fixture, connections map[string]string) {
+	h, connections = newFixture(t), map[string]string{}
 	h.must(h.do(&catalog.CreateVHost{Name: "own"}))
 	h.must(h.do(&catalog.CreateVHost{Name: "secret-vhost"}))
-	h.must(h.do(&catalog.PutUser{Name: "secret-user", Hash: "h"}))
-	h.must(h.SetPermission(t.Context(), Permission{VHost: "secret-vhost", User: "secret-user", Read: ".*"}))
+	h.addUser("secret-user")
+	h.must(h.do(&catalog.SetPermission{VHost: "secret-vhost", User: "secret-user", Read: ".*"}))
 	for _, tag := range append([]string{"untagged"}, Tags...) {
-		h.must(h.do(&catalog.PutUser{Name: tag, Hash: "h", Tags: []string{tag}}))
-		h.must(h.SetPermission(t.Context(), Permission{VHost: "own", User: tag, Read: ".*"}))
+		h.addUser(tag, tag)
+		h.must(h.do(&catalog.SetPermission{VHost: "own", User: tag, Read: ".*"}))
 	}
-	h.must(h.SetPermission(t.Context(), Permission{VHost: "own", User: "secret-user", Read: ".*"}))
-	h.must(h.CreateStream(t.Context(), "root", "own", "mine", nil))
-	h.must(h.CreateStream(t.Context(), "root", "secret-vhost", "secret-stream", nil))
+	h.must(h.do(&catalog.SetPermission{VHost: "own", User: "secret-user", Read: ".*"}))
+	h.create("own", "mine", nil)
+	h.create("secret-vhost", "secret-stream", nil)
 	for _, c := range []struct{ user, vhost, stream string }{{"management", "own", "mine"}, {"secret-user", "own", "mine"}, {"secret-user", "secret-vhost", "secret-stream"}} {
-		name := c.user + " at " + c.vhost
-		h.sessions[name] = Connection{Name: name, User: c.user, VHost: c.vhost}
-		at := AtStream{Stream: c.stream, VHost: c.vhost, Reference: "group", Connection: name, User: c.user, ID: 1}
-		h.publishers = append(h.publishers, Publisher{AtStream: at})
-		h.consumers = append(h.consumers, Consumer{AtStream: at, Activity: "waiting"})
-		h.must(h.do(&catalog.JoinGroup{Group: catalog.GroupRef{VHost: c.vhost, Stream: c.stream, Name: "group"}, Partition: catalog.Plain, Member: catalog.MemberAt("n1", name, 1)}))
+		conn, name := h.connect(c.user, c.vhost, "")
+		connections[c.user+" at "+c.vhost] = name
+		h.publish(conn, c.stream, "", 1, 1)
+		h.subscribe(conn, c.stream)
 	}
-	return h
+	return h, connections
 }
 
 // nameIn fills a route's places for names.
@@ -134,25 +133,25 @@ func TestRights_ofEveryRoute(t *testing.T) {
 		"management": {"management", "policymaker", "monitoring", "administrator"}, "policymaker": {"policymaker", "administrator"},
 		"monitoring": {"monitoring", "administrator"}, "administrator": {"administrator"},
 	}
-	h := tenants(t)
+	h, _ := tenants(t)
 	s := h.server()
 	met := map[string]bool{}
 	for _, port := range []struct {
 		handler http.Handler
-		routes  []route
-	}{{s.Handler(), s.routes()}, {s.ManagementHandler(), managementRoutes()}} {
+		routes  []Route
+	}{{s.Handler(), s.routes}, {s.ManagementHandler(), s.managementRoutes()}} {
 		for _, r := range port.routes {
-			name := r.method + " " + r.path
+			name := r.Method + " " + r.Path
 			met[name] = true
 			least, stated := needs[name]
 			if !stated {
 				t.Errorf("nobody has decided who may call %s: see needs", name)
 				continue
 			}
-			path := fill(r.path, nameIn("own", "none"))
+			path := router.Fill(r.Path, nameIn("own", "none"))
 			for _, tag := range append([]string{"", "untagged"}, Tags...) {
 				want := least == "" || slices.Contains(above[least], tag)
-				res, text := call(t, port.handler, tag, r.method, path, map[string]any{})
+				res, text := call(t, port.handler, tag, r.Method, path, map[string]any{})
 				refused := res.StatusCode == http.StatusForbidden || res.StatusCode == http.StatusUnauthorized
 				if refused == want {
 					t.Errorf("%s as %q answers %d %s; it needs %q", name, tag, res.StatusCode, text, least)
@@ -170,7 +169,7 @@ func TestRights_ofEveryRoute(t *testing.T) {
 // TestRights_tenantsSeeTheirOwn: whatever a user with the tag management asks for,
 // no answer names what belongs to others.
 func TestRights_tenantsSeeTheirOwn(t *testing.T) {
-	h := tenants(t)
+	h, connections := tenants(t)
 	s := h.server()
 	main, management := s.Handler(), s.ManagementHandler()
 	ask := func(handler http.Handler, method, path string) string {
@@ -178,26 +177,26 @@ func TestRights_tenantsSeeTheirOwn(t *testing.T) {
 		_, text := call(t, handler, "management", method, path, map[string]any{})
 		return text
 	}
-	for _, r := range append(s.routes(), managementRoutes()...) {
-		if r.right == Anyone {
+	for _, r := range append(s.routes, s.managementRoutes()...) {
+		if r.Right == Anyone {
 			continue
 		}
 		handler := main
-		if !strings.HasPrefix(r.path, "/api/v1") && strings.HasPrefix(r.path, "/api/") {
+		if !strings.HasPrefix(r.Path, "/api/v1") && strings.HasPrefix(r.Path, "/api/") {
 			handler = management
 		}
-		own := ask(handler, r.method, fill(r.path, nameIn("own", "mine")))
-		if strings.Contains(own, "secret") {
-			t.Errorf("%s %s tells of others: %s", r.method, r.path, own)
+		own := ask(handler, r.Method, router.Fill(r.Path, nameIn("own", "mine")))
+		if strings.Contains(own, "secret") || strings.Contains(own, connections["secret-user at own"]) || strings.Contains(own, connections["secret-user at secret-vhost"]) {
+			t.Errorf("%s %s tells of others: %s", r.Method, r.Path, own)
 		}
-		if !strings.Contains(r.path, "{vhost}") {
+		if !strings.Contains(r.Path, "{vhost}") {
 			continue
 		}
 		// What others have is answered like what does not exist.
-		theirs := ask(handler, r.method, fill(r.path, nameIn("secret-vhost", "secret-stream")))
-		none := ask(handler, r.method, fill(r.path, nameIn("absent-vhost", "absent-stream")))
+		theirs := ask(handler, r.Method, router.Fill(r.Path, nameIn("secret-vhost", "secret-stream")))
+		none := ask(handler, r.Method, router.Fill(r.Path, nameIn("absent-vhost", "absent-stream")))
 		if strings.ReplaceAll(theirs, "secret", "absent") != none {
-			t.Errorf("%s %s tells others' from none: %s and %s", r.method, r.path, theirs, none)
+			t.Errorf("%s %s tells others' from none: %s and %s", r.Method, r.Path, theirs, none)
 		}
 	}
 	for _, path := range []string{"/api/v1/streams", "/api/v1/groups", "/api/v1/vhosts"} {
@@ -207,8 +206,8 @@ func TestRights_tenantsSeeTheirOwn(t *testing.T) {
 		}
 	}
 	for path, want := range map[string]string{
-		"/api/v1/vhosts": `"name":"own"`, "/api/v1/streams": `"name":"mine"`, "/api/v1/connections": `"management at own"`,
-		"/api/v1/publishers": `"management at own"`, "/api/v1/consumers": `"management at own"`, "/api/v1/groups": `"management at own"`,
+		"/api/v1/vhosts": `"name":"own"`, "/api/v1/streams": `"name":"mine"`, "/api/v1/connections": connections["management at own"],
+		"/api/v1/publishers": connections["management at own"], "/api/v1/consumers": connections["management at own"], "/api/v1/groups": connections["management at own"],
 	} {
 		if text := ask(main, "GET", path); !strings.Contains(text, want) {
 			t.Errorf("%s does not show one's own: %s", path, text)
@@ -221,7 +220,7 @@ func TestRights_tenantsSeeTheirOwn(t *testing.T) {
 
 // TestRights_closeOnesOwn: users close their own connections, administrators all.
 func TestRights_closeOnesOwn(t *testing.T) {
-	h := tenants(t)
+	h, connections := tenants(t)
 	s := h.server()
 	for _, row := range []struct {
 		user, connection string
@@ -232,7 +231,7 @@ func TestRights_closeOnesOwn(t *testing.T) {
 		{"management", "management at own", 204},
 		{"administrator", "secret-user at own", 204},
 	} {
-		if res, text := call(t, s.Handler(), row.user, "DELETE", "/api/v1/connections/"+escapeName(row.connection), nil); res.StatusCode != row.status {
+		if res, text := call(t, s.Handler(), row.user, "DELETE", "/api/v1/connections/"+router.Escape(connections[row.connection]), nil); res.StatusCode != row.status {
 			t.Errorf("%s closes %q: %d %s, want %d", row.user, row.connection, res.StatusCode, text, row.status)
 		}
 	}

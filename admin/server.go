@@ -1,255 +1,162 @@
 package admin
 
 import (
-	"context"
+	"fmt"
 	"net/http"
-	"time"
+	"slices"
+	"strings"
 
 	"github.com/hashicorp/go-hclog"
-	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/millrace/millrace/admin/router"
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/logins"
-	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/node/config"
 )
 
-// Metadata is the catalog and the commands that operators may give it. Each
-// command returns once it is carried out or refused by an error of catalog.
-type Metadata interface {
-	View() *catalog.State
-	CreateStream(ctx context.Context, user, vhost, name string, arguments map[string]string) error
-	DeleteStream(ctx context.Context, vhost, name string) error
-	SetRetention(ctx context.Context, vhost, name string, change catalog.RetentionChange) error
-	// MoveLeader has a stream led from another node, and returns once it is.
-	MoveLeader(ctx context.Context, stream chunk.Incarnation, node string) error
-	CreateVHost(ctx context.Context, user, name string) error
-	DeleteVHost(ctx context.Context, name string) error
-	CreateUser(ctx context.Context, name string, secret Secret, tags []string) error
-	SetPassword(ctx context.Context, name string, secret Secret) error
-	SetTags(ctx context.Context, name string, tags []string) error
-	DeleteUser(ctx context.Context, name string) error
-	SetPermission(ctx context.Context, p Permission) error
-	ClearPermission(ctx context.Context, vhost, user string) error
-	// LimitVHost and LimitUser change the limits that they name.
-	LimitVHost(ctx context.Context, name string, limits []catalog.Limit) error
-	LimitUser(ctx context.Context, name string, limits []catalog.Limit) error
+// Parts are the parts of a node that a Server works on. All are required.
+type Parts struct {
+	Config   *config.Config
+	Cluster  *cluster.Cluster
+	Broker   *broker.Broker
+	Replicas *LocalReplicas
+	Network  Network
+	Logins   *logins.Guard
+	// Health must never block. Status may block on the disk.
+	Health func() Health
+	Status func() Status
+	Log    hclog.Logger
 }
 
-// Replicas tells about the logs of this node. A stream without a replica here
-// is an ErrNoReplica.
-type Replicas interface {
-	Figures(chunk.Incarnation) (Figures, error)
-	Segments(chunk.Incarnation) ([]Segment, error)
-	Chunks(stream chunk.Incarnation, file string) ([]Chunk, error)
-	// Retention tells what retention makes of the stream; a Run is an
-	// ErrNoReplica where the leader is elsewhere.
-	Retention(context.Context, chunk.Incarnation, RetentionQuery) (Retention, error)
-	// Verify reads every byte of the stream's files.
-	Verify(ctx context.Context, stream chunk.Incarnation) ([]Verdict, error)
-	// Repair fetches the stream's damaged segments from another replica. Error:
-	// ErrNoPeer if there is none.
-	Repair(ctx context.Context, stream chunk.Incarnation) (Repair, error)
-}
-
-// Tracking is what streams remember of their readers and writers. It answers for
-// a stream wherever that is led; one without a leader is an ErrNotLed.
-type Tracking interface {
-	// References lists by reference, readers before writers of the same name.
-	References(context.Context, *catalog.Stream, TrackingQuery) ([]Reference, error)
-	// Place returns the offset of the message at which a reader starts.
-	Place(context.Context, *catalog.Stream, Position) (uint64, error)
-	// Change carries changes out and answers, once they can't be lost any more,
-	// the references that did change.
-	Change(context.Context, *catalog.Stream, []TrackingChange) (changed []string, err error)
-}
-
-// TrackingQuery narrows a list; empty fields are no bound.
-type TrackingQuery struct{ Kind, Reference string }
-
-// Position names a place in a stream: first, last, next, or time.
-type Position struct {
-	At          string
-	TimestampMS int64 // of time
-}
-
-// TrackingChange changes what is stored under a reference.
-type TrackingChange struct {
-	Reference string
-	Kind      string
-	// Forget takes it away; else Offset is stored.
-	Forget bool
-	Offset uint64
-	// UpdatedBefore, if not zero, lets the change happen only if the last update
-	// is older, New only if nothing is stored.
-	UpdatedBefore time.Time
-	New           bool
-}
-
-// Sessions are the clients that are connected.
-type Sessions interface {
-	Connections() []Connection
-	Publishers() []Publisher
-	Consumers() []Consumer
-	// Close closes the named connection's socket; false: there is none.
-	Close(name, reason string) bool
-	Traffic() Traffic
-}
-
-// Traffic counts since the node's start.
-type Traffic struct {
-	Published, Confirmed, Refused, Delivered uint64 // messages
-	DeliveredBytes                           uint64
-	Blocked                                  int               // connections that are not read from, now
-	Unanswered                               uint64            // connections closed since a single active consumer did not answer
-	Overtaken                                uint64            // times that retention took what a subscription had not read
-	Refusals                                 map[uint16]uint64 // answers by response code other than ok
-	RefusedConnections                       uint64            // by a limit on connections
-	Unopened                                 int               // connections that are logging in, now
-}
-
-// Node tells about the process.
-type Node interface {
-	// Name is the node's in its cluster.
-	Name() string
-	Status() Status
-	// Health is what the node knows of itself now. It never waits.
-	Health() Health
-}
-
-// Server serves operators. Make one by New.
+// Server takes a request through login, rights and forwarding to its handler.
 type Server struct {
+	Peers   *Peers
 	Streams *Streams
 	Clients *Clients
 	Health  *HealthView
 
-	metadata     Metadata
-	replicas     Replicas
-	tracking     Tracking
-	sessions     Sessions
-	node         Node
-	membership   Membership
-	placement    Placement
-	groups       Groups
-	peers        Peers
-	inner        http.Handler // answers other nodes
-	logins       *logins.Guard
-	metricsLogin bool
-	hosts        hosts
-	log          hclog.Logger
-	registry     *prometheus.Registry
-	seen         sights
-	statuses     latest[Status] // of this node
-	turns        turns
-	streamText   shared // of /metrics/streams, for those who see all streams
+	routes     []Route // of the main port
+	peerRoutes []Route // for other nodes; includes routes
+	view       func() *catalog.State
+	logins     *logins.Guard
+	hosts      hosts
+	throttle   throttle
+	log        hclog.Logger
 }
 
-// Parts are what a Server is joined from; all are needed.
-type Parts struct {
-	Metadata   Metadata
-	Replicas   Replicas
-	Tracking   Tracking
-	Sessions   Sessions
-	Node       Node
-	Membership Membership
-	Placement  Placement
-	Groups     Groups
-	Peers      Peers
-	Logins     *logins.Guard // decides who may log in
-	// Hosts are the names that operators may ask this node under, besides IP
-	// addresses and localhost.
-	Hosts []string
-	// MetricsLogin: metrics need a login.
-	MetricsLogin bool
-	Log          hclog.Logger
-}
-
-// New joins a server.
-func New(parts Parts) *Server {
-	s := &Server{
-		metadata: parts.Metadata, replicas: parts.Replicas, tracking: parts.Tracking, sessions: parts.Sessions,
-		node: parts.Node, membership: parts.Membership, placement: parts.Placement, groups: parts.Groups, peers: parts.Peers,
-		logins: parts.Logins, hosts: hostsOf(parts.Hosts), metricsLogin: parts.MetricsLogin, log: parts.Log,
-	}
-	s.registry = newRegistry(healthCollector{s.lately}, patient{nodeCollector{s}, &latest[[]prometheus.Metric]{}}, clockCollector{s}, memoryCollector{s}, loginCollector{s.logins, s.sessions})
-	s.Streams, s.Clients, s.Health = &Streams{s}, &Clients{s}, &HealthView{s}
-	s.turns = make(turns, answersAtOnce)
-	s.inner = newRouter(s.routes(), s.answer, false)
+// New returns a Server.
+func New(p Parts) *Server {
+	s := &Server{view: p.Cluster.View, logins: p.Logins, hosts: hostsOf(hostNames(p.Config)), throttle: make(throttle, answersAtOnce), log: p.Log}
+	s.Peers = &Peers{self: p.Config.NodeName, network: p.Network}
+	s.Streams = &Streams{p.Cluster, p.Replicas, s.Peers}
+	s.Clients = &Clients{p.Broker, s.Peers}
+	s.Health = &HealthView{cluster: p.Cluster, broker: p.Broker, peers: s.Peers, own: p.Health, status: p.Status}
+	s.Extend(append(s.apiRoutes(p), newMetricsAPI(p, s.Health).routes()...)...)
 	return s
 }
 
-// Handler serves the main port: health, metrics, API, profiles and page.
-func (s *Server) Handler() http.Handler {
-	// Browsers send a user's password along with any site's request; this
-	// refuses those that another site made.
-	return http.NewCrossOriginProtection().Handler(securityHeaders(newRouter(s.guardedRoutes(), s.guard, true)))
+// apiRoutes collects the routes of all topics. A test compares them with openapi.yaml.
+func (s *Server) apiRoutes(p Parts) []Route {
+	return slices.Concat(
+		s.Streams.routes(), s.Clients.routes(), s.Health.routes(),
+		clusterAPI{p.Cluster, s.Health, s.Streams}.routes(),
+		replicasAPI{p.Cluster, s.Peers, s.Streams}.routes(),
+		retentionAPI{p.Cluster, p.Replicas, s.Peers}.routes(),
+		segmentsAPI{p.Replicas, s.Peers}.routes(),
+		trackingAPI{p.Replicas}.routes(),
+		groupsAPI{p.Cluster, s.Clients}.routes(),
+		usersAPI{p.Cluster}.routes(),
+		limitRoutes(p.Cluster), pageRoutes(),
+	)
 }
 
-// A route is one method and path with its handler.
-type route struct {
-	method, path string
-	right        Right
+// A Route is one call of an API. Package router explains the syntax of Path.
+type Route struct {
+	Method, Path string
+	Right        Right
 	place        place
-	handle       func(*Server, http.ResponseWriter, *http.Request) error
+	Handle       Handler
 }
 
-// guard proves the name and the right that the caller asks under, and turns errors into answers.
-func (s *Server) guard(r route) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		err := s.addressed(r.right, req)
-		if err == nil {
-			err = s.admit(r.right, req)
-		}
-		if err != nil {
-			writeFailure(w, err)
-			return
-		}
-		s.answer(r).ServeHTTP(w, req)
-	})
+// NewRoute returns a route that is never forwarded to another node.
+func NewRoute(method, path string, right Right, handle Handler) Route {
+	return Route{method, path, right, here, handle}
 }
 
-// answer has the request carried out where it belongs.
-func (s *Server) answer(r route) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		node, err := s.elsewhere(&r, req)
-		switch {
-		case err != nil:
-		case node != "":
-			err = s.pass(w, req, node, r.patience())
-		default:
-			err = s.turns.handle(s, &r, w, req)
-		}
-		if err != nil {
-			writeFailure(w, err)
-		}
-	})
+// Extend adds routes for the main port and for other nodes. Call it before Handler.
+func (s *Server) Extend(routes ...Route) {
+	s.routes = append(s.routes, routes...)
+	s.ExtendPeers(routes...)
 }
 
-// admit checks that the caller may do what needs the right.
-func (s *Server) admit(needed Right, req *http.Request) error {
-	if needed == Anyone {
-		return nil
+// ExtendPeers adds routes that only other nodes can call. Call it before serving them.
+func (s *Server) ExtendPeers(routes ...Route) {
+	s.peerRoutes = append(s.peerRoutes, routes...)
+	s.Peers.local = s.router(s.peerRoutes, explainFailure)
+}
+
+// Handler serves the main port.
+func (s *Server) Handler() http.Handler {
+	routes := s.router(s.routes, explainFailure)
+	routes.AcceptNamesInQuery()
+	// A browser attaches the user's password to requests that other sites make.
+	return http.NewCrossOriginProtection().Handler(securityHeaders(routes))
+}
+
+// Mount serves another API with this server's logins, rights and limits. missing answers
+// unknown calls after the login. explain turns an error into a status and a body; nil
+// selects FailureOf.
+func (s *Server) Mount(routes []Route, missing Handler, explain func(error) (int, any)) http.Handler {
+	if explain == nil {
+		explain = explainFailure
 	}
-	name, err := s.login(req)
+	mounted, unknown := s.router(routes, explain), s.handler(Route{Right: Tenant, Handle: missing}, explain)
+	mounted.Missing = func(w http.ResponseWriter, req *http.Request, _ []string) { unknown(w, req) }
+	return http.NewCrossOriginProtection().Handler(mounted)
+}
+
+func (s *Server) router(routes []Route, explain func(error) (int, any)) *router.Router {
+	all := &router.Router{Missing: noSuchCall, Refuse: writeFailure}
+	for _, r := range routes {
+		all.Add(router.Route{Method: r.Method, Path: r.Path, IgnoresQuery: r.Right == Anyone, Handler: s.handler(r, explain)})
+	}
+	return all
+}
+
+func (s *Server) handler(route Route, explain func(error) (int, any)) http.HandlerFunc {
+	return func(w http.ResponseWriter, req *http.Request) {
+		if err := s.serve(&route, &Request{Request: req, writer: w, log: s.log}); err != nil {
+			status, body := explain(err)
+			writeJSON(w, status, body)
+		}
+	}
+}
+
+// serve answers a request. If it returns an error, it has written nothing.
+func (s *Server) serve(route *Route, r *Request) error {
+	if err := s.admit(route.Right, r); err != nil {
+		return err
+	}
+	node, err := s.Peers.responsible(route.place, r)
 	if err != nil {
 		return err
 	}
-	user, ok := s.metadata.View().User(name)
-	if !ok {
-		return errBadCredentials
+	if node != s.Peers.self {
+		return r.respond(s.Peers.forward(r, node, r.RequestURI, route.timeout()))
 	}
-	return needed.allows(user.Tags)
+	release, err := s.throttle.acquire(route, r)
+	if err != nil {
+		return err
+	}
+	defer release()
+	r.View = s.view() // the request may have waited
+	return r.respond(route.Handle(r))
 }
 
-// caller is the proven user's name.
-func caller(req *http.Request) string {
-	if user, came := asked(req); came {
-		return user
-	}
-	name, _, _ := req.BasicAuth()
-	return name
-}
-
-// securityHeaders keeps the page from loading or being framed by others.
+// securityHeaders keeps the page from loading other sites' content, and other sites from
+// framing the page.
 func securityHeaders(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		h := w.Header()
@@ -257,5 +164,25 @@ func securityHeaders(next http.Handler) http.Handler {
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "no-referrer")
 		next.ServeHTTP(w, req)
+	})
+}
+
+// noSuchCall answers a request that matches no route. Below /api/ the body is a Failure.
+func noSuchCall(w http.ResponseWriter, req *http.Request, allowed []string) {
+	status := http.StatusNotFound
+	if len(allowed) > 0 {
+		if slices.Contains(allowed, http.MethodGet) {
+			allowed = append(allowed, http.MethodHead)
+		}
+		slices.Sort(allowed)
+		w.Header().Set("Allow", strings.Join(slices.Compact(allowed), ", "))
+		status = http.StatusMethodNotAllowed
+	}
+	if !strings.HasPrefix(req.URL.Path, "/api/") {
+		http.Error(w, http.StatusText(status), status)
+		return
+	}
+	writeJSON(w, status, Failure{
+		Code: NoSuchCall, Message: fmt.Sprintf("%s %s is no call of this API", req.Method, req.URL.Path), Try: "see /api/v1/openapi.yaml",
 	})
 }

@@ -2,66 +2,57 @@ package admin
 
 import (
 	"cmp"
-	"context"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// StopCheck says what would stop working without a node.
+// StopCheck lists what would fail if a node stopped.
 type StopCheck struct {
-	Node string `json:"node"`
-	Safe bool   `json:"safe"` // metadata and all streams would go on
-	// Metadata is why they could not change any more; empty: they could.
-	Metadata string `json:"metadata,omitempty"`
-	// Streams that would be without a majority in sync, and why.
-	Streams []string `json:"streams"`
-	Checked int      `json:"checked"` // streams that have a replica there
+	Node     string   `json:"node"`
+	Safe     bool     `json:"safe"`               // the metadata and all streams would keep working
+	Metadata string   `json:"metadata,omitempty"` // why the metadata would lose its majority
+	Streams  []string `json:"streams"`            // the streams that would lose theirs, with reasons
+	Checked  int      `json:"checked"`            // the number of streams with a replica on the node
 }
 
-// stopCheck looks whether a node may stop: whether the metadata and every stream with
-// a replica there would go on without it. Only what is known to work counts.
-func (s *Server) stopCheck(w http.ResponseWriter, req *http.Request) error {
-	node := pathName(req, "node")
-	if !s.isMember(node) {
-		return fmt.Errorf("%w: %q", catalog.ErrNodeMissing, node)
+// stopCheck counts only the nodes and replicas that are known to work.
+func (a clusterAPI) stopCheck(r *Request) (any, error) {
+	node := r.PathValue("node")
+	if err := checkMember(r.View, node); err != nil {
+		return nil, err
 	}
-	check := StopCheck{Node: node, Streams: []string{}}
-	seen := s.look(context.WithoutCancel(req.Context()))
+	seen := a.health.collect()
 	unfit := unfitNodes(seen)
-	check.Metadata = metadataWithout(seen.Cluster, node, unfit)
+	check := StopCheck{Node: node, Streams: []string{}, Metadata: metadataWithout(seen.Cluster, node, unfit)}
 	for _, h := range seen.Nodes {
 		if h.DiskLevel == levelAlarm && unfit[h.Node] == "" {
-			unfit[h.Node] = "its disk is nearly full" // it still votes on metadata
+			unfit[h.Node] = "its disk is nearly full" // this affects streams, but not the metadata
 		}
 	}
-	var there []*catalog.Stream
-	for stream := range s.metadata.View().Streams() {
+	var affected []*catalog.Stream
+	for stream := range a.cluster.View().Streams() {
 		if votes(stream, node) {
-			there = append(there, stream)
+			affected = append(affected, stream)
 		}
 	}
-	check.Checked = len(there)
-	now := s.follow(req, there)
-	for i, stream := range there {
-		if why := streamWithout(stream, node, unfit, func(node string) string { return now.lacks(i, node) }); why != "" {
-			check.Streams = append(check.Streams, stream.Name+": "+why)
+	for i, sample := range a.streams.sampleSync(r, affected) {
+		if why := streamWithout(affected[i], node, unfit, sample.outOfSync); why != "" {
+			check.Streams = append(check.Streams, affected[i].Name+": "+why)
 		}
 	}
-	check.Safe = check.Metadata == "" && len(check.Streams) == 0
-	writeJSON(w, http.StatusOK, check)
-	return nil
+	check.Checked, check.Safe = len(affected), check.Metadata == "" && len(check.Streams) == 0
+	return check, nil
 }
 
 func votes(stream *catalog.Stream, node string) bool {
 	return slices.ContainsFunc(stream.Replicas, func(r catalog.Replica) bool { return r.Voter && string(r.Node) == node })
 }
 
-// unfitNodes says why a member can't be relied on, for each such member. A member that
-// nothing is known of is one of them.
+// unfitNodes maps each unreliable member to the reason. A member of unknown health is
+// unreliable.
 func unfitNodes(seen *Seen) map[string]string {
 	unfit := map[string]string{}
 	for _, m := range seen.Cluster.Members {
@@ -82,50 +73,50 @@ func unfitNodes(seen *Seen) map[string]string {
 	return unfit
 }
 
-// metadataWithout says why the metadata could not change without a node.
+// metadataWithout returns why the metadata would lose its majority without a node, or "".
 func metadataWithout(c *Cluster, node string, unfit map[string]string) string {
 	var voters []string
-	mine := false
+	isVoter := false
 	for _, m := range c.Members {
 		if m.Voter {
 			voters = append(voters, m.Node)
-			mine = mine || m.Node == node
+			isVoter = isVoter || m.Node == node
 		}
 	}
 	switch {
 	case !c.Seen:
 		return "nobody leads the metadata now"
-	case !mine:
+	case !isVoter:
 		return ""
 	}
 	return majorityWithout(voters, node, "voters must be up", func(n string) string { return unfit[n] })
 }
 
-// streamWithout says why a stream would lack a majority without a node. lacks says why
-// a node's replica is not in sync.
-func streamWithout(stream *catalog.Stream, node string, unfit map[string]string, lacks func(node string) string) string {
+// streamWithout returns why a stream would lose its majority without a node, or "". problem
+// returns why a replica is not in sync.
+func streamWithout(stream *catalog.Stream, node string, unfit map[string]string, problem func(node string) string) string {
 	var voters []string
-	aside := map[string]string{}
+	refilling := map[string]string{}
 	for _, r := range stream.Replicas {
 		if r.Voter {
 			voters = append(voters, string(r.Node))
-			aside[string(r.Node)] = when(r.Aside, "it is being filled")
+			refilling[string(r.Node)] = when(r.Aside, "it is being filled")
 		}
 	}
 	return majorityWithout(voters, node, "replicas must be in sync", func(n string) string {
-		return cmp.Or(unfit[n], aside[n], lacks(n))
+		return cmp.Or(unfit[n], refilling[n], problem(n))
 	})
 }
 
-// majorityWithout says why there would be no majority without a node; lacks says why
-// a voter does not count.
-func majorityWithout(voters []string, node, must string, lacks func(node string) string) string {
+// majorityWithout returns why the other voters are no majority, or "". problem returns why
+// a voter doesn't count.
+func majorityWithout(voters []string, node, must string, problem func(node string) string) string {
 	var left, lost []string
 	for _, v := range voters {
 		if v == node {
 			continue
 		}
-		if why := lacks(v); why == "" {
+		if why := problem(v); why == "" {
 			left = append(left, v)
 		} else {
 			lost = append(lost, v+": "+why)

@@ -45,14 +45,14 @@ func TestStop_decisions(t *testing.T) {
 		first := Stream{Leader: "a", FiguresOf: "a", Figures: Figures{CommittedLSN: 1000, Followers: row.followers}}
 		last := first
 		last.CommittedLSN += row.later
-		f := followed{[]Stream{first}, []Stream{last}}
-		why := streamWithout(row.stream, row.node, row.unfit, func(node string) string { return f.lacks(0, node) })
+		f := syncSample{first.CommittedLSN, last}
+		why := streamWithout(row.stream, row.node, row.unfit, f.outOfSync)
 		if (why == "") != (row.why == "") || !strings.Contains(why, row.why) {
 			t.Errorf("%s: %q, want %q", row.name, why, row.why)
 		}
 	}
-	silent := followed{make([]Stream, 1), []Stream{{Leader: "a", FiguresOf: "b"}}}
-	if streamWithout(three, "c", nil, func(node string) string { return silent.lacks(0, node) }) == "" {
+	silent := syncSample{last: Stream{Leader: "a", FiguresOf: "b"}}
+	if streamWithout(three, "c", nil, silent.outOfSync) == "" {
 		t.Error("a stream whose leader is silent is no reason")
 	}
 }

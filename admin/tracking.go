@@ -1,235 +1,235 @@
 package admin
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
-	"net/http"
+	"os"
 	"slices"
+	"strings"
 	"time"
 
-	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 )
 
-// Operators see and change stored offsets and publishers' sequences here. A stored offset
-// names the last message that was read, so a reader goes on at the next one.
+// The kinds of a Reference.
+const (
+	KindOffset = "offset"
+	KindWriter = "writer"
+)
 
-// referenceMax is the protocol's limit for a reference, in bytes.
-const referenceMax = 255
+// Reference is a consumer's stored offset or a publisher's sequence. A stored offset names
+// the last message that was read, so the consumer continues with the next one.
+type Reference struct {
+	Reference       string `json:"reference"`
+	ReferenceBase64 []byte `json:"reference_base64,omitempty"` // see rawBytes
+	Kind            string `json:"kind"`
+	Value           uint64 `json:"value"` // the stored offset, or the last publishing id
+	State           string `json:"state"` // pending until a chunk carries the value, then written
 
-// listTracking lists references by name and kind, or those of one kind (?kind=).
-func (s *Server) listTracking(w http.ResponseWriter, req *http.Request) error {
-	stream, err := s.stream(req)
-	if err != nil {
-		return err
-	}
-	kind, err := kindOf(req, "")
-	if err != nil {
-		return err
-	}
-	list, err := s.tracking.References(req.Context(), stream, TrackingQuery{Kind: kind})
-	if err != nil {
-		return err
-	}
-	writeReferences(w, list)
-	return nil
+	// Only stored offsets have these.
+	Lag     *uint64    `json:"lag_messages,omitempty"` // committed messages after the offset
+	LagMS   *int64     `json:"lag_ms,omitempty"`       // age of the first unread message, if known
+	Updated *time.Time `json:"updated,omitempty"`
+	AgeMS   *int64     `json:"age_ms,omitempty"` // time since the last update
+	Stale   bool       `json:"stale,omitempty"`  // retention has passed the offset
+	Ahead   bool       `json:"ahead,omitempty"`  // the offset is beyond the end of the log
+
+	// Only sequences have these.
+	LSN      uint64 `json:"lsn,omitempty"`      // of the chunk that carries the value
+	Sessions int    `json:"sessions,omitempty"` // that publish under the reference now
 }
 
-// writeReferences answers a list, which may be nil.
-func writeReferences(w http.ResponseWriter, list []Reference) {
-	if list == nil {
-		list = []Reference{}
-	}
-	for i := range list {
-		list[i].ReferenceBase64 = inexact(list[i].Reference)
-	}
-	writeJSON(w, http.StatusOK, list)
+// SetOffset is the request to store an offset. It has either Offset or At.
+type SetOffset struct {
+	Offset *uint64 `json:"offset,omitempty"`
+	// At names the message to read next: first, last (the start of the last chunk), next, or
+	// time with TimestampMS.
+	At          string `json:"at,omitempty"`
+	TimestampMS int64  `json:"timestamp_ms,omitempty"`
+	DryRun      bool   `json:"dry_run,omitempty"`
 }
 
-func (s *Server) getTracking(w http.ResponseWriter, req *http.Request) error {
-	stream, reference, err := s.reference(req)
-	if err != nil {
-		return err
-	}
-	kind, err := kindOf(req, KindOffset)
-	if err != nil {
-		return err
-	}
-	r, err := s.find(req, stream, kind, reference)
-	if err != nil {
-		return err
-	}
-	r.ReferenceBase64 = inexact(r.Reference)
-	writeJSON(w, http.StatusOK, r)
-	return nil
+// CopyOffset is the request to copy a stored offset to another reference.
+type CopyOffset struct {
+	From       string `json:"from,omitempty"`
+	To         string `json:"to,omitempty"`
+	FromBase64 []byte `json:"from_base64,omitempty"` // in place of From, see inexact
+	ToBase64   []byte `json:"to_base64,omitempty"`   // in place of To
+	Overwrite  bool   `json:"overwrite,omitempty"`   // replace an offset stored under To
+	DryRun     bool   `json:"dry_run,omitempty"`
 }
 
-func (s *Server) setTracking(w http.ResponseWriter, req *http.Request) error {
-	stream, reference, err := s.reference(req)
-	if err != nil {
-		return err
+// MovedOffset is the result of a SetOffset or a CopyOffset.
+type MovedOffset struct {
+	Reference       string  `json:"reference"`
+	ReferenceBase64 []byte  `json:"reference_base64,omitempty"` // see inexact
+	Before          *uint64 `json:"before,omitempty"`           // absent if nothing was stored
+	Value           uint64  `json:"value"`
+	DryRun          bool    `json:"dry_run,omitempty"`
+}
+
+// ExpireOffsets is the request to delete stored offsets that nobody updates any more.
+type ExpireOffsets struct {
+	OlderThanMS int64 `json:"older_than_ms"`
+	DryRun      bool  `json:"dry_run,omitempty"`
+}
+
+const (
+	// referenceMax is the protocol's limit for a reference, in bytes.
+	referenceMax = 255
+	// trackingTimeout bounds the wait for the replica, and for a majority to commit a change.
+	trackingTimeout = 8 * time.Second
+)
+
+// trackingAPI shows and changes references. All its calls run on the stream's leader.
+type trackingAPI struct{ local *LocalReplicas }
+
+func (a trackingAPI) routes() []Route {
+	return []Route{
+		{"GET", streamRoute + "/tracking", Tenant, atLeader, a.local.with(a.list)},
+		{"GET", streamRoute + "/tracking/{reference}", Tenant, atLeader, a.local.with(a.show)},
+		{"PUT", streamRoute + "/tracking/{reference}", Administrator, atLeader, a.local.with(a.set)},
+		{"DELETE", streamRoute + "/tracking/{reference}", Administrator, atLeader, a.local.with(a.delete)},
+		{"POST", streamRoute + "/tracking/copy", Administrator, atLeader, a.local.with(a.copy)},
+		{"POST", streamRoute + "/tracking/expire", Administrator, atLeader, a.local.with(a.expire)},
 	}
+}
+
+func (trackingAPI) list(r *Request, replica *replication.Replica) (any, error) {
+	if err := checkKind(r.Query("kind")); err != nil {
+		return nil, err
+	}
+	return references(r, replica, r.Query("kind"), "")
+}
+
+func (trackingAPI) show(r *Request, replica *replication.Replica) (any, error) {
+	kind, name := cmp.Or(r.Query("kind"), KindOffset), r.PathValue("reference")
+	if err := cmp.Or(checkReference(name), checkKind(kind)); err != nil {
+		return nil, err
+	}
+	return findReference(r, replica, kind, name)
+}
+
+func (trackingAPI) set(r *Request, replica *replication.Replica) (any, error) {
 	var body SetOffset
-	if err := readJSON(w, req, &body); err != nil {
-		return err
+	if err := cmp.Or(checkReference(r.PathValue("reference")), r.ReadJSON(&body)); err != nil {
+		return nil, err
 	}
-	value, err := s.valueOf(req, stream, &body)
+	value, err := body.resolve(replica)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return s.move(w, req, stream, MovedOffset{Reference: reference, Value: value, DryRun: body.DryRun}, false)
+	return storeOffset(r, replica, MovedOffset{Reference: r.PathValue("reference"), Value: value, DryRun: body.DryRun}, true)
 }
 
-// valueOf is the offset to be stored. For a place it is the one before, which
-// was read last then; at offset 0 there is none, and the message there counts as
-// read.
-func (s *Server) valueOf(req *http.Request, stream *catalog.Stream, body *SetOffset) (uint64, error) {
-	if (body.Offset == nil) == (body.At == "") {
+// resolve returns the offset to store. For At, that is the offset before the named message.
+// Nothing comes before offset 0, so that message counts as read.
+func (s *SetOffset) resolve(replica *replication.Replica) (uint64, error) {
+	spec, known := map[string]segstore.Spec{
+		"first": {Kind: segstore.First}, "last": {Kind: segstore.Last}, "next": {Kind: segstore.Next},
+		"time": {Kind: segstore.AtTimestamp, Timestamp: chunk.Timestamp(s.TimestampMS)},
+	}[s.At]
+	switch {
+	case (s.Offset == nil) == (s.At == ""):
 		return 0, fmt.Errorf("%w: give offset or at", ErrBadQuery)
+	case s.Offset != nil:
+		return *s.Offset, nil
+	case !known:
+		return 0, fmt.Errorf("%w: at %q is none of first, last, next, time", ErrBadQuery, s.At)
 	}
-	if body.Offset != nil {
-		return *body.Offset, nil
-	}
-	if !slices.Contains([]string{"first", "last", "next", "time"}, body.At) {
-		return 0, fmt.Errorf("%w: at %q is none of first, last, next, time", ErrBadQuery, body.At)
-	}
-	next, err := s.tracking.Place(req.Context(), stream, Position{At: "next"})
+	_, next := replica.Committed()
+	reader, err := replica.Attach(spec)
 	if err != nil {
 		return 0, err
 	}
+	defer reader.Close()
 	if next == 0 {
 		return 0, errNothingRead
 	}
-	place, err := s.tracking.Place(req.Context(), stream, Position{At: body.At, TimestampMS: body.TimestampMS})
-	if err != nil {
-		return 0, err
-	}
-	return max(place, 1) - 1, nil
+	first := min(uint64(reader.Offset()), uint64(next)) // uncommitted messages may be truncated
+	return max(first, 1) - 1, nil
 }
 
-// move stores an offset and answers what that has changed. fresh lets it happen
-// only if nothing is stored so far.
-func (s *Server) move(w http.ResponseWriter, req *http.Request, stream *catalog.Stream, m MovedOffset, fresh bool) error {
-	before, err := s.find(req, stream, KindOffset, m.Reference)
-	switch {
-	case err == nil && fresh:
-		return fmt.Errorf("%w: %q", errReferenceTaken, m.Reference)
+func (trackingAPI) copy(r *Request, replica *replication.Replica) (any, error) {
+	var body CopyOffset
+	if err := r.ReadJSON(&body); err != nil {
+		return nil, err
+	}
+	from, to := Exact(body.From, body.FromBase64), Exact(body.To, body.ToBase64)
+	if err := cmp.Or(checkReference(from), checkReference(to)); err != nil {
+		return nil, err
+	}
+	source, err := findReference(r, replica, KindOffset, from)
+	if err != nil {
+		return nil, err
+	}
+	return storeOffset(r, replica, MovedOffset{Reference: to, Value: source.Value, DryRun: body.DryRun}, body.Overwrite)
+}
+
+// storeOffset stores m.Value and returns m with the previous value.
+func storeOffset(r *Request, replica *replication.Replica, m MovedOffset, overwrite bool) (any, error) {
+	m.ReferenceBase64 = rawBytes(m.Reference)
+	switch before, err := findReference(r, replica, KindOffset, m.Reference); {
+	case err == nil && !overwrite:
+		return nil, fmt.Errorf("%w: %q", errReferenceTaken, m.Reference)
 	case err == nil:
 		m.Before = &before.Value
 	case !errors.Is(err, errNoReference):
-		return err
+		return nil, err
 	}
-	if !m.DryRun {
-		change := TrackingChange{Reference: m.Reference, Kind: KindOffset, Offset: m.Value, New: fresh}
-		changed, err := s.tracking.Change(req.Context(), stream, []TrackingChange{change})
-		if err != nil {
-			return err
-		}
-		if len(changed) == 0 {
-			return fmt.Errorf("%w: %q", errReferenceTaken, m.Reference)
-		}
-		s.log.Info("stored offset set", "stream", stream.Name, "vhost", stream.VHost, "reference", m.Reference,
-			"offset", m.Value, "by", caller(req))
+	if m.DryRun {
+		return m, nil
 	}
-	m.ReferenceBase64 = inexact(m.Reference)
-	writeJSON(w, http.StatusOK, m)
-	return nil
+	changed, err := changeReferences(r, replica, replication.TrackingChange{Reference: m.Reference, Offset: chunk.Offset(m.Value), New: !overwrite})
+	if err == nil && len(changed) == 0 {
+		err = fmt.Errorf("%w: %q", errReferenceTaken, m.Reference)
+	}
+	return m, r.audited(err, "stored offset set", "reference", m.Reference, "offset", m.Value)
 }
 
-func (s *Server) copyTracking(w http.ResponseWriter, req *http.Request) error {
-	stream, err := s.stream(req)
-	if err != nil {
-		return err
+func (trackingAPI) delete(r *Request, replica *replication.Replica) (any, error) {
+	kind, name := cmp.Or(r.Query("kind"), KindOffset), r.PathValue("reference")
+	if err := cmp.Or(checkReference(name), checkKind(kind)); err != nil {
+		return nil, err
 	}
-	var body CopyOffset
-	if err := readJSON(w, req, &body); err != nil {
-		return err
+	changed, err := changeReferences(r, replica, replication.TrackingChange{Reference: name, Publisher: kind == KindWriter, Forget: true})
+	if err == nil && len(changed) == 0 {
+		err = fmt.Errorf("%w: %s %q", errNoReference, kind, name)
 	}
-	of, to := Exact(body.From, body.FromBase64), Exact(body.To, body.ToBase64)
-	if err := errors.Join(checkReference(of), checkReference(to)); err != nil {
-		return err
-	}
-	from, err := s.find(req, stream, KindOffset, of)
-	if err != nil {
-		return err
-	}
-	return s.move(w, req, stream, MovedOffset{Reference: to, Value: from.Value, DryRun: body.DryRun}, !body.Overwrite)
+	return nil, r.audited(err, "reference deleted", "reference", name, "kind", kind)
 }
 
-func (s *Server) deleteTracking(w http.ResponseWriter, req *http.Request) error {
-	stream, reference, err := s.reference(req)
-	if err != nil {
-		return err
-	}
-	kind, err := kindOf(req, KindOffset)
-	if err != nil {
-		return err
-	}
-	changed, err := s.tracking.Change(req.Context(), stream, []TrackingChange{{Reference: reference, Kind: kind, Forget: true}})
-	if err != nil {
-		return err
-	}
-	if len(changed) == 0 {
-		return fmt.Errorf("%w: %s %q", errNoReference, kind, reference)
-	}
-	s.log.Info("reference deleted", "stream", stream.Name, "vhost", stream.VHost, "reference", reference, "kind", kind, "by", caller(req))
-	w.WriteHeader(http.StatusNoContent)
-	return nil
-}
-
-// expireTracking deletes the stored offsets whose last update is long ago, and
-// answers which.
-func (s *Server) expireTracking(w http.ResponseWriter, req *http.Request) error {
-	stream, err := s.stream(req)
-	if err != nil {
-		return err
-	}
+// expire deletes the stored offsets whose last update is too old, and lists them.
+func (trackingAPI) expire(r *Request, replica *replication.Replica) (any, error) {
 	var body ExpireOffsets
-	if err := readJSON(w, req, &body); err != nil {
-		return err
+	if err := r.ReadJSON(&body); err != nil {
+		return nil, err
 	}
 	if body.OlderThanMS <= 0 {
-		return fmt.Errorf("%w: older_than_ms must be above 0", ErrBadQuery)
+		return nil, fmt.Errorf("%w: older_than_ms must be above 0", ErrBadQuery)
 	}
-	list, err := s.tracking.References(req.Context(), stream, TrackingQuery{Kind: KindOffset})
-	if err != nil {
-		return err
+	old, err := references(r, replica, KindOffset, "")
+	old = slices.DeleteFunc(old, func(o Reference) bool { return *o.AgeMS < body.OlderThanMS })
+	if err != nil || body.DryRun || len(old) == 0 {
+		return old, err
 	}
-	var gone []Reference
-	var changes []TrackingChange
-	for _, r := range list {
-		if *r.AgeMS < body.OlderThanMS {
-			continue
-		}
-		gone = append(gone, r)
-		changes = append(changes, TrackingChange{
-			Reference: r.Reference, Kind: KindOffset, Forget: true, UpdatedBefore: r.Updated.Add(time.Millisecond),
-		})
+	changes := make([]replication.TrackingChange, len(old))
+	for i, o := range old {
+		// Before protects an offset that its consumer stores again in the meantime.
+		changes[i] = replication.TrackingChange{Reference: o.Reference, Forget: true, Before: chunk.Timestamp(o.Updated.UnixMilli() + 1)}
 	}
-	if !body.DryRun && len(changes) > 0 {
-		changed, err := s.tracking.Change(req.Context(), stream, changes)
-		if err != nil {
-			return err
-		}
-		went := map[string]bool{}
-		for _, reference := range changed {
-			went[reference] = true
-		}
-		// An offset that was stored again meanwhile stays.
-		gone = slices.DeleteFunc(gone, func(r Reference) bool { return !went[r.Reference] })
-		s.log.Info("stored offsets expired", "stream", stream.Name, "vhost", stream.VHost, "count", len(gone), "by", caller(req))
-	}
-	writeReferences(w, gone)
-	return nil
-}
-
-// reference finds the stream, and the reference that the request names.
-func (s *Server) reference(req *http.Request) (*catalog.Stream, string, error) {
-	reference := pathName(req, "reference")
-	if err := checkReference(reference); err != nil {
-		return nil, "", err
-	}
-	stream, err := s.stream(req)
-	return stream, reference, err
+	deleted, err := changeReferences(r, replica, changes...)
+	slices.Sort(deleted)
+	old = slices.DeleteFunc(old, func(o Reference) bool {
+		_, found := slices.BinarySearch(deleted, o.Reference)
+		return !found
+	})
+	return old, r.audited(err, "stored offsets expired", "count", len(old))
 }
 
 func checkReference(reference string) error {
@@ -239,26 +239,82 @@ func checkReference(reference string) error {
 	return nil
 }
 
-// kindOf is the request's ?kind=, or standard without one.
-func kindOf(req *http.Request, standard string) (string, error) {
-	kind := req.URL.Query().Get("kind")
-	switch kind {
-	case "":
-		return standard, nil
-	case KindOffset, KindWriter:
-		return kind, nil
+func checkKind(kind string) error {
+	if kind != "" && kind != KindOffset && kind != KindWriter {
+		return fmt.Errorf("%w: kind %q is none of %s, %s", ErrBadQuery, kind, KindOffset, KindWriter)
 	}
-	return "", fmt.Errorf("%w: kind %q is none of %s, %s", ErrBadQuery, kind, KindOffset, KindWriter)
+	return nil
 }
 
-// find returns one reference of a stream.
-func (s *Server) find(req *http.Request, stream *catalog.Stream, kind, reference string) (Reference, error) {
-	list, err := s.tracking.References(req.Context(), stream, TrackingQuery{kind, reference})
+// changeReferences waits until the changes are committed, and returns the changed references.
+func changeReferences(r *Request, replica *replication.Replica, changes ...replication.TrackingChange) ([]string, error) {
+	ctx, cancel := context.WithTimeoutCause(r.Context(), trackingTimeout, os.ErrDeadlineExceeded)
+	defer cancel()
+	return await(ctx, func(done func([]string, error)) { replica.BeginChangeTracking(changes, done) })
+}
+
+func findReference(r *Request, replica *replication.Replica, kind, name string) (Reference, error) {
+	list, err := references(r, replica, kind, name)
+	if len(list) == 0 {
+		return Reference{}, cmp.Or(err, fmt.Errorf("%w: %s %q", errNoReference, kind, name))
+	}
+	return list[0], nil
+}
+
+// references lists references by name, offsets before sequences. An empty kind or name
+// matches all.
+func references(r *Request, replica *replication.Replica, kind, name string) ([]Reference, error) {
+	ctx, cancel := context.WithTimeoutCause(r.Context(), trackingTimeout, os.ErrDeadlineExceeded)
+	defer cancel()
+	tracked, err := await(ctx, replica.BeginTracked)
 	if err != nil {
-		return Reference{}, err
+		return nil, err
 	}
-	if len(list) > 0 {
-		return list[0], nil
+	list := []Reference{}
+	if kind != KindWriter {
+		list = append(list, storedOffsets(replica, tracked, name)...)
 	}
-	return Reference{}, fmt.Errorf("%w: %s %q", errNoReference, kind, reference)
+	for _, s := range tracked.Sequences {
+		if kind != KindOffset && (name == "" || name == s.Reference) {
+			list = append(list, Reference{
+				Reference: s.Reference, ReferenceBase64: rawBytes(s.Reference), Kind: KindWriter, Value: s.Sequence, State: "written",
+				LSN: uint64(s.LSN), Sessions: s.Sessions,
+			})
+		}
+	}
+	slices.SortStableFunc(list, func(a, b Reference) int { return strings.Compare(a.Reference, b.Reference) })
+	return list, nil
+}
+
+// storedOffsets describes the stored offsets with their lag.
+func storedOffsets(replica *replication.Replica, tracked *replication.Tracked, name string) (list []Reference) {
+	first := replica.Stats().Log.First
+	_, next := replica.Committed()
+	// Walk in the order of the log, so that offsets in the same chunk share one read.
+	offsets := slices.SortedFunc(slices.Values(tracked.Offsets), func(a, b tracking.Reference) int { return cmp.Compare(a.Offset, b.Offset) })
+	var chunkAge *int64 // of the last chunk read; nil if the read failed
+	var chunkEnd chunk.Offset
+	for _, o := range offsets {
+		if name != "" && name != o.Ref {
+			continue
+		}
+		out := Reference{
+			Reference: o.Ref, ReferenceBase64: rawBytes(o.Ref), Kind: KindOffset, Value: uint64(o.Offset), State: "written", Ahead: o.Offset >= next,
+			Lag: new(uint64), LagMS: new(int64), Updated: new(timeOf(o.Updated)), AgeMS: new(max(int64(tracked.Time-o.Updated), 0)),
+		}
+		if o.Pending {
+			out.State = "pending"
+		}
+		if !out.Ahead && o.Offset+1 < next {
+			if unread := max(o.Offset+1, first); unread >= chunkEnd {
+				chunkAge, chunkEnd = nil, unread+1
+				if at, end, ok, err := replica.TimestampAt(unread); ok && err == nil {
+					chunkAge, chunkEnd = new(max(int64(tracked.Time-at), 0)), end
+				}
+			}
+			out.Stale, *out.Lag, out.LagMS = o.Offset < first, uint64(next-1-o.Offset), chunkAge
+		}
+		list = append(list, out)
+	}
+	return list
 }

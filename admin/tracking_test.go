@@ -3,27 +3,46 @@ package admin
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"testing"
-	"time"
+
+	"github.com/millrace/millrace/admin/router"
 )
 
-// trackingHouse has a stream with the offsets 5 to 24 and three references.
-func trackingHouse(t *testing.T) (*house, http.Handler) {
-	h := newHouse(t)
-	h.figures = Figures{FirstOffset: 5, NextOffset: 25}
-	handler := h.server().Handler()
-	call(t, handler, "root", "POST", "/api/v1/streams", CreateStream{Name: "s"})
-	h.track("app", 10, time.Minute)
-	h.track("a/b", 3, 40*24*time.Hour)
-	h.tracked["writer app"] = Reference{Reference: "app", Kind: KindWriter, Value: 7, State: "written", LSN: 3, Sessions: 1}
-	h.tracked["writer gone"] = Reference{Reference: "gone", Kind: KindWriter, Value: 9, State: "written", LSN: 4}
-	return h, handler
+// trackingFixture has a stream with the offsets 5 to 24 and three references.
+func trackingFixture(t *testing.T) (*fixture, http.Handler) {
+	h := newFixture(t)
+	h.fill("s")
+	h.trim(ofS)
+	h.store("app", 10)
+	h.store("a/b", 3)
+	return h, h.server().Handler()
+}
+
+func (h *fixture) store(reference string, offset uint64) {
+	ask[MovedOffset](h, "PUT", trackingPath+"/"+router.Escape(reference), SetOffset{Offset: &offset})
+}
+
+// references returns those of the stream s by kind and name.
+func (h *fixture) references() map[string]Reference {
+	all := map[string]Reference{}
+	for _, r := range ask[[]Reference](h, "GET", trackingPath, nil) {
+		all[r.Kind+" "+r.Reference] = r
+	}
+	return all
+}
+
+// chunkAt finds the messages that begin at an offset in the stream's only segment.
+func (h *fixture) chunkAt(offset uint64) Chunk {
+	file := ask[[]Segment](h, "GET", ofS+"/segments", nil)[0].File
+	chunks := ask[[]Chunk](h, "GET", ofS+"/segments/"+file+"/chunks", nil)
+	return chunks[slices.IndexFunc(chunks, func(c Chunk) bool { return c.FirstOffset == offset && c.Records > 0 })]
 }
 
 const trackingPath = "/api/v1/streams/%2F/s/tracking"
 
 func TestTracking_looking(t *testing.T) {
-	_, handler := trackingHouse(t)
+	h, handler := trackingFixture(t)
 	for query, want := range map[string]int{"": 4, "?kind=offset": 2, "?kind=writer": 2} {
 		_, body := call(t, handler, "watcher", "GET", trackingPath+query, nil)
 		if list := decode[[]Reference](t, body); len(list) != want {
@@ -35,14 +54,14 @@ func TestTracking_looking(t *testing.T) {
 		t.Errorf("a/b: %s", body)
 	}
 	_, body = call(t, handler, "watcher", "GET", trackingPath+"/app?kind=writer", nil)
-	if r := decode[Reference](t, body); r.Value != 7 || r.LSN != 3 || r.Lag != nil {
+	if r := decode[Reference](t, body); r.Value != 12 || r.LSN != h.chunkAt(5).LSN || r.Lag != nil {
 		t.Errorf("the writer: %s", body)
 	}
 }
 
 // TestTracking_set: a place becomes the offset before it.
 func TestTracking_set(t *testing.T) {
-	h, handler := trackingHouse(t)
+	h, handler := trackingFixture(t)
 	huge := ^uint64(0)
 	three := uint64(3)
 	rows := []struct {
@@ -50,7 +69,7 @@ func TestTracking_set(t *testing.T) {
 		want uint64
 	}{
 		{SetOffset{Offset: &three}, 3}, {SetOffset{Offset: &huge}, huge}, {SetOffset{At: "first"}, 4},
-		{SetOffset{At: "last"}, 19}, {SetOffset{At: "next"}, 24}, {SetOffset{At: "time", TimestampMS: 17}, 16},
+		{SetOffset{At: "last"}, 19}, {SetOffset{At: "next"}, 24}, {SetOffset{At: "time", TimestampMS: h.chunkAt(17).Timestamp}, 16},
 	}
 	before := uint64(10)
 	for _, row := range rows {
@@ -62,12 +81,12 @@ func TestTracking_set(t *testing.T) {
 			if res.StatusCode != 200 || m.Value != row.want || m.Before == nil || *m.Before != before || m.DryRun != body.DryRun {
 				t.Errorf("%+v: %d %s", body, res.StatusCode, text)
 			}
-			if got := h.tracked["offset app"].Value; body.DryRun && got != before {
+			if got := h.references()["offset app"].Value; body.DryRun && got != before {
 				t.Errorf("a dry run has stored %d", got)
 			}
 		}
 		before = row.want
-		if got := h.tracked["offset app"].Value; got != row.want {
+		if got := h.references()["offset app"].Value; got != row.want {
 			t.Errorf("%+v has stored %d", row.body, got)
 		}
 	}
@@ -75,22 +94,22 @@ func TestTracking_set(t *testing.T) {
 	if m := decode[MovedOffset](t, text); m.Before != nil {
 		t.Errorf("a new one: %s", text)
 	}
-	h.figures.FirstOffset = 0
-	if _, text = call(t, handler, "root", "PUT", trackingPath+"/new", SetOffset{At: "first"}); decode[MovedOffset](t, text).Value != 0 {
-		t.Errorf("nothing is before offset 0: %s", text)
+	h.fill("whole")
+	if m := ask[MovedOffset](h, "PUT", "/api/v1/streams/%2F/whole/tracking/new", SetOffset{At: "first"}); m.Value != 0 {
+		t.Errorf("nothing is before offset 0: %+v", m)
 	}
 }
 
 func TestTracking_copyAndDelete(t *testing.T) {
-	h, handler := trackingHouse(t)
+	h, handler := trackingFixture(t)
 	for _, body := range []CopyOffset{
 		{From: "app", To: "new", DryRun: true}, {From: "app", To: "new"}, {From: "a/b", To: "new", Overwrite: true},
 	} {
 		res, text := call(t, handler, "root", "POST", trackingPath+"/copy", body)
-		if m := decode[MovedOffset](t, text); res.StatusCode != 200 || m.Value != h.tracked["offset "+body.From].Value {
+		if m := decode[MovedOffset](t, text); res.StatusCode != 200 || m.Value != h.references()["offset "+body.From].Value {
 			t.Errorf("%+v: %d %s", body, res.StatusCode, text)
 		}
-		if r, ok := h.tracked["offset new"]; ok == body.DryRun || ok && r.Value != h.tracked["offset "+body.From].Value {
+		if r, ok := h.references()["offset new"]; ok == body.DryRun || ok && r.Value != h.references()["offset "+body.From].Value {
 			t.Errorf("%+v has stored %+v", body, r)
 		}
 	}
@@ -102,30 +121,32 @@ func TestTracking_copyAndDelete(t *testing.T) {
 			t.Errorf("delete %s again: %d", path, res.StatusCode)
 		}
 	}
-	if len(h.tracked) != 3 {
-		t.Errorf("%d references are left, want 3", len(h.tracked))
+	if len(h.references()) != 3 {
+		t.Errorf("%d references are left, want 3", len(h.references()))
 	}
 }
 
 func TestTracking_expire(t *testing.T) {
-	h, handler := trackingHouse(t)
-	month := (30 * 24 * time.Hour).Milliseconds()
+	h, handler := trackingFixture(t)
+	const old = 3000
+	h.until("the offsets are old", func() bool { return *h.references()["offset a/b"].AgeMS >= old })
+	h.store("app", 11)
 	for _, dry := range []bool{true, false} {
-		_, text := call(t, handler, "root", "POST", trackingPath+"/expire", ExpireOffsets{OlderThanMS: month, DryRun: dry})
+		_, text := call(t, handler, "root", "POST", trackingPath+"/expire", ExpireOffsets{OlderThanMS: old, DryRun: dry})
 		if list := decode[[]Reference](t, text); len(list) != 1 || list[0].Reference != "a/b" {
 			t.Errorf("dry %v: %s", dry, text)
 		}
-		if want := map[bool]int{true: 4, false: 3}[dry]; len(h.tracked) != want {
-			t.Errorf("dry %v leaves %d references, want %d", dry, len(h.tracked), want)
+		if want := map[bool]int{true: 4, false: 3}[dry]; len(h.references()) != want {
+			t.Errorf("dry %v leaves %d references, want %d", dry, len(h.references()), want)
 		}
 	}
-	if _, text := call(t, handler, "root", "POST", trackingPath+"/expire", ExpireOffsets{OlderThanMS: month}); text != "[]\n" {
+	if _, text := call(t, handler, "root", "POST", trackingPath+"/expire", ExpireOffsets{OlderThanMS: old}); text != "[]\n" {
 		t.Errorf("nothing is left to expire: %s", text)
 	}
 }
 
 func TestTracking_failures(t *testing.T) {
-	h, handler := trackingHouse(t)
+	h, handler := trackingFixture(t)
 	one := uint64(1)
 	rows := []struct {
 		name, user, method, path string
@@ -156,15 +177,15 @@ func TestTracking_failures(t *testing.T) {
 			t.Errorf("%s: %d %s, want %d %s", row.name, res.StatusCode, body, row.status, row.code)
 		}
 	}
-	if len(h.tracked) != 4 {
-		t.Errorf("refusals have changed something: %v", h.tracked)
+	if len(h.references()) != 4 {
+		t.Errorf("refusals have changed something: %v", h.references())
 	}
-	h.figures = Figures{}
-	res, body := call(t, handler, "root", "PUT", trackingPath+"/app", SetOffset{At: "next"})
+	h.create("/", "empty", nil)
+	res, body := call(t, handler, "root", "PUT", "/api/v1/streams/%2F/empty/tracking/app", SetOffset{At: "next"})
 	if f := decode[Failure](t, body); res.StatusCode != 409 || f.Code != "stream_empty" {
 		t.Errorf("a place in an empty stream: %d %s", res.StatusCode, body)
 	}
-	h.notLed = true
+	h.pretendLeader("")
 	if res, body = call(t, handler, "root", "GET", trackingPath, nil); res.StatusCode != 503 || decode[Failure](t, body).Code != "not_led" {
 		t.Errorf("without a leader: %d %s", res.StatusCode, body)
 	}

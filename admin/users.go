@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -12,43 +13,64 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// Who may do what: virtual hosts, users and their permissions. Passwords come in
-// and never go out, nor do their hashes.
-
-// Secret is how a new user proves to be it: by a password, by one whose hash comes
-// from elsewhere, or, with all empty, by a certificate alone.
+// Secret is a password, or a hash imported from RabbitMQ. A user with an empty Secret can
+// log in with a certificate only. No answer ever contains a password or a hash.
 type Secret struct {
 	Password string `json:"password,omitempty"`
-	// Hash is base64 of salt and sum, made by Algorithm:
-	// rabbit_password_hashing_sha256 (the default) or rabbit_password_hashing_sha512.
+	// Hash is the base64 of salt and digest. Algorithm is rabbit_password_hashing_sha256
+	// (the default) or rabbit_password_hashing_sha512.
 	Hash      string `json:"password_hash,omitempty"`
 	Algorithm string `json:"hashing_algorithm,omitempty"`
 }
 
-// NewUser is the body of a create.
+// passwordBytesMax keeps a password within the 8 KiB frame that a client may send before
+// it has logged in.
+const passwordBytesMax = 4 << 10
+
+// Stored returns the hash to store in the catalog. It is "" for an empty Secret.
+func (s Secret) Stored() (string, error) {
+	switch {
+	case s.Password != "" && s.Hash != "":
+		return "", fmt.Errorf("%w: a password or a hash, not both", catalog.ErrBadArgument)
+	case s.Hash != "":
+		hash, err := cluster.ImportHash(cmp.Or(s.Algorithm, "rabbit_password_hashing_sha256"), s.Hash)
+		if errors.Is(err, cluster.ErrBadHash) {
+			err = fmt.Errorf("%w: %w", catalog.ErrBadArgument, err)
+		}
+		return hash, err
+	case s.Password == "":
+		return "", nil
+	case len(s.Password) > passwordBytesMax:
+		return "", fmt.Errorf("%w: the password has %d bytes, at most %d are allowed", catalog.ErrBadArgument, len(s.Password), passwordBytesMax)
+	case strings.ContainsRune(s.Password, 0):
+		return "", fmt.Errorf("%w: the password has a zero byte, which no client can send", catalog.ErrBadArgument)
+	}
+	return cluster.HashPassword([]byte(s.Password)), nil
+}
+
+// NewUser is the request to create a user.
 type NewUser struct {
 	Name string   `json:"name"`
 	Tags []string `json:"tags"`
 	Secret
 }
 
-// UserTags is the body of a change of tags.
+// UserTags is the request to replace a user's tags.
 type UserTags struct {
 	Tags []string `json:"tags"`
 }
 
 // User is somebody who may log in.
 type User struct {
-	Name string   `json:"name"`
-	Tags []string `json:"tags"`
-	// Password: one is set; else a certificate alone lets him in.
-	Password bool     `json:"password"`
-	VHosts   []string `json:"vhosts"` // to which there are permissions
+	Name     string   `json:"name"`
+	Tags     []string `json:"tags"`
+	Password bool     `json:"password"` // false if the user needs a certificate
+	VHosts   []string `json:"vhosts"`   // in which the user has a permission
 	Limits   Limits   `json:"limits,omitempty"`
 }
 
-// Permission is what a user may do in a virtual host: regular expressions that are
-// searched in names of streams and super streams. An empty one allows nothing.
+// Permission is what a user may do in a virtual host. Each regular expression is searched
+// for in the names of streams and super streams. An empty one allows nothing.
 type Permission struct {
 	User      string `json:"user"`
 	VHost     string `json:"vhost"`
@@ -57,14 +79,14 @@ type Permission struct {
 	Read      string `json:"read"`
 }
 
-// Patterns is the body of a change of permissions.
+// Patterns is the request to set a Permission.
 type Patterns struct {
 	Configure string `json:"configure"`
 	Write     string `json:"write"`
 	Read      string `json:"read"`
 }
 
-// NewVHost is the body of a create.
+// NewVHost is the request to create a virtual host.
 type NewVHost struct {
 	Name string `json:"name"`
 }
@@ -79,151 +101,118 @@ type VHost struct {
 	Limits       Limits    `json:"limits,omitempty"`
 }
 
-func (s *Server) accessRoutes() []route {
-	return []route{
-		{"GET", "/api/v1/vhosts", Tenant, here, (*Server).listVHosts},
-		{"POST", "/api/v1/vhosts", Administrator, here, (*Server).createVHost},
-		{"DELETE", "/api/v1/vhosts/{vhost}", Administrator, here, (*Server).deleteVHost},
-		{"GET", "/api/v1/users", Administrator, here, (*Server).listUsers},
-		{"POST", "/api/v1/users", Administrator, here, (*Server).createUser},
-		{"DELETE", "/api/v1/users/{user}", Administrator, here, (*Server).deleteUser},
-		{"PUT", "/api/v1/users/{user}/password", Administrator, here, (*Server).setPassword},
-		{"PUT", "/api/v1/users/{user}/tags", Administrator, here, (*Server).setTags},
-		{"GET", "/api/v1/permissions", Administrator, here, (*Server).listPermissions},
-		{"PUT", "/api/v1/permissions/{vhost}/{user}", Administrator, here, (*Server).setPermission},
-		{"DELETE", "/api/v1/permissions/{vhost}/{user}", Administrator, here, (*Server).clearPermission},
+// usersAPI shows and changes virtual hosts, users and permissions.
+type usersAPI struct{ cluster *cluster.Cluster }
+
+func (a usersAPI) routes() []Route {
+	return []Route{
+		{"GET", "/api/v1/vhosts", Tenant, here, a.listVHosts},
+		{"POST", "/api/v1/vhosts", Administrator, here, withBody(a.createVHost)},
+		{"DELETE", "/api/v1/vhosts/{vhost}", Administrator, here, a.deleteVHost},
+		{"GET", "/api/v1/users", Administrator, here, a.listUsers},
+		{"POST", "/api/v1/users", Administrator, here, withBody(a.createUser)},
+		{"DELETE", "/api/v1/users/{user}", Administrator, here, a.deleteUser},
+		{"PUT", "/api/v1/users/{user}/password", Administrator, here, withBody(a.setPassword)},
+		{"PUT", "/api/v1/users/{user}/tags", Administrator, here, withBody(a.setTags)},
+		{"GET", "/api/v1/permissions", Administrator, here, a.listPermissions},
+		{"PUT", "/api/v1/permissions/{vhost}/{user}", Administrator, here, withBody(a.setPermission)},
+		{"DELETE", "/api/v1/permissions/{vhost}/{user}", Administrator, here, a.clearPermission},
 	}
 }
 
-// listVHosts lists the virtual hosts that the caller may see. Users' names are for
-// administrators.
-func (s *Server) listVHosts(w http.ResponseWriter, req *http.Request) error {
-	in := s.scope(req)
-	vhosts, err := in.vhosts(req)
+// listVHosts shows the names of other users to administrators only.
+func (usersAPI) listVHosts(r *Request) (any, error) {
+	vhosts, err := r.VHosts()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	list := []VHost{}
 	for _, v := range vhosts {
-		out := VHost{
-			Name: v.Name, Created: time.UnixMilli(int64(v.Created)).UTC(), Users: []string{},
-			Streams: in.view.StreamCountIn(v.Name), Limits: LimitsOf(v.Limits),
-		}
-		for range in.view.SuperStreamsOf(v.Name) {
+		out := VHost{Name: v.Name, Created: timeOf(v.Created), Users: []string{}, Streams: r.View.StreamCountIn(v.Name), Limits: LimitsOf(v.Limits)}
+		for range r.View.SuperStreamsOf(v.Name) {
 			out.SuperStreams++
 		}
-		for p := range in.view.PermissionsIn(v.Name) {
-			if in.access || p.User == in.user {
+		for p := range r.View.PermissionsIn(v.Name) {
+			if r.IsAdministrator || p.User == r.User {
 				out.Users = append(out.Users, p.User)
 			}
 		}
 		list = append(list, out)
 	}
-	writeJSON(w, http.StatusOK, list)
-	return nil
+	return list, nil
 }
 
-func (s *Server) createVHost(w http.ResponseWriter, req *http.Request) error {
-	var body NewVHost
-	if err := readJSON(w, req, &body); err != nil {
-		return err
-	}
-	if err := s.metadata.CreateVHost(req.Context(), caller(req), body.Name); err != nil {
-		return err
-	}
-	s.log.Info("virtual host created", "vhost", body.Name, "by", caller(req))
-	w.WriteHeader(http.StatusCreated)
-	return nil
+func (a usersAPI) createVHost(r *Request, body NewVHost) (any, error) {
+	err := a.cluster.CreateVHost(r.Context(), r.User, body.Name)
+	return Reply{Status: http.StatusCreated}, r.audited(err, "virtual host created", "vhost", body.Name)
 }
 
-func (s *Server) deleteVHost(w http.ResponseWriter, req *http.Request) error {
-	name := pathName(req, "vhost")
-	if err := s.metadata.DeleteVHost(req.Context(), name); err != nil {
-		return err
-	}
-	s.log.Info("virtual host deleted with its streams", "vhost", name, "by", caller(req))
-	w.WriteHeader(http.StatusNoContent)
-	return nil
+func (a usersAPI) deleteVHost(r *Request) (any, error) {
+	name := r.PathValue("vhost")
+	return nil, r.audited(a.cluster.DeleteVHost(r.Context(), name), "virtual host deleted with its streams", "vhost", name)
 }
 
-func (s *Server) listUsers(w http.ResponseWriter, _ *http.Request) error {
-	view := s.metadata.View()
+func (usersAPI) listUsers(r *Request) (any, error) {
 	vhosts := map[string][]string{} // by user
-	for p := range view.Permissions() {
+	for p := range r.View.Permissions() {
 		vhosts[p.User] = append(vhosts[p.User], p.VHost)
 	}
 	list := []User{}
-	for u := range view.Users() {
-		list = append(list, User{
-			Name: u.Name, Tags: append([]string{}, u.Tags...), Password: u.Hash != "", VHosts: append([]string{}, vhosts[u.Name]...),
-			Limits: LimitsOf(u.Limits),
-		})
+	for u := range r.View.Users() {
+		list = append(list, User{Name: u.Name, Tags: orEmpty(u.Tags), Password: u.Hash != "", VHosts: orEmpty(vhosts[u.Name]), Limits: LimitsOf(u.Limits)})
 	}
-	writeJSON(w, http.StatusOK, list)
-	return nil
+	return list, nil
 }
 
-func (s *Server) createUser(w http.ResponseWriter, req *http.Request) error {
-	var body NewUser
-	if err := readJSON(w, req, &body); err != nil {
-		return err
-	}
+func (a usersAPI) createUser(r *Request, body NewUser) (any, error) {
 	if err := checkTags(body.Tags); err != nil {
-		return err
+		return nil, err
 	}
-	if err := s.metadata.CreateUser(req.Context(), body.Name, body.Secret, body.Tags); err != nil {
-		return err
+	if _, exists := r.View.User(body.Name); exists { // check before the expensive hash
+		return nil, fmt.Errorf("%w: %q", catalog.ErrUserExists, body.Name)
 	}
-	s.log.Info("user created", "user", body.Name, "tags", strings.Join(body.Tags, ","), "by", caller(req))
-	w.WriteHeader(http.StatusCreated)
-	return nil
+	hash, err := body.Stored()
+	if err != nil {
+		return nil, err
+	}
+	err = a.cluster.CreateUser(r.Context(), catalog.User{Name: body.Name, Hash: hash, Tags: body.Tags})
+	return Reply{Status: http.StatusCreated}, r.audited(err, "user created", "user", body.Name, "tags", strings.Join(body.Tags, ","))
 }
 
-func (s *Server) deleteUser(w http.ResponseWriter, req *http.Request) error {
-	name := pathName(req, "user")
-	if err := KeepAdministrator(s.metadata.View(), name, nil); err != nil {
-		return err
+func (a usersAPI) deleteUser(r *Request) (any, error) {
+	name := r.PathValue("user")
+	if err := KeepAdministrator(a.cluster.View(), name, nil); err != nil {
+		return nil, err
 	}
-	if err := s.metadata.DeleteUser(req.Context(), name); err != nil {
-		return err
-	}
-	s.log.Info("user deleted", "user", name, "by", caller(req))
-	w.WriteHeader(http.StatusNoContent)
-	return nil
+	return nil, r.audited(a.cluster.DeleteUser(r.Context(), name), "user deleted", "user", name)
 }
 
-func (s *Server) setPassword(w http.ResponseWriter, req *http.Request) error {
-	var body Secret
-	if err := readJSON(w, req, &body); err != nil {
-		return err
+func (a usersAPI) setPassword(r *Request, body Secret) (any, error) {
+	user, err := findUser(r.View, r.PathValue("user"))
+	if err != nil {
+		return nil, err
 	}
-	name := pathName(req, "user")
-	if err := s.metadata.SetPassword(req.Context(), name, body); err != nil {
-		return err
+	hash, err := body.Stored()
+	if err != nil {
+		return nil, err
 	}
-	s.log.Info("password changed", "user", name, "by", caller(req))
-	w.WriteHeader(http.StatusNoContent)
-	return nil
+	return nil, r.audited(a.cluster.ChangeUser(r.Context(), user.Name, &hash, nil), "password changed", "user", user.Name)
 }
 
-func (s *Server) setTags(w http.ResponseWriter, req *http.Request) error {
-	var body UserTags
-	if err := readJSON(w, req, &body); err != nil {
-		return err
+func (a usersAPI) setTags(r *Request, body UserTags) (any, error) {
+	name := r.PathValue("user")
+	if err := cmp.Or(checkTags(body.Tags), KeepAdministrator(a.cluster.View(), name, body.Tags)); err != nil {
+		return nil, err
 	}
-	if err := checkTags(body.Tags); err != nil {
-		return err
+	return nil, r.audited(a.cluster.ChangeUser(r.Context(), name, nil, &body.Tags), "tags changed", "user", name, "tags", strings.Join(body.Tags, ","))
+}
+
+func findUser(view *catalog.State, name string) (*catalog.User, error) {
+	user, ok := view.User(name)
+	if !ok {
+		return nil, fmt.Errorf("%w: %q", catalog.ErrUserMissing, name)
 	}
-	name := pathName(req, "user")
-	if err := KeepAdministrator(s.metadata.View(), name, body.Tags); err != nil {
-		return err
-	}
-	if err := s.metadata.SetTags(req.Context(), name, body.Tags); err != nil {
-		return err
-	}
-	s.log.Info("tags changed", "user", name, "tags", strings.Join(body.Tags, ","), "by", caller(req))
-	w.WriteHeader(http.StatusNoContent)
-	return nil
+	return user, nil
 }
 
 func checkTags(tags []string) error {
@@ -235,8 +224,8 @@ func checkTags(tags []string) error {
 	return nil
 }
 
-// KeepAdministrator refuses to leave a cluster without anybody who could change
-// it, by a user that loses its tags but these, or goes.
+// KeepAdministrator fails if giving a user these tags would leave the cluster without an
+// administrator. Pass no tags for a user that is to be deleted.
 func KeepAdministrator(view *catalog.State, name string, tags []string) error {
 	user, ok := view.User(name)
 	if !ok || !slices.Contains(user.Tags, administratorTag) || slices.Contains(tags, administratorTag) {
@@ -250,85 +239,32 @@ func KeepAdministrator(view *catalog.State, name string, tags []string) error {
 	return fmt.Errorf("%w: %q is the last administrator; nobody could change anything any more", catalog.ErrUnsafe, name)
 }
 
-// listPermissions lists those of one virtual host (?vhost=), of one user (?user=),
-// or all.
-func (s *Server) listPermissions(w http.ResponseWriter, req *http.Request) error {
-	view, query := s.metadata.View(), req.URL.Query()
-	if query.Has("vhost") {
-		if _, ok := view.VHost(query.Get("vhost")); !ok {
-			return fmt.Errorf("%w: %q", catalog.ErrVHostMissing, query.Get("vhost"))
-		}
+// listPermissions lists all permissions. ?vhost= and ?user= narrow the list.
+func (usersAPI) listPermissions(r *Request) (any, error) {
+	query := r.URL.Query()
+	if _, err := r.VHost(query.Get("vhost")); query.Has("vhost") && err != nil {
+		return nil, err
 	}
-	if query.Has("user") {
-		if _, ok := view.User(query.Get("user")); !ok {
-			return fmt.Errorf("%w: %q", catalog.ErrUserMissing, query.Get("user"))
-		}
+	if _, err := findUser(r.View, query.Get("user")); query.Has("user") && err != nil {
+		return nil, err
 	}
 	list := []Permission{}
-	for p := range view.Permissions() {
+	for p := range r.View.Permissions() {
 		if query.Has("vhost") && p.VHost != query.Get("vhost") || query.Has("user") && p.User != query.Get("user") {
 			continue
 		}
 		list = append(list, Permission{User: p.User, VHost: p.VHost, Configure: p.Configure, Write: p.Write, Read: p.Read})
 	}
-	writeJSON(w, http.StatusOK, list)
-	return nil
+	return list, nil
 }
 
-func (s *Server) setPermission(w http.ResponseWriter, req *http.Request) error {
-	var body Patterns
-	if err := readJSON(w, req, &body); err != nil {
-		return err
-	}
-	vhost, user := pathName(req, "vhost"), pathName(req, "user")
-	err := s.metadata.SetPermission(req.Context(), Permission{User: user, VHost: vhost, Configure: body.Configure, Write: body.Write, Read: body.Read})
-	if err != nil {
-		return err
-	}
-	s.log.Info("permission set", "user", user, "vhost", vhost, "configure", body.Configure, "write", body.Write, "read", body.Read, "by", caller(req))
-	w.WriteHeader(http.StatusNoContent)
-	return nil
+func (a usersAPI) setPermission(r *Request, p Patterns) (any, error) {
+	vhost, user := r.PathValue("vhost"), r.PathValue("user")
+	err := a.cluster.SetPermission(r.Context(), catalog.SetPermission{VHost: vhost, User: user, Configure: p.Configure, Write: p.Write, Read: p.Read})
+	return nil, r.audited(err, "permission set", "user", user, "vhost", vhost, "configure", p.Configure, "write", p.Write, "read", p.Read)
 }
 
-func (s *Server) clearPermission(w http.ResponseWriter, req *http.Request) error {
-	vhost, user := pathName(req, "vhost"), pathName(req, "user")
-	if err := s.metadata.ClearPermission(req.Context(), vhost, user); err != nil {
-		return err
-	}
-	s.log.Info("permission cleared", "user", user, "vhost", vhost, "by", caller(req))
-	w.WriteHeader(http.StatusNoContent)
-	return nil
-}
-
-// passwordBytesMax bounds a password: what a client may send before it is let in
-// is a frame of 8 KiB.
-const passwordBytesMax = 4 << 10
-
-// Stored is what is stored of a secret; "" is none, so that a certificate alone
-// lets the user in.
-func (s Secret) Stored() (string, error) {
-	switch {
-	case s.Password != "" && s.Hash != "":
-		return "", fmt.Errorf("%w: a password or a hash, not both", catalog.ErrBadArgument)
-	case s.Hash != "":
-		algorithm := s.Algorithm
-		if algorithm == "" {
-			algorithm = "rabbit_password_hashing_sha256"
-		}
-		hash, err := cluster.ImportHash(algorithm, s.Hash)
-		if errors.Is(err, cluster.ErrBadHash) {
-			err = fmt.Errorf("%w: %w", catalog.ErrBadArgument, err)
-		}
-		return hash, err
-	case s.Password == "":
-		return "", nil
-	case len(s.Password) > passwordBytesMax:
-		return "", fmt.Errorf("%w: the password has %d bytes, at most %d are allowed", catalog.ErrBadArgument, len(s.Password), passwordBytesMax)
-	}
-	for _, b := range []byte(s.Password) {
-		if b == 0 {
-			return "", fmt.Errorf("%w: the password has a zero byte, which no client can send", catalog.ErrBadArgument)
-		}
-	}
-	return cluster.HashPassword([]byte(s.Password)), nil
+func (a usersAPI) clearPermission(r *Request) (any, error) {
+	vhost, user := r.PathValue("vhost"), r.PathValue("user")
+	return nil, r.audited(a.cluster.ClearPermission(r.Context(), vhost, user), "permission cleared", "user", user, "vhost", vhost)
 }

@@ -8,7 +8,7 @@ import (
 
 // TestUsers_life walks a user from create to delete, and what it may do.
 func TestUsers_life(t *testing.T) {
-	h := newHouse(t)
+	h := newFixture(t)
 	handler := h.server().Handler()
 	do := func(method, path string, body any, want int) string {
 		t.Helper()
@@ -42,11 +42,11 @@ func TestUsers_life(t *testing.T) {
 	}
 	do("PUT", "/api/v1/users/ann%2Fe/password", Secret{Password: "other"}, 204)
 	do("PUT", "/api/v1/users/ann%2Fe/tags", UserTags{Tags: []string{}}, 204)
-	if u, _ := h.state.User("ann/e"); u.Hash != "other" || len(u.Tags) != 0 {
+	if u, _ := h.view().User("ann/e"); !h.hasPassword(u, "other") || len(u.Tags) != 0 {
 		t.Errorf("after the changes: %+v", u)
 	}
 	do("DELETE", "/api/v1/permissions/a%2Fb/ann%2Fe", nil, 204)
-	if h.state.Allowed("a/b", "ann/e", 2, "s") {
+	if h.view().Allowed("a/b", "ann/e", 2, "s") {
 		t.Error("what is cleared is allowed")
 	}
 	do("DELETE", "/api/v1/users/ann%2Fe", nil, 204)
@@ -59,7 +59,7 @@ func TestUsers_life(t *testing.T) {
 }
 
 func TestUsers_failures(t *testing.T) {
-	h := newHouse(t)
+	h := newFixture(t)
 	handler := h.server().Handler()
 	for _, row := range []struct {
 		name, user, method, path string

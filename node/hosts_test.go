@@ -4,9 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
-	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,23 +14,6 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/node/config"
 )
-
-func TestHostNames_areTheNodesAndTheMachines(t *testing.T) {
-	machine, err := os.Hostname()
-	if err != nil {
-		t.Fatal(err)
-	}
-	short, _, _ := strings.Cut(machine, ".")
-	c := config.Server()
-	c.NodeName, c.HTTPAddr, c.ManagementAddr, c.NodeAdvertised = "n1", "http.example:7080", "management.example:15672", "node.example:7081"
-	c.AdvertisedHost, c.AdvertisedTLSHost, c.HTTPHosts = "clients.example", "tls.example", []string{"proxy.example"}
-	got := hostNames(c)
-	for _, name := range []string{"n1", "http.example", "management.example", "node.example", "clients.example", "tls.example", "proxy.example", machine, short} {
-		if !slices.Contains(got, name) {
-			t.Errorf("%s is missing in %q", name, got)
-		}
-	}
-}
 
 // TestServeOperators_refusesOtherNames: a page whose name was made to lead to this
 // machine is nobody, though it knows guest's password.

@@ -335,19 +335,6 @@ func (n *Node) openBroker(context.Context) error {
 	return err
 }
 
-// serveOperators answers operators while streams are still getting their leaders.
-func (n *Node) serveOperators(context.Context) error {
-	server := admin.New(admin.Parts{
-		Metadata: metadata{n.cluster}, Replicas: figures{n}, Tracking: readers{n}, Sessions: sessions{n.broker}, Node: n, Membership: membership{n.cluster}, Placement: placement{n}, Groups: metadata{n.cluster},
-		Peers: operators{n.transport}, Logins: n.logins, Hosts: hostNames(n.config),
-		MetricsLogin: n.config.HTTPMetrics == config.MetricsLogin, Log: n.log.Named("admin"),
-	})
-	n.requests.handle(groupAdmin, n.waiting(n.servePeer(server)))
-	n.operators.Open(server.Handler())
-	n.management.Open(server.ManagementHandler())
-	return nil
-}
-
 // serveHTTP answers on HTTP ports. Nothing bounds the time of an answer: a profile or a
 // check of all of a stream's bytes takes as long as it takes.
 func (n *Node) serveHTTP(handler http.Handler, on []net.Listener) {

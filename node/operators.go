@@ -3,51 +3,63 @@ package node
 import (
 	"context"
 	"encoding/json"
-	"fmt"
+	"errors"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// methodAdmin asks a node's server of operators. The request is an admin.Asked
-// as JSON; the answer's status is that of HTTP, its body what goes with it.
+// methodAdmin carries an admin.PeerRequest as JSON. The response has the HTTP status and body.
 const methodAdmin uint16 = groupAdmin<<8 + 1
 
-// operators carries operators' requests between nodes: admin.Peers over
-// the link.
-type operators struct{ *transport }
-
-// Ask is admin.Peers'.
-func (c operators) Ask(ctx context.Context, node string, r *admin.Asked) (admin.Answer, error) {
-	body, err := json.Marshal(r)
-	if err != nil {
-		return admin.Answer{}, err
+// AdminParts returns the parts that the node's HTTP API works on.
+func (n *Node) AdminParts() admin.Parts {
+	return admin.Parts{
+		Config: &n.config, Cluster: n.cluster, Broker: n.broker, Replicas: n.localReplicas(), Network: adminNetwork{n.cluster, n.transport},
+		Logins: n.logins, Health: n.Health, Status: n.Status, Log: n.log.Named("admin"),
 	}
-	links := c.opened()
-	if links == nil {
-		return admin.Answer{}, fmt.Errorf("%w: %s: %w", admin.ErrSilent, node, errNoLink)
-	}
-	to := protocol.NodeID(node)
-	links.Connect(to)
-	answer, err := links.Request(ctx, to, methodAdmin, body)
-	switch {
-	case err != nil:
-		return admin.Answer{}, fmt.Errorf("%w: %s: %w", admin.ErrSilent, node, err)
-	case answer.Status >= link.StatusReserved, answer.Status == statusUnknown:
-		return admin.Answer{}, fmt.Errorf("%w: %s is starting, or runs an older version", admin.ErrSilent, node)
-	}
-	return admin.Answer{Status: int(answer.Status), Body: answer.Body}, nil
 }
 
-// servePeer answers another node's operators.
-func (n *Node) servePeer(server *admin.Server) func(context.Context, protocol.NodeID, uint16, []byte) (uint16, []byte) {
-	return func(ctx context.Context, _ protocol.NodeID, method uint16, body []byte) (uint16, []byte) {
-		var r admin.Asked
+func (n *Node) localReplicas() *admin.LocalReplicas {
+	return &admin.LocalReplicas{Running: n.replicas, Stopped: &n.stopped, Repairer: n.repairer, DataDir: n.config.DataDir}
+}
+
+// serveOperators opens the HTTP APIs. It doesn't wait for the streams' leaders.
+func (n *Node) serveOperators(context.Context) error {
+	server := admin.New(n.AdminParts())
+	n.management.Open(server.ManagementHandler())
+	n.operators.Open(server.Handler())
+	n.requests.handle(groupAdmin, n.waiting(func(ctx context.Context, _ protocol.NodeID, method uint16, body []byte) (uint16, []byte) {
+		var r admin.PeerRequest
 		if method != methodAdmin || json.Unmarshal(body, &r) != nil {
 			return statusUnknown, nil
 		}
-		answer := server.ServePeer(ctx, &r)
-		return uint16(answer.Status), answer.Body
+		response := server.Peers.Serve(ctx, &r)
+		return uint16(response.Status), response.Body
+	}))
+	return nil
+}
+
+// adminNetwork implements admin.Network over the link.
+type adminNetwork struct {
+	cluster   *cluster.Cluster
+	transport *transport
+}
+
+func (a adminNetwork) Up(node protocol.NodeID) bool { return a.cluster.Up(node) }
+
+func (a adminNetwork) Ask(ctx context.Context, node protocol.NodeID, r *admin.PeerRequest) (admin.PeerResponse, error) {
+	body, _ := json.Marshal(r) // strings and bytes always encode
+	links := a.transport.opened()
+	if links == nil {
+		return admin.PeerResponse{}, errNoLink
 	}
+	links.Connect(node)
+	answer, err := links.Request(ctx, node, methodAdmin, body)
+	if err == nil && (answer.Status >= link.StatusReserved || answer.Status == statusUnknown) {
+		err = errors.New("it is starting, or runs an older version")
+	}
+	return admin.PeerResponse{Status: int(answer.Status), Body: answer.Body}, err
 }

@@ -2,8 +2,8 @@ package node
 
 import (
 	"context"
+	"encoding/binary"
 
-	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/node/repair"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
@@ -27,12 +27,26 @@ func (n *Node) serveRepair(_ context.Context, _ protocol.NodeID, method uint16, 
 	return n.serveProgress(body)
 }
 
-// Repair is admin.Replicas'.
-func (f figures) Repair(ctx context.Context, stream chunk.Incarnation) (admin.Repair, error) {
-	r, err := f.replica(stream)
-	if err != nil {
-		return admin.Repair{}, err
+// methodProgress is how nodes of earlier versions ask how far a replica is:
+//
+//	request  stream u64
+//	answer   committed LSN u64 | next offset u64 | bytes on disk u64 | damaged segments u64
+const methodProgress uint16 = groupRepair<<8 + 3
+
+// serveProgress answers another node. A replica that has stopped is none that it could
+// count on.
+func (n *Node) serveProgress(body []byte) (uint16, []byte) {
+	be := binary.BigEndian
+	stream := chunk.Incarnation(be.Uint64(body))
+	f, err := n.localReplicas().Figures(stream)
+	if err == nil {
+		err = n.stopped.Reason(stream)
 	}
-	done, err := f.n.repairer.Repair(ctx, r)
-	return admin.Repair{Repaired: done.Repaired, Damaged: done.Damaged}, err
+	if err != nil {
+		return statusRefused, []byte(err.Error())
+	}
+	answer := be.AppendUint64(nil, f.CommittedLSN)
+	answer = be.AppendUint64(answer, f.NextOffset)
+	answer = be.AppendUint64(answer, f.Bytes.Disk)
+	return statusDone, be.AppendUint64(answer, uint64(f.DamagedSegments))
 }

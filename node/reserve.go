@@ -111,11 +111,11 @@ func sockaddr(network, addr string) (unix.Sockaddr, error) {
 		to.Addr = ip.As16()
 	}
 	if tcp.Zone != "" {
-		link, err := net.InterfaceByName(tcp.Zone)
+		zone, err := net.InterfaceByName(tcp.Zone)
 		if err != nil {
 			return nil, err
 		}
-		to.ZoneId = uint32(link.Index)
+		to.ZoneId = uint32(zone.Index)
 	}
 	return to, nil
 }

@@ -201,9 +201,9 @@ func TestTogether_certificatesDrainAndRemove(t *testing.T) {
 	})
 	removed := w.nodes["n1"]
 	w.until("n1 knows that it is no member", func() bool {
-		return membership{removed.cluster}.Overview(w.context(patience)).Removed && removed.Health().Removed
+		return removed.cluster.Overview(w.context(patience)).Removed && removed.Health().Removed
 	})
-	if (membership{n2}).Overview(w.context(patience)).Removed || w.nodes["n2"].Health().Removed {
+	if (n2).Overview(w.context(patience)).Removed || w.nodes["n2"].Health().Removed {
 		t.Error("n2, a member, takes itself for removed")
 	}
 	w.stop("n1")

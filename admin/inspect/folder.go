@@ -1,9 +1,8 @@
 // Package inspect answers: what do a stream's files hold?
 //
-// It turns what segstore reads from segments and MANIFEST into the answers of
-// the operators' API, for `millrace segment` on a stopped node's folder and for
-// the same questions asked of a running node. It changes nothing and never
-// repairs: recovery is segstore's.
+// It turns segments and MANIFEST into answers of the HTTP API. A running node uses it, and
+// so does `millrace segment` on the folder of a stopped node. It never changes or repairs a
+// file; segstore does the recovery.
 package inspect
 
 import (
@@ -15,7 +14,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
@@ -24,20 +22,23 @@ import (
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-// ErrUnknownIncarnation: neither the folder's name nor the caller says which
-// incarnation the files are of, and every CRC starts from it.
+// ErrUnknownIncarnation means that neither the folder's name nor the caller gave the
+// incarnation. It is needed because it seeds every CRC.
 var ErrUnknownIncarnation = errors.New("the stream's incarnation is not known")
+
+// ErrNoSegment means that the folder has no segment of that name.
+var ErrNoSegment = errors.New("no such segment")
 
 // Folder is one stream's files.
 type Folder struct {
 	path string
 	inc  chunk.Incarnation
-	// until is the last LSN to believe of the unsealed file; 0: all of it.
+	// until is the last LSN to read from the unsealed file, or 0 to read all.
 	until chunk.LSN
 }
 
-// Open takes the folder at path. The incarnation comes from its name, or from
-// the caller where files were copied elsewhere.
+// Open opens the folder at path. If inc is 0, the incarnation comes from the folder's name.
+// Pass it for files that were copied elsewhere.
 func Open(path string, inc chunk.Incarnation) (Folder, error) {
 	if inc == 0 {
 		absolute, err := filepath.Abs(path)
@@ -79,20 +80,20 @@ func Find(dataDir, name string) ([]Folder, error) {
 // Path is where the folder is.
 func (f Folder) Path() string { return f.path }
 
-// Until limits what is believed of the unsealed file to the LSN, which a
-// running node knows to be written.
+// Until ignores the chunks after lsn in the unsealed file. A running node may still be
+// writing them.
 func (f Folder) Until(lsn chunk.LSN) Folder {
 	f.until = lsn
 	return f
 }
 
-// Segments sums each file up, oldest first.
-func (f Folder) Segments() ([]admin.Segment, error) {
+// Segments summarizes each file, oldest first.
+func (f Folder) Segments() ([]Segment, error) {
 	found, err := offline.Inspect(f.files(), f.path, f.inc)
 	if err != nil {
 		return nil, err
 	}
-	list := []admin.Segment{}
+	list := []Segment{}
 	for i := range found.Segments {
 		list = append(list, describe(&found.Segments[i]))
 	}
@@ -100,7 +101,7 @@ func (f Folder) Segments() ([]admin.Segment, error) {
 	return list, nil
 }
 
-func describe(s *offline.InspectedSegment) admin.Segment {
+func describe(s *offline.InspectedSegment) Segment {
 	out := describeFigures(&segstore.SegmentFigures{SegmentInfo: segstore.SegmentInfo{Summary: s.Summary, Sealed: s.Sealed}, IndexBytes: s.IndexBytes})
 	out.Bytes.Disk = uint64(s.FileBytes)
 	if len(s.Problems) > 0 {
@@ -109,9 +110,9 @@ func describe(s *offline.InspectedSegment) admin.Segment {
 	return out
 }
 
-// Describe tells operators of the segments of a running node's log.
-func Describe(segments []segstore.SegmentFigures) []admin.Segment {
-	list := []admin.Segment{}
+// Describe summarizes the segments of an open log.
+func Describe(segments []segstore.SegmentFigures) []Segment {
+	list := []Segment{}
 	for i := range segments {
 		list = append(list, describeFigures(&segments[i]))
 	}
@@ -119,14 +120,14 @@ func Describe(segments []segstore.SegmentFigures) []admin.Segment {
 	return list
 }
 
-// beginUnit marks what needs no flag: the first segment always begins a unit.
-func beginUnit(list []admin.Segment) {
+// beginUnit marks the first segment, which begins a unit even without the flag.
+func beginUnit(list []Segment) {
 	if len(list) > 0 {
 		list[0].UnitStart = true
 	}
 }
 
-func describeFigures(s *segstore.SegmentFigures) admin.Segment {
+func describeFigures(s *segstore.SegmentFigures) Segment {
 	state, disk := "active", s.Size
 	switch {
 	case s.Damage != nil:
@@ -137,13 +138,13 @@ func describeFigures(s *segstore.SegmentFigures) admin.Segment {
 	if s.Sealed {
 		disk = s.FileSize()
 	}
-	return admin.Segment{
+	return Segment{
 		File: s.Name().String() + ".seg", Generation: s.Generation, UnitStart: s.UnitStart, State: state,
 		FirstLSN: uint64(s.FirstLSN), LastLSN: uint64(s.LastLSN),
 		FirstOffset: uint64(s.BaseOffset), NextOffset: uint64(s.NextOffset),
 		FirstTimestamp: int64(s.FirstTimestamp), LastTimestamp: int64(s.LastTimestamp),
 		Chunks: s.UserChunks, Records: s.Records,
-		Bytes: admin.Bytes{
+		Bytes: Bytes{
 			User: uint64(s.UserBytes), Trailer: uint64(s.TrailerBytes), Filter: uint64(s.FilterBytes),
 			Delta: uint64(s.DeltaBytes), Snapshot: uint64(s.SnapshotBytes), Index: uint64(s.IndexBytes), Disk: uint64(disk),
 		},
@@ -153,17 +154,17 @@ func describeFigures(s *segstore.SegmentFigures) admin.Segment {
 }
 
 // Chunks lists the good chunks of one file of the folder.
-func (f Folder) Chunks(name string) ([]admin.Chunk, error) {
+func (f Folder) Chunks(name string) ([]Chunk, error) {
 	if name != filepath.Base(name) || !strings.HasSuffix(name, ".seg") {
-		return nil, fmt.Errorf("%w: %q", admin.ErrNoSegment, name)
+		return nil, fmt.Errorf("%w: %q", ErrNoSegment, name)
 	}
-	list := []admin.Chunk{}
+	list := []Chunk{}
 	err := offline.DumpFile(f.files(), filepath.Join(f.path, name), f.inc, func(d *offline.DumpedChunk) error {
 		if d.Err != nil || d.Footer != nil {
 			return nil
 		}
 		h := &d.Header
-		list = append(list, admin.Chunk{
+		list = append(list, Chunk{
 			Position: d.Position, LSN: uint64(h.LSN), Epoch: uint64(h.Epoch), Type: h.Type.String(), Flags: flags(h.Flags),
 			FirstOffset: uint64(h.BaseOffset), Entries: int(h.Entries), Records: h.Records, Timestamp: int64(h.Timestamp),
 			DataBytes: int(h.DataLength), TrailerBytes: int(h.TrailerLength), FilterBytes: int(h.FilterLength),
@@ -171,20 +172,20 @@ func (f Folder) Chunks(name string) ([]admin.Chunk, error) {
 		return nil
 	})
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("%w: %s", admin.ErrNoSegment, name)
+		return nil, fmt.Errorf("%w: %s", ErrNoSegment, name)
 	}
 	return list, err
 }
 
-// Verify reads every byte of the folder's files: a verdict for MANIFEST and
-// for each segment that it names, and for the unsealed one.
-func (f Folder) Verify(ctx context.Context) ([]admin.Verdict, error) {
+// Verify reads every byte of the folder. It returns a verdict for each segment, and one for
+// MANIFEST if that has problems.
+func (f Folder) Verify(ctx context.Context) ([]Verdict, error) {
 	files := f.files()
 	found, err := offline.Inspect(files, f.path, f.inc)
 	if err != nil {
 		return nil, err
 	}
-	list := []admin.Verdict{}
+	list := []Verdict{}
 	if len(found.Problems) > 0 {
 		list = append(list, verdict("MANIFEST", nil, found.Problems))
 	}
@@ -194,14 +195,14 @@ func (f Folder) Verify(ctx context.Context) ([]admin.Verdict, error) {
 		}
 		v, err := f.verify(files, &found.Segments[i])
 		if errors.Is(err, os.ErrNotExist) && f.until != 0 {
-			continue // retention or compaction was quicker
+			continue // retention or compaction has removed it meanwhile
 		}
 		if err != nil {
 			return nil, err
 		}
 		list = append(list, v)
 	}
-	if f.until == 0 { // a running node has files on their way
+	if f.until == 0 { // a running node has temporary files
 		for _, name := range found.Unnamed {
 			list = append(list, verdict(name, nil, []error{errors.New("belongs to no segment of the log")}))
 		}
@@ -209,14 +210,14 @@ func (f Folder) Verify(ctx context.Context) ([]admin.Verdict, error) {
 	return list, nil
 }
 
-func (f Folder) verify(files vfs.FS, s *offline.InspectedSegment) (admin.Verdict, error) {
+func (f Folder) verify(files vfs.FS, s *offline.InspectedSegment) (Verdict, error) {
 	var want *manifest.Summary
 	if s.Sealed {
 		want = &s.Summary
 	}
 	_, problems, err := offline.VerifySegment(files, s.File, f.inc, want)
 	if err != nil && !(errors.Is(err, os.ErrNotExist) && f.until == 0) {
-		return admin.Verdict{}, err
+		return Verdict{}, err
 	}
 	if len(problems) == 0 {
 		problems = s.Problems // such as a file that is missing
@@ -224,12 +225,12 @@ func (f Folder) verify(files vfs.FS, s *offline.InspectedSegment) (admin.Verdict
 	return verdict(filepath.Base(s.File), s, problems), nil
 }
 
-// VerifyFile reads every byte of one file, wherever MANIFEST is.
-func (f Folder) VerifyFile(name string) (admin.Verdict, error) {
+// VerifyFile reads every byte of one file. It needs no MANIFEST.
+func (f Folder) VerifyFile(name string) (Verdict, error) {
 	s := &offline.InspectedSegment{File: filepath.Join(f.path, name)}
 	info, err := os.Stat(s.File)
 	if err != nil {
-		return admin.Verdict{}, err
+		return Verdict{}, err
 	}
 	s.FileBytes = info.Size()
 	err = offline.DumpFile(f.files(), s.File, f.inc, func(d *offline.DumpedChunk) error {
@@ -246,13 +247,13 @@ func (f Folder) VerifyFile(name string) (admin.Verdict, error) {
 		return nil
 	})
 	if err != nil {
-		return admin.Verdict{}, err
+		return Verdict{}, err
 	}
 	return f.verify(f.files(), s)
 }
 
-func verdict(file string, s *offline.InspectedSegment, problems []error) admin.Verdict {
-	v := admin.Verdict{File: file, Problems: []string{}}
+func verdict(file string, s *offline.InspectedSegment, problems []error) Verdict {
+	v := Verdict{File: file, Problems: []string{}}
 	if s != nil {
 		v.Chunks, v.Records, v.Bytes = s.Chunks(), s.Records, s.FileBytes
 	}

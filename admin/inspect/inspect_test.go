@@ -1,4 +1,4 @@
-package inspect
+package inspect_test
 
 import (
 	"context"
@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/inspect"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -95,9 +95,9 @@ func (w *writer) sync() {
 	w.log.SetCommit(w.log.Durable().LSN)
 }
 
-func folder(t *testing.T, dataDir string) Folder {
+func folder(t *testing.T, dataDir string) inspect.Folder {
 	t.Helper()
-	found, err := Find(dataDir, "orders")
+	found, err := inspect.Find(dataDir, "orders")
 	if err != nil || len(found) != 1 {
 		t.Fatalf("find the stream: %d folders, %v", len(found), err)
 	}
@@ -136,8 +136,8 @@ func TestChunks_list(t *testing.T) {
 		t.Errorf("the first two: %+v %+v", list[0], list[1])
 	}
 	for _, name := range []string{"00000000000000000007.0.seg", "../MANIFEST", "MANIFEST"} {
-		if _, err := f.Chunks(name); !errors.Is(err, admin.ErrNoSegment) {
-			t.Errorf("%s: %v, want ErrNoSegment", name, err)
+		if _, err := f.Chunks(name); !errors.Is(err, inspect.ErrNoSegment) {
+			t.Errorf("%s: %v, want inspect.ErrNoSegment", name, err)
 		}
 	}
 }
@@ -223,7 +223,7 @@ func TestOpen_needsTheIncarnation(t *testing.T) {
 	if err := os.CopyFS(elsewhere, os.DirFS(named)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(elsewhere, 0); !errors.Is(err, ErrUnknownIncarnation) {
+	if _, err := inspect.Open(elsewhere, 0); !errors.Is(err, inspect.ErrUnknownIncarnation) {
 		t.Errorf("a folder of another name: %v", err)
 	}
 	for _, row := range []struct {
@@ -231,7 +231,7 @@ func TestOpen_needsTheIncarnation(t *testing.T) {
 		inc  chunk.Incarnation
 		good bool
 	}{{named, 0, true}, {elsewhere, incarnation, true}, {elsewhere, incarnation + 1, false}} {
-		f, err := Open(row.path, row.inc)
+		f, err := inspect.Open(row.path, row.inc)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,8 +10,8 @@ import (
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-// files is how the folder is read: as it lies, or, of a running node, with the
-// unsealed file cut behind the last chunk that is known to be written.
+// files returns the file system to read. For a running node, it cuts the unsealed file after
+// the last chunk that is known to be complete.
 func (f Folder) files() vfs.FS {
 	if f.until == 0 {
 		return vfs.OS{}
@@ -39,8 +39,8 @@ func (r running) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, er
 
 var errBehind = errors.New("behind the last written chunk")
 
-// writtenEnd is the position behind the last chunk to believe. Bad bytes before
-// it are damage and stay in sight; a sealed file is believed to its end.
+// writtenEnd returns the position after the last complete chunk. Bad bytes before it are
+// damage and remain visible. A sealed file is complete to its end.
 func (f Folder) writtenEnd(name string) (end int64, err error) {
 	var last chunk.LSN
 	err = offline.DumpFile(vfs.OS{}, name, f.inc, func(d *offline.DumpedChunk) error {
@@ -59,7 +59,7 @@ func (f Folder) writtenEnd(name string) (end int64, err error) {
 	return end, err
 }
 
-// cutFile is a file that ends earlier than it lies.
+// cutFile reports a smaller size than the file has.
 type cutFile struct {
 	vfs.File
 	end int64

@@ -20,20 +20,20 @@ func (u unread) Write(p []byte) (int, error) {
 }
 
 // Some answers are made at a time, and clients that do not read keep nobody waiting.
-func TestTurns(t *testing.T) {
+func TestThrottle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		all, ready, goOn := make(turns, 2), make(chan struct{}), make(chan struct{})
+		all, ready, goOn := make(throttle, 2), make(chan struct{}), make(chan struct{})
 		var making, ended atomic.Int32
-		r := &route{method: http.MethodGet, path: "/api/v1/streams", right: Tenant, handle: func(_ *Server, w http.ResponseWriter, _ *http.Request) error {
-			making.Add(1)
-			<-ready
-			making.Add(-1)
-			_, err := w.Write([]byte("answer"))
-			return err
-		}}
+		route := &Route{Method: http.MethodGet, Path: "/api/v1/streams", Right: Tenant}
 		for range 10 {
 			go func() {
-				_ = all.handle(nil, r, unread{httptest.NewRecorder(), goOn}, httptest.NewRequest("GET", r.path, nil))
+				r := &Request{Request: httptest.NewRequest("GET", route.Path, nil), writer: unread{httptest.NewRecorder(), goOn}}
+				release, _ := all.acquire(route, r)
+				making.Add(1)
+				<-ready
+				making.Add(-1)
+				_ = r.respond("answer", nil)
+				release()
 				ended.Add(1)
 			}()
 		}
@@ -47,7 +47,7 @@ func TestTurns(t *testing.T) {
 		close(goOn)
 		synctest.Wait()
 		if ended.Load() != 10 || len(all) != 0 {
-			t.Errorf("%d have ended, and %d turns are taken", ended.Load(), len(all))
+			t.Errorf("%d have ended, and %d slots are taken", ended.Load(), len(all))
 		}
 	})
 }

@@ -1,0 +1,166 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/node/hosting"
+	"github.com/millrace/millrace/node/repair"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// Figures describe the log of one replica.
+type Figures struct {
+	FirstOffset     uint64 `json:"first_offset"` // of the first readable record
+	NextOffset      uint64 `json:"next_offset"`  // of the next record to be committed
+	Messages        uint64 `json:"messages"`     // the difference of the two
+	CommittedLSN    uint64 `json:"committed_lsn"`
+	Segments        int    `json:"segments"`
+	DamagedSegments int    `json:"damaged_segments"` // a damaged end of the log counts as one
+	Bytes           Bytes  `json:"bytes"`
+	StoredOffsets   int    `json:"stored_offsets"`
+	Sequences       int    `json:"publisher_sequences"`
+	// WindowMS is how much of the latest stored offsets is lost if all nodes lose power now.
+	WindowMS int64 `json:"window_ms"`
+	// The limits on references, and the evictions that they have caused since the start.
+	StoredOffsetsMax     int    `json:"stored_offsets_max"`
+	StoredOffsetsEvicted uint64 `json:"stored_offsets_evicted"`
+	SequencesMax         int    `json:"publisher_sequences_max"`
+	SequencesEvicted     uint64 `json:"publisher_sequences_evicted"`
+	StoredOffsetsPending int    `json:"stored_offsets_pending"` // to be written within the window
+	// TrackingBytes is the disk space of stored offsets, including the 96-byte barrier that
+	// each new leader writes. TrackingBound is its limit: 5 % of the user bytes, or nine
+	// snapshots and 4 MiB. SequenceBytes counts publishers' sequences separately.
+	TrackingBytes uint64     `json:"tracking_bytes"`
+	TrackingBound uint64     `json:"tracking_bound_bytes"`
+	SequenceBytes uint64     `json:"sequence_bytes"`
+	Compaction    Compaction `json:"compaction"`
+	Stopped       string     `json:"stopped,omitempty"` // why the replica has stopped, if it has
+	// Leads is set on the leader. Only the leader fills in the fields below.
+	Leads bool `json:"leads"`
+	// PublishersStopped is set if no majority of the stream's nodes has disk space.
+	PublishersStopped bool       `json:"publishers_stopped"`
+	Followers         []Follower `json:"followers,omitempty"`
+}
+
+// Follower is the leader's view of another replica.
+type Follower struct {
+	Node   string `json:"node"`
+	Linked bool   `json:"linked"` // the leader is sending it chunks
+	// Behind counts the chunks that the follower has not acknowledged as durable. For a
+	// follower that is not linked it counts all chunks.
+	Behind uint64 `json:"behind_chunks"`
+}
+
+// Compaction shows what compaction could free now, and its work since the log was opened.
+type Compaction struct {
+	Droppable uint64 `json:"droppable_bytes"`
+	Dropped   uint64 `json:"dropped_bytes"`
+	Rewritten uint64 `json:"rewritten_bytes"`
+	Pinned    uint64 `json:"pinned_bytes"` // in replaced files that readers still have open
+	Drops     uint64 `json:"drops"`        // segments from which tracking data was removed
+	Merges    uint64 `json:"merges"`
+	Failures  uint64 `json:"failures"`
+	LastError string `json:"last_error,omitempty"`
+}
+
+// LocalReplicas gives access to the replicas on this node.
+type LocalReplicas struct {
+	Running  *replication.Node
+	Stopped  *hosting.Stopped
+	Repairer *repair.Repairer
+	DataDir  string
+}
+
+func (l *LocalReplicas) find(stream chunk.Incarnation) (*replication.Replica, error) {
+	if r, ok := l.Running.Replica(stream); ok {
+		return r, nil
+	}
+	if why := l.Stopped.Reason(stream); why != nil {
+		return nil, fmt.Errorf("%w: it has stopped: %w", errNoReplica, why)
+	}
+	return nil, fmt.Errorf("%w: %s", errNoReplica, stream)
+}
+
+// with passes a handler the local replica of the stream that the path names.
+func (l *LocalReplicas) with(handle func(*Request, *replication.Replica) (any, error)) Handler {
+	return withStream(func(r *Request, stream *catalog.Stream) (any, error) {
+		replica, err := l.find(stream.Incarnation)
+		if err != nil {
+			return nil, err
+		}
+		return handle(r, replica)
+	})
+}
+
+var errCommitUnknown = errors.New("the replica here has not heard yet how far the stream is committed")
+
+// commitUnknown reports whether a replica knows of no committed message although there may
+// be some, as after a start without a journal. An elected leader has every committed
+// message, so its empty log means an empty stream.
+func commitUnknown(s *replication.Stats) bool {
+	if s.Next > s.Log.First {
+		return false
+	}
+	holds := s.Log.Next > s.Log.First
+	switch s.Role {
+	case replication.RoleFollowing:
+		return holds || s.Commit == 0
+	case replication.RoleElected:
+		return holds
+	}
+	return false
+}
+
+// Figures returns the figures of a stream's replica on this node.
+func (l *LocalReplicas) Figures(stream chunk.Incarnation) (Figures, error) {
+	r, err := l.find(stream)
+	if err != nil {
+		return Figures{}, err
+	}
+	s := r.Stats()
+	if commitUnknown(&s) {
+		return Figures{}, errCommitUnknown
+	}
+	log, tracked, c := &s.Log, &s.Tracking, &s.Log.Compaction
+	out := Figures{
+		FirstOffset: uint64(log.First), NextOffset: uint64(s.Next), Messages: uint64(s.Next - min(log.First, s.Next)),
+		CommittedLSN: uint64(s.Commit), Segments: log.Segments, DamagedSegments: log.Damaged,
+		StoredOffsets: tracked.Offsets, StoredOffsetsMax: tracked.OffsetsMax, StoredOffsetsEvicted: tracked.OffsetsEvicted,
+		StoredOffsetsPending: s.PendingOffsets, WindowMS: s.WindowMilliseconds,
+		Sequences: tracked.Publishers, SequencesMax: tracked.PublishersMax, SequencesEvicted: tracked.PublishersEvicted,
+		Bytes: Bytes{
+			User: uint64(log.UserBytes), Trailer: uint64(log.TrailerBytes), Delta: uint64(log.DeltaBytes), Snapshot: uint64(log.SnapshotBytes),
+			Filter: uint64(log.FilterBytes), Index: uint64(log.IndexBytes), Disk: uint64(log.DiskBytes),
+		},
+		TrackingBytes: uint64(log.TrackingBytes), TrackingBound: uint64(log.TrackingBound), SequenceBytes: uint64(log.SequenceBytes),
+		Compaction: Compaction{
+			Droppable: uint64(c.BytesDroppable), Dropped: uint64(c.BytesDropped), Rewritten: uint64(c.BytesRewritten),
+			Pinned: uint64(c.BytesPinned), Drops: c.Drops, Merges: c.Merges, Failures: c.Failures, LastError: ErrorText(c.LastError),
+		},
+		Stopped: ErrorText(l.Stopped.Reason(stream)), Leads: s.Epoch != 0, PublishersStopped: s.Starved,
+	}
+	for _, f := range s.Followers {
+		out.Followers = append(out.Followers, Follower{Node: string(f.Node), Linked: f.Linked, Behind: f.Behind})
+	}
+	if errors.Is(log.Err, segstore.ErrDamaged) {
+		out.DamagedSegments++
+	}
+	return out, nil
+}
+
+// await starts an asynchronous call to a replica and waits for its result.
+func await[T any](ctx context.Context, begin func(done func(T, error))) (none T, _ error) {
+	results := make(chan nodeResult[T], 1)
+	begin(func(value T, err error) { results <- nodeResult[T]{value: value, err: err} })
+	select {
+	case result := <-results:
+		return result.value, result.err
+	case <-ctx.Done():
+		return none, fmt.Errorf("wait for the stream's leader: %w", context.Cause(ctx))
+	}
+}

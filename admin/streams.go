@@ -1,0 +1,243 @@
+package admin
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/millrace/millrace/admin/router"
+	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication/protocol"
+)
+
+// Stream describes a stream with the figures of its leader. If the leader doesn't answer,
+// the figures come from the replica on the node that received the request.
+type Stream struct {
+	VHost       string            `json:"vhost"`
+	Name        string            `json:"name"`
+	Incarnation string            `json:"incarnation"`
+	Created     time.Time         `json:"created"`
+	Creator     string            `json:"creator,omitempty"`
+	Arguments   map[string]string `json:"arguments"`
+	Leader      string            `json:"leader,omitempty"` // empty while there is none
+	Epoch       uint64            `json:"epoch"`
+	Replicas    []string          `json:"replicas"`
+	// FiguresOf names the node that supplied the figures. If it is empty, the figures are
+	// zero and Unknown has the reason.
+	FiguresOf string `json:"figures_of,omitempty"`
+	Unknown   string `json:"unknown,omitempty"`
+	Figures
+}
+
+// CreateStream is the request to create a stream.
+type CreateStream struct {
+	VHost     string            `json:"vhost"`
+	Name      string            `json:"name"`
+	Arguments map[string]string `json:"arguments"`
+}
+
+// LeaderRequest names the node that should lead a stream.
+type LeaderRequest struct {
+	Node string `json:"node"`
+}
+
+// localReplica is an entry of /api/v1/replicas.
+type localReplica struct {
+	Incarnation string `json:"incarnation"`
+	Figures
+}
+
+// Streams creates, describes and deletes streams.
+type Streams struct {
+	cluster *cluster.Cluster
+	local   *LocalReplicas
+	peers   *Peers
+}
+
+const streamRoute = "/api/v1/streams/{vhost}/{stream}"
+
+func streamPath(stream *catalog.Stream) string {
+	return "/api/v1/streams/" + router.Escape(stream.VHost) + "/" + router.Escape(stream.Name)
+}
+
+func (s *Streams) routes() []Route {
+	return []Route{
+		{"GET", "/api/v1/streams", Tenant, here, s.list},
+		{"POST", "/api/v1/streams", Administrator, here, withBody(s.create)},
+		{"GET", streamRoute, Tenant, atNamed, withStream(s.show)},
+		{"DELETE", streamRoute, Administrator, here, withStream(s.delete)},
+		{"PUT", streamRoute + "/leader", Administrator, here, withStreamAndBody(s.moveLeader)},
+		{"GET", "/api/v1/replicas", Monitor, here, s.listLocal},
+	}
+}
+
+// list returns the streams that the user may see, ordered by virtual host and name.
+func (s *Streams) list(r *Request) (any, error) {
+	vhosts, err := r.VHosts()
+	if err != nil {
+		return nil, err
+	}
+	var list []*catalog.Stream
+	for _, v := range vhosts {
+		list = slices.AppendSeq(list, r.View.StreamsOf(v.Name))
+	}
+	return s.Describe(r, list), nil
+}
+
+func (s *Streams) create(r *Request, body CreateStream) (any, error) {
+	vhost := cmp.Or(body.VHost, "/")
+	arguments, err := catalog.ParseArguments(body.Arguments)
+	if err != nil {
+		return nil, err
+	}
+	err = s.cluster.CreateStream(r.Context(), cluster.CreateStream{VHost: vhost, Name: body.Name, Arguments: arguments, Creator: r.User})
+	stream, missing := findStream(s.cluster.View(), vhost, body.Name) // somebody may have deleted it again
+	if errors.Is(err, catalog.ErrStreamDiffers) && missing == nil {
+		var texts []string
+		for _, d := range Differences(stream.Arguments.Map(), arguments.Map()) {
+			texts = append(texts, d.String())
+		}
+		err = fmt.Errorf("%w: %s", err, strings.Join(texts, "; "))
+	}
+	if err := cmp.Or(err, missing); err != nil {
+		return nil, err
+	}
+	r.Audit("stream created", "stream", body.Name, "vhost", vhost)
+	return Reply{http.StatusCreated, s.describeLocally(stream)}, nil
+}
+
+// Difference is an argument in which an existing stream differs from a request to create
+// it. An empty value means that the argument is not set.
+type Difference struct{ Argument, There, Asked string }
+
+func (d Difference) String() string {
+	return fmt.Sprintf("%s is %s, asked for is %s", d.Argument, cmp.Or(d.There, "not set"), cmp.Or(d.Asked, "none"))
+}
+
+// Differences compares a stream's arguments with the requested ones.
+func Differences(there, asked map[string]string) (list []Difference) {
+	all := maps.Clone(there)
+	maps.Copy(all, asked)
+	for _, key := range slices.Sorted(maps.Keys(all)) {
+		if there[key] != asked[key] {
+			list = append(list, Difference{key, there[key], asked[key]})
+		}
+	}
+	return list
+}
+
+func (s *Streams) show(r *Request, stream *catalog.Stream) (any, error) {
+	if r.forThisReplica() {
+		return s.describeLocally(stream), nil
+	}
+	return s.Describe(r, []*catalog.Stream{stream})[0], nil
+}
+
+func (s *Streams) delete(r *Request, stream *catalog.Stream) (any, error) {
+	return nil, r.audited(s.cluster.DeleteStream(r.Context(), stream.VHost, stream.Name), "stream deleted")
+}
+
+// moveLeader answers once the requested node leads the stream.
+func (s *Streams) moveLeader(r *Request, stream *catalog.Stream, body LeaderRequest) (any, error) {
+	if body.Node == "" {
+		return nil, fmt.Errorf("%w: name the node", catalog.ErrBadArgument)
+	}
+	if err := s.cluster.MoveLeader(r.Context(), stream.Incarnation, protocol.NodeID(body.Node)); err != nil {
+		return nil, err
+	}
+	r.Audit("leader moved", "to", body.Node)
+	stream, err := findStream(s.cluster.View(), stream.VHost, stream.Name)
+	if err != nil {
+		return nil, err
+	}
+	return s.Describe(r, []*catalog.Stream{stream})[0], nil
+}
+
+// listLocal lists the replicas on this node. With ?leading=true it lists only leaders.
+func (s *Streams) listLocal(r *Request) (any, error) {
+	list, leading := []localReplica{}, r.Query("leading") == "true"
+	for stream := range r.View.Streams() {
+		if leading && string(stream.Leader.Node) != s.peers.self {
+			continue
+		}
+		if figures, err := s.local.Figures(stream.Incarnation); err == nil {
+			list = append(list, localReplica{stream.Incarnation.String(), figures})
+		}
+	}
+	return list, nil
+}
+
+// Describe returns streams with their leaders' figures. It asks each leading node once.
+func (s *Streams) Describe(r *Request, streams []*catalog.Stream) []Stream {
+	list := make([]Stream, len(streams))
+	var leaders []string
+	for i, stream := range streams {
+		list[i] = s.describeLocally(stream)
+		if node := list[i].Leader; node != "" && node != s.peers.self && !slices.Contains(leaders, node) {
+			leaders = append(leaders, node)
+		}
+	}
+	answers := inParallel(leaders, func(node string) (map[string]*Figures, error) { return s.figuresAt(r, node, streams) })
+	for i := range list {
+		out := &list[i]
+		at := slices.Index(leaders, out.Leader)
+		if at < 0 {
+			continue
+		}
+		if figures := answers[at].value[out.Incarnation]; figures != nil {
+			out.Figures, out.FiguresOf, out.Unknown = *figures, out.Leader, ""
+		} else if out.FiguresOf == "" && answers[at].err != nil {
+			out.Unknown = answers[at].err.Error()
+		}
+	}
+	return list
+}
+
+// figuresAt fetches figures from a leading node, by incarnation. For a single stream it
+// avoids the list of all streams that the node leads.
+func (s *Streams) figuresAt(r *Request, node string, streams []*catalog.Stream) (map[string]*Figures, error) {
+	if len(streams) == 1 {
+		one, err := fetch[Stream](s.peers, r, node, streamPath(streams[0]))
+		if err != nil || one.FiguresOf == "" {
+			return nil, err
+		}
+		return map[string]*Figures{one.Incarnation: &one.Figures}, nil
+	}
+	list, err := fetch[[]localReplica](s.peers, r, node, "/api/v1/replicas?leading=true")
+	figures := make(map[string]*Figures, len(list))
+	for i := range list {
+		figures[list[i].Incarnation] = &list[i].Figures
+	}
+	return figures, err
+}
+
+// describeLocally joins the catalog's entry with the figures of the replica on this node.
+func (s *Streams) describeLocally(stream *catalog.Stream) Stream {
+	out := Stream{
+		VHost: stream.VHost, Name: stream.Name, Incarnation: stream.Incarnation.String(), Created: timeOf(stream.Created), Creator: stream.Creator,
+		Arguments: stream.Arguments.Map(), Leader: string(stream.Leader.Node), Epoch: uint64(stream.Epoch), Replicas: replicaNodes(stream),
+	}
+	switch figures, err := s.local.Figures(stream.Incarnation); {
+	case err == nil:
+		out.Figures, out.FiguresOf = figures, s.peers.self
+	case out.Leader == "":
+		out.Unknown = ErrNotLed.Error()
+	default:
+		out.Unknown = err.Error()
+	}
+	return out
+}
+
+func replicaNodes(stream *catalog.Stream) []string {
+	nodes := make([]string, len(stream.Replicas))
+	for i, r := range stream.Replicas {
+		nodes[i] = string(r.Node)
+	}
+	return nodes
+}
