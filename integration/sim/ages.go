@@ -14,6 +14,7 @@ import (
 // of all that run, or of all while they are down. No single clock may decide which
 // messages are too old, or what timestamps say.
 type ages struct {
+	w    *World
 	most int64 // how old messages may become, in microseconds
 	// off is how far most clocks are from the true time. Time goes slow where they
 	// were set back: until ahead, timestamps may be as far off as they were before.
@@ -56,7 +57,7 @@ const (
 func (w *World) drawAges() {
 	o := &w.opts
 	const minute = 60 * second
-	w.ages = &ages{most: w.between(8*minute, 30*minute)}
+	w.ages = &ages{w: w, most: w.between(8*minute, 30*minute)}
 	age := time.Duration(w.ages.most) * time.Microsecond
 	o.settings.RetainBytes, o.settings.RetainAge, o.settings.Log.MaxAge = 0, age, age
 	o.pace = agesPace
@@ -76,29 +77,23 @@ func (w *World) drawAges() {
 
 // founded is how far a node's clock is off when the cluster is founded: for half of
 // the clusters one is.
-func (w *World) founded() time.Duration {
-	off := w.jump()
-	for _, n := range w.nodes {
+func (a *ages) founded() time.Duration {
+	off := a.w.jump()
+	for _, n := range a.w.nodes {
 		if n.skew != 0 {
 			return 0
 		}
 	}
-	if !w.chance(500 / w.opts.nodes) {
+	if !a.w.chance(500 / a.w.opts.nodes) {
 		return 0
 	}
 	return off
 }
 
-func (w *World) jump() time.Duration {
-	if w.chance(500) {
-		return -clockJump
-	}
-	return clockJump
-}
-
 // setClocksFar sets clocks by hours.
-func (w *World) setClocksFar() {
-	w.checkLate()
+func (a *ages) setClocksFar() {
+	w := a.w
+	a.checkLate()
 	running := 0
 	for _, n := range w.nodes {
 		if n.up {
@@ -107,35 +102,35 @@ func (w *World) setClocksFar() {
 	}
 	switch kind := w.rng.IntN(4); {
 	case kind < 2:
-		w.setClockWrong(kind == 0)
+		a.setClockWrong(kind == 0)
 	case kind == 2 && 2*running > len(w.nodes):
 		w.reach(markClocksSet)
-		w.setMost()
+		a.setMost()
 		for _, n := range w.nodes {
 			if n.up {
-				w.setClock(n, w.ages.off)
+				a.setClock(n, a.off)
 			}
 		}
 	case kind == 3:
 		w.reach(markClocksDown)
-		w.setMost()
-		w.ages.forgot, w.ages.offThen = w.now, w.ages.off
+		a.setMost()
+		a.forgot, a.offThen = w.now, a.off
 		for _, n := range w.nodes {
 			if n.up {
 				n.crash()
 			}
-			w.setClock(n, w.ages.off)
+			a.setClock(n, a.off)
 		}
 	}
 }
 
 // setClockWrong has the clock of one node differ from all others', now or when it
 // starts again. The clocks that differed before are set right first.
-func (w *World) setClockWrong(down bool) {
-	a := w.ages
+func (a *ages) setClockWrong(down bool) {
+	w := a.w
 	for _, n := range w.nodes {
 		if n.skew != a.off {
-			w.setClock(n, a.off)
+			a.setClock(n, a.off)
 		}
 	}
 	w.after(w.between(2*clocksNoticed, 60*second), func() {
@@ -146,34 +141,33 @@ func (w *World) setClockWrong(down bool) {
 		switch {
 		case w.calm:
 			return
-		case down && one.up && w.keepTime(one):
+		case down && one.up && a.keepTime(one):
 			one.crash()
 		case one.up:
 			w.reach(markClockLeads)
 		}
-		w.setClock(one, a.off+w.jump())
+		a.setClock(one, a.off+w.jump())
 	})
 }
 
-func (w *World) setClock(n *node, off time.Duration) {
-	w.log("clock", "%s is off by %v", n.id, off)
-	n.skew, w.ages.set = off, w.now
+func (a *ages) setClock(n *node, off time.Duration) {
+	a.w.log("clock", "%s is off by %v", n.id, off)
+	n.skew, a.set = off, a.w.now
 }
 
 // setMost draws how far most clocks are to be off from now on: by a jump, or not at
 // all.
-func (w *World) setMost() {
-	a := w.ages
-	if w.now > a.ahead {
+func (a *ages) setMost() {
+	if a.w.now > a.ahead {
 		a.before = a.off
 	}
 	a.before = max(a.before, a.off)
 	if a.off != 0 {
 		a.off = 0
 	} else {
-		a.off = w.jump()
+		a.off = a.w.jump()
 	}
-	a.ahead = w.now + 2*(a.before-a.off).Microseconds() // at half speed
+	a.ahead = a.w.now + 2*(a.before-a.off).Microseconds() // at half speed
 }
 
 // age returns how old a message is at least and at most, as far as a cluster can
@@ -187,14 +181,14 @@ func (a *ages) age(x stored, now int64) (least, most int64) {
 }
 
 // checkAge: a message goes no earlier than it may.
-func (w *World) checkAge(n *node, s *stream, log *segstore.Log) {
-	a, first := w.ages, log.First()
-	if a == nil || first == 0 || int(first) > len(s.ghost.when) {
+func (a *ages) checkAge(n *node, s *stream, log *segstore.Log) {
+	first := log.First()
+	if first == 0 || int(first) > len(s.ghost.when) {
 		return
 	}
-	w.reach(markAged)
-	if _, age := a.age(s.ghost.when[first-1], w.now); age < a.most-earlyMost {
-		w.violate("max-age", "%s has given up offset %d of %s after %s, it may stay for %s", n.id, first-1, s, span(age), span(a.most))
+	a.w.reach(markAged)
+	if _, age := a.age(s.ghost.when[first-1], a.w.now); age < a.most-earlyMost {
+		a.w.violate("max-age", "%s has given up offset %d of %s after %s, it may stay for %s", n.id, first-1, s, span(age), span(a.most))
 	}
 }
 
@@ -208,8 +202,8 @@ func (a *ages) lateAfter(now int64) int64 {
 }
 
 // checkLate: what is too old is gone, where a stream has a leader.
-func (w *World) checkLate() {
-	a := w.ages
+func (a *ages) checkLate() {
+	w := a.w
 	for _, s := range w.living() {
 		c, ok := w.raft.truth.Incarnation(s.inc)
 		if !ok || !c.Led() {
@@ -226,8 +220,8 @@ func (w *World) checkLate() {
 }
 
 // checkStamp: the timestamps of messages are what most clocks say.
-func (w *World) checkStamp(n *node, s *stream, h *chunk.Header) {
-	a := w.ages
+func (a *ages) checkStamp(n *node, s *stream, h *chunk.Header) {
+	w := a.w
 	off := time.UnixMilli(int64(h.Timestamp)).Sub(epochOfTime.Add(time.Duration(w.now) * time.Microsecond))
 	s.ghost.seen[h.Tail()] = stored{w.now, off}
 	if h.Type != chunk.User || w.now-max(a.set, n.began) < clocksNoticed {
@@ -244,8 +238,8 @@ func (w *World) checkStamp(n *node, s *stream, h *chunk.Header) {
 
 // keepTime tells whether another node has run for long enough to know the time
 // when a node restarts.
-func (w *World) keepTime(but *node) bool {
-	return slices.ContainsFunc(w.nodes, func(n *node) bool { return n != but && n.up && w.now-n.began > 60*second })
+func (a *ages) keepTime(but *node) bool {
+	return slices.ContainsFunc(a.w.nodes, func(n *node) bool { return n != but && n.up && a.w.now-n.began > 60*second })
 }
 
 func span(microseconds int64) string {
@@ -254,10 +248,11 @@ func span(microseconds int64) string {
 
 // grow lets so much time pass that all messages are too old, and checks that they
 // are gone.
-func (w *World) grow() {
+func (a *ages) grow() {
+	w := a.w
 	w.opts.pace = agesPace
 	begin := w.now
-	w.run(w.now+w.ages.lateAfter(w.now), nil)
+	w.run(w.now+a.lateAfter(w.now), nil)
 	for _, s := range w.living() {
 		for _, id := range w.meta.members(s) {
 			if _, log, _ := w.node(id).replica(s); w.failure == nil && log != nil && int(log.First()) < len(s.ghost.uids) {

@@ -12,13 +12,19 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
+// checker compares what replicas and clients do with the ghosts, which know the truth.
+type checker struct {
+	w    *World
+	body []byte // scratch for the expected body of a message
+}
+
 // entries gives the messages of a chunk.
-func (w *World) entries(v *segstore.View, each func(uid uint64, body []byte)) {
+func (ck *checker) entries(v *segstore.View, each func(uid uint64, body []byte)) {
 	data := v.Data
 	if file, position, length, ok := v.Section(); ok {
 		b := make([]byte, length)
 		if _, err := file.ReadAt(b, position); err != nil {
-			w.violate("I26", "chunk %v can't be read: %v", v.Header.Tail(), err)
+			ck.w.violate("I26", "chunk %v can't be read: %v", v.Header.Tail(), err)
 			return
 		}
 		data = b[chunk.ClientHeaderLength:]
@@ -26,7 +32,7 @@ func (w *World) entries(v *segstore.View, each func(uid uint64, body []byte)) {
 	it := v.Header.EntriesIn(data)
 	message := func(body []byte) {
 		if len(body) < 8 {
-			w.violate("I11", "chunk %v holds a message of %d bytes", v.Header.Tail(), len(body))
+			ck.w.violate("I11", "chunk %v holds a message of %d bytes", v.Header.Tail(), len(body))
 			return
 		}
 		each(binary.BigEndian.Uint64(body), body)
@@ -36,11 +42,11 @@ func (w *World) entries(v *segstore.View, each func(uid uint64, body []byte)) {
 		if !e.SubBatch {
 			message(e.Body)
 		} else if err := chunk.Messages(e.Body, e.Records, message); err != nil {
-			w.violate("I11", "chunk %v: %v", v.Header.Tail(), err)
+			ck.w.violate("I11", "chunk %v: %v", v.Header.Tail(), err)
 		}
 	}
 	if it.Err() != nil {
-		w.violate("I26", "chunk %v: %v", v.Header.Tail(), it.Err())
+		ck.w.violate("I26", "chunk %v: %v", v.Header.Tail(), it.Err())
 	}
 }
 
@@ -55,10 +61,11 @@ func (n *node) remembered(s *stream) *replicaGhost {
 }
 
 // checkOpened looks at a replica that has just been opened.
-func (w *World) checkOpened(n *node, s *stream, r *replication.Replica) { w.checkReplica(n, r) }
+func (ck *checker) checkOpened(n *node, s *stream, r *replication.Replica) { ck.checkReplica(n, r) }
 
 // checkReplica holds a replica against the ghost, after each of its turns.
-func (w *World) checkReplica(n *node, r *replication.Replica) {
+func (ck *checker) checkReplica(n *node, r *replication.Replica) {
+	w := ck.w
 	log, p := r.Inspect()
 	if p == nil || w.failure != nil {
 		return
@@ -66,16 +73,18 @@ func (w *World) checkReplica(n *node, r *replication.Replica) {
 	s := w.streamOf(r.Incarnation())
 	g := n.remembered(s)
 	if g.run != p {
-		w.checkRun(n, s, g, log, p)
+		ck.checkRun(n, s, g, log, p)
 	}
-	w.observeCommit(n, s)
-	w.checkRole(n, s, g, p)
-	w.checkChunks(n, s, g, log)
+	ck.observeCommit(n, s)
+	ck.checkRole(n, s, g, p)
+	ck.checkChunks(n, s, g, log)
 	g.durable = log.Durable().LSN
 	if start := log.LogStart().LSN; start != g.start {
 		if g.start != 0 {
 			w.reach(markStartMoved)
-			w.checkAge(n, s, log)
+			if w.ages != nil {
+				w.ages.checkAge(n, s, log)
+			}
 		}
 		g.start = start
 	}
@@ -83,18 +92,19 @@ func (w *World) checkReplica(n *node, r *replication.Replica) {
 		w.violate("I23", "%s begins %s at %d, committed is %d", n.id, s, start, s.ghost.commit)
 	}
 	if g.looked++; g.looked%64 == 0 {
-		w.checkFold(n, s, log)
+		w.checker.checkFold(n, s, log)
 	}
 }
 
 // checkRun looks at what a new run has recovered.
-func (w *World) checkRun(n *node, s *stream, g *replicaGhost, log *segstore.Log, p *protocol.Replica) {
+func (ck *checker) checkRun(n *node, s *stream, g *replicaGhost, log *segstore.Log, p *protocol.Replica) {
+	w := ck.w
 	tail := log.Tail().LSN
 	w.log("run", "%s s%d tail %v durable before %d promise %d aside %v", n.id, s.index, log.Tail(), g.durable, p.Promise(), p.Aside())
 	if p.Promise() < g.promise {
 		w.violate("I2", "%s has promised epoch %d of %s, and now knows of %d", n.id, g.promise, s, p.Promise())
 	}
-	aside := p.Aside() && w.rotten == n
+	aside := p.Aside() && w.faults.rotten == n
 	if aside && tail < g.durable {
 		w.reach(markRotEnd)
 	}
@@ -108,26 +118,27 @@ func (w *World) checkRun(n *node, s *stream, g *replicaGhost, log *segstore.Log,
 		w.violate("I25", "%s had %d durable of %s, and now ends at %d", n.id, g.durable, s, tail)
 	}
 	if !aside {
-		w.checkKept(n, s, g, tail, g.durable)
+		ck.checkKept(n, s, g, tail, g.durable)
 	}
 	g.run, g.commit, g.torn = p, 0, false
 	g.loses(s, tail)
 	g.epochs = g.epochs[:0]
-	w.checkFold(n, s, log)
+	ck.checkFold(n, s, log)
 }
 
 // checkKept: nothing that is committed, and was held durably, goes (I7).
-func (w *World) checkKept(n *node, s *stream, g *replicaGhost, tail, held chunk.LSN) {
+func (ck *checker) checkKept(n *node, s *stream, g *replicaGhost, tail, held chunk.LSN) {
 	for lsn := tail + 1; lsn <= min(held, s.ghost.commit, chunk.LSN(len(g.epochs))); lsn++ {
 		if e := g.epochs[lsn-1]; e != 0 && e == s.ghost.at[lsn-1].tail.Epoch {
-			w.violate("I7", "%s loses the committed chunk %v of %s, it ends at %d", n.id, s.ghost.at[lsn-1].tail, s, tail)
+			ck.w.violate("I7", "%s loses the committed chunk %v of %s, it ends at %d", n.id, s.ghost.at[lsn-1].tail, s, tail)
 			return
 		}
 	}
 }
 
 // checkRole looks at who leads, and what is known to be committed.
-func (w *World) checkRole(n *node, s *stream, g *replicaGhost, p *protocol.Replica) {
+func (ck *checker) checkRole(n *node, s *stream, g *replicaGhost, p *protocol.Replica) {
+	w := ck.w
 	commit, _ := p.Commit()
 	if commit < g.commit {
 		w.violate("I8", "%s knew %d committed of %s, and now %d", n.id, g.commit, s, commit)
@@ -139,7 +150,7 @@ func (w *World) checkRole(n *node, s *stream, g *replicaGhost, p *protocol.Repli
 		case nil:
 			s.ghost.leaders[l.Epoch()] = p
 			w.log("lead", "%s s%d e%d tail %v", n.id, s.index, l.Epoch(), p.Tail())
-			w.markLead(n, s, g)
+			ck.markLead(n, s, g)
 		default:
 			w.violate("I1", "%s leads epoch %d of %s, as another replica or run did", n.id, l.Epoch(), s)
 		}
@@ -152,15 +163,15 @@ func (w *World) checkRole(n *node, s *stream, g *replicaGhost, p *protocol.Repli
 	}
 }
 
-func (w *World) markLead(n *node, s *stream, g *replicaGhost) {
-	for _, other := range w.nodes {
+func (ck *checker) markLead(n *node, s *stream, g *replicaGhost) {
+	for _, other := range ck.w.nodes {
 		if _, _, q := other.replica(s); other != n && q != nil && q.Role() == protocol.Leading {
-			w.reach(markTwoLeaders)
+			ck.w.reach(markTwoLeaders)
 		}
 	}
 	for i := len(g.epochs) - 1; i >= 0; i-- {
 		if g.epochs[i] == 0 && chunk.LSN(i) >= g.start {
-			w.reach(markGapLeads)
+			ck.w.reach(markGapLeads)
 			break
 		}
 	}
@@ -168,18 +179,19 @@ func (w *World) markLead(n *node, s *stream, g *replicaGhost) {
 
 // checkChunks looks at the chunks that are new in a replica's log, and at those
 // that are gone from its end.
-func (w *World) checkChunks(n *node, s *stream, g *replicaGhost, log *segstore.Log) {
+func (ck *checker) checkChunks(n *node, s *stream, g *replicaGhost, log *segstore.Log) {
+	w := ck.w
 	tail, start := log.Tail().LSN, log.LogStart().LSN
 	if seen := chunk.LSN(len(g.epochs)); tail < seen {
 		w.stats.Truncations++
 		w.log("cut", "%s s%d %d to %d", n.id, s.index, seen, tail)
 		w.reach(markCutTail)
-		if p := g.run; !p.Aside() || w.rotten != n {
-			w.checkKept(n, s, g, tail, g.durable)
+		if p := g.run; !p.Aside() || w.faults.rotten != n {
+			ck.checkKept(n, s, g, tail, g.durable)
 		}
 		g.loses(s, tail)
 		g.epochs = g.epochs[:tail]
-		if w.checkFold(n, s, log); log.Tracking().Known() {
+		if ck.checkFold(n, s, log); log.Tracking().Known() {
 			w.reach(markFoldAfterCut)
 		}
 	}
@@ -197,13 +209,13 @@ func (w *World) checkChunks(n *node, s *stream, g *replicaGhost, log *segstore.L
 	defer reader.Close()
 	for {
 		v, ok, err := reader.Next(tail)
-		if err != nil && w.opts.diskEvery == 0 && !n.dead && w.rotten != n {
+		if err != nil && w.opts.diskEvery == 0 && !n.dead && w.faults.rotten != n {
 			w.violate("I26", "%s can't read %s from %d on: %v", n.id, s, reader.LSN(), err)
 		}
 		if !ok || err != nil {
 			return
 		}
-		w.checkChunk(n, s, g, &v.Header)
+		ck.checkChunk(n, s, g, &v.Header)
 		v.Release()
 		if w.failure != nil {
 			return
@@ -213,7 +225,8 @@ func (w *World) checkChunks(n *node, s *stream, g *replicaGhost, log *segstore.L
 
 // checkChunk: one place, one chunk (I3), and what is committed is the same
 // everywhere (I4).
-func (w *World) checkChunk(n *node, s *stream, g *replicaGhost, h *chunk.Header) {
+func (ck *checker) checkChunk(n *node, s *stream, g *replicaGhost, h *chunk.Header) {
+	w := ck.w
 	if missing := h.LSN - 1 - chunk.LSN(len(g.epochs)); missing > 0 {
 		w.stats.Gaps++
 		w.reach(markGap)
@@ -232,7 +245,7 @@ func (w *World) checkChunk(n *node, s *stream, g *replicaGhost, h *chunk.Header)
 	if was, ok := s.ghost.written[f.tail]; !ok {
 		s.ghost.written[f.tail] = f
 		if w.ages != nil {
-			w.checkStamp(n, s, h)
+			w.ages.checkStamp(n, s, h)
 		}
 	} else if w.reach(markSameChunk); was != f {
 		w.violate("I3", "%s holds %v of %s as %+v, elsewhere it is %+v", n.id, f.tail, s, f, was)
@@ -243,23 +256,24 @@ func (w *World) checkChunk(n *node, s *stream, g *replicaGhost, h *chunk.Header)
 }
 
 // checkMajority: what is committed is durable on a majority of those that count.
-func (w *World) checkMajority(n *node, s *stream, l *protocol.Leader, commit chunk.LSN) {
+func (ck *checker) checkMajority(n *node, s *stream, l *protocol.Leader, commit chunk.LSN) {
+	w := ck.w
 	c := l.Adopted()
 	holds := 0
 	for _, m := range c.Members {
 		if !m.Learner && m.Aside {
 			w.reach(markAsideCommit)
 		}
-		if (m.Counts() || c.Voters() == 1) && (w.holds(m.Node, s, l.Epoch(), commit) || w.rottedSince(m.Node, s, l, commit)) {
+		if (m.Counts() || c.Voters() == 1) && (ck.holds(m.Node, s, l.Epoch(), commit) || ck.rottedSince(m.Node, s, l, commit)) {
 			holds++
 		}
 	}
-	if holds < c.Quorum() && !w.justEmptied() {
+	if holds < c.Quorum() && !ck.justEmptied() {
 		w.violate("I5", "%s commits %d of %s in epoch %d, durable on %d of %d voters", n.id, commit, s, l.Epoch(), holds, c.Voters())
 	}
 	// Whatever majority of the newest voters elects next has a holder in it (I28).
 	newest, ok := w.raft.truth.Incarnation(s.inc)
-	if !ok || w.justEmptied() {
+	if !ok || ck.justEmptied() {
 		return
 	}
 	n2 := newest.Configuration()
@@ -268,7 +282,7 @@ func (w *World) checkMajority(n *node, s *stream, l *protocol.Leader, commit chu
 	}
 	holds = 0
 	for _, m := range n2.Members {
-		if !m.Learner && (w.holds(m.Node, s, l.Epoch(), commit) || w.rottedSince(m.Node, s, l, commit)) {
+		if !m.Learner && (ck.holds(m.Node, s, l.Epoch(), commit) || ck.rottedSince(m.Node, s, l, commit)) {
 			holds++
 		}
 	}
@@ -279,21 +293,21 @@ func (w *World) checkMajority(n *node, s *stream, l *protocol.Leader, commit chu
 
 // justEmptied tells whether a disk was emptied and its copies may not have come
 // again.
-func (w *World) justEmptied() bool {
-	return w.now-w.wiped <= 2*second || slices.ContainsFunc(w.nodes, func(n *node) bool { return n.meta.emptied })
+func (ck *checker) justEmptied() bool {
+	return ck.w.now-ck.w.faults.wiped <= 2*second || slices.ContainsFunc(ck.w.nodes, func(n *node) bool { return n.meta.emptied })
 }
 
 // holds tells whether a node has a chunk durably, or had it when it gave its
 // replica up.
-func (w *World) holds(id protocol.NodeID, s *stream, e chunk.Epoch, at chunk.LSN) bool {
-	n := w.node(id)
+func (ck *checker) holds(id protocol.NodeID, s *stream, e chunk.Epoch, at chunk.LSN) bool {
+	n := ck.w.node(id)
 	if _, log, p := n.replica(s); p != nil {
 		return log.Durable().LSN >= at && epochAt(p, at) == e
 	}
 	has := func(g *replicaGhost) bool {
 		return g != nil && g.durable >= at && chunk.LSN(len(g.epochs)) >= at && g.epochs[at-1] == e
 	}
-	return has(n.known[s.inc]) || !w.meta.isMember(s, id) && has(n.given[s.inc])
+	return has(n.known[s.inc]) || !ck.w.meta.isMember(s, id) && has(n.given[s.inc])
 }
 
 // rottedSince tells whether a node had a chunk durably when it acknowledged it in
@@ -301,10 +315,10 @@ func (w *World) holds(id protocol.NodeID, s *stream, e chunk.Epoch, at chunk.LSN
 // yet, and its commit is sound: the node has set its replica aside, so whoever is
 // elected next needs a majority of the others, and one of these holds the chunk. An
 // ack of any other session is no excuse.
-func (w *World) rottedSince(id protocol.NodeID, s *stream, l *protocol.Leader, at chunk.LSN) bool {
-	n := w.node(id)
+func (ck *checker) rottedSince(id protocol.NodeID, s *stream, l *protocol.Leader, at chunk.LSN) bool {
+	n := ck.w.node(id)
 	_, _, p := n.replica(s)
-	if w.rotten != n || p == nil || !p.Aside() {
+	if ck.w.faults.rotten != n || p == nil || !p.Aside() {
 		return false
 	}
 	ack := &n.remembered(s).ack
@@ -314,7 +328,8 @@ func (w *World) rottedSince(id protocol.NodeID, s *stream, l *protocol.Leader, a
 }
 
 // checkFold: tracking in memory is the fold of the log (I17, I18).
-func (w *World) checkFold(n *node, s *stream, log *segstore.Log) {
+func (ck *checker) checkFold(n *node, s *stream, log *segstore.Log) {
+	w := ck.w
 	fold := tracking.New(s.settings.Log.Caps, log.LogStart().LSN)
 	reader := log.AttachLSN(log.LogStart().LSN)
 	defer reader.Close()
@@ -368,42 +383,43 @@ func (w *World) checkFold(n *node, s *stream, log *segstore.Log) {
 }
 
 // checkReport: a report promises (A2), and tells no more than what is durable.
-func (w *World) checkReport(n *node, s *stream, r *protocol.Report) {
+func (ck *checker) checkReport(n *node, s *stream, r *protocol.Report) {
 	g := n.remembered(s)
 	if r.Epoch < g.promise {
-		w.violate("I2", "%s reports for epoch %d of %s, and has promised %d", n.id, r.Epoch, s, g.promise)
+		ck.w.violate("I2", "%s reports for epoch %d of %s, and has promised %d", n.id, r.Epoch, s, g.promise)
 	}
 	g.promise = max(g.promise, r.Epoch)
 	if kept, _ := n.store.Journal().State(s.inc); kept.Promise < r.Epoch {
-		w.violate("I2", "%s reports for epoch %d of %s without the promise in its journal", n.id, r.Epoch, s)
+		ck.w.violate("I2", "%s reports for epoch %d of %s without the promise in its journal", n.id, r.Epoch, s)
 	}
 	if _, log, _ := n.replica(s); log != nil && r.Tail.LSN > log.Durable().LSN {
-		w.violate("I5", "%s reports %v of %s, durable is %v", n.id, r.Tail, s, log.Durable())
+		ck.w.violate("I5", "%s reports %v of %s, durable is %v", n.id, r.Tail, s, log.Durable())
 	}
 }
 
 // checkSend looks at what a replica says.
-func (w *World) checkSend(n *node, f *replication.Frame) {
+func (ck *checker) checkSend(n *node, f *replication.Frame) {
 	m := &f.Message
-	s := w.streamOf(f.Stream)
-	w.observeCommit(n, s)
+	s := ck.w.streamOf(f.Stream)
+	ck.observeCommit(n, s)
 	g := n.remembered(s)
 	switch m.Kind {
 	case protocol.MsgWelcome:
 		g.promise = max(g.promise, m.Epoch)
 	case protocol.MsgAck:
 		if m.Epoch < g.promise {
-			w.violate("I2", "%s acks in epoch %d of %s, and has promised %d", n.id, m.Epoch, s, g.promise)
+			ck.w.violate("I2", "%s acks in epoch %d of %s, and has promised %d", n.id, m.Epoch, s, g.promise)
 		}
 		if _, log, _ := n.replica(s); log != nil && m.LSN > log.Durable().LSN {
-			w.violate("I5", "%s acks %d of %s, durable is %v", n.id, m.LSN, s, log.Durable())
+			ck.w.violate("I5", "%s acks %d of %s, durable is %v", n.id, m.LSN, s, log.Durable())
 		}
 		g.ack = *m
 	}
 }
 
 // checkDelivered: what a consumer gets is committed, whole and without a hole.
-func (w *World) checkDelivered(c *consumer, n *node, r *replication.Replica, v *segstore.View) {
+func (ck *checker) checkDelivered(c *consumer, n *node, r *replication.Replica, v *segstore.View) {
+	w := ck.w
 	g, h := &c.stream.ghost, &v.Header
 	log, _ := r.Inspect()
 	if h.BaseOffset > c.next && log != nil && log.First() < h.BaseOffset && !(c.next == 0 && h.BaseOffset == log.First()) {
@@ -411,13 +427,13 @@ func (w *World) checkDelivered(c *consumer, n *node, r *replication.Replica, v *
 		return
 	}
 	offset := h.BaseOffset
-	w.entries(v, func(uid uint64, body []byte) {
+	ck.entries(v, func(uid uint64, body []byte) {
 		switch {
 		case int(offset) >= len(g.uids):
 			w.violate("I9", "%s gets offset %d from %s, %d are committed", c, offset, n.id, len(g.uids))
 		case g.uids[offset] != uid:
 			w.violate("I9", "%s gets message %d at offset %d from %s, committed is %d", c, uid, offset, n.id, g.uids[offset])
-		case !w.sameBody(body, uid):
+		case !ck.sameBody(body, uid):
 			w.violate("I9", "%s gets message %d with other bytes from %s", c, uid, n.id)
 		}
 		offset++
@@ -429,46 +445,46 @@ func (w *World) checkDelivered(c *consumer, n *node, r *replication.Replica, v *
 	c.next = h.Next()
 }
 
-func (w *World) sameBody(body []byte, uid uint64) bool {
-	w.body = w.bodyOf(w.body[:0], uid)
-	return bytes.Equal(body, w.body)
+func (ck *checker) sameBody(body []byte, uid uint64) bool {
+	ck.body = ck.w.load.bodyOf(ck.body[:0], uid)
+	return bytes.Equal(body, ck.body)
 }
 
 // checkSequence: the answer holds all that was committed when the question came,
 // and nothing that is not committed now (F3, I14, I15).
-func (w *World) checkSequence(p *publisher, before, sequence uint64, ok, forgotten bool) {
+func (ck *checker) checkSequence(p *publisher, before, sequence uint64, ok, forgotten bool) {
 	if p.conn != nil {
-		w.observeCommit(p.conn.node, p.stream)
+		ck.observeCommit(p.conn.node, p.stream)
 	}
 	now := p.stream.ghost.sequences[p.reference]
 	forgotten = forgotten || p.stream.ghost.evicted(p.reference)
 	switch {
 	case (!ok && before > 0 || ok && sequence < before) && !forgotten:
-		w.violate("I15", "%s is told %d, %v; %d was committed before it asked", p, sequence, ok, before)
+		ck.w.violate("I15", "%s is told %d, %v; %d was committed before it asked", p, sequence, ok, before)
 	case ok && sequence > now:
-		w.violate("F3", "%s is told %d; committed is %d", p, sequence, now)
+		ck.w.violate("F3", "%s is told %d; committed is %d", p, sequence, now)
 	}
 }
 
 // checkStored: a stored offset is one that was stored, not older than what was
 // committed when the question came, nor than the last store of this reign.
-func (w *World) checkStored(c *consumer, now reign, offset chunk.Offset, ok bool, least int, known bool, most int) {
+func (ck *checker) checkStored(c *consumer, now reign, offset chunk.Offset, ok bool, least int, known bool, most int) {
 	index := int(offset & (1<<storeBits - 1))
 	switch {
 	case !ok && known:
-		w.violate("I16", "%s is told of no offset; %d was committed", c, least)
+		ck.w.violate("I16", "%s is told of no offset; %d was committed", c, least)
 	case !ok:
 	case index >= len(c.stores) || c.stores[index] != offset:
-		w.violate("I16", "%s is told %d, which it never stored", c, offset)
+		ck.w.violate("I16", "%s is told %d, which it never stored", c, offset)
 	case known && index < least:
-		w.violate("I16", "%s is told its store %d; store %d was committed", c, index, least)
+		ck.w.violate("I16", "%s is told its store %d; store %d was committed", c, index, least)
 	case c.last == now && index < most-1:
-		w.violate("I16", "%s is told its store %d; it has stored %d with the same leader", c, index, most-1)
+		ck.w.violate("I16", "%s is told its store %d; it has stored %d with the same leader", c, index, most-1)
 	}
 }
 
 // holdsAll tells whether a node holds durably all that is committed.
-func (w *World) holdsAll(n *node, s *stream) bool {
+func (ck *checker) holdsAll(n *node, s *stream) bool {
 	_, log, p := n.replica(s)
 	c := s.ghost.commit
 	return p != nil && !p.Aside() && log.Durable().LSN >= c && (c == 0 || epochAt(p, c) == s.ghost.at[c-1].tail.Epoch)

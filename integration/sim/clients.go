@@ -11,6 +11,15 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
+// workload is the publishers and consumers, and all that they have sent.
+type workload struct {
+	w        *World
+	clients  []client
+	uids     []published // indexed by uid
+	visitors int         // how many have come
+	body     []byte      // scratch
+}
+
 // client is somebody who uses a stream.
 type client interface {
 	act()
@@ -21,34 +30,35 @@ type client interface {
 	String() string
 }
 
-func (w *World) startClients() {
+func (wl *workload) startClients() {
+	w := wl.w
 	for i := range w.opts.publishers {
 		p := &publisher{w: w, index: i, stream: w.anyStream(), nextID: 1}
 		if w.chance(700) {
 			p.reference = fmt.Sprint("p", i)
 		}
-		w.clients = append(w.clients, p)
+		wl.clients = append(wl.clients, p)
 	}
 	for i := range w.opts.consumers {
-		w.clients = append(w.clients, &consumer{w: w, index: i, stream: w.anyStream(), reference: fmt.Sprint("c", i)})
+		wl.clients = append(wl.clients, &consumer{w: w, index: i, stream: w.anyStream(), reference: fmt.Sprint("c", i)})
 	}
-	for _, c := range w.clients {
-		w.loop(c)
+	for _, c := range wl.clients {
+		wl.loop(c)
 	}
 }
 
 // loop lets a client act again and again.
-func (w *World) loop(c client) {
-	w.after(w.opts.pace*w.between(millisecond, 40*millisecond), func() {
+func (wl *workload) loop(c client) {
+	wl.w.after(wl.w.opts.pace*wl.w.between(millisecond, 40*millisecond), func() {
 		c.act()
-		w.loop(c)
+		wl.loop(c)
 	})
 }
 
 // leaderOf is where a client looks for a stream's leader: what some node's view
 // of the metadata says.
-func (w *World) leaderOf(s *stream) *node {
-	view := w.anyNode().view
+func (wl *workload) leaderOf(s *stream) *node {
+	view := wl.w.anyNode().view
 	if view == nil {
 		return nil
 	}
@@ -56,7 +66,7 @@ func (w *World) leaderOf(s *stream) *node {
 	if !ok || !c.Led() {
 		return nil
 	}
-	return w.node(c.Leader.Node)
+	return wl.w.node(c.Leader.Node)
 }
 
 // publisher publishes under increasing ids. With a reference it sends again what
@@ -157,7 +167,7 @@ func (p *publisher) hangUp() {
 
 func (p *publisher) connect() {
 	w := p.w
-	n := w.leaderOf(p.stream)
+	n := w.load.leaderOf(p.stream)
 	if n == nil || !n.up || n.dead {
 		return
 	}
@@ -218,7 +228,7 @@ func (p *publisher) askSequence(c *connection) {
 		done = true
 		if err == nil {
 			w.log("sequence", "%s %d %v", p, sequence, ok)
-			w.checkSequence(p, before, sequence, ok, forgotten)
+			w.checker.checkSequence(p, before, sequence, ok, forgotten)
 		}
 		w.after(w.between(100, 2*millisecond), func() {
 			if p.stream != s {
@@ -242,7 +252,7 @@ func (p *publisher) askSequence(c *connection) {
 // fresh makes a message that was never sent.
 func (p *publisher) fresh() message {
 	w := p.w
-	m := message{id: p.nextID, uid: uint64(len(w.uids)), records: 1}
+	m := message{id: p.nextID, uid: uint64(len(w.load.uids)), records: 1}
 	if w.opts.batchMax > 0 && w.chance(200) {
 		m.records = 1 + w.rng.IntN(w.opts.batchMax)
 	}
@@ -251,7 +261,7 @@ func (p *publisher) fresh() message {
 		p.nextID += uint64(w.rng.IntN(5)) // ids may have gaps
 	}
 	for part := range m.records {
-		w.uids = append(w.uids, published{
+		w.load.uids = append(w.load.uids, published{
 			stream: p.stream.index, client: p.index, id: m.id, part: part, reference: p.reference, length: w.rng.IntN(w.opts.bodyMax),
 		})
 	}
@@ -261,10 +271,10 @@ func (p *publisher) fresh() message {
 }
 
 // bodyOf is the body of a message: its uid, then bytes that follow from it.
-func (w *World) bodyOf(dst []byte, uid uint64) []byte {
+func (wl *workload) bodyOf(dst []byte, uid uint64) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, uid)
 	x := uid*0x9E3779B97F4A7C15 + 1
-	for n := w.uids[uid].length; n > 0; n -= 8 {
+	for n := wl.uids[uid].length; n > 0; n -= 8 {
 		x ^= x << 13
 		x ^= x >> 7
 		x ^= x << 17
@@ -295,9 +305,9 @@ func (p *publisher) sendBy(c *connection, messages []message) {
 		b.IDs = append(b.IDs, m.id)
 		pack = pack[:0]
 		for part := range m.records {
-			w.uids[m.uid+uint64(part)].sent++
-			w.body = w.bodyOf(w.body[:0], m.uid+uint64(part))
-			pack = chunk.AppendSimple(pack, w.body)
+			w.load.uids[m.uid+uint64(part)].sent++
+			w.load.body = w.load.bodyOf(w.load.body[:0], m.uid+uint64(part))
+			pack = chunk.AppendSimple(pack, w.load.body)
 		}
 		if m.records == 1 {
 			b.Data = append(b.Data, pack...)
@@ -306,7 +316,7 @@ func (p *publisher) sendBy(c *connection, messages []message) {
 		}
 		b.Ends = append(b.Ends, uint32(len(b.Data)))
 		b.Records = append(b.Records, uint32(m.records))
-		if w.uids[m.uid].committed {
+		if w.load.uids[m.uid].committed {
 			to.known++
 		}
 	}
@@ -332,11 +342,11 @@ func (s *sink) Confirmed(*replication.Batch) {
 	w.coverage[markDuplicate] += s.known
 	for _, m := range s.messages {
 		w.stats.Confirmed++
-		if !w.uids[m.uid].committed {
+		if !w.load.uids[m.uid].committed {
 			// The commit may be known to the leader before the observer looked.
-			w.observeCommit(s.c.node, s.stream)
+			w.checker.observeCommit(s.c.node, s.stream)
 		}
-		if !w.uids[m.uid].committed {
+		if !w.load.uids[m.uid].committed {
 			w.violate("I10", "%s: id %d confirmed by %s and not committed", s.p, m.id, s.c.node.id)
 		}
 	}
@@ -443,7 +453,7 @@ func (c *consumer) read() {
 		commit, _ := r.Committed()
 		view, ok, err := reader.Next(commit)
 		if err != nil {
-			if w.opts.diskEvery == 0 && !n.dead && w.rotten != n {
+			if w.opts.diskEvery == 0 && !n.dead && w.faults.rotten != n {
 				w.violate("I26", "%s reads at %s: %v", c, n.id, err)
 			}
 			return
@@ -451,7 +461,7 @@ func (c *consumer) read() {
 		if !ok {
 			return
 		}
-		w.checkDelivered(c, n, r, &view)
+		w.checker.checkDelivered(c, n, r, &view)
 		view.Release()
 		if w.failure != nil {
 			return
@@ -461,7 +471,7 @@ func (c *consumer) read() {
 
 // at is the leader, if the client finds it.
 func (c *consumer) at() (*node, *replication.Replica, chunk.Epoch) {
-	n := c.w.leaderOf(c.stream)
+	n := c.w.load.leaderOf(c.stream)
 	if n == nil || !n.up || n.dead {
 		return nil, nil, 0
 	}
@@ -540,7 +550,7 @@ func (c *consumer) query() {
 			return
 		}
 		w.log("query", "%s at %s e%d: %d.%d %v", c, n.id, e, offset>>storeBits, offset&(1<<storeBits-1), ok)
-		w.checkStored(c, now, offset, ok, least, known, most)
+		w.checker.checkStored(c, now, offset, ok, least, known, most)
 	})
 }
 
@@ -549,10 +559,10 @@ const visitsOf = 1000
 
 // visit has somebody publish one message under a reference that never comes
 // again, so that tracking must forget some (I15).
-func (w *World) visit() {
-	w.visitors++
+func (wl *workload) visit() {
+	wl.visitors++
 	p := &publisher{
-		w: w, index: visitsOf + w.visitors, stream: w.anyStream(), reference: fmt.Sprint("v", w.visitors), nextID: 1, last: true,
+		w: wl.w, index: visitsOf + wl.visitors, stream: wl.w.anyStream(), reference: fmt.Sprint("v", wl.visitors), nextID: 1, last: true,
 	}
 	if p.connect(); p.conn != nil {
 		p.send([]message{p.fresh()})

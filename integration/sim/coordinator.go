@@ -190,7 +190,7 @@ func (r *metaReign) fence(n *node, q catalog.FenceRequest) {
 		n.repl.BeginFence(replication.FenceRequest{Stream: s.inc, Epoch: q.Stream.Epoch}, func(f replication.FenceResult) {
 			if f.Err == nil {
 				r.m.w.log("report", "%s s%d e%d tail %v commit %d start %d aside %v", n.id, s.index, f.Report.Epoch, f.Report.Tail, f.Report.Commit, f.Report.LogStart, f.Report.Aside)
-				r.m.w.checkReport(n, s, &f.Report)
+				r.m.w.checker.checkReport(n, s, &f.Report)
 			}
 			answer(fence.Answer{Report: f.Report, Err: f.Err})
 		})

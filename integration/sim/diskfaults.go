@@ -14,7 +14,8 @@ import (
 )
 
 // disturbOne fails an operation of a node's disk.
-func (w *World) disturbOne() {
+func (fl *faults) disturbOne() {
+	w := fl.w
 	n := w.anyNode()
 	if !n.up {
 		return
@@ -47,29 +48,30 @@ func (n *node) heal() {
 // wipeOne empties a node's disk, if a majority can do without it. The others need
 // not hold all that is committed: a majority without the emptied one, which counts
 // for nothing (D1), has one among it that does.
-func (w *World) wipeOne() {
-	n := w.anyNode()
-	if len(w.nodes) < 3 || !n.up || !w.maySpareDisk(n) {
+func (fl *faults) wipeOne() {
+	n := fl.w.anyNode()
+	if len(fl.w.nodes) < 3 || !n.up || !fl.maySpareDisk(n) {
 		return
 	}
-	w.wipe(n)
+	fl.wipe(n)
 }
 
-func (w *World) wipe(n *node) {
-	w.log("wipe", "%s", n.id)
-	w.wiped = w.now
-	w.empty(n)
+func (fl *faults) wipe(n *node) {
+	fl.w.log("wipe", "%s", n.id)
+	fl.wiped = fl.w.now
+	fl.w.operators.empty(n)
 }
 
 // maySpareDisk: no more copies must be lost than a majority can do without. That is
 // one, where every member counts and nobody else is down.
-func (w *World) maySpareDisk(n *node) bool {
+func (fl *faults) maySpareDisk(n *node) bool {
+	w := fl.w
 	for _, other := range w.nodes {
 		if _, member := w.raft.truth.Node(other.id); !other.up || !other.entered || other.meta.emptied || !member {
 			return false
 		}
 	}
-	if w.rotten != nil && w.rotten != n {
+	if fl.rotten != nil && fl.rotten != n {
 		return false // that is where the one bad copy may be
 	}
 	for _, s := range w.living() {
@@ -96,7 +98,8 @@ func (w *World) maySpareDisk(n *node) bool {
 // and the leader only so many replicas hear the leader as a majority takes. Then
 // the leader goes too. If who comes back with nothing counted (D1), it and those
 // that have heard nothing would be a majority.
-func (w *World) replaceOne() {
+func (fl *faults) replaceOne() {
+	w := fl.w
 	s := w.anyStream()
 	c, ok := w.raft.truth.Incarnation(s.inc)
 	if !ok || !c.Led() || len(c.Replicas) < 3 {
@@ -108,12 +111,12 @@ func (w *World) replaceOne() {
 	n, d := w.node(others[0].Node), w.between(500*millisecond, 2*second)
 	for _, r := range others[c.Configuration().Quorum()-1:] {
 		l := w.link(leader, w.node(r.Node))
-		w.cut(l, 0, d)
-		w.cut(l, 1, d)
+		fl.cut(l, 0, d)
+		fl.cut(l, 1, d)
 	}
 	w.after(w.between(10*millisecond, 200*millisecond), func() {
-		if !w.calm && n.up && w.maySpareDisk(n) {
-			w.wipe(n)
+		if !w.calm && n.up && fl.maySpareDisk(n) {
+			fl.wipe(n)
 			w.after(w.between(100*millisecond, second), func() {
 				if !w.calm && leader.up {
 					leader.crash()
@@ -124,17 +127,17 @@ func (w *World) replaceOne() {
 }
 
 // mayDamage: all others also hold durably what is committed, and a leader is there.
-func (w *World) mayDamage(n *node) bool {
-	if !w.maySpareDisk(n) {
+func (fl *faults) mayDamage(n *node) bool {
+	if !fl.maySpareDisk(n) {
 		return false
 	}
-	for _, s := range w.living() {
-		c, _ := w.raft.truth.Incarnation(s.inc)
+	for _, s := range fl.w.living() {
+		c, _ := fl.w.raft.truth.Incarnation(s.inc)
 		if !c.Led() {
 			return false
 		}
 		for _, r := range c.Replicas {
-			if r.Node != n.id && !w.holdsAll(w.node(r.Node), s) {
+			if r.Node != n.id && !fl.w.checker.holdsAll(fl.w.node(r.Node), s) {
 				return false
 			}
 		}
@@ -145,10 +148,11 @@ func (w *World) mayDamage(n *node) bool {
 // rotOne flips a bit in a segment file, always of the same node: one copy of
 // everything stays good. In the file that is being written to a start finds it, or
 // the scrub.
-func (w *World) rotOne() {
-	n := w.rotten
+func (fl *faults) rotOne() {
+	w := fl.w
+	n := fl.rotten
 	if n == nil {
-		if n = w.anyNode(); len(w.nodes) < 3 || !n.up || !w.mayDamage(n) {
+		if n = w.anyNode(); len(w.nodes) < 3 || !n.up || !fl.mayDamage(n) {
 			return
 		}
 	}
@@ -201,16 +205,17 @@ func (w *World) rotOne() {
 	if err != nil || !hit {
 		return
 	}
-	w.rotten = n
+	fl.rotten = n
 	w.reach(markRot)
 	w.log("rot", "%s %s byte %d", n.id, file, at)
 }
 
 // loseJournalOne takes a node's journal from it, or a bit of it, if the others
 // can do without the node.
-func (w *World) loseJournalOne() {
+func (fl *faults) loseJournalOne() {
+	w := fl.w
 	n := w.anyNode()
-	if len(w.nodes) < 3 || !n.up || !w.mayDamage(n) {
+	if len(w.nodes) < 3 || !n.up || !fl.mayDamage(n) {
 		return
 	}
 	w.reach(markJournalLost)
@@ -227,7 +232,7 @@ func (w *World) loseJournalOne() {
 			return b
 		})
 	}
-	w.wiped = w.now
+	fl.wiped = w.now
 	for _, s := range w.streams {
 		delete(n.known, s.inc)
 	}

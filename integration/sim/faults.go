@@ -6,64 +6,71 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
+// faults injects failures of nodes, links, disks and clocks.
+type faults struct {
+	w      *World
+	wiped  int64 // when a disk was last emptied
+	rotten *node // the only node whose disk may rot, or nil
+}
+
 // plan has each kind of fault come now and then, as long as it is not calm.
-func (w *World) plan() {
+func (fl *faults) plan() {
+	w := fl.w
 	o := &w.opts
 	for _, f := range []struct {
 		every int64
 		do    func()
 	}{
-		{o.crashEvery, w.crashOne}, {o.powerEvery, w.powerOne}, {o.cutEvery, w.cutOne},
-		{o.resetEvery, w.resetOne}, {o.moveEvery, w.moveOne}, {o.handoverEvery, w.handOverOne},
-		{o.doubtEvery, w.doubtOne}, {o.diskEvery, w.disturbOne}, {o.wipeEvery, w.wipeOne},
-		{o.rotEvery, w.rotOne}, {o.journalEvery, w.loseJournalOne}, {o.clockEvery, w.setClockOne},
-		{o.recreateEvery, w.recreateOne}, {o.strandEvery, w.strandOne}, {o.visitEvery, w.visit},
-		{o.drainEvery, w.drainOne}, {o.balanceEvery, w.balanceOne}, {o.leaveEvery, w.leaveOne},
-		{o.replaceEvery, w.replaceOne}, {o.agesEvery, w.setClocksFar},
+		{o.crashEvery, fl.crashOne}, {o.powerEvery, fl.powerOne}, {o.cutEvery, fl.cutOne},
+		{o.resetEvery, fl.resetOne}, {o.moveEvery, w.operators.moveOne}, {o.handoverEvery, w.operators.handOverOne},
+		{o.doubtEvery, fl.doubtOne}, {o.diskEvery, fl.disturbOne}, {o.wipeEvery, fl.wipeOne},
+		{o.rotEvery, fl.rotOne}, {o.journalEvery, fl.loseJournalOne}, {o.clockEvery, fl.setClockOne},
+		{o.recreateEvery, w.operators.recreateOne}, {o.strandEvery, fl.strandOne}, {o.visitEvery, w.load.visit},
+		{o.drainEvery, w.operators.drainOne}, {o.balanceEvery, w.operators.balanceOne}, {o.leaveEvery, w.operators.leaveOne},
+		{o.replaceEvery, fl.replaceOne}, {o.agesEvery, w.ages.setClocksFar},
 	} {
 		if f.every > 0 {
-			w.again(f.every, f.do)
+			fl.again(f.every, f.do)
 		}
 	}
 }
 
-func (w *World) again(every int64, do func()) {
-	w.after(w.opts.pace*w.between(every/4, 2*every), func() {
-		if w.calm {
+func (fl *faults) again(every int64, do func()) {
+	fl.w.after(fl.w.opts.pace*fl.w.between(every/4, 2*every), func() {
+		if fl.w.calm {
 			return
 		}
 		do()
-		w.again(every, do)
+		fl.again(every, do)
 	})
 }
 
-func (w *World) anyNode() *node { return w.nodes[w.rng.IntN(len(w.nodes))] }
-
-func (w *World) crashOne() {
-	if n := w.anyNode(); n.up && (w.ages == nil || w.keepTime(n)) {
+func (fl *faults) crashOne() {
+	if n := fl.w.anyNode(); n.up && (fl.w.ages == nil || fl.w.ages.keepTime(n)) {
 		n.crash()
 	}
 }
 
 // powerOne takes the power from a node, or from all, now or inside of a step
 // that is to come.
-func (w *World) powerOne() {
-	if w.chance(100) {
-		for _, n := range w.nodes {
-			w.fail(n)
+func (fl *faults) powerOne() {
+	if fl.w.chance(100) {
+		for _, n := range fl.w.nodes {
+			fl.fail(n)
 		}
 		return
 	}
-	w.fail(w.anyNode())
+	fl.fail(fl.w.anyNode())
 }
 
-func (w *World) fail(n *node) {
+func (fl *faults) fail(n *node) {
+	w := fl.w
 	switch {
 	case !n.up:
 	case w.chance(w.opts.midTurnPerMille):
-		n.fuse, n.fuseFile = 1+w.rng.IntN(20), ""
+		n.fuse.changes, n.fuse.file = 1+w.rng.IntN(20), ""
 		if w.chance(300) {
-			n.fuse, n.fuseFile = 1+w.rng.IntN(4), "MANIFEST"
+			n.fuse.changes, n.fuse.file = 1+w.rng.IntN(4), "MANIFEST"
 		}
 	default:
 		n.blow()
@@ -72,12 +79,13 @@ func (w *World) fail(n *node) {
 }
 
 // cutOne stops what one node says to another, or to all, for a while.
-func (w *World) cutOne() {
+func (fl *faults) cutOne() {
+	w := fl.w
 	if len(w.links) == 0 {
 		return
 	}
 	w.stats.Cuts++
-	cut := func(l *link, from int) { w.cut(l, from, w.between(50*millisecond, 2*second)) }
+	cut := func(l *link, from int) { fl.cut(l, from, w.between(50*millisecond, 2*second)) }
 	n := w.anyNode()
 	switch w.rng.IntN(3) {
 	case 0: // one way, one link
@@ -93,23 +101,23 @@ func (w *World) cutOne() {
 			}
 		}
 	default: // a node alone
-		w.isolate(n, w.between(50*millisecond, 2*second))
+		fl.isolate(n, w.between(50*millisecond, 2*second))
 	}
 }
 
 // cut lets nothing pass from one end of a link for a while.
-func (w *World) cut(l *link, from int, d int64) {
-	w.log("cut", "%s→%s", l.ends[from].id, l.ends[1-from].id)
+func (fl *faults) cut(l *link, from int, d int64) {
+	fl.w.log("cut", "%s→%s", l.ends[from].id, l.ends[1-from].id)
 	l.cut[from] = true
 	l.doom()
-	w.after(d, func() { l.cut[from] = false })
+	fl.w.after(d, func() { l.cut[from] = false })
 }
 
-func (w *World) isolate(n *node, d int64) {
-	for _, l := range w.links {
+func (fl *faults) isolate(n *node, d int64) {
+	for _, l := range fl.w.links {
 		if l.ends[0] == n || l.ends[1] == n {
-			w.cut(l, 0, d)
-			w.cut(l, 1, d)
+			fl.cut(l, 0, d)
+			fl.cut(l, 1, d)
 		}
 	}
 }
@@ -117,7 +125,8 @@ func (w *World) isolate(n *node, d int64) {
 // strandOne leaves a leader alone with its publishers while another one is
 // elected, and brings it back when that one seems to be gone: the election then
 // chooses between many chunks of an old epoch and few of a newer one (A4).
-func (w *World) strandOne() {
+func (fl *faults) strandOne() {
+	w := fl.w
 	s := w.anyStream()
 	c, ok := w.raft.truth.Incarnation(s.inc)
 	if !ok || !c.Led() || len(w.links) == 0 {
@@ -125,56 +134,50 @@ func (w *World) strandOne() {
 	}
 	n, d := w.node(c.Leader.Node), w.between(200*millisecond, 1500*millisecond)
 	if w.raft.leader == n {
-		w.deposeOne() // who leads the metadata must not go with it
+		fl.deposeOne() // who leads the metadata must not go with it
 	}
 	w.log("strand", "%s s%d", n.id, s.index)
-	w.isolate(n, d)
-	w.doubt(n, d)
+	fl.isolate(n, d)
+	fl.doubt(n, d)
 	w.after(d-w.between(0, 60*millisecond), func() {
 		if c, ok := w.raft.truth.Incarnation(s.inc); ok && c.Led() && c.Leader.Node != n.id && !w.calm {
 			if l := w.raft.leader; l != nil && l.server != nil {
 				l.see(n.id, catalog.Up)
 			}
-			w.doubt(w.node(c.Leader.Node), w.between(50*millisecond, 500*millisecond))
+			fl.doubt(w.node(c.Leader.Node), w.between(50*millisecond, 500*millisecond))
 		}
 	})
 }
 
-func (w *World) resetOne() {
-	if len(w.links) > 0 {
-		if l := w.links[w.rng.IntN(len(w.links))]; l.up {
+func (fl *faults) resetOne() {
+	if len(fl.w.links) > 0 {
+		if l := fl.w.links[fl.w.rng.IntN(len(fl.w.links))]; l.up {
 			l.reset()
 		}
 	}
 }
 
-func (w *World) anyStream() *stream {
-	if living := w.living(); len(living) > 0 {
-		return living[w.rng.IntN(len(living))]
-	}
-	return w.streams[len(w.streams)-1] // not made yet
-}
-
 // doubtOne makes the coordinator believe wrongly that a node is gone, or has
 // another node lead the metadata, whose coordinator knows nothing of what the
 // last one has begun.
-func (w *World) doubtOne() {
-	if w.chance(400) {
-		w.deposeOne()
+func (fl *faults) doubtOne() {
+	if fl.w.chance(400) {
+		fl.deposeOne()
 		return
 	}
-	w.doubt(w.anyNode(), w.between(10*millisecond, second))
+	fl.doubt(fl.w.anyNode(), fl.w.between(10*millisecond, second))
 }
 
 // deposeOne has the metadata led by another node.
-func (w *World) deposeOne() {
-	if w.raft.leader != nil {
-		w.raft.depose("it is told to")
+func (fl *faults) deposeOne() {
+	if fl.w.raft.leader != nil {
+		fl.w.raft.depose("it is told to")
 	}
 }
 
 // doubt makes whoever leads the metadata take a node for gone for a while.
-func (w *World) doubt(n *node, d int64) {
+func (fl *faults) doubt(n *node, d int64) {
+	w := fl.w
 	l := w.raft.leader
 	if l == nil || !w.raft.leads(l) || l == n {
 		return
@@ -190,7 +193,8 @@ func (w *World) doubt(n *node, d int64) {
 }
 
 // setClockOne sets a node's clock, forth or back.
-func (w *World) setClockOne() {
+func (fl *faults) setClockOne() {
+	w := fl.w
 	n := w.anyNode()
 	d := time.Duration(w.between(-5000, 5000)) * time.Millisecond
 	if w.chance(100) {

@@ -106,15 +106,6 @@ func (g *replicaGhost) loses(s *stream, tail chunk.LSN) {
 
 func (g *replicaGhost) endRun() { g.run = nil }
 
-func (w *World) streamOf(inc chunk.Incarnation) *stream {
-	for _, s := range w.streams {
-		if s.inc == inc {
-			return s
-		}
-	}
-	panic("sim: unknown stream")
-}
-
 // replica returns the running replica of a stream on a node, if there is one.
 func (n *node) replica(s *stream) (*replication.Replica, *segstore.Log, *protocol.Replica) {
 	if !n.up || n.dead {
@@ -141,7 +132,8 @@ func epochAt(p *protocol.Replica, n chunk.LSN) chunk.Epoch {
 
 // observeCommit takes what a leader has committed into the ghost. One that was
 // deposed in the same turn may have committed before.
-func (w *World) observeCommit(n *node, s *stream) {
+func (ck *checker) observeCommit(n *node, s *stream) {
+	w := ck.w
 	_, log, p := n.replica(s)
 	if p == nil || w.failure != nil {
 		return
@@ -157,7 +149,7 @@ func (w *World) observeCommit(n *node, s *stream) {
 		return
 	}
 	if !s.deleted { // else others may have thrown away what they acked
-		w.checkMajority(n, s, l, commit)
+		ck.checkMajority(n, s, l, commit)
 	}
 	if l.Epoch() > 1 && g.commit < commit && (g.commit == 0 || g.at[g.commit-1].tail.Epoch < l.Epoch()) {
 		w.reach(markBarrier)
@@ -169,33 +161,34 @@ func (w *World) observeCommit(n *node, s *stream) {
 		w.violate("I6", "%s leads epoch %d of %s without the committed chunk %v", n.id, l.Epoch(), s, g.at[g.commit-1].tail)
 		return
 	}
-	w.take(n, s, log, commit)
+	ck.take(n, s, log, commit)
 	w.log("commit", "s%d %d by %s e%d", s.index, g.commit, n.id, l.Epoch())
 }
 
 // take reads committed chunks from the log of the leader that committed them.
 // What its retention took in the same turn is read from another.
-func (w *World) take(n *node, s *stream, log *segstore.Log, commit chunk.LSN) {
+func (ck *checker) take(n *node, s *stream, log *segstore.Log, commit chunk.LSN) {
+	w := ck.w
 	g := &s.ghost
 	for g.commit < commit {
-		v, ok := w.chunkAt(log, g.commit+1)
+		v, ok := ck.chunkAt(log, g.commit+1)
 		for i := 0; !ok && i < len(w.nodes); i++ {
 			if _, other, p := w.nodes[i].replica(s); p != nil && p.Tail().LSN > g.commit && epochAt(p, g.commit+1) == epochOf(log, g.commit+1) {
-				v, ok = w.chunkAt(other, g.commit+1)
+				v, ok = ck.chunkAt(other, g.commit+1)
 			}
 		}
 		if !ok {
-			if w.opts.diskEvery == 0 && !n.dead && w.rotten == nil {
+			if w.opts.diskEvery == 0 && !n.dead && w.faults.rotten == nil {
 				w.violate("I6", "%s has committed chunk %d of %s, and nobody has it", n.id, g.commit+1, s)
 			}
 			return
 		}
-		w.committed(s, &v)
+		ck.committed(s, &v)
 		v.Release()
 	}
 }
 
-func (w *World) chunkAt(log *segstore.Log, lsn chunk.LSN) (segstore.View, bool) {
+func (ck *checker) chunkAt(log *segstore.Log, lsn chunk.LSN) (segstore.View, bool) {
 	reader := log.AttachLSN(lsn)
 	defer reader.Close()
 	v, ok, err := reader.Next(lsn)
@@ -220,7 +213,8 @@ func epochOf(log *segstore.Log, n chunk.LSN) chunk.Epoch {
 }
 
 // committed takes one chunk into the ghost.
-func (w *World) committed(s *stream, v *segstore.View) {
+func (ck *checker) committed(s *stream, v *segstore.View) {
+	w := ck.w
 	g, h := &s.ghost, &v.Header
 	w.stats.Committed++
 	g.at = append(g.at, factsOf(h))
@@ -242,17 +236,17 @@ func (w *World) committed(s *stream, v *segstore.View) {
 	// Eviction looks at the chunk as a whole, so what is told apart here are the
 	// references before it.
 	evicted := map[string]bool{}
-	w.entries(v, func(uid uint64, _ []byte) {
-		if uid < uint64(len(w.uids)) {
-			if ref := w.uids[uid].reference; ref != "" {
+	ck.entries(v, func(uid uint64, _ []byte) {
+		if uid < uint64(len(w.load.uids)) {
+			if ref := w.load.uids[uid].reference; ref != "" {
 				if _, seen := evicted[ref]; !seen {
 					evicted[ref] = g.evicted(ref)
 				}
 			}
 		}
 	})
-	w.entries(v, func(uid uint64, _ []byte) {
-		w.committedRecord(s, uid, h, evicted)
+	ck.entries(v, func(uid uint64, _ []byte) {
+		ck.committedRecord(s, uid, h, evicted)
 	})
 	if g.window > 0 && len(g.recency) > g.window {
 		w.reach(markWindow)
@@ -275,13 +269,14 @@ func (g *ghost) evicted(ref string) bool {
 	return later >= g.window
 }
 
-func (w *World) committedRecord(s *stream, uid uint64, h *chunk.Header, evicted map[string]bool) {
+func (ck *checker) committedRecord(s *stream, uid uint64, h *chunk.Header, evicted map[string]bool) {
+	w := ck.w
 	g := &s.ghost
-	if uid >= uint64(len(w.uids)) || w.uids[uid].stream != s.index {
+	if uid >= uint64(len(w.load.uids)) || w.load.uids[uid].stream != s.index {
 		w.violate("I11", "%s holds a message that nobody published there: %d", s, uid)
 		return
 	}
-	u := &w.uids[uid]
+	u := &w.load.uids[uid]
 	// What tracking had to forget may come again, from the id on that it then has.
 	forgotten := evicted[u.reference]
 	last, part := g.order[u.client], g.parts[u.client]

@@ -167,7 +167,7 @@ func (h *host) open(c *catalog.Stream) error {
 	case n.dead:
 	case err == nil:
 		r, _ := n.repl.Replica(s.inc)
-		w.checkOpened(n, s, r)
+		w.checker.checkOpened(n, s, r)
 	case w.opts.diskEvery > 0 || errors.Is(err, segstore.ErrMissing):
 		w.log("open", "%s s%d: failed", n.id, s.index)
 		h.reconcileAfter(retryDelay, s.inc)

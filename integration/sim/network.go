@@ -48,7 +48,7 @@ func (t transport) Send(to protocol.NodeID, f *replication.Frame) {
 		return
 	}
 	w := n.w
-	w.checkSend(n, f)
+	w.checker.checkSend(n, f)
 	peer := w.node(to)
 	l := w.link(n, peer)
 	from := 0

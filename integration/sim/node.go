@@ -30,8 +30,7 @@ type node struct {
 	// dead: the power failed inside of the step that is being taken; what the
 	// step still puts out is lost, and the disk is left.
 	dead bool
-	left *vfs.Mem
-	fuse int // changes on the disk until then; 0: none planned
+	fuse fuse
 
 	store   *segstore.Store
 	repl    *replication.Node
@@ -58,7 +57,13 @@ type node struct {
 	// given is what was known of replicas that this node has given up.
 	given    map[chunk.Incarnation]*replicaGhost
 	scrubber *segstore.Scrubber
-	fuseFile string // the fuse counts only changes of files with this in their names
+}
+
+// fuse plans a power loss in the middle of a step.
+type fuse struct {
+	changes int      // disk changes until the power fails; 0 if none is planned
+	file    string   // only changes of files with this in their names count
+	left    *vfs.Mem // the disk as the power loss left it
 }
 
 func (w *World) node(id protocol.NodeID) *node { return w.nodes[int(id[1]-'1')] }
@@ -107,14 +112,14 @@ func (n *node) turn() {
 		n.die()
 		return
 	}
-	n.w.checkReplica(n, r)
+	n.w.checker.checkReplica(n, r)
 }
 
 // start opens the disk and all replicas that are on it.
 func (n *node) start() {
 	w := n.w
 	n.life++
-	n.up, n.dead, n.turning, n.fuse = true, false, false, 0
+	n.up, n.dead, n.turning, n.fuse.changes = true, false, false, 0
 	n.ready = nil
 	n.clocks, n.began = map[protocol.NodeID]reading{}, w.now
 	n.entered, n.joined, n.carrying = false, false, false
@@ -182,10 +187,10 @@ func (n *node) start() {
 
 // burn counts the changes on the disk down to the planned power loss.
 func (n *node) burn(_ vfs.Op, name string) {
-	if n.fuse == 0 || n.dead || !strings.Contains(name, n.fuseFile) {
+	if n.fuse.changes == 0 || n.dead || !strings.Contains(name, n.fuse.file) {
 		return
 	}
-	if n.fuse--; n.fuse == 0 {
+	if n.fuse.changes--; n.fuse.changes == 0 {
 		if strings.Contains(name, "MANIFEST") {
 			n.w.reach(markTornSwap)
 		}
@@ -197,7 +202,7 @@ func (n *node) burn(_ vfs.Op, name string) {
 // step that is being taken is seen by anybody.
 func (n *node) blow() {
 	n.dead = true
-	n.left = n.mem.Crash(n.w.opts.policy, n.w.choose)
+	n.fuse.left = n.mem.Crash(n.w.opts.policy, n.w.choose)
 }
 
 // die ends the life whose power failed.
@@ -205,8 +210,8 @@ func (n *node) die() {
 	w := n.w
 	w.stats.PowerLosses++
 	w.log("power", "%s fails", n.id)
-	n.mem = n.left
-	n.left = nil
+	n.mem = n.fuse.left
+	n.fuse.left = nil
 	for _, g := range n.known {
 		g.torn = true
 	}
@@ -225,7 +230,7 @@ func (n *node) crash() {
 // down cleans up behind a life and plans the next.
 func (n *node) down() {
 	w := n.w
-	n.up, n.dead, n.fuse = false, false, 0
+	n.up, n.dead, n.fuse.changes = false, false, 0
 	n.repl, n.store, n.scrubber, n.ready, n.server = nil, nil, nil, nil, nil
 	for _, l := range w.links {
 		if l.ends[0] == n || l.ends[1] == n {
@@ -276,14 +281,14 @@ func (n *node) lost(life int, inc chunk.Incarnation, err error) {
 	}
 	s := n.w.streamOf(inc)
 	n.w.log("lost", "%s s%d", n.id, s.index)
-	n.w.observeCommit(n, s) // of the same turn
+	n.w.checker.observeCommit(n, s) // of the same turn
 	if g := n.known[inc]; g != nil {
 		g.endRun()
 		g.torn = true // what failed may have been a cut
 	}
 	if errors.Is(err, replication.ErrUnavailable) {
 		n.w.violate("alarm", "%s stops %s: %v", n.id, s, err)
-	} else if n.w.opts.diskEvery == 0 && n.w.rotten != n {
+	} else if n.w.opts.diskEvery == 0 && n.w.faults.rotten != n {
 		n.w.violate("disk", "%s loses a run of %s without a fault: %v", n.id, s, err)
 	}
 	if c, ok := n.view.Incarnation(inc); ok && c.Leader.Node == n.id {

@@ -9,19 +9,26 @@ import (
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
+// operators create, move and delete streams, and drain and replace nodes.
+type operators struct {
+	w     *World
+	asked []*asked
+	disks int // replacement disks handed out so far
+}
+
 // What operators ask for. They ask some node, which looks at what it knows, as
 // package cluster does, and has it carried out by a command.
 
 // operate has an operator's command carried out through a node that is there.
-func (w *World) operate(body func(n *node) catalog.Body) {
-	n := w.anyNode()
+func (op *operators) operate(body func(n *node) catalog.Body) {
+	n := op.w.anyNode()
 	if !n.up || n.dead || !n.entered {
 		return
 	}
 	if b := body(n); b != nil {
 		x := &asked{n: n, life: n.life}
-		w.asked = append(w.asked, x)
-		w.meta.call(n, b, always, func(catalog.Result) { x.answered = true })
+		op.asked = append(op.asked, x)
+		op.w.meta.call(n, b, always, func(catalog.Result) { x.answered = true })
 	}
 }
 
@@ -33,9 +40,10 @@ type asked struct {
 }
 
 // moveOne moves a replica to another node, adds one, or has one go.
-func (w *World) moveOne() {
+func (op *operators) moveOne() {
+	w := op.w
 	s := w.anyStream()
-	w.operate(func(n *node) catalog.Body {
+	op.operate(func(n *node) catalog.Body {
 		c, ok := n.view.Incarnation(s.inc)
 		if !ok {
 			return nil
@@ -50,7 +58,7 @@ func (w *World) moveOne() {
 				return &catalog.AddReplicas{Replicas: []catalog.Added{{Stream: s.inc, Node: to}}}
 			}
 		case 1:
-			if n.view.CanRemove(c, from, n.seesUp) == nil && w.maySpare(s) {
+			if n.view.CanRemove(c, from, n.seesUp) == nil && op.maySpare(s) {
 				w.log("retire", "s%d on %s", s.index, from)
 				return &catalog.RetireReplicas{Replicas: []catalog.Retired{{Stream: s.inc, Node: from}}}
 			}
@@ -65,43 +73,45 @@ func (w *World) moveOne() {
 }
 
 // maySpare: one may rot for good, and the others must be a majority then.
-func (w *World) maySpare(s *stream) bool { return s.want > 3 || s.want == 3 && w.opts.rotEvery == 0 }
+func (op *operators) maySpare(s *stream) bool {
+	return s.want > 3 || s.want == 3 && op.w.opts.rotEvery == 0
+}
 
-func (w *World) handOverOne() {
-	s, to := w.anyStream(), w.anyNode().id
-	w.operate(func(*node) catalog.Body {
-		w.log("transfer", "s%d to %s", s.index, to)
+func (op *operators) handOverOne() {
+	s, to := op.w.anyStream(), op.w.anyNode().id
+	op.operate(func(*node) catalog.Body {
+		op.w.log("transfer", "s%d to %s", s.index, to)
 		return &catalog.TransferLeaders{Transfers: []catalog.Transfer{{Stream: s.inc, To: to}}}
 	})
 }
 
 // drainOne drains a node, and lets it work again some time later.
-func (w *World) drainOne() {
-	id := w.anyNode().id
-	w.operate(func(n *node) catalog.Body {
+func (op *operators) drainOne() {
+	id := op.w.anyNode().id
+	op.operate(func(n *node) catalog.Body {
 		m, ok := n.view.Node(id)
 		if !ok || m.Leaving {
 			return nil
 		}
-		w.log("drain", "%s %v", id, !m.Draining)
+		op.w.log("drain", "%s %v", id, !m.Draining)
 		return &catalog.MarkNode{ID: id, Draining: !m.Draining}
 	})
 }
 
 // balanceOne evens out leaders and replicas over the nodes.
-func (w *World) balanceOne() {
-	w.operate(func(n *node) catalog.Body {
+func (op *operators) balanceOne() {
+	op.operate(func(n *node) catalog.Body {
 		moves, _ := n.view.Room(catalog.BalanceReplicas(n.view, n.seesUp))
 		if len(moves) > 0 {
 			body := &catalog.AddReplicas{}
 			for _, m := range moves {
 				body.Replicas = append(body.Replicas, catalog.Added{Stream: m.Stream, Node: m.To, Instead: m.From})
 			}
-			w.reach(markBalanced)
+			op.w.reach(markBalanced)
 			return body
 		}
 		if transfers := catalog.BalanceLeaders(n.view, n.seesUp); len(transfers) > 0 {
-			w.reach(markBalanced)
+			op.w.reach(markBalanced)
 			return &catalog.TransferLeaders{Transfers: transfers}
 		}
 		return nil
@@ -110,9 +120,10 @@ func (w *World) balanceOne() {
 
 // leaveOne takes a node out of the cluster for good. It comes again as another
 // one of the same name, with an empty disk.
-func (w *World) leaveOne() {
+func (op *operators) leaveOne() {
+	w := op.w
 	leader := w.raft.leader
-	if len(w.nodes) < 4 || leader == nil || !w.raft.leads(leader) || w.rotten != nil {
+	if len(w.nodes) < 4 || leader == nil || !w.raft.leads(leader) || w.faults.rotten != nil {
 		return
 	}
 	view, out := leader.view, 0
@@ -133,21 +144,21 @@ func (w *World) leaveOne() {
 }
 
 // removed takes down a node that is no member any more, with its disk.
-func (w *World) removed(n *node) {
-	w.log("removed", "%s", n.id)
-	for _, s := range w.streams {
+func (op *operators) removed(n *node) {
+	op.w.log("removed", "%s", n.id)
+	for _, s := range op.w.streams {
 		if g := n.known[s.inc]; g != nil {
 			n.given[s.inc] = g
 		}
 	}
-	w.empty(n)
+	op.empty(n)
 }
 
 // empty gives a node a new disk, and with it another life.
-func (w *World) empty(n *node) {
+func (op *operators) empty(n *node) {
 	n.mem = vfs.NewMem()
-	w.disks++
-	n.meta = metaDisk{name: fmt.Sprint("disk-", w.disks), emptied: true, fresh: true}
+	op.disks++
+	n.meta = metaDisk{name: fmt.Sprint("disk-", op.disks), emptied: true, fresh: true}
 	clear(n.known)
 	if n.up {
 		n.down()
@@ -155,12 +166,13 @@ func (w *World) empty(n *node) {
 }
 
 // recreateOne deletes a stream and makes another one of the same name.
-func (w *World) recreateOne() {
+func (op *operators) recreateOne() {
+	w := op.w
 	s := w.anyStream()
 	if len(w.living()) < w.opts.streams || len(w.streams) > 12 {
 		return // one after the other
 	}
-	w.operate(func(n *node) catalog.Body {
+	op.operate(func(n *node) catalog.Body {
 		c, ok := n.view.Stream("/", s.name)
 		if !ok || c.Incarnation != s.inc {
 			return nil
@@ -171,7 +183,8 @@ func (w *World) recreateOne() {
 }
 
 // drawStream draws a stream that is to be made.
-func (w *World) drawStream(name string) *stream {
+func (op *operators) drawStream(name string) *stream {
+	w := op.w
 	s := &stream{
 		index: len(w.streams), name: name, inc: chunk.Incarnation(w.rng.Uint64() | 1), settings: w.opts.settings,
 		ghost: newGhost(w.opts.settings.Log.Caps),
@@ -181,8 +194,9 @@ func (w *World) drawStream(name string) *stream {
 }
 
 // make has a stream made where the leader places it, again until it is.
-func (w *World) make(s *stream) {
-	again := func() { w.after(w.between(10*millisecond, 100*millisecond), func() { w.make(s) }) }
+func (op *operators) make(s *stream) {
+	w := op.w
+	again := func() { w.after(w.between(10*millisecond, 100*millisecond), func() { op.make(s) }) }
 	n := w.raft.leader
 	if s.made || w.failure != nil {
 		return
@@ -192,7 +206,7 @@ func (w *World) make(s *stream) {
 		return
 	}
 	placer := catalog.NewPlacer(n.view, n.seesUp)
-	body, ok := w.place(placer, s, n.id)
+	body, ok := op.place(placer, s, n.id)
 	if !ok {
 		again()
 		return
@@ -217,8 +231,8 @@ func (w *World) make(s *stream) {
 }
 
 // place chooses the nodes of a new stream.
-func (w *World) place(placer *catalog.Placer, s *stream, local protocol.NodeID) (catalog.NewStream, bool) {
-	arguments := catalog.Arguments{InitialClusterSize: catalog.Number{Value: int64(w.opts.replicas), Given: true}}
+func (op *operators) place(placer *catalog.Placer, s *stream, local protocol.NodeID) (catalog.NewStream, bool) {
+	arguments := catalog.Arguments{InitialClusterSize: catalog.Number{Value: int64(op.w.opts.replicas), Given: true}}
 	p, err := placer.Place(catalog.Wanted{Arguments: arguments, Local: local, Salt: uint64(s.inc)})
 	return catalog.NewStream{
 		VHost: "/", Name: s.name, Arguments: arguments, Incarnation: s.inc, Replicas: p.Replicas, Preferred: p.Leader,
@@ -226,20 +240,21 @@ func (w *World) place(placer *catalog.Placer, s *stream, local protocol.NodeID) 
 }
 
 // tally keeps what the world knows of streams and nodes level with the catalog.
-func (w *World) tally(body catalog.Body, result catalog.Result, before, after *catalog.State) {
+func (op *operators) tally(body catalog.Body, result catalog.Result, before, after *catalog.State) {
+	w := op.w
 	done := func(i int) bool { return result.Outcomes[i].Refusal == nil }
 	switch c := body.(type) {
 	case *catalog.CreateStreams:
 		for i, x := range c.Streams {
 			if done(i) {
-				w.made(w.streamOf(x.Incarnation), len(x.Replicas))
+				op.made(w.streamOf(x.Incarnation), len(x.Replicas))
 			}
 		}
 	case *catalog.DeleteStreams:
 		for i, x := range c.Streams {
 			if done(i) {
 				w.streamOf(x.Incarnation).deleted = true
-				w.make(w.drawStream(x.Name))
+				op.make(op.drawStream(x.Name))
 			}
 		}
 	case *catalog.AddReplicas:
@@ -257,12 +272,12 @@ func (w *World) tally(body catalog.Body, result catalog.Result, before, after *c
 		}
 	case *catalog.RemoveNode:
 		if n := w.node(c.ID); done(0) {
-			w.after(w.between(0, 500*millisecond), func() { w.removed(n) })
+			w.after(w.between(0, 500*millisecond), func() { op.removed(n) })
 		}
 	case *catalog.PutNode:
 		if n := w.node(c.ID); done(0) && n.meta.name == c.Disk && n.meta.emptied {
 			n.meta.emptied = false
-			w.wiped = w.now
+			w.faults.wiped = w.now
 			if _, was := before.Node(c.ID); was {
 				w.reach(markDiskReplaced)
 			} else {
@@ -280,15 +295,15 @@ func replicaOf(s *catalog.Stream, id protocol.NodeID) (catalog.Replica, bool) {
 }
 
 // made has clients of a stream's name use the new one.
-func (w *World) made(s *stream, replicas int) {
+func (op *operators) made(s *stream, replicas int) {
 	if s.made {
 		return
 	}
 	s.made, s.want = true, replicas
-	for _, old := range w.streams {
+	for _, old := range op.w.streams {
 		if old != s && old.name == s.name {
-			w.reach(markRecreated)
-			for _, c := range w.clients {
+			op.w.reach(markRecreated)
+			for _, c := range op.w.load.clients {
 				c.moves(old, s)
 			}
 		}
@@ -296,7 +311,8 @@ func (w *World) made(s *stream, replicas int) {
 }
 
 // markCommand notes what happened in the catalog.
-func (w *World) markCommand(body catalog.Body, result catalog.Result) {
+func (op *operators) markCommand(body catalog.Body, result catalog.Result) {
+	w := op.w
 	done := 0
 	for _, o := range result.Outcomes {
 		if o.Refusal == nil {
@@ -338,12 +354,13 @@ func (w *World) markCommand(body catalog.Body, result catalog.Result) {
 }
 
 // misplaced tells what operators asked for and is not so.
-func (w *World) misplaced() string {
+func (op *operators) misplaced() string {
+	w := op.w
 	truth := w.raft.truth
 	if l := w.raft.leader; l == nil || !w.raft.leads(l) {
 		return "the metadata has no leader"
 	}
-	for _, x := range w.asked {
+	for _, x := range op.asked {
 		if !x.answered && x.n.lives(x.life) {
 			return "an operator waits"
 		}

@@ -217,7 +217,7 @@ func (r *raft) commit(command []byte) catalog.Result {
 	r.log = append(r.log, entry{command, hashOf(next)})
 	r.truth = next
 	r.w.stats.Commands++
-	r.w.checkCommand(r, command, before, next, result, changes)
+	r.w.checker.checkCommand(r, command, before, next, result, changes)
 	if n := r.leader; n != nil && n.server != nil {
 		n.applyUpTo(len(r.log))
 	}
@@ -271,7 +271,7 @@ func (n *node) load(snapshot []byte, index int) {
 		return
 	}
 	n.server.state, n.server.applied = state, index
-	n.w.checkState(n)
+	n.w.checker.checkState(n)
 }
 
 // restore takes a leader's snapshot in place of entries.
@@ -294,7 +294,7 @@ func (n *node) applyUpTo(index int) {
 		}
 		n.server.state = next
 		n.server.applied++
-		n.w.checkState(n)
+		n.w.checker.checkState(n)
 		all = append(all, changes...)
 	}
 	n.view = n.server.state
@@ -305,18 +305,19 @@ func (n *node) applyUpTo(index int) {
 }
 
 // checkState: equal index, equal state, on every node and by every way.
-func (w *World) checkState(n *node) {
+func (ck *checker) checkState(n *node) {
 	at := n.server.applied
-	if at == 0 || w.failure != nil {
+	if at == 0 || ck.w.failure != nil {
 		return
 	}
-	if got, want := hashOf(n.server.state), w.raft.log[at-1].hash; got != want {
-		w.violate("catalog", "%s has another catalog behind entry %d: %x, not %x\n%s", n.id, at, got, want, n.server.state.Encode())
+	if got, want := hashOf(n.server.state), ck.w.raft.log[at-1].hash; got != want {
+		ck.w.violate("catalog", "%s has another catalog behind entry %d: %x, not %x\n%s", n.id, at, got, want, n.server.state.Encode())
 	}
 }
 
 // checkCommand holds what a command did against the rules for it.
-func (w *World) checkCommand(r *raft, command []byte, before, after *catalog.State, result catalog.Result, changes []catalog.Change) {
+func (ck *checker) checkCommand(r *raft, command []byte, before, after *catalog.State, result catalog.Result, changes []catalog.Change) {
+	w := ck.w
 	c, err := catalog.Decode(command)
 	if err != nil {
 		w.violate("catalog", "%v", err)
@@ -333,11 +334,11 @@ func (w *World) checkCommand(r *raft, command []byte, before, after *catalog.Sta
 	r.answers[c.Request] = result
 	for _, x := range changes {
 		if x.Kind == catalog.StreamChanged {
-			w.checkChange(c.Body, x.Before, x.Stream)
+			ck.checkChange(c.Body, x.Before, x.Stream)
 		}
 	}
-	w.markCommand(c.Body, result)
-	w.tally(c.Body, result, before, after)
+	w.operators.markCommand(c.Body, result)
+	w.operators.tally(c.Body, result, before, after)
 }
 
 func refusals(r catalog.Result) string {
@@ -359,7 +360,8 @@ func equalResults(a, b catalog.Result) bool {
 // checkChange: epochs grow and have one leader each, that may lead (A1, A4); the
 // voters change by one, under a leader that stays (D3); a version names one
 // configuration.
-func (w *World) checkChange(body catalog.Body, was, is *catalog.Stream) {
+func (ck *checker) checkChange(body catalog.Body, was, is *catalog.Stream) {
+	w := ck.w
 	if was == nil || is == nil {
 		return
 	}

@@ -3,15 +3,12 @@ package sim
 import (
 	"fmt"
 	"math/rand/v2"
-	"path"
 	"runtime/debug"
 	"slices"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication/protocol"
-	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/offline"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -28,7 +25,9 @@ type Result struct {
 
 // Run runs a seed.
 func Run(seed uint64, stretch int64, trace bool) Result {
-	w := &World{seed: seed, stretch: stretch, rng: rand.New(rand.NewPCG(seed, 0x5eed)), wiped: -100 * second}
+	w := &World{seed: seed, stretch: stretch, rng: rand.New(rand.NewPCG(seed, 0x5eed))}
+	w.load, w.operators, w.checker = workload{w: w}, operators{w: w}, checker{w: w}
+	w.faults = faults{w: w, wiped: -100 * second}
 	w.trace.keep = trace
 	w.live()
 	return Result{seed, w.failure, w.trace.hash, w.stats, w.coverage, w.trace.lines}
@@ -46,8 +45,8 @@ func (w *World) live() {
 		w.drawAges()
 	}
 	w.build()
-	w.startClients()
-	w.plan()
+	w.load.startClients()
+	w.faults.plan()
 	w.run(w.opts.length, nil)
 	w.settle()
 }
@@ -62,7 +61,7 @@ func (w *World) build() {
 	for i := range o.nodes {
 		n := &node{w: w, index: i, id: nodeID(i), mem: vfs.NewMem(), known: map[chunk.Incarnation]*replicaGhost{}, given: map[chunk.Incarnation]*replicaGhost{}, skew: w.drawSkew()}
 		if w.ages != nil {
-			n.skew = w.founded()
+			n.skew = w.ages.founded()
 		}
 		n.meta = metaDisk{name: string(n.id), fresh: true}
 		w.nodes = append(w.nodes, n)
@@ -74,7 +73,7 @@ func (w *World) build() {
 	placer := catalog.NewPlacer(w.raft.truth, func(protocol.NodeID) bool { return true })
 	body := &catalog.CreateStreams{}
 	for i := range o.streams {
-		x, _ := w.place(placer, w.drawStream(fmt.Sprint("stream-", i)), nodeID(w.rng.IntN(o.nodes)))
+		x, _ := w.operators.place(placer, w.operators.drawStream(fmt.Sprint("stream-", i)), nodeID(w.rng.IntN(o.nodes)))
 		body.Streams = append(body.Streams, x)
 	}
 	w.found(body)
@@ -111,7 +110,7 @@ func (w *World) settle() {
 		l.cut = [2]bool{}
 	}
 	for _, n := range w.nodes {
-		n.fuse = 0
+		n.fuse.changes = 0
 		if n.up {
 			n.heal()
 		}
@@ -121,11 +120,11 @@ func (w *World) settle() {
 	why := ""
 	for w.failure == nil && w.now < end {
 		w.run(w.now+calmLook, nil)
-		if why = w.unsettled(); why == "" && w.isQuiet() {
+		if why = w.checker.unsettled(); why == "" && w.isQuiet() {
 			if w.ages != nil {
-				w.grow()
+				w.ages.grow()
 			}
-			w.finish()
+			w.checker.finish()
 			return
 		}
 		if why == "" {
@@ -144,7 +143,7 @@ func (w *World) isQuiet() bool {
 	elections, grants := w.stats.Elections, w.stats.Grants
 	w.wakeUp()
 	w.run(w.now+quiet, nil)
-	return w.failure != nil || w.stats.Elections == elections && w.stats.Grants == grants && w.unsettled() == ""
+	return w.failure != nil || w.stats.Elections == elections && w.stats.Grants == grants && w.checker.unsettled() == ""
 }
 
 // wakeUp has the coordinator sweep.
@@ -152,193 +151,4 @@ func (w *World) wakeUp() {
 	if r := w.meta.reign; r != nil && r.lives() {
 		r.touchAll()
 	}
-}
-
-// unsettled tells what is not as it should be.
-func (w *World) unsettled() string {
-	for _, n := range w.nodes {
-		if !n.up {
-			return fmt.Sprintf("%s is down", n.id)
-		}
-	}
-	if why := w.misplaced(); why != "" {
-		return why
-	}
-	for _, s := range w.streams {
-		if s.deleted {
-			continue
-		}
-		if why := w.unequal(s); why != "" {
-			return fmt.Sprintf("%s: %s", s, why)
-		}
-	}
-	for _, n := range w.nodes {
-		for _, s := range w.streams {
-			if s.deleted && n.store.Has(s.inc) {
-				return fmt.Sprintf("%s still has the deleted %s", n.id, s)
-			}
-		}
-	}
-	for _, c := range w.clients {
-		if !c.settled() {
-			return fmt.Sprintf("%s waits", c)
-		}
-	}
-	return ""
-}
-
-// unequal tells what a stream lacks: a leader, or a replica that is level.
-func (w *World) unequal(s *stream) string {
-	c, ok := w.raft.truth.Incarnation(s.inc)
-	if !ok || !c.Led() {
-		return "no leader"
-	}
-	_, leaderLog, lead := w.node(c.Leader.Node).replica(s)
-	if lead == nil {
-		return fmt.Sprintf("leader %s does not run", c.Leader.Node)
-	}
-	l, leads := lead.Leading()
-	if !leads || !l.Ready() || l.Epoch() != c.Epoch {
-		return fmt.Sprintf("%s does not lead epoch %d: %v", c.Leader.Node, c.Epoch, lead.Role())
-	}
-	for _, r := range c.Replicas {
-		_, log, p := w.node(r.Node).replica(s)
-		switch {
-		case p == nil:
-			return fmt.Sprintf("%s does not run: %s", r.Node, w.node(r.Node).whyNot(s))
-		case r.Aside || !r.Voter || r.Leaving:
-			return fmt.Sprintf("%s is not what it is to be: %+v", r.Node, r)
-		case log.Tail() != leaderLog.Tail() || log.Durable() != log.Tail():
-			return fmt.Sprintf("%s is at %v, durable %v, the leader %s at %v", r.Node, log.Tail(), log.Durable(), c.Leader.Node, leaderLog.Tail())
-		}
-		if commit, _ := p.Commit(); commit != leaderLog.Tail().LSN {
-			return fmt.Sprintf("%s knows %d committed of %d", r.Node, commit, leaderLog.Tail().LSN)
-		}
-	}
-	return ""
-}
-
-// whyNot tells why a replica does not run.
-func (n *node) whyNot(s *stream) string {
-	if r, ok := n.repl.Replica(s.inc); ok {
-		return fmt.Sprint(r.Stats().Err)
-	}
-	return "there is none"
-}
-
-// finish holds every log, as it is in the end, against the ghost.
-func (w *World) finish() {
-	if w.opts.faultless && w.stats.Elections > len(w.streams) {
-		w.violate("L3", "%d elections without a fault for %d streams", w.stats.Elections, len(w.streams))
-	}
-	for _, s := range w.living() {
-		for _, id := range w.meta.members(s) {
-			n := w.node(id)
-			_, log, _ := n.replica(s)
-			w.checkFold(n, s, log)
-			w.checkWhole(n, s, log)
-			w.checkFiles(n, s)
-		}
-	}
-}
-
-// checkWhole reads a log from its beginning: all committed messages from the log
-// start on are there (I4, I19), and retention has taken no more than it may
-// (I21).
-func (w *World) checkWhole(n *node, s *stream, log *segstore.Log) {
-	g := &s.ghost
-	next := log.First()
-	reader := log.AttachLSN(log.LogStart().LSN)
-	defer reader.Close()
-	for w.failure == nil {
-		v, ok, err := reader.Next(g.commit)
-		if err != nil {
-			switch {
-			case w.rotten == n && !n.scrubbed() && len(log.Integrity.Damaged()) == 0:
-				w.violate("I26", "%s reads rot of %s that nobody has noticed: %v", n.id, s, err)
-			case w.opts.diskEvery == 0 && w.rotten != n:
-				w.violate("I26", "%s: %v", n.id, err)
-			}
-			return
-		}
-		if !ok {
-			break
-		}
-		if v.Header.Type == chunk.User {
-			if v.Header.BaseOffset != next {
-				w.violate("I4", "%s has a hole in %s at offset %d", n.id, s, next)
-			}
-			w.entries(&v, func(uid uint64, _ []byte) {
-				if int(next) >= len(g.uids) || g.uids[next] != uid {
-					w.violate("I4", "%s holds message %d of %s at offset %d", n.id, uid, s, next)
-				}
-				next++
-			})
-		}
-		v.Release()
-	}
-	if w.failure == nil && int(next) != len(g.uids) {
-		w.violate("I4", "%s holds %s up to offset %d, %d are committed", n.id, s, next, len(g.uids))
-	}
-	for _, x := range log.Segments() {
-		if x.Generation > 0 {
-			w.reach(markCompactedRead)
-		}
-	}
-	if log.First() > 0 {
-		w.reach(markRetired)
-	}
-	most := s.settings.RetainBytes
-	if most > 0 {
-		most = max(most-g.lostBytes, 1)
-	}
-	if kept := g.kept(most); log.First() > kept && w.ages == nil {
-		for _, u := range g.units {
-			w.log("unit", "s%d from %d: %d bytes", s.index, u.first, u.bytes)
-		}
-		for _, x := range log.Segments() {
-			w.log("segment", "%s s%d from %d at %d: %d bytes, unit start %v", n.id, s.index, x.BaseOffset, x.FirstLSN, x.UserBytes, x.UnitStart)
-		}
-		w.violate("I21", "%s has given up %s up to offset %d, its retention of %d bytes takes %d", n.id, s, log.First(), s.settings.RetainBytes, kept)
-	}
-}
-
-// checkFiles holds the files against MANIFEST, whole and neighbour to neighbour
-// (I24).
-func (w *World) checkFiles(n *node, s *stream) {
-	if w.failure != nil || w.rotten == n || w.opts.diskEvery > 0 {
-		return
-	}
-	for _, d := range n.store.List() {
-		if d.Incarnation != s.inc {
-			continue
-		}
-		in, err := offline.Inspect(n.mem, path.Join("d/streams", fmt.Sprintf("%s-%s", d.Hash, d.Incarnation)), s.inc)
-		if err != nil {
-			w.violate("I24", "%s: %s: %v", n.id, s, err)
-			return
-		}
-		for _, x := range in.Segments {
-			if len(x.Problems) > 0 {
-				w.violate("I24", "%s: %s: segment %s: %v", n.id, s, x.File, x.Problems)
-			}
-		}
-		if len(in.Segments) > 1 {
-			w.reach(markInspected)
-		}
-	}
-}
-
-// kept is the first offset that retention by user bytes alone would keep.
-func (g *ghost) kept(most int64) chunk.Offset {
-	if len(g.units) == 0 || most == 0 {
-		return 0
-	}
-	i := len(g.units) - 1
-	bytes := g.units[i].bytes
-	for i > 0 && bytes+g.units[i-1].bytes <= most {
-		i--
-		bytes += g.units[i].bytes
-	}
-	return g.units[i].first
 }

@@ -26,20 +26,17 @@ type World struct {
 	links   []*link
 	meta    *metadata
 	raft    *raft
-	disks   int // that were given to nodes in place of others
 	streams []*stream
-	clients []client
-	asked   []*asked    // by operators
-	uids    []published // by uid
-	wiped   int64       // when a disk was emptied last
 	failure error
-	body    []byte // scratch
 	stats   Counts
 
 	coverage Coverage
-	rotten   *node // whose disk rots, if one does
-	ages     *ages // nil: the run is of seconds
-	visitors int   // how many have come
+
+	load      workload
+	operators operators
+	faults    faults
+	checker   checker
+	ages      *ages // nil: the run is of seconds
 }
 
 // Counts tell how much happened, so that a report shows what was tried.
@@ -210,4 +207,29 @@ func (c *Counts) add(d *Counts) {
 	for i := range sum.NumField() {
 		sum.Field(i).SetInt(sum.Field(i).Int() + by.Field(i).Int())
 	}
+}
+
+func (w *World) anyNode() *node { return w.nodes[w.rng.IntN(len(w.nodes))] }
+
+func (w *World) anyStream() *stream {
+	if living := w.living(); len(living) > 0 {
+		return living[w.rng.IntN(len(living))]
+	}
+	return w.streams[len(w.streams)-1] // not made yet
+}
+
+func (w *World) streamOf(inc chunk.Incarnation) *stream {
+	for _, s := range w.streams {
+		if s.inc == inc {
+			return s
+		}
+	}
+	panic("sim: unknown stream")
+}
+
+func (w *World) jump() time.Duration {
+	if w.chance(500) {
+		return -clockJump
+	}
+	return clockJump
 }
