@@ -1,0 +1,132 @@
+package amqp
+
+import (
+	"fmt"
+	"math"
+	"unicode/utf8"
+)
+
+const (
+	// DepthMax bounds the nesting of values, and with it the decoder's stack.
+	DepthMax = 16
+	// ValuesMax bounds the values of one message. An array of nulls can claim four billion
+	// values in ten bytes.
+	ValuesMax = 4096
+	// exactMax is the largest integer up to which JavaScript and jq don't round.
+	exactMax = 1 << 53
+)
+
+// A decoder reads the values of one message. After a failure its results mean nothing.
+type decoder struct {
+	values int
+	failed bool
+}
+
+// require records a failure unless ok is true. It reports whether decoding can go on.
+func (d *decoder) require(ok bool) bool {
+	d.failed = d.failed || !ok
+	return !d.failed
+}
+
+func (d *decoder) value(b []byte, depth int) (value any, rest []byte) {
+	code, b := d.typeCode(b, depth)
+	return d.content(code, b, depth)
+}
+
+// typeCode reads a type code, and skips the descriptors before it.
+func (d *decoder) typeCode(b []byte, depth int) (code byte, rest []byte) {
+	for d.require(len(b) > 0 && depth <= DepthMax) {
+		if b[0] != typeDescribed {
+			return b[0], b[1:]
+		}
+		_, b = d.value(b[1:], depth+1)
+	}
+	return 0, nil
+}
+
+// content reads a value whose type is known.
+func (d *decoder) content(code byte, b []byte, depth int) (value any, rest []byte) {
+	content, rest, ok := cutContent(code, b)
+	d.values++
+	switch {
+	case !d.require(ok && d.values <= ValuesMax):
+		return nil, nil
+	case code < typeList:
+		return scalar(code, content), rest
+	case code&^wide == typeMap:
+		return d.pairs(d.items(code, content, depth+1)), rest
+	}
+	return d.items(code, content, depth+1), rest
+}
+
+// items reads the content of a list, map or array. The items of an array share one type code.
+func (d *decoder) items(code byte, b []byte, depth int) []any {
+	count, b, ok := cutLength(code, b)
+	d.require(ok)
+	items := []any{}
+	var itemCode byte
+	for i := uint64(0); i < count && !d.failed; i++ {
+		if i == 0 || code < typeArray {
+			itemCode, b = d.typeCode(b, depth)
+		}
+		var item any
+		item, b = d.content(itemCode, b, depth)
+		items = append(items, item)
+	}
+	return items
+}
+
+// pairs makes a map of alternating keys and values. Keys become strings, as JSON requires.
+func (d *decoder) pairs(items []any) map[string]any {
+	d.require(len(items)%2 == 0)
+	pairs := map[string]any{}
+	for ; len(items) >= 2; items = items[2:] {
+		switch key := items[0].(type) {
+		case string, int64, uint64, float64, bool:
+			pairs[fmt.Sprint(key)] = items[1]
+		default:
+			d.require(false)
+		}
+	}
+	return pairs
+}
+
+func scalar(code byte, b []byte) any {
+	switch code {
+	case typeNull:
+		return nil
+	case typeTrue, typeFalse, typeBoolean:
+		return code == typeTrue || unsigned(b) != 0
+	case typeEmptyList:
+		return []any{}
+	case 0x43, 0x44, 0x50, 0x52, typeSmallUlong, 0x60, 0x70, typeUlong: // unsigned, 0 to 8 bytes
+		n := unsigned(b)
+		return number(n, n <= exactMax)
+	case 0x51, 0x54, 0x55, 0x61, 0x71, typeLong, typeTimestamp: // signed, 1 to 8 bytes
+		unused := 64 - 8*len(b)
+		n := int64(unsigned(b)) << unused >> unused
+		return number(n, -exactMax <= n && n <= exactMax)
+	case typeFloat:
+		f := math.Float32frombits(uint32(unsigned(b)))
+		return number(f, math.Abs(float64(f)) <= math.MaxFloat64)
+	case typeDouble:
+		f := math.Float64frombits(unsigned(b))
+		return number(f, math.Abs(f) <= math.MaxFloat64)
+	case typeChar:
+		return string(rune(unsigned(b)))
+	case typeUUID:
+		return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
+	}
+	if code >= typeBinary && utf8.Valid(b) {
+		return string(b)
+	}
+	return Bytes{b} // also decimals
+}
+
+// number returns n as a string unless JSON can carry it.
+func number(n any, fitsJSON bool) any {
+	if fitsJSON {
+		return n
+	}
+	return fmt.Sprint(n)
+}
