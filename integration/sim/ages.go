@@ -9,20 +9,18 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Some runs are about the age of messages. Hours pass in them, with little traffic
-// and few other faults, while clocks are set by hours: of one node, which may lead,
-// of all that run, or of all while they are down. No single clock may decide which
-// messages are too old, or what timestamps say.
+// ages drives the runs that test retention by age. They last hours, with little traffic and
+// few other faults. Clocks jump by hours: on one node, on all running nodes, or while all
+// are down. No single clock may decide timestamps or which messages expire.
 type ages struct {
 	w    *World
 	most int64 // how old messages may become, in microseconds
-	// off is how far most clocks are from the true time. Time goes slow where they
-	// were set back: until ahead, timestamps may be as far off as they were before.
+	// off is the error of most clocks. After they were set back, the kept time runs slowly
+	// until the moment ahead. Until then, timestamps may have the earlier error, before.
 	off, before time.Duration
 	ahead       int64
-	// forgot is when all nodes were down last, and offThen how far most clocks were
-	// off when they came back. What they have kept of older messages is timestamps,
-	// so what the clocks were set by meanwhile passes for time.
+	// forgot is when all nodes were last down, and offThen the error of most clocks at their
+	// return. The nodes have only timestamps then, so they take a jump for elapsed time.
 	forgot  int64
 	offThen time.Duration
 	set     int64 // when a clock was set last
@@ -40,9 +38,8 @@ const agesEvery = 16
 const (
 	agesPace  = 1500
 	clockJump = 2 * time.Hour
-	// lateMost is how much longer than allowed messages may stay, beside the quarter
-	// of it that a unit of retention spans: a node may be down, and a look at
-	// retention come late.
+	// lateMost is how long an expired message may stay, beyond the quarter of the age limit
+	// that a unit spans. A node may be down, and retention may run late.
 	lateMost = 3 * 60 * second
 	// earlyMost is how much earlier messages may go: nodes read each other's clocks over
 	// a network, and time goes slow after they were set back.
@@ -75,8 +72,8 @@ func (w *World) drawAges() {
 	o.agesEvery = w.ages.most / agesPace
 }
 
-// founded is how far a node's clock is off when the cluster is founded: for half of
-// the clusters one is.
+// founded draws a node's initial clock error. About half of the clusters start with one
+// wrong clock.
 func (a *ages) founded() time.Duration {
 	off := a.w.jump()
 	for _, n := range a.w.nodes {
@@ -155,8 +152,7 @@ func (a *ages) setClock(n *node, off time.Duration) {
 	n.skew, a.set = off, a.w.now
 }
 
-// setMost draws how far most clocks are to be off from now on: by a jump, or not at
-// all.
+// setMost toggles the error of most clocks between zero and a jump.
 func (a *ages) setMost() {
 	if a.w.now > a.ahead {
 		a.before = a.off
@@ -180,7 +176,7 @@ func (a *ages) age(x stored, now int64) (least, most int64) {
 	return age + min(gained, 0), age + max(gained, 0)
 }
 
-// checkAge: a message goes no earlier than it may.
+// checkAge checks that no message is removed too early.
 func (a *ages) checkAge(n *node, s *stream, log *segstore.Log) {
 	first := log.First()
 	if first == 0 || int(first) > len(s.ghost.when) {
@@ -192,8 +188,8 @@ func (a *ages) checkAge(n *node, s *stream, log *segstore.Log) {
 	}
 }
 
-// lateAfter is how old messages may become before they are late. By timestamps that
-// are ahead nobody can tell their age, so that is counted from when a leader met them.
+// lateAfter is the age by which a message must be gone. With a timestamp in the future, the
+// age counts from when a leader first saw the message.
 func (a *ages) lateAfter(now int64) int64 {
 	if now-2*a.most < a.ahead {
 		return 2*a.most + lateMost
@@ -201,7 +197,7 @@ func (a *ages) lateAfter(now int64) int64 {
 	return a.most*5/4 + lateMost
 }
 
-// checkLate: what is too old is gone, where a stream has a leader.
+// checkLate checks that each leader has removed its expired messages.
 func (a *ages) checkLate() {
 	w := a.w
 	for _, s := range w.living() {
@@ -219,7 +215,7 @@ func (a *ages) checkLate() {
 	}
 }
 
-// checkStamp: the timestamps of messages are what most clocks say.
+// checkStamp checks that timestamps agree with most clocks.
 func (a *ages) checkStamp(n *node, s *stream, h *chunk.Header) {
 	w := a.w
 	off := time.UnixMilli(int64(h.Timestamp)).Sub(epochOfTime.Add(time.Duration(w.now) * time.Microsecond))

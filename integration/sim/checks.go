@@ -63,7 +63,7 @@ func (n *node) remembered(s *stream) *replicaGhost {
 // checkOpened looks at a replica that has just been opened.
 func (ck *checker) checkOpened(n *node, s *stream, r *replication.Replica) { ck.checkReplica(n, r) }
 
-// checkReplica holds a replica against the ghost, after each of its turns.
+// checkReplica compares a replica with the ghost after each of its turns.
 func (ck *checker) checkReplica(n *node, r *replication.Replica) {
 	w := ck.w
 	log, p := r.Inspect()
@@ -126,7 +126,7 @@ func (ck *checker) checkRun(n *node, s *stream, g *replicaGhost, log *segstore.L
 	ck.checkFold(n, s, log)
 }
 
-// checkKept: nothing that is committed, and was held durably, goes (I7).
+// checkKept checks that a replica loses no committed chunk that it held durably (I7).
 func (ck *checker) checkKept(n *node, s *stream, g *replicaGhost, tail, held chunk.LSN) {
 	for lsn := tail + 1; lsn <= min(held, s.ghost.commit, chunk.LSN(len(g.epochs))); lsn++ {
 		if e := g.epochs[lsn-1]; e != 0 && e == s.ghost.at[lsn-1].tail.Epoch {
@@ -223,8 +223,8 @@ func (ck *checker) checkChunks(n *node, s *stream, g *replicaGhost, log *segstor
 	}
 }
 
-// checkChunk: one place, one chunk (I3), and what is committed is the same
-// everywhere (I4).
+// checkChunk checks that an epoch and LSN name one chunk (I3), and that committed chunks are
+// the same everywhere (I4).
 func (ck *checker) checkChunk(n *node, s *stream, g *replicaGhost, h *chunk.Header) {
 	w := ck.w
 	if missing := h.LSN - 1 - chunk.LSN(len(g.epochs)); missing > 0 {
@@ -255,7 +255,7 @@ func (ck *checker) checkChunk(n *node, s *stream, g *replicaGhost, h *chunk.Head
 	}
 }
 
-// checkMajority: what is committed is durable on a majority of those that count.
+// checkMajority checks that committed chunks are durable on a majority of the voters.
 func (ck *checker) checkMajority(n *node, s *stream, l *protocol.Leader, commit chunk.LSN) {
 	w := ck.w
 	c := l.Adopted()
@@ -271,7 +271,7 @@ func (ck *checker) checkMajority(n *node, s *stream, l *protocol.Leader, commit 
 	if holds < c.Quorum() && !ck.justEmptied() {
 		w.violate("I5", "%s commits %d of %s in epoch %d, durable on %d of %d voters", n.id, commit, s, l.Epoch(), holds, c.Voters())
 	}
-	// Whatever majority of the newest voters elects next has a holder in it (I28).
+	// Every majority of the newest voters must include a node with the chunk (I28).
 	newest, ok := w.raft.truth.Incarnation(s.inc)
 	if !ok || ck.justEmptied() {
 		return
@@ -310,11 +310,10 @@ func (ck *checker) holds(id protocol.NodeID, s *stream, e chunk.Epoch, at chunk.
 	return has(n.known[s.inc]) || !ck.w.meta.isMember(s, id) && has(n.given[s.inc])
 }
 
-// rottedSince tells whether a node had a chunk durably when it acknowledged it in
-// the leader's present session, and rot has taken it since. The leader can't know
-// yet, and its commit is sound: the node has set its replica aside, so whoever is
-// elected next needs a majority of the others, and one of these holds the chunk. An
-// ack of any other session is no excuse.
+// rottedSince reports whether bit rot destroyed a chunk after the node had synced and
+// acknowledged it in the leader's current session. The commit is still sound. The node has
+// set its replica aside, so the next leader needs a majority of the others, and one of them
+// has the chunk. Acknowledgements from other sessions do not count.
 func (ck *checker) rottedSince(id protocol.NodeID, s *stream, l *protocol.Leader, at chunk.LSN) bool {
 	n := ck.w.node(id)
 	_, _, p := n.replica(s)
@@ -327,7 +326,7 @@ func (ck *checker) rottedSince(id protocol.NodeID, s *stream, l *protocol.Leader
 	})
 }
 
-// checkFold: tracking in memory is the fold of the log (I17, I18).
+// checkFold checks that tracking in memory equals a replay of the log (I17, I18).
 func (ck *checker) checkFold(n *node, s *stream, log *segstore.Log) {
 	w := ck.w
 	fold := tracking.New(s.settings.Log.Caps, log.LogStart().LSN)
@@ -382,7 +381,7 @@ func (ck *checker) checkFold(n *node, s *stream, log *segstore.Log) {
 	}
 }
 
-// checkReport: a report promises (A2), and tells no more than what is durable.
+// checkReport checks that a report comes with a promise (A2) and claims only durable chunks.
 func (ck *checker) checkReport(n *node, s *stream, r *protocol.Report) {
 	g := n.remembered(s)
 	if r.Epoch < g.promise {
@@ -417,7 +416,7 @@ func (ck *checker) checkSend(n *node, f *replication.Frame) {
 	}
 }
 
-// checkDelivered: what a consumer gets is committed, whole and without a hole.
+// checkDelivered checks that a consumer gets committed, intact messages without holes.
 func (ck *checker) checkDelivered(c *consumer, n *node, r *replication.Replica, v *segstore.View) {
 	w := ck.w
 	g, h := &c.stream.ghost, &v.Header
@@ -450,8 +449,8 @@ func (ck *checker) sameBody(body []byte, uid uint64) bool {
 	return bytes.Equal(body, ck.body)
 }
 
-// checkSequence: the answer holds all that was committed when the question came,
-// and nothing that is not committed now (F3, I14, I15).
+// checkSequence checks that an answer covers all that was committed before the query, and
+// nothing uncommitted (F3, I14, I15).
 func (ck *checker) checkSequence(p *publisher, before, sequence uint64, ok, forgotten bool) {
 	if p.conn != nil {
 		ck.observeCommit(p.conn.node, p.stream)
@@ -466,8 +465,8 @@ func (ck *checker) checkSequence(p *publisher, before, sequence uint64, ok, forg
 	}
 }
 
-// checkStored: a stored offset is one that was stored, not older than what was
-// committed when the question came, nor than the last store of this reign.
+// checkStored checks that a queried offset was really stored. It must not be older than the
+// one committed before the query, or than the last one stored under this leader.
 func (ck *checker) checkStored(c *consumer, now reign, offset chunk.Offset, ok bool, least int, known bool, most int) {
 	index := int(offset & (1<<storeBits - 1))
 	switch {

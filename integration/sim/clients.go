@@ -25,7 +25,7 @@ type client interface {
 	act()
 	// settled tells whether everything it asked for has a result (L2).
 	settled() bool
-	// moves tells that a stream is deleted and has a successor.
+	// moves switches the client from a deleted stream to its successor.
 	moves(from, to *stream)
 	String() string
 }
@@ -156,8 +156,8 @@ func (p *publisher) takeOver() {
 	}
 }
 
-// hangUp forgets the connection; without a reference what is open stays
-// unknown.
+// hangUp drops the connection. Without a reference, the outcome of unconfirmed messages
+// stays unknown.
 func (p *publisher) hangUp() {
 	p.conn = nil
 	if p.reference == "" {
@@ -389,7 +389,7 @@ func (s *sink) Failed(_ *replication.Batch, err error) {
 	})
 }
 
-// consumer reads a stream from wherever, and stores how far it is.
+// consumer reads a stream from any replica and stores its offset.
 type consumer struct {
 	w         *World
 	index     int
@@ -490,7 +490,7 @@ func (c *consumer) at() (*node, *replication.Replica, chunk.Epoch) {
 	return n, r, l.Epoch()
 }
 
-// storeBits of a stored value number it, so that each is known again.
+// storeBits is how many bits of a stored value hold a serial number that identifies it.
 const storeBits = 20
 
 func (c *consumer) store() {

@@ -7,8 +7,8 @@ import (
 	"github.com/millrace/millrace/segstore/plan"
 )
 
-// clock is a machine's clock during one life of its node. It can be set; what has
-// passed between two of its readings is right all the same, as on a real machine.
+// clock is a machine's clock during one life of its node. As on a real machine, setting it
+// does not disturb its monotonic reading.
 type clock struct {
 	n    *node
 	life int
@@ -77,7 +77,7 @@ func (n *node) askClocks(life int) {
 		there, back := w.meta.delay(), w.meta.delay()
 		w.after(there, func() {
 			if n.lives(life) && w.reaches(n, other) && !w.meta.lost() {
-				// It takes half of the way there and back for the way back.
+				// The node assumes that the answer took half of the round trip.
 				n.clocks[other.id] = reading{other.repl.Clock().After((there - back) / 2 / millisecond), w.now}
 			}
 		})

@@ -5,9 +5,8 @@ import (
 	"strings"
 )
 
-// mark is a state in which an invariant or a rule could be broken. A run counts
-// how often it was in each; where no seed of many ever was, nothing has been
-// shown.
+// mark is a situation in which an invariant or a rule could break. Each run counts its
+// marks. A mark that no seed reaches shows a gap in the tests.
 type mark uint8
 
 const (

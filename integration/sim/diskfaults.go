@@ -45,9 +45,9 @@ func (n *node) heal() {
 	n.rules = nil
 }
 
-// wipeOne empties a node's disk, if a majority can do without it. The others need
-// not hold all that is committed: a majority without the emptied one, which counts
-// for nothing (D1), has one among it that does.
+// wipeOne empties a node's disk if a majority remains. Not every other node needs all
+// committed chunks: the emptied node does not count (D1), and any majority without it
+// includes a node that has them.
 func (fl *faults) wipeOne() {
 	n := fl.w.anyNode()
 	if len(fl.w.nodes) < 3 || !n.up || !fl.maySpareDisk(n) {
@@ -62,8 +62,8 @@ func (fl *faults) wipe(n *node) {
 	fl.w.operators.empty(n)
 }
 
-// maySpareDisk: no more copies must be lost than a majority can do without. That is
-// one, where every member counts and nobody else is down.
+// maySpareDisk allows the loss of one copy, if every member counts and no other node is
+// down.
 func (fl *faults) maySpareDisk(n *node) bool {
 	w := fl.w
 	for _, other := range w.nodes {
@@ -94,10 +94,9 @@ func (fl *faults) maySpareDisk(n *node) bool {
 	return true
 }
 
-// replaceOne empties the disk of one of the few that a commit rests on: beside it
-// and the leader only so many replicas hear the leader as a majority takes. Then
-// the leader goes too. If who comes back with nothing counted (D1), it and those
-// that have heard nothing would be a majority.
+// replaceOne lets a bare majority commit, empties the disk of one of its followers, and then
+// takes the leader away. If the emptied node counted (D1), it would form a majority with the
+// nodes that missed the commit.
 func (fl *faults) replaceOne() {
 	w := fl.w
 	s := w.anyStream()
@@ -126,7 +125,7 @@ func (fl *faults) replaceOne() {
 	})
 }
 
-// mayDamage: all others also hold durably what is committed, and a leader is there.
+// mayDamage requires a leader, and that all other nodes hold the committed chunks durably.
 func (fl *faults) mayDamage(n *node) bool {
 	if !fl.maySpareDisk(n) {
 		return false
@@ -145,9 +144,8 @@ func (fl *faults) mayDamage(n *node) bool {
 	return true
 }
 
-// rotOne flips a bit in a segment file, always of the same node: one copy of
-// everything stays good. In the file that is being written to a start finds it, or
-// the scrub.
+// rotOne flips a bit in a segment file. It always picks the same node, so a good copy
+// remains. In the active file, recovery or the scrub finds the damage.
 func (fl *faults) rotOne() {
 	w := fl.w
 	n := fl.rotten
@@ -238,9 +236,8 @@ func (fl *faults) loseJournalOne() {
 	}
 }
 
-// provenBytes is how much of an unsealed file is known to have been synced by
-// what stands behind it: chunks say how far the log was durable when they were
-// written. What rots above that can't be told from a torn tail.
+// provenBytes returns how much of an unsealed file its later chunks prove to have been
+// synced. Bit rot beyond that looks like a torn tail.
 func provenBytes(b []byte) uint64 {
 	type place struct {
 		end         uint64

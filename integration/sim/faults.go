@@ -13,7 +13,7 @@ type faults struct {
 	rotten *node // the only node whose disk may rot, or nil
 }
 
-// plan has each kind of fault come now and then, as long as it is not calm.
+// plan schedules each kind of fault repeatedly, until the calm phase.
 func (fl *faults) plan() {
 	w := fl.w
 	o := &w.opts
@@ -122,9 +122,9 @@ func (fl *faults) isolate(n *node, d int64) {
 	}
 }
 
-// strandOne leaves a leader alone with its publishers while another one is
-// elected, and brings it back when that one seems to be gone: the election then
-// chooses between many chunks of an old epoch and few of a newer one (A4).
+// strandOne isolates a leader with its publishers until another one is elected. It brings
+// the old leader back just when the new one seems gone. The next election must choose
+// between many chunks of an old epoch and a few of a newer one (A4).
 func (fl *faults) strandOne() {
 	w := fl.w
 	s := w.anyStream()

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/segstore/offline"
 )
 
-// unsettled tells what is not as it should be.
+// unsettled returns why the cluster has not converged, or "".
 func (ck *checker) unsettled() string {
 	w := ck.w
 	for _, n := range w.nodes {
@@ -43,7 +43,7 @@ func (ck *checker) unsettled() string {
 	return ""
 }
 
-// unequal tells what a stream lacks: a leader, or a replica that is level.
+// unequal returns why a stream lacks a leader or equal replicas, or "".
 func (ck *checker) unequal(s *stream) string {
 	c, ok := ck.w.raft.truth.Incarnation(s.inc)
 	if !ok || !c.Led() {
@@ -82,7 +82,7 @@ func (n *node) whyNot(s *stream) string {
 	return "there is none"
 }
 
-// finish holds every log, as it is in the end, against the ghost.
+// finish compares every final log with the ghost.
 func (ck *checker) finish() {
 	w := ck.w
 	if w.opts.faultless && w.stats.Elections > len(w.streams) {
@@ -161,8 +161,7 @@ func (ck *checker) checkWhole(n *node, s *stream, log *segstore.Log) {
 	}
 }
 
-// checkFiles holds the files against MANIFEST, whole and neighbour to neighbour
-// (I24).
+// checkFiles compares the segment files with MANIFEST (I24).
 func (ck *checker) checkFiles(n *node, s *stream) {
 	w := ck.w
 	if w.failure != nil || w.faults.rotten == n || w.opts.diskEvery > 0 {

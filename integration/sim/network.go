@@ -8,8 +8,8 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// link joins two nodes while it is up. A frame that gets lost takes the link
-// with it, as on a real connection; its number then tells late frames.
+// link joins two nodes. As on TCP, a lost frame breaks the link. Each connection has a
+// number, which identifies late frames.
 type link struct {
 	w      *World
 	ends   [2]*node
@@ -105,7 +105,7 @@ func (l *link) arrive(number int, from, to *node, f *replication.Frame) {
 	to.repl.Deliver(from.id, f)
 }
 
-// markFrame notes frames that say nothing any more.
+// markFrame counts stale frames for the coverage.
 func (w *World) markFrame(from, to *node, s *stream, m *protocol.Message) {
 	if s.deleted {
 		w.reach(markOldIncarnation)
@@ -127,7 +127,7 @@ func (w *World) markFrame(from, to *node, s *stream, m *protocol.Message) {
 	}
 }
 
-// doom breaks the link when it is noticed.
+// doom schedules the moment at which the link is noticed to be broken.
 func (l *link) doom() {
 	if l.doomed {
 		return
@@ -179,7 +179,7 @@ func (l *link) connect(number int) {
 	if !l.ends[0].up || !l.ends[1].up {
 		return // the start of a node tries again
 	}
-	// Who comes with an empty disk is linked once it is a member.
+	// A node with an empty disk gets its links once it is a member.
 	if l.cut[0] || l.cut[1] || l.ends[0].meta.emptied || l.ends[1].meta.emptied {
 		w.after(50*millisecond, func() { l.connect(number) })
 		return
@@ -187,8 +187,8 @@ func (l *link) connect(number int) {
 	l.up, l.doomed = true, false
 	for i := range l.ends {
 		n, peer, life := l.ends[i], l.ends[1-i], l.ends[i].life
-		// Not before it has heard that the one before broke: a link's news come in
-		// order.
+		// A node learns of the new connection only after it has learnt that the old one
+		// broke.
 		w.after(max(l.heard[i]+1-w.now, 0)+w.between(0, 2*millisecond), func() {
 			if n.lives(life) && l.number == number {
 				w.log("link", "%s has %s", n.id, peer.id)

@@ -14,8 +14,8 @@ import (
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-// node is one process with its disk. What it left to happen in an earlier life
-// does not happen.
+// node is one process with its disk. Each start begins a new life, and cancels the events of
+// earlier lives.
 type node struct {
 	w     *World
 	index int
@@ -27,8 +27,8 @@ type node struct {
 	rules []*vfs.Rule
 	up    bool
 	life  int
-	// dead: the power failed inside of the step that is being taken; what the
-	// step still puts out is lost, and the disk is left.
+	// dead means that the power failed during the current step. The rest of the step has no
+	// effect.
 	dead bool
 	fuse fuse
 
@@ -68,7 +68,7 @@ type fuse struct {
 
 func (w *World) node(id protocol.NodeID) *node { return w.nodes[int(id[1]-'1')] }
 
-// lives tells whether what a life began may still do something.
+// lives reports whether the given life of the node is still running.
 func (n *node) lives(life int) bool { return n.up && n.life == life && !n.dead }
 
 // scheduler runs the turns of one life, each as an event.
@@ -198,8 +198,8 @@ func (n *node) burn(_ vfs.Op, name string) {
 	}
 }
 
-// blow takes the disk as the power loss leaves it; from now on nothing of the
-// step that is being taken is seen by anybody.
+// blow captures the disk as the power loss leaves it, and hides the rest of the current
+// step.
 func (n *node) blow() {
 	n.dead = true
 	n.fuse.left = n.mem.Crash(n.w.opts.policy, n.w.choose)
@@ -227,7 +227,7 @@ func (n *node) crash() {
 	n.down()
 }
 
-// down cleans up behind a life and plans the next.
+// down ends a life and schedules the next.
 func (n *node) down() {
 	w := n.w
 	n.up, n.dead, n.fuse.changes = false, false, 0
@@ -265,7 +265,7 @@ func (n *node) changed(changes []catalog.Change) {
 	n.host.changed(changes)
 }
 
-// propose takes a replica's wish.
+// propose sends a replica's proposal to the metadata.
 func (n *node) propose(life int, inc chunk.Incarnation, p protocol.Proposal) {
 	if !n.lives(life) {
 		return
@@ -274,7 +274,7 @@ func (n *node) propose(life int, inc chunk.Incarnation, p protocol.Proposal) {
 	n.wishFor(inc, p)
 }
 
-// lost hears that a run ended; after damage or an alarm it says why.
+// lost handles the end of a replica's run, and checks that a fault explains it.
 func (n *node) lost(life int, inc chunk.Incarnation, err error) {
 	if !n.lives(life) {
 		return

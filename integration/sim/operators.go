@@ -16,8 +16,8 @@ type operators struct {
 	disks int // replacement disks handed out so far
 }
 
-// What operators ask for. They ask some node, which looks at what it knows, as
-// package cluster does, and has it carried out by a command.
+// An operator asks any node. As in package cluster, the node checks the request against its
+// view and proposes a command.
 
 // operate has an operator's command carried out through a node that is there.
 func (op *operators) operate(body func(n *node) catalog.Body) {
@@ -72,7 +72,7 @@ func (op *operators) moveOne() {
 	})
 }
 
-// maySpare: one may rot for good, and the others must be a majority then.
+// maySpare requires that a majority remains even if one replica is lost to bit rot.
 func (op *operators) maySpare(s *stream) bool {
 	return s.want > 3 || s.want == 3 && op.w.opts.rotEvery == 0
 }
@@ -193,7 +193,7 @@ func (op *operators) drawStream(name string) *stream {
 	return s
 }
 
-// make has a stream made where the leader places it, again until it is.
+// make creates a stream where the leader places it, and retries until it exists.
 func (op *operators) make(s *stream) {
 	w := op.w
 	again := func() { w.after(w.between(10*millisecond, 100*millisecond), func() { op.make(s) }) }
@@ -239,7 +239,7 @@ func (op *operators) place(placer *catalog.Placer, s *stream, local protocol.Nod
 	}, err == nil
 }
 
-// tally keeps what the world knows of streams and nodes level with the catalog.
+// tally updates the World's record of streams and nodes from the catalog.
 func (op *operators) tally(body catalog.Body, result catalog.Result, before, after *catalog.State) {
 	w := op.w
 	done := func(i int) bool { return result.Outcomes[i].Refusal == nil }
@@ -353,7 +353,7 @@ func (op *operators) markCommand(body catalog.Body, result catalog.Result) {
 	}
 }
 
-// misplaced tells what operators asked for and is not so.
+// misplaced returns an operator's request that is not fulfilled yet, or "".
 func (op *operators) misplaced() string {
 	w := op.w
 	truth := w.raft.truth

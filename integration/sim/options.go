@@ -88,8 +88,8 @@ func (w *World) draw() {
 	if w.chance(300) {
 		o.bodyMax = 12_000
 	}
-	// All or nothing: what a full cache drops follows from the capacity of pooled
-	// buffers, which is not the same in two runs.
+	// The cache holds everything or nothing. Evictions depend on the capacities of pooled
+	// buffers, which differ between runs.
 	o.cache = 256 << 20
 	if w.chance(400) {
 		o.cache = 1
@@ -130,8 +130,8 @@ func (w *World) draw() {
 	w.drawFaults()
 }
 
-// drawTracking has much tracking written and compacted away soon, so that who was
-// away meets gaps.
+// drawTracking writes much tracking and compacts it soon, so that a returning follower meets
+// gaps.
 func (w *World) drawTracking() {
 	o := &w.opts
 	o.compactRate = 20_000_000

@@ -11,12 +11,11 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// raft is the log of catalog commands as hashicorp/raft promises to keep it: one
-// order, one leader at a time, nothing committed is lost. How it keeps that is
-// not simulated, but for what it does to those who use it: a leader without a
-// majority commits nothing and is followed by another one; what waits in its log
-// then is committed by the next leader, or lost, and whoever proposed it is not
-// told which; followers apply later; a node begins with its last snapshot.
+// raft models what hashicorp/raft guarantees: one order of commands, one leader at a time,
+// and no loss of committed entries. It also models what callers must cope with. A leader
+// without a majority commits nothing and is replaced. Its pending commands are committed or
+// lost, and their proposers don't learn which. Followers apply late. A node starts from its
+// last snapshot.
 type raft struct {
 	w      *World
 	log    []entry
@@ -24,17 +23,17 @@ type raft struct {
 	leader *node // nil: there is none
 	life   int   // of the leader
 	taken  []*offer
-	// alone is since when the leader reaches no majority.
+	// alone is when the leader lost its majority.
 	alone int64
 	// electAt is when a leader may be elected, while there is none.
 	electAt int64
-	// answers are those that each request got first.
+	// answers holds the first answer to each request.
 	answers map[string]catalog.Result
-	// truth is the state behind the last entry.
+	// truth is the state after the last entry.
 	truth *catalog.State
 }
 
-// entry is one committed command and what each node must come to with it.
+// entry is a committed command with the result that every node must reach.
 type entry struct {
 	command []byte
 	hash    uint64
@@ -58,8 +57,8 @@ type server struct {
 	applied int // entries
 }
 
-// metaDisk is what raft keeps on a node's disk. The log itself is not here: what
-// is committed, some majority has.
+// metaDisk is raft's state on a node's disk. It omits the log, because a majority always has
+// the committed entries.
 type metaDisk struct {
 	snapshot []byte // of the catalog; nil: none yet
 	index    int    // behind its last entry
@@ -101,7 +100,7 @@ func (r *raft) majority(n *node) bool {
 	return 2*reached > voters
 }
 
-// tick looks at who leads, and feeds who is behind.
+// tick checks the leader and feeds lagging followers.
 func (r *raft) tick() {
 	r.w.after(raftTick, r.tick)
 	switch l := r.leader; {
@@ -119,7 +118,7 @@ func (r *raft) tick() {
 	}
 }
 
-// depose ends a reign. What the leader has taken, the next one may have too.
+// depose ends the leader's term. The next leader may inherit its pending commands.
 func (r *raft) depose(why string) {
 	r.w.log("meta", "%s leads no more: %s", r.leader.id, why)
 	if len(r.taken) > 0 {
@@ -198,7 +197,7 @@ func (r *raft) settle(term int, o *offer) {
 		r.w.after(raftTick, func() { r.settle(term, o) })
 		return
 	}
-	// What was taken before is committed before.
+	// Commands commit in the order in which the leader took them.
 	for _, x := range r.taken[:at+1] {
 		r.taken = r.taken[1:]
 		result := r.commit(x.command)
@@ -304,7 +303,7 @@ func (n *node) applyUpTo(index int) {
 	n.changed(all)
 }
 
-// checkState: equal index, equal state, on every node and by every way.
+// checkState checks that all nodes have the same state at the same index.
 func (ck *checker) checkState(n *node) {
 	at := n.server.applied
 	if at == 0 || ck.w.failure != nil {
@@ -315,7 +314,7 @@ func (ck *checker) checkState(n *node) {
 	}
 }
 
-// checkCommand holds what a command did against the rules for it.
+// checkCommand checks a command's effects against its rules.
 func (ck *checker) checkCommand(r *raft, command []byte, before, after *catalog.State, result catalog.Result, changes []catalog.Change) {
 	w := ck.w
 	c, err := catalog.Decode(command)
@@ -357,9 +356,8 @@ func equalResults(a, b catalog.Result) bool {
 	})
 }
 
-// checkChange: epochs grow and have one leader each, that may lead (A1, A4); the
-// voters change by one, under a leader that stays (D3); a version names one
-// configuration.
+// checkChange checks that epochs grow and have one eligible leader each (A1, A4). Voters
+// change one at a time under an unchanged leader (D3). A version names one configuration.
 func (ck *checker) checkChange(body catalog.Body, was, is *catalog.Stream) {
 	w := ck.w
 	if was == nil || is == nil {

@@ -12,13 +12,13 @@ import (
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-// Result is what a run came to.
+// Result is the outcome of a run.
 type Result struct {
 	Seed   uint64
 	Err    error  // the violation
 	Hash   uint64 // of the trace
 	Counts Counts
-	// Coverage tells which of the states that matter it came to.
+	// Coverage counts the marks that the run reached.
 	Coverage Coverage
 	Trace    [][]byte // if it was asked for
 }
@@ -83,7 +83,7 @@ func (w *World) build() {
 	w.raft.tick()
 }
 
-// found has a command carried out before anything begins.
+// found commits a command before any node starts.
 func (w *World) found(body catalog.Body) { w.raft.commit(w.meta.encode(body)) }
 
 // living are the streams that are made and not deleted.
@@ -138,7 +138,7 @@ func (w *World) settle() {
 // quiet is how long nothing may change once all is as it should be.
 const quiet = 300 * millisecond
 
-// isQuiet: who looks at all streams again finds nothing to do (L3).
+// isQuiet reports whether another sweep of the coordinator changes nothing (L3).
 func (w *World) isQuiet() bool {
 	elections, grants := w.stats.Elections, w.stats.Grants
 	w.wakeUp()

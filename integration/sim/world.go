@@ -179,8 +179,7 @@ type stream struct {
 	inc      chunk.Incarnation
 	settings streamSettings
 	ghost    ghost
-	// made: the catalog has had it; deleted: it has it no more, and its name may
-	// be another stream's by now.
+	// made and deleted follow the catalog. A deleted stream's name may be in use again.
 	made, deleted bool
 	want          int // replicas
 }
