@@ -149,8 +149,7 @@ func TestCreateSuperStream_keepsWhatWasLed(t *testing.T) {
 	}
 }
 
-// What is made when nobody waits for it any more is taken back; what was answered
-// stays, whatever becomes of who asked.
+// A stream is deleted again if its creator has given up. An answered create stays.
 func TestCreateStream_forNobody(t *testing.T) {
 	c := open(t, t.TempDir(), newReplicas(newDisk(), 1))
 	ctx, cancel := context.WithCancel(t.Context())
@@ -253,7 +252,7 @@ func TestOpen_againFindsAll(t *testing.T) {
 	}
 }
 
-// Kept by kill -9 as by Close: what was answered is on disk.
+// Every answered change is on disk, even without a Close.
 func TestOpen_afterAKill(t *testing.T) {
 	dir, d := t.TempDir(), newDisk()
 	c := open(t, dir, newReplicas(d, 1))
@@ -381,8 +380,8 @@ func TestLeaderOver_givesANewEpoch(t *testing.T) {
 	}
 }
 
-// What was deleted is known behind a restart too, as far as raft's log goes; what
-// never was, is not called deleted.
+// Deleted survives a restart as far back as raft's log reaches. A stream that never
+// existed is not deleted.
 func TestDeleted_behindARestart(t *testing.T) {
 	dir, disk := t.TempDir(), newDisk()
 	c := open(t, dir, newReplicas(disk, 1))

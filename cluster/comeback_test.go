@@ -16,7 +16,7 @@ import (
 // also if the node is killed in between.
 func TestComeBack_oldDirectory(t *testing.T) {
 	t.Parallel()
-	sites := newTown(t).gather("n1", "n2", "n3")
+	sites := newTestbed(t).gather("n1", "n2", "n3")
 	voting(t, sites, 3, 0)
 	create(t, sites[0].Cluster, "s")
 	back := others(sites, leaderOf(t, sites))[0]
@@ -33,7 +33,7 @@ func TestComeBack_oldDirectory(t *testing.T) {
 	second := back.identity.Get()
 	before, _ := rest[0].View().Stream("/", "s")
 
-	twin := &site{town: back.town, name: back.name, dir: first, disk: newDisk(), lines: &lines{}, log: back.log}
+	twin := &site{testbed: back.testbed, name: back.name, dir: first, disk: newDisk(), lines: &lines{}, log: back.log}
 	if err := twin.open(within(t), twin.bind(), joins); !errors.Is(err, ErrTwin) {
 		t.Fatalf("the first directory while the second is in use: %v", err)
 	}
@@ -76,7 +76,7 @@ func TestComeBack_oldDirectory(t *testing.T) {
 // exchanged, so the metadata stays until that one has answered.
 func TestComeBack_oneNodeIsBehind(t *testing.T) {
 	t.Parallel()
-	sites := newTown(t).gather("n1", "n2", "n3")
+	sites := newTestbed(t).gather("n1", "n2", "n3")
 	voting(t, sites, 3, 0)
 	back := others(sites, leaderOf(t, sites))[0]
 	behind, third := others(sites, back)[0], others(sites, back)[1]

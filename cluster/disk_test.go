@@ -12,7 +12,7 @@ import (
 // may be another node's, so this one writes nothing there.
 func TestSaveBook_anotherDirectory(t *testing.T) {
 	t.Parallel()
-	s := newTown(t).gather("n1", "n2")[0]
+	s := newTestbed(t).gather("n1", "n2")[0]
 	if err := errors.Join(os.Rename(s.dir, s.dir+".away"), os.Mkdir(s.dir, 0o700)); err != nil {
 		t.Fatal(err)
 	}

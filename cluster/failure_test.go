@@ -26,9 +26,9 @@ type brokenStore struct {
 var errDisk = errors.New("input/output error")
 
 func breakStore(c *Cluster, err error) *brokenStore {
-	s := &brokenStore{LogStore: c.raft.Store().Latch.LogStore}
+	s := &brokenStore{LogStore: c.raft.Store().FailStop.LogStore}
 	s.err.Store(&err)
-	c.raft.Store().Latch.LogStore = s // nothing is under way on an idle node
+	c.raft.Store().FailStop.LogStore = s // nothing is under way on an idle node
 	return s
 }
 

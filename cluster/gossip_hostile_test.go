@@ -124,12 +124,11 @@ func (i *insider) framed(sealedBytes int, seal func(with []byte) []byte) []byte 
 	return append(head, seal(append(bytes.Clone(head), i.s.ID()...))...)
 }
 
-// TestGossip_messagesThatEndMemberlist: who has label and key sends what memberlist
-// does not live through, sealed as it should be: messages with nothing in them, and
-// with padding that is none.
+// A peer with the label and the key sends messages that would crash memberlist: empty
+// ones, and ones with wrong padding.
 func TestGossip_messagesThatEndMemberlist(t *testing.T) {
 	t.Parallel()
-	s := newTown(t).chatty("n1")[0]
+	s := newTestbed(t).gossiping("n1")[0]
 	i := newInsider(t, s)
 	over := 1 + i.key.NonceSize() + i.key.Overhead()
 	blank := bytes.Repeat([]byte{16}, 16) // padding alone
@@ -152,11 +151,11 @@ func TestGossip_messagesThatEndMemberlist(t *testing.T) {
 	create(t, s.Cluster, "still-there")
 }
 
-// TestGossip_streamsAreBounded: strangers who open streams and say nothing, or claim
-// megabytes, hold so many and no more, and members get through.
+// Silent connections, and those that announce megabytes, are bounded in number. Members
+// still get through.
 func TestGossip_streamsAreBounded(t *testing.T) {
 	t.Parallel()
-	s := newTown(t).chatty("n1")[0]
+	s := newTestbed(t).gossiping("n1")[0]
 	i := newInsider(t, s)
 	const own = 9 * time.Second // memberlist by itself ends them after 10
 	ends := time.Now().Add(own)
@@ -222,12 +221,12 @@ func pushPull(claimed uint32, brought int) []byte {
 	return out
 }
 
-// TestGossip_bombs: who has label and key sends what unpacks to a thousand times
-// its size, a million members that are none, and claims of both without the bytes.
-// The node stays, its members are the same, and its memory is bounded.
+// A peer with the label and the key sends compression bombs and huge member lists, both
+// real and merely announced. The node keeps running with the same members and bounded
+// memory.
 func TestGossip_bombs(t *testing.T) {
 	t.Parallel()
-	s := newTown(t).chatty("n1")[0]
+	s := newTestbed(t).gossiping("n1")[0]
 	i := newInsider(t, s)
 	if plain := compressed(1 << 20); len(plain) > 8<<10 {
 		t.Fatalf("a mebibyte of zeros takes %d bytes", len(plain))

@@ -18,14 +18,14 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// chatty are nodes that gossip by a shared secret.
-func (w *town) chatty(names ...protocol.NodeID) []*site {
+// gossiping starts nodes that gossip with a shared secret.
+func (w *testbed) gossiping(names ...protocol.NodeID) []*site {
 	w.t.Helper()
-	return w.chattyAs(func(*site) {}, names...)
+	return w.gossipingWith(func(*site) {}, names...)
 }
 
-// chattyAs changes each before it starts.
-func (w *town) chattyAs(change func(*site), names ...protocol.NodeID) []*site {
+// gossipingWith changes each before it starts.
+func (w *testbed) gossipingWith(change func(*site), names ...protocol.NodeID) []*site {
 	w.t.Helper()
 	var sites []*site
 	for i, name := range names {
@@ -72,7 +72,7 @@ func stranger(t *testing.T, s *site, change func(*memberlist.Config)) (*memberli
 
 func TestGossip_knowsTheMembersAndNobodyElse(t *testing.T) {
 	t.Parallel()
-	sites := newTown(t).chatty("n1", "n2", "n3")
+	sites := newTestbed(t).gossiping("n1", "n2", "n3")
 	for _, s := range sites {
 		until(t, "gossip has all members", func() bool { return len(s.gossip.Alive()) == 3 })
 		eventually(t, s.Cluster, "the catalog has the gossip's addresses", func(v *catalog.State) bool {
@@ -108,7 +108,7 @@ func TestGossip_knowsTheMembersAndNobodyElse(t *testing.T) {
 // is drawn once, that members alone learn, and that is there after all have gone.
 func TestGossip_keyOfTheCatalog(t *testing.T) {
 	t.Parallel()
-	sites := newTown(t).chattyAs(func(s *site) { s.gossipConfig.Secrets = nil }, "n1", "n2", "n3")
+	sites := newTestbed(t).gossipingWith(func(s *site) { s.gossipConfig.Secrets = nil }, "n1", "n2", "n3")
 	key := sites[0].View().GossipKey()
 	if len(key) != gossip.KeyBytes {
 		t.Fatalf("a key of %d bytes", len(key))
@@ -158,10 +158,10 @@ func TestGossip_keyOfTheCatalog(t *testing.T) {
 	whole()
 }
 
-// Noise on the port ends nothing and does not grow.
+// Noise on the port neither stops the node nor grows its memory.
 func TestGossip_noise(t *testing.T) {
 	t.Parallel()
-	s := newTown(t).chatty("n1")[0]
+	s := newTestbed(t).gossiping("n1")[0]
 	keys, err := gossip.Keys(s.gossipConfig.Secrets)
 	if err != nil || len(keys[0]) != gossip.KeyBytes || bytes.Equal(keys[0], s.gossipConfig.Secrets[0]) {
 		t.Fatalf("keys %v, %v", keys, err)
@@ -207,14 +207,12 @@ func TestGossip_noise(t *testing.T) {
 	}
 }
 
-// TestGossip_tellsClocks: every node knows what the others' clocks say, also one
-// that is wrong; a node that is silent is forgotten, and so is one that is no
-// member any more.
+// Every node knows the clocks of the others, even a wrong one.
 func TestGossip_tellsClocks(t *testing.T) {
 	t.Parallel()
-	w := newTown(t)
+	w := newTestbed(t)
 	const ahead = 30 * 24 * time.Hour
-	sites := w.chattyAs(func(s *site) {
+	sites := w.gossipingWith(func(s *site) {
 		if s.name == "n2" {
 			s.gossipConfig.Wall = func() time.Time { return time.Now().Add(ahead) }
 		}
@@ -231,13 +229,12 @@ func TestGossip_tellsClocks(t *testing.T) {
 	}
 }
 
-// TestGossip_tellsLowDisks: what a node says of its disk, all know soon; of one
-// that is gone nothing is known.
+// All nodes soon learn of a low disk, and forget it when its node is gone.
 func TestGossip_tellsLowDisks(t *testing.T) {
 	t.Parallel()
-	w := newTown(t)
+	w := newTestbed(t)
 	changes := make(chan struct{}, 100)
-	sites := w.chattyAs(func(s *site) {
+	sites := w.gossipingWith(func(s *site) {
 		if s.name == "n3" {
 			s.lowChanged = func() { changes <- struct{}{} }
 		}

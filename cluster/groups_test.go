@@ -16,7 +16,7 @@ func memberOf(node protocol.NodeID, n int) catalog.MemberID {
 
 // change hands changes over and waits for their answers.
 func (s *site) change(changes ...catalog.GroupChange) []error {
-	s.town.t.Helper()
+	s.testbed.t.Helper()
 	errs := make([]error, len(changes))
 	var work sync.WaitGroup
 	work.Add(len(changes))
@@ -52,7 +52,7 @@ func whoIsActive(v *catalog.State, group string) catalog.MemberID {
 // each is seen by the one that hears of it.
 func TestChangeGroups_fewCommands(t *testing.T) {
 	t.Parallel()
-	sites := newTown(t).gather("n1", "n2", "n3")
+	sites := newTestbed(t).gather("n1", "n2", "n3")
 	create(t, sites[0].Cluster, "s")
 	from := others(sites, leaderOf(t, sites))[0]
 	const members = 1000
@@ -89,7 +89,7 @@ func TestChangeGroups_fewCommands(t *testing.T) {
 // back it is told what it missed.
 func TestGroups_nodeGoes(t *testing.T) {
 	t.Parallel()
-	w := newTown(t)
+	w := newTestbed(t)
 	w.groupPatience = 700 * time.Millisecond
 	sites := w.gather("n1", "n2", "n3")
 	create(t, sites[0].Cluster, "s")
@@ -125,7 +125,7 @@ func TestGroups_nodeGoes(t *testing.T) {
 // A node that hears of no leader knows since when.
 func TestContact(t *testing.T) {
 	t.Parallel()
-	sites := newTown(t).gather("n1", "n2", "n3")
+	sites := newTestbed(t).gather("n1", "n2", "n3")
 	for _, s := range sites {
 		if c := s.Contact(); c > 5*time.Second {
 			t.Errorf("%s heard of the leader %s ago", s.name, c)

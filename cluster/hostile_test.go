@@ -15,11 +15,11 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// What a node that has proven itself may send all the same: nothing of it
-// changes anything or ends the node.
+// Bad knocks and requests from an authenticated node change nothing and don't stop the
+// node.
 func TestHostile_knocksAndRequests(t *testing.T) {
 	t.Parallel()
-	sites := newTown(t).gather("n1", "n2", "n3")
+	sites := newTestbed(t).gather("n1", "n2", "n3")
 	voting(t, sites, 3, 0)
 	leader := leaderOf(t, sites)
 	ctx := within(t)
@@ -73,16 +73,16 @@ func TestHostile_knocksAndRequests(t *testing.T) {
 	create(t, others(sites, leader)[0].Cluster, "all-well")
 }
 
-// A member that sends raft what is no raft is cut off; raft goes on in its term.
+// A member that sends garbage to raft is disconnected, and the term stays the same.
 func TestHostile_raftBytes(t *testing.T) {
 	t.Parallel()
-	sites := newTown(t).gather("n1", "n2", "n3")
+	sites := newTestbed(t).gather("n1", "n2", "n3")
 	voting(t, sites, 3, 0)
 	leader := leaderOf(t, sites)
 	gone := others(sites, leader)[0]
 	gone.stop()
 	secret := make([]byte, 32)
-	secret[0] = gone.town.secret
+	secret[0] = gone.testbed.secret
 	rogue, err := link.NewMux(link.MuxConfig{
 		Listener: gone.bind(), Cluster: leader.ID(), Node: gone.name, Security: shared{secret},
 		Address: func(protocol.NodeID) (string, error) { return leader.addr, nil },
@@ -122,7 +122,7 @@ func TestHostile_raftBytes(t *testing.T) {
 // reason that says what to do.
 func TestHostile_unknownEntryStopsAllAlike(t *testing.T) {
 	t.Parallel()
-	sites := newTown(t).gather("n1", "n2", "n3")
+	sites := newTestbed(t).gather("n1", "n2", "n3")
 	voting(t, sites, 3, 0)
 	later := []byte(`{"v":1,"type":"stream.polish","at":1,"body":{}}`)
 	if err := leaderOf(t, sites).raft.Instance().Apply(later, time.Second).Error(); err != nil {

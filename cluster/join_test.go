@@ -20,7 +20,7 @@ import (
 // disturbs nobody; emptied, it may join again.
 func TestRemove_comesBack(t *testing.T) {
 	t.Parallel()
-	sites := newTown(t).gather("n1", "n2", "n3")
+	sites := newTestbed(t).gather("n1", "n2", "n3")
 	voting(t, sites, 3, 0)
 	gone := others(sites, leaderOf(t, sites))[0]
 	rest := others(sites, gone)
@@ -51,7 +51,7 @@ func TestRemove_comesBack(t *testing.T) {
 // missing.
 func TestRemove_keepsTheMajority(t *testing.T) {
 	t.Parallel()
-	sites := newTown(t).gather("n1", "n2", "n3")
+	sites := newTestbed(t).gather("n1", "n2", "n3")
 	voting(t, sites, 3, 0)
 	leader := leaderOf(t, sites)
 	rest := others(sites, leader)
@@ -75,14 +75,14 @@ func TestRemove_keepsTheMajority(t *testing.T) {
 // is refused.
 func TestJoin_emptiedMember(t *testing.T) {
 	t.Parallel()
-	sites := newTown(t).gather("n1", "n2", "n3")
+	sites := newTestbed(t).gather("n1", "n2", "n3")
 	voting(t, sites, 3, 0)
 	create(t, sites[0].Cluster, "s")
 	emptied := others(sites, leaderOf(t, sites))[0]
 	rest := others(sites, emptied)
 	joins := Joins{Addresses: []string{rest[0].addr, rest[1].addr}}
 
-	twin := &site{town: emptied.town, name: emptied.name, dir: t.TempDir(), disk: newDisk(), lines: &lines{}, log: emptied.log}
+	twin := &site{testbed: emptied.testbed, name: emptied.name, dir: t.TempDir(), disk: newDisk(), lines: &lines{}, log: emptied.log}
 	if err := twin.open(within(t), twin.bind(), joins); !errors.Is(err, ErrTwin) {
 		t.Fatalf("a second node of the name: %v", err)
 	}
@@ -118,10 +118,10 @@ func TestJoin_emptiedMember(t *testing.T) {
 // goes on undisturbed.
 func TestJoin_copiedIdentity(t *testing.T) {
 	t.Parallel()
-	sites := newTown(t).gather("n1", "n2", "n3")
+	sites := newTestbed(t).gather("n1", "n2", "n3")
 	voting(t, sites, 3, 0)
 	first := others(sites, leaderOf(t, sites))[0]
-	twin := &site{town: first.town, name: first.name, dir: t.TempDir(), disk: newDisk(), lines: &lines{}, log: first.log}
+	twin := &site{testbed: first.testbed, name: first.name, dir: t.TempDir(), disk: newDisk(), lines: &lines{}, log: first.log}
 	if err := os.CopyFS(twin.dir, os.DirFS(first.dir)); err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +136,7 @@ func TestJoin_copiedIdentity(t *testing.T) {
 // own, and a node half way into one is not taken into the other.
 func TestJoin_anotherCluster(t *testing.T) {
 	t.Parallel()
-	w := newTown(t)
+	w := newTestbed(t)
 	a, b := w.site("a"), w.site("b")
 	a.start(Joins{Expect: 1})
 	b.start(Joins{Expect: 1})
@@ -165,7 +165,7 @@ func TestJoin_anotherCluster(t *testing.T) {
 // A single node that was alone for long takes a second and a third one in.
 func TestJoin_growsFromOne(t *testing.T) {
 	t.Parallel()
-	w := newTown(t)
+	w := newTestbed(t)
 	one := w.site("n1")
 	one.start(Joins{Expect: 1})
 	for i := range 5 {
@@ -193,7 +193,7 @@ func TestJoin_growsFromOne(t *testing.T) {
 // The leader that drains makes another one lead the metadata.
 func TestDrain_movesTheMetadata(t *testing.T) {
 	t.Parallel()
-	sites := newTown(t).gather("n1", "n2", "n3")
+	sites := newTestbed(t).gather("n1", "n2", "n3")
 	voting(t, sites, 3, 0)
 	leader := leaderOf(t, sites)
 	if err := leader.Members().Drain(within(t), leader.name, true); err != nil {

@@ -150,7 +150,7 @@ func assemble(config Config, id identity.Identity, addresses *identity.AddressBo
 	}
 	c.proposer = &proposer{
 		node: c.node, raft: c.raft, reachable: c.presence.Reachable, registered: config.Registered,
-		wake: metaraft.NewSignal(), queue: catalog.NewWishes(c.node),
+		wake: metaraft.NewSignal(), queue: catalog.NewProposals(c.node),
 	}
 	c.raft.Subscribe(c.proposer.catalogChanged)
 	c.raft.Subscribe(c.deletions.changed)

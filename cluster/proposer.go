@@ -29,7 +29,7 @@ type proposer struct {
 	wake       metaraft.Signal
 
 	mu    sync.Mutex // guards queue
-	queue *catalog.Wishes
+	queue *catalog.Proposals
 }
 
 func (p *proposer) add(stream chunk.Incarnation, proposal protocol.Proposal) {
@@ -62,7 +62,7 @@ func (p *proposer) run(ctx context.Context) {
 }
 
 // register registers local replicas again, and tells each which epoch to promise (D1).
-func (p *proposer) register(ctx context.Context, list []catalog.Wish) {
+func (p *proposer) register(ctx context.Context, list []catalog.Proposal) {
 	body, asked := catalog.Registrations(p.raft.View(), p.node, list)
 	if len(asked) == 0 {
 		return
@@ -79,7 +79,7 @@ func (p *proposer) register(ctx context.Context, list []catalog.Wish) {
 }
 
 // changeVoters changes the voters of streams that this node leads (D3).
-func (p *proposer) changeVoters(ctx context.Context, list []catalog.Wish) {
+func (p *proposer) changeVoters(ctx context.Context, list []catalog.Proposal) {
 	body, settled, later := catalog.VoterChanges(p.raft.View(), p.node, list, p.reachable)
 	if len(body.Changes) > 0 {
 		if _, err := p.propose(ctx, body); err != nil {
@@ -91,7 +91,7 @@ func (p *proposer) changeVoters(ctx context.Context, list []catalog.Wish) {
 	}
 }
 
-func (p *proposer) retry(list ...catalog.Wish) {
+func (p *proposer) retry(list ...catalog.Proposal) {
 	time.AfterFunc(retryPause, func() {
 		for _, x := range list {
 			p.add(x.Stream, x.Proposal)

@@ -64,7 +64,7 @@ func TestProposed_replacesAReplica(t *testing.T) {
 	}
 	learner, _ := stream(c).Replica("n2")
 	before := c.View().Version()
-	unsettled := catalog.NewWishes("n1")
+	unsettled := catalog.NewProposals("n1")
 	unsettled.Add(i, protocol.Proposal{Kind: protocol.ProposePromote, Node: "n2", Registration: learner.Registration})
 	c.proposer.changeVoters(ctx, unsettled.Take())
 	if c.View().Version() != before {
@@ -88,8 +88,8 @@ func TestProposed_replacesAReplica(t *testing.T) {
 	})
 }
 
-// Whoever is to leave goes although the metadata could not be reached when the
-// leader, once and for all, called its voters settled.
+// A leaving voter is demoted even if the metadata was unavailable when the leader reported
+// its voters as settled.
 func TestProposed_settledUnheard(t *testing.T) {
 	c := openThree(t, nil)
 	ctx := within(t)
@@ -106,14 +106,14 @@ func TestProposed_settledUnheard(t *testing.T) {
 	if err := c.raft.Reopen(); err != nil {
 		t.Fatal(err)
 	}
-	once := catalog.NewWishes("n1")
+	once := catalog.NewProposals("n1")
 	once.Add(i, protocol.Proposal{Kind: protocol.ProposeSettled, Node: "n1", Epoch: stream(c).Epoch, Config: stream(c).ConfigVersion})
 	c.proposer.changeVoters(over, once.Take())
 	eventually(t, c, "n1 is no voter", func(*catalog.State) bool { return !voter(c, "n1")(nil) })
 }
 
-// Who is to leave stays while the rest has no majority that is there, and goes
-// once it has, though the leader says only once that its voters are settled.
+// A leaving voter stays until the others have a live majority, although the leader reports
+// its voters as settled only once.
 func TestProposed_staysForTheMajority(t *testing.T) {
 	for _, row := range []struct {
 		name       string
@@ -139,7 +139,7 @@ func TestProposed_staysForTheMajority(t *testing.T) {
 			if err := c.raft.Do(ctx, &catalog.RetireReplicas{Replicas: []catalog.Retired{{Stream: i, Node: "n2"}}}); err != nil {
 				t.Fatal(err)
 			}
-			once := catalog.NewWishes("n1")
+			once := catalog.NewProposals("n1")
 			once.Add(i, protocol.Proposal{Kind: protocol.ProposeSettled, Node: "n1", Epoch: stream(c).Epoch, Config: stream(c).ConfigVersion})
 			c.proposer.changeVoters(ctx, once.Take())
 			if !voter(c, "n2")(nil) {

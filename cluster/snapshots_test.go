@@ -101,7 +101,7 @@ func TestSnapshots_lostWhileRunning(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			dir, newest, before := snapshotted(t, "begins behind the newer", false)
-			w := newTown(t)
+			w := newTestbed(t)
 			n1 := w.site("n1")
 			n1.dir = dir
 			n1.start(Joins{Expect: 1})

@@ -24,7 +24,7 @@ import (
 // first comes back.
 func TestTogether_threeNodes(t *testing.T) {
 	t.Parallel()
-	sites := newTown(t).gather("n1", "n2", "n3")
+	sites := newTestbed(t).gather("n1", "n2", "n3")
 	for _, s := range sites {
 		if s.ID() == "" || s.ID() != sites[0].ID() {
 			t.Errorf("%s is of cluster %q, %s of %q", s.name, s.ID(), sites[0].name, sites[0].ID())
@@ -88,11 +88,11 @@ func TestTogether_threeNodes(t *testing.T) {
 	}
 }
 
-// The founder is the one that nobody told of the others: it can find them again
-// from the moment on in which it needs them to start.
+// The founder gets no list of members from a join. It must still have saved their
+// addresses by the time it needs them to start.
 func TestTogether_founderStopsAtOnce(t *testing.T) {
 	t.Parallel()
-	sites := newTown(t).gather("n1", "n2", "n3")
+	sites := newTestbed(t).gather("n1", "n2", "n3")
 	voting(t, sites, 3, 0)
 	first := sites[slices.IndexFunc(sites, func(s *site) bool { return s.lines.has("cluster founded") })]
 	b, err := identity.OpenAddressBook(first.dir) // what a crash here would leave
@@ -111,7 +111,7 @@ func TestTogether_founderStopsAtOnce(t *testing.T) {
 // however new it is.
 func TestClose_keepsAddresses(t *testing.T) {
 	t.Parallel()
-	s := newTown(t).site("n1")
+	s := newTestbed(t).site("n1")
 	s.start(Joins{})
 	s.addresses.Put("n2", identity.Peer{Address: "there:1", Disk: "disk"})
 	s.stop()
@@ -128,7 +128,7 @@ func TestClose_keepsAddresses(t *testing.T) {
 // than the others remember but for the first.
 func TestTogether_allComeBack(t *testing.T) {
 	t.Parallel()
-	sites := newTown(t).gather("n1", "n2", "n3")
+	sites := newTestbed(t).gather("n1", "n2", "n3")
 	voting(t, sites, 3, 0)
 	create(t, sites[1].Cluster, "kept")
 	id := sites[0].ID()
@@ -164,7 +164,7 @@ func TestTogether_allComeBack(t *testing.T) {
 // one is missing there is none, and a node that gives up waiting can come again.
 func TestFound_staggered(t *testing.T) {
 	t.Parallel()
-	w := newTown(t)
+	w := newTestbed(t)
 	sites := []*site{w.site("a"), w.site("b"), w.site("c")}
 	listeners := []net.Listener{sites[0].bind(), sites[1].bind(), sites[2].bind()}
 	joins := Joins{Expect: 3}
@@ -208,11 +208,11 @@ func TestFound_staggered(t *testing.T) {
 	}
 }
 
-// A cluster is founded with the word of all, and a word is given once: whatever
-// subsets see each other, there is one cluster at most.
+// Each node pledges only once, so there is at most one cluster, whichever nodes see each
+// other.
 func TestFound_oneAtMostInEveryHalf(t *testing.T) {
 	t.Parallel()
-	w := newTown(t)
+	w := newTestbed(t)
 	sites := []*site{w.site("a"), w.site("b"), w.site("c"), w.site("d")}
 	var listeners []net.Listener
 	for _, s := range sites {
@@ -246,7 +246,7 @@ func TestFound_oneAtMostInEveryHalf(t *testing.T) {
 // one neither.
 func TestTogether_cutOffNodeIsNoCluster(t *testing.T) {
 	t.Parallel()
-	sites := newTown(t).gather("n1", "n2", "n3")
+	sites := newTestbed(t).gather("n1", "n2", "n3")
 	voting(t, sites, 3, 0)
 	for _, s := range sites {
 		s.stop()
@@ -269,7 +269,7 @@ func TestTogether_cutOffNodeIsNoCluster(t *testing.T) {
 // voter that is removed makes room for another.
 func TestTogether_sevenNodes(t *testing.T) {
 	t.Parallel()
-	w := newTown(t)
+	w := newTestbed(t)
 	sites := w.gather("n1", "n2", "n3")
 	for _, name := range []protocol.NodeID{"n4", "n5", "n6", "n7"} {
 		s := w.site(name)
@@ -303,7 +303,7 @@ func TestTogether_sevenNodes(t *testing.T) {
 // deadline, and says why.
 func TestTogether_readsWithoutAMajority(t *testing.T) {
 	t.Parallel()
-	sites := newTown(t).gather("n1", "n2", "n3")
+	sites := newTestbed(t).gather("n1", "n2", "n3")
 	voting(t, sites, 3, 0)
 	create(t, sites[0].Cluster, "s")
 	last := sites[2]
@@ -332,7 +332,7 @@ func TestTogether_readsWithoutAMajority(t *testing.T) {
 // has. Nobody else may run meanwhile, and the lost ones are strangers afterwards.
 func TestRecover_oneGoesOnAlone(t *testing.T) {
 	t.Parallel()
-	sites := newTown(t).gather("n1", "n2", "n3")
+	sites := newTestbed(t).gather("n1", "n2", "n3")
 	voting(t, sites, 3, 0)
 	create(t, sites[0].Cluster, "everywhere")
 	left := sites[2]
@@ -375,7 +375,7 @@ func TestRecover_oneGoesOnAlone(t *testing.T) {
 // A create by way of a follower does not wait for raft's idle round.
 func TestTogether_followersSeeAtOnce(t *testing.T) {
 	t.Parallel()
-	sites := newTown(t).gather("n1", "n2", "n3")
+	sites := newTestbed(t).gather("n1", "n2", "n3")
 	voting(t, sites, 3, 0)
 	leader := leaderOf(t, sites)
 	follower := others(sites, leader)[0]
@@ -392,10 +392,10 @@ func TestTogether_followersSeeAtOnce(t *testing.T) {
 	})
 }
 
-// Halves that don't see each other found nothing: each lacks somebody's word.
+// Two halves that don't see each other found no cluster, because each lacks a pledge.
 func TestFound_noneInAHalf(t *testing.T) {
 	t.Parallel()
-	w := newTown(t)
+	w := newTestbed(t)
 	sites := []*site{w.site("a"), w.site("b"), w.site("c"), w.site("d")}
 	var listeners []net.Listener
 	for _, s := range sites {

@@ -30,11 +30,10 @@ func TestEnter_refusesAnOlderRelease(t *testing.T) {
 	}
 }
 
-// What a member does not know is not proposed, on whatever node it is asked for;
-// once all know it, it is.
+// No node proposes a command that some member does not know.
 func TestPropose_waitsForTheOldestMember(t *testing.T) {
 	t.Parallel()
-	sites := newTown(t).gather("n1", "n2", "n3")
+	sites := newTestbed(t).gather("n1", "n2", "n3")
 	voting(t, sites, 3, 0)
 	leader := leaderOf(t, sites)
 	follower := others(sites, leader)[0]

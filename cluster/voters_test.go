@@ -10,7 +10,7 @@ import (
 // majority.
 func TestRemoveDeparted_keepsTheMajority(t *testing.T) {
 	t.Parallel()
-	sites := newTown(t).gather("n1", "n2", "n3")
+	sites := newTestbed(t).gather("n1", "n2", "n3")
 	voting(t, sites, 3, 0)
 	leader := leaderOf(t, sites)
 	rest := others(sites, leader)

@@ -8,7 +8,7 @@ import (
 // CreateVHost makes a name space for streams.
 type CreateVHost struct {
 	Name string `json:"name"`
-	// Owner may do everything in it; a name of no user is nobody.
+	// Owner gets all permissions in it. An unknown user is ignored.
 	Owner string `json:"owner,omitempty"`
 }
 
@@ -42,7 +42,7 @@ func (c *DeleteVHost) apply(e *edit) []Outcome {
 	if _, ok := e.vhosts.get(c.Name); !ok {
 		return one(refuse(ErrVHostMissing, "%q", c.Name))
 	}
-	before := e.State // the sequences below run over what was there
+	before := e.State // the loops below iterate over the old state
 	for super := range before.SuperStreamsOf(c.Name) {
 		e.supers = e.supers.remove(key(super.VHost, super.Name))
 		e.changes = append(e.changes, Change{Kind: SuperStreamChanged})
@@ -58,12 +58,12 @@ func (c *DeleteVHost) apply(e *edit) []Outcome {
 	return one(nil)
 }
 
-// PutUser makes a user or gives it another hash and other tags.
+// PutUser creates a user, or replaces its hash and tags.
 type PutUser struct {
 	Name string   `json:"name"`
 	Hash string   `json:"hash"`
 	Tags []string `json:"tags,omitempty"`
-	// New refuses to change a user that is there.
+	// New refuses to change an existing user.
 	New bool `json:"new,omitempty"`
 }
 
@@ -85,7 +85,7 @@ func (c *PutUser) apply(e *edit) []Outcome {
 	return one(nil)
 }
 
-// ChangeUser gives a user another hash or other tags, and leaves what is nil.
+// ChangeUser replaces a user's hash, tags or both. A nil field keeps its value.
 type ChangeUser struct {
 	Name string    `json:"name"`
 	Hash *string   `json:"hash,omitempty"`
@@ -188,7 +188,7 @@ type ClearPermission struct {
 
 func (*ClearPermission) kind() string { return "permission.clear" }
 
-// apply takes the absence of an entry for success: there is no access then.
+// apply also succeeds if the user has no permission there.
 func (c *ClearPermission) apply(e *edit) []Outcome {
 	if _, ok := e.vhosts.get(c.VHost); !ok {
 		return one(refuse(ErrVHostMissing, "%q", c.VHost))

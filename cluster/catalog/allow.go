@@ -1,15 +1,17 @@
 package catalog
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// What operators may do with replicas. The rules of replication keep data safe
-// whatever is asked for (D2, D3); these say beforehand, and in words, what would
-// come to nothing or cost a stream its majority. up tells which nodes answer.
+// These checks come before an operator's change of replicas or nodes. The replication
+// rules keep data safe in any case (D2, D3). The checks explain in advance why a change
+// would stall or cost a majority. up tells which nodes answer.
 
 // CanAdd says why a stream can't get a replica on a node now, or nil.
 func (s *State) CanAdd(stream *Stream, node protocol.NodeID, up func(protocol.NodeID) bool) error {
@@ -33,16 +35,16 @@ func (s *State) CanAdd(stream *Stream, node protocol.NodeID, up func(protocol.No
 	return nil
 }
 
-// CanRemove says why a stream can't do without its replica on a node, or nil.
+// CanRemove says why a stream's replica on a node can't be removed, or returns nil.
 func (s *State) CanRemove(stream *Stream, node protocol.NodeID, up func(protocol.NodeID) bool) error {
 	at := stream.replica(node)
 	switch {
 	case at < 0:
 		return refuse(ErrReplicaMissing, "stream %q has none on %q", stream.Name, node)
 	case stream.Replicas[at].Leaving:
-		return nil // once more
+		return nil // the request is repeated
 	case !stream.Replicas[at].Voter:
-		return nil // it counts for nothing
+		return nil // no majority depends on a learner
 	}
 	if r := stream.majority(up); r != nil {
 		return r
@@ -81,7 +83,8 @@ func (s *State) CanMove(stream *Stream, from, to protocol.NodeID, up func(protoc
 	return s.CanAdd(stream, to, up)
 }
 
-// moving refuses while somebody comes or goes: one change at a time.
+// moving refuses while a replica is joining or leaving. A stream allows one change at a
+// time.
 func (s *Stream) moving() error {
 	for _, r := range s.Replicas {
 		switch {
@@ -94,7 +97,7 @@ func (s *Stream) moving() error {
 	return nil
 }
 
-// majority refuses where a stream has none at present: nothing can change then.
+// majority refuses if the stream has no live majority, because no change could commit.
 func (s *Stream) majority(up func(protocol.NodeID) bool) error {
 	voters, clean := 0, 0
 	var missing []string
@@ -115,8 +118,8 @@ func (s *Stream) majority(up func(protocol.NodeID) bool) error {
 	return nil
 }
 
-// Room keeps of moves those that their targets can take on now: learners that
-// catch up on one node are bounded. The rest is for later.
+// Room splits moves into those that can start now and those that must wait. At most
+// learnersMax learners may catch up on one node.
 func (s *State) Room(moves []Move) (now, later []Move) {
 	taken := map[protocol.NodeID]int{}
 	for _, m := range moves {
@@ -128,4 +131,60 @@ func (s *State) Room(moves []Move) (now, later []Move) {
 		now = append(now, m)
 	}
 	return slices.Clip(now), later
+}
+
+// MajorityWithout returns an error if raft's voters would have no live majority without a
+// node.
+func MajorityWithout(voters []protocol.NodeID, node protocol.NodeID, up func(protocol.NodeID) bool) error {
+	left, there := 0, 0
+	var missing []protocol.NodeID
+	for _, id := range voters {
+		if id == node {
+			continue
+		}
+		left++
+		if up(id) {
+			there++
+		} else {
+			missing = append(missing, id)
+		}
+	}
+	switch {
+	case left == 0:
+		return errors.New("it is the only voter on metadata")
+	case 2*there <= left:
+		slices.Sort(missing)
+		return fmt.Errorf("of the %d voters on metadata that are left, %d are here; %v are missing", left, there, missing)
+	}
+	return nil
+}
+
+// LostWithout returns the names of the streams that would be left without a
+// majority if a node went, or without any replica that can move.
+func (s *State) LostWithout(node protocol.NodeID, up func(protocol.NodeID) bool) []string {
+	var names []string
+	for stream := range s.Streams() {
+		if stream.replica(node) < 0 {
+			continue
+		}
+		voters, clean, spare := 0, 0, 0
+		for _, r := range stream.Replicas {
+			if r.Voter {
+				voters++
+				if !r.Aside && up(r.Node) {
+					clean++
+					if r.Node != node {
+						spare++
+					}
+				}
+			}
+		}
+		// A live node can take part in its own replacement. A dead one can't, so the
+		// others must be a majority.
+		if up(node) && 2*clean > voters || !up(node) && 2*spare > voters {
+			continue
+		}
+		names = append(names, stream.Name)
+	}
+	return names
 }

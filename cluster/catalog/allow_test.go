@@ -8,8 +8,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// TestCanAddRemoveMove: what operators ask for is refused in words before it
-// comes to nothing, or costs a majority.
+// An operator's request is refused with a reason if it would stall or cost a majority.
 func TestCanAddRemoveMove(t *testing.T) {
 	g := newStage(t, "n1", "n2", "n3", "n4", "n5")
 	g.settle("s", "n1", "n2", "n3")

@@ -16,7 +16,7 @@ const (
 	StreamChanged ChangeKind = iota
 	// NodeChanged: the member Node is new, gone or has other properties.
 	NodeChanged
-	// AccessChanged: a virtual host, user or permission is new, gone or other.
+	// AccessChanged: a virtual host, user or permission was created, changed or deleted.
 	AccessChanged
 	// SuperStreamChanged: a super stream is new, gone or has other partitions.
 	SuperStreamChanged
@@ -35,7 +35,7 @@ type Change struct {
 	GroupBefore, Group *Group
 }
 
-// edit is a state in the making.
+// edit is the next state while a command builds it.
 type edit struct {
 	State
 	at      chunk.Timestamp
@@ -94,7 +94,8 @@ func (e *edit) dropStream(s *Stream) {
 	e.changes = append(e.changes, Change{Kind: StreamChanged, Before: s})
 }
 
-// modify returns a copy of a stream to change; its replicas are its own.
+// modify returns a copy of a stream, with a copy of its replicas, for the caller to
+// change.
 func (e *edit) modify(i chunk.Incarnation) (*Stream, *Refusal) {
 	s, ok := e.streams.get(i)
 	if !ok {
@@ -105,7 +106,7 @@ func (e *edit) modify(i chunk.Incarnation) (*Stream, *Refusal) {
 	return &c, nil
 }
 
-// replica returns the place of a node's replica, or −1.
+// replica returns the index of a node's replica, or −1.
 func (s *Stream) replica(node protocol.NodeID) int {
 	return slices.IndexFunc(s.Replicas, func(r Replica) bool { return r.Node == node })
 }
@@ -121,8 +122,8 @@ func (e *edit) nodeChanged(id protocol.NodeID) {
 // one is the answer of a command without parts.
 func one(r *Refusal) []Outcome { return []Outcome{{Refusal: r}} }
 
-// Bounds of the memory of requests. A request is repeated within its deadline,
-// which is seconds; behind the memory, commands are safe by what they name.
+// Bounds on the remembered requests. A retry comes within seconds. A later one is still
+// safe, because commands name the state that they expect.
 const (
 	requestsMax = 8_192
 	outcomesMax = 65_536

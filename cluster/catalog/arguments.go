@@ -33,7 +33,7 @@ type Number struct {
 	Given bool
 }
 
-// Given returns a Number that is there.
+// Given returns a Number that is present.
 func Given(v int64) Number { return Number{Value: v, Given: true} }
 
 // IsZero tells encoding/json that an absent number is left out.
@@ -124,14 +124,13 @@ func (a Arguments) Map() map[string]string {
 	return m
 }
 
-// MaxLength returns the bound of user bytes by retention; ok is false if the
-// stream has none.
+// MaxLength returns the retention limit on user bytes; ok is false if there is none.
 func (a Arguments) MaxLength() (bytes int64, ok bool) {
 	return a.MaxLengthBytes.Value, a.MaxLengthBytes.Given
 }
 
-// MaxAgeSeconds returns the bound of a message's age by retention; ok is false
-// if the stream has none.
+// MaxAgeSeconds returns the retention limit on a message's age; ok is false if there is
+// none.
 func (a Arguments) MaxAgeSeconds() (seconds int64, ok bool) {
 	return parseAge(a.MaxAge)
 }

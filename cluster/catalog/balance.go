@@ -14,16 +14,16 @@ type Move struct {
 	From, To protocol.NodeID
 }
 
-// BalanceLeaders returns transfers after which no node leads two streams more
-// than another one that could lead one of them. Nodes that are not up or that
-// drain get none.
+// BalanceLeaders returns transfers that even out the leaders. Afterwards no leader could
+// move to a node that leads at least two streams fewer. Nodes that are down or draining
+// receive none.
 func BalanceLeaders(s *State, up func(protocol.NodeID) bool) []Transfer {
 	leaders := make(map[protocol.NodeID]int)
 	fit := make(map[protocol.NodeID]bool)
 	for n := range s.Nodes() {
 		fit[n.ID] = up(n.ID) && !n.Draining
 	}
-	streams := spread(s, (*Stream).Led)
+	streams := shuffled(s, (*Stream).Led)
 	at := make([]protocol.NodeID, len(streams)) // where each leader is, or is to be
 	for i, stream := range streams {
 		at[i] = stream.Leader.Node
@@ -50,8 +50,7 @@ func BalanceLeaders(s *State, up func(protocol.NodeID) bool) []Transfer {
 	return transfers
 }
 
-// least returns the node with the fewest leaders that could lead a stream, or
-// where it is.
+// least returns the eligible node with the fewest leaders, or at if none is better.
 func least(s *Stream, at protocol.NodeID, leaders map[protocol.NodeID]int, fit map[protocol.NodeID]bool) protocol.NodeID {
 	best := at
 	for _, r := range s.Replicas {
@@ -65,10 +64,9 @@ func least(s *Stream, at protocol.NodeID, leaders map[protocol.NodeID]int, fit m
 	return best
 }
 
-// BalanceReplicas returns moves, at most one for each stream, from nodes that
-// hold many replicas to nodes that hold few. A move never brings two replicas
-// of a stream into one rack that were in two. Streams in which somebody comes
-// or goes already are left alone.
+// BalanceReplicas returns moves from nodes with many replicas to nodes with few, at most
+// one for each stream. No move makes more replicas of a stream share a rack. Streams with
+// a joining or leaving replica are skipped.
 func BalanceReplicas(s *State, up func(protocol.NodeID) bool) []Move {
 	held := make(map[protocol.NodeID]int)
 	nodes := make(map[protocol.NodeID]*Node)
@@ -81,7 +79,7 @@ func BalanceReplicas(s *State, up func(protocol.NodeID) bool) []Move {
 		}
 	}
 	var moves []Move
-	for _, stream := range spread(s, (*Stream).still) {
+	for _, stream := range shuffled(s, (*Stream).stable) {
 		if m, ok := bestMove(stream, nodes, fit, held); ok {
 			held[m.From]--
 			held[m.To]++
@@ -91,12 +89,12 @@ func BalanceReplicas(s *State, up func(protocol.NodeID) bool) []Move {
 	return moves
 }
 
-// still says whether nobody comes or goes in a stream.
-func (s *Stream) still() bool {
+// stable tells whether no replica of the stream is joining, leaving or set aside.
+func (s *Stream) stable() bool {
 	return !slices.ContainsFunc(s.Replicas, func(r Replica) bool { return !r.Voter || r.Leaving || r.Aside })
 }
 
-// bestMove returns the move of one stream that evens out most, if one does.
+// bestMove returns the stream's move that improves the balance most, if any does.
 func bestMove(s *Stream, nodes map[protocol.NodeID]*Node, fit []*Node, held map[protocol.NodeID]int) (Move, bool) {
 	best, gain := Move{}, 1
 	for _, r := range s.Replicas {
@@ -119,9 +117,9 @@ func bestMove(s *Stream, nodes map[protocol.NodeID]*Node, fit []*Node, held map[
 	return best, gain > 1
 }
 
-// spread returns the streams that pass, in an order that neither names nor ages
-// have to do with, so that what is moved is a fair sample.
-func spread(s *State, pass func(*Stream) bool) []*Stream {
+// shuffled returns the streams that pass, in an order unrelated to name and age. So the
+// moved streams are a fair sample.
+func shuffled(s *State, pass func(*Stream) bool) []*Stream {
 	var streams []*Stream
 	for stream := range s.Streams() {
 		if pass(stream) {

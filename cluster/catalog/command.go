@@ -11,13 +11,13 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Command is one change of the catalog, with what only its proposer may know.
+// Command is one change of the catalog. It carries the time and all random values, so that
+// every node applies it alike.
 type Command struct {
-	// Request is drawn anew by the proposer for each intent and is the same in
-	// each repetition of it. Empty: the answer is not remembered, which is
-	// right for commands that name the state they build on.
+	// Request is a random id that stays the same in every retry. If it is empty the result
+	// is not remembered, which is safe for commands that name the state that they expect.
 	Request string
-	// At is the proposer's clock; nobody else's is ever read.
+	// At is the proposer's time. The catalog reads no clock.
 	At chunk.Timestamp
 	// Body is what to do.
 	Body Body
@@ -66,8 +66,8 @@ func (r Result) Err() error {
 
 // envelope is a command in JSON.
 type envelope struct {
-	// Version is the one that a node must know to follow the command: the older
-	// nodes go on until a command really uses something new.
+	// Version is the lowest version that understands this command. So older nodes keep
+	// working until a command really uses something new.
 	Version int             `json:"v"`
 	Kind    string          `json:"type"`
 	Request string          `json:"id,omitempty"`
@@ -183,9 +183,8 @@ func Decode(b []byte) (Command, error) {
 	return Command{Request: e.Request, At: e.At, Body: body}, nil
 }
 
-// strict reads JSON that must have no field but those of v, and nothing behind
-// it. A field that this program does not know may carry a meaning that it would
-// miss.
+// strict decodes JSON and rejects unknown fields and trailing data. An unknown field could
+// change the meaning.
 func strict(b []byte, v any) error {
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()

@@ -99,8 +99,8 @@ func story() []Body {
 	}
 }
 
-// The JSON of each command and of the state behind them is what it was: nodes
-// of two versions read each other's commands, and old data stays readable.
+// The JSON of commands and snapshots never changes, so nodes of two versions understand
+// each other and old data stays readable.
 func TestGolden(t *testing.T) {
 	w := newWorld(t)
 	w.state = New()
@@ -144,7 +144,7 @@ func TestGolden_applies(t *testing.T) {
 	checkState(t, restored)
 }
 
-// What a later version wrote, or nobody did, stops the node.
+// A newer or malformed command stops the node.
 func TestDecode_refusesWhatItDoesNotKnow(t *testing.T) {
 	for _, row := range []struct {
 		name, command string

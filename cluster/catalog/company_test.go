@@ -10,8 +10,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// company plays nodes and leaders under a coordinator: what is asked of them is
-// done, or with luck.
+// company simulates the nodes and leaders under a coordinator. Calls can be made to fail
+// at random.
 type company struct {
 	*stage
 	*rand.Rand
@@ -28,7 +28,7 @@ func (c *company) round() bool {
 	for s := range c.state.Streams() {
 		all = append(all, s.Incarnation)
 	}
-	steps := NextSteps(c.state, c.sight, all, c.tick)
+	steps := NextSteps(c.state, c.elections, all, c.tick)
 	for _, f := range steps.Fences {
 		for _, q := range f.Requests {
 			c.fence(f.Node, q.Stream)
@@ -42,10 +42,10 @@ func (c *company) round() bool {
 	for _, h := range steps.Handovers {
 		s, _ := c.state.Incarnation(h.Stream)
 		if c.fails(h.From) || c.fails(h.To) {
-			c.sight.HandoverFailed(h.Stream, h.Epoch, c.tick)
+			c.elections.HandoverFailed(h.Stream, h.Epoch, c.tick)
 			continue
 		}
-		c.sight.HandedOver(s, h.Epoch, h.To)
+		c.elections.HandedOver(s, h.Epoch, h.To)
 	}
 	if len(steps.Grants) > 0 {
 		c.do(&GrantEpochs{Streams: steps.Grants})
@@ -68,18 +68,18 @@ func (c *company) round() bool {
 }
 
 func (c *company) fails(node protocol.NodeID) bool {
-	return c.sight.Present(node) == Gone || c.IntN(100) < c.luck
+	return c.elections.Present(node) == Gone || c.IntN(100) < c.luck
 }
 
-func (c *company) up(node protocol.NodeID) bool { return c.sight.Present(node) == Up }
+func (c *company) up(node protocol.NodeID) bool { return c.elections.Present(node) == Up }
 
 func (c *company) fence(node protocol.NodeID, s *Stream) {
 	if c.fails(node) {
-		c.sight.FenceFailed(s.Incarnation, s.Epoch, node, "bad luck", c.tick)
+		c.elections.FenceFailed(s.Incarnation, s.Epoch, node, "bad luck", c.tick)
 		return
 	}
 	r, _ := s.Replica(node)
-	c.sight.Reported(protocol.Report{
+	c.elections.Reported(protocol.Report{
 		Stream: s.Incarnation, Epoch: s.Epoch, Node: node, Run: c.runs[node], Registration: r.Registration, Aside: r.Aside,
 		Tail: chunk.Tail{Epoch: 1, LSN: chunk.LSN(c.IntN(1 + c.luck))}, // with luck 0 all are equal
 	})
@@ -90,17 +90,17 @@ func (c *company) install(i Installation) {
 	switch {
 	case !ok:
 	case c.fails(i.Node):
-		c.sight.InstallFailed(i.Stream, i.Epoch, c.tick)
+		c.elections.InstallFailed(i.Stream, i.Epoch, c.tick)
 	case i.Run != c.runs[i.Node]:
-		c.sight.Over(s, i.Epoch)
+		c.elections.Over(s, i.Epoch)
 	default:
 		c.lead[i.Stream] = i
-		c.sight.Installed(i.Stream, i.Epoch)
+		c.elections.Installed(i.Stream, i.Epoch)
 	}
 }
 
-// leaders lets each leader that still leads do one change: clear who is aside,
-// take a learner in, let one go that is to go.
+// leaders lets each leader make one change: clear a replica, promote a learner or demote a
+// leaving voter.
 func (c *company) leaders() (changed bool) {
 	for s := range c.state.Streams() {
 		i, ok := c.lead[s.Incarnation]
@@ -110,7 +110,7 @@ func (c *company) leaders() (changed bool) {
 		var body Body
 		for _, r := range s.Replicas {
 			switch {
-			case c.sight.Present(r.Node) == Gone || r.Leaving:
+			case c.elections.Present(r.Node) == Gone || r.Leaving:
 			case !r.Voter:
 				body = &ChangeVoters{[]VoterChange{{s.Incarnation, s.Epoch, s.ConfigVersion, r.Node, r.Registration, true}}}
 			case r.Aside:
@@ -123,7 +123,7 @@ func (c *company) leaders() (changed bool) {
 		if r, _ := s.Replica(s.Leader.Node); !r.Voter && body == nil { // it hands over by itself
 			for _, id := range s.Voters() {
 				if !c.fails(id) {
-					c.sight.HandedOver(s, s.Epoch, id)
+					c.elections.HandedOver(s, s.Epoch, id)
 					changed = true
 					break
 				}
@@ -239,12 +239,12 @@ func TestCompany_throughTroubles(t *testing.T) {
 			before := c.state
 			switch node := nodes[c.IntN(len(nodes))]; c.IntN(12) {
 			case 0:
-				c.sight.See(node, Gone)
+				c.elections.See(node, Gone)
 			case 1, 2:
-				c.sight.See(node, Up)
+				c.elections.See(node, Up)
 			case 3: // a new process
 				c.runs[node]++
-				c.sight.Restarted(c.state, node)
+				c.elections.Restarted(c.state, node)
 			case 4: // a new disk, as long as no stream loses a majority by it
 				if slices.ContainsFunc(slices.Collect(c.state.Streams()), func(s *Stream) bool { return !s.bearsLossOf(node) }) {
 					continue
@@ -254,11 +254,11 @@ func TestCompany_throughTroubles(t *testing.T) {
 			case 5:
 				c.do(&MarkNode{ID: node, Draining: c.IntN(2) == 0, Leaving: c.IntN(4) == 0})
 			case 6: // a new coordinator
-				fresh := NewSight()
+				fresh := NewElections()
 				for _, n := range nodes {
-					fresh.See(n, c.sight.Present(n))
+					fresh.See(n, c.elections.Present(n))
 				}
-				c.sight = fresh
+				c.elections = fresh
 			case 7:
 				g := generator{Rand: c.Rand}
 				s := g.pick(c.state)
@@ -271,13 +271,13 @@ func TestCompany_throughTroubles(t *testing.T) {
 		}
 		c.luck = 0
 		for _, n := range nodes {
-			c.sight.See(n, Up)
+			c.elections.See(n, Up)
 			c.do(&MarkNode{ID: n})
 		}
 		c.quiet(300)
 		for s := range c.state.Streams() {
 			voters, clean := count(s.Replicas)
-			if !c.sight.IsInstalled(s.Incarnation, s.Epoch) || clean != voters || voters != len(s.Replicas) {
+			if !c.elections.IsInstalled(s.Incarnation, s.Epoch) || clean != voters || voters != len(s.Replicas) {
 				t.Errorf("seed %d: %s ends as %s", seed, s.Name, shape(s))
 			}
 		}

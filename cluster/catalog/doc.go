@@ -6,13 +6,13 @@
 // next. A State is immutable: once made it is read by any number of goroutines
 // without a lock, and a change shares all that it does not touch (tree.go).
 //
-// The package also decides, without doing: Place chooses the nodes of a new
-// stream, NextSteps says which streams need a new epoch, a fence or a leader.
-// The coordinator in package cluster carries the steps out.
+// The package also makes decisions that others carry out. Placer chooses the nodes of a
+// new stream. NextSteps says which streams need a new epoch, a fence or a leader; package
+// planner calls it.
 //
 // Read first: State, Stream, Command (command.go), NextSteps (steps.go).
 //
-// # Something new, and nodes of an older release
+// # Changes and rolling upgrades
 //
 // A cluster is upgraded one node after the other, so nodes of two releases work
 // together, and those of the older one stop at a command or a field that they do
@@ -29,13 +29,13 @@
 //   - a new frame or request between nodes: send it only if State.Agreed says
 //     that all members know it.
 //
-// Where something else can be done instead, ask State.Agreed before proposing,
-// and do not take the refusal for a failure. A node must repeat what it said about itself
-// when it entered, once the version rises.
+// If there is a fallback, check State.Agreed before proposing, and don't treat the refusal
+// as a failure. If a node registers with a new field, it must register again once the
+// version rises.
 //
-// The first such change after a release adds a version to version.go. Tests hold
-// all commands and snapshots against what each release knows (releases_test.go).
-// When you make a release, keep what it knows for these tests:
+// The first such change after a release adds a version to version.go. Tests check all
+// commands and snapshots against what each release knows (releases_test.go). When you make
+// a release, record what it knows:
 //
 //	go test ./cluster/catalog -run TestReleases_keepANewOne -release 0.2
 //
@@ -44,8 +44,8 @@
 //   - Apply is a function of the state and the command alone. The proposer
 //     draws incarnations and reads the clock; both travel in the command.
 //   - A command that was applied before (same request id) changes nothing and
-//     gets its first answer again, as far as the bounded memory reaches. Behind
-//     that memory, commands name what they expect to find (an incarnation, an
+//     gets its first answer again, as long as its id is remembered. Beyond
+//     that, commands name what they expect to find (an incarnation, an
 //     epoch, a version), so a late repetition is refused, not carried out.
 //   - A command that this version does not know is an error of Apply, not of
 //     the command: the node must stop, since going on would diverge.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 )
 
-// Each condition for which a command is refused, once. A Refusal wraps one of
-// them and adds what was wrong; compare with errors.Is.
+// The reasons for refusing a command. A Refusal wraps one of them and adds the details.
+// Compare with errors.Is.
 var (
 	// ErrBadArgument: a name, a stream argument or another value of the
 	// request is not acceptable. Its text names the key and what is allowed.
@@ -19,7 +19,7 @@ var (
 	// ErrStreamMissing: no stream of that name or incarnation.
 	ErrStreamMissing = errors.New("stream does not exist")
 
-	// ErrSuperStreamExists: the super stream is there, whatever its parts.
+	// ErrSuperStreamExists: a super stream of that name exists, with any partitions.
 	ErrSuperStreamExists = errors.New("super stream exists")
 	// ErrSuperStreamMissing: no super stream of that name.
 	ErrSuperStreamMissing = errors.New("super stream does not exist")
@@ -38,7 +38,7 @@ var (
 	ErrNodeMissing = errors.New("node is not a member")
 	// ErrNodeExists: a node of that id is a member with another disk.
 	ErrNodeExists = errors.New("node id is taken")
-	// ErrNodeInUse: the node still holds what must not be lost.
+	// ErrNodeInUse: the node still holds replicas.
 	ErrNodeInUse = errors.New("node still holds replicas")
 	// ErrOldMember: a node runs a release that does not know what is asked for.
 	ErrOldMember = errors.New("a node is too old")
@@ -83,8 +83,8 @@ var (
 	ErrMalformed = errors.New("malformed catalog data")
 )
 
-// codes gives each refusal its stable name in commands' results, which travel
-// between nodes and rest in snapshots.
+// codes gives each refusal a stable name. Results travel between nodes and are stored in
+// snapshots.
 var codes = []struct {
 	code string
 	err  error
@@ -120,7 +120,7 @@ var codes = []struct {
 // unwraps to one of the sentinels above.
 type Refusal struct {
 	Code string `json:"code"`
-	Text string `json:"text,omitempty"` // what exactly, for people
+	Text string `json:"text,omitempty"` // the details, for people
 }
 
 func (r *Refusal) Error() string {
@@ -145,7 +145,7 @@ func (r *Refusal) Unwrap() error {
 	return nil
 }
 
-// refusalOf is an error of this package as the Refusal that it is.
+// refusalOf returns the Refusal inside an error of this package.
 func refusalOf(err error) *Refusal {
 	var r *Refusal
 	if !errors.As(err, &r) {

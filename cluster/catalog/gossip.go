@@ -1,11 +1,10 @@
 package catalog
 
-// gossipKeyBytes is AES-256's.
+// gossipKeyBytes is the size of an AES-256 key.
 const gossipKeyBytes = 32
 
-// SetGossipKey gives the cluster the key that its gossip is encrypted with, where
-// nodes share no other secret. The first one stays: whoever proposes another one
-// takes that which is there.
+// SetGossipKey sets the key that encrypts gossip if the nodes share no secret. The first
+// key stays, and later commands change nothing.
 type SetGossipKey struct {
 	Key []byte `json:"key"`
 }

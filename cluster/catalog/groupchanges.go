@@ -2,19 +2,18 @@ package catalog
 
 import "github.com/millrace/millrace/replication/protocol"
 
-// ChangeGroups is what has happened to members of groups, one after the other:
-// thousands that join or leave at once are one command. Who is active is decided
-// once for each group, behind the last change, so that nobody is chosen who
-// leaves in the same command.
+// ChangeGroups applies changes of group members in order, so thousands of joins need only
+// one command. Each group chooses its active member once, after the last change. So it
+// never chooses a member that leaves in the same command.
 type ChangeGroups struct {
 	Changes []GroupChange `json:"changes"`
 }
 
-// GroupChange is one of them.
+// GroupChange is one change of one member.
 type GroupChange struct {
 	Do    GroupAct `json:"do"`
 	Group GroupRef `json:"group"`
-	// Partition is that of JoinGroup.
+	// Partition is the index that a joining member consumes; see Group.Partition.
 	Partition int      `json:"partition,omitempty"`
 	Member    MemberID `json:"member"`
 }
@@ -63,8 +62,7 @@ func (e *edit) changeGroups(changes []GroupChange) []Outcome {
 	return outcomes
 }
 
-// changeGroup carries one change out on a group, which may have no member yet or
-// any more.
+// changeGroup applies one change to a group, which may be empty.
 func (e *edit) changeGroup(g *Group, c *GroupChange) (changed bool, _ *Refusal) {
 	at := g.member(c.Member)
 	switch c.Do {
@@ -109,19 +107,18 @@ func (e *edit) join(g *Group, c *GroupChange, at int) (changed bool, _ *Refusal)
 	return true, nil
 }
 
-// Away is how long nodes have been out of contact, in milliseconds, or Unseen;
-// those that are not in it are in contact.
+// Away maps each node that is out of contact to the length of its absence in milliseconds,
+// or to Unseen.
 type Away map[protocol.NodeID]int64
 
-// Unseen: whoever looks has begun just now, and can't say yet whether the node is
-// there. Its members stay as they are.
+// Unseen means that the observer has only just started and can't tell yet whether the node
+// is up. The node's members stay as they are.
 const Unseen = -1
 
-// GroupSteps returns the commands that bring the members of groups in line with
-// who is in contact: a node that is away is disconnected at once, and presumed
-// down after patience (in milliseconds), and stays so while it is away, though
-// whoever looks has missed it for a shorter time than others before; the members
-// of one that belongs to the cluster no more leave.
+// GroupSteps returns the commands that update the groups after nodes have gone or
+// returned. The members of an absent node are disconnected at once, and presumed down
+// after patience milliseconds. They stay presumed down even if a new observer counts a
+// shorter absence. The members of a removed node leave.
 func GroupSteps(s *State, away Away, patience int64) []Body {
 	var steps []Body
 	seen := map[protocol.NodeID]bool{}

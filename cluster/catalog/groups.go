@@ -21,9 +21,9 @@ type Group struct {
 	// Partition is the stream's place in the super stream that the members
 	// consume, or Plain. The first member fixes it.
 	Partition int `json:"partition"`
-	// Members in the order in which they joined; never empty. Invariant: of
-	// those that are connected at most one is Active, and none while another
-	// is Stopping. None that is PresumedDown is Stopping.
+	// Members are in the order of joining, and never empty. At most one connected member
+	// is Active, and none is while another is Stopping. A PresumedDown member is never
+	// Stopping.
 	Members []Member `json:"members"`
 }
 
@@ -52,8 +52,8 @@ type Role string
 const (
 	Waiting Role = "waiting"
 	Active  Role = "active"
-	// Stopping: it was told that it is not active any more and has not yet
-	// answered. Nobody else is made active before it has, or is presumed down.
+	// Stopping: the member was told to stop and has not answered yet. No other member
+	// becomes active until it answers or is presumed down.
 	Stopping Role = "deactivating"
 )
 
@@ -62,17 +62,16 @@ type Reach string
 
 const (
 	Connected Reach = ""
-	// Disconnected: the node is out of reach; a member that is active, or that
-	// was told to stop and may not have heard of it, may still be consuming, so
-	// nobody takes its place yet.
+	// Disconnected: the node is unreachable. An active or stopping member may still be
+	// consuming, so it is not replaced yet.
 	Disconnected Reach = "disconnected"
-	// PresumedDown: out of reach for so long that others go on without it; until
-	// it is Connected, for others may have gone on.
+	// PresumedDown: the node has been unreachable for so long that the member is replaced.
+	// The only way out of this state is Connected.
 	PresumedDown Reach = "presumed down"
 )
 
-// GroupName refuses what can't name a group, before it is proposed: JSON would
-// carry two names that are not UTF-8 as one. The empty name is a name.
+// GroupName checks a group's name. Call it before proposing, because JSON could turn two
+// different names with invalid UTF-8 into the same one. The empty name is valid.
 func GroupName(name string) error {
 	if len(name) > maxNameBytes || !utf8.ValidString(name) {
 		return refuse(ErrBadArgument, "group name %q is not at most %d bytes of UTF-8", name, maxNameBytes)
@@ -105,14 +104,14 @@ func (g *Group) member(id MemberID) int {
 	return slices.IndexFunc(g.Members, func(m Member) bool { return m.MemberID == id })
 }
 
-// evaluate decides who should be active (reference 6.7) and changes roles as
-// far as it can be done now.
+// evaluate decides which member should be active, and changes the roles as far as is safe
+// now.
 func (g *Group) evaluate() {
 	var active []int
 	for i, m := range g.Members {
 		switch {
 		case m.Role == Stopping:
-			return // its answer brings us back
+			return // its answer causes the next evaluation
 		case m.Role != Active || m.Reach == PresumedDown:
 		case m.Reach == Disconnected:
 			return // it may still be consuming
@@ -139,8 +138,8 @@ func (g *Group) evaluate() {
 	}
 }
 
-// elect returns the place of who should be active, or −1. In a plain group the
-// active one stays; in a partition's, partitions spread over the members.
+// elect returns the index of the member that should be active, or −1. A plain group keeps
+// its active member. The partitions of a super stream are spread over the members.
 func (g *Group) elect(active int) int {
 	var fit []int
 	for i, m := range g.Members {
@@ -179,8 +178,8 @@ func (c *JoinGroup) apply(e *edit) []Outcome {
 	return e.changeGroups([]GroupChange{{Do: Join, Group: c.Group, Partition: c.Partition, Member: c.Member}})
 }
 
-// LeaveGroups takes members out: one subscription, or all of the connections
-// that are named, of whatever group. All leave before anybody is made active.
+// LeaveGroups removes one subscription, or all subscriptions of some connections from all
+// groups. They all leave before another member becomes active.
 type LeaveGroups struct {
 	// Member, with its group, is one subscription.
 	Group  GroupRef `json:"group,omitzero"`
@@ -220,8 +219,8 @@ func (c *StoppedMember) apply(e *edit) []Outcome {
 	return e.changeGroups([]GroupChange{{Do: Stopped, Group: c.Group, Member: c.Member}})
 }
 
-// ActivateGroup has a group without an active member decided anew: a member
-// that has not answered for too long is not waited for any more.
+// ActivateGroup chooses a group's active member again, without waiting any longer for
+// stopping members.
 type ActivateGroup struct {
 	Group GroupRef `json:"group"`
 }
@@ -242,7 +241,7 @@ func (c *ActivateGroup) apply(e *edit) []Outcome {
 	return one(nil)
 }
 
-// ReachMembers says how far the members on a node are in contact.
+// ReachMembers sets the Reach of all members on a node.
 type ReachMembers struct {
 	Node  protocol.NodeID `json:"node"`
 	Reach Reach           `json:"reach"`
@@ -266,11 +265,10 @@ func (c *ReachMembers) apply(e *edit) []Outcome {
 	return one(nil)
 }
 
-// reach sets the reach of a node's members and reports a change. A member that
-// is presumed down need not answer that it has stopped: the answer would not
-// come, and its node delivers nothing by then. Stricter than reference 6.7, which
-// waits no more once the member is disconnected: its node may have been cut off
-// before it heard that it should stop, and would deliver beside the next one.
+// reach sets the Reach of a node's members and reports whether any changed. A member that
+// is presumed down need not confirm its stop: it can't answer, and its node has stopped
+// delivering by then. A disconnected member is still awaited. It may never have received
+// the order to stop, and would consume beside its successor.
 func (g *Group) reach(node protocol.NodeID, r Reach) (changed bool) {
 	for i := range g.Members {
 		m := &g.Members[i]
@@ -286,8 +284,8 @@ func (g *Group) reach(node protocol.NodeID, r Reach) (changed bool) {
 	return changed
 }
 
-// reaches says whether r is news of a member: that its node is away is none of one
-// that is presumed down.
+// reaches tells whether r changes the member's Reach. PresumedDown never goes back to
+// Disconnected.
 func (m *Member) reaches(r Reach) bool {
 	return m.Reach != r && !(m.Reach == PresumedDown && r == Disconnected)
 }

@@ -8,15 +8,15 @@ import (
 // Grant asks for a stream's next epoch, which ends the present one.
 type Grant struct {
 	Stream chunk.Incarnation `json:"stream"`
-	// Epoch is the wanted one: it must follow the stream's newest, so that two
-	// proposers with the same view get one epoch between them.
+	// Epoch must be the stream's newest epoch plus one. So two proposers with the same
+	// view cause only one new epoch.
 	Epoch chunk.Epoch `json:"epoch"`
 	// Prefer, if given, breaks ties in elections from now on: the target of a
 	// transfer.
 	Prefer protocol.NodeID `json:"prefer,omitempty"`
 }
 
-// GrantEpochs gives out epochs for many streams, each for itself (A1).
+// GrantEpochs gives out epochs for many streams independently (A1).
 type GrantEpochs struct {
 	Streams []Grant `json:"streams"`
 }
@@ -53,9 +53,9 @@ type Assign struct {
 	ConfigVersion protocol.ConfigVersion `json:"config-version"`
 }
 
-// AssignLeaders records the outcomes of many elections, each for itself. The
-// first for an epoch wins (A1), and only if it was held by the newest
-// configuration (A4) and won by a replica that may win.
+// AssignLeaders records the winners of many elections independently. The first record for
+// an epoch wins (A1). The election must have used the newest configuration (A4), and the
+// winner must be eligible.
 type AssignLeaders struct {
 	Leaders []Assign `json:"leaders"`
 }
@@ -101,20 +101,20 @@ func (s *Stream) electable(a Assign) *Refusal {
 	switch {
 	case !ok:
 		return refuse(ErrReplicaMissing, "stream %q has none on %q", s.Name, a.Node)
-	case !r.Voter || r.Aside && len(s.Voters()) > 1: // a sole voter is taken back
+	case !r.Voter || r.Aside && len(s.Voters()) > 1: // a sole voter may lead even while set aside
 		return refuse(ErrUnsafe, "the replica of %q on %q counts for nothing and can't lead", s.Name, a.Node)
 	}
 	return nil
 }
 
-// Transfer says where a stream's leader is wanted; To "" ends the wish.
+// Transfer requests a leader on node To. An empty To withdraws the request.
 type Transfer struct {
 	Stream chunk.Incarnation `json:"stream"`
 	To     protocol.NodeID   `json:"to"`
 }
 
-// TransferLeaders says where leaders are wanted, each stream for itself. The
-// coordinator asks the present leader to hand over (D4).
+// TransferLeaders records many transfers independently. The coordinator then asks each
+// leader to hand over (D4).
 type TransferLeaders struct {
 	Transfers []Transfer `json:"transfers"`
 }

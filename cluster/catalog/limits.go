@@ -16,7 +16,7 @@ const (
 	MaxChannels = "max-channels"
 )
 
-// VHostLimits and UserLimits are the names that each may have.
+// VHostLimits and UserLimits list the valid names.
 var (
 	VHostLimits = []string{MaxConnections, MaxQueues}
 	UserLimits  = []string{MaxConnections, MaxChannels}
@@ -25,7 +25,8 @@ var (
 // Limit bounds how many of something there may be.
 type Limit struct {
 	Name string `json:"name"`
-	// Most is how many; 0 allows none. In a command, one below 0 takes the limit away.
+	// Most is the maximum; 0 allows none. In a command, a negative value removes the
+	// limit.
 	Most int64 `json:"most"`
 }
 
@@ -61,8 +62,8 @@ func (l Limits) with(changes []Limit, known []string) (Limits, *Refusal) {
 	return after, nil
 }
 
-// LimitVHost changes the limits of a virtual host that it names. What there is above
-// a new limit stays.
+// LimitVHost changes the given limits of a virtual host. Existing streams and connections
+// above a new limit stay.
 type LimitVHost struct {
 	Name   string  `json:"name"`
 	Limits []Limit `json:"limits"`
@@ -85,7 +86,7 @@ func (c *LimitVHost) apply(e *edit) []Outcome {
 	return one(nil)
 }
 
-// LimitUser changes the limits of a user that it names.
+// LimitUser changes the given limits of a user.
 type LimitUser struct {
 	Name   string  `json:"name"`
 	Limits []Limit `json:"limits"`
@@ -114,7 +115,7 @@ func (s *State) StreamCountIn(vhost string) int {
 	return n
 }
 
-// host counts streams of a virtual host in or out.
+// host adjusts the number of streams in a virtual host.
 func (e *edit) host(vhost string, more int) {
 	if n := e.StreamCountIn(vhost) + more; n > 0 {
 		e.hosted = e.hosted.put(vhost, n)

@@ -8,42 +8,42 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// handOver asks the leader to make way for the one that is wanted.
-func (d *decider) handOver(s *Stream, p *progress) {
+// handOver asks the leader to hand over if another node should lead.
+func (d *decider) handOver(s *Stream, p *election) {
 	to := d.wanted(s)
-	_, asked := d.sight.handing[s.Incarnation]
+	_, asked := d.elections.handing[s.Incarnation]
 	switch {
 	case to == "" || asked:
 	case !d.majorityUp(s): // nobody could be elected; the leader may still have a majority
 	case p.retry > d.now:
 		d.wake(s, p.retry)
-	case len(d.sight.handing) >= handoversMax:
+	case len(d.elections.handing) >= handoversMax:
 		d.wake(s, d.now+deferral)
 	default:
-		d.sight.handing[s.Incarnation] = s.Epoch
+		d.elections.handing[s.Incarnation] = s.Epoch
 		d.steps.Handovers = append(d.steps.Handovers, Handover{s.Incarnation, s.Epoch, s.Leader.Node, to})
 	}
 }
 
-// wanted returns where the leader should go, or "" if it may stay. An operator
-// wants it at the target; a draining node wants to be rid of it, also while the
-// target can't have it.
+// wanted returns the node that should lead instead, or "" if the leader may stay. An
+// operator's target comes first. A draining leader moves even while that target is
+// unavailable.
 func (d *decider) wanted(s *Stream) protocol.NodeID {
-	if s.Target != "" && s.transferable(s.Target) == nil && d.sight.Present(s.Target) == Up {
+	if s.Target != "" && s.transferable(s.Target) == nil && d.elections.Present(s.Target) == Up {
 		return s.Target
 	}
 	if r, _ := s.Replica(s.Leader.Node); r.Voter && d.draining(s.Leader.Node) == 0 {
-		return "" // one that votes no more yields by itself, but may not have been heard
+		return "" // a non-voter resigns by itself, but that message may be lost
 	}
 	for _, id := range d.preference(s) {
-		if id != s.Leader.Node && d.draining(id) == 0 && s.transferable(id) == nil && d.sight.Present(id) == Up {
+		if id != s.Leader.Node && d.draining(id) == 0 && s.transferable(id) == nil && d.elections.Present(id) == Up {
 			return id
 		}
 	}
 	return ""
 }
 
-// move takes replicas from where they are to go.
+// move replaces the replicas on leaving nodes, and removes retired learners.
 func (d *decider) move(s *Stream) {
 	stay := 0 // replicas that neither leave nor are on a node that does
 	for _, r := range s.Replicas {
@@ -69,8 +69,8 @@ func (d *decider) leaving(id protocol.NodeID) bool {
 	return ok && n.Leaving
 }
 
-// replace finds another place for the replica on a node that leaves. If there
-// is none, it goes all the same as long as others stay.
+// replace finds a new node for the replica on a leaving node. If there is none, it retires
+// the replica anyway, as long as others remain.
 func (d *decider) replace(s *Stream, node protocol.NodeID, stay int) {
 	switch to, ok := d.place(s); {
 	case to != "":
@@ -86,12 +86,12 @@ func (d *decider) replace(s *Stream, node protocol.NodeID, stay int) {
 	}
 }
 
-// place returns a node for one more replica: "" if all that could hold it have
-// enough to do now, false if there is none.
+// place chooses a node for another replica. to is "" if all candidates have too many
+// learners now, and ok is false if there is no candidate.
 func (d *decider) place(s *Stream) (to protocol.NodeID, ok bool) {
 	var best *Node
 	for n := range d.state.Nodes() {
-		if n.Draining || d.sight.Present(n.ID) == Gone || s.replica(n.ID) >= 0 {
+		if n.Draining || d.elections.Present(n.ID) == Gone || s.replica(n.ID) >= 0 {
 			continue
 		}
 		ok = true
@@ -123,12 +123,11 @@ func (d *decider) sharing(s *Stream, n *Node) int {
 	return sharing(n, chosen)
 }
 
-// NextChange returns the change of voters that a stream's leader should propose
-// when settled is the configuration version that it knows to be settled (D3), or
-// nil: whoever is to go becomes a learner, the leader itself last, once none is on
-// its way in. Whoever comes in is proposed by the protocol, which knows when it
-// has caught up. Nobody goes who is needed for a majority of those that are up:
-// blocked tells that somebody waits for that.
+// NextChange returns the next demotion that a stream's leader should propose, or nil.
+// settled is the configuration version that the leader knows to be settled (D3). Leaving
+// voters become learners once no replica is joining, and the leader goes last. A voter
+// stays while it is needed for a live majority; blocked reports that. Promotions come from
+// the protocol, which knows when a learner has caught up.
 func NextChange(s *Stream, leader protocol.NodeID, settled protocol.ConfigVersion, up func(protocol.NodeID) bool) (next *VoterChange, blocked bool) {
 	if s.Leader.Node != leader || settled != s.ConfigVersion ||
 		slices.ContainsFunc(s.Replicas, func(r Replica) bool { return !r.Voter && !r.Leaving }) {
@@ -144,7 +143,7 @@ func NextChange(s *Stream, leader protocol.NodeID, settled protocol.ConfigVersio
 		c := VoterChange{Stream: s.Incarnation, Epoch: s.Epoch, Version: settled, Node: r.Node, Registration: r.Registration}
 		switch {
 		case s.voterChangeable(&c, s.replica(r.Node)) != nil:
-		case !s.bears(&c, up):
+		case !s.keepsMajority(&c, up):
 			blocked = true
 		default:
 			return &c, false
@@ -153,10 +152,10 @@ func NextChange(s *Stream, leader protocol.NodeID, settled protocol.ConfigVersio
 	return nil, blocked
 }
 
-// bears says whether a stream has a majority of voters that count and are up
-// behind a change. That is never in the way of letting a voter go that is down:
-// where the stream has a majority now, it has one without it.
-func (s *Stream) bears(c *VoterChange, up func(protocol.NodeID) bool) bool {
+// keepsMajority tells whether, after a change, a majority of the voters is up and not set
+// aside. This never blocks the demotion of a dead voter: a stream that has a majority now
+// also has one without it.
+func (s *Stream) keepsMajority(c *VoterChange, up func(protocol.NodeID) bool) bool {
 	after := slices.Clone(s.Replicas)
 	for i := range after {
 		r := &after[i]

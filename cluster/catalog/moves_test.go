@@ -21,13 +21,13 @@ func TestNextSteps_transfer(t *testing.T) {
 	g.transfer("s", "n3")
 	g.expect("s", "n1 hands over to n3")
 	g.expect("s", "") // asked already
-	g.sight.HandoverFailed(s.Incarnation, 1, g.tick)
+	g.elections.HandoverFailed(s.Incarnation, 1, g.tick)
 	g.expect("s", "wake 51")
 	g.tick = 51
 	g.expect("s", "n1 hands over to n3")
-	g.sight.HandedOver(s, 1, "n3")
+	g.elections.HandedOver(s, 1, "n3")
 	g.expect("s", "grant 2")
-	steps := NextSteps(g.state, g.sight, []chunk.Incarnation{s.Incarnation}, g.tick)
+	steps := NextSteps(g.state, g.elections, []chunk.Incarnation{s.Incarnation}, g.tick)
 	if steps.Grants[0].Prefer != "n3" {
 		t.Errorf("the heir is not preferred: %+v", steps.Grants[0])
 	}
@@ -44,8 +44,8 @@ func TestNextSteps_transfer(t *testing.T) {
 	}
 }
 
-// A transfer does not wait for a voter that has nothing to add; but for the old
-// leader, which may hold offsets that were stored while it handed over.
+// A transfer does not wait for a third voter. It does wait for the old leader, which may
+// hold offsets that were stored during the handover.
 func TestNextSteps_transferWaitsForNoThird(t *testing.T) {
 	for _, x := range []struct {
 		reports []protocol.NodeID
@@ -60,8 +60,8 @@ func TestNextSteps_transferWaitsForNoThird(t *testing.T) {
 		s := g.get("s")
 		g.transfer("s", "n3")
 		g.expect("s", "n1 hands over to n3")
-		g.sight.HandedOver(s, 1, "n3")
-		grants := NextSteps(g.state, g.sight, []chunk.Incarnation{s.Incarnation}, g.tick).Grants
+		g.elections.HandedOver(s, 1, "n3")
+		grants := NextSteps(g.state, g.elections, []chunk.Incarnation{s.Incarnation}, g.tick).Grants
 		g.ok(&GrantEpochs{Streams: grants})
 		g.expect("s", "fence n1, fence n2, fence n3")
 		for _, n := range x.reports {
@@ -82,26 +82,26 @@ func TestNextSteps_transferWaitsForItsTarget(t *testing.T) {
 	g := newStage(t, "n1", "n2")
 	g.settle("s", "n1", "n2")
 	g.transfer("s", "n2")
-	g.sight.See("n2", Gone)
+	g.elections.See("n2", Gone)
 	g.expect("s", "")
-	g.sight.See("n2", Up)
+	g.elections.See("n2", Up)
 	g.ok(register(g.get("s"), "n2")) // emptied since
 	g.expect("s", "")
 }
 
-// A wish for a place that can't lead now does not keep a leader where it must go
-// from; and it ends with the replica there, which another one may follow some day.
+// An unavailable target does not keep a leader on a draining node. A transfer ends when
+// the target's replica leaves.
 func TestNextSteps_drainDespiteAWish(t *testing.T) {
 	g := newStage(t, "n1", "n2", "n3")
 	g.settle("s", "n1", "n2", "n3")
 	g.transfer("s", "n2")
-	g.sight.See("n2", Gone)
+	g.elections.See("n2", Gone)
 	g.ok(&MarkNode{ID: "n1", Draining: true})
 	g.expect("s", "n1 hands over to n3")
 }
 
-// A leader that votes no more yields by itself; where the coordinator that heard
-// it is gone, the next one asks.
+// A demoted leader resigns by itself. If the coordinator that heard it is gone, the next
+// one asks for a handover.
 func TestNextSteps_leaderThatVotesNoMore(t *testing.T) {
 	g := newStage(t, "n1", "n2", "n3")
 	g.settle("s", "n1", "n2", "n3")
@@ -140,7 +140,7 @@ func TestNextSteps_drain(t *testing.T) {
 	g.ok(&MarkNode{ID: "n3", Draining: true})
 	g.expect("s", "n1 hands over to n2") // n3 drains too
 	g.expect("alone", "")                // nobody else could lead
-	g.sight.See("n2", Gone)
+	g.elections.See("n2", Gone)
 	g.settle("t", "n1", "n2", "n3")
 }
 
@@ -159,12 +159,12 @@ func TestNextSteps_drainIsBounded(t *testing.T) {
 	seen := map[chunk.Incarnation]bool{}
 	look := all
 	for range streams {
-		steps := NextSteps(g.state, g.sight, look, g.tick)
+		steps := NextSteps(g.state, g.elections, look, g.tick)
 		if len(steps.Handovers) == 0 {
 			break
 		}
-		if len(g.sight.handing) > handoversMax {
-			t.Fatalf("%d leaders hand over at once", len(g.sight.handing))
+		if len(g.elections.handing) > handoversMax {
+			t.Fatalf("%d leaders hand over at once", len(g.elections.handing))
 		}
 		for _, h := range steps.Handovers {
 			if seen[h.Stream] {
@@ -172,7 +172,7 @@ func TestNextSteps_drainIsBounded(t *testing.T) {
 			}
 			seen[h.Stream] = true
 			s, _ := g.state.Incarnation(h.Stream)
-			g.sight.HandedOver(s, 1, h.To)
+			g.elections.HandedOver(s, 1, h.To)
 		}
 		look = steps.Waiting
 		g.tick = max(g.tick, steps.Wake)
@@ -221,7 +221,7 @@ func TestNextSteps_leavingNodeWithoutAReplacement(t *testing.T) {
 	g.ok(&MarkNode{ID: "n1", Leaving: true})
 	g.expect("s", "retire n1")
 	g.expect("alone", "add n2 for n1")
-	g.sight.See("n2", Gone)
+	g.elections.See("n2", Gone)
 	g.expect("alone", "stuck the only replica is on node n1, which is to leave, and no other node can hold it")
 	if got := Departed(g.state); len(got) != 0 {
 		t.Errorf("departed: %v", got)
@@ -237,12 +237,12 @@ func TestNextSteps_fewLearnersAtATime(t *testing.T) {
 		all = append(all, g.get(name).Incarnation)
 	}
 	g.ok(&MarkNode{ID: "n1", Leaving: true})
-	steps := NextSteps(g.state, g.sight, all, g.tick)
+	steps := NextSteps(g.state, g.elections, all, g.tick)
 	if len(steps.Added) != learnersMax || len(steps.Waiting) != 2*learnersMax || len(steps.Retired) != 0 {
 		t.Errorf("%d added, %d put off, %d retired", len(steps.Added), len(steps.Waiting), len(steps.Retired))
 	}
 	g.ok(&AddReplicas{Replicas: steps.Added})
-	steps = NextSteps(g.state, g.sight, steps.Waiting, g.tick)
+	steps = NextSteps(g.state, g.elections, steps.Waiting, g.tick)
 	if len(steps.Added) != 0 || len(steps.Waiting) != 2*learnersMax {
 		t.Errorf("%d added though all that may catch up do", len(steps.Added))
 	}
@@ -292,8 +292,8 @@ func TestNextChange(t *testing.T) {
 	}
 }
 
-// Whoever is there lets those go that are not, one after the other, as long as
-// it has a majority: that is how a stream gets one that bears more again.
+// Dead voters are demoted one by one while the stream has a majority. That restores its
+// tolerance of failures.
 func TestNextChange_lostNodesGo(t *testing.T) {
 	w := newWorld(t, "n1", "n2", "n3", "n4", "n5")
 	w.led("s", "n1", "n2", "n3", "n4", "n5")
@@ -325,9 +325,9 @@ func TestNextSteps_handsOverNothingWithoutAMajority(t *testing.T) {
 	s := g.get("s")
 	g.retire("n1")
 	g.ok(&ChangeVoters{Changes: []VoterChange{{Stream: s.Incarnation, Epoch: 1, Version: 1, Node: "n1"}}})
-	g.sight.See("n3", Gone)
+	g.elections.See("n3", Gone)
 	g.expect("s", "")
-	g.sight.See("n3", Up)
+	g.elections.See("n3", Up)
 	if got := g.next("s"); got != "n1 hands over to n2" && got != "n1 hands over to n3" {
 		t.Errorf("the steps are %q, want a handing over", got)
 	}

@@ -25,7 +25,7 @@ func StreamName(name string) (string, error) {
 	return clean, nil
 }
 
-// checkName refuses what no name may be. The sort of name is for the text.
+// checkName applies the rules for all names. sort describes the name in the refusal.
 func checkName(sort, name string) *Refusal {
 	switch {
 	case name == "":

@@ -57,7 +57,7 @@ func (e *edit) emptied(id protocol.NodeID) {
 	}
 }
 
-// MarkNode says what a member is on its way to.
+// MarkNode sets whether a member is draining or leaving.
 type MarkNode struct {
 	ID protocol.NodeID `json:"id"`
 	// Draining: leaders move away and no new replica comes.
@@ -114,7 +114,7 @@ func (s *State) Load(id protocol.NodeID) Load {
 	return l
 }
 
-// shift adds (or, with sign −1, takes away) what a stream puts on its nodes.
+// shift adds a stream to the loads of its nodes, or subtracts it if sign is −1.
 func (e *edit) shift(s *Stream, sign int) {
 	for _, r := range s.Replicas {
 		l := e.Load(r.Node)
@@ -129,7 +129,7 @@ func (e *edit) shift(s *Stream, sign int) {
 	}
 }
 
-// place is the node that leads, or that is wanted to while nobody does.
+// place returns the leader's node, or the preferred one during an election.
 func (s *Stream) place() protocol.NodeID {
 	if s.Led() {
 		return s.Leader.Node
@@ -137,10 +137,10 @@ func (s *Stream) place() protocol.NodeID {
 	return s.Preferred
 }
 
-// GiveUpNodes goes on with one node alone, after the others were lost for good
-// and with them the majority. It forgets them, and every stream of which the
-// node has no replica; of the others its replica is the only one and counts,
-// whatever it was. What was confirmed by the lost ones alone is lost.
+// GiveUpNodes continues with one node after the majority was lost for good. It drops all
+// other nodes, and every stream without a replica on Keep. In the remaining streams that
+// replica becomes the only voter, whatever its state. Messages that only the lost nodes
+// held are lost, even confirmed ones.
 type GiveUpNodes struct {
 	Keep protocol.NodeID `json:"keep"`
 }

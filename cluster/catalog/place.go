@@ -11,7 +11,7 @@ import (
 // none: with three, one node may fail.
 const replicasDefault = 3
 
-// Wanted is what a new stream asks of its place.
+// Wanted holds the inputs for placing a new stream.
 type Wanted struct {
 	Arguments Arguments
 	// Local is the node that the creating client is connected to.
@@ -30,7 +30,7 @@ type Placement struct {
 // Placer chooses nodes for new streams. It adds what it has placed to the
 // loads, so that one Placer spreads a whole batch.
 type Placer struct {
-	nodes []*Node // that may hold something new, in order
+	nodes []*Node // the candidates, in order
 	up    func(protocol.NodeID) bool
 	loads map[protocol.NodeID]Load
 }
@@ -119,7 +119,7 @@ func (p *Placer) leader(chosen []*Node, local protocol.NodeID, salt uint64) prot
 	}).ID
 }
 
-// health orders nodes by how fit they are for something new.
+// health ranks a node for new replicas. Lower is better.
 func (p *Placer) health(n *Node) int {
 	switch {
 	case !p.up(n.ID):

@@ -7,7 +7,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Registered is one replica to be registered anew.
+// Registered is one replica to be registered again.
 type Registered struct {
 	Stream chunk.Incarnation `json:"stream"`
 	// From is the replica's registration as its node saw it in the catalog, so
@@ -15,11 +15,10 @@ type Registered struct {
 	From protocol.Registration `json:"from"`
 }
 
-// RegisterReplicas sets replicas of one node aside because they were emptied
-// or damaged (D1, A7). Each outcome holds the stream's newest epoch, which the
-// replica syncs as its promise before anything else. If the replica led, its
-// reign is over and the epoch is a new one: a second leader of the same epoch
-// must never be (A1).
+// RegisterReplicas sets replicas of one node aside because they were emptied or damaged
+// (D1, A7). Each outcome holds the stream's newest epoch, which the replica must first
+// sync as its promise. If the replica was the leader, a new epoch begins, because an epoch
+// must never have a second leader (A1).
 type RegisterReplicas struct {
 	Node    protocol.NodeID `json:"node"`
 	Streams []Registered    `json:"streams"`
@@ -46,8 +45,8 @@ func (c *RegisterReplicas) apply(e *edit) []Outcome {
 	return out
 }
 
-// setAside makes a replica count for nothing, under a new registration. The
-// configuration version serves as its number, since it never comes twice.
+// setAside excludes a replica from majorities and gives it a new registration. That number
+// is the configuration version, which never repeats.
 func (s *Stream) setAside(at int) {
 	s.ConfigVersion++
 	s.Replicas[at].Aside = true
@@ -66,9 +65,9 @@ type Cleared struct {
 	Epoch        chunk.Epoch           `json:"epoch"`        // of the leader that says so
 }
 
-// ClearReplicas lets set-aside replicas count again (D2). Only the leader of a
-// stream's newest epoch proposes it, after its barrier has committed and the
-// replica has all that is.
+// ClearReplicas lets set-aside replicas count again (D2). Only the leader of a stream's
+// newest epoch proposes it, once its barrier has committed and the replica holds
+// everything committed.
 type ClearReplicas struct {
 	Replicas []Cleared `json:"replicas"`
 }
@@ -104,14 +103,14 @@ func (c *ClearReplicas) apply(e *edit) []Outcome {
 type Added struct {
 	Stream chunk.Incarnation `json:"stream"`
 	Node   protocol.NodeID   `json:"node"`
-	// Instead, if given, is the node whose replica is to go for it.
+	// Instead, if set, is the node whose replica the new one replaces.
 	Instead protocol.NodeID `json:"instead,omitempty"`
 }
 
-// AddReplicas makes learners: replicas that receive and count for nothing until
-// they have caught up and the leader makes them voters. It is their
-// registration too (D1): a learner's node syncs the epoch that it sees in the
-// catalog as the promise, which is at least the one of this command.
+// AddReplicas adds learners. A learner receives chunks, but counts towards no majority
+// until it has caught up and the leader promotes it. The command also registers it (D1):
+// its node syncs the catalog's epoch as its promise, and that epoch is at least the one at
+// this command.
 type AddReplicas struct {
 	Replicas []Added `json:"replicas"`
 }
@@ -159,8 +158,8 @@ func (s *Stream) makeWay(node protocol.NodeID) *Refusal {
 	return nil
 }
 
-// leave marks a replica as on its way out. A wish to be led from there ends: it
-// would come true if the node got another replica one day.
+// leave marks a replica as leaving. It cancels a transfer to that node, which would
+// otherwise take effect if the node got a replica again.
 func (s *Stream) leave(at int) {
 	s.Replicas[at].Leaving = true
 	if s.Target == s.Replicas[at].Node {
@@ -183,11 +182,10 @@ type VoterChange struct {
 	Voter        bool                   `json:"voter"` // what it is to be
 }
 
-// ChangeVoters changes the voters of many streams, each for itself and by one
-// voter (D3). Only the leader of the newest epoch proposes it for a stream, and
-// by doing so says that Version is settled: its barrier is committed, it has
-// adopted Version, and a majority of Version durably holds everything up to its
-// commit. Of a learner it says that it has caught up (D2).
+// ChangeVoters changes one voter in each of many streams (D3). Only the leader of the
+// newest epoch proposes a change. It thereby asserts that Version is settled: its barrier
+// is committed, it has adopted Version, and a majority of Version durably holds everything
+// up to its commit. A promotion also asserts that the learner has caught up (D2).
 type ChangeVoters struct {
 	Changes []VoterChange `json:"changes"`
 }
@@ -246,7 +244,7 @@ func (s *Stream) voterChangeable(c *VoterChange, at int) *Refusal {
 	return nil
 }
 
-// count returns how many replicas are voters, and how many of these count.
+// count returns the number of voters, and the number of voters that are not set aside.
 func count(replicas []Replica) (voters, clean int) {
 	for _, r := range replicas {
 		if r.Voter {
@@ -259,16 +257,16 @@ func count(replicas []Replica) (voters, clean int) {
 	return voters, clean
 }
 
-// Retired is one replica that is to go, or with Stay to stay after all.
+// Retired marks one replica as leaving. Stay takes that back.
 type Retired struct {
 	Stream chunk.Incarnation `json:"stream"`
 	Node   protocol.NodeID   `json:"node"`
 	Stay   bool              `json:"stay,omitempty"`
 }
 
-// RetireReplicas says which replicas are to go. How they go is up to the
-// leaders and the coordinator: first those that come in their place catch up
-// and become voters, then a voter becomes a learner, then it is removed.
+// RetireReplicas marks replicas as leaving. The leaders and the coordinator do the rest:
+// the replacements catch up and become voters, the leaving voter becomes a learner, and
+// the learner is removed.
 type RetireReplicas struct {
 	Replicas []Retired `json:"replicas"`
 }

@@ -2,33 +2,32 @@ package catalog
 
 import "github.com/millrace/millrace/replication/protocol"
 
-// Found is what a node finds on its disk of its own replica of a stream.
+// Found is what a node's disk says about its replica of a stream.
 type Found struct {
 	Files bool
-	// Remembered: the node's journal knows the replica, and by which Registration
-	// it knows itself.
+	// Remembered means that the node's journal lists the replica, with Registration.
 	Remembered   bool
 	Registration protocol.Registration
-	// Forgotten: what it has promised went with a journal. It waits to be entered
-	// anew, by its own wish alone: the entry that the catalog has may be from
-	// before that.
+	// Forgotten means that the replica's promises were lost with a journal. It accepts
+	// only a registration that it has requested itself, because the one in the catalog may
+	// predate the loss.
 	Forgotten bool
 }
 
-// Residence is what a node does to have its replica run.
+// Residence is the way in which a node starts its replica.
 type Residence int
 
 const (
-	OpenFiles Residence = iota // those that it has
-	MakeEmpty                  // it never was here: begin under the entry that came with the stream
-	JoinEmpty                  // it is entered as new: make it under that entry, with its promise (D1)
-	EnterAnew                  // it has lost what it acknowledged: wish for a new entry first
-	LostAlone                  // the same, and nobody else has it: an operator is needed
+	OpenFiles Residence = iota // open the existing files
+	MakeEmpty                  // an original replica that was never created: start empty
+	JoinEmpty                  // a newly registered replica: start empty, with a promise (D1)
+	EnterAnew                  // acknowledged data is lost: request a new registration first
+	LostAlone                  // the same for the only voter: an operator must decide
 )
 
-// Residence says how a node comes to a running replica. Only who never was here
-// may begin empty under the entry that came with the stream: one that has lost
-// what it acknowledged must not count (D1).
+// Residence decides how a node starts its replica. Only a replica that never existed may
+// start empty under its original registration. One that has lost acknowledged data must
+// not count (D1).
 func (s *Stream) Residence(node protocol.NodeID, f Found) Residence {
 	entry, _ := s.Replica(node)
 	switch {
@@ -45,16 +44,16 @@ func (s *Stream) Residence(node protocol.NodeID, f Found) Residence {
 	return JoinEmpty
 }
 
-// Entry is what a running replica is to hear of its entry in the catalog.
+// Entry is how the catalog's registration relates to a running replica.
 type Entry int
 
 const (
 	EntryKnown   Entry = iota
-	EntryIsNew         // it was entered anew: what registration, under which promise
-	EntryOfOther       // the entry counts, and is of a replica that this one knows nothing of: wish for a new one
+	EntryIsNew         // it was registered again: pass on the registration and the promise
+	EntryOfOther       // the catalog counts a registration that it never had: request a new one
 )
 
-// Entry compares a replica's entry with the one by which it knows itself.
+// Entry compares the catalog's registration with the one in the node's journal.
 func (s *Stream) Entry(node protocol.NodeID, f Found) Entry {
 	entry, _ := s.Replica(node)
 	switch {

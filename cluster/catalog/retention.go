@@ -7,10 +7,9 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// RetentionChange says what shall be new about a stream's retention. Limits that
-// it does not name stay, so that two operators who change different ones do not
-// undo each other's work; what it names it names in full, so that a repetition
-// changes nothing.
+// RetentionChange changes some retention limits of a stream. The other limits stay, so two
+// operators who change different ones don't undo each other's work. The values are
+// absolute, so a retry changes nothing.
 type RetentionChange struct {
 	// MaxLengthBytes, if not nil, is the new bound; 0 lifts it.
 	MaxLengthBytes *int64 `json:"max-length-bytes,omitempty"`
@@ -85,7 +84,7 @@ func (c *SetRetention) apply(e *edit) []Outcome {
 	if r != nil {
 		return one(r)
 	}
-	// A proposer has checked it; another program's may have not.
+	// The proposer should have checked the values, but it may run another release.
 	if n := c.Change.MaxLengthBytes; n != nil && *n < 0 {
 		return one(refuse(ErrBadArgument, "%s is %d, but must be at least 1, or 0 for no bound", keyMaxLengthBytes, *n))
 	}

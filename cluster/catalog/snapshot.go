@@ -125,8 +125,8 @@ func (shot *snapshot) state() (*State, error) {
 	return &e.State, nil
 }
 
-// Diff returns what is different in after, for who follows the changes and was
-// given a snapshot instead.
+// Diff returns the changes between two states. Subscribers need it when a snapshot
+// replaces the state.
 func Diff(before, after *State) []Change {
 	var changes []Change
 	for old := range before.Streams() {

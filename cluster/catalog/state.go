@@ -17,8 +17,8 @@ type State struct {
 	// version counts the commands that were carried out or refused for good;
 	// a repetition of a remembered request does not count.
 	version uint64
-	// agreed is the version of the metadata that is in use; below Release02 it
-	// tells nothing, see Agreed.
+	// agreed is the metadata version in use. Read it with Agreed, because it is not
+	// maintained below Release02.
 	agreed int
 
 	vhosts      tree[string, *VHost]
@@ -48,8 +48,7 @@ type VHost struct {
 	Limits  Limits          `json:"limits,omitempty" since:"3"`
 }
 
-// User is somebody who may log in. Hash is a text in the form that package
-// cluster verifies; it never holds the password itself.
+// User is an account that may log in. Hash has a form that package password verifies.
 type User struct {
 	Name string   `json:"name"`
 	Hash string   `json:"hash"`
@@ -93,8 +92,8 @@ func (p *Permission) Allows(a Action, name string) bool {
 // Node is a member of the cluster.
 type Node struct {
 	ID protocol.NodeID `json:"id"`
-	// Disk is drawn when the node's data directory is made. A member that
-	// comes back with another one has lost its data.
+	// Disk is the random id of the node's data directory. A member that returns with
+	// another one has lost its data.
 	Disk string `json:"disk"`
 	// Endpoints by which it is reached.
 	Endpoints
@@ -114,7 +113,7 @@ type Endpoints struct {
 	Gossip    string `json:"gossip,omitempty"`
 }
 
-// Stream is one life of a stream name.
+// Stream is one incarnation of a stream name, from its creation to its deletion.
 type Stream struct {
 	VHost       string            `json:"vhost"`
 	Name        string            `json:"name"`
@@ -137,12 +136,12 @@ type Stream struct {
 	// Preferred breaks ties in elections: the place that was chosen for the
 	// leader, or the target of the last transfer.
 	Preferred protocol.NodeID `json:"preferred,omitempty"`
-	// Target is where an operator wants the leader; the next leader, wherever
-	// it is, ends the wish.
+	// Target is the node to which an operator is moving the leader. The next election
+	// clears it, whoever wins.
 	Target protocol.NodeID `json:"target,omitempty"`
 }
 
-// Leader is who leads the newest epoch, by which run of its replica.
+// Leader is the node that leads the newest epoch, and the run of its replica.
 type Leader struct {
 	Node protocol.NodeID `json:"node"`
 	Run  protocol.RunID  `json:"run"`
@@ -153,13 +152,16 @@ type Leader struct {
 // Replica is one node's copy of a stream, as far as the catalog knows.
 type Replica struct {
 	Node protocol.NodeID `json:"node"`
-	// Voter: it is in the denominator of every majority. Else a learner.
+	// Voter includes the replica in the size of every majority. Other replicas are
+	// learners.
 	Voter bool `json:"voter,omitempty"`
-	// Leaving: it is to go, once the others can do without it.
+	// Leaving means that the replica is removed once the others can do without it.
 	Leaving bool `json:"leaving,omitempty"`
-	// Aside: it receives but counts for nothing, until cleared (D2).
+	// Aside means that the replica is set aside: it receives chunks, but its votes and
+	// acknowledgements don't count until it is cleared (D2).
 	Aside bool `json:"aside,omitempty"`
-	// Registration counts how often the replica was registered anew (D1).
+	// Registration is the configuration version at which the replica was last registered
+	// (D1). It is 0 for an original replica.
 	Registration protocol.Registration `json:"registration,omitempty"`
 }
 
@@ -189,7 +191,7 @@ func (s *Stream) Configuration() protocol.Configuration {
 	return c
 }
 
-// Assignment returns what makes the leader lead; ok is false without one.
+// Assignment returns the message that installs the leader; ok is false without a leader.
 func (s *Stream) Assignment() (a protocol.Assignment, ok bool) {
 	return protocol.Assignment{
 		Stream: s.Incarnation, Epoch: s.Epoch, Node: s.Leader.Node, Run: s.Leader.Run, Replicas: s.Configuration(),

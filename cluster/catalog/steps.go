@@ -15,8 +15,8 @@ type FenceRequest struct {
 	Stream *Stream // as it was when the epoch was granted; Epoch is the one to promise
 }
 
-// Installation tells a replica that it leads, with what the election left to
-// it. To be told twice is the same as once.
+// Installation tells a replica that it leads, and what it inherits from the election. It
+// is safe to repeat.
 type Installation struct {
 	protocol.Assignment
 	Inheritance protocol.Inheritance
@@ -48,8 +48,8 @@ type Stuck struct {
 	Reason string
 }
 
-// Steps are what the coordinator should do next, for many streams at once. All
-// lists are in the order of the streams given to NextSteps, nodes in theirs.
+// Steps are the coordinator's next actions for many streams. Streams keep the order in
+// which NextSteps got them, and nodes are sorted.
 type Steps struct {
 	Grants    []Grant // one GrantEpochs
 	Fences    []NodeFences
@@ -60,7 +60,7 @@ type Steps struct {
 	Retired   []Retired // one RetireReplicas
 	Removed   []Removed // one RemoveReplicas
 	Stuck     []Stuck
-	// Wake is when to look again at Waiting though nothing has happened; 0 is
+	// Wake is when the streams in Waiting need another look even without an event. 0 is
 	// never.
 	Wake    protocol.Tick
 	Waiting []chunk.Incarnation
@@ -72,22 +72,21 @@ func (s *Steps) Empty() bool {
 		len(s.Added)+len(s.Retired)+len(s.Removed) == 0
 }
 
-// NextSteps says what each of the given streams needs next. It is
-// level-triggered: it looks at where a stream stands, not at how it came there,
-// so that a lost event is made good by looking again. What it returns counts as
-// begun in the sight, whose methods take the outcome.
+// NextSteps says what each of the given streams needs next. It looks only at the current
+// state, so another call makes up for a lost event. It marks the returned steps as started
+// in g, whose methods record their outcomes.
 //
 //	led, not known to be installed  → install     → Installed, InstallFailed, Over
-//	led, reign over or leader gone  → grant the next epoch
+//	led, epoch over or leader gone  → grant the next epoch
 //	not led, voters not asked       → fence them  → Reported, FenceFailed
 //	not led, enough reports         → record the leader
 //	led, leader wanted elsewhere    → hand over   → HandedOver, HandoverFailed
 //	replica on a leaving node       → add one elsewhere in its place
 //	learner that is to go           → remove it
-func NextSteps(s *State, g *Sight, streams []chunk.Incarnation, now protocol.Tick) Steps {
+func NextSteps(s *State, g *Elections, streams []chunk.Incarnation, now protocol.Tick) Steps {
 	var steps Steps
 	d := decider{
-		state: s, sight: g, now: now, steps: &steps, learners: map[protocol.NodeID]int{},
+		state: s, elections: g, now: now, steps: &steps, learners: map[protocol.NodeID]int{},
 		fences: map[protocol.NodeID][]FenceRequest{}, installs: map[protocol.NodeID][]Installation{},
 	}
 	for _, i := range streams {
@@ -116,28 +115,28 @@ func NextSteps(s *State, g *Sight, streams []chunk.Incarnation, now protocol.Tic
 
 // decider collects the steps of one call.
 type decider struct {
-	state    *State
-	sight    *Sight
-	now      protocol.Tick
-	steps    *Steps
-	fences   map[protocol.NodeID][]FenceRequest
-	installs map[protocol.NodeID][]Installation
+	state     *State
+	elections *Elections
+	now       protocol.Tick
+	steps     *Steps
+	fences    map[protocol.NodeID][]FenceRequest
+	installs  map[protocol.NodeID][]Installation
 	// learners counts those that this call adds, by node.
 	learners map[protocol.NodeID]int
 }
 
 // led handles a stream whose newest epoch has a leader.
 func (d *decider) led(s *Stream) {
-	p := d.sight.of(s)
+	p := d.elections.of(s)
 	switch {
-	case p.over, d.sight.Present(s.Leader.Node) == Gone && d.majorityUp(s):
+	case p.over, d.elections.Present(s.Leader.Node) == Gone && d.majorityUp(s):
 		d.steps.Grants = append(d.steps.Grants, Grant{Stream: s.Incarnation, Epoch: s.Epoch + 1, Prefer: p.passed.to})
 	case p.installed:
 		d.handOver(s, p)
 	case p.installing:
-	case d.sight.Present(s.Leader.Node) == Gone:
-		// Without a majority a new epoch would stop a leader that may still
-		// have one: nothing is done until somebody is seen again.
+	case d.elections.Present(s.Leader.Node) == Gone:
+		// No majority is up here, so no successor could be elected. A new epoch would only
+		// stop a leader that may still reach a majority. Wait until a node returns.
 	case p.retry > d.now:
 		d.wake(s, p.retry)
 	default:
@@ -149,14 +148,14 @@ func (d *decider) led(s *Stream) {
 
 // elect handles a stream whose newest epoch has no leader yet.
 func (d *decider) elect(s *Stream) {
-	p := d.sight.of(s)
+	p := d.elections.of(s)
 	if p.retry <= d.now {
 		d.fence(s, p)
 	}
 	decision := protocol.SelectLeader(s.Epoch, p.reports, s.Configuration(), d.preference(s)...)
 	enough := decision.Kind == protocol.Elected
 	switch {
-	case enough && (p.settled(decision.Node) || d.now >= p.since+p.patience(s)):
+	case enough && (p.decided(decision.Node) || d.now >= p.since+p.patience(s)):
 		p.inheritance = decision.Inheritance
 		d.steps.Elected = append(d.steps.Elected, Assign{
 			Stream: s.Incarnation, Epoch: s.Epoch, Node: decision.Node, Run: decision.Run, ConfigVersion: s.ConfigVersion,
@@ -168,12 +167,12 @@ func (d *decider) elect(s *Stream) {
 		p.later(d.now)
 		d.wake(s, p.retry)
 	case p.retry > d.now:
-		d.wake(s, p.retry) // who failed is asked again beside who has not answered
+		d.wake(s, p.retry) // retry the failed fences while the others are still open
 	}
 }
 
-// patience is how long voters are waited for that are up and have not reported.
-func (p *progress) patience(s *Stream) protocol.Tick {
+// patience is how long the election waits for live voters that have not reported.
+func (p *election) patience(s *Stream) protocol.Tick {
 	if s.Epoch == 1 && slices.Contains(p.asked, s.Preferred) {
 		return placePatience
 	}
@@ -181,9 +180,9 @@ func (p *progress) patience(s *Stream) protocol.Tick {
 }
 
 // fence asks the voters that are up and owe a report.
-func (d *decider) fence(s *Stream, p *progress) {
+func (d *decider) fence(s *Stream, p *election) {
 	for _, id := range s.Voters() {
-		if d.sight.Present(id) == Gone || p.reported(id) || slices.Contains(p.asked, id) {
+		if d.elections.Present(id) == Gone || p.reported(id) || slices.Contains(p.asked, id) {
 			continue
 		}
 		p.asked = append(p.asked, id)
@@ -224,7 +223,7 @@ func unlike(a, b protocol.NodeID) int {
 func (d *decider) majorityUp(s *Stream) bool {
 	up := 0
 	for _, r := range s.Replicas {
-		if r.Voter && !r.Aside && d.sight.Present(r.Node) == Up {
+		if r.Voter && !r.Aside && d.elections.Present(r.Node) == Up {
 			up++
 		}
 	}
@@ -239,7 +238,7 @@ func (d *decider) wake(s *Stream, at protocol.Tick) {
 }
 
 // why says in words what an election lacks.
-func (p *progress) why(d protocol.Decision) string {
+func (p *election) why(d protocol.Decision) string {
 	var b strings.Builder
 	if d.Mark.Compare(d.Tail) > 0 {
 		fmt.Fprintf(&b, "a damaged replica held chunks up to %s, the best undamaged one has %s; ", d.Mark, d.Tail)

@@ -10,22 +10,22 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// stage is a world with a coordinator's sight and a clock.
+// stage is a world with a coordinator's elections and a clock.
 type stage struct {
 	*world
-	sight *Sight
-	tick  protocol.Tick
+	elections *Elections
+	tick      protocol.Tick
 }
 
 func newStage(t *testing.T, nodes ...protocol.NodeID) *stage {
-	return &stage{world: newWorld(t, nodes...), sight: NewSight(), tick: 1}
+	return &stage{world: newWorld(t, nodes...), elections: NewElections(), tick: 1}
 }
 
 // next asks for the steps of one stream and writes them as one line.
 func (g *stage) next(name string) string {
 	g.t.Helper()
 	s := g.get(name)
-	steps := NextSteps(g.state, g.sight, []chunk.Incarnation{s.Incarnation}, g.tick)
+	steps := NextSteps(g.state, g.elections, []chunk.Incarnation{s.Incarnation}, g.tick)
 	return line(&steps)
 }
 
@@ -75,14 +75,14 @@ func (g *stage) expect(name, want string) {
 func (g *stage) report(name string, node protocol.NodeID, e chunk.Epoch, l chunk.LSN) {
 	s := g.get(name)
 	r, _ := s.Replica(node)
-	g.sight.Reported(protocol.Report{
+	g.elections.Reported(protocol.Report{
 		Stream: s.Incarnation, Epoch: s.Epoch, Node: node, Run: 1, Registration: r.Registration, Tail: chunk.Tail{Epoch: e, LSN: l},
 	})
 }
 
 func (g *stage) fail(name string, node protocol.NodeID) {
 	s := g.get(name)
-	g.sight.FenceFailed(s.Incarnation, s.Epoch, node, "no route", g.tick)
+	g.elections.FenceFailed(s.Incarnation, s.Epoch, node, "no route", g.tick)
 }
 
 // settle brings a new stream to an installed leader.
@@ -90,7 +90,7 @@ func (g *stage) settle(name string, nodes ...protocol.NodeID) {
 	g.t.Helper()
 	g.led(name, nodes...)
 	g.expect(name, "install "+string(nodes[0]))
-	g.sight.Installed(g.get(name).Incarnation, 1)
+	g.elections.Installed(g.get(name).Incarnation, 1)
 	g.expect(name, "")
 }
 
@@ -105,9 +105,9 @@ func TestNextSteps_newStream(t *testing.T) {
 	g.elect(g.get("s"), "n1")
 	g.expect("s", "install n1")
 	g.expect("s", "") // being told
-	g.sight.Installed(g.get("s").Incarnation, 1)
+	g.elections.Installed(g.get("s").Incarnation, 1)
 	g.expect("s", "")
-	if !g.sight.IsInstalled(g.get("s").Incarnation, 1) || g.sight.IsInstalled(g.get("s").Incarnation, 2) {
+	if !g.elections.IsInstalled(g.get("s").Incarnation, 1) || g.elections.IsInstalled(g.get("s").Incarnation, 2) {
 		t.Error("the wrong epoch is known to be led")
 	}
 }
@@ -133,8 +133,8 @@ func TestNextSteps_doesNotWaitForEver(t *testing.T) {
 	g.expect("s", "elect n2")
 }
 
-// A new stream waits longer for the place that was chosen for it, but not for
-// ever, nor for one that can't be asked, nor when somebody may miss a leader.
+// A first election waits longer for the preferred node. The wait is bounded, and applies
+// neither to an unreachable node nor to later elections.
 func TestNextSteps_newStreamWaitsForItsPlace(t *testing.T) {
 	for _, row := range []struct {
 		name string
@@ -190,7 +190,7 @@ func TestNextSteps_slowIsNotStuck(t *testing.T) {
 
 func TestNextSteps_doesNotAskWhoIsGone(t *testing.T) {
 	g := newStage(t, "n1", "n2", "n3")
-	g.sight.See("n3", Gone)
+	g.elections.See("n3", Gone)
 	g.stream("s", "n1", "n2", "n3")
 	g.expect("s", "fence n1, fence n2")
 	g.report("s", "n1", 0, 0)
@@ -212,12 +212,12 @@ func TestNextSteps_asksAgainAfterAFailure(t *testing.T) {
 	g.fail("s", "n3")
 	g.expect("s", "stuck no report from [n2 n3]; n2: no route; n3: no route, wake 151")
 	for range 10 { // the pause grows up to its bound
-		g.tick = g.sight.of(g.get("s")).retry
+		g.tick = g.elections.of(g.get("s")).retry
 		g.next("s")
 		g.fail("s", "n2")
 		g.fail("s", "n3")
 	}
-	if pause := g.sight.of(g.get("s")).retry - g.tick; pause != retryMost {
+	if pause := g.elections.of(g.get("s")).retry - g.tick; pause != retryMost {
 		t.Errorf("the pause has grown to %d", pause)
 	}
 	g.report("s", "n2", 0, 0) // an answer that was taken for lost
@@ -227,7 +227,7 @@ func TestNextSteps_asksAgainAfterAFailure(t *testing.T) {
 func TestNextSteps_leaderIsGone(t *testing.T) {
 	g := newStage(t, "n1", "n2", "n3")
 	g.settle("s", "n1", "n2", "n3")
-	g.sight.See("n1", Gone)
+	g.elections.See("n1", Gone)
 	g.expect("s", "grant 2")
 	g.ok(grant(g.get("s"), 2))
 	g.expect("s", "fence n2, fence n3")
@@ -236,15 +236,15 @@ func TestNextSteps_leaderIsGone(t *testing.T) {
 	g.expect("s", "elect n3")
 }
 
-// Without a majority in sight, a new epoch would only stop a leader that may
-// still have one.
+// If no majority seems to be up, a new epoch would only stop a leader that may still have
+// one.
 func TestNextSteps_keepsALeaderWithoutAMajority(t *testing.T) {
 	g := newStage(t, "n1", "n2", "n3")
 	g.settle("s", "n1", "n2", "n3")
-	g.sight.See("n1", Gone)
-	g.sight.See("n2", Gone)
+	g.elections.See("n1", Gone)
+	g.elections.See("n2", Gone)
 	g.expect("s", "")
-	g.sight.See("n2", Up)
+	g.elections.See("n2", Up)
 	g.expect("s", "grant 2")
 }
 
@@ -252,17 +252,17 @@ func TestNextSteps_setAsideVoterIsNoMajority(t *testing.T) {
 	g := newStage(t, "n1", "n2", "n3")
 	g.settle("s", "n1", "n2", "n3")
 	g.ok(register(g.get("s"), "n2"))
-	g.sight.See("n1", Gone)
+	g.elections.See("n1", Gone)
 	g.expect("s", "")
 }
 
 func TestNextSteps_leaderSaysItIsOver(t *testing.T) {
 	g := newStage(t, "n1")
 	g.settle("s", "n1")
-	g.sight.Over(g.get("s"), 1)
+	g.elections.Over(g.get("s"), 1)
 	g.expect("s", "grant 2")
 	g.ok(grant(g.get("s"), 2))
-	g.sight.Over(g.get("s"), 1) // late news of an older epoch
+	g.elections.Over(g.get("s"), 1) // late news of an older epoch
 	g.expect("s", "fence n1")
 }
 
@@ -272,12 +272,12 @@ func TestNextSteps_newCoordinatorAsks(t *testing.T) {
 	g.led("a", "n1", "n2")
 	g.led("b", "n2", "n1")
 	streams := []chunk.Incarnation{g.get("a").Incarnation, g.get("b").Incarnation}
-	steps := NextSteps(g.state, g.sight, streams, g.tick)
+	steps := NextSteps(g.state, g.elections, streams, g.tick)
 	if got := line(&steps); got != "install n1, install n2" {
 		t.Errorf("steps %q", got)
 	}
-	g.sight.Installed(g.get("a").Incarnation, 1)
-	g.sight.Over(g.get("b"), 1)
+	g.elections.Installed(g.get("a").Incarnation, 1)
+	g.elections.Over(g.get("b"), 1)
 	g.expect("a", "")
 	g.expect("b", "grant 2")
 }
@@ -286,7 +286,7 @@ func TestNextSteps_installIsRetried(t *testing.T) {
 	g := newStage(t, "n1")
 	g.led("s", "n1")
 	g.expect("s", "install n1")
-	g.sight.InstallFailed(g.get("s").Incarnation, 1, g.tick)
+	g.elections.InstallFailed(g.get("s").Incarnation, 1, g.tick)
 	g.expect("s", "wake 51")
 	g.tick = 51
 	g.expect("s", "install n1")
@@ -296,7 +296,7 @@ func TestNextSteps_restartedNodeIsAskedAgain(t *testing.T) {
 	g := newStage(t, "n1", "n2")
 	g.settle("a", "n1", "n2")
 	g.settle("b", "n2", "n1")
-	if got := g.sight.Restarted(g.state, "n1"); !slices.Equal(got, []chunk.Incarnation{g.get("a").Incarnation}) {
+	if got := g.elections.Restarted(g.state, "n1"); !slices.Equal(got, []chunk.Incarnation{g.get("a").Incarnation}) {
 		t.Errorf("restart concerns %v", got)
 	}
 	g.expect("a", "install n1")
@@ -309,10 +309,10 @@ func TestNextSteps_inheritance(t *testing.T) {
 	s := g.stream("s", "n1", "n2")
 	g.next("s")
 	g.report("s", "n1", 1, 5)
-	g.sight.Reported(protocol.Report{Stream: s.Incarnation, Epoch: 1, Node: "n2", Run: 1, LogStart: 3, Pending: []byte("app")})
+	g.elections.Reported(protocol.Report{Stream: s.Incarnation, Epoch: 1, Node: "n2", Run: 1, LogStart: 3, Pending: []byte("app")})
 	g.expect("s", "elect n1")
 	g.elect(s, "n1")
-	steps := NextSteps(g.state, g.sight, []chunk.Incarnation{s.Incarnation}, g.tick)
+	steps := NextSteps(g.state, g.elections, []chunk.Incarnation{s.Incarnation}, g.tick)
 	if got := steps.Installs[0].Assignments[0]; got.Epoch != 1 || got.Run != 1 || got.Inheritance.LogStart != 3 || len(got.Inheritance.Pending) != 1 {
 		t.Errorf("installation %+v", got)
 	}
@@ -348,7 +348,7 @@ func TestNextSteps_damageAboveTheRestIsNamed(t *testing.T) {
 	s := g.stream("s", "n1", "n2")
 	g.next("s")
 	g.report("s", "n2", 1, 5)
-	g.sight.Reported(protocol.Report{Stream: s.Incarnation, Epoch: 1, Node: "n1", Run: 1, Damaged: true, Mark: chunk.Tail{Epoch: 1, LSN: 9}})
+	g.elections.Reported(protocol.Report{Stream: s.Incarnation, Epoch: 1, Node: "n1", Run: 1, Damaged: true, Mark: chunk.Tail{Epoch: 1, LSN: 9}})
 	if got := g.next("s"); !strings.HasPrefix(got, "stuck a damaged replica held chunks up to 1/9, the best undamaged one has 1/5; all voters") {
 		t.Errorf("steps %q", got)
 	}
@@ -368,25 +368,25 @@ func TestNextSteps_manyAtOnce(t *testing.T) {
 	for s := range g.state.Streams() {
 		all = append(all, s.Incarnation)
 	}
-	steps := NextSteps(g.state, g.sight, all, g.tick)
+	steps := NextSteps(g.state, g.elections, all, g.tick)
 	if len(steps.Fences) != 1 || len(steps.Fences[0].Requests) != many {
 		t.Fatalf("%d fences", len(steps.Fences))
 	}
 	for _, f := range steps.Fences[0].Requests {
-		g.sight.Reported(protocol.Report{Stream: f.Stream.Incarnation, Epoch: f.Stream.Epoch, Node: "n1", Run: 3})
+		g.elections.Reported(protocol.Report{Stream: f.Stream.Incarnation, Epoch: f.Stream.Epoch, Node: "n1", Run: 3})
 	}
-	steps = NextSteps(g.state, g.sight, all, g.tick)
+	steps = NextSteps(g.state, g.elections, all, g.tick)
 	if len(steps.Elected) != many {
 		t.Fatalf("%d elected", len(steps.Elected))
 	}
 	g.ok(&AssignLeaders{Leaders: steps.Elected})
-	steps = NextSteps(g.state, g.sight, all, g.tick)
+	steps = NextSteps(g.state, g.elections, all, g.tick)
 	if len(steps.Installs) != 1 || len(steps.Installs[0].Assignments) != many {
 		t.Fatalf("%d installations", len(steps.Installs))
 	}
 	g.ok(&DeleteStreams{Streams: []OldStream{{"/", "s0", g.get("s0").Incarnation}}})
-	steps = NextSteps(g.state, g.sight, all, g.tick)
-	if !steps.Empty() || len(g.sight.streams) != many-1 {
-		t.Errorf("a deleted stream is remembered: %d", len(g.sight.streams))
+	steps = NextSteps(g.state, g.elections, all, g.tick)
+	if !steps.Empty() || len(g.elections.streams) != many-1 {
+		t.Errorf("a deleted stream is remembered: %d", len(g.elections.streams))
 	}
 }

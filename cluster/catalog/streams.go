@@ -28,7 +28,7 @@ type NewStream struct {
 	Creator   string          `json:"creator,omitempty"` // user name
 }
 
-// CreateStreams creates many streams, each for itself. A new stream has epoch
+// CreateStreams creates many streams independently. A new stream has epoch
 // 1 granted at once, so that its first election needs no further command.
 type CreateStreams struct {
 	Streams []NewStream `json:"streams"`
@@ -69,7 +69,7 @@ func (e *edit) newStream(n NewStream) (*Stream, *Refusal) {
 	if old, ok := e.Stream(n.VHost, n.Name); ok {
 		switch {
 		case old.Incarnation == n.Incarnation:
-			return old, nil // the same create once more, from before the memory
+			return old, nil // a retry whose request id is no longer remembered
 		case old.agrees(n.Arguments):
 			return old, refuse(ErrStreamExists, "%q in virtual host %q", n.Name, n.VHost)
 		}
@@ -128,10 +128,10 @@ type OldStream struct {
 	Incarnation chunk.Incarnation `json:"incarnation"`
 }
 
-// DeleteStreams deletes many streams, each for itself.
+// DeleteStreams deletes many streams independently.
 type DeleteStreams struct {
 	Streams []OldStream `json:"streams"`
-	// Unled: only those that never had a leader. One may have confirmed messages.
+	// Unled spares streams that have had a leader, which may have confirmed messages.
 	Unled bool `json:"unled,omitempty" since:"3"`
 }
 

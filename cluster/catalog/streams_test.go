@@ -80,8 +80,7 @@ func TestCreateStreams_eachForItself(t *testing.T) {
 	}
 }
 
-// What was made for nobody goes only as long as no leader can have confirmed
-// anything in it.
+// An abandoned stream is deleted only if it has never had a leader.
 func TestDeleteStreams_unled(t *testing.T) {
 	w := newWorld(t, "n1")
 	for _, name := range []string{"new", "led", "was-led"} {

@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -30,9 +31,9 @@ var releases = []struct {
 	{Release02, "0.2.0"},
 }
 
-// KnownBy returns the newest version that a node of a release knows, as far as
-// this program can tell. A release that can't be read counts as the oldest. One
-// that is being made, such as 0.2.0-dev, counts as finished.
+// KnownBy returns the newest version that a release knows, as far as this program can
+// tell. An unparsable release counts as the oldest one. A pre-release, such as 0.2.0-dev,
+// counts as the final one.
 func KnownBy(release string) int {
 	known := Release01
 	number, ok := parseRelease(release)
@@ -55,9 +56,9 @@ func ReleaseOf(version int) string {
 	return release
 }
 
-// Announce returns the release that a node of this program tells the others. It
-// is the program's own name for it, unless the others would take that for an
-// older one: then the name follows behind a plus sign.
+// Announce returns the release that this node reports to the others. If they would take
+// the build's own name for an older release, it is appended to the right one after a plus
+// sign.
 func Announce(release string) string {
 	switch {
 	case KnownBy(release) == Version:
@@ -85,9 +86,9 @@ func parseRelease(release string) (number []int, ok bool) {
 	return number, len(number) == 3
 }
 
-// Agreed returns the version that the cluster uses: every member knows it. It
-// never falls. A new command, field or meaning, and a new frame between nodes,
-// is used only from the version on that it came with.
+// Agreed returns the version that the cluster uses. Every member knows it, and it never
+// falls. A new command, field, meaning or frame may be used only once Agreed has reached
+// its version.
 func (s *State) Agreed() int { return max(s.agreed, Release01) }
 
 // common returns the newest version that all members know, whether they are up
@@ -163,4 +164,78 @@ func (c *RaiseVersion) apply(e *edit) []Outcome {
 	e.agreed = max(e.agreed, c.To)
 	e.unbindDeleted()
 	return one(nil)
+}
+
+// demanding is a Body that needs a newer version for some values of an old field.
+type demanding interface{ needs() int }
+
+// version returns the version that a node must know to carry the command out.
+func (c Command) version() int {
+	version := max(bodies[c.Body.kind()].since, newest(reflect.ValueOf(c.Body)))
+	if d, ok := c.Body.(demanding); ok {
+		version = max(version, d.needs())
+	}
+	return version
+}
+
+// newest returns the highest version among the fields that are set in v, or 0 if none has
+// a version. A field's tag names its version:
+//
+//	Color string `json:"color,omitempty" since:"3"`
+func newest(v reflect.Value) (version int) {
+	if !v.IsValid() || !tagged[v.Type()] {
+		return 0
+	}
+	switch v.Kind() {
+	case reflect.Pointer:
+		return newest(v.Elem())
+	case reflect.Slice, reflect.Array:
+		for i := range v.Len() {
+			version = max(version, newest(v.Index(i)))
+		}
+	case reflect.Struct:
+		for i := range v.NumField() {
+			if f := v.Field(i); !f.IsZero() {
+				version = max(version, since(v.Type().Field(i)), newest(f))
+			}
+		}
+	}
+	return version
+}
+
+// since returns the version that a field's tag names; 0 if it has none.
+func since(f reflect.StructField) int {
+	tag, ok := f.Tag.Lookup("since")
+	if !ok {
+		return 0
+	}
+	version, err := strconv.Atoi(tag)
+	if err != nil || version <= Release01 || version > Version {
+		panic(fmt.Sprintf("catalog: field %s came with version %q", f.Name, tag))
+	}
+	return version
+}
+
+// tagged records which types in commands contain such a tag, so that newest can skip the
+// others. It is written only during initialization.
+var tagged = map[reflect.Type]bool{}
+
+// findTags enters a type and all types in it in tagged.
+func findTags(t reflect.Type) bool {
+	if found, known := tagged[t]; known {
+		return found
+	}
+	found := false
+	switch t.Kind() {
+	case reflect.Pointer, reflect.Slice, reflect.Array:
+		found = findTags(t.Elem())
+	case reflect.Struct:
+		for i := range t.NumField() {
+			if f := t.Field(i); f.IsExported() {
+				found = findTags(f.Type) || since(f) > 0 || found
+			}
+		}
+	}
+	tagged[t] = found
+	return found
 }

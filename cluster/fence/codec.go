@@ -21,7 +21,8 @@ type Answer struct {
 
 // The conditions of this package.
 var (
-	// ErrRequest: bytes from another node are not what they should be.
+	// ErrRequest reports malformed bytes from another node. It is the only error of the
+	// Decode functions.
 	ErrRequest = errors.New("fence: malformed request between nodes")
 	// ErrVoid: the replica does not lead the epoch of an installation and will not
 	// (A5). The stream gets a new epoch.
@@ -30,11 +31,11 @@ var (
 
 // Bounds of one request or answer.
 const (
-	// FrameStreams and FrameBytes bound the streams of one frame and, if there
-	// are several, its bytes; who has more sends several.
+	// FrameStreams bounds the streams in one frame. FrameBytes bounds the size of a frame
+	// with several streams. Larger batches are split.
 	FrameStreams = 1024
 	FrameBytes   = 8 << 20
-	// reasonBytes bounds an error in words.
+	// reasonBytes bounds the text of an error.
 	reasonBytes = 1024
 )
 
@@ -56,7 +57,7 @@ func EncodeRequests(requests []catalog.FenceRequest) ([]byte, error) {
 	return w.b, nil
 }
 
-// DecodeRequests is the way back. Error: ErrRequest.
+// DecodeRequests reverses EncodeRequests.
 func DecodeRequests(b []byte) ([]catalog.FenceRequest, error) {
 	r := reader{b: b}
 	list := make([]catalog.FenceRequest, r.count(4))
@@ -73,8 +74,8 @@ func DecodeRequests(b []byte) ([]catalog.FenceRequest, error) {
 	return list, r.end()
 }
 
-// EncodeAnswers encodes one answer for each request. What is beyond
-// FrameBytes is answered by an error that asks for another try.
+// EncodeAnswers encodes one answer for each request. Reports beyond FrameBytes become
+// errors, so that the coordinator asks again.
 func EncodeAnswers(answers []Answer) []byte {
 	w := writer{}
 	w.u32(uint32(len(answers)))
@@ -92,8 +93,7 @@ func EncodeAnswers(answers []Answer) []byte {
 	return w.b
 }
 
-// DecodeAnswers is the way back; errors come as their words. Error:
-// ErrRequest.
+// DecodeAnswers reverses EncodeAnswers. Errors keep their text.
 func DecodeAnswers(b []byte) ([]Answer, error) {
 	r := reader{b: b}
 	list := make([]Answer, r.count(1))
@@ -159,7 +159,7 @@ func EncodeInstalls(list []catalog.Installation) []byte {
 	return w.b
 }
 
-// InstallBytes is about what an installation takes of a frame.
+// InstallBytes estimates the encoded size of an installation.
 func InstallBytes(i *catalog.Installation) int {
 	n := 64 + 300*len(i.Replicas.Members)
 	for _, p := range i.Inheritance.Pending {
@@ -168,7 +168,7 @@ func InstallBytes(i *catalog.Installation) int {
 	return n
 }
 
-// DecodeInstalls is the way back. Error: ErrRequest.
+// DecodeInstalls reverses EncodeInstalls.
 func DecodeInstalls(b []byte) ([]catalog.Installation, error) {
 	r := reader{b: b}
 	list := make([]catalog.Installation, r.count(53))
@@ -210,8 +210,8 @@ func EncodeOutcomes(errs []error) []byte {
 	return w.b
 }
 
-// DecodeOutcomes is the way back; an ErrVoid stays one, other errors come as
-// their words. Error: ErrRequest.
+// DecodeOutcomes reverses EncodeOutcomes. An ErrVoid stays one, and other errors keep only
+// their text.
 func DecodeOutcomes(b []byte) ([]error, error) {
 	r := reader{b: b}
 	list := make([]error, r.count(1))
@@ -231,7 +231,7 @@ func EncodeHandover(h catalog.Handover) []byte {
 	return w.b
 }
 
-// DecodeHandover is the way back. Error: ErrRequest.
+// DecodeHandover reverses EncodeHandover.
 func DecodeHandover(b []byte) (h catalog.Handover, err error) {
 	r := reader{b: b}
 	h.Stream, h.Epoch, h.From, h.To = chunk.Incarnation(r.u64()), chunk.Epoch(r.u64()), r.name(), r.name()
@@ -245,7 +245,7 @@ const (
 	outcomeFailed
 )
 
-// answeredError is another node's error in its words.
+// answeredError is an error from another node.
 type answeredError struct {
 	text string
 	void bool
@@ -266,7 +266,7 @@ func (w *writer) bytes(p []byte) {
 	w.b = append(w.b, p...)
 }
 
-// name writes a node's, which has at most 255 bytes.
+// name writes a node's name, which has at most 255 bytes.
 func (w *writer) name(n protocol.NodeID) {
 	w.b = append(append(w.b, byte(len(n))), n...)
 }
@@ -300,7 +300,7 @@ func (w *writer) outcome(err error) {
 	w.bytes([]byte(strings.ToValidUTF8(text[:min(len(text), reasonBytes)], "")))
 }
 
-// reader takes fields off b; after the first that is not there all are zero.
+// reader consumes fields from b. After the first failure it returns only zeros.
 type reader struct {
 	b   []byte
 	err error
@@ -341,8 +341,8 @@ func (r *reader) u64() uint64 {
 	return 0
 }
 
-// count reads how many items follow, each of at least so many bytes: what
-// can't be there is not believed.
+// count reads the number of items that follow, each of least bytes or more. It rejects a
+// number that the remaining bytes can't hold.
 func (r *reader) count(least int) int {
 	n := int(r.u32())
 	if n > len(r.b)/least {

@@ -14,8 +14,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// A farewell that cannot be told, since no round of gossip comes any more, keeps
-// no node from its end.
+// Close returns even if the leave message can never be sent.
 func TestGossip_farewellToNobody(t *testing.T) {
 	var lists []*memberlist.Memberlist
 	for _, name := range []string{"a", "b"} {
@@ -44,8 +43,8 @@ func TestGossip_farewellToNobody(t *testing.T) {
 	}
 }
 
-// What gossip says is believed of members on their own disk alone, and a dead
-// one without a link is missed at once.
+// An address counts only if it comes with the member's known disk. A dead node without a
+// link is gone at once.
 func TestGossip_isAHint(t *testing.T) {
 	b, err := identity.OpenAddressBook(t.TempDir())
 	if err != nil {

@@ -10,8 +10,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// TestNeighbours_trimmed: an address that nobody tells any more is not asked for
-// ever, and one that comes late is not kept out by those.
+// Second-hand addresses expire, and old ones don't crowd out new ones.
 func TestNeighbours_trimmed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var n neighbours

@@ -10,8 +10,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// Who is no member any more leaves raft, unless the voters that are left could
-// decide nothing then.
+// A removed node leaves raft, unless the remaining voters would have no majority.
 func TestNextVoterChange_dismissesNobodyWhoIsNeeded(t *testing.T) {
 	view := catalog.New()
 	for _, n := range []protocol.NodeID{"n1", "n2"} {

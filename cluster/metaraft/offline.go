@@ -19,7 +19,7 @@ func ForceAlone(s *raftstore.Store, node protocol.NodeID) error {
 	_, transport := raft.NewInmemTransport(raft.ServerAddress(node))
 	config := raft.DefaultConfig()
 	config.LocalID, config.Logger = raft.ServerID(node), hclog.NewNullLogger()
-	if err := raft.RecoverCluster(config, m, s.Logs, s.Latch, s.Snapshots, transport, onlyVoter(node)); err != nil {
+	if err := raft.RecoverCluster(config, m, s.Logs, s.FailStop, s.Snapshots, transport, onlyVoter(node)); err != nil {
 		return fmt.Errorf("recover metadata: %w", errors.Join(err, *failed))
 	}
 	return nil

@@ -105,7 +105,7 @@ func (r *Raft) Open(id identity.Identity, connect func(protocol.NodeID)) (err er
 		connect(node)
 	}
 	mayBeEmpty := id.Founding || id.Joining
-	exists, err := raft.HasExistingState(r.store.Logs, r.store.Latch, r.store.Snapshots)
+	exists, err := raft.HasExistingState(r.store.Logs, r.store.FailStop, r.store.Snapshots)
 	if err == nil && exists && !mayBeEmpty { // for raft, a term without entries is state too
 		exists, err = r.store.Holds()
 	}
@@ -129,13 +129,13 @@ func (r *Raft) start(alone, bootstrap bool, published uint64) error {
 	quit := make(chan struct{})
 	config, transport := r.libraryConfig(alone), r.newTransport(quit)
 	if bootstrap {
-		if err := raft.BootstrapCluster(config, r.store.Logs, r.store.Latch, r.store.Snapshots, transport, onlyVoter(r.config.Node)); err != nil {
+		if err := raft.BootstrapCluster(config, r.store.Logs, r.store.FailStop, r.store.Snapshots, transport, onlyVoter(r.config.Node)); err != nil {
 			return fmt.Errorf("found cluster: %w", err)
 		}
 	}
 	r.store.SetAlone(alone)
 	m := &machine{view: r.view, failed: r.Fail, state: catalog.New(), published: published}
-	started, err := raft.NewRaft(config, m, r.store.Logs, r.store.Latch, r.store.Snapshots, transport)
+	started, err := raft.NewRaft(config, m, r.store.Logs, r.store.FailStop, r.store.Snapshots, transport)
 	if err != nil {
 		return cmp.Or(m.broken, fmt.Errorf("start raft: %w", err))
 	}

@@ -18,7 +18,7 @@ const SweepEvery protocol.Tick = 10_000
 // Planner is the coordinator's state during one raft term. The next leader starts with a new one.
 // After each event the caller must run a Round.
 type Planner struct {
-	elections *catalog.Sight
+	elections *catalog.Elections
 	due       map[chunk.Incarnation]bool // for the next round
 	waiting   map[chunk.Incarnation]bool // for the first round from wakeAt on
 	wakeAt    protocol.Tick
@@ -26,7 +26,7 @@ type Planner struct {
 
 // New makes a Planner that takes all nodes for up.
 func New() *Planner {
-	return &Planner{elections: catalog.NewSight(), due: map[chunk.Incarnation]bool{}, waiting: map[chunk.Incarnation]bool{}}
+	return &Planner{elections: catalog.NewElections(), due: map[chunk.Incarnation]bool{}, waiting: map[chunk.Incarnation]bool{}}
 }
 
 // Round decides the next steps for the streams that are due, and returns those streams in order.

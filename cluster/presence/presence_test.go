@@ -10,8 +10,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// TestPresence_await: who calls a node that is gone waits for its link, and for
-// nothing else.
+// AwaitLink waits for a broken link, and in no other case.
 func TestPresence_await(t *testing.T) {
 	const patience = time.Minute
 	synctest.Test(t, func(t *testing.T) {

@@ -10,9 +10,8 @@ import (
 	"os"
 )
 
-// errStoreCut: bbolt maps the file and reads where it has been told that pages
-// are; behind the end of a file that was cut the system answers that with a
-// signal, which ends the process without a word.
+// errStoreCut reports a truncated file. bbolt maps the file into memory, so reading a page
+// beyond its end would kill the process with a signal and no explanation.
 var errStoreCut = errors.New("the file is shorter than it says")
 
 // checkStoreFile compares the length of a bbolt file with what its newest meta
@@ -46,8 +45,8 @@ func checkStoreFile(path string) error {
 	return nil
 }
 
-// boltMeta is what counts of a meta page: a file's first two pages, written in
-// turn.
+// boltMeta holds the needed fields of a meta page. The first two pages of the file are
+// meta pages, and bbolt writes them in turn.
 //
 //	page header 16 | magic u32 | version u32 | page size u32 | flags u32 |
 //	root u64 | sequence u64 | free list u64 | pages u64 | transaction u64 |

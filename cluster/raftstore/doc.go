@@ -1,10 +1,9 @@
 // Package raftstore answers: what does the metadata's raft keep on disk, and is it
 // sound?
 //
-// Log and votes are in one bbolt file, snapshots in a folder beside it. Open checks
-// all of them: raft alone would begin with less after damage, or end the process.
-// After a failed write the Latch lets no other one through, since what a failed sync
-// left behind is unknown.
+// The log and the votes are in one bbolt file, and snapshots are in a folder beside it.
+// Open checks all of them, because after damage raft would silently start with less data,
+// or crash. FailStop blocks all writes after a failed one.
 //
-// The package knows nothing of what the entries mean. Read Store first, then Latch.
+// The package knows nothing of what the entries mean. Read Store first, then FailStop.
 package raftstore

@@ -16,9 +16,8 @@ import (
 	boltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
-// errStoreDamaged: what is left of the metadata does not reach as far as it once
-// did. Raft alone would begin with less, or with nothing, and the streams of what
-// is missing would be nobody's.
+// errStoreDamaged reports that entries of the metadata are lost. Raft alone would start
+// with an older or empty catalog, and the streams that it lacks would be orphaned.
 var errStoreDamaged = errors.New("metadata is damaged; put the folder back from a backup of this node, or empty the data directory and let the node join anew if others have its streams")
 
 // soundSnapshots leaves out the snapshots that were damaged when the store was
@@ -26,12 +25,12 @@ var errStoreDamaged = errors.New("metadata is damaged; put the folder back from 
 // damage, and in silence.
 type soundSnapshots struct {
 	raft.SnapshotStore
-	found   func() error // whether the store is there under its name; set before use
+	found   func() error // checks that the store still exists under its name; set before use
 	mu      sync.Mutex   // guards damaged
 	damaged []string     // ids
 }
 
-// Create begins a snapshot, but in no other store that is in the place of this one.
+// Create begins a snapshot, unless the store's folder has been removed or swapped.
 func (s *soundSnapshots) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration, configurationIndex uint64, t raft.Transport) (raft.SnapshotSink, error) {
 	if err := s.found(); err != nil {
 		return nil, err
@@ -57,8 +56,8 @@ func (s *soundSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, err
 	return meta, source, err
 }
 
-// LacksSnapshot tells whether entries are in neither the log nor a snapshot, but in
-// memory alone: a follower that needs them could not have them.
+// LacksSnapshot tells whether some entries are in neither the log nor a snapshot. A
+// follower that needs them could not catch up.
 func (s *Store) LacksSnapshot() (bool, error) {
 	first, err := s.Logs.FirstIndex()
 	if err != nil || first <= 1 {
@@ -68,21 +67,21 @@ func (s *Store) LacksSnapshot() (bool, error) {
 	return err != nil || len(list) == 0 || list[0].Index+1 < first, nil
 }
 
-// storedRaft is what is looked at of a raft store.
+// storedRaft is the part of a store that checkSnapshots reads.
 type storedRaft interface {
 	raft.LogStore
 	raft.StableStore
 }
 
-// checkSnapshots reads the snapshots in a folder and keeps those that are whole,
-// if with the log they still hold everything that was there.
+// checkSnapshots hides the damaged snapshots in a folder. It fails if the sound ones and
+// the log together lack any entry.
 func checkSnapshots(folder string, all raft.SnapshotStore, stored storedRaft, log hclog.Logger) (*soundSnapshots, error) {
 	entries, err := os.ReadDir(folder)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	sound := &soundSnapshots{SnapshotStore: all, found: func() error { return nil }}
-	var newest, once uint64 // indexes: of the newest that is whole, and of any
+	var newest, damaged uint64 // the indexes of the newest sound and the newest damaged snapshot
 	var found, worst string
 	for _, e := range entries {
 		var term, index, at uint64
@@ -94,14 +93,14 @@ func checkSnapshots(folder string, all raft.SnapshotStore, stored storedRaft, lo
 		found = path
 		if err := checkSnapshot(all, e.Name(), term, index); err != nil {
 			sound.damaged = append(sound.damaged, e.Name())
-			if index >= once {
-				once, worst = index, fmt.Sprintf("%s: %v", path, err)
+			if index >= damaged {
+				damaged, worst = index, fmt.Sprintf("%s: %v", path, err)
 			}
 			continue
 		}
 		newest = max(newest, index)
 	}
-	if once > newest { // an older one may just be half removed
+	if damaged > newest { // an older one may just be half removed
 		log.Error("a snapshot of the metadata is damaged and not used", "snapshot", worst)
 	}
 	term, err := stored.GetUint64([]byte("CurrentTerm"))
@@ -114,7 +113,7 @@ func checkSnapshots(folder string, all raft.SnapshotStore, stored storedRaft, lo
 		return nil, fmt.Errorf("read raft log: %w", err)
 	case found != "" && term == 0:
 		return nil, fmt.Errorf("%s has nothing, though there is a snapshot %s: %w", File, found, errStoreDamaged)
-	case max(newest, last) < once:
+	case max(newest, last) < damaged:
 		return nil, fmt.Errorf("%s: %w", worst, errStoreDamaged)
 	}
 	for index := newest + 1; index <= last; index++ {
@@ -129,8 +128,8 @@ func checkSnapshots(folder string, all raft.SnapshotStore, stored storedRaft, lo
 	return sound, nil
 }
 
-// checkSnapshot reads one snapshot. Nothing but its name says whether what it
-// says of itself is right.
+// checkSnapshot reads one snapshot. Its meta.json has no checksum, so it is compared with
+// the folder's name.
 func checkSnapshot(all raft.SnapshotStore, id string, term, index uint64) error {
 	meta, source, err := all.Open(id) // compares the checksum
 	if err != nil {

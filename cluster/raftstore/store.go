@@ -35,9 +35,9 @@ const (
 type Store struct {
 	Logs      raft.LogStore
 	Snapshots raft.SnapshotStore
-	*Latch    // the votes
+	*FailStop // the votes
 	bolt      *boltdb.BoltStore
-	// file is bolt's, to look for it under its name.
+	// file is a second handle on bolt's file, for Found.
 	file vfs.File
 }
 
@@ -73,7 +73,7 @@ func Open(dir string, log hclog.Logger, failed func(error)) (*Store, error) {
 	return s, nil
 }
 
-// open opens what is beside bolt's file, and ties all to that.
+// open opens the snapshots, and makes every write check that bolt's file still exists.
 func (s *Store) open(folder string, log hclog.Logger, failed func(error)) (err error) {
 	if s.file, err = (vfs.OS{}).OpenFile(filepath.Join(folder, File), os.O_RDONLY, 0); err != nil {
 		return err
@@ -90,10 +90,10 @@ func (s *Store) open(folder string, log hclog.Logger, failed func(error)) (err e
 		return err
 	}
 	sound.found = s.file.Found
-	s.Latch = newLatch(s.bolt, s.bolt, log, failed)
-	s.Latch.found = s.file.Found
+	s.FailStop = newFailStop(s.bolt, s.bolt, log, failed)
+	s.FailStop.found = s.file.Found
 	s.Snapshots = sound
-	s.Logs, err = raft.NewLogCache(logCacheEntries, s.Latch)
+	s.Logs, err = raft.NewLogCache(logCacheEntries, s.FailStop)
 	return err
 }
 
@@ -116,7 +116,7 @@ func removeHalves(folder string) error {
 	return err
 }
 
-// Found tells whether the store is there under its name; vfs.ErrGone if it is not.
+// Found returns vfs.ErrGone if the store's file no longer exists under its name.
 func (s *Store) Found() error { return s.file.Found() }
 
 // Close closes the files. No raft may use the store any more.

@@ -204,7 +204,7 @@ const wishPause = 100 * millisecond
 // clearings, then changes of voters.
 func (n *node) carryWishes(life int) {
 	list := n.wishes.Take()
-	again := func(x catalog.Wish) {
+	again := func(x catalog.Proposal) {
 		n.w.after(wishPause, func() {
 			if n.lives(life) {
 				n.wishFor(x.Stream, x.Proposal)

@@ -49,7 +49,7 @@ type node struct {
 	joined   bool                     // it has caught up with the metadata; it may still wait for clocks
 	gone     map[protocol.NodeID]bool // whom this node sees as gone
 	broken   map[protocol.NodeID]bool // to whom its link has broken
-	wishes   *catalog.Wishes
+	wishes   *catalog.Proposals
 	carrying bool // wishes are on their way
 	host     *host
 
@@ -124,7 +124,7 @@ func (n *node) start() {
 	n.clocks, n.began = map[protocol.NodeID]reading{}, w.now
 	n.entered, n.joined, n.carrying = false, false, false
 	n.gone, n.broken = map[protocol.NodeID]bool{}, map[protocol.NodeID]bool{}
-	n.wishes = catalog.NewWishes(n.id)
+	n.wishes = catalog.NewProposals(n.id)
 	life := n.life
 	w.log("start", "%s life %d", n.id, n.life)
 	w.stats.Starts++

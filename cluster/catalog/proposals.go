@@ -8,17 +8,17 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Wishes are what the replicas of one node want of the metadata and have not
-// yet got (D1, D2, D3), at most one of a kind for each replica.
-type Wishes struct {
+// Proposals queues what the replicas of one node ask of the metadata (D1, D2, D3). It
+// keeps one proposal of each kind for each replica.
+type Proposals struct {
 	node    protocol.NodeID
-	waiting map[wishKey]protocol.Proposal
+	waiting map[proposalKey]protocol.Proposal
 	// settled is the newest configuration that a stream's leader on this node
 	// called settled, and its epoch.
 	settled map[chunk.Incarnation]settlement
 }
 
-type wishKey struct {
+type proposalKey struct {
 	stream chunk.Incarnation
 	kind   protocol.ProposalKind
 	node   protocol.NodeID
@@ -29,31 +29,32 @@ type settlement struct {
 	version protocol.ConfigVersion
 }
 
-// Wish is one of them with what its stream's leader called settled.
-type Wish struct {
+// Proposal is a queued proposal, with the configuration that its stream's leader last
+// called settled.
+type Proposal struct {
 	Stream chunk.Incarnation
 	protocol.Proposal
 	settlement
 }
 
-// NewWishes has none.
-func NewWishes(node protocol.NodeID) *Wishes {
-	return &Wishes{node: node, waiting: make(map[wishKey]protocol.Proposal), settled: make(map[chunk.Incarnation]settlement)}
+// NewProposals makes an empty queue.
+func NewProposals(node protocol.NodeID) *Proposals {
+	return &Proposals{node: node, waiting: make(map[proposalKey]protocol.Proposal), settled: make(map[chunk.Incarnation]settlement)}
 }
 
-// Add takes a replica's proposal, or one that was taken and came to nothing: that
-// one may be older than what its leader has called settled since.
-func (w *Wishes) Add(stream chunk.Incarnation, p protocol.Proposal) {
+// Add queues a new or a retried proposal. A retried one may be outdated, so the settled
+// configuration only moves forward.
+func (w *Proposals) Add(stream chunk.Incarnation, p protocol.Proposal) {
 	at := w.settled[stream]
 	if p.Kind == protocol.ProposeSettled && (p.Epoch > at.epoch || p.Epoch == at.epoch && p.Config > at.version) {
 		w.settled[stream] = settlement{p.Epoch, p.Config}
 	}
-	w.waiting[wishKey{stream, p.Kind, p.Node}] = p
+	w.waiting[proposalKey{stream, p.Kind, p.Node}] = p
 }
 
-// Changed looks again at streams that this node leads and that somebody is to
-// leave, and reports whether there are any.
-func (w *Wishes) Changed(changes []Change) bool {
+// Changed queues a check of each changed stream that this node leads and that has a
+// leaving voter. It reports whether there was one.
+func (w *Proposals) Changed(changes []Change) bool {
 	added := false
 	for _, x := range changes {
 		switch {
@@ -72,24 +73,24 @@ func (w *Wishes) Changed(changes []Change) bool {
 func leavingVoter(r Replica) bool { return r.Voter && r.Leaving }
 
 // Empty says whether nothing waits.
-func (w *Wishes) Empty() bool { return len(w.waiting) == 0 }
+func (w *Proposals) Empty() bool { return len(w.waiting) == 0 }
 
 // Take empties the queue, in the order of streams.
-func (w *Wishes) Take() []Wish {
-	list := make([]Wish, 0, len(w.waiting))
+func (w *Proposals) Take() []Proposal {
+	list := make([]Proposal, 0, len(w.waiting))
 	for key, p := range w.waiting { // order-free: sorted below
-		list = append(list, Wish{key.stream, p, w.settled[key.stream]})
+		list = append(list, Proposal{key.stream, p, w.settled[key.stream]})
 	}
 	clear(w.waiting)
-	slices.SortFunc(list, func(a, b Wish) int {
+	slices.SortFunc(list, func(a, b Proposal) int {
 		return cmp.Or(cmp.Compare(a.Stream, b.Stream), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Node, b.Node))
 	})
 	return list
 }
 
-// Registrations enters emptied and damaged replicas of a node anew (D1); asked
-// are the wishes behind the command's parts, in their order.
-func Registrations(view *State, node protocol.NodeID, list []Wish) (body *RegisterReplicas, asked []Wish) {
+// Registrations builds the command that registers a node's emptied and damaged replicas
+// again (D1). asked holds the proposal for each part of the command.
+func Registrations(view *State, node protocol.NodeID, list []Proposal) (body *RegisterReplicas, asked []Proposal) {
 	body = &RegisterReplicas{Node: node}
 	for _, x := range list {
 		if x.Kind != protocol.ProposeRegister {
@@ -107,9 +108,9 @@ func Registrations(view *State, node protocol.NodeID, list []Wish) (body *Regist
 	return body, asked
 }
 
-// Clearings lets replicas count again that have caught up (D2). What is refused,
-// the leader wishes again if it is still true.
-func Clearings(list []Wish) *ClearReplicas {
+// Clearings builds the command that lets caught-up replicas count again (D2). A leader
+// repeats a refused proposal if it still applies.
+func Clearings(list []Proposal) *ClearReplicas {
 	body := &ClearReplicas{}
 	for _, x := range list {
 		if x.Kind == protocol.ProposeClear {
@@ -119,14 +120,15 @@ func Clearings(list []Wish) *ClearReplicas {
 	return body
 }
 
-// VoterChanges takes in who has caught up and lets go who is to go, one voter of
-// a stream at a time and only where the leader on node has settled (D3), and where
-// a majority of those that are up is left. What is refused, something newer stands
-// against, and Changed looks at that. Nobody says again that voters are settled:
-// settled are the wishes that are to be put back if the command is not heard,
-// later those that must come again in any case. Their streams have too few voters
-// that are up, or another change came first, which may come to nothing.
-func VoterChanges(view *State, node protocol.NodeID, list []Wish, up func(protocol.NodeID) bool) (body *ChangeVoters, settled, later []Wish) {
+// VoterChanges builds the command that promotes caught-up learners and demotes leaving
+// voters. It changes one voter for each stream, only from a settled configuration (D3),
+// and only if a live majority remains. A refusal means that the stream has changed, which
+// Changed notices.
+//
+// A leader says only once that its voters are settled, so the caller must queue such
+// proposals again: those in settled if the command fails, and those in later always. The
+// latter wait for more live voters, or for another change that may still fail.
+func VoterChanges(view *State, node protocol.NodeID, list []Proposal, up func(protocol.NodeID) bool) (body *ChangeVoters, settled, later []Proposal) {
 	body = &ChangeVoters{}
 	changing := make(map[chunk.Incarnation]bool)
 	for _, x := range list {
@@ -144,8 +146,8 @@ func VoterChanges(view *State, node protocol.NodeID, list []Wish, up func(protoc
 		switch x.Kind {
 		case protocol.ProposePromote:
 			change = &VoterChange{Stream: x.Stream, Epoch: x.epoch, Version: x.version, Node: x.Node, Registration: x.Registration, Voter: true}
-			if !s.bears(change, up) {
-				continue // the leader wishes it again
+			if !s.keepsMajority(change, up) {
+				continue // the leader proposes it again
 			}
 		case protocol.ProposeSettled:
 			var blocked bool

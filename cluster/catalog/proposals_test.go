@@ -6,15 +6,14 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// That voters are settled is said once. Where it waits behind a newcomer that was
-// taken in already, and so changes nothing, it must not get lost: whoever is to
-// go would stay for ever.
+// A leader says only once that its voters are settled. That proposal must survive a
+// repeated promotion in the same batch, or a leaving voter would stay for ever.
 func TestVoterChanges_settledBehindAnother(t *testing.T) {
 	g := newStage(t, "n1", "n2", "n3")
 	g.settle("s", "n1", "n2", "n3")
 	g.ok(&RetireReplicas{Replicas: []Retired{{Stream: g.get("s").Incarnation, Node: "n2"}}})
 	s := g.get("s")
-	w := NewWishes("n1")
+	w := NewProposals("n1")
 	w.Add(s.Incarnation, protocol.Proposal{Kind: protocol.ProposeSettled, Node: "n1", Epoch: s.Epoch, Config: s.ConfigVersion})
 	w.Add(s.Incarnation, protocol.Proposal{Kind: protocol.ProposePromote, Node: "n3", Epoch: s.Epoch, Config: s.ConfigVersion})
 	body, _, later := VoterChanges(g.state, "n1", w.Take(), everyone)
@@ -30,13 +29,12 @@ func TestVoterChanges_settledBehindAnother(t *testing.T) {
 	}
 }
 
-// A wish that comes again does not take back what its leader has called settled
-// meanwhile.
-func TestWishes_olderComesAgain(t *testing.T) {
+// A retried proposal does not undo a newer settled configuration.
+func TestProposals_olderComesAgain(t *testing.T) {
 	g := newStage(t, "n1", "n2", "n3", "n4")
 	g.settle("s", "n1", "n2", "n3")
 	i := g.get("s").Incarnation
-	w := NewWishes("n1")
+	w := NewProposals("n1")
 	settled := func(v protocol.ConfigVersion) {
 		w.Add(i, protocol.Proposal{Kind: protocol.ProposeSettled, Node: "n1", Epoch: 1, Config: v})
 	}
@@ -53,9 +51,8 @@ func TestWishes_olderComesAgain(t *testing.T) {
 	}
 }
 
-// A newcomer whose node has gone meanwhile makes the majority greater and does not
-// help to it; and who is to go stays for as long as the rest has none that is
-// there. The leader's word waits and does not get lost.
+// No promotion or demotion may leave a stream without a live majority. The blocked
+// proposal is kept for later.
 func TestVoterChanges_whoIsThere(t *testing.T) {
 	g := newStage(t, "n1", "n2", "n3", "n4")
 	g.settle("s", "n1", "n2", "n3")
@@ -63,8 +60,8 @@ func TestVoterChanges_whoIsThere(t *testing.T) {
 	g.ok(&AddReplicas{Replicas: []Added{{Stream: i, Node: "n4", Instead: "n2"}}})
 	down := protocol.NodeID("")
 	up := func(n protocol.NodeID) bool { return n != "n3" && n != down }
-	w := NewWishes("n1")
-	say := func(kind protocol.ProposalKind, node protocol.NodeID) (changes int, later []Wish) {
+	w := NewProposals("n1")
+	say := func(kind protocol.ProposalKind, node protocol.NodeID) (changes int, later []Proposal) {
 		s := g.get("s")
 		r, _ := s.Replica(node)
 		w.Add(i, protocol.Proposal{Kind: protocol.ProposeSettled, Node: "n1", Epoch: s.Epoch, Config: s.ConfigVersion})

@@ -26,31 +26,31 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// town is a set of nodes that talk over real sockets.
-type town struct {
+// testbed is a set of nodes that talk over real sockets.
+type testbed struct {
 	t      *testing.T
 	secret byte
 	// groupPatience is its nodes'; 0 is the default.
 	groupPatience time.Duration
 
-	mu    sync.Mutex // guards houses
+	mu    sync.Mutex // guards sites
 	sites map[protocol.NodeID]*site
 }
 
-func newTown(t *testing.T) *town {
-	return &town{t: t, secret: 1, sites: map[protocol.NodeID]*site{}}
+func newTestbed(t *testing.T) *testbed {
+	return &testbed{t: t, secret: 1, sites: map[protocol.NodeID]*site{}}
 }
 
-// site is one node of a town: its place, and its Cluster while it runs.
+// site is one node of a testbed: its place, and its Cluster while it runs.
 type site struct {
-	town  *town
-	name  protocol.NodeID
-	dir   string
-	disk  *disk
-	addr  string // of the last start
-	run   protocol.RunID
-	log   hclog.Logger
-	lines *lines
+	testbed *testbed
+	name    protocol.NodeID
+	dir     string
+	disk    *disk
+	addr    string // of the last start
+	run     protocol.RunID
+	log     hclog.Logger
+	lines   *lines
 	// gossipConfig turns gossip on.
 	gossipConfig gossip.Config
 	lowChanged   func()
@@ -74,8 +74,8 @@ func (l *lines) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (w *town) site(name protocol.NodeID) *site {
-	s := &site{town: w, name: name, dir: w.t.TempDir(), disk: newDisk(), lines: &lines{}}
+func (w *testbed) site(name protocol.NodeID) *site {
+	s := &site{testbed: w, name: name, dir: w.t.TempDir(), disk: newDisk(), lines: &lines{}}
 	s.log = hclog.New(&hclog.LoggerOptions{Name: string(name), Level: hclog.Info, Output: s.lines})
 	w.mu.Lock()
 	w.sites[name] = s
@@ -95,10 +95,10 @@ func (w *town) site(name protocol.NodeID) *site {
 
 // bind takes a port, so that others can be told of it before the node starts.
 func (s *site) bind() net.Listener {
-	s.town.t.Helper()
+	s.testbed.t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
-		s.town.t.Fatal(err)
+		s.testbed.t.Fatal(err)
 	}
 	s.addr = l.Addr().String()
 	return l
@@ -112,8 +112,8 @@ func (s *site) open(ctx context.Context, l net.Listener, joins Joins) error {
 	c, err := Open(ctx, Config{
 		Dir: s.dir, Node: s.name, Endpoints: catalog.Endpoints{Stream: "stream-of-" + string(s.name), Node: l.Addr().String()},
 		Users:  []catalog.User{{Name: "guest", Hash: guestHash}},
-		Fencer: faraway{s.town}, Network: n, Joins: joins, Log: s.log, Gossip: s.gossipConfig, LowChanged: s.lowChanged,
-		GroupPatience: s.town.groupPatience,
+		Fencer: testbedFencer{s.testbed}, Network: n, Joins: joins, Log: s.log, Gossip: s.gossipConfig, LowChanged: s.lowChanged,
+		GroupPatience: s.testbed.groupPatience,
 	})
 	if err != nil {
 		n.close()
@@ -124,16 +124,16 @@ func (s *site) open(ctx context.Context, l net.Listener, joins Joins) error {
 }
 
 func (s *site) start(joins Joins) {
-	s.town.t.Helper()
-	if err := s.open(within(s.town.t), s.bind(), joins); err != nil {
-		s.town.t.Fatalf("start %s: %v", s.name, err)
+	s.testbed.t.Helper()
+	if err := s.open(within(s.testbed.t), s.bind(), joins); err != nil {
+		s.testbed.t.Fatalf("start %s: %v", s.name, err)
 	}
 }
 
 // refused opens the node again and again until it is refused as it should be:
 // on a slow machine a try may end before the answer comes. nil: it was.
 func (s *site) refused(joins Joins, as func(error) bool) error {
-	patient := within(s.town.t)
+	patient := within(s.testbed.t)
 	for {
 		short, cancel := context.WithTimeout(patient, 1500*time.Millisecond)
 		err := s.open(short, s.bind(), joins)
@@ -175,14 +175,14 @@ func (s shared) Secrets() ([][]byte, error)                             { return
 func (n *wire) Open(h Host) {
 	n.host = h
 	secret := make([]byte, 32)
-	secret[0] = n.site.town.secret
+	secret[0] = n.site.testbed.secret
 	m, err := link.NewMux(link.MuxConfig{
 		Listener: n.listener, Node: n.site.name, Security: shared{secret}, Address: h.Address, Knocked: h.Knocked,
 		Member:  func(_ link.Purpose, node protocol.NodeID) error { return h.Member(node) },
 		Refused: func(_ net.Addr, err error) { n.site.log.Info("refused", "error", err) },
 	})
 	if err != nil {
-		n.site.town.t.Error(err)
+		n.site.testbed.t.Error(err)
 		return
 	}
 	n.site.mux = m
@@ -229,22 +229,22 @@ func (n *wire) Serve(peer protocol.NodeID, r *link.Request) {
 	}()
 }
 
-// faraway reaches the replicas of the town's nodes that run.
-type faraway struct{ town *town }
+// testbedFencer reaches the replicas of the testbed's nodes that run.
+type testbedFencer struct{ testbed *testbed }
 
 var errDown = errors.New("node is down")
 
-func (f faraway) of(node protocol.NodeID) (*replicas, error) {
-	f.town.mu.Lock()
-	defer f.town.mu.Unlock()
-	s := f.town.sites[node]
+func (f testbedFencer) of(node protocol.NodeID) (*replicas, error) {
+	f.testbed.mu.Lock()
+	defer f.testbed.mu.Unlock()
+	s := f.testbed.sites[node]
 	if s == nil || s.replicas == nil {
 		return nil, fmt.Errorf("%w: %s", errDown, node)
 	}
 	return s.replicas, nil
 }
 
-func (f faraway) Fence(ctx context.Context, node protocol.NodeID, requests []catalog.FenceRequest) ([]fence.Answer, error) {
+func (f testbedFencer) Fence(ctx context.Context, node protocol.NodeID, requests []catalog.FenceRequest) ([]fence.Answer, error) {
 	r, err := f.of(node)
 	if err != nil {
 		return nil, err
@@ -252,7 +252,7 @@ func (f faraway) Fence(ctx context.Context, node protocol.NodeID, requests []cat
 	return r.Fence(ctx, node, requests)
 }
 
-func (f faraway) Install(ctx context.Context, node protocol.NodeID, list []catalog.Installation) ([]error, error) {
+func (f testbedFencer) Install(ctx context.Context, node protocol.NodeID, list []catalog.Installation) ([]error, error) {
 	r, err := f.of(node)
 	if err != nil {
 		return nil, err
@@ -260,7 +260,7 @@ func (f faraway) Install(ctx context.Context, node protocol.NodeID, list []catal
 	return r.Install(ctx, node, list)
 }
 
-func (f faraway) HandOver(ctx context.Context, h catalog.Handover) error {
+func (f testbedFencer) HandOver(ctx context.Context, h catalog.Handover) error {
 	r, err := f.of(h.From)
 	if err != nil {
 		return err
@@ -269,7 +269,7 @@ func (f faraway) HandOver(ctx context.Context, h catalog.Handover) error {
 }
 
 // gather starts nodes that found a cluster together, at once.
-func (w *town) gather(names ...protocol.NodeID) []*site {
+func (w *testbed) gather(names ...protocol.NodeID) []*site {
 	w.t.Helper()
 	sites := make([]*site, len(names))
 	listeners := make([]net.Listener, len(names))
@@ -310,10 +310,10 @@ func until(t *testing.T, what string, ok func() bool) {
 }
 
 func (s *site) wipe() {
-	s.town.t.Helper()
+	s.testbed.t.Helper()
 	s.disk = newDisk()
 	if err := os.RemoveAll(s.dir); err != nil {
-		s.town.t.Fatal(err)
+		s.testbed.t.Fatal(err)
 	}
 }
 

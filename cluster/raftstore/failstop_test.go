@@ -43,18 +43,18 @@ func (s *brokenStore) Set([]byte, []byte) error             { return s.write() }
 func (s *brokenStore) SetUint64(key []byte, v uint64) error { return s.write() }
 
 // One failed write is the last: no later success is believed.
-func TestLatch_closesForGood(t *testing.T) {
-	for name, write := range map[string]func(l *Latch) error{
-		"entry":   func(l *Latch) error { return l.StoreLog(&raft.Log{}) },
-		"entries": func(l *Latch) error { return l.StoreLogs(nil) },
-		"cut":     func(l *Latch) error { return l.DeleteRange(1, 2) },
-		"vote":    func(l *Latch) error { return l.Set(nil, nil) },
-		"term":    func(l *Latch) error { return l.SetUint64(nil, 1) },
+func TestFailStop_closesForGood(t *testing.T) {
+	for name, write := range map[string]func(l *FailStop) error{
+		"entry":   func(l *FailStop) error { return l.StoreLog(&raft.Log{}) },
+		"entries": func(l *FailStop) error { return l.StoreLogs(nil) },
+		"cut":     func(l *FailStop) error { return l.DeleteRange(1, 2) },
+		"vote":    func(l *FailStop) error { return l.Set(nil, nil) },
+		"term":    func(l *FailStop) error { return l.SetUint64(nil, 1) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := &brokenStore{}
 			failures := 0
-			l := newLatch(s, s, hclog.NewNullLogger(), func(error) { failures++ })
+			l := newFailStop(s, s, hclog.NewNullLogger(), func(error) { failures++ })
 			if err := write(l); err != nil || failures != 0 {
 				t.Fatal(err)
 			}
@@ -82,7 +82,7 @@ func TestLatch_closesForGood(t *testing.T) {
 
 // A write that did not take place for want of space is tried again until there
 // is some; nothing else is.
-func TestLatch_waitsForSpace(t *testing.T) {
+func TestFailStop_waitsForSpace(t *testing.T) {
 	noRoom := func(op string) error { return &fs.PathError{Op: op, Path: "raft.db", Err: syscall.ENOSPC} }
 	tests := map[string]struct {
 		full  error
@@ -100,7 +100,7 @@ func TestLatch_waitsForSpace(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				failures := 0
 				s := &brokenStore{full: test.full, after: 3}
-				l := newLatch(s, s, hclog.NewNullLogger(), func(error) { failures++ })
+				l := newFailStop(s, s, hclog.NewNullLogger(), func(error) { failures++ })
 				l.SetAlone(test.alone)
 				err := l.StoreLogs(nil)
 				if !test.waits && (!errors.Is(err, test.full) || failures != 1 || s.writes != 1) || test.waits && (err != nil || failures != 0 || s.writes != 4) {
@@ -111,12 +111,12 @@ func TestLatch_waitsForSpace(t *testing.T) {
 	}
 }
 
-// A node that is stopped while its disk is full does not wait, and raft, which
-// cannot bear a term that is not kept, does not hear of it.
-func TestLatch_releasedWhileItWaits(t *testing.T) {
+// A node with a full disk stops without waiting. Raft is not told that its term was not
+// stored, because it would panic.
+func TestFailStop_releasedWhileItWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &brokenStore{full: &fs.PathError{Op: "write", Err: syscall.ENOSPC}, after: 1 << 30}
-		l := newLatch(s, s, hclog.NewNullLogger(), func(err error) { t.Errorf("told to stop: %v", err) })
+		l := newFailStop(s, s, hclog.NewNullLogger(), func(err error) { t.Errorf("told to stop: %v", err) })
 		l.SetAlone(true)
 		time.AfterFunc(time.Minute, l.Release)
 		if err := l.StoreLogs(nil); !errors.Is(err, errReleased) {
