@@ -225,7 +225,7 @@ func pushPull(claimed uint32, brought int) []byte {
 // real and merely announced. The node keeps running with the same members and bounded
 // memory.
 func TestGossip_bombs(t *testing.T) {
-	t.Parallel()
+	// Not parallel: the heap is shared with the other tests, and one of them measures it too.
 	s := newTestbed(t).gossiping("n1")[0]
 	i := newInsider(t, s)
 	if plain := compressed(1 << 20); len(plain) > 8<<10 {
@@ -254,11 +254,12 @@ func TestGossip_bombs(t *testing.T) {
 		}
 	}
 	create(t, s.Cluster, "still-there")
-	runtime.GC()
-	runtime.ReadMemStats(&after)
-	if grown := int64(after.HeapAlloc) - int64(before.HeapAlloc); grown > 64<<20 {
-		t.Errorf("%d bytes are left", grown)
-	}
+	// A packet has no answer, so its handler may still be unpacking. Only what stays counts.
+	until(t, "the heap is within 64 MiB of its old size", func() bool {
+		runtime.GC()
+		runtime.ReadMemStats(&after)
+		return after.HeapAlloc <= before.HeapAlloc+64<<20
+	})
 	if total := after.TotalAlloc - before.TotalAlloc; total > 2<<30 {
 		t.Errorf("%d bytes were allocated", total)
 	}
