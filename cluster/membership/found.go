@@ -49,14 +49,14 @@ func (s *search) found(ctx context.Context) (bool, error) {
 	for _, x := range others {
 		if x.Node < me.Node && x.isFounder() {
 			s.obstacle = fmt.Sprintf("leaving the founding to %s", x.Node)
-			return false, s.setPledge(noPledge)
+			return false, s.withdrawPledge()
 		}
 	}
 	return s.collectPledges(ctx, me, others)
 }
 
-func (s *search) setPledge(p identity.Pledge) error {
-	return s.Identity.Change(func(id *identity.Identity) { id.Pledge = p })
+func (s *search) withdrawPledge() error {
+	return s.Identity.Change(func(id *identity.Identity) { id.Pledge = noPledge })
 }
 
 // volunteer makes this node the founder if it sees enough others, none of them is a founder,
@@ -72,7 +72,8 @@ func (s *search) volunteer(me introduction, others []introduction) error {
 			return nil
 		}
 	}
-	return s.setPledge(me.support())
+	// Another founder may have got this node's pledge since me was read.
+	return s.Identity.Change(func(id *identity.Identity) { id.Pledge = cmp.Or(id.Pledge, me.support()) })
 }
 
 // checkFounder takes this node's pledge back if its founder has given up.
@@ -80,7 +81,7 @@ func (s *search) checkFounder(me introduction, others []introduction) error {
 	s.obstacle = fmt.Sprintf("waiting for %s to found the cluster; if that node is lost for good, empty this one's data directory", me.Pledge.Founder)
 	for _, x := range others {
 		if me.Pledge == x.support() && !x.isFounder() {
-			return s.setPledge(noPledge)
+			return s.withdrawPledge()
 		}
 	}
 	return nil

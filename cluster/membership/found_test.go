@@ -59,3 +59,18 @@ func emptyNode(t *testing.T) *Local {
 	c := &Config{Dir: dir, Node: "p", Joins: Joins{Expect: 3}, Identity: identity.NewStore(dir, id, func() error { return nil })}
 	return &Local{Config: c, peers: &peers{Config: c}}
 }
+
+// A founder's knock may arrive while this node is deciding to found a cluster itself.
+func TestFound_keepsAPledgeGivenMeanwhile(t *testing.T) {
+	l := emptyNode(t)
+	free, founder := l.peers.introduce(), introduction{Node: "f", Disk: "1"}
+	if given, err := l.givePledge(founder); !given || err != nil {
+		t.Fatal(given, err)
+	}
+	if err := (&search{Config: l.Config}).volunteer(free, []introduction{{Node: "q"}, {Node: "r"}}); err != nil {
+		t.Fatal(err)
+	}
+	if got := l.Identity.Get().Pledge; got != founder.support() {
+		t.Errorf("the node pledged to f, and then to %s", got.Founder)
+	}
+}
