@@ -73,6 +73,9 @@ func (c *creator) createHere(ctx context.Context, request CreateStream) error {
 }
 
 func (c *creator) createSuperHere(ctx context.Context, request superCreation) error {
+	if len(request.Streams) != len(request.Partitions) {
+		return fmt.Errorf("%w: %d partitions with %d binding keys", catalog.ErrBadArgument, len(request.Streams), len(request.Partitions))
+	}
 	body := &catalog.CreateSuperStream{VHost: request.VHost, Name: request.Name}
 	placer := catalog.NewPlacer(c.raft.View(), c.up)
 	for i, s := range request.Streams {
