@@ -1,0 +1,172 @@
+package definitions
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/password"
+)
+
+// access plans virtual hosts, users and permissions.
+func (p *Plan) access(f *File) {
+	var outOfScope error
+	if p.options.VHost != "" {
+		outOfScope = errClusterWide
+	}
+	for _, v := range f.VHosts {
+		if e := (Entry{Kind: "virtual host", Name: v.Name}); p.accept(e, outOfScope) {
+			p.vhost(e, &v)
+		}
+	}
+	for _, u := range f.Users {
+		if e := (Entry{Kind: "user", Name: u.Name}); p.accept(e, outOfScope) {
+			p.user(e, &u)
+		}
+	}
+	for _, given := range f.Permissions {
+		e := Entry{Kind: "permission", VHost: given.VHost, Name: given.User}
+		set, err := TranslatePermission(given)
+		if !p.accept(e, cmp.Or(outOfScope, err)) {
+			continue
+		}
+		patterns := [3]string{set.Configure, set.Write, set.Read}
+		if patterns != [3]string{given.Configure, given.Write, given.Read} {
+			e.Reason = "its patterns are translated to RE2 syntax"
+		}
+		old, exists := p.state.Permission(set.VHost, set.User)
+		p.change(e, outcomeOf(exists, exists && patterns == [3]string{old.Configure, old.Write, old.Read}), set)
+	}
+}
+
+func (p *Plan) vhost(e Entry, v *VHost) {
+	create := &catalog.CreateVHost{Name: v.Name}
+	if p.options.AccessOnly {
+		create.Owner = p.options.User
+	}
+	if v.Metadata.Text("description") != "" || len(v.Metadata.Text("tags")) > len("[]") {
+		e.Reason = "Millrace keeps no description or tags"
+	}
+	if _, exists := p.state.VHost(v.Name); p.change(e, outcomeOf(exists, true), create) {
+		p.vhostLimits(v.Name, v.Limits)
+	}
+}
+
+func (p *Plan) user(e Entry, u *User) {
+	old, exists := p.state.User(u.Name)
+	if !exists {
+		old = &catalog.User{}
+	} else if p.options.AccessOnly {
+		p.note(e, Unchanged, "")
+		return
+	}
+	tags, others := u.SplitTags()
+	for _, tag := range others {
+		p.note(Entry{Kind: "user tag", Name: u.Name}, Ignored, fmt.Sprintf("tag %q means nothing here", tag))
+	}
+	if u.Name == p.options.User && !slices.Contains(tags, "administrator") {
+		p.note(Entry{Kind: "user tag", Name: u.Name}, Skipped, "the user who imports stays an administrator")
+		tags = old.Tags
+	}
+	hash, err := p.hash(u, old.Hash)
+	if err != nil {
+		p.note(Entry{Kind: "password", Name: u.Name}, Skipped, err.Error()+"; set it with millrace user passwd")
+		hash = old.Hash
+	}
+	if hash == "" {
+		e.Reason = "it has no password, so it can log in only with a certificate"
+	}
+	outcome := outcomeOf(exists, hash == old.Hash && slices.Equal(tags, old.Tags))
+	if !p.change(e, outcome, &catalog.PutUser{Name: u.Name, Hash: hash, Tags: tags, New: !exists}) {
+		return
+	}
+	p.limits(Entry{Kind: "limit", Name: u.Name + ": "}, u.Limits, old.Limits, func(l ...catalog.Limit) catalog.Body {
+		return &catalog.LimitUser{Name: u.Name, Limits: l}
+	})
+}
+
+// hash returns the hash that a user is to have. The stored one stays if the file gives
+// no password or the same one: a new salt would make every import a change.
+func (p *Plan) hash(u *User, stored string) (hash string, err error) {
+	switch {
+	case u.Hash == "" && (u.Password == "" || stored != "" && p.options.Proves(stored, []byte(u.Password))):
+		return stored, nil
+	case u.Hash != "" && u.Algorithm == "rabbit_password_hashing_md5":
+		return "", errMD5
+	case u.Algorithm == ownAlgorithm && u.Password == "":
+		hash, err = u.Hash, password.Check(u.Hash)
+	default:
+		hash, err = u.Stored()
+	}
+	switch {
+	case err != nil || u.Name != p.options.User:
+		return hash, err
+	case p.options.Proves(hash, []byte(p.options.Password)):
+		return stored, nil
+	}
+	return "", errOwnPassword
+}
+
+// parameters plans the limits of virtual hosts and returns the operator policies.
+func (p *Plan) parameters(f *File) (operatorPolicies []Policy) {
+	for _, given := range f.Parameters {
+		e := p.entry("parameter", given.VHost, given.Name)
+		switch given.Component {
+		case "vhost-limits":
+			p.vhostLimits(e.VHost, given.Value)
+		case "operator_policy":
+			policy := Policy{VHost: e.VHost, Name: e.Name}
+			if p.accept(e, json.Unmarshal(given.Value, &policy)) {
+				operatorPolicies = append(operatorPolicies, policy)
+			}
+		default:
+			p.note(e, Skipped, fmt.Sprintf("Millrace has no component %q", given.Component))
+		}
+	}
+	for _, given := range f.GlobalParameters {
+		switch e := (Entry{Kind: "global parameter", Name: given.Name}); given.Name {
+		case "cluster_name", "cluster_tags", "internal_cluster_id", "imported_definition_hash_value":
+			p.note(e, Ignored, "it only describes the old cluster")
+		default:
+			p.note(e, Skipped, "Millrace has no global parameters")
+		}
+	}
+	return operatorPolicies
+}
+
+func (p *Plan) vhostLimits(vhost string, given json.RawMessage) {
+	var old catalog.Limits
+	if v, ok := p.state.VHost(vhost); ok {
+		old = v.Limits
+	}
+	p.limits(Entry{Kind: "limit", VHost: vhost}, given, old, func(l ...catalog.Limit) catalog.Body {
+		return &catalog.LimitVHost{Name: vhost, Limits: l}
+	})
+}
+
+// limits plans one entry for each limit. The limit's name is appended to owner.Name.
+func (p *Plan) limits(owner Entry, given json.RawMessage, old catalog.Limits, command func(...catalog.Limit) catalog.Body) {
+	var values Values
+	if err := values.UnmarshalJSON(given); err != nil {
+		p.note(owner, Skipped, err.Error())
+	}
+	for _, name := range values.Keys() {
+		e := owner
+		e.Name += name
+		most, err := strconv.ParseInt(values.Text(name), 10, 64)
+		before, exists := old.Most(name)
+		same := exists && before == most || !exists && most < 0
+		switch {
+		case p.options.AccessOnly:
+			p.note(e, Ignored, "use millrace import definitions for it")
+		case err != nil:
+			p.note(e, Skipped, fmt.Sprintf("%q is not a whole number", values.Text(name)))
+		case p.seen[e] && same: // RabbitMQ exports a limit in its virtual host and again as a parameter
+		case p.accept(e, nil):
+			p.change(e, outcomeOf(exists || same, same), command(catalog.Limit{Name: name, Most: most}))
+		}
+	}
+}

@@ -1,0 +1,80 @@
+package definitions
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// CommandTimeout bounds the wait for one change, so that a cluster without a majority
+// gives an error.
+const CommandTimeout = 30 * time.Second
+
+// createsAtOnce bounds the streams that wait for their first leader together.
+const createsAtOnce = 64
+
+// noNode is not the name of any node. A stream that asks to be led there gets a balanced
+// leader, so the importing node does not end up leading every stream.
+const noNode = "\x00"
+
+// Apply carries the plan out and calls applied for each change. If the catalog has changed
+// since NewPlan and refuses a command, the Report shows that entry as skipped. Any other
+// error stops the import.
+func (p *Plan) Apply(ctx context.Context, c *cluster.Cluster, applied func(Entry)) error {
+	p.Report.DryRun = false
+	for done := 0; done < len(p.steps); {
+		batch := nextBatch(p.steps[done:])
+		errs := make([]error, len(batch))
+		var running sync.WaitGroup
+		for i := range batch {
+			running.Go(func() { errs[i] = batch[i].run(ctx, c) })
+		}
+		running.Wait()
+		for i, err := range errs {
+			e := &p.Report.Entries[batch[i].entry]
+			switch _, refused := errors.AsType[*catalog.Refusal](err); {
+			case err == nil:
+				applied(*e)
+			case refused:
+				e.Outcome, e.Reason = Skipped, err.Error()
+			default:
+				return fmt.Errorf("the import stopped at %s %q, after %d of %d changes, and can be repeated: %w", e.Kind, e.Name, done, len(p.steps), err)
+			}
+		}
+		done += len(batch)
+	}
+	return nil
+}
+
+// nextBatch returns the first step, or a run of creates. Other steps depend on their order.
+func nextBatch(steps []step) []step {
+	n := 0
+	for ; n < min(len(steps), createsAtOnce); n++ {
+		if _, create := steps[n].command.(*catalog.CreateStreams); !create {
+			break
+		}
+	}
+	return steps[:max(n, 1)]
+}
+
+func (s *step) run(ctx context.Context, c *cluster.Cluster) error {
+	ctx, cancel := context.WithTimeout(ctx, CommandTimeout)
+	defer cancel()
+	switch command := s.command.(type) {
+	case *catalog.CreateStreams:
+		n := &command.Streams[0]
+		return c.CreateStream(ctx, cluster.CreateStream{VHost: n.VHost, Name: n.Name, Arguments: n.Arguments, Creator: n.Creator, Local: noNode})
+	case *catalog.SetRetention:
+		if stream, ok := c.View().Stream(command.VHost, command.Name); ok {
+			command.Incarnation = stream.Incarnation // a new stream had a stand-in
+		}
+	}
+	result, err := c.Propose(ctx, s.command)
+	return cmp.Or(err, result.Err())
+}

@@ -1,0 +1,17 @@
+// Package definitions answers: what does a RabbitMQ definitions file mean for this
+// cluster?
+//
+// Parse reads a file. NewPlan decides what happens to each entry and changes nothing.
+// Plan.Apply carries the plan out. Export writes the catalog in the same format. The
+// package serves no HTTP; package management does that.
+//
+// NewPlan tries every command on a copy of the catalog. So it needs no rules of its own
+// for names and limits, and a dry run meets the same refusals as a real one.
+//
+// Invariants:
+//
+//   - Every entry of the file appears in the Report, with a reason if it is left out.
+//   - An entry that is left out stops only the entries that depend on it.
+//   - A second import of the same file changes nothing.
+//   - No Report holds a password or a hash.
+package definitions

@@ -1,0 +1,109 @@
+package definitions
+
+import (
+	"encoding/json"
+	"strconv"
+	"strings"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// Export returns the definitions of the whole cluster, with the hashes of passwords.
+func Export(view *catalog.State) *File {
+	f := emptyFile()
+	f.VHosts, f.Permissions = []VHost{}, []admin.Permission{}
+	f.TopicPermissions, f.GlobalParameters = []admin.Permission{}, []Parameter{}
+	for v := range view.VHosts() {
+		f.VHosts = append(f.VHosts, VHost{Name: v.Name})
+		f.addContents(view, v)
+	}
+	for u := range view.Users() {
+		f.Users = append(f.Users, UserOf(u))
+	}
+	for p := range view.Permissions() {
+		f.Permissions = append(f.Permissions, PermissionOf(p))
+	}
+	return f
+}
+
+// ExportVHost returns the streams, super streams and limits of one virtual host.
+func ExportVHost(view *catalog.State, v *catalog.VHost) *File {
+	f := emptyFile()
+	f.addContents(view, v)
+	return f
+}
+
+func emptyFile() *File {
+	return &File{
+		Version: RabbitVersion, Parameters: []Parameter{}, Policies: []Policy{},
+		Queues: []Queue{}, Exchanges: []Exchange{}, Bindings: []Binding{},
+	}
+}
+
+func (f *File) addContents(view *catalog.State, v *catalog.VHost) {
+	if len(v.Limits) > 0 {
+		f.Parameters = append(f.Parameters, Parameter{v.Name, "vhost-limits", "limits", encode(admin.LimitsOf(v.Limits))})
+	}
+	for stream := range view.StreamsOf(v.Name) {
+		f.Queues = append(f.Queues, QueueOf(stream))
+	}
+	for super := range view.SuperStreamsOf(v.Name) {
+		f.Exchanges = append(f.Exchanges, ExchangeOf(super))
+		f.Bindings = append(f.Bindings, BindingsOf(super)...)
+	}
+}
+
+// ownAlgorithm marks a hash that Millrace made. RabbitMQ can't check such a hash.
+const ownAlgorithm = "millrace_argon2id"
+
+// UserOf describes a user. A hash that came from RabbitMQ gets its original form back.
+func UserOf(u *catalog.User) User {
+	secret := admin.Secret{Hash: u.Hash, Algorithm: ownAlgorithm}
+	if rest, ok := strings.CutPrefix(u.Hash, "$rabbit-"); ok {
+		digest, hash, _ := strings.Cut(rest, "$")
+		secret = admin.Secret{Hash: hash, Algorithm: "rabbit_password_hashing_" + digest}
+	}
+	return User{u.Name, secret, encode(append([]string{}, u.Tags...)), encode(admin.LimitsOf(u.Limits))}
+}
+
+// PermissionOf describes a permission.
+func PermissionOf(p *catalog.Permission) admin.Permission {
+	return admin.Permission{User: p.User, VHost: p.VHost, Configure: p.Configure, Write: p.Write, Read: p.Read}
+}
+
+// QueueOf describes a stream, with the arguments that are in force.
+func QueueOf(s *catalog.Stream) Queue {
+	return Queue{Resource{s.Name, s.VHost, "stream", true, false, queueArguments(s.Arguments)}}
+}
+
+func queueArguments(a catalog.Arguments) Values {
+	values := Values{"x-queue-type": encode("stream")}
+	for key, text := range a.Map() {
+		if n, err := strconv.ParseInt(text, 10, 64); err == nil {
+			values["x-"+key] = encode(n)
+		} else {
+			values["x-"+key] = encode(text)
+		}
+	}
+	return values
+}
+
+// ExchangeOf describes a super stream.
+func ExchangeOf(s *catalog.SuperStream) Exchange {
+	return Exchange{Resource{s.Name, s.VHost, "direct", true, false, Values{"x-super-stream": encode(true)}}, false}
+}
+
+// BindingsOf describes the partitions of a super stream, in order.
+func BindingsOf(s *catalog.SuperStream) []Binding {
+	list := make([]Binding, len(s.Partitions))
+	for i, p := range s.Partitions {
+		list[i] = Binding{s.Name, s.VHost, p.Stream, "queue", p.Key, Values{partitionOrder: encode(s.Order(i))}}
+	}
+	return list
+}
+
+func encode(value any) json.RawMessage {
+	text, _ := json.Marshal(value) // strings, integers and collections of them always encode
+	return text
+}

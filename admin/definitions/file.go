@@ -1,0 +1,249 @@
+package definitions
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/usertext"
+)
+
+// BytesMax bounds a file that is sent to a node. It is enough for the 100,000 streams
+// that a cluster may have, each with a binding.
+const BytesMax = 64 << 20
+
+// RabbitVersion is the release of RabbitMQ that tools are told. They choose features by it.
+const RabbitVersion = "4.2.0"
+
+// File is a definitions file. The management API uses the same entries in its calls.
+type File struct {
+	Version          string             `json:"rabbit_version,omitempty"`
+	VHosts           []VHost            `json:"vhosts,omitzero"`
+	Users            []User             `json:"users,omitzero"`
+	Permissions      []admin.Permission `json:"permissions,omitzero"`
+	TopicPermissions []admin.Permission `json:"topic_permissions,omitzero"`
+	GlobalParameters []Parameter        `json:"global_parameters,omitzero"`
+	Parameters       []Parameter        `json:"parameters"`
+	Policies         []Policy           `json:"policies"`
+	Queues           []Queue            `json:"queues"`
+	Exchanges        []Exchange         `json:"exchanges"`
+	Bindings         []Binding          `json:"bindings"`
+
+	unknown []string // top-level keys
+}
+
+var (
+	sections = strings.Fields("vhosts users permissions topic_permissions global_parameters parameters policies queues exchanges bindings")
+	// headers describe the export itself and define nothing.
+	headers = strings.Fields(`rabbit_version rabbitmq_version product_name product_version rabbitmq_definition_format
+		original_cluster_name original_vhost_name explanation description metadata`)
+)
+
+// Parse reads a file in UTF-8. Its error begins with the line that is wrong.
+func Parse(text []byte) (*File, error) {
+	var f File
+	var top Values
+	if err := cmp.Or(json.Unmarshal(text, &f), json.Unmarshal(text, &top)); err != nil {
+		var offset int64
+		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
+			offset = syntax.Offset
+		} else if kind, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+			offset = kind.Offset
+		} else if value, ok := errors.AsType[notAnObject](err); ok {
+			offset = value.offsetIn(text)
+		}
+		return nil, fmt.Errorf("line %d: this is not a definitions file: %w", usertext.Line(text, max(int(offset)-1, 0)), err)
+	}
+	for _, key := range top.Keys() {
+		empty := slices.Contains([]string{"", "[]", "{}"}, top.Text(key))
+		if !empty && !slices.Contains(sections, strings.ToLower(key)) && !slices.Contains(headers, key) {
+			f.unknown = append(f.unknown, key)
+		}
+	}
+	return &f, nil
+}
+
+// VHost is a virtual host.
+type VHost struct {
+	Name             string          `json:"name"`
+	DefaultQueueType string          `json:"default_queue_type,omitempty"`
+	Metadata         Values          `json:"metadata,omitempty"`
+	Limits           json.RawMessage `json:"limits,omitempty"`
+}
+
+// User is a user with a password, the hash of one, or neither.
+type User struct {
+	Name string `json:"name"`
+	admin.Secret
+	// Tags is a list, or one string with commas.
+	Tags   json.RawMessage `json:"tags"`
+	Limits json.RawMessage `json:"limits,omitempty"`
+}
+
+// SplitTags returns the tags that Millrace knows, sorted, and the others.
+func (u *User) SplitTags() (known, others []string) {
+	var given []string
+	if json.Unmarshal(u.Tags, &given) != nil {
+		given = strings.Split(textOf(u.Tags), ",")
+	}
+	known = []string{}
+	for _, tag := range given {
+		if tag = strings.TrimSpace(tag); slices.Contains(admin.Tags, tag) {
+			known = append(known, tag)
+		} else if tag != "" {
+			others = append(others, tag)
+		}
+	}
+	slices.Sort(known)
+	return slices.Compact(known), others
+}
+
+// Parameter holds limits, an operator policy, or the settings of a plugin.
+type Parameter struct {
+	VHost     string          `json:"vhost,omitempty"`
+	Component string          `json:"component"`
+	Name      string          `json:"name"`
+	Value     json.RawMessage `json:"value"`
+}
+
+// Policy gives settings to the queues whose names match its pattern.
+type Policy struct {
+	VHost      string `json:"vhost"`
+	Name       string `json:"name"`
+	Pattern    string `json:"pattern"`
+	ApplyTo    string `json:"apply-to"`
+	Priority   int64  `json:"priority"`
+	Definition Values `json:"definition"`
+}
+
+// Resource is what queues and exchanges have in common.
+type Resource struct {
+	Name       string `json:"name"`
+	VHost      string `json:"vhost,omitempty"`
+	Type       string `json:"type"`
+	Durable    any    `json:"durable"` // tools send flags as booleans or as strings
+	AutoDelete any    `json:"auto_delete"`
+	Arguments  Values `json:"arguments"`
+}
+
+func isTrue(flag any) bool { return flag == true || flag == "true" }
+
+// Queue is a queue of any type.
+type Queue struct{ Resource }
+
+// Kind returns the queue's type, or fallback if the queue states none.
+func (q *Queue) Kind(fallback string) string {
+	return cmp.Or(q.Arguments.Text("x-queue-type"), q.Type, fallback)
+}
+
+// StreamArguments converts the arguments of a stream queue. It also returns the names
+// of those that have no effect on a stream.
+func (q *Queue) StreamArguments() (arguments catalog.Arguments, unused []string, err error) {
+	if q.Durable != nil && !isTrue(q.Durable) || isTrue(q.AutoDelete) {
+		return arguments, nil, fmt.Errorf("%w: a stream must be durable and must not be auto-delete", catalog.ErrBadArgument)
+	}
+	given := map[string]string{}
+	for key := range q.Arguments {
+		if name, ok := strings.CutPrefix(key, "x-"); ok {
+			given[name] = q.Arguments.Text(key)
+		}
+	}
+	arguments, err = catalog.ParseArguments(given)
+	used := queueArguments(arguments)
+	return arguments, slices.DeleteFunc(q.Arguments.Keys(), func(key string) bool { return used[key] != nil }), err
+}
+
+// Exchange is an exchange of any type.
+type Exchange struct {
+	Resource
+	Internal any `json:"internal"`
+}
+
+// CheckSuperStream returns an error if no super stream can stand in for the exchange.
+func (x *Exchange) CheckSuperStream() error {
+	switch {
+	case x.Type != "direct":
+		return fmt.Errorf("%w: the type is %q, but Millrace has only the direct exchanges of super streams", catalog.ErrBadArgument, x.Type)
+	case isTrue(x.AutoDelete), isTrue(x.Internal), x.Arguments["alternate-exchange"] != nil:
+		return fmt.Errorf("%w: a super stream can't be auto-delete or internal, or have an alternate exchange", catalog.ErrBadArgument)
+	}
+	return nil
+}
+
+// Binding routes from an exchange to a queue or to another exchange.
+type Binding struct {
+	Source          string `json:"source"`
+	VHost           string `json:"vhost,omitempty"`
+	Destination     string `json:"destination"`
+	DestinationType string `json:"destination_type"`
+	RoutingKey      string `json:"routing_key"`
+	Arguments       Values `json:"arguments"`
+}
+
+const partitionOrder = "x-stream-partition-order"
+
+// Command returns the command that makes the binding's queue a partition.
+func (b *Binding) Command() (*catalog.BindPartition, error) {
+	p := catalog.Partition{Stream: b.Destination, Key: b.RoutingKey}
+	if order := b.Arguments.Text(partitionOrder); order != "" && p.Order.UnmarshalJSON([]byte(order)) != nil {
+		return nil, fmt.Errorf("%w: %s is %q, but must be a whole number", catalog.ErrBadArgument, partitionOrder, order)
+	}
+	return &catalog.BindPartition{VHost: b.VHost, Name: b.Source, Partition: p}, nil
+}
+
+// Values is a JSON object whose members stay encoded, so large numbers stay exact.
+type Values map[string]json.RawMessage
+
+// UnmarshalJSON also accepts a list of pairs, which rabbitmqctl writes for some objects.
+func (v *Values) UnmarshalJSON(text []byte) error {
+	if len(text) == 0 || json.Unmarshal(text, (*map[string]json.RawMessage)(v)) == nil {
+		return nil
+	}
+	var pairs [][2]json.RawMessage
+	if json.Unmarshal(text, &pairs) != nil {
+		return notAnObject(text)
+	}
+	*v = Values{}
+	for _, pair := range pairs {
+		(*v)[textOf(pair[0])] = pair[1]
+	}
+	return nil
+}
+
+// notAnObject is a JSON value that stands where Values belong.
+type notAnObject string
+
+func (n notAnObject) Error() string { return fmt.Sprintf("%.40q must be an object", string(n)) }
+
+// offsetIn searches for the value, because the decoder gives no position for the errors
+// of UnmarshalJSON.
+func (n notAnObject) offsetIn(text []byte) int64 {
+	for _, key := range regexp.MustCompile(`"(arguments|definition|metadata)"\s*:\s*`).FindAllIndex(text, -1) {
+		if bytes.HasPrefix(text[key[1]:], []byte(n)) {
+			return int64(key[1])
+		}
+	}
+	return 0
+}
+
+// Keys returns the members' names, sorted.
+func (v Values) Keys() []string { return slices.Sorted(maps.Keys(v)) }
+
+// Text returns a string without its quotes, another value as written, and "" for null
+// or a missing member.
+func (v Values) Text(key string) string { return textOf(v[key]) }
+
+func textOf(value json.RawMessage) (text string) {
+	if json.Unmarshal(value, &text) != nil {
+		return string(value)
+	}
+	return text
+}

@@ -1,0 +1,166 @@
+package definitions
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// An Outcome says what an import does with an entry.
+type Outcome string
+
+// The outcomes. Only Skipped makes an import incomplete.
+const (
+	Created   Outcome = "created"
+	Updated   Outcome = "updated"
+	Unchanged Outcome = "unchanged"
+	Ignored   Outcome = "ignored" // nothing is lost without it
+	Skipped   Outcome = "skipped"
+)
+
+// Entry reports on one entry of a file, or on a part that has its own outcome.
+type Entry struct {
+	Kind    string  `json:"kind"` // such as "user" or "classic queue"
+	VHost   string  `json:"vhost,omitempty"`
+	Name    string  `json:"name"`
+	Outcome Outcome `json:"outcome"`
+	Reason  string  `json:"reason,omitempty"`
+}
+
+func (e Entry) String() string {
+	text := fmt.Sprintf("%s %q", e.Kind, e.Name)
+	if e.VHost != "" {
+		text += fmt.Sprintf(" in %q", e.VHost)
+	}
+	return text + ": " + cmp.Or(e.Reason, string(e.Outcome))
+}
+
+// Report says what an import did, or would do.
+type Report struct {
+	DryRun  bool    `json:"dry_run"`
+	Entries []Entry `json:"entries"`
+}
+
+// With returns the entries that have the outcome.
+func (r *Report) With(outcome Outcome) (list []Entry) {
+	for _, e := range r.Entries {
+		if e.Outcome == outcome {
+			list = append(list, e)
+		}
+	}
+	return list
+}
+
+// Options say who imports, and how much.
+type Options struct {
+	// User and Password are the importer's login. An import never changes that password
+	// or drops the administrator tag, so the importer can't be locked out.
+	User, Password string
+	// VHost, if set, receives all streams, super streams, policies and parameters, whatever
+	// virtual host they name. Entries of the whole cluster are then skipped.
+	VHost string
+	// AccessOnly imports only virtual hosts, users and permissions. Existing users stay as
+	// they are, and the importer gets all permissions in new virtual hosts.
+	AccessOnly bool
+	// Proves reports whether a password matches a stored hash.
+	Proves func(hash string, password []byte) bool
+}
+
+// A Plan is the report of a dry run, with the commands that make it come true.
+type Plan struct {
+	Report Report
+
+	options Options
+	state   *catalog.State // as it will be after the steps so far
+	steps   []step
+	seen    map[Entry]bool
+}
+
+// A step is one command for an entry.
+type step struct {
+	entry   int // index in Report.Entries
+	command catalog.Body
+}
+
+var (
+	errTwice       = errors.New("the file has it twice, and the first one counts")
+	errClusterWide = errors.New("it belongs to the whole cluster, and this import is into one virtual host")
+	errMD5         = errors.New("MD5 hashes are not supported")
+	errOwnPassword = errors.New("an import does not change the password of the user who imports")
+)
+
+// NewPlan checks a whole file against the catalog.
+func NewPlan(f *File, view *catalog.State, options Options) *Plan {
+	p := &Plan{Report: Report{DryRun: true, Entries: []Entry{}}, options: options, state: view, seen: map[Entry]bool{}}
+	p.access(f)
+	if options.AccessOnly {
+		if n := len(f.Queues) + len(f.Exchanges) + len(f.Bindings) + len(f.Policies) + len(f.Parameters) + len(f.TopicPermissions); n > 0 {
+			p.note(Entry{Kind: "section", Name: "queues, exchanges, policies and others"}, Ignored, "use millrace import definitions for them")
+		}
+		return p
+	}
+	operatorPolicies := p.parameters(f)
+	streams := p.queues(f)
+	p.policies(streams, f.Policies, operatorPolicies)
+	p.superStreams(f)
+	for _, t := range f.TopicPermissions {
+		p.note(Entry{Kind: "topic permission", VHost: t.VHost, Name: t.User}, Skipped, "Millrace has no topic exchanges")
+	}
+	for _, key := range f.unknown {
+		p.note(Entry{Kind: "section", Name: key}, Skipped, "Millrace does not know this section")
+	}
+	return p
+}
+
+// entry starts the report on something inside a virtual host.
+func (p *Plan) entry(kind, vhost, name string) Entry {
+	return Entry{Kind: kind, VHost: cmp.Or(p.options.VHost, vhost, "/"), Name: name}
+}
+
+// note reports an entry that needs no command.
+func (p *Plan) note(e Entry, outcome Outcome, reason string) {
+	e.Outcome, e.Reason = outcome, strings.TrimPrefix(reason, catalog.ErrBadArgument.Error()+": ")
+	p.Report.Entries = append(p.Report.Entries, e)
+}
+
+// accept reports whether to go on with an entry. It skips one that has an error, and a
+// duplicate: two entries for one thing would undo each other in every import.
+func (p *Plan) accept(e Entry, err error) bool {
+	if p.seen[e] {
+		err = errTwice
+	}
+	p.seen[e] = true
+	if err != nil {
+		p.note(e, Skipped, err.Error())
+	}
+	return err == nil
+}
+
+// change plans the command for an entry, unless the entry is Unchanged. It skips the
+// entry and returns false if the catalog would refuse the command.
+func (p *Plan) change(e Entry, outcome Outcome, body catalog.Body) bool {
+	if outcome != Unchanged {
+		command := catalog.Command{Body: body}
+		next, result, _ := p.state.Do(command)
+		if err := cmp.Or(p.state.Permits(command), result.Err()); err != nil {
+			p.note(e, Skipped, err.Error())
+			return false
+		}
+		p.state, p.steps = next, append(p.steps, step{entry: len(p.Report.Entries), command: body})
+	}
+	p.note(e, outcome, e.Reason)
+	return true
+}
+
+func outcomeOf(exists, same bool) Outcome {
+	switch {
+	case !exists:
+		return Created
+	case same:
+		return Unchanged
+	}
+	return Updated
+}
