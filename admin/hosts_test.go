@@ -27,6 +27,7 @@ func TestHosts_includeNoSites(t *testing.T) {
 
 func TestHandlers_refuseOtherHosts(t *testing.T) {
 	s := newFixture(t).server()
+	mounted := s.Mount([]Route{NewRoute("GET", "/api/connections", Tenant, nil)}, nil, nil)
 	for _, row := range []struct {
 		name         string
 		handler      http.Handler
@@ -37,8 +38,8 @@ func TestHandlers_refuseOtherHosts(t *testing.T) {
 		{"changes", s.Handler(), "POST", "/api/v1/streams", 421},
 		{"the page", s.Handler(), "GET", "/", 421},
 		{"profiles", s.Handler(), "GET", "/debug/pprof/heap", 421},
-		{"the management API", s.ManagementHandler(), "GET", "/api/connections", 421},
-		{"what that lacks", s.ManagementHandler(), "GET", "/api/overview", 421},
+		{"the management API", mounted, "GET", "/api/connections", 421},
+		{"what that lacks", mounted, "GET", "/api/overview", 421},
 		{"probes", s.Handler(), "GET", "/healthz", 200},
 		{"readiness", s.Handler(), "GET", "/readyz", 200},
 		{"Prometheus", s.Handler(), "GET", "/metrics", 200},

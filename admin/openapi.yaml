@@ -586,6 +586,36 @@ paths:
       responses:
         '204': {description: It is taken away.}
         default: {$ref: '#/components/responses/Failure'}
+  /api/v1/definitions:
+    post:
+      summary: Imports a RabbitMQ definitions file and reports on every entry.
+      x-tag: administrator
+      parameters:
+        - {name: dry_run, in: query, schema: {type: boolean}, description: Changes nothing.}
+        - {name: vhost, in: query, schema: {type: string}, description: Imports into this virtual host.}
+        - {name: access_only, in: query, schema: {type: boolean}, description: 'Takes only virtual hosts, new users and permissions.'}
+      requestBody:
+        content: {application/json: {schema: {type: object}}}
+      responses:
+        '200':
+          description: The report. The import is incomplete if an entry is skipped.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  dry_run: {type: boolean}
+                  entries:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        kind: {type: string}
+                        vhost: {type: string}
+                        name: {type: string}
+                        outcome: {type: string, enum: [created, updated, unchanged, ignored, skipped]}
+                        reason: {type: string}
+        default: {$ref: '#/components/responses/Failure'}
   /api/v1/connections:
     get:
       summary: The clients that are connected, to any node.

@@ -21,7 +21,8 @@ func TestOpenAPI_describesEveryRoute(t *testing.T) {
 	if err := yaml.Unmarshal(openAPI, &description); err != nil {
 		t.Fatal(err)
 	}
-	var described, served []string
+	var described []string
+	served := []string{"POST /api/v1/definitions"} // package management adds it
 	for path, methods := range description.Paths {
 		for method := range methods {
 			if method != "parameters" {

@@ -73,25 +73,6 @@ var needs = map[string]string{
 	"DELETE /api/v1/cluster/members/{node}":                        "administrator",
 	"PUT /api/v1/cluster/members/{node}/drain":                     "administrator",
 	"DELETE /api/v1/cluster/members/{node}/drain":                  "administrator",
-
-	"GET /api/connections":                     "management",
-	"GET /api/connections/{$}":                 "management",
-	"GET /api/connections/{name}":              "management",
-	"DELETE /api/connections/{name}":           "management",
-	"GET /api/vhost-limits":                    "management",
-	"GET /api/vhost-limits/{vhost}":            "management",
-	"PUT /api/vhost-limits/{vhost}/{limit}":    "administrator",
-	"DELETE /api/vhost-limits/{vhost}/{limit}": "administrator",
-	"GET /api/user-limits":                     "administrator",
-	"GET /api/user-limits/{user}":              "administrator",
-	"PUT /api/user-limits/{user}/{limit}":      "administrator",
-	"DELETE /api/user-limits/{user}/{limit}":   "administrator",
-	"PUT /api/vhosts/{vhost}":                  "administrator",
-	"DELETE /api/vhosts/{vhost}":               "administrator",
-	"PUT /api/users/{user}":                    "administrator",
-	"DELETE /api/users/{user}":                 "administrator",
-	"PUT /api/permissions/{vhost}/{user}":      "administrator",
-	"DELETE /api/permissions/{vhost}/{user}":   "administrator",
 }
 
 // tenants is a node with two virtual hosts and a user for each tag. All have a
@@ -127,7 +108,7 @@ func nameIn(vhost, stream string) func(string) string {
 	}
 }
 
-// TestRights_ofEveryRoute calls every route of both ports as a user of each tag.
+// TestRights_ofEveryRoute calls every route as a user of each tag.
 func TestRights_ofEveryRoute(t *testing.T) {
 	above := map[string][]string{
 		"management": {"management", "policymaker", "monitoring", "administrator"}, "policymaker": {"policymaker", "administrator"},
@@ -136,26 +117,22 @@ func TestRights_ofEveryRoute(t *testing.T) {
 	h, _ := tenants(t)
 	s := h.server()
 	met := map[string]bool{}
-	for _, port := range []struct {
-		handler http.Handler
-		routes  []Route
-	}{{s.Handler(), s.routes}, {s.ManagementHandler(), s.managementRoutes()}} {
-		for _, r := range port.routes {
-			name := r.Method + " " + r.Path
-			met[name] = true
-			least, stated := needs[name]
-			if !stated {
-				t.Errorf("nobody has decided who may call %s: see needs", name)
-				continue
-			}
-			path := router.Fill(r.Path, nameIn("own", "none"))
-			for _, tag := range append([]string{"", "untagged"}, Tags...) {
-				want := least == "" || slices.Contains(above[least], tag)
-				res, text := call(t, port.handler, tag, r.Method, path, map[string]any{})
-				refused := res.StatusCode == http.StatusForbidden || res.StatusCode == http.StatusUnauthorized
-				if refused == want {
-					t.Errorf("%s as %q answers %d %s; it needs %q", name, tag, res.StatusCode, text, least)
-				}
+	handler := s.Handler()
+	for _, r := range s.routes {
+		name := r.Method + " " + r.Path
+		met[name] = true
+		least, stated := needs[name]
+		if !stated {
+			t.Errorf("nobody has decided who may call %s: see needs", name)
+			continue
+		}
+		path := router.Fill(r.Path, nameIn("own", "none"))
+		for _, tag := range append([]string{"", "untagged"}, Tags...) {
+			want := least == "" || slices.Contains(above[least], tag)
+			res, text := call(t, handler, tag, r.Method, path, map[string]any{})
+			refused := res.StatusCode == http.StatusForbidden || res.StatusCode == http.StatusUnauthorized
+			if refused == want {
+				t.Errorf("%s as %q answers %d %s; it needs %q", name, tag, res.StatusCode, text, least)
 			}
 		}
 	}
@@ -171,21 +148,17 @@ func TestRights_ofEveryRoute(t *testing.T) {
 func TestRights_tenantsSeeTheirOwn(t *testing.T) {
 	h, connections := tenants(t)
 	s := h.server()
-	main, management := s.Handler(), s.ManagementHandler()
+	main := s.Handler()
 	ask := func(handler http.Handler, method, path string) string {
 		t.Helper()
 		_, text := call(t, handler, "management", method, path, map[string]any{})
 		return text
 	}
-	for _, r := range append(s.routes, s.managementRoutes()...) {
+	for _, r := range s.routes {
 		if r.Right == Anyone {
 			continue
 		}
-		handler := main
-		if !strings.HasPrefix(r.Path, "/api/v1") && strings.HasPrefix(r.Path, "/api/") {
-			handler = management
-		}
-		own := ask(handler, r.Method, router.Fill(r.Path, nameIn("own", "mine")))
+		own := ask(main, r.Method, router.Fill(r.Path, nameIn("own", "mine")))
 		if strings.Contains(own, "secret") || strings.Contains(own, connections["secret-user at own"]) || strings.Contains(own, connections["secret-user at secret-vhost"]) {
 			t.Errorf("%s %s tells of others: %s", r.Method, r.Path, own)
 		}
@@ -193,8 +166,8 @@ func TestRights_tenantsSeeTheirOwn(t *testing.T) {
 			continue
 		}
 		// What others have is answered like what does not exist.
-		theirs := ask(handler, r.Method, router.Fill(r.Path, nameIn("secret-vhost", "secret-stream")))
-		none := ask(handler, r.Method, router.Fill(r.Path, nameIn("absent-vhost", "absent-stream")))
+		theirs := ask(main, r.Method, router.Fill(r.Path, nameIn("secret-vhost", "secret-stream")))
+		none := ask(main, r.Method, router.Fill(r.Path, nameIn("absent-vhost", "absent-stream")))
 		if strings.ReplaceAll(theirs, "secret", "absent") != none {
 			t.Errorf("%s %s tells others' from none: %s and %s", r.Method, r.Path, theirs, none)
 		}

@@ -52,23 +52,16 @@ func TestRouter_names(t *testing.T) {
 	}
 	ro, count := recording(s.routes), 0
 	ro.AcceptNamesInQuery()
-	for _, r := range append(s.routes, s.managementRoutes()...) {
+	for _, r := range s.routes {
 		places := router.Placeholders(r.Path)
 		if len(places) == 0 {
 			continue
 		}
 		count++
-		management := strings.HasPrefix(r.Path, "/api/") && !strings.HasPrefix(r.Path, "/api/v1/")
-		if management {
-			ro = recording(s.managementRoutes())
-		}
 		for i := range awkwardNames {
 			names := assignNames(places, i)
 			address := router.Fill(r.Path, func(place string) string { return names[place] }) + "?other=a%3Bb"
-			ways := []string{address}
-			if !management {
-				ways = append(ways, InQuery(r.Method, address))
-			}
+			ways := []string{address, InQuery(r.Method, address)}
 			for _, way := range ways {
 				called = ""
 				rec := httptest.NewRecorder()
@@ -104,8 +97,8 @@ func TestRouter_uncleanPaths(t *testing.T) {
 			res, body := call(t, s.Handler(), "root", method, path, nil)
 			return res.StatusCode, res.Header, body
 		}},
-		{"management", s.managementRoutes(), func(method, path string) (int, http.Header, string) {
-			res, body := call(t, s.ManagementHandler(), "root", method, path, nil)
+		{"a mounted API", s.routes, func(method, path string) (int, http.Header, string) {
+			res, body := call(t, s.Mount(s.routes, nil, nil), "root", method, path, nil)
 			return res.StatusCode, res.Header, body
 		}},
 		{"other nodes", s.routes, func(method, path string) (int, http.Header, string) {

@@ -50,16 +50,10 @@ func callsWithNames(t *testing.T, node *harness.Node) []string {
 	return calls
 }
 
-// management are the calls of the other port with names.
-var management = []string{
-	"DELETE /api/connections/{name}", "GET /api/connections/{name}", "PUT /api/vhosts/{vhost}", "DELETE /api/vhosts/{vhost}",
-	"PUT /api/users/{user}", "DELETE /api/users/{user}", "PUT /api/permissions/{vhost}/{user}", "DELETE /api/permissions/{vhost}/{user}",
-}
-
 // usual are names of things that exist.
 var usual = map[string]string{
 	"vhost": "shop", "stream": "orders", "reference": "app", "user": "bob", "node": "dev", "name": "nobody",
-	"file": "00000000000000000001.0.seg",
+	"file": "00000000000000000001.0.seg", "exchange": "invoices", "key": "0", "limit": "max-connections",
 }
 
 // TestNames_pathsThatGetShorter sends each call with "..", "." or nothing in the
@@ -69,6 +63,10 @@ func TestNames_pathsThatGetShorter(t *testing.T) {
 	t.Parallel()
 	node := harness.StartSecure(t)
 	w := newWorld(t, node.Node)
+	var management []string
+	for call := range managementCalls(t) {
+		management = append(management, strings.Replace(call, " ", " /api/", 1))
+	}
 	before := w.contents()
 	plain, secure := &http.Client{}, &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 	defer secure.CloseIdleConnections()

@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/management"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
@@ -29,7 +30,7 @@ func (n *Node) localReplicas() *admin.LocalReplicas {
 // serveOperators opens the HTTP APIs. It doesn't wait for the streams' leaders.
 func (n *Node) serveOperators(context.Context) error {
 	server := admin.New(n.AdminParts())
-	n.management.Open(server.ManagementHandler())
+	n.management.Open(management.New(server, n.AdminParts()))
 	n.operators.Open(server.Handler())
 	n.requests.handle(groupAdmin, n.waiting(func(ctx context.Context, _ protocol.NodeID, method uint16, body []byte) (uint16, []byte) {
 		var r admin.PeerRequest

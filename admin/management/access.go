@@ -1,0 +1,178 @@
+package management
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// access serves virtual hosts, users and permissions.
+type access struct{ *backend }
+
+func (a access) vhosts(r *admin.Request) (list []object, err error) {
+	streams, err := selectedStreams(r)
+	described := map[string][]admin.Stream{}
+	for _, s := range a.Server.Streams.Describe(r, streams) {
+		described[s.VHost] = append(described[s.VHost], s)
+	}
+	for _, v := range selectedVHosts(r) {
+		o := messageCounts(described[v.Name]...)
+		if len(o) > 0 {
+			var published uint64
+			for _, s := range described[v.Name] {
+				published += s.NextOffset
+			}
+			o["message_stats"] = object{"publish": published}
+		}
+		o["name"], o["description"], o["tags"], o["tracing"] = v.Name, "", []string{}, false
+		list = append(list, o)
+	}
+	return list, err
+}
+
+func (a access) putVHost(r *admin.Request) (any, error) {
+	name := r.PathValue("vhost")
+	return declared(a.propose(r, &catalog.CreateVHost{Name: name, Owner: r.User}, "virtual host created", "vhost", name), catalog.ErrVHostExists)
+}
+
+func (a access) deleteVHost(r *admin.Request) (any, error) {
+	name := r.PathValue("vhost")
+	return nil, a.propose(r, &catalog.DeleteVHost{Name: name}, "virtual host deleted with its streams", "vhost", name)
+}
+
+// selectedUsers returns the path's user, or all users.
+func selectedUsers(r *admin.Request) ([]*catalog.User, error) {
+	name := r.PathValue("user")
+	if name == "" {
+		return slices.Collect(r.View.Users()), nil
+	}
+	user, ok := r.View.User(name)
+	if !ok {
+		return nil, fmt.Errorf("%w: %q", catalog.ErrUserMissing, name)
+	}
+	return []*catalog.User{user}, nil
+}
+
+// listUsers leaves the hashes of passwords out. Only an export has them.
+func listUsers(r *admin.Request) (list []object, err error) {
+	users, err := selectedUsers(r)
+	for _, u := range users {
+		list = append(list, object{"name": u.Name, "tags": append([]string{}, u.Tags...), "limits": admin.LimitsOf(u.Limits)})
+	}
+	return list, err
+}
+
+func whoami(r *admin.Request) (any, error) {
+	r.SetPathValue("user", r.User)
+	return one(listUsers)(r)
+}
+
+// putUser creates a user, or replaces its password and tags.
+func (a access) putUser(r *admin.Request) (any, error) {
+	var body definitions.User
+	if err := r.ReadLenientJSON(&body, admin.BodyBytesMax); err != nil {
+		return nil, err
+	}
+	name := r.PathValue("user")
+	tags, _ := body.SplitTags()
+	hash, err := body.Stored()
+	if err := cmp.Or(err, admin.KeepAdministrator(r.View, name, tags)); err != nil {
+		return nil, err
+	}
+	pairs := []any{"user", name, "tags", strings.Join(tags, ",")}
+	if _, exists := r.View.User(name); !exists {
+		return admin.Reply{Status: http.StatusCreated}, a.propose(r, &catalog.PutUser{Name: name, Hash: hash, Tags: tags}, "user created", pairs...)
+	}
+	return nil, a.propose(r, &catalog.ChangeUser{Name: name, Hash: &hash, Tags: &tags}, "user changed", pairs...)
+}
+
+func (a access) deleteUser(r *admin.Request) (any, error) {
+	name := r.PathValue("user")
+	if err := admin.KeepAdministrator(r.View, name, nil); err != nil {
+		return nil, err
+	}
+	return nil, a.propose(r, &catalog.DeleteUser{Name: name}, "user deleted", "user", name)
+}
+
+func listPermissions(r *admin.Request) (list []object, err error) {
+	for p := range r.View.Permissions() {
+		if selects(r, "vhost", p.VHost) && selects(r, "user", p.User) {
+			list = append(list, object{"user": p.User, "vhost": p.VHost, "configure": p.Configure, "write": p.Write, "read": p.Read})
+		}
+	}
+	_, err = selectedUsers(r)
+	return list, err
+}
+
+func (a access) putPermission(r *admin.Request) (any, error) {
+	var p admin.Permission
+	if err := r.ReadLenientJSON(&p, admin.BodyBytesMax); err != nil {
+		return nil, err
+	}
+	p.VHost, p.User = r.PathValue("vhost"), r.PathValue("user")
+	command, err := definitions.TranslatePermission(p)
+	if err != nil {
+		return nil, err
+	}
+	return nil, a.propose(r, command, "permission set", "user", p.User, "vhost", p.VHost, "configure", p.Configure, "write", p.Write, "read", p.Read)
+}
+
+func (a access) deletePermission(r *admin.Request) (any, error) {
+	vhost, user := r.PathValue("vhost"), r.PathValue("user")
+	return nil, a.propose(r, &catalog.ClearPermission{VHost: vhost, User: user}, "permission cleared", "user", user, "vhost", vhost)
+}
+
+func listVHostLimits(r *admin.Request) (list []object, _ error) {
+	for _, v := range selectedVHosts(r) {
+		if len(v.Limits) > 0 {
+			list = append(list, object{"vhost": v.Name, "value": admin.LimitsOf(v.Limits)})
+		}
+	}
+	return list, nil
+}
+
+func listUserLimits(r *admin.Request) (list []object, err error) {
+	users, err := selectedUsers(r)
+	for _, u := range users {
+		if len(u.Limits) > 0 {
+			list = append(list, object{"user": u.Name, "value": admin.LimitsOf(u.Limits)})
+		}
+	}
+	return list, err
+}
+
+// limits changes the limits of virtual hosts, or those of users.
+type limits struct {
+	owner  string // the place in the path
+	change func(context.Context, string, []catalog.Limit) error
+}
+
+func (l limits) set(r *admin.Request) (any, error) {
+	var body struct {
+		Value json.Number `json:"value"`
+	}
+	if err := r.ReadLenientJSON(&body, admin.BodyBytesMax); err != nil {
+		return nil, err
+	}
+	most, err := body.Value.Int64()
+	if err != nil {
+		return nil, fmt.Errorf("%w: value must be a whole number", admin.ErrBadBody)
+	}
+	return nil, l.put(r, most)
+}
+
+func (l limits) clear(r *admin.Request) (any, error) { return nil, l.put(r, -1) }
+
+func (l limits) put(r *admin.Request, most int64) error {
+	owner, name := r.PathValue(l.owner), r.PathValue("limit")
+	err := l.change(r.Context(), owner, []catalog.Limit{{Name: name, Most: most}})
+	return audited(r, err, "limits changed", l.owner, owner, "limits", admin.Limits{name: most})
+}

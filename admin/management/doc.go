@@ -1,0 +1,13 @@
+// Package management answers: what do RabbitMQ's tools see of this cluster?
+//
+// It serves the part of RabbitMQ's management API that concerns streams. A stream appears
+// as a queue, and a super stream as a direct exchange with one binding for each partition.
+// Logins, tags and requests to other nodes come from package admin.
+//
+// Read routes.go first. Each group of calls has its own file. lists.go does the paging,
+// sorting and choice of columns for all of them.
+//
+// The package keeps no state, and each answer is collected when it is requested. A figure
+// that can't be collected is left out, never reported as zero: an autoscaler would act on
+// the zero.
+package management

@@ -1,0 +1,108 @@
+package management
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"path"
+	"strings"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+var (
+	errNotFound     = errors.New("not found")
+	errUnsupported  = errors.New("not supported")
+	errNoPermission = errors.New("access refused")
+	errNotConfirmed = errors.New("the message is not confirmed")
+	errAlarm        = errors.New("a memory or disk alarm stops publishers")
+)
+
+// statuses lists the errors that package admin does not know, or for which RabbitMQ has
+// another status.
+var statuses = []struct {
+	err    error
+	status int
+	code   string
+}{
+	{errNotFound, http.StatusNotFound, "not_found"},
+	{errUnsupported, http.StatusNotFound, admin.NoSuchCall},
+	{errNoPermission, http.StatusForbidden, "not_allowed"},
+	{errNotConfirmed, http.StatusServiceUnavailable, "not_confirmed"},
+	{catalog.ErrSuperStreamMissing, http.StatusNotFound, "super_stream_missing"},
+	{catalog.ErrSuperStreamExists, http.StatusBadRequest, "super_stream_exists"},
+	{catalog.ErrStreamDiffers, http.StatusBadRequest, admin.StreamDiffers},
+	{catalog.ErrLimit, http.StatusBadRequest, "limit"},
+}
+
+// failure has the two fields that RabbitMQ's tools print, and those of Millrace's own API.
+type failure struct {
+	Error  string `json:"error"`
+	Reason string `json:"reason"`
+	admin.Failure
+}
+
+func explain(err error) (int, any) {
+	status, own := admin.FailureOf(err)
+	for _, row := range statuses {
+		if errors.Is(err, row.err) {
+			status, own = row.status, admin.Failure{Code: row.code, Message: err.Error()}
+			break
+		}
+	}
+	name := own.Code
+	switch status {
+	case http.StatusBadRequest:
+		name = "bad_request"
+	case http.StatusUnauthorized, http.StatusForbidden:
+		name = "not_authorised"
+	case http.StatusNotFound:
+		name = "Object Not Found"
+	}
+	return status, failure{name, own.Message, own}
+}
+
+// unsupported answers the calls that have no route. A known feature of RabbitMQ gets 400,
+// because tools print no reason for a 404.
+func unsupported(r *admin.Request) (any, error) {
+	section, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/api/"), "/")
+	var reason string
+	switch last := path.Base(r.URL.Path); {
+	case r.Method == http.MethodGet:
+	case section == "queues" && last == "contents":
+		reason = "a stream can't be purged; change its retention, or delete it"
+	case section == "queues" && last == "get":
+		reason = "messages can't be read over HTTP; use a stream client or millrace consume"
+	case section == "policies", section == "operator-policies":
+		reason = "Millrace has no policies; use millrace stream retention, or import the policy with its streams"
+	case section == "parameters", section == "global-parameters":
+		reason = "Millrace has no parameters, shovels or federation"
+	case section == "bindings", section == "topic-permissions":
+		reason = "Millrace routes only from the direct exchange of a super stream to its streams"
+	}
+	if reason != "" {
+		return nil, fmt.Errorf("%w: %s", catalog.ErrBadArgument, reason)
+	}
+	return nil, fmt.Errorf("%w: %s %s; Millrace has streams only, and no AMQP", errUnsupported, r.Method, r.URL.EscapedPath())
+}
+
+// require checks a permission in the virtual host of the path. As in RabbitMQ, the
+// administrator tag does not replace it.
+func require(r *admin.Request, action catalog.Action, names ...string) error {
+	vhost := r.PathValue("vhost")
+	for _, name := range names {
+		if !r.View.Allowed(vhost, r.User, action, name) {
+			return fmt.Errorf("%w: user %q has no %s permission for %q in virtual host %q", errNoPermission, r.User, action, name, vhost)
+		}
+	}
+	return nil
+}
+
+// declared answers a PUT: 201 if it created something, and 204 if err is exists.
+func declared(err, exists error) (any, error) {
+	if errors.Is(err, exists) {
+		return nil, nil
+	}
+	return admin.Reply{Status: http.StatusCreated}, err
+}

@@ -1,0 +1,211 @@
+package management
+
+import (
+	"cmp"
+	"fmt"
+	"reflect"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// An object is one item of an answer. It is a map, because callers select and sort by the
+// names of its fields.
+type object map[string]any
+
+// A lister returns the objects that match all names in the request's path.
+type lister func(*admin.Request) ([]object, error)
+
+const (
+	pageSizeDefault = 100
+	pageSizeMax     = 500
+	// Each column is looked up in every item, and the filter runs on every name.
+	columnsMax     = 200
+	filterBytesMax = 1 << 10
+)
+
+// one answers with the single object that the path names.
+func one(list lister) admin.Handler {
+	return func(r *admin.Request) (any, error) {
+		items, err := list(r)
+		if err != nil || len(items) == 0 {
+			return nil, cmp.Or(err, errNotFound)
+		}
+		if items, err = selectColumns(r, items[:1]); err != nil {
+			return nil, err
+		}
+		return items[0], nil
+	}
+}
+
+// many answers with a list, or with one page of it.
+func many(list lister) admin.Handler {
+	return func(r *admin.Request) (any, error) {
+		items, err := list(r)
+		if err != nil {
+			return nil, err
+		}
+		if key := r.Query("sort"); key != "" {
+			path := strings.Split(key, ".")
+			slices.SortStableFunc(items, func(a, b object) int { return compare(a.at(path), b.at(path)) })
+		}
+		if r.Query("sort_reverse") == "true" {
+			slices.Reverse(items)
+		}
+		if r.Query("page") != "" {
+			return page(r, items)
+		}
+		return selectColumns(r, items)
+	}
+}
+
+func nothing(*admin.Request) ([]object, error) { return nil, nil }
+
+// page filters by ?name= and cuts out one page.
+func page(r *admin.Request, items []object) (any, error) {
+	number, numberErr := strconv.Atoi(r.Query("page"))
+	size, sizeErr := strconv.Atoi(cmp.Or(r.Query("page_size"), strconv.Itoa(pageSizeDefault)))
+	if numberErr != nil || sizeErr != nil || number < 1 || size < 1 || size > pageSizeMax {
+		return nil, fmt.Errorf("%w: page must be at least 1, and page_size from 1 to %d", admin.ErrBadQuery, pageSizeMax)
+	}
+	pattern := r.Query("name")
+	if len(pattern) > filterBytesMax {
+		return nil, fmt.Errorf("%w: name may have at most %d bytes", admin.ErrBadQuery, filterBytesMax)
+	}
+	if r.Query("use_regex") != "true" {
+		pattern = regexp.QuoteMeta(pattern)
+	}
+	filter, err := regexp.Compile("(?i)" + pattern)
+	if err != nil {
+		return nil, fmt.Errorf("%w: name: %w", admin.ErrBadQuery, err)
+	}
+	total := len(items)
+	items = slices.DeleteFunc(items, func(o object) bool {
+		name, _ := o["name"].(string)
+		return !filter.MatchString(name)
+	})
+	pages := (len(items) + size - 1) / size
+	if number > max(pages, 1) {
+		return nil, fmt.Errorf("%w: page %d is out of range; there are %d", admin.ErrBadQuery, number, pages)
+	}
+	shown, err := selectColumns(r, items[(number-1)*size:min(number*size, len(items))])
+	return object{
+		"items": shown, "item_count": len(shown), "filtered_count": len(items), "total_count": total,
+		"page": number, "page_count": pages, "page_size": size,
+	}, err
+}
+
+// selectColumns keeps the fields that ?columns= names. Its list is never nil.
+func selectColumns(r *admin.Request, items []object) ([]object, error) {
+	items = append([]object{}, items...)
+	if r.Query("columns") == "" {
+		return items, nil
+	}
+	var paths [][]string
+	for column := range strings.SplitSeq(r.Query("columns"), ",") {
+		if paths = append(paths, strings.Split(column, ".")); len(paths) > columnsMax {
+			return nil, fmt.Errorf("%w: at most %d columns are allowed", admin.ErrBadQuery, columnsMax)
+		}
+	}
+	for i, whole := range items {
+		items[i] = object{}
+		for _, path := range paths {
+			if value := whole.at(path); value != nil {
+				items[i].put(path, value)
+			}
+		}
+	}
+	return items, nil
+}
+
+// at returns a nested field, or nil.
+func (o object) at(path []string) any {
+	if len(path) == 1 || o == nil {
+		return o[path[0]]
+	}
+	inner, _ := o[path[0]].(object)
+	return inner.at(path[1:])
+}
+
+func (o object) put(path []string, value any) {
+	for _, key := range path[:len(path)-1] {
+		inner, ok := o[key].(object)
+		if !ok {
+			inner = object{}
+			o[key] = inner
+		}
+		o = inner
+	}
+	o[path[len(path)-1]] = value
+}
+
+// compare orders two values of one field. A missing value comes first.
+func compare(a, b any) int {
+	switch x, y := reflect.ValueOf(a), reflect.ValueOf(b); {
+	case x.Kind() != y.Kind():
+		return cmp.Compare(x.Kind(), y.Kind())
+	case x.CanInt():
+		return cmp.Compare(x.Int(), y.Int())
+	case x.CanUint():
+		return cmp.Compare(x.Uint(), y.Uint())
+	}
+	return cmp.Compare(fmt.Sprint(a), fmt.Sprint(b))
+}
+
+func objectOf[V any](m map[string]V) object {
+	o := make(object, len(m))
+	for key, value := range m {
+		o[key] = value
+	}
+	return o
+}
+
+func resource(d definitions.Resource) object {
+	return object{
+		"name": d.Name, "vhost": d.VHost, "type": d.Type, "durable": d.Durable, "auto_delete": d.AutoDelete,
+		"arguments": objectOf(d.Arguments),
+	}
+}
+
+// selects reports whether the path has the value in a place, or has no such place.
+func selects(r *admin.Request, place, value string) bool {
+	return r.PathValue(place) == "" || r.PathValue(place) == value
+}
+
+// selectedVHosts returns the path's virtual host, or all that the user may see.
+func selectedVHosts(r *admin.Request) (list []*catalog.VHost) {
+	for v := range r.View.VHosts() {
+		if !selects(r, "vhost", v.Name) {
+			continue
+		}
+		if _, err := r.VHost(v.Name); err == nil {
+			list = append(list, v)
+		}
+	}
+	return list
+}
+
+// selectedStreams returns the path's stream, or all streams of the selected virtual hosts.
+func selectedStreams(r *admin.Request) (list []*catalog.Stream, err error) {
+	if r.PathValue("stream") != "" {
+		stream, err := r.Stream()
+		return []*catalog.Stream{stream}, err
+	}
+	for _, v := range selectedVHosts(r) {
+		list = slices.AppendSeq(list, r.View.StreamsOf(v.Name))
+	}
+	return list, nil
+}
+
+// checkStream returns an error if the path names a stream that does not exist.
+func checkStream(r *admin.Request) (err error) {
+	if r.PathValue("stream") != "" {
+		_, err = r.Stream()
+	}
+	return err
+}

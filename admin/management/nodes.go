@@ -1,0 +1,167 @@
+package management
+
+import (
+	"cmp"
+	"maps"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"runtime"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication/protocol"
+)
+
+// nodes serves the overview, the nodes and the health checks.
+type nodes struct{ *backend }
+
+// nodeName returns NAME@HOST. Clients compare the host with the one in the stream's metadata.
+func nodeName(view *catalog.State, node string) string {
+	var host string
+	if n, ok := view.Node(protocol.NodeID(node)); ok {
+		host, _ = splitAddress(cmp.Or(n.Stream, n.StreamTLS))
+	}
+	return node + "@" + cmp.Or(host, node)
+}
+
+const nodeFiguresPath = "/management/figures"
+
+// nodeFigures is what a node tells the others about itself.
+type nodeFigures struct {
+	Health      admin.Health `json:"health"`
+	Disk        admin.Disk   `json:"disk"`
+	UptimeMS    int64        `json:"uptime_ms"`
+	PID         int          `json:"pid"`
+	Processors  int          `json:"processors"`
+	Connections int          `json:"connections"`
+	Published   uint64       `json:"published"`
+	Confirmed   uint64       `json:"confirmed"`
+	Delivered   uint64       `json:"delivered"`
+}
+
+// figures returns the figures of the nodes that answer. Nodes of release 0.1 don't.
+func (n nodes) figures(r *admin.Request) (admin.Across[nodeFigures], error) {
+	status, traffic := n.Server.Health.Own(), n.Broker.Stats()
+	return admin.AskAll(n.Server.Peers, r, nodeFiguresPath, []nodeFigures{{
+		Health: status.Health, Disk: status.Disk, UptimeMS: time.Since(status.Started).Milliseconds(), PID: os.Getpid(), Processors: runtime.NumCPU(),
+		Connections: traffic.Connections, Published: traffic.Published, Confirmed: traffic.Confirmed, Delivered: traffic.Delivered,
+	}})
+}
+
+func (n nodes) list(r *admin.Request) (list []object, err error) {
+	figures, err := n.figures(r)
+	for node := range r.View.Nodes() {
+		name := nodeName(r.View, string(node.ID))
+		if !selects(r, "node", name) && !selects(r, "node", string(node.ID)) {
+			continue
+		}
+		o := object{"name": name, "type": "disc", "running": n.Cluster.Up(node.ID), "being_drained": node.Draining, "partitions": []string{}}
+		for _, f := range figures.Items {
+			if f.Health.Node != string(node.ID) {
+				continue
+			}
+			maps.Copy(o, object{
+				"uptime": f.UptimeMS, "os_pid": strconv.Itoa(f.PID), "processors": f.Processors, "sockets_used": f.Connections,
+				"mem_used": f.Health.MemoryUsed, "mem_limit": f.Health.MemoryLimit, "mem_alarm": f.Health.Memory != "",
+				"disk_free": f.Disk.FreeBytes, "disk_free_limit": f.Disk.AlarmBelowBytes, "disk_free_alarm": f.Disk.Level == "alarm",
+			})
+		}
+		list = append(list, o)
+	}
+	return list, err
+}
+
+// overview counts what the user may see. Listeners and traffic need the monitoring tag.
+func (n nodes) overview(r *admin.Request) ([]object, error) {
+	streams, streamsErr := selectedStreams(r)
+	supers, supersErr := selectedSupers(r)
+	connections, err := n.Server.Clients.Connections(r)
+	consumers := 0
+	for _, c := range connections.Items {
+		consumers += c.Subscriptions
+	}
+	self := n.Health()
+	o := object{
+		"product_name": "Millrace", "product_version": self.Version, "cluster_name": n.Cluster.ID(), "node": nodeName(r.View, self.Node),
+		"rabbitmq_version": definitions.RabbitVersion, "management_version": definitions.RabbitVersion,
+		"erlang_version": "", "erlang_full_version": "", "rates_mode": "none", "message_stats": object{},
+		"exchange_types": []object{{"name": "direct", "description": "the exchange of a super stream", "enabled": true}},
+		"queue_totals":   messageCounts(n.Server.Streams.Describe(r, streams)...),
+		"object_totals": object{
+			"queues": len(streams), "exchanges": len(supers), "connections": len(connections.Items), "consumers": consumers, "channels": 0,
+		},
+	}
+	if r.SeesAll {
+		figures, err := n.figures(r)
+		if err != nil {
+			return nil, err
+		}
+		var published, confirmed, delivered uint64
+		for _, f := range figures.Items {
+			published, confirmed, delivered = published+f.Published, confirmed+f.Confirmed, delivered+f.Delivered
+		}
+		o["message_stats"] = object{"publish": published, "confirm": confirmed, "deliver_get": delivered}
+		o["listeners"] = listeners(r.View)
+	}
+	return []object{o}, cmp.Or(streamsErr, supersErr, err)
+}
+
+func listeners(view *catalog.State) []object {
+	list := []object{}
+	for node := range view.Nodes() {
+		for _, l := range [][2]string{{"stream", node.Stream}, {"stream/ssl", node.StreamTLS}} {
+			if host, port := splitAddress(l[1]); port != 0 {
+				list = append(list, object{"node": nodeName(view, string(node.ID)), "protocol": l[0], "ip_address": host, "port": port})
+			}
+		}
+	}
+	return list
+}
+
+func (n nodes) clusterName(*admin.Request) (any, error) { return object{"name": n.Cluster.ID()}, nil }
+
+func alarmed(h admin.Health) bool { return h.Memory != "" || h.DiskLevel == "alarm" }
+
+func (n nodes) alarms(r *admin.Request) (any, error) {
+	figures, err := n.figures(r)
+	if err != nil {
+		return nil, err
+	}
+	return verdict(slices.ContainsFunc(figures.Items, func(f nodeFigures) bool { return alarmed(f.Health) }), errAlarm.Error())
+}
+
+func (n nodes) localAlarms(*admin.Request) (any, error) {
+	return verdict(alarmed(n.Health()), errAlarm.Error())
+}
+
+func (n nodes) alive(*admin.Request) (any, error) {
+	return verdict(!n.Server.Health.Own().Ready, "the node is not ready; /readyz says why")
+}
+
+func verdict(failed bool, reason string) (any, error) {
+	if failed {
+		return admin.Reply{Status: http.StatusServiceUnavailable, Body: object{"status": "failed", "reason": reason}}, nil
+	}
+	return object{"status": "ok"}, nil
+}
+
+// redirectToPage keeps the host that the browser used, and changes the port.
+func (n nodes) redirectToPage(r *admin.Request) (any, error) {
+	at := n.Server.Health.Own().Addresses
+	page := url.URL{Scheme: "http", Path: "/"}
+	if at.HTTP == "" {
+		page.Scheme = "https"
+	}
+	_, port, err := net.SplitHostPort(cmp.Or(at.HTTP, at.HTTPTLS))
+	if err != nil {
+		return nil, errNotFound
+	}
+	page.Host = net.JoinHostPort((&url.URL{Host: r.Host}).Hostname(), port)
+	return http.RedirectHandler(page.String(), http.StatusFound), nil
+}

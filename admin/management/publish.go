@@ -1,0 +1,121 @@
+package management
+
+import (
+	"cmp"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// messages serves the publishing of single messages.
+type messages struct{ *backend }
+
+const (
+	// defaultExchange routes to the stream that the routing key names.
+	defaultExchange = "amq.default"
+	appendPath      = "/management/append"
+)
+
+// An appendRequest asks a stream's leader to store one message.
+type appendRequest struct {
+	Stream  chunk.Incarnation `json:"stream"`
+	Message []byte            `json:"message"`
+	Filter  string            `json:"filter,omitempty"`
+}
+
+// appendBytesMax bounds an appendRequest. AMQP and base64 make a message a few
+// times as large as the body that described it.
+const appendBytesMax = 8 * admin.BodyBytesMax
+
+// publish answers once every stream that the message is routed to has committed it.
+func (m messages) publish(r *admin.Request) (any, error) {
+	var body message
+	if err := cmp.Or(require(r, catalog.Write, r.PathValue("exchange")), r.ReadLenientJSON(&body, admin.BodyBytesMax)); err != nil {
+		return nil, err
+	}
+	exchange, names := "", []string{body.RoutingKey}
+	if r.PathValue("exchange") != defaultExchange {
+		supers, err := selectedSupers(r)
+		if err != nil {
+			return nil, err
+		}
+		exchange, names = supers[0].Name, supers[0].Route(body.RoutingKey)
+	}
+	encoded, filter, err := body.encode(exchange)
+	if err := cmp.Or(require(r, catalog.Write, names...), err); err != nil {
+		return nil, err
+	}
+	if most := int(m.Config.Broker.FrameMax); most > 0 && len(encoded) > most {
+		return nil, fmt.Errorf("%w: the message has %d bytes, and stream.frame_max is %d", catalog.ErrBadArgument, len(encoded), most)
+	}
+	routed := false
+	for _, name := range names {
+		if stream, ok := r.View.Stream(r.PathValue("vhost"), name); ok {
+			if err := m.sendToLeader(r, stream, appendRequest{stream.Incarnation, encoded, filter}); err != nil {
+				return nil, fmt.Errorf("%w by %q: %w", errNotConfirmed, name, err)
+			}
+			routed = true
+		}
+	}
+	return object{"routed": routed}, nil
+}
+
+func (m messages) sendToLeader(r *admin.Request, stream *catalog.Stream, request appendRequest) error {
+	switch {
+	case r.View.Agreed() < catalog.Release02:
+		return catalog.ErrOldMember
+	case !stream.Led():
+		return admin.ErrNotLed
+	}
+	body, err := json.Marshal(request)
+	if err == nil {
+		_, err = admin.Ask[object](r.Context(), m.Server.Peers, string(stream.Leader.Node),
+			&admin.PeerRequest{Method: "POST", Target: appendPath, User: r.User, Body: body})
+	}
+	return err
+}
+
+// appendHere runs on the leader's node, and returns when the message is committed.
+func (m messages) appendHere(r *admin.Request) (any, error) {
+	var request appendRequest
+	if err := r.ReadLenientJSON(&request, appendBytesMax); err != nil {
+		return nil, err
+	}
+	if alarmed(m.Health()) {
+		return nil, errAlarm
+	}
+	replica, ok := m.Replicas.Running.Replica(request.Stream)
+	if !ok {
+		return nil, admin.ErrNotLed
+	}
+	publisher, err := replica.Declare("")
+	if err != nil {
+		return nil, err
+	}
+	defer publisher.Close()
+	entry := slices.Concat(binary.BigEndian.AppendUint32(nil, uint32(len(request.Message))), request.Message)
+	done := make(outcome, 1)
+	batch := &replication.Batch{Publisher: publisher, IDs: []uint64{0}, Data: entry, Ends: []uint32{uint32(len(entry))}, Sink: done}
+	if request.Filter != "" {
+		batch.Filters = [][]byte{[]byte(request.Filter)}
+	}
+	replica.Publish(batch)
+	select {
+	case err := <-done:
+		return object{}, err
+	case <-r.Context().Done():
+		return nil, r.Context().Err()
+	}
+}
+
+// outcome receives the result of one batch.
+type outcome chan error
+
+func (o outcome) Confirmed(*replication.Batch)           { o <- nil }
+func (o outcome) Failed(_ *replication.Batch, err error) { o <- err }

@@ -1,0 +1,141 @@
+package management
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// queues serves streams as queues.
+type queues struct{ *backend }
+
+func (q queues) list(r *admin.Request) ([]object, error) {
+	streams, err := selectedStreams(r)
+	if err != nil {
+		return nil, err
+	}
+	consumers, err := q.consumerCounts(r)
+	list := make([]object, len(streams))
+	for i, s := range q.Server.Streams.Describe(r, streams) {
+		list[i] = q.describe(r.View, streams[i], &s)
+		list[i]["consumers"] = consumers[[2]string{s.VHost, s.Name}]
+	}
+	if err == nil && r.PathValue("stream") != "" {
+		var details []object
+		details, err = clients(q).consumers(queueConsumer)(r)
+		list[0]["consumer_details"] = append([]object{}, details...)
+	}
+	return list, err
+}
+
+// consumerCounts counts the consumers of all users, by virtual host and stream.
+func (q queues) consumerCounts(r *admin.Request) (map[[2]string]int, error) {
+	everyone := *r
+	everyone.SeesAll = true
+	all, err := q.Server.Clients.Consumers(&everyone)
+	counts := map[[2]string]int{}
+	for _, c := range all.Items {
+		counts[[2]string{c.VHost, c.Stream}]++
+	}
+	return counts, err
+}
+
+func (q queues) describe(view *catalog.State, stream *catalog.Stream, s *admin.Stream) object {
+	members, online := []string{}, []string{}
+	for _, replica := range stream.Replicas {
+		name := nodeName(view, string(replica.Node))
+		members = append(members, name)
+		if q.Cluster.Up(replica.Node) {
+			online = append(online, name)
+		}
+	}
+	o := resource(definitions.QueueOf(stream).Resource)
+	maps.Copy(o, object{
+		"node": nodeName(view, cmp.Or(s.Leader, s.Replicas[0])), "members": members, "online": online, "state": "down",
+		"exclusive": false, "policy": nil, "operator_policy": nil, "effective_policy_definition": object{},
+	})
+	if exact(s) {
+		o["state"], o["leader"] = "running", o["node"]
+		o["segments"], o["message_bytes"], o["message_stats"] = s.Segments, s.Bytes.User, object{"publish": s.NextOffset}
+		maps.Copy(o, messageCounts(*s))
+	}
+	if 2*len(online) <= len(members) && len(online) > 0 {
+		o["state"] = "minority"
+	}
+	return o
+}
+
+// exact reports whether the figures are the leader's. A follower's may lag.
+func exact(s *admin.Stream) bool { return s.Leader != "" && s.FiguresOf == s.Leader }
+
+// messageCounts sums the messages of streams. It is empty if one count is unknown.
+func messageCounts(streams ...admin.Stream) object {
+	var sum uint64
+	for i := range streams {
+		if !exact(&streams[i]) {
+			return object{}
+		}
+		sum += streams[i].Messages
+	}
+	return object{"messages": sum, "messages_ready": sum, "messages_unacknowledged": 0}
+}
+
+func (q queues) declare(r *admin.Request) (any, error) {
+	vhost, name := r.PathValue("vhost"), r.PathValue("stream")
+	var body definitions.Queue
+	if err := cmp.Or(requireNew(r, name), r.ReadLenientJSON(&body, admin.BodyBytesMax)); err != nil {
+		return nil, err
+	}
+	arguments, err := streamArguments(&body, "classic")
+	if err != nil {
+		return nil, err
+	}
+	err = q.Cluster.CreateStream(r.Context(), cluster.CreateStream{VHost: vhost, Name: name, Arguments: arguments, Creator: r.User})
+	return declared(audited(r, err, "stream created", "stream", name, "vhost", vhost), catalog.ErrStreamExists)
+}
+
+// requireNew checks names that are to be created. The cluster drops line breaks from a
+// name, and the result might be one for which the user has no permission.
+func requireNew(r *admin.Request, names ...string) error {
+	for _, name := range names {
+		if stored, err := catalog.StreamName(name); stored != name {
+			return cmp.Or(err, fmt.Errorf("%w: the name %q holds a line break", catalog.ErrBadArgument, name))
+		}
+	}
+	return require(r, catalog.Configure, names...)
+}
+
+func streamArguments(q *definitions.Queue, defaultKind string) (catalog.Arguments, error) {
+	if kind := q.Kind(defaultKind); kind != "stream" {
+		return catalog.Arguments{}, fmt.Errorf("%w: Millrace has no queues of type %q; set the argument x-queue-type to stream", catalog.ErrBadArgument, kind)
+	}
+	arguments, unused, err := q.StreamArguments()
+	if err == nil && len(unused) > 0 {
+		err = fmt.Errorf("%w: a stream does not take the arguments %q", catalog.ErrBadArgument, unused)
+	}
+	return arguments, err
+}
+
+func (q queues) delete(r *admin.Request) (any, error) {
+	stream, err := r.Stream()
+	if err := cmp.Or(err, require(r, catalog.Configure, r.PathValue("stream"))); err != nil {
+		return nil, err
+	}
+	if ifEmpty, ifUnused := r.Query("if-empty") == "true", r.Query("if-unused") == "true"; ifEmpty || ifUnused {
+		switch now, err := q.list(r); {
+		case err != nil:
+			return nil, err
+		case ifEmpty && now[0]["messages"] != uint64(0):
+			return nil, fmt.Errorf("%w: stream %q is not known to be empty", catalog.ErrBadArgument, stream.Name)
+		case ifUnused && now[0]["consumers"] != 0:
+			return nil, fmt.Errorf("%w: stream %q has consumers", catalog.ErrBadArgument, stream.Name)
+		}
+	}
+	err = q.Cluster.DeleteStream(r.Context(), stream.VHost, stream.Name)
+	return nil, audited(r, err, "stream deleted", "stream", stream.Name, "vhost", stream.VHost)
+}

@@ -1,0 +1,144 @@
+package management
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/password"
+)
+
+// backend holds the parts of this node that the calls work on.
+type backend struct {
+	admin.Parts
+	Server *admin.Server
+}
+
+// New returns the handler of the management port. It also adds calls to the Server, so
+// it must run before the Server starts to answer.
+func New(server *admin.Server, parts admin.Parts) http.Handler {
+	p := &backend{parts, server}
+	files := files{p, password.NewProver().Proves}
+	p.Server.Extend(admin.NewRoute("POST", "/api/v1/definitions", admin.Administrator, files.importWithReport))
+	p.Server.ExtendPeers(
+		admin.NewRoute("GET", nodeFiguresPath, admin.Monitor, func(r *admin.Request) (any, error) { return nodes{p}.figures(r) }),
+		admin.NewRoute("POST", appendPath, admin.Administrator, messages{p}.appendHere),
+	)
+	return p.Server.Mount(routes(p, files), unsupported, explain)
+}
+
+func routes(p *backend, f files) []admin.Route {
+	const tenant, monitor, administrator = admin.Tenant, admin.Monitor, admin.Administrator
+	n, q, x, c, a := nodes{p}, queues{p}, exchanges{p}, clients{p}, access{p}
+	v, u := limits{"vhost", p.Cluster.LimitVHost}, limits{"user", p.Cluster.LimitUser}
+	return slices.Concat(
+		[]admin.Route{
+			admin.NewRoute("GET", "/{$}", admin.Anyone, n.redirectToPage),
+			admin.NewRoute("POST", "/api/definitions", administrator, f.importAll),
+			admin.NewRoute("POST", "/api/definitions/{vhost}", administrator, f.importAll),
+		},
+		get(administrator, export, "definitions", "definitions/{vhost}"),
+
+		get(tenant, one(n.overview), "overview"),
+		get(tenant, n.clusterName, "cluster-name"),
+		get(monitor, many(n.list), "nodes"),
+		get(monitor, one(n.list), "nodes/{node}"),
+		get(tenant, n.alarms, "health/checks/alarms"),
+		get(tenant, n.localAlarms, "health/checks/local-alarms"),
+		get(tenant, n.alive, "aliveness-test/{vhost}"),
+
+		get(tenant, many(q.list), "queues", "queues/{vhost}"),
+		get(tenant, one(q.list), "queues/{vhost}/{stream}"),
+		change(tenant, "queues/{vhost}/{stream}", q.declare, q.delete),
+
+		get(tenant, many(listExchanges), "exchanges", "exchanges/{vhost}"),
+		get(tenant, one(listExchanges), "exchanges/{vhost}/{exchange}"),
+		change(tenant, "exchanges/{vhost}/{exchange}", x.declare, x.delete),
+		call("PUT", tenant, "stream/super-streams/{vhost}/{exchange}", x.createSuperStream),
+		call("POST", tenant, "exchanges/{vhost}/{exchange}/publish", messages{p}.publish),
+		get(tenant, many(listBindings), "bindings", "bindings/{vhost}", "bindings/{vhost}/e/{exchange}/q/{stream}",
+			"exchanges/{vhost}/{exchange}/bindings/source", "queues/{vhost}/{stream}/bindings"),
+		get(tenant, one(listBindings), "bindings/{vhost}/e/{exchange}/q/{stream}/{key}"),
+		call("POST", tenant, "bindings/{vhost}/e/{exchange}/q/{stream}", x.bind),
+		call("DELETE", tenant, "bindings/{vhost}/e/{exchange}/q/{stream}/{key}", x.unbind),
+
+		get(tenant, many(c.connections), "connections", "vhosts/{vhost}/connections", "stream/connections", "stream/connections/{vhost}"),
+		get(tenant, one(c.connections), "connections/{name}", "stream/connections/{vhost}/{name}"),
+		call("DELETE", tenant, "connections/{name}", p.Server.Clients.Close),
+		call("DELETE", tenant, "stream/connections/{vhost}/{name}", c.closeInVHost),
+		get(tenant, many(c.publishers), "stream/publishers", "stream/publishers/{vhost}", "stream/publishers/{vhost}/{stream}",
+			"stream/connections/{vhost}/{name}/publishers"),
+		get(tenant, many(c.consumers(streamConsumer)), "stream/consumers", "stream/consumers/{vhost}",
+			"stream/connections/{vhost}/{name}/consumers"),
+		get(tenant, many(c.consumers(queueConsumer)), "consumers", "consumers/{vhost}"),
+
+		get(tenant, many(a.vhosts), "vhosts"),
+		get(tenant, one(a.vhosts), "vhosts/{vhost}"),
+		change(administrator, "vhosts/{vhost}", a.putVHost, a.deleteVHost),
+		get(tenant, whoami, "whoami"),
+		get(administrator, many(listUsers), "users"),
+		get(administrator, one(listUsers), "users/{user}"),
+		change(administrator, "users/{user}", a.putUser, a.deleteUser),
+		get(administrator, many(listPermissions), "permissions", "vhosts/{vhost}/permissions", "users/{user}/permissions"),
+		get(administrator, one(listPermissions), "permissions/{vhost}/{user}"),
+		change(administrator, "permissions/{vhost}/{user}", a.putPermission, a.deletePermission),
+		get(tenant, many(listVHostLimits), "vhost-limits", "vhost-limits/{vhost}"),
+		change(administrator, "vhost-limits/{vhost}/{limit}", v.set, v.clear),
+		get(administrator, many(listUserLimits), "user-limits", "user-limits/{user}"),
+		change(administrator, "user-limits/{user}/{limit}", u.set, u.clear),
+
+		// Monitoring tools read these lists, and an error would fail their whole run.
+		get(tenant, many(nothing), "channels", "policies", "policies/{vhost}", "operator-policies", "operator-policies/{vhost}",
+			"parameters", "global-parameters", "topic-permissions"),
+	)
+}
+
+// get returns routes for reading. Some clients end the path with a slash.
+func get(right admin.Right, handle admin.Handler, paths ...string) (list []admin.Route) {
+	for _, path := range paths {
+		list = slices.Concat(list, call("GET", right, path, handle), call("GET", right, path+"/{$}", handle))
+	}
+	return list
+}
+
+func change(right admin.Right, path string, put, remove admin.Handler) []admin.Route {
+	return append(call("PUT", right, path, put), call("DELETE", right, path, remove)...)
+}
+
+// call returns a route with a deadline. A user gets 404 for a virtual host that it may
+// not see, before the handler can reveal anything about it.
+func call(method string, right admin.Right, path string, handle admin.Handler) []admin.Route {
+	inVHost := strings.Contains(path, "{vhost}") && (method != "PUT" || path != "vhosts/{vhost}")
+	return []admin.Route{admin.NewRoute(method, "/api/"+path, right, func(r *admin.Request) (any, error) {
+		if inVHost {
+			if _, err := r.VHost(r.PathValue("vhost")); err != nil {
+				return nil, err
+			}
+		}
+		ctx, cancel := context.WithTimeout(r.Context(), definitions.CommandTimeout)
+		defer cancel()
+		r.Request = r.WithContext(ctx)
+		return handle(r)
+	})}
+}
+
+// propose runs a command, and writes the audit line if it succeeds.
+func (p *backend) propose(r *admin.Request, command catalog.Body, message string, pairs ...any) error {
+	result, err := p.Cluster.Propose(r.Context(), command)
+	if err != nil {
+		return err
+	}
+	return audited(r, result.Err(), message, pairs...)
+}
+
+// audited logs a change unless it failed, and returns err.
+func audited(r *admin.Request, err error, message string, pairs ...any) error {
+	if err == nil {
+		r.Audit(message, pairs...)
+	}
+	return err
+}
