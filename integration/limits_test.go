@@ -214,6 +214,10 @@ func triedBy(folder, test string) func(*limit) {
 
 var limitsShownElsewhere = map[string]func(*limit){
 	"connections of all HTTP ports":                                triedBy("node/web", "TestGuard_letsNewConnectionsIn"),
+	"definitions file":                                             triedBy("integration", "TestDefinitions_files"),
+	"items on a page of the management API":                        triedBy("integration", "TestManagement_queues"),
+	"columns that a management call selects":                       triedBy("integration", "TestManagement_queues"),
+	"name filter of a management call":                             triedBy("integration", "TestManagement_queues"),
 	"memory of a node":                                             triedBy("node", "TestMemoryAlarm_endsLowerThanItBegins"),
 	"connections of an address":                                    triedBy("broker/admission", "TestAdmission_refusalsNameTheSetting"),
 	"new connections of an address in a second":                    triedBy("broker/admission", "TestAdmission_refusalsNameTheSetting"),

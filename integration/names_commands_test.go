@@ -72,6 +72,9 @@ var namedCommands = []namedCommand{
 	{"consume --vhost shop --offset first --count 1 -- NAME", nil},
 	{"consume --vhost=NAME --offset first --count 1 theirs", nil},
 	{"consume --vhost shop --offset first --count 2 --name=NAME orders", []string{key("offset", "shop", "orders", "NAME")}},
+	{"import definitions FILE", []string{key("permission", "shop", "NAME")}},
+	{"import definitions --into-vhost=NAME FILE", nil},
+	{"permission set --read x -- NAME shop", []string{key("permission", "shop", "NAME")}},
 	{"user import FILE", []string{key("permission", "shop", "NAME")}},
 
 	{"user tags -- NAME management", []string{key("user", "NAME")}},

@@ -79,7 +79,7 @@ lose data, 8 degraded, 130 interrupted while it waited for an answer.`,
 		publisherCommand(t), connectionCommand(t),
 		messages.BenchCommand(t), versionCommand(t),
 		statusCommand(t), clusterCommand(t), nodeCommand(t), checkCommand(t), certCommand(t), userCommand(t), permissionCommand(t), vhostCommand(t),
-		configCommand(t), generateCommand(t),
+		importCommand(t), configCommand(t), generateCommand(t),
 	)
 	command.ReadTimes(root)
 	root.Args = command.NoSubcommand

@@ -60,7 +60,7 @@ func (a *API) Call(ctx context.Context, method, address string, body, into any) 
 	defer cancel()
 	safe := admin.InQuery(method, address)
 	err := a.ask(ctx, method, safe, body, into)
-	if safe == address || !errors.Is(err, errNoSuchCall) {
+	if safe == address || !errors.Is(err, ErrNoSuchCall) {
 		return err
 	}
 	if inPath, _, _ := strings.Cut(address, "?"); path.Clean(inPath) != inPath {
@@ -69,8 +69,8 @@ func (a *API) Call(ctx context.Context, method, address string, body, into any) 
 	return a.ask(ctx, method, address, body, into)
 }
 
-// errNoSuchCall means that the node has no route for the method and path.
-var errNoSuchCall = errors.New("no such call")
+// ErrNoSuchCall means that the node has no route for the method and path.
+var ErrNoSuchCall = errors.New("no such call")
 
 // ErrStreamDiffers means that the stream already exists with different arguments.
 var ErrStreamDiffers = errors.New("stream differs")
@@ -196,7 +196,7 @@ func refusal(res *http.Response) error {
 	p := exit.Fail(code, "%s", f.Message)
 	switch f.Code {
 	case admin.NoSuchCall:
-		p.Err = errNoSuchCall
+		p.Err = ErrNoSuchCall
 	case admin.NotReady:
 		p.Err = ErrNotReady
 	case admin.StreamDiffers:
