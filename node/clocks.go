@@ -9,156 +9,150 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/plan"
 )
 
-// groupClocks are requests for another node's clock. Nodes up to 0.1 don't know it;
-// theirs come with gossip's pings.
-const groupClocks = 6
-
 // methodClock asks for a plan.OtherClock, as JSON.
 const methodClock uint16 = groupClocks<<8 + 1
 
 const (
-	// clocksEvery is how often each member is asked. Until enough have answered, the
-	// first questions come sooner: after clocksEveryFirst, and then each time after
-	// twice as long.
+	// clocksEvery is the polling interval. Until a majority has answered, the interval
+	// starts at clocksEveryFirst and doubles.
 	clocksEvery      = time.Second
 	clocksEveryFirst = 20 * time.Millisecond
-	// clockPatience bounds one question. An answer that took longer would not tell the
-	// time well enough.
-	clockPatience = time.Second
-	// clockFresh is how long an answer is of use.
+	// clockTimeout bounds one request. A slower answer would be too imprecise.
+	clockTimeout = time.Second
+	// clockFresh is how long an answer stays valid.
 	clockFresh = 30 * time.Second
-	// clocksPatience is how long the start waits for the clocks of a majority.
-	clocksPatience = 2 * time.Second
-	// clockShiftsMax bounds what is taken from another node. It is twice what one
-	// remembers.
+	// majorityTimeout is how long the start waits for the clocks of a majority.
+	majorityTimeout = 2 * time.Second
+	// clockShiftsMax bounds the shifts in an answer. It is twice the number that a node
+	// keeps.
 	clockShiftsMax = 64
 )
 
-// clocks are what the other members say of their time. The zero value knows nothing.
+// clocks polls the other members for their time, so that one wrong clock can't make
+// retention delete messages early.
 type clocks struct {
-	n     *Node
+	network  *network
+	metadata *deferredCluster
+	replicas *replication.Node // set before serve and start
+	tasks    *tasks
+	log      hclog.Logger
+
 	ahead atomic.Int64 // nanoseconds
 	pair  atomic.Bool  // only two clocks are known
 
-	mu   sync.Mutex // guards the two below
-	read map[protocol.NodeID]clockAnswer
-	// asked are the nodes that have not answered yet.
-	asked map[protocol.NodeID]bool
+	mu      sync.Mutex // guards the two below
+	answers map[protocol.NodeID]clockAnswer
+	// pending holds the nodes with an unanswered request.
+	pending map[protocol.NodeID]bool
 }
 
 type clockAnswer struct {
-	says plan.OtherClock
-	at   time.Time
+	clock plan.OtherClock
+	at    time.Time
 }
 
-func (k *clocks) open(n *Node) {
-	k.n, k.read, k.asked = n, map[protocol.NodeID]clockAnswer{}, map[protocol.NodeID]bool{}
+func newClocks(network *network, metadata *deferredCluster, tasks *tasks, log hclog.Logger) *clocks {
+	return &clocks{network: network, metadata: metadata, tasks: tasks, log: log, answers: map[protocol.NodeID]clockAnswer{}, pending: map[protocol.NodeID]bool{}}
 }
 
-// serve answers other nodes.
-func (k *clocks) serve(_ context.Context, _ protocol.NodeID, method uint16, _ []byte) (uint16, []byte) {
+func (k *clocks) serve(_ context.Context, method uint16, _ []byte) ([]byte, error) {
 	if method != methodClock {
-		return statusUnknown, nil
+		return nil, errors.ErrUnsupported
 	}
-	answer, err := json.Marshal(k.n.replicas.Clock())
-	if err != nil {
-		return statusRefused, []byte(err.Error())
-	}
-	return statusDone, answer
+	return json.Marshal(k.replicas.Clock())
 }
 
 // run asks the other members until ctx ends.
 func (k *clocks) run(ctx context.Context) {
-	sooner := clocksEveryFirst
+	backoff := clocksEveryFirst
 	for {
-		k.askAll(ctx)
+		k.askAll()
 		k.compare()
 		wait := clocksEvery
 		if k.enough() {
-			sooner = clocksEveryFirst
+			backoff = clocksEveryFirst
 		} else {
-			wait = min(sooner, clocksEvery)
-			sooner = 2 * wait
+			wait = min(backoff, clocksEvery)
+			backoff = 2 * wait
 		}
-		timer := time.NewTimer(wait)
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
+		if !sleep(ctx, wait) {
 			return
 		}
 	}
 }
 
-// askAll asks each member that has answered the last question.
-func (k *clocks) askAll(ctx context.Context) {
+// askAll asks each member that has no request pending.
+func (k *clocks) askAll() {
 	for _, node := range k.others() {
 		k.mu.Lock()
-		waits := k.asked[node]
-		k.asked[node] = true
+		waits := k.pending[node]
+		k.pending[node] = true
 		k.mu.Unlock()
 		if !waits {
-			k.n.serving.Go(func() { k.ask(ctx, node) })
+			k.tasks.run(func(ctx context.Context) { k.ask(ctx, node) })
 		}
 	}
 }
 
 func (k *clocks) ask(ctx context.Context, node protocol.NodeID) {
-	ctx, cancel := context.WithTimeout(ctx, clockPatience)
+	ctx, cancel := context.WithTimeout(ctx, clockTimeout)
 	defer cancel()
 	begun := time.Now()
-	body, err := k.n.ask(ctx, node, methodClock, nil)
+	body, err := k.network.call(ctx, node, methodClock, nil)
 	now := time.Now()
-	var says plan.OtherClock
+	var clock plan.OtherClock
 	if err == nil {
-		says, err = readClock(body)
+		clock, err = readClock(body)
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	delete(k.asked, node)
-	if err == nil && now.Sub(begun) <= clockPatience {
-		k.read[node] = clockAnswer{says.After(now.Sub(begun).Milliseconds() / 2), now}
+	delete(k.pending, node)
+	if err == nil && now.Sub(begun) <= clockTimeout {
+		k.answers[node] = clockAnswer{clock.After(now.Sub(begun).Milliseconds() / 2), now}
 	}
 }
 
 // readClock reads another node's answer.
-func readClock(body []byte) (says plan.OtherClock, err error) {
-	if err := json.Unmarshal(body, &says); err != nil {
-		return says, fmt.Errorf("%w: %w", errAnswer, err)
+func readClock(body []byte) (clock plan.OtherClock, err error) {
+	if err := json.Unmarshal(body, &clock); err != nil {
+		return clock, fmt.Errorf("%w: %w", errAnswer, err)
 	}
-	if says.Wall <= 0 || says.Time < 0 || len(says.Shifts) > clockShiftsMax {
-		return says, errAnswer
+	if clock.Wall <= 0 || clock.Time < 0 || len(clock.Shifts) > clockShiftsMax {
+		return clock, errAnswer
 	}
-	for _, s := range says.Shifts {
+	for _, s := range clock.Shifts {
 		if s.To < 0 || s.From < s.To {
-			return says, errAnswer
+			return clock, errAnswer
 		}
 	}
-	return says, nil
+	return clock, nil
 }
 
-// others are the other members, as the catalog here shows them.
+// others lists the members except this node.
 func (k *clocks) others() (list []protocol.NodeID) {
-	c := k.n.metadata.opened()
+	c := k.metadata.opened()
 	if c == nil {
 		return nil
 	}
 	for m := range c.View().Nodes() {
-		if string(m.ID) != k.n.config.NodeName {
+		if m.ID != c.Node() {
 			list = append(list, m.ID)
 		}
 	}
 	return list
 }
 
-// now returns what is known of the members' clocks, by node.
+// now estimates the current reading of each other member's clock.
 func (k *clocks) now() map[protocol.NodeID]plan.OtherClock {
-	c := k.n.metadata.opened()
+	c := k.metadata.opened()
 	if c == nil {
 		return nil
 	}
@@ -166,10 +160,10 @@ func (k *clocks) now() map[protocol.NodeID]plan.OtherClock {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, node := range k.others() {
-		answer, answered := k.read[node]
+		answer, answered := k.answers[node]
 		passed := time.Since(answer.at)
 		if answered && passed <= clockFresh {
-			known[node] = answer.says.After(passed.Milliseconds())
+			known[node] = answer.clock.After(passed.Milliseconds())
 		} else if wall, ok := pinged[node]; ok {
 			known[node] = plan.OtherClock{Wall: chunk.Timestamp(wall.UnixMilli())}
 		}
@@ -183,58 +177,54 @@ func (k *clocks) enough() bool {
 	return 2*(len(c.Others)+1) > c.Members && c.Members > 0
 }
 
-// all is replication.Config's Clocks.
+// all implements replication.Config.Clocks.
 func (k *clocks) all() plan.Clocks {
-	if k.n.metadata.opened() == nil {
-		return plan.Clocks{} // who the members are is not known
+	if k.metadata.opened() == nil {
+		return plan.Clocks{} // the members are not known yet
 	}
 	c := plan.Clocks{Members: 1 + len(k.others())}
-	for _, says := range k.now() { // order-free: they are sorted by what they say
-		c.Others = append(c.Others, says)
+	for _, clock := range k.now() { // order-free: the receiver sorts them
+		c.Others = append(c.Others, clock)
 	}
 	return c
 }
 
-// start begins to ask the other members. It waits for the clocks of a majority, though not for
-// long, because a timestamp that a leader writes by a wrong clock can't be taken back.
+// start begins polling and waits briefly for a majority's clocks, because a timestamp from a
+// wrong clock stays in the log.
 func (k *clocks) start(ctx context.Context) {
-	if k.n.mux == nil {
-		return // there are no others, and never will be
+	if k.network.mux == nil {
+		return // the node has no cluster
 	}
-	k.n.serving.Go(func() { k.run(k.n.running) })
-	ctx, cancel := context.WithTimeout(ctx, clocksPatience)
+	k.tasks.run(k.run)
+	ctx, cancel := context.WithTimeout(ctx, majorityTimeout)
 	defer cancel()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
 	for !k.enough() {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			k.n.log.Warn("too few nodes say what time it is; until more do, no message is deleted for its age", "clocks", len(k.now())+1, "members", len(k.others())+1)
+		if !sleep(ctx, 5*time.Millisecond) {
+			k.log.Warn("too few nodes say what time it is; until more do, no message is deleted for its age", "clocks", len(k.now())+1, "members", len(k.others())+1)
 			return
 		}
 	}
 }
 
-// timeChanged is replication.Config's TimeChanged.
-func (n *Node) timeChanged(change plan.TimeChange, by time.Duration) {
+// timeChanged implements replication.Config.TimeChanged.
+func (k *clocks) timeChanged(change plan.TimeChange, by time.Duration) {
 	switch change {
 	case plan.TimeBegins:
-		n.log.Info("no other node has kept the time: the age of messages is judged by the clocks as they are", "clocks", len(n.clocks.now())+1)
+		k.log.Info("no other node has kept the time: the age of messages is judged by the clocks as they are", "clocks", len(k.now())+1)
 	case plan.TimeTaken:
-		n.log.Info("another node has kept the time, which counts here too")
+		k.log.Info("another node has kept the time, which counts here too")
 	case plan.TimeSet:
-		n.log.Warn("most clocks were set, or this machine was suspended; messages stay for as long as they should", "by", by.String())
+		k.log.Warn("most clocks were set, or this machine was suspended; messages stay for as long as they should", "by", by.String())
 	}
 }
 
-// clockOffShown is how far a node's clock must be off to be a problem. Its time does
-// not count from ClockSlack on; the rest is for busy machines.
+// clockOffShown is the deviation that is reported as a problem. A clock is ignored from
+// ClockSlack on; the margin avoids false alarms on busy machines.
 const clockOffShown = 5 * time.Second
 
 // compare notes how far this node's clock is ahead of most.
 func (k *clocks) compare() {
-	most, known := k.n.replicas.MostClocks()
+	most, known := k.replicas.MostClocks()
 	if !known {
 		most = time.Now()
 	}
@@ -242,12 +232,12 @@ func (k *clocks) compare() {
 	k.pair.Store(len(k.now()) == 1)
 }
 
-// Ahead is how far this node's clock is ahead of what most nodes' clocks say, as it
-// was a second ago; 0 if too few are known. It does not wait for anything.
+// Ahead returns how far this node's clock was ahead of most others at the last poll, or 0 if
+// too few are known. It never blocks.
 func (k *clocks) Ahead() time.Duration { return time.Duration(k.ahead.Load()) }
 
-// trouble says how this node's clock differs from most; empty: it is right.
-func (k *clocks) trouble() string {
+// problem describes a deviation of the clock, or returns "".
+func (k *clocks) problem() string {
 	ahead, of := k.Ahead().Round(time.Second), "most nodes' clocks"
 	if k.pair.Load() {
 		of = "the other node's clock, which may be the wrong one"

@@ -16,8 +16,8 @@ func TestClocks_hostileAnswers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if says, err := readClock(good); err != nil || says.Time != 7 || len(says.Shifts) != 1 {
-		t.Errorf("%s: %+v, %v", good, says, err)
+	if clock, err := readClock(good); err != nil || clock.Time != 7 || len(clock.Shifts) != 1 {
+		t.Errorf("%s: %+v, %v", good, clock, err)
 	}
 	if _, err := readClock([]byte(`{"wall": 5, "of a later version": true}`)); err != nil {
 		t.Errorf("a field of a later version: %v", err)
@@ -27,8 +27,8 @@ func TestClocks_hostileAnswers(t *testing.T) {
 		"", "null", "{}", "[]", `{"wall": -1}`, `{"wall": 99999999999999999999}`, `{"wall": 5, "time": -1}`,
 		`{"wall": 5, "shifts": [{"from": 1, "to": 2}]}`, `{"wall": 5, "shifts": [{"from": 1, "to": -1}]}`, many,
 	} {
-		if says, err := readClock([]byte(bad)); !errors.Is(err, errAnswer) {
-			t.Errorf("%.40s: %+v, %v", bad, says, err)
+		if clock, err := readClock([]byte(bad)); !errors.Is(err, errAnswer) {
+			t.Errorf("%.40s: %+v, %v", bad, clock, err)
 		}
 	}
 }
@@ -40,7 +40,7 @@ func TestClocks_trouble(t *testing.T) {
 	} {
 		var k clocks
 		k.ahead.Store(int64(ahead))
-		if got := k.trouble(); got != want {
+		if got := k.problem(); got != want {
 			t.Errorf("%v: %q, want %q", ahead, got, want)
 		}
 	}

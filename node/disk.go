@@ -16,8 +16,8 @@ import (
 	"github.com/millrace/millrace/segstore/plan"
 )
 
-// diskAlarm stops publishers for a low disk. The disk is watched before there is
-// a broker.
+// diskAlarm stops publishers while the disk is low or has failed. It keeps its own state,
+// because the disk is watched before the broker opens.
 type diskAlarm struct {
 	mu     sync.Mutex // guards all below
 	on     bool       // the disk is low
@@ -31,7 +31,7 @@ const (
 	failureReason = "failed disk"
 )
 
-// set tells whether the alarm was on.
+// set returns the previous state.
 func (a *diskAlarm) set(on bool) (was bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -50,8 +50,8 @@ func (a *diskAlarm) attach(b *broker.Broker) {
 	b.SetAlarm(failureReason, a.failed)
 }
 
-// fail stops publishers until the node starts anew, and returns the broker, if there
-// is one.
+// fail stops publishers until the node restarts. It returns the broker, or nil before that
+// is open.
 func (a *diskAlarm) fail() *broker.Broker {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -62,34 +62,34 @@ func (a *diskAlarm) fail() *broker.Broker {
 	return a.broker
 }
 
-// diskChanged follows the level of the disk: one line each way.
-func (n *Node) diskChanged(s replication.DiskStatus) {
-	stopped := n.alarm.set(s.Level == plan.DiskAlarm)
-	n.metadata.tell(func(c *cluster.Cluster) { c.SetLow(s.Level == plan.DiskAlarm) })
+// diskChanged passes a new disk level to the broker, the other nodes and the log.
+func (s *storage) diskChanged(disk replication.DiskStatus) {
+	stopped := s.alarm.set(disk.Level == plan.DiskAlarm)
+	s.metadata.tell(func(c *cluster.Cluster) { c.SetLow(disk.Level == plan.DiskAlarm) })
 	figures := []any{
-		"free", humanize.IBytes(s.Free), "alarm_below", humanize.IBytes(s.Limits.Alarm), "low_below", humanize.IBytes(s.Limits.Low),
+		"free", humanize.IBytes(disk.Free), "alarm_below", humanize.IBytes(disk.Limits.Alarm), "low_below", humanize.IBytes(disk.Limits.Low),
 		"settings", "disk.free_min, disk.free_min_percent, disk.low_water_percent",
 	}
 	switch {
-	case s.Level == plan.DiskAlarm:
-		n.log.Error("disk alarm: publishers are stopped; readers and deletions go on", figures...)
-	case s.Level == plan.DiskLow:
-		n.log.Warn("the disk is getting low: retention runs now", figures...)
+	case disk.Level == plan.DiskAlarm:
+		s.log.Error("disk alarm: publishers are stopped; readers and deletions go on", figures...)
+	case disk.Level == plan.DiskLow:
+		s.log.Warn("the disk is getting low: retention runs now", figures...)
 	case stopped:
-		n.log.Info("disk alarm is over: publishers go on", figures...)
+		s.log.Info("disk alarm is over: publishers go on", figures...)
 	default:
-		n.log.Info("the disk has room again", figures...)
+		s.log.Info("the disk has room again", figures...)
 	}
 }
 
-// lowDisks are the other nodes whose disks stop publishers, for the replicas that
-// are led here. A turn asks for every voter: nothing is asked where none is low.
-type lowDisks struct {
+// peerDisks tells leaders which other nodes have a disk alarm. A leader asks about every
+// voter in each turn, so the usual case without an alarm costs one atomic load.
+type peerDisks struct {
 	low atomic.Pointer[map[protocol.NodeID]bool] // nil: none
 	up  func(protocol.NodeID) bool               // set before low
 }
 
-func (l *lowDisks) neighbour(node protocol.NodeID) replication.Neighbour {
+func (l *peerDisks) neighbour(node protocol.NodeID) replication.Neighbour {
 	low := l.low.Load()
 	switch {
 	case low == nil:
@@ -102,47 +102,41 @@ func (l *lowDisks) neighbour(node protocol.NodeID) replication.Neighbour {
 	return replication.NeighbourWell
 }
 
-// lowChanged hears which nodes' disks are low now.
-func (n *Node) lowChanged() {
-	n.metadata.tell(func(c *cluster.Cluster) {
+// peerDisksChanged is called when the set of nodes with a disk alarm changes.
+func (s *storage) peerDisksChanged() {
+	s.metadata.tell(func(c *cluster.Cluster) {
 		low := c.Low()
-		delete(low, c.Node()) // its own has stopped all publishers here
+		delete(low, c.Node()) // the local alarm stops all publishers here anyway
 		if len(low) == 0 {
-			n.lows.low.Store(nil)
-			n.log.Info("no other node's disk is low any more")
+			s.peerDisks.low.Store(nil)
+			s.log.Info("no other node's disk is low any more")
 		} else {
-			n.lows.low.Store(&low)
-			n.log.Warn("disks of other nodes are low: publishers of streams led here wait where no majority has room",
+			s.peerDisks.low.Store(&low)
+			s.log.Warn("disks of other nodes are low: publishers of streams led here wait where no majority has room",
 				"nodes", slices.Sorted(maps.Keys(low)))
 		}
-		n.replicas.DisksChanged()
+		s.replicas.DisksChanged()
 	})
 }
 
-// diskStatus is the disk as operators see it.
-func (n *Node) diskStatus() admin.Disk {
-	s, watched := n.replicas.Disk()
+// diskStatus describes the disk. It measures the free space if the watcher has no figure.
+func (s *storage) diskStatus() admin.Disk {
+	disk, watched := s.replicas.Disk()
 	d := admin.Disk{
-		BeganEmpty: n.anew, Watched: watched, Level: s.Level.String(), FreeBytes: s.Free, TotalBytes: s.Total,
-		LowBelowBytes: s.Limits.Low, AlarmBelowBytes: s.Limits.Alarm, FloorBytes: s.Limits.Floor,
+		BeganEmpty: s.beganEmpty, Watched: watched, Level: disk.Level.String(), FreeBytes: disk.Free, TotalBytes: disk.Total,
+		LowBelowBytes: disk.Limits.Low, AlarmBelowBytes: disk.Limits.Alarm, FloorBytes: disk.Limits.Floor,
+		Failed: admin.ErrorText(s.replicas.DiskFailure()), Error: admin.ErrorText(disk.Err),
 	}
-	if !s.Since.IsZero() {
-		since := s.Since.UTC()
-		d.Since = &since
+	if !disk.Since.IsZero() {
+		d.Since = new(disk.Since.UTC())
 	}
-	if err := n.diskFailure(); err != nil {
-		d.Failed = err.Error()
-	}
-	if s.Err != nil {
-		d.Error = s.Err.Error()
-	}
-	if watched && s.Err == nil {
+	if watched && disk.Err == nil {
 		return d
 	}
-	free, err := n.store.FreeSpace()
+	free, err := s.store.FreeSpace()
 	if err == nil {
 		d.FreeBytes = free
-		d.TotalBytes, err = n.store.Capacity()
+		d.TotalBytes, err = s.store.Capacity()
 	}
 	if err != nil {
 		d.Error = err.Error()

@@ -10,47 +10,41 @@ import (
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/segstore"
-	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-// A disk can fail below a running node. If one stream can't be written, the others go on. If
-// the node has lost its data directory or its metadata, it would have forgotten everything
-// after its next start. So it leaves the cluster, whose other nodes elect new leaders, and
-// its process stays to say why.
+// A disk can fail under a running node. If one stream can't be written, the others continue.
+// If the data directory or the metadata is lost, the node would forget its promises at the
+// next start. So it leaves the cluster, and the other nodes elect new leaders. The process
+// keeps running to report the reason.
 
-// diskFailure tells whether the disk has failed, and why.
-func (n *Node) diskFailure() error {
-	if n.replicas == nil {
-		return nil
+// watchMetadata treats a failure of the metadata as fatal, unless the disk has caused it.
+func (n *Node) watchMetadata(context.Context) {
+	select {
+	case <-n.Failed():
+	case <-n.cluster.Failed():
+		if why := n.cluster.Err(); errors.Is(why, cluster.ErrDisk) {
+			n.storage.replicas.FailDisk(why)
+		} else {
+			n.tasks.fail(why)
+		}
 	}
-	return n.replicas.DiskFailure()
 }
 
-// metadataFailed ends the node, or what it does with its disk if that is the reason.
-func (n *Node) metadataFailed(why error) {
-	if errors.Is(why, cluster.ErrDisk) {
-		n.replicas.FailDisk(why)
-		return
-	}
-	n.fail(why)
-}
-
-// diskFailed hears when the disk has failed, and when that is over (nil). final: this
-// node can't go on before it starts anew.
-func (n *Node) diskFailed(why error, final bool) {
+// diskFailed is called when the disk fails, and with nil when it recovers. A final failure
+// needs a restart.
+func (s *storage) diskFailed(why error, final bool) {
 	if why == nil {
-		n.log.Info("the disk works again")
+		s.log.Info("the disk works again")
 		return
 	}
-	n.log.Error("the disk has failed; messages that it can't keep are not confirmed", "error", why, "data", n.config.DataDir, "remedy", remedy(why, final))
+	s.log.Error("the disk has failed; messages that it can't keep are not confirmed", "error", why, "data", s.config.DataDir, "remedy", remedy(why, final))
 	if final {
-		clients := n.alarm.fail()
-		n.serving.Go(func() { n.leave(clients) })
+		s.giveUp(s.alarm.fail())
 	}
 }
 
-// remedy is what an operator can do.
+// remedy tells the operator what to do.
 func remedy(why error, final bool) string {
 	what := "repair the disk"
 	switch {
@@ -71,48 +65,23 @@ func remedy(why error, final bool) string {
 	return what + "; the node goes on by itself"
 }
 
-// leavePatience bounds the farewell to clients of a node with a failed disk.
-const leavePatience = time.Second
+// leaveTimeout bounds the orderly close of client connections after a disk failure.
+const leaveTimeout = time.Second
 
-// leave has other nodes and clients take this node for dead. One that is alone goes
-// on serving readers.
+// leave makes other nodes and clients treat this node as dead. A single node keeps serving
+// its consumers instead. clients is nil if the broker is not open yet.
 func (n *Node) leave(clients *broker.Broker) {
-	c := n.metadata.opened()
-	if n.links == nil || c == nil || c.View().NodeCount() < 2 {
-		return
-	}
-	c.Leave()
-	_ = n.closeLinks()
-	if clients == nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), leavePatience)
-	defer cancel()
-	_ = clients.Close(ctx) // whoever is left is cut off
-}
-
-// mended hears of files that were gone and have been written anew.
-func (n *Node) mended(file string) {
-	n.log.Warn("a file of the node was gone and was written anew: does something else remove files here?", "file", file)
-}
-
-// missing hears that a replica's files are gone. The metadata says what happens next, as after
-// a start: other nodes fill the replica again, or it waits for an operator.
-func (n *Node) missing(stream chunk.Incarnation) { n.hosting.FilesMissing(stream) }
-
-// beginAnew says that the data directory has no node yet. For a new node that is as
-// it should be. Where there was one, its disk may not be mounted.
-func (n *Node) beginAnew() {
-	n.anew = true
-	next := "it founds a new cluster, which has no streams"
-	if len(n.config.Join) > 0 || n.config.BootstrapExpect > 1 {
-		next = "it asks the nodes that it is to join, and founds a cluster only together with all that are expected"
-	}
-	figures := []any{"data", n.config.DataDir, "next", next}
-	if streams := len(n.store.List()); streams > 0 {
-		n.log.Warn("the data directory has streams, but not the node that they belong to: it begins anew",
-			append(figures, "streams", streams)...)
-		return
-	}
-	n.log.Info("the data directory is empty: the node begins anew", figures...)
+	n.tasks.run(func(context.Context) {
+		c := n.metadata.opened()
+		if c == nil || n.network.links == nil || c.View().NodeCount() < 2 {
+			return
+		}
+		c.Leave()
+		_ = n.network.close()
+		if clients != nil {
+			ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
+			defer cancel()
+			_ = clients.Close(ctx) // it cuts the remaining connections after the timeout
+		}
+	})
 }

@@ -1,13 +1,13 @@
-// Package node answers: which parts make a running node, and in which order?
+// Package node answers: which parts make a running node, and in which order do they start?
 //
-// It connects all other packages, and only it knows them all. Where a package declares an
-// interface for what it needs, this one implements that by the package that has it (join.go).
-// It decides nothing itself.
+// It is the only package that knows all the others. It connects them, divides memory and
+// files among them, and reacts to a low or failed disk. Package hosting decides which
+// replicas run, and package repair when to repair them.
 //
 //	disk ── segstore.Store ── replication.Node ◄─── hosting ─── cluster.Cluster
 //	                               ▲                                  ▲
-//	                               └── broker.Broker (clients) ───────┤
-//	                                   admin.Server (operators) ──────┘
+//	                               ├── broker.Broker (clients) ───────┤
+//	                               └── admin.Server (operators) ──────┘
 //
-// Read first: Start (node.go).
+// Read first: Start and Stop (node.go), storage (storage.go), network (network.go).
 package node

@@ -10,15 +10,14 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// forwards carries clients' commands between the brokers of nodes: broker.Peers
-// over the link, and what other nodes ask of this one's.
-type forwards struct {
+// forwarder carries clients' commands between the brokers of two nodes, in both directions.
+type forwarder struct {
 	transport *transport
 	broker    atomic.Pointer[broker.Broker] // nil before it is open
 }
 
-// Ask is broker.Peers'.
-func (f *forwards) Ask(
+// Ask implements broker.Peers.
+func (f *forwarder) Ask(
 	node string, method broker.Method, body []byte, deadline time.Time, done func(broker.Status, []byte, error),
 ) error {
 	links := f.transport.opened()
@@ -30,12 +29,12 @@ func (f *forwards) Ask(
 		done(broker.Status(r.Status), r.Body, peerError(err))
 	})
 	if errors.Is(err, link.ErrUnreachable) {
-		links.Connect(to) // for the next one
+		links.Connect(to) // for the next request
 	}
 	return peerError(err)
 }
 
-// peerError says in the broker's words what the link says in its own.
+// peerError translates the link's errors for the broker.
 func peerError(err error) error {
 	switch {
 	case errors.Is(err, link.ErrBacklog):
@@ -46,8 +45,8 @@ func peerError(err error) error {
 	return err
 }
 
-// serve answers other nodes' brokers, in the order asked.
-func (f *forwards) serve(peer protocol.NodeID, r *link.Request) {
+// serve passes the requests of another node's broker to this one, in order.
+func (f *forwarder) serve(peer protocol.NodeID, r *link.Request) {
 	b := f.broker.Load()
 	if b == nil {
 		r.Reply(statusUnknown, nil)
@@ -58,8 +57,8 @@ func (f *forwards) serve(peer protocol.NodeID, r *link.Request) {
 	})
 }
 
-// down hears that a link broke, before anything of the next one.
-func (f *forwards) down(peer protocol.NodeID) {
+// down reports a broken link. It runs before any request arrives on the next link.
+func (f *forwarder) down(peer protocol.NodeID) {
 	if b := f.broker.Load(); b != nil {
 		b.PeerGone(string(peer))
 	}

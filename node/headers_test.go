@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/budget"
+	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/node/web"
 )
 
@@ -17,11 +18,11 @@ func TestServeHTTP_boundsHeaders(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &Node{log: hclog.NewNullLogger(), limits: limits{http: web.NewGuard(16, budget.New(1<<20))}}
-	n.serveHTTP(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), []net.Listener{l})
+	n := newNode(config.Dev(), "test", hclog.NewNullLogger())
+	n.http.serve(web.NewGuard(16, budget.New(1<<20)), http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), []net.Listener{l})
 	t.Cleanup(func() {
-		n.https[0].Close()
-		n.serving.Wait()
+		n.http.servers[0].Close()
+		n.tasks.wait()
 	})
 	for bytes, want := range map[int]int{web.HeaderBytesMax / 2: http.StatusOK, web.HeaderBytesMax + 8<<10: http.StatusRequestHeaderFieldsTooLarge} {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+l.Addr().String(), nil)

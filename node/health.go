@@ -1,63 +1,57 @@
 package node
 
 import (
-	"context"
 	"sync/atomic"
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/node/keys"
 	"github.com/millrace/millrace/replication"
 )
 
-// vitals are what health answers read. The start sets them one by one, and no lock guards
-// them: a start that hangs must not keep the answer from saying so.
-type vitals struct {
-	waiting  atomic.Pointer[string]           // what the start waits for; nil or "": nothing
-	replicas atomic.Pointer[replication.Node] // nil before the disk is open
-	cluster  atomic.Pointer[cluster.Cluster]  // nil before this node is a member
+// startup publishes the progress of Start to health checks. It has no lock, so a hung start
+// can't block the answer that reports it.
+type startup struct {
+	waiting  atomic.Value                     // a string: what the start is waiting for, or ""
+	replicas atomic.Pointer[replication.Node] // nil until the disk is open
+	cluster  atomic.Pointer[cluster.Cluster]  // nil until the node is a member
 }
 
-// wait notes what the start waits for.
-func (v *vitals) wait(what string) { v.waiting.Store(&what) }
+func (s *startup) wait(what string) { s.waiting.Store(what) }
 
-// answerHealth opens the HTTP ports for health checks before anything that can
-// take time.
-func (n *Node) answerHealth(context.Context) error {
-	n.vitals.wait("it opens its data directory")
-	n.operators, n.management = admin.NewFront(n.Health), admin.NewFront(n.Health)
-	n.serveHTTP(n.operators, n.limits.http.Listen(n.listeners.http))
-	n.serveHTTP(n.operators, n.certificates.over(n.limits.http.Listen(n.listeners.httpTLS)))
-	n.serveHTTP(n.management, n.limits.http.Listen(n.listeners.management))
-	return nil
-}
-
-// Health is what this node knows of itself now. Orchestrators end a node that
-// does not answer in time, so nothing here may wait for the disk, for the
-// metadata or for another node.
+// Health returns the node's report about itself. Orchestrators kill a node that answers
+// late, so it must never wait for the disk, the metadata or another node.
 func (n *Node) Health() admin.Health {
-	h := admin.Health{Node: n.config.NodeName, Version: n.version}
-	if err := n.Err(); err != nil {
-		h.Failure = err.Error()
+	h := admin.Health{
+		Node: n.config.NodeName, Version: n.version, Failure: admin.ErrorText(n.Err()),
+		Memory: n.memory.problem(), MemoryUsed: n.memory.used.Load(), MemoryLimit: n.memory.limit,
+		ConnectionsHold: n.limits.clients.Held(), ConnectionsClosed: n.limits.clients.Cuts(),
+		Clock: n.clocks.problem(), ClockAheadMS: n.clocks.Ahead().Milliseconds(),
 	}
-	if what := n.vitals.waiting.Load(); what != nil && *what != "" {
-		h.Waiting = *what
-	}
-	if c := n.vitals.cluster.Load(); c != nil {
+	h.Waiting, _ = n.startup.waiting.Load().(string)
+	h.StoppedReplicas, h.Stopped = n.storage.stopped.List()
+	if c := n.startup.cluster.Load(); c != nil {
 		h.Removed, h.NoMajority = c.Removed(), c.NoMajority()
 	}
-	if r := n.vitals.replicas.Load(); r != nil {
+	if r := n.startup.replicas.Load(); r != nil {
 		if disk, watched := r.Disk(); watched {
 			h.DiskLevel = disk.Level.String()
 		}
-		if err := r.DiskFailure(); err != nil {
-			h.DiskFailure = err.Error()
-		}
+		h.DiskFailure = admin.ErrorText(r.DiskFailure())
 	}
-	h.Memory, h.MemoryUsed, h.MemoryLimit = n.memory.trouble(), n.memory.used.Load(), n.memory.limit
-	if clients := n.limits.clients; clients != nil {
-		h.ConnectionsHold, h.ConnectionsClosed = clients.Held(), clients.Cuts()
-	}
-	h.Clock, h.ClockAheadMS = n.clocks.trouble(), n.clocks.Ahead().Milliseconds()
-	h.StoppedReplicas, h.Stopped = n.stopped.List()
 	return h
+}
+
+// Status describes the process. Package admin adds health and counts.
+func (n *Node) Status() admin.Status {
+	scrub := n.storage.scrubber.Stats()
+	compared, differing := n.storage.comparer.Counts()
+	return admin.Status{
+		Node: n.config.NodeName, Version: n.version, Started: n.started.UTC(), DataDir: n.config.DataDir, Addresses: n.Addresses(),
+		Disk: n.storage.diskStatus(), DamagedSegments: n.storage.store.Stats().Damaged, Certificates: keys.Describe(n.certificates, n.network.keys),
+		Scrub: admin.Scrub{
+			Rounds: scrub.Rounds, RoundBegan: scrub.RoundBegan.UTC(), RoundBytes: scrub.RoundBytes, RoundDone: scrub.RoundDone,
+			Bytes: scrub.Bytes, Damaged: scrub.Damaged, Unread: scrub.Unread, Compared: compared, Differing: differing,
+		},
+	}
 }

@@ -29,9 +29,9 @@ func TestHealth_takesNoLockOfTheNode(t *testing.T) {
 	}()
 	n.metadata.mu.Lock()
 	defer n.metadata.mu.Unlock()
-	host := n.hosting
-	n.hosting = nil // a health check that reaches for one of its locks panics
-	defer func() { n.hosting = host }()
+	host := n.storage.hosting
+	n.storage.hosting = nil // a health check that reaches for one of its locks panics
+	defer func() { n.storage.hosting = host }()
 	client := http.Client{Timeout: 5 * time.Second}
 	for _, path := range []string{"/healthz", "/readyz"} {
 		res, err := client.Get("http://" + n.Addresses().HTTP + path)

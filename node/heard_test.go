@@ -20,16 +20,16 @@ func TestResidents_heardOfAndGone(t *testing.T) {
 		Replicas: []catalog.Replica{{Node: "n1", Voter: true}},
 	}
 	fence := func() error {
-		answers, err := hosting.Fencer{Host: n.hosting}.Fence(t.Context(), "n1", []catalog.FenceRequest{{Stream: s}})
+		answers, err := hosting.Fencer{Host: n.storage.hosting}.Fence(t.Context(), "n1", []catalog.FenceRequest{{Stream: s}})
 		return errors.Join(err, answers[0].Err)
 	}
 	if err := fence(); err != nil {
 		t.Fatal(err)
 	}
-	if _, runs := n.replicas.Replica(7); !runs {
+	if _, runs := n.storage.replicas.Replica(7); !runs {
 		t.Fatal("the fence's replica does not run")
 	}
-	for deadline := time.Now().Add(20 * time.Second); n.store.Has(7); {
+	for deadline := time.Now().Add(20 * time.Second); n.storage.store.Has(7); {
 		select {
 		case <-time.After(20 * time.Millisecond):
 		case <-w.context(time.Until(deadline)).Done():

@@ -28,7 +28,7 @@ func TestServeOperators_refusesOtherNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer n.Stop(ctx)
-	for _, url := range []string{"http://" + n.addresses.HTTP + "/api/v1/status", "http://" + n.addresses.Management + "/api/connections"} {
+	for _, url := range []string{"http://" + n.Addresses().HTTP + "/api/v1/status", "http://" + n.Addresses().Management + "/api/connections"} {
 		for host, want := range map[string]int{
 			"": http.StatusOK, "localhost:1": http.StatusOK, "dev": http.StatusOK, "proxy.example:443": http.StatusOK,
 			"rebound.example": http.StatusMisdirectedRequest, "rebound.example:7080": http.StatusMisdirectedRequest,

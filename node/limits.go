@@ -13,12 +13,11 @@ import (
 	"github.com/millrace/millrace/node/web"
 )
 
-// limits are what the node may take of the machine, and what it gives of that to its
-// clients. They are set before anything else is done.
+// limits divides the machine's memory and files among the node's parts.
 type limits struct {
-	// clients bounds what all connections of the stream and HTTP ports hold.
+	// clients bounds the memory of all stream and HTTP connections.
 	clients *budget.Budget
-	// http lets connections of the HTTP ports in.
+	// http bounds the number of HTTP connections.
 	http *web.Guard
 	// cache is how many bytes of messages are kept for readers; 0: the store's default.
 	cache int64
@@ -27,24 +26,23 @@ type limits struct {
 }
 
 const (
-	// memoryPercent of what the process may use is the Go runtime's. The kernel needs
-	// the rest for sockets' buffers and for the pages of files.
+	// The Go runtime gets memoryPercent of the process's memory. The kernel needs the rest
+	// for socket buffers and the page cache.
 	memoryPercent = 75
-	// clientsPart of that is for connections: 1/4. Go needs up to twice of what is in
-	// use before it collects garbage, and the node has streams and caches besides.
+	// Connections get 1/clientsPart of that. The heap can double between collections, and
+	// streams and caches need memory too.
 	clientsPart = 4
-	// clientsMemoryMax bounds it on large machines, whose memory does more as page
-	// cache. clientsMemoryMin has place for a dozen busy connections.
+	// clientsMemoryMax applies on large machines, where memory is more useful as page cache.
+	// clientsMemoryMin is enough for a dozen busy connections.
 	clientsMemoryMax = 1 << 30
 	clientsMemoryMin = 32 << 20
-	// cachePart of the memory keeps the latest messages for readers: 1/8, up to the
-	// store's default.
+	// The cache of recent messages gets 1/cachePart, up to the store's default.
 	cachePart     = 8
 	cacheBytesMax = 64 << 20
 )
 
-// takeLimits finds out what the node may use.
-func (n *Node) takeLimits(context.Context) error {
+// setLimits derives the limits from the settings and the machine.
+func (n *Node) setLimits(context.Context) error {
 	found := machine.Memory(os.DirFS("/"))
 	switch {
 	case n.config.MemoryLimit > 0:
@@ -62,23 +60,22 @@ func (n *Node) takeLimits(context.Context) error {
 		debug.SetMemoryLimit(n.memory.limit)
 		n.limits.cache = min(n.memory.limit/cachePart, cacheBytesMax)
 	}
-	most := max(clientsMemoryMax, 2*n.config.Broker.UnconfirmedBytesNode)
+	forClients := max(clientsMemoryMax, 2*n.config.Broker.UnconfirmedBytesNode)
 	if n.memory.limit > 0 {
-		most = min(most, max(n.memory.limit/clientsPart, clientsMemoryMin))
+		forClients = min(forClients, max(n.memory.limit/clientsPart, clientsMemoryMin))
 	}
-	n.limits.clients = budget.New(most)
-	n.log.Info("memory", "limit", humanize.IBytes(uint64(n.memory.limit)), "from", found.From, "for_connections", humanize.IBytes(uint64(most)))
+	n.limits.clients = budget.New(forClients)
+	n.log.Info("memory", "limit", humanize.IBytes(uint64(n.memory.limit)), "from", found.From, "for_connections", humanize.IBytes(uint64(forClients)))
 	n.shareFiles(machine.Files())
 	return nil
 }
 
-// The node keeps filesOwnEighths of the files that it may open for its logs, segments
-// and links, and filesOwnMax at most: the store has 1,024 segments open, and each link
-// and each raft log some.
+// The node reserves filesOwnEighths of its file limit, up to filesOwnMax. The store keeps
+// 1,024 segments open, and links and the raft log need some more.
 const (
 	filesOwnEighths = 3
 	filesOwnMax     = 4096
-	// httpPart of what is left is for connections of the HTTP ports: 1/5 at most.
+	// HTTP connections get at most 1/httpPart of the remaining files.
 	httpPart = 5
 )
 

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"fmt"
 	"runtime"
 	"runtime/metrics"
@@ -8,30 +9,31 @@ import (
 	"time"
 
 	"github.com/dustin/go-humanize"
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/broker"
 )
 
-// memoryAlarm stops publishers before the node's memory is used up. Beyond its limit Go
-// collects garbage all the time, and then the system ends the process.
+// memoryAlarm stops publishers before the node runs out of memory. Above its limit, Go
+// collects garbage constantly until the system kills the process.
 type memoryAlarm struct {
 	limit int64        // 0: none
-	used  atomic.Int64 // when it was last looked at
+	used  atomic.Int64 // at the last measurement
 	on    atomic.Bool
 }
 
 const (
-	// Publishers are stopped at memoryAlarmPercent of the limit in use, and go on below
-	// memoryOverPercent. Go needs some of what is between for garbage.
+	// Publishers stop at memoryAlarmPercent of the limit and resume below memoryOverPercent.
+	// Go needs part of the rest for garbage.
 	memoryAlarmPercent = 80
 	memoryOverPercent  = 70
-	memoryLook         = time.Second
+	memoryCheckEvery   = time.Second
 	// memoryReason is the alarm's name for the broker.
 	memoryReason = "memory"
 )
 
-// look takes what is in use, and tells whether the alarm begins or ends.
-func (m *memoryAlarm) look(used int64) (changed bool) {
+// update records a measurement and reports whether the alarm has begun or ended.
+func (m *memoryAlarm) update(used int64) (changed bool) {
 	m.used.Store(used)
 	on := m.on.Load()
 	switch percent := used * 100 / max(m.limit, 1); {
@@ -46,43 +48,36 @@ func (m *memoryAlarm) look(used int64) (changed bool) {
 	return false
 }
 
-// trouble is what operators read; empty: all is well.
-func (m *memoryAlarm) trouble() string {
+// problem describes the alarm, or returns "".
+func (m *memoryAlarm) problem() string {
 	if !m.on.Load() {
 		return ""
 	}
 	return fmt.Sprintf("%s of %s are in use", humanize.IBytes(uint64(m.used.Load())), humanize.IBytes(uint64(m.limit)))
 }
 
-// watchMemory looks at the memory until the node stops.
-func (n *Node) watchMemory(clients *broker.Broker) {
-	ticks := time.NewTicker(memoryLook)
-	defer ticks.Stop()
-	for {
-		select {
-		case <-ticks.C:
-		case <-n.running.Done():
-			return
+// watch measures the memory until ctx ends.
+func (m *memoryAlarm) watch(ctx context.Context, clients *broker.Broker, log hclog.Logger) {
+	for sleep(ctx, memoryCheckEvery) {
+		if m.on.Load() {
+			runtime.GC() // without publishers, nothing else would trigger a collection
 		}
-		if n.memory.on.Load() {
-			runtime.GC() // with publishers stopped, nothing else would find out that it is over
-		}
-		if !n.memory.look(memoryInUse()) {
+		if !m.update(memoryInUse()) {
 			continue
 		}
-		on := n.memory.on.Load()
+		on := m.on.Load()
 		clients.SetAlarm(memoryReason, on)
-		figures := []any{"used", humanize.IBytes(uint64(n.memory.used.Load())), "limit", humanize.IBytes(uint64(n.memory.limit)), "setting", "memory.limit"}
+		figures := []any{"used", humanize.IBytes(uint64(m.used.Load())), "limit", humanize.IBytes(uint64(m.limit)), "setting", "memory.limit"}
 		if on {
-			n.log.Error("memory alarm: publishers are stopped; readers go on", figures...)
+			log.Error("memory alarm: publishers are stopped; readers go on", figures...)
 		} else {
-			n.log.Info("memory alarm is over: publishers go on", figures...)
+			log.Info("memory alarm is over: publishers go on", figures...)
 		}
 	}
 }
 
-// memoryInUse is what no collection of garbage gives back: the objects that the last one
-// found in use, and all that is not the heap.
+// memoryInUse returns the memory that garbage collection cannot free: the live heap of the
+// last collection, plus everything outside the heap.
 func memoryInUse() int64 {
 	samples := []metrics.Sample{
 		{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/objects:bytes"},

@@ -15,15 +15,15 @@ func TestMemoryAlarm_endsLowerThanItBegins(t *testing.T) {
 	}{
 		{100, false, false}, {799, false, false}, {800, true, true}, {900, false, true}, {750, false, true}, {699, true, false}, {750, false, false},
 	} {
-		if changed := m.look(step.usedMiB << 20); changed != step.changed || m.on.Load() != step.on {
+		if changed := m.update(step.usedMiB << 20); changed != step.changed || m.on.Load() != step.on {
 			t.Errorf("step %d, %d MiB: changed %v, on %v", i, step.usedMiB, changed, m.on.Load())
 		}
-		if text := m.trouble(); (text != "") != step.on || step.on && !strings.Contains(text, "1000 MiB") {
+		if text := m.problem(); (text != "") != step.on || step.on && !strings.Contains(text, "1000 MiB") {
 			t.Errorf("step %d says %q", i, text)
 		}
 	}
 	none := memoryAlarm{}
-	if none.look(1<<50) || none.on.Load() {
+	if none.update(1<<50) || none.on.Load() {
 		t.Error("an alarm without a limit")
 	}
 }

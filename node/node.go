@@ -1,19 +1,12 @@
 package node
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
-	"net/http"
 	"os"
-	"path/filepath"
 	"strconv"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -25,94 +18,51 @@ import (
 	"github.com/millrace/millrace/logins"
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/node/hosting"
+	"github.com/millrace/millrace/node/keys"
+	"github.com/millrace/millrace/node/ports"
 	"github.com/millrace/millrace/node/repair"
-	"github.com/millrace/millrace/replication"
-	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
-	"github.com/millrace/millrace/segstore"
-	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/vfs"
-	"github.com/millrace/millrace/tracking"
 )
 
-// ErrInUse: another process works in the data directory.
-var ErrInUse = errors.New("the data directory is in use")
-
-// Node is a running node. Start makes one.
+// Node is a running node. Start creates one.
 type Node struct {
 	config  config.Config
 	version string
 	log     hclog.Logger
 	started time.Time
+	tasks   *tasks
+	startup startup
 
-	limits    limits
-	memory    memoryAlarm
-	listeners listeners
-	addresses admin.Addresses
-
-	store    *segstore.Store
-	anew     bool // the data directory had no node yet
-	scrubber *segstore.Scrubber
-	// stopScrub ends the reading; scrubbed is done once it has.
-	stopScrub context.CancelFunc
-	scrubbed  sync.WaitGroup
-	replicas  *replication.Node
-	hosting   *hosting.Host
-	repairer  *repair.Repairer
-	comparer  repair.Comparer
-	clocks    clocks
-	cluster   *cluster.Cluster
-	// metadata is cluster, for what replicas say while it is still opening.
-	metadata late
-	// mux is the port between nodes; nil, as links, for a node that stays alone.
-	mux   *link.Mux
-	links *link.Links
-	// transport carries replicas' frames once there are links.
-	transport *transport
-	// forwards carries clients' commands to the nodes that they belong to.
-	forwards forwards
-	// requests passes the requests of other nodes on to the packages that they are for.
-	requests requests
-	// security is how this node proves itself to others; nil for one that stays
-	// alone.
-	security *security
-	// certificates are what clients and operators see; nil without TLS.
-	certificates *certificates
-	// host is the metadata as other nodes reach it; nil before it opens.
-	host atomic.Pointer[cluster.Host]
-	// nodeAddress is where other nodes find this one.
-	nodeAddress string
-	broker      *broker.Broker
-	logins      *logins.Guard
-	vitals      vitals
-	stopped     hosting.Stopped
-	alarm       diskAlarm
-	lows        lowDisks
-	https       []*http.Server
-	// operators and management answer on the HTTP ports, from the moment that
-	// these are open.
-	operators, management *admin.Front
-
-	serving sync.WaitGroup // accept loops, and requests of other nodes
-	// running ends when the node stops.
-	running context.Context
-	halt    context.CancelFunc
-
-	failure struct {
-		sync.Mutex // guards err
-		err        error
-		ch         chan struct{} // closed with the first failure
-	}
+	// The parts, in the order in which they open.
+	limits       limits
+	memory       memoryAlarm
+	certificates *keys.Certificates // nil without TLS
+	ports        ports.Set
+	http         httpServers
+	storage      *storage
+	network      *network
+	cluster      *cluster.Cluster
+	metadata     deferredCluster // the cluster, for parts that open before it
+	clocks       *clocks
+	logins       *logins.Guard
+	broker       *broker.Broker
 }
 
-// Start brings a node up and returns when clients are served. ctx ends the
-// wait, not the node.
+func newNode(c config.Config, version string, log hclog.Logger) *Node {
+	n := &Node{config: c, version: version, log: log, started: time.Now(), tasks: newTasks(log)}
+	n.http = httpServers{tasks: n.tasks, log: log.Named("http")}
+	n.network = newNetwork(&n.config, n.tasks, log.Named("link"))
+	n.clocks = newClocks(n.network, &n.metadata, n.tasks, log)
+	n.storage = &storage{config: &n.config, log: log, metadata: &n.metadata, repairer: repair.NewRepairer(), giveUp: n.leave}
+	return n
+}
+
+// Start returns a node that serves clients. Cancelling ctx aborts the start, but doesn't
+// stop a node that has started.
 func Start(ctx context.Context, c config.Config, version string, log hclog.Logger) (*Node, error) {
-	n := &Node{config: c, version: version, log: log, started: time.Now()}
-	n.failure.ch = make(chan struct{})
-	n.running, n.halt = context.WithCancel(context.WithoutCancel(ctx))
+	n := newNode(c, version, log)
 	for _, step := range []func(context.Context) error{
-		n.takeLimits, n.openCertificates, n.listen, n.answerHealth, n.openStore, n.openLinks, n.openCluster, n.openBroker, n.serveOperators, n.serveClients,
+		n.setLimits, n.loadCertificates, n.takePorts, n.serveHealth, n.openStorage, n.network.listen, n.openCluster, n.openBroker, n.serveOperators, n.serveClients,
 	} {
 		if err := step(ctx); err != nil {
 			stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
@@ -123,378 +73,187 @@ func Start(ctx context.Context, c config.Config, version string, log hclog.Logge
 	return n, nil
 }
 
-// listen takes all ports first: a port that is taken is the commonest reason
-// not to start, and nothing has happened yet.
-func (n *Node) listen(context.Context) error {
-	var err error
-	if n.listeners, err = listenAll(n.config); err != nil {
+// CheckFiles reads the files that a configuration names, and returns every problem that
+// would make Start fail.
+func CheckFiles(c config.Config) error {
+	var problem error
+	if info, err := os.Stat(c.DataDir); err == nil && !info.IsDir() {
+		problem = fmt.Errorf("data.dir: %s is no folder", c.DataDir)
+	}
+	return errors.Join(problem, keys.Check(c))
+}
+
+func (n *Node) loadCertificates(context.Context) (err error) {
+	if n.certificates, err = keys.LoadCertificates(n.config, n.log.Named("tls")); n.certificates != nil {
+		n.tasks.run(n.certificates.Watch)
+	}
+	return err
+}
+
+// takePorts runs before anything is written, because a busy port is the most common reason
+// for a failed start. It also completes the node's name and advertised addresses.
+func (n *Node) takePorts(context.Context) (err error) {
+	if n.ports, err = ports.Take(n.config); err != nil {
 		return err
 	}
 	if n.config.NodeName == "" {
-		if n.config.NodeName, err = n.defaultName(); err != nil {
-			return err
+		// A data directory keeps its node's name when it moves to another host.
+		n.config.NodeName, _ = storedName(n.config.DataDir)
+	}
+	if n.config.NodeName == "" {
+		if n.config.NodeName, err = os.Hostname(); err != nil {
+			return fmt.Errorf("name the node after its host: %w; set node.name", err)
 		}
 	}
-	stream := n.listeners.stream[0].Addr().(*net.TCPAddr)
-	if n.config.AdvertisedPort == 0 {
-		n.config.AdvertisedPort = stream.Port
+	return n.ports.Advertise(&n.config)
+}
+
+// Addresses returns the addresses of the node's services.
+func (n *Node) Addresses() admin.Addresses {
+	c, p := &n.config, &n.ports
+	a := admin.Addresses{
+		Stream: ports.Address(c.StreamAddr, p.Stream), StreamTLS: ports.Address(c.StreamTLSAddr, p.StreamTLS),
+		HTTP: ports.Address(c.HTTPAddr, p.HTTP), HTTPTLS: ports.Address(c.HTTPTLSAddr, p.HTTPTLS), Management: ports.Address(c.ManagementAddr, p.Management),
+		Advertised: net.JoinHostPort(c.AdvertisedHost, strconv.Itoa(c.AdvertisedPort)),
 	}
-	if n.config.AdvertisedHost == "" {
-		if n.config.AdvertisedHost, err = advertisedHost(n.config.StreamAddr); err != nil {
-			return err
-		}
+	if len(p.StreamTLS) > 0 {
+		a.AdvertisedTLS = net.JoinHostPort(c.AdvertisedTLSHost, strconv.Itoa(c.AdvertisedTLSPort))
 	}
-	n.config.AdvertisedTLSHost = cmp.Or(n.config.AdvertisedTLSHost, n.config.AdvertisedHost)
-	advertisedTLS := ""
-	if on := n.listeners.streamTLS; len(on) > 0 {
-		n.config.AdvertisedTLSPort = cmp.Or(n.config.AdvertisedTLSPort, on[0].Addr().(*net.TCPAddr).Port)
-		advertisedTLS = net.JoinHostPort(n.config.AdvertisedTLSHost, strconv.Itoa(n.config.AdvertisedTLSPort))
+	return a
+}
+
+func (n *Node) openStorage(context.Context) error {
+	if err := n.storage.open(n.tasks.ctx, &n.limits, n.network.transport, n.clocks); err != nil {
+		return err
 	}
-	n.addresses = admin.Addresses{
-		StreamTLS: shown(n.config.StreamTLSAddr, n.listeners.streamTLS), AdvertisedTLS: advertisedTLS,
-		HTTPTLS:    shown(n.config.HTTPTLSAddr, n.listeners.httpTLS),
-		Stream:     shown(n.config.StreamAddr, n.listeners.stream),
-		Advertised: net.JoinHostPort(n.config.AdvertisedHost, strconv.Itoa(n.config.AdvertisedPort)),
-		HTTP:       shown(n.config.HTTPAddr, n.listeners.http),
-		Management: shown(n.config.ManagementAddr, n.listeners.management),
-	}
+	n.clocks.replicas = n.storage.replicas
+	n.startup.replicas.Store(n.storage.replicas)
 	return nil
 }
 
-// identityFile is the cluster's; only what is needed before it is open is read
-// here.
-const identityFile = "node.json"
-
-type identity struct {
-	Node     string `json:"node"`
-	Founding bool   `json:"founding"`
-}
-
-func (n *Node) identity() (id identity, err error) {
-	text, err := os.ReadFile(filepath.Join(n.config.DataDir, identityFile))
-	if err == nil {
-		err = json.Unmarshal(text, &id)
-	}
-	return id, err
-}
-
-// defaultName is what the data directory says, else the host's name: a
-// directory that moves to another host keeps its node.
-func (n *Node) defaultName() (string, error) {
-	if id, err := n.identity(); err == nil && id.Node != "" {
-		return id.Node, nil
-	}
-	name, err := os.Hostname()
-	if err != nil {
-		return "", fmt.Errorf("name the node after its host: %w; set node.name", err)
-	}
-	return name, nil
-}
-
-// advertisedHost is the host of the stream address, or this machine's name
-// where that is every address.
-func advertisedHost(addr string) (string, error) {
-	host, _, err := net.SplitHostPort(addr)
-	if err != nil {
-		return "", err
-	}
-	if host != "" && !net.ParseIP(host).IsUnspecified() {
-		return host, nil
-	}
-	name, err := os.Hostname()
-	if err != nil {
-		return "", fmt.Errorf("advertise this host: %w; set advertised.host", err)
-	}
-	return name, nil
-}
-
-// retryAfter is when a leader repeats what a follower did not answer, in
-// milliseconds. A follower that does not know the epoch yet hears nothing of it.
-const retryAfter = 250
-
-// openStore opens the disk and starts what runs replicas.
-func (n *Node) openStore(context.Context) error {
-	n.repairer = repair.NewRepairer()
-	store, err := segstore.NewStore(segstore.Options{Dir: n.config.DataDir, CacheBytes: n.limits.cache, HandlesMax: n.limits.segments, Damaged: n.damaged, Mended: n.mended})
-	if errors.Is(err, vfs.ErrLocked) {
-		return fmt.Errorf("%w: %s", ErrInUse, n.config.DataDir)
-	}
-	if err != nil {
-		return fmt.Errorf("open the data directory: %w", err)
-	}
-	n.store = store
-	closeToOthers(n.config.DataDir, n.log)
-	n.clocks.open(n)
-	n.transport = &transport{}
-	n.forwards.transport = n.transport
-	n.replicas = replication.NewNode(replication.Config{
-		ID: protocol.NodeID(n.config.NodeName), Store: store, Duplicates: duplicates[n.config.PublisherDuplicate],
-		Transport: n.transport, Limits: protocol.Limits{RetryAfter: retryAfter},
-		RetainEvery: n.config.RetentionInterval, Disk: replication.DiskConfig{Rule: n.config.Disk, Changed: n.diskChanged, Failed: n.diskFailed}, Missing: n.missing,
-		Clocks: n.clocks.all, TimeChanged: n.timeChanged, Neighbour: n.lows.neighbour, Propose: n.propose, Lost: n.lost, Begun: n.begun, Yield: n.yield, Evicted: n.evicted,
-	})
-	n.hosting = hosting.New(&n.config, n.store, n.replicas, &n.stopped, n.log.Named("hosting"))
-	if _, err := n.identity(); err == nil {
-		n.hosting.JournalLost = store.Journal().Made()
-	} else if errors.Is(err, fs.ErrNotExist) {
-		n.beginAnew()
-	}
-	n.transport.replicas, n.transport.view = n.replicas, n.hosting.StreamView
-	n.vitals.replicas.Store(n.replicas)
-	n.scrub()
-	return nil
-}
-
-// scrub has the disk read through in the background, for rot.
-func (n *Node) scrub() {
-	ctx, stop := context.WithCancel(context.Background())
-	n.stopScrub = stop
-	n.scrubber = n.store.NewScrubber(segstore.ScrubOptions{Period: n.config.ScrubPeriod}) // what it finds, damaged hears
-	n.scrubbed.Go(func() { n.scrubber.Run(ctx) })
-}
-
+// openCluster opens the metadata and makes the replicas follow it. Other nodes may send
+// fences while the metadata opens, so the handlers come first.
 func (n *Node) openCluster(ctx context.Context) error {
-	fences := n.serveFences(n.hosting)
-	n.requests.handle(groupRepair, n.waiting(n.serveRepair))
-	n.requests.handle(groupClocks, n.waiting(n.clocks.serve))
-	config := cluster.Config{
-		Dir: n.config.DataDir, Node: protocol.NodeID(n.config.NodeName), Version: n.version, Streams: len(n.store.List()),
-		Endpoints: catalog.Endpoints{Stream: n.addresses.Advertised, StreamTLS: n.addresses.AdvertisedTLS, HTTP: n.addresses.HTTP, Node: n.nodeAddress},
-		Users:     n.firstUsers(),
-		Fencer:    fences, Registered: n.hosting.Registered,
-		Joins:         cluster.Joins{Addresses: n.config.Join, Expect: n.config.BootstrapExpect},
-		LowChanged:    n.lowChanged,
-		Time:          n.replicas.Time,
-		Waiting:       n.vitals.wait,
-		GroupPatience: n.config.Broker.GroupPatience,
-		Log:           n.log,
+	s, addresses := n.storage, n.Addresses()
+	fencer := hosting.Fencer{Host: s.hosting, Ask: n.network.call}
+	n.network.requests.handleCalls(groupReplica, fencer.Serve)
+	n.network.requests.handleCalls(groupRepair, s.serveRepair)
+	n.network.requests.handleCalls(groupClocks, n.clocks.serve)
+	settings := cluster.Config{
+		Dir: n.config.DataDir, Node: protocol.NodeID(n.config.NodeName), Version: n.version, Streams: len(s.store.List()),
+		Endpoints: catalog.Endpoints{Stream: addresses.Advertised, StreamTLS: addresses.AdvertisedTLS, HTTP: addresses.HTTP},
+		Users:     []catalog.User{{Name: guest, Hash: cluster.GuestHash, Tags: []string{"administrator"}}},
+		Joins:     cluster.Joins{Addresses: n.config.Join, Expect: n.config.BootstrapExpect},
+		Fencer:    fencer, Registered: s.hosting.Registered, LowChanged: s.peerDisksChanged, Time: s.replicas.Time,
+		Waiting: n.startup.wait, GroupPatience: n.config.Broker.GroupPatience, Log: n.log,
 	}
-	if n.mux != nil {
-		config.Network, config.Gossip.Renew = peers{n}, n.security.Secrets
-		var err error
-		if config.Gossip.Secrets, err = n.security.Secrets(); err != nil {
-			return err
-		}
-		if config.Gossip.Addr, config.Gossip.Host, err = n.gossipPlace(); err != nil {
-			return err
-		}
+	if err := n.network.configure(&settings); err != nil {
+		return err
 	}
-	meta, err := cluster.Open(ctx, config)
+	meta, err := cluster.Open(ctx, settings)
 	if err != nil {
 		return fmt.Errorf("open the metadata: %w", err)
 	}
 	n.cluster = meta
-	n.vitals.cluster.Store(meta)
-	n.vitals.wait("it waits for the streams to get leaders")
-	n.lows.up = meta.Up
+	n.startup.cluster.Store(meta)
+	n.startup.wait("it waits for the streams to get leaders")
+	s.peerDisks.up = meta.Up
 	n.metadata.open(meta)
-	n.serving.Go(func() {
-		select {
-		case <-meta.Failed():
-			n.metadataFailed(meta.Err())
-		case <-n.failure.ch:
-		}
-	})
+	n.tasks.run(n.watchMetadata)
 	n.clocks.start(ctx)
-	n.hosting.Follow(meta)
-	repairs := repair.Config{Node: config.Node, Replicas: n.replicas, View: meta.View, Ask: n.ask, Log: n.log}
-	n.repairer.Start(n.running, repairs)
-	n.scrubbed.Go(func() { n.comparer.Run(n.running, repairs) })
+	s.follow(n.tasks.ctx, meta, n.network)
 	return nil
 }
 
-// guest is the user of a new cluster, with a password of the same name. The
-// broker lets it in from loopback alone.
-const guest = "guest"
-
-// firstUsers are made when a cluster is founded.
-func (n *Node) firstUsers() []catalog.User {
-	return []catalog.User{{Name: guest, Hash: cluster.GuestHash, Tags: []string{"administrator"}}}
-}
-
-// duplicates are the values of publisher.duplicate.
-var duplicates = map[string]replication.Duplicates{
-	"takeover": replication.Takeover, "refuse": replication.Refuse, "share": replication.Share,
-}
-
-func (n *Node) openBroker(context.Context) error {
+func (n *Node) openBroker(context.Context) (err error) {
 	settings := n.config.Broker
 	settings.AdvertisedHost, settings.AdvertisedPort = n.config.AdvertisedHost, n.config.AdvertisedPort
 	settings.AdvertisedTLSHost, settings.AdvertisedTLSPort = n.config.AdvertisedTLSHost, n.config.AdvertisedTLSPort
 	settings.NodeName, settings.ClusterName, settings.ReleaseVersion = n.config.NodeName, n.cluster.ID(), n.version
 	settings.Log, settings.Memory = n.log.Named("broker"), n.limits.clients
-	n.logins = n.guard(settings)
-	var err error
-	n.broker, err = broker.New(settings, directory{n.cluster}, broker.ReplicasOf(n.replicas), &n.forwards, n.logins)
-	if err == nil {
-		n.forwards.broker.Store(n.broker)
-		n.requests.handle(groupForward, n.forwards.serve)
-		n.alarm.attach(n.broker)
-		n.serving.Go(func() { n.watchMemory(n.broker) })
+	n.logins = n.loginGuard(settings)
+	forwarder := &n.network.forwarder
+	if n.broker, err = broker.New(settings, directory{n.cluster}, broker.ReplicasOf(n.storage.replicas), forwarder, n.logins); err != nil {
+		return err
 	}
-	return err
+	forwarder.broker.Store(n.broker)
+	n.network.requests.handle(groupForward, forwarder.serve)
+	n.storage.alarm.attach(n.broker)
+	n.tasks.run(func(ctx context.Context) { n.memory.watch(ctx, n.broker, n.log) })
+	return nil
 }
 
-// serveHTTP answers on HTTP ports. Nothing bounds the time of an answer: a profile or a
-// check of all of a stream's bytes takes as long as it takes.
-func (n *Node) serveHTTP(handler http.Handler, on []net.Listener) {
-	if len(on) == 0 {
-		return
-	}
-	server := n.limits.http.Server(handler, n.log.Named("http").StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}))
-	n.https = append(n.https, server)
-	for _, l := range on {
-		n.serving.Go(func() {
-			if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-				n.fail(fmt.Errorf("serve HTTP on %s: %w", l.Addr(), err))
+// loginGuard returns the guard that the stream port and both HTTP ports share.
+func (n *Node) loginGuard(settings broker.Config) *logins.Guard {
+	return logins.New(logins.Config{
+		WrongMax: settings.FailedLogins, LoopbackUsers: settings.LoopbackUsers, Patience: settings.HandshakeTimeout,
+		Stored: func(name string) (hash string, known bool) {
+			user, known := n.cluster.View().User(name)
+			if !known {
+				return "", false
 			}
-		})
-	}
+			return user.Hash, true
+		},
+		Proves: cluster.NewProver().Proves,
+		Warn:   n.log.Named("logins").Warn,
+	})
 }
 
-// serveClients lets clients in once every stream has its leader.
+// serveClients opens the stream ports once every stream has a leader.
 func (n *Node) serveClients(ctx context.Context) error {
 	if err := n.cluster.AwaitLeaders(ctx); err != nil {
 		return fmt.Errorf("wait for the streams' leaders: %w", err)
 	}
-	stream, err := openPorts(n.listeners.stream)
+	plain, err := ports.Open(n.ports.Stream)
 	if err != nil {
 		return err
 	}
-	streamTLS, err := openPorts(n.listeners.streamTLS)
+	secure, err := ports.Open(n.ports.StreamTLS)
 	if err != nil {
 		return err
 	}
-	for _, l := range stream {
-		n.serving.Go(func() {
-			if err := n.broker.Serve(l); !errors.Is(err, broker.ErrClosed) {
-				n.fail(fmt.Errorf("serve clients on %s: %w", l.Addr(), err))
-			}
-		})
+	n.tasks.serve("clients", plain, broker.ErrClosed, n.broker.Serve)
+	n.tasks.serve("clients over TLS", secure, broker.ErrClosed, func(l net.Listener) error { return n.broker.ServeTLS(l, n.certificates.ForStreams()) })
+	n.startup.wait("")
+	a := n.Addresses()
+	n.log.Info("ready", "node", n.config.NodeName, "stream", a.Stream, "stream_tls", a.StreamTLS, "advertised", a.Advertised,
+		"http", a.HTTP, "management", a.Management, "data", n.config.DataDir)
+	for _, address := range []string{a.Advertised, a.AdvertisedTLS} {
+		if address != "" && !n.config.Dev {
+			n.tasks.run(func(ctx context.Context) { checkAdvertised(ctx, address, n.log) })
+		}
 	}
-	for _, l := range streamTLS {
-		n.serving.Go(func() {
-			if err := n.broker.ServeTLS(l, n.certificates.forStreams()); !errors.Is(err, broker.ErrClosed) {
-				n.fail(fmt.Errorf("serve clients over TLS on %s: %w", l.Addr(), err))
-			}
-		})
+	if n.ports.Exposed() {
+		n.tasks.run(n.watchGuest)
 	}
-	n.vitals.wait("")
-	n.log.Info("ready", "node", n.config.NodeName, "stream", n.addresses.Stream, "stream_tls", n.addresses.StreamTLS, "advertised", n.addresses.Advertised,
-		"http", n.addresses.HTTP, "management", n.addresses.Management, "data", n.config.DataDir)
-	n.checkAdvertised()
-	n.watchGuest()
 	return nil
 }
 
-// propose carries a replica's wish to the metadata.
-func (n *Node) propose(stream chunk.Incarnation, p protocol.Proposal) {
-	n.metadata.tell(func(c *cluster.Cluster) { c.Proposed(stream, p) })
-}
+// Failed is closed when the node can't continue. Err then returns the reason.
+func (n *Node) Failed() <-chan struct{} { return n.tasks.failed.Done() }
 
-// lost tells the coordinator that a replica's run ended, and with it the epoch
-// that it led.
-func (n *Node) lost(stream chunk.Incarnation, err error) {
-	n.hosting.RunEnded(stream, err)
-	n.metadata.tell(func(c *cluster.Cluster) {
-		if s, ok := c.View().Incarnation(stream); ok && string(s.Leader.Node) == n.config.NodeName {
-			c.LeaderOver(stream, s.Epoch)
-		}
-	})
-}
+// Err returns why the node can't continue, or nil.
+func (n *Node) Err() error { return context.Cause(n.tasks.failed) }
 
-func (n *Node) begun(stream chunk.Incarnation) { n.hosting.RunBegan(stream) }
-
-// evicted says that a stream has more readers or publishers than it keeps.
-func (n *Node) evicted(stream chunk.Incarnation, s tracking.Stats) {
-	n.log.Warn("tracking is full: the least recently used references go (tracking.stored_offsets, tracking.publishers)",
-		"stream", stream.String(), "stored_offsets", s.Offsets, "stored_offsets_evicted", s.OffsetsEvicted,
-		"publishers", s.Publishers, "publishers_evicted", s.PublishersEvicted)
-}
-
-// yield tells the metadata that a leader that is to go has handed everything to
-// its heir (D3, D4).
-func (n *Node) yield(stream chunk.Incarnation, epoch chunk.Epoch, heir protocol.NodeID) {
-	n.metadata.tell(func(c *cluster.Cluster) { c.LeaderYields(stream, epoch, heir) })
-}
-
-// Addresses are where the node's services are.
-func (n *Node) Addresses() admin.Addresses { return n.addresses }
-
-// fail keeps the first failure; the node must be stopped then.
-func (n *Node) fail(err error) {
-	n.failure.Lock()
-	defer n.failure.Unlock()
-	if n.failure.err == nil && err != nil {
-		n.failure.err = err
-		n.log.Error("the node must stop", "error", err)
-		close(n.failure.ch)
-	}
-}
-
-// Failed is closed when the node cannot go on; Err says why.
-func (n *Node) Failed() <-chan struct{} { return n.failure.ch }
-
-// Err is why the node cannot go on, or nil.
-func (n *Node) Err() error {
-	n.failure.Lock()
-	defer n.failure.Unlock()
-	return n.failure.err
-}
-
-// Stop ends the node in the order in which others depend on it: clients first,
-// the disk last. As far as ctx allows, it commits the messages that it has accepted, and
-// flushes tracking.
+// Stop closes each part before the parts that it depends on: clients first, the disk last.
+// Until ctx ends, it commits the messages that it has accepted and writes stored offsets.
 func (n *Node) Stop(ctx context.Context) error {
-	n.vitals.wait("it stops")
+	n.startup.wait("it stops")
 	var problems []error
 	if n.broker != nil {
 		problems = append(problems, n.broker.Close(ctx))
 	}
-	for _, server := range n.https {
-		problems = append(problems, shutdown(ctx, server))
-	}
-	n.listeners.close()
-	n.halt()
-	if n.repairer != nil {
-		n.repairer.Wait()
-	}
-	if n.hosting != nil {
-		n.hosting.Stop()
-	}
-	if n.scrubber != nil {
-		n.stopScrub()
-		n.scrubbed.Wait()
-	}
-	if n.replicas != nil {
-		problems = append(problems, n.replicas.Close(ctx))
-	}
+	problems = append(problems, n.http.shutdown(ctx))
+	n.ports.Close()
+	n.tasks.cancel()
+	problems = append(problems, n.storage.stopReplicas(ctx))
 	if n.cluster != nil {
 		problems = append(problems, n.cluster.Close())
 	}
-	problems = append(problems, n.closeLinks()) // replicas and metadata have said their last
-	if n.store != nil {
-		problems = append(problems, n.store.Close())
+	problems = append(problems, n.network.close()) // replicas and metadata needed it until now
+	if n.storage.store != nil {
+		problems = append(problems, n.storage.store.Close())
 	}
-	n.failure.Lock()
-	if n.failure.err == nil {
-		n.failure.err = errStopped
-		close(n.failure.ch)
-	}
-	n.failure.Unlock()
-	n.serving.Wait()
+	n.tasks.wait()
 	return errors.Join(problems...)
-}
-
-var errStopped = errors.New("the node was stopped")
-
-// shutdown lets running answers end for a moment, then closes what is left:
-// page and metrics keep connections open for ever.
-func shutdown(ctx context.Context, server *http.Server) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	if err := server.Shutdown(ctx); err != nil {
-		return server.Close()
-	}
-	return nil
 }

@@ -18,47 +18,38 @@ const methodAdmin uint16 = groupAdmin<<8 + 1
 // AdminParts returns the parts that the node's HTTP API works on.
 func (n *Node) AdminParts() admin.Parts {
 	return admin.Parts{
-		Config: &n.config, Cluster: n.cluster, Broker: n.broker, Replicas: n.localReplicas(), Network: adminNetwork{n.cluster, n.transport},
+		Config: &n.config, Cluster: n.cluster, Broker: n.broker, Replicas: n.storage.localReplicas(), Network: adminNetwork{n.cluster, n.network},
 		Logins: n.logins, Health: n.Health, Status: n.Status, Log: n.log.Named("admin"),
 	}
-}
-
-func (n *Node) localReplicas() *admin.LocalReplicas {
-	return &admin.LocalReplicas{Running: n.replicas, Stopped: &n.stopped, Repairer: n.repairer, DataDir: n.config.DataDir}
 }
 
 // serveOperators opens the HTTP APIs. It doesn't wait for the streams' leaders.
 func (n *Node) serveOperators(context.Context) error {
 	server := admin.New(n.AdminParts())
-	n.management.Open(management.New(server, n.AdminParts()))
-	n.operators.Open(server.Handler())
-	n.requests.handle(groupAdmin, n.waiting(func(ctx context.Context, _ protocol.NodeID, method uint16, body []byte) (uint16, []byte) {
+	n.http.management.Open(management.New(server, n.AdminParts()))
+	n.http.main.Open(server.Handler())
+	n.network.requests.handleBlocking(groupAdmin, func(ctx context.Context, _ protocol.NodeID, method uint16, body []byte) (uint16, []byte) {
 		var r admin.PeerRequest
 		if method != methodAdmin || json.Unmarshal(body, &r) != nil {
 			return statusUnknown, nil
 		}
 		response := server.Peers.Serve(ctx, &r)
 		return uint16(response.Status), response.Body
-	}))
+	})
 	return nil
 }
 
 // adminNetwork implements admin.Network over the link.
 type adminNetwork struct {
-	cluster   *cluster.Cluster
-	transport *transport
+	cluster *cluster.Cluster
+	network *network
 }
 
 func (a adminNetwork) Up(node protocol.NodeID) bool { return a.cluster.Up(node) }
 
 func (a adminNetwork) Ask(ctx context.Context, node protocol.NodeID, r *admin.PeerRequest) (admin.PeerResponse, error) {
 	body, _ := json.Marshal(r) // strings and bytes always encode
-	links := a.transport.opened()
-	if links == nil {
-		return admin.PeerResponse{}, errNoLink
-	}
-	links.Connect(node)
-	answer, err := links.Request(ctx, node, methodAdmin, body)
+	answer, err := a.network.request(ctx, node, methodAdmin, body)
 	if err == nil && (answer.Status >= link.StatusReserved || answer.Status == statusUnknown) {
 		err = errors.New("it is starting, or runs an older version")
 	}

@@ -16,12 +16,12 @@ import (
 // forOthers are the permissions of everybody but a file's owner.
 const forOthers fs.FileMode = 0o077
 
-// errModeless is a file system on which permissions can't be changed, such as FAT.
+// errModeless means that the file system, such as FAT, ignores changes of permissions.
 var errModeless = errors.New("the file system keeps other permissions than it was told")
 
-// closeToOthers takes the data directory of a node away from all other users: it
-// holds every message. A node goes on where it may not do that, since volumes of
-// containers often belong to root and are meant for one group.
+// closeToOthers removes other users' access to the data directory, which holds every
+// message. A failure is only a warning, because container volumes often belong to root and
+// grant access by group.
 func closeToOthers(dir string, log hclog.Logger) {
 	folders, shared, err := nodeFolders(dir)
 	if err != nil {
@@ -46,8 +46,8 @@ func closeToOthers(dir string, log hclog.Logger) {
 	}
 }
 
-// nodeFolders returns the folders to close. The data directory itself is none of
-// them if others share it, as they do /tmp or a home: it would be closed to them.
+// nodeFolders returns the folders to restrict. It leaves out the data directory itself if
+// others share it, as with /tmp or a home directory.
 func nodeFolders(dir string) (folders []string, shared bool, err error) {
 	info, err := os.Stat(dir)
 	if err != nil {
@@ -73,8 +73,8 @@ func nodeFolders(dir string) (folders []string, shared bool, err error) {
 	return folders, shared && info.Mode()&forOthers != 0, nil
 }
 
-// closeFolder takes a folder's permissions from others, and returns what they were
-// if there was something to take.
+// closeFolder restricts a folder to its owner. It returns the previous mode, or 0 if nothing
+// had to change.
 func closeFolder(folder string) (was fs.FileMode, err error) {
 	info, err := os.Stat(folder)
 	if err != nil || info.Mode()&forOthers == 0 {

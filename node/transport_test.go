@@ -71,22 +71,21 @@ func newCompany(t *testing.T) *company {
 }
 
 func (c *company) start(id protocol.NodeID, l net.Listener, address func(protocol.NodeID) (string, error)) *bench {
-	n := &Node{config: config.Dev(), log: hclog.NewNullLogger()}
-	n.failure.ch = make(chan struct{})
-	n.running, n.halt = context.WithCancel(context.Background())
+	n := newNode(config.Dev(), "test", hclog.NewNullLogger())
 	n.config.DataDir, n.config.NodeName = filepath.Join(c.t.TempDir(), "data"), string(id)
 	b := &bench{Node: n}
-	c.must(n.openStore(c.context()))
-	b.fencer = n.serveFences(n.hosting)
+	c.must(n.openStorage(c.context()))
+	b.fencer = hosting.Fencer{Host: n.storage.hosting, Ask: n.network.call}
+	n.network.requests.handleCalls(groupReplica, b.fencer.Serve)
 	var err error
 	n.cluster, err = cluster.Open(c.context(), cluster.Config{Dir: n.config.DataDir, Node: id, Fencer: b.fencer})
 	c.must(err)
-	n.hosting.LookupEvery = time.Hour // the company's stream is in no catalog
-	n.hosting.Follow(n.cluster)
-	n.mux, err = link.NewMux(link.MuxConfig{Listener: l, Cluster: "c", Node: id, Security: secret{}, Address: address})
+	n.storage.hosting.LookupEvery = time.Hour // the company's stream is in no catalog
+	n.storage.hosting.Follow(n.cluster)
+	n.network.mux, err = link.NewMux(link.MuxConfig{Listener: l, Cluster: "c", Node: id, Security: secret{}, Address: address})
 	c.must(err)
-	n.links = link.New(n.mux, link.Config{BackoffMin: 5 * time.Millisecond}, handler{n.transport, &n.requests, func(protocol.NodeID, bool) {}, n.forwards.down})
-	n.transport.open(n.links)
+	n.network.links = link.New(n.network.mux, link.Config{BackoffMin: 5 * time.Millisecond}, linkHandler{n.network.transport, n.network})
+	n.network.transport.open(n.network.links)
 	c.t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
@@ -147,7 +146,7 @@ func (c *company) elect(epoch chunk.Epoch, prefer protocol.NodeID, of ...protoco
 	a, _ := s.Assignment()
 	outcomes, err := c.nodes["n1"].fencer.Install(c.context(), d.Node, []catalog.Installation{{Assignment: a, Inheritance: d.Inheritance}})
 	c.must(errors.Join(append(outcomes, err)...))
-	r, _ := c.nodes[d.Node].replicas.Replica(s.Incarnation)
+	r, _ := c.nodes[d.Node].storage.replicas.Replica(s.Incarnation)
 	c.until("the barrier is committed", func() bool { return r.Stats().Role == replication.RoleLeading })
 	return r
 }
@@ -189,7 +188,7 @@ func (c *company) agree(leader *replication.Replica) {
 	c.t.Helper()
 	want := leader.Stats()
 	for id, n := range c.nodes {
-		r, ok := n.replicas.Replica(c.stream.Incarnation)
+		r, ok := n.storage.replicas.Replica(c.stream.Incarnation)
 		if !ok {
 			c.t.Fatalf("no replica on %s", id)
 		}
@@ -228,16 +227,16 @@ func TestTransport_promiseCountsAtOnce(t *testing.T) {
 	l := c.elect(1, "n1", "n1", "n2", "n3")
 	c.must(c.publish(l, 10))
 	c.agree(l)
-	n3, _ := c.nodes["n3"].replicas.Replica(c.stream.Incarnation)
+	n3, _ := c.nodes["n3"].storage.replicas.Replica(c.stream.Incarnation)
 	before := n3.Stats().Log.Tail
 
 	send := func(from, to protocol.NodeID, f *replication.Frame) {
 		t.Helper()
-		c.nodes[from].links.Connect(to)
-		c.until("they are linked", func() bool { return c.nodes[from].links.Connected(to) })
-		refused := c.nodes[to].links.Stats().RefusedFrames
-		c.nodes[from].transport.Send(to, f)
-		c.until("the frame is refused", func() bool { return c.nodes[to].links.Stats().RefusedFrames > refused })
+		c.nodes[from].network.links.Connect(to)
+		c.until("they are linked", func() bool { return c.nodes[from].network.links.Connected(to) })
+		refused := c.nodes[to].network.links.Stats().RefusedFrames
+		c.nodes[from].network.transport.Send(to, f)
+		c.until("the frame is refused", func() bool { return c.nodes[to].network.links.Stats().RefusedFrames > refused })
 	}
 	pushTo := func(from, to protocol.NodeID, stream chunk.Incarnation, epoch chunk.Epoch) {
 		t.Helper()
@@ -283,9 +282,9 @@ func TestTransport_notEntered(t *testing.T) {
 	c := newCompany(t)
 	c.elect(1, "n1", "n1", "n2", "n3")
 	n3 := c.nodes["n3"]
-	starting := hosting.New(&n3.config, n3.store, n3.replicas, &n3.stopped, n3.log)
+	starting := hosting.New(&n3.config, n3.storage.store, n3.storage.replicas, &n3.storage.stopped, n3.log)
 	defer starting.Stop()
-	n3.serveFences(starting)
+	n3.network.requests.handleCalls(groupReplica, hosting.Fencer{Host: starting}.Serve)
 	s := c.stream
 	s.Epoch = 2
 	_, err := c.nodes["n1"].fencer.Fence(c.context(), "n3", []catalog.FenceRequest{{Stream: &s}})
@@ -302,8 +301,8 @@ func TestResidents_lostFiles(t *testing.T) {
 	c.must(c.publish(l, 10))
 	c.agree(l)
 	n3 := c.nodes["n3"]
-	c.must(n3.replicas.Remove(c.context(), c.stream.Incarnation))
-	c.must(n3.store.Remember(c.stream.Incarnation, func(s *journal.StreamState) { s.Promise, s.Mark = 1, 5 }))
+	c.must(n3.storage.replicas.Remove(c.context(), c.stream.Incarnation))
+	c.must(n3.storage.store.Remember(c.stream.Incarnation, func(s *journal.StreamState) { s.Promise, s.Mark = 1, 5 }))
 	s := c.stream
 	s.Epoch = 2
 	answers, err := c.nodes["n1"].fencer.Fence(c.context(), "n3", []catalog.FenceRequest{{Stream: &s}})

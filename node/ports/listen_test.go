@@ -1,4 +1,4 @@
-package node
+package ports
 
 import (
 	"errors"
@@ -11,28 +11,28 @@ import (
 	"github.com/millrace/millrace/node/config"
 )
 
-func listenOn(t *testing.T, stream string) listeners {
+func listenOn(t *testing.T, stream string) Set {
 	t.Helper()
 	c := config.Dev()
 	c.StreamAddr, c.HTTPAddr, c.ManagementAddr = stream, "localhost:0", ""
-	l, err := listenAll(c)
+	l, err := Take(c)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(l.close)
+	t.Cleanup(l.Close)
 	return l
 }
 
 func TestListen_localhostIsEveryLoopbackAddress(t *testing.T) {
 	l := listenOn(t, "localhost:0")
-	if len(l.management) != 0 {
+	if len(l.Management) != 0 {
 		t.Error("an empty address is listened on")
 	}
-	if _, err := net.Dial("tcp", l.stream[0].Addr().String()); !errors.Is(err, syscall.ECONNREFUSED) {
+	if _, err := net.Dial("tcp", l.Stream[0].Addr().String()); !errors.Is(err, syscall.ECONNREFUSED) {
 		t.Errorf("dial before clients can be served: %v", err)
 	}
-	port := l.stream[0].Addr().(*net.TCPAddr).Port
-	opened, err := openPorts(l.stream)
+	port := l.Stream[0].Addr().(*net.TCPAddr).Port
+	opened, err := Open(l.Stream)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func TestListen_localhostIsEveryLoopbackAddress(t *testing.T) {
 
 func TestListen_everyAddress(t *testing.T) {
 	for _, every := range []string{"0.0.0.0:0", "[::]:0", ":0"} {
-		opened, err := openPorts(listenOn(t, every).stream)
+		opened, err := Open(listenOn(t, every).Stream)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -72,14 +72,14 @@ func TestListen_everyAddress(t *testing.T) {
 // killed with connections open.
 func TestListen_takenPortEndsAll(t *testing.T) {
 	first := listenOn(t, "127.0.0.1:0")
-	addr := first.stream[0].Addr().String()
+	addr := first.Stream[0].Addr().String()
 	taken := func(when string) {
 		t.Helper()
 		c := config.Dev()
 		c.HTTPAddr, c.ManagementAddr, c.StreamAddr = "localhost:0", "", addr
-		l, err := listenAll(c)
+		l, err := Take(c)
 		if err == nil {
-			l.close()
+			l.Close()
 		}
 		var op *net.OpError
 		if !errors.As(err, &op) || !errors.Is(op.Err, syscall.EADDRINUSE) || op.Addr.String() != addr {
@@ -90,7 +90,7 @@ func TestListen_takenPortEndsAll(t *testing.T) {
 		}
 	}
 	taken("while it is reserved")
-	opened, err := openPorts(first.stream)
+	opened, err := Open(first.Stream)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,7 +108,7 @@ func TestListen_takenPortEndsAll(t *testing.T) {
 	_ = inside.Close() // first, so that the port's own side lingers
 	again := listenOn(t, addr)
 	taken("while it is reserved once more")
-	if opened, err = openPorts(again.stream); err != nil {
+	if opened, err = Open(again.Stream); err != nil {
 		t.Fatal(err)
 	}
 	closeAll(opened)
@@ -119,7 +119,7 @@ func TestListen_takenPortEndsAll(t *testing.T) {
 // segments larger than such a window this takes a minute.
 func TestListen_smallReceiveBuffers(t *testing.T) {
 	const size = 4 << 20
-	opened, err := openPorts(listenOn(t, "127.0.0.1:0").stream)
+	opened, err := Open(listenOn(t, "127.0.0.1:0").Stream)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package node
+package keys
 
 import (
 	"bytes"
@@ -19,80 +19,78 @@ import (
 	"github.com/millrace/millrace/usertext"
 )
 
-// security proves this node to others: a certificate, a shared secret, or both.
-// Files are read again when they have changed, so that keys rotate without a
-// restart; such that can't be read leave what was read last, and that is told.
-type security struct {
+// Security authenticates nodes to each other by certificates, a shared secret, or both.
+type Security struct {
 	cert, key, authorities, secret string // paths; cert and secret may be empty
 	log                            hclog.Logger
 
 	mu      sync.Mutex // guards all below
-	fault   error      // of the newest files, if they were not taken
-	read    string     // what the files looked like
+	fault   error      // why the newest files were rejected
+	loaded  string     // the fingerprint of the loaded files
 	pair    *tls.Certificate
 	roots   *x509.CertPool
 	secrets [][]byte
 }
 
-// securityOf is nil for a node that stays alone.
-func securityOf(c config.Config, log hclog.Logger) *security {
+// NewSecurity returns nil for a node without a cluster.
+func NewSecurity(c config.Config, log hclog.Logger) *Security {
 	if !c.Clustered() {
 		return nil
 	}
-	return &security{cert: c.NodeCert, key: c.NodeKey, authorities: c.NodeCA, secret: c.SecretFile, log: log}
+	return &Security{cert: c.NodeCert, key: c.NodeKey, authorities: c.NodeCA, secret: c.SecretFile, log: log}
 }
 
-// Certificate is one of a link.Security.
-func (s *security) Certificate() (*tls.Certificate, *x509.CertPool, error) {
+// Certificate implements link.Security.
+func (s *Security) Certificate() (*tls.Certificate, *x509.CertPool, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	err := s.refresh()
 	return s.pair, s.roots, err
 }
 
-// Secrets is one of a link.Security.
-func (s *security) Secrets() ([][]byte, error) {
+// Secrets implements link.Security.
+func (s *Security) Secrets() ([][]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	err := s.refresh()
 	return s.secrets, err
 }
 
-// follow reads files that have changed though no node connects, until ctx ends:
-// else a failed rotation would be found out when a link breaks.
-func (s *security) follow(ctx context.Context) {
-	look := time.NewTicker(lookEvery)
-	defer look.Stop()
+// Watch polls the files until ctx ends. Without it, a failed rotation would go unnoticed
+// until a link breaks.
+func (s *Security) Watch(ctx context.Context) {
+	tick := time.NewTicker(pollEvery)
+	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-look.C:
+		case <-tick.C:
 			s.mu.Lock()
-			_ = s.refresh() // who needs what was never read is told
+			_ = s.refresh() // Certificate and Secrets return this error too
 			s.mu.Unlock()
 		}
 	}
 }
 
-// refresh reads the files if they look other than last time. Once they could be
-// read, what was read last holds while they can't be: it may be half of a rotation.
-func (s *security) refresh() error {
+// refresh loads the files if they have changed. It fails only if they were never loaded,
+// because a later error may be a half-finished rotation.
+func (s *Security) refresh() error {
 	var err error
-	if look := s.look(); look != s.read || s.read == "" {
+	if now := s.fingerprint(); now != s.loaded || s.loaded == "" {
 		if err = s.load(); err == nil {
-			s.read = look
+			s.loaded = now
 		}
 	}
-	if s.read == "" {
+	if s.loaded == "" {
 		return err
 	}
-	s.tell(err)
+	s.report(err)
 	return nil
 }
 
-// tell logs a fault of the files once, and once that it is over.
-func (s *security) tell(fault error) {
+// report logs each problem once, and its end once.
+func (s *Security) report(fault error) {
 	switch was := s.fault; {
 	case fault != nil && (was == nil || fault.Error() != was.Error()):
 		s.log.Error("the nodes' secret or certificates have changed and can't be taken; those before hold on", "error", fault)
@@ -102,8 +100,8 @@ func (s *security) tell(fault error) {
 	s.fault = fault
 }
 
-// look tells one state of the files from another.
-func (s *security) look() string {
+// fingerprint changes when one of the files does.
+func (s *Security) fingerprint() string {
 	var b strings.Builder
 	for _, path := range []string{s.cert, s.key, s.authorities, s.secret} {
 		if info, err := os.Stat(path); path != "" && err == nil {
@@ -113,7 +111,7 @@ func (s *security) look() string {
 	return b.String()
 }
 
-func (s *security) load() error {
+func (s *Security) load() error {
 	var pair *tls.Certificate
 	var roots *x509.CertPool
 	var secrets [][]byte
@@ -144,9 +142,9 @@ func (s *security) load() error {
 	return nil
 }
 
-// readSecrets reads the cluster's secrets. Older nodes take a byte-order mark for a
-// part of the first secret. So a node whose file has one proves itself with it, as
-// they do, and every node believes both forms.
+// readSecrets reads the cluster's secrets. Older nodes treat a byte-order mark as part of
+// the first secret. So a node whose file has the mark signs with it too, and every node
+// accepts both forms.
 func readSecrets(path string) ([][]byte, error) {
 	marked := false
 	secrets, err := link.ReadSecrets(path, func(path string, raw []byte) ([]byte, error) {

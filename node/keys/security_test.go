@@ -1,4 +1,4 @@
-package node
+package keys
 
 import (
 	"bytes"
@@ -30,7 +30,7 @@ func TestSecurity_failedRotationIsTold(t *testing.T) {
 		first, second := strings.Repeat("a", 64), strings.Repeat("b", 65)
 		write(first)
 		var text bytes.Buffer
-		s := securityOf(config.Config{SecretFile: path}, hclog.New(&hclog.LoggerOptions{Output: &text}))
+		s := NewSecurity(config.Config{SecretFile: path}, hclog.New(&hclog.LoggerOptions{Output: &text}))
 		holds := func(want string) {
 			t.Helper()
 			if got, err := s.Secrets(); err != nil || len(got) == 0 || string(got[0]) != want {
@@ -38,7 +38,7 @@ func TestSecurity_failedRotationIsTold(t *testing.T) {
 			}
 		}
 		holds(first)
-		go s.follow(t.Context())
+		go s.Watch(t.Context())
 		for _, row := range []struct {
 			name         string
 			change       func()
@@ -51,7 +51,7 @@ func TestSecurity_failedRotationIsTold(t *testing.T) {
 			{"one again", func() { write(first) }, 2, 2, first},
 		} {
 			row.change()
-			time.Sleep(3 * lookEvery) // the test's own time
+			time.Sleep(3 * pollEvery) // the test's own time
 			synctest.Wait()
 			if faults, ends := strings.Count(text.String(), "[ERROR]"), strings.Count(text.String(), "can be read again"); faults != row.faults || ends != row.ends {
 				t.Errorf("%s: told %d times, and %d times that it is over; want %d and %d:\n%s", row.name, faults, ends, row.faults, row.ends, text.String())
@@ -63,7 +63,7 @@ func TestSecurity_failedRotationIsTold(t *testing.T) {
 
 func TestSecurity_missingFileIsNamed(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "secret")
-	s := securityOf(config.Config{SecretFile: path}, hclog.NewNullLogger())
+	s := NewSecurity(config.Config{SecretFile: path}, hclog.NewNullLogger())
 	if got, err := s.Secrets(); err == nil || !strings.Contains(err.Error(), path) {
 		t.Errorf("without its file the secret is %q (%v), want an error that names %s", got, err, path)
 	}

@@ -1,4 +1,4 @@
-package node
+package ports
 
 import (
 	"cmp"
@@ -14,10 +14,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// reserved is a port that this process has taken and does not listen on yet. The
-// kernel refuses clients at once, so that they try another node. Behind a port that
-// is listened on they would wait for as long as this node waits for its peers.
-type reserved struct {
+// Reserved is a port that is bound but not listening yet. The kernel refuses clients at
+// once, so they try another node. On a listening port they would hang while this node waits
+// for its peers.
+type Reserved struct {
 	fd   int // of the bound socket
 	addr *net.TCPAddr
 }
@@ -26,11 +26,11 @@ type reserved struct {
 var errReserved = errors.New("the port is reserved")
 
 // reserve takes a TCP address.
-func reserve(network, addr string) (*reserved, error) {
-	var r *reserved
-	// net makes a socket of the right family with the usual options, and lets
-	// Control see it before it binds and listens. What Control binds is a second
-	// descriptor of that socket, which stays when net closes its own.
+func reserve(network, addr string) (*Reserved, error) {
+	var r *Reserved
+	// Package net creates a socket with the right family and options, and calls Control
+	// before it binds and listens. Control binds a duplicate descriptor, which survives when
+	// net closes its own.
 	socket := net.ListenConfig{Control: func(network, addr string, c syscall.RawConn) error {
 		if err := limitSegments(network, addr, c); err != nil {
 			return err
@@ -39,7 +39,7 @@ func reserve(network, addr string) (*reserved, error) {
 		err := c.Control(func(fd uintptr) { r, bound = bind(int(fd), network, addr) })
 		return cmp.Or(err, bound, errReserved)
 	}}
-	socket.SetMultipathTCP(false) // where it fails, net tries again without
+	socket.SetMultipathTCP(false) // otherwise net would retry after errReserved
 	_, err := socket.Listen(context.Background(), network, addr)
 	if errors.Is(err, errReserved) {
 		return r, nil
@@ -47,8 +47,8 @@ func reserve(network, addr string) (*reserved, error) {
 	return nil, err
 }
 
-// bind binds a socket by another descriptor.
-func bind(fd int, network, addr string) (*reserved, error) {
+// bind duplicates a descriptor and binds the socket.
+func bind(fd int, network, addr string) (*Reserved, error) {
 	to, err := sockaddr(network, addr)
 	if err != nil {
 		return nil, err
@@ -70,7 +70,7 @@ func bind(fd int, network, addr string) (*reserved, error) {
 		_ = unix.Close(fd)
 		return nil, os.NewSyscallError("bind", err)
 	}
-	r := &reserved{fd: fd}
+	r := &Reserved{fd: fd}
 	switch at := at.(type) {
 	case *unix.SockaddrInet4:
 		r.addr = &net.TCPAddr{IP: at.Addr[:], Port: at.Port}
@@ -121,16 +121,16 @@ func sockaddr(network, addr string) (unix.Sockaddr, error) {
 }
 
 // Addr is where clients will connect.
-func (r *reserved) Addr() net.Addr { return r.addr }
+func (r *Reserved) Addr() net.Addr { return r.addr }
 
-// Listen lets clients in, and leaves nothing to Close.
-func (r *reserved) Listen() (net.Listener, error) {
+// Listen starts accepting clients. The listener takes over the socket.
+func (r *Reserved) Listen() (net.Listener, error) {
 	file := os.NewFile(uintptr(r.fd), r.addr.String())
 	r.fd = -1
 	defer file.Close()
 	err := reuse(int(file.Fd()), true)
 	if err == nil {
-		err = unix.Listen(int(file.Fd()), math.MaxUint16) // the system's own limit counts
+		err = unix.Listen(int(file.Fd()), math.MaxUint16) // the kernel caps the backlog
 	}
 	if err != nil {
 		return nil, &net.OpError{Op: "listen", Net: "tcp", Addr: r.addr, Err: os.NewSyscallError("listen", err)}
@@ -143,7 +143,7 @@ func (r *reserved) Listen() (net.Listener, error) {
 }
 
 // Close gives the port back.
-func (r *reserved) Close() error {
+func (r *Reserved) Close() error {
 	if r.fd < 0 {
 		return nil
 	}

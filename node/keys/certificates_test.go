@@ -1,4 +1,4 @@
-package node
+package keys
 
 import (
 	"context"
@@ -22,7 +22,7 @@ type rotating struct {
 	t         *testing.T
 	dir       string
 	authority *link.Authority
-	certs     *certificates
+	certs     *Certificates
 	addr      string
 }
 
@@ -34,7 +34,7 @@ func newRotating(t *testing.T) *rotating {
 	}
 	r := &rotating{t: t, dir: t.TempDir(), authority: a}
 	r.put("", "first.example")
-	r.certs = &certificates{
+	r.certs = &Certificates{
 		cert: filepath.Join(r.dir, "tls.crt"), key: filepath.Join(r.dir, "tls.key"), verify: config.VerifyNone, log: hclog.NewNullLogger(),
 	}
 	if err := r.certs.refresh(); err != nil {
@@ -51,13 +51,13 @@ func newRotating(t *testing.T) *rotating {
 			if err != nil {
 				return
 			}
-			_ = tls.Server(conn, r.certs.forStreams()).Handshake()
+			_ = tls.Server(conn, r.certs.ForStreams()).Handshake()
 			conn.Close()
 		}
 	}()
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan struct{})
-	go func() { defer close(ended); r.certs.follow(ctx) }()
+	go func() { defer close(ended); r.certs.Watch(ctx) }()
 	t.Cleanup(func() { stop(); <-ended; l.Close() })
 	return r
 }
@@ -104,7 +104,7 @@ func (r *rotating) shown() string {
 // sign.
 func (r *rotating) within(what string, holds func() bool) {
 	r.t.Helper()
-	late := time.After(lookEvery / 2)
+	late := time.After(pollEvery / 2)
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for !holds() {
@@ -195,7 +195,7 @@ func TestCertificates_authoritiesOfClients(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.write("clients.crt", other.CertPEM)
-	c := &certificates{cert: r.certs.cert, key: r.certs.key, clientCA: filepath.Join(r.dir, "clients.crt"), verify: config.VerifyRequired}
+	c := &Certificates{cert: r.certs.cert, key: r.certs.key, clientCA: filepath.Join(r.dir, "clients.crt"), verify: config.VerifyRequired}
 	if err := c.refresh(); err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,180 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+
+	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/node/config"
+	"github.com/millrace/millrace/node/keys"
+	"github.com/millrace/millrace/node/ports"
+	"github.com/millrace/millrace/replication/link"
+	"github.com/millrace/millrace/replication/protocol"
+)
+
+// network is the port between nodes. Replicas, the metadata, the broker and the HTTP API
+// share it. Its exported methods implement cluster.Network.
+type network struct {
+	config *config.Config
+	tasks  *tasks
+	log    hclog.Logger
+
+	transport *transport // for replicas' frames
+	forwarder forwarder  // for clients' commands
+	requests  requests
+	// host is the metadata. The port admits nobody until it is set.
+	host atomic.Pointer[cluster.Host]
+
+	// These stay empty on a node without a cluster.
+	keys    *keys.Security
+	address string // at which other nodes reach this one
+	mux     *link.Mux
+	links   *link.Links
+}
+
+func newNetwork(c *config.Config, tasks *tasks, log hclog.Logger) *network {
+	t := &transport{}
+	return &network{config: c, tasks: tasks, log: log, transport: t, forwarder: forwarder{transport: t}, requests: requests{tasks: tasks}}
+}
+
+// listen opens the port, if the node is configured for a cluster.
+func (n *network) listen(context.Context) error {
+	if n.keys = keys.NewSecurity(*n.config, n.log); n.keys == nil {
+		return nil
+	}
+	n.tasks.run(n.keys.Watch)
+	l, err := net.Listen("tcp", n.config.NodeAddr)
+	if err != nil {
+		return err
+	}
+	host := cmp.Or(ports.SpecificHost(n.config.NodeAddr), n.config.AdvertisedHost)
+	n.address = cmp.Or(n.config.NodeAdvertised, net.JoinHostPort(host, strconv.Itoa(ports.Number(l))))
+	refusals := refusalLog{log: n.log}
+	n.mux, err = link.NewMux(link.MuxConfig{
+		Listener: l, Node: protocol.NodeID(n.config.NodeName), Security: n.keys,
+		Address: n.addressOf, Member: n.member, Knocked: n.knocked, Refused: refusals.refused,
+	})
+	if err != nil {
+		_ = l.Close()
+		return fmt.Errorf("open the port between nodes: %w", err)
+	}
+	n.links = link.New(n.mux, link.Config{}, linkHandler{n.transport, n})
+	n.transport.open(n.links)
+	return nil
+}
+
+const defaultGossipPort = "7946"
+
+// configure tells the metadata how to reach other nodes. By default, gossip uses the same
+// hosts as the port between nodes.
+func (n *network) configure(c *cluster.Config) (err error) {
+	if n.mux == nil {
+		return nil
+	}
+	c.Network, c.Endpoints.Node, c.Gossip.Renew = n, n.address, n.keys.Secrets
+	if c.Gossip.Secrets, err = n.keys.Secrets(); err != nil {
+		return err
+	}
+	if c.Gossip.Host, _, err = net.SplitHostPort(n.address); err != nil {
+		return fmt.Errorf("the address for other nodes: %w", err)
+	}
+	host, _, err := net.SplitHostPort(n.config.NodeAddr)
+	c.Gossip.Addr = cmp.Or(n.config.GossipAddr, net.JoinHostPort(host, defaultGossipPort))
+	return err
+}
+
+// close may be called more than once.
+func (n *network) close() error {
+	if n.mux == nil {
+		return nil
+	}
+	n.links.Close()
+	if err := n.mux.Close(); !errors.Is(err, net.ErrClosed) {
+		return err
+	}
+	return nil
+}
+
+func (n *network) Open(host cluster.Host) {
+	n.requests.handleBlocking(groupCluster, host.Asked)
+	n.host.Store(&host)
+}
+
+func (n *network) Certified() (string, error)   { return n.mux.Certified() }
+func (n *network) Belong(cluster string)        { n.mux.Belong(cluster) }
+func (n *network) Raft() raft.StreamLayer       { return raftLayer{n.mux.Raft()} }
+func (n *network) Connect(node protocol.NodeID) { n.links.Connect(node) }
+func (n *network) Forget(node protocol.NodeID)  { n.links.Forget(node) }
+
+func (n *network) Knock(ctx context.Context, addr string, question []byte) ([]byte, error) {
+	return n.mux.Knock(ctx, addr, question)
+}
+
+func (n *network) Ask(ctx context.Context, node protocol.NodeID, method uint16, body []byte) (uint16, []byte, error) {
+	r, err := n.links.Request(ctx, node, method, body)
+	return r.Status, r.Body, err
+}
+
+// raftLayer adapts the link to raft, whose addresses are node names here.
+type raftLayer struct{ *link.Layer }
+
+func (l raftLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	return l.Layer.Dial(protocol.NodeID(to), timeout)
+}
+
+var errStarting = errors.New("the node is starting")
+
+func (n *network) addressOf(node protocol.NodeID) (string, error) {
+	if h := n.host.Load(); h != nil {
+		return (*h).Address(node)
+	}
+	return "", errStarting
+}
+
+func (n *network) member(_ link.Purpose, node protocol.NodeID) error {
+	if h := n.host.Load(); h != nil {
+		return (*h).Member(node)
+	}
+	return errStarting
+}
+
+func (n *network) knocked(ctx context.Context, from protocol.NodeID, question []byte) []byte {
+	if h := n.host.Load(); h != nil {
+		return (*h).Knocked(ctx, from, question)
+	}
+	return nil
+}
+
+func (n *network) linked(node protocol.NodeID, up bool) {
+	if h := n.host.Load(); h != nil {
+		(*h).Linked(node, up)
+	}
+}
+
+// linkHandler implements link.Handler. The transport handles the replicas' frames.
+type linkHandler struct {
+	*transport
+	network *network
+}
+
+func (h linkHandler) Serve(peer protocol.NodeID, r *link.Request) { h.network.requests.serve(peer, r) }
+
+func (h linkHandler) Up(peer protocol.NodeID) {
+	h.transport.Up(peer)
+	h.network.linked(peer, true)
+}
+
+func (h linkHandler) Down(peer protocol.NodeID, why error) {
+	h.transport.Down(peer, why)
+	h.network.linked(peer, false)
+	h.network.forwarder.down(peer)
+}

@@ -1,0 +1,174 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/node/config"
+	"github.com/millrace/millrace/node/hosting"
+	"github.com/millrace/millrace/node/repair"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/tracking"
+)
+
+// ErrInUse means that another process has locked the data directory.
+var ErrInUse = errors.New("the data directory is in use")
+
+// storage is the node's disk with the replicas on it. It passes their events to the
+// metadata, the broker and the log.
+type storage struct {
+	config   *config.Config
+	log      hclog.Logger
+	metadata *deferredCluster
+	giveUp   func(*broker.Broker) // called when the disk has failed for good
+
+	store      *segstore.Store
+	beganEmpty bool // the data directory held no node at the start
+	replicas   *replication.Node
+	hosting    *hosting.Host
+	stopped    hosting.Stopped
+
+	repairer *repair.Repairer
+	comparer repair.Comparer
+	scrubber *segstore.Scrubber
+	checks   sync.WaitGroup // runs comparer and scrubber
+
+	alarm     diskAlarm
+	peerDisks peerDisks
+}
+
+// retryAfterMS is the delay before a leader repeats an unanswered message. A follower drops
+// messages of an epoch that it doesn't know yet.
+const retryAfterMS = 250
+
+// duplicates maps the values of the setting publisher.duplicate.
+var duplicates = map[string]replication.Duplicates{
+	"takeover": replication.Takeover, "refuse": replication.Refuse, "share": replication.Share,
+}
+
+// open opens the data directory and starts the scrub, which runs until ctx ends.
+func (s *storage) open(ctx context.Context, limits *limits, transport *transport, clocks *clocks) error {
+	c := s.config
+	store, err := segstore.NewStore(segstore.Options{Dir: c.DataDir, CacheBytes: limits.cache, HandlesMax: limits.segments, Damaged: s.damaged, Mended: s.fileRestored})
+	if errors.Is(err, vfs.ErrLocked) {
+		return fmt.Errorf("%w: %s", ErrInUse, c.DataDir)
+	}
+	if err != nil {
+		return fmt.Errorf("open the data directory: %w", err)
+	}
+	s.store = store
+	closeToOthers(c.DataDir, s.log)
+	s.replicas = replication.NewNode(replication.Config{
+		ID: protocol.NodeID(c.NodeName), Store: store, Transport: transport, Limits: protocol.Limits{RetryAfter: retryAfterMS},
+		Duplicates: duplicates[c.PublisherDuplicate], RetainEvery: c.RetentionInterval, Clocks: clocks.all, TimeChanged: clocks.timeChanged,
+		Disk: replication.DiskConfig{Rule: c.Disk, Changed: s.diskChanged, Failed: s.diskFailed}, Neighbour: s.peerDisks.neighbour,
+		Propose: s.propose, Yield: s.yield, Lost: s.runEnded, Evicted: s.evicted,
+		Begun: func(i chunk.Incarnation) { s.hosting.RunBegan(i) }, Missing: func(i chunk.Incarnation) { s.hosting.FilesMissing(i) },
+	})
+	s.hosting = hosting.New(c, store, s.replicas, &s.stopped, s.log.Named("hosting"))
+	if _, err := storedName(c.DataDir); err == nil {
+		s.hosting.JournalLost = store.Journal().Made()
+	} else if errors.Is(err, fs.ErrNotExist) {
+		s.beginEmpty()
+	}
+	transport.replicas, transport.view = s.replicas, s.hosting.StreamView
+	s.scrubber = store.NewScrubber(segstore.ScrubOptions{Period: c.ScrubPeriod})
+	s.checks.Go(func() { s.scrubber.Run(ctx) })
+	return nil
+}
+
+// storedName reads the node's name from package cluster's file, before the cluster is open.
+func storedName(dataDir string) (string, error) {
+	var identity struct{ Node string }
+	text, err := os.ReadFile(filepath.Join(dataDir, "node.json"))
+	if err == nil {
+		err = json.Unmarshal(text, &identity)
+	}
+	return identity.Node, err
+}
+
+// beginEmpty reports that the data directory holds no node. That is normal for a new node.
+// For an existing one it may mean that its disk is not mounted.
+func (s *storage) beginEmpty() {
+	s.beganEmpty = true
+	next := "it founds a new cluster, which has no streams"
+	if len(s.config.Join) > 0 || s.config.BootstrapExpect > 1 {
+		next = "it asks the nodes that it is to join, and founds a cluster only together with all that are expected"
+	}
+	figures := []any{"data", s.config.DataDir, "next", next}
+	if streams := len(s.store.List()); streams > 0 {
+		s.log.Warn("the data directory has streams, but not the node that they belong to: it begins anew",
+			append(figures, "streams", streams)...)
+		return
+	}
+	s.log.Info("the data directory is empty: the node begins anew", figures...)
+}
+
+// follow starts the replicas that the catalog places here, and their repair.
+func (s *storage) follow(ctx context.Context, meta *cluster.Cluster, network *network) {
+	s.hosting.Follow(meta)
+	repairs := repair.Config{Node: meta.Node(), Replicas: s.replicas, View: meta.View, Ask: network.call, Log: s.log}
+	s.repairer.Start(ctx, repairs)
+	s.checks.Go(func() { s.comparer.Run(ctx, repairs) })
+}
+
+// stopReplicas expects that the contexts of open and follow have ended.
+func (s *storage) stopReplicas(ctx context.Context) error {
+	if s.store == nil {
+		return nil
+	}
+	s.repairer.Wait()
+	s.hosting.Stop()
+	s.checks.Wait()
+	return s.replicas.Close(ctx)
+}
+
+func (s *storage) localReplicas() *admin.LocalReplicas {
+	return &admin.LocalReplicas{Running: s.replicas, Stopped: &s.stopped, Repairer: s.repairer, DataDir: s.config.DataDir}
+}
+
+// propose passes a replica's proposal to the metadata.
+func (s *storage) propose(stream chunk.Incarnation, p protocol.Proposal) {
+	s.metadata.tell(func(c *cluster.Cluster) { c.Proposed(stream, p) })
+}
+
+// yield tells the metadata that a departing leader has sent everything to its successor.
+// See D3 and D4 in replication/PROTOCOL.md.
+func (s *storage) yield(stream chunk.Incarnation, epoch chunk.Epoch, successor protocol.NodeID) {
+	s.metadata.tell(func(c *cluster.Cluster) { c.LeaderYields(stream, epoch, successor) })
+}
+
+// runEnded reports a replica that has stopped. If it was the leader, its epoch is over.
+func (s *storage) runEnded(stream chunk.Incarnation, err error) {
+	s.hosting.RunEnded(stream, err)
+	s.metadata.tell(func(c *cluster.Cluster) {
+		if entry, ok := c.View().Incarnation(stream); ok && string(entry.Leader.Node) == s.config.NodeName {
+			c.LeaderOver(stream, entry.Epoch)
+		}
+	})
+}
+
+func (s *storage) evicted(stream chunk.Incarnation, stats tracking.Stats) {
+	s.log.Warn("tracking is full: the least recently used references go (tracking.stored_offsets, tracking.publishers)",
+		"stream", stream.String(), "stored_offsets", stats.Offsets, "stored_offsets_evicted", stats.OffsetsEvicted,
+		"publishers", stats.Publishers, "publishers_evicted", stats.PublishersEvicted)
+}
+
+func (s *storage) fileRestored(file string) {
+	s.log.Warn("a file of the node was gone and was written anew: does something else remove files here?", "file", file)
+}
