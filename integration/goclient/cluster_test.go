@@ -334,6 +334,7 @@ func (w *town) judge(f *flow) {
 // the other stream loses only the raft leader. The second victim leads the other
 // stream. A run with three or more kills ends by killing all nodes at once.
 func TestReliable_kills(t *testing.T) {
+	t.Parallel() // It mostly waits for the client's backoff.
 	kills := 2
 	if text := os.Getenv("GOCLIENT_KILLS"); text != "" {
 		var err error
