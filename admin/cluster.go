@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/membership"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -96,7 +97,7 @@ func (a clusterAPI) show(*Request) (any, error) { return a.health.collect().with
 
 // transfer moves the leadership of the metadata to ?to=NODE, or to any other node.
 func (a clusterAPI) transfer(r *Request) (any, error) {
-	if err := a.cluster.Transfer(r.Context(), protocol.NodeID(r.Query("to"))); err != nil {
+	if err := a.cluster.Members().Transfer(r.Context(), protocol.NodeID(r.Query("to"))); err != nil {
 		return nil, err
 	}
 	r.Audit("leadership of the metadata moved", "to", r.Query("to"))
@@ -104,26 +105,26 @@ func (a clusterAPI) transfer(r *Request) (any, error) {
 }
 
 func (a clusterAPI) join(r *Request, body Joining) (any, error) {
-	node, err := a.cluster.Meet(r.Context(), body.Address)
+	node, err := a.cluster.Members().Meet(r.Context(), body.Address)
 	return map[string]string{"node": string(node)}, err
 }
 
 // remove starts a removal. The node leaves once its replicas have moved.
 func (a clusterAPI) remove(r *Request) (any, error) {
-	return Reply{Status: http.StatusAccepted}, r.audited(a.cluster.Remove(r.Context(), r.node()), "node removal started", "node", r.node())
+	return Reply{Status: http.StatusAccepted}, r.audited(a.cluster.Members().Remove(r.Context(), r.node()), "node removal started", "node", r.node())
 }
 
 // drain moves leaders away from a node (PUT) or lets them return (DELETE).
 func (a clusterAPI) drain(r *Request) (any, error) {
 	on := r.Method == http.MethodPut
-	if err := a.cluster.Drain(r.Context(), r.node(), on); err != nil {
+	if err := a.cluster.Members().Drain(r.Context(), r.node(), on); err != nil {
 		return nil, err
 	}
 	r.Audit("drain", "node", r.node(), "on", on)
 	return a.show(r)
 }
 
-func clusterOf(o cluster.Overview, self string, lowDisks map[protocol.NodeID]bool, view *catalog.State) *Cluster {
+func clusterOf(o membership.Overview, self string, lowDisks map[protocol.NodeID]bool, view *catalog.State) *Cluster {
 	c := &Cluster{
 		ID: o.Cluster, Node: self, Leader: string(o.Leader), Term: o.Term, Seen: o.Seen, Removed: o.Removed,
 		Members: []Member{}, CommonVersion: catalog.ReleaseOf(view.Agreed()),

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/membership"
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/replication/protocol"
 )
@@ -63,9 +64,9 @@ func TestCluster_saysWhatIsWrong(t *testing.T) {
 	h.must(h.pretend(&catalog.AssignLeaders{Leaders: []catalog.Assign{{Stream: 1, Epoch: 1, Node: "n1", Run: 1, ConfigVersion: 1}}}))
 	down, headless, removed := protocol.NodeID(""), false, false
 	read := func() Cluster {
-		o := cluster.Overview{Seen: !headless, Removed: removed}
+		o := membership.Overview{Seen: !headless, Removed: removed}
 		for n := range h.view().Nodes() {
-			o.Members = append(o.Members, cluster.Member{Node: *n, Up: n.ID != down, Load: h.view().Load(n.ID)})
+			o.Members = append(o.Members, membership.Member{Node: *n, Up: n.ID != down, Load: h.view().Load(n.ID)})
 		}
 		seen := Seen{Nodes: []Health{{Node: "n1", Removed: removed}}, Cluster: clusterOf(o, "n1", nil, h.view())}
 		return seen.withProblems()

@@ -21,8 +21,8 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/password"
 	"github.com/millrace/millrace/logins"
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/replication/protocol"
@@ -160,11 +160,11 @@ func (h *fixture) view() *catalog.State { return cmp.Or(h.pretended, h.Cluster.V
 func (h *fixture) reset() { h.pretended, h.down, h.silent, h.canned, h.asked = nil, nil, nil, nil, nil }
 
 func (h *fixture) addUser(name string, tags ...string) {
-	h.must(h.do(&catalog.PutUser{Name: name, Hash: cluster.GuestHash, Tags: tags}))
+	h.must(h.do(&catalog.PutUser{Name: name, Hash: password.GuestHash, Tags: tags}))
 }
 
 func (h *fixture) hasPassword(user *catalog.User, text string) bool {
-	return cluster.NewProver().Proves(user.Hash, []byte(text))
+	return password.NewProver().Proves(user.Hash, []byte(text))
 }
 
 func (h *fixture) create(vhost, name string, arguments map[string]string) {

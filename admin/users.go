@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/password"
 )
 
 // Secret is a password, or a hash imported from RabbitMQ. A user with an empty Secret can
@@ -33,8 +34,8 @@ func (s Secret) Stored() (string, error) {
 	case s.Password != "" && s.Hash != "":
 		return "", fmt.Errorf("%w: a password or a hash, not both", catalog.ErrBadArgument)
 	case s.Hash != "":
-		hash, err := cluster.ImportHash(cmp.Or(s.Algorithm, "rabbit_password_hashing_sha256"), s.Hash)
-		if errors.Is(err, cluster.ErrBadHash) {
+		hash, err := password.Import(cmp.Or(s.Algorithm, "rabbit_password_hashing_sha256"), s.Hash)
+		if errors.Is(err, password.ErrBadHash) {
 			err = fmt.Errorf("%w: %w", catalog.ErrBadArgument, err)
 		}
 		return hash, err
@@ -45,7 +46,7 @@ func (s Secret) Stored() (string, error) {
 	case strings.ContainsRune(s.Password, 0):
 		return "", fmt.Errorf("%w: the password has a zero byte, which no client can send", catalog.ErrBadArgument)
 	}
-	return cluster.HashPassword([]byte(s.Password)), nil
+	return password.Hash([]byte(s.Password)), nil
 }
 
 // NewUser is the request to create a user.

@@ -31,7 +31,7 @@ func (n *Node) Health() admin.Health {
 	h.Waiting, _ = n.startup.waiting.Load().(string)
 	h.StoppedReplicas, h.Stopped = n.storage.stopped.List()
 	if c := n.startup.cluster.Load(); c != nil {
-		h.Removed, h.NoMajority = c.Removed(), c.NoMajority()
+		h.Removed, h.NoMajority = c.Members().Removed(), c.Members().NoMajority()
 	}
 	if r := n.startup.replicas.Load(); r != nil {
 		if disk, watched := r.Disk(); watched {

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/password"
 	"github.com/millrace/millrace/logins"
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/node/hosting"
@@ -142,7 +143,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 	settings := cluster.Config{
 		Dir: n.config.DataDir, Node: protocol.NodeID(n.config.NodeName), Version: n.version, Streams: len(s.store.List()),
 		Endpoints: catalog.Endpoints{Stream: addresses.Advertised, StreamTLS: addresses.AdvertisedTLS, HTTP: addresses.HTTP},
-		Users:     []catalog.User{{Name: guest, Hash: cluster.GuestHash, Tags: []string{"administrator"}}},
+		Users:     []catalog.User{{Name: guest, Hash: password.GuestHash, Tags: []string{"administrator"}}},
 		Joins:     cluster.Joins{Addresses: n.config.Join, Expect: n.config.BootstrapExpect},
 		Fencer:    fencer, Registered: s.hosting.Registered, LowChanged: s.peerDisksChanged, Time: s.replicas.Time,
 		Waiting: n.startup.wait, GroupPatience: n.config.Broker.GroupPatience, Log: n.log,
@@ -194,7 +195,7 @@ func (n *Node) loginGuard(settings broker.Config) *logins.Guard {
 			}
 			return user.Hash, true
 		},
-		Proves: cluster.NewProver().Proves,
+		Proves: password.NewProver().Proves,
 		Warn:   n.log.Named("logins").Warn,
 	})
 }

@@ -174,20 +174,20 @@ func TestTogether_certificatesDrainAndRemove(t *testing.T) {
 		}
 	}
 	n2 := w.nodes["n2"].cluster
-	if err := n2.Drain(w.context(patience), "n1", true); err != nil {
+	if err := n2.Members().Drain(w.context(patience), "n1", true); err != nil {
 		t.Fatal(err)
 	}
 	w.until("n1 leads nothing, nor the metadata", func() bool {
 		leader, ok := n2.Leader()
 		return led(n2.View(), "n1") && ok && leader != "n1"
 	})
-	if err := n2.Drain(w.context(patience), "n1", false); err != nil {
+	if err := n2.Members().Drain(w.context(patience), "n1", false); err != nil {
 		t.Fatal(err)
 	}
 	four := w.config("n4")
 	four.Join = w.joins[:1]
 	w.start(four)
-	if err := n2.Remove(w.context(patience), "n1"); err != nil {
+	if err := n2.Members().Remove(w.context(patience), "n1"); err != nil {
 		t.Fatal(err)
 	}
 	w.until("n1 is no member, and its replicas are on n4", func() bool {
@@ -201,9 +201,9 @@ func TestTogether_certificatesDrainAndRemove(t *testing.T) {
 	})
 	removed := w.nodes["n1"]
 	w.until("n1 knows that it is no member", func() bool {
-		return removed.cluster.Overview(w.context(patience)).Removed && removed.Health().Removed
+		return removed.cluster.Members().Overview(w.context(patience)).Removed && removed.Health().Removed
 	})
-	if (n2).Overview(w.context(patience)).Removed || w.nodes["n2"].Health().Removed {
+	if n2.Members().Overview(w.context(patience)).Removed || w.nodes["n2"].Health().Removed {
 		t.Error("n2, a member, takes itself for removed")
 	}
 	w.stop("n1")
@@ -211,10 +211,10 @@ func TestTogether_certificatesDrainAndRemove(t *testing.T) {
 	// One of the three is lost for ever: it goes too, though nothing can take
 	// its replicas.
 	w.stop("n3")
-	w.until("n3 can be removed", func() bool { return n2.Remove(w.context(5*time.Second), "n3") == nil })
+	w.until("n3 can be removed", func() bool { return n2.Members().Remove(w.context(5*time.Second), "n3") == nil })
 	w.until("n3 is no member", func() bool { _, member := n2.View().Node("n3"); return !member })
 	w.until("all streams are led", func() bool { return led(n2.View(), "n3") })
-	w.until("one of two that are both there may go", func() bool { return n2.Remove(w.context(5*time.Second), "n4") == nil })
+	w.until("one of two that are both there may go", func() bool { return n2.Members().Remove(w.context(5*time.Second), "n4") == nil })
 	w.until("n2 is alone and leads all", func() bool {
 		nodes := 0
 		for range n2.View().Nodes() {

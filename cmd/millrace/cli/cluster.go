@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/cluster/membership"
 	"github.com/millrace/millrace/cmd/millrace/command"
 	"github.com/millrace/millrace/cmd/millrace/exit"
 	"github.com/millrace/millrace/cmd/millrace/output"
@@ -325,7 +325,7 @@ Choose the node with the newest data, and start it afterwards as usual.`,
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would be lost")
 	command.AddFormat(cmd, &format)
 	cmd.RunE = func(*cobra.Command, []string) error {
-		plan, err := cluster.PlanRecovery(dir)
+		plan, err := membership.PlanRecovery(dir)
 		if err != nil {
 			return recoveryProblem(err)
 		}
@@ -342,7 +342,7 @@ Choose the node with the newest data, and start it afterwards as usual.`,
 				return err
 			}
 		}
-		if err := cluster.Recover(dir); err != nil {
+		if err := membership.Recover(dir); err != nil {
 			return recoveryProblem(err)
 		}
 		return output.PrintOne(t.Out, format, plan, func(w io.Writer) error { return showRecovery(w, plan, "are") })
@@ -356,7 +356,7 @@ func recoveryProblem(err error) error {
 		Suggest("stop the node first; --data-dir must be the folder that it was started with")
 }
 
-func showRecovery(w io.Writer, r cluster.Recovery, tense string) error {
+func showRecovery(w io.Writer, r membership.Recovery, tense string) error {
 	var nodes []string
 	for _, n := range r.GivenUp {
 		nodes = append(nodes, string(n))
