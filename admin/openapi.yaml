@@ -273,6 +273,19 @@ paths:
           description: The units as they were before; those that go are gone.
           content: {application/json: {schema: {$ref: '#/components/schemas/Retention'}}}
         default: {$ref: '#/components/responses/Failure'}
+  /api/v1/streams/{vhost}/{stream}/trim:
+    parameters: *stream
+    post: &postStreamTrim
+      summary: Deletes the whole retention units before an offset or a time, on all replicas. The newest unit stays.
+      x-tag: administrator
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: '#/components/schemas/TrimRequest'}}}
+      responses:
+        '200':
+          description: What the trim deletes.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Trimmed'}}}
+        default: {$ref: '#/components/responses/Failure'}
   /api/v1/streams/{vhost}/{stream}/segments:
     parameters: *stream
     get: &getStreamSegments
@@ -695,6 +708,9 @@ paths:
   /api/v1/stream/retention/run:
     parameters: *byVhostStream
     post: *postStreamRetentionRun
+  /api/v1/stream/trim:
+    parameters: *byVhostStream
+    post: *postStreamTrim
   /api/v1/stream/segments:
     parameters: *byVhostStream
     get: *getStreamSegments
@@ -945,7 +961,7 @@ components:
         now: {type: string, format: date-time, description: what time it is by most nodes' clocks}
         clock_doubted: {type: boolean, description: 'this node''s clock says something else, or too few clocks are known and nothing goes for its age'}
         next_check: {type: string, format: date-time}
-        goes:
+        goes: &going
           type: object
           description: what the units that go add up to
           properties:
@@ -968,9 +984,23 @@ components:
               disk_bytes: {type: integer}
               first_time: {type: string, format: date-time, description: of messages}
               last_time: {type: string, format: date-time}
-              verdict: {type: string, enum: [stays, newest, size, age], description: 'newest: over a limit, but stays as long as no newer unit begins; size, age: it is to go'}
+              verdict: {type: string, enum: [stays, newest, size, age, trim], description: 'newest: over a limit, but stays as long as no newer unit begins; size, age, trim: it is to go'}
               goes: {type: boolean}
               held_by: {type: string, description: why it does not go now though it is to}
+    TrimRequest:
+      type: object
+      description: Give either an offset or a time.
+      properties:
+        before_offset: {type: integer, description: the first offset that must stay; at most the stream's next offset}
+        before_timestamp_ms: {type: integer, description: messages written at this time or later stay}
+        dry_run: {type: boolean}
+    Trimmed:
+      type: object
+      properties:
+        dry_run: {type: boolean}
+        first_offset: {type: integer, description: after the trim}
+        goes: *going
+        pending: {type: boolean, description: 'the trim is recorded, but the leader has not carried it out yet'}
     Replica:
       type: object
       properties:

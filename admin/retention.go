@@ -1,8 +1,10 @@
 package admin
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"net/url"
 	"time"
 
@@ -11,6 +13,8 @@ import (
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/node/hosting"
 	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/plan"
 )
 
 // Retention shows a stream's limits and what they delete.
@@ -38,6 +42,13 @@ type Going struct {
 	DiskBytes uint64 `json:"disk_bytes"`
 }
 
+func (g *Going) add(u *plan.Unit) {
+	g.Units++
+	g.Messages += u.Records
+	g.UserBytes += uint64(u.UserBytes)
+	g.DiskBytes += uint64(u.DiskBytes)
+}
+
 // Unit is a run of segments that retention keeps or deletes as a whole.
 type Unit struct {
 	FirstLSN    uint64     `json:"first_lsn"`
@@ -49,8 +60,8 @@ type Unit struct {
 	DiskBytes   uint64     `json:"disk_bytes"`
 	FirstTime   *time.Time `json:"first_time,omitempty"` // of messages
 	LastTime    *time.Time `json:"last_time,omitempty"`
-	// Verdict is "stays", or the exceeded limit: "size" or "age". It is "newest" for a unit
-	// that exceeds a limit but stays until a newer unit begins.
+	// Verdict is "stays", "trim", or the exceeded limit: "size" or "age". It is "newest" for
+	// a unit that exceeds a limit but stays until a newer unit begins.
 	Verdict string `json:"verdict"`
 	Goes    bool   `json:"goes"`
 	HeldBy  string `json:"held_by,omitempty"` // what delays the deletion
@@ -68,6 +79,7 @@ func (a retentionAPI) routes() []Route {
 		{"GET", streamRoute + "/retention", Tenant, atLeader, withStream(a.show)},
 		{"PUT", streamRoute + "/retention", Policymaker, here, withStreamAndBody(a.set)},
 		{"POST", streamRoute + "/retention/run", Policymaker, atLeader, withStream(a.run)},
+		{"POST", streamRoute + "/trim", Administrator, here, withStream(a.trimAtLeader)},
 	}
 }
 
@@ -165,12 +177,96 @@ func retentionOf(r *replication.RetentionReport) Retention {
 			unit.FirstTime, unit.LastTime = new(timeOf(u.FirstTimestamp)), new(timeOf(u.LastTimestamp))
 		}
 		if unit.Goes {
-			out.Goes.Units++
-			out.Goes.Messages += unit.Messages
-			out.Goes.UserBytes += unit.UserBytes
-			out.Goes.DiskBytes += unit.DiskBytes
+			out.Goes.add(&u)
 		}
 		out.Units = append(out.Units, unit)
 	}
 	return out
+}
+
+// TrimRequest asks to delete the messages before either an offset or a time.
+type TrimRequest struct {
+	BeforeOffset      *uint64 `json:"before_offset,omitempty"`
+	BeforeTimestampMS *int64  `json:"before_timestamp_ms,omitempty"`
+	DryRun            bool    `json:"dry_run,omitempty"`
+}
+
+// Trimmed tells what a trim deletes.
+type Trimmed struct {
+	DryRun      bool   `json:"dry_run"`
+	FirstOffset uint64 `json:"first_offset"` // after the trim
+	Goes        Going  `json:"goes"`
+	// Pending means that the trim is recorded, but the leader has not carried it out yet.
+	Pending bool `json:"pending"`
+}
+
+// trimTimeout is how long the answer to a recorded trim waits for the deletion.
+const trimTimeout = 3 * time.Second
+
+// trimAtLeader checks the nodes' versions before it forwards the request. A leader of an
+// older release would only answer that it does not know the call.
+func (a retentionAPI) trimAtLeader(r *Request, _ *catalog.Stream) (any, error) {
+	leader, err := a.peers.responsible(atLeader, r)
+	if err := cmp.Or(r.View.Permits(catalog.Command{Body: &catalog.TrimStream{}}), err); err != nil {
+		return nil, err
+	}
+	if leader != a.peers.self {
+		return a.peers.forward(r, leader, r.RequestURI, changeTimeout)
+	}
+	return withStreamAndBody(a.trim)(r)
+}
+
+// trim chooses committed units and records them in the catalog, from where retention takes
+// them. So the trim outlives this leader, and never reaches a message that comes later.
+func (a retentionAPI) trim(r *Request, stream *catalog.Stream, body TrimRequest) (any, error) {
+	replica, err := a.local.find(stream.Incarnation)
+	if err != nil {
+		return nil, err
+	}
+	stats := replica.Stats()
+	if stats.Role != replication.RoleLeading {
+		return nil, fmt.Errorf("%w: %q", ErrNotLed, stream.Name)
+	}
+	offset, timestamp, err := body.bounds(stats.Next)
+	if err != nil {
+		return nil, err
+	}
+	report, err := await(r.Context(), func(done func(*replication.RetentionReport, error)) {
+		replica.Retention(replication.RetentionQuery{}, done)
+	})
+	if err != nil {
+		return nil, err
+	}
+	trim, units := plan.TrimUnits(report.Units, offset, timestamp)
+	out := Trimmed{DryRun: body.DryRun, FirstOffset: uint64(max(report.First, trim.Before))}
+	for i := range units {
+		out.Goes.add(&report.Units[i])
+	}
+	if body.DryRun || units == 0 {
+		return out, nil
+	}
+	result, err := a.cluster.Propose(r.Context(), &catalog.TrimStream{Stream: stream.Incarnation, Trim: catalog.Trim(trim)})
+	if err := cmp.Or(err, result.Err()); err != nil {
+		return nil, err
+	}
+	r.Audit("stream trimmed", "before", trim.Before, "messages", out.Goes.Messages)
+	for end := time.Now().Add(trimTimeout); !out.Pending && replica.Stats().Log.First < trim.Before; {
+		time.Sleep(10 * time.Millisecond)
+		out.Pending = time.Now().After(end) || r.Context().Err() != nil
+	}
+	return out, nil
+}
+
+// bounds returns the offset and the time from which messages stay. next follows the last
+// committed message.
+func (q TrimRequest) bounds(next chunk.Offset) (chunk.Offset, chunk.Timestamp, error) {
+	switch {
+	case (q.BeforeOffset == nil) == (q.BeforeTimestampMS == nil):
+		return 0, 0, fmt.Errorf("%w: give either before_offset or before_timestamp_ms", catalog.ErrBadArgument)
+	case q.BeforeOffset == nil:
+		return next, chunk.Timestamp(*q.BeforeTimestampMS), nil
+	case *q.BeforeOffset > uint64(next): // probably a typing error or a timestamp
+		return 0, 0, fmt.Errorf("%w: offset %d is beyond the end of the stream, whose next offset is %d", catalog.ErrBadArgument, *q.BeforeOffset, next)
+	}
+	return chunk.Offset(*q.BeforeOffset), math.MaxInt64, nil
 }

@@ -82,6 +82,7 @@ var namedCommands = []namedCommand{
 	{"stream retention --vhost shop --set max-age=3d -- NAME", []string{key("stream", "shop", "NAME")}},
 	{"stream retention --vhost=NAME --set max-age=3d theirs", []string{key("stream", "NAME", "theirs")}},
 	{"stream retention --vhost shop --run -- NAME", nil},
+	{"stream trim --vhost shop --before 0 --yes -- NAME", nil},
 	{"tracking set --vhost shop --yes -- orders NAME 7", []string{key("offset", "shop", "orders", "NAME")}},
 	{"tracking set --vhost shop --yes -- NAME app 7", []string{key("offset", "shop", "NAME", "app")}},
 	{"tracking set --vhost=NAME --yes -- theirs app 7", []string{key("offset", "NAME", "theirs", "app")}},

@@ -125,6 +125,7 @@ var calls = map[string]struct {
 	"POST /api/v1/streams/{vhost}/{stream}/groups/activate":        {body: always(admin.ActivateGroup{Group: "g"})},
 	"POST /api/v1/streams/{vhost}/{stream}/repair":                 {},
 	"POST /api/v1/streams/{vhost}/{stream}/retention/run":          {},
+	"POST /api/v1/streams/{vhost}/{stream}/trim":                   {body: always(admin.TrimRequest{BeforeOffset: new(uint64(0))})},
 	"POST /api/v1/streams/{vhost}/{stream}/tracking/copy":          {body: always(admin.CopyOffset{From: "app", To: "copy"})},
 	"POST /api/v1/streams/{vhost}/{stream}/tracking/expire":        {body: always(admin.ExpireOffsets{OlderThanMS: 1})},
 	"POST /api/v1/streams/{vhost}/{stream}/verify":                 {},

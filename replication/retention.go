@@ -14,7 +14,7 @@ import (
 // the protocol the new log start. Followers move theirs to it as soon as E3 allows.
 type retention struct {
 	core    *core
-	limited atomic.Bool // the stream has a size or age limit; any goroutine may read this
+	limited atomic.Bool // the stream has a limit or a trim; any goroutine may read this
 
 	due         bool      // check the limits at the end of this turn
 	rollCheck   bool      // check whether age or damage calls for a new segment
@@ -117,7 +117,7 @@ func (r *retention) moveStart() {
 
 func (r *retention) policy(s *Settings) plan.Policy {
 	age := s.RetainAge.Milliseconds()
-	return plan.Policy{BytesMax: s.RetainBytes, AgeMax: age, Aged: r.sightings.Older(int64(r.core.steady), age)}
+	return plan.Policy{BytesMax: s.RetainBytes, AgeMax: age, Aged: r.sightings.Older(int64(r.core.steady), age), Trim: s.Trim}
 }
 
 // logInFuture reports whether the log's newest timestamp is ahead of the cluster time.

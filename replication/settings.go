@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/plan"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -15,6 +16,8 @@ type Settings struct {
 	// is no bound.
 	RetainBytes int64
 	RetainAge   time.Duration
+	// Trim names messages that retention deletes whatever those bounds are.
+	Trim plan.Trim
 	// FilterLength is the size in bytes of a chunk's filter, if entries have
 	// filter values; 16 by default.
 	FilterLength int
@@ -42,7 +45,7 @@ func (s *Settings) offsetsMax() int {
 	return tracking.OffsetsMaxDefault
 }
 
-func (s *Settings) retains() bool { return s.RetainBytes > 0 || s.RetainAge > 0 }
+func (s *Settings) retains() bool { return s.RetainBytes > 0 || s.RetainAge > 0 || s.Trim.Before > 0 }
 
 // configure applies new settings inside a turn.
 func (r *Replica) configure(s Settings) {

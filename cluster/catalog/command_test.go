@@ -96,6 +96,7 @@ func story() []Body {
 		&LimitUser{Name: "ada", Limits: []Limit{{MaxChannels, 5}, {MaxConnections, -1}}},
 		&BindPartition{"/", "super", Partition{"full", "f", Given(4)}},
 		&UnbindPartition{"/", "super", "super-0", "k"},
+		&TrimStream{full.Incarnation, Trim{1000, 1_600_000_000_000}},
 	}
 }
 

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
@@ -114,4 +115,33 @@ func (c *SetRetention) apply(e *edit) []Outcome {
 // at each start must not fail because an operator has changed a limit.
 func (s *Stream) agrees(a Arguments) bool {
 	return a == s.Arguments || s.Declared != nil && a == *s.Declared
+}
+
+// Trim names the oldest messages of a stream, which an operator has deleted. plan.Trim
+// explains why it needs both fields.
+type Trim struct {
+	Before chunk.Offset    `json:"before"` // the first offset that stays
+	Newest chunk.Timestamp `json:"newest"` // of the last message that goes
+}
+
+// TrimStream records a trim, unless the stream has one that goes further.
+type TrimStream struct {
+	Stream chunk.Incarnation `json:"stream"`
+	Trim   Trim              `json:"trim"`
+}
+
+func (*TrimStream) kind() string { return "stream.trim" }
+
+func (c *TrimStream) apply(e *edit) []Outcome {
+	s, r := e.modify(c.Stream)
+	switch {
+	case r != nil:
+		return one(r)
+	case c.Trim.Before == 0:
+		return one(refuse(ErrBadArgument, "no message lies before offset 0"))
+	case cmp.Or(cmp.Compare(c.Trim.Newest, s.Trim.Newest), cmp.Compare(c.Trim.Before, s.Trim.Before)) > 0:
+		s.Trim = c.Trim
+		e.putStream(s)
+	}
+	return one(nil)
 }

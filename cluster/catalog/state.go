@@ -124,6 +124,8 @@ type Stream struct {
 	// Declared are the arguments that it was created with, if they were changed
 	// since. It is never written to.
 	Declared *Arguments `json:"declared,omitempty"`
+	// Trim is the furthest trim so far. Every leader applies it.
+	Trim Trim `json:"trim,omitzero" since:"3"`
 
 	// Epoch is the newest that was given out (A1); it grows only.
 	Epoch chunk.Epoch `json:"epoch"`

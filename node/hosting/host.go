@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/plan"
 )
 
 // Host keeps the replicas that run on this node equal to those that the catalog places here.
@@ -50,7 +51,11 @@ func New(c *config.Config, store *segstore.Store, replicas *replication.Node, st
 	h := &Host{LookupEvery: time.Second, queue: newQueue(), stopped: stopped, log: log, started: time.Now(), roster: roster.New(node)}
 	h.local = Local{
 		Node: node, Store: store, Replicas: replicas,
-		Settings: func(s *catalog.Stream) replication.Settings { return Settings(s.Arguments, &c.Tracking) },
+		Settings: func(s *catalog.Stream) replication.Settings {
+			settings := Settings(s.Arguments, &c.Tracking)
+			settings.Trim = plan.Trim(s.Trim)
+			return settings
+		},
 		// Nothing is lost while meta is nil: Follow reconciles every stream.
 		Propose: func(i chunk.Incarnation, p protocol.Proposal) {
 			if meta := h.meta.Load(); meta != nil {

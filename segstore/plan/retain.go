@@ -15,6 +15,7 @@ type Policy struct {
 	// Aged is the last chunk that is older than AgeMax whatever its timestamp says
 	// (Sightings); 0: none is known to be.
 	Aged chunk.LSN
+	Trim Trim
 }
 
 // RetainInput holds a log's segments, with the active one last, and how far the log is
@@ -50,6 +51,15 @@ func Retain(in *RetainInput) int {
 // wanted returns the first unit that the policy keeps, ignoring E3, and why the earlier ones
 // should go.
 func wanted(in *RetainInput, starts []int) (keep int, why Verdict) {
+	keep, why = withinLimits(in, starts)
+	if n := trimmed(in, starts); n > keep {
+		return n, Trimmed
+	}
+	return keep, why
+}
+
+// withinLimits is wanted for the limits of size and age alone.
+func withinLimits(in *RetainInput, starts []int) (keep int, why Verdict) {
 	keep = len(starts) - 1
 	if keep <= 0 {
 		return 0, Stays

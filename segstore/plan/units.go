@@ -16,10 +16,12 @@ const (
 	// oldest first.
 	TooMuch
 	TooOld
+	// Trimmed means that an operator has deleted the unit.
+	Trimmed
 )
 
 func (v Verdict) String() string {
-	return [...]string{"stays", "newest", "size", "age"}[v]
+	return [...]string{"stays", "newest", "size", "age", "trim"}[v]
 }
 
 // Hold is the reason why a unit stays although the policy would remove it (E3).
@@ -60,7 +62,7 @@ type Unit struct {
 
 // Goes tells whether retention takes the unit now.
 func (u *Unit) Goes() bool {
-	return (u.Verdict == TooMuch || u.Verdict == TooOld) && u.Hold == HoldNone
+	return (u.Verdict == TooMuch || u.Verdict == TooOld || u.Verdict == Trimmed) && u.Hold == HoldNone
 }
 
 // Units explains what Retain does with the same input, unit by unit from the

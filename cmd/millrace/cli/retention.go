@@ -214,7 +214,7 @@ func momentOf(t *time.Time) output.Cell {
 
 // fate says whether retention deletes a unit, and why.
 func fate(u *admin.Unit, mode retentionMode) string {
-	why := map[string]string{"size": "over max-bytes", "age": "over max-age"}[u.Verdict]
+	why := map[string]string{"size": "over max-bytes", "age": "over max-age", "trim": "trimmed"}[u.Verdict]
 	switch {
 	case u.Goes && mode.run:
 		return "gone: " + why
@@ -230,8 +230,12 @@ func fate(u *admin.Unit, mode retentionMode) string {
 	return "stays"
 }
 
+func goingText(g admin.Going) string {
+	return fmt.Sprintf("%s in %s, %s of user data, %s of disk", output.Plural(g.Messages, "message"), output.Plural(g.Units, "unit"), output.Size(g.UserBytes), output.Size(g.DiskBytes))
+}
+
 func outcome(r *admin.Retention, mode retentionMode) string {
-	what := fmt.Sprintf("%s in %s, %s of user data, %s of disk", output.Plural(r.Goes.Messages, "message"), output.Plural(r.Goes.Units, "unit"), output.Size(r.Goes.UserBytes), output.Size(r.Goes.DiskBytes))
+	what := goingText(r.Goes)
 	switch {
 	case mode.run && r.Goes.Units == 0:
 		return fmt.Sprintf("nothing was deleted; the first offset is %s", output.Count(r.FirstOffset))
@@ -243,4 +247,71 @@ func outcome(r *admin.Retention, mode retentionMode) string {
 		return "would go: " + what
 	}
 	return "goes: " + what
+}
+
+func streamTrim(t *terminal.Terminal) *cobra.Command {
+	var q destructiveFlags
+	var before string
+	cmd := &cobra.Command{
+		Use: "trim NAME --before OFFSET|@TIME", Short: "delete a stream's oldest messages", Args: command.Arguments(1, 1),
+		Long: `Deletes messages before an offset or a time, on all replicas. The message at that place and
+all later ones stay. Messages go in whole units, as in retention, and the newest unit stays.
+So some older messages may remain: millrace stream retention NAME lists the units.
+
+Offsets do not change. Stored offsets stay, but those of deleted messages expire when they
+have not been stored for tracking.grace. A replica that is down follows when it returns.`,
+		Example: command.Examples(
+			"millrace stream trim orders --before 5000000 --dry-run", "show what would be deleted",
+			"millrace stream trim orders --before 5000000", "asks for the name first",
+			"millrace stream trim orders --before @2026-11-30T10:00:00Z --yes", "in scripts"),
+	}
+	q.addFlags(cmd, t)
+	cmd.Flags().StringVar(&before, "before", "", "the first offset to keep, or @TIME in RFC 3339 or milliseconds since 1970")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		body, err := parseBefore(before)
+		if err != nil {
+			return err
+		}
+		body.DryRun = q.dry || !q.yes
+		path := remote.StreamPath(q.vhost, args[0]) + "/trim"
+		var done admin.Trimmed
+		if err := q.Call(cmd.Context(), "POST", path, body, &done); err != nil {
+			return err
+		}
+		if body.DryRun && !q.dry && done.Goes.Units > 0 {
+			if err := q.confirm(screen.Sprintf("This deletes from %s: %s.", args[0], goingText(done.Goes)), args[0]); err != nil {
+				return err
+			}
+			// More units may have ended during the prompt. Delete only what the user has seen.
+			if err := q.Call(cmd.Context(), "POST", path, admin.TrimRequest{BeforeOffset: new(done.FirstOffset)}, &done); err != nil {
+				return err
+			}
+		}
+		done.DryRun = q.dry
+		return output.Printf(t.Out, q.format, done, "%s\n", trimmedText(done))
+	}
+	return cmd
+}
+
+func parseBefore(text string) (admin.TrimRequest, error) {
+	if ms, ok := command.ParseMoment(text); ok {
+		return admin.TrimRequest{BeforeTimestampMS: &ms}, nil
+	}
+	if offset, err := strconv.ParseUint(text, 10, 64); err == nil {
+		return admin.TrimRequest{BeforeOffset: &offset}, nil
+	}
+	return admin.TrimRequest{}, exit.Usage("--before needs an offset or @TIME").Suggest("--before 5000000", "--before @2026-11-30T10:00:00Z")
+}
+
+func trimmedText(t admin.Trimmed) string {
+	what, first := goingText(t.Goes), output.Count(t.FirstOffset)
+	switch {
+	case t.Goes.Units == 0:
+		return "nothing to delete: no finished unit lies wholly before that place; the first offset is " + first
+	case t.DryRun:
+		return fmt.Sprintf("would delete %s; the first offset would be %s", what, first)
+	case t.Pending:
+		return fmt.Sprintf("the leader will delete %s, as soon as it can; the first offset will be %s", what, first)
+	}
+	return fmt.Sprintf("deleted %s; the first offset is %s", what, first)
 }

@@ -31,7 +31,7 @@ func streamCommand(t *terminal.Terminal) *cobra.Command {
 			"millrace stream describe orders", "one stream, with its bytes by kind",
 			"millrace stream retention orders --set max-age=7d", "change what is kept",
 			"millrace stream delete orders", "asks for the name first"),
-		streamCreate(t), streamList(t), streamDescribe(t), streamRetention(t), streamDelete(t))
+		streamCreate(t), streamList(t), streamDescribe(t), streamRetention(t), streamTrim(t), streamDelete(t))
 }
 
 // streamFlags are the flags of the commands about streams.
