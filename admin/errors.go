@@ -39,11 +39,11 @@ var (
 	errLimitedLogin    = errors.New("too many different wrong passwords came from your address for this user")
 	errLoopbackLogin   = errors.New("the user is let in from loopback alone, and not through a proxy")
 	errLateLogin       = errors.New("the password could not be checked in time")
-	errOtherHost       = errors.New("this node does not go by the name that it was asked under")
+	errOtherHost       = errors.New("the Host header is not a name of this node")
 	errManyConnections = errors.New("more than one connection has that name")
 	errNoReference     = errors.New("nothing is stored under the reference")
 	errReferenceTaken  = errors.New("something is stored under the reference already")
-	errNothingRead     = errors.New("the stream is empty: no stored offset says that nothing was read")
+	errNothingRead     = errors.New("the stream is empty, so there is no offset to store")
 )
 
 // Codes of errors that the command line tells apart.

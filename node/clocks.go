@@ -200,7 +200,7 @@ func (k *clocks) start(ctx context.Context) {
 	defer cancel()
 	for !k.enough() {
 		if !sleep(ctx, 5*time.Millisecond) {
-			k.log.Warn("too few nodes say what time it is; until more do, no message is deleted for its age", "clocks", len(k.now())+1, "members", len(k.others())+1)
+			k.log.Warn("too few nodes have reported their time; retention by age waits for more", "clocks", len(k.now())+1, "members", len(k.others())+1)
 			return
 		}
 	}
@@ -210,11 +210,11 @@ func (k *clocks) start(ctx context.Context) {
 func (k *clocks) timeChanged(change plan.TimeChange, by time.Duration) {
 	switch change {
 	case plan.TimeBegins:
-		k.log.Info("no other node has kept the time: the age of messages is judged by the clocks as they are", "clocks", len(k.now())+1)
+		k.log.Info("no other node has kept the time: the age of messages now follows the current clocks", "clocks", len(k.now())+1)
 	case plan.TimeTaken:
-		k.log.Info("another node has kept the time, which counts here too")
+		k.log.Info("adopted the time that another node has kept")
 	case plan.TimeSet:
-		k.log.Warn("most clocks were set, or this machine was suspended; messages stay for as long as they should", "by", by.String())
+		k.log.Warn("most clocks were set, or this machine was suspended; the jump does not shorten the retention of messages", "by", by.String())
 	}
 }
 

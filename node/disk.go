@@ -72,7 +72,7 @@ func (s *storage) diskChanged(disk replication.DiskStatus) {
 	}
 	switch {
 	case disk.Level == plan.DiskAlarm:
-		s.log.Error("disk alarm: publishers are stopped; readers and deletions go on", figures...)
+		s.log.Error("disk alarm: publishers are stopped; consumers and deletions continue", figures...)
 	case disk.Level == plan.DiskLow:
 		s.log.Warn("the disk is getting low: retention runs now", figures...)
 	case stopped:
@@ -112,7 +112,7 @@ func (s *storage) peerDisksChanged() {
 			s.log.Info("no other node's disk is low any more")
 		} else {
 			s.peerDisks.low.Store(&low)
-			s.log.Warn("disks of other nodes are low: publishers of streams led here wait where no majority has room",
+			s.log.Warn("disks of other nodes are low: streams led here stop their publishers if no majority has space",
 				"nodes", slices.Sorted(maps.Keys(low)))
 		}
 		s.replicas.DisksChanged()

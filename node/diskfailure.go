@@ -60,9 +60,9 @@ func remedy(why error, final bool) string {
 		what = "find out why the file system is read-only (dmesg), and mount it for writing"
 	}
 	if final {
-		return what + "; then start the node anew. If the data is lost, start it with an empty directory: other nodes fill it"
+		return what + "; then restart the node. If the data is lost, start it with an empty directory: other nodes fill it"
 	}
-	return what + "; the node goes on by itself"
+	return what + "; the node recovers by itself"
 }
 
 // leaveTimeout bounds the orderly close of client connections after a disk failure.

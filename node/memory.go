@@ -69,7 +69,7 @@ func (m *memoryAlarm) watch(ctx context.Context, clients *broker.Broker, log hcl
 		clients.SetAlarm(memoryReason, on)
 		figures := []any{"used", humanize.IBytes(uint64(m.used.Load())), "limit", humanize.IBytes(uint64(m.limit)), "setting", "memory.limit"}
 		if on {
-			log.Error("memory alarm: publishers are stopped; readers go on", figures...)
+			log.Error("memory alarm: publishers are stopped; consumers continue", figures...)
 		} else {
 			log.Info("memory alarm is over: publishers go on", figures...)
 		}

@@ -17,7 +17,7 @@ import (
 const forOthers fs.FileMode = 0o077
 
 // errModeless means that the file system, such as FAT, ignores changes of permissions.
-var errModeless = errors.New("the file system keeps other permissions than it was told")
+var errModeless = errors.New("the file system ignores changes of permissions")
 
 // closeToOthers removes other users' access to the data directory, which holds every
 // message. A failure is only a warning, because container volumes often belong to root and

@@ -108,11 +108,11 @@ func (s *storage) beginEmpty() {
 	s.beganEmpty = true
 	next := "it founds a new cluster, which has no streams"
 	if len(s.config.Join) > 0 || s.config.BootstrapExpect > 1 {
-		next = "it asks the nodes that it is to join, and founds a cluster only together with all that are expected"
+		next = "it contacts the nodes to join, and founds a cluster only with all expected nodes"
 	}
 	figures := []any{"data", s.config.DataDir, "next", next}
 	if streams := len(s.store.List()); streams > 0 {
-		s.log.Warn("the data directory has streams, but not the node that they belong to: it begins anew",
+		s.log.Warn("the data directory has streams, but not the node that they belong to: starting as a new node",
 			append(figures, "streams", streams)...)
 		return
 	}
@@ -164,11 +164,11 @@ func (s *storage) runEnded(stream chunk.Incarnation, err error) {
 }
 
 func (s *storage) evicted(stream chunk.Incarnation, stats tracking.Stats) {
-	s.log.Warn("tracking is full: the least recently used references go (tracking.stored_offsets, tracking.publishers)",
+	s.log.Warn("tracking is full: the least recently used references are evicted (tracking.stored_offsets, tracking.publishers)",
 		"stream", stream.String(), "stored_offsets", stats.Offsets, "stored_offsets_evicted", stats.OffsetsEvicted,
 		"publishers", stats.Publishers, "publishers_evicted", stats.PublishersEvicted)
 }
 
 func (s *storage) fileRestored(file string) {
-	s.log.Warn("a file of the node was gone and was written anew: does something else remove files here?", "file", file)
+	s.log.Warn("a missing file of the node was written again; check whether another program removes files here", "file", file)
 }

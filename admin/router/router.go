@@ -28,7 +28,7 @@ import (
 // Errors that a Router passes to Refuse.
 var (
 	ErrUncleanPath = errors.New("the path is not clean")
-	ErrBadQuery    = errors.New("a parameter makes no sense")
+	ErrBadQuery    = errors.New("invalid parameter")
 )
 
 // A Route is a method and a path with their handler. In the path, {x} matches one segment,

@@ -1,10 +1,10 @@
-// Package config answers: how is this node set up, and who said so?
+// Package config answers: which settings does a node have, and where does each value come
+// from?
 //
-// One table (settings) names every setting once. Its key is the key in the
-// TOML file; the flag and the environment variable follow from it: stream.addr
-// is --stream-addr and MILLRACE_STREAM__ADDR. A flag beats the environment,
-// the environment the file, the file the default. A key that no setting has
-// stops the start and is named.
+// The table in settings.go declares each setting once, by its key in the TOML file. The flag
+// and the environment variable derive from the key: stream.addr is --stream-addr and
+// MILLRACE_STREAM__ADDR. A flag overrides the environment, which overrides the file, which
+// overrides the default. An unknown key is an error.
 package config
 
 import (
@@ -33,11 +33,10 @@ type Config struct {
 	HTTPAddr       string
 	HTTPTLSAddr    string // empty: not served
 	ManagementAddr string // empty: not served
-	// HTTPHosts are names that operators may ask the node under, besides those
-	// that it goes by anyway.
+	// HTTPHosts are further host names that the HTTP ports accept.
 	HTTPHosts   []string
 	HTTPMetrics string // MetricsOpen or MetricsLogin
-	// HTTPConnections are those of all HTTP ports together.
+	// HTTPConnections bounds the connections of all HTTP ports together.
 	HTTPConnections int
 	NodeAddr        string
 	NodeAdvertised  string // empty: NodeAddr, with the port that it got
@@ -52,35 +51,34 @@ type Config struct {
 	LogLevel          string
 	// PublisherDuplicate decides between two sessions of one reference.
 	PublisherDuplicate string
-	// Broker are the limits and patience of the stream port.
+	// Broker holds the limits and timeouts of the stream port.
 	Broker broker.Config
 	// Tracking is how stored offsets and publishers' sequences are kept.
 	Tracking Tracking
-	// RetentionInterval is how often streams' limits are looked at without
-	// another reason.
+	// RetentionInterval is the period of the retention check.
 	RetentionInterval time.Duration
 	// ScrubPeriod is the time within which every byte on disk is read once.
 	ScrubPeriod time.Duration
 	// MemoryLimit is what the process may use, in bytes; 0: what the system says.
 	MemoryLimit int64
-	// Disk tells how much of the disk stays free.
+	// Disk sets how much disk space must stay free.
 	Disk plan.DiskRule
 	// Join, BootstrapExpect and SecretFile are about clusters.
 	Join            []string
 	BootstrapExpect int
 	SecretFile      string
-	// NodeCert, NodeKey and NodeCA are files: what this node shows to others,
-	// and the authorities that theirs come from.
+	// NodeCert and NodeKey are the files that identify this node to other nodes. NodeCA
+	// holds the authorities that verify theirs.
 	NodeCert, NodeKey, NodeCA string
-	// TLSCert and TLSKey are files: what clients and operators see. TLSClientCA
-	// has the authorities that clients' certificates come from, TLSVerify tells
-	// whether they are asked for one.
+	// TLSCert and TLSKey are the files for clients and operators. TLSClientCA holds the
+	// authorities that verify client certificates. TLSVerify selects whether clients need
+	// one.
 	TLSCert, TLSKey, TLSClientCA, TLSVerify string
 	// Dev lets guest/guest in on loopback and listens nowhere else.
 	Dev bool
 }
 
-// Tracking holds what package tracking and the log call by the same names.
+// Tracking holds the settings for stored offsets and publishers' sequences.
 type Tracking struct {
 	// IntervalMin, IntervalMax and IntervalLongest pace the writing of stored
 	// offsets; ShareSpan is the time over which their share is measured.
@@ -88,11 +86,11 @@ type Tracking struct {
 	ControlRollBytes                                     int64
 	// StoredOffsets and Publishers cap each stream's state.
 	StoredOffsets, Publishers int
-	// Grace is how long a stored offset stays that retention has overtaken.
+	// Grace is how long a stored offset is kept after retention has passed it.
 	Grace time.Duration
 }
 
-// Pacing is what the pacer takes, in milliseconds.
+// Pacing converts the settings for tracking.Pacer, which counts in milliseconds.
 func (t Tracking) Pacing() tracking.Pacing {
 	return tracking.Pacing{
 		IntervalMin: t.IntervalMin.Milliseconds(), IntervalMax: t.IntervalMax.Milliseconds(),
@@ -112,8 +110,8 @@ func (t Tracking) validate(bad func(key, format string, args ...any)) {
 	}
 }
 
-// Server is the default of `millrace server`: clients from everywhere,
-// operators from this machine alone.
+// Server returns the defaults of `millrace server`. Clients may connect from anywhere, and
+// operators from this machine only.
 func Server() Config {
 	var c Config
 	c.DataDir = "./millrace-data"
@@ -135,7 +133,7 @@ func Server() Config {
 		StoredOffsets:    tracking.OffsetsMaxDefault, Publishers: tracking.PublishersMaxDefault, Grace: tracking.GraceDefault * time.Millisecond,
 	}
 	c.Broker = broker.Defaults()
-	c.Broker.AdvertisedHost, c.Broker.AdvertisedPort = "", 0 // c's own, once the ports are known
+	c.Broker.AdvertisedHost, c.Broker.AdvertisedPort = "", 0 // set once the ports are known
 	return c
 }
 
@@ -160,7 +158,7 @@ var duplicatePolicies = []string{"takeover", "refuse", "share"}
 // memoryMin is what a node with some streams and clients needs.
 const memoryMin = 128 << 20
 
-// httpConnectionsMin has place for the page in two browsers and for health checks.
+// httpConnectionsMin is enough for two browsers and health checks.
 const httpConnectionsMin = 16
 
 // nodesMax bounds the nodes of a cluster.
@@ -256,8 +254,8 @@ func (c Config) Validate() error {
 	return errors.Join(append(all, c.Broker.Validate())...)
 }
 
-// validateNumbers holds times against their ranges. A 0 under stream stands for the
-// default, apart from the heartbeat's: settings files of 0.1 have it.
+// validateNumbers checks the ranges of numbers and durations. Under stream, 0 selects the
+// default, because settings files of 0.1 contain such zeros. The heartbeat is the exception.
 func (c Config) validateNumbers(bad func(key, format string, args ...any)) {
 	for _, s := range settings {
 		switch field := s.value(&c).(type) {
@@ -292,8 +290,8 @@ const (
 
 var verifications = []string{VerifyNone, VerifyOptional, VerifyRequired}
 
-// Verify is TLSVerify, or its default: clients may show a certificate where there
-// are authorities for it.
+// Verify returns TLSVerify or its default: client certificates are optional if TLSClientCA
+// is set.
 func (c Config) Verify() string {
 	switch {
 	case c.TLSVerify != "":
@@ -318,8 +316,8 @@ func (c Config) validateTLS(bad func(key, format string, args ...any)) {
 	}
 }
 
-// Clustered tells whether the node talks to others. Without a way to prove who
-// they are it stays alone.
+// Clustered reports whether the node talks to other nodes. That needs a secret or a
+// certificate.
 func (c Config) Clustered() bool { return c.NodeCert != "" || c.SecretFile != "" }
 
 func addressProblem(addr string, emptyOff bool) string {

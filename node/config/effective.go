@@ -13,17 +13,17 @@ import (
 // sourceDefault is the source of a value that nobody set.
 const sourceDefault = "default"
 
-// Effective is a setting as a node would have it.
+// Effective is the value of a setting after all sources are applied.
 type Effective struct {
 	Key    string `json:"key"`
 	Value  any    `json:"value"`
 	Source string `json:"source"` // default, or what set it
-	// Set: some source did.
+	// Set is false if no source has set the value.
 	Set bool `json:"set"`
 }
 
-// Explain is Load, and says of each setting who set it. If Validate fails, it returns the
-// whole list beside the error.
+// Explain is like Load, but also reports the source of each setting. If Validate fails, it
+// returns the whole list together with the error.
 func Explain(defaults Config, path string, environ []string, flags *pflag.FlagSet) ([]Effective, error) {
 	l, err := read(path, environ, flags)
 	if err != nil {
@@ -41,8 +41,7 @@ func Explain(defaults Config, path string, environ []string, flags *pflag.FlagSe
 	return all, l.located(c.Validate())
 }
 
-// shown is the setting's value as TOML, JSON and people read it: durations as
-// text.
+// shown returns the setting's value for display. Durations become text.
 func (s setting) shown(c *Config) any {
 	switch v := s.value(c).(type) {
 	case *string:
@@ -85,7 +84,7 @@ func Template() string {
 	return b.String()
 }
 
-// table is the TOML table that the setting is in; those of none come first.
+// table returns the setting's TOML table. Settings without a table come first.
 func (s setting) table() string {
 	if at := strings.LastIndexByte(s.key, '.'); at >= 0 {
 		return s.key[:at]

@@ -15,8 +15,8 @@ import (
 const (
 	// fileBytesMax is a hundred times a file with every setting and its comment.
 	fileBytesMax = 1 << 20
-	// bracketsMax bounds how deep values may lie in each other: the parser calls
-	// itself for each level, and a million of them end the process.
+	// bracketsMax bounds the nesting of values. The parser is recursive, so a million levels
+	// would overflow the stack.
 	bracketsMax = 10_000
 	// keyBytesMax is more than any setting's key has. Longer keys are cut, so that a long
 	// table name costs nothing for each key in it.
@@ -31,12 +31,12 @@ type tomlFile struct {
 	values  source
 	tables  map[string]int // the line of each
 	unknown complaints
-	// line is that of the offset at, which only grows.
+	// line is the line number at the offset at, which only grows.
 	line, at int
 }
 
-// readFile reads the settings in a TOML file. It works key by key and not by way
-// of Go values, since these have no lines.
+// readFile reads a TOML file key by key. Decoding it into Go values would lose the line
+// numbers.
 func readFile(path string) (source, error) {
 	text, err := usertext.Read(path, fileBytesMax)
 	if err != nil {
@@ -120,8 +120,7 @@ func (f *tomlFile) refuse(key string) {
 	f.unknown.add(func() error { return unknownKey(key, f.place(), nearest(key, keys())) })
 }
 
-// key is the key of an expression, its parts with dots between; it moves on to the
-// key's line.
+// key returns the dotted key of an expression, and advances to its line.
 func (f *tomlFile) key(e *unstable.Node) string {
 	key := ""
 	for parts := e.Key(); parts.Next(); {
@@ -148,10 +147,11 @@ func (f *tomlFile) moveTo(at int) {
 
 func (f *tomlFile) place() string { return fmt.Sprintf("%s, line %d", f.path, f.line) }
 
-// lookalikes are what web pages and word processors make of blanks and quotes.
+// lookalikes are the characters that web pages and word processors substitute for spaces and
+// quotes.
 const lookalikes = "\u00a0\u2018\u2019\u201c\u201d"
 
-// syntaxError shows the line, where what can't be seen in an editor has its code.
+// syntaxError quotes the faulty line, with invisible characters escaped.
 func (f *tomlFile) syntaxError(err error) error {
 	var at *unstable.ParserError
 	if errors.As(err, &at) {

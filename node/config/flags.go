@@ -19,8 +19,7 @@ func AddFlags(flags *pflag.FlagSet, defaults Config) {
 	}
 }
 
-// A Flag is that of a setting. It keeps what was typed, and Load reads it as it
-// reads the other sources.
+// A Flag keeps the text that was typed for a setting. Load parses it like the other sources.
 type Flag struct {
 	kind     string // as the help shows it
 	standard string
@@ -46,7 +45,7 @@ func (s setting) newFlag(defaults *Config) *Flag {
 }
 
 func (f *Flag) Set(text string) error {
-	if f.kind != "strings" { // of others the last one counts
+	if f.kind != "strings" { // for a single value, the last flag wins
 		f.typed = nil
 	}
 	f.typed = append(f.typed, text)

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// ErrUnknownKey: a source sets a key that no setting has. The start stops,
-// since a misspelt limit that is silently ignored is found out too late.
+// ErrUnknownKey means that a source sets an unknown key. That stops the start, because an
+// ignored typo in a limit would be noticed too late.
 var ErrUnknownKey = errors.New("unknown configuration key")
 
 // Load lays the sources over defaults: the TOML file at path (none if empty),
@@ -30,7 +30,7 @@ func Load(defaults Config, path string, environ []string, flags *pflag.FlagSet) 
 // given is what one source says about a setting.
 type given struct {
 	texts  []string
-	list   bool   // the texts are items; else each is as a person typed it
+	list   bool   // the texts are list items, not typed values
 	source string // "flag --join"
 	place  string // the same, with the line of a file
 }
@@ -53,8 +53,8 @@ func read(path string, environ []string, flags *pflag.FlagSet) (layers, error) {
 	return layers{readFlags(flags), environment, file}, err
 }
 
-// of returns what counts for a setting; ok is false where no source says anything.
-// Only a text or a list can be empty, so that an empty number says nothing.
+// of returns the value that applies to a setting, if any source sets it. Only texts and
+// lists can be empty, so an empty number counts as not set.
 func (l layers) of(s setting) (g given, ok bool) {
 	for _, source := range l {
 		if g, ok := source[s.key]; ok && (s.textual() || strings.TrimSpace(strings.Join(g.texts, "")) != "") {
@@ -76,7 +76,7 @@ func (l layers) over(defaults Config) (Config, error) {
 	return c, errors.Join(problems...)
 }
 
-// located adds to each problem of Validate who set the value. A problem begins
+// located adds the value's source to each problem that Validate reports. A problem starts
 // with the setting's key.
 func (l layers) located(err error) error {
 	var all complaints
@@ -109,11 +109,10 @@ func apart(err error) (all []error) {
 	return all
 }
 
-// readEnvironment takes MILLRACE_ variables. One without a double underscore
-// that is no setting's is not ours to judge: the CLI has variables of its own
-// (MILLRACE_ADDR), and Kubernetes sets MILLRACE_PORT and the like for a service
-// of that name. An empty variable says nothing, since scripts and Compose files pass empty
-// ones for values that are not set.
+// readEnvironment reads the MILLRACE_ variables. It ignores an unknown one without a double
+// underscore: the CLI has its own (MILLRACE_ADDR), and Kubernetes sets MILLRACE_PORT and
+// others for a service of that name. An empty variable counts as not set, because scripts
+// and Compose files pass unset values that way.
 func readEnvironment(environ []string) (source, error) {
 	variables := source{}
 	var unknown complaints
@@ -123,7 +122,7 @@ func readEnvironment(environ []string) (source, error) {
 			continue
 		}
 		s, ok := settingByEnv(name)
-		empty := strings.Trim(value, ", \t\r\n\"'") == "" // "$A,$B" without A and B is too
+		empty := strings.Trim(value, ", \t\r\n\"'") == "" // includes "$A,$B" with both unset
 		switch {
 		case ok && !empty:
 			by := "variable " + name
@@ -135,9 +134,8 @@ func readEnvironment(environ []string) (source, error) {
 	return variables, unknown.err()
 }
 
-// unquoted takes away what files of variables leave around values: some readers
-// of such files keep quotes, blanks and the \r of Windows. A path that exists with
-// them stays as it is.
+// unquoted strips the quotes, spaces and carriage returns that some readers of environment
+// files leave around a value. It keeps them if a path of that exact name exists.
 func (s setting) unquoted(value string) string {
 	if s.path() {
 		if _, err := os.Stat(value); err == nil {
@@ -161,8 +159,8 @@ func unknownKey(key, source, near string) error {
 	return fmt.Errorf("%w %q in %s", ErrUnknownKey, key, source)
 }
 
-// complaintsMax is how many problems of one source are told: whoever gave the
-// wrong file needs the first few.
+// complaintsMax bounds the problems reported for one source. The first few are enough to
+// recognize a wrong file.
 const complaintsMax = 10
 
 // complaints collects the problems of a source.

@@ -9,7 +9,7 @@ import (
 type setting struct {
 	key   string
 	usage string
-	// server: the setting makes sense for `server` alone, not for `dev`.
+	// server is set if the setting applies to `server` only, not to `dev`.
 	server bool
 	value  func(*Config) any // a pointer to its field
 }
@@ -19,32 +19,32 @@ type setting struct {
 var settings = []setting{
 	{"data.dir", "folder that holds everything this node keeps", false, func(c *Config) any { return &c.DataDir }},
 	{"stream.addr", "where clients of the stream protocol connect", false, func(c *Config) any { return &c.StreamAddr }},
-	{"stream.tls.addr", "where they connect over TLS, if there is a tls.cert; empty = nowhere", false, func(c *Config) any { return &c.StreamTLSAddr }},
-	{"tls.cert", "file with the certificate that clients and operators see (millrace cert server); taken anew when it changes", false, func(c *Config) any { return &c.TLSCert }},
-	{"tls.key", "file with its key", false, func(c *Config) any { return &c.TLSKey }},
+	{"stream.tls.addr", "where stream clients connect over TLS, if tls.cert is set; empty = off", false, func(c *Config) any { return &c.StreamTLSAddr }},
+	{"tls.cert", "file with the certificate for clients and operators (millrace cert server); reloaded when it changes", false, func(c *Config) any { return &c.TLSCert }},
+	{"tls.key", "file with the private key for tls.cert", false, func(c *Config) any { return &c.TLSKey }},
 	{"tls.client_ca", "file with the authorities that stream clients' certificates come from", false, func(c *Config) any { return &c.TLSClientCA }},
-	{"tls.verify", "stream clients' certificates are wanted: none, optional or required (default: optional with tls.client_ca)", false, func(c *Config) any { return &c.TLSVerify }},
-	{"tls.login_from", "what in its certificate names a client that logs in by it (EXTERNAL): common_name, distinguished_name (as in RabbitMQ: O=client,CN=vm) or subject_alternative_name", false, func(c *Config) any { return &c.Broker.CertificateLogin }},
-	{"http.addr", "where the page, the HTTP API and the metrics are", false, func(c *Config) any { return &c.HTTPAddr }},
-	{"http.tls.addr", "where the same is over TLS; empty = not served", false, func(c *Config) any { return &c.HTTPTLSAddr }},
-	{"http.hosts", "names, besides this node's own, that the page and both HTTP APIs may be asked under; IP addresses and localhost always may", false, func(c *Config) any { return &c.HTTPHosts }},
-	{"http.metrics", "who may read /metrics and /metrics/streams: open = everybody, login = users with the tag monitoring, and others with a tag the streams of their own virtual hosts", false, func(c *Config) any { return &c.HTTPMetrics }},
-	{"http.connections", "connections of all HTTP ports; beyond, those are closed that keep the node waiting longest; one address gets half of them", true, func(c *Config) any { return &c.HTTPConnections }},
-	{"management.addr", "where the subset of the management API is; empty = not served", false, func(c *Config) any { return &c.ManagementAddr }},
+	{"tls.verify", "whether stream clients need a certificate: none, optional or required (default: optional with tls.client_ca)", false, func(c *Config) any { return &c.TLSVerify }},
+	{"tls.login_from", "certificate field that holds the user name for EXTERNAL logins: common_name, distinguished_name (as in RabbitMQ: O=client,CN=vm) or subject_alternative_name", false, func(c *Config) any { return &c.Broker.CertificateLogin }},
+	{"http.addr", "address of the page, the HTTP API and the metrics", false, func(c *Config) any { return &c.HTTPAddr }},
+	{"http.tls.addr", "address of the page, the HTTP API and the metrics over TLS; empty = off", false, func(c *Config) any { return &c.HTTPTLSAddr }},
+	{"http.hosts", "further host names that the page and both HTTP APIs accept; the node's own names, IP addresses and localhost always work", false, func(c *Config) any { return &c.HTTPHosts }},
+	{"http.metrics", "who may read /metrics and /metrics/streams: open = everybody; login = users with the tag monitoring, while other tagged users see the streams of their own virtual hosts", false, func(c *Config) any { return &c.HTTPMetrics }},
+	{"http.connections", "limit on connections to all HTTP ports; at the limit the node closes the one that has kept it waiting longest; one address may use half", true, func(c *Config) any { return &c.HTTPConnections }},
+	{"management.addr", "address of the RabbitMQ-compatible management API; empty = off", false, func(c *Config) any { return &c.ManagementAddr }},
 	{"node.addr", "where other nodes connect", false, func(c *Config) any { return &c.NodeAddr }},
-	{"node.advertised", "host:port that other nodes are told to connect to, where they reach node.addr by another way", true, func(c *Config) any { return &c.NodeAdvertised }},
-	{"gossip.addr", "where nodes tell each other who is there", false, func(c *Config) any { return &c.GossipAddr }},
+	{"node.advertised", "host:port at which other nodes reach node.addr, if that differs", true, func(c *Config) any { return &c.NodeAdvertised }},
+	{"gossip.addr", "address for gossip, by which nodes detect each other's failures", false, func(c *Config) any { return &c.GossipAddr }},
 	{"node.name", "this node's name; kept for the data directory's life", false, func(c *Config) any { return &c.NodeName }},
 	{"advertised.host", "host that clients are told to connect to", false, func(c *Config) any { return &c.AdvertisedHost }},
 	{"advertised.port", "port that clients are told to connect to; 0 = the one listened on", false, func(c *Config) any { return &c.AdvertisedPort }},
-	{"advertised.tls_host", "the same for clients over TLS (default: advertised.host)", false, func(c *Config) any { return &c.AdvertisedTLSHost }},
-	{"advertised.tls_port", "the same for clients over TLS; 0 = the one listened on", false, func(c *Config) any { return &c.AdvertisedTLSPort }},
+	{"advertised.tls_host", "host that TLS clients are told to connect to (default: advertised.host)", false, func(c *Config) any { return &c.AdvertisedTLSHost }},
+	{"advertised.tls_port", "port that TLS clients are told to connect to; 0 = the one listened on", false, func(c *Config) any { return &c.AdvertisedTLSPort }},
 	{"log.level", "trace, debug, info, warn, error or off", false, func(c *Config) any { return &c.LogLevel }},
 	{"stream.frame_max", "largest frame accepted after Open, in bytes", true, func(c *Config) any { return &c.Broker.FrameMax }},
 	{"stream.initial_frame_max", "largest frame accepted before Open, in bytes", true, func(c *Config) any { return &c.Broker.InitialFrameMax }},
 	{"stream.heartbeat", "heartbeat that is proposed to clients; negative = none", true, func(c *Config) any { return &c.Broker.Heartbeat }},
-	{"stream.handshake_timeout", "from the accepted socket to Open", true, func(c *Config) any { return &c.Broker.HandshakeTimeout }},
-	{"stream.tls.handshake_timeout", "the part of it that TLS may take", true, func(c *Config) any { return &c.Broker.TLSHandshakeTimeout }},
+	{"stream.handshake_timeout", "how long a client may take from connecting to Open", true, func(c *Config) any { return &c.Broker.HandshakeTimeout }},
+	{"stream.tls.handshake_timeout", "how much of stream.handshake_timeout the TLS handshake may take", true, func(c *Config) any { return &c.Broker.TLSHandshakeTimeout }},
 	{"stream.failed_login_delay", "how long the answer to a failed login is withheld", true, func(c *Config) any { return &c.Broker.FailedLoginDelay }},
 	{"stream.close_timeout", "how long a client may take to answer our Close", true, func(c *Config) any { return &c.Broker.CloseTimeout }},
 	{"stream.partial_frame_timeout", "how long a frame may take to arrive whole, where no heartbeat was agreed", true, func(c *Config) any { return &c.Broker.PartialFrameTimeout }},
@@ -53,41 +53,41 @@ var settings = []setting{
 	{"stream.request_timeout", "how long a command may wait inside the node", true, func(c *Config) any { return &c.Broker.RequestTimeout }},
 	{"stream.consumer_update_timeout", "how long a single active consumer may take to answer before it loses its turn", true, func(c *Config) any { return &c.Broker.ConsumerUpdateTimeout }},
 	{"stream.group_patience", "how long a node may be out of contact before its single active consumers are passed over; the same on all nodes", true, func(c *Config) any { return &c.Broker.GroupPatience }},
-	{"stream.connections", "connections of the node", true, func(c *Config) any { return &c.Broker.Connections }},
-	{"stream.connections_per_address", "connections of one address other than loopback", true, func(c *Config) any { return &c.Broker.ConnectionsPerAddress }},
-	{"stream.new_connections_per_address", "new connections a second of one address other than loopback, for long; as many as stream.connections_per_address may come at once", true, func(c *Config) any { return &c.Broker.NewConnectionsPerAddress }},
-	{"stream.unopened_connections", "connections that may be logging in at once; further ones wait, and those that say nothing for 3 s are dropped for them", true, func(c *Config) any { return &c.Broker.Unopened }},
-	{"stream.unopened_connections_per_address", "number of them from which on those of one address are dropped after 2 s of silence", true, func(c *Config) any { return &c.Broker.UnopenedPerAddress }},
-	{"stream.failed_logins_per_minute", "different wrong passwords a minute of a user at one address other than loopback, at the HTTP ports too; further ones are refused there", true, func(c *Config) any { return &c.Broker.FailedLogins }},
+	{"stream.connections", "limit on stream connections to this node", true, func(c *Config) any { return &c.Broker.Connections }},
+	{"stream.connections_per_address", "limit on connections from one address other than loopback", true, func(c *Config) any { return &c.Broker.ConnectionsPerAddress }},
+	{"stream.new_connections_per_address", "sustained rate of new connections per second from one address other than loopback; a burst may reach stream.connections_per_address", true, func(c *Config) any { return &c.Broker.NewConnectionsPerAddress }},
+	{"stream.unopened_connections", "limit on connections that are logging in; further ones wait, and replace those that are silent for 3 s", true, func(c *Config) any { return &c.Broker.Unopened }},
+	{"stream.unopened_connections_per_address", "once one address has this many connections logging in, they are dropped after 2 s of silence", true, func(c *Config) any { return &c.Broker.UnopenedPerAddress }},
+	{"stream.failed_logins_per_minute", "limit on different wrong passwords per minute for one user from one address other than loopback; it includes the HTTP ports", true, func(c *Config) any { return &c.Broker.FailedLogins }},
 	{"stream.loopback_users", "users that may log in from loopback alone", true, func(c *Config) any { return &c.Broker.LoopbackUsers }},
-	{"stream.publishers_per_connection", "publishers of a connection", true, func(c *Config) any { return &c.Broker.Publishers }},
-	{"stream.subscriptions_per_connection", "subscriptions of a connection", true, func(c *Config) any { return &c.Broker.Subscriptions }},
+	{"stream.publishers_per_connection", "limit on the publishers of one connection", true, func(c *Config) any { return &c.Broker.Publishers }},
+	{"stream.subscriptions_per_connection", "limit on the subscriptions of one connection", true, func(c *Config) any { return &c.Broker.Subscriptions }},
 	{"stream.unconfirmed_bytes", "published bytes of a connection that may be unconfirmed", true, func(c *Config) any { return &c.Broker.UnconfirmedBytes }},
-	{"stream.unconfirmed_bytes_node", "the same of all connections together", true, func(c *Config) any { return &c.Broker.UnconfirmedBytesNode }},
+	{"stream.unconfirmed_bytes_node", "published bytes of all connections that may be unconfirmed", true, func(c *Config) any { return &c.Broker.UnconfirmedBytesNode }},
 	{"stream.answer_bytes", "bytes that may wait to be written to a connection, deliveries apart", true, func(c *Config) any { return &c.Broker.AnswerBytes }},
 	{"stream.deliver_bytes", "bytes of one round of deliveries", true, func(c *Config) any { return &c.Broker.DeliverBytes }},
 	{"stream.streams_per_node", "streams that clients may create, for each node of the cluster", true, func(c *Config) any { return &c.Broker.Streams }},
-	{"stream.credit", "chunks that a subscription may be owed", true, func(c *Config) any { return &c.Broker.Credit }},
-	{"publisher.duplicate", "a reference is declared again: takeover, refuse or share", true, func(c *Config) any { return &c.PublisherDuplicate }},
+	{"stream.credit", "limit on a subscription's credit, in chunks", true, func(c *Config) any { return &c.Broker.Credit }},
+	{"publisher.duplicate", "what happens when a publisher declares a reference that is in use: takeover, refuse or share", true, func(c *Config) any { return &c.PublisherDuplicate }},
 	{"tracking.interval_min", "least time between two writes of stored offsets", true, func(c *Config) any { return &c.Tracking.IntervalMin }},
-	{"tracking.interval_max", "longest that a stored offset waits to be written while all of them keep to 2 % of user bytes", true, func(c *Config) any { return &c.Tracking.IntervalMax }},
-	{"tracking.interval_longest", "the same however large their share grows", true, func(c *Config) any { return &c.Tracking.IntervalLongest }},
-	{"tracking.share_span", "time over which that share is measured", true, func(c *Config) any { return &c.Tracking.ShareSpan }},
-	{"tracking.control_roll_bytes", "bytes of stored offsets in a segment from which on it may be ended for them", true, func(c *Config) any { return &c.Tracking.ControlRollBytes }},
-	{"tracking.stored_offsets", "stored offsets of a stream; beyond, the least recently stored go. Set it alike on all nodes: the leader's counts", true, func(c *Config) any { return &c.Tracking.StoredOffsets }},
-	{"tracking.publishers", "publishers of a stream that are remembered; beyond, the least recently writing go. Set it alike on all nodes", true, func(c *Config) any { return &c.Tracking.Publishers }},
-	{"tracking.grace", "how long a stored offset stays that lies before the first message; 0 = not at all", true, func(c *Config) any { return &c.Tracking.Grace }},
-	{"retention.interval", "how often streams' limits are looked at without another reason", false, func(c *Config) any { return &c.RetentionInterval }},
-	{"scrub.period", "time within which every byte on disk is read once and held against its checksum", false, func(c *Config) any { return &c.ScrubPeriod }},
-	{"memory.limit", "memory that the node keeps to; 0 = GOMEMLIMIT, else three quarters of what the control group or the machine has", false, func(c *Config) any { return &c.MemoryLimit }},
+	{"tracking.interval_max", "longest wait before a stored offset is written, while stored offsets stay within 2 % of user bytes", true, func(c *Config) any { return &c.Tracking.IntervalMax }},
+	{"tracking.interval_longest", "longest wait before a stored offset is written, whatever the share of stored offsets", true, func(c *Config) any { return &c.Tracking.IntervalLongest }},
+	{"tracking.share_span", "period over which the share of stored offsets is measured", true, func(c *Config) any { return &c.Tracking.ShareSpan }},
+	{"tracking.control_roll_bytes", "bytes of stored offsets at which a segment may be closed early", true, func(c *Config) any { return &c.Tracking.ControlRollBytes }},
+	{"tracking.stored_offsets", "limit on a stream's stored offsets; the least recently stored is evicted. Use the same value on all nodes, because the leader's applies", true, func(c *Config) any { return &c.Tracking.StoredOffsets }},
+	{"tracking.publishers", "limit on a stream's publisher sequences; the least recently used is evicted. Use the same value on all nodes", true, func(c *Config) any { return &c.Tracking.Publishers }},
+	{"tracking.grace", "how long a stored offset is kept after retention has passed it; 0 = not at all", true, func(c *Config) any { return &c.Tracking.Grace }},
+	{"retention.interval", "period of the retention check", false, func(c *Config) any { return &c.RetentionInterval }},
+	{"scrub.period", "time in which the node reads every byte on disk once and verifies its checksum", false, func(c *Config) any { return &c.ScrubPeriod }},
+	{"memory.limit", "the node's memory limit; 0 = GOMEMLIMIT, else three quarters of what the control group or the machine has", false, func(c *Config) any { return &c.MemoryLimit }},
 	{"disk.free_min", "free bytes of the disk below which publishers are stopped; 0 = no limit", false, func(c *Config) any { return &c.Disk.FreeMin }},
-	{"disk.free_min_percent", "the same as a percentage of the disk; the higher of the two counts", false, func(c *Config) any { return &c.Disk.FreeMinPercent }},
-	{"disk.low_water_percent", "retention runs, and stopped publishers go on, at so many percent of that limit; under 100 is 100", false, func(c *Config) any { return &c.Disk.LowPercent }},
-	{"disk.floor_percent", "no message is written below so many percent of that limit: room for metadata and deletions", false, func(c *Config) any { return &c.Disk.FloorPercent }},
+	{"disk.free_min_percent", "disk.free_min as a percentage of the disk; the higher of the two applies", false, func(c *Config) any { return &c.Disk.FreeMinPercent }},
+	{"disk.low_water_percent", "percentage of the free-space limit below which retention runs, and above which stopped publishers resume; values under 100 count as 100", false, func(c *Config) any { return &c.Disk.LowPercent }},
+	{"disk.floor_percent", "percentage of the free-space limit below which no message is written; the rest is for metadata and deletions", false, func(c *Config) any { return &c.Disk.FloorPercent }},
 	{"join", "addresses of nodes to join", true, func(c *Config) any { return &c.Join }},
 	{"bootstrap.expect", "how many nodes start a new cluster together", true, func(c *Config) any { return &c.BootstrapExpect }},
 	{"node.tls.cert", "file with the certificate that this node shows to others (millrace cert issue)", true, func(c *Config) any { return &c.NodeCert }},
-	{"node.tls.key", "file with its key", true, func(c *Config) any { return &c.NodeKey }},
+	{"node.tls.key", "file with the private key for node.tls.cert", true, func(c *Config) any { return &c.NodeKey }},
 	{"node.tls.ca", "file with the authorities that the others' certificates come from", true, func(c *Config) any { return &c.NodeCA }},
 	{"cluster.secret_file", "file with the secret that the nodes of a cluster share (openssl rand -hex 32); in place of certificates, or beside them", true, func(c *Config) any { return &c.SecretFile }},
 }
@@ -120,8 +120,8 @@ var choices = map[string][]string{
 	"tls.login_from": {"common_name", "distinguished_name", "subject_alternative_name"},
 }
 
-// A timeRange is what a time may be, as people write it. The upper bounds are far
-// beyond what is of use. They find numbers that are not meant as seconds.
+// A timeRange bounds a duration. The generous upper bounds catch numbers that were not meant
+// as seconds.
 type timeRange struct{ least, most string }
 
 var timeout = timeRange{"1ms", "365d"}
@@ -137,17 +137,17 @@ var timeRanges = map[string]timeRange{
 	"scrub.period":       {"1s", "10Y"},
 }
 
-// stands says what stands in for a setting that is empty.
-var stands = map[string]string{
+// fallbacks describes the value that an empty setting takes.
+var fallbacks = map[string]string{
 	"node.advertised": "node.addr",
 	"gossip.addr":     "the host of node.addr, port 7946",
 	"node.name":       "the data directory's, else the host's name",
 	"advertised.host": "the stream address's host, else the host's name",
 }
 
-// help is the setting's usage, with what stands in for an empty default.
+// help returns the setting's usage text with its fallback.
 func (s setting) help(defaults *Config) string {
-	if text, ok := stands[s.key]; ok && s.shown(defaults) == "" {
+	if text, ok := fallbacks[s.key]; ok && s.shown(defaults) == "" {
 		return s.usage + " (default: " + text + ")"
 	}
 	return s.usage

@@ -60,8 +60,8 @@ func (s setting) number(text string) (int64, bool) {
 	return usertext.Whole(text)
 }
 
-// whole reads a number. One that the field can't hold is out of any range, so that
-// Validate refuses the nearest one that it can.
+// whole parses an integer. It clamps one that overflows the field, and Validate then rejects
+// it.
 func whole[N int | int64 | uint32](field *N, read func(string) (int64, bool), text string) bool {
 	n, ok := read(text)
 	if *field = N(n); int64(*field) != n {
@@ -70,8 +70,8 @@ func whole[N int | int64 | uint32](field *N, read func(string) (int64, bool), te
 	return ok
 }
 
-// items are those of a list. The word none is an empty one, for variables, where
-// nothing means that nobody has said anything.
+// items splits a list. The word none is the empty list, because an empty variable counts as
+// not set.
 func items(g given) []string {
 	list := []string{}
 	for _, text := range g.texts {
@@ -87,11 +87,10 @@ func items(g given) []string {
 	return list
 }
 
-// synonyms are words of RabbitMQ's and others' settings.
+// synonyms maps the words that RabbitMQ and other programs use to ours.
 var synonyms = map[string]string{"log.level warning": "warn", "log.level none": "off"}
 
-// word reads a text. Of known words the case makes no difference; a path stays as
-// it is.
+// word parses a text value. Known words ignore case, and paths stay unchanged.
 func (s setting) word(text string) string {
 	if s.path() {
 		return text

@@ -157,13 +157,13 @@ func (t *Certificates) Watch(ctx context.Context) {
 	var failures <-chan error
 	watcher, err := fsnotify.NewWatcher()
 	if err != nil {
-		t.log.Warn("certificates are looked at from time to time only", "every", pollEvery.String(), "error", err)
+		t.log.Warn("can't watch the certificate files; polling them instead", "every", pollEvery.String(), "error", err)
 	} else {
 		defer watcher.Close()
 		events, failures = watcher.Events, watcher.Errors
 		for _, folder := range t.folders() {
 			if err := watcher.Add(folder); err != nil {
-				t.log.Warn("the folder of a certificate can't be watched; it is looked at from time to time", "folder", folder, "every", pollEvery.String(), "error", err)
+				t.log.Warn("can't watch a certificate's folder; polling it instead", "folder", folder, "every", pollEvery.String(), "error", err)
 			}
 		}
 	}
@@ -207,7 +207,7 @@ func (t *Certificates) reload() {
 	err := t.refresh()
 	switch now := t.current(); {
 	case err != nil && err.Error() != was:
-		t.log.Warn("the certificate for clients has changed and can't be taken; the one before is shown on",
+		t.log.Warn("the certificate for clients has changed and can't be loaded; the previous one stays in use",
 			"error", err, "ends", before.leaf.NotAfter.UTC().Format(time.RFC3339))
 	case err == nil && now != before:
 		t.log.Info("the certificate for clients has changed", "subject", now.leaf.Subject.String(), "ends", now.leaf.NotAfter.UTC().Format(time.RFC3339))

@@ -93,7 +93,7 @@ func (s *Security) refresh() error {
 func (s *Security) report(fault error) {
 	switch was := s.fault; {
 	case fault != nil && (was == nil || fault.Error() != was.Error()):
-		s.log.Error("the nodes' secret or certificates have changed and can't be taken; those before hold on", "error", fault)
+		s.log.Error("the nodes' secret or certificates have changed and can't be loaded; the previous ones stay in use", "error", fault)
 	case fault == nil && was != nil:
 		s.log.Info("the nodes' secret and certificates can be read again")
 	}

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// Limit is a bound of memory with what sets it.
+// Limit is a memory limit and its source.
 type Limit struct {
 	Bytes int64 // 0: no bound is known
 	From  string
@@ -28,7 +28,7 @@ func Memory(root fs.FS) Limit {
 	return found
 }
 
-// physical is the machine's memory, 0 where it does not say.
+// physical returns the machine's memory, or 0 if that is unknown.
 func physical(root fs.FS) int64 {
 	text, err := fs.ReadFile(root, "proc/meminfo")
 	if err != nil {
@@ -43,8 +43,7 @@ func physical(root fs.FS) int64 {
 	return 0
 }
 
-// groupLimits are the limits of the control groups that the process is in, those
-// around them included.
+// groupLimits returns the limits of the process's control groups and their ancestors.
 func groupLimits(root fs.FS) []Limit {
 	file, err := root.Open("proc/self/cgroup")
 	if err != nil {
@@ -68,9 +67,8 @@ func groupLimits(root fs.FS) []Limit {
 	return limits
 }
 
-// upwards reads a group's limit and those of all groups around it. In a container the
-// group's path is often the host's, while the container's own group is mounted at the
-// top: paths that do not exist are stepped over.
+// upwards reads the limits of a group and its ancestors. It skips missing paths: a container
+// often sees the host's path, while its own group is mounted at the root.
 func upwards(root fs.FS, mount, group, file string) (limits []Limit) {
 	for at := path.Join("/", group); ; at = path.Dir(at) {
 		if text, err := fs.ReadFile(root, path.Join(mount, at, file)); err == nil {
@@ -85,5 +83,5 @@ func upwards(root fs.FS, mount, group, file string) (limits []Limit) {
 	}
 }
 
-// unlimited is below the number by which version 1 says that there is no limit.
+// unlimited is below the number that cgroup version 1 uses for "no limit".
 const unlimited = 1 << 60

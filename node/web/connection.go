@@ -10,14 +10,14 @@ import (
 	"github.com/millrace/millrace/budget"
 )
 
-// connection is one client's of an HTTP port.
+// connection is one connection to an HTTP port.
 type connection struct {
 	net.Conn
 	guard   *Guard
 	address netip.Addr
 	account *budget.Account
-	// waits is since when the node waits for the client, in Unix nanoseconds; 0: it is
-	// the client who waits.
+	// waits is when the node began to wait for the client, in Unix nanoseconds. It is 0
+	// while the client waits for the node.
 	waits atomic.Int64
 
 	writing  sync.Mutex // guards patience
@@ -25,8 +25,8 @@ type connection struct {
 	ended    sync.Once
 }
 
-// before tells whether the connection is to be closed rather than another one: whoever
-// keeps the node waiting goes before those who wait for it, the longest first.
+// before reports whether this connection should be closed before another. The one that has
+// kept the node waiting longest goes first. Those that wait for the node go last.
 func (c *connection) before(other *connection) bool {
 	a, b := c.waits.Load(), other.waits.Load()
 	return a != 0 && (b == 0 || a < b)
@@ -51,8 +51,8 @@ func (c *connection) Write(b []byte) (written int, err error) {
 	return written, nil
 }
 
-// CloseWrite says that nothing follows. The server does so before it ends a connection
-// whose request it has not read, so that the client gets the answer.
+// CloseWrite half-closes the connection. The server calls it before closing a connection
+// with an unread request, so that the client still gets the answer.
 func (c *connection) CloseWrite() error {
 	half, ok := c.Conn.(interface{ CloseWrite() error })
 	if !ok {
@@ -70,5 +70,5 @@ func (c *connection) Close() error {
 	return c.Conn.Close()
 }
 
-// drop closes the connection for others. Its owner finds out and calls Close.
+// drop closes the socket from another goroutine. The owner notices and calls Close.
 func (c *connection) drop() { _ = c.Conn.Close() }

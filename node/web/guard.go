@@ -14,16 +14,16 @@ import (
 )
 
 const (
-	// HeaderBytesMax bounds what a stranger can have a node keep before it is known
-	// who asks; a request of ours has some hundred bytes.
+	// HeaderBytesMax bounds the memory that a request can take before its login. Normal
+	// headers have a few hundred bytes.
 	HeaderBytesMax = 64 << 10
 	headerPatience = 10 * time.Second
 	idlePatience   = 2 * time.Minute // between two requests, as long as browsers keep them
 	// clientPatience is how long a client may take to send a body, and to read
 	// something of an answer. Bodies have 64 KiB at most.
 	clientPatience = 30 * time.Second
-	// addressPart of the connections is for one address: 1/2. The others get in however
-	// many one of them opens.
+	// One address gets at most 1/addressPart of the connections, so it can't crowd out the
+	// others.
 	addressPart = 2
 )
 
@@ -38,7 +38,7 @@ type Guard struct {
 	addresses   map[netip.Addr]int
 }
 
-// NewGuard returns a guard that lets so many connections in at a time.
+// NewGuard returns a Guard with a limit on simultaneous connections.
 func NewGuard(connections int, memory *budget.Budget) *Guard {
 	return &Guard{
 		most: connections, memory: memory, patience: clientPatience,
@@ -54,7 +54,8 @@ func (g *Guard) Server(handler http.Handler, errors *log.Logger) *http.Server {
 	}
 }
 
-// Listen has a listener's connections counted. TLS, if any, goes over what it returns.
+// Listen wraps listeners so that their connections are counted. Add TLS on top of the
+// result.
 func (g *Guard) Listen(on []net.Listener) []net.Listener {
 	guarded := make([]net.Listener, len(on))
 	for i := range on {
@@ -76,7 +77,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	return l.guard.admit(conn), nil
 }
 
-// admit counts a connection in, and closes another one if there is no place for it.
+// admit registers a connection. At the limit it closes another one.
 func (g *Guard) admit(conn net.Conn) *connection {
 	c := &connection{Conn: conn, guard: g, address: addressOf(conn)}
 	c.account = g.memory.Open(c.drop)
@@ -96,7 +97,8 @@ func (g *Guard) admit(conn net.Conn) *connection {
 	return c
 }
 
-// victimLocked chooses who makes place for a connection of an address; nil: there is.
+// victimLocked returns the connection to close for a new one from an address, or nil if
+// there is room.
 func (g *Guard) victimLocked(address netip.Addr) *connection {
 	switch {
 	case g.addresses[address] >= max(g.most/addressPart, 1):
@@ -134,8 +136,8 @@ func (g *Guard) removeLocked(c *connection) {
 	}
 }
 
-// addressOf is what connections are counted by: of IPv6 the /64, from which one host
-// can choose freely.
+// addressOf returns the key under which a connection is counted. For IPv6 that is the /64,
+// because one host can use any address in it.
 func addressOf(conn net.Conn) netip.Addr {
 	tcp, ok := conn.RemoteAddr().(*net.TCPAddr)
 	if !ok {

@@ -8,7 +8,7 @@ import (
 	"github.com/millrace/millrace/budget"
 )
 
-// watch notes whether the client or the node is waited for, and bounds the former.
+// watch records whether the node or the client is waiting, and bounds the node's wait.
 func (g *Guard) watch(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		c, ok := req.Context().Value(connectionKey{}).(*connection)
@@ -31,7 +31,7 @@ func (g *Guard) watch(next http.Handler) http.Handler {
 	})
 }
 
-// body is a request's, which calls whole once all of it was read.
+// body wraps a request's body and calls whole at its end.
 type body struct {
 	io.ReadCloser
 	whole func()
