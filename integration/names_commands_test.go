@@ -49,7 +49,7 @@ var nameless = strings.Fields(`
 	check-advertised check-cluster check-disk check-tls
 	cluster-info cluster-join cluster-leader cluster-members cluster-recover
 	config-show config-validate dev generate-completion generate-config generate-man generate-systemd
-	replica-balance server status user-list version vhost-list`)
+	replica-balance server status user-limit-list user-list version vhost-limit-list vhost-list`)
 
 type namedCommand struct {
 	line    string
@@ -78,6 +78,10 @@ var namedCommands = []namedCommand{
 	{"user import FILE", []string{key("permission", "shop", "NAME")}},
 
 	{"user tags -- NAME management", []string{key("user", "NAME")}},
+	{"user limit set --max-connections 9 -- NAME", []string{key("user", "NAME")}},
+	{"user limit clear -- NAME", []string{key("user", "NAME")}},
+	{"vhost limit set --max-connections 9 -- NAME", []string{key("vhost", "NAME")}},
+	{"vhost limit clear -- NAME", []string{key("vhost", "NAME")}},
 	{"user passwd -- NAME", []string{key("user", "NAME")}},
 	{"stream retention --vhost shop --set max-age=3d -- NAME", []string{key("stream", "shop", "NAME")}},
 	{"stream retention --vhost=NAME --set max-age=3d theirs", []string{key("stream", "NAME", "theirs")}},

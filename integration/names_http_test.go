@@ -135,6 +135,12 @@ var calls = map[string]struct {
 	"PUT /api/v1/streams/{vhost}/{stream}/replicas/{node}":         {},
 	"PUT /api/v1/streams/{vhost}/{stream}/retention":               {effect{"stream": {key("stream", "shop", "NAME")}}, func(round int) any { return map[string]string{"max-age": fmt.Sprint(round+1, "D")} }},
 	"PUT /api/v1/streams/{vhost}/{stream}/tracking/{reference}":    {effect{"reference": {key("offset", "shop", "orders", "NAME")}, "stream": {key("offset", "shop", "NAME", "app")}}, func(round int) any { at := uint64(round + 1); return admin.SetOffset{Offset: &at} }},
+	"DELETE /api/v1/users/{user}/limits":                           {}, // none is set yet
+	"GET /api/v1/users/{user}/limits":                              {},
+	"PUT /api/v1/users/{user}/limits":                              {effect{"user": {key("user", "NAME")}}, func(round int) any { return admin.Limits{"max-connections": int64(round)} }},
+	"DELETE /api/v1/vhosts/{vhost}/limits":                         {}, // none is set yet
+	"GET /api/v1/vhosts/{vhost}/limits":                            {},
+	"PUT /api/v1/vhosts/{vhost}/limits":                            {effect{"vhost": {key("vhost", "NAME")}}, func(round int) any { return admin.Limits{"max-connections": int64(round)} }},
 	"PUT /api/v1/users/{user}/password":                            {body: always(admin.Secret{Password: "other"})}, // contents has bob's alone
 	"PUT /api/v1/users/{user}/tags":                                {effect{"user": {key("user", "NAME")}}, func(round int) any { return admin.UserTags{Tags: admin.Tags[1 : 2+round]} }},
 }

@@ -133,10 +133,10 @@ func (w *world) contents() map[string]string {
 	w.t.Helper()
 	is := map[string]string{}
 	for _, v := range fetch[[]admin.VHost](w, "/api/v1/vhosts") {
-		is[key("vhost", v.Name)] = v.Created.String()
+		is[key("vhost", v.Name)] = fmt.Sprint(v.Created, v.Limits)
 	}
 	for _, u := range fetch[[]admin.User](w, "/api/v1/users") {
-		is[key("user", u.Name)] = fmt.Sprint(u.Tags, u.Password)
+		is[key("user", u.Name)] = fmt.Sprint(u.Tags, u.Password, u.Limits)
 	}
 	for _, p := range fetch[[]admin.Permission](w, "/api/v1/permissions") {
 		is[key("permission", p.VHost, p.User)] = fmt.Sprint(p.Configure, " ", p.Write, " ", p.Read)
