@@ -195,7 +195,7 @@ func TestSafety_manyUsers(t *testing.T) {
 	harness.Safety(t)
 	t.Parallel()
 	w := &tenantsTest{t, harness.Start(t)}
-	const users, permissions, workers = 10_000, 2_000, 64
+	const users, workers = 10_000, 64
 	sender := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: workers}, Timeout: time.Minute}
 	send := func(method, path, body string) error {
 		req, err := http.NewRequest(method, w.node.HTTP+path, strings.NewReader(body))
@@ -221,7 +221,7 @@ func TestSafety_manyUsers(t *testing.T) {
 			var err error
 			for i := worker; i < users && err == nil; i += workers {
 				err = send("POST", "/api/v1/users", fmt.Sprintf(`{"name": "user-%d"}`, i))
-				if i < permissions && err == nil {
+				if err == nil {
 					err = send("PUT", fmt.Sprintf("/api/v1/permissions/%%2F/user-%d", i), `{"read": ".*"}`)
 				}
 			}
@@ -236,7 +236,7 @@ func TestSafety_manyUsers(t *testing.T) {
 		begin := time.Now()
 		text, err := w.node.Get(path)
 		took := time.Since(begin)
-		if err != nil || !strings.Contains(string(text), fmt.Sprintf(`"user-%d"`, permissions-1)) {
+		if err != nil || !strings.Contains(string(text), fmt.Sprintf(`"user-%d"`, users-1)) {
 			t.Errorf("%s: %v", path, err)
 		}
 		t.Logf("FIGURE %s with %d users: %d ms; goal %d ms", path, users, took.Milliseconds(), accessListMax.Milliseconds())
