@@ -44,7 +44,7 @@ func (w *writer) deliver() (more bool, err error) {
 // serve gives one subscription its turn. It returns only errors of the socket. An error of the log
 // ends just this subscription.
 func (w *writer) serve(sub *subscription, credit int, seen uint64) (bytes int, err error) {
-	used, atEnd := 0, false
+	used, skipped, atEnd := 0, 0, false
 	broken := sub.startIfReached()
 	reader := sub.reader // sub.reader may be replaced as soon as the turn is over
 	stale := sub.member != nil && w.session.broker.groups.isStale()
@@ -64,6 +64,7 @@ func (w *writer) serve(sub *subscription, credit int, seen uint64) (bytes int, e
 		}
 		if sub.filtered && !sub.matcher.Matches(view.Header.FilterAlgorithm, view.Filter()) {
 			view.Release()
+			skipped++
 			bytes += skippedBytes
 			continue
 		}
@@ -72,6 +73,10 @@ func (w *writer) serve(sub *subscription, credit int, seen uint64) (bytes int, e
 		if err = w.add(sub, view); err != nil {
 			break
 		}
+	}
+	if sub.filtered {
+		w.session.broker.stats.filterSent.Add(uint64(used))
+		w.session.broker.stats.filterSkipped.Add(uint64(skipped))
 	}
 	if used == credit || w.session.subscriptions.count() > readersKept {
 		reader.Rest()

@@ -26,12 +26,13 @@ func (ps *publishers) publish(payload []byte) error {
 		ps.refuseEntries(&frame, 0, wire.CodeStreamNotAvailable)
 		return nil
 	}
+	received := uptime()
 	if err := s.flow.awaitRoom(); err != nil {
 		return err
 	}
 	if frame.Accepted > 0 {
 		b := route.NewBatch(&frame)
-		b.Sink = p
+		b.Sink, b.Received = p, received
 		s.flow.add(b)
 		p.published.Add(uint64(frame.Accepted))
 		s.broker.stats.published.Add(uint64(frame.Records))
@@ -97,6 +98,10 @@ func (p *publisher) Failed(b *replication.Batch, err error) {
 // appendOutcomes appends the confirms and errors of finished batches. It merges the confirms of
 // one publisher.
 func (w *writer) appendOutcomes(outcomes []outcome) {
+	if len(outcomes) == 0 {
+		return
+	}
+	now, times := uptime(), &w.session.broker.stats.confirmTimes
 	for i := range outcomes {
 		p, b := outcomes[i].publisher, outcomes[i].batch
 		if b == nil {
@@ -107,10 +112,12 @@ func (w *writer) appendOutcomes(outcomes []outcome) {
 			continue
 		}
 		ids := append(w.ids[:0], b.IDs...)
+		times.observe(now-b.Received, len(b.IDs))
 		w.session.flow.release(b)
 		for j := i + 1; j < len(outcomes); j++ {
 			if outcomes[j].publisher == p && outcomes[j].err == nil && outcomes[j].batch != nil {
 				ids = append(ids, outcomes[j].batch.IDs...)
+				times.observe(now-outcomes[j].batch.Received, len(outcomes[j].batch.IDs))
 				w.session.flow.release(outcomes[j].batch)
 				outcomes[j].batch = nil
 			}

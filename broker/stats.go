@@ -1,7 +1,9 @@
 package broker
 
 import (
+	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/millrace/millrace/wire"
 )
@@ -12,11 +14,13 @@ type counters struct {
 	failedLogins                   atomic.Uint64
 	published, confirmed, errored  atomic.Uint64 // records; errored: entries
 	delivered, deliveredChunks     atomic.Uint64
+	filterSent, filterSkipped      atomic.Uint64 // chunks
 	sentBytes, receivedBytes       atomic.Uint64
 	cutConsumers, overtaken        atomic.Uint64
 	unanswered                     atomic.Uint64
 	publishers, consumers, blocked atomic.Int64 // now
 	answers                        [codesCounted]atomic.Uint64
+	confirmTimes                   histogram
 }
 
 const codesCounted = int(wire.CodeSaslCannotChangeUsername) + 1
@@ -53,6 +57,12 @@ type Stats struct {
 	ReceivedBytes   uint64
 	Unconfirmed     int64 // bytes, now
 
+	FilterSent    uint64 // chunks that matched a subscription's filter
+	FilterSkipped uint64 // chunks that did not
+
+	// ConfirmTimes has, for each entry, the time from reading its frame to writing its confirm.
+	ConfirmTimes Histogram
+
 	// Errors counts the answers of each response code but ok.
 	Errors map[wire.ResponseCode]uint64
 }
@@ -67,6 +77,7 @@ func (b *Broker) Stats() Stats {
 		Published: c.published.Load(), Confirmed: c.confirmed.Load(), Errored: c.errored.Load(),
 		Delivered: c.delivered.Load(), DeliveredChunks: c.deliveredChunks.Load(),
 		SentBytes: c.sentBytes.Load(), ReceivedBytes: c.receivedBytes.Load(),
+		FilterSent: c.filterSent.Load(), FilterSkipped: c.filterSkipped.Load(), ConfirmTimes: c.confirmTimes.read(),
 		Unconfirmed: b.flow.unconfirmed.Load(),
 		Errors:      map[wire.ResponseCode]uint64{},
 	}
@@ -77,4 +88,46 @@ func (b *Broker) Stats() Stats {
 		}
 	}
 	return s
+}
+
+var processStart = time.Now()
+
+// uptime reads only the monotonic clock, which is cheaper than time.Now.
+func uptime() time.Duration { return time.Since(processStart) }
+
+// bucketBounds range from a sync on a fast disk to several elections.
+var bucketBounds = [...]time.Duration{
+	250 * time.Microsecond, 500 * time.Microsecond, time.Millisecond, 2500 * time.Microsecond, 5 * time.Millisecond,
+	10 * time.Millisecond, 25 * time.Millisecond, 50 * time.Millisecond, 100 * time.Millisecond, 250 * time.Millisecond,
+	500 * time.Millisecond, time.Second, 2500 * time.Millisecond, 5 * time.Second, 10 * time.Second,
+}
+
+// A histogram counts durations without a lock or an allocation.
+type histogram struct {
+	buckets      [len(bucketBounds) + 1]atomic.Uint64 // the last one has no bound
+	microseconds atomic.Uint64                        // the sum; nanoseconds would overflow within days
+}
+
+// observe counts the same duration n times.
+func (h *histogram) observe(d time.Duration, n int) {
+	bucket, _ := slices.BinarySearch(bucketBounds[:], d)
+	h.buckets[bucket].Add(uint64(n))
+	h.microseconds.Add(uint64(d.Microseconds()) * uint64(n))
+}
+
+// Histogram is a distribution of durations, in seconds.
+type Histogram struct {
+	Count  uint64
+	Sum    float64
+	AtMost map[float64]uint64 // for each bound, the number of durations up to it
+}
+
+func (h *histogram) read() Histogram {
+	out := Histogram{Sum: float64(h.microseconds.Load()) / 1e6, AtMost: make(map[float64]uint64, len(bucketBounds))}
+	for i, bound := range bucketBounds {
+		out.Count += h.buckets[i].Load()
+		out.AtMost[bound.Seconds()] = out.Count
+	}
+	out.Count += h.buckets[len(bucketBounds)].Load()
+	return out
 }

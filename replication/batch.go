@@ -1,6 +1,10 @@
 package replication
 
-import "github.com/millrace/millrace/segstore/chunk"
+import (
+	"time"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
 
 // Batch is one parsed and checked Publish frame: a publisher's entries in the order sent.
 // The caller must not change or reuse a Batch or its bytes until its Sink is called.
@@ -18,6 +22,8 @@ type Batch struct {
 	// Filters is each entry's filter value, which may be empty. It is nil if all are empty.
 	Filters [][]byte
 	Sink    Sink
+	// Received is when the frame was read, by a clock of the Sink's choice. Replicas ignore it.
+	Received time.Duration
 }
 
 // Sink gets the result of each batch. Turns call it in the order in which a publisher's
