@@ -2,6 +2,7 @@ package admin
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -41,42 +42,27 @@ func (l *latest[T]) get(timeout time.Duration, compute func() T) T {
 	return l.value
 }
 
-// shared holds a large answer that is the same for all callers. Callers that arrive while
-// it is being built, or soon after, get the same bytes. That bounds memory and processor
-// time for any number of requests.
-type shared struct {
-	mu      sync.Mutex // guards current
-	current *sharedAnswer
+// shared holds a large value that is the same for all callers. Callers that arrive while it
+// is being computed, or soon after, get the same one. That bounds memory and processor time
+// for any number of requests.
+type shared[T any] struct {
+	mu    sync.Mutex // lets one caller compute for all, and guards made
+	made  time.Time
+	value atomic.Pointer[T]
 }
 
-// sharedFor is how long the answer is reused. Scrapers come only every few seconds.
+// sharedFor is how long the value is reused. Scrapers come only every few seconds.
 const sharedFor = time.Second
 
-type sharedAnswer struct {
-	done   chan struct{}
-	answer []byte // valid once done is closed
+// refresh computes the value, unless a recent caller has done so.
+func (s *shared[T]) refresh(compute func() T) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if time.Since(s.made) >= sharedFor {
+		s.value.Store(new(compute()))
+		s.made = time.Now()
+	}
 }
 
-// get returns the result of compute, or that of a recent caller's.
-func (s *shared) get(compute func() []byte) []byte {
-	s.mu.Lock()
-	a := s.current
-	if a != nil {
-		s.mu.Unlock()
-		<-a.done
-		return a.answer
-	}
-	a = &sharedAnswer{done: make(chan struct{})}
-	s.current = a
-	s.mu.Unlock()
-	defer func() {
-		close(a.done)
-		time.AfterFunc(sharedFor, func() {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			s.current = nil
-		})
-	}()
-	a.answer = compute()
-	return a.answer
-}
+// newest returns the value without waiting. Call refresh first.
+func (s *shared[T]) newest() T { return *s.value.Load() }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -8,16 +9,20 @@ import (
 
 func TestShared_isMadeOnceForAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s shared
+		var s shared[[]byte]
 		made := 0
 		compute := func() []byte {
 			made++
-			time.Sleep(time.Second)
+			runtime.Gosched() // other callers arrive meanwhile
 			return []byte{byte(made)}
+		}
+		get := func() []byte {
+			s.refresh(compute)
+			return s.newest()
 		}
 		got := make(chan *byte, 100)
 		for range cap(got) {
-			go func() { got <- &s.get(compute)[0] }()
+			go func() { got <- &get()[0] }()
 		}
 		first := <-got
 		for range cap(got) - 1 {
@@ -25,11 +30,11 @@ func TestShared_isMadeOnceForAll(t *testing.T) {
 				t.Fatal("the answer is in memory twice")
 			}
 		}
-		if again := s.get(compute); &again[0] != first {
+		if again := get(); &again[0] != first {
 			t.Error("it is made anew at once")
 		}
 		time.Sleep(2 * sharedFor)
-		if next := s.get(compute); made != 2 || next[0] != 2 {
+		if next := get(); made != 2 || next[0] != 2 {
 			t.Errorf("made %d times, and the next answer is %d", made, next[0])
 		}
 	})

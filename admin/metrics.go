@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/logins"
 	"github.com/millrace/millrace/node/config"
 )
@@ -28,6 +29,21 @@ var readinessMetrics = []metric[Seen]{
 			add(float64(n), kind)
 		}
 	}, "kind"),
+}
+
+// clusterMetrics come from the same Cluster as `millrace status`.
+var clusterMetrics = []metric[Cluster]{
+	scalar("nodes", "Members of the cluster.", func(c *Cluster) int { return len(c.Members) }),
+	scalar("nodes_down", "Members of the cluster that don't answer.", func(c *Cluster) int { return len(c.down()) }),
+	scalar("streams_without_leader", "Streams of the cluster that have no leader, or whose leader is down.", func(c *Cluster) int { return c.WithoutLeader }),
+	scalar("streams_under_replicated", "Streams of the cluster with a replica that is down or catching up.", func(c *Cluster) int { return c.UnderReplicated }),
+}
+
+var raftMetrics = []metric[cluster.RaftStatus]{
+	scalar("raft_term", "This node's term in the metadata's raft. Each election raises it.", func(r *cluster.RaftStatus) uint64 { return r.Term }),
+	scalar("raft_leader", "1 if this node leads the metadata.", func(r *cluster.RaftStatus) uint64 { return oneIf(r.Leads) }),
+	scalar("raft_has_leader", "1 if this node knows a leader of the metadata.", func(r *cluster.RaftStatus) uint64 { return oneIf(r.HasLeader) }),
+	scalar("raft_applied_index", "The last entry of the metadata's log that this node has applied.", func(r *cluster.RaftStatus) uint64 { return r.Applied }),
 }
 
 var healthMetrics = []metric[Health]{
@@ -52,6 +68,9 @@ var trafficMetrics = []metric[broker.Stats]{
 	scalar("refused_messages_total", "Messages answered with a publish error.", func(s *broker.Stats) uint64 { return s.Errored }),
 	scalar("delivered_messages_total", "Messages sent to consumers.", func(s *broker.Stats) uint64 { return s.Delivered }),
 	scalar("delivered_bytes_total", "Bytes of chunks sent to consumers.", func(s *broker.Stats) uint64 { return s.SentBytes }),
+	histogram("confirm_seconds", "Histogram of the time from reading a message to sending its confirm, on the publisher's node.", func(s *broker.Stats) broker.Histogram { return s.ConfirmTimes }),
+	scalar("filter_chunks_sent_total", "Chunks sent to subscriptions that have a filter.", func(s *broker.Stats) uint64 { return s.FilterSent }),
+	scalar("filter_chunks_skipped_total", "Chunks not sent because they don't match a subscription's filter.", func(s *broker.Stats) uint64 { return s.FilterSkipped }),
 	scalar("blocked_connections", "Connections that the node doesn't read because of an alarm or too many unconfirmed messages.", func(s *broker.Stats) int { return s.Blocked }),
 	scalar("refused_connections_total", "Clients of the stream port that a connection limit turned away.", func(s *broker.Stats) uint64 { return s.Refused }),
 	scalar("unopened_connections", "Clients of the stream port that are logging in.", func(s *broker.Stats) int { return s.Unopened }),
@@ -123,15 +142,14 @@ func (u *usage) addLog(f *Figures) {
 
 // metricsAPI serves /metrics and /metrics/streams.
 type metricsAPI struct {
-	local       *LocalReplicas
-	needsLogin  bool
-	registry    *prometheus.Registry
-	usage       latest[*usage]
-	streamsText shared // for callers who see all streams
+	needsLogin bool
+	registry   *prometheus.Registry
+	usage      latest[*usage]
+	streams    streamScraper
 }
 
 func newMetricsAPI(p Parts, health *HealthView) *metricsAPI {
-	a := &metricsAPI{local: p.Replicas, needsLogin: p.Config.HTTPMetrics == config.MetricsLogin}
+	a := &metricsAPI{streams: streamScraper{local: p.Replicas}, needsLogin: p.Config.HTTPMetrics == config.MetricsLogin}
 	readUsage := func() *usage {
 		u := &usage{Status: p.Status()}
 		health.count(&u.Status)
@@ -144,6 +162,13 @@ func newMetricsAPI(p Parts, health *HealthView) *metricsAPI {
 	}
 	a.registry = newRegistry(
 		collector[Seen]{readinessMetrics, health.Recent},
+		collector[Cluster]{clusterMetrics, func() *Cluster {
+			if c := health.Recent().Cluster; !c.Removed {
+				return c
+			}
+			return nil // a removed node knows nothing of the others
+		}},
+		collector[cluster.RaftStatus]{raftMetrics, func() *cluster.RaftStatus { return new(p.Cluster.RaftStatus()) }},
 		collector[Health]{healthMetrics, func() *Health { return new(p.Health()) }},
 		collector[logins.Guard]{loginMetrics, func() *logins.Guard { return p.Logins }},
 		collector[broker.Stats]{trafficMetrics, func() *broker.Stats { return new(p.Broker.Stats()) }},
@@ -159,7 +184,7 @@ func (a *metricsAPI) routes() []Route {
 	}
 	return []Route{
 		{"GET", "/metrics", node, here, serving(promhttp.HandlerFor(a.registry, promhttp.HandlerOpts{}).ServeHTTP)},
-		{"GET", "/metrics/streams", streams, here, a.streams},
+		{"GET", "/metrics/streams", streams, here, a.streams.serve},
 	}
 }
 
@@ -174,20 +199,31 @@ func newRegistry(of ...prometheus.Collector) *prometheus.Registry {
 
 // A metric derives its series from a T.
 type metric[T any] struct {
-	desc   *prometheus.Desc
-	kind   prometheus.ValueType
-	series func(*T, addSeries)
+	desc    *prometheus.Desc
+	collect func(*T, chan<- prometheus.Metric)
 }
 
 type addSeries func(value float64, labels ...string)
 
 // family declares a metric with labels. A name that ends in _total makes it a counter.
 func family[T any](name, help string, series func(*T, addSeries), labels ...string) metric[T] {
-	m := metric[T]{prometheus.NewDesc("millrace_"+name, help, labels, nil), prometheus.GaugeValue, series}
+	desc, kind := prometheus.NewDesc("millrace_"+name, help, labels, nil), prometheus.GaugeValue
 	if strings.HasSuffix(name, "_total") {
-		m.kind = prometheus.CounterValue
+		kind = prometheus.CounterValue
 	}
-	return m
+	return metric[T]{desc, func(from *T, out chan<- prometheus.Metric) {
+		series(from, func(value float64, labels ...string) {
+			out <- prometheus.MustNewConstMetric(desc, kind, value, labels...)
+		})
+	}}
+}
+
+func histogram[T any](name, help string, value func(*T) broker.Histogram) metric[T] {
+	desc := prometheus.NewDesc("millrace_"+name, help, nil, nil)
+	return metric[T]{desc, func(from *T, out chan<- prometheus.Metric) {
+		h := value(from)
+		out <- prometheus.MustNewConstHistogram(desc, h.Count, h.Sum, h.AtMost)
+	}}
 }
 
 // scalar declares a metric without labels.
@@ -213,8 +249,6 @@ func (c collector[T]) Collect(out chan<- prometheus.Metric) {
 		return
 	}
 	for _, m := range c.metrics {
-		m.series(from, func(value float64, labels ...string) {
-			out <- prometheus.MustNewConstMetric(m.desc, m.kind, value, labels...)
-		})
+		m.collect(from, out)
 	}
 }

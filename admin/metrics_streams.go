@@ -1,75 +1,126 @@
 package admin
 
 import (
+	"encoding/base64"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"sort"
 	"strconv"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
 
+	"github.com/millrace/millrace/admin/lag"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// This file writes the metrics of single streams without the Prometheus library, which
-// allocates for each series. A scrape of 10,000 streams took 0.4 to 1.6 s with the library
-// and 10 to 15 ms without it.
+// This file writes the metrics of single streams without the Prometheus library. The library
+// allocates for each series, and needs 0.4 to 1.6 s for 10,000 streams.
 
-// A streamMetric is one family with a value for each stream.
+// A streamMetric is one family. A name that ends in _total makes it a counter.
 type streamMetric struct {
-	name, help, typ string
-	kinds           []streamKind
-	// milliseconds is set if the values are milliseconds that must be shown as seconds.
-	milliseconds bool
+	name, help string
+	write      writeSeries
 }
 
-// A streamKind is one series of a family; label is "" or a `kind`.
+// writeSeries writes the series that one stream has in a family.
+type writeSeries func(*metricsText, *streamFigures)
+
+func single(value func(*Figures) uint64) writeSeries {
+	return func(p *metricsText, s *streamFigures) { p.series(s).value(value(&s.Figures)) }
+}
+
+// A streamKind is one series of a family that has the label `kind`.
 type streamKind struct {
 	label string
 	value func(*Figures) uint64
 }
 
-func single(value func(*Figures) uint64) []streamKind { return []streamKind{{value: value}} }
+func byKind(kinds []streamKind) writeSeries {
+	return func(p *metricsText, s *streamFigures) {
+		for _, kind := range kinds {
+			p.series(s).label("kind", kind.label).value(kind.value(&s.Figures))
+		}
+	}
+}
 
 var streamMetrics = []streamMetric{
-	{name: "first_offset", help: "Offset of the first readable record.", typ: "gauge", kinds: single(func(f *Figures) uint64 { return f.FirstOffset })},
-	{name: "next_offset", help: "Offset that the next committed record gets.", typ: "gauge", kinds: single(func(f *Figures) uint64 { return f.NextOffset })},
-	{name: "messages", help: "Records that can be read.", typ: "gauge", kinds: single(func(f *Figures) uint64 { return f.Messages })},
-	{name: "segments", help: "Files of the log.", typ: "gauge", kinds: single(func(f *Figures) uint64 { return uint64(f.Segments) })},
-	{name: "damaged_segments", help: "Segments that are known to be damaged; the log's end counts as one.", typ: "gauge", kinds: single(func(f *Figures) uint64 { return uint64(f.DamagedSegments) })},
-	{name: "segment_bytes", help: "Bytes of the log by purpose.", typ: "gauge", kinds: []streamKind{
+	{"stream_first_offset", "Offset of the first readable record.", single(func(f *Figures) uint64 { return f.FirstOffset })},
+	{"stream_next_offset", "Offset that the next committed record gets.", single(func(f *Figures) uint64 { return f.NextOffset })},
+	{"stream_messages", "Records that can be read.", single(func(f *Figures) uint64 { return f.Messages })},
+	{"stream_segments", "Files of the log.", single(func(f *Figures) uint64 { return uint64(f.Segments) })},
+	{"stream_damaged_segments", "Segments that are known to be damaged; the log's end counts as one.", single(func(f *Figures) uint64 { return uint64(f.DamagedSegments) })},
+	{"stream_segment_bytes", "Bytes of the log by purpose.", byKind([]streamKind{
 		{"user", func(f *Figures) uint64 { return f.Bytes.User }},
 		{"trailer", func(f *Figures) uint64 { return f.Bytes.Trailer }},
 		{"delta", func(f *Figures) uint64 { return f.Bytes.Delta }},
 		{"snapshot", func(f *Figures) uint64 { return f.Bytes.Snapshot }},
 		{"filter", func(f *Figures) uint64 { return f.Bytes.Filter }},
 		{"index", func(f *Figures) uint64 { return f.Bytes.Index }},
-	}},
-	{name: "disk_bytes", help: "Bytes of the log's files.", typ: "gauge", kinds: single(func(f *Figures) uint64 { return f.Bytes.Disk })},
-	{name: "tracking_entries", help: "References in the tracking state by purpose.", typ: "gauge", kinds: []streamKind{
+	})},
+	{"stream_disk_bytes", "Bytes of the log's files.", single(func(f *Figures) uint64 { return f.Bytes.Disk })},
+	{"stream_tracking_entries", "References in the tracking state by purpose.", byKind([]streamKind{
 		{"offset", func(f *Figures) uint64 { return uint64(f.StoredOffsets) }},
 		{"sequence", func(f *Figures) uint64 { return uint64(f.Sequences) }},
-	}},
-	{name: "tracking_entries_max", help: "The limit on references. Beyond it, the least recently used one is evicted.", typ: "gauge", kinds: []streamKind{
+	})},
+	{"stream_tracking_entries_max", "The limit on references. Beyond it, the least recently used one is evicted.", byKind([]streamKind{
 		{"offset", func(f *Figures) uint64 { return uint64(f.StoredOffsetsMax) }},
 		{"sequence", func(f *Figures) uint64 { return uint64(f.SequencesMax) }},
-	}},
-	{name: "tracking_evictions_total", help: "References evicted because of the limit.", typ: "counter", kinds: []streamKind{
+	})},
+	{"stream_tracking_evictions_total", "References evicted because of the limit.", byKind([]streamKind{
 		{"offset", func(f *Figures) uint64 { return f.StoredOffsetsEvicted }},
 		{"sequence", func(f *Figures) uint64 { return f.SequencesEvicted }},
-	}},
-	{name: "tracking_pending", help: "Stored offsets that are not written yet.", typ: "gauge", kinds: single(func(f *Figures) uint64 { return uint64(f.StoredOffsetsPending) })},
-	{name: "tracking_bytes", help: "Bytes of the log that store references, by purpose.", typ: "gauge", kinds: []streamKind{
+	})},
+	{"stream_tracking_pending", "Stored offsets that are not written yet.", single(func(f *Figures) uint64 { return uint64(f.StoredOffsetsPending) })},
+	{"stream_tracking_bytes", "Bytes of the log that store references, by purpose.", byKind([]streamKind{
 		{"offset", func(f *Figures) uint64 { return f.TrackingBytes }},
 		{"sequence", func(f *Figures) uint64 { return f.SequenceBytes }},
+	})},
+	{"stream_tracking_bound_bytes", "Bytes that stored offsets may take.", single(func(f *Figures) uint64 { return f.TrackingBound })},
+	{"stream_tracking_window_seconds", "How far back a stored offset may fall if all nodes lose power.", func(p *metricsText, s *streamFigures) {
+		p.series(s).seconds(uint64(max(s.WindowMS, 0)))
 	}},
-	{name: "tracking_bound_bytes", help: "Bytes that stored offsets may take.", typ: "gauge", kinds: single(func(f *Figures) uint64 { return f.TrackingBound })},
-	{name: "tracking_window_seconds", help: "How far back a stored offset may fall if all nodes lose power.", typ: "gauge", milliseconds: true, kinds: single(func(f *Figures) uint64 { return uint64(max(f.WindowMS, 0)) })},
-	{name: "compaction_droppable_bytes", help: "Bytes that compaction could free now.", typ: "gauge", kinds: single(func(f *Figures) uint64 { return f.Compaction.Droppable })},
-	{name: "compaction_dropped_bytes_total", help: "Bytes that compaction has freed.", typ: "counter", kinds: single(func(f *Figures) uint64 { return f.Compaction.Dropped })},
-	{name: "compaction_rewritten_bytes_total", help: "Bytes that compaction has copied.", typ: "counter", kinds: single(func(f *Figures) uint64 { return f.Compaction.Rewritten })},
-	{name: "compactions_total", help: "Segments from which tracking data was dropped, and merges of segments.", typ: "counter", kinds: []streamKind{
+	{"stream_compaction_droppable_bytes", "Bytes that compaction could free now.", single(func(f *Figures) uint64 { return f.Compaction.Droppable })},
+	{"stream_compaction_dropped_bytes_total", "Bytes that compaction has freed.", single(func(f *Figures) uint64 { return f.Compaction.Dropped })},
+	{"stream_compaction_rewritten_bytes_total", "Bytes that compaction has copied.", single(func(f *Figures) uint64 { return f.Compaction.Rewritten })},
+	{"stream_compactions_total", "Segments from which tracking data was dropped, and merges of segments.", byKind([]streamKind{
 		{"drop", func(f *Figures) uint64 { return f.Compaction.Drops }},
 		{"merge", func(f *Figures) uint64 { return f.Compaction.Merges }},
+	})},
+	{"stream_leads", "1 where the replica leads its stream.", single(func(f *Figures) uint64 { return oneIf(f.Leads) })},
+	{"stream_publishers_stopped", "1 while the leader stops publishers because no majority of the stream's nodes has disk space.", single(func(f *Figures) uint64 { return oneIf(f.PublishersStopped) })},
+	{"stream_compaction_failures_total", "Compaction steps that failed.", single(func(f *Figures) uint64 { return f.Compaction.Failures })},
+	{"stream_replica_behind_chunks", "Chunks of the leader's log that are not known to be durable on another node.", func(p *metricsText, s *streamFigures) {
+		for _, f := range s.Followers {
+			p.series(s).label("node", f.Node).value(f.Behind)
+		}
 	}},
-	{name: "leads", help: "1 where the replica leads its stream.", typ: "gauge", kinds: single(func(f *Figures) uint64 { return oneIf(f.Leads) })},
-	{name: "publishers_stopped", help: "1 while the leader stops publishers because no majority of the stream's nodes has disk space.", typ: "gauge", kinds: single(func(f *Figures) uint64 { return oneIf(f.PublishersStopped) })},
-	{name: "compaction_failures_total", help: "Compaction steps that failed.", typ: "counter", kinds: single(func(f *Figures) uint64 { return f.Compaction.Failures })},
+	{"stream_max_age_seconds", "The stream's max-age, if it has one.", func(p *metricsText, s *streamFigures) {
+		if seconds, ok := s.stream.Arguments.MaxAgeSeconds(); ok {
+			p.series(s).value(uint64(seconds))
+		}
+	}},
+	{"stream_max_length_bytes", "The stream's max-length-bytes, if it has one.", func(p *metricsText, s *streamFigures) {
+		if limit, ok := s.stream.Arguments.MaxLength(); ok {
+			p.series(s).value(uint64(limit))
+		}
+	}},
+	{"consumer_lag_messages", "Messages after a stored offset, whether or not its consumer is connected. Only the leader reports it.", func(p *metricsText, s *streamFigures) {
+		for _, c := range s.consumers {
+			p.series(s).reference(c.Reference).value(c.Messages)
+		}
+	}},
+	{"consumer_lag_seconds", "Age of the first message after a stored offset; 0 if there is none. Only the leader reports it.", func(p *metricsText, s *streamFigures) {
+		for _, c := range s.consumers {
+			if c.AgeKnown {
+				p.series(s).reference(c.Reference).seconds(c.AgeMS)
+			}
+		}
+	}},
 }
 
 func oneIf(on bool) uint64 {
@@ -79,83 +130,162 @@ func oneIf(on bool) uint64 {
 	return 0
 }
 
-// streamFigures is one stream's label pairs, escaped once, and its figures.
+// streamFigures is all that the metrics tell about one stream.
 type streamFigures struct {
-	labels  []byte
-	figures Figures
+	Figures
+	stream    *catalog.Stream
+	labels    string // vhost and stream, escaped once
+	consumers []lag.Consumer
 }
 
-// streams serves the metrics of the local replicas that the user may see.
-func (a *metricsAPI) streams(r *Request) (any, error) {
-	const contentType = "text/plain; version=0.0.4; charset=utf-8"
-	build := func() []byte {
-		list := make([]streamFigures, 0, r.View.StreamCount())
-		for stream := range r.View.Streams() {
-			if _, err := r.VHost(stream.VHost); err != nil {
-				continue
-			}
-			if figures, err := a.local.Figures(stream.Incarnation); err == nil {
-				list = append(list, streamFigures{streamLabels(stream), figures})
-			}
+func streamLabels(stream *catalog.Stream) string {
+	b := appendLabel(append(make([]byte, 0, 128), `vhost="`...), stream.VHost)
+	b = appendLabel(append(b, `",stream="`...), stream.Name)
+	return string(append(b, '"'))
+}
+
+const (
+	// lagTimeout is how long a scrape waits for a hung disk before it reports the previous lags.
+	lagTimeout = 2 * time.Second
+	// metricsPieceBytes is how much text is sent at a time. 10,000 streams have about 25 MB.
+	metricsPieceBytes = 32 << 10
+)
+
+// streamScraper serves /metrics/streams.
+type streamScraper struct {
+	local   *LocalReplicas
+	figures shared[[]streamFigures] // sorted by labels
+	lags    latest[lag.Report]      // runs one round of the meter at a time
+	meter   lag.Meter
+}
+
+// serve answers with the metrics of the local replicas that the user may see.
+func (a *streamScraper) serve(r *Request) (any, error) {
+	a.figures.refresh(func() []streamFigures { return a.gather(r.View) })
+	visible := func(s *catalog.Stream) bool {
+		if r.SeesAll {
+			return true
 		}
-		return appendStreamMetrics(make([]byte, 0, 1<<16), list)
+		_, ok := r.View.Permission(s.VHost, r.User)
+		return ok
 	}
-	if r.SeesAll {
-		return document(contentType, a.streamsText.get(build)), nil
-	}
-	return document(contentType, build()), nil
+	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
+		_ = writeStreamMetrics(w, a.figures.newest, visible) // fails only if the client is gone
+	}), nil
 }
 
-func streamLabels(stream *catalog.Stream) []byte {
-	b := append([]byte(nil), `vhost="`...)
-	b = appendLabel(b, stream.VHost)
-	b = append(b, `",stream="`...)
-	b = appendLabel(b, stream.Name)
-	return append(b, '"')
-}
-
-// appendStreamMetrics writes the text exposition format, version 0.0.4.
-func appendStreamMetrics(b []byte, list []streamFigures) []byte {
-	for at := range streamMetrics {
-		m := &streamMetrics[at]
-		b = append(b, "# HELP millrace_stream_"...)
-		b = append(append(append(append(b, m.name...), ' '), m.help...), '\n')
-		b = append(b, "# TYPE millrace_stream_"...)
-		b = append(append(append(append(b, m.name...), ' '), m.typ...), '\n')
-		for i := range list {
-			for _, kind := range m.kinds {
-				b = append(append(append(b, "millrace_stream_"...), m.name...), '{')
-				b = append(b, list[i].labels...)
-				if kind.label != "" {
-					b = append(append(append(b, `,kind="`...), kind.label...), '"')
-				}
-				b = append(b, "} "...)
-				b = append(m.appendValue(b, kind.value(&list[i].figures)), '\n')
-			}
+func (a *streamScraper) gather(view *catalog.State) []streamFigures {
+	list := make([]streamFigures, 0, view.StreamCount())
+	var led []lag.Stream
+	for stream := range view.Streams() {
+		replica, ok := a.local.Running.Replica(stream.Incarnation)
+		if !ok {
+			continue
+		}
+		f, err := a.local.Figures(stream.Incarnation)
+		if err != nil {
+			continue
+		}
+		list = append(list, streamFigures{Figures: f, stream: stream, labels: streamLabels(stream)})
+		if f.Leads && f.StoredOffsets+f.StoredOffsetsPending > 0 {
+			led = append(led, lag.Stream{ID: stream.Incarnation, Replica: replica, First: chunk.Offset(f.FirstOffset), Next: chunk.Offset(f.NextOffset)})
 		}
 	}
-	return appendFollowers(b, list)
-}
-
-// appendFollowers writes the family that has a series for each other replica.
-func appendFollowers(b []byte, list []streamFigures) []byte {
-	b = append(b, "# HELP millrace_stream_replica_behind_chunks Chunks of the leader's log that are not known to be durable on another node.\n"...)
-	b = append(b, "# TYPE millrace_stream_replica_behind_chunks gauge\n"...)
+	lags := a.lags.get(lagTimeout, func() lag.Report { return a.meter.Measure(led) })
 	for i := range list {
-		for _, f := range list[i].figures.Followers {
-			b = append(append(b, "millrace_stream_replica_behind_chunks{"...), list[i].labels...)
-			b = appendLabel(append(b, `,node="`...), f.Node)
-			b = append(strconv.AppendUint(append(b, `"} `...), f.Behind, 10), '\n')
+		if s := &list[i]; s.Leads {
+			s.consumers = lags[s.stream.Incarnation]
 		}
 	}
-	return b
+	slices.SortFunc(list, func(a, b streamFigures) int { return strings.Compare(a.labels, b.labels) })
+	return list
 }
 
-func (m *streamMetric) appendValue(b []byte, value uint64) []byte {
-	if m.milliseconds {
-		return strconv.AppendFloat(b, float64(value)/1000, 'f', -1, 64)
+// writeStreamMetrics writes the text exposition format, version 0.0.4, in pieces.
+//
+// It holds no figures while it waits for the client. Otherwise each slow client could keep its
+// own old list in memory. Every piece continues in the newest list, after the labels of the last
+// stream written, so no series appears twice.
+func writeStreamMetrics(w io.Writer, newest func() []streamFigures, visible func(*catalog.Stream) bool) error {
+	p := &metricsText{text: make([]byte, 0, metricsPieceBytes+4<<10)}
+	for _, m := range streamMetrics {
+		p.family(m.name, m.help)
+		for p.fill(newest(), visible, m.write) {
+			if _, err := w.Write(p.text); err != nil {
+				return err
+			}
+			p.text = p.text[:0]
+		}
 	}
-	return strconv.AppendUint(b, value, 10)
+	_, err := w.Write(p.text)
+	return err
+}
+
+// metricsText builds a piece of the answer. A line is series, any further labels, and a value.
+type metricsText struct {
+	text   []byte
+	prefix string // begins each line of the current family
+	after  string // the labels of the last stream written in that family
+}
+
+func (p *metricsText) family(name, help string) {
+	kind := "gauge"
+	if strings.HasSuffix(name, "_total") {
+		kind = "counter"
+	}
+	p.prefix, p.after = "millrace_"+name+"{", ""
+	p.text = fmt.Appendf(p.text, "# HELP millrace_%s %s\n# TYPE millrace_%s %s\n", name, help, name, kind)
+}
+
+// fill continues the current family until it ends or the piece is full.
+func (p *metricsText) fill(list []streamFigures, visible func(*catalog.Stream) bool, write writeSeries) (full bool) {
+	for i := sort.Search(len(list), func(i int) bool { return list[i].labels > p.after }); i < len(list); i++ {
+		if visible(list[i].stream) {
+			write(p, &list[i])
+		}
+		if len(p.text) >= metricsPieceBytes {
+			p.after = list[i].labels
+			return true
+		}
+	}
+	return false
+}
+
+func (p *metricsText) series(s *streamFigures) *metricsText {
+	p.text = append(append(p.text, p.prefix...), s.labels...)
+	return p
+}
+
+func (p *metricsText) label(name, value string) *metricsText {
+	b := append(append(append(p.text, ','), name...), `="`...)
+	p.text = append(appendLabel(b, value), '"')
+	return p
+}
+
+// reference adds the labels of a reference, which may be any bytes. Prometheus rejects a whole
+// scrape for one label that is not UTF-8. So invalid bytes and control characters become U+FFFD,
+// and a second label has the exact bytes, which keeps the series distinct.
+func (p *metricsText) reference(name string) *metricsText {
+	shown := strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) {
+			return utf8.RuneError
+		}
+		return r
+	}, name)
+	p.label("reference", shown)
+	if shown != name {
+		p.label("reference_base64", base64.StdEncoding.EncodeToString([]byte(name)))
+	}
+	return p
+}
+
+func (p *metricsText) value(n uint64) {
+	p.text = append(strconv.AppendUint(append(p.text, "} "...), n, 10), '\n')
+}
+
+func (p *metricsText) seconds(ms uint64) {
+	p.text = append(strconv.AppendFloat(append(p.text, "} "...), float64(ms)/1000, 'f', -1, 64), '\n')
 }
 
 // appendLabel escapes a label's value.

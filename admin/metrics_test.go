@@ -7,6 +7,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -14,7 +15,9 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 
+	"github.com/millrace/millrace/admin/lag"
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -90,14 +93,18 @@ func TestMetrics_streams(t *testing.T) {
 	handler := h.server().Handler()
 	names := []string{"orders", `quo"te\slash`, "ümlaut"}
 	for _, name := range names {
-		call(t, handler, "root", "POST", "/api/v1/streams", CreateStream{Name: name})
+		call(t, handler, "root", "POST", "/api/v1/streams", CreateStream{Name: name, Arguments: map[string]string{"max-age": "1h", "max-length-bytes": "5000"}})
 	}
 	_, served := call(t, handler, "", "GET", "/metrics/streams", nil)
 	var list []streamFigures
 	for stream := range h.view().StreamsOf("/") {
-		list = append(list, streamFigures{streamLabels(stream), figures})
+		list = append(list, streamFigures{figures, stream, streamLabels(stream), []lag.Consumer{
+			{Reference: "billing", Messages: 9, AgeMS: 1500, AgeKnown: true}, {Reference: "age unknown", Messages: 1}, {Reference: "\xff", AgeKnown: true},
+		}})
 	}
-	body := string(appendStreamMetrics(nil, list))
+	var text strings.Builder
+	h.must(writeStreamMetrics(&text, func() []streamFigures { return list }, allVisible))
+	body := text.String()
 	parse(t, body)
 
 	if *rewrite {
@@ -172,14 +179,51 @@ func TestMetrics_logs(t *testing.T) {
 	}
 }
 
-func BenchmarkStreamMetrics(b *testing.B) {
-	list := make([]streamFigures, 10_000)
-	for i := range list {
-		list[i].labels = fmt.Appendf(nil, `vhost="/",stream="stream-%d"`, i)
+func scrape(h *fixture, path string) map[string]*dto.MetricFamily {
+	_, body := call(h.t, h.server().Handler(), "", "GET", path, nil)
+	return parse(h.t, body)
+}
+
+// nodeMetric returns a gauge or counter that has no labels.
+func nodeMetric(h *fixture, name string) float64 {
+	m := scrape(h, "/metrics")["millrace_"+name].Metric[0]
+	return m.GetGauge().GetValue() + m.GetCounter().GetValue()
+}
+
+func TestMetrics_confirmsAndFilters(t *testing.T) {
+	h := newFixture(t)
+	h.create("/", "s", nil)
+	conn, _ := h.connect("plain", "/", "")
+	begin := time.Now()
+	p := h.publish(conn, "s", "", 7, 10)
+	for i, filter := range []string{"red", "red", "blue"} {
+		h.must(p.SendFiltered(uint64(100+i), filter, []byte("x")))
+		h.must(p.Drain(t.Context()))
 	}
-	buffer := make([]byte, 0, 16<<20)
-	b.ReportAllocs()
-	for b.Loop() {
-		buffer = appendStreamMetrics(buffer[:0], list)
+	most := 10 * time.Since(begin).Seconds()
+	if got := scrape(h, "/metrics")["millrace_confirm_seconds"].Metric[0].Histogram; got.GetSampleCount() != 10 || got.GetSampleSum() <= 0 || got.GetSampleSum() > most {
+		t.Errorf("10 messages waited at most %v s in all, but the histogram is %v", most, got)
+	}
+	for _, properties := range []map[string]string{nil, {"filter.0": "blue"}} {
+		_, err := conn.Subscribe(t.Context(), client.ConsumerConfig{
+			Stream: "s", Offset: wire.OffsetSpec{Type: wire.OffsetFirst}, Deliver: func(*client.Delivery) {}, Properties: properties,
+		})
+		h.must(err)
+	}
+	h.until("the filter has passed one chunk and skipped three", func() bool {
+		return nodeMetric(h, "delivered_messages_total") == 11 && nodeMetric(h, "filter_chunks_sent_total") == 1 && nodeMetric(h, "filter_chunks_skipped_total") == 3
+	})
+}
+
+func TestMetrics_raft(t *testing.T) {
+	n1, n2, n3 := newCluster(t)
+	before := nodeMetric(n1, "raft_applied_index")
+	n1.addUser("new")
+	for _, h := range []*fixture{n1, n2, n3} {
+		h.until("the metrics agree with the API", func() bool {
+			c := ask[Cluster](h, "GET", "/api/v1/cluster", nil)
+			return nodeMetric(h, "raft_term") == float64(c.Term) && nodeMetric(h, "raft_has_leader") == 1 &&
+				(nodeMetric(h, "raft_leader") == 1) == (c.Leader == c.Node) && nodeMetric(h, "raft_applied_index") > before
+		})
 	}
 }

@@ -93,6 +93,18 @@ func (c *Cluster) Up(node protocol.NodeID) bool { return node == c.node || c.pre
 // Leader returns the leader of the metadata, as far as this node knows.
 func (c *Cluster) Leader() (protocol.NodeID, bool) { return c.raft.Leader() }
 
+// RaftStatus is this node's own view of the metadata's raft.
+type RaftStatus struct {
+	Term, Applied    uint64
+	Leads, HasLeader bool
+}
+
+// RaftStatus never blocks.
+func (c *Cluster) RaftStatus() RaftStatus {
+	leader, known := c.raft.Leader()
+	return RaftStatus{Term: c.raft.Instance().CurrentTerm(), Applied: c.raft.Applied(), Leads: leader == c.node, HasLeader: known}
+}
+
 // Contact returns the time since this node last heard from the leader of the metadata. It is 0 on
 // the leader, even on a partitioned one until its lease ends.
 func (c *Cluster) Contact() time.Duration {
