@@ -149,9 +149,11 @@ func TestCreateSuperStream_keepsWhatWasLed(t *testing.T) {
 	}
 }
 
-// A stream is deleted again if its creator has given up. An answered create stays.
+// A stream without a leader is deleted again if its creator has given up. An answered create stays.
 func TestCreateStream_forNobody(t *testing.T) {
-	c := open(t, t.TempDir(), newReplicas(newDisk(), 1))
+	r := newReplicas(newDisk(), 1)
+	c := open(t, t.TempDir(), r)
+	r.fail("forsaken", errors.New("not now"))
 	ctx, cancel := context.WithCancel(t.Context())
 	var batch []*creation
 	for _, name := range []string{"wanted", "forsaken"} {
@@ -173,6 +175,24 @@ func TestCreateStream_forNobody(t *testing.T) {
 	c.creator.propose(t.Context(), []*creation{given})
 	if !errors.Is(given.err, ErrUnavailable) || c.View().StreamCount() != 1 {
 		t.Errorf("a create that was given up before: %v, %d streams", given.err, c.View().StreamCount())
+	}
+}
+
+// The answer to a create can arrive seconds late, for example after the metadata's leader has
+// changed. Clients may have published by then, so the stream stays although its creator gave up.
+func TestCreateStream_lateAnswerKeepsWhatWasLed(t *testing.T) {
+	c := open(t, t.TempDir(), newReplicas(newDisk(), 1))
+	x := &creation{ctx: t.Context(), answered: make(chan struct{}), request: CreateStream{
+		VHost: "/", Name: "s", Local: c.node, Incarnation: newIncarnation(),
+	}}
+	c.creator.propose(t.Context(), []*creation{x})
+	x.decided.Store(true) // as enqueue does
+	if err := c.AwaitLeaders(within(t)); err != nil {
+		t.Fatal(err)
+	}
+	c.creator.answer(t.Context(), []*creation{x})
+	if _, ok := c.View().Stream("/", "s"); !ok {
+		t.Error("a stream with a leader was deleted")
 	}
 }
 

@@ -177,6 +177,7 @@ func (c *creator) propose(ctx context.Context, batch []*creation) {
 }
 
 // answer releases the callers of a batch, and deletes the streams whose callers have given up.
+// The proposal may have taken seconds, so such a stream can already have a leader; see spareLed.
 func (c *creator) answer(ctx context.Context, batch []*creation) {
 	var unwanted []catalog.OldStream
 	for _, x := range batch {
@@ -188,7 +189,7 @@ func (c *creator) answer(ctx context.Context, batch []*creation) {
 	if len(unwanted) == 0 {
 		return
 	}
-	if err := c.undo(ctx, &catalog.DeleteStreams{Streams: unwanted}); err != nil {
+	if err := c.undo(ctx, &catalog.DeleteStreams{Streams: unwanted, Unled: c.spareLed()}); err != nil {
 		c.log.Warn("streams of abandoned creates could not be deleted", "first", unwanted[0].Name, "streams", len(unwanted), "error", err)
 	}
 }
