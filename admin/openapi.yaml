@@ -184,7 +184,7 @@ paths:
   /api/v1/streams/{vhost}/{stream}/leader:
     parameters: *stream
     put: &putStreamLeader
-      summary: Has the stream led from another node that has a replica of it, without losing anything; answers once it is.
+      summary: Moves the stream's leader to another replica without losing a message, and pins it there. Answers once that node leads.
       x-tag: administrator
       requestBody:
         required: true
@@ -193,6 +193,14 @@ paths:
         '200':
           description: The stream.
           content: {application/json: {schema: {$ref: '#/components/schemas/Stream'}}}
+        default: {$ref: '#/components/responses/Failure'}
+  /api/v1/streams/{vhost}/{stream}/pin:
+    parameters: *stream
+    delete: &deleteStreamPin
+      summary: Lets automatic balancing move the stream's leader again.
+      x-tag: administrator
+      responses:
+        '204': {description: The leader is not pinned.}
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/streams/{vhost}/{stream}/replicas:
     parameters: *stream
@@ -691,6 +699,9 @@ paths:
   /api/v1/stream/leader:
     parameters: *byVhostStream
     put: *putStreamLeader
+  /api/v1/stream/pin:
+    parameters: *byVhostStream
+    delete: *deleteStreamPin
   /api/v1/stream/replicas:
     parameters: *byVhostStream
     get: *getStreamReplicas
@@ -1048,6 +1059,7 @@ components:
         leader: {type: string}
         epoch: {type: integer}
         replicas: {type: array, items: {type: string}}
+        pinned: {type: string, description: the node on which automatic balancing keeps the leader after a transfer}
         figures_of: {type: string, description: the node whose replica tells the figures below; absent where they are unknown}
         unknown: {type: string, description: why the figures are unknown}
         first_offset: {type: integer}

@@ -45,6 +45,7 @@ var needs = map[string]string{
 	"POST /api/v1/streams":                                         "administrator",
 	"DELETE /api/v1/streams/{vhost}/{stream}":                      "administrator",
 	"PUT /api/v1/streams/{vhost}/{stream}/leader":                  "administrator",
+	"DELETE /api/v1/streams/{vhost}/{stream}/pin":                  "administrator",
 	"POST /api/v1/streams/{vhost}/{stream}/trim":                   "administrator",
 	"PUT /api/v1/streams/{vhost}/{stream}/tracking/{reference}":    "administrator",
 	"DELETE /api/v1/streams/{vhost}/{stream}/tracking/{reference}": "administrator",

@@ -26,6 +26,7 @@ type Stream struct {
 	Creator     string            `json:"creator,omitempty"`
 	Arguments   map[string]string `json:"arguments"`
 	Leader      string            `json:"leader,omitempty"` // empty while there is none
+	Pinned      string            `json:"pinned,omitempty"` // the node to which an operator has moved the leader
 	Epoch       uint64            `json:"epoch"`
 	Replicas    []string          `json:"replicas"`
 	// FiguresOf names the node that supplied the figures. If it is empty, the figures are
@@ -73,6 +74,7 @@ func (s *Streams) routes() []Route {
 		{"GET", streamRoute, Tenant, atNamed, withStream(s.show)},
 		{"DELETE", streamRoute, Administrator, here, withStream(s.delete)},
 		{"PUT", streamRoute + "/leader", Administrator, here, withStreamAndBody(s.moveLeader)},
+		{"DELETE", streamRoute + "/pin", Administrator, here, withStream(s.unpin)},
 		{"GET", "/api/v1/replicas", Monitor, here, s.listLocal},
 	}
 }
@@ -143,7 +145,7 @@ func (s *Streams) delete(r *Request, stream *catalog.Stream) (any, error) {
 	return nil, r.audited(s.cluster.DeleteStream(r.Context(), stream.VHost, stream.Name), "stream deleted")
 }
 
-// moveLeader answers once the requested node leads the stream.
+// moveLeader answers once the requested node leads the stream and is pinned.
 func (s *Streams) moveLeader(r *Request, stream *catalog.Stream, body LeaderRequest) (any, error) {
 	if body.Node == "" {
 		return nil, fmt.Errorf("%w: name the node", catalog.ErrBadArgument)
@@ -152,11 +154,18 @@ func (s *Streams) moveLeader(r *Request, stream *catalog.Stream, body LeaderRequ
 		return nil, err
 	}
 	r.Audit("leader moved", "to", body.Node)
+	if err := s.cluster.PinLeader(r.Context(), stream.Incarnation, protocol.NodeID(body.Node)); err != nil {
+		return nil, fmt.Errorf("the leader has moved, but may not be pinned: %w", err)
+	}
 	stream, err := findStream(s.cluster.View(), stream.VHost, stream.Name)
 	if err != nil {
 		return nil, err
 	}
 	return s.Describe(r, []*catalog.Stream{stream})[0], nil
+}
+
+func (s *Streams) unpin(r *Request, stream *catalog.Stream) (any, error) {
+	return nil, r.audited(s.cluster.PinLeader(r.Context(), stream.Incarnation, ""), "leader unpinned")
 }
 
 // listLocal lists the replicas on this node. With ?leading=true it lists only leaders.
@@ -221,7 +230,7 @@ func (s *Streams) figuresAt(r *Request, node string, streams []*catalog.Stream) 
 func (s *Streams) describeLocally(stream *catalog.Stream) Stream {
 	out := Stream{
 		VHost: stream.VHost, Name: stream.Name, Incarnation: stream.Incarnation.String(), Created: timeOf(stream.Created), Creator: stream.Creator,
-		Arguments: stream.Arguments.Map(), Leader: string(stream.Leader.Node), Epoch: uint64(stream.Epoch), Replicas: replicaNodes(stream),
+		Arguments: stream.Arguments.Map(), Leader: string(stream.Leader.Node), Pinned: string(stream.Pinned), Epoch: uint64(stream.Epoch), Replicas: replicaNodes(stream),
 	}
 	switch figures, err := s.local.Figures(stream.Incarnation); {
 	case err == nil:

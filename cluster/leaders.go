@@ -39,14 +39,18 @@ func (c *Cluster) MoveLeader(ctx context.Context, stream chunk.Incarnation, to p
 	}
 	changed := metaraft.NewSignal()
 	defer c.Subscribe(func([]catalog.Change) { changed.Notify() })()
-	err := c.raft.Do(ctx, &catalog.TransferLeaders{Transfers: []catalog.Transfer{{Stream: stream, To: to}}})
-	for err == nil {
+	transfer := &catalog.TransferLeaders{Transfers: []catalog.Transfer{{Stream: stream, To: to}}}
+	err := c.raft.Do(ctx, transfer)
+	for repeated := false; err == nil; {
 		s, ok := c.View().Incarnation(stream)
 		switch {
 		case !ok:
 			return fmt.Errorf("%w: incarnation %s", catalog.ErrStreamMissing, stream)
 		case s.Leader.Node == to:
 			return nil
+		case s.Target == "" && s.Led() && !repeated && c.Up(to): // an automatic move may have been under way
+			repeated, err = true, c.raft.Do(ctx, transfer)
+			continue
 		case s.Target != to && s.Led():
 			return fmt.Errorf("%w: stream %q is led from %s now, by an election in between", ErrUnavailable, s.Name, s.Leader.Node)
 		}
@@ -64,4 +68,13 @@ func (c *Cluster) MoveLeader(ctx context.Context, stream chunk.Incarnation, to p
 		_, _ = c.Propose(undo, &catalog.TransferLeaders{Transfers: []catalog.Transfer{{Stream: stream}}}) // if this fails, the leader moves later
 	}
 	return err
+}
+
+// PinLeader makes automatic balancing keep a stream's leader on a node, or with "" releases it.
+// It does nothing while the cluster has a node that knows no pins, because nothing is balanced then.
+func (c *Cluster) PinLeader(ctx context.Context, stream chunk.Incarnation, node protocol.NodeID) error {
+	if c.View().Agreed() < catalog.Release02 {
+		return nil
+	}
+	return c.raft.Do(ctx, &catalog.PinLeader{Stream: stream, Node: node})
 }

@@ -55,7 +55,9 @@ type Config struct {
 	// GroupPatience is how long a node may be gone before its single active consumers are
 	// replaced. The default is 10 s.
 	GroupPatience time.Duration
-	Log           hclog.Logger // nil logs nothing
+	// BalanceDelay is how long the cluster must be calm before leaders are spread, or 0 for never.
+	BalanceDelay time.Duration
+	Log          hclog.Logger // nil logs nothing
 }
 
 // The types of the parts that a Config needs.
@@ -131,6 +133,7 @@ func assemble(config Config, id identity.Identity, addresses *identity.AddressBo
 	})
 	c.identity = identity.NewStore(config.Dir, id, c.raft.CheckDir)
 	c.coordinator = coordinator.New(c.raft, c.presence, config.Fencer, c.log)
+	c.coordinator.BalanceDelay, c.coordinator.LowDisks = config.BalanceDelay, c.Low
 	c.resignations = coordinator.NewResignations(c.coordinator)
 	c.awaitLeaders = metaraft.RegisterAction(c.raft, metaraft.MethodAwait, c.coordinator.AwaitAll)
 	c.local, c.members = membership.New(membership.Config{

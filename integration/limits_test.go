@@ -219,6 +219,7 @@ var limitsShownElsewhere = map[string]func(*limit){
 	"columns that a management call selects":                       triedBy("integration", "TestManagement_queues"),
 	"name filter of a management call":                             triedBy("integration", "TestManagement_queues"),
 	"memory of a node":                                             triedBy("node", "TestMemoryAlarm_endsLowerThanItBegins"),
+	"name of a rack":                                               triedBy("node/config", "TestPlacementSettings"),
 	"connections of an address":                                    triedBy("broker/admission", "TestAdmission_refusalsNameTheSetting"),
 	"new connections of an address in a second":                    triedBy("broker/admission", "TestAdmission_refusalsNameTheSetting"),
 	"connections that log in at once":                              triedBy("broker/admission", "TestAdmission_aCrowdWaitsForPlaces"),

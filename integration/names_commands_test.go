@@ -124,6 +124,7 @@ var namedCommands = []namedCommand{
 	{"replica remove --vhost shop --yes -- NAME dev", nil},
 	{"replica repair --vhost shop -- NAME", nil},
 	{"replica transfer --vhost shop -- orders NAME", nil},
+	{"replica unpin --vhost shop -- NAME", nil},
 	{"segment dump --vhost shop -- orders NAME", nil},
 	{"segment dump --vhost shop -- NAME 00000000000000000001.0", nil},
 	{"segment list --vhost shop -- NAME", nil},

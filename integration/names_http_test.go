@@ -132,6 +132,7 @@ var calls = map[string]struct {
 	"PUT /api/v1/cluster/members/{node}/drain":                     {},
 	"PUT /api/v1/permissions/{vhost}/{user}":                       {effect{"user": {key("permission", "shop", "NAME")}, "vhost": {key("permission", "NAME", "bob")}}, func(round int) any { return admin.Patterns{Read: fmt.Sprint("round", round)} }},
 	"PUT /api/v1/streams/{vhost}/{stream}/leader":                  {body: always(admin.LeaderRequest{Node: "dev"})},
+	"DELETE /api/v1/streams/{vhost}/{stream}/pin":                  {},
 	"PUT /api/v1/streams/{vhost}/{stream}/replicas/{node}":         {},
 	"PUT /api/v1/streams/{vhost}/{stream}/retention":               {effect{"stream": {key("stream", "shop", "NAME")}}, func(round int) any { return map[string]string{"max-age": fmt.Sprint(round+1, "D")} }},
 	"PUT /api/v1/streams/{vhost}/{stream}/tracking/{reference}":    {effect{"reference": {key("offset", "shop", "orders", "NAME")}, "stream": {key("offset", "shop", "NAME", "app")}}, func(round int) any { at := uint64(round + 1); return admin.SetOffset{Offset: &at} }},

@@ -144,6 +144,7 @@ func init() { // the registration table
 	enterSince[BindPartition](Release02)
 	enterSince[UnbindPartition](Release02)
 	enterSince[TrimStream](Release02)
+	enterSince[PinLeader](Release02)
 }
 
 // Encode writes the command as JSON.

@@ -97,6 +97,7 @@ func story() []Body {
 		&BindPartition{"/", "super", Partition{"full", "f", Given(4)}},
 		&UnbindPartition{"/", "super", "super-0", "k"},
 		&TrimStream{full.Incarnation, Trim{1000, 1_600_000_000_000}},
+		&PinLeader{full.Incarnation, "n2"},
 	}
 }
 

@@ -197,6 +197,18 @@ func (g *Elections) Restarted(s *State, node protocol.NodeID) []chunk.Incarnatio
 	return led
 }
 
+// BeginHandover records that a stream's leader is asked to hand over, and returns the request.
+func (g *Elections) BeginHandover(s *Stream, heir protocol.NodeID) Handover {
+	g.handing[s.Incarnation] = s.Epoch
+	return Handover{s.Incarnation, s.Epoch, s.Leader.Node, heir}
+}
+
+// HandingOver tells whether such a request is still unanswered.
+func (g *Elections) HandingOver(s *Stream) bool {
+	_, asked := g.handing[s.Incarnation]
+	return asked
+}
+
 // HandedOver notes that the leader has stopped for good, with everything
 // committed and durable at the heir (D4).
 func (g *Elections) HandedOver(s *Stream, e chunk.Epoch, heir protocol.NodeID) {

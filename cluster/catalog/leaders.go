@@ -78,6 +78,9 @@ func (c *AssignLeaders) apply(e *edit) []Outcome {
 		if s.Leader == leader {
 			continue // the same outcome once more
 		}
+		if s.Target == a.Node && s.Pinned != a.Node {
+			s.Pinned = "" // an operator has moved the leader elsewhere
+		}
 		s.Leader, s.Target = leader, ""
 		e.putStream(s)
 	}
@@ -156,4 +159,24 @@ func (s *Stream) transferable(to protocol.NodeID) *Refusal {
 		return refuse(ErrUnsafe, "the replica of %q on %q can't lead: it is a learner, set aside or on its way out", s.Name, to)
 	}
 	return nil
+}
+
+// PinLeader sets Stream.Pinned. An empty Node removes the pin.
+type PinLeader struct {
+	Stream chunk.Incarnation `json:"stream"`
+	Node   protocol.NodeID   `json:"node"`
+}
+
+func (*PinLeader) kind() string { return "leader.pin" }
+
+func (c *PinLeader) apply(e *edit) []Outcome {
+	s, r := e.modify(c.Stream)
+	if r == nil {
+		r = s.transferable(c.Node)
+	}
+	if r == nil && s.Pinned != c.Node {
+		s.Pinned = c.Node
+		e.putStream(s)
+	}
+	return one(r)
 }

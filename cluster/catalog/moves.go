@@ -11,17 +11,15 @@ import (
 // handOver asks the leader to hand over if another node should lead.
 func (d *decider) handOver(s *Stream, p *election) {
 	to := d.wanted(s)
-	_, asked := d.elections.handing[s.Incarnation]
 	switch {
-	case to == "" || asked:
+	case to == "" || d.elections.HandingOver(s):
 	case !d.majorityUp(s): // nobody could be elected; the leader may still have a majority
 	case p.retry > d.now:
 		d.wake(s, p.retry)
 	case len(d.elections.handing) >= handoversMax:
 		d.wake(s, d.now+deferral)
 	default:
-		d.elections.handing[s.Incarnation] = s.Epoch
-		d.steps.Handovers = append(d.steps.Handovers, Handover{s.Incarnation, s.Epoch, s.Leader.Node, to})
+		d.steps.Handovers = append(d.steps.Handovers, d.elections.BeginHandover(s, to))
 	}
 }
 

@@ -166,7 +166,7 @@ func (c *GiveUpNodes) apply(e *edit) []Outcome {
 		s.Replicas = []Replica{kept}
 		s.ConfigVersion++
 		s.Epoch++
-		s.Leader, s.Preferred, s.Target = Leader{}, c.Keep, ""
+		s.Leader, s.Preferred, s.Target, s.Pinned = Leader{}, c.Keep, "", ""
 		e.putStream(s)
 	}
 	for n := range before.Nodes() {

@@ -158,12 +158,15 @@ func (s *Stream) makeWay(node protocol.NodeID) *Refusal {
 	return nil
 }
 
-// leave marks a replica as leaving. It cancels a transfer to that node, which would
+// leave marks a replica as leaving. It cancels a transfer or pin to that node, which would
 // otherwise take effect if the node got a replica again.
 func (s *Stream) leave(at int) {
 	s.Replicas[at].Leaving = true
 	if s.Target == s.Replicas[at].Node {
 		s.Target = ""
+	}
+	if s.Pinned == s.Replicas[at].Node {
+		s.Pinned = ""
 	}
 }
 

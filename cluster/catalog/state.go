@@ -141,6 +141,9 @@ type Stream struct {
 	// Target is the node to which an operator is moving the leader. The next election
 	// clears it, whoever wins.
 	Target protocol.NodeID `json:"target,omitempty"`
+	// Pinned is the node on which an operator wants the leader to stay. Elections and drains
+	// ignore it, and automatic balancing brings the leader back.
+	Pinned protocol.NodeID `json:"pinned,omitempty" since:"3"`
 }
 
 // Leader is the node that leads the newest epoch, and the run of its replica.

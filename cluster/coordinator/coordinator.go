@@ -34,6 +34,11 @@ type Fencer interface {
 
 // Coordinator exists on every node, and is active during Run. It is safe for concurrent use.
 type Coordinator struct {
+	// BalanceDelay is how long the cluster must be calm before leaders are spread, or 0 for never.
+	// LowDisks returns the nodes that should get none. Set both before Run.
+	BalanceDelay time.Duration
+	LowDisks     func() map[protocol.NodeID]bool
+
 	raft     *metaraft.Raft
 	presence *presence.Tracker
 	fencer   Fencer
@@ -68,10 +73,16 @@ func (c *Coordinator) Run(ctx context.Context) {
 		c.PresenceChanged(n.ID)
 	}
 	c.post((*planner.Planner).Sweep)
+	var balance <-chan time.Time
+	if c.BalanceDelay > 0 {
+		balance = time.Tick(time.Duration(planner.BalanceEvery) * time.Millisecond)
+	}
 	for sweep := time.Tick(time.Duration(planner.SweepEvery) * time.Millisecond); ; {
 		select {
 		case <-c.wake:
 		case <-t.timer():
+		case <-balance:
+			c.post(t.balance) // after the events that are queued
 		case <-sweep:
 			t.plan.Sweep(c.raft.View())
 			t.plan.Touch(c.awaited()...) // these streams may no longer exist

@@ -68,10 +68,7 @@ func (t *term) round() {
 	for _, i := range steps.Installs {
 		t.calls.Go(func() { t.install(i) })
 	}
-	for _, h := range steps.Handovers { // not batched: a slow one must not block the other streams
-		t.moves[h.Stream] = &move{from: h.From, epoch: h.Epoch + 1, times: []time.Time{time.Now()}}
-		t.calls.Go(func() { t.handOver(h) })
-	}
+	t.startHandovers(steps.Handovers)
 	for _, s := range steps.Stuck {
 		t.reportStuck(s)
 	}
@@ -84,6 +81,21 @@ func (t *term) round() {
 		if result, err := t.c.raft.Propose(t.ctx, command.Body); err == nil && t.plan.CommandAnswered(command, result) {
 			t.c.wake.Notify()
 		}
+	}
+}
+
+// balance is the event that spreads leaders.
+func (t *term) balance(p *planner.Planner, view *catalog.State) {
+	if moves := p.Balance(view, t.c.LowDisks(), protocol.Tick(t.c.BalanceDelay.Milliseconds()), t.now()); len(moves) > 0 {
+		t.c.log.Info("balancing leaders", "streams", len(moves))
+		t.startHandovers(moves)
+	}
+}
+
+func (t *term) startHandovers(list []catalog.Handover) {
+	for _, h := range list { // not batched: a slow one must not block the other streams
+		t.moves[h.Stream] = &move{from: h.From, epoch: h.Epoch + 1, times: []time.Time{time.Now()}}
+		t.calls.Go(func() { t.handOver(h) })
 	}
 }
 

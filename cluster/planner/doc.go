@@ -6,4 +6,6 @@
 //
 //	events, answers ──► Planner ──► Round ──► fences, installations, handovers ──► replicas
 //	                                  └─────► Commands ──► raft
+//
+// Balance adds the handovers that spread leaders evenly over the nodes.
 package planner

@@ -22,6 +22,7 @@ type Planner struct {
 	due       map[chunk.Incarnation]bool // for the next round
 	waiting   map[chunk.Incarnation]bool // for the first round from wakeAt on
 	wakeAt    protocol.Tick
+	balancer  balancer
 }
 
 // New makes a Planner that takes all nodes for up.
@@ -86,7 +87,9 @@ func Affected(view *catalog.State, changes []catalog.Change) (streams []chunk.In
 
 // SetPresence records that a node has gone or returned.
 func (p *Planner) SetPresence(view *catalog.State, node protocol.NodeID, is catalog.Presence) {
-	p.elections.See(node, is)
+	if p.elections.See(node, is) {
+		p.balancer.disturbed = true
+	}
 	p.Touch(view.Held(node)...)
 }
 
@@ -94,6 +97,7 @@ func (p *Planner) SetPresence(view *catalog.State, node protocol.NodeID, is cata
 // lead.
 func (p *Planner) Restarted(view *catalog.State, node protocol.NodeID) {
 	p.elections.Restarted(view, node)
+	p.balancer.disturbed = true
 	p.Touch(view.Held(node)...)
 }
 

@@ -90,7 +90,7 @@ func StartReleasedCluster(t testing.TB, n int, args ...string) *Cluster {
 	}
 	c := prepareCluster(t, onLoopback(t, n, nil), sharedSecret, args)
 	for _, node := range c.Nodes {
-		node.program = program
+		node.program, node.released = program, true
 	}
 	c.Restart(c.Nodes...)
 	return c
@@ -98,13 +98,13 @@ func StartReleasedCluster(t testing.TB, n int, args ...string) *Cluster {
 
 // TryUpgrade is TryRestart with the build that is tested.
 func (n *Node) TryUpgrade() error {
-	n.program = ""
+	n.program, n.released = "", false
 	return n.TryRestart()
 }
 
 // TryDowngrade is TryRestart with the last release.
 func (n *Node) TryDowngrade() error {
 	n.t.Helper()
-	n.program = Released(n.t)
+	n.program, n.released = Released(n.t), true
 	return n.TryRestart()
 }

@@ -16,6 +16,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/segstore"
@@ -42,6 +44,7 @@ type Config struct {
 	NodeAdvertised  string // empty: NodeAddr, with the port that it got
 	GossipAddr      string // empty: NodeAddr's host, and port 7946
 	NodeName        string // empty: the data directory's, else the host's
+	NodeRack        string // empty: the node shares a rack with no other
 	AdvertisedHost  string // empty: the stream address's host, else the host's name
 	AdvertisedPort  int    // 0: the port that the stream listener got
 	// AdvertisedTLSHost and AdvertisedTLSPort are the same for clients over TLS;
@@ -67,6 +70,9 @@ type Config struct {
 	Join            []string
 	BootstrapExpect int
 	SecretFile      string
+	// LeadersBalance is "on" or "off".
+	LeadersBalance      string
+	LeadersBalanceDelay time.Duration
 	// NodeCert and NodeKey are the files that identify this node to other nodes. NodeCA
 	// holds the authorities that verify theirs.
 	NodeCert, NodeKey, NodeCA string
@@ -127,6 +133,7 @@ func Server() Config {
 	c.ScrubPeriod = segstore.ScrubPeriodDefault
 	c.Disk = plan.DiskRule{FreeMin: 2 << 30, FreeMinPercent: 5, LowPercent: 125, FloorPercent: 25}
 	c.BootstrapExpect = 1
+	c.LeadersBalance, c.LeadersBalanceDelay = "on", time.Minute
 	c.Tracking = Tracking{
 		IntervalMin: 250 * time.Millisecond, IntervalMax: 5 * time.Second, IntervalLongest: time.Minute, ShareSpan: 10 * time.Minute,
 		ControlRollBytes: segstore.ControlBytesDefault,
@@ -206,6 +213,7 @@ func (c Config) Validate() error {
 	}
 	c.Tracking.validate(bad)
 	c.validateNumbers(bad)
+	c.validatePlacement(bad)
 	if c.HTTPConnections < httpConnectionsMin {
 		bad("http.connections", "%d are too few: %d at least, so that health checks always get in", c.HTTPConnections, httpConnectionsMin)
 	}
@@ -252,6 +260,23 @@ func (c Config) Validate() error {
 	}
 	c.validateTLS(bad)
 	return errors.Join(append(all, c.Broker.Validate())...)
+}
+
+func (c Config) validatePlacement(bad func(key, format string, args ...any)) {
+	if len(c.NodeRack) > 255 || !utf8.ValidString(c.NodeRack) || strings.ContainsFunc(c.NodeRack, unicode.IsControl) {
+		bad("node.rack", "%q must be at most 255 bytes of UTF-8 without control characters", c.NodeRack)
+	}
+	if !slices.Contains(choices["leaders.balance"], c.LeadersBalance) {
+		bad("leaders.balance", "%q is neither on nor off", c.LeadersBalance)
+	}
+}
+
+// BalanceDelay returns the delay of automatic balancing, or 0 if it is turned off.
+func (c Config) BalanceDelay() time.Duration {
+	if c.LeadersBalance != "on" {
+		return 0
+	}
+	return c.LeadersBalanceDelay
 }
 
 // validateNumbers checks the ranges of numbers and durations. Under stream, 0 selects the

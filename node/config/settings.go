@@ -35,6 +35,7 @@ var settings = []setting{
 	{"node.advertised", "host:port at which other nodes reach node.addr, if that differs", true, func(c *Config) any { return &c.NodeAdvertised }},
 	{"gossip.addr", "address for gossip, by which nodes detect each other's failures", false, func(c *Config) any { return &c.GossipAddr }},
 	{"node.name", "this node's name; kept for the data directory's life", false, func(c *Config) any { return &c.NodeName }},
+	{"node.rack", "this node's rack or availability zone; a stream's replicas go to different ones where possible", true, func(c *Config) any { return &c.NodeRack }},
 	{"advertised.host", "host that clients are told to connect to", false, func(c *Config) any { return &c.AdvertisedHost }},
 	{"advertised.port", "port that clients are told to connect to; 0 = the one listened on", false, func(c *Config) any { return &c.AdvertisedPort }},
 	{"advertised.tls_host", "host that TLS clients are told to connect to (default: advertised.host)", false, func(c *Config) any { return &c.AdvertisedTLSHost }},
@@ -86,6 +87,8 @@ var settings = []setting{
 	{"disk.floor_percent", "percentage of the free-space limit below which no message is written; the rest is for metadata and deletions", false, func(c *Config) any { return &c.Disk.FloorPercent }},
 	{"join", "addresses of nodes to join", true, func(c *Config) any { return &c.Join }},
 	{"bootstrap.expect", "how many nodes start a new cluster together", true, func(c *Config) any { return &c.BootstrapExpect }},
+	{"leaders.balance", "on or off: spread the streams' leaders over the nodes automatically. Set it alike on all nodes", true, func(c *Config) any { return &c.LeadersBalance }},
+	{"leaders.balance_delay", "how long the nodes, and a stream's leader, must be unchanged before that leader is moved", true, func(c *Config) any { return &c.LeadersBalanceDelay }},
 	{"node.tls.cert", "file with the certificate that this node shows to others (millrace cert issue)", true, func(c *Config) any { return &c.NodeCert }},
 	{"node.tls.key", "file with the private key for node.tls.cert", true, func(c *Config) any { return &c.NodeKey }},
 	{"node.tls.ca", "file with the authorities that the others' certificates come from", true, func(c *Config) any { return &c.NodeCA }},
@@ -117,7 +120,8 @@ func (s setting) textual() bool {
 // choices are the words that a setting may be.
 var choices = map[string][]string{
 	"log.level": logLevels, "publisher.duplicate": duplicatePolicies, "tls.verify": verifications,
-	"tls.login_from": {"common_name", "distinguished_name", "subject_alternative_name"},
+	"tls.login_from":  {"common_name", "distinguished_name", "subject_alternative_name"},
+	"leaders.balance": {"on", "off"},
 }
 
 // A timeRange bounds a duration. The generous upper bounds catch numbers that were not meant
@@ -132,9 +136,10 @@ var timeRanges = map[string]timeRange{
 	"stream.partial_frame_timeout": timeout, "stream.blocked_socket_timeout": timeout, "stream.metadata_wait": timeout, "stream.request_timeout": timeout,
 	"stream.consumer_update_timeout": timeout, "stream.group_patience": timeout,
 	"tracking.interval_min": timeout, "tracking.interval_max": timeout, "tracking.interval_longest": timeout, "tracking.share_span": timeout,
-	"tracking.grace":     {"0s", "10Y"},
-	"retention.interval": {"10ms", "365d"},
-	"scrub.period":       {"1s", "10Y"},
+	"tracking.grace":        {"0s", "10Y"},
+	"retention.interval":    {"10ms", "365d"},
+	"scrub.period":          {"1s", "10Y"},
+	"leaders.balance_delay": {"100ms", "365d"},
 }
 
 // fallbacks describes the value that an empty setting takes.

@@ -88,7 +88,7 @@ func items(g given) []string {
 }
 
 // synonyms maps the words that RabbitMQ and other programs use to ours.
-var synonyms = map[string]string{"log.level warning": "warn", "log.level none": "off"}
+var synonyms = map[string]string{"log.level warning": "warn", "log.level none": "off", "leaders.balance true": "on", "leaders.balance false": "off"}
 
 // word parses a text value. Known words ignore case, and paths stay unchanged.
 func (s setting) word(text string) string {

@@ -112,8 +112,12 @@ func clusterMembers(t *terminal.Terminal) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		rack := output.Left("RACK")
+		if !slices.ContainsFunc(c.Members, func(m admin.Member) bool { return m.Rack != "" }) {
+			rack = output.Wide(rack)
+		}
 		out := output.Listing{Columns: []output.Column{output.Left("NODE"), output.Left("STATE"), output.Left("METADATA"), output.Right("LEADERS"), output.Right("REPLICAS"), output.Left("STREAM"), output.Left("HTTP"),
-			output.Wide(output.Left("NODES")), output.Wide(output.Left("RACK")), output.Wide(output.Left("VERSION")), output.Wide(output.Left("JOINED"))}}
+			output.Wide(output.Left("NODES")), rack, output.Wide(output.Left("VERSION")), output.Wide(output.Left("JOINED"))}}
 		for _, m := range c.Members {
 			out.Add(m, m.Node, stateOf(m), roleOf(m), strconv.Itoa(m.Leaders), strconv.Itoa(m.Replicas), m.Addresses["stream"], m.Addresses["http"],
 				m.Addresses["node"], m.Rack, m.Version, m.Joined.Format(time.DateOnly))

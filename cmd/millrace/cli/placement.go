@@ -187,7 +187,8 @@ func replicaTransfer(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "transfer STREAM NODE", Short: "move a stream's leader to another node", Args: command.Arguments(2, 2),
 		Long: `The leader commits all its messages before NODE takes over, so nothing is lost. NODE must
-have a replica that counts.`,
+have a replica that counts. The leader is then pinned: automatic balancing leaves it on
+NODE, and brings it back after a restart or a drain. millrace replica unpin ends that.`,
 		Example: command.Examples("millrace replica transfer orders n2", ""),
 	}
 	q.addFlags(cmd, t)
@@ -201,6 +202,22 @@ have a replica that counts.`,
 	return cmd
 }
 
+func replicaUnpin(t *terminal.Terminal) *cobra.Command {
+	var q streamFlags
+	cmd := &cobra.Command{
+		Use: "unpin STREAM", Short: "let automatic balancing move a transferred leader again", Args: command.Arguments(1, 1),
+		Example: command.Examples("millrace replica unpin orders", ""),
+	}
+	q.addFlags(cmd, t)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := q.Call(cmd.Context(), "DELETE", remote.StreamPath(q.vhost, args[0])+"/pin", nil, nil); err != nil {
+			return err
+		}
+		return output.Printf(t.Out, q.format, map[string]string{"unpinned": args[0]}, "the leader of %s is not pinned\n", args[0])
+	}
+	return cmd
+}
+
 func replicaBalance(t *terminal.Terminal) *cobra.Command {
 	var l apiFlags
 	var leaders, all, dry bool
@@ -208,7 +225,10 @@ func replicaBalance(t *terminal.Terminal) *cobra.Command {
 		Use: "balance", Short: "even out leaders, or replicas too, over the nodes", Args: command.Arguments(0, 0),
 		Long: `Moves leaders until all nodes lead about the same number of streams. With --all it moves
 replicas too, but never two of a stream into one rack. The command starts the moves and
-does not wait for their end. Nodes that are down or drained get nothing.`,
+does not wait for their end. Nodes that are down or drained get nothing.
+
+Leaders also spread by themselves (setting leaders.balance). Unlike that, this command may
+move pinned and client-local leaders too. A leader that it moves loses its pin.`,
 		Example: command.Examples("millrace replica balance --dry-run", "what it would do", "millrace replica balance --all", "replicas too"),
 	}
 	l.addFlags(cmd, t)

@@ -24,7 +24,7 @@ func replicaCommand(t *terminal.Terminal) *cobra.Command {
 			"millrace replica transfer orders n2", "have n2 lead the stream",
 			"millrace replica balance --all --dry-run", "what would even out the nodes",
 			"millrace replica repair orders", "fetch damaged segments from another replica"),
-		replicaList(t), replicaAdd(t), replicaRemove(t), replicaMove(t), replicaTransfer(t), replicaBalance(t), repairCommand(t, "replica"))
+		replicaList(t), replicaAdd(t), replicaRemove(t), replicaMove(t), replicaTransfer(t), replicaUnpin(t), replicaBalance(t), repairCommand(t, "replica"))
 }
 
 // repairCommand is a subcommand of replica and of segment.

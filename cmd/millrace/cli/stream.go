@@ -224,7 +224,7 @@ Arguments    %s
 Figures      unknown: %s
 Replicas     %s   leader %s   epoch %d
 `, s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), by, argumentsText(s.Arguments), s.Unknown,
-			strings.Join(s.Replicas, " "), cmp.Or(s.Leader, "none at present"), s.Epoch)
+			strings.Join(s.Replicas, " "), leaderWithPin(s.Leader, s.Pinned), s.Epoch)
 		return err
 	}
 	_, err := screen.Fprintf(w, `Name         %s   vhost %s   created %s%s
@@ -245,8 +245,16 @@ Replicas     %s   leader %s   epoch %d   these are the figures of %s
 		output.Count(uint64(s.StoredOffsets)), output.Count(uint64(s.StoredOffsetsMax)), s.StoredOffsetsEvicted, s.StoredOffsetsPending,
 		output.Count(uint64(s.Sequences)), output.Count(uint64(s.SequencesMax)), s.SequencesEvicted,
 		output.Milliseconds(s.WindowMS), output.Size(c.Droppable), output.Size(c.Dropped), output.Plural(c.Drops, "drop"), output.Plural(c.Merges, "merge"), c.Failures,
-		strings.Join(s.Replicas, " "), cmp.Or(s.Leader, "none at present"), s.Epoch, s.FiguresOf)
+		strings.Join(s.Replicas, " "), leaderWithPin(s.Leader, s.Pinned), s.Epoch, s.FiguresOf)
 	return err
+}
+
+func leaderWithPin(leader, pinned string) string {
+	text := cmp.Or(leader, "none at present")
+	if pinned != "" {
+		text += " (pinned to " + pinned + ")"
+	}
+	return text
 }
 
 // describeSegments adds what segment list shows.
