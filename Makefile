@@ -1,7 +1,7 @@
 # Every target is one line; `make` alone lists them.
 .DEFAULT_GOAL := help
 
-.PHONY: help build run test lint docs ci long soak bench goclient sim defects fuzz crash-states overtake clean
+.PHONY: help build run test lint docs ci long soak bench clients sim defects fuzz crash-states overtake clean
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 build: ## build bin/millrace, a static binary
@@ -22,8 +22,8 @@ soak: ## look for new faults for HOURS (8): kills, new seeds, crash states, fuzz
 	scripts/soak.sh
 bench: build ## measure this machine: OF=node (the default), cluster, tls, tracking or start
 	scripts/bench.sh $(OF)
-goclient: ## the official Go client, unmodified, against a node and a cluster of three
-	cd integration/goclient && go test -count 1 -timeout 20m -v ./...
+clients: ## test the official Go client, then install and test the others: all, or CLIENTS=javascript,java,python,rust,tools
+	go -C integration/goclient test -count 1 -timeout 20m -v ./... && CLIENTS=$(or $(CLIENTS),all) go test ./integration/clients -count 1 -timeout 30m -v
 sim: ## simulate clusters by seed: SEED=7, or SEEDS=1..1000 [RESULTS=file] [TRACE=1]
 	go test -count=1 -timeout 0 -v -run TestSeeds ./integration/sim -args -seeds $(if $(SEED),$(SEED),$(or $(SEEDS),1..1000)) $(if $(RESULTS),-results $(abspath $(RESULTS))) $(if $(TRACE),-trace)
 defects: ## break the code on purpose, each defect of a list by itself: a test must notice (DEFECT=pattern, SEEDS=1..10000, RESULTS=file to go on)

@@ -44,16 +44,19 @@ step limits integration '^TestLimits_manyTimes$' LIMITS=10
 step overtake-wire integration '^TestOvertakeWire$' OVERTAKE_WIRE=60s
 step cluster make cluster-long
 step goclient env GOCLIENT_KILLS=20 go -C integration/goclient test -run '^TestReliable_' -count 1 -timeout 60m -v ./...
+step clients make clients
+step hostile make hostile-test
 step partition make partition-test PARTITIONS=9
 step namespaces make namespaces-long
 step replicas make replicas-long
 step refill make refill-long
 step kill-test make kill-test ROUNDS=50
-step defects make defects DEFECT='script|overtake|Overtake' RESULTS="$notes/defects.results"
 step sim make sim SEEDS=1..20000 RESULTS="$notes/sim.results"
 step crash-states make crash-states STATES=500000
 step readers go test -race ./segstore -run '^TestReaders_' -count 1 -timeout 60m -v -crowd.readers 500 -crowd.rounds 40
 step fuzz env FUZZTIME="${FUZZTIME:-5s}" scripts/fuzz.sh
+# This step takes hours, because some defects need thousands of seeds.
+step defects make defects RESULTS="$notes/defects.results"
 
 if [[ -n $only && "$names " != *" $only "* ]]; then
   echo "There is no step $only. The steps are:$names" >&2
