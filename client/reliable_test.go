@@ -205,7 +205,8 @@ func TestReliablePublisher_ends(t *testing.T) {
 				r.change(s)
 				return f.drop()
 			})
-			p := reliable(t, Config{Addr: s.addr()}, how, PublisherConfig{Stream: "s", Reference: "ref"})
+			var ended []error
+			p := reliable(t, Config{Addr: s.addr()}, how, PublisherConfig{Stream: "s", Reference: "ref", Ended: func(err error) { ended = append(ended, err) }})
 			_, err := p.Publish(nil)
 			if err = errors.Join(err, p.Drain(t.Context())); r.want != nil && !errors.Is(err, r.want) || r.code != 0 && Code(err) != r.code {
 				t.Errorf("ended by %v", err)
@@ -215,6 +216,9 @@ func TestReliablePublisher_ends(t *testing.T) {
 			}
 			if _, err := p.Publish(nil); err == nil && p.Flush() == nil {
 				t.Error("it takes more messages")
+			}
+			if p.Close(); len(ended) != 1 || !errors.Is(ended[0], p.Err()) {
+				t.Errorf("Ended got %v, want %v once", ended, p.Err())
 			}
 		})
 	}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -184,8 +185,13 @@ func (p *ReliablePublisher) Err() error {
 // A callback must not call it.
 func (p *ReliablePublisher) Close() { p.link.end() }
 
-// onEnd wakes blocked callers when recovery has ended for good.
-func (p *ReliablePublisher) onEnd(error) { p.wake() }
+// onEnd wakes blocked callers and tells the owner when recovery has ended for good.
+func (p *ReliablePublisher) onEnd(err error) {
+	p.wake()
+	if p.cfg.Ended != nil && !errors.Is(err, ErrClosed) {
+		p.cfg.Ended(err)
+	}
+}
 
 // keep waits for room in the window, saves the frame for resending, and sends it if connected.
 func (p *ReliablePublisher) keep(frame []byte, n int) (next []byte, err error) {
