@@ -24,33 +24,36 @@ func (r *Runner) Consume(ctx context.Context, load Load) (Result, error) {
 		return result, err
 	}
 	result.Broker = consumers[0].conn.Server.Properties
-	bytes, err := r.collect(ctx, consumers, &result)
-	if err != nil {
-		return result, err
-	}
-	result.finish(bytes, time.Since(begin))
-	return result, r.Server.into(&result)
+	err = r.collect(ctx, consumers, &result, begin, nil)
+	return result, err
 }
 
-// collect waits until all consumers have read their share.
-func (r *Runner) collect(ctx context.Context, consumers []*consumer, result *Result) (bytes uint64, err error) {
-	for _, c := range consumers {
+// collect waits until all consumers have read their share, and takes their figures. After a
+// failure, they cover the time until then.
+func (r *Runner) collect(ctx context.Context, consumers []*consumer, result *Result, begin time.Time, failure error) error {
+	for i := 0; i < len(consumers) && failure == nil; i++ {
 		select {
-		case err := <-c.done:
-			if err != nil {
-				return 0, err
-			}
+		case failure = <-consumers[i].done:
 		case <-ctx.Done():
-			return 0, ctx.Err()
+			failure = ctx.Err()
 		}
 	}
+	bytes, latency := uint64(0), newHistogram()
 	for _, c := range consumers {
-		c.conn.Close() // deliver is not called after Close
+		hangUp(c.conn, failure)
 		result.Messages += c.taken
 		result.OutOfOrder += c.disorder
 		bytes += c.bytes
+		if c.latency != nil {
+			latency.Merge(c.latency)
+		}
 	}
-	return bytes, nil
+	result.EndToEnd = summary(latency)
+	result.finish(bytes, time.Since(begin))
+	if failure != nil {
+		return failure
+	}
+	return r.Server.into(result)
 }
 
 // consumer reads on a connection of its own.
@@ -162,23 +165,8 @@ func (r *Runner) EndToEnd(ctx context.Context, load Load) (Result, error) {
 		return result, err
 	}
 	begin := time.Now()
-	if err := r.run(ctx, producers, begin); err != nil {
-		return result, err
-	}
-	bytes, err := r.collect(ctx, consumers, &result)
-	if err != nil {
-		return result, err
-	}
-	confirms, latency := newHistogram(), newHistogram()
-	for _, p := range producers {
-		confirms.Merge(p.latency)
-		result.Refused += p.refused
-		p.conn.Close()
-	}
-	for _, c := range consumers {
-		latency.Merge(c.latency)
-	}
-	result.Confirm, result.EndToEnd = summary(confirms), summary(latency)
-	result.finish(bytes, time.Since(begin))
-	return result, r.Server.into(&result)
+	failure := r.run(ctx, producers, begin)
+	failure = r.collect(ctx, consumers, &result, begin, failure)
+	result.closeProducers(producers, failure)
+	return result, failure
 }

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -22,8 +23,8 @@ type DiskResult struct {
 }
 
 // Disk appends blocks of size bytes to a new file in dir, with an fdatasync
-// after each, for about the given time. The file is removed.
-func Disk(dir string, size int, span time.Duration) (result DiskResult, err error) {
+// after each, for about the given time or until ctx ends. The file is removed.
+func Disk(ctx context.Context, dir string, size int, span time.Duration) (result DiskResult, err error) {
 	path := filepath.Join(dir, "millrace-bench-disk")
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if errors.Is(err, fs.ErrExist) {
@@ -40,7 +41,7 @@ func Disk(dir string, size int, span time.Duration) (result DiskResult, err erro
 		block[i] = byte(i * 7)
 	}
 	begin := time.Now()
-	for time.Since(begin) < span {
+	for time.Since(begin) < span && ctx.Err() == nil {
 		start := time.Now()
 		if _, err := f.Write(block); err != nil {
 			return result, err

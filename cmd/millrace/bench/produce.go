@@ -40,22 +40,34 @@ func (r *Runner) Produce(ctx context.Context, load Load) (Result, error) {
 	begin := time.Now()
 	failure := r.run(ctx, producers, begin)
 	elapsed := time.Since(begin)
-	confirms := newHistogram()
-	for _, p := range producers {
-		if failure != nil {
-			p.conn.Abort() // its broker may hang
-		}
-		p.conn.Close() // confirm is not called after Close
-		confirms.Merge(p.latency)
-		result.Messages += p.confirmed
-		result.Refused += p.refused
-	}
-	result.Confirm = summary(confirms)
+	result.Messages = result.closeProducers(producers, failure)
 	result.finish(result.Messages*uint64(load.Size), elapsed)
 	if failure != nil {
 		return result, failure
 	}
 	return result, r.Server.into(&result)
+}
+
+// closeProducers ends the producers, takes their figures and returns the number of confirms.
+func (r *Result) closeProducers(producers []*producer, failure error) (confirmed uint64) {
+	confirms := newHistogram()
+	for _, p := range producers {
+		hangUp(p.conn, failure)
+		confirms.Merge(p.latency)
+		confirmed += p.confirmed
+		r.Refused += p.refused
+	}
+	r.Confirm = summary(confirms)
+	return confirmed
+}
+
+// hangUp closes a connection, after which no callback runs. After a failure it does not wait for
+// the broker, which may hang.
+func hangUp(conn *client.Conn, failure error) {
+	if failure != nil {
+		conn.Abort()
+	}
+	conn.Close()
 }
 
 // run runs all producers and returns the first failure.
@@ -77,7 +89,7 @@ func inParallel[T any](workers []T, run func(T) error) (first error) {
 
 // producer publishes on a connection of its own.
 type producer struct {
-	load  Load // its own share
+	load  Load // Messages is its own share; Rate is that of all producers
 	conn  *client.Conn
 	pub   *client.Publisher
 	total *Counters
@@ -100,7 +112,9 @@ func (r *Runner) producers(ctx context.Context, load Load, result *Result) ([]*p
 		if uint64(i) < load.Messages%uint64(load.Producers) {
 			share.Messages++
 		}
-		share.Rate = load.Rate / load.Producers
+		if load.Messages > 0 && share.Messages == 0 {
+			break // 0 would mean "until the time is over"
+		}
 		p, err := r.producer(ctx, share, r.Streams[i%len(r.Streams)])
 		if err != nil {
 			return nil, fmt.Errorf("producer %d: %w", i+1, err)
@@ -168,8 +182,13 @@ func (p *producer) run(ctx context.Context, begin time.Time) error {
 		}
 		due := now
 		if p.load.Rate > 0 {
-			due = begin.Add(time.Duration(float64(sent) / float64(p.load.Rate) * 1e9))
-			time.Sleep(due.Sub(now))
+			due = begin.Add(time.Duration(float64(sent) * float64(p.load.Producers) / float64(p.load.Rate) * 1e9))
+		}
+		if p.load.Messages == 0 && !due.Before(end) {
+			return cmp.Or(wait(ctx, end.Sub(now)), p.pub.Drain(ctx))
+		}
+		if due.After(now) && wait(ctx, due.Sub(now)) != nil {
+			return ctx.Err()
 		}
 		n := uint64(p.load.Frame)
 		if p.load.Messages > 0 {

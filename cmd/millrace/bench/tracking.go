@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -151,6 +152,7 @@ func (r *Runner) storeBeside(ctx context.Context, result *TrackingResult) error 
 		s.conn.Close()
 	}
 	result.take(storers)
+	result.Published = r.Confirmed.Load()
 	return err
 }
 
@@ -164,12 +166,10 @@ func (r *Runner) measured(p *Publish, f func() error) error {
 	if err != nil {
 		return err
 	}
-	if err := f(); err != nil {
-		return err
-	}
+	failure := f()
 	after, err := r.Server.cpuTime()
 	p.add(r.Confirmed.Load()-confirmed, time.Since(begin), after-cpu)
-	return err
+	return cmp.Or(failure, err)
 }
 
 // wait sleeps for span or until ctx ends.
@@ -257,12 +257,12 @@ const idleAfter = time.Second
 
 // readBack reads the stream from its first message on.
 func (r *Runner) readBack(ctx context.Context, result *TrackingResult) error {
-	result.Published = r.Confirmed.Load()
 	conn, err := client.DialLeader(ctx, r.Config, r.Streams[0])
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
+	result.Broker = conn.Server.Properties
 	reading := &reading{progress: make(chan bool, 1), ended: make(chan error, 1), published: result.Published}
 	if err := reading.subscribe(ctx, conn, r.Streams[0]); err != nil {
 		return fmt.Errorf("read the stream back: %w", err)

@@ -1,6 +1,7 @@
 package messages
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -146,12 +147,16 @@ func (o *benchOptions) run(ctx context.Context, t *terminal.Terminal) error {
 	return nil
 }
 
+func benchInterrupted() *exit.Problem {
+	return exit.Fail(exit.Interrupted, "the benchmark was interrupted")
+}
+
 // ended explains why a run stopped early. A benchmark does not reconnect, because the pause would
 // distort its figures.
 func (o *benchOptions) ended(ctx context.Context, err error) *exit.Problem {
 	switch {
 	case ctx.Err() != nil:
-		return exit.Fail(exit.Interrupted, "the benchmark was interrupted")
+		return benchInterrupted()
 	case errors.Is(err, client.ErrStreamUnavailable):
 		return exit.Fail(exit.Unreachable, "the benchmark has ended, since the stream's leader moved or its node ended: %w", err).
 			Suggest("the same command again, once the cluster is at rest")
@@ -333,16 +338,19 @@ func benchDisk(t *terminal.Terminal) *cobra.Command {
 	cmd.Flags().IntSliceVar(&blocks, "size", []int{4 << 10, 64 << 10, 256 << 10, 1 << 20}, "bytes of each append")
 	cmd.Flags().DurationVar(&span, "time", time.Second, "how long for each size")
 	command.AddFormat(cmd, &format)
-	cmd.RunE = func(*cobra.Command, []string) error {
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		out := output.Listing{Columns: []output.Column{output.Right("SIZE").Named("size_bytes"), output.Right("APPENDS/S").Named("appends_per_second"),
 			output.Right("MB/S").Named("megabytes_per_second"), output.Right("P50").Named("p50_ms"), output.Right("P99").Named("p99_ms"), output.Right("MAX").Named("max_ms")}}
 		for _, block := range blocks {
-			r, err := bench.Disk(dir, block, span)
+			r, err := bench.Disk(cmd.Context(), dir, block, span)
 			if err != nil {
 				return err
 			}
 			out.Add(r, output.CountCell(uint64(block)), output.RateCell(r.PerSecond), output.NumberCell(r.MBPerSec, 1, ""),
 				latency(r.Latency.P50), latency(r.Latency.P99), latency(r.Latency.Max))
+			if cmd.Context().Err() != nil {
+				return cmp.Or[error](out.Print(t.Out, format), benchInterrupted())
+			}
 		}
 		return out.Print(t.Out, format)
 	}

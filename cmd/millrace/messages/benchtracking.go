@@ -1,6 +1,7 @@
 package messages
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -118,6 +119,10 @@ func (o *trackingOptions) run(ctx context.Context, t *terminal.Terminal) error {
 		defer deleteStreams(t, cfg, []string{o.name})
 	}
 	result, err := o.measure(ctx, t, cfg)
+	if err != nil && ctx.Err() != nil {
+		return cmp.Or[error](printTracking(t.Out, o.format, &result),
+			benchInterrupted().Because("the figures cover the time until then, and the stream was not read back"))
+	}
 	if err != nil {
 		return remote.StreamProblem(err, o.access.Addr, o.name)
 	}
