@@ -69,7 +69,8 @@ func nodeDrain(t *terminal.Terminal) *cobra.Command {
 		Use: "drain NODE", Short: "move leaders away from a node and give it nothing new", Args: command.Arguments(1, 1),
 		Long: `Use this before you stop or upgrade a node. The streams that it leads get leaders on other
 nodes, one after the other and without a gap. The node also stops leading the metadata.
-Its replicas stay.`,
+Its replicas stay. If all replicas of a stream are on drained nodes, clients can't find its
+leader until you undrain one of them.`,
 		Example: command.Examples("millrace node drain n2 --wait --wait-timeout 10m", "until it leads nothing", "millrace node undrain n2", "afterwards"),
 	}
 	l.addFlags(cmd, t)

@@ -31,12 +31,17 @@ func permissionPath(vhost, user string) string {
 	return "/api/v1/permissions/" + url.PathEscape(vhost) + "/" + url.PathEscape(user)
 }
 
-// vhostOf returns the second argument, or the default virtual host.
-func vhostOf(args []string) string {
-	if len(args) > 1 {
-		return args[1]
+// vhostOf returns the virtual host, which is either the second argument or --vhost.
+func vhostOf(cmd *cobra.Command, args []string) (string, error) {
+	switch flag := cmd.Flags().Lookup("vhost"); {
+	case flag.Value.String() == "":
+		return "", exit.Usage("--vhost is empty").Suggest("millrace vhost list")
+	case len(args) == 1:
+		return flag.Value.String(), nil
+	case flag.Changed:
+		return "", exit.Usage("the virtual host is given twice").Suggest("either the argument or --vhost")
 	}
-	return "/"
+	return args[1], nil
 }
 
 func permissionSet(t *terminal.Terminal) *cobra.Command {
@@ -50,14 +55,18 @@ name: '^orders$' allows that stream alone, '.*' all. If you leave a pattern out,
 nothing. The command replaces all three patterns. Open connections lose at once what the
 user may not do any more.`,
 		Example: command.Examples("millrace permission set billing --read '^orders$'", "in /",
-			"millrace permission set admin test --configure '.*' --write '.*' --read '.*'", "everything in the virtual host test"),
+			"millrace permission set admin --vhost test --configure '.*' --write '.*' --read '.*'", "everything in the virtual host test"),
 	}
 	l.addFlags(cmd, t)
 	cmd.Flags().StringVar(&p.Configure, "configure", "", "streams that it may create and delete")
 	cmd.Flags().StringVar(&p.Write, "write", "", "streams that it may publish to")
 	cmd.Flags().StringVar(&p.Read, "read", "", "streams that it may consume, and whose offsets it may store")
+	cmd.Flags().String("vhost", "/", "virtual host")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		vhost := vhostOf(args)
+		vhost, err := vhostOf(cmd, args)
+		if err != nil {
+			return err
+		}
 		if !cmd.Flags().Changed("configure") && !cmd.Flags().Changed("write") && !cmd.Flags().Changed("read") {
 			return exit.Usage("--configure, --write or --read is needed").Suggest("--read '^orders$'    let it read that stream", "--read ''    let it connect, without access to streams")
 		}
@@ -111,8 +120,12 @@ func permissionClear(t *terminal.Terminal) *cobra.Command {
 		Example: command.Examples("millrace permission clear billing", ""),
 	}
 	l.addFlags(cmd, t)
+	cmd.Flags().String("vhost", "/", "virtual host")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		vhost := vhostOf(args)
+		vhost, err := vhostOf(cmd, args)
+		if err != nil {
+			return err
+		}
 		if err := l.Call(cmd.Context(), "DELETE", permissionPath(vhost, args[0]), nil, nil); err != nil {
 			return err
 		}

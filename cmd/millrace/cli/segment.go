@@ -257,7 +257,8 @@ func verdictsOf(vhost, stream string, list []admin.Verdict) []fileVerdict {
 func printVerdicts(t *terminal.Terminal, format string, verdicts []fileVerdict) error {
 	out := output.Listing{Columns: []output.Column{output.Left("SEGMENT"), output.Right("CHUNKS"), output.Right("RECORDS"), output.Right("BYTES"), output.Left("FOUND"), output.Left("NODE"),
 		output.Left("STREAM"), output.Wide(output.Left("VHOST"))}}
-	bad, files := 0, 0
+	bad, files, damaged, size := 0, 0, 0, uint64(0)
+	streams := map[[2]string]bool{}
 	var silent []string
 	for _, v := range verdicts {
 		found := "good"
@@ -265,7 +266,10 @@ func printVerdicts(t *terminal.Terminal, format string, verdicts []fileVerdict) 
 			silent = append(silent, v.Stream+" on "+v.Node)
 		} else {
 			bad += len(v.Problems)
+			damaged += min(len(v.Problems), 1)
 			files++
+			size += uint64(v.Bytes)
+			streams[[2]string{v.VHost, v.Stream}] = true
 		}
 		if len(v.Problems) > 0 {
 			found = v.Problems[0]
@@ -278,15 +282,19 @@ func printVerdicts(t *terminal.Terminal, format string, verdicts []fileVerdict) 
 	if err := out.Print(t.Out, format); err != nil {
 		return err
 	}
+	if format == "table" || format == "wide" {
+		fmt.Fprintf(t.Err, "read %s of %s, %s: %d intact\n", output.Plural(files, "file"), output.Plural(len(streams), "stream"), output.Size(size), files-damaged)
+	}
 	var wrong []string
 	if bad > 0 {
-		wrong = append(wrong, fmt.Sprintf("damaged: %s in %s", output.Plural(bad, "place"), output.Plural(files, "file")))
+		wrong = append(wrong, fmt.Sprintf("damaged: %s in %s", output.Plural(bad, "place"), output.Plural(damaged, "file")))
 	}
 	if len(silent) > 0 {
 		wrong = append(wrong, fmt.Sprintf("not verified, since the node does not answer: %s%s", output.Plural(len(silent), "replica"), nameList(silent)))
 	}
 	if len(wrong) > 0 {
-		return exit.Fail(exit.Degraded, "%s", screen.Paragraph(strings.Join(wrong, "\n")))
+		return exit.Fail(exit.Degraded, "%s", screen.Paragraph(strings.Join(wrong, "\n"))).
+			Suggest("millrace replica list STREAM    see which replicas are up", "millrace segment repair --help    replace damaged files from another replica")
 	}
 	return nil
 }

@@ -182,7 +182,7 @@ offset before it is stored. There is none before offset 0, so that message then 
 read. If the reference has an offset already, you must type its name, or give --yes.`,
 		Example: command.Examples(
 			"millrace tracking set orders billing 12000", "goes on at 12001",
-			"millrace tracking set orders billing first", "reads everything again",
+			"millrace tracking set orders billing first", "goes back as far as a stored offset can",
 			"millrace tracking set orders billing @2026-11-30T10:00:00Z --yes", "in scripts"),
 	}
 	c.addFlags(cmd, t)
@@ -195,12 +195,35 @@ read. If the reference has an offset already, you must type its name, or give --
 		if err := encoded.decode(&args[1]); err != nil {
 			return err
 		}
-		return c.move(cmd.Context(), "PUT", c.referencePath(args[0], args[1], ""), func(dry bool) any {
+		path := c.referencePath(args[0], args[1], "")
+		if err := c.noteEnds(cmd.Context(), args[0], path, body); err != nil {
+			return err
+		}
+		return c.move(cmd.Context(), "PUT", path, func(dry bool) any {
 			body.DryRun = dry
 			return body
 		})
 	}
 	return cmd
+}
+
+// noteEnds warns of a position at either end of a stream that a reader will not continue from.
+func (c *destructiveFlags) noteEnds(ctx context.Context, stream, path string, to admin.SetOffset) error {
+	if to.Offset != nil {
+		var s admin.Stream
+		err := c.Call(ctx, "GET", remote.StreamPath(c.vhost, stream), nil, &s)
+		if s.FiguresOf != "" && *to.Offset >= s.NextOffset {
+			fmt.Fprintf(c.Terminal.Err, "note: offset %d is beyond the end: the next message gets offset %d, so the reader will skip new messages\n", *to.Offset, s.NextOffset)
+		}
+		return err
+	}
+	var m admin.MovedOffset
+	to.DryRun = true
+	err := c.Call(ctx, "PUT", path, to, &m)
+	if err == nil && m.Value == 0 && to.At != "next" {
+		fmt.Fprintln(c.Terminal.Err, "note: the reader goes on at offset 1; to read offset 0 too, use millrace tracking delete and start the reader at first")
+	}
+	return err
 }
 
 func parsePlace(text string) (admin.SetOffset, error) {
