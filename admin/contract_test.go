@@ -66,6 +66,7 @@ func TestContract_fields(t *testing.T) {
 		"connections": Across[Connection]{}, "publishers": Across[Publisher]{}, "consumers": Across[Consumer]{},
 		"group": Group{}, "activate": ActivateGroup{}, "vhost": VHost{}, "new_vhost": NewVHost{}, "limits": Limits{},
 		"user": User{}, "new_user": NewUser{}, "secret": Secret{}, "tags": UserTags{}, "permission": Permission{}, "patterns": Patterns{},
+		"super_stream": SuperStream{}, "create_super_stream": CreateSuperStream{}, "routed": Routed{},
 		"peer_request": PeerRequest{},
 	} {
 		lines = append(lines, jsonFields(name, reflect.TypeOf(value))...)

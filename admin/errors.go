@@ -41,6 +41,7 @@ var (
 	errLateLogin       = errors.New("the password could not be checked in time")
 	errOtherHost       = errors.New("the Host header is not a name of this node")
 	errManyConnections = errors.New("more than one connection has that name")
+	errPartitionExists = errors.New("nothing was created")
 	errNoReference     = errors.New("nothing is stored under the reference")
 	errReferenceTaken  = errors.New("something is stored under the reference already")
 	errNothingRead     = errors.New("the stream is empty, so there is no offset to store")
@@ -75,6 +76,9 @@ var statuses = []struct {
 	{router.ErrUncleanPath, http.StatusBadRequest, "unclean_path", "the calls of /api/v1 take names in the query: see /api/v1/openapi.yaml"},
 	{ErrBadBody, http.StatusBadRequest, "bad_body", "see /api/v1/openapi.yaml"},
 	{catalog.ErrBadArgument, http.StatusBadRequest, "bad_argument", ""},
+	{errPartitionExists, http.StatusConflict, "partition_exists", "choose another name; a super stream creates its own partitions"},
+	{catalog.ErrSuperStreamExists, http.StatusConflict, "super_stream_exists", "millrace super describe NAME shows its partitions"},
+	{catalog.ErrSuperStreamMissing, http.StatusNotFound, "super_stream_missing", "see millrace super list"},
 	{catalog.ErrStreamExists, http.StatusConflict, "stream_exists", "the stream is there with the same arguments: nothing is left to do"},
 	{catalog.ErrStreamDiffers, http.StatusConflict, StreamDiffers, "millrace stream retention STREAM --set changes the limits of a stream; with --dry-run it says first what would go"},
 	{catalog.ErrStreamMissing, http.StatusNotFound, "stream_missing", "see millrace stream list"},

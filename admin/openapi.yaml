@@ -139,6 +139,60 @@ paths:
           description: The cluster afterwards.
           content: {application/json: {schema: {$ref: '#/components/schemas/Cluster'}}}
         default: {$ref: '#/components/responses/Failure'}
+  /api/v1/super-streams:
+    get:
+      summary: Lists super streams with their partitions.
+      x-tag: management
+      parameters:
+        - {name: vhost, in: query, description: only this virtual host, schema: {type: string}}
+        - {name: partition, in: query, description: only those that have this stream, schema: {type: string}}
+      responses:
+        '200':
+          description: The super streams.
+          content: {application/json: {schema: {type: array, items: {$ref: '#/components/schemas/SuperStream'}}}}
+        default: {$ref: '#/components/responses/Failure'}
+    post:
+      summary: Creates a super stream with all its partitions, or nothing; 409 if a name is taken.
+      x-tag: administrator
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: '#/components/schemas/CreateSuperStream'}}}
+      responses:
+        '201':
+          description: The new super stream.
+          content: {application/json: {schema: {$ref: '#/components/schemas/SuperStream'}}}
+        default: {$ref: '#/components/responses/Failure'}
+  /api/v1/super-streams/{vhost}/{super}:
+    parameters: &super
+      - {name: vhost, in: path, required: true, schema: {type: string}}
+      - {name: super, in: path, required: true, schema: {type: string}}
+    get: &getSuper
+      summary: Shows a super stream, with the replicas in sync and the worst lag of each partition.
+      x-tag: management
+      responses:
+        '200':
+          description: The super stream.
+          content: {application/json: {schema: {$ref: '#/components/schemas/SuperStream'}}}
+        default: {$ref: '#/components/responses/Failure'}
+    delete: &deleteSuper
+      summary: Deletes a super stream with its partitions and their messages.
+      x-tag: administrator
+      responses:
+        '204': {description: It is gone.}
+        default: {$ref: '#/components/responses/Failure'}
+  /api/v1/super-streams/{vhost}/{super}/route:
+    parameters: *super
+    get: &getSuperRoute
+      summary: Names the partitions that a routing key leads to.
+      x-tag: management
+      parameters:
+        - {name: key, in: query, required: true, schema: {type: string}}
+        - {name: routing, in: query, description: the default is hash if the first partition is NAME-0, schema: {type: string, enum: [hash, key]}}
+      responses:
+        '200':
+          description: The partitions. The list may be empty.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Routed'}}}
+        default: {$ref: '#/components/responses/Failure'}
   /api/v1/streams:
     get:
       summary: Streams by virtual host and name.
@@ -690,6 +744,15 @@ paths:
     parameters: *byNode
     put: *putClusterMemberDrain
     delete: *deleteClusterMemberDrain
+  /api/v1/super-stream:
+    parameters: &byVhostSuper
+      - {name: vhost, in: query, required: true, schema: {type: string}}
+      - {name: super, in: query, required: true, schema: {type: string}}
+    get: *getSuper
+    delete: *deleteSuper
+  /api/v1/super-stream/route:
+    parameters: *byVhostSuper
+    get: *getSuperRoute
   /api/v1/stream:
     parameters: &byVhostStream
       - {name: vhost, in: query, required: true, schema: {type: string}}
@@ -1115,6 +1178,39 @@ components:
           type: object
           description: the protocol's own, such as max-length-bytes, max-age, stream-max-segment-size-bytes
           additionalProperties: {type: string}
+    CreateSuperStream:
+      type: object
+      description: Give either partitions or binding_keys. Each partition is named NAME-KEY.
+      required: [name]
+      additionalProperties: false
+      properties:
+        vhost: {type: string, default: /}
+        name: {type: string}
+        partitions: {type: integer, minimum: 1, maximum: 1000, description: their keys count from 0}
+        binding_keys: {type: array, maxItems: 1000, items: {type: string}}
+        arguments: {type: object, description: of each partition, additionalProperties: {type: string}}
+    SuperStream:
+      type: object
+      properties:
+        vhost: {type: string}
+        name: {type: string}
+        created: {type: string, format: date-time}
+        creator: {type: string, description: of the first partition}
+        messages: {type: integer, description: of the partitions whose figures are known}
+        user_bytes: {type: integer, description: of the same partitions}
+        partitions: {type: array, items: {$ref: '#/components/schemas/Partition'}}
+    Partition:
+      type: object
+      properties:
+        key: {type: string, description: the binding key}
+        stream: {$ref: '#/components/schemas/Stream'}
+        replicas_in_sync: {type: integer, description: absent in lists and if the leader does not answer}
+        worst_lag_messages: {type: integer, description: absent in those cases and without stored offsets}
+    Routed:
+      type: object
+      properties:
+        routing: {type: string, enum: [hash, key]}
+        partitions: {type: array, items: {type: string}}
     LeaderRequest:
       type: object
       required: [node]

@@ -26,6 +26,9 @@ var needs = map[string]string{
 	"GET /api/v1/streams/{vhost}/{stream}/tracking":                "management",
 	"GET /api/v1/streams/{vhost}/{stream}/tracking/{reference}":    "management",
 	"GET /api/v1/streams/{vhost}/{stream}/replicas":                "management",
+	"GET /api/v1/super-streams":                                    "management",
+	"GET /api/v1/super-streams/{vhost}/{super}":                    "management",
+	"GET /api/v1/super-streams/{vhost}/{super}/route":              "management",
 	"GET /api/v1/groups":                                           "management",
 	"GET /api/v1/connections":                                      "management",
 	"GET /api/v1/publishers":                                       "management",
@@ -55,6 +58,8 @@ var needs = map[string]string{
 	"POST /api/v1/streams/{vhost}/{stream}/groups/activate":        "administrator",
 	"PUT /api/v1/streams/{vhost}/{stream}/replicas/{node}":         "administrator",
 	"DELETE /api/v1/streams/{vhost}/{stream}/replicas/{node}":      "administrator",
+	"POST /api/v1/super-streams":                                   "administrator",
+	"DELETE /api/v1/super-streams/{vhost}/{super}":                 "administrator",
 	"POST /api/v1/vhosts":                                          "administrator",
 	"DELETE /api/v1/vhosts/{vhost}":                                "administrator",
 	"POST /api/v1/users":                                           "administrator",
@@ -104,7 +109,7 @@ func tenants(t *testing.T) (h *fixture, connections map[string]string) {
 // nameIn fills a route's places for names.
 func nameIn(vhost, stream string) func(string) string {
 	return func(place string) string {
-		return map[string]string{"vhost": vhost, "stream": stream, "file": "00000000000000000001.0.seg"}[place] + map[string]string{
+		return map[string]string{"vhost": vhost, "stream": stream, "super": stream, "file": "00000000000000000001.0.seg"}[place] + map[string]string{
 			"node": "n9", "user": "nobody", "name": "nothing", "reference": "r", "limit": "l",
 		}[place]
 	}

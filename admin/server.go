@@ -63,6 +63,7 @@ func (s *Server) apiRoutes(p Parts) []Route {
 		s.Streams.routes(), s.Clients.routes(), s.Health.routes(),
 		clusterAPI{p.Cluster, s.Health, s.Streams}.routes(),
 		replicasAPI{p.Cluster, s.Peers, s.Streams}.routes(),
+		superStreamsAPI{p.Cluster, s.Peers, s.Streams}.routes(),
 		retentionAPI{p.Cluster, p.Replicas, s.Peers}.routes(),
 		segmentsAPI{p.Replicas, s.Peers}.routes(),
 		trackingAPI{p.Replicas}.routes(),

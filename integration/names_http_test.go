@@ -53,7 +53,7 @@ func callsWithNames(t *testing.T, node *harness.Node) []string {
 // usual are names of things that exist.
 var usual = map[string]string{
 	"vhost": "shop", "stream": "orders", "reference": "app", "user": "bob", "node": "dev", "name": "nobody",
-	"file": "00000000000000000001.0.seg", "exchange": "invoices", "key": "0", "limit": "max-connections",
+	"super": "sales", "file": "00000000000000000001.0.seg", "exchange": "invoices", "key": "0", "limit": "max-connections",
 }
 
 // TestNames_pathsThatGetShorter sends each call with "..", "." or nothing in the
@@ -112,6 +112,9 @@ var calls = map[string]struct {
 	"DELETE /api/v1/streams/{vhost}/{stream}":                      {effect: effect{"stream": {key("stream", "shop", "NAME")}}},
 	"DELETE /api/v1/streams/{vhost}/{stream}/replicas/{node}":      {},
 	"DELETE /api/v1/streams/{vhost}/{stream}/tracking/{reference}": {effect: effect{"reference": {key("offset", "shop", "orders", "NAME")}}},
+	"DELETE /api/v1/super-streams/{vhost}/{super}":                 {effect: effect{"super": {key("super", "shop", "NAME"), key("stream", "shop", "NAME-0")}}},
+	"GET /api/v1/super-streams/{vhost}/{super}":                    {},
+	"GET /api/v1/super-streams/{vhost}/{super}/route":              {},
 	"DELETE /api/v1/users/{user}":                                  {effect: effect{"user": {key("user", "NAME"), key("permission", "shop", "NAME")}}},
 	"DELETE /api/v1/vhosts/{vhost}":                                {effect: effect{"vhost": {key("vhost", "NAME"), key("permission", "NAME", "guest"), key("permission", "NAME", "bob")}}},
 	"GET /api/v1/cluster/members/{node}/stop":                      {},
@@ -209,14 +212,14 @@ func TestSafety_namesOverHTTP(t *testing.T) {
 
 // named puts a name into a key.
 func named(k, name string) string {
-	return strings.ReplaceAll(k, `"NAME"`, fmt.Sprintf("%q", name))
+	return strings.NewReplacer(`"NAME"`, fmt.Sprintf("%q", name), `"NAME-0"`, fmt.Sprintf("%q", name+"-0")).Replace(k)
 }
 
 // inQuery is the address of a call with its names in the query, by the rule that
 // the API describes.
 func inQuery(path string, names map[string]string) string {
 	query := url.Values{}
-	short := regexp.MustCompile(`/(\w+?)s?((?:/\{\w+\})+)`).ReplaceAllStringFunc(path, func(part string) string {
+	short := regexp.MustCompile(`/([\w-]+?)s?((?:/\{\w+\})+)`).ReplaceAllStringFunc(path, func(part string) string {
 		for _, p := range placeOfName.FindAllStringSubmatch(part, -1) {
 			query.Set(p[1], names[p[1]])
 		}

@@ -17,6 +17,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 )
 
@@ -89,7 +90,7 @@ func (w *world) run(in string, args ...string) (int, string) {
 }
 
 // add makes what the world lacks of each name: a virtual host, a user with a
-// permission in shop, and in shop a stream and a reference of orders. It returns the
+// permission in shop, and in shop a stream, a super stream and a reference of orders. It returns the
 // contents then; is are those of before.
 func (w *world) add(is map[string]string, names ...string) map[string]string {
 	w.t.Helper()
@@ -114,6 +115,9 @@ func (w *world) add(is map[string]string, names ...string) map[string]string {
 		}
 		if lacks("permission", "shop", name) {
 			w.must("PUT", "/api/v1/permissions/shop/"+inPath(name), admin.Patterns{Read: "x"})
+		}
+		if lacks("super", "shop", name) {
+			w.must("POST", "/api/v1/super-streams", map[string]any{"vhost": "shop", "name": name, "partitions": 1})
 		}
 		if lacks("stream", "shop", name) {
 			w.must("POST", "/api/v1/streams", admin.CreateStream{VHost: "shop", Name: name})
@@ -149,6 +153,9 @@ func (w *world) contents() map[string]string {
 		for _, r := range fetch[[]reference](w, "/api/v1/streams/"+inPath(s.VHost)+"/"+inPath(s.Name)+"/tracking") {
 			is[key(r.Kind, s.VHost, s.Name, admin.Exact(r.Reference, r.Base64))] = fmt.Sprint(r.Value)
 		}
+	}
+	for _, s := range fetch[[]admin.SuperStream](w, "/api/v1/super-streams") {
+		is[key("super", s.VHost, s.Name)] = fmt.Sprint(s.Created, len(s.Partitions))
 	}
 	for _, m := range fetch[admin.Cluster](w, "/api/v1/cluster").Members {
 		is[key("node", m.Node)] = fmt.Sprint(m.State, m.Draining, m.Leaving)

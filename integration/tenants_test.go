@@ -94,6 +94,9 @@ func TestTenants_seeTheirOwn(t *testing.T) {
 	t.Parallel()
 	w := startTenants(t)
 	w.user("watcher", "monitoring")
+	for _, vhost := range []string{"shop", "vault"} {
+		w.do("POST", "/api/v1/super-streams", map[string]any{"vhost": vhost, "name": vhost + "-sales", "partitions": 1})
+	}
 	w.connect("bob", "shop")
 	w.connect("eve-vault", "vault")
 
@@ -108,7 +111,7 @@ func TestTenants_seeTheirOwn(t *testing.T) {
 		t.Fatal(err)
 	}
 	fill := func(path, vhost string) string {
-		return w.node.HTTP + strings.NewReplacer("{vhost}", vhost, "{stream}", vhost+"-orders", "{node}", w.node.Name, "{profile}", "cmdline").Replace(path)
+		return w.node.HTTP + strings.NewReplacer("{vhost}", vhost, "{stream}", vhost+"-orders", "{super}", vhost+"-sales", "{node}", w.node.Name, "{profile}", "cmdline").Replace(path)
 	}
 	asked := 0
 	for path, methods := range api.Paths {
@@ -144,6 +147,7 @@ func TestTenants_seeTheirOwn(t *testing.T) {
 		shows      string
 	}{
 		{"bob", "/api/v1/streams", 200, "shop-orders"},
+		{"bob", "/api/v1/super-streams", 200, "shop-sales"},
 		{"bob", "/api/v1/connections", 200, "bob at shop"},
 		{"bob", "/", 200, "Millrace"},
 		{"bob", "/api/v1/users", 403, "administrator"},

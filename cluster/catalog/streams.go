@@ -11,7 +11,7 @@ import (
 // Bounds of what a catalog holds.
 const (
 	streamsMax    = 100_000
-	partitionsMax = 1_000 // of one super stream
+	PartitionsMax = 1_000 // of one super stream
 )
 
 // NewStream is a stream to be created, with all that its proposer decided.

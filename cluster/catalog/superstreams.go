@@ -116,8 +116,8 @@ func (c *CreateSuperStream) create(e *edit) *Refusal {
 		return refusalOf(err)
 	case name != c.Name:
 		return refuse(ErrBadArgument, "super stream name %q holds a line break", c.Name)
-	case len(c.Partitions) > partitionsMax:
-		return refuse(ErrBadArgument, "super stream %q has %d partitions, at most %d are allowed", c.Name, len(c.Partitions), partitionsMax)
+	case len(c.Partitions) > PartitionsMax:
+		return refuse(ErrBadArgument, "super stream %q has %d partitions, at most %d are allowed", c.Name, len(c.Partitions), PartitionsMax)
 	}
 	if _, ok := e.vhosts.get(c.VHost); !ok {
 		return refuse(ErrVHostMissing, "%q", c.VHost)
@@ -207,7 +207,7 @@ func (c *BindPartition) apply(e *edit) []Outcome {
 		super.Partitions[at].Order = cmp.Or(p.Order, super.Partitions[at].Order)
 	case len(p.Key) > maxNameBytes:
 		return one(refuse(ErrBadArgument, "the binding key has %d bytes, but at most %d are allowed", len(p.Key), maxNameBytes))
-	case count >= partitionsMax:
+	case count >= PartitionsMax:
 		return one(refuse(ErrLimit, "super stream %q has %d partitions, which is the most", c.Name, count))
 	default:
 		var next int64

@@ -74,7 +74,7 @@ func TestSuperStream_bindings(t *testing.T) {
 	w.refused(bind("p", "a", Given(-1)), ErrBadArgument)
 	w.refused(bind("p", "a", Given(1<<31)), ErrBadArgument)
 	w.refused(bind("p", strings.Repeat("k", 256), Number{}), ErrBadArgument)
-	for i := 2; i < partitionsMax; i++ {
+	for i := 2; i < PartitionsMax; i++ {
 		w.ok(bind("p", fmt.Sprint(i), Number{}))
 	}
 	w.refused(bind("p", "one more", Number{}), ErrLimit)

@@ -26,7 +26,7 @@ type clientFlags struct {
 
 func (c *clientFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
 	c.streamFlags.addFlags(cmd, t)
-	anyVHost(cmd)
+	command.AnyVHost(cmd)
 	cmd.Flags().StringVar(&c.node, "node", "", "only those connected to this node")
 }
 

@@ -50,7 +50,7 @@ old the first of them is. Exits with 8 if a stream has no leader.`,
 			"millrace consumer lag --lag-over 100000 -o name", "for scripts"),
 	}
 	q.addFlags(cmd, t)
-	anyVHost(cmd)
+	command.AnyVHost(cmd)
 	cmd.Flags().StringVar(&reference, "group", "", "only this reference")
 	cmd.Flags().StringVar(&stream, "stream", "", "only this stream")
 	cmd.Flags().Uint64Var(&over, "lag-over", 0, "only readers that lag by more than this many messages")

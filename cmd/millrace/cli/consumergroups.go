@@ -23,7 +23,7 @@ type groupQuery struct {
 
 func (q *groupQuery) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
 	q.streamFlags.addFlags(cmd, t)
-	anyVHost(cmd)
+	command.AnyVHost(cmd)
 	cmd.Flags().StringVar(&q.group, "group", "", "only groups of this name")
 	cmd.Flags().StringVar(&q.stream, "stream", "", "only on this stream")
 }

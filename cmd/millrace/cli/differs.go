@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/command"
 	"github.com/millrace/millrace/cmd/millrace/exit"
 	"github.com/millrace/millrace/cmd/millrace/remote"
-	"github.com/millrace/millrace/cmd/millrace/screen"
 )
 
 // An existing stream may hold messages, so the advice in this file never suggests deleting it.
@@ -29,10 +29,7 @@ func (q *streamFlags) differs(ctx context.Context, refused error, name string, a
 	if err := q.Call(ctx, "GET", remote.StreamPath(q.vhost, name), nil, &there); err != nil {
 		return refused // the differences are unknown
 	}
-	stream := screen.ShellWord(name)
-	if q.vhost != "/" {
-		stream += " --vhost " + screen.ShellWord(q.vhost)
-	}
+	stream := command.InVHost(name, q.vhost)
 	limits := ""
 	var others []string
 	for _, d := range admin.Differences(there.Arguments, asked) {

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/command"
 	"github.com/millrace/millrace/cmd/millrace/exit"
 	"github.com/millrace/millrace/cmd/millrace/messages"
+	"github.com/millrace/millrace/cmd/millrace/super"
 	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
 
@@ -75,7 +76,7 @@ lose data, 8 degraded, 130 interrupted while it waited for an answer.`,
 	root.CompletionOptions.HiddenDefaultCmd = true
 	root.AddCommand(
 		devCommand(t), serverCommand(t),
-		streamCommand(t), messages.PublishCommand(t), messages.ConsumeCommand(t), segmentCommand(t), replicaCommand(t), trackingCommand(t), consumerCommand(t),
+		streamCommand(t), super.Command(t), messages.PublishCommand(t), messages.ConsumeCommand(t), segmentCommand(t), replicaCommand(t), trackingCommand(t), consumerCommand(t),
 		publisherCommand(t), connectionCommand(t),
 		messages.BenchCommand(t), versionCommand(t),
 		statusCommand(t), clusterCommand(t), nodeCommand(t), checkCommand(t), certCommand(t), userCommand(t), permissionCommand(t), vhostCommand(t),

@@ -15,12 +15,11 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cmd/millrace/command"
-	"github.com/millrace/millrace/cmd/millrace/exit"
 	"github.com/millrace/millrace/cmd/millrace/output"
 	"github.com/millrace/millrace/cmd/millrace/remote"
 	"github.com/millrace/millrace/cmd/millrace/screen"
+	"github.com/millrace/millrace/cmd/millrace/super"
 	"github.com/millrace/millrace/cmd/millrace/terminal"
-	"github.com/millrace/millrace/usertext"
 )
 
 func streamCommand(t *terminal.Terminal) *cobra.Command {
@@ -65,16 +64,8 @@ func (q *streamFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
 	command.AddFormat(cmd, &q.format)
 }
 
-// anyVHost changes the help of --vhost for a command that covers all virtual hosts by default.
-func anyVHost(cmd *cobra.Command) {
-	flag := cmd.Flags().Lookup("vhost")
-	flag.Usage, flag.DefValue = "only this virtual host", ""
-}
-
 func streamCreate(t *terminal.Terminal) *cobra.Command {
 	var q streamFlags
-	var maxBytes, segmentBytes, maxAge, locator string
-	var replicas, filterBytes int
 	cmd := &cobra.Command{
 		Use: "create NAME", Short: "create a stream", Args: command.Arguments(1, 1),
 		Example: command.Examples(
@@ -82,56 +73,22 @@ func streamCreate(t *terminal.Terminal) *cobra.Command {
 			"millrace stream create orders --max-bytes 20GB --max-age 7d", "limit both size and age"),
 	}
 	q.addFlags(cmd, t)
-	cmd.Flags().StringVar(&maxBytes, "max-bytes", "", "user bytes to keep, such as 20GB; oldest segments go first")
-	cmd.Flags().StringVar(&maxAge, "max-age", "", "how long to keep messages, such as 7d, 2w or 12h")
-	cmd.Flags().StringVar(&segmentBytes, "segment-bytes", "", "user bytes in one file, such as 500MB")
-	cmd.Flags().StringVar(&locator, "leader-locator", "", "client-local or balanced")
-	cmd.Flags().IntVar(&replicas, "replicas", 0, "copies; 0 = the cluster's choice")
-	cmd.Flags().IntVar(&filterBytes, "filter-size", 0, "bytes of a chunk's filter, 16 to 255; 0 = the default")
+	parseArguments := command.AddStreamArguments(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		arguments := map[string]string{}
-		for flag, key := range map[string]string{"max-bytes": "max-length-bytes", "segment-bytes": "stream-max-segment-size-bytes"} {
-			if text := cmd.Flags().Lookup(flag).Value.String(); text != "" {
-				n, ok := usertext.Size(text)
-				if !ok {
-					return exit.Usage("--%s %s is not a size", flag, text).Suggest("--" + flag + " 500MB")
-				}
-				arguments[key] = strconv.FormatInt(n, 10)
-			}
-		}
-		if maxAge != "" {
-			age, err := command.ProtocolAge(maxAge)
-			if err != nil {
-				return err
-			}
-			arguments["max-age"] = age
-		}
-		if locator != "" {
-			arguments["queue-leader-locator"] = locator
-		}
-		if replicas != 0 {
-			arguments["initial-cluster-size"] = strconv.Itoa(replicas)
-		}
-		if filterBytes != 0 {
-			arguments["stream-filter-size-bytes"] = strconv.Itoa(filterBytes)
+		arguments, err := parseArguments()
+		if err != nil {
+			return err
 		}
 		var s admin.Stream
 		body := admin.CreateStream{VHost: q.vhost, Name: args[0], Arguments: arguments}
-		err := q.Call(cmd.Context(), "POST", "/api/v1/streams", body, &s)
+		err = q.Call(cmd.Context(), "POST", "/api/v1/streams", body, &s)
 		if errors.Is(err, remote.ErrStreamDiffers) {
 			return q.differs(cmd.Context(), err, args[0], arguments, cmd.Flags())
 		}
 		if err != nil {
 			return err
 		}
-		return output.PrintOne(t.Out, q.format, s, func(w io.Writer) error {
-			fewer := ""
-			if n := len(s.Replicas); n > 0 && n < replicas {
-				fewer = fmt.Sprintf(" with %s, not %d: no further node can take one now", output.Plural(n, "replica"), replicas)
-			}
-			_, err := screen.Fprintf(w, "created %s%s\n", s.Name, fewer)
-			return err
-		})
+		return output.Printf(t.Out, q.format, s, "created %s%s\n", s.Name, command.FewerReplicas(cmd.Flags(), len(s.Replicas)))
 	}
 	return cmd
 }
@@ -145,7 +102,7 @@ that is unknown because nodes are down.`,
 		Example: command.Examples("millrace stream list", "all virtual hosts", "millrace stream list -o json | jq '.[].name'", "for scripts"),
 	}
 	q.addFlags(cmd, t)
-	anyVHost(cmd)
+	command.AnyVHost(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		path := "/api/v1/streams"
 		if cmd.Flags().Changed("vhost") {
@@ -284,29 +241,25 @@ func argumentsText(arguments map[string]string) string {
 
 func streamDelete(t *terminal.Terminal) *cobra.Command {
 	var q streamFlags
-	var yes bool
+	var deletion command.Deletion
 	cmd := &cobra.Command{
 		Use: "delete NAME", Short: "delete a stream and all its messages", Args: command.Arguments(1, 1),
 		Example: command.Examples("millrace stream delete orders", "asks for the name first", "millrace stream delete orders --yes", "in scripts"),
 	}
 	q.addFlags(cmd, t)
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
+	deletion.AddFlags(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var s admin.Stream
 		path := remote.StreamPath(q.vhost, args[0])
 		if err := q.Call(cmd.Context(), "GET", path, nil, &s); err != nil {
 			return err
 		}
-		if !yes {
-			warning := screen.Sprintf("This deletes %s with its %s (%s).", s.Name, output.Plural(s.Messages, "message"), output.Size(s.Bytes.User))
-			if err := terminal.Confirm(t, warning, s.Name); err != nil {
-				return err
-			}
-		}
-		if err := q.Call(cmd.Context(), "DELETE", path, nil, nil); err != nil {
+		warning, err := super.PartitionWarning(cmd.Context(), &q.API, q.vhost, s.Name)
+		if err != nil {
 			return err
 		}
-		return output.Printf(t.Out, q.format, map[string]string{"deleted": s.Name}, "deleted %s\n", s.Name)
+		contents := command.Contents(s.FiguresOf != "", s.Messages, s.Bytes.User)
+		return deletion.Run(t, q.format, s.Name, contents, warning, func() error { return q.Call(cmd.Context(), "DELETE", path, nil, nil) })
 	}
 	return cmd
 }

@@ -196,7 +196,7 @@ func refusal(res *http.Response) error {
 	p := exit.Fail(code, "%s", f.Message)
 	switch f.Code {
 	case admin.NoSuchCall:
-		p.Err = ErrNoSuchCall
+		p.Err, f.Try = ErrNoSuchCall, "millrace cluster members -o wide    the node may be older than this command"
 	case admin.NotReady:
 		p.Err = ErrNotReady
 	case admin.StreamDiffers:

@@ -1,0 +1,48 @@
+package command
+
+import (
+	"fmt"
+
+	"github.com/spf13/pflag"
+
+	"github.com/millrace/millrace/cmd/millrace/output"
+	"github.com/millrace/millrace/cmd/millrace/screen"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
+)
+
+// Deletion holds the flags of a command that deletes messages.
+type Deletion struct{ Yes, DryRun bool }
+
+// AddFlags declares --yes and --dry-run.
+func (d *Deletion) AddFlags(flags *pflag.FlagSet) {
+	flags.BoolVar(&d.Yes, "yes", false, "do not ask for confirmation")
+	flags.BoolVar(&d.DryRun, "dry-run", false, "say what would be deleted, and change nothing")
+}
+
+// Run has the user confirm, calls remove and prints the result. contents says what is lost with
+// name. A warning is shown even with --yes.
+func (d *Deletion) Run(t *terminal.Terminal, format, name, contents, warning string, remove func() error) error {
+	if warning != "" {
+		fmt.Fprintln(t.Err, warning)
+	}
+	if d.DryRun {
+		return output.Printf(t.Out, format, map[string]string{"would_delete": name}, "would delete %s with its %s\n", name, contents)
+	}
+	if !d.Yes {
+		if err := terminal.Confirm(t, screen.Sprintf("This deletes %s with its %s.", name, contents), name); err != nil {
+			return err
+		}
+	}
+	if err := remove(); err != nil {
+		return err
+	}
+	return output.Printf(t.Out, format, map[string]string{"deleted": name}, "deleted %s\n", name)
+}
+
+// Contents describes the messages that a deletion loses.
+func Contents(known bool, messages, userBytes uint64) string {
+	if !known {
+		return "messages, which can't be counted while nodes are down"
+	}
+	return fmt.Sprintf("%s (%s)", output.Plural(messages, "message"), output.Size(userBytes))
+}
