@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -71,7 +72,25 @@ func setUp(env *testscript.Env) error {
 	}
 	env.Setenv("OSIRIS", goldens)
 	env.Setenv("HOME", env.WorkDir)
-	return nil
+	return reserveClosedPort(env)
+}
+
+// reserveClosedPort sets $CLOSED to an address that refuses connections: it is bound, but nothing
+// listens.
+func reserveClosedPort(env *testscript.Env) error {
+	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
+	if err != nil {
+		return err
+	}
+	env.Defer(func() { _ = syscall.Close(fd) })
+	if err := syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}); err != nil {
+		return err
+	}
+	bound, err := syscall.Getsockname(fd)
+	if err == nil {
+		env.Setenv("CLOSED", fmt.Sprint("127.0.0.1:", bound.(*syscall.SockaddrInet4).Port))
+	}
+	return err
 }
 
 // exits CODE COMMAND… runs a command and wants exactly that exit code.

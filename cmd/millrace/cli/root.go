@@ -71,6 +71,9 @@ lose data, 8 degraded, 130 interrupted while it waited for an answer.`,
 	root.SetHelpTemplate(helpTemplate)
 	root.SetUsageTemplate(helpTemplate)
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		if cmd.HasSubCommands() && cmd.Flags().NArg() > 0 { // the flag belongs to a misspelt command
+			return command.NoSubcommand(cmd, cmd.Flags().Args())
+		}
 		return flagProblem(err).Suggest(cmd.CommandPath() + " --help")
 	})
 	root.CompletionOptions.HiddenDefaultCmd = true

@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/cmd/millrace/exit"
 	"github.com/millrace/millrace/cmd/millrace/output"
+	"github.com/millrace/millrace/cmd/millrace/screen"
 )
 
 // Group is a command that only has subcommands.
@@ -29,7 +30,11 @@ func NoSubcommand(cmd *cobra.Command, args []string) error {
 	p := exit.Usage("%q is not a command of %s", args[0], cmd.CommandPath())
 	cmd.SuggestionsMinimumDistance = 2
 	if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
-		return p.Suggest(cmd.CommandPath() + " " + near[0])
+		line := cmd.CommandPath() + " " + near[0]
+		for _, arg := range args[1:] {
+			line += " " + screen.ShellWord(arg)
+		}
+		return p.Suggest(line)
 	}
 	return p.Suggest(cmd.CommandPath() + " --help")
 }

@@ -61,7 +61,7 @@ func benchLoad(t *terminal.Terminal, kind, short string, defaults bench.Load) *c
 			"millrace bench "+kind+" --size 1024 -o json", "for scripts",
 			"millrace bench "+kind+" --server-pid $(pgrep -x millrace)", "with the broker's CPU and memory"),
 	}
-	o.access.AddFlags(cmd.Flags(), t)
+	o.access.AddFlags(cmd.Flags(), t, "configure, write and read")
 	command.AddFormat(cmd, &o.format)
 	f := cmd.Flags()
 	f.IntVar(&o.load.Streams, "streams", 1, "streams that are used")
@@ -121,14 +121,14 @@ func (o *benchOptions) run(ctx context.Context, t *terminal.Terminal) error {
 	runner := &bench.Runner{Config: cfg, Here: o.here}
 	made, err := o.makeStreams(ctx, cfg, runner)
 	if err != nil {
-		return remote.StreamProblem(err, o.access.Addr, o.name)
+		return o.access.Problem(err, o.name)
 	}
 	if !o.keep {
 		defer deleteStreams(t, cfg, made)
 	}
 	if o.kind == "consume" {
 		if err := o.fill(ctx, t, runner, made); err != nil {
-			return remote.StreamProblem(err, o.access.Addr, o.name)
+			return o.access.Problem(err, o.name)
 		}
 	}
 	result, failure := o.measure(ctx, t, runner)
@@ -161,7 +161,7 @@ func (o *benchOptions) ended(ctx context.Context, err error) *exit.Problem {
 		return exit.Fail(exit.Unreachable, "the benchmark has ended, since the stream's leader moved or its node ended: %w", err).
 			Suggest("the same command again, once the cluster is at rest")
 	}
-	return exit.Explain(remote.StreamProblem(err, o.access.Addr, o.name))
+	return exit.Explain(o.access.Problem(err, o.name))
 }
 
 // measure runs the load itself, with profile and progress.

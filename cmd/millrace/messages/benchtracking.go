@@ -54,7 +54,7 @@ at the end, unless you give --keep or the stream existed before.`,
 			"millrace bench tracking --stream other:5552 --data-dir /var/lib/other -o json", "another broker, with its disk, for scripts",
 			"millrace bench tracking --references 0", "the same without stores"),
 	}
-	o.access.AddFlags(cmd.Flags(), t)
+	o.access.AddFlags(cmd.Flags(), t, "configure, write and read")
 	command.AddFormat(cmd, &o.format)
 	f, l := cmd.Flags(), &o.load
 	f.IntVar(&l.References, "references", 1000, "references that store; 0 = none, for comparison")
@@ -113,7 +113,7 @@ func (o *trackingOptions) run(ctx context.Context, t *terminal.Terminal) error {
 	}
 	isNew, err := o.make(ctx, cfg)
 	if err != nil {
-		return remote.StreamProblem(err, o.access.Addr, o.name)
+		return o.access.Problem(err, o.name)
 	}
 	if isNew && !o.keep {
 		defer deleteStreams(t, cfg, []string{o.name})
@@ -124,7 +124,7 @@ func (o *trackingOptions) run(ctx context.Context, t *terminal.Terminal) error {
 			benchInterrupted().Because("the figures cover the time until then, and the stream was not read back"))
 	}
 	if err != nil {
-		return remote.StreamProblem(err, o.access.Addr, o.name)
+		return o.access.Problem(err, o.name)
 	}
 	if o.dataDir != "" {
 		a, err := account.Of(o.dataDir, hosting.LogName(o.access.VHost, o.name), o.name)

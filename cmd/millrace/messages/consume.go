@@ -60,7 +60,7 @@ name.`,
 			"millrace consume orders --offset @2026-11-30T10:00:00Z -f", "from a time on, and go on",
 			"millrace consume orders --name billing -f", "go on where billing stopped"),
 	}
-	o.access.AddFlags(cmd.Flags(), t)
+	o.access.AddFlags(cmd.Flags(), t, "read")
 	o.access.UseReconnectTimeout(cmd)
 	cmd.Flags().StringVar(&o.offset, "offset", "", "first, last, next, a number, or @TIME (RFC 3339 or Unix milliseconds); default first, with -f next")
 	cmd.Flags().StringVar(&o.name, "name", "", "reference under which the offset is stored")
@@ -158,11 +158,11 @@ func (o *consumeOptions) run(ctx context.Context, t *terminal.Terminal, stream s
 	case errors.Is(err, errNothing):
 		return nil
 	case err != nil:
-		return remote.StreamProblem(err, o.access.Addr, stream)
+		return o.access.Problem(err, stream)
 	}
 	defer c.Close()
 	r.from.Store(c)
-	return remote.StreamProblem(r.wait(ctx, failed), o.access.Addr, stream)
+	return o.access.Problem(r.wait(ctx, failed), stream)
 }
 
 // waitingFor is the watchdog's Poll. Waiting for new messages is not a stall.
@@ -257,7 +257,7 @@ func (r *reader) lost(err error) error {
 	if r.o.name == "" || r.last == r.stored || gone {
 		return err
 	}
-	return exit.Explain(remote.StreamProblem(err, r.o.access.Addr, r.name)).
+	return exit.Explain(r.o.access.Problem(err, r.name)).
 		Because(fmt.Sprintf("the offset of the last message, %d, is not stored: the next run shows some messages again", r.last-1))
 }
 

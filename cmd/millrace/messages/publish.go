@@ -53,7 +53,7 @@ lines are confirmed; the others may be stored as well.`,
 			"tail -f events.log | millrace publish orders", "as they come",
 			"millrace publish orders events.log --name import --resume", "can be interrupted and run again"),
 	}
-	o.access.AddFlags(cmd.Flags(), t)
+	o.access.AddFlags(cmd.Flags(), t, "write")
 	o.access.UseReconnectTimeout(cmd)
 	command.AddFormat(cmd, &o.format)
 	cmd.Flags().StringVar(&o.name, "name", "", "publisher reference, which lets the broker drop duplicates")
@@ -317,7 +317,7 @@ func (p *publishRun) explainFailure(ctx context.Context, err error, result publi
 	case errors.Is(err, client.ErrTakenOver):
 		b = exit.Fail(exit.Conflict, "another publisher has taken over the name %q", p.name).Because(so)
 	default:
-		b = exit.Explain(remote.StreamProblem(err, p.access.Addr, p.stream))
+		b = exit.Explain(p.access.Problem(err, p.stream))
 		if p.pub.Load() != nil {
 			b.Because(so)
 		}

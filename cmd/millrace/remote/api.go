@@ -153,15 +153,8 @@ func (a *API) unreachable(err error) error {
 	if errors.Is(err, context.Canceled) {
 		return exit.Fail(exit.Interrupted, "interrupted before %s answered", a.Addr)
 	}
-	p := exit.Fail(exit.Unreachable, "no answer from %s: %w", a.Addr, err)
-	if errors.Is(err, context.DeadlineExceeded) {
-		return p.Because(timeoutReason).Suggest("--addr http://HOST:7080      use another node", "--timeout 1m                 wait longer")
-	}
-	return p.Suggest("millrace dev                 start a node here", "--addr http://HOST:7080      use another node")
+	return httpKind.diagnose(a.Addr, strings.HasPrefix(a.Addr, "https://"), err)
 }
-
-// timeoutReason explains a request that timed out instead of being refused.
-const timeoutReason = "the node or its machine hangs, or too few nodes of its cluster are up: see its log"
 
 // exitCodes maps the API's statuses; others are plain failures.
 var exitCodes = map[int]int{
@@ -189,9 +182,13 @@ func refusal(res *http.Response) error {
 		code = exit.Failed
 	}
 	var f admin.Failure
-	if err := json.NewDecoder(io.LimitReader(res.Body, 64<<10)).Decode(&f); err != nil || f.Message == "" {
+	body, _ := io.ReadAll(io.LimitReader(res.Body, 64<<10)) // a partial body is not JSON
+	if err := json.Unmarshal(body, &f); err != nil || f.Message == "" {
+		if bytes.Contains(body, []byte("HTTP request to an HTTPS server")) {
+			return httpKind.needsTLS(exit.Fail(code, "%s refuses plain HTTP", res.Request.URL.Host))
+		}
 		return exit.Fail(code, "%s %s answers %s", res.Request.Method, res.Request.URL.Path, res.Status).
-			Because("this does not look like a Millrace node's HTTP API")
+			Because("this does not look like a Millrace node's HTTP API").Suggest("--addr http://HOST:" + httpPort)
 	}
 	p := exit.Fail(code, "%s", f.Message)
 	switch f.Code {

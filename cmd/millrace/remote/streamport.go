@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"net"
 	"strings"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/cmd/millrace/command"
 	"github.com/millrace/millrace/cmd/millrace/exit"
 	"github.com/millrace/millrace/cmd/millrace/screen"
 	"github.com/millrace/millrace/cmd/millrace/terminal"
@@ -27,11 +27,13 @@ type StreamPort struct {
 	Addr, VHost string
 	Timeout     time.Duration
 	flags       *pflag.FlagSet
+	needs       string
 }
 
-// AddFlags declares the flags for address, login, TLS, virtual host and timeout.
-func (a *StreamPort) AddFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
-	a.t = t
+// AddFlags declares the flags for address, login, TLS, virtual host and timeout. needs names the
+// permission that the command requires.
+func (a *StreamPort) AddFlags(flags *pflag.FlagSet, t *terminal.Terminal, needs string) {
+	a.t, a.needs = t, needs
 	a.login.addFlags(flags, t)
 	a.tlsFlags.addFlags(flags, t)
 	flags.StringVar(&a.Addr, "stream", t.Getenv("MILLRACE_STREAM"), "HOST[:PORT] of a node, or several with commas: the first that answers is taken (MILLRACE_STREAM; default localhost; port 5552, over TLS 5551)")
@@ -58,44 +60,37 @@ func (a *StreamPort) Config(name string) (client.Config, error) {
 		return client.Config{}, err
 	}
 	cfg := client.Config{User: a.login.User, Password: password, VirtualHost: a.VHost, Name: name, Timeout: a.Timeout}
-	secure := a.tls || a.tlsFlags.given()
 	port := streamPort
-	if secure {
+	if a.secure() {
 		port = streamPortTLS
 	}
 	if cfg.Addrs, err = streamAddresses(cmp.Or(strings.Trim(a.Addr, ", "), "localhost"), port); err != nil {
 		return cfg, err
 	}
 	a.Addr = strings.Join(cfg.Addrs, ", ")
-	if !secure {
+	if !a.secure() {
 		return cfg, nil
 	}
 	cfg.TLS, err = a.tlsFlags.Settings()
-	// With a certificate and no user name, the user is the one that the certificate names.
-	cfg.External = a.tlsFlags.cert != "" && !a.flags.Changed("user") && a.t.Getenv("MILLRACE_USER") == ""
+	cfg.External = a.external()
 	return cfg, err
 }
 
-// codeExits maps the protocol's response codes; others are plain failures.
-var codeExits = map[wire.ResponseCode]int{
-	wire.CodeStreamDoesNotExist:       exit.NotFound,
-	wire.CodeStreamAlreadyExists:      exit.Conflict,
-	wire.CodeStreamNotAvailable:       exit.Unreachable,
-	wire.CodeAuthenticationFailure:    exit.NotAllowed,
-	wire.CodeLoopbackOnly:             exit.NotAllowed,
-	wire.CodeVirtualHostAccessFailure: exit.NotAllowed,
-	wire.CodeAccessRefused:            exit.NotAllowed,
-	wire.CodePreconditionFailed:       exit.Conflict,
+func (a *StreamPort) secure() bool { return a.tls || a.tlsFlags.given() }
+
+// external reports whether the certificate names the user, because nothing else does.
+func (a *StreamPort) external() bool {
+	return a.tlsFlags.cert != "" && !a.flags.Changed("user") && a.t.Getenv("MILLRACE_USER") == ""
 }
 
-// StreamProblem adds an exit code and advice to an error from package client.
-func StreamProblem(err error, addr, stream string) error {
+// Problem adds an exit code and advice to an error from package client.
+func (a *StreamPort) Problem(err error, stream string) error {
 	var p *exit.Problem
 	if errors.As(err, &p) {
 		return err // already explained
 	}
 	var closed *client.ClosedError
-	code := client.Code(err)
+	addr, code := a.Addr, client.Code(err)
 	if errors.As(err, &closed) {
 		code = closed.Code
 	}
@@ -105,15 +100,21 @@ func StreamProblem(err error, addr, stream string) error {
 	case errors.Is(err, client.ErrStreamReplaced):
 		return exit.Fail(exit.NotFound, "stream %q: %w", stream, err).
 			Because("the new stream has other messages under the same offsets").
-			Suggest("millrace consume " + screen.ShellWord(stream) + " --offset first -f    read the new stream")
+			Suggest("millrace consume " + command.InVHost(stream, a.VHost) + " --offset first -f    read the new stream")
 	case code == wire.CodeStreamDoesNotExist:
-		return exit.Fail(exit.NotFound, "there is no stream %q: %w", stream, err).Suggest("millrace stream create "+screen.ShellWord(stream), "millrace stream list")
+		return exit.Fail(exit.NotFound, "there is no stream %q: %w", stream, err).Suggest("millrace stream create "+command.InVHost(stream, a.VHost), "millrace stream list")
 	case code == wire.CodeAuthenticationFailure:
 		return exit.Fail(exit.NotAllowed, "%s does not accept user or password: %w", addr, err).Suggest("--user NAME --password-file FILE")
 	case code == wire.CodeVirtualHostAccessFailure:
 		return exit.Fail(exit.NotAllowed, "the virtual host does not exist, or this user has no permission for it: %w", err).Suggest("--vhost /")
-	case codeExits[code] != 0:
-		return exit.Fail(codeExits[code], "%w", err)
+	case code == wire.CodeAccessRefused:
+		return a.accessRefused(err, stream)
+	case code == wire.CodeLoopbackOnly:
+		return exit.Fail(exit.NotAllowed, "this user can only log in on the node's own machine: %w", err).Suggest("--user NAME --password-file FILE")
+	case code == wire.CodeStreamNotAvailable:
+		return exit.Fail(exit.Unreachable, "%w", err).Suggest("millrace status    see which nodes are down or drained")
+	case code == wire.CodeStreamAlreadyExists, code == wire.CodePreconditionFailed:
+		return exit.Fail(exit.Conflict, "%w", err)
 	case code != 0 || errors.Is(err, client.ErrTooLarge), errors.Is(err, client.ErrName):
 		return exit.Fail(exit.Failed, "%w", err)
 	case errors.Is(err, client.ErrNoBroker):
@@ -124,9 +125,16 @@ func StreamProblem(err error, addr, stream string) error {
 	if p := Untrusted(addr, err); p != nil {
 		return p
 	}
-	p = exit.Fail(exit.Unreachable, "no answer from %s: %w", addr, err)
-	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, net.ErrClosed) { // a dial that times out closes its socket
-		return p.Because(timeoutReason).Suggest("--stream HOST:5552      use another node", "--timeout 1m            wait longer")
+	return streamKind.diagnose(addr, a.secure(), err)
+}
+
+// accessRefused names the permission that the user lacks.
+func (a *StreamPort) accessRefused(err error, stream string) error {
+	who, user := screen.Sprintf("user %q", a.login.User), a.login.User
+	if a.external() {
+		who, user = "the certificate's user", "USER"
 	}
-	return p.Suggest("millrace dev            start a node here", "--stream HOST:5552      use another node")
+	return exit.Fail(exit.NotAllowed, "%s needs the %s permission for %q in virtual host %q: %w", who, a.needs, stream, a.VHost, err).
+		Suggest("millrace permission list --of "+command.InVHost(user, a.VHost)+"    as an administrator: see the patterns",
+			"millrace permission set --help    how to change them")
 }

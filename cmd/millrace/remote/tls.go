@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"net"
+	"net/http"
 
 	"github.com/spf13/pflag"
 
@@ -64,7 +65,7 @@ func Untrusted(addr string, err error) *exit.Problem {
 	case errors.As(err, &unverified):
 		return exit.Fail(exit.NotAllowed, "%s shows a certificate that is not trusted: %w", addr, unverified.Err).
 			Suggest("--ca FILE       trust the authority that issued it", "millrace check tls HOST:PORT --insecure    what it shows")
-	case errors.As(err, &plain):
+	case errors.As(err, &plain), errors.Is(err, http.ErrSchemeMismatch):
 		return exit.Fail(exit.Unreachable, "%s does not speak TLS: %w", addr, err).Suggest("without --tls or https://, if nobody else can listen")
 	case errors.As(err, &remote) && remote.Op == "remote error":
 		return exit.Fail(exit.NotAllowed, "%s ends the TLS handshake: %w", addr, err).Suggest("--cert FILE --key FILE    if it requires a client certificate")
