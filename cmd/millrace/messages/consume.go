@@ -1,18 +1,11 @@
 package messages
 
 import (
-	"bufio"
 	"context"
-	"encoding/hex"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -20,7 +13,6 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/command"
 	"github.com/millrace/millrace/cmd/millrace/exit"
 	"github.com/millrace/millrace/cmd/millrace/remote"
-	"github.com/millrace/millrace/cmd/millrace/screen"
 	"github.com/millrace/millrace/cmd/millrace/terminal"
 	"github.com/millrace/millrace/wire"
 )
@@ -28,6 +20,9 @@ import (
 type consumeOptions struct {
 	access  remote.StreamPort
 	offset  string
+	last    uint64
+	since   string
+	match   string
 	name    string
 	count   uint64
 	follow  bool
@@ -45,7 +40,14 @@ func ConsumeCommand(t *terminal.Terminal) *cobra.Command {
 		Use: "consume STREAM", Short: "read messages", Args: command.Arguments(1, 1),
 		Long: `Reads messages from an offset to the stream's present end, or for ever with -f. With
 --name it begins after the offset that is stored under that name, and stores how far it
-got. --offset then only counts if no offset is stored.
+got, also past messages that --match hides. --offset, --last and --since then only count
+if no offset is stored.
+
+STREAM may be a super stream. The command then reads all partitions, each in its own
+order. Positions and stored offsets apply to each partition, and --count to all together.
+
+-o json shows the AMQP 1.0 properties too. It puts a body that is not UTF-8 into
+body_base64.
 
 A terminal shows each message on one line, with an escape such as \n or \u001b for every
 control character. A file or a pipe gets the bytes as they are.
@@ -56,13 +58,18 @@ it showed: none is missing and none comes twice. It exits with 6 if no node answ
 name.`,
 		Example: command.Examples(
 			"millrace consume orders --offset first", "all that is there",
+			"millrace consume orders --last 10 -o json", "the newest ten, with their properties",
+			"millrace consume orders --since 1h --match refund", "search the last hour",
 			"millrace consume orders --offset 1000 --count 10", "ten messages",
 			"millrace consume orders --offset @2026-11-30T10:00:00Z -f", "from a time on, and go on",
 			"millrace consume orders --name billing -f", "go on where billing stopped"),
 	}
 	o.access.AddFlags(cmd.Flags(), t, "read")
 	o.access.UseReconnectTimeout(cmd)
-	cmd.Flags().StringVar(&o.offset, "offset", "", "first, last, next, a number, or @TIME (RFC 3339 or Unix milliseconds); default first, with -f next")
+	cmd.Flags().StringVar(&o.offset, "offset", "", "first, last (the last chunk), next, a number, or @TIME (RFC 3339 or Unix milliseconds); default first, with -f next")
+	cmd.Flags().Uint64Var(&o.last, "last", 0, "start so many messages before the end")
+	cmd.Flags().StringVar(&o.since, "since", "", "start this long ago, such as 10m or 2d")
+	cmd.Flags().StringVar(&o.match, "match", "", "show only messages whose body contains this text")
 	cmd.Flags().StringVar(&o.name, "name", "", "reference under which the offset is stored")
 	cmd.Flags().Uint64Var(&o.count, "count", 0, "stop after so many messages; 0 = no limit")
 	cmd.Flags().BoolVarP(&o.follow, "follow", "f", false, "wait for further messages at the end")
@@ -73,7 +80,7 @@ name.`,
 		if !slices.Contains(consumeFormats, o.format) {
 			return exit.Usage("-o %s is not an output format", o.format).Suggest("one of " + strings.Join(consumeFormats, ", "))
 		}
-		spec, err := o.spec()
+		spec, err := o.spec(cmd.Flags().Changed("last"))
 		if err != nil {
 			return err
 		}
@@ -82,285 +89,52 @@ name.`,
 	return cmd
 }
 
-// spec parses --offset.
-func (o *consumeOptions) spec() (wire.OffsetSpec, error) {
-	text := o.offset
-	if text == "" {
-		text = map[bool]string{false: "first", true: "next"}[o.follow && o.name == ""]
-	}
-	switch text {
-	case "first":
-		return wire.OffsetSpec{Type: wire.OffsetFirst}, nil
-	case "last":
-		return wire.OffsetSpec{Type: wire.OffsetLast}, nil
-	case "next":
-		return wire.OffsetSpec{Type: wire.OffsetNext}, nil
-	}
-	if ms, ok := command.ParseMoment(text); ok {
-		return wire.FromTimestamp(ms), nil
-	}
-	if n, err := strconv.ParseUint(text, 10, 64); err == nil {
-		return wire.FromOffset(n), nil
-	}
-	return wire.OffsetSpec{}, exit.Usage("--offset %s is not a position in a stream", text).
-		Suggest("first, last, next, a number, @2026-11-30T10:00:00Z, @1764496800000 (ms)")
-}
-
-// A reader prints delivered messages. deliver runs on the connection's goroutine, and wait runs on
-// the command's.
-type reader struct {
-	o    *consumeOptions
-	name string // of the stream
-	spec wire.OffsetSpec
-	end  uint64        // stop once the record before this offset was printed; 0: no end
-	idle time.Duration // stop after this long without a delivery; 0: never
-	// escape is set for a terminal. Each message then takes one line, with control characters
-	// escaped.
-	escape bool
-	done   chan struct{}
-	// arrived is set by each delivery and cleared by each tick of wait.
-	arrived atomic.Bool
-	from    atomic.Pointer[client.ReliableConsumer] // nil until it is subscribed
-
-	mu     sync.Mutex // guards what follows
-	out    *bufio.Writer
-	taken  uint64
-	stored uint64 // the last stored offset + 1
-	last   uint64 // the last printed offset + 1
-	lastAt time.Time
-	failed error
-	ended  bool
-}
-
+// run reads a stream, or else all partitions of the super stream with that name.
 func (o *consumeOptions) run(ctx context.Context, t *terminal.Terminal, stream string, spec wire.OffsetSpec) error {
 	cfg, err := o.access.Config("millrace consume")
 	if err != nil {
 		return err
 	}
-	r := &reader{o: o, name: stream, spec: spec, escape: t.OutTTY, out: bufio.NewWriterSize(t.Out, 64<<10), done: make(chan struct{})}
-	// The watchdog only reports waits here. The consumer times out before it does.
-	watch := terminal.Watchdog{Terminal: t, Limit: 2 * o.access.Timeout, Poll: r.waitingFor}
-	ctx, end := watch.Start(ctx)
-	defer end()
-	properties := map[string]string{}
-	if o.name != "" {
-		properties["name"] = o.name
+	if len(o.filters) > 0 {
+		fmt.Fprintln(t.Err, "note: a filter selects whole chunks, so other messages may appear too")
 	}
-	for i, f := range o.filters {
-		properties["filter."+strconv.Itoa(i)] = f
-	}
-	failed := make(chan error, 1)
-	c, err := client.NewReliableConsumer(ctx, cfg, client.Recovery{Patience: o.access.Timeout}, client.ConsumerConfig{
-		Stream: stream, Start: r.start, Properties: properties, Deliver: r.deliver,
-		Ended: func(err error) { failed <- err },
-	})
-	switch {
-	case errors.Is(err, errNothing):
-		return nil
-	case err != nil:
+	out := newPrinter(o, t)
+	r := newReader(o, t, out, stream, spec)
+	err = r.run(ctx, cfg)
+	if r.from.Load() != nil || client.Code(err) != wire.CodeStreamDoesNotExist {
 		return o.access.Problem(err, stream)
 	}
-	defer c.Close()
-	r.from.Store(c)
-	return o.access.Problem(r.wait(ctx, failed), stream)
-}
-
-// waitingFor is the watchdog's Poll. Waiting for new messages is not a stall.
-func (r *reader) waitingFor() (counter uint64, what string) {
-	c := r.from.Load()
-	if c == nil {
-		return 0, fmt.Sprintf("a node that has %s (%s)", r.name, r.o.access.Addr)
-	}
-	if err := c.Outage(); err != nil {
-		return 1, fmt.Sprintf("a node that has %s: %v", r.name, err)
-	}
-	return 1, ""
-}
-
-// start finds out where to begin, and where to end.
-func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec, error) {
-	spec := r.spec
-	if r.o.name != "" {
-		offset, err := conn.QueryOffset(ctx, r.o.name, r.name)
-		switch {
-		case err == nil:
-			spec = wire.FromOffset(offset + 1)
-		case client.Code(err) != wire.CodeNoOffset:
-			return spec, err
-		}
-	}
-	return spec, r.findEnd(ctx, conn, spec)
-}
-
-var errNothing = errors.New("nothing to read")
-
-// idleEnd is how long a stream must be silent to count as fully read, when the last offset to
-// expect is unknown.
-const idleEnd = time.Second
-
-// findEnd decides where to stop without -f: at the last committed record.
-func (r *reader) findEnd(ctx context.Context, conn *client.Conn, spec wire.OffsetSpec) error {
-	if r.o.follow {
-		return nil
-	}
-	stats, err := conn.Stats(ctx, r.name)
+	conn, partitions, err := dialSuperStream(ctx, cfg, stream, err)
 	if err != nil {
-		return err
+		return o.access.Problem(err, stream)
 	}
-	last, told := stats["committed_offset"]
-	switch {
-	case stats["committed_chunk_id"] < 0 || spec.Type == wire.OffsetNext:
-		return errNothing
-	case !told:
-		r.idle = idleEnd
-		return nil
-	case last < 0 || spec.Type == wire.OffsetAt && spec.Offset > uint64(last):
-		return errNothing
+	conn.Close()
+	out.nameStreams = true
+	var readers []*reader
+	for _, partition := range slices.Compact(slices.Sorted(slices.Values(partitions))) { // a stream may have several keys
+		readers = append(readers, newReader(o, t, out, partition, spec))
 	}
-	r.end = uint64(last) + 1
-	if spec.Type == wire.OffsetTimestamp || len(r.o.filters) > 0 {
-		r.idle = idleEnd // the last record may never be delivered
-	}
-	return nil
+	return runAll(ctx, cfg, readers)
 }
 
-// wait blocks until the reader finishes or fails.
-func (r *reader) wait(ctx context.Context, failed <-chan error) error {
-	every := r.idle
-	if every == 0 {
-		every = time.Hour
-	}
-	tick := time.NewTicker(every)
-	defer tick.Stop()
-	for {
-		select {
-		case <-r.done:
-			return r.finish(ctx)
-		case err := <-failed:
-			return r.lost(err)
-		case <-ctx.Done(): // an interrupt is how -f ends
-			return r.finish(ctx)
-		case <-tick.C:
-			silent := !r.arrived.Swap(false) && r.from.Load().Outage() == nil
-			if r.idle > 0 && silent {
-				return r.finish(ctx)
-			}
-		}
-	}
-}
-
-// lost adds a warning to err if the reader printed messages beyond its stored offset.
-func (r *reader) lost(err error) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	gone := errors.Is(err, client.ErrStreamReplaced) || client.Code(err) == wire.CodeStreamDoesNotExist
-	if r.o.name == "" || r.last == r.stored || gone {
-		return err
-	}
-	return exit.Explain(r.o.access.Problem(err, r.name)).
-		Because(fmt.Sprintf("the offset of the last message, %d, is not stored: the next run shows some messages again", r.last-1))
-}
-
-// lastStoreWithin bounds the final offset store after an interrupt.
-const lastStoreWithin = 2 * time.Second
-
-// finish stores the reader's position. It must not hold mu while it waits, because the goroutine
-// that runs deliver also reads the node's response.
-func (r *reader) finish(ctx context.Context) error {
-	r.mu.Lock()
-	r.ended = true
-	last, failed := r.last, r.failed
-	r.mu.Unlock()
-	if failed != nil || r.o.name == "" || last == 0 {
-		return failed
-	}
-	within := r.o.access.Timeout
-	if ctx.Err() != nil {
-		within = lastStoreWithin
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), within)
+// runAll runs readers side by side. The first failure stops the others.
+func runAll(ctx context.Context, cfg client.Config, readers []*reader) (first error) {
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	from := r.from.Load()
-	err := from.StoreOffset(r.o.name, last-1)
-	if err == nil {
-		err = from.AwaitStored(ctx)
-	}
-	if err != nil {
-		return exit.Fail(exit.Unreachable, "offset %d could not be stored under %q: %w", last-1, r.o.name, err).
-			Because("the next run may show messages again that this one has shown")
-	}
-	return nil
-}
-
-// A delivery stores the offset after storeRecords messages or storeEvery, whichever comes first.
-const (
-	storeRecords = 1000
-	storeEvery   = 5 * time.Second
-)
-
-func (r *reader) deliver(d *client.Delivery) {
-	r.arrived.Store(true)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.ended {
-		return
-	}
-	for record, err := range d.Records() {
-		if err == nil {
-			err = r.print(record)
-		}
-		if err != nil {
-			r.stop(err)
-			return
-		}
-		r.taken++
-		r.last = uint64(record.Offset) + 1
-		if r.o.count > 0 && r.taken == r.o.count || r.end > 0 && r.last >= r.end {
-			r.stop(r.out.Flush())
-			return
+	var all sync.WaitGroup
+	var failed sync.Once
+	for _, r := range readers {
+		all.Go(func() {
+			if err := r.run(ctx, cfg); err != nil {
+				failed.Do(func() { first = r.o.access.Problem(err, r.name) })
+				cancel()
+			}
+		})
+		<-r.started // a node limits the logins that an address has in progress
+		if ctx.Err() != nil {
+			break
 		}
 	}
-	if err := r.out.Flush(); err != nil {
-		r.stop(err)
-		return
-	}
-	if r.o.name != "" && (r.last-r.stored >= storeRecords || time.Since(r.lastAt) > storeEvery) {
-		r.stored, r.lastAt = r.last, time.Now()
-		if from := r.from.Load(); from != nil {
-			_ = from.StoreOffset(r.o.name, r.last-1) // wait reports the consumer's failure
-		}
-	}
-}
-
-func (r *reader) stop(err error) {
-	r.ended, r.failed = true, err
-	close(r.done)
-}
-
-// record is a message in JSON.
-type record struct {
-	Offset    uint64 `json:"offset"`
-	Timestamp int64  `json:"timestamp_ms"`
-	Body      string `json:"body"`
-}
-
-func (r *reader) print(m client.Record) error {
-	body := m.Message
-	if !r.o.raw {
-		if inner, ok := client.UnwrapData(body); ok {
-			body = inner
-		}
-	}
-	switch r.o.format {
-	case "json":
-		return json.NewEncoder(r.out).Encode(record{uint64(m.Offset), int64(m.Timestamp), string(body)})
-	case "hex":
-		_, err := fmt.Fprintln(r.out, hex.EncodeToString(body))
-		return err
-	}
-	if r.escape {
-		body = screen.Escape(nil, body)
-	}
-	_, err := r.out.Write(append(body[:len(body):len(body)], '\n'))
-	return err
+	all.Wait()
+	return first
 }

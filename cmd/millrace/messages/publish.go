@@ -2,10 +2,12 @@ package messages
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"sync/atomic"
 	"time"
@@ -20,16 +22,21 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/screen"
 	"github.com/millrace/millrace/cmd/millrace/terminal"
 	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/amqp"
 )
 
-// lineMax is the longest line. It fits into a frame of the default size.
-const lineMax = 1<<20 - 1024
+// frameMax is the frame size that publish asks for, and the most that a node allows. A broker with
+// a lower limit negotiates it down.
+const frameMax = 16 << 20
 
 type publishOptions struct {
-	access       remote.StreamPort
-	format, name string
-	filter       string
-	resume, raw  bool
+	access              remote.StreamPort
+	format, name        string
+	filter              string
+	resume, raw         bool
+	routingKey, routing string
+	properties          []string
+	sections            []byte // properties, encoded
 }
 
 // PublishCommand returns "millrace publish".
@@ -40,7 +47,12 @@ func PublishCommand(t *terminal.Terminal) *cobra.Command {
 		Args: command.Arguments(1, 2),
 		Long: `Publishes each line of a file, or of standard input, as a message. It waits until all are
 confirmed, which means that they are on the disks of a majority. Each line becomes the data
-section of an AMQP 1.0 message, as with the public clients.
+section of an AMQP 1.0 message, as with the public clients. A line must fit into a frame.
+
+--properties sets the standard properties message_id, correlation_id, subject, to, reply_to,
+group_id, reply_to_group_id, content_type and content_encoding. Any other key becomes an
+application property. With --routing-key, STREAM is a super stream, and all lines go to
+that key's partition.
 
 If its node stops or the stream's leader moves, the command goes on at another node and
 sends the unconfirmed lines again. With --name each line is stored once. Without it, some of
@@ -50,6 +62,8 @@ lines are confirmed; the others may be stored as well.`,
 		Example: command.Examples(
 			"seq 1 100000 | millrace publish orders", "a message for each line",
 			"millrace publish orders events.log", "lines of a file",
+			"millrace publish orders --properties region=eu", "with an application property",
+			"millrace publish sales --routing-key customer-17", "to a super stream",
 			"tail -f events.log | millrace publish orders", "as they come",
 			"millrace publish orders events.log --name import --resume", "can be interrupted and run again"),
 	}
@@ -60,9 +74,12 @@ lines are confirmed; the others may be stored as well.`,
 	cmd.Flags().BoolVar(&o.resume, "resume", false, "the n-th line has publishing id n, so lines that are stored already are not stored again (with --name)")
 	cmd.Flags().StringVar(&o.filter, "filter", "", "filter value of all messages")
 	cmd.Flags().BoolVar(&o.raw, "raw", false, "send lines as they are, not as AMQP 1.0 data sections")
+	cmd.Flags().StringArrayVar(&o.properties, "properties", nil, "a property of all messages, as `KEY=VALUE`; repeat the flag for more")
+	cmd.Flags().StringVar(&o.routingKey, "routing-key", "", "publish to the partition of a super stream that this key leads to")
+	command.AddRouting(cmd.Flags(), &o.routing)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if o.resume && o.name == "" {
-			return exit.Usage("--resume needs the name that the lines were sent under").Suggest("--name import")
+		if err := o.check(); err != nil {
+			return err
 		}
 		in := t.In
 		if len(args) == 2 && args[1] != "-" {
@@ -80,6 +97,20 @@ lines are confirmed; the others may be stored as well.`,
 		return o.run(cmd.Context(), t, args[0], in)
 	}
 	return cmd
+}
+
+// check rejects flags that don't go together, and encodes the properties.
+func (o *publishOptions) check() (err error) {
+	switch {
+	case o.resume && o.name == "":
+		return exit.Usage("--resume needs the name that the lines were sent under").Suggest("--name import")
+	case o.routing != "" && o.routingKey == "":
+		return exit.Usage("--routing needs a key").Suggest("--routing-key KEY")
+	case o.raw && len(o.properties) > 0:
+		return exit.Usage("a raw message has no properties").Suggest("without --raw")
+	}
+	o.sections, err = encodeProperties(o.properties)
+	return err
 }
 
 // published is the command's answer.
@@ -108,14 +139,24 @@ func (r *published) print(w io.Writer) error {
 }
 
 func (o *publishOptions) run(ctx context.Context, t *terminal.Terminal, stream string, in io.Reader) error {
-	p := publishRun{publishOptions: o, stream: stream}
+	cfg, err := o.access.Config("millrace publish")
+	if err != nil {
+		return err
+	}
+	cfg.FrameMax = frameMax
+	p := publishRun{publishOptions: o, cfg: cfg, stream: stream}
+	if o.routingKey != "" {
+		if p.stream, err = o.partition(ctx, cfg, stream); err != nil {
+			return o.access.Problem(err, stream)
+		}
+	}
 	watch := terminal.Watchdog{Terminal: t, Limit: o.access.Timeout, Poll: p.waitingFor}
 	ctx, end := watch.Start(ctx)
 	defer end()
 	shown := terminal.ShowProgress(t, func() string {
 		return fmt.Sprintf("%s sent, %s confirmed, %s", output.Count(p.sent.Load()), output.Count(p.confirmed.Load()), output.Rate(p.confirmed.Load(), p.took()))
 	})
-	err := p.untilDone(ctx, in)
+	err = p.untilDone(ctx, in)
 	shown.End()
 	result := p.result()
 	if err != nil {
@@ -133,6 +174,7 @@ func (o *publishOptions) run(ctx context.Context, t *terminal.Terminal, stream s
 // publishRun is the state of one run of the command.
 type publishRun struct {
 	*publishOptions
+	cfg                      client.Config
 	stream                   string
 	begin                    time.Time // written before pub
 	last                     uint64    // the broker's last publishing id at the start; written before pub
@@ -201,13 +243,9 @@ func (p *publishRun) untilDone(ctx context.Context, in io.Reader) error {
 
 // publishAll sends everything and waits until it is confirmed or refused.
 func (p *publishRun) publishAll(ctx context.Context, in io.Reader) error {
-	cfg, err := p.access.Config("millrace publish")
-	if err != nil {
-		return err
-	}
 	// The watchdog times out first. It tracks confirms across all reconnections.
 	how := client.Recovery{Patience: 2 * p.access.Timeout}
-	pub, err := client.NewReliablePublisher(ctx, cfg, how, client.PublisherConfig{
+	pub, err := client.NewReliablePublisher(ctx, p.cfg, how, client.PublisherConfig{
 		Stream: p.stream, Reference: p.name,
 		Confirmed: func(ids []uint64) { p.confirmed.Add(uint64(len(ids))) },
 		Refused: func(list []wire.PublishingError) {
@@ -215,6 +253,9 @@ func (p *publishRun) publishAll(ctx context.Context, in io.Reader) error {
 			p.refusedWith.Store(uint32(list[0].Code))
 		},
 	})
+	if client.Code(err) == wire.CodeStreamDoesNotExist {
+		return explainMissing(ctx, p.cfg, p.stream, err)
+	}
 	if err != nil {
 		return err
 	}
@@ -222,7 +263,12 @@ func (p *publishRun) publishAll(ctx context.Context, in io.Reader) error {
 	defer context.AfterFunc(ctx, pub.Close)() // only Close unblocks a Send that waits for the window
 	p.begin, p.last = time.Now(), pub.Last()
 	p.pub.Store(pub)
-	if err := p.send(ctx, pub, in); err != nil {
+	switch err := p.send(ctx, pub, in); {
+	case errors.Is(err, client.ErrTooLarge) && pub.Err() == nil:
+		line := p.sent.Swap(p.sent.Load() - 1) // it was counted, but not sent
+		return cmp.Or[error](pub.Drain(ctx), exit.Fail(exit.Failed, "line %d does not fit into a frame: %w", line, err).
+			Suggest("shorter lines, or a higher stream.frame_max on the nodes"))
+	case err != nil:
 		return err
 	}
 	return pub.Drain(ctx)
@@ -244,17 +290,17 @@ func (p *publishRun) send(ctx context.Context, pub *client.ReliablePublisher, in
 			return nil
 		}
 		if err != nil {
-			return err
+			return exit.Fail(exit.Failed, "can't read the input: %w", err)
 		}
 		p.sent.Add(1)
-		if id++; id <= p.last {
+		if id++; id <= p.last && len(text) <= frameMax {
 			p.before.Add(1)
 			p.confirmed.Add(1)
 			continue
 		}
 		body := text
 		if !p.raw {
-			message = client.WrapData(message[:0], text)
+			message = amqp.AppendData(append(message[:0], p.sections...), text)
 			body = message
 		}
 		if err := p.sendOne(pub, id, body); err != nil {
@@ -284,13 +330,14 @@ func (o *publishOptions) sendOne(pub *client.ReliablePublisher, id uint64, messa
 }
 
 // readLine appends the next line to dst and strips the line ending, which the last line may lack.
+// It stops reading once the line is longer than any frame.
 func readLine(in *bufio.Reader, dst []byte) ([]byte, error) {
 	for {
 		part, err := in.ReadSlice('\n')
 		dst = append(dst, part...)
 		switch {
-		case len(dst) > lineMax:
-			return nil, exit.Fail(exit.Failed, "a line is longer than %s", output.Size(lineMax))
+		case len(dst) > frameMax:
+			return dst, nil
 		case err == nil:
 			dst = dst[:len(dst)-1]
 			if n := len(dst); n > 0 && dst[n-1] == '\r' {
@@ -309,10 +356,11 @@ func readLine(in *bufio.Reader, dst []byte) ([]byte, error) {
 func (p *publishRun) explainFailure(ctx context.Context, err error, result published) error {
 	var b, waited *exit.Problem
 	so := p.confirmedLines(result)
+	unanswered := p.pub.Load() == nil && errors.Is(err, net.ErrClosed) // the handshake timed out
 	switch {
-	case errors.As(context.Cause(ctx), &waited):
+	case errors.As(context.Cause(ctx), &waited) && !unanswered:
 		b = waited.Because(so).Suggest("millrace replica list "+screen.ShellWord(p.stream)+"    which replicas are there", "--timeout 5m    wait longer")
-	case ctx.Err() != nil:
+	case ctx.Err() != nil && waited == nil:
 		b = exit.Fail(exit.Failed, "interrupted after %s, of which %d are confirmed", output.Plural(result.Messages, "message"), result.Confirmed).Because(so)
 	case errors.Is(err, client.ErrTakenOver):
 		b = exit.Fail(exit.Conflict, "another publisher has taken over the name %q", p.name).Because(so)
