@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/command"
 	"github.com/millrace/millrace/cmd/millrace/exit"
 	"github.com/millrace/millrace/cmd/millrace/messages"
+	"github.com/millrace/millrace/cmd/millrace/profile"
 	"github.com/millrace/millrace/cmd/millrace/super"
 	"github.com/millrace/millrace/cmd/millrace/terminal"
 )
@@ -83,9 +84,10 @@ lose data, 8 degraded, 130 interrupted while it waited for an answer.`,
 		publisherCommand(t), connectionCommand(t),
 		messages.BenchCommand(t), versionCommand(t),
 		statusCommand(t), clusterCommand(t), nodeCommand(t), checkCommand(t), certCommand(t), userCommand(t), permissionCommand(t), vhostCommand(t),
-		importCommand(t), configCommand(t), generateCommand(t),
+		importCommand(t), configCommand(t), profile.Command(t), generateCommand(t),
 	)
 	command.ReadTimes(root)
+	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return profile.Apply(t, cmd.Flags()) }
 	root.Args = command.NoSubcommand
 	root.Flags().BoolVar(&version, "version", false, "the same as millrace version")
 	root.RunE = func(cmd *cobra.Command, args []string) error {

@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"cmp"
 	"net"
 	"net/netip"
 	"net/url"
@@ -88,4 +89,11 @@ func httpAddresses(text string, secure bool) ([]string, error) {
 		}
 	}
 	return slices.Compact(list), nil
+}
+
+// CheckAddresses rejects malformed values of --stream and --addr.
+func CheckAddresses(stream, addr string) error {
+	_, badStream := streamAddresses(stream, streamPort)
+	_, badAddr := httpAddresses(addr, false)
+	return cmp.Or(badStream, badAddr)
 }

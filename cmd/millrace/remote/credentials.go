@@ -20,6 +20,8 @@ type credentials struct {
 }
 
 func (c *credentials) addFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
+	// Package profile reads this flag before the command runs.
+	flags.String("profile", t.Getenv("MILLRACE_PROFILE"), "saved addresses and login to use, or none (MILLRACE_PROFILE; see millrace profile)")
 	flags.StringVar(&c.User, "user", cmp.Or(t.Getenv("MILLRACE_USER"), "guest"), "user to log in as (MILLRACE_USER)")
 	flags.StringVar(&c.passwordFile, "password-file", t.Getenv("MILLRACE_PASSWORD_FILE"),
 		"file that holds the password (MILLRACE_PASSWORD_FILE, or MILLRACE_PASSWORD itself; default guest)")
