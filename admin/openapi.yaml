@@ -3,23 +3,22 @@ info:
   title: Millrace HTTP API
   version: v1
   description: |
-    What the page and the command line ask of a node. Figures are read when
-    asked for. Every answer that is no success carries a Failure. Any node answers
-    for the whole cluster: what belongs to a stream's leader, it asks the leader;
-    what it could not learn, it calls unknown. Metrics and /api/v1/status are
-    the node's own. What needs credentials is answered with 421 (other_host) unless
-    the request's Host is an IP address, localhost, a name of the node's, or one of
-    its setting http.hosts.
+    The page and the command line use this API. Figures are read at the time of the
+    request. Every error response has a Failure as its body. Any node answers for the
+    whole cluster: it asks a stream's leader if necessary, and marks what it could not
+    find out as unknown. Metrics and /api/v1/status describe the answering node.
+    A call that needs a login gets 421 (other_host) unless its Host header is an IP
+    address, localhost, a name of the node, or listed in the setting http.hosts.
 
-    A call takes the names of what it is about in its path or in its query:
+    A call takes names in its path or in its query:
 
         GET /api/v1/streams/{vhost}/{stream}/tracking/{reference}
         GET /api/v1/stream/reference?vhost=…&stream=…&reference=…
 
-    Both are one call. Behind a collection such as `streams`, the names go and the
-    collection becomes one thing, `stream`; of `tracking` that is a `reference`. Use
-    the query for names that you do not know. There every name is safe, whatever bytes
-    it has, once it is percent-encoded. In a path the virtual host `/` is `%2F`, and the
+    Both forms are the same call. The query form drops the names from the path and uses
+    the singular: `stream` for `streams`, and `reference` for `tracking`. Use it for
+    arbitrary names, because a percent-encoded name is always safe in a query.
+    In a path the virtual host `/` is `%2F`, and the
     names `.` and `..` can't be given, since browsers, proxies and libraries shorten
     such a path, even when it is escaped. The API never redirects: it refuses a path
     that could be shortened with 400 (unclean_path).
@@ -27,8 +26,8 @@ info:
     Users need a tag for the API. `x-tag` names the least one that a call needs.
     `policymaker` and `monitoring` include `management`; `administrator` includes all.
     Users without `monitoring` see the virtual hosts in which they have a permission,
-    and their own connections, publishers and consumers. Whatever else there is, is
-    answered like what does not exist.
+    and their own connections, publishers and consumers. Everything else gets the
+    same answer as if it did not exist.
   license: {name: Apache-2.0, identifier: Apache-2.0}
 servers:
   - url: http://localhost:7080
@@ -93,7 +92,7 @@ paths:
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/cluster/join:
     post:
-      summary: Tell this node where another one of its cluster listens for nodes.
+      summary: Gives this node the address of another node of its cluster.
       x-tag: administrator
       requestBody:
         content: {application/json: {schema: {$ref: '#/components/schemas/Joining'}}}
@@ -105,7 +104,7 @@ paths:
   /api/v1/cluster/members/{node}:
     parameters: [{name: node, in: path, required: true, schema: {type: string}}]
     delete: &deleteClusterMember
-      summary: Take a node out for good, once its replicas are on others. 412 says whose majority that would cost.
+      summary: Removes a node permanently, after moving its replicas. 412 names the majority that would be lost.
       x-tag: administrator
       responses:
         '202': {description: It has begun.}
@@ -259,7 +258,7 @@ paths:
   /api/v1/streams/{vhost}/{stream}/replicas:
     parameters: *stream
     get: &getStreamReplicas
-      summary: The stream's replicas, each as its own node tells.
+      summary: The stream's replicas, as their nodes report them.
       x-tag: management
       responses:
         '200':
@@ -272,7 +271,7 @@ paths:
       - {name: stream, in: path, required: true, schema: {type: string}}
       - {name: node, in: path, required: true, schema: {type: string}}
     put: &putStreamReplica
-      summary: Gives the stream a replica on the node; it counts once it has caught up. 412 says what stands against it.
+      summary: Gives the stream a replica on the node; it counts once it has caught up. 412 explains a refusal.
       x-tag: administrator
       parameters:
         - {name: instead, in: query, description: the node whose replica goes once the new one counts, schema: {type: string}}
@@ -282,7 +281,7 @@ paths:
           content: {application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Replica'}}}}
         default: {$ref: '#/components/responses/Failure'}
     delete: &deleteStreamReplica
-      summary: Takes the node's replica away, be the node there or not; a leader hands over first. 412 says whose majority that would cost.
+      summary: Removes the node's replica, even if the node is down; a leader hands over first. 412 names the majority that would be lost.
       x-tag: administrator
       responses:
         '202':
@@ -304,7 +303,7 @@ paths:
   /api/v1/streams/{vhost}/{stream}/retention:
     parameters: *stream
     get: &getStreamRetention
-      summary: What retention makes of the stream; with limits, what it would under those.
+      summary: What the stream's limits delete. Limits in the query make it a dry run.
       x-tag: management
       parameters:
         - {name: max-length-bytes, in: query, description: 'a dry run; empty for no bound', schema: {type: string}}
@@ -322,17 +321,17 @@ paths:
         content: {application/json: {schema: {$ref: '#/components/schemas/Limits'}}}
       responses:
         '200':
-          description: What the new limits make of the stream.
+          description: What the new limits delete.
           content: {application/json: {schema: {$ref: '#/components/schemas/Retention'}}}
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/streams/{vhost}/{stream}/retention/run:
     parameters: *stream
     post: &postStreamRetentionRun
-      summary: Has retention look now, as it does by itself after next_check.
+      summary: Applies retention now instead of at next_check.
       x-tag: policymaker
       responses:
         '200':
-          description: The units as they were before; those that go are gone.
+          description: The units before the run. Those with goes set are deleted now.
           content: {application/json: {schema: {$ref: '#/components/schemas/Retention'}}}
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/streams/{vhost}/{stream}/trim:
@@ -388,7 +387,7 @@ paths:
   /api/v1/streams/{vhost}/{stream}/tracking:
     parameters: *stream
     get: &getStreamTracking
-      summary: What the stream remembers of readers and publishers, by reference.
+      summary: The stream's stored offsets and publisher sequences, by reference.
       x-tag: management
       description: Answered by the stream's leader; 503 while there is none.
       parameters:
@@ -414,7 +413,7 @@ paths:
           content: {application/json: {schema: {$ref: '#/components/schemas/Reference'}}}
         default: {$ref: '#/components/responses/Failure'}
     put: &putStreamReference
-      summary: Stores an offset; answered once it can't be lost any more.
+      summary: Stores an offset; waits until it is committed.
       x-tag: administrator
       requestBody:
         required: true
@@ -472,7 +471,7 @@ paths:
   /api/v1/streams/{vhost}/{stream}/groups/activate:
     parameters: *stream
     post: &postStreamGroupsActivate
-      summary: Has a group of single active consumers decided anew.
+      summary: Chooses the active consumer of a group again.
       x-tag: administrator
       description: A member that was told to stop and has not answered is not waited for any more.
       requestBody:
@@ -534,7 +533,7 @@ paths:
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/users:
     get:
-      summary: The users. Neither passwords nor their hashes are told.
+      summary: The users. The answer contains no passwords or hashes.
       x-tag: administrator
       responses:
         '200':
@@ -562,7 +561,7 @@ paths:
     parameters:
       - {name: user, in: path, required: true, schema: {type: string}}
     put: &putUserPassword
-      summary: Gives a user another password, or with an empty body none.
+      summary: Sets a user's password. An empty object removes it.
       x-tag: administrator
       requestBody:
         content: {application/json: {schema: {$ref: '#/components/schemas/Secret'}}}
@@ -573,7 +572,7 @@ paths:
     parameters:
       - {name: user, in: path, required: true, schema: {type: string}}
     put: &putUserTags
-      summary: Gives a user these tags and no others; the last administrator stays one.
+      summary: Replaces a user's tags. The last administrator must keep that tag.
       x-tag: administrator
       requestBody:
         content: {application/json: {schema: {$ref: '#/components/schemas/UserTags'}}}
@@ -592,7 +591,7 @@ paths:
           content: {application/json: {schema: {$ref: '#/components/schemas/VHostLimits'}}}
         default: {$ref: '#/components/responses/Failure'}
     put: &putVhostLimits
-      summary: Changes the limits that the body names. One below 0 is taken away. What is above a new limit stays.
+      summary: Changes the limits that the body names. A negative value removes a limit. Existing use above a new limit continues.
       x-tag: administrator
       requestBody:
         content: {application/json: {schema: {$ref: '#/components/schemas/VHostLimits'}}}
@@ -619,7 +618,7 @@ paths:
           content: {application/json: {schema: {$ref: '#/components/schemas/UserLimits'}}}
         default: {$ref: '#/components/responses/Failure'}
     put: &putUserLimits
-      summary: Changes the limits that the body names. One below 0 is taken away. What is above a new limit stays.
+      summary: Changes the limits that the body names. A negative value removes a limit. Existing use above a new limit continues.
       x-tag: administrator
       requestBody:
         content: {application/json: {schema: {$ref: '#/components/schemas/UserLimits'}}}
@@ -648,7 +647,7 @@ paths:
       - {name: vhost, in: path, required: true, schema: {type: string}}
       - {name: user, in: path, required: true, schema: {type: string}}
     put: &putPermission
-      summary: Says what a user may do in a virtual host. Open connections lose at once what they may not have any more.
+      summary: Sets a user's permission in a virtual host. It applies to open connections at once.
       x-tag: administrator
       requestBody:
         content: {application/json: {schema: {$ref: '#/components/schemas/Patterns'}}}
@@ -699,7 +698,7 @@ paths:
         - {name: node, in: query, description: of this node alone, schema: {type: string}}
       responses:
         '200':
-          description: The connections, by node and name, and the nodes that did not say theirs.
+          description: The connections, by node and name, and the nodes that did not answer.
           content: {application/json: {schema: {type: object, properties: {items: {type: array, items: {$ref: '#/components/schemas/Connection'}}, unknown: &silent {type: array, items: {type: string}}}}}}
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/publishers:
@@ -709,7 +708,7 @@ paths:
       parameters: *ofNodes
       responses:
         '200':
-          description: The publishers, by stream and reference, and the nodes that did not say theirs.
+          description: The publishers, by stream and reference, and the nodes that did not answer.
           content: {application/json: {schema: {type: object, properties: {items: {type: array, items: {$ref: '#/components/schemas/Publisher'}}, unknown: *silent}}}}
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/consumers:
@@ -719,7 +718,7 @@ paths:
       parameters: *ofNodes
       responses:
         '200':
-          description: The consumers, by stream and reference, and the nodes that did not say theirs.
+          description: The consumers, by stream and reference, and the nodes that did not answer.
           content: {application/json: {schema: {type: object, properties: {items: {type: array, items: {$ref: '#/components/schemas/Consumer'}}, unknown: *silent}}}}
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/connections/{name}:
@@ -914,7 +913,7 @@ components:
         failure: {type: string, description: why the node must stop}
         removed: {type: boolean, description: the node is no member of its cluster any more}
         waiting: {type: string, description: what the start waits for}
-        no_majority: {type: string, description: who is missing for the node to be one of a majority}
+        no_majority: {type: string, description: the nodes that are missing for a majority}
         disk_failure: {type: string, description: why the disk can't be read or written}
         disk_level: {type: string, enum: [ok, low, alarm]}
         clock: {type: string, description: how the node's clock differs from those of the others}
@@ -922,7 +921,7 @@ components:
         memory_used_bytes: {type: integer, description: 'memory in use, garbage apart'}
         memory_limit_bytes: {type: integer, description: 'memory that the node keeps to'}
         connections_held_bytes: {type: integer, description: 'memory held by half received requests, unread answers and unconfirmed messages'}
-        connections_closed_for_memory: {type: integer, description: 'connections closed since they held most of it for the longest time'}
+        connections_closed_for_memory: {type: integer, description: 'connections closed because they held the most memory for the longest time'}
         clock_ahead_ms: {type: integer, description: 'how far it is ahead of most nodes'' clocks; below 0, behind'}
         stopped_replicas: {type: integer, description: replicas that should run on the node and don't}
         stopped: {type: array, items: {type: string}, description: some of them and why}
@@ -970,7 +969,7 @@ components:
         damaged_segments: {type: integer, description: 'of all streams here; the end of a log counts as one'}
         scrub:
           type: object
-          description: how far the node is with reading its disk through for rot
+          description: progress of the background check for damaged files
           properties:
             rounds: {type: integer, description: finished since the start}
             round_began: {type: string, format: date-time, description: absent before the first}
@@ -978,8 +977,8 @@ components:
             round_done: {type: integer, description: of these}
             bytes: {type: integer, description: read since the start}
             damaged: {type: integer, description: files found damaged since the start}
-            compared: {type: integer, description: places at which a follower here and its leader were held against each other}
-            differing: {type: integer, description: of these where they hold other messages}
+            compared: {type: integer, description: positions compared between a follower here and its leader}
+            differing: {type: integer, description: compared positions at which the two differ}
             unread: {type: integer, description: files that could not be opened}
         certificates:
           type: array
@@ -1008,7 +1007,7 @@ components:
         issuer: {type: string}
         hosts: {type: array, items: {type: string}}
         ends: {type: string, format: date-time}
-        error: {type: string, description: 'why its files, which have changed, can not be taken; this one is shown on'}
+        error: {type: string, description: 'why the changed files cannot be loaded; the node keeps using this certificate'}
     Disk:
       type: object
       description: the disk of the data directory, and what its free space leads to
@@ -1030,7 +1029,7 @@ components:
         max_bytes: {type: integer, description: of user data; 0 is no bound}
         max_age_ms: {type: integer, description: of the last message of what is kept; 0 is no bound}
         leads: {type: boolean, description: the replica that answers decides}
-        unknown: {type: string, description: why the leader did not say the rest of this}
+        unknown: {type: string, description: why the leader's figures are missing}
         first_offset: {type: integer, description: the first message now}
         now: {type: string, format: date-time, description: what time it is by most nodes' clocks}
         clock_doubted: {type: boolean, description: 'this node''s clock says something else, or too few clocks are known and nothing goes for its age'}
@@ -1060,7 +1059,7 @@ components:
               last_time: {type: string, format: date-time}
               verdict: {type: string, enum: [stays, newest, size, age, trim], description: 'newest: over a limit, but stays as long as no newer unit begins; size, age, trim: it is to go'}
               goes: {type: boolean}
-              held_by: {type: string, description: why it does not go now though it is to}
+              held_by: {type: string, description: what delays the deletion}
     TrimRequest:
       type: object
       description: Give either an offset or a time.
@@ -1087,7 +1086,7 @@ components:
         committed_lsn: {type: integer, description: absent like the rest where the node did not answer}
         next_offset: {type: integer}
         disk_bytes: {type: integer}
-        behind_chunks: {type: integer, description: of those that any replica knows to be committed}
+        behind_chunks: {type: integer, description: distance to the highest commit of any replica}
         damaged_segments: {type: integer, description: known to be damaged there and not repaired yet; the log's end counts as one}
     Balance:
       type: object
@@ -1135,7 +1134,7 @@ components:
         stored_offsets: {type: integer}
         publisher_sequences: {type: integer}
         window_ms: {type: integer, description: how far back a stored offset may fall if all nodes lose power}
-        stored_offsets_max: {type: integer, description: beyond it the least recently stored goes}
+        stored_offsets_max: {type: integer, description: above this limit the least recently stored is evicted}
         stored_offsets_evicted: {type: integer, description: because of that, since the start}
         stored_offsets_pending: {type: integer, description: 'not written so far, at most for window_ms'}
         publisher_sequences_max: {type: integer}
@@ -1255,13 +1254,13 @@ components:
         kind: {type: string, enum: [offset, writer]}
         value: {type: integer, description: the stored offset, or the last publishing id}
         state: {type: string, enum: [written, pending]}
-        lag_messages: {type: integer, description: 'the last committed offset less the stored one; of readers, as all up to ahead'}
+        lag_messages: {type: integer, description: 'the last committed offset less the stored one; only stored offsets have the fields from here to ahead'}
         lag_ms: {type: integer, description: the age of the first message that was not read; absent if unknown}
         updated: {type: string, format: date-time}
         age_ms: {type: integer, description: of the last update}
         stale: {type: boolean, description: retention has taken messages that were not read}
-        ahead: {type: boolean, description: the stored offset is behind the log's end}
-        lsn: {type: integer, description: 'the chunk that carries the value; of writers, as sessions'}
+        ahead: {type: boolean, description: the stored offset is beyond the log's end}
+        lsn: {type: integer, description: 'the chunk that carries the value; only writers have this field and sessions'}
         sessions: {type: integer, description: that publish under the reference now}
     SetOffset:
       type: object
@@ -1377,7 +1376,7 @@ components:
       properties:
         name: {type: string}
         tags: {type: array, items: {type: string, enum: [administrator, management, monitoring, policymaker]}}
-        password: {type: boolean, description: 'one is set; else a certificate alone lets it in'}
+        password: {type: boolean, description: 'false if the user needs a certificate to log in'}
         vhosts: {type: array, description: to which it has permissions, items: {type: string}}
         limits: {$ref: '#/components/schemas/UserLimits'}
     UserLimits:
