@@ -95,7 +95,7 @@ func (b *clusterBench) disk() {
 	b.t.Helper()
 	dir := b.t.TempDir()
 	for _, size := range []int{4 << 10, 64 << 10, 1 << 20} {
-		r, err := bench.Disk(dir, size, time.Second)
+		r, err := bench.Disk(b.t.Context(), dir, size, time.Second)
 		if err != nil {
 			b.t.Fatal(err)
 		}

@@ -17,7 +17,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 )
 
