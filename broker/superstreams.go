@@ -84,7 +84,7 @@ func (s *session) checkSuperStream(q *wire.CreateSuperStream) (CreateSuperStream
 	if err != nil || q.Arguments.Len() > argumentsMax {
 		return request, fmt.Errorf("create super stream %q: arguments: %v", request.Name, err)
 	}
-	return request, quota.CheckStreams(s.broker.directory.View(), request.VHost, request.Name, len(streams), s.config.Streams)
+	return request, quota.CheckSuperStream(s.broker.directory.View(), request.VHost, request.Name, request.Partitions, s.config.Streams)
 }
 
 // deleteSuperStream deletes a super stream. As in delete, the answer precedes the MetadataUpdates.

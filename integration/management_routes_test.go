@@ -128,3 +128,28 @@ func TestSafety_namesOnTheManagementPort(t *testing.T) {
 		}
 	}
 }
+
+// Every way of creating streams counts against stream.streams_per_node.
+func TestTenants_streamQuotaOnBothPorts(t *testing.T) {
+	t.Parallel()
+	w := startTenants(t, "MILLRACE_STREAM__STREAMS_PER_NODE=3") // two streams exist
+	bob, conn := manager{t, w.node, "bob"}, w.connect("bob", "shop")
+	bob.want(400, "PUT stream/super-streams/shop/a", `{"partitions": 2}`, "streams_per_node")
+	bob.want(201, "PUT stream/super-streams/shop/a", `{"partitions": 1}`)
+	bob.want(400, "PUT queues/shop/fourth", streamQueue, "streams_per_node")
+	bob.want(204, "PUT queues/shop/shop-orders", streamQueue)
+	wantSuper := func(name string, partitions []string, want wire.ResponseCode) {
+		t.Helper()
+		if err := conn.CreateSuperStream(t.Context(), name, partitions, partitions, nil); client.Code(err) != want {
+			t.Errorf("super stream %s: %v, want %v", name, err, want)
+		}
+	}
+	wantSuper("shop-orders", []string{"fourth"}, wire.CodePreconditionFailed) // a stream has this name
+	wantSuper("a", []string{"a-0"}, wire.CodeStreamAlreadyExists)
+
+	bob.want(201, "PUT exchanges/shop/b", directExchange)
+	bob.want(201, "PUT exchanges/shop/c", directExchange)
+	bob.want(400, "PUT exchanges/shop/d", directExchange, "3 super streams")
+	wantSuper("d", nil, wire.CodePreconditionFailed)
+	manager{t, w.node, "guest"}.want(201, "PUT queues/shop/fourth", streamQueue)
+}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/broker/quota"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
 )
@@ -52,8 +53,20 @@ func (x exchanges) declare(r *admin.Request) (any, error) {
 	if err := cmp.Or(requireNew(r, name), r.ReadLenientJSON(&body, admin.BodyBytesMax), body.CheckSuperStream(), canBind); err != nil {
 		return nil, err
 	}
+	if err := x.checkQuota(r, nil); err != nil {
+		return nil, err
+	}
 	err := x.propose(r, &catalog.CreateSuperStream{VHost: vhost, Name: name}, "super stream created", "super_stream", name, "vhost", vhost)
 	return declared(err, catalog.ErrSuperStreamExists)
+}
+
+// checkQuota applies the stream port's limits to the path's super stream. Administrators
+// are exempt, as in Millrace's own API.
+func (x exchanges) checkQuota(r *admin.Request, partitions []catalog.Partition) error {
+	if r.IsAdministrator {
+		return nil
+	}
+	return quota.CheckSuperStream(x.Cluster.View(), r.PathValue("vhost"), r.PathValue("exchange"), partitions, x.Config.Broker.Streams)
 }
 
 // delete keeps the partitions' streams, as RabbitMQ keeps the queues of an exchange.
@@ -92,7 +105,7 @@ func (x exchanges) createSuperStream(r *admin.Request) (any, error) {
 		super.Partitions = append(super.Partitions, catalog.Partition{Stream: stream, Key: key})
 		err = cmp.Or(err, requireNew(r, stream), require(r, catalog.Write, stream))
 	}
-	if err == nil {
+	if err = cmp.Or(err, x.checkQuota(r, super.Partitions)); err == nil {
 		err = x.Cluster.CreateSuperStream(r.Context(), super)
 	}
 	return admin.Reply{Status: http.StatusCreated}, audited(r, err, "super stream created", "super_stream", super.Name, "vhost", super.VHost)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/broker/quota"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
 )
@@ -92,6 +93,9 @@ func (q queues) declare(r *admin.Request) (any, error) {
 		return nil, err
 	}
 	arguments, err := streamArguments(&body, "classic")
+	if err == nil && !r.IsAdministrator {
+		err = quota.CheckStreams(q.Cluster.View(), vhost, name, 1, q.Config.Broker.Streams)
+	}
 	if err != nil {
 		return nil, err
 	}

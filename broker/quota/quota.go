@@ -220,3 +220,23 @@ func CheckStreams(view *catalog.State, vhost, name string, more, perNodeMax int)
 	return fmt.Errorf("%w: virtual host %q has %d of %d streams (stream.streams_per_node), and the rest is for others; %s of its own lifts this",
 		ErrExceeded, vhost, view.StreamCountIn(vhost), most, catalog.MaxQueues)
 }
+
+// CheckSuperStream returns the limit that refuses a new super stream, if any. A super stream may
+// have no partitions, so the number of super streams needs its own bound.
+func CheckSuperStream(view *catalog.State, vhost, name string, partitions []catalog.Partition, perNodeMax int) error {
+	if _, exists := view.SuperStream(vhost, name); exists {
+		return nil
+	}
+	count := 0
+	for range view.SuperStreamsOf(vhost) {
+		count++
+	}
+	if count >= perNodeMax*max(view.NodeCount(), 1) {
+		return fmt.Errorf("%w: virtual host %q has %d super streams (stream.streams_per_node)", ErrExceeded, vhost, count)
+	}
+	if len(partitions) == 0 {
+		return nil
+	}
+	// If the first partition exists, the catalog refuses them all.
+	return CheckStreams(view, vhost, partitions[0].Stream, len(partitions), perNodeMax)
+}
