@@ -125,8 +125,9 @@ func TestManagement_queues(t *testing.T) {
 		m.want(400, "GET queues?"+query, "")
 	}
 	m.want(400, "DELETE queues/%2F/orders?if-empty=true", "")
+	m.want(400, "DELETE queues/%2F/orders?if-empty=True", "")
 	m.want(204, "DELETE queues/%2F/a?if-empty=true&if-unused=true", "")
-	m.want(204, "DELETE queues/%2F/orders", "")
+	m.want(204, "DELETE queues/%2F/orders?if-empty=false", "")
 	m.want(404, "DELETE queues/%2F/orders", "")
 	m.want(404, "GET queues/%2F/orders", "")
 
@@ -242,6 +243,7 @@ func TestManagement_answersForTheWholeCluster(t *testing.T) {
 	m.want(404, "DELETE connections/"+name, "")
 
 	home.Kill()
+	m.want(400, "DELETE queues/%2F/orders?if-unused=true", "", "may have consumers")
 	leader.Kill()
 	if answer := m.get("queues/%2F/orders") + m.get("overview"); strings.Contains(answer, `"messages"`) {
 		t.Errorf("a count without the leader: %s", answer)

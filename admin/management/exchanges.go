@@ -76,7 +76,7 @@ func (x exchanges) delete(r *admin.Request) (any, error) {
 	if err := cmp.Or(err, require(r, catalog.Configure, name)); err != nil {
 		return nil, err
 	}
-	if r.Query("if-unused") == "true" && len(supers[0].Partitions) > 0 {
+	if hasCondition(r, "if-unused") && len(supers[0].Partitions) > 0 {
 		return nil, fmt.Errorf("%w: exchange %q has bindings", catalog.ErrBadArgument, name)
 	}
 	return nil, x.propose(r, &catalog.DeleteSuperStream{VHost: vhost, Name: name, KeepStreams: true},

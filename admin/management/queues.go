@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/definitions"
@@ -34,11 +36,16 @@ func (q queues) list(r *admin.Request) ([]object, error) {
 	return list, err
 }
 
-// consumerCounts counts the consumers of all users, by virtual host and stream.
-func (q queues) consumerCounts(r *admin.Request) (map[[2]string]int, error) {
+// allConsumers includes the consumers that the user may not see.
+func (q queues) allConsumers(r *admin.Request) (admin.Across[admin.Consumer], error) {
 	everyone := *r
 	everyone.SeesAll = true
-	all, err := q.Server.Clients.Consumers(&everyone)
+	return q.Server.Clients.Consumers(&everyone)
+}
+
+// consumerCounts counts the consumers of all users, by virtual host and stream.
+func (q queues) consumerCounts(r *admin.Request) (map[[2]string]int, error) {
+	all, err := q.allConsumers(r)
 	counts := map[[2]string]int{}
 	for _, c := range all.Items {
 		counts[[2]string{c.VHost, c.Stream}]++
@@ -130,16 +137,35 @@ func (q queues) delete(r *admin.Request) (any, error) {
 	if err := cmp.Or(err, require(r, catalog.Configure, r.PathValue("stream"))); err != nil {
 		return nil, err
 	}
-	if ifEmpty, ifUnused := r.Query("if-empty") == "true", r.Query("if-unused") == "true"; ifEmpty || ifUnused {
-		switch now, err := q.list(r); {
-		case err != nil:
-			return nil, err
-		case ifEmpty && now[0]["messages"] != uint64(0):
-			return nil, fmt.Errorf("%w: stream %q is not known to be empty", catalog.ErrBadArgument, stream.Name)
-		case ifUnused && now[0]["consumers"] != 0:
-			return nil, fmt.Errorf("%w: stream %q has consumers", catalog.ErrBadArgument, stream.Name)
-		}
+	if err := q.checkConditions(r, stream); err != nil {
+		return nil, err
 	}
 	err = q.Cluster.DeleteStream(r.Context(), stream.VHost, stream.Name)
 	return nil, audited(r, err, "stream deleted", "stream", stream.Name, "vhost", stream.VHost)
+}
+
+// hasCondition reports whether a DELETE has a condition. Every value but "false" counts,
+// because a misspelled "true" must not delete more.
+func hasCondition(r *admin.Request, name string) bool {
+	return r.URL.Query().Has(name) && !strings.EqualFold(r.Query(name), "false")
+}
+
+// checkConditions returns an error unless the conditions of a DELETE are known to hold.
+func (q queues) checkConditions(r *admin.Request, stream *catalog.Stream) error {
+	if hasCondition(r, "if-empty") {
+		if s := q.Server.Streams.Describe(r, []*catalog.Stream{stream})[0]; !exact(&s) || s.Messages > 0 {
+			return fmt.Errorf("%w: stream %q is not known to be empty", catalog.ErrBadArgument, stream.Name)
+		}
+	}
+	if !hasCondition(r, "if-unused") {
+		return nil
+	}
+	all, err := q.allConsumers(r)
+	switch {
+	case slices.ContainsFunc(all.Items, func(c admin.Consumer) bool { return c.VHost == stream.VHost && c.Stream == stream.Name }):
+		return fmt.Errorf("%w: stream %q has consumers", catalog.ErrBadArgument, stream.Name)
+	case len(all.Unknown) > 0:
+		return fmt.Errorf("%w: stream %q may have consumers on a node that does not answer", catalog.ErrBadArgument, stream.Name)
+	}
+	return err
 }
