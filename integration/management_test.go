@@ -118,7 +118,9 @@ func TestManagement_queues(t *testing.T) {
 	m.get("queues?page=2&page_size=2&columns=name", `{"filtered_count":3,"item_count":1,"items":[{"name":"z"}],"page":2,"page_count":2,"page_size":2,"total_count":3}`)
 	m.get("queues?page=1&page_size=500&name=%5EO&use_regex=true&columns=name", `"items":[{"name":"orders"}]`)
 	m.get("queues?page=1&name="+strings.Repeat(".", 1024)+"&columns="+strings.Repeat("a,", 199), `"items":[]`)
+	m.get("queues?page=1&use_regex=true&name=a{1000}b{24}", `"items":[]`)
 	for _, query := range []string{
+		"page=1&use_regex=true&name=a{1000}b{25}",
 		"page=0", "page=x", "page=9223372036854775807", "page=1&page_size=501", "page=1&name=(&use_regex=true",
 		"page=1&name=" + strings.Repeat(".", 1025), "columns=" + strings.Repeat("a,", 200),
 	} {
