@@ -667,6 +667,7 @@ paths:
       parameters:
         - {name: dry_run, in: query, schema: {type: boolean}, description: Changes nothing.}
         - {name: vhost, in: query, schema: {type: string}, description: Imports into this virtual host.}
+        - {name: shorten_retention, in: query, schema: {type: boolean}, description: Lets policies lower the limits of existing streams.}
         - {name: access_only, in: query, schema: {type: boolean}, description: 'Takes only virtual hosts, new users and permissions.'}
       requestBody:
         content: {application/json: {schema: {type: object}}}

@@ -104,3 +104,19 @@ func TestDefinitions_files(t *testing.T) {
 	res.Body.Close()
 	m.get("vhosts/uploaded")
 }
+
+func TestDefinitions_shortenRetentionOnlyIfAsked(t *testing.T) {
+	t.Parallel()
+	m := manager{t, harness.Start(t), "guest"}
+	file := func(limit string) string {
+		return `{"queues": [{"name": "s", "type": "stream"}], "policies": [{"name": "p", "pattern": ".*", "definition": {` + limit + `}}]}`
+	}
+	m.want(204, "POST definitions", file(`"max-age": "1D"`))
+	m.want(204, "POST definitions", file(`"max-age": "7D"`))
+	m.want(400, "POST definitions", file(`"max-length-bytes": 1000000`), "--shorten-retention")
+	shorter := writeFile(t, "d.json", file(`"max-age": "8h"`))
+	m.importFile(1, []string{shorter}, "--shorten-retention")
+	m.get("queues/%2F/s", `"arguments":{"x-max-age":"7D","x-queue-type":"stream"}`)
+	m.importFile(0, []string{shorter, "--shorten-retention"}, "are deleted")
+	m.get("queues/%2F/s", `"x-max-age":"8h"`)
+}

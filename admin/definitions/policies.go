@@ -39,7 +39,7 @@ func (p *Plan) policies(streams []catalog.NewStream, policies, operatorPolicies 
 		case len(others) == len(r.Definition):
 			p.note(r.entry, Skipped, fmt.Sprintf("it sets only %q, and no retention", others))
 		default:
-			p.note(r.entry, outcomeOf(!r.changes, true), "its retention is set on the matching streams of the file, not on later ones")
+			p.note(r.entry, outcomeOf(!r.changes, true), "it applies only to the streams of the file, not to later ones")
 			for _, key := range others {
 				p.note(p.entry("policy key", r.VHost, r.Name+": "+key), Skipped, "only max-age and max-length-bytes are taken from a policy")
 			}
@@ -111,11 +111,21 @@ func (p *Plan) retention(s *catalog.NewStream, user, operator *rule) {
 	stream, _ := p.state.Stream(s.VHost, s.Name)
 	e := p.entry("retention setting", s.VHost, s.Name)
 	isNew, same := stream.Incarnation == s.Incarnation, change.In(stream.Arguments) == stream.Arguments
-	if !isNew && !same {
+	if !isNew && keepsLess(change.In(stream.Arguments), stream.Arguments) {
+		if !p.options.ShortenRetention {
+			p.note(e, Skipped, fmt.Sprintf("the stream exists, and %s could delete its messages; millrace import definitions --shorten-retention allows that", encode(change)))
+			return
+		}
 		e.Reason = fmt.Sprintf("the stream exists and gets %s; messages beyond that are deleted", encode(change))
 	}
 	user.changes, operator.changes = user.changes || !same, operator.changes || !same
 	p.change(e, outcomeOf(!isNew, same), &catalog.SetRetention{VHost: s.VHost, Name: s.Name, Incarnation: stream.Incarnation, Change: change})
+}
+
+// keepsLess reports whether a limit is new, or lower than before.
+func keepsLess(after, before catalog.Arguments) bool {
+	lower := func(a, b int64) bool { return a > 0 && (b == 0 || a < b) } // 0 means no limit
+	return lower(after.MaxLengthBytes.Value, before.MaxLengthBytes.Value) || lower(seconds(after.MaxAge), seconds(before.MaxAge))
 }
 
 func seconds(age string) int64 {

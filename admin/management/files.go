@@ -27,12 +27,15 @@ func export(r *admin.Request) (any, error) {
 
 // importWithReport serves the command line, which prints the report.
 func (f files) importWithReport(r *admin.Request) (any, error) {
-	for _, flag := range []string{"dry_run", "access_only"} {
+	for _, flag := range []string{"dry_run", "access_only", "shorten_retention"} {
 		if value := r.Query(flag); r.URL.Query().Has(flag) && value != "true" && value != "false" {
 			return nil, fmt.Errorf("%w: %s must be true or false", admin.ErrBadQuery, flag)
 		}
 	}
-	return f.run(r, definitions.Options{VHost: r.Query("vhost"), AccessOnly: r.Query("access_only") == "true"}, r.Query("dry_run") == "true")
+	options := definitions.Options{
+		VHost: r.Query("vhost"), AccessOnly: r.Query("access_only") == "true", ShortenRetention: r.Query("shorten_retention") == "true",
+	}
+	return f.run(r, options, r.Query("dry_run") == "true")
 }
 
 // importAll serves RabbitMQ's tools. They show nothing of a successful answer, so an

@@ -44,9 +44,12 @@ You can repeat an import. The exit code is 1 if an entry is skipped, also in a d
 	l.addFlags(cmd, t)
 	l.DefaultTimeout(cmd, remote.LogTimeout)
 	dryRun := cmd.Flags().Bool("dry-run", false, "print what would happen, and change nothing")
+	shorten := cmd.Flags().Bool("shorten-retention", false, "let policies lower the limits of existing streams, which deletes messages")
 	vhost := cmd.Flags().String("into-vhost", "", "virtual host that receives the export of a single virtual host")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		report, err := l.importFile(cmd.Context(), args[0], url.Values{"dry_run": {strconv.FormatBool(*dryRun)}, "vhost": {*vhost}})
+		report, err := l.importFile(cmd.Context(), args[0], url.Values{
+			"dry_run": {strconv.FormatBool(*dryRun)}, "shorten_retention": {strconv.FormatBool(*shorten)}, "vhost": {*vhost},
+		})
 		if err != nil {
 			return err
 		}
