@@ -218,6 +218,7 @@ func TestManagement_answersForTheWholeCluster(t *testing.T) {
 	}
 	m.want(200, "POST exchanges/%2f/amq.default/publish", messageTo("orders"), "true")
 	m.get("overview", `"messages":21,`, `"publish":20}`, `"object_totals":{"channels":0,"connections":1,"consumers":1,"exchanges":0,"queues":1}`)
+	m.get("overview", `"rabbitmq_version":"`+conn.Server.Properties["version"]+`"`)
 	m.get("vhosts/%2F", `"messages":21,`)
 	m.get("stream/publishers/%2F/orders", `"reference":"till"`, `"publisher_id":`, `"confirmed":20`)
 	m.get("stream/consumers/%2F/", `"properties":{"identifier":"mine"}`, `"credits":`, `"offset_lag":`)

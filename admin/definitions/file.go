@@ -21,7 +21,7 @@ import (
 const BytesMax = 64 << 20
 
 // RabbitVersion is the release of RabbitMQ that tools are told. They choose features by it.
-const RabbitVersion = "4.2.0"
+const RabbitVersion = "4.3.0"
 
 // File is a definitions file. The management API uses the same entries in its calls.
 type File struct {
