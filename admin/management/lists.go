@@ -193,7 +193,7 @@ func resource(d definitions.Resource) object {
 	}
 }
 
-// selects reports whether the path has the value in a place, or has no such place.
+// selects reports whether a placeholder of the route has this value, or the route lacks it.
 func selects(r *admin.Request, place, value string) bool {
 	return r.PathValue(place) == "" || r.PathValue(place) == value
 }

@@ -20,7 +20,7 @@ const (
 	headerPatience = 10 * time.Second
 	idlePatience   = 2 * time.Minute // between two requests, as long as browsers keep them
 	// clientPatience is how long a client may take to send a body, and to read
-	// something of an answer. Bodies have 64 KiB at most.
+	// part of an answer. Only a definitions file makes a body larger than 64 KiB.
 	clientPatience = 30 * time.Second
 	// One address gets at most 1/addressPart of the connections, so it can't crowd out the
 	// others.
