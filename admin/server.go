@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -72,6 +73,16 @@ func (s *Server) apiRoutes(p Parts) []Route {
 		limitRoutes(p.Cluster), pageRoutes(),
 	)
 }
+
+// routeTable has the API's paths. Its handlers are never called.
+var routeTable = sync.OnceValue(func() *router.Router {
+	var s Server
+	return s.router(s.apiRoutes(Parts{}), nil)
+})
+
+// InQuery moves the names of a call from its path to its query, where every name is safe.
+// It returns other addresses unchanged.
+func InQuery(method, address string) string { return routeTable().InQuery(method, address) }
 
 // A Route is one call of an API. Package router explains the syntax of Path.
 type Route struct {

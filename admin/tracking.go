@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
@@ -42,6 +43,24 @@ type Reference struct {
 	// Only sequences have these.
 	LSN      uint64 `json:"lsn,omitempty"`      // of the chunk that carries the value
 	Sessions int    `json:"sessions,omitempty"` // that publish under the reference now
+}
+
+// rawBytes returns the bytes of a name that is not UTF-8, and nil for other names. A
+// reference may hold any bytes, but JSON replaces invalid ones with U+FFFD. So answers
+// repeat such a name in a second field, as base64.
+func rawBytes(name string) []byte {
+	if utf8.ValidString(name) {
+		return nil
+	}
+	return []byte(name)
+}
+
+// Exact returns the original name from a JSON field and its base64 companion.
+func Exact(name string, bytes []byte) string {
+	if len(bytes) > 0 {
+		return string(bytes)
+	}
+	return name
 }
 
 // SetOffset is the request to store an offset. It has either Offset or At.
