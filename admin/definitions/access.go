@@ -27,8 +27,16 @@ func (p *Plan) access(f *File) {
 			p.user(e, &u)
 		}
 	}
-	for _, given := range f.Permissions {
+	last := map[[2]string]int{}
+	for i, given := range f.Permissions {
+		last[[2]string{given.VHost, given.User}] = i
+	}
+	for i, given := range f.Permissions {
 		e := Entry{Kind: "permission", VHost: given.VHost, Name: given.User}
+		if i != last[[2]string{given.VHost, given.User}] {
+			p.note(e, Ignored, "a later entry of the file replaces it")
+			continue
+		}
 		set, err := TranslatePermission(given)
 		if !p.accept(e, cmp.Or(outOfScope, err)) {
 			continue

@@ -100,6 +100,14 @@ func TestPlan_changesNothingThatItMustNot(t *testing.T) {
 	}
 }
 
+func TestPlan_lastPermissionCounts(t *testing.T) {
+	const file = `{"permissions": [{"user": "guest", "vhost": "/", "read": ".*"}, {"user": "guest", "vhost": "/", "read": "^a"}]}`
+	p, report := plan(t, []byte(file), newCluster("0.2.0"), asGuest)
+	if got, ok := p.state.Permission("/", "guest"); !ok || got.Read != "^a" || len(p.Report.With(Skipped)) > 0 {
+		t.Errorf("the permission is %+v:\n%s", got, report)
+	}
+}
+
 func TestParse_namesTheLine(t *testing.T) {
 	for text, line := range map[string]int{"": 1, "[]": 1, "{\n\"users\": 1}": 2, "{\n\n,}": 3, "{\"queues\": [\n{\"arguments\": 5}]}": 2} {
 		if _, err := Parse([]byte(text)); err == nil || !strings.HasPrefix(err.Error(), fmt.Sprint("line ", line, ":")) {
