@@ -97,6 +97,11 @@ var (
 // NewPlan checks a whole file against the catalog.
 func NewPlan(f *File, view *catalog.State, options Options) *Plan {
 	p := &Plan{Report: Report{DryRun: true, Entries: []Entry{}}, options: options, state: view, seen: map[Entry]bool{}}
+	if options.VHost != "" && len(f.VHosts) > 1 {
+		// The policies of one virtual host would set the retention of another's streams.
+		p.note(Entry{Kind: "section", Name: "all"}, Skipped, "the file has several virtual hosts, and this import is into one")
+		return p
+	}
 	p.access(f)
 	if options.AccessOnly {
 		if n := len(f.Queues) + len(f.Exchanges) + len(f.Bindings) + len(f.Policies) + len(f.Parameters) + len(f.TopicPermissions); n > 0 {

@@ -92,6 +92,7 @@ func TestPlan_changesNothingThatItMustNot(t *testing.T) {
 		{asGuest, `{"exchanges": [{"name": "x", "type": "direct", "arguments": {"x-super-stream": true}}]}`, "too old"},
 		{asGuest, `{"queues": [{"name": "a\nb", "type": "stream"}]}`, "line break"},
 		{intoVHost, `{"users": [{"name": "ann"}]}`, "whole cluster"},
+		{intoVHost, `{"vhosts": [{"name": "a"}, {"name": "b"}], "queues": [{"name": "s", "vhost": "a", "type": "stream"}]}`, "several virtual hosts"},
 		{accessOnly, `{"users": [{"name": "guest", "password": "other"}], "queues": [{"name": "s", "type": "stream"}]}`, "import definitions"},
 	} {
 		if p, report := plan(t, []byte(row.file), newCluster("0.1.0"), row.options); len(p.steps) > 0 || !strings.Contains(report, row.says) {
