@@ -238,8 +238,14 @@ func (p *metricsText) family(name, help string) {
 	p.text = fmt.Appendf(p.text, "# HELP millrace_%s %s\n# TYPE millrace_%s %s\n", name, help, name, kind)
 }
 
+// filling lets one answer at a time build a piece, in order of arrival. Scrapes need no login,
+// and hundreds of them would otherwise take every core from publishers and health checks.
+var filling = make(chan struct{}, 1)
+
 // fill continues the current family until it ends or the piece is full.
 func (p *metricsText) fill(list []streamFigures, visible func(*catalog.Stream) bool, write writeSeries) (full bool) {
+	filling <- struct{}{}
+	defer func() { <-filling }()
 	for i := sort.Search(len(list), func(i int) bool { return list[i].labels > p.after }); i < len(list); i++ {
 		if visible(list[i].stream) {
 			write(p, &list[i])
