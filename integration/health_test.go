@@ -35,11 +35,17 @@ type health struct {
 	why          string   // /readyz
 	metricReady  float64  // millrace_ready
 	metrics      []string // kinds of problems with a value in /metrics
+	counted      []string // kinds of problems whose own gauge is above 0
 	page         []string // kinds of problems in the data of the page; nil if it has none
 	pageSays     string
 	exit         int // of millrace status
 	status       string
 	slowest      time.Duration
+}
+
+// problemGauges maps the gauges that count nodes and streams to their kinds of problem.
+var problemGauges = map[string]string{
+	"millrace_nodes_down": "node_down", "millrace_streams_without_leader": "stream_unled", "millrace_streams_under_replicated": "under_replicated",
 }
 
 // lookAt asks a node in all ways.
@@ -53,6 +59,9 @@ func lookAt(t *testing.T, n *harness.Node, state string) *health {
 		series, value, _ := strings.Cut(strings.TrimSpace(line), " ")
 		if kind, ok := strings.CutPrefix(series, `millrace_problems{kind="`); ok && value != "0" {
 			h.metrics = append(h.metrics, strings.TrimSuffix(kind, `"}`))
+		}
+		if kind := problemGauges[series]; kind != "" && value != "0" {
+			h.counted = append(h.counted, kind)
 		}
 		if series == "millrace_ready" {
 			_, _ = fmt.Sscan(value, &h.metricReady)
@@ -133,6 +142,11 @@ func (h *health) want(ready bool, why string, kinds ...string) (problems []strin
 	slices.Sort(kinds)
 	if !slices.Equal(h.metrics, kinds) {
 		bad("/metrics has %q", h.metrics)
+	}
+	for gauge, kind := range problemGauges {
+		if slices.Contains(h.counted, kind) != slices.Contains(kinds, kind) {
+			bad("%s disagrees with the problems %q", gauge, kinds)
+		}
 	}
 	if h.page != nil && !slices.Equal(h.page, kinds) || h.page == nil && len(kinds) > 0 && !strings.Contains(h.pageSays, "not ready") {
 		bad("the page's data have %q: %s", h.page, h.pageSays)
