@@ -51,6 +51,7 @@ type Config struct {
 	// empty: AdvertisedHost and the port of the TLS listener.
 	AdvertisedTLSHost string
 	AdvertisedTLSPort int
+	LogFormat         string // text or json
 	LogLevel          string
 	// PublisherDuplicate decides between two sessions of one reference.
 	PublisherDuplicate string
@@ -127,7 +128,7 @@ func Server() Config {
 	c.HTTPMetrics = MetricsOpen
 	c.HTTPConnections = 1000
 	c.NodeAddr = "localhost:7081"
-	c.LogLevel = "info"
+	c.LogLevel, c.LogFormat = "info", "text"
 	c.PublisherDuplicate = "takeover"
 	c.RetentionInterval = 10 * time.Second
 	c.ScrubPeriod = segstore.ScrubPeriodDefault
@@ -176,6 +177,11 @@ var mayBeEmpty = []string{"management.addr", "gossip.addr", "stream.tls.addr", "
 
 var logLevels = []string{"trace", "debug", "info", "warn", "error", "off"}
 
+// LogJSON is the value of log.format that selects JSON.
+const LogJSON = "json"
+
+var logFormats = []string{"text", LogJSON}
+
 // Validate returns every problem at once, each naming its key.
 func (c Config) Validate() error {
 	var all []error
@@ -204,6 +210,9 @@ func (c Config) Validate() error {
 	}
 	if strings.ContainsAny(c.NodeName, "/\\\x00 ") || len(c.NodeName) > 255 {
 		bad("node.name", "%q: at most 255 bytes, without blanks and slashes", c.NodeName)
+	}
+	if !slices.Contains(logFormats, c.LogFormat) {
+		bad("log.format", "%q is none of %s", c.LogFormat, strings.Join(logFormats, ", "))
 	}
 	if !slices.Contains(logLevels, c.LogLevel) {
 		bad("log.level", "%q is none of %s", c.LogLevel, strings.Join(logLevels, ", "))

@@ -41,6 +41,7 @@ var settings = []setting{
 	{"advertised.tls_host", "host that TLS clients are told to connect to (default: advertised.host)", false, func(c *Config) any { return &c.AdvertisedTLSHost }},
 	{"advertised.tls_port", "port that TLS clients are told to connect to; 0 = the one listened on", false, func(c *Config) any { return &c.AdvertisedTLSPort }},
 	{"log.level", "trace, debug, info, warn, error or off", false, func(c *Config) any { return &c.LogLevel }},
+	{"log.format", "text, or json for one object per line", false, func(c *Config) any { return &c.LogFormat }},
 	{"stream.frame_max", "largest frame accepted after Open, in bytes", true, func(c *Config) any { return &c.Broker.FrameMax }},
 	{"stream.initial_frame_max", "largest frame accepted before Open, in bytes", true, func(c *Config) any { return &c.Broker.InitialFrameMax }},
 	{"stream.heartbeat", "heartbeat that is proposed to clients; negative = none", true, func(c *Config) any { return &c.Broker.Heartbeat }},
@@ -119,7 +120,7 @@ func (s setting) textual() bool {
 
 // choices are the words that a setting may be.
 var choices = map[string][]string{
-	"log.level": logLevels, "publisher.duplicate": duplicatePolicies, "tls.verify": verifications,
+	"log.level": logLevels, "log.format": logFormats, "publisher.duplicate": duplicatePolicies, "tls.verify": verifications,
 	"tls.login_from":  {"common_name", "distinguished_name", "subject_alternative_name"},
 	"leaders.balance": {"on", "off"},
 }

@@ -75,15 +75,33 @@ func configProblem(err error) error {
 // stopTimeout bounds a graceful stop, which commits accepted messages and flushes stored offsets.
 const stopTimeout = 30 * time.Second
 
-// serve runs a node until ctx ends (a signal) or the node fails.
+// serve runs a node with the configured log format. The ready line and the final error appear at
+// every log level.
 func serve(ctx context.Context, t *terminal.Terminal, c config.Config) error {
+	const name = "millrace"
+	level := hclog.LevelFromString(c.LogLevel)
+	if c.LogFormat != config.LogJSON {
+		log := hclog.New(&hclog.LoggerOptions{Name: name, Level: level, Output: screen.LogLines{To: t.Err}})
+		return runNode(ctx, c, log, func(line string) { fmt.Fprintln(t.Out, line) })
+	}
+	err := runNode(ctx, c, screen.JSONLog(name, level, t.Err), func(line string) { screen.JSONLog(name, hclog.Info, t.Out).Info(line) })
+	if err == nil {
+		return nil
+	}
+	p := exit.Explain(err)
+	screen.JSONLog(name, hclog.Error, t.Err).Error(p.What, "why", p.Why, "try", p.Try)
+	p.Reported = true
+	return p
+}
+
+// runNode runs a node until ctx ends (a signal) or the node fails.
+func runNode(ctx context.Context, c config.Config, log hclog.Logger, ready func(line string)) error {
 	begin := processStart()
-	log := hclog.New(&hclog.LoggerOptions{Name: "millrace", Level: hclog.LevelFromString(c.LogLevel), Output: screen.LogLines{To: t.Err}})
 	n, err := node.Start(ctx, c, Version, log)
 	if err != nil {
 		return startProblem(err, c)
 	}
-	fmt.Fprintln(t.Out, readyLine(n, c, time.Since(begin)))
+	ready(readyLine(n, c, time.Since(begin)))
 	select {
 	case <-ctx.Done():
 		log.Info("stopping", "patience", stopTimeout.String())
