@@ -179,6 +179,8 @@ var layers = []layer{
 	{path: "cmd/millrace/profile", libraries: "any", question: "which addresses and login does a command use when nothing names them?",
 		may:    []string{"usertext", "cmd/millrace/command", "cmd/millrace/exit", "cmd/millrace/output", "cmd/millrace/remote", "cmd/millrace/terminal"},
 		reason: "it only sets flags, so it knows no other command"},
+	{path: "cmd/millrace/monitoring", libraries: "any", question: "which alerts and dashboards go with the metrics?",
+		reason: "they are written without a running node"},
 	{path: "cmd/millrace/cli", libraries: "any", question: "which commands are there?",
 		may:    []string{"wire", "segstore/chunk", "replication/link", "replication/protocol", "cluster/...", "client", "admin/...", "usertext", "node/...", "cmd/millrace/..."},
 		reason: "commands reach a running node through its ports"},

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/millrace/millrace/cmd/millrace/command"
 	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/monitoring"
 	"github.com/millrace/millrace/cmd/millrace/output"
 	"github.com/millrace/millrace/cmd/millrace/terminal"
 	"github.com/millrace/millrace/node/config"
@@ -25,13 +27,14 @@ import (
 var unit string
 
 func generateCommand(t *terminal.Terminal) *cobra.Command {
-	return command.Group("generate", "write files for shells, manuals and services",
+	return command.Group("generate", "write files for shells, manuals, services and monitoring",
 		command.Examples(
 			"source <(millrace generate completion bash)", "complete commands and flags in this shell",
 			"millrace generate man man", "a page for each command, in the folder man",
 			"millrace generate config >millrace.toml", "every setting, at its default",
+			"millrace generate prometheus-rules >millrace.rules.yaml", "alerts",
 			"millrace generate systemd >/etc/systemd/system/millrace.service", "a node as a service"),
-		generateCompletion(t), generateMan(t),
+		generateCompletion(t), generateMan(t), generateGrafana(t), generateRules(t),
 		generateText(t, "config", "every setting of a server as a TOML file, each at its default", config.Template()),
 		generateText(t, "systemd", "a systemd unit for a node", unit))
 }
@@ -96,4 +99,44 @@ func generateMan(t *terminal.Terminal) *cobra.Command {
 			return err
 		},
 	}
+}
+
+func generateGrafana(t *terminal.Terminal) *cobra.Command {
+	return &cobra.Command{
+		Use: "grafana FOLDER", Short: "two Grafana dashboards: an overview, and one stream", Args: command.Arguments(1, 1),
+		Example: command.Examples("millrace generate grafana dashboards", "then import the files in Grafana"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			paths, err := monitoring.WriteDashboards(args[0])
+			if err != nil {
+				return exit.Explain(err).Suggest("a folder that you can write to")
+			}
+			_, err = fmt.Fprintln(t.Out, strings.Join(paths, "\n"))
+			return err
+		},
+	}
+}
+
+func generateRules(t *terminal.Terminal) *cobra.Command {
+	o := monitoring.DefaultRuleOptions
+	cmd := &cobra.Command{
+		Use: "prometheus-rules", Short: "alert rules for Prometheus", Args: command.Arguments(0, 0),
+		Example: command.Examples(
+			"millrace generate prometheus-rules >millrace.rules.yaml", "then list the file under rule_files",
+			"millrace generate prometheus-rules --max-lag 1h", "allow consumers to be an hour behind"),
+		RunE: func(*cobra.Command, []string) error {
+			switch _, err := regexp.Compile(o.Job); {
+			case err != nil || o.Job == "":
+				return exit.Usage("--job is %q, but must be a regular expression", o.Job).Suggest("--job 'millrace.*'")
+			case o.MaxLag <= 0:
+				return exit.Usage("--max-lag must be above 0").Suggest("--max-lag 5m")
+			case o.MaxConfirm <= 0 || o.MaxConfirm >= monitoring.ConfirmBucketMax:
+				return exit.Usage("--max-confirm must be above 0 and below %v, where the histogram ends", monitoring.ConfirmBucketMax).Suggest("--max-confirm 500ms")
+			}
+			return monitoring.WriteRules(t.Out, o)
+		},
+	}
+	cmd.Flags().StringVar(&o.Job, "job", o.Job, "regular expression for the Prometheus jobs that scrape the nodes")
+	cmd.Flags().DurationVar(&o.MaxLag, "max-lag", o.MaxLag, "alert if a consumer is further behind")
+	cmd.Flags().DurationVar(&o.MaxConfirm, "max-confirm", o.MaxConfirm, "alert if over 1 % of the confirms take longer")
+	return cmd
 }
