@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"strings"
 	"syscall"
@@ -36,7 +37,7 @@ func (k portKind) diagnose(addr string, secure bool, err error) *exit.Problem {
 	p := exit.Fail(exit.Unreachable, "no answer from %s: %w", addr, err)
 	others := k.flag + " HOST,HOST    name other nodes of the cluster"
 	rightPort := fmt.Sprintf("%s HOST:PORT    with the node's %s, by default %s", k.flag, k.name, k.number)
-	hostPort := strings.TrimPrefix(addr, "http://")
+	hostPort := strings.TrimPrefix(strings.TrimPrefix(addr, "http://"), "https://")
 	_, unresolved := errors.AsType[*net.DNSError](err)
 	op, _ := errors.AsType[*net.OpError](err)
 	switch refused := errors.Is(err, syscall.ECONNREFUSED); {
@@ -49,11 +50,14 @@ func (k portKind) diagnose(addr string, secure bool, err error) *exit.Problem {
 	case op != nil && op.Op == "dial":
 		return p.Because("the machine is down, or the network or a firewall blocks the port").Suggest(others)
 	}
-	if !secure && !strings.ContainsAny(hostPort, ",/") {
-		switch isTLS, isHTTP := sniff(hostPort); {
-		case isTLS:
+	if !strings.ContainsAny(hostPort, ",/") {
+		switch speaks := sniff(hostPort); {
+		case speaks == speaksTLS && !secure:
 			return k.needsTLS(p)
-		case isHTTP && k == streamKind:
+		case speaks == hangsUp && secure:
+			return p.Because("this port hangs up on a handshake: it does not speak TLS, or the node is at a limit").
+				Suggest(k.flag+" HOST:PORT    with the node's TLS port", "without --tls, --ca or https://, if nobody else can listen")
+		case speaks == speaksHTTP && k == streamKind:
 			return p.Because("this port speaks HTTP, not the stream protocol").Suggest(rightPort)
 		}
 	}
@@ -70,14 +74,32 @@ func (k portKind) needsTLS(p *exit.Problem) *exit.Problem {
 // sniffTimeout bounds the delay of an error message.
 const sniffTimeout = time.Second
 
+// A reaction is what a port does when it gets a TLS handshake.
+type reaction int
+
+const (
+	unclear reaction = iota
+	speaksTLS
+	speaksHTTP
+	hangsUp
+)
+
 // sniff starts a TLS handshake to learn what a port speaks. It sends no credentials.
-func sniff(hostPort string) (isTLS, isHTTP bool) {
+func sniff(hostPort string) reaction {
 	// With an empty pool, the handshake ends at the server's certificate.
 	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: sniffTimeout}, "tcp", hostPort, &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: x509.NewCertPool()})
 	if err == nil {
 		conn.Close()
 	}
-	_, isTLS = errors.AsType[*tls.CertificateVerificationError](err)
+	_, isTLS := errors.AsType[*tls.CertificateVerificationError](err)
 	plain, _ := errors.AsType[tls.RecordHeaderError](err)
-	return isTLS, string(plain.RecordHeader[:]) == "HTTP/"
+	switch {
+	case isTLS:
+		return speaksTLS
+	case string(plain.RecordHeader[:]) == "HTTP/":
+		return speaksHTTP
+	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
+		return hangsUp
+	}
+	return unclear
 }
