@@ -2,6 +2,7 @@ package admin
 
 import (
 	"maps"
+	"net"
 	"net/http"
 	"slices"
 	"time"
@@ -124,13 +125,25 @@ func (a clusterAPI) drain(r *Request) (any, error) {
 	return a.show(r)
 }
 
+// httpAddress returns where a member serves HTTP. If it listens on all interfaces, that is the host
+// at which other nodes or clients reach it.
+func httpAddress(e catalog.Endpoints) string {
+	_, port, _ := net.SplitHostPort(e.HTTP)
+	for _, known := range []string{e.HTTP, e.Node, e.Stream} {
+		if host, _, _ := net.SplitHostPort(known); port != "" && host != "" && !net.ParseIP(host).IsUnspecified() {
+			return net.JoinHostPort(host, port)
+		}
+	}
+	return e.HTTP
+}
+
 func clusterOf(o membership.Overview, self string, lowDisks map[protocol.NodeID]bool, view *catalog.State) *Cluster {
 	c := &Cluster{
 		ID: o.Cluster, Node: self, Leader: string(o.Leader), Term: o.Term, Seen: o.Seen, Removed: o.Removed,
 		Members: []Member{}, CommonVersion: catalog.ReleaseOf(view.Agreed()),
 	}
 	for _, m := range o.Members {
-		addresses := map[string]string{"stream": m.Endpoints.Stream, "http": m.Endpoints.HTTP, "node": m.Endpoints.Node, "gossip": m.Endpoints.Gossip}
+		addresses := map[string]string{"stream": m.Endpoints.Stream, "http": httpAddress(m.Endpoints), "node": m.Endpoints.Node, "gossip": m.Endpoints.Gossip}
 		maps.DeleteFunc(addresses, func(_, address string) bool { return address == "" })
 		c.Members = append(c.Members, Member{
 			Node: string(m.ID), State: StateOf(m.Up), Leader: m.Leader, Voter: m.Voter, Draining: m.Draining, Leaving: m.Leaving, DiskAlarm: lowDisks[m.ID],
