@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -97,4 +98,12 @@ func Run(t testing.TB, args ...string) string {
 		t.Fatalf("%s: exit %d\nstdout: %s\nstderr: %s", c.line, code, c.Out(), c.Err())
 	}
 	return c.Out()
+}
+
+// Commands inherit the environment. They must not use the developer's profile, which may name a
+// real cluster. testscript runs a test binary as millrace, and gives it an environment of its own.
+func init() {
+	if filepath.Base(os.Args[0]) != "millrace" {
+		_ = os.Setenv("MILLRACE_PROFILE", "none")
+	}
 }
