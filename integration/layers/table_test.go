@@ -136,7 +136,7 @@ var layers = []layer{
 		may:    []string{"segstore/chunk", "replication/protocol", "cluster", "cluster/catalog", "cluster/password", "usertext", "admin"},
 		reason: "definitions are metadata, so an import touches no log and no client"},
 	{path: "admin/management", question: "what do RabbitMQ's tools see of this cluster?",
-		may:    []string{"segstore/chunk", "replication", "replication/protocol", "cluster", "cluster/catalog", "cluster/password", "usertext", "broker/quota", "admin", "admin/definitions"},
+		may:    []string{"wire/amqp", "segstore/chunk", "replication", "replication/protocol", "cluster", "cluster/catalog", "cluster/password", "usertext", "broker/quota", "admin", "admin/definitions"},
 		reason: "logins, rights and figures come from admin, so that both APIs agree"},
 	{path: "node/machine", question: "how much memory does this machine give a process?",
 		reason: "it reads the operating system only"},

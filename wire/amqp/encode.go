@@ -16,13 +16,10 @@ type (
 
 // List returns the value of the properties section.
 func (p *Properties) List() (list List) {
-	used := 0
-	for i, field := range p.fields() {
-		if list = append(list, *field); *field != nil {
-			used = i + 1
-		}
+	for _, field := range p.fields() {
+		list = append(list, *field)
 	}
-	return list[:used]
+	return list
 }
 
 // AppendSection appends a section with its value to dst.

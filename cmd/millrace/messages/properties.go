@@ -35,8 +35,8 @@ func encodeProperties(pairs []string) (sections []byte, err error) {
 		}
 		seen[key] = true
 	}
-	if list := p.List(); len(list) > 0 {
-		sections = amqp.AppendSection(sections, amqp.SectionProperties, list)
+	if p != (amqp.Properties{}) {
+		sections = amqp.AppendSection(sections, amqp.SectionProperties, p.List())
 	}
 	if len(application) > 0 {
 		sections = amqp.AppendSection(sections, amqp.SectionApplicationProperties, application)
