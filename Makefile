@@ -63,3 +63,6 @@ replicas-long: ## add, remove and move replicas of a stream of 1 GB while it is 
 	REPLICA_FILL=1000000000 go test ./integration -run '^TestReplicas_comeAndGo' -count 1 -timeout 30m -v
 refill-long: ## empty disks of nodes, 6 in a row with 600 MB on each, and flip bits of nodes that run, under load
 	REFILLS=6 REFILL_BYTES=600000000 go test ./integration -run '^TestRefill' -count 1 -timeout 30m -v
+
+# Benchmarks and scripts must not use the profile of a real cluster.
+export MILLRACE_PROFILE := none
