@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/compress"
 )
 
 // ConsumerConfig says what to read, and how. Stream, Deliver, and Offset or Start are
@@ -163,7 +164,7 @@ type Delivery struct {
 	Committed chunk.Offset
 
 	from   chunk.Offset
-	unpack unpacker
+	unpack compress.Unpacker
 }
 
 // Record is one message. Message is valid until the next record is read.
@@ -208,7 +209,7 @@ func (d *Delivery) Records() iter.Seq2[Record, error] {
 
 // messages calls give for each message of a sub-batch.
 func (d *Delivery) messages(e *chunk.Entry, give func(chunk.Offset, []byte)) error {
-	body, err := d.unpack.unpack(e.Compression, e.Body, int(e.Uncompressed))
+	body, err := d.unpack.Unpack(e.Compression, e.Body, int(e.Uncompressed))
 	if err != nil {
 		return fmt.Errorf("sub-batch at offset %d: %w", e.Offset, err)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/compress"
 )
 
 // filled is a server with stream s: offsets 0 to 2 in one chunk, a gzip
@@ -21,8 +22,8 @@ func filled(t testing.TB) *fakeServer {
 		run = chunk.AppendSimple(run, fmt.Appendf(nil, "m%d", i))
 	}
 	stream.appendRun(run, 3, 3)
-	var p packer
-	data, size, err := p.pack(chunk.CompressionGzip, [][]byte{[]byte("m3"), []byte("m4"), []byte("m5")})
+	var p compress.Packer
+	data, size, err := p.Pack(chunk.CompressionGzip, [][]byte{[]byte("m3"), []byte("m4"), []byte("m5")})
 	if err != nil {
 		t.Fatal(err)
 	}

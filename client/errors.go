@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/compress"
 )
 
 var (
@@ -97,3 +98,7 @@ func checkNames(names ...string) error {
 	}
 	return nil
 }
+
+// ErrCompression means that a sub-batch is damaged, differs from its declared size, or uses an
+// unknown compression.
+var ErrCompression = compress.ErrBadData

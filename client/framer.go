@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/compress"
 )
 
 // framer batches messages into Publish frames. All entries of a frame use the same command version.
@@ -17,7 +18,7 @@ type framer struct {
 	// next frame.
 	emit func(frame []byte, entries int) ([]byte, error)
 
-	pack    packer
+	pack    compress.Packer
 	frame   wire.PublishBuilder
 	buf     []byte
 	version uint16 // of the frame being built
@@ -58,7 +59,7 @@ func (f *framer) addSubBatch(id uint64, compression chunk.Compression, messages 
 	if len(messages) > math.MaxUint16 {
 		return fmt.Errorf("sub-batch of %d messages: %w", len(messages), ErrTooLarge)
 	}
-	packed, size, err := f.pack.pack(compression, messages)
+	packed, size, err := f.pack.Pack(compression, messages)
 	if err != nil {
 		return err
 	}

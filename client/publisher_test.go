@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/compress"
 )
 
 func declare(t testing.TB, c *Conn, cfg PublisherConfig) *Publisher {
@@ -221,19 +222,19 @@ func TestPublisher_mixedKinds(t *testing.T) {
 }
 
 func TestCompression_roundTrip(t *testing.T) {
-	var p packer
-	var u unpacker
+	var p compress.Packer
+	var u compress.Unpacker
 	message := bytes.Repeat([]byte("millrace "), 1000)
 	for range 2 { // the second time with the same writers and readers
 		for _, c := range []chunk.Compression{chunk.CompressionNone, chunk.CompressionGzip, chunk.CompressionSnappy, chunk.CompressionLZ4, chunk.CompressionZstd} {
-			data, size, err := p.pack(c, [][]byte{message, nil, []byte("x")})
+			data, size, err := p.Pack(c, [][]byte{message, nil, []byte("x")})
 			if err != nil {
 				t.Fatal(c, err)
 			}
 			if size != 3*4+len(message)+1 || c != chunk.CompressionNone && len(data) > size/4 {
 				t.Errorf("compression %d: %d bytes of %d", c, len(data), size)
 			}
-			plain, err := u.unpack(c, data, size)
+			plain, err := u.Unpack(c, data, size)
 			if err != nil {
 				t.Fatalf("compression %d: %v", c, err)
 			}
@@ -245,11 +246,11 @@ func TestCompression_roundTrip(t *testing.T) {
 				continue
 			}
 			for name, f := range map[string]func() error{
-				"claims less":    func() error { _, err := u.unpack(c, data, size-1); return err },
-				"claims more":    func() error { _, err := u.unpack(c, data, size+1); return err },
-				"cut":            func() error { _, err := u.unpack(c, data[:len(data)/2], size); return err },
-				"other bytes":    func() error { _, err := u.unpack(c, []byte("not compressed"), size); return err },
-				"claims 64 MiB+": func() error { _, err := u.unpack(c, data, wire.SubBatchUncompressedMax+1); return err },
+				"claims less":    func() error { _, err := u.Unpack(c, data, size-1); return err },
+				"claims more":    func() error { _, err := u.Unpack(c, data, size+1); return err },
+				"cut":            func() error { _, err := u.Unpack(c, data[:len(data)/2], size); return err },
+				"other bytes":    func() error { _, err := u.Unpack(c, []byte("not compressed"), size); return err },
+				"claims 64 MiB+": func() error { _, err := u.Unpack(c, data, wire.SubBatchUncompressedMax+1); return err },
 			} {
 				if err := f(); !errors.Is(err, ErrCompression) {
 					t.Errorf("compression %d %s: %v", c, name, err)
@@ -257,10 +258,10 @@ func TestCompression_roundTrip(t *testing.T) {
 			}
 		}
 	}
-	if _, err := u.unpack(chunk.CompressionUser, nil, 1); !errors.Is(err, ErrCompression) {
+	if _, err := u.Unpack(chunk.CompressionUser, nil, 1); !errors.Is(err, ErrCompression) {
 		t.Errorf("compression 7: %v", err)
 	}
-	if _, _, err := p.pack(5, nil); !errors.Is(err, ErrCompression) {
+	if _, _, err := p.Pack(5, nil); !errors.Is(err, ErrCompression) {
 		t.Errorf("pack by compression 5: %v", err)
 	}
 }

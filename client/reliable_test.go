@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/compress"
 )
 
 func reliable(t *testing.T, cfg Config, how Recovery, p PublisherConfig) *ReliablePublisher {
@@ -153,8 +154,8 @@ func TestReliablePublisher_sendsAgainAsItWas(t *testing.T) {
 	if err := p.Drain(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	var pack packer
-	packed, size, err := pack.pack(chunk.CompressionGzip, [][]byte{[]byte("d"), []byte("e")})
+	var pack compress.Packer
+	packed, size, err := pack.Pack(chunk.CompressionGzip, [][]byte{[]byte("d"), []byte("e")})
 	if err != nil {
 		t.Fatal(err)
 	}

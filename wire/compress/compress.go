@@ -1,4 +1,4 @@
-package client
+package compress
 
 import (
 	"bytes"
@@ -15,12 +15,12 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// ErrCompression means that a sub-batch is damaged, differs from its declared size, or uses an
+// ErrBadData means that a sub-batch is damaged, differs from its declared size, or uses an
 // unknown compression.
-var ErrCompression = errors.New("bad compressed data")
+var ErrBadData = errors.New("bad compressed data")
 
-// packer compresses sub-batches; what it returns is valid until the next call.
-type packer struct {
+// Packer compresses sub-batches; what it returns is valid until the next call.
+type Packer struct {
 	plain  []byte
 	packed bytes.Buffer
 	gzip   *gzip.Writer
@@ -30,8 +30,8 @@ type packer struct {
 	frame  []byte // output buffer for zstd
 }
 
-// pack returns the data of a sub-batch and its size when uncompressed.
-func (p *packer) pack(c chunk.Compression, messages [][]byte) (data []byte, size int, err error) {
+// Pack returns the data of a sub-batch and its size when uncompressed.
+func (p *Packer) Pack(c chunk.Compression, messages [][]byte) (data []byte, size int, err error) {
 	p.plain = p.plain[:0]
 	for _, m := range messages {
 		p.plain = chunk.AppendSimple(p.plain, m)
@@ -67,7 +67,7 @@ func (p *packer) pack(c chunk.Compression, messages [][]byte) (data []byte, size
 			return p.frame, len(p.plain), nil
 		}
 	default:
-		err = fmt.Errorf("%w: compression %d", ErrCompression, c)
+		err = fmt.Errorf("%w: compression %d", ErrBadData, c)
 	}
 	return p.packed.Bytes(), len(p.plain), err
 }
@@ -77,9 +77,9 @@ func writeAll(w io.WriteCloser, b []byte) error {
 	return errors.Join(err, w.Close())
 }
 
-// unpacker decompresses sub-batches; what it returns is valid until the next call. It stops at the
+// Unpacker decompresses sub-batches; what it returns is valid until the next call. It stops at the
 // declared size, which is itself bounded.
-type unpacker struct {
+type Unpacker struct {
 	plain  []byte
 	source bytes.Reader
 	gzip   *gzip.Reader
@@ -88,33 +88,33 @@ type unpacker struct {
 	zstd   *zstd.Decoder
 }
 
-// unpack decompresses a sub-batch and checks that it has exactly size bytes.
-func (u *unpacker) unpack(c chunk.Compression, data []byte, size int) ([]byte, error) {
+// Unpack decompresses a sub-batch and checks that it has exactly size bytes.
+func (u *Unpacker) Unpack(c chunk.Compression, data []byte, size int) ([]byte, error) {
 	if c == chunk.CompressionNone {
 		return data, nil
 	}
 	if size > wire.SubBatchUncompressedMax {
-		return nil, fmt.Errorf("%w: claim of %d bytes", ErrCompression, size)
+		return nil, fmt.Errorf("%w: claim of %d bytes", ErrBadData, size)
 	}
 	u.source.Reset(data)
 	r, err := u.reader(c)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrCompression, err)
+		return nil, fmt.Errorf("%w: %w", ErrBadData, err)
 	}
 	plain := bytes.NewBuffer(u.plain[:0])
 	n, err := io.Copy(plain, io.LimitReader(r, int64(size)+1))
 	u.plain = plain.Bytes()
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrCompression, err)
+		return nil, fmt.Errorf("%w: %w", ErrBadData, err)
 	}
 	if n != int64(size) {
-		return nil, fmt.Errorf("%w: other than the %d bytes claimed", ErrCompression, size)
+		return nil, fmt.Errorf("%w: other than the %d bytes claimed", ErrBadData, size)
 	}
 	return u.plain, nil
 }
 
 // reader returns the decompressor of u.source.
-func (u *unpacker) reader(c chunk.Compression) (r io.Reader, err error) {
+func (u *Unpacker) reader(c chunk.Compression) (r io.Reader, err error) {
 	switch c {
 	case chunk.CompressionGzip:
 		if u.gzip == nil {
