@@ -205,7 +205,8 @@ func (a usersAPI) setTags(r *Request, body UserTags) (any, error) {
 	if err := cmp.Or(checkTags(body.Tags), KeepAdministrator(a.cluster.View(), name, body.Tags)); err != nil {
 		return nil, err
 	}
-	return nil, r.audited(a.cluster.ChangeUser(r.Context(), name, nil, &body.Tags), "tags changed", "user", name, "tags", strings.Join(body.Tags, ","))
+	tags := orEmpty(body.Tags) // the command would encode nil as "no change"
+	return nil, r.audited(a.cluster.ChangeUser(r.Context(), name, nil, &tags), "tags changed", "user", name, "tags", strings.Join(body.Tags, ","))
 }
 
 func findUser(view *catalog.State, name string) (*catalog.User, error) {
