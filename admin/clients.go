@@ -160,6 +160,7 @@ func (c *Clients) Close(r *Request) (any, error) {
 	case !c.broker.CloseConnection(name, "closed by "+r.User):
 		return nil, fmt.Errorf("%w: %q", ErrNoConnection, name)
 	}
+	r.Audit("connection closed", "connection", name)
 	return nil, nil
 }
 

@@ -1,7 +1,7 @@
 // Package admin answers: what can operators see and do?
 //
 // It serves the main HTTP port: /healthz and /readyz, metrics, the API under /api/v1,
-// profiles and the start page. It never handles clients' messages. Package management
+// profiles and the console. It never handles clients' messages. Package management
 // mounts RabbitMQ's management API on the same logins and rights.
 //
 // Each topic has one file, such as streams.go or users.go. The file holds the topic's JSON

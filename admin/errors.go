@@ -36,6 +36,8 @@ var (
 	errNotReady        = errors.New("is not ready")
 	errNoCredentials   = errors.New("credentials are needed")
 	errBadCredentials  = errors.New("user or password is wrong")
+	errSessionEnded    = errors.New("the session has ended")
+	errReadOnly        = errors.New("the console of this node is read-only")
 	errLimitedLogin    = errors.New("too many different wrong passwords came from your address for this user")
 	errLoopbackLogin   = errors.New("the user is let in from loopback alone, and not through a proxy")
 	errLateLogin       = errors.New("the password could not be checked in time")
@@ -70,6 +72,8 @@ var statuses = []struct {
 	{errBadCredentials, http.StatusUnauthorized, "bad_credentials", "check user and password; guest is let in from loopback alone"},
 	{errLoopbackLogin, http.StatusUnauthorized, "loopback_only", "log in as another user, or on the node's own machine"},
 	{errLimitedLogin, http.StatusUnauthorized, "too_many_guesses", "wait for a minute and log in with the right password"},
+	{errSessionEnded, http.StatusUnauthorized, "session_ended", "sign in again"},
+	{errReadOnly, http.StatusForbidden, "read_only", "use the command line, or change the setting http.console"},
 	{errLateLogin, http.StatusServiceUnavailable, "late_login", "ask again in a moment; many passwords are being checked"},
 	{errOtherHost, http.StatusMisdirectedRequest, "other_host", "ask it by its IP address, localhost or its node name, or name the host in its setting http.hosts"},
 	{ErrNotAllowed, http.StatusForbidden, "not_allowed", "log in as another user, or have an administrator change the tags (millrace user tags)"},

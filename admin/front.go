@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/millrace/millrace/admin/console/page"
 )
 
 // Front answers on an HTTP port while the node starts. A node may wait hours for its peers,
@@ -14,6 +16,9 @@ import (
 // Until Open, a Front serves health checks and basic metrics. Every other request gets a
 // 503 that says what the node is waiting for.
 type Front struct {
+	// Console makes the Front serve the console's files too. The console then shows the reason.
+	Console bool
+
 	health  func() Health
 	metrics http.Handler
 	server  atomic.Pointer[http.Handler]
@@ -40,6 +45,10 @@ func (f *Front) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 const refreshSeconds = "2"
 
 func (f *Front) answer(w http.ResponseWriter, req *http.Request) {
+	if f.Console && page.Owns(req.URL.Path) {
+		page.Serve(w, req)
+		return
+	}
 	h := f.health()
 	switch req.URL.Path {
 	case "/healthz":

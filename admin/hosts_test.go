@@ -36,7 +36,7 @@ func TestHandlers_refuseOtherHosts(t *testing.T) {
 	}{
 		{"the API", s.Handler(), "GET", "/api/v1/status", 421},
 		{"changes", s.Handler(), "POST", "/api/v1/streams", 421},
-		{"the page", s.Handler(), "GET", "/", 421},
+		{"the page holds no data", s.Handler(), "GET", "/", 200},
 		{"profiles", s.Handler(), "GET", "/debug/pprof/heap", 421},
 		{"the management API", mounted, "GET", "/api/connections", 421},
 		{"what that lacks", mounted, "GET", "/api/overview", 421},

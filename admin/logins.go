@@ -7,8 +7,89 @@ import (
 	"net/netip"
 	"strings"
 
+	"github.com/millrace/millrace/admin/session"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/logins"
+	"github.com/millrace/millrace/node/config"
 )
+
+const sessionPath = "/console/session"
+
+// signedIn tells the console what to offer. The node checks each request all the same.
+type signedIn struct {
+	Token         string `json:"token"`
+	User          string `json:"user"`
+	Node          string `json:"node"`
+	Monitor       bool   `json:"monitor"`
+	Policymaker   bool   `json:"policymaker"`
+	Administrator bool   `json:"administrator"`
+	ReadOnly      bool   `json:"read_only"`
+}
+
+// Sessions identifies the user of a request, by a password or by a session of the console.
+type Sessions struct {
+	*session.Store
+	guard    *logins.Guard
+	node     string
+	readOnly bool
+}
+
+func newSessions(p Parts) *Sessions {
+	store := session.NewStore(func(name string) (*catalog.User, bool) { return p.Cluster.View().User(name) })
+	return &Sessions{store, p.Logins, p.Config.NodeName, p.Config.HTTPConsole == config.ConsoleReadOnly}
+}
+
+// Routes returns the calls that sign in and out.
+func (s *Sessions) Routes() []Route {
+	return []Route{
+		{"POST", sessionPath, Tenant, here, s.signIn},
+		{"DELETE", sessionPath, Anyone, here, s.signOut},
+	}
+}
+
+func (s *Sessions) identify(r *Request) (user string, err error) {
+	if r.Header.Get(session.Header) != "" {
+		// The challenge Basic would make the browser open its own password dialog.
+		r.writer.Header().Set("WWW-Authenticate", "Session")
+	}
+	secrets, ok := session.SecretsOf(r.Request)
+	if !ok {
+		return login(s.guard, r.Request)
+	}
+	switch user, ok = s.User(secrets); {
+	case !ok:
+		return "", errSessionEnded
+	case s.guard.Certified(logins.Origin{Port: logins.HTTP, Address: origin(r.Request)}, user) != nil:
+		return "", errLoopbackLogin
+	case s.readOnly && r.Method != http.MethodGet:
+		return "", errReadOnly
+	}
+	return user, nil
+}
+
+func (s *Sessions) signIn(r *Request) (any, error) {
+	// Check the password again, now that r.View is fixed. Otherwise a session could renew
+	// itself, or outlive a password that changed during the first check.
+	name, err := login(s.guard, r.Request)
+	if err != nil {
+		return nil, err
+	}
+	user, ok := r.View.User(name)
+	if !ok || name != r.User {
+		return nil, errBadCredentials
+	}
+	secrets := s.Begin(user)
+	session.SetCookie(r.writer, r.Request, secrets.Cookie)
+	return signedIn{secrets.Token, name, s.node, Monitor.grantedTo(user), Policymaker.grantedTo(user), Administrator.grantedTo(user), s.readOnly}, nil
+}
+
+func (s *Sessions) signOut(r *Request) (any, error) {
+	if secrets, ok := session.SecretsOf(r.Request); ok {
+		s.End(secrets)
+		session.SetCookie(r.writer, r.Request, "")
+	}
+	return nil, nil
+}
 
 // login checks the password of a request. The stream port uses the same guard, so both
 // ports share one limit on guesses.

@@ -1,37 +1,26 @@
 package admin
 
 import (
-	"embed"
+	_ "embed"
 	"net/http"
 	"net/http/pprof"
-)
 
-//go:embed page
-var pageFiles embed.FS
+	"github.com/millrace/millrace/admin/console/page"
+)
 
 //go:embed openapi.yaml
 var openAPI []byte
 
-// pageRoutes serve the start page, the API's description and the runtime's profiles.
+// pageRoutes serve the console's files, the API's description and the runtime's profiles.
 func pageRoutes() []Route {
 	return []Route{
-		// The page holds no secrets. It needs a login so that the browser asks for the
-		// password once and sends it with the page's API calls.
-		{"GET", "/{$}", Tenant, here, pageFile("start.html")},
-		{"GET", "/page/start.css", Anyone, here, pageFile("start.css")},
-		{"GET", "/page/start.js", Anyone, here, pageFile("start.js")},
+		{"GET", "/{$}", Anyone, here, serving(page.Serve)},
+		{"GET", "/page/{file...}", Anyone, here, serving(page.Serve)},
 		{"GET", "/api/v1/openapi.yaml", Anyone, here, serving(document("application/yaml", openAPI))},
 		// The list of profiles has relative links, so its path must end with a slash.
 		{"GET", "/debug/pprof", Administrator, here, serving(http.RedirectHandler("/debug/pprof/", http.StatusTemporaryRedirect).ServeHTTP)},
 		{"GET", "/debug/pprof/{profile...}", Administrator, here, serving(profile)},
 	}
-}
-
-func pageFile(name string) Handler {
-	return serving(func(w http.ResponseWriter, req *http.Request) {
-		w.Header().Set("Cache-Control", "no-cache")
-		http.ServeFileFS(w, req, pageFiles, "page/"+name)
-	})
 }
 
 func document(contentType string, text []byte) http.HandlerFunc {

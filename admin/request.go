@@ -80,6 +80,7 @@ type Request struct {
 	stream   *catalog.Stream // set by withStream
 	writer   http.ResponseWriter
 	log      hclog.Logger
+	onAudit  func(user, message string, pairs []any)
 }
 
 // Query returns a query parameter, or "".
@@ -91,6 +92,9 @@ func (r *Request) Audit(message string, pairs ...any) {
 		pairs = append([]any{"stream", r.stream.Name, "vhost", r.stream.VHost}, pairs...)
 	}
 	r.log.Info(message, append(pairs, "by", r.User)...)
+	if r.onAudit != nil {
+		r.onAudit(r.User, message, pairs)
+	}
 }
 
 // audited logs a change unless it has failed, and returns err.
@@ -199,7 +203,7 @@ func (r *Request) respond(result any, err error) error {
 }
 
 func writeJSON(w http.ResponseWriter, status int, body any) {
-	if status == http.StatusUnauthorized {
+	if status == http.StatusUnauthorized && w.Header().Get("WWW-Authenticate") == "" {
 		w.Header().Set("WWW-Authenticate", `Basic realm="Millrace", charset="UTF-8"`)
 	}
 	if body == nil {

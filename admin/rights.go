@@ -49,7 +49,7 @@ func (r Right) grantedTo(user *catalog.User) bool {
 	return slices.ContainsFunc(user.Tags, func(tag string) bool { return slices.Contains(tagsFor[r], tag) })
 }
 
-// admit checks the host name, the password and the right, in that order. It records in r
+// admit checks the host name, the login and the right, in that order. It records in r
 // who the user is and what the user may see.
 func (s *Server) admit(needed Right, r *Request) (err error) {
 	r.User, r.fromPeer = r.Context().Value(peerUser{}).(string)
@@ -61,7 +61,7 @@ func (s *Server) admit(needed Right, r *Request) (err error) {
 	if !s.hosts.include(r.Host) {
 		return fmt.Errorf("%w: %q", errOtherHost, hostOf(r.Host))
 	}
-	if r.User, err = login(s.logins, r.Request); err != nil {
+	if r.User, err = s.Sessions.identify(r); err != nil {
 		return err
 	}
 	r.View = s.view()

@@ -14,9 +14,8 @@ import (
 // route must be entered here, by whoever has decided who may call it.
 var needs = map[string]string{
 	"GET /healthz": "", "GET /readyz": "", "GET /metrics": "", "GET /metrics/streams": "",
-	"GET /api/v1/openapi.yaml": "", "GET /page/start.css": "", "GET /page/start.js": "",
+	"GET /api/v1/openapi.yaml": "", "GET /{$}": "", "GET /page/{file...}": "",
 
-	"GET /{$}":                                                     "management",
 	"GET /api/v1/vhosts":                                           "management",
 	"GET /api/v1/streams":                                          "management",
 	"GET /api/v1/streams/{vhost}/{stream}":                         "management",

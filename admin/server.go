@@ -33,15 +33,17 @@ type Parts struct {
 
 // Server takes a request through login, rights and forwarding to its handler.
 type Server struct {
-	Peers   *Peers
-	Streams *Streams
-	Clients *Clients
-	Health  *HealthView
+	Peers    *Peers
+	Streams  *Streams
+	Clients  *Clients
+	Health   *HealthView
+	Sessions *Sessions
+	// OnAudit, if set before serving, receives every change that a request logs.
+	OnAudit func(user, message string, pairs []any)
 
 	routes     []Route // of the main port
 	peerRoutes []Route // for other nodes; includes routes
 	view       func() *catalog.State
-	logins     *logins.Guard
 	hosts      hosts
 	throttle   throttle
 	log        hclog.Logger
@@ -49,7 +51,7 @@ type Server struct {
 
 // New returns a Server.
 func New(p Parts) *Server {
-	s := &Server{view: p.Cluster.View, logins: p.Logins, hosts: hostsOf(hostNames(p.Config)), throttle: make(throttle, answersAtOnce), log: p.Log}
+	s := &Server{view: p.Cluster.View, Sessions: newSessions(p), hosts: hostsOf(hostNames(p.Config)), throttle: make(throttle, answersAtOnce), log: p.Log}
 	s.Peers = &Peers{self: p.Config.NodeName, network: p.Network}
 	s.Streams = &Streams{p.Cluster, p.Replicas, s.Peers}
 	s.Clients = &Clients{p.Broker, s.Peers}
@@ -139,7 +141,7 @@ func (s *Server) router(routes []Route, explain func(error) (int, any)) *router.
 
 func (s *Server) handler(route Route, explain func(error) (int, any)) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
-		if err := s.serve(&route, &Request{Request: req, writer: w, log: s.log}); err != nil {
+		if err := s.serve(&route, &Request{Request: req, writer: w, log: s.log, onAudit: s.OnAudit}); err != nil {
 			status, body := explain(err)
 			writeJSON(w, status, body)
 		}

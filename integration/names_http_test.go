@@ -35,7 +35,8 @@ func callsWithNames(t *testing.T, node *harness.Node) []string {
 	if err := yaml.Unmarshal(text, &description); err != nil {
 		t.Fatal(err)
 	}
-	var calls []string
+	// The description leaves out the console's private calls.
+	calls := []string{"GET /console/streams/{vhost}/{stream}/history", "GET /console/streams/{vhost}/{stream}/messages"}
 	for path, methods := range description.Paths {
 		for method := range methods {
 			if method != "parameters" && placeOfName.MatchString(path) && strings.HasPrefix(path, "/api/") {
@@ -125,6 +126,8 @@ var calls = map[string]struct {
 	"GET /api/v1/streams/{vhost}/{stream}/segments/{file}/chunks":  {},
 	"GET /api/v1/streams/{vhost}/{stream}/tracking":                {},
 	"GET /api/v1/streams/{vhost}/{stream}/tracking/{reference}":    {},
+	"GET /console/streams/{vhost}/{stream}/history":                {},
+	"GET /console/streams/{vhost}/{stream}/messages":               {},
 	"POST /api/v1/streams/{vhost}/{stream}/groups/activate":        {body: always(admin.ActivateGroup{Group: "g"})},
 	"POST /api/v1/streams/{vhost}/{stream}/repair":                 {},
 	"POST /api/v1/streams/{vhost}/{stream}/retention/run":          {},

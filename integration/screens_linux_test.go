@@ -2,10 +2,8 @@ package integration
 
 import (
 	"encoding/csv"
-	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -181,40 +179,5 @@ func TestScreens_spreadsheets(t *testing.T) {
 	}
 	if len(names) > 0 {
 		t.Errorf("missing: %q", names)
-	}
-}
-
-// TestScreens_page runs the start page's script: no text in the page hides or turns
-// round what stands beside it.
-func TestScreens_page(t *testing.T) {
-	t.Parallel()
-	runtime, err := exec.LookPath("node")
-	if err != nil {
-		t.Skip("Node.js is needed to run the page's script")
-	}
-	n := harness.Start(t)
-	hostileClient(t, n)
-	var complaint strings.Builder
-	page := exec.CommandContext(t.Context(), runtime, "testdata/page.js", n.HTTP)
-	page.Stderr = &complaint
-	out, err := page.Output()
-	if err != nil {
-		t.Fatalf("run the page: %v\n%s", err, complaint.String())
-	}
-	var texts []string
-	if err := json.Unmarshal(out, &texts); err != nil {
-		t.Fatal(err)
-	}
-	found := 0
-	for _, text := range texts {
-		if strings.Contains(text, "owned") || strings.Contains(text, "esredro") {
-			found++
-		}
-		if list := obeys(text); len(list) > 0 || strings.ContainsAny(text, "\n\t") {
-			t.Errorf("the page has %s in %q", list, text)
-		}
-	}
-	if found < 4 {
-		t.Errorf("the page shows %d of the client's names: %q", found, texts)
 	}
 }

@@ -110,6 +110,10 @@ func TestTenants_seeTheirOwn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// The description leaves out the console's private calls.
+	for _, path := range []string{"nodes", "events", "history", "streams", "streams/{vhost}/{stream}/history", "streams/{vhost}/{stream}/messages"} {
+		api.Paths["/console/"+path] = api.Paths["/api/v1/streams"]
+	}
 	fill := func(path, vhost string) string {
 		return w.node.HTTP + strings.NewReplacer("{vhost}", vhost, "{stream}", vhost+"-orders", "{super}", vhost+"-sales", "{node}", w.node.Name, "{profile}", "cmdline").Replace(path)
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/console"
 	"github.com/millrace/millrace/admin/management"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/replication/link"
@@ -26,6 +27,7 @@ func (n *Node) AdminParts() admin.Parts {
 // serveOperators opens the HTTP APIs. It doesn't wait for the streams' leaders.
 func (n *Node) serveOperators(context.Context) error {
 	server := admin.New(n.AdminParts())
+	n.tasks.run(console.New(server, n.AdminParts()).Run)
 	n.http.management.Open(management.New(server, n.AdminParts()))
 	n.http.main.Open(server.Handler())
 	n.network.requests.handleBlocking(groupAdmin, func(ctx context.Context, _ protocol.NodeID, method uint16, body []byte) (uint16, []byte) {

@@ -38,6 +38,7 @@ type Config struct {
 	// HTTPHosts are further host names that the HTTP ports accept.
 	HTTPHosts   []string
 	HTTPMetrics string // MetricsOpen or MetricsLogin
+	HTTPConsole string // ConsoleFull or ConsoleReadOnly
 	// HTTPConnections bounds the connections of all HTTP ports together.
 	HTTPConnections int
 	NodeAddr        string
@@ -126,6 +127,7 @@ func Server() Config {
 	c.StreamTLSAddr = ":5551"
 	c.HTTPAddr = "localhost:7080"
 	c.HTTPMetrics = MetricsOpen
+	c.HTTPConsole = ConsoleFull
 	c.HTTPConnections = 1000
 	c.NodeAddr = "localhost:7081"
 	c.LogLevel, c.LogFormat = "info", "text"
@@ -245,6 +247,9 @@ func (c Config) Validate() error {
 	if c.HTTPMetrics != MetricsOpen && c.HTTPMetrics != MetricsLogin {
 		bad("http.metrics", "%q is neither %s nor %s", c.HTTPMetrics, MetricsOpen, MetricsLogin)
 	}
+	if c.HTTPConsole != ConsoleFull && c.HTTPConsole != ConsoleReadOnly {
+		bad("http.console", "%q is neither %s nor %s", c.HTTPConsole, ConsoleFull, ConsoleReadOnly)
+	}
 	for _, host := range c.HTTPHosts {
 		if host == "" || strings.ContainsAny(host, ":/*@ ") {
 			bad("http.hosts", "%q is no host's name alone, such as broker.example.com", host)
@@ -313,6 +318,12 @@ func (c Config) validateNumbers(bad func(key, format string, args ...any)) {
 const (
 	MetricsOpen  = "open"
 	MetricsLogin = "login"
+)
+
+// Values of http.console.
+const (
+	ConsoleFull     = "full"
+	ConsoleReadOnly = "read-only"
 )
 
 // The values of tls.verify.

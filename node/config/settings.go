@@ -29,6 +29,7 @@ var settings = []setting{
 	{"http.tls.addr", "address of the page, the HTTP API and the metrics over TLS; empty = off", false, func(c *Config) any { return &c.HTTPTLSAddr }},
 	{"http.hosts", "further host names that the page and both HTTP APIs accept; the node's own names, IP addresses and localhost always work", false, func(c *Config) any { return &c.HTTPHosts }},
 	{"http.metrics", "who may read /metrics and /metrics/streams: open = everybody; login = users with the tag monitoring, while other tagged users see the streams of their own virtual hosts", false, func(c *Config) any { return &c.HTTPMetrics }},
+	{"http.console", "full, or read-only: the web console then changes nothing, while commands and the HTTP APIs still do", false, func(c *Config) any { return &c.HTTPConsole }},
 	{"http.connections", "limit on connections to all HTTP ports; at the limit the node closes the one that has kept it waiting longest; one address may use half", true, func(c *Config) any { return &c.HTTPConnections }},
 	{"management.addr", "address of the RabbitMQ-compatible management API; empty = off", false, func(c *Config) any { return &c.ManagementAddr }},
 	{"node.addr", "where other nodes connect", false, func(c *Config) any { return &c.NodeAddr }},

@@ -1,0 +1,149 @@
+package console
+
+import (
+	"context"
+	"encoding/json"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/console/events"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication"
+)
+
+const (
+	nodesPath   = "/console/nodes"
+	eventsPath  = "/console/events"
+	historyPath = "/console/history"
+	streamRoute = "/console/streams/{vhost}/{stream}"
+	// peerPrefix starts the paths that only other nodes can call.
+	peerPrefix = "/peer"
+	// leaderTimeout bounds the wait for a stream's leader.
+	leaderTimeout = 4 * time.Second
+)
+
+// Console serves the calls under /console and records what they show.
+type Console struct {
+	parts   admin.Parts
+	server  *admin.Server
+	events  *events.Log
+	sampler *sampler
+}
+
+// New adds the console's calls to a server that is not serving yet.
+func New(server *admin.Server, parts admin.Parts) *Console {
+	c := &Console{parts, server, events.NewLog(parts.Config.NodeName), newSampler(parts)}
+	streams := newSurvey(parts, server.Peers, c.sampler)
+	server.OnAudit = c.events.Changed
+	server.Extend(server.Sessions.Routes()...)
+	server.Extend(
+		admin.NewRoute("GET", nodesPath, admin.Monitor, c.nodes),
+		admin.NewRoute("GET", eventsPath, admin.Monitor, c.listEvents),
+		admin.NewRoute("GET", historyPath, admin.Monitor, c.history),
+		admin.NewRoute("GET", "/console/streams", admin.Tenant, streams.list),
+		admin.NewRoute("GET", streamRoute+"/history", admin.Tenant, c.askLeader),
+		admin.NewRoute("GET", streamRoute+"/messages", admin.Tenant, ifReadable(c.askLeader)),
+	)
+	server.ExtendPeers(
+		admin.NewRoute("GET", surveyPath, admin.Monitor, streams.serveOwn),
+		admin.NewRoute("GET", peerPrefix+streamRoute+"/history", admin.Monitor, c.withReplica(c.sampler.streamHistory)),
+		admin.NewRoute("GET", peerPrefix+streamRoute+"/messages", admin.Monitor, c.withReplica(make(readSlots, readsAtOnce).read)),
+	)
+	return c
+}
+
+// Run records figures and events until ctx ends.
+func (c *Console) Run(ctx context.Context) {
+	unsubscribe := c.parts.Cluster.Subscribe(func(changes []catalog.Change) {
+		c.events.Elections(changes)
+		if slices.ContainsFunc(changes, func(change catalog.Change) bool { return change.Kind == catalog.AccessChanged }) {
+			c.server.Sessions.Sweep()
+		}
+	})
+	defer unsubscribe()
+	for tick := time.Tick(time.Second); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick:
+			c.sampler.sample(time.Now())
+			c.events.Alarms(c.alarms())
+		}
+	}
+}
+
+// alarms returns the problems that this node knows without asking others.
+func (c *Console) alarms() map[string]string {
+	active := map[string]string{}
+	for _, p := range admin.Problems(&admin.Seen{Nodes: []admin.Health{c.parts.Health()}}) {
+		active[p.Kind] = p.Text
+	}
+	for node := range c.parts.Cluster.View().Nodes() {
+		if !c.parts.Network.Up(node.ID) {
+			text := string(node.ID) + " is down"
+			active[text] = text
+		}
+	}
+	return active
+}
+
+func (c *Console) listEvents(r *admin.Request) (any, error) {
+	all, err := admin.AskAll(c.server.Peers, r, eventsPath, c.events.List())
+	all.Items = slices.DeleteFunc(all.Items, func(e events.Event) bool {
+		// Changes name users and permissions, which only administrators may see.
+		return e.Kind == events.Change && !r.IsAdministrator
+	})
+	slices.SortStableFunc(all.Items, func(a, b events.Event) int { return b.Time.Compare(a.Time) })
+	return all, err
+}
+
+type nodeStatus struct {
+	admin.Status
+	Descriptors int `json:"descriptors,omitempty"`
+}
+
+func (c *Console) nodes(r *admin.Request) (any, error) {
+	open, _ := os.ReadDir("/dev/fd") // the figure is optional
+	status := c.server.Health.Own()
+	status.Connections = c.parts.Broker.Stats().Connections
+	return admin.AskAll(c.server.Peers, r, nodesPath, []nodeStatus{{status, len(open)}})
+}
+
+// history returns one series for each node.
+func (c *Console) history(r *admin.Request) (any, error) {
+	span, err := spanOf(r)
+	if err != nil {
+		return nil, err
+	}
+	return admin.AskAll(c.server.Peers, r, historyPath+"?span="+span.Name, []chart{c.sampler.nodeHistory(span)})
+}
+
+// askLeader passes a request to its counterpart under peerPrefix on the stream's leader.
+func (c *Console) askLeader(r *admin.Request) (any, error) {
+	stream, err := r.Stream()
+	if err != nil {
+		return nil, err
+	}
+	if !stream.Led() {
+		return nil, admin.ErrNotLed
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), leaderTimeout)
+	defer cancel()
+	return admin.Ask[json.RawMessage](ctx, c.server.Peers, string(stream.Leader.Node), &admin.PeerRequest{Method: "GET", Target: peerPrefix + r.RequestURI, User: r.User})
+}
+
+func (c *Console) withReplica(handle func(*admin.Request, *catalog.Stream, *replication.Replica) (any, error)) admin.Handler {
+	return func(r *admin.Request) (any, error) {
+		stream, err := r.Stream()
+		if err != nil {
+			return nil, err
+		}
+		replica, ok := c.parts.Replicas.Running.Replica(stream.Incarnation)
+		if !ok {
+			return nil, admin.ErrNotLed
+		}
+		return handle(r, stream, replica)
+	}
+}

@@ -1,0 +1,12 @@
+// Package console answers: what does the web console need beyond the HTTP API?
+//
+// The page (package page) reads most facts from /api/v1 and makes every change there. This
+// package adds read-only calls under /console: a compact list of all streams, rates and
+// their history, events, and messages. They pass through the logins, rights and limits of
+// package admin. They are no public contract, because the page ships in the same binary.
+//
+// Each node records its own figures in memory. The node that serves the page collects them
+// on request, so a console that nobody watches causes no traffic between nodes.
+//
+// Read first: Console (console.go).
+package console

@@ -1,0 +1,63 @@
+// Actions on stored offsets and groups.
+import { call, get, url } from "../lib/api.js";
+import { command, count, fromBase64 } from "../lib/format.js";
+
+const pathOf = ({ vhost, stream, reference, reference_base64: raw }) =>
+  url("/api/v1/stream/reference", { vhost, stream, reference: raw ? fromBase64(raw) : reference });
+
+const commandFor = (verb, { vhost, stream, reference, reference_base64: raw }, ...more) =>
+  command(verb, [stream, raw ?? reference, ...more], { base64: Boolean(raw), vhost });
+
+function positionOf(text) {
+  if (["first", "last", "next"].includes(text)) return { at: text };
+  if (/^\d{1,15}$/.test(text)) return { offset: Number(text) }; // longer numbers would be rounded
+  const ms = /^@\d{4}-.*T.*(Z|[+-]\d\d:\d\d)$/.test(text) ? Date.parse(text.slice(1)) : NaN;
+  if (Number.isNaN(ms)) throw new Error("Enter an offset, first, last, next, or a time such as @2026-01-31T08:00:00Z.");
+  return { at: "time", timestamp_ms: ms };
+}
+
+// edgeNote warns of a position at either end of the stream.
+async function edgeNote({ vhost, stream }, offset) {
+  if (offset === 0) return " It continues at offset 1. To read offset 0 too, delete the stored offset instead.";
+  const { next_offset: next } = await get(url("/api/v1/stream", { vhost, stream }));
+  return offset >= next ? ` The next message gets offset ${count(next)}, so the consumer will skip new messages.` : "";
+}
+
+export const setOffset = (reader) => ({
+  label: "Set offset",
+  title: `Set the offset of ${reader.reference} on ${reader.stream}`,
+  fields: [{
+    key: "to", label: "New position", value: String(reader.value), required: true,
+    hint: "The offset of the last message read, or first, last, next or @TIME. Stop the consumer first, or it overwrites the offset.",
+  }],
+  command: (v) => commandFor("tracking set", reader, v.to),
+  async preview(v) {
+    const { before, value } = await call("PUT", pathOf(reader), { ...positionOf(v.to), dry_run: true });
+    if (before === value) return { text: `The stored offset is ${count(value)} now.` };
+    if (before == null) return { text: `This stores the offset ${count(value)}.` };
+    const effect = value > before ? "skip the messages in between" : "read the messages in between again";
+    const text = `This moves the offset from ${count(before)} to ${count(value)}. The consumer will ${effect}.`;
+    return { text: text + await edgeNote(reader, value), confirm: reader.reference };
+  },
+  run: (v) => call("PUT", pathOf(reader), positionOf(v.to)),
+});
+
+export const deleteOffset = (reader) => ({
+  label: "Delete",
+  title: `Delete the offset of ${reader.reference} on ${reader.stream}`,
+  danger: true,
+  command: () => commandFor("tracking delete", reader),
+  async preview() {
+    const { value } = await get(pathOf(reader));
+    return { text: `This deletes the stored offset ${count(value)}. The consumer loses its position.`, confirm: reader.reference };
+  },
+  run: () => call("DELETE", pathOf(reader)),
+});
+
+export const activateGroup = ({ vhost, stream, name }) => ({
+  label: "Unblock group",
+  title: `Choose the active consumer of ${name} on ${stream}`,
+  command: () => command("consumer activate", [stream, name], { vhost }),
+  preview: async () => ({ text: "The group stops waiting for a consumer that was told to stop. That consumer may still be processing messages." }),
+  run: () => call("POST", url("/api/v1/stream/groups/activate", { vhost, stream }), { group: name }),
+});

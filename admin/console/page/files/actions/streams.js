@@ -1,0 +1,109 @@
+// Actions on streams and super streams. "at" is { vhost, stream }.
+import { call, get, url } from "../lib/api.js";
+import { bytes, command, counted, parseAge, parseSize, sum } from "../lib/format.js";
+import { go } from "../lib/route.js";
+
+const limits = [
+  { key: "max-bytes", argument: "max-length-bytes", parse: parseSize, label: "Size limit", hint: "Such as 20GB. Leave it empty for no limit." },
+  { key: "max-age", argument: "max-age", parse: parseAge, label: "Age limit", hint: "Such as 12h or 7d. Leave it empty for no limit." },
+];
+const settings = [...limits, { key: "replicas", argument: "initial-cluster-size", parse: String, label: "Replicas", hint: "Leave it empty to let the cluster choose." }];
+
+const argumentsOf = (fields, v) => Object.fromEntries(fields.map((f) => [f.argument, v[f.key] && f.parse(v[f.key])]));
+const newArguments = (v) => argumentsOf(settings.filter((f) => v[f.key]), v);
+const nameFields = (vhosts) => [
+  { key: "name", label: "Name", required: true },
+  { key: "vhost", label: "Virtual host", options: vhosts.map((v) => v.name) },
+];
+
+export const createStream = (vhosts) => ({
+  label: "Create stream",
+  title: "Create a stream",
+  fields: [...nameFields(vhosts), ...settings],
+  command: ({ name, ...flags }) => command("stream create", [name || "NAME"], flags),
+  run: (v) => call("POST", "/api/v1/streams", { vhost: v.vhost, name: v.name, arguments: newArguments(v) }),
+});
+
+export const deleteStream = (at) => ({
+  label: "Delete stream",
+  title: `Delete stream ${at.stream}`,
+  danger: true,
+  command: () => command("stream delete", [at.stream], { vhost: at.vhost }),
+  async preview() {
+    const [stream, supers] = await Promise.all([
+      get(url("/api/v1/stream", at)),
+      get(url("/api/v1/super-streams", { vhost: at.vhost, partition: at.stream })),
+    ]);
+    const lost = stream.figures_of ? `${counted(stream.messages, "message")} (${bytes(stream.bytes.user)})` : "all messages";
+    const partitions = supers.map((s) => ` It is a partition of super stream "${s.name}", so routing keys will go to other partitions.`);
+    return { text: `This deletes the stream with ${lost} and all stored offsets.${partitions.join("")}`, confirm: at.stream };
+  },
+  run: () => call("DELETE", url("/api/v1/stream", at)).then(() => go("streams")),
+});
+
+export function changeLimits(at, current) {
+  const fields = limits.map((f) => ({ ...f, value: current[f.argument] ?? "" }));
+  const changed = (v) => fields.filter((f) => v[f.key] !== f.value);
+  return {
+    label: "Change limits",
+    title: `Change the limits of ${at.stream}`,
+    right: "policymaker",
+    fields,
+    command: (v) => command("stream retention", [at.stream], { set: changed(v).map((f) => `${f.key}=${v[f.key] || "none"}`), vhost: at.vhost }),
+    async preview(v) {
+      const { goes } = await get(url("/api/v1/stream/retention", { ...at, ...argumentsOf(changed(v), v) }));
+      if (goes.messages === 0) return { text: "These limits delete nothing now." };
+      return { text: `These limits delete ${counted(goes.messages, "message")} (${bytes(goes.user_bytes)}) now.`, confirm: at.stream };
+    },
+    run: (v) => changed(v).length > 0 && call("PUT", url("/api/v1/stream/retention", at), argumentsOf(changed(v), v)),
+  };
+}
+
+export const moveLeader = (at, nodes) => ({
+  label: "Move leader",
+  title: `Move the leader of ${at.stream}`,
+  fields: [{ key: "node", label: "New leader", options: nodes }],
+  command: (v) => command("replica transfer", [at.stream, v.node], { vhost: at.vhost }),
+  run: (v) => call("PUT", url("/api/v1/stream/leader", at), v),
+});
+
+export const verify = (at) => ({
+  label: "Verify",
+  title: `Verify the files of ${at.stream}`,
+  right: "monitor",
+  command: () => command("segment verify", [at.stream], { vhost: at.vhost }),
+  preview: async () => ({ text: "Every replica reads all its files and compares the checksums. A large stream takes a while." }),
+  async run() {
+    const files = await call("POST", url("/api/v1/stream/verify", at));
+    const problems = files.flatMap((f) => (f.problems ?? []).map((problem) => `${f.node} ${f.file}: ${problem}`));
+    if (problems.length > 0) throw new Error(problems.join("; "));
+    return { report: `No damage in ${counted(files.length, "file")} (${bytes(sum(files, (f) => f.bytes))}).` };
+  },
+});
+
+const keysOf = (text) => text.split(",").map((key) => key.trim());
+
+export const createSuperStream = (vhosts) => ({
+  label: "Create super stream",
+  title: "Create a super stream",
+  fields: [
+    ...nameFields(vhosts),
+    { key: "partitions", label: "Partitions", type: "number", value: "3" },
+    { key: "keys", label: "Binding keys", hint: "Such as eu,us. Each key gets a partition, and the number above is ignored." },
+    ...settings,
+  ],
+  command: ({ name, keys, partitions, ...flags }) =>
+    command("super create", [name || "NAME"], { ...(keys ? { "binding-keys": keysOf(keys).join(",") } : { partitions }), ...flags }),
+  run: (v) => call("POST", "/api/v1/super-streams", {
+    vhost: v.vhost, name: v.name, arguments: newArguments(v), ...(v.keys ? { binding_keys: keysOf(v.keys) } : { partitions: Number(v.partitions) }),
+  }),
+});
+
+export const deleteSuperStream = ({ vhost, name, partitions, messages }) => ({
+  label: "Delete super stream",
+  title: `Delete super stream ${name}`,
+  danger: true,
+  command: () => command("super delete", [name], { vhost }),
+  preview: async () => ({ text: `This deletes ${counted(partitions.length, "partition")} with at least ${counted(messages, "message")}.`, confirm: name }),
+  run: () => call("DELETE", url("/api/v1/super-stream", { vhost, super: name })).then(() => go("super-streams")),
+});

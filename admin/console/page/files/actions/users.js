@@ -1,0 +1,91 @@
+// Actions on users, permissions and virtual hosts. No command ever shows a password.
+import { call, url } from "../lib/api.js";
+import { command, counted } from "../lib/format.js";
+
+const nameField = { key: "name", label: "Name", required: true };
+const passwordFields = [
+  { key: "password", label: "New password", type: "password", required: true },
+  { key: "again", label: "Repeat the password", type: "password", required: true },
+];
+const tagsField = (value) => ({ key: "tags", label: "Tags", type: "checkboxes", value, options: ["administrator", "management", "monitoring", "policymaker"] });
+const endsSessions = async () => ({ text: "A change signs the user out of the console." });
+
+function passwordOf(v) {
+  if (v.password !== v.again) throw new Error("The two passwords differ.");
+  return v.password;
+}
+
+export const addUser = () => ({
+  label: "Add user",
+  title: "Add a user",
+  fields: [nameField, ...passwordFields, tagsField([])],
+  command: (v) => command("user add", [v.name || "NAME"], { tags: v.tags.join(",") }),
+  run: (v) => call("POST", "/api/v1/users", { name: v.name, tags: v.tags, password: passwordOf(v) }),
+});
+
+export const changePassword = ({ name }) => ({
+  label: "Set password",
+  title: `Set the password of ${name}`,
+  fields: passwordFields,
+  command: () => command("user passwd", [name]),
+  preview: endsSessions,
+  run: (v) => call("PUT", url("/api/v1/user/password", { user: name }), { password: passwordOf(v) }),
+});
+
+export const changeTags = ({ name, tags }) => ({
+  label: "Set tags",
+  title: `Set the tags of ${name}`,
+  fields: [tagsField(tags)],
+  command: (v) => command("user tags", [name, ...v.tags]),
+  preview: endsSessions,
+  run: (v) => call("PUT", url("/api/v1/user/tags", { user: name }), v),
+});
+
+export const deleteUser = ({ name }) => ({
+  label: "Delete",
+  title: `Delete user ${name}`,
+  danger: true,
+  command: () => command("user delete", [name]),
+  preview: async () => ({ text: "This deletes the user and its permissions, and closes its connections.", confirm: name }),
+  run: () => call("DELETE", url("/api/v1/user", { user: name })),
+});
+
+// setPermission takes the names to choose from, and the permission to change, if any.
+export const setPermission = (users, vhosts, current) => ({
+  label: current ? "Change" : "Grant permission",
+  title: current ? `Change the permission of ${current.user} in ${current.vhost}` : "Grant a permission",
+  fields: [
+    { key: "user", label: "User", options: users },
+    { key: "vhost", label: "Virtual host", options: vhosts },
+    { key: "configure", label: "Configure", value: current?.configure },
+    { key: "write", label: "Write", value: current?.write },
+    { key: "read", label: "Read", value: current?.read, hint: "Each is a regular expression for stream names. Use .* for all. An empty one allows nothing." },
+  ],
+  command: ({ user, vhost, ...patterns }) => command("permission set", [user, vhost], patterns) + (patterns.read ? "" : " --read ''"),
+  run: ({ user, vhost, ...patterns }) => call("PUT", url("/api/v1/permission", { vhost, user }), patterns),
+});
+
+export const clearPermission = ({ user, vhost }) => ({
+  label: "Clear",
+  title: `Clear the permission of ${user} in ${vhost}`,
+  danger: true,
+  command: () => command("permission clear", [user, vhost]),
+  run: () => call("DELETE", url("/api/v1/permission", { vhost, user })),
+});
+
+export const addVHost = () => ({
+  label: "Add virtual host",
+  title: "Add a virtual host",
+  fields: [nameField],
+  command: (v) => command("vhost add", [v.name || "NAME"]),
+  run: (v) => call("POST", "/api/v1/vhosts", v),
+});
+
+export const deleteVHost = ({ name, streams }) => ({
+  label: "Delete",
+  title: `Delete virtual host ${name}`,
+  danger: true,
+  command: () => command("vhost delete", [name]),
+  preview: async () => ({ text: `This deletes the virtual host with ${counted(streams, "stream")} and all their messages.`, confirm: name }),
+  run: () => call("DELETE", url("/api/v1/vhost", { vhost: name })),
+});

@@ -1,0 +1,54 @@
+// Requests to the node, and the session that they use.
+import { hex } from "./format.js";
+import { savedStore, store } from "./html.js";
+
+const sessionHeader = "X-Millrace-Session";
+// A hung node must not leave old figures on the screen without a warning.
+const readTimeoutMs = 10_000;
+
+export const session = savedStore("millrace.session");
+export const signOutReason = store(null);
+
+// url adds a query to a path. A Uint8Array stands for a name that is not UTF-8.
+export function url(path, params) {
+  const encode = (value) => (value instanceof Uint8Array ? Array.from(value, (byte) => `%${hex(byte)}`).join("") : encodeURIComponent(value));
+  const pairs = Object.entries(params).filter(([, value]) => value != null);
+  return `${path}?${pairs.map(([key, value]) => `${key}=${encode(value)}`).join("&")}`;
+}
+
+export async function call(method, path, body, headers) {
+  const token = session.get()?.token ?? "new";
+  // location.origin omits any password in the page's address, which fetch would refuse.
+  const response = await fetch(location.origin + path, {
+    method,
+    headers: { [sessionHeader]: token, "Content-Type": "application/json", ...headers },
+    body: body && JSON.stringify(body),
+    signal: method === "GET" ? AbortSignal.timeout(readTimeoutMs) : null,
+  }).catch(() => {
+    throw new Error("The node does not answer");
+  });
+  const isJSON = response.headers.get("Content-Type") === "application/json";
+  const answer = await (isJSON ? response.json() : response.text());
+  if (response.ok) return answer;
+  const error = Object.assign(new Error(answer.message ?? (answer.trim() || response.statusText)), { advice: answer.try, status: response.status });
+  if (response.status === 401 && session.get()?.token === token) {
+    signOutReason.set(error);
+    session.set(null);
+  }
+  throw error;
+}
+
+export const get = (path) => call("GET", path);
+
+export async function signIn(user, password) {
+  const credentials = btoa(String.fromCharCode(...new TextEncoder().encode(`${user}:${password}`)));
+  session.set(await call("POST", "/console/session", undefined, { Authorization: `Basic ${credentials}` }));
+  signOutReason.set(null);
+}
+
+export async function signOut() {
+  // Even if the node is unreachable, the session is useless without its token.
+  const ended = call("DELETE", "/console/session").catch(() => {});
+  await Promise.race([ended, new Promise((resolve) => setTimeout(resolve, 1000))]);
+  session.set(null);
+}

@@ -1,0 +1,131 @@
+// The dialog through which every change goes. An action is an object:
+//
+//   label, title   the text of its button, and the heading of its dialog
+//   right          the field of the session that allows it; "administrator" by default
+//   danger         true if it destroys something
+//   fields         [{ key, label, value, hint, type, options, required }]
+//   command(v)     the same action on the command line; v holds the values of the fields
+//   preview(v)     a dry run that resolves to { text, confirm }; the user must type confirm
+//   run(v)         makes the change, and may resolve to { report } for the user
+import { session } from "./api.js";
+import { visible } from "./format.js";
+import { html, store, useLayoutEffect, useRef, useState } from "./html.js";
+import { refresh } from "./live.js";
+import { Command, Failure } from "./parts.js";
+
+const typingPauseMs = 150;
+const doneShownMs = 5000;
+const opened = store(null);
+const done = store(null);
+addEventListener("hashchange", () => opened.set(null));
+
+// actionButton returns nothing for a user who may not run the action.
+export function actionButton(action, kind = action.danger ? "danger" : "") {
+  const user = session.get();
+  if (!user?.[action.right ?? "administrator"] || user.read_only) return null;
+  return html`<button class=${kind} title=${action.title} onClick=${() => opened.set(action)}>${action.label}</button>`;
+}
+
+function Field({ field: { key, label, hint, type = "text", options, required }, value, onChange }) {
+  if (type === "checkboxes") {
+    const toggle = (option) => onChange(options.filter((o) => value.includes(o) !== (o === option)));
+    return html`
+      <fieldset>
+        <legend>${label}</legend>
+        ${options.map((o) => html`<label><input type="checkbox" checked=${value.includes(o)} onChange=${() => toggle(o)} /> ${o}</label>`)}
+      </fieldset>`;
+  }
+  const props = { id: `field-${key}`, value, required, "aria-describedby": hint && `hint-${key}`, onInput: (e) => onChange(e.target.value) };
+  return html`
+    <div class="field">
+      <label for=${props.id}>${label}</label>
+      ${options
+        ? html`<select ...${props}>${options.map((o) => html`<option value=${o}>${o}</option>`)}</select>`
+        : html`<input ...${props} type=${type} autocapitalize="off" autocomplete=${type === "password" ? "new-password" : "off"} />`}
+      ${hint && html`<small id="hint-${key}">${hint}</small>`}
+    </div>`;
+}
+
+// usePreview returns the latest dry run. ready is set if it has succeeded for these very values.
+function usePreview(action, values) {
+  const [preview, setPreview] = useState({ text: action.preview && "Checking…" });
+  useLayoutEffect(() => {
+    let current = true;
+    const timer = action.preview && setTimeout(async () => {
+      const result = await action.preview(values).catch((error) => ({ error }));
+      if (current) setPreview({ ...result, values });
+    }, typingPauseMs);
+    return () => {
+      current = false;
+      clearTimeout(timer);
+    };
+  }, [values]);
+  return { ...preview, ready: !action.preview || (preview.values === values && !preview.error) };
+}
+
+function announce(action) {
+  done.set(action);
+  setTimeout(() => done.get() === action && done.set(null), doneShownMs);
+}
+
+function Form({ action, close }) {
+  const fields = action.fields ?? [];
+  const [values, setValues] = useState(() => Object.fromEntries(fields.map((f) => [f.key, f.value ?? f.options?.[0] ?? ""])));
+  const [typed, setTyped] = useState("");
+  const [outcome, setOutcome] = useState({});
+  const preview = usePreview(action, values);
+  const allowed = preview.ready && !outcome.running && (!preview.confirm || typed === visible(preview.confirm));
+
+  async function submit(event) {
+    event.preventDefault();
+    if (!allowed) return;
+    setOutcome({ running: true });
+    try {
+      const report = (await action.run(values))?.report;
+      setOutcome({ report });
+      refresh();
+      if (report) return;
+      announce(action);
+      close();
+    } catch (error) {
+      setOutcome({ error });
+    }
+  }
+  return html`
+    <form onSubmit=${submit}>
+      <h2 id="dialog-title">${action.title}</h2>
+      ${fields.map((f) => html`<${Field} field=${f} value=${values[f.key]} onChange=${(v) => setValues((old) => ({ ...old, [f.key]: v }))} />`)}
+      ${preview.text && html`<p role="status" class="notice ${preview.confirm ? "warning" : "plain"}">${preview.text}</p>`}
+      ${preview.confirm && html`<${Field} field=${{ key: "confirm", label: `Type "${preview.confirm}" to confirm` }} value=${typed} onChange=${setTyped} />`}
+      <div class="field"><small>On the command line</small><${Command} text=${action.command(values)} /></div>
+      <${Failure} error=${preview.error ?? outcome.error} />
+      ${outcome.report && html`<p role="status" class="notice plain">${outcome.report}</p>`}
+      <div class="buttons">
+        <button type="button" onClick=${close}>${outcome.report ? "Close" : "Cancel"}</button>
+        <button type="submit" class=${action.danger ? "primary danger" : "primary"} disabled=${!allowed}>
+          ${outcome.running ? "Working…" : action.label}
+        </button>
+      </div>
+    </form>`;
+}
+
+function Dialog({ action }) {
+  const element = useRef();
+  const forget = () => opened.get() === action && opened.set(null);
+  useLayoutEffect(() => {
+    element.current.showModal();
+    return forget;
+  }, []);
+  return html`
+    <dialog ref=${element} aria-labelledby="dialog-title" onClose=${forget}>
+      <${Form} action=${action} close=${() => element.current?.close()} />
+    </dialog>`;
+}
+
+// Dialogs shows the open action, and a note when one has succeeded.
+export function Dialogs() {
+  const [action, finished] = [opened.use(), done.use()];
+  return html`
+    ${action && html`<${Dialog} key=${action} action=${action} />`}
+    <div class="toast" role="status">${finished && html`<p class="notice good">Done: ${finished.title}</p>`}</div>`;
+}

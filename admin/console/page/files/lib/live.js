@@ -1,0 +1,40 @@
+// Live data. A view repeats its requests while its tab is visible. Each request passes the
+// node's checks of session and rights, and no tab holds on to a connection.
+import { get } from "./api.js";
+import { store, useLayoutEffect, useState } from "./html.js";
+
+export const paused = store(false);
+const generation = store(0);
+
+// refresh reloads all data on the screen now.
+export const refresh = () => generation.set(generation.get() + 1);
+
+// useLive returns { data, error } for a path, or {} while it loads. If the node fails, data
+// keeps the last answer. A false path loads nothing, and an everyMs of 0 loads once.
+export function useLive(path, everyMs = 2000) {
+  const [state, setState] = useState({});
+  useLayoutEffect(() => {
+    if (!path) return undefined;
+    let timer;
+    let ended = false;
+    async function load() {
+      const began = performance.now();
+      const result = await get(path).then((data) => ({ data }), (error) => ({ error }));
+      if (ended) return;
+      const refused = result.error?.status < 500;
+      setState((old) => ({ path, data: old.path === path && !refused ? old.data : undefined, ...result }));
+      // A slow node gets longer breaks.
+      if (everyMs) timer = setTimeout(loadWhenWatched, Math.max(everyMs, performance.now() - began));
+    }
+    function loadWhenWatched() {
+      if (document.hidden || paused.get()) timer = setTimeout(loadWhenWatched, 250);
+      else load();
+    }
+    load();
+    return () => {
+      ended = true;
+      clearTimeout(timer);
+    };
+  }, [path, generation.use()]);
+  return state.path === path ? state : {};
+}

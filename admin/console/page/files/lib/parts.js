@@ -1,0 +1,78 @@
+// Small components that many views share.
+import { html, useState } from "./html.js";
+import { href } from "./route.js";
+
+const marks = { good: "✓", warning: "!", critical: "✕" };
+const dateAndTime = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "medium" });
+
+// A badge has a mark beside its colour. level is good, warning, critical or plain.
+export const badge = (level, text) => html`
+  <span class="badge ${level}">${marks[level] && html`<b aria-hidden="true">${marks[level]} </b>`}${text}</span>`;
+
+export function time(value) {
+  if (!value) return "–";
+  const date = new Date(value);
+  return html`<time title=${date.toISOString()}>${dateAndTime.format(date)}</time>`;
+}
+
+export const streamLink = (vhost, stream) => html`
+  <a href=${href("stream", { vhost, stream })}>${stream}</a>${vhost !== "/" && html`<small> in ${vhost}</small>`}`;
+
+export const Heading = ({ title, note, children }) => html`
+  <div class="heading">
+    <div><h1>${title}</h1>${note && html`<p class="muted">${note}</p>`}</div>
+    <div class="buttons">${children}</div>
+  </div>`;
+
+export const Failure = ({ error }) => error && html`
+  <p class="notice critical" role="alert">${error.message}${error.advice && html`<br />Try: ${error.advice}`}</p>`;
+
+// Loaded shows a result of useLive. Its child is a function of the data.
+export const Loaded = ({ from: { data, error }, children }) => html`
+  <${Failure} error=${error} />
+  ${error && data && html`<p class="muted">The figures below are out of date.</p>`}
+  ${!error && !data && html`<p class="empty" aria-busy="true">Loading…</p>`}
+  ${data && children(data)}
+  ${Array.isArray(data?.unknown) && data.unknown.length > 0 && html`
+    <p class="footnote" title=${data.unknown.join("; ")}>No data from ${data.unknown.map((why) => why.split(":")[0]).join(", ")}.</p>`}`;
+
+// A Card with "from" treats its child as Loaded does.
+export const Card = ({ title, tools, from, children }) => html`
+  <section class="card">
+    ${title && html`<div class="heading"><h2>${title}</h2><div class="buttons">${tools}</div></div>`}
+    ${from ? html`<${Loaded} from=${from}>${children}<//>` : children}
+  </section>`;
+
+// Facts lists [name, value] pairs. kind is "facts" for rows, or "tiles" for large figures.
+export const Facts = ({ list, kind = "facts" }) => html`
+  <dl class=${kind}>${list.filter(Boolean).map(([name, value]) => html`<div><dt>${name}</dt><dd>${value}</dd></div>`)}</dl>`;
+
+// A Bar stacks parts of a whole. Each of its lines is { at, title }.
+export function Bar({ label, whole, parts, lines = [] }) {
+  const percent = (n) => `${Math.min(Math.max((100 * n) / (whole || 1), 0), 100)}%`;
+  return html`
+    <div class="bar" role="img" aria-label=${label} title=${label}>
+      ${parts.map((part, i) => html`<span class="series-${i}" style=${{ width: percent(part) }} />`)}
+      ${lines.map((line) => html`<i title=${line.title} style=${{ left: percent(line.at) }} />`)}
+    </div>`;
+}
+
+export const Legend = ({ names }) => html`
+  <p class="legend">${names.map((name, i) => html`<span><i class="series-${i}" />${name}</span>`)}</p>`;
+
+export function Copy({ text, label = "Copy" }) {
+  const [copied, setCopied] = useState();
+  // navigator.clipboard is missing on plain HTTP, which many nodes use.
+  function copy() {
+    const fill = (event) => {
+      event.clipboardData.setData("text/plain", text);
+      event.preventDefault();
+    };
+    document.addEventListener("copy", fill);
+    if (document.execCommand("copy")) setCopied(text);
+    document.removeEventListener("copy", fill);
+  }
+  return html`<button type="button" onClick=${copy} onBlur=${() => setCopied()}>${copied === text ? "Copied" : label}</button>`;
+}
+
+export const Command = ({ text }) => html`<div class="command"><code>${text}</code><${Copy} text=${text} /></div>`;

@@ -1,0 +1,45 @@
+import { closeConnection } from "../actions/nodes.js";
+import { actionButton } from "../lib/dialog.js";
+import { rate } from "../lib/format.js";
+import { html, useMemo, useRef } from "../lib/html.js";
+import { useLive } from "../lib/live.js";
+import { badge, Card, Heading } from "../lib/parts.js";
+import { buttons, number, Table, text } from "../lib/table.js";
+
+const keyOf = (c) => `${c.node} ${c.connection ?? c.name}`;
+const clientOf = ({ client_properties: p }) => [p?.connection_name, p?.product, p?.version].filter(Boolean).join(" · ");
+
+// useRates compares a counter in two successive answers, and returns each connection's rate.
+function useRates(path, counter) {
+  const { data } = useLive(path);
+  const previous = useRef({ totals: new Map() });
+  return useMemo(() => {
+    const [before, now] = [previous.current, { totals: new Map(), at: performance.now() / 1000 }];
+    for (const item of data?.items ?? []) now.totals.set(keyOf(item), (now.totals.get(keyOf(item)) ?? 0) + item[counter]);
+    previous.current = now;
+    const known = [...now.totals].filter(([key, total]) => total >= before.totals.get(key));
+    return new Map(known.map(([key, total]) => [key, (total - before.totals.get(key)) / (now.at - before.at)]));
+  }, [data]);
+}
+
+const client = (_, c) => html`
+  ${clientOf(c) || "unnamed"} ${c.tls && badge("plain", "TLS")} ${c.blocked && badge("warning", "blocked")}<br /><small>${c.name}</small>`;
+
+export function Connections() {
+  const [published, delivered] = [useRates("/api/v1/publishers", "published"), useRates("/api/v1/consumers", "consumed")];
+  const columns = [
+    text("Client", (c) => `${clientOf(c)} ${c.name}`, client),
+    text("User", (c) => (c.vhost === "/" ? c.user : `${c.user} in ${c.vhost}`)),
+    text("Node", (c) => c.node),
+    number("Publishers", (c) => c.publishers),
+    number("Subscriptions", (c) => c.subscriptions),
+    number("In", (c) => published.get(keyOf(c)), rate, "Messages published per second"),
+    number("Out", (c) => delivered.get(keyOf(c)), rate, "Messages delivered per second"),
+    buttons((c) => actionButton(closeConnection(c))),
+  ];
+  return html`
+    <${Heading} title="Connections" />
+    <${Card} from=${useLive("/api/v1/connections")}>
+      ${({ items }) => html`<${Table} name="connections" rows=${[...items]} columns=${columns} rowKey=${keyOf} />`}
+    <//>`;
+}

@@ -1,0 +1,33 @@
+// The line at the top of every page. It shows the node's own list of problems and adds no
+// judgement, so it agrees with millrace status and the metrics.
+import { count, counted } from "../lib/format.js";
+import { html } from "../lib/html.js";
+import { useLive } from "../lib/live.js";
+import { badge } from "../lib/parts.js";
+
+const banner = (level, verdict, text, problems = []) => html`
+  <div id="health" class="notice ${level}" role="status">
+    <p>${badge(level, verdict)} ${text}</p>
+    ${problems.length > 0 && html`<ul>${problems.map((p) => html`<li data-kind=${p.kind}>${p.text}</li>`)}</ul>`}
+  </div>`;
+
+const failed = (error) => banner("critical", error.status === 503 ? "Not ready" : "Unknown", error.message.replace(/^not ready: /, ""));
+
+export function ClusterHealth() {
+  const { data, error } = useLive("/api/v1/cluster");
+  if (error) return failed(error);
+  if (!data) return banner("plain", "Checking…");
+  const problems = data.problem_details;
+  const up = data.members.filter((m) => m.state === "up").length;
+  const text = `${count(up)} of ${counted(data.members.length, "node")} up, ${counted(data.under_replicated, "stream")} under-replicated`;
+  if (problems.some((p) => p.level === "critical")) return banner("critical", "Critical", text, problems);
+  return problems.length > 0 ? banner("warning", "Degraded", text, problems) : banner("good", "Healthy", text);
+}
+
+// Readiness is for users who may not see the cluster. It is never green, because a ready
+// node may belong to a degraded cluster.
+export function Readiness() {
+  const { data, error } = useLive("/readyz");
+  if (error) return failed(error);
+  return data ? banner("plain", "Ready", "This node serves clients.") : banner("plain", "Checking…");
+}

@@ -1,0 +1,122 @@
+import { changeLimits, deleteStream, moveLeader } from "../actions/streams.js";
+import { url } from "../lib/api.js";
+import { Chart } from "../lib/chart.js";
+import { actionButton } from "../lib/dialog.js";
+import { bytes, count, counted, period, sum } from "../lib/format.js";
+import { html } from "../lib/html.js";
+import { useLive } from "../lib/live.js";
+import { badge, Bar, Card, Facts, Heading, Loaded, time } from "../lib/parts.js";
+import { href } from "../lib/route.js";
+import { Grid, number, Table, text } from "../lib/table.js";
+import { connectionColumn, StoredOffsets } from "./consumers.js";
+
+const tabs = { stream: "Summary", messages: "Messages", segments: "Segments" };
+const positionsMax = 200;
+
+// StreamHeading is the top of all pages about one stream.
+export const StreamHeading = ({ at, tab, children }) => html`
+  <${Heading} title=${at.stream ?? "Stream"} note="Stream in virtual host ${at.vhost}">${children}<//>
+  <nav class="tabs" aria-label="This stream">
+    ${Object.entries(tabs).map(([view, title]) => html`<a href=${href(view, at)} aria-current=${view === tab ? "page" : undefined}>${title}</a>`)}
+  </nav>`;
+
+const replicaColumns = [
+  text("Node", (r) => r.node),
+  text("State", (r) => r.state, (state, r) => (r.in_sync ? badge("good", `${state}, in sync`) : html`${badge("warning", state)} <small>${r.why}</small>`)),
+  number("Size", (r) => r.disk_bytes, bytes),
+];
+const publisherColumns = [
+  connectionColumn,
+  text("Reference", (p) => p.reference),
+  number("Published", (p) => p.published),
+  number("Confirmed", (p) => p.confirmed),
+  number("Refused", (p) => p.refused),
+];
+const sequenceColumns = [text("Reference", (r) => r.reference), number("Last publishing ID", (r) => r.value), number("Publishers", (r) => r.sessions ?? 0)];
+
+// deletion says when retention will delete the unit that holds an offset.
+function deletion({ units, max_age_ms: maxAge, max_bytes: maxBytes, now }, offset) {
+  const index = units.findIndex((u) => offset < u.next_offset);
+  if (index < 0) return undefined;
+  const unit = units[index];
+  if (offset < unit.first_offset) return "already";
+  if (unit.goes) return "at the next check";
+  const byAge = maxAge && unit.last_time && `in about ${period(Date.parse(unit.last_time) + maxAge - Date.parse(now))}`;
+  const bySize = maxBytes && `after about ${bytes(Math.max(maxBytes - sum(units.slice(index), (u) => u.user_bytes), 0))} more`;
+  return [byAge, bySize].filter(Boolean).join(" or ") || "never";
+}
+
+function retentionFacts(retention) {
+  const oldest = retention.units.find((u) => u.messages > 0);
+  const limited = retention.max_bytes > 0 || retention.max_age_ms > 0;
+  return html`<${Facts} list=${[
+    ["Size limit", retention.max_bytes ? bytes(retention.max_bytes) : "none"],
+    ["Age limit", retention.max_age_ms ? period(retention.max_age_ms) : "none"],
+    ["Oldest message", time(oldest?.first_time)],
+    ["Deletes next", limited && oldest ? `${counted(oldest.messages, "message")}, ${deletion(retention, oldest.first_offset)}` : "nothing"],
+    oldest?.held_by && ["Delayed by", oldest.held_by],
+  ]} />`;
+}
+
+// Positions draws the stream from the retention edge to its end, with a line for each reader.
+function Positions({ stream, readers }) {
+  const lines = readers.toSorted((a, b) => a.value - b.value).slice(0, positionsMax)
+    .map((r) => ({ at: r.value + 1 - stream.first_offset, title: `${r.reference} at ${count(r.value)}` }));
+  return html`
+    <div class="gauge">
+      <${Bar} label="Positions of the consumers. All have read the filled part." whole=${stream.messages} parts=${[lines[0].at]} lines=${lines} />
+      <p><small>Retention edge: ${count(stream.first_offset)}</small><small>End: ${count(stream.next_offset)}</small></p>
+    </div>`;
+}
+
+function Summary({ stream }) {
+  const known = (value) => (stream.figures_of ? value : undefined);
+  const problems = [
+    stream.unknown,
+    stream.stopped,
+    stream.publishers_stopped && "Publishers are stopped because disks are nearly full.",
+    stream.damaged_segments > 0 && `The stream has ${counted(stream.damaged_segments, "damaged segment")}.`,
+  ];
+  return html`
+    ${problems.filter(Boolean).map((problem) => html`<p class="notice critical">${problem}</p>`)}
+    <${Facts} kind="tiles" list=${[
+      ["Messages", count(known(stream.messages))],
+      ["Size", bytes(known(stream.bytes.disk))],
+      ["Next offset", count(known(stream.next_offset))],
+      ["Leader", stream.leader ?? "none"],
+    ]} />`;
+}
+
+export function Stream({ at, params }) {
+  const [stream, replicas, retention, tracking] = ["", "/replicas", "/retention", "/tracking"].map((part) => useLive(url(`/api/v1/stream${part}`, at)));
+  const history = useLive(url("/console/stream/history", { ...at, span: params.span }));
+  const publishers = useLive("/api/v1/publishers");
+  const consumers = useLive("/api/v1/consumers");
+  const readers = (tracking.data ?? []).filter((r) => r.kind === "offset").map((r) => ({ ...r, ...at }));
+  const sequences = (tracking.data ?? []).filter((r) => r.kind === "writer");
+  const deleted = text("Next message is deleted", (r) => retention.data && deletion(retention.data, r.value + 1));
+  const actions = (s) => [
+    actionButton(changeLimits(at, s.arguments)),
+    s.replicas.length > 1 && actionButton(moveLeader(at, s.replicas.filter((node) => node !== s.leader))),
+    actionButton(deleteStream(at)),
+  ];
+  return html`
+    <${StreamHeading} at=${at} tab="stream">${stream.data && actions(stream.data)}<//>
+    <${Loaded} from=${stream}>${(s) => html`
+      <${Summary} stream=${s} />
+      <div class="columns">
+        <${Chart} title="Messages per second" from=${history} lines=${{ published: "Published" }} />
+        <${Chart} title="Worst lag" from=${history} lines=${{ lag: "Messages" }} />
+        <${Card} title="Replicas" from=${replicas}>${(rows) => html`<${Grid} name="replicas" rows=${rows} columns=${replicaColumns} />`}<//>
+        <${Card} title="Retention" from=${retention}>${retentionFacts}<//>
+      </div>
+      <${Card} title="Stored offsets" from=${tracking}>${() => html`
+        ${readers.length > 0 && html`<${Positions} stream=${s} readers=${readers} />`}
+        <${StoredOffsets} readers=${readers} consumers=${consumers.data?.items} column=${deleted} />`}
+      <//>
+      <${Card} title="Publishers" from=${publishers}>${({ items }) => html`
+        <${Table} name="publishers" rows=${items.filter((p) => p.vhost === at.vhost && p.stream === at.stream)} columns=${publisherColumns} />`}
+      <//>
+      ${sequences.length > 0 && html`<${Card} title="De-duplication"><${Table} name="sequences" rows=${sequences} columns=${sequenceColumns} /><//>`}`}
+    <//>`;
+}

@@ -1,0 +1,34 @@
+import { createStream } from "../actions/streams.js";
+import { actionButton } from "../lib/dialog.js";
+import { bytes, count, period, rate } from "../lib/format.js";
+import { html } from "../lib/html.js";
+import { useLive } from "../lib/live.js";
+import { badge, Card, Heading, streamLink } from "../lib/parts.js";
+import { number, Table, text } from "../lib/table.js";
+
+function replicas(following, stream) {
+  const words = `${following ?? "?"} of ${stream.replicas}`;
+  return following === stream.replicas ? words : badge("warning", words);
+}
+
+const columns = [
+  text("Name", (s) => (s.vhost === "/" ? s.name : `${s.name} in ${s.vhost}`), (_, s) => streamLink(s.vhost, s.name)),
+  text("Leader", (s) => s.leader ?? "none", (_, s) => s.leader ?? badge("critical", "none")),
+  number("Replicas", (s) => s.following, replicas, "The leader and the replicas that follow it, of all replicas"),
+  number("Messages", (s) => s.messages),
+  number("Size", (s) => s.bytes, bytes, "Bytes on the leader's disk"),
+  number("Rate", (s) => s.rate, rate, "Messages committed per second"),
+  number("Worst lag", (s) => s.readers?.[0].lag_messages, count, "Messages after the lowest stored offset"),
+  number("Oldest", (s) => s.oldest_ms && Date.now() - s.oldest_ms, period, "Age of the oldest message"),
+  text("Limits", (s) => [s.max_bytes && bytes(s.max_bytes), s.max_age].filter(Boolean).join(", ")),
+];
+
+export function Streams({ user }) {
+  const vhosts = useLive(user.administrator && "/api/v1/vhosts", 10_000).data;
+  return html`
+    <${Heading} title="Streams">${vhosts && actionButton(createStream(vhosts), "primary")}<//>
+    <${Card} from=${useLive("/console/streams")}>
+      ${({ items }) => html`
+        <${Table} name="streams" rows=${items} columns=${columns} sort="Name" rowKey=${(s) => `${s.vhost}\0${s.name}`} empty="There are no streams yet." />`}
+    <//>`;
+}

@@ -1,0 +1,41 @@
+import { addUser, addVHost, changePassword, changeTags, clearPermission, deleteUser, deleteVHost, setPermission } from "../actions/users.js";
+import { actionButton } from "../lib/dialog.js";
+import { html } from "../lib/html.js";
+import { useLive } from "../lib/live.js";
+import { Card, Heading } from "../lib/parts.js";
+import { buttons, number, Table, text } from "../lib/table.js";
+
+const nameOf = (row) => row.name;
+const pattern = (expression) => (expression ? html`<code>${expression}</code>` : html`<small>nothing</small>`);
+const limitsColumn = text("Limits", (row) => Object.entries(row.limits ?? {}).map((pair) => pair.join(" ")).join(", "));
+
+const userColumns = [
+  text("Name", nameOf),
+  text("Tags", (u) => u.tags.join(", ")),
+  text("Login", (u) => (u.password ? "password" : "certificate")),
+  limitsColumn,
+  buttons((u) => [changeTags, changePassword, deleteUser].map((action) => actionButton(action(u)))),
+];
+const permissionColumns = [
+  text("User", (p) => p.user),
+  text("Virtual host", (p) => p.vhost),
+  text("Configure", (p) => p.configure, pattern, "Streams that the user may create and delete"),
+  text("Write", (p) => p.write, pattern, "Streams that the user may publish to"),
+  text("Read", (p) => p.read, pattern, "Streams that the user may consume"),
+  buttons((p) => [actionButton(setPermission([p.user], [p.vhost], p)), actionButton(clearPermission(p))]),
+];
+const vhostColumns = [text("Name", nameOf), number("Streams", (v) => v.streams), limitsColumn, buttons((v) => actionButton(deleteVHost(v)))];
+
+export function Users() {
+  const [users, permissions, vhosts] = ["users", "permissions", "vhosts"].map((list) => useLive(`/api/v1/${list}`));
+  const grant = users.data && vhosts.data && actionButton(setPermission(users.data.map(nameOf), vhosts.data.map(nameOf)));
+  return html`
+    <${Heading} title="Users">${actionButton(addUser(), "primary")}<//>
+    <${Card} from=${users}>${(rows) => html`<${Table} name="users" rows=${rows} columns=${userColumns} rowKey=${nameOf} />`}<//>
+    <${Card} title="Permissions" tools=${grant} from=${permissions}>
+      ${(rows) => html`<${Table} name="permissions" rows=${rows} columns=${permissionColumns} rowKey=${(p) => `${p.vhost}\0${p.user}`} />`}
+    <//>
+    <${Card} title="Virtual hosts" tools=${actionButton(addVHost())} from=${vhosts}>
+      ${(rows) => html`<${Table} name="virtual hosts" rows=${rows} columns=${vhostColumns} rowKey=${nameOf} />`}
+    <//>`;
+}

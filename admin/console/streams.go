@@ -1,0 +1,89 @@
+package console
+
+import (
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// streamRow is one line of the console's list. It is much smaller than an admin.Stream.
+type streamRow struct {
+	VHost    string `json:"vhost"`
+	Name     string `json:"name"`
+	Leader   string `json:"leader,omitempty"` // absent if there is none, or if it is down
+	Replicas int    `json:"replicas"`
+	MaxBytes int64  `json:"max_bytes,omitempty"`
+	MaxAge   string `json:"max_age,omitempty"`
+	*figures        // nil if the leader has not answered
+}
+
+// figures are a leader's report on one stream.
+type figures struct {
+	ID            uint64   `json:"id,omitempty"` // the incarnation; only between nodes
+	Following     int      `json:"following"`    // the leader and its linked followers
+	Messages      uint64   `json:"messages"`
+	Bytes         int64    `json:"bytes"` // on the leader's disk
+	Rate          float32  `json:"rate"`
+	OldestMS      int64    `json:"oldest_ms,omitempty"`
+	StoredOffsets int      `json:"stored_offsets,omitempty"`
+	Readers       []reader `json:"readers,omitempty"` // the stored offsets with the most lag first
+}
+
+// reader is a stored offset. Its fields have the meaning of those in admin.Reference.
+type reader struct {
+	Reference       string `json:"reference"`
+	ReferenceBase64 []byte `json:"reference_base64,omitempty"`
+	Value           uint64 `json:"value"`
+	Lag             uint64 `json:"lag_messages"`
+	LagMS           *int64 `json:"lag_ms,omitempty"`
+	Stale           bool   `json:"stale,omitempty"`
+	Ahead           bool   `json:"ahead,omitempty"`
+}
+
+// list returns the streams that the user may see.
+func (s *survey) list(r *admin.Request) (any, error) {
+	vhosts, err := r.VHosts()
+	if err != nil {
+		return nil, err
+	}
+	reports, err := s.collect(r)
+	if err != nil {
+		return nil, err
+	}
+	byID := make(map[chunk.Incarnation]*figures, len(reports.Items))
+	for _, f := range reports.Items {
+		byID[chunk.Incarnation(f.ID)] = &f
+		f.ID = 0
+	}
+	all, up := admin.Across[streamRow]{Items: []streamRow{}, Unknown: reports.Unknown}, s.nodesUp(r.View)
+	for _, vhost := range vhosts {
+		for stream := range r.View.StreamsOf(vhost.Name) {
+			row := streamRow{
+				VHost: stream.VHost, Name: stream.Name, Replicas: len(stream.Replicas), figures: byID[stream.Incarnation],
+				MaxBytes: stream.Arguments.MaxLengthBytes.Value, MaxAge: stream.Arguments.MaxAge,
+			}
+			if up[stream.Leader.Node] {
+				row.Leader = string(stream.Leader.Node)
+			}
+			all.Items = append(all.Items, row)
+		}
+	}
+	return all, nil
+}
+
+// collect gets the reports of all nodes. This node works on its own at the same time.
+func (s *survey) collect(r *admin.Request) (admin.Across[figures], error) {
+	s.begin()
+	all, err := admin.AskAll[figures](s.peers, r, surveyPath, nil)
+	if own, late := s.await(); late != nil {
+		all.Unknown = append(all.Unknown, s.parts.Config.NodeName+": "+late.Error())
+	} else {
+		all.Items = append(all.Items, own...)
+	}
+	return all, err
+}
+
+func (s *survey) serveOwn(*admin.Request) (any, error) {
+	s.begin()
+	own, err := s.await()
+	return admin.Across[figures]{Items: own}, err
+}

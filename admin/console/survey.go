@@ -1,0 +1,192 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/router"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+const (
+	surveyPath = peerPrefix + "/console/streams"
+	// surveyTimeout keeps a hung disk from hanging the list.
+	surveyTimeout = 1500 * time.Millisecond
+	// detailsTime bounds the time of one round for details. Later rounds fetch the rest.
+	detailsTime = 150 * time.Millisecond
+	// readersMax bounds the stored offsets in a node's report. Streams share it evenly.
+	readersMax = 10_000
+)
+
+var errSurveyLate = errors.New("its replicas did not report in time")
+
+// A survey reports on the streams that this node leads. At most one round runs at a time,
+// and all waiting requests share its result.
+//
+// Most figures are in memory. The details, which are the lag and the oldest message's time,
+// need the disk. So a survey keeps them until the stream changes.
+type survey struct {
+	parts   admin.Parts
+	peers   *admin.Peers
+	sampler *sampler
+	details map[chunk.Incarnation]*details // belongs to the running round
+
+	mu      sync.Mutex // guards the fields below
+	running bool
+	done    chan struct{} // closed when the latest round ends
+	result  []figures
+}
+
+type details struct {
+	version  version
+	fetched  time.Time
+	oldestMS int64
+	readers  []reader
+}
+
+// A version changes whenever a stream's details may have changed.
+type version struct {
+	commit chunk.LSN
+	first  chunk.Offset
+	stores uint64
+}
+
+// ledStream is a stream during a round.
+type ledStream struct {
+	stream  *catalog.Stream
+	replica *replication.Replica
+	version version
+	figures figures
+	details *details
+}
+
+func newSurvey(parts admin.Parts, peers *admin.Peers, sampler *sampler) *survey {
+	return &survey{parts: parts, peers: peers, sampler: sampler}
+}
+
+// begin starts a round unless one is running.
+func (s *survey) begin() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.running {
+		return
+	}
+	s.running, s.done = true, make(chan struct{})
+	go func() {
+		result := s.round()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.running, s.result = false, result
+		close(s.done)
+	}()
+}
+
+// await returns the result of the latest round. The caller must not change it.
+func (s *survey) await() ([]figures, error) {
+	s.mu.Lock()
+	done := s.done
+	s.mu.Unlock()
+	select {
+	case <-done:
+	case <-time.After(surveyTimeout):
+		return nil, errSurveyLate
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.result, nil
+}
+
+func (s *survey) round() []figures {
+	streams, withReaders := s.ledStreams(), 0
+	for _, led := range streams {
+		withReaders += min(led.figures.StoredOffsets, 1)
+	}
+	share := max(readersMax/max(withReaders, 1), 1)
+	// The oldest details go first, so that every stream gets its turn.
+	slices.SortFunc(streams, func(a, b *ledStream) int { return a.details.fetched.Compare(b.details.fetched) })
+	result, deadline := make([]figures, len(streams)), time.Now().Add(detailsTime)
+	s.details = make(map[chunk.Incarnation]*details, len(streams))
+	for i, led := range streams {
+		if led.details.version != led.version && time.Now().Before(deadline) {
+			s.fetchDetails(led)
+		}
+		s.details[led.stream.Incarnation], result[i] = led.details, led.figures
+		result[i].OldestMS, result[i].Readers = led.details.oldestMS, led.details.worstReaders(share)
+	}
+	return result
+}
+
+func (s *survey) ledStreams() (list []*ledStream) {
+	view := s.parts.Cluster.View()
+	up := s.nodesUp(view)
+	for stream := range view.Streams() {
+		id := stream.Incarnation
+		replica, ok := s.parts.Replicas.Running.Replica(id)
+		if !ok || string(stream.Leader.Node) != s.parts.Config.NodeName {
+			continue
+		}
+		stats := replica.Stats()
+		f := figures{
+			ID: uint64(id), Following: 1, Messages: uint64(stats.Next - min(stats.Log.First, stats.Next)),
+			Bytes: stats.Log.DiskBytes, Rate: float32(s.sampler.rate(id)), StoredOffsets: stats.Tracking.Offsets,
+		}
+		for _, follower := range stats.Followers {
+			if follower.Linked && up[follower.Node] {
+				f.Following++
+			}
+		}
+		list = append(list, &ledStream{stream, replica, version{stats.Commit, stats.Log.First, stats.Stores}, f, cmp.Or(s.details[id], &details{})})
+	}
+	return list
+}
+
+func (s *survey) nodesUp(view *catalog.State) map[protocol.NodeID]bool {
+	up := map[protocol.NodeID]bool{}
+	for node := range view.Nodes() {
+		up[node.ID] = s.parts.Network.Up(node.ID)
+	}
+	return up
+}
+
+// fetchDetails renews a stream's details. After a failure, a later round tries again.
+func (s *survey) fetchDetails(led *ledStream) {
+	d := led.details
+	*d = details{fetched: time.Now()}
+	if at, _, ok, err := led.replica.TimestampAt(led.version.first); ok && err == nil {
+		d.oldestMS = int64(at)
+	}
+	if led.figures.StoredOffsets > 0 || led.version.stores > 0 {
+		ctx, cancel := context.WithTimeout(context.Background(), surveyTimeout/2)
+		defer cancel()
+		target := "/api/v1/streams/" + router.Escape(led.stream.VHost) + "/" + router.Escape(led.stream.Name) + "/tracking?kind=" + admin.KindOffset
+		readers, err := admin.Ask[[]reader](ctx, s.peers, s.parts.Config.NodeName, &admin.PeerRequest{Method: "GET", Target: target})
+		if err != nil {
+			return
+		}
+		slices.SortStableFunc(readers, func(a, b reader) int { return cmp.Compare(b.Lag, a.Lag) })
+		d.readers = readers
+	}
+	d.version = led.version
+}
+
+// worstReaders drops all but count readers, and returns a copy with their lag as of now.
+func (d *details) worstReaders(count int) []reader {
+	if len(d.readers) > count {
+		d.readers = slices.Clone(d.readers[:count])
+	}
+	readers := slices.Clone(d.readers)
+	for i, r := range readers {
+		if r.Lag > 0 && r.LagMS != nil {
+			readers[i].LagMS = new(*r.LagMS + time.Since(d.fetched).Milliseconds())
+		}
+	}
+	return readers
+}

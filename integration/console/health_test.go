@@ -1,0 +1,81 @@
+package console
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/integration/harness"
+)
+
+var problemMetric = regexp.MustCompile(`millrace_problems{kind="(\w+)"} [1-9]`)
+
+// agree waits until the open page, status, /readyz and the metrics report the same state.
+// The page is never reloaded. kinds are in alphabetical order.
+func agree(b *browser, n *harness.Node, verdict string, ready bool, kinds ...string) {
+	b.t.Helper()
+	eventually(b.t, func() error {
+		shown := b.do("health") // the verdict, and then each problem
+		if len(shown) == 0 || shown[0] != verdict || len(shown)-1 != len(kinds) {
+			return fmt.Errorf("the page shows %q, want %s with %q", shown, verdict, kinds)
+		}
+		metrics, err := n.Get("/metrics")
+		must(b.t, err)
+		var counted []string
+		for _, match := range problemMetric.FindAllStringSubmatch(string(metrics), -1) {
+			counted = append(counted, match[1])
+		}
+		if !slices.Equal(counted, kinds) || strings.Contains(string(metrics), "\nmillrace_ready 1") != ready {
+			return fmt.Errorf("the page shows %q, but the metrics have %q or the wrong readiness", shown, counted)
+		}
+		if code, why, err := n.Ask("GET", "/readyz"); err != nil || (code == 200) != ready {
+			return fmt.Errorf("the page shows %q, but /readyz answers %d %s", shown, code, why)
+		}
+		status := harness.StartCommand(b.t, nil, "status", "--addr", n.HTTP)
+		exit := status.Wait(time.Minute)
+		says := status.Out() + status.Err()
+		if exit != 8*min(len(kinds), 1) || slices.ContainsFunc(shown[1:], func(problem string) bool { return !strings.Contains(says, problem) }) {
+			return fmt.Errorf("the page shows %q, but status exits with %d: %s", shown, exit, says)
+		}
+		return nil
+	})
+}
+
+func TestHealth_agrees(t *testing.T) {
+	t.Parallel()
+	b, c := startBrowser(t), harness.NewCluster(t, 3)
+	n := c.Nodes[0]
+	ready, err := n.Launch()
+	must(t, err)
+	eventually(t, func() error {
+		_, err := n.Get("/healthz")
+		return err
+	})
+	b.do("connect", n.HTTP)
+	agree(b, n, "Not ready", false, "node_waiting")
+	c.Restart(c.Others(n)...)
+	must(t, ready())
+	must(t, dial(t, n, "").Create(t.Context(), "orders", nil))
+	b.do("signIn", "guest", "guest")
+	agree(b, n, "Healthy", true)
+	var status admin.Status
+	must(t, n.Call("GET", "/api/v1/status", nil, &status))
+	c.Nodes[2].Kill()
+	agree(b, n, "Degraded", true, "node_down", "under_replicated")
+	c.Nodes[1].Kill()
+	agree(b, n, "Critical", false, "metadata_unled", "no_majority", "node_down", "under_replicated")
+	n.Kill()
+	b.do("see", "Unknown The node does not answer")
+
+	// The alarm starts at a third of the free space, and "low" at three times the free space.
+	low := harness.Start(t, "--disk-free-min", fmt.Sprint(status.Disk.FreeBytes/3), "--disk-free-min-percent", "0", "--disk-low-water-percent", "900",
+		"--http-console", "read-only")
+	b.do("connect", low.HTTP)
+	b.do("signIn", "guest", "guest")
+	agree(b, low, "Degraded", true, "disk_low")
+	b.do("readOnly")
+}

@@ -1,0 +1,156 @@
+package console
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/amqp"
+)
+
+const (
+	// hostile has markup, and every kind of character that hides or reorders text.
+	hostile = "<img src=x>\x1b]0;owned\x07\r\n\u009b\x7f\t\u202eknihs\u2066'$(x)"
+	// turned is the worst name that a stream may have.
+	turned = "\u202esredro"
+	// furnished is the number of streams that furnish creates.
+	furnished = 20
+)
+
+// furnish creates the streams and clients that the scripts expect. The clients connect to n.
+func furnish(t *testing.T, n *harness.Node) {
+	t.Helper()
+	conn, ctx := dial(t, n, "checkout"), t.Context()
+	partitions := []string{"invoices-eu", "invoices-us", "invoices-asia"}
+	must(t, conn.CreateSuperStream(ctx, "invoices", partitions, []string{"eu", "us", "asia"}, nil))
+	names := []string{"orders", "clicks", "..", turned, strings.Repeat("long", 40)}
+	for len(names)+len(partitions) < furnished {
+		names = append(names, fmt.Sprint("sensor-", len(names)))
+	}
+	for _, name := range names {
+		must(t, conn.Create(ctx, name, map[string]string{"max-age": "7D", "stream-max-segment-size-bytes": "20000"}))
+	}
+	for i, name := range partitions {
+		publish(t, conn, name, "", numbered(300-90*i)...)
+	}
+	for range 4 {
+		must(t, publish(t, conn, "sensor-5", "", numbered(600)...).Close(ctx)) // fills more than one segment
+	}
+	described := amqp.AppendSection(nil, amqp.SectionApplicationProperties, amqp.Map{"region", "eu", "customer", int64(1<<53 + 1)})
+	publish(t, conn, "orders", "shop", append(numbered(1998), []byte("\xde\xad\xbe\xef"), amqp.AppendData(described, []byte("last order")))...)
+	for reference, offset := range map[string]uint64{"billing": 499, "shipping": 1900, "bytes\xff": 1200} {
+		must(t, conn.StoreOffset(reference, "orders", offset))
+	}
+	for _, name := range []string{"worker-1", "worker-2"} {
+		subscribe(t, dial(t, n, name), "orders", map[string]string{"name": "shipping", "single-active-consumer": "true"})
+	}
+	subscribe(t, conn, "clicks", nil)
+	dial(t, n, "unwanted")
+	stranger := dial(t, n, hostile)
+	publish(t, stranger, turned, hostile, []byte(hostile), []byte(hostile))
+	subscribe(t, stranger, turned, map[string]string{"name": hostile})
+	must(t, stranger.StoreOffset(hostile, turned, 0))
+
+	clicks := publish(t, conn, "clicks", "")
+	go func() {
+		for tick := time.Tick(200 * time.Millisecond); ctx.Err() == nil; <-tick {
+			_, _ = clicks.Publish([]byte("click")) // fails once the test kills nodes
+			_ = clicks.Flush()
+		}
+	}()
+}
+
+func subscribe(t *testing.T, conn *client.Conn, stream string, properties map[string]string) {
+	t.Helper()
+	first := wire.OffsetSpec{Type: wire.OffsetFirst}
+	_, err := conn.Subscribe(t.Context(), client.ConsumerConfig{
+		Stream: stream, Offset: first, Properties: properties, Deliver: func(*client.Delivery) {}, Update: func(bool) wire.OffsetSpec { return first },
+	})
+	must(t, err)
+}
+
+// TestPages visits every page while the node that led a stream is dead.
+func TestPages(t *testing.T) {
+	t.Parallel()
+	b, c := startBrowser(t), harness.StartCluster(t, 3)
+	furnish(t, c.Nodes[0])
+	must(t, c.Nodes[0].Call("PUT", "/api/v1/streams/%2F/sensor-6/leader", map[string]string{"node": "n3"}, nil))
+	c.Nodes[2].Kill()
+	b.do("connect", c.Nodes[1].HTTP)
+	b.do("auditSignIn")
+	b.do("signIn", "guest", "guest")
+	b.do("auditPages")
+}
+
+// TestActions uses every control, on a node that must ask another for the streams.
+func TestActions(t *testing.T) {
+	t.Parallel()
+	b, c := startBrowser(t), harness.StartCluster(t, 3)
+	furnish(t, c.Nodes[0])
+	b.do("connect", c.Nodes[1].HTTP)
+	b.do("signIn", "guest", "guest")
+	b.do("tables")
+	b.do("messages")
+	b.do("charts")
+	b.do("quoting", hostile)
+	for _, step := range []string{"streamActions", "superStreamActions", "consumerActions", "nodeActions", "userActions"} {
+		b.do(step)
+	}
+	// The command line must know every command and flag that the console has shown.
+	for _, line := range b.do("shownCommands") {
+		words := strings.Fields(line)
+		if help := harness.Run(t, append(words[1:], "--help")...); !strings.Contains(help, strings.Join(words[:3], " ")) {
+			t.Errorf("%s is no command:\n%s", line, help)
+		}
+	}
+	b.do("sessions")
+}
+
+// TestPages_manyStreams loads each page with CONSOLE_STREAMS streams on three nodes.
+func TestPages_manyStreams(t *testing.T) {
+	total, _ := strconv.Atoi(os.Getenv("CONSOLE_STREAMS"))
+	if total == 0 {
+		t.Skip("set CONSOLE_STREAMS=5000")
+	}
+	b, c := startBrowser(t), harness.StartCluster(t, 3)
+	furnish(t, c.Nodes[0])
+	const workers = 24
+	results := make(chan error, workers)
+	for worker := range workers {
+		conn := dial(t, c.Nodes[worker%3], "creator")
+		go func() {
+			var err error
+			for i := furnished + worker; i < total && err == nil; i += workers {
+				err = createUsed(t, conn, fmt.Sprint("tenant-", i))
+			}
+			results <- err
+		}()
+	}
+	for range workers {
+		must(t, <-results)
+	}
+	b.do("connect", c.Nodes[1].HTTP)
+	b.do("signIn", "guest", "guest")
+	for _, figure := range b.do("timePages", total) {
+		t.Logf("FIGURE console with %d streams, %s; goal 1000 ms", total, figure)
+	}
+}
+
+// createUsed creates a stream with messages and a stored offset that is behind.
+func createUsed(t *testing.T, conn *client.Conn, name string) error {
+	if err := conn.Create(t.Context(), name, nil); err != nil {
+		return err
+	}
+	pub, err := conn.DeclarePublisher(t.Context(), client.PublisherConfig{Stream: name})
+	if err != nil {
+		return err
+	}
+	return errors.Join(pub.Send(1, []byte("a")), pub.Send(2, []byte("b")), pub.Drain(t.Context()), conn.StoreOffset("reader", name, 0), pub.Close(t.Context()))
+}

@@ -1,0 +1,105 @@
+// Every action, by keyboard. The HTTP API or the next page shows whether it has worked.
+import assert from "node:assert/strict";
+import { api, button, open, page, row, see } from "./browser.js";
+
+const dialog = page.locator("dialog");
+const submit = dialog.locator("[type=submit]");
+const commands = [];
+export const shownCommands = () => commands;
+
+// act runs the action behind a button. "ends" is the text of a dialog that stays open.
+async function act(opener, command, { fill = {}, choose = {}, tick, warns, confirm, ends } = {}) {
+  await opener.press("Enter");
+  for (const [label, value] of Object.entries(fill)) await dialog.getByLabel(label, { exact: true }).fill(value);
+  for (const [label, value] of Object.entries(choose)) await dialog.getByLabel(label, { exact: true }).selectOption(value);
+  if (tick) await dialog.getByLabel(tick).press("Space");
+  if (warns) await dialog.getByText(warns).waitFor();
+  if (confirm) {
+    await dialog.getByLabel("to confirm").fill(`${confirm}x`);
+    assert(await submit.isDisabled(), "a wrong name confirms the action");
+    await dialog.getByLabel("to confirm").fill(confirm);
+  }
+  assert.equal(await dialog.locator("code").innerText(), `millrace ${command}`);
+  commands.push(`millrace ${command.replace(/'.*?'/g, "quoted")}`);
+  await dialog.locator("[type=submit]:enabled").press("Enter");
+  if (ends) {
+    await dialog.getByText(ends).waitFor();
+    await page.keyboard.press("Escape");
+  }
+  await dialog.waitFor({ state: "detached" });
+}
+
+export async function streamActions() {
+  await open("streams");
+  await act(button("Create stream"), "stream create new --max-bytes much", { fill: { Name: "new", "Size limit": "much" }, ends: "is not a size" });
+  assert.equal(await page.locator(":focus").innerText(), "Create stream");
+  await act(button("Create stream"), "stream create new --max-bytes 2GiB --max-age 2w --replicas 1", {
+    fill: { Name: "new", "Size limit": "2GiB", "Age limit": "2w", Replicas: "1" },
+  });
+  await row("streams", /new.*1 of 1.*2.1 GB, 14D/).waitFor();
+  await open("segments?stream=orders");
+  await act(button("Verify"), "segment verify orders", { ends: "No damage" });
+  await open("stream?stream=sensor-5");
+  await act(button("Change limits"), "stream retention sensor-5 --set max-bytes=30kB --set max-age=none", {
+    fill: { "Size limit": "30kB", "Age limit": "" }, warns: /delete [\d,]+ messages/, confirm: "sensor-5",
+  });
+  await see(/Size limit\s*30.0 kB\s*Age limit\s*none/);
+  const to = (await api("streams/%2F/sensor-5")).leader === "n3" ? "n2" : "n3";
+  await act(button("Move leader"), `replica transfer sensor-5 ${to}`, { choose: { "New leader": to } });
+  assert.equal((await api("streams/%2F/sensor-5")).leader, to);
+  await open("stream?stream=invoices-eu");
+  await act(button("Delete stream"), "stream delete invoices-eu", { warns: /300 messages.*super stream "invoices"/, confirm: "invoices-eu" });
+  assert.equal((await api("streams/%2F/invoices-eu")).code, "stream_missing");
+}
+
+export async function superStreamActions() {
+  await open("super-streams");
+  await act(button("Create super stream"), "super create lanes --binding-keys a,b", { fill: { Name: "lanes", "Binding keys": "a, b" } });
+  await row("super streams", "lanes").locator("a").press("Enter");
+  await see("lanes-b");
+  await act(button("Delete super stream"), "super delete lanes", { warns: "2 partitions", confirm: "lanes" });
+  assert.equal((await api("streams/%2F/lanes-b")).code, "stream_missing");
+}
+
+export async function consumerActions() {
+  await open("consumers");
+  await act(button("Set offset", row("offsets", "billing")), "tracking set orders billing next", {
+    fill: { "New position": "next" }, warns: "from 499 to 1,999. The consumer will skip", confirm: "billing",
+  });
+  await row("offsets", /billing.*1,999/).waitFor();
+  await act(button("Delete", row("offsets", "bytes")), "tracking delete orders Ynl0ZXP/ --base64", { warns: "1,200", confirm: "bytes\ufffd" });
+  await row("offsets", "bytes").waitFor({ state: "detached" });
+  await act(button("Unblock group"), "consumer activate orders shipping");
+}
+
+export async function nodeActions() {
+  await open("connections");
+  const { name } = (await api("connections")).items.find((c) => c.client_properties.connection_name === "unwanted");
+  await act(button("Close", row("connections", "unwanted")), `connection close '${name}' --node n1`);
+  await row("connections", "unwanted").waitFor({ state: "detached" });
+  await open("nodes");
+  await act(page.getByTitle("Drain n3"), "node drain n3");
+  await act(button("Undrain"), "node undrain n3");
+  await page.getByTitle("Drain n3").waitFor();
+  await open("events");
+  await row("events", /connection closed.*guest\s*n1/).waitFor();
+}
+
+export async function userActions() {
+  const password = (text) => ({ "New password": text, "Repeat the password": text });
+  await open("users");
+  await act(page.getByTitle("Delete user guest"), "user delete guest", { confirm: "guest", ends: "last administrator" });
+  await act(button("Add user"), "user add ann --tags management", { fill: { Name: "ann", ...password("first") }, tick: "management" });
+  await act(page.getByTitle("Set the tags of ann"), "user tags ann management monitoring", { tick: "monitoring" });
+  await row("users", "management, monitoring").waitFor();
+  await act(page.getByTitle("Set the password of ann"), "user passwd ann", { fill: password("second") });
+  await act(button("Add virtual host"), "vhost add shop", { fill: { Name: "shop" } });
+  await row("virtual hosts", "shop").waitFor();
+  await act(button("Grant permission"), "permission set ann shop --read '.*'", { choose: { User: "ann", "Virtual host": "shop" }, fill: { Read: ".*" } });
+  assert.deepEqual(await api("permissions?user=ann"), [{ user: "ann", vhost: "shop", configure: "", write: "", read: ".*" }]);
+  await act(button("Clear", row("permissions", "ann")), "permission clear ann shop");
+  assert.deepEqual(await api("permissions?user=ann"), []);
+  await act(page.getByTitle("Delete virtual host shop"), "vhost delete shop", { confirm: "shop" });
+  await act(page.getByTitle("Delete user ann"), "user delete ann", { confirm: "ann" });
+  assert.deepEqual([...await api("users"), ...await api("vhosts")].map((x) => x.name), ["guest", "/"]);
+}
