@@ -106,8 +106,8 @@ func (m *Mem) begin(op Op, name string) {
 		return
 	}
 	m.mu.Unlock()
+	defer m.mu.Lock() // the caller unlocks, even if the observer ends its test
 	observe(op, name)
-	m.mu.Lock()
 }
 
 // Edit replaces the content of a file, seen and durable alike, behind the back
