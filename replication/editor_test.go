@@ -314,18 +314,19 @@ func TestChangeTracking_crashes(t *testing.T) {
 				defer mu.Unlock()
 				values[ref] = may
 			}
+			crashRandom := rand.New(rand.NewPCG(random.Uint64(), 0)) // the observer runs on other goroutines
 			m.Observe(func(vfs.Op, string) {
 				mu.Lock()
 				defer mu.Unlock()
-				if random.IntN(6) > 0 || len(crashes) == 20 {
+				if crashRandom.IntN(6) > 0 || len(crashes) == 20 {
 					return
 				}
 				want := map[string][]int{}
 				for ref, v := range values {
 					want[ref] = append([]int(nil), v...)
 				}
-				loss := losses[random.IntN(len(losses))]
-				crashes = append(crashes, crash{m.Crash(loss.policy, vfs.Seeded(random.Uint64())), want})
+				loss := losses[crashRandom.IntN(len(losses))]
+				crashes = append(crashes, crash{m.Crash(loss.policy, vfs.Seeded(crashRandom.Uint64())), want})
 			})
 			for i := range 60 {
 				ref := fmt.Sprint("r", random.IntN(4))
@@ -428,6 +429,7 @@ func TestEvictions_areTold(t *testing.T) {
 		}
 		time.Sleep(2 * evictionsEvery)
 		f.wantChanged(nil) // a turn
+		synctest.Wait()
 		close(told)
 		var last tracking.Stats
 		n := 0
