@@ -41,6 +41,7 @@ step bench-tracking make bench OF=tracking
 step start make bench OF=start
 step install integration '^TestInstall_' INSTALL=1
 step limits integration '^TestLimits_manyTimes$' LIMITS=10
+step console env CONSOLE=1 CONSOLE_STREAMS=5000 go test ./integration/console -run manyStreams -count 1 -timeout 30m -v
 step overtake-wire integration '^TestOvertakeWire$' OVERTAKE_WIRE=60s
 step cluster make cluster-long
 step goclient env GOCLIENT_KILLS=20 go -C integration/goclient test -run '^TestReliable_' -count 1 -timeout 60m -v ./...
