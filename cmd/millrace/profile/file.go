@@ -103,6 +103,9 @@ func (f *file) save() error {
 	if err := os.MkdirAll(filepath.Dir(f.path), 0o700); err != nil {
 		return err
 	}
+	if target, err := filepath.EvalSymlinks(f.path); err == nil { // the rename would replace a link
+		f.path = target
+	}
 	return renameio.WriteFile(f.path, text, 0o600)
 }
 

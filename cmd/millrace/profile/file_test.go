@@ -2,6 +2,7 @@ package profile
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -18,5 +19,16 @@ func TestLoad_limit(t *testing.T) {
 		if _, err := load(&terminal.Terminal{Getenv: func(string) string { return path }}); (err == nil) != (size == fileBytesMax) {
 			t.Errorf("%d bytes: %v", size, err)
 		}
+	}
+}
+
+func TestSave_followsSymbolicLink(t *testing.T) {
+	target, link := filepath.Join(t.TempDir(), "target"), filepath.Join(t.TempDir(), "link")
+	f := &file{Current: "prod", path: link}
+	if err := errors.Join(os.WriteFile(target, nil, 0o600), os.Symlink(target, link), f.save()); err != nil {
+		t.Fatal(err)
+	}
+	if text, err := os.ReadFile(target); !bytes.Contains(text, []byte("prod")) {
+		t.Errorf("the link's target holds %q: %v", text, err)
 	}
 }
