@@ -50,6 +50,12 @@ type details struct {
 	fetched  time.Time
 	oldestMS int64
 	readers  []reader
+	dropped  bool // the stream has more readers than its share allowed
+}
+
+// outdated reports whether the stream has changed, or whether dropped readers now fit its share.
+func (d *details) outdated(now version, share int) bool {
+	return d.version != now || d.dropped && len(d.readers) < share
 }
 
 // A version changes whenever a stream's details may have changed.
@@ -115,7 +121,7 @@ func (s *survey) round() []figures {
 	result, deadline := make([]figures, len(streams)), time.Now().Add(detailsTime)
 	s.details = make(map[chunk.Incarnation]*details, len(streams))
 	for i, led := range streams {
-		if led.details.version != led.version && time.Now().Before(deadline) {
+		if led.details.outdated(led.version, share) && time.Now().Before(deadline) {
 			s.fetchDetails(led)
 		}
 		s.details[led.stream.Incarnation], result[i] = led.details, led.figures
@@ -180,7 +186,7 @@ func (s *survey) fetchDetails(led *ledStream) {
 // worstReaders drops all but count readers, and returns a copy with their lag as of now.
 func (d *details) worstReaders(count int) []reader {
 	if len(d.readers) > count {
-		d.readers = slices.Clone(d.readers[:count])
+		d.readers, d.dropped = slices.Clone(d.readers[:count]), true
 	}
 	readers := slices.Clone(d.readers)
 	for i, r := range readers {
