@@ -85,7 +85,7 @@ var nodeConditions = []condition[Health]{
 		return when(h.StoppedReplicas > 0, counted(uint64(h.StoppedReplicas), "replica")+" stopped: "+some(h.Stopped, h.StoppedReplicas))
 	}, false},
 	{"clock_off", LevelWarning, func(h *Health) string { return because("the clock is off", h.Clock) }, false},
-	{"node_silent", LevelWarning, func(h *Health) string { return because("it does not say how it is", h.Silent) }, false},
+	{"node_silent", LevelWarning, func(h *Health) string { return because("its health is unknown", h.Silent) }, false},
 }
 
 // clusterConditions are the problems that need a view of all nodes.
@@ -101,7 +101,7 @@ var clusterConditions = []condition[Cluster]{
 		return when(c.WithoutLeader > 0, "streams without a leader: "+some(c.leaderless, c.WithoutLeader))
 	}, false},
 	{"under_replicated", LevelWarning, func(c *Cluster) string {
-		return when(c.UnderReplicated > 0, fmt.Sprintf("of %s, %d lack a replica that counts", counted(uint64(c.Streams), "stream"), c.UnderReplicated))
+		return when(c.UnderReplicated > 0, fmt.Sprintf("under-replicated: %d of %s", c.UnderReplicated, counted(uint64(c.Streams), "stream")))
 	}, false},
 }
 

@@ -39,3 +39,11 @@ func TestProblems_ofOneNode(t *testing.T) {
 		}
 	}
 }
+
+func TestProblems_textsAfterLosingANode(t *testing.T) {
+	seen := Seen{Nodes: []Health{{Node: "n2", Silent: "timeout"}}, Cluster: &Cluster{Seen: true, Streams: 3, UnderReplicated: 1}}
+	want := []string{"n2: its health is unknown: timeout", "under-replicated: 1 of 3 streams"}
+	if got := seen.withProblems().Problems; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -62,10 +62,8 @@ func unfitNodes(seen *Seen) map[string]string {
 			unfit[m.Node] = "it is down"
 		case m.Draining:
 			unfit[m.Node] = "it is drained and may be stopped"
-		case at < 0:
-			unfit[m.Node] = "nobody asked how it is"
-		case seen.Nodes[at].Silent != "":
-			unfit[m.Node] = "it does not say how it is"
+		case at < 0 || seen.Nodes[at].Silent != "":
+			unfit[m.Node] = "its health is unknown"
 		default:
 			unfit[m.Node] = seen.Nodes[at].unready()
 		}

@@ -1,6 +1,6 @@
 import { drain, undrain } from "../actions/nodes.js";
 import { actionButton } from "../lib/dialog.js";
-import { bytes, command, count } from "../lib/format.js";
+import { bytes, command, count, counted } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { useLive } from "../lib/live.js";
 import { badge, Bar, Card, Command, Facts, Failure, Heading, Loaded, time } from "../lib/parts.js";
@@ -34,7 +34,7 @@ function Node({ member: m, status }) {
   return html`
     <${Card} title=${title} tools=${actionButton(m.draining ? undrain(m) : drain(m))}>
       <${Facts} list=${[
-        ["Leads", `${count(m.leaders)} of its ${count(m.replicas)} streams`],
+        ["Leads", `${count(m.leaders)} of its ${counted(m.replicas, "stream")}`],
         ["Role in raft", m.leader ? "leader" : role],
         ["Version", m.version ?? "–"],
         m.rack && ["Rack", m.rack],
