@@ -20,44 +20,63 @@ var embedded embed.FS
 var contentTypes = map[string]string{".html": "text/html", ".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
 
 type file struct {
-	plain, packed    []byte
-	contentType, tag string
+	plain, packed []byte
+	contentType   string
 }
 
-// files maps the path of a URL to its file. All reads and writes are in memory and can't fail.
-var files = sync.OnceValue(func() map[string]file {
-	all, packer := map[string]file{}, gzip.NewWriter(nil)
+// A site holds the files, ready to send.
+type site struct {
+	files map[string]file // by the path of the URL
+	// version is a hash of all files. index.html loads the others from /page/VERSION/, so a
+	// browser may keep them for ever and still notices an upgrade.
+	version string
+}
+
+// loadSite reads and writes only memory, so no step can fail.
+var loadSite = sync.OnceValue(func() site {
+	s, hash := site{files: map[string]file{}}, sha256.New()
 	_ = fs.WalkDir(embedded, "files", func(name string, entry fs.DirEntry, _ error) error {
-		if entry.IsDir() {
-			return nil
+		if !entry.IsDir() {
+			plain, _ := embedded.ReadFile(name)
+			hash.Write(plain)
+			s.files["/page"+strings.TrimPrefix(name, "files")] = newFile(name, plain)
 		}
-		plain, _ := embedded.ReadFile(name)
-		var packed bytes.Buffer
-		packer.Reset(&packed)
-		_, _ = packer.Write(plain)
-		_ = packer.Close()
-		all["/page"+strings.TrimPrefix(name, "files")] = file{plain, packed.Bytes(), contentTypes[path.Ext(name)], fmt.Sprintf(`W/"%.12x"`, sha256.Sum256(plain))}
 		return nil
 	})
-	all["/"] = all["/page/index.html"]
-	return all
+	s.version = fmt.Sprintf("%.8x", hash.Sum(nil))
+	s.files["/"] = newFile("index.html", bytes.ReplaceAll(s.files["/page/index.html"].plain, []byte("/page/"), []byte(s.prefix())))
+	return s
 })
+
+func (s site) prefix() string { return "/page/" + s.version + "/" }
+
+func newFile(name string, plain []byte) file {
+	var packed bytes.Buffer
+	packer := gzip.NewWriter(&packed)
+	_, _ = packer.Write(plain)
+	_ = packer.Close()
+	return file{plain, packed.Bytes(), contentTypes[path.Ext(name)]}
+}
 
 // Owns reports whether Serve is responsible for a path.
 func Owns(path string) bool { return path == "/" || strings.HasPrefix(path, "/page/") }
 
-// Serve sends a file. Browsers revalidate their copy on each load, so they notice an upgrade.
+// Serve sends a file.
 func Serve(w http.ResponseWriter, req *http.Request) {
-	f, ok := files()[req.URL.Path]
+	s, name, caching := loadSite(), req.URL.Path, "no-cache"
+	if rest, ok := strings.CutPrefix(name, s.prefix()); ok {
+		name, caching = "/page/"+rest, "max-age=31536000, immutable"
+	}
+	f, ok := s.files[name]
 	if !ok {
 		http.NotFound(w, req)
 		return
 	}
-	h, body := w.Header(), f.plain
-	h.Set("Cache-Control", "no-cache")
-	h.Set("ETag", f.tag)
+	h, body, tag := w.Header(), f.plain, `W/"`+s.version+`"`
+	h.Set("Cache-Control", caching)
+	h.Set("ETag", tag)
 	h.Set("Vary", "Accept-Encoding")
-	if req.Header.Get("If-None-Match") == f.tag {
+	if req.Header.Get("If-None-Match") == tag {
 		w.WriteHeader(http.StatusNotModified)
 		return
 	}

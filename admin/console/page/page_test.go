@@ -19,7 +19,7 @@ func get(path, header, value string) *httptest.ResponseRecorder {
 
 func TestServe_smallAndCached(t *testing.T) {
 	total := 0
-	for path, f := range files() {
+	for path, f := range loadSite().files {
 		first := get(path, "Accept-Encoding", "gzip, br")
 		total += first.Body.Len()
 		if again := get(path, "If-None-Match", first.Header().Get("ETag")); again.Code != http.StatusNotModified || f.contentType == "" {
@@ -34,12 +34,24 @@ func TestServe_smallAndCached(t *testing.T) {
 	}
 }
 
+func TestServe_onlyVersionedFilesAreKept(t *testing.T) {
+	script := loadSite().prefix() + "app.js"
+	if index := get("/", "Accept", "*/*").Body.String(); !strings.Contains(index, script) {
+		t.Errorf("the page does not load %s: %s", script, index)
+	}
+	for path, kept := range map[string]bool{"/": false, script: true, "/page/app.js": false, "/page/0123456789abcdef/app.js": false} {
+		if got := get(path, "Accept", "*/*").Header().Get("Cache-Control"); strings.Contains(got, "immutable") != kept {
+			t.Errorf("%s has %q", path, got)
+		}
+	}
+}
+
 func TestVendor_isUnchanged(t *testing.T) {
 	sums, err := os.ReadFile("vendor.sha256")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for path, f := range files() {
+	for path, f := range loadSite().files {
 		if name, ok := strings.CutPrefix(path, "/page/thirdparty/"); ok && !strings.Contains(string(sums), fmt.Sprintf("%x  %s\n", sha256.Sum256(f.plain), name)) {
 			t.Errorf("%s differs from vendor.sha256", name)
 		}

@@ -1,6 +1,6 @@
 // What each page must show, and the checks that all pages must pass.
 import axe from "axe-core";
-import { api, button, enter, faults, loaded, open, origin, page, row, see } from "./browser.js";
+import { api, button, enter, faults, loaded, open, page, row, see } from "./browser.js";
 
 const shots = process.env.CONSOLE_SHOTS;
 const looks = [["light", 1280], ["dark", 390], ...(shots ? [["dark", 1280], ["light", 390]] : [])];
@@ -80,7 +80,7 @@ export async function auditPages() {
   await audit("dialog");
 }
 
-// timePages measures a fresh load of each page until it shows its data.
+// timePages measures how long each page takes to show all its data.
 export async function timePages(streams) {
   await open("streams");
   await see(`${streams.toLocaleString("en")} streams`);
@@ -88,13 +88,15 @@ export async function timePages(streams) {
   await see(`${(streams - 20 + 4).toLocaleString("en")} offsets`); // the first 20 streams have 4
   const figures = [];
   for (const [address] of await pages()) {
-    await page.goto(`${origin}/page/icon.svg`);
-    await page.goto(`${origin}/#/${address}`);
+    const began = Date.now();
+    await open(address);
+    const byLink = Date.now() - began;
+    await page.reload();
     await loaded();
     const ms = Math.round(await page.evaluate(() => performance.now()));
-    figures.push(`${address.split("?")[0]}: ${ms} ms`);
+    figures.push(`${address.split("?")[0]}: ${byLink} ms by link, ${ms} ms by reload`);
     faults.push(...await page.locator("[role=alert], .footnote").allInnerTexts());
-    if (ms > 5 * 1000) faults.push(figures.at(-1));
+    if (Math.max(byLink, ms) > 5 * 1000) faults.push(figures.at(-1));
   }
   return figures;
 }
