@@ -92,6 +92,8 @@ var validName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 
 func (p *profile) check(name string) error {
 	switch {
+	case p.TLS && p.CA == "" && p.Cert == "" && p.Addr != "" && strings.Count(p.Addr, "://") <= strings.Count(p.Addr, ","):
+		return exit.Usage("--tls covers the stream port only, so --addr must say https:// or http://").Suggest("--addr https://HOST:PORT")
 	case name == noProfile || !validName.MatchString(name):
 		return exit.Usage("a profile can't be named %q", name).Suggest(`letters, digits, dots, dashes and underscores, but not "none"`)
 	case p.Stream == "" && p.Addr == "":
