@@ -373,6 +373,19 @@ func TestCluster_creditGoesBack(t *testing.T) {
 	}
 }
 
+// A new leader stores the offsets that only another replica's report held (F5).
+func TestAssign_inheritsPendingOffsets(t *testing.T) {
+	f := newFixture(t, vfs.NewMem(), "/data")
+	f.lead(1)
+	d := protocol.SelectLeader(2, []protocol.Report{f.fence(2)}, alone)
+	reported := tracking.EncodeUpdates(nil, []tracking.Update{{Ref: "c", Offset: 3, Epoch: 1, Version: 7}}, 1000)
+	f.must(f.node.Assign(f.context(), protocol.Assignment{
+		Stream: streamUnderTest, Epoch: 2, Node: d.Node, Run: d.Run, Replicas: alone,
+	}, &protocol.Inheritance{Pending: [][]byte{reported}}))
+	until(t, "the barrier is committed", func() bool { return f.replica.Stats().Role == RoleLeading })
+	f.wantOffset("c", 3)
+}
+
 // A repeated assignment does not restore inherited offsets that clients have overwritten
 // since (F5).
 func TestCluster_assignedTwice(t *testing.T) {

@@ -82,6 +82,8 @@ func notice(root, overlay, test string) (string, error) {
 			return seen, nil
 		}
 		return failure(failed, "segstore", "-skip", "^TestCrash_|^TestFaults_", "./...")
+	case "package":
+		return failure(failed, name, "-short", ".")
 	case "nothing:":
 		return "does no harm: " + name, nil
 	}
