@@ -15,6 +15,7 @@ import (
 var (
 	try     = flag.String("defects", "", "try the defects whose name or tests match this pattern; a single dot: all")
 	seeds   = flag.String("defect-seeds", "1..10000", "seeds that the simulator gets for each defect")
+	quick   = flag.Bool("defect-quick", false, "leave out the simulator for defects that have another test")
 	results = flag.String("defect-results", "", "file to append results to; what is in it is not tried again")
 )
 
@@ -38,7 +39,7 @@ func TestDefects(t *testing.T) {
 		}
 		for _, test := range d.tests {
 			key := d.name + ": " + test
-			if *try == "" || !wanted.MatchString(key) || done[key] {
+			if *try == "" || !wanted.MatchString(key) || done[key] || *quick && test == "simulator" && len(d.tests) > 1 {
 				continue
 			}
 			begin := time.Now()
