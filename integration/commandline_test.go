@@ -86,7 +86,7 @@ func TestCommandLine_malformedSubBatch(t *testing.T) {
 func TestCommandLine_followFromBeyondTheEnd(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)
-	w := &world{t, n}
+	w := &world{t: t, node: n}
 	w.must("POST", "/api/v1/streams", admin.CreateStream{Name: "s"})
 	byOffset := commandAt(t, n, "", "consume", "s", "-f", "--offset", "2", "--count", "1")
 	byTime := commandAt(t, n, "", "consume", "s", "-f", "--offset", "@2200-01-01T00:00:00Z")
@@ -104,7 +104,7 @@ func TestCommandLine_interruptedBenchmark(t *testing.T) {
 	for _, kind := range []string{"produce", "e2e", "tracking"} {
 		c := commandAt(t, n, "", "bench", kind, kind, "--rate", "200", "--frame", "1", "--time", "1h")
 		eventually(t, "the benchmark publishes", func() bool {
-			streams := fetch[[]admin.Stream](&world{t, n}, "/api/v1/streams")
+			streams := fetch[[]admin.Stream](&world{t: t, node: n}, "/api/v1/streams")
 			return len(streams) == 1 && streams[0].Messages > 50
 		})
 		c.Signal(syscall.SIGINT)

@@ -35,6 +35,8 @@ func namable(name string) bool { return utf8.ValidString(name) }
 type world struct {
 	t    testing.TB
 	node *harness.Node
+	// released is set if the world began on the last release, whose API lacks super streams.
+	released bool
 }
 
 // replaced is what JSON has in place of the odd name that is not UTF-8. The world has
@@ -44,7 +46,8 @@ const replaced = "\ufffd"
 // newWorld fills the node: messages and a stored offset in orders of / and of shop.
 func newWorld(t testing.TB, node *harness.Node) *world {
 	t.Helper()
-	w := &world{t, node}
+	w := &world{t: t, node: node}
+	w.released = strings.HasPrefix(fetch[admin.Cluster](w, "/api/v1/cluster").Members[0].Version, "0.1.")
 	w.must("POST", "/api/v1/vhosts", admin.NewVHost{Name: "shop"})
 	w.must("POST", "/api/v1/users", admin.NewUser{Name: "bob", Tags: []string{"monitoring"}, Secret: admin.Secret{Password: "bobs"}})
 	w.must("PUT", "/api/v1/permissions/shop/bob", admin.Patterns{Read: "orders"})
@@ -115,7 +118,7 @@ func (w *world) add(is map[string]string, names ...string) map[string]string {
 		if lacks("permission", "shop", name) {
 			w.must("PUT", "/api/v1/permissions/shop/"+inPath(name), admin.Patterns{Read: "x"})
 		}
-		if lacks("super", "shop", name) {
+		if !w.released && lacks("super", "shop", name) {
 			w.must("POST", "/api/v1/super-streams", map[string]any{"vhost": "shop", "name": name, "partitions": 1})
 		}
 		if lacks("stream", "shop", name) {
@@ -153,8 +156,10 @@ func (w *world) contents() map[string]string {
 			is[key(r.Kind, s.VHost, s.Name, admin.Exact(r.Reference, r.Base64))] = fmt.Sprint(r.Value)
 		}
 	}
-	for _, s := range fetch[[]admin.SuperStream](w, "/api/v1/super-streams") {
-		is[key("super", s.VHost, s.Name)] = fmt.Sprint(s.Created, len(s.Partitions))
+	if !w.released {
+		for _, s := range fetch[[]admin.SuperStream](w, "/api/v1/super-streams") {
+			is[key("super", s.VHost, s.Name)] = fmt.Sprint(s.Created, len(s.Partitions))
+		}
 	}
 	for _, m := range fetch[admin.Cluster](w, "/api/v1/cluster").Members {
 		is[key("node", m.Node)] = fmt.Sprint(m.State, m.Draining, m.Leaving)

@@ -25,7 +25,7 @@ func TestOutputs_cluster(t *testing.T) {
 	c := harness.StartCluster(t, 3)
 	n := c.Named("n1")
 	prints(t, n, "millrace check quorum n3", "n3 may be stopped")
-	n2 := fetch[admin.Cluster](&world{t, n}, "/api/v1/cluster").Members[1]
+	n2 := fetch[admin.Cluster](&world{t: t, node: n}, "/api/v1/cluster").Members[1]
 	prints(t, n, "millrace cluster join "+n2.Addresses["node"], "is n2, of the same cluster")
 	prints(t, n, "millrace stream create s --replicas 1 --leader-locator client-local", "^created s")
 	prints(t, n, "millrace replica add s n2 --wait", `n1 +leads.*\nn2 +follows`)
@@ -51,7 +51,7 @@ func TestOutputs_clients(t *testing.T) {
 		t.Fatal(err)
 	}
 	prints(t, n, "millrace consumer activate s app", `^GROUP .* ACTIVE .*\napp +s +- +1 +\S+ -> `)
-	name := fetch[admin.Across[admin.Connection]](&world{t, n}, "/api/v1/connections").Items[0].Name
+	name := fetch[admin.Across[admin.Connection]](&world{t: t, node: n}, "/api/v1/connections").Items[0].Name
 	prints(t, n, "millrace connection close "+strings.Fields(name)[0], "^closed .* on dev\n")
 }
 
