@@ -67,7 +67,7 @@ type condition[T any] struct {
 var nodeConditions = []condition[Health]{
 	{"node_failed", LevelCritical, func(h *Health) string { return because("it must stop", h.Failure) }, true},
 	{"node_removed", LevelCritical, func(h *Health) string {
-		return when(h.Removed, "it was removed from the cluster and is no member any more")
+		return when(h.Removed, "it was removed from the cluster and is no longer a member")
 	}, true},
 	{"node_waiting", LevelCritical, func(h *Health) string { return h.Waiting }, true},
 	{"no_majority", LevelCritical, func(h *Health) string { return because("it is without a majority", h.NoMajority) }, true},

@@ -197,6 +197,6 @@ func noSuchCall(w http.ResponseWriter, req *http.Request, allowed []string) {
 		return
 	}
 	writeJSON(w, status, Failure{
-		Code: NoSuchCall, Message: fmt.Sprintf("%s %s is no call of this API", req.Method, req.URL.Path), Try: "see /api/v1/openapi.yaml",
+		Code: NoSuchCall, Message: fmt.Sprintf("%s %s is not a call of this API", req.Method, req.URL.Path), Try: "see /api/v1/openapi.yaml",
 	})
 }

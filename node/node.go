@@ -79,7 +79,7 @@ func Start(ctx context.Context, c config.Config, version string, log hclog.Logge
 func CheckFiles(c config.Config) error {
 	var problem error
 	if info, err := os.Stat(c.DataDir); err == nil && !info.IsDir() {
-		problem = fmt.Errorf("data.dir: %s is no folder", c.DataDir)
+		problem = fmt.Errorf("data.dir: %s is not a folder", c.DataDir)
 	}
 	return errors.Join(problem, keys.Check(c))
 }

@@ -71,7 +71,7 @@ func (p *Placer) Place(w Wanted) (Placement, error) {
 		}
 	}
 	if 2*running <= want || want == 0 {
-		return Placement{}, refuse(ErrNotEnoughNodes, "%d of the %d nodes for the stream run, which is no majority", running, want)
+		return Placement{}, refuse(ErrNotEnoughNodes, "%d of the %d nodes for the stream run, which is not a majority", running, want)
 	}
 	placement := Placement{Leader: p.leader(chosen, local, w.Salt)}
 	for _, n := range chosen {

@@ -45,7 +45,7 @@ func ParseRetention(given map[string]string) (RetentionChange, error) {
 		case keySegmentBytes, keyInitialClusterSize, keyLeaderLocator, keyFilterBytes:
 			r = refuse(ErrBadArgument, "%s is fixed when a stream is created; only %s and %s can be changed", key, keyMaxLengthBytes, keyMaxAge)
 		default:
-			r = refuse(ErrBadArgument, "%q is no limit of retention; there are %s and %s", key, keyMaxLengthBytes, keyMaxAge)
+			r = refuse(ErrBadArgument, "%q is not a retention limit; the limits are %s and %s", key, keyMaxLengthBytes, keyMaxAge)
 		}
 		if r != nil {
 			return RetentionChange{}, r

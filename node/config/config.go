@@ -205,10 +205,10 @@ func (c Config) Validate() error {
 		bad("node.advertised", "%q %s", c.NodeAdvertised, cmp.Or(problem, "has no port"))
 	}
 	if c.AdvertisedPort < 0 || c.AdvertisedPort > 65535 {
-		bad("advertised.port", "%d is no port (0 to 65535; 0 = the port that is listened on)", c.AdvertisedPort)
+		bad("advertised.port", "%d is not a port (0 to 65535; 0 = the port that is listened on)", c.AdvertisedPort)
 	}
 	if c.AdvertisedTLSPort < 0 || c.AdvertisedTLSPort > 65535 {
-		bad("advertised.tls_port", "%d is no port (0 to 65535; 0 = the port that is listened on)", c.AdvertisedTLSPort)
+		bad("advertised.tls_port", "%d is not a port (0 to 65535; 0 = the port that is listened on)", c.AdvertisedTLSPort)
 	}
 	if strings.ContainsAny(c.NodeName, "/\\\x00 ") || len(c.NodeName) > 255 {
 		bad("node.name", "%q: at most 255 bytes, without blanks and slashes", c.NodeName)
@@ -252,7 +252,7 @@ func (c Config) Validate() error {
 	}
 	for _, host := range c.HTTPHosts {
 		if host == "" || strings.ContainsAny(host, ":/*@ ") {
-			bad("http.hosts", "%q is no host's name alone, such as broker.example.com", host)
+			bad("http.hosts", "%q is not a bare host name, such as broker.example.com", host)
 		}
 	}
 	for _, addr := range c.Join {
@@ -261,7 +261,7 @@ func (c Config) Validate() error {
 		}
 	}
 	if c.BootstrapExpect < 1 || c.BootstrapExpect > nodesMax {
-		bad("bootstrap.expect", "%d is no number of nodes from 1 to %d", c.BootstrapExpect, nodesMax)
+		bad("bootstrap.expect", "%d is not a number of nodes from 1 to %d", c.BootstrapExpect, nodesMax)
 	}
 	if !c.Clustered() && (len(c.Join) > 0 || c.BootstrapExpect > 1) {
 		bad("cluster.secret_file", "nodes that join or start a cluster together need it, or node.tls.cert, to know each other")
@@ -270,7 +270,7 @@ func (c Config) Validate() error {
 		bad("join", "%d nodes that start a cluster together find each other by it; give each the node.addr of the others", c.BootstrapExpect)
 	}
 	if given := c.NodeCert != ""; given != (c.NodeKey != "") || given != (c.NodeCA != "") {
-		bad("node.tls.cert", "node.tls.cert, node.tls.key and node.tls.ca come together")
+		bad("node.tls.cert", "node.tls.cert, node.tls.key and node.tls.ca must be set together")
 	}
 	c.validateTLS(bad)
 	return errors.Join(append(all, c.Broker.Validate())...)
@@ -349,7 +349,7 @@ func (c Config) Verify() string {
 
 func (c Config) validateTLS(bad func(key, format string, args ...any)) {
 	if (c.TLSCert != "") != (c.TLSKey != "") {
-		bad("tls.cert", "tls.cert and tls.key come together")
+		bad("tls.cert", "tls.cert and tls.key must be set together")
 	}
 	if c.TLSCert == "" && (c.TLSClientCA != "" || c.TLSVerify != "" || c.HTTPTLSAddr != "") {
 		bad("tls.cert", "tls.client_ca, tls.verify and http.tls.addr need it; millrace cert server makes one")
@@ -370,11 +370,11 @@ func addressProblem(addr string, emptyOff bool) string {
 		if emptyOff {
 			return ""
 		}
-		return "is no host:port"
+		return "is not a host:port"
 	}
 	_, port, err := net.SplitHostPort(addr)
 	if err != nil {
-		return "is no host:port, such as localhost:5552 or :5552"
+		return "is not a host:port, such as localhost:5552 or :5552"
 	}
 	if n, err := strconv.Atoi(port); err != nil || n < 0 || n > 65535 {
 		return "has no port from 0 to 65535 (0 = any free one)"
