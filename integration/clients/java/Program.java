@@ -3,6 +3,7 @@ import com.rabbitmq.stream.compression.Compression;
 import io.netty.handler.ssl.SslContextBuilder;
 import java.io.File;
 import java.util.Scanner;
+import java.util.concurrent.atomic.AtomicBoolean;
 
 /** Plays one role with the official Java client. ../doc.go describes the roles. */
 public class Program {
@@ -30,7 +31,7 @@ public class Program {
     return builder.tls().sslContext(context).environmentBuilder().build();
   }
 
-  static void play(String role, Environment broker) {
+  static void play(String role, Environment broker) throws InterruptedException {
     var producer = broker.producerBuilder();
     var consumer = broker.consumerBuilder().offset(OffsetSpecification.first()).messageHandler(Program::print);
     switch (role) {
@@ -56,7 +57,7 @@ public class Program {
     }
   }
 
-  static void publish(ProducerBuilder builder, boolean withIds) {
+  static void publish(ProducerBuilder builder, boolean withIds) throws InterruptedException {
     Producer producer = builder.build();
     System.out.println("ready");
     for (var rounds = new Scanner(System.in); rounds.hasNextInt(); ) {
@@ -66,10 +67,24 @@ public class Program {
         if (withIds) {
           message.publishingId(n + 1);
         }
-        producer.send(message.build(),
-            status -> System.out.println(status.isConfirmed() ? "confirmed" : "refused " + status.getCode()));
+        while (!send(producer, message.build())) {
+          Thread.sleep(50);
+        }
       }
     }
+  }
+
+  /** Returns false if the client refused the message at once because it is reconnecting. */
+  static boolean send(Producer producer, Message message) {
+    var taken = new AtomicBoolean(true);
+    producer.send(message, status -> {
+      if (status.getCode() == Constants.CODE_PRODUCER_NOT_AVAILABLE) {
+        taken.set(false);
+      } else {
+        System.out.println(status.isConfirmed() ? "confirmed" : "refused " + status.getCode());
+      }
+    });
+    return taken.get();
   }
 
   /** The client resubscribes at the last offset that it handled, which would repeat that message. */
