@@ -66,14 +66,16 @@ func TestNext_endedBeforeAnything(t *testing.T) {
 		t.Fatalf("%d connections of the consumer", found)
 	}
 	await(t, closed, "the end of the connection")
-	again := subscribe(env)
+	// The client reports the end before it closes the socket, and the same environment
+	// may put a new consumer on that socket.
+	again := subscribe(environment(t, n))
 	send()
 	wantNext("behind the end of its connection")
 	if err := again.Close(); err != nil {
 		t.Error(err)
 	}
 
-	closed = subscribe(env).NotifyClose()
+	closed = subscribe(environment(t, n)).NotifyClose()
 	n.Kill()
 	await(t, closed, "the end of the node")
 	n.Restart()
