@@ -67,7 +67,8 @@ public class Program {
         if (withIds) {
           message.publishingId(n + 1);
         }
-        while (!send(producer, message.build())) {
+        Message built = message.build();
+        while (!send(producer, built)) {
           Thread.sleep(50);
         }
       }
