@@ -119,7 +119,13 @@ func TestLinks_slowStreamIsDroppedAlone(t *testing.T) {
 	b.keep = true
 	b.mu.Unlock()
 	var sent []*Frame
-	for n := range 40 { // 10 KiB each: the window, the queue, and more
+	// The last frame overflows the queue. Any later one might still wait there when the
+	// test sends again.
+	const inWindow, inQueue = 7, 12 // frames of 10 KiB
+	for n := range inWindow + inQueue + 1 {
+		if n == inWindow {
+			b.wait("a full window", func() bool { return len(b.frames) >= inWindow })
+		}
 		f := chunkFrame(1, n, 10<<10)
 		sent = append(sent, f)
 		a.links.Send("b", f)
