@@ -410,6 +410,18 @@ func TestCluster_readingEndsTheReign(t *testing.T) {
 	l := c.lead(1, "n1", "n2", "n3")
 	p := l.declare("p")
 	c.agree(l, "n2", "n3")
+	until(t, "the leader has both acks of the barrier", func() bool {
+		acks := 0
+		l.turn(func() {
+			leader, _ := l.replica.core.run.protocol.Leading()
+			for _, peer := range leader.Peers() {
+				if peer.Acked() == 1 {
+					acks++
+				}
+			}
+		})
+		return acks == 2
+	})
 	c.mu.Lock()
 	c.cut["n2"], c.cut["n3"] = true, true // what is sent from here on is never acked
 	c.mu.Unlock()
