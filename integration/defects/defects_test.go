@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -31,15 +32,21 @@ func TestDefects(t *testing.T) {
 		t.Fatal(err)
 	}
 	done := readResults(t)
-	for _, d := range readDefects(t) {
-		overlay, err := d.overlay(root, t.TempDir())
+	all, err := Read(root)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, d := range all {
+		overlay, err := d.Overlay(root, t.TempDir())
 		if err != nil {
-			t.Errorf("%s: %v", d.name, err)
+			t.Errorf("%s: %v", d.Name, err)
 			continue
 		}
-		for _, test := range d.tests {
-			key := d.name + ": " + test
-			if *try == "" || !wanted.MatchString(key) || done[key] || *quick && test == "simulator" && len(d.tests) > 1 {
+		// `make torture BROKEN=1` runs the entries for real clusters.
+		d.Tests = slices.DeleteFunc(d.Tests, func(test string) bool { return strings.HasPrefix(test, "torture ") })
+		for _, test := range d.Tests {
+			key := d.Name + ": " + test
+			if *try == "" || !wanted.MatchString(key) || done[key] || *quick && test == "simulator" && len(d.Tests) > 1 {
 				continue
 			}
 			begin := time.Now()

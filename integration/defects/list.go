@@ -7,46 +7,45 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"testing"
 )
 
-// defect is one entry of defects.txt.
-type defect struct {
-	name  string
+// Defect is one entry of defects.txt.
+type Defect struct {
+	Name  string
 	edits []edit
-	tests []string // that must notice it
+	Tests []string // that must notice it
 }
 
 // edit replaces text that stands in a file exactly once.
 type edit struct{ file, old, new string }
 
-func readDefects(t *testing.T) (all []defect) {
-	t.Helper()
-	text, err := os.ReadFile("defects.txt")
+// Read parses the list of the repository at root.
+func Read(root string) (all []Defect, err error) {
+	text, err := os.ReadFile(filepath.Join(root, "integration", "defects", "defects.txt"))
 	if err != nil {
-		t.Fatal(err)
+		return nil, err
 	}
 	for block := range strings.SplitSeq(string(text), "\n\n") {
 		lines := slices.DeleteFunc(strings.Split(strings.TrimSpace(block), "\n"), func(l string) bool { return strings.HasPrefix(l, "#") })
 		if len(lines) == 0 {
 			continue
 		}
-		d := defect{name: lines[0]}
+		d := Defect{Name: lines[0]}
 		for _, l := range lines[1:] {
 			if test, ok := strings.CutPrefix(l, "> "); ok {
-				d.tests = append(d.tests, test)
+				d.Tests = append(d.Tests, test)
 			} else if e, ok := parseEdit(l); ok {
 				d.edits = append(d.edits, e)
 			} else {
-				t.Fatalf("%s: %q is no change and no test", d.name, l)
+				return nil, fmt.Errorf("%s: %q is no change and no test", d.Name, l)
 			}
 		}
-		if len(d.edits) == 0 || len(d.tests) == 0 || slices.ContainsFunc(all, func(o defect) bool { return o.name == d.name }) {
-			t.Fatalf("%s: a defect needs a name of its own, a change and a test", d.name)
+		if len(d.edits) == 0 || len(d.Tests) == 0 || slices.ContainsFunc(all, func(o Defect) bool { return o.Name == d.Name }) {
+			return nil, fmt.Errorf("%s: a defect needs a name of its own, a change and a test", d.Name)
 		}
 		all = append(all, d)
 	}
-	return all
+	return all, nil
 }
 
 var unescape = strings.NewReplacer(`\n`, "\n", `\t`, "\t", `\|`, "|")
@@ -61,8 +60,8 @@ func parseEdit(line string) (edit, bool) {
 	return edit{fields[0], unescape.Replace(fields[1]), unescape.Replace(strings.TrimSuffix(fields[2], " "))}, true
 }
 
-// overlay writes the changed files into dir, with the list that go's -overlay takes.
-func (d *defect) overlay(root, dir string) (string, error) {
+// Overlay writes the changed files into dir, with the list that go's -overlay takes.
+func (d *Defect) Overlay(root, dir string) (string, error) {
 	sources, replace := map[string]string{}, map[string]string{}
 	for _, e := range d.edits {
 		name := filepath.Join(root, filepath.FromSlash(e.file))
