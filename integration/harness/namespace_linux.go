@@ -101,7 +101,8 @@ func PrepareInNamespaces(t testing.TB, n int, secret bool, args ...string) (*Clu
 		places = append(places, place{
 			stream: net.JoinHostPort(ns.door(), "5552"), http: net.JoinHostPort(ns.door(), "7080"), host: ns.door(),
 			node: net.JoinHostPort(ns.addr(), "7081"), advertised: net.JoinHostPort(ns.addr(), "7081"), gossip: net.JoinHostPort(ns.addr(), "7946"),
-			enter: []string{"ip", "netns", "exec", ns.name},
+			// "ip netns exec" would copy all mounts, and so keep a disk alive after its power loss.
+			enter: []string{"nsenter", "--net=" + filepath.Join(namespaces, ns.name)},
 		})
 	}
 	prove := issued

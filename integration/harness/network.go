@@ -21,6 +21,8 @@ type Network struct {
 	over bool
 	// passed counts bytes.
 	passed map[direction]int64
+	// disturbed counts the times that data waited at a cut.
+	disturbed int
 }
 
 type direction struct{ from, to string }
@@ -28,9 +30,24 @@ type direction struct{ from, to string }
 // StartPartitionable is StartCluster with a network that can be cut.
 func StartPartitionable(t testing.TB, n int, args ...string) (*Cluster, *Network) {
 	t.Helper()
+	c, network := PreparePartitionable(t, n, args...)
+	c.Restart(c.Nodes...)
+	return c, network
+}
+
+// PreparePartitionable is StartPartitionable without starting the nodes.
+func PreparePartitionable(t testing.TB, n int, args ...string) (*Cluster, *Network) {
+	t.Helper()
 	network := &Network{cut: map[direction]bool{}, passed: map[direction]int64{}}
 	network.cond = sync.NewCond(&network.mu)
-	return startCluster(t, onLoopback(t, n, network), sharedSecret, args), network
+	return prepareCluster(t, onLoopback(t, n, network), sharedSecret, args), network
+}
+
+// Disturbed counts the times that data has waited at a cut.
+func (w *Network) Disturbed() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.disturbed
 }
 
 // Cut blocks the traffic from one node to another.
@@ -67,6 +84,7 @@ func (w *Network) await(d direction) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for w.cut[d] && !w.over {
+		w.disturbed++
 		w.cond.Wait()
 	}
 	return !w.over

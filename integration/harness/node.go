@@ -29,8 +29,8 @@ type Node struct {
 	args []string
 	// program is the binary to run. If it is empty, Binary is used.
 	program string
-	// released is set while the node is a member that runs the last release.
-	released bool
+	// defaultBalance leaves leaders.balance unset. The last release does not know the setting.
+	defaultBalance bool
 	// command is "dev", or "server" in a Cluster.
 	command string
 	// enter is a prefix for the command line, for example to enter a namespace.
@@ -125,6 +125,13 @@ func (n *Node) Launch() (ready func() error, err error) {
 // AddArgs extends the command line of the node's later starts.
 func (n *Node) AddArgs(args ...string) { n.args = slices.Concat(n.args, args) }
 
+// Use sets the binary of the node's later starts, which may be of any release. SetClock works if
+// the binary comes from BuildWithClock.
+func (n *Node) Use(program string) {
+	n.program, n.defaultBalance = program, true
+	n.AddArgs(clockFileEnv + "=" + n.clockFile())
+}
+
 func (n *Node) launch(stream, http, management string) (awaitReady func() error, err error) {
 	program := n.program
 	if program == "" {
@@ -138,7 +145,7 @@ func (n *Node) launch(stream, http, management string) (awaitReady func() error,
 	// Keep a nearly full test machine from raising disk alarms. Tests of low disks override these
 	// variables with flags.
 	environment := append(os.Environ(), "MILLRACE_DISK__FREE_MIN=67108864", "MILLRACE_DISK__FREE_MIN_PERCENT=0")
-	if n.command == "server" && !n.released { // most tests rely on leaders that stay put
+	if n.command == "server" && !n.defaultBalance { // most tests rely on leaders that stay put
 		environment = append(environment, "MILLRACE_LEADERS__BALANCE=off")
 	}
 	line = append(line, n.where...)

@@ -31,11 +31,17 @@ var buildReleased = sync.OnceValues(func() (string, error) {
 	if path := os.Getenv("MILLRACE_RELEASED"); path != "" {
 		return filepath.Abs(path)
 	}
+	return BuildCommit(releasedCommit)
+})
+
+// BuildCommit builds a commit of this repository, given by its hash, and keeps the binary in
+// build/released.
+func BuildCommit(commit string) (string, error) {
 	root, err := moduleRoot()
 	if err != nil {
 		return "", err
 	}
-	path := filepath.Join(root, "build", "released", releasedCommit, "millrace")
+	path := filepath.Join(root, "build", "released", commit, "millrace")
 	if _, err := os.Stat(path); err == nil {
 		return path, nil
 	}
@@ -44,7 +50,7 @@ var buildReleased = sync.OnceValues(func() (string, error) {
 		return "", err
 	}
 	defer os.RemoveAll(source)
-	if err := checkOut(root, releasedCommit, source); err != nil {
+	if err := checkOut(root, commit, source); err != nil {
 		return "", err
 	}
 	// Another process may be building it too, so rename the finished file into place.
@@ -53,10 +59,10 @@ var buildReleased = sync.OnceValues(func() (string, error) {
 	compile := exec.Command("go", "build", "-buildvcs=false", "-o", made, "./cmd/millrace")
 	compile.Dir = source
 	if out, err := compile.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build commit %s: %w\n%s", releasedCommit, err, out)
+		return "", fmt.Errorf("build commit %s: %w\n%s", commit, err, out)
 	}
 	return path, os.Rename(made, path)
-})
+}
 
 // checkOut puts a commit's files into a directory.
 func checkOut(root, commit, into string) error {
@@ -90,7 +96,7 @@ func StartReleasedCluster(t testing.TB, n int, args ...string) *Cluster {
 	}
 	c := prepareCluster(t, onLoopback(t, n, nil), sharedSecret, args)
 	for _, node := range c.Nodes {
-		node.program, node.released = program, true
+		node.program, node.defaultBalance = program, true
 	}
 	c.Restart(c.Nodes...)
 	return c
@@ -98,13 +104,13 @@ func StartReleasedCluster(t testing.TB, n int, args ...string) *Cluster {
 
 // TryUpgrade is TryRestart with the build that is tested.
 func (n *Node) TryUpgrade() error {
-	n.program, n.released = "", false
+	n.program, n.defaultBalance = "", false
 	return n.TryRestart()
 }
 
 // TryDowngrade is TryRestart with the last release.
 func (n *Node) TryDowngrade() error {
 	n.t.Helper()
-	n.program, n.released = Released(n.t), true
+	n.program, n.defaultBalance = Released(n.t), true
 	return n.TryRestart()
 }

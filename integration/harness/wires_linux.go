@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -28,6 +29,10 @@ type Wires struct {
 type Behaviour struct {
 	// Loss is the share of frames that are lost.
 	Loss float64
+	// Duplicate is the share of frames that arrive twice.
+	Duplicate float64
+	// Reorder is the share of frames that later frames overtake.
+	Reorder float64
 	// Delay is how long each frame is under way.
 	Delay time.Duration
 	// BytesPerSecond limits the bandwidth. 0 means no limit.
@@ -43,6 +48,8 @@ const (
 	// bandwidth. Like a real switch, a line drops the excess.
 	lineFrames  = 4096
 	lineBacklog = 200 * time.Millisecond
+	// reorderDelay is how long a reordered frame is held back.
+	reorderDelay = 30 * time.Millisecond
 )
 
 // line is one direction between two nodes.
@@ -50,11 +57,12 @@ type line struct {
 	frames chan underway
 	to     *os.File
 
-	mu     sync.Mutex // guards all below
-	cut    bool
-	is     Behaviour
-	random *rand.Rand
-	free   time.Time // when the queued frames will all have been sent
+	mu        sync.Mutex // guards all below
+	cut       bool
+	is        Behaviour
+	random    *rand.Rand
+	free      time.Time // when the queued frames will all have been sent
+	disturbed int       // frames that met a cut or a Behaviour
 }
 
 type underway struct {
@@ -113,7 +121,18 @@ func (n *namespace) send(outgoing map[byte]*line) {
 func (l *line) take(now time.Time, frame []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.cut || l.is.Loss > 0 && l.random.Float64() < l.is.Loss {
+	if l.cut || l.is != (Behaviour{}) {
+		l.disturbed++
+	}
+	if l.cut || l.random.Float64() < l.is.Loss {
+		return
+	}
+	frame = slices.Clone(frame)
+	if l.random.Float64() < l.is.Duplicate {
+		_, _ = l.to.Write(frame)
+	}
+	if l.random.Float64() < l.is.Reorder {
+		time.AfterFunc(l.is.Delay+reorderDelay, func() { _, _ = l.to.Write(frame) })
 		return
 	}
 	due := now
@@ -128,7 +147,7 @@ func (l *line) take(now time.Time, frame []byte) {
 		due = l.free
 	}
 	select {
-	case l.frames <- underway{due.Add(l.is.Delay), append([]byte(nil), frame...)}:
+	case l.frames <- underway{due.Add(l.is.Delay), frame}:
 	default: // too many are under way
 	}
 }
@@ -162,6 +181,16 @@ func (w *Wires) CutBoth(a, b *Node) {
 
 // Shape sets the loss, delay and bandwidth from one node to another.
 func (w *Wires) Shape(from, to *Node, as Behaviour) { w.change(from, to, func(l *line) { l.is = as }) }
+
+// Disturbed counts the frames that have met a cut or a Behaviour.
+func (w *Wires) Disturbed() (frames int) {
+	for _, l := range w.lines {
+		l.mu.Lock()
+		frames += l.disturbed
+		l.mu.Unlock()
+	}
+	return frames
+}
 
 // Unplug takes a node's interface down. Unlike with Cut, the node's kernel reports errors.
 func (w *Wires) Unplug(n *Node) { w.link(n, "down") }
