@@ -1,0 +1,110 @@
+package broker_test
+
+import (
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/broker"
+)
+
+// fakeLink carries requests from the entry node to the leader's at once, unless
+// a test cuts it or holds it up.
+type fakeLink struct {
+	entry, leader *broker.Broker
+
+	mu      sync.Mutex // guards all below
+	open    bool
+	holding bool // answers, until the link is cut
+	busy    int  // how many requests are refused for want of room
+	count   int  // of requests
+	heard   int  // of answers
+	waiting map[int]func(broker.Status, []byte, error)
+	methods map[broker.Method]int
+}
+
+func (l *fakeLink) Ask(
+	_ string, method broker.Method, body []byte, _ time.Time, done func(broker.Status, []byte, error),
+) error {
+	l.mu.Lock()
+	defer l.mu.Unlock() // in the order asked
+	switch {
+	case !l.open:
+		return broker.ErrPeerGone
+	case l.busy > 0:
+		l.busy--
+		return broker.ErrPeerBusy
+	}
+	l.count++
+	if l.methods == nil {
+		l.methods = map[broker.Method]int{}
+	}
+	l.methods[method]++
+	id := l.count
+	l.waiting[id] = done
+	l.leader.ServePeer(entryNode, method, append([]byte(nil), body...), func(status broker.Status, answer []byte) {
+		go l.answer(id, status, answer)
+	})
+	return nil
+}
+
+func (l *fakeLink) answer(id int, status broker.Status, body []byte) {
+	l.mu.Lock()
+	done := l.waiting[id]
+	if l.holding {
+		done = nil
+	} else {
+		delete(l.waiting, id)
+	}
+	l.mu.Unlock()
+	if done != nil {
+		done(status, body, nil)
+		l.mu.Lock()
+		l.heard++
+		l.mu.Unlock()
+	}
+}
+
+// answered tells whether the entry node has heard all answers.
+func (l *fakeLink) answered() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.heard == l.count
+}
+
+// cut breaks the link; what waits gets no answer. It stays so until mend.
+func (l *fakeLink) cut() {
+	l.mu.Lock()
+	lost := l.waiting
+	l.open, l.holding, l.waiting = false, false, map[int]func(broker.Status, []byte, error){}
+	l.mu.Unlock()
+	for _, done := range lost {
+		done(0, nil, broker.ErrPeerGone)
+	}
+	l.leader.PeerGone(entryNode)
+	l.entry.PeerGone(nodeName)
+}
+
+// hold has no request answered until the link is cut.
+func (l *fakeLink) hold() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.holding = true
+}
+
+func (l *fakeLink) mend() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.open = true
+}
+
+func (l *fakeLink) refuse(n int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.busy = n
+}
+
+func (l *fakeLink) asked(method broker.Method) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.methods[method]
+}

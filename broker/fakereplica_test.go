@@ -1,0 +1,290 @@
+package broker_test
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// fakeReplica is a log in memory without a group around it: a chunk for each
+// batch, committed at once unless a test holds the commit.
+type fakeReplica struct {
+	log         *segstore.Log
+	incarnation chunk.Incarnation
+	filterSize  int
+
+	mu         sync.Mutex
+	appended   chunk.Header // the last chunk
+	digest     chunk.Digest
+	commits    chunk.LSN
+	next       chunk.Offset // behind the last committed record
+	held       bool
+	waiting    []*replication.Batch
+	names      map[*replication.Publisher]string
+	owners     map[string]*replication.Publisher
+	sequences  map[string]uint64
+	offsets    map[string]chunk.Offset
+	watchers   map[int]func()
+	count      int
+	closed     bool
+	refuseWith error // what Publish answers instead
+	refuseOnce bool  // and then no more
+	stores     uint64
+	origins    map[string]replication.Origin // of the last store, with its place as Since
+}
+
+func newFakeReplica(log *segstore.Log, incarnation chunk.Incarnation, filterSize int) *fakeReplica {
+	r := &fakeReplica{
+		log: log, incarnation: incarnation, filterSize: filterSize,
+		names:     map[*replication.Publisher]string{},
+		owners:    map[string]*replication.Publisher{},
+		sequences: map[string]uint64{},
+		offsets:   map[string]chunk.Offset{},
+		watchers:  map[int]func(){},
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	barrier := segstore.NewChunk(0)
+	meta := r.metaLocked()
+	meta.Flags = chunk.FlagSegmentStart | chunk.FlagUnitStart | chunk.FlagEpochStart
+	barrier.Head, barrier.Header = chunk.BuildControl(chunk.Delta, meta, barrier.Head)
+	r.appendLocked(barrier)
+	r.commits = 1
+	r.log.SetCommit(1)
+	return r
+}
+
+// metaLocked continues the log.
+func (r *fakeReplica) metaLocked() *chunk.Meta {
+	return &chunk.Meta{
+		Incarnation: r.incarnation, LSN: r.appended.LSN + 1, Epoch: 1, DigestBefore: r.digest,
+		BaseOffset: r.appended.Next(), Timestamp: chunk.Timestamp(1000 + r.appended.LSN),
+	}
+}
+
+func (r *fakeReplica) appendLocked(c *segstore.Chunk) {
+	if err := r.log.Append(c); err != nil {
+		panic(err)
+	}
+	r.appended = c.Header
+	r.digest = c.Header.DigestAfter()
+	c.Release()
+}
+
+func (r *fakeReplica) Declare(reference string) (*replication.Publisher, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.closed {
+		return nil, replication.ErrClosed
+	}
+	p := new(replication.Publisher)
+	r.names[p] = reference
+	if reference != "" {
+		r.owners[reference] = p
+	}
+	return p, nil
+}
+
+func (r *fakeReplica) Publish(b *replication.Batch) {
+	r.mu.Lock()
+	name := r.names[b.Publisher]
+	var failure error
+	switch {
+	case r.closed:
+		failure = replication.ErrClosed
+	case r.refuseWith != nil:
+		failure = r.refuseWith
+	case name != "" && r.owners[name] != b.Publisher:
+		failure = replication.ErrFenced
+	}
+	if failure != nil {
+		if r.refuseOnce {
+			r.refuseWith, r.refuseOnce = nil, false
+		}
+		r.mu.Unlock()
+		b.Sink.Failed(b, failure)
+		return
+	}
+	r.storeLocked(b, name)
+	r.waiting = append(r.waiting, b)
+	held := r.held
+	r.mu.Unlock()
+	if !held {
+		r.commit()
+	}
+}
+
+func (r *fakeReplica) storeLocked(b *replication.Batch, name string) {
+	builder, filter := new(chunk.Builder), new(chunk.Filter)
+	var c *segstore.Chunk
+	begin := func() {
+		c = segstore.NewChunk(len(b.Data))
+		builder.Reset(c.Head, c.Data)
+		filter.Reset(r.filterSize)
+	}
+	finish := func() {
+		if builder.Entries() > 0 {
+			meta := r.metaLocked()
+			meta.Filter = filter.Bytes()
+			c.Head, c.Data, c.Header = builder.Finish(meta)
+			r.appendLocked(c)
+		}
+		begin()
+	}
+	begin()
+	from := uint32(0)
+	for i, id := range b.IDs {
+		entry := b.Data[from:b.Ends[i]]
+		from = b.Ends[i]
+		if name != "" {
+			if last, known := r.sequences[name]; known && id <= last {
+				continue
+			}
+			r.sequences[name] = id
+		}
+		records := uint32(1)
+		if b.Records != nil {
+			records = b.Records[i]
+		}
+		subBatch := entry[0]&0x80 != 0
+		if subBatch || !builder.Fits(len(entry), 1) {
+			finish()
+		}
+		builder.AppendRun(entry, 1, records)
+		var value []byte
+		if b.Filters != nil {
+			value = b.Filters[i]
+		}
+		filter.Add(value)
+		if subBatch {
+			finish()
+		}
+	}
+	finish()
+}
+
+// hold keeps what is published from being committed, until commit is called.
+func (r *fakeReplica) hold() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.held = true
+}
+
+// commit commits everything, and goes on doing so.
+func (r *fakeReplica) commit() {
+	r.mu.Lock()
+	r.held = false
+	r.commits, r.next = r.appended.LSN, r.appended.Next()
+	r.log.SetCommit(r.commits)
+	confirmed := r.waiting
+	r.waiting = nil
+	watchers := slices.Collect(maps.Values(r.watchers))
+	r.mu.Unlock()
+	for _, b := range confirmed {
+		b.Sink.Confirmed(b)
+	}
+	for _, wake := range watchers {
+		wake()
+	}
+}
+
+// advance says that one more chunk is committed, without having one.
+func (r *fakeReplica) advance() {
+	r.mu.Lock()
+	r.commits++
+	watchers := slices.Collect(maps.Values(r.watchers))
+	r.mu.Unlock()
+	for _, wake := range watchers {
+		wake()
+	}
+}
+
+func (r *fakeReplica) close() {
+	r.mu.Lock()
+	r.closed = true
+	r.mu.Unlock()
+}
+
+func (r *fakeReplica) fail(err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.refuseWith = err
+}
+
+// failOnce fails one batch.
+func (r *fakeReplica) failOnce(err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.refuseWith, r.refuseOnce = err, true
+}
+
+func (r *fakeReplica) Sequence(reference string, answer func(uint64, bool, error)) {
+	r.mu.Lock()
+	last, known := r.sequences[reference]
+	r.mu.Unlock()
+	go answer(last, known, nil)
+}
+
+func (r *fakeReplica) StoreOffset(reference string, offset chunk.Offset) error {
+	_, err := r.StoreOffsetFrom(replication.Origin{}, reference, offset)
+	return err
+}
+
+func (r *fakeReplica) StoreOffsetFrom(from replication.Origin, reference string, offset chunk.Offset) (uint64, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if last := r.origins[reference]; from.Since != 0 && last.Node != from.Node && last.Since >= from.Since {
+		return 0, replication.ErrOvertaken
+	}
+	r.stores++
+	reference = strings.Clone(reference) // the caller's bytes are used again
+	r.offsets[reference] = offset
+	if r.origins == nil {
+		r.origins = map[string]replication.Origin{}
+	}
+	r.origins[reference] = replication.Origin{Node: from.Node, Since: r.stores}
+	return r.stores, nil
+}
+
+func (r *fakeReplica) QueryOffset(reference string) (chunk.Offset, bool, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	offset, known := r.offsets[reference]
+	return offset, known, nil
+}
+
+func (r *fakeReplica) Committed() (chunk.LSN, chunk.Offset) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.commits, r.next
+}
+
+func (r *fakeReplica) Watch(wake func()) (cancel func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.count++
+	id := r.count
+	r.watchers[id] = wake
+	return func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		delete(r.watchers, id)
+	}
+}
+
+// watched is how many connections wait for the commit to advance.
+func (r *fakeReplica) watched() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.watchers)
+}
+
+func (r *fakeReplica) Attach(spec segstore.Spec) (*segstore.Reader, error) {
+	commit, _ := r.Committed()
+	return r.log.Attach(spec, commit)
+}
