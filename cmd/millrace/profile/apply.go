@@ -3,6 +3,7 @@ package profile
 import (
 	"cmp"
 	"fmt"
+	"os"
 	"strconv"
 	"strings"
 
@@ -24,6 +25,11 @@ func Apply(t *terminal.Terminal, flags *pflag.FlagSet) error {
 	}
 	if chosen.Changed && chosen.Value.String() == "" { // an unset variable must not select another cluster
 		return exit.Usage("--profile is empty").Suggest("millrace profile list", "--profile none    use no profile")
+	}
+	if path := t.Getenv("MILLRACE_PROFILES"); path != "" { // nor must a mistyped path
+		if _, err := os.Stat(path); err != nil {
+			return exit.Usage("can't find the file that MILLRACE_PROFILES names: %w", err).Suggest("--profile none    use no profile")
+		}
 	}
 	f, err := load(t)
 	if err != nil {
