@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// What can be wrong with a frame. Decoding wraps these in a *DecodeError.
+// The errors of a malformed frame. Decoding wraps these in a *DecodeError.
 var (
 	// ErrFrameTooLarge: the claimed size is above the limit in force.
 	ErrFrameTooLarge = errors.New("frame too large")

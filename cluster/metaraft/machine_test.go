@@ -24,8 +24,8 @@ func TestMachine_refusesASnapshotOfALaterVersion(t *testing.T) {
 	}
 }
 
-// What was published before is not shown or told again while it is applied
-// again, however many batches that takes.
+// While the machine replays old entries, it neither shows nor announces their states,
+// however many batches the replay takes.
 func TestMachine_holdsTheViewWhileItCatchesUp(t *testing.T) {
 	entry := func(index uint64, name string) *raft.Log {
 		command := catalog.Command{Body: &catalog.CreateVHost{Name: name}}

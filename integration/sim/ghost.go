@@ -166,7 +166,7 @@ func (ck *checker) observeCommit(n *node, s *stream) {
 }
 
 // take reads committed chunks from the log of the leader that committed them.
-// What its retention took in the same turn is read from another.
+// It reads from another replica the chunks that retention deleted in the same turn.
 func (ck *checker) take(n *node, s *stream, log *segstore.Log, commit chunk.LSN) {
 	w := ck.w
 	g := &s.ghost
@@ -277,7 +277,7 @@ func (ck *checker) committedRecord(s *stream, uid uint64, h *chunk.Header, evict
 		return
 	}
 	u := &w.load.uids[uid]
-	// What tracking had to forget may come again, from the id on that it then has.
+	// A reference that tracking had to forget may start again at any id.
 	forgotten := evicted[u.reference]
 	last, part := g.order[u.client], g.parts[u.client]
 	follows := u.id > last && u.part == 0 || u.id == last && u.part == part+1

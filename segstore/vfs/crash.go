@@ -22,7 +22,7 @@ const (
 // Tears is the set of contents that may follow the point where a file's last write was torn.
 type Tears uint8
 
-// What a torn write leaves of its rest.
+// The possible contents of the unwritten part of a torn write.
 const (
 	TearOld     Tears = 1 << iota // what was there before
 	TearZero                      // zeros
