@@ -13,7 +13,7 @@ type Kind string
 
 // The kinds of operations, with the fields of Op that each one uses.
 const (
-	Publish     Kind = "publish"     // Reference, and one span in Messages
+	Publish     Kind = "publish"     // Reference, Filter, and one span in Messages
 	Sequence    Kind = "sequence"    // Reference; Value is the last publishing id
 	Subscribe   Kind = "subscribe"   // Session, Offset, Filter; Reference names a group, and each turn is a session
 	Deliver     Kind = "deliver"     // Session, Offset, Messages, Chunk; Value is the committed offset
@@ -34,6 +34,9 @@ const (
 	Fail    Result = "fail"    // the broker refused it, so it has no effect
 	Unknown Result = "unknown" // it may take effect at any time, or never
 )
+
+// Final is the client that reads every replica after all other clients have stopped.
+const Final = "final"
 
 // Op is a client operation. Every operation has a timeout, and is recorded when it ends.
 type Op struct {
@@ -69,6 +72,9 @@ type Span struct {
 	First    uint64 `json:"first"`
 	Count    uint64 `json:"count"`
 }
+
+// Last returns the number of the last message.
+func (s Span) Last() uint64 { return s.First + s.Count - 1 }
 
 // Chunk holds the header fields that must be the same for every reader of a chunk.
 type Chunk struct {
@@ -136,6 +142,7 @@ type Usage struct {
 // Stream describes a stream that exists for the whole run. A zero limit is no limit.
 type Stream struct {
 	Name         string        `json:"name"`
+	MessageBytes uint64        `json:"message_bytes"` // of each body
 	SegmentBytes uint64        `json:"segment_bytes,omitempty"`
 	BytesMax     uint64        `json:"bytes_max,omitempty"`
 	AgeMax       time.Duration `json:"age_max,omitempty"`

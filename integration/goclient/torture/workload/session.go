@@ -1,0 +1,116 @@
+package workload
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/goclient/torture/history"
+	"github.com/millrace/millrace/wire"
+)
+
+const (
+	// timeout is how long a client waits for an answer before it reconnects.
+	timeout = 2 * time.Second
+	// stayMax bounds the time that a roaming client spends on one node.
+	stayMax = 12 * time.Second
+	forever = 1000 * time.Hour
+)
+
+// session is one client's work over one connection.
+type session struct {
+	*Workload
+	id          uint32
+	client      string
+	stream      *history.Stream
+	pace        time.Duration // the mean pause between two operations
+	lastSuccess *atomic.Int64
+	node        string // set by dial
+	disconnect  func() // set by dial
+}
+
+// behaviour runs one session of a client.
+type behaviour func(*session) error
+
+// start runs one session after the other until the workload stops.
+func (w *Workload) start(stream *history.Stream, name string, pace time.Duration, run behaviour) {
+	name += " of " + stream.Name
+	if w.succeeded[name] == nil {
+		w.succeeded[name] = new(atomic.Int64)
+	}
+	succeeded := w.succeeded[name]
+	w.running.Go(func() {
+		for w.sleep(pace) {
+			s := &session{Workload: w, id: w.ids.Add(1), client: name, stream: stream, pace: pace, lastSuccess: succeeded, disconnect: func() {}}
+			// Faults explain most errors, but an application would give up on this one.
+			if err := run(s); client.Code(err) == wire.CodeStreamDoesNotExist {
+				s.record(s.begin(history.Lookup, ""), history.Fail, err)
+			}
+			s.disconnect()
+		}
+	})
+}
+
+// pause returns false if the workload has been stopped.
+func (s *session) pause() bool { return s.sleep(rand.N(2 * s.pace)) }
+
+func (s *session) begin(kind history.Kind, reference string) history.Op {
+	return history.Op{Kind: kind, Start: s.recorder.Now(), Client: s.client, Node: s.node, Session: s.id, Stream: s.stream.Name, Reference: reference}
+}
+
+func (s *session) record(op history.Op, result history.Result, err error) {
+	op.End, op.Result = s.recorder.Now(), result
+	if err != nil {
+		op.Error = err.Error()
+	}
+	s.recorder.Record(history.Event{Op: &op})
+}
+
+// end records an operation whose outcome is unknown after any error. It returns err.
+func (s *session) end(op history.Op, err error) error {
+	if err != nil {
+		s.record(op, history.Unknown, err)
+	} else {
+		s.record(op, history.OK, nil)
+	}
+	return err
+}
+
+// progress notes that an operation has done the client's real work. Finish waits for that.
+func (s *session) progress(op history.Op) { s.lastSuccess.Store(int64(op.Start)) }
+
+// target says which node a client connects to.
+type target bool
+
+const (
+	anyNode   target = false
+	theLeader target = true
+)
+
+func (s *session) dial(to target) (*client.Conn, error) {
+	conn, err := s.dialNode(s.randomNode(), timeout)
+	if err != nil || to == anyNode {
+		return conn, err
+	}
+	addr, err := conn.Leader(s.ctx, s.stream.Name)
+	if err != nil {
+		return nil, err
+	}
+	conn.Abort()
+	for _, n := range *s.nodes.Load() {
+		if n.stream == addr {
+			return s.dialNode(n, timeout)
+		}
+	}
+	return nil, client.ErrNoLeader
+}
+
+func (s *session) dialNode(n node, timeout time.Duration) (*client.Conn, error) {
+	conn, err := client.Dial(context.Background(), client.Config{Addr: n.stream, Name: s.client, Timeout: timeout, Heartbeat: 2 * timeout})
+	if err == nil {
+		s.node, s.disconnect = n.name, conn.Abort
+	}
+	return conn, err
+}

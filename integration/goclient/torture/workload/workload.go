@@ -1,0 +1,166 @@
+// Package workload answers: what do clients do during a torture run?
+//
+// It runs the clients and records what they see. It judges nothing; package check does that. Read
+// startClients first. Each client is a function that works over one connection, and is called again
+// whenever it returns.
+package workload
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/goclient/torture/history"
+	"github.com/millrace/millrace/integration/harness"
+)
+
+// NodeArgs are the settings that the nodes need. They make handovers, retention and compaction
+// happen within seconds. Stored offsets stay in memory long enough that their loss would show.
+var NodeArgs = []string{
+	"--stream-group-patience", "3s", "--retention-interval", "1s",
+	"--tracking-control-roll-bytes", "2048", "--tracking-interval-min", "2s",
+}
+
+var (
+	ledger    = &history.Stream{Name: "ledger", MessageBytes: 100, SegmentBytes: 256 << 10}
+	official  = &history.Stream{Name: "official", MessageBytes: 100}
+	contended = &history.Stream{Name: "contended", MessageBytes: 100, SegmentBytes: 256 << 10}
+	sized     = &history.Stream{Name: "sized", MessageBytes: 2000, SegmentBytes: 64 << 10, BytesMax: 512 << 10}
+	aged      = &history.Stream{Name: "aged", MessageBytes: 100, AgeMax: 20 * time.Second}
+	compacted = &history.Stream{Name: "compacted", MessageBytes: 30}
+
+	streams = []*history.Stream{ledger, official, contended, sized, aged, compacted}
+)
+
+// Streams names the streams that exist for the whole run. The first has the most clients.
+func Streams() (names []string) {
+	for _, s := range streams {
+		names = append(names, s.Name)
+	}
+	return names
+}
+
+// Workload is the running clients of one cluster.
+type Workload struct {
+	// Patience is how long Finish waits for the cluster to recover.
+	Patience time.Duration
+
+	t        testing.TB
+	cluster  *harness.Cluster
+	recorder *history.Recorder
+	nodes    atomic.Pointer[[]node]
+	ids      atomic.Uint32 // numbers producers and sessions
+
+	ctx     context.Context // ends with Stop
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+	// succeeded holds the start of each client's last successful operation. Clients that take turns
+	// share a name.
+	succeeded map[string]*atomic.Int64
+}
+
+// node is a copy of a node's addresses, because a restart writes to the harness.Node.
+type node struct{ name, stream, http string }
+
+// Start creates the streams and starts the clients. The seed sets their pace.
+func Start(t testing.TB, cluster *harness.Cluster, recorder *history.Recorder, seed uint64) *Workload {
+	t.Helper()
+	w := &Workload{Patience: 150 * time.Second, t: t, cluster: cluster, recorder: recorder, succeeded: map[string]*atomic.Int64{}}
+	w.ctx, w.cancel = context.WithCancel(context.Background())
+	t.Cleanup(w.Stop)
+	w.SetNodes(cluster.Nodes)
+	if err := w.createStreams(); err != nil {
+		t.Fatal(err)
+	}
+	w.running.Go(w.watchLeaders)
+	w.startClients(time.Duration(80+seed%5*10) * time.Millisecond)
+	return w
+}
+
+func (w *Workload) startClients(pace time.Duration) {
+	w.start(ledger, "named publisher", pace, namedPublisher(w.ids.Add(1), declareAt(theLeader)))
+	w.start(ledger, "forwarded publisher", 2*pace, namedPublisher(w.ids.Add(1), declareAt(anyNode)))
+	w.start(ledger, "unnamed publisher", 2*pace, unnamedPublisher(declareAt(anyNode)))
+	w.start(ledger, "filtering consumer", pace, consumer(red, stayMax))
+	w.start(ledger, "offset writer", pace, offsetWriter("single", theLeader, rising()))
+
+	w.start(official, "named publisher", 3*pace, namedPublisher(w.ids.Add(1), declareOfficial))
+	w.start(official, "unnamed publisher", 3*pace, unnamedPublisher(declareOfficial))
+	w.start(official, "official consumer", 3*pace, officialConsumer())
+	w.start(official, "offset writer", 3*pace, officialOffsetWriter(rising()))
+
+	w.start(sized, "named publisher", 2*pace, namedPublisher(w.ids.Add(1), declareAt(theLeader)))
+	w.start(sized, "offset writer", 2*pace, offsetWriter("single", anyNode, rising()))
+	w.start(aged, "named publisher", 4*pace, namedPublisher(w.ids.Add(1), declareAt(anyNode)))
+	w.start(compacted, "unnamed publisher", 5*pace, unnamedPublisher(declareAt(theLeader)))
+
+	member, values := groupMember(), scattered()
+	for i := range 3 {
+		w.start(ledger, "group", pace, member)
+		w.start(contended, "contenders", pace, contender)
+		w.start(compacted, fmt.Sprint("offset writer ", i), 2*pace, offsetWriter("shared", anyNode, values))
+		w.start(&history.Stream{Name: "temporary"}, fmt.Sprint("creator ", i), 8*pace, creator())
+	}
+	for _, s := range streams {
+		w.start(s, "consumer", pace, consumer("", forever))
+	}
+}
+
+func (w *Workload) createStreams() error {
+	conn, err := client.Dial(w.ctx, client.Config{Addrs: w.cluster.Addrs(), Timeout: time.Minute})
+	if err != nil {
+		return err
+	}
+	defer conn.Abort()
+	for _, s := range streams {
+		arguments := map[string]string{"initial-cluster-size": fmt.Sprint(len(w.cluster.Nodes)), "queue-leader-locator": "balanced"}
+		if s.SegmentBytes > 0 {
+			arguments["stream-max-segment-size-bytes"] = fmt.Sprint(s.SegmentBytes)
+		}
+		if s.BytesMax > 0 {
+			arguments["max-length-bytes"] = fmt.Sprint(s.BytesMax)
+		}
+		if s.AgeMax > 0 {
+			arguments["max-age"] = fmt.Sprintf("%.0fs", s.AgeMax.Seconds())
+		}
+		if err := conn.Create(w.ctx, s.Name, arguments); err != nil {
+			return fmt.Errorf("create stream %s: %w", s.Name, err)
+		}
+		w.recorder.Record(history.Event{Stream: s})
+	}
+	return nil
+}
+
+// SetNodes tells the clients which nodes they may connect to.
+func (w *Workload) SetNodes(nodes []*harness.Node) {
+	var list []node
+	for _, n := range nodes {
+		list = append(list, node{n.Name, n.Stream, n.HTTP})
+	}
+	w.nodes.Store(&list)
+}
+
+func (w *Workload) randomNode() node {
+	nodes := *w.nodes.Load()
+	return nodes[rand.N(len(nodes))]
+}
+
+// Stop ends the clients, and waits until they have recorded their last operations.
+func (w *Workload) Stop() {
+	w.cancel()
+	w.running.Wait()
+}
+
+// sleep returns false if the workload has been stopped.
+func (w *Workload) sleep(d time.Duration) bool {
+	select {
+	case <-time.After(d):
+	case <-w.ctx.Done():
+	}
+	return w.ctx.Err() == nil
+}
