@@ -3,6 +3,7 @@ module github.com/millrace/millrace/integration/goclient
 go 1.26.0
 
 require (
+	github.com/anishathalye/porcupine v1.3.1
 	github.com/millrace/millrace v0.0.0
 	github.com/rabbitmq/rabbitmq-stream-go-client v1.8.3
 )

@@ -1,0 +1,80 @@
+package check
+
+import (
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/integration/goclient/torture/history"
+)
+
+// The stated limits. The checkers multiply them by tolerance.
+const (
+	recoveryWithin   = 30 * time.Second
+	confirmAfterKill = 3 * time.Second
+	confirmAfterCut  = 10 * time.Second
+)
+
+// recovered is V23.
+func recovered(v *verdict, h *history.History) {
+	for _, r := range h.Recoveries {
+		if v.Judged++; r.Error != "" || r.End-r.Start > tolerance*recoveryWithin {
+			v.failAt(r.End, "%s: not recovered after %v: %s", r.What, (r.End - r.Start).Round(time.Second), r.Error)
+		}
+	}
+}
+
+var crashed = regexp.MustCompile(`(?m)^(panic|fatal error): `)
+
+// nodesSurvive is V24. A node leaks if it stays far above the peak of all nodes' first samples.
+func nodesSurvive(v *verdict, h *history.History) {
+	const samples = 5
+	for _, e := range h.Exits {
+		if v.Judged++; !e.Expected || crashed.MatchString(e.Log) {
+			v.failAt(e.At, "node %s has ended: %s", e.Node, e.Log)
+		}
+	}
+	nodes := groupBy(h.Usage, func(u *history.Usage) string { return u.Node })
+	var early history.Usage
+	for _, usage := range nodes {
+		for _, u := range usage[:min(samples, len(usage))] {
+			early.Resident, early.Descriptors = max(early.Resident, u.Resident), max(early.Descriptors, u.Descriptors)
+		}
+	}
+	for _, usage := range nodes {
+		high := 0
+		for _, u := range usage {
+			if v.Judged++; u.Resident <= tolerance*early.Resident && u.Descriptors <= tolerance*early.Descriptors {
+				high = 0
+			} else if high++; high == samples {
+				v.failAt(u.At, "node %s has grown from %d MiB and %d descriptors to %d MiB and %d",
+					u.Node, early.Resident>>20, early.Descriptors, u.Resident>>20, u.Descriptors)
+			}
+		}
+	}
+}
+
+// confirmsFlow is V26. It leaves out the official client, which adds pauses of its own. A wait that
+// never ends is left to V23.
+func confirmsFlow(v *verdict, s *stream) {
+	const step = 100 * time.Millisecond
+	confirmed := filter(s.ops[history.Publish], func(op *history.Op) bool { return succeeded(op) && op.Node != "" })
+	for _, confirms := range groupBy(confirmed, func(op *history.Op) string { return op.Client }) {
+		for i, op := range confirms[1:] {
+			v.Judged++
+			last, limit := confirms[i], tolerance*confirmAfterKill
+			meanwhile := s.faults.during(last.End, op.End)
+			if slices.ContainsFunc(meanwhile, func(f *history.Fault) bool { return f.Effect == history.Impaired }) {
+				limit = tolerance * confirmAfterCut
+			}
+			for since, at := last.End, last.End; op.End-since > limit; at += step {
+				if !s.hasMajority(meanwhile.during(at, at+step), at) {
+					since = at + step
+				} else if at-since > limit {
+					v.fail(ops{op, last}, "%s got no confirm for over %v, although a majority worked", op.Client, limit)
+					break
+				}
+			}
+		}
+	}
+}
