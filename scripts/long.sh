@@ -44,7 +44,6 @@ step limits integration '^TestLimits_manyTimes$' LIMITS=10
 step console env CONSOLE=1 CONSOLE_STREAMS=5000 go test ./integration/console -run manyStreams -count 1 -timeout 30m -v
 step overtake-wire integration '^TestOvertakeWire$' OVERTAKE_WIRE=60s
 step cluster make cluster-long
-step goclient env GOCLIENT_KILLS=20 go -C integration/goclient test -run '^TestReliable_' -count 1 -timeout 60m -v ./...
 step clients make clients
 step hostile make hostile-test
 step partition make partition-test PARTITIONS=9

@@ -16,7 +16,6 @@ type balancer struct {
 	listener net.Listener
 	nodes    []string
 	next     atomic.Int64
-	taken    atomic.Int64 // connections
 }
 
 const segmentBytes = 8 << 10
@@ -44,7 +43,6 @@ func startBalancer(t *testing.T, nodes []string) *balancer {
 			if err != nil {
 				return // closed
 			}
-			b.taken.Add(1)
 			go b.serve(conn)
 		}
 	}()

@@ -3,6 +3,7 @@ package goclient
 import (
 	"context"
 	"fmt"
+	"testing"
 	"time"
 
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/ha"
@@ -12,16 +13,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// doomed is a stream that is deleted while its reliable clients look for its
-// leader, which was killed.
-type doomed struct {
-	w        *town
-	leader   *harness.Node
-	producer *producer
-	consumer *consumer
-}
-
 const (
+	// doomedName is a stream that is deleted while its clients look for its killed leader.
 	doomedName = "doomed"
 	// Every node must forget a deleted stream within goneWithin. The test keeps asking for
 	// goneFor.
@@ -30,27 +23,14 @@ const (
 	goneFor    = 2 * time.Second
 )
 
-func (w *town) doom(leader *harness.Node) *doomed {
-	w.t.Helper()
-	w.create(leader, doomedName)
-	env, ledger := environmentOf(w.t, w.cluster.Addrs(), nil), harness.NewLedger()
-	return &doomed{
-		w: w, leader: leader,
-		producer: startProducer(w.t, env, doomedName, "doomed: producer", 1, ledger, true),
-		consumer: startConsumer(w.t, env, doomedName, "doomed: consumer", 1, ledger),
-	}
-}
-
-// remove deletes the stream and asks every node about it. Once the deletion is
+// deleteDoomed deletes the stream and asks every node about it. Once the deletion is
 // confirmed, the answer must be "does not exist", never "not available".
-func (d *doomed) remove() {
-	w := d.w
-	w.t.Helper()
-	nodes := w.cluster.Others(d.leader)
-	conn := w.dial(nodes[0])
+func deleteDoomed(t *testing.T, nodes []*harness.Node) {
+	t.Helper()
+	conn := dial(t, nodes[0])
 	defer conn.Close()
-	if err := conn.Delete(w.t.Context(), doomedName); err != nil {
-		w.t.Fatalf("delete: %v", err)
+	if err := conn.Delete(t.Context(), doomedName); err != nil {
+		t.Fatalf("delete: %v", err)
 	}
 	deleted := time.Now()
 	var last time.Duration // when a node still knew it
@@ -58,38 +38,37 @@ func (d *doomed) remove() {
 	for time.Since(deleted) < goneFor {
 		for _, n := range nodes {
 			asked := time.Since(deleted)
-			for command, code := range d.ask(n) {
+			for command, code := range askAboutDoomed(t, n) {
 				if code != wire.CodeStreamDoesNotExist {
 					last, what = asked, fmt.Sprintf("%s on %s: %s", command, n.Name, code)
 				}
 			}
 		}
 	}
-	w.t.Logf("FIGURE official Go client, cluster: a stream deleted while its leader is dead is still known for %d ms, goal %d ms", last.Milliseconds(), goneWithin.Milliseconds())
+	t.Logf("FIGURE official Go client, cluster: a stream deleted while its leader is dead is still known for %d ms, goal %d ms", last.Milliseconds(), goneWithin.Milliseconds())
 	if last > goneMax {
-		w.t.Errorf("%v after the deletion: %s", last, what)
+		t.Errorf("%v after the deletion: %s", last, what)
 	}
 }
 
-// ask sends a node every command that names a stream.
-func (d *doomed) ask(n *harness.Node) map[string]wire.ResponseCode {
-	w := d.w
-	w.t.Helper()
-	ctx, cancel := context.WithTimeout(w.t.Context(), hangs)
+// askAboutDoomed sends a node every command that names a stream.
+func askAboutDoomed(t *testing.T, n *harness.Node) map[string]wire.ResponseCode {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), hangs)
 	defer cancel()
-	conn := w.dial(n)
+	conn := dial(t, n)
 	defer conn.Close()
 	answer := func(err error) wire.ResponseCode {
 		code := client.Code(err)
 		if code == 0 {
-			w.t.Fatalf("ask %s: %v", n.Name, err)
+			t.Fatalf("ask %s: %v", n.Name, err)
 		}
 		return code
 	}
 	codes := map[string]wire.ResponseCode{}
 	m, err := conn.Metadata(ctx, doomedName)
 	if err != nil {
-		w.t.Fatal(err)
+		t.Fatal(err)
 	}
 	codes["metadata"] = m.Streams.Slice()[0].Code
 	_, err = conn.Stats(ctx, doomedName)
@@ -110,16 +89,16 @@ func (d *doomed) ask(n *harness.Node) map[string]wire.ResponseCode {
 	return codes
 }
 
-// end waits until the clients have given up on the deleted stream. It checks that the
+// awaitGivenUp waits until the clients have given up on the deleted stream. It checks that the
 // node that was down also knows of the deletion.
-func (d *doomed) end() {
-	d.w.t.Helper()
-	eventually(d.w.t, "the deleted stream's reliable clients give up", goesOnMax, func() bool {
-		return d.producer.reliable.GetStatus() == ha.StatusClosed && d.consumer.reliable.GetStatus() == ha.StatusClosed
+func awaitGivenUp(t *testing.T, d *application, restarted *harness.Node) {
+	t.Helper()
+	eventually(t, "the deleted stream's reliable clients give up", recoveryMax, func() bool {
+		return d.producer.GetStatus() == ha.StatusClosed && d.consumer.GetStatus() == ha.StatusClosed
 	})
-	for command, code := range d.ask(d.leader) {
+	for command, code := range askAboutDoomed(t, restarted) {
 		if code != wire.CodeStreamDoesNotExist {
-			d.w.t.Errorf("%s on %s, which was down when the stream was deleted: %s", command, d.leader.Name, code)
+			t.Errorf("%s on %s, which was down when the stream was deleted: %s", command, restarted.Name, code)
 		}
 	}
 }

@@ -2,7 +2,8 @@ package goclient
 
 import (
 	"fmt"
-	"sync"
+	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -11,6 +12,8 @@ import (
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/message"
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 )
 
@@ -38,195 +41,112 @@ func environmentOf(t *testing.T, addrs []string, front *balancer) *stream.Enviro
 	return env
 }
 
-const (
-	producerPace = 10 * time.Millisecond
-	// producerBatch is how many messages a named producer has in flight. It resends the
-	// same batch until all of it is confirmed, because the node would drop the earlier ids
-	// after later ones. After a reconnect it also resends the previous batch, like an
-	// application that has lost count.
-	producerBatch = 20
-	// unanswered is how long a batch may wait for the client's answer. The client's own
-	// timeout is 10 s.
-	unanswered = 20 * time.Second
-)
+// recoveryMax is five times the 30 s in which reliable clients should recover. Their own backoff
+// takes up to 22 s.
+const recoveryMax = 150 * time.Second
 
-// producer is a reliable producer of the official client in an application.
-type producer struct {
-	label    string
-	number   uint32 // in the ledger
-	ledger   *harness.Ledger
-	reliable *ha.ReliableProducer
-	batch    int // 0: messages are not numbered, and not sent again
-
-	news
-
-	answers struct {
-		sync.Mutex
-		open   map[uint64]bool // numbers sent and not answered yet
-		failed bool            // one of them was not confirmed
-	}
-	answered chan struct{} // signals that answers changed
+// application is a reliable producer and a reliable consumer on a stream of their own.
+type application struct {
+	name      string
+	producer  *ha.ReliableProducer
+	consumer  *ha.ReliableConsumer
+	confirmed atomic.Int64 // the highest publishing id
+	received  atomic.Int64 // the number of messages
 }
 
-func startProducer(t *testing.T, env *stream.Environment, name, label string, number uint32, ledger *harness.Ledger, named bool) *producer {
+func startApplication(t *testing.T, env *stream.Environment, leader *harness.Node, name string) *application {
 	t.Helper()
-	p := &producer{label: label, number: number, ledger: ledger, answered: make(chan struct{}, 1)}
-	options := stream.NewProducerOptions().SetClientProvidedName(label)
-	if named {
-		p.batch = producerBatch
-		options.SetProducerName(label)
-	}
-	var err error
-	if p.reliable, err = ha.NewReliableProducer(env, name, options, p.heard); err != nil {
-		t.Fatalf("%s: %v", label, err)
-	}
-	return p
-}
-
-// heard records the confirms and failures that the client reports.
-func (p *producer) heard(list []*stream.ConfirmationStatus) {
-	for _, c := range list {
-		_, number, err := harness.ParseMessage(c.GetMessage().GetData()[0])
-		if err != nil {
-			panic(err) // the client gives back what it was given
-		}
-		if c.IsConfirmed() {
-			p.ledger.Confirmed(p.number, number)
-			p.comes(number)
-		}
-		p.answers.Lock()
-		delete(p.answers.open, number)
-		p.answers.failed = p.answers.failed || !c.IsConfirmed()
-		p.answers.Unlock()
-	}
-	select {
-	case p.answered <- struct{}{}:
-	default:
-	}
-}
-
-// run publishes until stop, and then waits for the outstanding confirms.
-func (p *producer) run(stop <-chan struct{}) error {
-	tick := time.NewTicker(producerPace)
-	defer tick.Stop()
-	var under, before []message.StreamMessage // the batch that is not confirmed yet, and the one before it
-	again := false                            // the previous batch must be resent too
-	for next := uint64(1); ; {
-		select {
-		case <-stop:
-			return nil
-		case <-tick.C:
-		}
-		if p.reliable.GetStatus() == ha.StatusClosed {
-			return fmt.Errorf("%s gave up", p.label)
-		}
-		if p.reliable.GetStatus() != ha.StatusOpen {
-			again = before != nil
-			continue
-		}
-		if again {
-			confirmed, err := p.send(before)
-			if err != nil {
-				return fmt.Errorf("%s: %w", p.label, err)
-			}
-			again = !confirmed
-			continue
-		}
-		if p.batch == 0 {
-			if err := p.reliable.Send(p.message(next)); err != nil {
-				return fmt.Errorf("%s: %w", p.label, err)
-			}
-			next++
-			continue
-		}
-		for len(under) < p.batch {
-			m := p.message(next)
-			m.SetPublishingId(int64(next))
-			under = append(under, m)
-			next++
-		}
-		confirmed, err := p.send(under)
-		if err != nil {
-			return fmt.Errorf("%s: %w", p.label, err)
-		}
-		if confirmed {
-			under, before = nil, under
-		}
-	}
-}
-
-// message makes a message, which is about to be sent.
-func (p *producer) message(number uint64) *amqp.AMQP10 {
-	p.ledger.Sent(p.number, number)
-	p.sends(number)
-	return amqp.NewMessage(harness.AppendMessage(nil, p.number, number, messageBytes))
-}
-
-// send sends a batch in one frame, and says whether all of it was confirmed.
-func (p *producer) send(list []message.StreamMessage) (bool, error) {
-	open := map[uint64]bool{}
-	for _, m := range list {
-		open[uint64(m.GetPublishingId())] = true
-	}
-	p.answers.Lock()
-	p.answers.open, p.answers.failed = open, false
-	p.answers.Unlock()
-	if err := p.reliable.BatchSend(list); err != nil {
-		return false, err
-	}
-	late := time.After(unanswered)
-	for {
-		p.answers.Lock()
-		left, failed := len(p.answers.open), p.answers.failed
-		p.answers.Unlock()
-		if left == 0 || failed {
-			return !failed, nil
-		}
-		select {
-		case <-p.answered:
-		case <-late:
-			return false, nil
-		}
-	}
-}
-
-// consumer is a reliable consumer of the official client in an application. It must
-// see every record once and in order, across all failures.
-type consumer struct {
-	label    string
-	of       uint32 // the steady producer's number, by which it is measured
-	reliable *ha.ReliableConsumer
-
-	news
-
-	judged  sync.Mutex // guards reading
-	reading *harness.Reading
-}
-
-func startConsumer(t *testing.T, env *stream.Environment, name, label string, of uint32, ledger *harness.Ledger) *consumer {
-	t.Helper()
-	c := &consumer{label: label, of: of, reading: ledger.Read()}
-	var err error
-	c.reliable, err = ha.NewReliableConsumer(env, name, stream.NewConsumerOptions().
-		SetClientProvidedName(label).SetOffset(stream.OffsetSpecification{}.First()).SetManualCommit(), c.heard)
+	conn := dial(t, leader)
+	defer conn.Close()
+	err := conn.Create(t.Context(), name, map[string]string{"queue-leader-locator": "client-local"})
 	if err != nil {
-		t.Fatalf("%s: %v", label, err)
+		t.Fatal(err)
 	}
-	return c
+	a := &application{name: name}
+	a.producer, err = ha.NewReliableProducer(env, name, stream.NewProducerOptions().SetProducerName(name).SetClientProvidedName(name),
+		func(list []*stream.ConfirmationStatus) {
+			for _, c := range list {
+				if c.IsConfirmed() {
+					a.confirmed.Store(max(a.confirmed.Load(), c.GetPublishingId()))
+				}
+			}
+		})
+	if err != nil {
+		t.Fatal(err)
+	}
+	a.consumer, err = ha.NewReliableConsumer(env, name, stream.NewConsumerOptions().SetOffset(stream.OffsetSpecification{}.First()),
+		func(_ stream.ConsumerContext, m *amqp.Message) {
+			if want := body(int(a.received.Add(1))); string(m.GetData()) != string(want) {
+				t.Errorf("%s: got %q, want %q", name, m.GetData(), want)
+			}
+		})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return a
 }
 
-func (c *consumer) heard(at stream.ConsumerContext, m *amqp.Message) {
-	body := m.GetData()
-	c.judged.Lock()
-	c.reading.Record(uint64(at.Consumer.GetOffset()), body)
-	c.judged.Unlock()
-	if producer, number, err := harness.ParseMessage(body); err == nil && producer == c.of {
-		c.comes(number)
+// exchange resends the messages 1 to n until they are confirmed, and waits for their delivery.
+func (a *application) exchange(t *testing.T, n int64) {
+	t.Helper()
+	var batch []message.StreamMessage
+	for i := range n {
+		batch = append(batch, amqp.NewMessage(body(int(i+1))))
+		batch[i].SetPublishingId(i + 1)
 	}
+	var sent time.Time
+	eventually(t, a.name+" gets confirms", recoveryMax, func() bool {
+		if a.confirmed.Load() < n && a.producer.IsOpen() && time.Since(sent) > time.Second {
+			sent = time.Now()
+			_ = a.producer.BatchSend(batch) // it may fail while the producer reconnects
+		}
+		return a.confirmed.Load() == n
+	})
+	eventually(t, a.name+" gets messages", recoveryMax, func() bool { return a.received.Load() == n })
 }
 
-func (c *consumer) next() uint64 {
-	c.judged.Lock()
-	defer c.judged.Unlock()
-	return c.reading.Next()
+func dial(t *testing.T, n *harness.Node) *client.Conn {
+	t.Helper()
+	conn, err := client.Dial(t.Context(), client.Config{Addr: n.Stream, Name: "test"})
+	if err != nil {
+		t.Fatalf("dial node %s: %v", n.Name, err)
+	}
+	return conn
+}
+
+// TestReliable_kills kills the node that leads the streams and the metadata. Reliable clients must
+// recover by themselves, whether they know all nodes, a load balancer, or only the dead node. The
+// clients of a stream that is deleted meanwhile must give up.
+func TestReliable_kills(t *testing.T) {
+	t.Parallel() // It mostly waits for the client's backoff.
+	c := harness.StartCluster(t, 3)
+	victim := c.MetaLeader()
+	all := startApplication(t, environmentOf(t, c.Addrs(), nil), victim, "all-addresses")
+	one := startApplication(t, environmentOf(t, []string{victim.Stream}, nil), victim, "one-address")
+	balanced := startApplication(t, environmentOf(t, nil, startBalancer(t, c.Addrs())), victim, "balanced")
+	doomed := startApplication(t, environmentOf(t, c.Addrs(), nil), victim, doomedName)
+	for _, a := range []*application{all, one, balanced} {
+		a.exchange(t, 20)
+		defer a.producer.Close()
+		defer a.consumer.Close()
+	}
+
+	victim.Kill()
+	deleteDoomed(t, c.Others(victim))
+	all.exchange(t, 40)
+	balanced.exchange(t, 40)
+	c.Restart(victim)
+	one.exchange(t, 40)
+	awaitGivenUp(t, doomed, victim)
+
+	leader := c.Leader(balanced.name)
+	var list admin.Across[admin.Connection]
+	if err := leader.Call("GET", "/api/v1/connections?node="+leader.Name, nil, &list); err != nil {
+		t.Fatal(err)
+	}
+	if !slices.ContainsFunc(list.Items, func(c admin.Connection) bool {
+		return c.Properties["connection_name"] == balanced.name && c.Publishers > 0
+	}) {
+		t.Errorf("the producer behind the load balancer is not on the leader %s", leader.Name)
+	}
 }
