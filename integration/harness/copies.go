@@ -39,7 +39,7 @@ func newCopy(where string, first chunk.Offset) Copy {
 // add appends the next user chunk and checks that there is no gap in the offsets.
 func (c *Copy) add(h *chunk.Header) {
 	if h.BaseOffset != c.Next {
-		c.fail("K2: a chunk begins at offset %d where %d is due", h.BaseOffset, c.Next)
+		c.fail("V10: a chunk begins at offset %d where %d is due", h.BaseOffset, c.Next)
 	}
 	c.Chunks = append(c.Chunks, Line{h.BaseOffset, h.Records, h.Timestamp, h.Epoch, h.DataCRC})
 	c.Next = h.Next()

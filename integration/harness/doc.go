@@ -2,5 +2,5 @@
 //
 // Node and Cluster run the real binary on free ports, and can kill or pause it. Network and Wires
 // partition the nodes, and files.go damages their files. Ledger compares a stream with what was
-// sent and confirmed (checks K1 to K6). The harness sees only a node's ports, files and output.
+// sent and confirmed. The harness sees only a node's ports, files and output.
 package harness

@@ -11,14 +11,13 @@ import (
 // Ledger records what producers sent and what was confirmed. It checks a reader's view against
 // that:
 //
-//	K1  every confirmed message is there exactly once
-//	K2  offsets are dense and grow by one
-//	K3  the same offset gives the same bytes in every reading
-//	K4  first and next offset never step back
-//	K6  nothing is there that was not sent
+//	V1  every confirmed message is there, and only once (V4)
+//	V10 offsets are dense and grow by one
+//	V6  the same offset gives the same bytes in every reading
+//	V12 first and next offset never step back
+//	V2  nothing is there that was not sent
 //
-// It also checks that each producer's messages are in order. Node checks K5: a restarted node is
-// usable within 30 s.
+// It also checks that each producer's messages are in order. INVARIANTS.md has the numbers.
 type Ledger struct {
 	mu        sync.Mutex // guards all below
 	producers map[uint32]*account
@@ -77,12 +76,12 @@ func (l *Ledger) account(producer uint32) *account {
 	return a
 }
 
-// Bounds checks K4 for the first and next offset that the node reports.
+// Bounds checks V12 for the first and next offset that the node reports.
 func (l *Ledger) Bounds(first, next uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if first < l.first || next < l.next {
-		return fmt.Errorf("K4: offsets %d up to %d stepped back from %d up to %d", first, next, l.first, l.next)
+		return fmt.Errorf("V12: offsets %d up to %d stepped back from %d up to %d", first, next, l.first, l.next)
 	}
 	l.first, l.next = first, next
 	return nil
@@ -114,13 +113,13 @@ func (r *Reading) Record(offset uint64, body []byte) {
 		r.from, r.next, r.begun = offset, offset, true
 	}
 	if offset != r.next {
-		r.fail("K2: offset %d where %d is due", offset, r.next)
+		r.fail("V10: offset %d where %d is due", offset, r.next)
 	}
 	r.next = offset + 1
 	r.hashes = append(r.hashes, maphash.Bytes(r.ledger.seed, body))
 	producer, counter, err := ParseMessage(body)
 	if err != nil {
-		r.fail("K6: offset %d: %w", offset, err)
+		r.fail("V2: offset %d: %w", offset, err)
 		return
 	}
 	r.judge(offset, producer, counter)
@@ -132,7 +131,7 @@ func (r *Reading) judge(offset uint64, producer uint32, counter uint64) {
 	never := !known || counter == 0 || counter > a.sent
 	r.ledger.mu.Unlock()
 	if never {
-		r.fail("K6: offset %d holds message %d of producer %d, which was never sent", offset, counter, producer)
+		r.fail("V2: offset %d holds message %d of producer %d, which was never sent", offset, counter, producer)
 		return
 	}
 	of := r.found[producer]
@@ -142,7 +141,7 @@ func (r *Reading) judge(offset uint64, producer uint32, counter uint64) {
 	}
 	switch {
 	case of[counter]:
-		r.fail("K1: message %d of producer %d stands twice, again at offset %d", counter, producer, offset)
+		r.fail("V4: message %d of producer %d stands twice, again at offset %d", counter, producer, offset)
 	case counter < r.last[producer]:
 		r.fail("order: message %d of producer %d stands behind %d, at offset %d", counter, producer, r.last[producer], offset)
 	}
@@ -162,8 +161,8 @@ func (r *Reading) Next() uint64 { return r.next }
 // Count is how many records the reading took.
 func (r *Reading) Count() int { return len(r.hashes) }
 
-// End finishes the reading. It must have found every message confirmed before it began (K1), and
-// everything that earlier readings saw, unchanged (K3).
+// End finishes the reading. It must have found every message confirmed before it began (V1), and
+// everything that earlier readings saw, unchanged (V6).
 func (r *Reading) End() error {
 	l := r.ledger
 	l.mu.Lock()
@@ -177,14 +176,14 @@ func (r *Reading) End() error {
 		}
 		if len(missing) > 0 {
 			slices.Sort(missing)
-			r.fail("K1: %d confirmed messages of producer %d are gone, the first is %d", len(missing), producer, missing[0])
+			r.fail("V1: %d confirmed messages of producer %d are gone, the first is %d", len(missing), producer, missing[0])
 		}
 	}
 	r.compare()
 	return errors.Join(r.problems...)
 }
 
-// compare checks this reading against the longest earlier one (K3).
+// compare checks this reading against the longest earlier one (V6).
 func (r *Reading) compare() {
 	l := r.ledger
 	if l.seen == nil {
@@ -197,13 +196,13 @@ func (r *Reading) compare() {
 		case at < 0:
 		case at < len(l.seen):
 			if l.seen[at] != hash {
-				r.fail("K3: offset %d has other bytes than before", r.from+uint64(i))
+				r.fail("V6: offset %d has other bytes than before", r.from+uint64(i))
 			}
 		default:
 			l.seen = append(l.seen, hash)
 		}
 	}
 	if int(r.from)+len(r.hashes) < int(l.origin)+len(l.seen) {
-		r.fail("K4: the stream ended at %d and now ends at %d", int(l.origin)+len(l.seen), int(r.from)+len(r.hashes))
+		r.fail("V12: the stream ended at %d and now ends at %d", int(l.origin)+len(l.seen), int(r.from)+len(r.hashes))
 	}
 }

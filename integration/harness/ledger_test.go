@@ -20,13 +20,13 @@ func TestLedger_findsEachFault(t *testing.T) {
 	}{
 		{"all there", []uint64{0, 1, 2}, [][]byte{one, two, three}, ""},
 		{"not confirmed and not there", []uint64{0, 1}, [][]byte{one, two}, ""},
-		{"confirmed and gone", []uint64{0, 1}, [][]byte{one, three}, "K1: 1 confirmed messages of producer 7 are gone, the first is 2"},
-		{"twice", []uint64{0, 1, 2}, [][]byte{one, two, two}, "K1: message 2 of producer 7 stands twice"},
-		{"a hole in the offsets", []uint64{0, 2}, [][]byte{one, two}, "K2: offset 2 where 1 is due"},
+		{"confirmed and gone", []uint64{0, 1}, [][]byte{one, three}, "V1: 1 confirmed messages of producer 7 are gone, the first is 2"},
+		{"twice", []uint64{0, 1, 2}, [][]byte{one, two, two}, "V4: message 2 of producer 7 stands twice"},
+		{"a hole in the offsets", []uint64{0, 2}, [][]byte{one, two}, "V10: offset 2 where 1 is due"},
 		{"out of order", []uint64{0, 1, 2}, [][]byte{one, three, two}, "order: message 2"},
-		{"never sent", []uint64{0, 1, 2}, [][]byte{one, two, four}, "K6: offset 2 holds message 4 of producer 7"},
-		{"of an unknown producer", []uint64{0, 1, 2}, [][]byte{one, two, AppendMessage(nil, 8, 1, 40)}, "K6: offset 2"},
-		{"damaged bytes", []uint64{0, 1, 2}, [][]byte{one, two, forged}, "K6: offset 2: not a message"},
+		{"never sent", []uint64{0, 1, 2}, [][]byte{one, two, four}, "V2: offset 2 holds message 4 of producer 7"},
+		{"of an unknown producer", []uint64{0, 1, 2}, [][]byte{one, two, AppendMessage(nil, 8, 1, 40)}, "V2: offset 2"},
+		{"damaged bytes", []uint64{0, 1, 2}, [][]byte{one, two, forged}, "V2: offset 2: not a message"},
 	}
 	for _, row := range rows {
 		l := NewLedger()
@@ -54,8 +54,8 @@ func TestLedger_readingsMustAgree(t *testing.T) {
 	}{
 		{"the same", func(one, two []byte) [][]byte { return [][]byte{one, two} }, ""},
 		{"grown", func(one, two []byte) [][]byte { return [][]byte{one, two, AppendMessage(nil, 1, 3, 30)} }, ""},
-		{"other bytes", func(one, _ []byte) [][]byte { return [][]byte{one, AppendMessage(nil, 1, 2, 30)} }, "K3: offset 1"},
-		{"shorter", func(one, _ []byte) [][]byte { return [][]byte{one} }, "K4: the stream ended at 2 and now ends at 1"},
+		{"other bytes", func(one, _ []byte) [][]byte { return [][]byte{one, AppendMessage(nil, 1, 2, 30)} }, "V6: offset 1"},
+		{"shorter", func(one, _ []byte) [][]byte { return [][]byte{one} }, "V12: the stream ended at 2 and now ends at 1"},
 	}
 	for _, row := range rows {
 		l := NewLedger()

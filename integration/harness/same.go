@@ -231,7 +231,7 @@ func readLog(log *segstore.Log, where string) *Disk {
 		v.Release()
 	}
 	if d.Next != log.Next() || digest != d.Digest {
-		d.fail("K2: the chunks end at offset %d with digest %v, and the log at %d with %v", d.Next, digest, log.Next(), d.Digest)
+		d.fail("V10: the chunks end at offset %d with digest %v, and the log at %d with %v", d.Next, digest, log.Next(), d.Digest)
 	}
 	return d
 }

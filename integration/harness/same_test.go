@@ -188,7 +188,7 @@ func TestSame_asReadersSee(t *testing.T) {
 		want   string
 	}{
 		"all":            {func(l []Line) []Line { return l }, ""},
-		"offsets jump":   {func(l []Line) []Line { return append(l[:3:3], l[4:]...) }, "K2"},
+		"offsets jump":   {func(l []Line) []Line { return append(l[:3:3], l[4:]...) }, "V10"},
 		"an end too few": {func(l []Line) []Line { return l[:11] }, "differ in their ends"},
 		"another time":   {func(l []Line) []Line { l[5].Time++; return l }, "differ in a chunk"},
 		"another CRC":    {func(l []Line) []Line { l[5].CRC++; return l }, "differ in a chunk"},
