@@ -1122,6 +1122,7 @@ components:
         leader: {type: string}
         epoch: {type: integer}
         replicas: {type: array, items: {type: string}}
+        restoring: {type: boolean, description: the stream refuses clients until its restore has finished}
         pinned: {type: string, description: the node on which automatic balancing keeps the leader after a transfer}
         figures_of: {type: string, description: the node whose replica tells the figures below; absent where they are unknown}
         unknown: {type: string, description: why the figures are unknown}

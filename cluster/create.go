@@ -21,6 +21,8 @@ type CreateStream struct {
 	Local protocol.NodeID
 	// Incarnation is set by Cluster. It lets a retry recognize the stream of an earlier attempt.
 	Incarnation chunk.Incarnation
+	// Origin is set for a restore. The caller must check that all members know it.
+	Origin catalog.Origin `json:",omitzero"`
 }
 
 // CreateStream creates a stream and waits for its leader. A stream that gets no leader before ctx

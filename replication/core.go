@@ -64,14 +64,24 @@ type payload struct {
 	received bool   // the bytes came from another node
 }
 
-// readClock sets the times of a new turn. Timestamps in a log never decrease.
+// readClock sets the times of a new turn.
 func (c *core) readClock() {
 	c.now = c.node.config.Clock.Now()
-	c.stamp = c.node.time.Time(c.now)
+	c.setStamp()
+	c.steady = chunk.Timestamp(c.node.time.Steady(c.now).Milliseconds())
+}
+
+// setStamp chooses the timestamp of the next chunks. Timestamps in a log never decrease.
+// During a restore the log's time therefore stands still: a barrier with the current time
+// would keep the remaining messages from getting their original timestamps.
+func (c *core) setStamp() {
+	c.stamp = 0
+	if !c.stream.Settings.Restoring {
+		c.stamp = c.node.time.Time(c.now)
+	}
 	if c.run != nil {
 		c.stamp = max(c.stamp, c.run.log.LastTimestamp())
 	}
-	c.steady = chunk.Timestamp(c.node.time.Steady(c.now).Milliseconds())
 }
 
 // wakeAt schedules a turn for no later than at. Any goroutine may call it.

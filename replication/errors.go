@@ -32,6 +32,10 @@ var (
 	// ErrUnavailable: damage or a disk failure has ended the replica's run. Stats.Err has
 	// the reason.
 	ErrUnavailable = errors.New("replication: replica is not available")
+	// ErrRestoring: the stream takes no publishers until its restore has finished.
+	ErrRestoring = fmt.Errorf("%w: the stream is being restored", ErrUnavailable)
+	// ErrRestoreBatch: a RestoreBatch is malformed or does not continue the log.
+	ErrRestoreBatch = errors.New("replication: the batch can't be restored")
 	// ErrHandover: the target of a handover did not catch up in time, or the leader was
 	// deposed. The current leader continues.
 	ErrHandover = errors.New("replication: handover failed")

@@ -68,7 +68,7 @@ func (p *pacing) lead() bool {
 	if c.failed != nil {
 		return false
 	}
-	c.stamp = max(c.stamp, c.run.log.LastTimestamp()) // the last leader's clock may have been ahead
+	c.setStamp() // the last leader's clock may have been ahead
 	updates := p.pending.ForBarrier(c.run.log.Tracking(), c.run.protocol.Tail())
 	p.pending.Lead(c.epoch)
 	p.lastUser = c.steady - trailerWait
@@ -205,7 +205,7 @@ func (p *pacing) writeDelta() {
 // with a snapshot of all sequences and offsets, including the pending ones (F1). roll
 // returns false if the run is over.
 func (p *pacing) roll(next plan.Appending) bool {
-	c, log := p.core, p.core.run.log
+	log := p.core.run.log
 	var offsetBytes int64 // that the next chunk will carry
 	if next == plan.AppendingDelta || next == plan.AppendingUser && p.dueInTrailer() {
 		offsetBytes = int64(p.pending.Bytes())
@@ -214,12 +214,18 @@ func (p *pacing) roll(next plan.Appending) bool {
 	if kind == plan.RollNone {
 		return true
 	}
+	return p.startSegment(kind, nil)
+}
+
+// startSegment writes the snapshot that starts a segment, and adds restored sequences to it.
+func (p *pacing) startSegment(kind plan.RollKind, restored []tracking.SequenceUpdate) bool {
+	c, log := p.core, p.core.run.log
 	start := chunk.FlagSegmentStart
 	if kind.StartsUnit() {
 		start |= chunk.FlagUnitStart
 	}
 	parts := log.Tracking().EncodeSnapshot(tracking.SnapshotOptions{
-		Now: c.stamp, Epoch: c.epoch, First: log.First(), Grace: p.retention.grace(),
+		Now: c.stamp, Epoch: c.epoch, First: log.First(), Grace: p.retention.grace(), Restored: restored,
 	}, p.pending)
 	for i, part := range parts {
 		flags := chunk.Flags(0)

@@ -4,10 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/plan"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -24,6 +26,7 @@ type Replica struct {
 	epochs     epochs
 	counters   counters
 	log        atomic.Pointer[segstore.Log] // nil between runs
+	restoring  atomic.Bool                  // a copy of Settings.Restoring
 
 	// Turns own these. Each part points only to parts above it, except lifecycle.
 	core      core
@@ -62,6 +65,7 @@ func newReplica(n *Node, s Stream) *Replica {
 	r.peers = peers{core: c, pacing: &r.pacing, damage: &r.damage}
 	r.lifecycle = lifecycle{core: c, replica: r}
 
+	r.restoring.Store(s.Settings.Restoring)
 	r.retention.limited.Store(s.Settings.retains())
 	r.assembly.assembler.filterLength = s.Settings.FilterLength
 	return r
@@ -85,8 +89,11 @@ func (r *Replica) Publish(b *Batch) { r.assembly.enqueue(b) }
 // another session has the same reference, Config.Duplicates decides which one may publish
 // (F4).
 //
-// Errors: ErrNotLeader, ErrStarved, ErrReferenceLength, ErrReferenceInUse.
+// Errors: ErrNotLeader, ErrRestoring, ErrStarved, ErrReferenceLength, ErrReferenceInUse.
 func (r *Replica) Declare(reference string) (*Publisher, error) {
+	if r.Restoring() {
+		return nil, ErrRestoring
+	}
 	if r.assembly.starved.Load() {
 		return nil, ErrStarved
 	}
@@ -203,4 +210,62 @@ func (r *Replica) Attach(spec segstore.Spec) (*segstore.Reader, error) {
 // SetSettings changes the stream's settings from the next turn on.
 func (r *Replica) SetSettings(s Settings) {
 	r.inbox.post(event{kind: eventSettings, settings: &s})
+}
+
+// Settings configure how a stream is stored. Zero fields take their defaults.
+type Settings struct {
+	// Log sets the sizes of segments and the caps of tracking.
+	Log segstore.Config
+	// RetainBytes bounds the user bytes that are kept, RetainAge their age; zero
+	// is no bound.
+	RetainBytes int64
+	RetainAge   time.Duration
+	// Trim names messages that retention deletes whatever those bounds are.
+	Trim plan.Trim
+	// FilterLength is the size in bytes of a chunk's filter, if entries have
+	// filter values; 16 by default.
+	FilterLength int
+	// Pacing paces the writing of stored offsets.
+	Pacing tracking.Pacing
+	// Grace is how long a stored offset is kept after retention has deleted its message.
+	// The default is 24 h. A negative value means no grace.
+	Grace time.Duration
+	// Restoring means that only BeginRestore appends messages, and that retention deletes none.
+	Restoring bool
+	// Restored is when a restore finished, or 0. RetainAge counts from then at the earliest.
+	Restored chunk.Timestamp
+}
+
+func (s *Settings) grace() int64 {
+	switch {
+	case s.Grace == 0:
+		return tracking.GraceDefault
+	case s.Grace < 0:
+		return 0
+	}
+	return s.Grace.Milliseconds()
+}
+
+func (s *Settings) offsetsMax() int {
+	if s.Log.Caps.Offsets > 0 {
+		return s.Log.Caps.Offsets
+	}
+	return tracking.OffsetsMaxDefault
+}
+
+func (s *Settings) retains() bool {
+	return !s.Restoring && (s.RetainBytes > 0 || s.RetainAge > 0 || s.Trim.Before > 0)
+}
+
+// configure applies new settings inside a turn.
+func (r *Replica) configure(s Settings) {
+	r.core.stream.Settings = s
+	r.core.setStamp()
+	r.restoring.Store(s.Restoring)
+	r.retention.limited.Store(s.retains())
+	r.assembly.assembler.filterLength = s.FilterLength
+	if r.core.run != nil {
+		r.core.run.log.Configure(s.Log)
+	}
+	r.retention.request()
 }

@@ -110,6 +110,14 @@ func (r *requests) querySequence(name string, answer func(uint64, bool, error)) 
 	c.step(protocol.Input{Kind: protocol.InQuery, ID: r.lastID, LSN: lsn})
 }
 
+// awaitTail calls done when the current tail is committed and a majority has confirmed that
+// this replica still leads.
+func (r *requests) awaitTail(done func(error)) {
+	r.lastID++
+	r.queries[r.lastID] = sequenceQuery{answer: func(_ uint64, _ bool, err error) { done(err) }}
+	r.core.step(protocol.Input{Kind: protocol.InQuery, ID: r.lastID, LSN: r.core.run.log.Tail().LSN})
+}
+
 // answer completes a sequence query.
 func (r *requests) answer(id uint64) {
 	if q, ok := remove(r.queries, id); ok {

@@ -117,6 +117,9 @@ func (r *retention) moveStart() {
 
 func (r *retention) policy(s *Settings) plan.Policy {
 	age := s.RetainAge.Milliseconds()
+	if s.Restored != 0 && int64(r.core.node.time.Time(r.core.now)-s.Restored) <= age {
+		age = 0 // the messages of an old backup would expire as soon as they are back
+	}
 	return plan.Policy{BytesMax: s.RetainBytes, AgeMax: age, Aged: r.sightings.Older(int64(r.core.steady), age), Trim: s.Trim}
 }
 
@@ -132,6 +135,9 @@ func (r *retention) rollTime() time.Time {
 	ageMax := c.stream.Settings.Log.MaxAge
 	if ageMax <= 0 {
 		return c.now
+	}
+	if c.stream.Settings.Restoring {
+		return time.UnixMilli(int64(c.stamp))
 	}
 	if !r.logInFuture() {
 		now, _ := c.node.time.TimeForAge(ageMax/4, c.now)

@@ -91,6 +91,9 @@ type Config struct {
 	CheckpointBytes int64
 	// Caps bound the tracking state.
 	Caps tracking.Caps
+	// FirstOffset is the offset at LSN 1. It is 0 unless the stream was restored from a backup.
+	// It never changes, and all replicas must have the same.
+	FirstOffset chunk.Offset
 }
 
 // The defaults of Config.

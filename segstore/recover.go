@@ -109,6 +109,9 @@ func (r *recovery) run() error {
 	if err := r.manifest(); err != nil {
 		return err
 	}
+	if err := r.recordFirstOffset(); err != nil {
+		return err
+	}
 	if err := r.finishSeals(); err != nil {
 		return err
 	}

@@ -41,6 +41,16 @@ func (r *recovery) manifest() error {
 	return l.records.resync(records)
 }
 
+// recordFirstOffset makes a new log start at Config.FirstOffset. The record is durable before
+// the log takes a chunk, and the next recovery repeats a write that a crash has interrupted.
+func (r *recovery) recordFirstOffset() error {
+	first := r.l.config.FirstOffset
+	if first == 0 || r.l.state.Start != (manifest.Start{LSN: 1}) {
+		return nil
+	}
+	return r.record(&manifest.Record{Kind: manifest.KindStart, Start: manifest.Start{LSN: 1, Offset: first}})
+}
+
 func readIfThere(fsys vfs.FS, name string) (b []byte, exists bool, err error) {
 	if exists, err = vfs.Exists(fsys, name); err != nil || !exists {
 		return nil, false, err
@@ -125,7 +135,7 @@ func (r *recovery) lowestStart() (manifest.Start, error) {
 		}
 	}
 	if lowest.FirstLSN == 1 {
-		return manifest.Start{LSN: 1}, nil
+		return manifest.Start{LSN: 1, Offset: r.l.config.FirstOffset}, nil
 	}
 	for _, name := range r.generations(lowest.FirstLSN) {
 		if s, ok, err := r.footer(name); err != nil {

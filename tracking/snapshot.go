@@ -3,6 +3,8 @@ package tracking
 import (
 	"encoding/binary"
 	"math"
+	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -29,6 +31,9 @@ type SnapshotOptions struct {
 	Grace int64
 	// PartBytesMax bounds each part; 0 means chunk.TrailerLengthMax.
 	PartBytesMax int
+	// Restored adds the sequences of a backup, except for publishers that the state knows. They
+	// get the LSN of the last chunk, which must carry no sequence itself.
+	Restored []SequenceUpdate
 }
 
 // EncodeSnapshot returns the payloads of a snapshot, in one or more parts. They hold the sequences
@@ -45,6 +50,13 @@ func (s *State) EncodeSnapshot(o SnapshotOptions, pending *Pending) [][]byte {
 	w.start()
 	for e := s.publishers.front(); e != nil; e = s.publishers.after(e) {
 		w.publisher(e)
+	}
+	restored := slices.Clone(o.Restored)
+	slices.SortFunc(restored, func(a, b SequenceUpdate) int { return strings.Compare(a.Ref, b.Ref) })
+	for _, u := range slices.CompactFunc(restored, func(a, b SequenceUpdate) bool { return a.Ref == b.Ref }) {
+		if s.publishers.byRef[u.Ref] == nil {
+			w.publisher(&entry[publisher]{ref: u.Ref, major: uint64(s.last.LSN), value: publisher{sequence: u.Sequence}})
+		}
 	}
 	s.storedAndPending(pending, func(e *entry[stored]) {
 		if stale(e, &o) {

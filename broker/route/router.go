@@ -78,7 +78,7 @@ func (r *Router) Leader(w *wait.Waiter, vhost, name string) (Target, error) {
 	switch {
 	case !ok:
 		return t, r.Missing()
-	case !stream.Led():
+	case !stream.Led(), stream.Restoring():
 		return t, ErrUnavailable
 	case r.leads(stream):
 		if t.replica, ok = r.config.Replicas.Replica(stream.Incarnation); !ok {
@@ -104,6 +104,8 @@ func (r *Router) Local(vhost, name string) (Replica, error) {
 	}
 	replica, ok := r.config.Replicas.Replica(stream.Incarnation)
 	switch {
+	case stream.Restoring():
+		return nil, ErrUnavailable
 	case ok:
 		return replica, nil
 	case HasReplica(stream, r.config.Node):
@@ -117,7 +119,7 @@ func (r *Router) Local(vhost, name string) (Replica, error) {
 func (r *Router) Readable(w *wait.Waiter, vhost, name string) (targets []Target, err error) {
 	replica, err := r.Local(vhost, name)
 	stream, ok := r.config.Catalog.View().Stream(vhost, name)
-	if ok && r.config.Peers != nil && string(stream.Leader.Node) != r.config.Node {
+	if ok && !stream.Restoring() && r.config.Peers != nil && string(stream.Leader.Node) != r.config.Node {
 		if targets = r.remotes(w, stream); err != nil {
 			err = ErrUnavailable
 		}

@@ -143,6 +143,7 @@ func init() { // the registration table
 	enterSince[LimitUser](Release02)
 	enterSince[BindPartition](Release02)
 	enterSince[UnbindPartition](Release02)
+	enterSince[FinishRestore](Release02)
 	enterSince[TrimStream](Release02)
 	enterSince[PinLeader](Release02)
 }

@@ -98,6 +98,8 @@ func story() []Body {
 		&UnbindPartition{"/", "super", "super-0", "k"},
 		&TrimStream{full.Incarnation, Trim{1000, 1_600_000_000_000}},
 		&PinLeader{full.Incarnation, "n2"},
+		&CreateStreams{[]NewStream{{VHost: "/", Name: "restored", Incarnation: 0xbac, Replicas: full.Replicas, Origin: Origin{ID: "id", FirstOffset: 7}}}},
+		&FinishRestore{0xbac},
 	}
 }
 

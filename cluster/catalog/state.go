@@ -126,6 +126,8 @@ type Stream struct {
 	Declared *Arguments `json:"declared,omitempty"`
 	// Trim is the furthest trim so far. Every leader applies it.
 	Trim Trim `json:"trim,omitzero" since:"3"`
+	// Origin is set if the stream comes from a backup.
+	Origin Origin `json:"origin,omitzero" since:"3"`
 
 	// Epoch is the newest that was given out (A1); it grows only.
 	Epoch chunk.Epoch `json:"epoch"`

@@ -26,6 +26,36 @@ type NewStream struct {
 	// Preferred is where the first leader should be.
 	Preferred protocol.NodeID `json:"preferred,omitempty"`
 	Creator   string          `json:"creator,omitempty"` // user name
+	// Origin, if set, creates the stream for a restore.
+	Origin Origin `json:"origin,omitzero" since:"3"`
+}
+
+// Origin describes the backup that a stream is restored from.
+type Origin struct {
+	// ID identifies the content, so that an interrupted restore continues only with the same.
+	ID          string       `json:"id"`
+	FirstOffset chunk.Offset `json:"first-offset,omitempty"`
+	// Finished is when the restore finished, or 0.
+	Finished chunk.Timestamp `json:"finished,omitempty"`
+}
+
+// Restoring reports whether the stream is incomplete, and therefore closed to clients.
+func (s *Stream) Restoring() bool { return s.Origin.ID != "" && s.Origin.Finished == 0 }
+
+// FinishRestore opens a restored stream to clients.
+type FinishRestore struct {
+	Stream chunk.Incarnation `json:"stream"`
+}
+
+func (*FinishRestore) kind() string { return "stream.restored" }
+
+func (c *FinishRestore) apply(e *edit) []Outcome {
+	s, r := e.modify(c.Stream)
+	if r == nil && s.Restoring() {
+		s.Origin.Finished = max(e.at, 1)
+		e.putStream(s)
+	}
+	return one(r)
 }
 
 // CreateStreams creates many streams independently. A new stream has epoch
@@ -90,7 +120,7 @@ func (e *edit) newStream(n NewStream) (*Stream, *Refusal) {
 	}
 	return &Stream{
 		VHost: n.VHost, Name: n.Name, Incarnation: n.Incarnation, Arguments: n.Arguments,
-		Created: e.at, Creator: n.Creator,
+		Created: e.at, Creator: n.Creator, Origin: n.Origin,
 		Epoch: 1, Replicas: replicas, ConfigVersion: 1, Preferred: n.Preferred,
 	}, nil
 }

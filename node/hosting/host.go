@@ -54,6 +54,8 @@ func New(c *config.Config, store *segstore.Store, replicas *replication.Node, st
 		Settings: func(s *catalog.Stream) replication.Settings {
 			settings := Settings(s.Arguments, &c.Tracking)
 			settings.Trim = plan.Trim(s.Trim)
+			settings.Log.FirstOffset = s.Origin.FirstOffset
+			settings.Restoring, settings.Restored = s.Restoring(), s.Origin.Finished
 			return settings
 		},
 		// Nothing is lost while meta is nil: Follow reconciles every stream.

@@ -174,6 +174,9 @@ func describe(w io.Writer, s admin.Stream) error {
 	if s.Creator != "" {
 		by = " by " + s.Creator
 	}
+	if s.Restoring {
+		fmt.Fprintln(w, "State        being restored: clients are refused until the restore or import has finished")
+	}
 	b, c := s.Bytes, s.Compaction
 	if s.FiguresOf == "" {
 		_, err := screen.Fprintf(w, `Name         %s   vhost %s   created %s%s

@@ -1,0 +1,161 @@
+package replication
+
+import (
+	"fmt"
+
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/tracking"
+)
+
+// Cut is a consistent state of a stream. Its sequences are exactly those of the messages
+// before Next.
+type Cut struct {
+	First, Next chunk.Offset
+	Tracked
+}
+
+// BeginCut takes a cut at the end of the log. It answers when that end is committed and a
+// majority has confirmed that this replica still leads, so the cut holds every message that
+// was confirmed before the call.
+//
+// Errors: ErrNotLeader, ErrTrackingUnknown, ErrClosed, a *RefusedError.
+func (r *Replica) BeginCut(answer func(*Cut, error)) {
+	r.inbox.call(func(err error) {
+		var tracked *Tracked
+		if err == nil {
+			tracked, err = r.editor.tracked()
+		}
+		if err != nil {
+			answer(nil, err)
+			return
+		}
+		cut := &Cut{r.core.run.log.First(), r.core.run.log.Next(), *tracked}
+		r.requests.awaitTail(func(err error) { answer(cut, err) })
+	})
+}
+
+// RestoreBatch is a part of a backup. Stored offsets and sequences come after the
+// stream's last chunk.
+type RestoreBatch struct {
+	Chunks    []chunk.Content
+	Offsets   []tracking.Reference
+	Sequences []tracking.SequenceUpdate
+}
+
+// BeginRestore appends a batch to a stream with Settings.Restoring, and answers when it is
+// committed. It skips what the log holds already, so a batch may be repeated.
+//
+// Errors: ErrRestoreBatch, ErrNotLeader, ErrBacklog, ErrStarved, ErrUnavailable, ErrClosed,
+// a *RefusedError.
+func (r *Replica) BeginRestore(batch *RestoreBatch, done func(error)) {
+	if err := batch.check(); err != nil {
+		done(fmt.Errorf("%w: %w", ErrRestoreBatch, err))
+		return
+	}
+	r.inbox.call(func(err error) {
+		if err == nil {
+			err = restorer{&r.core, &r.pacing, &r.assembly}.restore(batch)
+		}
+		if err != nil {
+			done(err)
+			return
+		}
+		r.requests.awaitTail(done)
+	})
+}
+
+// Restoring reports whether the replica still refuses publishers because of a restore.
+func (r *Replica) Restoring() bool { return r.restoring.Load() }
+
+func (b *RestoreBatch) check() error {
+	for i := range b.Chunks {
+		if err := b.Chunks[i].Check(); err != nil {
+			return err
+		}
+	}
+	for _, o := range b.Offsets {
+		if err := checkReference(o.Ref); err != nil {
+			return err
+		}
+	}
+	for _, s := range b.Sequences {
+		if err := checkReference(s.Ref); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// restorer writes a RestoreBatch in the leader's turn. The chunks take the same path as
+// published ones, so followers and recovery need not know about restores.
+type restorer struct {
+	core     *core
+	pacing   *pacing
+	assembly *assembly
+}
+
+func (r restorer) restore(batch *RestoreBatch) error {
+	c := r.core
+	switch {
+	case !r.pacing.accepts() || c.ending():
+		return ErrNotLeader
+	case !c.stream.Settings.Restoring:
+		return fmt.Errorf("%w: the stream is not being restored", ErrRestoreBatch)
+	case c.node.disk.full() || r.assembly.starved.Load():
+		return ErrStarved
+	case r.assembly.accept() != protocol.Take:
+		return ErrBacklog
+	}
+	defer c.setStamp()
+	for i := range batch.Chunks {
+		if err := r.appendChunk(&batch.Chunks[i]); err != nil {
+			return err
+		}
+	}
+	if len(batch.Offsets)+len(batch.Sequences) == 0 {
+		return nil
+	}
+	return r.appendTracking(batch)
+}
+
+func (r restorer) appendChunk(content *chunk.Content) error {
+	c, log := r.core, r.core.run.log
+	if content.Next() <= log.Next() {
+		return nil
+	}
+	if content.BaseOffset != log.Next() || content.Timestamp < log.LastTimestamp() {
+		return fmt.Errorf("%w: offset %d with timestamp %d can't follow a log that ends at %d with %d",
+			ErrRestoreBatch, content.BaseOffset, content.Timestamp, log.Next(), log.LastTimestamp())
+	}
+	c.stamp = content.Timestamp
+	if !r.pacing.roll(plan.AppendingUser) {
+		return ErrUnavailable
+	}
+	built, meta := segstore.NewChunk(len(content.Data)), c.meta(0)
+	meta.Filter = content.Filter
+	var builder chunk.Builder
+	builder.Reset(built.Head, built.Data)
+	builder.AppendRun(content.Data, int(content.Entries), content.Records)
+	built.Head, built.Data, built.Header = builder.Finish(&meta)
+	if !c.append(built) {
+		return ErrUnavailable
+	}
+	return nil
+}
+
+// appendTracking writes a snapshot, because no other chunk may hold a sequence without its
+// message. The snapshot has the current time, so the stored offsets don't look abandoned.
+func (r restorer) appendTracking(batch *RestoreBatch) error {
+	c := r.core
+	c.stamp = max(c.stamp, c.node.time.Time(c.now))
+	for _, o := range batch.Offsets {
+		r.pacing.change(&TrackingChange{Reference: o.Ref, Offset: o.Offset})
+	}
+	if !r.pacing.startSegment(plan.RollControl, batch.Sequences) {
+		return ErrUnavailable
+	}
+	return nil
+}
