@@ -1,7 +1,7 @@
 # Every target is one line; `make` alone lists them.
 .DEFAULT_GOAL := help
 
-.PHONY: help build run test lint docs ci long soak bench clients sim defects fuzz crash-states overtake clean
+.PHONY: help build run test lint docs ci long soak bench clients torture sim defects fuzz crash-states overtake clean
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 build: ## build bin/millrace, a static binary
@@ -24,6 +24,8 @@ bench: build ## measure this machine: OF=node (the default), cluster, tls, track
 	scripts/bench.sh $(OF)
 clients: ## test the official Go client, then install and test the others: all, or CLIENTS=javascript,java,python,rust,tools
 	go -C integration/goclient test -count 1 -timeout 20m -v ./... && CLIENTS=$(or $(CLIENTS),all) go test ./integration/clients -count 1 -timeout 30m -v
+torture: ## break a real cluster and check its history; docs/reliability.md explains SEED, TIME, NODES, FAULTS, BINARY, OLD, BROKEN, CHECK and OUT
+	@go -C integration/goclient test -c -o ../../build/torture.test ./torture && build/torture.test -torture $(foreach option,SEED TIME NODES FAULTS BINARY OLD BROKEN CHECK OUT,$(if $($(option)),-$(option) "$($(option))"))
 sim: ## simulate clusters by seed: SEED=7, or SEEDS=1..1000 [RESULTS=file] [TRACE=1]
 	go test -count=1 -timeout 0 -v -run TestSeeds ./integration/sim -args -seeds $(if $(SEED),$(SEED),$(or $(SEEDS),1..1000)) $(if $(RESULTS),-results $(abspath $(RESULTS))) $(if $(TRACE),-trace)
 defects: ## break the code on purpose, each defect of a list by itself: a test must notice (DEFECT=pattern, QUICK=1, SEEDS=1..10000, RESULTS=file to go on)

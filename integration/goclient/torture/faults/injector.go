@@ -1,0 +1,204 @@
+//go:build linux
+
+package faults
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/integration/goclient/torture/history"
+	"github.com/millrace/millrace/integration/harness"
+)
+
+const (
+	// A fault lasts longer than the timeouts of links, gossip and raft.
+	holdMin, holdMax = 5 * time.Second, 12 * time.Second
+	// calm is the time between rounds, in which clients must work again.
+	calm = 3 * time.Second
+	// attemptsMax bounds the tries of a required round that has no effect.
+	attemptsMax = 4
+)
+
+// Injector owns a cluster and causes its faults.
+type Injector struct {
+	// Cluster holds the current members.
+	Cluster *harness.Cluster
+
+	t        testing.TB
+	plan     Plan
+	recorder *history.Recorder
+	random   *rand.Rand
+	network  network
+	wires    *harness.Wires          // nil without root
+	disks    map[*harness.Node]*disk // empty without root
+	keys     keys
+	spare    *harness.Node // is stopped, has an empty disk, and joins next
+
+	streams  []string
+	announce func(members []*harness.Node)
+
+	running  map[*harness.Node]bool         // the nodes that must not exit
+	starting map[*harness.Node]func() error // waits until the node is ready
+	sampled  time.Time
+
+	// The state of the current round. The leaders are those at its start.
+	stream             string // the faults aim at this stream
+	leader, metaLeader *harness.Node
+	victims            []*harness.Node
+	until              time.Time // when the repairs begin
+}
+
+// Start starts the nodes with the given flags. Their logs go to the folder logs when the test ends.
+func Start(t testing.TB, plan Plan, recorder *history.Recorder, logs string, args ...string) *Injector {
+	in := &Injector{
+		t: t, plan: plan, recorder: recorder, random: rand.New(rand.NewPCG(plan.Seed, 1)),
+		disks: map[*harness.Node]*disk{}, running: map[*harness.Node]bool{}, starting: map[*harness.Node]func() error{},
+	}
+	// The proxies read the start of each connection, which certificates would hide.
+	in.keys = keys{dir: t.TempDir(), certificates: plan.Root && plan.Seed/2%2 == 1}
+	args = append(slices.Clone(args), "--bootstrap-expect", strconv.Itoa(plan.Nodes))
+	count := plan.Nodes
+	if count > 1 {
+		count++ // the spare
+	}
+	if plan.Root {
+		in.Cluster, in.wires = harness.PrepareInNamespaces(t, count, !in.keys.certificates, args...)
+		in.network = in.wires
+	} else {
+		in.Cluster, in.network = harness.PreparePartitionable(t, count, args...)
+	}
+	steps, err := in.keys.rotation()
+	in.must(err)
+	for _, n := range in.Cluster.Nodes {
+		in.equip(n)
+		for _, step := range steps {
+			in.must(step(n))
+		}
+		t.Cleanup(func() { in.must(os.WriteFile(filepath.Join(logs, n.Name+".log"), []byte(n.Log()), 0o644)) })
+	}
+	if count > 1 {
+		in.spare = in.Cluster.Nodes[plan.Nodes]
+		in.Cluster.Nodes = in.Cluster.Others(in.spare)
+	}
+	in.launch(in.Cluster.Nodes...)
+	in.awaitReady()
+	return in
+}
+
+// equip gives a node its disk, clock, key files and program.
+func (in *Injector) equip(n *harness.Node) {
+	n.DataDir = filepath.Join(os.TempDir(), n.Name+".disk")
+	in.must(os.Mkdir(n.DataDir, 0o700))
+	if in.plan.Root {
+		in.disks[n] = &disk{dir: n.DataDir, image: n.DataDir + ".img"}
+		in.must(in.disks[n].create())
+	}
+	n.SetClock(0)
+	n.AddArgs(in.keys.flags(n)...)
+	n.Use(cmp.Or(in.plan.Old, in.plan.Program))
+}
+
+// Run carries the plan out, and leaves the cluster healthy. It aims at the given streams, and calls
+// announce when the members change. It ends the test if the cluster does not recover from a round.
+func (in *Injector) Run(streams []string, announce func(members []*harness.Node)) {
+	in.streams, in.announce = streams, announce
+	end := time.Now().Add(in.plan.Time)
+	in.sleep(calm)
+	for _, round := range in.plan.required() {
+		for attempt := 1; !in.round(round, streams[0], holdMin); attempt++ {
+			if attempt == attemptsMax {
+				in.must(fmt.Errorf("%s had no effect in %d attempts", round[0].name, attempt))
+			}
+		}
+	}
+	for round := range in.plan.further() {
+		if time.Until(end) < holdMin {
+			break
+		}
+		in.round(round, pick(in.random, streams), in.between(holdMin, holdMax))
+	}
+}
+
+// round causes and repairs some faults, and reports whether all of them took effect.
+func (in *Injector) round(kinds []kind, stream string, hold time.Duration) bool {
+	in.stream, in.victims = stream, nil
+	in.settle()
+	var faults []*fault
+	var repairs []repair
+	for i, k := range kinds {
+		if i > 0 && !kinds[0].has(paired) { // a membership change would be over by then
+			in.sleep(in.between(0, holdMin/2))
+		}
+		in.until = time.Now().Add(hold)
+		f := in.newFault(k.name)
+		defer f.end() // the checkers need it even if the test ends here
+		faults, repairs = append(faults, f), append(repairs, k.cause(f))
+	}
+	in.sleep(time.Until(in.until))
+	for i, f := range slices.Backward(faults) {
+		if !repairs[i]() {
+			f.event.Kind, f.event.Detail = NoEffect, strings.TrimSpace(f.event.Kind+" "+f.event.Detail)
+		}
+	}
+	in.awaitReady()
+	for _, f := range faults {
+		f.end()
+	}
+	next := time.Now().Add(calm)
+	in.settle()
+	in.sleep(time.Until(next))
+	return !slices.ContainsFunc(faults, func(f *fault) bool { return f.event.Kind == NoEffect })
+}
+
+func (in *Injector) between(least, most time.Duration) time.Duration {
+	return least + time.Duration(in.random.Int64N(int64(most-least)))
+}
+
+// must ends the run after an error. Standard error is the terminal; the test's output is a file.
+func (in *Injector) must(err error) {
+	in.t.Helper()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "The run ends early:", err)
+		in.t.Fatal(err)
+	}
+}
+
+// fault is one fault in progress.
+type fault struct {
+	*Injector
+	event history.Fault
+}
+
+func (in *Injector) newFault(kind string) *fault {
+	return &fault{in, history.Fault{Kind: kind, Effect: history.Harmless, Start: in.recorder.Now()}}
+}
+
+// hit declares what the fault does to which nodes, and returns the nodes.
+func (f *fault) hit(effect history.Effect, nodes []*harness.Node) []*harness.Node {
+	f.event.Effect = effect
+	for _, n := range nodes {
+		f.event.Nodes = append(f.event.Nodes, n.Name)
+	}
+	f.victims = append(f.victims, nodes...)
+	return nodes
+}
+
+// end records and prints the fault, once.
+func (f *fault) end() {
+	if e := &f.event; e.End == 0 {
+		e.End = f.recorder.Now()
+		f.recorder.Record(history.Event{Fault: e})
+		fmt.Fprintf(os.Stderr, "%6.1f s to %6.1f s  %-20s %s %s\n", e.Start.Seconds(), e.End.Seconds(), e.Kind, strings.Join(e.Nodes, ","), e.Detail)
+	}
+}
+
+// done is the repair of a fault that is already over.
+func done(tookEffect bool) repair { return func() bool { return tookEffect } }

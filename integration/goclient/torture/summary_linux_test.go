@@ -1,0 +1,106 @@
+package torture
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/millrace/millrace/integration/goclient/torture/check"
+	"github.com/millrace/millrace/integration/goclient/torture/faults"
+	"github.com/millrace/millrace/integration/goclient/torture/history"
+	"github.com/millrace/millrace/integration/goclient/torture/report"
+)
+
+// judge checks the history in a folder, writes the report, and prints a summary. It returns an error
+// unless the run has passed. violated omits the checkers that failed for lack of anything to judge.
+func judge(dir string) (passed string, violated []string, err error) {
+	h, err := history.Read(dir)
+	if err != nil {
+		return "", nil, err
+	}
+	verdicts := check.All(h)
+	if _, err := os.Stat(filepath.Join(dir, completeFile)); err != nil {
+		finding := history.Finding{Checker: "run", Text: "the run ended early; see " + filepath.Join(dir, outputFile)}
+		verdicts = append(verdicts, history.Verdict{Checker: "run", Claim: "the run reaches its end", Unit: "runs", Found: 1, Findings: []history.Finding{finding}})
+	}
+	var failed []string
+	for _, v := range verdicts {
+		result := "ok"
+		if len(v.Findings) > 0 {
+			result, failed = "FAILED", append(failed, v.Checker)
+			if v.Judged > 0 {
+				violated = append(violated, v.Checker)
+			}
+		}
+		fmt.Printf("%-3s %-6s %s (%d %s)\n", v.Checker, result, v.Claim, v.Judged, v.Unit)
+		for _, f := range v.Findings {
+			fmt.Printf("           at %.1f s: %s\n", f.At.Seconds(), f.Text)
+		}
+	}
+	if len(h.Run.Skipped) > 0 {
+		fmt.Println("Skipped faults:", strings.Join(h.Run.Skipped, ", "))
+	}
+	if h.Run.Defect == "" {
+		fmt.Printf("FIGURE torture: seed %d, %d nodes, %s; %s\n", h.Run.Seed, len(h.Run.Nodes), confirms(h), faultCounts(h))
+	}
+	page := filepath.Join(dir, "report.html")
+	if err := report.Write(page, h, verdicts); err != nil {
+		return "", nil, err
+	}
+	if len(failed) > 0 {
+		return "", violated, fmt.Errorf("seed %d: %s; see %s", h.Run.Seed, strings.Join(failed, ", "), page)
+	}
+	return fmt.Sprintf("seed %d: %d checkers found nothing; see %s", h.Run.Seed, len(verdicts), page), nil, nil
+}
+
+// confirms counts the confirmed messages, and finds the longest time in which a stream confirmed
+// none. The second gap ignores those in which the faults may have left no majority.
+func confirms(h *history.History) string {
+	var count uint64
+	var end, longest, withMajority time.Duration
+	last := map[string]time.Duration{}
+	for _, op := range slices.SortedFunc(slices.Values(h.Ops), func(a, b *history.Op) int { return cmp.Compare(a.End, b.End) }) {
+		if op.Kind != history.Publish || op.Result != history.OK {
+			continue
+		}
+		gap := op.End - cmp.Or(last[op.Stream], op.End)
+		if gap > withMajority && 2*faultyNodes(h, op.End-gap, op.End) < len(h.Run.Nodes) {
+			withMajority = gap
+		}
+		count, longest = count+op.Count(), max(longest, gap)
+		last[op.Stream], end = op.End, op.End
+	}
+	return fmt.Sprintf("%.0f s, %d confirmed messages, longest gap %.1f s (%.1f s with a healthy majority)",
+		end.Seconds(), count, longest.Seconds(), withMajority.Seconds())
+}
+
+func faultyNodes(h *history.History, from, to time.Duration) int {
+	var nodes []string
+	for _, f := range h.Faults {
+		if f.Start < to && from < f.End && (f.Effect == history.Down || f.Effect == history.Impaired) {
+			nodes = append(nodes, f.Nodes...)
+		}
+	}
+	slices.Sort(nodes)
+	return len(slices.Compact(nodes))
+}
+
+func faultCounts(h *history.History) string {
+	total, counts := 0, map[string]int{}
+	for _, f := range h.Faults {
+		if f.Kind != faults.NoEffect {
+			total++
+			counts[f.Kind]++
+		}
+	}
+	var parts []string
+	for _, kind := range slices.Sorted(maps.Keys(counts)) {
+		parts = append(parts, fmt.Sprint(kind, " ", counts[kind]))
+	}
+	return fmt.Sprintf("%d faults: %s", total, strings.Join(parts, ", "))
+}
