@@ -121,10 +121,11 @@ func (l *lifecycle) checkRun() {
 	c.stopped = 0
 	c.counters.fail(cause)
 	l.replica.requests.failAll(cause)
-	if reason == protocol.ReasonStorage {
-		l.endRun(cause)
-	} else {
+	if reason != protocol.ReasonStorage {
 		c.counters.setRole(RoleStopped, 0)
+	} else if l.endRun(cause) {
+		// Begun must follow Lost, or the node would list the new run as stopped.
+		defer l.announce(l.restart())
 	}
 	if lost := c.node.config.Lost; lost != nil {
 		lost(c.stream.Incarnation, cause)
@@ -139,8 +140,9 @@ const (
 	healthyAfter  = 10 * time.Second // a run that lasts this long resets the delay
 )
 
-// endRun closes the log of a run whose disk failed, and starts or schedules the next run.
-func (l *lifecycle) endRun(cause error) {
+// endRun closes the log of a run whose disk failed. It schedules the next run, unless that
+// may start at once.
+func (l *lifecycle) endRun(cause error) (restartNow bool) {
 	c, log := l.core, l.core.run.log
 	c.run, c.failed = nil, nil
 	l.replica.log.Store(nil)
@@ -150,18 +152,18 @@ func (l *lifecycle) endRun(cause error) {
 		// unsynced bytes for durable, so Close must succeed first.
 		l.unclosed = log
 		l.backOff(fmt.Errorf("%w: %w", cause, err))
-		return
+		return false
 	}
 	if c.now.Sub(l.startedAt) >= healthyAfter {
 		l.retryIn = 0
 	}
 	if l.retryIn > 0 {
 		l.backOff(cause)
-		return
+		return false
 	}
 	c.node.failures.stall(&c.stream, cause) // cleared when the next run has lasted a while
 	l.retryIn = retryAfterMin
-	l.restart()
+	return true
 }
 
 // backOff records why the replica has no run, and sets the time of the next attempt.
@@ -183,17 +185,23 @@ func (l *lifecycle) retry() {
 		}
 		l.unclosed = nil
 	}
-	l.restart()
+	l.announce(l.restart())
 }
 
-func (l *lifecycle) restart() {
-	config, stream := &l.core.node.config, l.core.stream.Incarnation
-	if err := l.startRun(); err != nil {
+func (l *lifecycle) restart() error {
+	err := l.startRun()
+	if err != nil {
 		l.backOff(err)
-		if errors.Is(err, segstore.ErrMissing) && config.Missing != nil {
-			config.Missing(stream)
-		}
-	} else if config.Begun != nil {
+	}
+	return err
+}
+
+// announce tells the node the result of a restart.
+func (l *lifecycle) announce(err error) {
+	config, stream := &l.core.node.config, l.core.stream.Incarnation
+	if errors.Is(err, segstore.ErrMissing) && config.Missing != nil {
+		config.Missing(stream)
+	} else if err == nil && config.Begun != nil {
 		config.Begun(stream)
 	}
 }
