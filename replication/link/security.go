@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/millrace/millrace/replication/protocol"
@@ -38,7 +39,7 @@ func ReadSecrets(path string, decode func(path string, raw []byte) ([]byte, erro
 	if err != nil {
 		return nil, fmt.Errorf("read cluster secret: %w", err)
 	}
-	if info.Mode().Perm()&(fs.ModePerm^0o600) != 0 {
+	if info.Mode().Perm()&^secretPermissions(info) != 0 {
 		return nil, fmt.Errorf("%w: %s has permissions %v; only its owner may have access (chmod 600)", ErrSecret, path, info.Mode().Perm())
 	}
 	b, err := os.ReadFile(path)
@@ -63,6 +64,15 @@ func ReadSecrets(path string, decode func(path string, raw []byte) ([]byte, erro
 		return nil, fmt.Errorf("%w: %s is empty (openssl rand -hex 32 > FILE)", ErrSecret, path)
 	}
 	return secrets, nil
+}
+
+// secretPermissions returns the permissions that a secret's file may have. Root may share
+// its file with the node through a group, which is how Kubernetes mounts a Secret.
+func secretPermissions(info fs.FileInfo) fs.FileMode {
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok && stat.Uid == 0 && os.Geteuid() != 0 {
+		return 0o640
+	}
+	return 0o600
 }
 
 // protocolNames are the names of ALPN.
