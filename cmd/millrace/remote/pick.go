@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptrace"
-	"net/url"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -69,20 +68,8 @@ func (a *API) pick(ctx context.Context) (err error) {
 func (a *API) probe(ctx context.Context, node string) (ready bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, node+"/readyz", nil)
-	if err != nil {
-		return false, err
-	}
-	res, err := a.client.Do(req)
-	var request *url.Error
-	if errors.As(err, &request) {
-		err = request.Err // drop the URL, which the user did not type
-	}
-	if err != nil {
-		return false, err
-	}
-	res.Body.Close()
-	return res.StatusCode == http.StatusOK, nil
+	why, err := a.askReadiness(ctx, node)
+	return err == nil && why == "", err
 }
 
 // send sends a request to the chosen node. If that node does not answer, send tries another one,
