@@ -22,6 +22,7 @@ import (
 	"github.com/millrace/millrace/node/keys"
 	"github.com/millrace/millrace/node/ports"
 	"github.com/millrace/millrace/node/repair"
+	"github.com/millrace/millrace/node/stopping"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -47,6 +48,7 @@ type Node struct {
 	clocks       *clocks
 	logins       *logins.Guard
 	broker       *broker.Broker
+	stopping     *stopping.Preparer
 }
 
 func newNode(c config.Config, version string, log hclog.Logger) *Node {
@@ -106,6 +108,7 @@ func (n *Node) takePorts(context.Context) (err error) {
 			return fmt.Errorf("name the node after its host: %w; set node.name", err)
 		}
 	}
+	n.config.ExpandNodeName()
 	return n.ports.Advertise(&n.config)
 }
 
@@ -236,6 +239,10 @@ func (n *Node) Failed() <-chan struct{} { return n.tasks.failed.Done() }
 
 // Err returns why the node can't continue, or nil.
 func (n *Node) Err() error { return context.Cause(n.tasks.failed) }
+
+// PrepareStop waits for the other nodes and drains this one, as far as the stop settings ask
+// for it. The node serves clients meanwhile. Call it at most once, before Stop.
+func (n *Node) PrepareStop() { n.stopping.Prepare(n.tasks.failed, n.config.Stop) }
 
 // Stop closes each part before the parts that it depends on: clients first, the disk last.
 // Until ctx ends, it commits the messages that it has accepted and writes stored offsets.

@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/admin/console"
 	"github.com/millrace/millrace/admin/management"
 	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/node/stopping"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
 )
@@ -30,6 +31,8 @@ func (n *Node) serveOperators(context.Context) error {
 	n.tasks.run(console.New(server, n.AdminParts()).Run)
 	n.http.management.Open(management.New(server, n.AdminParts()))
 	n.http.main.Open(server.Handler())
+	n.stopping = stopping.New(n.cluster, server.Peers, n.log)
+	n.tasks.run(n.stopping.Resume)
 	n.network.requests.handleBlocking(groupAdmin, func(ctx context.Context, _ protocol.NodeID, method uint16, body []byte) (uint16, []byte) {
 		var r admin.PeerRequest
 		if method != methodAdmin || json.Unmarshal(body, &r) != nil {

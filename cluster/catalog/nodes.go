@@ -32,7 +32,7 @@ func (c *PutNode) apply(e *edit) []Outcome {
 		if old.Disk != c.Disk && !c.Replace {
 			return one(refuse(ErrNodeExists, "%q is a member with another data directory", c.ID))
 		}
-		node.Joined, node.Draining, node.Leaving = old.Joined, old.Draining, old.Leaving
+		node.Joined, node.Draining, node.Leaving, node.Stopping = old.Joined, old.Draining, old.Leaving, old.Stopping
 		if node == *old {
 			return one(nil)
 		}
@@ -64,6 +64,9 @@ type MarkNode struct {
 	Draining bool `json:"draining"`
 	// Leaving: replicas move away too. It implies Draining.
 	Leaving bool `json:"leaving"`
+	// ForStop is set by a node that drains itself for a stop, or ends that drain. Such a
+	// command never changes an operator's drain.
+	ForStop bool `json:"for_stop,omitempty" since:"3"`
 }
 
 func (*MarkNode) kind() string { return "node.mark" }
@@ -73,7 +76,11 @@ func (c *MarkNode) apply(e *edit) []Outcome {
 	if !ok {
 		return one(refuse(ErrNodeMissing, "%q", c.ID))
 	}
+	if c.ForStop && old.Draining && !old.Stopping {
+		return one(nil)
+	}
 	node := *old
+	node.Stopping = c.ForStop && c.Draining
 	node.Draining, node.Leaving = c.Draining || c.Leaving, c.Leaving
 	if node != *old {
 		e.nodes = e.nodes.put(c.ID, &node)

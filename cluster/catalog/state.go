@@ -102,6 +102,8 @@ type Node struct {
 	Draining bool            `json:"draining,omitempty"` // leads nothing, gets nothing new
 	Leaving  bool            `json:"leaving,omitempty"`  // gives its replicas away too
 	Joined   chunk.Timestamp `json:"joined"`
+	// Stopping means that the node has drained itself for a stop. Its next run ends the drain.
+	Stopping bool `json:"stopping,omitempty" since:"3"`
 }
 
 // Endpoints are host:port addresses; an empty one is not offered.

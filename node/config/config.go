@@ -75,6 +75,7 @@ type Config struct {
 	// LeadersBalance is "on" or "off".
 	LeadersBalance      string
 	LeadersBalanceDelay time.Duration
+	Stop                Stop
 	// NodeCert and NodeKey are the files that identify this node to other nodes. NodeCA
 	// holds the authorities that verify theirs.
 	NodeCert, NodeKey, NodeCA string
@@ -84,6 +85,12 @@ type Config struct {
 	TLSCert, TLSKey, TLSClientCA, TLSVerify string
 	// Dev lets guest/guest in on loopback and listens nowhere else.
 	Dev bool
+}
+
+// Stop bounds the steps that a node takes before it stops. Zero skips a step.
+type Stop struct {
+	QuorumTimeout time.Duration // waiting until the other nodes can do without it
+	DrainTimeout  time.Duration // handing its leaders over
 }
 
 // Tracking holds the settings for stored offsets and publishers' sequences.
@@ -225,6 +232,7 @@ func (c Config) Validate() error {
 	c.Tracking.validate(bad)
 	c.validateNumbers(bad)
 	c.validatePlacement(bad)
+	c.validatePlaceholders(bad)
 	if c.HTTPConnections < httpConnectionsMin {
 		bad("http.connections", "%d are too few: %d at least, so that health checks always get in", c.HTTPConnections, httpConnectionsMin)
 	}
@@ -305,6 +313,7 @@ func (c Config) validateNumbers(bad func(key, format string, args ...any)) {
 			switch none := s.key == "stream.heartbeat"; {
 			case none && *field < 0 || *field >= least && *field <= most:
 			case !none && *field == 0 && strings.HasPrefix(s.key, "stream."):
+			case *field == 0 && strings.HasPrefix(s.key, "stop."): // skips the step
 			case none:
 				bad(s.key, "%s is not from %s to %s; 0 = none", *field, r.least, r.most)
 			default:

@@ -21,6 +21,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/terminal"
 	"github.com/millrace/millrace/node"
 	"github.com/millrace/millrace/node/config"
+	"github.com/millrace/millrace/node/systemd"
 )
 
 func devCommand(t *terminal.Terminal) *cobra.Command {
@@ -97,16 +98,25 @@ func serve(ctx context.Context, t *terminal.Terminal, c config.Config) error {
 // runNode runs a node until ctx ends (a signal) or the node fails.
 func runNode(ctx context.Context, c config.Config, log hclog.Logger, ready func(line string)) error {
 	begin := processStart()
+	service := systemd.Notifier{Log: log}
+	service.Starting()
+	running, stopped := context.WithCancel(context.Background())
+	defer stopped()
+	go service.KeepAlive(running)
 	n, err := node.Start(ctx, c, Version, log)
 	if err != nil {
 		return startProblem(err, c)
 	}
 	ready(readyLine(n, c, time.Since(begin)))
+	service.Ready()
 	select {
 	case <-ctx.Done():
+		service.Draining()
+		n.PrepareStop()
 		log.Info("stopping", "patience", stopTimeout.String())
 	case <-n.Failed():
 	}
+	service.Stopping()
 	failure := n.Err()
 	stop, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()

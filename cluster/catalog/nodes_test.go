@@ -1,0 +1,35 @@
+package catalog
+
+import (
+	"errors"
+	"testing"
+)
+
+func TestMarkNode_forStop(t *testing.T) {
+	stop, back := &MarkNode{ID: "n1", Draining: true, ForStop: true}, &MarkNode{ID: "n1", ForStop: true}
+	drain, remove := &MarkNode{ID: "n1", Draining: true}, &MarkNode{ID: "n1", Leaving: true}
+	if err := newWorld(t, "n1").state.Permits(Command{Body: stop}); !errors.Is(err, ErrOldMember) {
+		t.Errorf("beside an old node: %v", err)
+	}
+	for _, c := range []struct {
+		name              string
+		commands          []Body
+		draining, leaving bool
+	}{
+		{"stopped", []Body{stop}, true, false},
+		{"restarted", []Body{stop, stop, back}, false, false},
+		{"restarted on a new disk", []Body{stop, &PutNode{ID: "n1", Disk: "new", Version: ReleaseOf(Version), Replace: true}, back}, false, false},
+		{"drained before the stop", []Body{drain, stop, back}, true, false},
+		{"drained while it is down", []Body{stop, drain, back}, true, false},
+		{"being removed", []Body{remove, stop, back}, true, true},
+	} {
+		w := newWorld(t, "n1")
+		w.upgrade()
+		for _, command := range c.commands {
+			w.ok(command)
+		}
+		if n, _ := w.state.Node("n1"); n.Draining != c.draining || n.Leaving != c.leaving {
+			t.Errorf("%s: %+v", c.name, n)
+		}
+	}
+}

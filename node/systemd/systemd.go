@@ -1,0 +1,56 @@
+// Package systemd answers: what does a node tell its service manager?
+//
+// Outside a unit of Type=notify, everything here does nothing.
+package systemd
+
+import (
+	"context"
+	"time"
+
+	"github.com/coreos/go-systemd/v22/daemon"
+	"github.com/hashicorp/go-hclog"
+)
+
+// pingsPerTimeout leaves room for late pings on a busy machine.
+const pingsPerTimeout = 4
+
+// Notifier reports a node's state, which `systemctl status` shows.
+type Notifier struct{ Log hclog.Logger }
+
+// Starting reports that the node is starting. That lasts while it waits for other nodes.
+func (n Notifier) Starting() { n.send("STATUS=starting; millrace check ready says what it waits for") }
+
+// Ready reports that the node serves clients.
+func (n Notifier) Ready() { n.send(daemon.SdNotifyReady + "\nSTATUS=running") }
+
+// Draining reports that the node prepares the cluster for its stop.
+func (n Notifier) Draining() { n.send(daemon.SdNotifyStopping + "\nSTATUS=draining") }
+
+// Stopping reports that the node closes its connections and files.
+func (n Notifier) Stopping() { n.send(daemon.SdNotifyStopping + "\nSTATUS=stopping") }
+
+// KeepAlive pings the watchdog until ctx ends. Like /healthz, a ping shows only that the
+// process runs: a restart would not help a node without a majority or with a slow disk.
+func (n Notifier) KeepAlive(ctx context.Context) {
+	timeout, err := daemon.SdWatchdogEnabled(false)
+	if err != nil {
+		n.Log.Warn("systemd's watchdog settings are invalid", "error", err)
+	}
+	if timeout <= 0 {
+		return
+	}
+	for {
+		n.send(daemon.SdNotifyWatchdog)
+		select {
+		case <-time.After(timeout / pingsPerTimeout):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (n Notifier) send(state string) {
+	if _, err := daemon.SdNotify(false, state); err != nil {
+		n.Log.Warn("systemd can't be notified", "error", err)
+	}
+}
