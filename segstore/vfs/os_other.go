@@ -4,7 +4,8 @@ package vfs
 
 import "golang.org/x/sys/unix"
 
-// Datasync implements File. Not every system has a sync without attributes.
+// Datasync implements File. On macOS, fsync leaves data in the drive's cache. os.File.Sync
+// uses F_FULLFSYNC there, so unix.Fsync must not replace it.
 func (f *osFile) Datasync() error { return f.Sync() }
 
 // blockSize is the unit of st's counts.

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"github.com/millrace/millrace/segstore/vfs"
 )
 
 // DiskResult is what appending and syncing costs on this disk.
@@ -22,11 +22,11 @@ type DiskResult struct {
 	Latency   Latency `json:"append_and_sync_latency"`
 }
 
-// Disk appends blocks of size bytes to a new file in dir, with an fdatasync
-// after each, for about the given time or until ctx ends. The file is removed.
+// Disk appends blocks of size bytes to a new file in dir, and syncs each as a node does.
+// It runs for about the given time or until ctx ends. The file is removed.
 func Disk(ctx context.Context, dir string, size int, span time.Duration) (result DiskResult, err error) {
 	path := filepath.Join(dir, "millrace-bench-disk")
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	f, err := vfs.OS{}.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if errors.Is(err, fs.ErrExist) {
 		return result, fmt.Errorf("measure the disk: %s already exists, remove it: %w", path, err)
 	}
@@ -43,11 +43,11 @@ func Disk(ctx context.Context, dir string, size int, span time.Duration) (result
 	begin := time.Now()
 	for time.Since(begin) < span && ctx.Err() == nil {
 		start := time.Now()
-		if _, err := f.Write(block); err != nil {
+		if _, err := f.WriteVAt([][]byte{block}, int64(result.Appends)*int64(size)); err != nil {
 			return result, err
 		}
-		if err := unix.Fdatasync(int(f.Fd())); err != nil {
-			return result, fmt.Errorf("fdatasync %s: %w", path, err)
+		if err := f.Datasync(); err != nil {
+			return result, err
 		}
 		record(latency, time.Since(start), 1)
 		result.Appends++
