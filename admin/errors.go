@@ -26,6 +26,7 @@ var (
 	ErrBadBody      = errors.New("the body is not the JSON that this call takes")
 	ErrBadQuery     = router.ErrBadQuery
 	ErrNoConnection = errors.New("no such connection")
+	ErrManyDeleted  = errors.New("more than one deleted stream has that name")
 	ErrNotLed       = errors.New("the stream has no leader at present")
 	ErrSilent       = errors.New("the node does not answer")
 )
@@ -86,6 +87,9 @@ var statuses = []struct {
 	{catalog.ErrStreamExists, http.StatusConflict, "stream_exists", "the stream is there with the same arguments: nothing is left to do"},
 	{catalog.ErrStreamDiffers, http.StatusConflict, StreamDiffers, "millrace stream retention STREAM --set changes the limits of a stream; with --dry-run it says first what would go"},
 	{catalog.ErrStreamMissing, http.StatusNotFound, "stream_missing", "see millrace stream list"},
+	{catalog.ErrNotKept, http.StatusNotFound, "not_kept", "see millrace stream deleted"},
+	{catalog.ErrNameTaken, http.StatusConflict, "name_taken", "choose another name with millrace stream undelete STREAM --as NAME, or delete the new one first"},
+	{ErrManyDeleted, http.StatusConflict, "many_deleted", "choose one with --id; millrace stream deleted lists them"},
 	{catalog.ErrReplicaMissing, http.StatusConflict, "replica_missing", "millrace stream describe names the nodes that have one"},
 	{catalog.ErrReplicaExists, http.StatusConflict, "replica_exists", "it is there: nothing is left to do; millrace replica list STREAM shows all"},
 	{catalog.ErrVHostExists, http.StatusConflict, "vhost_exists", ""},

@@ -174,7 +174,9 @@ paths:
           content: {application/json: {schema: {$ref: '#/components/schemas/SuperStream'}}}
         default: {$ref: '#/components/responses/Failure'}
     delete: &deleteSuper
-      summary: Deletes a super stream with its partitions and their messages.
+      summary: Deletes a super stream with its partitions. They can be undeleted, unless now is true.
+      parameters: &deleteNow
+        - {name: now, in: query, schema: {type: boolean}, description: Deletes for good.}
       x-tag: administrator
       responses:
         '204': {description: It is gone.}
@@ -229,11 +231,74 @@ paths:
           content: {application/json: {schema: {$ref: '#/components/schemas/Stream'}}}
         default: {$ref: '#/components/responses/Failure'}
     delete: &deleteStream
-      summary: Deletes a stream with all that it holds.
+      summary: Deletes a stream. It can be undeleted, unless now is true.
+      parameters: *deleteNow
       x-tag: administrator
       responses:
         '204': {description: It is gone.}
         default: {$ref: '#/components/responses/Failure'}
+  /api/v1/deleted-streams:
+    get:
+      summary: Lists the deleted streams that are still kept, oldest first.
+      x-tag: management
+      parameters:
+        - {name: vhost, in: query, schema: {type: string}}
+        - {name: name, in: query, schema: {type: string}}
+      responses:
+        '200':
+          description: The list.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  keep_ms: {type: integer, description: How long a stream is kept that is deleted through this node now.}
+                  streams: &deletedStreams
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        vhost: {type: string}
+                        name: {type: string}
+                        id: {type: string, description: Its incarnation.}
+                        super_stream: {type: string}
+                        deleted: {type: string, format: date-time}
+                        left_ms: {type: integer}
+                        disk_bytes: {type: integer, description: Of the largest copy.}
+                        copies: {type: array, items: {type: string}, description: The nodes that have a copy.}
+                        silent: {type: array, items: {type: string}, description: The nodes that may have one and did not answer.}
+                        copies_needed: {type: integer}
+        default: {$ref: '#/components/responses/Failure'}
+  /api/v1/deleted-streams/undelete:
+    post:
+      summary: Brings back a deleted stream or super stream. 409 if its name is in use or ambiguous; 412 names the nodes to start.
+      x-tag: administrator
+      requestBody: &deletedRequest
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [name]
+              properties:
+                vhost: {type: string, default: /}
+                name: {type: string}
+                super: {type: boolean, description: The name is that of a super stream.}
+                id: {type: string, description: Chooses among deleted streams of one name. For a super stream it is any partition's.}
+                as: {type: string, description: A new name for an undeleted stream.}
+                dry_run: {type: boolean}
+      responses: &deletedResponses
+        '200':
+          description: The streams, as they were listed before the change.
+          content:
+            application/json:
+              schema: *deletedStreams
+        default: {$ref: '#/components/responses/Failure'}
+  /api/v1/deleted-streams/purge:
+    post:
+      summary: Removes a deleted stream or super stream for good.
+      x-tag: administrator
+      requestBody: *deletedRequest
+      responses: *deletedResponses
   /api/v1/streams/{vhost}/{stream}/leader:
     parameters: *stream
     put: &putStreamLeader
@@ -526,7 +591,8 @@ paths:
     parameters:
       - {name: vhost, in: path, required: true, schema: {type: string}}
     delete: &deleteVhost
-      summary: Deletes a virtual host with its streams, their messages, and its permissions; connections to it are closed.
+      summary: Deletes a virtual host with its streams and permissions, and closes its connections. The streams can be undeleted, unless now is true.
+      parameters: *deleteNow
       x-tag: administrator
       responses:
         '204': {description: It is gone.}

@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strconv"
 	"time"
 	"unicode/utf8"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -103,6 +105,18 @@ func (r *Request) audited(err error, message string, pairs ...any) error {
 		r.Audit(message, pairs...)
 	}
 	return err
+}
+
+// finality reads the parameter "now" of a deletion.
+func (r *Request) finality() (cluster.Finality, error) {
+	if !r.URL.Query().Has("now") {
+		return cluster.Undoable, nil
+	}
+	now, err := strconv.ParseBool(r.Query("now"))
+	if err != nil {
+		err = fmt.Errorf("%w: now must be true or false", ErrBadQuery)
+	}
+	return cluster.Finality(now), err
 }
 
 func (r *Request) node() protocol.NodeID { return protocol.NodeID(r.PathValue("node")) }

@@ -143,7 +143,11 @@ func (s *Streams) show(r *Request, stream *catalog.Stream) (any, error) {
 }
 
 func (s *Streams) delete(r *Request, stream *catalog.Stream) (any, error) {
-	return nil, r.audited(s.cluster.DeleteStream(r.Context(), stream.VHost, stream.Name), "stream deleted")
+	finality, err := r.finality()
+	if err != nil {
+		return nil, err
+	}
+	return nil, r.audited(s.cluster.DeleteStream(r.Context(), stream.VHost, stream.Name, finality), "stream deleted")
 }
 
 // moveLeader answers once the requested node leads the stream and is pinned.

@@ -217,7 +217,11 @@ func (a superStreamsAPI) create(r *Request, body CreateSuperStream) (_ any, err 
 }
 
 func (a superStreamsAPI) delete(r *Request, super *catalog.SuperStream) (any, error) {
-	err := a.cluster.DeleteSuperStream(r.Context(), super.VHost, super.Name)
+	finality, err := r.finality()
+	if err != nil {
+		return nil, err
+	}
+	err = a.cluster.DeleteSuperStream(r.Context(), super.VHost, super.Name, finality)
 	return nil, r.audited(err, "super stream deleted", "super_stream", super.Name, "vhost", super.VHost)
 }
 

@@ -150,7 +150,11 @@ func (a usersAPI) createVHost(r *Request, body NewVHost) (any, error) {
 
 func (a usersAPI) deleteVHost(r *Request) (any, error) {
 	name := r.PathValue("vhost")
-	return nil, r.audited(a.cluster.DeleteVHost(r.Context(), name), "virtual host deleted with its streams", "vhost", name)
+	finality, err := r.finality()
+	if err != nil {
+		return nil, err
+	}
+	return nil, r.audited(a.cluster.DeleteVHost(r.Context(), name, finality), "virtual host deleted with its streams", "vhost", name)
 }
 
 func (usersAPI) listUsers(r *Request) (any, error) {

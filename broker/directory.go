@@ -16,11 +16,12 @@ type Directory interface {
 	// Subscribe calls notify with all changes, in order, once View shows them. notify must not block.
 	Subscribe(notify func([]catalog.Change)) (cancel func())
 	CreateStream(ctx context.Context, request CreateStream) error
-	DeleteStream(ctx context.Context, vhost, name string) error
+	// DeleteStream deletes a stream. With now, it can't be undeleted.
+	DeleteStream(ctx context.Context, vhost, name string, now bool) error
 	// CreateSuperStream creates a super stream with all its partitions, or nothing.
 	CreateSuperStream(ctx context.Context, request CreateSuperStream) error
 	// DeleteSuperStream deletes a super stream and its partitions.
-	DeleteSuperStream(ctx context.Context, vhost, name string) error
+	DeleteSuperStream(ctx context.Context, vhost, name string, now bool) error
 	// ChangeGroups reports that members on this node join, leave or have stopped. It does not block,
 	// and changes take effect in the order of the calls. It calls answered for each change once View
 	// shows it, from any goroutine and with no lock held. The error is the catalog's refusal, or says

@@ -243,7 +243,7 @@ func (n *fakeNode) CreateSuperStream(_ context.Context, request broker.CreateSup
 	return n.apply(body)
 }
 
-func (n *fakeNode) DeleteSuperStream(_ context.Context, vhost, name string) error {
+func (n *fakeNode) DeleteSuperStream(_ context.Context, vhost, name string, _ bool) error {
 	return n.apply(&catalog.DeleteSuperStream{VHost: vhost, Name: name})
 }
 
@@ -347,7 +347,7 @@ func (n *fakeNode) drain(t testing.TB, node string) {
 // setID sets a node id without naming its type, which is not this room's.
 func setID[ID ~string](id *ID, text string) { *id = ID(text) }
 
-func (n *fakeNode) DeleteStream(_ context.Context, vhost, name string) error {
+func (n *fakeNode) DeleteStream(_ context.Context, vhost, name string, _ bool) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	s, ok := n.state.Stream(vhost, name)

@@ -41,6 +41,9 @@ func (h *handshake) peerProperties(q *wire.PeerProperties) error {
 	return nil
 }
 
+// deletesNow reports whether the client wants no undelete for the streams that it deletes.
+func (h *handshake) deletesNow() bool { return h.properties["millrace.delete"] == "now" }
+
 // serverProperties has the same six keys as RabbitMQ. Clients read only the version.
 func serverProperties(config Config) wire.Properties {
 	return wire.PropertiesOf(

@@ -102,7 +102,7 @@ func (n *realNode) leadLocked(ctx context.Context, s *catalog.Stream) error {
 	return n.node.Assign(ctx, assignment, nil)
 }
 
-func (n *realNode) DeleteStream(ctx context.Context, vhost, name string) error {
+func (n *realNode) DeleteStream(ctx context.Context, vhost, name string, _ bool) error {
 	n.mu.Lock()
 	s, ok := n.state.Stream(vhost, name)
 	n.mu.Unlock()

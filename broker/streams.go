@@ -69,5 +69,5 @@ func (s *session) deleteStream(name string) (chunk.Incarnation, error) {
 	}
 	ctx, cancel := s.requestContext()
 	defer cancel()
-	return stream.Incarnation, s.broker.directory.DeleteStream(ctx, s.access.vhost, name)
+	return stream.Incarnation, s.broker.directory.DeleteStream(ctx, s.access.vhost, name, s.handshake.deletesNow())
 }

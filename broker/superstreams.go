@@ -120,5 +120,5 @@ func (s *session) removeSuperStream(name string) ([]chunk.Incarnation, error) {
 	}
 	ctx, cancel := s.requestContext()
 	defer cancel()
-	return partitions, s.broker.directory.DeleteSuperStream(ctx, s.access.vhost, name)
+	return partitions, s.broker.directory.DeleteSuperStream(ctx, s.access.vhost, name, s.handshake.deletesNow())
 }

@@ -200,7 +200,8 @@ func (us *streamUses) takeLocked(use *streamUse, which selection) (pubs []*publi
 // The change may arrive late, and then spares what already belongs to the new epoch. Subscriptions
 // survive an election, because they read the local replica.
 func (us *streamUses) streamChanged(before, after *catalog.Stream) {
-	if after == nil {
+	// A snapshot can skip a deletion, and show the stream undeleted under another name.
+	if after == nil || before != nil && before.Name != after.Name {
 		us.drop(before.Incarnation, everything)
 		return
 	}

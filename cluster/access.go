@@ -13,8 +13,8 @@ func (c *Cluster) CreateVHost(ctx context.Context, user, name string) error {
 }
 
 // DeleteVHost deletes a virtual host with all its streams.
-func (c *Cluster) DeleteVHost(ctx context.Context, name string) error {
-	return c.raft.Do(ctx, &catalog.DeleteVHost{Name: name})
+func (c *Cluster) DeleteVHost(ctx context.Context, name string, f Finality) error {
+	return c.raft.Do(ctx, &catalog.DeleteVHost{Name: name, KeepMillis: f.keepMillis(c)})
 }
 
 // LimitVHost changes the given limits of a virtual host. A negative value removes the limit.

@@ -31,8 +31,9 @@ var (
 
 // Cluster is this node's access to the metadata. It is safe for concurrent use.
 type Cluster struct {
-	node protocol.NodeID
-	log  hclog.Logger
+	node       protocol.NodeID
+	log        hclog.Logger
+	keepMillis int64 // Config.UndeleteWindow
 
 	identity     *identity.Store
 	addresses    *identity.AddressBook

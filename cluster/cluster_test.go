@@ -91,10 +91,10 @@ func TestDeleteStream_freesTheName(t *testing.T) {
 	ctx := within(t)
 	create(t, c, "s")
 	first, _ := c.View().Stream("/", "s")
-	if err := c.DeleteStream(ctx, "/", "s"); err != nil {
+	if err := c.DeleteStream(ctx, "/", "s", ForGood); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.DeleteStream(ctx, "/", "s"); !errors.Is(err, catalog.ErrStreamMissing) {
+	if err := c.DeleteStream(ctx, "/", "s", ForGood); !errors.Is(err, catalog.ErrStreamMissing) {
 		t.Errorf("deleted twice: %v", err)
 	}
 	create(t, c, "s")
@@ -412,7 +412,7 @@ func TestDeleted_behindARestart(t *testing.T) {
 	if c.Deleted(s.Incarnation) {
 		t.Error("deleted before it was")
 	}
-	if err := c.DeleteStream(within(t), "/", "s"); err != nil {
+	if err := c.DeleteStream(within(t), "/", "s", ForGood); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.Close(); err != nil {
@@ -459,7 +459,7 @@ func TestSubscribe_tellsInOrder(t *testing.T) {
 		}
 	})
 	create(t, c, "s")
-	if err := c.DeleteStream(within(t), "/", "s"); err != nil {
+	if err := c.DeleteStream(within(t), "/", "s", ForGood); err != nil {
 		t.Fatal(err)
 	}
 	cancel()
@@ -530,7 +530,7 @@ func TestSuperStream_isMadeWithItsLeaders(t *testing.T) {
 	if err := c.CreateSuperStream(ctx, request); !errors.Is(err, catalog.ErrSuperStreamExists) {
 		t.Errorf("again: %v", err)
 	}
-	if err := c.DeleteSuperStream(ctx, "/", "super"); err != nil || c.View().StreamCount() != 0 {
+	if err := c.DeleteSuperStream(ctx, "/", "super", ForGood); err != nil || c.View().StreamCount() != 0 {
 		t.Errorf("delete: %v, %d streams left", err, c.View().StreamCount())
 	}
 }
@@ -552,7 +552,7 @@ func TestAccess_calls(t *testing.T) {
 	if err := c.PutUser(ctx, catalog.User{Name: "bob", Hash: "plain text"}); !errors.Is(err, password.ErrBadHash) {
 		t.Errorf("a password in place of its hash: %v", err)
 	}
-	if err := errors.Join(c.ClearPermission(ctx, "v", "ada"), c.DeleteUser(ctx, "ada"), c.DeleteVHost(ctx, "v")); err != nil {
+	if err := errors.Join(c.ClearPermission(ctx, "v", "ada"), c.DeleteUser(ctx, "ada"), c.DeleteVHost(ctx, "v", ForGood)); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.CreateVHost(ctx, "guest", "/"); !errors.Is(err, catalog.ErrVHostExists) {

@@ -120,7 +120,7 @@ func TestReopen_keepsAll(t *testing.T) {
 		t.Error("the view moved")
 	}
 	create(t, c, "after")
-	if err := c.DeleteStream(within(t), "/", "s0"); err != nil {
+	if err := c.DeleteStream(within(t), "/", "s0", ForGood); err != nil {
 		t.Fatal(err)
 	}
 	cancel()

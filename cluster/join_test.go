@@ -100,7 +100,7 @@ func TestJoin_emptiedMember(t *testing.T) {
 	}); err != nil {
 		t.Fatalf("an empty disk for a stream's only replica: %v", err)
 	}
-	if err := rest[0].DeleteStream(within(t), "/", "lonely"); err != nil {
+	if err := rest[0].DeleteStream(within(t), "/", "lonely", ForGood); err != nil {
 		t.Fatal(err)
 	}
 	emptied.start(joins)

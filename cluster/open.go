@@ -57,7 +57,9 @@ type Config struct {
 	GroupPatience time.Duration
 	// BalanceDelay is how long the cluster must be calm before leaders are spread, or 0 for never.
 	BalanceDelay time.Duration
-	Log          hclog.Logger // nil logs nothing
+	// UndeleteWindow is how long the streams that are deleted through this node are kept.
+	UndeleteWindow time.Duration
+	Log            hclog.Logger // nil logs nothing
 }
 
 // The types of the parts that a Config needs.
@@ -115,7 +117,7 @@ func Open(ctx context.Context, config Config) (*Cluster, error) {
 
 // assemble connects the parts. It starts nothing.
 func assemble(config Config, id identity.Identity, addresses *identity.AddressBook) *Cluster {
-	c := &Cluster{node: config.Node, log: config.Log.Named("cluster"), addresses: addresses}
+	c := &Cluster{node: config.Node, log: config.Log.Named("cluster"), addresses: addresses, keepMillis: config.UndeleteWindow.Milliseconds()}
 	c.life, c.stop = context.WithCancel(context.Background())
 	c.presence = presence.New(func(node protocol.NodeID, is catalog.Presence) {
 		if is == catalog.Gone {

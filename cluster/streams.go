@@ -19,15 +19,29 @@ func (c *Cluster) SetRetention(ctx context.Context, vhost, name string, change c
 	return c.raft.Do(ctx, &catalog.SetRetention{VHost: vhost, Name: name, Incarnation: stream.Incarnation, Change: change})
 }
 
-// DeleteStream deletes a stream on all nodes. The name is free when it returns. The files are
-// removed in the background.
-func (c *Cluster) DeleteStream(ctx context.Context, vhost, name string) error {
+// Finality says whether a deletion can be undone.
+type Finality bool
+
+const (
+	Undoable Finality = false // the files stay for Config.UndeleteWindow
+	ForGood  Finality = true  // the files are removed in the background
+)
+
+func (f Finality) keepMillis(c *Cluster) int64 {
+	if f == ForGood {
+		return 0
+	}
+	return c.View().KeepMillis(c.keepMillis)
+}
+
+// DeleteStream deletes a stream on all nodes. The name is free when it returns.
+func (c *Cluster) DeleteStream(ctx context.Context, vhost, name string, f Finality) error {
 	stream, ok := c.View().Stream(vhost, name)
 	if !ok {
 		return missing(vhost, name)
 	}
 	old := catalog.OldStream{VHost: vhost, Name: name, Incarnation: stream.Incarnation}
-	return c.raft.Do(ctx, &catalog.DeleteStreams{Streams: []catalog.OldStream{old}})
+	return c.raft.Do(ctx, &catalog.DeleteStreams{Streams: []catalog.OldStream{old}, KeepMillis: f.keepMillis(c)})
 }
 
 func missing(vhost, name string) error {
@@ -35,8 +49,8 @@ func missing(vhost, name string) error {
 }
 
 // DeleteSuperStream deletes a super stream and its partitions.
-func (c *Cluster) DeleteSuperStream(ctx context.Context, vhost, name string) error {
-	return c.raft.Do(ctx, &catalog.DeleteSuperStream{VHost: vhost, Name: name})
+func (c *Cluster) DeleteSuperStream(ctx context.Context, vhost, name string, f Finality) error {
+	return c.raft.Do(ctx, &catalog.DeleteSuperStream{VHost: vhost, Name: name, KeepMillis: f.keepMillis(c)})
 }
 
 // Deleted tells whether this process has seen the deletion of a stream.
@@ -47,8 +61,8 @@ func (c *Cluster) Deleted(i chunk.Incarnation) bool {
 }
 
 // deletions remembers the deletions that this process has applied, including those replayed from
-// raft's log. The files of such a stream can go, because an incarnation is never reused. A stream
-// that is merely absent from a snapshot is different: the catalog may have been rolled back.
+// raft's log. The files of such a stream can go, unless the catalog keeps it or lists it again. A
+// stream that is merely absent from a snapshot is different: the catalog may have been rolled back.
 type deletions struct {
 	mu      sync.Mutex // guards streams
 	streams map[chunk.Incarnation]bool
@@ -61,7 +75,8 @@ func (d *deletions) changed(changes []catalog.Change) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for i := range changes {
-		if c := &changes[i]; c.Kind == catalog.StreamChanged && c.Stream == nil && len(d.streams) < deletionsMax {
+		c := &changes[i]
+		if gone := c.Kind == catalog.StreamChanged && c.Stream == nil || c.Kind == catalog.KeepingEnded; gone && len(d.streams) < deletionsMax {
 			if d.streams == nil {
 				d.streams = map[chunk.Incarnation]bool{}
 			}

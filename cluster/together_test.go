@@ -66,11 +66,11 @@ func TestTogether_threeNodes(t *testing.T) {
 			t.Errorf("the stream %s of one replica, made while %s is down: %+v", name, first.name, made)
 		}
 	}
-	if err := rest[1].DeleteStream(within(t), "/", "by-n1"); err != nil {
+	if err := rest[1].DeleteStream(within(t), "/", "by-n1", ForGood); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, rest[0].Cluster, "the deletion is seen", func(v *catalog.State) bool { _, there := v.Stream("/", "by-n1"); return !there })
-	if err := rest[0].DeleteStream(within(t), "/", "by-n1"); !errors.Is(err, catalog.ErrStreamMissing) {
+	if err := rest[0].DeleteStream(within(t), "/", "by-n1", ForGood); !errors.Is(err, catalog.ErrStreamMissing) {
 		t.Errorf("deleted twice: %v", err)
 	}
 	create(t, rest[0].Cluster, "by-n1")
@@ -285,7 +285,7 @@ func TestTogether_sevenNodes(t *testing.T) {
 		})
 	}
 	// The replicas of these tests don't move.
-	if err := sites[5].DeleteStream(within(t), "/", "by-a-non-voter"); err != nil {
+	if err := sites[5].DeleteStream(within(t), "/", "by-a-non-voter", ForGood); err != nil {
 		t.Fatal(err)
 	}
 	leader := leaderOf(t, sites)

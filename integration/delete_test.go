@@ -11,10 +11,10 @@ import (
 	"github.com/millrace/millrace/integration/harness"
 )
 
-// deletedAtOnce returns a node on which fifty streams have been deleted just now.
+// deletedAtOnce returns a node on which fifty streams have been deleted for good just now.
 func deletedAtOnce(t *testing.T) *harness.Node {
 	t.Helper()
-	n := harness.Start(t)
+	n := harness.Start(t, "MILLRACE_UNDELETE__WINDOW=0")
 	conn, err := client.Dial(t.Context(), client.Config{Addr: n.Stream})
 	if err != nil {
 		t.Fatal(err)

@@ -218,6 +218,8 @@ var limitsShownElsewhere = map[string]func(*limit){
 	"items on a page of the management API":                        triedBy("integration", "TestManagement_queues"),
 	"columns that a management call selects":                       triedBy("integration", "TestManagement_queues"),
 	"name filter of a management call":                             triedBy("integration", "TestManagement_queues"),
+	"deleted streams that are kept for an [undelete](undelete.md)": triedBy("cluster/catalog", "TestDeleted_limit"),
+	"time for an undelete":                                         triedBy("integration", "TestSafety_undeleteWindowIgnoresClocks"),
 	"file of profiles":                                             triedBy("cmd/millrace/profile", "TestLoad_limit"),
 	"AMQP values that are decoded to show a message":               triedBy("wire/amqp", "TestDecode_limits"),
 	"nesting of those values":                                      triedBy("wire/amqp", "TestDecode_limits"),

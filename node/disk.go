@@ -62,6 +62,13 @@ func (a *diskAlarm) fail() *broker.Broker {
 	return a.broker
 }
 
+// reclaim frees the space of deleted streams, once the metadata says which they are.
+func (s *storage) reclaim(wanted uint64) {
+	if k := s.keeper.Load(); k != nil {
+		k.Reclaim(wanted)
+	}
+}
+
 // diskChanged passes a new disk level to the broker, the other nodes and the log.
 func (s *storage) diskChanged(disk replication.DiskStatus) {
 	stopped := s.alarm.set(disk.Level == plan.DiskAlarm)

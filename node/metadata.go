@@ -53,8 +53,8 @@ func (d directory) CreateStream(ctx context.Context, q broker.CreateStream) erro
 	return markTemporary(d.Cluster.CreateStream(ctx, cluster.CreateStream{VHost: q.VHost, Name: q.Name, Arguments: q.Arguments, Creator: q.Creator}))
 }
 
-func (d directory) DeleteStream(ctx context.Context, vhost, name string) error {
-	return markTemporary(d.Cluster.DeleteStream(ctx, vhost, name))
+func (d directory) DeleteStream(ctx context.Context, vhost, name string, now bool) error {
+	return markTemporary(d.Cluster.DeleteStream(ctx, vhost, name, cluster.Finality(now)))
 }
 
 func (d directory) CreateSuperStream(ctx context.Context, q broker.CreateSuperStream) error {
@@ -63,8 +63,8 @@ func (d directory) CreateSuperStream(ctx context.Context, q broker.CreateSuperSt
 	}))
 }
 
-func (d directory) DeleteSuperStream(ctx context.Context, vhost, name string) error {
-	return markTemporary(d.Cluster.DeleteSuperStream(ctx, vhost, name))
+func (d directory) DeleteSuperStream(ctx context.Context, vhost, name string, now bool) error {
+	return markTemporary(d.Cluster.DeleteSuperStream(ctx, vhost, name, cluster.Finality(now)))
 }
 
 func (d directory) Up(node string) bool { return d.Cluster.Up(protocol.NodeID(node)) }

@@ -150,7 +150,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 		Joins:     cluster.Joins{Addresses: n.config.Join, Expect: n.config.BootstrapExpect},
 		Fencer:    fencer, Registered: s.hosting.Registered, LowChanged: s.peerDisksChanged, Time: s.replicas.Time,
 		Waiting: n.startup.wait, GroupPatience: n.config.Broker.GroupPatience, Log: n.log,
-		Rack: n.config.NodeRack, BalanceDelay: n.config.BalanceDelay(),
+		Rack: n.config.NodeRack, BalanceDelay: n.config.BalanceDelay(), UndeleteWindow: n.config.UndeleteWindow,
 	}
 	if err := n.network.configure(&settings); err != nil {
 		return err

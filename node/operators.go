@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/console"
 	"github.com/millrace/millrace/admin/management"
+	"github.com/millrace/millrace/admin/undelete"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/node/stopping"
 	"github.com/millrace/millrace/replication/link"
@@ -28,6 +29,7 @@ func (n *Node) AdminParts() admin.Parts {
 // serveOperators opens the HTTP APIs. It doesn't wait for the streams' leaders.
 func (n *Node) serveOperators(context.Context) error {
 	server := admin.New(n.AdminParts())
+	undelete.Extend(server, n.AdminParts(), n.storage.keeper.Load())
 	n.tasks.run(console.New(server, n.AdminParts()).Run)
 	n.http.management.Open(management.New(server, n.AdminParts()))
 	n.http.main.Open(server.Handler())

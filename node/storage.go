@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/node/hosting"
+	"github.com/millrace/millrace/node/keeper"
 	"github.com/millrace/millrace/node/repair"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
@@ -42,11 +44,12 @@ type storage struct {
 	replicas   *replication.Node
 	hosting    *hosting.Host
 	stopped    hosting.Stopped
+	keeper     atomic.Pointer[keeper.Keeper] // nil before follow
 
 	repairer *repair.Repairer
 	comparer repair.Comparer
 	scrubber *segstore.Scrubber
-	checks   sync.WaitGroup // runs comparer and scrubber
+	checks   sync.WaitGroup // runs comparer, scrubber and keeper
 
 	alarm     diskAlarm
 	peerDisks peerDisks
@@ -76,7 +79,7 @@ func (s *storage) open(ctx context.Context, limits *limits, transport *transport
 	s.replicas = replication.NewNode(replication.Config{
 		ID: protocol.NodeID(c.NodeName), Store: store, Transport: transport, Limits: protocol.Limits{RetryAfter: retryAfterMS},
 		Duplicates: duplicates[c.PublisherDuplicate], RetainEvery: c.RetentionInterval, Clocks: clocks.all, TimeChanged: clocks.timeChanged,
-		Disk: replication.DiskConfig{Rule: c.Disk, Changed: s.diskChanged, Failed: s.diskFailed}, Neighbour: s.peerDisks.neighbour,
+		Disk: replication.DiskConfig{Rule: c.Disk, Changed: s.diskChanged, Failed: s.diskFailed, Reclaim: s.reclaim}, Neighbour: s.peerDisks.neighbour,
 		Propose: s.propose, Yield: s.yield, Lost: s.runEnded, Evicted: s.evicted,
 		Begun: func(i chunk.Incarnation) { s.hosting.RunBegan(i) }, Missing: func(i chunk.Incarnation) { s.hosting.FilesMissing(i) },
 	})
@@ -122,6 +125,9 @@ func (s *storage) beginEmpty() {
 // follow starts the replicas that the catalog places here, and their repair.
 func (s *storage) follow(ctx context.Context, meta *cluster.Cluster, network *network) {
 	s.hosting.Follow(meta)
+	_, watched := s.replicas.Disk()
+	s.keeper.Store(keeper.New(keeper.Config{Cluster: meta, Store: s.store, Host: s.hosting, DiskWatched: watched, Log: s.log}))
+	s.checks.Go(func() { s.keeper.Load().Run(ctx) })
 	repairs := repair.Config{Node: meta.Node(), Replicas: s.replicas, View: meta.View, Ask: network.call, Log: s.log}
 	s.repairer.Start(ctx, repairs)
 	s.checks.Go(func() { s.comparer.Run(ctx, repairs) })

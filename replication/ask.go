@@ -179,10 +179,7 @@ func (n *Node) BeginRemove(stream chunk.Incarnation, done func(error)) {
 			err = n.config.Store.Remove(stream)
 		}
 		if err == nil {
-			n.mu.Lock()
-			delete(n.replicas, stream)
-			n.mu.Unlock()
-			n.failures.forget(stream)
+			n.forget(stream)
 		}
 		done(err)
 	}})
@@ -191,6 +188,27 @@ func (n *Node) BeginRemove(stream chunk.Incarnation, done func(error)) {
 // Remove calls BeginRemove and waits.
 func (n *Node) Remove(ctx context.Context, stream chunk.Incarnation) error {
 	return await(ctx, func(done func(error)) { n.BeginRemove(stream, done) })
+}
+
+// Retire closes the replica of a deleted stream, if it runs, and leaves its files. Open can
+// start it again.
+func (n *Node) Retire(ctx context.Context, stream chunk.Incarnation) error {
+	return await(ctx, func(done func(error)) {
+		n.post(stream, event{kind: eventRetire, done: func(err error) {
+			n.forget(stream)
+			if errors.Is(err, ErrMissing) || errors.Is(err, ErrClosed) {
+				err = nil
+			}
+			done(err)
+		}})
+	})
+}
+
+func (n *Node) forget(stream chunk.Incarnation) {
+	n.mu.Lock()
+	delete(n.replicas, stream)
+	n.mu.Unlock()
+	n.failures.forget(stream)
 }
 
 // Drop ends a replica whose files are missing. The journal keeps its entry.

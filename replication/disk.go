@@ -21,6 +21,9 @@ type DiskConfig struct {
 	// the reason when the disk fails, and with nil when the disk recovers. final means that
 	// no replica can run until the node restarts. One goroutine calls it at a time.
 	Failed func(why error, final bool)
+	// Reclaim, if set, removes dispensable files until the wanted bytes are free. It runs
+	// before a measurement counts as low, and it may block.
+	Reclaim func(wanted uint64)
 }
 
 // DiskStatus is the result of the last measurement.
@@ -43,6 +46,7 @@ type diskWatch struct {
 	rule    plan.DiskRule
 	every   time.Duration
 	changed func(DiskStatus)
+	reclaim func(uint64)
 	watched bool
 
 	// room is the number of bytes left above the floor. exhausted is set once a replica has
@@ -67,7 +71,7 @@ type diskRound struct {
 
 func newDiskWatch(n *Node, c DiskConfig) *diskWatch {
 	n.failures = &diskFailures{node: n, report: c.Failed, stalled: map[chunk.Incarnation]*stalled{}}
-	d := &diskWatch{node: n, rule: c.Rule, every: c.Every, changed: c.Changed}
+	d := &diskWatch{node: n, rule: c.Rule, every: c.Every, changed: c.Changed, reclaim: c.Reclaim}
 	if d.every <= 0 {
 		d.every = diskEveryDefault
 	}
@@ -124,6 +128,10 @@ func (d *diskWatch) check() {
 	var total uint64
 	if err == nil {
 		total, err = d.node.config.Store.Capacity()
+	}
+	if low := d.rule.Limits(total).Low; err == nil && free < low && d.reclaim != nil {
+		d.reclaim(low)
+		free, err = d.node.config.Store.FreeSpace()
 	}
 	now := d.node.config.Clock.Now()
 

@@ -59,6 +59,7 @@ const (
 	eventDamage                     // a segment was found to be damaged
 	eventFailed                     // the node's disk has failed for good
 	eventClose                      // flush and close the replica
+	eventRetire                     // like eventClose, but within RetireWithin
 	eventRemove                     // delete the replica
 )
 

@@ -27,6 +27,7 @@ type lifecycle struct {
 
 	onClosed   []func(error)
 	aloneSince time.Time // while closing: since when no majority is reachable
+	closeBy    time.Time // while retiring: when the leader stops waiting for a commit
 }
 
 // startRun opens the log and starts a run with a new ID. The replica is a follower
@@ -216,6 +217,25 @@ func (l *lifecycle) beginClose(remove bool, done func(error)) {
 	l.onClosed = append(l.onClosed, done)
 }
 
+// RetireWithin is how long the leader of a deleted stream tries to commit its last stored
+// offsets. Its followers may be closed already, although their nodes are reachable.
+const RetireWithin = 2 * time.Second
+
+func (l *lifecycle) beginRetire(done func(error)) {
+	l.closeBy = l.core.now.Add(RetireWithin)
+	l.beginClose(false, done)
+}
+
+// overdue reports whether a retiring leader has waited long enough.
+func (l *lifecycle) overdue() bool {
+	c := l.core
+	if l.closeBy.IsZero() || c.run.syncing || c.run.syncWanted {
+		return false
+	}
+	c.wakeAt(l.closeBy)
+	return !c.now.Before(l.closeBy)
+}
+
 // checkClosing removes the replica at once, or closes it when its writes are committed.
 func (l *lifecycle) checkClosing() {
 	switch c := l.core; {
@@ -224,7 +244,7 @@ func (l *lifecycle) checkClosing() {
 	case !c.closing:
 	case c.run == nil:
 		l.finishClose(nil)
-	case c.epoch == 0 || l.replica.quiet() || l.majorityGone():
+	case c.epoch == 0 || l.replica.quiet() || l.majorityGone() || l.overdue():
 		l.finishClose(c.run.log.Close())
 	}
 }

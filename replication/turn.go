@@ -97,6 +97,8 @@ func (r *Replica) handle(e *event) {
 		}
 	case eventRetain:
 		r.retention.request()
+	case eventRetire:
+		r.lifecycle.beginRetire(e.done)
 	case eventClose, eventRemove:
 		r.lifecycle.beginClose(e.kind == eventRemove, e.done)
 	}

@@ -129,3 +129,47 @@ func (s *Store) Find(name string, inc chunk.Incarnation) bool {
 	}
 	return true
 }
+
+func (s *Store) folder(inc chunk.Incarnation) (dir string, found bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	dir, found = s.dirs[inc]
+	return dir, found
+}
+
+// FolderBytes returns the size of a stream's files. Errors: ErrMissing, I/O errors.
+func (s *Store) FolderBytes(inc chunk.Incarnation) (bytes uint64, err error) {
+	dir, found := s.folder(inc)
+	if !found {
+		return 0, ErrMissing
+	}
+	files, err := s.fs.List(s.streamDir(dir))
+	for _, f := range files {
+		bytes += uint64(f.Size)
+	}
+	return bytes, err
+}
+
+// Misnamed reports whether a stream has a folder that was made for another name.
+func (s *Store) Misnamed(name string, inc chunk.Incarnation) bool {
+	dir, found := s.folder(inc)
+	return found && dir != segfile.DirName(name, inc)
+}
+
+// Rename moves a stream's folder to where tools look for it by name. It closes an open log
+// without a last sync. The log opens under either name, so a crash does no harm.
+func (s *Store) Rename(name string, inc chunk.Incarnation) error {
+	from, found := s.shutLog(inc)
+	if !found {
+		return nil
+	}
+	to := segfile.DirName(name, inc)
+	// If the folder has vanished, Open reports that.
+	if err := s.fs.Rename(s.streamDir(from), s.streamDir(to)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("rename %s: %w", from, err)
+	}
+	s.mu.Lock()
+	s.dirs[inc] = to
+	s.mu.Unlock()
+	return s.syncNames()
+}

@@ -447,9 +447,24 @@ func (s *Store) openLogs() []*Log {
 // Remove deletes a stream's files, if there are any. It closes an open log without a last
 // sync. It may be retried, and the next start finishes a removal that a crash interrupted.
 func (s *Store) Remove(inc chunk.Incarnation) error {
+	if _, remembered := s.journal.State(inc); !remembered && !s.Has(inc) {
+		return nil
+	}
+	return s.removeFolder(inc, func() error {
+		return s.syncer.Await(func(done func(error)) { s.journal.Remove(inc, done) })
+	})
+}
+
+// Discard is like Remove, but the journal still remembers the replica, as if its files were lost.
+func (s *Store) Discard(inc chunk.Incarnation) error {
+	return s.removeFolder(inc, func() error { return nil })
+}
+
+// removeFolder calls gone as soon as no crash can bring the folder back.
+func (s *Store) removeFolder(inc chunk.Incarnation, gone func() error) error {
 	dir, found := s.shutLog(inc)
 	if !found {
-		return nil
+		return gone()
 	}
 	from, to := s.streamDir(dir), s.streamDir(dir+segfile.RemovedSuffix)
 	if err := s.fs.Rename(from, to); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -458,7 +473,7 @@ func (s *Store) Remove(inc chunk.Incarnation) error {
 	if err := s.syncNames(); err != nil {
 		return fmt.Errorf("remove %s: %w", dir, err)
 	}
-	if err := s.syncer.Await(func(done func(error)) { s.journal.Remove(inc, done) }); err != nil {
+	if err := gone(); err != nil {
 		return fmt.Errorf("remove %s: %w", dir, err)
 	}
 	if err := vfs.RemoveAll(s.fs, to); err != nil {

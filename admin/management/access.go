@@ -45,7 +45,8 @@ func (a access) putVHost(r *admin.Request) (any, error) {
 
 func (a access) deleteVHost(r *admin.Request) (any, error) {
 	name := r.PathValue("vhost")
-	return nil, a.propose(r, &catalog.DeleteVHost{Name: name}, "virtual host deleted with its streams", "vhost", name)
+	keep := r.View.KeepMillis(a.Config.UndeleteWindow.Milliseconds())
+	return nil, a.propose(r, &catalog.DeleteVHost{Name: name, KeepMillis: keep}, "virtual host deleted with its streams", "vhost", name)
 }
 
 // selectedUsers returns the path's user, or all users.

@@ -140,7 +140,7 @@ func (q queues) delete(r *admin.Request) (any, error) {
 	if err := q.checkConditions(r, stream); err != nil {
 		return nil, err
 	}
-	err = q.Cluster.DeleteStream(r.Context(), stream.VHost, stream.Name)
+	err = q.Cluster.DeleteStream(r.Context(), stream.VHost, stream.Name, cluster.Undoable)
 	return nil, audited(r, err, "stream deleted", "stream", stream.Name, "vhost", stream.VHost)
 }
 

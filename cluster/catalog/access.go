@@ -34,6 +34,8 @@ func (c *CreateVHost) apply(e *edit) []Outcome {
 // permissions.
 type DeleteVHost struct {
 	Name string `json:"name"`
+	// KeepMillis is how long the streams can be undeleted. With 0 they go at once.
+	KeepMillis int64 `json:"keep-ms,omitempty" since:"3"`
 }
 
 func (*DeleteVHost) kind() string { return "vhost.delete" }
@@ -50,6 +52,8 @@ func (c *DeleteVHost) apply(e *edit) []Outcome {
 	for stream := range before.StreamsOf(c.Name) { // after the super streams, so that none is searched
 		e.dropStream(stream)
 	}
+	e.keepDropped(&before, c.KeepMillis)
+	e.orphanDeleted(c.Name)
 	for _, p := range within(before.permissions, c.Name) {
 		e.permissions = e.permissions.remove(key(p.VHost, p.User))
 	}

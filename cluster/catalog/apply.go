@@ -23,6 +23,8 @@ const (
 	// GroupChanged: Group is new (GroupBefore is nil), gone (Group is nil) or
 	// has other members or roles.
 	GroupChanged
+	// KeepingEnded: the deleted stream Before is no longer kept for an undelete.
+	KeepingEnded
 )
 
 // Change is one difference between two states.

@@ -146,6 +146,9 @@ func init() { // the registration table
 	enterSince[FinishRestore](Release02)
 	enterSince[TrimStream](Release02)
 	enterSince[PinLeader](Release02)
+	enterSince[UndeleteStreams](Release02)
+	enterSince[ExpireDeleted](Release02)
+	enterSince[LoseCopies](Release02)
 }
 
 // Encode writes the command as JSON.

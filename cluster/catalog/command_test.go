@@ -100,6 +100,10 @@ func story() []Body {
 		&PinLeader{full.Incarnation, "n2"},
 		&CreateStreams{[]NewStream{{VHost: "/", Name: "restored", Incarnation: 0xbac, Replicas: full.Replicas, Origin: Origin{ID: "id", FirstOffset: 7}}}},
 		&FinishRestore{0xbac},
+		&DeleteStreams{Streams: []OldStream{{"/", part.Name, part.Incarnation}}, KeepMillis: 9000},
+		&ExpireDeleted{[]Expiry{{Deletion{part.Incarnation, 1}, 5000}}},
+		&LoseCopies{"n4", []Deletion{{part.Incarnation, 1}}},
+		&UndeleteStreams{Streams: []Deletion{{part.Incarnation, 1}}, As: part.Name},
 	}
 }
 

@@ -18,6 +18,10 @@ var (
 	ErrStreamDiffers = errors.New("stream exists with other arguments")
 	// ErrStreamMissing: no stream of that name or incarnation.
 	ErrStreamMissing = errors.New("stream does not exist")
+	// ErrNotKept: the stream was never deleted, or is gone for good.
+	ErrNotKept = errors.New("no such deleted stream is kept")
+	// ErrNameTaken: a deleted stream can't return, because a newer one has its name.
+	ErrNameTaken = errors.New("the name is in use")
 
 	// ErrSuperStreamExists: a super stream of that name exists, with any partitions.
 	ErrSuperStreamExists = errors.New("super stream exists")
@@ -114,6 +118,8 @@ var codes = []struct {
 	{"group-missing", ErrGroupMissing},
 	{"group-differs", ErrGroupDiffers},
 	{"limit", ErrLimit},
+	{"not-kept", ErrNotKept},
+	{"name-taken", ErrNameTaken},
 }
 
 // Refusal says why a command, or one part of it, was not carried out. It

@@ -48,6 +48,9 @@ func (c *PutNode) apply(e *edit) []Outcome {
 // emptied sets all replicas of a node aside.
 func (e *edit) emptied(id protocol.NodeID) {
 	before := e.State
+	for _, d := range before.deleted.all() {
+		e.loseCopy(*d, id)
+	}
 	for old := range before.Streams() {
 		if at := old.replica(id); at >= 0 {
 			s, _ := e.modify(old.Incarnation)
@@ -104,6 +107,7 @@ func (c *RemoveNode) apply(e *edit) []Outcome {
 		return one(refuse(ErrNodeInUse, "%q holds %d replicas; let it leave first", c.ID, l.Replicas))
 	}
 	e.nodes = e.nodes.remove(c.ID)
+	e.dropCopies(c.ID)
 	e.nodeChanged(c.ID)
 	return one(nil)
 }
@@ -179,6 +183,7 @@ func (c *GiveUpNodes) apply(e *edit) []Outcome {
 	for n := range before.Nodes() {
 		if n.ID != c.Keep {
 			e.nodes = e.nodes.remove(n.ID)
+			e.dropCopies(n.ID)
 			e.nodeChanged(n.ID)
 		}
 	}

@@ -22,6 +22,7 @@ type snapshot struct {
 	Groups      []*Group       `json:"groups"`
 	Requests    []request      `json:"requests"` // oldest first
 	GossipKey   []byte         `json:"gossip-key,omitempty"`
+	Deleted     []*Deleted     `json:"deleted,omitempty" since:"3"`
 }
 
 type request struct {
@@ -51,6 +52,7 @@ func (s *State) snapshot() *snapshot {
 		Groups:      collect(s.groups),
 		Requests:    make([]request, 0, s.requests.order.len()),
 		GossipKey:   s.gossipKey,
+		Deleted:     slices.Collect(values(s.deleted.all())),
 	}
 	for _, id := range s.requests.order.all() {
 		r, _ := s.requests.by.get(id)
@@ -113,6 +115,16 @@ func (shot *snapshot) state() (*State, error) {
 		}
 		e.putStream(s)
 	}
+	for _, d := range shot.Deleted {
+		if d == nil || d.Stream == nil || len(d.Counting()) < d.Quorum() {
+			return nil, fmt.Errorf("%w: snapshot: a deleted stream lacks its replicas", ErrMalformed)
+		}
+		_, live := e.streams.get(d.Stream.Incarnation)
+		if _, twice := e.deleted.get(d.Stream.Incarnation); live || twice {
+			return nil, fmt.Errorf("%w: snapshot: deleted stream %q is listed twice", ErrMalformed, d.Stream.Name)
+		}
+		e.putDeleted(d)
+	}
 	for _, p := range shot.Supers {
 		e.supers = e.supers.put(key(p.VHost, p.Name), p)
 	}
@@ -138,6 +150,11 @@ func Diff(before, after *State) []Change {
 		old, ok := before.Incarnation(s.Incarnation)
 		if !ok || !old.equal(s) {
 			changes = append(changes, Change{Kind: StreamChanged, Before: old, Stream: s})
+		}
+	}
+	for i, old := range before.deleted.all() {
+		if d, ok := after.Deleted(i); !ok || d.Deletion() != old.Deletion() {
+			changes = append(changes, Change{Kind: KeepingEnded, Before: old.Stream})
 		}
 	}
 	for n := range before.Nodes() {

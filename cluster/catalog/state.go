@@ -29,6 +29,7 @@ type State struct {
 	streams     tree[chunk.Incarnation, *Stream]
 	supers      tree[string, *SuperStream] // by key(vhost, name)
 	groups      tree[string, *Group]       // by key(vhost, stream, name)
+	deleted     tree[chunk.Incarnation, *Deleted]
 	requests    memory
 	gossipKey   []byte
 

@@ -105,7 +105,8 @@ func (e *edit) newStream(n NewStream) (*Stream, *Refusal) {
 		}
 		return old, refuse(ErrStreamDiffers, "%q in virtual host %q", n.Name, n.VHost)
 	}
-	if _, taken := e.streams.get(n.Incarnation); taken || n.Incarnation == 0 {
+	_, kept := e.deleted.get(n.Incarnation)
+	if _, taken := e.streams.get(n.Incarnation); taken || kept || n.Incarnation == 0 {
 		return nil, refuse(ErrBadArgument, "incarnation %s is taken", n.Incarnation)
 	}
 	if e.streams.len() >= streamsMax {
@@ -163,11 +164,14 @@ type DeleteStreams struct {
 	Streams []OldStream `json:"streams"`
 	// Unled spares streams that have had a leader, which may have confirmed messages.
 	Unled bool `json:"unled,omitempty" since:"3"`
+	// KeepMillis is how long the streams can be undeleted. With 0 they go at once.
+	KeepMillis int64 `json:"keep-ms,omitempty" since:"3"`
 }
 
 func (*DeleteStreams) kind() string { return "streams.delete" }
 
 func (c *DeleteStreams) apply(e *edit) []Outcome {
+	before := e.State
 	out := make([]Outcome, len(c.Streams))
 	for i, o := range c.Streams {
 		stream, ok := e.Stream(o.VHost, o.Name)
@@ -182,5 +186,6 @@ func (c *DeleteStreams) apply(e *edit) []Outcome {
 		out[i].Incarnation = stream.Incarnation
 		e.dropStream(stream)
 	}
+	e.keepDropped(&before, c.KeepMillis)
 	return out
 }

@@ -155,6 +155,8 @@ type DeleteSuperStream struct {
 	Unled bool `json:"unled,omitempty" since:"3"`
 	// KeepStreams leaves the partitions as plain streams.
 	KeepStreams bool `json:"keep-streams,omitempty" since:"3"`
+	// KeepMillis is how long the streams can be undeleted. With 0 they go at once.
+	KeepMillis int64 `json:"keep-ms,omitempty" since:"3"`
 }
 
 func (*DeleteSuperStream) kind() string { return "superstream.delete" }
@@ -169,6 +171,7 @@ func (c *DeleteSuperStream) apply(e *edit) []Outcome {
 			return one(refuse(ErrUnsafe, "its partition %q has had a leader", p.Stream))
 		}
 	}
+	before := e.State
 	e.supers = e.supers.remove(key(c.VHost, c.Name))
 	e.changes = append(e.changes, Change{Kind: SuperStreamChanged})
 	for _, p := range super.Partitions {
@@ -176,6 +179,7 @@ func (c *DeleteSuperStream) apply(e *edit) []Outcome {
 			e.dropStream(stream)
 		}
 	}
+	e.keepDropped(&before, c.KeepMillis)
 	return one(nil)
 }
 

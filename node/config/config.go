@@ -62,6 +62,8 @@ type Config struct {
 	Tracking Tracking
 	// RetentionInterval is the period of the retention check.
 	RetentionInterval time.Duration
+	// UndeleteWindow is how long deleted streams are kept.
+	UndeleteWindow time.Duration
 	// ScrubPeriod is the time within which every byte on disk is read once.
 	ScrubPeriod time.Duration
 	// MemoryLimit is what the process may use, in bytes; 0: what the system says.
@@ -140,6 +142,7 @@ func Server() Config {
 	c.LogLevel, c.LogFormat = "info", "text"
 	c.PublisherDuplicate = "takeover"
 	c.RetentionInterval = 10 * time.Second
+	c.UndeleteWindow = 24 * time.Hour
 	c.ScrubPeriod = segstore.ScrubPeriodDefault
 	c.Disk = plan.DiskRule{FreeMin: 2 << 30, FreeMinPercent: 5, LowPercent: 125, FloorPercent: 25}
 	c.BootstrapExpect = 1

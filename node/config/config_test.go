@@ -208,7 +208,8 @@ func TestSettings_haveRanges(t *testing.T) {
 		}
 		for _, beyond := range []time.Duration{time.Nanosecond, 100 * 365 * 24 * time.Hour} {
 			*field = beyond
-			if err := c.Validate(); s.key != "tracking.grace" && (err == nil || !strings.Contains(err.Error(), s.key+": ")) {
+			allowed := beyond == time.Nanosecond && timeRanges[s.key].least == "0s"
+			if err := c.Validate(); !allowed && (err == nil || !strings.Contains(err.Error(), s.key+": ")) {
 				t.Errorf("%s may be %s: %v", s.key, beyond, err)
 			}
 		}

@@ -81,6 +81,7 @@ var settings = []setting{
 	{"tracking.publishers", "limit on a stream's publisher sequences; the least recently used is evicted. Use the same value on all nodes", true, func(c *Config) any { return &c.Tracking.Publishers }},
 	{"tracking.grace", "how long a stored offset is kept after retention has passed it; 0 = not at all", true, func(c *Config) any { return &c.Tracking.Grace }},
 	{"retention.interval", "period of the retention check", false, func(c *Config) any { return &c.RetentionInterval }},
+	{"undelete.window", "how long a stream that is deleted through this node can be undeleted; 0 = not at all", true, func(c *Config) any { return &c.UndeleteWindow }},
 	{"scrub.period", "time in which the node reads every byte on disk once and verifies its checksum", false, func(c *Config) any { return &c.ScrubPeriod }},
 	{"memory.limit", "the node's memory limit; 0 = GOMEMLIMIT, else three quarters of what the control group or the machine has", false, func(c *Config) any { return &c.MemoryLimit }},
 	{"disk.free_min", "free bytes of the disk below which publishers are stopped; 0 = no limit", false, func(c *Config) any { return &c.Disk.FreeMin }},
@@ -144,6 +145,7 @@ var timeRanges = map[string]timeRange{
 	"retention.interval":    {"10ms", "365d"},
 	"stop.quorum_timeout":   {"1ms", "1d"},
 	"stop.drain_timeout":    {"1ms", "1d"},
+	"undelete.window":       {"0s", "365d"},
 	"scrub.period":          {"1s", "10Y"},
 	"leaders.balance_delay": {"100ms", "365d"},
 }

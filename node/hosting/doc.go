@@ -6,7 +6,8 @@
 //	placed here, never was       → create the replica, or join under the catalog's registration
 //	placed here, files are lost  → ask the metadata for a new registration (rule D1)
 //	placed here, runs            → pass on the newest configuration
-//	placed elsewhere, or deleted → remove the files
+//	deleted, but still kept      → close the replica and leave the files
+//	placed elsewhere, or purged  → remove the files
 //
 // Package roster decides what should run, and Local carries out one step. The simulator
 // uses both. Host adds the goroutines, locks and timers. Fencer carries the coordinator's

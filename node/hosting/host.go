@@ -119,7 +119,8 @@ func (h *Host) sweepFolders(c *cluster.Cluster) {
 		return // the node stops, or the metadata has failed
 	}
 	for _, folder := range h.local.Store.List() {
-		switch i := folder.Incarnation; h.roster.Folder(h.stream(i), c.Deleted(i)) {
+		i := folder.Incarnation
+		switch _, s := h.fate(i); h.roster.Folder(s, c.Deleted(i)) {
 		case roster.Keep:
 		case roster.Remove:
 			h.remove(i)
@@ -177,7 +178,7 @@ func (h *Host) StreamView(stream chunk.Incarnation, from protocol.NodeID) link.S
 		at := replica.ElectionState()
 		out.Epoch, out.Leads = at.Promise, at.Leads
 	}
-	s := h.stream(stream)
+	_, s := h.fate(stream) // the leader of a deleted stream still commits its stored offsets
 	if s == nil {
 		return out
 	}

@@ -3,6 +3,7 @@ package hosting
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
@@ -108,7 +109,11 @@ func (l *Local) leads(i chunk.Incarnation, epoch chunk.Epoch) bool {
 // Unjournaled returns the streams placed here that the journal does not know. A member that
 // has lost its journal applies MarkJournalLost to each before it starts the replica.
 func (l *Local) Unjournaled(view *catalog.State) (streams []chunk.Incarnation) {
-	for s := range view.Streams() {
+	all := slices.Collect(view.Streams())
+	for _, d := range view.DeletedStreams() {
+		all = append(all, d.Stream)
+	}
+	for _, s := range all {
 		if _, placed := s.Replica(l.Node); placed && !l.onDisk(s.Incarnation).Remembered {
 			streams = append(streams, s.Incarnation)
 		}

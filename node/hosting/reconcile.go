@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/node/hosting/roster"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -26,7 +27,7 @@ func (h *Host) run() {
 			if !h.queue.tryClaim(i) {
 				continue
 			}
-			if s := h.stream(i); h.roster.Placed(s) && h.local.Runs(i) {
+			if s := h.stream(i); h.roster.Placed(s) && h.local.Runs(i) && !h.misnamed(s) {
 				h.local.Configure(s) // does not wait for the disk, so it needs no slot
 				h.queue.release(i)
 				continue
@@ -51,19 +52,26 @@ func (h *Host) run() {
 // them out when they close.
 func (h *Host) removeUnplaced(list []chunk.Incarnation) {
 	for _, i := range list {
-		if !h.roster.Placed(h.stream(i)) {
+		if fate, _ := h.fate(i); fate == roster.Removed {
 			h.remove(i)
 		}
 	}
 }
 
-// reconcile starts or removes the replica of a claimed stream.
+// reconcile starts, retires or removes the replica of a claimed stream.
 func (h *Host) reconcile(i chunk.Incarnation) {
-	s := h.stream(i)
-	if !h.roster.Placed(s) {
+	switch fate, s := h.fate(i); fate {
+	case roster.Runs:
+		h.startOrRetry(s)
+	case roster.Retired:
+		h.retire(i)
+	case roster.Removed:
 		h.remove(i)
-		return
 	}
+}
+
+func (h *Host) startOrRetry(s *catalog.Stream) {
+	i := s.Incarnation
 	switch err := h.start(s); {
 	case err == nil, errors.Is(err, ErrRegistering):
 		h.succeeded(i)
@@ -93,6 +101,12 @@ func (h *Host) startFenced(carried *catalog.Stream) error {
 
 // start opens the replica of a claimed stream, if necessary, and configures it.
 func (h *Host) start(s *catalog.Stream) error {
+	if h.misnamed(s) {
+		h.close(s.Incarnation)
+		if err := h.local.Store.Rename(LogName(s.VHost, s.Name), s.Incarnation); err != nil {
+			return err
+		}
+	}
 	if !h.local.Runs(s.Incarnation) {
 		_, err := h.local.Open(s)
 		if errors.Is(err, ErrRegistering) {

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/output"
 	"github.com/millrace/millrace/cmd/millrace/screen"
 	"github.com/millrace/millrace/cmd/millrace/terminal"
+	"github.com/millrace/millrace/cmd/millrace/undelete"
 )
 
 func permissionCommand(t *terminal.Terminal) *cobra.Command {
@@ -180,28 +182,34 @@ func vhostList(t *terminal.Terminal) *cobra.Command {
 
 func vhostDelete(t *terminal.Terminal) *cobra.Command {
 	var l apiFlags
-	var yes bool
+	var deletion command.Deletion
 	cmd := &cobra.Command{
 		Use: "delete NAME", Short: "delete a virtual host with all its streams", Args: command.Arguments(1, 1),
 		Long:    "Deletes a virtual host with its streams, their messages, and its permissions.\nConnections to it are closed.",
 		Example: command.Examples("millrace vhost delete test", "asks for the name first", "millrace vhost delete test --yes", "in scripts"),
 	}
 	l.addFlags(cmd, t)
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
+	deletion.AddFlags(cmd.Flags())
+	deletion.Outlook = func() (string, error) { return undelete.Stream.Outlook(cmd.Context(), &l.API) }
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var list []admin.VHost
 		if err := l.Call(cmd.Context(), "GET", "/api/v1/vhosts", nil, &list); err != nil {
 			return err
 		}
-		for _, v := range list {
-			if v.Name == args[0] && !yes {
-				warning := screen.Sprintf("This deletes virtual host %s with %s and all their messages.", v.Name, output.Plural(v.Streams, "stream"))
-				if err := terminal.Confirm(t, warning, v.Name); err != nil {
-					return err
-				}
+		at := slices.IndexFunc(list, func(v admin.VHost) bool { return v.Name == args[0] })
+		if at < 0 && deletion.DryRun {
+			return exit.Fail(exit.NotFound, "virtual host %q does not exist", args[0]).Suggest("millrace vhost list")
+		}
+		if at >= 0 { // otherwise the node explains
+			name, streams := args[0], output.Plural(list[at].Streams, "stream")
+			if deletion.DryRun {
+				return l.done(t, map[string]string{"would_delete": name}, "would delete virtual host %s with %s\n", name, streams)
+			}
+			if err := deletion.Confirm(t, screen.Sprintf("This deletes virtual host %s with %s and all their messages.", name, streams), name); err != nil {
+				return err
 			}
 		}
-		if err := l.Call(cmd.Context(), "DELETE", "/api/v1/vhosts/"+url.PathEscape(args[0]), nil, nil); err != nil {
+		if err := l.Call(cmd.Context(), "DELETE", "/api/v1/vhosts/"+url.PathEscape(args[0])+deletion.Query(), nil, nil); err != nil {
 			return err
 		}
 		return l.done(t, map[string]string{"deleted": args[0]}, "deleted virtual host %s\n", args[0])

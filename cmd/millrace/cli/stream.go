@@ -20,6 +20,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/screen"
 	"github.com/millrace/millrace/cmd/millrace/super"
 	"github.com/millrace/millrace/cmd/millrace/terminal"
+	"github.com/millrace/millrace/cmd/millrace/undelete"
 )
 
 func streamCommand(t *terminal.Terminal) *cobra.Command {
@@ -29,8 +30,10 @@ func streamCommand(t *terminal.Terminal) *cobra.Command {
 			"millrace stream list", "all streams",
 			"millrace stream describe orders", "one stream, with its bytes by kind",
 			"millrace stream retention orders --set max-age=7d", "change what is kept",
-			"millrace stream delete orders", "asks for the name first"),
-		streamCreate(t), streamList(t), streamDescribe(t), streamRetention(t), streamTrim(t), streamDelete(t))
+			"millrace stream delete orders", "asks for the name first",
+			"millrace stream undelete orders", "bring it back within a day"),
+		streamCreate(t), streamList(t), streamDescribe(t), streamRetention(t), streamTrim(t), streamDelete(t),
+		undelete.ListCommand(t), undelete.Stream.UndeleteCommand(t), undelete.Stream.PurgeCommand(t))
 }
 
 // streamFlags are the flags of the commands about streams.
@@ -247,10 +250,12 @@ func streamDelete(t *terminal.Terminal) *cobra.Command {
 	var deletion command.Deletion
 	cmd := &cobra.Command{
 		Use: "delete NAME", Short: "delete a stream and all its messages", Args: command.Arguments(1, 1),
-		Example: command.Examples("millrace stream delete orders", "asks for the name first", "millrace stream delete orders --yes", "in scripts"),
+		Example: command.Examples("millrace stream delete orders", "asks for the name first", "millrace stream delete orders --yes", "in scripts",
+			"millrace stream delete orders --now", "for good; without --now, stream undelete can bring it back"),
 	}
 	q.addFlags(cmd, t)
 	deletion.AddFlags(cmd.Flags())
+	deletion.Outlook = func() (string, error) { return undelete.Stream.Outlook(cmd.Context(), &q.API) }
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var s admin.Stream
 		path := remote.StreamPath(q.vhost, args[0])
@@ -262,7 +267,7 @@ func streamDelete(t *terminal.Terminal) *cobra.Command {
 			return err
 		}
 		contents := command.Contents(s.FiguresOf != "", s.Messages, s.Bytes.User)
-		return deletion.Run(t, q.format, s.Name, contents, warning, func() error { return q.Call(cmd.Context(), "DELETE", path, nil, nil) })
+		return deletion.Run(t, q.format, s.Name, contents, warning, func() error { return q.Call(cmd.Context(), "DELETE", path+deletion.Query(), nil, nil) })
 	}
 	return cmd
 }

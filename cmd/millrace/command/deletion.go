@@ -11,12 +11,42 @@ import (
 )
 
 // Deletion holds the flags of a command that deletes messages.
-type Deletion struct{ Yes, DryRun bool }
+type Deletion struct {
+	Yes, DryRun, Now bool
+	// Outlook returns the sentence that says whether the cluster can undo a deletion.
+	Outlook func() (string, error)
+}
 
-// AddFlags declares --yes and --dry-run.
+// Final ends the prompt for a deletion that no undelete can follow.
+const Final = "This can't be undone."
+
+// AddFlags declares --yes, --dry-run and --now.
 func (d *Deletion) AddFlags(flags *pflag.FlagSet) {
 	flags.BoolVar(&d.Yes, "yes", false, "do not ask for confirmation")
 	flags.BoolVar(&d.DryRun, "dry-run", false, "say what would be deleted, and change nothing")
+	flags.BoolVar(&d.Now, "now", false, "delete for good: free the space now, and allow no undelete")
+}
+
+// Query returns what --now adds to the path of the call.
+func (d *Deletion) Query() string {
+	if d.Now {
+		return "?now=true"
+	}
+	return ""
+}
+
+// Confirm says what happens and whether it can be undone, and has the user type the name.
+func (d *Deletion) Confirm(t *terminal.Terminal, what, name string) (err error) {
+	if d.Yes {
+		return nil
+	}
+	outlook := Final
+	if !d.Now {
+		if outlook, err = d.Outlook(); err != nil {
+			return err
+		}
+	}
+	return terminal.Confirm(t, what+" "+outlook, name)
 }
 
 // Run has the user confirm, calls remove and prints the result. contents says what is lost with
@@ -28,10 +58,8 @@ func (d *Deletion) Run(t *terminal.Terminal, format, name, contents, warning str
 	if d.DryRun {
 		return output.Printf(t.Out, format, map[string]string{"would_delete": name}, "would delete %s with its %s\n", name, contents)
 	}
-	if !d.Yes {
-		if err := terminal.Confirm(t, screen.Sprintf("This deletes %s with its %s.", name, contents), name); err != nil {
-			return err
-		}
+	if err := d.Confirm(t, screen.Sprintf("This deletes %s with its %s.", name, contents), name); err != nil {
+		return err
 	}
 	if err := remove(); err != nil {
 		return err

@@ -247,6 +247,7 @@ func makeStream(ctx context.Context, conn *client.Conn, name string, arguments m
 func deleteStreams(t *terminal.Terminal, cfg client.Config, made []string) {
 	ctx, cancel := context.WithTimeout(context.Background(), cfg.Timeout)
 	defer cancel()
+	cfg.Properties = map[string]string{"millrace.delete": "now"} // don't keep them for an undelete
 	conn, err := client.Dial(ctx, cfg)
 	if err != nil {
 		fmt.Fprintf(t.Err, "the streams of the benchmark are left behind: %v\n", err)

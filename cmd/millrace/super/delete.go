@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/remote"
 	"github.com/millrace/millrace/cmd/millrace/screen"
 	"github.com/millrace/millrace/cmd/millrace/terminal"
+	"github.com/millrace/millrace/cmd/millrace/undelete"
 )
 
 func deleteCommand(t *terminal.Terminal) *cobra.Command {
@@ -24,13 +25,14 @@ func deleteCommand(t *terminal.Terminal) *cobra.Command {
 	o := addOptions(cmd, t)
 	var deletion command.Deletion
 	deletion.AddFlags(cmd.Flags())
+	deletion.Outlook = func() (string, error) { return undelete.Super.Outlook(cmd.Context(), &o.API) }
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var s admin.SuperStream
 		if err := o.Call(cmd.Context(), "GET", o.path(args[0]), nil, &s); err != nil {
 			return err
 		}
 		contents := output.Plural(len(s.Partitions), "partition") + " and " + command.Contents(known(s.Partitions...), s.Messages, s.UserBytes)
-		return deletion.Run(t, o.format, s.Name, contents, "", func() error { return o.Call(cmd.Context(), "DELETE", o.path(args[0]), nil, nil) })
+		return deletion.Run(t, o.format, s.Name, contents, "", func() error { return o.Call(cmd.Context(), "DELETE", o.path(args[0])+deletion.Query(), nil, nil) })
 	}
 	return cmd
 }

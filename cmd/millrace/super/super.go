@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/output"
 	"github.com/millrace/millrace/cmd/millrace/remote"
 	"github.com/millrace/millrace/cmd/millrace/terminal"
+	"github.com/millrace/millrace/cmd/millrace/undelete"
 	"github.com/millrace/millrace/usertext"
 )
 
@@ -27,7 +28,8 @@ func Command(t *terminal.Terminal) *cobra.Command {
 			"millrace super route orders customer-17", "the partition for a routing key",
 			"millrace publish orders --routing-key customer-17", "publish to that partition",
 			"millrace consume orders", "read all partitions"),
-		createCommand(t), listCommand(t), describeCommand(t), routeCommand(t), deleteCommand(t))
+		createCommand(t), listCommand(t), describeCommand(t), routeCommand(t), deleteCommand(t),
+		undelete.Super.UndeleteCommand(t), undelete.Super.PurgeCommand(t))
 }
 
 const listPath = "/api/v1/super-streams"

@@ -59,12 +59,46 @@ func (r *Roster) Placed(s *catalog.Stream) bool {
 	return ok
 }
 
+// Fate is what should become of a stream's replica on this node.
+type Fate int
+
+const (
+	Runs    Fate = iota
+	Retired      // the stream is deleted, and the files stay for an undelete
+	Removed
+)
+
+// Fate also returns the stream, live or kept, or nil if it is neither. Both questions need
+// the same view: between two views, an undeleted stream would look as if it was purged.
+func (r *Roster) Fate(view *catalog.State, i chunk.Incarnation) (Fate, *catalog.Stream) {
+	s, deleted := r.Stream(view, i), kept(view, i)
+	switch {
+	case r.Placed(s):
+		return Runs, s
+	case r.Placed(deleted):
+		return Retired, deleted
+	}
+	return Removed, cmp.Or(s, deleted)
+}
+
+func kept(view *catalog.State, i chunk.Incarnation) *catalog.Stream {
+	if view != nil {
+		if d, ok := view.Deleted(i); ok {
+			return d.Stream
+		}
+	}
+	return nil
+}
+
+// DeletedAt returns when this node learned of a stream's deletion, or 0.
+func (r *Roster) DeletedAt(i chunk.Incarnation) (millis int64) { return r.deleted[i] }
+
 // Fenced takes the stream that a fence carried. It returns the state with which to start
 // the replica, or the reason to refuse the fence.
 func (r *Roster) Fenced(view *catalog.State, carried *catalog.Stream) (*catalog.Stream, error) {
 	s := r.Stream(view, carried.Incarnation)
 	if newer(carried, s) {
-		if _, gone := r.deleted[carried.Incarnation]; gone {
+		if _, gone := r.deleted[carried.Incarnation]; gone || kept(view, carried.Incarnation) != nil {
 			return nil, fmt.Errorf("%w: %q was deleted", catalog.ErrStreamMissing, carried.Name)
 		}
 		s, r.fenced[carried.Incarnation] = carried, carried
@@ -79,6 +113,9 @@ func (r *Roster) Fenced(view *catalog.State, carried *catalog.Stream) (*catalog.
 // replicas on this node must be started, reconfigured or removed.
 func (r *Roster) Changed(changes []catalog.Change, nowMillis int64) (affected []chunk.Incarnation) {
 	for _, c := range changes {
+		if c.Kind == catalog.KeepingEnded && r.Placed(c.Before) {
+			affected = append(affected, c.Before.Incarnation)
+		}
 		if c.Kind != catalog.StreamChanged {
 			continue
 		}
@@ -89,7 +126,10 @@ func (r *Roster) Changed(changes []catalog.Change, nowMillis int64) (affected []
 		}
 		if c.Stream == nil {
 			r.markDeleted(i, nowMillis)
-		} else if !newer(r.fenced[i], c.Stream) {
+			continue
+		}
+		delete(r.deleted, i) // it may have been undeleted
+		if !newer(r.fenced[i], c.Stream) {
 			delete(r.fenced, i)
 		}
 	}
@@ -138,7 +178,7 @@ const (
 	Quarantine              // nothing is known of the stream; the catalog may have been rolled back
 )
 
-// Folder decides about a folder once the view is current. s is the result of Stream, and
+// Folder decides about a folder once the view is current. s is the result of Fate, and
 // deleted says whether the metadata has recorded the stream's deletion.
 func (r *Roster) Folder(s *catalog.Stream, deleted bool) FolderAction {
 	switch {

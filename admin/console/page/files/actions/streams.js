@@ -1,6 +1,6 @@
 // Actions on streams and super streams. "at" is { vhost, stream }.
 import { call, get, url } from "../lib/api.js";
-import { bytes, command, counted, parseAge, parseSize, sum } from "../lib/format.js";
+import { bytes, command, counted, parseAge, parseSize, period, sum } from "../lib/format.js";
 import { go } from "../lib/route.js";
 
 const limits = [
@@ -24,6 +24,13 @@ export const createStream = (vhosts) => ({
   run: (v) => call("POST", "/api/v1/streams", { vhost: v.vhost, name: v.name, arguments: newArguments(v) }),
 });
 
+// Says whether a deletion can be undone. "group" is the command that has the undelete.
+export async function outlook(group) {
+  const { keep_ms } = await get("/api/v1/deleted-streams?name=");
+  if (keep_ms === 0) return "This can't be undone.";
+  return `"millrace ${group} undelete" can bring the messages back for ${period(keep_ms)}, unless their space is needed.`;
+}
+
 export const deleteStream = (at) => ({
   label: "Delete stream",
   title: `Delete stream ${at.stream}`,
@@ -36,7 +43,7 @@ export const deleteStream = (at) => ({
     ]);
     const lost = stream.figures_of ? `${counted(stream.messages, "message")} (${bytes(stream.bytes.user)})` : "all messages";
     const partitions = supers.map((s) => ` It is a partition of super stream "${s.name}", so routing keys will go to other partitions.`);
-    return { text: `This deletes the stream with ${lost} and all stored offsets.${partitions.join("")}`, confirm: at.stream };
+    return { text: `This deletes the stream with ${lost} and all stored offsets.${partitions.join("")} ${await outlook("stream")}`, confirm: at.stream };
   },
   run: () => call("DELETE", url("/api/v1/stream", at)).then(() => go("streams")),
 });
@@ -104,6 +111,6 @@ export const deleteSuperStream = ({ vhost, name, partitions, messages }) => ({
   title: `Delete super stream ${name}`,
   danger: true,
   command: () => command("super delete", [name], { vhost }),
-  preview: async () => ({ text: `This deletes ${counted(partitions.length, "partition")} with at least ${counted(messages, "message")}.`, confirm: name }),
+  preview: async () => ({ text: `This deletes ${counted(partitions.length, "partition")} with at least ${counted(messages, "message")}. ${await outlook("super")}`, confirm: name }),
   run: () => call("DELETE", url("/api/v1/super-stream", { vhost, super: name })).then(() => go("super-streams")),
 });

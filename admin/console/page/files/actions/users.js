@@ -1,6 +1,7 @@
 // Actions on users, permissions and virtual hosts. No command ever shows a password.
 import { call, url } from "../lib/api.js";
 import { command, counted } from "../lib/format.js";
+import { outlook } from "./streams.js";
 
 const nameField = { key: "name", label: "Name", required: true };
 const passwordFields = [
@@ -86,6 +87,6 @@ export const deleteVHost = ({ name, streams }) => ({
   title: `Delete virtual host ${name}`,
   danger: true,
   command: () => command("vhost delete", [name]),
-  preview: async () => ({ text: `This deletes the virtual host with ${counted(streams, "stream")} and all their messages.`, confirm: name }),
+  preview: async () => ({ text: `This deletes the virtual host with ${counted(streams, "stream")} and all their messages. ${await outlook("stream")}`, confirm: name }),
   run: () => call("DELETE", url("/api/v1/vhost", { vhost: name })),
 });

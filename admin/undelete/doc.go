@@ -1,0 +1,6 @@
+// Package undelete answers: how does an operator list, bring back and purge deleted streams
+// over HTTP?
+//
+// The catalog decides whether names and limits allow an undelete. This package also asks the
+// nodes for their copies, so that it refuses a stream that could not elect a leader.
+package undelete

@@ -1,0 +1,361 @@
+package catalog
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// DeletedMax bounds the deleted streams that are kept. The largest super stream fits twice.
+const DeletedMax = 2 * PartitionsMax
+
+// Deleted is a deleted stream whose replicas keep their files. UndeleteStreams gives it a
+// new epoch with the same voters, so an ordinary election finds every confirmed message (A4).
+//
+// Invariant: the copies that count are a majority. Otherwise the record is dropped.
+type Deleted struct {
+	Stream *Stream         `json:"stream"` // as it was at the deletion
+	At     chunk.Timestamp `json:"at"`     // only for display
+	// Serial is the State.Version at the deletion. It orders deletions without a clock.
+	Serial uint64 `json:"serial"`
+	// LeftMillis is how much longer the stream is kept. ExpireDeleted counts it down.
+	LeftMillis int64 `json:"left-ms"`
+	// Lost lists the nodes that have given their copies up, or have a new disk.
+	Lost     []protocol.NodeID `json:"lost,omitempty"`
+	Bindings []Binding         `json:"bindings,omitempty"`
+	// Orphan means that the virtual host was deleted. Its name may belong to another tenant now.
+	Orphan bool `json:"orphan,omitempty"`
+}
+
+// Binding is the place that a deleted stream had in a super stream.
+type Binding struct {
+	Super   string          `json:"super"`
+	Created chunk.Timestamp `json:"created"` // tells the super stream from a later one of its name
+	Key     string          `json:"key"`
+	Order   int             `json:"order"`
+	// Of is the number of partitions if the super stream was deleted too, and otherwise 0.
+	Of int `json:"of,omitempty"`
+}
+
+// Deletion names one deletion of a stream. An undelete raises the epoch, so a late command
+// can't affect the next deletion.
+type Deletion struct {
+	Stream chunk.Incarnation `json:"stream"`
+	Epoch  chunk.Epoch       `json:"epoch"`
+}
+
+// Deletion returns the name by which commands refer to d.
+func (d *Deleted) Deletion() Deletion { return Deletion{d.Stream.Incarnation, d.Stream.Epoch} }
+
+// Counting returns the nodes whose copies would count in an election.
+func (d *Deleted) Counting() (nodes []protocol.NodeID) {
+	sole := len(d.Stream.Voters()) == 1 // a sole voter may lead even while set aside
+	for _, r := range d.Stream.Replicas {
+		if r.Voter && (!r.Aside || sole) && !slices.Contains(d.Lost, r.Node) {
+			nodes = append(nodes, r.Node)
+		}
+	}
+	return nodes
+}
+
+// Quorum returns the number of copies that an undelete needs.
+func (d *Deleted) Quorum() int { return d.Stream.Configuration().Quorum() }
+
+// Deleted looks up a deleted stream that is still kept.
+func (s *State) Deleted(i chunk.Incarnation) (*Deleted, bool) { return s.deleted.get(i) }
+
+// DeletedStreams returns the deleted streams that are still kept, oldest first.
+func (s *State) DeletedStreams() []*Deleted {
+	list := collect(s.deleted)
+	slices.SortFunc(list, func(a, b *Deleted) int {
+		return cmp.Or(cmp.Compare(a.Serial, b.Serial), cmp.Compare(a.Stream.Name, b.Stream.Name), cmp.Compare(a.Stream.VHost, b.Stream.VHost))
+	})
+	return list
+}
+
+// KeepMillis returns the value for a deleting command that wants to keep its streams so
+// long. It is 0 until all members know how to keep them.
+func (s *State) KeepMillis(wanted int64) int64 {
+	if s.Agreed() < Release02 {
+		return 0
+	}
+	return wanted
+}
+
+// keepDropped records the streams that the command has dropped since the state before.
+func (e *edit) keepDropped(before *State, millis int64) {
+	if millis <= 0 {
+		return
+	}
+	var vhosts []string
+	dropped := map[string]map[string]*Deleted{} // by virtual host and name
+	for _, c := range e.changes {
+		if s := c.Before; c.Kind == StreamChanged && c.Stream == nil {
+			if dropped[s.VHost] == nil {
+				vhosts, dropped[s.VHost] = append(vhosts, s.VHost), map[string]*Deleted{}
+			}
+			d := &Deleted{Stream: s, At: e.at, Serial: e.version, LeftMillis: millis}
+			dropped[s.VHost][s.Name] = d
+			e.putDeleted(d)
+		}
+	}
+	for _, vhost := range vhosts {
+		for super := range before.SuperStreamsOf(vhost) {
+			e.keepBindings(super, dropped[vhost])
+		}
+	}
+	e.limitDeleted()
+}
+
+func (e *edit) keepBindings(super *SuperStream, dropped map[string]*Deleted) {
+	b := Binding{Super: super.Name, Created: super.Created}
+	if _, stays := e.SuperStream(super.VHost, super.Name); !stays {
+		b.Of = len(super.Partitions)
+	}
+	for i, p := range super.Partitions {
+		if d := dropped[p.Stream]; d != nil {
+			b.Key, b.Order = p.Key, super.Order(i)
+			d.Bindings = append(d.Bindings, b)
+		}
+	}
+}
+
+// limitDeleted enforces DeletedMax. It drops the oldest stream of the virtual host that has
+// the most, so that a busy tenant can't push out the streams of the others.
+func (e *edit) limitDeleted() {
+	if e.deleted.len() <= DeletedMax {
+		return
+	}
+	var vhosts []string
+	kept := map[string][]*Deleted{}
+	for _, d := range e.DeletedStreams() {
+		vhost := d.Stream.VHost
+		if kept[vhost] == nil {
+			vhosts = append(vhosts, vhost)
+		}
+		kept[vhost] = append(kept[vhost], d)
+	}
+	for e.deleted.len() > DeletedMax {
+		most := slices.MaxFunc(vhosts, func(a, b string) int { return cmp.Compare(len(kept[a]), len(kept[b])) })
+		e.purge(kept[most][0])
+		kept[most] = kept[most][1:]
+	}
+}
+
+// putDeleted stores a record, or drops it if too few copies are left for an election.
+func (e *edit) putDeleted(d *Deleted) {
+	if len(d.Counting()) < d.Quorum() {
+		e.purge(d)
+		return
+	}
+	e.deleted = e.deleted.put(d.Stream.Incarnation, d)
+}
+
+func (e *edit) purge(d *Deleted) {
+	e.deleted = e.deleted.remove(d.Stream.Incarnation)
+	e.changes = append(e.changes, Change{Kind: KeepingEnded, Before: d.Stream})
+}
+
+// findDeleted returns a copy of a record for the caller to change.
+func (e *edit) findDeleted(x Deletion) (Deleted, *Refusal) {
+	d, ok := e.deleted.get(x.Stream)
+	if !ok || d.Deletion() != x {
+		return Deleted{}, refuse(ErrNotKept, "id %s", x.Stream)
+	}
+	return *d, nil
+}
+
+func (e *edit) loseCopy(d Deleted, node protocol.NodeID) {
+	if d.Stream.replica(node) >= 0 && !slices.Contains(d.Lost, node) {
+		d.Lost = append(slices.Clip(d.Lost), node)
+		e.putDeleted(&d)
+	}
+}
+
+// dropCopies takes a former member out of all records. A record survives only if its quorum
+// stays the same: a smaller majority might consist of replicas that lag.
+func (e *edit) dropCopies(node protocol.NodeID) {
+	for _, old := range e.deleted.all() {
+		at := old.Stream.replica(node)
+		if at < 0 {
+			continue
+		}
+		d, s := *old, *old.Stream
+		s.Replicas = slices.Clone(s.Replicas)
+		s.leave(at)
+		s.Replicas = slices.Delete(s.Replicas, at, at+1)
+		s.ConfigVersion++
+		if d.Stream = &s; d.Quorum() < old.Quorum() {
+			e.purge(old)
+		} else {
+			e.putDeleted(&d)
+		}
+	}
+}
+
+func (e *edit) orphanDeleted(vhost string) {
+	for _, old := range e.deleted.all() {
+		if d := *old; d.Stream.VHost == vhost {
+			d.Orphan = true
+			e.putDeleted(&d)
+		}
+	}
+}
+
+// Expiry is the time that a deleted stream has left. 0 purges it.
+type Expiry struct {
+	Deletion   Deletion `json:"deletion"`
+	LeftMillis int64    `json:"left-ms,omitempty"`
+}
+
+// ExpireDeleted shortens the time of many deleted streams independently. It never extends it.
+type ExpireDeleted struct {
+	Streams []Expiry `json:"streams"`
+}
+
+func (*ExpireDeleted) kind() string { return "deleted.expire" }
+
+func (c *ExpireDeleted) apply(e *edit) []Outcome {
+	var first *Refusal
+	for _, x := range c.Streams {
+		switch d, r := e.findDeleted(x.Deletion); {
+		case r != nil:
+			first = cmp.Or(first, r)
+		case x.LeftMillis <= 0:
+			e.purge(&d)
+		default:
+			d.LeftMillis = min(d.LeftMillis, x.LeftMillis)
+			e.putDeleted(&d)
+		}
+	}
+	return one(first)
+}
+
+// LoseCopies records that a node no longer has the files of some deleted streams.
+type LoseCopies struct {
+	Node    protocol.NodeID `json:"node"`
+	Streams []Deletion      `json:"streams"`
+}
+
+func (*LoseCopies) kind() string { return "deleted.lose" }
+
+func (c *LoseCopies) apply(e *edit) []Outcome {
+	for _, x := range c.Streams {
+		if d, r := e.findDeleted(x); r == nil {
+			e.loseCopy(d, c.Node)
+		}
+	}
+	return one(nil)
+}
+
+// UndeleteStreams brings back all of the given streams, or none. A stream that keeps its
+// name also returns to those of its super streams that exist.
+type UndeleteStreams struct {
+	Streams []Deletion `json:"streams"`
+	// As is a new name for a single stream.
+	As string `json:"as,omitempty"`
+	// Super names a super stream that was deleted with these streams, and returns with them.
+	Super string `json:"super,omitempty"`
+}
+
+func (*UndeleteStreams) kind() string { return "streams.undelete" }
+
+func (c *UndeleteStreams) apply(e *edit) []Outcome {
+	before := *e
+	r := c.undelete(e)
+	if r != nil {
+		*e = before
+	}
+	return one(r)
+}
+
+func (c *UndeleteStreams) undelete(e *edit) *Refusal {
+	if len(c.Streams) == 0 || c.As != "" && (len(c.Streams) > 1 || c.Super != "") {
+		return refuse(ErrBadArgument, "an undelete needs a stream, and only a single stream can get a new name")
+	}
+	var list []Deleted
+	for _, x := range c.Streams {
+		d, r := e.findDeleted(x)
+		if r == nil {
+			r = e.revive(&d, cmp.Or(c.As, d.Stream.Name))
+		}
+		if r != nil {
+			return r
+		}
+		list = append(list, d)
+	}
+	for _, d := range list {
+		if c.As != "" && c.As != d.Stream.Name {
+			continue
+		}
+		if r := e.rebind(&d); r != nil {
+			return r
+		}
+	}
+	if c.Super != "" {
+		return e.reviveSuper(c.Super, list)
+	}
+	return nil
+}
+
+func (e *edit) revive(d *Deleted, name string) *Refusal {
+	s := *d.Stream
+	if _, taken := e.Stream(s.VHost, name); taken {
+		return refuse(ErrNameTaken, "stream %q in virtual host %q", name, s.VHost)
+	}
+	e.deleted = e.deleted.remove(s.Incarnation)
+	// The rules for names and the limits are those of a new stream.
+	if _, r := e.newStream(NewStream{VHost: s.VHost, Name: name, Incarnation: s.Incarnation, Replicas: s.Voters()}); r != nil {
+		return r
+	}
+	s.Name, s.Preferred, s.Target = name, s.place(), ""
+	s.Epoch, s.Leader = s.Epoch+1, Leader{}
+	s.Replicas = slices.Clone(s.Replicas)
+	for at, r := range s.Replicas {
+		if slices.Contains(d.Lost, r.Node) {
+			s.setAside(at) // an empty replica must not vote (D1)
+		}
+	}
+	e.putStream(&s)
+	return nil
+}
+
+func (b Binding) partition(stream string) Partition {
+	return Partition{Stream: stream, Key: b.Key, Order: Given(int64(b.Order))}
+}
+
+func (e *edit) rebind(d *Deleted) *Refusal {
+	for _, b := range d.Bindings {
+		if super, ok := e.SuperStream(d.Stream.VHost, b.Super); ok && super.Created == b.Created {
+			bind := BindPartition{VHost: super.VHost, Name: super.Name, Partition: b.partition(d.Stream.Name)}
+			if r := bind.apply(e)[0].Refusal; r != nil {
+				return r
+			}
+		}
+	}
+	return nil
+}
+
+// reviveSuper refuses to leave a partition out, because hashed keys would change partitions.
+func (e *edit) reviveSuper(name string, partitions []Deleted) *Refusal {
+	super, had := &SuperStream{VHost: partitions[0].Stream.VHost, Name: name}, 0
+	if _, taken := e.SuperStream(super.VHost, name); taken {
+		return refuse(ErrNameTaken, "super stream %q in virtual host %q", name, super.VHost)
+	}
+	for _, d := range partitions {
+		for _, b := range d.Bindings {
+			if b.Super == name && d.Serial == partitions[0].Serial {
+				super.Created, had = b.Created, b.Of
+				super.Partitions = append(super.Partitions, b.partition(d.Stream.Name))
+			}
+		}
+	}
+	if had == 0 || len(super.Partitions) != had {
+		return refuse(ErrNotKept, "super stream %q has only %d of its %d partitions left; undelete them as plain streams", name, len(super.Partitions), had)
+	}
+	slices.SortStableFunc(super.Partitions, func(a, b Partition) int { return cmp.Compare(a.Order.Value, b.Order.Value) })
+	e.putSuper(super)
+	return nil
+}

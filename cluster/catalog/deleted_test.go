@@ -1,0 +1,131 @@
+package catalog
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/millrace/millrace/replication/protocol"
+)
+
+func keeping(s *Stream) *DeleteStreams {
+	return &DeleteStreams{Streams: []OldStream{{s.VHost, s.Name, s.Incarnation}}, KeepMillis: 1000}
+}
+
+func (w *world) deleteKeeping(s *Stream) []Deletion {
+	w.t.Helper()
+	w.ok(keeping(s))
+	return []Deletion{{s.Incarnation, s.Epoch}}
+}
+
+func TestUndelete_needsAMajorityOfCopies(t *testing.T) {
+	nodes := []protocol.NodeID{"n1", "n2", "n3", "n4", "n5"}
+	deletion := []Deletion{{newStream("s", "n1").Incarnation, 1}}
+	lose := func(node protocol.NodeID) Body { return &LoseCopies{node, deletion} }
+	for _, c := range []struct {
+		name     string
+		replicas int
+		events   []Body
+		want     string // empty: the stream is purged
+	}{
+		{"all copies", 3, nil, "e2 v1 n1 n2 n3"},
+		{"one given up", 3, []Body{lose("n1"), lose("n1"), lose("n5")}, "e2 v2 n1- n2 n3"},
+		{"two given up", 3, []Body{lose("n1"), lose("n2")}, ""},
+		{"the only one given up", 1, []Body{lose("n1")}, ""},
+		{"a new disk", 3, []Body{&PutNode{ID: "n2", Disk: "new", Replace: true}}, "e2 v2 n1 n2- n3"},
+		{"a node removed", 3, []Body{&RemoveNode{"n1"}}, "e2 v2 n2 n3"},
+		{"one removed and one given up", 3, []Body{&RemoveNode{"n1"}, lose("n2")}, ""},
+		{"two of five removed", 5, []Body{&RemoveNode{"n1"}, &RemoveNode{"n2"}}, ""},
+		{"the only node removed", 1, []Body{&RemoveNode{"n1"}}, ""},
+		{"recovered from one node", 3, []Body{&GiveUpNodes{"n3"}}, ""},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			w := newWorld(t, nodes...)
+			w.deleteKeeping(w.led("s", nodes[:c.replicas]...))
+			before := w.state
+			for _, event := range c.events {
+				w.ok(event)
+			}
+			var err error
+			if w.state, err = Restore(w.state.Encode()); err != nil {
+				t.Fatal(err)
+			}
+			if c.want != "" {
+				w.ok(&UndeleteStreams{Streams: deletion})
+				w.shape("s", c.want)
+				return
+			}
+			ended := func(c Change) bool { return c.Kind == KeepingEnded }
+			if !slices.ContainsFunc(w.changes, ended) || !slices.ContainsFunc(Diff(before, w.state), ended) {
+				t.Error("the nodes are not told to remove their files")
+			}
+			w.refused(&UndeleteStreams{Streams: deletion}, ErrNotKept)
+		})
+	}
+}
+
+func TestUndelete_refusesLateAndBadCommands(t *testing.T) {
+	w := newWorld(t, "n1")
+	first := w.deleteKeeping(w.led("s", "n1"))
+	w.ok(&UndeleteStreams{Streams: first})
+	second := w.deleteKeeping(w.get("s"))
+	w.ok(&LoseCopies{"n1", first})
+	w.refused(&ExpireDeleted{[]Expiry{{Deletion: first[0]}}}, ErrNotKept)
+	w.refused(&UndeleteStreams{Streams: first}, ErrNotKept)
+	w.refused(&CreateStreams{Streams: []NewStream{newStream("s", "n1")}}, ErrBadArgument)
+	w.refused(&UndeleteStreams{}, ErrBadArgument)
+	w.refused(&UndeleteStreams{Streams: second, As: "a\nb"}, ErrBadArgument)
+	w.refused(&UndeleteStreams{Streams: second, Super: "other"}, ErrNotKept)
+	w.refused(&UndeleteStreams{Streams: slices.Repeat(second, 2)}, ErrNotKept)
+	w.ok(&ExpireDeleted{[]Expiry{{second[0], 400}, {second[0], 900}}})
+	if left := w.state.DeletedStreams()[0].LeftMillis; left != 400 {
+		t.Errorf("%d ms are left, want 400", left)
+	}
+}
+
+func TestDeleted_waitsForTheGate(t *testing.T) {
+	w := newWorld(t, "n1")
+	for _, body := range []Body{keeping(w.led("s", "n1")), &DeleteSuperStream{KeepMillis: 1}, &DeleteVHost{KeepMillis: 1}, &UndeleteStreams{}} {
+		if err := w.state.Permits(Command{Body: body}); !errors.Is(err, ErrOldMember) || w.state.KeepMillis(1) != 0 {
+			t.Errorf("%s beside an old node: %v", body.kind(), err)
+		}
+	}
+}
+
+func TestDeleted_limit(t *testing.T) {
+	w := newWorld(t, "n1")
+	quiet := newStream("quiet", "n1")
+	quiet.VHost = "other"
+	w.ok(&CreateVHost{Name: "other"})
+	w.ok(&CreateStreams{Streams: []NewStream{quiet}})
+	w.ok(&DeleteVHost{Name: "other", KeepMillis: 1})
+	want := func(second string) {
+		t.Helper()
+		if list := w.state.DeletedStreams(); len(list) != 2000 || list[0].Stream.Name != "quiet" || list[1].Stream.Name != second {
+			t.Errorf("%d are kept, beginning with %s and %s", len(list), list[0].Stream.Name, list[1].Stream.Name)
+		}
+	}
+	for i := range DeletedMax - 1 {
+		w.deleteKeeping(w.stream(fmt.Sprint("s", i), "n1"))
+	}
+	want("s0")
+	w.deleteKeeping(w.stream("one more", "n1"))
+	want("s1")
+}
+
+func TestRestore_refusesBadDeletedStreams(t *testing.T) {
+	w := newWorld(t, "n1")
+	live, err := json.Marshal(&Deleted{Stream: w.led("s", "n1")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, record := range []string{`null`, `{}`, `{"stream":{}}`, string(live)} {
+		text := bytes.Replace(w.state.Encode(), []byte(`{`), []byte(`{"deleted":[`+record+`],`), 1)
+		if _, err := Restore(text); !errors.Is(err, ErrMalformed) {
+			t.Errorf("%s: %v", record, err)
+		}
+	}
+}

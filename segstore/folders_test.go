@@ -1,0 +1,74 @@
+package segstore
+
+import (
+	"testing"
+
+	"github.com/millrace/millrace/segstore/vfs"
+)
+
+// afterEachCrash runs change, and opens the states that a power loss at any step can leave.
+func (f *fixture) afterEachCrash(change func() error, check func(*fixture)) {
+	mem := f.fs.(*vfs.Mem)
+	var states []*vfs.Mem
+	crash := func(op vfs.Op, _ string) {
+		if op&vfs.OpChange != 0 {
+			vfs.Enumerate(200, func(choose vfs.Choose) {
+				states = append(states, mem.Crash(vfs.Policy{Writes: vfs.KeepAny, Names: vfs.KeepAny, Tears: vfs.TearAny, Grown: true}, choose))
+			})
+		}
+	}
+	mem.Observe(crash)
+	f.must(change())
+	mem.Observe(nil)
+	crash(vfs.OpChange, "")
+	f.t.Logf("%d crash states", len(states))
+	for _, state := range states {
+		store, err := NewStore(Options{FS: state, Dir: f.dir})
+		f.must(err)
+		after := *f
+		after.fs, after.store = state, store
+		check(&after)
+		f.must(store.Close())
+	}
+}
+
+// closedFixture has a closed log, and a check that the log is complete and its promise stands.
+func closedFixture(t *testing.T) (f *fixture, intact func(*fixture)) {
+	f = memFixture(t)
+	f.publish(5, 100)
+	f.sync()
+	f.must(awaited(func(done func(error)) { f.store.Journal().Promise(testIncarnation, 7, done) }))
+	next := f.log.Next()
+	f.must(f.log.Close())
+	return f, func(after *fixture) {
+		if state, _ := after.store.Journal().State(testIncarnation); state.Promise != 7 {
+			t.Fatalf("the journal has %+v", state)
+		}
+		after.openLog()
+		after.wantAll(0, next)
+	}
+}
+
+// A replica without files must never pass for one that was not created yet.
+func TestDiscard_keepsTheJournalEntry(t *testing.T) {
+	f, intact := closedFixture(t)
+	f.afterEachCrash(func() error { return f.store.Discard(testIncarnation) }, func(after *fixture) {
+		if after.store.Has(testIncarnation) {
+			intact(after)
+		} else if _, remembered := after.store.Journal().State(testIncarnation); !remembered {
+			t.Fatal("the replica is forgotten")
+		}
+	})
+	f.must(f.store.Remove(testIncarnation))
+	if _, remembered := f.store.Journal().State(testIncarnation); remembered {
+		t.Error("Remove has left the journal entry")
+	}
+}
+
+func TestRename_survivesCrashes(t *testing.T) {
+	f, intact := closedFixture(t)
+	f.afterEachCrash(func() error { return f.store.Rename("other", testIncarnation) }, intact)
+	if intact(f); f.store.Misnamed("other", testIncarnation) {
+		t.Error("the folder has its old name")
+	}
+}
