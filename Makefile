@@ -1,11 +1,15 @@
 # Every target is one line; `make` alone lists them.
 .DEFAULT_GOAL := help
 
-.PHONY: help build run test lint docs ci long soak bench clients torture sim defects fuzz crash-states overtake clean
+.PHONY: help build release packages-test run test lint docs ci long soak bench clients torture sim defects fuzz crash-states overtake clean
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 build: ## build bin/millrace, a static binary
 	CGO_ENABLED=0 go build -o bin/millrace ./cmd/millrace
+release: ## fill dist/ with binaries, deb, rpm, images and the chart (PLATFORMS=all, host or linux/arm64,…; VERSION=0.2.0)
+	CGO_ENABLED=0 go -C packaging run -trimpath . -platforms '$(or $(PLATFORMS),all)' -version '$(VERSION)'
+packages-test: ## install and run this platform's deb, image and compose file in namespaces (root)
+	CGO_ENABLED=0 go -C packaging test -trimpath -vet=off -count 1 -v
 run: ## run one node on this machine
 	go run ./cmd/millrace dev $(ADDRESSES)
 test: ## run the whole test suite
@@ -37,7 +41,7 @@ crash-states: ## walk STATES (2000000) different crash states (FROM, TO: numbers
 overtake: ## 24 h of stored offsets on a clock of its own
 	OVERTAKE_HOURS=24 OVERTAKE_MANY_HOURS=3 go test ./integration/overtake -count 1 -timeout 30m -v
 clean: ## remove what was built
-	rm -rf bin build
+	rm -rf bin build dist
 
 # Real processes under faults.
 .PHONY: kill-test safety-test operators-test group-test hostile-test cluster-test cluster-long partition-test namespaces-long company-long replicas-long refill-long

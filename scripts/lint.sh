@@ -21,4 +21,8 @@ tool go-errorlint ./...
 # product must be tidied there too, and this check says so early.
 go -C integration/goclient mod tidy -diff
 go -C integration/goclient vet ./...
+# The release tools are a module of their own too.
+staticcheck=$(tool -n staticcheck)
+errorlint=$(tool -n go-errorlint)
+(cd packaging && go mod tidy -diff && go vet ./... && "$staticcheck" ./... && "$errorlint" ./...)
 echo "lint: clean"

@@ -54,6 +54,8 @@ step kill-test make kill-test ROUNDS=50
 step sim make sim SEEDS=1..20000 RESULTS="$notes/sim.results"
 step crash-states make crash-states STATES=500000
 step readers go test -race ./segstore -run '^TestReaders_' -count 1 -timeout 60m -v -crowd.readers 500 -crowd.rounds 40
+step release scripts/reproduce.sh
+step helm scripts/helm.sh
 step fuzz env FUZZTIME="${FUZZTIME:-5s}" scripts/fuzz.sh
 step defects make defects QUICK=1 RESULTS="$notes/defects.results"
 

@@ -1,0 +1,60 @@
+# Three Millrace nodes on one machine. `make release` copies this file to dist/ and fills in
+# the image's version. Load the image, and then run:
+#   echo "CLUSTER_SECRET=$(openssl rand -hex 32)" > .env
+#   docker compose up --wait
+name: millrace
+
+x-node: &node
+  image: ${IMAGE:-localhost/millrace:0.0.0-source}
+  restart: unless-stopped
+  stop_grace_period: 90s
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+  secrets:
+    - {source: cluster, target: /run/secrets/cluster, uid: "10001", gid: "10001", mode: 0400}
+
+x-settings: &settings
+  MILLRACE_BOOTSTRAP__EXPECT: "3"
+  MILLRACE_JOIN: n1:7081,n2:7081,n3:7081
+  MILLRACE_CLUSTER__SECRET_FILE: /run/secrets/cluster
+  MILLRACE_NODE__ADVERTISED: "{{.NodeName}}:7081"
+  # For clients in other containers, put ADVERTISED_HOST={{.NodeName}} into .env.
+  MILLRACE_ADVERTISED__HOST: ${ADVERTISED_HOST:-localhost}
+  MILLRACE_STOP__DRAIN_TIMEOUT: 45s
+
+services:
+  n1:
+    <<: *node
+    hostname: n1
+    environment:
+      <<: *settings
+      MILLRACE_STREAM__ADDR: ":5552"
+    ports: ["127.0.0.1:5552:5552", "127.0.0.1:7080:7080"]
+    volumes: ["n1:/var/lib/millrace"]
+  n2:
+    <<: *node
+    hostname: n2
+    environment:
+      <<: *settings
+      MILLRACE_STREAM__ADDR: ":5553"
+      MILLRACE_STREAM: localhost:5553 # for commands in this container
+    ports: ["127.0.0.1:5553:5553", "127.0.0.1:7090:7080"]
+    volumes: ["n2:/var/lib/millrace"]
+  n3:
+    <<: *node
+    hostname: n3
+    environment:
+      <<: *settings
+      MILLRACE_STREAM__ADDR: ":5554"
+      MILLRACE_STREAM: localhost:5554 # for commands in this container
+    ports: ["127.0.0.1:5554:5554", "127.0.0.1:7100:7080"]
+    volumes: ["n3:/var/lib/millrace"]
+
+volumes:
+  n1:
+  n2:
+  n3:
+
+secrets:
+  cluster:
+    environment: CLUSTER_SECRET

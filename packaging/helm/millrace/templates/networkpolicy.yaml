@@ -1,0 +1,25 @@
+{{- if .Values.networkPolicy.enabled -}}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ include "millrace.name" . }}
+  {{- include "millrace.metadata" . | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels:
+      {{- include "millrace.selector" . | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels:
+              {{- include "millrace.selector" . | nindent 14 }}
+    - from: {{ toJson .Values.networkPolicy.clients }}
+      ports:
+        - port: 5552
+        - port: 7080
+        {{- if .Values.tlsSecret }}
+        - port: 5551
+        - port: 7443
+        {{- end }}
+{{- end }}

@@ -1,0 +1,55 @@
+{{- $name := include "millrace.name" . -}}
+# The first address for clients and operators. It leads to any ready node.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}
+  {{- include "millrace.metadata" . | nindent 2 }}
+spec:
+  selector:
+    {{- include "millrace.selector" . | nindent 4 }}
+  # A login to the console is valid on one node only.
+  sessionAffinity: ClientIP
+  ports:
+    {{- include "millrace.streamPorts" . | nindent 4 }}
+    - {name: http, port: 7080}
+    {{- if .Values.tlsSecret }}
+    - {name: https, port: 7443}
+    {{- end }}
+---
+# Gives each pod a name. Nodes must find each other before they are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-nodes
+  {{- include "millrace.metadata" . | nindent 2 }}
+    app.kubernetes.io/component: nodes
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    {{- include "millrace.selector" . | nindent 4 }}
+  ports:
+    {{- include "millrace.streamPorts" . | nindent 4 }}
+    - {name: http, port: 7080}
+    - {name: node, port: 7081}
+{{- if .Values.external.enabled }}
+{{- range until (int .Values.replicas) }}
+{{- $pod := printf "%s-%d" $name . }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $pod }}
+  {{- include "millrace.metadata" $ | nindent 2 }}
+  annotations: {{ regexReplaceAllLiteral "\\{\\{ *\\.NodeName *\\}\\}" (toJson $.Values.external.annotations) $pod }}
+spec:
+  type: {{ $.Values.external.type }}
+  # A deleted pod counts as not ready, but it leads streams until it has drained.
+  publishNotReadyAddresses: true
+  selector:
+    statefulset.kubernetes.io/pod-name: {{ $pod }}
+  ports:
+    {{- include "millrace.streamPorts" $ | nindent 4 }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,67 @@
+image:
+  # Required: the repository that you pushed the image to.
+  repository: ""
+  # The default is the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# The number of nodes. Before you lower it, run `millrace cluster remove` for the last pods.
+replicas: 3
+
+# Required: a Secret whose key "secret" holds the secret that the nodes share.
+clusterSecret: ""
+
+# A Secret of type kubernetes.io/tls. With it, the nodes serve TLS on ports 5551 and 7443 too.
+tlsSecret: ""
+
+clusterDomain: cluster.local
+
+# Further settings by their full keys, such as `log.format: json`. They override the chart's own.
+settings: {}
+
+storage:
+  size: 50Gi
+  className: ""
+
+stop:
+  # How long a deleted pod keeps serving until `millrace check quorum` allows its stop.
+  quorumSeconds: 600
+  # How long it may then take to hand its leaders over.
+  drainSeconds: 45
+
+# With "required", each pod needs a machine of its own. "preferred" lets pods share one.
+antiAffinity: required
+
+# One Service per pod, for clients outside Kubernetes.
+external:
+  enabled: false
+  # The name that leads to a pod's Service, such as "{{.NodeName}}.streams.example.com".
+  host: ""
+  type: LoadBalancer
+  # {{.NodeName}} works here too.
+  annotations: {}
+
+# Only this release's pods may reach the ports between nodes.
+networkPolicy:
+  enabled: true
+  # The peers that may reach the stream and HTTP ports. An empty list allows all.
+  clients: []
+
+# This needs the Prometheus operator.
+serviceMonitor:
+  enabled: false
+  labels: {}
+
+# A node keeps its memory below three quarters of the limit.
+resources:
+  requests:
+    cpu: 500m
+    memory: 2Gi
+  limits:
+    memory: 2Gi
+
+nodeSelector: {}
+tolerations: []
+podAnnotations: {}
+priorityClassName: ""

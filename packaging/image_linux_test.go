@@ -1,0 +1,119 @@
+package main
+
+import (
+	"fmt"
+	"io/fs"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/compose-spec/compose-go/v2/loader"
+	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/google/go-containerregistry/pkg/name"
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/google/go-containerregistry/pkg/v1/tarball"
+)
+
+// container unpacks the released image as a machine's root folder, and applies its settings.
+// The image must have the given tag, unless that is empty.
+func container(t *testing.T, hostname, tag string) (*machine, v1.Config) {
+	m := newMachine(t, hostname)
+	var wanted *name.Tag
+	if tag != "" {
+		parsed, err := name.NewTag(tag)
+		check(t, err)
+		wanted = &parsed
+	}
+	image, err := tarball.ImageFromPath(forHost(t, ".image.tar"), wanted)
+	check(t, err)
+	unpack := exec.Command("tar", "-x", "--numeric-owner", "-C", m.root)
+	unpack.Stdin = mutate.Extract(image)
+	succeed(t, unpack)
+	file, err := image.ConfigFile()
+	check(t, err)
+	config := file.Config
+	m.uid, m.gid, _ = strings.Cut(config.User, ":")
+	m.env, m.server = slices.Clone(config.Env), slices.Concat(config.Entrypoint, config.Cmd)
+	return m, config
+}
+
+func TestImage(t *testing.T) {
+	t.Parallel()
+	m, config := container(t, "single", "")
+	introduce([]*machine{m}, "")
+	if config.User != "10001:10001" || config.StopSignal != "SIGTERM" || len(config.ExposedPorts) != 6 {
+		t.Errorf("the image's settings are %+v", config)
+	}
+	contains(t, m.run("millrace", "version"), "millrace "+config.Labels["org.opencontainers.image.version"]+"\n")
+	health := config.Healthcheck.Test[1:]
+	if m.command(health...).Run() == nil {
+		t.Error("the health check passes without a node")
+	}
+	m.start()
+	m.await(health...)
+	m.createOrders()
+	m.publish("kept")
+	stop(m)
+	m.start()
+	m.await(health...)
+	contains(t, m.consume(), "kept")
+}
+
+// TestImage_secretOfRoot mounts the cluster's secret as Kubernetes does.
+func TestImage_secretOfRoot(t *testing.T) {
+	t.Parallel()
+	m, _ := container(t, "single", "")
+	m.write("/settings", `cluster.secret_file = "/secret"`, 0o644)
+	m.write("/secret", clusterSecret, 0o600)
+	for _, c := range []struct {
+		owner, mode string
+		accepted    bool
+	}{{"0", "440", true}, {"0", "444", false}, {"0", "660", false}, {m.uid, "440", false}} {
+		call(t, "chown", c.owner+":"+m.gid, m.root+"/secret")
+		call(t, "chmod", c.mode, m.root+"/secret")
+		if out, err := m.command("millrace", "config", "validate", "/settings").CombinedOutput(); (err == nil) != c.accepted {
+			t.Errorf("%+v: %s", c, out)
+		}
+	}
+}
+
+// TestCompose reads the file with Docker Compose's own parser, and starts what it describes.
+func TestCompose(t *testing.T) {
+	t.Parallel()
+	variables := types.Mapping{"CLUSTER_SECRET": clusterSecret}
+	project, err := loader.LoadWithContext(t.Context(), types.ConfigDetails{
+		ConfigFiles: []types.ConfigFile{{Filename: released(t, "compose.yaml")}}, Environment: variables,
+	})
+	check(t, err)
+	var machines []*machine
+	var published []string
+	for _, serviceName := range project.ServiceNames() {
+		service := project.Services[serviceName]
+		m, _ := container(t, service.Hostname, service.Image)
+		for key, value := range service.Environment {
+			m.env = append(m.env, key+"="+*value)
+		}
+		for _, secret := range service.Secrets {
+			m.write(secret.Target, variables[project.Secrets[secret.Source].Environment], fs.FileMode(*secret.Mode))
+			call(t, "chown", secret.UID+":"+secret.GID, m.root+secret.Target)
+		}
+		machines, published = append(machines, m), append(published, fmt.Sprintf(`"localhost:%s"`, service.Ports[0].Published))
+	}
+	introduce(machines, "")
+	for _, m := range machines {
+		m.start()
+	}
+	restartLeader(t, machines)
+	contains(t, machines[2].run("millrace", "cluster", "members", "-o", "json"), published...)
+
+	stop(machines...) // as `docker compose down` does
+	for _, m := range machines {
+		m.start()
+	}
+	for _, m := range machines {
+		m.await("millrace", "check", "quorum")
+	}
+	contains(t, machines[2].consume(), "after")
+}

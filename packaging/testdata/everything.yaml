@@ -1,0 +1,25 @@
+# Values that switch on every optional part of the chart.
+image:
+  pullSecrets: [{name: registry}]
+replicas: 5
+tlsSecret: tls
+settings:
+  log.format: json
+  disk.free_min: 5000000000
+  leaders.balance: off
+storage: {className: fast}
+antiAffinity: preferred
+external:
+  enabled: true
+  host: "{{.NodeName}}.streams.example.com"
+  annotations:
+    external-dns.alpha.kubernetes.io/hostname: "{{ .NodeName }}.streams.example.com"
+networkPolicy:
+  clients: [{namespaceSelector: {matchLabels: {team: shop}}}]
+serviceMonitor:
+  enabled: true
+  labels: {release: prometheus}
+nodeSelector: {disk: ssd}
+tolerations: [{key: dedicated, operator: Exists}]
+podAnnotations: {team: shop}
+priorityClassName: high
