@@ -1,0 +1,216 @@
+package archive
+
+import (
+	"bytes"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+var rewrite = flag.Bool("rewrite", false, "write the golden files; only for a new version of the format")
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// sample has five chunks with the timestamps 10 to 50.
+func sample() *Batch {
+	b := &Batch{
+		Offsets:   []Offset{{"slow", 100}, {"fast\xff", 105}},
+		Sequences: []Sequence{{"early", 7, 1}, {"aliased", 5, 6}, {"late", 1, 6}},
+		Description: &Description{
+			VHost: "/", Name: "orders", Arguments: map[string]string{"max-age": "7D"}, Declared: map[string]string{},
+			Time: time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC),
+		},
+	}
+	for i, marks := range [][]Mark{{{"aliased", 1, 1}}, {{"", 1, 2}}, nil, {{"", 1, 99}}, {{"aliased", 1, 5}, {"late", 0, 1}}} {
+		b.Chunks = append(b.Chunks, Chunk{LSN: chunk.LSN(2 + i), Marks: marks, MarksLost: marks == nil, Content: chunk.Content{
+			BaseOffset: chunk.Offset(100 + i), Timestamp: chunk.Timestamp(10 + 10*i), Entries: 1, Records: 1,
+			Filter: []byte{}, Data: []byte("\x00\x00\x00\x02hi"),
+		}})
+	}
+	last := &b.Chunks[4]
+	last.Filter, last.Records = bytes.Repeat([]byte{1}, 16), 2
+	last.Data = chunk.AppendSubBatch(nil, 0, 2, 12, bytes.Repeat(last.Data, 2))
+	return b
+}
+
+// complete writes the part of the batch that the file lacks.
+func complete(t *testing.T, w *Writer, b *Batch) {
+	for _, c := range b.Chunks {
+		if c.BaseOffset >= w.Next() {
+			must(t, w.Add(&c))
+		}
+	}
+	_, err := w.Finish(b)
+	must(t, err)
+}
+
+func streamFile(t *testing.T) []byte {
+	var file bytes.Buffer
+	complete(t, NewWriter(&file, 0xabc, 100), sample())
+	return file.Bytes()
+}
+
+func manifestFile(t *testing.T) []byte {
+	var file bytes.Buffer
+	m := Manifest{sample().Description.Time, []Entry{{"/", "orders", 0xabc, 7}}, []byte(`{"vhosts":[{"name":"/"}]}`)}
+	must(t, m.Write(&file))
+	return file.Bytes()
+}
+
+func TestGolden(t *testing.T) {
+	for path, written := range map[string][]byte{"testdata/v1.stream": streamFile(t), "testdata/v1.manifest": manifestFile(t)} {
+		if *rewrite {
+			must(t, os.WriteFile(path, written, 0o644))
+		}
+		if golden, err := os.ReadFile(path); !bytes.Equal(golden, written) {
+			t.Errorf("%s differs from what is written now (%v)", path, err)
+		}
+	}
+	var chunks []Chunk
+	got, err := Scan(bytes.NewReader(streamFile(t)), Forever, func(c *Chunk) error {
+		chunks = append(chunks, *c)
+		return nil
+	})
+	must(t, err)
+	got.Extent = Extent{}
+	if read := (&Batch{chunks, got.Offsets, got.Sequences, &got.Description}); !reflect.DeepEqual(read, sample()) {
+		t.Errorf("read %+v", read)
+	}
+}
+
+func scanError(file []byte) error {
+	_, err := Scan(bytes.NewReader(file), Forever, nil)
+	return err
+}
+
+func manifestError(file []byte) error {
+	_, err := ReadManifest(bytes.NewReader(file))
+	return err
+}
+
+func TestDamage_isRefusedWithItsRecord(t *testing.T) {
+	for _, c := range []struct {
+		file []byte
+		read func([]byte) error
+	}{{streamFile(t), scanError}, {manifestFile(t), manifestError}} {
+		must(t, c.read(c.file))
+		want := func(file []byte, from, to int) {
+			t.Helper()
+			if bad, ok := errors.AsType[*FormatError](c.read(file)); !ok || bad.Position < int64(from) || bad.Position > int64(to) {
+				t.Fatalf("want an error between bytes %d and %d, got %v", from, to, bad)
+			}
+		}
+		start, next := 0, len(magic)+4
+		for at := range c.file {
+			if at == next {
+				start, next = at, at+recordHeadBytes+int(be.Uint32(c.file[at+1:]))+crcBytes
+				want(slices.Concat(c.file[:start], c.file[next:]), start, start)
+			}
+			flipped := bytes.Clone(c.file)
+			flipped[at] ^= 1 << (at % 8)
+			want(flipped, start, at)
+			want(c.file[:at], start, start)
+		}
+		want(append(c.file, 0), next, next)
+	}
+}
+
+func TestMalformed_isRefusedDespiteGoodChecksums(t *testing.T) {
+	for says, spoil := range map[string]func(*Batch){
+		"offset 200":           func(b *Batch) { b.Chunks[1].BaseOffset = 200 },
+		"timestamp 5 ":         func(b *Batch) { b.Chunks[1].Timestamp = 5 },
+		"out of range":         func(b *Batch) { b.Chunks[0].Timestamp = -1 },
+		"filter":               func(b *Batch) { b.Chunks[0].Filter = []byte{1} },
+		"too few":              func(b *Batch) { b.Chunks[0].Entries = 0 },
+		"left over":            func(b *Batch) { b.Chunks[0].Records = 2 },
+		"beside other entries": func(b *Batch) { b.Chunks[4].Entries = 2 },
+		"fields":               func(b *Batch) { b.Offsets[0].Reference = "" },
+		"digest":               func(b *Batch) { b.Description.Digest = "sha256:0" },
+	} {
+		var file bytes.Buffer
+		b := sample()
+		spoil(b)
+		b.encode(NewWriter(&file, 1, 100).encoder)
+		if err := scanError(file.Bytes()); err == nil || !strings.Contains(err.Error(), says) {
+			t.Errorf("want %q, got %v", says, err)
+		}
+	}
+}
+
+func TestPrefix_continuesAfterACrashAtAnyByte(t *testing.T) {
+	whole, resumed := streamFile(t), map[int64]bool{}
+	for at := range len(whole) + 1 {
+		if prefix := ReadPrefix(bytes.NewReader(slices.Concat(whole[:at], make([]byte, at%2*50)))); prefix != nil {
+			file := bytes.NewBuffer(bytes.Clone(whole[:prefix.Length]))
+			if complete(t, prefix.Continue(file), sample()); !bytes.Equal(file.Bytes(), whole) {
+				t.Fatalf("the file differs after a crash at byte %d", at)
+			}
+			resumed[prefix.Length] = true
+		}
+	}
+	if len(resumed) != len(sample().Chunks) {
+		t.Errorf("resumed only at %v", resumed)
+	}
+}
+
+func TestScan_until(t *testing.T) {
+	for until, want := range map[chunk.Timestamp]string{
+		9:  "next 100, offsets 99 99, early 7",
+		10: "next 101, offsets 100 100, early 7, aliased 1",
+		29: "next 102, offsets 100 101, early 7, aliased 2",
+		40: "next 104, offsets 100 103, early 7, aliased 2", // the alias may be another publisher's by now
+		50: "next 106, offsets 100 105, early 7, aliased 5, late 1",
+	} {
+		c, err := Scan(bytes.NewReader(streamFile(t)), until, nil)
+		must(t, err)
+		got := fmt.Sprintf("next %d, offsets %d %d", c.Next, c.Offsets[0].Offset, c.Offsets[1].Offset)
+		for _, s := range c.Sequences {
+			got += fmt.Sprintf(", %s %d", s.Reference, s.Sequence)
+		}
+		if got != want {
+			t.Errorf("until %d: got %s, want %s", until, got, want)
+		}
+	}
+}
+
+// FuzzRead reads its input as a file, and as one record with a good checksum. A chunk that
+// passes must not make a leader's Builder panic.
+func FuzzRead(f *testing.F) {
+	for _, c := range sample().Chunks {
+		body := (&Batch{Chunks: []Chunk{c}}).Encode()
+		f.Add(byte(kindChunk), body[len(magic)+4+recordHeadBytes:len(body)-crcBytes])
+	}
+	f.Fuzz(func(t *testing.T, kind byte, input []byte) {
+		_, _ = scanError(input), manifestError(input)
+		if prefix := ReadPrefix(bytes.NewReader(input)); prefix != nil {
+			prefix.Continue(io.Discard)
+		}
+		var body bytes.Buffer
+		newEncoder(&body).record(kind, input, nil)
+		batch, err := DecodeBatch(body.Bytes())
+		if err != nil {
+			return
+		}
+		for _, c := range batch.Chunks {
+			var builder chunk.Builder
+			builder.AppendRun(c.Data, int(c.Entries), c.Records)
+			builder.Finish(&chunk.Meta{LSN: 1, Epoch: 1, BaseOffset: c.BaseOffset, Timestamp: c.Timestamp, Filter: c.Filter})
+		}
+		_, err = DecodeBatch(batch.Encode())
+		must(t, err)
+	})
+}

@@ -1,0 +1,50 @@
+package archive
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"hash"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// Extent identifies a run of messages. It does not depend on the stream's name or cluster.
+type Extent struct {
+	First  chunk.Offset `json:"first_offset"`
+	Next   chunk.Offset `json:"next_offset"`
+	Bytes  uint64       `json:"bytes"`
+	Digest string       `json:"digest,omitempty"`
+}
+
+// A Digester computes the Extent of consecutive chunks.
+type Digester struct {
+	extent Extent
+	newest chunk.Timestamp
+	hash   hash.Hash
+}
+
+// NewDigester returns a Digester for chunks that start at first.
+func NewDigester(first chunk.Offset) *Digester {
+	d := &Digester{extent: Extent{First: first, Next: first}, hash: sha256.New()}
+	d.hash.Write(be.AppendUint64(nil, uint64(first)))
+	return d
+}
+
+// Add takes the next chunk. It fails if that does not continue the earlier ones.
+func (d *Digester) Add(c *Chunk) error {
+	if c.BaseOffset != d.extent.Next || c.Timestamp < d.newest {
+		return fmt.Errorf("offset %d with timestamp %d can't follow chunks that end at %d with %d", c.BaseOffset, c.Timestamp, d.extent.Next, d.newest)
+	}
+	d.hash.Write(appendContentHead(nil, &c.Content))
+	d.hash.Write(c.Data)
+	d.extent.Next, d.newest = c.Next(), c.Timestamp
+	d.extent.Bytes += uint64(len(c.Data))
+	return nil
+}
+
+// Extent describes the chunks so far.
+func (d *Digester) Extent() Extent {
+	extent := d.extent
+	extent.Digest = fmt.Sprintf("sha256:%x", d.hash.Sum(nil))
+	return extent
+}

@@ -1,0 +1,8 @@
+// Package archive answers: what do the files of a backup hold, byte for byte?
+//
+// A stream file holds one stream: a Writer writes it, and Scan checks and reads it. A Manifest
+// lists the stream files of a backup. A Batch carries the same records between a command and
+// a node. FORMAT.md describes the bytes.
+//
+// The package opens no files and knows no cluster.
+package archive

@@ -1,0 +1,67 @@
+package archive
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// Manifest lists the parts of a complete backup.
+type Manifest struct {
+	Time    time.Time `json:"time"`
+	Streams []Entry   `json:"streams"`
+	// Definitions has the virtual hosts, users, permissions, limits, streams and super streams
+	// in the form of a definitions file.
+	Definitions json.RawMessage `json:"definitions"`
+}
+
+// Entry identifies one stream file of a backup.
+type Entry struct {
+	VHost       string            `json:"vhost"`
+	Name        string            `json:"name"`
+	Incarnation chunk.Incarnation `json:"incarnation"`
+	Checksum    uint32            `json:"checksum"`
+}
+
+// StreamSuffix ends the name of each stream file in a backup.
+const StreamSuffix = ".stream"
+
+// File returns the name of the entry's file. The stream's name is only a hint for people. The
+// incarnation makes the result unique, also where a file system ignores case.
+func (e *Entry) File() string {
+	hint := strings.Map(func(r rune) rune {
+		if 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' {
+			return r
+		}
+		return '_'
+	}, e.Name)
+	return fmt.Sprintf("%.64s-%s%s", hint, e.Incarnation, StreamSuffix)
+}
+
+// Write writes the manifest as a file.
+func (m *Manifest) Write(w io.Writer) error {
+	e := newEncoder(w)
+	e.json(kindManifest, m)
+	return e.err
+}
+
+// ReadManifest reverses Write.
+func ReadManifest(file io.Reader) (*Manifest, error) {
+	d, err := newDecoder(file)
+	if err != nil {
+		return nil, err
+	}
+	kind, payload, err := d.record()
+	if err != nil {
+		return nil, err
+	}
+	var m Manifest
+	if kind != kindManifest || json.Unmarshal(payload, &m) != nil {
+		return nil, d.bad("this is not the manifest of a backup")
+	}
+	return &m, d.expectEnd()
+}

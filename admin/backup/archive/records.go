@@ -1,0 +1,217 @@
+package archive
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// Chunk is a chunk of messages, with the sequences that its publishers had reached.
+type Chunk struct {
+	chunk.Content
+	LSN   chunk.LSN // in the source's log
+	Marks []Mark
+	// MarksLost means that compaction had removed the chunk's marks.
+	MarksLost bool
+}
+
+// Mark is the last publishing id of one publisher in a chunk. A mark with both a reference and
+// an alias defines that alias, and later marks may have only the alias.
+type Mark struct {
+	Reference string
+	Alias     uint32 // 0 for none
+	Sequence  uint64
+}
+
+// Offset is a consumer's stored offset.
+type Offset struct {
+	Reference string
+	Offset    chunk.Offset
+}
+
+// Sequence is a publisher's last publishing id.
+type Sequence struct {
+	Reference string
+	Sequence  uint64
+	LSN       chunk.LSN // no later chunk has a message of the publisher
+}
+
+// Description tells which stream a file holds.
+type Description struct {
+	VHost     string            `json:"vhost"`
+	Name      string            `json:"name"`
+	Arguments map[string]string `json:"arguments"`
+	// Declared are the arguments that the stream was created with. Clients may still use them.
+	Declared map[string]string `json:"declared"`
+	Time     time.Time         `json:"time"` // of the cut
+	Extent
+}
+
+// A Batch is a run of records. The leader's cut is a Batch without chunks.
+type Batch struct {
+	Chunks      []Chunk
+	Offsets     []Offset
+	Sequences   []Sequence
+	Description *Description
+}
+
+// Encode returns the batch as the body of a request or an answer.
+func (b *Batch) Encode() []byte {
+	size := 0
+	for i := range b.Chunks {
+		size += b.Chunks[i].Size()
+	}
+	body := bytes.NewBuffer(make([]byte, 0, size))
+	b.encode(newEncoder(body))
+	return body.Bytes()
+}
+
+// DecodeBatch reverses Encode.
+func DecodeBatch(body []byte) (*Batch, error) {
+	var b Batch
+	d, err := newDecoder(bytes.NewReader(body))
+	for err == nil && !d.atEnd() {
+		err = b.readRecord(d)
+	}
+	return &b, err
+}
+
+func (b *Batch) encode(e *encoder) {
+	for i := range b.Chunks {
+		b.Chunks[i].encode(e)
+	}
+	for _, o := range b.Offsets {
+		e.record(kindOffset, appendShort(be.AppendUint64(nil, uint64(o.Offset)), o.Reference), nil)
+	}
+	for _, s := range b.Sequences {
+		numbers := be.AppendUint64(be.AppendUint64(nil, s.Sequence), uint64(s.LSN))
+		e.record(kindSequence, appendShort(numbers, s.Reference), nil)
+	}
+	if b.Description != nil {
+		e.json(kindEnd, b.Description)
+	}
+}
+
+func (e *encoder) json(kind byte, value any) {
+	text, err := json.Marshal(value)
+	e.err = errors.Join(e.err, err)
+	e.record(kind, text, nil)
+}
+
+// readRecord adds the next record to the batch.
+func (b *Batch) readRecord(d *decoder) error {
+	kind, payload, err := d.record()
+	if err != nil {
+		return err
+	}
+	f := fields{rest: payload}
+	switch kind {
+	case kindChunk:
+		c := f.chunk()
+		b.Chunks, err = append(b.Chunks, c), c.Check()
+	case kindOffset:
+		b.Offsets = append(b.Offsets, Offset{Offset: chunk.Offset(f.number(8)), Reference: f.reference()})
+	case kindSequence:
+		b.Sequences = append(b.Sequences, Sequence{Sequence: f.number(8), LSN: chunk.LSN(f.number(8)), Reference: f.reference()})
+	case kindEnd:
+		b.Description = &Description{}
+		err = json.Unmarshal(f.bytes(len(payload)), b.Description)
+	default:
+		err = fmt.Errorf("kind %q is not expected here", kind)
+	}
+	if err != nil {
+		return d.bad("the record is malformed: %v", err)
+	}
+	if !f.complete() {
+		return d.bad("the record is malformed: its fields don't match its length")
+	}
+	return nil
+}
+
+// Size returns an upper bound on the bytes of the chunk's record.
+func (c *Chunk) Size() int {
+	const fixedBytes, markBytes = 64, 13
+	size := fixedBytes + len(c.Filter) + len(c.Data)
+	for _, m := range c.Marks {
+		size += markBytes + len(m.Reference)
+	}
+	return size
+}
+
+func (c *Chunk) encode(e *encoder) {
+	var lost byte
+	if c.MarksLost {
+		lost = 1
+	}
+	b := append(be.AppendUint64(nil, uint64(c.LSN)), lost)
+	b = be.AppendUint32(b, uint32(len(c.Marks)))
+	for _, m := range c.Marks {
+		b = appendShort(be.AppendUint32(be.AppendUint64(b, m.Sequence), m.Alias), m.Reference)
+	}
+	e.record(kindChunk, appendContentHead(b, &c.Content), c.Data)
+}
+
+// appendContentHead appends all fields of the content except its data.
+func appendContentHead(b []byte, c *chunk.Content) []byte {
+	b = be.AppendUint64(b, uint64(c.BaseOffset))
+	b = be.AppendUint64(b, uint64(c.Timestamp))
+	b = be.AppendUint16(b, c.Entries)
+	b = be.AppendUint32(b, c.Records)
+	b = appendShort(b, c.Filter)
+	return be.AppendUint32(b, uint32(len(c.Data)))
+}
+
+// appendShort appends up to 255 bytes with their length.
+func appendShort[T string | []byte](b []byte, value T) []byte {
+	return append(append(b, byte(len(value))), value...)
+}
+
+// fields reads a payload. A field that is missing reads as zero and makes complete false.
+type fields struct {
+	rest   []byte
+	failed bool
+}
+
+func (f *fields) complete() bool { return !f.failed && len(f.rest) == 0 }
+
+func (f *fields) bytes(n int) []byte {
+	if n < 0 || n > len(f.rest) {
+		f.failed = true
+		return nil
+	}
+	b := f.rest[:n]
+	f.rest = f.rest[n:]
+	return b
+}
+
+func (f *fields) number(width int) (n uint64) {
+	for _, b := range f.bytes(width) {
+		n = n<<8 | uint64(b)
+	}
+	return n
+}
+
+func (f *fields) short() []byte { return f.bytes(int(f.number(1))) }
+
+func (f *fields) reference() string {
+	b := f.short()
+	f.failed = f.failed || len(b) == 0
+	return string(b)
+}
+
+func (f *fields) chunk() Chunk {
+	c := Chunk{LSN: chunk.LSN(f.number(8)), MarksLost: f.number(1) != 0}
+	for n := f.number(4); n > 0 && !f.failed; n-- {
+		c.Marks = append(c.Marks, Mark{Sequence: f.number(8), Alias: uint32(f.number(4)), Reference: string(f.short())})
+	}
+	c.Content = chunk.Content{
+		BaseOffset: chunk.Offset(f.number(8)), Timestamp: chunk.Timestamp(f.number(8)),
+		Entries: uint16(f.number(2)), Records: uint32(f.number(4)),
+		Filter: f.short(), Data: f.bytes(int(f.number(4))),
+	}
+	return c
+}

@@ -1,0 +1,77 @@
+package archive
+
+import "github.com/millrace/millrace/segstore/chunk"
+
+// rewinder works out the state of a stream at an earlier time.
+//
+// A sequence that is too high would make the stream drop new messages as duplicates. So where
+// the marks are incomplete, a publisher gets a lower sequence or none.
+type rewinder struct {
+	until     chunk.Timestamp
+	kept      *Digester
+	dropped   *Chunk // the first chunk after until
+	aliases   map[uint32]string
+	sequences map[string]uint64
+}
+
+// rememberedMax bounds the memory for a stream whose publishers keep changing their references.
+const rememberedMax = 1 << 20
+
+func newRewinder(first chunk.Offset, until chunk.Timestamp) *rewinder {
+	return &rewinder{until: until, kept: NewDigester(first), aliases: map[uint32]string{}, sequences: map[string]uint64{}}
+}
+
+// keeps takes the file's next chunk, and reports whether the stream had it at the time.
+func (r *rewinder) keeps(c *Chunk) bool {
+	switch {
+	case r.until == Forever:
+	case c.Timestamp <= r.until:
+		_ = r.kept.Add(c) // the reader has checked the order
+		r.follow(c)
+	case r.dropped == nil:
+		r.dropped = c
+	}
+	return r.dropped == nil
+}
+
+func (r *rewinder) follow(c *Chunk) {
+	if c.MarksLost || len(r.aliases) > rememberedMax {
+		clear(r.aliases) // the lost marks may have redefined them
+	}
+	if len(r.sequences) > rememberedMax {
+		clear(r.sequences)
+	}
+	for _, m := range c.Marks {
+		if m.Reference == "" {
+			m.Reference = r.aliases[m.Alias]
+		} else if m.Alias != 0 {
+			r.aliases[m.Alias] = m.Reference
+		}
+		r.sequences[m.Reference] = m.Sequence
+	}
+}
+
+// rewind removes from the contents what refers to dropped messages.
+func (r *rewinder) rewind(c *Contents) {
+	if r.dropped == nil {
+		return
+	}
+	c.Extent = r.kept.Extent()
+	if c.Next == 0 {
+		c.Offsets = nil
+	}
+	for i := range c.Offsets {
+		c.Offsets[i].Offset = min(c.Offsets[i].Offset, c.Next-1)
+	}
+	var sequences []Sequence
+	for _, s := range c.Sequences {
+		known := s.LSN < r.dropped.LSN
+		if !known {
+			s.Sequence, known = r.sequences[s.Reference]
+		}
+		if known {
+			sequences = append(sequences, s)
+		}
+	}
+	c.Sequences = sequences
+}

@@ -1,0 +1,102 @@
+package archive
+
+import (
+	"io"
+	"math"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// Contents is everything in a stream file except its chunks.
+type Contents struct {
+	Description
+	Offsets   []Offset
+	Sequences []Sequence
+	Checksum  uint32 // the last CRC, which covers all records
+}
+
+// Forever makes Scan keep all messages.
+const Forever chunk.Timestamp = math.MaxInt64
+
+// Scan checks a whole stream file, and returns the stream as it was at the time until. It
+// passes the chunks up to that time to visit, which may be nil and may keep them.
+func Scan(file io.Reader, until chunk.Timestamp, visit func(*Chunk) error) (*Contents, error) {
+	r, err := newReader(file)
+	if err != nil {
+		return nil, err
+	}
+	past := newRewinder(r.digester.extent.First, until)
+	for {
+		c, err := r.next()
+		if err != nil {
+			return nil, err
+		}
+		if c == nil {
+			break
+		}
+		if past.keeps(c) && visit != nil {
+			if err := visit(c); err != nil {
+				return nil, err
+			}
+		}
+	}
+	contents, err := r.finish()
+	if err == nil {
+		past.rewind(contents)
+	}
+	return contents, err
+}
+
+// reader reads the records of a stream file and checks their order.
+type reader struct {
+	decoder  *decoder
+	source   chunk.Incarnation
+	digester *Digester
+	end      Batch // the records after the last chunk
+}
+
+func newReader(file io.Reader) (*reader, error) {
+	d, err := newDecoder(file)
+	if err != nil {
+		return nil, err
+	}
+	kind, payload, err := d.record()
+	if err != nil {
+		return nil, err
+	}
+	f := fields{rest: payload}
+	source, first := chunk.Incarnation(f.number(8)), chunk.Offset(f.number(8))
+	if kind != kindBegin || !f.complete() || first > chunk.ContentOffsetMax {
+		return nil, d.bad("this is not the file of a stream")
+	}
+	return &reader{decoder: d, source: source, digester: NewDigester(first)}, nil
+}
+
+// next returns the next chunk, or nil after the last one.
+func (r *reader) next() (*Chunk, error) {
+	var one Batch
+	if err := one.readRecord(r.decoder); err != nil || len(one.Chunks) == 0 {
+		r.end = one
+		return nil, err
+	}
+	if err := r.digester.Add(&one.Chunks[0]); err != nil {
+		return nil, r.decoder.bad("%v", err)
+	}
+	return &one.Chunks[0], nil
+}
+
+// finish reads the records after the last chunk.
+func (r *reader) finish() (*Contents, error) {
+	for r.end.Description == nil {
+		if err := r.end.readRecord(r.decoder); err != nil {
+			return nil, err
+		}
+		if len(r.end.Chunks) > 0 {
+			return nil, r.decoder.bad("a chunk follows the stored offsets and sequences")
+		}
+	}
+	if r.end.Description.Extent != r.digester.Extent() {
+		return nil, r.decoder.bad("the messages don't match the file's digest")
+	}
+	return &Contents{*r.end.Description, r.end.Offsets, r.end.Sequences, r.decoder.crc}, r.decoder.expectEnd()
+}

@@ -1,0 +1,71 @@
+package archive
+
+import (
+	"io"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// A Writer writes a stream file.
+type Writer struct {
+	encoder  *encoder
+	digester *Digester
+}
+
+// NewWriter starts the file of a stream whose messages begin at first.
+func NewWriter(w io.Writer, source chunk.Incarnation, first chunk.Offset) *Writer {
+	e := newEncoder(w)
+	e.record(kindBegin, be.AppendUint64(be.AppendUint64(nil, uint64(source)), uint64(first)), nil)
+	return &Writer{e, NewDigester(first)}
+}
+
+// Next returns the offset that the next chunk must have.
+func (w *Writer) Next() chunk.Offset { return w.digester.extent.Next }
+
+// Add writes the next chunk.
+func (w *Writer) Add(c *Chunk) error {
+	if err := w.digester.Add(c); err != nil {
+		return err
+	}
+	c.encode(w.encoder)
+	return w.encoder.err
+}
+
+// Finish completes the file with the stored offsets, sequences and description of a cut.
+func (w *Writer) Finish(cut *Batch) (*Contents, error) {
+	description := *cut.Description
+	description.Extent = w.digester.Extent()
+	end := Batch{Offsets: cut.Offsets, Sequences: cut.Sequences, Description: &description}
+	end.encode(w.encoder)
+	return &Contents{Description: description, Offsets: cut.Offsets, Sequences: cut.Sequences, Checksum: w.encoder.crc}, w.encoder.err
+}
+
+// Prefix is the start of a stream file, up to its last intact chunk.
+type Prefix struct {
+	Source chunk.Incarnation
+	Last   *Chunk
+	Length int64
+
+	crc      uint32
+	digester *Digester
+}
+
+// ReadPrefix returns the part of an interrupted export that can be kept, or nil.
+func ReadPrefix(file io.Reader) (prefix *Prefix) {
+	r, err := newReader(file)
+	if err != nil {
+		return nil
+	}
+	for {
+		c, err := r.next()
+		if err != nil || c == nil {
+			return prefix
+		}
+		prefix = &Prefix{r.source, c, r.decoder.position, r.decoder.crc, r.digester}
+	}
+}
+
+// Continue returns a Writer for the bytes that follow the prefix.
+func (p *Prefix) Continue(w io.Writer) *Writer {
+	return &Writer{&encoder{w: w, crc: p.crc}, p.digester}
+}
