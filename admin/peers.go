@@ -41,6 +41,8 @@ type PeerRequest struct {
 	Target string `json:"target"` // the escaped path and the query
 	User   string `json:"user"`   // for the log
 	Body   []byte `json:"body,omitempty"`
+	// Bulk asks the Network to send the body as it is, not in base64.
+	Bulk bool `json:"-"`
 }
 
 // PeerResponse answers a PeerRequest.
@@ -167,6 +169,16 @@ func (p *Peers) send(ctx context.Context, node string, r *PeerRequest) (PeerResp
 	return response, err
 }
 
+// SendBulk sends a request with a large body to a node, which may be this one. It stops
+// waiting when that node goes down. All members must know catalog.Release02.
+func (p *Peers) SendBulk(ctx context.Context, node string, r PeerRequest) (PeerResponse, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go func() { cancel(p.awaitDown(ctx, node)) }()
+	r.Bulk = true
+	return p.send(ctx, node, &r)
+}
+
 // forward sends the request's method and body to a target on another node.
 func (p *Peers) forward(r *Request, node, target string, timeout time.Duration) (any, error) {
 	body, err := io.ReadAll(http.MaxBytesReader(r.writer, r.Body, BodyBytesMax))
@@ -175,7 +187,7 @@ func (p *Peers) forward(r *Request, node, target string, timeout time.Duration) 
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
-	return p.send(ctx, node, &PeerRequest{r.Method, target, r.User, body})
+	return p.send(ctx, node, &PeerRequest{Method: r.Method, Target: target, User: r.User, Body: body})
 }
 
 // peerError is a Failure that another node has answered.

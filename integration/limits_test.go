@@ -214,6 +214,8 @@ func triedBy(folder, test string) func(*limit) {
 
 var limitsShownElsewhere = map[string]func(*limit){
 	"connections of all HTTP ports":                                triedBy("node/web", "TestGuard_letsNewConnectionsIn"),
+	"attempts of an export that retention overtakes":               triedBy("integration/backups", "TestExport_givesUpAfterFiveAttempts"),
+	"references of a stream in a backup through another node":      triedBy("integration/backups", "TestSafety_referencesBeyondOneAnswer"),
 	"definitions file":                                             triedBy("integration", "TestDefinitions_files"),
 	"items on a page of the management API":                        triedBy("integration", "TestManagement_queues"),
 	"columns that a management call selects":                       triedBy("integration", "TestManagement_queues"),

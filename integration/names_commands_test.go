@@ -44,7 +44,7 @@ func commands(t *testing.T, w *world) []string {
 // nameless are the commands that act on nothing in a node that has a name. They take
 // none, or those of files, hosts and a benchmark's own streams.
 var nameless = strings.Fields(`
-	bench-consume bench-disk bench-e2e bench-produce bench-report bench-tracking
+	backup bench-consume bench-disk bench-e2e bench-produce bench-report bench-tracking
 	cert-check cert-client cert-init-ca cert-issue cert-server cert-show
 	check-advertised check-cluster check-disk check-tls
 	cluster-info cluster-join cluster-leader cluster-members cluster-recover
@@ -107,6 +107,10 @@ var namedCommands = []namedCommand{
 	{"stream describe --vhost shop -- NAME", nil},
 	{"stream describe --vhost shop --node=NAME orders", nil},
 	{"stream list --vhost=NAME", nil},
+	// TestBackup_names takes these names through real files.
+	{"stream export --vhost shop --dry-run -- NAME unused", nil},
+	{"stream import --vhost shop -- FILE NAME", nil},
+	{"restore --only=NAME FILE", nil},
 	{"check lag --group=NAME", nil},
 	{"check quorum -- NAME", nil},
 	{"check stream --vhost shop -- NAME", nil},

@@ -1,11 +1,14 @@
 package node
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/backup"
 	"github.com/millrace/millrace/admin/console"
 	"github.com/millrace/millrace/admin/management"
 	"github.com/millrace/millrace/admin/undelete"
@@ -15,8 +18,30 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// methodAdmin carries an admin.PeerRequest as JSON. The response has the HTTP status and body.
-const methodAdmin uint16 = groupAdmin<<8 + 1
+// These methods carry an admin.PeerRequest. The response has the HTTP status and body.
+const (
+	methodAdmin     uint16 = groupAdmin<<8 + 1 // as JSON
+	methodAdminBulk uint16 = groupAdmin<<8 + 2 // as a line of JSON, followed by the body
+)
+
+func encodeAdmin(r admin.PeerRequest) (method uint16, encoded []byte) {
+	if !r.Bulk {
+		encoded, _ = json.Marshal(r) // strings and bytes always encode
+		return methodAdmin, encoded
+	}
+	body := r.Body
+	r.Body = nil
+	line, _ := json.Marshal(r)
+	return methodAdminBulk, slices.Concat(line, []byte{'\n'}, body)
+}
+
+func decodeAdmin(method uint16, encoded []byte) (_ *admin.PeerRequest, ok bool) {
+	r := &admin.PeerRequest{}
+	if method == methodAdminBulk {
+		encoded, r.Body, ok = bytes.Cut(encoded, []byte{'\n'})
+	}
+	return r, (ok || method == methodAdmin) && json.Unmarshal(encoded, r) == nil
+}
 
 // AdminParts returns the parts that the node's HTTP API works on.
 func (n *Node) AdminParts() admin.Parts {
@@ -31,16 +56,17 @@ func (n *Node) serveOperators(context.Context) error {
 	server := admin.New(n.AdminParts())
 	undelete.Extend(server, n.AdminParts(), n.storage.keeper.Load())
 	n.tasks.run(console.New(server, n.AdminParts()).Run)
+	backup.Extend(server, n.AdminParts())
 	n.http.management.Open(management.New(server, n.AdminParts()))
 	n.http.main.Open(server.Handler())
 	n.stopping = stopping.New(n.cluster, server.Peers, n.log)
 	n.tasks.run(n.stopping.Resume)
 	n.network.requests.handleBlocking(groupAdmin, func(ctx context.Context, _ protocol.NodeID, method uint16, body []byte) (uint16, []byte) {
-		var r admin.PeerRequest
-		if method != methodAdmin || json.Unmarshal(body, &r) != nil {
+		r, ok := decodeAdmin(method, body)
+		if !ok {
 			return statusUnknown, nil
 		}
-		response := server.Peers.Serve(ctx, &r)
+		response := server.Peers.Serve(ctx, r)
 		return uint16(response.Status), response.Body
 	})
 	return nil
@@ -55,8 +81,8 @@ type adminNetwork struct {
 func (a adminNetwork) Up(node protocol.NodeID) bool { return a.cluster.Up(node) }
 
 func (a adminNetwork) Ask(ctx context.Context, node protocol.NodeID, r *admin.PeerRequest) (admin.PeerResponse, error) {
-	body, _ := json.Marshal(r) // strings and bytes always encode
-	answer, err := a.network.request(ctx, node, methodAdmin, body)
+	method, body := encodeAdmin(*r)
+	answer, err := a.network.request(ctx, node, method, body)
 	if err == nil && (answer.Status >= link.StatusReserved || answer.Status == statusUnknown) {
 		err = errors.New("it is starting, or runs an older version")
 	}

@@ -19,9 +19,9 @@ const CommandTimeout = 30 * time.Second
 // createsAtOnce bounds the streams that wait for their first leader together.
 const createsAtOnce = 64
 
-// noNode is not the name of any node. A stream that asks to be led there gets a balanced
+// NoNode is not the name of any node. A stream that asks to be led there gets a balanced
 // leader, so the importing node does not end up leading every stream.
-const noNode = "\x00"
+const NoNode = "\x00"
 
 // Apply carries the plan out and calls applied for each change. If the catalog has changed
 // since NewPlan and refuses a command, the Report shows that entry as skipped. Any other
@@ -69,7 +69,7 @@ func (s *step) run(ctx context.Context, c *cluster.Cluster) error {
 	switch command := s.command.(type) {
 	case *catalog.CreateStreams:
 		n := &command.Streams[0]
-		return c.CreateStream(ctx, cluster.CreateStream{VHost: n.VHost, Name: n.Name, Arguments: n.Arguments, Creator: n.Creator, Local: noNode})
+		return c.CreateStream(ctx, cluster.CreateStream{VHost: n.VHost, Name: n.Name, Arguments: n.Arguments, Creator: n.Creator, Local: NoNode})
 	case *catalog.SetRetention:
 		if stream, ok := c.View().Stream(command.VHost, command.Name); ok {
 			command.Incarnation = stream.Incarnation // a new stream had a stand-in

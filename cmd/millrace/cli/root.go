@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/millrace/millrace/cmd/millrace/backups"
 	"github.com/millrace/millrace/cmd/millrace/command"
 	"github.com/millrace/millrace/cmd/millrace/exit"
 	"github.com/millrace/millrace/cmd/millrace/messages"
@@ -84,7 +85,7 @@ lose data, 8 degraded, 130 interrupted while it waited for an answer.`,
 		publisherCommand(t), connectionCommand(t),
 		messages.BenchCommand(t), versionCommand(t),
 		statusCommand(t), clusterCommand(t), nodeCommand(t), checkCommand(t), certCommand(t), userCommand(t), permissionCommand(t), vhostCommand(t),
-		importCommand(t), configCommand(t), profile.Command(t), generateCommand(t),
+		backups.BackupCommand(t), backups.RestoreCommand(t), importCommand(t), configCommand(t), profile.Command(t), generateCommand(t),
 	)
 	command.ReadTimes(root)
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return profile.Apply(t, cmd.Flags()) }

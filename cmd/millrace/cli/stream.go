@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/backups"
 	"github.com/millrace/millrace/cmd/millrace/command"
 	"github.com/millrace/millrace/cmd/millrace/output"
 	"github.com/millrace/millrace/cmd/millrace/remote"
@@ -32,6 +33,7 @@ func streamCommand(t *terminal.Terminal) *cobra.Command {
 			"millrace stream retention orders --set max-age=7d", "change what is kept",
 			"millrace stream delete orders", "asks for the name first",
 			"millrace stream undelete orders", "bring it back within a day"),
+		backups.ExportCommand(t), backups.ImportCommand(t),
 		streamCreate(t), streamList(t), streamDescribe(t), streamRetention(t), streamTrim(t), streamDelete(t),
 		undelete.ListCommand(t), undelete.Stream.UndeleteCommand(t), undelete.Stream.PurgeCommand(t))
 }

@@ -69,6 +69,9 @@ func (a *API) Call(ctx context.Context, method, address string, body, into any) 
 	return a.ask(ctx, method, address, body, into)
 }
 
+// Binary is a body that Call sends or receives as it is, not as JSON.
+type Binary []byte
+
 // ErrNoSuchCall means that the node has no route for the method and path.
 var ErrNoSuchCall = errors.New("no such call")
 
@@ -92,6 +95,12 @@ func (a *API) ask(ctx context.Context, method, path string, body, into any) erro
 		return refusal(res)
 	}
 	if into == nil {
+		return nil
+	}
+	if raw, ok := into.(*Binary); ok {
+		if *raw, err = io.ReadAll(res.Body); err != nil {
+			return exit.Fail(exit.Unreachable, "the answer of %s is incomplete: %w", a.Addr, err)
+		}
 		return nil
 	}
 	if err := json.NewDecoder(res.Body).Decode(into); err != nil {
@@ -118,7 +127,10 @@ func (a *API) connect() error {
 
 func (a *API) request(ctx context.Context, method, path string, body any) (*http.Request, error) {
 	var in io.Reader
-	if body != nil {
+	contentType := "application/json"
+	if raw, ok := body.(Binary); ok {
+		in, contentType = bytes.NewReader(raw), "application/octet-stream"
+	} else if body != nil {
 		text, err := json.Marshal(body)
 		if err != nil {
 			return nil, err
@@ -138,7 +150,7 @@ func (a *API) request(ctx context.Context, method, path string, body any) (*http
 		return nil, err
 	}
 	req.SetBasicAuth(a.Login.User, password)
-	req.Header.Set("Content-Type", "application/json")
+	req.Header.Set("Content-Type", contentType)
 	return req, nil
 }
 

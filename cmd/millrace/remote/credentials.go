@@ -16,7 +16,8 @@ import (
 // machine can see a command line.
 type credentials struct {
 	User, passwordFile string
-	warned             bool // warnOfStraySpace has printed its note
+	warned             bool   // warnOfStraySpace has printed its note
+	read               string // the password from the file, which may be a pipe that can be read only once
 }
 
 func (c *credentials) addFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
@@ -31,11 +32,15 @@ func (c *credentials) Password(t *terminal.Terminal) (string, error) {
 	if c.passwordFile == "" {
 		return cmp.Or(t.Getenv("MILLRACE_PASSWORD"), "guest"), nil
 	}
+	if c.read != "" {
+		return c.read, nil
+	}
 	password, err := ReadPassword(c.passwordFile)
 	if err != nil {
 		return "", exit.Fail(exit.BadUsage, "read the password: %w", err)
 	}
 	c.warnOfStraySpace(t, password)
+	c.read = password
 	return password, nil
 }
 

@@ -1,0 +1,14 @@
+// Package backup answers: how does a command copy a stream out of a cluster and into one?
+//
+// It serves the HTTP calls behind backup, restore, stream export and stream import. They
+// belong to the command line and are not part of the public API.
+//
+//	export   stream ─▶ cut ─▶ chunks …
+//	import   begin ─▶ cut ─▶ append … ─▶ chunks … ─▶ cut ─▶ finish
+//
+// A node keeps no state between calls, and every call may be repeated on any node. A command
+// can therefore continue after any crash. Calls name a stream by its incarnation, so they
+// never reach a later stream of the same name.
+//
+// routes.go runs on the node that receives a call, and leader.go on the stream's leader.
+package backup

@@ -1,0 +1,205 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
+)
+
+// leader answers a call on the node that leads its stream.
+type leader struct {
+	*admin.Parts
+	stream  *catalog.Stream
+	replica *replication.Replica
+}
+
+func (s *service) atLeader(handle func(leader, *admin.Request) (any, error)) admin.Handler {
+	return func(r *admin.Request) (any, error) {
+		stream, err := s.find(r)
+		if err != nil {
+			return nil, err
+		}
+		replica, ok := s.Replicas.Running.Replica(stream.Incarnation)
+		if !ok {
+			return nil, admin.ErrNotLed
+		}
+		result, err := handle(leader{&s.Parts, stream, replica}, r)
+		_, refused := errors.AsType[*replication.RefusedError](err)
+		switch {
+		case errors.Is(err, replication.ErrRestoreBatch):
+			err = fmt.Errorf("%w: %w", catalog.ErrBadArgument, err)
+		case errors.Is(err, replication.ErrStarved):
+			return refusal(http.StatusInsufficientStorage, "low_disk", "free some space; millrace status shows the disks",
+				"the nodes of %q are low on disk space", stream.Name), nil
+		case refused, errors.Is(err, replication.ErrBacklog), errors.Is(err, segstore.ErrClosed):
+			err = fmt.Errorf("%w: %w", replication.ErrUnavailable, err)
+		}
+		return result, err
+	}
+}
+
+// await starts an operation of a replica and waits for its result.
+func await(ctx context.Context, begin func(done func(error))) error {
+	result := make(chan error, 1)
+	begin(func(err error) { result <- err })
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// cut answers with the stream's description, stored offsets and sequences at one moment.
+func (l leader) cut(r *admin.Request) (any, error) {
+	var cut *replication.Cut
+	err := await(r.Context(), func(done func(error)) {
+		l.replica.BeginCut(func(c *replication.Cut, err error) {
+			cut = c
+			done(err)
+		})
+	})
+	if err != nil {
+		return nil, err
+	}
+	s := l.stream
+	batch := archive.Batch{Description: &archive.Description{
+		VHost: s.VHost, Name: s.Name, Arguments: s.Arguments.Map(), Declared: cmp.Or(s.Declared, &s.Arguments).Map(),
+		Time: time.UnixMilli(int64(cut.Time)).UTC(), Extent: archive.Extent{First: cut.First, Next: cut.Next},
+	}}
+	for _, o := range cut.Offsets {
+		batch.Offsets = append(batch.Offsets, archive.Offset{Reference: o.Ref, Offset: o.Offset})
+	}
+	for _, q := range cut.Sequences {
+		batch.Sequences = append(batch.Sequences, archive.Sequence{Reference: q.Reference, Sequence: q.Sequence, LSN: q.LSN})
+	}
+	body := batch.Encode()
+	if len(body) > forwardedCutBytesMax && r.Query("via") != l.Config.NodeName {
+		return refusal(http.StatusConflict, "elsewhere", "give the address of "+l.Config.NodeName+" in --addr",
+			"%q has more references than one node can pass to another", s.Name), nil
+	}
+	if !s.Restoring() {
+		r.Audit("export started", "stream", s.Name, "vhost", s.VHost)
+	}
+	return binary(body), nil
+}
+
+// chunks answers with the first chunks from offset ?from= up to ?to=. It skips those that
+// retention has deleted.
+func (l leader) chunks(r *admin.Request) (any, error) {
+	from, errFrom := strconv.ParseUint(r.Query("from"), 10, 64)
+	to, errTo := strconv.ParseUint(r.Query("to"), 10, 64)
+	if errFrom != nil || errTo != nil {
+		return nil, fmt.Errorf("%w: from and to must be offsets", admin.ErrBadQuery)
+	}
+	commit, _ := l.replica.Committed()
+	reader, err := l.replica.Attach(segstore.Spec{Kind: segstore.AtOffset, Offset: chunk.Offset(from)})
+	if err != nil {
+		return nil, err
+	}
+	defer reader.Close()
+	var batch archive.Batch
+	for size := 0; reader.Offset() < chunk.Offset(to); {
+		view, ok, err := reader.Next(commit)
+		if err != nil || !ok {
+			return nil, cmp.Or(err, admin.ErrNotLed) // a new leader does not know the commit at once
+		}
+		c, err := copyChunk(&view)
+		view.Release()
+		if err != nil {
+			return nil, fmt.Errorf("read the chunk at offset %d: %w", c.BaseOffset, err)
+		}
+		if size += c.Size(); size > BatchBytes && len(batch.Chunks) > 0 {
+			break
+		}
+		batch.Chunks = append(batch.Chunks, c)
+	}
+	return binary(batch.Encode()), nil
+}
+
+// copyChunk checks the data even if an earlier reader has, because the backup gets new
+// checksums that would hide damage.
+func copyChunk(view *segstore.View) (archive.Chunk, error) {
+	h := &view.Header
+	c := archive.Chunk{LSN: h.LSN, MarksLost: h.Has(chunk.FlagStripped), Content: chunk.Content{
+		BaseOffset: h.BaseOffset, Timestamp: h.Timestamp, Entries: h.Entries, Records: h.Records,
+		Filter: bytes.Clone(view.Filter()), Data: bytes.Clone(view.Data),
+	}}
+	if file, position, _, ok := view.Section(); ok {
+		c.Data = make([]byte, h.DataLength)
+		if _, err := file.ReadAt(c.Data, position+chunk.ClientHeaderLength); err != nil {
+			return c, err
+		}
+	}
+	items := tracking.ItemsIn(h.TrailerOf(view.Head))
+	for items.Next() {
+		if item := items.Item(); item.Publisher && !item.Forget {
+			mark := archive.Mark{Reference: string(item.Ref), Sequence: item.Value}
+			if item.HasShort || item.Defines {
+				mark.Alias = uint32(item.Short) + 1
+			}
+			c.Marks = append(c.Marks, mark)
+		}
+	}
+	return c, cmp.Or(items.Err(), h.VerifyData(c.Data))
+}
+
+// append answers when a majority has synced the batch in the body.
+func (l leader) append(r *admin.Request) (any, error) {
+	if !l.stream.Restoring() {
+		return nil, fmt.Errorf("%w: %q is not being restored", catalog.ErrUnsafe, l.stream.Name)
+	}
+	if l.Health().DiskLevel == "alarm" {
+		return nil, replication.ErrStarved
+	}
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		return nil, err
+	}
+	batch, err := archive.DecodeBatch(body)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", catalog.ErrBadArgument, err)
+	}
+	var restore replication.RestoreBatch
+	for _, c := range batch.Chunks {
+		restore.Chunks = append(restore.Chunks, c.Content)
+	}
+	for _, o := range batch.Offsets {
+		restore.Offsets = append(restore.Offsets, tracking.Reference{Ref: o.Reference, Offset: o.Offset})
+	}
+	for _, s := range batch.Sequences {
+		restore.Sequences = append(restore.Sequences, tracking.SequenceUpdate{Ref: s.Reference, Sequence: s.Sequence})
+	}
+	return nil, await(r.Context(), func(done func(error)) { l.replica.BeginRestore(&restore, done) })
+}
+
+// finish opens the stream to clients, and answers when its leader takes publishers.
+func (l leader) finish(r *admin.Request) (any, error) {
+	result, err := l.Cluster.Propose(r.Context(), &catalog.FinishRestore{Stream: l.stream.Incarnation})
+	if err := cmp.Or(err, result.Err()); err != nil {
+		return nil, err
+	}
+	r.Audit("restore finished", "stream", l.stream.Name, "vhost", l.stream.VHost)
+	for tick := time.Tick(time.Millisecond); l.replica.Restoring(); {
+		select {
+		case <-tick:
+		case <-r.Context().Done():
+			return nil, r.Context().Err()
+		}
+	}
+	return nil, nil
+}

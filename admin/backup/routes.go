@@ -1,0 +1,249 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+const (
+	// Path starts the path of every call.
+	Path = "/api/backup/"
+	// BatchBytes bounds a batch of several chunks. A larger chunk travels alone.
+	BatchBytes = 2 << 20
+
+	leaderPrefix = "/leader"
+	// bodyBytesMax fits the largest message, and is less than a link's largest request.
+	bodyBytesMax = 16<<20 + 512<<10
+	// forwardedCutBytesMax bounds a cut that crosses a link. It must fit one answer to be consistent.
+	forwardedCutBytesMax = 16 << 20
+	// callTimeout bounds the wait for a majority. The command then tries again.
+	callTimeout = 15 * time.Second
+	// callsAtOnce bounds the batches that a node works on for its clients.
+	callsAtOnce = 8
+)
+
+// Stream is what the catalog knows about a stream.
+type Stream struct {
+	VHost       string            `json:"vhost"`
+	Name        string            `json:"name"`
+	Incarnation chunk.Incarnation `json:"incarnation"`
+	Origin      string            `json:"origin"` // catalog.Origin.ID
+	Restoring   bool              `json:"restoring"`
+	Readable    bool              `json:"readable"` // by the user who asks
+}
+
+// Catalog is one state of the cluster's metadata.
+type Catalog struct {
+	Streams     []Stream          `json:"streams"`
+	Definitions *definitions.File `json:"definitions"`
+}
+
+// Begin asks for a stream to restore into.
+type Begin struct {
+	archive.Description
+	Origin string `json:"origin"`
+}
+
+type service struct {
+	admin.Parts
+	peers *admin.Peers
+	slots chan struct{}
+}
+
+// Extend adds the calls to a server that is not serving yet.
+func Extend(server *admin.Server, parts admin.Parts) {
+	s := &service{parts, server.Peers, make(chan struct{}, callsAtOnce)}
+	route := func(method, path string, handle admin.Handler) admin.Route {
+		return admin.NewRoute(method, path, admin.Administrator, gated(handle))
+	}
+	server.Extend(
+		route("GET", Path+"ready", func(*admin.Request) (any, error) { return nil, nil }),
+		route("GET", Path+"catalog", s.catalog),
+		route("GET", Path+"stream", s.lookUp),
+		route("POST", Path+"begin", s.begin),
+		route("GET", Path+"cut", s.forward),
+		route("GET", Path+"chunks", s.forward),
+		route("POST", Path+"append", s.forward),
+		route("POST", Path+"finish", s.forward),
+	)
+	server.ExtendPeers(
+		route("GET", leaderPrefix+Path+"cut", s.atLeader(leader.cut)),
+		route("GET", leaderPrefix+Path+"chunks", s.atLeader(leader.chunks)),
+		route("POST", leaderPrefix+Path+"append", s.atLeader(leader.append)),
+		route("POST", leaderPrefix+Path+"finish", s.atLeader(leader.finish)),
+	)
+}
+
+// gated refuses a call until all members know it, and bounds its time.
+func gated(next admin.Handler) admin.Handler {
+	return func(r *admin.Request) (any, error) {
+		if err := r.View.Permits(catalog.Command{Body: &catalog.FinishRestore{}}); err != nil {
+			return nil, err
+		}
+		ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
+		defer cancel()
+		r.Request = r.WithContext(ctx)
+		result, err := next(r)
+		if errors.Is(err, context.DeadlineExceeded) {
+			err = fmt.Errorf("%w: %w", admin.ErrSilent, err)
+		}
+		return result, err
+	}
+}
+
+// refresh brings the request's view up to date. A stale view would leave streams out of a backup.
+func (s *service) refresh(r *admin.Request) error {
+	if err := s.Cluster.Current(r.Context()); err != nil {
+		return fmt.Errorf("%w: %w", cluster.ErrUnavailable, err)
+	}
+	r.View = s.Cluster.View()
+	return nil
+}
+
+// describe also decides who may read messages. No tag replaces the read permission, except
+// that a restore must read back what it has written before permissions exist.
+func describe(r *admin.Request, s *catalog.Stream) *Stream {
+	readable := s.Restoring() || r.View.Allowed(s.VHost, r.User, catalog.Read, s.Name)
+	return &Stream{s.VHost, s.Name, s.Incarnation, s.Origin.ID, s.Restoring(), readable}
+}
+
+func (s *service) catalog(r *admin.Request) (any, error) {
+	if err := s.refresh(r); err != nil {
+		return nil, err
+	}
+	all := Catalog{Definitions: definitions.Export(r.View)}
+	for vhost := range r.View.VHosts() {
+		for stream := range r.View.StreamsOf(vhost.Name) {
+			all.Streams = append(all.Streams, *describe(r, stream))
+		}
+	}
+	r.Audit("definitions exported with the hashes of passwords")
+	return all, nil
+}
+
+// lookUp answers with the stream that ?vhost= and ?name= name, or with null.
+func (s *service) lookUp(r *admin.Request) (any, error) {
+	if err := s.refresh(r); err != nil {
+		return nil, err
+	}
+	if stream, ok := r.View.Stream(r.Query("vhost"), r.Query("name")); ok {
+		return describe(r, stream), nil
+	}
+	_, err := r.VHost(r.Query("vhost"))
+	return (*Stream)(nil), err
+}
+
+// begin creates a stream for a restore, unless the name is taken. It answers with the stream
+// that has the name, whose origin the caller must check.
+func (s *service) begin(r *admin.Request) (any, error) {
+	var body Begin
+	if err := r.ReadJSON(&body); err != nil {
+		return nil, err
+	}
+	const originBytesMax = 128
+	if body.Origin == "" || len(body.Origin) > originBytesMax || body.First > chunk.ContentOffsetMax {
+		return nil, fmt.Errorf("%w: the origin or the first offset is out of range", catalog.ErrBadArgument)
+	}
+	declared, errDeclared := catalog.ParseArguments(body.Declared)
+	current, errCurrent := catalog.ParseArguments(body.Arguments)
+	if err := cmp.Or(errDeclared, errCurrent); err != nil {
+		return nil, err
+	}
+	err := s.Cluster.CreateStream(r.Context(), cluster.CreateStream{
+		VHost: body.VHost, Name: body.Name, Arguments: declared, Creator: r.User, Local: definitions.NoNode,
+		Origin: catalog.Origin{ID: body.Origin, FirstOffset: body.First},
+	})
+	if err == nil {
+		r.Audit("restore started", "stream", body.Name, "vhost", body.VHost)
+	} else if !errors.Is(err, catalog.ErrStreamExists) && !errors.Is(err, catalog.ErrStreamDiffers) {
+		return nil, err
+	}
+	if err := s.refresh(r); err != nil {
+		return nil, err
+	}
+	stream, ok := r.View.Stream(body.VHost, body.Name)
+	if !ok {
+		return nil, fmt.Errorf("%w: %q was deleted meanwhile", catalog.ErrStreamMissing, body.Name)
+	}
+	if stream.Restoring() && stream.Origin.ID == body.Origin && stream.Arguments != current {
+		change := catalog.RetentionChange{MaxLengthBytes: &current.MaxLengthBytes.Value, MaxAge: &current.MaxAge}
+		return describe(r, stream), s.Cluster.SetRetention(r.Context(), body.VHost, body.Name, change)
+	}
+	return describe(r, stream), nil
+}
+
+// find returns the stream that ?incarnation= names.
+func (s *service) find(r *admin.Request) (*catalog.Stream, error) {
+	var incarnation chunk.Incarnation
+	if err := incarnation.UnmarshalText([]byte(r.Query("incarnation"))); err != nil {
+		return nil, fmt.Errorf("%w: %w", admin.ErrBadQuery, err)
+	}
+	if _, ok := r.View.Incarnation(incarnation); !ok {
+		if err := s.refresh(r); err != nil {
+			return nil, err
+		}
+	}
+	stream, ok := r.View.Incarnation(incarnation)
+	if !ok {
+		return nil, fmt.Errorf("%w: it was deleted meanwhile", catalog.ErrStreamMissing)
+	}
+	return stream, nil
+}
+
+// forward passes a call to the stream's leader, which may be this node.
+func (s *service) forward(r *admin.Request) (any, error) {
+	stream, err := s.find(r)
+	switch {
+	case err != nil:
+		return nil, err
+	case r.Method != http.MethodPost && !describe(r, stream).Readable:
+		return refusal(http.StatusForbidden, "not_allowed", "millrace permission set --help",
+			"user %q has no permission to read %q", r.User, stream.Name), nil
+	case !stream.Led():
+		return nil, admin.ErrNotLed
+	}
+	select {
+	case s.slots <- struct{}{}:
+		defer func() { <-s.slots }()
+	case <-r.Context().Done():
+		return nil, r.Context().Err()
+	}
+	body, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, bodyBytesMax))
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", admin.ErrBadBody, err)
+	}
+	query := r.URL.Query()
+	query.Set("via", s.Config.NodeName)
+	response, err := s.peers.SendBulk(r.Context(), string(stream.Leader.Node), admin.PeerRequest{
+		Method: r.Method, Target: leaderPrefix + r.URL.Path + "?" + query.Encode(), User: r.User, Body: body,
+	})
+	if response.Status == http.StatusOK {
+		return binary(response.Body), err
+	}
+	return response, err
+}
+
+func refusal(status int, code, try, format string, args ...any) admin.Reply {
+	return admin.Reply{Status: status, Body: admin.Failure{Code: code, Message: fmt.Sprintf(format, args...), Try: try}}
+}
+
+// binary is an answer that holds an encoded archive.Batch.
+type binary []byte
+
+func (b binary) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Content-Type", "application/octet-stream")
+	w.Header().Set("Cache-Control", "no-store")
+	_, _ = w.Write(b) // fails only if the client is gone
+}

@@ -1,0 +1,11 @@
+// Package backups answers: how does an operator save streams to files and get them back?
+//
+// export.go and import.go copy one stream. backup.go and restore.go do so for a whole cluster,
+// and add its definitions. Package archive has the file format, and package admin/backup the
+// node's side.
+//
+// Invariants:
+//   - A file or folder gets its final name only when it is complete and synced.
+//   - An import or restore checks all files and names before it changes the cluster.
+//   - A stream opens to clients only after its content was read back and compared.
+package backups

@@ -1,0 +1,84 @@
+package backups
+
+import (
+	"bytes"
+	"encoding/json"
+	"maps"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/cmd/millrace/exit"
+)
+
+// preferExisting changes a backup's definitions so that importing them only adds to the
+// cluster's. It returns the entries in which the two differ.
+func preferExisting(f, existing *definitions.File) (kept []definitions.Entry) {
+	keep := func(differs bool, kind, vhost, name string) {
+		if differs {
+			kept = append(kept, definitions.Entry{Kind: kind, VHost: vhost, Name: name, Reason: "it exists and is kept, although the backup's may differ"})
+		}
+	}
+	users := indexBy(existing.Users, func(u definitions.User) string { return u.Name })
+	for i, u := range f.Users {
+		if old, ok := users[u.Name]; ok {
+			limits, differ := mergeLimits(u.Limits, old.Limits)
+			keep(differ || u.Hash != old.Hash || !bytes.Equal(u.Tags, old.Tags), "user", "", u.Name)
+			f.Users[i] = definitions.User{Name: u.Name, Tags: old.Tags, Limits: limits} // no hash keeps the password
+		}
+	}
+	permissions := indexBy(existing.Permissions, func(p admin.Permission) key { return key{p.VHost, p.User} })
+	for i, p := range f.Permissions {
+		if old, ok := permissions[key{p.VHost, p.User}]; ok {
+			keep(p != old, "permission", p.VHost, p.User)
+			f.Permissions[i] = old
+		}
+	}
+	vhostLimits := indexBy(existing.Parameters, func(p definitions.Parameter) string { return p.VHost })
+	for i, p := range f.Parameters {
+		limits, differ := mergeLimits(p.Value, vhostLimits[p.VHost].Value)
+		keep(differ, "limit of virtual host", "", p.VHost)
+		f.Parameters[i].Value = limits
+	}
+	return kept
+}
+
+// mergeLimits adds saved limits to the existing ones, and reports whether one has two values.
+func mergeLimits(saved, existing json.RawMessage) (merged json.RawMessage, differ bool) {
+	var from, old map[string]int64
+	if json.Unmarshal(saved, &from) != nil || json.Unmarshal(existing, &old) != nil || from == nil {
+		return saved, false // one side has no limits
+	}
+	for name, value := range from {
+		if now, ok := old[name]; ok && now != value {
+			differ = true
+		}
+	}
+	maps.Copy(from, old)
+	merged, _ = json.Marshal(from) // numbers always encode
+	return merged, differ
+}
+
+// checkSuperStreams refuses to add partitions to a super stream that has others than the backup's.
+func checkSuperStreams(f, existing *definitions.File) error {
+	partition := func(b definitions.Binding) [4]string {
+		return [4]string{b.VHost, b.Source, b.Destination, b.RoutingKey}
+	}
+	supers := indexBy(f.Exchanges, func(x definitions.Exchange) key { return key{x.VHost, x.Name} })
+	saved := indexBy(f.Bindings, partition)
+	for _, b := range existing.Bindings {
+		_, restored := supers[key{b.VHost, b.Source}]
+		if _, same := saved[partition(b)]; restored && !same {
+			return exit.Fail(exit.Conflict, "super stream %q exists in %q with other partitions", b.Source, b.VHost).
+				Suggest("delete it first, or restore with --into-vhost")
+		}
+	}
+	return nil
+}
+
+func indexBy[K comparable, V any](list []V, keyOf func(V) K) map[K]V {
+	index := make(map[K]V, len(list))
+	for _, v := range list {
+		index[keyOf(v)] = v
+	}
+	return index
+}

@@ -1,0 +1,173 @@
+package backups
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/admin/backup"
+	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/cmd/millrace/command"
+	"github.com/millrace/millrace/cmd/millrace/exit"
+	"github.com/millrace/millrace/cmd/millrace/terminal"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// RestoreCommand returns "millrace restore".
+func RestoreCommand(t *terminal.Terminal) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "restore FOLDER", Short: "bring back the streams and definitions of a backup", Args: command.Arguments(1, 1),
+		Long: `Restores the newest complete backup in FOLDER, or the backup that FOLDER is. It checks all files
+first, and changes nothing if one is damaged or a stream's name is taken. Existing users,
+permissions and limits are kept. Repeat an interrupted restore to continue it.`,
+		Example: command.Examples(
+			"millrace restore backups --dry-run", "checks all files and names",
+			"millrace restore backups", "everything",
+			"millrace restore backups --only orders --as orders-old", "one stream, under another name",
+			"millrace restore backups --until @2026-03-01T12:00:00Z", "without later messages"),
+	}
+	var chosen selection
+	chosen.addFlags(cmd.Flags())
+	until := addUntil(cmd)
+	skip := cmd.Flags().Bool("skip-existing", false, "leave out streams whose names are taken, and restore the others")
+	return define(cmd, t, func(ctx context.Context, s *session, args []string) (result, error) {
+		for _, name := range []string{"only-vhost", "into-vhost", "as"} {
+			if flag := cmd.Flag(name); flag.Changed && flag.Value.String() == "" {
+				return nil, exit.Usage("--%s is empty", name)
+			}
+		}
+		r := &restore{session: s, skipExisting: *skip}
+		if err := r.load(args[0], chosen, until.at); err != nil {
+			return nil, err
+		}
+		if err := r.check(ctx); err != nil || s.dryRun {
+			return &r.report, err
+		}
+		return &r.report, r.run(ctx)
+	})
+}
+
+// restore is one run of the command.
+type restore struct {
+	*session
+	skipExisting bool
+	definitions  *definitions.File
+	jobs         []*importJob
+	entries      []archive.Entry // one for each job
+	report       clusterReport
+}
+
+// load reads the manifest and selects from it.
+func (r *restore) load(folder string, chosen selection, until chunk.Timestamp) error {
+	path, manifest, err := r.openBackup(folder)
+	if err != nil {
+		return err
+	}
+	r.report = clusterReport{Backup: path, Time: manifest.Time, DryRun: r.dryRun, Streams: []*streamReport{}, verb: "would restore"}
+	if r.definitions, err = definitions.Parse(manifest.Definitions); err != nil {
+		return fmt.Errorf("the definitions in %s: %w", filepath.Join(path, manifestName), err)
+	}
+	targets, err := chosen.apply(r.definitions)
+	for _, entry := range manifest.Streams {
+		if to, ok := targets[key{entry.VHost, entry.Name}]; ok {
+			r.jobs = append(r.jobs, &importJob{path: filepath.Join(path, entry.File()), vhost: to.vhost, name: to.name, until: until})
+			r.entries = append(r.entries, entry)
+		}
+	}
+	return err
+}
+
+// check finds damaged files, taken names and refused definitions. It changes nothing.
+func (r *restore) check(ctx context.Context) error {
+	cluster, err := r.catalog(ctx)
+	if err != nil {
+		return err
+	}
+	existing := map[key]*backup.Stream{}
+	for _, stream := range cluster.Streams {
+		existing[key{stream.VHost, stream.Name}] = &stream
+	}
+	err = r.each(ctx, len(r.jobs), func(ctx context.Context, _ *session, i int) error {
+		return r.checkStream(ctx, i, existing[key{r.jobs[i].vhost, r.jobs[i].name}])
+	})
+	if err != nil {
+		return err
+	}
+	for _, job := range r.jobs {
+		r.report.Streams = append(r.report.Streams, job.report)
+	}
+	f := r.definitions
+	if err := checkSuperStreams(f, cluster.Definitions); err != nil {
+		return err
+	}
+	for _, entry := range preferExisting(f, cluster.Definitions) {
+		r.note("%v", entry)
+	}
+	// Streams are tried apart from the saved limits, because a limit may be below what existed.
+	missing := slices.DeleteFunc(f.Queues, func(q definitions.Queue) bool { return existing[key{q.VHost, q.Name}] != nil })
+	f.Queues = nil
+	streams, err := r.importDefinitions(ctx, &definitions.File{VHosts: f.VHosts, Queues: missing, Exchanges: f.Exchanges, Bindings: f.Bindings}, true)
+	if err != nil {
+		return err
+	}
+	access, err := r.importDefinitions(ctx, &definitions.File{VHosts: f.VHosts, Users: f.Users, Permissions: f.Permissions, Parameters: f.Parameters}, true)
+	r.report.Definitions = slices.Concat(access, slices.DeleteFunc(streams, func(e definitions.Entry) bool { return e.Kind != "super stream" }))
+	return err
+}
+
+func (r *restore) checkStream(ctx context.Context, i int, existing *backup.Stream) error {
+	job := r.jobs[i]
+	err := job.check(ctx, existing)
+	switch {
+	case job.report != nil && job.report.checksum != r.entries[i].Checksum:
+		return exit.Fail(exit.Failed, "%s does not belong to this backup: its checksum differs from the manifest's", job.path)
+	case hasCode(err, exit.Conflict) && r.skipExisting && !existing.Restoring:
+		job.report = &streamReport{VHost: job.vhost, Name: job.name, Outcome: skipped}
+		return nil
+	case hasCode(err, exit.Conflict) && !existing.Restoring:
+		return exit.Explain(err).Suggest("--skip-existing    restores the other streams")
+	}
+	return err
+}
+
+// run restores users last. Their applications might otherwise log in and create empty streams
+// under the names that the restore needs.
+func (r *restore) run(ctx context.Context) error {
+	if _, err := r.importDefinitions(ctx, &definitions.File{VHosts: r.definitions.VHosts}, false); err != nil {
+		return err
+	}
+	err := r.each(ctx, len(r.jobs), func(ctx context.Context, s *session, i int) error {
+		job := r.jobs[i]
+		if job.report.Outcome == skipped {
+			return nil
+		}
+		return about(job.vhost, job.name, job.run(ctx, s))
+	})
+	if err != nil {
+		return err
+	}
+	cluster, err := r.catalog(ctx) // operators may have changed it while the streams were copied
+	if err != nil {
+		return err
+	}
+	preferExisting(r.definitions, cluster.Definitions)
+	r.report.verb = "restored"
+	_, err = r.importDefinitions(ctx, r.definitions, false)
+	return err
+}
+
+// importDefinitions returns the entries that are new. It fails if the cluster refuses one.
+func (s *session) importDefinitions(ctx context.Context, f *definitions.File, dryRun bool) ([]definitions.Entry, error) {
+	var report definitions.Report
+	if err := s.retry(ctx, "POST", fmt.Sprint("/api/v1/definitions?dry_run=", dryRun), f, &report); err != nil {
+		return nil, err
+	}
+	if refused := report.With(definitions.Skipped); len(refused) > 0 {
+		return nil, exit.Fail(exit.Failed, "the cluster refuses %v", refused[0])
+	}
+	return report.With(definitions.Created), nil
+}
