@@ -171,6 +171,11 @@ func (p *producer) confirm(ids []uint64) {
 }
 
 func (p *producer) run(ctx context.Context, begin time.Time) error {
+	timer, err := NewTimer()
+	if err != nil {
+		return err
+	}
+	defer timer.Close()
 	end := begin.Add(p.load.Time)
 	for sent := uint64(0); p.load.Messages == 0 || sent < p.load.Messages; {
 		if ctx.Err() != nil {
@@ -187,8 +192,10 @@ func (p *producer) run(ctx context.Context, begin time.Time) error {
 		if p.load.Messages == 0 && !due.Before(end) {
 			return cmp.Or(wait(ctx, end.Sub(now)), p.pub.Drain(ctx))
 		}
-		if due.After(now) && wait(ctx, due.Sub(now)) != nil {
-			return ctx.Err()
+		if due.After(now) {
+			if err := timer.Until(ctx, due); err != nil {
+				return err
+			}
 		}
 		n := uint64(p.load.Frame)
 		if p.load.Messages > 0 {
