@@ -40,6 +40,23 @@ func TestDial_tellsWhatTheServerSaid(t *testing.T) {
 	}
 }
 
+func TestDial_asksNoOldRabbitMQForCommandVersions(t *testing.T) {
+	for version, want := range map[string]int{"3.9.29": 0, "3.10.8": 0, "3.11.0": 1, "4.0.5": 1} {
+		s := newFakeServer(t)
+		s.answerTo(wire.KeyPeerProperties, func(session *fakeSession, c wire.Command) bool {
+			session.send(&wire.PeerPropertiesResponse{
+				Correlation: c.(*wire.PeerProperties).Correlation, Code: wire.CodeOK,
+				Properties: wire.PropertiesOf("product", "RabbitMQ", "version", version),
+			})
+			return true
+		})
+		s.dial(func(*Config) {})
+		if got := len(s.commands(wire.KeyExchangeCommandVersions)); got != want {
+			t.Errorf("RabbitMQ %s was asked %d times, want %d", version, got, want)
+		}
+	}
+}
+
 // The client's Tune answer: the smaller of both, where 0 means no limit, and
 // no heartbeat if we want none.
 func TestDial_settlesTune(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/millrace/millrace/wire"
@@ -71,7 +72,8 @@ type Server struct {
 	AdvertisedAddr string
 	FrameMax       uint32 // 0 = no limit
 	Heartbeat      time.Duration
-	// Versions are the command versions that the broker accepts. It is nil with DeliverV1.
+	// Versions are the command versions that the broker accepts. It is nil with DeliverV1, and for
+	// RabbitMQ before 3.11.
 	Versions []wire.CommandVersion
 }
 
@@ -190,8 +192,15 @@ func negotiateFrameMax(theirs, ours uint32) uint32 {
 	return min(theirs, ours)
 }
 
+// predatesCommandVersions reports whether the broker is a RabbitMQ before 3.11, which closes the
+// connection when it is asked for its command versions. Streams came with 3.9.
+func (s *Server) predatesCommandVersions() bool {
+	version := s.Properties["version"]
+	return s.Properties["product"] == "RabbitMQ" && (strings.HasPrefix(version, "3.9.") || strings.HasPrefix(version, "3.10."))
+}
+
 func (r *Raw) exchangeVersions(cfg Config, s *Server) error {
-	if cfg.DeliverV1 {
+	if cfg.DeliverV1 || s.predatesCommandVersions() {
 		return nil
 	}
 	answer, err := r.Request(&wire.ExchangeCommandVersions{Correlation: 5, Versions: wire.CommandVersionsOf(
