@@ -1,0 +1,190 @@
+package speed
+
+import (
+	"bytes"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/wire"
+)
+
+// A broker is Millrace or the reference. The same client code sends the same bytes to both.
+type broker struct {
+	t    *testing.T
+	addr string
+	pids []int
+	// isMillrace means that the broker has a cache, and needs a login, a stream and a publisher.
+	isMillrace bool
+}
+
+func startMillrace(t *testing.T, nodes int) *broker {
+	var all []*harness.Node
+	if nodes == 1 {
+		all = append(all, harness.Start(t))
+	} else {
+		all = harness.StartCluster(t, nodes).Nodes
+	}
+	b := &broker{t: t, addr: all[0].Stream, isMillrace: true}
+	for _, n := range all {
+		b.pids = append(b.pids, n.PID())
+	}
+	return b
+}
+
+func startReference(t *testing.T, nodes, chunkMessages int) *broker {
+	b := &broker{t: t}
+	start := func(followers ...string) (addr string) {
+		cmd := exec.Command(os.Args[0], append([]string{"-reference", strconv.Itoa(chunkMessages), t.TempDir()}, followers...)...)
+		out, err := cmd.StdoutPipe()
+		check(t, err)
+		kill, err := Start(cmd)
+		check(t, err)
+		t.Cleanup(kill)
+		_, err = fmt.Fscanln(out, &addr)
+		check(t, err)
+		b.pids = append(b.pids, cmd.Process.Pid)
+		return addr
+	}
+	var followers []string
+	for range nodes - 1 {
+		followers = append(followers, start())
+	}
+	b.addr = start(followers...)
+	return b
+}
+
+// cpuSeconds returns the CPU time of all nodes.
+func (b *broker) cpuSeconds() (sum float64) {
+	for _, pid := range b.pids {
+		used, err := CPUTime(pid)
+		check(b.t, err)
+		sum += used.Seconds()
+	}
+	return sum
+}
+
+// A stream has a connection of its own.
+type stream struct {
+	*broker
+	name     string
+	conn     net.Conn
+	frames   *frameReader
+	messages int // published so far
+	reads    uint8
+}
+
+func (b *broker) newStream(name string) *stream {
+	conn, err := net.Dial("tcp", b.addr)
+	check(b.t, err)
+	b.t.Cleanup(func() { conn.Close() })
+	check(b.t, conn.SetDeadline(time.Now().Add(2*time.Minute)))
+	if b.isMillrace {
+		raw := client.NewRaw(conn)
+		_, err := raw.Handshake(client.Config{Addr: b.addr, DeliverV1: true, Heartbeat: -1})
+		check(b.t, err)
+		creator, err := client.Dial(b.t.Context(), client.Config{Addr: b.addr})
+		check(b.t, err)
+		defer creator.Close()
+		check(b.t, creator.Create(b.t.Context(), name, map[string]string{"queue-leader-locator": "client-local"}))
+		_, err = raw.Request(&wire.DeclarePublisher{Correlation: 6, Stream: name})
+		check(b.t, err)
+	}
+	return &stream{broker: b, name: name, conn: conn, frames: newFrameReader(conn)}
+}
+
+// A burst is what a publisher sends before it waits for all confirms.
+type burst struct{ frames, frameMessages, size int }
+
+func (b burst) messages() int { return b.frames * b.frameMessages }
+
+func (b burst) bytes() int { return b.messages() * b.size }
+
+func (b burst) encode() (all []byte) {
+	for f := range b.frames {
+		frame := be.AppendUint32([]byte{0, 0, 0, 0, 0, 0, 0, 1, 0}, uint32(b.frameMessages)) // version 1, publisher 0
+		for m := range b.frameMessages {
+			frame = be.AppendUint64(frame, uint64(f*b.frameMessages+m+1))
+			frame = be.AppendUint32(frame, uint32(b.size))
+			frame = append(frame, bytes.Repeat([]byte{byte(m)}, b.size)...)
+		}
+		all = append(all, seal(frame, keyPublish)...)
+	}
+	return all
+}
+
+// A cost is what a round took, in seconds.
+type cost struct{ cpu, time float64 }
+
+// publish sends bursts. Its time is that of a quick burst, which no other process has interrupted.
+func (s *stream) publish(b burst, count int) cost {
+	request, before := b.encode(), s.cpuSeconds()
+	var times []float64
+	for range count {
+		times = append(times, s.exchange(request, keyConfirm, countAt, b.messages()))
+		s.messages += b.messages()
+		// The pause lets the last follower finish, and outlasts Millrace's least time between syncs.
+		time.Sleep(time.Millisecond)
+	}
+	return cost{s.cpuSeconds() - before, Quantile(times, 0.25)}
+}
+
+// fill publishes about so many bytes, without measuring.
+func (s *stream) fill(b burst, length int) {
+	request := b.encode()
+	for range length / b.bytes() {
+		s.exchange(request, keyConfirm, countAt, b.messages())
+		s.messages += b.messages()
+	}
+}
+
+// fillCache publishes as much to another stream as Millrace's cache of new chunks can hold.
+func (b *broker) fillCache(with burst) {
+	if b.isMillrace {
+		b.newStream("filler").fill(with, 64<<20)
+	}
+}
+
+// read reads the whole stream with a new subscription.
+func (s *stream) read() cost {
+	s.reads++
+	request := wire.Append(nil, &wire.Subscribe{
+		Correlation: 7, SubscriptionID: s.reads, Stream: s.name, Offset: wire.OffsetSpec{Type: wire.OffsetFirst}, Credit: 10_000,
+	})
+	before := s.cpuSeconds()
+	took := s.exchange(request, keyDeliver, recordsAt, s.messages)
+	return cost{s.cpuSeconds() - before, took}
+}
+
+// exchange sends a request, and returns the seconds until the answers have covered all messages.
+// An answer has its number of messages at the position at.
+func (s *stream) exchange(request []byte, answer uint16, at, messages int) float64 {
+	begin := time.Now()
+	_, err := s.conn.Write(request)
+	check(s.t, err)
+	for messages > 0 {
+		key, frame, err := s.frames.next()
+		switch {
+		case err != nil:
+			s.t.Fatalf("%d messages are missing: %v", messages, err)
+		case key == answer:
+			messages -= int(be.Uint32(frame[at:]))
+		case key == uint16(wire.KeyPublishError):
+			s.t.Fatal("the broker refused a message")
+		}
+	}
+	return time.Since(begin).Seconds()
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,221 @@
+package speed
+
+import (
+	"encoding/json"
+	"flag"
+	"maps"
+	"math"
+	"os"
+	"os/exec"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/millrace/millrace/integration/harness"
+)
+
+// Rates, and even CPU time per message, depend on the machine: a slower disk makes larger chunks,
+// and waking another core costs each virtual machine a different price. The guard removes such
+// influences one by one:
+//
+//   - Every figure is a ratio to the reference broker, measured a few milliseconds apart.
+//   - The publisher waits for each burst's confirms, so the load and not the disk sets the chunks.
+//   - The files are in memory, so the disk's speed plays no part.
+//   - All processes share one core.
+//   - A figure fails only if it is over its limit in every attempt, each with new processes.
+//
+// CPU time shows added work, and elapsed time shows added waits. Neither shows an added sync while
+// the files are in memory, so one more scenario uses the disk. The disk adds the same time to both
+// brokers, which only moves their ratio towards 1. So the limit for memory holds on every disk.
+
+var (
+	guard     = flag.Bool("guard", false, "run TestGuard")
+	record    = flag.Bool("record", false, "make TestGuard write new baselines")
+	reference = flag.Int("reference", 0, "run as the reference broker, with so many messages in a chunk")
+)
+
+const (
+	baselinesFile = "baselines.json"
+	// costFactorMax is the growth in cost at which a quarter of the speed is lost.
+	costFactorMax = 1 / 0.75
+
+	roundsPerAttempt = 11
+	readBytes        = 24 << 20
+	burstsPerRound   = 8
+	recordedAttempts = 5
+	// No scenario is repeated later than this after the start.
+	repeatWithin = 35 * time.Second
+	attemptsMax  = 8
+)
+
+func TestMain(m *testing.M) {
+	flag.Parse()
+	if *reference > 0 {
+		serveReference(flag.Arg(0), *reference, flag.Args()[1:])
+	}
+	m.Run()
+}
+
+type scenario struct {
+	name   string
+	nodes  int
+	burst  burst
+	read   bool // measure reading, not publishing
+	onDisk bool
+}
+
+var (
+	manyFrames = burst{frames: 40, frameMessages: 100, size: 100}
+	smallFrame = burst{frames: 1, frameMessages: 500, size: 100}
+	largeFrame = burst{frames: 1, frameMessages: 500, size: 1024}
+
+	scenarios = []scenario{
+		{name: "publish 100 B", nodes: 1, burst: manyFrames},
+		{name: "publish 1 KiB", nodes: 1, burst: largeFrame},
+		{name: "publish 1 KiB", nodes: 1, burst: largeFrame, onDisk: true},
+		{name: "read 100 B", nodes: 1, burst: smallFrame, read: true},
+		{name: "read 1 KiB", nodes: 1, burst: largeFrame, read: true},
+		{name: "replicate 100 B", nodes: 3, burst: manyFrames},
+		{name: "replicate 1 KiB", nodes: 3, burst: largeFrame},
+	}
+)
+
+const onDiskSuffix = " on disk"
+
+// ratios holds Millrace's costs divided by the reference's, by the name of the figure.
+type ratios map[string][]float64
+
+func (r ratios) add(name string, ratio float64) { r[name] = append(r[name], ratio) }
+
+func TestGuard(t *testing.T) {
+	if !*guard {
+		t.Skip("must not run beside other tests; make bench OF=guard runs it")
+	}
+	_, err := harness.Binary()
+	check(t, err)
+	useOneCore(t)
+	if *record {
+		recordBaselines(t)
+		return
+	}
+	base, begin := readBaselines(t), time.Now()
+	attempts, pending := ratios{}, slices.Clone(scenarios)
+	tooSlow := func(name string) bool { return slices.Min(attempts[name]) > base.limit(name) }
+	for i := range attemptsMax {
+		pending = slices.DeleteFunc(pending, func(s scenario) bool {
+			return i > 0 && time.Since(begin) > repeatWithin || !slices.ContainsFunc(s.attempt(t, attempts), tooSlow)
+		})
+	}
+	for _, name := range slices.Sorted(maps.Keys(attempts)) {
+		t.Logf("FIGURE speed guard, %s: %.2f × the reference; limit %.2f", name, slices.Min(attempts[name]), base.limit(name))
+		if tooSlow(name) {
+			t.Errorf("%s has lost more than 25 %% of its speed in every attempt: %.2f", name, attempts[name])
+		}
+	}
+}
+
+// useOneCore binds this process, and with it all later children, to one core.
+func useOneCore(t *testing.T) {
+	cpus, err := AllowedCPUs()
+	check(t, err)
+	check(t, exec.Command("taskset", "--all-tasks", "--cpu-list", "--pid", strconv.Itoa(cpus[len(cpus)-1]), strconv.Itoa(os.Getpid())).Run())
+	runtime.GOMAXPROCS(1)
+}
+
+// attempt starts both brokers, adds the median of each figure to into, and returns the figures' names.
+func (s scenario) attempt(t *testing.T, into ratios) (names []string) {
+	if !t.Run(s.name, func(t *testing.T) {
+		for name, rounds := range s.measure(t) {
+			into.add(name, Median(rounds))
+			names = append(names, name)
+		}
+	}) {
+		t.FailNow()
+	}
+	return names
+}
+
+func (s scenario) measure(t *testing.T) ratios {
+	if !s.onDisk {
+		t.Setenv("GOTMPDIR", "/dev/shm") // for t.TempDir
+	}
+	millrace, reference := startMillrace(t, s.nodes), startReference(t, s.nodes, s.burst.messages())
+	ourRound, theirRound := s.prepare(millrace), s.prepare(reference)
+	rounds := ratios{}
+	for range roundsPerAttempt {
+		ours, theirs := ourRound(), theirRound()
+		if s.onDisk {
+			rounds.add(s.name+", time"+onDiskSuffix, ours.time/theirs.time)
+			continue
+		}
+		rounds.add(s.name+", CPU", ours.cpu/theirs.cpu)
+		// Millrace may put several frames into two chunks, with a fixed wait between them.
+		if s.burst.frames == 1 {
+			rounds.add(s.name+", time", ours.time/theirs.time)
+		}
+	}
+	return rounds
+}
+
+// prepare brings a broker into its steady state, and returns the function that measures a round.
+func (s scenario) prepare(b *broker) (round func() cost) {
+	stream := b.newStream("measured")
+	if s.read {
+		stream.fill(s.burst, readBytes)
+		b.fillCache(largeFrame) // pushes the stream out, so that it is read from its file
+		return stream.read
+	}
+	b.fillCache(s.burst) // the heap grows until the cache is full
+	return func() cost {
+		touchFreeMemory(b.t, 2*s.nodes*burstsPerRound*s.burst.bytes())
+		return stream.publish(s.burst, burstsPerRound)
+	}
+}
+
+// touchFreeMemory uses and frees the pages that files get next. A virtual machine returns free
+// memory to its host, and the first use of such a page costs many times more than a write to it.
+func touchFreeMemory(t *testing.T, length int) {
+	pages, err := unix.Mmap(-1, 0, length, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANON|unix.MAP_POPULATE)
+	check(t, err)
+	check(t, unix.Munmap(pages))
+}
+
+// baselines are the recorded ratios, by the name of the figure.
+type baselines map[string]float64
+
+func (b baselines) limit(name string) float64 {
+	if inMemory, ok := strings.CutSuffix(name, onDiskSuffix); ok {
+		return max(1, b[inMemory]) * costFactorMax
+	}
+	return b[name] * costFactorMax
+}
+
+func readBaselines(t *testing.T) (b baselines) {
+	text, err := os.ReadFile(baselinesFile)
+	check(t, err)
+	check(t, json.Unmarshal(text, &b))
+	return b
+}
+
+func recordBaselines(t *testing.T) {
+	attempts, b := ratios{}, baselines{}
+	for range recordedAttempts {
+		for _, s := range scenarios {
+			s.attempt(t, attempts)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(attempts)) {
+		t.Logf("%s: %.2f", name, attempts[name])
+		if !strings.HasSuffix(name, onDiskSuffix) {
+			b[name] = math.Round(100*Median(attempts[name])) / 100
+		}
+	}
+	text, err := json.MarshalIndent(b, "", "  ")
+	check(t, err)
+	check(t, os.WriteFile(baselinesFile, append(text, '\n'), 0o644))
+}
