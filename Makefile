@@ -1,7 +1,7 @@
 # Every target is one line; `make` alone lists them.
 .DEFAULT_GOAL := help
 
-.PHONY: help build release packages-test run test lint docs ci long soak bench clients torture sim defects fuzz crash-states overtake clean
+.PHONY: help build release packages-test run test lint docs ci long soak bench bench-peers clients torture sim defects fuzz crash-states overtake clean
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 build: ## build bin/millrace, a static binary
@@ -24,8 +24,10 @@ long: ## run the tests that take too long for every change, or one of them (STEP
 	scripts/long.sh $(STEP)
 soak: ## look for new faults for HOURS (8): kills, new seeds, crash states, fuzzing
 	scripts/soak.sh
-bench: build ## measure this machine: OF=node (the default), cluster, tls, tracking or start
+bench: build ## measure this machine: OF=node (the default), tls, tracking, start, or guard (RECORD=1 for new baselines)
 	scripts/bench.sh $(OF)
+bench-peers: build ## measure beside RabbitMQ and NATS: all rows of docs/performance.md, or ROWS=P1,P9
+	scripts/bench.sh peers
 clients: ## test the official Go client, then install and test the others: all, or CLIENTS=javascript,java,python,rust,tools
 	go -C integration/goclient test -count 1 -timeout 20m -v ./... && CLIENTS=$(or $(CLIENTS),all) go test ./integration/clients -count 1 -timeout 30m -v
 torture: ## break a real cluster and check its history; docs/reliability.md explains SEED, TIME, NODES, FAULTS, BINARY, OLD, BROKEN, CHECK and OUT

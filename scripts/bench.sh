@@ -2,12 +2,13 @@
 # Measures bin/millrace on this machine. The argument chooses what:
 #
 #   node      publish, consume and end to end on one node, beside the disk's own speed
-#   cluster   three nodes beside one, with and without TLS between them
+#   peers     one and three nodes beside RabbitMQ and NATS; docs/performance.md has the options
+#   guard     fails if a path has lost a quarter of its speed; RECORD=1 writes new baselines
 #   tls       clients over TLS beside the plain port, ROUNDS (3) times in turn
 #   tracking  a publisher with and without 50,000 stored offsets a second
 #   start     the start of a node that holds 100 GB (in sparse files)
 #
-# TIME and MESSAGES set the length of a run. For node and cluster, PROFILE=1 writes CPU
+# TIME and MESSAGES set the length of a run. For node and peers, PROFILE=1 writes CPU
 # profiles to build/. For node, PEER=host:port measures another broker in turn.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -62,9 +63,15 @@ bench_node() {
   bin/millrace bench report "$out"
 }
 
-bench_cluster() {
-  MILLRACE_BINARY=$PWD/bin/millrace BENCH_CLUSTER=${TIME:-3s} BENCH_PROFILE=${PROFILE:+$PWD/build/bench-cluster} \
-    go test ./integration -run '^TestBenchCluster$' -count 1 -timeout 10m -v
+bench_peers() {
+  local out=$PWD/build/bench-peers${ROWS:+-${ROWS//[ ,]/-}}
+  MILLRACE_BINARY=$PWD/bin/millrace TMPDIR=$dir go -C integration/peers test -count 1 -timeout 0 -v -args -out "$out" \
+    ${ROWS:+-rows "$ROWS"} ${ROUNDS:+-rounds "$ROUNDS"} ${TIME:+-time "$TIME"} ${PROFILE:+-profile} |
+    grep --line-buffered -vE '^ *--- PASS'
+}
+
+bench_guard() {
+  MILLRACE_BINARY=$PWD/bin/millrace go test ./integration/speed -count 1 -v -args -guard ${RECORD:+-record}
 }
 
 bench_tls() {
@@ -116,6 +123,6 @@ bench_start() {
 }
 
 case ${1:-node} in
-  node | cluster | tls | tracking | start) "bench_${1:-node}" ;;
-  *) echo "usage: $0 [node|cluster|tls|tracking|start]" >&2; exit 2 ;;
+  node | peers | guard | tls | tracking | start) "bench_${1:-node}" ;;
+  *) echo "usage: $0 [node|peers|guard|tls|tracking|start]" >&2; exit 2 ;;
 esac

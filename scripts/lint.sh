@@ -25,4 +25,10 @@ go -C integration/goclient vet ./...
 staticcheck=$(tool -n staticcheck)
 errorlint=$(tool -n go-errorlint)
 (cd packaging && go mod tidy -diff && go vet ./... && "$staticcheck" ./... && "$errorlint" ./...)
+# So is the comparison with other brokers, which builds on Linux only.
+go -C integration/peers mod tidy -diff
+if [ "$(go env GOOS)" = linux ]; then
+  go -C integration/peers vet .
+  for linter in staticcheck go-errorlint; do env -C integration/peers "$(tool -n "$linter")" .; done
+fi
 echo "lint: clean"

@@ -35,7 +35,8 @@ integration() { # pattern variable=value…
 step transfers integration '^TestCluster_transfers' CLUSTER_TRANSFERS=100 CLUSTER_QUIET=1 CLUSTER_STOPPED_TARGETS=4
 step thousand integration '^TestThousand_' THOUSAND=1000 STARVED=20
 step bench make bench
-step bench-cluster make bench OF=cluster
+step bench-peers make bench-peers
+step bench-cluster make bench-peers ROWS=cluster ROUNDS=1
 step bench-tls make bench OF=tls
 step bench-tracking make bench OF=tracking
 step start make bench OF=start

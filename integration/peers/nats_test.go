@@ -1,0 +1,157 @@
+package peers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/millrace/millrace/cmd/millrace/bench"
+)
+
+// natsDriver drives JetStream with its official client. It publishes asynchronously within the
+// load's window, and the client batches its writes. Publishers and readers connect to the stream's
+// leader, as they do with the other brokers.
+type natsDriver struct{}
+
+// A natsClient is one connection.
+type natsClient struct {
+	jetstream.JetStream
+	failure chan error // the first failed publish
+}
+
+func dialNATS(r *round, addr string, window int) *natsClient {
+	conn, err := nats.Connect(addr, nats.NoReconnect())
+	check(r.t, err)
+	r.t.Cleanup(conn.Close)
+	c := &natsClient{failure: make(chan error, 1)}
+	c.JetStream, err = jetstream.New(conn, jetstream.WithPublishAsyncMaxPending(window),
+		jetstream.WithPublishAsyncErrHandler(func(_ jetstream.JetStream, _ *nats.Msg, err error) {
+			select {
+			case c.failure <- err:
+			default:
+			}
+		}))
+	check(r.t, err)
+	return c
+}
+
+// send publishes a message. The client keeps body until it is acknowledged.
+func (c *natsClient) send(stream string, body []byte) error {
+	_, err := c.PublishAsync(stream, body, jetstream.WithStallWait(30*time.Second))
+	return err
+}
+
+// drain waits for all acknowledgements.
+func (c *natsClient) drain(ctx context.Context) error {
+	select {
+	case <-c.PublishAsyncComplete():
+	case <-ctx.Done():
+	}
+	select {
+	case err := <-c.failure:
+		return err
+	default:
+		return ctx.Err()
+	}
+}
+
+// createNATSStreams creates streams on all nodes, and returns the addresses of their leaders.
+func createNATSStreams(r *round, streams []string) (leaders []string) {
+	c := dialNATS(r, r.addrs[0], 1)
+	for _, name := range streams {
+		await(r.t, "a stream", func() error { // a new cluster may not know all its nodes yet
+			ctx, cancel := context.WithTimeout(r.ctx, 2*time.Second)
+			defer cancel()
+			s, err := c.CreateStream(ctx, jetstream.StreamConfig{Name: name, Storage: jetstream.FileStorage, Replicas: len(r.addrs)})
+			if err != nil {
+				return err
+			}
+			leader := r.addrs[0]
+			if len(r.addrs) > 1 {
+				leader = s.CachedInfo().Cluster.Leader
+			}
+			if !slices.Contains(r.addrs, leader) {
+				return errors.New("the stream has no leader")
+			}
+			leaders = append(leaders, leader)
+			return nil
+		})
+	}
+	return leaders
+}
+
+func (natsDriver) create(r *round, streams []string) { createNATSStreams(r, streams) }
+
+func (natsDriver) senders(r *round, streams []string) (send func(int, []byte) error, drain func() error) {
+	c := dialNATS(r, r.addrs[0], single.Window)
+	send = func(stream int, body []byte) error { return c.send(streams[stream], body) }
+	return send, func() error { return c.drain(r.ctx) }
+}
+
+func (natsDriver) publish(r *round, l bench.Load) work {
+	streams := streamNames(l.Streams)
+	var clients []*natsClient
+	for _, leader := range createNATSStreams(r, streams) {
+		clients = append(clients, dialNATS(r, leader, l.Window))
+	}
+	return func() (bench.Result, error) {
+		var sent atomic.Uint64
+		var publishers sync.WaitGroup
+		body, errs, begin := make([]byte, l.Size), make([]error, len(clients)), time.Now()
+		for i, c := range clients {
+			publishers.Go(func() {
+				for time.Since(begin) < l.Time {
+					if errs[i] = c.send(streams[i], body); errs[i] != nil {
+						return
+					}
+					sent.Add(1)
+				}
+				errs[i] = c.drain(r.ctx)
+			})
+		}
+		publishers.Wait()
+		return bench.Result{Messages: sent.Load(), PerSecond: float64(sent.Load()) / time.Since(begin).Seconds()}, errors.Join(errs...)
+	}
+}
+
+func (natsDriver) endToEnd(r *round, l bench.Load) work {
+	stream := streamNames(1)[0]
+	leader := createNATSStreams(r, []string{stream})[0]
+	publisher, arrivals := dialNATS(r, leader, l.Window), newArrivals(int(l.Messages))
+	subscribeNATS(r, leader, stream, func(m *nats.Msg) { arrivals.add(m.Data) })
+	return func() (bench.Result, error) {
+		err := pace(r.ctx, l, func(_ int, body []byte) error { return publisher.send(stream, body) })
+		if err := errors.Join(err, publisher.drain(r.ctx)); err != nil {
+			return bench.Result{}, err
+		}
+		latency, err := arrivals.await(r.ctx)
+		return bench.Result{Messages: l.Messages, EndToEnd: latency}, err
+	}
+}
+
+// subscribeNATS opens the cheapest kind of consumer: it is pushed to, sends no acknowledgements and
+// keeps its state in memory. NATS puts it on a random node, so it is created until the leader has it.
+func subscribeNATS(r *round, leader, stream string, deliver nats.MsgHandler) {
+	c := dialNATS(r, leader, 1)
+	await(r.t, "a consumer on the leader", func() error {
+		inbox := nats.NewInbox()
+		consumer, err := c.CreatePushConsumer(r.ctx, stream, jetstream.ConsumerConfig{
+			DeliverSubject: inbox, AckPolicy: jetstream.AckNonePolicy, Replicas: 1, MemoryStorage: true,
+		})
+		check(r.t, err)
+		if info := consumer.CachedInfo(); len(r.addrs) > 1 && info.Cluster.Leader != leader {
+			check(r.t, c.DeleteConsumer(r.ctx, stream, info.Name))
+			return fmt.Errorf("the consumer is on %s", info.Cluster.Leader)
+		}
+		_, err = c.Conn().Subscribe(inbox, deliver)
+		return err
+	})
+	check(r.t, c.Conn().Flush())
+}

@@ -1,0 +1,68 @@
+package peers
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/integration/harness"
+)
+
+// profileCPU plays one more round, which does not count, and profiles all Millrace nodes in it.
+func (run *run) profileCPU(t *testing.T, result *result) {
+	r := run.newRound(t, result.subject)
+	for _, n := range r.nodes {
+		_, err := n.Get("/debug/pprof/") // the first login is slow, and would delay the profile
+		check(t, err)
+	}
+	files := make([]string, len(r.nodes))
+	var fetches sync.WaitGroup
+	defer fetches.Wait()
+	r.startProfiler = func() {
+		route := fmt.Sprintf("profile?seconds=%.0f", max(1, r.span.Seconds()))
+		for i, n := range r.nodes {
+			fetches.Go(func() { files[i] = saveProfile(t, n, route) })
+		}
+		time.Sleep(50 * time.Millisecond) // a node does not tell when its profiler has started
+	}
+	r.play(result.load)
+	fetches.Wait()
+	result.profile = topEntries(t, files...)
+}
+
+// saveProfile fetches a profile from a node, and returns the name of its file.
+func saveProfile(t *testing.T, n *harness.Node, route string) string {
+	row := strings.ReplaceAll(strings.Split(t.Name(), "/")[1], "#", "-")
+	file := row + "." + n.Name + ".pprof"
+	profile, err := n.Get("/debug/pprof/" + route)
+	if err == nil {
+		err = os.WriteFile(filepath.Join(*outDir, file), profile, 0o644)
+	}
+	if err != nil {
+		t.Errorf("save %s: %v", file, err)
+	}
+	return file
+}
+
+// topEntries lists the most expensive functions in the sum of the profiles. It hides the generic
+// layers of a system call, so that the time appears under the call's name.
+func topEntries(t *testing.T, files ...string) string {
+	cmd := exec.Command("go", append([]string{"tool", "pprof", "-top", "-nodecount=10", "-symbolize=none", `-hide=\.(Raw)?Syscall6?$`}, files...)...)
+	cmd.Dir = *outDir
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Errorf("go tool pprof: %v\n%s", err, out)
+	}
+	text := strings.Join(files, " ") + "\n"
+	for line := range strings.Lines(string(out)) {
+		if strings.Contains(line, "%") {
+			text += strings.ReplaceAll(line, "github.com/millrace/millrace/", "")
+		}
+	}
+	return text
+}

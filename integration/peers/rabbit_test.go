@@ -1,0 +1,118 @@
+package peers
+
+import (
+	"fmt"
+	"log"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"testing"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/speed"
+)
+
+// rabbitServer is the script behind Debian's wrapper, which would switch to the system's user and folders.
+const rabbitServer = "/usr/lib/rabbitmq/bin/rabbitmq-server"
+
+// A rabbitCluster is one or more RabbitMQ nodes with their own folders, ports and epmd. It serves
+// several rounds, because it takes seconds to start.
+type rabbitCluster struct {
+	broker
+	subject  *subject
+	dir      string
+	epmdPort int
+	kills    []func()
+}
+
+// useRabbit starts RabbitMQ unless it is running. A round that fails stops it.
+func useRabbit(t *testing.T, run *run, s *subject) *broker {
+	t.Cleanup(func() {
+		if t.Failed() {
+			run.stopRabbit()
+		}
+	})
+	if run.rabbit != nil && run.rabbit.subject == s {
+		return &run.rabbit.broker
+	}
+	run.stopRabbit()
+	if _, err := os.Stat(rabbitServer); err != nil {
+		t.Fatalf("install the package rabbitmq-server: %v", err)
+	}
+	dir, err := os.MkdirTemp("", "millrace-rabbitmq-")
+	check(t, err)
+	c := &rabbitCluster{broker: broker{driver: streamDriver{}, shared: true}, subject: s, dir: dir, epmdPort: freePort(t)}
+	run.rabbit = c
+	c.startProcess(t, "epmd", exec.Command("epmd", "-address", "127.0.0.1", "-port", strconv.Itoa(c.epmdPort)))
+	for i := range s.nodes { // one after another, so that all join the first
+		addr := c.startNode(t, fmt.Sprintf("rabbit%d", i+1))
+		c.awaitStart(t, func() error {
+			conn, err := client.Dial(t.Context(), clientConfig(addr))
+			if err != nil {
+				return err
+			}
+			run.versions["RabbitMQ"] = conn.Server.Properties["version"]
+			return conn.Close()
+		})
+		c.addrs = append(c.addrs, addr)
+	}
+	return &c.broker
+}
+
+const rabbitConfig = `listeners.tcp = none
+stream.listeners.tcp.1 = 127.0.0.1:%[1]d
+stream.advertised_host = 127.0.0.1
+stream.advertised_port = %[1]d
+cluster_formation.peer_discovery_backend = classic_config
+cluster_formation.classic_config.nodes.1 = rabbit1@localhost
+log.console.level = warning
+`
+
+// erlangFlags keep the ports between nodes on loopback. RabbitMQ has no such setting for the port
+// on which a new stream replica waits for its leader, so that one listens on all interfaces.
+const erlangFlags = "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1} -osiris port_range {15000,15999}"
+
+func (c *rabbitCluster) startNode(t *testing.T, name string) (addr string) {
+	base, port := filepath.Join(c.dir, name), freePort(t)
+	check(t, os.WriteFile(base+".conf", fmt.Appendf(nil, rabbitConfig, port), 0o600))
+	check(t, os.WriteFile(base+".plugins", []byte("[rabbitmq_stream].\n"), 0o600))
+	cmd := exec.Command(rabbitServer)
+	cmd.Env = []string{
+		"PATH=" + os.Getenv("PATH"), "HOME=" + c.dir, "LANG=C.UTF-8",
+		"RUNNING_UNDER_SYSTEMD=true", // the script then replaces itself with the broker
+		"ERL_EPMD_ADDRESS=127.0.0.1", "ERL_EPMD_PORT=" + strconv.Itoa(c.epmdPort),
+		"RABBITMQ_NODENAME=" + name + "@localhost", "RABBITMQ_DIST_PORT=" + strconv.Itoa(freePort(t)),
+		"RABBITMQ_CONFIG_FILE=" + base + ".conf", "RABBITMQ_ENABLED_PLUGINS_FILE=" + base + ".plugins",
+		"RABBITMQ_CONF_ENV_FILE=" + base + ".absent", "RABBITMQ_ADVANCED_CONFIG_FILE=" + base + ".absent.config",
+		"RABBITMQ_CONFIG_FILES=" + base + ".absent",
+		"RABBITMQ_MNESIA_BASE=" + base, "RABBITMQ_LOG_BASE=" + base, "RABBITMQ_LOGS=-",
+		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=" + erlangFlags,
+		// By default each node binds its first scheduler to the first core. Here it shares the cores.
+		"RABBITMQ_SCHEDULER_BIND_TYPE=u",
+	}
+	c.startProcess(t, name, cmd)
+	return loopback(port)
+}
+
+func (c *rabbitCluster) startProcess(t *testing.T, name string, cmd *exec.Cmd) {
+	cmd.Dir = c.dir
+	logTo(t, cmd, name)
+	kill, err := speed.Start(cmd)
+	check(t, err)
+	c.kills, c.pids = append(c.kills, kill), append(c.pids, cmd.Process.Pid)
+}
+
+func (run *run) stopRabbit() {
+	if run.rabbit == nil {
+		return
+	}
+	for _, kill := range slices.Backward(run.rabbit.kills) {
+		kill()
+	}
+	if err := os.RemoveAll(run.rabbit.dir); err != nil {
+		log.Print(err)
+	}
+	run.rabbit = nil
+}

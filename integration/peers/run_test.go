@@ -1,0 +1,201 @@
+package peers
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"log"
+	"maps"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+const defaultSpan = 1200 * time.Millisecond
+
+var (
+	outDir     = flag.String("out", "", "folder for the table and the profiles; TestPeers runs only with it")
+	picked     = flag.String("rows", "", "rows to measure, such as P1,P9, or cluster; the default is all P rows")
+	span       = flag.Duration("time", defaultSpan, "length of a round; all waits and amounts scale with it")
+	rounds     = flag.Int("rounds", 3, "rounds for each broker")
+	profileAll = flag.Bool("profile", false, "also profile the rows that miss no goal")
+	role       = flag.String("role", "", "run as a child process of TestPeers")
+)
+
+// These bounds keep a run within ten minutes on a machine that freezes all the time.
+const (
+	repeatsMax           = 2 // of one round
+	rateRepeatTimeMax    = 20 * time.Second
+	latencyRepeatTimeMax = 50 * time.Second
+	repeatUntil          = 7 * time.Minute // after the start
+)
+
+// scaled adapts a time that suits rounds of the default length to -time.
+func scaled(d time.Duration) time.Duration {
+	return time.Duration(float64(d) * span.Seconds() / defaultSpan.Seconds())
+}
+
+func TestMain(m *testing.M) {
+	flag.Parse()
+	switch *role {
+	case "watch":
+		log.Fatal(reportStalls(*span))
+	case "read":
+		if err := readTail(flag.Arg(0), flag.Arg(1)); err != nil {
+			log.Fatal(err)
+		}
+	default:
+		m.Run()
+	}
+}
+
+// A run is the state that the rows share.
+type run struct {
+	begin    time.Time
+	rabbit   *rabbitCluster // nil if none is running
+	versions map[string]string
+	results  []*result
+
+	rateTolerance, latencyTolerance tolerance
+}
+
+// A tolerance says when a kind of round counts as frozen, and how much time is left to repeat it.
+type tolerance struct {
+	watchInterval   time.Duration // watching takes CPU time from the brokers
+	stalledShareMax float64
+	repeatTimeLeft  time.Duration
+}
+
+func TestPeers(t *testing.T) {
+	if *outDir == "" {
+		t.Skip("measures for minutes; make bench-peers runs it")
+	}
+	rows := pickRows(t)
+	check(t, os.MkdirAll(*outDir, 0o755))
+	run := &run{
+		begin: time.Now(), versions: map[string]string{},
+		// A rate suffers in proportion to the stalls. A p99 is spoiled long before they reach 1 %.
+		rateTolerance:    tolerance{3 * time.Millisecond, 0.05, scaled(rateRepeatTimeMax)},
+		latencyTolerance: tolerance{500 * time.Microsecond, 0.003, scaled(latencyRepeatTimeMax)},
+	}
+	t.Cleanup(func() {
+		run.stopRabbit()
+		fmt.Printf("\n%s\n", run.save(t))
+	})
+	for _, row := range rows {
+		result := &result{row: row, rounds: map[*subject][]figures{}}
+		run.results = append(run.results, result)
+		t.Run(row.id, func(t *testing.T) { run.measureRow(t, result) })
+		run.save(t) // an interrupted run keeps its finished rows
+	}
+}
+
+func pickRows(t *testing.T) []row {
+	switch *picked {
+	case "":
+		return peerRows
+	case "cluster":
+		return clusterRows
+	}
+	all := slices.Concat(peerRows, clusterRows)
+	ids := strings.Fields(strings.ToUpper(strings.ReplaceAll(*picked, ",", " ")))
+	for _, id := range ids {
+		if !slices.ContainsFunc(all, func(r row) bool { return r.id == id }) {
+			t.Fatalf("there is no row %s; docs/performance.md lists the rows", id)
+		}
+	}
+	return slices.DeleteFunc(all, func(r row) bool { return !slices.Contains(ids, r.id) })
+}
+
+func (run *run) measureRow(t *testing.T, result *result) {
+	defer func() { result.failed = t.Failed() }()
+	if result.load.whole != nil {
+		result.load.whole(t, run, result)
+		return
+	}
+	subjects := result.subjects()
+	if run.rabbit != nil && !slices.Contains(subjects, run.rabbit.subject) {
+		run.stopRabbit()
+	}
+	for range *rounds {
+		// A broker that fails leaves the row, and the others go on.
+		var healthy []*subject
+		for _, s := range subjects {
+			if run.measureRound(t, result, s) {
+				healthy = append(healthy, s)
+			}
+		}
+		subjects = healthy
+	}
+	if *profileAll || result.missesGoal() {
+		t.Run("profile", func(t *testing.T) { run.profileCPU(t, result) })
+	}
+}
+
+// measureRound adds one round to the result. It repeats a frozen round, and keeps the attempt with
+// the fewest stalls. The figures play no part in that choice.
+func (run *run) measureRound(t *testing.T, result *result, s *subject) (ok bool) {
+	limit := &run.rateTolerance
+	if result.load.latency {
+		limit = &run.latencyTolerance
+	}
+	var attempts []*round
+	for {
+		var r *round
+		begin := time.Now()
+		if !t.Run(s.name, func(t *testing.T) {
+			r = run.newRound(t, s)
+			r.freezes = watchFreezes(t, limit.watchInterval)
+			r.play(result.load)
+			t.Logf("%v; stalled %.2f %%", r.figures, 100*r.stalledShare)
+		}) {
+			return false
+		}
+		if len(attempts) > 0 {
+			limit.repeatTimeLeft -= time.Since(begin)
+		}
+		attempts = append(attempts, r)
+		outOfTime := limit.repeatTimeLeft <= 0 || time.Since(run.begin) > scaled(repeatUntil)
+		if r.stalledShare <= limit.stalledShareMax || len(attempts) > repeatsMax || outOfTime {
+			break
+		}
+	}
+	kept := slices.MinFunc(attempts, func(a, b *round) int { return cmp.Compare(a.stalledShare, b.stalledShare) })
+	result.rounds[s] = append(result.rounds[s], kept.figures)
+	for _, r := range attempts {
+		if r != kept {
+			result.notes = append(result.notes, fmt.Sprintf("left out %s (%.1f %%)", s.name, 100*r.stalledShare))
+		} else if r.stalledShare > limit.stalledShareMax {
+			result.notes = append(result.notes, fmt.Sprintf("had to keep %s (%.1f %%)", s.name, 100*r.stalledShare))
+		}
+	}
+	return true
+}
+
+// save writes the report to table.md and returns it.
+func (run *run) save(t *testing.T) string {
+	text := fmt.Sprintf("Medians of %d rounds on %d cores, measured in %v.", *rounds, runtime.NumCPU(), time.Since(run.begin).Round(time.Second))
+	for _, name := range slices.Sorted(maps.Keys(run.versions)) {
+		text += fmt.Sprintf(" %s is version %s.", name, run.versions[name])
+	}
+	if *span != defaultSpan {
+		text += fmt.Sprintf(" All times are scaled: a minute lasted %v.", scaled(time.Minute).Round(time.Second))
+	}
+	if !canWatchFreezes() {
+		text += " Frozen rounds were not detected, because that needs real-time priority."
+	}
+	text += "\n\n" + table(run.results)
+	check(t, os.WriteFile(filepath.Join(*outDir, "table.md"), []byte(text), 0o644))
+	return text
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,157 @@
+package peers
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/cmd/millrace/bench"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/speed"
+)
+
+// A subject is a broker with its settings.
+type subject struct {
+	name  string
+	nodes int
+	start func(*testing.T, *run, *subject) *broker
+}
+
+var (
+	millrace1   = &subject{"Millrace on 1 node", 1, startMillrace}
+	millrace3   = &subject{"Millrace", 3, startMillrace}
+	millraceTLS = &subject{"Millrace with TLS", 3, startMillraceTLS}
+	rabbit1     = &subject{"RabbitMQ", 1, useRabbit}
+	rabbit3     = &subject{"RabbitMQ", 3, useRabbit}
+	nats1       = &subject{"NATS", 1, natsSyncing("2m")} // its default
+	nats3       = &subject{"NATS", 3, natsSyncing("2m")}
+	natsSync1   = &subject{"NATS, sync always", 1, natsSyncing("always")}
+	natsSync3   = &subject{"NATS, sync always", 3, natsSyncing("always")}
+	disk        = &subject{"append + fdatasync", 0, func(*testing.T, *run, *subject) *broker { return &broker{driver: diskDriver{}} }}
+)
+
+// A broker is a running subject.
+type broker struct {
+	driver  driver
+	addrs   []string // for clients, one for each node
+	pids    []int
+	startup time.Duration
+	nodes   []*harness.Node // of Millrace only
+	shared  bool            // it outlives the round, which must delete its streams
+}
+
+// A driver runs loads over one protocol. Each method prepares new streams, and returns the work to
+// measure.
+type driver interface {
+	publish(*round, bench.Load) work
+	endToEnd(*round, bench.Load) work
+}
+
+type work func() (bench.Result, error)
+
+func startMillrace(t *testing.T, _ *run, s *subject) *broker {
+	if s.nodes == 1 {
+		return millraceOf(harness.Start(t))
+	}
+	return millraceOf(harness.StartCluster(t, s.nodes).Nodes...)
+}
+
+func startMillraceTLS(t *testing.T, _ *run, s *subject) *broker {
+	return millraceOf(harness.StartTLSCluster(t, s.nodes).Nodes...)
+}
+
+func millraceOf(nodes ...*harness.Node) *broker {
+	b := &broker{driver: streamDriver{}, nodes: nodes, startup: nodes[0].Ready}
+	for _, n := range nodes {
+		b.addrs, b.pids = append(b.addrs, n.Stream), append(b.pids, n.PID())
+	}
+	return b
+}
+
+// diskDriver stands for a broker that costs nothing but append and fdatasync.
+type diskDriver struct{}
+
+func (diskDriver) publish(r *round, _ bench.Load) work  { return appendAndSync(r, 1<<20, r.span) }
+func (diskDriver) endToEnd(r *round, _ bench.Load) work { return appendAndSync(r, 4<<10, r.span/4) }
+
+func appendAndSync(r *round, size int, span time.Duration) work {
+	return func() (bench.Result, error) {
+		d, err := bench.Disk(r.ctx, r.t.TempDir(), size, span)
+		return bench.Result{Messages: uint64(d.Appends), MBPerSec: d.MBPerSec, EndToEnd: d.Latency}, err
+	}
+}
+
+// startProcess starts a process that is killed when the test ends.
+func startProcess(t *testing.T, cmd *exec.Cmd) {
+	kill, err := speed.Start(cmd)
+	check(t, err)
+	t.Cleanup(kill)
+}
+
+// lastPort stays below the ports of the harness and of outgoing connections, so that nothing takes a
+// port while a peer is starting.
+var lastPort = 10_000 + rand.IntN(4000)
+
+func freePort(t *testing.T) int {
+	for range 1000 {
+		lastPort++
+		if l, err := net.Listen("tcp", loopback(lastPort)); err == nil {
+			check(t, l.Close())
+			return lastPort
+		}
+	}
+	t.Fatal("found no free port")
+	return 0
+}
+
+func loopback(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
+
+// await repeats try until it succeeds. The pauses grow with the wait, so that short waits are timed
+// precisely and long ones cost little.
+func await(t *testing.T, what string, try func() error) {
+	t.Helper()
+	begin := time.Now()
+	for err := try(); err != nil; err = try() {
+		if time.Since(begin) > 90*time.Second {
+			t.Fatalf("gave up waiting for %s: %v", what, err)
+		}
+		time.Sleep(time.Millisecond + time.Since(begin)/50)
+	}
+}
+
+// awaitStart waits until probe succeeds. It fails at once if one of the broker's processes ends.
+func (b *broker) awaitStart(t *testing.T, probe func() error) {
+	await(t, "the broker, which logs to "+*outDir, func() error {
+		for _, pid := range b.pids {
+			if strings.Contains(procStatus(pid), "(zombie)") {
+				t.Fatalf("the broker ended while it started; its log is in %s", *outDir)
+			}
+		}
+		return probe()
+	})
+}
+
+// logTo sends the output of a peer to a file beside the table.
+func logTo(t *testing.T, cmd *exec.Cmd, name string) {
+	file, err := os.Create(filepath.Join(*outDir, name+".log"))
+	check(t, err)
+	t.Cleanup(func() { file.Close() })
+	cmd.Stdout, cmd.Stderr = file, file
+}
+
+var streamsNamed int
+
+// streamNames returns names that this run has not used yet.
+func streamNames(count int) (names []string) {
+	for range count {
+		streamsNamed++
+		names = append(names, fmt.Sprintf("bench-%d", streamsNamed))
+	}
+	return names
+}
