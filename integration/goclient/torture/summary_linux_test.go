@@ -33,7 +33,7 @@ func judge(dir string) (passed string, violated []string, err error) {
 		result := "ok"
 		if len(v.Findings) > 0 {
 			result, failed = "FAILED", append(failed, v.Checker)
-			if v.Judged > 0 {
+			if v.Found > 0 {
 				violated = append(violated, v.Checker)
 			}
 		}

@@ -35,14 +35,26 @@ func losePower(whom target) cause {
 	}
 }
 
-// fillDisk takes all free space at once. The node must recover without a restart.
+// fillDisk takes all free space at once. The node must recover by itself, unless it could not write
+// its metadata and asks for a restart.
 func fillDisk(whom target) cause {
 	return func(f *fault) repair {
 		n := f.hit(history.Impaired, whom(f))[0]
 		noticed := watchLog(n, "no space left|disk alarm")
+		wantsRestart := watchLog(n, "metadata failed.*then restart the node")
 		f.must(f.disks[n].fill())
 		return func() bool {
 			f.must(os.Remove(f.disks[n].ballast()))
+			f.sleep(calm / 2) // a write may be failing right now
+			f.await("the disk of "+n.Name, func() error {
+				if !wantsRestart() {
+					return n.Call(http.MethodGet, "/readyz", nil, nil)
+				}
+				f.event.Detail = "asked for a restart"
+				f.exited(n, n.Stop() == 0)
+				f.launch(n)
+				return nil
+			})
 			return noticed()
 		}
 	}
