@@ -412,6 +412,22 @@ func TestWatch_tellsOfRecordsOnly(t *testing.T) {
 	}
 }
 
+// The node lists a replica as stopped from Lost until Begun.
+func TestFailedSync_reportsLostBeforeBegun(t *testing.T) {
+	faulty, lostBefore := vfs.NewFaulty(vfs.NewMem()), make(chan int, 1)
+	f := newFixture(t, faulty, "/data", func(f *fixture) {
+		f.config.Begun = func(chunk.Incarnation) { lostBefore <- len(f.lost) }
+	})
+	f.lead(1)
+	p := f.declare("p")
+	faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: "*.seg", Times: 1, Fault: vfs.Fault{Err: syscall.EIO}})
+	f.replica.Publish(batchOf(p, newCollector(), message{id: 1, body: "lost"}))
+	until(t, "the next run has begun", func() bool { return len(lostBefore) > 0 })
+	if calls := <-lostBefore; calls != 1 {
+		t.Fatalf("Lost was called %d times before Begun, want once", calls)
+	}
+}
+
 func TestFailedSync_endsTheRun(t *testing.T) {
 	for _, c := range []struct {
 		name string
