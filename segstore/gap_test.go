@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/offline"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -75,6 +76,9 @@ func TestSkip_copiesACompactedLog(t *testing.T) {
 		}
 		if !f.log.Tracking().Known() || !slices.Equal(f.snapshot(), k.snapshot()) {
 			t.Errorf("%s: tracking differs", when)
+		}
+		if v, err := offline.VerifyDir(f.fs, f.log.dir, testIncarnation); err != nil || len(v.Problems) > 0 {
+			t.Errorf("%s: the files do not verify: %v, %v", when, v, err)
 		}
 	}
 	check("copied")

@@ -131,6 +131,10 @@ func (v *verification) end() {
 	if !v.sealed {
 		whole("no footer")
 	}
+	if want.DroppedLSN != 0 {
+		// A follower of a compacted leader never got some chunks (C5), so its file cannot show these.
+		sum.FirstLSN, sum.UnitStart, sum.Lines, sum.DroppedLSN = want.FirstLSN, want.UnitStart, want.Lines, want.DroppedLSN
+	}
 	if want.Generation == 0 && !segfile.SameSummary(sum, want) {
 		whole("chunks differ from MANIFEST's summary")
 	}
