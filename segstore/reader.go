@@ -13,6 +13,9 @@ import (
 const (
 	// readAhead is the size of a Reader's reads. One read covers many small chunks.
 	readAhead = 128 << 10
+	// readAheadSmall applies after a large chunk. The next chunk is probably large too, so
+	// only its head is of use: its data is sent from the file, or read as a whole.
+	readAheadSmall = 4 << 10
 	// sendFileMin is the data length from which a chunk that was checked before
 	// is given out as a section of the file.
 	sendFileMin = 64 << 10
@@ -43,6 +46,7 @@ type Reader struct {
 
 	block   *Chunk // bytes of segment from blockAt on
 	blockAt int64
+	large   bool // the last user chunk had at least sendFileMin bytes of data
 	// The data of every chunk from checkedFrom to position was verified on disk.
 	checkedFrom int64
 }
@@ -110,6 +114,9 @@ func (r *Reader) passed(h *chunk.Header) {
 	r.lsn = h.LSN + 1
 	r.offset = h.Next()
 	r.anchored = true
+	if h.Type == chunk.User {
+		r.large = h.DataLength >= sendFileMin
+	}
 }
 
 // wants reports whether the Reader gives out chunks of a header's type.
@@ -230,7 +237,11 @@ func (r *Reader) bytes(n int) ([]byte, error) {
 	if left < int64(n) {
 		return nil, fmt.Errorf("%w: %d bytes left for %d", chunk.ErrShort, left, n)
 	}
-	want := int(min(left, int64(max(n, readAhead))))
+	ahead := readAhead
+	if r.large {
+		ahead = readAheadSmall
+	}
+	want := int(min(left, int64(max(n, ahead))))
 	r.Rest()
 	block := NewChunk(want)
 	block.Data = block.Data[:want]
