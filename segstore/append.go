@@ -153,6 +153,7 @@ func (w *writer) account(s *segment, run []*Chunk) error {
 		if x := s.sparse.Load(); x != nil {
 			x.Note(h, c.position)
 		}
+		s.written.extend(&s.checked, c.position, c.position+int64(h.Length()))
 		w.unit.count(h)
 		w.last, w.lastAt, w.lastCRC = h.Timestamp, c.position, h.HeadCRC
 		// The end moves before the tail, so a reader that sees the tail finds the chunk.

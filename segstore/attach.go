@@ -125,7 +125,9 @@ func (r *Reader) seek(spec Spec, commit chunk.LSN) error {
 
 // AttachLSN returns a Reader of all chunks from an LSN on, including control chunks. A
 // leader feeds its followers from it.
-func (l *Log) AttachLSN(lsn chunk.LSN) *Reader { return &Reader{log: l, all: true, lsn: lsn} }
+func (l *Log) AttachLSN(lsn chunk.LSN) *Reader {
+	return &Reader{log: l, all: true, verifyAll: true, lsn: lsn}
+}
 
 func (l *Log) end() (chunk.Tail, chunk.Offset) {
 	l.mu.Lock()
@@ -252,7 +254,7 @@ func (r *Reader) locate() error {
 }
 
 func (r *Reader) arrive(s *segment, position int64) {
-	r.segment, r.position, r.checkedFrom = s, position, position
+	r.segment, r.position, r.verified = s, position, checkedRunFrom(position)
 }
 
 // start places the Reader at a chunk.

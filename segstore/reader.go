@@ -16,7 +16,7 @@ const (
 	// readAheadSmall applies after a large chunk. The next chunk is probably large too, so
 	// only its head is of use: its data is sent from the file, or read as a whole.
 	readAheadSmall = 4 << 10
-	// sendFileMin is the data length from which a chunk that was checked before
+	// sendFileMin is the data length from which a chunk that counts as checked
 	// is given out as a section of the file.
 	sendFileMin = 64 << 10
 )
@@ -47,8 +47,9 @@ type Reader struct {
 	block   *Chunk // bytes of segment from blockAt on
 	blockAt int64
 	large   bool // the last user chunk had at least sendFileMin bytes of data
-	// The data of every chunk from checkedFrom to position was verified on disk.
-	checkedFrom int64
+
+	verified  checkedRun // ends at position
+	verifyAll bool
 }
 
 // Offset returns the offset of the first record that Next has not given out.
@@ -60,6 +61,10 @@ func (r *Reader) LSN() chunk.LSN { return r.lsn }
 
 // Jumps counts the times that retention took what the Reader had not read.
 func (r *Reader) Jumps() uint64 { return r.jumps }
+
+// VerifyAll makes the Reader verify every chunk that it takes from a file. The data of its
+// Views is then always in memory.
+func (r *Reader) VerifyAll() { r.verifyAll = true }
 
 // Rest gives the read-ahead buffer back, for a Reader that will not be asked
 // for a while. Next goes on where it was.
@@ -126,7 +131,7 @@ func (r *Reader) fromCache(c *Chunk) (View, bool) {
 	r.Rest()
 	// A cached chunk says nothing about the disk, so the verified range starts over.
 	r.segment, r.position = c.segment, c.position+int64(c.Header.Length())
-	r.cuts, r.checkedFrom = r.log.cuts.Load(), r.position
+	r.cuts, r.verified = r.log.cuts.Load(), checkedRun{}
 	r.passed(&c.Header)
 	if !r.wants(&c.Header) {
 		c.Release()
@@ -177,10 +182,7 @@ func (r *Reader) fromFile(commit chunk.LSN) (v View, ok bool, err error) {
 	}
 	r.passed(&h)
 	r.position = at + int64(h.Length())
-	if block := r.position - r.position%checkedBlock; block > at {
-		s.checked.add(r.checkedFrom, block)
-		r.checkedFrom = max(r.checkedFrom, block)
-	}
+	r.verified.extend(&s.checked, at, r.position)
 	return v, ok, nil
 }
 
@@ -262,12 +264,13 @@ func (r *Reader) read(b []byte, at int64) error {
 	return segfile.ReadFull(h, b, at)
 }
 
-// view returns the View of a chunk whose head is in the block. The first read of a chunk
-// verifies its data. Later reads leave large data in the file, for sendfile.
+// view returns the View of a chunk whose head is in the block. It leaves large data in the
+// file, for sendfile, if that counts as checked. It verifies all other data, and so
+// everything that goes to another replica (I26).
 func (r *Reader) view(h *chunk.Header, head []byte, at int64) (View, error) {
 	v := View{Header: *h, Head: head}
-	checked := r.segment.checked.has(at)
-	if checked && h.DataLength >= sendFileMin && !r.all {
+	if h.DataLength >= sendFileMin && !r.verifyAll && r.segment.knownDamage() == nil && r.segment.checked.has(at) {
+		r.verified = checkedRun{} // sending a chunk must not renew its check
 		file, err := r.log.store.handles.acquire(r.segment)
 		if err != nil {
 			return View{}, err
@@ -284,10 +287,8 @@ func (r *Reader) view(h *chunk.Header, head []byte, at int64) (View, error) {
 		return View{}, err
 	}
 	v.Head, v.Data = b[:len(head):len(head)], b[len(head):h.Length():h.Length()]
-	if !checked {
-		if err := h.VerifyData(v.Data); err != nil {
-			return View{}, err
-		}
+	if err := h.VerifyData(v.Data); err != nil {
+		return View{}, err
 	}
 	r.block.Retain()
 	v.owner = r.block

@@ -4,6 +4,7 @@ import (
 	"sort"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
@@ -38,6 +39,7 @@ type segment struct {
 	// it is asked for.
 	indexBytes atomic.Int64
 	checked    checkedSet
+	written    checkedRun // only the mutator uses it
 }
 
 func newSealedSegment(l *Log, sum *manifest.Summary) *segment {
@@ -102,34 +104,77 @@ func (l *layout) at(o chunk.Offset) int {
 	return sort.Search(len(l.segments), func(i int) bool { return l.segments[i].base > o }) - 1
 }
 
-// checkedBlock is the unit in which data read from disk is remembered as
-// checked.
-const checkedBlock = 1 << 20
+const (
+	// checkedBlock is the unit in which data is remembered as checked.
+	checkedBlock = 1 << 20
+	// A chunk counts as checked for at most three times checkedPeriod, which is two minutes:
+	// one period in a checkedRun, and two in the checkedSet.
+	checkedPeriod = 40 * time.Second
+)
 
-// checkedSet has a bit for each block of a file. The bit is set once the data CRCs of all
-// chunks that begin in the block are verified.
+// checkedSet has a bit for each block of a file. The bit is set if this process has recently
+// written or verified all chunks that begin in the block.
+//
+// Such chunks are usually still in the page cache, so verifying them would say nothing about
+// the disk. The bits must expire, because a consumer can't report a wrong CRC. It would get
+// the same damaged chunk at every attempt until the scrub arrives.
 type checkedSet struct {
-	mu   sync.Mutex // guards bits
-	bits []uint64
+	mu          sync.Mutex // guards the fields below
+	since       time.Time  // the start of the current period
+	bits, older []uint64   // added in the current period, and in the previous one
 }
 
 func (c *checkedSet) has(position int64) bool {
 	b := position / checkedBlock
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return int(b/64) < len(c.bits) && c.bits[b/64]&(1<<(b%64)) != 0
+	c.expire()
+	in := func(bits []uint64) bool { return int(b/64) < len(bits) && bits[b/64]&(1<<(b%64)) != 0 }
+	return in(c.bits) || in(c.older)
 }
 
-// add records that every chunk beginning in [from, to) is verified. Only whole blocks count.
+// add records that every chunk beginning in [from, to) is checked. Only whole blocks count.
 func (c *checkedSet) add(from, to int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.expire()
 	for b := (from + checkedBlock - 1) / checkedBlock; (b+1)*checkedBlock <= to; b++ {
 		for int(b/64) >= len(c.bits) {
 			c.bits = append(c.bits, 0)
 		}
 		c.bits[b/64] |= 1 << (b % 64)
 	}
+}
+
+// expire forgets the blocks that were added before the previous period. mu is held.
+func (c *checkedSet) expire() {
+	switch age := time.Since(c.since); {
+	case age >= 2*checkedPeriod:
+		c.bits, c.older, c.since = nil, nil, time.Now()
+	case age >= checkedPeriod:
+		c.bits, c.older, c.since = nil, c.bits, c.since.Add(checkedPeriod)
+	}
+}
+
+// checkedRun follows consecutive chunks that were written or verified, until they complete a
+// block. The zero value starts to count at the next block.
+type checkedRun struct {
+	from  int64
+	since time.Time
+}
+
+func checkedRunFrom(position int64) checkedRun { return checkedRun{position, time.Now()} }
+
+// extend adds the chunk in [at, end) to the run, and the blocks that it completes to the set.
+func (r *checkedRun) extend(set *checkedSet, at, end int64) {
+	block := end - end%checkedBlock
+	if block <= at {
+		return
+	}
+	if time.Since(r.since) < checkedPeriod {
+		set.add(r.from, block)
+	}
+	*r = checkedRunFrom(block)
 }
 
 // noIndex is the size of an index file that is not there.

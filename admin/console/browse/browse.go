@@ -44,6 +44,7 @@ func Read(ctx context.Context, replica *replication.Replica, q Query) (Page, err
 		return Page{}, err
 	}
 	defer reader.Close()
+	reader.VerifyAll()
 	s := scan{query: q, deadline: time.Now().Add(searchTime)}
 	s.page = Page{Messages: []Message{}, Next: uint64(max(reader.Offset(), q.From.Offset)), End: uint64(end)}
 	for !s.done() && ctx.Err() == nil {
@@ -79,14 +80,7 @@ func (s *scan) matches(raw []byte) bool {
 }
 
 func (s *scan) addChunk(view *segstore.View) error {
-	data := view.Data
-	if file, position, length, ok := view.Section(); ok {
-		data = make([]byte, length-chunk.ClientHeaderLength)
-		if _, err := file.ReadAt(data, position+chunk.ClientHeaderLength); err != nil {
-			return fmt.Errorf("read the chunk at offset %d: %w", view.Header.BaseOffset, err)
-		}
-	}
-	entries, at := view.Header.EntriesIn(data), int64(view.Header.Timestamp)
+	entries, at := view.Header.EntriesIn(view.Data), int64(view.Header.Timestamp)
 	for entries.Next() {
 		entry := entries.Entry()
 		end := uint64(entry.Offset) + uint64(entry.Records)
