@@ -36,9 +36,10 @@ const (
 	// clientsMemoryMin is enough for a dozen busy connections.
 	clientsMemoryMax = 1 << 30
 	clientsMemoryMin = 32 << 20
-	// The cache of recent messages gets 1/cachePart, up to the store's default.
+	// The cache of recent messages gets 1/cachePart, up to cacheBytesMax. Readers that are
+	// further behind are served from the page cache.
 	cachePart     = 8
-	cacheBytesMax = 64 << 20
+	cacheBytesMax = 32 << 20
 )
 
 // setLimits derives the limits from the settings and the machine.

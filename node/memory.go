@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/node/idle"
 )
 
 // memoryAlarm stops publishers before the node runs out of memory. Above its limit, Go
@@ -72,6 +73,23 @@ func (m *memoryAlarm) watch(ctx context.Context, clients *broker.Broker, log hcl
 			log.Error("memory alarm: publishers are stopped; consumers continue", figures...)
 		} else {
 			log.Info("memory alarm is over: publishers go on", figures...)
+		}
+	}
+}
+
+// returnMemory expires cached chunks and gives unused memory back to the system, until ctx ends.
+func (n *Node) returnMemory(ctx context.Context) {
+	var watch idle.Watch
+	for sleep(ctx, idle.Interval) {
+		clients := n.broker.Stats()
+		if watch.Due(idle.Sample{
+			ClientBytes:   clients.SentBytes + clients.ReceivedBytes,
+			AppendedBytes: uint64(n.storage.store.ExpireCache()),
+			HeldBytes:     idle.HeldBytes(),
+			Connections:   clients.Connections,
+			Streams:       len(n.storage.store.List()),
+		}) {
+			watch.Release()
 		}
 	}
 }

@@ -185,6 +185,7 @@ func (n *Node) openBroker(context.Context) (err error) {
 	n.network.requests.handle(groupForward, forwarder.serve)
 	n.storage.alarm.attach(n.broker)
 	n.tasks.run(func(ctx context.Context) { n.memory.watch(ctx, n.broker, n.log) })
+	n.tasks.run(n.returnMemory)
 	return nil
 }
 

@@ -18,6 +18,7 @@ type cache struct {
 	max   int64
 	used  int64
 	order ring[*cachedLog] // one entry for each chunk put, oldest first
+	old   int              // entries at the front of order that the last ExpireCache left
 	stats CacheStats
 }
 
@@ -59,9 +60,31 @@ func (c *cache) put(l *cachedLog, ch *Chunk) {
 // another chunk of that log, or none.
 func (c *cache) evict() {
 	l := c.order.popFront()
+	c.old = max(c.old-1, 0)
 	if l.chunks.len() > 0 {
 		c.forget(l.chunks.popFront())
 	}
+}
+
+// ExpireCache drops the chunks that were already cached at the last call, and returns the
+// bytes that remain. A reader that is so far behind reads from the files.
+func (s *Store) ExpireCache() int64 {
+	for s.cache.expireOne() {
+	}
+	return s.cache.snapshot().Bytes
+}
+
+// expireOne evicts one old chunk, so that appends never wait long for the lock. If none is
+// left, it marks all chunks as old and returns false.
+func (c *cache) expireOne() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.old == 0 {
+		c.old = c.order.len()
+		return false
+	}
+	c.evict()
+	return true
 }
 
 func (c *cache) forget(ch *Chunk) {

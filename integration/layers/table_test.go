@@ -162,6 +162,8 @@ var layers = []layer{
 	{path: "admin/management", question: "what do RabbitMQ's tools see of this cluster?",
 		may:    []string{"wire/amqp", "segstore/chunk", "replication", "replication/protocol", "cluster", "cluster/catalog", "cluster/password", "usertext", "broker/quota", "admin", "admin/definitions"},
 		reason: "logins, rights and figures come from admin, so that both APIs agree"},
+	{path: "node/idle", question: "when does a node give unused memory back to the system?",
+		reason: "it decides from a few figures, and acts only on the Go runtime"},
 	{path: "node/machine", question: "how much memory does this machine give a process?",
 		reason: "it reads the operating system only"},
 	{path: "node/ports", question: "which TCP ports does the node hold, and when do they accept clients?",
