@@ -23,6 +23,8 @@ type limits struct {
 	cache int64
 	// segments is how many segment files are open at a time; 0: the store's default.
 	segments int
+	// deleted is how many deleted files stay open while they are freed in steps.
+	deleted int
 }
 
 const (
@@ -88,7 +90,7 @@ func (n *Node) shareFiles(all int64) {
 		return
 	}
 	own := min(all*filesOwnEighths/8, filesOwnMax)
-	n.limits.segments = int(own / 4)
+	n.limits.segments, n.limits.deleted = int(own/4), int(own/8)
 	clients := int(all - own)
 	operators = min(operators, clients/httpPart)
 	clients -= operators

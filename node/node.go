@@ -261,9 +261,7 @@ func (n *Node) Stop(ctx context.Context) error {
 		problems = append(problems, n.cluster.Close())
 	}
 	problems = append(problems, n.network.close()) // replicas and metadata needed it until now
-	if n.storage.store != nil {
-		problems = append(problems, n.storage.store.Close())
-	}
+	problems = append(problems, n.storage.close())
 	n.tasks.wait()
 	return errors.Join(problems...)
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/reclaim"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/tracking"
 )
@@ -39,6 +40,7 @@ type storage struct {
 	metadata *deferredCluster
 	giveUp   func(*broker.Broker) // called when the disk has failed for good
 
+	files      *reclaim.FS
 	store      *segstore.Store
 	beganEmpty bool // the data directory held no node at the start
 	replicas   *replication.Node
@@ -49,7 +51,7 @@ type storage struct {
 	repairer *repair.Repairer
 	comparer repair.Comparer
 	scrubber *segstore.Scrubber
-	checks   sync.WaitGroup // runs comparer, scrubber and keeper
+	checks   sync.WaitGroup // runs comparer, scrubber, keeper and files
 
 	alarm     diskAlarm
 	peerDisks peerDisks
@@ -59,6 +61,9 @@ type storage struct {
 // messages of an epoch that it doesn't know yet.
 const retryAfterMS = 250
 
+// reclaimMarginBytes covers what a fast disk takes between two measurements of its free space.
+const reclaimMarginBytes = 4 << 30
+
 // duplicates maps the values of the setting publisher.duplicate.
 var duplicates = map[string]replication.Duplicates{
 	"takeover": replication.Takeover, "refuse": replication.Refuse, "share": replication.Share,
@@ -67,7 +72,11 @@ var duplicates = map[string]replication.Duplicates{
 // open opens the data directory and starts the scrub, which runs until ctx ends.
 func (s *storage) open(ctx context.Context, limits *limits, transport *transport, clocks *clocks) error {
 	c := s.config
-	store, err := segstore.NewStore(segstore.Options{Dir: c.DataDir, CacheBytes: limits.cache, HandlesMax: limits.segments, Damaged: s.damaged, Mended: s.fileRestored})
+	// Deleted files must be freed well before the disk counts as low.
+	s.files = reclaim.New(c.DataDir, limits.deleted, func(capacity uint64) uint64 { return c.Disk.Limits(capacity).Low + reclaimMarginBytes })
+	store, err := segstore.NewStore(segstore.Options{
+		Dir: c.DataDir, FS: s.files, CacheBytes: limits.cache, HandlesMax: limits.segments, Damaged: s.damaged, Mended: s.fileRestored,
+	})
 	if errors.Is(err, vfs.ErrLocked) {
 		return fmt.Errorf("%w: %s", ErrInUse, c.DataDir)
 	}
@@ -92,6 +101,7 @@ func (s *storage) open(ctx context.Context, limits *limits, transport *transport
 	transport.replicas, transport.view = s.replicas, s.hosting.StreamView
 	s.scrubber = store.NewScrubber(segstore.ScrubOptions{Period: c.ScrubPeriod})
 	s.checks.Go(func() { s.scrubber.Run(ctx) })
+	s.checks.Go(func() { s.files.Run(ctx) })
 	return nil
 }
 
@@ -142,6 +152,17 @@ func (s *storage) stopReplicas(ctx context.Context) error {
 	s.hosting.Stop()
 	s.checks.Wait()
 	return s.replicas.Close(ctx)
+}
+
+// close closes the data directory, after its replicas have stopped.
+func (s *storage) close() (err error) {
+	if s.store != nil {
+		err = s.store.Close()
+	}
+	if s.files != nil {
+		s.files.Flush()
+	}
+	return err
 }
 
 func (s *storage) localReplicas() *admin.LocalReplicas {

@@ -42,6 +42,8 @@ var layers = []layer{
 		may: []string{"segstore/chunk", "segstore/manifest"}, reason: "a plan is decided from summaries alone; carrying it out is segstore's work"},
 	{path: "cluster/catalog", pure: true, question: "what streams, replicas, users exist; what is the next step?",
 		may: []string{"segstore/chunk", "replication/protocol"}, reason: "every node must come to the same catalog from the same commands"},
+	{path: "segstore/reclaim", question: "how is a large file deleted without stalling the disk?",
+		may: []string{"segstore/vfs"}, reason: "it frees files that nobody can reach any more, whatever they held"},
 	{path: "segstore/segfile", question: "how are a stream's files named and read?",
 		may: []string{"segstore/chunk", "segstore/manifest"}, reason: "a running log and the offline tools read the same files"},
 	{path: "segstore/journal", question: "what must a node's replicas remember apart from their chunks?",
