@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/broker/fanout"
 	"github.com/millrace/millrace/broker/quota"
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/broker/socket"
@@ -32,6 +33,7 @@ type Broker struct {
 	flow           nodeFlow
 	users          streamUsers
 	groups         *groups
+	waker          fanout.Waker
 	changes        changeQueue
 	properties     wire.Properties
 	stats          counters

@@ -44,7 +44,7 @@ func (w *writer) deliver() (more bool, err error) {
 // serve gives one subscription its turn. It returns only errors of the socket. An error of the log
 // ends just this subscription.
 func (w *writer) serve(sub *subscription, credit int, seen uint64) (bytes int, err error) {
-	used, skipped, atEnd := 0, 0, false
+	used, skipped, atEnd, caughtUp := 0, 0, false, false
 	broken := sub.startIfReached()
 	reader := sub.reader // sub.reader may be replaced as soon as the turn is over
 	stale := sub.member != nil && w.session.broker.groups.isStale()
@@ -55,6 +55,7 @@ func (w *writer) serve(sub *subscription, credit int, seen uint64) (bytes int, e
 		commit, _ := sub.replica.Committed()
 		expected := reader.Offset()
 		view, ok, failure := reader.Next(commit)
+		caughtUp = reader.LSN() > commit
 		if jumps := reader.Jumps(); jumps != sub.jumps && ok {
 			sub.overtaken(jumps, expected, view.Header.BaseOffset)
 		}
@@ -82,7 +83,7 @@ func (w *writer) serve(sub *subscription, credit int, seen uint64) (bytes int, e
 		reader.Rest()
 	}
 	switch {
-	case w.session.out.served(sub, used, seen, atEnd):
+	case w.session.out.served(sub, used, seen, atEnd, caughtUp):
 		reader.Close()
 	case broken != nil:
 		sub.fail(broken)

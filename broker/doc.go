@@ -16,6 +16,7 @@
 //	route      Which replica carries out a command, on this node or on another?
 //	socket     How do bytes get to and from a client?
 //	admission  May one more connection come in?
+//	fanout     How does a commit wake many readers without delaying confirms?
 //	quota      May a user have one more connection, publisher or stream?
 //	sasl       Which user does a client claim to be?
 //	wait       How does a connection wait without outliving its client?

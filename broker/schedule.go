@@ -29,6 +29,7 @@ func (o *outbox) advanced(use *streamUse) {
 	o.mu.Lock()
 	use.advances++
 	for _, sub := range use.readers {
+		sub.caughtUp = false
 		woken = o.enqueueLocked(sub) || woken
 	}
 	o.mu.Unlock()
@@ -53,7 +54,7 @@ func (o *outbox) start(sub *subscription, credit int) {
 }
 
 func (o *outbox) attachLocked(sub *subscription) {
-	sub.attached = true
+	sub.attached, sub.caughtUp = true, false
 	sub.use.readers = append(sub.use.readers, sub)
 	o.enqueueLocked(sub)
 }
@@ -99,9 +100,9 @@ func without[T comparable](list []T, item T) []T {
 	return slices.DeleteFunc(list, func(other T) bool { return other == item })
 }
 
-// enqueueLocked queues a subscription if it is idle and has credit.
+// enqueueLocked queues a subscription if it is idle, has credit, and may have something to read.
 func (o *outbox) enqueueLocked(sub *subscription) bool {
-	if sub.phase != idle || sub.credit == 0 || sub.closed || !sub.attached || o.dead {
+	if sub.phase != idle || sub.credit == 0 || sub.caughtUp || sub.closed || !sub.attached || o.dead {
 		return false
 	}
 	sub.phase = queued
@@ -131,12 +132,13 @@ func (o *outbox) next() (sub *subscription, credit int, seen uint64) {
 
 // served ends a turn. The subscription is queued again, unless it reached the end of the log and
 // the commit has not advanced during the turn.
-func (o *outbox) served(sub *subscription, used int, seen uint64, atEnd bool) (closeReader bool) {
+func (o *outbox) served(sub *subscription, used int, seen uint64, atEnd, caughtUp bool) (closeReader bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	sub.credit -= used
 	sub.creditsLeft.Store(int64(sub.credit))
 	sub.phase = idle
+	sub.caughtUp = caughtUp && sub.use.advances == seen
 	if !atEnd || sub.use.advances != seen {
 		o.enqueueLocked(sub)
 	}

@@ -30,6 +30,9 @@ type subscription struct {
 	phase  phase
 	credit int
 	closed bool
+	// caughtUp means that the reader has passed the commit, so the next advance will queue it.
+	// Credit must not queue it sooner, or busy readers would bypass package fanout.
+	caughtUp bool
 	// unanswered is true until the writer has taken the answer to Subscribe. Some clients fail if
 	// the first Deliver arrives in the same write.
 	unanswered bool
@@ -155,7 +158,7 @@ func (ss *subscriptions) open(q *wire.Subscribe, replica Replica) (*subscription
 		ss.byID[sub.id] = sub
 		use.subscriptions++
 		if use.unwatch == nil {
-			use.unwatch = replica.Watch(func() { s.out.advanced(use) })
+			use.unwatch = s.broker.waker.Watch(use.stream.Incarnation, replica.Watch, func() { s.out.advanced(use) })
 		}
 	}) {
 		if sub.reader != nil {

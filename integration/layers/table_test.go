@@ -99,6 +99,8 @@ var layers = []layer{
 		reason: "both kinds of port share one budget, so it can know neither"},
 	{path: "broker/wait", question: "how does a connection wait without outliving its client?",
 		reason: "every part of the broker waits, so it can know none of them"},
+	{path: "broker/fanout", question: "how does a commit wake many readers without delaying confirms?",
+		may: []string{"segstore/chunk"}, reason: "it only decides when a connection wakes"},
 	{path: "broker/admission", question: "may one more connection come in?",
 		may: []string{"logins", "broker/wait"}, reason: "it decides before a session exists"},
 	{path: "broker/sasl", question: "which user does a client claim to be?",
