@@ -22,6 +22,10 @@ type Network interface {
 
 const (
 	connectionsPerNode = 3
+	// appendsInFlight turns raft's pipeline off. After a refused or failed append, the library stops
+	// reading the pipeline's answers, and its sender can block forever. The follower then gets
+	// heartbeats but no entries until the next election. Appends are still batched.
+	appendsInFlight = 1
 	// rpcTimeout bounds one call of raft to another node.
 	rpcTimeout = 3 * time.Second
 	// linkTimeout bounds one wait for a link. The calls of a deposed leader linger that long.
@@ -35,6 +39,7 @@ func (r *Raft) newTransport(quit <-chan struct{}) raft.Transport {
 	}
 	t := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: namedLayer{r.config.Network.Raft(), r.config.Node}, MaxPool: connectionsPerNode, Timeout: rpcTimeout, Logger: r.libraryLog(),
+		MaxRPCsInFlight: appendsInFlight,
 	})
 	go func() { // raft itself would first wait for all calls, even those to dead machines
 		<-quit

@@ -1,0 +1,59 @@
+package metaraft
+
+import (
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+)
+
+// A follower refuses appends when its disk fails. The leader must keep sending.
+func TestTransport_survivesRefusedAppends(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	listen := func() *raft.NetworkTransport {
+		transport, err := raft.NewTCPTransportWithConfig("127.0.0.1:0", nil, &raft.NetworkTransportConfig{
+			MaxPool: connectionsPerNode, Timeout: rpcTimeout, MaxRPCsInFlight: appendsInFlight, Logger: hclog.NewNullLogger(),
+		})
+		must(err)
+		t.Cleanup(func() { _ = transport.Close() })
+		return transport
+	}
+	sender, follower := listen(), listen()
+	config, store := raft.DefaultConfig(), raft.NewInmemStore()
+	config.LocalID, config.Logger = "n1", hclog.NewNullLogger()
+	config.HeartbeatTimeout, config.LeaderLeaseTimeout = 50*time.Millisecond, 50*time.Millisecond
+	leader, err := raft.NewRaft(config, &raft.MockFSM{}, store, store, raft.NewInmemSnapshotStore(), sender)
+	must(err)
+	defer leader.Shutdown()
+	must(leader.BootstrapCluster(raft.Configuration{Servers: []raft.Server{
+		{ID: "n1", Address: sender.LocalAddr()}, {ID: "n2", Address: follower.LocalAddr(), Suffrage: raft.Nonvoter},
+	}}).Error())
+
+	deadline := time.After(30 * time.Second)
+	for appends := 0; appends < 200; {
+		select {
+		case call := <-follower.Consumer():
+			request := call.Command.(*raft.AppendEntriesRequest)
+			if len(request.Entries) > 0 {
+				appends++
+			}
+			// The follower accepts enough for a pipeline to start. Then it refuses while more entries wait.
+			refuses := appends%4 == 0
+			for i := 0; refuses && i < 5; i++ {
+				must(leader.Apply(nil, 0).Error())
+			}
+			call.Respond(&raft.AppendEntriesResponse{Term: request.Term, LastLog: request.PrevLogEntry, Success: !refuses, NoRetryBackoff: true}, nil)
+			if len(request.Entries) == 0 {
+				must(leader.Apply(nil, 0).Error())
+			}
+		case <-deadline:
+			t.Fatalf("the leader has stopped sending entries after %d appends", appends)
+		}
+	}
+}
