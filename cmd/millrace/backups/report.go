@@ -85,16 +85,16 @@ type clusterReport struct {
 
 func (r *clusterReport) print(s *session, elapsed time.Duration) error {
 	list := output.Listing{Columns: []output.Column{
-		output.Left("VHOST"), output.Left("STREAM"), output.Left("OUTCOME"), output.Right("MESSAGES"), output.Left("DIGEST"),
+		output.Left("STREAM"), output.Left("VHOST"), output.Left("OUTCOME"), output.Right("MESSAGES"), output.Left("DIGEST"),
 	}}
 	var streams, messages, bytes uint64
 	for _, stream := range r.Streams {
-		list.Add(stream, stream.VHost, stream.Name, stream.Outcome, output.CountCell(stream.Messages), stream.Digest)
+		list.Add(stream, stream.Name, stream.VHost, stream.Outcome, output.CountCell(stream.Messages), stream.Digest)
 		if stream.Outcome != skipped {
 			streams, messages, bytes = streams+1, messages+stream.Messages, bytes+stream.Bytes
 		}
 	}
-	if s.format == "csv" {
+	if s.format == "csv" || s.format == "name" {
 		return list.Print(s.Terminal.Out, s.format)
 	}
 	return output.PrintOne(s.Terminal.Out, s.format, r, func(w io.Writer) error {
