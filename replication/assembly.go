@@ -102,6 +102,7 @@ func (a *assembly) take(b *Batch) {
 	if !a.assembler.open {
 		a.assembler.limit.resetIfIdle(c.steady)
 	}
+	c.spacer.Arrived(c.uptime, a.assembler.open || a.waiting.len() > 0)
 	placed := false
 	for i := 0; i < len(b.IDs); {
 		if ref != nil && ref.isDuplicate(b.IDs[i]) {
@@ -177,12 +178,28 @@ func (a *assembly) makeRoom(bytes int) {
 // chunk is large enough to be read efficiently.
 const earlyBytes = 256 << 10
 
+// spacedBytesMax is the size from which a chunk is worth a sync at once.
+const spacedBytesMax = 8 << 10
+
 // finishIfDue appends the open chunk, unless it should keep growing until the current
-// sync ends.
+// sync ends or the Spacer's wait is over.
 func (a *assembly) finishIfDue(flush bool) {
-	if a.assembler.open && (!a.core.run.syncing || flush || a.assembler.builder.DataLength() >= earlyBytes) {
-		a.finishChunk()
+	if !a.assembler.open {
+		return
 	}
+	c, bytes := a.core, a.assembler.builder.DataLength()
+	switch {
+	case flush || bytes >= earlyBytes:
+	case c.run.syncing:
+		return
+	case bytes < spacedBytesMax && !c.run.syncWanted && c.node.disk.fits(bytes):
+		// A chunk that reaches the disk's floor does not wait: its write stops later batches.
+		if wait := c.spacer.Wait(c.uptime); wait > 0 {
+			c.wakeAt(c.now.Add(wait))
+			return
+		}
+	}
+	a.finishChunk()
 }
 
 // finishChunk appends the open chunk, in a new segment if one is due. It returns false
@@ -207,6 +224,7 @@ func (a *assembly) finishChunk() bool {
 		a.queued.Add(-int64(len(b.Data)))
 	}
 	a.assembler.limit.appended(a.assembler.builder.Entries(), a.core.steady)
+	a.core.spacer.Appended(a.core.uptime)
 	a.assembler.finished(meta.LSN, &a.waiting)
 	a.pacing.userWritten(chunk.ClientHeaderLength+dataLength, offsetBytes)
 	return true

@@ -40,6 +40,44 @@ func TestAssembly_chunkSizeFollowsTheLoad(t *testing.T) {
 	})
 }
 
+// Messages that follow a sync closely share a chunk, which a timer appends when the flow ends.
+func TestAssembly_spacesTheSyncsOfASteadyFlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		release, faulty := make(chan struct{}), vfs.NewFaulty(vfs.NewMem())
+		f := newFixture(t, faulty, "data")
+		f.lead(1)
+		p, sink, before := f.declare(""), newCollector(), f.replica.Stats().Chunks
+		faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: "*.seg", Times: 1, Fault: vfs.Fault{Hang: release}})
+		messages := numbered(1, 100, 0)
+		for i, m := range messages {
+			f.replica.Publish(batchOf(p, sink, m))
+			time.Sleep(49 * time.Microsecond) // on synctest's clock
+			if i == 1 {
+				close(release)
+			}
+		}
+		f.must(sink.wait(t, len(messages)))
+		f.wantRecords(bodies(messages)...)
+		if got := f.replica.Stats().Chunks - before; got != 11 {
+			t.Errorf("%d chunks in 5 ms, want 11", got)
+		}
+	})
+}
+
+func TestAssembly_neverDelaysAPublisherThatAwaitsEachConfirm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, vfs.NewMem(), "data")
+		f.lead(1)
+		p, began := f.declare(""), time.Now()
+		for _, m := range numbered(1, 100, 0) {
+			f.publish(p, m)
+		}
+		if waited := time.Since(began); waited != 0 {
+			t.Errorf("the publisher waited %v for timers", waited)
+		}
+	})
+}
+
 // Only the first chunk of a batch reaches the followers before the leader changes. The
 // batch is not confirmed, and resending it stores each message exactly once.
 func TestAssembly_leaderChangesWithinABatch(t *testing.T) {

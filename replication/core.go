@@ -28,6 +28,8 @@ type core struct {
 	// steady is a monotonic time in milliseconds. It advances even while stamp waits for
 	// the clock to catch up with the log.
 	steady chunk.Timestamp
+	uptime time.Duration // steady at full precision
+	spacer timing.Spacer
 
 	run     *run            // nil between runs
 	failed  error           // a write or sync failed, so the run ends with this turn
@@ -68,7 +70,8 @@ type payload struct {
 func (c *core) readClock() {
 	c.now = c.node.config.Clock.Now()
 	c.setStamp()
-	c.steady = chunk.Timestamp(c.node.time.Steady(c.now).Milliseconds())
+	c.uptime = c.node.time.Steady(c.now)
+	c.steady = chunk.Timestamp(c.uptime.Milliseconds())
 }
 
 // setStamp chooses the timestamp of the next chunks. Timestamps in a log never decrease.
@@ -191,6 +194,7 @@ func (c *core) write(p payload) bool {
 func (c *core) startSync() {
 	if u := c.run; c.healthy() && u.syncWanted {
 		u.syncWanted, u.syncing, u.syncID = false, true, u.wantedID
+		c.spacer.SyncBegan(c.uptime)
 		u.log.Sync(u.synced)
 	}
 }

@@ -103,6 +103,9 @@ func (d *diskWatch) full() bool {
 	return true
 }
 
+// fits reports whether the disk stays above its floor if that many more bytes are written.
+func (d *diskWatch) fits(bytes int) bool { return !d.watched || d.room.Load() > int64(bytes) }
+
 // wrote subtracts a chunk's length from room.
 func (d *diskWatch) wrote(bytes int) {
 	if d.watched {

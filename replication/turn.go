@@ -11,10 +11,11 @@ import (
 // Turn processes everything that has arrived since the last turn, and reports whether
 // more arrived meanwhile. The Scheduler never runs two turns of one replica at once.
 //
-// The order of the steps batches messages without a timer. While a sync is in flight
+// The order of the steps batches messages. While a sync is in flight
 // (0.5 to 5 ms), new messages collect in the open chunk, and the turn appends that chunk
 // as soon as the sync ends. An idle stream therefore confirms a message after one sync,
-// and a busy stream pays one sync for thousands of messages.
+// and a busy stream pays one sync for thousands of messages. On a faster disk,
+// timing.Spacer keeps the syncs of a steady flow 0.5 ms apart.
 //
 // Two invariants hold:
 //

@@ -1,0 +1,85 @@
+package timing
+
+import "time"
+
+const (
+	// spacing is the time from the begin of a sync to the next chunk.
+	spacing = 500 * time.Microsecond
+	// overlapLasts is how long a batch that arrived before an earlier one's confirm counts
+	// as a sign that the publishers do not wait for confirms.
+	overlapLasts = 4 * spacing
+	// pauseMax bounds a pause, in chunks. Useless waits then stay below the 99.9th
+	// percentile, and a stream adapts to new publishers within about a second.
+	pauseMax = 2048
+)
+
+// Spacer decides whether a stream's open chunk should wait for more messages.
+//
+// A fast disk ends a sync before much has gathered. A steady flow of single messages then
+// pays a write, a sync and several wake-ups for each of them, which exhausts the CPU and
+// lengthens the tail of the latency. So a chunk waits until 0.5 ms after the last sync began.
+//
+// A fixed wait would slow down publishers that send only after a confirm. Nothing joins
+// their chunk, and an idle Go process fires a timer up to a millisecond late. Two rules
+// protect them:
+//
+//   - A chunk waits only if a recent batch arrived before an earlier one was confirmed. A
+//     lone publisher that awaits each confirm therefore never waits.
+//   - A wait is useless if no batch joins or the flow stops during it. The next chunks then
+//     do not wait. This pause grows with each useless wait and shrinks with each useful one.
+//
+// All times are readings of one clock. The zero value is ready.
+type Spacer struct {
+	due        time.Duration // the earliest time for the next chunk
+	overlapEnd time.Duration // chunks may begin to wait until then
+	arrived    time.Duration // when the last batch arrived
+
+	waiting bool // the open chunk waits
+	joined  bool // a batch arrived during the wait
+	stalled bool // the flow stopped during the wait
+
+	pause int // the length of the next pause, in chunks
+	skip  int // the chunks that are left of the pause
+}
+
+// SyncBegan records the begin of a sync.
+func (s *Spacer) SyncBegan(now time.Duration) { s.due = now + spacing }
+
+// Arrived records a batch. overlaps says whether an earlier batch is unconfirmed.
+func (s *Spacer) Arrived(now time.Duration, overlaps bool) {
+	if s.waiting {
+		s.joined = true
+		s.stalled = s.stalled || now-s.arrived >= spacing
+	}
+	if overlaps {
+		s.overlapEnd = now + overlapLasts
+	}
+	s.arrived = now
+}
+
+// Wait returns how much longer the open chunk should wait, or 0 to append it now.
+func (s *Spacer) Wait(now time.Duration) time.Duration {
+	if s.skip > 0 || !within(s.due-now, spacing) || !within(s.overlapEnd-now, overlapLasts) {
+		return 0
+	}
+	s.waiting = true
+	return s.due - now
+}
+
+// within reports whether a period of the given length has time left. More than the length
+// is left only if the clock went back, which must not hold a chunk.
+func within(left, length time.Duration) bool { return left > 0 && left <= length }
+
+// Appended records that the open chunk was appended, and judges its wait.
+func (s *Spacer) Appended(now time.Duration) {
+	switch {
+	case !s.waiting:
+		s.skip = max(s.skip-1, 0)
+	case !s.joined || s.stalled || now-s.arrived >= spacing:
+		s.skip = s.pause
+		s.pause = min(4*s.pause+1, pauseMax)
+	default:
+		s.pause /= 4
+	}
+	s.waiting, s.joined, s.stalled = false, false, false
+}

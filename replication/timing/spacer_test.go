@@ -1,0 +1,85 @@
+package timing
+
+import (
+	"testing"
+	"time"
+)
+
+const microsecond = time.Microsecond
+
+// flow describes a publisher that sends bursts of batches within a window.
+type flow struct {
+	every         time.Duration
+	burst, window int
+}
+
+type flowResult struct {
+	syncs, waits int
+}
+
+// runFlow plays a flow for ten seconds on a disk that syncs in 0.15 ms. Timers fire a
+// millisecond after the last event, as they do in an idle process.
+func runFlow(s *Spacer, from time.Duration, f flow) (r flowResult) {
+	var open, syncing, unsent int // batches
+	var syncEnd, timer time.Duration
+	for now := from; now < from+10*time.Second; now += 10 * microsecond {
+		turn := now == timer
+		if now%f.every == 0 {
+			unsent = f.burst
+		}
+		if unsent > 0 && open+syncing < f.window {
+			s.Arrived(now, open+syncing > 0)
+			unsent, open, turn = unsent-1, open+1, true
+		}
+		if now == syncEnd {
+			syncing, turn = 0, true
+		}
+		switch {
+		case !turn || open == 0 || syncing > 0:
+		case s.Wait(now) > 0:
+			timer = now + time.Millisecond
+		default:
+			if timer != 0 {
+				r.waits++
+			}
+			s.Appended(now)
+			s.SyncBegan(now)
+			r.syncs++
+			open, syncing, syncEnd, timer = 0, open, now+150*microsecond, 0
+		}
+	}
+	return r
+}
+
+func TestSpacer_spacesASteadyFlow(t *testing.T) {
+	for _, every := range []time.Duration{10 * microsecond, 50 * microsecond, 100 * microsecond} {
+		if r := runFlow(new(Spacer), 0, flow{every, 1, 10_000}); r.syncs > 20_000 || r.syncs < 19_000 {
+			t.Errorf("a batch every %v: %d syncs in 10 s, want one every 0.5 ms", every, r.syncs)
+		}
+	}
+}
+
+func TestSpacer_avoidsUselessWaits(t *testing.T) {
+	for name, c := range map[string]struct {
+		flow
+		waitsMax int
+	}{
+		"one unconfirmed batch":   {flow{10 * microsecond, 1, 1}, 0},
+		"a slow flow":             {flow{time.Millisecond, 1, 10_000}, 0},
+		"two unconfirmed batches": {flow{10 * microsecond, 1, 2}, 50},
+		"ten unconfirmed batches": {flow{10 * microsecond, 1, 10}, 50},
+		"rare bursts":             {flow{5 * time.Millisecond, 20, 10_000}, 10},
+	} {
+		if r := runFlow(new(Spacer), 0, c.flow); r.waits > c.waitsMax {
+			t.Errorf("%s: %d of %d chunks waited, want at most %d", name, r.waits, r.syncs, c.waitsMax)
+		}
+	}
+}
+
+func TestSpacer_resumesAfterAPause(t *testing.T) {
+	var s Spacer
+	runFlow(&s, 0, flow{10 * microsecond, 1, 2})
+	if r := runFlow(&s, 10*time.Second, flow{50 * microsecond, 1, 10_000}); r.syncs > 20_000+pauseMax {
+		t.Errorf("%d syncs in 10 s, want one every 0.5 ms after the pause", r.syncs)
+	}
+}
