@@ -299,6 +299,16 @@ func (l *lifecycle) finishClose(err error) {
 // committed positions in the journal and frees its buffers.
 const idleAfter = time.Second
 
+// idleStep rounds the moments at which a node's replicas go idle. Those of one step share a
+// wake-up and the journal's syncs. Otherwise each message of a slow stream costs a second sync.
+const idleStep = 50 * time.Millisecond
+
+// idleAt returns when the replica goes idle unless it commits again.
+func (l *lifecycle) idleAt() time.Time {
+	due := l.lastCommit.Add(idleAfter)
+	return due.Add(idleStep - due.Sub(l.core.node.started)%idleStep)
+}
+
 func (l *lifecycle) committed() { l.lastCommit = l.core.now }
 
 // scheduleNextTurn updates the statistics and sets the timer to the earliest deadline.
@@ -321,7 +331,7 @@ func (l *lifecycle) scheduleNextTurn() {
 	if durable == l.marked || !r.quiet() {
 		return // only an event can change that, and it brings a turn
 	}
-	if due := l.lastCommit.Add(idleAfter); c.now.Before(due) {
+	if due := l.idleAt(); c.now.Before(due) {
 		c.wakeAt(due)
 		return
 	}
