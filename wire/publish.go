@@ -3,6 +3,7 @@ package wire
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 )
 
 // SubBatchUncompressedMax is the most that a sub-batch may claim to be when it
@@ -187,6 +188,29 @@ func (e *Entry) SubBatch() bool { return e.Raw[0]&subBatchBit != 0 }
 //	entries := p.Entries()
 //	for e, ok := entries.Next(); ok; e, ok = entries.Next() { … }
 func (p *Publish) Entries() Entries { return Entries{rest: p.entries, filtered: p.Version == 2} }
+
+// AppendAccepted appends the Raw bytes of each accepted entry to data, its publishing id to
+// ids, and the resulting length of data to ends. It is faster than a loop over Entries. It
+// also reports whether any of them is a sub-batch, and whether any has a filter value.
+func (p *Publish) AppendAccepted(ids *[]uint64, ends *[]uint32, data *[]byte) (subBatches, filters bool) {
+	// Local slices stay in registers.
+	newIDs, newEnds := slices.Grow(*ids, p.Accepted), slices.Grow(*ends, p.Accepted)
+	newData, rest := *data, p.entries
+	if p.Accepted == p.Count && p.Version != 2 { // otherwise the frame may be far larger than its data
+		newData = slices.Grow(newData, len(rest)-p.Count*idSize)
+	}
+	for range p.Accepted {
+		raw, end, _ := bounds(rest, p.Version == 2) // check found no fault
+		subBatches = subBatches || rest[raw]&subBatchBit != 0
+		filters = filters || raw > idSize+2
+		newIDs = append(newIDs, binary.BigEndian.Uint64(rest))
+		newData = append(newData, rest[raw:end]...)
+		newEnds = append(newEnds, uint32(len(newData)))
+		rest = rest[end:]
+	}
+	*ids, *ends, *data = newIDs, newEnds, newData
+	return subBatches, filters
+}
 
 // Entries iterates over the entries of a Publish.
 type Entries struct {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"math"
+	"reflect"
 	"testing"
 )
 
@@ -49,8 +50,31 @@ func TestPublish_filterValues(t *testing.T) {
 	})
 }
 
+// checkAppendAccepted compares AppendAccepted with the iterator.
+func checkAppendAccepted(t *testing.T, p *Publish) {
+	t.Helper()
+	var got, want struct {
+		ids                 []uint64
+		ends                []uint32
+		data                []byte
+		subBatches, filters bool
+	}
+	got.subBatches, got.filters = p.AppendAccepted(&got.ids, &got.ends, &got.data)
+	entries := p.Entries()
+	for range p.Accepted {
+		e, _ := entries.Next()
+		want.ids, want.data = append(want.ids, e.PublishingID), append(want.data, e.Raw...)
+		want.ends = append(want.ends, uint32(len(want.data)))
+		want.subBatches, want.filters = want.subBatches || e.SubBatch(), want.filters || len(e.Filter) > 0
+	}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("AppendAccepted gives %+v, want %+v", got, want)
+	}
+}
+
 func checkEntries(t *testing.T, p *Publish, want []string) {
 	t.Helper()
+	checkAppendAccepted(t, p)
 	var got []string
 	entries := p.Entries()
 	for e, ok := entries.Next(); ok; e, ok = entries.Next() {

@@ -15,17 +15,8 @@ const batchBytesKept = 4 << 20
 // NewBatch copies the accepted entries of a frame into a pooled batch, in the layout of a chunk.
 func NewBatch(frame *wire.Publish) *replication.Batch {
 	b := batches.Get().(*replication.Batch)
-	entries := frame.Entries()
-	simple, filtered := true, false
-	for range frame.Accepted {
-		entry, _ := entries.Next()
-		b.IDs = append(b.IDs, entry.PublishingID)
-		b.Data = append(b.Data, entry.Raw...)
-		b.Ends = append(b.Ends, uint32(len(b.Data)))
-		simple = simple && !entry.SubBatch()
-		filtered = filtered || len(entry.Filter) > 0
-	}
-	if !simple {
+	subBatches, filtered := frame.AppendAccepted(&b.IDs, &b.Ends, &b.Data)
+	if subBatches {
 		fillRecords(b, frame)
 	}
 	if filtered {
