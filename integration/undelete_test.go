@@ -175,6 +175,16 @@ func TestUndelete_oldestGivesWayBeforeAnAlarm(t *testing.T) {
 	wantFilled(t, d.node, "newer", 8000)
 }
 
+func TestUndelete_givesWayWithoutDiskLimits(t *testing.T) {
+	t.Parallel()
+	d := newLowDisk(t, "--disk-free-min", "0")
+	d.create("s")
+	fillAndDelete(t, d.node, "s", 8000)
+	awaitClosed(t, d.node)
+	d.leave(0)
+	eventually(t, "the stream is purged", func() bool { return len(deletedOn(t, d.node)) == 0 })
+}
+
 // The only clock jumps by a year, while the node is down and again while it runs.
 func TestSafety_undeleteWindowIgnoresClocks(t *testing.T) {
 	harness.Safety(t)
