@@ -2,9 +2,9 @@ package integration
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
-	"hash/maphash"
 	"net/http"
 	"reflect"
 	"sync"
@@ -30,7 +30,7 @@ func TestSafety_releasedData(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			n := harness.StartReleased(t, describeSettings...)
-			d := &releasedData{describeTest{t: t, node: n, conn: dialNode(t, n)}, maphash.MakeSeed()}
+			d := newReleasedData(t, n)
 			d.fill()
 			d.joinGroup() // and is in it at the end
 			before := d.look()
@@ -56,9 +56,10 @@ func TestSafety_releasedData(t *testing.T) {
 }
 
 // releasedData is a node with something of all that a data directory holds.
-type releasedData struct {
-	describeTest
-	seed maphash.Seed
+type releasedData struct{ describeTest }
+
+func newReleasedData(t *testing.T, n *harness.Node) *releasedData {
+	return &releasedData{describeTest{t: t, node: n, conn: dialNode(t, n)}}
 }
 
 func (d *releasedData) fill() {
@@ -79,7 +80,7 @@ func (d *releasedData) fill() {
 		method, path string
 		body         any
 	}{
-		{http.MethodPut, "/api/v1/streams/%2F/orders/retention", map[string]string{"max-age": "5h"}},
+		{http.MethodPut, "/api/v1/streams/%2F/orders/retention", map[string]string{"max-age": "100Y"}}, // recorded data must not expire
 		{http.MethodPost, "/api/v1/vhosts", map[string]string{"name": "shop"}},
 		{http.MethodPost, "/api/v1/users", admin.NewUser{Name: "ops", Tags: []string{"monitoring"}, Secret: admin.Secret{Password: "a long secret"}}},
 		{http.MethodPut, "/api/v1/permissions/shop/ops", admin.Patterns{Read: "^orders"}},
@@ -191,8 +192,7 @@ func (d *releasedData) messages(ctx context.Context) string {
 	conn := dialNode(d.t, d.node)
 	defer conn.Close()
 	last := uint64(d.lastOffset())
-	var digest maphash.Hash
-	digest.SetSeed(d.seed)
+	digest := sha256.New()
 	count := 0
 	done := make(chan error, 1)
 	finish := func(err error) {
@@ -210,7 +210,7 @@ func (d *releasedData) messages(ctx context.Context) string {
 					return
 				}
 				count++
-				fmt.Fprintf(&digest, "%d %x\n", record.Offset, record.Message)
+				fmt.Fprintf(digest, "%d %x\n", record.Offset, record.Message)
 				if uint64(record.Offset) == last {
 					finish(nil)
 				}
@@ -227,5 +227,5 @@ func (d *releasedData) messages(ctx context.Context) string {
 	if err != nil {
 		d.t.Fatalf("read all: %v", err)
 	}
-	return fmt.Sprintf("%d messages %x", count, digest.Sum64())
+	return fmt.Sprintf("%d messages %x", count, digest.Sum(nil))
 }

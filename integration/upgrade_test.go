@@ -44,6 +44,9 @@ func TestSafety_rollingUpgrade(t *testing.T) {
 	}
 	first, last := c.cluster.Nodes[0], c.cluster.Nodes[2]
 	restart(first, "upgraded", first.TryUpgrade)
+	harness.Run(t, "stream", "create", "early", "--addr", first.HTTP)
+	harness.Run(t, "stream", "delete", "early", "--yes", "--addr", first.HTTP)
+	refusesUndelete(t, first, "early", "needs version 0.2.0 on all nodes")
 	restart(first, "taken back", first.TryDowngrade)
 	for _, n := range c.cluster.Nodes {
 		restart(n, "upgraded", n.TryUpgrade)
@@ -78,22 +81,14 @@ func (c *clusterTest) wantCommonVersion(n *harness.Node, want string) {
 func (c *clusterTest) refusesTheOldRelease(n *harness.Node) {
 	c.t.Helper()
 	n.Stop()
-	refused := func(who string) {
-		c.t.Helper()
-		if err := n.TryDowngrade(); err == nil {
-			c.t.Errorf("%s runs the old release though the cluster uses what that does not know", who)
-			n.Stop()
-		}
-		if log := n.LogSinceStart(); !strings.Contains(log, "upgrade this node") {
-			c.t.Errorf("%s does not say what to do:\n%s", who, log)
-		}
-	}
-	refused("a member")
+	refusesUnchanged(c.t, n, n.TryDowngrade, refusedByRelease)
 	kept := n.DataDir + "-kept"
 	if err := os.Rename(n.DataDir, kept); err != nil {
 		c.t.Fatal(err)
 	}
-	refused("a new node")
+	if err := n.TryDowngrade(); err == nil || !strings.Contains(n.LogSinceStart(), "upgrade this node") {
+		c.t.Fatalf("a new node of the old release is not refused with advice (%v):\n%s", err, n.LogSinceStart())
+	}
 	if err := errors.Join(os.RemoveAll(n.DataDir), os.Rename(kept, n.DataDir), n.TryUpgrade()); err != nil {
 		c.t.Fatal(err)
 	}

@@ -51,7 +51,7 @@ type storage struct {
 	repairer *repair.Repairer
 	comparer repair.Comparer
 	scrubber *segstore.Scrubber
-	checks   sync.WaitGroup // runs comparer, scrubber, keeper and files
+	checks   sync.WaitGroup // runs comparer, scrubber, keeper, files and followFormat
 
 	alarm     diskAlarm
 	peerDisks peerDisks
@@ -135,6 +135,7 @@ func (s *storage) beginEmpty() {
 // follow starts the replicas that the catalog places here, and their repair.
 func (s *storage) follow(ctx context.Context, meta *cluster.Cluster, network *network) {
 	s.hosting.Follow(meta)
+	s.checks.Go(func() { s.followFormat(ctx, meta) })
 	_, watched := s.replicas.Disk()
 	s.keeper.Store(keeper.New(keeper.Config{Cluster: meta, Store: s.store, Host: s.hosting, DiskWatched: watched, Log: s.log}))
 	s.checks.Go(func() { s.keeper.Load().Run(ctx) })

@@ -155,7 +155,7 @@ func TestJournal_damage(t *testing.T) {
 		{"flipped middle", func(b []byte) []byte { b[60] ^= 1; return b }, true},
 		{"flipped last", func(b []byte) []byte { b[len(b)-3] ^= 1; return b }, true},
 		{"empty", func([]byte) []byte { return nil }, true},
-		{"another's", func(b []byte) []byte { return journal.AppendBegin(nil, 99)[:20] }, true},
+		{"another's", func(b []byte) []byte { return journal.AppendBegin(nil, journal.Format1, 99)[:20] }, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := memFixture(t)
@@ -203,7 +203,7 @@ func TestJournal_damage(t *testing.T) {
 	t.Run("newer version", func(t *testing.T) {
 		f := memFixture(t)
 		f.must(f.store.Close())
-		b := journal.AppendBegin(nil, 7)
+		b := journal.AppendBegin(nil, journal.Newest, 7)
 		f.must(f.fs.(*vfs.Mem).Edit(journalOf(t, f.store), func([]byte) []byte {
 			body := bytes.Clone(b[8:])
 			body[7]++
@@ -331,7 +331,7 @@ func TestJournal_failedSyncBeforeTheEnd(t *testing.T) {
 }
 
 func FuzzJournal(f *testing.F) {
-	b := journal.AppendBegin(nil, 5)
+	b := journal.AppendBegin(nil, journal.Format1, 5)
 	f.Add(bytes.Clone(b))
 	b = journal.AppendState(b, 5, testIncarnation, 24, &journal.StreamState{Promise: 3})
 	f.Add(journal.AppendGone(b, 5, testIncarnation, 24))

@@ -105,6 +105,10 @@ func NewStore(o Options) (*Store, error) {
 }
 
 func (s *Store) open() error {
+	// This comes first, or the files of a later release would go to quarantine.
+	if err := journal.CheckFormat(s.fs, s.dir); err != nil {
+		return err
+	}
 	if err := s.makeDir(); err != nil {
 		return err
 	}

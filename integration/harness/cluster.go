@@ -51,6 +51,17 @@ func NewCluster(t testing.TB, n int, args ...string) *Cluster {
 // this machine other than loopback, as they would between machines.
 func StartClusterAt(t testing.TB, host string, n int, args ...string) *Cluster {
 	t.Helper()
+	return startCluster(t, onHost(t, host, n), sharedSecret, args)
+}
+
+// NewClusterAt is StartClusterAt without the start.
+func NewClusterAt(t testing.TB, host string, n int, args ...string) *Cluster {
+	t.Helper()
+	return prepareCluster(t, onHost(t, host, n), sharedSecret, args)
+}
+
+func onHost(t testing.TB, host string, n int) []place {
+	t.Helper()
 	places := onLoopback(t, n, nil)
 	for i := range places {
 		p := &places[i]
@@ -59,7 +70,7 @@ func StartClusterAt(t testing.TB, host string, n int, args ...string) *Cluster {
 			*at = net.JoinHostPort(host, port)
 		}
 	}
-	return startCluster(t, places, sharedSecret, args)
+	return places
 }
 
 // StartClusterIn is StartCluster with a data directory given for each node.
@@ -139,8 +150,9 @@ func prepareCluster(t testing.TB, places []place, prove identity, args []string)
 	for i, p := range places {
 		name := nodeName(i)
 		where := []string{"--node-addr", p.node, "--node-advertised", p.advertised, "--gossip-addr", p.gossip, "--advertised-host", p.host}
-		common := []string{
-			"--node-name", name, "--bootstrap-expect", fmt.Sprint(len(places)), "--join", strings.Join(join, ","),
+		common := []string{"--node-name", name, "--bootstrap-expect", fmt.Sprint(len(places))}
+		if len(places) > 1 { // a single node with --join would wait for others
+			common = append(common, "--join", strings.Join(join, ","))
 		}
 		c.Nodes = append(c.Nodes, &Node{
 			t: t, Name: name, DataDir: cmp.Or(p.dir, filepath.Join(dir, name)), log: &lockedBuffer{}, command: "server",

@@ -8,7 +8,6 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
-	"github.com/millrace/millrace/segstore/segfile"
 )
 
 // Aside says why a replica receives chunks but counts towards no majority.
@@ -55,7 +54,7 @@ type StreamState struct {
 }
 
 const (
-	magic       = 0xD34D4A01 // D3 'M' 'J', version 1
+	magic       = 0xD34D4A00 // D3 'M' 'J'; the last byte is Format.Version
 	headLength  = 4 + 8
 	kindHead    = 1
 	kindState   = 2
@@ -72,7 +71,7 @@ var ErrDamaged = errors.New("segstore: node journal is damaged")
 // (manifest.AppendFrame). The id in the first record seeds the CRCs of all others. The first
 // record's own seed is 0.
 //
-//	begin  1 0 0 0 | magic u32 | id u64
+//	begin  1 major minor patch | magic u32 | id u64
 //	state  2 aside 0 0 | incarnation u64 | synced u64 | promise u64 |
 //	       commit u64 | mark u64 | registration u64
 //	gone   3 0 0 0 | incarnation u64 | synced u64
@@ -80,11 +79,12 @@ var ErrDamaged = errors.New("segstore: node journal is damaged")
 // A state record is complete, so a stream's last one counts. synced is the length of the
 // file that was durable when the record was written. Decode needs it to tell a torn write
 // from damage: one sync covers many records, and a power loss may keep any of them.
-func AppendBegin(dst []byte, id chunk.Incarnation) []byte {
+func AppendBegin(dst []byte, f Format, id chunk.Incarnation) []byte {
 	be := binary.BigEndian
 	b := make([]byte, 0, beginLength)
-	b = append(b, kindHead, 0, 0, 0)
-	b = be.AppendUint32(b, magic)
+	b = append(b, kindHead)
+	b = append(b, f.Release[:]...)
+	b = be.AppendUint32(b, magic|uint32(f.Version))
 	b = be.AppendUint64(b, uint64(id))
 	return manifest.AppendFrame(dst, 0, b)
 }
@@ -139,25 +139,31 @@ func syncedBytes(body []byte, at int) int {
 	return int(min(synced, math.MaxInt32)) - recordsStart
 }
 
+// decodeBegin reads the first record, which has the same layout in every format.
+func decodeBegin(b []byte) (f Format, id chunk.Incarnation, err error) {
+	if len(b) < recordsStart {
+		return f, 0, fmt.Errorf("%w: %d bytes", ErrDamaged, len(b))
+	}
+	head, _, err := manifest.Frames(0, b[:recordsStart], 0, bodyLength, manifest.AllBefore)
+	if err != nil || len(head) != 1 || len(head[0]) != beginLength || head[0][0] != kindHead {
+		return f, 0, fmt.Errorf("%w: first record", ErrDamaged)
+	}
+	m := binary.BigEndian.Uint32(head[0][4:])
+	f = Format{Version: uint8(m), Release: [3]uint8(head[0][1:])}
+	if m&^0xff != magic || f.Version == 0 {
+		return f, 0, fmt.Errorf("%w: magic %08x", ErrDamaged, m)
+	}
+	return f, chunk.Incarnation(binary.BigEndian.Uint64(head[0][8:])), f.check()
+}
+
 // Decode reads a whole journal. The bytes after good are a torn append. Errors: ErrDamaged,
 // segfile.ErrVersion.
 func Decode(b []byte) (id chunk.Incarnation, states map[chunk.Incarnation]StreamState, good int, err error) {
 	be := binary.BigEndian
 	const first = recordsStart
-	if len(b) < first {
-		return 0, nil, 0, fmt.Errorf("%w: %d bytes", ErrDamaged, len(b))
+	if _, id, err = decodeBegin(b); err != nil {
+		return 0, nil, 0, err
 	}
-	head, _, err := manifest.Frames(0, b[:first], 0, bodyLength, manifest.AllBefore)
-	if err != nil || len(head) != 1 || len(head[0]) != beginLength || head[0][0] != kindHead {
-		return 0, nil, 0, fmt.Errorf("%w: first record", ErrDamaged)
-	}
-	switch m := be.Uint32(head[0][4:]); {
-	case m > magic && m|0xff == magic|0xff:
-		return 0, nil, 0, fmt.Errorf("%w: journal %08x", segfile.ErrVersion, m)
-	case m != magic:
-		return 0, nil, 0, fmt.Errorf("%w: magic %08x", ErrDamaged, m)
-	}
-	id = chunk.Incarnation(be.Uint64(head[0][8:]))
 	bodies, good, err := manifest.Frames(id, b[first:], first, bodyLength, syncedBytes)
 	if err != nil {
 		return 0, nil, 0, fmt.Errorf("%w: %w", ErrDamaged, err)

@@ -12,7 +12,7 @@ import (
 // record that was written once they were durable.
 func TestJournal_rotInRecordsOfOneSync(t *testing.T) {
 	const id = 5
-	begin := AppendBegin(nil, id)
+	begin := AppendBegin(nil, Format1, id)
 	first := AppendState(bytes.Clone(begin), id, 1, int64(len(begin)), &StreamState{Promise: 3})
 	second := AppendState(bytes.Clone(first), id, 2, int64(len(begin)), &StreamState{Promise: 3})
 	later := AppendGone(bytes.Clone(second), id, 2, int64(len(second)))
@@ -45,7 +45,7 @@ func TestJournal_rotInRecordsOfOneSync(t *testing.T) {
 // single set bit, is torn if that end is zero, and no damage: the journal stays.
 func TestJournal_tornToOneBit(t *testing.T) {
 	const id = 7
-	b := AppendBegin(nil, id)
+	b := AppendBegin(nil, Format1, id)
 	states := 0
 	for end := 0; end <= 1024; states++ {
 		b = AppendState(b, id, chunk.Incarnation(1+states), int64(len(b)), &StreamState{Promise: 3, Registration: 2})

@@ -33,6 +33,7 @@ type Journal struct {
 
 	// mu guards everything below.
 	mu     sync.Mutex
+	format Format
 	id     chunk.Incarnation
 	states map[chunk.Incarnation]StreamState
 	file   *file
@@ -81,7 +82,7 @@ type Options struct {
 // sets every stream aside, and Lost returns the reason.
 func Open(o Options) (*Journal, error) {
 	fsys, streams := o.FS, o.Streams
-	j := &Journal{fs: fsys, dir: path.Join(o.DataDir, segfile.JournalDir), syncer: o.Syncer, restored: o.Restored}
+	j := &Journal{fs: fsys, dir: path.Join(o.DataDir, segfile.JournalDir), syncer: o.Syncer, restored: o.Restored, format: Format1}
 	if err := fsys.MkdirAll(j.dir, segfile.DirPerm); err != nil {
 		return nil, err
 	}
@@ -104,6 +105,7 @@ func Open(o Options) (*Journal, error) {
 	if err != nil {
 		return nil, err
 	}
+	j.format, _, _ = decodeBegin(b) // Decode has checked it
 	// The bytes that were read may never have reached the disk: the process may have died
 	// before they were synced, or after a failed sync, when the system takes the pages for
 	// clean. Writing them again also removes a torn end.
@@ -321,7 +323,7 @@ func (j *Journal) live() int64 {
 // rewrite atomically replaces the file with one that holds only the current states. So each
 // record may declare everything before it durable.
 func (j *Journal) rewrite() error {
-	b := AppendBegin(nil, j.id)
+	b := AppendBegin(nil, j.format, j.id)
 	for _, inc := range slices.Sorted(maps.Keys(j.states)) {
 		s := j.states[inc]
 		b = AppendState(b, j.id, inc, int64(len(b)), &s)

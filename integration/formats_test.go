@@ -1,0 +1,209 @@
+package integration
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/segstore/journal"
+)
+
+var recordRelease = flag.String("record-release", "", "keep data directories of MILLRACE_RELEASED under this name, such as 0.2")
+
+// releasesDir has a folder for each release. An archive in it holds a data directory for each
+// node. The JSON file beside it holds what the release itself answered about that data.
+const releasesDir = "testdata/releases"
+
+var releasedLayouts = map[string]int{"single": 1, "cluster": 3}
+
+func runTar(t *testing.T, args ...string) {
+	t.Helper()
+	if out, err := exec.Command("tar", args...).CombinedOutput(); err != nil {
+		t.Fatalf("tar %v: %v: %s", args, err, out)
+	}
+}
+
+// ordersOf connects to the leader of the stream "orders".
+func ordersOf(t *testing.T, c *harness.Cluster) *releasedData {
+	t.Helper()
+	if err := c.AwaitLevel("orders"); err != nil {
+		t.Fatal(err)
+	}
+	d := newReleasedData(t, c.Leader("orders"))
+	t.Cleanup(d.conn.Abort)
+	return d
+}
+
+func (d *releasedData) lookAsJSON() string {
+	text, err := json.MarshalIndent(d.look(), "", "  ")
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	return string(text) + "\n"
+}
+
+// TestFormats_record adds a release to releasesDir; see section 11 of segstore/FORMAT.md.
+func TestFormats_record(t *testing.T) {
+	if *recordRelease == "" {
+		t.Skip("needs -record-release")
+	}
+	into := filepath.Join(releasesDir, *recordRelease)
+	if err := os.Mkdir(into, 0o755); err != nil { // the data of a release never changes
+		t.Fatal(err)
+	}
+	for layout, nodes := range releasedLayouts {
+		// Nodes dial the addresses in their data at a start. No other test listens on this host.
+		c := harness.NewClusterAt(t, "127.0.77.1", nodes, describeSettings...)
+		for _, n := range c.Nodes {
+			n.Use(harness.Released(t))
+		}
+		c.Restart(c.Nodes...)
+		newReleasedData(t, c.Nodes[0]).fill()
+		d := ordersOf(t, c)
+		d.joinGroup()
+		if err := os.WriteFile(filepath.Join(into, layout+".json"), []byte(d.lookAsJSON()), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		args := []string{"-czf", filepath.Join(into, layout+".tar.gz"), "--numeric-owner", "-C", filepath.Dir(c.Nodes[0].DataDir), c.Nodes[0].Name}
+		for _, n := range c.Nodes[1:] {
+			n.Kill()
+			args = append(args, n.Name)
+		}
+		c.Nodes[0].Stop()
+		runTar(t, args...)
+	}
+}
+
+// The data of every release opens with all its contents, before and after its format is raised.
+func TestSafety_formatsOfAllReleases(t *testing.T) {
+	harness.Safety(t)
+	t.Parallel()
+	releases, err := os.ReadDir(releasesDir)
+	if err != nil || len(releases) == 0 {
+		t.Fatalf("no release is recorded (%v)", err)
+	}
+	for _, release := range releases {
+		for layout, nodes := range releasedLayouts {
+			t.Run(release.Name()+" "+layout, func(t *testing.T) {
+				t.Parallel()
+				openRecorded(t, filepath.Join(releasesDir, release.Name(), layout), nodes)
+			})
+		}
+	}
+}
+
+func openRecorded(t *testing.T, path string, nodes int) {
+	want, err := os.ReadFile(path + ".json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	// Retention has passed the recorded offsets, so they would expire after the usual grace.
+	c := harness.NewCluster(t, nodes, "MILLRACE_TRACKING__GRACE=10Y")
+	runTar(t, "-xzf", path+".tar.gz", "--no-same-owner", "-C", filepath.Dir(c.Nodes[0].DataDir))
+	start := func() *releasedData {
+		c.Restart(c.Nodes...)
+		d := ordersOf(t, c)
+		if diff := cmp.Diff(string(want), d.lookAsJSON()); diff != "" {
+			t.Fatalf("the data differs (-release +now):\n%s", diff)
+		}
+		return d
+	}
+	start()
+	for _, n := range c.Nodes {
+		eventually(t, n.Name+" has raised its format", func() bool { return formatOf(t, n) == journal.Newest.Version })
+	}
+	for _, n := range c.Nodes {
+		n.Kill()
+	}
+	d := start()
+	last := d.lastOffset()
+	d.publishAs("writer", 101)
+	if now := d.lastOffset(); now != last+1 {
+		t.Errorf("one new message took the last offset from %d to %d", last, now)
+	}
+}
+
+func journalPath(n *harness.Node) string { return filepath.Join(n.DataDir, "journal", "JOURNAL") }
+
+// formatOf reads the version of a data directory as docs/upgrade.md describes it.
+func formatOf(t *testing.T, n *harness.Node) uint8 {
+	t.Helper()
+	b, err := os.ReadFile(journalPath(n))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b[15]
+}
+
+// fingerprints describes every entry of a directory by its mode, time and content.
+func fingerprints(t *testing.T, dir string) map[string]string {
+	t.Helper()
+	all := map[string]string{}
+	err := filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
+		var content []byte
+		if err == nil && !info.IsDir() {
+			content, err = os.ReadFile(path)
+		}
+		if err == nil {
+			all[path] = fmt.Sprintf("%v %v %x", info.Mode(), info.ModTime(), sha256.Sum256(content))
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return all
+}
+
+func refusesUnchanged(t *testing.T, n *harness.Node, start func() error, why string) {
+	t.Helper()
+	before := fingerprints(t, n.DataDir)
+	if err := start(); err == nil || !strings.Contains(n.LogSinceStart(), why) {
+		t.Fatalf("the start ended with %v, want a refusal with %q:\n%s", err, why, n.LogSinceStart())
+	}
+	if diff := cmp.Diff(before, fingerprints(t, n.DataDir)); diff != "" {
+		t.Errorf("the refused start has changed the data:\n%s", diff)
+	}
+}
+
+// refusedByRelease is what the last release says about a raised data directory.
+const refusedByRelease = "written by a newer version of the format"
+
+func TestSafety_formatsRefuseADowngrade(t *testing.T) {
+	harness.Safety(t)
+	t.Parallel()
+	n := harness.StartReleased(t)
+	upgrade := func() {
+		if err := n.TryUpgrade(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	harness.Run(t, "stream", "create", "s", "--addr", n.HTTP)
+	n.Stop()
+	upgrade()
+	fillAndDelete(t, n, "s", 50)
+	n.Stop()
+	refusesUnchanged(t, n, n.TryDowngrade, refusedByRelease)
+	upgrade()
+	harness.Run(t, "stream", "undelete", "s", "--addr", n.HTTP)
+	wantFilled(t, n, "s", 50)
+	n.Stop()
+
+	future := journal.AppendBegin(nil, journal.Format{Version: journal.Newest.Version + 1, Release: [3]uint8{7, 1, 0}}, 1)
+	for _, file := range []string{journalPath(n), filepath.Join(n.DataDir, "streams", "of-a-later-release")} {
+		if err := os.WriteFile(file, future, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	refusesUnchanged(t, n, n.TryRestart, "upgrade this node to 7.1.0 or later")
+}

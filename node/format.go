@@ -1,0 +1,39 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/journal"
+)
+
+// formatFor returns the format of the data directory that goes with a version of the metadata.
+func formatFor(agreed int) journal.Format {
+	if agreed >= catalog.Release02 {
+		return journal.Format2
+	}
+	return journal.Format1
+}
+
+// followFormat raises the data directory's format once every member is upgraded. Until then
+// the node can go back to the previous release.
+func (s *storage) followFormat(ctx context.Context, meta *cluster.Cluster) {
+	j := s.store.Journal()
+	for was, running, warned := j.Format(), true, false; was != journal.Newest; running = sleep(ctx, time.Second) {
+		switch err := j.Raise(formatFor(meta.View().Agreed())); {
+		case err == nil && j.Format() != was:
+			was = j.Format()
+			if !s.beganEmpty {
+				s.log.Info("all nodes are upgraded: the data directory has a new format, which older releases refuse", "format", was.Version)
+			}
+		case err != nil && !warned:
+			warned = true
+			s.log.Warn("the data directory's format could not be raised; it is tried again", "error", err)
+		}
+		if !running {
+			return // after a last look, because the version may have risen just before the stop
+		}
+	}
+}

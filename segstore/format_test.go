@@ -1,0 +1,91 @@
+package segstore
+
+import (
+	"encoding/hex"
+	"errors"
+	"maps"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/millrace/millrace/segstore/journal"
+	"github.com/millrace/millrace/segstore/vfs"
+)
+
+func TestFormat_raiseSurvivesCrashes(t *testing.T) {
+	f, intact := closedFixture(t)
+	seen := map[journal.Format]bool{}
+	f.afterEachCrash(func() error { return f.store.Journal().Raise(journal.Format2) }, func(after *fixture) {
+		seen[after.store.Journal().Format()] = true
+		after.must(after.store.Journal().Raise(journal.Format2))
+		intact(after)
+	})
+	if len(seen) != 2 {
+		t.Errorf("the crashes left the formats %v, want the old and the new one", seen)
+	}
+	f.must(f.store.Journal().Raise(journal.Format1))
+	for range 2 { // each start rewrites the journal
+		if f.powerOff(); f.store.Journal().Format() != journal.Format2 {
+			t.Error("the format has fallen back")
+		}
+	}
+}
+
+// Whichever step of a raise fails, a promise that is made afterwards must last.
+func TestFormat_raiseFails(t *testing.T) {
+	for step := 0; ; step++ {
+		mem := vfs.NewMem()
+		faulty := vfs.NewFaulty(mem)
+		s, err := NewStore(Options{FS: faulty, Dir: "data"})
+		must(t, err)
+		rule := faulty.Add(vfs.Rule{Ops: vfs.OpChange | vfs.OpOpen, After: step, Times: 1, Fault: vfs.Fault{Err: syscall.ENOSPC}})
+		failure := s.Journal().Raise(journal.Format2)
+		struck := faulty.Hits(rule) > 0
+		faulty.Lift(rule)
+		must(t, awaited(func(done func(error)) { s.Journal().Promise(1, 7, done) }))
+		after, err := NewStore(Options{FS: mem.Crash(vfs.Policy{}, vfs.Seeded(1)), Dir: "data"})
+		must(t, err)
+		if state, _ := after.Journal().State(1); state.Promise != 7 || after.Journal().Format() != journal.Format2 {
+			t.Errorf("step %d (%v): %+v in format %v", step, failure, state, after.Journal().Format())
+		}
+		must(t, errors.Join(s.Close(), after.Close()))
+		if !struck {
+			return
+		}
+	}
+}
+
+func TestFormat_futureDirectoryStaysUntouched(t *testing.T) {
+	f := memFixture(t)
+	f.must(f.store.Journal().Raise(journal.Format{Version: 9, Release: [3]uint8{1, 4, 0}}))
+	f.must(f.store.Close())
+	f.must(vfs.WriteFileSynced(f.fs, f.dir+"/streams/of-a-later-release", []byte("x"), 0o600))
+	files := func() map[string]string {
+		all := map[string]string{}
+		f.fs.(*vfs.Mem).Walk(func(name string, content []byte) { all[name] = string(content) })
+		return all
+	}
+	before := files()
+	if _, err := NewStore(Options{FS: f.fs, Dir: f.dir}); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "to 1.4.0 or later") {
+		t.Errorf("got %v", err)
+	}
+	if !maps.Equal(before, files()) {
+		t.Error("the directory has changed")
+	}
+}
+
+func TestFormat_firstRecord(t *testing.T) {
+	begin := journal.AppendBegin(nil, journal.Format2, 0x1122334455667788)
+	page, err := os.ReadFile("FORMAT.md")
+	if err != nil || !strings.Contains(strings.ReplaceAll(string(page), " ", ""), hex.EncodeToString(begin)) {
+		t.Errorf("FORMAT.md lacks %x (%v)", begin, err)
+	}
+	for bit := range 8 * len(begin) { // damage must not pass for a newer format
+		begin[bit/8] ^= 1 << (bit % 8)
+		if _, _, _, err := journal.Decode(begin); !errors.Is(err, journal.ErrDamaged) {
+			t.Errorf("bit %d flipped: %v", bit, err)
+		}
+		begin[bit/8] ^= 1 << (bit % 8)
+	}
+}

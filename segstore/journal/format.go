@@ -1,0 +1,73 @@
+package journal
+
+import (
+	"errors"
+	"fmt"
+	"path"
+
+	"github.com/millrace/millrace/segstore/segfile"
+	"github.com/millrace/millrace/segstore/vfs"
+)
+
+// Format is the version of the whole data directory. The journal's first record holds it,
+// because every release reads that record before it opens a log or the metadata.
+type Format struct {
+	Version uint8
+	// Release is the major, minor and patch number of the first release that reads Version.
+	// An older program can thus name the release to install.
+	Release [3]uint8
+}
+
+// The formats. A new journal has Format1, so that a node can go back until Raise is called.
+var (
+	Format1 = Format{Version: 1}
+	// Format2 adds Release. Its directory may hold the folders of deleted streams, and
+	// metadata that release 0.1 can't read.
+	Format2 = Format{2, [3]uint8{0, 2, 0}}
+
+	// Newest is the last format that this program reads.
+	Newest = Format2
+)
+
+func (f Format) check() error {
+	if f.Version <= Newest.Version {
+		return nil
+	}
+	return fmt.Errorf("%w: the directory has format %d, and this program reads up to %d: upgrade this node to %d.%d.%d or later",
+		segfile.ErrVersion, f.Version, Newest.Version, f.Release[0], f.Release[1], f.Release[2])
+}
+
+// CheckFormat returns a segfile.ErrVersion if a data directory is too new for this program.
+// It writes nothing, and leaves all other problems to Open.
+func CheckFormat(fsys vfs.FS, dataDir string) error {
+	b, _ := vfs.ReadFile(fsys, path.Join(dataDir, segfile.JournalDir, segfile.JournalName))
+	if _, _, err := decodeBegin(b); errors.Is(err, segfile.ErrVersion) {
+		return err
+	}
+	return nil
+}
+
+// Format returns the format that the journal writes.
+func (j *Journal) Format() Format {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.format
+}
+
+// Raise durably moves the directory to a newer format, and never to an older one. A crash
+// leaves the old journal or the new one, with the same states. It may be retried.
+func (j *Journal) Raise(to Format) error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	switch {
+	case j.closed:
+		return segfile.ErrClosed
+	case to.Version > j.format.Version:
+		j.format = to
+	case !j.suspect:
+		return nil
+	}
+	err := j.rewrite()
+	j.suspect = err != nil // the new file may have replaced the open one
+	return err
+}
