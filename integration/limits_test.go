@@ -104,7 +104,7 @@ func TestLimits_page(t *testing.T) {
 		at := slices.IndexFunc(rows, func(r limitRow) bool { return r.setting == s.Key })
 		number, isNumber := s.Value.(float64)
 		value := int64(number)
-		if text, ok := s.Value.(string); ok && strings.HasSuffix(s.Key, "_timeout") {
+		if text, ok := s.Value.(string); ok && (at >= 0 || strings.HasSuffix(s.Key, "_timeout")) {
 			value, isNumber = limitValue(text)
 		}
 		switch {
