@@ -18,6 +18,7 @@ import (
 // stream begins and ends; a reference that is declared on one node ends its
 // publisher on another.
 func TestCluster_clientsAnywhere(t *testing.T) {
+	harness.Case(t)
 	c := newClusterTest(t)
 	for _, s := range c.streams {
 		s.traffic = harness.StartTrafficAnywhere(c.cluster.Addrs(), s.name, s.ledger, 1, clusterPublishers)

@@ -3,14 +3,10 @@ package integration
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"os"
-	"path/filepath"
-	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -18,7 +14,7 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
-	"github.com/millrace/millrace/segstore/segfile"
+	"github.com/millrace/millrace/wire"
 )
 
 // Three real processes. After every test here the replicas must be the same on
@@ -28,10 +24,10 @@ const (
 	// gapMax is the longest time that publishers may be without a confirm when
 	// any node dies.
 	gapMax = 3 * time.Second
+	// usableWithin is how soon a cluster must serve again after a fault (V23).
+	usableWithin = 30 * time.Second
 	// startMax is how long three nodes may take to found a cluster.
 	startMax = 5 * time.Second
-	// clusterKillsDefault is for `go test ./...`; make cluster-test has more.
-	clusterKillsDefault = 2
 )
 
 // clusterTest is three nodes and a stream for each, led by different ones as far
@@ -197,6 +193,44 @@ func (c *clusterTest) read(n *harness.Node, s *clusterStream) {
 	}
 }
 
+// readAll reads up to the offset end.
+func readAll(ctx context.Context, conn *client.Conn, stream string, end uint64, ledger *harness.Ledger) (*harness.Reading, error) {
+	reading := ledger.Read()
+	if end == 0 {
+		return reading, nil
+	}
+	done := make(chan error, 1)
+	var once sync.Once
+	finish := func(err error) { once.Do(func() { done <- err }) }
+	_, err := conn.Subscribe(ctx, client.ConsumerConfig{
+		Stream: stream, Offset: wire.OffsetSpec{Type: wire.OffsetFirst}, Ended: finish,
+		Deliver: func(d *client.Delivery) {
+			for record, err := range d.Records() {
+				if err != nil {
+					finish(err)
+					return
+				}
+				if reading.Next() < end {
+					reading.Record(uint64(record.Offset), record.Message)
+				}
+			}
+			if reading.Next() >= end {
+				finish(nil)
+			}
+		},
+	})
+	if err != nil {
+		return nil, err
+	}
+	select {
+	case err := <-done:
+		conn.Close() // Deliver runs no more
+		return reading, err
+	case <-ctx.Done():
+		return nil, fmt.Errorf("at offset %d of %d: %w", reading.Next(), end, ctx.Err())
+	}
+}
+
 // number reads a count from the environment.
 func number(t *testing.T, key string, otherwise int) int {
 	t.Helper()
@@ -211,65 +245,6 @@ func number(t *testing.T, key string, otherwise int) int {
 	return n
 }
 
-// TestCluster_kills kills nodes under load by kill -9: in turn the one that leads
-// the metadata and a stream too, another leader of a stream, and the one that
-// leads the metadata alone.
-func TestCluster_kills(t *testing.T) {
-	c := newClusterTest(t)
-	c.start()
-	kills := number(t, "CLUSTER_KILLS", clusterKillsDefault)
-	worst := map[string]time.Duration{}
-	for i := range kills {
-		victim, who := c.cluster.MetaLeader(), "metadata leader"
-		switch i % 3 {
-		case 1:
-			for _, s := range c.streams {
-				if leader := c.cluster.Leader(s.name); leader != victim {
-					victim, who = leader, "stream leader"
-					break
-				}
-			}
-		case 2:
-			for _, s := range c.streams {
-				if c.cluster.Leader(s.name) == victim {
-					c.move(s, c.cluster.Others(victim)[0])
-				}
-			}
-			c.flows()
-		}
-		led := 0
-		for _, s := range c.streams {
-			if c.cluster.Leader(s.name) == victim {
-				led++
-			}
-		}
-		if who == "metadata leader" && led > 0 {
-			who = "leader of metadata and stream"
-		}
-		c.gap()
-		killed := time.Now()
-		for _, s := range c.streams {
-			s.traffic.Killed(killed)
-		}
-		victim.Kill()
-		c.flows()
-		gap := c.gap()
-		worst[who] = max(worst[who], gap)
-		t.Logf("kill %d: %s, the %s of %d streams: longest gap %d ms", i+1, victim.Name, who, led, gap.Milliseconds())
-		if gap > gapMax {
-			t.Errorf("the longest gap is %v", gap)
-		}
-		c.cluster.Restart(victim)
-		for _, s := range c.streams {
-			c.level(s)
-		}
-	}
-	for who, gap := range worst {
-		t.Logf("FIGURE cluster kills: %s killed by kill -9: longest gap %d ms, goal %d ms", who, gap.Milliseconds(), gapMax.Milliseconds())
-	}
-	c.finish()
-}
-
 // level waits until all nodes have a replica again that follows: two of three
 // must never be enough twice in a row.
 func (c *clusterTest) level(s *clusterStream) {
@@ -277,74 +252,6 @@ func (c *clusterTest) level(s *clusterStream) {
 	if err := c.cluster.AwaitFollowed(s.name); err != nil {
 		c.t.Fatal(err)
 	}
-}
-
-// TestCluster_pause stops nodes by SIGSTOP for ten seconds, as a machine that
-// hangs would, and lets them go on: they must notice that they lead no more.
-func TestCluster_pause(t *testing.T) {
-	pauses := number(t, "CLUSTER_PAUSES", 0)
-	if pauses == 0 {
-		t.Skip("pauses take long; make cluster-long has them")
-	}
-	c := newClusterTest(t)
-	c.start()
-	worst := time.Duration(0)
-	for i := range pauses {
-		victim := c.cluster.MetaLeader()
-		if i%2 == 1 {
-			victim = c.cluster.Leader(c.streams[i%len(c.streams)].name)
-		}
-		c.gap()
-		paused := time.Now()
-		for _, s := range c.streams {
-			s.traffic.Killed(paused)
-		}
-		victim.Pause()
-		c.flows()
-		gap := c.gap()
-		worst = max(worst, gap)
-		t.Logf("pause %d: %s: longest gap %d ms", i+1, victim.Name, gap.Milliseconds())
-		if gap > gapMax {
-			t.Errorf("the longest gap is %v", gap)
-		}
-		time.Sleep(time.Until(paused.Add(10 * time.Second)))
-		victim.Continue()
-		for _, s := range c.streams {
-			c.level(s)
-		}
-	}
-	t.Logf("FIGURE cluster pauses: %d nodes stopped by SIGSTOP for 10 s: longest gap %d ms, goal %d ms", pauses, worst.Milliseconds(), gapMax.Milliseconds())
-	c.finish()
-}
-
-// TestCluster_killAll kills all nodes at once, and starts them again.
-func TestCluster_killAll(t *testing.T) {
-	rounds := number(t, "CLUSTER_KILL_ALL", 1)
-	c := newClusterTest(t)
-	c.start()
-	slowest := time.Duration(0)
-	for range rounds {
-		c.flows()
-		window := c.window()
-		killed := time.Now()
-		for _, s := range c.streams {
-			s.traffic.KilledAll(killed, window)
-		}
-		var all sync.WaitGroup
-		for _, n := range c.cluster.Nodes {
-			all.Go(n.Kill)
-		}
-		all.Wait()
-		begin := time.Now()
-		c.cluster.Restart(c.cluster.Nodes...)
-		slowest = max(slowest, time.Since(begin))
-		c.flows()
-		for _, s := range c.streams {
-			c.level(s)
-		}
-	}
-	t.Logf("FIGURE cluster kill -9 of all nodes at once: %d times; all are ready again after %d ms at most", rounds, slowest.Milliseconds())
-	c.finish()
 }
 
 // window is how far stored offsets may fall back when all nodes die.
@@ -380,61 +287,6 @@ func (c *clusterTest) moveBy(asked *harness.Node, s *clusterStream, to *harness.
 	}
 }
 
-// TestCluster_refills takes from one node what it holds: a bit flips in a sealed
-// segment of one stream, and the folder of another is lost. The segment is
-// fetched from a peer, the replica is entered anew and filled, and both count
-// again: another node dies, and all goes on.
-func TestCluster_refills(t *testing.T) {
-	c := newClusterTest(t)
-	c.start()
-	victim := c.cluster.Others(c.cluster.MetaLeader())[0]
-	flipped, emptied := c.streams[0], c.streams[1]
-	folder := func(s *clusterStream) string {
-		return filepath.Join(victim.DataDir, "streams", segfile.Hash(s.name)+"-"+c.figures(victim, s).Incarnation)
-	}
-	flip, empty := folder(flipped), folder(emptied)
-	c.until("a segment is sealed", func() bool { return c.figures(victim, flipped).Segments > 1 })
-	victim.Stop()
-	files, err := filepath.Glob(filepath.Join(flip, "*.seg"))
-	if err != nil || len(files) < 2 {
-		t.Fatalf("segments %v, %v", files, err)
-	}
-	slices.Sort(files)
-	if err := errors.Join(harness.Flip(files[0], 8*200), os.RemoveAll(empty)); err != nil {
-		t.Fatal(err)
-	}
-	c.cluster.Restart(victim)
-	if status, body, err := victim.Post("/api/v1/streams/%2F/" + flipped.name + "/verify?node=" + victim.Name); err != nil || status != 200 {
-		t.Fatalf("verify: %d, %v: %s", status, err, body)
-	}
-	c.until("the damaged segment is fetched", func() bool {
-		return strings.Contains(victim.Log(), "a damaged segment was fetched") && c.figures(victim, flipped).DamagedSegments == 0
-	})
-	for _, s := range c.streams {
-		c.level(s)
-	}
-	c.until("all replicas count again", func() bool {
-		body, err := victim.Get("/api/v1/cluster")
-		var now admin.Cluster
-		return err == nil && json.Unmarshal(body, &now) == nil && now.Seen && now.UnderReplicated == 0
-	})
-	// With it another node is a majority.
-	dead := c.cluster.Others(victim)[0]
-	c.gap()
-	now := time.Now()
-	for _, s := range c.streams {
-		s.traffic.Killed(now)
-	}
-	dead.Kill()
-	c.flows()
-	t.Logf("FIGURE cluster refill: a flipped bit repaired, a lost folder refilled, then %s killed: longest gap %d ms", dead.Name, c.gap().Milliseconds())
-	c.cluster.Restart(dead)
-	for _, s := range c.streams {
-		c.level(s)
-	}
-	c.finish()
-}
-
 // figures are a node's of a stream.
 func (c *clusterTest) figures(n *harness.Node, s *clusterStream) (f admin.Stream) {
 	c.t.Helper()
@@ -461,6 +313,7 @@ func (c *clusterTest) until(what string, ok func() bool) {
 // TestCluster_behindRetention has a replica away for longer than the others keep
 // what it has: it drops its log and begins where its leader's does.
 func TestCluster_behindRetention(t *testing.T) {
+	harness.Case(t)
 	c := newClusterTest(t)
 	conn := c.dial(c.cluster.Nodes[0])
 	s := &clusterStream{name: "short", ledger: harness.NewLedger()}
@@ -493,10 +346,11 @@ func TestCluster_behindRetention(t *testing.T) {
 // TestCluster_movesWithoutData moves the leader of an idle stream around, with
 // restarts between: epochs without messages must not keep replicas apart.
 func TestCluster_movesWithoutData(t *testing.T) {
+	harness.Case(t)
 	c := newClusterTest(t)
 	s := c.streams[0]
 	c.streams = c.streams[:1]
-	for i := range number(t, "CLUSTER_IDLE_MOVES", 6) {
+	for i := range 6 {
 		from := c.cluster.Leader(s.name)
 		to := c.cluster.Others(from)[i%2]
 		c.until("the leader moves", func() bool {
@@ -513,5 +367,34 @@ func TestCluster_movesWithoutData(t *testing.T) {
 	c.start()
 	c.level(s)
 	t.Logf("FIGURE cluster idle moves: all replicas follow %d ms after the first message", time.Since(begin).Milliseconds())
+	c.finish()
+}
+
+// TestCluster_transferToHungNode asks a leader to move to a node that hangs. The leader
+// goes on serving, and the move ends once the node continues.
+func TestCluster_transferToHungNode(t *testing.T) {
+	harness.LongCase(t)
+	c := newClusterTest(t)
+	c.start()
+	s := c.streams[0]
+	from := c.cluster.Leader(s.name)
+	to := c.cluster.Others(from)[0]
+	if to == c.cluster.MetaLeader() {
+		to = c.cluster.Others(from)[1]
+	}
+	s.traffic.Gap()
+	to.Pause()
+	var move sync.WaitGroup
+	move.Go(func() {
+		if status, body, err := from.Put("/api/v1/streams/%2F/"+s.name+"/leader", admin.LeaderRequest{Node: to.Name}); err != nil || status != 200 {
+			t.Errorf("the move ends with status %d, %v: %s", status, err, body)
+		}
+	})
+	pass(7 * time.Second) // a transfer waits five seconds for its target
+	if leader, gap := c.cluster.Leader(s.name), s.traffic.Gap(); leader != from || gap > gapMax {
+		t.Errorf("%s leads after a gap of %v, and %s led before", leader.Name, gap, from.Name)
+	}
+	to.Continue()
+	move.Wait()
 	c.finish()
 }

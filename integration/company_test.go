@@ -3,7 +3,6 @@ package integration
 import (
 	"encoding/hex"
 	"encoding/json"
-	"math/rand/v2"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -75,53 +74,10 @@ func (c *clusterTest) gathered() time.Duration {
 	return time.Since(begin)
 }
 
-// TestCompany_massRestarts kills five nodes at once and starts them again, each
-// within five seconds.
-func TestCompany_massRestarts(t *testing.T) {
-	rounds := number(t, "MASS_RESTARTS", 0)
-	if rounds == 0 {
-		t.Skip("mass restarts take long; make company-long has them")
-	}
-	c := &clusterTest{t: t, cluster: harness.StartCluster(t, 5)}
-	c.create()
-	seed := rand.Uint64()
-	random := rand.New(rand.NewPCG(seed, 9))
-	t.Logf("the seed is %d", seed)
-	slowest := time.Duration(0)
-	for range rounds {
-		var all sync.WaitGroup
-		for _, n := range c.cluster.Nodes {
-			all.Go(n.Kill)
-		}
-		all.Wait()
-		errs := make([]error, len(c.cluster.Nodes))
-		for i, n := range c.cluster.Nodes {
-			late := time.Duration(random.IntN(5000)) * time.Millisecond // the fault is how they come
-			all.Go(func() {
-				pass(late)
-				errs[i] = n.TryRestart()
-			})
-		}
-		all.Wait()
-		for i, err := range errs {
-			if err != nil {
-				t.Fatalf("node %s: %v", c.cluster.Nodes[i].Name, err)
-			}
-		}
-		slowest = max(slowest, c.gathered())
-	}
-	t.Logf("FIGURE %s: five nodes killed and started %d times, each within 5 s: all see all, and all streams have leaders, %d ms after the last is ready, goal %d ms",
-		t.Name(), rounds, slowest.Milliseconds(), togetherWithin.Milliseconds())
-	c.start()
-	c.finish()
-}
-
 // TestCompany_swappedAddresses has two clusters that share a secret, and names of
 // nodes, and swaps the addresses of one node each.
 func TestCompany_swappedAddresses(t *testing.T) {
-	if number(t, "MASS_RESTARTS", 0) == 0 {
-		t.Skip("two clusters take long; make company-long has them")
-	}
+	harness.LongCase(t)
 	secret := filepath.Join(t.TempDir(), "secret")
 	if err := os.WriteFile(secret, []byte(hex.EncodeToString(make([]byte, 32))+"\n"), 0o600); err != nil {
 		t.Fatal(err)

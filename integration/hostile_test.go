@@ -57,9 +57,7 @@ type hostileTest struct {
 
 func newHostileTest(t *testing.T, start func(testing.TB, int, ...string) *harness.Cluster) *hostileTest {
 	t.Helper()
-	if os.Getenv("HOSTILE") == "" {
-		t.Skip("attacks on processes take long; make hostile-test has them")
-	}
+	harness.LongCase(t)
 	h := &hostileTest{
 		clusterTest: &clusterTest{t: t, cluster: start(t, 3)}, random: rand.New(rand.NewPCG(7, 11)),
 		before: map[*harness.Node]usage{}, logged: map[*harness.Node]int{},

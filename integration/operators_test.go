@@ -27,9 +27,7 @@ type operators struct {
 
 func newOperators(t *testing.T, args ...string) *operators {
 	t.Helper()
-	if os.Getenv("OPERATORS") == "" {
-		t.Skip("clusters of processes take long; make operators-test has them")
-	}
+	harness.Case(t)
 	return &operators{t, harness.StartCluster(t, 3, args...), map[string]int{}}
 }
 

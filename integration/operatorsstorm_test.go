@@ -2,7 +2,6 @@ package integration
 
 import (
 	"context"
-	"os"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -16,9 +15,7 @@ import (
 // with a password that costs 40 ms of a core to prove, all get in, and the node
 // answers others meanwhile. Those that too many others keep out try again.
 func TestOperators_storm(t *testing.T) {
-	if os.Getenv("OPERATORS") == "" {
-		t.Skip("a thousand clients take long; make operators-test has them")
-	}
+	harness.Case(t)
 	const clients = 1000
 	n := harness.Start(t)
 	if status, answer, err := n.Send("POST", "/api/v1/users", map[string]any{"name": "ann", "password": "secret of ann"}); err != nil || status != 201 {

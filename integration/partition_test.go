@@ -14,9 +14,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Three real processes whose talk can be cut, each direction for itself: here by
-// gates that hold what is said, in namespaces_linux_test.go by a network that
-// loses it. While a direction is cut, clients reach every node.
+// These cuts need an exact order of events; `make torture` makes random ones. Proxies
+// hold the traffic between three nodes, and clients reach every node all the time.
 
 const (
 	// cutFor is longer than links, gossip and raft are patient.
@@ -25,25 +24,16 @@ const (
 	// is connected. It holds the time that clients lose with a leader that has
 	// been cut off and does not know.
 	cutGapMax = 10 * time.Second
-	// cutsDefault is for `go test ./...`; make partition-test has all.
-	cutsDefault = 1
 	// uncommittedMax is what a leader without a majority accepts (B7), and
 	// uncommittedSlack what may be on its way when it begins to refuse.
 	uncommittedMax   = 64 << 20
 	uncommittedSlack = 8 << 20
 )
 
-// breakable is a network that can be cut.
-type breakable interface {
-	Cut(from, to *harness.Node)
-	CutBoth(a, b *harness.Node)
-	Heal()
-}
-
 // cutTest is a cluster test with readers on every node.
 type cutTest struct {
 	*clusterTest
-	network  breakable
+	network  *harness.Network
 	watchers map[*clusterStream][]*harness.Watcher
 	seed     maphash.Seed
 }
@@ -52,7 +42,7 @@ type cutTest struct {
 // a majority accepts.
 var strayAllowance = []string{"--stream-unconfirmed-bytes", "134217728"}
 
-func newCutTest(t *testing.T, cluster *harness.Cluster, network breakable) *cutTest {
+func newCutTest(t *testing.T, cluster *harness.Cluster, network *harness.Network) *cutTest {
 	t.Helper()
 	c := &cutTest{
 		clusterTest: &clusterTest{t: t, cluster: cluster}, network: network,
@@ -418,90 +408,6 @@ func (c *cutTest) late() {
 	c.report(fmt.Sprintf("a store held for %d ms while leadership went there and back", held.Milliseconds()), c.gap(), back)
 }
 
-// fromMetadata cuts a stream's leader from the metadata's, and from none
-// of the others.
-func (c *cutTest) fromMetadata() {
-	meta := c.cluster.MetaLeader()
-	leader := c.cluster.Others(meta)[0] // each leads a stream
-	c.through("a stream's leader cut from the metadata's", func() { c.network.CutBoth(meta, leader) })
-}
-
-// mute has nobody hear the leader of a stream.
-func (c *cutTest) mute() {
-	leader := c.cluster.Leader(c.streams[0].name)
-	c.through("a leader that is not heard", func() {
-		for _, n := range c.cluster.Others(leader) {
-			c.network.Cut(leader, n)
-		}
-	})
-}
-
-// deaf has the leader of a stream hear nobody: others write what it says, and it
-// never knows.
-func (c *cutTest) deaf() {
-	leader := c.cluster.Leader(c.streams[0].name)
-	c.through("a leader that hears nothing", func() {
-		for _, n := range c.cluster.Others(leader) {
-			c.network.Cut(n, leader)
-		}
-	})
-}
-
-// muteMetadata and deafMetadata are the same for the node that leads the
-// metadata.
-func (c *cutTest) muteMetadata() {
-	meta := c.cluster.MetaLeader()
-	c.through("the metadata's leader is not heard", func() {
-		for _, n := range c.cluster.Others(meta) {
-			c.network.Cut(meta, n)
-		}
-	})
-}
-
-func (c *cutTest) deafMetadata() {
-	meta := c.cluster.MetaLeader()
-	c.through("the metadata's leader hears nothing", func() {
-		for _, n := range c.cluster.Others(meta) {
-			c.network.Cut(n, meta)
-		}
-	})
-}
-
-// flicker cuts and heals one leader so quickly that links live on, and what was
-// held arrives late. The pauses are the fault: each another length, all shorter
-// than links are patient.
-func (c *cutTest) flicker() {
-	leader := c.cluster.Leader(c.streams[0].name)
-	begin := c.cut(func() {})
-	for i := 0; time.Since(begin) < cutFor; i++ {
-		for _, n := range c.cluster.Others(leader) {
-			if i%2 == 0 {
-				c.network.Cut(leader, n)
-			} else {
-				c.network.Cut(n, leader)
-			}
-		}
-		pass(time.Duration(100+50*(i%8)) * time.Millisecond)
-		c.network.Heal()
-		pass(20 * time.Millisecond)
-	}
-	c.flows()
-	gap := c.gap()
-	back := c.heal()
-	c.report("a leader cut and healed time and again", gap, back)
-}
-
-// through cuts for a while, in which every publisher must get confirms.
-func (c *cutTest) through(what string, how func()) {
-	c.t.Helper()
-	at := c.cut(how)
-	c.flows()
-	lasts(at)
-	c.flows()
-	gap := c.gap()
-	c.report(what, gap, c.heal())
-}
-
 func (c *cutTest) report(what string, gap, back time.Duration) {
 	c.t.Helper()
 	c.t.Logf("FIGURE %s: %s: longest gap %d ms, all follow %d ms after healing", c.t.Name(), what, gap.Milliseconds(), back.Milliseconds())
@@ -510,31 +416,13 @@ func (c *cutTest) report(what string, gap, back time.Duration) {
 	}
 }
 
-// cuts are the ways in which a network breaks.
-var cuts = []struct {
-	name string
-	cut  func(*cutTest)
-}{
-	{"minority", (*cutTest).minority},
-	{"late", (*cutTest).late},
-	{"fromMetadata", (*cutTest).fromMetadata},
-	{"mute", (*cutTest).mute},
-	{"deaf", (*cutTest).deaf},
-	{"muteMetadata", (*cutTest).muteMetadata},
-	{"deafMetadata", (*cutTest).deafMetadata},
-	{"flicker", (*cutTest).flicker},
-	{"apart", (*cutTest).apart},
-}
-
 func TestPartition(t *testing.T) {
-	for i, row := range cuts {
-		if i >= number(t, "PARTITIONS", cutsDefault) {
-			return
-		}
-		t.Run(row.name, func(t *testing.T) {
+	harness.Case(t)
+	for name, cut := range map[string]func(*cutTest){"minority": (*cutTest).minority, "late": (*cutTest).late, "apart": (*cutTest).apart} {
+		t.Run(name, func(t *testing.T) {
 			cluster, network := harness.StartPartitionable(t, 3, strayAllowance...)
 			c := newCutTest(t, cluster, network)
-			row.cut(c)
+			cut(c)
 			c.judge()
 		})
 	}

@@ -20,21 +20,10 @@ import (
 // What replicas of other systems got wrong (CASES.md), shown on three real
 // processes.
 
-// replicaCases is how many rounds such a test has; none in `go test ./...`, which
-// has no time for it.
-func replicaCases(t *testing.T) int {
-	t.Helper()
-	n := number(t, "REPLICA_CASES", 0)
-	if n == 0 {
-		t.Skip("cases of replicas take long; make cluster-test has them")
-	}
-	return n
-}
-
 // TestReplicaCases_restartSendsLittle restarts replicas under a leader that stays:
 // what they have is right, and is not sent again.
 func TestReplicaCases_restartSendsLittle(t *testing.T) {
-	replicaCases(t)
+	harness.Case(t)
 	cluster, network := harness.StartPartitionable(t, 3)
 	c := &clusterTest{t: t, cluster: cluster}
 	c.create()
@@ -71,7 +60,8 @@ func TestReplicaCases_restartSendsLittle(t *testing.T) {
 // commit that clients are told has not gone back, and both queries answer the last
 // value on every node.
 func TestReplicaCases_registersFollowTheLeader(t *testing.T) {
-	rounds := replicaCases(t)
+	harness.Case(t)
+	const rounds = 10
 	c := newClusterTest(t)
 	c.streams = c.streams[:1]
 	s := c.streams[0]
@@ -176,7 +166,7 @@ func (c *clusterTest) judgeRead(s *clusterStream) {
 // replicas while chunks of nearly a megabyte come: each reader gets each chunk
 // whole, in order, over the one connection that it has.
 func TestReplicaCases_readersOfWholeChunks(t *testing.T) {
-	replicaCases(t)
+	harness.Case(t)
 	c := newClusterTest(t)
 	c.streams = c.streams[:1]
 	s := c.streams[0]
@@ -218,7 +208,7 @@ func TestReplicaCases_readersOfWholeChunks(t *testing.T) {
 // and the trailer of a stopped replica, starts it, and has it lead at once: its
 // readers get what was published or an error, and in the end all is whole.
 func TestReplicaCases_damagedReplicaLeads(t *testing.T) {
-	replicaCases(t)
+	harness.Case(t)
 	c := newClusterTest(t)
 	c.streams = c.streams[:1]
 	s := c.streams[0]
@@ -259,7 +249,7 @@ func TestReplicaCases_damagedReplicaLeads(t *testing.T) {
 // and commit, in every way in which a small file can be broken: it counts for
 // nothing until it has entered anew, and the others go on.
 func TestReplicaCases_journal(t *testing.T) {
-	replicaCases(t)
+	harness.Case(t)
 	c := newClusterTest(t)
 	all := c.streams
 	c.streams = c.streams[:1]
@@ -317,7 +307,7 @@ func TestReplicaCases_journal(t *testing.T) {
 // TestReplicaCases_lastOneServes has a replica begin anew where its leader does,
 // and then be the only one left: readers find all that it says it has.
 func TestReplicaCases_lastOneServes(t *testing.T) {
-	replicaCases(t)
+	harness.Case(t)
 	c := newClusterTest(t)
 	s := &clusterStream{name: "short", ledger: harness.NewLedger()}
 	conn := c.dial(c.cluster.Nodes[0])

@@ -18,8 +18,7 @@ import (
 // where these are while the streams are written.
 
 const (
-	// fillDefault is what a stream holds before a replica is added, in
-	// `go test ./...`; make replicas-long has 1 GB.
+	// fillDefault is what a stream holds before a replica is added.
 	fillDefault  = 8 << 20
 	fillProducer = 98
 	fillBytes    = 16 << 10
@@ -112,75 +111,6 @@ func isGone(node *harness.Node) func([]admin.Replica) bool {
 		return !slices.ContainsFunc(list, func(r admin.Replica) bool { return r.Node == node.Name })
 	}
 }
-
-// TestReplicas_comeAndGo adds a replica to a stream while that is written, moves
-// its leader's, and removes others: nothing is lost, and publishers hardly notice.
-func TestReplicas_comeAndGo(t *testing.T) {
-	c := &clusterTest{t: t, cluster: harness.StartCluster(t, 4)}
-	c.createWith(map[string]string{"initial-cluster-size": "3"})
-	fill := number(t, "REPLICA_FILL", fillDefault)
-	s := c.streams[0]
-	c.fill(s, fill)
-	c.start()
-	c.gap()
-
-	var fourth *harness.Node // has none yet
-	for _, n := range c.cluster.Nodes {
-		if isGone(n)(c.replicas(n, s)) {
-			fourth = n
-		}
-	}
-	begin := time.Now()
-	c.must(c.cluster.Nodes[0], "PUT", s, fourth.Name)
-	c.await("the fourth replica counts", s, counts(fourth))
-	added := time.Since(begin)
-	for _, r := range c.replicas(fourth, s) {
-		if r.State == "down" || r.NextOffset == nil {
-			t.Errorf("replica on %s: %+v", r.Node, r)
-		}
-	}
-
-	// The leader's own replica goes: it hands over before it does (D3).
-	leader := c.cluster.Leader(s.name)
-	if leader == fourth {
-		t.Errorf("%s leads already", fourth.Name)
-	}
-	begin = time.Now()
-	c.must(fourth, "DELETE", s, leader.Name)
-	c.await("the leader's replica is gone", s, isGone(leader))
-	removed := time.Since(begin)
-	if now := c.cluster.Leader(s.name); now == leader {
-		t.Errorf("%s leads without a replica", now.Name)
-	}
-
-	// And another one moves to where that was.
-	var from *harness.Node
-	for _, n := range c.cluster.Others(leader) {
-		if n != fourth && n != c.cluster.Leader(s.name) {
-			from = n
-		}
-	}
-	begin = time.Now()
-	c.must(leader, "PUT", s, leader.Name+"?instead="+from.Name)
-	c.await("the moved replica counts", s, counts(leader))
-	c.await("where it was, none is", s, isGone(from))
-	moved := time.Since(begin)
-	c.flows()
-	gap := c.gap()
-	t.Logf("FIGURE replicas of a stream of %d MB under load: one added in %d ms, the leader's removed in %d ms, one moved in %d ms; longest gap %d ms, goal %d ms",
-		fill/1_000_000, added.Milliseconds(), removed.Milliseconds(), moved.Milliseconds(), gap.Milliseconds(), replicasGapMax.Milliseconds())
-	if gap > replicasGapMax {
-		t.Errorf("the longest gap is %v", gap)
-	}
-	if list := c.replicas(from, s); len(list) != 3 {
-		t.Errorf("%d replicas are left: %+v", len(list), list)
-	}
-	c.finish()
-}
-
-// replicasGapMax is the longest time that publishers may be without a confirm
-// while replicas come and go; a leader goes among them.
-const replicasGapMax = 3 * time.Second
 
 // TestReplicas_nodeThatIsLost removes the replicas of a node that is down, which
 // deletes them when it comes back; what would cost a majority is refused in words.

@@ -35,7 +35,7 @@ func outside(t *testing.T) string {
 			return n.IP.String()
 		}
 	}
-	t.Skip("this machine has no address but loopback; make namespaces-long has networks of its own")
+	t.Skip("this machine has no address but loopback")
 	return ""
 }
 
@@ -44,9 +44,7 @@ func outside(t *testing.T) string {
 // and lose nothing. Who speaks without TLS there, or has another secret, is told
 // why, in his log and theirs, and is not let in.
 func TestCluster_bySecretAlone(t *testing.T) {
-	if number(t, "CLUSTER_KILLS", 0) == 0 {
-		t.Skip("starts four nodes; make cluster-test has it")
-	}
+	harness.Case(t)
 	host := outside(t)
 	c := &clusterTest{t: t, cluster: harness.StartClusterAt(t, host, 3)}
 	c.create()

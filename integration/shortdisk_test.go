@@ -20,9 +20,7 @@ import (
 // with two publishers are stopped and told, readers go on; with room again all
 // goes on and the replicas are the same.
 func TestOperators_lowDisks(t *testing.T) {
-	if os.Getenv("OPERATORS") == "" {
-		t.Skip("clusters of processes take long; make operators-test has them")
-	}
+	harness.Case(t)
 	var disks, dirs []string
 	for range 3 {
 		disk := smallDisk(t, "64m")

@@ -149,9 +149,7 @@ func TestStored_damagedSnapshot(t *testing.T) {
 // The same behind a kill, where no checkpoint stands in for the snapshot. A kill
 // takes stores that wait to be written, so that the test waits until none does.
 func TestStored_damagedSnapshotKilled(t *testing.T) {
-	if number(t, "STORED_KILLS", 0) == 0 {
-		t.Skip("stores take seconds to be written; make kill-test has it")
-	}
+	harness.Case(t)
 	t.Parallel()
 	for newest, name := range []string{"newest", "one before"} {
 		t.Run(name, func(t *testing.T) {

@@ -32,7 +32,6 @@ integration() { # pattern variable=value…
 }
 
 # The steps that measure times come first. They need a quiet machine.
-step transfers integration '^TestCluster_transfers' CLUSTER_TRANSFERS=100 CLUSTER_QUIET=1 CLUSTER_STOPPED_TARGETS=4
 step thousand integration '^TestThousand_' THOUSAND=1000 STARVED=20
 step bench make bench
 step bench-peers make bench-peers
@@ -44,16 +43,11 @@ step install integration '^TestInstall_' INSTALL=1
 step limits integration '^TestLimits_manyTimes$' LIMITS=10
 step console env CONSOLE=1 CONSOLE_STREAMS=5000 go test ./integration/console -run manyStreams -count 1 -timeout 30m -v
 step overtake-wire integration '^TestOvertakeWire$' OVERTAKE_WIRE=60s
-step cluster make cluster-long
+step cases make cases CASES=all
+step overtake env OVERTAKE_HOURS=24 OVERTAKE_MANY_HOURS=3 go test ./integration/overtake -count 1 -timeout 30m -v
 step clients make clients
-step hostile make hostile-test
-step partition make partition-test PARTITIONS=9
-step namespaces make namespaces-long
-step replicas make replicas-long
-step refill make refill-long
-step kill-test make kill-test ROUNDS=50
 step sim make sim SEEDS=1..20000 RESULTS="$notes/sim.results"
-step crash-states make crash-states STATES=500000
+step crash-states go test ./segstore -run '^TestCrash_everyState$' -count 1 -timeout 0 -v -crash.long -crash.states "${STATES:-500000}"
 step readers go test -race ./segstore -run '^TestReaders_' -count 1 -timeout 60m -v -crowd.readers 500 -crowd.rounds 40
 step release scripts/reproduce.sh
 step helm scripts/helm.sh

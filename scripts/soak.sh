@@ -19,18 +19,14 @@ integration() { # pattern variable=value…
   env "${@:2}" go test ./integration -run "$1" -count 1 -timeout 60m -v
 }
 
-run make crash-states STATES=2000000
+run make long STEP=crash-states STATES=2000000
 run env OVERTAKE_MANY_HOURS=24 go test ./integration/overtake -run '^TestOvertake_manyReferences$' -count 1 -timeout 60m -v
 while :; do
-  run make kill-test ROUNDS=50
   seed=$(reached seeds 20001)
   run make sim SEEDS="$seed..$((seed + 4999))"
   echo $((seed + 5000)) >build/soak/seeds
   run make defects RESULTS="build/soak/defects-$(git rev-parse --short=12 HEAD)"
-  run make cluster-long
-  run make namespaces-long
-  run make company-long
-  run make hostile-test HOSTILE_PACKETS=1000000
+  run make cases CASES=all HOSTILE_PACKETS=1000000
   run integration '^TestThousand_' THOUSAND=5000
   run integration '^TestThousand_rolling$' ROLLING=500
   run env SNAPSHOT_KILLS=200 go test ./cluster/... -run '^TestSnapshots_killed$' -count 1 -timeout 60m -v

@@ -13,12 +13,12 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// hours is how long the worlds last: 24 by `make overtake`, less in every run of
+// hours is how long the worlds last: 24 by `make long STEP=overtake`, less in every run of
 // all tests.
 func hours(t testing.TB) time.Duration { return hoursOf(t, "OVERTAKE_HOURS", 1) }
 
 // manyHours is how long 100,000 references last: a minute of theirs takes a
-// tenth of a second. 24 by `make soak`, 3 by `make overtake`.
+// tenth of a second. 24 by `make soak`, 3 by `make long STEP=overtake`.
 func manyHours(t testing.TB) time.Duration { return hoursOf(t, "OVERTAKE_MANY_HOURS", 1.0/8) }
 
 func hoursOf(t testing.TB, variable string, otherwise float64) time.Duration {
