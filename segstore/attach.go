@@ -342,6 +342,9 @@ func (s *segment) sum() manifest.Summary {
 
 // toLast places the Reader at the last user chunk that is not above the commit.
 func (r *Reader) toLast(lay *layout, commit chunk.LSN) error {
+	if r.toLastCached(lay, commit) {
+		return nil
+	}
 	for i := lay.holding(commit); i >= 0; i-- {
 		s := lay.segments[i]
 		sum := s.sum()
@@ -363,6 +366,26 @@ func (r *Reader) toLast(lay *layout, commit chunk.LSN) error {
 		return nil
 	}
 	return nil
+}
+
+// lastCachedMax bounds the chunks that toLastCached looks at. The segment's summary leads
+// past a long run of control chunks faster.
+const lastCachedMax = 16
+
+// toLastCached is toLast for a chunk in the cache. Deliveries name the last committed chunk,
+// so every connection that is slightly behind asks for it after each commit.
+func (r *Reader) toLastCached(lay *layout, commit chunk.LSN) (found bool) {
+	for lsn := commit; !found && lsn >= lay.start.LSN && commit-lsn < lastCachedMax; lsn-- {
+		c := r.log.store.cache.get(&r.log.cached, lsn)
+		if c == nil {
+			return false
+		}
+		if found = c.Header.Type == chunk.User; found {
+			r.start(c.segment, c.position, &c.Header)
+		}
+		c.Release()
+	}
+	return found
 }
 
 // lastAt finds the segment's last user chunk at or below an LSN, or returns io.EOF. Usually

@@ -1,6 +1,10 @@
 package segstore
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/millrace/millrace/segstore/vfs"
+)
 
 func TestExpireCache_keepsOnlyRecentChunks(t *testing.T) {
 	f := memFixture(t)
@@ -19,4 +23,24 @@ func TestExpireCache_keepsOnlyRecentChunks(t *testing.T) {
 		}
 	}
 	f.wantAll(0, 108)
+}
+
+func TestAttach_findsTheLastChunkInTheCache(t *testing.T) {
+	counter := &readCounter{FS: vfs.NewMem()}
+	f := newFixture(t, counter, "data")
+	f.barrier()
+	f.publish(3, 100)
+	f.elect()
+	f.sync()
+	f.publish(1, 100) // above the commit
+	counter.calls.Store(0)
+	r, err := f.log.Attach(Spec{Kind: Last}, f.log.Commit())
+	must(t, err)
+	if reads := counter.calls.Load(); reads != 0 || r.Offset() != 4 {
+		t.Errorf("attached at offset %d after %d reads of the disk", r.Offset(), reads)
+	}
+	f.dropCache()
+	if got := f.read(r); len(got) != 4 || got[0] != 4 {
+		t.Errorf("read %v after the chunk left the cache", got)
+	}
 }
