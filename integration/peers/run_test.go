@@ -78,8 +78,9 @@ func TestPeers(t *testing.T) {
 	check(t, os.MkdirAll(*outDir, 0o755))
 	run := &run{
 		begin: time.Now(), versions: map[string]string{},
-		// A rate suffers in proportion to the stalls. A p99 is spoiled long before they reach 1 %.
-		rateTolerance:    tolerance{3 * time.Millisecond, 0.05, scaled(rateRepeatTimeMax)},
+		// A broker at full speed causes stalls of up to a tenth by itself, and a repeat would not
+		// remove those. A p99 is spoiled long before the stalls reach 1 %.
+		rateTolerance:    tolerance{3 * time.Millisecond, 0.15, scaled(rateRepeatTimeMax)},
 		latencyTolerance: tolerance{500 * time.Microsecond, 0.003, scaled(latencyRepeatTimeMax)},
 	}
 	t.Cleanup(func() {
