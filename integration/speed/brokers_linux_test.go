@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -60,9 +61,9 @@ func startReference(t *testing.T, nodes, chunkMessages int) *broker {
 	return b
 }
 
-// cpuSeconds returns the CPU time of all nodes.
-func (b *broker) cpuSeconds() (sum float64) {
-	for _, pid := range b.pids {
+// cpuSeconds returns the CPU time of all nodes, and of the other processes given.
+func (b *broker) cpuSeconds(others ...int) (sum float64) {
+	for _, pid := range slices.Concat(b.pids, others) {
 		used, err := CPUTime(pid)
 		check(b.t, err)
 		sum += used.Seconds()
@@ -151,15 +152,16 @@ func (b *broker) fillCache(with burst) {
 	}
 }
 
-// read reads the whole stream with a new subscription.
+// read reads the whole stream with a new subscription. Its CPU time includes the reader's, because
+// the kernel charges the sending of queued bytes to either side.
 func (s *stream) read() cost {
 	s.reads++
 	request := wire.Append(nil, &wire.Subscribe{
 		Correlation: 7, SubscriptionID: s.reads, Stream: s.name, Offset: wire.OffsetSpec{Type: wire.OffsetFirst}, Credit: 10_000,
 	})
-	before := s.cpuSeconds()
+	before := s.cpuSeconds(os.Getpid())
 	took := s.exchange(request, keyDeliver, recordsAt, s.messages)
-	return cost{s.cpuSeconds() - before, took}
+	return cost{s.cpuSeconds(os.Getpid()) - before, took}
 }
 
 // exchange sends a request, and returns the seconds until the answers have covered all messages.

@@ -114,7 +114,7 @@ func TestGuard(t *testing.T) {
 	for _, name := range slices.Sorted(maps.Keys(attempts)) {
 		t.Logf("FIGURE speed guard, %s: %.2f × the reference; limit %.2f", name, slices.Min(attempts[name]), base.limit(name))
 		if tooSlow(name) {
-			t.Errorf("%s has lost more than 25 %% of its speed in every attempt: %.2f", name, attempts[name])
+			t.Errorf("%s: every attempt shows a loss of more than 25 %% of the speed: %.2f", name, attempts[name])
 		}
 	}
 }
