@@ -66,6 +66,8 @@ type recovery struct {
 	sealed map[manifest.Name]*manifest.Summary
 	// mark is the journal's newest mark; the scan may raise it.
 	mark chunk.LSN
+	// finishedCut means that MANIFEST still has the records of a finished cut.
+	finishedCut bool
 }
 
 // recover reads the log's files again and replaces everything known about it.
@@ -159,6 +161,7 @@ func (r *recovery) record(record *manifest.Record) error {
 	if err := r.l.records.append(record); err != nil {
 		return err
 	}
+	r.finishedCut = r.finishedCut || record.Kind == manifest.KindCutDone
 	return r.l.state.Apply(record)
 }
 
@@ -348,6 +351,9 @@ func (r *recovery) openTail() error {
 		return err
 	}
 	if err := r.endCut(); err != nil {
+		return err
+	}
+	if err := r.forgetCut(); err != nil {
 		return err
 	}
 	segments := make([]*segment, 0, len(l.state.Segments)+1)

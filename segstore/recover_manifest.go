@@ -38,7 +38,22 @@ func (r *recovery) manifest() error {
 		l.fresh = false
 		return nil
 	}
+	r.finishedCut = slices.ContainsFunc(records, func(record manifest.Record) bool { return record.Kind == manifest.KindCutDone })
 	return l.records.resync(records)
+}
+
+// forgetCut rewrites MANIFEST without the records of finished cuts. Otherwise damage to the
+// file's end could open a cut again, and the next start would drop all chunks written since.
+// A full disk leaves this to the next start.
+func (r *recovery) forgetCut() error {
+	if !r.finishedCut {
+		return nil
+	}
+	err := r.l.records.rewrite(r.l.state.Records())
+	if vfs.Full(err) {
+		return r.manifest()
+	}
+	return err
 }
 
 // recordFirstOffset makes a new log start at Config.FirstOffset. The record is durable before

@@ -387,3 +387,21 @@ func TestTruncate_rotBefore(t *testing.T) {
 	f.restart()
 	f.wantAll(0, f.log.Next())
 }
+
+// A finished cut must not happen again when MANIFEST loses its end.
+func TestTruncate_isNotRepeatedAfterDamage(t *testing.T) {
+	for lost := 1; lost < 64; lost++ {
+		f := newFixture(t, memFS(), "data")
+		f.barrier()
+		f.append(f.user(1, 40))
+		_, err := f.log.Truncate(1)
+		must(t, err)
+		f.publish(3, 30)
+		f.sync()
+		next := f.log.Next()
+		f.stopped(func() {
+			f.edit(segfile.ManifestName, func(b []byte) []byte { return b[:max(len(b)-lost, 0)] })
+		})
+		f.wantAll(0, next)
+	}
+}
