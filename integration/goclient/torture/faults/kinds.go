@@ -74,7 +74,7 @@ var kinds = []kind{
 	{"slow-link", cut | root, shape(follower, harness.Behaviour{BytesPerSecond: 50_000})},
 
 	{"power-loss", root | second, losePower(leader)},
-	{"power-loss-all", root | peers, losePower(everyone)},
+	{"power-loss-all", root, losePower(everyone)},
 	{"full-disk-leader", root | first, fillDisk(leader)},
 	{"full-disk-follower", root | peers | first, fillDisk(follower)},
 	{"slow-disk", root | second, slowDisk},
