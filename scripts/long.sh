@@ -46,6 +46,13 @@ step overtake-wire integration '^TestOvertakeWire$' OVERTAKE_WIRE=60s
 step cases make cases CASES=all
 step overtake env OVERTAKE_HOURS=24 OVERTAKE_MANY_HOURS=3 go test ./integration/overtake -count 1 -timeout 30m -v
 step clients make clients
+for seed in {1..12}; do # odd seeds have three nodes, and even seeds five
+  step "torture-$seed" make torture SEED="$seed" TIME=4m
+done
+step torture-long make torture SEED=13 TIME=40m
+step torture-single make torture SEED=14 TIME=2m NODES=1
+step torture-upgrade make torture SEED=15 OLD=de96cd3
+step torture-broken make torture BROKEN=1
 step sim make sim SEEDS=1..20000 RESULTS="$notes/sim.results"
 step crash-states go test ./segstore -run '^TestCrash_everyState$' -count 1 -timeout 0 -v -crash.long -crash.states "${STATES:-500000}"
 step readers go test -race ./segstore -run '^TestReaders_' -count 1 -timeout 60m -v -crowd.readers 500 -crowd.rounds 40

@@ -22,6 +22,10 @@ integration() { # pattern variable=value…
 run make long STEP=crash-states STATES=2000000
 run env OVERTAKE_MANY_HOURS=24 go test ./integration/overtake -run '^TestOvertake_manyReferences$' -count 1 -timeout 60m -v
 while :; do
+  seed=$(reached torture 101)
+  run make torture SEED="$seed" TIME=40m
+  run make torture SEED="$seed" TIME=4m NODES=1
+  echo $((seed + 1)) >build/soak/torture
   seed=$(reached seeds 20001)
   run make sim SEEDS="$seed..$((seed + 4999))"
   echo $((seed + 5000)) >build/soak/seeds
