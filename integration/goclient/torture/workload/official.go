@@ -2,117 +2,87 @@ package workload
 
 import (
 	"errors"
-	"sync/atomic"
+	"net/rpc"
+	"os"
+	"os/exec"
 	"time"
-
-	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/amqp"
-	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/logs"
-	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/message"
-	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
 	"github.com/millrace/millrace/integration/goclient/torture/history"
 )
 
-// These clients use RabbitMQ's Go client. They reconnect by themselves, because the backoff of its
-// package ha is longer than the time between two faults.
+// These clients use RabbitMQ's Go client through library.go. They reconnect by themselves, because
+// the backoff of its package ha is longer than the time between two faults.
 
-func init() { logs.SetLogger(silent{}) }
-
-// silent drops the library's log, which reports every broken connection.
-type silent struct{}
-
-func (silent) Info(string, ...any)  {}
-func (silent) Error(string, ...any) {}
-func (silent) Debug(string, ...any) {}
-func (silent) Warn(string, ...any)  {}
-
-// bounded gives up on a call that takes too long. The library retries a dead node without end. If
-// the call returns later, its connections are closed.
-func bounded[T any](env *stream.Environment, call func() (T, error)) (none T, _ error) {
-	var value T
-	done := make(chan error)
-	go func() {
-		var err error
-		value, err = call()
-		done <- err
-	}()
-	select {
-	case err := <-done:
-		return value, err
-	case <-time.After(2 * timeout):
-		go func() {
-			<-done
-			_ = env.Close() // never fails
-		}()
-		return none, errNoAnswer
-	}
+// child is the process of one session. After a failed call, all later calls fail.
+type child struct {
+	calls *rpc.Client
+	err   error
 }
 
-func (s *session) dialOfficial() (*stream.Environment, error) {
-	env, err := stream.NewEnvironment(stream.NewEnvironmentOptions().
-		SetUri("rabbitmq-stream://guest:guest@" + s.randomNode().stream).SetRPCTimeout(timeout))
-	if err == nil {
-		s.disconnect = func() { go env.Close() }
+func (c *child) call(method string, in payload) (payload, error) {
+	if c.err == nil {
+		var out payload
+		select {
+		case done := <-c.calls.Go("library."+method, in, &out, nil).Done:
+			c.err = done.Error
+			return out, c.err
+		case <-time.After(2 * timeout):
+			c.err = errNoAnswer
+		}
 	}
-	return env, err
+	return payload{}, c.err
+}
+
+// dialOfficial starts a child and connects it to any node. The first call reports a failure.
+func (s *session) dialOfficial() *child {
+	program, err := os.Executable()
+	process := exec.Command(program)
+	process.Env = append(os.Environ(), libraryVariable+"="+s.stream.Name)
+	in, inErr := process.StdinPipe()
+	out, outErr := process.StdoutPipe()
+	if err := errors.Join(err, inErr, outErr, process.Start()); err != nil {
+		return &child{err: err}
+	}
+	s.disconnect = func() {
+		_ = process.Process.Kill() // it may have ended
+		_ = process.Wait()
+		s.sleep(time.Second) // starting a process is too costly for the usual pace
+	}
+	c := &child{calls: rpc.NewClient(pipes{out, in})}
+	_, c.err = c.call("Connect", payload{Name: s.randomNode().stream})
+	return c
 }
 
 func declareOfficial(s *session, reference string) (*publisher, error) {
-	env, err := s.dialOfficial()
-	if err != nil {
-		return nil, err
-	}
-	producer, err := bounded(env, func() (*stream.Producer, error) {
-		return env.NewProducer(s.stream.Name, stream.NewProducerOptions().SetProducerName(reference))
-	})
-	if err != nil {
-		return nil, err
-	}
-	p, confirms := newPublisher(s, reference), producer.NotifyPublishConfirmation()
-	go func() {
-		for list := range confirms {
-			for _, c := range list {
-				if c.IsConfirmed() {
-					offer(p.answers, answer{uint64(c.GetPublishingId()), history.OK})
-				} else { // the library reports a refusal in the same way as a broken connection
-					offer(p.ended, errors.Join(errNoAnswer, c.GetError()))
-				}
-			}
-		}
-	}()
+	c, p := s.dialOfficial(), newPublisher(s, reference)
 	p.send = func(op *history.Op, bodies [][]byte) (bool, error) {
-		var batch []message.StreamMessage
-		for i, body := range bodies {
-			batch = append(batch, amqp.NewMessage(body))
-			batch[i].SetPublishingId(int64(op.Messages[0].First) + int64(i))
+		batch := op.Messages[0]
+		_, err := c.call("Publish", payload{Number: int64(batch.First), Bodies: bodies})
+		for id := batch.First; err == nil && id <= batch.Last(); id++ {
+			p.answers <- answer{id, history.OK}
 		}
-		return false, producer.BatchSend(batch)
+		return false, err
 	}
-	return p, nil
+	_, err := c.call("Declare", payload{Name: reference})
+	return p, err
 }
 
 // officialConsumer follows the stream, and reconnects when messages stop coming.
 func officialConsumer() behaviour {
-	var next atomic.Uint64
+	var next uint64
 	return func(s *session) error {
-		env, err := s.dialOfficial()
-		if err != nil {
-			return err
-		}
-		from := next.Load()
-		s.subscribing(from, "", "")
-		options := stream.NewConsumerOptions().SetOffset(stream.OffsetSpecification{}.Offset(int64(from))).SetManualCommit()
-		_, err = bounded(env, func() (*stream.Consumer, error) {
-			return env.NewConsumer(s.stream.Name, func(at stream.ConsumerContext, m *amqp.Message) {
+		c := s.dialOfficial()
+		s.subscribing(next, "", "")
+		_, err := c.call("Subscribe", payload{Number: int64(next)})
+		for err == nil && s.ctx.Err() == nil {
+			var got payload
+			if got, err = c.call("Receive", payload{}); err == nil {
 				op := s.begin(history.Deliver, "")
-				op.Offset, op.Messages = uint64(at.Consumer.GetOffset()), appendMessage(nil, m.GetData())
+				op.Offset, op.Messages = uint64(got.Number), appendMessage(nil, got.Bodies[0])
 				s.record(op, history.OK, nil)
 				s.progress(op)
-				next.Store(op.Offset + 1)
-			}, options)
-		})
-		for err == nil && s.sleep(timeout) && next.Load() != from {
-			from = next.Load()
+				next = op.Offset + 1
+			}
 		}
 		return err
 	}
@@ -121,20 +91,14 @@ func officialConsumer() behaviour {
 func officialOffsetWriter(values func() uint64) behaviour {
 	const reference = "single"
 	return func(s *session) error {
-		env, err := s.dialOfficial()
-		if err != nil {
-			return err
-		}
+		c := s.dialOfficial()
 		store := func(value uint64) error {
-			_, err := bounded(env, func() (any, error) { return nil, env.StoreOffset(reference, s.stream.Name, int64(value)) })
+			_, err := c.call("Store", payload{Name: reference, Number: int64(value)})
 			return err
 		}
 		return s.writeOffsets(reference, values, store, func() (uint64, error) {
-			value, err := bounded(env, func() (int64, error) { return env.QueryOffset(reference, s.stream.Name) })
-			if errors.Is(err, stream.OffsetNotFoundError) {
-				return 0, nil
-			}
-			return uint64(value), err
+			got, err := c.call("Query", payload{Name: reference})
+			return uint64(got.Number), err
 		})
 	}
 }
