@@ -23,7 +23,7 @@ import (
 // happen within seconds. Stored offsets stay in memory long enough that their loss would show.
 var NodeArgs = []string{
 	"--stream-group-patience", "3s", "--retention-interval", "1s",
-	"--tracking-control-roll-bytes", "2048", "--tracking-interval-min", "2s",
+	"--tracking-control-roll-bytes", "512", "--tracking-interval-min", "2s",
 }
 
 var (
@@ -97,7 +97,7 @@ func (w *Workload) startClients(pace time.Duration) {
 	w.start(sized, "named publisher", 2*pace, namedPublisher(w.ids.Add(1), declareAt(theLeader)))
 	w.start(sized, "offset writer", 2*pace, offsetWriter("single", anyNode, rising()))
 	w.start(aged, "named publisher", 4*pace, namedPublisher(w.ids.Add(1), declareAt(anyNode)))
-	w.start(compacted, "unnamed publisher", 5*pace, unnamedPublisher(declareAt(theLeader)))
+	w.start(compacted, "named publisher", 5*pace, namedPublisher(w.ids.Add(1), declareAt(theLeader)))
 
 	member, values := groupMember(), scattered()
 	for i := range 3 {
