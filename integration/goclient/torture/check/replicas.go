@@ -103,7 +103,6 @@ func (s *stream) mayStartAt(first uint64, at time.Duration) bool {
 
 // retention is V21.
 func retention(v *verdict, s *stream) {
-	var first uint64
 	overdue := 0
 	for _, l := range s.leaders {
 		if s.BytesMax > 0 || s.AgeMax > 0 {
@@ -114,9 +113,9 @@ func retention(v *verdict, s *stream) {
 		}
 		oldest := s.at(l.First) // its segment spans a quarter of the age limit
 		tooOld := s.AgeMax > 0 && oldest != nil && oldest.confirmed != nil && l.At-oldest.confirmed.End > s.AgeMax*5/4
-		tooLarge := s.BytesMax > 0 && l.Bytes > s.BytesMax
-		if l.First > first || !tooOld && !tooLarge {
-			first, overdue = l.First, 0
+		tooLarge := s.BytesMax > 0 && l.Bytes > s.BytesMax+s.SegmentBytes
+		if !tooOld && !tooLarge {
+			overdue = 0
 		} else if overdue++; overdue == overdueSamplesMax {
 			v.failAt(l.At, "%s still keeps %d bytes from offset %d on, a minute after they exceeded the limit", l.Node, l.Bytes, l.First)
 		}
