@@ -56,6 +56,7 @@ func survival(t *testing.T, run *run, into *result) {
 					t.Errorf("%s, %s: %v", s.name, c.name, err)
 					return
 				}
+				t.Logf("%s, %s: %d stores, %d of %d messages left", s.name, c.name, result.Stores, result.Readable, result.Published)
 				mu.Lock()
 				defer mu.Unlock()
 				r.figures[c.figure()] = 100 * float64(result.Readable) / float64(result.Published)
