@@ -154,12 +154,19 @@ func TestDeb_installUpgradePurge(t *testing.T) {
 
 	m.uid, m.gid = "0", "0"
 	m.write(settingsPath, "# edited\n", 0o644)
+	// From here on, the package's scripts find a systemd that records their calls.
+	m.run("mkdir", "-p", "/run/systemd/system")
+	m.write("/usr/bin/systemctl", "#!/bin/sh\necho \"$@\" >>/run/calls\n", 0o755)
 	m.install()
+	if calls := read(t, m.root+"/run/calls"); calls != "daemon-reload\ndaemon-reload\nis-active --quiet millrace.service\n" {
+		t.Errorf("an upgrade must leave the node alone, but it calls systemctl with:\n%s", calls)
+	}
 	contains(t, read(t, m.root+settingsPath), "# edited")
 	contains(t, m.consume(), "kept")
 	stop(m)
 
 	m.run("dpkg", "--no-triggers", "--purge", "millrace")
+	contains(t, read(t, m.root+"/run/calls"), "stop millrace.service", "disable millrace.service")
 	for _, gone := range []string{"/usr/bin/millrace", "/etc/millrace", unitPath} {
 		m.run("test", "!", "-e", gone)
 	}

@@ -73,7 +73,8 @@ func TestImage_secretOfRoot(t *testing.T) {
 	}{{"0", "440", true}, {"0", "444", false}, {"0", "660", false}, {m.uid, "440", false}} {
 		call(t, "chown", c.owner+":"+m.gid, m.root+"/secret")
 		call(t, "chmod", c.mode, m.root+"/secret")
-		if out, err := m.command("millrace", "config", "validate", "/settings").CombinedOutput(); (err == nil) != c.accepted {
+		out, err := m.command("millrace", "config", "validate", "/settings").CombinedOutput()
+		if (err == nil) != c.accepted || err != nil && !strings.Contains(string(out), "has permissions") {
 			t.Errorf("%+v: %s", c, out)
 		}
 	}

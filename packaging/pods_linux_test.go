@@ -143,7 +143,7 @@ func TestChart_rollingRestart(t *testing.T) {
 	}
 	s.create(s.pods...)
 	s.pods[0].await("millrace", "status")
-	contains(t, s.pods[0].consume(), "before", "from millrace-0")
+	contains(t, s.pods[0].consume(), "before", "from millrace-2", "from millrace-1", "from millrace-0")
 	contains(t, s.pods[0].run("millrace", "cluster", "members", "-o", "json"), "millrace-2"+s.domain+":5552")
 }
 
