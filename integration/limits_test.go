@@ -251,4 +251,6 @@ var limitsShownElsewhere = map[string]func(*limit){
 	"answer to Close":                                              triedBy("broker", "TestClose_unansweredEndsInTime"),
 	"a command inside the node":                                    triedBy("broker", "TestGroup_joinUnknown"),
 	"answer of a single active consumer":                           triedBy("broker", "TestGroup_unanswered"),
+	"wait for the quorum check at a stop":                          triedBy("integration", "TestStop_quorumTimeout"),
+	"drain at a stop":                                              triedBy("integration", "TestStop_drainTimeout"),
 }

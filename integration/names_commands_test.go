@@ -46,7 +46,7 @@ func commands(t *testing.T, w *world) []string {
 var nameless = strings.Fields(`
 	backup bench-consume bench-disk bench-e2e bench-produce bench-report bench-tracking
 	cert-check cert-client cert-init-ca cert-issue cert-server cert-show
-	check-advertised check-cluster check-disk check-tls
+	check-advertised check-cluster check-disk check-ready check-tls
 	cluster-info cluster-join cluster-leader cluster-members cluster-recover
 	config-show config-validate dev generate-completion generate-config generate-grafana generate-man generate-prometheus-rules generate-systemd
 	profile-add profile-list profile-remove profile-use

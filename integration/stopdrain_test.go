@@ -65,6 +65,16 @@ func TestStop_quorumTimeout(t *testing.T) {
 	}
 }
 
+// TestStop_drainTimeout stops a leader that has too little time to hand over.
+func TestStop_drainTimeout(t *testing.T) {
+	t.Parallel()
+	c, s := orders(t, "--stop-drain-timeout", "1ms")
+	n := c.cluster.Leader(s.name)
+	if code := n.Stop(); code != 0 || !strings.Contains(n.Log(), "stopping before the drain is complete") {
+		t.Errorf("exit code %d, and no warning in the log:\n%s", code, n.Log())
+	}
+}
+
 func awaitDraining(t *testing.T, asked, of *harness.Node, want bool) {
 	t.Helper()
 	eventually(t, "the drain mark of "+of.Name, func() bool {
