@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -48,6 +49,25 @@ func TestExport_resumes(t *testing.T) {
 	// The start of another stream's export is not kept.
 	o.killAt("chunks", 2, "stream export orders --overwrite", file)
 	same(t, "resumed", o.report("stream export copy --overwrite", file).Resumed, 0)
+}
+
+// A machine that loses power closes no connection, so the call to it takes the whole timeout.
+func TestExport_leavesASilentNode(t *testing.T) {
+	o, file := withOrders(t, 1, 100)
+	silent := o.proxy("chunks", func(int) { <-t.Context().Done() })
+	same(t, "next offset", reportOf(t, start(t, silent+","+o.HTTP, "stream export orders -o json --timeout 3s", file)).Next, 1)
+}
+
+// A node that is cut off from the others answers every call with 503.
+func TestExport_leavesAnIsolatedNode(t *testing.T) {
+	o, file := withOrders(t, 1, 100)
+	isolated := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.Contains(r.URL.Path, "ready") {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	}))
+	defer isolated.Close()
+	same(t, "next offset", reportOf(t, start(t, isolated.URL+","+o.HTTP, "stream export orders -o json --timeout 5s", file)).Next, 1)
 }
 
 func TestExport_overtakenByRetention(t *testing.T) {

@@ -79,14 +79,19 @@ func (s *session) note(format string, args ...any) {
 	_, _ = screen.Fprintf(s.Terminal.Err, "note: "+format+"\n", args...)
 }
 
-// retry repeats a call through elections and node failures, for up to --timeout.
+// retry repeats a call through elections and node failures, and tries the given nodes in turn.
+// It gives up --timeout after the first failure, because a call to a dead machine takes that long itself.
 func (s *session) retry(ctx context.Context, method, path string, body, into any) error {
-	deadline := time.Now().Add(s.Timeout)
+	var deadline time.Time
 	for {
 		err := s.Call(ctx, method, path, body, into)
+		if deadline.IsZero() {
+			deadline = time.Now().Add(s.Timeout)
+		}
 		if !hasCode(err, exit.Unreachable) || time.Now().After(deadline) {
 			return err
 		}
+		s.PassOver()
 		select {
 		case <-time.After(retryPause):
 		case <-ctx.Done():

@@ -94,14 +94,17 @@ func (a *API) send(ctx context.Context, method, path string, body any) (*http.Re
 			failure = outcomeUnknown(failure)
 			tried = len(a.nodes)
 		}
-		if a.passOver(); tried >= len(a.nodes) || ctx.Err() != nil {
+		if a.PassOver(); tried >= len(a.nodes) || ctx.Err() != nil {
 			return nil, failure
 		}
 	}
 }
 
-// passOver makes the next call choose again, with the current node last.
-func (a *API) passOver() {
+// PassOver makes the next call choose again, with the current node last.
+func (a *API) PassOver() {
+	if !a.picked {
+		return
+	}
 	others := slices.DeleteFunc(slices.Clone(a.nodes), func(node string) bool { return node == a.Addr })
 	a.nodes, a.picked = append(others, a.Addr), false
 }
