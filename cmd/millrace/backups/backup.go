@@ -55,7 +55,9 @@ func (s *session) backUp(ctx context.Context, folder string) (*clusterReport, er
 	for _, entry := range manifest.Streams {
 		saved[key{entry.VHost, entry.Name}] = true
 	}
-	keepStreams(all.Definitions, saved)
+	if err := s.keepAvailable(ctx, all.Definitions, saved); err != nil {
+		return nil, err
+	}
 	if manifest.Definitions, err = json.Marshal(all.Definitions); err != nil {
 		return nil, err
 	}

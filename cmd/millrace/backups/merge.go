@@ -7,7 +7,6 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/definitions"
-	"github.com/millrace/millrace/cmd/millrace/exit"
 )
 
 // preferExisting changes a backup's definitions so that importing them only adds to the
@@ -56,23 +55,6 @@ func mergeLimits(saved, existing json.RawMessage) (merged json.RawMessage, diffe
 	maps.Copy(from, old)
 	merged, _ = json.Marshal(from) // numbers always encode
 	return merged, differ
-}
-
-// checkSuperStreams refuses to add partitions to a super stream that has others than the backup's.
-func checkSuperStreams(f, existing *definitions.File) error {
-	partition := func(b definitions.Binding) [4]string {
-		return [4]string{b.VHost, b.Source, b.Destination, b.RoutingKey}
-	}
-	supers := indexBy(f.Exchanges, func(x definitions.Exchange) key { return key{x.VHost, x.Name} })
-	saved := indexBy(f.Bindings, partition)
-	for _, b := range existing.Bindings {
-		_, restored := supers[key{b.VHost, b.Source}]
-		if _, same := saved[partition(b)]; restored && !same {
-			return exit.Fail(exit.Conflict, "super stream %q exists in %q with other partitions", b.Source, b.VHost).
-				Suggest("delete it first, or restore with --into-vhost")
-		}
-	}
-	return nil
 }
 
 func indexBy[K comparable, V any](list []V, keyOf func(V) K) map[K]V {

@@ -2,9 +2,12 @@ package backups
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -34,13 +37,14 @@ permissions and limits are kept. Repeat an interrupted restore to continue it.`,
 	chosen.addFlags(cmd.Flags())
 	until := addUntil(cmd)
 	skip := cmd.Flags().Bool("skip-existing", false, "leave out streams whose names are taken, and restore the others")
+	skipDamaged := cmd.Flags().Bool("skip-damaged", false, "leave out streams whose files are damaged or missing, and restore the others")
 	return define(cmd, t, func(ctx context.Context, s *session, args []string) (result, error) {
 		for _, name := range []string{"only-vhost", "into-vhost", "as"} {
 			if flag := cmd.Flag(name); flag.Changed && flag.Value.String() == "" {
 				return nil, exit.Usage("--%s is empty", name)
 			}
 		}
-		r := &restore{session: s, skipExisting: *skip}
+		r := &restore{session: s, skipExisting: *skip, skipDamaged: *skipDamaged}
 		if err := r.load(args[0], chosen, until.at); err != nil {
 			return nil, err
 		}
@@ -55,6 +59,7 @@ permissions and limits are kept. Repeat an interrupted restore to continue it.`,
 type restore struct {
 	*session
 	skipExisting bool
+	skipDamaged  bool
 	definitions  *definitions.File
 	jobs         []*importJob
 	entries      []archive.Entry // one for each job
@@ -97,11 +102,17 @@ func (r *restore) check(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	available := map[key]bool{}
 	for _, job := range r.jobs {
+		name := key{job.vhost, job.name}
+		available[name] = job.report.Outcome != skipped || existing[name] != nil
 		r.report.Streams = append(r.report.Streams, job.report)
 	}
 	f := r.definitions
-	if err := checkSuperStreams(f, cluster.Definitions); err != nil {
+	if err := r.checkSuperStreams(cluster.Definitions); err != nil {
+		return err
+	}
+	if err := r.keepAvailable(ctx, f, available); err != nil {
 		return err
 	}
 	for _, entry := range preferExisting(f, cluster.Definitions) {
@@ -122,9 +133,16 @@ func (r *restore) check(ctx context.Context) error {
 func (r *restore) checkStream(ctx context.Context, i int, existing *backup.Stream) error {
 	job := r.jobs[i]
 	err := job.check(ctx, existing)
+	if job.report != nil && job.report.checksum != r.entries[i].Checksum {
+		err = exit.Fail(exit.Failed, "%s %w", job.path, errForeign)
+	}
 	switch {
-	case job.report != nil && job.report.checksum != r.entries[i].Checksum:
-		return exit.Fail(exit.Failed, "%s does not belong to this backup: its checksum differs from the manifest's", job.path)
+	case isDamage(err) && r.skipDamaged:
+		r.note("%q in %q is left out: %v", job.name, job.vhost, err)
+		job.report = &streamReport{VHost: job.vhost, Name: job.name, Outcome: skipped}
+		return nil
+	case isDamage(err):
+		return exit.Explain(err).Suggest("--skip-damaged    restores everything else")
 	case hasCode(err, exit.Conflict) && r.skipExisting && !existing.Restoring:
 		job.report = &streamReport{VHost: job.vhost, Name: job.name, Outcome: skipped}
 		return nil
@@ -132,6 +150,14 @@ func (r *restore) checkStream(ctx context.Context, i int, existing *backup.Strea
 		return exit.Explain(err).Suggest("--skip-existing    restores the other streams")
 	}
 	return err
+}
+
+var errForeign = errors.New("does not belong to this backup: its checksum differs from the manifest's")
+
+// isDamage reports whether an error means that a stream's file is lost.
+func isDamage(err error) bool {
+	_, malformed := errors.AsType[*archive.FormatError](err)
+	return malformed || errors.Is(err, errForeign) || errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.EIO)
 }
 
 // run restores users last. Their applications might otherwise log in and create empty streams
