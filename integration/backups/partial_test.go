@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -66,4 +67,23 @@ func TestRestore_skipsDamagedFiles(t *testing.T) {
 	same(t, "streams", o.run("stream list -o name"), "orders\nsales-3\n")
 	same(t, "super streams", o.run("super list -o name"), "")
 	same(t, "the user is back", strings.Contains(o.run("user list"), "ada"), true)
+}
+
+// An application that logs in early would route over the partitions that are bound so far.
+func TestRestore_bindsPartitionsBeforeUsersReturn(t *testing.T) {
+	o, folder := withOrders(t, 0, 0)
+	o.run("super create sales --partitions 2")
+	o.run("user add ada")
+	o.run("backup", folder)
+	o.run("user delete ada --yes")
+	o.run("super delete sales --yes")
+	o.run("restore --skip-existing", folder)
+	eventually(t, func() error {
+		if !strings.Contains(o.Log(), "kind=user") || strings.Count(o.Log(), "kind=binding") < 2 {
+			return errors.New("the audit log lacks the user or a binding")
+		}
+		return nil
+	})
+	_, later, _ := strings.Cut(o.Log(), "kind=user")
+	same(t, "bindings after the user", strings.Count(later, "kind=binding"), 0)
 }

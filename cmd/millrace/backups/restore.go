@@ -125,7 +125,7 @@ func (r *restore) check(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	access, err := r.importDefinitions(ctx, &definitions.File{VHosts: f.VHosts, Users: f.Users, Permissions: f.Permissions, Parameters: f.Parameters}, true)
+	access, err := r.importDefinitions(ctx, accessOf(f), true)
 	r.report.Definitions = slices.Concat(access, slices.DeleteFunc(streams, func(e definitions.Entry) bool { return e.Kind != "super stream" }))
 	return err
 }
@@ -161,7 +161,7 @@ func isDamage(err error) bool {
 }
 
 // run restores users last. Their applications might otherwise log in and create empty streams
-// under the names that the restore needs.
+// under the names that the restore needs, or publish to a super stream that still lacks partitions.
 func (r *restore) run(ctx context.Context) error {
 	if _, err := r.importDefinitions(ctx, &definitions.File{VHosts: r.definitions.VHosts}, false); err != nil {
 		return err
@@ -176,14 +176,22 @@ func (r *restore) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if _, err := r.importDefinitions(ctx, &definitions.File{Exchanges: r.definitions.Exchanges, Bindings: r.definitions.Bindings}, false); err != nil {
+		return err
+	}
 	cluster, err := r.catalog(ctx) // operators may have changed it while the streams were copied
 	if err != nil {
 		return err
 	}
 	preferExisting(r.definitions, cluster.Definitions)
 	r.report.verb = "restored"
-	_, err = r.importDefinitions(ctx, r.definitions, false)
+	_, err = r.importDefinitions(ctx, accessOf(r.definitions), false)
 	return err
+}
+
+// accessOf returns the virtual hosts, users, permissions and limits.
+func accessOf(f *definitions.File) *definitions.File {
+	return &definitions.File{VHosts: f.VHosts, Users: f.Users, Permissions: f.Permissions, Parameters: f.Parameters}
 }
 
 // importDefinitions returns the entries that are new. It fails if the cluster refuses one.
