@@ -53,3 +53,22 @@ func TestReader_readAheadFollowsTheChunkSize(t *testing.T) {
 		t.Errorf("%d reads for %d large and %d small chunks", calls, large, small)
 	}
 }
+
+// Nobody calls a Reader that has caught up, so it can't free its buffer later.
+func TestReader_keepsNoBufferAfterTheLastChunk(t *testing.T) {
+	f := memFixture(t)
+	f.publish(1, 100_000)
+	f.sync()
+	f.dropCache()
+	r := f.consumer()
+	defer r.Close()
+	v, ok, err := r.Next(f.log.Commit())
+	if !ok {
+		t.Fatalf("no chunk: %v", err)
+	}
+	defer v.Release()
+	if r.block != nil {
+		t.Errorf("the Reader keeps %d bytes", len(r.block.Data))
+	}
+	must(t, v.Header.VerifyData(v.Data))
+}

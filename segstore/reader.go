@@ -107,6 +107,9 @@ func (r *Reader) Next(commit chunk.LSN) (v View, ok bool, err error) {
 			}
 		}
 		if ok {
+			if r.lsn > commit { // the next call may come only with the next commit
+				r.Rest()
+			}
 			return v, true, nil
 		}
 	}
