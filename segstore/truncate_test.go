@@ -3,6 +3,7 @@ package segstore
 import (
 	"errors"
 	"slices"
+	"syscall"
 	"testing"
 	"time"
 
@@ -404,4 +405,28 @@ func TestTruncate_isNotRepeatedAfterDamage(t *testing.T) {
 		})
 		f.wantAll(0, next)
 	}
+}
+
+// A cut succeeds without room for a new MANIFEST, and the next start drops its records.
+func TestTruncate_onAFullDisk(t *testing.T) {
+	faulty := vfs.NewFaulty(memFS())
+	f := newFixture(t, faulty, "data")
+	f.barrier()
+	f.append(f.user(1, 40))
+	full := faulty.Add(vfs.Rule{Ops: vfs.OpWrite, Path: segfile.ManifestName + segfile.TempSuffix, Fault: vfs.Fault{Err: syscall.ENOSPC}})
+	_, err := f.log.Truncate(1)
+	must(t, err)
+	if faulty.Hits(full) == 0 {
+		t.Fatal("the cut did not try to rewrite MANIFEST")
+	}
+	faulty.Lift(full)
+	f.publish(3, 30)
+	f.sync()
+	next := f.log.Next()
+	f.fs = faulty.FS
+	f.restart()
+	f.stopped(func() {
+		f.edit(segfile.ManifestName, func(b []byte) []byte { return b[:len(b)-1] })
+	})
+	f.wantAll(0, next)
 }
