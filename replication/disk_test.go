@@ -168,6 +168,37 @@ func TestDisk_belowTheFloorNothingIsWrittenAndNothingIsLost(t *testing.T) {
 	})
 }
 
+// Only a write uses up the room above the floor. A chunk that waited for more messages
+// would keep taking them after the room is gone.
+func TestDisk_aChunkThatReachesTheFloorDoesNotWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var faulty *vfs.Faulty
+		d := newSmallDisk(t, func(f *fixture) {
+			faulty = vfs.NewFaulty(f.fs)
+			f.fs = faulty
+		})
+		defer d.stop()
+		p, sink, release := d.declare(""), newCollector(), make(chan struct{})
+		d.wait()
+		d.leave(256<<10 + 3700)
+		d.wait()
+		faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: "*.seg", Times: 1, Fault: vfs.Fault{Hang: release}})
+		for i, m := range numbered(1, 8, 1000) {
+			d.replica.Publish(batchOf(p, sink, m))
+			synctest.Wait()
+			if i == 1 { // two batches have overlapped, so the syncs are spaced from now on
+				close(release)
+			}
+		}
+		d.wait()
+		if n := len(sink.ids()); n != 4 {
+			t.Errorf("%d messages of 1,000 bytes went into 3,700 bytes, want 4", n)
+		}
+		d.leave(3 << 20)
+		d.must(sink.wait(t, 8))
+	})
+}
+
 func TestDisk_aNodeOnAFullDiskCloses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSmallDisk(t)
