@@ -71,25 +71,29 @@ func (d *lowDisk) wantMetric(series string, want float64) {
 	}
 }
 
-// Where streams are above their limits, retention makes room before anybody is
-// stopped.
+// If streams exceed their limits, retention makes room before any publisher is stopped.
 func TestLowDisk_retentionFreesSpaceFirst(t *testing.T) {
 	t.Parallel()
-	d := newLowDisk(t, "--retention-interval", "1h") // nothing but the disk has it run
-	// Retention also runs when a segment is full, so nothing may be too old before
-	// all is written, however busy the machine is.
-	d.create("s", "max-age", "5s")
-	d.units("s", 120) // 8 MB
-	eventually(t, "all but the newest is too old", func() bool {
+	d := newLowDisk(t, "--retention-interval", "1h")
+	// Retention also runs when a message begins a new segment. With a single message,
+	// only the low disk can start it, however slow the machine is.
+	const size = 900 << 10
+	d.create("s", "max-age", "1s")
+	pub, err := d.conn.DeclarePublisher(d.context(), client.PublisherConfig{Stream: "s"})
+	d.must(err)
+	_, err = pub.Publish(make([]byte, size))
+	d.must(err)
+	d.must(pub.Drain(d.context()))
+	eventually(t, "the message is too old", func() bool {
 		var r admin.Retention
 		d.must(d.node.Call("GET", "/api/v1/streams/%2F/s/retention", nil, &r))
-		return r.Goes.Units == len(r.Units)-1
+		last := r.Units[0].LastTime
+		return !r.ClockDoubted && last != nil && r.Now.Sub(*last).Milliseconds() > r.MaxAgeMS
 	})
-	// And yet it stays, as nobody has looked.
 	if first, _ := d.stats("s"); first != 0 {
 		t.Fatalf("retention has run: the first offset is %d", first)
 	}
-	d.leave(lowBelow - mib)
+	d.leave(lowBelow - size/2)
 	eventually(t, "retention has made room", func() bool { return d.describe("s").FirstOffset > 0 && d.level() == "ok" })
 	d.publish("s", 1)
 	if log := d.node.Log(); !strings.Contains(log, "retention runs now") || strings.Contains(log, "disk alarm") {
