@@ -388,6 +388,24 @@ func TestGroup_joinUnknown(t *testing.T) {
 	b.wantEnd()
 }
 
+// A subscription can be dropped while it joins. The answer must not say that the stream is gone,
+// because clients then give up.
+func TestGroup_droppedWhileJoining(t *testing.T) {
+	h, _ := groupHouse(t, nil)
+	a := h.open(t)
+	held := make(chan func())
+	h.groupChanges <- func() { held <- <-h.groupChanges }
+	a.send(&wire.Subscribe{Correlation: 1, SubscriptionID: 1, Stream: "s", Offset: fromFirst, Credit: 10,
+		Properties: wire.PropertiesOf("single-active-consumer", "true", "name", "app")})
+	join := <-held
+	h.groupHold.Lock()
+	defer h.groupHold.Unlock()
+	h.permit(t, "guest", "/", ".*", ".*", "^other$")
+	a.await(wire.KeyMetadataUpdate)
+	join()
+	a.wantCode(a.read(), wire.CodeStreamNotAvailable)
+}
+
 // Members of an earlier run of this node leave; one that somebody took out, and
 // that lives, joins again.
 func TestGroup_inLineWithTheCatalog(t *testing.T) {

@@ -102,8 +102,11 @@ func (m *member) join() error {
 		return err
 	case err != nil:
 		return fmt.Errorf("%w: %w", errGroupUnknown, err)
-	case s.subscriptions.find(m.sub.id) != m.sub:
-		return route.ErrStreamMissing // it was dropped during the wait
+	case s.subscriptions.find(m.sub.id) != m.sub: // it was dropped during the wait
+		if _, exists := s.broker.directory.View().Incarnation(m.sub.use.stream.Incarnation); exists {
+			return route.ErrUnavailable // for example, the replica has moved; the client may retry
+		}
+		return route.ErrStreamMissing
 	}
 	return nil
 }
