@@ -111,6 +111,11 @@ func TestGuard(t *testing.T) {
 			return i > 0 && time.Since(begin) > repeatWithin || !slices.ContainsFunc(s.attempt(t, attempts), tooSlow)
 		})
 	}
+	for name := range base {
+		if attempts[name] == nil && !strings.Contains(flag.Lookup("test.run").Value.String(), "/") { // a slash picks scenarios
+			t.Errorf("%s has a baseline but was not measured", name)
+		}
+	}
 	for _, name := range slices.Sorted(maps.Keys(attempts)) {
 		t.Logf("FIGURE speed guard, %s: %.2f × the reference; limit %.2f", name, slices.Min(attempts[name]), base.limit(name))
 		if tooSlow(name) {
@@ -131,6 +136,9 @@ func useOneCore(t *testing.T) {
 func (s scenario) attempt(t *testing.T, into ratios) (names []string) {
 	if !t.Run(s.name, func(t *testing.T) {
 		for name, rounds := range s.measure(t) {
+			if !(slices.Min(rounds) > 0) || math.IsInf(slices.Max(rounds), 0) {
+				t.Fatalf("%s was not measured: %v", name, rounds)
+			}
 			into.add(name, Median(rounds))
 			names = append(names, name)
 		}

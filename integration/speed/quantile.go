@@ -8,5 +8,8 @@ func Quantile(values []float64, q float64) float64 {
 	return sorted[min(int(q*float64(len(sorted))), len(sorted)-1)]
 }
 
-// Median returns the middle value.
-func Median(values []float64) float64 { return Quantile(values, 0.5) }
+// Median returns the middle value, or the mean of the two middle values.
+func Median(values []float64) float64 {
+	sorted := slices.Sorted(slices.Values(values))
+	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
+}
