@@ -96,6 +96,9 @@ func (natsDriver) senders(r *round, streams []string) (send func(int, []byte) er
 }
 
 func (natsDriver) publish(r *round, l bench.Load) work {
+	if r.isWarmUp {
+		l.Window /= 10 // with a sync for each message, a full window takes seconds to drain
+	}
 	streams := streamNames(l.Streams)
 	var clients []*natsClient
 	for _, leader := range createNATSStreams(r, streams) {

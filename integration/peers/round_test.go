@@ -20,10 +20,11 @@ import (
 // A round is one load on one broker. The broker and its streams last until the test t ends.
 type round struct {
 	*broker
-	t       *testing.T
-	ctx     context.Context
-	span    time.Duration
-	freezes *freezeWatcher // may be nil
+	t        *testing.T
+	ctx      context.Context
+	span     time.Duration
+	isWarmUp bool
+	freezes  *freezeWatcher // may be nil
 	// startProfiler is set in a profiled round. It is called when the load's preparations are over.
 	startProfiler func()
 
@@ -66,6 +67,7 @@ func (r *round) play(l load) {
 	if !l.cold {
 		warmUp := *r
 		warmUp.span, warmUp.figures, warmUp.startProfiler = r.span/8, figures{}, nil
+		warmUp.isWarmUp = true
 		l.round(&warmUp)
 	}
 	if l.latency {

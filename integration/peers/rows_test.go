@@ -85,7 +85,7 @@ var peerRows = []row{
 		{confirmP50, rabbit1, noGoal}, {slowdown, rabbit1, atMost(2)}, {readersP50, rabbit1, noGoal}}},
 	{"P16", "start and memory", millrace1, load{whole: footprint}, []line{
 		{startTime, nats1, noGoal}, {idleMemory, nats1, noGoal}, {peakMemory, nats1, atMost(80)}, {keptMemory, nats1, atMost(60)}}},
-	{"P17", "messages left beside stored offsets", millrace1, load{whole: survival}, survivalLines()},
+	{"P17", "messages left beside stored offsets, one round", millrace1, load{whole: survival}, survivalLines()},
 }
 
 // clusterRows show what replication and TLS between nodes cost. ROWS=cluster picks them.

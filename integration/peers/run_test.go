@@ -15,23 +15,29 @@ import (
 	"time"
 )
 
-const defaultSpan = 1200 * time.Millisecond
+const (
+	defaultSpan   = 1200 * time.Millisecond
+	defaultRounds = 3
+)
 
 var (
 	outDir     = flag.String("out", "", "folder for the table and the profiles; TestPeers runs only with it")
 	picked     = flag.String("rows", "", "rows to measure, such as P1,P9, or cluster; the default is all P rows")
 	span       = flag.Duration("time", defaultSpan, "length of a round; all waits and amounts scale with it")
-	rounds     = flag.Int("rounds", 3, "rounds for each broker")
+	rounds     = flag.Int("rounds", defaultRounds, "rounds for each broker")
 	profileAll = flag.Bool("profile", false, "also profile the rows that miss no goal")
 	role       = flag.String("role", "", "run as a child process of TestPeers")
 )
 
-// These bounds keep a run within ten minutes on a machine that freezes all the time.
+// These bounds keep a run within ten minutes on a machine that is slow or freezes all the time.
 const (
 	repeatsMax           = 2 // of one round
 	rateRepeatTimeMax    = 20 * time.Second
 	latencyRepeatTimeMax = 50 * time.Second
-	repeatUntil          = 7 * time.Minute // after the start
+	// All rounds must end by roundsUntil, because P16 and P17 need the rest of the time.
+	roundsUntil = 500 * time.Second
+	// rowTime is about what one round of all a row's brokers takes.
+	rowTime = 7 * time.Second
 )
 
 // scaled adapts a time that suits rounds of the default length to -time.
@@ -59,6 +65,7 @@ type run struct {
 	rabbit   *rabbitCluster // nil if none is running
 	versions map[string]string
 	results  []*result
+	rowsLeft int // including the current one
 
 	rateTolerance, latencyTolerance tolerance
 }
@@ -87,7 +94,8 @@ func TestPeers(t *testing.T) {
 		run.stopRabbit()
 		fmt.Printf("\n%s\n", run.save(t))
 	})
-	for _, row := range rows {
+	for i, row := range rows {
+		run.rowsLeft = len(rows) - i
 		result := &result{row: row, rounds: map[*subject][]figures{}}
 		run.results = append(run.results, result)
 		t.Run(row.id, func(t *testing.T) { run.measureRow(t, result) })
@@ -122,7 +130,11 @@ func (run *run) measureRow(t *testing.T, result *result) {
 	if run.rabbit != nil && !slices.Contains(subjects, run.rabbit.subject) {
 		run.stopRabbit()
 	}
-	for range *rounds {
+	for done := range *rounds {
+		if done > 0 && !run.hasTimeFor(1) {
+			result.work += fmt.Sprintf(" (time ran out after round %d)", done)
+			break
+		}
 		// A broker that fails leaves the row, and the others go on.
 		var healthy []*subject
 		for _, s := range subjects {
@@ -135,6 +147,15 @@ func (run *run) measureRow(t *testing.T, result *result) {
 	if *profileAll || result.missesGoal() {
 		t.Run("profile", func(t *testing.T) { run.profileCPU(t, result) })
 	}
+}
+
+// hasTimeFor reports whether each remaining row can still have so many rounds. A run with longer or
+// more rounds than the default has no time limit.
+func (run *run) hasTimeFor(roundsEach int) bool {
+	if *span > defaultSpan || *rounds > defaultRounds {
+		return true
+	}
+	return time.Since(run.begin)+time.Duration(run.rowsLeft*roundsEach)*rowTime < roundsUntil
 }
 
 // measureRound adds one round to the result. It repeats a frozen round, and keeps the attempt with
@@ -160,7 +181,7 @@ func (run *run) measureRound(t *testing.T, result *result, s *subject) (ok bool)
 			limit.repeatTimeLeft -= time.Since(begin)
 		}
 		attempts = append(attempts, r)
-		outOfTime := limit.repeatTimeLeft <= 0 || time.Since(run.begin) > scaled(repeatUntil)
+		outOfTime := limit.repeatTimeLeft <= 0 || !run.hasTimeFor(2)
 		if r.stalledShare <= limit.stalledShareMax || len(attempts) > repeatsMax || outOfTime {
 			break
 		}

@@ -55,6 +55,8 @@ func (r *result) verdict(l line) string {
 	switch {
 	case r.failed || !haveOurs || !haveTheirs:
 		return failed
+	case min(ours, theirs) <= 0 && l.figure.unit != " %": // only a share can really be zero
+		return failed
 	case l.goal.met == nil:
 		return ""
 	case l.goal.met(ours, theirs):
