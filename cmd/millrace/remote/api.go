@@ -97,17 +97,26 @@ func (a *API) ask(ctx context.Context, method, path string, body, into any) erro
 	if into == nil {
 		return nil
 	}
+	answer, err := io.ReadAll(res.Body)
+	if err != nil {
+		return a.incomplete(err)
+	}
 	if raw, ok := into.(*Binary); ok {
-		if *raw, err = io.ReadAll(res.Body); err != nil {
-			return exit.Fail(exit.Unreachable, "the answer of %s is incomplete: %w", a.Addr, err)
-		}
+		*raw = answer
 		return nil
 	}
-	if err := json.NewDecoder(res.Body).Decode(into); err != nil {
+	switch err := json.NewDecoder(bytes.NewReader(answer)).Decode(into); {
+	case errors.Is(err, io.ErrUnexpectedEOF): // a proxy may end a truncated answer cleanly
+		return a.incomplete(err)
+	case err != nil:
 		return exit.Fail(exit.Failed, "the answer of %s is not what this version of millrace expects: %w", a.Addr, err)
 	}
 	restoreNames(into)
 	return nil
+}
+
+func (a *API) incomplete(err error) error {
+	return exit.Fail(exit.Unreachable, "the answer of %s is incomplete: %w", a.Addr, err)
 }
 
 // connect makes the client that all calls of a command share.
@@ -177,6 +186,7 @@ var exitCodes = map[int]int{
 	http.StatusNotFound:           exit.NotFound,
 	http.StatusConflict:           exit.Conflict,
 	http.StatusPreconditionFailed: exit.Unsafe,
+	http.StatusBadGateway:         exit.Unreachable,
 	http.StatusServiceUnavailable: exit.Unreachable,
 	http.StatusGatewayTimeout:     exit.Unreachable,
 }
