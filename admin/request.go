@@ -39,6 +39,17 @@ func withStream(handle func(*Request, *catalog.Stream) (any, error)) Handler {
 	}
 }
 
+// unlessRestoring refuses a change that would make a stream differ from the backup that is being
+// restored. Use it on the stream's leader, because other nodes may learn late that a restore has ended.
+func unlessRestoring(next Handler) Handler {
+	return withStream(func(r *Request, stream *catalog.Stream) (any, error) {
+		if stream.Restoring() {
+			return nil, fmt.Errorf("%w: %q is being restored; finish its restore or import first", catalog.ErrUnsafe, stream.Name)
+		}
+		return next(r)
+	})
+}
+
 // withBody passes a handler the decoded body.
 func withBody[B any](handle func(*Request, B) (any, error)) Handler {
 	return func(r *Request) (any, error) {

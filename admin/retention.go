@@ -213,7 +213,7 @@ func (a retentionAPI) trimAtLeader(r *Request, _ *catalog.Stream) (any, error) {
 	if leader != a.peers.self {
 		return a.peers.forward(r, leader, r.RequestURI, changeTimeout)
 	}
-	return withStreamAndBody(a.trim)(r)
+	return unlessRestoring(withStreamAndBody(a.trim))(r)
 }
 
 // trim chooses committed units and records them in the catalog, from where retention takes
