@@ -112,6 +112,7 @@ func (l leader) chunks(r *admin.Request) (any, error) {
 		return nil, err
 	}
 	defer reader.Close()
+	reader.VerifyAll() // damage that the reader finds starts a repair
 	var batch archive.Batch
 	for size := 0; reader.Offset() < chunk.Offset(to); {
 		view, ok, err := reader.Next(commit)
@@ -131,7 +132,7 @@ func (l leader) chunks(r *admin.Request) (any, error) {
 	return binary(batch.Encode()), nil
 }
 
-// copyChunk checks the data even if an earlier reader has, because the backup gets new
+// copyChunk checks the data even if it comes from memory, because the backup gets new
 // checksums that would hide damage.
 func copyChunk(view *segstore.View) (archive.Chunk, error) {
 	h := &view.Header
@@ -139,12 +140,6 @@ func copyChunk(view *segstore.View) (archive.Chunk, error) {
 		BaseOffset: h.BaseOffset, Timestamp: h.Timestamp, Entries: h.Entries, Records: h.Records,
 		Filter: bytes.Clone(view.Filter()), Data: bytes.Clone(view.Data),
 	}}
-	if file, position, _, ok := view.Section(); ok {
-		c.Data = make([]byte, h.DataLength)
-		if _, err := file.ReadAt(c.Data, position+chunk.ClientHeaderLength); err != nil {
-			return c, err
-		}
-	}
 	items := tracking.ItemsIn(h.TrailerOf(view.Head))
 	for items.Next() {
 		if item := items.Item(); item.Publisher && !item.Forget {
