@@ -66,7 +66,7 @@ func streamFile(t *testing.T) []byte {
 
 func manifestFile(t *testing.T) []byte {
 	var file bytes.Buffer
-	m := Manifest{sample().Description.Time, []Entry{{"/", "orders", 0xabc, 7}}, []byte(`{"vhosts":[{"name":"/"}]}`)}
+	m := Manifest{sample().Description.Time, []Entry{{"/", "orders", 0xabc, 7}}, nil, []byte(`{"vhosts":[{"name":"/"}]}`)}
 	must(t, m.Write(&file))
 	return file.Bytes()
 }

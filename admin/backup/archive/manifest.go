@@ -14,9 +14,16 @@ import (
 type Manifest struct {
 	Time    time.Time `json:"time"`
 	Streams []Entry   `json:"streams"`
+	Skipped []Skipped `json:"skipped_streams,omitempty"`
 	// Definitions has the virtual hosts, users, permissions, limits, streams and super streams
 	// in the form of a definitions file.
 	Definitions json.RawMessage `json:"definitions"`
+}
+
+// Skipped names a stream that the user left out of a backup.
+type Skipped struct {
+	VHost string `json:"vhost"`
+	Name  string `json:"name"`
 }
 
 // Entry identifies one stream file of a backup.

@@ -3,6 +3,8 @@ package backups
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"io/fs"
 	"path/filepath"
 	"time"
 
@@ -24,18 +26,22 @@ hosts, users, permissions and limits. Each run adds a full backup to FOLDER and 
 ones. Repeat an interrupted backup to continue it.`,
 		Example: command.Examples("millrace backup backups", "", "millrace restore backups", "restores the newest one"),
 	}
-	return define(cmd, t, func(ctx context.Context, s *session, args []string) (result, error) { return s.backUp(ctx, args[0]) })
+	skip := cmd.Flags().StringArray("skip-stream", nil, "leave out this stream, given as NAME or VHOST/NAME; can be repeated")
+	return define(cmd, t, func(ctx context.Context, s *session, args []string) (result, error) {
+		return s.backUp(ctx, args[0], *skip)
+	})
 }
 
-func (s *session) backUp(ctx context.Context, folder string) (*clusterReport, error) {
+func (s *session) backUp(ctx context.Context, folder string, skip []string) (*clusterReport, error) {
 	report := &clusterReport{Backup: folder, Time: time.Now().UTC().Truncate(time.Second), DryRun: s.dryRun, verb: "would save"}
 	all, err := s.catalog(ctx)
 	if err != nil {
 		return nil, err
 	}
+	report.Skipped = s.skip(&all, skip)
 	for _, stream := range all.Streams {
 		if !stream.Readable {
-			return nil, s.unreadable(&stream)
+			return nil, suggestSkip(&stream, s.unreadable(&stream))
 		}
 	}
 	if s.dryRun {
@@ -47,7 +53,7 @@ func (s *session) backUp(ctx context.Context, folder string) (*clusterReport, er
 		return nil, err
 	}
 	defer draft.lock.Close()
-	manifest := &archive.Manifest{Time: report.Time}
+	manifest := &archive.Manifest{Time: report.Time, Skipped: report.Skipped}
 	if report.Streams, manifest.Streams, err = s.exportAll(ctx, all.Streams, draft.path); err != nil {
 		return nil, err
 	}
@@ -79,6 +85,9 @@ func (s *session) exportAll(ctx context.Context, streams []backup.Stream, folder
 		if hasCode(err, exit.NotFound) && s.isDeleted(ctx, stream) {
 			s.note("%q in %q is left out, because it was deleted meanwhile", stream.Name, stream.VHost)
 			return nil
+		}
+		if _, local := errors.AsType[*fs.PathError](err); err != nil && !local {
+			err = suggestSkip(stream, err)
 		}
 		return about(stream.VHost, stream.Name, err)
 	})

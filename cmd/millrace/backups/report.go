@@ -78,7 +78,8 @@ type clusterReport struct {
 	Time        time.Time           `json:"time"`
 	DryRun      bool                `json:"dry_run"`
 	Streams     []*streamReport     `json:"streams"`
-	Definitions []definitions.Entry `json:"definitions,omitempty"` // that a restore creates
+	Definitions []definitions.Entry `json:"definitions,omitempty"`     // that a restore creates
+	Skipped     []archive.Skipped   `json:"skipped_streams,omitempty"` // that the backup lacks
 
 	verb string
 }

@@ -73,6 +73,10 @@ func (r *restore) load(folder string, chosen selection, until chunk.Timestamp) e
 		return err
 	}
 	r.report = clusterReport{Backup: path, Time: manifest.Time, DryRun: r.dryRun, Streams: []*streamReport{}, verb: "would restore"}
+	r.report.Skipped = manifest.Skipped
+	for _, stream := range manifest.Skipped {
+		r.note("%q in %q is not in this backup, because --skip-stream left it out", stream.Name, stream.VHost)
+	}
 	if r.definitions, err = definitions.Parse(manifest.Definitions); err != nil {
 		return fmt.Errorf("the definitions in %s: %w", filepath.Join(path, manifestName), err)
 	}

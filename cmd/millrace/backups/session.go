@@ -66,7 +66,7 @@ func define(cmd *cobra.Command, t *terminal.Terminal, run func(context.Context, 
 		}
 		p := exit.Explain(err)
 		if p.Code == exit.Interrupted || p.Code == exit.Unreachable {
-			p.Try = []string{"run the same command again; it continues where it stopped"}
+			p.Try = append([]string{"run the same command again; it continues where it stopped"}, p.Try...)
 		}
 		return p
 	}
