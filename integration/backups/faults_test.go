@@ -80,13 +80,14 @@ func TestImport_refusesChangesUntilItEnds(t *testing.T) {
 	o.run("tracking set copy billing 3 --yes")
 }
 
-// A node sends a large chunk without a check if a reader has verified it recently.
+// A node sends a large chunk without a check if a reader has recently verified its whole block
+// of the file. So the segment must span several blocks.
 func TestExport_startsTheRepairOfDamage(t *testing.T) {
 	t.Parallel()
 	c, file := harness.StartCluster(t, 2), filepath.Join(t.TempDir(), "file")
 	o := operator{t, c.Nodes[0]}
-	must(t, o.connect().Create(t.Context(), "orders", map[string]string{"stream-max-segment-size-bytes": "500000"}))
-	o.fill("orders", 6, 256<<10)
+	must(t, o.connect().Create(t.Context(), "orders", map[string]string{"stream-max-segment-size-bytes": "3000000"}))
+	o.fill("orders", 14, 256<<10)
 	for _, n := range c.Nodes { // a restart empties the caches
 		n.Stop()
 	}
@@ -96,10 +97,10 @@ func TestExport_startsTheRepairOfDamage(t *testing.T) {
 	segment := o.Segments()[0]
 	f, err := os.OpenFile(segment, os.O_WRONLY, 0)
 	must(t, err)
-	_, err = f.WriteAt([]byte("damage"), 400<<10)
+	_, err = f.WriteAt([]byte("damage"), 1400<<10)
 	must(t, errors.Join(err, f.Close()))
 
-	o.expect(exit.Failed, "damage", "stream export --overwrite orders", file)
+	o.expect(exit.Failed, "damaged", "stream export --overwrite orders", file)
 	eventually(t, func() error {
 		if !strings.Contains(o.Log(), "a damaged segment was fetched") {
 			return fmt.Errorf("%s is not repaired", segment)
