@@ -112,6 +112,8 @@ func TestImport_until(t *testing.T) {
 	same(t, "sequence", o.sequence("copy"), next)
 	same(t, "earlier offset", o.storedOffset("copy", "slow"), 1)
 	same(t, "later offset", o.storedOffset("copy", "fast"), next-1)
+	o.expect(0, "gets no messages", "stream import --until @2001-01-01T00:00:00Z", file, "empty")
+	o.expect(2, "millrace stream import FILE NAME", "restore", file)
 }
 
 // oldChunk is a message of the year 2001.

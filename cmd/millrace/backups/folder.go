@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"github.com/millrace/millrace/admin/backup/archive"
 	"github.com/millrace/millrace/cmd/millrace/exit"
@@ -113,6 +114,8 @@ func (d *draft) removeUnlisted(m *archive.Manifest) error {
 func (s *session) openBackup(folder string) (path string, m *archive.Manifest, err error) {
 	path, _, err = newest(folder)
 	switch {
+	case errors.Is(err, syscall.ENOTDIR):
+		return "", nil, exit.Usage("%s is not a folder", folder).Suggest("millrace stream import FILE NAME    for the file of one stream")
 	case err != nil:
 		return "", nil, err
 	case exists(folder, manifestName):

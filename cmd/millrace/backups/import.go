@@ -38,7 +38,7 @@ stream of that name. Repeat an interrupted import to continue it.`,
 		if err != nil {
 			return nil, err
 		}
-		if err := job.check(ctx, existing); err != nil || s.dryRun {
+		if err := job.check(ctx, s, existing); err != nil || s.dryRun {
 			return job.report, err
 		}
 		return job.report, job.run(ctx, s)
@@ -83,13 +83,16 @@ type importJob struct {
 }
 
 // check reads the whole file, and compares it with the stream that has the name, if any.
-func (j *importJob) check(ctx context.Context, existing *backup.Stream) error {
+func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stream) error {
 	if name, err := catalog.StreamName(j.name); err != nil || name != j.name {
 		return exit.Usage("%q can't be the name of a stream: %w", j.name, cmp.Or(err, errors.New("it has a line break")))
 	}
 	contents, err := scanFile(ctx, j.path, j.until, nil)
 	if err != nil {
 		return err
+	}
+	if j.until != archive.Forever && contents.Next == contents.First {
+		s.note("%q in %q gets no messages, because none in its file is as old as --until", j.name, j.vhost)
 	}
 	contents.VHost, contents.Name = j.vhost, j.name
 	j.begin = backup.Begin{Description: contents.Description, Origin: fmt.Sprintf("%s/%08x", contents.Digest, contents.Checksum)}

@@ -136,7 +136,7 @@ func (r *restore) check(ctx context.Context) error {
 
 func (r *restore) checkStream(ctx context.Context, i int, existing *backup.Stream) error {
 	job := r.jobs[i]
-	err := job.check(ctx, existing)
+	err := job.check(ctx, r.session, existing)
 	if job.report != nil && job.report.checksum != r.entries[i].Checksum {
 		err = exit.Fail(exit.Failed, "%s %w", job.path, errForeign)
 	}
