@@ -47,7 +47,10 @@ func (q *Request) names(d *catalog.Deleted) bool {
 func (q *Request) find(view *catalog.State) ([]*catalog.Deleted, error) {
 	list := slices.DeleteFunc(view.DeletedStreams(), func(d *catalog.Deleted) bool { return !q.names(d) })
 	at := slices.IndexFunc(list, func(d *catalog.Deleted) bool { return q.ID == "" || q.ID == d.Stream.Incarnation.String() })
+	super := Request{VHost: q.VHost, Name: q.Name, Super: true}
 	switch {
+	case len(list) == 0 && slices.ContainsFunc(view.DeletedStreams(), super.names):
+		return nil, fmt.Errorf("%w: %q is a super stream; use millrace super undelete or super purge", catalog.ErrNotKept, q.Name)
 	case len(list) == 0:
 		return nil, fmt.Errorf("%w: %q in virtual host %q; deleted streams go when their time is over or their space is needed", catalog.ErrNotKept, q.Name, q.VHost)
 	case at < 0:
