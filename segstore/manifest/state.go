@@ -211,16 +211,30 @@ func (s *State) Records() []Record {
 		}
 	}
 	lines := s.Lines
+	takeBelow := func(lsn chunk.LSN) (taken []EpochLine) {
+		n := sort.Search(len(lines), func(i int) bool { return lines[i].LSN >= lsn })
+		taken, lines = lines[:n], lines[n:]
+		return taken
+	}
+	needsRecord := func(l EpochLine) bool { return !inSegments[l.Epoch] && l != s.Start.Line }
 	emit := func(below chunk.LSN) {
-		for len(lines) > 0 && lines[0].LSN < below {
-			if l := lines[0]; !inSegments[l.Epoch] && l != s.Start.Line {
+		for _, l := range takeBelow(below) {
+			if needsRecord(l) {
 				out = append(out, Record{Kind: KindLine, Line: l})
 			}
-			lines = lines[1:]
 		}
 	}
 	for i := range s.Segments {
 		emit(s.Segments[i].FirstLSN)
+		// Lines must ascend. If an epoch began in a gap before the summary's last line, all
+		// the segment's earlier lines must therefore precede the summary.
+		if own := s.Segments[i].Lines; len(own) > 0 {
+			if earlier := takeBelow(own[len(own)-1].LSN); slices.ContainsFunc(earlier, needsRecord) {
+				for _, l := range earlier {
+					out = append(out, Record{Kind: KindLine, Line: l})
+				}
+			}
+		}
 		out = append(out, Record{Kind: KindSealed, Summary: s.Segments[i]})
 	}
 	emit(^chunk.LSN(0))
