@@ -229,3 +229,22 @@ func TestSkip_truncateToTheGap(t *testing.T) {
 		t.Errorf("epochs %v, want %v", got, want)
 	}
 }
+
+// A follower's unsealed segment may begin in a gap. Its name is then below its first chunk.
+func TestSkip_unsealedSegmentVerifies(t *testing.T) {
+	k := newTracker(t)
+	k.mixed()
+	k.compactAll()
+	k.uncached()
+	r := k.log.AttachLSN(1)
+	defer r.Close()
+	v, _, err := r.Next(k.log.Tail().LSN)
+	k.must(err)
+	defer v.Release()
+	f := newFixture(t, vfs.NewMem(), "data")
+	k.must(f.log.Skip(Gap{Last: v.Header.LSN - 1, Lines: k.log.Epochs()[:1]}))
+	f.append(v.Chunk())
+	if found, err := offline.VerifyDir(f.fs, f.log.dir, testIncarnation); err != nil || len(found.Problems) > 0 {
+		t.Errorf("the files do not verify: %v, %v", found, err)
+	}
+}

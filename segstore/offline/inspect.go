@@ -160,6 +160,7 @@ func countFile(fsys vfs.FS, file string, inc chunk.Incarnation, name manifest.Na
 		}
 		if sum.Size == 0 {
 			sum = manifest.NewSummary(inc, name.Generation, &d.Header)
+			sum.FirstLSN = min(sum.FirstLSN, name.FirstLSN) // the segment may begin in a gap (C5)
 		} else {
 			before = sum.LastEpoch
 		}
