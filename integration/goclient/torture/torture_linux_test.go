@@ -36,8 +36,13 @@ var (
 	out     = flag.String("OUT", "build/torture", "the folder that gets a folder for each run")
 )
 
-// brokenTime leaves room for the start and the checks in a run of two minutes.
-const brokenTime = 90 * time.Second
+const (
+	// brokenTime leaves room for the start and the checks in a run of two minutes.
+	brokenTime = 90 * time.Second
+	// recovery is how long a cluster may take to recover. A build without a defect gets five times
+	// as long, because the machine may be busy.
+	recovery = 30 * time.Second
+)
 
 // verdict is printed after the test framework's own last line.
 var verdict string
@@ -103,7 +108,7 @@ func torture(ctx context.Context, builds string) (passed string, err error) {
 }
 
 func makePlan(ctx context.Context) (plan faults.Plan, err error) {
-	plan = faults.Plan{Seed: *seed, Nodes: cmp.Or(*nodes, 5-2*int(*seed%2)), Time: *length, Rounds: list(*rounds)}
+	plan = faults.Plan{Seed: *seed, Nodes: cmp.Or(*nodes, 5-2*int(*seed%2)), Time: *length, Rounds: list(*rounds), Patience: 5 * recovery}
 	if plan.Time == 0 && len(plan.Rounds) == 0 {
 		plan.Rounds = faults.Smoke
 	}
@@ -158,6 +163,7 @@ func catchDefects(ctx context.Context, plan faults.Plan) (passed string, err err
 	if err != nil {
 		return "", err
 	}
+	plan.Patience = recovery
 	var tried int
 	var missed []string
 	for _, d := range all {

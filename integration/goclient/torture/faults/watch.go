@@ -17,8 +17,6 @@ import (
 )
 
 const (
-	// patience bounds each wait for the cluster. It is five times the 30 s that recovery may take.
-	patience = 150 * time.Second
 	// poll is the time between two looks at the cluster, and sampleEvery between two at its resources.
 	poll        = 200 * time.Millisecond
 	sampleEvery = 3 * time.Second
@@ -82,9 +80,9 @@ func watchLog(n *harness.Node, pattern string) func() bool {
 func (in *Injector) await(what string, attempt func() error) {
 	start := in.recorder.Now()
 	for err := attempt(); err != nil; err = attempt() {
-		if now := in.recorder.Now(); now-start > patience {
+		if now := in.recorder.Now(); now-start > in.plan.Patience {
 			in.recorder.Record(history.Event{Recovery: &history.Recovery{What: what, Start: start, End: now, Error: err.Error()}})
-			in.must(fmt.Errorf("waited %v for %s: %w", patience, what, err))
+			in.must(fmt.Errorf("waited %v for %s: %w", in.plan.Patience, what, err))
 		}
 		in.sleep(poll)
 	}
