@@ -13,22 +13,18 @@ if [ -n "$unformatted" ]; then
   printf 'gofmt would change:\n%s\n' "$unformatted"
   exit 1
 fi
-tool() { go tool -modfile=tools/go.mod "$@"; }
-go vet ./...
-tool staticcheck ./...
-tool go-errorlint ./...
-# The official client's tests are a module of their own. A new requirement of the
-# product must be tidied there too, and this check says so early.
-go -C integration/goclient mod tidy -diff
-go -C integration/goclient vet ./...
-# The release tools are a module of their own too.
-staticcheck=$(tool -n staticcheck)
-errorlint=$(tool -n go-errorlint)
-(cd packaging && go mod tidy -diff && go vet ./... && "$staticcheck" ./... && "$errorlint" ./...)
-# So is the comparison with other brokers, which builds on Linux only.
-go -C integration/peers mod tidy -diff
-if [ "$(go env GOOS)" = linux ]; then
-  go -C integration/peers vet .
-  for linter in staticcheck go-errorlint; do env -C integration/peers "$(tool -n "$linter")" .; done
-fi
+staticcheck=$(go tool -modfile=tools/go.mod -n staticcheck)
+errorlint=$(go tool -modfile=tools/go.mod -n go-errorlint)
+modules=(. integration/goclient packaging)
+[ "$(go env GOOS)" != linux ] || modules+=(integration/peers)
+for module in "${modules[@]}"; do
+  (
+    cd "$module"
+    # A new requirement of the product must be tidied in the other modules too.
+    [ "$module" = . ] || go mod tidy -diff
+    go vet ./...
+    "$staticcheck" ./...
+    "$errorlint" ./...
+  )
+done
 echo "lint: clean"
