@@ -19,7 +19,7 @@ type clockTest struct {
 // eachWay runs a test with clocks that are set forward and with clocks that are set
 // back. founded says how far each is ahead when the cluster is founded.
 func eachWay(t *testing.T, founded func(off time.Duration) []time.Duration, test func(*clockTest)) {
-	harness.Safety(t)
+	harness.Case(t)
 	if _, err := harness.ClockBinary(); err != nil {
 		t.Fatal(err)
 	}
@@ -165,7 +165,7 @@ func TestSafety_allClocksAreSet(t *testing.T) {
 // Messages that a node with a wrong clock has written two hours ahead go once they
 // have been there for max-age: neither at once, nor two hours late.
 func TestSafety_timestampsToCome(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	t.Parallel()
 	const age = 3 * time.Second
 	node := harness.StartWithClock(t, 2*time.Hour, retainOften...)

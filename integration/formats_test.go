@@ -86,7 +86,7 @@ func TestFormats_record(t *testing.T) {
 
 // The data of every release opens with all its contents, before and after its format is raised.
 func TestSafety_formatsOfAllReleases(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	t.Parallel()
 	releases, err := os.ReadDir(releasesDir)
 	if err != nil || len(releases) == 0 {
@@ -180,7 +180,7 @@ func refusesUnchanged(t *testing.T, n *harness.Node, start func() error, why str
 const refusedByRelease = "written by a newer version of the format"
 
 func TestSafety_formatsRefuseADowngrade(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	t.Parallel()
 	n := harness.StartReleased(t)
 	upgrade := func() {

@@ -38,7 +38,7 @@ const (
 )
 
 func TestSafety_holding_halfFrames(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	t.Parallel()
 	n := harness.StartWithin(t, small, fmt.Sprintf("MILLRACE_STREAM__FRAME_MAX=%d", frameBytes))
 	s := newSteady(t, n, "steady")
@@ -59,7 +59,7 @@ func TestSafety_holding_halfFrames(t *testing.T) {
 // Clients without a login open more connections than the node may have files, and send
 // their first frame slowly. New streams still get their files.
 func TestSafety_holding_beforeLogin(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	t.Parallel()
 	n := harness.StartWithin(t, small)
 	s := newSteady(t, n, "steady")
@@ -81,7 +81,7 @@ func TestSafety_holding_beforeLogin(t *testing.T) {
 }
 
 func TestSafety_holding_largeAnswers(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	t.Parallel()
 	n := harness.StartWithin(t, small, fmt.Sprintf("MILLRACE_STREAM__FRAME_MAX=%d", frameBytes))
 	s := newSteady(t, n, "steady")
@@ -95,7 +95,7 @@ func TestSafety_holding_largeAnswers(t *testing.T) {
 // A client that reads nothing is cut when its time is over: what the kernel takes for it
 // is no sign of life.
 func TestSafety_holding_neverReads(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	t.Parallel()
 	const patience = 4 * time.Second
 	n := harness.Start(t, "MILLRACE_STREAM__BLOCKED_SOCKET_TIMEOUT="+patience.String())

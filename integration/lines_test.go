@@ -83,7 +83,7 @@ var failures = []struct {
 // TestSafety_linesPastAHungNode stops the leader's process as a hung machine does: its
 // connections live and say nothing. The commands go on while it hangs.
 func TestSafety_linesPastAHungNode(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
 	harness.Run(t, "stream", "create", "orders", "--addr", c.Nodes[0].HTTP)
@@ -109,7 +109,7 @@ func TestSafety_linesPastAHungNode(t *testing.T) {
 // TestSafety_linesPastACutOffLeader cuts the leader off from the other nodes, but not from
 // its clients: their connections live, and nothing is confirmed over them any more.
 func TestSafety_linesPastACutOffLeader(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	t.Parallel()
 	c, network := harness.StartPartitionable(t, 3)
 	harness.Run(t, "stream", "create", "orders", "--addr", c.Nodes[0].HTTP)
@@ -179,7 +179,7 @@ func expectLines(t *testing.T, what, text string, total int) {
 // the stream's leader moves and its node ends. They are told of one node alone. Under a
 // name each line is stored once; without one, none is missing.
 func TestSafety_linesThroughFailures(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
 	harness.Run(t, "stream", "create", "orders", "--addr", c.Nodes[0].HTTP)

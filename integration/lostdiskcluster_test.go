@@ -13,7 +13,7 @@ import (
 // metadata and a stream. The others go on without it, nothing that was confirmed is
 // lost, and after a start the node is filled again.
 func TestSafety_lostDisk(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	c := newClusterTest(t)
 	c.start()
 	victim := c.cluster.MetaLeader()

@@ -88,7 +88,7 @@ func TestTenants_onTheManagementPort(t *testing.T) {
 // Each odd name goes into every place of every call. Things of that name are created, read
 // and deleted, and nothing else changes.
 func TestSafety_namesOnTheManagementPort(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	t.Parallel()
 	w := newWorld(t, harness.Start(t))
 	m, calls := manager{t, w.node, "guest"}, slices.Sorted(maps.Keys(managementCalls(t)))

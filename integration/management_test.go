@@ -296,7 +296,7 @@ func TestManagement_usersAndVirtualHosts(t *testing.T) {
 
 // Old and new nodes give the same partitions throughout an upgrade.
 func TestSafety_superStreamsDuringAnUpgrade(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	t.Parallel()
 	c := harness.StartReleasedCluster(t, 3)
 	m := manager{t, c.Nodes[0], "guest"}

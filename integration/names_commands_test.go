@@ -163,7 +163,7 @@ var namedCommands = []namedCommand{
 // TestSafety_namesInCommands gives each command each odd name in each place. It changes
 // what has that name, if it is to change anything, and nothing else.
 func TestSafety_namesInCommands(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	t.Parallel()
 	w := newWorld(t, harness.Start(t))
 	for _, c := range commands(t, w) {

@@ -158,7 +158,7 @@ func always(body any) func(int) any { return func(int) any { return body } }
 // its path and in its query. It changes what has that name, if it is to change
 // anything, and nothing else.
 func TestSafety_namesOverHTTP(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	t.Parallel()
 	w := newWorld(t, harness.Start(t))
 	described, is := callsWithNames(t, w.node), w.contents()

@@ -10,7 +10,7 @@ import (
 // TestSafety_namesAcrossNodes has nodes pass calls with odd names on to the leader of a
 // stream: while a cluster is upgraded from the last release, and afterwards.
 func TestSafety_namesAcrossNodes(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	t.Parallel()
 	c := harness.StartReleasedCluster(t, 3)
 	w := newWorld(t, c.Nodes[0])

@@ -88,7 +88,7 @@ func TestOldDisk_comesBack(t *testing.T) {
 // messages and a new stream. Then that node is stopped, and the third one meets the
 // first disk: both lack what was confirmed, so they must do nothing together.
 func TestSafety_oldDiskIsNoMajority(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	t.Parallel()
 	c, s := orders(t)
 	n1, n2, n3 := c.cluster.Nodes[0], c.cluster.Nodes[1], c.cluster.Nodes[2]
@@ -150,7 +150,7 @@ func votes(asked, node *harness.Node) bool {
 // TestSafety_pausedTwin has a node hang while a second process comes up under its name.
 // One of the two runs in the end, and nothing that was confirmed is lost.
 func TestSafety_pausedTwin(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	t.Parallel()
 	c, s := orders(t)
 	n1, n3 := c.cluster.Nodes[0], c.cluster.Nodes[2]

@@ -22,7 +22,7 @@ const releasedRounds = 20
 // TestSafety_releasedData opens data directories of the last release, of a node
 // that was stopped and of one that was killed: all that was there is there.
 func TestSafety_releasedData(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	for name, end := range map[string]func(*harness.Node){
 		"stopped": func(n *harness.Node) { n.Stop() },
 		"killed":  (*harness.Node).Kill,

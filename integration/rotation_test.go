@@ -47,7 +47,7 @@ func (c *clusterTest) restart(n *harness.Node) {
 // TestSafety_rotatedSecret: the new secret comes behind the old one, then before it, and
 // then the old one goes.
 func TestSafety_rotatedSecret(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	t.Parallel()
 	old, fresh := strings.Repeat("old secret ", 4)+"\n", strings.Repeat("new secret ", 4)+"\n"
 	cluster, files := harness.StartClusterByFiles(t, 3, map[string]string{"--cluster-secret-file": "secret"}, func(string) map[string][]byte {
@@ -81,7 +81,7 @@ func TestSafety_rotatedSecret(t *testing.T) {
 // TestSafety_rotatedCertificates: the new authority comes beside the old one, then the
 // nodes get certificates of the new one, and then the old one goes.
 func TestSafety_rotatedCertificates(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	t.Parallel()
 	const name = "rotation"
 	var authorities []*link.Authority

@@ -29,7 +29,7 @@ func TestTenants_limits(t *testing.T) {
 // TestSafety_tenantsInACluster: the same limits hold for all nodes together, and after a
 // restart. The clients of a dead node don't count.
 func TestSafety_tenantsInACluster(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
 	l := newTenantLimits(t, c.Nodes...)
@@ -53,7 +53,7 @@ func TestSafety_tenantsInACluster(t *testing.T) {
 // TestSafety_limitsWaitForUpgrade: while a node runs the last release, limits are refused,
 // and that node goes on. They work once it is upgraded.
 func TestSafety_limitsWaitForUpgrade(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	t.Parallel()
 	c := harness.StartReleasedCluster(t, 3)
 	upgrade := func(n *harness.Node) {

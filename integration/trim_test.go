@@ -115,7 +115,7 @@ func TestTrim_reachesEveryReplica(t *testing.T) {
 }
 
 func TestSafety_trimWaitsForTheUpgrade(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	t.Parallel()
 	c := harness.StartReleasedCluster(t, 3)
 	r, units := trimmable(t, c.Nodes[2])

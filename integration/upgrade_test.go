@@ -21,7 +21,7 @@ const upgradeGapMax = 3 * time.Second
 // under load, and takes the first one back once, as operators do who are not sure.
 // At the end the nodes use what is new, and a node of the old release is refused.
 func TestSafety_rollingUpgrade(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	t.Parallel()
 	c := newCutTest(t, harness.StartReleasedCluster(t, 3), nil)
 	worst := time.Duration(0)

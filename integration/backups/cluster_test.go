@@ -142,7 +142,7 @@ func TestExport_largestMessage(t *testing.T) {
 }
 
 func TestSafety_referencesBeyondOneAnswer(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	t.Parallel()
 	c, file := harness.StartCluster(t, 2), filepath.Join(t.TempDir(), "file")
 	const fit = 16 << 20 / (255 + 26) // the longest reference in its record
@@ -160,7 +160,7 @@ func TestSafety_referencesBeyondOneAnswer(t *testing.T) {
 }
 
 func TestSafety_backupWaitsForTheUpgrade(t *testing.T) {
-	harness.Safety(t)
+	harness.Case(t)
 	t.Parallel()
 	c, folder := harness.StartReleasedCluster(t, 3), t.TempDir()
 	o := operator{t, c.Nodes[0]}
