@@ -32,7 +32,7 @@ const (
 var (
 	noNamespaces = sync.OnceValue(NoNamespaces)
 	// aways numbers the AwayNodes to give each its own subnet. The subnets below awayFirst belong
-	// to StartInNamespaces.
+	// to PrepareInNamespaces.
 	aways atomic.Int64
 )
 

@@ -14,7 +14,7 @@ import (
 //	V1  every confirmed message is there, and only once (V4)
 //	V10 offsets are dense and grow by one
 //	V6  the same offset gives the same bytes in every reading
-//	V12 first and next offset never step back
+//	V12 the end of the stream never steps back
 //	V2  nothing is there that was not sent
 //
 // It also checks that each producer's messages are in order. INVARIANTS.md has the numbers.
@@ -24,9 +24,8 @@ type Ledger struct {
 	seed      maphash.Seed
 	// seen is the hash of each record that a complete reading has found, by
 	// offset − origin.
-	seen        []uint64
-	origin      uint64
-	first, next uint64
+	seen   []uint64
+	origin uint64
 }
 
 // account is the record of one producer.
@@ -74,17 +73,6 @@ func (l *Ledger) account(producer uint32) *account {
 		l.producers[producer] = a
 	}
 	return a
-}
-
-// Bounds checks V12 for the first and next offset that the node reports.
-func (l *Ledger) Bounds(first, next uint64) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if first < l.first || next < l.next {
-		return fmt.Errorf("V12: offsets %d up to %d stepped back from %d up to %d", first, next, l.first, l.next)
-	}
-	l.first, l.next = first, next
-	return nil
 }
 
 // Reading is one reader's pass over a stream from its first record to its end.

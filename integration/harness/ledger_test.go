@@ -77,15 +77,3 @@ func TestLedger_readingsMustAgree(t *testing.T) {
 		}
 	}
 }
-
-func TestLedger_boundsNeverStepBack(t *testing.T) {
-	l := NewLedger()
-	for _, row := range []struct {
-		first, next uint64
-		ok          bool
-	}{{0, 10, true}, {5, 10, true}, {5, 9, false}, {4, 12, false}, {5, 12, true}} {
-		if err := l.Bounds(row.first, row.next); (err == nil) != row.ok {
-			t.Errorf("first %d, next %d: %v", row.first, row.next, err)
-		}
-	}
-}

@@ -62,17 +62,7 @@ func NoNamespaces() string {
 	return ""
 }
 
-// StartInNamespaces is StartCluster with each node in its own network namespace. The returned Wires
-// can cut each direction separately. The nodes use certificates from "millrace cert", or a shared
-// secret if secret is set. Check NoNamespaces first.
-func StartInNamespaces(t testing.TB, n int, secret bool, args ...string) (*Cluster, *Wires) {
-	t.Helper()
-	c, w := PrepareInNamespaces(t, n, secret, args...)
-	c.Restart(c.Nodes...)
-	return c, w
-}
-
-// PrepareInNamespaces is StartInNamespaces without starting the nodes.
+// PrepareInNamespaces gives each node a network namespace, and does not start the nodes.
 func PrepareInNamespaces(t testing.TB, n int, secret bool, args ...string) (*Cluster, *Wires) {
 	t.Helper()
 	sweep(t)

@@ -147,32 +147,6 @@ func (f *Traffic) Gap() time.Duration {
 	return worst
 }
 
-// Outage is the timeline of a publisher's longest gap between confirms. Told, Reached and Declared
-// are zero if it did not reconnect.
-type Outage struct {
-	Last     time.Time // the last confirm before the gap
-	Told     time.Time // it gave up on the old leader
-	Reached  time.Time // it connected to the new leader
-	Declared time.Time // it was declared there
-	First    time.Time // the first confirm after the gap
-}
-
-// Length returns the duration of the gap.
-func (o Outage) Length() time.Duration { return o.First.Sub(o.Last) }
-
-// Outage returns the longest outage that has ended since the last call of Gap or Outage.
-func (f *Traffic) Outage() (worst Outage) {
-	for _, p := range f.publishers {
-		p.mu.Lock()
-		if p.outage.Length() > worst.Length() {
-			worst = p.outage
-		}
-		p.mu.Unlock()
-	}
-	f.Gap()
-	return worst
-}
-
 // AwaitConfirms waits until each publisher gets a confirm for a message sent after the call.
 func (f *Traffic) AwaitConfirms(ctx context.Context) error {
 	for _, p := range f.publishers {
@@ -224,8 +198,7 @@ type trafficPublisher struct {
 	highest     uint64            // the highest id confirmed
 	unconfirmed map[uint64][]byte // bodies by id
 	last        time.Time         // of the last confirm
-	outage      Outage            // the longest gap between confirms
-	change      Outage            // the times of the last reconnect
+	gap         time.Duration     // the longest gap between confirms
 	refused     bool              // a message was refused on this connection
 }
 
@@ -235,26 +208,8 @@ func (p *trafficPublisher) run(ctx context.Context) {
 		if conn == nil {
 			return
 		}
-		p.note(&p.change.Reached)
 		p.publish(ctx, conn)
-		p.told()
 		conn.Abort()
-	}
-}
-
-// note sets a field of p.change to now.
-func (p *trafficPublisher) note(of *time.Time) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	*of = time.Now()
-}
-
-// told records the first failed connection since the last confirm.
-func (p *trafficPublisher) told() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !p.change.Told.After(p.last) {
-		p.change.Told = time.Now()
 	}
 }
 
@@ -292,7 +247,6 @@ func (p *trafficPublisher) publish(ctx context.Context, conn *client.Conn) {
 		}
 		return
 	}
-	p.note(&p.change.Declared)
 	if p.resend(pub) != nil {
 		return
 	}
@@ -369,12 +323,7 @@ func (p *trafficPublisher) sendNew(pub *client.Publisher) error {
 func (p *trafficPublisher) confirmed(ids []uint64) {
 	p.mu.Lock()
 	now := time.Now()
-	if now.Sub(p.last) > p.outage.Length() {
-		p.outage = Outage{Last: p.last, First: now}
-		if p.change.Reached.After(p.last) {
-			p.outage.Told, p.outage.Reached, p.outage.Declared = p.change.Told, p.change.Reached, p.change.Declared
-		}
-	}
+	p.gap = max(p.gap, now.Sub(p.last))
 	p.last = now
 	for _, id := range ids {
 		delete(p.unconfirmed, id)
@@ -395,11 +344,11 @@ func (p *trafficPublisher) confirmedUpTo() uint64 {
 func (p *trafficPublisher) takeGap() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	gap := p.outage.Length()
+	gap := p.gap
 	if len(p.unconfirmed) > 0 {
 		gap = max(gap, time.Since(p.last))
 	}
-	p.outage = Outage{}
+	p.gap = 0
 	return gap
 }
 

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Wires is a simulated switch between the nodes of StartInNamespaces. Each node has a TAP device
+// Wires is a simulated switch between the nodes of PrepareInNamespaces. Each node has a TAP device
 // (its plug), and each pair of nodes has one line per direction. A cut line drops all frames,
 // including gossip. A line can also add loss, delay or a bandwidth limit.
 //
