@@ -49,7 +49,7 @@ func jsonFields(path string, of reflect.Type) (lines []string) {
 		return []string{path + " " + kind.String()}
 	}
 	for _, f := range reflect.VisibleFields(of) {
-		if f.IsExported() && !f.Anonymous {
+		if f.IsExported() && !f.Anonymous && f.Tag.Get("json") != "-" {
 			lines = append(lines, jsonFields(path+"."+f.Tag.Get("json"), f.Type)...)
 		}
 	}
