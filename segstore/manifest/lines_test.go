@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// No summary holds the line of an epoch that began in a gap. A rewritten MANIFEST must keep such
-// lines in any mix with the summaries' own.
+// An older release's summary lacks the lines of epochs that began in gaps. A rewritten MANIFEST must
+// keep such lines in any mix with the summaries' own.
 func TestRecords_keepLinesOfGaps(t *testing.T) {
 	lines := []EpochLine{{Epoch: 1, LSN: 1}, {Epoch: 2, LSN: 4}, {Epoch: 3, LSN: 7}, {Epoch: 4, LSN: 11}, {Epoch: 5, LSN: 14}, {Epoch: 6, LSN: 17}}
 	for inGap := range 1 << len(lines) {
@@ -21,5 +21,34 @@ func TestRecords_keepLinesOfGaps(t *testing.T) {
 		if again, err := Fold(1, s.Records()); err != nil || !slices.Equal(again.Lines, lines) {
 			t.Fatalf("gaps %06b: lines %v, %v", inGap, again.Lines, err)
 		}
+	}
+}
+
+// An older release forgot a gap's line when retention reached the active segment. After a restart,
+// it took the first chunk after the gap for the epoch's beginning.
+func TestFold_keepsTheFirstLineOfAnEpoch(t *testing.T) {
+	first, inGap, late := EpochLine{Epoch: 1, LSN: 1}, EpochLine{Epoch: 2, LSN: 13}, EpochLine{Epoch: 2, LSN: 16}
+	s := fold(t,
+		sealedRecord(Summary{FirstLSN: 1, LastLSN: 10, FirstEpoch: 1, LastEpoch: 1, Lines: []EpochLine{first}}),
+		Record{Kind: KindLine, Line: inGap},
+		Record{Kind: KindStart, Start: Start{LSN: 11, Line: first}},
+		Record{Kind: KindLine, Line: late},
+		sealedRecord(Summary{FirstLSN: 11, LastLSN: 20, FirstEpoch: 1, LastEpoch: 2, Lines: []EpochLine{late}}),
+	)
+	again := fold(t, s.Records()...)
+	if want := []EpochLine{first, inGap}; !slices.Equal(s.Lines, want) || !slices.Equal(again.Lines, want) {
+		t.Errorf("lines %v, after a rewrite %v, want %v", s.Lines, again.Lines, want)
+	}
+}
+
+// A reset drops the line of an uncommitted epoch, even if the new start is in an older epoch.
+func TestFold_resetDropsNewerEpochs(t *testing.T) {
+	start := Start{LSN: 20, Line: EpochLine{Epoch: 1, LSN: 1}}
+	s := fold(t,
+		sealedRecord(Summary{FirstLSN: 1, LastLSN: 10, FirstEpoch: 1, LastEpoch: 2, Lines: []EpochLine{start.Line, {Epoch: 2, LSN: 8}}}),
+		Record{Kind: KindStart, Start: start},
+	)
+	if !slices.Equal(s.Lines, []EpochLine{start.Line}) {
+		t.Errorf("lines %v", s.Lines)
 	}
 }

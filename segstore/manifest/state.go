@@ -15,8 +15,8 @@ type State struct {
 	// Segments are the sealed ones, ascending.
 	// Invariant: contiguous in LSN, offset and digest, the first not above Start.
 	Segments []Summary
-	// Lines is the epoch table up to the last sealed segment (C1), ascending;
-	// an active segment's lines come from its headers.
+	// Lines is the epoch table (C1), ascending. It may lack the active segment's newest lines,
+	// which the chunks' headers show.
 	Lines []EpochLine
 	// Obsolete names the files that a replaced record took out.
 	Obsolete []Name
@@ -94,7 +94,7 @@ func (s *State) seal(seg *Summary) error {
 	lines := s.Lines
 	for _, l := range seg.Lines {
 		if n := len(lines); n > 0 && l.Epoch <= lines[n-1].Epoch {
-			if slices.Contains(s.Lines, l) {
+			if s.knows(l) {
 				continue // a line record told it before
 			}
 			return fmt.Errorf("%w: epoch %d of segment %s", ErrContradiction, l.Epoch, seg.Name())
@@ -137,8 +137,8 @@ func (s *State) find(lsn chunk.LSN) int {
 }
 
 // setStart moves the log start up: to the beginning of a segment, to that of
-// the active one, or above everything (reset). Lines older than the one that
-// holds the LSN before the start go.
+// the active one, or above everything (reset). The start's own line replaces
+// all lines below the start. A reset drops the others too.
 func (s *State) setStart(start Start) error {
 	if start.LSN < s.Start.LSN || start.LSN == 0 || start.Line.LSN >= start.LSN {
 		return fmt.Errorf("%w: log start moves from %d to %d", ErrContradiction, s.Start.LSN, start.LSN)
@@ -150,7 +150,8 @@ func (s *State) setStart(start Start) error {
 	if keep < len(s.Segments) && s.Segments[keep].FirstLSN != start.LSN {
 		return fmt.Errorf("%w: log start %d inside of segment %s", ErrContradiction, start.LSN, s.Segments[keep].Name())
 	}
-	reset := keep == len(s.Segments) // nothing sealed is left
+	active, _, _, _ := s.End()
+	reset := start.LSN > active
 	s.Segments = s.Segments[keep:]
 	s.Start = start
 	if s.UnitStart < start.LSN {
@@ -161,7 +162,7 @@ func (s *State) setStart(start Start) error {
 		lines = append(lines, start.Line)
 	}
 	for _, l := range s.Lines {
-		if l.Epoch > start.Line.Epoch && !(reset && l.LSN >= start.LSN) {
+		if !reset && l.LSN >= start.LSN && l.Epoch > start.Line.Epoch {
 			lines = append(lines, l)
 		}
 	}
@@ -169,9 +170,17 @@ func (s *State) setStart(start Start) error {
 	return nil
 }
 
+// knows reports whether the table has l, or an earlier beginning of its epoch. A log that had
+// lost the line of a gap took the first chunk after the gap for the beginning.
+func (s *State) knows(l EpochLine) bool {
+	return slices.ContainsFunc(s.Lines, func(known EpochLine) bool {
+		return known.Epoch == l.Epoch && known.Offset == l.Offset && known.LSN <= l.LSN
+	})
+}
+
 func (s *State) addLine(l EpochLine) error {
 	if n := len(s.Lines); n > 0 && (l.Epoch <= s.Lines[n-1].Epoch || l.LSN <= s.Lines[n-1].LSN) {
-		if slices.Contains(s.Lines, l) {
+		if s.knows(l) {
 			return nil
 		}
 		return fmt.Errorf("%w: line of epoch %d", ErrContradiction, l.Epoch)
@@ -204,10 +213,10 @@ func (s *State) Records() []Record {
 	if s.Start != (Start{LSN: 1}) {
 		out = append(out, Record{Kind: KindStart, Start: s.Start})
 	}
-	inSegments := make(map[chunk.Epoch]bool)
+	inSegments := make(map[EpochLine]bool)
 	for i := range s.Segments {
 		for _, l := range s.Segments[i].Lines {
-			inSegments[l.Epoch] = true
+			inSegments[l] = true
 		}
 	}
 	lines := s.Lines
@@ -216,7 +225,7 @@ func (s *State) Records() []Record {
 		taken, lines = lines[:n], lines[n:]
 		return taken
 	}
-	needsRecord := func(l EpochLine) bool { return !inSegments[l.Epoch] && l != s.Start.Line }
+	needsRecord := func(l EpochLine) bool { return !inSegments[l] && l != s.Start.Line }
 	emit := func(below chunk.LSN) {
 		for _, l := range takeBelow(below) {
 			if needsRecord(l) {
