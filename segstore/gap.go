@@ -85,6 +85,9 @@ func (w *writer) recordLines(lines []manifest.EpochLine) error {
 	}
 	all := append(append([]manifest.EpochLine(nil), w.log.summary.Lines...), lines...)
 	for _, line := range all {
+		if slices.Contains(w.log.state.Lines, line) {
+			continue
+		}
 		if err := w.log.record(&manifest.Record{Kind: manifest.KindLine, Line: line}); err != nil {
 			return err
 		}
@@ -104,7 +107,8 @@ func (w *writer) tailAt(lsn chunk.LSN) chunk.Tail {
 }
 
 // passGap moves the tail over missing chunks up to an LSN, right before the
-// chunk after them is counted.
+// chunk after them is counted. The summary takes the gap's epoch lines, so that the footer
+// and the checkpoint have them if MANIFEST is lost.
 func (w *writer) passGap(to chunk.LSN) {
 	l := w.log
 	w.skipped = 0
@@ -114,6 +118,11 @@ func (w *writer) passGap(to chunk.LSN) {
 	tail := w.tailAt(to)
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	for _, line := range l.state.Lines {
+		if line.Epoch > l.tail.Epoch && line.LSN > l.tail.LSN && line.LSN <= to {
+			l.summary.Lines = append(l.summary.Lines, line)
+		}
+	}
 	l.tail = tail
 	l.summary.DroppedLSN = max(l.summary.DroppedLSN, to)
 }

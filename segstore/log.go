@@ -181,7 +181,7 @@ func (l *Log) Epochs() []manifest.EpochLine {
 	// A gap's lines are written before the chunk after it.
 	lines = slices.DeleteFunc(lines, func(line manifest.EpochLine) bool { return line.LSN > l.tail.LSN })
 	for _, line := range l.summary.Lines {
-		// A segment that was opened again has its lines in both places.
+		// A segment with gaps, or one that was opened again, has lines in both places.
 		if n := len(lines); n == 0 || line.Epoch > lines[n-1].Epoch {
 			lines = append(lines, line)
 		}

@@ -353,6 +353,9 @@ func (r *recovery) openTail() error {
 	if err := r.endCut(); err != nil {
 		return err
 	}
+	if err := r.restoreLines(); err != nil {
+		return err
+	}
 	if err := r.forgetCut(); err != nil {
 		return err
 	}

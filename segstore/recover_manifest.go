@@ -56,6 +56,23 @@ func (r *recovery) forgetCut() error {
 	return err
 }
 
+// restoreLines copies the epoch lines of the active segment's gaps from the checkpoint to a
+// rebuilt MANIFEST. A cut may remove the checkpoint, and no chunk shows these lines.
+func (r *recovery) restoreLines() error {
+	if !r.ManifestRebuilt {
+		return nil
+	}
+	for _, line := range r.l.summary.Lines {
+		if line.LSN > r.l.summary.DroppedLSN {
+			break
+		}
+		if err := r.record(&manifest.Record{Kind: manifest.KindLine, Line: line}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // recordFirstOffset makes a new log start at Config.FirstOffset. The record is durable before
 // the log takes a chunk, and the next recovery repeats a write that a crash has interrupted.
 func (r *recovery) recordFirstOffset() error {
@@ -75,10 +92,10 @@ func readIfThere(fsys vfs.FS, name string) (b []byte, exists bool, err error) {
 }
 
 // rebuild recreates MANIFEST from the footers. The log starts at the lowest file. Among
-// files that begin at one LSN, the highest generation with a valid footer wins. Three things
-// are lost without harm: a higher log start, which retention sets again; epochs without
-// chunks; and an open cut, which the next search for the common point with the leader
-// repeats.
+// files that begin at one LSN, the highest generation with a valid footer wins. Two things
+// are lost without harm: a higher log start, which retention sets again, and an open cut,
+// which the next search for the common point with the leader repeats. The epoch lines of a gap
+// are lost unless a footer or the checkpoint has them (FORMAT.md 9.8).
 func (r *recovery) rebuild(exists bool) error {
 	l := r.l
 	r.ManifestRebuilt = true
