@@ -74,6 +74,31 @@ func (c *clusterTest) gathered() time.Duration {
 	return time.Since(begin)
 }
 
+// meetOtherCluster restarts the third node, whose --join list leads to another cluster's node. A
+// starting node stops asking once a majority has answered, so its peers pause until it has
+// reported the stranger.
+func (c *clusterTest) meetOtherCluster() {
+	c.t.Helper()
+	peers, moved := c.cluster.Nodes[:2], c.cluster.Nodes[2]
+	moved.Stop()
+	for _, n := range peers {
+		n.Pause()
+	}
+	ready, err := moved.Launch()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	eventually(c.t, "the moved node meets the other cluster", func() bool {
+		return strings.Contains(moved.LogSinceStart(), "another cluster")
+	})
+	for _, n := range peers {
+		n.Continue()
+	}
+	if err := ready(); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
 // TestCompany_swappedAddresses has two clusters that share a secret, and names of
 // nodes, and swaps the addresses of one node each.
 func TestCompany_swappedAddresses(t *testing.T) {
@@ -102,9 +127,10 @@ func TestCompany_swappedAddresses(t *testing.T) {
 		work.Go(func() { c.cluster.Restart(c.cluster.Nodes[2]) })
 	}
 	work.Wait()
-	strangers := 0
 	for _, c := range both {
 		took := c.gathered()
+		c.meetOtherCluster()
+		c.gathered()
 		now := clusterIDs(t, c.cluster.Nodes)
 		if len(now) != 1 {
 			t.Errorf("clusters %v", now)
@@ -115,13 +141,7 @@ func TestCompany_swappedAddresses(t *testing.T) {
 			}
 			delete(ids, id)
 		}
-		for _, n := range c.cluster.Nodes {
-			strangers += strings.Count(n.LogSinceStart(), "another cluster")
-		}
 		t.Logf("FIGURE %s: a node at an address of another cluster's: all see each other after %d ms", t.Name(), took.Milliseconds())
-	}
-	if strangers == 0 {
-		t.Error("nobody met the other cluster")
 	}
 	for _, c := range both {
 		c.flows()
