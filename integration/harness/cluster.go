@@ -176,9 +176,12 @@ func prepareCluster(t testing.TB, places []place, prove identity, args []string)
 func nodeName(i int) string { return fmt.Sprintf("n%d", i+1) }
 
 // SwapPlaces swaps the addresses of two stopped nodes, which may belong to different clusters.
+// Both get new stream ports, because a client cannot tell clusters apart and would publish to the
+// wrong one.
 func SwapPlaces(a, b *Node) {
 	a.where, b.where = b.where, a.where
-	a.Stream, b.Stream = b.Stream, a.Stream
+	ports := freePorts(a.t, 2)
+	a.Stream, b.Stream = ports[0], ports[1]
 	a.HTTP, b.HTTP = b.HTTP, a.HTTP
 	a.Peers, b.Peers, a.Gossip, b.Gossip = b.Peers, a.Peers, b.Gossip, a.Gossip
 }
