@@ -127,6 +127,10 @@ func NewNode(c Config) *Node {
 	return n
 }
 
+// firstEpoch is the epoch of a stream's first election. A new replica promises it at once,
+// which saves that election a sync. The promise excludes no leader, because no epoch is lower.
+const firstEpoch chunk.Epoch = 1
+
 // Open starts the replica of a stream, or returns the running one. It creates the log only
 // if isNew, which only the metadata can know; otherwise a missing log is an error. Open may
 // run for many streams at once, but not for a stream that is being opened or removed.
@@ -134,7 +138,8 @@ func NewNode(c Config) *Node {
 // Errors: segstore.ErrMissing, segstore.ErrVersion, ErrClosed, disk errors.
 func (n *Node) Open(s Stream, isNew bool) (*Replica, error) {
 	if isNew {
-		if err := n.config.Store.Create(s.Name, s.Incarnation); err != nil && !errors.Is(err, segstore.ErrExists) {
+		err := n.config.Store.CreateWithPromise(s.Name, s.Incarnation, firstEpoch)
+		if err != nil && !errors.Is(err, segstore.ErrExists) {
 			return nil, err
 		}
 	}

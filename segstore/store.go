@@ -329,6 +329,11 @@ func (s *Store) streamDir(dir string) string { return path.Join(s.dir, segfile.S
 // is the stream's full name, virtual host included; only its hash is used.
 // Error: ErrExists.
 func (s *Store) Create(name string, inc chunk.Incarnation) error {
+	return s.CreateWithPromise(name, inc, 0)
+}
+
+// CreateWithPromise is like Create, and promises an epoch in the same journal record.
+func (s *Store) CreateWithPromise(name string, inc chunk.Incarnation, promise chunk.Epoch) error {
 	dir := segfile.DirName(name, inc)
 	s.mu.Lock()
 	_, exists := s.dirs[inc]
@@ -343,7 +348,7 @@ func (s *Store) Create(name string, inc chunk.Incarnation) error {
 	case exists:
 		return fmt.Errorf("create %s: %w", dir, ErrExists)
 	}
-	if err := s.create(s.streamDir(dir), inc); err != nil {
+	if err := s.create(s.streamDir(dir), inc, promise); err != nil {
 		s.forget(inc)
 		return fmt.Errorf("create %s: %w", dir, err)
 	}
@@ -353,7 +358,7 @@ func (s *Store) Create(name string, inc chunk.Incarnation) error {
 	return nil
 }
 
-func (s *Store) create(dir string, inc chunk.Incarnation) error {
+func (s *Store) create(dir string, inc chunk.Incarnation, promise chunk.Epoch) error {
 	if err := s.fs.MkdirAll(dir, segfile.DirPerm); err != nil {
 		return err
 	}
@@ -364,7 +369,7 @@ func (s *Store) create(dir string, inc chunk.Incarnation) error {
 	if err := s.syncNames(); err != nil {
 		return err
 	}
-	return s.Remember(inc, func(*journal.StreamState) {})
+	return s.syncer.Await(func(done func(error)) { s.journal.Promise(inc, promise, done) })
 }
 
 // syncNames makes the names of streams' folders durable.
