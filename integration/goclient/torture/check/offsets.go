@@ -68,7 +68,9 @@ func (s *stream) leaderChanges() (changes []change) {
 		if last != nil && l.Epoch > last.Epoch {
 			c := change{from: last.At - sampleAge, to: l.At + sampleAge, window: tolerance * leaderWindow}
 			causes := s.faults.during(c.from, l.At)
-			if len(causes.harming(last.Node)) > 0 {
+			// An election that had to wait for a majority may come just before the next fault.
+			overdue := !s.hasMajority(s.faults.during(c.from-rejoinWithin/2, c.from), last.At)
+			if len(causes.harming(last.Node)) > 0 && !overdue {
 				c.from = l.At // the faults give a more exact time
 			}
 			for _, f := range causes {
