@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -164,11 +165,19 @@ const filesCheckEvery = time.Second
 // votes and entries at the next start.
 func (l *Local) WatchFiles(ctx context.Context) {
 	path := filepath.Join(l.Dir, identity.File)
+	// The identity must be missing twice. Somebody may be emptying the directory, and an identity
+	// without its raft store would block the next start.
+	missed := 0
 	for tick := time.Tick(filesCheckEvery); next(ctx, tick); {
+		if _, err := os.Lstat(path); err == nil {
+			missed = 0
+		} else {
+			missed++
+		}
 		if err := l.Raft.CheckDir(); errors.Is(err, vfs.ErrGone) {
 			l.Raft.FailDisk(err)
 			return
-		} else if err != nil {
+		} else if err != nil || missed < 2 {
 			continue
 		}
 		if missing, err := l.Identity.Restore(); err != nil {
