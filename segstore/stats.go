@@ -97,13 +97,14 @@ type Stats struct {
 
 // Stats returns the current figures.
 func (l *Log) Stats() Stats {
+	commit, first := l.Commit(), l.First() // before the tail, which they must not pass
 	l.reloading.RLock()
 	infos, segments := l.describe()
 	l.mu.Lock()
 	st := Stats{Tail: l.tail, Durable: l.durable, Next: l.next, Repaired: l.Integrity.repaired, Err: l.err()}
 	l.mu.Unlock()
 	l.reloading.RUnlock()
-	st.Commit, st.First, st.Segments = l.Commit(), l.First(), len(infos)
+	st.Commit, st.First, st.Segments = commit, first, len(infos)
 	st.Compaction = l.Compaction.statsOf(infos)
 	summaries := make([]manifest.Summary, len(infos))
 	for i := range infos {
