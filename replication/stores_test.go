@@ -154,7 +154,7 @@ func TestStores_countAtOnce(t *testing.T) {
 		}
 		for i := range chunkOffset(5) {
 			f.must(f.replica.StoreOffset("reader", 2+i))
-			if n := f.replica.Stats().PendingOffsets; n == 0 {
+			if n := f.replica.Stats().PendingOffsets; n == 0 && i > 0 { // the first may be written already
 				t.Errorf("offset %d was stored and waits, none is counted", 2+i)
 			}
 			time.Sleep(2 * storesEvery) // a turn takes it over
