@@ -119,7 +119,7 @@ func (s *Store) Find(name string, inc chunk.Incarnation) bool {
 	}
 	dir := segfile.DirName(name, inc)
 	e, err := s.fs.Stat(s.streamDir(dir))
-	if err != nil || !e.IsDir() {
+	if err != nil || !e.IsDir() || s.syncNames() != nil {
 		return false
 	}
 	s.mu.Lock()

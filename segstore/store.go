@@ -164,6 +164,9 @@ func (s *Store) openLocked() error {
 	if err := s.listStreams(); err != nil {
 		return err
 	}
+	if err := s.syncNames(); err != nil { // a killed process may have left a new folder unsynced
+		return err
+	}
 	return s.openJournal()
 }
 

@@ -344,3 +344,20 @@ func TestNewStore_makesParentsDurable(t *testing.T) {
 	f.powerOff()
 	f.wantAll(0, 4)
 }
+
+// A create that was interrupted leaves a folder whose name is not durable yet.
+func TestStore_syncsAnAdoptedFolder(t *testing.T) {
+	const inc = testIncarnation + 1
+	for name, adopt := range map[string]func(*fixture){
+		"at the start": (*fixture).kill,
+		"by Find":      func(f *fixture) { f.store.Find("other", inc) },
+	} {
+		f := newFixture(t, memFS(), "data")
+		must(t, f.fs.MkdirAll(f.store.streamDir(segfile.DirName("other", inc)), segfile.DirPerm))
+		adopt(f)
+		f.powerOff()
+		if !f.store.Has(inc) {
+			t.Errorf("a power loss took a folder that was adopted %s", name)
+		}
+	}
+}
