@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -135,6 +136,26 @@ func (c *cutTest) awaitRead(s *clusterStream, watchers []*harness.Watcher) {
 		if err := w.Await(ctx, end); err != nil {
 			c.t.Fatal(err)
 		}
+	}
+}
+
+// firstChunk subscribes on a node. The function that it returns waits for the first delivery.
+func (c *cutTest) firstChunk(s *clusterStream, n *harness.Node, from wire.OffsetSpec) func() chunk.Header {
+	c.t.Helper()
+	conn, first := c.dial(n), make(chan chunk.Header, 1)
+	var once sync.Once
+	deliver := func(d *client.Delivery) { once.Do(func() { first <- d.Header }) }
+	if _, err := conn.Subscribe(c.t.Context(), client.ConsumerConfig{Stream: s.name, Offset: from, Deliver: deliver}); err != nil {
+		c.t.Fatal(err)
+	}
+	return func() (h chunk.Header) {
+		defer conn.Abort()
+		select {
+		case h = <-first:
+		case <-time.After(usableWithin):
+			c.t.Fatalf("a subscriber got no chunk within %v", usableWithin)
+		}
+		return h
 	}
 }
 
@@ -302,7 +323,12 @@ func (c *cutTest) minority() {
 	if accepted > uncommittedMax+uncommittedSlack/2 {
 		c.t.Errorf("it accepted %d bytes that nobody else had", accepted)
 	}
+	awaitFirst := c.firstChunk(s, leader, wire.OffsetSpec{Type: wire.OffsetNext})
 	back := c.heal()
+	start := awaitFirst()
+	if before := c.firstChunk(s, leader, wire.FromOffset(uint64(start.BaseOffset-1)))(); before.Epoch == start.Epoch {
+		c.t.Errorf("a subscriber of the deposed leader starts at offset %d, and misses the new leader's first messages", start.BaseOffset)
+	}
 	y.conn.Abort()
 	conn := c.dial(c.cluster.Leader(s.name))
 	defer conn.Close()

@@ -120,7 +120,44 @@ func (r *Reader) seek(spec Spec, commit chunk.LSN) error {
 	case AtTimestamp:
 		err = r.toTimestamp(lay, spec.Timestamp)
 	}
+	if safe := max(commit, l.Commit()); r.lsn > safe && spec.Kind != First {
+		spec.Offset = min(spec.Offset, next)
+		if spec.Kind == AtTimestamp && r.lsn > tail.LSN {
+			spec.Kind = Next
+		}
+		r.pending = &pendingStart{spec: spec, tail: tail, safe: safe, cuts: r.cuts}
+	}
 	return err
+}
+
+// pendingStart is the start of a Reader that was attached above the commit. A new leader may
+// replace that part of the log, and the Reader's LSN then belongs to other offsets. So after a
+// cut, the Reader goes back to the commit and looks for its first chunk again.
+type pendingStart struct {
+	spec Spec
+	tail chunk.Tail // of the log when the Reader was attached
+	safe chunk.LSN  // no cut removes this chunk
+	cuts uint64
+}
+
+// reachedBy reports whether a user chunk is at or after the start.
+func (p *pendingStart) reachedBy(h *chunk.Header) bool {
+	switch p.spec.Kind {
+	case AtOffset:
+		return h.Next() > p.spec.Offset
+	case AtTimestamp:
+		return h.Timestamp >= p.spec.Timestamp
+	}
+	return h.LSN > p.tail.LSN || h.Epoch > p.tail.Epoch
+}
+
+// rewindAfterCut moves a Reader with a pending start back if the log was cut.
+func (r *Reader) rewindAfterCut() {
+	if p := r.pending; p != nil && p.cuts != r.log.cuts.Load() {
+		p.cuts = r.log.cuts.Load()
+		r.lsn, r.anchored = p.safe+1, false
+		r.forgetPlace()
+	}
 }
 
 // AttachLSN returns a Reader of all chunks from an LSN on, including control chunks. A

@@ -2,9 +2,13 @@ package segstore
 
 import (
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 )
 
 // Cuts above the commit change no answer about the committed part, and look like no damage.
@@ -46,5 +50,67 @@ func TestOffsetAfter_closed(t *testing.T) {
 	f.must(f.log.Close())
 	if o, err := f.log.OffsetAfter(2); !errors.Is(err, ErrClosed) {
 		t.Errorf("a closed log answers %d, %v", o, err)
+	}
+}
+
+// A deposed leader has accepted readers in or after its uncommitted tail. Its successor has put
+// other offsets at those LSNs. Each reader still starts with the message that it asked for.
+func TestAttach_inATailThatIsReplaced(t *testing.T) {
+	const later = testTime + 10_000
+	starts := map[Spec]chunk.Offset{
+		{Kind: Next}:                              6,
+		{Kind: AtOffset, Offset: 6}:               6,
+		{Kind: AtOffset, Offset: 9}:               9,
+		{Kind: AtOffset, Offset: 14}:              14,
+		{Kind: AtOffset, Offset: 1000}:            14,
+		{Kind: AtTimestamp, Timestamp: later}:     6,
+		{Kind: AtTimestamp, Timestamp: 2 * later}: 6,
+	}
+	for spec, want := range starts {
+		for _, records := range []int{1, 5} {
+			for _, cold := range []bool{false, true} {
+				f := memFixture(t)
+				f.publish(3, 50) // offsets 0 to 5
+				f.sync()
+				for range 2 {
+					f.append(f.control(chunk.Delta, 0, tracking.EncodeBarrier(nil, nil)))
+				}
+				f.now = later
+				f.publish(4, 70) // offsets 6 to 13
+				r, err := f.log.Attach(spec, f.log.Commit())
+				must(t, err)
+				_, err = f.log.Truncate(f.log.Commit())
+				must(t, err)
+				f.elect()
+				var got []chunk.Offset
+				for range 12 {
+					f.append(f.user(records, 33))
+					if f.sync(); cold {
+						f.dropCache()
+					}
+					got = append(got, f.read(r)...)
+				}
+				if at := slices.Index(got, want); at < 0 || at >= records || len(got)-at != int(f.log.Next()-want) {
+					t.Errorf("%s, chunks of %d, cold %v: got %v, want all from the chunk with %d", spec, records, cold, ends(got), want)
+				}
+			}
+		}
+	}
+}
+
+// "Next" does not go back to messages that were there before and have survived the cut.
+func TestAttach_nextAfterAPartialCut(t *testing.T) {
+	f := memFixture(t)
+	f.sync()
+	f.publish(5, 50)
+	r, err := f.log.Attach(Spec{Kind: Next}, f.log.Commit())
+	must(t, err)
+	_, err = f.log.Truncate(3) // offsets 0 to 3 stay
+	must(t, err)
+	f.elect()
+	f.publish(1, 50)
+	f.sync()
+	if got := f.read(r); !slices.Equal(got, []chunk.Offset{4, 5}) {
+		t.Errorf("got %v, want 4 and 5", got)
 	}
 }

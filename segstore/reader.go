@@ -37,6 +37,7 @@ type Reader struct {
 	// predecessor, and nothing was cut since.
 	anchored bool
 	jumps    uint64
+	pending  *pendingStart // nil once a chunk was given out
 
 	// These locate the chunk lsn. They are valid while segment is set and cuts equals the
 	// log's.
@@ -87,6 +88,7 @@ func (r *Reader) Close() {
 // Errors: ErrClosed, I/O errors, or a *DamageError. The Reader stays at a damaged chunk
 // until Skip is called.
 func (r *Reader) Next(commit chunk.LSN) (v View, ok bool, err error) {
+	r.rewindAfterCut()
 	for r.lsn <= commit {
 		if r.log.closed() {
 			return View{}, false, ErrClosed
@@ -107,6 +109,7 @@ func (r *Reader) Next(commit chunk.LSN) (v View, ok bool, err error) {
 			}
 		}
 		if ok {
+			r.pending = nil
 			if r.lsn > commit { // the next call may come only with the next commit
 				r.Rest()
 			}
@@ -127,8 +130,10 @@ func (r *Reader) passed(h *chunk.Header) {
 	}
 }
 
-// wants reports whether the Reader gives out chunks of a header's type.
-func (r *Reader) wants(h *chunk.Header) bool { return r.all || h.Type == chunk.User }
+// wants reports whether the Reader gives out a chunk.
+func (r *Reader) wants(h *chunk.Header) bool {
+	return r.all || h.Type == chunk.User && (r.pending == nil || r.pending.reachedBy(h))
+}
 
 func (r *Reader) fromCache(c *Chunk) (View, bool) {
 	r.Rest()
