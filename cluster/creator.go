@@ -23,8 +23,8 @@ const (
 	undoTimeout = 5 * time.Second
 )
 
-// creator creates streams on the raft leader. Creates that arrive while a command is in flight
-// share the next one, so they need one sync and their placements take each other into account.
+// creator creates streams on the raft leader. Creates that arrive while a batch is in flight
+// form the next one, so they share syncs and their placements take each other into account.
 type creator struct {
 	stopped     <-chan struct{}
 	raft        *metaraft.Raft
@@ -63,7 +63,7 @@ func (c *creator) createHere(ctx context.Context, request CreateStream) error {
 	made := c.exist(request)
 	abandoned := made && errors.Is(err, errGivenUp)
 	if err == nil || made && errors.Is(err, catalog.ErrStreamExists) {
-		err = c.coordinator.Await(ctx, request.Incarnation)
+		err = c.awaitLeader(ctx, request)
 		abandoned = err != nil && !metaraft.Retryable(err)
 	}
 	if abandoned {
@@ -85,18 +85,39 @@ func (c *creator) createSuperHere(ctx context.Context, request superCreation) er
 		}
 		body.Partitions = append(body.Partitions, catalog.NewPartition{NewStream: stream, Key: request.Partitions[i].Key})
 	}
-	err := c.raft.Do(ctx, body)
+	results, err := c.raft.ProposeCommands(ctx, once(body, request.Streams...))
+	if err == nil {
+		err = results[0].Err()
+	}
 	if retried := errors.Is(err, catalog.ErrSuperStreamExists) && c.exist(request.Streams...); err != nil && !retried {
 		return err
 	}
 	for _, s := range request.Streams {
-		if err := c.coordinator.Await(ctx, s.Incarnation); metaraft.Retryable(err) {
+		if err := c.awaitLeader(ctx, s); metaraft.Retryable(err) {
 			return err
 		} else if err != nil {
 			return errors.Join(err, c.undo(ctx, &catalog.DeleteSuperStream{VHost: request.VHost, Name: request.Name, Unled: c.spareLed()}))
 		}
 	}
 	return nil
+}
+
+// once returns a command whose request id is the same in every attempt of a create. Otherwise a late
+// attempt of a deposed leader could bring back a name that was deleted meanwhile.
+func once(body catalog.Body, streams ...CreateStream) catalog.Command {
+	if len(streams) == 0 {
+		return catalog.Command{Body: body} // the catalog refuses it
+	}
+	return catalog.Command{Request: streams[0].Incarnation.String(), Body: body}
+}
+
+// awaitLeader waits for a new stream's leader. A client, or the undo of an earlier attempt, may have
+// deleted the stream by then.
+func (c *creator) awaitLeader(ctx context.Context, request CreateStream) error {
+	if err := c.coordinator.Await(ctx, request.Incarnation); !errors.Is(err, catalog.ErrStreamMissing) {
+		return err
+	}
+	return fmt.Errorf("%w: %q was deleted before its creation was answered", ErrUnavailable, request.Name)
 }
 
 // exist tells whether these very requests have created their streams, in this or an earlier attempt.
@@ -149,10 +170,10 @@ func (c *creator) run(ctx context.Context) {
 	}
 }
 
-// propose places the streams of a batch and creates them with one command.
+// propose places the streams of a batch and creates them.
 func (c *creator) propose(ctx context.Context, batch []*creation) {
 	placer := catalog.NewPlacer(c.raft.View(), c.up)
-	command := &catalog.CreateStreams{}
+	var commands []catalog.Command
 	var proposed []*creation
 	for _, x := range batch {
 		if x.ctx.Err() != nil {
@@ -160,7 +181,8 @@ func (c *creator) propose(ctx context.Context, batch []*creation) {
 		} else if stream, err := c.place(placer, x.request); err != nil {
 			x.err = err
 		} else {
-			command.Streams, proposed = append(command.Streams, stream), append(proposed, x)
+			commands = append(commands, once(&catalog.CreateStreams{Streams: []catalog.NewStream{stream}}, x.request))
+			proposed = append(proposed, x)
 		}
 	}
 	if len(proposed) == 0 {
@@ -168,10 +190,10 @@ func (c *creator) propose(ctx context.Context, batch []*creation) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, metaraft.CallTimeout)
 	defer cancel()
-	result, err := c.raft.Propose(ctx, command)
+	results, err := c.raft.ProposeCommands(ctx, commands...)
 	for i, x := range proposed {
 		if x.err = err; err == nil {
-			x.err = result.Outcomes[i].Err()
+			x.err = results[i].Err()
 		}
 	}
 }

@@ -43,9 +43,19 @@ func (r *Raft) Do(ctx context.Context, body catalog.Body) error {
 
 // ProposeAll applies commands in order. They may share one sync.
 func (r *Raft) ProposeAll(ctx context.Context, bodies []catalog.Body) ([]catalog.Result, error) {
+	commands := make([]catalog.Command, len(bodies))
+	for i, body := range bodies {
+		commands[i] = catalog.Command{Request: identity.NewID(), Body: body}
+	}
+	return r.ProposeCommands(ctx, commands...)
+}
+
+// ProposeCommands is ProposeAll with request ids that the caller has chosen. A repeated id gets the
+// first result again, whichever node proposes it.
+func (r *Raft) ProposeCommands(ctx context.Context, commands ...catalog.Command) ([]catalog.Result, error) {
 	var p proposal
-	for _, body := range bodies {
-		command := catalog.Command{Request: identity.NewID(), At: chunk.Timestamp(r.config.Time().UnixMilli()), Body: body}
+	for _, command := range commands {
+		command.At = chunk.Timestamp(r.config.Time().UnixMilli())
 		// The leader checks this too, but an old leader could not explain its refusal.
 		if err := r.checkVersion(ctx, r.Current, command); err != nil {
 			return nil, err
