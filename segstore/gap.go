@@ -26,7 +26,7 @@ type GapSegment struct {
 
 // Skip passes a gap, so that the next chunk follows Gap.Last. The epoch lines are durable
 // when it returns. Only the next chunk records the gap itself, so after a crash before that
-// chunk the log ends before the gap.
+// chunk the log ends before the gap, and recovery drops the lines.
 //
 // If the leader began segments in the gap, this log begins one directly after its tail. So
 // no segment ends in a gap, and none is empty. Mutator.
@@ -97,12 +97,7 @@ func (w *writer) recordLines(lines []manifest.EpochLine) error {
 
 // tailAt is the place of a missing chunk after the tail.
 func (w *writer) tailAt(lsn chunk.LSN) chunk.Tail {
-	epoch := w.log.tail.Epoch
-	for _, line := range w.log.state.Lines {
-		if line.LSN <= lsn {
-			epoch = max(epoch, line.Epoch)
-		}
-	}
+	epoch := max(w.log.tail.Epoch, manifest.LineAt(w.log.state.Lines, lsn).Epoch)
 	return chunk.Tail{Epoch: epoch, LSN: lsn}
 }
 
@@ -158,12 +153,7 @@ func (w *writer) newSummary(name manifest.Name, h *chunk.Header) manifest.Summar
 	if h.LSN > name.FirstLSN {
 		_, _, _, before := w.log.state.End()
 		s.FirstLSN, s.LastLSN = name.FirstLSN, name.FirstLSN-1
-		s.FirstEpoch = before.Epoch
-		for _, line := range w.log.state.Lines {
-			if line.LSN <= name.FirstLSN {
-				s.FirstEpoch = max(s.FirstEpoch, line.Epoch)
-			}
-		}
+		s.FirstEpoch = max(before.Epoch, manifest.LineAt(w.log.state.Lines, name.FirstLSN).Epoch)
 	}
 	return s
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/segstore/offline"
 	"github.com/millrace/millrace/segstore/segfile"
+	"github.com/millrace/millrace/tracking"
 )
 
 // skipEpochs passes a gap in which two epochs begin, and appends the chunk after it.
@@ -65,16 +66,97 @@ func TestSkip_linesSurvive(t *testing.T) {
 	}
 }
 
-// This is the limit in FORMAT.md 9.8: no footer or checkpoint has the lines yet.
-func TestSkip_linesOnlyInALostManifest(t *testing.T) {
-	f := memFixture(t)
-	f.skipEpochs()
+// wantEpochs checks the epoch table now, and after each event that reads it from other files.
+func (f *fixture) wantEpochs(want []manifest.EpochLine) {
+	f.t.Helper()
+	seal := func() { f.roll(true); f.sync() }
+	for i, step := range []func(){f.sync, f.restart, seal, f.powerOff, f.crashWithoutManifest, f.powerOff} {
+		step()
+		if got := f.log.Epochs(); !slices.Equal(got, want) {
+			f.t.Fatalf("step %d: epochs %v, want %v", i+1, got, want)
+		}
+	}
+	if v, err := offline.VerifyDir(f.fs, f.log.dir, testIncarnation); err != nil || len(v.Problems) > 0 {
+		f.t.Errorf("the files do not verify: %v, %v", v, err)
+	}
+}
+
+func (f *fixture) crashWithoutManifest() {
+	f.t.Helper()
 	f.sync()
 	f.must(f.fs.Remove(f.log.file(segfile.ManifestName)))
 	f.kill()
-	f.wantAll(0, 2)
-	want := []manifest.EpochLine{{Epoch: 1, LSN: 1}, {Epoch: 3, LSN: f.log.Tail().LSN}}
-	if got := f.log.Epochs(); !slices.Equal(got, want) {
-		t.Errorf("epochs %v, want %v", got, want)
+}
+
+// Epoch 1 ends at LSN 2, inside the gap. A leader whose table let it end later would tell a
+// follower that the uncommitted chunks of that epoch are committed.
+func TestSkip_lostLinesNeverExtendAnEpoch(t *testing.T) {
+	// Release 0.1 left the lines of gaps out of footers and checkpoints.
+	asReleased := func(f *fixture) { f.log.summary.Lines = f.log.summary.Lines[:1] }
+	seal := func(f *fixture) { f.roll(true); f.sync() }
+	compact := func(f *fixture) { f.compactAll() }
+	damageLastRecord := func(f *fixture) {
+		f.edit(segfile.ManifestName, func(b []byte) []byte { return b[:len(b)-1] })
+		f.kill()
 	}
+	lose, restart, elect := (*fixture).crashWithoutManifest, (*fixture).restart, (*fixture).elect
+	type steps []func(*fixture)
+	type lines = []manifest.EpochLine
+	first, estimate := manifest.EpochLine{Epoch: 1, LSN: 1}, manifest.EpochLine{Epoch: 3, LSN: 2}
+	for name, c := range map[string]struct {
+		steps steps
+		want  lines
+	}{
+		"only MANIFEST had them":   {steps{lose}, lines{first, estimate}},
+		"the last record is lost":  {steps{damageLastRecord}, lines{first, {Epoch: 2, LSN: 3}, {Epoch: 3, LSN: 4}}},
+		"an old checkpoint":        {steps{asReleased, restart, lose}, lines{first, estimate}},
+		"an old footer":            {steps{asReleased, seal, lose}, lines{first, estimate}},
+		"an old, compacted footer": {steps{asReleased, seal, seal, seal, compact, lose}, lines{first, estimate}},
+		"a later epoch follows":    {steps{asReleased, elect, seal, lose}, lines{first, estimate, {Epoch: 4, LSN: 9, Offset: 2}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := memFixture(t)
+			f.skipEpochs()
+			f.sync()
+			for _, step := range c.steps {
+				step(f)
+			}
+			f.wantEpochs(c.want)
+			f.wantAll(0, 2)
+		})
+	}
+}
+
+func TestSkip_rebuildsFromALoneFileThatBeginsInAGap(t *testing.T) {
+	for name, c := range map[string]struct {
+		stop func(*fixture)
+		want []manifest.EpochLine
+	}{
+		"without a checkpoint": {(*fixture).kill, []manifest.EpochLine{{Epoch: 3, LSN: 9}}},
+		"with a checkpoint":    {(*fixture).restart, []manifest.EpochLine{{Epoch: 1, LSN: 9}, {Epoch: 2, LSN: 11}, {Epoch: 3, LSN: 13}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := memFixture(t)
+			_, err := f.log.Reset(manifest.Start{LSN: 10, Line: manifest.EpochLine{Epoch: 1, LSN: 1}})
+			f.must(err)
+			f.skipEpochs()
+			c.stop(f)
+			f.crashWithoutManifest()
+			f.wantAll(0, 2)
+			f.log.tracking = tracking.New(f.log.config.Caps, 1) // The next snapshot would come from a leader.
+			f.roll(true)
+			f.wantEpochs(c.want)
+		})
+	}
+}
+
+// An operator may force a lagging replica to lead. Its own chunks then take the gap's LSNs.
+func TestSkip_crashLeavesNoLinesAboveTheTail(t *testing.T) {
+	f := memFixture(t)
+	f.sync()
+	f.skipEpochs()
+	f.powerOff()
+	f.elect()
+	f.publish(6, 10)
+	f.wantEpochs([]manifest.EpochLine{{Epoch: 1, LSN: 1}, {Epoch: 4, LSN: 2}})
 }

@@ -68,6 +68,8 @@ type recovery struct {
 	mark chunk.LSN
 	// finishedCut means that MANIFEST still has the records of a finished cut.
 	finishedCut bool
+	// lineMissing means that the scan found an epoch that began in a gap and has no line.
+	lineMissing bool
 }
 
 // recover reads the log's files again and replaces everything known about it.
@@ -356,7 +358,7 @@ func (r *recovery) openTail() error {
 	if err := r.restoreLines(); err != nil {
 		return err
 	}
-	if err := r.forgetCut(); err != nil {
+	if err := r.dropStaleRecords(); err != nil {
 		return err
 	}
 	segments := make([]*segment, 0, len(l.state.Segments)+1)

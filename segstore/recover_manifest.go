@@ -42,11 +42,15 @@ func (r *recovery) manifest() error {
 	return l.records.resync(records)
 }
 
-// forgetCut rewrites MANIFEST without the records of finished cuts. Otherwise damage to the
-// file's end could open a cut again, and the next start would drop all chunks written since.
-// A full disk leaves this to the next start.
-func (r *recovery) forgetCut() error {
-	if !r.finishedCut {
+// dropStaleRecords rewrites MANIFEST without finished cuts and without epoch lines above the
+// tail. Otherwise damage to the file's end could open a cut again, and the next start would
+// drop all chunks written since. A full disk leaves this to the next start.
+func (r *recovery) dropStaleRecords() error {
+	// A crash after Skip leaves the lines of a gap that the log never passed. A damaged log
+	// keeps its lines, because their chunks may be readable again at the next start.
+	if n := manifest.CountLines(r.l.state.Lines, r.l.tail.LSN); n < len(r.l.state.Lines) && r.l.damage == nil {
+		r.l.state.Lines = r.l.state.Lines[:n]
+	} else if !r.finishedCut {
 		return nil
 	}
 	err := r.l.records.rewrite(r.l.state.Records())
@@ -56,21 +60,51 @@ func (r *recovery) forgetCut() error {
 	return err
 }
 
-// restoreLines copies the epoch lines of the active segment's gaps from the checkpoint to a
-// rebuilt MANIFEST. A cut may remove the checkpoint, and no chunk shows these lines.
+// restoreLines gives MANIFEST the epoch lines of gaps back, which no chunk shows. It copies them
+// from the checkpoint, because a cut may remove that. It estimates those that no file has.
 func (r *recovery) restoreLines() error {
-	if !r.ManifestRebuilt {
+	l := r.l
+	recordsLost := r.ManifestRebuilt || r.Sealed > 0 || r.lineMissing
+	lines, restored := l.Epochs(), false
+	before := l.state.Start.Line.Epoch
+	for _, s := range append(slices.Clip(l.state.Segments), l.summary) {
+		suspect := recordsLost || manifest.LineAt(lines, s.LastLSN).Epoch < s.LastEpoch
+		if suspect && s.DroppedLSN > 0 && s.LastEpoch > before {
+			lines, restored = r.estimateLines(lines, &s), true
+		}
+		before = s.LastEpoch
+	}
+	if !restored {
 		return nil
 	}
-	for _, line := range r.l.summary.Lines {
-		if line.LSN > r.l.summary.DroppedLSN {
-			break
-		}
-		if err := r.record(&manifest.Record{Kind: manifest.KindLine, Line: line}); err != nil {
-			return err
+	if active := l.summary; active.Size > 0 {
+		active.Lines = slices.Clone(lines[manifest.CountLines(lines, active.FirstLSN-1):])
+		l.writer.setSummary(active)
+	}
+	aboveTail := l.state.Lines[manifest.CountLines(l.state.Lines, l.tail.LSN):]
+	l.state.Lines = slices.Concat(lines, aboveTail)
+	return l.records.rewrite(l.state.Records())
+}
+
+// estimateLines adds a line for each epoch that a segment's chunks show and the table lacks.
+// It treats an unreadable rest of the file as a gap. Readers and the scrub report that damage.
+func (r *recovery) estimateLines(lines []manifest.EpochLine, s *manifest.Summary) []manifest.EpochLine {
+	last, next := s.FirstLSN-1, s.BaseOffset
+	if f, err := r.openFile(s.Name(), false); err == nil {
+		defer func() { _ = f.Close() }()
+		w := segfile.NewWalker(f, r.l.inc, 0, s.Size, false)
+		for {
+			h, _, _, _, err := w.Next()
+			if err != nil {
+				break
+			}
+			if !h.Has(chunk.FlagEpochStart) {
+				lines = manifest.EstimateLine(lines, last, chunk.Tail{Epoch: h.Epoch, LSN: h.LSN - 1}, next)
+			}
+			last, next = h.LSN, h.Next()
 		}
 	}
-	return nil
+	return manifest.EstimateLine(lines, last, s.Tail(), next)
 }
 
 // recordFirstOffset makes a new log start at Config.FirstOffset. The record is durable before
@@ -94,8 +128,8 @@ func readIfThere(fsys vfs.FS, name string) (b []byte, exists bool, err error) {
 // rebuild recreates MANIFEST from the footers. The log starts at the lowest file. Among
 // files that begin at one LSN, the highest generation with a valid footer wins. Two things
 // are lost without harm: a higher log start, which retention sets again, and an open cut,
-// which the next search for the common point with the leader repeats. The epoch lines of a gap
-// are lost unless a footer or the checkpoint has them (FORMAT.md 9.8).
+// which the next search for the common point with the leader repeats. restoreLines deals
+// with the epoch lines of gaps (FORMAT.md 9.8).
 func (r *recovery) rebuild(exists bool) error {
 	l := r.l
 	r.ManifestRebuilt = true
@@ -182,12 +216,18 @@ func (r *recovery) lowestStart() (manifest.Start, error) {
 	}
 	defer func() { _ = f.Close() }()
 	h, _, _, _, err := segfile.NewWalker(f, r.l.inc, 0, r.files[lowest], false).Next()
-	if err != nil || h.LSN != lowest.FirstLSN {
+	if err != nil || h.LSN < lowest.FirstLSN {
 		return manifest.Start{}, fmt.Errorf("MANIFEST is lost, and %w", &DamageError{
 			File: r.l.file(segfile.SegmentFile(lowest)), Segment: lowest, First: lowest.FirstLSN, Cause: err,
 		})
 	}
-	return startBefore(h.LSN, h.BaseOffset, h.DigestBefore, h.Epoch), nil
+	// The file may begin in a gap, which changes neither offset nor digest. Only the checkpoint
+	// knows whether the gap began in an earlier epoch.
+	epoch := h.Epoch
+	if c, _ := r.loadCheckpoint(f, lowest, r.files[lowest]); c != nil {
+		epoch = c.Summary.FirstEpoch
+	}
+	return startBefore(lowest.FirstLSN, h.BaseOffset, h.DigestBefore, epoch), nil
 }
 
 // startBefore derives a log start from its first chunk. The true beginning of that chunk's

@@ -132,6 +132,9 @@ func (r *recovery) take(h *chunk.Header, head []byte, at int64, name manifest.Na
 	}
 	if h.LSN > l.tail.LSN+1 {
 		l.SetCommit(h.LSN - 1)
+		if h.Epoch > l.writer.predecessor().Epoch && !h.Has(chunk.FlagEpochStart) {
+			r.lineMissing = true
+		}
 	}
 	l.writer.passGap(h.LSN - 1)
 	x.Note(h, at)

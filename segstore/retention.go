@@ -90,7 +90,7 @@ func (r *Retention) input() plan.RetainInput {
 func (r *Retention) moveStart(segments []manifest.Summary, to int) error {
 	l := r.log
 	s := &segments[to]
-	start := manifest.Start{LSN: s.FirstLSN, Offset: s.BaseOffset, Digest: s.DigestBefore, Line: r.lineBefore(s.FirstLSN)}
+	start := manifest.Start{LSN: s.FirstLSN, Offset: s.BaseOffset, Digest: s.DigestBefore, Line: manifest.LineAt(l.Epochs(), s.FirstLSN-1)}
 	record := manifest.Record{Kind: manifest.KindStart, Start: start}
 	if err := l.records.append(&record); err != nil {
 		return l.poisonIf(l.wrap("move the log start", err), l.records.broken)
@@ -110,16 +110,6 @@ func (r *Retention) moveStart(segments []manifest.Summary, to int) error {
 	// Tracking that was a small share of all messages may be too much for those that stay.
 	l.store.candidates.add(candidate{log: l})
 	return nil
-}
-
-// lineBefore returns the line of the epoch that holds the LSN before lsn.
-func (r *Retention) lineBefore(lsn chunk.LSN) (line manifest.EpochLine) {
-	for _, e := range r.log.Epochs() {
-		if e.LSN < lsn {
-			line = e
-		}
-	}
-	return line
 }
 
 // removal is a file that the log no longer holds. A replaced file stays while somebody reads
