@@ -105,6 +105,15 @@ func newDecoder(r io.Reader) (*decoder, error) {
 	return d, nil
 }
 
+// firstRecord opens a file and reads the record that tells what the file holds.
+func firstRecord(file io.Reader) (d *decoder, kind byte, payload []byte, err error) {
+	if d, err = newDecoder(file); err != nil {
+		return nil, 0, nil, err
+	}
+	kind, payload, err = d.record()
+	return d, kind, payload, err
+}
+
 func (d *decoder) bad(format string, args ...any) error {
 	return &FormatError{d.start, fmt.Sprintf(format, args...)}
 }

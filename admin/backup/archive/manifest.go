@@ -58,11 +58,7 @@ func (m *Manifest) Write(w io.Writer) error {
 
 // ReadManifest reverses Write.
 func ReadManifest(file io.Reader) (*Manifest, error) {
-	d, err := newDecoder(file)
-	if err != nil {
-		return nil, err
-	}
-	kind, payload, err := d.record()
+	d, kind, payload, err := firstRecord(file)
 	if err != nil {
 		return nil, err
 	}

@@ -56,11 +56,7 @@ type reader struct {
 }
 
 func newReader(file io.Reader) (*reader, error) {
-	d, err := newDecoder(file)
-	if err != nil {
-		return nil, err
-	}
-	kind, payload, err := d.record()
+	d, kind, payload, err := firstRecord(file)
 	if err != nil {
 		return nil, err
 	}
