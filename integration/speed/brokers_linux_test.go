@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/wire"
@@ -25,13 +27,16 @@ type broker struct {
 	isMillrace bool
 }
 
-func startMillrace(t *testing.T, nodes int) *broker {
-	var all []*harness.Node
-	if nodes == 1 {
-		all = append(all, harness.Start(t))
-	} else {
-		all = harness.StartCluster(t, nodes).Nodes
+func startMillrace(t *testing.T, nodes int) *broker { return brokerOf(t, startNodes(t, nodes)) }
+
+func startNodes(t *testing.T, count int) []*harness.Node {
+	if count == 1 {
+		return []*harness.Node{harness.Start(t)}
 	}
+	return harness.StartCluster(t, count).Nodes
+}
+
+func brokerOf(t *testing.T, all []*harness.Node) *broker {
 	b := &broker{t: t, addr: all[0].Stream, isMillrace: true}
 	for _, n := range all {
 		b.pids = append(b.pids, n.PID())
@@ -69,6 +74,27 @@ func (b *broker) cpuSeconds(others ...int) (sum float64) {
 		sum += used.Seconds()
 	}
 	return sum
+}
+
+// awaitIdle offers the core to the nodes until all their threads sleep.
+func (b *broker) awaitIdle() {
+	for begin := time.Now(); slices.ContainsFunc(b.pids, b.busy); {
+		if time.Since(begin) > time.Minute {
+			b.t.Fatal("a node is still busy a minute after the last confirm")
+		}
+		_, _, _ = unix.RawSyscall(unix.SYS_SCHED_YIELD, 0, 0, 0) // never fails
+	}
+}
+
+// busy reports whether a thread of the process is runnable or waits for the disk.
+func (b *broker) busy(pid int) bool {
+	dir := fmt.Sprintf("/proc/%d/task/", pid)
+	threads, err := os.ReadDir(dir)
+	check(b.t, err)
+	return slices.ContainsFunc(threads, func(thread os.DirEntry) bool {
+		stat, _ := os.ReadFile(dir + thread.Name() + "/stat") // the thread may have ended
+		return bytes.Contains(stat, []byte(") R ")) || bytes.Contains(stat, []byte(") D "))
+	})
 }
 
 // A stream has a connection of its own.
@@ -130,20 +156,23 @@ func (s *stream) publish(b burst, count int) cost {
 	for range count {
 		times = append(times, s.exchange(request, keyConfirm, countAt, b.messages()))
 		s.messages += b.messages()
-		// The pause lets the last follower finish, and outlasts Millrace's least time between syncs.
-		time.Sleep(time.Millisecond)
+		s.awaitIdle() // the last follower's work must not delay the next burst
 	}
 	return cost{s.cpuSeconds() - before, Quantile(times, 0.25)}
 }
 
-// fill publishes about so many bytes, without measuring.
-func (s *stream) fill(b burst, length int) {
+// send publishes each burst as soon as the last one is confirmed, and returns their times.
+func (s *stream) send(b burst, count int) (times []float64) {
 	request := b.encode()
-	for range length / b.bytes() {
-		s.exchange(request, keyConfirm, countAt, b.messages())
+	for range count {
+		times = append(times, s.exchange(request, keyConfirm, countAt, b.messages()))
 		s.messages += b.messages()
 	}
+	return times
 }
+
+// fill publishes about so many bytes.
+func (s *stream) fill(b burst, length int) { s.send(b, length/b.bytes()) }
 
 // fillCache publishes as much to another stream as Millrace's cache of new chunks can hold.
 func (b *broker) fillCache(with burst) {

@@ -32,6 +32,7 @@ import (
 // CPU time shows added work, and elapsed time shows added waits. Neither shows an added sync while
 // the files are in memory, so one more scenario uses the disk. The disk adds the same time to both
 // brokers, which only moves their ratio towards 1. So the limit for memory holds on every disk.
+// stalls_linux_test.go finds the syncs and waits that are too short to show in these ratios.
 
 var (
 	guard     = flag.Bool("guard", false, "run TestGuard")
@@ -67,10 +68,13 @@ type scenario struct {
 	burst  burst
 	read   bool // measure reading, not publishing
 	onDisk bool
+	// alone, if set, measures Millrace without the reference.
+	alone func(scenario, *testing.T) ratios
 }
 
 var (
 	manyFrames = burst{frames: 40, frameMessages: 100, size: 100}
+	tinyFrame  = burst{frames: 1, frameMessages: 10, size: 100}
 	smallFrame = burst{frames: 1, frameMessages: 500, size: 100}
 	largeFrame = burst{frames: 1, frameMessages: 500, size: 1024}
 
@@ -82,12 +86,16 @@ var (
 		{name: "read 1 KiB", nodes: 1, burst: largeFrame, read: true},
 		{name: "replicate 100 B", nodes: 3, burst: manyFrames},
 		{name: "replicate 1 KiB", nodes: 3, burst: largeFrame},
+		{name: "publish frame by frame", nodes: 1, burst: tinyFrame, alone: scenario.measureWaits},
+		{name: "publish frame by frame", nodes: 1, burst: tinyFrame, alone: scenario.countSyncs},
+		{name: "replicate frame by frame", nodes: 3, burst: tinyFrame, alone: scenario.measureWaits},
+		{name: "replicate frame by frame", nodes: 3, burst: tinyFrame, alone: scenario.countSyncs},
 	}
 )
 
 const onDiskSuffix = " on disk"
 
-// ratios holds Millrace's costs divided by the reference's, by the name of the figure.
+// ratios holds the measured values by the name of the figure. Lower is better.
 type ratios map[string][]float64
 
 func (r ratios) add(name string, ratio float64) { r[name] = append(r[name], ratio) }
@@ -117,7 +125,11 @@ func TestGuard(t *testing.T) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(attempts)) {
-		t.Logf("FIGURE speed guard, %s: %.2f × the reference; limit %.2f", name, slices.Min(attempts[name]), base.limit(name))
+		unit := " × the reference"
+		if absolute(name) {
+			unit = ""
+		}
+		t.Logf("FIGURE speed guard, %s: %.2f%s; limit %.2f", name, slices.Min(attempts[name]), unit, base.limit(name))
 		if tooSlow(name) {
 			t.Errorf("%s: every attempt shows a loss of more than 25 %% of the speed: %.2f", name, attempts[name])
 		}
@@ -148,9 +160,15 @@ func (s scenario) attempt(t *testing.T, into ratios) (names []string) {
 	return names
 }
 
+// keepFilesInMemory must precede the test's first call of t.TempDir.
+func keepFilesInMemory(t *testing.T) { t.Setenv("GOTMPDIR", "/dev/shm") }
+
 func (s scenario) measure(t *testing.T) ratios {
+	if s.alone != nil {
+		return s.alone(s, t)
+	}
 	if !s.onDisk {
-		t.Setenv("GOTMPDIR", "/dev/shm") // for t.TempDir
+		keepFilesInMemory(t)
 	}
 	millrace, reference := startMillrace(t, s.nodes), startReference(t, s.nodes, s.burst.messages())
 	ourRound, theirRound := s.prepare(millrace), s.prepare(reference)
@@ -196,7 +214,15 @@ func touchFreeMemory(t *testing.T, length int) {
 // baselines are the recorded ratios, by the name of the figure.
 type baselines map[string]float64
 
+// absolute reports whether a figure is measured without the reference.
+func absolute(name string) bool {
+	return strings.HasSuffix(name, syncsSuffix) || strings.HasSuffix(name, waitsSuffix)
+}
+
 func (b baselines) limit(name string) float64 {
+	if absolute(name) {
+		return costFactorMax
+	}
 	if inMemory, ok := strings.CutSuffix(name, onDiskSuffix); ok {
 		return max(1, b[inMemory]) * costFactorMax
 	}
@@ -219,7 +245,7 @@ func recordBaselines(t *testing.T) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(attempts)) {
 		t.Logf("%s: %.2f", name, attempts[name])
-		if !strings.HasSuffix(name, onDiskSuffix) {
+		if !absolute(name) && !strings.HasSuffix(name, onDiskSuffix) {
 			b[name] = math.Round(100*Median(attempts[name])) / 100
 		}
 	}
