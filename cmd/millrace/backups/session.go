@@ -65,7 +65,7 @@ func define(cmd *cobra.Command, t *terminal.Terminal, run func(context.Context, 
 			err = exit.Fail(exit.Interrupted, "interrupted")
 		}
 		p := exit.Explain(err)
-		if p.Code == exit.Interrupted || p.Code == exit.Unreachable {
+		if p.Code == exit.Interrupted || temporary(p) {
 			p.Try = append([]string{"run the same command again; it continues where it stopped"}, p.Try...)
 		}
 		return p
@@ -88,7 +88,7 @@ func (s *session) retry(ctx context.Context, method, path string, body, into any
 		if deadline.IsZero() {
 			deadline = time.Now().Add(s.Timeout)
 		}
-		if !hasCode(err, exit.Unreachable) || time.Now().After(deadline) {
+		if !temporary(err) || time.Now().After(deadline) {
 			return err
 		}
 		s.PassOver()
@@ -98,6 +98,11 @@ func (s *session) retry(ctx context.Context, method, path string, body, into any
 			return ctx.Err()
 		}
 	}
+}
+
+// temporary reports whether a failed call may succeed later.
+func temporary(err error) bool {
+	return hasCode(err, exit.Unreachable) || errors.Is(err, remote.ErrAnswerLost)
 }
 
 func hasCode(err error, code int) bool {

@@ -81,6 +81,10 @@ var ErrStreamDiffers = errors.New("stream differs")
 // ErrNotReady means that the node is still starting.
 var ErrNotReady = errors.New("not ready")
 
+// ErrAnswerLost means that a proxy answered 502, or that the answer was truncated. A retry may
+// succeed. The exit code is still exit.Failed, because scripts know that from release 0.1.
+var ErrAnswerLost = errors.New("answer lost")
+
 // ask is Call without rewriting the address.
 func (a *API) ask(ctx context.Context, method, path string, body, into any) error {
 	if err := a.connect(); err != nil {
@@ -116,7 +120,9 @@ func (a *API) ask(ctx context.Context, method, path string, body, into any) erro
 }
 
 func (a *API) incomplete(err error) error {
-	return exit.Fail(exit.Unreachable, "the answer of %s is incomplete: %w", a.Addr, err)
+	p := exit.Fail(exit.Failed, "the answer of %s is incomplete: %w", a.Addr, err)
+	p.Err = errors.Join(ErrAnswerLost, err)
+	return p
 }
 
 // connect makes the client that all calls of a command share.
@@ -186,7 +192,6 @@ var exitCodes = map[int]int{
 	http.StatusNotFound:           exit.NotFound,
 	http.StatusConflict:           exit.Conflict,
 	http.StatusPreconditionFailed: exit.Unsafe,
-	http.StatusBadGateway:         exit.Unreachable,
 	http.StatusServiceUnavailable: exit.Unreachable,
 	http.StatusGatewayTimeout:     exit.Unreachable,
 }
@@ -198,6 +203,11 @@ func refusal(res *http.Response) error {
 	}
 	if res.StatusCode == http.StatusRequestHeaderFieldsTooLarge {
 		return exit.Usage("a name or value is too long for a request")
+	}
+	if res.StatusCode == http.StatusBadGateway {
+		p := exit.Fail(exit.Failed, "%s %s answers %s", res.Request.Method, res.Request.URL.Path, res.Status)
+		p.Err = ErrAnswerLost
+		return p.Because("a proxy got no valid answer from the node")
 	}
 	code, ok := exitCodes[res.StatusCode]
 	if !ok {

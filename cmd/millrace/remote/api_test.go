@@ -2,7 +2,10 @@ package remote
 
 import (
 	"context"
+	"io"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -26,5 +29,31 @@ func TestCall_silence(t *testing.T) {
 	}
 	if try := strings.Join(p.Try, "\n"); strings.Contains(try, "millrace dev") || !strings.Contains(try, "--timeout") {
 		t.Errorf("a silent port suggests %q", try)
+	}
+}
+
+// Scripts rely on the exit codes of release 0.1.
+func TestCall_exitCodesBehindAProxy(t *testing.T) {
+	for name, c := range map[string]struct {
+		status       int
+		length, body string
+		want         int
+	}{
+		"502":          {http.StatusBadGateway, "0", "", exit.Failed},
+		"503":          {http.StatusServiceUnavailable, "0", "", exit.Unreachable},
+		"504":          {http.StatusGatewayTimeout, "0", "", exit.Unreachable},
+		"missing body": {http.StatusOK, "100", "", exit.Failed},
+		"partial JSON": {http.StatusOK, "2", "[{", exit.Failed},
+	} {
+		proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Length", c.length)
+			w.WriteHeader(c.status)
+			_, _ = io.WriteString(w, c.body)
+		}))
+		t.Cleanup(proxy.Close)
+		a := API{Terminal: &terminal.Terminal{Getenv: func(string) string { return "" }}, Addr: proxy.URL, Timeout: time.Minute}
+		if p := exit.Explain(a.Call(t.Context(), "GET", "/api/v1/streams", nil, new(any))); p.Code != c.want {
+			t.Errorf("%s: exit code %d, want %d: %v", name, p.Code, c.want, p)
+		}
 	}
 }
