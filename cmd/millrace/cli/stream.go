@@ -196,11 +196,11 @@ Replicas     %s   leader %s   epoch %d
 Arguments    %s
 Messages     %s   offsets %s up to %s
 Size         %s in %s   user %s   trailers %s   deltas %s   snapshots %s   filters %s   indexes %s
-Tracking     %s of stored offsets, each leader's barrier included: %s of user bytes, %s of the %s that they may take   %s of publishers' sequences
+Tracking     %s for stored offsets and leader changes (%s of user bytes, %s of the %s limit)   %s for publisher sequences
 References   %s of %s stored offsets, %d evicted, %d not written yet   %s of %s publishers, %d evicted
 Window       %s: stored offsets may fall back this far if all nodes lose power
-Compaction   could gain %s   has gained %s in %s and %s, %d failed, since the log was opened
-Replicas     %s   leader %s   epoch %d   these are the figures of %s
+Compaction   can free %s   since the log was opened: freed %s in %s and %s, %d failed
+Replicas     %s   leader %s   epoch %d   reported by %s
 `,
 		s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), by, argumentsText(s.Arguments),
 		output.Count(s.Messages), output.Count(s.FirstOffset), output.Count(s.NextOffset),
