@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"slices"
@@ -26,6 +27,7 @@ func TestPeers(t *testing.T) {
 	for name, part := range map[string]func(*testing.T, *fixture, *fixture){
 		"oneAnswer": oneAnswer, "rights": rightsAreCheckedFirst, "failuresComeBack": failuresComeBack,
 		"figures": figuresOfTheLeader, "limitsAreSet": limitsAreSet, "everyReplica": everyReplica,
+		"limitsWait": limitsWaitForTheLeader,
 	} {
 		t.Run(name, func(t *testing.T) { part(t, n1, n3) })
 	}
@@ -69,6 +71,9 @@ func oneAnswer(t *testing.T, p, _ *fixture) {
 		}
 		if row.by == "" && len(p.asked) == 0 {
 			continue
+		}
+		if row.method == "PUT" && row.path == "/retention" { // it also polls until the leader has the limits
+			p.asked = slices.DeleteFunc(p.asked, func(asked string) bool { return asked == "n2 GET "+ofS+"/retention by root" })
 		}
 		if len(p.asked) != 1 || !strings.HasPrefix(p.asked[0], row.by+" ") || !strings.HasSuffix(p.asked[0], " by root") {
 			t.Errorf("%s %s: asked %q, want node %q for root", row.method, row.path, p.asked, row.by)
@@ -162,6 +167,33 @@ func limitsAreSet(t *testing.T, p, _ *fixture) {
 	r := decode[Retention](t, body)
 	if stream, _ := p.view().Stream("/", "s"); res.StatusCode != 200 || r.MaxAgeMS != 7_200_000 || r.Unknown == "" || stream.Arguments.Map()["max-age"] != "2h" {
 		t.Errorf("%d %s: %v", res.StatusCode, body, stream.Arguments.Map())
+	}
+}
+
+// A leader that never shows the new limits must not count as having them.
+func limitsWaitForTheLeader(t *testing.T, p, _ *fixture) {
+	p.reset()
+	p.canned = map[string]Reply{"n2": {200, Retention{MaxAgeMS: 1}}}
+	if r := ask[Retention](p, "PUT", ofS+"/retention", map[string]string{"max-age": "3h"}); !strings.Contains(r.Unknown, "not applied") {
+		t.Errorf("the answer hides that the leader lags: %+v", r)
+	}
+}
+
+func TestDelete_catchesUpBeforeItAnswersNotFound(t *testing.T) {
+	h := newFixture(t)
+	stale := h.view()
+	h.create("/", "s", nil)
+	h.addUser("new")
+	ask[any](h, "POST", "/api/v1/super-streams", map[string]any{"name": "super", "partitions": 1})
+	s := h.server()
+	s.catchUp = func(context.Context) error { h.reset(); return nil }
+	for _, path := range []string{ofS, "/api/v1/super-streams/%2F/super", "/api/v1/users/new"} {
+		for _, want := range []int{204, 404} {
+			h.pretended = stale
+			if res, body := call(t, s.Handler(), "root", "DELETE", path, nil); res.StatusCode != want {
+				t.Errorf("%s: %d, want %d: %s", path, res.StatusCode, want, body)
+			}
+		}
 	}
 }
 

@@ -121,23 +121,48 @@ func (a retentionAPI) set(r *Request, stream *catalog.Stream, limits map[string]
 		return nil, err
 	}
 	// The leader may not have applied the change yet, so ask it for a dry run.
-	query, leader := dryRun(stream.Arguments), string(stream.Leader.Node)
-	if leader == a.peers.self {
-		return a.report(r, stream, query)
-	}
 	values := url.Values{}
 	for key, value := range limits {
 		values.Set(key, value)
 	}
-	out, err := Retention{}, ErrNotLed
-	if leader != "" {
-		out, err = fetch[Retention](a.peers, r, leader, streamPath(stream)+"/retention?"+values.Encode())
+	out, err := a.askLeader(r, stream, "?"+values.Encode())
+	if err == nil {
+		err = a.awaitLimits(r, stream.Incarnation)
 	}
 	if err != nil { // the change has succeeded all the same
+		query := dryRun(stream.Arguments)
 		out = Retention{MaxBytes: *query.Bytes, MaxAgeMS: query.Age.Milliseconds(), Units: []Unit{}, Unknown: err.Error()}
 	}
 	return out, nil
 }
+
+// askLeader calls show on the stream's leader, which may be this node.
+func (a retentionAPI) askLeader(r *Request, stream *catalog.Stream, query string) (Retention, error) {
+	if stream.Leader.Node == "" {
+		return Retention{}, ErrNotLed
+	}
+	return fetch[Retention](a.peers, r, string(stream.Leader.Node), streamPath(stream)+"/retention"+query)
+}
+
+// awaitLimits waits until the leading replica has the limits that the catalog shows. It gets them
+// a moment after the catalog, and until then a run would still delete by the old ones.
+func (a retentionAPI) awaitLimits(r *Request, incarnation chunk.Incarnation) error {
+	for end := time.Now().Add(figuresTimeout); time.Now().Before(end); time.Sleep(pollPause) {
+		stream, ok := a.cluster.View().Incarnation(incarnation) // somebody else may change the limits too
+		if !ok {
+			return catalog.ErrStreamMissing
+		}
+		want := dryRun(stream.Arguments)
+		got, err := a.askLeader(r, stream, "")
+		if err != nil || got.MaxBytes == *want.Bytes && got.MaxAgeMS == want.Age.Milliseconds() {
+			return err
+		}
+	}
+	return errors.New("the stream's leader has not applied the new limits yet")
+}
+
+// pollPause is the time between two looks at a replica that is about to apply a change.
+const pollPause = 10 * time.Millisecond
 
 // run applies the limits now.
 func (a retentionAPI) run(r *Request, stream *catalog.Stream) (any, error) {
@@ -251,7 +276,7 @@ func (a retentionAPI) trim(r *Request, stream *catalog.Stream, body TrimRequest)
 	}
 	r.Audit("stream trimmed", "before", trim.Before, "messages", out.Goes.Messages)
 	for end := time.Now().Add(trimTimeout); !out.Pending && replica.Stats().Log.First < trim.Before; {
-		time.Sleep(10 * time.Millisecond)
+		time.Sleep(pollPause)
 		out.Pending = time.Now().After(end) || r.Context().Err() != nil
 	}
 	return out, nil

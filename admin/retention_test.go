@@ -46,10 +46,9 @@ func TestAPI_retention(t *testing.T) {
 			t.Errorf("%s: %d: %s", row.name, res.StatusCode, body)
 		}
 		if row.method == "PUT" && row.status == 200 {
-			h.until("the replica has the new limits", func() bool {
-				now := ask[Retention](h, "GET", path, nil)
-				return now.MaxBytes == row.bytes && now.MaxAgeMS == row.age
-			})
+			if now := ask[Retention](h, "GET", path, nil); now.MaxBytes != row.bytes || now.MaxAgeMS != row.age {
+				t.Errorf("%s: the replica still has %+v", row.name, now)
+			}
 		}
 	}
 	const full = "/api/v1/streams/%2F/full"

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"slices"
@@ -44,6 +45,7 @@ type Server struct {
 	routes     []Route // of the main port
 	peerRoutes []Route // for other nodes; includes routes
 	view       func() *catalog.State
+	catchUp    func(context.Context) error // makes view current
 	hosts      hosts
 	throttle   throttle
 	log        hclog.Logger
@@ -51,7 +53,7 @@ type Server struct {
 
 // New returns a Server.
 func New(p Parts) *Server {
-	s := &Server{view: p.Cluster.View, Sessions: newSessions(p), hosts: hostsOf(hostNames(p.Config)), throttle: make(throttle, answersAtOnce), log: p.Log}
+	s := &Server{view: p.Cluster.View, catchUp: p.Cluster.Current, Sessions: newSessions(p), hosts: hostsOf(hostNames(p.Config)), throttle: make(throttle, answersAtOnce), log: p.Log}
 	s.Peers = &Peers{self: p.Config.NodeName, network: p.Network}
 	s.Streams = &Streams{p.Cluster, p.Replicas, s.Peers}
 	s.Clients = &Clients{p.Broker, s.Peers}
@@ -141,11 +143,30 @@ func (s *Server) router(routes []Route, explain func(error) (int, any)) *router.
 
 func (s *Server) handler(route Route, explain func(error) (int, any)) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
-		if err := s.serve(&route, &Request{Request: req, writer: w, log: s.log, onAudit: s.OnAudit}); err != nil {
+		serve := func() error {
+			return s.serve(&route, &Request{Request: req, writer: w, log: s.log, onAudit: s.OnAudit})
+		}
+		view := s.view()
+		err := serve()
+		if err != nil && route.Method == http.MethodDelete {
+			// Callers take "not found" for "gone", but this node may have missed the creation.
+			if status, _ := explain(err); status == http.StatusNotFound && s.outdated(req.Context(), view) {
+				err = serve()
+			}
+		}
+		if err != nil {
 			status, body := explain(err)
 			writeJSON(w, status, body)
 		}
 	}
+}
+
+// outdated catches up with the metadata's leader, and reports whether there is a newer view.
+// Without a leader it gives up soon, and the node answers from what it knows.
+func (s *Server) outdated(ctx context.Context, view *catalog.State) bool {
+	ctx, cancel := context.WithTimeout(ctx, figuresTimeout)
+	defer cancel()
+	return s.catchUp(ctx) == nil && s.view() != view
 }
 
 // serve answers a request. If it returns an error, it has written nothing.

@@ -1,10 +1,13 @@
 package broker
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/millrace/millrace/broker/quota"
+	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
@@ -63,11 +66,29 @@ func (s *session) deleteStream(name string) (chunk.Incarnation, error) {
 	if !s.access.may(catalog.Configure, name) {
 		return 0, errAccess
 	}
-	stream, ok := s.broker.directory.View().Stream(s.access.vhost, name)
-	if !ok {
-		return 0, s.broker.router.Missing()
-	}
 	ctx, cancel := s.requestContext()
 	defer cancel()
+	stream, ok := s.broker.directory.View().Stream(s.access.vhost, name)
+	if !ok {
+		if err := s.broker.router.Missing(); !errors.Is(err, route.ErrStreamMissing) {
+			return 0, err // catching up would only time out
+		}
+		view, err := s.currentView(ctx)
+		if err != nil {
+			return 0, err
+		}
+		if stream, ok = view.Stream(s.access.vhost, name); !ok {
+			return 0, route.ErrStreamMissing
+		}
+	}
 	return stream.Incarnation, s.broker.directory.DeleteStream(ctx, s.access.vhost, name, s.handshake.deletesNow())
+}
+
+// currentView returns a catalog with every change that any node has confirmed so far. A deletion
+// needs that, because clients take "does not exist" for "gone".
+func (s *session) currentView(ctx context.Context) (*catalog.State, error) {
+	if err := s.broker.directory.Current(ctx); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrMetadata, err)
+	}
+	return s.broker.directory.View(), nil
 }

@@ -103,7 +103,12 @@ func (s *session) removeSuperStream(name string) ([]chunk.Incarnation, error) {
 	if !s.access.may(catalog.Configure, name) {
 		return nil, errAccess
 	}
-	view := s.broker.directory.View()
+	ctx, cancel := s.requestContext()
+	defer cancel()
+	view, err := s.currentView(ctx) // the permission check needs all partitions too
+	if err != nil {
+		return nil, err
+	}
 	super, ok := view.SuperStream(s.access.vhost, name)
 	if !ok {
 		return nil, catalog.ErrSuperStreamMissing
@@ -118,7 +123,5 @@ func (s *session) removeSuperStream(name string) ([]chunk.Incarnation, error) {
 			partitions = append(partitions, stream.Incarnation)
 		}
 	}
-	ctx, cancel := s.requestContext()
-	defer cancel()
 	return partitions, s.broker.directory.DeleteSuperStream(ctx, s.access.vhost, name, s.handshake.deletesNow())
 }
