@@ -41,7 +41,7 @@ func TestOperators_clients(t *testing.T) {
 		if len(published) != 1 || published[0].Reference != "writer" || published[0].Node != leader.Name || published[0].Confirmed != messages {
 			t.Errorf("%s has the publishers %+v", at.Name, published)
 		}
-		o.eventually("every reader has read all", func() bool {
+		eventually(o.t, "every reader has read all", func() bool {
 			read := 0
 			for _, c := range parsed[[]admin.Consumer](o, o.must(at, "consumer", "list", "--group", "app", "-o", "json")) {
 				if c.Lag != nil && *c.Lag == 0 && c.Consumed == 2*messages && c.Reference == "app" {

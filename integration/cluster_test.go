@@ -2,7 +2,6 @@ package integration
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"os"
@@ -14,7 +13,6 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
-	"github.com/millrace/millrace/wire"
 )
 
 // Three real processes. After every test here the replicas must be the same on
@@ -30,8 +28,7 @@ const (
 	startMax = 5 * time.Second
 )
 
-// clusterTest is three nodes and a stream for each, led by different ones as far
-// as placement goes, with traffic on all.
+// clusterTest has three nodes, and three streams with traffic.
 type clusterTest struct {
 	t       *testing.T
 	cluster *harness.Cluster
@@ -91,7 +88,7 @@ func (c *clusterTest) dial(n *harness.Node) *client.Conn {
 	return conn
 }
 
-// dialWithin is dial to a node that may not serve.
+// dialWithin connects to a node that may be unable to serve.
 func (c *clusterTest) dialWithin(n *harness.Node, patience time.Duration) (*client.Conn, error) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
 	defer cancel()
@@ -119,7 +116,7 @@ func (c *clusterTest) flows() {
 	}
 }
 
-// gap is the longest of any publisher since the last call.
+// gap returns the longest wait of any publisher for a confirm since the last call.
 func (c *clusterTest) gap() (worst time.Duration) {
 	for _, s := range c.streams {
 		worst = max(worst, s.traffic.Gap())
@@ -141,8 +138,8 @@ func (c *clusterTest) stop() {
 	}
 }
 
-// finish ends the traffic and judges: by what readers find on every node, and by
-// what the disks hold.
+// finish ends the traffic. It then checks what readers get from every node, and compares the
+// disks.
 func (c *clusterTest) finish() {
 	c.t.Helper()
 	c.stop()
@@ -172,63 +169,10 @@ func (c *clusterTest) finish() {
 		c.t.Name(), sent, confirmed, stalest.Milliseconds(), judged, harness.StoreWindow.Milliseconds())
 }
 
-// read reads a stream from one node, whoever leads it, and holds it against the
-// ledger.
+// read compares one node's replica of a stream with the ledger.
 func (c *clusterTest) read(n *harness.Node, s *clusterStream) {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
-	defer cancel()
-	conn := c.dial(n)
-	defer conn.Close()
-	stats, err := conn.Stats(ctx, s.name)
-	if err != nil {
-		c.t.Fatalf("stats of %s on %s: %v", s.name, n.Name, err)
-	}
-	reading, err := readAll(ctx, conn, s.name, uint64(stats["committed_offset"]+1), s.ledger)
-	if err != nil {
-		c.t.Fatalf("read %s on %s: %v", s.name, n.Name, err)
-	}
-	if err := reading.End(); err != nil {
-		c.t.Errorf("%s on %s: %v", s.name, n.Name, err)
-	}
-}
-
-// readAll reads up to the offset end.
-func readAll(ctx context.Context, conn *client.Conn, stream string, end uint64, ledger *harness.Ledger) (*harness.Reading, error) {
-	reading := ledger.Read()
-	if end == 0 {
-		return reading, nil
-	}
-	done := make(chan error, 1)
-	var once sync.Once
-	finish := func(err error) { once.Do(func() { done <- err }) }
-	_, err := conn.Subscribe(ctx, client.ConsumerConfig{
-		Stream: stream, Offset: wire.OffsetSpec{Type: wire.OffsetFirst}, Ended: finish,
-		Deliver: func(d *client.Delivery) {
-			for record, err := range d.Records() {
-				if err != nil {
-					finish(err)
-					return
-				}
-				if reading.Next() < end {
-					reading.Record(uint64(record.Offset), record.Message)
-				}
-			}
-			if reading.Next() >= end {
-				finish(nil)
-			}
-		},
-	})
-	if err != nil {
-		return nil, err
-	}
-	select {
-	case err := <-done:
-		conn.Close() // Deliver runs no more
-		return reading, err
-	case <-ctx.Done():
-		return nil, fmt.Errorf("at offset %d of %d: %w", reading.Next(), end, ctx.Err())
-	}
+	checkStream(c.t, n, s.name, s.ledger, s.name+" on "+n.Name)
 }
 
 // number reads a count from the environment.
@@ -245,8 +189,8 @@ func number(t *testing.T, key string, otherwise int) int {
 	return n
 }
 
-// level waits until all nodes have a replica again that follows: two of three
-// must never be enough twice in a row.
+// level waits until all replicas follow again, so that the next fault meets a complete
+// cluster.
 func (c *clusterTest) level(s *clusterStream) {
 	c.t.Helper()
 	if err := c.cluster.AwaitFollowed(s.name); err != nil {
@@ -258,14 +202,7 @@ func (c *clusterTest) level(s *clusterStream) {
 func (c *clusterTest) window() (widest time.Duration) {
 	c.t.Helper()
 	for _, s := range c.streams {
-		body, err := c.cluster.Leader(s.name).Get("/api/v1/streams/%2F/" + s.name)
-		if err != nil {
-			c.t.Fatal(err)
-		}
-		var figures admin.Stream
-		if err := json.Unmarshal(body, &figures); err != nil {
-			c.t.Fatal(err)
-		}
+		figures := c.figures(c.cluster.Leader(s.name), s)
 		if figures.WindowMS <= 0 {
 			c.t.Errorf("%s announces a window of %d ms", s.name, figures.WindowMS)
 		}
@@ -274,7 +211,7 @@ func (c *clusterTest) window() (widest time.Duration) {
 	return widest
 }
 
-// move has a stream led by a node; moveBy asks another one for it.
+// move makes a node the leader of a stream. moveBy sends that request to another node.
 func (c *clusterTest) move(s *clusterStream, to *harness.Node) {
 	c.t.Helper()
 	c.moveBy(to, s, to)
@@ -287,49 +224,44 @@ func (c *clusterTest) moveBy(asked *harness.Node, s *clusterStream, to *harness.
 	}
 }
 
-// figures are a node's of a stream.
-func (c *clusterTest) figures(n *harness.Node, s *clusterStream) (f admin.Stream) {
+// figures describes a node's replica of a stream.
+func (c *clusterTest) figures(n *harness.Node, s *clusterStream) admin.Stream {
 	c.t.Helper()
-	body, err := n.Get("/api/v1/streams/%2F/" + s.name + "?node=" + n.Name)
-	if err == nil {
-		err = json.Unmarshal(body, &f)
-	}
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	return f
+	return getJSON[admin.Stream](c.t, n, "/api/v1/streams/%2F/"+s.name+"?node="+n.Name)
 }
 
 func (c *clusterTest) until(what string, ok func() bool) {
 	c.t.Helper()
-	for end := time.Now().Add(usableWithin); !ok(); {
-		if time.Now().After(end) {
-			c.t.Fatalf("never: %s", what)
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
+	eventually(c.t, what, ok)
 }
 
-// TestCluster_behindRetention has a replica away for longer than the others keep
-// what it has: it drops its log and begins where its leader's does.
-func TestCluster_behindRetention(t *testing.T) {
-	harness.Case(t)
-	c := newClusterTest(t)
+// overtakeFollower kills a follower of a new stream, and waits until retention has deleted all
+// the offsets that it had.
+func (c *clusterTest) overtakeFollower() (s *clusterStream, away *harness.Node, had uint64) {
+	c.t.Helper()
 	conn := c.dial(c.cluster.Nodes[0])
-	s := &clusterStream{name: "short", ledger: harness.NewLedger()}
-	err := conn.Create(t.Context(), s.name, map[string]string{"stream-max-segment-size-bytes": "100000", "max-length-bytes": "300000"})
+	s = &clusterStream{name: "short", ledger: harness.NewLedger()}
+	err := conn.Create(c.t.Context(), s.name, map[string]string{"stream-max-segment-size-bytes": "100000", "max-length-bytes": "300000"})
 	conn.Close()
 	if err != nil {
-		t.Fatal(err)
+		c.t.Fatal(err)
 	}
 	c.streams = []*clusterStream{s}
 	c.start()
-	away := c.cluster.Others(c.cluster.Leader(s.name))[0]
+	away = c.cluster.Others(c.cluster.Leader(s.name))[0]
 	c.until("the replica has something", func() bool { return c.figures(away, s).NextOffset > 100 })
-	had := c.figures(away, s).NextOffset
+	had = c.figures(away, s).NextOffset
 	away.Kill()
 	leader := c.cluster.Leader(s.name)
 	c.until("the leader has given up all that it had", func() bool { return c.figures(leader, s).FirstOffset > had+1000 })
+	return s, away, had
+}
+
+// A follower that retention has overtaken drops its log and begins at its leader's log start.
+func TestCluster_behindRetention(t *testing.T) {
+	harness.Case(t)
+	c := newClusterTest(t)
+	s, away, had := c.overtakeFollower()
 	c.cluster.Restart(away)
 	c.level(s)
 	if first := c.figures(away, s).FirstOffset; first <= had {

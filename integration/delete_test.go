@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
@@ -65,11 +64,7 @@ func TestKill_whileDeletedStreamsAreRemoved(t *testing.T) {
 	n.Kill()
 	t.Logf("%d folders were left by the kill", foldersIn(t, n, "streams"))
 	n.Restart()
-	for end := time.Now().Add(usableWithin); foldersIn(t, n, "streams") > 0; time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("%d folders are left", foldersIn(t, n, "streams"))
-		}
-	}
+	eventually(t, "all folders are removed", func() bool { return foldersIn(t, n, "streams") == 0 })
 	if left := foldersIn(t, n, "quarantine"); left > 0 {
 		t.Errorf("%d folders are in quarantine", left)
 	}

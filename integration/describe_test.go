@@ -5,9 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"sync"
 	"testing"
 	"time"
 
@@ -15,7 +13,6 @@ import (
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/wire"
 )
 
 // describeSettings make rolls, control rolls and compactions of seconds' work.
@@ -126,18 +123,11 @@ func (d *describeTest) store() {
 	})
 }
 
-// until waits for what the node tells of the stream.
+// until waits until the stream's description meets a condition.
 func (d *describeTest) until(what string, condition func(*admin.Stream) bool) {
 	d.t.Helper()
 	for deadline := time.Now().Add(usableWithin); ; {
-		body, err := d.node.Get("/api/v1/streams/%2F/orders")
-		if err != nil {
-			d.t.Fatal(err)
-		}
-		var s admin.Stream
-		if err := json.Unmarshal(body, &s); err != nil {
-			d.t.Fatal(err)
-		}
+		s := getJSON[admin.Stream](d.t, d.node, "/api/v1/streams/%2F/orders")
 		if condition(&s) {
 			return
 		}
@@ -157,18 +147,8 @@ func (d *describeTest) describe() admin.Stream {
 // command runs the command line and decodes what it prints.
 func (d *describeTest) command(into any, args ...string) {
 	d.t.Helper()
-	path, err := harness.Binary()
-	if err != nil {
-		d.t.Fatal(err)
-	}
-	cmd := exec.CommandContext(d.t.Context(), path, args...)
-	cmd.Env = append(os.Environ(), "MILLRACE_ADDR="+d.node.HTTP)
-	cmd.Stderr = os.Stderr
-	out, err := cmd.Output()
-	if err == nil {
-		err = json.Unmarshal(out, into)
-	}
-	if err != nil {
+	out := harness.Run(d.t, append([]string{"MILLRACE_ADDR=" + d.node.HTTP}, args...)...)
+	if err := json.Unmarshal([]byte(out), into); err != nil {
 		d.t.Fatalf("millrace %v: %v\n%s", args, err, out)
 	}
 }
@@ -265,35 +245,12 @@ func (d *describeTest) read(end uint64) uint64 {
 	ctx, cancel := context.WithTimeout(d.t.Context(), usableWithin)
 	defer cancel()
 	var n uint64
-	done := make(chan error, 1)
-	var once sync.Once
-	finish := func(err error) { once.Do(func() { done <- err }) }
-	_, err := conn.Subscribe(ctx, client.ConsumerConfig{
-		Stream: "orders", Offset: wire.OffsetSpec{Type: wire.OffsetFirst}, Ended: finish,
-		Deliver: func(delivery *client.Delivery) {
-			for record, err := range delivery.Records() {
-				if err != nil {
-					finish(err)
-					return
-				}
-				n++
-				if uint64(record.Offset)+1 == end {
-					finish(nil)
-				}
-			}
-		},
+	err := readRecords(ctx, conn, "orders", fromFirst, end, func(client.Record) error {
+		n++
+		return nil
 	})
 	if err != nil {
 		d.t.Fatal(err)
-	}
-	select {
-	case err := <-done:
-		conn.Close() // Deliver runs no more
-		if err != nil {
-			d.t.Fatal(err)
-		}
-	case <-ctx.Done():
-		d.t.Fatalf("read %d messages, not up to %d", n, end)
 	}
 	return n
 }

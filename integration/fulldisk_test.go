@@ -22,7 +22,7 @@ func TestFullDisk(t *testing.T) {
 	disk := smallDisk(t, "24m")
 	n := harness.StartIn(t, filepath.Join(disk, "data"), "--disk-free-min", "0") // to the last byte
 	f := &fullDisk{t: t, node: n, disk: disk, ledger: harness.NewLedger()}
-	conn := f.dial()
+	conn := dialNode(f.t, f.node)
 	if err := conn.Create(t.Context(), "s", map[string]string{"stream-max-segment-size-bytes": "1000000"}); err != nil {
 		t.Fatal(err)
 	}
@@ -95,17 +95,6 @@ func (f *fullDisk) release() {
 	}
 }
 
-func (f *fullDisk) dial() *client.Conn {
-	f.t.Helper()
-	ctx, cancel := context.WithTimeout(f.t.Context(), usableWithin)
-	defer cancel()
-	conn, err := client.Dial(ctx, client.Config{Addr: f.node.Stream})
-	if err != nil {
-		f.t.Fatalf("dial: %v", err)
-	}
-	return conn
-}
-
 // declare opens the publisher as soon as the stream has a leader.
 func (f *fullDisk) declare(ctx context.Context, conn *client.Conn) *client.Publisher {
 	f.t.Helper()
@@ -138,7 +127,7 @@ func (f *fullDisk) publish(count uint64) {
 	f.t.Helper()
 	ctx, cancel := context.WithTimeout(f.t.Context(), usableWithin)
 	defer cancel()
-	conn := f.dial()
+	conn := dialNode(f.t, f.node)
 	defer conn.Close()
 	pub := f.declare(ctx, conn)
 	if pub.Last() < f.known {
@@ -164,7 +153,7 @@ func (f *fullDisk) send(pub *client.Publisher, id uint64) {
 // publisher, or keeps it waiting.
 func (f *fullDisk) publishInVain() {
 	f.t.Helper()
-	conn := f.dial()
+	conn := dialNode(f.t, f.node)
 	defer conn.Abort()
 	ctx, cancel := context.WithTimeout(f.t.Context(), usableWithin)
 	defer cancel()
@@ -183,7 +172,7 @@ func (f *fullDisk) publishInVain() {
 // the node to bear that; the answer does not matter.
 func (f *fullDisk) changeMetadata() {
 	f.t.Helper()
-	conn := f.dial()
+	conn := dialNode(f.t, f.node)
 	defer conn.Abort()
 	var names []string
 	for i := range 200 {
@@ -228,22 +217,8 @@ func (f *fullDisk) restart() {
 	}
 }
 
-// read holds the stream against the ledger.
+// read compares the stream with the ledger.
 func (f *fullDisk) read() {
 	f.t.Helper()
-	ctx, cancel := context.WithTimeout(f.t.Context(), usableWithin)
-	defer cancel()
-	conn := f.dial()
-	defer conn.Close()
-	stats, err := conn.Stats(ctx, "s")
-	if err != nil {
-		f.t.Fatalf("the stream cannot be read: %v", err)
-	}
-	reading, err := readAll(ctx, conn, "s", uint64(stats["committed_offset"]+1), f.ledger)
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	if err := reading.End(); err != nil {
-		f.t.Error(err)
-	}
+	checkStream(f.t, f.node, "s", f.ledger, "read the stream")
 }

@@ -7,8 +7,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"syscall"
@@ -105,23 +103,6 @@ func (h *health) ask(path string) (status int, body string) {
 	}
 	h.slowest = max(h.slowest, time.Since(begin))
 	return res.StatusCode, string(text)
-}
-
-// command runs a command at a node and returns its exit code and all that it says.
-func command(t *testing.T, n *harness.Node, args ...string) (exit int, says string) {
-	t.Helper()
-	path, err := harness.Binary()
-	if err != nil {
-		t.Fatal(err)
-	}
-	cmd := exec.CommandContext(t.Context(), path, args...)
-	cmd.Env = append(os.Environ(), "MILLRACE_ADDR="+n.HTTP)
-	out, err := cmd.CombinedOutput()
-	var failed *exec.ExitError
-	if err != nil && !errors.As(err, &failed) {
-		t.Fatal(err)
-	}
-	return cmd.ProcessState.ExitCode(), string(out)
 }
 
 // want tells where a node says something else than that clients are served, or are

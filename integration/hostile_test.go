@@ -62,10 +62,7 @@ func newHostileTest(t *testing.T, start func(testing.TB, int, ...string) *harnes
 		clusterTest: &clusterTest{t: t, cluster: start(t, 3)}, random: rand.New(rand.NewPCG(7, 11)),
 		before: map[*harness.Node]usage{}, logged: map[*harness.Node]int{},
 	}
-	var about admin.Cluster
-	if err := h.cluster.Nodes[0].Call("GET", "/api/v1/cluster", nil, &about); err != nil {
-		t.Fatal(err)
-	}
+	about := getJSON[admin.Cluster](t, h.cluster.Nodes[0], "/api/v1/cluster")
 	h.id = about.ID
 	h.createWith(map[string]string{"stream-max-segment-size-bytes": "500000000"}) // few files
 	h.start()

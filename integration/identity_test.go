@@ -24,7 +24,7 @@ func TestIdentity_damaged(t *testing.T) {
 		t.Errorf("exit code %d", code)
 	}
 	file := filepath.Join(n3.DataDir, "node.json")
-	whole := mustRead(t, file)
+	whole := read(t, file)
 	disk := bytes.Index(whole, []byte(`"disk": "`)) + len(`"disk": "`)
 	copies := regexp.MustCompile(`cp (\S+) (\S+)`)
 	for _, row := range []struct {
@@ -34,7 +34,7 @@ func TestIdentity_damaged(t *testing.T) {
 		{"one bit of the disk's id has flipped", func() error { return harness.Flip(file, 8*int64(disk)) }}, // still a digit
 		{"it is empty", func() error { return os.Truncate(file, 0) }},
 		{"it is missing", func() error { return os.Remove(file) }},
-		{"it is another node's", func() error { return os.WriteFile(file, mustRead(t, filepath.Join(n2.DataDir, "node.json")), 0o600) }},
+		{"it is another node's", func() error { return os.WriteFile(file, read(t, filepath.Join(n2.DataDir, "node.json")), 0o600) }},
 	} {
 		if err := row.spoil(); err != nil {
 			t.Fatal(err)
@@ -49,8 +49,8 @@ func TestIdentity_damaged(t *testing.T) {
 		if out, err := exec.Command("cp", repair[1:]...).CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v: %s", row.name, err, out)
 		}
-		if !bytes.Equal(mustRead(t, file), whole) {
-			t.Errorf("%s: repaired, it is %s", row.name, mustRead(t, file))
+		if !bytes.Equal(read(t, file), whole) {
+			t.Errorf("%s: repaired, it is %s", row.name, read(t, file))
 		}
 	}
 	c.cluster.Restart(n3)
@@ -79,13 +79,4 @@ func TestIdentity_damaged(t *testing.T) {
 	for _, n := range c.cluster.Nodes {
 		check(t, n, s.ledger, "on "+n.Name)
 	}
-}
-
-func mustRead(t *testing.T, path string) []byte {
-	t.Helper()
-	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return text
 }

@@ -31,10 +31,7 @@ func TestJSONLog_everyLineOfACluster(t *testing.T) {
 	c := harness.StartCluster(t, 3, "--log-format", "json", "--log-level", "trace")
 	harness.Run(t, "stream", "create", `"orders"`, "--addr", c.Nodes[0].HTTP)
 	logs := func() string { return c.Nodes[0].Log() + c.Nodes[1].Log() + c.Nodes[2].Log() }
-	var cluster admin.Cluster
-	if err := c.Nodes[0].Call("GET", "/api/v1/cluster", nil, &cluster); err != nil {
-		t.Fatal(err)
-	}
+	cluster := getJSON[admin.Cluster](t, c.Nodes[0], "/api/v1/cluster")
 	eventually(t, "the gossip library logs a line", func() bool {
 		if conn, err := net.Dial("tcp", cluster.Members[0].Addresses["gossip"]); err == nil {
 			_, _ = conn.Write([]byte("hello")) // the node logs what it can't understand

@@ -21,7 +21,7 @@ const few = 3
 
 var limitsOfClients = map[string]func(*limit){
 	"frame": func(l *limit) {
-		conn := l.dial(l.common)
+		conn := dialNode(l.T, l.common)
 		l.below(conn.Create(l.Context(), "frames", nil))
 		pub, err := conn.DeclarePublisher(l.Context(), client.PublisherConfig{Stream: "frames"})
 		if err != nil {
@@ -67,7 +67,7 @@ var limitsOfClients = map[string]func(*limit){
 	"connections of a node": func(l *limit) {
 		n := l.at(fmt.Sprint(few))
 		for range few {
-			l.dial(n)
+			dialNode(l.T, n)
 		}
 		_ = l.beyond(func() string {
 			conn, err := client.Dial(l.Context(), client.Config{Addr: n.Stream})
@@ -79,7 +79,7 @@ var limitsOfClients = map[string]func(*limit){
 		eventually(l.T, "the log names the setting", func() bool { return strings.Contains(n.Log(), l.setting) })
 	},
 	"publishers of a connection": func(l *limit) {
-		conn := l.dial(l.at(fmt.Sprint(few)))
+		conn := dialNode(l.T, l.at(fmt.Sprint(few)))
 		l.below(conn.Create(l.Context(), "orders", nil))
 		declare := func() error {
 			_, err := conn.DeclarePublisher(l.Context(), client.PublisherConfig{Stream: "orders"})
@@ -91,7 +91,7 @@ var limitsOfClients = map[string]func(*limit){
 		l.refused(wire.CodePreconditionFailed, declare)
 	},
 	"subscriptions of a connection": func(l *limit) {
-		conn := l.dial(l.at(fmt.Sprint(few)))
+		conn := dialNode(l.T, l.at(fmt.Sprint(few)))
 		l.below(conn.Create(l.Context(), "orders", nil))
 		subscribe := func() error {
 			_, err := conn.Subscribe(l.Context(), client.ConsumerConfig{Stream: "orders", Offset: wire.OffsetSpec{Type: wire.OffsetFirst}, Deliver: func(*client.Delivery) {}})
@@ -104,7 +104,7 @@ var limitsOfClients = map[string]func(*limit){
 	},
 	"streams for each node": func(l *limit) {
 		n := l.at(fmt.Sprint(few))
-		conn := l.dial(n)
+		conn := dialNode(l.T, n)
 		for i := range few {
 			l.below(conn.Create(l.Context(), fmt.Sprint("s", i), nil))
 		}
@@ -115,7 +115,7 @@ var limitsOfClients = map[string]func(*limit){
 	},
 	"stored offsets of a stream": func(l *limit) {
 		n := l.at(fmt.Sprint(few))
-		conn := l.dial(n)
+		conn := dialNode(l.T, n)
 		l.below(conn.Create(l.Context(), "orders", nil))
 		pub, err := conn.DeclarePublisher(l.Context(), client.PublisherConfig{Stream: "orders"})
 		l.below(err)
@@ -143,7 +143,7 @@ var limitsOfClients = map[string]func(*limit){
 	},
 	"publishers that a stream remembers": func(l *limit) {
 		n := l.at(fmt.Sprint(few))
-		conn := l.dial(n)
+		conn := dialNode(l.T, n)
 		l.below(conn.Create(l.Context(), "orders", nil))
 		publish := func(i int) {
 			pub, err := conn.DeclarePublisher(l.Context(), client.PublisherConfig{Stream: "orders", Reference: fmt.Sprint("p", i)})

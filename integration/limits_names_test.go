@@ -27,11 +27,11 @@ var limitsOfNames = map[string]func(*limit){
 			l.answered(201, "POST", path, body(long("n", l.value)), "")
 			l.answered(400, "POST", path, body(long("n", l.value+1)), strconv.FormatInt(l.value, 10))
 		}
-		conn := l.dial(l.common)
+		conn := dialNode(l.T, l.common)
 		l.refused(wire.CodePreconditionFailed, func() error { return conn.Create(l.Context(), long("o", l.value+1), nil) })
 	},
 	"reference of a publisher or reader": func(l *limit) {
-		conn := l.dial(l.common)
+		conn := dialNode(l.T, l.common)
 		l.below(conn.Create(l.Context(), "references", nil))
 		declare := func(length int64) error {
 			_, err := conn.DeclarePublisher(l.Context(), client.PublisherConfig{Stream: "references", Reference: long("r", length)})
@@ -51,7 +51,7 @@ var limitsOfNames = map[string]func(*limit){
 		l.answered(400, "POST", "/api/v1/users", user("longer", l.value+1), strconv.FormatInt(l.value, 10))
 	},
 	"arguments of a new stream": func(l *limit) {
-		conn := l.dial(l.common)
+		conn := dialNode(l.T, l.common)
 		create := func(n int64) error {
 			arguments := map[string]string{}
 			for i := range n {
@@ -63,7 +63,7 @@ var limitsOfNames = map[string]func(*limit){
 		l.refused(wire.CodePreconditionFailed, func() error { return create(l.value + 1) })
 	},
 	"properties of a subscription": func(l *limit) {
-		conn := l.dial(l.common)
+		conn := dialNode(l.T, l.common)
 		l.below(conn.Create(l.Context(), "properties", nil))
 		subscribe := func(n int64) error {
 			properties := map[string]string{}
@@ -79,7 +79,7 @@ var limitsOfNames = map[string]func(*limit){
 	},
 	"partitions of a super stream": func(l *limit) {
 		const patience = time.Minute // a thousand streams take seconds on a busy machine
-		conn := l.dial(harness.Start(l, "MILLRACE_STREAM__REQUEST_TIMEOUT="+patience.String()))
+		conn := dialNode(l.T, harness.Start(l, "MILLRACE_STREAM__REQUEST_TIMEOUT="+patience.String()))
 		create := func(n int64) error {
 			var partitions, keys []string
 			for i := range n {
@@ -99,7 +99,7 @@ var limitsOfNames = map[string]func(*limit){
 // argumentLimit tries the largest number that an argument of a stream may be.
 func argumentLimit(argument string) func(*limit) {
 	return func(l *limit) {
-		conn := l.dial(l.common)
+		conn := dialNode(l.T, l.common)
 		arguments := func(n int64) map[string]string { return map[string]string{argument: strconv.FormatInt(n, 10)} }
 		l.below(conn.Create(l.Context(), argument, arguments(l.value)))
 		l.refused(wire.CodePreconditionFailed, func() error { return conn.Create(l.Context(), argument+"-2", arguments(l.value+1)) })

@@ -190,12 +190,6 @@ func errorText(err error) string {
 	return err.Error()
 }
 
-// dial connects to a node. One with the setting at another value is started for it.
-func (l *limit) dial(n *harness.Node) *client.Conn {
-	l.Helper()
-	return dialNode(l.T, n)
-}
-
 // at starts a node with the row's setting at a value that is quick to reach.
 func (l *limit) at(value string) *harness.Node {
 	l.Helper()

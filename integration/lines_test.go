@@ -86,24 +86,11 @@ func TestSafety_linesPastAHungNode(t *testing.T) {
 	harness.Case(t)
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
-	harness.Run(t, "stream", "create", "orders", "--addr", c.Nodes[0].HTTP)
-	leader := c.Leader("orders")
-	in := newFeed()
-	publishing := harness.StartCommand(t, in, "publish", "orders", "--name", "feed", "--stream", leader.Stream)
-	reading := harness.StartCommand(t, nil, "consume", "orders", "-f", "--offset", "first", "--stream", leader.Stream)
-	awaitLine(t, reading, 100)
-	leader.Pause()
-	defer leader.Continue()
-	begin := time.Now()
-	awaitLine(t, reading, int(in.lines.Load())+100)
-	t.Logf("FIGURE lines past a hung node: %.1f s; goal 10 s", time.Since(begin).Seconds())
-	close(in.stop)
-	if code := publishing.Wait(usableWithin); code != 0 {
-		t.Errorf("publish: exit %d: %s%s", code, publishing.Out(), publishing.Err())
-	}
-	total := int(in.lines.Load())
-	awaitLine(t, reading, total)
-	expectLines(t, "consume -f", reading.Out(), total)
+	linesPastALostLeader(t, c, "a hung node", 10*time.Second, func(leader *harness.Node) (repair func()) {
+		leader.Pause()
+		t.Cleanup(leader.Continue)
+		return func() {} // the commands must finish while it hangs
+	})
 }
 
 // TestSafety_linesPastACutOffLeader cuts the leader off from the other nodes, but not from
@@ -112,19 +99,27 @@ func TestSafety_linesPastACutOffLeader(t *testing.T) {
 	harness.Case(t)
 	t.Parallel()
 	c, network := harness.StartPartitionable(t, 3)
+	linesPastALostLeader(t, c, "a leader that is cut off", 20*time.Second, func(leader *harness.Node) (repair func()) {
+		for _, other := range c.Others(leader) {
+			network.CutBoth(leader, other)
+		}
+		return network.Heal
+	})
+}
+
+// linesPastALostLeader checks that publish and consume leave a faulty leader without losing a line.
+func linesPastALostLeader(t *testing.T, c *harness.Cluster, what string, goal time.Duration, fault func(*harness.Node) (repair func())) {
 	harness.Run(t, "stream", "create", "orders", "--addr", c.Nodes[0].HTTP)
 	leader := c.Leader("orders")
 	in := newFeed()
 	publishing := harness.StartCommand(t, in, "publish", "orders", "--name", "feed", "--stream", leader.Stream)
 	reading := harness.StartCommand(t, nil, "consume", "orders", "-f", "--offset", "first", "--stream", leader.Stream)
 	awaitLine(t, reading, 100)
-	for _, other := range c.Others(leader) {
-		network.CutBoth(leader, other)
-	}
+	repair := fault(leader)
 	begin := time.Now()
 	awaitLine(t, reading, int(in.lines.Load())+100)
-	t.Logf("FIGURE lines past a leader that is cut off: %.1f s; goal 20 s", time.Since(begin).Seconds())
-	network.Heal()
+	t.Logf("FIGURE lines past %s: %.1f s; goal %.0f s", what, time.Since(begin).Seconds(), goal.Seconds())
+	repair()
 	close(in.stop)
 	if code := publishing.Wait(usableWithin); code != 0 {
 		t.Errorf("publish: exit %d: %s%s", code, publishing.Out(), publishing.Err())

@@ -1,7 +1,6 @@
 package integration
 
 import (
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -67,9 +66,9 @@ func (d *lostDisk) wantFailed(words string) {
 		d.t.Errorf("status says of the disk: %q, want %q", s.Disk.Failed, words)
 	}
 	d.wantMetric("millrace_disk_failed", 1)
-	for _, command := range [][]string{{"status"}, {"check", "disk"}, {"check", "cluster"}} {
-		if said, code := d.command(command...); code == 0 || !strings.Contains(said, words) {
-			d.t.Errorf("millrace %v: exit %d: %s", command, code, said)
+	for _, args := range [][]string{{"status"}, {"check", "disk"}, {"check", "cluster"}} {
+		if code, said := command(d.t, d.node, args...); code == 0 || !strings.Contains(said, words) {
+			d.t.Errorf("millrace %v: exit %d: %s", args, code, said)
 		}
 	}
 	if !d.logged("the disk has failed", words) {
@@ -91,30 +90,6 @@ func (d *lostDisk) wantWell() {
 		return err == nil && status == 200
 	})
 	d.wantMetric("millrace_disk_failed", 0)
-}
-
-func (d *lostDisk) wantMetric(series string, want float64) {
-	d.t.Helper()
-	got, err := d.node.Metric("/metrics", series)
-	d.must(err)
-	if got != want {
-		d.t.Errorf("%s is %v, want %v", series, got, want)
-	}
-}
-
-// command runs the program against the node.
-func (d *lostDisk) command(args ...string) (said string, code int) {
-	d.t.Helper()
-	path, err := harness.Binary()
-	d.must(err)
-	cmd := exec.CommandContext(d.context(), path, args...)
-	cmd.Env = append(os.Environ(), "MILLRACE_ADDR="+d.node.HTTP, "MILLRACE_STREAM="+d.node.Stream)
-	out, err := cmd.CombinedOutput()
-	var exit *exec.ExitError
-	if err != nil && !errors.As(err, &exit) {
-		d.t.Fatalf("millrace %v: %v", args, err)
-	}
-	return string(out), cmd.ProcessState.ExitCode()
 }
 
 // loss is a way to take files from a running node.
@@ -267,7 +242,7 @@ func TestLostDisk_beginsAnew(t *testing.T) {
 	d.restart(func() { d.node.Stop() })
 	wantEmpty := func(want bool) {
 		t.Helper()
-		said, code := d.command("status")
+		code, said := command(d.t, d.node, "status")
 		logged := strings.Contains(d.node.LogSinceStart(), "the node begins anew")
 		if told := strings.Contains(said, "empty when the node started"); code != 0 || told != want || logged != want {
 			t.Errorf("status: exit %d: %s; logged: %v", code, said, logged)

@@ -62,15 +62,6 @@ func (d *lowDisk) level() string {
 	return s.Disk.Level
 }
 
-func (d *lowDisk) wantMetric(series string, want float64) {
-	d.t.Helper()
-	got, err := d.node.Metric("/metrics", series)
-	d.must(err)
-	if got != want {
-		d.t.Errorf("%s is %v, want %v", series, got, want)
-	}
-}
-
 // If streams exceed their limits, retention makes room before any publisher is stopped.
 func TestLowDisk_retentionFreesSpaceFirst(t *testing.T) {
 	t.Parallel()
@@ -140,7 +131,7 @@ func TestLowDisk_alarm(t *testing.T) {
 	}
 
 	// All others go on.
-	if first, _, err := readDense(d.context(), other, "s", fromFirst, d.next["s"]-1); err != nil || first != 0 {
+	if first, err := readNumbered(d.context(), other, "s", fromFirst, d.next["s"]-1); err != nil || first != 0 {
 		t.Errorf("read from %d: %v", first, err)
 	}
 	d.must(other.StoreOffset("r", "s", 7))

@@ -3,14 +3,11 @@ package integration
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"net/http"
 	"net/url"
-	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -75,20 +72,7 @@ func (w *world) must(method, path string, body any) {
 // run runs a command with the node's addresses and returns its exit code and output.
 func (w *world) run(in string, args ...string) (int, string) {
 	w.t.Helper()
-	path, err := harness.Binary()
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	cmd := exec.CommandContext(w.t.Context(), path, args...)
-	cmd.Env = append(os.Environ(), "MILLRACE_ADDR="+w.node.HTTP, "MILLRACE_STREAM="+w.node.Stream)
-	cmd.Stdin = strings.NewReader(in)
-	out, err := cmd.CombinedOutput()
-	if exit, ok := errors.AsType[*exec.ExitError](err); err != nil && !ok {
-		w.t.Errorf("millrace %q: %v", args, err)
-	} else if ok {
-		return exit.ExitCode(), string(out)
-	}
-	return 0, string(out)
+	return commandWithInput(w.t, w.node, in, args...)
 }
 
 // add makes what the world lacks of each name: a virtual host, a user with a

@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/integration/harness"
 )
 
-// written is a node with a stream "orders" of a few confirmed messages.
+// written starts a node whose stream "orders" has a few confirmed messages.
 func written(t *testing.T) (*harness.Node, *harness.Ledger) {
 	t.Helper()
 	n, ledger := harness.Start(t), harness.NewLedger()
@@ -66,24 +66,10 @@ func publishMore(t *testing.T, conn *client.Conn, ledger *harness.Ledger, produc
 	}
 }
 
-// check reads the whole stream and holds it against the ledger.
+// check compares the stream "orders" with the ledger.
 func check(t *testing.T, n *harness.Node, ledger *harness.Ledger, when string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), usableWithin)
-	defer cancel()
-	conn := dialNode(t, n)
-	defer conn.Close()
-	stats, err := conn.Stats(ctx, "orders")
-	if err != nil {
-		t.Fatalf("%s: %v", when, err)
-	}
-	reading, err := readAll(ctx, conn, "orders", uint64(stats["committed_offset"]+1), ledger)
-	if err != nil {
-		t.Fatalf("%s: %v", when, err)
-	}
-	if err := reading.End(); err != nil {
-		t.Errorf("%s: %v", when, err)
-	}
+	checkStream(t, n, "orders", ledger, when)
 }
 
 func TestNode_stopsInOrder(t *testing.T) {
@@ -123,9 +109,8 @@ func TestNode_goesOnAfterAPause(t *testing.T) {
 	check(t, n, ledger, "after a pause")
 }
 
-// TestNode_garbageBehindTheTail: what a power loss may leave behind the last
-// chunk is cut, and stays cut: the fault that this is about showed at the second
-// start only.
+// A power loss may leave garbage after the last chunk. The node must remove it durably, which
+// only a second start shows.
 func TestNode_garbageBehindTheTail(t *testing.T) {
 	t.Parallel()
 	for _, row := range []struct {
@@ -156,8 +141,7 @@ func TestNode_garbageBehindTheTail(t *testing.T) {
 	}
 }
 
-// TestNode_managementClosesSockets: an operator's DELETE ends the client's
-// connection, and the list tells so.
+// An operator's DELETE closes the client's connection and removes it from the list.
 func TestNode_managementClosesSockets(t *testing.T) {
 	n := harness.Start(t)
 	conn := dialNode(t, n)

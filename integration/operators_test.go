@@ -3,10 +3,8 @@ package integration
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -38,26 +36,13 @@ type said struct {
 	took     time.Duration
 }
 
-// run gives a node's address to a command of the CLI.
+// run runs millrace against a node.
 func (o *operators) run(at *harness.Node, args ...string) said {
 	o.t.Helper()
-	path, err := harness.Binary()
-	if err != nil {
-		o.t.Fatal(err)
-	}
-	ctx, cancel := context.WithTimeout(o.t.Context(), time.Minute)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, path, args...)
-	cmd.Env = append(os.Environ(), "MILLRACE_ADDR="+at.HTTP)
-	var out, problem strings.Builder
-	cmd.Stdout, cmd.Stderr = &out, &problem
 	begin := time.Now()
-	err = cmd.Run()
-	var exit *exec.ExitError
-	if err != nil && !errors.As(err, &exit) {
-		o.t.Fatalf("millrace %v: %v", args, err)
-	}
-	return said{out.String(), problem.String(), cmd.ProcessState.ExitCode(), time.Since(begin)}
+	cmd := commandAt(o.t, at, "", args...)
+	code := cmd.Wait(time.Minute)
+	return said{cmd.Out(), cmd.Err(), code, time.Since(begin)}
 }
 
 // must is run that has to succeed.

@@ -100,7 +100,7 @@ func TestOvertaken_attachWhileFilesGo(t *testing.T) {
 			last := -1
 			for time.Now().Before(deadline) {
 				ctx, cancel := context.WithTimeout(t.Context(), usableWithin)
-				first, _, err := readDense(ctx, conn, "s", from, 1) // its first record ends the reading
+				first, err := readNumbered(ctx, conn, "s", from, 1) // its first record ends the reading
 				cancel()
 				if err != nil {
 					t.Error(err)

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -243,15 +242,8 @@ func (g *wireGroup) run(ctx context.Context) error {
 // describe is what `millrace stream describe` says.
 func (w *wireTest) describe() (s admin.Stream) {
 	w.t.Helper()
-	binary, err := harness.Binary()
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	out, err := exec.Command(binary, "stream", "describe", "orders", "--addr", w.node.HTTP, "-o", "json").Output()
-	if err == nil {
-		err = json.Unmarshal(out, &s)
-	}
-	if err != nil {
+	out := harness.Run(w.t, "stream", "describe", "orders", "--addr", w.node.HTTP, "-o", "json")
+	if err := json.Unmarshal([]byte(out), &s); err != nil {
 		w.t.Fatalf("stream describe: %v\n%s", err, out)
 	}
 	return s
@@ -296,10 +288,7 @@ func (w *wireTest) segments() (list []admin.Segment) {
 	w.t.Helper()
 	for giveUp := time.Now().Add(usableWithin); ; {
 		list = nil
-		body, err := w.node.Get("/api/v1/streams/%2F/orders/segments")
-		if err == nil {
-			err = json.Unmarshal(body, &list)
-		}
+		err := w.node.Call("GET", "/api/v1/streams/%2F/orders/segments", nil, &list)
 		gone := func(s admin.Segment) bool { return s.State == "damaged" }
 		if err == nil && !slices.ContainsFunc(list, gone) {
 			return list

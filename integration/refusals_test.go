@@ -54,7 +54,7 @@ func TestOperators_refusals(t *testing.T) {
 	})
 
 	lost.Kill()
-	o.eventually("the lost node is missed", func() bool { return o.down(asked, lost) })
+	eventually(o.t, "the lost node is missed", func() bool { return o.down(asked, lost) })
 	refused([]row{
 		{[]string{"cluster", "remove", other.Name, "--yes"}, 7, "without"},
 		{[]string{"replica", "remove", "all", other.Name, "--yes"}, 7, lost.Name},
@@ -92,7 +92,7 @@ func TestOperators_retentionEverywhere(t *testing.T) {
 		o.must(o.cluster.Nodes[0], "replica", "transfer", "s", leader.Name)
 		o.publish("s", 2000) // 2 MB: twenty segments
 		var figures []admin.Stream
-		o.eventually("all replicas begin at the same message, behind the last round's", func() bool {
+		eventually(o.t, "all replicas begin at the same message, behind the last round's", func() bool {
 			figures = figures[:0]
 			for _, n := range o.cluster.Nodes {
 				var f admin.Stream

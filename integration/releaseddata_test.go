@@ -3,7 +3,6 @@ package integration
 import (
 	"context"
 	"crypto/sha256"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"reflect"
@@ -174,16 +173,9 @@ func (d *releasedData) look() map[string]any {
 	return seen
 }
 
-func (d *releasedData) answer(path string) (value any) {
+func (d *releasedData) answer(path string) any {
 	d.t.Helper()
-	body, err := d.node.Get("/api/v1/" + path)
-	if err == nil {
-		err = json.Unmarshal(body, &value)
-	}
-	if err != nil {
-		d.t.Fatal(err)
-	}
-	return value
+	return getJSON[any](d.t, d.node, "/api/v1/"+path)
 }
 
 // messages reads the whole stream and returns a digest of all offsets and bodies.
@@ -194,36 +186,11 @@ func (d *releasedData) messages(ctx context.Context) string {
 	last := uint64(d.lastOffset())
 	digest := sha256.New()
 	count := 0
-	done := make(chan error, 1)
-	finish := func(err error) {
-		select {
-		case done <- err:
-		default:
-		}
-	}
-	_, err := conn.Subscribe(ctx, client.ConsumerConfig{
-		Stream: "orders", Offset: wire.OffsetSpec{Type: wire.OffsetFirst}, Ended: finish,
-		Deliver: func(delivery *client.Delivery) {
-			for record, err := range delivery.Records() {
-				if err != nil {
-					finish(err)
-					return
-				}
-				count++
-				fmt.Fprintf(digest, "%d %x\n", record.Offset, record.Message)
-				if uint64(record.Offset) == last {
-					finish(nil)
-				}
-			}
-		},
+	err := readRecords(ctx, conn, "orders", fromFirst, last+1, func(record client.Record) error {
+		count++
+		fmt.Fprintf(digest, "%d %x\n", record.Offset, record.Message)
+		return nil
 	})
-	if err == nil {
-		select {
-		case err = <-done:
-		case <-ctx.Done():
-			err = ctx.Err()
-		}
-	}
 	if err != nil {
 		d.t.Fatalf("read all: %v", err)
 	}

@@ -17,11 +17,9 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// What replicas of other systems got wrong (CASES.md), shown on three real
-// processes.
+// These tests run three real nodes through failures known from other systems (CASES.md).
 
-// TestReplicaCases_restartSendsLittle restarts replicas under a leader that stays:
-// what they have is right, and is not sent again.
+// A leader does not resend the chunks that a restarted follower already has.
 func TestReplicaCases_restartSendsLittle(t *testing.T) {
 	harness.Case(t)
 	cluster, network := harness.StartPartitionable(t, 3)
@@ -55,10 +53,8 @@ func TestReplicaCases_restartSendsLittle(t *testing.T) {
 	}
 }
 
-// TestReplicaCases_registersFollowTheLeader publishes a message and stores an
-// offset, and then the leader goes: by a move, or by kill -9. Wherever it is, the
-// commit that clients are told has not gone back, and both queries answer the last
-// value on every node.
+// The leader moves or is killed after each message and stored offset. The commit that clients
+// see never decreases, and queries return the last sequence and offset.
 func TestReplicaCases_registersFollowTheLeader(t *testing.T) {
 	harness.Case(t)
 	const rounds = 10
@@ -162,9 +158,8 @@ func (c *clusterTest) judgeRead(s *clusterStream) {
 	}
 }
 
-// TestReplicaCases_readersOfWholeChunks has twenty readers at the tail of the
-// replicas while chunks of nearly a megabyte come: each reader gets each chunk
-// whole, in order, over the one connection that it has.
+// Twenty consumers read from followers while chunks of nearly a megabyte arrive. Each gets all
+// chunks intact and in order, without reconnecting.
 func TestReplicaCases_readersOfWholeChunks(t *testing.T) {
 	harness.Case(t)
 	c := newClusterTest(t)
@@ -204,9 +199,8 @@ func TestReplicaCases_readersOfWholeChunks(t *testing.T) {
 	}
 }
 
-// TestReplicaCases_damagedReplicaLeads flips bits in the data, the header's length
-// and the trailer of a stopped replica, starts it, and has it lead at once: its
-// readers get what was published or an error, and in the end all is whole.
+// A replica with flipped bits in data, header and trailer becomes the leader. Its readers get
+// correct messages or an error, and it repairs all three segments.
 func TestReplicaCases_damagedReplicaLeads(t *testing.T) {
 	harness.Case(t)
 	c := newClusterTest(t)
@@ -245,9 +239,8 @@ func TestReplicaCases_damagedReplicaLeads(t *testing.T) {
 	c.finish()
 }
 
-// TestReplicaCases_journal damages what a replica must remember, its promise, mark
-// and commit, in every way in which a small file can be broken: it counts for
-// nothing until it has entered anew, and the others go on.
+// The journal holds a replica's promise, mark and commit. After any damage to it, the replica
+// must register again before it counts. The other replicas keep serving.
 func TestReplicaCases_journal(t *testing.T) {
 	harness.Case(t)
 	c := newClusterTest(t)
@@ -304,27 +297,12 @@ func TestReplicaCases_journal(t *testing.T) {
 	}
 }
 
-// TestReplicaCases_lastOneServes has a replica begin anew where its leader does,
-// and then be the only one left: readers find all that it says it has.
+// A follower restarts its log at the leader's log start, and then the other nodes die. It must
+// still serve all the offsets that it reports.
 func TestReplicaCases_lastOneServes(t *testing.T) {
 	harness.Case(t)
 	c := newClusterTest(t)
-	s := &clusterStream{name: "short", ledger: harness.NewLedger()}
-	conn := c.dial(c.cluster.Nodes[0])
-	err := conn.Create(t.Context(), s.name, map[string]string{"stream-max-segment-size-bytes": "100000", "max-length-bytes": "300000"})
-	conn.Close()
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.streams = []*clusterStream{s}
-	c.start()
-	leader := c.cluster.Leader(s.name)
-	away := c.cluster.Others(leader)[0]
-	c.until("the replica has something", func() bool { return c.figures(away, s).NextOffset > 100 })
-	had := c.figures(away, s).NextOffset
-	c.killed(away)
-	leader = c.cluster.Leader(s.name)
-	c.until("the leader has given up all that it had", func() bool { return c.figures(leader, s).FirstOffset > had+1000 })
+	s, away, had := c.overtakeFollower()
 	c.stop()
 	c.cluster.Restart(away)
 	c.level(s)

@@ -55,15 +55,7 @@ func (c *clusterTest) fill(s *clusterStream, bytes int) {
 // replicas asks any node for a stream's replicas.
 func (c *clusterTest) replicas(asked *harness.Node, s *clusterStream) []admin.Replica {
 	c.t.Helper()
-	body, err := asked.Get("/api/v1/streams/%2F/" + s.name + "/replicas")
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	var list []admin.Replica
-	if err := json.Unmarshal(body, &list); err != nil {
-		c.t.Fatal(err)
-	}
-	return list
+	return getJSON[[]admin.Replica](c.t, asked, "/api/v1/streams/%2F/"+s.name+"/replicas")
 }
 
 // change asks for a change of replicas and returns the answer.
@@ -166,14 +158,7 @@ func TestReplicas_nodeThatIsLost(t *testing.T) {
 // holds tells whether a node has a stream's files.
 func (c *clusterTest) holds(n *harness.Node, s *clusterStream) bool {
 	c.t.Helper()
-	body, err := c.cluster.Nodes[0].Get("/api/v1/streams/%2F/" + s.name)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	var figures admin.Stream
-	if err := json.Unmarshal(body, &figures); err != nil {
-		c.t.Fatal(err)
-	}
+	figures := getJSON[admin.Stream](c.t, c.cluster.Nodes[0], "/api/v1/streams/%2F/"+s.name)
 	folders, err := harness.Folders(n.DataDir, fmt.Sprintf("*-%s", figures.Incarnation))
 	if err != nil {
 		c.t.Fatal(err)
@@ -248,7 +233,7 @@ func TestReplicas_ofATrimmedStream(t *testing.T) {
 		if err := c.cluster.AwaitLevel(s.name); err != nil {
 			t.Fatal(err)
 		}
-		first, leads := c.first(fourth, s), c.first(c.cluster.Leader(s.name), s)
+		first, leads := c.figures(fourth, s).FirstOffset, c.figures(c.cluster.Leader(s.name), s).FirstOffset
 		if first == 0 || first > leads {
 			t.Errorf("round %d: the new replica begins at %d, its leader at %d", round, first, leads)
 		}
@@ -260,18 +245,4 @@ func TestReplicas_ofATrimmedStream(t *testing.T) {
 	if err := c.cluster.SameReplicas(); err != nil {
 		t.Error(err)
 	}
-}
-
-// first is where a node's replica begins.
-func (c *clusterTest) first(n *harness.Node, s *clusterStream) uint64 {
-	c.t.Helper()
-	body, err := n.Get("/api/v1/streams/%2F/" + s.name + "?node=" + n.Name)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	var figures admin.Stream
-	if err := json.Unmarshal(body, &figures); err != nil {
-		c.t.Fatal(err)
-	}
-	return figures.FirstOffset
 }

@@ -143,7 +143,7 @@ func (r *retained) limit(stream, key, value string) {
 // having read up to the stream's end.
 func (r *retained) read(stream string, from wire.OffsetSpec) (first int) {
 	r.t.Helper()
-	first, _, err := readDense(r.context(), r.conn, stream, from, r.next[stream])
+	first, err := readNumbered(r.context(), r.conn, stream, from, r.next[stream])
 	r.must(err)
 	return first
 }
@@ -154,71 +154,25 @@ func fromOffset(o int) wire.OffsetSpec {
 	return wire.OffsetSpec{Type: wire.OffsetAt, Offset: uint64(o)}
 }
 
-// readDense reads from a place up to an offset, and proves that no record is
-// missing, doubled or another's. jumps counts where records were left out.
-func readDense(ctx context.Context, conn *client.Conn, stream string, from wire.OffsetSpec, end int) (first, jumps int, err error) {
-	first = -1
-	due := -1
-	done := make(chan error, 1)
-	finish := func(err error) {
-		select {
-		case done <- err:
-		default:
+// readNumbered reads up to the offset end, and returns the first offset. Each record must name
+// its own offset, and the offsets must ascend. Retention may make the reader skip some.
+func readNumbered(ctx context.Context, conn *client.Conn, stream string, from wire.OffsetSpec, end int) (first int, err error) {
+	first, due := -1, -1
+	err = readRecords(ctx, conn, stream, from, uint64(end), func(record client.Record) error {
+		offset := int(record.Offset)
+		text, _, _ := strings.Cut(string(record.Message), " ")
+		switch said, err := strconv.Atoi(text); {
+		case err != nil || said != offset:
+			return fmt.Errorf("the record at offset %d says %.20q", offset, record.Message)
+		case offset < due:
+			return fmt.Errorf("offset %d comes after %d", offset, due-1)
+		case first < 0:
+			first = offset
 		}
-	}
-	over := false
-	consumer, err := conn.Subscribe(ctx, client.ConsumerConfig{
-		Stream: stream, Offset: from, Ended: finish,
-		Deliver: func(d *client.Delivery) {
-			for record, err := range d.Records() {
-				if err != nil {
-					finish(err)
-					return
-				}
-				offset := int(record.Offset)
-				text, _, _ := strings.Cut(string(record.Message), " ")
-				switch said, err := strconv.Atoi(text); {
-				case over:
-					return
-				case err != nil || said != offset:
-					finish(fmt.Errorf("the record at offset %d says %.20q", offset, record.Message))
-					return
-				case offset < due:
-					finish(fmt.Errorf("offset %d comes behind %d", offset, due-1))
-					return
-				case first < 0:
-					first = offset
-				case offset > due:
-					jumps++
-				}
-				due = offset + 1
-				if due >= end {
-					over = true
-					finish(nil)
-					return
-				}
-			}
-		},
+		due = offset + 1
+		return nil
 	})
-	if err != nil {
-		return 0, 0, err
-	}
-	select {
-	case err = <-done:
-	case <-ctx.Done():
-		err = fmt.Errorf("read %s to offset %d: %w", stream, end, ctx.Err())
-	}
-	return first, jumps, errorsOf(err, consumer.Close(ctx))
-}
-
-// errorsOf is the first error: what is closed after a failure fails too.
-func errorsOf(errs ...error) error {
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return first, err
 }
 
 // wantQuietLog finds no line of the level error.
@@ -228,5 +182,14 @@ func (r *retained) wantQuietLog() {
 		if strings.Contains(line, "[ERROR]") {
 			r.t.Errorf("the node complains: %s", line)
 		}
+	}
+}
+
+func (r *retained) wantMetric(series string, want float64) {
+	r.t.Helper()
+	got, err := r.node.Metric("/metrics", series)
+	r.must(err)
+	if got != want {
+		r.t.Errorf("%s is %v, want %v", series, got, want)
 	}
 }

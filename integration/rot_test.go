@@ -25,8 +25,8 @@ type tail struct {
 	torn bool   // what was harmed was above the mark
 }
 
-// harm harms the file behind a kill, once it is clear what a mark covers: the
-// journal's, or that of a chunk that stays.
+// harm damages the file of a killed node. It notes whether a durable mark covers the damage:
+// either the journal's mark, or the one in a remaining chunk.
 func (r *tail) harm(where func(end []int64) int64, do func(file string, at int64) error) {
 	r.t.Helper()
 	file := r.files(".seg")[0]
@@ -46,7 +46,8 @@ func (r *tail) harm(where func(end []int64) int64, do func(file string, at int64
 	r.must(do(file, from))
 }
 
-// wantTorn checks that exactly what was harmed is gone, and goes on.
+// wantTorn checks that only the damaged chunks are gone, and that the stream takes new
+// messages.
 func (r *tail) wantTorn() (lost []uint64) {
 	r.t.Helper()
 	for m := r.left + 1; m <= r.sent; m++ {
@@ -61,8 +62,9 @@ func (r *tail) wantTorn() (lost []uint64) {
 // tailMessages is how many chunks of messages a tail has behind its barrier.
 const tailMessages = 6
 
-// harmTails publishes to a stream for each name and kills the node: at once, or
-// once marks cover everything. Some must then be above their mark, or none.
+// harmTails publishes to one stream for each cut, kills the node and damages the files. If
+// marked is set, it first waits until durable marks cover all chunks. Otherwise some damage
+// must lie above its mark.
 func harmTails(t *testing.T, marked bool, cuts map[string]func(end []int64) int64, do func(file string, at int64) error) (n *harness.Node, other *rotten, all []*tail) {
 	t.Helper()
 	n = harness.Start(t)
@@ -94,8 +96,9 @@ func harmTails(t *testing.T, marked bool, cuts map[string]func(end []int64) int6
 	return n, other, all
 }
 
-// wantTails starts the node two or three times: torn tails are cut and go on; what
-// a mark covers is damage, named by each start, and nothing of it is cut.
+// wantTails starts the node two or three times. A stream with a torn tail must lose that tail
+// and continue. Damage below a mark must be logged at each start, and its file must stay
+// unchanged.
 func wantTails(n *harness.Node, other *rotten, all []*tail) {
 	t := other.t
 	t.Helper()
@@ -147,10 +150,9 @@ func wantTails(n *harness.Node, other *rotten, all []*tail) {
 	}
 }
 
-// The unsealed file is cut after a kill -9: in the data of the
-// last chunk, in its head, at its start, and over three chunks. Above the mark
-// what is left is exactly the chunks before the cut, and the stream goes on behind
-// them, over more starts. Below it, that is damage: named, and nothing is cut.
+// The unsealed file of a killed node is truncated at several places. Above the durable mark,
+// the stream keeps exactly the chunks before the cut and continues. Below the mark, the node
+// reports damage and removes nothing.
 func TestRot_tailCut(t *testing.T) {
 	t.Parallel()
 	cuts := map[string]func(end []int64) int64{ // where the file then ends
@@ -169,8 +171,8 @@ func TestRot_tailCut(t *testing.T) {
 	}
 }
 
-// Zeros over the unsealed file's end, and behind it: the same, and the
-// fault that this is about showed at the second start.
+// Zeros overwrite or follow the end of the unsealed file. The node must treat them like a
+// truncation, also at its second start.
 func TestRot_zeros(t *testing.T) {
 	t.Parallel()
 	over := map[string]func(end []int64) int64{
@@ -195,8 +197,8 @@ func TestRot_zeros(t *testing.T) {
 	})
 }
 
-// Indexes are removed, cut, emptied, flipped and swapped:
-// everything can be read from anywhere, and is in place again.
+// Index files are removed or damaged. Readers can still start anywhere, and the node rebuilds
+// the files.
 func TestRot_indexes(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)
@@ -235,9 +237,8 @@ func TestRot_indexes(t *testing.T) {
 	r.wantAll()
 }
 
-// Segment files are missing: one in the middle costs that range
-// and no more, the newest is missed although nothing names it, and other streams
-// are as well as ever, over several starts.
+// A missing segment in the middle costs only its own range. The node notices a missing newest
+// segment although no record names it. Other streams keep working over several starts.
 func TestRot_missingFiles(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)
@@ -272,7 +273,7 @@ func TestRot_missingFiles(t *testing.T) {
 	n.Restart()
 }
 
-// What is not ours in a stream's folder is kept, and stops nothing.
+// Foreign files in a stream's folder go to quarantine, and the stream keeps working.
 func TestRot_foreignFiles(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)
@@ -311,10 +312,9 @@ func TestRot_foreignFiles(t *testing.T) {
 	r.wantAll()
 }
 
-// Bits of a sealed file flip, while the node is down and while it is up:
-// a reader gets right bytes or an error, never wrong bytes and never a silent
-// end; the stream goes on; verify, figures and the log tell of it; there is
-// nobody to repair it from, and that is said.
+// Bits flip in sealed files of a stopped and of a running node. A reader gets correct bytes or
+// an error, and the stream takes new messages. The API, the metrics and the log report the
+// damage. A repair explains that there is no other replica.
 func TestRot_flips(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)
@@ -366,8 +366,8 @@ func TestRot_flips(t *testing.T) {
 	}
 }
 
-// The metadata's files are damaged while the node is down: it does not start,
-// says which file, and no stream's data is touched.
+// A node with a damaged metadata file refuses to start, names the file, and leaves the streams
+// unchanged.
 func TestRot_metadata(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)
@@ -414,15 +414,14 @@ func TestRot_metadata(t *testing.T) {
 	r.wantAll()
 }
 
-// A data directory that can't be written: the node ends at once, says why with an
-// exit code, and has changed nothing.
+// A node with a read-only data directory exits with the reason and changes nothing.
 func TestRot_readOnly(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)
 	r := rot(t, n, "orders")
 	r.publish(2, 100)
 	r.stop()
-	before := listed(t, n.DataDir)
+	before := fingerprints(t, n.DataDir)
 	for _, args := range [][]string{{"--bind", n.DataDir, n.DataDir}, {"-o", "remount,bind,ro", n.DataDir}} {
 		if out, err := exec.Command("mount", args...).CombinedOutput(); err != nil {
 			t.Skipf("mounting takes root: %v: %s", err, out)
@@ -435,7 +434,7 @@ func TestRot_readOnly(t *testing.T) {
 	if err == nil || n.ExitCode() != exitFailed || !strings.Contains(n.Log(), "does not start") || !strings.Contains(n.Log(), "read-only file system") {
 		t.Errorf("start: %v", err)
 	}
-	if after := listed(t, n.DataDir); after != before {
+	if after := fingerprints(t, n.DataDir); !maps.Equal(after, before) {
 		t.Errorf("files were\n%s\nand are\n%s", before, after)
 	}
 	if out, err := exec.Command("umount", n.DataDir).CombinedOutput(); err != nil {
@@ -443,21 +442,4 @@ func TestRot_readOnly(t *testing.T) {
 	}
 	n.Restart()
 	r.wantAll()
-}
-
-// listed names all files below a folder, with their lengths.
-func listed(t *testing.T, dir string) (all string) {
-	t.Helper()
-	err := filepath.WalkDir(dir, func(path string, d os.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
-			return err
-		}
-		info, err := d.Info()
-		all += fmt.Sprintln(path, info.Size())
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return all
 }

@@ -2,7 +2,6 @@ package integration
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -40,7 +39,7 @@ func rot(t *testing.T, n *harness.Node, stream string) *rotten {
 	return &rotten{t: t, node: n, stream: stream}
 }
 
-// publish has so many chunks of ten messages confirmed, one after another.
+// publish sends chunks of ten messages, and waits for the confirms of each.
 func (r *rotten) publish(chunks, bytes int) {
 	r.t.Helper()
 	conn := dialNode(r.t, r.node)
@@ -68,9 +67,8 @@ func (r *rotten) declare(ctx context.Context, conn *client.Conn) (*client.Publis
 	return conn.DeclarePublisher(ctx, client.PublisherConfig{Stream: r.stream, Confirmed: func([]uint64) {}})
 }
 
-// read reads from a place to the stream's end, or to where it breaks off, and
-// checks what comes: no bytes but those that were sent, in their order, with
-// dense offsets.
+// read reads to the stream's end or to the first error. The messages must be intact and in
+// order, with consecutive offsets.
 func (r *rotten) read(from wire.OffsetSpec) (messages []uint64, next uint64, err error) {
 	r.t.Helper()
 	conn := dialNode(r.t, r.node)
@@ -85,42 +83,20 @@ func (r *rotten) read(from wire.OffsetSpec) (messages []uint64, next uint64, err
 	if end == 0 {
 		return nil, 0, nil
 	}
-	done := make(chan error, 2)
-	_, err = conn.Subscribe(ctx, client.ConsumerConfig{
-		Stream: r.stream, Offset: from, Ended: func(err error) { done <- err },
-		Deliver: func(d *client.Delivery) {
-			for record, err := range d.Records() {
-				if err != nil {
-					done <- err
-					return
-				}
-				producer, counter, err := harness.ParseMessage(record.Message)
-				offset := uint64(record.Offset)
-				n := len(messages)
-				if err != nil || producer != 1 || counter == 0 || n > 0 && (counter <= messages[n-1] || offset != next) {
-					r.t.Errorf("offset %d holds message %d behind offset %d: %v", offset, counter, next, err)
-				}
-				messages, next = append(messages, counter), offset+1
-			}
-			if next >= end {
-				done <- nil
-			}
-		},
+	err = readRecords(ctx, conn, r.stream, from, end, func(record client.Record) error {
+		producer, counter, err := harness.ParseMessage(record.Message)
+		offset := uint64(record.Offset)
+		n := len(messages)
+		if err != nil || producer != 1 || counter == 0 || n > 0 && (counter <= messages[n-1] || offset != next) {
+			r.t.Errorf("offset %d holds message %d, and offset %d was due: %v", offset, counter, next, err)
+		}
+		messages, next = append(messages, counter), offset+1
+		return nil
 	})
-	if err != nil {
-		return nil, 0, err
-	}
-	select {
-	case err = <-done:
-	case <-ctx.Done():
-		err = fmt.Errorf("at offset %d of %d: %w", next, end, ctx.Err())
-	}
-	conn.Close() // Deliver runs no more
 	return messages, next, err
 }
 
-// wantAll reads everything, and wants the messages from 1 on but for those that
-// are lost for good.
+// wantAll checks that the stream has all messages except the lost ones.
 func (r *rotten) wantAll(lost ...uint64) {
 	r.t.Helper()
 	messages, _, err := r.read(wire.OffsetSpec{Type: wire.OffsetFirst})
@@ -166,7 +142,7 @@ func (r *rotten) must(err error) {
 	}
 }
 
-// stop ends the node in order.
+// stop shuts the node down cleanly.
 func (r *rotten) stop() {
 	r.t.Helper()
 	if code := r.node.Stop(); code != 0 {
@@ -174,8 +150,8 @@ func (r *rotten) stop() {
 	}
 }
 
-// wantRefused checks that a stream whose end is damaged takes nothing and says
-// so, and that another stream is as well as ever.
+// wantRefused checks that a stream with a damaged end refuses publishers and logs why. The
+// other stream, if given, must keep working.
 func (r *rotten) wantRefused(other *rotten) {
 	r.t.Helper()
 	conn := dialNode(r.t, r.node)

@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/integration/harness"
 )
@@ -36,7 +35,7 @@ func TestRot_noSpaceAtStart(t *testing.T) {
 		waits := n.Log()
 		done := make(chan error, 1)
 		go func() { done <- n.TryRestart() }()
-		untilItStarts(t, func() bool { return len(done) == 1 || strings.Contains(n.Log()[len(waits):], "waits for space") })
+		eventually(t, "the node starts or waits", func() bool { return len(done) == 1 || strings.Contains(n.Log()[len(waits):], "waits for space") })
 		if len(done) == 0 {
 			f.release()
 		}
@@ -89,14 +88,4 @@ func contents(t *testing.T, files []string) map[string][]byte {
 		all[file] = b
 	}
 	return all
-}
-
-func untilItStarts(t *testing.T, holds func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(usableWithin)
-	for tick := time.NewTicker(10 * time.Millisecond); !holds(); <-tick.C {
-		if time.Now().After(deadline) {
-			t.Fatal("the node neither starts nor waits")
-		}
-	}
 }

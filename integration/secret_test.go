@@ -1,14 +1,11 @@
 package integration
 
 import (
-	"bytes"
 	"io"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -76,10 +73,7 @@ func TestCluster_bySecretAlone(t *testing.T) {
 // nodeAddress is where the others find a node.
 func nodeAddress(t *testing.T, n *harness.Node) string {
 	t.Helper()
-	var now admin.Cluster
-	if err := n.Call("GET", "/api/v1/cluster", nil, &now); err != nil {
-		t.Fatal(err)
-	}
+	now := getJSON[admin.Cluster](t, n, "/api/v1/cluster")
 	for _, m := range now.Members {
 		if m.Node == n.Name {
 			return m.Addresses["node"]
@@ -113,42 +107,14 @@ func sayInPlain(t *testing.T, at string) {
 // returns what it has logged.
 func runStranger(t *testing.T, at string) (log func() string) {
 	t.Helper()
-	path, err := harness.Binary()
-	if err != nil {
-		t.Fatal(err)
-	}
 	dir := t.TempDir()
 	secret := filepath.Join(dir, "secret")
 	if err := os.WriteFile(secret, []byte(strings.Repeat("other", 10)), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	host, _, _ := net.SplitHostPort(at)
-	cmd := exec.CommandContext(t.Context(), path, "server", "--node-name", "n9", "--data-dir", filepath.Join(dir, "n9"), "--join", at,
+	cmd := harness.StartCommand(t, nil, "server", "--node-name", "n9", "--data-dir", filepath.Join(dir, "n9"), "--join", at,
 		"--node-addr", host+":0", "--gossip-addr", host+":0", "--stream-addr", "localhost:0", "--http-addr", "localhost:0",
 		"--cluster-secret-file", secret)
-	var said lockedText
-	cmd.Stdout, cmd.Stderr = &said, &said
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = cmd.Wait() }) // t's context is over by then
-	return said.String
-}
-
-// lockedText is what a process writes, for others to read meanwhile.
-type lockedText struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (l *lockedText) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(p)
-}
-
-func (l *lockedText) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.String()
+	return func() string { return cmd.Out() + cmd.Err() }
 }

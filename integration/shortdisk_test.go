@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
@@ -54,7 +53,7 @@ func TestOperators_lowDisks(t *testing.T) {
 	}
 
 	first.leave(2 * mib) // below the floor
-	o.eventually("n's alarm is known", func() bool { return replicaOf(first.node).DiskAlarm })
+	eventually(o.t, "n's alarm is known", func() bool { return replicaOf(first.node).DiskAlarm })
 	o.publish("s", 2000)
 	if r := replicaOf(first.node); r.Behind == nil || *r.Behind == 0 {
 		t.Errorf("the replica on the full disk is not behind: %+v", r)
@@ -71,7 +70,7 @@ func TestOperators_lowDisks(t *testing.T) {
 	}
 
 	second.leave(14 * mib) // an alarm, far from the floor
-	o.eventually("publishers are stopped", func() bool { return o.refused(leader) })
+	eventually(o.t, "publishers are stopped", func() bool { return o.refused(leader) })
 	if !strings.Contains(leader.Log(), "disks of other nodes are low") {
 		t.Error("the leader's log does not say why")
 	}
@@ -83,16 +82,16 @@ func TestOperators_lowDisks(t *testing.T) {
 	defer cancel()
 	conn := dialNode(t, leader)
 	defer conn.Close()
-	if _, _, err := readDense(ctx, conn, "s", fromFirst, 2500); err != nil {
+	if _, err := readNumbered(ctx, conn, "s", fromFirst, 2500); err != nil {
 		t.Errorf("readers: %v", err)
 	}
 
 	for _, f := range followers {
 		f.must(os.Remove(filepath.Join(f.disk, "ballast")))
 	}
-	o.eventually("publishers go on", func() bool { return !o.refused(leader) })
+	eventually(o.t, "publishers go on", func() bool { return !o.refused(leader) })
 	o.publish("s", 500)
-	o.eventually("the full one has caught up", func() bool { return behind(first.node) == 0 })
+	eventually(o.t, "the full one has caught up", func() bool { return behind(first.node) == 0 })
 	if err := o.cluster.SameReplicas(); err != nil {
 		t.Error(err)
 	}
@@ -113,14 +112,4 @@ func (o *operators) refused(at *harness.Node) bool {
 		_ = pub.Close(ctx) // the connection ends with it
 	}
 	return err != nil
-}
-
-// eventually waits for what comes by gossip.
-func (o *operators) eventually(what string, ok func() bool) {
-	o.t.Helper()
-	for end := time.Now().Add(usableWithin); !ok(); time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(end) {
-			o.t.Fatalf("never: %s", what)
-		}
-	}
 }

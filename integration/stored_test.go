@@ -155,11 +155,7 @@ func TestStored_damagedSnapshotKilled(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			d := storedOften(t)
-			for end := time.Now().Add(usableWithin); d.describe().StoredOffsetsPending > 0; time.Sleep(20 * time.Millisecond) {
-				if time.Now().After(end) {
-					t.Fatal("stores wait for ever")
-				}
-			}
+			eventually(t, "the stored offsets are written", func() bool { return d.describe().StoredOffsetsPending == 0 })
 			d.publish() // its confirm tells that what is before it is durable
 			d.conn.Close()
 			d.node.Kill()

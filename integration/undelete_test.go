@@ -17,10 +17,7 @@ import (
 
 func deletedOn(t *testing.T, n *harness.Node) []undelete.Stream {
 	t.Helper()
-	var list undelete.List
-	if err := n.Call("GET", undelete.Path, nil, &list); err != nil {
-		t.Fatal(err)
-	}
+	list := getJSON[undelete.List](t, n, undelete.Path)
 	return list.Streams
 }
 

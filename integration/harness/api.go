@@ -1,11 +1,8 @@
 package harness
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
-	"io"
-	"net/http"
 	"strconv"
 	"strings"
 )
@@ -13,30 +10,12 @@ import (
 // Call calls the node's HTTP API as guest. It sends body as JSON and decodes a successful response
 // into into. Either may be nil.
 func (n *Node) Call(method, path string, body, into any) error {
-	var in io.Reader
-	if body != nil {
-		text, err := json.Marshal(body)
-		if err != nil {
-			return err
-		}
-		in = bytes.NewReader(text)
-	}
-	req, err := http.NewRequest(method, n.HTTP+path, in)
+	status, text, err := n.Send(method, path, body)
 	if err != nil {
 		return err
 	}
-	req.SetBasicAuth("guest", "guest")
-	res, err := (&http.Client{Timeout: readyWithin}).Do(req)
-	if err != nil {
-		return err
-	}
-	defer res.Body.Close()
-	text, err := io.ReadAll(res.Body)
-	if err != nil {
-		return err
-	}
-	if res.StatusCode >= 300 {
-		return fmt.Errorf("%s %s: status %d: %s", method, path, res.StatusCode, text)
+	if status >= 300 {
+		return fmt.Errorf("%s %s: status %d: %s", method, path, status, text)
 	}
 	if into == nil {
 		return nil

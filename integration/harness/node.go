@@ -272,11 +272,7 @@ func (n *Node) Get(path string) ([]byte, error) {
 
 // Put asks the node's HTTP API to change something, as guest.
 func (n *Node) Put(path string, body any) (status int, answer []byte, err error) {
-	text, err := json.Marshal(body)
-	if err != nil {
-		return 0, nil, err
-	}
-	return send(http.MethodPut, n.HTTP+path, bytes.NewReader(text))
+	return n.Send(http.MethodPut, path, body)
 }
 
 // Send calls the node's HTTP API with a body (nil: none), as guest.
