@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/millrace/millrace/replication/protocol"
@@ -152,6 +153,34 @@ func TestCluster_copies(t *testing.T) {
 		l.publish(p, message{id: uint64(i + 1), body: fmt.Sprint("m", i)})
 	}
 	c.agree(l, "n1", "n2", "n3")
+}
+
+// A follower's acks say whether it has readers (B8).
+func TestCluster_acksReportReaders(t *testing.T) {
+	c := newCluster(t)
+	c.link("n3", false) // so that each confirm needs the ack of n2
+	l := c.lead(1, "n1", "n2")
+	var noReaders atomic.Bool
+	c.mu.Lock()
+	c.drops = func(m *protocol.Message) bool {
+		if m.Kind == protocol.MsgAck {
+			noReaders.Store(m.NoReaders)
+		}
+		return false
+	}
+	c.mu.Unlock()
+	p := l.declare("")
+	cancel := c.nodes["n2"].replica.Watch(func() {})
+	l.publish(p, message{id: 1, body: "watched"})
+	if noReaders.Load() {
+		t.Error("the follower hides its reader")
+	}
+	cancel()
+	l.publish(p, message{id: 2, body: "not watched"})
+	if !noReaders.Load() {
+		t.Error("the follower reports a reader that has left")
+	}
+	c.agree(l, "n2")
 }
 
 // A follower that was away is brought up from the leader's files.

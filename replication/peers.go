@@ -12,9 +12,10 @@ import (
 
 // peers exchanges frames with the stream's other replicas.
 type peers struct {
-	core   *core
-	pacing *pacing
-	damage *damage
+	core     *core
+	pacing   *pacing
+	damage   *damage
+	watchers *watchers
 
 	// parked are received chunks that wait for disk space. The majority continues without
 	// this follower, which catches up when it has space again.
@@ -150,11 +151,13 @@ func (p *peers) send(out *protocol.Output, c *segstore.Chunk) {
 	}
 	f := &p.frame
 	*f = Frame{Stream: p.core.stream.Incarnation, Message: out.Message}
-	if out.Message.Kind == protocol.MsgPending {
+	switch out.Message.Kind {
+	case protocol.MsgPending:
 		p.sendPending(out.Peer, f)
 		return
-	}
-	if out.Message.Kind == protocol.MsgChunk {
+	case protocol.MsgAck:
+		f.Message.NoReaders = p.watchers.empty()
+	case protocol.MsgChunk:
 		f.Head, f.Data, f.Held = c.Head, c.Data, c
 	}
 	transport.Send(out.Peer, f)

@@ -62,7 +62,7 @@ func newReplica(n *Node, s Stream) *Replica {
 		core: c, assembly: &r.assembly, pacing: &r.pacing, publishers: &r.publishers,
 		open: map[uint64]request{}, queries: map[uint64]sequenceQuery{},
 	}
-	r.peers = peers{core: c, pacing: &r.pacing, damage: &r.damage}
+	r.peers = peers{core: c, pacing: &r.pacing, damage: &r.damage, watchers: &r.watchers}
 	r.lifecycle = lifecycle{core: c, replica: r}
 
 	r.restoring.Store(s.Settings.Restoring)
@@ -190,7 +190,8 @@ func checkReference(reference string) error {
 func (r *Replica) Committed() (chunk.LSN, chunk.Offset) { return r.committed.get() }
 
 // Watch registers a callback that turns run whenever new records are committed. The
-// callback must not block. It may run once more while cancel is running.
+// callback must not block. It may run once more while cancel is running. A follower
+// that nobody watches may learn of commits a few milliseconds later (B8).
 func (r *Replica) Watch(call func()) (cancel func()) { return r.watchers.add(call) }
 
 // Attach opens a reader on the log. The caller must limit each read to Committed.

@@ -56,6 +56,12 @@ func (ws *watchers) remove(w *watcher) {
 	}
 }
 
+func (ws *watchers) empty() bool {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	return len(ws.list) == 0
+}
+
 func (ws *watchers) notify() {
 	ws.mu.Lock()
 	list := ws.list

@@ -46,6 +46,7 @@ const (
 	markQuarantine
 	markBacklog
 	markOldSession
+	markCommitWaits
 	markLogReset
 	markGap
 	markGapLeads
@@ -126,6 +127,7 @@ var markNames = [marks][2]string{
 	markQuarantine:     {"I29", "a deleted stream is found at a node's start"},
 	markBacklog:        {"I30", "a leader refuses for want of room"},
 	markOldSession:     {"B3", "an ack of an old session arrives"},
+	markCommitWaits:    {"B8", "a follower is sent a commit that has waited for a chunk"},
 	markLogReset:       {"C4", "a log is reset"},
 	markGap:            {"C5", "a gap is taken"},
 	markGapLeads:       {"C5", "a replica with a gap in its log leads"},

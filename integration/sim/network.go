@@ -6,6 +6,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // link joins two nodes. As on TCP, a lost frame breaks the link. Each connection has a
@@ -19,6 +20,8 @@ type link struct {
 	doomed bool     // something got lost: it is about to break
 	lastAt [2]int64 // arrival of the last frame from ends[i]
 	heard  [2]int64 // when ends[i] hears, or has heard, that it broke
+
+	commitSent map[chunk.Incarnation]chunk.LSN // the highest that a frame has carried
 }
 
 // heartbeat is how long it takes to see that nothing comes any more.
@@ -61,6 +64,12 @@ func (t transport) Send(to protocol.NodeID, f *replication.Frame) {
 	w.stats.Frames++
 	g := copyFrame(f)
 	m := &g.Message
+	if m.Commit > l.commitSent[f.Stream] {
+		l.commitSent[f.Stream] = m.Commit
+		if m.Kind == protocol.MsgChunk {
+			w.reach(markCommitWaits)
+		}
+	}
 	w.log("send", "%s→%s s%d %-8s e%d #%d lsn %d commit %d", n.id, to, w.streamOf(f.Stream).index, m.Kind, m.Epoch, m.Session, max(m.LSN, m.Chunk.LSN), m.Commit)
 	if l.cut[from] || !w.calm && w.chance(w.opts.resetPerMille) {
 		g.Release()

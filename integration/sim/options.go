@@ -99,6 +99,9 @@ func (w *World) draw() {
 		o.compactRate = w.between(10_000, 2_000_000)
 	}
 	o.limits = protocol.Limits{RetryAfter: 200, TransferAfter: 1000, HoldAfter: 400}
+	if w.seed%3 == 0 { // few simulated streams are busy enough for the default
+		o.limits.CommitDelay = 50
+	}
 	if w.chance(300) {
 		o.limits.WindowChunks = 1 + w.rng.IntN(8)
 	}

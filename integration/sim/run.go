@@ -67,7 +67,7 @@ func (w *World) build() {
 		w.nodes = append(w.nodes, n)
 		w.found(&catalog.PutNode{ID: n.id, Disk: n.meta.name})
 		for _, other := range w.nodes[:i] {
-			w.links = append(w.links, &link{w: w, ends: [2]*node{other, n}})
+			w.links = append(w.links, &link{w: w, ends: [2]*node{other, n}, commitSent: map[chunk.Incarnation]chunk.LSN{}})
 		}
 	}
 	placer := catalog.NewPlacer(w.raft.truth, func(protocol.NodeID) bool { return true })

@@ -81,6 +81,9 @@ func frameFlags(m *protocol.Message) (flags byte) {
 	if m.Gap != nil {
 		flags |= flagGap & may
 	}
+	if m.NoReaders {
+		flags |= flagNoReaders & may
+	}
 	return flags
 }
 
@@ -152,6 +155,7 @@ func decodeFrame(p []byte, f *Frame) (payloadSizes, error) {
 		return b, fmt.Errorf("kind %#02x with flags %#02x: %w", kind, flags, ErrFrame)
 	}
 	m.First, m.Aside = flags&flagFirst != 0, flags&flagAside != 0
+	m.NoReaders = flags&flagNoReaders != 0
 	f.Stream = chunk.Incarnation(c.u64())
 	m.Epoch = chunk.Epoch(c.u64())
 	m.Session = protocol.SessionID(c.u64())

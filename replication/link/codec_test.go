@@ -56,6 +56,7 @@ func samples() map[string]*Frame {
 			f.Data = []byte("data of " + name)
 		}
 	}
+	frames["ack-no-readers"] = base(protocol.Message{Kind: protocol.MsgAck, LSN: 57, NoReaders: true})
 	frames["pending"].Pending = []byte("updates")
 	return frames
 }
@@ -207,6 +208,9 @@ func TestCodec_strict(t *testing.T) {
 		}
 		refused(name+" and a byte", append(bytes.Clone(p), 0))
 		for bit := 3; bit < 8; bit++ {
+			if p[0] == kindAck && 1<<bit == flagNoReaders {
+				continue
+			}
 			q := bytes.Clone(p)
 			q[1] |= 1 << bit
 			refused(fmt.Sprintf("%s with flag %d", name, bit), q)

@@ -13,7 +13,7 @@ import (
 // conn is one connection of a bundle, with one reader, one writer and the writer's queue.
 type conn struct {
 	b       *bundle
-	from    *peerConn // used only to close the connection
+	from    *peerConn // closes the connection, and has its version
 	net     net.Conn  // from's underlying connection
 	cork    *cork     // the buffer below TLS, or nil
 	plain   bool      // no TLS, so one system call can write many buffers
@@ -57,6 +57,11 @@ func (c *conn) poke() {
 // send queues a frame. If the queue is full or the frame too large, it drops the stream's
 // frames and reports StreamDown.
 func (c *conn) send(f *Frame) {
+	if f.Message.NoReaders && c.from.version < versionNoReaders {
+		plain := *f
+		plain.Message.NoReaders = false
+		f = &plain
+	}
 	c.mu.Lock()
 	if c.closed {
 		c.mu.Unlock()

@@ -107,10 +107,11 @@ const (
 	flagFirst = 1 << iota
 	flagAside
 	flagGap
+	flagNoReaders // since versionNoReaders
 )
 
 // flagsOf are the flags that a kind may have.
-var flagsOf = [256]byte{kindChunk: flagFirst | flagGap, kindPending: flagFirst, kindWelcome: flagAside}
+var flagsOf = [256]byte{kindChunk: flagFirst | flagGap, kindPending: flagFirst, kindWelcome: flagAside, kindAck: flagNoReaders}
 
 // Bounds of a frame, in bytes.
 const (

@@ -21,10 +21,11 @@ import (
 type peerConn struct {
 	net.Conn
 	// cork is the buffer below TLS, or nil without TLS.
-	cork   *cork
-	peer   protocol.NodeID
-	hello  hello
-	bundle uint64
+	cork    *cork
+	peer    protocol.NodeID
+	hello   hello
+	bundle  uint64
+	version byte
 }
 
 // Close ends the connection without TLS's closing alert, which could block for seconds if
@@ -178,7 +179,7 @@ func (m *Mux) dialHandshake(ctx context.Context, conn net.Conn, h hello) (*peerC
 	if len(cred.secrets) > 0 && provedBy(cred.secrets[:1], welcome.value[:], labelAcceptor, first, second, third[:], said, binding) == nil {
 		return nil, fmt.Errorf("%s: %w", h.to, ErrUnproven)
 	}
-	return &peerConn{Conn: over, cork: under, peer: h.to, hello: h, bundle: welcome.bundle}, nil
+	return &peerConn{Conn: over, cork: under, peer: h.to, hello: h, bundle: welcome.bundle, version: challenge.version}, nil
 }
 
 // acceptHandshake performs the acceptor's side of the handshake. For a link, it also
@@ -196,11 +197,11 @@ func (m *Mux) acceptHandshake(conn net.Conn) (*peerConn, func(*peerConn), error)
 	if err != nil {
 		return nil, nil, err
 	}
-	c := &peerConn{Conn: over, cork: under, peer: h.from, hello: h}
+	c := &peerConn{Conn: over, cork: under, peer: h.from, hello: h, version: min(h.max, versionMax)}
 	if err := m.checkHello(over, &cred, &h); err != nil {
 		return nil, nil, refuse(over, err)
 	}
-	challenge := answer{version: versionMax}
+	challenge := answer{version: c.version}
 	_, _ = rand.Read(challenge.value[:])
 	second := challenge.append(nil)
 	if _, err := over.Write(second); err != nil {
@@ -220,7 +221,7 @@ func (m *Mux) acceptHandshake(conn net.Conn) (*peerConn, func(*peerConn), error)
 		}
 	}
 	var join func(*peerConn)
-	welcome := answer{version: versionMax}
+	welcome := answer{version: c.version}
 	if h.purpose == PurposeLink {
 		if welcome.bundle, join, err = m.linked().admit(&h); err != nil {
 			return nil, nil, refuse(over, fmt.Errorf("%s: %w", h.from, err))

@@ -23,10 +23,11 @@ const (
 	PurposeKnock Purpose = 'J'
 )
 
-// Versions of the link that this program speaks.
+// Versions of the link that this program speaks. A connection uses the highest that both ends know.
 const (
-	versionMin = 1
-	versionMax = 1
+	versionMin       = 1
+	versionNoReaders = 2 // an ack may have flagNoReaders
+	versionMax       = versionNoReaders
 )
 
 const (

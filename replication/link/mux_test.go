@@ -315,7 +315,7 @@ func TestMux_badInput(t *testing.T) {
 		"slots none":       with(9, 0),
 		"slots many":       with(9, 200),
 		"version ahead":    with(6, 9),
-		"versions no":      append(append(bytes.Clone(good[:6]), 2, 2), good[8:]...),
+		"versions no":      append(append(bytes.Clone(good[:6]), versionMax+1, versionMax+1), good[8:]...),
 		"cluster longer":   with(50, 250),
 		"cluster none":     with(50, 0),
 		"client's Open":    {0, 0, 0, 9, 0, 0x15, 0, 1, 0, 0, 0, 1, 0},

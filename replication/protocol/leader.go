@@ -19,6 +19,7 @@ type Leader struct {
 	// removed and added again never sees a number twice.
 	sessions SessionID
 	count    Commitment
+	streak   streak
 
 	ready   bool // the barrier is committed
 	settled bool // adopted is settled (D3)
@@ -59,7 +60,7 @@ func (l *Leader) step(now Tick, in *Input, out []Output) []Output {
 		return l.appended(now, in, out)
 	case InDurable, InLogStart:
 		out = l.recount(now, out)
-		return l.tell(out)
+		return l.tell(now, out)
 	case InConfig:
 		return l.adopt(now, *in.Config, out)
 	case InConnected:
@@ -134,7 +135,8 @@ func (l *Leader) recount(now Tick, out []Output) []Output {
 	l.tally()
 	if n := l.count.Committed(); n > l.commit {
 		out = l.advance(n, out)
-		out = l.tell(out)
+		l.streak.extend(now, l.limits.CommitDelay)
+		out = l.tell(now, out)
 	}
 	if !l.ready && l.count.First > 0 && l.commit >= l.count.First {
 		l.ready = true
@@ -172,22 +174,6 @@ func (l *Leader) countsItself() bool {
 		return true
 	}
 	return l.member && l.counts(l.me, l.journal.Aside, l.journal.Registration)
-}
-
-// tell sends a changed commit or log start to the followers (B5).
-func (l *Leader) tell(out []Output) []Output {
-	for i := range l.peers {
-		p := &l.peers[i]
-		if p.phase == phaseStreaming && (p.commitSent < l.commit || p.startSent < l.start.LSN) {
-			out = l.sendCommit(p, out)
-		}
-	}
-	return out
-}
-
-func (l *Leader) sendCommit(p *Progress, out []Output) []Output {
-	p.commitSent, p.startSent = l.commit, l.start.LSN
-	return l.post(p, Message{Kind: MsgCommit, Commit: l.commit, Start: LogStart{LSN: l.start.LSN}}, out)
 }
 
 // post sends a message of p's session.

@@ -48,7 +48,8 @@ func (l *Leader) message(now Tick, in *Input, out []Output) []Output {
 		return l.joined(p, m.LSN, now, out)
 	case MsgAck:
 		if p.phase == phaseStreaming {
-			return l.acknowledged(p, m.LSN, now, out)
+			p.noReaders = m.NoReaders
+			return l.tell(now, l.acknowledged(p, m.LSN, now, out))
 		}
 	case MsgChecked:
 		p.checked = max(p.checked, m.ID)
@@ -84,7 +85,7 @@ func (l *Leader) joined(p *Progress, n chunk.LSN, now Tick, out []Output) []Outp
 	}
 	p.phase, p.since = phaseStreaming, now
 	p.next, p.first = n+1, true
-	out = l.sendCommit(p, out)
+	out = l.sendCommit(p, now, out)
 	out = l.pump(p, now, out)
 	out = l.share(p, now, out)
 	if l.asking {
@@ -159,7 +160,7 @@ func (l *Leader) send(p *Progress, c *Chunk, gap *Gap, now Tick, out []Output) [
 		m.First, m.Tail = true, l.tailOf(p.next-1)
 		p.first = false
 	}
-	p.commitSent = l.commit
+	p.commitSent, p.commitAt = l.commit, now
 	p.next = c.LSN + 1
 	p.flight.add(c.LSN, c.Bytes)
 	if !p.pendingSet {
@@ -168,7 +169,7 @@ func (l *Leader) send(p *Progress, c *Chunk, gap *Gap, now Tick, out []Output) [
 	return out
 }
 
-// tick repeats unanswered hellos and proposals, and sends pending offsets that are due.
+// tick repeats unanswered hellos and proposals, and sends pending offsets and commits that are due.
 func (l *Leader) tick(now Tick, out []Output) []Output {
 	for i := range l.peers {
 		p := &l.peers[i]
@@ -186,7 +187,7 @@ func (l *Leader) tick(now Tick, out []Output) []Output {
 			}
 		}
 	}
-	return l.recount(now, out)
+	return l.tell(now, l.recount(now, out))
 }
 
 // deadline is the next moment at which tick has something to do.
@@ -207,6 +208,9 @@ func (l *Leader) deadline() (Tick, bool) {
 		default:
 			if l.shareable(p) {
 				note(p.pendingAt + l.limits.PendingEvery)
+			}
+			if p.commitSent < l.commit {
+				note(l.commitDue(p))
 			}
 			if p.proposed {
 				note(p.proposedAt + l.limits.RetryAfter)

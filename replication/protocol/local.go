@@ -21,6 +21,8 @@ type Limits struct {
 	// PendingEvery is the shortest time between two frames of pending updates
 	// to one follower.
 	PendingEvery Tick
+	// CommitDelay bounds how long a commit waits for a chunk to carry it (B8).
+	CommitDelay Tick
 }
 
 func (l Limits) withDefaults() Limits {
@@ -32,6 +34,7 @@ func (l Limits) withDefaults() Limits {
 	def(&l.TransferAfter, 5000)
 	def(&l.HoldAfter, 1000)
 	def(&l.PendingEvery, 20)
+	def(&l.CommitDelay, 5)
 	return l
 }
 

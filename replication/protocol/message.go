@@ -37,7 +37,8 @@ const (
 	MsgFind
 	// MsgJoined ends the search: LSN is the last chunk that both share.
 	MsgJoined
-	// MsgAck: everything up to LSN is durable here.
+	// MsgAck: everything up to LSN is durable here. The driver sets NoReaders if no
+	// reader waits for this replica's commit (B8).
 	MsgAck
 	// MsgChecked: the epoch was current when the check ID arrived.
 	MsgChecked
@@ -53,18 +54,19 @@ func (k MessageKind) String() string {
 // Message is one message between replicas. One flat struct serves all kinds, to avoid
 // allocations.
 type Message struct {
-	Kind    MessageKind
-	First   bool
-	Aside   bool
-	Reason  Reason
-	Epoch   chunk.Epoch
-	Session SessionID
-	LSN     chunk.LSN
-	Commit  chunk.LSN
-	Tail    chunk.Tail
-	ID      uint64
-	Chunk   Chunk
-	Gap     *Gap
+	Kind      MessageKind
+	First     bool
+	Aside     bool
+	NoReaders bool
+	Reason    Reason
+	Epoch     chunk.Epoch
+	Session   SessionID
+	LSN       chunk.LSN
+	Commit    chunk.LSN
+	Tail      chunk.Tail
+	ID        uint64
+	Chunk     Chunk
+	Gap       *Gap
 
 	Start        LogStart
 	Stream       chunk.Incarnation

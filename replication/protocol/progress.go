@@ -37,7 +37,9 @@ type Progress struct {
 	readFrom chunk.LSN // where it began
 	flight   flight
 
+	noReaders  bool // from the last ack
 	commitSent chunk.LSN
+	commitAt   Tick // when a chunk or a commit was last sent
 	startSent  chunk.LSN
 	pendingAt  Tick   // when pending updates were last sent
 	pendingSet bool   // this session has had the full set

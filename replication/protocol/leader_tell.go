@@ -1,0 +1,43 @@
+package protocol
+
+// tell sends a changed commit or log start to the followers (B5).
+func (l *Leader) tell(now Tick, out []Output) []Output {
+	for i := range l.peers {
+		p := &l.peers[i]
+		if p.phase != phaseStreaming {
+			continue
+		}
+		if p.startSent < l.start.LSN || p.commitSent < l.commit && !l.commitMayWait(p, now) {
+			out = l.sendCommit(p, now, out)
+		}
+	}
+	return out
+}
+
+// commitMayWait reports whether the follower can learn the commit from the next chunk (B8).
+// That saves a write here, and a read and a turn there. It pays only on a busy stream:
+// otherwise no chunk comes in time, and the timer is an extra cost.
+func (l *Leader) commitMayWait(p *Progress, now Tick) bool {
+	return p.noReaders && l.streak.length() >= l.limits.CommitDelay && now < l.commitDue(p)
+}
+
+// commitDue returns when a commit that waits must be sent.
+func (l *Leader) commitDue(p *Progress) Tick { return p.commitAt + l.limits.CommitDelay }
+
+func (l *Leader) sendCommit(p *Progress, now Tick, out []Output) []Output {
+	p.commitSent, p.commitAt, p.startSent = l.commit, now, l.start.LSN
+	return l.post(p, Message{Kind: MsgCommit, Commit: l.commit, Start: LogStart{LSN: l.start.LSN}}, out)
+}
+
+// streak is the latest period in which the commit advanced without a pause.
+type streak struct{ first, last Tick }
+
+// extend records an advance. After a pause it begins a new streak.
+func (s *streak) extend(now, pause Tick) {
+	if now-s.last >= pause {
+		s.first = now
+	}
+	s.last = now
+}
+
+func (s *streak) length() Tick { return s.last - s.first }
