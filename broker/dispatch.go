@@ -27,13 +27,16 @@ const (
 // handler carries out one frame and queues its answer. An error ends the connection.
 type handler func(*session, []byte) error
 
+// dispatchEntry says when a command is legal, and how to carry it out.
+type dispatchEntry struct {
+	legal state
+	run   handler
+}
+
 // dispatch lists the commands that a client may send, with the states in which each is legal.
 // Anything else is an unknown frame. Publish and StoreOffset are frequent, so their handlers read
 // the frame in place.
-var dispatch = map[wire.Key]struct {
-	legal state
-	run   handler
-}{
+var dispatch = map[wire.Key]dispatchEntry{
 	wire.KeyPeerProperties:          {connected | identified, command(toHandshake, (*handshake).peerProperties)},
 	wire.KeySaslHandshake:           {identified | authenticating, command(toHandshake, (*handshake).saslHandshake)},
 	wire.KeySaslAuthenticate:        {authenticating | open, command(toHandshake, (*handshake).saslAuthenticate)},
@@ -137,10 +140,12 @@ func (s *session) serve() error {
 }
 
 func (s *session) handle(payload []byte) error {
-	key, _ := wire.Header(payload)
-	to, known := dispatch[key]
+	if key, _ := wire.Header(payload); key != s.lastKey {
+		s.lastKey, s.lastEntry = key, dispatch[key]
+	}
+	to := s.lastEntry
 	switch {
-	case !known:
+	case to.run == nil:
 		return violation{wire.CodeUnknownFrame, errUnknown}
 	case to.legal&s.handshake.state == 0:
 		return violation{wire.CodeUnknownFrame, errOutOfTurn}

@@ -34,6 +34,10 @@ type session struct {
 	account *budget.Account   // the connection's share of the node's memory; set by run
 	quota   *quota.Connection // nil before Open
 
+	// A busy connection repeats one command, so handle keeps dispatch[lastKey].
+	lastKey   wire.Key
+	lastEntry dispatchEntry
+
 	handshake handshake
 	access    access
 	flow      flow
