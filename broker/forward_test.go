@@ -386,6 +386,25 @@ func TestForward_stopsReading(t *testing.T) {
 	<-sent
 }
 
+func TestForward_framesOfOneWriteShareARequest(t *testing.T) {
+	n := serveTwo(t, nil)
+	n.created(t, "s")
+	p := n.open(t)
+	p.declare(1, "", "s")
+	var frames []byte
+	for id := range uint64(20) {
+		var b wire.PublishBuilder
+		b.Begin(frames, 1, 1)
+		b.Add(id, []byte("m"))
+		frames = b.End()
+	}
+	p.write(frames)
+	p.wantConfirms(1, 0, 20)
+	if _, next := n.replica(t, "s").Committed(); next != 20 || n.wire.asked(2) != 1 {
+		t.Errorf("%d requests have stored %d messages", n.wire.asked(2), next)
+	}
+}
+
 // TestForward_alarmOnTheLeader: publishers of other nodes are held up as those
 // here, and go on in order.
 func TestForward_alarmOnTheLeader(t *testing.T) {

@@ -338,7 +338,8 @@ func (p *peer) publish(id uint8, first uint64, messages ...string) {
 	for i, message := range messages {
 		b.Add(first+uint64(i), []byte(message))
 	}
-	p.write(b.End())
+	// The heartbeat keeps the broker from joining frames, so that each call makes one batch.
+	p.write(wire.Append(b.End(), &wire.Heartbeat{}))
 }
 
 // wantConfirms wants exactly the publishing ids from first on, n of them, in

@@ -8,6 +8,10 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
+// joinedBytesMax bounds the small frames of one read that share a batch, and a request if the
+// leader is on another node. Joining moves their bytes, so large frames stay as they are.
+const joinedBytesMax = 16 << 10
+
 // publish is the way in for messages. It checks the whole frame, copies its entries once into a
 // pooled batch, and passes the batch to the leader. The batch comes back through Confirmed or
 // Failed. Nothing is allocated or locked per message.
@@ -31,6 +35,7 @@ func (ps *publishers) publish(payload []byte) error {
 		return err
 	}
 	if frame.Accepted > 0 {
+		payload = s.frames.JoinPublishes(payload, &frame, joinedBytesMax)
 		b := route.NewBatch(&frame)
 		b.Sink, b.Received = p, received
 		s.flow.add(b)

@@ -29,6 +29,25 @@ func TestPublish_confirmsAndDelivers(t *testing.T) {
 	}
 }
 
+func TestPublish_framesOfOneWriteShareAChunk(t *testing.T) {
+	p := serve(t, nil).open(t)
+	p.create("s")
+	p.declare(3, "named", "s")
+	var frames []byte
+	for i, body := range []string{"a", "b", "c"} {
+		var b wire.PublishBuilder
+		b.Begin(frames, 1, 3)
+		b.Add(uint64(10+i), []byte(body))
+		frames = b.End()
+	}
+	p.write(frames)
+	p.wantConfirms(3, 10, 3)
+	p.subscribe(5, "s", first, 1)
+	if got := p.wantDeliver(); strings.Join(got.messages, ",") != "a,b,c" {
+		t.Fatalf("delivered %+v", got)
+	}
+}
+
 func TestPublish_unknownPublisherErrsForEachID(t *testing.T) {
 	h := serve(t, nil)
 	p := h.open(t)

@@ -94,6 +94,15 @@ func (s *Splitter) Received(n int) {
 // The payload is at least HeaderSize long and valid until Space is called. The
 // error is ErrFrameTooLarge or ErrFrameTooSmall, and later calls repeat it.
 func (s *Splitter) Next() ([]byte, error) {
+	payload, err := s.peek()
+	if payload != nil {
+		s.start += SizeSize + len(payload)
+	}
+	return payload, err
+}
+
+// peek is like Next, but leaves the frame in the buffer.
+func (s *Splitter) peek() ([]byte, error) {
 	have := s.buf[s.start:s.end]
 	if len(have) < SizeSize {
 		return nil, nil
@@ -109,7 +118,6 @@ func (s *Splitter) Next() ([]byte, error) {
 	if len(have) < end {
 		return nil, nil
 	}
-	s.start += end
 	return have[SizeSize:end:end], nil
 }
 

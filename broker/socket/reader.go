@@ -67,6 +67,12 @@ func (r *Reader) Next() ([]byte, error) {
 	}
 }
 
+// JoinPublishes extends the Publish that Next has just returned, as wire.Splitter does. It never
+// waits for more bytes.
+func (r *Reader) JoinPublishes(payload []byte, p *wire.Publish, bytesMax int) []byte {
+	return r.splitter.JoinPublishes(payload, p, bytesMax)
+}
+
 // Interrupt ends the current and all later reads with wait.ErrStopping. Any goroutine may call it.
 func (r *Reader) Interrupt() {
 	r.stopped.Store(true)
