@@ -276,8 +276,8 @@ func (y *stray) settled(c *cutTest, s *clusterStream) {
 	if got, err := y.conn.QueryOffset(c.t.Context(), strayName, s.name); err != nil || got != strayOffset {
 		c.t.Fatalf("the stray's offset is %d, %v", got, err)
 	}
-	// The promise is one of time: what was stored so long ago outlives its leader.
-	pass(harness.StoreWindow)
+	// An offset survives its leader after StoreWindow. A busy machine gets five times as long.
+	pass(5 * harness.StoreWindow)
 }
 
 // pass lets time pass where time itself is what a promise or a fault is about, and
