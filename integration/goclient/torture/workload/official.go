@@ -49,7 +49,7 @@ func (s *session) dialOfficial() *child {
 		s.sleep(time.Second) // starting a process is too costly for the usual pace
 	}
 	c := &child{calls: rpc.NewClient(pipes{out, in})}
-	_, c.err = c.call("Connect", payload{Name: s.randomNode().stream})
+	_, c.err = c.call("Connect", payload{Name: s.nextNode().stream})
 	return c
 }
 

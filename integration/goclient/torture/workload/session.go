@@ -27,6 +27,7 @@ type session struct {
 	stream      *history.Stream
 	pace        time.Duration // the mean pause between two operations
 	lastSuccess *atomic.Int64
+	attempt     int    // counts the client's sessions, from a random start
 	node        string // set by dial
 	disconnect  func() // set by dial
 }
@@ -42,8 +43,8 @@ func (w *Workload) start(stream *history.Stream, name string, pace time.Duration
 	}
 	succeeded := w.succeeded[name]
 	w.running.Go(func() {
-		for w.sleep(pace) {
-			s := &session{Workload: w, id: w.ids.Add(1), client: name, stream: stream, pace: pace, lastSuccess: succeeded, disconnect: func() {}}
+		for attempt := rand.N(1000); w.sleep(pace); attempt++ {
+			s := &session{Workload: w, id: w.ids.Add(1), client: name, stream: stream, pace: pace, lastSuccess: succeeded, attempt: attempt, disconnect: func() {}}
 			// Faults explain most errors, but an application would give up on this one.
 			if err := run(s); client.Code(err) == wire.CodeStreamDoesNotExist {
 				s.record(s.begin(history.Lookup, ""), history.Fail, err)
@@ -89,8 +90,15 @@ const (
 	theLeader target = true
 )
 
+// nextNode goes through the nodes in turn, like a client with a list of addresses. A random choice
+// could hit a cut-off node many times in a row, and that would count as a gap of the cluster.
+func (s *session) nextNode() node {
+	nodes := *s.nodes.Load()
+	return nodes[s.attempt%len(nodes)]
+}
+
 func (s *session) dial(to target) (*client.Conn, error) {
-	conn, err := s.dialNode(s.randomNode(), timeout)
+	conn, err := s.dialNode(s.nextNode(), timeout)
 	if err != nil || to == anyNode {
 		return conn, err
 	}
