@@ -19,7 +19,10 @@ const rewindMax = 50
 func consumer(filter string, stay time.Duration) behaviour {
 	var next uint64
 	return func(s *session) error {
-		from := next - min(next, rand.Uint64N(rewindMax))
+		from := next // may lie in the uncommitted tail of a deposed leader
+		if rand.N(2) == 0 {
+			from -= min(next, rand.Uint64N(rewindMax))
+		}
 		config := client.ConsumerConfig{Offset: wire.FromOffset(from), Deliver: func(d *client.Delivery) {
 			if end := s.delivered(d); end > next {
 				next = end

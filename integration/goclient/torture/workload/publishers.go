@@ -14,8 +14,10 @@ import (
 )
 
 const (
-	batchMax = 6 // messages; larger batches take two frames
-	red      = "red"
+	frameMessages = 4
+	batchMax      = 6 // messages
+	bulkBatchMax  = 100
+	red           = "red"
 )
 
 var (
@@ -44,7 +46,7 @@ type answer struct {
 type declarer func(s *session, reference string) (*publisher, error)
 
 func newPublisher(s *session, reference string) *publisher {
-	return &publisher{session: s, reference: reference, answers: make(chan answer, batchMax), ended: make(chan error, 1)}
+	return &publisher{session: s, reference: reference, answers: make(chan answer, bulkBatchMax), ended: make(chan error, 1)}
 }
 
 // offer sends a value unless the channel is full, because callbacks must not block.
@@ -55,19 +57,23 @@ func offer[T any](c chan<- T, value T) {
 	}
 }
 
-func batchAfter(producer uint32, last uint64) history.Span {
-	return history.Span{Producer: producer, First: last + 1, Count: 1 + rand.Uint64N(batchMax)}
+func (s *session) batchAfter(producer uint32, last uint64) history.Span {
+	var most uint64 = batchMax
+	if s.stream == bulk {
+		most = bulkBatchMax
+	}
+	return history.Span{Producer: producer, First: last + 1, Count: 1 + rand.N(most)}
 }
 
 // namedPublisher resends each batch until it is confirmed. Sometimes it also resends a confirmed
 // batch, like an application that has lost count.
 func namedPublisher(producer uint32, declare declarer) behaviour {
-	batch := batchAfter(producer, 0)
+	batch := history.Span{Producer: producer, First: 1, Count: 1}
 	return func(s *session) error {
 		p, err := declare(s, s.client)
 		for ok := err == nil; ok; ok = err == nil && s.pause() {
 			if err = p.publish(batch, timeout); err == nil && rand.N(10) > 0 {
-				batch = batchAfter(producer, batch.Last())
+				batch = s.batchAfter(producer, batch.Last())
 			}
 		}
 		return err
@@ -79,7 +85,7 @@ func namedPublisher(producer uint32, declare declarer) behaviour {
 func unnamedPublisher(declare declarer) behaviour {
 	return func(s *session) error {
 		p, err := declare(s, "")
-		for batch := batchAfter(s.id, 0); err == nil && s.pause(); batch = batchAfter(s.id, batch.Last()) {
+		for batch := s.batchAfter(s.id, 0); err == nil && s.pause(); batch = s.batchAfter(s.id, batch.Last()) {
 			err = p.publish(batch, timeout)
 		}
 		return err
@@ -95,7 +101,7 @@ func contender(s *session) error {
 		if p, err = declareOn(conn, s, "contended"); err != nil {
 			break
 		}
-		for batch := batchAfter(s.ids.Add(1), p.last); err == nil && s.pause(); batch = batchAfter(batch.Producer, batch.Last()) {
+		for batch := s.batchAfter(s.ids.Add(1), p.last); err == nil && s.pause(); batch = s.batchAfter(batch.Producer, batch.Last()) {
 			if rand.N(20) == 0 {
 				return p.publish(batch, 0) // the connection breaks with messages in flight
 			}
@@ -161,7 +167,7 @@ func declareAt(to target) declarer {
 func declareOn(conn *client.Conn, s *session, reference string) (*publisher, error) {
 	p, query := newPublisher(s, reference), s.begin(history.Sequence, reference)
 	declared, err := conn.DeclarePublisher(s.ctx, client.PublisherConfig{
-		Stream: s.stream.Name, Reference: reference, FrameMessages: batchMax - 2,
+		Stream: s.stream.Name, Reference: reference, FrameMessages: frameMessages,
 		Confirmed: func(ids []uint64) {
 			for _, id := range ids {
 				offer(p.answers, answer{id, history.OK})

@@ -33,8 +33,10 @@ var (
 	sized     = &history.Stream{Name: "sized", MessageBytes: 2000, SegmentBytes: 64 << 10, BytesMax: 512 << 10}
 	aged      = &history.Stream{Name: "aged", MessageBytes: 100, AgeMax: 20 * time.Second}
 	compacted = &history.Stream{Name: "compacted", MessageBytes: 30}
+	// bulk has large chunks and many frames in flight, so a returning replica has megabytes to copy.
+	bulk = &history.Stream{Name: "bulk", MessageBytes: 2000, SegmentBytes: 2 << 20, BytesMax: 32 << 20}
 
-	streams = []*history.Stream{ledger, official, contended, sized, aged, compacted}
+	streams = []*history.Stream{ledger, official, contended, sized, aged, compacted, bulk}
 )
 
 // Streams names the streams that exist for the whole run. The first has the most clients.
@@ -87,6 +89,7 @@ func (w *Workload) startClients(pace time.Duration) {
 	w.start(ledger, "forwarded publisher", 2*pace, namedPublisher(w.ids.Add(1), declareAt(anyNode)))
 	w.start(ledger, "unnamed publisher", 2*pace, unnamedPublisher(declareAt(anyNode)))
 	w.start(ledger, "filtering consumer", pace, consumer(red, stayMax))
+	w.start(ledger, "roaming consumer", pace, consumer("", stayMax/3))
 	w.start(ledger, "offset writer", pace, offsetWriter("single", theLeader, rising()))
 
 	w.start(official, "named publisher", 3*pace, namedPublisher(w.ids.Add(1), declareOfficial))
@@ -98,6 +101,7 @@ func (w *Workload) startClients(pace time.Duration) {
 	w.start(sized, "offset writer", 2*pace, offsetWriter("single", anyNode, rising()))
 	w.start(aged, "named publisher", 4*pace, namedPublisher(w.ids.Add(1), declareAt(anyNode)))
 	w.start(compacted, "named publisher", 5*pace, namedPublisher(w.ids.Add(1), declareAt(theLeader)))
+	w.start(bulk, "named publisher", pace, namedPublisher(w.ids.Add(1), declareAt(anyNode)))
 
 	member, values := groupMember(), scattered()
 	for i := range 3 {
