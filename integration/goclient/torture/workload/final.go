@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/goclient/torture/history"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -142,6 +143,9 @@ func (w *Workload) readDisk(n *harness.Node, settled []admin.Stream) {
 		}
 		r := &history.Replica{Problem: errors.Join(errors.New("the replica is missing"), err).Error()}
 		if d := disks[s.Incarnation]; d != nil {
+			// A leader with an age limit starts segments by itself, so the kill can meet a control
+			// chunk in flight. Offsets, digest and tracking are still compared up to the very end.
+			d.Tail.LSN = min(d.Tail.LSN, chunk.LSN(s.CommittedLSN))
 			r = replicaOf(d)
 		}
 		r.Stream, r.Node = s.Name, n.Name
