@@ -2,12 +2,14 @@ package segstore
 
 import (
 	"errors"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -38,6 +40,37 @@ func TestLookups_duringCuts(t *testing.T) {
 		})
 	}
 	for range 500 {
+		f.publish(1, 20)
+		_, err := l.Truncate(commit)
+		f.must(err)
+	}
+}
+
+// A subscriber that gets no chunk sleeps until new messages are committed, which may never
+// happen. So a cut must not look like the end of the log to a reader below the commit.
+func TestReader_reachesTheCommitDuringCuts(t *testing.T) {
+	f := memFixture(t)
+	f.publish(50, 20)
+	f.sync()
+	l, commit := f.log, f.log.Commit()
+	var stop atomic.Bool
+	var reader sync.WaitGroup
+	defer reader.Wait()
+	defer stop.Store(true)
+	reader.Go(func() {
+		for !stop.Load() {
+			for r := l.AttachLSN(1); r.LSN() <= commit; runtime.Gosched() {
+				v, ok, err := r.Next(commit)
+				if !ok {
+					t.Errorf("the reader stops at chunk %d of %d: %v", r.LSN(), commit, err)
+					return
+				}
+				v.Release()
+			}
+		}
+	})
+	f.fs.(*vfs.Mem).Observe(func(vfs.Op, string) { runtime.Gosched() })
+	for range 100 {
 		f.publish(1, 20)
 		_, err := l.Truncate(commit)
 		f.must(err)
@@ -112,5 +145,20 @@ func TestAttach_nextAfterAPartialCut(t *testing.T) {
 	f.sync()
 	if got := f.read(r); !slices.Equal(got, []chunk.Offset{4, 5}) {
 		t.Errorf("got %v, want 4 and 5", got)
+	}
+}
+
+// After a disk failure, a replica opens its log again without the unsynced tail. A reader of the
+// old log must fail at once, because the commit may never reach its LSN.
+func TestAttach_aboveTheCommitOfALogThatCloses(t *testing.T) {
+	f := memFixture(t)
+	f.sync()
+	commit := f.log.Commit()
+	f.publish(5, 50)
+	r, err := f.log.Attach(Spec{Kind: Next}, commit)
+	must(t, err)
+	must(t, f.log.Close())
+	if _, _, err := r.Next(commit + 1); !errors.Is(err, ErrClosed) {
+		t.Errorf("got %v, want %v", err, ErrClosed)
 	}
 }

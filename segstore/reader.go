@@ -83,11 +83,14 @@ func (r *Reader) Close() {
 }
 
 // Next returns the next chunk at or below the commit; ok is false when there is
-// none so far. The caller releases the View.
+// none so far. It waits for a cut that is in progress. The caller releases the View.
 //
 // Errors: ErrClosed, I/O errors, or a *DamageError. The Reader stays at a damaged chunk
 // until Skip is called.
 func (r *Reader) Next(commit chunk.LSN) (v View, ok bool, err error) {
+	if r.pending != nil && r.log.closed() {
+		return View{}, false, ErrClosed // a reopened log may never reach this Reader's LSN
+	}
 	r.rewindAfterCut()
 	for r.lsn <= commit {
 		if r.log.closed() {
@@ -96,6 +99,7 @@ func (r *Reader) Next(commit chunk.LSN) (v View, ok bool, err error) {
 		if c := r.log.store.cache.get(&r.log.cached, r.lsn); c != nil {
 			v, ok = r.fromCache(c)
 		} else {
+			lay := r.log.layout.Load()
 			v, ok, err = r.fromFile(commit)
 			if errors.Is(err, errMoved) {
 				r.forgetPlace()
@@ -104,7 +108,7 @@ func (r *Reader) Next(commit chunk.LSN) (v View, ok bool, err error) {
 			if err != nil {
 				return View{}, false, err
 			}
-			if !ok && r.segment == nil {
+			if !ok && r.segment == nil && !r.outdated(lay) {
 				return View{}, false, nil // no chunk is available now
 			}
 		}
@@ -118,6 +122,15 @@ func (r *Reader) Next(commit chunk.LSN) (v View, ok bool, err error) {
 	}
 	r.Rest()
 	return View{}, false, nil
+}
+
+// outdated waits for a running cut, and reports whether the log has dropped a layout. A cut
+// retires all segments until it is done. That must not look like the end of the log, because
+// nothing wakes a subscriber afterwards.
+func (r *Reader) outdated(lay *layout) bool {
+	r.log.reloading.RLock()
+	defer r.log.reloading.RUnlock()
+	return r.log.layout.Load() != lay || r.log.closed()
 }
 
 // passed notes that a chunk was looked at.
