@@ -48,3 +48,46 @@ func TestCreate_appliesOnce(t *testing.T) {
 		}
 	}
 }
+
+// A late copy of a create gets the first one's success, but its caller has left. It must not
+// propose a deletion: during an upgrade, the catalog would not spare a stream that is in use.
+func TestCreate_lateCopyProposesNoDeletion(t *testing.T) {
+	c := open(t, t.TempDir(), newReplicas(newDisk(), 1))
+	request := CreateStream{VHost: "/", Name: "s", Incarnation: newIncarnation()}
+	if err := c.creator.create(within(t), request); err != nil {
+		t.Fatal(err)
+	}
+	late := []*creation{{ctx: t.Context(), request: request, answered: make(chan struct{})}}
+	c.creator.propose(t.Context(), late)
+	late[0].decided.Store(true) // as enqueue does
+	before := c.View().Version()
+	c.creator.answer(t.Context(), late)
+	if c.View().Version() != before {
+		t.Error("the late copy has proposed a command")
+	}
+}
+
+// A super stream is deleted by name, and another client may have taken that name since.
+func TestCreate_lateCopySparesANewerSuperStream(t *testing.T) {
+	r := newReplicas(newDisk(), 1)
+	c := open(t, t.TempDir(), r)
+	request := func(partition string) superCreation {
+		stream := CreateStream{VHost: "/", Name: partition, Incarnation: newIncarnation()}
+		return superCreation{"/", "super", []CreateStream{stream}, []catalog.Partition{{Stream: partition, Key: "k"}}}
+	}
+	old := request("old")
+	if err := errors.Join(c.creator.createSuper(within(t), old), c.DeleteSuperStream(within(t), "/", "super", ForGood)); err != nil {
+		t.Fatal(err)
+	}
+	r.fail("new", errors.New("not yet"))
+	newer := make(chan error, 1)
+	go func() { newer <- c.creator.createSuper(within(t), request("new")) }()
+	eventually(t, c, "the name is taken again", func(v *catalog.State) bool { return v.StreamCount() == 1 })
+	if err := c.creator.createSuper(within(t), old); !errors.Is(err, ErrUnavailable) {
+		t.Errorf("the late copy: got %v, want %v", err, ErrUnavailable)
+	}
+	r.fail("new", nil)
+	if err := <-newer; err != nil {
+		t.Errorf("the newer create: %v", err)
+	}
+}

@@ -66,7 +66,7 @@ func (c *creator) createHere(ctx context.Context, request CreateStream) error {
 		err = c.awaitLeader(ctx, request)
 		abandoned = err != nil && !metaraft.Retryable(err)
 	}
-	if abandoned {
+	if abandoned && c.undoable(request) {
 		return errors.Join(err, c.undo(ctx, &catalog.DeleteStreams{Streams: []catalog.OldStream{request.old()}, Unled: c.spareLed()}))
 	}
 	return err
@@ -93,11 +93,14 @@ func (c *creator) createSuperHere(ctx context.Context, request superCreation) er
 		return err
 	}
 	for _, s := range request.Streams {
-		if err := c.awaitLeader(ctx, s); metaraft.Retryable(err) {
-			return err
-		} else if err != nil {
-			return errors.Join(err, c.undo(ctx, &catalog.DeleteSuperStream{VHost: request.VHost, Name: request.Name, Unled: c.spareLed()}))
+		err := c.awaitLeader(ctx, s)
+		if err == nil {
+			continue
 		}
+		if metaraft.Retryable(err) || !c.undoable(request.Streams...) {
+			return err
+		}
+		return errors.Join(err, c.undo(ctx, &catalog.DeleteSuperStream{VHost: request.VHost, Name: request.Name, Unled: c.spareLed()}))
 	}
 	return nil
 }
@@ -199,11 +202,11 @@ func (c *creator) propose(ctx context.Context, batch []*creation) {
 }
 
 // answer releases the callers of a batch, and deletes the streams whose callers have given up.
-// The proposal may have taken seconds, so such a stream can already have a leader; see spareLed.
+// The proposal may have taken seconds, so such a stream can already have a leader; see undoable.
 func (c *creator) answer(ctx context.Context, batch []*creation) {
 	var unwanted []catalog.OldStream
 	for _, x := range batch {
-		if waits := x.decided.CompareAndSwap(false, true); !waits && x.err == nil {
+		if waits := x.decided.CompareAndSwap(false, true); !waits && x.err == nil && c.undoable(x.request) {
 			unwanted = append(unwanted, x.request.old())
 		}
 		close(x.answered)
@@ -236,8 +239,22 @@ func (r CreateStream) old() catalog.OldStream {
 	return catalog.OldStream{VHost: r.VHost, Name: r.Name, Incarnation: r.Incarnation}
 }
 
-// spareLed tells whether all members know the flag Unled. With it, an undo spares a stream that has
-// had a leader: another client may already have published there.
+// undoable tells whether some streams of a failed create still exist, and none has had a leader.
+// Clients may have published to such a stream, since another attempt may have succeeded long ago.
+func (c *creator) undoable(requests ...CreateStream) bool {
+	view, exists := c.raft.View(), false
+	for _, q := range requests {
+		s, ok := view.Incarnation(q.Incarnation)
+		if ok && !s.NeverLed() {
+			return false
+		}
+		exists = exists || ok
+	}
+	return exists
+}
+
+// spareLed tells whether all members know the flag Unled. With it, an undo also spares a stream
+// that gets its leader after undoable has looked.
 func (c *creator) spareLed() bool { return c.raft.View().Agreed() >= catalog.Release02 }
 
 // undo runs a deletion even if ctx has ended. A stream that is already gone or must stay is no error.

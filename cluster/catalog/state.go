@@ -178,9 +178,9 @@ type Replica struct {
 // Led says whether the newest epoch has a leader.
 func (s *Stream) Led() bool { return s.Leader.Node != "" }
 
-// neverLed says whether no leader can have confirmed anything: each leader but the
+// NeverLed says whether no leader can have confirmed anything: each leader but the
 // first takes a new epoch.
-func (s *Stream) neverLed() bool { return s.Epoch == 1 && !s.Led() }
+func (s *Stream) NeverLed() bool { return s.Epoch == 1 && !s.Led() }
 
 // Replica returns the stream's replica on a node.
 func (s *Stream) Replica(node protocol.NodeID) (Replica, bool) {

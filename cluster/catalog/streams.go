@@ -179,7 +179,7 @@ func (c *DeleteStreams) apply(e *edit) []Outcome {
 			out[i].Refusal = refuse(ErrStreamMissing, "%q in virtual host %q", o.Name, o.VHost)
 			continue
 		}
-		if c.Unled && !stream.neverLed() {
+		if c.Unled && !stream.NeverLed() {
 			out[i].Refusal = refuse(ErrUnsafe, "%q has had a leader", o.Name)
 			continue
 		}

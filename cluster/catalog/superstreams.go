@@ -167,7 +167,7 @@ func (c *DeleteSuperStream) apply(e *edit) []Outcome {
 		return one(refuse(ErrSuperStreamMissing, "%q in virtual host %q", c.Name, c.VHost))
 	}
 	for _, p := range super.Partitions {
-		if stream, ok := e.Stream(c.VHost, p.Stream); ok && c.Unled && !stream.neverLed() {
+		if stream, ok := e.Stream(c.VHost, p.Stream); ok && c.Unled && !stream.NeverLed() {
 			return one(refuse(ErrUnsafe, "its partition %q has had a leader", p.Stream))
 		}
 	}
