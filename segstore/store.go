@@ -366,9 +366,16 @@ func (s *Store) create(dir string, inc chunk.Incarnation, promise chunk.Epoch) e
 		return err
 	}
 	records := manifestFile{fs: s.fs, dir: dir, inc: inc}
-	if err := records.rewrite(nil); err != nil {
-		return err
-	}
+	// The journal need not wait for MANIFEST: a folder without one opens as an empty log.
+	return s.syncer.Overlap(
+		func() error { return s.recordFolder(inc, promise) },
+		func() error { return records.rewrite(nil) },
+	)
+}
+
+// recordFolder enters a new stream in the journal. The folder's name must be durable first,
+// because a record without a folder means that the files were lost.
+func (s *Store) recordFolder(inc chunk.Incarnation, promise chunk.Epoch) error {
 	if err := s.syncNames(); err != nil {
 		return err
 	}

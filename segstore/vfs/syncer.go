@@ -122,6 +122,18 @@ func (s *Syncer) Await(start func(done func(error))) error {
 	}
 }
 
+// Overlap runs two independent operations that wait for the disk, and returns when both have
+// ended. An inline Syncer runs them one after the other.
+func (s *Syncer) Overlap(first, second func() error) error {
+	if s.inline {
+		return errors.Join(first(), second())
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- first() }()
+	err := second()
+	return errors.Join(<-ended, err)
+}
+
 // Forget drops the record of a failed sync of f. Call it when closing f.
 func (s *Syncer) Forget(f File) {
 	s.mu.Lock()
