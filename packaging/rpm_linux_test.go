@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"io"
 	"os"
 	"path"
@@ -62,7 +63,7 @@ func TestRPM_payload(t *testing.T) {
 	contents := map[string]string{}
 	for {
 		file, err := payload.Next()
-		if err == io.EOF {
+		if errors.Is(err, io.EOF) {
 			break
 		}
 		check(t, err)
