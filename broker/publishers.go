@@ -75,7 +75,7 @@ func (ps *publishers) add(q *wire.DeclarePublisher) error {
 	if err := s.quota.ReserveChannel(s.broker.directory.View()); err != nil {
 		return err
 	}
-	_, err := awaitLeader(s, func() (*publisher, error) { return ps.open(q) })
+	_, err := awaitStream(s, func() (*publisher, error) { return ps.open(q) })
 	return err
 }
 

@@ -92,3 +92,15 @@ func (s *session) currentView(ctx context.Context) (*catalog.State, error) {
 	}
 	return s.broker.directory.View(), nil
 }
+
+// awaitStream is awaitLeader for a stream that another node may just have created. It catches up with
+// the metadata before it reports a missing stream. That costs a raft entry, so queries do without it.
+func awaitStream[T any](s *session, try func() (T, error)) (T, error) {
+	if result, err := awaitLeader(s, try); !errors.Is(err, route.ErrStreamMissing) {
+		return result, err
+	}
+	ctx, cancel := context.WithTimeout(s.broker.context, s.config.MetadataWait)
+	defer cancel()
+	_ = s.broker.directory.Current(ctx) // if this node has lost contact, the next attempt says so
+	return awaitLeader(s, try)
+}

@@ -125,7 +125,7 @@ func (ss *subscriptions) add(q *wire.Subscribe) (*subscription, error) {
 	if err := s.quota.ReserveChannel(s.broker.directory.View()); err != nil {
 		return nil, err
 	}
-	replica, err := awaitLeader(s, func() (Replica, error) { return s.broker.router.Local(s.access.vhost, q.Stream) })
+	replica, err := awaitStream(s, func() (Replica, error) { return s.broker.router.Local(s.access.vhost, q.Stream) })
 	if err != nil {
 		return nil, err
 	}

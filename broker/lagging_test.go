@@ -36,3 +36,25 @@ func TestDelete_onALaggingNode(t *testing.T) {
 		})
 	}
 }
+
+// Clients connect to other nodes right after a create, and give up on "does not exist".
+func TestNewStream_onALaggingNode(t *testing.T) {
+	for name, request := range map[string]wire.Command{
+		"publisher":    &wire.DeclarePublisher{Correlation: 1, Stream: "s"},
+		"subscription": &wire.Subscribe{Correlation: 1, Stream: "s", Offset: wire.FromOffset(0)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := serve(t, nil)
+			n, p := h.fakeNode, h.open(t)
+			p.wantCode(p.ask(request), wire.CodeStreamDoesNotExist)
+			n.mu.Lock()
+			n.catchingUp = func() {
+				if err := n.CreateStream(t.Context(), broker.CreateStream{VHost: "/", Name: "s"}); err != nil {
+					t.Error(err)
+				}
+			}
+			n.mu.Unlock()
+			p.wantCode(p.ask(request), wire.CodeOK)
+		})
+	}
+}
