@@ -218,3 +218,78 @@ func TestDrain_movesTheMetadata(t *testing.T) {
 		})
 	})
 }
+
+// leadMetadata makes a site the leader of the metadata.
+func leadMetadata(t *testing.T, sites []*site, s *site) {
+	t.Helper()
+	until(t, string(s.name)+" leads the metadata", func() bool {
+		return s.raft.Leads() || leaderOf(t, sites).Members().Transfer(within(t), s.name) == nil && s.raft.Leads()
+	})
+}
+
+// A node learns of new members from the leader. So it must accept a leader that joined in its absence.
+func TestJoin_missedByAMember(t *testing.T) {
+	t.Parallel()
+	bed := newTestbed(t)
+	sites := bed.gather("n1", "n2", "n3")
+	voting(t, sites, 3, 0)
+	absent := sites[2]
+	absent.stop()
+	rest := []*site{sites[0], sites[1], bed.site("n4"), bed.site("n5")}
+	for _, s := range rest[2:] {
+		s.start(Joins{Addresses: []string{rest[0].addr}})
+	}
+	leadMetadata(t, rest, rest[2])
+	absent.start(Joins{})
+	create(t, absent.Cluster, "back")
+}
+
+// A new node replays the whole log. An old removal there must not make it drop today's leader, which
+// has joined again under the same name.
+func TestJoin_replaysTheRemovalOfTheLeader(t *testing.T) {
+	t.Parallel()
+	bed := newTestbed(t)
+	sites := bed.gather("n1", "n2", "n3")
+	voting(t, sites, 3, 0)
+	again, joins := sites[2], Joins{Addresses: []string{sites[0].addr}}
+	again.stop()
+	until(t, "the node is missed", func() bool { return !leaderOf(t, sites).Up(again.name) })
+	if err := sites[0].Members().Remove(within(t), again.name); err != nil {
+		t.Fatal(err)
+	}
+	voting(t, sites[:2], 2, 0)
+	filler := slices.Repeat([]catalog.Body{&catalog.MarkNode{ID: "n1"}}, 4_000) // takes many appends to replay
+	if _, err := leaderOf(t, sites).raft.ProposeAll(within(t), filler); err != nil {
+		t.Fatal(err)
+	}
+	again.wipe()
+	again.start(joins)
+	leadMetadata(t, sites, again)
+	newcomer := bed.site("n4")
+	newcomer.start(joins)
+	if newcomer.lines.has("is not a member") {
+		t.Error("the new node has refused a member")
+	}
+}
+
+// A node without a leader takes over the members that a linked member knows, but no outdated or
+// incomplete entry.
+func TestJoin_newcomersWithoutALeader(t *testing.T) {
+	t.Parallel()
+	bed := newTestbed(t)
+	sites := bed.gather("n1", "n2", "n3", "n4", "n5")
+	voting(t, sites, 5, 0)
+	informed, behind := sites[0], sites[1]
+	for _, s := range sites[2:] {
+		s.stop()
+	}
+	informed.addresses.Put("removed", identity.Peer{Address: informed.addr, Disk: "a", Version: 1})
+	informed.addresses.Put("incomplete", identity.Peer{Disk: "b", Version: 1_000})
+	informed.addresses.Put("new", identity.Peer{Address: informed.addr, Disk: "c", Version: 1_000})
+	until(t, "the newcomer is accepted", func() bool { return behind.local.Member("new") == nil })
+	for _, node := range []protocol.NodeID{"removed", "incomplete"} {
+		if behind.local.Member(node) == nil {
+			t.Errorf("the %s node is accepted", node)
+		}
+	}
+}

@@ -192,7 +192,7 @@ func (c *Cluster) start(ctx context.Context, config Config) error {
 	c.tasks.Go(func() { c.raft.WhileLeading(leaderTasks...) })
 	for _, task := range []func(context.Context){
 		c.creator.run, c.proposer.run, c.resignations.Run, c.groups.run,
-		c.raft.WatchSnapshots, c.local.WatchPeers, c.local.WatchFiles, c.local.WatchReplacement,
+		c.raft.WatchSnapshots, c.local.WatchPeers, c.local.WatchNewcomers, c.local.WatchFiles, c.local.WatchReplacement,
 	} {
 		c.tasks.Go(func() { task(c.life) })
 	}

@@ -110,6 +110,9 @@ func (l *Local) askToEnter(ctx context.Context, self *catalog.PutNode) (uint64, 
 		knocks.Go(func() {
 			for pause := time.Duration(i) * enterStagger; l.Raft.Pause(ctx, pause, nil) == nil; pause = enterPause {
 				r, err := l.peers.knock(ctx, addr, question{Ask: askJoin, Join: self})
+				if err == nil {
+					l.addNewcomers(r.Members)
+				}
 				select {
 				case answers <- answer{r.Index, err}:
 				case <-ctx.Done():

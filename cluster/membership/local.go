@@ -102,6 +102,8 @@ func (l *Local) nodesChanged(changes []catalog.Change) {
 				l.SaveAddresses()
 			}
 			l.Connect(n.ID)
+		case l.Addresses.Peers()[change.Node].Version > view.Version():
+			// This node replays an old removal, and the other node has joined again since.
 		default:
 			l.forget(change.Node)
 		}

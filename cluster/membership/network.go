@@ -76,8 +76,9 @@ func (l *Local) Asked(ctx context.Context, from protocol.NodeID, method uint16, 
 	if method != metaraft.MethodWho {
 		return l.Raft.Serve(ctx, method, body)
 	}
+	peers := l.Addresses.Peers()
 	return metaraft.StatusDone, metaraft.Encode(status{
-		Boot: l.peers.boot, Entered: l.peers.entered.Load(), Applied: l.Raft.Applied(), You: l.Addresses.Peers()[from],
+		Boot: l.peers.boot, Entered: l.peers.entered.Load(), Applied: l.Raft.Applied(), You: peers[from], Members: peers,
 	})
 }
 

@@ -71,6 +71,8 @@ type status struct {
 	// Entered means that the node has caught up with the catalog since its start.
 	Entered bool          `json:"entered,omitempty"`
 	You     identity.Peer `json:"you,omitzero"`
+	// Members is the node's address book. Release 0.1 neither sends nor reads it.
+	Members map[protocol.NodeID]identity.Peer `json:"members,omitempty"`
 }
 
 // peers asks other nodes about themselves, and introduces this process to them.
