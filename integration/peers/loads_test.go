@@ -25,7 +25,7 @@ func publish(l bench.Load) load {
 }
 
 func endToEnd(l bench.Load, perSecond int) load {
-	return load{latency: true, round: func(r *round) { r.measure(r.driver.endToEnd(r, paced(l, perSecond, r.span))) }}
+	return load{latency: true, round: func(r *round) { r.measure(r.driver.endToEnd(r, paced(l, r.rate(perSecond), r.span))) }}
 }
 
 type source int
@@ -82,7 +82,7 @@ func manyStreams(r *round) {
 	r.figures[creation] = time.Since(begin).Seconds()
 	send, drain := driver.senders(r, streams)
 	sendFor := func(span time.Duration) (bench.Result, error) {
-		l := paced(single, len(streams), span)
+		l := paced(single, r.rate(len(streams)), span)
 		err := pace(r.ctx, l, func(i int, body []byte) error { return send(i%len(streams), body) })
 		return bench.Result{Messages: l.Messages}, errors.Join(err, drain())
 	}

@@ -66,3 +66,12 @@ func topEntries(t *testing.T, files ...string) string {
 	}
 	return text
 }
+
+// rate makes a profiled round 1 % slower. The kernel samples on its timer ticks, and work that comes
+// exactly once a millisecond can miss every one of them.
+func (r *round) rate(perSecond int) int {
+	if r.startProfiler == nil {
+		return perSecond
+	}
+	return perSecond * 99 / 100
+}
