@@ -210,7 +210,7 @@ func (l *Leader) deadline() (Tick, bool) {
 				note(p.pendingAt + l.limits.PendingEvery)
 			}
 			if p.commitSent < l.commit {
-				note(l.commitDue(p))
+				note(p.commitDue(l.limits.CommitDelay))
 			}
 			if p.proposed {
 				note(p.proposedAt + l.limits.RetryAfter)

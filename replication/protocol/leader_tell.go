@@ -18,11 +18,11 @@ func (l *Leader) tell(now Tick, out []Output) []Output {
 // That saves a write here, and a read and a turn there. It pays only on a busy stream:
 // otherwise no chunk comes in time, and the timer is an extra cost.
 func (l *Leader) commitMayWait(p *Progress, now Tick) bool {
-	return p.noReaders && l.streak.length() >= l.limits.CommitDelay && now < l.commitDue(p)
+	return p.noReaders && l.streak.length() >= l.limits.CommitDelay && now < p.commitDue(l.limits.CommitDelay)
 }
 
 // commitDue returns when a commit that waits must be sent.
-func (l *Leader) commitDue(p *Progress) Tick { return p.commitAt + l.limits.CommitDelay }
+func (p *Progress) commitDue(delay Tick) Tick { return p.commitAt + delay }
 
 func (l *Leader) sendCommit(p *Progress, now Tick, out []Output) []Output {
 	p.commitSent, p.commitAt, p.startSent = l.commit, now, l.start.LSN
