@@ -225,7 +225,7 @@ func pushPull(claimed uint32, brought int) []byte {
 // real and merely announced. The node keeps running with the same members and bounded
 // memory.
 func TestGossip_bombs(t *testing.T) {
-	// Not parallel: the heap is shared with the other tests, and one of them measures it too.
+	// Not parallel: the heap would include the memory of the other tests.
 	s := newTestbed(t).gossiping("n1")[0]
 	i := newInsider(t, s)
 	if plain := compressed(1 << 20); len(plain) > 8<<10 {

@@ -160,7 +160,7 @@ func TestGossip_keyOfTheCatalog(t *testing.T) {
 
 // Noise on the port neither stops the node nor grows its memory.
 func TestGossip_noise(t *testing.T) {
-	t.Parallel()
+	// Not parallel: the heap would include the memory of the other tests.
 	s := newTestbed(t).gossiping("n1")[0]
 	keys, err := gossip.Keys(s.gossipConfig.Secrets)
 	if err != nil || len(keys[0]) != gossip.KeyBytes || bytes.Equal(keys[0], s.gossipConfig.Secrets[0]) {
@@ -195,11 +195,12 @@ func TestGossip_noise(t *testing.T) {
 		_ = c.Close()
 	}
 	create(t, s.Cluster, "still-there")
-	runtime.GC()
-	runtime.ReadMemStats(&after)
-	if grown := int64(after.HeapAlloc) - int64(before.HeapAlloc); grown > 64<<20 {
-		t.Errorf("%d packets left %d bytes", packets, grown)
-	}
+	// The node may still be reading. The packets add up to 15 MB, and none of them may stay.
+	until(t, "the heap is within 4 MiB of its old size", func() bool {
+		runtime.GC()
+		runtime.ReadMemStats(&after)
+		return after.HeapAlloc <= before.HeapAlloc+4<<20
+	})
 	s.lines.mu.Lock()
 	defer s.lines.mu.Unlock()
 	if n := len(s.lines.all); n > 200 {
