@@ -14,12 +14,13 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// A consumer that retention overtakes goes on at the first message that is left:
-// it sees that by the offsets, and the node counts it and tells of it.
+// A consumer that retention overtakes continues at the first remaining message. The
+// consumer sees the jump in the offsets, and the node counts and logs it.
 func TestOvertaken_slowConsumer(t *testing.T) {
 	t.Parallel()
+	const limit = 3_000_000
 	r := newRetained(t)
-	r.create("s", "max-length-bytes", fmt.Sprint(3_000_000), "stream-max-segment-size-bytes", fmt.Sprint(1_000_000))
+	r.create("s", "max-length-bytes", fmt.Sprint(limit), "stream-max-segment-size-bytes", fmt.Sprint(1_000_000))
 	r.publish("s", 10)
 	r.publish("s", 2_000)
 	reader := dialNode(t, r.node)
@@ -57,8 +58,7 @@ func TestOvertaken_slowConsumer(t *testing.T) {
 		t.Fatalf("the first chunk begins at %d", begin[0])
 	}
 	r.publish("s", 75_000) // more than is kept in memory
-	eventually(t, "what it has to read next is gone", func() bool { first, _ := r.stats("s"); return first > 70_000 })
-	first, _ := r.stats("s")
+	first := r.settled("s", limit)
 	due := begin[1]
 	jumps := 0
 	for due < r.next["s"] {

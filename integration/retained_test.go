@@ -133,6 +133,15 @@ func (r *retained) describe(stream string) (s admin.Stream) {
 	return s
 }
 
+// settled waits until a stream is within its size limit, and returns its first offset.
+// Retention may take several steps to get there, and then leaves the stream alone.
+func (r *retained) settled(stream string, limit uint64) (first int) {
+	r.t.Helper()
+	eventually(r.t, stream+" is within its limit", func() bool { return r.describe(stream).Bytes.User <= limit })
+	first, _ = r.stats(stream)
+	return first
+}
+
 // limit changes one limit of a stream.
 func (r *retained) limit(stream, key, value string) {
 	r.t.Helper()
