@@ -46,7 +46,11 @@ func TestNewStream_onALaggingNode(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h := serve(t, nil)
 			n, p := h.fakeNode, h.open(t)
+			n.lag(vhost("unseen"))
+			p.wantCode(p.ask(request), wire.CodeStreamNotAvailable)
+			n.catchesUp(t)
 			p.wantCode(p.ask(request), wire.CodeStreamDoesNotExist)
+
 			n.mu.Lock()
 			n.catchingUp = func() {
 				if err := n.CreateStream(t.Context(), broker.CreateStream{VHost: "/", Name: "s"}); err != nil {

@@ -84,8 +84,8 @@ func (s *session) deleteStream(name string) (chunk.Incarnation, error) {
 	return stream.Incarnation, s.broker.directory.DeleteStream(ctx, s.access.vhost, name, s.handshake.deletesNow())
 }
 
-// currentView returns a catalog with every change that any node has confirmed so far. A deletion
-// needs that, because clients take "does not exist" for "gone".
+// currentView returns a catalog with every change that any node has confirmed so far. The answer
+// "does not exist" needs that, because clients take it as final.
 func (s *session) currentView(ctx context.Context) (*catalog.State, error) {
 	if err := s.broker.directory.Current(ctx); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrMetadata, err)
@@ -96,11 +96,14 @@ func (s *session) currentView(ctx context.Context) (*catalog.State, error) {
 // awaitStream is awaitLeader for a stream that another node may just have created. It catches up with
 // the metadata before it reports a missing stream. That costs a raft entry, so queries do without it.
 func awaitStream[T any](s *session, try func() (T, error)) (T, error) {
-	if result, err := awaitLeader(s, try); !errors.Is(err, route.ErrStreamMissing) {
+	result, err := awaitLeader(s, try)
+	if !errors.Is(err, route.ErrStreamMissing) {
 		return result, err
 	}
 	ctx, cancel := context.WithTimeout(s.broker.context, s.config.MetadataWait)
 	defer cancel()
-	_ = s.broker.directory.Current(ctx) // if this node has lost contact, the next attempt says so
+	if _, err := s.currentView(ctx); err != nil {
+		return result, err
+	}
 	return awaitLeader(s, try)
 }
