@@ -293,3 +293,20 @@ func TestJoin_newcomersWithoutALeader(t *testing.T) {
 		}
 	}
 }
+
+// A newcomer may be removed before this node catches up. If the node then gets a snapshot, no change
+// names the newcomer. The node must refuse it all the same.
+func TestJoin_newcomerThatWasRemoved(t *testing.T) {
+	t.Parallel()
+	s := newTestbed(t).gather("n1", "n2", "n3")[0]
+	version := s.raft.View().Version()
+	s.addresses.Put("removed", identity.Peer{Address: s.addr, Disk: "a", Version: version + 1})
+	s.addresses.Put("ahead", identity.Peer{Address: s.addr, Disk: "b", Version: version + 1_000})
+	create(t, s.Cluster, "later")
+	until(t, "the removed node is refused", func() bool { return s.local.Member("removed") != nil })
+	for _, node := range []protocol.NodeID{"ahead", "n2", "n3"} {
+		if err := s.local.Member(node); err != nil {
+			t.Errorf("%s is refused: %v", node, err)
+		}
+	}
+}

@@ -109,6 +109,7 @@ func (l *Local) nodesChanged(changes []catalog.Change) {
 		}
 		l.members.Wake()
 	}
+	l.forgetRemoved(view)
 }
 
 // Connect keeps a link to another node and tracks its presence.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/replication/protocol"
 )
@@ -35,6 +36,17 @@ func (l *Local) addNewcomers(members map[protocol.NodeID]identity.Peer) {
 		if node != l.Node && p.Address != "" && l.Addresses.Address(node) == "" && p.Version > l.Raft.View().Version() {
 			l.Addresses.Put(node, p)
 			l.Connect(node)
+		}
+	}
+}
+
+// forgetRemoved drops the nodes that an earlier catalog listed and the view does not. A snapshot may
+// skip both the join and the removal of a newcomer, so that no change ever names it. This runs on raft's
+// goroutine, because the node could otherwise join again between the check and the drop.
+func (l *Local) forgetRemoved(view *catalog.State) {
+	for node, p := range l.Addresses.Peers() {
+		if _, member := view.Node(node); !member && node != l.Node && p.Version > 0 && p.Version <= view.Version() {
+			l.forget(node)
 		}
 	}
 }
