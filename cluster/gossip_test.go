@@ -257,6 +257,7 @@ func TestGossip_tellsLowDisks(t *testing.T) {
 	for _, s := range sites {
 		until(t, "two are low", func() bool { return knows(s, "n1", "n2") })
 	}
+	until(t, "n3 has heard of both", func() bool { return len(changes) >= 2 })
 	if len(changes) != 2 {
 		t.Errorf("n3 heard of %d changes, want 2", len(changes))
 	}

@@ -153,28 +153,37 @@ func (d *describeTest) command(into any, args ...string) {
 	}
 }
 
-// check holds what is told of the stream and its segments against each other and
-// against a full read.
+// check compares the stream's description with its segments, its files and a full read.
+// Retention and compaction may run between two of these samples, so only a lasting
+// mismatch counts.
 func (d *describeTest) check(when string) {
 	d.t.Helper()
-	s := d.describe()
-	var segments []admin.Segment
-	d.command(&segments, "segment", "list", "orders", "-o", "json")
-	read := d.read(s.NextOffset)
-	if s.NextOffset != d.id || s.Messages != s.NextOffset-s.FirstOffset || s.Messages != read {
-		d.t.Errorf("%s: %d published, told %d messages from %d up to %d; a full read finds %d",
-			when, d.id, s.Messages, s.FirstOffset, s.NextOffset, read)
-	}
-	d.sums(when, &s, segments)
-	if s.TrackingBytes > s.TrackingBound || s.TrackingBytes == 0 {
-		d.t.Errorf("%s: tracking takes %d of %d bytes", when, s.TrackingBytes, s.TrackingBound)
+	for deadline := time.Now().Add(usableWithin); ; {
+		s := d.describe()
+		if s.NextOffset != d.id || s.Messages != s.NextOffset-s.FirstOffset {
+			d.t.Fatalf("%s: %d published, told %d messages from %d up to %d", when, d.id, s.Messages, s.FirstOffset, s.NextOffset)
+		}
+		if s.TrackingBytes > s.TrackingBound || s.TrackingBytes == 0 {
+			d.t.Fatalf("%s: tracking takes %d of %d bytes", when, s.TrackingBytes, s.TrackingBound)
+		}
+		err := d.mismatch(&s)
+		if err == nil {
+			return
+		}
+		if time.Now().After(deadline) {
+			d.t.Fatalf("%s: %v", when, err)
+		}
 	}
 }
 
-// sums: what is told of the stream is what is told of its segments, and what
-// lies on the disk.
-func (d *describeTest) sums(when string, s *admin.Stream, segments []admin.Segment) {
+// mismatch reports where a description differs from a full read, the segments or the files.
+func (d *describeTest) mismatch(s *admin.Stream) error {
 	d.t.Helper()
+	var segments []admin.Segment
+	d.command(&segments, "segment", "list", "orders", "-o", "json")
+	if read := d.read(s.NextOffset); read != s.Messages {
+		return fmt.Errorf("the stream has %d messages, a full read finds %d", s.Messages, read)
+	}
 	var sum admin.Bytes
 	var records, droppable, files uint64
 	for _, g := range segments {
@@ -190,8 +199,8 @@ func (d *describeTest) sums(when string, s *admin.Stream, segments []admin.Segme
 	}
 	sum.Disk = s.Bytes.Disk // without the footers
 	if sum != s.Bytes || records != s.Messages || len(segments) != s.Segments || droppable != s.Compaction.Droppable {
-		d.t.Errorf("%s: the stream has %d messages, %d segments, %+v, %+v; its segments %d, %d, %+v, %d droppable",
-			when, s.Messages, s.Segments, s.Bytes, s.Compaction, records, len(segments), sum, droppable)
+		return fmt.Errorf("the stream has %d messages, %d segments, %+v, %+v; its segments %d, %d, %+v, %d droppable",
+			s.Messages, s.Segments, s.Bytes, s.Compaction, records, len(segments), sum, droppable)
 	}
 	found, err := filepath.Glob(filepath.Join(d.node.DataDir, "streams", "*", "*.seg"))
 	if err != nil {
@@ -204,8 +213,9 @@ func (d *describeTest) sums(when string, s *admin.Stream, segments []admin.Segme
 		}
 	}
 	if bytes != files {
-		d.t.Errorf("%s: the files have %d bytes, segment list tells %d", when, bytes, files)
+		return fmt.Errorf("the files have %d bytes, segment list tells %d", bytes, files)
 	}
+	return nil
 }
 
 // offline: the files of the stopped node say the same.

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -82,23 +83,28 @@ func TestOvertaken_slowConsumer(t *testing.T) {
 	}
 }
 
-// Readers that attach and read at the very place where retention takes files
-// away always get on, and nothing is called an error (this is for readers; those
-// of replicas come with several nodes).
+// Readers that attach to the files that retention is removing always get a message, and the
+// node logs no error.
 func TestOvertaken_attachWhileFilesGo(t *testing.T) {
 	t.Parallel()
 	r := newRetained(t)
 	r.create("s", "max-length-bytes", "1")
-	deadline := time.Now().Add(2 * time.Second)
 	r.units("s", 2)
+	begin := time.Now()
 	var work sync.WaitGroup
-	reads := make([]int, 3)
-	for i, from := range []wire.OffsetSpec{fromFirst, fromOffset(0), {Type: wire.OffsetTimestamp, Timestamp: 1}} {
+	var reading atomic.Int32
+	for _, from := range []wire.OffsetSpec{fromFirst, fromOffset(0), {Type: wire.OffsetTimestamp, Timestamp: 1}} {
 		conn := dialNode(t, r.node)
 		defer conn.Abort()
+		reading.Add(1)
 		work.Go(func() {
-			last := -1
-			for time.Now().Before(deadline) {
+			defer reading.Add(-1)
+			last, moves := -1, -1
+			for time.Since(begin) < 2*time.Second || moves < 3 {
+				if time.Since(begin) > usableWithin {
+					t.Errorf("the first offset has moved only %d times", moves)
+					return
+				}
 				ctx, cancel := context.WithTimeout(t.Context(), usableWithin)
 				first, err := readNumbered(ctx, conn, "s", from, 1) // its first record ends the reading
 				cancel()
@@ -110,23 +116,16 @@ func TestOvertaken_attachWhileFilesGo(t *testing.T) {
 					t.Errorf("the first offset went back from %d to %d", last, first)
 					return
 				}
-				last = first
-				reads[i]++
-			}
-			if last == 0 {
-				t.Error("the first offset never moved")
+				if first > last {
+					last, moves = first, moves+1
+				}
 			}
 		})
 	}
-	for time.Now().Before(deadline) {
+	for reading.Load() > 0 {
 		r.units("s", 1)
 	}
 	work.Wait()
-	for i, n := range reads {
-		if n < 3 {
-			t.Errorf("reader %d has read only %d times", i, n)
-		}
-	}
 	r.wantQuietLog()
 }
 

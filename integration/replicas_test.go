@@ -111,7 +111,7 @@ func TestReplicas_nodeThatIsLost(t *testing.T) {
 	c.create()
 	c.start()
 	s := c.streams[0]
-	lost := c.cluster.Others(c.cluster.Leader(s.name))[0]
+	lost := c.cluster.Others(c.cluster.Leader(s.name))[1] // not the first node, which await asks
 	here := c.cluster.Others(lost)
 	for _, s := range c.streams {
 		s.traffic.Killed(time.Now())

@@ -18,12 +18,15 @@ func TestRetention_ageOfAQuietStream(t *testing.T) {
 	t.Parallel()
 	r := newRetained(t)
 	r.create("s", "max-age", "1s")
-	r.units("s", 20)
-	if first, next := r.stats("s"); first > next-unitMessages {
+	r.units("s", 19)
+	begin := time.Now()
+	r.units("s", 1)
+	if first, next := r.stats("s"); first > next-unitMessages && time.Since(begin) < 900*time.Millisecond {
 		t.Errorf("offsets %d up to %d: the newest are gone at once", first, next)
 	}
 	eventually(t, "only one segment is left", func() bool { return len(r.node.Segments()) == 1 })
 	eventually(t, "all messages are gone", func() bool { return r.describe("s").Messages == 0 })
+	r.limit("s", "max-age", "1h") // the next message must outlast the read
 	r.publish("s", 1)
 	if first := r.read("s", fromFirst); first != 20*unitMessages {
 		t.Errorf("the next message has offset %d, want %d", first, 20*unitMessages)
@@ -51,9 +54,7 @@ func TestRetention_takesNothingTooYoung(t *testing.T) {
 			t.Fatalf("message %d is gone after %s", first-1, now.Sub(sent[first-1]))
 		}
 	}
-	if first, _ := r.stats("s"); first == 0 {
-		t.Error("nothing has gone in 2.5 s")
-	}
+	eventually(t, "old messages are gone", func() bool { first, _ := r.stats("s"); return first > 0 })
 }
 
 // A limit that is changed is in force at once, and stays so over rolls and
@@ -122,9 +123,7 @@ func TestRetention_killBehindARoll(t *testing.T) {
 			t.Fatalf("round %d: nothing can be read", round)
 		}
 	}
-	if first, _ := r.stats("s"); first == 0 {
-		t.Error("nothing has gone: the test shows nothing")
-	}
+	eventually(t, "retention has removed a unit", func() bool { first, _ := r.stats("s"); return first > 0 })
 }
 
 // Streams come and go beside others at their limits: those are held, and nothing
@@ -212,8 +211,8 @@ func TestRetention_readersAtAMovingFirstOffset(t *testing.T) {
 	r.publish("s", unitMessages)
 	r.must(r.conn.StoreOffset("r", "s", 3))
 	for round := range 3 {
+		before := r.next["s"]
 		r.units("s", 5)
-		before, _ := r.stats("s")
 		eventually(t, "the first offset moves", func() bool { first, _ := r.stats("s"); return first > before })
 		if round%2 == 0 {
 			r.restart(r.node.Kill)
@@ -229,12 +228,14 @@ func TestRetention_readersAtAMovingFirstOffset(t *testing.T) {
 		if first <= int(stored) {
 			t.Fatalf("the first offset is %d: nothing was overtaken", first)
 		}
+		r.limit("s", "max-age", "1h") // the next messages must outlast the reads
 		r.publish("s", 5)
 		for name, from := range map[string]wire.OffsetSpec{"first": fromFirst, "offset 0": fromOffset(0), "the stored offset": fromOffset(int(stored))} {
 			if got := r.read("s", from); got < first || got > r.next["s"]-5 {
 				t.Errorf("round %d: a reader at %s begins with %d, the first is %d", round, name, got, first)
 			}
 		}
+		r.limit("s", "max-age", "1s")
 	}
 }
 

@@ -314,9 +314,10 @@ func (d *describeTest) places() {
 // where the one before ends.
 func (d *describeTest) filesTouch(when string) {
 	d.t.Helper()
-	if left, err := filepath.Glob(filepath.Join(d.node.DataDir, "streams", "*", "*.tmp")); err != nil || len(left) > 0 {
-		d.t.Errorf("%s: left behind: %s (error %v)", when, left, err)
-	}
+	eventually(d.t, when+": no temporary file is left", func() bool { // compaction may be writing one
+		left, err := filepath.Glob(filepath.Join(d.node.DataDir, "streams", "*", "*.tmp"))
+		return err == nil && len(left) == 0
+	})
 	var list []admin.Segment
 	d.command(&list, "segment", "list", "orders", "-o", "json")
 	for i, s := range list {

@@ -21,7 +21,7 @@ func warnings(log string) (list []string) {
 // TestWarnings_areForPeople: a start that goes well warns of nothing, and the end of
 // one node of three has the others warn of that alone.
 func TestWarnings_areForPeople(t *testing.T) {
-	t.Parallel()
+	// Not parallel: on a busy machine a node may stall, and the others rightly warn of that.
 	alone := harness.Start(t)
 	c := harness.StartCluster(t, 3)
 	conn := dialNode(t, c.Nodes[0])

@@ -74,7 +74,7 @@ func TestBackup_afterADisaster(t *testing.T) {
 	}
 	c.Restart(leader)
 	eventually(t, func() error { return c.AwaitLevel("orders") })
-	fresh.run("replica remove --yes orders", leader.Name) // a later replica must start at the same offset
+	fresh.run("replica remove --yes --wait orders", leader.Name) // a later replica must start at the same offset
 	fresh.run("replica add orders", leader.Name)
 	fresh.run("stream create other")
 	stop = fresh.load("other")
