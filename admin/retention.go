@@ -161,7 +161,7 @@ func (a retentionAPI) awaitLimits(r *Request, incarnation chunk.Incarnation) err
 	return errors.New("the stream's leader has not applied the new limits yet")
 }
 
-// pollPause is the time between two looks at a replica that is about to apply a change.
+// pollPause is the time between two checks of a replica that is about to apply a change.
 const pollPause = 10 * time.Millisecond
 
 // run applies the limits now.

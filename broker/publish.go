@@ -8,8 +8,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// joinedBytesMax bounds the small frames of one read that share a batch, and a request if the
-// leader is on another node. Joining moves their bytes, so large frames stay as they are.
+// joinedBytesMax bounds the size of joined Publish frames. They share one batch, and one request if
+// another node leads the stream. Joining copies bytes, so large frames are not joined.
 const joinedBytesMax = 16 << 10
 
 // publish is the way in for messages. It checks the whole frame, copies its entries once into a

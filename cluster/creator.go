@@ -240,7 +240,8 @@ func (r CreateStream) old() catalog.OldStream {
 }
 
 // undoable tells whether some streams of a failed create still exist, and none has had a leader.
-// Clients may have published to such a stream, since another attempt may have succeeded long ago.
+// Clients may have published to a stream that has had a leader, since another attempt may have
+// succeeded long ago.
 func (c *creator) undoable(requests ...CreateStream) bool {
 	view, exists := c.raft.View(), false
 	for _, q := range requests {

@@ -124,7 +124,7 @@ func (r *Reader) Next(commit chunk.LSN) (v View, ok bool, err error) {
 	return View{}, false, nil
 }
 
-// outdated waits for a running cut, and reports whether the log has dropped a layout. A cut
+// outdated waits for a running cut, and reports whether the log has dropped lay. A cut
 // retires all segments until it is done. That must not look like the end of the log, because
 // nothing wakes a subscriber afterwards.
 func (r *Reader) outdated(lay *layout) bool {

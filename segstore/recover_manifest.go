@@ -60,8 +60,8 @@ func (r *recovery) dropStaleRecords() error {
 	return err
 }
 
-// restoreLines gives MANIFEST the epoch lines of gaps back, which no chunk shows. It copies them
-// from the checkpoint, because a cut may remove that. It estimates those that no file has.
+// restoreLines writes the epoch lines of gaps to MANIFEST again. No chunk shows these lines. It copies
+// them from the checkpoint, because a cut may remove that. It estimates those that no file has.
 func (r *recovery) restoreLines() error {
 	l := r.l
 	recordsLost := r.ManifestRebuilt || r.Sealed > 0 || r.lineMissing

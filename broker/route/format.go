@@ -16,8 +16,8 @@ const (
 	// methodDeclare: stream u64, epoch u64, publisher u64, reference text. The sender chooses the
 	// publisher's number, and never uses it twice on a link.
 	methodDeclare Method = 1 + iota
-	// methodPublish: publisher u64, number of accepted entries u32, the client's Publish frame.
-	// The answer comes when the entries are committed.
+	// methodPublish: publisher u64, number of accepted entries u32, a Publish frame. It may join
+	// several of the client's frames. The answer comes when the entries are committed.
 	methodPublish
 	// methodClose: publishers, u64 each.
 	methodClose

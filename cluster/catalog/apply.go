@@ -125,7 +125,8 @@ func (e *edit) nodeChanged(id protocol.NodeID) {
 func one(r *Refusal) []Outcome { return []Outcome{{Refusal: r}} }
 
 // Bounds on the remembered requests. A retry comes within seconds. A later one is still
-// safe, because commands name the state that they expect.
+// safe, because commands name the state that they expect. A create is the exception: a later
+// copy can create a deleted stream's name again, as an empty stream.
 const (
 	requestsMax = 8_192
 	outcomesMax = 65_536

@@ -13,7 +13,7 @@ import (
 // conn is one connection of a bundle, with one reader, one writer and the writer's queue.
 type conn struct {
 	b       *bundle
-	from    *peerConn // closes the connection, and has its version
+	from    *peerConn // used to close the connection and to read its version
 	net     net.Conn  // from's underlying connection
 	cork    *cork     // the buffer below TLS, or nil
 	plain   bool      // no TLS, so one system call can write many buffers

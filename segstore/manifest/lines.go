@@ -20,9 +20,9 @@ func CountLines(lines []EpochLine, lsn chunk.LSN) int {
 	return sort.Search(len(lines), func(i int) bool { return lines[i].LSN > lsn })
 }
 
-// EstimateLine completes a table that may have lost the lines of a gap. The gap follows the
-// chunk after, ends at end, and lies at offset. If the table gives end too low an epoch, the
-// result begins that epoch as early in the gap as the known lines allow.
+// EstimateLine completes a table that may have lost the lines of a gap. The gap runs from the
+// LSN after+1 to end.LSN, and lies at offset. If the table has an epoch below end.Epoch there, the
+// result begins end.Epoch as early in the gap as the known lines allow.
 //
 // The estimate must not be late. A late line extends the previous epoch, so a follower would
 // keep uncommitted chunks of that epoch and take them for committed (C2). An early line only
