@@ -87,3 +87,13 @@ func TestRestore_bindsPartitionsBeforeUsersReturn(t *testing.T) {
 	_, later, _ := strings.Cut(o.Log(), "kind=user")
 	same(t, "bindings after the user", strings.Count(later, "kind=binding"), 0)
 }
+
+// A second restore does not roll a stream back, so its summary must not claim that.
+func TestRestore_countsOnlyWhatItCopies(t *testing.T) {
+	o, folder := withOrders(t, 1, 100)
+	o.run("backup", folder)
+	o.run("stream delete orders --yes")
+	o.expect(0, "restored 1 stream,", "restore", folder)
+	out := o.expect(0, "restored 0 streams, 0 messages", "restore", folder)
+	same(t, "the summary names it", strings.Contains(out, "1 stream had been restored before"), true)
+}

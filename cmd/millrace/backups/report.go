@@ -88,10 +88,12 @@ func (r *clusterReport) print(s *session, elapsed time.Duration) error {
 	list := output.Listing{Columns: []output.Column{
 		output.Left("STREAM"), output.Left("VHOST"), output.Left("OUTCOME"), output.Right("MESSAGES"), output.Left("DIGEST"),
 	}}
-	var streams, messages, bytes uint64
+	var streams, messages, bytes, earlier uint64
 	for _, stream := range r.Streams {
 		list.Add(stream, stream.Name, stream.VHost, stream.Outcome, output.CountCell(stream.Messages), stream.Digest)
-		if stream.Outcome != skipped {
+		if stream.Outcome == importedBefore {
+			earlier++
+		} else if stream.Outcome != skipped {
 			streams, messages, bytes = streams+1, messages+stream.Messages, bytes+stream.Bytes
 		}
 	}
@@ -105,6 +107,9 @@ func (r *clusterReport) print(s *session, elapsed time.Duration) error {
 			}
 		}
 		fmt.Fprintf(w, "%s %s, %s\n", r.verb, output.Plural(streams, "stream"), s.amount(messages, bytes, elapsed))
+		if earlier > 0 {
+			fmt.Fprintln(w, output.Plural(earlier, "stream"), "had been restored before")
+		}
 		if len(r.Definitions) > 0 {
 			fmt.Fprintln(w, r.verb, countKinds(r.Definitions))
 		}
