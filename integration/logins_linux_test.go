@@ -174,10 +174,10 @@ func TestLogins_anOldPassword(t *testing.T) {
 	}
 }
 
-// TestLogins_guesses has a stranger guess at one user over both HTTP ports at once, with
-// no more tries than it would have at the stream port. Others get in meanwhile.
-func TestLogins_guesses(t *testing.T) {
-	// Not parallel: the test times password checks, which need the cores.
+// A client sends wrong passwords for one user to both HTTP ports at once. It gets no more
+// tries than at the stream port, and other users log in meanwhile.
+func TestSafety_passwordGuesses(t *testing.T) {
+	harness.Case(t) // and not parallel: the test times password checks, which need the cores
 	const (
 		guesses  = 250
 		limit    = 10 // a minute
