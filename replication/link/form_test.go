@@ -299,6 +299,7 @@ func TestForm_proofsOfAnotherConnection(t *testing.T) {
 		}
 		_ = c.Close()
 	}
+	b.wait("all refusals", func() bool { return len(b.refused) >= 7 }) // it reports after it has answered
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.refused) != 7 {
