@@ -156,10 +156,14 @@ func (t *Tracker) Linked(node protocol.NodeID) bool { return t.get(node).up }
 // Up tells whether a node does not count as gone. Untracked nodes, such as this one, are up.
 func (t *Tracker) Up(node protocol.NodeID) bool { return !t.get(node).gone }
 
-// Reachable is stricter than Up: it gives a broken link no grace period.
+// Reachable is stricter than Up: it gives no grace period, neither to a broken link nor to a
+// node that has not been linked yet. Removals use it, because a majority that relies on a dead
+// node may be lost for good.
 func (t *Tracker) Reachable(node protocol.NodeID) bool {
-	l := t.get(node)
-	return !l.gone && (l.up || !l.wasUp)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	l := t.links[node]
+	return l == nil || l.up && !l.gone
 }
 
 // Nodes returns the sorted names of the nodes with a link, or of those without one.

@@ -80,3 +80,22 @@ func TestAway_unseen(t *testing.T) {
 	now = time.Now()
 	want("its link broken just now", catalog.Away{})
 }
+
+// A removal may rely only on nodes that are linked now.
+func TestReachable(t *testing.T) {
+	p := New(func(protocol.NodeID, catalog.Presence) {})
+	for _, row := range []struct {
+		name string
+		do   func()
+		want bool
+	}{
+		{"untracked, as the node itself", func() {}, true},
+		{"not linked since the start", func() { p.Expect("n2") }, false},
+		{"linked", func() { p.SetLinked("n2", true) }, true},
+		{"its link broken just now", func() { p.SetLinked("n2", false) }, false},
+	} {
+		if row.do(); p.Reachable("n2") != row.want || !p.Up("n2") {
+			t.Errorf("%s: reachable %v, up %v", row.name, p.Reachable("n2"), p.Up("n2"))
+		}
+	}
+}

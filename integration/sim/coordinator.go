@@ -275,8 +275,10 @@ func (n *node) see(node protocol.NodeID, p catalog.Presence) {
 func (n *node) seesUp(node protocol.NodeID) bool { return !n.gone[node] }
 
 // reached is what a node can count on now; seesUp has patience with a node whose
-// link has only just broken.
-func (n *node) reached(node protocol.NodeID) bool { return n.seesUp(node) && !n.broken[node] }
+// link has only just broken or has yet to come.
+func (n *node) reached(node protocol.NodeID) bool {
+	return node == n.id || n.seesUp(node) && n.linked[node]
+}
 
 const (
 	gonePatience  = 300 * millisecond // cluster's

@@ -170,7 +170,7 @@ func (l *link) reset() {
 			w.after(d, func() {
 				if n.lives(life) {
 					w.log("link", "%s loses %s", n.id, peer.id)
-					n.broken[peer.id] = true
+					n.linked[peer.id] = false
 					n.repl.LinkDown(peer.id)
 				}
 			})
@@ -202,7 +202,7 @@ func (l *link) connect(number int) {
 			if n.lives(life) && l.number == number {
 				w.log("link", "%s has %s", n.id, peer.id)
 				n.see(peer.id, catalog.Up)
-				n.broken[peer.id] = false
+				n.linked[peer.id] = true
 				n.repl.LinkUp(peer.id)
 			}
 		})

@@ -48,7 +48,7 @@ type node struct {
 	entered  bool
 	joined   bool                     // it has caught up with the metadata; it may still wait for clocks
 	gone     map[protocol.NodeID]bool // whom this node sees as gone
-	broken   map[protocol.NodeID]bool // to whom its link has broken
+	linked   map[protocol.NodeID]bool // to whom it has a link now
 	wishes   *catalog.Proposals
 	carrying bool // wishes are on their way
 	host     *host
@@ -123,7 +123,7 @@ func (n *node) start() {
 	n.ready = nil
 	n.clocks, n.began = map[protocol.NodeID]reading{}, w.now
 	n.entered, n.joined, n.carrying = false, false, false
-	n.gone, n.broken = map[protocol.NodeID]bool{}, map[protocol.NodeID]bool{}
+	n.gone, n.linked = map[protocol.NodeID]bool{}, map[protocol.NodeID]bool{}
 	n.wishes = catalog.NewProposals(n.id)
 	life := n.life
 	w.log("start", "%s life %d", n.id, n.life)
