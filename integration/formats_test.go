@@ -3,6 +3,7 @@ package integration
 import (
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"io/fs"
@@ -13,15 +14,17 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/segstore/journal"
 )
 
-var recordRelease = flag.String("record-release", "", "keep data directories of MILLRACE_RELEASED under this name, such as 0.2")
+var recordRelease = flag.Bool("record-release", false, "keep data directories and a backup of the last release")
 
 // releasesDir has a folder for each release. An archive in it holds a data directory for each
-// node. The JSON file beside it holds what the release itself answered about that data.
+// node. The JSON file beside it holds what the release itself answered about that data. From 0.2
+// on, backup.tar.gz holds a backup of the single node.
 const releasesDir = "testdata/releases"
 
 var releasedLayouts = map[string]int{"single": 1, "cluster": 3}
@@ -54,10 +57,11 @@ func (d *releasedData) lookAsJSON() string {
 
 // TestFormats_record adds a release to releasesDir; see section 11 of segstore/FORMAT.md.
 func TestFormats_record(t *testing.T) {
-	if *recordRelease == "" {
+	if !*recordRelease {
 		t.Skip("needs -record-release")
 	}
-	into := filepath.Join(releasesDir, *recordRelease)
+	release := harness.Releases[len(harness.Releases)-1]
+	into := filepath.Join(releasesDir, release.Name)
 	if err := os.Mkdir(into, 0o755); err != nil { // the data of a release never changes
 		t.Fatal(err)
 	}
@@ -65,7 +69,7 @@ func TestFormats_record(t *testing.T) {
 		// Nodes dial the addresses in their data at a start. No other test listens on this host.
 		c := harness.NewClusterAt(t, "127.0.77.1", nodes, describeSettings...)
 		for _, n := range c.Nodes {
-			n.Use(harness.Released(t))
+			n.Use(release.Binary(t))
 		}
 		c.Restart(c.Nodes...)
 		newReleasedData(t, c.Nodes[0]).fill()
@@ -74,6 +78,9 @@ func TestFormats_record(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(into, layout+".json"), []byte(d.lookAsJSON()), 0o644); err != nil {
 			t.Fatal(err)
 		}
+		if nodes == 1 {
+			recordBackup(t, release, c.Nodes[0], filepath.Join(into, "backup.tar.gz"))
+		}
 		args := []string{"-czf", filepath.Join(into, layout+".tar.gz"), "--numeric-owner", "-C", filepath.Dir(c.Nodes[0].DataDir), c.Nodes[0].Name}
 		for _, n := range c.Nodes[1:] {
 			n.Kill()
@@ -81,6 +88,39 @@ func TestFormats_record(t *testing.T) {
 		}
 		c.Nodes[0].Stop()
 		runTar(t, args...)
+	}
+}
+
+func recordBackup(t *testing.T, release *harness.Release, n *harness.Node, archive string) {
+	dir := t.TempDir()
+	backup := exec.Command(release.Binary(t), "backup", filepath.Join(dir, "backup"), "--addr", n.HTTP)
+	backup.Env = []string{"MILLRACE_PROFILE=none"}
+	if out, err := backup.CombinedOutput(); err != nil {
+		t.Fatalf("backup: %v: %s", err, out)
+	}
+	runTar(t, "-czf", archive, "--numeric-owner", "-C", dir, "backup")
+}
+
+// The backup of every release restores to what that release answered about the original.
+func TestSafety_backupsOfAllReleases(t *testing.T) {
+	harness.Case(t)
+	t.Parallel()
+	for _, release := range harness.Releases[1:] { // 0.1 makes no backups
+		recorded, dir := filepath.Join(releasesDir, release.Name), t.TempDir()
+		runTar(t, "-xzf", filepath.Join(recorded, "backup.tar.gz"), "--no-same-owner", "-C", dir)
+		n := harness.Start(t, "MILLRACE_TRACKING__GRACE=10Y")
+		harness.Run(t, "restore", filepath.Join(dir, "backup"), "--addr", n.HTTP)
+		original, err := os.ReadFile(filepath.Join(recorded, "single.json"))
+		var want, got map[string]any
+		if err := errors.Join(err, json.Unmarshal(original, &want), json.Unmarshal([]byte(newReleasedData(t, n).lookAsJSON()), &got)); err != nil {
+			t.Fatal(err)
+		}
+		ofCreation := cmpopts.IgnoreMapEntries(func(key string, _ any) bool { // a restore creates things anew
+			return key == "stream's incarnation" || key == "stream's created" || key == "created"
+		})
+		if diff := cmp.Diff(want, got, ofCreation); diff != "" {
+			t.Errorf("the backup of %s differs (-release +restored):\n%s", release.Name, diff)
+		}
 	}
 }
 
@@ -176,13 +216,17 @@ func refusesUnchanged(t *testing.T, n *harness.Node, start func() error, why str
 	}
 }
 
-// refusedByRelease is what the last release says about a raised data directory.
+// refusedByRelease is what a release says about a raised data directory.
 const refusedByRelease = "written by a newer version of the format"
 
 func TestSafety_formatsRefuseADowngrade(t *testing.T) {
 	harness.Case(t)
 	t.Parallel()
-	n := harness.StartReleased(t)
+	harness.EachRelease(t, refuseADowngrade)
+}
+
+func refuseADowngrade(t *testing.T, release *harness.Release) {
+	n := release.Start(t)
 	upgrade := func() {
 		if err := n.TryUpgrade(); err != nil {
 			t.Fatal(err)
@@ -193,7 +237,7 @@ func TestSafety_formatsRefuseADowngrade(t *testing.T) {
 	upgrade()
 	fillAndDelete(t, n, "s", 50)
 	n.Stop()
-	refusesUnchanged(t, n, n.TryDowngrade, refusedByRelease)
+	refusesUnchanged(t, n, func() error { return n.TryDowngrade(release) }, refusedByRelease)
 	upgrade()
 	harness.Run(t, "stream", "undelete", "s", "--addr", n.HTTP)
 	wantFilled(t, n, "s", 50)

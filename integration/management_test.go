@@ -298,7 +298,7 @@ func TestManagement_usersAndVirtualHosts(t *testing.T) {
 func TestSafety_superStreamsDuringAnUpgrade(t *testing.T) {
 	harness.Case(t)
 	t.Parallel()
-	c := harness.StartReleasedCluster(t, 3)
+	c := harness.Release01.StartCluster(t, 3)
 	m := manager{t, c.Nodes[0], "guest"}
 	upgrade := func(nodes ...*harness.Node) {
 		for _, n := range nodes {

@@ -12,7 +12,7 @@ import (
 func TestSafety_namesAcrossNodes(t *testing.T) {
 	harness.Case(t)
 	t.Parallel()
-	c := harness.StartReleasedCluster(t, 3)
+	c := harness.Release01.StartCluster(t, 3)
 	w := newWorld(t, c.Nodes[0])
 	upgraded := c.Nodes[0]
 	upgraded.Stop()

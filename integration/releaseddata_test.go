@@ -28,7 +28,7 @@ func TestSafety_releasedData(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			n := harness.StartReleased(t, describeSettings...)
+			n := harness.Release02.Start(t, describeSettings...)
 			d := newReleasedData(t, n)
 			d.fill()
 			d.joinGroup() // and is in it at the end

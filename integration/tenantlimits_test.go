@@ -55,7 +55,7 @@ func TestSafety_tenantsInACluster(t *testing.T) {
 func TestSafety_limitsWaitForUpgrade(t *testing.T) {
 	harness.Case(t)
 	t.Parallel()
-	c := harness.StartReleasedCluster(t, 3)
+	c := harness.Release01.StartCluster(t, 3)
 	upgrade := func(n *harness.Node) {
 		t.Helper()
 		n.Stop()

@@ -117,7 +117,7 @@ func TestTrim_reachesEveryReplica(t *testing.T) {
 func TestSafety_trimWaitsForTheUpgrade(t *testing.T) {
 	harness.Case(t)
 	t.Parallel()
-	c := harness.StartReleasedCluster(t, 3)
+	c := harness.Release01.StartCluster(t, 3)
 	r, units := trimmable(t, c.Nodes[2])
 	trim := fmt.Sprint("stream trim orders --yes --before ", units[2].FirstOffset)
 	for i, n := range c.Nodes {

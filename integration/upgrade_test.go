@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/integration/harness"
 )
 
@@ -17,13 +18,17 @@ import (
 // as long fails.
 const upgradeGapMax = 3 * time.Second
 
-// TestSafety_rollingUpgrade upgrades three nodes of the last release one by one
+// TestSafety_rollingUpgrade upgrades three nodes of each release one by one
 // under load, and takes the first one back once, as operators do who are not sure.
 // At the end the nodes use what is new, and a node of the old release is refused.
 func TestSafety_rollingUpgrade(t *testing.T) {
 	harness.Case(t)
 	t.Parallel()
-	c := newCutTest(t, harness.StartReleasedCluster(t, 3), nil)
+	harness.EachRelease(t, upgradeUnderLoad)
+}
+
+func upgradeUnderLoad(t *testing.T, release *harness.Release) {
+	c := newCutTest(t, release.StartCluster(t, 3), nil)
 	worst := time.Duration(0)
 	restart := func(n *harness.Node, as string, start func() error) {
 		t.Helper()
@@ -44,24 +49,26 @@ func TestSafety_rollingUpgrade(t *testing.T) {
 	}
 	first, last := c.cluster.Nodes[0], c.cluster.Nodes[2]
 	restart(first, "upgraded", first.TryUpgrade)
-	harness.Run(t, "stream", "create", "early", "--addr", first.HTTP)
-	harness.Run(t, "stream", "delete", "early", "--yes", "--addr", first.HTTP)
-	refusesUndelete(t, first, "early", "needs version 0.2.0 on all nodes")
-	restart(first, "taken back", first.TryDowngrade)
+	if release == harness.Release01 {
+		harness.Run(t, "stream", "create", "early", "--addr", first.HTTP)
+		harness.Run(t, "stream", "delete", "early", "--yes", "--addr", first.HTTP)
+		refusesUndelete(t, first, "early", "needs version 0.2.0 on all nodes")
+	}
+	restart(first, "taken back", func() error { return first.TryDowngrade(release) })
 	for _, n := range c.cluster.Nodes {
 		restart(n, "upgraded", n.TryUpgrade)
 		if n != last {
-			c.wantCommonVersion(n, "0.1.0")
+			c.wantCommonVersion(n, release.Name+".0")
 		}
 	}
 	for _, n := range c.cluster.Nodes {
-		c.wantCommonVersion(n, "0.2.0")
+		c.wantCommonVersion(n, catalog.ReleaseOf(catalog.Version))
 	}
-	t.Logf("FIGURE rolling upgrade: longest gap between confirms %d ms; goal %d ms", worst.Milliseconds(), upgradeGapMax.Milliseconds())
+	t.Logf("FIGURE rolling upgrade from %s: longest gap between confirms %d ms; goal %d ms", release.Name, worst.Milliseconds(), upgradeGapMax.Milliseconds())
 	if worst > 5*upgradeGapMax {
 		t.Errorf("publishers had nothing confirmed for %v", worst)
 	}
-	c.refusesTheOldRelease(first)
+	c.refusesTheOldRelease(first, release)
 	c.judge()
 }
 
@@ -78,15 +85,16 @@ func (c *clusterTest) wantCommonVersion(n *harness.Node, want string) {
 // refusesTheOldRelease starts a node with the old release, once as the member that
 // it is and once as one that wants to join with an empty disk. Both must end and
 // say why. Then it goes on with the new release.
-func (c *clusterTest) refusesTheOldRelease(n *harness.Node) {
+func (c *clusterTest) refusesTheOldRelease(n *harness.Node, release *harness.Release) {
 	c.t.Helper()
 	n.Stop()
-	refusesUnchanged(c.t, n, n.TryDowngrade, refusedByRelease)
+	downgrade := func() error { return n.TryDowngrade(release) }
+	refusesUnchanged(c.t, n, downgrade, refusedByRelease)
 	kept := n.DataDir + "-kept"
 	if err := os.Rename(n.DataDir, kept); err != nil {
 		c.t.Fatal(err)
 	}
-	if err := n.TryDowngrade(); err == nil || !strings.Contains(n.LogSinceStart(), "upgrade this node") {
+	if err := downgrade(); err == nil || !strings.Contains(n.LogSinceStart(), "upgrade this node") {
 		c.t.Fatalf("a new node of the old release is not refused with advice (%v):\n%s", err, n.LogSinceStart())
 	}
 	if err := errors.Join(os.RemoveAll(n.DataDir), os.Rename(kept, n.DataDir), n.TryUpgrade()); err != nil {

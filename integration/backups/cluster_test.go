@@ -162,7 +162,7 @@ func TestSafety_referencesBeyondOneAnswer(t *testing.T) {
 func TestSafety_backupWaitsForTheUpgrade(t *testing.T) {
 	harness.Case(t)
 	t.Parallel()
-	c, folder := harness.StartReleasedCluster(t, 3), t.TempDir()
+	c, folder := harness.Release01.StartCluster(t, 3), t.TempDir()
 	o := operator{t, c.Nodes[0]}
 	o.run("stream create orders")
 	o.fill("orders", 3, 100)

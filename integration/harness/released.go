@@ -11,28 +11,43 @@ import (
 	"testing"
 )
 
-// releasedCommit is the last release. Its data must open intact, and its nodes must work with newer
-// ones.
-const releasedCommit = "de96cd3"
+// A Release is a version that users have. Its data must open intact, and its nodes must work
+// with newer ones.
+type Release struct {
+	Name   string // such as 0.2
+	binary func() (string, error)
+}
 
-// Released returns the path of the last release's millrace binary: the one that
-// MILLRACE_RELEASED names, or one that is built from this repository's history
-// and kept in build/released.
-func Released(t testing.TB) string {
+// The releases, oldest first.
+var (
+	Release01 = newRelease("0.1", "de96cd3")
+	Release02 = newRelease("0.2", "70a901c")
+	Releases  = []*Release{Release01, Release02}
+)
+
+func newRelease(name, commit string) *Release {
+	return &Release{name, sync.OnceValues(func() (string, error) { return BuildCommit(commit) })}
+}
+
+// EachRelease runs a parallel subtest for each release.
+func EachRelease(t *testing.T, test func(*testing.T, *Release)) {
+	for _, r := range Releases {
+		t.Run(r.Name, func(t *testing.T) {
+			t.Parallel()
+			test(t, r)
+		})
+	}
+}
+
+// Binary returns the path of the release's millrace binary.
+func (r *Release) Binary(t testing.TB) string {
 	t.Helper()
-	path, err := buildReleased()
+	path, err := r.binary()
 	if err != nil {
-		t.Fatalf("find the last release: %v", err)
+		t.Fatalf("find release %s: %v", r.Name, err)
 	}
 	return path
 }
-
-var buildReleased = sync.OnceValues(func() (string, error) {
-	if path := os.Getenv("MILLRACE_RELEASED"); path != "" {
-		return filepath.Abs(path)
-	}
-	return BuildCommit(releasedCommit)
-})
 
 // BuildCommit builds a commit of this repository, given by its hash, and keeps the binary in
 // build/released.
@@ -71,7 +86,7 @@ func checkOut(root, commit, into string) error {
 	git.Stdout, git.Stderr = &archive, &complaint
 	if err := git.Run(); err != nil {
 		return fmt.Errorf("commit %s is not in this clone: %w: %s\nfetch the whole history (git fetch --unshallow), "+
-			"or name a binary of the release in MILLRACE_RELEASED", commit, err, strings.TrimSpace(complaint.String()))
+			"or put its binary at build/released/%[1]s/millrace", commit, err, strings.TrimSpace(complaint.String()))
 	}
 	unpack := exec.Command("tar", "-x", "-C", into)
 	unpack.Stdin = &archive
@@ -81,16 +96,16 @@ func checkOut(root, commit, into string) error {
 	return nil
 }
 
-// StartReleased is Start with the last release.
-func StartReleased(t testing.TB, args ...string) *Node {
+// Start starts a standalone node of the release.
+func (r *Release) Start(t testing.TB, args ...string) *Node {
 	t.Helper()
-	return startNode(t, Released(t), t.TempDir(), args)
+	return startNode(t, r.Binary(t), t.TempDir(), args)
 }
 
-// StartReleasedCluster is StartCluster with the last release.
-func StartReleasedCluster(t testing.TB, n int, args ...string) *Cluster {
+// StartCluster starts a cluster of the release.
+func (r *Release) StartCluster(t testing.TB, n int, args ...string) *Cluster {
 	t.Helper()
-	program := Released(t)
+	program := r.Binary(t)
 	if _, err := Binary(); err != nil { // build now, so that TryUpgrade is quick
 		t.Fatal(err)
 	}
@@ -108,9 +123,9 @@ func (n *Node) TryUpgrade() error {
 	return n.TryRestart()
 }
 
-// TryDowngrade is TryRestart with the last release.
-func (n *Node) TryDowngrade() error {
+// TryDowngrade is TryRestart with a release.
+func (n *Node) TryDowngrade(to *Release) error {
 	n.t.Helper()
-	n.program, n.defaultBalance = Released(n.t), true
+	n.program, n.defaultBalance = to.Binary(n.t), true
 	return n.TryRestart()
 }
