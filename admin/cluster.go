@@ -33,6 +33,8 @@ type Cluster struct {
 	// Problems lists why the cluster is degraded. ProblemDetails has the same for scripts.
 	Problems       []string  `json:"problems"`
 	ProblemDetails []Problem `json:"problem_details"`
+	// Advice lists what could be better. It does not make the cluster degraded.
+	Advice []Problem `json:"advice,omitempty"`
 
 	leaderless []string // the first leaderlessMax streams without a leader
 }

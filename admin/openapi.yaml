@@ -963,14 +963,16 @@ components:
         under_replicated: {type: integer, description: streams with a replica that does not count now}
         problems: {type: array, items: {type: string}, description: why the cluster is degraded}
         problem_details: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: the same for scripts}
+        advice: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: what could be better; it does not make the cluster degraded}
     Problem:
       type: object
-      description: One reason why the cluster is degraded.
+      description: One reason why the cluster is degraded, or one piece of advice.
       properties:
         kind: {type: string, description: "the same for all problems of a kind, such as node_down"}
-        level: {type: string, enum: [warning, critical]}
+        level: {type: string, enum: [advice, warning, critical]}
         node: {type: string, description: absent if it is not about one node}
         text: {type: string}
+        remedy: {type: string, description: what to do about it}
     Health:
       type: object
       description: What a node says of itself now. Absent fields are no problem.

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -44,66 +45,110 @@ func (h *Health) unready() string {
 
 // Levels of a Problem.
 const (
+	LevelAdvice   = "advice"   // nothing is wrong yet; it changes no exit code, metric or alert
 	LevelWarning  = "warning"  // somebody should look at it soon
 	LevelCritical = "critical" // clients suffer from it, or messages are at risk
 )
 
-// Problem is one reason why the cluster is degraded.
+// Problem is one reason why the cluster is degraded, or one piece of advice.
 type Problem struct {
-	Kind  string `json:"kind"`  // for scripts; the same for all problems of a kind
-	Level string `json:"level"` // warning or critical
-	Node  string `json:"node,omitempty"`
-	Text  string `json:"text"` // for people
+	Kind   string `json:"kind"`  // for scripts; the same for all problems of a kind
+	Level  string `json:"level"` // advice, warning or critical
+	Node   string `json:"node,omitempty"`
+	Text   string `json:"text"`             // for people
+	Remedy string `json:"remedy,omitempty"` // what to do about it; older nodes send none
 }
 
 // A condition is something that can be wrong with a T.
 type condition[T any] struct {
 	kind, level string
-	text        func(*T) string // describes the problem, or returns ""
 	unready     bool            // the problem keeps the node from serving clients
+	text        func(*T) string // describes the problem, or returns ""
+	remedy      string          // in a node's condition, NODE stands for its name
 }
 
 // nodeConditions are the problems of a single node.
-var nodeConditions = []condition[Health]{
-	{"node_failed", LevelCritical, func(h *Health) string { return because("it must stop", h.Failure) }, true},
-	{"node_removed", LevelCritical, func(h *Health) string {
+var nodeConditions = []condition[Health]{{
+	kind: "node_failed", level: LevelCritical, unready: true,
+	text:   func(h *Health) string { return because("it must stop", h.Failure) },
+	remedy: "remove the cause that the log of NODE names, and start it again",
+}, {
+	kind: "node_removed", level: LevelCritical, unready: true,
+	text: func(h *Health) string {
 		return when(h.Removed, "it was removed from the cluster and is no longer a member")
-	}, true},
-	{"node_waiting", LevelCritical, func(h *Health) string { return h.Waiting }, true},
-	{"no_majority", LevelCritical, func(h *Health) string { return because("it is without a majority", h.NoMajority) }, true},
-	{"disk_failed", LevelCritical, func(h *Health) string { return because("the disk has failed", h.DiskFailure) }, true},
-	{"disk_alarm", LevelWarning, func(h *Health) string {
+	},
+	remedy: "stop NODE; to join again, start it with an empty data directory",
+}, {
+	kind: "node_waiting", level: LevelCritical, unready: true,
+	text:   func(h *Health) string { return h.Waiting },
+	remedy: "wait for NODE, and read its log if this lasts",
+}, {
+	kind: "no_majority", level: LevelCritical, unready: true,
+	text:   func(h *Health) string { return because("it is without a majority", h.NoMajority) },
+	remedy: "start the missing nodes or repair the network; if they are lost for good, see millrace cluster recover --help",
+}, {
+	kind: "disk_failed", level: LevelCritical, unready: true,
+	text:   func(h *Health) string { return because("the disk has failed", h.DiskFailure) },
+	remedy: "repair or replace the disk of NODE, and restart it",
+}, {
+	kind: "disk_alarm", level: LevelWarning,
+	text: func(h *Health) string {
 		return when(h.DiskLevel == levelAlarm, "disk alarm: publishers are stopped until there is more space")
-	}, false},
-	{"disk_low", LevelWarning, func(h *Health) string {
+	},
+	remedy: "free or add space on NODE, or shorten a stream with millrace stream retention",
+}, {
+	kind: "disk_low", level: LevelWarning,
+	text: func(h *Health) string {
 		return when(h.DiskLevel == levelLow, "the disk is low: retention runs to free space")
-	}, false},
-	{"memory_alarm", LevelWarning, func(h *Health) string {
-		return because("memory alarm, publishers are stopped", h.Memory)
-	}, false},
-	{"replica_stopped", LevelCritical, func(h *Health) string {
+	},
+	remedy: "free or add space on NODE, or shorten a stream with millrace stream retention",
+}, {
+	kind: "memory_alarm", level: LevelWarning,
+	text:   func(h *Health) string { return because("memory alarm, publishers are stopped", h.Memory) },
+	remedy: "give NODE more memory, or look for slow clients with millrace connection list",
+}, {
+	kind: "replica_stopped", level: LevelCritical,
+	text: func(h *Health) string {
 		return when(h.StoppedReplicas > 0, counted(uint64(h.StoppedReplicas), "replica")+" stopped: "+some(h.Stopped, h.StoppedReplicas))
-	}, false},
-	{"clock_off", LevelWarning, func(h *Health) string { return because("the clock is off", h.Clock) }, false},
-	{"node_silent", LevelWarning, func(h *Health) string { return because("its health is unknown", h.Silent) }, false},
-}
+	},
+	remedy: "remove the cause; NODE then starts its replicas again",
+}, {
+	kind: "clock_off", level: LevelWarning,
+	text:   func(h *Health) string { return because("the clock is off", h.Clock) },
+	remedy: "set the clock of NODE, and check its time service",
+}, {
+	kind: "node_silent", level: LevelWarning,
+	text:   func(h *Health) string { return because("its health is unknown", h.Silent) },
+	remedy: "run millrace status on NODE, and check its load and network",
+}}
 
 // clusterConditions are the problems that need a view of all nodes.
-var clusterConditions = []condition[Cluster]{
-	{"metadata_unled", LevelCritical, func(c *Cluster) string {
+var clusterConditions = []condition[Cluster]{{
+	kind: "metadata_unled", level: LevelCritical,
+	text: func(c *Cluster) string {
 		return when(!c.Seen, "no leader of the metadata answers: streams can't be created or elect leaders")
-	}, false},
-	{"node_down", LevelWarning, func(c *Cluster) string {
+	},
+	remedy: "bring back a majority of the voters in millrace cluster members",
+}, {
+	kind: "node_down", level: LevelWarning,
+	text: func(c *Cluster) string {
 		down := c.down()
 		return when(len(down) > 0, "down: "+strings.Join(down, ", "))
-	}, false},
-	{"stream_unled", LevelCritical, func(c *Cluster) string {
+	},
+	remedy: "start the node, or use millrace cluster remove if it is gone for good",
+}, {
+	kind: "stream_unled", level: LevelCritical,
+	text: func(c *Cluster) string {
 		return when(c.WithoutLeader > 0, "streams without a leader: "+some(c.leaderless, c.WithoutLeader))
-	}, false},
-	{"under_replicated", LevelWarning, func(c *Cluster) string {
+	},
+	remedy: "bring back a majority of the replicas in millrace replica list STREAM",
+}, {
+	kind: "under_replicated", level: LevelWarning,
+	text: func(c *Cluster) string {
 		return when(c.UnderReplicated > 0, fmt.Sprintf("under-replicated: %d of %s", c.UnderReplicated, counted(uint64(c.Streams), "stream")))
-	}, false},
-}
+	},
+	remedy: "start the nodes that are down, and let replicas catch up; millrace replica list STREAM shows them",
+}}
 
 // Values of Disk.Level and Health.DiskLevel other than ok.
 const (
@@ -144,11 +189,21 @@ type Seen struct {
 }
 
 // Problems lists what is wrong, starting with the collecting node. Status, checks, metrics
-// and the page all use this list, and /readyz uses the same conditions, so they agree.
-func Problems(seen *Seen) []Problem {
+// and the console all use this list, and /readyz uses the same conditions, so they agree.
+func Problems(seen *Seen) []Problem { return slices.DeleteFunc(seen.conditions(), Problem.isAdvice) }
+
+// Advice lists what could be better although nothing is wrong.
+func Advice(seen *Seen) []Problem {
+	return slices.DeleteFunc(seen.conditions(), func(p Problem) bool { return !p.isAdvice() })
+}
+
+func (p Problem) isAdvice() bool { return p.Level == LevelAdvice }
+
+// conditions lists all conditions that hold.
+func (s *Seen) conditions() []Problem {
 	list := []Problem{}
-	for i := range seen.Nodes {
-		h := &seen.Nodes[i]
+	for i := range s.Nodes {
+		h := &s.Nodes[i]
 		for _, c := range nodeConditions {
 			text := c.text(h)
 			switch {
@@ -159,15 +214,15 @@ func Problems(seen *Seen) []Problem {
 			default:
 				text = h.Node + ": " + text
 			}
-			list = append(list, Problem{c.kind, c.level, h.Node, text})
+			list = append(list, Problem{c.kind, c.level, h.Node, text, strings.ReplaceAll(c.remedy, "NODE", h.Node)})
 		}
 	}
-	if seen.Cluster == nil || seen.Cluster.Removed {
+	if s.Cluster == nil || s.Cluster.Removed {
 		return list // the node knows nothing of the others
 	}
 	for _, c := range clusterConditions {
-		if text := c.text(seen.Cluster); text != "" {
-			list = append(list, Problem{Kind: c.kind, Level: c.level, Text: text})
+		if text := c.text(s.Cluster); text != "" {
+			list = append(list, Problem{Kind: c.kind, Level: c.level, Text: text, Remedy: c.remedy})
 		}
 	}
 	return list
@@ -176,7 +231,7 @@ func Problems(seen *Seen) []Problem {
 // withProblems returns a copy of s.Cluster with its problems filled in.
 func (s *Seen) withProblems() Cluster {
 	c := *s.Cluster
-	c.Problems, c.ProblemDetails = []string{}, Problems(s)
+	c.Problems, c.ProblemDetails, c.Advice = []string{}, Problems(s), Advice(s)
 	for _, p := range c.ProblemDetails {
 		c.Problems = append(c.Problems, p.Text)
 	}
@@ -187,10 +242,14 @@ func (s *Seen) withProblems() Cluster {
 func problemKinds(found []Problem) map[string]int {
 	count := map[string]int{}
 	for _, c := range nodeConditions {
-		count[c.kind] = 0
+		if c.level != LevelAdvice {
+			count[c.kind] = 0
+		}
 	}
 	for _, c := range clusterConditions {
-		count[c.kind] = 0
+		if c.level != LevelAdvice {
+			count[c.kind] = 0
+		}
 	}
 	for _, p := range found {
 		count[p.Kind]++

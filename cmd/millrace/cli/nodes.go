@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -163,11 +164,24 @@ func statusCommand(t *terminal.Terminal) *cobra.Command {
 			}
 		}
 		if len(problems) > 0 {
-			return exit.Fail(exit.Degraded, "degraded: %s", strings.Join(problems, "; ")).Suggest("millrace cluster members")
+			return exit.Fail(exit.Degraded, "degraded: %s", strings.Join(problems, "; ")).Suggest(remedies(s.Cluster.ProblemDetails)...)
 		}
 		return nil
 	}
 	return cmd
+}
+
+// remedies returns each remedy of the problems once. Older nodes send none.
+func remedies(problems []admin.Problem) (list []string) {
+	for _, p := range problems {
+		if p.Remedy != "" && !slices.Contains(list, p.Remedy) {
+			list = append(list, p.Remedy)
+		}
+	}
+	if list == nil {
+		return []string{"millrace cluster members"}
+	}
+	return list
 }
 
 // degradedIfNotReady reports a starting node as degraded rather than unreachable, because it did
@@ -199,6 +213,11 @@ func showStatus(w io.Writer, s summary) error {
 		c.Streams, strings.Join(led, " · "), c.UnderReplicated, c.WithoutLeader,
 		n.Node, output.Period(time.Since(n.Started)), n.Connections, n.Publishers, n.Subscriptions,
 		output.Size(n.Disk.FreeBytes), output.Size(n.Disk.TotalBytes), n.Disk.Level, emptyStartNote(&n.Disk))
+	for _, a := range c.Advice {
+		if err == nil {
+			_, err = screen.Fprintf(w, "advice   %s\n         %s\n", a.Text, a.Remedy)
+		}
+	}
 	return err
 }
 

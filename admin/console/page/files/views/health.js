@@ -5,10 +5,18 @@ import { html } from "../lib/html.js";
 import { useLive } from "../lib/live.js";
 import { badge } from "../lib/parts.js";
 
+/** @typedef {{kind: string, level: string, text: string, remedy?: string}} Problem */
+
+/** @param {Problem} p */
+const item = (p) => html`
+  <li data-kind=${p.kind} data-level=${p.level}>
+    ${p.level === "advice" && "Advice: "}<span>${p.text}</span>${p.remedy && html`<br /><small>What to do: ${p.remedy}</small>`}
+  </li>`;
+
 const banner = (level, verdict, text, problems = []) => html`
   <div id="health" class="notice ${level}" role="status">
     <p>${badge(level, verdict)} ${text}</p>
-    ${problems.length > 0 && html`<ul>${problems.map((p) => html`<li data-kind=${p.kind}>${p.text}</li>`)}</ul>`}
+    ${problems.length > 0 && html`<ul>${problems.map(item)}</ul>`}
   </div>`;
 
 const failed = (error) => banner("critical", error.status === 503 ? "Not ready" : "Unknown", error.message.replace(/^not ready: /, ""));
@@ -20,8 +28,9 @@ export function ClusterHealth() {
   const problems = data.problem_details;
   const up = data.members.filter((m) => m.state === "up").length;
   const text = `${count(up)} of ${counted(data.members.length, "node")} up, ${counted(data.under_replicated, "stream")} under-replicated`;
-  if (problems.some((p) => p.level === "critical")) return banner("critical", "Critical", text, problems);
-  return problems.length > 0 ? banner("warning", "Degraded", text, problems) : banner("good", "Healthy", text);
+  const listed = [...problems, ...(data.advice ?? [])];
+  if (problems.some((p) => p.level === "critical")) return banner("critical", "Critical", text, listed);
+  return problems.length > 0 ? banner("warning", "Degraded", text, listed) : banner("good", "Healthy", text, listed);
 }
 
 // Readiness is for users who may not see the cluster. It is never green, because a ready
