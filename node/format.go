@@ -11,7 +11,10 @@ import (
 
 // formatFor returns the format of the data directory that goes with a version of the metadata.
 func formatFor(agreed int) journal.Format {
-	if agreed >= catalog.Release02 {
+	switch {
+	case agreed >= catalog.Release03:
+		return journal.Format3
+	case agreed >= catalog.Release02:
 		return journal.Format2
 	}
 	return journal.Format1

@@ -16,9 +16,9 @@ import (
 func TestFormat_raiseSurvivesCrashes(t *testing.T) {
 	f, intact := closedFixture(t)
 	seen := map[journal.Format]bool{}
-	f.afterEachCrash(func() error { return f.store.Journal().Raise(journal.Format2) }, func(after *fixture) {
+	f.afterEachCrash(func() error { return f.store.Journal().Raise(journal.Newest) }, func(after *fixture) {
 		seen[after.store.Journal().Format()] = true
-		after.must(after.store.Journal().Raise(journal.Format2))
+		after.must(after.store.Journal().Raise(journal.Newest))
 		intact(after)
 	})
 	if len(seen) != 2 {
@@ -26,7 +26,7 @@ func TestFormat_raiseSurvivesCrashes(t *testing.T) {
 	}
 	f.must(f.store.Journal().Raise(journal.Format1))
 	for range 2 { // each start rewrites the journal
-		if f.powerOff(); f.store.Journal().Format() != journal.Format2 {
+		if f.powerOff(); f.store.Journal().Format() != journal.Newest {
 			t.Error("the format has fallen back")
 		}
 	}
@@ -40,13 +40,13 @@ func TestFormat_raiseFails(t *testing.T) {
 		s, err := NewStore(Options{FS: faulty, Dir: "data"})
 		must(t, err)
 		rule := faulty.Add(vfs.Rule{Ops: vfs.OpChange | vfs.OpOpen, After: step, Times: 1, Fault: vfs.Fault{Err: syscall.ENOSPC}})
-		failure := s.Journal().Raise(journal.Format2)
+		failure := s.Journal().Raise(journal.Newest)
 		struck := faulty.Hits(rule) > 0
 		faulty.Lift(rule)
 		must(t, awaited(func(done func(error)) { s.Journal().Promise(1, 7, done) }))
 		after, err := NewStore(Options{FS: mem.Crash(vfs.Policy{}, vfs.Seeded(1)), Dir: "data"})
 		must(t, err)
-		if state, _ := after.Journal().State(1); state.Promise != 7 || after.Journal().Format() != journal.Format2 {
+		if state, _ := after.Journal().State(1); state.Promise != 7 || after.Journal().Format() != journal.Newest {
 			t.Errorf("step %d (%v): %+v in format %v", step, failure, state, after.Journal().Format())
 		}
 		must(t, errors.Join(s.Close(), after.Close()))

@@ -49,7 +49,7 @@ func read(t testing.TB, name string) []byte {
 }
 
 func TestPlan_everyKindOfEntry(t *testing.T) {
-	first, report := plan(t, read(t, "everything.json"), newCluster("0.2.0"), asGuest)
+	first, report := plan(t, read(t, "everything.json"), newCluster("0.3.0"), asGuest)
 	if *rewrite {
 		if err := os.WriteFile("testdata/everything.txt", []byte(report), 0o644); err != nil {
 			t.Fatal(err)
@@ -62,13 +62,13 @@ func TestPlan_everyKindOfEntry(t *testing.T) {
 		t.Errorf("a second import changes something:\n%s", report)
 	}
 	exported := encode(Export(first.state))
-	if copied, report := plan(t, exported, newCluster("0.2.0"), asGuest); string(encode(Export(copied.state))) != string(exported) {
+	if copied, report := plan(t, exported, newCluster("0.3.0"), asGuest); string(encode(Export(copied.state))) != string(exported) {
 		t.Errorf("the import of an export gives another cluster:\n%s", report)
 	}
 }
 
 func TestPlan_realExport(t *testing.T) {
-	p, report := plan(t, read(t, "rabbitmqctl-3.10.8.json"), newCluster("0.2.0"), asGuest)
+	p, report := plan(t, read(t, "rabbitmqctl-3.10.8.json"), newCluster("0.3.0"), asGuest)
 	var skipped []string
 	for _, e := range p.Report.With(Skipped) {
 		skipped = append(skipped, e.Kind)
@@ -103,7 +103,7 @@ func TestPlan_changesNothingThatItMustNot(t *testing.T) {
 
 func TestPlan_lastPermissionCounts(t *testing.T) {
 	const file = `{"permissions": [{"user": "guest", "vhost": "/", "read": ".*"}, {"user": "guest", "vhost": "/", "read": "^a"}]}`
-	p, report := plan(t, []byte(file), newCluster("0.2.0"), asGuest)
+	p, report := plan(t, []byte(file), newCluster("0.3.0"), asGuest)
 	if got, ok := p.state.Permission("/", "guest"); !ok || got.Read != "^a" || len(p.Report.With(Skipped)) > 0 {
 		t.Errorf("the permission is %+v:\n%s", got, report)
 	}
@@ -123,7 +123,7 @@ func FuzzPlan(f *testing.F) {
 	options := Options{Proves: func(string, []byte) bool { return true }}
 	f.Fuzz(func(t *testing.T, text []byte) {
 		if file, err := Parse(text); err == nil {
-			if second, report := plan(t, text, NewPlan(file, newCluster("0.2.0"), options).state, options); len(second.steps) > 0 {
+			if second, report := plan(t, text, NewPlan(file, newCluster("0.3.0"), options).state, options); len(second.steps) > 0 {
 				t.Errorf("a second import changes something:\n%s", report)
 			}
 		}

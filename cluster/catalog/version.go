@@ -16,9 +16,10 @@ import (
 const (
 	Release01 = 2
 	Release02 = 3
+	Release03 = 4
 
 	// Version is the newest version that this program knows.
-	Version = Release02
+	Version = Release03
 )
 
 // releases tells which release first knew a version. The list only grows: every
@@ -29,6 +30,7 @@ var releases = []struct {
 }{
 	{Release01, "0.1.0"},
 	{Release02, "0.2.0"},
+	{Release03, "0.3.0"},
 }
 
 // KnownBy returns the newest version that a release knows, as far as this program can

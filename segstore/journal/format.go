@@ -24,9 +24,11 @@ var (
 	// Format2 adds Release. Its directory may hold the folders of deleted streams, and
 	// metadata that release 0.1 can't read.
 	Format2 = Format{2, [3]uint8{0, 2, 0}}
+	// Format3 may hold metadata that release 0.2 can't read.
+	Format3 = Format{3, [3]uint8{0, 3, 0}}
 
 	// Newest is the last format that this program reads.
-	Newest = Format2
+	Newest = Format3
 )
 
 func (f Format) check() error {
