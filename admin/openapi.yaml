@@ -991,6 +991,7 @@ components:
         memory_limit_bytes: {type: integer, description: 'memory that the node keeps to'}
         connections_held_bytes: {type: integer, description: 'memory held by half received requests, unread answers and unconfirmed messages'}
         connections_closed_for_memory: {type: integer, description: 'connections closed because they held the most memory for the longest time'}
+        time_outvoted: {type: boolean, description: 'most nodes keep another time, so this node deletes nothing by age'}
         clock_ahead_ms: {type: integer, description: 'how far it is ahead of most nodes'' clocks; below 0, behind'}
         stopped_replicas: {type: integer, description: replicas that should run on the node and don't}
         stopped: {type: array, items: {type: string}, description: some of them and why}

@@ -27,6 +27,7 @@ type Health struct {
 
 	Clock           string   `json:"clock,omitempty"`            // how the clock differs from the others
 	ClockAheadMS    int64    `json:"clock_ahead_ms,omitempty"`   // negative if it is behind
+	TimeOutvoted    bool     `json:"time_outvoted,omitempty"`    // most nodes keep another time
 	StoppedReplicas int      `json:"stopped_replicas,omitempty"` // replicas that should run and don't
 	Stopped         []string `json:"stopped,omitempty"`          // some of them, with reasons
 	Silent          string   `json:"silent,omitempty"`           // why the node did not report
@@ -116,6 +117,12 @@ var nodeConditions = []condition[Health]{{
 	kind: "clock_off", level: LevelWarning,
 	text:   func(h *Health) string { return because("the clock is off", h.Clock) },
 	remedy: "set the clock of NODE, and check its time service",
+}, {
+	kind: "time_outvoted", level: LevelWarning,
+	text: func(h *Health) string {
+		return when(h.TimeOutvoted, "most nodes keep another time, so it deletes nothing by age")
+	},
+	remedy: "wait some seconds until NODE has taken their time; if this lasts, check the clocks of all nodes",
 }, {
 	kind: "node_silent", level: LevelWarning,
 	text:   func(h *Health) string { return because("its health is unknown", h.Silent) },

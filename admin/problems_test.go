@@ -23,6 +23,7 @@ func TestProblems_ofOneNode(t *testing.T) {
 		{"a low disk", Health{DiskLevel: "low"}, []string{"disk_low"}, ""},
 		{"a disk alarm", Health{DiskLevel: "alarm"}, []string{"disk_alarm"}, ""},
 		{"a clock that is off", Health{Clock: "2 h ahead"}, []string{"clock_off"}, ""},
+		{"a time that most nodes don't keep", Health{TimeOutvoted: true}, []string{"time_outvoted"}, ""},
 		{"two at once", Health{DiskLevel: "low", Clock: "2 h ahead"}, []string{"disk_low", "clock_off"}, ""},
 	} {
 		row.health.Node = "n1"

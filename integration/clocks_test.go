@@ -87,27 +87,20 @@ func TestSafety_oneWrongClock(t *testing.T) {
 		n3.Restart()
 		c.lead("s", n3)
 		c.wantRight("started with a wrong clock", "s")
-		// Only n3 is ever wrong. The nodes poll each other's clocks, so they may count a clock that
-		// was just corrected together with one that was just set, and take the two for a majority.
-		problems := func() string {
-			var status admin.Cluster
-			if err := n3.Call("GET", "/api/v1/cluster", nil, &status); err != nil {
-				c.t.Fatal(err)
-			}
-			return strings.Join(status.Problems, "\n")
-		}
+		c.lead("s", n1)
 		n3.SetClock(0)
-		eventually(c.t, "the status has no wrong clock", func() bool { return !strings.Contains(problems(), "the clock is off") })
-		n3.SetClock(c.off)
+		n1.SetClock(c.off)
 		eventually(c.t, "the status names the node whose clock is off", func() bool {
-			said := problems()
-			return strings.Contains(said, "n3: the clock is off: 2h0m0s") && strings.Count(said, "the clock is off") == 1
+			var status admin.Cluster
+			err := n1.Call("GET", "/api/v1/cluster", nil, &status)
+			said := strings.Join(status.Problems, "\n")
+			return err == nil && strings.Contains(said, "n1: the clock is off: 2h0m0s") && !strings.Contains(said, "n3")
 		})
-		ahead, err := n3.Metric("/metrics", "millrace_clock_ahead_seconds")
+		ahead, err := n1.Metric("/metrics", "millrace_clock_ahead_seconds")
 		if off := time.Duration(ahead * float64(time.Second)); err != nil || (off-c.off).Abs() > 5*time.Second {
 			c.t.Errorf("the metric says that the clock is %v ahead (%v), want %v", off, err, c.off)
 		}
-		if check := c.run(n1, "check", "cluster"); check.code == 0 || !strings.Contains(check.out+check.err, "n3: the clock is off") {
+		if check := c.run(n3, "check", "cluster"); check.code == 0 || !strings.Contains(check.out+check.err, "n1: the clock is off") {
 			c.t.Errorf("check cluster: exit %d: %s%s", check.code, check.out, check.err)
 		}
 		c.wantRight("set while it leads", "s")

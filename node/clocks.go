@@ -45,8 +45,9 @@ type clocks struct {
 	tasks    *tasks
 	log      hclog.Logger
 
-	ahead atomic.Int64 // nanoseconds
-	pair  atomic.Bool  // only two clocks are known
+	ahead    atomic.Int64 // nanoseconds
+	pair     atomic.Bool  // only two clocks are known
+	outvoted atomic.Bool  // a majority keeps another time
 
 	mu      sync.Mutex // guards the two below
 	answers map[protocol.NodeID]clockAnswer
@@ -165,7 +166,8 @@ func (k *clocks) now() map[protocol.NodeID]plan.OtherClock {
 		if answered && passed <= clockFresh {
 			known[node] = answer.clock.After(passed.Milliseconds())
 		} else if wall, ok := pinged[node]; ok {
-			known[node] = plan.OtherClock{Wall: chunk.Timestamp(wall.UnixMilli())}
+			// Gossip does not tell the age of a reading, so it counts as the oldest possible.
+			known[node] = plan.OtherClock{Wall: chunk.Timestamp(wall.UnixMilli()), Age: clockFresh.Milliseconds()}
 		}
 	}
 	return known
@@ -215,6 +217,8 @@ func (k *clocks) timeChanged(change plan.TimeChange, by time.Duration) {
 		k.log.Info("adopted the time that another node has kept")
 	case plan.TimeSet:
 		k.log.Warn("most clocks were set, or this machine was suspended; the jump does not shorten the retention of messages", "by", by.String())
+	case plan.TimeOutvoted:
+		k.log.Warn("most nodes kept another time, and this node has taken it; no message expires earlier for that", "by", by.String())
 	}
 }
 
@@ -230,6 +234,7 @@ func (k *clocks) compare() {
 	}
 	k.ahead.Store(int64(time.Since(most)))
 	k.pair.Store(len(k.now()) == 1)
+	k.outvoted.Store(k.replicas.Clock().Outvoted)
 }
 
 // Ahead returns how far this node's clock was ahead of most others at the last poll, or 0 if

@@ -26,7 +26,7 @@ func (n *Node) Health() admin.Health {
 		Node: n.config.NodeName, Version: n.version, Failure: admin.ErrorText(n.Err()),
 		Memory: n.memory.problem(), MemoryUsed: n.memory.used.Load(), MemoryLimit: n.memory.limit,
 		ConnectionsHold: n.limits.clients.Held(), ConnectionsClosed: n.limits.clients.Cuts(),
-		Clock: n.clocks.problem(), ClockAheadMS: n.clocks.Ahead().Milliseconds(),
+		Clock: n.clocks.problem(), ClockAheadMS: n.clocks.Ahead().Milliseconds(), TimeOutvoted: n.clocks.outvoted.Load(),
 	}
 	h.Waiting, _ = n.startup.waiting.Load().(string)
 	h.StoppedReplicas, h.Stopped = n.storage.stopped.List()

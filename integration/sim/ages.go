@@ -122,7 +122,8 @@ func (a *ages) setClocksFar() {
 }
 
 // setClockWrong has the clock of one node differ from all others', now or when it
-// starts again. The clocks that differed before are set right first.
+// starts again. The clocks that differed before are set right first, often so shortly before
+// that the other nodes still hold their wrong readings.
 func (a *ages) setClockWrong(down bool) {
 	w := a.w
 	for _, n := range w.nodes {
@@ -130,7 +131,11 @@ func (a *ages) setClockWrong(down bool) {
 			a.setClock(n, a.off)
 		}
 	}
-	w.after(w.between(2*clocksNoticed, 60*second), func() {
+	pause := w.between(2*clocksNoticed, 60*second)
+	if w.chance(500) {
+		pause = w.between(millisecond, second)
+	}
+	w.after(pause, func() {
 		one := w.anyNode()
 		if c, ok := w.raft.truth.Incarnation(w.anyStream().inc); ok && c.Led() && w.chance(600) {
 			one = w.node(c.Leader.Node)

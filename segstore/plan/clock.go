@@ -12,6 +12,9 @@ const (
 	// them within a hundredth of it; the rest is for reading another node's clock
 	// over a busy network.
 	ClockSlack = 1_000
+	// apartMax is how far apart the times of two nodes may be that agree. Each follows its
+	// own clock, which may be ClockSlack away from the median.
+	apartMax = 2 * ClockSlack
 	// ClocksWait is how long a node that has started waits for the clocks of
 	// members that don't answer. Until then no message is too old.
 	ClocksWait = 10_000
@@ -34,11 +37,17 @@ const (
 //
 //   - Time is what most clocks say: the median of those that are known. Where
 //     they are even in number, the time so far has the casting vote.
-//   - Time never goes back. While it is ahead of the clocks it runs at half speed
-//     until they have caught up.
+//   - Time jumps forward only when newer readings confirm the jump. The clocks are read
+//     at different moments, so one that was just corrected and one that was just set can
+//     look like a majority.
+//   - Time does not follow the clocks back. While it is ahead of them it runs at half
+//     speed until they have caught up.
+//   - If a majority of all members keeps another time, no message is too old on this node.
+//     Once newer readings confirm that, the node takes their time, even an earlier one.
 //   - Ages are measured by the steady clock, which nobody can set. A message is
 //     older than a day if its timestamp is below what the time was a day ago. So
-//     it goes when it should, whatever the clocks were set to since.
+//     it goes when it should, whatever the clocks were set to since. If the nodes kept
+//     different times a day ago, the earliest counts: that node may have stamped it.
 //   - A node that starts, or that was cut off, takes over the time, and what it was
 //     before, from one that has kept running with a majority. If there is none, the
 //     clocks of a majority count.
@@ -60,6 +69,28 @@ type Timekeeper struct {
 
 	shifts []Shift
 	drift  Shift // gathers changes that are too small for a Shift of their own
+
+	jumped   suspicion // the median clock is far ahead of the kept time
+	outvoted suspicion // a majority of all members keeps another time
+	laggards laggards
+}
+
+// A suspicion is something that the readings show, but that newer ones must confirm.
+type suspicion struct {
+	holds bool
+	since int64
+}
+
+// note records whether the readings still show it. It returns the readings that were
+// taken since they first did.
+func (s *suspicion) note(holds bool, steady int64, c *Clocks) (newer Clocks) {
+	if !s.holds {
+		s.since = steady
+	}
+	if s.holds = holds; !holds {
+		return Clocks{}
+	}
+	return c.within(steady - s.since)
 }
 
 // Shift records that the kept time gained By milliseconds on the monotonic clock, over an
@@ -83,20 +114,22 @@ const (
 	TimeTaken
 	// TimeSet: most clocks were set, or this machine was suspended.
 	TimeSet
+	// TimeOutvoted: a majority kept another time, and this node has taken it.
+	TimeOutvoted
 )
 
 // Found notes the newest record of a log that was opened.
 func (k *Timekeeper) Found(newest chunk.Timestamp) { k.newest = max(k.newest, newest) }
 
 // Look takes the current readings of all clocks. Call it about once a second. With TimeSet,
-// by is how far the majority of the clocks was moved.
+// by is how far the majority of the clocks was moved. With TimeOutvoted, it is how far the
+// kept time was moved.
 func (k *Timekeeper) Look(wall chunk.Timestamp, steady int64, c Clocks) (change TimeChange, by int64) {
 	if !k.begun {
 		k.begun, k.since, k.at, k.most, k.time = true, steady, steady, wall, wall
 	}
 	steady = max(steady, k.at)
-	known := len(c.Others) + 1
-	asked := 2*known > c.Members && c.Members > 0
+	asked := c.majority()
 	k.lone = c.Members == 1
 	if !k.settled {
 		if change = k.settle(wall, steady, &c, asked); !k.settled {
@@ -106,13 +139,14 @@ func (k *Timekeeper) Look(wall chunk.Timestamp, steady int64, c Clocks) (change 
 	if asked && !k.asked && change == TimeGoesOn && k.rejoin(steady, &c) {
 		change = TimeTaken
 	}
+	moved := k.yield(wall, steady, &c)
 	now := k.Now(steady)
-	most := k.most + chunk.Timestamp(steady-k.at) // where too few are known, they go on as they were
-	if asked {
-		most = c.most(wall, now)
-		by = int64(most-k.most) - (steady - k.at)
-	}
-	if change == TimeGoesOn && k.asked && magnitude(by) > 2*ClockSlack {
+	most := k.median(wall, steady, &c)
+	by = int64(most-k.most) - (steady - k.at)
+	switch {
+	case moved != 0:
+		change, by = TimeOutvoted, moved
+	case change == TimeGoesOn && k.asked && magnitude(by) > 2*ClockSlack:
 		change = TimeSet
 	}
 	time := max(now, most)
@@ -126,7 +160,48 @@ func (k *Timekeeper) Look(wall chunk.Timestamp, steady int64, c Clocks) (change 
 		k.adjust(s)
 	}
 	k.at, k.most, k.time, k.asked = steady, most, time, asked
+	for _, o := range c.keepers() {
+		if o.Time < time-apartMax {
+			k.laggards.add(timelineOf(&o, steady))
+		}
+	}
 	return change, by
+}
+
+// median returns what most clocks say. While too few are known, or their jump is not
+// confirmed, they go on as they were.
+func (k *Timekeeper) median(wall chunk.Timestamp, steady int64, c *Clocks) chunk.Timestamp {
+	now := k.Now(steady)
+	most := c.most(wall, now)
+	newer := k.jumped.note(c.majority() && most > now+apartMax, steady, c)
+	switch {
+	case c.majority() && !k.jumped.holds:
+		return most
+	case newer.majority() && newer.most(wall, now) > now+apartMax:
+		k.jumped.holds = false
+		return min(most, newer.most(wall, now))
+	}
+	return k.most + chunk.Timestamp(steady-k.at)
+}
+
+// yield takes the time of a majority that disagrees with this node, and returns how far that
+// moved the kept time. It does not take a time that most clocks have left behind, because
+// that majority is about to jump too.
+func (k *Timekeeper) yield(wall chunk.Timestamp, steady int64, c *Clocks) (moved int64) {
+	now := k.Now(steady)
+	newer := k.outvoted.note(c.outvote(now), steady, c)
+	if !newer.outvote(now) {
+		return 0
+	}
+	keeper := newer.keeper()
+	if c.most(wall, keeper.Time) > keeper.Time+apartMax {
+		return 0
+	}
+	if now < keeper.Time {
+		k.laggards.add(timeline{steady, now, k.shifts})
+	}
+	k.take(keeper, steady)
+	return int64(keeper.Time - now)
 }
 
 // settle starts to keep the time once enough clocks are known.
@@ -147,9 +222,9 @@ func (k *Timekeeper) settle(wall chunk.Timestamp, steady int64, c *Clocks, asked
 // take adopts another node's time and its history of shifts.
 func (k *Timekeeper) take(keeper *OtherClock, steady int64) {
 	k.settled, k.asked, k.at, k.most, k.time = true, false, steady, keeper.Time, keeper.Time
-	k.shifts, k.drift = nil, Shift{}
-	for _, s := range keeper.Shifts {
-		k.push(Shift{steady - s.From, steady - s.To, s.By})
+	k.shifts, k.drift, k.jumped, k.outvoted = nil, Shift{}, suspicion{}, suspicion{}
+	for _, s := range timelineOf(keeper, steady).shifts {
+		k.push(s)
 	}
 }
 
@@ -158,7 +233,7 @@ func (k *Timekeeper) take(keeper *OtherClock, steady int64) {
 func (k *Timekeeper) rejoin(steady int64, c *Clocks) bool {
 	now := k.Now(steady)
 	keeper := c.keeper()
-	if keeper == nil || magnitude(int64(keeper.Time-now)) <= 2*ClockSlack || keeper.Alone && keeper.Time > now {
+	if keeper == nil || magnitude(int64(keeper.Time-now)) <= apartMax || keeper.Alone && keeper.Time > now {
 		return false
 	}
 	k.take(keeper, steady)
@@ -189,7 +264,7 @@ func (k *Timekeeper) Most(steady int64) (chunk.Timestamp, bool) {
 func (k *Timekeeper) Told(wall chunk.Timestamp, steady int64) OtherClock {
 	told := OtherClock{Wall: wall}
 	if k.settled {
-		told.Time, told.Slow, told.Alone = k.Now(steady), k.time > k.most, !k.asked
+		told.Time, told.Slow, told.Alone, told.Outvoted = k.Now(steady), k.time > k.most, !k.asked, k.outvoted.holds
 		for _, s := range k.shifts {
 			told.Shifts = append(told.Shifts, Shift{steady - s.From, steady - s.To, s.By})
 		}
@@ -198,9 +273,10 @@ func (k *Timekeeper) Told(wall chunk.Timestamp, steady int64) OtherClock {
 }
 
 // ForAge returns the time for a retention by age: a message expires if its timestamp is more
-// than age below it. It returns false while the time is unknown, and then nothing expires.
+// than age below it. It returns false while the time is unknown or outvoted, and then
+// nothing expires.
 func (k *Timekeeper) ForAge(age, steady int64) (chunk.Timestamp, bool) {
-	if !k.settled || k.lone && k.newest > 0 && steady-k.since < LoneWait && k.Now(k.since) > k.newest+LoneJump {
+	if !k.settled || k.outvoted.holds || k.lone && k.newest > 0 && steady-k.since < LoneWait && k.Now(k.since) > k.newest+LoneJump {
 		return 0, false
 	}
 	slack := int64(ClockSlack)
@@ -212,16 +288,8 @@ func (k *Timekeeper) ForAge(age, steady int64) (chunk.Timestamp, bool) {
 
 // before returns what the time was so many milliseconds ago.
 func (k *Timekeeper) before(steady, ago int64) chunk.Timestamp {
-	at, time := steady-ago, int64(k.Now(steady))-ago
-	for _, s := range k.shifts {
-		switch {
-		case at < s.From:
-			time -= s.By
-		case at < s.To:
-			time -= s.By * (s.To - at) / (s.To - s.From)
-		}
-	}
-	return chunk.Timestamp(time)
+	own := timeline{steady, k.Now(steady), k.shifts}
+	return k.laggards.earliest(steady-ago, own.at(steady-ago))
 }
 
 // adjust sums up the small corrections that follow the clocks, and records them once they

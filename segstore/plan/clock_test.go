@@ -39,6 +39,9 @@ func keeps(wall, time int64) OtherClock {
 
 func alone(o OtherClock) OtherClock { o.Alone = true; return o }
 
+// read is a reading that was taken so many milliseconds ago.
+func read(ago int64, o OtherClock) OtherClock { o.Age = ago; return o }
+
 func others(list ...OtherClock) []OtherClock { return list }
 
 func TestTimekeeper(t *testing.T) {
@@ -121,6 +124,33 @@ func TestTimekeeper(t *testing.T) {
 			{hour + second, hour + second, 3, others(alone(keeps(hour+second, 2*hour))), hour + second, TimeGoesOn, true},
 			{hour + 2*second, hour + 2*second, 3, nil, hour + 2*second, TimeGoesOn, true},
 			{hour + 3*second, hour / 2, 3, others(alone(keeps(hour/2, hour/2))), hour / 2, TimeTaken, true},
+		}},
+		{"a clock that was just corrected and one that was just set are no majority", 0, []clockLook{
+			{0, 0, 3, others(says(0), says(2*hour)), 0, TimeBegins, true},
+			{second, 2*hour + second, 3, others(read(500, says(second)), read(500, says(2*hour+second))), second, TimeGoesOn, true},
+			{2 * second, 2*hour + 2*second, 3, others(read(500, says(2*second)), read(1500, says(2*hour+2*second))), 2 * second, TimeGoesOn, true},
+			{3 * second, 2*hour + 3*second, 3, others(read(500, says(3*second)), read(500, says(3*second))), 3 * second, TimeGoesOn, true},
+		}},
+		{"newer readings confirm that most clocks were set", 0, []clockLook{
+			{0, 0, 3, others(says(0), says(0)), 0, TimeBegins, true},
+			{second, hour, 3, others(read(500, says(hour)), read(500, says(hour))), second, TimeGoesOn, true},
+			{2 * second, hour + second, 3, others(read(500, says(hour+second)), read(1500, says(hour+second))), hour + second, TimeSet, true},
+		}},
+		{"a node that alone saw most clocks ahead takes the time of the others", 0, []clockLook{
+			{0, 0, 3, others(keeps(0, 0), keeps(0, 0)), 0, TimeTaken, true},
+			{second, 2 * hour, 3, others(keeps(second, second), keeps(2*hour, second)), 2 * hour, TimeSet, true},
+			{2 * second, 2 * second, 3, others(read(500, keeps(2*second, 2*second)), read(500, keeps(2*second, 2*second))), 2*hour + second, TimeSet, false},
+			{3 * second, 3 * second, 3, others(read(500, keeps(3*second, 3*second)), read(500, keeps(3*second, 3*second))), 3 * second, TimeOutvoted, true},
+		}},
+		{"a node that alone missed it takes the time of the others", 0, []clockLook{
+			{0, 0, 3, others(keeps(0, 0), keeps(0, 0)), 0, TimeTaken, true},
+			{second, second, 3, others(keeps(second, 2*hour), keeps(second, 2*hour)), 2 * hour, TimeOutvoted, true},
+		}},
+		{"the first node to follow the clocks waits for the others", 0, []clockLook{
+			{0, 0, 3, others(keeps(0, 0), keeps(0, 0)), 0, TimeTaken, true},
+			{second, hour, 3, others(keeps(hour, second), keeps(hour, second)), hour, TimeSet, true},
+			{2 * second, hour + second, 3, others(keeps(hour+second, 2*second), keeps(hour+second, 2*second)), hour + second, TimeGoesOn, false},
+			{3 * second, hour + 2*second, 3, others(keeps(hour+2*second, hour+2*second), keeps(hour+2*second, 3*second)), hour + 2*second, TimeGoesOn, true},
 		}},
 		{"a machine was suspended, and its steady clock with it", 0, []clockLook{
 			{0, 0, 3, others(says(0), says(0)), 0, TimeBegins, true},

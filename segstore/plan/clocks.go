@@ -26,11 +26,17 @@ type OtherClock struct {
 	Slow   bool            `json:"slow,omitempty"`
 	Alone  bool            `json:"alone,omitempty"`
 	Shifts []Shift         `json:"shifts,omitempty"`
+
+	// Outvoted means that a majority keeps another time. It is for the node's own health.
+	Outvoted bool `json:"-"`
+	// Age is how many milliseconds ago the node said all this.
+	Age int64 `json:"-"`
 }
 
 // After returns what the node would say so many milliseconds later.
 func (o OtherClock) After(passed int64) OtherClock {
 	o.Wall += chunk.Timestamp(passed)
+	o.Age += passed
 	switch {
 	case o.Time == 0:
 	case o.Slow:
@@ -44,6 +50,30 @@ func (o OtherClock) After(passed int64) OtherClock {
 		o.Shifts[i].To += passed
 	}
 	return o
+}
+
+// majority reports whether the clocks of a majority are known, with this node's own.
+func (c *Clocks) majority() bool { return c.Members > 0 && 2*(len(c.Others)+1) > c.Members }
+
+// within returns the readings that are at most so many milliseconds old.
+func (c *Clocks) within(age int64) Clocks {
+	return Clocks{c.Members, slices.DeleteFunc(slices.Clone(c.Others), func(o OtherClock) bool { return o.Age > age })}
+}
+
+// keepers returns the nodes that keep a time and can read the clocks of a majority.
+func (c *Clocks) keepers() []OtherClock {
+	return slices.DeleteFunc(slices.Clone(c.Others), func(o OtherClock) bool { return o.Time == 0 || o.Alone })
+}
+
+// outvote reports whether a majority of all members keeps another time than now.
+func (c *Clocks) outvote(now chunk.Timestamp) bool {
+	against := 0
+	for _, o := range c.keepers() {
+		if magnitude(int64(o.Time-now)) > apartMax {
+			against++
+		}
+	}
+	return 2*against > c.Members
 }
 
 // most returns what most clocks say: the median. If their number is even, casting decides
@@ -69,23 +99,13 @@ func (c *Clocks) most(wall, casting chunk.Timestamp) chunk.Timestamp {
 // keeper returns the node to take the time from, nil if none has kept it. It prefers nodes
 // that can read the clocks of a majority.
 func (c *Clocks) keeper() *OtherClock {
-	var linked, alone []*OtherClock
-	for i := range c.Others {
-		switch o := &c.Others[i]; {
-		case o.Time == 0:
-		case o.Alone:
-			alone = append(alone, o)
-		default:
-			linked = append(linked, o)
-		}
-	}
-	all := linked
+	all := c.keepers()
 	if len(all) == 0 {
-		all = alone
+		all = slices.DeleteFunc(slices.Clone(c.Others), func(o OtherClock) bool { return o.Time == 0 })
 	}
 	if len(all) == 0 {
 		return nil
 	}
-	slices.SortFunc(all, func(a, b *OtherClock) int { return cmp.Compare(a.Time, b.Time) })
-	return all[(len(all)-1)/2]
+	slices.SortFunc(all, func(a, b OtherClock) int { return cmp.Compare(a.Time, b.Time) })
+	return &all[(len(all)-1)/2]
 }

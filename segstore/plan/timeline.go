@@ -1,0 +1,71 @@
+package plan
+
+import (
+	"slices"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// A timeline is a node's kept time at a reading of this node's monotonic clock, and the shifts
+// that led to it.
+type timeline struct {
+	steady int64
+	time   chunk.Timestamp
+	shifts []Shift
+}
+
+// timelineOf returns the timeline that another node told, up to the moment at which it did.
+func timelineOf(o *OtherClock, steady int64) timeline {
+	t := timeline{steady: steady - o.Age, time: o.After(-o.Age).Time}
+	for _, s := range o.Shifts {
+		t.shifts = append(t.shifts, Shift{steady - s.From, steady - s.To, s.By})
+	}
+	return t
+}
+
+// at returns what the time was at an earlier reading of the monotonic clock.
+func (t timeline) at(steady int64) chunk.Timestamp {
+	time := int64(t.time) - (t.steady - steady)
+	for _, s := range t.shifts {
+		switch {
+		case steady < s.From:
+			time -= s.By
+		case steady < s.To:
+			time -= s.By * (s.To - steady) / (s.To - s.From)
+		}
+	}
+	return chunk.Timestamp(time)
+}
+
+// covers reports whether t lasts as long as o, and is not later than o at its end.
+func (t timeline) covers(o timeline) bool {
+	return t.steady >= o.steady && t.at(o.steady) <= o.time+ClockSlack
+}
+
+// laggards are the timelines of nodes that were seen with an earlier time than this node's.
+// Messages that such a node stamped look older than they are.
+type laggards []timeline
+
+// laggardsMax bounds the timelines. Each jump of the clocks leaves about one, and the oldest
+// protects only the messages of the seconds around its jump.
+const laggardsMax = shiftsMax
+
+func (l *laggards) add(t timeline) {
+	if slices.ContainsFunc(*l, func(o timeline) bool { return o.covers(t) }) {
+		return
+	}
+	*l = append(slices.DeleteFunc(*l, t.covers), t)
+	if len(*l) > laggardsMax {
+		*l = slices.Delete(*l, 0, 1)
+	}
+}
+
+// earliest returns the earliest time that any node kept at a moment, if this node kept own.
+func (l laggards) earliest(steady int64, own chunk.Timestamp) chunk.Timestamp {
+	for _, t := range l {
+		if steady < t.steady {
+			own = min(own, t.at(steady))
+		}
+	}
+	return own
+}
