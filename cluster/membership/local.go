@@ -31,6 +31,8 @@ type Config struct {
 	// Users are created if this node founds the cluster.
 	Users []catalog.User
 	Joins Joins
+	// ReplaceAfter is how long a node must be gone before its vote moves, or 0 for never.
+	ReplaceAfter time.Duration
 
 	Network   Network // nil for a node that stays alone
 	Identity  *identity.Store

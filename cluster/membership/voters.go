@@ -12,9 +12,6 @@ import (
 )
 
 const (
-	// votersMax bounds raft's voters, because each one slows every change down. Further nodes
-	// receive the log without voting.
-	votersMax = 5
 	// votersCheckEvery is how often the voters are checked without a known reason.
 	votersCheckEvery = time.Second
 	// promoteLagMax is the number of entries that a node may lack when it becomes a voter.
@@ -29,12 +26,17 @@ func (m *Members) Wake() { m.wake.Notify() }
 // Run keeps raft's servers equal to the catalog's nodes while this node leads. It makes one
 // change at a time, and decides each from the current state.
 func (m *Members) Run(ctx context.Context) {
+	goneSince := map[protocol.NodeID]time.Time{} // counts from this term on, as for replicas
 	for tick := time.Tick(votersCheckEvery); ; {
+		away := m.c.Presence.Away(goneSince, time.Now())
+		lost := func(n protocol.NodeID) bool {
+			return m.c.ReplaceAfter > 0 && away[n] >= m.c.ReplaceAfter.Milliseconds()
+		}
 		m.FinishRemovals(ctx)
 		if err := m.raiseVersion(ctx); err != nil {
 			m.c.Log.Debug("the cluster does not use the members' new version yet; it will be tried again", "error", err)
 		}
-		for m.changeVoter(ctx) {
+		for m.changeVoter(ctx, lost) {
 			// until nothing is left to do
 		}
 		select {
@@ -58,12 +60,13 @@ const (
 	keep    voterKind = iota // change nothing
 	admit                    // add the node as a non-voter
 	promote                  // make it a voter, if it has caught up
+	demote                   // take its vote away
 	dismiss                  // remove it
 	yield                    // transfer leadership to it
 )
 
 func (k voterKind) String() string {
-	return [...]string{"none", "a node is added", "a node becomes a voter", "a node is taken out", "leadership moves"}[k]
+	return [...]string{"none", "a node is added", "a node becomes a voter", "a node loses its vote", "a node is taken out", "leadership moves"}[k]
 }
 
 func (change voterChange) apply(r *raft.Raft) error {
@@ -73,6 +76,8 @@ func (change voterChange) apply(r *raft.Raft) error {
 		return r.AddNonvoter(id, addr, 0, changeTimeout).Error()
 	case promote:
 		return r.AddVoter(id, addr, 0, changeTimeout).Error()
+	case demote:
+		return r.DemoteVoter(id, 0, changeTimeout).Error()
 	case dismiss:
 		return r.RemoveServer(id, 0, changeTimeout).Error()
 	case yield:
@@ -81,15 +86,14 @@ func (change voterChange) apply(r *raft.Raft) error {
 	return nil
 }
 
-// nextVoterChange decides the next change of raft's servers.
-func nextVoterChange(servers []raft.Server, view *catalog.State, self protocol.NodeID, up func(protocol.NodeID) bool) voterChange {
-	var voting int
+// nextVoterChange decides the next change of raft's servers. lost tells whether a node has been
+// gone for so long that its vote should move.
+func nextVoterChange(servers []raft.Server, view *catalog.State, self protocol.NodeID, up, lost func(protocol.NodeID) bool) voterChange {
+	var ids []protocol.NodeID
 	in := make(map[protocol.NodeID]raft.ServerSuffrage)
 	for _, s := range servers {
 		in[protocol.NodeID(s.ID)] = s.Suffrage
-		if s.Suffrage == raft.Voter {
-			voting++
-		}
+		ids = append(ids, protocol.NodeID(s.ID))
 	}
 	there := func(id protocol.NodeID) bool { return id == self || up(id) }
 	heir := func() (protocol.NodeID, bool) {
@@ -121,12 +125,9 @@ func nextVoterChange(servers []raft.Server, view *catalog.State, self protocol.N
 			return voterChange{admit, n.ID}
 		}
 	}
-	if voting < votersMax {
-		for n := range view.Nodes() {
-			if s, ok := in[n.ID]; ok && s != raft.Voter && up(n.ID) && !n.Leaving {
-				return voterChange{promote, n.ID}
-			}
-		}
+	e := electorate{view: view, self: self, voters: votersOf(servers), servers: ids, up: there, lost: lost}
+	if change := e.next(); change.kind != keep {
+		return change
 	}
 	if me, ok := view.Node(self); ok && me.Draining {
 		if to, ok := heir(); ok {
@@ -137,12 +138,12 @@ func nextVoterChange(servers []raft.Server, view *catalog.State, self protocol.N
 }
 
 // changeVoter makes one change, and tells whether another one may follow at once.
-func (m *Members) changeVoter(ctx context.Context) bool {
+func (m *Members) changeVoter(ctx context.Context, lost func(protocol.NodeID) bool) bool {
 	if ctx.Err() != nil || m.c.Raft.Err() != nil || !m.c.Raft.Leads() || m.c.Raft.View().Version() == 0 {
 		return false
 	}
 	var err error
-	change := nextVoterChange(m.servers(), m.c.Raft.View(), m.c.Node, m.c.Presence.Linked)
+	change := nextVoterChange(m.servers(), m.c.Raft.View(), m.c.Node, m.c.Presence.Linked, lost)
 	switch {
 	case change.kind == keep, change.kind == promote && !m.caughtUp(ctx, change.node):
 		return false

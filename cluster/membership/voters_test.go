@@ -34,7 +34,7 @@ func TestNextVoterChange_dismissesNobodyWhoIsNeeded(t *testing.T) {
 	} {
 		servers := []raft.Server{{ID: "n1"}, {ID: "n2"}, {ID: "n3", Suffrage: row.third}}
 		up := func(n protocol.NodeID) bool { return slices.Contains(row.linked, n) }
-		if got := nextVoterChange(servers, view, "n1", up); got != row.want {
+		if got := nextVoterChange(servers, view, "n1", up, func(protocol.NodeID) bool { return false }); got != row.want {
 			t.Errorf("%s: %v %s, want %v %s", row.name, got.kind, got.node, row.want.kind, row.want.node)
 		}
 	}

@@ -1,0 +1,102 @@
+package membership
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication/protocol"
+)
+
+const (
+	// votersMax bounds raft's voters, because each one slows every change down. Further nodes
+	// receive the log without voting.
+	votersMax = 5
+	// votersMin voters can do without one of them. No vote is taken away below that number.
+	votersMin = 3
+)
+
+// electorate decides which of raft's servers vote.
+type electorate struct {
+	view     *catalog.State
+	self     protocol.NodeID
+	voters   []protocol.NodeID
+	servers  []protocol.NodeID // with and without a vote
+	up, lost func(protocol.NodeID) bool
+}
+
+// next returns the change that brings the voters closer to the wanted ones. A lost voter goes
+// first, which never costs a majority. A live one goes last, when its successor votes.
+func (e *electorate) next() voterChange {
+	if i := slices.IndexFunc(e.voters, e.isLost); i >= 0 && len(e.voters) > votersMin {
+		return voterChange{demote, e.voters[i]}
+	}
+	wanted := e.wanted()
+	for _, id := range wanted {
+		if !slices.Contains(e.voters, id) {
+			return voterChange{promote, id}
+		}
+	}
+	if len(wanted) < votersMin || slices.ContainsFunc(wanted, func(id protocol.NodeID) bool { return !e.up(id) }) {
+		return voterChange{}
+	}
+	for _, id := range e.voters {
+		if id != e.self && !slices.Contains(wanted, id) && catalog.MajorityWithout(e.voters, id, e.up) == nil {
+			return voterChange{demote, id}
+		}
+	}
+	return voterChange{}
+}
+
+// current tells whether all members run a release that moves votes. An older leader would move
+// them back.
+func (e *electorate) current() bool { return e.view.Agreed() >= catalog.Release03 }
+
+func (e *electorate) isLost(id protocol.NodeID) bool { return e.current() && !e.up(id) && e.lost(id) }
+
+// wanted chooses up to votersMax nodes, taking the racks in turn and present voters first. It
+// chooses fewer if only that lets a majority survive the loss of any rack.
+func (e *electorate) wanted() []protocol.NodeID {
+	pool := e.eligible()
+	var chosen []protocol.NodeID
+	inRack, fullest, safe := map[string]int{}, 0, 0
+	for len(pool) > 0 && len(chosen) < votersMax {
+		n := slices.MinFunc(pool, func(a, b *catalog.Node) int {
+			return cmp.Or(cmp.Compare(inRack[a.Rack], inRack[b.Rack]), cmp.Compare(e.claim(a.ID), e.claim(b.ID)))
+		})
+		pool = slices.DeleteFunc(pool, func(other *catalog.Node) bool { return other == n })
+		chosen = append(chosen, n.ID)
+		if n.Rack != "" && e.current() {
+			inRack[n.Rack]++
+			fullest = max(fullest, inRack[n.Rack])
+		}
+		if len(chosen) >= votersMin && 2*fullest < len(chosen) {
+			safe = len(chosen)
+		}
+	}
+	return chosen[:cmp.Or(safe, len(chosen))]
+}
+
+// eligible returns the members that may keep a vote or get one.
+func (e *electorate) eligible() (nodes []*catalog.Node) {
+	for n := range e.view.Nodes() {
+		keeps := slices.Contains(e.voters, n.ID) && !e.isLost(n.ID)
+		if keeps || slices.Contains(e.servers, n.ID) && e.up(n.ID) && !n.Leaving {
+			nodes = append(nodes, n)
+		}
+	}
+	return nodes
+}
+
+// claim ranks the nodes of equally full racks. Lower is better.
+func (e *electorate) claim(id protocol.NodeID) int {
+	switch {
+	case id == e.self:
+		return 0
+	case !slices.Contains(e.voters, id):
+		return 3
+	case e.up(id):
+		return 1
+	}
+	return 2
+}
