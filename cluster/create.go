@@ -23,6 +23,9 @@ type CreateStream struct {
 	Incarnation chunk.Incarnation
 	// Origin is set for a restore. The caller must check that all members know it.
 	Origin catalog.Origin `json:",omitzero"`
+	// Copies, if set, is the wanted number of replicas in place of the declared one. The caller
+	// must check that all members know it.
+	Copies int `json:",omitempty"`
 }
 
 // CreateStream creates a stream and waits for its leader. A stream that gets no leader before ctx

@@ -223,14 +223,14 @@ func (c *creator) answer(ctx context.Context, batch []*creation) {
 // caller gets the command's more useful refusal.
 func (c *creator) place(placer *catalog.Placer, request CreateStream) (catalog.NewStream, error) {
 	place, err := placer.Place(catalog.Wanted{
-		Arguments: request.Arguments, Local: request.Local, Salt: uint64(request.Incarnation),
+		Arguments: request.Arguments, Copies: request.Copies, Local: request.Local, Salt: uint64(request.Incarnation),
 	})
 	if _, taken := c.raft.View().Stream(request.VHost, request.Name); err != nil && !taken {
 		return catalog.NewStream{}, err
 	}
 	return catalog.NewStream{
 		VHost: request.VHost, Name: request.Name, Arguments: request.Arguments, Creator: request.Creator,
-		Incarnation: request.Incarnation, Replicas: place.Replicas, Preferred: place.Leader, Origin: request.Origin,
+		Incarnation: request.Incarnation, Replicas: place.Replicas, Preferred: place.Leader, Origin: request.Origin, Copies: request.Copies,
 	}, nil
 }
 

@@ -57,6 +57,9 @@ type Config struct {
 	GroupPatience time.Duration
 	// BalanceDelay is how long the cluster must be calm before leaders are spread, or 0 for never.
 	BalanceDelay time.Duration
+	// ReplaceAfter is how long a node must be gone before its replicas and its vote go to other
+	// nodes, or 0 for never.
+	ReplaceAfter time.Duration
 	// UndeleteWindow is how long the streams that are deleted through this node are kept.
 	UndeleteWindow time.Duration
 	Log            hclog.Logger // nil logs nothing
@@ -136,10 +139,11 @@ func assemble(config Config, id identity.Identity, addresses *identity.AddressBo
 	c.identity = identity.NewStore(config.Dir, id, c.raft.CheckDir)
 	c.coordinator = coordinator.New(c.raft, c.presence, config.Fencer, c.log)
 	c.coordinator.BalanceDelay, c.coordinator.LowDisks = config.BalanceDelay, c.Low
+	c.coordinator.ReplaceAfter = config.ReplaceAfter
 	c.resignations = coordinator.NewResignations(c.coordinator)
 	c.awaitLeaders = metaraft.RegisterAction(c.raft, metaraft.MethodAwait, c.coordinator.AwaitAll)
 	c.local, c.members = membership.New(membership.Config{
-		Dir: config.Dir, Node: c.node, Streams: config.Streams, Users: config.Users, Joins: config.Joins,
+		Dir: config.Dir, Node: c.node, Streams: config.Streams, Users: config.Users, Joins: config.Joins, ReplaceAfter: config.ReplaceAfter,
 		Endpoints: config.Endpoints, Rack: config.Rack, Version: catalog.Announce(config.Version),
 		Network: config.Network, Identity: c.identity, Addresses: addresses, Presence: c.presence, Raft: c.raft, Log: c.log,
 		Waiting: config.Waiting, Admitted: c.coordinator.Restarted, Forgotten: c.coordinator.PresenceChanged,

@@ -2,7 +2,9 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication/protocol"
@@ -41,6 +43,20 @@ func (c *Cluster) MoveReplica(ctx context.Context, stream chunk.Incarnation, fro
 	})
 }
 
+// countsMax bounds one command of WantCopies, because raft holds several copies of an entry in memory.
+const countsMax = 16_384
+
+// WantCopies sets how many replicas streams should have. The coordinator then adds and removes
+// replicas. A stream that was deleted meanwhile is no error.
+func (c *Cluster) WantCopies(ctx context.Context, counts []catalog.Count) error {
+	for part := range slices.Chunk(counts, countsMax) {
+		if err := c.raft.Do(ctx, &catalog.WantCopies{Streams: part}); err != nil && !errors.Is(err, catalog.ErrStreamMissing) {
+			return err
+		}
+	}
+	return nil
+}
+
 func (c *Cluster) withStream(i chunk.Incarnation, do func(*catalog.State, *catalog.Stream) error) error {
 	view := c.View()
 	s, ok := view.Incarnation(i)
@@ -77,11 +93,7 @@ func (c *Cluster) Balance(ctx context.Context, all, dry bool) (Balance, error) {
 		return b, nil
 	}
 	if len(b.Replicas) > 0 {
-		body := &catalog.AddReplicas{}
-		for _, m := range b.Replicas {
-			body.Replicas = append(body.Replicas, catalog.Added{Stream: m.Stream, Node: m.To, Instead: m.From})
-		}
-		if _, err := c.Propose(ctx, body); err != nil { // a refused move is outdated, which is no error
+		if _, err := c.Propose(ctx, view.MoveReplicas(b.Replicas)); err != nil { // a refused move is outdated, which is no error
 			return b, err
 		}
 	}

@@ -14,11 +14,10 @@ type Move struct {
 	From, To protocol.NodeID
 }
 
-// BalanceLeaders returns transfers that even out the leaders. Afterwards no leader could
-// move to a node that leads at least two streams fewer. Nodes that are down or draining
-// receive none.
+// BalanceLeaders returns transfers that even out the leaders, within each super stream and
+// over all streams. Nodes that are down or draining receive none.
 func BalanceLeaders(s *State, up func(protocol.NodeID) bool) []Transfer {
-	leaders := make(map[protocol.NodeID]int)
+	leaders := NewLeaderCounts(s)
 	fit := make(map[protocol.NodeID]bool)
 	for n := range s.Nodes() {
 		fit[n.ID] = up(n.ID) && !n.Draining
@@ -27,17 +26,16 @@ func BalanceLeaders(s *State, up func(protocol.NodeID) bool) []Transfer {
 	at := make([]protocol.NodeID, len(streams)) // where each leader is, or is to be
 	for i, stream := range streams {
 		at[i] = stream.Leader.Node
-		leaders[at[i]]++
+		leaders.Add(stream, at[i])
 	}
 	for moved := true; moved; {
 		moved = false
 		for i, stream := range streams {
 			to := least(stream, at[i], leaders, fit)
-			if leaders[to]+1 >= leaders[at[i]] && fit[at[i]] || to == at[i] {
+			if to == at[i] || fit[at[i]] && leaders.Gain(stream, at[i], to) <= 0 {
 				continue
 			}
-			leaders[at[i]]--
-			leaders[to]++
+			leaders.Move(stream, at[i], to)
 			at[i], moved = to, true
 		}
 	}
@@ -50,23 +48,23 @@ func BalanceLeaders(s *State, up func(protocol.NodeID) bool) []Transfer {
 	return transfers
 }
 
-// least returns the eligible node with the fewest leaders, or at if none is better.
-func least(s *Stream, at protocol.NodeID, leaders map[protocol.NodeID]int, fit map[protocol.NodeID]bool) protocol.NodeID {
+// least returns the eligible node to which a leader would best move, or at if there is none.
+func least(s *Stream, at protocol.NodeID, leaders LeaderCounts, fit map[protocol.NodeID]bool) protocol.NodeID {
 	best := at
 	for _, r := range s.Replicas {
 		if !fit[r.Node] || s.transferable(r.Node) != nil || r.Node == at {
 			continue
 		}
-		if best == at && !fit[at] || leaders[r.Node] < leaders[best] {
+		if best == at || leaders.Gain(s, at, r.Node) > leaders.Gain(s, at, best) {
 			best = r.Node
 		}
 	}
 	return best
 }
 
-// BalanceReplicas returns moves from nodes with many replicas to nodes with few, at most
-// one for each stream. No move makes more replicas of a stream share a rack. Streams with
-// a joining or leaving replica are skipped.
+// BalanceReplicas returns moves out of racks that a stream has several replicas in, and from
+// nodes with many replicas to nodes with few, at most one for each stream. No move makes more
+// replicas of a stream share a rack. Streams with a joining or leaving replica are skipped.
 func BalanceReplicas(s *State, up func(protocol.NodeID) bool) []Move {
 	held := make(map[protocol.NodeID]int)
 	nodes := make(map[protocol.NodeID]*Node)
@@ -96,6 +94,7 @@ func (s *Stream) stable() bool {
 
 // bestMove returns the stream's move that improves the balance most, if any does.
 func bestMove(s *Stream, nodes map[protocol.NodeID]*Node, fit []*Node, held map[protocol.NodeID]int) (Move, bool) {
+	const rackWeight = 2 * streamsMax // outweighs any difference between two nodes
 	best, gain := Move{}, 1
 	for _, r := range s.Replicas {
 		var others []*Node
@@ -109,7 +108,11 @@ func bestMove(s *Stream, nodes map[protocol.NodeID]*Node, fit []*Node, held map[
 			if from == nil || s.replica(to.ID) >= 0 || sharing(to, others) > sharing(from, others) {
 				continue
 			}
-			if g := held[r.Node] - held[to.ID]; g > gain {
+			g := held[r.Node] - held[to.ID]
+			if to.Rack != "" {
+				g += (sharing(from, others) - sharing(to, others)) * rackWeight
+			}
+			if g > gain {
 				best, gain = Move{s.Incarnation, r.Node, to.ID}, g
 			}
 		}

@@ -149,6 +149,7 @@ func init() { // the registration table
 	enterSince[UndeleteStreams](Release02)
 	enterSince[ExpireDeleted](Release02)
 	enterSince[LoseCopies](Release02)
+	enterSince[WantCopies](Release03)
 }
 
 // Encode writes the command as JSON.

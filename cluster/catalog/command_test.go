@@ -57,7 +57,7 @@ func story() []Body {
 		&CreateStreams{Streams: []NewStream{full, plain}},
 		&AssignLeaders{Leaders: []Assign{{full.Incarnation, 1, "n2", 12345678901234567890, 1}}},
 		&AddReplicas{Replicas: []Added{{Stream: full.Incarnation, Node: "n3"}}},
-		&RetireReplicas{Replicas: []Retired{{full.Incarnation, "n1", false}, {full.Incarnation, "n2", true}}},
+		&RetireReplicas{Replicas: []Retired{{Stream: full.Incarnation, Node: "n1", Stay: false}, {Stream: full.Incarnation, Node: "n2", Stay: true}}},
 		&ClearReplicas{Replicas: []Cleared{{full.Incarnation, "n3", 2, 1}}},
 		&ChangeVoters{[]VoterChange{{full.Incarnation, 1, 3, "n3", 2, true}}},
 		&ChangeVoters{[]VoterChange{{full.Incarnation, 1, 4, "n1", 0, false}}},
@@ -104,6 +104,8 @@ func story() []Body {
 		&ExpireDeleted{[]Expiry{{Deletion{part.Incarnation, 1}, 5000}}},
 		&LoseCopies{"n4", []Deletion{{part.Incarnation, 1}}},
 		&UndeleteStreams{Streams: []Deletion{{part.Incarnation, 1}}, As: part.Name},
+		&WantCopies{[]Count{{part.Incarnation, 2}}},
+		&AddReplicas{[]Added{{Stream: part.Incarnation, Node: "n2", Automatic: true}}},
 	}
 }
 

@@ -45,7 +45,7 @@ func (d *decider) wanted(s *Stream) protocol.NodeID {
 func (d *decider) move(s *Stream) {
 	stay := 0 // replicas that neither leave nor are on a node that does
 	for _, r := range s.Replicas {
-		if !r.Leaving && !d.leaving(r.Node) {
+		if !r.Leaving && !d.state.leaving(r.Node) {
 			stay++
 		}
 	}
@@ -55,29 +55,25 @@ func (d *decider) move(s *Stream) {
 			if !r.Voter && s.Leader.Node != r.Node {
 				d.steps.Removed = append(d.steps.Removed, Removed{s.Incarnation, r.Node, r.Registration})
 			}
-		case d.leaving(r.Node):
+		case d.state.leaving(r.Node):
 			d.replace(s, r.Node, stay)
 			return // one after the other: each changes what the next one finds
 		}
 	}
 }
 
-func (d *decider) leaving(id protocol.NodeID) bool {
-	n, ok := d.state.Node(id)
-	return ok && n.Leaving
-}
-
 // replace finds a new node for the replica on a leaving node. If there is none, it retires
-// the replica anyway, as long as others remain.
+// the replica anyway, as long as others remain. Reconcile adds one when a node comes.
 func (d *decider) replace(s *Stream, node protocol.NodeID, stay int) {
+	automatic := d.state.Agreed() >= Release03
 	switch to, ok := d.place(s); {
 	case to != "":
 		d.learners[to]++
-		d.steps.Added = append(d.steps.Added, Added{Stream: s.Incarnation, Node: to, Instead: node})
+		d.steps.Added = append(d.steps.Added, Added{Stream: s.Incarnation, Node: to, Instead: node, Automatic: automatic})
 	case ok:
 		d.wake(s, d.now+deferral)
 	case stay > 0:
-		d.steps.Retired = append(d.steps.Retired, Retired{Stream: s.Incarnation, Node: node})
+		d.steps.Retired = append(d.steps.Retired, Retired{Stream: s.Incarnation, Node: node, Automatic: automatic})
 	default:
 		d.steps.Stuck = append(d.steps.Stuck, Stuck{s, fmt.Sprintf(
 			"the only replica is on node %s, which is to leave, and no other node can hold it", node)})

@@ -14,6 +14,8 @@ const replicasDefault = 3
 // Wanted holds the inputs for placing a new stream.
 type Wanted struct {
 	Arguments Arguments
+	// Copies, if set, is the number of replicas in place of the one in Arguments.
+	Copies int
 	// Local is the node that the creating client is connected to.
 	Local protocol.NodeID
 	// Salt spreads ties; any number that differs between streams.
@@ -52,11 +54,7 @@ func NewPlacer(s *State, up func(protocol.NodeID) bool) *Placer {
 // few replicas; the client's node is among them if the leader should be local.
 // Without a majority that runs it is ErrNotEnoughNodes.
 func (p *Placer) Place(w Wanted) (Placement, error) {
-	want := replicasDefault
-	if n := w.Arguments.InitialClusterSize; n.Given {
-		want = int(min(n.Value, int64(len(p.nodes))))
-	}
-	want = min(want, len(p.nodes))
+	want := min(cmp.Or(w.Copies, w.Arguments.Copies()), len(p.nodes))
 	local := protocol.NodeID("")
 	if w.Arguments.Locator() == ClientLocal {
 		local = w.Local

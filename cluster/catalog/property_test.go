@@ -58,6 +58,7 @@ func (g *generator) body(s *State) Body {
 	}
 	st := g.pick(s)
 	r := g.replica(st)
+	automatic := s.Agreed() >= Release03 && g.n%2 == 0
 	switch g.IntN(24) {
 	case 0, 1, 2:
 		return &CreateStreams{Streams: []NewStream{g.newStream(), g.newStream()}}
@@ -73,9 +74,12 @@ func (g *generator) body(s *State) Body {
 	case 9:
 		return &RegisterReplicas{Node: r.Node, Streams: []Registered{{st.Incarnation, r.Registration}}}
 	case 10, 11:
+		if automatic && g.n%3 == 0 {
+			return &WantCopies{[]Count{{st.Incarnation, g.n % 5}}}
+		}
 		return &ClearReplicas{Replicas: []Cleared{{st.Incarnation, r.Node, r.Registration, st.Epoch}}}
 	case 12:
-		return &AddReplicas{Replicas: []Added{{Stream: st.Incarnation, Node: g.node()}}}
+		return &AddReplicas{Replicas: []Added{{Stream: st.Incarnation, Node: g.node(), Automatic: automatic}}}
 	case 13:
 		return []Body{
 			&ChangeVoters{[]VoterChange{{st.Incarnation, st.Epoch, st.ConfigVersion, r.Node, r.Registration, !r.Voter}}},
@@ -84,7 +88,7 @@ func (g *generator) body(s *State) Body {
 	case 14:
 		return []Body{
 			&RemoveReplicas{[]Removed{{st.Incarnation, r.Node, r.Registration}}},
-			&RetireReplicas{[]Retired{{st.Incarnation, r.Node, g.IntN(3) == 0}}},
+			&RetireReplicas{[]Retired{{st.Incarnation, r.Node, g.IntN(3) == 0, automatic}}},
 		}[g.IntN(2)]
 	case 15:
 		return []Body{

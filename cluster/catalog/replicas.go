@@ -105,6 +105,9 @@ type Added struct {
 	Node   protocol.NodeID   `json:"node"`
 	// Instead, if set, is the node whose replica the new one replaces.
 	Instead protocol.NodeID `json:"instead,omitempty"`
+	// Automatic means that the cluster has chosen the node. Stream.Copies then stays as it is,
+	// and the stream gets no more replicas than it wants.
+	Automatic bool `json:"automatic,omitempty" since:"4"`
 }
 
 // AddReplicas adds learners. A learner receives chunks, but counts towards no majority
@@ -121,28 +124,46 @@ func (c *AddReplicas) apply(e *edit) []Outcome {
 	out := make([]Outcome, len(c.Replicas))
 	for i, a := range c.Replicas {
 		s, r := e.modify(a.Stream)
-		switch {
-		case r != nil:
-		case s.replica(a.Node) >= 0:
-			r = refuse(ErrReplicaExists, "stream %q on %q", s.Name, a.Node)
-		case !e.member(a.Node):
-			r = refuse(ErrNodeMissing, "%q", a.Node)
-		case a.Instead != "":
-			r = s.makeWay(a.Instead)
+		if r == nil {
+			r = e.add(s, a)
 		}
 		if r != nil {
 			out[i].Refusal = r
 			continue
 		}
-		s.ConfigVersion++
-		s.Replicas = append(s.Replicas, Replica{
-			Node: a.Node, Aside: true, Registration: protocol.Registration(s.ConfigVersion),
-		})
-		sortReplicas(s.Replicas)
 		e.putStream(s)
-		out[i].Epoch, out[i].Registration = s.Epoch, protocol.Registration(s.ConfigVersion)
+		out[i].Epoch, out[i].Registration = s.Epoch, s.Replicas[s.replica(a.Node)].Registration
 	}
 	return out
+}
+
+func (e *edit) add(s *Stream, a Added) *Refusal {
+	before, at := s.staying(), s.replica(a.Node)
+	// A voter that was about to leave can take the place of another replica without a copy.
+	stays := at >= 0 && a.Automatic && a.Instead != "" && leavingVoter(s.Replicas[at])
+	switch {
+	case at >= 0 && !stays:
+		return refuse(ErrReplicaExists, "stream %q on %q", s.Name, a.Node)
+	case !e.member(a.Node):
+		return refuse(ErrNodeMissing, "%q", a.Node)
+	case a.Instead != "":
+		if r := s.makeWay(a.Instead); r != nil {
+			return r
+		}
+	case a.Automatic && before >= s.Copies.Wanted:
+		return refuse(ErrReplicaExists, "stream %q has the %d replicas that it wants", s.Name, s.Copies.Wanted)
+	}
+	if stays {
+		s.Replicas[at].Leaving = false
+		return nil
+	}
+	s.ConfigVersion++
+	s.Replicas = append(s.Replicas, Replica{Node: a.Node, Aside: true, Registration: protocol.Registration(s.ConfigVersion)})
+	sortReplicas(s.Replicas)
+	if !a.Automatic && !e.leaving(a.Instead) {
+		e.placedByHand(s, before)
+	}
+	return nil
 }
 
 // makeWay marks a replica that another one is to replace.
@@ -168,6 +189,12 @@ func (s *Stream) leave(at int) {
 	if s.Pinned == s.Replicas[at].Node {
 		s.Pinned = ""
 	}
+}
+
+// leaving tells whether a member is being removed.
+func (s *State) leaving(id protocol.NodeID) bool {
+	n, ok := s.Node(id)
+	return ok && n.Leaving
 }
 
 func (e *edit) member(id protocol.NodeID) bool {
@@ -265,6 +292,9 @@ type Retired struct {
 	Stream chunk.Incarnation `json:"stream"`
 	Node   protocol.NodeID   `json:"node"`
 	Stay   bool              `json:"stay,omitempty"`
+	// Automatic means that the cluster has chosen the replica. Stream.Copies then stays as it
+	// is, and a wanted voter goes only with its node.
+	Automatic bool `json:"automatic,omitempty" since:"4"`
 }
 
 // RetireReplicas marks replicas as leaving. The leaders and the coordinator do the rest:
@@ -287,16 +317,27 @@ func (c *RetireReplicas) apply(e *edit) []Outcome {
 		if s.Replicas[at].Leaving == !x.Stay {
 			continue
 		}
-		if s.Replicas[at].Leaving = false; !x.Stay {
-			s.leave(at)
-		}
-		if !slices.ContainsFunc(s.Replicas, func(r Replica) bool { return !r.Leaving }) {
-			out[i].Refusal = refuse(ErrUnsafe, "stream %q would be left without a replica; add one on another node first", s.Name)
-			continue
-		}
-		e.putStream(s)
+		out[i].Refusal = e.retire(s, at, x)
 	}
 	return out
+}
+
+func (e *edit) retire(s *Stream, at int, x Retired) *Refusal {
+	before := s.staying()
+	if s.Replicas[at].Leaving = false; !x.Stay {
+		s.leave(at)
+	}
+	switch {
+	case s.staying() == 0:
+		return refuse(ErrUnsafe, "stream %q would be left without a replica; add one on another node first", s.Name)
+	case e.leaving(x.Node):
+	case !x.Automatic:
+		e.placedByHand(s, before)
+	case s.Replicas[at].Voter && s.staying() < s.Copies.Wanted:
+		return refuse(ErrUnsafe, "stream %q wants its %d replicas", s.Name, s.Copies.Wanted)
+	}
+	e.putStream(s)
+	return nil
 }
 
 // Removed is one replica to be taken away.

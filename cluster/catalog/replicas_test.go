@@ -186,7 +186,7 @@ func TestRetireReplicas(t *testing.T) {
 	w := newWorld(t, "n1", "n2", "n3")
 	w.led("s", "n1", "n2")
 	retire := func(node protocol.NodeID, stay bool) *RetireReplicas {
-		return &RetireReplicas{Replicas: []Retired{{w.get("s").Incarnation, node, stay}}}
+		return &RetireReplicas{Replicas: []Retired{{Stream: w.get("s").Incarnation, Node: node, Stay: stay}}}
 	}
 	w.ok(retire("n2", false))
 	w.shape("s", "e1 v1 *n1 n2!")

@@ -110,7 +110,7 @@ func (shot *snapshot) state() (*State, error) {
 		e.nodes = e.nodes.put(n.ID, n)
 	}
 	for _, s := range shot.Streams {
-		if _, twice := e.streams.get(s.Incarnation); twice || len(s.Replicas) == 0 {
+		if _, twice := e.streams.get(s.Incarnation); twice || len(s.Replicas) == 0 || s.Copies.Wanted < 0 {
 			return nil, fmt.Errorf("%w: snapshot: stream %q of incarnation %s", ErrMalformed, s.Name, s.Incarnation)
 		}
 		e.putStream(s)
@@ -191,7 +191,7 @@ func diffGroups(before, after *State) []Change {
 func (s *Stream) equal(t *Stream) bool {
 	return s.VHost == t.VHost && s.Name == t.Name && s.Incarnation == t.Incarnation &&
 		s.Arguments == t.Arguments && s.Trim == t.Trim && s.Origin == t.Origin && s.Created == t.Created && s.Creator == t.Creator &&
-		s.Epoch == t.Epoch && s.Leader == t.Leader && s.ConfigVersion == t.ConfigVersion &&
+		s.Copies == t.Copies && s.Epoch == t.Epoch && s.Leader == t.Leader && s.ConfigVersion == t.ConfigVersion &&
 		s.Preferred == t.Preferred && s.Target == t.Target && s.Pinned == t.Pinned && slices.Equal(s.Replicas, t.Replicas) &&
 		(s.Declared == nil) == (t.Declared == nil) && (s.Declared == nil || *s.Declared == *t.Declared)
 }

@@ -28,6 +28,8 @@ type NewStream struct {
 	Creator   string          `json:"creator,omitempty"` // user name
 	// Origin, if set, creates the stream for a restore.
 	Origin Origin `json:"origin,omitzero" since:"3"`
+	// Copies, if set, is the wanted number of replicas in place of the declared one.
+	Copies int `json:"copies,omitempty" since:"4"`
 }
 
 // Origin describes the backup that a stream is restored from.
@@ -115,13 +117,16 @@ func (e *edit) newStream(n NewStream) (*Stream, *Refusal) {
 	if r := e.roomIn(vhost); r != nil {
 		return nil, r
 	}
+	if r := checkCopies(n.Copies); r != nil && n.Copies != 0 {
+		return nil, r
+	}
 	replicas, r := e.voters(n.Replicas)
 	if r != nil {
 		return nil, r
 	}
 	return &Stream{
 		VHost: n.VHost, Name: n.Name, Incarnation: n.Incarnation, Arguments: n.Arguments,
-		Created: e.at, Creator: n.Creator, Origin: n.Origin,
+		Created: e.at, Creator: n.Creator, Origin: n.Origin, Copies: e.copiesOf(&n),
 		Epoch: 1, Replicas: replicas, ConfigVersion: 1, Preferred: n.Preferred,
 	}, nil
 }

@@ -165,6 +165,7 @@ func (c *RaiseVersion) apply(e *edit) []Outcome {
 	}
 	e.agreed = max(e.agreed, c.To)
 	e.unbindDeleted()
+	e.inheritCopies()
 	return one(nil)
 }
 

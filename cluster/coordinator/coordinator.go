@@ -39,6 +39,10 @@ type Coordinator struct {
 	BalanceDelay time.Duration
 	LowDisks     func() map[protocol.NodeID]bool
 
+	// ReplaceAfter is how long a node must be gone before its replicas are replaced, or 0 for
+	// never. Set it before Run.
+	ReplaceAfter time.Duration
+
 	raft     *metaraft.Raft
 	presence *presence.Tracker
 	fencer   Fencer
@@ -64,6 +68,7 @@ func (c *Coordinator) Run(ctx context.Context) {
 	t := &term{
 		c: c, ctx: ctx, plan: planner.New(), start: time.Now(),
 		leaderless: map[chunk.Incarnation]*outage{}, moves: map[chunk.Incarnation]*move{},
+		reconciler: planner.Reconciler{ReplaceAfter: protocol.Tick(c.ReplaceAfter.Milliseconds()), SteadyAfter: planner.SteadyAfter},
 	}
 	defer t.calls.Wait()
 	c.setRunning(true)
@@ -77,12 +82,15 @@ func (c *Coordinator) Run(ctx context.Context) {
 	if c.BalanceDelay > 0 {
 		balance = time.Tick(time.Duration(planner.BalanceEvery) * time.Millisecond)
 	}
+	reconcile := time.Tick(time.Duration(planner.ReconcileEvery) * time.Millisecond)
 	for sweep := time.Tick(time.Duration(planner.SweepEvery) * time.Millisecond); ; {
 		select {
 		case <-c.wake:
 		case <-t.timer():
 		case <-balance:
 			c.post(t.balance) // after the events that are queued
+		case <-reconcile:
+			t.reconcile()
 		case <-sweep:
 			t.plan.Sweep(c.raft.View())
 			t.plan.Touch(c.awaited()...) // these streams may no longer exist

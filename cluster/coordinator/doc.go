@@ -1,4 +1,4 @@
-// Package coordinator answers: how does every stream get a leader?
+// Package coordinator answers: how does every stream get a leader, and its replicas?
 //
 // The coordinator runs on the raft leader. Package planner makes its decisions. This package adds
 // the loop, the timers and the calls to replicas and raft, and lets callers wait for a leader.

@@ -32,6 +32,7 @@ type term struct {
 	calls sync.WaitGroup // to replicas
 
 	plan       *planner.Planner
+	reconciler planner.Reconciler
 	leaderless map[chunk.Incarnation]*outage
 	moves      map[chunk.Incarnation]*move
 }

@@ -67,8 +67,7 @@ func (p *Planner) Balance(view *catalog.State, low map[protocol.NodeID]bool, del
 		if to == "" {
 			break
 		}
-		leaders[b.destination(movable[at])]--
-		leaders[to]++
+		leaders.Move(movable[at], b.destination(movable[at]), to)
 		b.batch, b.batchAt = append(b.batch, p.elections.BeginHandover(movable[at], to)), now
 		movable = slices.Delete(movable, at, at+1)
 	}
@@ -104,9 +103,9 @@ func (b *balancer) finishBatch(view *catalog.State, busy func(*catalog.Stream) b
 
 // examine updates the streams' histories. It returns the number of leaders on each node, and the
 // streams whose leaders may move.
-func (b *balancer) examine(view *catalog.State, delay, now protocol.Tick) (leaders map[protocol.NodeID]int, movable []*catalog.Stream) {
+func (b *balancer) examine(view *catalog.State, delay, now protocol.Tick) (leaders catalog.LeaderCounts, movable []*catalog.Stream) {
 	known := b.streams
-	b.streams, leaders = make(map[chunk.Incarnation]history, len(known)), map[protocol.NodeID]int{}
+	b.streams, leaders = make(map[chunk.Incarnation]history, len(known)), catalog.NewLeaderCounts(view)
 	for s := range view.Streams() {
 		h, ok := known[s.Incarnation]
 		if !ok {
@@ -119,7 +118,7 @@ func (b *balancer) examine(view *catalog.State, delay, now protocol.Tick) (leade
 		if now < h.countsAt {
 			continue
 		}
-		leaders[b.destination(s)]++
+		leaders.Add(s, b.destination(s))
 		if now >= h.movableAt {
 			movable = append(movable, s)
 		}
@@ -154,10 +153,9 @@ func (b *balancer) destination(s *catalog.Stream) protocol.NodeID {
 }
 
 // bestMove returns a stream's index and its next leader, or "" if no move helps. Pinned leaders
-// return to their nodes first. Any other move closes a gap of at least two leaders, so the moves
-// come to an end.
-func bestMove(streams []*catalog.Stream, leaders map[protocol.NodeID]int, fit map[protocol.NodeID]bool) (at int, to protocol.NodeID) {
-	widest := 1
+// return to their nodes first. Any other move has a gain, so the moves come to an end.
+func bestMove(streams []*catalog.Stream, leaders catalog.LeaderCounts, fit map[protocol.NodeID]bool) (at int, to protocol.NodeID) {
+	best := 0
 	for i, s := range streams {
 		if fit[s.Pinned] && s.Pinned != s.Leader.Node {
 			return i, s.Pinned
@@ -166,8 +164,8 @@ func bestMove(streams []*catalog.Stream, leaders map[protocol.NodeID]int, fit ma
 			continue
 		}
 		for _, r := range s.Replicas {
-			if gap := leaders[s.Leader.Node] - leaders[r.Node]; gap > widest && fit[r.Node] {
-				at, to, widest = i, r.Node, gap
+			if gain := leaders.Gain(s, s.Leader.Node, r.Node); gain > best && fit[r.Node] {
+				at, to, best = i, r.Node, gain
 			}
 		}
 	}

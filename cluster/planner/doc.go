@@ -7,5 +7,6 @@
 //	events, answers ──► Planner ──► Round ──► fences, installations, handovers ──► replicas
 //	                                  └─────► Commands ──► raft
 //
-// Balance adds the handovers that spread leaders evenly over the nodes.
+// Balance adds the handovers that spread leaders evenly over the nodes. A Reconciler adds the
+// commands that give each stream its wanted replicas.
 package planner

@@ -78,6 +78,8 @@ type Config struct {
 	LeadersBalance      string
 	LeadersBalanceDelay time.Duration
 	Stop                Stop
+	// ReplicasReplaceAfter is 0 if the replicas of a dead node are never replaced.
+	ReplicasReplaceAfter time.Duration
 	// NodeCert and NodeKey are the files that identify this node to other nodes. NodeCA
 	// holds the authorities that verify theirs.
 	NodeCert, NodeKey, NodeCA string
@@ -147,6 +149,7 @@ func Server() Config {
 	c.Disk = plan.DiskRule{FreeMin: 2 << 30, FreeMinPercent: 5, LowPercent: 125, FloorPercent: 25}
 	c.BootstrapExpect = 1
 	c.LeadersBalance, c.LeadersBalanceDelay = "on", time.Minute
+	c.ReplicasReplaceAfter = 30 * time.Minute
 	c.Tracking = Tracking{
 		IntervalMin: 250 * time.Millisecond, IntervalMax: 5 * time.Second, IntervalLongest: time.Minute, ShareSpan: 10 * time.Minute,
 		ControlRollBytes: segstore.ControlBytesDefault,
@@ -317,7 +320,8 @@ func (c Config) validateNumbers(bad func(key, format string, args ...any)) {
 			case none && *field < 0 || *field >= least && *field <= most:
 			case !none && *field == 0 && strings.HasPrefix(s.key, "stream."):
 			case *field == 0 && strings.HasPrefix(s.key, "stop."): // skips the step
-			case none:
+			case *field == 0 && s.key == "replicas.replace_after": // never
+			case none, s.key == "replicas.replace_after":
 				bad(s.key, "%s is not from %s to %s; 0 = none", *field, r.least, r.most)
 			default:
 				bad(s.key, "%s is not from %s to %s", *field, r.least, r.most)

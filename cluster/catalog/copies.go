@@ -1,0 +1,150 @@
+package catalog
+
+import (
+	"cmp"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// CopiesMax bounds the number of replicas that a stream can want. No cluster has so many
+// nodes, so a larger declared number means the same: one on each node.
+const CopiesMax = 1_000
+
+// Copies says which replicas a stream should have. It is zero until all nodes know Release03.
+type Copies struct {
+	// Wanted is their number. A smaller cluster keeps one on each node.
+	Wanted int `json:"wanted"`
+	// Inherited means that nobody chose Wanted: the stream had so many at the upgrade.
+	Inherited bool `json:"inherited,omitempty"`
+	// Placed means that only an operator moves the replicas between racks.
+	Placed bool `json:"placed,omitempty"`
+}
+
+// Copies returns the number of replicas that the arguments ask for.
+func (a Arguments) Copies() int {
+	if n := a.InitialClusterSize; n.Given {
+		return int(min(n.Value, CopiesMax))
+	}
+	return replicasDefault
+}
+
+// WantedCopies returns the number of replicas that the stream should have in a cluster that
+// is large enough.
+func (s *Stream) WantedCopies() int { return cmp.Or(s.Copies.Wanted, s.staying()) }
+
+// ChosenCopies is WantedCopies, except that it lifts an inherited number to the declared one.
+func (s *Stream) ChosenCopies() int {
+	if s.Copies.Inherited || s.Copies.Wanted == 0 {
+		return max(s.WantedCopies(), s.Arguments.Copies())
+	}
+	return s.Copies.Wanted
+}
+
+// staying counts the replicas that are not leaving.
+func (s *Stream) staying() (n int) {
+	for _, r := range s.Replicas {
+		if !r.Leaving {
+			n++
+		}
+	}
+	return n
+}
+
+// StayingNodes counts the members that are not being removed. No stream needs more replicas.
+func (s *State) StayingNodes() (count int) {
+	for n := range s.Nodes() {
+		if !n.Leaving {
+			count++
+		}
+	}
+	return count
+}
+
+// copiesOf returns the Copies of a new stream.
+func (e *edit) copiesOf(n *NewStream) Copies {
+	if e.Agreed() < Release03 {
+		return Copies{}
+	}
+	return Copies{Wanted: cmp.Or(n.Copies, n.Arguments.Copies())}
+}
+
+// inheritCopies runs when the version rises. Each older stream then wants the replicas that it
+// has, where it has them. So an upgrade copies nothing.
+func (e *edit) inheritCopies() {
+	if e.Agreed() < Release03 {
+		return
+	}
+	inherit := func(s Stream) *Stream {
+		s.Copies = Copies{Wanted: s.staying(), Inherited: true, Placed: true}
+		return &s
+	}
+	for _, s := range e.streams.all() {
+		if s.Copies.Wanted == 0 {
+			e.putStream(inherit(*s))
+		}
+	}
+	for _, old := range e.deleted.all() {
+		if d := *old; d.Stream.Copies.Wanted == 0 {
+			d.Stream = inherit(*d.Stream)
+			e.putDeleted(&d)
+		}
+	}
+}
+
+// placedByHand records that an operator has changed a stream's replicas, of which so many were
+// staying before. The wanted number follows, or else the cluster would undo the change.
+func (e *edit) placedByHand(s *Stream, before int) {
+	if e.Agreed() < Release03 {
+		return
+	}
+	switch now := s.staying(); {
+	case now > before && now > s.Copies.Wanted, now < before && now < s.Copies.Wanted:
+		s.Copies = Copies{Wanted: now, Placed: true}
+	default:
+		s.Copies.Placed = true
+	}
+}
+
+// WantCopies sets the wanted number of replicas of many streams independently.
+type WantCopies struct {
+	Streams []Count `json:"streams"`
+}
+
+// Count is the number of replicas that one stream should have.
+type Count struct {
+	Stream chunk.Incarnation `json:"stream"`
+	Wanted int               `json:"wanted"`
+}
+
+func (*WantCopies) kind() string { return "copies.want" }
+
+func (c *WantCopies) apply(e *edit) []Outcome {
+	out := make([]Outcome, len(c.Streams))
+	for i, x := range c.Streams {
+		s, r := e.modify(x.Stream)
+		if out[i].Refusal = cmp.Or(r, checkCopies(x.Wanted)); out[i].Refusal == nil {
+			s.Copies.Wanted, s.Copies.Inherited = x.Wanted, false
+			e.putStream(s)
+		}
+	}
+	return out
+}
+
+// CheckCopies returns an ErrBadArgument unless a stream can want so many replicas.
+func CheckCopies(wanted int) error { return Outcome{Refusal: checkCopies(wanted)}.Err() }
+
+func checkCopies(wanted int) *Refusal {
+	if wanted < 1 || wanted > CopiesMax {
+		return refuse(ErrBadArgument, "the number of replicas is %d, but must be from 1 to %d", wanted, CopiesMax)
+	}
+	return nil
+}
+
+// MoveReplicas returns the command that starts the moves of BalanceReplicas.
+func (s *State) MoveReplicas(moves []Move) *AddReplicas {
+	body := &AddReplicas{}
+	for _, m := range moves {
+		body.Replicas = append(body.Replicas, Added{Stream: m.Stream, Node: m.To, Instead: m.From, Automatic: s.Agreed() >= Release03})
+	}
+	return body
+}

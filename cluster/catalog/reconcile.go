@@ -1,0 +1,291 @@
+package catalog
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/millrace/millrace/replication/protocol"
+)
+
+// Standing is what a node is good for when replicas are reconciled. Lower is better.
+type Standing uint8
+
+const (
+	// NodeReady: the node is up and has room.
+	NodeReady Standing = iota
+	// NodeUnfit: the node is up, but gets no new replica. It has just come, or its disk is sick.
+	NodeUnfit
+	// NodeDown: the node does not answer, and may return soon.
+	NodeDown
+	// NodeLost: the node has been down for so long that its replicas are replaced.
+	NodeLost
+)
+
+// The pace of Reconcile, beside learnersMax.
+const (
+	// feedsMax replicas may be filled from the leaders of one node at the same time.
+	feedsMax = learnersMax
+	// retirementsMax bounds the replicas that one call retires, because nodes delete their files.
+	retirementsMax = 64
+)
+
+// Reconcile compares the replicas that each stream should have with those that it has. It returns
+// the steps Added and Retired that may start now, at most one for each stream:
+//
+//	more replicas than wanted       → retire the one that is missed least
+//	a replica on a lost node        → add one in its place
+//	fewer replicas than wanted      → add one
+//	two in one rack, and a free one → move one there, unless they were placed by hand
+//
+// The old replica of a move leaves only when the new one counts (NextChange). A stream without a
+// leader or a live majority is never touched. Streams with the fewest live replicas go first.
+func Reconcile(s *State, standing map[protocol.NodeID]Standing) Steps {
+	if s.Agreed() < Release03 {
+		return Steps{}
+	}
+	r := reconciler{
+		state: s, standing: standing, nodes: map[protocol.NodeID]*Node{},
+		filling: map[protocol.NodeID]int{}, feeding: map[protocol.NodeID]int{}, added: map[protocol.NodeID]int{},
+	}
+	for n := range s.Nodes() {
+		r.nodes[n.ID] = n
+		if standing[n.ID] == NodeReady && !n.Draining {
+			r.ready = append(r.ready, n)
+		}
+	}
+	var gaps []gap
+	for stream := range s.Streams() {
+		r.countLearners(stream)
+		if g, ok := r.examine(stream); ok {
+			gaps = append(gaps, g)
+		}
+	}
+	slices.SortStableFunc(gaps, func(a, b gap) int { return cmp.Or(cmp.Compare(a.kind, b.kind), cmp.Compare(a.live, b.live)) })
+	cautious := r.looksPartitioned()
+	for _, g := range gaps {
+		switch {
+		case g.kind == surplus:
+			r.retire(g.stream, g.from)
+		case !cautious || r.copying == 0:
+			r.close(g)
+		}
+	}
+	return r.steps
+}
+
+// gap is one difference between the replicas that a stream has and those that it should have.
+type gap struct {
+	stream *Stream
+	kind   gapKind
+	from   protocol.NodeID // the node whose replica should go, if any
+	live   int             // voters that count and are up
+}
+
+// gapKind orders gaps by urgency.
+type gapKind int
+
+const (
+	shortage gapKind = iota
+	crowding
+	surplus
+)
+
+// reconciler collects the steps of one call.
+type reconciler struct {
+	state    *State
+	standing map[protocol.NodeID]Standing
+	nodes    map[protocol.NodeID]*Node
+	ready    []*Node // the nodes that may get a replica, in order
+	steps    Steps
+
+	copying          int                     // learners that are being filled
+	filling, feeding map[protocol.NodeID]int // the same by their node, and by their leader's
+	added            map[protocol.NodeID]int // those that this call adds, by node
+}
+
+func (r *reconciler) up(id protocol.NodeID) bool { return r.standing[id] < NodeDown }
+
+// countLearners skips the copies that can't make progress, so that they hold up no other stream.
+func (r *reconciler) countLearners(s *Stream) {
+	for _, x := range s.Replicas {
+		if !x.Voter && !x.Leaving && r.standing[x.Node] == NodeReady && s.Led() && r.up(s.Leader.Node) {
+			r.countLearner(s, x.Node)
+		}
+	}
+}
+
+func (r *reconciler) countLearner(s *Stream, node protocol.NodeID) {
+	r.copying++
+	r.filling[node]++
+	r.feeding[s.Leader.Node]++
+}
+
+// looksPartitioned tells whether several nodes with replicas, and a third of the cluster, are
+// away. They are more likely cut off than dead. So only one copy runs at a time, and little is
+// wasted when they return.
+func (r *reconciler) looksPartitioned() bool {
+	away := 0
+	for n := range r.state.Nodes() {
+		if !r.up(n.ID) && r.state.Load(n.ID).Replicas > 0 {
+			away++
+		}
+	}
+	return away > 1 && 3*away >= len(r.nodes)
+}
+
+// examine returns a stream's most urgent gap, if it has one that can be worked on.
+func (r *reconciler) examine(s *Stream) (gap, bool) {
+	g := gap{stream: s}
+	joining := false
+	for _, x := range s.Replicas {
+		if x.Voter && !x.Aside && r.up(x.Node) {
+			g.live++
+		}
+		switch {
+		case x.Leaving:
+		case r.nodes[x.Node].Leaving:
+			return g, false // NextSteps replaces that replica first
+		case r.standing[x.Node] != NodeLost:
+			joining = joining || !x.Voter
+		case g.from == "" || !x.Voter: // a learner holds up every change of the voters
+			g.from = x.Node
+		}
+	}
+	switch voters, _ := count(s.Replicas); {
+	case !s.Led() || !r.up(s.Leader.Node) || 2*g.live <= voters:
+		return g, false
+	case s.staying() > s.WantedCopies():
+		g.kind, g.from = surplus, r.missedLeast(s)
+		return g, true
+	case joining:
+		return g, false
+	case g.from != "" || s.staying() < min(s.WantedCopies(), len(r.nodes)):
+		return g, true
+	case s.Copies.Placed || g.live < len(s.Replicas) || !s.stable():
+		return g, false
+	}
+	g.kind, g.from = crowding, r.mostCrowded(s)
+	return g, g.from != ""
+}
+
+// rackmates counts a stream's staying replicas in a node's rack, apart from that on node but.
+func (r *reconciler) rackmates(s *Stream, n *Node, but protocol.NodeID) (mates int) {
+	if n.Rack == "" {
+		return 0
+	}
+	for _, x := range s.Replicas {
+		if !x.Leaving && x.Node != but && r.nodes[x.Node].Rack == n.Rack {
+			mates++
+		}
+	}
+	return mates
+}
+
+// missedLeast returns the node of the staying replica that a stream can best do without.
+func (r *reconciler) missedLeast(s *Stream) protocol.NodeID {
+	staying := slices.DeleteFunc(slices.Clone(s.Replicas), func(x Replica) bool { return x.Leaving })
+	return slices.MaxFunc(staying, func(a, b Replica) int {
+		return cmp.Or(
+			cmp.Compare(r.uselessness(a), r.uselessness(b)),
+			cmp.Compare(r.rackmates(s, r.nodes[a.Node], a.Node), r.rackmates(s, r.nodes[b.Node], b.Node)),
+			cmp.Compare(unlike(a.Node, s.Pinned), unlike(b.Node, s.Pinned)),
+			cmp.Compare(unlike(a.Node, s.Leader.Node), unlike(b.Node, s.Leader.Node)),
+			cmp.Compare(r.standing[a.Node], r.standing[b.Node]),
+			cmp.Compare(r.state.Load(a.Node).Replicas+r.added[a.Node], r.state.Load(b.Node).Replicas+r.added[b.Node]),
+		)
+	}).Node
+}
+
+// uselessness is 0 for a replica that counts and is up.
+func (r *reconciler) uselessness(x Replica) int {
+	switch {
+	case r.standing[x.Node] == NodeLost:
+		return 3
+	case !x.Voter:
+		return 2
+	case x.Aside || !r.up(x.Node):
+		return 1
+	}
+	return 0
+}
+
+// mostCrowded returns the node of a replica in the stream's fullest rack, or "" if no two share one.
+func (r *reconciler) mostCrowded(s *Stream) protocol.NodeID {
+	if !slices.ContainsFunc(s.Replicas, func(x Replica) bool { return r.rackmates(s, r.nodes[x.Node], x.Node) > 0 }) {
+		return ""
+	}
+	return r.missedLeast(s)
+}
+
+// close starts the copy that closes a gap, if the pace allows it.
+func (r *reconciler) close(g gap) {
+	s := g.stream
+	candidates := r.candidates(g)
+	if len(candidates) == 0 {
+		if g.kind == shortage && g.from != "" {
+			r.doWithout(s, g.from)
+		}
+		return
+	}
+	candidates = slices.DeleteFunc(candidates, func(n *Node) bool { return r.filling[n.ID] >= learnersMax })
+	if len(candidates) == 0 || r.feeding[s.Leader.Node] >= feedsMax {
+		return
+	}
+	to := slices.MinFunc(candidates, func(a, b *Node) int {
+		return cmp.Or(
+			cmp.Compare(r.state.Load(a.ID).Replicas+r.added[a.ID], r.state.Load(b.ID).Replicas+r.added[b.ID]),
+			cmp.Compare(mix(uint64(s.Incarnation), a.ID), mix(uint64(s.Incarnation), b.ID)),
+		)
+	}).ID
+	r.countLearner(s, to)
+	r.added[to]++
+	r.steps.Added = append(r.steps.Added, Added{Stream: s.Incarnation, Node: to, Instead: g.from, Automatic: true})
+}
+
+// candidates returns the free nodes in the racks that have the fewest of a stream's replicas. A
+// copy waits for these nodes, because one in a worse rack would have to move again.
+func (r *reconciler) candidates(g gap) (nodes []*Node) {
+	fewest := len(g.stream.Replicas)
+	if g.kind == crowding {
+		fewest = r.rackmates(g.stream, r.nodes[g.from], g.from) - 1
+	}
+	for _, n := range r.ready {
+		if g.stream.replica(n.ID) >= 0 || g.kind == crowding && n.Rack == "" {
+			continue
+		}
+		switch mates := r.rackmates(g.stream, n, g.from); {
+		case mates < fewest:
+			fewest, nodes = mates, append(nodes[:0], n)
+		case mates == fewest:
+			nodes = append(nodes, n)
+		}
+	}
+	return nodes
+}
+
+// doWithout handles a replica on a lost node when no node is free. A voter that was about to leave
+// stays in its place. Otherwise a lost voter remains, since its node may return. A lost learner
+// goes, unless a voter would leave with it.
+func (r *reconciler) doWithout(s *Stream, lost protocol.NodeID) {
+	awaited := false
+	for _, x := range s.Replicas {
+		if !leavingVoter(x) || r.nodes[x.Node].Leaving {
+			continue
+		}
+		if r.up(x.Node) {
+			r.steps.Added = append(r.steps.Added, Added{Stream: s.Incarnation, Node: x.Node, Instead: lost, Automatic: true})
+			return
+		}
+		awaited = true
+	}
+	if x, _ := s.Replica(lost); !x.Voter && !awaited && s.staying() > 1 {
+		r.retire(s, lost)
+	}
+}
+
+func (r *reconciler) retire(s *Stream, node protocol.NodeID) {
+	if len(r.steps.Retired) < retirementsMax {
+		r.added[node]--
+		r.steps.Retired = append(r.steps.Retired, Retired{Stream: s.Incarnation, Node: node, Automatic: true})
+	}
+}

@@ -1,0 +1,312 @@
+package catalog
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/replication/protocol"
+)
+
+// estate is a world of the newest version, with the standing of its nodes.
+type estate struct {
+	*world
+	standing map[protocol.NodeID]Standing
+}
+
+// newEstate takes nodes as cluster does.
+func newEstate(t *testing.T, nodes string) *estate {
+	w, _ := cluster(t, strings.Fields(nodes)...)
+	e := &estate{w, map[protocol.NodeID]Standing{}}
+	e.upgrade()
+	return e
+}
+
+func (e *estate) upgrade() {
+	for n := range e.state.Nodes() {
+		e.ok(&PutNode{ID: n.ID, Disk: n.Disk, Rack: n.Rack, Version: "0.3.0"})
+	}
+	e.ok(&RaiseVersion{To: Release03})
+}
+
+func ids(names string) (nodes []protocol.NodeID) {
+	for name := range strings.FieldsSeq(names) {
+		nodes = append(nodes, protocol.NodeID(name))
+	}
+	return nodes
+}
+
+func (e *estate) set(standing Standing, nodes string) {
+	for _, n := range ids(nodes) {
+		e.standing[n] = standing
+	}
+}
+
+func (e *estate) want(name string, wanted int) {
+	e.t.Helper()
+	e.ok(&WantCopies{[]Count{{e.get(name).Incarnation, wanted}}})
+}
+
+func (e *estate) up(n protocol.NodeID) bool { return e.standing[n] < NodeDown }
+
+// begin starts the steps of one call of Reconcile.
+func (e *estate) begin() Steps {
+	e.t.Helper()
+	steps := Reconcile(e.state, e.standing)
+	e.ok(&AddReplicas{steps.Added})
+	e.ok(&RetireReplicas{steps.Retired})
+	return steps
+}
+
+// finish does what leaders and the coordinator do with joining and leaving replicas.
+func (e *estate) finish() {
+	for before := (*State)(nil); before != e.state; {
+		before = e.state
+		for s := range before.Streams() {
+			e.advance(s)
+		}
+	}
+}
+
+func (e *estate) advance(s *Stream) {
+	for _, r := range s.Replicas {
+		switch {
+		case r.Voter:
+			continue
+		case r.Leaving && r.Node == s.Leader.Node:
+			e.ok(&GrantEpochs{[]Grant{{Stream: s.Incarnation, Epoch: s.Epoch + 1}}})
+			e.elect(e.get(s.Name), s.Voters()[0])
+		case r.Leaving:
+			e.ok(&RemoveReplicas{[]Removed{{s.Incarnation, r.Node, r.Registration}}})
+		case e.up(r.Node):
+			e.ok(e.change(s.Name, r.Node, true))
+		default:
+			continue
+		}
+		return
+	}
+	if next, _ := NextChange(s, s.Leader.Node, s.ConfigVersion, e.up); next != nil {
+		e.ok(&ChangeVoters{[]VoterChange{*next}})
+	}
+}
+
+// settle reconciles until nothing is left to do, and returns the number of copies that it made.
+func (e *estate) settle() (copies int) {
+	e.t.Helper()
+	for range 1000 {
+		e.finish()
+		steps := e.begin()
+		if copies += len(steps.Added); steps.Empty() {
+			return copies
+		}
+	}
+	e.t.Fatal("the replicas keep changing")
+	return 0
+}
+
+// holds checks a stream's replicas, written as by shape without epoch, version and leader.
+func (e *estate) holds(name, want string) {
+	e.t.Helper()
+	if got := strings.ReplaceAll(strings.SplitN(shape(e.get(name)), " ", 3)[2], "*", ""); got != want {
+		e.t.Errorf("%s is on %q, want %q", name, got, want)
+	}
+}
+
+func TestReconcile(t *testing.T) {
+	for _, row := range []struct {
+		name, nodes, on   string
+		wanted            int
+		unfit, down, lost string
+		want              string
+		copies            int
+	}{
+		{name: "grows to three", nodes: "n1 n2 n3", on: "n1", want: "n1 n2 n3", copies: 2},
+		{name: "one on each node", nodes: "n1 n2", on: "n1", want: "n1 n2", copies: 1},
+		{name: "wants one", nodes: "n1 n2 n3", on: "n1", wanted: 1, want: "n1"},
+		{name: "passes over bad nodes", nodes: "n1 n2~drain n3 n4 n5", on: "n1", unfit: "n3", down: "n4", want: "n1 n5", copies: 1},
+		{name: "grows into other racks", nodes: "n1/a n2/a n3/a n4/b n5/c", on: "n1", want: "n1 n4 n5", copies: 2},
+		{name: "shrinks around its leader", nodes: "n1 n2 n3", on: "n2 n1 n3", wanted: 1, want: "n2"},
+		{name: "drops a dead replica first", nodes: "n1 n2 n3 n4", on: "n1 n2 n3 n4", down: "n3", want: "n1 n2 n4"},
+		{name: "drops from the fullest rack", nodes: "n1/a n2/b n3/a n4/c", on: "n1 n2 n3 n4", want: "n1 n2 n4"},
+		{name: "waits for a node", nodes: "n1 n2 n3 n4", on: "n1 n2 n3", down: "n3", want: "n1 n2 n3"},
+		{name: "replaces a lost node", nodes: "n1 n2 n3 n4", on: "n1 n2 n3", lost: "n3", want: "n1 n2 n4", copies: 1},
+		{name: "replaces two", nodes: "n1 n2 n3 n4 n5 n6 n7", on: "n1 n2 n3 n4 n5", wanted: 5, lost: "n4 n5", want: "n1 n2 n3 n6 n7", copies: 2},
+		{name: "keeps what it can't replace", nodes: "n1 n2 n3 n4", on: "n1 n2 n3", lost: "n3", unfit: "n4", want: "n1 n2 n3"},
+		{name: "no majority", nodes: "n1 n2 n3 n4 n5", on: "n1 n2 n3", wanted: 2, down: "n2", lost: "n3", want: "n1 n2 n3"},
+		{name: "no leader", nodes: "n1 n2 n3 n4", on: "n1 n2 n3", lost: "n1", want: "n1 n2 n3"},
+		{name: "spreads over racks", nodes: "n1/a n2/a n3/b n4/c", on: "n1 n2 n3", want: "n1 n3 n4", copies: 1},
+		{name: "spreads twice", nodes: "n1/a n2/a n3/a n4/b n5/c", on: "n1 n2 n3", want: "n1 n4 n5", copies: 2},
+		{name: "no better rack", nodes: "n1/a n2/a n3/b n4/b n5", on: "n1 n2 n3", want: "n1 n2 n3"},
+		{name: "spreads only while all are up", nodes: "n1/a n2/a n3/b n4/c", on: "n1 n2 n3", down: "n3", want: "n1 n2 n3"},
+	} {
+		t.Run(row.name, func(t *testing.T) {
+			e := newEstate(t, row.nodes)
+			if e.led("s", ids(row.on)...); row.wanted > 0 {
+				e.want("s", row.wanted)
+			}
+			e.set(NodeUnfit, row.unfit)
+			e.set(NodeDown, row.down)
+			e.set(NodeLost, row.lost)
+			if copies := e.settle(); copies != row.copies {
+				t.Errorf("%d copies, want %d", copies, row.copies)
+			}
+			e.holds("s", row.want)
+		})
+	}
+}
+
+func TestReconcile_whenTheNewNodeIsLostToo(t *testing.T) {
+	e := newEstate(t, "n1 n2 n3 n4")
+	e.led("s", "n1", "n2", "n3")
+	e.set(NodeLost, "n3")
+	e.begin()
+	e.set(NodeLost, "n4")
+	e.settle()
+	e.holds("s", "n1 n2 n3! n4l-") // the old replica stays until a new one counts
+	e.set(NodeReady, "n3")
+	e.settle()
+	e.holds("s", "n1 n2 n3")
+
+	e.set(NodeReady, "n4")
+	e.want("s", 4)
+	e.begin()
+	e.set(NodeLost, "n4")
+	e.settle()
+	e.holds("s", "n1 n2 n3")
+}
+
+func TestReconcile_pace(t *testing.T) {
+	for _, row := range []struct {
+		name, lost string
+		atOnce     int
+	}{{"one dead node", "n3", feedsMax}, {"a partition", "n3 n4", 1}} {
+		e := newEstate(t, "n1 n2 n3 n4 n5 n6")
+		for i := range 40 {
+			e.led(fmt.Sprint("s", i), "n1", "n2", ids("n3 n4")[i%2])
+		}
+		e.set(NodeLost, row.lost)
+		if first, second := e.begin(), e.begin(); len(first.Added) != row.atOnce || !second.Empty() {
+			t.Errorf("%s: %d and then %d copies start, want %d at once", row.name, len(first.Added), len(second.Added), row.atOnce)
+		}
+		if e.settle(); e.state.Load("n3").Replicas > 0 {
+			t.Errorf("%s: n3 keeps %d replicas", row.name, e.state.Load("n3").Replicas)
+		}
+	}
+}
+
+func TestReconcile_boundsTheCopiesToOneNode(t *testing.T) {
+	e := newEstate(t, "n1 n2 n3")
+	for i := range 20 {
+		e.led(fmt.Sprint("s", i), ids("n1 n2 n1")[i%2:][:2]...)
+	}
+	lonely := e.led("lonely", "n1")
+	e.set(NodeUnfit, "n2")
+	if added := e.begin().Added; len(added) != learnersMax || added[0].Stream != lonely.Incarnation {
+		t.Errorf("want %d copies, and the stream with one replica first: %+v", learnersMax, added)
+	}
+}
+
+// Two coordinators may act on the same view.
+func TestReconcile_lateStepsAreRefused(t *testing.T) {
+	e := newEstate(t, "n1 n2 n3 n4")
+	i := e.led("s", "n1", "n2", "n3").Incarnation
+	e.refused(&AddReplicas{[]Added{{Stream: i, Node: "n4", Automatic: true}}}, ErrReplicaExists)
+	e.refused(&RetireReplicas{[]Retired{{Stream: i, Node: "n3", Automatic: true}}}, ErrUnsafe)
+	e.refused(&WantCopies{[]Count{{i, 0}}}, ErrBadArgument)
+	e.refused(&WantCopies{[]Count{{i, CopiesMax + 1}}}, ErrBadArgument)
+}
+
+func TestCopies_followTheOperator(t *testing.T) {
+	e := newEstate(t, "n1/a n2/a n3/b n4/c n5/d")
+	i := e.led("s", "n1", "n3", "n4").Incarnation
+	for _, step := range []struct {
+		body Body
+		want string
+	}{
+		{&AddReplicas{[]Added{{Stream: i, Node: "n2", Instead: "n4"}}}, "n1 n2 n3"},
+		{&AddReplicas{[]Added{{Stream: i, Node: "n4"}}}, "n1 n2 n3 n4"},
+		{&RetireReplicas{[]Retired{{Stream: i, Node: "n3"}}}, "n1 n2 n4"},
+		{&RetireReplicas{[]Retired{{Stream: i, Node: "n4"}}}, "n1 n2"},
+	} {
+		e.ok(step.body)
+		if copies := e.settle(); copies > 0 {
+			t.Errorf("the cluster undoes %+v", step.body)
+		}
+		e.holds("s", step.want)
+	}
+	if moves := BalanceReplicas(e.state, e.up); len(moves) != 1 || !slices.Contains(ids("n1 n2"), moves[0].From) {
+		t.Errorf("a balance of replicas leaves both in one rack: %v", moves)
+	}
+}
+
+func TestCopies_surviveNodesAndDeletion(t *testing.T) {
+	e := newEstate(t, "n1 n2 n3")
+	s := e.led("s", "n1", "n2", "n3")
+	e.ok(&MarkNode{ID: "n3", Leaving: true})
+	e.ok(&RetireReplicas{[]Retired{{Stream: s.Incarnation, Node: "n3", Automatic: true}}})
+	e.settle()
+	e.ok(&RemoveNode{ID: "n3"})
+	e.ok(&DeleteStreams{Streams: []OldStream{{"/", "s", s.Incarnation}}, KeepMillis: 1000})
+	e.ok(&UndeleteStreams{Streams: []Deletion{{s.Incarnation, s.Epoch}}})
+	e.elect(e.get("s"), "n1")
+	e.ok(&PutNode{ID: "n4", Disk: "d"})
+	e.settle()
+	e.holds("s", "n1 n2 n4")
+}
+
+func TestCopies_anUpgradeCopiesNothing(t *testing.T) {
+	w, _ := cluster(t, "n1/a", "n2/a", "n3/b", "n4/c")
+	e := &estate{w, map[protocol.NodeID]Standing{}}
+	for n := range w.state.Nodes() {
+		e.ok(&PutNode{ID: n.ID, Disk: n.Disk, Rack: n.Rack, Version: "0.2.0"})
+	}
+	e.ok(&RaiseVersion{To: Release02})
+	e.led("crowded", "n1", "n2", "n3")
+	gone := e.led("deleted", "n1")
+	e.ok(&DeleteStreams{Streams: []OldStream{{"/", "deleted", gone.Incarnation}}, KeepMillis: 1000})
+	e.ok(&PutNode{ID: "n1", Disk: "d", Rack: "a", Version: "0.3.0"})
+	e.led("meanwhile", "n2")
+	if strings.Contains(string(e.state.Encode()), "copies") {
+		t.Error("an older node can't read the snapshot")
+	}
+	copies := e.settle()
+	e.upgrade()
+	e.ok(&UndeleteStreams{Streams: []Deletion{{gone.Incarnation, gone.Epoch}}})
+	e.elect(e.get("deleted"), "n1")
+	if copies += e.settle(); copies > 0 {
+		t.Errorf("%d copies", copies)
+	}
+	if s := e.get("meanwhile"); s.WantedCopies() != 1 || s.ChosenCopies() != 3 {
+		t.Errorf("it wants %d replicas, and could have %d", s.WantedCopies(), s.ChosenCopies())
+	}
+	e.set(NodeLost, "n3") // an older stream keeps its number
+	e.settle()
+	e.holds("crowded", "n1 n2 n4")
+}
+
+// The nodes lead five streams each, but the partitions are bunched up.
+func TestBalanceLeaders_superStream(t *testing.T) {
+	e := newEstate(t, "n1 n2 n3")
+	e.ok(&CreateSuperStream{VHost: "/", Name: "sales"})
+	for i, leader := range ids("n1 n1 n1 n1 n2 n3  n1 n2 n2 n2 n2 n3 n3 n3 n3") {
+		s := e.stream(fmt.Sprint("s", i), "n1", "n2", "n3")
+		if e.elect(s, leader); i < 6 {
+			e.ok(&BindPartition{"/", "sales", Partition{Stream: s.Name, Key: s.Name}})
+		}
+	}
+	for _, x := range BalanceLeaders(e.state, e.up) {
+		s, _ := e.state.Incarnation(x.Stream)
+		e.ok(&GrantEpochs{[]Grant{{Stream: x.Stream, Epoch: s.Epoch + 1}}})
+		e.elect(e.get(s.Name), x.To)
+	}
+	partitions := map[protocol.NodeID]int{}
+	for i := range 6 {
+		partitions[e.get(fmt.Sprint("s", i)).Leader.Node]++
+	}
+	for _, n := range ids("n1 n2 n3") {
+		if all := e.state.Load(n).Leaders; partitions[n] != 2 || all != 5 {
+			t.Errorf("%s leads %d partitions and %d streams, want 2 and 5", n, partitions[n], all)
+		}
+	}
+}
