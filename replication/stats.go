@@ -89,6 +89,7 @@ type counters struct {
 	outlook   tracking.Outlook // zero while there is no pacer
 	tracking  tracking.Stats
 	followers []Follower
+	tail      chunk.LSN // the leader's, from which followers count Behind
 }
 
 // setFollowers records how far each follower lags.
@@ -101,6 +102,7 @@ func (c *counters) setFollowers(p *protocol.Replica) {
 		return
 	}
 	tail := p.Tail().LSN
+	c.tail = tail
 	peers := leader.Peers()
 	for i := range peers {
 		f := &peers[i]

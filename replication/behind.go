@@ -1,0 +1,109 @@
+package replication
+
+import (
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+const (
+	// LookEvery is how often a node calls DelayWatch.Look.
+	LookEvery = time.Second
+	// DelayMax is how long a commit may take to reach a follower, and a chunk to be committed.
+	// With one LookEvery, it leaves a second to move a consumer within ten.
+	DelayMax = 8 * time.Second
+)
+
+// Behind lists, for each node, the streams in which its follower lacks the commit of DelayMax
+// ago. The streams are sorted.
+type Behind map[protocol.NodeID][]chunk.Incarnation
+
+// Has reports whether a node's follower of a stream is behind.
+func (b Behind) Has(node protocol.NodeID, stream chunk.Incarnation) bool {
+	_, found := slices.BinarySearch(b[node], stream)
+	return found
+}
+
+// LeaderProgress says how far a leader and its followers are.
+type LeaderProgress struct {
+	Stream       chunk.Incarnation
+	Epoch        chunk.Epoch
+	Tail, Commit chunk.LSN
+	Followers    []Follower
+}
+
+// Progress describes the replicas that lead and have followers, sorted by stream. It waits for no
+// turn and no disk.
+func (n *Node) Progress() (leaders []LeaderProgress) {
+	n.Replicas(func(r *Replica) {
+		commit, _ := r.committed.get()
+		c := &r.counters
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.epoch != 0 && len(c.followers) > 0 {
+			leaders = append(leaders, LeaderProgress{r.Incarnation(), c.epoch, c.tail, commit, slices.Clone(c.followers)})
+		}
+	})
+	return leaders
+}
+
+// DelayWatch finds the followers that are behind, and the streams that commit nothing. It compares
+// with the past, because a number of chunks says nothing: a stuck follower of a quiet stream lacks
+// one, and a healthy follower of a busy stream lacks hundreds. The zero value is ready to use.
+type DelayWatch struct {
+	streams map[chunk.Incarnation]*progressHistory
+}
+
+// progressHistory is the recent past of one epoch.
+type progressHistory struct {
+	epoch   chunk.Epoch
+	samples []progressSample // oldest first; only the first may be older than DelayMax
+	// reached never falls. The leader forgets a follower's acks with its session.
+	reached map[protocol.NodeID]chunk.LSN
+}
+
+type progressSample struct {
+	at           time.Time
+	tail, commit chunk.LSN
+}
+
+// Look takes the result of Progress. A stream is stuck if its tail of DelayMax ago is not committed.
+func (w *DelayWatch) Look(now time.Time, leaders []LeaderProgress) (behind Behind, stuck []chunk.Incarnation) {
+	known := w.streams
+	w.streams, behind = make(map[chunk.Incarnation]*progressHistory, len(leaders)), Behind{}
+	for _, l := range leaders {
+		h := known[l.Stream]
+		if h == nil || h.epoch != l.Epoch {
+			h = &progressHistory{epoch: l.Epoch, reached: map[protocol.NodeID]chunk.LSN{}}
+		}
+		w.streams[l.Stream] = h
+		due := h.add(progressSample{now, l.Tail, l.Commit})
+		if l.Commit < due.tail {
+			stuck = append(stuck, l.Stream)
+		}
+		for _, f := range l.Followers {
+			if h.reached[f.Node] = max(h.reached[f.Node], l.Tail-chunk.LSN(f.Behind)); h.reached[f.Node] < due.commit {
+				behind[f.Node] = append(behind[f.Node], l.Stream)
+			}
+		}
+	}
+	return behind, stuck
+}
+
+// add records a sample. It returns the state of DelayMax ago, or zero if the epoch is younger.
+func (h *progressHistory) add(s progressSample) progressSample {
+	if n := len(h.samples); n == 0 || h.samples[n-1].tail != s.tail || h.samples[n-1].commit != s.commit {
+		h.samples = append(h.samples, s)
+	}
+	// Half a period of slack keeps a tick that comes a moment early from costing a whole one.
+	old := func(i int) bool { return i < len(h.samples) && s.at.Sub(h.samples[i].at) > DelayMax-LookEvery/2 }
+	for old(1) {
+		h.samples = slices.Delete(h.samples, 0, 1)
+	}
+	if !old(0) {
+		return progressSample{}
+	}
+	return h.samples[0]
+}
