@@ -23,6 +23,8 @@ type metaReign struct {
 	plan  *planner.Planner
 	busy  bool // commands of a round are on their way
 	due   bool // a round is to come
+
+	reconciler planner.Reconciler
 }
 
 // begin starts the reign of a new leader, maybe before the last one has heard.
@@ -42,6 +44,10 @@ func (m *metadata) begin(n *node) {
 	}
 	r.sweep()
 	r.departed()
+	if m.w.ages == nil { // no replica moves in a run of hours
+		r.reconciler = planner.Reconciler{ReplaceAfter: protocol.Tick(m.w.opts.replaceAfter / millisecond), SteadyAfter: steadyAfter}
+		r.reconcile()
+	}
 }
 
 func (r *metaReign) lives() bool { return !r.over && r.n.lives(r.life) && r.m.w.failure == nil }

@@ -86,6 +86,11 @@ const (
 	markNodeRemoved
 	markNodeJoined
 	markBalanced
+	markVanished
+	markCopyAdded
+	markCopyReplaced
+	markRackChanged
+	markRecounted
 	marks
 )
 
@@ -168,6 +173,11 @@ var markNames = [marks][2]string{
 	markNodeRemoved:     {"members", "a node is removed"},
 	markNodeJoined:      {"members", "a node joins"},
 	markBalanced:        {"balance", "leaders or replicas are evened out"},
+	markVanished:        {"copies", "a machine is lost for good"},
+	markCopyAdded:       {"copies", "the cluster adds a missing replica"},
+	markCopyReplaced:    {"copies", "the cluster replaces a replica of a lost machine"},
+	markRackChanged:     {"copies", "the cluster moves a replica to another rack"},
+	markRecounted:       {"copies", "an operator changes the wanted number"},
 }
 
 // Coverage counts how often a run was in each of these states.

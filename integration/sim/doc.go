@@ -25,6 +25,9 @@
 // Some seeds test retention by age with jumping clocks (ages.go). The nodes use the real
 // Timekeeper, and the World checks them against the true time.
 //
+// Some seeds have racks, and machines that never return (copies.go). After the calm, each stream
+// must have its wanted replicas, spread over the racks as far as the nodes allow.
+//
 // Each node applies encoded commands or a snapshot to the real catalog, and the hashes must
 // agree. The decisions of the coordinator and of package hosting are the product's own too.
 // The simulator replaces only their waiting and delivery (coordinator.go, host.go,

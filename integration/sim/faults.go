@@ -11,6 +11,8 @@ type faults struct {
 	w      *World
 	wiped  int64 // when a disk was last emptied
 	rotten *node // the only node whose disk may rot, or nil
+	// vanished is the machine that is lost for good, or nil.
+	vanished *node
 }
 
 // plan schedules each kind of fault repeatedly, until the calm phase.
@@ -28,6 +30,7 @@ func (fl *faults) plan() {
 		{o.recreateEvery, w.operators.recreateOne}, {o.strandEvery, fl.strandOne}, {o.visitEvery, w.load.visit},
 		{o.drainEvery, w.operators.drainOne}, {o.balanceEvery, w.operators.balanceOne}, {o.leaveEvery, w.operators.leaveOne},
 		{o.replaceEvery, fl.replaceOne}, {o.agesEvery, w.ages.setClocksFar},
+		{o.countEvery, w.operators.countOne}, {o.vanishEvery, fl.vanishOne},
 	} {
 		if f.every > 0 {
 			fl.again(f.every, f.do)

@@ -13,7 +13,7 @@ import (
 func (ck *checker) unsettled() string {
 	w := ck.w
 	for _, n := range w.nodes {
-		if !n.up {
+		if !n.up && (!w.vanished(n.id) || w.operators.replacing) {
 			return fmt.Sprintf("%s is down", n.id)
 		}
 	}
@@ -30,7 +30,7 @@ func (ck *checker) unsettled() string {
 	}
 	for _, n := range w.nodes {
 		for _, s := range w.streams {
-			if s.deleted && n.store.Has(s.inc) {
+			if s.deleted && n.up && n.store.Has(s.inc) {
 				return fmt.Sprintf("%s still has the deleted %s", n.id, s)
 			}
 		}
@@ -60,6 +60,8 @@ func (ck *checker) unequal(s *stream) string {
 	for _, r := range c.Replicas {
 		_, log, p := ck.w.node(r.Node).replica(s)
 		switch {
+		case ck.w.vanished(r.Node) && !r.Leaving && r.Voter: // no node is free to replace it
+			continue
 		case p == nil:
 			return fmt.Sprintf("%s does not run: %s", r.Node, ck.w.node(r.Node).whyNot(s))
 		case r.Aside || !r.Voter || r.Leaving:
@@ -90,6 +92,9 @@ func (ck *checker) finish() {
 	}
 	for _, s := range w.living() {
 		for _, id := range w.meta.members(s) {
+			if w.vanished(id) {
+				continue
+			}
 			n := w.node(id)
 			_, log, _ := n.replica(s)
 			ck.checkFold(n, s, log)

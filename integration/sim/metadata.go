@@ -133,7 +133,7 @@ func (m *metadata) enter(n *node) {
 // enterHere takes a node in, or back, on the leader.
 func (m *metadata) enterHere(leader, n *node, life int, again func()) {
 	w := m.w
-	put := &catalog.PutNode{ID: n.id, Disk: n.meta.name}
+	put := &catalog.PutNode{ID: n.id, Disk: n.meta.name, Rack: n.rack()}
 	old, member := leader.view.Node(n.id)
 	retry := func() {
 		if n.lives(life) {

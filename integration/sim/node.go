@@ -248,7 +248,7 @@ func (n *node) down() {
 	}
 	life := n.life
 	w.after(pause, func() {
-		if !n.up && n.life == life {
+		if !n.up && n.life == life && !w.vanished(n.id) {
 			n.start()
 		}
 	})

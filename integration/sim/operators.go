@@ -14,6 +14,8 @@ type operators struct {
 	w     *World
 	asked []*asked
 	disks int // replacement disks handed out so far
+	// replacing means that the vanished machine is being removed, and that a new one will come.
+	replacing bool
 }
 
 // An operator asks any node. As in package cluster, the node checks the request against its
@@ -58,7 +60,7 @@ func (op *operators) moveOne() {
 				return &catalog.AddReplicas{Replicas: []catalog.Added{{Stream: s.inc, Node: to}}}
 			}
 		case 1:
-			if n.view.CanRemove(c, from, n.seesUp) == nil && op.maySpare(s) {
+			if n.view.CanRemove(c, from, n.seesUp) == nil && op.maySpare(min(s.want, staying(c))) {
 				w.log("retire", "s%d on %s", s.index, from)
 				return &catalog.RetireReplicas{Replicas: []catalog.Retired{{Stream: s.inc, Node: from}}}
 			}
@@ -72,9 +74,10 @@ func (op *operators) moveOne() {
 	})
 }
 
-// maySpare requires that a majority remains even if one replica is lost to bit rot.
-func (op *operators) maySpare(s *stream) bool {
-	return s.want > 3 || s.want == 3 && op.w.opts.rotEvery == 0
+// maySpare requires that a majority remains even if one replica is lost to bit rot or with
+// its machine.
+func (op *operators) maySpare(replicas int) bool {
+	return op.w.opts.vanishEvery == 0 && (replicas > 3 || replicas == 3 && op.w.opts.rotEvery == 0)
 }
 
 func (op *operators) handOverOne() {
@@ -103,12 +106,8 @@ func (op *operators) balanceOne() {
 	op.operate(func(n *node) catalog.Body {
 		moves, _ := n.view.Room(catalog.BalanceReplicas(n.view, n.seesUp))
 		if len(moves) > 0 {
-			body := &catalog.AddReplicas{}
-			for _, m := range moves {
-				body.Replicas = append(body.Replicas, catalog.Added{Stream: m.Stream, Node: m.To, Instead: m.From})
-			}
 			op.w.reach(markBalanced)
-			return body
+			return n.view.MoveReplicas(moves)
 		}
 		if transfers := catalog.BalanceLeaders(n.view, n.seesUp); len(transfers) > 0 {
 			op.w.reach(markBalanced)
@@ -152,6 +151,10 @@ func (op *operators) removed(n *node) {
 		}
 	}
 	op.empty(n)
+	if op.w.vanished(n.id) {
+		op.w.faults.vanished, op.replacing = nil, false
+		n.start()
+	}
 }
 
 // empty gives a node a new disk, and with it another life.
@@ -247,7 +250,7 @@ func (op *operators) tally(body catalog.Body, result catalog.Result, before, aft
 	case *catalog.CreateStreams:
 		for i, x := range c.Streams {
 			if done(i) {
-				op.made(w.streamOf(x.Incarnation), len(x.Replicas))
+				op.made(w.streamOf(x.Incarnation), w.opts.replicas)
 			}
 		}
 	case *catalog.DeleteStreams:
@@ -259,15 +262,27 @@ func (op *operators) tally(body catalog.Body, result catalog.Result, before, aft
 		}
 	case *catalog.AddReplicas:
 		for i, x := range c.Replicas {
-			if done(i) && x.Instead == "" {
-				w.streamOf(x.Stream).want++
+			is, _ := after.Incarnation(x.Stream)
+			if s := w.streamOf(x.Stream); done(i) && x.Automatic {
+				w.markReconciled(x, before)
+			} else if done(i) && x.Instead == "" {
+				s.want = max(s.want, staying(is))
 			}
 		}
 	case *catalog.RetireReplicas:
 		for i, x := range c.Replicas {
 			was, _ := before.Incarnation(x.Stream)
-			if r, ok := replicaOf(was, x.Node); done(i) && ok && r.Leaving == x.Stay {
-				w.streamOf(x.Stream).want--
+			m, _ := before.Node(x.Node)
+			if r, ok := replicaOf(was, x.Node); done(i) && ok && !r.Leaving && !x.Automatic && !m.Leaving {
+				s := w.streamOf(x.Stream)
+				s.want = min(s.want, staying(was)-1)
+			}
+		}
+	case *catalog.WantCopies:
+		for i, x := range c.Streams {
+			if done(i) {
+				w.reach(markRecounted)
+				w.streamOf(x.Stream).want = x.Wanted
 			}
 		}
 	case *catalog.RemoveNode:
@@ -366,6 +381,9 @@ func (op *operators) misplaced() string {
 		}
 	}
 	for _, n := range w.nodes {
+		if w.vanished(n.id) {
+			continue
+		}
 		if w.raft.leader.gone[n.id] {
 			return fmt.Sprintf("%s takes %s for gone", w.raft.leader.id, n.id)
 		}
@@ -389,15 +407,15 @@ func (op *operators) misplaced() string {
 		if !ok {
 			return fmt.Sprintf("%s is not made", s)
 		}
-		if len(c.Replicas) != s.want {
-			return fmt.Sprintf("%s has %d replicas, %d are wanted", s, len(c.Replicas), s.want)
+		if why := op.miscounted(s, c); why != "" {
+			return why
 		}
-		if c.Target != "" && c.Led() {
+		if c.Target != "" && c.Led() && !w.vanished(c.Target) {
 			return fmt.Sprintf("%s is to be led from %s, it is from %s", s, c.Target, c.Leader.Node)
 		}
 		if m, ok := truth.Node(c.Leader.Node); ok && m.Draining {
 			for _, r := range c.Replicas {
-				if other, ok := truth.Node(r.Node); ok && !other.Draining && r.Voter && !r.Aside {
+				if other, ok := truth.Node(r.Node); ok && !other.Draining && r.Voter && !r.Aside && !w.vanished(r.Node) {
 					return fmt.Sprintf("%s is led from %s, which drains", s, c.Leader.Node)
 				}
 			}

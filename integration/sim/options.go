@@ -36,9 +36,13 @@ type options struct {
 	rotEvery, journalEvery, clockEvery, recreateEvery       int64
 	strandEvery, drainEvery, balanceEvery, leaveEvery       int64
 	replaceEvery, agesEvery                                 int64
+	countEvery, vanishEvery                                 int64
 	midTurnPerMille                                         int // of crashes
 	downMax                                                 int64
 	policy                                                  vfs.Policy
+
+	racks        []string // of each node, or nil
+	replaceAfter int64    // how long a node may be away; 0: for ever
 
 	bodyMax     int
 	batchMax    int // records of a sub-batch; 0: there are none

@@ -44,6 +44,9 @@ func (w *World) live() {
 	if w.seed%agesEvery == 3 { // not drawn: the other seeds stay what they are
 		w.drawAges()
 	}
+	if w.ages == nil && w.seed%copiesEvery == 2 {
+		w.drawCopies()
+	}
 	w.build()
 	w.load.startClients()
 	w.faults.plan()
@@ -65,7 +68,7 @@ func (w *World) build() {
 		}
 		n.meta = metaDisk{name: string(n.id), fresh: true}
 		w.nodes = append(w.nodes, n)
-		w.found(&catalog.PutNode{ID: n.id, Disk: n.meta.name})
+		w.found(&catalog.PutNode{ID: n.id, Disk: n.meta.name, Rack: n.rack()})
 		for _, other := range w.nodes[:i] {
 			w.links = append(w.links, &link{w: w, ends: [2]*node{other, n}, commitSent: map[chunk.Incarnation]chunk.LSN{}})
 		}
