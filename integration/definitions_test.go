@@ -66,10 +66,10 @@ func TestDefinitions_importedTwice(t *testing.T) {
 	if err := ann.Create(t.Context(), "orders", map[string]string{"max-age": "1h"}); client.Code(err) != wire.CodeStreamAlreadyExists {
 		t.Errorf("a client declares orders as it did before the policy: %v", err)
 	}
-	m.get("queues/shop/orders", `"x-max-age":"7D"`)
-	m.get("queues/shop/invoices-us", `"arguments":{"x-max-length-bytes":9007199254740993,"x-queue-type":"stream"}`)
-	m.get("queues/shop/invoices-eu", `"x-max-length-bytes":1000000,`)
-	m.get("queues/logs/web", `"arguments":{"x-queue-type":"stream"}`)
+	m.get("queues/shop/orders", `"x-max-age":"1h"`, `"effective_policy_definition":{"max-age":"7D"}`)
+	m.get("queues/shop/invoices-us", `"effective_policy_definition":{"max-length-bytes":9007199254740993}`)
+	m.get("queues/shop/invoices-eu", `"effective_policy_definition":{"max-length-bytes":1000000}`)
+	m.get("queues/logs/web", `"arguments":{"x-queue-type":"stream"}`, `"effective_policy_definition":{}`)
 	m.get("vhost-limits/shop", `{"max-connections":50,"max-queues":5}`)
 	m.get("user-limits/ann", `{"max-connections":9}`)
 	if leaders := m.get("queues?columns=node"); strings.Count(leaders, m.node.Name+"@") == 6 {
@@ -116,7 +116,7 @@ func TestDefinitions_shortenRetentionOnlyIfAsked(t *testing.T) {
 	m.want(400, "POST definitions", file(`"max-length-bytes": 1000000`), "--shorten-retention")
 	shorter := writeFile(t, "d.json", file(`"max-age": "8h"`))
 	m.importFile(1, []string{shorter}, "--shorten-retention")
-	m.get("queues/%2F/s", `"arguments":{"x-max-age":"7D","x-queue-type":"stream"}`)
+	m.get("queues/%2F/s", `"effective_policy_definition":{"max-age":"7D"}`)
 	m.importFile(0, []string{shorter, "--shorten-retention"}, "are deleted")
-	m.get("queues/%2F/s", `"x-max-age":"8h"`)
+	m.get("queues/%2F/s", `"effective_policy_definition":{"max-age":"8h"}`)
 }

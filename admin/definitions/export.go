@@ -1,6 +1,8 @@
 package definitions
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/json"
 	"strconv"
 	"strings"
@@ -72,9 +74,17 @@ func PermissionOf(p *catalog.Permission) admin.Permission {
 	return admin.Permission{User: p.User, VHost: p.VHost, Configure: p.Configure, Write: p.Write, Read: p.Read}
 }
 
-// QueueOf describes a stream, with the arguments that are in force.
+// QueueOf describes a stream. Its arguments stay as they were declared, because tools such as
+// Terraform delete a queue whose arguments have changed, and declare it again.
 func QueueOf(s *catalog.Stream) Queue {
-	return Queue{Resource{s.Name, s.VHost, "stream", true, false, queueArguments(s.Arguments)}}
+	declared := queueArguments(*cmp.Or(s.Declared, &s.Arguments))
+	current, changed := queueArguments(s.Arguments), Values{}
+	for _, limit := range []string{"max-age", "max-length-bytes"} {
+		if now := current["x-"+limit]; !bytes.Equal(now, declared["x-"+limit]) {
+			changed[limit] = encode(now) // null if the limit was lifted
+		}
+	}
+	return Queue{Resource{s.Name, s.VHost, "stream", true, false, declared}, changed}
 }
 
 func queueArguments(a catalog.Arguments) Values {

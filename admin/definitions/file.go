@@ -137,7 +137,19 @@ type Resource struct {
 func isTrue(flag any) bool { return flag == true || flag == "true" }
 
 // Queue is a queue of any type.
-type Queue struct{ Resource }
+type Queue struct {
+	Resource
+	// Retention holds the limits of a stream that differ from its arguments. Null lifts a limit.
+	Retention Values `json:"millrace_retention,omitempty"`
+}
+
+// changedLimits reads Retention.
+func (q *Queue) changedLimits() (catalog.RetentionChange, error) {
+	if others := slices.DeleteFunc(q.Retention.Keys(), isRetention); len(others) > 0 {
+		return catalog.RetentionChange{}, fmt.Errorf("millrace_retention holds %q, but the limits are max-age and max-length-bytes", others)
+	}
+	return retentionOf(q.Retention)
+}
 
 // Kind returns the queue's type, or fallback if the queue states none.
 func (q *Queue) Kind(fallback string) string {
@@ -226,7 +238,7 @@ func (n notAnObject) Error() string { return fmt.Sprintf("%.40q must be an objec
 // offsetIn searches for the value, because the decoder gives no position for the errors
 // of UnmarshalJSON.
 func (n notAnObject) offsetIn(text []byte) int64 {
-	for _, key := range regexp.MustCompile(`"(arguments|definition|metadata)"\s*:\s*`).FindAllIndex(text, -1) {
+	for _, key := range regexp.MustCompile(`"(arguments|definition|metadata|millrace_retention)"\s*:\s*`).FindAllIndex(text, -1) {
 		if bytes.HasPrefix(text[key[1]:], []byte(n)) {
 			return int64(key[1])
 		}

@@ -65,7 +65,7 @@ type Options struct {
 	// AccessOnly imports only virtual hosts, users and permissions. Existing users stay as
 	// they are, and the importer gets all permissions in new virtual hosts.
 	AccessOnly bool
-	// ShortenRetention lets policies lower the limits of existing streams, which deletes messages.
+	// ShortenRetention lets the file lower the limits of existing streams, which deletes messages.
 	ShortenRetention bool
 	// Proves reports whether a password matches a stored hash.
 	Proves func(hash string, password []byte) bool

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/cluster/catalog"
 )
@@ -24,10 +25,10 @@ type rule struct {
 	changes   bool  // the retention of one of them
 }
 
-func (p *Plan) policies(streams []catalog.NewStream, policies, operatorPolicies []Policy) {
+func (p *Plan) policies(streams []plannedStream, policies, operatorPolicies []Policy) {
 	users, operators := p.rules("policy", policies), p.rules("operator policy", operatorPolicies)
 	for _, s := range streams {
-		p.retention(&s, governing(users, &s), governing(operators, &s))
+		p.retention(&s, governing(users, &s.NewStream), governing(operators, &s.NewStream))
 	}
 	for _, r := range slices.Concat(users, operators) {
 		others := slices.DeleteFunc(r.Definition.Keys(), isRetention)
@@ -49,24 +50,49 @@ func (p *Plan) policies(streams []catalog.NewStream, policies, operatorPolicies 
 
 func isRetention(key string) bool { return key == "max-age" || key == "max-length-bytes" }
 
-// rules returns the policies for streams, highest priority first, and skips the others.
+// queueKeys are the keys of policies that streams lack, besides dead-letter-*, ha-* and
+// max-in-memory-*.
+var queueKeys = strings.Fields(`expires message-ttl max-length max-priority overflow queue-mode delivery-limit
+	queue-master-locator target-group-size single-active-consumer`)
+
+func isQueueKey(key string) bool {
+	return slices.Contains(queueKeys, key) ||
+		strings.HasPrefix(key, "dead-letter-") || strings.HasPrefix(key, "ha-") || strings.HasPrefix(key, "max-in-memory-")
+}
+
+// checkForStreams returns why RabbitMQ never applies the policy to a stream, or nil. One key
+// that streams lack is enough: RabbitMQ then passes the whole policy over, and tries the next.
+func (p *Policy) checkForStreams() error {
+	if !slices.Contains([]string{"", "all", "queues", "streams"}, p.ApplyTo) {
+		return fmt.Errorf("it applies to %q, not to streams", p.ApplyTo)
+	}
+	keys := p.Definition.Keys()
+	if i := slices.IndexFunc(keys, isQueueKey); i >= 0 {
+		return fmt.Errorf("RabbitMQ applies no policy with %q to a stream", keys[i])
+	}
+	return nil
+}
+
+// retentionOf reads the limits among some values. Null lifts a limit.
+func retentionOf(values Values) (catalog.RetentionChange, error) {
+	limits := map[string]string{}
+	for key := range values {
+		if isRetention(key) {
+			limits[key] = values.Text(key)
+		}
+	}
+	return catalog.ParseRetention(limits)
+}
+
+// rules returns the policies for streams, and skips the others. The highest priority comes
+// first, and among equals the last name, as in RabbitMQ 4.2.
 func (p *Plan) rules(kind string, policies []Policy) (rules []*rule) {
 	for _, policy := range policies {
 		r := &rule{Policy: policy, entry: p.entry(kind, policy.VHost, policy.Name)}
-		var notForStreams error
-		if !slices.Contains([]string{"", "all", "queues", "streams"}, r.ApplyTo) {
-			notForStreams = fmt.Errorf("it applies to %q, not to streams", r.ApplyTo)
-		}
-		if !p.accept(r.entry, notForStreams) {
+		if !p.accept(r.entry, r.checkForStreams()) {
 			continue
 		}
-		limits := map[string]string{}
-		for key := range r.Definition {
-			if isRetention(key) {
-				limits[key] = r.Definition.Text(key)
-			}
-		}
-		r.retention, r.err = catalog.ParseRetention(limits)
+		r.retention, r.err = retentionOf(r.Definition)
 		if re2, err := translate(r.Pattern); err != nil {
 			r.err = fmt.Errorf("%w; policies of lower priority are left out with it", err)
 		} else {
@@ -74,7 +100,9 @@ func (p *Plan) rules(kind string, policies []Policy) (rules []*rule) {
 		}
 		rules = append(rules, r)
 	}
-	slices.SortStableFunc(rules, func(a, b *rule) int { return cmp.Compare(b.Priority, a.Priority) })
+	slices.SortStableFunc(rules, func(a, b *rule) int {
+		return cmp.Or(cmp.Compare(b.Priority, a.Priority), cmp.Compare(b.Name, a.Name))
+	})
 	return rules
 }
 
@@ -95,14 +123,17 @@ func governing(rules []*rule, s *catalog.NewStream) *rule {
 	return &rule{}
 }
 
-// retention plans the limits of one stream. A policy overrides the stream's argument. If
-// a policy and an operator policy set the same limit, the lower one counts.
-func (p *Plan) retention(s *catalog.NewStream, user, operator *rule) {
-	change, bound := user.retention, operator.retention
-	if bound.MaxLengthBytes != nil && (change.MaxLengthBytes == nil || *bound.MaxLengthBytes < *change.MaxLengthBytes) {
+// retention plans the limits of one stream. A changed limit overrides a policy, and a policy
+// overrides the stream's argument. An operator policy caps the first two.
+func (p *Plan) retention(s *plannedStream, user, operator *rule) {
+	change := catalog.RetentionChange{
+		MaxLengthBytes: cmp.Or(s.changed.MaxLengthBytes, user.retention.MaxLengthBytes), MaxAge: cmp.Or(s.changed.MaxAge, user.retention.MaxAge),
+	}
+	bound := operator.retention
+	if bound.MaxLengthBytes != nil && (change.MaxLengthBytes == nil || lower(*bound.MaxLengthBytes, *change.MaxLengthBytes)) {
 		change.MaxLengthBytes = bound.MaxLengthBytes
 	}
-	if bound.MaxAge != nil && (change.MaxAge == nil || seconds(*bound.MaxAge) < seconds(*change.MaxAge)) {
+	if bound.MaxAge != nil && (change.MaxAge == nil || lower(seconds(*bound.MaxAge), seconds(*change.MaxAge))) {
 		change.MaxAge = bound.MaxAge
 	}
 	if change == (catalog.RetentionChange{}) {
@@ -124,9 +155,11 @@ func (p *Plan) retention(s *catalog.NewStream, user, operator *rule) {
 
 // keepsLess reports whether a limit is new, or lower than before.
 func keepsLess(after, before catalog.Arguments) bool {
-	lower := func(a, b int64) bool { return a > 0 && (b == 0 || a < b) } // 0 means no limit
 	return lower(after.MaxLengthBytes.Value, before.MaxLengthBytes.Value) || lower(seconds(after.MaxAge), seconds(before.MaxAge))
 }
+
+// lower compares two limits, of which 0 is none.
+func lower(a, b int64) bool { return a > 0 && (b == 0 || a < b) }
 
 func seconds(age string) int64 {
 	n, _ := catalog.Arguments{MaxAge: age}.MaxAgeSeconds()

@@ -9,8 +9,14 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
+// A plannedStream is a stream of the file, with the limits that were changed after its creation.
+type plannedStream struct {
+	catalog.NewStream
+	changed catalog.RetentionChange
+}
+
 // queues plans the stream queues and returns those that will exist.
-func (p *Plan) queues(f *File) (streams []catalog.NewStream) {
+func (p *Plan) queues(f *File) (streams []plannedStream) {
 	defaults := map[string]string{}
 	for _, v := range f.VHosts {
 		if kind := cmp.Or(v.Metadata.Text("default_queue_type"), v.DefaultQueueType); kind != "undefined" {
@@ -33,7 +39,9 @@ func (p *Plan) queues(f *File) (streams []catalog.NewStream) {
 			continue
 		}
 		arguments, unused, err := q.StreamArguments()
-		if !p.accept(e, err) {
+		// Without its changed limits, the stream might delete messages that it should keep.
+		changed, errChanged := q.changedLimits()
+		if !p.accept(e, cmp.Or(err, errChanged)) {
 			continue
 		}
 		if len(unused) > 0 {
@@ -46,7 +54,7 @@ func (p *Plan) queues(f *File) (streams []catalog.NewStream) {
 		old, exists := p.state.Stream(e.VHost, e.Name)
 		same := exists && (old.Arguments == arguments || old.Declared != nil && *old.Declared == arguments)
 		if p.change(e, outcomeOf(exists, same), &catalog.CreateStreams{Streams: []catalog.NewStream{stream}}) {
-			streams = append(streams, stream)
+			streams = append(streams, plannedStream{stream, changed})
 		}
 	}
 	return streams

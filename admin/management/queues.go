@@ -62,10 +62,11 @@ func (q queues) describe(view *catalog.State, stream *catalog.Stream, s *admin.S
 			online = append(online, name)
 		}
 	}
-	o := resource(definitions.QueueOf(stream).Resource)
+	queue := definitions.QueueOf(stream)
+	o := resource(queue.Resource)
 	maps.Copy(o, object{
 		"node": nodeName(view, cmp.Or(s.Leader, s.Replicas[0])), "members": members, "online": online, "state": "down",
-		"exclusive": false, "policy": nil, "operator_policy": nil, "effective_policy_definition": object{},
+		"exclusive": false, "policy": nil, "operator_policy": nil, "effective_policy_definition": objectOf(queue.Retention),
 	})
 	if exact(s) {
 		o["state"], o["leader"] = "running", o["node"]
