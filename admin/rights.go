@@ -19,7 +19,7 @@ import (
 var Tags = []string{administratorTag, managementTag, monitoringTag, policymakerTag}
 
 const (
-	administratorTag = "administrator"
+	administratorTag = catalog.AdministratorTag
 	managementTag    = "management"
 	monitoringTag    = "monitoring"
 	policymakerTag   = "policymaker"

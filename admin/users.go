@@ -186,9 +186,6 @@ func (a usersAPI) createUser(r *Request, body NewUser) (any, error) {
 
 func (a usersAPI) deleteUser(r *Request) (any, error) {
 	name := r.PathValue("user")
-	if err := KeepAdministrator(a.cluster.View(), name, nil); err != nil {
-		return nil, err
-	}
 	return nil, r.audited(a.cluster.DeleteUser(r.Context(), name), "user deleted", "user", name)
 }
 
@@ -206,7 +203,7 @@ func (a usersAPI) setPassword(r *Request, body Secret) (any, error) {
 
 func (a usersAPI) setTags(r *Request, body UserTags) (any, error) {
 	name := r.PathValue("user")
-	if err := cmp.Or(checkTags(body.Tags), KeepAdministrator(a.cluster.View(), name, body.Tags)); err != nil {
+	if err := checkTags(body.Tags); err != nil {
 		return nil, err
 	}
 	tags := orEmpty(body.Tags) // the command would encode nil as "no change"
@@ -228,21 +225,6 @@ func checkTags(tags []string) error {
 		}
 	}
 	return nil
-}
-
-// KeepAdministrator fails if giving a user these tags would leave the cluster without an
-// administrator. Pass no tags for a user that is to be deleted.
-func KeepAdministrator(view *catalog.State, name string, tags []string) error {
-	user, ok := view.User(name)
-	if !ok || !slices.Contains(user.Tags, administratorTag) || slices.Contains(tags, administratorTag) {
-		return nil
-	}
-	for u := range view.Users() {
-		if u.Name != name && slices.Contains(u.Tags, administratorTag) {
-			return nil
-		}
-	}
-	return fmt.Errorf("%w: %q is the last administrator; nobody could change anything any more", catalog.ErrUnsafe, name)
 }
 
 // listPermissions lists all permissions. ?vhost= and ?user= narrow the list.

@@ -309,7 +309,8 @@ func TestOpen_finishesAFounding(t *testing.T) {
 				s.Close()
 			case "commands in part":
 				c := open(t, dir, newReplicas(newDisk(), 1))
-				if err := c.DeleteUser(within(t), "guest"); err != nil {
+				other := catalog.User{Name: "other", Hash: guestHash, Tags: []string{catalog.AdministratorTag}} // lets guest go
+				if err := errors.Join(c.PutUser(within(t), other), c.DeleteUser(within(t), "guest")); err != nil {
 					t.Fatal(err)
 				}
 				c.Close()

@@ -72,10 +72,13 @@ func (p *Plan) user(e Entry, u *User) {
 		return
 	}
 	tags, others := u.SplitTags()
+	if !u.HasTags() {
+		tags = old.Tags
+	}
 	for _, tag := range others {
 		p.note(Entry{Kind: "user tag", Name: u.Name}, Ignored, fmt.Sprintf("tag %q means nothing here", tag))
 	}
-	if u.Name == p.options.User && !slices.Contains(tags, "administrator") {
+	if u.Name == p.options.User && !slices.Contains(tags, catalog.AdministratorTag) {
 		p.note(Entry{Kind: "user tag", Name: u.Name}, Skipped, "the user who imports stays an administrator")
 		tags = old.Tags
 	}
@@ -88,7 +91,11 @@ func (p *Plan) user(e Entry, u *User) {
 		e.Reason = "it has no password, so it can log in only with a certificate"
 	}
 	outcome := outcomeOf(exists, hash == old.Hash && slices.Equal(tags, old.Tags))
-	if !p.change(e, outcome, &catalog.PutUser{Name: u.Name, Hash: hash, Tags: tags, New: !exists}) {
+	var command catalog.Body = &catalog.PutUser{Name: u.Name, Hash: hash, Tags: tags, New: !exists}
+	if exists && hash == old.Hash { // somebody may change the password while the import runs
+		command = &catalog.ChangeUser{Name: u.Name, Tags: new(append([]string{}, tags...))}
+	}
+	if !p.change(e, outcome, command) {
 		return
 	}
 	p.limits(Entry{Kind: "limit", Name: u.Name + ": "}, u.Limits, old.Limits, func(l ...catalog.Limit) catalog.Body {

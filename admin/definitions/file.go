@@ -88,6 +88,9 @@ type User struct {
 	Limits json.RawMessage `json:"limits,omitempty"`
 }
 
+// HasTags reports whether the entry says which tags the user has, even if it says none.
+func (u *User) HasTags() bool { return len(u.Tags) > 0 && string(u.Tags) != "null" }
+
 // SplitTags returns the tags that Millrace knows, sorted, and the others.
 func (u *User) SplitTags() (known, others []string) {
 	var given []string

@@ -87,6 +87,8 @@ func TestPlan_changesNothingThatItMustNot(t *testing.T) {
 	}{
 		{asGuest, `{"users": [{"name": "guest", "password": "other", "tags": "administrator"}]}`, "skipped password"},
 		{asGuest, `{"users": [{"name": "guest", "tags": "monitoring"}]}`, "stays an administrator"},
+		{Options{}, `{"users": [{"name": "guest", "tags": "monitoring"}]}`, "last administrator"},
+		{Options{}, `{"users": [{"name": "guest", "password_hash": ""}]}`, "unchanged"},
 		{asGuest, `{"vhosts": [{"name": "/", "limits": {"max-queues": 1}}]}`, "too old"},
 		{asGuest, `{"vhosts": [{"name": "/", "limits": {"max-queues": "few"}}]}`, "not a whole number"},
 		{asGuest, `{"exchanges": [{"name": "x", "type": "direct", "arguments": {"x-super-stream": true}}]}`, "too old"},

@@ -1,9 +1,9 @@
 package management
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -76,7 +76,8 @@ func whoami(r *admin.Request) (any, error) {
 	return one(listUsers)(r)
 }
 
-// putUser creates a user, or replaces its password and tags.
+// putUser creates a user, or replaces its tags. Without a password or a hash, the password
+// stays: tools put back what they got, and no answer has the hash.
 func (a access) putUser(r *admin.Request) (any, error) {
 	var body definitions.User
 	if err := r.ReadLenientJSON(&body, admin.BodyBytesMax); err != nil {
@@ -85,21 +86,31 @@ func (a access) putUser(r *admin.Request) (any, error) {
 	name := r.PathValue("user")
 	tags, _ := body.SplitTags()
 	hash, err := body.Stored()
-	if err := cmp.Or(err, admin.KeepAdministrator(r.View, name, tags)); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	pairs := []any{"user", name, "tags", strings.Join(tags, ",")}
-	if _, exists := r.View.User(name); !exists {
-		return admin.Reply{Status: http.StatusCreated}, a.propose(r, &catalog.PutUser{Name: name, Hash: hash, Tags: tags}, "user created", pairs...)
+	old, exists := r.View.User(name)
+	if !exists { // but this node may have missed its creation
+		err := a.propose(r, &catalog.PutUser{Name: name, Hash: hash, Tags: tags, New: true}, "user created", pairs...)
+		if !errors.Is(err, catalog.ErrUserExists) {
+			return admin.Reply{Status: http.StatusCreated}, err
+		}
 	}
-	return nil, a.propose(r, &catalog.ChangeUser{Name: name, Hash: &hash, Tags: &tags}, "user changed", pairs...)
+	change := &catalog.ChangeUser{Name: name}
+	if hash != "" {
+		change.Hash = &hash
+	}
+	if body.HasTags() {
+		change.Tags = &tags
+	} else if exists && len(old.Tags) > 0 {
+		return nil, fmt.Errorf(`%w: it lacks "tags", and the user has %q; send them to keep them, or "" to remove them`, admin.ErrBadBody, old.Tags)
+	}
+	return nil, a.propose(r, change, "user changed", pairs...)
 }
 
 func (a access) deleteUser(r *admin.Request) (any, error) {
 	name := r.PathValue("user")
-	if err := admin.KeepAdministrator(r.View, name, nil); err != nil {
-		return nil, err
-	}
 	return nil, a.propose(r, &catalog.DeleteUser{Name: name}, "user deleted", "user", name)
 }
 

@@ -84,6 +84,9 @@ func (c *PutUser) apply(e *edit) []Outcome {
 		}
 		user.Limits = before.Limits
 	}
+	if r := e.refuseLockout(c); r != nil {
+		return one(r)
+	}
 	e.users = e.users.put(c.Name, &user)
 	e.accessChanged()
 	return one(nil)
@@ -99,17 +102,13 @@ type ChangeUser struct {
 func (*ChangeUser) kind() string { return "user.change" }
 
 func (c *ChangeUser) apply(e *edit) []Outcome {
-	before, ok := e.users.get(c.Name)
-	if !ok {
+	if _, ok := e.users.get(c.Name); !ok {
 		return one(refuse(ErrUserMissing, "%q", c.Name))
 	}
-	after := *before
-	if c.Hash != nil {
-		after.Hash = *c.Hash
+	if r := e.refuseLockout(c); r != nil {
+		return one(r)
 	}
-	if c.Tags != nil {
-		after.Tags = sortedTags(*c.Tags)
-	}
+	_, after := c.user(&e.State)
 	e.users = e.users.put(c.Name, &after)
 	e.accessChanged()
 	return one(nil)
@@ -131,6 +130,9 @@ func (*DeleteUser) kind() string { return "user.delete" }
 func (c *DeleteUser) apply(e *edit) []Outcome {
 	if _, ok := e.users.get(c.Name); !ok {
 		return one(refuse(ErrUserMissing, "%q", c.Name))
+	}
+	if r := e.refuseLockout(c); r != nil {
+		return one(r)
 	}
 	e.users = e.users.remove(c.Name)
 	before := e.State

@@ -115,8 +115,14 @@ func (s *State) Raise() Body {
 }
 
 // Permits returns an ErrOldMember if a member could stop at the command. It must
-// not be proposed then.
+// not be proposed then. It returns an ErrUnsafe if older members would let the command
+// lock the administrators out.
 func (s *State) Permits(c Command) error {
+	if change, ok := c.Body.(userChange); ok && s.Agreed() < Release03 {
+		if r := s.lockout(change); r != nil {
+			return r
+		}
+	}
 	need := c.version()
 	if need <= s.Agreed() {
 		return nil

@@ -27,7 +27,7 @@ func userCommand(t *terminal.Terminal) *cobra.Command {
 			"millrace permission set billing --read '^orders$'", "what billing may do",
 			"millrace user passwd guest", "another password",
 			"millrace user import definitions.json", "RabbitMQ's users, permissions and virtual hosts"),
-		userAdd(t), userList(t), userPasswd(t), userTags(t), userDelete(t), userImport(t), userLimitCommand(t))
+		userAdd(t), userList(t), userPasswd(t), userReset(t), userTags(t), userDelete(t), userImport(t), userLimitCommand(t))
 }
 
 // newSecret is where the password of a user comes from: never a flag's value.
@@ -36,9 +36,13 @@ type newSecret struct {
 	none                      bool
 }
 
+func (n *newSecret) addFileFlag(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&n.file, "new-password-file", "", "file that holds the new password; - is the standard input (default: MILLRACE_NEW_PASSWORD, else asked for, or read from a pipe)")
+}
+
 func (n *newSecret) addFlags(cmd *cobra.Command) {
+	n.addFileFlag(cmd)
 	f := cmd.Flags()
-	f.StringVar(&n.file, "new-password-file", "", "file that holds the new password; - is the standard input (default: MILLRACE_NEW_PASSWORD, else asked for, or read from a pipe)")
 	f.StringVar(&n.hashFile, "hash-file", "", "file that holds RabbitMQ's hash of the password, in base64")
 	f.StringVar(&n.algorithm, "hash-algorithm", "rabbit_password_hashing_sha256", "how that was made: this or rabbit_password_hashing_sha512")
 	f.BoolVar(&n.none, "no-password", false, "let the user in by a certificate alone")
@@ -167,7 +171,7 @@ func userPasswd(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "passwd NAME", Short: "give a user another password", Args: command.Arguments(1, 1),
 		Long: `Gives a user another password. Nobody can log in with the old one any more, but open
-connections stay.`,
+connections stay. If no administrator can log in, use millrace user reset.`,
 		Example: command.Examples("millrace user passwd billing", "asks for it"),
 	}
 	l.addFlags(cmd, t)

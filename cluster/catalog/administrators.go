@@ -1,0 +1,66 @@
+package catalog
+
+import (
+	"slices"
+	"strings"
+)
+
+// AdministratorTag lets a user do everything on the HTTP APIs.
+const AdministratorTag = "administrator"
+
+// CanAdminister reports whether the user is an administrator who can log in. The HTTP APIs
+// take no certificate, and basic authentication can't carry a name with a colon.
+func (u *User) CanAdminister() bool {
+	return slices.Contains(u.Tags, AdministratorTag) && u.Hash != "" && !strings.Contains(u.Name, ":")
+}
+
+// A userChange is a Body that can take a user's password or tags away.
+type userChange interface {
+	// user names the user, and returns what the command makes of it.
+	user(s *State) (name string, after User)
+}
+
+func (c *PutUser) user(s *State) (string, User) {
+	if before, ok := s.User(c.Name); ok && c.New {
+		return c.Name, *before
+	}
+	return c.Name, User{Name: c.Name, Hash: c.Hash, Tags: c.Tags}
+}
+
+func (c *ChangeUser) user(s *State) (_ string, after User) {
+	if before, ok := s.User(c.Name); ok {
+		after = *before
+	}
+	if c.Hash != nil {
+		after.Hash = *c.Hash
+	}
+	if c.Tags != nil {
+		after.Tags = sortedTags(*c.Tags)
+	}
+	return c.Name, after
+}
+
+func (c *DeleteUser) user(*State) (string, User) { return c.Name, User{} }
+
+// lockout refuses a change that would leave no administrator who can log in.
+func (s *State) lockout(c userChange) *Refusal {
+	name, after := c.user(s)
+	if before, ok := s.User(name); !ok || !before.CanAdminister() || after.CanAdminister() {
+		return nil
+	}
+	for u := range s.Users() {
+		if u.Name != name && u.CanAdminister() {
+			return nil
+		}
+	}
+	return refuse(ErrUnsafe, "%q is the last administrator who can log in; give another user a password and the tag %s first", name, AdministratorTag)
+}
+
+// refuseLockout applies that rule in the log, where two concurrent changes can't both pass it.
+// Older releases don't know it, so until they are gone only Permits checks it.
+func (e *edit) refuseLockout(c userChange) *Refusal {
+	if e.Agreed() < Release03 {
+		return nil
+	}
+	return e.lockout(c)
+}
