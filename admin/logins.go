@@ -3,6 +3,7 @@ package admin
 import (
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"net/netip"
 	"strings"
@@ -132,6 +133,12 @@ func origin(req *http.Request) netip.Addr {
 		if _, forwarded := req.Header[name]; forwarded {
 			return seenByProxy(req)
 		}
+	}
+	if req.ProtoMajor == 1 && req.ProtoMinor == 0 { // as nginx forwards by default, without any header
+		return netip.IPv4Unspecified()
+	}
+	if local, ok := req.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr); ok {
+		return logins.ClientAddress(address, local.AddrPort().Addr())
 	}
 	return address
 }

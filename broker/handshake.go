@@ -103,7 +103,7 @@ func (h *handshake) saslAuthenticate(q *wire.SaslAuthenticate) error {
 // logIn checks the client's password or certificate, and returns its user.
 func (h *handshake) logIn(q *wire.SaslAuthenticate) (string, error) {
 	b, conn := h.session.broker, h.session.conn
-	origin := logins.Origin{Port: logins.Stream, Address: conn.Peer.Addr()}
+	origin := logins.Origin{Port: logins.Stream, Address: logins.ClientAddress(conn.Peer.Addr(), conn.Local.Addr())}
 	if q.Mechanism != sasl.External || !conn.Secure() {
 		user, password, err := sasl.Parse(q.Mechanism, q.Data)
 		if err != nil {

@@ -62,6 +62,16 @@ type Origin struct {
 	Address netip.Addr
 }
 
+// ClientAddress returns the address from which a login counts. A connection is local only if both
+// of its ends are loopback: a service mesh's sidecar forwards strangers from 127.0.0.6 to the
+// machine's own address. Such a login counts as one from that address.
+func ClientAddress(peer, local netip.Addr) netip.Addr {
+	if peer.Unmap().IsLoopback() && local.IsValid() && !local.Unmap().IsLoopback() {
+		return local.Unmap()
+	}
+	return peer
+}
+
 // Guard accepts or refuses logins. It is safe for concurrent use.
 type Guard struct {
 	config     Config

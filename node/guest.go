@@ -1,31 +1,102 @@
 package node
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/cluster/password"
+	"github.com/millrace/millrace/node/config"
+	"github.com/millrace/millrace/usertext"
 )
 
-// guest is the name and the password of a new cluster's user. It may log in from loopback only.
+// guest is the name and the password of a new cluster's user, unless the settings give another
+// one. It may log in from loopback only.
 const guest = "guest"
 
-// guestWarningEvery repeats the warning often enough to appear in the recent log.
-const guestWarningEvery = time.Hour
+// firstUsers returns the users with which this node would found a cluster. A member of a
+// cluster founds none, so it does not need the password's file any more.
+func firstUsers(c *config.Config) ([]catalog.User, error) {
+	tags := []string{catalog.AdministratorTag}
+	if c.AdminPasswordFile == "" {
+		return []catalog.User{{Name: guest, Hash: password.GuestHash, Tags: tags}}, nil
+	}
+	if id, err := identity.Load(c.DataDir); err == nil && id.Cluster != "" && !id.Founding {
+		return nil, nil
+	}
+	hash, err := hashOfFile(c.AdminPasswordFile)
+	if err != nil {
+		return nil, fmt.Errorf("bootstrap.admin_password_file: %w", err)
+	}
+	return []catalog.User{{Name: cmp.Or(c.AdminUser, "admin"), Hash: hash, Tags: tags}}, nil
+}
 
-// watchGuest warns while guest has its default password on a node that other machines can
-// reach. A proxy or a tunnel can make remote clients look local.
-func (n *Node) watchGuest(ctx context.Context) {
-	prover := password.NewProver()
-	checked, isDefault := "", false
-	for running := true; running; running = sleep(ctx, guestWarningEvery) {
-		user, exists := n.cluster.View().User(guest)
-		if exists && user.Hash != checked { // checking a password is expensive
-			checked, isDefault = user.Hash, user.Hash == password.GuestHash || prover.Proves(user.Hash, []byte(guest))
+func hashOfFile(path string) (string, error) {
+	text, err := usertext.Read(path, usertext.SecretBytesMax)
+	switch secret := strings.TrimRight(string(text), "\n"); {
+	case err != nil:
+		return "", err
+	case secret == "":
+		return "", errors.New("the password is empty")
+	case strings.TrimSpace(secret) != secret || strings.Contains(secret, "\n"):
+		return "", errors.New("the password has a blank before or after it, or a second line")
+	default:
+		return admin.Secret{Password: secret}.Stored()
+	}
+}
+
+const (
+	// guestCheckEvery is how soon a change of guest's password is noticed.
+	guestCheckEvery = 5 * time.Second
+	// guestWarningEvery repeats the advice often enough to appear in the recent log.
+	guestWarningEvery = time.Hour
+)
+
+// guestWatch tells whether guest has its first password. A proxy or a tunnel can make remote
+// clients look local, even on a node that listens on loopback alone.
+type guestWatch struct {
+	// proven is another hash of that password, as an import from RabbitMQ brings one.
+	proven atomic.Value
+}
+
+// hasFirstPassword never blocks.
+func (g *guestWatch) hasFirstPassword(view *catalog.State) bool {
+	user, exists := view.User(guest)
+	return exists && (user.Hash == password.GuestHash || g.proven.Load() == user.Hash)
+}
+
+// run checks each new hash, and logs the advice until ctx ends. It is a warning if other
+// machines can reach the node.
+func (g *guestWatch) run(ctx context.Context, c *cluster.Cluster, exposed bool, log hclog.Logger) {
+	prover, checked, level := password.NewProver(), password.GuestHash, hclog.Info
+	if exposed {
+		level = hclog.Warn
+	}
+	var logged time.Time
+	for running := true; running; running = sleep(ctx, guestCheckEvery) {
+		if user, exists := c.View().User(guest); exists && user.Hash != checked { // checking a password is expensive
+			if checked = user.Hash; prover.Proves(checked, []byte(guest)) {
+				g.proven.Store(checked)
+			}
 		}
-		if exists && isDefault {
-			n.log.Warn("the user guest still has its first password, and this node can be reached from other machines: "+
+		if g.hasFirstPassword(c.View()) && time.Since(logged) >= guestWarningEvery {
+			logged = time.Now()
+			log.Log(level, "the user guest still has its first password, and a proxy on this machine can let strangers use it: "+
 				"give it another one (millrace user passwd guest) or delete it", "user", guest)
 		}
 	}
+}
+
+func (n *Node) watchGuest(ctx context.Context) {
+	n.startup.guest.run(ctx, n.cluster, n.ports.Exposed(), n.log)
 }

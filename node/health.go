@@ -15,6 +15,7 @@ type startup struct {
 	waiting  atomic.Value                     // a string: what the start is waiting for, or ""
 	replicas atomic.Pointer[replication.Node] // nil until the disk is open
 	cluster  atomic.Pointer[cluster.Cluster]  // nil until the node is a member
+	guest    guestWatch
 }
 
 func (s *startup) wait(what string) { s.waiting.Store(what) }

@@ -1,6 +1,7 @@
 # Three Millrace nodes on one machine. `make release` copies this file to dist/ and fills in
 # the image's version. Load the image, and then run:
 #   echo "CLUSTER_SECRET=$(openssl rand -hex 32)" > .env
+#   echo "ADMIN_PASSWORD=$(openssl rand -hex 16)" >> .env
 #   docker compose up --wait
 name: millrace
 
@@ -12,11 +13,15 @@ x-node: &node
   security_opt: ["no-new-privileges:true"]
   secrets:
     - {source: cluster, target: /run/secrets/cluster, uid: "10001", gid: "10001", mode: 0400}
+    # A secret needs its variable. Without ADMIN_PASSWORD this repeats the one above, and nothing reads it.
+    - {source: "cluster${ADMIN_PASSWORD:+-admin}", target: /run/secrets/admin, uid: "10001", gid: "10001", mode: 0400}
 
 x-settings: &settings
   MILLRACE_BOOTSTRAP__EXPECT: "3"
   MILLRACE_JOIN: n1:7081,n2:7081,n3:7081
   MILLRACE_CLUSTER__SECRET_FILE: /run/secrets/cluster
+  # With ADMIN_PASSWORD, a new cluster gets the user admin in place of guest.
+  MILLRACE_BOOTSTRAP__ADMIN_PASSWORD_FILE: ${ADMIN_PASSWORD:+/run/secrets/admin}
   MILLRACE_NODE__ADVERTISED: "{{.NodeName}}:7081"
   # For clients in other containers, put ADVERTISED_HOST={{.NodeName}} into .env.
   MILLRACE_ADVERTISED__HOST: ${ADVERTISED_HOST:-localhost}
@@ -58,3 +63,5 @@ volumes:
 secrets:
   cluster:
     environment: CLUSTER_SECRET
+  cluster-admin:
+    environment: ADMIN_PASSWORD

@@ -83,7 +83,7 @@ func TestImage_secretOfRoot(t *testing.T) {
 // TestCompose reads the file with Docker Compose's own parser, and starts what it describes.
 func TestCompose(t *testing.T) {
 	t.Parallel()
-	variables := types.Mapping{"CLUSTER_SECRET": clusterSecret}
+	variables := types.Mapping{"CLUSTER_SECRET": clusterSecret, "ADMIN_PASSWORD": appPassword}
 	project, err := loader.LoadWithContext(t.Context(), types.ConfigDetails{
 		ConfigFiles: []types.ConfigFile{{Filename: released(t, "compose.yaml")}}, Environment: variables,
 	})
@@ -107,6 +107,9 @@ func TestCompose(t *testing.T) {
 		m.start()
 	}
 	restartLeader(t, machines)
+	if users := machines[0].run("millrace", "user", "list"); strings.Contains(users, "guest") {
+		t.Errorf("guest exists beside the first administrator:\n%s", users)
+	}
 	contains(t, machines[2].run("millrace", "cluster", "members", "-o", "json"), published...)
 
 	stop(machines...) // as `docker compose down` does
@@ -117,4 +120,17 @@ func TestCompose(t *testing.T) {
 		m.await("millrace", "check", "quorum")
 	}
 	contains(t, machines[2].consume(), "after")
+}
+
+// The .env of release 0.2 has no ADMIN_PASSWORD.
+func TestCompose_withoutAnAdministrator(t *testing.T) {
+	project, err := loader.LoadWithContext(t.Context(), types.ConfigDetails{
+		ConfigFiles: []types.ConfigFile{{Filename: "compose.yaml"}}, Environment: types.Mapping{"CLUSTER_SECRET": clusterSecret},
+	})
+	check(t, err)
+	n1 := project.Services["n1"]
+	if file := *n1.Environment["MILLRACE_BOOTSTRAP__ADMIN_PASSWORD_FILE"]; file != "" ||
+		slices.ContainsFunc(n1.Secrets, func(s types.ServiceSecretConfig) bool { return s.Source != "cluster" }) {
+		t.Errorf("n1 needs the file %q and the secrets %+v", file, n1.Secrets)
+	}
 }

@@ -74,6 +74,9 @@ type Config struct {
 	Join            []string
 	BootstrapExpect int
 	SecretFile      string
+	// AdminUser and AdminPasswordFile give a new cluster its first administrator, in place
+	// of guest. An empty AdminUser means admin.
+	AdminUser, AdminPasswordFile string
 	// LeadersBalance is "on" or "off".
 	LeadersBalance      string
 	LeadersBalanceDelay time.Duration
@@ -287,7 +290,17 @@ func (c Config) Validate() error {
 		bad("node.tls.cert", "node.tls.cert, node.tls.key and node.tls.ca must be set together")
 	}
 	c.validateTLS(bad)
+	c.validateAdmin(bad)
 	return errors.Join(append(all, c.Broker.Validate())...)
+}
+
+func (c Config) validateAdmin(bad func(key, format string, args ...any)) {
+	switch name := c.AdminUser; {
+	case name != "" && c.AdminPasswordFile == "":
+		bad("bootstrap.admin_user", "it needs bootstrap.admin_password_file")
+	case len(name) > 255 || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) || strings.Contains(name, ":"):
+		bad("bootstrap.admin_user", "%q must be at most 255 bytes of UTF-8 without colons and control characters", name)
+	}
 }
 
 func (c Config) validatePlacement(bad func(key, format string, args ...any)) {

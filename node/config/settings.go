@@ -90,6 +90,8 @@ var settings = []setting{
 	{"disk.floor_percent", "percentage of the free-space limit below which no message is written; the rest is for metadata and deletions", false, func(c *Config) any { return &c.Disk.FloorPercent }},
 	{"join", "addresses of nodes to join", true, func(c *Config) any { return &c.Join }},
 	{"bootstrap.expect", "how many nodes start a new cluster together", true, func(c *Config) any { return &c.BootstrapExpect }},
+	{"bootstrap.admin_user", "name of a new cluster's first administrator", true, func(c *Config) any { return &c.AdminUser }},
+	{"bootstrap.admin_password_file", "file with the password of a new cluster's first administrator, who is then created in place of guest; set it on all nodes. An existing cluster ignores it", true, func(c *Config) any { return &c.AdminPasswordFile }},
 	{"leaders.balance", "on or off: spread the streams' leaders over the nodes automatically. Set it alike on all nodes", true, func(c *Config) any { return &c.LeadersBalance }},
 	{"leaders.balance_delay", "how long the nodes, and a stream's leader, must be unchanged before that leader is moved", true, func(c *Config) any { return &c.LeadersBalanceDelay }},
 	{"replicas.replace_after", "how long a node must be down before its replicas and its vote go to other nodes; 0 = never. Set it alike on all nodes", true, func(c *Config) any { return &c.ReplicasReplaceAfter }},
@@ -102,7 +104,7 @@ var settings = []setting{
 }
 
 // paths name files and folders.
-var paths = []string{"data.dir", "tls.cert", "tls.key", "tls.client_ca", "node.tls.cert", "node.tls.key", "node.tls.ca", "cluster.secret_file"}
+var paths = []string{"data.dir", "tls.cert", "tls.key", "tls.client_ca", "node.tls.cert", "node.tls.key", "node.tls.ca", "cluster.secret_file", "bootstrap.admin_password_file"}
 
 func (s setting) path() bool { return slices.Contains(paths, s.key) }
 
@@ -154,10 +156,11 @@ var timeRanges = map[string]timeRange{
 
 // fallbacks describes the value that an empty setting takes.
 var fallbacks = map[string]string{
-	"node.advertised": "node.addr",
-	"gossip.addr":     "the host of node.addr, port 7946",
-	"node.name":       "the data directory's, else the host's name",
-	"advertised.host": "the stream address's host, else the host's name",
+	"bootstrap.admin_user": "admin",
+	"node.advertised":      "node.addr",
+	"gossip.addr":          "the host of node.addr, port 7946",
+	"node.name":            "the data directory's, else the host's name",
+	"advertised.host":      "the stream address's host, else the host's name",
 }
 
 // help returns the setting's usage text with its fallback.

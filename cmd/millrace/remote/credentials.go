@@ -3,6 +3,7 @@ package remote
 import (
 	"cmp"
 	"fmt"
+	"os"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -21,14 +22,28 @@ type credentials struct {
 }
 
 func (c *credentials) addFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
+	administrator, _ := firstAdministrator(t)
 	// Package profile reads this flag before the command runs.
 	flags.String("profile", t.Getenv("MILLRACE_PROFILE"), "saved addresses and login to use, or none (MILLRACE_PROFILE; see millrace profile)")
-	flags.StringVar(&c.User, "user", cmp.Or(t.Getenv("MILLRACE_USER"), "guest"), "user to log in as (MILLRACE_USER)")
+	flags.StringVar(&c.User, "user", cmp.Or(t.Getenv("MILLRACE_USER"), administrator, "guest"), "user to log in as (MILLRACE_USER)")
 	flags.StringVar(&c.passwordFile, "password-file", t.Getenv("MILLRACE_PASSWORD_FILE"),
 		"file that holds the password (MILLRACE_PASSWORD_FILE, or MILLRACE_PASSWORD itself; default guest)")
 }
 
+// firstAdministrator returns the login that a node's own variables name, if its file exists.
+// Commands in the node's container have these variables too.
+func firstAdministrator(t *terminal.Terminal) (user, passwordFile string) {
+	passwordFile = t.Getenv("MILLRACE_BOOTSTRAP__ADMIN_PASSWORD_FILE")
+	if _, err := os.Stat(passwordFile); err != nil {
+		return "", ""
+	}
+	return cmp.Or(t.Getenv("MILLRACE_BOOTSTRAP__ADMIN_USER"), "admin"), passwordFile
+}
+
 func (c *credentials) Password(t *terminal.Terminal) (string, error) {
+	if user, file := firstAdministrator(t); c.User == user && c.passwordFile == "" && t.Getenv("MILLRACE_PASSWORD") == "" {
+		c.passwordFile = file
+	}
 	if c.passwordFile == "" {
 		return cmp.Or(t.Getenv("MILLRACE_PASSWORD"), "guest"), nil
 	}

@@ -12,6 +12,11 @@ replicas: 3
 # Required: a Secret whose key "secret" holds the secret that the nodes share.
 clusterSecret: ""
 
+# A Secret whose key "password" holds the password of a new cluster's first administrator.
+# Without it, the cluster gets the user guest. Leave it empty for a cluster that began with guest.
+adminSecret: ""
+adminUser: admin
+
 # A Secret of type kubernetes.io/tls. With it, the nodes serve TLS on ports 5551 and 7443 too.
 tlsSecret: ""
 

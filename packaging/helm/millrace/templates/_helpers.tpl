@@ -60,6 +60,9 @@ labels:
 {{- if .Values.tlsSecret }}
   {{- $_ := merge $settings (dict "tls.cert" "/etc/millrace/tls/tls.crt" "tls.key" "/etc/millrace/tls/tls.key" "http.tls.addr" ":7443") }}
 {{- end }}
+{{- if .Values.adminSecret }}
+  {{- $_ := merge $settings (dict "bootstrap.admin_user" (.Values.adminUser | default "admin") "bootstrap.admin_password_file" "/etc/millrace/admin/password") }}
+{{- end }}
 {{- range $key, $value := .Values.settings }}
   {{- $_ := set $settings $key $value }}
 {{- end }}

@@ -96,6 +96,9 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/millrace}
             - {name: cluster, mountPath: /etc/millrace/cluster, readOnly: true}
+            {{- if .Values.adminSecret }}
+            - {name: admin, mountPath: /etc/millrace/admin, readOnly: true}
+            {{- end }}
             {{- if .Values.tlsSecret }}
             - {name: tls, mountPath: /etc/millrace/tls, readOnly: true}
             {{- end }}
@@ -104,6 +107,12 @@ spec:
           secret:
             secretName: {{ required "set clusterSecret to the name of a Secret with the key \"secret\"" .Values.clusterSecret | quote }}
             defaultMode: 0440
+        {{- with .Values.adminSecret }}
+        - name: admin
+          secret:
+            secretName: {{ quote . }}
+            defaultMode: 0440
+        {{- end }}
         {{- with .Values.tlsSecret }}
         - name: tls
           secret:
