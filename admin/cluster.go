@@ -29,7 +29,7 @@ type Cluster struct {
 	CommonVersion   string `json:"common_version"`
 	Streams         int    `json:"streams"`
 	WithoutLeader   int    `json:"without_leader"`   // streams
-	UnderReplicated int    `json:"under_replicated"` // streams with a replica that is down or catching up
+	UnderReplicated int    `json:"under_replicated"` // streams with a replica that is missing, down or catching up
 	// Problems lists why the cluster is degraded. ProblemDetails has the same for scripts.
 	Problems       []string  `json:"problems"`
 	ProblemDetails []Problem `json:"problem_details"`
@@ -37,6 +37,7 @@ type Cluster struct {
 	Advice []Problem `json:"advice,omitempty"`
 
 	leaderless []string // the first leaderlessMax streams without a leader
+	census     census
 }
 
 const leaderlessMax = 5
@@ -156,6 +157,7 @@ func clusterOf(o membership.Overview, self string, lowDisks map[protocol.NodeID]
 		return c // this node's catalog is out of date
 	}
 	down := c.down()
+	c.census = takeCensus(c.Members, view)
 	for s := range view.Streams() {
 		c.Streams++
 		if !s.Led() || slices.Contains(down, string(s.Leader.Node)) {
@@ -164,7 +166,8 @@ func clusterOf(o membership.Overview, self string, lowDisks map[protocol.NodeID]
 				c.leaderless = append(c.leaderless, s.Name)
 			}
 		}
-		if slices.ContainsFunc(s.Replicas, func(r catalog.Replica) bool { return catchingUp(r) || slices.Contains(down, string(r.Node)) }) {
+		if c.census.lacksReplicas(s) ||
+			slices.ContainsFunc(s.Replicas, func(r catalog.Replica) bool { return catchingUp(r) || slices.Contains(down, string(r.Node)) }) {
 			c.UnderReplicated++
 		}
 	}

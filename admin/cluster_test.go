@@ -58,7 +58,7 @@ func TestCluster_saysWhatIsWrong(t *testing.T) {
 	h := newFixture(t)
 	h.must(h.pretend(&catalog.PutNode{ID: "n2", Disk: "e"}))
 	h.must(h.pretend(&catalog.CreateStreams{Streams: []catalog.NewStream{
-		{VHost: "/", Name: "led", Incarnation: 1, Replicas: []protocol.NodeID{"n1"}, Preferred: "n1"},
+		{VHost: "/", Name: "led", Incarnation: 1, Replicas: []protocol.NodeID{"n1"}, Preferred: "n1", Copies: 1},
 		{VHost: "/", Name: "unled", Incarnation: 2, Replicas: []protocol.NodeID{"n1", "n2"}, Preferred: "n2"},
 	}}))
 	h.must(h.pretend(&catalog.AssignLeaders{Leaders: []catalog.Assign{{Stream: 1, Epoch: 1, Node: "n1", Run: 1, ConfigVersion: 1}}}))

@@ -67,7 +67,7 @@ func TestContract_fields(t *testing.T) {
 		"group": Group{}, "activate": ActivateGroup{}, "vhost": VHost{}, "new_vhost": NewVHost{}, "limits": Limits{},
 		"user": User{}, "new_user": NewUser{}, "secret": Secret{}, "tags": UserTags{}, "permission": Permission{}, "patterns": Patterns{},
 		"super_stream": SuperStream{}, "create_super_stream": CreateSuperStream{}, "routed": Routed{},
-		"peer_request": PeerRequest{},
+		"peer_request": PeerRequest{}, "recount": Recount{}, "recounted": Recounted{},
 	} {
 		lines = append(lines, jsonFields(name, reflect.TypeOf(value))...)
 	}

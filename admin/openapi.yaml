@@ -365,6 +365,18 @@ paths:
           description: What was begun, or would be.
           content: {application/json: {schema: {$ref: '#/components/schemas/Balance'}}}
         default: {$ref: '#/components/responses/Failure'}
+  /api/v1/cluster/replicas:
+    post:
+      summary: Sets how many replicas streams should have. The cluster then adds and removes replicas.
+      x-tag: administrator
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: '#/components/schemas/Recount'}}}
+      responses:
+        '200':
+          description: The numbers that were set, or would be.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Recounted'}}}
+        default: {$ref: '#/components/responses/Failure'}
   /api/v1/streams/{vhost}/{stream}/retention:
     parameters: *stream
     get: &getStreamRetention
@@ -960,7 +972,7 @@ components:
         common_version: {type: string, description: the newest release whose features all members know}
         streams: {type: integer}
         without_leader: {type: integer, description: streams}
-        under_replicated: {type: integer, description: streams with a replica that does not count now}
+        under_replicated: {type: integer, description: streams with a replica that is missing or does not count now}
         problems: {type: array, items: {type: string}, description: why the cluster is degraded}
         problem_details: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: the same for scripts}
         advice: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: what could be better; it does not make the cluster degraded}
@@ -1165,6 +1177,31 @@ components:
         leaders: {type: array, items: {$ref: '#/components/schemas/Move'}}
         replicas: {type: array, items: {$ref: '#/components/schemas/Move'}}
         later: {type: integer, description: moves of replicas for which nodes have no room at once}
+    Recount:
+      type: object
+      description: needs either stream or all, and either wanted or declared
+      additionalProperties: false
+      properties:
+        vhost: {type: string, description: 'the default is / for a stream, and every virtual host for all'}
+        stream: {type: string, description: a stream or a super stream}
+        all: {type: boolean}
+        wanted: {type: integer, minimum: 1, maximum: 1000}
+        declared: {type: boolean, description: 'the number that each stream was created with, or else 3'}
+        dry_run: {type: boolean, description: only say what it would do}
+    Recounted:
+      type: object
+      properties:
+        dry_run: {type: boolean, description: nothing was changed}
+        nodes: {type: integer, description: no stream gets more replicas than this}
+        streams: {type: array, items: {$ref: '#/components/schemas/Count'}}
+    Count:
+      type: object
+      properties:
+        vhost: {type: string}
+        stream: {type: string}
+        replicas: {type: integer, description: how many it has now}
+        from: {type: integer, description: the wanted number before}
+        to: {type: integer}
     Move:
       type: object
       properties:
@@ -1191,6 +1228,7 @@ components:
         leader: {type: string}
         epoch: {type: integer}
         replicas: {type: array, items: {type: string}}
+        wanted_replicas: {type: integer, description: how many replicas it should have; a smaller cluster keeps one on each node}
         restoring: {type: boolean, description: the stream refuses clients until its restore has finished}
         pinned: {type: string, description: the node on which automatic balancing keeps the leader after a transfer}
         figures_of: {type: string, description: the node whose replica tells the figures below; absent where they are unknown}

@@ -154,7 +154,19 @@ var clusterConditions = []condition[Cluster]{{
 	text: func(c *Cluster) string {
 		return when(c.UnderReplicated > 0, fmt.Sprintf("under-replicated: %d of %s", c.UnderReplicated, counted(uint64(c.Streams), "stream")))
 	},
-	remedy: "start the nodes that are down, and let replicas catch up; millrace replica list STREAM shows them",
+	remedy: "start the nodes that are down, or add one that has room and is not drained; millrace stream list and replica list STREAM show the progress",
+}, {
+	kind: "few_replicas", level: LevelAdvice,
+	text:   func(c *Cluster) string { return c.census.inheritedText() },
+	remedy: "millrace replica count STREAM 3, or millrace replica count --all declared",
+}, {
+	kind: "few_nodes", level: LevelAdvice,
+	text:   func(c *Cluster) string { return c.census.crampedText() },
+	remedy: "start another node with --join, or lower the number with millrace replica count",
+}, {
+	kind: "rack_needed", level: LevelAdvice,
+	text:   func(c *Cluster) string { return c.census.racksText() },
+	remedy: "run nodes in three racks; millrace replica balance --all spreads replicas that don't move by themselves",
 }}
 
 // Values of Disk.Level and Health.DiskLevel other than ok.

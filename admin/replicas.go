@@ -72,6 +72,7 @@ func (a replicasAPI) routes() []Route {
 		{"PUT", streamRoute + "/replicas/{node}", Administrator, here, withStream(a.add)},
 		{"DELETE", streamRoute + "/replicas/{node}", Administrator, here, withStream(a.remove)},
 		{"POST", "/api/v1/cluster/balance", Administrator, here, a.balance},
+		{"POST", "/api/v1/cluster/replicas", Administrator, here, withBody(a.recount)},
 	}
 }
 

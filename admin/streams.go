@@ -30,6 +30,8 @@ type Stream struct {
 	Epoch       uint64            `json:"epoch"`
 	Replicas    []string          `json:"replicas"`
 	Restoring   bool              `json:"restoring,omitempty"` // a restore has not finished, so clients are refused
+	// WantedReplicas is how many replicas it should have. A smaller cluster keeps one on each node.
+	WantedReplicas int `json:"wanted_replicas,omitempty"`
 	// FiguresOf names the node that supplied the figures. If it is empty, the figures are
 	// zero and Unknown has the reason.
 	FiguresOf string `json:"figures_of,omitempty"`
@@ -236,7 +238,7 @@ func (s *Streams) describeLocally(stream *catalog.Stream) Stream {
 	out := Stream{
 		VHost: stream.VHost, Name: stream.Name, Incarnation: stream.Incarnation.String(), Created: timeOf(stream.Created), Creator: stream.Creator,
 		Arguments: stream.Arguments.Map(), Leader: string(stream.Leader.Node), Pinned: string(stream.Pinned), Epoch: uint64(stream.Epoch), Replicas: replicaNodes(stream),
-		Restoring: stream.Restoring(),
+		Restoring: stream.Restoring(), WantedReplicas: stream.WantedCopies(),
 	}
 	switch figures, err := s.local.Figures(stream.Incarnation); {
 	case err == nil:

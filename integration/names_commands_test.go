@@ -130,6 +130,7 @@ var namedCommands = []namedCommand{
 	{"permission list --of=NAME", nil},
 	{"replica add --vhost shop -- orders NAME", nil},
 	{"replica add --vhost shop -- NAME dev", nil},
+	{"replica count --vhost shop --dry-run -- NAME 3", nil},
 	{"replica list --vhost shop -- NAME", nil},
 	{"replica move --vhost shop -- orders dev NAME", nil},
 	{"replica move --vhost shop -- orders NAME dev", nil},

@@ -48,7 +48,9 @@ func upgradeUnderLoad(t *testing.T, release *harness.Release) {
 		t.Logf("%s is %s: longest gap %d ms", n.Name, as, gap.Milliseconds())
 	}
 	first, last := c.cluster.Nodes[0], c.cluster.Nodes[2]
+	c.createShort(last, "before")
 	restart(first, "upgraded", first.TryUpgrade)
+	c.createShort(last, "meanwhile")
 	if release == harness.Release01 {
 		harness.Run(t, "stream", "create", "early", "--addr", first.HTTP)
 		harness.Run(t, "stream", "delete", "early", "--yes", "--addr", first.HTTP)
@@ -68,6 +70,7 @@ func upgradeUnderLoad(t *testing.T, release *harness.Release) {
 	if worst > 5*upgradeGapMax {
 		t.Errorf("publishers had nothing confirmed for %v", worst)
 	}
+	c.wantNoCopying("before", "meanwhile")
 	c.refusesTheOldRelease(first, release)
 	c.judge()
 }

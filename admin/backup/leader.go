@@ -81,6 +81,10 @@ func (l leader) cut(r *admin.Request) (any, error) {
 		VHost: s.VHost, Name: s.Name, Arguments: s.Arguments.Map(), Declared: cmp.Or(s.Declared, &s.Arguments).Map(),
 		Time: time.UnixMilli(int64(cut.Time)).UTC(), Extent: archive.Extent{First: cut.First, Next: cut.Next},
 	}}
+	// A cluster with an older node records no number, because that node would refuse the restore.
+	if wanted := s.ChosenCopies(); s.Copies.Wanted > 0 && wanted != s.Arguments.Copies() {
+		batch.Description.Replicas = wanted
+	}
 	for _, o := range cut.Offsets {
 		batch.Offsets = append(batch.Offsets, archive.Offset{Reference: o.Ref, Offset: o.Offset})
 	}

@@ -161,9 +161,14 @@ func (s *service) begin(r *admin.Request) (any, error) {
 	if err := cmp.Or(errDeclared, errCurrent); err != nil {
 		return nil, err
 	}
+	if body.Replicas != 0 {
+		if err := cmp.Or(catalog.CheckCopies(body.Replicas), r.View.Permits(catalog.Command{Body: &catalog.WantCopies{}})); err != nil {
+			return nil, fmt.Errorf("%q has its own number of replicas: %w", body.Name, err)
+		}
+	}
 	err := s.Cluster.CreateStream(r.Context(), cluster.CreateStream{
 		VHost: body.VHost, Name: body.Name, Arguments: declared, Creator: r.User, Local: definitions.NoNode,
-		Origin: catalog.Origin{ID: body.Origin, FirstOffset: body.First},
+		Origin: catalog.Origin{ID: body.Origin, FirstOffset: body.First}, Copies: body.Replicas,
 	})
 	if err == nil {
 		r.Audit("restore started", "stream", body.Name, "vhost", body.VHost)

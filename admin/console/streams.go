@@ -55,10 +55,12 @@ func (s *survey) list(r *admin.Request) (any, error) {
 		f.ID = 0
 	}
 	all, up := admin.Across[streamRow]{Items: []streamRow{}, Unknown: reports.Unknown}, s.nodesUp(r.View)
+	nodes := r.View.StayingNodes()
 	for _, vhost := range vhosts {
 		for stream := range r.View.StreamsOf(vhost.Name) {
 			row := streamRow{
-				VHost: stream.VHost, Name: stream.Name, Replicas: len(stream.Replicas), figures: byID[stream.Incarnation],
+				VHost: stream.VHost, Name: stream.Name, figures: byID[stream.Incarnation],
+				Replicas: max(len(stream.Replicas), min(stream.WantedCopies(), nodes)), // missing ones too
 				MaxBytes: stream.Arguments.MaxLengthBytes.Value, MaxAge: stream.Arguments.MaxAge,
 			}
 			if up[stream.Leader.Node] {

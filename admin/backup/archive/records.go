@@ -47,7 +47,9 @@ type Description struct {
 	Arguments map[string]string `json:"arguments"`
 	// Declared are the arguments that the stream was created with. Clients may still use them.
 	Declared map[string]string `json:"declared"`
-	Time     time.Time         `json:"time"` // of the cut
+	// Replicas is the wanted number of replicas if it differs from the declared one.
+	Replicas int       `json:"replicas,omitempty"`
+	Time     time.Time `json:"time"` // of the cut
 	Extent
 }
 

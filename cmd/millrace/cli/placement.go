@@ -128,7 +128,8 @@ func replicaAdd(t *terminal.Terminal) *cobra.Command {
 		Use: "add STREAM NODE", Short: "give a stream a replica on one more node", Args: command.Arguments(2, 2),
 		Long: `The leader fills the new replica while the stream goes on. The replica counts for confirms
 and elections once it has caught up. The command refuses (exit 7) while another replica of
-the stream catches up or is removed, or if the node is down or drained.`,
+the stream catches up or is removed, or if the node is down or drained. The stream's wanted
+number of replicas rises with it, unless the replica was missing.`,
 		Example: command.Examples("millrace replica add orders n4", "", "millrace replica add orders n4 --wait", "wait until it has caught up"),
 	}
 	c.addFlags(cmd, t)
@@ -145,7 +146,8 @@ func replicaRemove(t *terminal.Terminal) *cobra.Command {
 		Use: "remove STREAM NODE", Short: "remove a stream's replica from a node", Args: command.Arguments(2, 2),
 		Long: `The node may run or be lost for ever. If the replica leads, another one takes over first.
 The command refuses (exit 7) if the stream would have no majority of replicas that answer.
-The node deletes the replica's files, at once or when it comes back.`,
+The node deletes the replica's files, at once or when it comes back. The stream's wanted
+number of replicas falls with it; millrace replica move keeps the number.`,
 		Example: command.Examples("millrace replica remove orders n3", "asks for the stream's name first", "millrace replica remove orders n3 --yes --wait", "in scripts"),
 	}
 	c.addFlags(cmd, t)
@@ -223,9 +225,10 @@ func replicaBalance(t *terminal.Terminal) *cobra.Command {
 	var leaders, all, dry bool
 	cmd := &cobra.Command{
 		Use: "balance", Short: "even out leaders, or replicas too, over the nodes", Args: command.Arguments(0, 0),
-		Long: `Moves leaders until all nodes lead about the same number of streams. With --all it moves
-replicas too, but never two of a stream into one rack. The command starts the moves and
-does not wait for their end. Nodes that are down or drained get nothing.
+		Long: `Moves leaders until all nodes lead about the same number of streams, and of each super
+stream's partitions. With --all it moves replicas too: it evens out the nodes, and spreads
+each stream over the racks. The command starts the moves and does not wait for their end.
+Nodes that are down or drained get nothing.
 
 Leaders also spread by themselves (setting leaders.balance). Unlike that, this command may
 move pinned and client-local leaders too. A leader that it moves loses its pin.`,

@@ -19,12 +19,13 @@ func replicaCommand(t *terminal.Terminal) *cobra.Command {
 	return command.Group("replica", "look after the copies of a stream",
 		command.Examples(
 			"millrace replica list orders", "their nodes and progress",
+			"millrace replica count orders 5", "keep five from now on",
 			"millrace replica add orders n4 --wait", "add a replica and wait until it has caught up",
 			"millrace replica move orders n1 n4", "n4 takes n1's place",
 			"millrace replica transfer orders n2", "have n2 lead the stream",
 			"millrace replica balance --all --dry-run", "what would even out the nodes",
 			"millrace replica repair orders", "fetch damaged segments from another replica"),
-		replicaList(t), replicaAdd(t), replicaRemove(t), replicaMove(t), replicaTransfer(t), replicaUnpin(t), replicaBalance(t), repairCommand(t, "replica"))
+		replicaList(t), replicaCount(t), replicaAdd(t), replicaRemove(t), replicaMove(t), replicaTransfer(t), replicaUnpin(t), replicaBalance(t), repairCommand(t, "replica"))
 }
 
 // repairCommand is a subcommand of replica and of segment.

@@ -103,7 +103,8 @@ func streamList(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list", Short: "list streams", Args: command.Arguments(0, 0),
 		Long: `Lists streams with the figures of their leaders' replicas. A "?" stands for a figure
-that is unknown because nodes are down.`,
+that is unknown because nodes are down. REPLICAS shows how many a stream has, and how many
+it wants if that differs.`,
 		Example: command.Examples("millrace stream list", "all virtual hosts", "millrace stream list -o json | jq '.[].name'", "for scripts"),
 	}
 	q.addFlags(cmd, t)
@@ -121,17 +122,18 @@ that is unknown because nodes are down.`,
 			output.Right("USER").Named("user_bytes"), output.Right("TRACKING").Named("tracking_bytes"), output.Right("SEGMENTS"), output.Left("LEADER"),
 			output.Wide(output.Right("OF USER").Named("of_user_ratio")), output.Wide(output.Right("OF BOUND").Named("of_bound_ratio")),
 			output.Wide(output.Right("OFFSETS").Named("stored_offsets")), output.Wide(output.Right("PUBLISHERS")), output.Wide(output.Right("WINDOW").Named("window_ms")),
-			output.Wide(output.Right("DROPPABLE").Named("droppable_bytes")), output.Wide(output.Right("DISK").Named("disk_bytes"))}}
+			output.Wide(output.Right("DROPPABLE").Named("droppable_bytes")), output.Wide(output.Right("DISK").Named("disk_bytes")), output.Right("REPLICAS"),
+			output.Wide(output.Right("WANTED").Named("wanted_replicas"))}}
 		for _, s := range list {
 			if s.FiguresOf == "" {
-				out.Add(s, unknownFigures(&s)...)
+				out.Add(s, append(unknownFigures(&s), replicasCell(&s), wantedCell(&s))...)
 				continue
 			}
 			out.Add(s, s.Name, s.VHost, output.CountCell(s.Messages), output.CountCell(s.FirstOffset), output.CountCell(s.NextOffset),
 				output.SizeCell(s.Bytes.User), output.SizeCell(s.Bytes.Tracking()), strconv.Itoa(s.Segments), ledBy(&s),
 				output.PercentCell(s.TrackingBytes, s.Bytes.User), output.PercentCell(s.TrackingBytes, s.TrackingBound),
 				strconv.Itoa(s.StoredOffsets), strconv.Itoa(s.Sequences), output.DurationCell(s.WindowMS, output.Milliseconds(s.WindowMS)),
-				output.SizeCell(s.Compaction.Droppable), output.SizeCell(s.Bytes.Disk))
+				output.SizeCell(s.Compaction.Droppable), output.SizeCell(s.Bytes.Disk), replicasCell(&s), wantedCell(&s))
 		}
 		return out.Print(t.Out, q.format)
 	}
@@ -145,6 +147,19 @@ func unknownFigures(s *admin.Stream) []any {
 		row = append(row, output.Unknown)
 	}
 	return row
+}
+
+func replicasCell(s *admin.Stream) output.Cell {
+	has := strconv.Itoa(len(s.Replicas))
+	if s.WantedReplicas == 0 || s.WantedReplicas == len(s.Replicas) {
+		return output.Cell{Text: has, CSV: has}
+	}
+	return output.Cell{Text: fmt.Sprintf("%s of %d", has, s.WantedReplicas), CSV: has}
+}
+
+// wantedCell falls back on the present number, because an older node sends no other.
+func wantedCell(s *admin.Stream) string {
+	return strconv.Itoa(cmp.Or(s.WantedReplicas, len(s.Replicas)))
 }
 
 func ledBy(s *admin.Stream) output.Cell {
