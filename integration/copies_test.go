@@ -17,7 +17,7 @@ func foundAlone(t *testing.T, cluster *harness.Cluster) *clusterTest {
 	for _, n := range cluster.Nodes {
 		n.AddArgs("--bootstrap-expect", "1")
 	}
-	cluster.Nodes[0].AddArgs("--join", "none")
+	cluster.Nodes[0].DropFlag("--join")
 	cluster.Restart(cluster.Nodes[0])
 	c := &clusterTest{t: t, cluster: cluster}
 	c.create()
