@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/disks"
 	"github.com/millrace/millrace/cluster/membership"
 	"github.com/millrace/millrace/replication/protocol"
 )
@@ -49,7 +50,8 @@ type Member struct {
 	Leader    bool              `json:"leader"` // of the metadata
 	Voter     bool              `json:"voter"`  // in the metadata's raft
 	Draining  bool              `json:"draining"`
-	DiskAlarm bool              `json:"disk_alarm"` // a low disk has stopped its publishers
+	DiskAlarm bool              `json:"disk_alarm"`          // a low disk has stopped its publishers
+	DiskPace  string            `json:"disk_pace,omitempty"` // slow, stalled or recovering
 	Leaving   bool              `json:"leaving"`
 	Leaders   int               `json:"leaders"`  // the streams that it leads
 	Replicas  int               `json:"replicas"` // the streams that it holds
@@ -140,7 +142,7 @@ func httpAddress(e catalog.Endpoints) string {
 	return e.HTTP
 }
 
-func clusterOf(o membership.Overview, self string, lowDisks map[protocol.NodeID]bool, view *catalog.State) *Cluster {
+func clusterOf(o membership.Overview, self string, states map[protocol.NodeID]disks.State, view *catalog.State) *Cluster {
 	c := &Cluster{
 		ID: o.Cluster, Node: self, Leader: string(o.Leader), Term: o.Term, Seen: o.Seen, Removed: o.Removed,
 		Members: []Member{}, CommonVersion: catalog.ReleaseOf(view.Agreed()),
@@ -149,7 +151,8 @@ func clusterOf(o membership.Overview, self string, lowDisks map[protocol.NodeID]
 		addresses := map[string]string{"stream": m.Endpoints.Stream, "http": httpAddress(m.Endpoints), "node": m.Endpoints.Node, "gossip": m.Endpoints.Gossip}
 		maps.DeleteFunc(addresses, func(_, address string) bool { return address == "" })
 		c.Members = append(c.Members, Member{
-			Node: string(m.ID), State: StateOf(m.Up), Leader: m.Leader, Voter: m.Voter, Draining: m.Draining, Leaving: m.Leaving, DiskAlarm: lowDisks[m.ID],
+			Node: string(m.ID), State: StateOf(m.Up), Leader: m.Leader, Voter: m.Voter, Draining: m.Draining, Leaving: m.Leaving,
+			DiskAlarm: states[m.ID].Is(disks.Full), DiskPace: paceOf(states[m.ID]),
 			Leaders: m.Load.Leaders, Replicas: m.Load.Replicas, Rack: m.Rack, Version: m.Version, Joined: timeOf(m.Joined), Addresses: addresses,
 		})
 	}

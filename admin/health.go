@@ -182,7 +182,7 @@ func (v *HealthView) collect() *Seen {
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		defer cancel()
-		seen.Cluster = clusterOf(v.cluster.Members().Overview(ctx), v.peers.self, v.cluster.Low(), view)
+		seen.Cluster = clusterOf(v.cluster.Members().Overview(ctx), v.peers.self, v.cluster.Disks(), view)
 	})
 	up := slices.DeleteFunc(v.peers.others(view), func(node string) bool { return own.Removed || v.peers.checkUp(node) != nil })
 	for _, got := range inParallel(up, v.statusOf) {
@@ -196,6 +196,7 @@ func (v *HealthView) collect() *Seen {
 		seen.Nodes = append(seen.Nodes, health)
 	}
 	leader.Wait()
+	seen.addRumours(v.cluster.Disks())
 	seen.at = time.Now()
 	v.last.Store(seen)
 	return seen

@@ -163,10 +163,10 @@ func newMetricsAPI(p Parts, health *HealthView) *metricsAPI {
 	a.registry = newRegistry(
 		collector[Seen]{readinessMetrics, health.Recent},
 		collector[Cluster]{clusterMetrics, func() *Cluster {
-			if c := health.Recent().Cluster; !c.Removed {
-				return c
+			if seen := health.Recent(); !seen.cutOff() {
+				return seen.Cluster
 			}
-			return nil // a removed node knows nothing of the others
+			return nil // the node knows nothing of the others
 		}},
 		collector[cluster.RaftStatus]{raftMetrics, func() *cluster.RaftStatus { return new(p.Cluster.RaftStatus()) }},
 		collector[Health]{healthMetrics, func() *Health { return new(p.Health()) }},

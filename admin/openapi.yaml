@@ -41,7 +41,7 @@ paths:
       responses: {'200': {$ref: '#/components/responses/Text'}}
   /readyz:
     get:
-      summary: "The node serves clients; 503 says why not: it waits for other nodes, has no majority, or its disk has failed."
+      summary: "The node serves clients; 503 says why not: it waits for other nodes, has no majority, its disk has failed, or it has withdrawn for a stalled disk."
       security: []
       responses:
         '200': {$ref: '#/components/responses/Text'}
@@ -997,6 +997,8 @@ components:
         no_majority: {type: string, description: the nodes that are missing for a majority}
         disk_failure: {type: string, description: why the disk can't be read or written}
         disk_level: {type: string, enum: [ok, low, alarm]}
+        disk_pace: {type: string, enum: [slow, stalled, recovering], description: absent while the disk answers well}
+        withdrawn: {type: boolean, description: the node has closed its connections because its disk has stalled}
         clock: {type: string, description: how the node's clock differs from those of the others}
         memory: {type: string, description: 'how much is in use while publishers are stopped for it'}
         memory_used_bytes: {type: integer, description: 'memory in use, garbage apart'}
@@ -1017,6 +1019,7 @@ components:
         voter: {type: boolean, description: on metadata}
         draining: {type: boolean}
         disk_alarm: {type: boolean, description: its disk is so low that publishers are stopped there}
+        disk_pace: {type: string, enum: [slow, stalled, recovering], description: absent while the disk answers well}
         leaving: {type: boolean}
         leaders: {type: integer, description: streams that it leads}
         replicas: {type: integer, description: streams that it has a copy of}
@@ -1163,6 +1166,7 @@ components:
         state: {type: string, enum: [leads, follows, catching up, leaving, stopped, down]}
         voter: {type: boolean, description: it counts for confirms and elections}
         disk_alarm: {type: boolean, description: its node's disk is low; at the floor it falls behind}
+        disk_pace: {type: string, enum: [slow, stalled, recovering], description: absent while the disk answers well}
         in_sync: {type: boolean, description: it would soon confirm what is published now}
         why: {type: string, description: why it is not in sync}
         committed_lsn: {type: integer, description: absent like the rest where the node did not answer}

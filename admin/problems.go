@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/millrace/millrace/cluster/disks"
 )
 
 // Health is a node's report about itself. An empty field means no problem. A new condition
@@ -18,6 +20,8 @@ type Health struct {
 	NoMajority  string `json:"no_majority,omitempty"`  // the nodes that are missing for a majority
 	DiskFailure string `json:"disk_failure,omitempty"` // why the disk can't be read or written
 	DiskLevel   string `json:"disk_level,omitempty"`   // ok, low or alarm
+	DiskPace    string `json:"disk_pace,omitempty"`    // slow, stalled or recovering
+	Withdrawn   bool   `json:"withdrawn,omitempty"`    // the node has closed its connections because of a stall
 
 	Memory            string `json:"memory,omitempty"`            // why the memory alarm is on
 	MemoryUsed        int64  `json:"memory_used_bytes,omitempty"` // without garbage
@@ -85,16 +89,36 @@ var nodeConditions = []condition[Health]{{
 	remedy: "wait for NODE, and read its log if this lasts",
 }, {
 	kind: "no_majority", level: LevelCritical, unready: true,
-	text:   func(h *Health) string { return because("it is without a majority", h.NoMajority) },
+	text:   func(h *Health) string { return when(!h.Withdrawn, because("it is without a majority", h.NoMajority)) },
 	remedy: "start the missing nodes or repair the network; if they are lost for good, see millrace cluster recover --help",
 }, {
 	kind: "disk_failed", level: LevelCritical, unready: true,
 	text:   func(h *Health) string { return because("the disk has failed", h.DiskFailure) },
 	remedy: "repair or replace the disk of NODE, and restart it",
 }, {
+	kind: "disk_stalled", level: LevelCritical,
+	text:   func(h *Health) string { return when(h.DiskPace == paceStalled, stalledDisk(h.DiskPace)) },
+	remedy: "check the device and the file system of NODE (dmesg); it recovers by itself when its disk answers",
+}, {
+	kind: "disk_recovering", level: LevelWarning,
+	text:   func(h *Health) string { return when(h.DiskPace == paceRecovering, stalledDisk(h.DiskPace)) },
+	remedy: "wait until NODE trusts its disk again, and find out why it stalled (dmesg)",
+}, {
+	kind: "node_withdrawn", level: LevelCritical, unready: true,
+	text: func(h *Health) string {
+		return when(h.Withdrawn, "it has withdrawn because of its disk, and other nodes take over")
+	},
+	remedy: "repair the disk of NODE; until then, ask another node about the cluster",
+}, {
+	kind: "disk_slow", level: LevelWarning,
+	text: func(h *Health) string {
+		return when(h.DiskPace == paceSlow, fmt.Sprintf("its disk is slow: every sync takes %d ms or more", disks.SlowSyncMS))
+	},
+	remedy: "check the device of NODE, its limits and what else uses it (iostat -x)",
+}, {
 	kind: "disk_alarm", level: LevelWarning,
 	text: func(h *Health) string {
-		return when(h.DiskLevel == levelAlarm, "disk alarm: publishers are stopped until there is more space")
+		return when(h.DiskLevel == levelAlarm, "disk alarm: publishers are stopped until there is more space, unless their streams can move to other nodes")
 	},
 	remedy: "free or add space on NODE, or shorten a stream with millrace stream retention",
 }, {
@@ -236,7 +260,7 @@ func (s *Seen) conditions() []Problem {
 			list = append(list, Problem{c.kind, c.level, h.Node, text, strings.ReplaceAll(c.remedy, "NODE", h.Node)})
 		}
 	}
-	if s.Cluster == nil || s.Cluster.Removed {
+	if s.Cluster == nil || s.cutOff() {
 		return list // the node knows nothing of the others
 	}
 	for _, c := range clusterConditions {

@@ -30,7 +30,8 @@ type Replica struct {
 	Voter bool   `json:"voter"` // it counts for confirms and elections
 	// DiskAlarm is set if the node's disk is low. Below Disk.FloorBytes the replica stops
 	// taking messages and falls behind.
-	DiskAlarm bool `json:"disk_alarm,omitempty"`
+	DiskAlarm bool   `json:"disk_alarm,omitempty"`
+	DiskPace  string `json:"disk_pace,omitempty"` // slow, stalled or recovering
 	// InSync is true if the replica would promptly confirm a new message. Otherwise Why has
 	// the reason. Older versions report neither.
 	InSync *bool  `json:"in_sync,omitempty"`
@@ -109,9 +110,11 @@ func (a replicasAPI) describe(r *Request, stream *catalog.Stream) []Replica {
 
 func (a replicasAPI) describeOne(r *Request, stream *catalog.Stream, entry *catalog.Replica) Replica {
 	out := Replica{Node: string(entry.Node), State: replicaFollows, Voter: !catchingUp(*entry), DiskAlarm: a.cluster.Low()[entry.Node]}
+	out.DiskPace = paceOf(a.cluster.Disks()[entry.Node])
+	out.Why = stalledDisk(out.DiskPace)
 	switch {
 	case !a.peers.network.Up(entry.Node):
-		out.State, out.Why = replicaDown, "its node is down"
+		out.State, out.Why = replicaDown, cmp.Or(out.Why, "its node is down")
 		return out
 	case entry.Leaving:
 		out.State = replicaLeaving
@@ -122,7 +125,7 @@ func (a replicasAPI) describeOne(r *Request, stream *catalog.Stream, entry *cata
 	}
 	there, err := fetch[Stream](a.peers, r, out.Node, streamPath(stream))
 	if err != nil || there.FiguresOf == "" {
-		out.Why = cmp.Or(ErrorText(err), there.Unknown)
+		out.Why = cmp.Or(out.Why, ErrorText(err), there.Unknown)
 		return out
 	}
 	if there.Stopped != "" {

@@ -58,6 +58,8 @@ func unfitNodes(seen *Seen) map[string]string {
 	for _, m := range seen.Cluster.Members {
 		at := slices.IndexFunc(seen.Nodes, func(h Health) bool { return h.Node == m.Node })
 		switch {
+		case stalledDisk(m.DiskPace) != "":
+			unfit[m.Node] = stalledDisk(m.DiskPace)
 		case m.State != memberUp:
 			unfit[m.Node] = "it is down"
 		case m.Draining:

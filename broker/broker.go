@@ -51,6 +51,7 @@ type Broker struct {
 	port      int // of the first plain listener
 	portTLS   int // of the first TLS listener
 	closed    bool
+	suspended bool // see Suspend
 }
 
 // ErrClosed is what Serve returns after Close.
@@ -87,7 +88,7 @@ func New(config Config, directory Directory, replicas Replicas, peers Peers, gua
 	b.router = route.New(b.context, route.Config{
 		Node: config.NodeName, Catalog: directory, Replicas: replicas, Peers: peers, RequestTimeout: config.RequestTimeout,
 	})
-	b.server = route.NewServer(b.router, b.quotas, b.flow.alarm.Load)
+	b.server = route.NewServer(b.router, b.quotas, b.flow.stopsLeaders)
 	unsubscribe := directory.Subscribe(b.changes.put)
 	b.working.Go(func() {
 		defer unsubscribe()
@@ -169,7 +170,7 @@ func (b *Broker) accept(conn net.Conn, settings *tls.Config) {
 	close(ready)
 	b.stats.accepted.Add(1)
 	b.mu.Lock()
-	if b.closed {
+	if b.closed || b.suspended {
 		b.mu.Unlock()
 		b.admission.Ended(ticket)
 		conn.Close()
@@ -218,13 +219,26 @@ func (b *Broker) Close(ctx context.Context) error {
 	}
 }
 
-// SetAlarm blocks or unblocks publishers for a reason such as "disk". Consumers are not affected.
+// SetAlarm blocks or unblocks publishers for a reason such as "memory". Consumers are not affected.
 func (b *Broker) SetAlarm(reason string, on bool) {
 	b.flow.setAlarm(reason, on)
 	if !on {
-		b.flow.room.Announce()
-		b.server.AlarmEnded()
+		b.alarmEnded()
 	}
+}
+
+// SetDiskAlarm is SetAlarm for the streams that this node leads. Publishers of other streams go on,
+// because their messages need no room here.
+func (b *Broker) SetDiskAlarm(on bool) {
+	b.flow.diskAlarm.Store(on)
+	if !on {
+		b.alarmEnded()
+	}
+}
+
+func (b *Broker) alarmEnded() {
+	b.flow.room.Announce()
+	b.server.AlarmEnded()
 }
 
 // ServePeer carries out a request of another node's broker; see route.Server.Serve.

@@ -14,10 +14,11 @@ import (
 type nodeFlow struct {
 	unconfirmed atomic.Int64   // bytes of all connections
 	alarm       atomic.Bool    // reasons is not empty
+	diskAlarm   atomic.Bool    // only the streams that this node leads are blocked
 	room        wait.Broadcast // unconfirmed fell below its limit, or an alarm ended
 
 	mu      sync.Mutex // guards reasons
-	reasons []string   // why publishers are blocked, such as a full disk
+	reasons []string   // why publishers are blocked, such as a lack of memory
 }
 
 func (n *nodeFlow) setAlarm(reason string, on bool) {
@@ -30,6 +31,9 @@ func (n *nodeFlow) setAlarm(reason string, on bool) {
 	n.alarm.Store(len(n.reasons) > 0)
 }
 
+// stopsLeaders reports whether an alarm blocks the publishers of streams that this node leads.
+func (n *nodeFlow) stopsLeaders() bool { return n.alarm.Load() || n.diskAlarm.Load() }
+
 // flow is the back pressure on one connection. The protocol has no command for it: the broker
 // stops reading, and TCP slows the client down.
 type flow struct {
@@ -37,7 +41,7 @@ type flow struct {
 	config      *Config
 	waiter      *wait.Waiter
 	unconfirmed atomic.Int64  // bytes
-	room        chan struct{} // gets a token when a batch is released while the connection is blocked
+	room        chan struct{} // gets a token when a batch is released or a publisher is closed while the connection is blocked
 }
 
 // batchBytes is the memory that an unconfirmed batch counts as.
@@ -69,22 +73,25 @@ func (f *flow) release(b *replication.Batch) {
 	}
 }
 
-func (f *flow) hasRoom() bool {
+// hasRoom lets a closed publisher pass the disk alarm. Its stream has moved to another node, and
+// the client may be asking for the new leader on this connection.
+func (f *flow) hasRoom(p *publisher) bool {
 	return f.unconfirmed.Load() < f.config.UnconfirmedBytes &&
 		f.node.unconfirmed.Load() < f.config.UnconfirmedBytesNode &&
-		!f.node.alarm.Load()
+		!f.node.alarm.Load() &&
+		(!f.node.diskAlarm.Load() || !p.local || p.closed.Load())
 }
 
 // awaitRoom blocks while the connection or the node has too many unconfirmed bytes, or an alarm is on.
-func (f *flow) awaitRoom() error {
-	if f.hasRoom() {
+func (f *flow) awaitRoom(p *publisher) error {
+	if f.hasRoom(p) {
 		return nil
 	}
 	f.waiter.Block()
 	defer f.waiter.Unblock()
 	for {
 		changed := f.node.room.Next()
-		if f.hasRoom() {
+		if f.hasRoom(p) {
 			return nil
 		}
 		select {

@@ -31,7 +31,7 @@ func (ps *publishers) publish(payload []byte) error {
 		return nil
 	}
 	received := uptime()
-	if err := s.flow.awaitRoom(); err != nil {
+	if err := s.flow.awaitRoom(p); err != nil {
 		return err
 	}
 	if frame.Accepted > 0 {

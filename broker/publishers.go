@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/broker/wait"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
@@ -22,6 +23,7 @@ type publisher struct {
 	use       *streamUse
 	leader    route.Publisher
 	epoch     chunk.Epoch // of that leader
+	local     bool        // that leader is on this node
 
 	closed                        atomic.Bool   // the id no longer means this publisher
 	fenced                        atomic.Bool   // a newer publisher has taken the reference over
@@ -58,7 +60,7 @@ func (ps *publishers) add(q *wire.DeclarePublisher) error {
 	}
 	s.mu.Unlock()
 	switch {
-	case s.broker.flow.alarm.Load():
+	case s.broker.flow.alarm.Load(), s.broker.flow.diskAlarm.Load() && s.ledHere(q.Stream):
 		return route.ErrAlarm
 	case count >= s.config.Publishers:
 		return fmt.Errorf("%w: stream.publishers_per_connection is %d", errTooMany, s.config.Publishers)
@@ -79,6 +81,12 @@ func (ps *publishers) add(q *wire.DeclarePublisher) error {
 	return err
 }
 
+// ledHere reports whether this node leads a stream of the connection's virtual host.
+func (s *session) ledHere(name string) bool {
+	stream, ok := s.broker.directory.View().Stream(s.access.vhost, name)
+	return ok && string(stream.Leader.Node) == s.config.NodeName
+}
+
 // open declares the publisher with the stream's leader, and registers it.
 func (ps *publishers) open(q *wire.DeclarePublisher) (*publisher, error) {
 	s := ps.session
@@ -92,6 +100,7 @@ func (ps *publishers) open(q *wire.DeclarePublisher) (*publisher, error) {
 	}
 	stream := leader.Stream.Incarnation
 	p := &publisher{session: s, id: q.PublisherID, reference: q.Reference, use: use, epoch: leader.Stream.Epoch}
+	p.local = string(leader.Stream.Leader.Node) == s.config.NodeName
 	if p.leader, err = leader.Declare(q.Reference, func() { s.uses.drop(stream, lostPublishers) }); err != nil {
 		s.uses.cancel(use)
 		return nil, err
@@ -151,6 +160,7 @@ func (ps *publishers) close(taken ...*publisher) {
 	for _, p := range taken {
 		p.closed.Store(true)
 		p.leader.Close()
+		wait.Signal(ps.session.flow.room)
 		ps.session.broker.stats.publishers.Add(-1)
 		ps.session.quota.ChannelClosed()
 	}

@@ -125,15 +125,5 @@ func (c *Cluster) Err() error { return c.raft.Err() }
 // disk has failed. The caller closes the links.
 func (c *Cluster) Leave() { c.gossip.Close() }
 
-// SetLow tells the other nodes whether this one is low on disk space.
-func (c *Cluster) SetLow(low bool) {
-	if c.gossip.SetLow(c.node, low) && c.gossip.Listens() {
-		c.tasks.Go(c.gossip.Broadcast)
-	}
-}
-
-// Low returns the nodes that are known to be low on disk space.
-func (c *Cluster) Low() map[protocol.NodeID]bool { return c.gossip.LowDisks() }
-
 // Clocks estimates the current time on each member that has answered a ping lately.
 func (c *Cluster) Clocks() map[protocol.NodeID]time.Time { return c.gossip.Clocks() }

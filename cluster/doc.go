@@ -4,6 +4,7 @@
 // passes through it. Cluster starts the parts below, and turns calls into catalog commands. Each
 // part imports only those above it in this list:
 //
+//	disks        how well a disk works, and when its node steps back (pure)
 //	catalog      the state, its commands and the election rules (pure)
 //	fence        the messages between the coordinator and replicas (pure)
 //	planner      the coordinator's decisions (pure)

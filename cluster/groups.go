@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/disks"
 	"github.com/millrace/millrace/cluster/metaraft"
 	"github.com/millrace/millrace/cluster/presence"
 	"github.com/millrace/millrace/replication/protocol"
@@ -43,6 +44,7 @@ const (
 // commands. It keeps their order, because a member may leave and join again.
 type groups struct {
 	raft            *metaraft.Raft
+	disks           func() map[protocol.NodeID]disks.State
 	presence        *presence.Tracker
 	patience        time.Duration
 	log             hclog.Logger
@@ -120,7 +122,7 @@ func (g *groups) propose(ctx context.Context, batch []groupChange) bool {
 func (g *groups) watchNodes(ctx context.Context) {
 	since := map[protocol.NodeID]time.Time{}
 	for tick := time.Tick(groupsCheckEvery); ; {
-		for _, body := range catalog.GroupSteps(g.raft.View(), g.presence.Away(since, time.Now()), g.patience.Milliseconds()) {
+		for _, body := range catalog.GroupSteps(g.raft.View(), g.away(since), g.patience.Milliseconds()) {
 			if err := g.raft.Do(ctx, body); err != nil && ctx.Err() == nil {
 				g.log.Warn("consumer groups could not be told of a node", "error", err)
 			}
@@ -132,4 +134,16 @@ func (g *groups) watchNodes(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// away returns how long each node has been gone. A withdrawn node needs no patience, because it
+// has closed its consumers' connections.
+func (g *groups) away(since map[protocol.NodeID]time.Time) catalog.Away {
+	away := g.presence.Away(since, time.Now())
+	for node, state := range g.disks() {
+		if gone, is := away[node]; is && gone != catalog.Unseen && state.Is(disks.Withdrawn) {
+			away[node] = max(gone, g.patience.Milliseconds())
+		}
+	}
+	return away
 }

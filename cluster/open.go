@@ -13,6 +13,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/coordinator"
+	"github.com/millrace/millrace/cluster/disks"
 	"github.com/millrace/millrace/cluster/gossip"
 	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/cluster/membership"
@@ -50,6 +51,8 @@ type Config struct {
 	Time func() time.Time
 	// LowChanged, if set, is called when another node enters or leaves Low.
 	LowChanged func()
+	// Timed, if set, runs each write of raft, so that the node can see a disk that hangs.
+	Timed func(write func() error) error
 	// Waiting, if set, receives what Open is waiting for.
 	Waiting func(what string)
 	// GroupPatience is how long a node may be gone before its single active consumers are
@@ -134,11 +137,12 @@ func assemble(config Config, id identity.Identity, addresses *identity.AddressBo
 	})
 	c.raft = metaraft.New(c.life, metaraft.Config{
 		Node: c.node, Dir: config.Dir, Network: config.Network, Presence: c.presence, Addresses: addresses,
-		Time: config.Time, Log: config.Log.Named("raft"),
+		Time: config.Time, Timed: config.Timed, Log: config.Log.Named("raft"),
 	})
 	c.identity = identity.NewStore(config.Dir, id, c.raft.CheckDir)
 	c.coordinator = coordinator.New(c.raft, c.presence, config.Fencer, c.log)
 	c.coordinator.BalanceDelay, c.coordinator.LowDisks = config.BalanceDelay, c.Low
+	c.coordinator.Disks = c.Disks
 	c.coordinator.ReplaceAfter = config.ReplaceAfter
 	c.resignations = coordinator.NewResignations(c.coordinator)
 	c.awaitLeaders = metaraft.RegisterAction(c.raft, metaraft.MethodAwait, c.coordinator.AwaitAll)
@@ -150,11 +154,17 @@ func assemble(config Config, id identity.Identity, addresses *identity.AddressBo
 	})
 	c.gossip = gossip.New(config.Gossip, gossip.Local{
 		Node: c.node, Address: config.Endpoints.Node, View: c.raft.View, Addresses: addresses, Presence: c.presence,
-		Member: c.local.Member, LowChanged: config.LowChanged, Log: config.Log.Named("gossip"),
+		Member: c.local.Member, Log: config.Log.Named("gossip"),
+		DiskChanged: func(changed disks.State) {
+			c.coordinator.DisksChanged()
+			if changed.Is(disks.Full) && config.LowChanged != nil {
+				config.LowChanged()
+			}
+		},
 	})
 	c.creator = newCreator(c.life, c.raft, c.coordinator, c.presence.Up, c.log)
 	c.groups = &groups{
-		raft: c.raft, presence: c.presence, patience: cmp.Or(config.GroupPatience, 10*time.Second), log: c.log,
+		raft: c.raft, presence: c.presence, disks: c.Disks, patience: cmp.Or(config.GroupPatience, 10*time.Second), log: c.log,
 		wake: metaraft.NewSignal(), presenceChanged: metaraft.NewSignal(),
 	}
 	c.proposer = &proposer{
@@ -175,7 +185,7 @@ func (c *Cluster) start(ctx context.Context, config Config) error {
 			return err
 		}
 		config.Network.Open(c.local)
-		leaderTasks = append(leaderTasks, c.members.Run, c.groups.watchNodes)
+		leaderTasks = append(leaderTasks, c.members.Run, c.groups.watchNodes, c.yieldForDisk)
 	}
 	if err := c.local.FindCluster(ctx); err != nil {
 		return err

@@ -25,11 +25,8 @@ type diskAlarm struct {
 	broker *broker.Broker
 }
 
-// The alarms' names for the broker.
-const (
-	alarmReason   = "disk"
-	failureReason = "failed disk"
-)
+// failureReason is the name of the broker's alarm for a failed disk.
+const failureReason = "failed disk"
 
 // set returns the previous state.
 func (a *diskAlarm) set(on bool) (was bool) {
@@ -37,7 +34,7 @@ func (a *diskAlarm) set(on bool) (was bool) {
 	defer a.mu.Unlock()
 	was, a.on = a.on, on
 	if a.broker != nil {
-		a.broker.SetAlarm(alarmReason, on)
+		a.broker.SetDiskAlarm(on)
 	}
 	return was
 }
@@ -46,7 +43,7 @@ func (a *diskAlarm) attach(b *broker.Broker) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.broker = b
-	b.SetAlarm(alarmReason, a.on)
+	b.SetDiskAlarm(a.on)
 	b.SetAlarm(failureReason, a.failed)
 }
 
@@ -113,7 +110,7 @@ func (l *peerDisks) neighbour(node protocol.NodeID) replication.Neighbour {
 func (s *storage) peerDisksChanged() {
 	s.metadata.tell(func(c *cluster.Cluster) {
 		low := c.Low()
-		delete(low, c.Node()) // the local alarm stops all publishers here anyway
+		delete(low, c.Node()) // the local alarm stops the publishers of all streams led here anyway
 		if len(low) == 0 {
 			s.peerDisks.low.Store(nil)
 			s.log.Info("no other node's disk is low any more")

@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/cluster/disks"
 	"github.com/millrace/millrace/node/keys"
 	"github.com/millrace/millrace/replication"
 )
@@ -29,6 +30,7 @@ func (n *Node) Health() admin.Health {
 		ConnectionsHold: n.limits.clients.Held(), ConnectionsClosed: n.limits.clients.Cuts(),
 		Clock: n.clocks.problem(), ClockAheadMS: n.clocks.Ahead().Milliseconds(), TimeOutvoted: n.clocks.outvoted.Load(),
 	}
+	h.SetDisk(disks.State(n.storage.state.Load()))
 	h.Waiting, _ = n.startup.waiting.Load().(string)
 	h.StoppedReplicas, h.Stopped = n.storage.stopped.List()
 	if c := n.startup.cluster.Load(); c != nil {

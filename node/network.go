@@ -61,7 +61,12 @@ func (n *network) listen(context.Context) error {
 	refusals := refusalLog{log: n.log}
 	n.mux, err = link.NewMux(link.MuxConfig{
 		Listener: l, Node: protocol.NodeID(n.config.NodeName), Security: n.keys,
-		Address: n.addressOf, Member: n.member, Knocked: n.knocked, Refused: refusals.refused,
+		Address: n.addressOf, Member: n.member, Knocked: n.knocked,
+		Refused: func(from net.Addr, err error) {
+			if links := n.transport.opened(); links == nil || !links.Suspended() { // a withdrawn node refuses on purpose
+				refusals.refused(from, err)
+			}
+		},
 	})
 	if err != nil {
 		_ = l.Close()

@@ -148,7 +148,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 		Endpoints: catalog.Endpoints{Stream: addresses.Advertised, StreamTLS: addresses.AdvertisedTLS, HTTP: addresses.HTTP},
 		Users:     []catalog.User{{Name: guest, Hash: password.GuestHash, Tags: []string{"administrator"}}},
 		Joins:     cluster.Joins{Addresses: n.config.Join, Expect: n.config.BootstrapExpect},
-		Fencer:    fencer, Registered: s.hosting.Registered, LowChanged: s.peerDisksChanged, Time: s.replicas.Time,
+		Fencer:    fencer, Registered: s.hosting.Registered, LowChanged: s.peerDisksChanged, Time: s.replicas.Time, Timed: s.times.Time,
 		Waiting: n.startup.wait, GroupPatience: n.config.Broker.GroupPatience, Log: n.log,
 		Rack: n.config.NodeRack, BalanceDelay: n.config.BalanceDelay(), UndeleteWindow: n.config.UndeleteWindow,
 		ReplaceAfter: n.config.ReplicasReplaceAfter,
@@ -187,6 +187,7 @@ func (n *Node) openBroker(context.Context) (err error) {
 	n.storage.alarm.attach(n.broker)
 	n.tasks.run(func(ctx context.Context) { n.memory.watch(ctx, n.broker, n.log) })
 	n.tasks.run(n.returnMemory)
+	n.watchStalls()
 	return nil
 }
 
@@ -247,8 +248,28 @@ func (n *Node) Err() error { return context.Cause(n.tasks.failed) }
 func (n *Node) PrepareStop() { n.stopping.Prepare(n.tasks.failed, n.config.Stop) }
 
 // Stop closes each part before the parts that it depends on: clients first, the disk last.
-// Until ctx ends, it commits the messages that it has accepted and writes stored offsets.
+// Until ctx ends, it commits the messages that it has accepted and writes stored offsets. If
+// the disk hangs, Stop returns an error soon after that, and the parts close when the disk answers.
 func (n *Node) Stop(ctx context.Context) error {
+	stopped := make(chan error, 1)
+	go func() { stopped <- n.stop(ctx) }()
+	select {
+	case err := <-stopped:
+		return err
+	case <-ctx.Done():
+	}
+	select {
+	case err := <-stopped:
+		return err
+	case <-time.After(closeTimeout):
+		return fmt.Errorf("the files in %s could not be closed in time; the disk may hang: %w", n.config.DataDir, context.Cause(ctx))
+	}
+}
+
+// closeTimeout is how long closing the files may take once a stop has run out of time.
+const closeTimeout = 5 * time.Second
+
+func (n *Node) stop(ctx context.Context) error {
 	n.startup.wait("it stops")
 	var problems []error
 	if n.broker != nil {

@@ -53,6 +53,8 @@ type storage struct {
 	scrubber *segstore.Scrubber
 	checks   sync.WaitGroup // runs comparer, scrubber, keeper, files and followFormat
 
+	times     vfs.Watch     // of all writes and syncs, the metadata's too
+	state     atomic.Uint32 // the disks.State that follows from them
 	alarm     diskAlarm
 	peerDisks peerDisks
 }
@@ -75,7 +77,7 @@ func (s *storage) open(ctx context.Context, limits *limits, transport *transport
 	// Deleted files must be freed well before the disk counts as low.
 	s.files = reclaim.New(c.DataDir, limits.deleted, func(capacity uint64) uint64 { return c.Disk.Limits(capacity).Low + reclaimMarginBytes })
 	store, err := segstore.NewStore(segstore.Options{
-		Dir: c.DataDir, FS: s.files, CacheBytes: limits.cache, HandlesMax: limits.segments, Damaged: s.damaged, Mended: s.fileRestored,
+		Dir: c.DataDir, FS: s.times.FS(s.files), CacheBytes: limits.cache, HandlesMax: limits.segments, Damaged: s.damaged, Mended: s.fileRestored,
 	})
 	if errors.Is(err, vfs.ErrLocked) {
 		return fmt.Errorf("%w: %s", ErrInUse, c.DataDir)
@@ -155,9 +157,10 @@ func (s *storage) stopReplicas(ctx context.Context) error {
 	return s.replicas.Close(ctx)
 }
 
-// close closes the data directory, after its replicas have stopped.
+// close closes the data directory after stopReplicas. It waits for the turns that are still running.
 func (s *storage) close() (err error) {
 	if s.store != nil {
+		<-s.replicas.Stopped()
 		err = s.store.Close()
 	}
 	if s.files != nil {

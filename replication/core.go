@@ -55,6 +55,7 @@ type run struct {
 	wantedID   uint64
 	syncing    bool // the sync syncID is in flight
 	syncID     uint64
+	syncBegan  time.Duration           // its core.uptime
 	synced     func(chunk.Tail, error) // created once, so that a sync allocates nothing
 }
 
@@ -194,6 +195,7 @@ func (c *core) write(p payload) bool {
 func (c *core) startSync() {
 	if u := c.run; c.healthy() && u.syncWanted {
 		u.syncWanted, u.syncing, u.syncID = false, true, u.wantedID
+		u.syncBegan = c.uptime
 		c.spacer.SyncBegan(c.uptime)
 		u.log.Sync(u.synced)
 	}

@@ -270,7 +270,7 @@ func majorityLacksSpace(members []protocol.Member, self protocol.NodeID, is func
 		}
 		voters++
 		switch {
-		case members[i].Node == self: // a low local disk stops all publishers of the node anyway
+		case members[i].Node == self: // a low local disk stops the publishers of its leaders anyway
 			well++
 		case is(members[i].Node) == NeighbourLow:
 			low++

@@ -67,6 +67,7 @@ func (f *fixture) stop() {
 		ctx, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
 		defer cancel()
 		_ = f.node.Close(ctx)
+		<-f.node.Stopped()
 		_ = f.store.Close()
 	}
 	f.node, f.store = nil, nil

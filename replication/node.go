@@ -85,7 +85,8 @@ type Node struct {
 	time       *timing.Keeper
 	disk       *diskWatch
 	failures   *diskFailures
-	parked     atomic.Int64 // bytes of chunks that wait for room on the disk
+	parked     atomic.Int64  // bytes of chunks that wait for room on the disk
+	stopped    chan struct{} // see Stopped
 
 	mu       sync.RWMutex // guards the fields below
 	replicas map[chunk.Incarnation]*Replica
@@ -115,7 +116,7 @@ func NewNode(c Config) *Node {
 	n := &Node{
 		config: c, started: c.Clock.Now(), timers: timing.Timers{Clock: c.Clock},
 		time:     timing.NewKeeper(c.Clock, c.Clocks, c.TimeChanged),
-		replicas: map[chunk.Incarnation]*Replica{}, linked: map[protocol.NodeID]bool{},
+		replicas: map[chunk.Incarnation]*Replica{}, linked: map[protocol.NodeID]bool{}, stopped: make(chan struct{}),
 	}
 	n.sweepAt = n.started.Add(n.config.RetainEvery)
 	n.stop = n.config.Clock.AfterFunc(n.config.RetainEvery, n.sweep)
@@ -200,7 +201,8 @@ func (n *Node) Replicas(f func(*Replica)) {
 }
 
 // Close flushes and closes all replicas and ends the workers. As far as the context allows,
-// it first commits all that was accepted.
+// it first commits all that was accepted. If the context ends first, turns may still be running;
+// see Stopped.
 func (n *Node) Close(ctx context.Context) error {
 	n.mu.Lock()
 	if n.closed {
@@ -214,18 +216,22 @@ func (n *Node) Close(ctx context.Context) error {
 	err := n.compaction.close(ctx)
 	err = errors.Join(err, n.closeReplicas(ctx))
 	n.timers.Close()
-	ended := make(chan struct{})
 	go func() {
 		n.config.Scheduler.Close()
-		close(ended)
+		<-n.compaction.ended
+		close(n.stopped)
 	}()
 	select {
-	case <-ended:
+	case <-n.stopped:
 	case <-ctx.Done(): // a hanging disk blocks a worker
 		err = errors.Join(err, context.Cause(ctx))
 	}
 	return err
 }
+
+// Stopped is closed after Close, once no turn and no compaction uses a log any more. The Store
+// must stay open until then.
+func (n *Node) Stopped() <-chan struct{} { return n.stopped }
 
 func (n *Node) closeReplicas(ctx context.Context) error {
 	var waiting []chan error

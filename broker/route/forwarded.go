@@ -81,6 +81,14 @@ func (q *alarmQueue) forget(node string) {
 	q.dropLocked(func(f *forwardedBatch) bool { return f.node == node })
 }
 
+// forgetPublisher drops the batches of a closed publisher. They would fail after the alarm anyway,
+// and until then they would keep their node from sending to the stream's next leader.
+func (q *alarmQueue) forgetPublisher(p *localPublisher) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.dropLocked(func(f *forwardedBatch) bool { return f.publisher == p })
+}
+
 func (q *alarmQueue) dropLocked(which func(*forwardedBatch) bool) {
 	q.batches = slices.DeleteFunc(q.batches, func(f forwardedBatch) bool {
 		if !which(&f) {

@@ -152,6 +152,7 @@ func (s *Server) close(node string, body []byte) error {
 		s.mu.Unlock()
 		if p != nil {
 			p.Close()
+			s.held.forgetPublisher(p)
 		}
 	}
 	return err

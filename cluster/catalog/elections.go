@@ -3,6 +3,7 @@ package catalog
 import (
 	"slices"
 
+	"github.com/millrace/millrace/cluster/disks"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -49,6 +50,7 @@ const (
 // methods record events, and NextSteps reads them.
 type Elections struct {
 	presence map[protocol.NodeID]Presence // absent is Up
+	disks    map[protocol.NodeID]disks.State
 	streams  map[chunk.Incarnation]*election
 	// handing lists the streams whose leaders were asked to hand over. Their number is
 	// bounded, because such a leader accepts no messages.
@@ -64,6 +66,7 @@ type election struct {
 	refused []refusal     // fences that a replica declined
 	retry   protocol.Tick // the earliest time for the next attempt
 	pause   protocol.Tick // the next pause
+	reliefs int           // handovers that were begun for a full disk
 	// inheritance is for the winner, once there is one.
 	inheritance protocol.Inheritance
 
@@ -89,6 +92,7 @@ type refusal struct {
 func NewElections() *Elections {
 	return &Elections{
 		presence: make(map[protocol.NodeID]Presence),
+		disks:    make(map[protocol.NodeID]disks.State),
 		streams:  make(map[chunk.Incarnation]*election),
 		handing:  make(map[chunk.Incarnation]chunk.Epoch),
 	}

@@ -81,6 +81,7 @@ func (s *Steps) Empty() bool {
 //	not led, voters not asked       → fence them  → Reported, FenceFailed
 //	not led, enough reports         → record the leader
 //	led, leader wanted elsewhere    → hand over   → HandedOver, HandoverFailed
+//	led, leader's disk is full      → hand over, if a majority has room
 //	replica on a leaving node       → add one elsewhere in its place
 //	learner that is to go           → remove it
 func NextSteps(s *State, g *Elections, streams []chunk.Incarnation, now protocol.Tick) Steps {
@@ -132,7 +133,9 @@ func (d *decider) led(s *Stream) {
 	case p.over, d.elections.Present(s.Leader.Node) == Gone && d.majorityUp(s):
 		d.steps.Grants = append(d.steps.Grants, Grant{Stream: s.Incarnation, Epoch: s.Epoch + 1, Prefer: p.passed.to})
 	case p.installed:
-		d.handOver(s, p)
+		if !d.relieve(s, p) {
+			d.handOver(s, p)
+		}
 	case p.installing:
 	case d.elections.Present(s.Leader.Node) == Gone:
 		// No majority is up here, so no successor could be elected. A new epoch would only
@@ -192,12 +195,13 @@ func (d *decider) fence(s *Stream, p *election) {
 }
 
 // preference orders the voters for ties: the wanted place, then spread by a
-// hash; nodes that drain come last.
+// hash; nodes that drain come last, after those with a troubled disk.
 func (d *decider) preference(s *Stream) []protocol.NodeID {
 	voters := s.Voters()
 	slices.SortFunc(voters, func(a, b protocol.NodeID) int {
 		return cmp.Or(
 			cmp.Compare(d.draining(a), d.draining(b)),
+			cmp.Compare(d.shunned(a), d.shunned(b)),
 			cmp.Compare(unlike(a, s.Preferred), unlike(b, s.Preferred)),
 			cmp.Compare(mix(uint64(s.Incarnation), a), mix(uint64(s.Incarnation), b)),
 		)

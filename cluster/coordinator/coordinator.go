@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/disks"
 	"github.com/millrace/millrace/cluster/fence"
 	"github.com/millrace/millrace/cluster/metaraft"
 	"github.com/millrace/millrace/cluster/planner"
@@ -35,9 +36,11 @@ type Fencer interface {
 // Coordinator exists on every node, and is active during Run. It is safe for concurrent use.
 type Coordinator struct {
 	// BalanceDelay is how long the cluster must be calm before leaders are spread, or 0 for never.
-	// LowDisks returns the nodes that should get none. Set both before Run.
+	// LowDisks returns the nodes that should get none. Disks returns the state of all that are not
+	// sound. Set all three before Run.
 	BalanceDelay time.Duration
 	LowDisks     func() map[protocol.NodeID]bool
+	Disks        func() map[protocol.NodeID]disks.State
 
 	// ReplaceAfter is how long a node must be gone before its replicas are replaced, or 0 for
 	// never. Set it before Run.
@@ -77,6 +80,7 @@ func (c *Coordinator) Run(ctx context.Context) {
 	for n := range c.raft.View().Nodes() {
 		c.PresenceChanged(n.ID)
 	}
+	c.DisksChanged()
 	c.post((*planner.Planner).Sweep)
 	var balance <-chan time.Time
 	if c.BalanceDelay > 0 {
@@ -148,6 +152,11 @@ func (c *Coordinator) PresenceChanged(node protocol.NodeID) {
 		}
 		p.SetPresence(view, node, is)
 	})
+}
+
+// DisksChanged reports that Disks has a new answer.
+func (c *Coordinator) DisksChanged() {
+	c.post(func(p *planner.Planner, view *catalog.State) { p.SetDisks(view, c.Disks()) })
 }
 
 // Restarted reports that a node runs a new process.

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/disks"
 	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/cluster/presence"
 	"github.com/millrace/millrace/replication/protocol"
@@ -46,13 +47,16 @@ type Local struct {
 	Presence  *presence.Tracker
 	// Member returns an error for a node that may not take part.
 	Member func(protocol.NodeID) error
-	// LowChanged, if set, is called when another node enters or leaves LowDisks.
-	LowChanged func()
-	Log        hclog.Logger
+	// DiskChanged, if set, receives the troubles that have come or gone at another node's disk.
+	DiskChanged func(disks.State)
+	Log         hclog.Logger
 }
 
 const (
 	defaultJoinEvery = 10 * time.Second
+	// joinLinkedEvery replaces JoinEvery for members that have a link. Until gossip knows a node,
+	// the others can't tell that its disk is full or hangs.
+	joinLinkedEvery = 500 * time.Millisecond
 	// reclaimAfter is how soon a dead node's name may return from another address.
 	reclaimAfter = 10 * time.Second
 	// leaveTimeout bounds the announcement that this node leaves. Without a bound,
@@ -65,17 +69,18 @@ const (
 
 // Gossip is this node's part in the gossip. Before Listen it knows nothing about others.
 type Gossip struct {
-	config Config
-	local  Local
-	disk   string
-	list   *memberlist.Memberlist // nil before Listen
-	ring   *memberlist.Keyring
-	events chan *memberlist.Node
-	closed sync.Once
+	config     Config
+	local      Local
+	disk       string
+	list       *memberlist.Memberlist // nil before Listen
+	ring       *memberlist.Keyring
+	events     chan *memberlist.Node
+	closed     sync.Once
+	ownChanged chan struct{} // wakes announce
 
-	mu       sync.Mutex // guards all below
-	lowDisks map[protocol.NodeID]bool
-	clocks   map[protocol.NodeID]reading
+	mu     sync.Mutex // guards all below
+	disks  map[protocol.NodeID]disks.State
+	clocks map[protocol.NodeID]reading
 }
 
 // New makes a Gossip that does not listen yet.
@@ -85,7 +90,7 @@ func New(config Config, local Local) *Gossip {
 	}
 	return &Gossip{
 		config: config, local: local, events: make(chan *memberlist.Node, eventsMax),
-		lowDisks: map[protocol.NodeID]bool{}, clocks: map[protocol.NodeID]reading{},
+		ownChanged: make(chan struct{}, 1), disks: map[protocol.NodeID]disks.State{}, clocks: map[protocol.NodeID]reading{},
 	}
 }
 
@@ -167,8 +172,12 @@ func (g *Gossip) bind(ctx context.Context, m *memberlist.Config) error {
 
 // Run handles events until ctx ends. Call Listen first.
 func (g *Gossip) Run(ctx context.Context) {
-	scan, renew := time.Tick(cmp.Or(g.config.JoinEvery, defaultJoinEvery)), time.Tick(renewEvery)
-	g.joinMissing(ctx)
+	every := cmp.Or(g.config.JoinEvery, defaultJoinEvery)
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	tasks.Go(func() { g.announce(ctx) })
+	tasks.Go(func() { g.keepJoining(ctx, every) })
+	scan, renew := time.Tick(every), time.Tick(renewEvery)
 	for {
 		select {
 		case <-renew:
@@ -181,7 +190,23 @@ func (g *Gossip) Run(ctx context.Context) {
 			for _, n := range g.list.Members() {
 				g.observe(n)
 			}
-			g.joinMissing(ctx)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// keepJoining has its own goroutine, because a dead machine delays a join by seconds. News of a
+// disk can't wait that long.
+func (g *Gossip) keepJoining(ctx context.Context, every time.Duration) {
+	anyone := func(protocol.NodeID) bool { return true }
+	g.joinMissing(ctx, anyone)
+	for all, linked := time.Tick(every), time.Tick(joinLinkedEvery); ; {
+		select {
+		case <-all:
+			g.joinMissing(ctx, anyone)
+		case <-linked:
+			g.joinMissing(ctx, g.local.Presence.Linked)
 		case <-ctx.Done():
 			return
 		}
@@ -197,14 +222,14 @@ func (g *Gossip) Alive() map[string]bool {
 	return alive
 }
 
-// joinMissing contacts the members that gossip does not know. It is needed for as long as the
+// joinMissing contacts the wanted members that gossip does not know. It is needed for as long as the
 // node runs, because the two sides of a long partition forget each other. It resolves names
 // itself, because memberlist's lookups cannot be cancelled.
-func (g *Gossip) joinMissing(ctx context.Context) {
+func (g *Gossip) joinMissing(ctx context.Context, wanted func(protocol.NodeID) bool) {
 	alive := g.Alive()
 	for n := range g.local.View().Nodes() {
 		host, port, err := net.SplitHostPort(n.Endpoints.Gossip)
-		if err != nil || alive[string(n.ID)] {
+		if err != nil || alive[string(n.ID)] || !wanted(n.ID) {
 			continue
 		}
 		addresses, _ := net.DefaultResolver.LookupHost(ctx, host)

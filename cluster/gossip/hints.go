@@ -4,26 +4,31 @@ import (
 	"bytes"
 	"encoding/binary"
 	"encoding/json"
-	"maps"
 	"time"
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/millrace/millrace/cluster/disks"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-const (
-	// broadcastTimeout bounds the wait in Broadcast. Memberlist keeps sending afterwards.
-	broadcastTimeout = time.Second
-	// readingAgeMax is how long a clock reading is used: many times the ping interval.
-	readingAgeMax = 30 * time.Second
-)
+// readingAgeMax is how long a clock reading is used: many times the ping interval.
+const readingAgeMax = 30 * time.Second
 
 // nodeMeta travels with a node's name. Memberlist panics if it exceeds 512 bytes.
 type nodeMeta struct {
 	Address string `json:"a"` // for raft and links
 	Disk    string `json:"d"`
 	Low     bool   `json:"l,omitempty"` // the node has stopped its publishers
+	// Troubles is the rest of the disk's state. Releases before 0.3 neither send nor read it.
+	Troubles disks.State `json:"t,omitempty"`
+}
+
+func (m nodeMeta) state() disks.State {
+	if m.Low {
+		return m.Troubles | disks.Full
+	}
+	return m.Troubles
 }
 
 // observe records what a node says about itself, or that it is dead.
@@ -32,37 +37,13 @@ func (g *Gossip) observe(n *memberlist.Node) {
 	var m nodeMeta
 	if n.State != memberlist.StateAlive {
 		g.local.Presence.Suspect(node)
+		m.Troubles = disks.Unknown
 	} else if json.Unmarshal(n.Meta, &m) != nil || m.Disk == "" || !g.local.Addresses.Announce(node, m.Disk, m.Address) {
 		return
 	}
-	if node != g.local.Node && g.SetLow(node, m.Low) && g.local.LowChanged != nil {
-		g.local.LowChanged()
+	if node != g.local.Node {
+		g.observeDisk(node, m.state())
 	}
-}
-
-// SetLow records whether a node is low on disk space. After a change for this node, call
-// Broadcast.
-func (g *Gossip) SetLow(node protocol.NodeID, low bool) (changed bool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	changed = g.lowDisks[node] != low
-	if low {
-		g.lowDisks[node] = true
-	} else {
-		delete(g.lowDisks, node)
-	}
-	return changed
-}
-
-// Broadcast sends this node's state to the others. Call Listen first.
-func (g *Gossip) Broadcast() { _ = g.list.UpdateNode(broadcastTimeout) }
-
-// LowDisks returns the live nodes that are low on disk space. Leaders use it to stop
-// publishers before a majority runs out of space.
-func (g *Gossip) LowDisks() map[protocol.NodeID]bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return maps.Clone(g.lowDisks)
 }
 
 // reading is another node's wall time, and this node's monotonic time at that moment.
@@ -118,7 +99,8 @@ func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
 }
 
 func (d delegate) NodeMeta(limit int) []byte {
-	text, err := json.Marshal(nodeMeta{Address: d.g.local.Address, Disk: d.g.disk, Low: d.g.LowDisks()[d.g.local.Node]})
+	own := d.g.Disks()[d.g.local.Node]
+	text, err := json.Marshal(nodeMeta{Address: d.g.local.Address, Disk: d.g.disk, Low: own.Is(disks.Full), Troubles: own &^ disks.Full})
 	if err != nil || len(text) > min(limit, memberlist.MetaMaxSize) {
 		return nil // the catalog has the address too
 	}

@@ -50,7 +50,8 @@ type Config struct {
 	Network   Network // nil for a node that stays alone
 	Presence  *presence.Tracker
 	Addresses *identity.AddressBook
-	Time      func() time.Time // for the timestamps of commands
+	Time      func() time.Time               // for the timestamps of commands
+	Timed     func(write func() error) error // see raftstore.FailStop
 	Log       hclog.Logger
 }
 
@@ -101,6 +102,7 @@ func (r *Raft) Open(id identity.Identity, connect func(protocol.NodeID)) (err er
 	if r.store, err = raftstore.Open(r.config.Dir, r.libraryLog(), r.FailDisk); err != nil {
 		return err
 	}
+	r.store.Timed = r.config.Timed
 	for _, node := range r.config.Addresses.Others(id.Node) {
 		connect(node)
 	}

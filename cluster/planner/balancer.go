@@ -51,7 +51,7 @@ func (p *Planner) Balance(view *catalog.State, low map[protocol.NodeID]bool, del
 	b := &p.balancer
 	fit := map[protocol.NodeID]bool{}
 	for n := range view.Nodes() {
-		fit[n.ID] = p.elections.Present(n.ID) == catalog.Up && !n.Draining && !low[n.ID]
+		fit[n.ID] = p.elections.Present(n.ID) == catalog.Up && !n.Draining && !low[n.ID] && !p.elections.Disk(n.ID).Shunned()
 	}
 	// A cluster with an older node can't record which leaders an operator has placed.
 	if b.disturbed || !maps.Equal(fit, b.fit) || view.Agreed() < catalog.Release02 {

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/disks"
 	"github.com/millrace/millrace/cluster/fence"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -91,6 +92,16 @@ func (p *Planner) SetPresence(view *catalog.State, node protocol.NodeID, is cata
 		p.balancer.disturbed = true
 	}
 	p.Touch(view.Held(node)...)
+}
+
+// SetDisks records the state of all disks. A node that is missing from states has a sound one.
+func (p *Planner) SetDisks(view *catalog.State, states map[protocol.NodeID]disks.State) {
+	for n := range view.Nodes() {
+		p.elections.SeeDisk(n.ID, states[n.ID])
+		if states[n.ID].Is(disks.Full) { // any change may have given its leaders a place to go
+			p.Touch(view.Held(n.ID)...)
+		}
+	}
 }
 
 // Restarted records that a node runs a new process. Its leaders will be asked whether they still

@@ -30,6 +30,10 @@ type FailStop struct {
 	failed func(error)
 	found  func() error // checks that the file still exists under its name
 
+	// Timed, if set, runs each write, so that its owner can see a disk that hangs. Set it before
+	// the first write.
+	Timed func(write func() error) error
+
 	broken atomic.Bool
 	// alone: there is no other voter. waits: a write waits for space.
 	alone, waits atomic.Bool
@@ -52,6 +56,9 @@ func (l *FailStop) Release() { l.once.Do(func() { close(l.closing) }) }
 func (l *FailStop) guard(what string, write func() error) error {
 	if l.broken.Load() {
 		return fmt.Errorf("%s: %w", what, ErrFailed)
+	}
+	if untimed := write; l.Timed != nil {
+		write = func() error { return l.Timed(untimed) }
 	}
 	err := write()
 	if l.alone.Load() && noSpace(err) {

@@ -70,6 +70,8 @@ type Config struct {
 	MemoryLimit int64
 	// Disk sets how much disk space must stay free.
 	Disk plan.DiskRule
+	// DiskStallAfter is how long a write or sync may take before the disk counts as stalled; 0: for ever.
+	DiskStallAfter time.Duration
 	// Join, BootstrapExpect and SecretFile are about clusters.
 	Join            []string
 	BootstrapExpect int
@@ -148,6 +150,7 @@ func Server() Config {
 	c.PublisherDuplicate = "takeover"
 	c.RetentionInterval = 10 * time.Second
 	c.UndeleteWindow = 24 * time.Hour
+	c.DiskStallAfter = 3 * time.Second
 	c.ScrubPeriod = segstore.ScrubPeriodDefault
 	c.Disk = plan.DiskRule{FreeMin: 2 << 30, FreeMinPercent: 5, LowPercent: 125, FloorPercent: 25}
 	c.BootstrapExpect = 1

@@ -82,6 +82,8 @@ type Links struct {
 	wg      sync.WaitGroup
 	sent    atomic.Int64 // bytes
 	refused atomic.Int64 // frames that Admit refused
+	// suspended is read under a peer's lock before that peer gets a bundle, so Suspend misses none.
+	suspended atomic.Bool
 
 	mu     sync.RWMutex // guards the fields below
 	peers  map[protocol.NodeID]*peer
@@ -122,6 +124,22 @@ func (l *Links) Forget(node protocol.NodeID) {
 		p.breakLink(ErrStranger)
 	}
 }
+
+// Suspend breaks all links and keeps them down, or lets them come up again. It does not block.
+func (l *Links) Suspend(on bool) {
+	l.suspended.Store(on)
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	for _, p := range l.peers {
+		if on {
+			p.breakLink(ErrClosed)
+		}
+		p.wake()
+	}
+}
+
+// Suspended reports whether Suspend keeps the links down.
+func (l *Links) Suspended() bool { return l.suspended.Load() }
 
 // Send queues a frame without blocking, and retains its chunk until it is written. While
 // the link is down, Send drops the frame.

@@ -70,7 +70,7 @@ func (p *peer) run() {
 			p.mu.Lock()
 			p.bundle = nil
 			p.mu.Unlock()
-		case !wanted:
+		case !wanted, p.links.Suspended():
 			p.rest(-1)
 		default:
 			if backoff > 0 && p.rest(backoff/2+mathrand.N(backoff/2)) {
@@ -120,7 +120,7 @@ func (p *peer) dial() {
 	})
 	p.mu.Lock()
 	p.cancelDial = nil
-	if err != nil || p.bundle != nil {
+	if err != nil || p.bundle != nil || p.links.Suspended() {
 		p.mu.Unlock()
 		if err == nil {
 			_ = first.Close()
@@ -149,6 +149,8 @@ func (p *peer) admit(h *hello) (*bundle, error) {
 	self := p.links.mux.config.Node
 	b := p.bundle
 	switch {
+	case p.links.Suspended():
+		return nil, ErrBusy
 	case h.slot > 0:
 		if b == nil || b.dialed || b.id != h.bundle || int(h.slots) != len(b.conns) {
 			return nil, ErrBusy

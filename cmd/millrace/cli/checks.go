@@ -149,6 +149,12 @@ func judgeStream(f *checkResult, s *admin.Stream, replicas []admin.Replica) {
 		if r.DiskAlarm {
 			f.because(checkWarning, "the disk of %s is nearly full", r.Node)
 		}
+		if r.DiskPace == "slow" {
+			f.because(checkWarning, "the disk of %s is slow", r.Node)
+		}
+		if r.DiskPace == "stalled" && r.Node == s.Leader {
+			f.because(checkCritical, "the disk of its leader %s has stalled", r.Node)
+		}
 		if r.Damaged != nil && *r.Damaged > 0 {
 			f.because(checkWarning, "the replica on %s has %s damaged", r.Node, output.Plural(*r.Damaged, "segment"))
 		}
@@ -169,10 +175,11 @@ func judgeStream(f *checkResult, s *admin.Stream, replicas []admin.Replica) {
 }
 
 func checkDisk(t *terminal.Terminal) *cobra.Command {
-	return newCheck(t, "disk", "does the node have enough disk space?",
-		`Checks the disk of the node at --addr. Critical: the disk has failed, or
-publishers are stopped because less than disk.free_min is free. Warning: space
-is low enough to trigger retention.`,
+	return newCheck(t, "disk", "does the node's disk work, and has it enough space?",
+		`Checks the disk of the node at --addr. Critical: the disk has failed or
+stalled, or publishers are stopped because less than disk.free_min is free.
+Warning: the disk is slow or has just stalled, or space is low enough to
+trigger retention.`,
 		"millrace check disk --addr http://n2.example.com:7080", "check n2", 0, nil,
 		func(p *checkFlags, cmd *cobra.Command, _ []string, f *checkResult) error {
 			var s admin.Status
@@ -193,6 +200,15 @@ func judgeDisk(f *checkResult, s *admin.Status) error {
 	if why := s.Health.DiskFailure; why != "" {
 		f.because(checkCritical, "the disk of %s has failed: %s", s.Node, why)
 		return nil
+	}
+	switch s.Health.DiskPace {
+	case "stalled":
+		f.because(checkCritical, "the disk of %s has stalled: a write or sync does not end", s.Node)
+		return nil
+	case "recovering":
+		f.because(checkWarning, "the disk of %s has stalled, and has only just begun to answer again", s.Node)
+	case "slow":
+		f.because(checkWarning, "the disk of %s is slow", s.Node)
 	}
 	if d.Error != "" {
 		return fmt.Errorf("%s could not measure its disk: %s", s.Node, d.Error)

@@ -129,6 +129,8 @@ func clusterMembers(t *terminal.Terminal) *cobra.Command {
 
 func stateOf(m admin.Member) string {
 	switch {
+	case m.DiskPace != "":
+		return m.State + ", disk " + m.DiskPace
 	case m.Leaving:
 		return m.State + ", leaving"
 	case m.Draining:

@@ -34,7 +34,7 @@ var (
 	notNames = regexp.MustCompile(`"(\\.|[^"\\])*"|#.*|\$\w+`)
 	shown    = regexp.MustCompile(`\{\{(?: \$labels\.)?(\w+)`)
 
-	promQL       = strings.Fields("and by changes count deriv group_left histogram_quantile label_values max min on or rate resets sum time topk unless")
+	promQL       = strings.Fields("and by changes count deriv group_left histogram_quantile label_values max max_over_time min on or rate resets sum time topk unless")
 	targetLabels = []string{"cluster", "instance", "job"}
 )
 

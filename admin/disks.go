@@ -1,0 +1,56 @@
+package admin
+
+import (
+	"slices"
+
+	"github.com/millrace/millrace/cluster/disks"
+	"github.com/millrace/millrace/replication/protocol"
+)
+
+// Values of Health.DiskPace.
+const (
+	paceSlow       = "slow"
+	paceStalled    = "stalled"
+	paceRecovering = "recovering"
+)
+
+// SetDisk fills in DiskPace and Withdrawn.
+func (h *Health) SetDisk(s disks.State) { h.DiskPace, h.Withdrawn = paceOf(s), s.Is(disks.Withdrawn) }
+
+func paceOf(s disks.State) string {
+	switch {
+	case s.Is(disks.Stalled):
+		return paceStalled
+	case s.Is(disks.Recovering):
+		return paceRecovering
+	}
+	return when(s.Is(disks.Slow), paceSlow)
+}
+
+// stalledDisk returns why a disk of this pace can't be relied on, or "".
+func stalledDisk(pace string) string {
+	if pace == paceRecovering {
+		return "its disk has stalled, and has only just begun to answer again"
+	}
+	return when(pace == paceStalled, "its disk has stalled: a write or sync does not end")
+}
+
+// addRumours adds what gossip says about the disks of nodes that have not reported. A withdrawn
+// node has no link, so it can't be asked.
+func (s *Seen) addRumours(states map[protocol.NodeID]disks.State) {
+	for _, m := range s.Cluster.Members {
+		state := states[protocol.NodeID(m.Node)]
+		switch at := slices.IndexFunc(s.Nodes, func(h Health) bool { return h.Node == m.Node }); {
+		case at >= 0 && s.Nodes[at].Silent != "":
+			s.Nodes[at].SetDisk(state)
+		case at < 0 && paceOf(state) != "":
+			h := Health{Node: m.Node}
+			h.SetDisk(state)
+			s.Nodes = append(s.Nodes, h)
+		}
+	}
+}
+
+// cutOff tells whether the collecting node has left its cluster, for good or for a stall. What it
+// knows of the other nodes is then out of date.
+func (s *Seen) cutOff() bool { return s.Cluster.Removed || len(s.Nodes) > 0 && s.Nodes[0].Withdrawn }

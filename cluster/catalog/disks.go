@@ -1,0 +1,53 @@
+package catalog
+
+import (
+	"slices"
+
+	"github.com/millrace/millrace/cluster/disks"
+	"github.com/millrace/millrace/replication/protocol"
+)
+
+// SeeDisk notes the state of a node's disk.
+func (g *Elections) SeeDisk(node protocol.NodeID, s disks.State) { g.disks[node] = s }
+
+// Disk returns the state of a node's disk.
+func (g *Elections) Disk(node protocol.NodeID) disks.State { return g.disks[node] }
+
+// relieve asks a leader whose disk is full to hand over, if a majority of the voters has room
+// (G4). Neither a pin nor an operator's transfer prevents that. relieve returns false if the
+// leader has no such reason to go.
+func (d *decider) relieve(s *Stream, p *election) bool {
+	if !d.elections.Disk(s.Leader.Node).Is(disks.Full) || d.state.Agreed() < Release03 {
+		return false
+	}
+	roomy := slices.DeleteFunc(d.preference(s), func(id protocol.NodeID) bool {
+		r, _ := s.Replica(id)
+		return r.Aside || d.elections.Present(id) == Gone || !d.elections.Disk(id).Stores()
+	})
+	if len(roomy) < s.Configuration().Quorum() {
+		return false
+	}
+	heirs := slices.DeleteFunc(roomy, func(id protocol.NodeID) bool { return d.draining(id) != 0 || s.transferable(id) != nil })
+	switch {
+	case len(heirs) == 0:
+		return false
+	case d.elections.HandingOver(s):
+	case p.retry > d.now:
+		d.wake(s, p.retry)
+	case len(d.elections.handing) >= handoversMax:
+		d.wake(s, d.now+deferral)
+	default:
+		// A handover fails if its heir lags, so each attempt takes the next one.
+		d.steps.Handovers = append(d.steps.Handovers, d.elections.BeginHandover(s, heirs[p.reliefs%len(heirs)]))
+		p.reliefs++
+	}
+	return true
+}
+
+// shunned ranks a node by its disk, for preference.
+func (d *decider) shunned(id protocol.NodeID) int {
+	if d.elections.Disk(id).Shunned() {
+		return 1
+	}
+	return 0
+}

@@ -1,0 +1,59 @@
+package catalog
+
+import (
+	"testing"
+
+	"github.com/millrace/millrace/cluster/disks"
+	"github.com/millrace/millrace/replication/protocol"
+)
+
+// fullLeader has a stream that n1 leads on a full disk.
+func fullLeader(t *testing.T) *stage {
+	g := newStage(t, "n1", "n2", "n3")
+	g.state.agreed = Release03
+	g.settle("s", "n1", "n2", "n3")
+	g.elections.SeeDisk("n1", disks.Full)
+	return g
+}
+
+func TestNextSteps_fullLeaderStays(t *testing.T) {
+	for name, change := range map[string]func(*stage){
+		"another disk is full":    func(g *stage) { g.elections.SeeDisk("n2", disks.Full) },
+		"another disk is stalled": func(g *stage) { g.elections.SeeDisk("n2", disks.Stalled) },
+		"another node is gone":    func(g *stage) { g.elections.See("n3", Gone) },
+		"its disk is only slow":   func(g *stage) { g.elections.SeeDisk("n1", disks.Slow|disks.Late) },
+		"a node is older":         func(g *stage) { g.state.agreed = Release02 },
+	} {
+		g := fullLeader(t)
+		change(g)
+		if got := g.next("s"); got != "" {
+			t.Errorf("%s: %s", name, got)
+		}
+	}
+}
+
+// A pin does not hold the leader, and an heir that fails is not asked for ever.
+func TestNextSteps_fullLeaderHandsOver(t *testing.T) {
+	g := fullLeader(t)
+	s := g.get("s")
+	g.ok(&PinLeader{Stream: s.Incarnation, Node: "n1"})
+	g.elections.SeeDisk("n3", disks.Slow)
+	g.expect("s", "n1 hands over to n2")
+	g.expect("s", "")
+	g.elections.HandoverFailed(s.Incarnation, 1, g.tick)
+	g.expect("s", "wake 51")
+	g.tick = 51
+	g.expect("s", "n1 hands over to n3")
+}
+
+func TestNextSteps_tiesGoToSoundDisks(t *testing.T) {
+	g := fullLeader(t)
+	s := g.get("s")
+	g.elections.SeeDisk("n2", disks.Recovering)
+	g.ok(&GrantEpochs{Streams: []Grant{{Stream: s.Incarnation, Epoch: 2, Prefer: "n1"}}})
+	g.expect("s", "fence n1, fence n2, fence n3")
+	for _, n := range []protocol.NodeID{"n1", "n2", "n3"} {
+		g.report("s", n, 1, 9)
+	}
+	g.expect("s", "elect n3")
+}

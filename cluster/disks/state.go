@@ -1,0 +1,50 @@
+package disks
+
+import "strings"
+
+// State is the set of a disk's troubles. A sound disk has none. The values travel in gossip, so
+// they never change.
+type State uint8
+
+const (
+	// Full: the disk alarm is on.
+	Full State = 1 << iota
+	// Slow: every sync has been slow for a while.
+	Slow
+	// Late: the disk may be about to stall, or has only just ended a stall. Busy disks are often
+	// late, so this only makes other nodes wait.
+	Late
+	// Stalled: a write or sync has taken too long, and none has gone well since.
+	Stalled
+	// Recovering: the disk answers again after a stall, but not yet for long.
+	Recovering
+	// Withdrawn: the node has cut its links and sent its clients away.
+	Withdrawn
+	// Unknown: gossip takes the node for dead. No node says this about itself.
+	Unknown
+)
+
+// Sound is the State of a disk without trouble.
+const Sound State = 0
+
+// Is tells whether s has any of the given troubles.
+func (s State) Is(any State) bool { return s&any != 0 }
+
+// Stores tells whether other nodes can rely on the disk to store messages now.
+func (s State) Stores() bool { return !s.Is(Full | Late | Stalled | Withdrawn | Unknown) }
+
+// Shunned tells whether leaders should go to other nodes if there is a choice.
+func (s State) Shunned() bool { return s.Is(Full | Slow | Stalled | Recovering) }
+
+func (s State) String() string {
+	var names []string
+	for bit, name := range []string{"full", "slow", "late", "stalled", "recovering", "withdrawn", "unknown"} {
+		if s.Is(1 << bit) {
+			names = append(names, name)
+		}
+	}
+	if names == nil {
+		return "sound"
+	}
+	return strings.Join(names, ", ")
+}

@@ -1,0 +1,222 @@
+package integration
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/harness"
+)
+
+// servedWithin is the longest that a publisher may wait while a majority of its replicas is healthy.
+const servedWithin = 10 * time.Second
+
+// loopDisk is an ext4 image of the test's own, which the test may freeze.
+type loopDisk struct {
+	t      *testing.T
+	dir    string
+	frozen bool
+}
+
+func newLoopDisk(t *testing.T) *loopDisk {
+	t.Helper()
+	d, image := &loopDisk{t: t, dir: t.TempDir()}, filepath.Join(t.TempDir(), "image")
+	for _, args := range [][]string{
+		{"mkfs.ext4", "-q", "-m", "0", "-E", "lazy_journal_init=1", image, "512m"}, {"mount", "-o", "loop,noinit_itable", image, d.dir},
+	} {
+		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
+			t.Skipf("a disk on a loop device takes root: %v: %s", err, out)
+		}
+	}
+	t.Cleanup(func() { d.run("umount", "-l") })
+	return d
+}
+
+func (d *loopDisk) run(program, flag string) {
+	d.t.Helper()
+	if out, err := exec.Command(program, flag, d.dir).CombinedOutput(); err != nil {
+		d.t.Errorf("%s %s: %v: %s", program, flag, err, out)
+	}
+}
+
+// freeze makes all writes hang, until thaw or the end of the test.
+func (d *loopDisk) freeze() {
+	d.t.Cleanup(d.thaw) // runs before the nodes are killed, which would wait for the disk
+	d.run("fsfreeze", "--freeze")
+	d.frozen = true
+}
+
+func (d *loopDisk) thaw() {
+	if d.frozen {
+		d.run("fsfreeze", "--unfreeze")
+		d.frozen = false
+	}
+}
+
+// sickDisks is a cluster on loop devices, with traffic on the stream s.
+type sickDisks struct {
+	*operators
+	disks   map[*harness.Node]*loopDisk
+	traffic *harness.Traffic
+}
+
+// TestCluster_sickDisks lets disks hang and fill under a node that leads both a stream and the
+// metadata. Balancing is off, and the leader is pinned.
+func TestCluster_sickDisks(t *testing.T) {
+	harness.Case(t)
+	disks := []*loopDisk{newLoopDisk(t), newLoopDisk(t), newLoopDisk(t)}
+	var dirs []string
+	for _, d := range disks {
+		dirs = append(dirs, filepath.Join(d.dir, "data"))
+	}
+	cluster := harness.StartClusterIn(t, dirs, "MILLRACE_DISK__STALL_AFTER=2s", "--leaders-balance", "off", "--disk-free-min", fmt.Sprint(64*mib), "--disk-free-min-percent", "0")
+	s := &sickDisks{operators: &operators{t, cluster, map[string]int{}}, disks: map[*harness.Node]*loopDisk{}}
+	for i, n := range cluster.Nodes {
+		s.disks[n] = disks[i]
+	}
+	s.create("s", 0, nil)
+	ledger := harness.NewLedger()
+	s.traffic = harness.StartTraffic(cluster.Addrs(), "s", ledger, 1, 1)
+
+	s.oneFills()
+	s.oneHangs()
+	s.allHang()
+
+	if err := s.traffic.Stop(); err != nil {
+		t.Error(err)
+	}
+	checkStream(t, cluster.Leader("s"), "s", ledger, "after all faults")
+}
+
+// leadAll makes the stream's leader lead the metadata too, and pins it.
+func (s *sickDisks) leadAll() (leader, other, third *harness.Node) {
+	s.t.Helper()
+	leader = s.cluster.Leader("s")
+	s.must(leader, "replica", "transfer", "s", leader.Name)
+	s.must(leader, "cluster", "transfer", leader.Name)
+	others := s.cluster.Others(leader)
+	return leader, others[0], others[1]
+}
+
+// served waits for new confirms, and fails if any publisher has waited too long.
+func (s *sickDisks) served(fault string) {
+	s.t.Helper()
+	ctx, cancel := context.WithTimeout(s.t.Context(), servedWithin)
+	defer cancel()
+	if err := s.traffic.AwaitConfirms(ctx); err != nil {
+		s.t.Fatalf("%s: %v", fault, err)
+	}
+	gap := s.traffic.Gap()
+	s.t.Logf("FIGURE %s: publishers waited %d ms; limit %d ms", fault, gap.Milliseconds(), servedWithin.Milliseconds())
+	if gap > servedWithin {
+		s.t.Errorf("%s: publishers waited %v", fault, gap)
+	}
+}
+
+func (s *sickDisks) says(at *harness.Node, code int, text string, args ...string) {
+	s.t.Helper()
+	if got := s.run(at, args...); got.code != code || !strings.Contains(got.out+got.err, text) {
+		s.t.Errorf("millrace %s at %s: exit %d, want %d and %q:\n%s%s", strings.Join(args, " "), at.Name, got.code, code, text, got.out, got.err)
+	}
+}
+
+func isReady(n *harness.Node) bool { return n.Call(http.MethodGet, "/readyz", nil, nil) == nil }
+
+func (s *sickDisks) kinds(at *harness.Node) (kinds []string) {
+	for _, p := range getJSON[admin.Status](s.t, at, "/api/v1/status").Problems {
+		if p.Level != admin.LevelAdvice {
+			kinds = append(kinds, p.Kind)
+		}
+	}
+	return kinds
+}
+
+func (s *sickDisks) oneFills() {
+	sick, other, _ := s.leadAll()
+	disk := &lowDisk{&retained{t: s.t, node: sick}, s.disks[sick].dir}
+	disk.leave(40 * mib)
+	eventually(s.t, "the alarm is on", func() bool { return disk.level() == "alarm" })
+	s.served("a full disk under the leader")
+	eventually(s.t, "the stream and the metadata have left the full disk", func() bool {
+		return s.cluster.Leader("s") != sick && s.cluster.MetaLeader() != sick
+	})
+	s.says(other, 8, sick.Name+": disk alarm", "status")
+	eventually(s.t, "the full node forwards publishers", func() bool { return !s.refused(sick) })
+	disk.must(os.Remove(filepath.Join(disk.disk, "ballast")))
+	eventually(s.t, "the alarm is over", func() bool { return len(s.kinds(other)) == 0 })
+}
+
+func (s *sickDisks) oneHangs() {
+	sick, other, third := s.leadAll()
+	conn := dialNode(s.t, sick)
+	defer conn.Abort()
+	s.traffic.Cut(time.Now())
+	s.disks[sick].freeze()
+	s.served("a hung disk under both leaders")
+	select {
+	case <-conn.Done():
+	case <-time.After(servedWithin):
+		s.t.Error("the node keeps its clients")
+	}
+	s.must(other, "stream", "create", "meanwhile")
+
+	const cause = "its disk has stalled"
+	for _, n := range []*harness.Node{sick, other} {
+		s.says(n, 8, sick.Name+": "+cause, "status")
+		if v, err := n.Metric("/metrics", `millrace_problems{kind="disk_stalled"}`); v != 1 {
+			s.t.Errorf("the metric of %s is %v: %v", n.Name, v, err)
+		}
+	}
+	s.says(other, 1, cause, "check", "stream", "s")
+	s.says(other, 2, sick.Name+": "+cause, "check", "quorum", third.Name)
+	s.says(sick, 2, "stalled", "check", "disk")
+	if isReady(sick) || !isReady(other) || !strings.Contains(sick.Log(), "the disk has stalled") {
+		s.t.Errorf("ready: %v and %v, or the log is silent", isReady(sick), isReady(other))
+	}
+
+	s.disks[sick].thaw()
+	eventually(s.t, "the node is back", func() bool { return isReady(sick) && len(s.kinds(other)) == 0 })
+	s.traffic.Healed()
+}
+
+func (s *sickDisks) allHang() {
+	leader := s.cluster.Leader("s")
+	var conns []*client.Conn
+	for _, n := range s.cluster.Nodes {
+		conn := dialNode(s.t, n)
+		defer conn.Abort()
+		conns = append(conns, conn)
+	}
+	for _, d := range s.disks {
+		d.freeze()
+	}
+	for _, n := range s.cluster.Nodes { // the followers are idle now, so only their probes can tell
+		eventually(s.t, n.Name+" knows that all disks hang", func() bool {
+			return slices.Equal(s.kinds(n), []string{"disk_stalled", "disk_stalled", "disk_stalled"})
+		})
+		if !isReady(n) {
+			s.t.Errorf("%s is not ready, although no other node could serve", n.Name)
+		}
+	}
+	for _, d := range s.disks {
+		d.thaw()
+	}
+	s.served("three hung disks")
+	for i, conn := range conns {
+		if err := conn.Err(); err != nil {
+			s.t.Errorf("node %d has sent a client away: %v", i+1, err)
+		}
+	}
+	if now := s.cluster.Leader("s"); now != leader {
+		s.t.Errorf("the leader has moved from %s to %s", leader.Name, now.Name)
+	}
+}

@@ -1,0 +1,68 @@
+package vfs
+
+import (
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestWatch(t *testing.T) {
+	write := func(bytes int) func(FS, File) error {
+		return func(_ FS, f File) error { _, err := f.WriteAt(make([]byte, bytes), 0); return err }
+	}
+	for _, row := range []struct {
+		name    string
+		hangs   Op
+		do      func(FS, File) error
+		waiting time.Duration
+		synced  bool
+	}{
+		{"a write", OpWrite, write(1), 5 * time.Second, false},
+		{"a gathered write", OpWrite, func(_ FS, f File) error { _, err := f.WriteVAt([][]byte{{1}, {2}}, 0); return err }, 5 * time.Second, false},
+		{"a sync", OpSync, func(_ FS, f File) error { return f.Datasync() }, 5 * time.Second, true},
+		{"a directory's sync", OpSyncDir, func(fsys FS, _ File) error { return fsys.SyncDir("d") }, 5 * time.Second, false},
+		{"a sync of much", OpSync, func(fsys FS, f File) error {
+			_ = write(watchBytesPerSecond)(fsys, f)
+			return f.Datasync()
+		}, 4 * time.Second, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var w Watch
+			faulty, hang := NewFaulty(NewMem()), make(chan struct{})
+			fsys := w.FS(faulty)
+			_ = fsys.MkdirAll("d", 0o700)
+			f, err := fsys.OpenFile("d/f", os.O_RDWR|os.O_CREATE, 0o600)
+			if err != nil {
+				t.Fatal(err)
+			}
+			faulty.Add(Rule{Ops: row.hangs, Fault: Fault{Hang: hang}})
+			ended := make(chan error)
+			go func() { ended <- row.do(fsys, f) }()
+			<-time.After(5 * time.Second)
+			if waiting, synced, _ := w.Read(); waiting != row.waiting || synced {
+				t.Errorf("%s hangs: waiting %v, synced %v", row.name, waiting, synced)
+			}
+			close(hang)
+			err = <-ended
+			if waiting, synced, fastest := w.Read(); err != nil || waiting != 0 || synced != row.synced || synced && fastest != row.waiting {
+				t.Errorf("%s has ended with %v: waiting %v, synced %v in %v", row.name, err, waiting, synced, fastest)
+			}
+		})
+	}
+}
+
+// A probe leaves no file behind, and a disk that refuses it counts as one that answers.
+func TestProbe(t *testing.T) {
+	for _, name := range []string{"d/PROBE", "missing/PROBE"} {
+		mem := NewMem()
+		_ = mem.MkdirAll("d", 0o700)
+		p := Probe{Watch: &Watch{}, FS: mem, Name: name}
+		p.Run()
+		_, synced, _ := p.Watch.Read()
+		if files, _ := mem.List("d"); !synced || len(files) > 0 {
+			t.Errorf("%s: synced %v, files %v", name, synced, files)
+		}
+		p.Close()
+	}
+}
