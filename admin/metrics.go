@@ -76,6 +76,8 @@ var trafficMetrics = []metric[broker.Stats]{
 	scalar("unopened_connections", "Clients of the stream port that are logging in.", func(s *broker.Stats) int { return s.Unopened }),
 	scalar("unanswered_consumer_updates_total", "Connections closed because a single active consumer did not answer in time.", func(s *broker.Stats) uint64 { return s.Unanswered }),
 	scalar("overtaken_subscriptions_total", "Times that retention deleted unread messages, so that a subscription skipped to the first message.", func(s *broker.Stats) uint64 { return s.Overtaken }),
+	scalar("held_offsets", "Stored offsets that this node holds until their stream's leader takes them.", func(s *broker.Stats) int { return s.OffsetsHeld }),
+	scalar("dropped_offsets_total", "Stored offsets that this node gave up, because a later change may have overtaken them or no leader took them in time.", func(s *broker.Stats) uint64 { return s.OffsetsDropped }),
 	family("protocol_errors_total", "Answers to clients by response code other than ok.", func(s *broker.Stats, add addSeries) {
 		for code, n := range s.Errors {
 			add(float64(n), strconv.Itoa(int(code)))

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -25,6 +26,9 @@ func (instant) Sequence(string, func(uint64, bool, error)) {}
 func (instant) StoreOffset(string, chunk.Offset) error     { return nil }
 func (instant) StoreOffsetFrom(replication.Origin, string, chunk.Offset) (uint64, error) {
 	return 0, nil
+}
+func (instant) StoreLate(string, chunk.Epoch, []tracking.Held) tracking.Receipt {
+	return tracking.Receipt{}
 }
 func (instant) QueryOffset(string) (chunk.Offset, bool, error) { return 0, false, nil }
 func (instant) Committed() (chunk.LSN, chunk.Offset)           { return 0, 0 }

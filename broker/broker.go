@@ -204,6 +204,7 @@ func (b *Broker) Close(ctx context.Context) error {
 	done := make(chan struct{})
 	go func() {
 		b.working.Wait()
+		b.router.Close(ctx, storesWait)
 		b.groups.awaitLeaves(ctx)
 		close(done)
 	}()
@@ -218,6 +219,10 @@ func (b *Broker) Close(ctx context.Context) error {
 		return ctx.Err()
 	}
 }
+
+// Linger answers other nodes for a moment more, if they have stored offsets that this node's leaders
+// refused. Call it after the replicas have closed, and before the links do.
+func (b *Broker) Linger(ctx context.Context) { b.server.Linger(ctx) }
 
 // SetAlarm blocks or unblocks publishers for a reason such as "memory". Consumers are not affected.
 func (b *Broker) SetAlarm(reason string, on bool) {

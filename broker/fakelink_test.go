@@ -14,10 +14,11 @@ type fakeLink struct {
 
 	mu      sync.Mutex // guards all below
 	open    bool
-	holding bool // answers, until the link is cut
-	busy    int  // how many requests are refused for want of room
-	count   int  // of requests
-	heard   int  // of answers
+	holding bool          // answers, until the link is cut
+	busy    int           // how many requests are refused for want of room
+	count   int           // of requests
+	heard   int           // of answers
+	missed  broker.Method // of the last request that found the link cut
 	waiting map[int]func(broker.Status, []byte, error)
 	methods map[broker.Method]int
 }
@@ -29,6 +30,7 @@ func (l *fakeLink) Ask(
 	defer l.mu.Unlock() // in the order asked
 	switch {
 	case !l.open:
+		l.missed = method
 		return broker.ErrPeerGone
 	case l.busy > 0:
 		l.busy--
@@ -89,6 +91,12 @@ func (l *fakeLink) hold() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.holding = true
+}
+
+func (l *fakeLink) lastMissed() broker.Method {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.missed
 }
 
 func (l *fakeLink) mend() {

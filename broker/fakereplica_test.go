@@ -5,10 +5,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 )
 
 // fakeReplica is a log in memory without a group around it: a chunk for each
@@ -34,8 +36,8 @@ type fakeReplica struct {
 	closed     bool
 	refuseWith error // what Publish answers instead
 	refuseOnce bool  // and then no more
-	stores     uint64
-	origins    map[string]replication.Origin // of the last store, with its place as Since
+	paused     bool
+	origins    map[string]fakeStore
 }
 
 func newFakeReplica(log *segstore.Log, incarnation chunk.Incarnation, filterSize int) *fakeReplica {
@@ -45,6 +47,7 @@ func newFakeReplica(log *segstore.Log, incarnation chunk.Incarnation, filterSize
 		owners:    map[string]*replication.Publisher{},
 		sequences: map[string]uint64{},
 		offsets:   map[string]chunk.Offset{},
+		origins:   map[string]fakeStore{},
 		watchers:  map[int]func(){},
 	}
 	r.mu.Lock()
@@ -235,20 +238,49 @@ func (r *fakeReplica) StoreOffset(reference string, offset chunk.Offset) error {
 	return err
 }
 
+// fakeStore tells through which node and when a reference was stored last.
+type fakeStore struct {
+	node string
+	at   uint64
+}
+
 func (r *fakeReplica) StoreOffsetFrom(from replication.Origin, reference string, offset chunk.Offset) (uint64, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if last := r.origins[reference]; from.Since != 0 && last.Node != from.Node && last.Since >= from.Since {
-		return 0, replication.ErrOvertaken
+	if r.paused {
+		return 0, replication.ErrNotLeader
 	}
-	r.stores++
+	return r.storeOffsetLocked(from.Node, reference, offset), nil
+}
+
+func (r *fakeReplica) storeOffsetLocked(node, reference string, offset chunk.Offset) (at uint64) {
 	reference = strings.Clone(reference) // the caller's bytes are used again
-	r.offsets[reference] = offset
-	if r.origins == nil {
-		r.origins = map[string]replication.Origin{}
+	r.offsets[reference], r.origins[reference] = offset, fakeStore{node, uint64(time.Now().UnixNano())}
+	return r.origins[reference].at
+}
+
+func (r *fakeReplica) StoreLate(node string, _ chunk.Epoch, held []tracking.Held) tracking.Receipt {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	receipt := tracking.Receipt{Clock: uint64(time.Now().UnixNano())}
+	if r.paused {
+		receipt.Verdict = tracking.Paused
 	}
-	r.origins[reference] = replication.Origin{Node: from.Node, Since: r.stores}
-	return r.stores, nil
+	for i, h := range held {
+		if last := r.origins[h.Ref]; last.node != node && last.at >= h.Since {
+			receipt.Overtaken = append(receipt.Overtaken, i)
+		} else if !r.paused {
+			r.storeOffsetLocked(node, h.Ref, h.Offset)
+		}
+	}
+	return receipt
+}
+
+// pause refuses stores, as a leader does during a handover.
+func (r *fakeReplica) pause(on bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.paused = on
 }
 
 func (r *fakeReplica) QueryOffset(reference string) (chunk.Offset, bool, error) {

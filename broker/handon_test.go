@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
 )
@@ -15,8 +16,15 @@ type storer struct {
 	t *testing.T
 }
 
+// agree lets the nodes use all that this release knows.
+func (n *fakeNode) agree(t *testing.T) {
+	n.do(t, &catalog.PutNode{ID: nodeName, Disk: "d", Version: catalog.Announce("")})
+	n.do(t, &catalog.RaiseVersion{To: catalog.Version})
+}
+
 func storing(t *testing.T) *storer {
 	n := serveTwo(t, nil)
+	n.agree(t)
 	n.created(t, "s")
 	s := &storer{n, n.open(t), t}
 	s.store(5)
@@ -48,12 +56,13 @@ func (s *storer) wantOffset(want chunk.Offset) {
 // mended mends the link, and waits until what was kept has had its answer.
 func (s *storer) mended() {
 	s.t.Helper()
-	before := s.wire.asked(methodStore)
+	eventually(s.t, "the store is late", func() bool { return s.wire.lastMissed() == methodStoreLate })
+	before := s.wire.asked(methodStoreLate)
 	s.wire.mend()
-	eventually(s.t, "what was kept is sent", func() bool { return s.wire.asked(methodStore) > before })
+	eventually(s.t, "what was kept is sent", func() bool { return s.wire.asked(methodStoreLate) > before })
 }
 
-const methodStore broker.Method = 6
+const methodStoreLate broker.Method = 11
 
 // What a client stores while the link to the leader's node is broken gets there
 // once it is back: the last of it, though the client stores nothing more.
@@ -111,5 +120,76 @@ func TestHandOn_newestLast(t *testing.T) {
 	s.ask(&wire.QueryOffset{Correlation: s.next(), Reference: "r", Stream: "s"})
 	if got := s.stored(); got != 8 {
 		t.Errorf("stored is %d, want 8", got)
+	}
+}
+
+// A query waits for the store that its node holds during a handover.
+func TestHandOn_queryWaits(t *testing.T) {
+	s := storing(t)
+	s.replica(t, "s").pause(true)
+	s.store(6)
+	s.send(&wire.QueryOffset{Correlation: s.next(), Reference: "r", Stream: "s"})
+	s.wantSilence()
+	s.replica(t, "s").pause(false)
+	if got := s.await((&wire.QueryOffsetResponse{}).Key()).(*wire.QueryOffsetResponse); got.Offset != 6 {
+		t.Errorf("the query is answered with %+v, want offset 6", got)
+	}
+}
+
+// A single active consumer keeps its turn until the leader has its last offset, because its
+// successor may ask through another node.
+func TestHandOn_successorWaits(t *testing.T) {
+	for name, leave := range map[string]func(*peer){
+		"unsubscribe": func(p *peer) { p.send(&wire.Unsubscribe{Correlation: p.next(), SubscriptionID: 1}) },
+		"hang up":     func(p *peer) { p.Close() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := serve(t, nil)
+			h.agree(t)
+			a, b := h.open(t), h.open(t)
+			a.create("s")
+			a.joins(1, "s")
+			a.becomes(1, true, fromFirst)
+			b.joins(2, "s")
+			h.replica(t, "s").pause(true)
+			a.send(&wire.StoreOffset{Reference: "app", Stream: "s", Offset: 6})
+			leave(a)
+			b.wantSilence()
+			h.replica(t, "s").pause(false)
+			b.isTold(2, true)
+			if offset, _, _ := h.replica(t, "s").QueryOffset("app"); offset != 6 {
+				t.Errorf("the successor has its turn while the offset is %d", offset)
+			}
+		})
+	}
+}
+
+// A node that stops delivers what it holds first.
+func TestHandOn_stopWaits(t *testing.T) {
+	s := storing(t)
+	s.replica(t, "s").pause(true)
+	s.store(6)
+	closed := make(chan error, 1)
+	go func() { closed <- s.broker.Close(t.Context()) }()
+	asked := s.wire.asked(methodStoreLate)
+	eventually(t, "the node keeps asking", func() bool { return s.wire.asked(methodStoreLate) > asked+3 })
+	s.replica(t, "s").pause(false)
+	if err := <-closed; err != nil || s.stored() != 6 {
+		t.Errorf("after the stop (%v) the offset is %d, want 6", err, s.stored())
+	}
+}
+
+// No node gets a late parcel while one of them may not know it.
+func TestHandOn_besideAnOldNode(t *testing.T) {
+	n := serveTwo(t, nil)
+	n.created(t, "s")
+	s := &storer{n, n.open(t), t}
+	s.store(5)
+	s.wantOffset(5)
+	s.replica(t, "s").pause(true)
+	s.store(6)
+	eventually(t, "the store is dropped", func() bool { return s.broker.Stats().OffsetsDropped == 1 })
+	if n := s.wire.asked(methodStoreLate); n != 0 {
+		t.Errorf("%d late parcels were sent", n)
 	}
 }

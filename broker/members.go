@@ -259,6 +259,9 @@ func (u *consumerUpdates) answered(q *wire.ConsumerUpdateResponse) error {
 	u.cancelLocked(m)
 	activate := m.stage == activating
 	if !activate {
+		s.mu.Unlock()
+		s.awaitStores(m.sub) // reconcile leaves a stopping member alone
+		s.mu.Lock()
 		m.stage = waiting
 	}
 	s.mu.Unlock()

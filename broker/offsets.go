@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"time"
 	"unsafe"
 
 	"github.com/millrace/millrace/broker/route"
@@ -24,7 +25,7 @@ type offsetStore struct {
 	leader  route.Target
 }
 
-// store never answers. It drops an offset that can't be stored.
+// store never answers. It drops an offset that may not be stored.
 func (o *offsetStore) store(payload []byte) error {
 	q := &o.command
 	// The frame stays unchanged until the next one is read, and no callee keeps these strings.
@@ -48,7 +49,7 @@ func (o *offsetStore) storeUncached(q *wire.StoreOffset) {
 	s := o.session
 	o.view = nil
 	view := s.broker.directory.View() // taken first, so that the cached results are at least as new
-	leader, err := s.leader(q.Stream)
+	leader, err := s.broker.router.Storer(&s.waiter, s.access.vhost, q.Stream)
 	allowed := s.access.may(catalog.Read, q.Stream)
 	if err != nil || !allowed && !s.uses.subscribed(leader.Stream.Incarnation) {
 		return
@@ -56,8 +57,27 @@ func (o *offsetStore) storeUncached(q *wire.StoreOffset) {
 	if leader.StoreOffset(q.Reference, chunk.Offset(q.Offset)) != nil {
 		return
 	}
-	s.uses.usedOffsets(leader.Stream)
+	if leader.Stream.Led() { // else the client needs no notice of the leader that it is about to get
+		s.uses.usedOffsets(leader.Stream)
+	}
 	if allowed { // a permission that comes from a subscription ends with it, so it can't be cached
 		o.view, o.leader = view, leader
+	}
+}
+
+// storesWait bounds the time for which a consumer's successor, or the stop of the node, waits for
+// stored offsets that this node holds. It covers an election, and stays below the 5 s for which
+// clients wait for the answer to Unsubscribe.
+const storesWait = 3 * time.Second
+
+// awaitStores waits for the offsets that this node holds for the streams of single active
+// consumers. Call it before they give up their turn: the successor may ask another node where to
+// go on. Only the session's own goroutine may call it.
+func (s *session) awaitStores(subs ...*subscription) {
+	until := time.Now().Add(storesWait)
+	for _, sub := range subs {
+		if sub != nil && sub.member != nil {
+			s.broker.router.AwaitStores(sub.use.stream.Incarnation, time.Until(until))
+		}
 	}
 }

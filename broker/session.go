@@ -97,6 +97,7 @@ func (s *session) run() {
 	if errors.Is(err, wait.ErrStopping) {
 		s.flow.awaitConfirms()
 	}
+	s.awaitStores(s.subscriptions.all()...)
 	s.uses.dropAll()
 	if s.quota != nil {
 		s.quota.Close()

@@ -60,6 +60,9 @@ type Stats struct {
 	FilterSent    uint64 // chunks that matched a subscription's filter
 	FilterSkipped uint64 // chunks that did not
 
+	OffsetsHeld    int    // now: stored offsets that wait for a leader
+	OffsetsDropped uint64 // stored offsets that were overtaken, or found no leader
+
 	// ConfirmTimes has, for each entry, the time from reading its frame to writing its confirm.
 	ConfirmTimes Histogram
 
@@ -81,6 +84,7 @@ func (b *Broker) Stats() Stats {
 		Unconfirmed: b.flow.unconfirmed.Load(),
 		Errors:      map[wire.ResponseCode]uint64{},
 	}
+	s.OffsetsHeld, s.OffsetsDropped = b.router.HeldOffsets()
 	s.Connections, s.Unopened = b.admission.Counts()
 	for code := range c.answers {
 		if n := c.answers[code].Load(); n > 0 {

@@ -3,6 +3,8 @@ package broker
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -77,6 +79,12 @@ func (ss *subscriptions) find(id uint8) *subscription {
 	ss.session.mu.Lock()
 	defer ss.session.mu.Unlock()
 	return ss.byID[id]
+}
+
+func (ss *subscriptions) all() []*subscription {
+	ss.session.mu.Lock()
+	defer ss.session.mu.Unlock()
+	return slices.Collect(maps.Values(ss.byID))
 }
 
 func (ss *subscriptions) count() int {
@@ -253,7 +261,9 @@ func (ss *subscriptions) credit(q *wire.Credit) error {
 
 func (ss *subscriptions) unsubscribe(q *wire.Unsubscribe) error {
 	code := wire.CodeSubscriptionIDDoesNotExist
-	if sub := ss.find(q.SubscriptionID); sub != nil && ss.take(sub) {
+	sub := ss.find(q.SubscriptionID)
+	ss.session.awaitStores(sub)
+	if sub != nil && ss.take(sub) {
 		ss.close(sub)
 		code = wire.CodeOK
 	}

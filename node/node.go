@@ -279,6 +279,9 @@ func (n *Node) stop(ctx context.Context) error {
 	n.ports.Close()
 	n.tasks.cancel()
 	problems = append(problems, n.storage.stopReplicas(ctx))
+	if n.broker != nil {
+		n.broker.Linger(ctx)
+	}
 	if n.cluster != nil {
 		problems = append(problems, n.cluster.Close())
 	}

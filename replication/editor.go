@@ -84,13 +84,16 @@ type TrackingChange struct {
 	New bool
 }
 
+// outranksHeld reports whether older stores must yield to the change, even if it changes no value.
+func (c TrackingChange) outranksHeld() bool { return !c.Publisher && !c.New && c.Before == 0 }
+
 // BeginChangeTracking applies all changes in one turn, writes them at once, and answers
 // when they are committed. The answer lists the references that changed. It omits those
 // that had nothing to forget or did not meet Before or New.
 //
-// After ErrReferenceLength or ErrReferenceInUse (a publisher to be forgotten is connected),
-// nothing has changed. After ErrNotLeader, ErrUnavailable or ErrClosed, the changes may or
-// may not persist.
+// After ErrReferenceLength, ErrHandingOver or ErrReferenceInUse (a publisher to be forgotten is
+// connected), nothing has changed. After ErrNotLeader, ErrUnavailable or ErrClosed, the changes
+// may or may not persist.
 func (r *Replica) BeginChangeTracking(changes []TrackingChange, done func(changed []string, err error)) {
 	for i := range changes {
 		if err := checkReference(changes[i].Reference); err != nil {
@@ -117,6 +120,9 @@ func (e *editor) changeTracking(changes []TrackingChange, done func([]string, er
 	if !e.accepts() {
 		return ErrNotLeader
 	}
+	if !e.pacing.stores.open() {
+		return ErrHandingOver
+	}
 	for i := range changes {
 		if c := &changes[i]; c.Publisher && e.publishers.find(c.Reference) != nil {
 			return ErrReferenceInUse
@@ -124,6 +130,7 @@ func (e *editor) changeTracking(changes []TrackingChange, done func([]string, er
 	}
 	e.pacing.takeStores() // clients' earlier stores go first
 	e.pacing.flush()
+	tail := e.core.run.protocol.Tail()
 	atOnce := min(changesAtOnce, e.core.stream.Settings.offsetsMax())
 	var changed []string
 	var writers []tracking.SequenceUpdate
@@ -145,6 +152,9 @@ func (e *editor) changeTracking(changes []TrackingChange, done func([]string, er
 	}
 	e.pacing.flush()
 	e.forgetSequences(writers)
+	if e.core.run.protocol.Tail() == tail && slices.ContainsFunc(changes, TrackingChange.outranksHeld) && e.pacing.roll(plan.AppendingDelta) {
+		e.core.appendControl(chunk.Delta, 0, nil) // tells the next leader that there was a change (F8)
+	}
 	if e.core.failed != nil {
 		return ErrUnavailable
 	}

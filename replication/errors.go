@@ -11,6 +11,8 @@ import (
 var (
 	// ErrNotLeader: this replica does not lead the stream, or no longer.
 	ErrNotLeader = errors.New("replication: not the leader")
+	// ErrHandingOver: the leader takes no changes of stored offsets during a handover (F5).
+	ErrHandingOver = fmt.Errorf("%w: it is handing the stream over", ErrNotLeader)
 	// ErrFenced: the publisher was closed, or another session has declared its reference
 	// (F4).
 	ErrFenced = errors.New("replication: publisher is gone")

@@ -24,6 +24,9 @@ type pacing struct {
 	pacer    *tracking.Pacer // nil unless the replica leads
 	urgent   bool            // the pending offsets must not wait for a user chunk
 	lastUser chunk.Timestamp // steady time of this leader's last user chunk
+	// heard is the position at which this replica last learned something from another leader,
+	// or was opened. It knows of no change in earlier epochs that came later (F8).
+	heard uint64
 
 	evictions         uint64 // the count at the last call of Config.Evicted
 	evictionsReported time.Time
@@ -46,10 +49,16 @@ func (p *pacing) inherit(left *protocol.Inheritance) {
 	}
 	for _, encoded := range left.Pending {
 		if updates, ok := p.decode(nil, encoded); ok {
+			if p.pending.Lacks(p.core.run.log.Tracking(), p.core.run.protocol.Tail(), updates) {
+				p.hear()
+			}
 			p.pending.Merge(updates)
 		}
 	}
 }
+
+// hear notes that offsets may have changed elsewhere until now.
+func (p *pacing) hear() { p.heard = p.core.node.position(p.core.now) }
 
 // decode reads pending offsets from another node. Malformed ones are counted and
 // dropped, which loses no more than a leader's crash may lose.
@@ -70,6 +79,10 @@ func (p *pacing) lead() bool {
 	}
 	c.setStamp() // the last leader's clock may have been ahead
 	updates := p.pending.ForBarrier(c.run.log.Tracking(), c.run.protocol.Tail())
+	before := predecessors{c.run.protocol.Tail().Epoch, p.heard}
+	for i := range updates {
+		before.epoch = max(before.epoch, updates[i].Epoch)
+	}
 	p.pending.Lead(c.epoch)
 	p.lastUser = c.steady - trailerWait
 	p.pacer = tracking.NewPacer(c.stream.Settings.Pacing, p.pending, c.steady)
@@ -77,12 +90,12 @@ func (p *pacing) lead() bool {
 	if _, ok := c.appendControl(chunk.Delta, chunk.FlagEpochStart, p.trailer); !ok {
 		return false
 	}
-	p.stores.lead(c.epoch)
+	p.stores.lead(c.epoch, before)
 	return true
 }
 
 func (p *pacing) stepDown() {
-	p.stores.lead(0)
+	p.stores.stepDown()
 	p.pacer = nil
 }
 
@@ -103,25 +116,28 @@ func (p *pacing) takeStores() {
 			p.urgent = true
 		}
 	}
-	if v := p.pending.Version(); v != before {
-		c.step(protocol.Input{Kind: protocol.InStored, ID: v})
+	if len(p.stored) == 0 {
+		return
 	}
+	if p.pending.Version() == before {
+		p.pending.Skip() // no value is new, but the followers must hear that clients have stored (F8)
+	}
+	c.step(protocol.Input{Kind: protocol.InStored, ID: p.pending.Version()})
 }
 
 // change applies an operator's change to a stored offset. It returns false if the
-// change's conditions do not hold.
+// change's conditions do not hold, or there is nothing to forget.
 func (p *pacing) change(c *TrackingChange) bool {
 	state, ref := p.core.run.log.Tracking(), []byte(c.Reference)
 	now, has := p.pending.Reference(state, ref)
-	switch {
-	case has && c.New, !has && c.Forget, c.Before != 0 && (!has || now.Updated >= c.Before):
+	if has && c.New || c.Before != 0 && (!has || now.Updated >= c.Before) {
 		return false
-	case c.Forget:
-		p.pacer.Forget(state, ref, p.core.stamp, p.core.steady)
-	default:
-		p.pacer.Store(state, ref, c.Offset, p.core.stamp, p.core.steady)
 	}
-	p.stores.drop(c.Reference)
+	p.stores.edited(c.Reference, p.core.node.position(p.core.node.config.Clock.Now()))
+	if c.Forget {
+		return p.pacer.Forget(state, ref, p.core.stamp, p.core.steady)
+	}
+	p.pacer.Store(state, ref, c.Offset, p.core.stamp, p.core.steady)
 	return true
 }
 
@@ -256,6 +272,7 @@ func (p *pacing) since(version uint64) []tracking.Update {
 // hold keeps the leader's pending offsets in a follower's memory (F5). It ignores updates
 // from other epochs, which cannot be this leader's.
 func (p *pacing) hold(out *protocol.Output, encoded []byte) {
+	p.hear()
 	if out.First {
 		p.pending.Clear()
 	}
@@ -271,7 +288,10 @@ func (p *pacing) hold(out *protocol.Output, encoded []byte) {
 }
 
 // observe drops the offsets that a follower holds once a chunk brings them into its log.
-func (p *pacing) observe(c *segstore.Chunk) { p.pending.Observe(&c.Header, c.Header.TrailerOf(c.Head)) }
+func (p *pacing) observe(c *segstore.Chunk) {
+	p.hear()
+	p.pending.Observe(&c.Header, c.Header.TrailerOf(c.Head))
+}
 
 // scheduleWrite asks for a turn at the time when the pending offsets become due.
 func (p *pacing) scheduleWrite() {
@@ -308,4 +328,7 @@ func (p *pacing) updateStats() {
 // idle reports whether the replica has no offsets to write.
 func (p *pacing) idle() bool { return p.core.epoch == 0 || p.pending.Len() == 0 }
 
-func (p *pacing) releaseBuffers() { p.stored, p.updates, p.trailer = nil, nil, nil }
+func (p *pacing) releaseBuffers() {
+	p.stored, p.updates, p.trailer = nil, nil, nil
+	p.stores.release()
+}

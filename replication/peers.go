@@ -174,7 +174,11 @@ func (p *peers) sendPending(to protocol.NodeID, f *Frame) {
 	if f.Message.First {
 		since = 0
 	}
-	for rest := p.pacing.since(since); ; f.Message.First = false {
+	rest := p.pacing.since(since)
+	if len(rest) == 0 && !f.Message.First && !p.pacing.stores.open() {
+		return // the next leader would doubt the stores that nodes have held until now (F8)
+	}
+	for ; ; f.Message.First = false {
 		n := tracking.UpdatesWithin(rest, pendingBytesMax)
 		p.encoded = tracking.EncodeUpdates(p.encoded[:0], rest[:n], pendingBytesMax)
 		f.Pending = p.encoded

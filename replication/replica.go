@@ -56,6 +56,7 @@ func newReplica(n *Node, s Stream) *Replica {
 	r.retention = retention{core: c}
 	r.damage = damage{core: c, retention: &r.retention}
 	r.pacing = pacing{core: c, retention: &r.retention, stores: &r.stores, pending: tracking.NewPending(s.Settings.Log.Caps)}
+	r.pacing.heard = n.position(n.config.Clock.Now())
 	r.assembly = assembly{core: c, pacing: &r.pacing, publishers: &r.publishers}
 	r.editor = editor{core: c, pacing: &r.pacing, publishers: &r.publishers}
 	r.requests = requests{
@@ -127,16 +128,28 @@ func (r *Replica) StoreOffsetFrom(from Origin, reference string, offset chunk.Of
 	if err := checkReference(reference); err != nil {
 		return 0, err
 	}
-	place, due, ask, err := r.stores.put(from, reference, offset)
+	now := r.core.node.config.Clock.Now()
+	place, due, ask, err := r.stores.put(from, reference, offset, r.core.node.position(now))
 	switch {
 	case err != nil || !ask:
 		return place, err
-	case due.After(r.core.node.config.Clock.Now()):
+	case due.After(now):
 		r.core.wakeAt(due)
 	default:
 		r.inbox.wake()
 	}
 	return place, nil
+}
+
+// StoreLate judges the stores that a node has held for the leader of an epoch, and takes those
+// that no later change has overtaken (F8). node is empty for this node. The references must be
+// valid. The replica answers for its last epoch even after it has stepped down or was closed.
+func (r *Replica) StoreLate(node string, epoch chunk.Epoch, held []tracking.Held) tracking.Receipt {
+	receipt := r.stores.putLate(node, epoch, held, r.core.node.position(r.core.node.config.Clock.Now()))
+	if receipt.Verdict == tracking.Taken && len(receipt.Overtaken) < len(held) {
+		r.inbox.wake()
+	}
+	return receipt
 }
 
 // QueryOffset returns the offset stored under a reference and whether there is

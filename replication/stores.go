@@ -1,11 +1,13 @@
 package replication
 
 import (
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 )
 
 // storesEvery is how long stored offsets collect before a turn takes them. Only the last
@@ -14,11 +16,15 @@ import (
 const storesEvery = 20 * time.Millisecond
 
 // stores lets clients store and query offsets without waiting for a turn. It holds the
-// newest value of each reference that was stored in this epoch.
+// newest value of each reference that was stored in this epoch, and judges late stores (F8).
+//
+// A position is a reading of the node's steady clock (Node.position). No two changes have
+// the same position.
 type stores struct {
 	mu sync.Mutex // guards the fields below
-	// epoch is the epoch that the replica leads. While it is 0, stores are refused.
+	// epoch is the last epoch that the replica has led, and gate says whether it takes stores.
 	epoch  chunk.Epoch
+	gate   gate
 	latest map[string]*latestStore
 	// changed lists each reference whose value no turn has taken yet.
 	changed []*latestStore
@@ -26,21 +32,43 @@ type stores struct {
 	moving int
 	taken  time.Time // when a turn last took values
 	count  uint64    // stores since the node started
-	// order numbers the changes of this epoch. For changes up to forgotten, it is no longer
+	// order is the position of the last change. For changes up to forgotten, it is no longer
 	// known which reference or node they came from.
 	order, forgotten uint64
+	before           predecessors
 }
 
-// latestStore is a reference's newest value.
+// gate says whether a leader takes stores.
+type gate uint8
+
+const (
+	gateEnded  gate = iota // no more in this epoch
+	gatePaused             // not during this handover
+	gateOpen
+)
+
+// predecessors says what a leader knows of the changes in earlier epochs: none of them came
+// after this epoch and this position.
+type predecessors struct {
+	epoch    chunk.Epoch
+	position uint64
+}
+
+// latestStore is a reference's last change.
 type latestStore struct {
 	reference []byte
 	offset    chunk.Offset
+	cached    bool // offset is the reference's value
 	changed   bool
-	// node is the node whose client stored the value, and at is that store's position in
-	// the order. foreign is the position of the last store through any other node.
+	late      bool // the value was held by a node
+	// node is the node whose client stored the value, and at is the latest position at which
+	// it may have done so. foreign is the same for the last change through any other node.
 	node        string
 	at, foreign uint64
 }
+
+// byOperator stands for the node of an operator's change. No node can have this name.
+const byOperator = "\x00"
 
 // Origin describes a store that another node forwards.
 type Origin struct {
@@ -48,45 +76,27 @@ type Origin struct {
 	// Epoch is the epoch that the store was sent to, or 0 for any. A later leader refuses
 	// it, because it might overwrite a newer value.
 	Epoch chunk.Epoch
-	// Since is set when the node resends a store. It is one more than the last position
-	// that the node knew when its client stored. The leader accepts the store only if no
-	// other node has stored under the reference from that position on (F5).
+	// Since is set when a node of release 0.2 or older resends a store. It is one more than
+	// the last position that the node knew when its client stored. The leader accepts the
+	// store only if no other node has changed the reference from that position on (F8).
 	Since uint64
 }
 
-// put records a store and returns its position in the order. If ask is true, the caller
-// must schedule a turn for due, which may be in the past. Otherwise a turn is already
-// scheduled.
-func (s *stores) put(from Origin, reference string, offset chunk.Offset) (place uint64, due time.Time, ask bool, err error) {
+// put records a store and returns its position. If ask is true, the caller must schedule
+// a turn for due, which may be in the past. Otherwise a turn is already scheduled.
+func (s *stores) put(from Origin, reference string, offset chunk.Offset, now uint64) (place uint64, due time.Time, ask bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.epoch == 0 || from.Epoch != 0 && from.Epoch != s.epoch {
+	if s.gate != gateOpen || from.Epoch != 0 && from.Epoch != s.epoch {
 		return 0, time.Time{}, false, ErrNotLeader
 	}
 	e := s.latest[reference]
 	if from.Since != 0 && s.lastOfOthers(e, from.Node) >= from.Since {
 		return 0, time.Time{}, false, ErrOvertaken
 	}
-	s.count++
-	s.order++
 	// A rewind must not be lost (F6). Without a previous value, any store may be one.
-	urgent := e == nil || offset < e.offset
-	if e == nil {
-		e = &latestStore{reference: []byte(reference), node: from.Node}
-		if s.latest == nil {
-			s.latest = make(map[string]*latestStore)
-		}
-		s.latest[strings.Clone(reference)] = e
-	}
-	if e.node != from.Node {
-		e.node, e.foreign = from.Node, e.at
-	}
-	e.offset, e.at = offset, s.order
-	first := len(s.changed) == 0
-	if !e.changed {
-		e.changed = true
-		s.changed = append(s.changed, e)
-	}
+	urgent, first := e == nil || !e.cached || offset < e.offset, len(s.changed) == 0
+	s.set(s.record(e, reference, from.Node, now, 0), offset, false)
 	switch {
 	case urgent:
 		return s.order, s.taken, true, nil
@@ -96,8 +106,55 @@ func (s *stores) put(from Origin, reference string, offset chunk.Offset) (place 
 	return s.order, time.Time{}, false, nil
 }
 
-// lastOfOthers returns the latest position at which another node may have stored under the
-// reference.
+// putLate judges the stores that a node has held, and records those that no change has overtaken.
+func (s *stores) putLate(node string, epoch chunk.Epoch, held []tracking.Held, now uint64) tracking.Receipt {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if epoch != s.epoch || epoch == 0 {
+		return tracking.Receipt{Verdict: tracking.Unanswered}
+	}
+	verdicts := [...]tracking.Verdict{gateEnded: tracking.Ended, gatePaused: tracking.Paused, gateOpen: tracking.Taken}
+	receipt := tracking.Receipt{Verdict: verdicts[s.gate], Clock: now}
+	for i, h := range held {
+		e := s.latest[h.Ref]
+		if s.lastOfOthers(e, node) >= h.Since || h.Cleared < s.before.epoch && s.before.position >= h.Since {
+			receipt.Overtaken = append(receipt.Overtaken, i)
+		} else if s.gate == gateOpen {
+			s.set(s.record(e, h.Ref, node, now, h.Age), h.Offset, true)
+		}
+	}
+	return receipt
+}
+
+// record notes a change that was made at least age before now. e is the reference's entry, or nil.
+func (s *stores) record(e *latestStore, reference, node string, now uint64, age tracking.Nanos) *latestStore {
+	s.order = max(s.order+1, now)
+	if e == nil {
+		e = &latestStore{reference: []byte(reference), node: node}
+		if s.latest == nil {
+			s.latest = make(map[string]*latestStore)
+		}
+		s.latest[strings.Clone(reference)] = e
+	}
+	if e.node != node {
+		e.node, e.foreign = node, e.at
+	}
+	e.at = max(e.at, s.order-min(uint64(age), s.order))
+	return e
+}
+
+// set leaves a reference's new value for the next turn.
+func (s *stores) set(e *latestStore, offset chunk.Offset, late bool) {
+	s.count++
+	e.offset, e.cached, e.late = offset, true, late
+	if !e.changed {
+		e.changed = true
+		s.changed = append(s.changed, e)
+	}
+}
+
+// lastOfOthers returns the latest position at which another node or an operator may have changed
+// the reference in this epoch.
 func (s *stores) lastOfOthers(e *latestStore, node string) uint64 {
 	switch {
 	case e == nil:
@@ -112,7 +169,7 @@ func (s *stores) lastOfOthers(e *latestStore, node string) uint64 {
 func (s *stores) lookup(reference string) (chunk.Offset, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if e := s.latest[reference]; e != nil {
+	if e := s.latest[reference]; e != nil && e.cached && s.gate != gateEnded {
 		return e.offset, true
 	}
 	return 0, false
@@ -148,32 +205,30 @@ func (s *stores) take(dst []storedOffset, now time.Time, most int) []storedOffse
 }
 
 // forget drops the values that a turn has taken, because a new snapshot may have expired
-// some of them.
+// some of them. It keeps the times of changes for as long as a node may hold an older store.
 func (s *stores) forget() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.forgotten = s.order
-	if len(s.changed) == 0 {
-		clear(s.latest)
-		return
-	}
 	for reference, e := range s.latest {
-		if !e.changed {
+		e.cached = e.changed
+		if !e.changed && e.at+uint64(tracking.HoldFor) < s.order {
+			s.forgotten = max(s.forgotten, e.at)
 			delete(s.latest, reference)
 		}
 	}
 }
 
-// drop forgets a reference that an operator has changed, unless a client has stored a newer
-// value that no turn has taken yet.
-func (s *stores) drop(reference string) {
+// edited records an operator's change. A value that no turn has taken yet came during the
+// change. It stays if its client has just stored it, and goes if a node had held it.
+func (s *stores) edited(reference string, now uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.order++
-	s.forgotten = s.order
-	if e := s.latest[reference]; e != nil && !e.changed {
-		delete(s.latest, reference)
+	e := s.record(s.latest[reference], reference, byOperator, now, 0)
+	if e.changed && e.late {
+		e.changed = false
+		s.changed = slices.DeleteFunc(s.changed, func(c *latestStore) bool { return c == e })
 	}
+	e.cached = e.changed
 }
 
 // counted records that the statistics now include all taken values.
@@ -197,10 +252,49 @@ func (s *stores) stored() uint64 {
 	return s.count
 }
 
-// lead starts accepting stores for an epoch. Epoch 0 stops it.
-func (s *stores) lead(epoch chunk.Epoch) {
+// lead starts accepting stores for an epoch.
+func (s *stores) lead(epoch chunk.Epoch, before predecessors) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.epoch, s.latest, s.changed, s.moving = epoch, nil, nil, 0
-	s.order, s.forgotten = 0, 0
+	before.position = max(before.position, s.order) // this replica may be its own predecessor
+	s.epoch, s.gate, s.before = epoch, gateOpen, before
+	s.latest, s.changed, s.moving, s.forgotten = nil, nil, 0, 0
 }
+
+// turnGate pauses, resumes or ends the taking of stores. Only lead undoes an end.
+func (s *stores) turnGate(to gate) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.gate != gateEnded {
+		s.gate = to
+	}
+}
+
+// open reports whether the replica takes stores.
+func (s *stores) open() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.gate == gateOpen
+}
+
+// stepDown drops the values that no turn has taken. The replica goes on to judge the late stores
+// of its epoch.
+func (s *stores) stepDown() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.gate, s.changed, s.moving = gateEnded, nil, 0
+}
+
+// release frees the times of an epoch that has ended. Only stores after its last change pass
+// from then on.
+func (s *stores) release() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.gate == gateEnded && len(s.changed) == 0 {
+		s.latest, s.forgotten = nil, s.order
+	}
+}
+
+// position returns the node's steady clock, for the order of stores. It begins at an hour, so
+// that a store from before the node's start has a position too.
+func (n *Node) position(now time.Time) uint64 { return uint64(time.Hour + n.time.Steady(now)) }

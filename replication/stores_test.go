@@ -15,7 +15,7 @@ func TestStores_wakeTurnsNoOftenerThanNeeded(t *testing.T) {
 	now := time.Unix(1000, 0)
 	put := func(reference string, offset uint64) string {
 		t.Helper()
-		_, due, ask, err := s.put(Origin{}, reference, chunkOffset(offset))
+		_, due, ask, err := s.put(Origin{}, reference, chunkOffset(offset), 0)
 		switch {
 		case err != nil:
 			t.Fatal(err)
@@ -26,10 +26,10 @@ func TestStores_wakeTurnsNoOftenerThanNeeded(t *testing.T) {
 		}
 		return "now"
 	}
-	if _, _, _, err := s.put(Origin{}, "a", 1); !errors.Is(err, ErrNotLeader) {
+	if _, _, _, err := s.put(Origin{}, "a", 1, 0); !errors.Is(err, ErrNotLeader) {
 		t.Fatalf("on a follower: %v", err)
 	}
-	s.lead(1)
+	s.lead(1, predecessors{})
 	steps := []struct {
 		reference string
 		offset    uint64
@@ -65,10 +65,10 @@ func TestStores_wakeTurnsNoOftenerThanNeeded(t *testing.T) {
 
 func TestStores_collapseToTheLastValue(t *testing.T) {
 	var s stores
-	s.lead(1)
+	s.lead(1, predecessors{})
 	now := time.Unix(1000, 0)
 	for i := range 100 {
-		if _, _, _, err := s.put(Origin{}, []string{"a", "b"}[i%2], chunkOffset(uint64(i))); err != nil {
+		if _, _, _, err := s.put(Origin{}, []string{"a", "b"}[i%2], chunkOffset(uint64(i)), 0); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -80,7 +80,7 @@ func TestStores_collapseToTheLastValue(t *testing.T) {
 	if got := s.take(nil, now, 100); len(got) != 0 {
 		t.Fatalf("took %v again", got)
 	}
-	if _, _, _, err := s.put(Origin{}, "b", 100); err != nil {
+	if _, _, _, err := s.put(Origin{}, "b", 100, 0); err != nil {
 		t.Fatal(err)
 	}
 	s.forget()
@@ -94,9 +94,9 @@ func TestStores_collapseToTheLastValue(t *testing.T) {
 
 func TestStores_keepNoStringOfTheCaller(t *testing.T) {
 	var s stores
-	s.lead(1)
+	s.lead(1, predecessors{})
 	frame := []byte("abc")
-	if _, _, _, err := s.put(Origin{}, unsafeString(frame), 1); err != nil {
+	if _, _, _, err := s.put(Origin{}, unsafeString(frame), 1, 0); err != nil {
 		t.Fatal(err)
 	}
 	frame[0] = 'x'
@@ -107,11 +107,11 @@ func TestStores_keepNoStringOfTheCaller(t *testing.T) {
 
 func TestStores_allocateNothingForKnownReferences(t *testing.T) {
 	var s stores
-	s.lead(1)
+	s.lead(1, predecessors{})
 	offset := uint64(0)
 	if allocs := testing.AllocsPerRun(1000, func() {
 		offset++
-		_, _, _, _ = s.put(Origin{}, "a", chunkOffset(offset))
+		_, _, _, _ = s.put(Origin{}, "a", chunkOffset(offset), 0)
 	}); allocs != 0 {
 		t.Fatalf("%v allocations a store", allocs)
 	}
@@ -170,20 +170,20 @@ func TestStores_countAtOnce(t *testing.T) {
 // replica. Its client may have stored a newer value since.
 func TestStores_ofAnotherReign(t *testing.T) {
 	var s stores
-	s.lead(5)
-	if _, _, _, err := s.put(Origin{Epoch: 5}, "r", 50); err != nil {
+	s.lead(5, predecessors{})
+	if _, _, _, err := s.put(Origin{Epoch: 5}, "r", 50, 0); err != nil {
 		t.Fatal(err)
 	}
 	for _, epoch := range []chunk.Epoch{3, 6} {
-		if _, _, _, err := s.put(Origin{Epoch: epoch}, "r", 500); !errors.Is(err, ErrNotLeader) {
+		if _, _, _, err := s.put(Origin{Epoch: epoch}, "r", 500, 0); !errors.Is(err, ErrNotLeader) {
 			t.Errorf("meant for epoch %d, in epoch 5: %v", epoch, err)
 		}
 	}
 	if offset, _ := s.lookup("r"); offset != 50 {
 		t.Errorf("the offset is %d", offset)
 	}
-	s.lead(0)
-	if _, _, _, err := s.put(Origin{}, "r", 500); !errors.Is(err, ErrNotLeader) {
+	s.stepDown()
+	if _, _, _, err := s.put(Origin{}, "r", 500, 0); !errors.Is(err, ErrNotLeader) {
 		t.Errorf("without a reign: %v", err)
 	}
 }
@@ -193,7 +193,7 @@ func TestStores_ofAnotherReign(t *testing.T) {
 func TestStores_sentOnceMore(t *testing.T) {
 	put := func(s *stores, node string, since, offset uint64) uint64 {
 		t.Helper()
-		place, _, _, err := s.put(Origin{Node: node, Epoch: 1, Since: since}, "r", chunkOffset(offset))
+		place, _, _, err := s.put(Origin{Node: node, Epoch: 1, Since: since}, "r", chunkOffset(offset), 0)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -205,22 +205,22 @@ func TestStores_sentOnceMore(t *testing.T) {
 	}{
 		"nothing since":                   {func(*stores) {}, true},
 		"its own node's":                  {func(s *stores) { put(s, "a", 0, 6) }, true},
-		"another reference":               {func(s *stores) { _, _, _, _ = s.put(Origin{Node: "b"}, "other", 1) }, true},
+		"another reference":               {func(s *stores) { _, _, _, _ = s.put(Origin{Node: "b"}, "other", 1, 0) }, true},
 		"another node's":                  {func(s *stores) { put(s, "b", 0, 6) }, false},
 		"the leader's":                    {func(s *stores) { put(s, "", 0, 6) }, false},
 		"another's and then its own":      {func(s *stores) { put(s, "b", 0, 6); put(s, "a", 0, 7) }, false},
 		"its own between others' and now": {func(s *stores) { put(s, "a", 0, 6); put(s, "b", 0, 6); put(s, "c", 0, 6) }, false},
-		"an operator's":                   {func(s *stores) { s.take(nil, time.Time{}, 9); s.drop("r") }, false},
+		"an operator's":                   {func(s *stores) { s.take(nil, time.Time{}, 9); s.edited("r", 0) }, false},
 		"what a roll forgot":              {func(s *stores) { put(s, "b", 0, 6); s.take(nil, time.Time{}, 9); s.forget() }, false},
 		"what was too much":               {func(s *stores) { put(s, "b", 0, 6); s.take(nil, time.Time{}, 0) }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var s stores
-			s.lead(1)
+			s.lead(1, predecessors{})
 			put(&s, "b", 0, 4)
 			heard := put(&s, "a", 0, 5)
 			c.between(&s)
-			_, _, _, err := s.put(Origin{Node: "a", Epoch: 1, Since: heard + 1}, "r", 99)
+			_, _, _, err := s.put(Origin{Node: "a", Epoch: 1, Since: heard + 1}, "r", 99, 0)
 			if taken := err == nil; taken != c.taken || err != nil && !errors.Is(err, ErrOvertaken) {
 				t.Errorf("taken: %v, %v", taken, err)
 			}

@@ -45,6 +45,7 @@ func (r *Replica) Turn() (again bool) {
 	}
 	if r.core.closing {
 		r.assembly.takeBatches(nil) // refuses the batches that a full disk held back
+		r.stores.turnGate(gateEnded)
 	}
 	r.core.tick()
 	r.pacing.takeStores()
@@ -114,6 +115,7 @@ func (r *Replica) appendDue() {
 	}
 	flush := r.flushWanted || c.closing
 	if flush {
+		r.pacing.takeStores()
 		r.pacing.expedite()
 	}
 	r.assembly.finishIfDue(flush)
@@ -159,6 +161,7 @@ func (r *Replica) perform(out *protocol.Output, p payload) {
 		r.requests.answer(out.ID)
 	case protocol.OutFlush:
 		r.flushWanted = true
+		r.stores.turnGate(gatePaused)
 	case protocol.OutLogStart:
 		r.retention.follow(out.LSN)
 	case protocol.OutPropose:
@@ -183,6 +186,7 @@ func (r *Replica) perform(out *protocol.Output, p payload) {
 		r.requests.handedOver(out, nil)
 	case protocol.OutTransferFailed:
 		r.requests.handedOver(out, ErrHandover)
+		r.stores.turnGate(gateOpen)
 		r.inbox.wake() // for the batches that the handover held back
 	default:
 		panic(fmt.Sprintf("replication: unknown output %v", out.Kind))

@@ -2,6 +2,7 @@ package tracking
 
 import (
 	"encoding/binary"
+	"slices"
 	"strings"
 
 	"github.com/millrace/millrace/segstore/chunk"
@@ -64,6 +65,9 @@ func (p *Pending) Dropped() uint64 { return p.dropped }
 
 // Version returns the newest version of the leader's epoch, for a later AppendSince.
 func (p *Pending) Version() uint64 { return p.version }
+
+// Skip gives out a version without an update.
+func (p *Pending) Skip() { p.version++ }
 
 // Lookup returns a reference's pending update.
 func (p *Pending) Lookup(ref []byte) (Update, bool) {
@@ -242,6 +246,16 @@ func (p *Pending) Merge(updates []Update) {
 	for i := range updates {
 		p.Add(updates[i])
 	}
+}
+
+// Lacks reports whether one of the updates is newer than what this set holds, and than what a log
+// with the state s and the tail holds.
+func (p *Pending) Lacks(s *State, tail chunk.Tail, updates []Update) bool {
+	return slices.ContainsFunc(updates, func(u Update) bool {
+		own := p.updates.byRef[u.Ref]
+		return (own == nil || newer(u.Epoch, u.Version, own)) &&
+			writes(s, tail, &entry[update]{ref: u.Ref, major: uint64(u.Epoch), minor: u.Version})
+	})
 }
 
 func newer(epoch chunk.Epoch, version uint64, than *entry[update]) bool {

@@ -2,10 +2,12 @@ package route
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/millrace/millrace/broker/quota"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 )
 
 // Method identifies a request to another node. Numbers are big-endian. A text is a length byte
@@ -38,6 +40,10 @@ const (
 	// methodInUse has the layout of methodSequence. known says whether a publisher holds the
 	// reference, and the value is 0. A node without this method answers statusMalformed.
 	methodInUse
+	// methodStoreLate: stream u64, epoch u64, and for each offset: since u64, age u64, cleared epoch
+	// u64, value u64, reference text. Answer: verdict u8, clock u64, and the index of each overtaken
+	// offset, u32 and ascending. See tracking.Parcel and tracking.Receipt.
+	methodStoreLate
 )
 
 // declaration is the body of methodDeclare.
@@ -142,8 +148,8 @@ func decodeStored(body []byte) (list []stored, err error) {
 	return list, r.end()
 }
 
-// storeReceipt is one stream in the answer to methodStore. A leader numbers the stores of its
-// epoch, and position is the number of the request's last one.
+// storeReceipt is one stream in the answer to methodStore. position is that of the request's last
+// store. Only nodes of release 0.2 and older read it.
 type storeReceipt struct {
 	stream   chunk.Incarnation
 	epoch    chunk.Epoch
@@ -154,12 +160,41 @@ func (p *storeReceipt) append(body []byte) []byte {
 	return appendU64(body, uint64(p.stream), uint64(p.epoch), p.position)
 }
 
-func decodeReceipts(body []byte) (list []storeReceipt, err error) {
-	r := requestReader{rest: body}
-	for len(r.rest) > 0 && !r.failed {
-		list = append(list, storeReceipt{chunk.Incarnation(r.u64()), chunk.Epoch(r.u64()), r.u64()})
+func appendLate(body []byte, p *tracking.Parcel) []byte {
+	body = appendU64(body, uint64(p.Stream), uint64(p.To.Epoch))
+	for _, h := range p.Stores {
+		body = appendText(appendU64(body, h.Since, uint64(h.Age), uint64(h.Cleared), uint64(h.Offset)), h.Ref)
 	}
-	return list, r.end()
+	return body
+}
+
+func decodeLate(body []byte) (p tracking.Parcel, err error) {
+	r := requestReader{rest: body}
+	p.Stream, p.To.Epoch, p.Late = chunk.Incarnation(r.u64()), chunk.Epoch(r.u64()), true
+	for len(r.rest) > 0 && !r.failed {
+		h := tracking.Held{Since: r.u64(), Age: tracking.Nanos(r.u64()), Cleared: chunk.Epoch(r.u64()), Offset: chunk.Offset(r.u64()), Ref: r.text()}
+		r.failed = r.failed || h.Age < 0 || h.Ref == ""
+		p.Stores = append(p.Stores, h)
+	}
+	return p, r.end()
+}
+
+func appendLateReceipt(body []byte, receipt tracking.Receipt) []byte {
+	body = appendU64(append(body, byte(receipt.Verdict)), receipt.Clock)
+	for _, i := range receipt.Overtaken {
+		body = binary.BigEndian.AppendUint32(body, uint32(i))
+	}
+	return body
+}
+
+func decodeLateReceipt(body []byte) (receipt tracking.Receipt, err error) {
+	r := requestReader{rest: body}
+	receipt.Verdict, receipt.Clock = tracking.Verdict(r.u8()), r.u64()
+	for len(r.rest) > 0 && !r.failed {
+		receipt.Overtaken = append(receipt.Overtaken, int(r.u32()))
+	}
+	r.failed = r.failed || receipt.Verdict > tracking.Unanswered || !slices.IsSorted(receipt.Overtaken)
+	return receipt, r.end()
 }
 
 func (e Bounds) append(body []byte) []byte {

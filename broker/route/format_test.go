@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/broker/quota"
 	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/tracking"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -23,7 +24,12 @@ func goldenRequests() map[string][]byte {
 	since := resolution{stream: 0x0102030405060708, spec: segstore.Spec{Kind: segstore.AtTimestamp, Timestamp: 15}}
 	s := stored{stream: 0x0102030405060708, epoch: 9, since: 20, offset: 11, reference: "reader"}
 	taken := storeReceipt{stream: 0x0102030405060708, epoch: 9, position: 21}
+	late := tracking.Parcel{Stream: 0x0102030405060708, To: tracking.Leader{Epoch: 9}, Stores: []tracking.Held{
+		{Ref: "reader", Offset: 11, Since: 25, Age: 26, Cleared: 8},
+	}}
 	return map[string][]byte{
+		"late":     appendLate(nil, &late),
+		"judged":   appendLateReceipt(nil, tracking.Receipt{Verdict: tracking.Ended, Clock: 27, Overtaken: []int{0, 3}}),
 		"declare":  d.append(nil),
 		"publish":  appendPublish(nil, 10, 1, frame.End()[wire.SizeSize:]),
 		"close":    appendU64(nil, 10, 12),
@@ -100,12 +106,10 @@ func FuzzRequests(f *testing.F) {
 			again = s.append(again)
 		}
 		same("store", err, again)
-		taken, err := decodeReceipts(body)
-		again = nil
-		for _, p := range taken {
-			again = p.append(again)
-		}
-		same("stored", err, again)
+		late, err := decodeLate(body)
+		same("late", err, appendLate(nil, &late))
+		receipt, err := decodeLateReceipt(body)
+		same("judged", err, appendLateReceipt(nil, receipt))
 	})
 }
 

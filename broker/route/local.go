@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 )
 
 // Replicas finds the replicas that this node holds.
@@ -24,8 +25,10 @@ type Replica interface {
 	Sequence(reference string, answer func(sequence uint64, known bool, err error))
 	// StoreOffset records how far a reference has read. It must not keep the reference's memory.
 	StoreOffset(reference string, offset chunk.Offset) error
-	// StoreOffsetFrom does the same for another node, and returns the store's number in the epoch.
+	// StoreOffsetFrom does the same for another node, and returns the store's position.
 	StoreOffsetFrom(from replication.Origin, reference string, offset chunk.Offset) (position uint64, err error)
+	// StoreLate judges stores that a node has held, and takes those that nothing has overtaken.
+	StoreLate(node string, epoch chunk.Epoch, held []tracking.Held) tracking.Receipt
 	QueryOffset(reference string) (offset chunk.Offset, known bool, err error)
 	// Committed returns the last committed chunk and the offset after its records.
 	Committed() (chunk.LSN, chunk.Offset)

@@ -1,260 +1,288 @@
 package route
 
 import (
+	"context"
 	"errors"
-	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/broker/wait"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 )
 
-// offsetQueue forwards stored offsets to one other node. While a request is in flight, it keeps
-// only the last offset of each reference.
-//
-// StoreOffset has no answer, so a client can't retry it. If the link breaks before the leader has
-// answered, the queue resends the offset to the same leader and epoch when the link is back. The
-// client may have stored a newer offset through another node meanwhile. So a resent offset carries
-// the position from the last receipt before it was stored. The leader drops it if another node has
-// stored the reference since that position (replication.Origin).
-type offsetQueue struct {
-	peer *peer
-	room wait.Broadcast // a request has ended
-	// sending keeps requests in order. It is taken before mu, and held while they are sent.
-	sending sync.Mutex
+// courier takes stored offsets to their streams' leaders, unless a leader on this node takes them
+// at once. tracking.Outbox decides what goes where, and explains why.
+type courier struct {
+	config   Config
+	wake     chan struct{}
+	progress wait.Broadcast // stores have left the outbox, or a leader has not answered
+	held     atomic.Int64   // a copy of outbox.Len
 
-	mu         sync.Mutex                         // guards the fields below; never held during a request
-	pending    map[referenceKey]*storeValue       // not sent yet
-	inFlight   int                                // requests
-	unanswered map[referenceKey]*storeValue       // to be resent
-	timerSet   bool                               // the timer for resend is running
-	receipts   map[chunk.Incarnation]storeReceipt // the newest of each stream
-	last       uint64                             // the number of the newest store
-	newest     map[referenceKey]uint64            // the same for each reference; cleared when full
-}
-
-// storeValue is the last offset of a reference, for the leader of one epoch.
-type storeValue struct {
-	key    referenceKey // owns its memory
-	epoch  chunk.Epoch
-	offset chunk.Offset
-	number uint64    // from offsetQueue.last
-	since  uint64    // the position that a resend carries; 0 if it can't be resent
-	until  time.Time // when resending ends
+	mu      sync.Mutex // guards the fields below; never held during a request
+	outbox  tracking.Outbox
+	started time.Time
+	jumped  time.Duration // how far the wall clock is ahead of the steady one
+	running bool          // run has been started, and will look at the outbox again
+	closed  bool
 }
 
 const (
-	// referencesMax bounds pending; beyond it, connections wait. The same limit applies to newest
-	// and unanswered. Beyond it, some offsets are not resent after a link failure.
-	referencesMax = 4096
-	receiptsMax   = 4096
+	// courierEvery is how often the courier looks for new leaders while it holds stores.
+	courierEvery = 5 * time.Millisecond
 	// requestBytes is the approximate size of a full request.
 	requestBytes = 64 << 10
-	resendEvery  = 200 * time.Millisecond
-	// resendFor ends the attempts. After a longer link failure the leader has usually changed.
-	resendFor = time.Minute
+	// jumpMax is how far the wall clock may jump ahead before the machine counts as having been suspended.
+	jumpMax = time.Second
 )
 
-func newOffsetQueue(p *peer) *offsetQueue {
-	return &offsetQueue{
-		peer: p, pending: map[referenceKey]*storeValue{}, unanswered: map[referenceKey]*storeValue{},
-		receipts: map[chunk.Incarnation]storeReceipt{}, newest: map[referenceKey]uint64{},
-	}
+func newCourier(config Config) *courier {
+	return &courier{config: config, wake: make(chan struct{}, 1), started: time.Now()}
 }
 
-// store queues an offset, and sends it at once if no request is in flight. It returns false if the
-// queue is full.
-func (q *offsetQueue) store(stream chunk.Incarnation, epoch chunk.Epoch, reference string, offset chunk.Offset) bool {
-	q.mu.Lock()
-	key := referenceKey{stream, reference}
-	if queued := q.pending[key]; queued != nil {
-		if epoch >= queued.epoch { // else its session has not heard of the election yet
-			*queued = q.newValue(queued.key, epoch, offset)
-		}
-		q.mu.Unlock()
-		return true
+// nowLocked reads the steady clock. It first drops the stores whose age that clock has missed.
+func (c *courier) nowLocked() tracking.Nanos {
+	now := time.Now()
+	steady := now.Sub(c.started)
+	jumped := now.Round(0).Sub(c.started) - steady
+	if jumped-c.jumped > jumpMax {
+		c.outbox.DropAll()
 	}
-	if len(q.pending) >= referencesMax {
-		q.mu.Unlock()
+	c.jumped = jumped
+	return tracking.Nanos(steady)
+}
+
+func leaderOf(stream *catalog.Stream) tracking.Leader {
+	if !stream.Led() {
+		return tracking.Leader{}
+	}
+	return tracking.Leader{Node: string(stream.Leader.Node), Epoch: stream.Epoch}
+}
+
+// has reports whether a store of the reference is on its way.
+func (c *courier) has(stream chunk.Incarnation, reference string) bool {
+	if c.held.Load() == 0 {
 		return false
 	}
-	key.reference = strings.Clone(reference) // the caller's bytes are used again
-	value := q.newValue(key, epoch, offset)
-	q.pending[key] = &value
-	idle := q.inFlight == 0
-	q.mu.Unlock()
-	if idle {
-		q.flush(false)
-	}
-	return true
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.outbox.Has(stream, reference)
 }
 
-// newValue numbers a store, and cancels the resend of an older one. The key must own its memory:
-// a map assignment keeps the new key even if the map has an equal one.
-func (q *offsetQueue) newValue(key referenceKey, epoch chunk.Epoch, offset chunk.Offset) storeValue {
-	if _, known := q.newest[key]; !known && len(q.newest) >= referencesMax {
-		clear(q.newest)
-	}
-	q.last++
-	q.newest[key] = q.last
-	delete(q.unanswered, key)
-	v := storeValue{key: key, epoch: epoch, offset: offset, number: q.last}
-	if at := q.receipts[key.stream]; at.epoch == epoch {
-		v.since = at.position + 1
-	}
-	return v
-}
-
-// flush sends the pending offsets, and with resend the unanswered ones too. It returns false if
-// the link had no room for some of them, which stay queued.
-func (q *offsetQueue) flush(resend bool) (all bool) {
-	q.sending.Lock()
-	defer q.sending.Unlock()
-	var unanswered map[referenceKey]*storeValue
-	q.mu.Lock()
-	if resend {
-		unanswered, q.unanswered = q.unanswered, map[referenceKey]*storeValue{}
-	}
-	if len(q.pending)+len(unanswered) == 0 {
-		q.mu.Unlock()
-		return true
-	}
-	waiting := q.pending // ours alone from here on
-	q.pending = map[referenceKey]*storeValue{}
-	q.inFlight++
-	q.mu.Unlock()
-	defer q.requestDone()
-	all = q.sendAll(unanswered, true)
-	return q.sendAll(waiting, false) && all
-}
-
-// sendAll sends offsets in requests of a bounded size.
-func (q *offsetQueue) sendAll(values map[referenceKey]*storeValue, resend bool) (all bool) {
-	all = true
-	r := storeRequest{resend: resend}
-	for key, value := range values {
-		r.values = append(r.values, value)
-		s := stored{stream: key.stream, epoch: value.epoch, offset: value.offset, reference: key.reference}
-		if resend {
-			s.since = value.since
+// put takes a store. It blocks the connection while the outbox is full and a leader is making room.
+func (c *courier) put(w *wait.Waiter, stream *catalog.Stream, reference string, offset chunk.Offset) error {
+	c.mu.Lock()
+	for c.outbox.Crowded() {
+		room := c.progress.Next()
+		c.mu.Unlock()
+		if err := w.Pause(room, nil); err != nil {
+			return err
 		}
-		if r.body = s.append(r.body); len(r.body) >= requestBytes {
-			all = q.send(r) && all
-			r = storeRequest{resend: resend}
+		c.mu.Lock()
+	}
+	defer c.mu.Unlock()
+	c.outbox.Put(stream.Incarnation, leaderOf(stream), reference, offset, c.nowLocked())
+	c.held.Store(int64(c.outbox.Len()))
+	if !c.running {
+		c.running = true
+		go c.run()
+	}
+	wait.Signal(c.wake)
+	return nil
+}
+
+// run sends parcels until the outbox is empty.
+func (c *courier) run() {
+	tick := time.NewTicker(courierEvery)
+	defer tick.Stop()
+	for {
+		parcels, more := c.next()
+		c.progress.Announce()
+		if !more {
+			return
+		}
+		c.send(parcels)
+		select {
+		case <-c.wake:
+		case <-tick.C:
 		}
 	}
-	if len(r.body) > 0 {
-		all = q.send(r) && all
-	}
-	return all
 }
 
-type storeRequest struct {
-	resend bool
-	body   []byte
-	values []*storeValue
-}
-
-// send sends one request. It returns false if the link had no room.
-func (q *offsetQueue) send(r storeRequest) bool {
-	q.mu.Lock()
-	q.inFlight++
-	q.mu.Unlock()
-	err := q.peer.ask(methodStore, r.body, q.peer.router.config.RequestTimeout, func(_ Status, answer []byte, err error) {
-		if err != nil {
-			q.keepUnanswered(r)
-		} else {
-			q.takeReceipts(answer)
+func (c *courier) next() (due []tracking.Parcel, more bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	view := c.config.Catalog.View() // under the lock, so that it knows the streams of all stores
+	due = c.outbox.Next(c.nowLocked(), view.Agreed() >= catalog.Release03, func(i chunk.Incarnation) (tracking.Leader, bool) {
+		stream, exists := view.Incarnation(i)
+		if !exists || c.closed {
+			return tracking.Leader{}, false
 		}
-		q.requestDone()
+		return leaderOf(stream), true
 	})
-	switch {
-	case err == nil:
-		return true
-	case errors.Is(err, ErrPeerBusy):
-		q.requeue(r)
-		time.AfterFunc(busyPause, q.requestDone)
-		return false
-	}
-	q.keepUnanswered(r)
-	q.requestDone()
-	return true
+	c.held.Store(int64(c.outbox.Len()))
+	c.running = c.outbox.Len() > 0
+	return due, c.running
 }
 
-// requeue takes back the offsets of a request that found no room, unless newer ones are pending.
-func (q *offsetQueue) requeue(r storeRequest) {
-	if r.resend {
-		q.keepUnanswered(r)
+// send sends parcels. The fresh ones for one node share requests.
+func (c *courier) send(parcels []tracking.Parcel) {
+	type request struct {
+		body    []byte
+		parcels []tracking.Parcel
+	}
+	fresh := map[string]request{}
+	for _, p := range parcels {
+		switch node := p.To.Node; {
+		case node == c.config.Node:
+			c.answered(c.storeHere(&p), p)
+		case p.Late:
+			c.ask(node, methodStoreLate, appendLate(nil, &p), p)
+		default:
+			r := fresh[node]
+			for _, h := range p.Stores {
+				s := stored{stream: p.Stream, epoch: p.To.Epoch, offset: h.Offset, reference: h.Ref}
+				r.body = s.append(r.body)
+			}
+			r.parcels = append(r.parcels, p)
+			if fresh[node] = r; len(r.body) >= requestBytes {
+				c.ask(node, methodStore, r.body, r.parcels...)
+				delete(fresh, node)
+			}
+		}
+	}
+	for node, r := range fresh {
+		c.ask(node, methodStore, r.body, r.parcels...)
+	}
+}
+
+var unanswered = tracking.Receipt{Verdict: tracking.Unanswered}
+
+// storeHere hands a parcel to the replica on this node.
+func (c *courier) storeHere(p *tracking.Parcel) tracking.Receipt {
+	replica, ok := c.config.Replicas.Replica(p.Stream)
+	if !ok {
+		return unanswered
+	}
+	if p.Late {
+		return replica.StoreLate("", p.To.Epoch, p.Stores)
+	}
+	for _, h := range p.Stores {
+		if _, err := replica.StoreOffsetFrom(replication.Origin{Epoch: p.To.Epoch}, h.Ref, h.Offset); err != nil {
+			return unanswered
+		}
+	}
+	return tracking.Receipt{Verdict: tracking.Taken}
+}
+
+// ask sends one request to another node.
+func (c *courier) ask(node string, method Method, body []byte, parcels ...tracking.Parcel) {
+	if c.config.Peers == nil {
+		c.answered(unanswered, parcels...)
 		return
 	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	for _, v := range r.values {
-		if newer := q.pending[v.key]; newer == nil || newer.epoch < v.epoch {
-			q.pending[v.key] = v
+	err := c.config.Peers.Ask(node, method, body, time.Now().Add(c.config.RequestTimeout), func(status Status, answer []byte, err error) {
+		receipt := tracking.Receipt{Verdict: tracking.Taken}
+		if err == nil && method == methodStoreLate {
+			receipt, err = decodeLateReceipt(answer)
+		}
+		if err != nil || status != statusDone {
+			receipt = unanswered
+		}
+		c.answered(receipt, parcels...)
+	})
+	if errors.Is(err, ErrPeerBusy) {
+		c.answered(tracking.Receipt{Verdict: tracking.Unsent}, parcels...)
+	} else if err != nil {
+		c.answered(unanswered, parcels...)
+	}
+}
+
+func (c *courier) answered(receipt tracking.Receipt, parcels ...tracking.Parcel) {
+	c.mu.Lock()
+	now := c.nowLocked()
+	for i := range parcels {
+		c.outbox.Answered(&parcels[i], receipt, now)
+	}
+	c.held.Store(int64(c.outbox.Len()))
+	c.mu.Unlock()
+	c.progress.Announce()
+	wait.Signal(c.wake)
+}
+
+// await waits until the stores that were made before the call are taken or dropped. stream and
+// reference select them as in tracking.Outbox.Waiting. Unless patient is set, it gives up as soon as
+// their leader does not answer. It reports whether none is left.
+func (c *courier) await(stream chunk.Incarnation, reference string, patient bool, limit time.Duration, cancel <-chan struct{}) bool {
+	if c.held.Load() == 0 {
+		return true
+	}
+	timeout := time.After(limit)
+	c.mu.Lock()
+	serial := c.outbox.Serial()
+	c.mu.Unlock()
+	for {
+		progress := c.progress.Next()
+		c.mu.Lock()
+		waiting, stuck := c.outbox.Waiting(stream, reference, serial)
+		c.mu.Unlock()
+		if !waiting || stuck && !patient {
+			return !waiting
+		}
+		select {
+		case <-progress:
+		case <-timeout:
+			return false
+		case <-cancel:
+			return false
 		}
 	}
 }
 
-// keepUnanswered schedules the offsets of a failed request for resending. It keeps only the newest
-// store of each reference, because an older one would overwrite it.
-func (q *offsetQueue) keepUnanswered(r storeRequest) {
-	now := time.Now()
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	for _, v := range r.values {
-		if v.until.IsZero() {
-			v.until = now.Add(resendFor)
+// StoreOffset stores an offset with the stream's leader, or holds it for the next one. It does not
+// keep the reference's memory.
+func (t *Target) StoreOffset(reference string, offset chunk.Offset) error {
+	offsets := t.router.offsets
+	if t.replica != nil && !offsets.has(t.Stream.Incarnation, reference) {
+		if err := t.replica.StoreOffset(reference, offset); !errors.Is(err, replication.ErrNotLeader) {
+			return err
 		}
-		if v.since == 0 || q.newest[v.key] != v.number || !now.Before(v.until) || len(q.unanswered) >= referencesMax {
-			continue // the offset is lost, as it would be if the leader died
-		}
-		q.unanswered[v.key] = v
 	}
-	if len(q.unanswered) > 0 && !q.timerSet {
-		q.timerSet = true
-		time.AfterFunc(resendEvery, q.resend)
-	}
+	return offsets.put(t.waiter, t.Stream, reference, offset)
 }
 
-// resend runs on the timer, until the broker closes.
-func (q *offsetQueue) resend() {
-	q.mu.Lock()
-	q.timerSet = false
-	q.mu.Unlock()
-	if q.peer.router.context.Err() == nil {
-		q.flush(true)
+// Storer returns the Target for a stream's stored offsets. Unlike Leader, it succeeds during an
+// election.
+func (r *Router) Storer(w *wait.Waiter, vhost, name string) (Target, error) {
+	t, err := r.Leader(w, vhost, name)
+	if errors.Is(err, ErrUnavailable) && t.Stream != nil && !t.Stream.Restoring() {
+		return Target{Stream: t.Stream, router: r, waiter: w}, nil
 	}
+	return t, err
 }
 
-func (q *offsetQueue) takeReceipts(answer []byte) {
-	list, err := decodeReceipts(answer)
-	if err != nil {
-		return // without a receipt nothing is resent
-	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	for _, p := range list {
-		was, known := q.receipts[p.stream]
-		if p.epoch < was.epoch || p.epoch == was.epoch && p.position < was.position {
-			continue
-		}
-		if !known && len(q.receipts) >= receiptsMax {
-			clear(q.receipts)
-		}
-		q.receipts[p.stream] = p
-	}
+// AwaitStores waits until a leader has taken the offsets that this node's clients have stored in a
+// stream so far, at most for limit.
+func (r *Router) AwaitStores(stream chunk.Incarnation, limit time.Duration) {
+	r.offsets.await(stream, "", true, limit, nil)
 }
 
-// requestDone ends a request. After the last one it sends what has been queued meanwhile.
-func (q *offsetQueue) requestDone() {
-	q.mu.Lock()
-	q.inFlight--
-	more := q.inFlight == 0 && len(q.pending) > 0
-	q.mu.Unlock()
-	q.room.Announce()
-	if more {
-		go q.flush(false) // the caller is the link's goroutine, or holds q.sending
-	}
+// HeldOffsets returns how many stored offsets wait for a leader, and how many were given up.
+func (r *Router) HeldOffsets() (held int, dropped uint64) {
+	c := r.offsets
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.outbox.Len(), c.outbox.Dropped()
+}
+
+// Close delivers the stored offsets that are left, for at most limit, and then drops them.
+func (r *Router) Close(ctx context.Context, limit time.Duration) {
+	c := r.offsets
+	c.await(0, "", true, limit, ctx.Done())
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.closed = true
 }

@@ -27,7 +27,6 @@ type peer struct {
 	node       string
 	window     frameWindow
 	publishers remotePublishers
-	offsets    *offsetQueue
 }
 
 func (r *Router) peer(node string) *peer {
@@ -37,7 +36,6 @@ func (r *Router) peer(node string) *peer {
 	if p == nil {
 		p = &peer{router: r, node: node, window: frameWindow{byStream: map[chunk.Incarnation]int{}}}
 		p.publishers = remotePublishers{peer: p, open: map[uint64]*remotePublisher{}}
-		p.offsets = newOffsetQueue(p)
 		r.peers[node] = p
 	}
 	return p

@@ -53,19 +53,18 @@ func (s *Server) sequence(body []byte, reply replyFunc) {
 	s.asLeader(body, reply, func(replica Replica, q question) { replica.Sequence(q.reference, reply.known) })
 }
 
-// QueryOffset asks the leader for the offset that is stored under a reference.
+// QueryOffset asks the leader for the offset that is stored under a reference. It first waits for
+// the reference's store that this node holds.
 func (t *Target) QueryOffset(reference string) (offset chunk.Offset, known bool, err error) {
+	config := &t.router.config
+	if !t.router.offsets.await(t.Stream.Incarnation, reference, false, config.RequestTimeout, t.waiter.Closed) {
+		return 0, false, retryable(errPeerTimeout)
+	}
+	if now, ok := config.Catalog.View().Incarnation(t.Stream.Incarnation); !ok || now.Epoch != t.Stream.Epoch {
+		return 0, false, ErrUnavailable // that store may have gone to the next leader
+	}
 	if t.peer == nil {
 		return t.replica.QueryOffset(reference)
-	}
-	deadline := time.Now().Add(t.router.config.RequestTimeout)
-	for !t.peer.offsets.flush(true) { // the query must not overtake earlier stores
-		if time.Now().After(deadline) {
-			return 0, false, retryable(errPeerTimeout)
-		}
-		if err := t.waiter.Pause(nil, time.After(busyPause)); err != nil {
-			return 0, false, err
-		}
 	}
 	value, known, err := t.askLeader(methodOffset, reference)
 	return chunk.Offset(value), known, err

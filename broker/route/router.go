@@ -10,7 +10,6 @@ import (
 	"github.com/millrace/millrace/broker/wait"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
-	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // Catalog is the part of the cluster's metadata that routing needs.
@@ -38,6 +37,7 @@ type Router struct {
 	config  Config
 	context context.Context // ends when the broker closes
 	holders holders
+	offsets *courier
 
 	mu    sync.Mutex // guards peers
 	peers map[string]*peer
@@ -45,10 +45,14 @@ type Router struct {
 
 // New returns a Router that works until ctx ends.
 func New(ctx context.Context, config Config) *Router {
-	return &Router{config: config, context: ctx, holders: holders{newest: map[referenceKey]*localPublisher{}}, peers: map[string]*peer{}}
+	return &Router{
+		config: config, context: ctx, holders: holders{newest: map[referenceKey]*localPublisher{}},
+		offsets: newCourier(config), peers: map[string]*peer{},
+	}
 }
 
-// Target is a replica of a stream, as one connection uses it. Either replica or peer is set.
+// Target is a replica of a stream, as one connection uses it. Either replica or peer is set,
+// except in the result of Storer.
 type Target struct {
 	Stream *catalog.Stream // as the catalog showed it when the Target was found
 
@@ -174,21 +178,4 @@ func (t *Target) Declare(reference string, lost func()) (Publisher, error) {
 		return t.peer.publishers.declare(t, reference, lost)
 	}
 	return t.router.holders.declare(t.replica, referenceKey{t.Stream.Incarnation, reference})
-}
-
-// StoreOffset stores an offset with the leader. It does not keep the reference's memory. It blocks
-// the connection while too many offsets wait to be forwarded.
-func (t *Target) StoreOffset(reference string, offset chunk.Offset) error {
-	if t.peer == nil {
-		return t.replica.StoreOffset(reference, offset)
-	}
-	for {
-		room := t.peer.offsets.room.Next()
-		if t.peer.offsets.store(t.Stream.Incarnation, t.Stream.Epoch, reference, offset) {
-			return nil
-		}
-		if err := t.waiter.Pause(room, nil); err != nil {
-			return err
-		}
-	}
 }

@@ -1,7 +1,9 @@
 package route
 
 import (
+	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/broker/quota"
@@ -16,6 +18,8 @@ type Server struct {
 	quotas *quota.Table
 	alarm  func() bool // reports whether an alarm blocks publishers
 	held   alarmQueue
+	// refusedAt is when a replica last refused a forwarded store, or nil.
+	refusedAt atomic.Pointer[time.Time]
 
 	mu         sync.Mutex                            // guards publishers
 	publishers map[string]map[uint64]*localPublisher // by node and number
@@ -51,6 +55,12 @@ func (reply replyFunc) known(value uint64, known bool, err error) {
 func (s *Server) Serve(node string, method Method, body []byte, answer func(Status, []byte)) {
 	reply := replyFunc(answer)
 	switch {
+	// The replicas outlive the broker, and take stored offsets until they close.
+	case method == methodStore:
+		receipts, err := s.store(node, body)
+		reply(statusOf(err), receipts)
+	case method == methodStoreLate:
+		reply.with(s.storeLate(node, body))
 	case s.router.context.Err() != nil:
 		reply.with(nil, replication.ErrClosed)
 	case method == methodPublish:
@@ -61,9 +71,6 @@ func (s *Server) Serve(node string, method Method, body []byte, answer func(Stat
 		reply.with(nil, s.declare(node, body))
 	case method == methodClose:
 		reply.with(nil, s.close(node, body))
-	case method == methodStore:
-		receipts, err := s.store(node, body)
-		reply(statusOf(err), receipts)
 	case method == methodCount:
 		user, vhost, err := decodeCounted(body)
 		reply.with(appendCounts(nil, s.quotas.CountsFor(node, user, vhost)), err)
@@ -177,6 +184,7 @@ func (s *Server) store(node string, body []byte) (receipts []byte, err error) {
 		position, refused := replica.StoreOffsetFrom(from, one.reference, one.offset)
 		if refused != nil {
 			err = refused
+			s.refusedAt.Store(new(time.Now()))
 			continue
 		}
 		i, known := at[one.stream]
@@ -191,6 +199,33 @@ func (s *Server) store(node string, body []byte) (receipts []byte, err error) {
 		receipts = streams[i].append(receipts)
 	}
 	return receipts, err
+}
+
+func (s *Server) storeLate(node string, body []byte) (receipt []byte, err error) {
+	p, err := decodeLate(body)
+	if err != nil {
+		return nil, err
+	}
+	replica, ok := s.router.config.Replicas.Replica(p.Stream)
+	if !ok {
+		return nil, replication.ErrMissing
+	}
+	return appendLateReceipt(nil, replica.StoreLate(node, p.To.Epoch, p.Stores)), nil
+}
+
+// lingerFor is how long another node may need to bring a refused store back as a late one. That
+// takes three round trips.
+const lingerFor = 250 * time.Millisecond
+
+// Linger gives other nodes a moment to have the stores cleared that a closing replica has refused.
+// The next leader would have to doubt them otherwise (F8).
+func (s *Server) Linger(ctx context.Context) {
+	if at := s.refusedAt.Load(); at != nil {
+		select {
+		case <-time.After(lingerFor - time.Since(*at)):
+		case <-ctx.Done():
+		}
+	}
 }
 
 // AlarmEnded publishes the batches that arrived during an alarm.
