@@ -53,6 +53,8 @@ step torture-long make torture SEED=13 TIME=40m
 step torture-single make torture SEED=14 TIME=2m NODES=1
 step torture-upgrade make torture SEED=15 OLD=de96cd3
 step torture-upgrade-0.2 make torture SEED=16 OLD=70a901c
+step torture-stall make torture SEED=17 FAULTS=hung-disk-all
+step full-load integration '^TestFullLoad_' FULL_LOAD=10m
 step torture-broken make torture BROKEN=1
 step sim make sim SEEDS=1..20000 RESULTS="$notes/sim.results"
 step crash-states go test ./segstore -run '^TestCrash_everyState$' -count 1 -timeout 0 -v -crash.long -crash.states "${STATES:-500000}"

@@ -1,6 +1,6 @@
 // Package check answers: did the cluster keep its promises in this history?
 //
-// It has the checkers V1 to V26 of integration/INVARIANTS.md. They read only the history. A checker
+// It has the checkers V1 to V27 of integration/INVARIANTS.md. They read only the history. A checker
 // reports what no correct cluster could have done, so it gives the cluster the benefit of every
 // doubt. It also counts what it has judged, and fails if that is nothing.
 //
@@ -22,7 +22,7 @@ const (
 	never       = time.Duration(1 << 62)
 )
 
-// checkers holds V1 to V26 in order. A checker judges either each stream or the whole history.
+// checkers holds V1 to V27 in order. A checker judges either each stream or the whole history.
 var checkers = []struct {
 	claim, unit string
 	stream      func(*verdict, *stream)
@@ -54,6 +54,7 @@ var checkers = []struct {
 	{"no node panics, exits or leaks", "samples and exits", nil, nodesSurvive},
 	{"a group has one active consumer, and skips no message", "turns", groups, nil},
 	{"publishers get confirms while a majority works", "waits", confirmsFlow, nil},
+	{"status names a problem while a stream confirms nothing", "answers", nil, statusTellsTheTruth},
 }
 
 // All runs every checker.

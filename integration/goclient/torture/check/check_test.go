@@ -84,8 +84,8 @@ func parse(t *testing.T, script, skip string) *history.History {
 		must(err)
 		end, err := time.ParseDuration(cmp.Or(last, first) + "s")
 		must(err)
-		sampled := kind == "leader" || kind == "usage"
-		if !strings.Contains("stream fault leader exit usage recovery replica", kind) {
+		sampled := kind == "leader" || kind == "usage" || kind == "status"
+		if !strings.Contains("stream fault leader status exit usage recovery replica", kind) {
 			kind = "op"
 		}
 		for at := start; at == start || sampled && at <= end; at += time.Second {

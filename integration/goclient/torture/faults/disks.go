@@ -3,6 +3,7 @@
 package faults
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"os"
@@ -10,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/integration/goclient/torture/history"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/segstore/segfile"
@@ -58,6 +60,63 @@ func fillDisk(whom target) cause {
 			return noticed()
 		}
 	}
+}
+
+// hangDisk blocks all writes. The node must take part again by itself after the thaw.
+func hangDisk(whom target) cause {
+	return func(f *fault) repair {
+		d := f.disks[f.hit(history.Impaired, whom(f))[0]]
+		f.must(d.control(freeze))
+		return func() bool {
+			f.must(d.control(thaw))
+			return true
+		}
+	}
+}
+
+// hangAllDisks blocks all writes on all nodes for 30 seconds. No node could serve better than
+// another, so each must stay ready.
+func hangAllDisks(f *fault) repair {
+	nodes := f.hit(history.Impaired, everyone(f))
+	for _, n := range nodes {
+		f.must(f.disks[n].control(freeze))
+	}
+	var unready error
+	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); f.sleep(time.Second) {
+		for _, n := range nodes {
+			unready = cmp.Or(unready, n.Call(http.MethodGet, "/readyz", nil, nil))
+		}
+	}
+	for _, n := range nodes {
+		f.must(f.disks[n].control(thaw))
+	}
+	f.must(unready)
+	return done(true)
+}
+
+// A lasting fault stays for longer than publishers may wait. While its node still leads, it stays
+// until V27 could judge it.
+const lastingMin, lastingMax = 11 * time.Second, 20 * time.Second
+
+// lasting keeps a fault in place, so that only the cluster itself can end the publishers' wait.
+func lasting(c cause) cause {
+	return func(f *fault) repair {
+		repair := c(f)
+		f.event.Lasting = true
+		start, sick := time.Now(), f.victims[0]
+		f.sleep(lastingMin)
+		for time.Since(start) < lastingMax && f.leads(sick) {
+			f.sleep(poll)
+		}
+		return repair
+	}
+}
+
+// leads reports whether a node leads a stream or the metadata, as far as another node knows.
+func (f *fault) leads(n *harness.Node) bool {
+	var cluster admin.Cluster
+	err := f.Cluster.Others(n)[0].Call(http.MethodGet, "/api/v1/cluster", nil, &cluster)
+	return err != nil || slices.ContainsFunc(cluster.Members, func(m admin.Member) bool { return m.Node == n.Name && (m.Leader || m.Leaders > 0) })
 }
 
 // slowDisk stalls a leader's writes for up to three seconds at a time.

@@ -77,6 +77,11 @@ var kinds = []kind{
 	{"power-loss-all", root, losePower(everyone)},
 	{"full-disk-leader", root | first, fillDisk(leader)},
 	{"full-disk-follower", root | peers | first, fillDisk(follower)},
+	{"lasting-full-disk-leader", root | peers, lasting(fillDisk(leader))},
+	{"lasting-full-disk-meta-leader", root | peers, lasting(fillDisk(leaderOfBoth))},
+	{"hung-disk-leader", root | peers, lasting(hangDisk(leader))},
+	{"hung-disk-meta-leader", root | peers, lasting(hangDisk(leaderOfBoth))},
+	{"hung-disk-all", root | once, hangAllDisks},
 	{"slow-disk", root | second, slowDisk},
 	{"failing-disk", root | peers, failDisk},
 	{"lying-disk", peers, lyingDisk},
@@ -94,9 +99,10 @@ var kinds = []kind{
 	{"rolling-upgrade", old | once, rollingRestart},
 }
 
-// Smoke lists the rounds of the two-minute run.
+// Smoke lists the rounds of the run without TIME.
 var Smoke = []string{
 	"kill-leader", "power-loss-all", "cut-meta-leader", "mute-leader", "damaged-end",
+	"hung-disk-leader", "lasting-full-disk-meta-leader", "hung-disk-meta-leader", "lasting-full-disk-leader",
 	"full-disk-follower", "lying-disk", "remove-node+pause-leader", "rolling-restart",
 }
 

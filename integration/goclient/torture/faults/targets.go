@@ -3,6 +3,9 @@
 package faults
 
 import (
+	"errors"
+	"fmt"
+	"net/http"
 	"slices"
 
 	"github.com/millrace/millrace/integration/harness"
@@ -18,6 +21,19 @@ func follower(f *fault) []*harness.Node    { return f.choose(1, f.Cluster.Others
 func anyone(f *fault) []*harness.Node      { return f.choose(1) }
 func minority(f *fault) []*harness.Node    { return f.choose(f.plan.Nodes / 2) }
 func everyone(f *fault) []*harness.Node    { return f.choose(len(f.Cluster.Nodes)) }
+
+// leaderOfBoth makes the leader of the round's stream lead the metadata too. The publishers then
+// need an election, and that needs the metadata.
+func leaderOfBoth(f *fault) []*harness.Node {
+	f.await("a node that leads "+f.stream+" and the metadata", func() error {
+		if f.settle(); f.leader == f.metaLeader {
+			return nil
+		}
+		err := f.call(http.MethodPost, "/cluster/transfer?to="+f.leader.Name, nil, nil)
+		return errors.Join(fmt.Errorf("%s leads the metadata", f.metaLeader.Name), err)
+	})
+	return metaLeader(f)
+}
 
 // choose returns members at random, the preferred ones first. It avoids those that the round's
 // first fault has hit.

@@ -105,6 +105,16 @@ type Fault struct {
 	Detail string        `json:"detail,omitempty"`
 	Start  time.Duration `json:"start"`
 	End    time.Duration `json:"end"`
+	// Lasting means that the fault stayed until the cluster had moved on without its node, or for
+	// much longer than that may take.
+	Lasting bool `json:"lasting,omitempty"`
+}
+
+// Status is a node's answer to `millrace status`. It is sampled about once a second.
+type Status struct {
+	At       time.Duration `json:"at"`
+	Node     string        `json:"node"`
+	Problems []string      `json:"problems,omitempty"` // none means that all is well
 }
 
 // Leader is a node's own claim that it leads a stream, with its figures. It is sampled about once

@@ -22,6 +22,7 @@ type Event struct {
 	Op       *Op       `json:"op,omitempty"`
 	Fault    *Fault    `json:"fault,omitempty"`
 	Leader   *Leader   `json:"leader,omitempty"`
+	Status   *Status   `json:"status,omitempty"`
 	Exit     *Exit     `json:"exit,omitempty"`
 	Usage    *Usage    `json:"usage,omitempty"`
 	Recovery *Recovery `json:"recovery,omitempty"`
@@ -35,6 +36,7 @@ type History struct {
 	Ops        []*Op
 	Faults     []*Fault
 	Leaders    []*Leader
+	Statuses   []*Status
 	Exits      []*Exit
 	Usage      []*Usage
 	Recoveries []*Recovery
@@ -61,6 +63,7 @@ func Read(dir string) (*History, error) {
 		collect(&h.Ops, e.Op)
 		collect(&h.Faults, e.Fault)
 		collect(&h.Leaders, e.Leader)
+		collect(&h.Statuses, e.Status)
 		collect(&h.Exits, e.Exit)
 		collect(&h.Usage, e.Usage)
 		collect(&h.Recoveries, e.Recovery)

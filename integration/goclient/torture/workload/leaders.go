@@ -17,18 +17,27 @@ import (
 func (w *Workload) watchLeaders() {
 	for ok := true; ok; ok = w.sleep(time.Second) {
 		for _, n := range *w.nodes.Load() {
+			w.running.Go(func() { w.sampleCluster(n) })
 			w.running.Go(func() {
 				for _, s := range streams {
 					if _, err := w.sample(n, s.Name); errors.As(err, new(*url.Error)) {
 						return // the node is down or hangs
 					}
 				}
-				var c admin.Cluster
-				if n.get("/api/v1/cluster", &c) == nil && c.Leader == n.name {
-					w.recorder.Record(history.Event{Leader: &history.Leader{At: w.recorder.Now(), Node: n.name, Epoch: c.Term}})
-				}
 			})
 		}
+	}
+}
+
+// sampleCluster records a node's list of problems, and whether it leads the metadata.
+func (w *Workload) sampleCluster(n node) {
+	var c admin.Cluster
+	if n.get("/api/v1/cluster", &c) != nil {
+		return
+	}
+	w.recorder.Record(history.Event{Status: &history.Status{At: w.recorder.Now(), Node: n.name, Problems: c.Problems}})
+	if c.Leader == n.name {
+		w.recorder.Record(history.Event{Leader: &history.Leader{At: w.recorder.Now(), Node: n.name, Epoch: c.Term}})
 	}
 }
 
