@@ -37,8 +37,9 @@ type Cluster struct {
 	// Advice lists what could be better. It does not make the cluster degraded.
 	Advice []Problem `json:"advice,omitempty"`
 
-	leaderless []string // the first leaderlessMax streams without a leader
-	census     census
+	guestPassword bool     // guest has its first password
+	leaderless    []string // the first leaderlessMax streams without a leader
+	census        census
 }
 
 const leaderlessMax = 5

@@ -196,6 +196,7 @@ func (v *HealthView) collect() *Seen {
 		seen.Nodes = append(seen.Nodes, health)
 	}
 	leader.Wait()
+	seen.Cluster.guestPassword = own.GuestPassword
 	seen.addRumours(v.cluster.Disks())
 	seen.at = time.Now()
 	v.last.Store(seen)

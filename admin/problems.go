@@ -35,6 +35,9 @@ type Health struct {
 	StoppedReplicas int      `json:"stopped_replicas,omitempty"` // replicas that should run and don't
 	Stopped         []string `json:"stopped,omitempty"`          // some of them, with reasons
 	Silent          string   `json:"silent,omitempty"`           // why the node did not report
+
+	// GuestPassword means that guest has its first password. All nodes see the same, so none sends it.
+	GuestPassword bool `json:"-"`
 }
 
 // unready returns why the node serves no clients, or "".
@@ -160,6 +163,12 @@ var clusterConditions = []condition[Cluster]{{
 		return when(!c.Seen, "no leader of the metadata answers: streams can't be created or elect leaders")
 	},
 	remedy: "bring back a majority of the voters in millrace cluster members",
+}, {
+	kind: "guest_password", level: LevelAdvice,
+	text: func(c *Cluster) string {
+		return when(c.guestPassword, "guest still has its first password, and a proxy on a node's machine can let strangers use it")
+	},
+	remedy: "millrace user passwd guest, or add another administrator and delete guest",
 }, {
 	kind: "node_down", level: LevelWarning,
 	text: func(c *Cluster) string {

@@ -46,4 +46,11 @@ func TestLogins_adviceOnGuest(t *testing.T) {
 	const advice = "guest still has its first password"
 	m := manager{t, harness.StartCluster(t, 1).Nodes[0], "guest"}
 	eventually(t, "the log gives the advice", func() bool { return strings.Contains(m.node.Log(), advice) })
+	if said := m.command(0, "status"); !strings.Contains(said, advice) {
+		t.Fatalf("status gives no advice:\n%s", said)
+	}
+	m.command(0, "MILLRACE_NEW_PASSWORD=other", "user", "passwd", "guest")
+	if said := m.command(0, "MILLRACE_PASSWORD=other", "status"); strings.Contains(said, advice) {
+		t.Errorf("the advice stays:\n%s", said)
+	}
 }

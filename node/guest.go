@@ -98,5 +98,5 @@ func (g *guestWatch) run(ctx context.Context, c *cluster.Cluster, exposed bool, 
 }
 
 func (n *Node) watchGuest(ctx context.Context) {
-	n.startup.guest.run(ctx, n.cluster, n.ports.Exposed(), n.log)
+	n.guest.run(ctx, n.cluster, n.ports.Exposed(), n.log)
 }

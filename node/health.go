@@ -16,7 +16,6 @@ type startup struct {
 	waiting  atomic.Value                     // a string: what the start is waiting for, or ""
 	replicas atomic.Pointer[replication.Node] // nil until the disk is open
 	cluster  atomic.Pointer[cluster.Cluster]  // nil until the node is a member
-	guest    guestWatch
 }
 
 func (s *startup) wait(what string) { s.waiting.Store(what) }
@@ -35,6 +34,7 @@ func (n *Node) Health() admin.Health {
 	h.StoppedReplicas, h.Stopped = n.storage.stopped.List()
 	if c := n.startup.cluster.Load(); c != nil {
 		h.Removed, h.NoMajority = c.Members().Removed(), c.Members().NoMajority()
+		h.GuestPassword = !n.config.Dev && n.guest.hasFirstPassword(c.View())
 	}
 	if r := n.startup.replicas.Load(); r != nil {
 		if disk, watched := r.Disk(); watched {

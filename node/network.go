@@ -82,11 +82,6 @@ const defaultGossipPort = "7946"
 // configure tells the metadata how to reach other nodes. By default, gossip uses the same
 // hosts as the port between nodes.
 func (n *network) configure(c *cluster.Config) (err error) {
-	users, errUsers := firstUsers(n.config)
-	if errUsers != nil {
-		return errUsers
-	}
-	c.Users = users
 	if n.mux == nil {
 		return nil
 	}

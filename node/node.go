@@ -47,6 +47,7 @@ type Node struct {
 	metadata     deferredCluster // the cluster, for parts that open before it
 	clocks       *clocks
 	logins       *logins.Guard
+	guest        guestWatch
 	broker       *broker.Broker
 	stopping     *stopping.Preparer
 }
@@ -138,6 +139,10 @@ func (n *Node) openStorage(context.Context) error {
 // openCluster opens the metadata and makes the replicas follow it. Other nodes may send
 // fences while the metadata opens, so the handlers come first.
 func (n *Node) openCluster(ctx context.Context) error {
+	users, err := firstUsers(&n.config)
+	if err != nil {
+		return err
+	}
 	s, addresses := n.storage, n.Addresses()
 	fencer := hosting.Fencer{Host: s.hosting, Ask: n.network.call}
 	n.network.requests.handleCalls(groupReplica, fencer.Serve)
@@ -146,7 +151,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 	settings := cluster.Config{
 		Dir: n.config.DataDir, Node: protocol.NodeID(n.config.NodeName), Version: n.version, Streams: len(s.store.List()),
 		Endpoints: catalog.Endpoints{Stream: addresses.Advertised, StreamTLS: addresses.AdvertisedTLS, HTTP: addresses.HTTP},
-		Users:     []catalog.User{{Name: guest, Hash: password.GuestHash, Tags: []string{"administrator"}}},
+		Users:     users,
 		Joins:     cluster.Joins{Addresses: n.config.Join, Expect: n.config.BootstrapExpect},
 		Fencer:    fencer, Registered: s.hosting.Registered, LowChanged: s.peerDisksChanged, Time: s.replicas.Time, Timed: s.times.Time,
 		Waiting: n.startup.wait, GroupPatience: n.config.Broker.GroupPatience, Log: n.log,
@@ -231,7 +236,7 @@ func (n *Node) serveClients(ctx context.Context) error {
 			n.tasks.run(func(ctx context.Context) { checkAdvertised(ctx, address, n.log) })
 		}
 	}
-	if n.ports.Exposed() {
+	if !n.config.Dev || n.ports.Exposed() {
 		n.tasks.run(n.watchGuest)
 	}
 	return nil

@@ -61,9 +61,6 @@ func (n *Node) serveOperators(context.Context) error {
 	n.http.main.Open(server.Handler())
 	n.stopping = stopping.New(n.cluster, server.Peers, n.log)
 	n.tasks.run(n.stopping.Resume)
-	if !n.config.Dev && !n.ports.Exposed() { // serveClients starts it otherwise
-		n.tasks.run(n.watchGuest)
-	}
 	n.tasks.run(func(ctx context.Context) { serveResets(ctx, n.config.DataDir, n.cluster, n.log) })
 	n.network.requests.handleBlocking(groupAdmin, func(ctx context.Context, _ protocol.NodeID, method uint16, body []byte) (uint16, []byte) {
 		r, ok := decodeAdmin(method, body)
