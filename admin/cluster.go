@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/disks"
 	"github.com/millrace/millrace/cluster/membership"
+	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -38,6 +39,7 @@ type Cluster struct {
 	Advice []Problem `json:"advice,omitempty"`
 
 	guestPassword bool     // guest has its first password
+	behind        []string // the nodes that are up, and have a voter that is behind
 	leaderless    []string // the first leaderlessMax streams without a leader
 	census        census
 }
@@ -143,7 +145,7 @@ func httpAddress(e catalog.Endpoints) string {
 	return e.HTTP
 }
 
-func clusterOf(o membership.Overview, self string, states map[protocol.NodeID]disks.State, view *catalog.State) *Cluster {
+func clusterOf(o membership.Overview, self string, states map[protocol.NodeID]disks.State, behind replication.Behind, view *catalog.State) *Cluster {
 	c := &Cluster{
 		ID: o.Cluster, Node: self, Leader: string(o.Leader), Term: o.Term, Seen: o.Seen, Removed: o.Removed,
 		Members: []Member{}, CommonVersion: catalog.ReleaseOf(view.Agreed()),
@@ -170,11 +172,21 @@ func clusterOf(o membership.Overview, self string, states map[protocol.NodeID]di
 				c.leaderless = append(c.leaderless, s.Name)
 			}
 		}
-		if c.census.lacksReplicas(s) ||
-			slices.ContainsFunc(s.Replicas, func(r catalog.Replica) bool { return catchingUp(r) || slices.Contains(down, string(r.Node)) }) {
+		short := c.census.lacksReplicas(s)
+		for _, r := range s.Replicas {
+			switch {
+			case catchingUp(r) || slices.Contains(down, string(r.Node)):
+				short = true
+			case behind.Has(r.Node, s.Incarnation):
+				short, c.behind = true, append(c.behind, string(r.Node))
+			}
+		}
+		if short {
 			c.UnderReplicated++
 		}
 	}
+	slices.Sort(c.behind)
+	c.behind = slices.Compact(c.behind)
 	return c
 }
 

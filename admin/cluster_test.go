@@ -68,7 +68,7 @@ func TestCluster_saysWhatIsWrong(t *testing.T) {
 		for n := range h.view().Nodes() {
 			o.Members = append(o.Members, membership.Member{Node: *n, Up: n.ID != down, Load: h.view().Load(n.ID)})
 		}
-		seen := Seen{Nodes: []Health{{Node: "n1", Removed: removed}}, Cluster: clusterOf(o, "n1", nil, h.view())}
+		seen := Seen{Nodes: []Health{{Node: "n1", Removed: removed}}, Cluster: clusterOf(o, "n1", nil, nil, h.view())}
 		return seen.withProblems()
 	}
 	if c := read(); c.Streams != 2 || c.WithoutLeader != 1 || c.UnderReplicated != 0 || !slices.Equal(c.Problems, []string{"streams without a leader: unled"}) {

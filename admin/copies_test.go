@@ -45,7 +45,7 @@ func TestCluster_copiesAndRacks(t *testing.T) {
 		do(&catalog.CreateVHost{Name: "/"})
 		do(&catalog.CreateStreams{Streams: []catalog.NewStream{stream}})
 		do(&catalog.RaiseVersion{To: catalog.Release03})
-		seen := Seen{Cluster: clusterOf(o, "1", nil, view)}
+		seen := Seen{Cluster: clusterOf(o, "1", nil, nil, view)}
 		var advice []string
 		for _, p := range Advice(&seen) {
 			advice = append(advice, p.Text)

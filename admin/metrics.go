@@ -36,7 +36,7 @@ var clusterMetrics = []metric[Cluster]{
 	scalar("nodes", "Members of the cluster.", func(c *Cluster) int { return len(c.Members) }),
 	scalar("nodes_down", "Members of the cluster that don't answer.", func(c *Cluster) int { return len(c.down()) }),
 	scalar("streams_without_leader", "Streams of the cluster that have no leader, or whose leader is down.", func(c *Cluster) int { return c.WithoutLeader }),
-	scalar("streams_under_replicated", "Streams of the cluster with a replica that is down or catching up.", func(c *Cluster) int { return c.UnderReplicated }),
+	scalar("streams_under_replicated", "Streams of the cluster with a replica that is missing, down, catching up or behind.", func(c *Cluster) int { return c.UnderReplicated }),
 }
 
 var raftMetrics = []metric[cluster.RaftStatus]{

@@ -1009,6 +1009,8 @@ components:
         clock_ahead_ms: {type: integer, description: 'how far it is ahead of most nodes'' clocks; below 0, behind'}
         stopped_replicas: {type: integer, description: replicas that should run on the node and don't}
         stopped: {type: array, items: {type: string}, description: some of them and why}
+        stuck_streams: {type: integer, description: streams that the node leads and whose messages have waited 8 s for a majority}
+        stuck: {type: array, items: {type: string}, description: some of them}
         silent: {type: string, description: why another node could not be asked}
     Member:
       type: object

@@ -34,6 +34,8 @@ type Health struct {
 	TimeOutvoted    bool     `json:"time_outvoted,omitempty"`    // most nodes keep another time
 	StoppedReplicas int      `json:"stopped_replicas,omitempty"` // replicas that should run and don't
 	Stopped         []string `json:"stopped,omitempty"`          // some of them, with reasons
+	StuckStreams    int      `json:"stuck_streams,omitempty"`    // streams that the node leads and can't commit
+	Stuck           []string `json:"stuck,omitempty"`            // some of them
 	Silent          string   `json:"silent,omitempty"`           // why the node did not report
 
 	// GuestPassword means that guest has its first password. All nodes see the same, so none sends it.
@@ -141,6 +143,12 @@ var nodeConditions = []condition[Health]{{
 	},
 	remedy: "remove the cause; NODE then starts its replicas again",
 }, {
+	kind: "stream_stuck", level: LevelCritical,
+	text: func(h *Health) string {
+		return when(h.StuckStreams > 0, "no majority confirms the messages of "+some(h.Stuck, h.StuckStreams))
+	},
+	remedy: "check the disks of the nodes in millrace replica list STREAM, and their links to NODE",
+}, {
 	kind: "clock_off", level: LevelWarning,
 	text:   func(h *Health) string { return because("the clock is off", h.Clock) },
 	remedy: "set the clock of NODE, and check its time service",
@@ -188,6 +196,12 @@ var clusterConditions = []condition[Cluster]{{
 		return when(c.UnderReplicated > 0, fmt.Sprintf("under-replicated: %d of %s", c.UnderReplicated, counted(uint64(c.Streams), "stream")))
 	},
 	remedy: "start the nodes that are down, or add one that has room and is not drained; millrace stream list and replica list STREAM show the progress",
+}, {
+	kind: "follower_behind", level: LevelWarning,
+	text: func(c *Cluster) string {
+		return when(len(c.behind) > 0, "replicas are too far behind their leaders to serve consumers on "+strings.Join(c.behind, ", "))
+	},
+	remedy: "check the disk and the links of that node; millrace replica list STREAM shows how far it is",
 }, {
 	kind: "few_replicas", level: LevelAdvice,
 	text:   func(c *Cluster) string { return c.census.inheritedText() },

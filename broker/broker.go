@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/broker/admission"
@@ -18,6 +19,7 @@ import (
 	"github.com/millrace/millrace/broker/wait"
 	"github.com/millrace/millrace/budget"
 	"github.com/millrace/millrace/logins"
+	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -40,6 +42,7 @@ type Broker struct {
 	warnings       logLimiter
 	largeMetadata  chan struct{} // holds a token while a large Metadata request is handled
 	catalogChanged wait.Broadcast
+	behind         atomic.Pointer[replication.Behind]
 
 	context context.Context // ends when the broker closes
 	cancel  context.CancelFunc

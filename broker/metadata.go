@@ -126,7 +126,7 @@ func (l *brokerList) locate(m *wire.StreamMetadata, view *catalog.State, stream 
 		if !ok || !leads && (!replica.Voter || member.Draining || !l.broker.directory.Up(string(replica.Node))) {
 			continue // the replica is unreachable, about to go, or still catching up
 		}
-		if leads && drained(view, stream) {
+		if leads && drained(view, stream) || !leads && l.broker.Behind().Has(replica.Node, stream.Incarnation) {
 			continue
 		}
 		reference, ok := l.reference(member)

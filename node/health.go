@@ -31,6 +31,7 @@ func (n *Node) Health() admin.Health {
 	}
 	h.SetDisk(disks.State(n.storage.state.Load()))
 	h.Waiting, _ = n.startup.waiting.Load().(string)
+	h.StuckStreams, h.Stuck = n.delays.stuckStreams()
 	h.StoppedReplicas, h.Stopped = n.storage.stopped.List()
 	if c := n.startup.cluster.Load(); c != nil {
 		h.Removed, h.NoMajority = c.Members().Removed(), c.Members().NoMajority()

@@ -49,6 +49,7 @@ type Node struct {
 	logins       *logins.Guard
 	guest        guestWatch
 	broker       *broker.Broker
+	delays       delays
 	stopping     *stopping.Preparer
 }
 
@@ -193,6 +194,7 @@ func (n *Node) openBroker(context.Context) (err error) {
 	n.tasks.run(func(ctx context.Context) { n.memory.watch(ctx, n.broker, n.log) })
 	n.tasks.run(n.returnMemory)
 	n.watchStalls()
+	n.watchDelays()
 	return nil
 }
 

@@ -20,6 +20,7 @@ const (
 	groupRepair  = repair.Group  // replicas' requests to each other
 	groupReplica = hosting.Group // the coordinator's requests to replicas
 	groupClocks  = 6             // nodes up to 0.1 lack it; gossip's pings carry their clocks
+	groupDelays  = 7             // which followers are behind; nodes up to 0.2 lack it
 )
 
 // Statuses that every group may answer.

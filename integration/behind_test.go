@@ -1,0 +1,66 @@
+package integration
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/wire"
+)
+
+// A follower loses only its link to the stream's leader. The metadata's leader still reaches both,
+// so no node is down, and the follower can't hear from its leader that it is behind.
+func TestSafety_consumersLeaveAStuckFollower(t *testing.T) {
+	harness.Case(t)
+	t.Parallel()
+	cluster, network := harness.StartPartitionable(t, 3)
+	c := &clusterTest{t: t, cluster: cluster}
+	c.create()
+	s, third := c.streams[0], cluster.MetaLeader()
+	leader, follower := cluster.Others(third)[0], cluster.Others(third)[1]
+	for _, s := range c.streams {
+		c.move(s, leader)
+		c.level(s)
+	}
+	consumer := c.dial(follower)
+	defer consumer.Abort()
+	ended := make(chan error, 1)
+	if _, err := consumer.Subscribe(t.Context(), client.ConsumerConfig{
+		Stream: s.name, Offset: wire.FromOffset(0), Deliver: func(*client.Delivery) {}, Ended: func(err error) { ended <- err },
+	}); err != nil {
+		t.Fatal(err)
+	}
+	offered := func(by *harness.Node) bool {
+		conn := c.dial(by)
+		defer conn.Close()
+		found, err := conn.Metadata(t.Context(), s.name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return slices.ContainsFunc(found.Brokers.Slice(), func(b wire.Broker) bool { return fmt.Sprint(b.Host, ":", b.Port) == follower.Stream })
+	}
+	if !offered(third) {
+		t.Fatal("a healthy follower is not offered")
+	}
+
+	network.CutBoth(leader, follower)
+	c.fill(s, fillBytes)
+	c.until("the consumer is told to move", func() bool { return len(ended) > 0 })
+	if err := <-ended; !errors.Is(err, client.ErrStreamUnavailable) {
+		t.Errorf("the subscription ended with %v", err)
+	}
+	c.until("no node offers the follower", func() bool { return !slices.ContainsFunc(cluster.Nodes, offered) })
+	now := getJSON[admin.Cluster](t, third, "/api/v1/cluster")
+	if now.UnderReplicated != 1 || !slices.ContainsFunc(now.ProblemDetails, func(p admin.Problem) bool { return p.Kind == "follower_behind" }) {
+		t.Errorf("status: %d under-replicated, %q", now.UnderReplicated, now.Problems)
+	}
+
+	network.Heal()
+	c.until("the follower is offered again", func() bool {
+		return offered(third) && len(getJSON[admin.Cluster](t, third, "/api/v1/cluster").Problems) == 0
+	})
+}
