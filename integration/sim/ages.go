@@ -66,6 +66,7 @@ func (w *World) drawAges() {
 		o.nodes, o.replicas = 3, 3
 	}
 	o.powerEvery, o.resetEvery, o.moveEvery, o.doubtEvery, o.diskEvery, o.wipeEvery, o.rotEvery = 0, 0, 0, 0, 0, 0, 0
+	o.hangEvery = 0
 	o.journalEvery, o.clockEvery, o.recreateEvery, o.strandEvery, o.drainEvery = 0, 0, 0, 0, 0
 	o.balanceEvery, o.leaveEvery, o.replaceEvery = 0, 0, 0
 	o.crashEvery, o.cutEvery, o.handoverEvery = 12*minute/agesPace, 20*minute/agesPace, 12*minute/agesPace

@@ -35,6 +35,7 @@ const (
 	markStartMoved
 	markInspected
 	markTornRun
+	markWithdrawn
 	markRot
 	markRotEnd
 	markRotRepaired
@@ -121,6 +122,7 @@ var markNames = [marks][2]string{
 	markStartMoved:     {"I23", "a log start moves"},
 	markInspected:      {"I24", "files of several segments are held against MANIFEST"},
 	markTornRun:        {"I25", "a run begins after the power failed inside of a step"},
+	markWithdrawn:      {"L1", "a node withdraws because its disk hangs"},
 	markRot:            {"I26", "a bit rots"},
 	markRotEnd:         {"I26", "rot at the end of a log sets a replica aside"},
 	markRotRepaired:    {"I26", "a rotten segment is repaired from another replica"},

@@ -29,7 +29,7 @@ func (fl *faults) plan() {
 		{o.rotEvery, fl.rotOne}, {o.journalEvery, fl.loseJournalOne}, {o.clockEvery, fl.setClockOne},
 		{o.recreateEvery, w.operators.recreateOne}, {o.strandEvery, fl.strandOne}, {o.visitEvery, w.load.visit},
 		{o.drainEvery, w.operators.drainOne}, {o.balanceEvery, w.operators.balanceOne}, {o.leaveEvery, w.operators.leaveOne},
-		{o.replaceEvery, fl.replaceOne}, {o.agesEvery, w.ages.setClocksFar},
+		{o.replaceEvery, fl.replaceOne}, {o.hangEvery, fl.hangOne}, {o.agesEvery, w.ages.setClocksFar},
 		{o.countEvery, w.operators.countOne}, {o.vanishEvery, fl.vanishOne},
 	} {
 		if f.every > 0 {

@@ -31,6 +31,7 @@ type node struct {
 	// effect.
 	dead bool
 	fuse fuse
+	hang hang
 
 	store   *segstore.Store
 	repl    *replication.Node
@@ -90,7 +91,7 @@ func (n *node) schedule() {
 	}
 	n.turning = true
 	life := n.life
-	n.w.after(n.w.between(1, 100), func() {
+	n.afterDisk(n.w.between(1, 100), func() {
 		if !n.lives(life) {
 			return
 		}
@@ -132,7 +133,7 @@ func (n *node) start() {
 	n.disk, n.rules = vfs.NewFaulty(n.mem), nil
 	syncer := vfs.NewInlineSyncer()
 	syncer.Defer(func(sync func()) {
-		w.after(w.between(20, w.opts.syncMax), func() {
+		n.afterDisk(w.between(20, w.opts.syncMax), func() {
 			if n.lives(life) {
 				sync()
 				if n.dead {

@@ -31,15 +31,15 @@ type options struct {
 	snapshotEvery      int // entries of raft's log
 
 	// The mean time between two faults of a kind; 0: none of them.
-	crashEvery, powerEvery, cutEvery, resetEvery, moveEvery int64
-	handoverEvery, doubtEvery, diskEvery, wipeEvery         int64
-	rotEvery, journalEvery, clockEvery, recreateEvery       int64
-	strandEvery, drainEvery, balanceEvery, leaveEvery       int64
-	replaceEvery, agesEvery                                 int64
-	countEvery, vanishEvery                                 int64
-	midTurnPerMille                                         int // of crashes
-	downMax                                                 int64
-	policy                                                  vfs.Policy
+	crashEvery, powerEvery, cutEvery, resetEvery, moveEvery    int64
+	handoverEvery, doubtEvery, diskEvery, hangEvery, wipeEvery int64
+	rotEvery, journalEvery, clockEvery, recreateEvery          int64
+	strandEvery, drainEvery, balanceEvery, leaveEvery          int64
+	replaceEvery, agesEvery                                    int64
+	countEvery, vanishEvery                                    int64
+	midTurnPerMille                                            int // of crashes
+	downMax                                                    int64
+	policy                                                     vfs.Policy
 
 	racks        []string // of each node, or nil
 	replaceAfter int64    // how long a node may be away; 0: for ever
@@ -175,6 +175,9 @@ func (w *World) drawFaults() {
 	maybe(&o.doubtEvery, 500*millisecond, 4*second)
 	if w.chance(300) {
 		o.diskEvery = w.between(500*millisecond, 4*second)
+	}
+	if w.chance(250) {
+		o.hangEvery = w.between(second, 4*second)
 	}
 	if w.chance(250) {
 		o.wipeEvery = w.between(2*second, 8*second)
