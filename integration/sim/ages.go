@@ -203,6 +203,19 @@ func (a *ages) lateAfter(now int64) int64 {
 	return a.most*5/4 + lateMost
 }
 
+// knownAge returns the least age that a leader can prove. A timestamp from before the clocks
+// were set back proves too little. The leader then counts from when it saw the message, and
+// a restart begins that count again.
+func (a *ages) knownAge(x stored, leader *node) int64 {
+	now := a.w.now
+	age, _ := a.age(x, now)
+	if x.off-a.off <= stampsOff {
+		return age
+	}
+	byStamp := now - x.at - (x.off - a.off).Microseconds()
+	return min(age, max(byStamp, now-leader.began))
+}
+
 // checkLate checks that each leader has removed its expired messages.
 func (a *ages) checkLate() {
 	w := a.w
@@ -211,11 +224,12 @@ func (a *ages) checkLate() {
 		if !ok || !c.Led() {
 			continue
 		}
-		_, log, p := w.node(c.Leader.Node).replica(s)
+		n := w.node(c.Leader.Node)
+		_, log, p := n.replica(s)
 		if p == nil || p.Role() != protocol.Leading || int(log.First()) >= len(s.ghost.when) {
 			continue
 		}
-		if age, _ := a.age(s.ghost.when[log.First()], w.now); age > a.lateAfter(w.now) {
+		if age := a.knownAge(s.ghost.when[log.First()], n); age > a.lateAfter(w.now) {
 			w.violate("max-age", "%s keeps offset %d of %s for %s, it may stay for %s", c.Leader.Node, log.First(), s, span(age), span(a.most))
 		}
 	}
