@@ -86,7 +86,7 @@ func (fl *faults) maySpareDisk(n *node) bool {
 			if _, _, p := w.node(r.Node).replica(s); r.Node != n.id && (p == nil || p.Aside()) {
 				return false // what it holds does not count, though the metadata has not heard
 			}
-			if _, holds := c.Replica(n.id); holds && len(c.Replicas) < 3 {
+			if _, holds := c.Replica(n.id); holds && staying(c) < 3 {
 				return false
 			}
 		}

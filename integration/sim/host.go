@@ -21,10 +21,13 @@ type host struct {
 	roster    *roster.Roster
 	local     hosting.Local
 	lookingUp bool // dropUnlisted is scheduled
+	// removing holds the streams whose removal is under way. Like Host's claim, it makes other work
+	// on the stream wait. The value says whether such work has come.
+	removing map[chunk.Incarnation]bool
 }
 
 func newHost(n *node) *host {
-	return &host{n: n, life: n.life, roster: roster.New(n.id), local: hosting.Local{
+	return &host{n: n, life: n.life, roster: roster.New(n.id), removing: map[chunk.Incarnation]bool{}, local: hosting.Local{
 		Node: n.id, Store: n.store, Replicas: n.repl, Propose: n.wishFor,
 		Settings: func(c *catalog.Stream) replication.Settings { return n.w.streamOf(c.Incarnation).settings.Settings },
 		EndEpoch: func(i chunk.Incarnation, e chunk.Epoch) { n.ended(i, e, "") },
@@ -76,7 +79,10 @@ func (h *host) changed(changes []catalog.Change) {
 	}
 }
 
-var errNotEntered = errors.New("the node does not know its membership yet")
+var (
+	errNotEntered = errors.New("the node does not know its membership yet")
+	errRemoving   = errors.New("the replica is being removed")
+)
 
 // startFenced starts the replica that a fence asks for.
 func (h *host) startFenced(carried *catalog.Stream) error {
@@ -141,6 +147,9 @@ func (h *host) reconcile(i chunk.Incarnation) {
 }
 
 func (h *host) start(c *catalog.Stream) error {
+	if h.postpones(c.Incarnation) {
+		return errRemoving
+	}
 	if !h.local.Runs(c.Incarnation) {
 		if err := h.open(c); err != nil || h.n.dead {
 			return err
@@ -177,8 +186,21 @@ func (h *host) open(c *catalog.Stream) error {
 	return err
 }
 
+// postpones reports whether a stream is being removed, and has it reconciled after that.
+func (h *host) postpones(i chunk.Incarnation) bool {
+	_, busy := h.removing[i]
+	if busy {
+		h.removing[i] = true
+	}
+	return busy
+}
+
 func (h *host) remove(i chunk.Incarnation) {
 	n := h.n
+	if h.postpones(i) {
+		return
+	}
+	h.removing[i] = false
 	n.w.log("remove", "%s s%d", n.id, n.w.streamOf(i).index)
 	if g := n.known[i]; g != nil {
 		n.given[i] = g
@@ -187,7 +209,10 @@ func (h *host) remove(i chunk.Incarnation) {
 	n.repl.BeginRemove(i, func(err error) {
 		if err != nil {
 			h.reconcileAfter(retryDelay, i)
+		} else if h.removing[i] {
+			h.reconcileAfter(1, i)
 		}
+		delete(h.removing, i)
 	})
 }
 
