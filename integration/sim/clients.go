@@ -42,6 +42,9 @@ func (wl *workload) startClients() {
 	for i := range w.opts.consumers {
 		wl.clients = append(wl.clients, &consumer{w: w, index: i, stream: w.anyStream(), reference: fmt.Sprint("c", i)})
 	}
+	if w.opts.bookmarks {
+		wl.addBookmarks()
+	}
 	for _, c := range wl.clients {
 		wl.loop(c)
 	}
@@ -469,13 +472,13 @@ func (c *consumer) read() {
 	}
 }
 
-// at is the leader, if the client finds it.
-func (c *consumer) at() (*node, *replication.Replica, chunk.Epoch) {
-	n := c.w.load.leaderOf(c.stream)
+// leading returns a stream's leader, if a client finds it.
+func (wl *workload) leading(s *stream) (*node, *replication.Replica, chunk.Epoch) {
+	n := wl.leaderOf(s)
 	if n == nil || !n.up || n.dead {
 		return nil, nil, 0
 	}
-	r, ok := n.repl.Replica(c.stream.inc)
+	r, ok := n.repl.Replica(s.inc)
 	if !ok {
 		return nil, nil, 0
 	}
@@ -495,7 +498,7 @@ const storeBits = 20
 
 func (c *consumer) store() {
 	w := c.w
-	n, r, e := c.at()
+	n, r, e := w.load.leading(c.stream)
 	if n == nil || w.calm {
 		return
 	}
@@ -514,7 +517,7 @@ func (c *consumer) store() {
 
 func (c *consumer) query() {
 	w := c.w
-	n, r, e := c.at()
+	n, r, e := w.load.leading(c.stream)
 	if n == nil || c.asking {
 		return
 	}

@@ -27,6 +27,9 @@ const (
 	markSequenceLater
 	markWindow
 	markOffsetLater
+	markHeldTaken
+	markHeldDropped
+	markMoveKept
 	markFold
 	markFoldAfterCut
 	markCompactedRead
@@ -114,6 +117,9 @@ var markNames = [marks][2]string{
 	markWindow:         {"I15", "more references have published than are kept"},
 	markSequenceLater:  {"I15", "a sequence is asked of a later leader than stored it"},
 	markOffsetLater:    {"I16", "an offset is asked of a later leader than took it"},
+	markHeldTaken:      {"I16", "a leader takes a store that a node has held"},
+	markHeldDropped:    {"I16", "a leader drops a held store that may be overtaken"},
+	markMoveKept:       {"I16", "a store is looked for after a planned move"},
 	markFold:           {"I17", "known tracking is held against the fold"},
 	markFoldAfterCut:   {"I18", "known tracking is held against the fold right after a cut"},
 	markCompactedRead:  {"I19", "a compacted segment is read through"},

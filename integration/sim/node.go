@@ -53,6 +53,7 @@ type node struct {
 	wishes   *catalog.Proposals
 	carrying bool // wishes are on their way
 	host     *host
+	courier  *courier
 
 	known map[chunk.Incarnation]*replicaGhost
 	// given is what was known of replicas that this node has given up.
@@ -121,7 +122,7 @@ func (n *node) start() {
 	w := n.w
 	n.life++
 	n.up, n.dead, n.turning, n.fuse.changes = true, false, false, 0
-	n.ready = nil
+	n.ready, n.courier = nil, &courier{n: n, life: n.life}
 	n.clocks, n.began = map[protocol.NodeID]reading{}, w.now
 	n.entered, n.joined, n.carrying = false, false, false
 	n.gone, n.linked = map[protocol.NodeID]bool{}, map[protocol.NodeID]bool{}

@@ -44,6 +44,9 @@ type options struct {
 	racks        []string // of each node, or nil
 	replaceAfter int64    // how long a node may be away; 0: for ever
 
+	bookmarks bool // clients store offsets through any node
+	onlyMoves bool // leaders change only by plan
+
 	bodyMax     int
 	batchMax    int // records of a sub-batch; 0: there are none
 	visitEvery  int64

@@ -47,6 +47,9 @@ func (w *World) live() {
 	if w.ages == nil && w.seed%copiesEvery == 2 {
 		w.drawCopies()
 	}
+	if w.seed%bookmarksEvery == 4 {
+		w.drawBookmarks()
+	}
 	w.build()
 	w.load.startClients()
 	w.faults.plan()

@@ -182,6 +182,7 @@ type stream struct {
 	// made and deleted follow the catalog. A deleted stream's name may be in use again.
 	made, deleted bool
 	want          int // replicas
+	bookmarks     map[string]*bookmark
 }
 
 func (s *stream) String() string { return s.name }

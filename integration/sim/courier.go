@@ -1,0 +1,122 @@
+package sim
+
+import (
+	"slices"
+
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
+)
+
+// courier stands in for the courier of broker/route during one life of a node. The real Outbox
+// decides and the real replicas judge. Only the goroutine and the requests are replaced by events.
+type courier struct {
+	n       *node
+	life    int
+	outbox  tracking.Outbox
+	ticking bool
+}
+
+const courierEvery = 5 * millisecond
+
+func (c *courier) now() tracking.Nanos { return tracking.Nanos(c.n.w.now-c.n.began) * 1000 }
+
+func (c *courier) leaderOf(i chunk.Incarnation) (tracking.Leader, bool) {
+	s, exists := c.n.view.Incarnation(i)
+	if !exists || !s.Led() {
+		return tracking.Leader{}, exists
+	}
+	return tracking.Leader{Node: string(s.Leader.Node), Epoch: s.Epoch}, true
+}
+
+// store takes a client's store. A leader on this node gets it at once.
+func (c *courier) store(s *stream, reference string, offset chunk.Offset) {
+	n := c.n
+	leader, _ := c.leaderOf(s.inc)
+	if r, ok := n.repl.Replica(s.inc); ok && leader.Node == string(n.id) && !c.outbox.Has(s.inc, reference) {
+		if r.StoreOffset(reference, offset) == nil {
+			_, p := r.Inspect()
+			s.bookmarks[reference].taken(offset, p.Promise())
+			return
+		}
+	}
+	c.outbox.Put(s.inc, leader, reference, offset, c.now())
+	c.send()
+}
+
+// send sends the parcels that are due, and looks again while stores are left.
+func (c *courier) send() {
+	for _, p := range c.outbox.Next(c.now(), true, c.leaderOf) {
+		c.carry(&p)
+	}
+	if c.ticking || c.outbox.Len() == 0 {
+		return
+	}
+	c.ticking = true
+	c.n.w.after(courierEvery, func() {
+		if c.ticking = false; c.n.lives(c.life) {
+			c.send()
+		}
+	})
+}
+
+var unanswered = tracking.Receipt{Verdict: tracking.Unanswered}
+
+// carry takes a parcel to its leader, and the receipt back. A broken link loses either.
+func (c *courier) carry(p *tracking.Parcel) {
+	n, w := c.n, c.n.w
+	to := w.node(protocol.NodeID(p.To.Node))
+	from, intact, delay := "", func() bool { return n.lives(c.life) }, func() int64 { return w.between(1, 100) }
+	if l := w.link(n, to); l != nil {
+		number, wasUp := l.number, l.up
+		from = string(n.id)
+		intact = func() bool { return wasUp && l.number == number && !l.doomed }
+		delay = func() int64 { return w.between(w.opts.delayMin, w.opts.delayMax) }
+	}
+	w.after(delay(), func() {
+		receipt := unanswered
+		if intact() {
+			receipt = to.judge(from, p)
+		}
+		w.after(delay(), func() {
+			if !n.lives(c.life) {
+				return
+			}
+			if !intact() {
+				receipt = unanswered
+			}
+			w.log("parcel", "%s→%s s%d e%d late %v %v: %v", n.id, to.id, w.streamOf(p.Stream).index, p.To.Epoch, p.Late, p.Stores, receipt)
+			c.outbox.Answered(p, receipt, c.now())
+			c.send()
+		})
+	})
+}
+
+// judge hands a parcel to the node's replica. from is empty for the node's own.
+func (n *node) judge(from string, p *tracking.Parcel) tracking.Receipt {
+	r, ok := n.repl.Replica(p.Stream)
+	if !ok {
+		return unanswered
+	}
+	s := n.w.streamOf(p.Stream)
+	if !p.Late {
+		for _, h := range p.Stores {
+			if _, err := r.StoreOffsetFrom(replication.Origin{Node: from, Epoch: p.To.Epoch}, h.Ref, h.Offset); err != nil {
+				return unanswered
+			}
+			s.bookmarks[h.Ref].taken(h.Offset, p.To.Epoch)
+		}
+		return tracking.Receipt{Verdict: tracking.Taken}
+	}
+	receipt := r.StoreLate(from, p.To.Epoch, p.Stores)
+	for i, h := range p.Stores {
+		switch {
+		case slices.Contains(receipt.Overtaken, i):
+			n.w.reach(markHeldDropped)
+		case receipt.Verdict == tracking.Taken:
+			s.bookmarks[h.Ref].takenLate(h.Offset, p.To.Epoch)
+		}
+	}
+	return receipt
+}
