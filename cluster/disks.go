@@ -23,8 +23,17 @@ func (c *Cluster) SetLow(low bool) {
 	c.setDisk(disks.Full, full)
 }
 
+// SetTight tells the other nodes whether this one has too little room for more replicas.
+func (c *Cluster) SetTight(is bool) {
+	tight := disks.Sound
+	if is {
+		tight = disks.Tight
+	}
+	c.setDisk(disks.Tight, tight)
+}
+
 // SetDisk tells the other nodes the rest of this node's disks.State.
-func (c *Cluster) SetDisk(s disks.State) { c.setDisk(^disks.Full, s) }
+func (c *Cluster) SetDisk(s disks.State) { c.setDisk(^(disks.Full | disks.Tight), s) }
 
 func (c *Cluster) setDisk(mask, s disks.State) {
 	if c.gossip.SetOwnDisk(mask, s) {
@@ -81,7 +90,7 @@ func (c *Cluster) yieldForDisk(ctx context.Context) {
 			return
 		}
 		own := c.Disks()[c.node]
-		if own == disks.Sound || c.View().Agreed() < catalog.Release03 {
+		if !own.Shunned() || c.View().Agreed() < catalog.Release03 {
 			continue
 		}
 		ids, voters := c.voters()

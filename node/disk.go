@@ -1,16 +1,19 @@
 package node
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/dustin/go-humanize"
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/cluster/disks"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/plan"
@@ -83,6 +86,27 @@ func (s *storage) diskChanged(disk replication.DiskStatus) {
 		s.log.Info("disk alarm is over: publishers go on", figures...)
 	default:
 		s.log.Info("the disk has room again", figures...)
+	}
+}
+
+// roomCheckEvery is short beside the second between two measurements, so that it adds little delay.
+const roomCheckEvery = 250 * time.Millisecond
+
+// watchRoom tells the other nodes whether the disk has room for more replicas, until ctx ends.
+func (s *storage) watchRoom(ctx context.Context) {
+	for was := false; sleep(ctx, roomCheckEvery); {
+		disk, _ := s.replicas.Disk() // without limits it is all zero, which is not tight
+		tight := disks.IsTight(disk.Free, disk.Total, disk.Limits.Low)
+		if tight == was {
+			continue
+		}
+		was = tight
+		s.metadata.tell(func(c *cluster.Cluster) { c.SetTight(tight) })
+		if tight {
+			s.log.Info("the disk has too little room for copies of more replicas", "free", humanize.IBytes(disk.Free))
+		} else {
+			s.log.Info("the disk has room for copies of more replicas", "free", humanize.IBytes(disk.Free))
+		}
 	}
 }
 

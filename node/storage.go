@@ -51,7 +51,7 @@ type storage struct {
 	repairer *repair.Repairer
 	comparer repair.Comparer
 	scrubber *segstore.Scrubber
-	checks   sync.WaitGroup // runs comparer, scrubber, keeper, files and followFormat
+	checks   sync.WaitGroup // runs comparer, scrubber, keeper, files, watchRoom and followFormat
 
 	times     vfs.Watch     // of all writes and syncs, the metadata's too
 	state     atomic.Uint32 // the disks.State that follows from them
@@ -104,6 +104,7 @@ func (s *storage) open(ctx context.Context, limits *limits, transport *transport
 	s.scrubber = store.NewScrubber(segstore.ScrubOptions{Period: c.ScrubPeriod})
 	s.checks.Go(func() { s.scrubber.Run(ctx) })
 	s.checks.Go(func() { s.files.Run(ctx) })
+	s.checks.Go(func() { s.watchRoom(ctx) })
 	return nil
 }
 

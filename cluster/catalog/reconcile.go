@@ -15,6 +15,8 @@ const (
 	NodeReady Standing = iota
 	// NodeUnfit: the node is up, but gets no new replica. It has just come, or its disk is sick.
 	NodeUnfit
+	// NodeFull: the node is up, but has no room. The copies that run to it are given up.
+	NodeFull
 	// NodeDown: the node does not answer, and may return soon.
 	NodeDown
 	// NodeLost: the node has been down for so long that its replicas are replaced.
@@ -33,6 +35,7 @@ const (
 // the steps Added and Retired that may start now, at most one for each stream:
 //
 //	more replicas than wanted       → retire the one that is missed least
+//	a learner on a full node        → add one in its place, or else give it up
 //	a replica on a lost node        → add one in its place
 //	fewer replicas than wanted      → add one
 //	two in one rack, and a free one → move one there, unless they were placed by hand
@@ -63,11 +66,12 @@ func Reconcile(s *State, standing map[protocol.NodeID]Standing) Steps {
 	slices.SortStableFunc(gaps, func(a, b gap) int { return cmp.Or(cmp.Compare(a.kind, b.kind), cmp.Compare(a.live, b.live)) })
 	cautious := r.looksPartitioned()
 	for _, g := range gaps {
-		switch {
+		switch mayCopy := !cautious || r.copying == 0; {
 		case g.kind == surplus:
 			r.retire(g.stream, g.from)
-		case !cautious || r.copying == 0:
-			r.close(g)
+		case mayCopy && r.close(g):
+		case g.kind == overflow: // it fills the disk, so it can't wait for its turn
+			r.giveUp(g.stream, g.from)
 		}
 	}
 	return r.steps
@@ -85,7 +89,8 @@ type gap struct {
 type gapKind int
 
 const (
-	shortage gapKind = iota
+	overflow gapKind = iota
+	shortage
 	crowding
 	surplus
 )
@@ -135,8 +140,8 @@ func (r *reconciler) looksPartitioned() bool {
 
 // examine returns a stream's most urgent gap, if it has one that can be worked on.
 func (r *reconciler) examine(s *Stream) (gap, bool) {
-	g := gap{stream: s}
-	joining := false
+	g := gap{stream: s, kind: shortage}
+	joining, cramped := false, protocol.NodeID("")
 	for _, x := range s.Replicas {
 		if x.Voter && !x.Aside && r.up(x.Node) {
 			g.live++
@@ -145,6 +150,8 @@ func (r *reconciler) examine(s *Stream) (gap, bool) {
 		case x.Leaving:
 		case r.nodes[x.Node].Leaving:
 			return g, false // NextSteps replaces that replica first
+		case r.standing[x.Node] == NodeFull && !x.Voter:
+			cramped = x.Node
 		case r.standing[x.Node] != NodeLost:
 			joining = joining || !x.Voter
 		case g.from == "" || !x.Voter: // a learner holds up every change of the voters
@@ -156,6 +163,9 @@ func (r *reconciler) examine(s *Stream) (gap, bool) {
 		return g, false
 	case s.staying() > s.WantedCopies():
 		g.kind, g.from = surplus, r.missedLeast(s)
+		return g, true
+	case cramped != "":
+		g.kind, g.from = overflow, cramped
 		return g, true
 	case joining:
 		return g, false
@@ -218,18 +228,18 @@ func (r *reconciler) mostCrowded(s *Stream) protocol.NodeID {
 }
 
 // close starts the copy that closes a gap, if the pace allows it.
-func (r *reconciler) close(g gap) {
+func (r *reconciler) close(g gap) (started bool) {
 	s := g.stream
 	candidates := r.candidates(g)
 	if len(candidates) == 0 {
 		if g.kind == shortage && g.from != "" {
 			r.doWithout(s, g.from)
 		}
-		return
+		return false
 	}
 	candidates = slices.DeleteFunc(candidates, func(n *Node) bool { return r.filling[n.ID] >= learnersMax })
 	if len(candidates) == 0 || r.feeding[s.Leader.Node] >= feedsMax {
-		return
+		return false
 	}
 	to := slices.MinFunc(candidates, func(a, b *Node) int {
 		return cmp.Or(
@@ -240,6 +250,7 @@ func (r *reconciler) close(g gap) {
 	r.countLearner(s, to)
 	r.added[to]++
 	r.steps.Added = append(r.steps.Added, Added{Stream: s.Incarnation, Node: to, Instead: g.from, Automatic: true})
+	return true
 }
 
 // candidates returns the free nodes in the racks that have the fewest of a stream's replicas. A
@@ -280,6 +291,20 @@ func (r *reconciler) doWithout(s *Stream, lost protocol.NodeID) {
 	}
 	if x, _ := s.Replica(lost); !x.Voter && !awaited && s.staying() > 1 {
 		r.retire(s, lost)
+	}
+}
+
+// giveUp ends the copy to a full node. The voter that it was to replace stays, even on a lost node.
+// A copy that empties a leaving node waits for another place, because that voter can't stay.
+func (r *reconciler) giveUp(s *Stream, full protocol.NodeID) {
+	for _, x := range s.Replicas {
+		if leavingVoter(x) && !r.nodes[x.Node].Leaving {
+			r.steps.Added = append(r.steps.Added, Added{Stream: s.Incarnation, Node: x.Node, Instead: full, Automatic: true})
+			return
+		}
+	}
+	if !slices.ContainsFunc(s.Replicas, leavingVoter) && s.staying() > 1 {
+		r.retire(s, full)
 	}
 }
 

@@ -176,6 +176,41 @@ func TestReconcile_whenTheNewNodeIsLostToo(t *testing.T) {
 	e.holds("s", "n1 n2 n3")
 }
 
+func TestReconcile_whenTheNewNodeFillsUp(t *testing.T) {
+	for _, row := range []struct{ name, on, lost, spare, want string }{
+		{"another node takes the copy", "n1 n2", "", "n5", "n1 n2 n5"},
+		{"no node has room", "n1 n2", "", "", "n1 n2"},
+		{"another node replaces the lost one", "n1 n2 n3", "n3", "n5", "n1 n2 n5"},
+		{"the lost replica stays", "n1 n2 n3", "n3", "", "n1 n2 n3"},
+	} {
+		t.Run(row.name, func(t *testing.T) {
+			e := newEstate(t, "n1 n2 n3 n4 n5")
+			e.led("s", ids(row.on)...)
+			e.set(NodeFull, "n1 n2 n3 n5") // voters stay on full nodes
+			e.set(NodeLost, row.lost)
+			if added := e.begin().Added; len(added) != 1 || added[0].Node != "n4" {
+				t.Fatalf("want a copy to n4: %+v", added)
+			}
+			e.set(NodeFull, "n4")
+			e.set(NodeReady, row.spare)
+			e.begin()
+			e.settle()
+			e.holds("s", row.want)
+		})
+	}
+}
+
+func TestReconcile_aFullNodeCostsNoVoter(t *testing.T) {
+	e := newEstate(t, "n1 n2 n3 n4")
+	i := e.led("s", "n1", "n2", "n3").Incarnation
+	e.ok(&MarkNode{ID: "n3", Leaving: true})
+	e.ok(&AddReplicas{[]Added{{Stream: i, Node: "n4", Instead: "n3", Automatic: true}}})
+	e.set(NodeFull, "n4")
+	if steps := e.begin(); !steps.Empty() {
+		t.Errorf("the leaving node's replica would go without a successor: %+v", steps)
+	}
+}
+
 func TestReconcile_pace(t *testing.T) {
 	for _, row := range []struct {
 		name, lost string

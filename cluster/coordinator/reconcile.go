@@ -8,7 +8,8 @@ import (
 // reconcile gives streams the replicas that they should have. The next call repeats what fails.
 func (t *term) reconcile() {
 	view := t.c.raft.View()
-	steps := t.reconciler.Next(view, t.c.presence.Up, t.c.LowDisks(), t.now())
+	t.reconciler.SeeDisks(t.c.Disks())
+	steps := t.reconciler.Next(view, t.c.presence.Up, nil, t.now())
 	for _, command := range planner.Commands(&steps) {
 		result, err := t.c.raft.Propose(t.ctx, command.Body)
 		if err != nil {

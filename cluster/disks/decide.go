@@ -39,7 +39,7 @@ func Heir(own State, voters []Voter) int {
 		return -1
 	}
 	for i, v := range voters {
-		if !v.Self && v.Linked && !v.Draining && v.Disk == Sound {
+		if !v.Self && v.Linked && !v.Draining && v.Disk&^Tight == Sound {
 			return i
 		}
 	}

@@ -22,6 +22,9 @@ const (
 	Withdrawn
 	// Unknown: gossip takes the node for dead. No node says this about itself.
 	Unknown
+	// Tight: the disk has too little room for more replicas; see IsTight. It serves as well as a
+	// sound one, so this moves no leader and is no problem.
+	Tight
 )
 
 // Sound is the State of a disk without trouble.
@@ -36,9 +39,19 @@ func (s State) Stores() bool { return !s.Is(Full | Late | Stalled | Withdrawn | 
 // Shunned tells whether leaders should go to other nodes if there is a choice.
 func (s State) Shunned() bool { return s.Is(Full | Slow | Stalled | Recovering) }
 
+// HasRoom tells whether replicas may be copied to the disk.
+func (s State) HasRoom() bool { return !s.Is(Full | Tight) }
+
+// IsTight tells whether a disk is Tight. All figures are bytes, and low is the free space below
+// which the disk counts as low. Copies leave as much again for publishers. On a small disk they
+// leave a quarter of the usable space, because an empty disk must take copies.
+func IsTight(free, total, low uint64) bool {
+	return free < low+min(low, (max(total, low)-low)/4)
+}
+
 func (s State) String() string {
 	var names []string
-	for bit, name := range []string{"full", "slow", "late", "stalled", "recovering", "withdrawn", "unknown"} {
+	for bit, name := range []string{"full", "slow", "late", "stalled", "recovering", "withdrawn", "unknown", "tight"} {
 		if s.Is(1 << bit) {
 			names = append(names, name)
 		}

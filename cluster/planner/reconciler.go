@@ -4,6 +4,7 @@ import (
 	"maps"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/disks"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -13,6 +14,11 @@ const (
 	// SteadyAfter is how long a node must have been up before it gets a copy. A leader of the
 	// metadata that has just started takes a dead node for up during its first two seconds.
 	SteadyAfter protocol.Tick = 3_000
+
+	// A copy that is given up frees the room that it took. So its node rests for restFirst before
+	// it gets another. The rest doubles each time up to restMost, since the copy may never fit.
+	restFirst protocol.Tick = 10 * 60_000
+	restMost                = 32 * restFirst
 )
 
 // Reconciler times the nodes for catalog.Reconcile during one raft term. A new term starts all
@@ -24,6 +30,7 @@ type Reconciler struct {
 	SteadyAfter protocol.Tick
 
 	nodes map[protocol.NodeID]spell
+	disks map[protocol.NodeID]disks.State
 	// idle and standing are the inputs of the last call, if it found nothing to do.
 	idle     *catalog.State
 	standing map[protocol.NodeID]catalog.Standing
@@ -33,18 +40,40 @@ type Reconciler struct {
 type spell struct {
 	up    bool
 	since protocol.Tick
+	rest  rest // outlasts the spell
 }
 
+// rest is a time in which a node gets no copy, because copies have filled its disk.
+type rest struct{ length, until protocol.Tick }
+
+// renewed returns the rest of a node whose disk is too full for its copies now.
+func (r rest) renewed(now protocol.Tick) rest {
+	switch {
+	case r.length == 0 || now >= r.until+restMost:
+		r.length = restFirst
+	case now >= r.until:
+		r.length = min(2*r.length, restMost)
+	}
+	return rest{r.length, now + r.length}
+}
+
+// SeeDisks notes the state of all disks. A node that is missing from states has a sound one.
+func (r *Reconciler) SeeDisks(states map[protocol.NodeID]disks.State) { r.disks = states }
+
 // Next returns the changes of replicas that should start now. The caller proposes their Commands.
-// unfit holds the nodes whose disks should get no replica.
+// unfit holds nodes that should get no replica, whatever SeeDisks was told.
 func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, unfit map[protocol.NodeID]bool, now protocol.Tick) catalog.Steps {
 	nodes, standing := map[protocol.NodeID]spell{}, map[protocol.NodeID]catalog.Standing{}
 	for n := range view.Nodes() {
 		s, known := r.nodes[n.ID]
 		if is := up(n.ID); !known || s.up != is {
-			s = spell{is, now}
+			s.up, s.since = is, now
 		}
-		nodes[n.ID], standing[n.ID] = s, r.standingOf(s, unfit[n.ID], now)
+		disk := r.disks[n.ID]
+		if !disk.HasRoom() && view.Load(n.ID).Learners > 0 {
+			s.rest = s.rest.renewed(now)
+		}
+		nodes[n.ID], standing[n.ID] = s, r.standingOf(s, disk, unfit[n.ID], now)
 	}
 	r.nodes = nodes
 	if view == r.idle && maps.Equal(standing, r.standing) {
@@ -57,13 +86,15 @@ func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, un
 	return steps
 }
 
-func (r *Reconciler) standingOf(s spell, unfit bool, now protocol.Tick) catalog.Standing {
+func (r *Reconciler) standingOf(s spell, disk disks.State, unfit bool, now protocol.Tick) catalog.Standing {
 	switch {
 	case !s.up && r.ReplaceAfter > 0 && now >= s.since+r.ReplaceAfter:
 		return catalog.NodeLost
 	case !s.up:
 		return catalog.NodeDown
-	case unfit || now < s.since+r.SteadyAfter:
+	case !disk.HasRoom():
+		return catalog.NodeFull
+	case unfit || disk.Shunned() || now < s.rest.until || now < s.since+r.SteadyAfter:
 		return catalog.NodeUnfit
 	}
 	return catalog.NodeReady

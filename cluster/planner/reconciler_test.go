@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/disks"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -36,6 +37,57 @@ func TestReconciler_timesTheNodes(t *testing.T) {
 		}
 		if got != row.want {
 			t.Errorf("%s: the copy starts at %d, want %d", row.name, got, row.want)
+		}
+	}
+}
+
+// newShortTrio has a stream that wants a fourth replica, and a node for it.
+func newShortTrio(t *testing.T) *trio {
+	c := newTrio(t, "0.3.0")
+	c.create(1, "")
+	c.must(&catalog.PutNode{ID: "n4", Disk: "d", Version: "0.3.0"})
+	c.must(&catalog.WantCopies{Streams: []catalog.Count{{Stream: 1, Wanted: 4}}})
+	return c
+}
+
+func allAreUp(protocol.NodeID) bool { return true }
+
+func TestReconciler_passesOverSickDisks(t *testing.T) {
+	c := newShortTrio(t)
+	for disk, copies := range map[disks.State]int{
+		disks.Sound: 1, disks.Late: 1, disks.Full: 0, disks.Tight: 0, disks.Slow: 0, disks.Stalled: 0, disks.Recovering: 0,
+	} {
+		var r Reconciler
+		r.SeeDisks(map[protocol.NodeID]disks.State{"n4": disk})
+		if added := r.Next(c.view, allAreUp, nil, 0).Added; len(added) != copies {
+			t.Errorf("a disk that is %s gets %d copies, want %d", disk, len(added), copies)
+		}
+	}
+}
+
+func TestReconciler_restsAfterACopyThatDidNotFit(t *testing.T) {
+	c := newShortTrio(t)
+	var r Reconciler
+	now := protocol.Tick(0)
+	for _, wait := range []protocol.Tick{restFirst, 2 * restFirst, 4 * restFirst} {
+		added := r.Next(c.view, allAreUp, nil, now).Added
+		if len(added) != 1 {
+			t.Fatalf("no copy starts at %d", now)
+		}
+		c.must(&catalog.AddReplicas{Replicas: added})
+		r.SeeDisks(map[protocol.NodeID]disks.State{"n4": disks.Tight})
+		c.must(&catalog.RetireReplicas{Replicas: r.Next(c.view, allAreUp, nil, now).Retired})
+		s, _ := c.view.Incarnation(1)
+		if x, ok := s.Replica("n4"); ok {
+			if !x.Leaving {
+				t.Fatal("the copy goes on")
+			}
+			c.must(&catalog.RemoveReplicas{Replicas: []catalog.Removed{{Stream: 1, Node: "n4", Registration: x.Registration}}})
+		}
+		r.SeeDisks(nil)
+		now += wait
+		if steps := r.Next(c.view, allAreUp, nil, now-1); !steps.Empty() {
+			t.Fatalf("the copy starts again in less than %d ms", wait)
 		}
 	}
 }
