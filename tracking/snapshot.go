@@ -25,7 +25,7 @@ const (
 type SnapshotOptions struct {
 	Now   chunk.Timestamp // the timestamp of all its parts
 	Epoch chunk.Epoch     // the epoch of all its parts
-	// First is the stream's first available offset. A reference stored below it is stale. The
+	// First is the stream's first available offset. A reference that it has Overtaken is stale. The
 	// snapshot omits it once Grace milliseconds have passed since its last update.
 	First chunk.Offset
 	Grace int64
@@ -99,8 +99,12 @@ func stale(e *entry[stored], o *SnapshotOptions) bool {
 	if e.value.forgotten {
 		return chunk.Epoch(e.major) < o.Epoch
 	}
-	return e.value.offset < o.First && int64(o.Now-lastUpdate(&e.value)) >= o.Grace
+	return Overtaken(e.value.offset, o.First) && int64(o.Now-lastUpdate(&e.value)) >= o.Grace
 }
+
+// Overtaken reports whether a stream that begins at first has lost a message that follows the
+// stored offset. The offset just before first has missed nothing.
+func Overtaken(stored, first chunk.Offset) bool { return first > 0 && stored < first-1 }
 
 func lastUpdate(v *stored) chunk.Timestamp { return max(v.time, v.refreshed) }
 
