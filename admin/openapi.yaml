@@ -1382,7 +1382,7 @@ components:
       additionalProperties: false
       description: |
         Either offset, the last message that counts as read, or at, the message to be
-        read next; at offset 0 nothing is before that, and the message counts as read.
+        read next. No offset comes before 0, so to name that message removes the stored offset.
       properties:
         offset: {type: integer}
         at: {type: string, enum: [first, last, next, time]}
@@ -1405,6 +1405,7 @@ components:
         reference_base64: {type: string, format: byte, description: 'the bytes of the reference, where they are not UTF-8'}
         before: {type: integer, description: absent if nothing was stored}
         value: {type: integer}
+        removed: {type: boolean, description: 'the message to read next has offset 0, so nothing is stored now; value is 0'}
         dry_run: {type: boolean}
     Group:
       type: object

@@ -37,7 +37,7 @@ type Reference struct {
 	LagMS   *int64     `json:"lag_ms,omitempty"`       // age of the first unread message, if known
 	Updated *time.Time `json:"updated,omitempty"`
 	AgeMS   *int64     `json:"age_ms,omitempty"` // time since the last update
-	Stale   bool       `json:"stale,omitempty"`  // retention has passed the offset
+	Stale   bool       `json:"stale,omitempty"`  // retention has deleted unread messages
 	Ahead   bool       `json:"ahead,omitempty"`  // the offset is beyond the end of the log
 
 	// Only sequences have these.
@@ -89,6 +89,7 @@ type MovedOffset struct {
 	ReferenceBase64 []byte  `json:"reference_base64,omitempty"` // see inexact
 	Before          *uint64 `json:"before,omitempty"`           // absent if nothing was stored
 	Value           uint64  `json:"value"`
+	Removed         bool    `json:"removed,omitempty"` // nothing is stored now, and Value is 0
 	DryRun          bool    `json:"dry_run,omitempty"`
 }
 
@@ -139,39 +140,39 @@ func (trackingAPI) set(r *Request, replica *replication.Replica) (any, error) {
 	if err := cmp.Or(checkReference(r.PathValue("reference")), r.ReadJSON(&body)); err != nil {
 		return nil, err
 	}
-	value, err := body.resolve(replica)
+	value, remove, err := body.resolve(replica)
 	if err != nil {
 		return nil, err
 	}
-	return storeOffset(r, replica, MovedOffset{Reference: r.PathValue("reference"), Value: value, DryRun: body.DryRun}, true)
+	return storeOffset(r, replica, MovedOffset{Reference: r.PathValue("reference"), Value: value, Removed: remove, DryRun: body.DryRun}, true)
 }
 
 // resolve returns the offset to store. For At, that is the offset before the named message.
-// Nothing comes before offset 0, so that message counts as read.
-func (s *SetOffset) resolve(replica *replication.Replica) (uint64, error) {
+// Nothing comes before offset 0, so only a consumer without a stored offset can read that message.
+func (s *SetOffset) resolve(replica *replication.Replica) (offset uint64, remove bool, err error) {
 	spec, known := map[string]segstore.Spec{
 		"first": {Kind: segstore.First}, "last": {Kind: segstore.Last}, "next": {Kind: segstore.Next},
 		"time": {Kind: segstore.AtTimestamp, Timestamp: chunk.Timestamp(s.TimestampMS)},
 	}[s.At]
 	switch {
 	case (s.Offset == nil) == (s.At == ""):
-		return 0, fmt.Errorf("%w: give offset or at", ErrBadQuery)
+		return 0, false, fmt.Errorf("%w: give offset or at", ErrBadQuery)
 	case s.Offset != nil:
-		return *s.Offset, nil
+		return *s.Offset, false, nil
 	case !known:
-		return 0, fmt.Errorf("%w: at %q is none of first, last, next, time", ErrBadQuery, s.At)
+		return 0, false, fmt.Errorf("%w: at %q is none of first, last, next, time", ErrBadQuery, s.At)
 	}
 	_, next := replica.Committed()
 	reader, err := replica.Attach(spec)
 	if err != nil {
-		return 0, err
+		return 0, false, err
 	}
 	defer reader.Close()
 	if next == 0 {
-		return 0, errNothingRead
+		return 0, false, errNothingRead
 	}
 	first := min(uint64(reader.Offset()), uint64(next)) // uncommitted messages may be truncated
-	return max(first, 1) - 1, nil
+	return max(first, 1) - 1, first == 0, nil
 }
 
 func (trackingAPI) copy(r *Request, replica *replication.Replica) (any, error) {
@@ -190,7 +191,7 @@ func (trackingAPI) copy(r *Request, replica *replication.Replica) (any, error) {
 	return storeOffset(r, replica, MovedOffset{Reference: to, Value: source.Value, DryRun: body.DryRun}, body.Overwrite)
 }
 
-// storeOffset stores m.Value and returns m with the previous value.
+// storeOffset stores m.Value, or removes the offset, and returns m with the previous value.
 func storeOffset(r *Request, replica *replication.Replica, m MovedOffset, overwrite bool) (any, error) {
 	m.ReferenceBase64 = rawBytes(m.Reference)
 	switch before, err := findReference(r, replica, KindOffset, m.Reference); {
@@ -203,6 +204,10 @@ func storeOffset(r *Request, replica *replication.Replica, m MovedOffset, overwr
 	}
 	if m.DryRun {
 		return m, nil
+	}
+	if m.Removed {
+		_, err := changeReferences(r, replica, replication.TrackingChange{Reference: m.Reference, Forget: true})
+		return m, r.audited(err, "reference deleted", "reference", m.Reference, "kind", KindOffset)
 	}
 	changed, err := changeReferences(r, replica, replication.TrackingChange{Reference: m.Reference, Offset: chunk.Offset(m.Value), New: !overwrite})
 	if err == nil && len(changed) == 0 {
@@ -331,7 +336,7 @@ func storedOffsets(replica *replication.Replica, tracked *replication.Tracked, n
 					chunkAge, chunkEnd = new(max(int64(tracked.Time-at), 0)), end
 				}
 			}
-			out.Stale, *out.Lag, out.LagMS = o.Offset < first, uint64(next-1-o.Offset), chunkAge
+			out.Stale, *out.Lag, out.LagMS = tracking.Overtaken(o.Offset, first), uint64(next-1-o.Offset), chunkAge
 		}
 		list = append(list, out)
 	}

@@ -59,6 +59,15 @@ func TestTracking_looking(t *testing.T) {
 	}
 }
 
+// The stream begins at offset 5.
+func TestTracking_staleMeansThatAMessageWasMissed(t *testing.T) {
+	h, _ := trackingFixture(t)
+	h.store("app", 4)
+	if all := h.references(); all["offset app"].Stale || !all["offset a/b"].Stale {
+		t.Errorf("only offset 3 is stale: %+v", all)
+	}
+}
+
 // TestTracking_set: a place becomes the offset before it.
 func TestTracking_set(t *testing.T) {
 	h, handler := trackingFixture(t)
@@ -95,7 +104,7 @@ func TestTracking_set(t *testing.T) {
 		t.Errorf("a new one: %s", text)
 	}
 	h.fill("whole")
-	if m := ask[MovedOffset](h, "PUT", "/api/v1/streams/%2F/whole/tracking/new", SetOffset{At: "first"}); m.Value != 0 {
+	if m := ask[MovedOffset](h, "PUT", "/api/v1/streams/%2F/whole/tracking/new", SetOffset{At: "first"}); m.Value != 0 || !m.Removed {
 		t.Errorf("nothing is before offset 0: %+v", m)
 	}
 }

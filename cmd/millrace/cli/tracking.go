@@ -58,8 +58,8 @@ func trackingList(t *terminal.Terminal) *cobra.Command {
 		Long: `Lists what a stream remembers of readers and publishers.
 
 LAG is how many messages a reader has not read, and BEHIND is how old the first of them is.
-A value is pending until it is in the log. It is stale if retention has deleted the message
-there, and ahead if it is beyond the stream's end.`,
+A value is pending until it is in the log. It is stale if retention has deleted unread
+messages, and ahead if it is beyond the stream's end.`,
 		Example: command.Examples(
 			"millrace tracking list orders", "",
 			"millrace tracking list orders --kind writer", "only publishers",
@@ -178,11 +178,12 @@ func trackingSet(t *terminal.Terminal) *cobra.Command {
 
 The command stores a number as it is: the message there counts as read. first, last (the
 first message of the last chunk), next and @TIME name the message to be read next, so the
-offset before it is stored. There is none before offset 0, so that message then counts as
-read. If the reference has an offset already, you must type its name, or give --yes.`,
+offset before it is stored. There is none before offset 0, so the command then removes the
+stored offset, and the reader must start at first when it finds none. If the reference has
+an offset already, you must type its name, or give --yes.`,
 		Example: command.Examples(
 			"millrace tracking set orders billing 12000", "goes on at 12001",
-			"millrace tracking set orders billing first", "goes back as far as a stored offset can",
+			"millrace tracking set orders billing first", "reads everything again",
 			"millrace tracking set orders billing @2026-11-30T10:00:00Z --yes", "in scripts"),
 	}
 	c.addFlags(cmd, t)
@@ -220,7 +221,7 @@ func (c *destructiveFlags) noteEnds(ctx context.Context, stream, path string, to
 	var m admin.MovedOffset
 	to.DryRun = true
 	err := c.Call(ctx, "PUT", path, to, &m)
-	if err == nil && m.Value == 0 && to.At != "next" {
+	if err == nil && m.Value == 0 && !m.Removed && to.At != "next" { // an older node does not remove it
 		fmt.Fprintln(c.Terminal.Err, "note: the reader goes on at offset 1; to read offset 0 too, use millrace tracking delete and start the reader at first")
 	}
 	return err
@@ -249,11 +250,7 @@ func (c *destructiveFlags) move(ctx context.Context, method, path string, body f
 		return err
 	}
 	if !c.dry {
-		if m.Before != nil && *m.Before != m.Value {
-			warning := screen.Sprintf("This moves %s from offset %s to %s.", m.Reference, output.Count(*m.Before), output.Count(m.Value))
-			if m.Value > *m.Before {
-				warning += " It will skip the messages in between."
-			}
+		if warning := moveWarning(&m); warning != "" {
 			if err := c.confirm(warning, m.Reference); err != nil {
 				return err
 			}
@@ -264,13 +261,41 @@ func (c *destructiveFlags) move(ctx context.Context, method, path string, body f
 		}
 	}
 	return output.PrintOne(c.Terminal.Out, c.format, m, func(w io.Writer) error {
-		from := "nothing"
-		if m.Before != nil {
-			from = output.Count(*m.Before)
-		}
-		_, err := screen.Fprintf(w, "%s %s from %s to %s\n", did(m.DryRun, "moved", "would move"), m.Reference, from, output.Count(m.Value))
+		_, err := fmt.Fprintln(w, moveReport(&m))
 		return err
 	})
+}
+
+// withoutOffset says what follows from a removed offset.
+const withoutOffset = "reads offset 0 if it starts at first when it finds no offset"
+
+// moveWarning returns what the user must confirm, or "" if the move overwrites nothing.
+func moveWarning(m *admin.MovedOffset) string {
+	switch {
+	case m.Before == nil || *m.Before == m.Value && !m.Removed:
+		return ""
+	case m.Removed:
+		return screen.Sprintf("This removes the offset %s of %s, because no offset comes before 0. The reader %s.", output.Count(*m.Before), m.Reference, withoutOffset)
+	}
+	warning := screen.Sprintf("This moves %s from offset %s to %s.", m.Reference, output.Count(*m.Before), output.Count(m.Value))
+	if m.Value > *m.Before {
+		warning += " It will skip the messages in between."
+	}
+	return warning
+}
+
+func moveReport(m *admin.MovedOffset) string {
+	from := "nothing"
+	if m.Before != nil {
+		from = output.Count(*m.Before)
+	}
+	switch {
+	case !m.Removed:
+		return screen.Sprintf("%s %s from %s to %s", did(m.DryRun, "moved", "would move"), m.Reference, from, output.Count(m.Value))
+	case m.Before == nil:
+		return screen.Sprintf("%s has no offset and needs none: it %s", m.Reference, withoutOffset)
+	}
+	return screen.Sprintf("%s the offset %s of %s: it %s", did(m.DryRun, "removed", "would remove"), from, m.Reference, withoutOffset)
 }
 
 func did(dry bool, done, would string) string {
