@@ -233,8 +233,9 @@ func checkLag(t *terminal.Terminal) *cobra.Command {
 	var reference, stream, warningAge, criticalAge string
 	return newCheck(t, "lag", "is any reader too far behind?",
 		`Checks every reference that has stored an offset, connected or not. It reports
-the readers whose lag reaches a threshold, in messages or in age. If a stream
-has no leader and nothing is critical, the result is unknown.`,
+the readers whose lag reaches a threshold, in messages or in age. Unless something
+is critical, the result is unknown if no reader matches, if a stream has no
+leader, or if an age has a threshold and can't be read.`,
 		"millrace check lag --group billing --warning-age 1m --critical-age 10m", "one reference", 0,
 		func(_ *checkFlags, cmd *cobra.Command) {
 			cmd.Flags().Uint64Var(&limits.warning, "warning", 0, "lag in messages that gives a warning; 0 = never")
@@ -268,15 +269,18 @@ has no leader and nothing is critical, the result is unknown.`,
 }
 
 func judgeLag(f *checkResult, list []readerLag, reference string, limits lagLimits) {
-	most, oldest, seen := uint64(0), time.Duration(0), 0
+	most, oldest, seen, ageless := uint64(0), time.Duration(0), 0, 0
 	for _, l := range list {
 		if reference != "" && l.Reference.Reference != reference {
 			continue
 		}
 		seen++
-		age := time.Duration(0)
+		age, ageText := time.Duration(0), "age unknown"
 		if l.LagMS != nil {
 			age = time.Duration(*l.LagMS) * time.Millisecond
+			ageText = output.Period(age)
+		} else {
+			ageless++
 		}
 		most, oldest = max(most, *l.Lag), max(oldest, age)
 		reaches := func(messages uint64, old time.Duration) bool {
@@ -290,10 +294,21 @@ func judgeLag(f *checkResult, list []readerLag, reference string, limits lagLimi
 			level = checkCritical
 		}
 		if level > 0 {
-			f.because(level, "%s on %s is %s behind, %s", l.Reference.Reference, l.Stream, output.Plural(*l.Lag, "message"), output.Period(age))
+			f.because(level, "%s on %s is %s behind, %s", l.Reference.Reference, l.Stream, output.Plural(*l.Lag, "message"), ageText)
+		}
+		if l.LagMS == nil && level != checkCritical && (limits.warningAge > 0 || limits.criticalAge > 0) {
+			f.because(checkUnknown, "the age of the first message that %s has not read on %s is unknown", l.Reference.Reference, l.Stream)
 		}
 	}
+	if seen == 0 && reference != "" {
+		f.because(checkUnknown, "found no stored offset of %s", reference)
+	} else if seen == 0 {
+		f.because(checkUnknown, "found no stored offset")
+	}
 	f.Summary = fmt.Sprintf("%s, at most %s and %s behind", output.Plural(seen, "reader"), output.Plural(most, "message"), output.Period(oldest))
+	if ageless > 0 {
+		f.Summary += fmt.Sprintf(", apart from %s of unknown age", output.Plural(ageless, "lag"))
+	}
 	f.figure("readers", float64(seen))
 	f.figure("lag_messages", float64(most))
 	f.figure("lag_seconds", oldest.Seconds())

@@ -27,6 +27,10 @@ func TestChecks_levels(t *testing.T) {
 		list := []readerLag{{Stream: "s", Reference: admin.Reference{Reference: "app", Lag: n(10), LagMS: ms(60_000)}}}
 		return func(f *checkResult) { judgeLag(f, list, "", limits) }
 	}
+	ageless := func(limits lagLimits) func(*checkResult) {
+		list := []readerLag{{Stream: "s", Reference: admin.Reference{Reference: "app", Lag: n(10)}}}
+		return func(f *checkResult) { judgeLag(f, list, "", limits) }
+	}
 	address := map[string]string{"stream": "n1:5552"}
 	advertised := func(state string, err error) func(*checkResult) {
 		return func(f *checkResult) {
@@ -65,6 +69,10 @@ func TestChecks_levels(t *testing.T) {
 		{"behind more", lag(lagLimits{warning: 10, critical: 20}), checkWarning, "app on s is 10 messages behind, 1m"},
 		{"behind by far", lag(lagLimits{warning: 5, critical: 10}), checkCritical, "app on s"},
 		{"behind in time", lag(lagLimits{critical: 100, criticalAge: 60_000_000_000}), checkCritical, "app on s"},
+		{"no reader", func(f *checkResult) { judgeLag(f, nil, "", lagLimits{}) }, checkUnknown, "no stored offset"},
+		{"an unknown age without a limit", ageless(lagLimits{warning: 11}), 0, ""},
+		{"an unknown age with a limit", ageless(lagLimits{warningAge: 1}), checkUnknown, "app has not read on s is unknown"},
+		{"an unknown age, far behind", ageless(lagLimits{critical: 10, warningAge: 1}), checkCritical, "behind, age unknown"},
 		{"reached", advertised("up", nil), 0, ""},
 		{"not reached", advertised("up", errors.New("no")), checkCritical, "n1:5552: no"},
 		{"not there", advertised("down", errors.New("no")), checkWarning, "n1 is down"},
