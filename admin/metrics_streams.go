@@ -153,10 +153,11 @@ const (
 
 // streamScraper serves /metrics/streams.
 type streamScraper struct {
-	local   *LocalReplicas
-	figures shared[[]streamFigures] // sorted by labels
-	lags    latest[lag.Report]      // runs one round of the meter at a time
-	meter   lag.Meter
+	local    *LocalReplicas
+	figures  shared[[]streamFigures] // sorted by labels
+	lags     latest[lag.Report]      // runs one round of the meter at a time
+	meter    lag.Meter
+	expected expectedReaders // used by the meter's rounds
 }
 
 // serve answers with the metrics of the local replicas that the user may see.
@@ -178,6 +179,7 @@ func (a *streamScraper) serve(r *Request) (any, error) {
 func (a *streamScraper) gather(view *catalog.State) []streamFigures {
 	list := make([]streamFigures, 0, view.StreamCount())
 	var led []lag.Stream
+	stores := map[chunk.Incarnation]bool{}
 	for stream := range view.Streams() {
 		replica, ok := a.local.Running.Replica(stream.Incarnation)
 		if !ok {
@@ -188,11 +190,18 @@ func (a *streamScraper) gather(view *catalog.State) []streamFigures {
 			continue
 		}
 		list = append(list, streamFigures{Figures: f, stream: stream, labels: streamLabels(stream)})
-		if f.Leads && f.StoredOffsets+f.StoredOffsetsPending > 0 {
+		if f.Leads {
+			stores[stream.Incarnation] = f.StoredOffsets+f.StoredOffsetsPending > 0
 			led = append(led, lag.Stream{ID: stream.Incarnation, Replica: replica, First: chunk.Offset(f.FirstOffset), Next: chunk.Offset(f.NextOffset)})
 		}
 	}
-	lags := a.lags.get(lagTimeout, func() lag.Report { return a.meter.Measure(led) })
+	lags := a.lags.get(lagTimeout, func() lag.Report {
+		expected := a.expected.ask(view)
+		for i := range led {
+			led[i].Expected = expected[led[i].ID]
+		}
+		return a.meter.Measure(slices.DeleteFunc(led, func(s lag.Stream) bool { return !stores[s.ID] && len(s.Expected) == 0 }))
+	})
 	for i := range list {
 		if s := &list[i]; s.Leads {
 			s.consumers = lags[s.stream.Incarnation]

@@ -483,6 +483,7 @@ paths:
       summary: What is stored under one reference.
       x-tag: management
       parameters:
+        - {name: unstored, in: query, description: 'if no offset is stored, answer with the state unstored and the lag of a consumer that has read nothing', schema: {type: boolean, default: false}}
         - {name: kind, in: query, schema: {type: string, enum: [offset, writer], default: offset}}
       responses:
         '200':
@@ -1368,7 +1369,7 @@ components:
         reference_base64: {type: string, format: byte, description: 'the bytes of the reference, where they are not UTF-8'}
         kind: {type: string, enum: [offset, writer]}
         value: {type: integer, description: the stored offset, or the last publishing id}
-        state: {type: string, enum: [written, pending]}
+        state: {type: string, enum: [written, pending, unstored]}
         lag_messages: {type: integer, description: 'the last committed offset less the stored one; only stored offsets have the fields from here to ahead'}
         lag_ms: {type: integer, description: the age of the first message that was not read; absent if unknown}
         updated: {type: string, format: date-time}

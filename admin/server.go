@@ -59,6 +59,7 @@ func New(p Parts) *Server {
 	s.Clients = &Clients{p.Broker, s.Peers}
 	s.Health = &HealthView{cluster: p.Cluster, broker: p.Broker, peers: s.Peers, own: p.Health, status: p.Status}
 	s.Extend(append(s.apiRoutes(p), newMetricsAPI(p, s.Health).routes()...)...)
+	s.ExtendPeers(superReadersRoute(p.Replicas))
 	return s
 }
 

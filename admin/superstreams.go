@@ -33,7 +33,7 @@ type Partition struct {
 	Stream Stream `json:"stream"`
 	// Only the answer for a single super stream has these, and only if the leader answers.
 	InSync   *int    `json:"replicas_in_sync,omitempty"`
-	WorstLag *uint64 `json:"worst_lag_messages,omitempty"` // absent without stored offsets
+	WorstLag *uint64 `json:"worst_lag_messages,omitempty"` // absent without readers
 }
 
 // CreateSuperStream is the request to create a super stream. It has either Partitions or
@@ -145,6 +145,7 @@ func (a superStreamsAPI) show(r *Request, super *catalog.SuperStream) (any, erro
 	out := a.describe(r, super)[0]
 	_, streams := partitionsOf(r.View, super)
 	silent := map[string]bool{} // a leader that has failed once is not waited for again
+	readers, stored := map[string]bool{}, map[*Partition]int{}
 	for i, sample := range a.streams.sampleSync(r, streams) {
 		p, leader := &out.Partitions[i], sample.last.Leader
 		if leader == "" || sample.last.FiguresOf != leader {
@@ -159,6 +160,18 @@ func (a superStreamsAPI) show(r *Request, super *catalog.SuperStream) (any, erro
 		if !silent[leader] {
 			offsets, err := fetch[[]Reference](a.peers, r, leader, streamPath(streams[i])+"/tracking?kind="+KindOffset)
 			p.WorstLag, silent[leader] = largestLag(offsets), err != nil
+			for _, o := range offsets {
+				readers[Exact(o.Reference, o.ReferenceBase64)] = true
+			}
+			if err == nil {
+				stored[p] = len(offsets)
+			}
+		}
+	}
+	for p, count := range stored {
+		// A reader of another partition has read nothing here.
+		if all := p.Stream.Messages; count < len(readers) && all > 0 && (p.WorstLag == nil || *p.WorstLag < all) {
+			p.WorstLag = &all
 		}
 	}
 	return out, nil

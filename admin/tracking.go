@@ -23,6 +23,15 @@ const (
 	KindWriter = "writer"
 )
 
+// StateUnstored is the state of a reference that has no stored offset. Its lag is the whole stream.
+const StateUnstored = "unstored"
+
+// Commands tell these refusals from others by their text.
+var (
+	ErrHandingOver = replication.ErrHandingOver
+	ErrNothingRead = errNothingRead
+)
+
 // Reference is a consumer's stored offset or a publisher's sequence. A stored offset names
 // the last message that was read, so the consumer continues with the next one.
 type Reference struct {
@@ -132,7 +141,30 @@ func (trackingAPI) show(r *Request, replica *replication.Replica) (any, error) {
 	if err := cmp.Or(checkReference(name), checkKind(kind)); err != nil {
 		return nil, err
 	}
-	return findReference(r, replica, kind, name)
+	found, err := findReference(r, replica, kind, name)
+	if errors.Is(err, errNoReference) && kind == KindOffset && r.Query("unstored") == "true" {
+		return unstored(r, replica, name)
+	}
+	return found, err
+}
+
+// unstored describes a consumer that has read nothing.
+func unstored(r *Request, replica *replication.Replica, name string) (Reference, error) {
+	ctx, cancel := context.WithTimeoutCause(r.Context(), trackingTimeout, os.ErrDeadlineExceeded)
+	defer cancel()
+	tracked, err := await(ctx, replica.BeginTracked) // for the leader's time
+	if err != nil {
+		return Reference{}, err
+	}
+	first := replica.Stats().Log.First
+	_, next := replica.Committed()
+	out := Reference{Reference: name, ReferenceBase64: rawBytes(name), Kind: KindOffset, State: StateUnstored, Lag: new(uint64(next - min(first, next)))}
+	if *out.Lag == 0 {
+		out.LagMS = new(int64)
+	} else if at, _, ok, err := replica.TimestampAt(first); ok && err == nil {
+		out.LagMS = new(max(int64(tracked.Time-at), 0))
+	}
+	return out, nil
 }
 
 func (trackingAPI) set(r *Request, replica *replication.Replica) (any, error) {

@@ -28,6 +28,8 @@ type Stream struct {
 	ID          chunk.Incarnation
 	Replica     Replica
 	First, Next chunk.Offset
+	// Expected are references that should read the stream. One without a stored offset has read nothing.
+	Expected []string
 }
 
 // Consumer is the lag of one stored offset.
@@ -135,6 +137,15 @@ func (s *state) await(late <-chan struct{}) (*replication.Tracked, bool) {
 
 func byReference(a, b Consumer) int { return cmp.Compare(a.Reference, b.Reference) }
 
+// recall returns a consumer as the last round left it, or a new one.
+func recall(before []Consumer, reference string) Consumer {
+	c := Consumer{Reference: reference}
+	if at, found := slices.BinarySearchFunc(before, c, byReference); found {
+		return before[at]
+	}
+	return c
+}
+
 // update replaces the consumers, and appends those whose age it can't tell from memory.
 func (s *state) update(tracked *replication.Tracked, lookups []lookup) []lookup {
 	if tracked == nil {
@@ -144,17 +155,20 @@ func (s *state) update(tracked *replication.Tracked, lookups []lookup) []lookup 
 	before := s.consumers
 	s.now, s.consumers = tracked.Time, make([]Consumer, len(tracked.Offsets))
 	for i, o := range tracked.Offsets {
-		c := Consumer{Reference: o.Ref}
-		if at, found := slices.BinarySearchFunc(before, c, byReference); found {
-			c = before[at]
-		}
+		c := recall(before, o.Ref)
 		c.Messages = 0
 		if o.Offset < s.Next { // a client may store any number
 			c.Messages, c.unread = uint64(s.Next-1-o.Offset), max(o.Offset+1, s.First)
 		}
 		s.consumers[i] = c
 	}
-	slices.SortFunc(s.consumers, byReference)
+	for _, reference := range s.Expected {
+		c := recall(before, reference)
+		c.Messages, c.unread = uint64(s.Next-min(s.First, s.Next)), s.First
+		s.consumers = append(s.consumers, c)
+	}
+	slices.SortStableFunc(s.consumers, byReference) // a stored offset comes first, and stays
+	s.consumers = slices.CompactFunc(s.consumers, func(a, b Consumer) bool { return a.Reference == b.Reference })
 	for i := range s.consumers {
 		switch c := &s.consumers[i]; {
 		case c.Messages == 0:

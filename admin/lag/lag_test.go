@@ -74,6 +74,7 @@ func TestMeter_readsOnlyWhatHasChanged(t *testing.T) {
 		{"a read fails", func() { l.offsets, l.readErr = []chunk.Offset{70}, io.ErrUnexpectedEOF }, "29/? ", 1},
 		{"it works again", func() { l.readErr = nil }, "29/1930 ", 1},
 		{"the clock is behind", func() { l.now = 5 }, "29/0 ", 0},
+		{"two are expected, one has stored", func() { l.now, s.Expected = 2000, []string{"0", "1"} }, "29/1930 50/1950 ", 1},
 		{"another node leads", func() { l.deposed = true }, "", 0},
 	} {
 		l.reads = 0

@@ -235,7 +235,10 @@ func checkLag(t *terminal.Terminal) *cobra.Command {
 		`Checks every reference that has stored an offset, connected or not. It reports
 the readers whose lag reaches a threshold, in messages or in age. Unless something
 is critical, the result is unknown if no reader matches, if a stream has no
-leader, or if an age has a threshold and can't be read.`,
+leader, or if an age has a threshold and can't be read.
+
+A reader of a super stream is checked in each partition. Where it has stored no
+offset, all messages count as unread.`,
 		"millrace check lag --group billing --warning-age 1m --critical-age 10m", "one reference", 0,
 		func(_ *checkFlags, cmd *cobra.Command) {
 			cmd.Flags().Uint64Var(&limits.warning, "warning", 0, "lag in messages that gives a warning; 0 = never")
@@ -243,7 +246,7 @@ leader, or if an age has a threshold and can't be read.`,
 			cmd.Flags().StringVar(&warningAge, "warning-age", "", "age of the first unread message that gives a warning, such as 5m or 2h")
 			cmd.Flags().StringVar(&criticalAge, "critical-age", "", "age of the first unread message that is critical")
 			cmd.Flags().StringVar(&reference, "group", "", "only this reference")
-			cmd.Flags().StringVar(&stream, "stream", "", "only this stream")
+			cmd.Flags().StringVar(&stream, "stream", "", "only this stream or super stream")
 		},
 		func(p *checkFlags, cmd *cobra.Command, _ []string, f *checkResult) error {
 			for _, age := range []struct {

@@ -1,11 +1,13 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"fmt"
 	"io"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -37,7 +39,9 @@ publishers.
 A stored offset names the last message that was read, so the reader continues at
 the next one. first, last, next and @TIME name the message to read next. Stop a
 reader before you move it, or it will overwrite your change with its own
-position.`
+position.
+
+STREAM may be a super stream. The command then applies to all of its partitions.`
 	return g
 }
 
@@ -68,6 +72,11 @@ messages, and ahead if it is beyond the stream's end.`,
 	q.addFlags(cmd, t)
 	cmd.Flags().StringVar(&kind, "kind", "", "offset or writer; default: both")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if super, err := q.superNamed(cmd.Context(), args[0]); err != nil {
+			return err
+		} else if super != nil {
+			return q.showSuper(cmd.Context(), super, kind)
+		}
 		path := remote.StreamPath(q.vhost, args[0]) + "/tracking"
 		if kind != "" {
 			path += "?kind=" + url.QueryEscape(kind)
@@ -82,19 +91,47 @@ messages, and ahead if it is beyond the stream's end.`,
 }
 
 func printReferences(w io.Writer, format string, list []admin.Reference) error {
+	rows := make([]readerLag, len(list))
+	for i, r := range list {
+		rows[i].Reference = r
+	}
+	return printReferenceRows(w, format, rows, false)
+}
+
+func printReferenceRows(w io.Writer, format string, list []readerLag, withStream bool) error {
 	out := output.Listing{Columns: []output.Column{output.Left("REFERENCE"), output.Left("KIND"), output.Right("VALUE"), output.Right("LAG").Named("lag_messages"),
 		output.Right("BEHIND").Named("lag_ms"), output.Right("UPDATED").Named("age_ms"), output.Left("STATE"), output.Wide(output.Left("LAST UPDATE")), output.Wide(output.Right("LSN")), output.Wide(output.Right("SESSIONS"))}}
-	for _, r := range list {
+	if withStream {
+		out.Columns = slices.Insert(out.Columns, 1, output.Left("STREAM"))
+	}
+	for _, l := range list {
+		r := l.Reference
 		lsn, sessions := output.TextCell(output.None), output.None
-		updated := lsn
-		if r.Kind == admin.KindOffset {
-			updated = ago(*r.AgeMS)
-		} else {
+		if r.Kind != admin.KindOffset {
 			lsn, sessions = output.CountCell(r.LSN), strconv.Itoa(r.Sessions)
 		}
-		out.Add(r, r.Reference, r.Kind, output.CountCell(r.Value), output.OptionalCell(r.Lag, output.CountCell), behind(r.LagMS), updated, referenceState(&r), momentOf(r.Updated), lsn, sessions)
+		cells := []any{r.Reference, r.Kind, storedValue(&r), output.OptionalCell(r.Lag, output.CountCell), behind(r.LagMS), lastStore(&r), referenceState(&r), momentOf(r.Updated), lsn, sessions}
+		if withStream {
+			out.Add(l, slices.Insert(cells, 1, any(l.Stream))...)
+		} else {
+			out.Add(r, cells...)
+		}
 	}
 	return out.Print(w, format)
+}
+
+func storedValue(r *admin.Reference) output.Cell {
+	if r.State == admin.StateUnstored || r.State == stateSum {
+		return output.TextCell(output.None)
+	}
+	return output.CountCell(r.Value)
+}
+
+func lastStore(r *admin.Reference) output.Cell {
+	if r.AgeMS == nil {
+		return output.TextCell(output.None)
+	}
+	return ago(*r.AgeMS)
 }
 
 func ago(ms int64) output.Cell {
@@ -137,6 +174,11 @@ func trackingGet(t *terminal.Terminal) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := encoded.decode(&args[1]); err != nil {
 			return err
+		}
+		if super, err := q.superNamed(cmd.Context(), args[0]); err != nil {
+			return err
+		} else if super != nil {
+			return q.showSuper(cmd.Context(), super, cmp.Or(kind, admin.KindOffset), args[1])
 		}
 		var r admin.Reference
 		if err := q.Call(cmd.Context(), "GET", q.referencePath(args[0], args[1], url.QueryEscape(kind)), nil, &r); err != nil {
@@ -195,6 +237,11 @@ an offset already, you must type its name, or give --yes.`,
 		}
 		if err := encoded.decode(&args[1]); err != nil {
 			return err
+		}
+		if super, err := c.superNamed(cmd.Context(), args[0]); err != nil {
+			return err
+		} else if super != nil {
+			return c.setSuper(cmd.Context(), super, args[1], body)
 		}
 		path := c.referencePath(args[0], args[1], "")
 		if err := c.noteEnds(cmd.Context(), args[0], path, body); err != nil {
@@ -256,7 +303,7 @@ func (c *destructiveFlags) move(ctx context.Context, method, path string, body f
 			}
 		}
 		m = admin.MovedOffset{}
-		if err := c.Call(ctx, method, path, body(false), &m); err != nil {
+		if err := c.change(ctx, method, path, body(false), &m); err != nil {
 			return err
 		}
 	}
@@ -318,6 +365,11 @@ func trackingCopy(t *terminal.Terminal) *cobra.Command {
 		if err := encoded.decode(&args[1], &args[2]); err != nil {
 			return err
 		}
+		if super, err := c.superNamed(cmd.Context(), args[0]); err != nil {
+			return err
+		} else if super != nil {
+			return c.copySuper(cmd.Context(), super, args[1], args[2])
+		}
 		return c.move(cmd.Context(), "POST", remote.StreamPath(c.vhost, args[0])+"/tracking/copy", func(dry bool) any {
 			return copyBody(args[1], args[2], dry)
 		})
@@ -346,6 +398,11 @@ must not be connected.`,
 		if err := encoded.decode(&args[1]); err != nil {
 			return err
 		}
+		if super, err := c.superNamed(cmd.Context(), args[0]); err != nil {
+			return err
+		} else if super != nil {
+			return c.deleteSuper(cmd.Context(), super, cmp.Or(kind, admin.KindOffset), args[1])
+		}
 		path := c.referencePath(args[0], args[1], url.QueryEscape(kind))
 		var r admin.Reference
 		if err := c.Call(cmd.Context(), "GET", path, nil, &r); err != nil {
@@ -355,7 +412,7 @@ must not be connected.`,
 			if err := c.confirm(lossOf(&r), r.Reference); err != nil {
 				return err
 			}
-			if err := c.Call(cmd.Context(), "DELETE", path, nil, nil); err != nil {
+			if err := c.change(cmd.Context(), "DELETE", path, nil, nil); err != nil {
 				return err
 			}
 		}
@@ -388,9 +445,14 @@ func trackingExpire(t *terminal.Terminal) *cobra.Command {
 		if !ok {
 			return exit.Usage("--older-than %q is not a period", olderThan).Suggest("--older-than 30d", "such as "+command.PeriodExample)
 		}
+		if super, err := c.superNamed(cmd.Context(), args[0]); err != nil {
+			return err
+		} else if super != nil {
+			return c.expireSuper(cmd.Context(), super, age, olderThan)
+		}
 		path := remote.StreamPath(c.vhost, args[0]) + "/tracking/expire"
 		expire := func(dry bool) (list []admin.Reference, err error) {
-			err = c.Call(cmd.Context(), "POST", path, admin.ExpireOffsets{OlderThanMS: age.Milliseconds(), DryRun: dry}, &list)
+			err = c.change(cmd.Context(), "POST", path, admin.ExpireOffsets{OlderThanMS: age.Milliseconds(), DryRun: dry}, &list)
 			return list, err
 		}
 		list, err := expire(true)

@@ -1,0 +1,134 @@
+package admin
+
+import (
+	"context"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// A consumer that has stored an offset in one partition of a super stream is expected to read
+// all of them. Other nodes may lead those, so a scrape asks each node which references it knows.
+
+const (
+	superReadersPath = "/peer/super-stream-readers"
+	// superReadersTimeout bounds a node's wait for its replicas. Its peer waits twice as long,
+	// which leaves the meter its share of lagTimeout.
+	superReadersTimeout = 400 * time.Millisecond
+	// superReadersMax bounds the references that are expected in each partition, because each
+	// adds series to every partition.
+	superReadersMax = 100
+)
+
+// superReaders are references with a stored offset in a super stream.
+type superReaders struct {
+	VHost      string   `json:"vhost"`
+	Name       string   `json:"name"`
+	References [][]byte `json:"references"` // may not be UTF-8
+}
+
+// superReadersRoute is for peers only.
+func superReadersRoute(local *LocalReplicas) Route {
+	return NewRoute("GET", superReadersPath, Monitor, func(r *Request) (any, error) {
+		return ledSuperReaders(r.Context(), local, r.View)
+	})
+}
+
+// ledSuperReaders lists the references in the partitions that this node leads.
+func ledSuperReaders(ctx context.Context, local *LocalReplicas, view *catalog.State) ([]superReaders, error) {
+	ctx, cancel := context.WithTimeout(ctx, superReadersTimeout)
+	defer cancel()
+	list := []superReaders{}
+	for _, super := range allSuperStreams(view) {
+		names := map[string]bool{}
+		_, streams := partitionsOf(view, super)
+		for _, stream := range streams {
+			replica, ok := local.Running.Replica(stream.Incarnation)
+			if f, err := local.Figures(stream.Incarnation); !ok || err != nil || !f.Leads || f.StoredOffsets+f.StoredOffsetsPending == 0 {
+				continue
+			}
+			tracked, err := await(ctx, replica.BeginTracked)
+			if err != nil {
+				return nil, err
+			}
+			for _, o := range tracked.Offsets {
+				names[o.Ref] = true
+			}
+		}
+		readers := superReaders{VHost: super.VHost, Name: super.Name}
+		for _, name := range firstReaders(slices.Collect(maps.Keys(names))) {
+			readers.References = append(readers.References, []byte(name))
+		}
+		if len(names) > 0 {
+			list = append(list, readers)
+		}
+	}
+	return list, nil
+}
+
+func allSuperStreams(view *catalog.State) (list []*catalog.SuperStream) {
+	for v := range view.VHosts() {
+		list = slices.AppendSeq(list, view.SuperStreamsOf(v.Name))
+	}
+	return list
+}
+
+// firstReaders sorts the names, and keeps up to superReadersMax different ones.
+func firstReaders(names []string) []string {
+	slices.Sort(names)
+	names = slices.Compact(names)
+	return names[:min(len(names), superReadersMax)]
+}
+
+// expectedReaders finds the references that each partition should have. It is not safe for
+// concurrent use.
+type expectedReaders struct {
+	peers *Peers
+	// last has each node's last answer. It stands in for a node that is late or down, so that
+	// an alert does not start over.
+	last map[string][]superReaders
+}
+
+// ask returns the references by partition. Nodes that don't know the call add none.
+func (e *expectedReaders) ask(view *catalog.State) map[chunk.Incarnation][]string {
+	if len(allSuperStreams(view)) == 0 {
+		e.last = nil
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 2*superReadersTimeout)
+	defer cancel()
+	answers := map[string][]superReaders{}
+	names := map[*catalog.SuperStream][]string{}
+	for _, part := range inParallel(append(e.peers.others(view), e.peers.self), func(node string) ([]superReaders, error) {
+		if err := e.peers.checkUp(node); err != nil {
+			return nil, err
+		}
+		return Ask[[]superReaders](ctx, e.peers, node, &PeerRequest{Method: http.MethodGet, Target: superReadersPath})
+	}) {
+		if part.err != nil {
+			part.value = e.last[part.node]
+		}
+		answers[part.node] = part.value
+		for _, readers := range part.value {
+			if super, ok := view.SuperStream(readers.VHost, readers.Name); ok {
+				for _, name := range readers.References {
+					names[super] = append(names[super], string(name))
+				}
+			}
+		}
+	}
+	e.last = answers
+	expected := map[chunk.Incarnation][]string{}
+	for super, all := range names {
+		all = firstReaders(all)
+		_, streams := partitionsOf(view, super)
+		for _, stream := range streams {
+			expected[stream.Incarnation] = append(expected[stream.Incarnation], all...)
+		}
+	}
+	return expected
+}

@@ -1,0 +1,32 @@
+package cli
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cmd/millrace/exit"
+)
+
+func TestAcrossHandover(t *testing.T) {
+	handover := exit.Fail(exit.Unreachable, "%s", admin.ErrHandingOver.Error())
+	leaderless, missing := exit.Fail(exit.Unreachable, "no leader"), exit.Fail(exit.NotFound, "no stream")
+	for name, answers := range map[string][]error{
+		"a handover and its election": {handover, leaderless, nil},
+		"no handover":                 {leaderless},
+		"another failure after it":    {handover, missing},
+		"a handover without end":      {handover},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			calls := 0
+			err := acrossHandover(t.Context(), time.Second, func() error {
+				calls++
+				return answers[min(calls, len(answers))-1]
+			})
+			if want := answers[len(answers)-1]; err != want || (calls == len(answers)) == (want == error(handover)) {
+				t.Errorf("%s: %v after %d calls", name, err, calls)
+			}
+		})
+	}
+}
