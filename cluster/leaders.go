@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/coordinator"
+	"github.com/millrace/millrace/cluster/disks"
 	"github.com/millrace/millrace/cluster/metaraft"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -34,8 +35,13 @@ func (c *Cluster) LeaderYields(stream chunk.Incarnation, epoch chunk.Epoch, heir
 //
 // A node that can't lead the stream causes a catalog.ErrReplicaMissing or catalog.ErrUnsafe.
 func (c *Cluster) MoveLeader(ctx context.Context, stream chunk.Incarnation, to protocol.NodeID) error {
-	if s, ok := c.View().Incarnation(stream); ok && slices.Contains(s.Voters(), to) && !c.Up(to) {
-		return fmt.Errorf("%w: node %q does not answer; start it, or let another lead", catalog.ErrUnsafe, to)
+	if s, ok := c.View().Incarnation(stream); ok && slices.Contains(s.Voters(), to) {
+		switch disk := c.Disks()[to]; {
+		case !c.Up(to):
+			return fmt.Errorf("%w: node %q does not answer; start it, or let another lead", catalog.ErrUnsafe, to)
+		case disk.Shunned() && s.Leader.Node != to:
+			return fmt.Errorf("%w: the disk of node %q is %s; let another node lead", catalog.ErrUnsafe, to, disk&^disks.Tight)
+		}
 	}
 	changed := metaraft.NewSignal()
 	defer c.Subscribe(func([]catalog.Change) { changed.Notify() })()

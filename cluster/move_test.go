@@ -2,9 +2,11 @@ package cluster
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/disks"
 )
 
 // TestMoveLeader_refused: a leader goes only where it can. That it goes, a real
@@ -30,6 +32,47 @@ func TestMoveLeader_refused(t *testing.T) {
 	}
 	if s, _ = c.View().Stream("/", "orders"); s.Target != "" {
 		t.Errorf("a wish is left: %s", s.Target)
+	}
+}
+
+func TestMoves_avoidSickDisks(t *testing.T) {
+	t.Parallel()
+	sites := newTestbed(t).gossiping("n1", "n2")
+	n1, n2 := sites[0].Cluster, sites[1].Cluster
+	until(t, "the nodes see each other", func() bool { return n1.Up("n2") && n2.Up("n1") })
+	for name, copies := range map[string]string{"a": "2", "b": "2", "c": "2", "single": "1"} {
+		arguments, _ := catalog.ParseArguments(map[string]string{"initial-cluster-size": copies, "queue-leader-locator": "client-local"})
+		if err := n1.CreateStream(within(t), CreateStream{VHost: "/", Name: name, Arguments: arguments}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	a, _ := n1.View().Stream("/", "a")
+	single, _ := n1.View().Stream("/", "single")
+	planned := func() int {
+		b, _ := n1.Balance(within(t), false, true)
+		return len(b.Leaders)
+	}
+	refused := func(err error, reason string) {
+		t.Helper()
+		if !errors.Is(err, catalog.ErrUnsafe) || !strings.Contains(err.Error(), reason) {
+			t.Errorf("want a refusal with %q: %v", reason, err)
+		}
+	}
+
+	n2.SetTight(true)
+	n2.SetDisk(disks.Sound)
+	until(t, "n1 knows of the tight disk", func() bool { return n1.Disks()["n2"] == disks.Tight })
+	refused(n1.AddReplica(within(t), single.Incarnation, "n2"), "too little room")
+	refused(n1.MoveReplica(within(t), single.Incarnation, "n1", "n2"), "too little room")
+	if planned() == 0 {
+		t.Error("a tight disk gets no leader")
+	}
+
+	n2.SetDisk(disks.Slow)
+	until(t, "n1 knows of the slow disk", func() bool { return n1.Disks()["n2"].Is(disks.Slow) })
+	refused(n1.MoveLeader(within(t), a.Incarnation, "n2"), `the disk of node "n2" is slow;`)
+	if moves := planned(); moves > 0 {
+		t.Errorf("a slow disk gets %d leaders", moves)
 	}
 }
 

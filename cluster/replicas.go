@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +16,7 @@ import (
 // it has caught up (D2, D3).
 func (c *Cluster) AddReplica(ctx context.Context, stream chunk.Incarnation, node protocol.NodeID) error {
 	return c.withStream(stream, func(view *catalog.State, s *catalog.Stream) error {
-		if err := view.CanAdd(s, node, c.Up); err != nil {
+		if err := cmp.Or(view.CanAdd(s, node, c.Up), c.checkRoom(node)); err != nil {
 			return err
 		}
 		return c.raft.Do(ctx, &catalog.AddReplicas{Replicas: []catalog.Added{{Stream: stream, Node: node}}})
@@ -36,11 +37,19 @@ func (c *Cluster) RemoveReplica(ctx context.Context, stream chunk.Incarnation, n
 // MoveReplica adds a replica on one node, and removes the one on another once the new one votes.
 func (c *Cluster) MoveReplica(ctx context.Context, stream chunk.Incarnation, from, to protocol.NodeID) error {
 	return c.withStream(stream, func(view *catalog.State, s *catalog.Stream) error {
-		if err := view.CanMove(s, from, to, c.Up); err != nil {
+		if err := cmp.Or(view.CanMove(s, from, to, c.Up), c.checkRoom(to)); err != nil {
 			return err
 		}
 		return c.raft.Do(ctx, &catalog.AddReplicas{Replicas: []catalog.Added{{Stream: stream, Node: to, Instead: from}}})
 	})
+}
+
+// checkRoom refuses a copy that the coordinator would give up at once.
+func (c *Cluster) checkRoom(node protocol.NodeID) error {
+	if c.Disks()[node].HasRoom() {
+		return nil
+	}
+	return fmt.Errorf("%w: the disk of node %q has too little room for another replica; free some space, or choose another node", catalog.ErrUnsafe, node)
 }
 
 // countsMax bounds one command of WantCopies, because raft holds several copies of an entry in memory.
@@ -75,18 +84,21 @@ type Balance struct {
 }
 
 // Balance plans moves of leaders, and with all also of replicas. Unless dry is set, it starts them.
-// It does not wait for them, and the streams stay available.
+// It does not wait for them, and the streams stay available. Nothing moves to a sick disk.
 func (c *Cluster) Balance(ctx context.Context, all, dry bool) (Balance, error) {
 	view := c.View()
 	var b Balance
-	leaders := catalog.BalanceLeaders(view, c.Up)
+	states := c.Disks()
+	mayLead := func(n protocol.NodeID) bool { return c.Up(n) && !states[n].Shunned() }
+	mayReceive := func(n protocol.NodeID) bool { return mayLead(n) && states[n].HasRoom() }
+	leaders := catalog.BalanceLeaders(view, mayLead)
 	for _, t := range leaders {
 		s, _ := view.Incarnation(t.Stream)
 		b.Leaders = append(b.Leaders, catalog.Move{Stream: t.Stream, From: s.Leader.Node, To: t.To})
 	}
 	if all {
 		var later []catalog.Move
-		b.Replicas, later = view.Room(catalog.BalanceReplicas(view, c.Up))
+		b.Replicas, later = view.Room(catalog.BalanceReplicas(view, mayReceive))
 		b.Later = len(later)
 	}
 	if dry {
