@@ -113,6 +113,7 @@ func (ck *checker) checkRun(n *node, s *stream, g *replicaGhost, log *segstore.L
 	}
 	if commit, _ := p.Commit(); commit > 0 {
 		w.reach(markKnownCommit)
+		ck.take(n, s, log, min(commit, g.lastCommit))
 	}
 	if tail < g.durable && !g.torn && !aside {
 		w.violate("I25", "%s had %d durable of %s, and now ends at %d", n.id, g.durable, s, tail)

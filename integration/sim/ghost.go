@@ -93,6 +93,9 @@ type replicaGhost struct {
 	start  chunk.LSN // log start at the last look
 	// ack is the last one that the replica has sent. It was durable then.
 	ack protocol.Message
+	// lastCommit is what a leader had committed when a disk fault ended its run. The observer
+	// misses a commit of that last turn, because the log is closed by then.
+	lastCommit chunk.LSN
 }
 
 // loses notes what goes above a tail.

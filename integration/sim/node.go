@@ -285,6 +285,11 @@ func (n *node) lost(life int, inc chunk.Incarnation, err error) {
 	n.w.log("lost", "%s s%d", n.id, s.index)
 	n.w.checker.observeCommit(n, s) // of the same turn
 	if g := n.known[inc]; g != nil {
+		if p := g.run; p != nil {
+			if l, _ := p.Leading(); s.ghost.leaders[l.Epoch()] == p {
+				g.lastCommit, _ = p.Commit()
+			}
+		}
 		g.endRun()
 		g.torn = true // what failed may have been a cut
 	}
