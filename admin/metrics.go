@@ -151,7 +151,7 @@ type metricsAPI struct {
 }
 
 func newMetricsAPI(p Parts, health *HealthView) *metricsAPI {
-	a := &metricsAPI{streams: streamScraper{local: p.Replicas, expected: expectedReaders{peers: health.peers}}, needsLogin: p.Config.HTTPMetrics == config.MetricsLogin}
+	a := &metricsAPI{streams: streamScraper{local: p.Replicas}, needsLogin: p.Config.HTTPMetrics == config.MetricsLogin}
 	readUsage := func() *usage {
 		u := &usage{Status: p.Status()}
 		health.count(&u.Status)

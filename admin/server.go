@@ -58,7 +58,9 @@ func New(p Parts) *Server {
 	s.Streams = &Streams{p.Cluster, p.Replicas, s.Peers}
 	s.Clients = &Clients{p.Broker, s.Peers}
 	s.Health = &HealthView{cluster: p.Cluster, broker: p.Broker, peers: s.Peers, own: p.Health, status: p.Status}
-	s.Extend(append(s.apiRoutes(p), newMetricsAPI(p, s.Health).routes()...)...)
+	metrics := newMetricsAPI(p, s.Health)
+	metrics.streams.expected.peers = s.Peers
+	s.Extend(append(s.apiRoutes(p), metrics.routes()...)...)
 	s.ExtendPeers(superReadersRoute(p.Replicas))
 	return s
 }
