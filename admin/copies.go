@@ -195,7 +195,7 @@ func (c *census) inheritedText() string {
 	return when(c.inherited.count > 0, "streams from before 0.3 could have more replicas: "+some(c.inherited.names, c.inherited.count))
 }
 
-// crampedText is silent about a single node, which nobody takes for safe.
+// crampedText is silent about a single node, which nobody considers safe.
 func (c *census) crampedText() string {
 	return when(c.cramped > 0 && c.nodes > 1, fmt.Sprintf("%d nodes are too few for the replicas of %s", c.nodes, counted(uint64(c.cramped), "stream")))
 }

@@ -35,9 +35,9 @@ func stalledDisk(pace string) string {
 	return when(pace == paceStalled, "its disk has stalled: a write or sync does not end")
 }
 
-// addRumours adds what gossip says about the disks of nodes that have not reported. A withdrawn
+// addGossipedDisks adds what gossip says about the disks of nodes that have not reported. A withdrawn
 // node has no link, so it can't be asked.
-func (s *Seen) addRumours(states map[protocol.NodeID]disks.State) {
+func (s *Seen) addGossipedDisks(states map[protocol.NodeID]disks.State) {
 	for _, m := range s.Cluster.Members {
 		state := states[protocol.NodeID(m.Node)]
 		switch at := slices.IndexFunc(s.Nodes, func(h Health) bool { return h.Node == m.Node }); {

@@ -197,7 +197,7 @@ func (v *HealthView) collect() *Seen {
 	}
 	leader.Wait()
 	seen.Cluster.guestPassword = own.GuestPassword
-	seen.addRumours(v.cluster.Disks())
+	seen.addGossipedDisks(v.cluster.Disks())
 	seen.at = time.Now()
 	v.last.Store(seen)
 	return seen

@@ -105,7 +105,7 @@ func TestOpenAPI_describesEveryField(t *testing.T) {
 	compare = func(name string, of reflect.Type, s schema) {
 		fields := map[string]reflect.Type{}
 		for _, f := range reflect.VisibleFields(of) {
-			if tag, _, _ := strings.Cut(f.Tag.Get("json"), ","); tag != "" {
+			if tag, _, _ := strings.Cut(f.Tag.Get("json"), ","); tag != "" && tag != "-" {
 				fields[tag] = f.Type
 			}
 		}
