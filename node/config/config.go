@@ -336,8 +336,8 @@ func (c Config) validateNumbers(bad func(key, format string, args ...any)) {
 			case none && *field < 0 || *field >= least && *field <= most:
 			case !none && *field == 0 && strings.HasPrefix(s.key, "stream."):
 			case *field == 0 && strings.HasPrefix(s.key, "stop."): // skips the step
-			case *field == 0 && s.key == "replicas.replace_after": // never
-			case none, s.key == "replicas.replace_after":
+			case *field == 0 && slices.Contains(offAtZero, s.key):
+			case none, slices.Contains(offAtZero, s.key):
 				bad(s.key, "%s is not from %s to %s; 0 = none", *field, r.least, r.most)
 			default:
 				bad(s.key, "%s is not from %s to %s", *field, r.least, r.most)
@@ -413,3 +413,6 @@ func addressProblem(addr string, emptyOff bool) string {
 	}
 	return ""
 }
+
+// offAtZero are the times whose feature is switched off by 0.
+var offAtZero = []string{"replicas.replace_after", "disk.stall_after"}
