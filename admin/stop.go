@@ -76,8 +76,11 @@ func unfitNodes(seen *Seen) map[string]string {
 // metadataWithout returns why the metadata would lose its majority without a node, or "".
 func metadataWithout(c *Cluster, node string, unfit map[string]string) string {
 	var voters []string
-	isVoter := false
+	isVoter, answering := false, 0
 	for _, m := range c.Members {
+		if m.State != memberDown || m.Node == node {
+			answering++
+		}
 		if m.Voter {
 			voters = append(voters, m.Node)
 			isVoter = isVoter || m.Node == node
@@ -86,6 +89,8 @@ func metadataWithout(c *Cluster, node string, unfit map[string]string) string {
 	switch {
 	case !c.Seen:
 		return "nobody leads the metadata now"
+	case 2*answering <= len(c.Members):
+		return fmt.Sprintf("it could not start again, because that takes a majority of all %d members; remove those that are gone for good", len(c.Members))
 	case !isVoter:
 		return ""
 	}
