@@ -67,7 +67,7 @@ func (w *stallWatch) run(ctx context.Context, probe chan<- struct{}) {
 	for before := disks.Sound; sleep(ctx, disks.ReadEveryMS*time.Millisecond); {
 		waiting, synced, fastest := w.times.Read()
 		now := judge.Observe(time.Since(began).Milliseconds(), disks.Reading{WaitingMS: waiting.Milliseconds(), Synced: synced, FastestMS: fastest.Milliseconds()})
-		if w.cluster.Withdraws(now | before&disks.Withdrawn) {
+		if own := now | before&disks.Withdrawn; w.cluster.Withdraws(own) && !disks.Needed(own, w.cluster.Holdings()) {
 			now |= disks.Withdrawn
 		}
 		if now != before {

@@ -45,3 +45,17 @@ func Heir(own State, voters []Voter) int {
 	}
 	return -1
 }
+
+// Holdings says what depends on a node.
+type Holdings struct {
+	Streams       int // that have a replica on it
+	Stranded      int // those of them that have no majority without it
+	LeadsMetadata bool
+}
+
+// Needed tells whether a node must take part although Withdraws holds (G2, G3). A stalled node stays
+// if no other node could take over anything. A recovering node returns at once if a stream waits
+// for it.
+func Needed(own State, h Holdings) bool {
+	return h.Stranded > 0 && (!own.Is(Stalled) || h.Stranded == h.Streams && !h.LeadsMetadata)
+}

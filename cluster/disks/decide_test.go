@@ -79,3 +79,23 @@ func TestHeir(t *testing.T) {
 		}
 	}
 }
+
+func TestNeeded(t *testing.T) {
+	for _, row := range []struct {
+		name string
+		own  State
+		h    Holdings
+		want bool
+	}{
+		{"it holds nothing", Stalled, Holdings{}, false},
+		{"no stream can move", Stalled, Holdings{Streams: 2, Stranded: 2}, true},
+		{"one stream can move", Stalled, Holdings{Streams: 2, Stranded: 1}, false},
+		{"the metadata can move", Stalled, Holdings{Streams: 2, Stranded: 2, LeadsMetadata: true}, false},
+		{"the disk answers, and a stream waits", Recovering | Withdrawn, Holdings{Streams: 2, Stranded: 1}, true},
+		{"the disk answers, and none waits", Recovering | Withdrawn, Holdings{Streams: 2}, false},
+	} {
+		if got := Needed(row.own, row.h); got != row.want {
+			t.Errorf("%s: %v", row.name, got)
+		}
+	}
+}
