@@ -19,15 +19,19 @@ import (
 // why, and tells this node when they need it back.
 
 // stallWatch judges the disk and withdraws the node. Its loop never waits for the disk, a turn or
-// the metadata; only the probe's goroutine does.
+// the metadata; only the goroutines of the probe and the log do.
 type stallWatch struct {
 	times      *vfs.Watch
 	stallAfter time.Duration
 	cluster    *cluster.Cluster
 	withdraw   func(bool)
 	log        hclog.Logger
-	state      *atomic.Uint32 // the disks.State, for health reports
+	state      *atomic.Uint32      // the disks.State, for health reports
+	unlogged   chan [2]disks.State // changes; the log may be on the disk that hangs
 }
+
+// unloggedMax bounds the changes that wait for the log. One stall makes about five.
+const unloggedMax = 64
 
 // probeName is the file that shows whether an idle disk answers.
 const probeName = "PROBE"
@@ -39,11 +43,17 @@ func (n *Node) watchStalls() {
 	}
 	w := stallWatch{
 		times: &n.storage.times, stallAfter: n.config.DiskStallAfter, cluster: n.cluster, withdraw: n.withdraw,
-		log: n.log.With("data", n.config.DataDir), state: &n.storage.state,
+		log: n.log.With("data", n.config.DataDir), state: &n.storage.state, unlogged: make(chan [2]disks.State, unloggedMax),
 	}
+	n.tasks.run(func(context.Context) {
+		for change := range w.unlogged {
+			w.logChange(change[0], change[1])
+		}
+	})
 	wanted := make(chan struct{})
 	n.tasks.run(func(ctx context.Context) {
 		defer close(wanted)
+		defer close(w.unlogged)
 		w.run(ctx, wanted)
 	})
 	n.tasks.run(func(context.Context) {
@@ -83,14 +93,21 @@ func (w *stallWatch) run(ctx context.Context, probe chan<- struct{}) {
 	}
 }
 
-// change acts on a new state, and logs it afterwards.
+// change acts on a new state.
 func (w *stallWatch) change(before, now disks.State) {
-	came, went := now&^before, before&^now
 	w.state.Store(uint32(now))
-	if (came | went).Is(disks.Withdrawn) {
+	if (before ^ now).Is(disks.Withdrawn) {
 		w.withdraw(now.Is(disks.Withdrawn))
 	}
 	w.cluster.SetDisk(now)
+	select {
+	case w.unlogged <- [2]disks.State{before, now}:
+	default:
+	}
+}
+
+func (w *stallWatch) logChange(before, now disks.State) {
+	came, went := now&^before, before&^now
 	switch {
 	case came.Is(disks.Stalled):
 		w.log.Error("the disk has stalled: a write or sync does not end", "waited", w.stallAfter.String(), "setting", "disk.stall_after",
