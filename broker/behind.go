@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/replication"
-	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -13,7 +12,7 @@ import (
 // the caller repeats the call while the list is not empty. The list must not change afterwards.
 func (b *Broker) SetBehind(behind replication.Behind) {
 	b.behind.Store(&behind)
-	for _, stream := range behind[protocol.NodeID(b.config.NodeName)] {
+	for _, stream := range behind.On(b.config.NodeName) {
 		for _, s := range b.users.of(stream) {
 			s.dropWaiting(stream)
 		}

@@ -5,7 +5,6 @@ import (
 	"testing/synctest"
 
 	"github.com/millrace/millrace/replication"
-	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -47,7 +46,7 @@ func TestBehind_consumersLeaveAfterTheLastChunk(t *testing.T) {
 			p.wantConfirms(1, id, 1)
 		}
 		s, _ := h.View().Stream("/", "s")
-		behind := replication.Behind{protocol.NodeID(s.Leader.Node): {s.Incarnation}}
+		behind := replication.Behind{s.Leader.Node: {s.Incarnation}}
 		consumer := open()
 		consumer.subscribe(1, "s", wire.FromOffset(0), 1)
 		consumer.wantDeliver()

@@ -20,6 +20,9 @@ const (
 // ago. The streams are sorted.
 type Behind map[protocol.NodeID][]chunk.Incarnation
 
+// On returns the streams in which a node's follower is behind.
+func (b Behind) On(node string) []chunk.Incarnation { return b[protocol.NodeID(node)] }
+
 // Has reports whether a node's follower of a stream is behind.
 func (b Behind) Has(node protocol.NodeID, stream chunk.Incarnation) bool {
 	_, found := slices.BinarySearch(b[node], stream)
