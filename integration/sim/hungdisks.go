@@ -2,6 +2,7 @@ package sim
 
 import (
 	"github.com/millrace/millrace/cluster/disks"
+	"github.com/millrace/millrace/replication/protocol"
 )
 
 // stallAfterMS is the nodes' disk.stall_after. It is short, like all waits here.
@@ -62,7 +63,7 @@ func (n *node) watchDisk(life int, judge *disks.Judge, began, until int64) {
 		state = judge.Observe(now, reading)
 	}
 	was := h.state & disks.Withdrawn
-	if disks.Withdraws(state|was, n.diskVoters()) {
+	if disks.Withdraws(state|was, n.diskVoters()) && !disks.Needed(state|was, n.holdings()) {
 		state |= disks.Withdrawn
 	}
 	if h.state = state; (state | was).Is(disks.Withdrawn) {
@@ -71,6 +72,18 @@ func (n *node) watchDisk(life int, judge *disks.Judge, began, until int64) {
 	if h.watched = h.hangs || state != disks.Sound; h.watched {
 		w.after(disks.ReadEveryMS*millisecond, func() { n.watchDisk(life, judge, began, until) })
 	}
+}
+
+// holdings says what depends on a node.
+func (n *node) holdings() disks.Holdings {
+	if n.view == nil {
+		return disks.Holdings{}
+	}
+	works := func(id protocol.NodeID) bool {
+		other := n.w.node(id)
+		return other != n && other.up && !other.hang.state.Is(disks.Stalled|disks.Withdrawn)
+	}
+	return disks.Holdings{Streams: n.view.Load(n.id).Replicas, Stranded: len(n.view.LostWithout(n.id, works)), LeadsMetadata: n.w.raft.leads(n)}
 }
 
 // diskVoters describes the members as a node sees them.
