@@ -162,3 +162,14 @@ func TestChart_oneNodeWithEverything(t *testing.T) {
 	contains(t, m.run("millrace", "status", "-o", "json"), "millrace-0.streams.example.com:5551")
 	stop(m)
 }
+
+// Commands in a pod log in by the Secret that founded the cluster.
+func TestChart_firstAdministrator(t *testing.T) {
+	t.Parallel()
+	secrets := map[string]tree{"cluster": clusterSecretFiles, "admin": {"password": plain([]byte(appPassword))}}
+	m := deploy(t, secrets, "--set=replicas=1,adminSecret=admin").pods[0]
+	if users := m.run("millrace", "user", "list", "-o", "name"); strings.TrimSpace(users) != "admin" {
+		t.Errorf("the users are %q, want admin alone", users)
+	}
+	stop(m)
+}
