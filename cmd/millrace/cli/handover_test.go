@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -24,7 +25,7 @@ func TestAcrossHandover(t *testing.T) {
 				calls++
 				return answers[min(calls, len(answers))-1]
 			})
-			if want := answers[len(answers)-1]; err != want || (calls == len(answers)) == (want == error(handover)) {
+			if want := answers[len(answers)-1]; !errors.Is(err, want) || (calls == len(answers)) == errors.Is(want, handover) {
 				t.Errorf("%s: %v after %d calls", name, err, calls)
 			}
 		})
