@@ -201,7 +201,7 @@ func TestTogether_certificatesDrainAndRemove(t *testing.T) {
 	})
 	removed := w.nodes["n1"]
 	w.until("n1 knows that it is no member", func() bool {
-		return removed.cluster.Members().Overview(w.context(patience)).Removed && removed.Health().Removed
+		return removed.Health().Removed && removed.cluster.Members().Overview(w.context(time.Second)).Removed
 	})
 	if n2.Members().Overview(w.context(patience)).Removed || w.nodes["n2"].Health().Removed {
 		t.Error("n2, a member, takes itself for removed")

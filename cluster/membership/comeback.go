@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/cluster/metaraft"
 	"github.com/millrace/millrace/cluster/raftstore"
@@ -197,7 +198,8 @@ func (l *Local) dropStale() error {
 const replacementCheckEvery = 3 * time.Second
 
 // WatchReplacement makes the metadata fail if another process has taken this node's place, which
-// can happen while this one hangs. It asks only while the node has no links.
+// can happen while this one hangs. It also notices a removal. It asks only while the node has no
+// links.
 func (l *Local) WatchReplacement(ctx context.Context) {
 	for tick := time.Tick(replacementCheckEvery); l.Network != nil && next(ctx, tick); {
 		if !l.peers.entered.Load() || len(l.Presence.Nodes(true)) > 0 {
@@ -212,5 +214,19 @@ func (l *Local) WatchReplacement(ctx context.Context) {
 			l.Raft.Fail(err)
 			return
 		}
+		if self, ok := l.Raft.View().Node(l.Node); ok && self.Leaving && l.Raft.View().Agreed() >= catalog.Release02 && forgotten(records) {
+			l.peers.forgotten.Store(true)
+		}
 	}
+}
+
+// forgotten tells whether a current member has no record of this node. The others may cut a removed
+// node's links before it hears that its removal is committed, so its own catalog never shows it.
+func forgotten(records map[protocol.NodeID]record) bool {
+	for _, r := range records {
+		if r.entered && r.Disk == "" {
+			return true
+		}
+	}
+	return false
 }

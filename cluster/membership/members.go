@@ -92,7 +92,7 @@ func (m *Members) Removed() bool {
 		return false
 	}
 	_, member := m.c.Raft.View().Node(m.c.Node)
-	return !member
+	return !member || m.peers.forgotten.Load()
 }
 
 // NoMajority returns "" if a majority of raft's voters is up. Otherwise it names the missing

@@ -80,6 +80,7 @@ type peers struct {
 	*Config
 	boot       string      // the random id of this process
 	entered    atomic.Bool // this node has been admitted and has caught up
+	forgotten  atomic.Bool // this node was leaving, and the others no longer know it
 	neighbours neighbours
 }
 
