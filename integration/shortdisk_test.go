@@ -53,6 +53,11 @@ func TestOperators_lowDisks(t *testing.T) {
 	}
 
 	first.leave(2 * mib) // below the floor
+	// The alarm alone may come from a measurement in the middle of the filling, above the floor.
+	eventually(o.t, "n has measured the full disk", func() bool {
+		disk := getJSON[admin.Status](t, first.node, "/api/v1/status").Disk
+		return disk.FreeBytes < disk.FloorBytes
+	})
 	eventually(o.t, "n's alarm is known", func() bool { return replicaOf(first.node).DiskAlarm })
 	o.publish("s", 2000)
 	if r := replicaOf(first.node); r.Behind == nil || *r.Behind == 0 {
