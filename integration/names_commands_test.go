@@ -92,6 +92,7 @@ var namedCommands = []namedCommand{
 	{"vhost limit set --max-connections 9 -- NAME", []string{key("vhost", "NAME")}},
 	{"vhost limit clear -- NAME", []string{key("vhost", "NAME")}},
 	{"user passwd -- NAME", []string{key("user", "NAME")}},
+	{"user reset --data-dir DATA -- NAME", nil}, // the user has a password already
 	{"stream retention --vhost shop --set max-age=3d -- NAME", []string{key("stream", "shop", "NAME")}},
 	{"stream retention --vhost=NAME --set max-age=3d theirs", []string{key("stream", "NAME", "theirs")}},
 	{"stream retention --vhost shop --run -- NAME", nil},
@@ -199,6 +200,8 @@ func TestSafety_namesInCommands(t *testing.T) {
 				switch args[j] {
 				case "FILE":
 					args[j] = definitions(t, i, name)
+				case "DATA":
+					args[j] = w.node.DataDir
 				default:
 					args[j] = strings.Replace(args[j], "NAME", name, 1)
 				}
