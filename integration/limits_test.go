@@ -21,7 +21,7 @@ const limitsPage = "../docs/limits.md"
 
 // limitCases shows each limit on both sides of its value, by the line's first cell.
 // What another test shows is named by triedBy.
-var limitCases = merge(heldOffsetLimitCases, limitsOfNames, limitsOfClients, limitsOfTenants, limitsOfFiles, limitsOfConsole, limitsShownElsewhere)
+var limitCases = merge(limitsOfHeldOffsets, limitsOfNames, limitsOfClients, limitsOfTenants, limitsOfFiles, limitsOfConsole, limitsShownElsewhere)
 
 // noLimits are the numbers among the settings that bound nothing.
 var noLimits = []string{"advertised.port", "advertised.tls_port", "bootstrap.expect"}

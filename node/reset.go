@@ -13,6 +13,7 @@ import (
 	"slices"
 	"syscall"
 	"time"
+	"unicode/utf8"
 
 	"github.com/google/renameio/v2"
 	"github.com/hashicorp/go-hclog"
@@ -60,8 +61,22 @@ type resetAnswer struct {
 // ResetPassword has the node that runs in a data directory store a hash for a user. If the
 // cluster has no administrator who can log in, the user becomes one, and promoted is true.
 func ResetPassword(ctx context.Context, dir, user, hash string) (promoted bool, err error) {
+	if !utf8.ValidString(user) { // JSON would turn it into another user's name
+		return false, fmt.Errorf("%w: %q", catalog.ErrUserMissing, user)
+	}
 	if _, err := os.Stat(filepath.Join(dir, identity.File)); err != nil {
 		return false, err
+	}
+	// Commands take turns, because a second request would replace the first.
+	turn, err := os.Open(dir)
+	if err != nil {
+		return false, err
+	}
+	defer turn.Close()
+	for errors.Is(syscall.Flock(int(turn.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK) {
+		if !sleep(ctx, resetAnswerEvery) {
+			return false, ErrResetUnanswered
+		}
 	}
 	request := resetRequest{rand.Text(), user, hash}
 	if err := writeReset(dir, resetRequestFile, request); err != nil {

@@ -82,3 +82,11 @@ func TestReset_promotesOnlyIfNobodyCanAdminister(t *testing.T) {
 		}
 	}
 }
+
+func TestReset_refusesANameThatIsNotText(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := ResetPassword(ctx, dirOfANode(t), "\xff", "h"); !errors.Is(err, catalog.ErrUserMissing) {
+		t.Errorf("got %v", err)
+	}
+}
