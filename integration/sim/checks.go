@@ -468,7 +468,7 @@ func (ck *checker) checkSequence(p *publisher, before, sequence uint64, ok, forg
 
 // checkStored checks that a queried offset was really stored. It must not be older than the
 // one committed before the query, or than the last one stored under this leader.
-func (ck *checker) checkStored(c *consumer, now reign, offset chunk.Offset, ok bool, least int, known bool, most int) {
+func (ck *checker) checkStored(c *consumer, sameLeader bool, offset chunk.Offset, ok bool, least int, known bool, most int) {
 	index := int(offset & (1<<storeBits - 1))
 	switch {
 	case !ok && known:
@@ -478,7 +478,7 @@ func (ck *checker) checkStored(c *consumer, now reign, offset chunk.Offset, ok b
 		ck.w.violate("I16", "%s is told %d, which it never stored", c, offset)
 	case known && index < least:
 		ck.w.violate("I16", "%s is told its store %d; store %d was committed", c, index, least)
-	case c.last == now && index < most-1:
+	case sameLeader && index < most-1:
 		ck.w.violate("I16", "%s is told its store %d; it has stored %d with the same leader", c, index, most-1)
 	}
 }

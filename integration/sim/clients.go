@@ -529,6 +529,7 @@ func (c *consumer) query() {
 	known = known && e >= g.at[g.commit-1].tail.Epoch
 	most := len(c.stores)
 	now := reign{n, n.life, e}
+	sameLeader := c.last == now // as of now: a store may follow before the answer comes
 	if c.last.epoch > 0 && c.last.epoch < e {
 		w.reach(markOffsetLater)
 	}
@@ -553,7 +554,7 @@ func (c *consumer) query() {
 			return
 		}
 		w.log("query", "%s at %s e%d: %d.%d %v", c, n.id, e, offset>>storeBits, offset&(1<<storeBits-1), ok)
-		w.checker.checkStored(c, now, offset, ok, least, known, most)
+		w.checker.checkStored(c, sameLeader, offset, ok, least, known, most)
 	})
 }
 
