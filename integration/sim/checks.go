@@ -265,7 +265,8 @@ func (ck *checker) checkMajority(n *node, s *stream, l *protocol.Leader, commit 
 		if !m.Learner && m.Aside {
 			w.reach(markAsideCommit)
 		}
-		if (m.Counts() || c.Voters() == 1) && (ck.holds(m.Node, s, l.Epoch(), commit) || ck.rottedSince(m.Node, s, l, commit)) {
+		if (m.Counts() || c.Voters() == 1) && (ck.holds(m.Node, s, l.Epoch(), commit) || ck.rottedSince(m.Node, s, l, commit) ||
+			ck.heldBeforeRemoval(m, s, l.Epoch(), commit)) {
 			holds++
 		}
 	}
@@ -305,10 +306,22 @@ func (ck *checker) holds(id protocol.NodeID, s *stream, e chunk.Epoch, at chunk.
 	if _, log, p := n.replica(s); p != nil {
 		return log.Durable().LSN >= at && epochAt(p, at) == e
 	}
-	has := func(g *replicaGhost) bool {
-		return g != nil && g.durable >= at && chunk.LSN(len(g.epochs)) >= at && g.epochs[at-1] == e
+	return n.known[s.inc].holds(e, at) || !ck.w.meta.isMember(s, id) && n.given[s.inc].holds(e, at)
+}
+
+func (g *replicaGhost) holds(e chunk.Epoch, at chunk.LSN) bool {
+	return g != nil && g.durable >= at && chunk.LSN(len(g.epochs)) >= at && g.epochs[at-1] == e
+}
+
+// heldBeforeRemoval tells whether a member held a chunk, was removed, and has been added anew. A
+// leader whose disk hung meanwhile still counts the old ack. I28 shows that this is safe.
+func (ck *checker) heldBeforeRemoval(m protocol.Member, s *stream, e chunk.Epoch, at chunk.LSN) bool {
+	newest, ok := ck.w.raft.truth.Incarnation(s.inc)
+	if !ok {
+		return false
 	}
-	return has(n.known[s.inc]) || !ck.w.meta.isMember(s, id) && has(n.given[s.inc])
+	r, ok := newest.Replica(m.Node)
+	return ok && !r.Voter && r.Registration != m.Registration && ck.w.node(m.Node).given[s.inc].holds(e, at)
 }
 
 // rottedSince reports whether bit rot destroyed a chunk after the node had synced and

@@ -78,6 +78,9 @@ func (ck *checker) unequal(s *stream) string {
 
 // whyNot tells why a replica does not run.
 func (n *node) whyNot(s *stream) string {
+	if !n.up {
+		return "its node is down"
+	}
 	if r, ok := n.repl.Replica(s.inc); ok {
 		return fmt.Sprint(r.Stats().Err)
 	}

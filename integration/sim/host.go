@@ -166,7 +166,6 @@ func (h *host) open(c *catalog.Stream) error {
 	if how == catalog.JoinEmpty {
 		w.log("join", "%s s%d at e%d", n.id, s.index, c.Epoch)
 		delete(n.known, s.inc)
-		delete(n.given, s.inc)
 	}
 	switch {
 	case how == catalog.EnterAnew:
