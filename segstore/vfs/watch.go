@@ -1,10 +1,12 @@
 package vfs
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 )
 
@@ -95,6 +97,14 @@ type watchedFile struct {
 	File
 	watch    *Watch
 	unsynced atomic.Int64 // bytes written since the last sync began
+}
+
+// SyscallConn passes the descriptor on. Without it, deliveries would copy what sendfile can send.
+func (f *watchedFile) SyscallConn() (syscall.RawConn, error) {
+	if conn, ok := f.File.(syscall.Conn); ok {
+		return conn.SyscallConn()
+	}
+	return nil, errors.ErrUnsupported
 }
 
 func (f *watchedFile) WriteAt(b []byte, off int64) (int, error) {

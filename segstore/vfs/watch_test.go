@@ -2,6 +2,8 @@ package vfs
 
 import (
 	"os"
+	"path/filepath"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -64,5 +66,20 @@ func TestProbe(t *testing.T) {
 			t.Errorf("%s: synced %v, files %v", name, synced, files)
 		}
 		p.Close()
+	}
+}
+
+func TestWatch_keepsTheDescriptorForSendfile(t *testing.T) {
+	file, err := new(Watch).FS(OS{}).OpenFile(filepath.Join(t.TempDir(), "segment"), os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	conn, ok := file.(syscall.Conn)
+	if !ok {
+		t.Fatal("the file hides its descriptor")
+	}
+	if _, err := conn.SyscallConn(); err != nil {
+		t.Error(err)
 	}
 }
