@@ -3,6 +3,7 @@ package integration
 import (
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -51,13 +52,18 @@ func (c *clusterTest) awaitVoters(what string, asked *harness.Node, pass func([]
 	})
 }
 
+// kill ends nodes at one moment. Stores are judged against that moment, so a node must not wait
+// until the one before it has exited.
 func (c *clusterTest) kill(nodes ...*harness.Node) {
-	for _, n := range nodes {
-		for _, s := range c.streams {
-			s.traffic.Killed(time.Now())
-		}
-		n.Kill()
+	now := time.Now()
+	for _, s := range c.streams {
+		s.traffic.Killed(now)
 	}
+	var dying sync.WaitGroup
+	for _, n := range nodes {
+		dying.Go(n.Kill)
+	}
+	dying.Wait()
 }
 
 // TestCluster_growsAndReplacesAMachine grows one node to three under load, and replaces the first
