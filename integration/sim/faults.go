@@ -146,6 +146,9 @@ func (fl *faults) strandOne() {
 		if c, ok := w.raft.truth.Incarnation(s.inc); ok && c.Led() && c.Leader.Node != n.id && !w.calm {
 			if l := w.raft.leader; l != nil && l.server != nil {
 				l.see(n.id, catalog.Up)
+				if !w.reaches(l, n) && l != n {
+					l.unlinked(w.link(l, n), n, gonePatience) // the hint is wrong if n never returns
+				}
 			}
 			fl.doubt(w.node(c.Leader.Node), w.between(50*millisecond, 500*millisecond))
 		}
