@@ -9,7 +9,7 @@ import (
 func (t *term) reconcile() {
 	view := t.c.raft.View()
 	t.reconciler.SeeDisks(t.c.Disks())
-	steps := t.reconciler.Next(view, t.c.presence.Up, nil, t.now())
+	steps := t.reconciler.Next(view, t.c.presence.Up, t.now())
 	for _, command := range planner.Commands(&steps) {
 		result, err := t.c.raft.Propose(t.ctx, command.Body)
 		if err != nil {

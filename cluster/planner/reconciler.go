@@ -61,8 +61,7 @@ func (r rest) renewed(now protocol.Tick) rest {
 func (r *Reconciler) SeeDisks(states map[protocol.NodeID]disks.State) { r.disks = states }
 
 // Next returns the changes of replicas that should start now. The caller proposes their Commands.
-// unfit holds nodes that should get no replica, whatever SeeDisks was told.
-func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, unfit map[protocol.NodeID]bool, now protocol.Tick) catalog.Steps {
+func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, now protocol.Tick) catalog.Steps {
 	nodes, standing := map[protocol.NodeID]spell{}, map[protocol.NodeID]catalog.Standing{}
 	for n := range view.Nodes() {
 		s, known := r.nodes[n.ID]
@@ -73,7 +72,7 @@ func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, un
 		if !disk.HasRoom() && view.Load(n.ID).Learners > 0 {
 			s.rest = s.rest.renewed(now)
 		}
-		nodes[n.ID], standing[n.ID] = s, r.standingOf(s, disk, unfit[n.ID], now)
+		nodes[n.ID], standing[n.ID] = s, r.standingOf(s, disk, now)
 	}
 	r.nodes = nodes
 	if view == r.idle && maps.Equal(standing, r.standing) {
@@ -86,7 +85,7 @@ func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, un
 	return steps
 }
 
-func (r *Reconciler) standingOf(s spell, disk disks.State, unfit bool, now protocol.Tick) catalog.Standing {
+func (r *Reconciler) standingOf(s spell, disk disks.State, now protocol.Tick) catalog.Standing {
 	switch {
 	case !s.up && r.ReplaceAfter > 0 && now >= s.since+r.ReplaceAfter:
 		return catalog.NodeLost
@@ -94,7 +93,7 @@ func (r *Reconciler) standingOf(s spell, disk disks.State, unfit bool, now proto
 		return catalog.NodeDown
 	case !disk.HasRoom():
 		return catalog.NodeFull
-	case unfit || disk.Shunned() || now < s.rest.until || now < s.since+r.SteadyAfter:
+	case disk.Shunned() || now < s.rest.until || now < s.since+r.SteadyAfter:
 		return catalog.NodeUnfit
 	}
 	return catalog.NodeReady

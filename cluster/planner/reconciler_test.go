@@ -29,9 +29,10 @@ func TestReconciler_timesTheNodes(t *testing.T) {
 		c.create(1, "")
 		c.must(&catalog.PutNode{ID: "n4", Disk: "d", Version: "0.3.0"})
 		r, got := Reconciler{ReplaceAfter: row.replaceAfter, SteadyAfter: SteadyAfter}, protocol.Tick(0)
+		r.SeeDisks(map[protocol.NodeID]disks.State{row.full: disks.Tight})
 		for now := protocol.Tick(0); now < 5*after && got == 0; now += ReconcileEvery {
 			up := func(n protocol.NodeID) bool { return !row.down(n, now) }
-			if steps := r.Next(c.view, up, map[protocol.NodeID]bool{row.full: true}, now); !steps.Empty() {
+			if steps := r.Next(c.view, up, now); !steps.Empty() {
 				got = now
 			}
 		}
@@ -59,7 +60,7 @@ func TestReconciler_passesOverSickDisks(t *testing.T) {
 	} {
 		var r Reconciler
 		r.SeeDisks(map[protocol.NodeID]disks.State{"n4": disk})
-		if added := r.Next(c.view, allAreUp, nil, 0).Added; len(added) != copies {
+		if added := r.Next(c.view, allAreUp, 0).Added; len(added) != copies {
 			t.Errorf("a disk that is %s gets %d copies, want %d", disk, len(added), copies)
 		}
 	}
@@ -70,13 +71,13 @@ func TestReconciler_restsAfterACopyThatDidNotFit(t *testing.T) {
 	var r Reconciler
 	now := protocol.Tick(0)
 	for _, wait := range []protocol.Tick{restFirst, 2 * restFirst, 4 * restFirst} {
-		added := r.Next(c.view, allAreUp, nil, now).Added
+		added := r.Next(c.view, allAreUp, now).Added
 		if len(added) != 1 {
 			t.Fatalf("no copy starts at %d", now)
 		}
 		c.must(&catalog.AddReplicas{Replicas: added})
 		r.SeeDisks(map[protocol.NodeID]disks.State{"n4": disks.Tight})
-		c.must(&catalog.RetireReplicas{Replicas: r.Next(c.view, allAreUp, nil, now).Retired})
+		c.must(&catalog.RetireReplicas{Replicas: r.Next(c.view, allAreUp, now).Retired})
 		s, _ := c.view.Incarnation(1)
 		if x, ok := s.Replica("n4"); ok {
 			if !x.Leaving {
@@ -86,7 +87,7 @@ func TestReconciler_restsAfterACopyThatDidNotFit(t *testing.T) {
 		}
 		r.SeeDisks(nil)
 		now += wait
-		if steps := r.Next(c.view, allAreUp, nil, now-1); !steps.Empty() {
+		if steps := r.Next(c.view, allAreUp, now-1); !steps.Empty() {
 			t.Fatalf("the copy starts again in less than %d ms", wait)
 		}
 	}

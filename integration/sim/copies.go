@@ -54,7 +54,7 @@ func (r *metaReign) reconcile() {
 	if !r.lives() {
 		return
 	}
-	steps := r.reconciler.Next(r.n.view, r.n.seesUp, nil, r.tick())
+	steps := r.reconciler.Next(r.n.view, r.n.seesUp, r.tick())
 	r.proposeReconciled(planner.Commands(&steps))
 }
 
