@@ -51,3 +51,11 @@ func (d *decider) shunned(id protocol.NodeID) int {
 	}
 	return 0
 }
+
+// cramped ranks a node by its free space, for place.
+func (d *decider) cramped(id protocol.NodeID) int {
+	if d.elections.Disk(id).HasRoom() {
+		return 0
+	}
+	return 1
+}

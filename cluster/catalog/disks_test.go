@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/disks"
 	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // fullLeader has a stream that n1 leads on a full disk.
@@ -56,4 +57,17 @@ func TestNextSteps_tiesGoToSoundDisks(t *testing.T) {
 		g.report("s", n, 1, 9)
 	}
 	g.expect("s", "elect n3")
+}
+
+func TestNextSteps_leavingNodeCopiesToRoom(t *testing.T) {
+	for tight, want := range map[protocol.NodeID]protocol.NodeID{"n4": "n5", "n5": "n4"} {
+		g := newStage(t, "n1", "n2", "n3", "n4", "n5")
+		g.settle("s", "n1", "n2", "n3")
+		g.elections.SeeDisk(tight, disks.Tight)
+		g.ok(&MarkNode{ID: "n3", Leaving: true})
+		added := NextSteps(g.state, g.elections, []chunk.Incarnation{g.get("s").Incarnation}, g.tick).Added
+		if len(added) != 1 || added[0].Node != want {
+			t.Errorf("%s has no room, and the copies are %+v", tight, added)
+		}
+	}
 }
