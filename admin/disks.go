@@ -51,6 +51,6 @@ func (s *Seen) addGossipedDisks(states map[protocol.NodeID]disks.State) {
 	}
 }
 
-// cutOff tells whether the collecting node has left its cluster, for good or for a stall. What it
-// knows of the other nodes is then out of date.
+// cutOff tells whether the collecting node has left its cluster, for good or for a stall. Its
+// knowledge of the other nodes is then out of date.
 func (s *Seen) cutOff() bool { return s.Cluster.Removed || len(s.Nodes) > 0 && s.Nodes[0].Withdrawn }

@@ -3,7 +3,7 @@ info:
   title: Millrace HTTP API
   version: v1
   description: |
-    The page and the command line use this API. Figures are read at the time of the
+    The console and the command line use this API. Figures are read at the time of the
     request. Every error response has a Failure as its body. Any node answers for the
     whole cluster: it asks a stream's leader if necessary, and marks what it could not
     find out as unknown. Metrics and /api/v1/status describe the answering node.
@@ -793,7 +793,7 @@ paths:
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/consumers:
     get:
-      summary: The subscriptions, on any node. A reader that is not connected has its reference in its stream's tracking.
+      summary: The subscriptions, on any node. A consumer that is not connected has its reference in its stream's tracking.
       x-tag: management
       parameters: *ofNodes
       responses:
@@ -1106,7 +1106,7 @@ components:
         total_bytes: {type: integer}
         watched: {type: boolean, description: the limits are at work}
         low_below_bytes: {type: integer, description: 'retention runs below this, and stopped publishers go on from here'}
-        alarm_below_bytes: {type: integer, description: publishers are stopped below this; readers and deletions go on}
+        alarm_below_bytes: {type: integer, description: publishers are stopped below this; consumers and deletions go on}
         floor_bytes: {type: integer, description: no message is written below this}
         error: {type: string, description: why the disk could not be measured}
         began_empty: {type: boolean, description: the data directory had no node in it when this process started}

@@ -51,7 +51,7 @@ func metricsPage(t *testing.T) string {
 		t.Fatalf("%d metrics are described", len(rows))
 	}
 	var b strings.Builder
-	b.WriteString("# Metrics\n\n`make docs` writes this page. Prometheus reads both paths on port 7080 without a login.\n\n" +
+	b.WriteString("# Metrics\n\n`make docs` writes this page. Prometheus reads both paths on port 7080. It needs a login only with `http.metrics = \"login\"`.\n\n" +
 		"## /metrics\n\nThe node as a whole, beside the usual metrics of the Go runtime (`go_`) and the process (`process_`).\n\n| metric | labels | meaning |\n|---|---|---|\n")
 	for _, name := range slices.Sorted(maps.Keys(rows)) {
 		b.WriteString(rows[name])

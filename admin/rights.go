@@ -30,7 +30,7 @@ type Right int
 
 // The rights.
 const (
-	Anyone        Right = iota + 1 // needs no login: probes, metrics and the page's files
+	Anyone        Right = iota + 1 // needs no login: probes, the console's files, and metrics unless http.metrics says otherwise
 	Tenant                         // sees the user's own virtual hosts and clients
 	Policymaker                    // changes retention in those virtual hosts
 	Monitor                        // sees everything except users and permissions

@@ -33,7 +33,7 @@ type Partition struct {
 	Stream Stream `json:"stream"`
 	// Only the answer for a single super stream has these, and only if the leader answers.
 	InSync   *int    `json:"replicas_in_sync,omitempty"`
-	WorstLag *uint64 `json:"worst_lag_messages,omitempty"` // absent without readers
+	WorstLag *uint64 `json:"worst_lag_messages,omitempty"` // absent without consumers
 }
 
 // CreateSuperStream is the request to create a super stream. It has either Partitions or
@@ -169,7 +169,7 @@ func (a superStreamsAPI) show(r *Request, super *catalog.SuperStream) (any, erro
 		}
 	}
 	for p, count := range stored {
-		// A reader of another partition has read nothing here.
+		// A consumer of another partition has read nothing here.
 		if all := p.Stream.Messages; count < len(readers) && all > 0 && (p.WorstLag == nil || *p.WorstLag < all) {
 			p.WorstLag = &all
 		}

@@ -369,7 +369,7 @@ func (o *Outbox) Answered(p *Parcel, receipt Receipt, now Nanos) {
 		}
 	}
 	o.remove(r, func(s *waitingStore) bool { return s.oldest > s.serial })
-	// What was stored meanwhile goes behind the rest, so that a full parcel starves nobody.
+	// References that were stored again go to the back, so that the next parcel takes the others.
 	if len(r.sent) == parcelMax {
 		slices.SortFunc(r.stores, func(a, b *waitingStore) int { return int(a.oldest) - int(b.oldest) })
 	}

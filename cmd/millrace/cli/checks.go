@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -231,13 +232,13 @@ type lagLimits struct {
 func checkLag(t *terminal.Terminal) *cobra.Command {
 	var limits lagLimits
 	var reference, stream, warningAge, criticalAge string
-	return newCheck(t, "lag", "is any reader too far behind?",
+	return newCheck(t, "lag", "is any consumer too far behind?",
 		`Checks every reference that has stored an offset, connected or not. It reports
-the readers whose lag reaches a threshold, in messages or in age. Unless something
-is critical, the result is unknown if no reader matches, if a stream has no
+the consumers whose lag reaches a threshold, in messages or in age. Unless something
+is critical, the result is unknown if no consumer matches, if a stream has no
 leader, or if an age has a threshold and can't be read.
 
-A reader of a super stream is checked in each partition. Where it has stored no
+A consumer of a super stream is checked in each partition. Where it has stored no
 offset, all messages count as unread.`,
 		"millrace check lag --group billing --warning-age 1m --critical-age 10m", "one reference", 0,
 		func(_ *checkFlags, cmd *cobra.Command) {
@@ -272,12 +273,13 @@ offset, all messages count as unread.`,
 }
 
 func judgeLag(f *checkResult, list []readerLag, reference string, limits lagLimits) {
-	most, oldest, seen, ageless := uint64(0), time.Duration(0), 0, 0
+	most, oldest, ageless := uint64(0), time.Duration(0), 0
+	consumers := map[[3]string]bool{} // a consumer of a super stream counts once
 	for _, l := range list {
 		if reference != "" && l.Reference.Reference != reference {
 			continue
 		}
-		seen++
+		consumers[[3]string{l.VHost, cmp.Or(l.SuperStream, l.Stream), l.Reference.Reference}] = true
 		age, ageText := time.Duration(0), "age unknown"
 		if l.LagMS != nil {
 			age = time.Duration(*l.LagMS) * time.Millisecond
@@ -303,12 +305,13 @@ func judgeLag(f *checkResult, list []readerLag, reference string, limits lagLimi
 			f.because(checkUnknown, "the age of the first message that %s has not read on %s is unknown", l.Reference.Reference, l.Stream)
 		}
 	}
+	seen := len(consumers)
 	if seen == 0 && reference != "" {
 		f.because(checkUnknown, "found no stored offset of %s", reference)
 	} else if seen == 0 {
 		f.because(checkUnknown, "found no stored offset")
 	}
-	f.Summary = fmt.Sprintf("%s, at most %s and %s behind", output.Plural(seen, "reader"), output.Plural(most, "message"), output.Period(oldest))
+	f.Summary = fmt.Sprintf("%s, at most %s and %s behind", output.Plural(seen, "consumer"), output.Plural(most, "message"), output.Period(oldest))
 	if ageless > 0 {
 		f.Summary += fmt.Sprintf(", apart from %s of unknown age", output.Plural(ageless, "lag"))
 	}

@@ -69,7 +69,7 @@ func TestChecks_levels(t *testing.T) {
 		{"behind more", lag(lagLimits{warning: 10, critical: 20}), checkWarning, "app on s is 10 messages behind, 1m"},
 		{"behind by far", lag(lagLimits{warning: 5, critical: 10}), checkCritical, "app on s"},
 		{"behind in time", lag(lagLimits{critical: 100, criticalAge: 60_000_000_000}), checkCritical, "app on s"},
-		{"no reader", func(f *checkResult) { judgeLag(f, nil, "", lagLimits{}) }, checkUnknown, "no stored offset"},
+		{"no consumer", func(f *checkResult) { judgeLag(f, nil, "", lagLimits{}) }, checkUnknown, "no stored offset"},
 		{"an unknown age without a limit", ageless(lagLimits{warning: 11}), 0, ""},
 		{"an unknown age with a limit", ageless(lagLimits{warningAge: 1}), checkUnknown, "app has not read on s is unknown"},
 		{"an unknown age, far behind", ageless(lagLimits{critical: 10, warningAge: 1}), checkCritical, "behind, age unknown"},

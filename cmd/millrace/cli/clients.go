@@ -189,7 +189,7 @@ func consumerList(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list", Short: "list the consumers that are connected, on all nodes", Args: command.Arguments(0, 0),
 		Long: `Lists the subscriptions on all nodes. LAG is how many committed messages the node has not
-sent yet. To see how far readers have stored their offsets, connected or not, use consumer
+sent yet. To see how far consumers have stored their offsets, connected or not, use consumer
 lag. ACTIVITY is for single active consumers, and -o wide says why each is active or waits.
 Exits with 8 if a node does not answer.`,
 		Example: command.Examples(

@@ -28,7 +28,7 @@ func consumerCommand(t *terminal.Terminal) *cobra.Command {
 		consumerList(t), consumerLag(t), consumerGroups(t), consumerActivate(t))
 }
 
-// readerLag is a reader's position on one stream.
+// readerLag is a consumer's position on one stream.
 type readerLag struct {
 	Stream      string `json:"stream"`
 	VHost       string `json:"vhost"`
@@ -42,12 +42,12 @@ func consumerLag(t *terminal.Terminal) *cobra.Command {
 	var over uint64
 	var sum bool
 	cmd := &cobra.Command{
-		Use: "lag", Short: "list readers of all streams, the furthest behind first", Args: command.Arguments(0, 0),
-		Long: `Lists every reference that has stored an offset, connected or not. The reader that is
+		Use: "lag", Short: "list consumers of all streams, the furthest behind first", Args: command.Arguments(0, 0),
+		Long: `Lists every reference that has stored an offset, connected or not. The consumer that is
 furthest behind comes first. LAG is how many messages it has not read, and BEHIND is how
 old the first of them is. Exits with 8 if a stream has no leader.
 
-A reader of a super stream is listed for each partition that has messages. Its state is
+A consumer of a super stream is listed for each partition that has messages. Its state is
 unstored where it has no offset, and all messages there count as unread.`,
 		Example: command.Examples(
 			"millrace consumer lag", "all virtual hosts",
@@ -60,7 +60,7 @@ unstored where it has no offset, and all messages there count as unread.`,
 	cmd.Flags().StringVar(&reference, "group", "", "only this reference")
 	cmd.Flags().StringVar(&stream, "stream", "", "only this stream or super stream")
 	cmd.Flags().BoolVar(&sum, "sum", false, "add up the partitions of each super stream")
-	cmd.Flags().Uint64Var(&over, "lag-over", 0, "only readers that lag by more than this many messages")
+	cmd.Flags().Uint64Var(&over, "lag-over", 0, "only consumers that lag by more than this many messages")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		vhost := ""
 		if cmd.Flags().Changed("vhost") {
@@ -84,7 +84,7 @@ unstored where it has no offset, and all messages there count as unread.`,
 	return cmd
 }
 
-// readers lists the readers of all streams, or of one virtual host, stream or super stream.
+// readers lists the consumers of all streams, or of one virtual host, stream or super stream.
 func (q *streamFlags) readers(ctx context.Context, vhost, stream string) (list []readerLag, leaderless []string, err error) {
 	path := "/api/v1/streams"
 	if vhost != "" {
@@ -139,7 +139,7 @@ func selectStreams(streams []admin.Stream, supers []admin.SuperStream, name stri
 	return shown, asked
 }
 
-// readerLags asks each stream's leader for its readers. It also returns the streams without a leader.
+// readerLags asks each stream's leader for its consumers. It also returns the streams without a leader.
 func (q *streamFlags) readerLags(ctx context.Context, streams []admin.Stream) (list []readerLag, leaderless []streamKey, err error) {
 	for _, s := range streams {
 		var references []admin.Reference

@@ -90,5 +90,8 @@ func writeFlags(b *strings.Builder, flags *pflag.FlagSet, without []string) {
 }
 
 func asSentence(short string) string {
-	return strings.ToUpper(short[:1]) + strings.TrimSuffix(short[1:], ".") + "."
+	if !strings.HasSuffix(short, ".") && !strings.HasSuffix(short, "?") {
+		short += "."
+	}
+	return strings.ToUpper(short[:1]) + short[1:]
 }

@@ -38,7 +38,7 @@ func partitionsOf(super *admin.SuperStream) (list []admin.Stream) {
 }
 
 // withUnstored names the super stream in the rows of its partitions. It adds a row wherever a
-// reader of the super stream has no offset in a partition that has messages. It skips the
+// consumer of the super stream has no offset in a partition that has messages. It skips the
 // partitions whose leader was not asked, or did not answer.
 func (q *streamFlags) withUnstored(ctx context.Context, list []readerLag, super *admin.SuperStream, answered func(*admin.Stream) bool) ([]readerLag, error) {
 	partitions := partitionsOf(super)
@@ -46,7 +46,7 @@ func (q *streamFlags) withUnstored(ctx context.Context, list []readerLag, super 
 	for _, p := range partitions {
 		stored[p.Name] = map[string]bool{}
 	}
-	var readers []admin.Reference
+	var consumers []admin.Reference
 	known := map[string]bool{}
 	for i := range list {
 		l := &list[i]
@@ -55,21 +55,21 @@ func (q *streamFlags) withUnstored(ctx context.Context, list []readerLag, super 
 		}
 		l.SuperStream, stored[l.Stream][l.Reference.Reference] = cmp.Or(l.SuperStream, super.Name), true
 		if l.State != admin.StateUnstored && !known[l.Reference.Reference] {
-			known[l.Reference.Reference], readers = true, append(readers, l.Reference)
+			known[l.Reference.Reference], consumers = true, append(consumers, l.Reference)
 		}
 	}
 	for _, p := range partitions {
 		if p.Messages == 0 && p.FiguresOf != "" || !answered(&p) {
 			continue
 		}
-		for _, reader := range readers {
-			if stored[p.Name][reader.Reference] {
+		for _, consumer := range consumers {
+			if stored[p.Name][consumer.Reference] {
 				continue
 			}
 			var r admin.Reference
-			err := q.Call(ctx, "GET", remote.StreamPath(p.VHost, p.Name)+"/tracking/"+url.PathEscape(reader.Reference)+"?unstored=true", nil, &r)
+			err := q.Call(ctx, "GET", remote.StreamPath(p.VHost, p.Name)+"/tracking/"+url.PathEscape(consumer.Reference)+"?unstored=true", nil, &r)
 			if isMissing(err) { // an older leader can't tell the age
-				r = admin.Reference{Reference: reader.Reference, ReferenceBase64: reader.ReferenceBase64, Kind: admin.KindOffset, State: admin.StateUnstored, Lag: &p.Messages}
+				r = admin.Reference{Reference: consumer.Reference, ReferenceBase64: consumer.ReferenceBase64, Kind: admin.KindOffset, State: admin.StateUnstored, Lag: &p.Messages}
 			} else if err != nil {
 				return nil, err
 			}
@@ -82,7 +82,7 @@ func (q *streamFlags) withUnstored(ctx context.Context, list []readerLag, super 
 // stateSum is the state of a row that stands for all partitions.
 const stateSum = "sum"
 
-// sumPartitions merges each reader's rows of a super stream. The sum has all unread messages, the
+// sumPartitions merges each consumer's rows of a super stream. The sum has all unread messages, the
 // age of the oldest, and the latest update.
 func sumPartitions(list []readerLag) (sums []readerLag) {
 	at := map[[3]string]int{}

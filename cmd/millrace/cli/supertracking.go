@@ -55,7 +55,7 @@ func (q *streamFlags) superReferences(ctx context.Context, super *admin.SuperStr
 	return list, nil
 }
 
-// showSuper prints a row for each reference and partition. Tables end with each reader's sum.
+// showSuper prints a row for each reference and partition. Tables end with each consumer's sum.
 func (q *streamFlags) showSuper(ctx context.Context, super *admin.SuperStream, kind string, name ...string) error {
 	list, err := q.superReferences(ctx, super, kind, name...)
 	if err != nil {
@@ -203,8 +203,8 @@ func (c *destructiveFlags) deleteAll(ctx context.Context, list []readerLag) erro
 	return nil
 }
 
-// expireSuper deletes the readers that have stored nothing in any partition for the given time.
-// A reader that is active keeps its offset in a quiet partition.
+// expireSuper deletes the consumers that have stored nothing in any partition for the given time.
+// A consumer that is active keeps its offset in a quiet partition.
 func (c *destructiveFlags) expireSuper(ctx context.Context, super *admin.SuperStream, age time.Duration, period string) error {
 	idle := func() ([]readerLag, error) {
 		list, err := c.superReferences(ctx, super, admin.KindOffset)
@@ -219,11 +219,11 @@ func (c *destructiveFlags) expireSuper(ctx context.Context, super *admin.SuperSt
 		return err
 	}
 	if !c.dry && len(list) > 0 {
-		warning := screen.Sprintf("This forgets %s of %s that stored nothing for %s.", output.Plural(len(sumPartitions(list)), "reader"), super.Name, period)
+		warning := screen.Sprintf("This forgets %s of %s that stored nothing for %s.", output.Plural(len(sumPartitions(list)), "consumer"), super.Name, period)
 		if err := c.confirm(warning, super.Name); err != nil {
 			return err
 		}
-		if list, err = idle(); err != nil { // a reader may have returned meanwhile
+		if list, err = idle(); err != nil { // a consumer may have returned meanwhile
 			return err
 		}
 		if err := c.deleteAll(ctx, list); err != nil {

@@ -25,20 +25,20 @@ import (
 )
 
 func trackingCommand(t *terminal.Terminal) *cobra.Command {
-	g := command.Group("tracking", "see and change what streams remember of readers and publishers",
+	g := command.Group("tracking", "see and change what streams remember of consumers and publishers",
 		command.Examples(
-			"millrace tracking list orders", "how far each reader is",
+			"millrace tracking list orders", "how far each consumer is",
 			"millrace tracking set orders billing first", "have it read everything again",
 			"millrace tracking set orders billing @2026-11-30T10:00:00Z", "or everything since that time",
 			"millrace tracking delete orders billing", "asks for the name first",
 			"millrace tracking expire orders --older-than 30d --dry-run", "who has not been seen for a month?"),
 		trackingList(t), trackingGet(t), trackingSet(t), trackingDelete(t), trackingExpire(t), trackingCopy(t))
-	g.Long = `Shows and changes the stored offsets of readers and the last publishing ids of
+	g.Long = `Shows and changes the stored offsets of consumers and the last publishing ids of
 publishers.
 
-A stored offset names the last message that was read, so the reader continues at
+A stored offset names the last message that was read, so the consumer continues at
 the next one. first, last, next and @TIME name the message to read next. Stop a
-reader before you move it, or it will overwrite your change with its own
+consumer before you move it, or it will overwrite your change with its own
 position.
 
 STREAM may be a super stream. The command then applies to all of its partitions.`
@@ -58,10 +58,10 @@ func trackingList(t *terminal.Terminal) *cobra.Command {
 	var q streamFlags
 	var kind string
 	cmd := &cobra.Command{
-		Use: "list STREAM", Short: "list readers and publishers", Args: command.Arguments(1, 1),
-		Long: `Lists what a stream remembers of readers and publishers.
+		Use: "list STREAM", Short: "list consumers and publishers", Args: command.Arguments(1, 1),
+		Long: `Lists what a stream remembers of consumers and publishers.
 
-LAG is how many messages a reader has not read, and BEHIND is how old the first of them is.
+LAG is how many messages a consumer has not read, and BEHIND is how old the first of them is.
 A value is pending until it is in the log. It is stale if retention has deleted unread
 messages, and ahead if it is beyond the stream's end.`,
 		Example: command.Examples(
@@ -165,7 +165,7 @@ func trackingGet(t *terminal.Terminal) *cobra.Command {
 	var kind string
 	var encoded inBase64
 	cmd := &cobra.Command{
-		Use: "get STREAM REFERENCE", Short: "show one reader or publisher", Args: command.Arguments(2, 2),
+		Use: "get STREAM REFERENCE", Short: "show one consumer or publisher", Args: command.Arguments(2, 2),
 		Example: command.Examples("millrace tracking get orders billing", "", "millrace tracking get orders billing -o json | jq .value", "for scripts"),
 	}
 	q.addFlags(cmd, t)
@@ -215,13 +215,13 @@ func trackingSet(t *terminal.Terminal) *cobra.Command {
 	var c destructiveFlags
 	var encoded inBase64
 	cmd := &cobra.Command{
-		Use: "set STREAM REFERENCE OFFSET|first|last|next|@TIME", Short: "move a reader", Args: command.Arguments(3, 3),
+		Use: "set STREAM REFERENCE OFFSET|first|last|next|@TIME", Short: "move a consumer", Args: command.Arguments(3, 3),
 		Long: `Stores an offset under a reference, and answers once a majority has it on disk.
 
 The command stores a number as it is: the message there counts as read. first, last (the
 first message of the last chunk), next and @TIME name the message to be read next, so the
 offset before it is stored. There is none before offset 0, so the command then removes the
-stored offset, and the reader must start at first when it finds none. If the reference has
+stored offset, and the consumer must start at first when it finds none. If the reference has
 an offset already, you must type its name, or give --yes.`,
 		Example: command.Examples(
 			"millrace tracking set orders billing 12000", "goes on at 12001",
@@ -255,13 +255,13 @@ an offset already, you must type its name, or give --yes.`,
 	return cmd
 }
 
-// noteEnds warns of a position at either end of a stream that a reader will not continue from.
+// noteEnds warns of a position at either end of a stream that a consumer will not continue from.
 func (c *destructiveFlags) noteEnds(ctx context.Context, stream, path string, to admin.SetOffset) error {
 	if to.Offset != nil {
 		var s admin.Stream
 		err := c.Call(ctx, "GET", remote.StreamPath(c.vhost, stream), nil, &s)
 		if s.FiguresOf != "" && *to.Offset >= s.NextOffset {
-			fmt.Fprintf(c.Terminal.Err, "note: offset %d is beyond the end: the next message gets offset %d, so the reader will skip new messages\n", *to.Offset, s.NextOffset)
+			fmt.Fprintf(c.Terminal.Err, "note: offset %d is beyond the end: the next message gets offset %d, so the consumer will skip new messages\n", *to.Offset, s.NextOffset)
 		}
 		return err
 	}
@@ -269,7 +269,7 @@ func (c *destructiveFlags) noteEnds(ctx context.Context, stream, path string, to
 	to.DryRun = true
 	err := c.Call(ctx, "PUT", path, to, &m)
 	if err == nil && m.Value == 0 && !m.Removed && to.At != "next" { // an older node does not remove it
-		fmt.Fprintln(c.Terminal.Err, "note: the reader goes on at offset 1; to read offset 0 too, use millrace tracking delete and start the reader at first")
+		fmt.Fprintln(c.Terminal.Err, "note: the consumer goes on at offset 1; to read offset 0 too, use millrace tracking delete and start the consumer at first")
 	}
 	return err
 }
@@ -322,7 +322,7 @@ func moveWarning(m *admin.MovedOffset) string {
 	case m.Before == nil || *m.Before == m.Value && !m.Removed:
 		return ""
 	case m.Removed:
-		return screen.Sprintf("This removes the offset %s of %s, because no offset comes before 0. The reader %s.", output.Count(*m.Before), m.Reference, withoutOffset)
+		return screen.Sprintf("This removes the offset %s of %s, because no offset comes before 0. The consumer %s.", output.Count(*m.Before), m.Reference, withoutOffset)
 	}
 	warning := screen.Sprintf("This moves %s from offset %s to %s.", m.Reference, output.Count(*m.Before), output.Count(m.Value))
 	if m.Value > *m.Before {
@@ -356,7 +356,7 @@ func trackingCopy(t *terminal.Terminal) *cobra.Command {
 	var c destructiveFlags
 	var encoded inBase64
 	cmd := &cobra.Command{
-		Use: "copy STREAM FROM TO", Short: "have one reader begin where another is", Args: command.Arguments(3, 3),
+		Use: "copy STREAM FROM TO", Short: "have one consumer begin where another is", Args: command.Arguments(3, 3),
 		Example: command.Examples("millrace tracking copy orders billing billing-v2", "asks first if billing-v2 has an offset"),
 	}
 	c.addFlags(cmd, t)
@@ -382,8 +382,8 @@ func trackingDelete(t *terminal.Terminal) *cobra.Command {
 	var kind string
 	var encoded inBase64
 	cmd := &cobra.Command{
-		Use: "delete STREAM REFERENCE", Short: "forget a reader, or a publisher that is not connected", Args: command.Arguments(2, 2),
-		Long: `Deletes the offset stored under a reference. Its reader then chooses where to
+		Use: "delete STREAM REFERENCE", Short: "forget a consumer, or a publisher that is not connected", Args: command.Arguments(2, 2),
+		Long: `Deletes the offset stored under a reference. Its consumer then chooses where to
 start. With --kind writer it deletes a publisher's last publishing id, so the
 stream no longer recognises messages that the publisher resends. The publisher
 must not be connected.`,
@@ -433,7 +433,7 @@ func trackingExpire(t *terminal.Terminal) *cobra.Command {
 	var c destructiveFlags
 	var olderThan string
 	cmd := &cobra.Command{
-		Use: "expire STREAM --older-than PERIOD", Short: "forget readers that have not been seen for long", Args: command.Arguments(1, 1),
+		Use: "expire STREAM --older-than PERIOD", Short: "forget consumers that have not been seen for long", Args: command.Arguments(1, 1),
 		Example: command.Examples(
 			"millrace tracking expire orders --older-than 30d --dry-run", "see who they are",
 			"millrace tracking expire orders --older-than 30d", "asks for the stream's name first"),
@@ -460,7 +460,7 @@ func trackingExpire(t *terminal.Terminal) *cobra.Command {
 			return err
 		}
 		if !c.dry && len(list) > 0 {
-			warning := screen.Sprintf("This forgets %s of %s that stored nothing for %s.", output.Plural(len(list), "reader"), args[0], olderThan)
+			warning := screen.Sprintf("This forgets %s of %s that stored nothing for %s.", output.Plural(len(list), "consumer"), args[0], olderThan)
 			if err := c.confirm(warning, args[0]); err != nil {
 				return err
 			}

@@ -60,7 +60,7 @@ func figures(known bool, messages, userBytes uint64) (count, size output.Cell) {
 func describeCommand(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "describe NAME", Short: "show the partitions of a super stream", Args: command.Arguments(1, 1),
-		Long:    "Shows the partitions side by side. WORST LAG counts the messages after the lowest stored offset,\nor all messages if a reader has stored offsets only in other partitions.",
+		Long:    "Shows the partitions side by side. WORST LAG counts the messages after the lowest stored offset,\nor all messages if a consumer has stored offsets only in other partitions.",
 		Example: command.Examples("millrace super describe orders", "", "millrace super describe orders -o name", "the partitions' names"),
 	}
 	o := addOptions(cmd, t)
