@@ -1,4 +1,4 @@
-// Package admin answers: what can operators see and do?
+// Package admin serves the HTTP API and the metrics to operators.
 //
 // It serves the main HTTP port: /healthz and /readyz, metrics, the API under /api/v1,
 // profiles and the console. It never handles clients' messages. Package management

@@ -10,7 +10,7 @@ import (
 
 	"github.com/millrace/millrace/admin/session"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/logins"
+	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/node/config"
 )
 
@@ -30,7 +30,7 @@ type signedIn struct {
 // Sessions identifies the user of a request, by a password or by a session of the console.
 type Sessions struct {
 	*session.Store
-	guard    *logins.Guard
+	guard    *admission.Logins
 	node     string
 	readOnly bool
 }
@@ -60,7 +60,7 @@ func (s *Sessions) identify(r *Request) (user string, err error) {
 	switch user, ok = s.User(secrets); {
 	case !ok:
 		return "", errSessionEnded
-	case s.guard.Certified(logins.Origin{Port: logins.HTTP, Address: origin(r.Request)}, user) != nil:
+	case s.guard.Certified(admission.Origin{Port: admission.HTTPPort, Address: origin(r.Request)}, user) != nil:
 		return "", errLoopbackLogin
 	case s.readOnly && r.Method != http.MethodGet:
 		return "", errReadOnly
@@ -94,18 +94,18 @@ func (s *Sessions) signOut(r *Request) (any, error) {
 
 // login checks the password of a request. The stream port uses the same guard, so both
 // ports share one limit on guesses.
-func login(guard *logins.Guard, req *http.Request) (user string, err error) {
+func login(guard *admission.Logins, req *http.Request) (user string, err error) {
 	user, password, ok := req.BasicAuth()
 	if !ok {
 		return "", errNoCredentials
 	}
-	from := logins.Origin{Port: logins.HTTP, Address: origin(req)}
+	from := admission.Origin{Port: admission.HTTPPort, Address: origin(req)}
 	switch err := guard.Password(req.Context(), from, user, []byte(password)); {
-	case errors.Is(err, logins.ErrLate):
+	case errors.Is(err, admission.ErrLoginLate):
 		return "", fmt.Errorf("%w: %w", errLateLogin, err)
-	case errors.Is(err, logins.ErrLimited):
+	case errors.Is(err, admission.ErrLoginLimited):
 		return "", errLimitedLogin
-	case errors.Is(err, logins.ErrLoopbackOnly):
+	case errors.Is(err, admission.ErrLoopbackOnly):
 		return "", errLoopbackLogin
 	case err != nil:
 		return "", errBadCredentials
@@ -138,7 +138,7 @@ func origin(req *http.Request) netip.Addr {
 		return netip.IPv4Unspecified()
 	}
 	if local, ok := req.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr); ok {
-		return logins.ClientAddress(address, local.AddrPort().Addr())
+		return admission.ClientAddress(address, local.AddrPort().Addr())
 	}
 	return address
 }

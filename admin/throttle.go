@@ -10,7 +10,7 @@ import (
 // 10,000 streams takes about 20 MB.
 const answersAtOnce = 16
 
-// A throttle bounds the memory of answers that are being built. Package web bounds the
+// A throttle bounds the memory of answers that are being built. admission.HTTPGuard bounds the
 // answers that clients have not read yet.
 type throttle chan struct{}
 

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/broker/route"
-	"github.com/millrace/millrace/budget"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -40,7 +40,7 @@ func (instant) Attach(segstore.Spec) (*segstore.Reader, error) { return nil, seg
 // left out.
 func BenchmarkSession_publish(b *testing.B) {
 	const messages, size, window = 100, 100, 10_000
-	config := Config{Memory: budget.New(memoryMin)}.withDefaults()
+	config := Config{Memory: admission.NewBudget(memoryMin)}.withDefaults()
 	server, client := net.Pipe()
 	defer server.Close()
 	defer client.Close()

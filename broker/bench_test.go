@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -19,7 +19,7 @@ const (
 // 10,000 unconfirmed at most, through a socket, the broker, a replica alone in
 // its group and a log in memory, to their confirms.
 func BenchmarkPublish_overTheSocket(b *testing.B) {
-	h := serveReal(b, vfs.NewMem(), "data", func(c *broker.Config) { c.FrameMax = 4 << 20 })
+	h := serveReal(b, vfstest.NewMem(), "data", func(c *broker.Config) { c.FrameMax = 4 << 20 })
 	p := h.open(b)
 	p.SetDeadline(time.Time{})
 	p.create("s", "max-length-bytes", "100000000", "stream-max-segment-size-bytes", "10000000")
@@ -62,7 +62,7 @@ func BenchmarkPublish_overTheSocket(b *testing.B) {
 // BenchmarkDeliver_fromTheLog is chunks of 100 messages of 100 bytes, read from
 // the log in memory and sent through a socket.
 func BenchmarkDeliver_fromTheLog(b *testing.B) {
-	h := serveReal(b, vfs.NewMem(), "data", nil)
+	h := serveReal(b, vfstest.NewMem(), "data", nil)
 	p := h.open(b)
 	p.SetDeadline(time.Time{})
 	p.create("s")

@@ -11,14 +11,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace/millrace/broker/admission"
-	"github.com/millrace/millrace/broker/fanout"
-	"github.com/millrace/millrace/broker/quota"
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/broker/socket"
-	"github.com/millrace/millrace/broker/wait"
-	"github.com/millrace/millrace/budget"
-	"github.com/millrace/millrace/logins"
+	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/wire"
 )
@@ -30,12 +26,12 @@ type Broker struct {
 	router         *route.Router // takes the commands of this node's clients to replicas
 	server         *route.Server // carries out the commands of other nodes' clients
 	admission      *admission.Control
-	logins         *logins.Guard
-	quotas         *quota.Table
+	logins         *admission.Logins
+	quotas         *admission.Quotas
 	flow           nodeFlow
 	users          streamUsers
 	groups         *groups
-	waker          fanout.Waker
+	waker          socket.Waker
 	changes        changeQueue
 	properties     wire.Properties
 	stats          counters
@@ -62,24 +58,24 @@ var ErrClosed = errors.New("broker: closed")
 
 // New returns a broker without listeners. If peers is nil, clients can't publish to streams that
 // other nodes lead. The guard decides who may log in. The error lists every problem of the configuration.
-func New(config Config, directory Directory, replicas Replicas, peers Peers, guard *logins.Guard) (*Broker, error) {
+func New(config Config, directory Directory, replicas Replicas, peers Peers, guard *admission.Logins) (*Broker, error) {
 	if err := config.Validate(); err != nil {
 		return nil, err
 	}
 	config = config.withDefaults()
 	if config.Memory == nil {
-		config.Memory = budget.New(max(2*config.UnconfirmedBytesNode, memoryMin))
+		config.Memory = admission.NewBudget(max(2*config.UnconfirmedBytesNode, memoryMin))
 	}
 	// The other half of the memory is for partial frames and unread answers.
 	config.UnconfirmedBytesNode = min(config.UnconfirmedBytesNode, config.Memory.Max()/2)
 	b := &Broker{
 		config: config, directory: directory, logins: guard,
-		admission: admission.New(admission.Limits{
+		admission: admission.NewControl(admission.ConnectionLimits{
 			Connections: config.Connections, ConnectionsPerAddress: config.ConnectionsPerAddress,
 			NewConnectionsPerAddress: config.NewConnectionsPerAddress,
 			Unopened:                 config.Unopened, UnopenedPerAddress: config.UnopenedPerAddress,
 		}),
-		quotas:        quota.NewTable(config.NodeName, config.Connections),
+		quotas:        admission.NewQuotas(config.NodeName, config.Connections),
 		groups:        newGroups(directory, config.NodeName, config.GroupPatience),
 		changes:       changeQueue{wake: make(chan struct{}, 1)},
 		properties:    serverProperties(config),

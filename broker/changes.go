@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/millrace/millrace/broker/wait"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 

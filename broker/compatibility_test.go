@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -66,7 +66,7 @@ func TestSubscribe_answerHasItsOwnWrite(t *testing.T) {
 
 // Real replicas take references of 1 to 255 bytes, as do the nodes of earlier releases.
 func TestReferences_emptyAndTooLong(t *testing.T) {
-	n := forwardTo(t, serveReal(t, vfs.NewMem(), "data", nil), nil)
+	n := forwardTo(t, serveReal(t, vfstest.NewMem(), "data", nil), nil)
 	for stream, p := range map[string]*peer{"local": n.leader.open(t), "forwarded": n.open(t)} {
 		n.created(t, stream)
 		wantOffset := func(reference string, code wire.ResponseCode, offset uint64) {
@@ -97,7 +97,7 @@ func TestReferences_emptyAndTooLong(t *testing.T) {
 }
 
 func TestConfirm_duplicatesHaveTheirOwnFrame(t *testing.T) {
-	p := serveReal(t, vfs.NewMem(), "data", nil).open(t)
+	p := serveReal(t, vfstest.NewMem(), "data", nil).open(t)
 	p.create("s")
 	for id, row := range []struct {
 		reference string

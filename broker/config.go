@@ -7,8 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace/millrace/broker/sasl"
-	"github.com/millrace/millrace/budget"
+	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -127,7 +126,7 @@ type Config struct {
 	// Memory is what all connections of the node may hold: half received, not
 	// answered and not confirmed. Messages that are not confirmed get half of it at
 	// most. Default: twice UnconfirmedBytesNode, and 64 MiB at least.
-	Memory *budget.Budget
+	Memory *admission.Budget
 	// AnswerBytes [stream.answer_bytes] is how much may wait to be written to a
 	// connection, not counting deliveries, before the broker stops reading from it.
 	// Default 1 MiB.
@@ -177,7 +176,7 @@ func (config Config) withDefaults() Config {
 	fill(&config.Heartbeat, 60*time.Second)
 	fill(&config.HandshakeTimeout, 10*time.Second)
 	fill(&config.TLSHandshakeTimeout, 10*time.Second)
-	fill(&config.CertificateLogin, sasl.ByCommonName)
+	fill(&config.CertificateLogin, byCommonName)
 	fill(&config.FailedLoginDelay, 3*time.Second)
 	fill(&config.CloseTimeout, 10*time.Second)
 	fill(&config.PartialFrameTimeout, 120*time.Second)
@@ -275,8 +274,8 @@ func (config Config) Validate() error {
 			problems = append(problems, fmt.Errorf("%s is longer than 255 bytes: use a host name or an address", host.name))
 		}
 	}
-	if !slices.Contains(sasl.CertificateLogins, config.CertificateLogin) {
-		problems = append(problems, fmt.Errorf("tls.login_from is %q: use one of %s", config.CertificateLogin, strings.Join(sasl.CertificateLogins, ", ")))
+	if !slices.Contains(certificateLogins, config.CertificateLogin) {
+		problems = append(problems, fmt.Errorf("tls.login_from is %q: use one of %s", config.CertificateLogin, strings.Join(certificateLogins, ", ")))
 	}
 	return errors.Join(problems...)
 }

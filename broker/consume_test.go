@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -297,7 +298,7 @@ func TestDeliver_everythingOnceAndInOrder(t *testing.T) {
 	for _, fs := range []struct {
 		name string
 		fs   vfs.FS
-	}{{"memory", vfs.NewMem()}, {"files", vfs.OS{}}} {
+	}{{"memory", vfstest.NewMem()}, {"files", vfs.OS{}}} {
 		t.Run(fs.name, func(t *testing.T) {
 			h := serveOn(t, fs.fs, t.TempDir(), nil)
 			p := h.open(t)

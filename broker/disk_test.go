@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/segstore/segfile"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -16,16 +16,16 @@ import (
 // sync before it did; the publisher hears of a new leader and sends again. Another
 // stream on the same disk, of the same connection, notices nothing.
 func TestDisk_oneFailureIsOneStreams(t *testing.T) {
-	for name, rule := range map[string]vfs.Rule{
-		"sync, bytes stay":    {Ops: vfs.OpSync, Fault: vfs.Fault{Err: syscall.EIO}},
-		"sync, bytes at risk": {Ops: vfs.OpSync, Fault: vfs.Fault{Err: syscall.EIO, Sync: vfs.BytesLostAtCrash}},
-		"sync, bytes dropped": {Ops: vfs.OpSync, Fault: vfs.Fault{Err: syscall.EIO, Sync: vfs.BytesDropped}},
-		"full":                {Ops: vfs.OpWrite, Fault: vfs.Fault{Err: syscall.ENOSPC}},
-		"full, a part fits":   {Ops: vfs.OpWrite, Fault: vfs.Fault{Err: syscall.ENOSPC, Short: 30}},
+	for name, rule := range map[string]vfstest.Rule{
+		"sync, bytes stay":    {Ops: vfstest.OpSync, Fault: vfstest.Fault{Err: syscall.EIO}},
+		"sync, bytes at risk": {Ops: vfstest.OpSync, Fault: vfstest.Fault{Err: syscall.EIO, Sync: vfstest.BytesLostAtCrash}},
+		"sync, bytes dropped": {Ops: vfstest.OpSync, Fault: vfstest.Fault{Err: syscall.EIO, Sync: vfstest.BytesDropped}},
+		"full":                {Ops: vfstest.OpWrite, Fault: vfstest.Fault{Err: syscall.ENOSPC}},
+		"full, a part fits":   {Ops: vfstest.OpWrite, Fault: vfstest.Fault{Err: syscall.ENOSPC, Short: 30}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			disk := vfs.NewMem()
-			faulty := vfs.NewFaulty(disk)
+			disk := vfstest.NewMem()
+			faulty := vfstest.NewFaulty(disk)
 			node := newRealNode(t, faulty, "data")
 			h := startBroker(t, node, node, nil)
 			bad, good := h.open(t), h.open(t)

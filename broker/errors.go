@@ -3,11 +3,9 @@ package broker
 import (
 	"errors"
 
-	"github.com/millrace/millrace/broker/quota"
 	"github.com/millrace/millrace/broker/route"
-	"github.com/millrace/millrace/broker/sasl"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/logins"
+	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/wire"
@@ -39,11 +37,11 @@ var codes = []struct {
 	err  error
 	code wire.ResponseCode
 }{
-	{sasl.ErrMechanism, wire.CodeSaslMechanismNotSupported},
-	{sasl.ErrMalformed, wire.CodeSaslError},
-	{logins.ErrWrong, wire.CodeAuthenticationFailure},
-	{logins.ErrLimited, wire.CodeAuthenticationFailure},
-	{logins.ErrLoopbackOnly, wire.CodeLoopbackOnly},
+	{errSASLMechanism, wire.CodeSaslMechanismNotSupported},
+	{errSASLMalformed, wire.CodeSaslError},
+	{admission.ErrWrongLogin, wire.CodeAuthenticationFailure},
+	{admission.ErrLoginLimited, wire.CodeAuthenticationFailure},
+	{admission.ErrLoopbackOnly, wire.CodeLoopbackOnly},
 	{errVHostAccess, wire.CodeVirtualHostAccessFailure},
 	{errAccess, wire.CodeAccessRefused},
 
@@ -67,8 +65,8 @@ var codes = []struct {
 	{errPartitions, wire.CodePreconditionFailed},
 	{errNameMissing, wire.CodePreconditionFailed},
 	{errArguments, wire.CodePreconditionFailed},
-	{quota.ErrStreams, wire.CodePreconditionFailed},
-	{quota.ErrExceeded, wire.CodePreconditionFailed},
+	{admission.ErrStreamsFull, wire.CodePreconditionFailed},
+	{admission.ErrQuota, wire.CodePreconditionFailed},
 	{route.ErrNoOffset, wire.CodeNoOffset},
 
 	{replication.ErrFenced, wire.CodePublisherDoesNotExist},

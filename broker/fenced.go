@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker/route"
-	"github.com/millrace/millrace/broker/wait"
+	"github.com/millrace/millrace/internal/wait"
 )
 
 const (

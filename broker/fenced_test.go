@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -18,7 +18,7 @@ func takeOver(older, newer *peer, stream string) {
 
 func TestFenced_comesBackAfterTheNewerPublisher(t *testing.T) {
 	t.Parallel()
-	n := forwardTo(t, serveReal(t, vfs.NewMem(), "data", nil), nil)
+	n := forwardTo(t, serveReal(t, vfstest.NewMem(), "data", nil), nil)
 	pairs := map[string][2]*peer{"local": {n.leader.open(t), n.open(t)}, "forwarded": {n.open(t), n.leader.open(t)}}
 	for stream, pair := range pairs {
 		n.created(t, stream)

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker/route"
-	"github.com/millrace/millrace/broker/wait"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
 )
 

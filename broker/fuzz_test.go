@@ -10,7 +10,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -72,7 +72,7 @@ func FuzzSession(f *testing.F) {
 
 // fuzzHouse is a broker that lives as long as the fuzzing.
 func fuzzHouse(f *testing.F) *house {
-	return serveReal(f, vfs.NewMem(), "data", func(c *broker.Config) {
+	return serveReal(f, vfstest.NewMem(), "data", func(c *broker.Config) {
 		c.FailedLoginDelay, c.CloseTimeout = time.Millisecond, 10*time.Millisecond
 	})
 }

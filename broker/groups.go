@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace/millrace/broker/wait"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 )
 
 // groups keeps this node's single active consumers in step with the catalog.

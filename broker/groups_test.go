@@ -11,7 +11,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -56,7 +56,7 @@ func (p *peer) joins(id uint8, stream string, more ...string) {
 // groupHouse has a stream "s" with the messages "0" to "2", each a chunk.
 func groupHouse(t *testing.T, change func(*broker.Config)) (*house, *peer) {
 	t.Helper()
-	h := serveReal(t, vfs.NewMem(), "data", change)
+	h := serveReal(t, vfstest.NewMem(), "data", change)
 	p := h.open(t)
 	p.create("s")
 	p.declare(0, "", "s")
@@ -129,7 +129,7 @@ func TestGroup_oneAtATime(t *testing.T) {
 // A partition moves when a member joins: the one that had it answers first, and
 // gets nothing more once it was told.
 func TestGroup_partitionMoves(t *testing.T) {
-	h := serveReal(t, vfs.NewMem(), "data", nil)
+	h := serveReal(t, vfstest.NewMem(), "data", nil)
 	p := h.open(t)
 	p.wantCode(p.ask(&wire.CreateSuperStream{
 		Correlation: p.next(), Name: "all", Partitions: wire.StringsOf("p", "s"), BindingKeys: wire.StringsOf("0", "1"),
@@ -310,7 +310,7 @@ func TestGroup_strangeAnswers(t *testing.T) {
 
 // The answer to an activation that was taken back meanwhile does not count.
 func TestGroup_takenBackWhileAsked(t *testing.T) {
-	h := serveReal(t, vfs.NewMem(), "data", nil)
+	h := serveReal(t, vfstest.NewMem(), "data", nil)
 	p := h.open(t)
 	p.wantCode(p.ask(&wire.CreateSuperStream{
 		Correlation: p.next(), Name: "all", Partitions: wire.StringsOf("p", "s"), BindingKeys: wire.StringsOf("0", "1"),

@@ -10,9 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace/millrace/broker/quota"
-	"github.com/millrace/millrace/broker/sasl"
-	"github.com/millrace/millrace/logins"
+	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -59,7 +57,7 @@ func serverProperties(config Config) wire.Properties {
 func (h *handshake) saslHandshake(q *wire.SaslHandshake) error {
 	h.state = authenticating
 	h.session.out.answer(&wire.SaslHandshakeResponse{
-		Correlation: q.Correlation, Code: wire.CodeOK, Mechanisms: wire.StringsOf(sasl.Mechanisms(h.session.conn.Secure())...),
+		Correlation: q.Correlation, Code: wire.CodeOK, Mechanisms: wire.StringsOf(saslMechanisms(h.session.conn.Secure())...),
 	})
 	return nil
 }
@@ -69,17 +67,17 @@ func (h *handshake) saslAuthenticate(q *wire.SaslAuthenticate) error {
 	s, arrived := h.session, time.Now()
 	renewal := h.state == open
 	if renewal && q.Mechanism != h.mechanism {
-		return h.refuseLater(q, wire.CodeSaslCannotChangeMechanism, sasl.ErrMechanism, arrived)
+		return h.refuseLater(q, wire.CodeSaslCannotChangeMechanism, errSASLMechanism, arrived)
 	}
 	user, err := h.logIn(q)
 	if !renewal {
 		s.frames.Until = s.frames.Until.Add(time.Since(arrived)) // the check does not count against the client
 	}
 	switch {
-	case errors.Is(err, sasl.ErrMechanism), errors.Is(err, sasl.ErrMalformed), errors.Is(err, logins.ErrLoopbackOnly):
+	case errors.Is(err, errSASLMechanism), errors.Is(err, errSASLMalformed), errors.Is(err, admission.ErrLoopbackOnly):
 		s.refuse(q, err)
 		return answered{err}
-	case errors.Is(err, logins.ErrLate):
+	case errors.Is(err, admission.ErrLoginLate):
 		return err // an answer would say that the password is wrong
 	case err != nil:
 		s.broker.stats.failedLogins.Add(1)
@@ -103,9 +101,9 @@ func (h *handshake) saslAuthenticate(q *wire.SaslAuthenticate) error {
 // logIn checks the client's password or certificate, and returns its user.
 func (h *handshake) logIn(q *wire.SaslAuthenticate) (string, error) {
 	b, conn := h.session.broker, h.session.conn
-	origin := logins.Origin{Port: logins.Stream, Address: logins.ClientAddress(conn.Peer.Addr(), conn.Local.Addr())}
-	if q.Mechanism != sasl.External || !conn.Secure() {
-		user, password, err := sasl.Parse(q.Mechanism, q.Data)
+	origin := admission.Origin{Port: admission.StreamPort, Address: admission.ClientAddress(conn.Peer.Addr(), conn.Local.Addr())}
+	if q.Mechanism != saslExternal || !conn.Secure() {
+		user, password, err := parseSASL(q.Mechanism, q.Data)
 		if err != nil {
 			return "", err
 		}
@@ -113,7 +111,7 @@ func (h *handshake) logIn(q *wire.SaslAuthenticate) (string, error) {
 	}
 	var names []string
 	if chains := conn.TLS().VerifiedChains; len(chains) > 0 { // verified against tls.client_ca
-		names = sasl.CertifiedUsers(chains[0][0], b.config.CertificateLogin)
+		names = certifiedUsers(chains[0][0], b.config.CertificateLogin)
 	}
 	if len(names) == 0 {
 		return "", errNoCertificate
@@ -154,7 +152,7 @@ func (h *handshake) open(q *wire.Open) (err error) {
 	if !s.access.mayEnter(vhost) {
 		return h.refuseLater(q, wire.CodeVirtualHostAccessFailure, fmt.Errorf("%w: user %q, virtual host %q", errVHostAccess, user, vhost), arrived)
 	}
-	remote := func() quota.Counts { return b.router.RemoteCounts(&s.waiter, user, vhost) }
+	remote := func() admission.QuotaCounts { return b.router.RemoteCounts(&s.waiter, user, vhost) }
 	if s.quota, err = b.quotas.Connect(b.directory.View(), user, vhost, remote); err != nil {
 		s.refuse(q, err)
 		return answered{err}

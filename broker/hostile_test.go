@@ -14,6 +14,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -144,7 +145,7 @@ func TestHostile_correlationIdsAreEchoed(t *testing.T) {
 }
 
 func TestHostile_publishingIdsDoNotWrap(t *testing.T) {
-	h := serveReal(t, vfs.NewMem(), "data", nil)
+	h := serveReal(t, vfstest.NewMem(), "data", nil)
 	p := h.open(t)
 	p.create("s")
 	p.declare(0, "ref", "s")
@@ -296,7 +297,7 @@ func TestHostile_failedLoginsHoldNobodyUp(t *testing.T) {
 }
 
 func TestHostile_deleteUnderLoad(t *testing.T) {
-	h := serveReal(t, vfs.NewMem(), "data", nil)
+	h := serveReal(t, vfstest.NewMem(), "data", nil)
 	admin := h.open(t)
 	admin.create("s")
 	const clients = 30
@@ -343,7 +344,7 @@ func TestHostile_deleteUnderLoad(t *testing.T) {
 }
 
 func TestHostile_manyReferences(t *testing.T) {
-	h := serveReal(t, vfs.NewMem(), "data", nil)
+	h := serveReal(t, vfstest.NewMem(), "data", nil)
 	p := h.open(t)
 	p.create("s")
 	var frames []byte

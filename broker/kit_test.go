@@ -13,9 +13,10 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/logins"
+	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -32,7 +33,7 @@ type house struct {
 
 func serve(t testing.TB, change func(*broker.Config)) *house {
 	t.Helper()
-	return serveOn(t, vfs.NewMem(), "data", change)
+	return serveOn(t, vfstest.NewMem(), "data", change)
 }
 
 func serveOn(t testing.TB, fs vfs.FS, dir string, change func(*broker.Config)) *house {
@@ -77,11 +78,11 @@ func startPeer(
 }
 
 // guardOf has users prove themselves by the passwords that addUser gave them.
-func guardOf(config broker.Config, directory broker.Directory) *logins.Guard {
+func guardOf(config broker.Config, directory broker.Directory) *admission.Logins {
 	if config.LoopbackUsers == nil {
 		config.LoopbackUsers = broker.Defaults().LoopbackUsers
 	}
-	return logins.New(logins.Config{
+	return admission.NewLogins(admission.LoginConfig{
 		WrongMax: cmp.Or(config.FailedLogins, broker.Defaults().FailedLogins), LoopbackUsers: config.LoopbackUsers, Patience: patience,
 		Stored: func(user string) (string, bool) {
 			u, ok := directory.View().User(user)

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker/socket"
-	"github.com/millrace/millrace/logins"
+	"github.com/millrace/millrace/internal/admission"
 )
 
 // logEnd logs why a connection ended, unless it ended normally.
@@ -29,7 +29,7 @@ func (b *Broker) logEnd(s *session, err error) {
 		b.warn(s.conn.Peer, err, "guess", guessProtocol(s.frames.First[:]))
 	case errors.As(err, &broken), errors.Is(err, socket.ErrBlocked), errors.Is(err, socket.ErrKeyUpdates):
 		b.warn(s.conn.Peer, err, "connection", s.name)
-	case errors.Is(err, logins.ErrWrong), errors.Is(err, logins.ErrLimited), errors.Is(err, logins.ErrLoopbackOnly), errors.Is(err, logins.ErrLate):
+	case errors.Is(err, admission.ErrWrongLogin), errors.Is(err, admission.ErrLoginLimited), errors.Is(err, admission.ErrLoopbackOnly), errors.Is(err, admission.ErrLoginLate):
 		// the guard has logged it
 	case errors.As(err, new(delayedRefusal)):
 		b.warn(s.conn.Peer, err)

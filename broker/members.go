@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker/route"
-	"github.com/millrace/millrace/broker/wait"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/wire"
 )

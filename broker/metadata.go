@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/millrace/millrace/broker/wait"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/wire"
 )
 

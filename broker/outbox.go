@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker/socket"
-	"github.com/millrace/millrace/broker/wait"
-	"github.com/millrace/millrace/budget"
+	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/wire"
 )
@@ -22,10 +22,10 @@ type outbox struct {
 	held     []byte
 	// ready lists the subscriptions whose phase is queued, each once, in order of arrival.
 	ready     []*subscription
-	heartbeat time.Duration   // between two checks whether a heartbeat is due; 0 for never
-	finishing bool            // the writer ends once the outbox is empty
-	dead      bool            // nothing more will be written
-	account   *budget.Account // is charged for answers
+	heartbeat time.Duration      // between two checks whether a heartbeat is due; 0 for never
+	finishing bool               // the writer ends once the outbox is empty
+	dead      bool               // nothing more will be written
+	account   *admission.Account // is charged for answers
 
 	wake  chan struct{} // gets a token when the writer has work
 	space chan struct{} // gets a token when the writer has taken the answers
@@ -43,7 +43,7 @@ func (o *outbox) init() {
 	o.space = make(chan struct{}, 1)
 }
 
-func (o *outbox) setAccount(account *budget.Account) {
+func (o *outbox) setAccount(account *admission.Account) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.account = account
@@ -59,7 +59,7 @@ func (o *outbox) answerRaw(encode func([]byte) []byte) {
 	o.mu.Lock()
 	if !o.dead {
 		o.answers = encode(o.answers)
-		o.account.Hold(budget.Queued, len(o.answers))
+		o.account.Hold(admission.Queued, len(o.answers))
 	}
 	o.mu.Unlock()
 	wait.Signal(o.wake)
@@ -139,7 +139,7 @@ func (o *outbox) discard() {
 	o.dead = true
 	lost := o.outcomes
 	o.outcomes, o.answers = nil, nil
-	o.account.Hold(budget.Queued, 0)
+	o.account.Hold(admission.Queued, 0)
 	o.mu.Unlock()
 	for _, outcome := range lost {
 		outcome.publisher.session.flow.release(outcome.batch)
@@ -182,7 +182,7 @@ func (o *outbox) take(w *writer) writerState {
 		w.socket.Buf = socket.TakeOutput()
 	}
 	w.outcomes, o.outcomes = o.outcomes, w.outcomes[:0]
-	o.account.Hold(budget.Queued, 0) // flush counts them from now on
+	o.account.Hold(admission.Queued, 0) // flush counts them from now on
 	o.mu.Unlock()
 	wait.Signal(o.space)
 	return state

@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/broker/route"
-	"github.com/millrace/millrace/broker/wait"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
 )

@@ -8,7 +8,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -192,7 +192,7 @@ func TestRights_storeOffset(t *testing.T) {
 // TestRights_changeWhileSomethingIsMade: a right that is taken away between the
 // look at it and the moment at which a subscription is there takes that away too.
 func TestRights_changeWhileSomethingIsMade(t *testing.T) {
-	node := newFakeNode(t, vfs.NewMem(), "data")
+	node := newFakeNode(t, vfstest.NewMem(), "data")
 	lost := &losing{Replicas: node}
 	h := startBroker(t, node, lost, nil)
 	h.fakeNode = node

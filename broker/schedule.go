@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/broker/route"
-	"github.com/millrace/millrace/broker/wait"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/wire"
 )

@@ -9,13 +9,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace/millrace/broker/admission"
-	"github.com/millrace/millrace/broker/quota"
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/broker/socket"
-	"github.com/millrace/millrace/broker/wait"
-	"github.com/millrace/millrace/budget"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
@@ -31,8 +29,8 @@ type session struct {
 	conn    *socket.Conn
 	frames  *socket.Reader
 	ticket  *admission.Ticket
-	account *budget.Account   // the connection's share of the node's memory; set by run
-	quota   *quota.Connection // nil before Open
+	account *admission.Account  // the connection's share of the node's memory; set by run
+	quota   *admission.QuotaUse // nil before Open
 
 	// A busy connection repeats one command, so handle keeps dispatch[lastKey].
 	lastKey   wire.Key
@@ -230,7 +228,7 @@ func (s *session) respond(to wire.Key, correlation uint32, code wire.ResponseCod
 func (s *session) refuse(request wire.Command, err error) {
 	code := codeOf(err)
 	s.broker.stats.count(code)
-	if errors.Is(err, quota.ErrExceeded) || errors.Is(err, quota.ErrStreams) || errors.Is(err, catalog.ErrLimit) {
+	if errors.Is(err, admission.ErrQuota) || errors.Is(err, admission.ErrStreamsFull) || errors.Is(err, catalog.ErrLimit) {
 		s.broker.warn(s.conn.Peer, err, "connection", s.name)
 	}
 	if answer := wire.Refusal(request, code); answer != nil {

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/millrace/millrace/broker/quota"
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
 )
@@ -37,7 +37,7 @@ func (s *session) createStream(given string, properties wire.Properties) error {
 	if err != nil {
 		return err
 	}
-	if err := quota.CheckStreams(s.broker.directory.View(), s.access.vhost, name, 1, s.config.Streams); err != nil {
+	if err := admission.CheckStreams(s.broker.directory.View(), s.access.vhost, name, 1, s.config.Streams); err != nil {
 		return err
 	}
 	ctx, cancel := s.requestContext()

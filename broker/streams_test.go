@@ -8,7 +8,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/replication"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -123,7 +123,7 @@ func TestDelete_tellsEachConnectionOnceForEachStream(t *testing.T) {
 		serve func() *house
 	}{
 		{"fake", func() *house { return serve(t, nil) }},
-		{"real", func() *house { return serveReal(t, vfs.NewMem(), "data", nil) }},
+		{"real", func() *house { return serveReal(t, vfstest.NewMem(), "data", nil) }},
 	} {
 		t.Run(kind.name, func(t *testing.T) {
 			h := kind.serve()
@@ -265,7 +265,7 @@ func TestStreamStats(t *testing.T) {
 		serve func() *house
 	}{
 		{"fake", func() *house { return serve(t, nil) }},
-		{"real", func() *house { return serveReal(t, vfs.NewMem(), "data", nil) }},
+		{"real", func() *house { return serveReal(t, vfstest.NewMem(), "data", nil) }},
 	} {
 		t.Run(kind.name, func(t *testing.T) {
 			h := kind.serve()

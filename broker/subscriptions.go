@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker/route"
-	"github.com/millrace/millrace/broker/wait"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
@@ -33,7 +33,7 @@ type subscription struct {
 	credit int
 	closed bool
 	// caughtUp means that the reader has passed the commit, so the next advance will queue it.
-	// Credit must not queue it sooner, or busy readers would bypass package fanout.
+	// Credit must not queue it sooner, or busy readers would bypass socket.Waker.
 	caughtUp bool
 	// unanswered is true until the writer has taken the answer to Subscribe. Some clients fail if
 	// the first Deliver arrives in the same write.

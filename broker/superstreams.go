@@ -4,8 +4,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/millrace/millrace/broker/quota"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
 )
@@ -84,7 +84,7 @@ func (s *session) checkSuperStream(q *wire.CreateSuperStream) (CreateSuperStream
 	if err != nil || q.Arguments.Len() > argumentsMax {
 		return request, fmt.Errorf("create super stream %q: arguments: %v", request.Name, err)
 	}
-	return request, quota.CheckSuperStream(s.broker.directory.View(), request.VHost, request.Name, request.Partitions, s.config.Streams)
+	return request, admission.CheckSuperStream(s.broker.directory.View(), request.VHost, request.Name, request.Partitions, s.config.Streams)
 }
 
 // deleteSuperStream deletes a super stream. As in delete, the answer precedes the MetadataUpdates.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -89,7 +89,7 @@ func (localPipe) LocalAddr() net.Addr  { return &net.TCPAddr{IP: net.IPv4(127, 0
 // anything happens.
 func inVirtualTime(t *testing.T, change func(*broker.Config), test func(t *testing.T, h *house, dial func() *peer)) {
 	synctest.Test(t, func(t *testing.T) {
-		node := newFakeNode(t, vfs.NewMem(), "data")
+		node := newFakeNode(t, vfstest.NewMem(), "data")
 		config := broker.Config{NodeName: nodeName}
 		if change != nil {
 			change(&config)

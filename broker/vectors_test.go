@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -142,7 +142,7 @@ func shape(t testing.TB, command wire.Command) string {
 }
 
 func TestVectors_replayed(t *testing.T) {
-	h := serveReal(t, vfs.NewMem(), "data", nil)
+	h := serveReal(t, vfstest.NewMem(), "data", nil)
 	replayed := map[string]bool{}
 	replay := func(p *peer, files ...string) {
 		t.Helper()

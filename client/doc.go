@@ -1,5 +1,4 @@
-// Package client answers: how do our own tools talk to any broker of this
-// protocol?
+// Package client is a Go client for Millrace and for other brokers of the stream protocol.
 //
 // It is the client of the command line, the benchmark and the tests. It has two layers:
 //

@@ -1,4 +1,4 @@
-// Package cluster answers: how does the rest of a node read and change the metadata?
+// Package cluster lets the rest of a node read and change the metadata.
 //
 // The metadata lists streams, replicas, leaders, users and nodes. No message and no stored offset
 // passes through it. Cluster starts the parts below, and turns calls into catalog commands. Each

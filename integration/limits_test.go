@@ -11,7 +11,7 @@ import (
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
-	"github.com/millrace/millrace/usertext"
+	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -207,7 +207,7 @@ func triedBy(folder, test string) func(*limit) {
 }
 
 var limitsShownElsewhere = map[string]func(*limit){
-	"connections of all HTTP ports":                                triedBy("node/web", "TestGuard_letsNewConnectionsIn"),
+	"connections of all HTTP ports":                                triedBy("internal/admission", "TestGuard_letsNewConnectionsIn"),
 	"attempts of an export that retention overtakes":               triedBy("integration/backups", "TestExport_givesUpAfterFiveAttempts"),
 	"references of a stream in a backup through another node":      triedBy("integration/backups", "TestSafety_referencesBeyondOneAnswer"),
 	"definitions file":                                             triedBy("integration", "TestDefinitions_files"),
@@ -221,11 +221,11 @@ var limitsShownElsewhere = map[string]func(*limit){
 	"nesting of those values":                                      triedBy("wire/amqp", "TestDecode_limits"),
 	"memory of a node":                                             triedBy("node", "TestMemoryAlarm_endsLowerThanItBegins"),
 	"name of a rack":                                               triedBy("node/config", "TestPlacementSettings"),
-	"connections of an address":                                    triedBy("broker/admission", "TestAdmission_refusalsNameTheSetting"),
-	"new connections of an address in a second":                    triedBy("broker/admission", "TestAdmission_refusalsNameTheSetting"),
-	"connections that log in at once":                              triedBy("broker/admission", "TestAdmission_aCrowdWaitsForPlaces"),
-	"connections of an address that log in at once":                triedBy("broker/admission", "TestAdmission_silenceMakesRoom"),
-	"wrong passwords of a user from an address in a minute":        triedBy("logins", "TestGuard_refusesAPairUntilItsMinuteIsOver"),
+	"connections of an address":                                    triedBy("internal/admission", "TestAdmission_refusalsNameTheSetting"),
+	"new connections of an address in a second":                    triedBy("internal/admission", "TestAdmission_refusalsNameTheSetting"),
+	"connections that log in at once":                              triedBy("internal/admission", "TestAdmission_aCrowdWaitsForPlaces"),
+	"connections of an address that log in at once":                triedBy("internal/admission", "TestAdmission_silenceMakesRoom"),
+	"wrong passwords of a user from an address in a minute":        triedBy("internal/admission", "TestGuard_refusesAPairUntilItsMinuteIsOver"),
 	"messages in the first chunk after a quiet second":             triedBy("integration", "TestChunks_startSmallAndGrow"),
 	"chunks that a subscription is owed":                           triedBy("broker", "TestCredit_isCapped"),
 	"unconfirmed bytes of a connection":                            triedBy("broker", "TestPublish_unconfirmedBytesStopTheReading"),

@@ -1,4 +1,4 @@
-// Package node answers: which parts make a running node, and in which order do they start?
+// Package node builds a running node from its parts, and starts and stops them in order.
 //
 // It is the only package that knows all the others. It connects them, divides memory and
 // files among them, and reacts to a low or failed disk. Package hosting decides which

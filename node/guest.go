@@ -16,8 +16,8 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/cluster/password"
+	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/node/config"
-	"github.com/millrace/millrace/usertext"
 )
 
 // guest is the name and the password of a new cluster's user, unless the settings give another

@@ -8,9 +8,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/millrace/millrace/budget"
+	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/node/config"
-	"github.com/millrace/millrace/node/web"
 )
 
 func TestServeHTTP_boundsHeaders(t *testing.T) {
@@ -19,12 +18,12 @@ func TestServeHTTP_boundsHeaders(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := newNode(config.Dev(), "test", hclog.NewNullLogger())
-	n.http.serve(web.NewGuard(16, budget.New(1<<20)), http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), []net.Listener{l})
+	n.http.serve(admission.NewHTTPGuard(16, admission.NewBudget(1<<20)), http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), []net.Listener{l})
 	t.Cleanup(func() {
 		n.http.servers[0].Close()
 		n.tasks.wait()
 	})
-	for bytes, want := range map[int]int{web.HeaderBytesMax / 2: http.StatusOK, web.HeaderBytesMax + 8<<10: http.StatusRequestHeaderFieldsTooLarge} {
+	for bytes, want := range map[int]int{admission.HeaderBytesMax / 2: http.StatusOK, admission.HeaderBytesMax + 8<<10: http.StatusRequestHeaderFieldsTooLarge} {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+l.Addr().String(), nil)
 		if err != nil {
 			t.Fatal(err)

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/node/web"
+	"github.com/millrace/millrace/internal/admission"
 )
 
 // httpServers serves the HTTP ports.
@@ -35,7 +35,7 @@ func (n *Node) serveHealth(context.Context) error {
 }
 
 // serve sets no time limit for answers, because a profile or a verification may take long.
-func (h *httpServers) serve(guard *web.Guard, handler http.Handler, listeners []net.Listener) {
+func (h *httpServers) serve(guard *admission.HTTPGuard, handler http.Handler, listeners []net.Listener) {
 	server := guard.Server(handler, h.log.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}))
 	h.servers = append(h.servers, server)
 	h.tasks.serve("HTTP", listeners, http.ErrServerClosed, server.Serve)

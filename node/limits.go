@@ -8,17 +8,16 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"github.com/millrace/millrace/budget"
+	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/node/machine"
-	"github.com/millrace/millrace/node/web"
 )
 
 // limits divides the machine's memory and files among the node's parts.
 type limits struct {
 	// clients bounds the memory of all stream and HTTP connections.
-	clients *budget.Budget
+	clients *admission.Budget
 	// http bounds the number of HTTP connections.
-	http *web.Guard
+	http *admission.HTTPGuard
 	// cache is how many bytes of messages are kept for readers; 0: the store's default.
 	cache int64
 	// segments is how many segment files are open at a time; 0: the store's default.
@@ -67,7 +66,7 @@ func (n *Node) setLimits(context.Context) error {
 	if n.memory.limit > 0 {
 		forClients = min(forClients, max(n.memory.limit/clientsPart, clientsMemoryMin))
 	}
-	n.limits.clients = budget.New(forClients)
+	n.limits.clients = admission.NewBudget(forClients)
 	n.log.Info("memory", "limit", humanize.IBytes(uint64(n.memory.limit)), "from", found.From, "for_connections", humanize.IBytes(uint64(forClients)))
 	n.shareFiles(machine.Files())
 	return nil
@@ -85,7 +84,7 @@ const (
 // shareFiles bounds connections so that they never take the files that logs need.
 func (n *Node) shareFiles(all int64) {
 	operators := n.config.HTTPConnections
-	defer func() { n.limits.http = web.NewGuard(operators, n.limits.clients) }()
+	defer func() { n.limits.http = admission.NewHTTPGuard(operators, n.limits.clients) }()
 	if all == 0 {
 		return
 	}

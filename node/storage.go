@@ -24,7 +24,6 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/reclaim"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/tracking"
 )
@@ -40,7 +39,7 @@ type storage struct {
 	metadata *deferredCluster
 	giveUp   func(*broker.Broker) // called when the disk has failed for good
 
-	files      *reclaim.FS
+	files      *vfs.Reclaimer
 	store      *segstore.Store
 	beganEmpty bool // the data directory held no node at the start
 	replicas   *replication.Node
@@ -75,7 +74,7 @@ var duplicates = map[string]replication.Duplicates{
 func (s *storage) open(ctx context.Context, limits *limits, transport *transport, clocks *clocks) error {
 	c := s.config
 	// Deleted files must be freed well before the disk counts as low.
-	s.files = reclaim.New(c.DataDir, limits.deleted, func(capacity uint64) uint64 { return c.Disk.Limits(capacity).Low + reclaimMarginBytes })
+	s.files = vfs.NewReclaimer(c.DataDir, limits.deleted, func(capacity uint64) uint64 { return c.Disk.Limits(capacity).Low + reclaimMarginBytes })
 	store, err := segstore.NewStore(segstore.Options{
 		Dir: c.DataDir, FS: s.times.FS(s.files), CacheBytes: limits.cache, HandlesMax: limits.segments, Damaged: s.damaged, Mended: s.fileRestored,
 	})

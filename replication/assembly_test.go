@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/replication/protocol"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 func TestAssembly_chunkSizeFollowsTheLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t, vfs.NewMem(), "data")
+		f := newFixture(t, vfstest.NewMem(), "data")
 		f.lead(1)
 		p := f.declare("")
 		for _, step := range []struct {
@@ -43,11 +43,11 @@ func TestAssembly_chunkSizeFollowsTheLoad(t *testing.T) {
 // Messages that follow a sync closely share a chunk, which a timer appends when the flow ends.
 func TestAssembly_spacesTheSyncsOfASteadyFlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		release, faulty := make(chan struct{}), vfs.NewFaulty(vfs.NewMem())
+		release, faulty := make(chan struct{}), vfstest.NewFaulty(vfstest.NewMem())
 		f := newFixture(t, faulty, "data")
 		f.lead(1)
 		p, sink, before := f.declare(""), newCollector(), f.replica.Stats().Chunks
-		faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: "*.seg", Times: 1, Fault: vfs.Fault{Hang: release}})
+		faulty.Add(vfstest.Rule{Ops: vfstest.OpSync, Path: "*.seg", Times: 1, Fault: vfstest.Fault{Hang: release}})
 		messages := numbered(1, 100, 0)
 		for i, m := range messages {
 			f.replica.Publish(batchOf(p, sink, m))
@@ -66,7 +66,7 @@ func TestAssembly_spacesTheSyncsOfASteadyFlow(t *testing.T) {
 
 func TestAssembly_neverDelaysAPublisherThatAwaitsEachConfirm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t, vfs.NewMem(), "data")
+		f := newFixture(t, vfstest.NewMem(), "data")
 		f.lead(1)
 		p, began := f.declare(""), time.Now()
 		for _, m := range numbered(1, 100, 0) {

@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -56,11 +56,11 @@ func (w wire) Send(to protocol.NodeID, f *Frame) {
 // newCluster starts three nodes; nobody leads.
 func newCluster(t testing.TB, change ...func(*fixture)) *cluster {
 	t.Helper()
-	return newClusterOn(t, map[protocol.NodeID]*vfs.Mem{"n1": vfs.NewMem(), "n2": vfs.NewMem(), "n3": vfs.NewMem()}, change...)
+	return newClusterOn(t, map[protocol.NodeID]*vfstest.Mem{"n1": vfstest.NewMem(), "n2": vfstest.NewMem(), "n3": vfstest.NewMem()}, change...)
 }
 
 // newClusterOn has the nodes on disks of the test's choice.
-func newClusterOn(t testing.TB, disks map[protocol.NodeID]*vfs.Mem, change ...func(*fixture)) *cluster {
+func newClusterOn(t testing.TB, disks map[protocol.NodeID]*vfstest.Mem, change ...func(*fixture)) *cluster {
 	t.Helper()
 	c := &cluster{t: t, nodes: map[protocol.NodeID]*fixture{}, cut: map[protocol.NodeID]bool{}, proposals: make(chan protocol.Proposal, 1000)}
 	c.config.Version = 1
@@ -404,7 +404,7 @@ func TestCluster_creditGoesBack(t *testing.T) {
 
 // A new leader stores the offsets that only another replica's report held (F5).
 func TestAssign_inheritsPendingOffsets(t *testing.T) {
-	f := newFixture(t, vfs.NewMem(), "/data")
+	f := newFixture(t, vfstest.NewMem(), "/data")
 	f.lead(1)
 	d := protocol.SelectLeader(2, []protocol.Report{f.fence(2)}, alone)
 	reported := tracking.EncodeUpdates(nil, []tracking.Update{{Ref: "c", Offset: 3, Epoch: 1, Version: 7}}, 1000)

@@ -6,7 +6,7 @@ import (
 
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -23,7 +23,7 @@ func busyTracking(f *fixture) {
 // A node compacts sealed segments while the replicas run, and the stored offsets survive a
 // restart.
 func TestCompaction_inTurns(t *testing.T) {
-	f := newFixture(t, vfs.NewMem(), "/data", busyTracking)
+	f := newFixture(t, vfstest.NewMem(), "/data", busyTracking)
 	f.lead(1)
 	p := f.declare("p")
 	var messages []message
@@ -63,7 +63,7 @@ func TestCompaction_inTurns(t *testing.T) {
 // Closing abandons a running compaction and removes its files.
 func TestCompaction_closes(t *testing.T) {
 	for range 4 {
-		f := newFixture(t, vfs.NewMem(), "/data", busyTracking, func(f *fixture) { f.config.CompactBytesPerSecond = 20_000 })
+		f := newFixture(t, vfstest.NewMem(), "/data", busyTracking, func(f *fixture) { f.config.CompactBytesPerSecond = 20_000 })
 		f.lead(1)
 		f.publish(f.declare("p"), message{id: 1, body: "m"})
 		stores := 0

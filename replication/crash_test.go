@@ -10,14 +10,14 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // crashState is a file system as a crash left it, and what clients had been
 // told before.
 type crashState struct {
 	name      string
-	fs        *vfs.Mem
+	fs        *vfstest.Mem
 	confirmed []uint64 // publishing ids, in order
 	sent      int      // messages published
 	at        time.Time
@@ -32,13 +32,13 @@ type storedAt struct {
 // losses are the ways in which unsynced bytes and names may be lost.
 var losses = []struct {
 	name   string
-	policy vfs.Policy
+	policy vfstest.Policy
 }{
-	{"all unsynced is lost", vfs.Policy{}},
-	{"only the process died", vfs.Policy{Writes: vfs.KeepAll, Names: vfs.KeepAll}},
-	{"one moment", vfs.Policy{Ordered: true, Tears: vfs.TearAny, BordersMax: 4}},
-	{"prefixes", vfs.Policy{Writes: vfs.KeepPrefix, Names: vfs.KeepPrefix, Tears: vfs.TearAny, BordersMax: 8, Grown: true}},
-	{"any subset", vfs.Policy{Writes: vfs.KeepAny, Names: vfs.KeepAny, Tears: vfs.TearAny, BordersMax: 8, Grown: true}},
+	{"all unsynced is lost", vfstest.Policy{}},
+	{"only the process died", vfstest.Policy{Writes: vfstest.KeepAll, Names: vfstest.KeepAll}},
+	{"one moment", vfstest.Policy{Ordered: true, Tears: vfstest.TearAny, BordersMax: 4}},
+	{"prefixes", vfstest.Policy{Writes: vfstest.KeepPrefix, Names: vfstest.KeepPrefix, Tears: vfstest.TearAny, BordersMax: 8, Grown: true}},
+	{"any subset", vfstest.Policy{Writes: vfstest.KeepAny, Names: vfstest.KeepAny, Tears: vfstest.TearAny, BordersMax: 8, Grown: true}},
 }
 
 // TestCrash_confirmedSurvives crashes a node between any two changes that it
@@ -67,7 +67,7 @@ func TestCrash_confirmedSurvives(t *testing.T) {
 
 // workload runs a leader for a while, and crashes it here and there.
 func workload(t *testing.T, random *rand.Rand, seed uint64, frames, crashes int) []*crashState {
-	m := vfs.NewMem()
+	m := vfstest.NewMem()
 	f := newFixture(t, m, "/data", func(f *fixture) { f.stream.Settings.Log.SegmentBytes = 64 << 10 })
 	f.lead(1)
 	p := f.declare("p")
@@ -77,7 +77,7 @@ func workload(t *testing.T, random *rand.Rand, seed uint64, frames, crashes int)
 	sent, changes := 0, 0
 	next := random.IntN(30)
 	var mu sync.Mutex // the disk is changed by turns and by syncs
-	m.Observe(func(op vfs.Op, name string) {
+	m.Observe(func(op vfstest.Op, name string) {
 		mu.Lock()
 		defer mu.Unlock()
 		changes++
@@ -90,7 +90,7 @@ func workload(t *testing.T, random *rand.Rand, seed uint64, frames, crashes int)
 			name:      fmt.Sprintf("seed %d, change %d (%v %s), %s", seed, changes, op, name, loss.name),
 			confirmed: sink.ids(), sent: sent, at: time.Now(), stored: slices.Clone(stored),
 		}
-		s.fs = m.Crash(loss.policy, vfs.Seeded(random.Uint64()))
+		s.fs = m.Crash(loss.policy, vfstest.Seeded(random.Uint64()))
 		states = append(states, s)
 	})
 	for i := range frames {

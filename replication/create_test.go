@@ -5,16 +5,16 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 func TestCreate_syncCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfs.NewFaulty(vfs.NewMem())
+		disk := vfstest.NewFaulty(vfstest.NewMem())
 		f := newFixture(t, disk, "/data")
 		f.must(f.node.Remove(f.context(), streamUnderTest))
 		wantSyncs := func(name string, want int, step func()) {
-			syncs := disk.Add(vfs.Rule{Ops: vfs.OpSync | vfs.OpSyncDir})
+			syncs := disk.Add(vfstest.Rule{Ops: vfstest.OpSync | vfstest.OpSyncDir})
 			defer disk.Lift(syncs)
 			step()
 			synctest.Wait()
@@ -37,14 +37,14 @@ func TestCreate_syncCount(t *testing.T) {
 func TestCreate_firstPromiseIsDurable(t *testing.T) {
 	for name, failFirst := range map[string]bool{"healthy disk": false, "after a failed sync": true} {
 		t.Run(name, func(t *testing.T) {
-			mem := vfs.NewMem()
-			disk := vfs.NewFaulty(mem)
+			mem := vfstest.NewMem()
+			disk := vfstest.NewFaulty(mem)
 			f := newFixture(t, disk, "/data")
 			f.must(f.node.Remove(f.context(), streamUnderTest))
 			if failFirst {
-				failure := disk.Add(vfs.Rule{
-					Ops: vfs.OpSync, Path: "JOURNAL*",
-					Fault: vfs.Fault{Err: syscall.EIO, Sync: vfs.BytesLostAtCrash},
+				failure := disk.Add(vfstest.Rule{
+					Ops: vfstest.OpSync, Path: "JOURNAL*",
+					Fault: vfstest.Fault{Err: syscall.EIO, Sync: vfstest.BytesLostAtCrash},
 				})
 				if _, err := f.node.Open(f.stream, true); err == nil {
 					t.Fatal("the replica runs although the journal's sync failed")
@@ -56,7 +56,7 @@ func TestCreate_firstPromiseIsDurable(t *testing.T) {
 			f.must(err)
 			f.fence(1)
 
-			after := f.on(mem.Crash(vfs.Policy{Writes: vfs.KeepNone, Names: vfs.KeepNone}, vfs.Seeded(1)))
+			after := f.on(mem.Crash(vfstest.Policy{Writes: vfstest.KeepNone, Names: vfstest.KeepNone}, vfstest.Seeded(1)))
 			if got := after.replica.ElectionState().Promise; got != 1 {
 				t.Errorf("the promise after a power loss is %d, want 1", got)
 			}

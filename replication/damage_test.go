@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // publishSealed publishes without waiting until a segment is sealed whose chunks
@@ -35,7 +36,7 @@ func (f *fixture) publishSealed(p *Publisher, from uint64) string {
 
 func (f *fixture) rot(file string) {
 	f.t.Helper()
-	f.must(f.fs.(*vfs.Mem).Edit(file, func(b []byte) []byte { b[len(b)/2] ^= 8; return b }))
+	f.must(f.fs.(*vfstest.Mem).Edit(file, func(b []byte) []byte { b[len(b)/2] ^= 8; return b }))
 	if d, err := f.replica.Check(path.Base(file)); d == nil || err != nil {
 		f.t.Fatalf("check: %v, %v", d, err)
 	}
@@ -74,7 +75,7 @@ func (f *fixture) publishUnsealed(p *Publisher, from uint64) (file string, middl
 // invalidates the checkpoint that closing the log writes.
 func (f *fixture) rotAt(file string, at int, last bool) {
 	f.t.Helper()
-	f.must(f.fs.(*vfs.Mem).Edit(file, func(b []byte) []byte {
+	f.must(f.fs.(*vfstest.Mem).Edit(file, func(b []byte) []byte {
 		b[at+100] ^= 8
 		if last {
 			b[len(b)-100] ^= 8
@@ -154,7 +155,7 @@ func TestHurt_filledAgain(t *testing.T) {
 	if damage := l.replica.Damage(); len(damage) != 0 {
 		t.Errorf("still damaged: %v", damage)
 	}
-	if files, err := l.fs.(*vfs.Mem).List("data/quarantine"); err != nil || len(files) == 0 {
+	if files, err := l.fs.(*vfstest.Mem).List("data/quarantine"); err != nil || len(files) == 0 {
 		t.Errorf("no copy of the damaged file is kept: %v", err)
 	}
 }
@@ -219,7 +220,7 @@ func TestHurt_unsealed(t *testing.T) {
 				return len(l.replica.Damage()) == 0 && l.replica.Stats().Log.Tail == n2.replica.Stats().Log.Tail
 			})
 			c.agree(n2, "n1", "n3")
-			if files, err := l.fs.(*vfs.Mem).List("data/quarantine"); err != nil || len(files) == 0 {
+			if files, err := l.fs.(*vfstest.Mem).List("data/quarantine"); err != nil || len(files) == 0 {
 				t.Errorf("no copy of the damaged file is kept: %v", err)
 			}
 		})
@@ -241,9 +242,9 @@ func TestHurt_unsealedFollower(t *testing.T) {
 			forgotten := make(chan error, 1) // as if what was committed had not been noted yet
 			before.nodes["n3"].store.Journal().Change(streamUnderTest, func(s *journal.StreamState) { s.Commit = 1 }, func(err error) { forgotten <- err })
 			l.must(<-forgotten)
-			disks := map[protocol.NodeID]*vfs.Mem{}
+			disks := map[protocol.NodeID]*vfstest.Mem{}
 			for id, f := range before.nodes {
-				disks[id] = f.fs.(*vfs.Mem).Crash(vfs.Policy{Writes: vfs.KeepAll, Names: vfs.KeepAll}, vfs.Seeded(1))
+				disks[id] = f.fs.(*vfstest.Mem).Crash(vfstest.Policy{Writes: vfstest.KeepAll, Names: vfstest.KeepAll}, vfstest.Seeded(1))
 			}
 			c := newClusterOn(t, disks)
 			n3 := c.nodes["n3"]
@@ -314,7 +315,7 @@ func TestHurt_unsealedBeforeItLeads(t *testing.T) {
 	file, middle := l.publishUnsealed(l.declare("p"), 1)
 	c.agree(l, "n2", "n3")
 	n2 := c.nodes["n2"]
-	n2.must(n2.fs.(*vfs.Mem).Edit(file, func(b []byte) []byte { b[middle+10] ^= 8; return b }))
+	n2.must(n2.fs.(*vfstest.Mem).Edit(file, func(b []byte) []byte { b[middle+10] ^= 8; return b }))
 	if d, err := n2.replica.Check(path.Base(file)); d == nil || err != nil {
 		t.Fatalf("check: %v, %v", d, err)
 	}
@@ -338,7 +339,7 @@ func TestHurt_unsealedGone(t *testing.T) {
 	n3 := c.nodes["n3"]
 	segments := n3.replica.log.Load().Segments()
 	file := n3.segmentFile(segments[len(segments)-1])
-	n3.must(n3.fs.(*vfs.Mem).Remove(file))
+	n3.must(n3.fs.(*vfstest.Mem).Remove(file))
 	if d, err := n3.replica.Check(path.Base(file)); d == nil || err != nil {
 		t.Fatalf("check: %v, %v", d, err)
 	}
@@ -357,7 +358,7 @@ func TestHurt_unsealedGone(t *testing.T) {
 // A start misses a sealed file that reaches above the known commit. Others may not have
 // those chunks, so the replica is set aside and refilled.
 func TestHurt_sealedMissingAtStart(t *testing.T) {
-	m := vfs.NewMem()
+	m := vfstest.NewMem()
 	before := newFixture(t, m, "/data", smallSegments)
 	before.lead(1)
 	p := before.declare("p")
@@ -370,7 +371,7 @@ func TestHurt_sealedMissingAtStart(t *testing.T) {
 	kept := make(chan error, 1)
 	before.store.Journal().Change(streamUnderTest, func(s *journal.StreamState) { s.Commit = last.FirstLSN }, func(err error) { kept <- err })
 	before.must(<-kept)
-	crashed := m.Crash(vfs.Policy{Writes: vfs.KeepAll, Names: vfs.KeepAll}, vfs.Seeded(1))
+	crashed := m.Crash(vfstest.Policy{Writes: vfstest.KeepAll, Names: vfstest.KeepAll}, vfstest.Seeded(1))
 	before.must(crashed.Remove(before.segmentFile(last)))
 	f := before.on(crashed)
 	if r := f.fence(2); !r.Aside || !r.Damaged || r.Mark != tail {
@@ -384,7 +385,7 @@ func TestHurt_sealedMissingAtStart(t *testing.T) {
 // Damage above what a sole voter knows to be committed stops the stream: nobody
 // guesses, nothing is cut, and the error names what is lost.
 func TestHurt_soleVoter(t *testing.T) {
-	m := vfs.NewMem()
+	m := vfstest.NewMem()
 	before := newFixture(t, m, "/data", smallSegments)
 	before.lead(1)
 	p := before.declare("p")
@@ -394,7 +395,7 @@ func TestHurt_soleVoter(t *testing.T) {
 	kept := make(chan error, 1) // as if what was committed had not been noted yet
 	before.store.Journal().Change(streamUnderTest, func(s *journal.StreamState) { s.Commit = 1 }, func(err error) { kept <- err })
 	before.must(<-kept)
-	f := before.on(m.Crash(vfs.Policy{Writes: vfs.KeepAll, Names: vfs.KeepAll}, vfs.Seeded(1)))
+	f := before.on(m.Crash(vfstest.Policy{Writes: vfstest.KeepAll, Names: vfstest.KeepAll}, vfstest.Seeded(1)))
 	segments := f.replica.log.Load().Segments()
 	last := segments[len(segments)-2]
 	if commit, _ := f.replica.Committed(); commit >= last.LastLSN {
@@ -418,7 +419,7 @@ func TestHurt_soleVoter(t *testing.T) {
 // A node that starts may hear of its replica's new entry before it hears who
 // else holds the stream. The damaged end of the only replica stays all the same.
 func TestHurt_soleVotersEnd(t *testing.T) {
-	m := vfs.NewMem()
+	m := vfstest.NewMem()
 	before := newFixture(t, m, "/data")
 	before.lead(1)
 	p := before.declare("p")
@@ -426,7 +427,7 @@ func TestHurt_soleVotersEnd(t *testing.T) {
 		before.publish(p, numbered(1+10*i, 10, 1000)...)
 	}
 	file := before.segmentFile(before.replica.log.Load().Segments()[0])
-	crashed := m.Crash(vfs.Policy{Writes: vfs.KeepAll, Names: vfs.KeepAll}, vfs.Seeded(1))
+	crashed := m.Crash(vfstest.Policy{Writes: vfstest.KeepAll, Names: vfstest.KeepAll}, vfstest.Seeded(1))
 	before.must(crashed.Edit(file, func(b []byte) []byte { b[len(b)/2] ^= 8; return b }))
 	f := before.on(crashed)
 	size := func() int {
@@ -449,7 +450,7 @@ func TestHurt_soleVotersEnd(t *testing.T) {
 
 // Damage entirely below the known commit affects only its segment.
 func TestHurt_belowCommit(t *testing.T) {
-	f := newFixture(t, vfs.NewMem(), "/data", smallSegments)
+	f := newFixture(t, vfstest.NewMem(), "/data", smallSegments)
 	f.lead(1)
 	p := f.declare("p")
 	for i := range uint64(20) {

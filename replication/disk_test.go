@@ -12,21 +12,21 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/plan"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // smallDisk is a node on a disk of 4 MiB: low below 1.5 MiB, alarm below 1 MiB,
 // floor at 256 KiB.
 type smallDisk struct {
 	*fixture
-	mem *vfs.Mem
+	mem *vfstest.Mem
 
 	mu     sync.Mutex // guards levels
 	levels []plan.DiskLevel
 }
 
 func newSmallDisk(t *testing.T, change ...func(*fixture)) *smallDisk {
-	d := &smallDisk{mem: vfs.NewMem()}
+	d := &smallDisk{mem: vfstest.NewMem()}
 	d.mem.Limit(4 << 20)
 	d.fixture = newFixture(t, d.mem, "/data", append(change, func(f *fixture) {
 		f.stream.Settings.Log.SegmentBytes = 64 << 10
@@ -172,9 +172,9 @@ func TestDisk_belowTheFloorNothingIsWrittenAndNothingIsLost(t *testing.T) {
 // would keep taking them after the room is gone.
 func TestDisk_aChunkThatReachesTheFloorDoesNotWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var faulty *vfs.Faulty
+		var faulty *vfstest.Faulty
 		d := newSmallDisk(t, func(f *fixture) {
-			faulty = vfs.NewFaulty(f.fs)
+			faulty = vfstest.NewFaulty(f.fs)
 			f.fs = faulty
 		})
 		defer d.stop()
@@ -182,7 +182,7 @@ func TestDisk_aChunkThatReachesTheFloorDoesNotWait(t *testing.T) {
 		d.wait()
 		d.leave(256<<10 + 3700)
 		d.wait()
-		faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: "*.seg", Times: 1, Fault: vfs.Fault{Hang: release}})
+		faulty.Add(vfstest.Rule{Ops: vfstest.OpSync, Path: "*.seg", Times: 1, Fault: vfstest.Fault{Hang: release}})
 		for i, m := range numbered(1, 8, 1000) {
 			d.replica.Publish(batchOf(p, sink, m))
 			synctest.Wait()

@@ -1,4 +1,4 @@
-// Package replication answers: how does a node run its replicas?
+// Package replication runs the replicas of a node.
 //
 // A Node holds one Replica for each of its streams. Package protocol, a pure state
 // machine, decides what a replica does. This package carries the decisions out: it

@@ -11,7 +11,7 @@ import (
 
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -71,7 +71,7 @@ func set(reference string, offset chunk.Offset) TrackingChange {
 
 // An answered change survives a power loss at that very moment.
 func TestChangeTracking_isDurableWhenAnswered(t *testing.T) {
-	m := vfs.NewMem()
+	m := vfstest.NewMem()
 	f := newFixture(t, m, "/data")
 	f.lead(1)
 	f.publish(f.declare("p"), numbered(1, 10, 10)...)
@@ -82,7 +82,7 @@ func TestChangeTracking_isDurableWhenAnswered(t *testing.T) {
 	f.wantNoOffset("gone")
 	f.wantOffset("back", 2)
 	f.must(f.replica.StoreOffset("kept", 9)) // not waited for
-	g := f.on(m.Crash(vfs.Policy{}, vfs.Seeded(1)))
+	g := f.on(m.Crash(vfstest.Policy{}, vfstest.Seeded(1)))
 	g.lead(2)
 	g.wantNoOffset("gone")
 	g.wantOffset("back", 2)
@@ -97,7 +97,7 @@ func TestChangeTracking_isDurableWhenAnswered(t *testing.T) {
 // A deletion outlives rolls, the epoch's end, and a start of the node; a store
 // after it counts.
 func TestChangeTracking_forgottenStaysForgotten(t *testing.T) {
-	m := vfs.NewMem()
+	m := vfstest.NewMem()
 	f := newFixture(t, m, "/data", func(f *fixture) { f.stream.Settings.Log.SegmentBytes = 64 << 10 })
 	f.lead(1)
 	p := f.declare("")
@@ -120,7 +120,7 @@ func TestChangeTracking_forgottenStaysForgotten(t *testing.T) {
 		f.lead(epoch + 2)
 	}
 	f.must(f.node.Close(f.context()))
-	g := f.on(m.Crash(vfs.Policy{}, vfs.Seeded(1)))
+	g := f.on(m.Crash(vfstest.Policy{}, vfstest.Seeded(1)))
 	g.lead(9)
 	g.wantNoOffset("a")
 	g.wantOffset("b", 1)
@@ -185,7 +185,7 @@ func TestChangeTracking_needsAMajority(t *testing.T) {
 
 func TestChangeTracking_conditions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t, vfs.NewMem(), "/data")
+		f := newFixture(t, vfstest.NewMem(), "/data")
 		f.lead(1)
 		f.must(f.replica.StoreOffset("old", 1))
 		f.must(f.replica.StoreOffset("refreshed", 1))
@@ -209,7 +209,7 @@ func TestChangeTracking_conditions(t *testing.T) {
 
 // More changes at once than may be pending lose nothing that clients stored.
 func TestChangeTracking_inBulk(t *testing.T) {
-	f := newFixture(t, vfs.NewMem(), "/data", func(f *fixture) { f.stream.Settings.Log.Caps.Offsets = 3000 })
+	f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) { f.stream.Settings.Log.Caps.Offsets = 3000 })
 	f.lead(1)
 	var store, drop []TrackingChange
 	for i := range 2900 {
@@ -233,7 +233,7 @@ func TestChangeTracking_inBulk(t *testing.T) {
 
 // Nor do changes that come on top of as many stores as may be pending.
 func TestChangeTracking_besideFullPending(t *testing.T) {
-	f := newFixture(t, vfs.NewMem(), "/data", func(f *fixture) { f.stream.Settings.Log.Caps.Offsets = 50 })
+	f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) { f.stream.Settings.Log.Caps.Offsets = 50 })
 	f.lead(1)
 	var drop []TrackingChange
 	for i := range 45 {
@@ -259,7 +259,7 @@ func TestChangeTracking_besideFullPending(t *testing.T) {
 // A publisher can be forgotten when it is gone; its ids then count anew, also
 // after a start.
 func TestChangeTracking_forgetsPublishers(t *testing.T) {
-	m := vfs.NewMem()
+	m := vfstest.NewMem()
 	f := newFixture(t, m, "/data")
 	f.lead(1)
 	p, q := f.declare("p"), f.declare("a-reference-long-enough-for-a-short-id")
@@ -281,7 +281,7 @@ func TestChangeTracking_forgetsPublishers(t *testing.T) {
 	f.wantSequence("p", 0)
 	f.publish(f.declare("p"), message{id: 3, body: "again"})
 	f.wantSequence("p", 3)
-	g := f.on(m.Crash(vfs.Policy{}, vfs.Seeded(1)))
+	g := f.on(m.Crash(vfstest.Policy{}, vfstest.Seeded(1)))
 	g.lead(2)
 	g.wantSequence("p", 3)
 	g.wantSequence(q.Reference(), 0)
@@ -297,14 +297,14 @@ func TestChangeTracking_crashes(t *testing.T) {
 	for seed := range uint64(6) {
 		synctest.Test(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 1))
-			m := vfs.NewMem()
+			m := vfstest.NewMem()
 			f := newFixture(t, m, "/data", func(f *fixture) { f.stream.Settings.Log.SegmentBytes = 64 << 10 })
 			f.lead(1)
 			p := f.declare("")
 			// values[ref] are those that a crash now may leave: −1 is none.
 			values := map[string][]int{}
 			type crash struct {
-				fs   *vfs.Mem
+				fs   *vfstest.Mem
 				want map[string][]int
 			}
 			var crashes []crash
@@ -315,7 +315,7 @@ func TestChangeTracking_crashes(t *testing.T) {
 				values[ref] = may
 			}
 			crashRandom := rand.New(rand.NewPCG(random.Uint64(), 0)) // the observer runs on other goroutines
-			m.Observe(func(vfs.Op, string) {
+			m.Observe(func(vfstest.Op, string) {
 				mu.Lock()
 				defer mu.Unlock()
 				if crashRandom.IntN(6) > 0 || len(crashes) == 20 {
@@ -326,7 +326,7 @@ func TestChangeTracking_crashes(t *testing.T) {
 					want[ref] = append([]int(nil), v...)
 				}
 				loss := losses[crashRandom.IntN(len(losses))]
-				crashes = append(crashes, crash{m.Crash(loss.policy, vfs.Seeded(crashRandom.Uint64())), want})
+				crashes = append(crashes, crash{m.Crash(loss.policy, vfstest.Seeded(crashRandom.Uint64())), want})
 			})
 			for i := range 60 {
 				ref := fmt.Sprint("r", random.IntN(4))
@@ -381,7 +381,7 @@ func TestChangeTracking_crashes(t *testing.T) {
 // there are no turns.
 func TestStats_windowOfAnIdleStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t, vfs.NewMem(), "/data")
+		f := newFixture(t, vfstest.NewMem(), "/data")
 		f.lead(1)
 		for i := range 300 {
 			for k := range 100 {
@@ -405,7 +405,7 @@ func TestStats_windowOfAnIdleStream(t *testing.T) {
 func TestEvictions_areTold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		told := make(chan tracking.Stats, 100)
-		f := newFixture(t, vfs.NewMem(), "/data", func(f *fixture) {
+		f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) {
 			f.stream.Settings.Log.Caps = tracking.Caps{Offsets: 10, Publishers: 5}
 			f.config.Evicted = func(_ chunk.Incarnation, s tracking.Stats) { told <- s }
 		})

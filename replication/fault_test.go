@@ -18,7 +18,7 @@ import (
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/journal"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // Every write fails for a minute. The replica retries with growing delays, and leads
@@ -26,16 +26,16 @@ import (
 func TestDisk_failingForLong(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		rule vfs.Rule
+		rule vfstest.Rule
 	}{
-		{"full", vfs.Rule{Ops: vfs.OpWrite | vfs.OpCreate, Fault: vfs.Fault{Err: syscall.ENOSPC}}},
-		{"no descriptors", vfs.Rule{Ops: vfs.OpOpen, Fault: vfs.Fault{Err: syscall.EMFILE}}},
-		{"syncs that fail", vfs.Rule{Ops: vfs.OpSync, Fault: vfs.Fault{Err: syscall.EIO}}},
-		{"a segment that does not take writes", vfs.Rule{Ops: vfs.OpWrite, Path: "*.seg", Fault: vfs.Fault{Err: syscall.EIO}}},
+		{"full", vfstest.Rule{Ops: vfstest.OpWrite | vfstest.OpCreate, Fault: vfstest.Fault{Err: syscall.ENOSPC}}},
+		{"no descriptors", vfstest.Rule{Ops: vfstest.OpOpen, Fault: vfstest.Fault{Err: syscall.EMFILE}}},
+		{"syncs that fail", vfstest.Rule{Ops: vfstest.OpSync, Fault: vfstest.Fault{Err: syscall.EIO}}},
+		{"a segment that does not take writes", vfstest.Rule{Ops: vfstest.OpWrite, Path: "*.seg", Fault: vfstest.Fault{Err: syscall.EIO}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				faulty := vfs.NewFaulty(vfs.NewMem())
+				faulty := vfstest.NewFaulty(vfstest.NewMem())
 				f := newFixture(t, faulty, "/data", func(f *fixture) { f.stream.Settings.Log.SegmentBytes = 64 << 10 })
 				f.lead(1)
 				defer f.stop()
@@ -90,7 +90,7 @@ func TestDisk_failingForLong(t *testing.T) {
 // When Config.Begun is called, the replica already shows the new run's id, so the caller
 // can see that the old run's epoch is over.
 func TestRun_begunIsTold(t *testing.T) {
-	faulty := vfs.NewFaulty(vfs.NewMem())
+	faulty := vfstest.NewFaulty(vfstest.NewMem())
 	begun := make(chan protocol.RunID, 1)
 	var f *fixture
 	f = newFixture(t, faulty, "/data", func(g *fixture) {
@@ -98,7 +98,7 @@ func TestRun_begunIsTold(t *testing.T) {
 	})
 	f.lead(1)
 	led := f.replica.ElectionState().Run
-	faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: "*.seg", Times: 1, Fault: vfs.Fault{Err: syscall.EIO}})
+	faulty.Add(vfstest.Rule{Ops: vfstest.OpSync, Path: "*.seg", Times: 1, Fault: vfstest.Fault{Err: syscall.EIO}})
 	sink := newCollector()
 	f.replica.Publish(batchOf(f.declare("p"), sink, message{id: 1, body: "lost"}))
 	f.must(nonNil(sink.wait(t, 1)))
@@ -115,7 +115,7 @@ func TestRun_begunIsTold(t *testing.T) {
 // TestMinority: without a majority a bounded amount is accepted, then refused
 // (B7), and nothing is confirmed.
 func TestMinority(t *testing.T) {
-	f := newFixture(t, vfs.NewMem(), "/data", func(f *fixture) { f.config.Limits.UncommittedBytes = 1 << 20 })
+	f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) { f.config.Limits.UncommittedBytes = 1 << 20 })
 	report := f.fence(1)
 	three := protocol.Configuration{Version: 1, Members: []protocol.Member{{Node: "n1"}, {Node: "n2"}, {Node: "n3"}}}
 	f.must(f.node.Assign(f.context(), protocol.Assignment{
@@ -193,14 +193,14 @@ func TestMinority_refusedIsNotOvertaken(t *testing.T) {
 // If uncommitted chunks have evicted a reference, a query calls it unknown only after they
 // are committed (F3, I15).
 func TestSequence_forgottenByUncommitted(t *testing.T) {
-	faulty := vfs.NewFaulty(vfs.NewMem())
+	faulty := vfstest.NewFaulty(vfstest.NewMem())
 	f := newFixture(t, faulty, "/data", func(f *fixture) { f.stream.Settings.Log.Caps.Publishers = 1 })
 	f.lead(1)
 	p := f.declare("p")
 	f.publish(p, message{id: 7, body: "kept"})
 	p.Close()
 	release := make(chan struct{})
-	faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: "*.seg", Times: 1, Fault: vfs.Fault{Hang: release}})
+	faulty.Add(vfstest.Rule{Ops: vfstest.OpSync, Path: "*.seg", Times: 1, Fault: vfstest.Fault{Hang: release}})
 	sink := newCollector()
 	f.replica.Publish(batchOf(f.declare("q"), sink, message{id: 1, body: "in the way"}))
 	until(t, "it is in the log", func() bool { return f.replica.Stats().Log.Tail.LSN == 3 })
@@ -235,7 +235,7 @@ func nonNil(err error) error {
 // what was not confirmed. Nothing is lost, doubled or out of order.
 func TestReigns(t *testing.T) {
 	const publishers, reigns = 4, 20
-	f := newFixture(t, vfs.NewMem(), "/data", func(f *fixture) { f.stream.Settings.Log.SegmentBytes = 64 << 10 })
+	f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) { f.stream.Settings.Log.SegmentBytes = 64 << 10 })
 	f.lead(1)
 	var work sync.WaitGroup
 	var stop atomic.Bool
@@ -309,7 +309,7 @@ func publishUntil(t *testing.T, r *Replica, name string, stop *atomic.Bool) (las
 
 // TestShare: two sessions of one reference publish under one sequence.
 func TestShare(t *testing.T) {
-	f := newFixture(t, vfs.NewMem(), "/data", func(f *fixture) { f.config.Duplicates = Share })
+	f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) { f.config.Duplicates = Share })
 	f.lead(1)
 	a, b := f.declare("p"), f.declare("p")
 	f.publish(a, message{id: 1, body: "one"}, message{id: 3, body: "three"})
@@ -322,7 +322,7 @@ func TestShare(t *testing.T) {
 // TestJournalLost: a sole voter whose node lost its journal is taken back by a
 // new epoch.
 func TestJournalLost(t *testing.T) {
-	m := vfs.NewMem()
+	m := vfstest.NewMem()
 	f := newFixture(t, m, "/data")
 	f.lead(5)
 	f.publish(f.declare("p"), message{id: 1, body: "x"})
@@ -348,7 +348,7 @@ func TestJournalLost(t *testing.T) {
 // TestDamage: damage at the end of the log, below the durable mark, sets the
 // replica aside; it says so in its report, and is not elected.
 func TestDamage(t *testing.T) {
-	m := vfs.NewMem()
+	m := vfstest.NewMem()
 	f := newFixture(t, m, "/data")
 	f.lead(1)
 	p := f.declare("")
@@ -378,7 +378,7 @@ func TestDamage(t *testing.T) {
 func TestClock_mayGoBack(t *testing.T) {
 	clock := &settableClock{}
 	clock.now.Store(time.Now().UnixMilli())
-	f := newFixture(t, vfs.NewMem(), "/data", func(f *fixture) { f.config.Clock = clock })
+	f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) { f.config.Clock = clock })
 	f.lead(1)
 	p := f.declare("")
 	last := chunk.Timestamp(0)

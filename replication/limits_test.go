@@ -10,7 +10,7 @@ import (
 
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 func TestRoll_snapshotsCarryEverything(t *testing.T) {
@@ -67,7 +67,7 @@ func TestRetention_keepsTheNewestUnits(t *testing.T) {
 }
 
 func TestSetSettings_retainsAtOnce(t *testing.T) {
-	f := newFixture(t, vfs.NewMem(), "/data", func(f *fixture) { f.stream.Settings.Log.SegmentBytes = 64 << 10 })
+	f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) { f.stream.Settings.Log.SegmentBytes = 64 << 10 })
 	f.lead(1)
 	p := f.declare("")
 	for i := range uint64(60) {
@@ -87,7 +87,7 @@ func TestSetSettings_retainsAtOnce(t *testing.T) {
 
 func TestRetention_byAgeNeedsNoAppend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t, vfs.NewMem(), "/data", func(f *fixture) {
+		f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) {
 			f.stream.Settings.RetainAge = time.Hour
 			f.stream.Settings.Log.MaxAge = time.Hour
 		})
@@ -108,7 +108,7 @@ func TestRetention_byAgeNeedsNoAppend(t *testing.T) {
 }
 
 func TestRemove_deletesTheFilesAndRefusesTheRest(t *testing.T) {
-	m := vfs.NewMem()
+	m := vfstest.NewMem()
 	f := newFixture(t, m, "/data")
 	f.lead(1)
 	p := f.declare("")

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 func TestOffsets_areAnsweredAtOnceAndSurviveAGracefulStop(t *testing.T) {
@@ -45,7 +45,7 @@ func deltas(f *fixture, reigns uint64) uint64 { return f.replica.Stats().Control
 
 func TestOffsets_arePaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t, vfs.NewMem(), "/data")
+		f := newFixture(t, vfstest.NewMem(), "/data")
 		f.lead(1)
 		defer f.stop()
 		synctest.Wait()
@@ -79,7 +79,7 @@ func TestOffsets_arePaced(t *testing.T) {
 
 func TestOffsets_rideWithUserChunks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t, vfs.NewMem(), "/data")
+		f := newFixture(t, vfstest.NewMem(), "/data")
 		f.lead(1)
 		defer f.stop()
 		p := f.declare("")
@@ -101,7 +101,7 @@ func TestOffsets_rideWithUserChunks(t *testing.T) {
 // taken it yet.
 func TestOffsets_answeredBeforeAFence(t *testing.T) {
 	for range 20 {
-		f := newFixture(t, vfs.NewMem(), "/data")
+		f := newFixture(t, vfstest.NewMem(), "/data")
 		f.lead(1)
 		f.must(f.replica.StoreOffset("c", 1))
 		until(t, "it is taken over", func() bool {

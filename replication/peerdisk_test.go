@@ -10,22 +10,22 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/plan"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // shortDisks are three nodes on disks of 8 MiB with their floor at 1 MiB, and
 // what each believes of the others.
 type shortDisks struct {
 	*cluster
-	disks      map[protocol.NodeID]*vfs.Mem
+	disks      map[protocol.NodeID]*vfstest.Mem
 	neighbours map[protocol.NodeID]*atomic.Uint32 // Neighbour
 }
 
 func newShortDisks(t *testing.T) *shortDisks {
 	t.Helper()
-	s := &shortDisks{disks: map[protocol.NodeID]*vfs.Mem{}, neighbours: map[protocol.NodeID]*atomic.Uint32{}}
+	s := &shortDisks{disks: map[protocol.NodeID]*vfstest.Mem{}, neighbours: map[protocol.NodeID]*atomic.Uint32{}}
 	for _, id := range []protocol.NodeID{"n1", "n2", "n3"} {
-		s.disks[id], s.neighbours[id] = vfs.NewMem(), &atomic.Uint32{}
+		s.disks[id], s.neighbours[id] = vfstest.NewMem(), &atomic.Uint32{}
 		s.disks[id].Limit(8 << 20)
 	}
 	s.cluster = newClusterOn(t, s.disks, func(f *fixture) {

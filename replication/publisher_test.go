@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 func TestDeclare_duplicates(t *testing.T) {
@@ -108,7 +108,7 @@ func (s gateSink) Confirmed(b *Batch) {
 
 // A batch that comes in the turn in which the replica closes is answered once.
 func TestPublish_besideTheClose(t *testing.T) {
-	f := newFixture(t, vfs.NewMem(), "/data")
+	f := newFixture(t, vfstest.NewMem(), "/data")
 	f.lead(1)
 	p := f.declare("")
 	gate := gateSink{newCollector(), make(chan struct{}), make(chan struct{})}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // peerSource is another node's replica, reached by a call.
@@ -58,7 +58,7 @@ func TestRepair_fromTheLeader(t *testing.T) {
 	c.agree(l, "n1", "n2", "n3")
 	want := l.records()
 	file := n2.sealedFile(1)
-	n2.must(n2.fs.(*vfs.Mem).Edit(file, func(b []byte) []byte { b[len(b)/2] ^= 8; return b }))
+	n2.must(n2.fs.(*vfstest.Mem).Edit(file, func(b []byte) []byte { b[len(b)/2] ^= 8; return b }))
 
 	d, err := n2.replica.Check(path.Base(file))
 	if err != nil || d == nil || !strings.HasSuffix(d.File, path.Base(file)) || d.Next <= d.Offset {
@@ -97,7 +97,7 @@ func TestRepair_failures(t *testing.T) {
 	}
 	c.agree(l, "n1", "n2", "n3")
 	n2 := c.nodes["n2"]
-	n2.must(n2.fs.(*vfs.Mem).Remove(n2.sealedFile(0)))
+	n2.must(n2.fs.(*vfstest.Mem).Remove(n2.sealedFile(0)))
 	if d, err := n2.replica.Check(path.Base(n2.sealedFile(0))); d == nil || err != nil {
 		t.Fatalf("check: %v, %v", d, err)
 	}

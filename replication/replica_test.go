@@ -14,11 +14,12 @@ import (
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // onEach runs a test on a stream in memory and on one on the disk.
 func onEach(t *testing.T, test func(t *testing.T, f *fixture), change ...func(*fixture)) {
-	t.Run("Mem", func(t *testing.T) { test(t, newFixture(t, vfs.NewMem(), "/data", change...)) })
+	t.Run("Mem", func(t *testing.T) { test(t, newFixture(t, vfstest.NewMem(), "/data", change...)) })
 	t.Run("OS", func(t *testing.T) { test(t, newFixture(t, vfs.OS{}, t.TempDir(), change...)) })
 }
 
@@ -55,7 +56,7 @@ func TestPublish_isConfirmedAndReadable(t *testing.T) {
 }
 
 func TestPublish_splitsIntoChunks(t *testing.T) {
-	f := newFixture(t, vfs.NewMem(), "/data")
+	f := newFixture(t, vfstest.NewMem(), "/data")
 	f.lead(1)
 	p := f.declare("p")
 	messages := []message{
@@ -78,7 +79,7 @@ func TestPublish_splitsIntoChunks(t *testing.T) {
 }
 
 func TestPublish_storesFilters(t *testing.T) {
-	f := newFixture(t, vfs.NewMem(), "/data", func(f *fixture) { f.stream.Settings.FilterLength = 24 })
+	f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) { f.stream.Settings.FilterLength = 24 })
 	f.lead(1)
 	f.publish(f.declare(""), message{id: 1, body: "x", filter: "eu"}, message{id: 2, body: "y"})
 	reader, err := f.replica.Attach(segstore.Spec{Kind: segstore.First})
@@ -100,7 +101,7 @@ func TestPublish_storesFilters(t *testing.T) {
 }
 
 func TestPublish_refusals(t *testing.T) {
-	f := newFixture(t, vfs.NewMem(), "/data")
+	f := newFixture(t, vfstest.NewMem(), "/data")
 	if _, err := f.replica.Declare("p"); !errors.Is(err, ErrNotLeader) {
 		t.Fatalf("declared without a leader: %v", err)
 	}
@@ -159,12 +160,12 @@ func TestDuplicates_areConfirmedAndNotStored(t *testing.T) {
 
 func TestDuplicates_waitForTheirOriginal(t *testing.T) {
 	release := make(chan struct{})
-	faulty := vfs.NewFaulty(vfs.NewMem())
+	faulty := vfstest.NewFaulty(vfstest.NewMem())
 	f := newFixture(t, faulty, "/data")
 	f.lead(1)
 	p := f.declare("p")
 	f.publish(p, message{id: 1, body: "one"})
-	faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: "*.seg", Times: 1, Fault: vfs.Fault{Hang: release}})
+	faulty.Add(vfstest.Rule{Ops: vfstest.OpSync, Path: "*.seg", Times: 1, Fault: vfstest.Fault{Hang: release}})
 	sink := newCollector()
 	f.replica.Publish(batchOf(p, sink, message{id: 2, body: "two"}))
 	f.replica.Publish(batchOf(p, sink, message{id: 2, body: "two"}))
@@ -179,11 +180,11 @@ func TestDuplicates_waitForTheirOriginal(t *testing.T) {
 
 func TestPublish_collectsWhileASyncIsInFlight(t *testing.T) {
 	release := make(chan struct{})
-	faulty := vfs.NewFaulty(vfs.NewMem())
+	faulty := vfstest.NewFaulty(vfstest.NewMem())
 	f := newFixture(t, faulty, "/data")
 	f.lead(1)
 	p := f.declare("p")
-	hang := faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: "*.seg", Times: 1, Fault: vfs.Fault{Hang: release}})
+	hang := faulty.Add(vfstest.Rule{Ops: vfstest.OpSync, Path: "*.seg", Times: 1, Fault: vfstest.Fault{Hang: release}})
 	sink := newCollector()
 	var want []string
 	for i := range uint64(100) { // 600 KB, by turns that each see a few of them
@@ -234,12 +235,12 @@ func TestSequence_surviveClosedSessionsAndRestarts(t *testing.T) {
 
 func TestSequence_countsWhatIsStillBeingBuilt(t *testing.T) {
 	release := make(chan struct{})
-	faulty := vfs.NewFaulty(vfs.NewMem())
+	faulty := vfstest.NewFaulty(vfstest.NewMem())
 	f := newFixture(t, faulty, "/data")
 	f.lead(1)
 	p := f.declare("p")
 	f.publish(p, message{id: 1, body: "one"})
-	hang := faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: "*.seg", Times: 1, Fault: vfs.Fault{Hang: release}})
+	hang := faulty.Add(vfstest.Rule{Ops: vfstest.OpSync, Path: "*.seg", Times: 1, Fault: vfstest.Fault{Hang: release}})
 	sink := newCollector()
 	f.replica.Publish(batchOf(p, sink, message{id: 2, body: "two"}))
 	until(t, "a sync hangs", func() bool { return faulty.Hits(hang) == 1 })
@@ -263,7 +264,7 @@ func TestSequence_countsWhatIsStillBeingBuilt(t *testing.T) {
 // A replica that waits for a deadline does not spin.
 func TestTurns_comeOnlyForAReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t, vfs.NewMem(), "/data", func(f *fixture) { f.config.RetainEvery = time.Hour })
+		f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) { f.config.RetainEvery = time.Hour })
 		f.lead(1)
 		defer f.stop()
 		for i := range 2000 { // more than the tokens of a minute cover
@@ -291,7 +292,7 @@ func TestTurns_comeOnlyForAReason(t *testing.T) {
 func TestIdle_ownsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock := &countingClock{}
-		f := newFixture(t, vfs.NewMem(), "/data", func(f *fixture) {
+		f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) {
 			f.config.Clock = clock
 			f.config.RetainEvery = 24 * time.Hour
 		})
@@ -322,7 +323,7 @@ func TestIdle_ownsNothing(t *testing.T) {
 }
 
 func TestFence_rules(t *testing.T) {
-	f := newFixture(t, vfs.NewMem(), "/data")
+	f := newFixture(t, vfstest.NewMem(), "/data")
 	refusal := func(err error) protocol.Reason {
 		t.Helper()
 		var refused *RefusedError
@@ -374,7 +375,7 @@ func TestFence_rules(t *testing.T) {
 
 func TestFence_manyStreamsShareOneSync(t *testing.T) {
 	const streams = 50
-	f := newFixture(t, vfs.NewMem(), "/data", func(f *fixture) { f.config.Workers = 2 })
+	f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) { f.config.Workers = 2 })
 	var requests []FenceRequest
 	for i := range chunk.Incarnation(streams) {
 		_, err := f.node.Open(Stream{Incarnation: 100 + i, Name: fmt.Sprint("s", i)}, true)
@@ -391,7 +392,7 @@ func TestFence_manyStreamsShareOneSync(t *testing.T) {
 }
 
 func TestWatch_tellsOfRecordsOnly(t *testing.T) {
-	f := newFixture(t, vfs.NewMem(), "/data")
+	f := newFixture(t, vfstest.NewMem(), "/data")
 	told := make(chan struct{}, 100)
 	cancel := f.replica.Watch(func() { told <- struct{}{} })
 	f.lead(1)
@@ -414,13 +415,13 @@ func TestWatch_tellsOfRecordsOnly(t *testing.T) {
 
 // The node lists a replica as stopped from Lost until Begun.
 func TestFailedSync_reportsLostBeforeBegun(t *testing.T) {
-	faulty, lostBefore := vfs.NewFaulty(vfs.NewMem()), make(chan int, 1)
+	faulty, lostBefore := vfstest.NewFaulty(vfstest.NewMem()), make(chan int, 1)
 	f := newFixture(t, faulty, "/data", func(f *fixture) {
 		f.config.Begun = func(chunk.Incarnation) { lostBefore <- len(f.lost) }
 	})
 	f.lead(1)
 	p := f.declare("p")
-	faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: "*.seg", Times: 1, Fault: vfs.Fault{Err: syscall.EIO}})
+	faulty.Add(vfstest.Rule{Ops: vfstest.OpSync, Path: "*.seg", Times: 1, Fault: vfstest.Fault{Err: syscall.EIO}})
 	f.replica.Publish(batchOf(p, newCollector(), message{id: 1, body: "lost"}))
 	until(t, "the next run has begun", func() bool { return len(lostBefore) > 0 })
 	if calls := <-lostBefore; calls != 1 {
@@ -431,21 +432,21 @@ func TestFailedSync_reportsLostBeforeBegun(t *testing.T) {
 func TestFailedSync_endsTheRun(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		how  vfs.SyncFailure
+		how  vfstest.SyncFailure
 	}{
-		{"bytes stay dirty", vfs.BytesStayDirty},
-		{"bytes are lost at a crash", vfs.BytesLostAtCrash},
-		{"bytes are dropped", vfs.BytesDropped},
+		{"bytes stay dirty", vfstest.BytesStayDirty},
+		{"bytes are lost at a crash", vfstest.BytesLostAtCrash},
+		{"bytes are dropped", vfstest.BytesDropped},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			m := vfs.NewMem()
-			faulty := vfs.NewFaulty(m)
+			m := vfstest.NewMem()
+			faulty := vfstest.NewFaulty(m)
 			f := newFixture(t, faulty, "/data")
 			f.lead(1)
 			p := f.declare("p")
 			f.publish(p, message{id: 1, body: "safe"})
 			report := f.replica.Stats()
-			faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: "*.seg", Times: 1, Fault: vfs.Fault{Err: syscall.EIO, Sync: c.how}})
+			faulty.Add(vfstest.Rule{Ops: vfstest.OpSync, Path: "*.seg", Times: 1, Fault: vfstest.Fault{Err: syscall.EIO, Sync: c.how}})
 			sink := newCollector()
 			f.replica.Publish(batchOf(p, sink, message{id: 2, body: "lost"}))
 			if err := sink.wait(t, 1); err == nil {
@@ -465,7 +466,7 @@ func TestFailedSync_endsTheRun(t *testing.T) {
 			f.publish(f.declare("p"), message{id: 2, body: "again"})
 			f.wantRecords("safe", "again")
 			// What is confirmed now is durable, whatever the failed sync left.
-			g := f.on(m.Crash(vfs.Policy{}, nil))
+			g := f.on(m.Crash(vfstest.Policy{}, nil))
 			g.lead(3)
 			g.wantRecords("safe", "again")
 		})
@@ -473,14 +474,14 @@ func TestFailedSync_endsTheRun(t *testing.T) {
 }
 
 func TestFailedWrite_endsTheRun(t *testing.T) {
-	faulty := vfs.NewFaulty(vfs.NewMem())
+	faulty := vfstest.NewFaulty(vfstest.NewMem())
 	f := newFixture(t, faulty, "/data")
 	other, err := f.node.Open(Stream{Incarnation: 77, Name: "other"}, true)
 	f.must(err)
 	f.lead(1)
 	p := f.declare("")
 	f.publish(p, message{id: 1, body: "safe"})
-	full := faulty.Add(vfs.Rule{Ops: vfs.OpWrite, Path: "*.seg", Fault: vfs.Fault{Err: syscall.ENOSPC, Short: 10}})
+	full := faulty.Add(vfstest.Rule{Ops: vfstest.OpWrite, Path: "*.seg", Fault: vfstest.Fault{Err: syscall.ENOSPC, Short: 10}})
 	sink := newCollector()
 	f.replica.Publish(batchOf(p, sink, message{id: 2, body: "lost"}))
 	if err := sink.wait(t, 1); err == nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/replication/timing"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/plan"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // jumpingClock is the machine's clock, set forward or back by the test; its
@@ -60,7 +60,7 @@ func TestRetention_whateverTheClocksSay(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				clock := newJumpingClock()
-				f := newFixture(t, vfs.NewMem(), "/data", func(f *fixture) {
+				f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) {
 					f.config.Clock, f.config.Clocks = clock, c.others
 					f.stream.Settings.RetainAge, f.stream.Settings.Log.MaxAge = 40*time.Minute, 40*time.Minute
 				})
@@ -102,7 +102,7 @@ func TestTurn_stampsByMostClocks(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				clock := newJumpingClock()
-				f := newFixture(t, vfs.NewMem(), "/data", func(f *fixture) {
+				f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) {
 					f.config.Clock, f.config.Clocks = clock, clocksOf(c.others...)
 				})
 				defer f.stop()
@@ -127,7 +127,7 @@ func TestTurn_stampsByMostClocks(t *testing.T) {
 // month.
 func TestRetention_forgivesAClockThatComesBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		clock, mem := newJumpingClock(), vfs.NewMem()
+		clock, mem := newJumpingClock(), vfstest.NewMem()
 		f := newFixture(t, mem, "/data", func(f *fixture) {
 			f.config.Clock = clock
 			f.stream.Settings.RetainAge, f.stream.Settings.Log.MaxAge = 2*time.Hour, 2*time.Hour
@@ -169,7 +169,7 @@ func TestRetention_forgivesAClockThatComesBack(t *testing.T) {
 // it has been the same for ten minutes.
 func TestRetention_waitsAfterALongStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t, vfs.NewMem(), "/data", func(f *fixture) {
+		f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) {
 			f.stream.Settings.RetainAge, f.stream.Settings.Log.MaxAge = time.Hour, time.Hour
 		})
 		f.lead(1)
@@ -215,7 +215,7 @@ func (f *fixture) ask(q RetentionQuery) *RetentionReport {
 }
 
 func TestRetention_reports(t *testing.T) {
-	f := newFixture(t, vfs.NewMem(), "/data", func(f *fixture) {
+	f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) {
 		f.config.RetainEvery = time.Hour
 		f.stream.Settings.Log.SegmentBytes = 64 << 10
 	})

@@ -7,15 +7,16 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // faulty puts a fixture on a disk that can be made to hang.
-func faulty(f *fixture) { f.fs = vfs.NewFaulty(f.fs) }
+func faulty(f *fixture) { f.fs = vfstest.NewFaulty(f.fs) }
 
 // hang blocks operations on a fixture's segments until the returned function is called.
-func (f *fixture) hang(ops vfs.Op) (release func()) {
+func (f *fixture) hang(ops vfstest.Op) (release func()) {
 	released := make(chan struct{})
-	f.fs.(*vfs.Faulty).Add(vfs.Rule{Ops: ops, Path: "*.seg", Fault: vfs.Fault{Hang: released}})
+	f.fs.(*vfstest.Faulty).Add(vfstest.Rule{Ops: ops, Path: "*.seg", Fault: vfstest.Fault{Hang: released}})
 	release = sync.OnceFunc(func() { close(released) })
 	f.t.Cleanup(release)
 	return release
@@ -26,7 +27,7 @@ func TestSlowDisk_underTheLeader(t *testing.T) {
 	c := newCluster(t, faulty)
 	l := c.lead(1, "n1", "n2", "n3")
 	p := l.declare("")
-	release := l.hang(vfs.OpSync)
+	release := l.hang(vfstest.OpSync)
 	for i := range uint64(5) {
 		l.publish(p, numbered(i, 1, 10)...)
 	}
@@ -37,12 +38,12 @@ func TestSlowDisk_underTheLeader(t *testing.T) {
 // Close may give up on a turn that hangs. Stopped then tells when the store may be closed.
 func TestClose_whileATurnHangs(t *testing.T) {
 	var times vfs.Watch
-	disk := vfs.NewFaulty(vfs.NewMem())
+	disk := vfstest.NewFaulty(vfstest.NewMem())
 	f := newFixture(t, times.FS(disk), "data")
 	f.lead(1)
 	f.publish(f.declare(""), numbered(0, 1, 10)...)
 	f.fs = disk
-	release := f.hang(vfs.OpWrite)
+	release := f.hang(vfstest.OpWrite)
 	f.replica.Publish(batchOf(f.declare(""), newCollector(), numbered(1, 1, 10)...))
 	until(t, "the write hangs", func() bool {
 		waiting, _, _ := times.Read()

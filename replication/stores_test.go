@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 func TestStores_wakeTurnsNoOftenerThanNeeded(t *testing.T) {
@@ -121,7 +121,7 @@ func TestStores_allocateNothingForKnownReferences(t *testing.T) {
 func TestStores_clockSetBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock := newJumpingClock()
-		f := newFixture(t, vfs.NewMem(), "/data", func(f *fixture) { f.config.Clock = clock })
+		f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) { f.config.Clock = clock })
 		defer f.stop()
 		f.lead(1)
 		f.publish(f.declare(""), numbered(1, 10, 100)...)
@@ -143,7 +143,7 @@ func TestStores_clockSetBack(t *testing.T) {
 // not only once a turn has taken it over.
 func TestStores_countAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t, vfs.NewMem(), "/data")
+		f := newFixture(t, vfstest.NewMem(), "/data")
 		defer f.stop()
 		f.lead(1)
 		f.must(f.replica.StoreOffset("reader", 1))

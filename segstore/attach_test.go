@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -69,7 +69,7 @@ func TestReader_reachesTheCommitDuringCuts(t *testing.T) {
 			}
 		}
 	})
-	f.fs.(*vfs.Mem).Observe(func(vfs.Op, string) { runtime.Gosched() })
+	f.fs.(*vfstest.Mem).Observe(func(vfstest.Op, string) { runtime.Gosched() })
 	for range 100 {
 		f.publish(1, 20)
 		_, err := l.Truncate(commit)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // BenchmarkAppend writes chunks of 100 B messages to the page cache, as the
@@ -158,7 +159,7 @@ func BenchmarkAttach(b *testing.B) {
 
 func manySegments(b *testing.B, n int) *fixture {
 	b.Helper()
-	f := &fixture{t: b, fs: vfs.NewMem(), dir: "data", epoch: 1, now: testTime, wrote: map[chunk.Offset][]byte{}}
+	f := &fixture{t: b, fs: vfstest.NewMem(), dir: "data", epoch: 1, now: testTime, wrote: map[chunk.Offset][]byte{}}
 	f.openInline()
 	must(b, f.store.Create(testName, testIncarnation))
 	f.openLog()

@@ -3,7 +3,7 @@ package segstore
 import (
 	"testing"
 
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 func TestExpireCache_keepsOnlyRecentChunks(t *testing.T) {
@@ -26,7 +26,7 @@ func TestExpireCache_keepsOnlyRecentChunks(t *testing.T) {
 }
 
 func TestAttach_findsTheLastChunkInTheCache(t *testing.T) {
-	counter := &readCounter{FS: vfs.NewMem()}
+	counter := &readCounter{FS: vfstest.NewMem()}
 	f := newFixture(t, counter, "data")
 	f.barrier()
 	f.publish(3, 100)

@@ -8,7 +8,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/segstore/segfile"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -75,7 +75,7 @@ func (w *compactWalk) foreseeLayout(job *Compaction) {
 
 // judgeFiles holds a recovered log's files and user chunks against what they may
 // be; it is part of judging a crash state.
-func (w *compactWalk) judgeFiles(l *Log, mem *vfs.Mem) error {
+func (w *compactWalk) judgeFiles(l *Log, mem *vfstest.Mem) error {
 	now := sealedNames(l)
 	if !slices.ContainsFunc(w.layouts, func(o []manifest.Name) bool { return slices.Equal(o, now) }) {
 		return fmt.Errorf("sealed files %v, may be %v", now, w.layouts)
@@ -199,14 +199,14 @@ func TestCrash_compactionAndLostManifest(t *testing.T) {
 	k.log.SetCommit(k.log.Tail().LSN)
 	want.Tracking = trackingBytes(t, k.log.Tracking())
 
-	var states []*vfs.Mem
-	mem := k.fs.(*vfs.Mem)
-	mem.Observe(func(vfs.Op, string) {
-		for _, p := range []vfs.Policy{
-			{}, {Writes: vfs.KeepAll, Names: vfs.KeepAll}, {Writes: vfs.KeepAny, Names: vfs.KeepAll},
-			{Writes: vfs.KeepAny, Names: vfs.KeepAny, Tears: vfs.TearAny, BordersMax: 2, Grown: true},
+	var states []*vfstest.Mem
+	mem := k.fs.(*vfstest.Mem)
+	mem.Observe(func(vfstest.Op, string) {
+		for _, p := range []vfstest.Policy{
+			{}, {Writes: vfstest.KeepAll, Names: vfstest.KeepAll}, {Writes: vfstest.KeepAny, Names: vfstest.KeepAll},
+			{Writes: vfstest.KeepAny, Names: vfstest.KeepAny, Tears: vfstest.TearAny, BordersMax: 2, Grown: true},
 		} {
-			states = append(states, mem.Crash(p, vfs.Seeded(uint64(len(states)))))
+			states = append(states, mem.Crash(p, vfstest.Seeded(uint64(len(states)))))
 		}
 	})
 	k.compactAll()

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/segstore/plan"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -64,7 +65,7 @@ func TestCompact_gapProvesTheCommit(t *testing.T) {
 		dropped = max(dropped, s.DroppedLSN)
 	}
 	must(t, k.store.Close())
-	must(t, k.fs.(*vfs.Mem).Edit("data/journal/"+segfile.JournalName, func([]byte) []byte { return nil }))
+	must(t, k.fs.(*vfstest.Mem).Edit("data/journal/"+segfile.JournalName, func([]byte) []byte { return nil }))
 	k.open()
 	k.openLog()
 	if got := k.log.Commit(); got < dropped || dropped == 0 {
@@ -200,7 +201,7 @@ func TestCompact_damagedSource(t *testing.T) {
 // The disk refuses at each operation in turn: nothing changes, and once it works
 // again the work is done.
 func TestCompact_failingDisk(t *testing.T) {
-	for _, ops := range []vfs.Op{vfs.OpOpen, vfs.OpRead, vfs.OpCreate, vfs.OpWrite, vfs.OpSync, vfs.OpSyncDir, vfs.OpRemove} {
+	for _, ops := range []vfstest.Op{vfstest.OpOpen, vfstest.OpRead, vfstest.OpCreate, vfstest.OpWrite, vfstest.OpSync, vfstest.OpSyncDir, vfstest.OpRemove} {
 		for after := range 8 {
 			k := newTracker(t)
 			k.mixed()
@@ -214,7 +215,7 @@ func TestCompact_failingDisk(t *testing.T) {
 				k.must(job.Install())
 				job, _ = k.log.Compaction.Plan()
 			}
-			rule := faulty.Add(vfs.Rule{Ops: ops, After: after, Times: 1, Fault: vfs.Fault{Err: syscall.EIO}})
+			rule := faulty.Add(vfstest.Rule{Ops: ops, After: after, Times: 1, Fault: vfstest.Fault{Err: syscall.EIO}})
 			var done bool
 			var err error
 			for err == nil && !done {
@@ -267,11 +268,11 @@ func TestCompact_headroom(t *testing.T) {
 		must(t, err)
 		used += e.Size
 	}
-	k.fs.(*vfs.Mem).Limit(used + infos[0].UserBytes)
+	k.fs.(*vfstest.Mem).Limit(used + infos[0].UserBytes)
 	if n := k.compactAll(); n != 1 || k.log.Segments()[1].Generation != 1 {
 		t.Errorf("%d pieces of work without room: %+v", n, k.log.Compaction.Stats())
 	}
-	k.fs.(*vfs.Mem).Limit(0)
+	k.fs.(*vfstest.Mem).Limit(0)
 	if n := k.compactAll(); n != 1 || k.log.Segments()[0].Generation != 1 {
 		t.Errorf("%d pieces of work with room", n)
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/plan"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -36,7 +36,7 @@ func newTwins(t *testing.T, seed uint64) *twins {
 	limits := []int64{0, 1000, SegmentBytesMin, 3 * SegmentBytesMin, 7 * SegmentBytesMin}
 	w.policy = plan.Policy{BytesMax: limits[w.random.IntN(len(limits))], AgeMax: config.MaxAge.Milliseconds()}
 	for _, k := range []**tracker{&w.tracked, &w.plain} {
-		f := newFixture(t, vfs.NewMem(), "data")
+		f := newFixture(t, vfstest.NewMem(), "data")
 		f.config = config
 		f.restart()
 		f.barrier()

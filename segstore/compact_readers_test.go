@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // readRecords checks a View's bytes: each record is its own offset, written out.
@@ -93,7 +94,7 @@ func TestCompact_hundredSlowReaders(t *testing.T) {
 		name string
 		fs   vfs.FS
 		dir  string
-	}{{"mem", vfs.NewMem(), "data"}, {"os", vfs.OS{}, t.TempDir()}} {
+	}{{"mem", vfstest.NewMem(), "data"}, {"os", vfs.OS{}, t.TempDir()}} {
 		t.Run(fsys.name, func(t *testing.T) {
 			const size = 40_000
 			k := &tracker{fixture: newFixture(t, fsys.fs, fsys.dir)}

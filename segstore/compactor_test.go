@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -230,7 +230,7 @@ func TestCompactor_failingDisk(t *testing.T) {
 	faulty := k.faulty()
 	k.log.SetCommit(k.log.Tail().LSN)
 	before.Tracking = trackingBytes(t, k.log.Tracking())
-	rule := faulty.Add(vfs.Rule{Ops: vfs.OpCreate, Path: "*.1.seg", Fault: vfs.Fault{Err: syscall.ENOSPC}})
+	rule := faulty.Add(vfstest.Rule{Ops: vfstest.OpCreate, Path: "*.1.seg", Fault: vfstest.Fault{Err: syscall.ENOSPC}})
 	c := k.store.NewCompactor(CompactorOptions{})
 	now := timeOf(k.now)
 	for range 300 {

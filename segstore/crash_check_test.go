@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -343,7 +344,7 @@ func (w *world) goOn(out *outcome) error {
 var crashSeed = maphash.MakeSeed()
 
 // hashDisk tells states of a disk apart.
-func hashDisk(disk *vfs.Mem, with string) uint64 {
+func hashDisk(disk *vfstest.Mem, with string) uint64 {
 	var h maphash.Hash
 	h.SetSeed(crashSeed)
 	h.WriteString(with)

@@ -7,28 +7,28 @@ import (
 
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // diskFaults are what may strike one operation.
 var diskFaults = []struct {
 	name string
-	vfs.Fault
+	vfstest.Fault
 }{
-	{"full disk", vfs.Fault{Err: syscall.ENOSPC}},
-	{"full disk, some bytes written", vfs.Fault{Err: syscall.ENOSPC, Short: 700}},
-	{"full disk, most bytes written", vfs.Fault{Err: syscall.ENOSPC, Short: 1800}},
-	{"short write", vfs.Fault{Short: 60}},
-	{"I/O error, bytes stay dirty", vfs.Fault{Err: syscall.EIO, Sync: vfs.BytesStayDirty}},
-	{"I/O error, bytes called clean", vfs.Fault{Err: syscall.EIO, Sync: vfs.BytesLostAtCrash}},
-	{"I/O error, bytes dropped", vfs.Fault{Err: syscall.EIO, Sync: vfs.BytesDropped}},
-	{"too many files", vfs.Fault{Err: syscall.EMFILE}},
+	{"full disk", vfstest.Fault{Err: syscall.ENOSPC}},
+	{"full disk, some bytes written", vfstest.Fault{Err: syscall.ENOSPC, Short: 700}},
+	{"full disk, most bytes written", vfstest.Fault{Err: syscall.ENOSPC, Short: 1800}},
+	{"short write", vfstest.Fault{Short: 60}},
+	{"I/O error, bytes stay dirty", vfstest.Fault{Err: syscall.EIO, Sync: vfstest.BytesStayDirty}},
+	{"I/O error, bytes called clean", vfstest.Fault{Err: syscall.EIO, Sync: vfstest.BytesLostAtCrash}},
+	{"I/O error, bytes dropped", vfstest.Fault{Err: syscall.EIO, Sync: vfstest.BytesDropped}},
+	{"too many files", vfstest.Fault{Err: syscall.EMFILE}},
 }
 
 // faultAt runs a script with one operation of its last step struck, and ends
 // what is left of the log as its owner does, or by killing the process. It tells
 // whether the last step has so many operations.
-func (s script) faultAt(fault vfs.Fault, after int, kill bool) (struck bool, err error) {
+func (s script) faultAt(fault vfstest.Fault, after int, kill bool) (struck bool, err error) {
 	w, idle, err := s.setUp(true)
 	for i := 0; err == nil && !idle && i < len(s.steps)-1; i++ {
 		var does bool
@@ -38,7 +38,7 @@ func (s script) faultAt(fault vfs.Fault, after int, kill bool) (struck bool, err
 	if err != nil || idle {
 		return false, err
 	}
-	rule := w.faulty.Add(vfs.Rule{Ops: vfs.OpChange | vfs.OpOpen | vfs.OpList, After: after, Times: 1, Fault: fault})
+	rule := w.faulty.Add(vfstest.Rule{Ops: vfstest.OpChange | vfstest.OpOpen | vfstest.OpList, After: after, Times: 1, Fault: fault})
 	_, failed := w.step(s.steps[len(s.steps)-1])
 	struck = w.faulty.Hits(rule) > 0
 	w.faulty.Lift(rule)

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -159,7 +160,7 @@ func (s script) setUp(faulty bool) (w *world, idle bool, err error) {
 		w, err = fromImage(setup[0], faulty)
 		setup = setup[1:]
 	} else {
-		w, err = create(vfs.NewMem(), faulty)
+		w, err = create(vfstest.NewMem(), faulty)
 	}
 	for i := 0; err == nil && i < len(setup); i++ {
 		var does bool
@@ -193,7 +194,7 @@ func imageOf(letter byte) (*world, error) {
 	if images[letter] != nil {
 		return images[letter], nil
 	}
-	w, err := create(vfs.NewMem(), false)
+	w, err := create(vfstest.NewMem(), false)
 	if err == nil {
 		err = grown[letter](w)
 	}
@@ -218,7 +219,7 @@ func fromImage(letter byte, faulty bool) (*world, error) {
 		epoch: image.epoch, version: image.version, clock: image.clock, user: image.user,
 	}
 	if faulty {
-		w.faulty = vfs.NewFaulty(w.disk)
+		w.faulty = vfstest.NewFaulty(w.disk)
 	}
 	if err := w.start(nil); err != nil {
 		return nil, err
@@ -227,8 +228,8 @@ func fromImage(letter byte, faulty bool) (*world, error) {
 }
 
 // powerLoss returns what a disk surely keeps.
-func powerLoss(disk vfs.FS) *vfs.Mem {
-	return disk.(*vfs.Mem).Crash(vfs.Policy{}, func(int) int { return 0 })
+func powerLoss(disk vfs.FS) *vfstest.Mem {
+	return disk.(*vfstest.Mem).Crash(vfstest.Policy{}, func(int) int { return 0 })
 }
 
 func (w *world) step(letter byte) (does bool, err error) {

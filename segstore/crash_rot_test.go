@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // rot flips one bit of a segment file behind a recovery, when all of the log is
@@ -81,7 +82,7 @@ func (w *world) checkRot(out *outcome, hit chunk.LSN) (proven []string, err erro
 // recovery. What that hits is damage if the journal, or a chunk beside it, says
 // that it was durable, and must not be cut for a torn tail (I25). It tells
 // whether there was anything to flip.
-func (g *ghost) rotBefore(state *vfs.Mem, seed uint64) (flipped bool, err error) {
+func (g *ghost) rotBefore(state *vfstest.Mem, seed uint64) (flipped bool, err error) {
 	disk := powerLoss(state)
 	file, err := lastSegment(disk)
 	if err != nil || file == "" {

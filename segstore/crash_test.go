@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/segstore/plan"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // crashWalk runs a script on a log in memory and, before every single operation
@@ -19,7 +20,7 @@ import (
 // recovered, held against what had been promised by then, and recovered again.
 type crashWalk struct {
 	*fixture
-	mem   *vfs.Mem
+	mem   *vfstest.Mem
 	ready bool
 	// What the log may be: every state that its tail ever had.
 	histories []history
@@ -30,7 +31,7 @@ type crashWalk struct {
 	states  int
 	seed    uint64
 	// judgeMore, if set, looks at a recovered log too.
-	judgeMore func(l *Log, mem *vfs.Mem) error
+	judgeMore func(l *Log, mem *vfstest.Mem) error
 }
 
 // history is what a log with a certain tail must be like.
@@ -42,8 +43,8 @@ type history struct {
 }
 
 func newCrashWalk(t *testing.T, config Config) *crashWalk {
-	w := &crashWalk{mem: vfs.NewMem()}
-	w.mem.Observe(func(op vfs.Op, name string) {
+	w := &crashWalk{mem: vfstest.NewMem()}
+	w.mem.Observe(func(op vfstest.Op, name string) {
 		if w.ready {
 			w.crash(op, name)
 		}
@@ -115,23 +116,23 @@ func (w *crashWalk) rollTo(unit bool) {
 	w.chunk(w.control(chunk.Snapshot, flags, w.snapshot()))
 }
 
-var crashPolicies = []vfs.Policy{
+var crashPolicies = []vfstest.Policy{
 	{},
-	{Writes: vfs.KeepAll, Names: vfs.KeepAll},
-	{Ordered: true, Tears: vfs.TearAny, BordersMax: 3},
-	{Writes: vfs.KeepPrefix, Names: vfs.KeepPrefix, Tears: vfs.TearAny, BordersMax: 3},
-	{Writes: vfs.KeepAny, Names: vfs.KeepAny, Tears: vfs.TearAny, BordersMax: 3, Grown: true},
-	{Writes: vfs.KeepAny, Names: vfs.KeepAll, Tears: vfs.TearZero, BordersMax: 3},
-	{Writes: vfs.KeepNone, Names: vfs.KeepAll, Grown: true},
-	{Writes: vfs.KeepAll, Names: vfs.KeepNone},
+	{Writes: vfstest.KeepAll, Names: vfstest.KeepAll},
+	{Ordered: true, Tears: vfstest.TearAny, BordersMax: 3},
+	{Writes: vfstest.KeepPrefix, Names: vfstest.KeepPrefix, Tears: vfstest.TearAny, BordersMax: 3},
+	{Writes: vfstest.KeepAny, Names: vfstest.KeepAny, Tears: vfstest.TearAny, BordersMax: 3, Grown: true},
+	{Writes: vfstest.KeepAny, Names: vfstest.KeepAll, Tears: vfstest.TearZero, BordersMax: 3},
+	{Writes: vfstest.KeepNone, Names: vfstest.KeepAll, Grown: true},
+	{Writes: vfstest.KeepAll, Names: vfstest.KeepNone},
 }
 
-func (w *crashWalk) crash(op vfs.Op, name string) {
+func (w *crashWalk) crash(op vfstest.Op, name string) {
 	w.ready = false
 	defer func() { w.ready = true }()
 	for i, p := range crashPolicies {
 		w.seed++
-		after := w.mem.Crash(p, vfs.Seeded(w.seed))
+		after := w.mem.Crash(p, vfstest.Seeded(w.seed))
 		w.states++
 		if err := w.judge(after); err != nil {
 			w.t.Fatalf("state %d: crash before %s of %s, policy %d: %v", w.states, op, name, i, err)
@@ -141,12 +142,12 @@ func (w *crashWalk) crash(op vfs.Op, name string) {
 
 // judge recovers a state twice, the second time after a loss of everything that
 // the first left unsynced.
-func (w *crashWalk) judge(mem *vfs.Mem) error {
+func (w *crashWalk) judge(mem *vfstest.Mem) error {
 	first, err := w.recovered(mem)
 	if err != nil {
 		return fmt.Errorf("recovery: %w", err)
 	}
-	second, err := w.recovered(mem.Crash(vfs.Policy{}, vfs.Seeded(1)))
+	second, err := w.recovered(mem.Crash(vfstest.Policy{}, vfstest.Seeded(1)))
 	if err != nil {
 		return fmt.Errorf("recovery of the recovery: %w", err)
 	}
@@ -156,7 +157,7 @@ func (w *crashWalk) judge(mem *vfs.Mem) error {
 	return nil
 }
 
-func (w *crashWalk) recovered(mem *vfs.Mem) (h history, err error) {
+func (w *crashWalk) recovered(mem *vfstest.Mem) (h history, err error) {
 	store, err := NewStore(Options{FS: mem, Dir: "data", Syncer: vfs.NewInlineSyncer()})
 	if err != nil {
 		return h, err

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -48,7 +49,7 @@ type mortal struct {
 	deadly string // the process is killed behind the rename of this file
 }
 
-func (m *mortal) change(op vfs.Op, name string) error {
+func (m *mortal) change(op vfstest.Op, name string) error {
 	if !m.dead {
 		m.n++
 		if m.before != nil {
@@ -67,7 +68,7 @@ func (m *mortal) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, er
 		return nil, errDead
 	}
 	if flag&(os.O_CREATE|os.O_TRUNC) != 0 {
-		if err := m.change(vfs.OpCreate, name); err != nil {
+		if err := m.change(vfstest.OpCreate, name); err != nil {
 			return nil, err
 		}
 	}
@@ -82,14 +83,14 @@ func (m *mortal) Remove(name string) error {
 	if m.pinned && strings.HasSuffix(name, ".seg") {
 		return syscall.EBUSY
 	}
-	if err := m.change(vfs.OpRemove, name); err != nil {
+	if err := m.change(vfstest.OpRemove, name); err != nil {
 		return err
 	}
 	return m.FS.Remove(name)
 }
 
 func (m *mortal) Rename(oldName, newName string) error {
-	if err := m.change(vfs.OpRename, oldName); err != nil {
+	if err := m.change(vfstest.OpRename, oldName); err != nil {
 		return err
 	}
 	err := m.FS.Rename(oldName, newName)
@@ -101,14 +102,14 @@ func (m *mortal) MkdirAll(dir string, perm fs.FileMode) error {
 	if _, err := m.Stat(dir); err == nil {
 		return nil
 	}
-	if err := m.change(vfs.OpMkdir, dir); err != nil {
+	if err := m.change(vfstest.OpMkdir, dir); err != nil {
 		return err
 	}
 	return m.FS.MkdirAll(dir, perm)
 }
 
 func (m *mortal) SyncDir(dir string) error {
-	if err := m.change(vfs.OpSyncDir, dir); err != nil {
+	if err := m.change(vfstest.OpSyncDir, dir); err != nil {
 		return err
 	}
 	return m.FS.SyncDir(dir)
@@ -126,14 +127,14 @@ func (f *mortalFile) WriteAt(p []byte, off int64) (int, error) {
 }
 
 func (f *mortalFile) WriteVAt(bufs [][]byte, off int64) (int, error) {
-	if err := f.process.change(vfs.OpWrite, f.Name()); err != nil {
+	if err := f.process.change(vfstest.OpWrite, f.Name()); err != nil {
 		return 0, err
 	}
 	return f.File.WriteVAt(bufs, off)
 }
 
 func (f *mortalFile) Truncate(size int64) error {
-	if err := f.process.change(vfs.OpTruncate, f.Name()); err != nil {
+	if err := f.process.change(vfstest.OpTruncate, f.Name()); err != nil {
 		return err
 	}
 	return f.File.Truncate(size)
@@ -142,7 +143,7 @@ func (f *mortalFile) Truncate(size int64) error {
 func (f *mortalFile) Sync() error { return f.Datasync() }
 
 func (f *mortalFile) Datasync() error {
-	if err := f.process.change(vfs.OpSync, f.Name()); err != nil {
+	if err := f.process.change(vfstest.OpSync, f.Name()); err != nil {
 		return err
 	}
 	return f.File.Datasync()
@@ -150,8 +151,8 @@ func (f *mortalFile) Datasync() error {
 
 // world is a node with one stream, its leader, and the ghost that watches.
 type world struct {
-	disk    vfs.FS      // under every process of this world
-	faulty  *vfs.Faulty // between, if there are faults
+	disk    vfs.FS          // under every process of this world
+	faulty  *vfstest.Faulty // between, if there are faults
 	process *mortal
 	syncer  *vfs.Syncer
 	store   *segstore.Store
@@ -170,7 +171,7 @@ type world struct {
 func create(disk vfs.FS, faulty bool) (*world, error) {
 	w := newWorld(disk)
 	if faulty {
-		w.faulty = vfs.NewFaulty(disk)
+		w.faulty = vfstest.NewFaulty(disk)
 	}
 	if err := w.start(nil); err != nil {
 		return nil, err

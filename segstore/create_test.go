@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // Each delay gives another order of the steps that a create overlaps.
@@ -19,21 +20,21 @@ func TestCreate_powerLossAtEveryStep(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mem, disk, store := storeOnFaultyDisk(t)
-				const ops = vfs.OpOpen | vfs.OpWrite | vfs.OpSync | vfs.OpSyncDir | vfs.OpRename
-				disk.Add(vfs.Rule{Ops: ops, Path: "MANIFEST*", Fault: vfs.Fault{Delay: delays.manifest}})
-				disk.Add(vfs.Rule{Ops: ops, Path: "data/streams/*", Fault: vfs.Fault{Delay: delays.manifest}})
-				disk.Add(vfs.Rule{Ops: ops, Fault: vfs.Fault{Delay: delays.others}})
-				states := make(chan *vfs.Mem, 10_000)
-				mem.Observe(func(vfs.Op, string) {
+				const ops = vfstest.OpOpen | vfstest.OpWrite | vfstest.OpSync | vfstest.OpSyncDir | vfstest.OpRename
+				disk.Add(vfstest.Rule{Ops: ops, Path: "MANIFEST*", Fault: vfstest.Fault{Delay: delays.manifest}})
+				disk.Add(vfstest.Rule{Ops: ops, Path: "data/streams/*", Fault: vfstest.Fault{Delay: delays.manifest}})
+				disk.Add(vfstest.Rule{Ops: ops, Fault: vfstest.Fault{Delay: delays.others}})
+				states := make(chan *vfstest.Mem, 10_000)
+				mem.Observe(func(vfstest.Op, string) {
 					for _, policy := range crashPolicies {
-						vfs.Enumerate(64, func(choose vfs.Choose) { states <- mem.Crash(policy, choose) })
+						vfstest.Enumerate(64, func(choose vfstest.Choose) { states <- mem.Crash(policy, choose) })
 					}
 				})
 				must(t, store.CreateWithPromise(testName, testIncarnation, 1))
 				for len(states) > 0 {
 					wantNewLog(t, <-states, false)
 				}
-				wantNewLog(t, mem.Crash(vfs.Policy{}, vfs.Seeded(1)), true)
+				wantNewLog(t, mem.Crash(vfstest.Policy{}, vfstest.Seeded(1)), true)
 			})
 		})
 	}
@@ -43,12 +44,12 @@ func TestCreate_failedSync(t *testing.T) {
 	for _, file := range []string{"MANIFEST*", "data/streams/*", "streams", "JOURNAL*"} {
 		t.Run(file, func(t *testing.T) {
 			mem, disk, store := storeOnFaultyDisk(t)
-			defer disk.Lift(disk.Add(vfs.Rule{Ops: vfs.OpSync | vfs.OpSyncDir, Path: file, Fault: vfs.Fault{Err: syscall.EIO}}))
+			defer disk.Lift(disk.Add(vfstest.Rule{Ops: vfstest.OpSync | vfstest.OpSyncDir, Path: file, Fault: vfstest.Fault{Err: syscall.EIO}}))
 			if err := store.Create(testName, testIncarnation); !errors.Is(err, syscall.EIO) {
 				t.Fatalf("Create returned %v, want EIO", err)
 			}
 			for _, policy := range crashPolicies {
-				wantNewLog(t, mem.Crash(policy, vfs.Seeded(1)), false)
+				wantNewLog(t, mem.Crash(policy, vfstest.Seeded(1)), false)
 			}
 		})
 	}
@@ -57,7 +58,7 @@ func TestCreate_failedSync(t *testing.T) {
 func TestCreate_waitsForTwoSyncs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, disk, store := storeOnFaultyDisk(t)
-		disk.Add(vfs.Rule{Ops: vfs.OpSync | vfs.OpSyncDir, Fault: vfs.Fault{Delay: time.Second}})
+		disk.Add(vfstest.Rule{Ops: vfstest.OpSync | vfstest.OpSyncDir, Fault: vfstest.Fault{Delay: time.Second}})
 		begin := time.Now()
 		must(t, store.Create(testName, testIncarnation))
 		if took := time.Since(begin); took != 2*time.Second {
@@ -66,9 +67,9 @@ func TestCreate_waitsForTwoSyncs(t *testing.T) {
 	})
 }
 
-func storeOnFaultyDisk(t *testing.T) (*vfs.Mem, *vfs.Faulty, *Store) {
-	mem := vfs.NewMem()
-	disk := vfs.NewFaulty(mem)
+func storeOnFaultyDisk(t *testing.T) (*vfstest.Mem, *vfstest.Faulty, *Store) {
+	mem := vfstest.NewMem()
+	disk := vfstest.NewFaulty(mem)
 	store, err := NewStore(Options{FS: disk, Dir: "data"})
 	must(t, err)
 	t.Cleanup(func() { must(t, store.Close()) })
@@ -76,7 +77,7 @@ func storeOnFaultyDisk(t *testing.T) (*vfs.Mem, *vfs.Faulty, *Store) {
 }
 
 // wantNewLog checks that a create has left nothing or a sound log. A finished one must be complete.
-func wantNewLog(t *testing.T, mem *vfs.Mem, finished bool) {
+func wantNewLog(t *testing.T, mem *vfstest.Mem, finished bool) {
 	t.Helper()
 	store, err := NewStore(Options{FS: mem, Dir: "data", Syncer: vfs.NewInlineSyncer()})
 	must(t, err)

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/segstore/plan"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 var (
@@ -479,7 +480,7 @@ func (o *openFS) OpenFile(name string, flag int, perm os.FileMode) (vfs.File, er
 // that holds the place, and its index.
 func TestAttach_opensOneOfTenThousand(t *testing.T) {
 	const segments = 10_000
-	counting := &openFS{FS: vfs.NewMem()}
+	counting := &openFS{FS: vfstest.NewMem()}
 	s, err := NewStore(Options{FS: counting, Dir: "data", Syncer: vfs.NewInlineSyncer(), HandlesMax: 4})
 	must(t, err)
 	f := &fixture{t: t, fs: counting, dir: "data", epoch: 1, now: testTime, wrote: map[chunk.Offset][]byte{}, store: s}

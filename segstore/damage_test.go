@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // What a crash may leave of the newest file after a roll: the log goes on, and
@@ -191,14 +192,14 @@ func TestDamage_newerVersion(t *testing.T) {
 // A disk that does not give bytes says nothing about them: the end of the log is
 // tailDamage, and nothing is cut.
 func TestDamage_unreadableTail(t *testing.T) {
-	f := newFixture(t, vfs.NewMem(), "data")
+	f := newFixture(t, vfstest.NewMem(), "data")
 	faulty := f.faulty()
 	f.barrier()
 	f.publish(3, 20)
 	f.log.shut()
 	f.must(f.store.Close())
 	size := f.size(segmentOf(1))
-	faulty.Add(vfs.Rule{Ops: vfs.OpRead, Path: "*.seg", After: 1, Fault: vfs.Fault{Err: errors.New("bad sector")}})
+	faulty.Add(vfstest.Rule{Ops: vfstest.OpRead, Path: "*.seg", After: 1, Fault: vfstest.Fault{Err: errors.New("bad sector")}})
 	f.open()
 	f.openLog()
 	if !errors.Is(f.log.Err(), ErrDamaged) || f.size(segmentOf(1)) != size {
@@ -209,7 +210,7 @@ func TestDamage_unreadableTail(t *testing.T) {
 // A file with bytes that no sync has covered keeps its descriptor, through which
 // the system tells what became of them.
 func TestHandles_keepDirtyFiles(t *testing.T) {
-	f := newFixture(t, vfs.NewMem(), "data")
+	f := newFixture(t, vfstest.NewMem(), "data")
 	f.must(f.store.Close())
 	var err error
 	f.store, err = NewStore(Options{FS: f.fs, Dir: f.dir, HandlesMax: 1, CacheBytes: 1})

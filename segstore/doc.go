@@ -1,4 +1,4 @@
-// Package segstore answers: how are a node's logs kept on disk?
+// Package segstore keeps a node's logs on disk.
 //
 // A Store is one node's data directory: the streams' logs, the journal and the quarantine. A
 // Log is one replica's log. It appends chunks to segment files, syncs them in groups, seals

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // The walk over crash states:
@@ -66,10 +66,10 @@ func (k *walk) String() string {
 }
 
 // policies are the ways in which unsynced changes get lost.
-var policies = []vfs.Policy{
-	{Ordered: true, Tears: vfs.TearAny, BordersMax: 2},
-	{Writes: vfs.KeepAny, Names: vfs.KeepAny},
-	{Writes: vfs.KeepPrefix, Names: vfs.KeepPrefix, Tears: vfs.TearZero | vfs.TearGarbage, BordersMax: 2, Grown: true},
+var policies = []vfstest.Policy{
+	{Ordered: true, Tears: vfstest.TearAny, BordersMax: 2},
+	{Writes: vfstest.KeepAny, Names: vfstest.KeepAny},
+	{Writes: vfstest.KeepPrefix, Names: vfstest.KeepPrefix, Tears: vfstest.TearZero | vfstest.TearGarbage, BordersMax: 2, Grown: true},
 }
 
 // place names one state, so that it can be visited alone.
@@ -295,14 +295,14 @@ func (k *walk) kill(s script, kill int) error {
 func (k *walk) crashHere(w *world, at place, change int, what string, statesMax int) error {
 	k.places++
 	ghost := w.ghost.clone()
-	mem := w.disk.(*vfs.Mem)
+	mem := w.disk.(*vfstest.Mem)
 	for policy := range policies {
 		only := k.crashOnly(at)
 		if only != nil && (only.change != change || only.policy != policy) {
 			continue
 		}
 		var found error
-		visit := func(choose vfs.Choose) {
+		visit := func(choose vfstest.Choose) {
 			if found != nil {
 				return
 			}
@@ -320,10 +320,10 @@ func (k *walk) crashHere(w *world, at place, change int, what string, statesMax 
 		if only != nil {
 			visit(only.again())
 		} else {
-			runs, complete = vfs.Enumerate(statesMax, visit)
+			runs, complete = vfstest.Enumerate(statesMax, visit)
 		}
 		if !complete {
-			choose := vfs.Seeded(hashOf(at, change, policy))
+			choose := vfstest.Seeded(hashOf(at, change, policy))
 			for range statesMax {
 				visit(choose)
 			}
@@ -354,7 +354,7 @@ func (k *walk) crashOnly(at place) *crashAt {
 }
 
 // again makes the same choices.
-func (c *crashAt) again() vfs.Choose {
+func (c *crashAt) again() vfstest.Choose {
 	left := c.choices
 	return func(n int) int {
 		if len(left) == 0 || left[0] >= n {
@@ -367,7 +367,7 @@ func (c *crashAt) again() vfs.Choose {
 }
 
 // judge recovers one state, and holds what comes of it against the ghost.
-func (k *walk) judge(state *vfs.Mem, ghost *ghost, at place) error {
+func (k *walk) judge(state *vfstest.Mem, ghost *ghost, at place) error {
 	k.visits++
 	key := hashDisk(state, ghost.key())
 	if _, ok := k.seen[key]; ok {

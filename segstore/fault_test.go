@@ -8,17 +8,17 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/offline"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // A failed sync ends the run: no later success is believed, and the next one
 // starts at the last sync that succeeded, the known commit with it.
 func TestFailedSync_cutsToTheLastSuccess(t *testing.T) {
-	for name, how := range map[string]vfs.SyncFailure{
-		"bytes stay dirty": vfs.BytesStayDirty, "called clean": vfs.BytesLostAtCrash, "dropped": vfs.BytesDropped,
+	for name, how := range map[string]vfstest.SyncFailure{
+		"bytes stay dirty": vfstest.BytesStayDirty, "called clean": vfstest.BytesLostAtCrash, "dropped": vfstest.BytesDropped,
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFixture(t, vfs.NewMem(), "data")
+			f := newFixture(t, vfstest.NewMem(), "data")
 			faulty := f.faulty()
 			f.barrier()
 			f.publish(3, 40)
@@ -26,7 +26,7 @@ func TestFailedSync_cutsToTheLastSuccess(t *testing.T) {
 			f.publish(3, 40)
 			f.log.SetCommit(6) // others hold it
 			f.must(awaited(f.log.SaveProgress))
-			faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: "*.seg", Times: 1, Fault: vfs.Fault{Err: syscall.EIO, Sync: how}})
+			faulty.Add(vfstest.Rule{Ops: vfstest.OpSync, Path: "*.seg", Times: 1, Fault: vfstest.Fault{Err: syscall.EIO, Sync: how}})
 			for range 3 {
 				if err := f.log.syncNow(); !errors.Is(err, ErrPoisoned) {
 					t.Fatalf("sync: %v", err)
@@ -59,21 +59,21 @@ func TestFailedSync_cutsToTheLastSuccess(t *testing.T) {
 // recovery then calls durable must be so, although the system takes the pages
 // for clean.
 func TestFailedSync_processDiesAtOnce(t *testing.T) {
-	mem := vfs.NewMem()
+	mem := vfstest.NewMem()
 	f := newFixture(t, mem, "data")
 	faulty := f.faulty()
 	f.barrier()
 	f.publish(3, 40)
 	f.sync()
 	f.publish(3, 40)
-	faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: "*.seg", Times: 1, Fault: vfs.Fault{Err: syscall.EIO, Sync: vfs.BytesLostAtCrash}})
+	faulty.Add(vfstest.Rule{Ops: vfstest.OpSync, Path: "*.seg", Times: 1, Fault: vfstest.Fault{Err: syscall.EIO, Sync: vfstest.BytesLostAtCrash}})
 	if err := f.log.syncNow(); err == nil {
 		t.Fatal("the sync did not fail")
 	}
 	f.kill()
 	next, durable := f.log.Next(), f.log.Durable()
 	f.log.shut()
-	f.fs = mem.Crash(vfs.Policy{}, vfs.Seeded(1))
+	f.fs = mem.Crash(vfstest.Policy{}, vfstest.Seeded(1))
 	f.open()
 	f.openLog()
 	if f.log.Tail() != durable || f.log.Err() != nil {
@@ -86,11 +86,11 @@ func TestFailedSync_processDiesAtOnce(t *testing.T) {
 // error. Whatever was told durable is there afterwards, the log is usable again
 // without anybody's help, and another stream's log is not touched.
 func TestFaults_everyOperation(t *testing.T) {
-	const ops = vfs.OpCreate | vfs.OpOpen | vfs.OpWrite | vfs.OpTruncate | vfs.OpSync | vfs.OpSyncDir | vfs.OpRename | vfs.OpRemove
-	faults := map[string]vfs.Fault{
+	const ops = vfstest.OpCreate | vfstest.OpOpen | vfstest.OpWrite | vfstest.OpTruncate | vfstest.OpSync | vfstest.OpSyncDir | vfstest.OpRename | vfstest.OpRemove
+	faults := map[string]vfstest.Fault{
 		"full":    {Err: syscall.ENOSPC},
 		"partial": {Err: syscall.ENOSPC, Short: 30},
-		"io":      {Err: syscall.EIO, Sync: vfs.BytesLostAtCrash},
+		"io":      {Err: syscall.EIO, Sync: vfstest.BytesLostAtCrash},
 		"files":   {Err: syscall.EMFILE},
 	}
 	for name, fault := range faults {
@@ -109,9 +109,9 @@ func TestFaults_everyOperation(t *testing.T) {
 
 // faultAt runs the script with one operation struck; false when the script has
 // fewer operations.
-func faultAt(t *testing.T, ops vfs.Op, fault vfs.Fault, after int) bool {
+func faultAt(t *testing.T, ops vfstest.Op, fault vfstest.Fault, after int) bool {
 	t.Helper()
-	f := newFixture(t, vfs.NewMem(), "data")
+	f := newFixture(t, vfstest.NewMem(), "data")
 	faulty := f.faulty()
 	must(t, f.store.Create("/other", testIncarnation+1))
 	other, _, err := f.store.Open(testIncarnation+1, Config{})
@@ -120,7 +120,7 @@ func faultAt(t *testing.T, ops vfs.Op, fault vfs.Fault, after int) bool {
 	f.log.Configure(f.config)
 	f.barrier()
 
-	rule := faulty.Add(vfs.Rule{Ops: ops, After: after, Times: 1, Fault: fault})
+	rule := faulty.Add(vfstest.Rule{Ops: ops, After: after, Times: 1, Fault: fault})
 	var durable chunk.Offset
 	script := func() error {
 		for i := range 3 {
@@ -197,12 +197,12 @@ func faultAt(t *testing.T, ops vfs.Op, fault vfs.Fault, after int) bool {
 // A segment whose first chunk could not be written is told by the one that was,
 // not by the one that it was begun for.
 func TestFailedWrite_ofASegmentsFirstChunk(t *testing.T) {
-	f := newFixture(t, vfs.NewMem(), "data")
+	f := newFixture(t, vfstest.NewMem(), "data")
 	faulty := f.faulty()
 	f.barrier()
 	f.publish(2, 40)
 	f.sync()
-	faulty.Add(vfs.Rule{Ops: vfs.OpWrite, Path: segmentOf(4), Times: 1, Fault: vfs.Fault{Err: syscall.ENOSPC}})
+	faulty.Add(vfstest.Rule{Ops: vfstest.OpWrite, Path: segmentOf(4), Times: 1, Fault: vfstest.Fault{Err: syscall.ENOSPC}})
 	start := chunk.FlagSegmentStart | chunk.FlagUnitStart | chunk.FlagSnapshotFirst | chunk.FlagSnapshotLast
 	c := f.control(chunk.Snapshot, start, f.snapshot())
 	if err := f.log.Append(c); !errors.Is(err, syscall.ENOSPC) {
@@ -229,14 +229,14 @@ func TestFailedWrite_ofASegmentsFirstChunk(t *testing.T) {
 // Close must not take the log for an empty one.
 func TestTruncate_failsWithoutLosingWhatIsBelow(t *testing.T) {
 	for after := range 12 {
-		f := newFixture(t, vfs.NewMem(), "data")
+		f := newFixture(t, vfstest.NewMem(), "data")
 		faulty := f.faulty()
 		f.barrier()
 		f.publish(5, 40)
 		f.sync()
 		f.publish(3, 40)
 		f.must(f.log.syncNow()) // durable and not committed
-		rule := faulty.Add(vfs.Rule{Ops: vfs.OpSync | vfs.OpSyncDir, After: after, Times: 1, Fault: vfs.Fault{Err: syscall.EIO}})
+		rule := faulty.Add(vfstest.Rule{Ops: vfstest.OpSync | vfstest.OpSyncDir, After: after, Times: 1, Fault: vfstest.Fault{Err: syscall.EIO}})
 		_, err := f.log.Truncate(7)
 		faulty.Lift(rule)
 		if err == nil && faulty.Hits(rule) > 0 {

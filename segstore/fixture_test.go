@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -51,7 +52,7 @@ func newFixture(t testing.TB, fsys vfs.FS, dir string) *fixture {
 // memFixture is a fixture in memory with a barrier in the log.
 func memFixture(t testing.TB) *fixture {
 	t.Helper()
-	f := newFixture(t, vfs.NewMem(), "data")
+	f := newFixture(t, vfstest.NewMem(), "data")
 	f.barrier()
 	return f
 }
@@ -99,7 +100,7 @@ func (f *fixture) kill() {
 func (f *fixture) powerOff() {
 	f.t.Helper()
 	f.log.shut()
-	f.fs = f.fs.(*vfs.Mem).Crash(vfs.Policy{}, func(int) int { return 0 })
+	f.fs = f.fs.(*vfstest.Mem).Crash(vfstest.Policy{}, func(int) int { return 0 })
 	f.open()
 	f.openLog()
 }
@@ -285,7 +286,7 @@ func (f *fixture) files() (names []string) {
 // edit changes a file of the log behind everybody's back.
 func (f *fixture) edit(name string, change func([]byte) []byte) {
 	f.t.Helper()
-	f.must(f.fs.(*vfs.Mem).Edit(f.log.file(name), change))
+	f.must(f.fs.(*vfstest.Mem).Edit(f.log.file(name), change))
 }
 
 func segmentOf(first chunk.LSN) string { return segfile.SegmentFile(nameOf(first)) }
@@ -309,22 +310,24 @@ func must(t testing.TB, err error) {
 	}
 }
 
-func memFS() *vfs.Mem { return vfs.NewMem() }
+func memFS() *vfstest.Mem { return vfstest.NewMem() }
 
 func timeOf(t chunk.Timestamp) time.Time { return time.UnixMilli(int64(t)) }
 
 // faulty puts a Faulty below the store, which it opens anew.
-func (f *fixture) faulty() *vfs.Faulty {
+func (f *fixture) faulty() *vfstest.Faulty {
 	f.t.Helper()
 	f.must(f.store.Close())
-	faulty := vfs.NewFaulty(f.fs)
+	faulty := vfstest.NewFaulty(f.fs)
 	f.fs = faulty
 	f.open()
 	f.openLog()
 	return faulty
 }
 
-func failRemove() vfs.Rule { return vfs.Rule{Ops: vfs.OpRemove, Fault: vfs.Fault{Err: syscall.EPERM}} }
+func failRemove() vfstest.Rule {
+	return vfstest.Rule{Ops: vfstest.OpRemove, Fault: vfstest.Fault{Err: syscall.EPERM}}
+}
 
 func trackingFrom(c Config, b []byte) (*tracking.State, error) {
 	return tracking.DecodeCheckpoint(c.Caps, b)

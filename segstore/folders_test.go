@@ -3,24 +3,24 @@ package segstore
 import (
 	"testing"
 
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // afterEachCrash runs change, and opens the states that a power loss at any step can leave.
 func (f *fixture) afterEachCrash(change func() error, check func(*fixture)) {
-	mem := f.fs.(*vfs.Mem)
-	var states []*vfs.Mem
-	crash := func(op vfs.Op, _ string) {
-		if op&vfs.OpChange != 0 {
-			vfs.Enumerate(200, func(choose vfs.Choose) {
-				states = append(states, mem.Crash(vfs.Policy{Writes: vfs.KeepAny, Names: vfs.KeepAny, Tears: vfs.TearAny, Grown: true}, choose))
+	mem := f.fs.(*vfstest.Mem)
+	var states []*vfstest.Mem
+	crash := func(op vfstest.Op, _ string) {
+		if op&vfstest.OpChange != 0 {
+			vfstest.Enumerate(200, func(choose vfstest.Choose) {
+				states = append(states, mem.Crash(vfstest.Policy{Writes: vfstest.KeepAny, Names: vfstest.KeepAny, Tears: vfstest.TearAny, Grown: true}, choose))
 			})
 		}
 	}
 	mem.Observe(crash)
 	f.must(change())
 	mem.Observe(nil)
-	crash(vfs.OpChange, "")
+	crash(vfstest.OpChange, "")
 	f.t.Logf("%d crash states", len(states))
 	for _, state := range states {
 		store, err := NewStore(Options{FS: state, Dir: f.dir})

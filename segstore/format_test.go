@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 func TestFormat_raiseSurvivesCrashes(t *testing.T) {
@@ -35,16 +36,16 @@ func TestFormat_raiseSurvivesCrashes(t *testing.T) {
 // Whichever step of a raise fails, a promise that is made afterwards must last.
 func TestFormat_raiseFails(t *testing.T) {
 	for step := 0; ; step++ {
-		mem := vfs.NewMem()
-		faulty := vfs.NewFaulty(mem)
+		mem := vfstest.NewMem()
+		faulty := vfstest.NewFaulty(mem)
 		s, err := NewStore(Options{FS: faulty, Dir: "data"})
 		must(t, err)
-		rule := faulty.Add(vfs.Rule{Ops: vfs.OpChange | vfs.OpOpen, After: step, Times: 1, Fault: vfs.Fault{Err: syscall.ENOSPC}})
+		rule := faulty.Add(vfstest.Rule{Ops: vfstest.OpChange | vfstest.OpOpen, After: step, Times: 1, Fault: vfstest.Fault{Err: syscall.ENOSPC}})
 		failure := s.Journal().Raise(journal.Newest)
 		struck := faulty.Hits(rule) > 0
 		faulty.Lift(rule)
 		must(t, awaited(func(done func(error)) { s.Journal().Promise(1, 7, done) }))
-		after, err := NewStore(Options{FS: mem.Crash(vfs.Policy{}, vfs.Seeded(1)), Dir: "data"})
+		after, err := NewStore(Options{FS: mem.Crash(vfstest.Policy{}, vfstest.Seeded(1)), Dir: "data"})
 		must(t, err)
 		if state, _ := after.Journal().State(1); state.Promise != 7 || after.Journal().Format() != journal.Newest {
 			t.Errorf("step %d (%v): %+v in format %v", step, failure, state, after.Journal().Format())
@@ -63,7 +64,7 @@ func TestFormat_futureDirectoryStaysUntouched(t *testing.T) {
 	f.must(vfs.WriteFileSynced(f.fs, f.dir+"/streams/of-a-later-release", []byte("x"), 0o600))
 	files := func() map[string]string {
 		all := map[string]string{}
-		f.fs.(*vfs.Mem).Walk(func(name string, content []byte) { all[name] = string(content) })
+		f.fs.(*vfstest.Mem).Walk(func(name string, content []byte) { all[name] = string(content) })
 		return all
 	}
 	before := files()

@@ -12,9 +12,10 @@ import (
 	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
-func (f *fixture) mem() *vfs.Mem { return f.fs.(*vfs.Mem) }
+func (f *fixture) mem() *vfstest.Mem { return f.fs.(*vfstest.Mem) }
 
 func (f *fixture) streamDir() string {
 	return f.store.streamDir(segfile.DirName(testName, testIncarnation))
@@ -200,13 +201,13 @@ func TestGone_dataDirectory(t *testing.T) {
 
 // A disk on which no file can be made is found out before a log needs one.
 func TestLook_triesToMakeAFile(t *testing.T) {
-	faulty := vfs.NewFaulty(vfs.NewMem())
+	faulty := vfstest.NewFaulty(vfstest.NewMem())
 	f := newFixture(t, faulty, "data")
 	f.must(f.store.Look(true))
 	if exists, err := vfs.Exists(f.fs, "data/"+segfile.TrialName); exists || err != nil {
 		t.Errorf("the file is left: %v", err)
 	}
-	rule := faulty.Add(vfs.Rule{Ops: vfs.OpCreate, Fault: vfs.Fault{Err: syscall.EROFS}})
+	rule := faulty.Add(vfstest.Rule{Ops: vfstest.OpCreate, Fault: vfstest.Fault{Err: syscall.EROFS}})
 	if err := f.store.Look(true); !errors.Is(err, syscall.EROFS) {
 		t.Errorf("looked with suspicion: %v", err)
 	}

@@ -8,12 +8,13 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // twoSegments makes a disk with a log of a sealed segment and an unsealed one
 // with a checkpoint, both stopped in order.
-func twoSegments(f testing.TB) *vfs.Mem {
-	k := &fixture{t: f, fs: vfs.NewMem(), dir: "data", epoch: 1, now: testTime, wrote: map[chunk.Offset][]byte{}}
+func twoSegments(f testing.TB) *vfstest.Mem {
+	k := &fixture{t: f, fs: vfstest.NewMem(), dir: "data", epoch: 1, now: testTime, wrote: map[chunk.Offset][]byte{}}
 	k.config.CheckpointBytes = 100
 	k.openInline()
 	k.must(k.store.Create(testName, testIncarnation))
@@ -24,11 +25,11 @@ func twoSegments(f testing.TB) *vfs.Mem {
 	k.publish(3, 40)
 	k.sync()
 	k.must(k.store.Close())
-	return k.fs.(*vfs.Mem)
+	return k.fs.(*vfstest.Mem)
 }
 
 // replaceFile puts other bytes in the place of a file of the log.
-func replaceFile(t testing.TB, disk *vfs.Mem, file string, content []byte) {
+func replaceFile(t testing.TB, disk *vfstest.Mem, file string, content []byte) {
 	name := "data/streams/" + segfile.DirName(testName, testIncarnation) + "/" + file
 	f, err := disk.OpenFile(name, os.O_CREATE|os.O_RDWR|os.O_TRUNC, 0o644)
 	must(t, err)
@@ -39,7 +40,7 @@ func replaceFile(t testing.TB, disk *vfs.Mem, file string, content []byte) {
 
 // opened opens the log of a disk and describes all that can be read of it, from
 // each place that an index can lead to.
-func opened(t testing.TB, disk *vfs.Mem) string {
+func opened(t testing.TB, disk *vfstest.Mem) string {
 	k := &fixture{t: t, fs: disk, dir: "data", epoch: 1, now: testTime, wrote: map[chunk.Offset][]byte{}}
 	k.openInline()
 	k.openLog()
@@ -76,9 +77,9 @@ func fuzzCache(f *testing.F, file string) {
 	f.Add(append(good[:len(good):len(good)], good...))
 	f.Add([]byte{})
 	replaceFile(f, disk, file, nil)
-	want := opened(f, disk.Crash(vfs.Policy{Writes: vfs.KeepAll, Names: vfs.KeepAll}, vfs.Seeded(1)))
+	want := opened(f, disk.Crash(vfstest.Policy{Writes: vfstest.KeepAll, Names: vfstest.KeepAll}, vfstest.Seeded(1)))
 	f.Fuzz(func(t *testing.T, content []byte) {
-		again := disk.Crash(vfs.Policy{Writes: vfs.KeepAll, Names: vfs.KeepAll}, vfs.Seeded(1))
+		again := disk.Crash(vfstest.Policy{Writes: vfstest.KeepAll, Names: vfstest.KeepAll}, vfstest.Seeded(1))
 		replaceFile(t, again, file, content)
 		if got := opened(t, again); got != want {
 			t.Fatalf("the log is\n%s\nwithout the file\n%s", got, want)

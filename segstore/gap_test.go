@@ -8,7 +8,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/segstore/offline"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // copyTo fills an empty log with what a leader's log still has from an LSN on,
@@ -51,7 +51,7 @@ func TestSkip_copiesACompactedLog(t *testing.T) {
 	k.mixed()
 	k.compactAll()
 	k.uncached()
-	f := newFixture(t, vfs.NewMem(), "data")
+	f := newFixture(t, vfstest.NewMem(), "data")
 	f.wrote, f.now = k.wrote, k.now
 	if gaps := k.copyTo(f, 1); gaps < 3 {
 		t.Fatalf("%d gaps", gaps)
@@ -185,7 +185,7 @@ func TestSkip_truncateToTheGap(t *testing.T) {
 	k.mixed()
 	k.compactAll()
 	k.uncached()
-	f := newFixture(t, vfs.NewMem(), "data")
+	f := newFixture(t, vfstest.NewMem(), "data")
 	f.wrote, f.now = k.wrote, k.now
 	k.copyTo(f, 1)
 	f.sync()
@@ -241,7 +241,7 @@ func TestSkip_unsealedSegmentVerifies(t *testing.T) {
 	v, _, err := r.Next(k.log.Tail().LSN)
 	k.must(err)
 	defer v.Release()
-	f := newFixture(t, vfs.NewMem(), "data")
+	f := newFixture(t, vfstest.NewMem(), "data")
 	k.must(f.log.Skip(Gap{Last: v.Header.LSN - 1, Lines: k.log.Epochs()[:1]}))
 	f.append(v.Chunk())
 	if found, err := offline.VerifyDir(f.fs, f.log.dir, testIncarnation); err != nil || len(found.Problems) > 0 {

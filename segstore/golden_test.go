@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -260,7 +261,7 @@ func FuzzRecover(f *testing.F) {
 	f.Add(segment[:100], empty)
 	f.Add([]byte{}, []byte{})
 	f.Fuzz(func(t *testing.T, segment, manifestBytes []byte) {
-		mem := vfs.NewMem()
+		mem := vfstest.NewMem()
 		store, err := NewStore(Options{FS: mem, Dir: "data", Syncer: vfs.NewInlineSyncer()})
 		must(t, err)
 		must(t, store.Create(testName, testIncarnation))

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 func journalOf(t *testing.T, s *Store) string {
@@ -54,7 +55,7 @@ func TestJournal_startsOnAFullDisk(t *testing.T) {
 	f := memFixture(t)
 	f.must(awaited(func(done func(error)) { f.store.Journal().Promise(1, 7, done) }))
 	f.must(f.store.Close())
-	mem := f.fs.(*vfs.Mem)
+	mem := f.fs.(*vfstest.Mem)
 	mem.Limit(1 << 30)
 	free, err := mem.FreeSpace(f.dir)
 	must(t, err)
@@ -69,7 +70,7 @@ func TestJournal_startsOnAFullDisk(t *testing.T) {
 	}
 	_ = full.Close() // of a journal whose last write failed
 	mem.Limit(0)
-	s, err := NewStore(Options{FS: mem.Crash(vfs.Policy{}, func(int) int { return 0 }), Dir: f.dir})
+	s, err := NewStore(Options{FS: mem.Crash(vfstest.Policy{}, func(int) int { return 0 }), Dir: f.dir})
 	must(t, err)
 	defer s.Close()
 	if got, ok := s.Journal().State(1); !ok || got.Promise != 7 {
@@ -79,13 +80,13 @@ func TestJournal_startsOnAFullDisk(t *testing.T) {
 
 // Promises of many streams at once are a few syncs.
 func TestJournal_groupCommit(t *testing.T) {
-	mem := vfs.NewMem()
-	faulty := vfs.NewFaulty(mem)
+	mem := vfstest.NewMem()
+	faulty := vfstest.NewFaulty(mem)
 	syncer := vfs.NewSyncer(1)
 	s, err := NewStore(Options{FS: faulty, Dir: "data", Syncer: syncer})
 	must(t, err)
 	release := make(chan struct{})
-	slow := faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: segfile.JournalName, Times: 1, Fault: vfs.Fault{Hang: release}})
+	slow := faulty.Add(vfstest.Rule{Ops: vfstest.OpSync, Path: segfile.JournalName, Times: 1, Fault: vfstest.Fault{Hang: release}})
 	var all sync.WaitGroup
 	const streams = 1000
 	for i := range streams {
@@ -165,7 +166,7 @@ func TestJournal_damage(t *testing.T) {
 			f.must(awaited(func(done func(error)) { f.store.journal.Promise(testIncarnation, 3, done) }))
 			f.log.shut()
 			f.must(f.store.Close())
-			f.must(f.fs.(*vfs.Mem).Edit(journalOf(t, f.store), c.change))
+			f.must(f.fs.(*vfstest.Mem).Edit(journalOf(t, f.store), c.change))
 			f.open()
 			f.openLog()
 			f.wantAll(0, 6)
@@ -204,7 +205,7 @@ func TestJournal_damage(t *testing.T) {
 		f := memFixture(t)
 		f.must(f.store.Close())
 		b := journal.AppendBegin(nil, journal.Newest, 7)
-		f.must(f.fs.(*vfs.Mem).Edit(journalOf(t, f.store), func([]byte) []byte {
+		f.must(f.fs.(*vfstest.Mem).Edit(journalOf(t, f.store), func([]byte) []byte {
 			body := bytes.Clone(b[8:])
 			body[7]++
 			return manifestFrame(0, body)
@@ -219,24 +220,24 @@ func TestJournal_damage(t *testing.T) {
 // and lose the earlier: a torn end too, for nobody was told of either. Fencing
 // many streams at a start is such a moment.
 func TestJournal_holeInUnsyncedRecordsIsTorn(t *testing.T) {
-	mem := vfs.NewMem()
+	mem := vfstest.NewMem()
 	f := newFixture(t, mem, "data")
 	f.must(awaited(func(done func(error)) { f.store.journal.Promise(testIncarnation, 2, done) }))
 	f.log.shut()
 	f.must(f.store.Close())
 
-	faulty := vfs.NewFaulty(mem)
+	faulty := vfstest.NewFaulty(mem)
 	s, err := NewStore(Options{FS: faulty, Dir: "data"})
 	must(t, err)
 	release := make(chan struct{})
-	faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: segfile.JournalName, Times: 1, Fault: vfs.Fault{Hang: release}})
+	faulty.Add(vfstest.Rule{Ops: vfstest.OpSync, Path: segfile.JournalName, Times: 1, Fault: vfstest.Fault{Hang: release}})
 	answered := make(chan error, 3)
 	for i := range 3 {
 		s.journal.Promise(chunk.Incarnation(100+i), 7, func(err error) { answered <- err })
 	}
 	states := 0
-	_, all := vfs.Enumerate(1000, func(choose vfs.Choose) {
-		crashed := mem.Crash(vfs.Policy{Writes: vfs.KeepAny, Names: vfs.KeepAll}, choose)
+	_, all := vfstest.Enumerate(1000, func(choose vfstest.Choose) {
+		crashed := mem.Crash(vfstest.Policy{Writes: vfstest.KeepAny, Names: vfstest.KeepAll}, choose)
 		after, err := NewStore(Options{FS: crashed, Dir: "data"})
 		must(t, err)
 		if lost := after.journal.Lost(); lost != nil {
@@ -261,10 +262,10 @@ func TestJournal_holeInUnsyncedRecordsIsTorn(t *testing.T) {
 // A write that fails is told, changes nothing, and is repeated in full: a value
 // that never became durable is not taken for one (ENOSPC).
 func TestJournal_failedWrite(t *testing.T) {
-	f := newFixture(t, vfs.NewMem(), "data")
+	f := newFixture(t, vfstest.NewMem(), "data")
 	faulty := f.faulty()
 	j := f.store.Journal()
-	rule := faulty.Add(vfs.Rule{Ops: vfs.OpWrite, Path: segfile.JournalName, Fault: vfs.Fault{Err: syscall.ENOSPC, Short: 7}})
+	rule := faulty.Add(vfstest.Rule{Ops: vfstest.OpWrite, Path: segfile.JournalName, Fault: vfstest.Fault{Err: syscall.ENOSPC, Short: 7}})
 	promise := func() error { return awaited(func(done func(error)) { j.Promise(5, 2, done) }) }
 	if err := promise(); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("got %v", err)
@@ -287,11 +288,11 @@ func TestJournal_failedWrite(t *testing.T) {
 // After a failed sync the file is not believed again; the next change writes a
 // new one with everything.
 func TestJournal_failedSync(t *testing.T) {
-	mem := vfs.NewMem()
+	mem := vfstest.NewMem()
 	f := newFixture(t, mem, "data")
 	faulty := f.faulty()
 	j := f.store.Journal()
-	faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: segfile.JournalName, Times: 1, Fault: vfs.Fault{Err: syscall.EIO, Sync: vfs.BytesLostAtCrash}})
+	faulty.Add(vfstest.Rule{Ops: vfstest.OpSync, Path: segfile.JournalName, Times: 1, Fault: vfstest.Fault{Err: syscall.EIO, Sync: vfstest.BytesLostAtCrash}})
 	promise := func(inc chunk.Incarnation) error {
 		return awaited(func(done func(error)) { j.Promise(inc, 2, done) })
 	}
@@ -301,7 +302,7 @@ func TestJournal_failedSync(t *testing.T) {
 	f.must(promise(6))
 	f.must(promise(5)) // not answered from memory
 	f.log.shut()
-	f.fs = mem.Crash(vfs.Policy{}, vfs.Seeded(1))
+	f.fs = mem.Crash(vfstest.Policy{}, vfstest.Seeded(1))
 	f.open()
 	for _, inc := range []chunk.Incarnation{5, 6} {
 		if s, _ := f.store.Journal().State(inc); s.Promise != 2 {
@@ -313,17 +314,17 @@ func TestJournal_failedSync(t *testing.T) {
 // A failed sync that no change came after, as that of a mark nobody waits for, is
 // made good when the store is closed.
 func TestJournal_failedSyncBeforeTheEnd(t *testing.T) {
-	mem := vfs.NewMem()
+	mem := vfstest.NewMem()
 	f := newFixture(t, mem, "data")
 	faulty := f.faulty()
 	j := f.store.Journal()
-	faulty.Add(vfs.Rule{Ops: vfs.OpSync, Path: segfile.JournalName, Times: 1, Fault: vfs.Fault{Err: syscall.EIO, Sync: vfs.BytesLostAtCrash}})
+	faulty.Add(vfstest.Rule{Ops: vfstest.OpSync, Path: segfile.JournalName, Times: 1, Fault: vfstest.Fault{Err: syscall.EIO, Sync: vfstest.BytesLostAtCrash}})
 	if err := awaited(func(done func(error)) { j.Promise(5, 2, done) }); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("got %v", err)
 	}
 	f.log.shut()
 	f.must(f.store.Close())
-	f.fs = mem.Crash(vfs.Policy{}, vfs.Seeded(1))
+	f.fs = mem.Crash(vfstest.Policy{}, vfstest.Seeded(1))
 	f.open()
 	if s, _ := f.store.Journal().State(5); s.Promise != 2 {
 		t.Errorf("%+v", s)
@@ -354,7 +355,7 @@ func FuzzJournal(f *testing.F) {
 // A node that dies again while it starts without its journal has not forgotten
 // that the journal is lost.
 func TestJournal_lossIsDurableAtOnce(t *testing.T) {
-	mem := vfs.NewMem()
+	mem := vfstest.NewMem()
 	f := newFixture(t, mem, "data")
 	f.barrier()
 	f.sync()
@@ -364,10 +365,10 @@ func TestJournal_lossIsDurableAtOnce(t *testing.T) {
 	f.must(mem.Remove(journalOf(t, f.store)))
 	f.must(mem.SyncDir("data/" + segfile.JournalDir))
 
-	var states []*vfs.Mem
-	mem.Observe(func(vfs.Op, string) {
-		for _, keep := range []vfs.Keep{vfs.KeepNone, vfs.KeepAll} {
-			states = append(states, mem.Crash(vfs.Policy{Writes: keep, Names: keep}, vfs.Seeded(1)))
+	var states []*vfstest.Mem
+	mem.Observe(func(vfstest.Op, string) {
+		for _, keep := range []vfstest.Keep{vfstest.KeepNone, vfstest.KeepAll} {
+			states = append(states, mem.Crash(vfstest.Policy{Writes: keep, Names: keep}, vfstest.Seeded(1)))
 		}
 	})
 	s, err := NewStore(Options{FS: mem, Dir: "data"})
@@ -389,7 +390,7 @@ func TestJournal_lossIsDurableAtOnce(t *testing.T) {
 // A journal is renamed, the process dies before the name is synced, and the next
 // one finds no room to write it anew: it must make the name durable all the same.
 func TestJournal_fullDiskBehindRename(t *testing.T) {
-	mem := vfs.NewMem()
+	mem := vfstest.NewMem()
 	open := func(fsys vfs.FS) *Store {
 		t.Helper()
 		s, err := NewStore(Options{FS: fsys, Dir: "data", Syncer: vfs.NewInlineSyncer()})
@@ -399,16 +400,16 @@ func TestJournal_fullDiskBehindRename(t *testing.T) {
 	first := open(mem)
 	must(t, first.Create(testName, testIncarnation))
 	must(t, first.Close())
-	dying := vfs.NewFaulty(mem)
-	dying.Add(vfs.Rule{Ops: vfs.OpSyncDir, Path: segfile.JournalDir, Times: 1, Fault: vfs.Fault{Err: syscall.EIO}})
+	dying := vfstest.NewFaulty(mem)
+	dying.Add(vfstest.Rule{Ops: vfstest.OpSyncDir, Path: segfile.JournalDir, Times: 1, Fault: vfstest.Fault{Err: syscall.EIO}})
 	if _, err := NewStore(Options{FS: dying, Dir: "data", Syncer: vfs.NewInlineSyncer()}); err == nil {
 		t.Fatal("the process has not died")
 	}
-	full := vfs.NewFaulty(mem)
-	full.Add(vfs.Rule{Ops: vfs.OpWrite, Path: "*" + segfile.TempSuffix, Fault: vfs.Fault{Err: syscall.ENOSPC}})
+	full := vfstest.NewFaulty(mem)
+	full.Add(vfstest.Rule{Ops: vfstest.OpWrite, Path: "*" + segfile.TempSuffix, Fault: vfstest.Fault{Err: syscall.ENOSPC}})
 	second := open(full)
 	must(t, awaited(func(done func(error)) { second.Journal().Promise(testIncarnation, 9, done) }))
-	after := open(mem.Crash(vfs.Policy{}, func(int) int { return 0 }))
+	after := open(mem.Crash(vfstest.Policy{}, func(int) int { return 0 }))
 	if s, _ := after.Journal().State(testIncarnation); s.Promise != 9 {
 		t.Errorf("promise is %d", s.Promise)
 	}

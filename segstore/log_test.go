@@ -5,10 +5,11 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 func bothFS(t *testing.T, run func(t *testing.T, f *fixture)) {
-	t.Run("mem", func(t *testing.T) { run(t, newFixture(t, vfs.NewMem(), "data")) })
+	t.Run("mem", func(t *testing.T) { run(t, newFixture(t, vfstest.NewMem(), "data")) })
 	t.Run("os", func(t *testing.T) { run(t, newFixture(t, vfs.OS{}, t.TempDir())) })
 }
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // readCounter counts the reads of all its files.
@@ -36,7 +37,7 @@ func (f readCountedFile) ReadAt(b []byte, at int64) (int, error) {
 // Large chunks are not read twice, and the small chunks after them share reads again.
 func TestReader_readAheadFollowsTheChunkSize(t *testing.T) {
 	const large, small = 20, 1000
-	counter := &readCounter{FS: vfs.NewMem()}
+	counter := &readCounter{FS: vfstest.NewMem()}
 	f := newFixture(t, counter, "data")
 	f.barrier()
 	f.publish(large, 100_000)

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/plan"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // dropCache makes readers go to the files.
@@ -86,7 +87,7 @@ func TestAttach_specs(t *testing.T) {
 	}
 	for name, build := range logs {
 		t.Run(name, func(t *testing.T) {
-			f := newFixture(t, vfs.NewMem(), "data")
+			f := newFixture(t, vfstest.NewMem(), "data")
 			build(f)
 			f.sync()
 			f.dropCache()
@@ -222,12 +223,12 @@ func TestReader_waitsForTheCommit(t *testing.T) {
 
 // Readers at the tail never touch the disk.
 func TestReader_tailIsServedFromMemory(t *testing.T) {
-	f := newFixture(t, vfs.NewMem(), "data")
+	f := newFixture(t, vfstest.NewMem(), "data")
 	faulty := f.faulty()
 	f.barrier()
 	r, err := f.log.Attach(Spec{Kind: Next}, 0)
 	must(t, err)
-	rule := faulty.Add(vfs.Rule{Ops: vfs.OpRead, Fault: vfs.Fault{Err: errors.New("the disk was read")}})
+	rule := faulty.Add(vfstest.Rule{Ops: vfstest.OpRead, Fault: vfstest.Fault{Err: errors.New("the disk was read")}})
 	for range 20 {
 		f.publish(3, 100)
 		f.sync()

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // tailFixture is a log of one segment with ten user chunks, all synced.
@@ -96,7 +97,7 @@ func TestRecovery_cutAtEveryByteOfTheLastThreeChunks(t *testing.T) {
 // copy returns a stopped fixture's files as another fixture.
 func (f *fixture) copy() *fixture {
 	c := *f
-	c.fs = f.fs.(*vfs.Mem).Crash(vfs.Policy{Writes: vfs.KeepAll, Names: vfs.KeepAll}, vfs.Seeded(1))
+	c.fs = f.fs.(*vfstest.Mem).Crash(vfstest.Policy{Writes: vfstest.KeepAll, Names: vfstest.KeepAll}, vfstest.Seeded(1))
 	c.wrote = maps.Clone(f.wrote)
 	return &c
 }
@@ -128,7 +129,7 @@ func (f *fixture) readUpTo(commit chunk.LSN) (offsets []chunk.Offset) {
 // What lies behind the last chunk and is no chunk is cut, before anything is
 // appended behind it: the second restart shows whether it was.
 func TestRecovery_bytesBehindTheTail(t *testing.T) {
-	foreign := newFixture(t, vfs.NewMem(), "data")
+	foreign := newFixture(t, vfstest.NewMem(), "data")
 	foreign.must(foreign.store.Create("/other", testIncarnation+1))
 	behind := map[string]func(own []byte) []byte{
 		"4096 zeros":        func([]byte) []byte { return make([]byte, 4096) },
@@ -188,12 +189,12 @@ func TestRecovery_everyFlippedBitBelowTheMark(t *testing.T) {
 	f.log.shut() // no checkpoint, no mark in the journal: the chunks carry it
 	f.must(f.store.Close())
 	const broken = 4 // the fifth chunk; chunks behind it tell that it was synced
-	f.fs = f.fs.(*vfs.Mem)
+	f.fs = f.fs.(*vfstest.Mem)
 	file := f.log.file(segmentOf(1))
 	for at := places[broken]; at < places[broken+1]; at++ {
 		bit := byte(1) << (at % 8)
 		flip := func(b []byte) []byte { b[at] ^= bit; return b }
-		f.must(f.fs.(*vfs.Mem).Edit(file, flip))
+		f.must(f.fs.(*vfstest.Mem).Edit(file, flip))
 		f.open()
 		f.must(f.store.Remember(testIncarnation, func(s *journal.StreamState) { *s = journal.StreamState{Mark: 6} }))
 		f.openLog()
@@ -201,7 +202,7 @@ func TestRecovery_everyFlippedBitBelowTheMark(t *testing.T) {
 		f.readUpTo(broken)
 		f.log.shut()
 		f.must(f.store.Close())
-		f.must(f.fs.(*vfs.Mem).Edit(file, flip))
+		f.must(f.fs.(*vfstest.Mem).Edit(file, flip))
 	}
 }
 
@@ -310,7 +311,7 @@ func (f *fixture) stopped(change func()) {
 // Whatever happens to MANIFEST, the log comes back whole from the footers; never
 // as an empty one.
 func TestRecovery_manifest(t *testing.T) {
-	other := newFixture(t, vfs.NewMem(), "data")
+	other := newFixture(t, vfstest.NewMem(), "data")
 	other.must(other.store.Create("/other", testIncarnation+1))
 	foreign, err := vfs.ReadFile(other.fs, "data/streams/"+segfile.DirName("/other", testIncarnation+1)+"/"+segfile.ManifestName)
 	if err != nil {

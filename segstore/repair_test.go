@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // logSource gives out another log's chunks, few at a time.
@@ -37,7 +38,7 @@ func replicas(t testing.TB) (here, peer *tracker) {
 	t.Helper()
 	here = newTracker(t)
 	here.mixed()
-	peer = &tracker{fixture: newFixture(t, vfs.NewMem(), "data")}
+	peer = &tracker{fixture: newFixture(t, vfstest.NewMem(), "data")}
 	r := here.log.AttachLSN(1)
 	defer r.Close()
 	for {
@@ -380,8 +381,8 @@ func TestReadRange(t *testing.T) {
 // Every operation of a repair fails once, in turn: the log goes on, and the
 // repair can be repeated.
 func TestRepair_failingDisk(t *testing.T) {
-	const ops = vfs.OpCreate | vfs.OpOpen | vfs.OpWrite | vfs.OpTruncate | vfs.OpSync | vfs.OpSyncDir | vfs.OpRename | vfs.OpRemove
-	for _, fault := range []vfs.Fault{{Err: syscall.ENOSPC}, {Err: syscall.EIO, Sync: vfs.BytesLostAtCrash}} {
+	const ops = vfstest.OpCreate | vfstest.OpOpen | vfstest.OpWrite | vfstest.OpTruncate | vfstest.OpSync | vfstest.OpSyncDir | vfstest.OpRename | vfstest.OpRemove
+	for _, fault := range []vfstest.Fault{{Err: syscall.ENOSPC}, {Err: syscall.EIO, Sync: vfstest.BytesLostAtCrash}} {
 		for after := 0; ; after++ {
 			here, peer := replicas(t)
 			want := here.portrait()
@@ -389,7 +390,7 @@ func TestRepair_failingDisk(t *testing.T) {
 			harms["a flip in data"](here.fixture, segfile.SegmentFile(target))
 			faulty := here.faulty()
 			here.meet(target)
-			rule := faulty.Add(vfs.Rule{Ops: ops, After: after, Times: 1, Fault: fault})
+			rule := faulty.Add(vfstest.Rule{Ops: ops, After: after, Times: 1, Fault: fault})
 			err := here.repair(target, logSource{log: peer.log})
 			struck := faulty.Hits(rule) > 0
 			faulty.Lift(rule)
@@ -448,9 +449,9 @@ func TestCrash_repair(t *testing.T) {
 			here.openLog()
 			here.meet(target)
 			w := &repairWalk{tracker: here, want: want, target: target}
-			mem := here.fs.(*vfs.Mem)
+			mem := here.fs.(*vfstest.Mem)
 			watching := true
-			mem.Observe(func(op vfs.Op, name string) {
+			mem.Observe(func(op vfstest.Op, name string) {
 				if watching {
 					watching = false
 					w.crash(mem, op.String()+" "+name)
@@ -468,20 +469,20 @@ func TestCrash_repair(t *testing.T) {
 	}
 }
 
-func (w *repairWalk) crash(mem *vfs.Mem, before string) {
+func (w *repairWalk) crash(mem *vfstest.Mem, before string) {
 	w.t.Helper()
 	for i, p := range crashPolicies {
 		w.states++
-		after := mem.Crash(p, vfs.Seeded(uint64(w.states)))
+		after := mem.Crash(p, vfstest.Seeded(uint64(w.states)))
 		first := w.judge(after, before, i)
-		if second := w.judge(after.Crash(vfs.Policy{}, vfs.Seeded(1)), before, i); second != first {
+		if second := w.judge(after.Crash(vfstest.Policy{}, vfstest.Seeded(1)), before, i); second != first {
 			w.t.Fatalf("before %s, policy %d: repaired %v, then %v", before, i, first, second)
 		}
 	}
 }
 
 // judge recovers a state and tells whether it holds the repaired segment.
-func (w *repairWalk) judge(mem *vfs.Mem, before string, policy int) (repaired bool) {
+func (w *repairWalk) judge(mem *vfstest.Mem, before string, policy int) (repaired bool) {
 	w.t.Helper()
 	f := &fixture{t: w.t, fs: mem, dir: "data", epoch: w.epoch, now: w.now, wrote: w.wrote}
 	f.openInline()

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // scrubbing is a log of three sealed segments and an active one, and a clock.
@@ -17,7 +17,7 @@ type scrubbing struct {
 }
 
 func newScrubbing(t *testing.T) *scrubbing {
-	s := &scrubbing{fixture: newFixture(t, vfs.NewMem(), "data"), clock: time.Unix(1_700_000_000, 0)}
+	s := &scrubbing{fixture: newFixture(t, vfstest.NewMem(), "data"), clock: time.Unix(1_700_000_000, 0)}
 	s.barrier()
 	for range 3 {
 		s.publish(10, 100)

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 func TestStore_createListRemove(t *testing.T) {
@@ -57,11 +58,11 @@ func TestStore_createListRemove(t *testing.T) {
 // A removal that a fault or a crash interrupts can be repeated, and is finished
 // at the next start.
 func TestStore_removalIsFinished(t *testing.T) {
-	f := newFixture(t, vfs.NewMem(), "data")
+	f := newFixture(t, vfstest.NewMem(), "data")
 	faulty := f.faulty()
 	f.barrier()
 	f.sync()
-	rule := faulty.Add(vfs.Rule{Ops: vfs.OpRemove, Path: "*.seg", Fault: vfs.Fault{Err: syscall.EPERM}})
+	rule := faulty.Add(vfstest.Rule{Ops: vfstest.OpRemove, Path: "*.seg", Fault: vfstest.Fault{Err: syscall.EPERM}})
 	if err := f.store.Remove(testIncarnation); !errors.Is(err, syscall.EPERM) {
 		t.Fatalf("got %v", err)
 	}
@@ -187,7 +188,7 @@ func TestParseDirName(t *testing.T) {
 // segment is, and a checkpoint that is stale, cut or flipped is no harm.
 func TestCheckpoint(t *testing.T) {
 	build := func() *fixture {
-		f := newFixture(t, vfs.NewMem(), "data")
+		f := newFixture(t, vfstest.NewMem(), "data")
 		f.log.Configure(Config{CheckpointBytes: 2000})
 		f.config = f.log.config
 		f.barrier()
@@ -337,7 +338,7 @@ func TestCache_evictsTheOldest(t *testing.T) {
 
 // A data directory whose parents had to be made too survives a power loss.
 func TestNewStore_makesParentsDurable(t *testing.T) {
-	f := newFixture(t, vfs.NewMem(), "var/lib/millrace")
+	f := newFixture(t, vfstest.NewMem(), "var/lib/millrace")
 	f.barrier()
 	f.publish(2, 20)
 	f.sync()

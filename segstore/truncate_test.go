@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/segstore/plan"
 	"github.com/millrace/millrace/segstore/segfile"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -320,7 +320,7 @@ func TestDropDamaged(t *testing.T) {
 		"cut":               {func(f *fixture) { f.edit(segmentOf(13), func(b []byte) []byte { return b[:len(b)-1] }) }, 1, 20},
 		"the file is gone":  {func(f *fixture) { f.must(f.fs.Remove(f.log.file(segmentOf(13)))) }, 0, 18},
 		"everything is gone": {func(f *fixture) {
-			f.must(f.fs.(*vfs.Mem).Edit(f.log.file(segmentOf(13)), func([]byte) []byte { return nil }))
+			f.must(f.fs.(*vfstest.Mem).Edit(f.log.file(segmentOf(13)), func([]byte) []byte { return nil }))
 		}, 1, 18},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -409,11 +409,11 @@ func TestTruncate_isNotRepeatedAfterDamage(t *testing.T) {
 
 // A cut succeeds without room for a new MANIFEST, and the next start drops its records.
 func TestTruncate_onAFullDisk(t *testing.T) {
-	faulty := vfs.NewFaulty(memFS())
+	faulty := vfstest.NewFaulty(memFS())
 	f := newFixture(t, faulty, "data")
 	f.barrier()
 	f.append(f.user(1, 40))
-	full := faulty.Add(vfs.Rule{Ops: vfs.OpWrite, Path: segfile.ManifestName + segfile.TempSuffix, Fault: vfs.Fault{Err: syscall.ENOSPC}})
+	full := faulty.Add(vfstest.Rule{Ops: vfstest.OpWrite, Path: segfile.ManifestName + segfile.TempSuffix, Fault: vfstest.Fault{Err: syscall.ENOSPC}})
 	_, err := f.log.Truncate(1)
 	must(t, err)
 	if faulty.Hits(full) == 0 {

@@ -1,5 +1,5 @@
-// Package tracking answers: how far has each consumer read and each publisher written, and when is
-// that saved in the log?
+// Package tracking records how far each consumer has read and each publisher has written, and decides
+// when to save that in the log.
 //
 // State maps each reference to its stored offset and each publisher to its last sequence. It is a
 // fold: the result of applying trailers, deltas and snapshots in LSN order, and nothing else. So

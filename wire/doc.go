@@ -1,4 +1,4 @@
-// Package wire answers: what do clients say?
+// Package wire encodes and decodes the frames of RabbitMQ's stream protocol.
 //
 // Every command of the public RabbitMQ Stream protocol, in every version and
 // both directions, is a Go value here, and this package turns values into

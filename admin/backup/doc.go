@@ -1,4 +1,4 @@
-// Package backup answers: how does a command copy a stream out of a cluster and into one?
+// Package backup serves the HTTP calls that copy a stream out of a cluster and into one.
 //
 // It serves the HTTP calls behind backup, restore, stream export and stream import. They
 // belong to the command line and are not part of the public API.

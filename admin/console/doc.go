@@ -1,4 +1,4 @@
-// Package console answers: what does the web console need beyond the HTTP API?
+// Package console serves what the web console needs beyond the HTTP API.
 //
 // The page (package page) reads most facts from /api/v1 and makes every change there. This
 // package adds read-only calls under /console: a compact list of all streams, rates and

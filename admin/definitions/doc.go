@@ -1,5 +1,4 @@
-// Package definitions answers: what does a RabbitMQ definitions file mean for this
-// cluster?
+// Package definitions reads, compares and applies RabbitMQ's definitions files.
 //
 // Parse reads a file. NewPlan decides what happens to each entry and changes nothing.
 // Plan.Apply carries the plan out. Export writes the catalog in the same format. The

@@ -13,7 +13,7 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/usertext"
+	"github.com/millrace/millrace/internal/usertext"
 )
 
 // BytesMax bounds a file that is sent to a node. It is enough for the 100,000 streams

@@ -1,4 +1,4 @@
-// Package inspect answers: what do a stream's files hold?
+// Package inspect reports what a stream's files hold.
 //
 // It turns segments and MANIFEST into answers of the HTTP API. A running node uses it, and
 // so does `millrace segment` on the folder of a stopped node. It never changes or repairs a

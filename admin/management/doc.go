@@ -1,4 +1,4 @@
-// Package management answers: what do RabbitMQ's tools see of this cluster?
+// Package management serves RabbitMQ's management API, so that RabbitMQ's tools work with a cluster.
 //
 // It serves the part of RabbitMQ's management API that concerns streams. A stream appears
 // as a queue, and a super stream as a direct exchange with one binding for each partition.

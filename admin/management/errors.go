@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/broker/quota"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/admission"
 )
 
 var (
@@ -35,8 +35,8 @@ var statuses = []struct {
 	{catalog.ErrSuperStreamExists, http.StatusBadRequest, "super_stream_exists"},
 	{catalog.ErrStreamDiffers, http.StatusBadRequest, admin.StreamDiffers},
 	{catalog.ErrLimit, http.StatusBadRequest, "limit"},
-	{quota.ErrExceeded, http.StatusBadRequest, "limit"},
-	{quota.ErrStreams, http.StatusBadRequest, "limit"},
+	{admission.ErrQuota, http.StatusBadRequest, "limit"},
+	{admission.ErrStreamsFull, http.StatusBadRequest, "limit"},
 }
 
 // failure has the two fields that RabbitMQ's tools print, and those of Millrace's own API.

@@ -12,9 +12,9 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/definitions"
-	"github.com/millrace/millrace/broker/quota"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/admission"
 )
 
 // exchanges serves super streams as exchanges, and their partitions as bindings.
@@ -66,7 +66,7 @@ func (x exchanges) checkQuota(r *admin.Request, partitions []catalog.Partition) 
 	if r.IsAdministrator {
 		return nil
 	}
-	return quota.CheckSuperStream(x.Cluster.View(), r.PathValue("vhost"), r.PathValue("exchange"), partitions, x.Config.Broker.Streams)
+	return admission.CheckSuperStream(x.Cluster.View(), r.PathValue("vhost"), r.PathValue("exchange"), partitions, x.Config.Broker.Streams)
 }
 
 // delete keeps the partitions' streams, as RabbitMQ keeps the queues of an exchange.

@@ -8,7 +8,7 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/usertext"
+	"github.com/millrace/millrace/internal/usertext"
 )
 
 // files serves the import of definitions files.

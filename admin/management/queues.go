@@ -9,9 +9,9 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/definitions"
-	"github.com/millrace/millrace/broker/quota"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/admission"
 )
 
 // queues serves streams as queues.
@@ -102,7 +102,7 @@ func (q queues) declare(r *admin.Request) (any, error) {
 	}
 	arguments, err := streamArguments(&body, "classic")
 	if err == nil && !r.IsAdministrator {
-		err = quota.CheckStreams(q.Cluster.View(), vhost, name, 1, q.Config.Broker.Streams)
+		err = admission.CheckStreams(q.Cluster.View(), vhost, name, 1, q.Config.Broker.Streams)
 	}
 	if err != nil {
 		return nil, err

@@ -1,4 +1,4 @@
-// Package router answers: which route is a request for, and which names does it give?
+// Package router finds the route of an HTTP request, and the names in its path.
 //
 // Names are users' own text and may contain anything, including slashes. So the router
 // splits the path as it was sent and decodes each segment separately. It never redirects.

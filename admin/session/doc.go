@@ -1,4 +1,4 @@
-// Package session answers: who is signed in to the console?
+// Package session remembers who is signed in to the console.
 //
 // A session has two secrets, and a request needs both. One travels in a cookie that scripts
 // can't read. The page sends the other in a header, which other sites can't do. The second

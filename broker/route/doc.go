@@ -1,4 +1,4 @@
-// Package route answers: which replica carries out a client's command, and how does it get there?
+// Package route takes a client's command to the replica that carries it out, on this node or another.
 //
 // A client may be connected to any node. Router finds the stream's leader and returns a Target.
 // A local Target calls the replica on this node. A remote Target forwards the command to the

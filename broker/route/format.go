@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/millrace/millrace/broker/quota"
+	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
@@ -35,7 +35,7 @@ const (
 	// methodResolve: stream u64, segstore.SpecKind u8, offset or time u64.
 	// Answer: the offset at which a reader would start, u64.
 	methodResolve
-	// methodCount: user text, virtual host text. Answer: the three fields of quota.Counts, u64 each.
+	// methodCount: user text, virtual host text. Answer: the three fields of admission.QuotaCounts, u64 each.
 	methodCount
 	// methodInUse has the layout of methodSequence. known says whether a publisher holds the
 	// reference, and the value is 0. A node without this method answers statusMalformed.
@@ -248,15 +248,15 @@ func decodeCounted(body []byte) (user, vhost string, err error) {
 	return user, vhost, r.end()
 }
 
-func appendCounts(body []byte, c quota.Counts) []byte {
+func appendCounts(body []byte, c admission.QuotaCounts) []byte {
 	return appendU64(body, uint64(max(c.Connections, 0)), uint64(max(c.Channels, 0)), uint64(max(c.InVHost, 0)))
 }
 
-func decodeCounts(body []byte) (quota.Counts, error) {
+func decodeCounts(body []byte) (admission.QuotaCounts, error) {
 	r := requestReader{rest: body}
-	c := quota.Counts{Connections: int64(r.u64()), Channels: int64(r.u64()), InVHost: int64(r.u64())}
+	c := admission.QuotaCounts{Connections: int64(r.u64()), Channels: int64(r.u64()), InVHost: int64(r.u64())}
 	if err := r.end(); err != nil || min(c.Connections, c.Channels, c.InVHost) < 0 {
-		return quota.Counts{}, errMalformedRequest
+		return admission.QuotaCounts{}, errMalformedRequest
 	}
 	return c, nil
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/broker/quota"
+	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/tracking"
 	"github.com/millrace/millrace/wire"
@@ -45,7 +45,7 @@ func goldenRequests() map[string][]byte {
 		"time":     since.append(nil),
 		"place":    appendU64(nil, 19),
 		"count":    appendCounted(nil, "ann", "shop"),
-		"counted":  appendCounts(nil, quota.Counts{Connections: 22, Channels: 23, InVHost: 24}),
+		"counted":  appendCounts(nil, admission.QuotaCounts{Connections: 22, Channels: 23, InVHost: 24}),
 	}
 }
 

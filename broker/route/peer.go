@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/millrace/millrace/broker/wait"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 

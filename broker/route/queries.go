@@ -5,8 +5,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/millrace/millrace/broker/quota"
-	"github.com/millrace/millrace/broker/wait"
+	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -177,13 +177,13 @@ func (s *Server) asReplica(stream chunk.Incarnation, malformed error, reply repl
 const countTimeout = 500 * time.Millisecond
 
 // RemoteCounts sums up what a user and a virtual host have on all other nodes.
-func (r *Router) RemoteCounts(w *wait.Waiter, user, vhost string) (sum quota.Counts) {
+func (r *Router) RemoteCounts(w *wait.Waiter, user, vhost string) (sum admission.QuotaCounts) {
 	if r.config.Peers == nil {
 		return sum
 	}
 	view := r.config.Catalog.View()
 	body := appendCounted(nil, user, vhost)
-	answers, asked := make(chan quota.Counts, view.NodeCount()), 0
+	answers, asked := make(chan admission.QuotaCounts, view.NodeCount()), 0
 	for n := range view.Nodes() {
 		node := string(n.ID)
 		if node == r.config.Node || !r.config.Catalog.Up(node) {

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace/millrace/broker/wait"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 )

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace/millrace/broker/wait"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace/millrace/broker/quota"
+	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
@@ -15,7 +15,7 @@ import (
 // Server carries out the commands that other nodes forward for their clients.
 type Server struct {
 	router *Router
-	quotas *quota.Table
+	quotas *admission.Quotas
 	alarm  func() bool // reports whether an alarm blocks publishers
 	held   alarmQueue
 	// refusedAt is when a replica last refused a forwarded store, or nil.
@@ -30,7 +30,7 @@ type Server struct {
 const publishersMax = 4 << 20
 
 // NewServer returns the Server of the router's node.
-func NewServer(router *Router, quotas *quota.Table, alarm func() bool) *Server {
+func NewServer(router *Router, quotas *admission.Quotas, alarm func() bool) *Server {
 	return &Server{router: router, quotas: quotas, alarm: alarm, publishers: map[string]map[uint64]*localPublisher{}}
 }
 

@@ -1,4 +1,4 @@
-// Package socket answers: how do bytes get to and from a client cheaply?
+// Package socket moves bytes to and from a client cheaply, and wakes its connection after a commit.
 //
 // Conn is a plain or a TLS connection. Reader cuts its input into frames. Writer gathers output
 // into few system calls, and sends large chunks straight from their files. The package does not
@@ -7,5 +7,5 @@
 // Invariants:
 //   - An idle connection holds no large buffer.
 //   - Reading or writing a frame allocates nothing.
-//   - Buffered bytes are charged to the connection's budget.Account.
+//   - Buffered bytes are charged to the connection's admission.Account.
 package socket

@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/millrace/millrace/broker/wait"
-	"github.com/millrace/millrace/budget"
+	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -21,7 +21,7 @@ type Reader struct {
 	Until                     time.Time
 	IdleTimeout, FrameTimeout time.Duration
 	Counter                   *atomic.Uint64 // of received bytes; may be nil
-	Account                   *budget.Account
+	Account                   *admission.Account
 	First                     [4]byte // the connection's first bytes, which identify a foreign protocol
 
 	conn   net.Conn
@@ -119,13 +119,13 @@ func (r *Reader) Release() {
 
 // charge records the buffer's size in the account. It is not called when a buffer is returned
 // between two successful reads, so a busy connection changes no shared counter.
-func (r *Reader) charge() { r.Account.Hold(budget.Received, r.splitter.Size()) }
+func (r *Reader) charge() { r.Account.Hold(admission.Received, r.splitter.Size()) }
 
 // fill waits for more bytes and appends them to the buffer.
 func (r *Reader) fill() error {
 	r.releaseIfEmpty()
 	if r.begun.IsZero() {
-		r.Account.Progress(budget.Received) // the last frame was whole
+		r.Account.Progress(admission.Received) // the last frame was whole
 	}
 	if err := r.setDeadline(r.deadline(time.Now())); err != nil {
 		return err

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace/millrace/budget"
+	"github.com/millrace/millrace/internal/admission"
 )
 
 const (
@@ -26,10 +26,10 @@ type Writer struct {
 	Wrote bool // set by every write; the caller clears it
 
 	conn     *Conn
-	account  *budget.Account
+	account  *admission.Account
 	counter  *atomic.Uint64 // of sent bytes
 	timeout  time.Duration
-	patience *budget.Patience
+	patience *admission.Patience
 
 	begun   int // Buf[begun:] is not in vectors yet
 	vectors net.Buffers
@@ -39,8 +39,8 @@ type Writer struct {
 
 // NewWriter returns a Writer that fails with ErrBlocked if the client reads nothing for the time
 // of timeout. A client that reads slowly is not an error.
-func NewWriter(conn *Conn, timeout time.Duration, account *budget.Account, counter *atomic.Uint64) Writer {
-	return Writer{conn: conn, account: account, counter: counter, timeout: timeout, patience: budget.NewPatience(conn.raw, timeout, account)}
+func NewWriter(conn *Conn, timeout time.Duration, account *admission.Account, counter *atomic.Uint64) Writer {
+	return Writer{conn: conn, account: account, counter: counter, timeout: timeout, patience: admission.NewPatience(conn.raw, timeout, account)}
 }
 
 // Full reports whether the caller should flush before it calls Refer again.
@@ -65,7 +65,7 @@ func (w *Writer) cutBuf() {
 func (w *Writer) WriteUpTo(positions []int) error {
 	for _, end := range positions {
 		w.count(end - w.begun)
-		w.account.Hold(budget.Answered, len(w.Buf))
+		w.account.Hold(admission.Answered, len(w.Buf))
 		if err := w.writeAll(w.Buf[w.begun:end]); err != nil {
 			return err
 		}
@@ -82,7 +82,7 @@ func (w *Writer) Flush() error {
 		return nil
 	}
 	w.count(w.size)
-	w.account.Hold(budget.Answered, w.size)
+	w.account.Hold(admission.Answered, w.size)
 	if w.conn.tls != nil {
 		return w.writeTLS(w.vectors...)
 	}
@@ -107,14 +107,14 @@ func (w *Writer) reset() {
 
 // Idle releases the Writer's memory. Call it after Flush, before waiting for more output.
 func (w *Writer) Idle() {
-	w.account.Hold(budget.Answered, 0)
+	w.account.Hold(admission.Answered, 0)
 	w.Buf = RecycleOutput(w.Buf)
 }
 
 // copySection writes a section of a file through a buffer.
 func (w *Writer) copySection(from io.ReaderAt, position, length int64) error {
 	w.count(int(length))
-	w.account.Hold(budget.Answered, sectionPiece)
+	w.account.Hold(admission.Answered, sectionPiece)
 	piece := buffers.take(sectionPiece)
 	defer buffers.give(piece)
 	for left := length; left > 0; {

@@ -1,5 +1,5 @@
-// Package catalog answers: what streams, replicas and users exist, and what
-// is the next step?
+// Package catalog holds the streams, replicas and users of a cluster, and decides the next step for
+// each stream.
 //
 // It is the state machine behind the metadata raft. A Command is a value with
 // a versioned JSON form and a request id; State.Apply turns one State into the

@@ -1,4 +1,5 @@
-// Package coordinator answers: how does every stream get a leader, and its replicas?
+// Package coordinator runs the elections that give every stream a leader, and looks after its
+// replicas.
 //
 // The coordinator runs on the raft leader. Package planner makes its decisions. This package adds
 // the loop, the timers and the calls to replicas and raft, and lets callers wait for a leader.

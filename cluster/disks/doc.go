@@ -1,4 +1,4 @@
-// Package disks answers: how well does a node's disk work, and what does that cost the node?
+// Package disks judges how well a node's disk works, and what that costs the node.
 //
 // A Judge turns the times of one node's writes and syncs into a State, and gossip carries that
 // to the other nodes. Withdraws says when a node with a stalled disk acts as if it were dead, and

@@ -1,5 +1,4 @@
-// Package fence answers: what do the coordinator and the replicas of a node say to
-// each other?
+// Package fence defines the messages between the coordinator and the replicas of a node.
 //
 // A fence makes replicas promise a new epoch and report. An installation tells a replica
 // that it leads. A handover makes a leader step down for another one. This package encodes

@@ -1,4 +1,4 @@
-// Package gossip answers: what do the other nodes say about their addresses, disks and clocks?
+// Package gossip spreads what nodes say about their addresses, disks and clocks.
 //
 // It runs hashicorp/memberlist beside the links, behind a guard against malformed messages
 // (guard.go). Everything learned here is a hint. A node that gossip calls dead counts as

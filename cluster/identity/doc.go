@@ -1,4 +1,4 @@
-// Package identity answers: whose data directory is this, and where were the other nodes?
+// Package identity records whose data directory this is, and where the other nodes were.
 //
 // A starting node needs both answers before it can read the catalog. Identity is the
 // content of node.json, and Store holds it while the node runs. AddressBook is the

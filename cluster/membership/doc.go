@@ -1,4 +1,4 @@
-// Package membership answers: which nodes belong to the cluster, and how does this one get in?
+// Package membership decides which nodes belong to the cluster, and gets this one in.
 //
 // Local is this node's side. A start takes two steps:
 //

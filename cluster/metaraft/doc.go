@@ -1,4 +1,4 @@
-// Package metaraft answers: how does a command reach the catalog on every node?
+// Package metaraft brings each command to the catalog of every node, by raft.
 //
 // It runs hashicorp/raft with catalog.State as the state machine, and carries calls from any
 // node to the raft leader. It does not decide who is a member or who leads a stream.

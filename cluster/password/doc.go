@@ -1,5 +1,5 @@
-// Package password answers: how is a password stored, and does this one match?
+// Package password hashes and checks passwords.
 //
 // New hashes are argon2id. Salted SHA-2 hashes imported from RabbitMQ are accepted too.
-// The package knows nothing about users, and package logins limits the attempts.
+// The package knows nothing about users, and admission.Logins limits the attempts.
 package password

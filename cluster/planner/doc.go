@@ -1,4 +1,4 @@
-// Package planner answers: what does an event or an answer mean for the coordinator's next round?
+// Package planner decides what an event or an answer means for the coordinator's next round.
 //
 // A Planner knows which streams need attention. It asks catalog.NextSteps what they need, and
 // interprets the answers to those steps. It is pure: package coordinator and the simulator both

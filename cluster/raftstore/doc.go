@@ -1,5 +1,4 @@
-// Package raftstore answers: what does the metadata's raft keep on disk, and is it
-// sound?
+// Package raftstore keeps the metadata's raft log and snapshots on disk, and checks them.
 //
 // The log and the votes are in one bbolt file, and snapshots are in a folder beside it.
 // Open checks all of them, because after damage raft would silently start with less data,

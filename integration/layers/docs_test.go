@@ -1,29 +1,32 @@
 package layers
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
+	"go/doc"
+	"go/token"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write docs/packages.md from the table of layers")
 
-// TestPage keeps docs/packages.md equal to the table of layers.
+// TestPage keeps docs/packages.md equal to the table of layers and the package comments.
 func TestPage(t *testing.T) {
 	path := filepath.Join(root, "docs", "packages.md")
-	want := "# Packages\n\n`make docs` writes this page from `integration/layers/table_test.go`. " +
-		"[How Millrace is built](architecture.md) explains the layers.\n\n" + packageTable()
+	want := packagesPage(t)
 	if *rewrite {
 		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if page, err := os.ReadFile(path); err != nil || string(page) != want {
-		t.Errorf("%s differs from the table of layers (%v): run make docs", path, err)
+		t.Errorf("%s is out of date (%v): run make docs", path, err)
 	}
 }
 
@@ -53,21 +56,36 @@ func TestDocs_nameWhatIsThere(t *testing.T) {
 	}
 }
 
-func packageTable() string {
+func packagesPage(t *testing.T) string {
 	var b strings.Builder
-	b.WriteString("| package | pure | question it answers | may import (ours) |\n|---|---|---|---|\n")
+	b.WriteString("# Packages\n\n`make docs` writes this page from the package comments and `integration/layers/table_test.go`.\n" +
+		"[How Millrace is built](architecture.md) explains the layers.\n\n")
+	b.WriteString("## What each package does\n\n| package | pure | what it does |\n|---|---|---|\n")
+	for _, dir := range goFolders(t) {
+		if below(dir, "integration") {
+			continue
+		}
+		mark := ""
+		if slices.Contains(pure, dir) {
+			mark = "yes"
+		}
+		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", dir, mark, synopsis(t, dir))
+	}
+	b.WriteString("\n## What each folder may import\n\nThe packages of one folder may import each other. `a/...` stands for `a` and all packages below it.\n\n" +
+		"| folder | may import | why no more |\n|---|---|---|\n")
 	for _, r := range layers {
-		pure, question, may := "", r.question, strings.Join(r.may, ", ")
-		if r.pure {
-			pure = "P"
-		}
-		switch {
-		case len(r.may) == 0:
-			may = "–"
-		case r.may[0] == "*":
-			may = "all"
-		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", r.path, pure, question, may)
+		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", r.path, cmp.Or(strings.Join(r.may, ", "), "nothing"), r.reason)
 	}
 	return b.String()
+}
+
+// synopsis returns the first sentence of a package's comment, without "Package name".
+func synopsis(t *testing.T, dir string) string {
+	for _, src := range sources(t, dir, token.NewFileSet()) {
+		if words := strings.Fields(new(doc.Package).Synopsis(src.file.Doc.Text())); !src.test && len(words) > 2 {
+			return strings.Join(words[2:], " ")
+		}
+	}
+	t.Errorf("%s has no package comment", dir)
+	return ""
 }

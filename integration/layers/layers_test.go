@@ -25,33 +25,30 @@ type source struct {
 	fset *token.FileSet
 }
 
-func TestLayers_everyFolderHasARule(t *testing.T) {
-	known := map[string]bool{}
-	for _, r := range layers {
-		known[r.path] = true
-	}
-	for _, dir := range goFolders(t) {
-		if !known[dir] && !below(dir, "integration") && !testPackage(dir) {
-			t.Errorf("%s holds Go code but has no row in the table: give it one, with its question and reason, or move its code into the package that answers the same question", dir)
-		}
-	}
-}
-
 func TestLayers_everyPackageIsThere(t *testing.T) {
 	folders := goFolders(t)
 	for _, r := range layers {
-		if !slices.Contains(folders, r.path) {
-			t.Errorf("package %s is in the table but gone from the tree: take its row out or bring it back", r.path)
+		if !slices.ContainsFunc(folders, func(dir string) bool { return below(dir, r.path) }) {
+			t.Errorf("%s has a row in the table, but holds no Go code", r.path)
+		}
+	}
+	for _, path := range pure {
+		if !slices.Contains(folders, path) {
+			t.Errorf("%s is listed as pure, but there is no such package", path)
 		}
 	}
 }
 
 func TestLayers_importsPointDown(t *testing.T) {
-	for _, r := range layers {
-		for _, src := range sources(t, r.path, token.NewFileSet()) {
+	for _, dir := range goFolders(t) {
+		if layerOf(dir) < 0 {
+			t.Errorf("%s holds Go code, but no row of the table covers it", dir)
+			continue
+		}
+		for _, src := range sources(t, dir, token.NewFileSet()) {
 			for _, imp := range src.file.Imports {
 				path := strings.Trim(imp.Path.Value, `"`)
-				if problem := r.judge(path, src.test); problem != "" {
+				if problem := judge(dir, path, src.test); problem != "" {
 					t.Errorf("%s imports %s: %s", src.name, path, problem)
 				}
 			}
@@ -59,22 +56,47 @@ func TestLayers_importsPointDown(t *testing.T) {
 	}
 }
 
-// judge says what is wrong with an import, or "".
-func (r layer) judge(path string, test bool) string {
+// TestLayers_tablePointsDown checks the table itself: a row names only pure packages and rows above it.
+func TestLayers_tablePointsDown(t *testing.T) {
+	for i, r := range layers {
+		for _, may := range r.may {
+			at := layerOf(strings.TrimSuffix(may, "/..."))
+			if may != "*" && !slices.Contains(pure, may) && (at < 0 || at >= i) {
+				t.Errorf("%s may import %s, which does not stand above it in the table", r.path, may)
+			}
+		}
+	}
+}
+
+// layerOf returns the index of the first row that covers the package, or -1.
+func layerOf(dir string) int {
+	return slices.IndexFunc(layers, func(r layer) bool { return below(dir, r.path) })
+}
+
+// judge says what is wrong if the package in dir imports path, or returns "".
+func judge(dir, path string, test bool) string {
+	r := layers[layerOf(dir)]
+	mustBePure := slices.Contains(pure, dir) && !test
 	if ours, is := strings.CutPrefix(path, moduleName+"/"); is {
-		allowed := listed(r.may, ours) || ours == r.path || test && (listed(r.testsMay, ours) || testPackage(ours))
-		if allowed {
+		switch {
+		case mustBePure && !slices.Contains(pure, ours):
+			return "a pure package imports only pure packages of ours"
+		case testPackage(ours) && (test || below(dir, "integration")):
+			return ""
+		case testPackage(ours):
+			return "only tests may import it"
+		case below(ours, r.path) || listed(r.may, ours) || test && listed(r.testsMay, ours):
 			return ""
 		}
 		return fmt.Sprintf("%s may import %v of ours; %s", r.path, r.may, r.reason)
 	}
 	standard := !strings.Contains(strings.Split(path, "/")[0], ".")
 	switch {
-	case r.pure && !test && !standard:
+	case mustBePure && !standard:
 		return "a pure package uses the standard library alone"
-	case r.pure && !test && impureReason(path) != "":
+	case mustBePure && impureReason(path) != "":
 		return "a pure package has no " + impureReason(path)
-	case !standard && !test && r.libraries == "" && !strings.HasPrefix(path, "golang.org/x/"):
+	case !standard && !test && !listed(r.libraries, dir) && !strings.HasPrefix(path, "golang.org/x/"):
 		return "this package uses the standard library and golang.org/x alone: every module in it is one more thing to audit on the data path"
 	}
 	return ""
@@ -98,11 +120,8 @@ func impureReason(path string) string {
 }
 
 func TestLayers_purePackagesStartNothing(t *testing.T) {
-	for _, r := range layers {
-		if !r.pure {
-			continue
-		}
-		for _, src := range sources(t, r.path, token.NewFileSet()) {
+	for _, dir := range pure {
+		for _, src := range sources(t, dir, token.NewFileSet()) {
 			if src.test {
 				continue
 			}
@@ -146,7 +165,9 @@ func TestLayers_judge(t *testing.T) {
 		{"segstore/chunk", "time", false, false},
 		{"segstore/chunk", "math/rand/v2", false, false},
 		{"segstore/chunk", "time", true, true},
-		{"segstore/chunk", moduleName + "/tracking", false, false},
+		{"segstore/chunk", moduleName + "/segstore/vfs", false, false},
+		{"segstore", moduleName + "/segstore/vfs/vfstest", false, false},
+		{"segstore", moduleName + "/segstore/vfs/vfstest", true, true},
 		{"segstore/chunk", "golang.org/x/sync/errgroup", false, false},
 		{"segstore", moduleName + "/replication", false, false},
 		{"segstore", "golang.org/x/sys/unix", false, true},
@@ -159,64 +180,30 @@ func TestLayers_judge(t *testing.T) {
 		{"cmd/millrace", moduleName + "/broker", false, false},
 	}
 	for _, row := range rows {
-		r := layerNamed(t, row.importer)
-		if problem := r.judge(row.path, row.test); (problem == "") != row.ok {
+		if problem := judge(row.importer, row.path, row.test); (problem == "") != row.ok {
 			t.Errorf("%s importing %s (test file: %v): judged %q", row.importer, row.path, row.test, problem)
 		}
 	}
 }
 
-// TestLayers_tablePointsDown keeps the table itself honest: a row may name
-// only rows above it.
-func TestLayers_tablePointsDown(t *testing.T) {
-	seen := map[string]bool{}
-	for _, r := range layers {
-		for _, may := range r.may {
-			// A row may name its own tree; the compiler refuses cycles there.
-			top, tree := strings.CutSuffix(may, "/...")
-			if may != "*" && !seen[top] && !(tree && below(r.path, top)) {
-				t.Errorf("%s may import %s, which stands at or below it in the table", r.path, may)
-			}
-		}
-		seen[r.path] = true
-	}
-}
-
-func layerNamed(t *testing.T, path string) layer {
+// sources parses the Go files that lie directly in a folder.
+func sources(t *testing.T, dir string, fset *token.FileSet) []source {
 	t.Helper()
-	for _, r := range layers {
-		if r.path == path {
-			return r
-		}
+	entries, err := os.ReadDir(filepath.Join(root, dir))
+	if err != nil {
+		t.Fatal(err)
 	}
-	t.Fatalf("no package %q", path)
-	return layer{}
-}
-
-// sources parses the Go files that lie directly in the package's folder. The row of
-// integration covers the folders below it too.
-func sources(t *testing.T, path string, fset *token.FileSet) []source {
-	t.Helper()
 	var out []source
-	for _, dir := range goFolders(t) {
-		if dir != path && !(below(path, "integration") && strings.HasPrefix(dir, path+"/")) {
+	for _, e := range entries {
+		if filepath.Ext(e.Name()) != ".go" {
 			continue
 		}
-		entries, err := os.ReadDir(filepath.Join(root, dir))
+		name := filepath.Join(dir, e.Name())
+		file, err := parser.ParseFile(fset, filepath.Join(root, name), nil, parser.ParseComments)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, e := range entries {
-			if filepath.Ext(e.Name()) != ".go" {
-				continue
-			}
-			name := filepath.Join(dir, e.Name())
-			file, err := parser.ParseFile(fset, filepath.Join(root, name), nil, parser.ParseComments)
-			if err != nil {
-				t.Fatal(err)
-			}
-			out = append(out, source{name: name, test: strings.HasSuffix(name, "_test.go"), file: file, fset: fset})
-		}
+		out = append(out, source{name: name, test: strings.HasSuffix(name, "_test.go"), file: file, fset: fset})
 	}
 	return out
 }

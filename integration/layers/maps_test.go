@@ -23,19 +23,16 @@ const orderFree = "order-free:"
 func TestLayers_purePackagesWalkMapsInOrder(t *testing.T) {
 	fset := token.NewFileSet()
 	from := sourceImporter(t, fset)
-	for _, r := range layers {
-		if !r.pure {
-			continue
-		}
+	for _, dir := range pure {
 		var files []*ast.File
-		for _, src := range sources(t, r.path, fset) {
+		for _, src := range sources(t, dir, fset) {
 			if !src.test {
 				files = append(files, src.file)
 			}
 		}
 		info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}, Uses: map[*ast.Ident]types.Object{}}
-		if _, err := (&types.Config{Importer: from}).Check(r.path, fset, files, info); err != nil {
-			t.Fatalf("%s: %v", r.path, err)
+		if _, err := (&types.Config{Importer: from}).Check(dir, fset, files, info); err != nil {
+			t.Fatalf("%s: %v", dir, err)
 		}
 		for _, file := range files {
 			reasons := commentLines(fset, file)

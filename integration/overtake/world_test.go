@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 const (
@@ -29,7 +30,7 @@ const (
 // One goroutine drives it: it moves the clock, and has all turns.
 type world struct {
 	t        testing.TB
-	disk     *vfs.Mem
+	disk     *vfstest.Mem
 	clock    *clock
 	turns    *scheduler
 	rate     int64 // of compaction; negative: none
@@ -68,7 +69,7 @@ type sample struct {
 }
 
 func newWorld(t testing.TB, compactRate int64) *world {
-	w := &world{t: t, disk: vfs.NewMem(), clock: &clock{now: time.Unix(epoch0, 0)}, turns: &scheduler{signal: make(chan struct{}, 1)}, rate: compactRate}
+	w := &world{t: t, disk: vfstest.NewMem(), clock: &clock{now: time.Unix(epoch0, 0)}, turns: &scheduler{signal: make(chan struct{}, 1)}, rate: compactRate}
 	w.start()
 	t.Cleanup(func() { w.stop() })
 	return w
@@ -150,7 +151,7 @@ func (w *world) restart() {
 // powerOff goes on with what a power loss leaves of the disk.
 func (w *world) powerOff() {
 	w.t.Helper()
-	lost := w.disk.Crash(vfs.Policy{}, vfs.Seeded(1))
+	lost := w.disk.Crash(vfstest.Policy{}, vfstest.Seeded(1))
 	w.stop() // what it does now happens on a disk that nobody reads again
 	w.disk = lost
 	w.reopen()

@@ -10,7 +10,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // disturbOne fails an operation of a node's disk.
@@ -21,17 +21,17 @@ func (fl *faults) disturbOne() {
 		return
 	}
 	w.stats.DiskFaults++
-	rule := vfs.Rule{After: w.rng.IntN(6), Times: 1, Fault: vfs.Fault{Err: syscall.EIO}}
+	rule := vfstest.Rule{After: w.rng.IntN(6), Times: 1, Fault: vfstest.Fault{Err: syscall.EIO}}
 	switch w.rng.IntN(3) {
 	case 0:
-		rule.Ops = vfs.OpSync
-		rule.Sync = []vfs.SyncFailure{vfs.BytesStayDirty, vfs.BytesLostAtCrash, vfs.BytesDropped}[w.rng.IntN(3)]
+		rule.Ops = vfstest.OpSync
+		rule.Sync = []vfstest.SyncFailure{vfstest.BytesStayDirty, vfstest.BytesLostAtCrash, vfstest.BytesDropped}[w.rng.IntN(3)]
 		rule.Path = "*.seg"
 	case 1:
-		rule.Ops, rule.Path = vfs.OpWrite, "*.seg"
+		rule.Ops, rule.Path = vfstest.OpWrite, "*.seg"
 		rule.Short = w.rng.IntN(100)
 	default:
-		rule.Ops = vfs.OpSync // of the journal, of MANIFEST too
+		rule.Ops = vfstest.OpSync // of the journal, of MANIFEST too
 	}
 	w.log("disk", "%s fails %v", n.id, rule.Ops)
 	n.rules = append(n.rules, n.disk.Add(rule))

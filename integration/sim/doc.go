@@ -1,13 +1,13 @@
 // Package sim answers: do real replicas keep their promises under randomly drawn faults?
 //
 // A World is a cluster on one goroutine. Its nodes run the real replication and segstore on
-// vfs.Mem. A simulated network joins them, and model clients and operators use them. Every
+// vfstest.Mem. A simulated network joins them, and model clients and operators use them. Every
 // event waits in one queue, ordered by virtual time, and every choice comes from the seed.
 // So the same seed gives the same trace, byte for byte.
 //
 //	clients ──▶ node: turns of replicas, one event each ──▶ network ──▶ nodes
 //	                │                                           │
-//	             vfs.Mem, whose syncs end later              lost, late, twice
+//	             vfstest.Mem, whose syncs end later              lost, late, twice
 //	                │
 //	             power loss: any state that the disk may keep
 //

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // node is one process with its disk. Each start begins a new life, and cancels the events of
@@ -21,10 +22,10 @@ type node struct {
 	index int
 	id    protocol.NodeID
 
-	mem  *vfs.Mem
-	disk *vfs.Faulty
+	mem  *vfstest.Mem
+	disk *vfstest.Faulty
 	// rules are the faults that it may still have.
-	rules []*vfs.Rule
+	rules []*vfstest.Rule
 	up    bool
 	life  int
 	// dead means that the power failed during the current step. The rest of the step has no
@@ -63,9 +64,9 @@ type node struct {
 
 // fuse plans a power loss in the middle of a step.
 type fuse struct {
-	changes int      // disk changes until the power fails; 0 if none is planned
-	file    string   // only changes of files with this in their names count
-	left    *vfs.Mem // the disk as the power loss left it
+	changes int          // disk changes until the power fails; 0 if none is planned
+	file    string       // only changes of files with this in their names count
+	left    *vfstest.Mem // the disk as the power loss left it
 }
 
 func (w *World) node(id protocol.NodeID) *node { return w.nodes[int(id[1]-'1')] }
@@ -131,7 +132,7 @@ func (n *node) start() {
 	w.log("start", "%s life %d", n.id, n.life)
 	w.stats.Starts++
 	n.mem.Observe(n.burn)
-	n.disk, n.rules = vfs.NewFaulty(n.mem), nil
+	n.disk, n.rules = vfstest.NewFaulty(n.mem), nil
 	syncer := vfs.NewInlineSyncer()
 	syncer.Defer(func(sync func()) {
 		n.afterDisk(w.between(20, w.opts.syncMax), func() {
@@ -188,7 +189,7 @@ func (n *node) start() {
 }
 
 // burn counts the changes on the disk down to the planned power loss.
-func (n *node) burn(_ vfs.Op, name string) {
+func (n *node) burn(_ vfstest.Op, name string) {
 	if n.fuse.changes == 0 || n.dead || !strings.Contains(name, n.fuse.file) {
 		return
 	}
@@ -225,7 +226,7 @@ func (n *node) crash() {
 	w := n.w
 	w.stats.Crashes++
 	w.log("crash", "%s", n.id)
-	n.mem = n.mem.Crash(vfs.Policy{Writes: vfs.KeepAll, Names: vfs.KeepAll}, w.choose)
+	n.mem = n.mem.Crash(vfstest.Policy{Writes: vfstest.KeepAll, Names: vfstest.KeepAll}, w.choose)
 	n.down()
 }
 

@@ -6,7 +6,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // operators create, move and delete streams, and drain and replace nodes.
@@ -159,7 +159,7 @@ func (op *operators) removed(n *node) {
 
 // empty gives a node a new disk, and with it another life.
 func (op *operators) empty(n *node) {
-	n.mem = vfs.NewMem()
+	n.mem = vfstest.NewMem()
 	op.disks++
 	n.meta = metaDisk{name: fmt.Sprint("disk-", op.disks), emptied: true, fresh: true}
 	clear(n.known)

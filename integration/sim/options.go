@@ -6,7 +6,7 @@ import (
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -39,7 +39,7 @@ type options struct {
 	countEvery, vanishEvery                                    int64
 	midTurnPerMille                                            int // of crashes
 	downMax                                                    int64
-	policy                                                     vfs.Policy
+	policy                                                     vfstest.Policy
 
 	racks        []string // of each node, or nil
 	replaceAfter int64    // how long a node may be away; 0: for ever
@@ -223,11 +223,11 @@ func (w *World) drawFaults() {
 	}
 }
 
-func (w *World) drawPolicy() vfs.Policy {
-	keeps := []vfs.Keep{vfs.KeepNone, vfs.KeepNoneOrAll, vfs.KeepPrefix, vfs.KeepAny}
-	p := vfs.Policy{Writes: keeps[w.rng.IntN(len(keeps))], Names: keeps[w.rng.IntN(len(keeps))], BordersMax: 4}
+func (w *World) drawPolicy() vfstest.Policy {
+	keeps := []vfstest.Keep{vfstest.KeepNone, vfstest.KeepNoneOrAll, vfstest.KeepPrefix, vfstest.KeepAny}
+	p := vfstest.Policy{Writes: keeps[w.rng.IntN(len(keeps))], Names: keeps[w.rng.IntN(len(keeps))], BordersMax: 4}
 	if w.chance(500) {
-		p.Tears = vfs.TearAny
+		p.Tears = vfstest.TearAny
 	}
 	p.Grown = w.chance(300)
 	p.Ordered = w.chance(200)

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // Result is the outcome of a run.
@@ -65,7 +65,7 @@ func (w *World) build() {
 	w.found(&catalog.RaiseVersion{To: catalog.Version})
 	w.found(&catalog.CreateVHost{Name: "/"})
 	for i := range o.nodes {
-		n := &node{w: w, index: i, id: nodeID(i), mem: vfs.NewMem(), known: map[chunk.Incarnation]*replicaGhost{}, given: map[chunk.Incarnation]*replicaGhost{}, skew: w.drawSkew()}
+		n := &node{w: w, index: i, id: nodeID(i), mem: vfstest.NewMem(), known: map[chunk.Incarnation]*replicaGhost{}, given: map[chunk.Incarnation]*replicaGhost{}, skew: w.drawSkew()}
 		if w.ages != nil {
 			n.skew = w.ages.founded()
 		}

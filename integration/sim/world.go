@@ -140,7 +140,7 @@ func (w *World) between(low, high int64) int64 {
 	return low + w.rng.Int64N(high-low+1)
 }
 
-// choose serves vfs.Mem's crashes.
+// choose serves vfstest.Mem's crashes.
 func (w *World) choose(n int) int { return w.rng.IntN(n) }
 
 // violate ends the run.

@@ -1,5 +1,5 @@
-// Package config answers: which settings does a node have, and where does each value come
-// from?
+// Package config defines the settings of a node, and reads them from flags, the environment and a
+// file.
 //
 // The table in settings.go declares each setting once, by its key in the TOML file. The flag
 // and the environment variable derive from the key: stream.addr is --stream-addr and
@@ -20,10 +20,10 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/plan"
 	"github.com/millrace/millrace/tracking"
-	"github.com/millrace/millrace/usertext"
 )
 
 // Config is what a node is started with. The zero value is not useful; begin

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/millrace/millrace/usertext"
+	"github.com/millrace/millrace/internal/usertext"
 )
 
 // sourceDefault is the source of a value that nobody set.

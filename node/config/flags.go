@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/millrace/millrace/usertext"
+	"github.com/millrace/millrace/internal/usertext"
 )
 
 // AddFlags declares a flag for every setting that defaults apply to.

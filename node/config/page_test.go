@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/usertext"
+	"github.com/millrace/millrace/internal/usertext"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write the page of settings anew")

@@ -1,4 +1,4 @@
-// Package hosting answers: how do the replicas that run on this node follow the catalog?
+// Package hosting makes the replicas on this node follow the catalog.
 //
 // Every event only queues its stream. The Host then compares what should run with what does:
 //

@@ -1,4 +1,4 @@
-// Package idle answers: when does a node give unused memory back to the system?
+// Package idle gives unused memory back to the system.
 //
 // A load fills the buffer pools. Only garbage collections empty them, and a quiet node
 // allocates too little to cause any. So a Watch forces collections once the load has ended.

@@ -1,4 +1,4 @@
-// Package keeper answers: how long does this node keep the files of deleted streams?
+// Package keeper keeps the files of deleted streams for a while.
 //
 // The catalog lists those streams (catalog.Deleted), and package hosting closes and removes
 // their replicas. A Keeper decides when they go:

@@ -7,12 +7,12 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/node/hosting"
 	"github.com/millrace/millrace/segstore"
-	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // A copy goes to an undelete or to a short disk, never to both.
 func TestKeeper_holdAndDiscardExcludeEachOther(t *testing.T) {
-	store, err := segstore.NewStore(segstore.Options{FS: vfs.NewMem(), Dir: "data"})
+	store, err := segstore.NewStore(segstore.Options{FS: vfstest.NewMem(), Dir: "data"})
 	if err != nil {
 		t.Fatal(err)
 	}

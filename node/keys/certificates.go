@@ -16,9 +16,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/replication/link"
-	"github.com/millrace/millrace/usertext"
 )
 
 // Certificates holds the certificate for clients and operators, and the authorities that

@@ -1,4 +1,4 @@
-// Package keys answers: which certificates and secrets does the node use right now?
+// Package keys holds the certificates and secrets that a node uses.
 //
 // Certificates serves clients and operators, and Security serves the other nodes. Both
 // reload their files when these change, so keys rotate without a restart. If the new files

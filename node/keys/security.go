@@ -14,9 +14,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/replication/link"
-	"github.com/millrace/millrace/usertext"
 )
 
 // Security authenticates nodes to each other by certificates, a shared secret, or both.

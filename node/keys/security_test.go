@@ -12,8 +12,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/node/config"
-	"github.com/millrace/millrace/usertext"
 )
 
 // TestSecurity_failedRotationIsTold: what was read last holds on, and the log tells

@@ -1,4 +1,4 @@
-// Package ports answers: which TCP ports does the node hold, and when do they accept clients?
+// Package ports holds a node's TCP ports.
 //
 // It covers the ports for clients and operators, not those between nodes.
 package ports

@@ -1,4 +1,4 @@
-// Package repair answers: how does a replica use the other replicas to stay intact?
+// Package repair keeps a replica intact with the help of the other replicas.
 //
 // A Repairer fetches damaged segments from other nodes as soon as a log reports damage.
 // A Comparer checks from time to time that each follower holds the same messages as its

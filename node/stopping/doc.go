@@ -1,4 +1,4 @@
-// Package stopping answers: what does a node do for the cluster before it stops?
+// Package stopping does what a node owes the cluster before it stops.
 //
 // It waits until the other nodes can do without it, and then drains itself. It serves
 // clients during both steps. The node does this itself, because a hook of systemd or

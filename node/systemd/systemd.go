@@ -1,4 +1,4 @@
-// Package systemd answers: what does a node tell its service manager?
+// Package systemd reports to a node's service manager.
 //
 // Outside a unit of Type=notify, everything here does nothing.
 package systemd

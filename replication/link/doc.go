@@ -1,4 +1,4 @@
-// Package link answers: how do nodes talk?
+// Package link carries messages between nodes.
 //
 // A link between two nodes is a bundle of a few connections. Streams are hashed over all
 // but the last, which carries only requests, so that no request waits behind chunks. Each

@@ -1,4 +1,5 @@
-// Package protocol answers: how do replicas of one stream agree?
+// Package protocol has the rules by which the replicas of a stream elect a leader and agree on the
+// log.
 //
 // It implements the rules A1–F9 of PROTOCOL.md as step functions, which take one input
 // and return actions. It knows a chunk's position (LSN, epoch, offset, digest) but never

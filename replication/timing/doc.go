@@ -1,4 +1,4 @@
-// Package timing answers: what time is it for a node's replicas, and when must each wake?
+// Package timing tells a node's replicas the time, and wakes each when it is due.
 //
 // Clock is the source of time, which tests and the simulator replace. Keeper turns its
 // readings into the cluster time. Timers serves the deadlines of all replicas with one

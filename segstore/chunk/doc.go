@@ -1,4 +1,4 @@
-// Package chunk answers: what is a chunk, byte for byte?
+// Package chunk encodes and decodes the chunk, the unit that is written, replicated and delivered.
 //
 // A chunk is the unit of write, replication, delivery and compaction. This
 // package holds its numbers (Offset, LSN, Epoch), its two headers, the Builder

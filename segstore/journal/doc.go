@@ -1,4 +1,4 @@
-// Package journal answers: what must a node's replicas remember apart from their chunks?
+// Package journal stores what a node's replicas must remember apart from their chunks.
 //
 // The journal holds each replica's promise, known commit and durable mark, and whether the
 // replica is set aside. It holds no messages. segstore/FORMAT.md describes the file.

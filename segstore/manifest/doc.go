@@ -1,4 +1,4 @@
-// Package manifest answers: what do the sealed segments contain?
+// Package manifest describes what the sealed segments of a log contain.
 //
 // A stream's MANIFEST is a log of small records: this segment was sealed, these
 // generations were replaced by that one, the log starts here, the log was cut

@@ -1,4 +1,4 @@
-// Package offline answers: what do a stream's files hold, and are they intact?
+// Package offline reads and verifies a stream's files without opening the store.
 //
 // It reads files without opening a store, so it works while the node is stopped. It changes
 // nothing.

@@ -1,4 +1,4 @@
-// Package segfile answers: how are a stream's files named and read?
+// Package segfile names and reads a stream's files.
 //
 // It has the names in a data directory, a Walker over the chunks of a segment file, and the
 // formats of the two caches, index and checkpoint. It opens no file and knows no running log.

@@ -1,16 +1,12 @@
-// Package vfs answers: how is the disk reached?
+// Package vfs is the file system through which Millrace reads and writes its files.
 //
-// Everything of Millrace that writes or reads files does it through an FS and
-// its Files. There are three:
-//
-//   - OS, the real one: each method is one system call, links are not followed.
-//   - Mem, in memory, which keeps apart what would survive a power loss from
-//     what would not; Crash gives every state that a crash may leave behind.
-//   - Faulty, a wrapper that makes chosen operations fail, hang, tear or lie.
+// OS is the real one: each method is one system call, and links are not followed. Watch tells how
+// long its operations take, and Reclaimer deletes large files gently. Package vfstest has the
+// file systems for tests.
 //
 // Syncer is the one place that makes segment files durable.
 //
-// Rules that all three keep, and that code above may build on:
+// Rules that every FS keeps, and that code above may build on:
 //
 //   - A write is durable after a later Datasync or Sync of the same file
 //     returned nil; a created, renamed or removed name is durable after a later
@@ -26,5 +22,5 @@
 // The package does not know segments, does not cache and does not log. There is
 // no memory mapping: a read error must be an error, not a signal.
 //
-// Read FS and File first, then Syncer, then Mem.Crash.
+// Read FS and File first, then Syncer.
 package vfs

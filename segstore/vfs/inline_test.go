@@ -1,18 +1,21 @@
-package vfs
+package vfs_test
 
 import (
 	"errors"
 	"slices"
 	"syscall"
 	"testing"
+
+	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 func TestInlineSyncer_answersInSubmit(t *testing.T) {
-	m := NewMem()
-	faulty := NewFaulty(m)
-	faulty.Add(Rule{Ops: OpSync, After: 2, Times: 1, Fault: Fault{Err: syscall.EIO}})
+	m := vfstest.NewMem()
+	faulty := vfstest.NewFaulty(m)
+	faulty.Add(vfstest.Rule{Ops: vfstest.OpSync, After: 2, Times: 1, Fault: vfstest.Fault{Err: syscall.EIO}})
 	f := create(t, faulty, "/a", "x")
-	s := NewInlineSyncer()
+	s := vfs.NewInlineSyncer()
 	var answers []error
 	submit := func() { s.Submit(f, func(err error) { answers = append(answers, err) }) }
 	submit()
@@ -23,18 +26,18 @@ func TestInlineSyncer_answersInSubmit(t *testing.T) {
 	if len(answers) != 4 || answers[0] != nil || answers[1] == nil {
 		t.Fatalf("answers %v", answers)
 	}
-	if !errors.Is(answers[3], ErrPoisoned) {
+	if !errors.Is(answers[3], vfs.ErrPoisoned) {
 		t.Errorf("after a failed sync: %v", answers[3])
 	}
 	must(t, s.Close())
 }
 
 func TestInlineSyncer_holdsOneRequest(t *testing.T) {
-	m := NewMem()
+	m := vfstest.NewMem()
 	a, b := create(t, m, "/a", "x"), create(t, m, "/b", "x")
-	s := NewInlineSyncer()
+	s := vfs.NewInlineSyncer()
 	var order []string
-	submit := func(f File, name string) { s.Submit(f, func(error) { order = append(order, name) }) }
+	submit := func(f vfs.File, name string) { s.Submit(f, func(error) { order = append(order, name) }) }
 	s.Hold()
 	submit(a, "a1")
 	submit(b, "b1")

@@ -1,16 +1,20 @@
-package vfs
+package vfs_test
 
 import (
 	"errors"
 	"slices"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
+
+	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // gatedFile is a file whose syncs begin and end as the test says.
 type gatedFile struct {
-	File
+	vfs.File
 	began  chan struct{}
 	finish chan error
 }
@@ -28,7 +32,7 @@ func (f *gatedFile) Found() error { return nil }
 
 func TestSyncer_joinsRequestsMadeDuringASync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, f := NewSyncer(2), newGatedFile()
+		s, f := vfs.NewSyncer(2), newGatedFile()
 		var got []string
 		submit := func(name string) {
 			s.Submit(f, func(err error) {
@@ -67,7 +71,7 @@ func TestSyncer_joinsRequestsMadeDuringASync(t *testing.T) {
 func TestSyncer_boundsParallelSyncs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const parallel, files = 3, 10
-		s, f := NewSyncer(parallel), newGatedFile()
+		s, f := vfs.NewSyncer(parallel), newGatedFile()
 		answered := 0
 		for range files {
 			// Each is a file of its own that shares the gates.
@@ -88,13 +92,13 @@ func TestSyncer_boundsParallelSyncs(t *testing.T) {
 
 func TestSyncer_believesNothingAfterAFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, f := NewSyncer(1), newGatedFile()
+		s, f := vfs.NewSyncer(1), newGatedFile()
 		var errs []error
 		note := func(err error) { errs = append(errs, err) }
 		s.Submit(f, note)
 		<-f.began
 		s.Submit(f, note) // waits for the next sync, which must not happen
-		f.finish <- errDisk
+		f.finish <- syscall.EIO
 		synctest.Wait()
 		s.Submit(f, note)
 		synctest.Wait()
@@ -102,7 +106,7 @@ func TestSyncer_believesNothingAfterAFailure(t *testing.T) {
 			t.Fatalf("%d answers, %d more syncs", len(errs), len(f.began))
 		}
 		for i, err := range errs {
-			if !errors.Is(err, errDisk) || errors.Is(err, ErrPoisoned) != (i > 0) {
+			if !errors.Is(err, syscall.EIO) || errors.Is(err, vfs.ErrPoisoned) != (i > 0) {
 				t.Errorf("answer %d: %v", i, err)
 			}
 		}
@@ -125,7 +129,7 @@ func TestSyncer_believesNothingAfterAFailure(t *testing.T) {
 
 func TestSyncer_closeDrainsAndRefuses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, f := NewSyncer(1), newGatedFile()
+		s, f := vfs.NewSyncer(1), newGatedFile()
 		answers := make(chan error, 3)
 		s.Submit(f, func(err error) { answers <- err })
 		<-f.began
@@ -147,16 +151,16 @@ func TestSyncer_closeDrainsAndRefuses(t *testing.T) {
 		must(t, <-answers)
 		must(t, <-answers)
 		s.Submit(f, func(err error) { answers <- err })
-		if err := <-answers; !errors.Is(err, ErrSyncerClosed) {
+		if err := <-answers; !errors.Is(err, vfs.ErrSyncerClosed) {
 			t.Fatalf("after Close: %v", err)
 		}
 	})
 }
 
 func TestSyncer_queueStaysSmallUnderSteadyLoad(t *testing.T) {
-	m := NewMem()
-	s := NewSyncer(1)
-	var files [8]File
+	m := vfstest.NewMem()
+	s := vfs.NewSyncer(1)
+	var files [8]vfs.File
 	for i := range files {
 		files[i] = create(t, m, string(rune('a'+i)), "")
 	}
@@ -175,14 +179,14 @@ func TestSyncer_queueStaysSmallUnderSteadyLoad(t *testing.T) {
 	if n := s.Stats().Syncs; n < 5000 {
 		t.Fatalf("%d syncs", n)
 	}
-	if n := cap(s.queue); n > 4*len(files) {
+	if n := s.QueueCapacity(); n > 4*len(files) {
 		t.Fatalf("the queue has grown to %d places for %d files", n, len(files))
 	}
 }
 
 func TestSyncer_makesRealFilesDurable(t *testing.T) {
-	m := NewMem()
-	s := NewSyncer(4)
+	m := vfstest.NewMem()
+	s := vfs.NewSyncer(4)
 	for _, name := range []string{"/a", "/b", "/c"} {
 		f := create(t, m, name, "x")
 		for range 10 {
@@ -195,14 +199,15 @@ func TestSyncer_makesRealFilesDurable(t *testing.T) {
 	}
 	must(t, m.SyncDir("/"))
 	must(t, s.Close())
-	if got := picture(t, m.Crash(Policy{}, nil)); got != "/a=x /b=x /c=x" {
-		t.Fatalf("after a crash: %q", got)
+	crashed := m.Crash(vfstest.Policy{}, nil)
+	for _, name := range []string{"/a", "/b", "/c"} {
+		wantContent(t, crashed, name, "x")
 	}
 }
 
 func BenchmarkSyncer_submit(b *testing.B) {
-	m := NewMem()
-	s := NewSyncer(2)
+	m := vfstest.NewMem()
+	s := vfs.NewSyncer(2)
 	f := create(b, m, "/a", "x")
 	done := func(error) {}
 	b.ReportAllocs()

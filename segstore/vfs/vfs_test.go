@@ -1,4 +1,4 @@
-package vfs
+package vfs_test
 
 import (
 	"bytes"
@@ -11,20 +11,23 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 // each runs a test on every implementation, in an empty directory of it.
-func each(t *testing.T, test func(t *testing.T, fsys FS, dir string)) {
-	t.Run("OS", func(t *testing.T) { test(t, OS{}, t.TempDir()) })
+func each(t *testing.T, test func(t *testing.T, fsys vfs.FS, dir string)) {
+	t.Run("OS", func(t *testing.T) { test(t, vfs.OS{}, t.TempDir()) })
 	t.Run("Mem", func(t *testing.T) {
-		m := NewMem()
+		m := vfstest.NewMem()
 		must(t, m.MkdirAll("/data", 0o755))
 		test(t, m, "/data")
 	})
 	t.Run("Faulty", func(t *testing.T) {
-		m := NewMem()
+		m := vfstest.NewMem()
 		must(t, m.MkdirAll("/data", 0o755))
-		test(t, NewFaulty(m), "/data")
+		test(t, vfstest.NewFaulty(m), "/data")
 	})
 }
 
@@ -35,7 +38,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-func create(t testing.TB, fsys FS, name string, content string) File {
+func create(t testing.TB, fsys vfs.FS, name string, content string) vfs.File {
 	t.Helper()
 	f, err := fsys.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
 	must(t, err)
@@ -47,9 +50,9 @@ func create(t testing.TB, fsys FS, name string, content string) File {
 	return f
 }
 
-func wantContent(t testing.TB, fsys FS, name, want string) {
+func wantContent(t testing.TB, fsys vfs.FS, name, want string) {
 	t.Helper()
-	got, err := ReadFile(fsys, name)
+	got, err := vfs.ReadFile(fsys, name)
 	must(t, err)
 	if string(got) != want {
 		t.Fatalf("%s holds %q, want %q", name, got, want)
@@ -57,7 +60,7 @@ func wantContent(t testing.TB, fsys FS, name, want string) {
 }
 
 func TestFile_readsBackWhatWasWritten(t *testing.T) {
-	each(t, func(t *testing.T, fsys FS, dir string) {
+	each(t, func(t *testing.T, fsys vfs.FS, dir string) {
 		f := create(t, fsys, path.Join(dir, "a"), "hello")
 		_, err := f.WriteAt([]byte("world"), 8)
 		must(t, err)
@@ -83,7 +86,7 @@ func TestFile_readsBackWhatWasWritten(t *testing.T) {
 }
 
 func TestFile_writesManyBuffersAsOneRun(t *testing.T) {
-	each(t, func(t *testing.T, fsys FS, dir string) {
+	each(t, func(t *testing.T, fsys vfs.FS, dir string) {
 		f := create(t, fsys, path.Join(dir, "a"), "ab")
 		var bufs [][]byte
 		var want bytes.Buffer
@@ -103,7 +106,7 @@ func TestFile_writesManyBuffersAsOneRun(t *testing.T) {
 }
 
 func TestOpenFile_flags(t *testing.T) {
-	each(t, func(t *testing.T, fsys FS, dir string) {
+	each(t, func(t *testing.T, fsys vfs.FS, dir string) {
 		name := path.Join(dir, "a")
 		if _, err := fsys.OpenFile(name, os.O_RDONLY, 0); !errors.Is(err, fs.ErrNotExist) {
 			t.Fatalf("missing file: %v", err)
@@ -135,7 +138,7 @@ func TestOpenFile_flags(t *testing.T) {
 }
 
 func TestRename_replacesAndOpenFilesStayReadable(t *testing.T) {
-	each(t, func(t *testing.T, fsys FS, dir string) {
+	each(t, func(t *testing.T, fsys vfs.FS, dir string) {
 		a, b, c := path.Join(dir, "a"), path.Join(dir, "b"), path.Join(dir, "c")
 		create(t, fsys, a, "new")
 		old := create(t, fsys, b, "old")
@@ -144,13 +147,13 @@ func TestRename_replacesAndOpenFilesStayReadable(t *testing.T) {
 		must(t, fsys.Remove(c))
 		must(t, fsys.SyncDir(dir))
 		wantContent(t, fsys, b, "new")
-		for f, want := range map[File]string{old: "old", gone: "gone"} {
+		for f, want := range map[vfs.File]string{old: "old", gone: "gone"} {
 			buf := make([]byte, len(want))
 			if _, err := f.ReadAt(buf, 0); err != nil || string(buf) != want {
 				t.Fatalf("%s reads %q, %v", f.Name(), buf, err)
 			}
 		}
-		if ok, err := Exists(fsys, a); ok || err != nil {
+		if ok, err := vfs.Exists(fsys, a); ok || err != nil {
 			t.Fatalf("a exists: %v, %v", ok, err)
 		}
 		if err := fsys.Rename(a, b); !errors.Is(err, fs.ErrNotExist) {
@@ -163,7 +166,7 @@ func TestRename_replacesAndOpenFilesStayReadable(t *testing.T) {
 }
 
 func TestList_isSortedAndTellsKinds(t *testing.T) {
-	each(t, func(t *testing.T, fsys FS, dir string) {
+	each(t, func(t *testing.T, fsys vfs.FS, dir string) {
 		must(t, fsys.MkdirAll(path.Join(dir, "z/deep/er"), 0o755))
 		create(t, fsys, path.Join(dir, "b"), "12")
 		create(t, fsys, path.Join(dir, "a"), "")
@@ -188,8 +191,8 @@ func TestList_isSortedAndTellsKinds(t *testing.T) {
 		if err := fsys.Remove(path.Join(dir, "z")); !errors.Is(err, syscall.ENOTEMPTY) {
 			t.Fatalf("removal of a full directory: %v", err)
 		}
-		must(t, RemoveAll(fsys, path.Join(dir, "z")))
-		must(t, RemoveAll(fsys, path.Join(dir, "z")))
+		must(t, vfs.RemoveAll(fsys, path.Join(dir, "z")))
+		must(t, vfs.RemoveAll(fsys, path.Join(dir, "z")))
 		if _, err := fsys.Stat(path.Join(dir, "z")); !errors.Is(err, fs.ErrNotExist) {
 			t.Fatalf("z after removal: %v", err)
 		}
@@ -200,11 +203,11 @@ func TestList_isSortedAndTellsKinds(t *testing.T) {
 }
 
 func TestLock_isExclusive(t *testing.T) {
-	each(t, func(t *testing.T, fsys FS, dir string) {
+	each(t, func(t *testing.T, fsys vfs.FS, dir string) {
 		name := path.Join(dir, "lock")
 		l, err := fsys.Lock(name)
 		must(t, err)
-		if _, err := fsys.Lock(name); !errors.Is(err, ErrLocked) {
+		if _, err := fsys.Lock(name); !errors.Is(err, vfs.ErrLocked) {
 			t.Fatalf("second lock: %v", err)
 		}
 		must(t, l.Close())
@@ -215,10 +218,10 @@ func TestLock_isExclusive(t *testing.T) {
 }
 
 func TestWriteFileSynced_replaces(t *testing.T) {
-	each(t, func(t *testing.T, fsys FS, dir string) {
+	each(t, func(t *testing.T, fsys vfs.FS, dir string) {
 		name := path.Join(dir, "a")
-		must(t, WriteFileSynced(fsys, name, []byte("a longer one"), 0o644))
-		must(t, WriteFileSynced(fsys, name, []byte("short"), 0o644))
+		must(t, vfs.WriteFileSynced(fsys, name, []byte("a longer one"), 0o644))
+		must(t, vfs.WriteFileSynced(fsys, name, []byte("short"), 0o644))
 		wantContent(t, fsys, name, "short")
 		free, err := fsys.FreeSpace(dir)
 		must(t, err)
@@ -233,15 +236,15 @@ func TestWriteFileSynced_replaces(t *testing.T) {
 func TestOS_followsNoLink(t *testing.T) {
 	dir := t.TempDir()
 	target, link := path.Join(dir, "target"), path.Join(dir, "link")
-	create(t, OS{}, target, "secret")
+	create(t, vfs.OS{}, target, "secret")
 	must(t, os.Symlink(target, link))
-	if _, err := (OS{}).OpenFile(link, os.O_RDWR|os.O_CREATE, 0o644); err == nil {
+	if _, err := (vfs.OS{}).OpenFile(link, os.O_RDWR|os.O_CREATE, 0o644); err == nil {
 		t.Fatal("opened a symbolic link")
 	}
-	if _, err := (OS{}).Lock(link); err == nil {
+	if _, err := (vfs.OS{}).Lock(link); err == nil {
 		t.Fatal("locked a symbolic link")
 	}
-	e, err := (OS{}).Stat(link)
+	e, err := (vfs.OS{}).Stat(link)
 	must(t, err)
 	if e.IsRegular() || e.IsDir() {
 		t.Fatalf("link described as %v", e.Mode)
@@ -249,15 +252,15 @@ func TestOS_followsNoLink(t *testing.T) {
 }
 
 func TestOS_givesItsDescriptor(t *testing.T) {
-	f := create(t, OS{}, path.Join(t.TempDir(), "a"), "x")
-	of, ok := f.(OSFile)
+	f := create(t, vfs.OS{}, path.Join(t.TempDir(), "a"), "x")
+	of, ok := f.(vfs.OSFile)
 	if !ok || of.OSFile().Name() != f.Name() {
 		t.Fatalf("no descriptor of %v", f)
 	}
 }
 
 func TestMem_limitIsENOSPC(t *testing.T) {
-	m := NewMem()
+	m := vfstest.NewMem()
 	m.Limit(10)
 	f := create(t, m, "/a", "1234567")
 	n, err := f.WriteAt([]byte("abcdef"), 7)
@@ -276,20 +279,20 @@ func TestMem_limitIsENOSPC(t *testing.T) {
 }
 
 func TestMem_editChangesSeenAndDurable(t *testing.T) {
-	m := NewMem()
+	m := vfstest.NewMem()
 	create(t, m, "/a", "abc")
 	must(t, m.SyncDir("/"))
 	must(t, m.Edit("/a", func(c []byte) []byte { c[1] ^= 1; return c[:2] }))
 	wantContent(t, m, "/a", "ac")
-	wantContent(t, m.Crash(Policy{}, nil), "/a", "ac")
+	wantContent(t, m.Crash(vfstest.Policy{}, nil), "/a", "ac")
 	if err := m.Edit("/b", nil); !errors.Is(err, fs.ErrNotExist) {
 		t.Fatalf("edit of a missing file: %v", err)
 	}
 }
 
 func TestOS_writingAndSyncingAllocateNothing(t *testing.T) {
-	f := create(t, OS{}, path.Join(t.TempDir(), "a"), "")
-	s := NewSyncer(2)
+	f := create(t, vfs.OS{}, path.Join(t.TempDir(), "a"), "")
+	s := vfs.NewSyncer(2)
 	bufs := [][]byte{make([]byte, 100), make([]byte, 1000)}
 	synced := make(chan error, 1)
 	done := func(err error) { synced <- err }

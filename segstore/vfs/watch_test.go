@@ -1,4 +1,4 @@
-package vfs
+package vfs_test
 
 import (
 	"os"
@@ -7,38 +7,41 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
 func TestWatch(t *testing.T) {
-	write := func(bytes int) func(FS, File) error {
-		return func(_ FS, f File) error { _, err := f.WriteAt(make([]byte, bytes), 0); return err }
+	write := func(bytes int) func(vfs.FS, vfs.File) error {
+		return func(_ vfs.FS, f vfs.File) error { _, err := f.WriteAt(make([]byte, bytes), 0); return err }
 	}
 	for _, row := range []struct {
 		name    string
-		hangs   Op
-		do      func(FS, File) error
+		hangs   vfstest.Op
+		do      func(vfs.FS, vfs.File) error
 		waiting time.Duration
 		synced  bool
 	}{
-		{"a write", OpWrite, write(1), 5 * time.Second, false},
-		{"a gathered write", OpWrite, func(_ FS, f File) error { _, err := f.WriteVAt([][]byte{{1}, {2}}, 0); return err }, 5 * time.Second, false},
-		{"a sync", OpSync, func(_ FS, f File) error { return f.Datasync() }, 5 * time.Second, true},
-		{"a directory's sync", OpSyncDir, func(fsys FS, _ File) error { return fsys.SyncDir("d") }, 5 * time.Second, false},
-		{"a sync of much", OpSync, func(fsys FS, f File) error {
-			_ = write(watchBytesPerSecond)(fsys, f)
+		{"a write", vfstest.OpWrite, write(1), 5 * time.Second, false},
+		{"a gathered write", vfstest.OpWrite, func(_ vfs.FS, f vfs.File) error { _, err := f.WriteVAt([][]byte{{1}, {2}}, 0); return err }, 5 * time.Second, false},
+		{"a sync", vfstest.OpSync, func(_ vfs.FS, f vfs.File) error { return f.Datasync() }, 5 * time.Second, true},
+		{"a directory's sync", vfstest.OpSyncDir, func(fsys vfs.FS, _ vfs.File) error { return fsys.SyncDir("d") }, 5 * time.Second, false},
+		{"a sync of much", vfstest.OpSync, func(fsys vfs.FS, f vfs.File) error {
+			_ = write(vfs.WatchBytesPerSecond)(fsys, f)
 			return f.Datasync()
 		}, 4 * time.Second, true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			var w Watch
-			faulty, hang := NewFaulty(NewMem()), make(chan struct{})
+			var w vfs.Watch
+			faulty, hang := vfstest.NewFaulty(vfstest.NewMem()), make(chan struct{})
 			fsys := w.FS(faulty)
 			_ = fsys.MkdirAll("d", 0o700)
 			f, err := fsys.OpenFile("d/f", os.O_RDWR|os.O_CREATE, 0o600)
 			if err != nil {
 				t.Fatal(err)
 			}
-			faulty.Add(Rule{Ops: row.hangs, Fault: Fault{Hang: hang}})
+			faulty.Add(vfstest.Rule{Ops: row.hangs, Fault: vfstest.Fault{Hang: hang}})
 			ended := make(chan error)
 			go func() { ended <- row.do(fsys, f) }()
 			<-time.After(5 * time.Second)
@@ -57,9 +60,9 @@ func TestWatch(t *testing.T) {
 // A probe leaves no file behind, and a disk that refuses it counts as one that answers.
 func TestProbe(t *testing.T) {
 	for _, name := range []string{"d/PROBE", "missing/PROBE"} {
-		mem := NewMem()
+		mem := vfstest.NewMem()
 		_ = mem.MkdirAll("d", 0o700)
-		p := Probe{Watch: &Watch{}, FS: mem, Name: name}
+		p := vfs.Probe{Watch: &vfs.Watch{}, FS: mem, Name: name}
 		p.Run()
 		_, synced, _ := p.Watch.Read()
 		if files, _ := mem.List("d"); !synced || len(files) > 0 {
@@ -70,7 +73,7 @@ func TestProbe(t *testing.T) {
 }
 
 func TestWatch_keepsTheDescriptorForSendfile(t *testing.T) {
-	file, err := new(Watch).FS(OS{}).OpenFile(filepath.Join(t.TempDir(), "segment"), os.O_RDWR|os.O_CREATE, 0o600)
+	file, err := new(vfs.Watch).FS(vfs.OS{}).OpenFile(filepath.Join(t.TempDir(), "segment"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-// Package amqp answers: what is inside a message?
+// Package amqp encodes and decodes the AMQP 1.0 messages that clients put into streams.
 //
 // The public clients encode messages in AMQP 1.0. The broker never looks inside a message, so only
 // tools that show or compose messages use this package. Start with Decode.

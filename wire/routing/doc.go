@@ -1,4 +1,4 @@
-// Package routing answers: which partition of a super stream gets a routing key?
+// Package routing picks the partition of a super stream for a routing key.
 //
 // Clients decide that, not the broker. The public clients either hash the key or look it up among
 // the binding keys. Our tools must choose the same partition as they do.

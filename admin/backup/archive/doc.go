@@ -1,4 +1,4 @@
-// Package archive answers: what do the files of a backup hold, byte for byte?
+// Package archive reads and writes the files of a backup.
 //
 // A stream file holds one stream: a Writer writes it, and Scan checks and reads it. A Manifest
 // lists the stream files of a backup. A Batch carries the same records between a command and

@@ -1,4 +1,4 @@
-// Package page answers: which files does a browser load for the console?
+// Package page holds the files that a browser loads for the console.
 //
 // The files are plain ES modules without a build step. They hold no secrets, so anybody may
 // load them, even while the node waits for its cluster.

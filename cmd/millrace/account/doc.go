@@ -1,4 +1,4 @@
-// Package account answers: what do a stream's files consist of, kind by kind?
+// Package account adds up the bytes of a stream's files, kind by kind.
 //
 // Of recognises two formats: Millrace's (segstore/FORMAT.md) and that of osiris, RabbitMQ's stream
 // storage. So one benchmark can show the disk cost of stored offsets on either broker. It only

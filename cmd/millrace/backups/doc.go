@@ -1,4 +1,4 @@
-// Package backups answers: how does an operator save streams to files and get them back?
+// Package backups has the commands that save streams to files and get them back.
 //
 // export.go and import.go copy one stream. backup.go and restore.go do so for a whole cluster,
 // and add its definitions. Package archive has the file format, and package admin/backup the

@@ -1,4 +1,4 @@
-// Package bench answers: how fast is a broker of this protocol?
+// Package bench measures how fast a broker of the stream protocol is.
 //
 // It publishes (Produce), reads (Consume), does both at a fixed rate (EndToEnd), and stores offsets
 // during publishing (Tracking). It uses package client, so it works with any broker. Latency counts

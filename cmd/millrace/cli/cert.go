@@ -18,9 +18,9 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/output"
 	"github.com/millrace/millrace/cmd/millrace/screen"
 	"github.com/millrace/millrace/cmd/millrace/terminal"
+	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
-	"github.com/millrace/millrace/usertext"
 )
 
 // The files of an authority, as init-ca creates them.

@@ -1,4 +1,4 @@
-// Package cli answers: which commands are there?
+// Package cli is the command line.
 //
 // Each command is in a file named after its noun; publish, consume and bench are in
 // package messages. A command parses its flags, asks a node through package remote, and

@@ -16,7 +16,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/remote"
 	"github.com/millrace/millrace/cmd/millrace/screen"
 	"github.com/millrace/millrace/cmd/millrace/terminal"
-	"github.com/millrace/millrace/usertext"
+	"github.com/millrace/millrace/internal/usertext"
 )
 
 func userCommand(t *terminal.Terminal) *cobra.Command {

@@ -6,8 +6,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/node/config"
-	"github.com/millrace/millrace/usertext"
 )
 
 // A timeFlag parses a duration like a setting: 10 is 10 seconds, 7d is a week.

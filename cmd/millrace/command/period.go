@@ -7,7 +7,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cmd/millrace/exit"
-	"github.com/millrace/millrace/usertext"
+	"github.com/millrace/millrace/internal/usertext"
 )
 
 // PeriodExample lists valid ages, for error messages.

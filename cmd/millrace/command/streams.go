@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/exit"
 	"github.com/millrace/millrace/cmd/millrace/output"
 	"github.com/millrace/millrace/cmd/millrace/screen"
-	"github.com/millrace/millrace/usertext"
+	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/wire/routing"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/millrace/millrace/cmd/millrace/exit"
 	"github.com/millrace/millrace/cmd/millrace/terminal"
-	"github.com/millrace/millrace/usertext"
+	"github.com/millrace/millrace/internal/usertext"
 )
 
 // A profile has one field for each flag that it can set.

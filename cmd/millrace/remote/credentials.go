@@ -10,7 +10,7 @@ import (
 
 	"github.com/millrace/millrace/cmd/millrace/exit"
 	"github.com/millrace/millrace/cmd/millrace/terminal"
-	"github.com/millrace/millrace/usertext"
+	"github.com/millrace/millrace/internal/usertext"
 )
 
 // credentials are the login flags. No flag takes the password itself, because other users of the

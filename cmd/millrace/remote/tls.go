@@ -11,7 +11,7 @@ import (
 
 	"github.com/millrace/millrace/cmd/millrace/exit"
 	"github.com/millrace/millrace/cmd/millrace/terminal"
-	"github.com/millrace/millrace/usertext"
+	"github.com/millrace/millrace/internal/usertext"
 )
 
 // tlsFlags name the authorities that a command trusts and its client certificate.

@@ -1,4 +1,4 @@
-// Package screen answers: how is text from clients shown safely?
+// Package screen shows text from clients safely.
 //
 // Clients choose names and message bodies. Control characters in them could clear a terminal,
 // change its title or overwrite earlier output. Quote makes one name safe, Writer escapes a whole

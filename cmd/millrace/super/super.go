@@ -16,7 +16,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/remote"
 	"github.com/millrace/millrace/cmd/millrace/terminal"
 	"github.com/millrace/millrace/cmd/millrace/undelete"
-	"github.com/millrace/millrace/usertext"
+	"github.com/millrace/millrace/internal/usertext"
 )
 
 // Command returns "millrace super".

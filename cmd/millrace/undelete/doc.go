@@ -1,3 +1,2 @@
-// Package undelete answers: how does an operator list, bring back and purge deleted streams
-// on the command line? Its commands belong to the groups "stream" and "super".
+// Package undelete has the commands for deleted streams. Its commands belong to the groups "stream" and "super".
 package undelete

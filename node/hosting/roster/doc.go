@@ -1,4 +1,4 @@
-// Package roster answers: which streams should have a replica on this node?
+// Package roster decides which streams should have a replica on this node.
 //
 // The catalog places replicas, but this node's copy of it may lag. A fence from the
 // coordinator therefore carries its stream, and the newer of the two states counts.

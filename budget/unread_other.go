@@ -1,8 +1,0 @@
-//go:build !linux
-
-package budget
-
-import "syscall"
-
-// unacknowledged is available only on Linux.
-func unacknowledged(syscall.RawConn) (bytes int, ok bool) { return 0, false }

@@ -1,0 +1,108 @@
+package admission
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// A Use is what a connection holds memory for.
+type Use int
+
+const (
+	// Received counts requests that are incomplete or not yet executed.
+	Received Use = iota
+	// Queued counts responses that wait for earlier ones.
+	Queued
+	// Answered counts response bytes that the client has not read.
+	Answered
+	uses
+)
+
+// Account is one connection's part of a budget. Each Use belongs to one goroutine at
+// a time. A nil Account counts nothing.
+type Account struct {
+	budget *Budget
+	cut    func()
+	held   [uses]atomic.Int64
+	// since is when the client last made progress, in nanoseconds since Budget.began.
+	since   [uses]atomic.Int64
+	dropped bool // chosen to be closed
+}
+
+// Open returns the account of a new connection. cut closes the connection; it may be
+// called after Close.
+func (b *Budget) Open(cut func()) *Account {
+	a := &Account{budget: b, cut: cut}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.accounts[a] = struct{}{}
+	return a
+}
+
+// Hold says how many bytes the connection holds for a use now.
+func (a *Account) Hold(use Use, bytes int) {
+	if a == nil {
+		return
+	}
+	now := int64(bytes)
+	if bytes <= smallBytes {
+		now = 0
+	}
+	was := a.held[use].Load()
+	if now == was {
+		return
+	}
+	if was == 0 {
+		a.since[use].Store(a.budget.now())
+	}
+	a.held[use].Store(now)
+	a.budget.add(now - was)
+}
+
+// Progress records that the client completed a request or read part of a response.
+func (a *Account) Progress(use Use) {
+	if a != nil && a.held[use].Load() > 0 {
+		a.since[use].Store(a.budget.now())
+	}
+}
+
+// progress is Progress for a caller that has already read the clock.
+func (a *Account) progress(use Use, at time.Time) {
+	if a != nil && a.held[use].Load() > 0 {
+		a.since[use].Store(int64(at.Sub(a.budget.began)))
+	}
+}
+
+// Dropped reports whether the budget closed the connection to free memory.
+func (a *Account) Dropped() bool {
+	if a == nil {
+		return false
+	}
+	a.budget.mu.Lock()
+	defer a.budget.mu.Unlock()
+	return a.dropped
+}
+
+// Close gives everything back, once the connection has ended.
+func (a *Account) Close() {
+	if a == nil {
+		return
+	}
+	for use := range uses {
+		a.Hold(use, 0)
+	}
+	a.budget.mu.Lock()
+	defer a.budget.mu.Unlock()
+	delete(a.budget.accounts, a)
+}
+
+// load returns the bytes that the connection holds, and their weight: bytes × time without
+// progress.
+func (a *Account) load(now int64) (bytes int64, weight float64) {
+	for use := range uses {
+		held := a.held[use].Load()
+		bytes += held
+		weight += float64(held) * float64(max(now-a.since[use].Load(), 1))
+	}
+	return bytes, weight
+}

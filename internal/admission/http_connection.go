@@ -1,0 +1,72 @@
+package admission
+
+import (
+	"net"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// httpConnection is one connection to an HTTP port.
+type httpConnection struct {
+	net.Conn
+	guard   *HTTPGuard
+	address netip.Addr
+	account *Account
+	// waits is when the node began to wait for the client, in Unix nanoseconds. It is 0
+	// while the client waits for the node.
+	waits atomic.Int64
+
+	writing  sync.Mutex // guards patience
+	patience *Patience
+	ended    sync.Once
+}
+
+// before reports whether this connection should be closed before another. The one that has
+// kept the node waiting longest goes first. Those that wait for the node go last.
+func (c *httpConnection) before(other *httpConnection) bool {
+	a, b := c.waits.Load(), other.waits.Load()
+	return a != 0 && (b == 0 || a < b)
+}
+
+// Write sends bytes for as long as the client goes on reading.
+func (c *httpConnection) Write(b []byte) (written int, err error) {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	was := c.waits.Swap(time.Now().UnixNano())
+	defer c.waits.Store(was)
+	for c.patience.Begin(); len(b) > 0; {
+		if err := c.SetWriteDeadline(c.patience.Deadline()); err != nil {
+			return written, err
+		}
+		n, err := c.Conn.Write(b)
+		written, b = written+n, b[n:]
+		if err != nil && !c.patience.Left(n, err) {
+			return written, err
+		}
+	}
+	return written, nil
+}
+
+// CloseWrite half-closes the connection. The server calls it before closing a connection
+// with an unread request, so that the client still gets the answer.
+func (c *httpConnection) CloseWrite() error {
+	half, ok := c.Conn.(interface{ CloseWrite() error })
+	if !ok {
+		return nil
+	}
+	return half.CloseWrite()
+}
+
+// Close ends the connection.
+func (c *httpConnection) Close() error {
+	c.ended.Do(func() {
+		c.guard.remove(c)
+		c.account.Close()
+	})
+	return c.Conn.Close()
+}
+
+// drop closes the socket from another goroutine. The owner notices and calls Close.
+func (c *httpConnection) drop() { _ = c.Conn.Close() }

@@ -1,0 +1,135 @@
+package admission
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+)
+
+// serve starts a server that lets so many connections in and has a patience.
+func serve(t *testing.T, connections int, patience time.Duration, handler http.HandlerFunc) (addr string) {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	g := NewHTTPGuard(connections, NewBudget(64<<20))
+	g.patience = patience
+	server := g.Server(handler, log.New(io.Discard, "", 0))
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		_ = server.Serve(g.Listen([]net.Listener{l})[0])
+	}()
+	t.Cleanup(func() {
+		_ = server.Close()
+		<-ended
+		if held := g.memory.Held(); held != 0 {
+			t.Errorf("%d bytes are held after the end", held)
+		}
+	})
+	return l.Addr().String()
+}
+
+func dial(t *testing.T, addr, request string) net.Conn {
+	t.Helper()
+	conn, err := net.Dial("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	if _, err := io.WriteString(conn, request); err != nil {
+		t.Fatal(err)
+	}
+	return conn
+}
+
+const get = "GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"
+
+func answered(conn net.Conn) error {
+	_ = conn.SetReadDeadline(time.Now().Add(10 * time.Second))
+	answer, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(io.Discard, answer.Body)
+	return err
+}
+
+// Somebody who opens any number of connections keeps nobody out, nor whoever waits for
+// a long answer.
+func TestGuard_letsNewConnectionsIn(t *testing.T) {
+	long, begun := make(chan struct{}), make(chan struct{})
+	addr := serve(t, 8, time.Minute, func(w http.ResponseWriter, req *http.Request) {
+		if req.URL.Path == "/long" {
+			close(begun)
+			<-long
+		}
+		_, _ = fmt.Fprintln(w, "ok")
+	})
+	patient := dial(t, addr, strings.Replace(get, "/", "/long", 1))
+	<-begun
+	for range 50 {
+		dial(t, addr, "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\n.")
+		if err := answered(dial(t, addr, get)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	close(long)
+	if err := answered(patient); err != nil {
+		t.Errorf("the long answer: %v", err)
+	}
+}
+
+// A client that does not send its body, or does not read, is cut; an answer that takes
+// longer than its patience is not.
+func TestGuard_patience(t *testing.T) {
+	const patience = 300 * time.Millisecond
+	ended := make(chan error, 1)
+	addr := serve(t, 8, patience, func(w http.ResponseWriter, req *http.Request) {
+		_, err := io.Copy(io.Discard, req.Body)
+		switch req.URL.Path {
+		case "/slow":
+			select {
+			case <-time.After(3 * patience):
+			case <-req.Context().Done():
+				return
+			}
+			_, err = fmt.Fprintln(w, "ok")
+		case "/large":
+			_, err = w.Write(make([]byte, 32<<20))
+		}
+		ended <- err
+	})
+	post := "POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\n\r\n%s"
+	for _, c := range []struct {
+		name, request string
+		fails         bool
+	}{
+		{"half a body", fmt.Sprintf(post, "/", "a"), true},
+		{"unread answer", strings.Replace(get, "/", "/large", 1), true},
+		{"slow answer", fmt.Sprintf(post, "/slow", "abc"), false},
+	} {
+		begin := time.Now()
+		conn := dial(t, addr, c.request)
+		if !c.fails {
+			if err := answered(conn); err != nil {
+				t.Errorf("%s: %v", c.name, err)
+			}
+		}
+		select {
+		case err := <-ended:
+			if (err != nil) != c.fails || time.Since(begin) < patience {
+				t.Errorf("%s: after %v: %v", c.name, time.Since(begin), err)
+			}
+		case <-time.After(10 * time.Second):
+			t.Fatalf("%s: the node still waits", c.name)
+		}
+	}
+}

@@ -1,0 +1,382 @@
+package admission
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net/netip"
+	"runtime"
+	"slices"
+	"sync"
+	"time"
+)
+
+// This file decides whether a client may log in now. The stream port and both HTTP ports share
+// one Logins, and so its limits.
+//
+// It knows neither sockets nor how passwords are hashed. Start with Logins.Password.
+//
+// # What is limited
+//
+// Logins counts distinct wrong passwords for each pair of user and address. A client that keeps
+// repeating one old password has made one guess. Beyond the limit, only that pair is refused, until
+// its minute is over. A password that succeeded from that address in the last ten minutes is still
+// accepted. A guess is counted before the check and refunded if it was right, so parallel guesses
+// can't exceed the limit.
+//
+// An address that guesses for many users is only slowed, because refusing it would lock out other
+// clients behind the same proxy. Its passwords are checked one at a time, with pauses. Addresses
+// are served round-robin, so a busy address delays another by at most one check.
+//
+// # What is remembered
+//
+// A check deliberately costs tens of milliseconds of CPU. Neither a thousand reconnecting clients
+// nor one that repeats a wrong password may stall the node. So results are cached for ten minutes,
+// and simultaneous logins with the same password share one check.
+//
+// The cache holds no passwords and is never written to disk. Its keys are an HMAC-SHA-256 of user,
+// stored hash and password, under a random key of this process. So changing a password invalidates
+// the cached results at once, and a client that was refused may try again.
+
+// The reasons why a login fails. They are for the log. A client must learn only that the login
+// failed.
+var (
+	ErrWrongLogin   = errors.New("user or password is wrong")
+	ErrLoginLimited = errors.New("too many different wrong passwords within a minute: see stream.failed_logins_per_minute")
+	ErrLoopbackOnly = errors.New("the user may log in from loopback only: see stream.loopback_users")
+	// ErrLoginLate says nothing about the password.
+	ErrLoginLate = errors.New("the node did not get to check the password in time")
+)
+
+const (
+	guessWindow = time.Minute
+	// rememberedFor is how long results are cached. It is also how long a password that succeeded
+	// from an address is exempt from the limit there.
+	rememberedFor = 10 * time.Minute
+	// keptMax bounds the entries of each map.
+	keptMax = 16 << 10
+	// userBytesMax is the longest user name. Longer names are rejected without being counted, so
+	// that attackers can't fill memory with them.
+	userBytesMax = 255
+)
+
+// LoginConfig is what Logins needs to know.
+type LoginConfig struct {
+	// WrongMax is how many distinct wrong passwords a user may try per minute from one address.
+	// Loopback has no limit.
+	WrongMax int
+	// LoopbackUsers may log in from loopback only.
+	LoopbackUsers []string
+	// Patience bounds how long a login waits for its check.
+	Patience time.Duration
+	// Stored returns the stored hash of a user's password, "" if there is none. known
+	// tells whether the user exists.
+	Stored func(user string) (hash string, known bool)
+	// Proves reports whether a password matches a stored hash. It must take as long for an empty
+	// hash, so that timing does not reveal which users exist.
+	Proves func(hash string, password []byte) bool
+	// Warn logs a failure. Logins limits how often it is called.
+	Warn func(message string, pairs ...any)
+}
+
+// Origin is where a login comes from.
+type Origin struct {
+	Port    Port
+	Address netip.Addr
+}
+
+// ClientAddress returns the address from which a login counts. A connection is local only if both
+// of its ends are loopback: a service mesh's sidecar forwards strangers from 127.0.0.6 to the
+// machine's own address. Such a login counts as one from that address.
+func ClientAddress(peer, local netip.Addr) netip.Addr {
+	if peer.Unmap().IsLoopback() && local.IsValid() && !local.Unmap().IsLoopback() {
+		return local.Unmap()
+	}
+	return peer
+}
+
+// Logins accepts or refuses logins. It is safe for concurrent use.
+type Logins struct {
+	config     LoginConfig
+	key        [32]byte // random HMAC key
+	counts     counts
+	logLimiter logLimiter
+
+	mu        sync.Mutex // guards the fields below; never held during a password check
+	pairs     map[pairKey]*pair
+	right     map[digest]time.Time // these three maps hold expiry times
+	wrong     map[digest]time.Time
+	trusted   map[attempt]time.Time // credentials that succeeded from an address
+	scheduler scheduler
+}
+
+// digest is the HMAC of user, stored hash and password.
+type digest [sha256.Size]byte
+
+// attempt identifies credentials used from one address.
+type attempt struct {
+	address netip.Addr
+	id      digest
+}
+
+// pairKey identifies a user at an address. It includes the stored hash, so that a password change
+// resets the count.
+type pairKey struct {
+	address      netip.Addr
+	user, stored string
+}
+
+// pair holds one minute's distinct wrong passwords, including those still being checked.
+type pair struct {
+	since   time.Time
+	guesses map[digest]bool
+}
+
+// NewLogins returns a Logins that has seen no attempt yet.
+func NewLogins(config LoginConfig) *Logins {
+	if config.Warn == nil {
+		config.Warn = func(string, ...any) {}
+	}
+	g := &Logins{
+		config: config, pairs: map[pairKey]*pair{}, right: map[digest]time.Time{}, wrong: map[digest]time.Time{}, trusted: map[attempt]time.Time{},
+	}
+	g.scheduler = scheduler{free: runtime.GOMAXPROCS(0), checks: map[attempt]*check{}, sources: map[netip.Addr]*source{}}
+	rand.Read(g.key[:]) // never fails
+	return g
+}
+
+// Password checks a login by password. It returns nil or wraps one of this package's errors.
+func (g *Logins) Password(ctx context.Context, from Origin, user string, password []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, g.config.Patience)
+	defer cancel()
+	err := g.password(ctx, from.Address, user, password)
+	if err == nil {
+		err = g.allowed(from.Address, user)
+	}
+	return g.recordFailure(from, user, err)
+}
+
+// Certified checks a login by a certificate that TLS has verified. Certificates can't be guessed,
+// so there is no limit.
+func (g *Logins) Certified(from Origin, user string) error {
+	err := error(ErrWrongLogin)
+	if _, known := g.config.Stored(user); known {
+		err = g.allowed(from.Address, user)
+	}
+	return g.recordFailure(from, user, err)
+}
+
+// allowed checks that an authenticated user may connect from address.
+func (g *Logins) allowed(address netip.Addr, user string) error {
+	if !address.Unmap().IsLoopback() && slices.Contains(g.config.LoopbackUsers, user) {
+		return ErrLoopbackOnly
+	}
+	return nil
+}
+
+func (g *Logins) password(ctx context.Context, peer netip.Addr, user string, password []byte) error {
+	if len(user) > userBytesMax {
+		return ErrWrongLogin
+	}
+	stored, _ := g.config.Stored(user)
+	id := g.digest(user, stored, password)
+	address, local := addressKey(peer)
+	at := attempt{address, id}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	now := time.Now()
+	var here *pair // nil for loopback, which has no limit
+	if !local {
+		here = g.pairLocked(pairKey{address, user, stored}, now)
+	}
+	switch {
+	case here.full(g.config.WrongMax, id) && !now.Before(g.trusted[at]):
+		return ErrLoginLimited
+	case now.Before(g.right[id]):
+		g.trustLocked(at, now)
+		return nil
+	case now.Before(g.wrong[id]):
+		here.count(id)
+		return ErrWrongLogin
+	}
+	c := g.scheduler.ask(at, stored, password, here, now)
+	if c == nil {
+		return ErrLoginLate
+	}
+	here.count(id) // refunded if it is right
+	g.startLocked(now)
+	g.mu.Unlock()
+	select {
+	case <-c.done:
+	case <-ctx.Done():
+	}
+	g.mu.Lock()
+	switch {
+	case !c.over:
+		if g.scheduler.leave(c) {
+			here.refund(id) // it was never checked
+		}
+		return fmt.Errorf("%w: %w", ErrLoginLate, ctx.Err())
+	case !c.right:
+		return ErrWrongLogin
+	}
+	g.trustLocked(at, time.Now())
+	return nil
+}
+
+// startLocked starts waiting checks, up to one per core.
+func (g *Logins) startLocked(now time.Time) {
+	for {
+		c, again := g.scheduler.next(now)
+		if c == nil {
+			g.wakeLocked(again)
+			return
+		}
+		// A login from another address may have cached the result meanwhile.
+		switch right := now.Before(g.right[c.at.id]); {
+		case right, now.Before(g.wrong[c.at.id]):
+			g.endLocked(c, right, now)
+		default:
+			go g.check(c)
+		}
+	}
+}
+
+// wakeLocked schedules startLocked for the end of a pause. It does nothing if after is 0.
+func (g *Logins) wakeLocked(after time.Duration) {
+	if after == 0 || g.scheduler.waking {
+		return
+	}
+	g.scheduler.waking = true
+	time.AfterFunc(after, func() {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.scheduler.waking = false
+		g.startLocked(time.Now())
+	})
+}
+
+// check computes one hash.
+func (g *Logins) check(c *check) {
+	right := g.config.Proves(c.stored, c.password)
+	clear(c.password)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	now := time.Now()
+	outcome := g.wrong
+	if right {
+		outcome = g.right
+	}
+	keep(outcome, c.at.id, now.Add(rememberedFor), now)
+	g.endLocked(c, right, now)
+	g.startLocked(now)
+}
+
+func (g *Logins) endLocked(c *check, right bool, now time.Time) {
+	if right {
+		c.here.refund(c.at.id)
+	}
+	g.scheduler.end(c, right, now)
+}
+
+// pairLocked returns the current minute's guesses for a user at an address.
+func (g *Logins) pairLocked(key pairKey, now time.Time) *pair {
+	p := g.pairs[key]
+	switch {
+	case p == nil:
+		makeSpace(g.pairs, func(p *pair) bool { return now.Sub(p.since) >= guessWindow })
+	case now.Sub(p.since) < guessWindow && len(p.guesses) > 0:
+		return p
+	}
+	p = &pair{since: now}
+	g.pairs[key] = p
+	return p
+}
+
+// full reports whether trying id would exceed the limit. Repeating a counted guess never does.
+func (p *pair) full(most int, id digest) bool {
+	return p != nil && len(p.guesses) >= most && !p.guesses[id]
+}
+
+func (p *pair) count(id digest) {
+	if p == nil {
+		return
+	}
+	if p.guesses == nil {
+		p.guesses = map[digest]bool{}
+	}
+	p.guesses[id] = true
+}
+
+func (p *pair) refund(id digest) {
+	if p != nil {
+		delete(p.guesses, id)
+	}
+}
+
+func (g *Logins) trustLocked(at attempt, now time.Time) {
+	if at.address.IsValid() {
+		keep(g.trusted, at, now.Add(rememberedFor), now)
+	}
+}
+
+// digest computes a cache key that does not reveal the credentials.
+func (g *Logins) digest(user, stored string, password []byte) (id digest) {
+	m := hmac.New(sha256.New, g.key[:])
+	for _, part := range [][]byte{[]byte(user), []byte(stored), password} {
+		var size [8]byte
+		binary.BigEndian.PutUint64(size[:], uint64(len(part)))
+		m.Write(size[:])
+		m.Write(part)
+	}
+	m.Sum(id[:0])
+	return id
+}
+
+// keep stores key with its expiry time.
+func keep[K comparable](kept map[K]time.Time, key K, until, now time.Time) {
+	if _, has := kept[key]; !has {
+		makeSpace(kept, func(until time.Time) bool { return !now.Before(until) })
+	}
+	kept[key] = until
+}
+
+// makeSpace frees room in a full map. It removes expired entries, then arbitrary ones if needed.
+// Clearing the whole map would reset every attacker's count.
+func makeSpace[K comparable, V any](kept map[K]V, expired func(V) bool) {
+	if len(kept) < keptMax {
+		return
+	}
+	for key, v := range kept {
+		if expired(v) {
+			delete(kept, key)
+		}
+	}
+	for key := range kept {
+		if len(kept) < keptMax-keptMax/16 {
+			return
+		}
+		delete(kept, key)
+	}
+}
+
+// addressKey returns the key for per-address limits. It is the address for IPv4, and the /64 for
+// IPv6 because one host can use all of it. Loopback and unknown addresses are local and have no
+// limits.
+func addressKey(address netip.Addr) (key netip.Addr, local bool) {
+	address = address.Unmap()
+	if !address.IsValid() || address.IsLoopback() {
+		return netip.Addr{}, true
+	}
+	if address.Is6() {
+		prefix, err := address.WithZone("").Prefix(64)
+		if err == nil {
+			return prefix.Addr(), false
+		}
+	}
+	return address, false
+}

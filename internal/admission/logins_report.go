@@ -1,0 +1,105 @@
+package admission
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Port is the kind of port that a login came by.
+type Port int
+
+const (
+	StreamPort Port = iota
+	HTTPPort
+	ports int = iota
+)
+
+func (p Port) String() string { return [...]string{"stream", "http"}[p] }
+
+// reasons gives each login error its metric label.
+var reasons = [...]struct {
+	err  error
+	name string
+}{{ErrWrongLogin, "wrong"}, {ErrLoginLimited, "limited"}, {ErrLoopbackOnly, "loopback_only"}, {ErrLoginLate, "late"}}
+
+// counts are the failed logins since the start.
+type counts [ports][len(reasons)]atomic.Uint64
+
+// LoginFailures counts the failed logins since startup for one port and reason.
+type LoginFailures struct {
+	Port   Port
+	Reason string // wrong, limited, loopback_only or late
+	Count  uint64
+}
+
+// LoginFailures lists every kind of port with every reason.
+func (g *Logins) Failures() (list []LoginFailures) {
+	for port := range g.counts {
+		for i, reason := range reasons {
+			list = append(list, LoginFailures{Port(port), reason.name, g.counts[port][i].Load()})
+		}
+	}
+	return list
+}
+
+// recordFailure counts and logs a failure. It returns err with the user and address added.
+func (g *Logins) recordFailure(from Origin, user string, err error) error {
+	if err == nil {
+		return nil
+	}
+	for i, reason := range reasons {
+		if errors.Is(err, reason.err) {
+			g.counts[from.Port][i].Add(1)
+		}
+	}
+	if len(user) > userBytesMax {
+		user = fmt.Sprintf("a name of %d bytes", len(user))
+	}
+	address := from.Address.String()
+	if repeated, others, due := g.logLimiter.due(user+" "+address, time.Now()); due {
+		g.config.Warn("login failed", "user", user, "address", address, "port", from.Port.String(), "error", err, "repeated", repeated, "others", others)
+	}
+	return fmt.Errorf("%w: user %q from %s", err, user, address)
+}
+
+const (
+	// linesMax bounds the log lines per minute about failed logins, over all users and addresses.
+	linesMax  = 20
+	logWindow = time.Minute
+)
+
+// logLimiter limits the log to one line per minute for each user and address.
+type logLimiter struct {
+	mu    sync.Mutex // guards the fields below
+	since time.Time  // when the minute began
+	lines map[string]*int
+	last  map[string]*int // of the minute before
+	left  int             // failures without a line of their own
+}
+
+// due says whether to log a failure now, how often it was repeated since its last line,
+// and how many others were left out.
+func (s *logLimiter) due(who string, now time.Time) (repeated, others int, due bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.lines == nil || now.Sub(s.since) >= logWindow {
+		s.since, s.last, s.lines = now, s.lines, map[string]*int{}
+	}
+	if again := s.lines[who]; again != nil {
+		*again++
+		return 0, 0, false
+	}
+	if len(s.lines) >= linesMax {
+		s.left++
+		return 0, 0, false
+	}
+	s.lines[who] = new(int)
+	if before := s.last[who]; before != nil {
+		repeated = *before
+	}
+	others, s.left = s.left, 0
+	return repeated, others, true
+}

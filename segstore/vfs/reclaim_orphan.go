@@ -1,0 +1,56 @@
+package vfs
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path"
+	"time"
+)
+
+// stepBytes is how much one step frees. Files are only ever cut at a multiple of it.
+//
+// After sendfile returns, the socket still refers to the file's pages. A cut leaves the
+// content of the pages beyond it alone, but it zeroes the rest of a folio (an aligned group of
+// pages) that it splits. No folio exceeds a huge page, which has one page for each 8-byte
+// entry of a page table. So a step is a multiple of that size.
+var stepBytes = max(4<<20, int64(os.Getpagesize())*int64(os.Getpagesize()/8))
+
+// readersPatience bounds the wait for a file's readers. After it, the last of them frees the file.
+const readersPatience = 2 * time.Minute
+
+var errInUse = errors.New("reclaim: the file is open elsewhere")
+
+// orphan is an open file whose name was removed.
+type orphan struct {
+	file    *os.File
+	removed time.Time
+	durable bool // a power loss can't bring the name back
+}
+
+// shrink frees one step if that is safe, and reports whether to call it again. It gives up
+// after any error, because closing the file frees it too.
+func (o *orphan) shrink() (again bool) {
+	if !o.durable {
+		o.durable = syncRemoval(o.file.Name()) == nil
+		return o.durable
+	}
+	if err := exclusive(o.file); err != nil {
+		return errors.Is(err, errInUse) && time.Since(o.removed) < readersPatience
+	}
+	info, err := o.file.Stat()
+	if err != nil || info.Size() <= stepBytes {
+		return false
+	}
+	return o.file.Truncate((info.Size()-1)/stepBytes*stepBytes) == nil
+}
+
+// syncRemoval syncs the nearest directory above name that still exists.
+func syncRemoval(name string) error {
+	dir := path.Dir(name)
+	err := OS{}.SyncDir(dir)
+	if errors.Is(err, fs.ErrNotExist) && dir != name {
+		return syncRemoval(dir)
+	}
+	return err
+}
