@@ -4,9 +4,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -67,9 +65,8 @@ func clockBinary(t testing.TB) string {
 	return path
 }
 
-// ClockBinary returns the path of a millrace binary whose clock can be set, built once for the
-// calling process. If MILLRACE_BINARY lies outside this repository, it returns that path plus
-// "-clock".
+// ClockBinary returns the path of a millrace binary whose clock can be set. If MILLRACE_BINARY lies
+// outside this repository, it returns that path plus "-clock".
 func ClockBinary() (string, error) { return buildClock() }
 
 var buildClock = sync.OnceValues(func() (string, error) {
@@ -83,25 +80,19 @@ var buildClock = sync.OnceValues(func() (string, error) {
 			return "", err
 		}
 		if inside, err := filepath.Rel(root, path); err != nil || strings.HasPrefix(inside, "..") {
-			_, err := os.Stat(path + "-clock")
-			return path + "-clock", err
+			return path + "-clock", dependOn(path + "-clock")
 		}
 	}
-	dir, err := os.MkdirTemp("", "millrace-binary-")
-	if err != nil {
-		return "", err
-	}
-	path := filepath.Join(dir, "millrace-clock")
-	return path, BuildWithClock(root, path)
+	return buildSources("millrace-clock", BuildWithClock)
 })
 
 // BuildWithClock builds the sources at root, of this version or of another one.
 func BuildWithClock(root, to string) error {
-	goroot, err := exec.Command("go", "env", "GOROOT").Output()
+	goroot, err := goOutput(root, "env", "GOROOT")
 	if err != nil {
-		return fmt.Errorf("find Go: %w", err)
+		return err
 	}
-	times := filepath.Join(strings.TrimSpace(string(goroot)), "src", "time")
+	times := filepath.Join(goroot, "src", "time")
 	source, err := os.ReadFile(filepath.Join(times, "time.go"))
 	if err != nil {
 		return err
@@ -136,12 +127,8 @@ func BuildWithClock(root, to string) error {
 	if err := os.WriteFile(config, overlay, 0o600); err != nil {
 		return err
 	}
-	build := exec.Command("go", "build", "-overlay", config, "-o", to, "./cmd/millrace")
-	build.Dir = root
-	if out, err := build.CombinedOutput(); err != nil {
-		return fmt.Errorf("build millrace with a clock that can be set: %w\n%s", err, out)
-	}
-	return nil
+	_, err = goOutput(root, "build", "-overlay", config, "-o", to, "./cmd/millrace")
+	return err
 }
 
 const settableTime = `package time

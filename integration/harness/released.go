@@ -56,27 +56,25 @@ func BuildCommit(commit string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	path := filepath.Join(root, "build", "released", commit, "millrace")
-	if _, err := os.Stat(path); err == nil {
-		return path, nil
-	}
-	source, err := os.MkdirTemp("", "millrace-released-")
-	if err != nil {
-		return "", err
-	}
-	defer os.RemoveAll(source)
-	if err := checkOut(root, commit, source); err != nil {
-		return "", err
-	}
-	// Another process may be building it too, so rename the finished file into place.
-	made := fmt.Sprintf("%s.%d", path, os.Getpid())
-	defer os.Remove(made)
-	compile := exec.Command("go", "build", "-buildvcs=false", "-o", made, "./cmd/millrace")
-	compile.Dir = source
-	if out, err := compile.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build commit %s: %w\n%s", commit, err, out)
-	}
-	return path, os.Rename(made, path)
+	name := filepath.Join("released", commit, "millrace")
+	return buildInTurn(root, name, func(to string) error {
+		if _, err := os.Stat(to); err == nil {
+			return nil
+		}
+		source, err := os.MkdirTemp("", "millrace-released-")
+		if err != nil {
+			return err
+		}
+		defer os.RemoveAll(source)
+		if err := checkOut(root, commit, source); err != nil {
+			return err
+		}
+		// An interrupted build must not leave half a binary under the final name.
+		if err := compile(source, to+".new"); err != nil {
+			return fmt.Errorf("build commit %s: %w", commit, err)
+		}
+		return os.Rename(to+".new", to)
+	})
 }
 
 // checkOut puts a commit's files into a directory.
