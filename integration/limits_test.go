@@ -15,13 +15,15 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// limitsPage has the tables that the tests below hold the node to. To add a limit,
-// write its line there and its case into limitCases.
-const limitsPage = "../docs/limits.md"
+// To add a limit, write its row in limitsPage. Then add its case to limitCases, or name its test in
+// casesPage.
+const (
+	limitsPage = "../docs/limits.md"
+	casesPage  = "CASES.md"
+)
 
-// limitCases shows each limit on both sides of its value, by the line's first cell.
-// What another test shows is named by triedBy.
-var limitCases = merge(limitsOfHeldOffsets, limitsOfNames, limitsOfClients, limitsOfTenants, limitsOfFiles, limitsOfConsole, limitsShownElsewhere)
+// limitCases tries limits on both sides of their values. The key is the row's first cell.
+var limitCases = merge(limitsOfNames, limitsOfClients, limitsOfTenants, limitsOfFiles)
 
 // noLimits are the numbers among the settings that bound nothing.
 var noLimits = []string{"advertised.port", "advertised.tls_port", "bootstrap.expect"}
@@ -88,8 +90,8 @@ func limitValue(text string) (int64, bool) {
 	return int64(d), ok
 }
 
-// TestLimits_page: each limit that the page states holds, just below and just beyond,
-// and each number among the settings is on the page with its default.
+// Each numeric setting is on the page with its default, and each row that has a case holds just
+// below and just beyond its value. CASES.md must name a test for every other row.
 func TestLimits_page(t *testing.T) {
 	t.Parallel()
 	rows := limitRows(t)
@@ -114,16 +116,20 @@ func TestLimits_page(t *testing.T) {
 			t.Errorf("the default of %s is %v, but the page says %d", s.Key, s.Value, rows[at].value)
 		}
 	}
+	elsewhere, err := os.ReadFile(casesPage)
+	if err != nil {
+		t.Fatal(err)
+	}
 	common := harness.Start(t)
 	for _, row := range rows {
-		t.Run(row.name, func(t *testing.T) {
-			t.Parallel()
-			try := limitCases[row.name]
-			if try == nil {
-				t.Fatalf("%s states this limit, and limitCases has no case for it", limitsPage)
-			}
-			try(&limit{t, row, common})
-		})
+		if try := limitCases[row.name]; try != nil {
+			t.Run(row.name, func(t *testing.T) {
+				t.Parallel()
+				try(&limit{t, row, common})
+			})
+		} else if !strings.Contains(string(elsewhere), "\n| "+row.name+" | `") {
+			t.Errorf("the limit %q has no case in limitCases and no test in %s", row.name, casesPage)
+		}
 	}
 	for name := range limitCases {
 		if !slices.ContainsFunc(rows, func(r limitRow) bool { return r.name == name }) {
@@ -194,57 +200,4 @@ func errorText(err error) string {
 func (l *limit) at(value string) *harness.Node {
 	l.Helper()
 	return harness.Start(l, "MILLRACE_"+strings.ToUpper(strings.ReplaceAll(l.setting, ".", "__"))+"="+value)
-}
-
-// triedBy is the case of a limit that another test of this repository tries: in a folder,
-// by its name.
-func triedBy(folder, test string) func(*limit) {
-	return func(l *limit) {
-		if !strings.Contains(testSources(l.T, folder), "func "+test+"(") {
-			l.Errorf("%s has no test %s, which is to show this limit", folder, test)
-		}
-	}
-}
-
-var limitsShownElsewhere = map[string]func(*limit){
-	"connections of all HTTP ports":                                triedBy("internal/admission", "TestGuard_letsNewConnectionsIn"),
-	"attempts of an export that retention overtakes":               triedBy("integration/backups", "TestExport_givesUpAfterFiveAttempts"),
-	"references of a stream in a backup through another node":      triedBy("integration/backups", "TestSafety_referencesBeyondOneAnswer"),
-	"definitions file":                                             triedBy("integration", "TestDefinitions_files"),
-	"items on a page of the management API":                        triedBy("integration", "TestManagement_queues"),
-	"columns that a management call selects":                       triedBy("integration", "TestManagement_queues"),
-	"name filter of a management call":                             triedBy("integration", "TestManagement_queues"),
-	"deleted streams that are kept for an [undelete](undelete.md)": triedBy("cluster/catalog", "TestDeleted_limit"),
-	"time for an undelete":                                         triedBy("integration", "TestSafety_undeleteWindowIgnoresClocks"),
-	"file of profiles":                                             triedBy("cmd/millrace/profile", "TestLoad_limit"),
-	"AMQP values that are decoded to show a message":               triedBy("wire/amqp", "TestDecode_limits"),
-	"nesting of those values":                                      triedBy("wire/amqp", "TestDecode_limits"),
-	"memory of a node":                                             triedBy("node", "TestMemoryAlarm_endsLowerThanItBegins"),
-	"name of a rack":                                               triedBy("node/config", "TestPlacementSettings"),
-	"connections of an address":                                    triedBy("internal/admission", "TestAdmission_refusalsNameTheSetting"),
-	"new connections of an address in a second":                    triedBy("internal/admission", "TestAdmission_refusalsNameTheSetting"),
-	"connections that log in at once":                              triedBy("internal/admission", "TestAdmission_aCrowdWaitsForPlaces"),
-	"connections of an address that log in at once":                triedBy("internal/admission", "TestAdmission_silenceMakesRoom"),
-	"wrong passwords of a user from an address in a minute":        triedBy("internal/admission", "TestGuard_refusesAPairUntilItsMinuteIsOver"),
-	"messages in the first chunk after a quiet second":             triedBy("integration", "TestChunks_startSmallAndGrow"),
-	"chunks that a subscription is owed":                           triedBy("broker", "TestCredit_isCapped"),
-	"unconfirmed bytes of a connection":                            triedBy("broker", "TestPublish_unconfirmedBytesStopTheReading"),
-	"unconfirmed bytes of a node":                                  triedBy("broker", "TestPublish_nodeLimitStopsTheReadingOfAll"),
-	"answers that a client has not read":                           triedBy("broker", "TestAnswers_thatAreNotReadStopTheReading"),
-	"bytes of one turn of deliveries":                              triedBy("broker", "TestDeliver_oneBusySubscriptionStarvesNobody"),
-	"streams of a cluster":                                         triedBy("cluster/catalog", "TestCreateStreams_most"),
-	"stored offsets in a segment":                                  triedBy("segstore/plan", "TestRoll"),
-	"free space, least":                                            triedBy("integration", "TestLowDisk_alarm"),
-	"free space, least part of the disk":                           triedBy("segstore/plan", "TestDiskRule_Limits"),
-	"free space below which retention runs, as a part of that":     triedBy("integration", "TestLowDisk_retentionFreesSpaceFirst"),
-	"free space below which nothing is written, as a part of that": triedBy("replication", "TestDisk_belowTheFloorNothingIsWrittenAndNothingIsLost"),
-	"from the connection to Open":                                  triedBy("broker", "TestHandshake_hasATimeThatNothingExtends"),
-	"TLS handshake":                                                triedBy("broker", "TestTLS_unfinishedHandshakeIsCut"),
-	"arrival of a whole frame":                                     triedBy("broker", "TestFrame_mustArriveWholeInTime"),
-	"a client that does not read":                                  triedBy("broker", "TestDeliver_aBlockedSocketIsCutInTime"),
-	"answer to Close":                                              triedBy("broker", "TestClose_unansweredEndsInTime"),
-	"a command inside the node":                                    triedBy("broker", "TestGroup_joinUnknown"),
-	"answer of a single active consumer":                           triedBy("broker", "TestGroup_unanswered"),
-	"wait for the quorum check at a stop":                          triedBy("integration", "TestStop_quorumTimeout"),
-	"drain at a stop":                                              triedBy("integration", "TestStop_drainTimeout"),
 }

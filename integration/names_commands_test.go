@@ -186,6 +186,7 @@ func TestSafety_namesInCommands(t *testing.T) {
 		reference := len(c.changes) > 0 && regexp.MustCompile(`^\["(offset|writer)".*"NAME"\]$`).MatchString(c.changes[0])
 		var running sync.WaitGroup
 		turns := make(chan struct{}, 4)
+		answers := make([]string, len(names))
 		for i, name := range names {
 			if name == "" && strings.Contains(c.line, "=NAME") {
 				continue // that is as good as no flag
@@ -210,7 +211,7 @@ func TestSafety_namesInCommands(t *testing.T) {
 				turns <- struct{}{}
 				defer func() { <-turns }()
 				code, out := w.run("secret\n", args...)
-				t.Logf("millrace %q: %d %s", args, code, strings.TrimSpace(out))
+				answers[i] = fmt.Sprintf("millrace %q: %d %s\n", args, code, strings.TrimSpace(out))
 			})
 		}
 		running.Wait()
@@ -218,6 +219,7 @@ func TestSafety_namesInCommands(t *testing.T) {
 		slices.Sort(want)
 		want = slices.Compact(want)
 		if got := changed(before, is); !slices.Equal(got, want) {
+			t.Log(strings.Join(answers, ""))
 			t.Errorf("millrace %s changes also\n%s, and does not change\n%s", c.line, strings.Join(without(got, want), "\n"), strings.Join(without(want, got), "\n"))
 		}
 	}

@@ -12,19 +12,26 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Age works on a stream that nobody writes to. Here even the newest
-// messages go, since a segment ends by age too; numbering goes on behind them.
+// max-age empties a stream that nobody writes to, because a segment also ends by age. Younger
+// messages stay, and the offsets continue.
 func TestRetention_ageOfAQuietStream(t *testing.T) {
 	t.Parallel()
 	r := newRetained(t)
+	r.create("young", "max-age", "1h")
+	r.publish("young", 1)
 	r.create("s", "max-age", "1s")
 	r.units("s", 19)
 	begin := time.Now()
 	r.units("s", 1)
-	if first, next := r.stats("s"); first > next-unitMessages && time.Since(begin) < 900*time.Millisecond {
-		t.Errorf("offsets %d up to %d: the newest are gone at once", first, next)
+	eventually(t, "the newest segment is gone", func() bool { first, _ := r.stats("s"); return first > 19*unitMessages })
+	// Timestamps are cut to milliseconds.
+	if age := time.Since(begin); age+time.Millisecond < time.Second {
+		t.Errorf("the newest segment is gone after %s", age)
 	}
-	eventually(t, "only one segment is left", func() bool { return len(r.node.Segments()) == 1 })
+	if first, _ := r.stats("young"); first != 0 {
+		t.Errorf("a stream with max-age 1h begins at offset %d", first)
+	}
+	eventually(t, "each stream has one segment", func() bool { return len(r.node.Segments()) == 2 })
 	eventually(t, "all messages are gone", func() bool { return r.describe("s").Messages == 0 })
 	r.limit("s", "max-age", "1h") // the next message must outlast the read
 	r.publish("s", 1)
