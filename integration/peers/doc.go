@@ -1,6 +1,6 @@
 // Package peers answers: how fast is Millrace beside RabbitMQ and NATS JetStream?
 //
-// `make bench-peers` runs TestPeers, which starts all brokers on loopback and prints the table of
+// `make bench-peers` runs TestPeers, which starts all brokers on loopback and prints the figures for
 // docs/performance.md. Read rows_test.go first: it lists the loads and the goals. Each round is a
 // subtest, so a failure ends only that round's row. A missed goal is reported and is no failure.
 //

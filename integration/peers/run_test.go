@@ -114,7 +114,7 @@ func pickRows(t *testing.T) []row {
 	ids := strings.Fields(strings.ToUpper(strings.ReplaceAll(*picked, ",", " ")))
 	for _, id := range ids {
 		if !slices.ContainsFunc(all, func(r row) bool { return r.id == id }) {
-			t.Fatalf("there is no row %s; docs/performance.md lists the rows", id)
+			t.Fatalf("there is no row %s; rows_test.go lists the rows", id)
 		}
 	}
 	return slices.DeleteFunc(all, func(r row) bool { return !slices.Contains(ids, r.id) })
