@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/segstore/segfile"
+	"github.com/millrace/millrace/tracking"
 )
 
 // Recovery tells what opening a log found and did.
@@ -391,6 +392,8 @@ func (r *recovery) findActive() (*segment, error) {
 	for {
 		end, next, digest, tail := r.l.state.End()
 		r.l.writer.setTail(tail, next, digest)
+		// Tracking from before a cut or reset is void, even if it ends at the new tail's LSN.
+		r.l.tracking = tracking.New(r.l.config.Caps, r.l.state.Start.LSN)
 		name, ok := r.newest(end)
 		if !ok {
 			reopened, err := r.reopen()

@@ -49,7 +49,6 @@ func (r *recovery) scan(name manifest.Name) (*segment, error) {
 	size := r.files[name]
 	s := &segment{log: l, name: name, base: l.next}
 	s.sparse.Store(&segfile.Sparse{})
-	l.tracking = tracking.New(l.config.Caps, l.state.Start.LSN)
 	l.writer.setSummary(manifest.Summary{})
 	if c, state := r.loadCheckpoint(f, name, size); c != nil && c.Summary.DigestBefore == l.writer.digest {
 		r.resume(c, state, s.sparse.Load())
@@ -226,9 +225,6 @@ func (r *recovery) makeDurable(f vfs.File, unproven, size int64) error {
 // lacks a complete snapshot (E1, F9).
 func (r *recovery) foldTracking(segments []*segment) {
 	l := r.l
-	if l.tracking == nil {
-		l.tracking = tracking.New(l.config.Caps, l.state.Start.LSN)
-	}
 	if l.tracking.Known() && l.tracking.Last().LSN == l.tail.LSN {
 		return
 	}

@@ -171,6 +171,22 @@ func TestReset_dropsTheLogAndBeginsAnew(t *testing.T) {
 	}
 }
 
+// A reset to the LSN after the tail leaves the tail's LSN as it was. The dropped chunks were
+// never committed, and may be of a later epoch than the leader's next one (C4, F9).
+func TestReset_dropsTrackingThatEndsAtTheNewStart(t *testing.T) {
+	f := newFixture(t, memFS(), "data")
+	f.barrier()
+	f.elect()
+	f.publish(1, 30)
+	_, err := f.log.Reset(manifest.Start{LSN: f.log.Tail().LSN + 1, Offset: 500, Digest: 77, Line: manifest.EpochLine{Epoch: 1, LSN: 1}})
+	f.must(err)
+	if sequence, has := f.log.Tracking().Sequence([]byte("publisher")); has || f.log.Tracking().Known() {
+		t.Errorf("tracking is known: %t, and has the sequence %+v", f.log.Tracking().Known(), sequence)
+	}
+	f.epoch = 1
+	f.roll(true)
+}
+
 // The log start moves only to a segment start behind which a complete snapshot
 // is committed and durable (E3).
 func TestSetLogStart(t *testing.T) {
