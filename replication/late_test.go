@@ -76,6 +76,13 @@ func (m *move) elected() {
 	m.leader = tracking.Leader{Node: "n2", Epoch: 2}
 }
 
+// reelected makes n1 the leader once more.
+func (m *move) reelected() {
+	m.tick()
+	m.lead(2, "n1", "n3")
+	m.leader = tracking.Leader{Node: "n1", Epoch: 2}
+}
+
 func (m *move) crash() {
 	time.Sleep(3 * storesEvery) // the followers have all pending offsets
 	m.link("n1", false)
@@ -130,10 +137,20 @@ func TestLate(t *testing.T) {
 			r.inbox.call(func(error) { r.pacing.startSegment(plan.RollControl, nil) })
 		}, 6},
 
-		"the old leader has a later store": {func(m *move) { m.store(&m.a, 6); m.stores(&m.b, 3); m.handOver(); m.elected() }, 3},
-		"the new leader has a later store": {func(m *move) { m.handOver(); m.store(&m.a, 6); m.elected(); m.stores(&m.b, 3) }, 3},
-		"a dead leader had a later store":  {func(m *move) { m.store(&m.a, 6); m.stores(&m.b, 9); m.crash(); m.elected() }, 9},
-		"a dead leader had the same again": {func(m *move) { m.store(&m.a, 6); m.stores(&m.b, 5); m.crash(); m.elected() }, 5},
+		"the same leader again, after another store": {func(m *move) {
+			m.store(&m.a, 6)
+			m.tick()
+			m.current().must(m.current().replica.StoreOffset("other", 1))
+			m.handOver()
+			m.reelected()
+		}, 6},
+
+		"the same leader had a later store": {func(m *move) { m.store(&m.a, 6); m.stores(&m.b, 3); m.handOver(); m.reelected() }, 3},
+		"the same leader has a later store": {func(m *move) { m.store(&m.a, 6); m.handOver(); m.reelected(); m.stores(&m.b, 3) }, 3},
+		"the old leader has a later store":  {func(m *move) { m.store(&m.a, 6); m.stores(&m.b, 3); m.handOver(); m.elected() }, 3},
+		"the new leader has a later store":  {func(m *move) { m.handOver(); m.store(&m.a, 6); m.elected(); m.stores(&m.b, 3) }, 3},
+		"a dead leader had a later store":   {func(m *move) { m.store(&m.a, 6); m.stores(&m.b, 9); m.crash(); m.elected() }, 9},
+		"a dead leader had the same again":  {func(m *move) { m.store(&m.a, 6); m.stores(&m.b, 5); m.crash(); m.elected() }, 5},
 		"only a report has a later store": {func(m *move) {
 			m.stores(&m.b, 8) // is written at once, so that the next one stays pending
 			m.store(&m.a, 6)

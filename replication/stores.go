@@ -22,20 +22,28 @@ const storesEvery = 20 * time.Millisecond
 // the same position.
 type stores struct {
 	mu sync.Mutex // guards the fields below
-	// epoch is the last epoch that the replica has led, and gate says whether it takes stores.
-	epoch  chunk.Epoch
-	gate   gate
-	latest map[string]*latestStore
+	// reign is the last epoch that the replica has led, and gate says whether it takes stores.
+	reign
+	gate gate
+	// previous is the reign before that. A leader that is elected again must still judge its late
+	// stores, like any other old leader.
+	previous reign
 	// changed lists each reference whose value no turn has taken yet.
 	changed []*latestStore
 	// moving counts the values that a turn has taken but not yet added to the statistics.
 	moving int
 	taken  time.Time // when a turn last took values
 	count  uint64    // stores since the node started
-	// order is the position of the last change. For changes up to forgotten, it is no longer
-	// known which reference or node they came from.
-	order, forgotten uint64
-	before           predecessors
+	order  uint64    // the position of the last change
+}
+
+// reign is what a replica knows of the changes in an epoch that it has led.
+type reign struct {
+	epoch  chunk.Epoch
+	latest map[string]*latestStore
+	// For changes up to the position forgotten, the reference and the node are no longer known.
+	forgotten uint64
+	before    predecessors
 }
 
 // gate says whether a leader takes stores.
@@ -110,16 +118,20 @@ func (s *stores) put(from Origin, reference string, offset chunk.Offset, now uin
 func (s *stores) putLate(node string, epoch chunk.Epoch, held []tracking.Held, now uint64) tracking.Receipt {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if epoch != s.epoch || epoch == 0 {
+	judge, gate := &s.reign, s.gate
+	if epoch != s.epoch {
+		judge, gate = &s.previous, gateEnded
+	}
+	if epoch != judge.epoch || epoch == 0 {
 		return tracking.Receipt{Verdict: tracking.Unanswered}
 	}
 	verdicts := [...]tracking.Verdict{gateEnded: tracking.Ended, gatePaused: tracking.Paused, gateOpen: tracking.Taken}
-	receipt := tracking.Receipt{Verdict: verdicts[s.gate], Clock: now}
+	receipt := tracking.Receipt{Verdict: verdicts[gate], Clock: now}
 	for i, h := range held {
-		e := s.latest[h.Ref]
-		if s.lastOfOthers(e, node) >= h.Since || h.Cleared < s.before.epoch && s.before.position >= h.Since {
+		e := judge.latest[h.Ref]
+		if judge.lastOfOthers(e, node) >= h.Since || h.Cleared < judge.before.epoch && judge.before.position >= h.Since {
 			receipt.Overtaken = append(receipt.Overtaken, i)
-		} else if s.gate == gateOpen {
+		} else if gate == gateOpen {
 			s.set(s.record(e, h.Ref, node, now, h.Age), h.Offset, true)
 		}
 	}
@@ -155,14 +167,14 @@ func (s *stores) set(e *latestStore, offset chunk.Offset, late bool) {
 
 // lastOfOthers returns the latest position at which another node or an operator may have changed
 // the reference in this epoch.
-func (s *stores) lastOfOthers(e *latestStore, node string) uint64 {
+func (r *reign) lastOfOthers(e *latestStore, node string) uint64 {
 	switch {
 	case e == nil:
-		return s.forgotten
+		return r.forgotten
 	case e.node != node:
-		return max(e.at, s.forgotten)
+		return max(e.at, r.forgotten)
 	}
-	return max(e.foreign, s.forgotten)
+	return max(e.foreign, r.forgotten)
 }
 
 // lookup returns the newest value stored under a reference in this epoch.
@@ -257,8 +269,8 @@ func (s *stores) lead(epoch chunk.Epoch, before predecessors) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	before.position = max(before.position, s.order) // this replica may be its own predecessor
-	s.epoch, s.gate, s.before = epoch, gateOpen, before
-	s.latest, s.changed, s.moving, s.forgotten = nil, nil, 0, 0
+	s.previous, s.reign = s.reign, reign{epoch: epoch, before: before}
+	s.gate, s.changed, s.moving = gateOpen, nil, 0
 }
 
 // turnGate pauses, resumes or ends the taking of stores. Only lead undoes an end.
@@ -285,11 +297,12 @@ func (s *stores) stepDown() {
 	s.gate, s.changed, s.moving = gateEnded, nil, 0
 }
 
-// release frees the times of an epoch that has ended. Only stores after its last change pass
-// from then on.
+// release frees the times of the epochs that have ended. Only stores after an epoch's last change
+// pass from then on.
 func (s *stores) release() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.previous.latest, s.previous.forgotten = nil, s.before.position
 	if s.gate == gateEnded && len(s.changed) == 0 {
 		s.latest, s.forgotten = nil, s.order
 	}
