@@ -24,6 +24,8 @@ type ages struct {
 	forgot  int64
 	offThen time.Duration
 	set     int64 // when a clock was set last
+	// left lists the errors that running nodes' clocks have left since then, and when they did.
+	left []stored
 }
 
 // stored says when a message was written, and how far its timestamp is off.
@@ -103,6 +105,7 @@ func (a *ages) setClocksFar() {
 		a.setClockWrong(kind == 0)
 	case kind == 2 && 2*running > len(w.nodes):
 		w.reach(markClocksSet)
+		a.left = append(a.left, stored{w.now, a.off})
 		a.setMost()
 		for _, n := range w.nodes {
 			if n.up {
@@ -112,7 +115,7 @@ func (a *ages) setClocksFar() {
 	case kind == 3:
 		w.reach(markClocksDown)
 		a.setMost()
-		a.forgot, a.offThen = w.now, a.off
+		a.forgot, a.offThen, a.left = w.now, a.off, nil
 		for _, n := range w.nodes {
 			if n.up {
 				n.crash()
@@ -205,15 +208,19 @@ func (a *ages) lateAfter(now int64) int64 {
 
 // knownAge returns the least age that a leader can prove. A timestamp from before the clocks
 // were set back proves too little. The leader then counts from when it saw the message, and
-// a restart begins that count again.
+// a restart begins that count again. Setting the clocks forward past that timestamp proves
+// nothing either: running nodes don't take a jump for elapsed time.
 func (a *ages) knownAge(x stored, leader *node) int64 {
 	now := a.w.now
 	age, _ := a.age(x, now)
-	if x.off-a.off <= stampsOff {
+	reached := x.at + (x.off - a.off).Microseconds() // when the clocks reached the timestamp
+	for _, l := range a.left {
+		reached = max(reached, min(l.at, x.at+(x.off-l.off).Microseconds()))
+	}
+	if reached-x.at <= stampsOff.Microseconds() {
 		return age
 	}
-	byStamp := now - x.at - (x.off - a.off).Microseconds()
-	return min(age, max(byStamp, now-leader.began))
+	return min(age, max(now-reached, now-leader.began))
 }
 
 // checkLate checks that each leader has removed its expired messages.
