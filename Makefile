@@ -13,7 +13,7 @@ test: ## run the whole test suite
 lint: ## run gofmt, go vet, staticcheck and errorlint
 	scripts/lint.sh
 docs: ## generate the pages on settings, commands, metrics, the HTTP API and packages
-	go test ./node/config ./cmd/millrace/cli ./admin ./integration/layers -run '^TestPages?$$' -count 1 -args -rewrite
+	go test ./node/config ./internal/cli ./admin ./integration/layers -run '^TestPages?$$' -count 1 -args -rewrite
 long: ## run the tests that take too long for every change, or one of them (STEP=name); resumes
 	scripts/long.sh $(STEP)
 soak: ## look for new faults for HOURS (8): kills, new seeds, crash states, fuzzing

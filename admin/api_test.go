@@ -11,8 +11,6 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-
-	"github.com/millrace/millrace/admin/inspect"
 )
 
 func TestAPI_rights(t *testing.T) {
@@ -134,7 +132,7 @@ func TestAPI_failures(t *testing.T) {
 	handler := h.server().Handler()
 	call(t, handler, "root", "POST", "/api/v1/streams", CreateStream{Name: "there"})
 	h.fill("damaged")
-	folders, err := inspect.Find(h.Config.DataDir, "damaged")
+	folders, err := FindFolder(h.Config.DataDir, "damaged")
 	h.must(err)
 	file, err := os.OpenFile(filepath.Join(folders[0].Path(), "00000000000000000001.0.seg"), os.O_WRONLY, 0)
 	h.must(err)

@@ -5,11 +5,10 @@ import (
 	"net/http"
 	"os"
 
-	"github.com/millrace/millrace/admin/inspect"
 	"github.com/millrace/millrace/admin/router"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/node/repair"
+	"github.com/millrace/millrace/internal/hosting"
 	"github.com/millrace/millrace/replication"
 )
 
@@ -98,7 +97,7 @@ var statuses = []struct {
 	{catalog.ErrUserMissing, http.StatusNotFound, "user_missing", "see millrace user list"},
 	{errNoReplica, http.StatusNotFound, "no_replica", ""},
 	{errElsewhere, http.StatusConflict, "elsewhere", "ask again; the stream's leader has just changed"},
-	{inspect.ErrNoSegment, http.StatusNotFound, "no_segment", "see millrace segment list STREAM"},
+	{ErrNoSegment, http.StatusNotFound, "no_segment", "see millrace segment list STREAM"},
 	{errNoReference, http.StatusNotFound, "reference_missing", "see millrace tracking list STREAM"},
 	{errReferenceTaken, http.StatusConflict, "reference_exists", "ask for it to be overwritten"},
 	{replication.ErrReferenceInUse, http.StatusConflict, "reference_in_use", "close the publisher first"},
@@ -109,7 +108,7 @@ var statuses = []struct {
 	{cluster.ErrNoLeader, http.StatusServiceUnavailable, "not_led", tryAfterElection},
 	{errNotReady, http.StatusServiceUnavailable, NotReady, "ask again in a moment, or another node; the node's log tells more"},
 	{ErrSilent, http.StatusGatewayTimeout, "node_silent", "see millrace cluster members; another replica of the stream answers with --node"},
-	{repair.ErrNoPeer, http.StatusPreconditionFailed, "no_peer", "millrace segment verify STREAM names what is damaged; everything else can still be read"},
+	{hosting.ErrNoPeer, http.StatusPreconditionFailed, "no_peer", "millrace segment verify STREAM names what is damaged; everything else can still be read"},
 	{ErrNoConnection, http.StatusNotFound, "no_connection", "see millrace connection list"},
 	{errManyConnections, http.StatusConflict, "many_connections", "say which node's (--node, ?node=)"},
 	{catalog.ErrUnsafe, http.StatusPreconditionFailed, "unsafe", ""},

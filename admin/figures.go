@@ -6,8 +6,7 @@ import (
 	"fmt"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/node/hosting"
-	"github.com/millrace/millrace/node/repair"
+	"github.com/millrace/millrace/internal/hosting"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -72,7 +71,7 @@ type Compaction struct {
 type LocalReplicas struct {
 	Running  *replication.Node
 	Stopped  *hosting.Stopped
-	Repairer *repair.Repairer
+	Repairer *hosting.Repairer
 	DataDir  string
 }
 

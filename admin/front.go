@@ -7,7 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/millrace/millrace/admin/console/page"
+	"github.com/millrace/millrace/admin/console/assets"
 )
 
 // Front answers on an HTTP port while the node starts. A node may wait hours for its peers,
@@ -45,8 +45,8 @@ func (f *Front) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 const refreshSeconds = "2"
 
 func (f *Front) answer(w http.ResponseWriter, req *http.Request) {
-	if f.Console && page.Owns(req.URL.Path) {
-		page.Serve(w, req)
+	if f.Console && assets.Owns(req.URL.Path) {
+		assets.Serve(w, req)
 		return
 	}
 	h := f.health()

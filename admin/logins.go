@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"strings"
 
-	"github.com/millrace/millrace/admin/session"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/node/config"
@@ -29,14 +28,14 @@ type signedIn struct {
 
 // Sessions identifies the user of a request, by a password or by a session of the console.
 type Sessions struct {
-	*session.Store
+	*sessionStore
 	guard    *admission.Logins
 	node     string
 	readOnly bool
 }
 
 func newSessions(p Parts) *Sessions {
-	store := session.NewStore(func(name string) (*catalog.User, bool) { return p.Cluster.View().User(name) })
+	store := newSessionStore(func(name string) (*catalog.User, bool) { return p.Cluster.View().User(name) })
 	return &Sessions{store, p.Logins, p.Config.NodeName, p.Config.HTTPConsole == config.ConsoleReadOnly}
 }
 
@@ -49,11 +48,11 @@ func (s *Sessions) Routes() []Route {
 }
 
 func (s *Sessions) identify(r *Request) (user string, err error) {
-	if r.Header.Get(session.Header) != "" {
+	if r.Header.Get(SessionHeader) != "" {
 		// The challenge Basic would make the browser open its own password dialog.
 		r.writer.Header().Set("WWW-Authenticate", "Session")
 	}
-	secrets, ok := session.SecretsOf(r.Request)
+	secrets, ok := sessionSecretsOf(r.Request)
 	if !ok {
 		return login(s.guard, r.Request)
 	}
@@ -80,14 +79,14 @@ func (s *Sessions) signIn(r *Request) (any, error) {
 		return nil, errBadCredentials
 	}
 	secrets := s.Begin(user)
-	session.SetCookie(r.writer, r.Request, secrets.Cookie)
+	setSessionCookie(r.writer, r.Request, secrets.Cookie)
 	return signedIn{secrets.Token, name, s.node, Monitor.grantedTo(user), Policymaker.grantedTo(user), Administrator.grantedTo(user), s.readOnly}, nil
 }
 
 func (s *Sessions) signOut(r *Request) (any, error) {
-	if secrets, ok := session.SecretsOf(r.Request); ok {
+	if secrets, ok := sessionSecretsOf(r.Request); ok {
 		s.End(secrets)
-		session.SetCookie(r.writer, r.Request, "")
+		setSessionCookie(r.writer, r.Request, "")
 	}
 	return nil, nil
 }

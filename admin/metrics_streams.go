@@ -13,7 +13,6 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/millrace/millrace/admin/lag"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -135,7 +134,7 @@ type streamFigures struct {
 	Figures
 	stream    *catalog.Stream
 	labels    string // vhost and stream, escaped once
-	consumers []lag.Consumer
+	consumers []lagConsumer
 }
 
 func streamLabels(stream *catalog.Stream) string {
@@ -155,8 +154,8 @@ const (
 type streamScraper struct {
 	local    *LocalReplicas
 	figures  shared[[]streamFigures] // sorted by labels
-	lags     latest[lag.Report]      // runs one round of the meter at a time
-	meter    lag.Meter
+	lags     latest[lagReport]       // runs one round of the meter at a time
+	meter    lagMeter
 	expected expectedReaders // used by the meter's rounds
 }
 
@@ -178,7 +177,7 @@ func (a *streamScraper) serve(r *Request) (any, error) {
 
 func (a *streamScraper) gather(view *catalog.State) []streamFigures {
 	list := make([]streamFigures, 0, view.StreamCount())
-	var led []lag.Stream
+	var led []lagStream
 	stores := map[chunk.Incarnation]bool{}
 	for stream := range view.Streams() {
 		replica, ok := a.local.Running.Replica(stream.Incarnation)
@@ -192,15 +191,15 @@ func (a *streamScraper) gather(view *catalog.State) []streamFigures {
 		list = append(list, streamFigures{Figures: f, stream: stream, labels: streamLabels(stream)})
 		if f.Leads {
 			stores[stream.Incarnation] = f.StoredOffsets+f.StoredOffsetsPending > 0
-			led = append(led, lag.Stream{ID: stream.Incarnation, Replica: replica, First: chunk.Offset(f.FirstOffset), Next: chunk.Offset(f.NextOffset)})
+			led = append(led, lagStream{ID: stream.Incarnation, Replica: replica, First: chunk.Offset(f.FirstOffset), Next: chunk.Offset(f.NextOffset)})
 		}
 	}
-	lags := a.lags.get(lagTimeout, func() lag.Report {
+	lags := a.lags.get(lagTimeout, func() lagReport {
 		expected := a.expected.ask(view)
 		for i := range led {
 			led[i].Expected = expected[led[i].ID]
 		}
-		return a.meter.Measure(slices.DeleteFunc(led, func(s lag.Stream) bool { return !stores[s.ID] && len(s.Expected) == 0 }))
+		return a.meter.Measure(slices.DeleteFunc(led, func(s lagStream) bool { return !stores[s.ID] && len(s.Expected) == 0 }))
 	})
 	for i := range list {
 		if s := &list[i]; s.Leads {

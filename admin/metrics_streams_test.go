@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/admin/lag"
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
@@ -69,7 +68,7 @@ func manyStreams(n int) []streamFigures {
 	for i := range list {
 		stream := &catalog.Stream{VHost: "/", Name: fmt.Sprintf("stream-%05d", i), Arguments: catalog.Arguments{MaxAge: "7D"}}
 		figures := Figures{NextOffset: 1 << 32, Messages: 1 << 30, Bytes: Bytes{User: 1 << 36, Disk: 1 << 36}, WindowMS: 5250, Followers: []Follower{{Node: "n2"}, {Node: "n3"}}}
-		list[i] = streamFigures{figures, stream, streamLabels(stream), []lag.Consumer{
+		list[i] = streamFigures{figures, stream, streamLabels(stream), []lagConsumer{
 			{Reference: "billing", Messages: 123_456, AgeMS: 98_765, AgeKnown: true}, {Reference: "shipping", Messages: 12, AgeMS: 345, AgeKnown: true},
 		}}
 	}

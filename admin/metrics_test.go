@@ -15,7 +15,6 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 
-	"github.com/millrace/millrace/admin/lag"
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/wire"
@@ -98,7 +97,7 @@ func TestMetrics_streams(t *testing.T) {
 	_, served := call(t, handler, "", "GET", "/metrics/streams", nil)
 	var list []streamFigures
 	for stream := range h.view().StreamsOf("/") {
-		list = append(list, streamFigures{figures, stream, streamLabels(stream), []lag.Consumer{
+		list = append(list, streamFigures{figures, stream, streamLabels(stream), []lagConsumer{
 			{Reference: "billing", Messages: 9, AgeMS: 1500, AgeKnown: true}, {Reference: "age unknown", Messages: 1}, {Reference: "\xff", AgeKnown: true},
 		}})
 	}

@@ -23,7 +23,7 @@ func TestOpenAPI_describesEveryRoute(t *testing.T) {
 	}
 	var described []string
 	served := []string{"POST /api/v1/definitions"} // package management adds it
-	// Package undelete adds these.
+	// ServeDeleted adds these.
 	served = append(served, "GET /api/v1/deleted-streams", "POST /api/v1/deleted-streams/undelete", "POST /api/v1/deleted-streams/purge")
 	for path, methods := range description.Paths {
 		for method := range methods {

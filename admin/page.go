@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"net/http/pprof"
 
-	"github.com/millrace/millrace/admin/console/page"
+	"github.com/millrace/millrace/admin/console/assets"
 )
 
 //go:embed openapi.yaml
@@ -14,8 +14,8 @@ var openAPI []byte
 // pageRoutes serve the console's files, the API's description and the runtime's profiles.
 func pageRoutes() []Route {
 	return []Route{
-		{"GET", "/{$}", Anyone, here, serving(page.Serve)},
-		{"GET", "/page/{file...}", Anyone, here, serving(page.Serve)},
+		{"GET", "/{$}", Anyone, here, serving(assets.Serve)},
+		{"GET", "/page/{file...}", Anyone, here, serving(assets.Serve)},
 		{"GET", "/api/v1/openapi.yaml", Anyone, here, serving(document("application/yaml", openAPI))},
 		// The list of profiles has relative links, so its path must end with a slash.
 		{"GET", "/debug/pprof", Administrator, here, serving(http.RedirectHandler("/debug/pprof/", http.StatusTemporaryRedirect).ServeHTTP)},

@@ -5,24 +5,10 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/millrace/millrace/admin/inspect"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/node/hosting"
+	"github.com/millrace/millrace/internal/hosting"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/segfile"
-)
-
-// Package inspect defines these answers, because the command line also builds them from
-// the files of a stopped node.
-type (
-	// Bytes splits the size of a log by purpose.
-	Bytes = inspect.Bytes
-	// Segment is one file of a log.
-	Segment = inspect.Segment
-	// Chunk is one chunk of a segment.
-	Chunk = inspect.Chunk
-	// Verdict is the result of verifying one file.
-	Verdict = inspect.Verdict
 )
 
 // Repair is the result of fetching damaged segments from other replicas. Each entry starts
@@ -50,7 +36,7 @@ func (a segmentsAPI) routes() []Route {
 
 func (a segmentsAPI) segments(_ *Request, replica *replication.Replica) (any, error) {
 	found, err := replica.Segments()
-	return inspect.Describe(found), err
+	return describeSegments(found), err
 }
 
 func (a segmentsAPI) chunks(r *Request, replica *replication.Replica) (any, error) {
@@ -62,10 +48,10 @@ func (a segmentsAPI) chunks(r *Request, replica *replication.Replica) (any, erro
 }
 
 // folder opens a replica's files up to the commit. Later chunks may be half written.
-func (a segmentsAPI) folder(s *catalog.Stream, replica *replication.Replica) (inspect.Folder, error) {
+func (a segmentsAPI) folder(s *catalog.Stream, replica *replication.Replica) (StreamFolder, error) {
 	commit, _ := replica.Committed()
 	name := segfile.Hash(hosting.LogName(s.VHost, s.Name)) + "-" + s.Incarnation.String()
-	folder, err := inspect.Open(filepath.Join(a.local.DataDir, "streams", name), s.Incarnation)
+	folder, err := OpenFolder(filepath.Join(a.local.DataDir, "streams", name), s.Incarnation)
 	return folder.Until(commit), err
 }
 

@@ -15,9 +15,9 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/cmd/millrace/account"
 	"github.com/millrace/millrace/integration/harness"
-	"github.com/millrace/millrace/node/hosting"
+	"github.com/millrace/millrace/internal/cli/bench"
+	"github.com/millrace/millrace/internal/hosting"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -372,7 +372,7 @@ func (w *wireTest) onDisk() {
 	if code := w.node.Stop(); code != 0 {
 		w.t.Errorf("the node ends with %d", code)
 	}
-	a, err := account.Of(w.node.DataDir, hosting.LogName("/", "orders"), "orders")
+	a, err := bench.AccountOf(w.node.DataDir, hosting.LogName("/", "orders"), "orders")
 	if err != nil {
 		w.t.Fatal(err)
 	}

@@ -11,10 +11,9 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/admin/inspect"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
-	"github.com/millrace/millrace/node/hosting"
+	"github.com/millrace/millrace/internal/hosting"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -208,7 +207,7 @@ func (d *describeTest) startsWithDamage(newest int) {
 // snapshotPlace finds the nth newest head snapshot in a stopped node's files.
 func snapshotPlace(t *testing.T, dataDir string, nth int) (file string, position int64) {
 	t.Helper()
-	folders, err := inspect.Find(dataDir, hosting.LogName("/", "orders"))
+	folders, err := admin.FindFolder(dataDir, hosting.LogName("/", "orders"))
 	if err != nil || len(folders) != 1 {
 		t.Fatalf("%d folders, %v", len(folders), err)
 	}

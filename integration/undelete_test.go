@@ -10,14 +10,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/admin/undelete"
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 )
 
-func deletedOn(t *testing.T, n *harness.Node) []undelete.Stream {
+func deletedOn(t *testing.T, n *harness.Node) []admin.DeletedStream {
 	t.Helper()
-	list := getJSON[undelete.List](t, n, undelete.Path)
+	list := getJSON[admin.DeletedList](t, n, admin.DeletedPath)
 	return list.Streams
 }
 
@@ -215,10 +215,10 @@ func TestUndelete_rightsAndBadRequests(t *testing.T) {
 	// bob gets a new virtual host with the name of the deleted one.
 	w.do("POST", "/api/v1/vhosts", map[string]any{"name": "vault"})
 	w.do("PUT", "/api/v1/permissions/vault/bob", map[string]any{"read": ".*"})
-	if _, text := w.ask("bob", "GET", w.node.HTTP+undelete.Path); !strings.Contains(text, "shop-orders") || strings.Contains(text, "vault") {
+	if _, text := w.ask("bob", "GET", w.node.HTTP+admin.DeletedPath); !strings.Contains(text, "shop-orders") || strings.Contains(text, "vault") {
 		t.Errorf("bob sees %s", text)
 	}
-	if _, text := w.ask("eve-vault", "GET", w.node.HTTP+undelete.Path+"?vhost=shop"); strings.Contains(text, "shop-orders") {
+	if _, text := w.ask("eve-vault", "GET", w.node.HTTP+admin.DeletedPath+"?vhost=shop"); strings.Contains(text, "shop-orders") {
 		t.Errorf("eve sees %s", text)
 	}
 	w.do("POST", "/api/v1/streams", map[string]any{"vhost": "shop", "name": "shop-orders"})
@@ -228,18 +228,18 @@ func TestUndelete_rightsAndBadRequests(t *testing.T) {
 	w.do("DELETE", "/api/v1/streams/shop/shop-orders", nil)
 	kept := deletedOn(t, w.node)
 	for _, action := range []string{"/undelete", "/purge"} {
-		if status, text := w.ask("bob", "POST", w.node.HTTP+undelete.Path+action); status != 403 {
+		if status, text := w.ask("bob", "POST", w.node.HTTP+admin.DeletedPath+action); status != 403 {
 			t.Errorf("%s by bob: %d %s", action, status, text)
 		}
 		for body, want := range map[any]int{
-			"text":             400,
-			undelete.Request{}: 404,
-			undelete.Request{VHost: "shop", Name: "shop-orders"}:                                 409,
-			undelete.Request{VHost: "shop", Name: "shop-orders", Super: true}:                    404,
-			undelete.Request{VHost: "shop", Name: "shop-orders", ID: kept[1].ID}:                 404,
-			undelete.Request{VHost: "vault", Name: "vault-orders", As: strings.Repeat("x", 256)}: 400,
+			"text":                 400,
+			admin.DeletedRequest{}: 404,
+			admin.DeletedRequest{VHost: "shop", Name: "shop-orders"}:                                 409,
+			admin.DeletedRequest{VHost: "shop", Name: "shop-orders", Super: true}:                    404,
+			admin.DeletedRequest{VHost: "shop", Name: "shop-orders", ID: kept[1].ID}:                 404,
+			admin.DeletedRequest{VHost: "vault", Name: "vault-orders", As: strings.Repeat("x", 256)}: 400,
 		} {
-			if status, text, _ := w.node.Send("POST", undelete.Path+action, body); status != want {
+			if status, text, _ := w.node.Send("POST", admin.DeletedPath+action, body); status != want {
 				t.Errorf("%s %+v: %d %s, want %d", action, body, status, text, want)
 			}
 		}

@@ -2,7 +2,7 @@
 //
 // It is the only package that knows all the others. It connects them, divides memory and
 // files among them, and reacts to a low or failed disk. Package hosting decides which
-// replicas run, and package repair when to repair them.
+// replicas run, and when to repair them.
 //
 //	disk ── segstore.Store ── replication.Node ◄─── hosting ─── cluster.Cluster
 //	                               ▲                                  ▲

@@ -6,7 +6,6 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/disks"
-	"github.com/millrace/millrace/node/keys"
 	"github.com/millrace/millrace/replication"
 )
 
@@ -52,7 +51,7 @@ func (n *Node) Status() admin.Status {
 	compared, differing := n.storage.comparer.Counts()
 	return admin.Status{
 		Node: n.config.NodeName, Version: n.version, Started: n.started.UTC(), DataDir: n.config.DataDir, Addresses: n.Addresses(),
-		Disk: n.storage.diskStatus(), DamagedSegments: n.storage.store.Stats().Damaged, Certificates: keys.Describe(n.certificates, n.network.keys),
+		Disk: n.storage.diskStatus(), DamagedSegments: n.storage.store.Stats().Damaged, Certificates: describeKeys(n.certificates, n.network.keys),
 		Scrub: admin.Scrub{
 			Rounds: scrub.Rounds, RoundBegan: scrub.RoundBegan.UTC(), RoundBytes: scrub.RoundBytes, RoundDone: scrub.RoundDone,
 			Bytes: scrub.Bytes, Damaged: scrub.Damaged, Unread: scrub.Unread, Compared: compared, Differing: differing,

@@ -9,7 +9,6 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/millrace/millrace/internal/admission"
-	"github.com/millrace/millrace/node/machine"
 )
 
 // limits divides the machine's memory and files among the node's parts.
@@ -45,14 +44,14 @@ const (
 
 // setLimits derives the limits from the settings and the machine.
 func (n *Node) setLimits(context.Context) error {
-	found := machine.Memory(os.DirFS("/"))
+	found := machineMemory(os.DirFS("/"))
 	switch {
 	case n.config.MemoryLimit > 0:
-		found = machine.Limit{Bytes: n.config.MemoryLimit, From: "memory.limit"}
+		found = memoryLimit{Bytes: n.config.MemoryLimit, From: "memory.limit"}
 		n.memory.limit = found.Bytes
 	case os.Getenv("GOMEMLIMIT") != "":
 		if set := debug.SetMemoryLimit(-1); set < math.MaxInt64 { // else it is off
-			found = machine.Limit{Bytes: set, From: "GOMEMLIMIT"}
+			found = memoryLimit{Bytes: set, From: "GOMEMLIMIT"}
 			n.memory.limit = set
 		}
 	default:
@@ -68,7 +67,7 @@ func (n *Node) setLimits(context.Context) error {
 	}
 	n.limits.clients = admission.NewBudget(forClients)
 	n.log.Info("memory", "limit", humanize.IBytes(uint64(n.memory.limit)), "from", found.From, "for_connections", humanize.IBytes(uint64(forClients)))
-	n.shareFiles(machine.Files())
+	n.shareFiles(machineFiles())
 	return nil
 }
 

@@ -12,7 +12,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/broker"
-	"github.com/millrace/millrace/node/idle"
 )
 
 // memoryAlarm stops publishers before the node runs out of memory. Above its limit, Go
@@ -79,13 +78,13 @@ func (m *memoryAlarm) watch(ctx context.Context, clients *broker.Broker, log hcl
 
 // returnMemory expires cached chunks and gives unused memory back to the system, until ctx ends.
 func (n *Node) returnMemory(ctx context.Context) {
-	var watch idle.Watch
-	for sleep(ctx, idle.Interval) {
+	var watch idleWatch
+	for sleep(ctx, idleInterval) {
 		clients := n.broker.Stats()
-		if watch.Due(idle.Sample{
+		if watch.Due(idleSample{
 			ClientBytes:   clients.SentBytes + clients.ReceivedBytes,
 			AppendedBytes: uint64(n.storage.store.ExpireCache()),
-			HeldBytes:     idle.HeldBytes(),
+			HeldBytes:     heldBytes(),
 			Connections:   clients.Connections,
 			Streams:       len(n.storage.store.List()),
 		}) {

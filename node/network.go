@@ -15,8 +15,6 @@ import (
 
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/node/config"
-	"github.com/millrace/millrace/node/keys"
-	"github.com/millrace/millrace/node/ports"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
 )
@@ -35,7 +33,7 @@ type network struct {
 	host atomic.Pointer[cluster.Host]
 
 	// These stay empty on a node without a cluster.
-	keys    *keys.Security
+	keys    *peerSecurity
 	address string // at which other nodes reach this one
 	mux     *link.Mux
 	links   *link.Links
@@ -48,7 +46,7 @@ func newNetwork(c *config.Config, tasks *tasks, log hclog.Logger) *network {
 
 // listen opens the port, if the node is configured for a cluster.
 func (n *network) listen(context.Context) error {
-	if n.keys = keys.NewSecurity(*n.config, n.log); n.keys == nil {
+	if n.keys = newPeerSecurity(*n.config, n.log); n.keys == nil {
 		return nil
 	}
 	n.tasks.run(n.keys.Watch)
@@ -56,8 +54,8 @@ func (n *network) listen(context.Context) error {
 	if err != nil {
 		return err
 	}
-	host := cmp.Or(ports.SpecificHost(n.config.NodeAddr), n.config.AdvertisedHost)
-	n.address = cmp.Or(n.config.NodeAdvertised, net.JoinHostPort(host, strconv.Itoa(ports.Number(l))))
+	host := cmp.Or(specificHost(n.config.NodeAddr), n.config.AdvertisedHost)
+	n.address = cmp.Or(n.config.NodeAdvertised, net.JoinHostPort(host, strconv.Itoa(portNumber(l))))
 	refusals := refusalLog{log: n.log}
 	n.mux, err = link.NewMux(link.MuxConfig{
 		Listener: l, Node: protocol.NodeID(n.config.NodeName), Security: n.keys,

@@ -17,12 +17,8 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/password"
 	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/hosting"
 	"github.com/millrace/millrace/node/config"
-	"github.com/millrace/millrace/node/hosting"
-	"github.com/millrace/millrace/node/keys"
-	"github.com/millrace/millrace/node/ports"
-	"github.com/millrace/millrace/node/repair"
-	"github.com/millrace/millrace/node/stopping"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -38,8 +34,8 @@ type Node struct {
 	// The parts, in the order in which they open.
 	limits       limits
 	memory       memoryAlarm
-	certificates *keys.Certificates // nil without TLS
-	ports        ports.Set
+	certificates *certificates // nil without TLS
+	ports        portSet
 	http         httpServers
 	storage      *storage
 	network      *network
@@ -50,7 +46,7 @@ type Node struct {
 	guest        guestWatch
 	broker       *broker.Broker
 	delays       delays
-	stopping     *stopping.Preparer
+	stopping     *stopPreparer
 }
 
 func newNode(c config.Config, version string, log hclog.Logger) *Node {
@@ -58,7 +54,7 @@ func newNode(c config.Config, version string, log hclog.Logger) *Node {
 	n.http = httpServers{tasks: n.tasks, log: log.Named("http")}
 	n.network = newNetwork(&n.config, n.tasks, log.Named("link"))
 	n.clocks = newClocks(n.network, &n.metadata, n.tasks, log)
-	n.storage = &storage{config: &n.config, log: log, metadata: &n.metadata, repairer: repair.NewRepairer(), giveUp: n.leave}
+	n.storage = &storage{config: &n.config, log: log, metadata: &n.metadata, repairer: hosting.NewRepairer(), giveUp: n.leave}
 	return n
 }
 
@@ -85,11 +81,11 @@ func CheckFiles(c config.Config) error {
 	if info, err := os.Stat(c.DataDir); err == nil && !info.IsDir() {
 		problem = fmt.Errorf("data.dir: %s is not a folder", c.DataDir)
 	}
-	return errors.Join(problem, keys.Check(c))
+	return errors.Join(problem, checkKeys(c))
 }
 
 func (n *Node) loadCertificates(context.Context) (err error) {
-	if n.certificates, err = keys.LoadCertificates(n.config, n.log.Named("tls")); n.certificates != nil {
+	if n.certificates, err = loadCertificates(n.config, n.log.Named("tls")); n.certificates != nil {
 		n.tasks.run(n.certificates.Watch)
 	}
 	return err
@@ -98,7 +94,7 @@ func (n *Node) loadCertificates(context.Context) (err error) {
 // takePorts runs before anything is written, because a busy port is the most common reason
 // for a failed start. It also completes the node's name and advertised addresses.
 func (n *Node) takePorts(context.Context) (err error) {
-	if n.ports, err = ports.Take(n.config); err != nil {
+	if n.ports, err = takePorts(n.config); err != nil {
 		return err
 	}
 	if n.config.NodeName == "" {
@@ -118,8 +114,8 @@ func (n *Node) takePorts(context.Context) (err error) {
 func (n *Node) Addresses() admin.Addresses {
 	c, p := &n.config, &n.ports
 	a := admin.Addresses{
-		Stream: ports.Address(c.StreamAddr, p.Stream), StreamTLS: ports.Address(c.StreamTLSAddr, p.StreamTLS),
-		HTTP: ports.Address(c.HTTPAddr, p.HTTP), HTTPTLS: ports.Address(c.HTTPTLSAddr, p.HTTPTLS), Management: ports.Address(c.ManagementAddr, p.Management),
+		Stream: portAddress(c.StreamAddr, p.Stream), StreamTLS: portAddress(c.StreamTLSAddr, p.StreamTLS),
+		HTTP: portAddress(c.HTTPAddr, p.HTTP), HTTPTLS: portAddress(c.HTTPTLSAddr, p.HTTPTLS), Management: portAddress(c.ManagementAddr, p.Management),
 		Advertised: net.JoinHostPort(c.AdvertisedHost, strconv.Itoa(c.AdvertisedPort)),
 	}
 	if len(p.StreamTLS) > 0 {
@@ -219,11 +215,11 @@ func (n *Node) serveClients(ctx context.Context) error {
 	if err := n.cluster.AwaitLeaders(ctx); err != nil {
 		return fmt.Errorf("wait for the streams' leaders: %w", err)
 	}
-	plain, err := ports.Open(n.ports.Stream)
+	plain, err := openPort(n.ports.Stream)
 	if err != nil {
 		return err
 	}
-	secure, err := ports.Open(n.ports.StreamTLS)
+	secure, err := openPort(n.ports.StreamTLS)
 	if err != nil {
 		return err
 	}

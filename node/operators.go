@@ -11,9 +11,7 @@ import (
 	"github.com/millrace/millrace/admin/backup"
 	"github.com/millrace/millrace/admin/console"
 	"github.com/millrace/millrace/admin/management"
-	"github.com/millrace/millrace/admin/undelete"
 	"github.com/millrace/millrace/cluster"
-	"github.com/millrace/millrace/node/stopping"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
 )
@@ -54,12 +52,12 @@ func (n *Node) AdminParts() admin.Parts {
 // serveOperators opens the HTTP APIs. It doesn't wait for the streams' leaders.
 func (n *Node) serveOperators(context.Context) error {
 	server := admin.New(n.AdminParts())
-	undelete.Extend(server, n.AdminParts(), n.storage.keeper.Load())
+	admin.ServeDeleted(server, n.AdminParts(), n.storage.keeper.Load())
 	n.tasks.run(console.New(server, n.AdminParts()).Run)
 	backup.Extend(server, n.AdminParts())
 	n.http.management.Open(management.New(server, n.AdminParts()))
 	n.http.main.Open(server.Handler())
-	n.stopping = stopping.New(n.cluster, server.Peers, n.log)
+	n.stopping = newStopPreparer(n.cluster, server.Peers, n.log)
 	n.tasks.run(n.stopping.Resume)
 	n.tasks.run(func(ctx context.Context) { serveResets(ctx, n.config.DataDir, n.cluster, n.log) })
 	n.network.requests.handleBlocking(groupAdmin, func(ctx context.Context, _ protocol.NodeID, method uint16, body []byte) (uint16, []byte) {

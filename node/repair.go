@@ -6,7 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 
-	"github.com/millrace/millrace/node/repair"
+	"github.com/millrace/millrace/internal/hosting"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -27,7 +27,7 @@ const methodProgress uint16 = groupRepair<<8 + 3
 func (s *storage) serveRepair(_ context.Context, method uint16, body []byte) ([]byte, error) {
 	switch {
 	case method != methodProgress:
-		return repair.Serve(s.replicas, method, body)
+		return hosting.ServeRepair(s.replicas, method, body)
 	case len(body) != 8:
 		return nil, errors.New("malformed request")
 	}

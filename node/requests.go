@@ -6,21 +6,20 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/millrace/millrace/node/hosting"
-	"github.com/millrace/millrace/node/repair"
+	"github.com/millrace/millrace/internal/hosting"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
 // The high byte of a request's method selects the package that answers it.
 const (
-	groupCluster = 1             // the metadata
-	groupForward = 2             // clients' commands for a leader on another node
-	groupAdmin   = 3             // operators' HTTP requests
-	groupRepair  = repair.Group  // replicas' requests to each other
-	groupReplica = hosting.Group // the coordinator's requests to replicas
-	groupClocks  = 6             // nodes up to 0.1 lack it; gossip's pings carry their clocks
-	groupDelays  = 7             // which followers are behind; nodes up to 0.2 lack it
+	groupCluster = 1                   // the metadata
+	groupForward = 2                   // clients' commands for a leader on another node
+	groupAdmin   = 3                   // operators' HTTP requests
+	groupRepair  = hosting.RepairGroup // replicas' requests to each other
+	groupReplica = hosting.Group       // the coordinator's requests to replicas
+	groupClocks  = 6                   // nodes up to 0.1 lack it; gossip's pings carry their clocks
+	groupDelays  = 7                   // which followers are behind; nodes up to 0.2 lack it
 )
 
 // Statuses that every group may answer.

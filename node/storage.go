@@ -16,10 +16,8 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/internal/hosting"
 	"github.com/millrace/millrace/node/config"
-	"github.com/millrace/millrace/node/hosting"
-	"github.com/millrace/millrace/node/keeper"
-	"github.com/millrace/millrace/node/repair"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
@@ -45,10 +43,10 @@ type storage struct {
 	replicas   *replication.Node
 	hosting    *hosting.Host
 	stopped    hosting.Stopped
-	keeper     atomic.Pointer[keeper.Keeper] // nil before follow
+	keeper     atomic.Pointer[hosting.Keeper] // nil before follow
 
-	repairer *repair.Repairer
-	comparer repair.Comparer
+	repairer *hosting.Repairer
+	comparer hosting.Comparer
 	scrubber *segstore.Scrubber
 	checks   sync.WaitGroup // runs comparer, scrubber, keeper, files, watchRoom and followFormat
 
@@ -139,9 +137,9 @@ func (s *storage) follow(ctx context.Context, meta *cluster.Cluster, network *ne
 	s.hosting.Follow(meta)
 	s.checks.Go(func() { s.followFormat(ctx, meta) })
 	_, watched := s.replicas.Disk()
-	s.keeper.Store(keeper.New(keeper.Config{Cluster: meta, Store: s.store, Host: s.hosting, DiskWatched: watched, Log: s.log}))
+	s.keeper.Store(hosting.NewKeeper(hosting.KeeperConfig{Cluster: meta, Store: s.store, Host: s.hosting, DiskWatched: watched, Log: s.log}))
 	s.checks.Go(func() { s.keeper.Load().Run(ctx) })
-	repairs := repair.Config{Node: meta.Node(), Replicas: s.replicas, View: meta.View, Ask: network.call, Log: s.log}
+	repairs := hosting.RepairConfig{Node: meta.Node(), Replicas: s.replicas, View: meta.View, Ask: network.call, Log: s.log}
 	s.repairer.Start(ctx, repairs)
 	s.checks.Go(func() { s.comparer.Run(ctx, repairs) })
 }

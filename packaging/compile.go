@@ -13,7 +13,7 @@ import (
 const (
 	repository      = ".."
 	mainPackage     = "./cmd/millrace"
-	versionVariable = "github.com/millrace/millrace/cmd/millrace/cli.Version"
+	versionVariable = "github.com/millrace/millrace/internal/cli.Version"
 )
 
 // output runs a program in the repository and returns what it prints.

@@ -2,7 +2,7 @@
 # Copies the console's libraries from npm into the tree, after checking their hashes.
 # After changing a version, run it with --accept to record the new hashes, and update NOTICE.
 set -eu
-page=$(cd "$(dirname "$0")/../admin/console/page" && pwd)
+page=$(cd "$(dirname "$0")/../admin/console/assets" && pwd)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 npm install --silent --ignore-scripts --prefix "$work" htm@3.1.1 uplot@1.6.32

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/admin/console/events"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 )
@@ -28,13 +27,13 @@ const (
 type Console struct {
 	parts   admin.Parts
 	server  *admin.Server
-	events  *events.Log
+	events  *eventLog
 	sampler *sampler
 }
 
 // New adds the console's calls to a server that is not serving yet.
 func New(server *admin.Server, parts admin.Parts) *Console {
-	c := &Console{parts, server, events.NewLog(parts.Config.NodeName), newSampler(parts)}
+	c := &Console{parts, server, newEventLog(parts.Config.NodeName), newSampler(parts)}
 	streams := newSurvey(parts, server.Peers, c.sampler)
 	server.OnAudit = c.events.Changed
 	server.Extend(server.Sessions.Routes()...)
@@ -91,11 +90,11 @@ func (c *Console) alarms() map[string]string {
 
 func (c *Console) listEvents(r *admin.Request) (any, error) {
 	all, err := admin.AskAll(c.server.Peers, r, eventsPath, c.events.List())
-	all.Items = slices.DeleteFunc(all.Items, func(e events.Event) bool {
+	all.Items = slices.DeleteFunc(all.Items, func(e event) bool {
 		// Changes name users and permissions, which only administrators may see.
-		return e.Kind == events.Change && !r.IsAdministrator
+		return e.Kind == eventChange && !r.IsAdministrator
 	})
-	slices.SortStableFunc(all.Items, func(a, b events.Event) int { return b.Time.Compare(a.Time) })
+	slices.SortStableFunc(all.Items, func(a, b event) int { return b.Time.Compare(a.Time) })
 	return all, err
 }
 

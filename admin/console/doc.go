@@ -1,11 +1,11 @@
 // Package console serves what the web console needs beyond the HTTP API.
 //
-// The page (package page) reads most facts from /api/v1 and makes every change there. This
+// The browser's code (package assets) reads most facts from /api/v1 and makes every change there. This
 // package adds read-only calls under /console: a compact list of all streams, rates and
 // their history, events, and messages. They pass through the logins, rights and limits of
-// package admin. They are no public contract, because the page ships in the same binary.
+// package admin. They are no public contract, because that code ships in the same binary.
 //
-// Each node records its own figures in memory. The node that serves the page collects them
+// Each node records its own figures in memory. The node that serves the console collects them
 // on request, so a console that nobody watches causes no traffic between nodes.
 //
 // Read first: Console (console.go).

@@ -7,7 +7,6 @@ import (
 	"strconv"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/admin/console/browse"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
@@ -45,7 +44,7 @@ func (slots readSlots) read(r *admin.Request, _ *catalog.Stream, replica *replic
 	select {
 	case slots <- struct{}{}:
 		defer func() { <-slots }()
-		return browse.Read(r.Context(), replica, query)
+		return readPage(r.Context(), replica, query)
 	case <-r.Context().Done():
 		return nil, r.Context().Err()
 	}
@@ -53,14 +52,14 @@ func (slots readSlots) read(r *admin.Request, _ *catalog.Stream, replica *replic
 
 // queryOf reads ?count=, ?match=, and ?offset= or ?time=. Without a position, a search starts
 // at the first message, and any other request gets the last messages.
-func queryOf(r *admin.Request, end chunk.Offset) (browse.Query, error) {
+func queryOf(r *admin.Request, end chunk.Offset) (browseQuery, error) {
 	count, err := strconv.Atoi(cmp.Or(r.Query("count"), "10"))
-	if err != nil || count < 1 || count > browse.CountMax {
-		return browse.Query{}, fmt.Errorf("%w: count must be 1 to %d", admin.ErrBadQuery, browse.CountMax)
+	if err != nil || count < 1 || count > pageCountMax {
+		return browseQuery{}, fmt.Errorf("%w: count must be 1 to %d", admin.ErrBadQuery, pageCountMax)
 	}
 	position, err := strconv.ParseUint(cmp.Or(r.Query("offset"), r.Query("time"), "0"), 10, 63)
 	if err != nil {
-		return browse.Query{}, fmt.Errorf("%w: offset and time must be whole numbers from 0 on", admin.ErrBadQuery)
+		return browseQuery{}, fmt.Errorf("%w: offset and time must be whole numbers from 0 on", admin.ErrBadQuery)
 	}
 	from := segstore.Spec{Kind: segstore.AtOffset}
 	switch {
@@ -71,5 +70,5 @@ func queryOf(r *admin.Request, end chunk.Offset) (browse.Query, error) {
 	case r.Query("match") == "":
 		from.Offset = end - min(end, chunk.Offset(count))
 	}
-	return browse.Query{From: from, Count: count, Match: []byte(r.Query("match"))}, nil
+	return browseQuery{From: from, Count: count, Match: []byte(r.Query("match"))}, nil
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/admin/console/history"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -27,9 +26,9 @@ const (
 
 // chart holds named series over one span.
 type chart struct {
-	Span   history.Span               `json:"span"`
-	Now    int64                      `json:"now"`
-	Series map[string][]history.Point `json:"series"`
+	Span   span               `json:"span"`
+	Now    int64              `json:"now"`
+	Series map[string][]point `json:"series"`
 }
 
 // A sampler records the rates of this node and of the streams that it leads.
@@ -38,7 +37,7 @@ type sampler struct {
 
 	mu                           sync.Mutex // guards the fields below
 	sampled                      time.Time
-	published, delivered         history.Series
+	published, delivered         series
 	lastPublished, lastDelivered uint64
 	view                         *catalog.State // from which streams was built
 	streams                      map[chunk.Incarnation]*streamRate
@@ -54,7 +53,7 @@ type streamRate struct {
 }
 
 type streamSeries struct {
-	published, lag history.Series
+	published, lag series
 	asking         atomic.Bool            // the replica has yet to report the lag
 	lastLag        atomic.Pointer[uint64] // nil unless a report awaits the next sample
 }
@@ -161,11 +160,11 @@ func (s *sampler) rate(id chunk.Incarnation) float64 {
 	return 0
 }
 
-func (s *sampler) nodeHistory(span history.Span) chart {
+func (s *sampler) nodeHistory(span span) chart {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now().Unix()
-	return chart{span, now, map[string][]history.Point{"published": s.published.Points(span, now), "delivered": s.delivered.Points(span, now)}}
+	return chart{span, now, map[string][]point{"published": s.published.Points(span, now), "delivered": s.delivered.Points(span, now)}}
 }
 
 // streamHistory returns a stream's history and marks the stream as watched.
@@ -180,14 +179,14 @@ func (s *sampler) streamHistory(r *admin.Request, stream *catalog.Stream, _ *rep
 	if found := s.streams[stream.Incarnation]; found != nil {
 		found.watched, series = time.Now(), cmp.Or(found.history, series)
 	}
-	return chart{span, now, map[string][]history.Point{"published": series.published.Points(span, now), "lag": series.lag.Points(span, now)}}, nil
+	return chart{span, now, map[string][]point{"published": series.published.Points(span, now), "lag": series.lag.Points(span, now)}}, nil
 }
 
-func spanOf(r *admin.Request) (history.Span, error) {
-	for _, span := range history.Spans {
+func spanOf(r *admin.Request) (span, error) {
+	for _, span := range spans {
 		if name := r.Query("span"); name == "" || name == span.Name {
 			return span, nil
 		}
 	}
-	return history.Span{}, fmt.Errorf("%w: span must be 10m, 1h or 24h", admin.ErrBadQuery)
+	return span{}, fmt.Errorf("%w: span must be 10m, 1h or 24h", admin.ErrBadQuery)
 }

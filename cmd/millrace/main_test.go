@@ -18,8 +18,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/millrace/millrace/cmd/millrace/cli"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/node"
 	"github.com/millrace/millrace/node/config"
 )

@@ -14,8 +14,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/millrace/millrace/cmd/millrace/exit"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/internal/cli/terminal"
 )
 
 func TestBackup_skipsNamedStreams(t *testing.T) {
@@ -28,13 +28,13 @@ func TestBackup_skipsNamedStreams(t *testing.T) {
 	for _, line := range []string{"vhost add shop", "stream create lost --vhost shop", "stream create secret --vhost shop", "permission set guest shop --read ^lost"} {
 		o.run(line)
 	}
-	o.expect(exit.NotAllowed, "--skip-stream shop/secret", "backup", folder)
+	o.expect(terminal.NotAllowed, "--skip-stream shop/secret", "backup", folder)
 	holder.Stop()
 	o.expect(0, `no stream "typo"`, "backup --dry-run --skip-stream shop/secret --skip-stream lost --skip-stream typo", folder)
-	o.expect(exit.Unreachable, "--skip-stream lost", "backup --timeout 2s --skip-stream shop/secret", folder)
+	o.expect(terminal.Unreachable, "--skip-stream lost", "backup --timeout 2s --skip-stream shop/secret", folder)
 	o.expect(0, "saved 1 stream", "backup --skip-stream shop/secret --skip-stream lost", folder)
 	o.expect(0, `"lost" in "/" is not in this backup`, "restore --dry-run --skip-existing", folder)
-	o.expect(exit.NotFound, "--skip-stream", "restore --only lost --as copy", folder)
+	o.expect(terminal.NotFound, "--skip-stream", "restore --only lost --as copy", folder)
 }
 
 func TestBackup_retriesAfterAProxyFails(t *testing.T) {
@@ -72,7 +72,7 @@ func TestImport_refusesChangesUntilItEnds(t *testing.T) {
 		"tracking set copy billing 3 --yes", "tracking copy copy billing audit", "tracking delete copy billing --yes",
 		"tracking expire copy --older-than 1s --yes", "stream trim copy --before 5 --yes",
 	} {
-		o.expect(exit.Unsafe, "being restored", line)
+		o.expect(terminal.Unsafe, "being restored", line)
 	}
 	release()
 	reportOf(t, command)
@@ -100,7 +100,7 @@ func TestExport_startsTheRepairOfDamage(t *testing.T) {
 	_, err = f.WriteAt([]byte("damage"), 1400<<10)
 	must(t, errors.Join(err, f.Close()))
 
-	o.expect(exit.Failed, "damaged", "stream export --overwrite orders", file)
+	o.expect(terminal.Failed, "damaged", "stream export --overwrite orders", file)
 	eventually(t, func() error {
 		if !strings.Contains(o.Log(), "a damaged segment was fetched") {
 			return fmt.Errorf("%s is not repaired", segment)

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/admin/session"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/node/config"
 )
@@ -22,7 +21,7 @@ type visitor struct {
 }
 
 func withPassword(t *testing.T, n *harness.Node, user, password string) visitor {
-	req := http.Request{Header: http.Header{session.Header: {session.New}}}
+	req := http.Request{Header: http.Header{admin.SessionHeader: {admin.SessionNew}}}
 	req.SetBasicAuth(user, password)
 	return visitor{t, n, req.Header}
 }
@@ -37,7 +36,7 @@ func signIn(t *testing.T, n *harness.Node, user string) visitor {
 	if !strings.Contains(attributes, "HttpOnly; SameSite=Strict") {
 		t.Errorf("the cookie has %q", attributes)
 	}
-	return visitor{t, n, http.Header{session.Header: {answer.Token}, "Cookie": {cookie}}}
+	return visitor{t, n, http.Header{admin.SessionHeader: {answer.Token}, "Cookie": {cookie}}}
 }
 
 func (v visitor) with(name, value string) visitor {
@@ -74,7 +73,7 @@ func TestSession_guards(t *testing.T) {
 	guest.want(200, "GET", "/api/v1/users")
 	guest.want(403, "DELETE", "/api/v1/vhosts/%2F")
 	guest.with("Cookie", "").want(401, "GET", "/api/v1/users")
-	guest.with(session.Header, "").want(401, "GET", "/api/v1/users")
+	guest.with(admin.SessionHeader, "").want(401, "GET", "/api/v1/users")
 	guest.with("Via", "proxy").want(401, "GET", "/api/v1/users")
 	guest.with("Sec-Fetch-Site", "cross-site").want(403, "DELETE", "/console/session")
 	withPassword(t, n, "guest", "guest").with("Host", "other.example").want(421, "POST", "/console/session")

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/admin/console/browse"
+	"github.com/millrace/millrace/admin/console"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -36,7 +36,7 @@ func TestMessages_pages(t *testing.T) {
 		"time=9999999999999": "next 9",
 		"match=d&count=1":    "5:d next 6",
 	} {
-		var page browse.Page
+		var page console.MessagePage
 		must(t, n.Call("GET", path+query, nil, &page))
 		got := ""
 		for _, m := range page.Messages {
@@ -65,7 +65,7 @@ func TestMessages_namesStayNames(t *testing.T) {
 		must(t, conn.Create(t.Context(), name, nil))
 		publish(t, conn, name, "", []byte(name))
 		query := url.Values{"vhost": {"/"}, "stream": {name}}.Encode()
-		var page browse.Page
+		var page console.MessagePage
 		must(t, n.Call("GET", "/console/stream/history?"+query, nil, nil))
 		must(t, n.Call("GET", "/console/stream/messages?"+query, nil, &page))
 		if len(page.Messages) != 1 || string(page.Messages[0].Body) != name {

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/millrace/millrace/cmd/millrace/bench"
+	"github.com/millrace/millrace/internal/cli/bench"
 )
 
 // lasting returns a load that publishes as fast as it can for a time.

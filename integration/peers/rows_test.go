@@ -3,7 +3,7 @@ package peers
 import (
 	"testing"
 
-	"github.com/millrace/millrace/cmd/millrace/bench"
+	"github.com/millrace/millrace/internal/cli/bench"
 )
 
 // A row is one load, measured in turn on a Millrace subject and on the peers that its lines name.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/cmd/millrace/bench"
+	"github.com/millrace/millrace/internal/cli/bench"
 )
 
 // A survivalCase stores offsets on a stream whose messages stay well below its limit of 5 MB. So

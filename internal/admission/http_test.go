@@ -64,7 +64,7 @@ func answered(conn net.Conn) error {
 
 // Somebody who opens any number of connections keeps nobody out, nor whoever waits for
 // a long answer.
-func TestGuard_letsNewConnectionsIn(t *testing.T) {
+func TestHTTPGuard_letsNewConnectionsIn(t *testing.T) {
 	long, begun := make(chan struct{}), make(chan struct{})
 	addr := serve(t, 8, time.Minute, func(w http.ResponseWriter, req *http.Request) {
 		if req.URL.Path == "/long" {
@@ -89,7 +89,7 @@ func TestGuard_letsNewConnectionsIn(t *testing.T) {
 
 // A client that does not send its body, or does not read, is cut; an answer that takes
 // longer than its patience is not.
-func TestGuard_patience(t *testing.T) {
+func TestHTTPGuard_patience(t *testing.T) {
 	const patience = 300 * time.Millisecond
 	ended := make(chan error, 1)
 	addr := serve(t, 8, patience, func(w http.ResponseWriter, req *http.Request) {

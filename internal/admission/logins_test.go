@@ -87,7 +87,7 @@ func (w *world) want(t *testing.T, want error, from netip.Addr, user, password s
 	}
 }
 
-func TestGuard_countsDifferentPasswordsOfAPair(t *testing.T) {
+func TestLogins_countsDifferentPasswordsOfAPair(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		for range 1000 {
 			w.want(t, ErrWrongLogin, stranger, "ann", "old")
@@ -109,7 +109,7 @@ func TestGuard_countsDifferentPasswordsOfAPair(t *testing.T) {
 	})
 }
 
-func TestGuard_refusesAPairUntilItsMinuteIsOver(t *testing.T) {
+func TestLogins_refusesAPairUntilItsMinuteIsOver(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		for i := range 3 {
 			w.want(t, ErrWrongLogin, stranger, "ann", fmt.Sprint(i))
@@ -124,7 +124,7 @@ func TestGuard_refusesAPairUntilItsMinuteIsOver(t *testing.T) {
 }
 
 // A password change clears the cached results and the count of guesses.
-func TestGuard_newPasswordsBeginAnew(t *testing.T) {
+func TestLogins_newPasswordsBeginAnew(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.want(t, nil, stranger, "ann", "right")
 		for i := range 3 {
@@ -139,7 +139,7 @@ func TestGuard_newPasswordsBeginAnew(t *testing.T) {
 	})
 }
 
-func TestGuard_countsBeforeItChecks(t *testing.T) {
+func TestLogins_countsBeforeItChecks(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		var all sync.WaitGroup
 		for i := range 250 {
@@ -152,7 +152,7 @@ func TestGuard_countsBeforeItChecks(t *testing.T) {
 	})
 }
 
-func TestGuard_sharesChecks(t *testing.T) {
+func TestLogins_sharesChecks(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		var all sync.WaitGroup
 		for range 500 {
@@ -166,7 +166,7 @@ func TestGuard_sharesChecks(t *testing.T) {
 }
 
 // A flood of guesses for many users locks nobody out, even at the same address.
-func TestGuard_guessesAtManyUsersKeepNobodyOut(t *testing.T) {
+func TestLogins_guessesAtManyUsersKeepNobodyOut(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		ctx, cancel := context.WithCancel(t.Context())
 		for i := range 500 {
@@ -198,7 +198,7 @@ func TestGuard_guessesAtManyUsersKeepNobodyOut(t *testing.T) {
 	})
 }
 
-func TestGuard_lateIsNotWrong(t *testing.T) {
+func TestLogins_lateIsNotWrong(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.scheduler.free = 0 // all cores are busy for ever
 		for i := range 5 {
@@ -212,7 +212,7 @@ func TestGuard_lateIsNotWrong(t *testing.T) {
 	})
 }
 
-func TestGuard_loopback(t *testing.T) {
+func TestLogins_loopback(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		for i := range 10 {
 			w.want(t, ErrWrongLogin, home, "ann", fmt.Sprint(i))
@@ -224,7 +224,7 @@ func TestGuard_loopback(t *testing.T) {
 	})
 }
 
-func TestGuard_certificates(t *testing.T) {
+func TestLogins_certificates(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		for user, want := range map[string]error{"ann": nil, "nobody": ErrWrongLogin, "guest": ErrLoopbackOnly} {
 			if err := w.Certified(Origin{StreamPort, stranger}, user); !errors.Is(err, want) {
@@ -234,7 +234,7 @@ func TestGuard_certificates(t *testing.T) {
 	})
 }
 
-func TestGuard_isBounded(t *testing.T) {
+func TestLogins_isBounded(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.want(t, ErrWrongLogin, stranger, strings.Repeat("x", userBytesMax+1), "right")
 		if len(w.pairs) > 0 || w.proofs > 0 || len(w.lines[0]) > userBytesMax {
@@ -251,7 +251,7 @@ func TestGuard_isBounded(t *testing.T) {
 	})
 }
 
-func TestGuard_logIsShort(t *testing.T) {
+func TestLogins_logIsShort(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		for range 100 {
 			w.want(t, ErrWrongLogin, stranger, "ann", "old")

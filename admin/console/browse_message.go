@@ -1,0 +1,56 @@
+package console
+
+import (
+	"bytes"
+	"encoding/json"
+
+	"github.com/millrace/millrace/wire/amqp"
+)
+
+// shownBytesMax bounds the body of a Message, and its properties.
+const shownBytesMax = 16 << 10
+
+// Message is a message prepared for display.
+type Message struct {
+	Offset      uint64 `json:"offset"`
+	TimestampMS int64  `json:"timestamp_ms"`
+	Bytes       int    `json:"bytes"` // as published
+	// Properties is indented JSON. It is a string because it may be truncated.
+	Properties string `json:"properties,omitempty"`
+	Body       []byte `json:"body,omitempty"`
+	Binary     bool   `json:"binary,omitempty"`    // the body is not text
+	Truncated  bool   `json:"truncated,omitempty"` // the body or the properties are incomplete
+	Problem    string `json:"problem,omitempty"`   // why the content is missing
+}
+
+// messageOf decodes a message. The result shares no memory with raw.
+func messageOf(offset uint64, at int64, raw []byte) Message {
+	m, decoded := Message{Offset: offset, TimestampMS: at, Bytes: len(raw)}, amqp.Decode(raw)
+	switch {
+	case decoded.Text != nil:
+		m.Body = m.shorten([]byte(*decoded.Text))
+	case decoded.Value != nil:
+		m.Body = m.shorten(indented(decoded.Value))
+	default:
+		m.Body, m.Binary = m.shorten(decoded.Binary), true
+	}
+	decoded.Text, decoded.Binary, decoded.Value = nil, nil, nil
+	if properties := string(m.shorten(indented(decoded))); properties != "{}" {
+		m.Properties = properties
+	}
+	return m
+}
+
+func (m *Message) shorten(content []byte) []byte {
+	m.Truncated = m.Truncated || len(content) > shownBytesMax
+	return bytes.Clone(content[:min(len(content), shownBytesMax)])
+}
+
+func indented(value any) []byte {
+	var text bytes.Buffer
+	enc := json.NewEncoder(&text)
+	enc.SetEscapeHTML(false)
+	enc.SetIndent("", "  ")
+	_ = enc.Encode(value) // package amqp returns only values that JSON can hold
+	return bytes.TrimSpace(text.Bytes())
+}

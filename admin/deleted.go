@@ -1,0 +1,153 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/hosting"
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// This file and deleted_change.go list, bring back and purge deleted streams.
+//
+// The catalog decides whether names and limits allow an undelete. A call also asks the
+// nodes for their copies, so that it refuses a stream that could not elect a leader.
+
+const (
+	// DeletedPath lists deleted streams. The calls that change them are below it.
+	DeletedPath = "/api/v1/deleted-streams"
+	copiesPath  = "/peer/deleted-streams/copies"
+
+	copiesTimeout = 4 * time.Second
+	// copiesBytesMax fits a request for catalog.DeletedMax streams.
+	copiesBytesMax = 1 << 20
+)
+
+// DeletedList answers GET on DeletedPath.
+type DeletedList struct {
+	// KeepMS is how long a stream is kept that is deleted through this node now.
+	KeepMS  int64           `json:"keep_ms"`
+	Streams []DeletedStream `json:"streams"` // oldest first
+}
+
+// DeletedStream is a deleted stream that is still kept.
+type DeletedStream struct {
+	VHost       string    `json:"vhost"`
+	Name        string    `json:"name"`
+	ID          string    `json:"id"` // its incarnation
+	SuperStream string    `json:"super_stream,omitempty"`
+	Deleted     time.Time `json:"deleted"`
+	LeftMS      int64     `json:"left_ms"`
+	DiskBytes   uint64    `json:"disk_bytes"` // of the largest copy
+	// Copies names the nodes with a copy that counts, and Silent those that did not answer.
+	Copies       []string `json:"copies"`
+	Silent       []string `json:"silent"`
+	CopiesNeeded int      `json:"copies_needed"`
+}
+
+type deletedAPI struct {
+	Parts
+	peers  *Peers
+	keeper *hosting.Keeper
+}
+
+// ServeDeleted adds the calls to a server that is not serving yet.
+func ServeDeleted(server *Server, parts Parts, k *hosting.Keeper) {
+	a := &deletedAPI{parts, server.Peers, k}
+	server.Extend(
+		NewRoute("GET", DeletedPath, Tenant, a.list),
+		NewRoute("POST", DeletedPath+"/undelete", Administrator, a.undelete),
+		NewRoute("POST", DeletedPath+"/purge", Administrator, a.purge),
+	)
+	server.ExtendPeers(NewRoute("POST", copiesPath, Administrator, a.serveCopies))
+}
+
+func (a *deletedAPI) list(r *Request) (any, error) {
+	query := r.URL.Query()
+	excludes := func(key, value string) bool { return query.Has(key) && query.Get(key) != value }
+	list := slices.DeleteFunc(r.View.DeletedStreams(), func(d *catalog.Deleted) bool {
+		_, err := r.VHost(d.Stream.VHost)
+		hidden := !r.SeesAll && (err != nil || d.Orphan)
+		return hidden || excludes("vhost", d.Stream.VHost) || excludes("name", d.Stream.Name)
+	})
+	return DeletedList{r.View.KeepMillis(a.Config.UndeleteWindow.Milliseconds()), a.describe(r, list, false)}, nil
+}
+
+// describe asks the nodes for their copies. With hold, they keep them for an undelete.
+func (a *deletedAPI) describe(r *Request, list []*catalog.Deleted, hold bool) []DeletedStream {
+	answers := a.askNodes(r, list, hold)
+	streams := []DeletedStream{}
+	for _, d := range list {
+		s := DeletedStream{
+			VHost: d.Stream.VHost, Name: d.Stream.Name, ID: d.Stream.Incarnation.String(), Deleted: time.UnixMilli(int64(d.At)).UTC(),
+			LeftMS: a.keeper.Left(d).Milliseconds(), Copies: []string{}, Silent: []string{}, CopiesNeeded: d.Quorum(),
+		}
+		if len(d.Bindings) > 0 {
+			s.SuperStream = d.Bindings[0].Super
+		}
+		for _, node := range d.Counting() {
+			switch c, has := answers[node][d.Stream.Incarnation]; {
+			case answers[node] == nil:
+				s.Silent = append(s.Silent, string(node))
+			case has && (!c.Aside || s.CopiesNeeded == 1):
+				s.Copies, s.DiskBytes = append(s.Copies, string(node)), max(s.DiskBytes, c.Bytes)
+			}
+		}
+		streams = append(streams, s)
+	}
+	return streams
+}
+
+type copiesRequest struct {
+	Streams []catalog.Deletion `json:"streams"`
+	Hold    bool               `json:"hold"`
+}
+
+// askNodes returns the copies of each node that answers.
+func (a *deletedAPI) askNodes(r *Request, list []*catalog.Deleted, hold bool) map[protocol.NodeID]map[chunk.Incarnation]hosting.KeptCopy {
+	wanted := map[protocol.NodeID][]catalog.Deletion{}
+	for _, d := range list {
+		for _, node := range d.Counting() {
+			wanted[node] = append(wanted[node], d.Deletion())
+		}
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), copiesTimeout)
+	defer cancel()
+	var asking sync.WaitGroup
+	var mu sync.Mutex // guards answers
+	answers := map[protocol.NodeID]map[chunk.Incarnation]hosting.KeptCopy{}
+	for node, streams := range wanted {
+		if !a.Network.Up(node) {
+			continue
+		}
+		asking.Go(func() {
+			body, _ := json.Marshal(copiesRequest{streams, hold}) // numbers always encode
+			copies, err := Ask[[]hosting.KeptCopy](ctx, a.peers, string(node), &PeerRequest{Method: http.MethodPost, Target: copiesPath, User: r.User, Body: body})
+			if err != nil {
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			answers[node] = map[chunk.Incarnation]hosting.KeptCopy{}
+			for _, c := range copies {
+				answers[node][c.Stream] = c
+			}
+		})
+	}
+	asking.Wait()
+	return answers
+}
+
+func (a *deletedAPI) serveCopies(r *Request) (any, error) {
+	var q copiesRequest
+	if err := r.ReadLenientJSON(&q, copiesBytesMax); err != nil {
+		return nil, err
+	}
+	return a.keeper.Copies(q.Streams, q.Hold), nil
+}

@@ -1,0 +1,181 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/hosting"
+)
+
+const (
+	// metadataTimeout and copiesTimeout together stay well within a hold.
+	metadataTimeout = hosting.HoldFor / 4
+	leadersTimeout  = 8 * time.Second
+	leadersPoll     = 10 * time.Millisecond
+)
+
+// DeletedRequest selects deleted streams to undelete or to purge. Both calls answer with those streams.
+type DeletedRequest struct {
+	VHost string `json:"vhost"`
+	Name  string `json:"name"`
+	// Super means that Name is a super stream, and selects its partitions.
+	Super bool `json:"super,omitempty"`
+	// ID chooses among deleted streams of one name. For a super stream it is any partition's.
+	ID     string `json:"id,omitempty"`
+	As     string `json:"as,omitempty"` // a new name
+	DryRun bool   `json:"dry_run,omitempty"`
+}
+
+func (q *DeletedRequest) names(d *catalog.Deleted) bool {
+	if d.Stream.VHost != q.VHost {
+		return false
+	}
+	if q.Super {
+		return slices.ContainsFunc(d.Bindings, func(b catalog.Binding) bool { return b.Super == q.Name && b.Of > 0 })
+	}
+	return d.Stream.Name == q.Name
+}
+
+// find returns the streams of one deletion. It never guesses among several.
+func (q *DeletedRequest) find(view *catalog.State) ([]*catalog.Deleted, error) {
+	list := slices.DeleteFunc(view.DeletedStreams(), func(d *catalog.Deleted) bool { return !q.names(d) })
+	at := slices.IndexFunc(list, func(d *catalog.Deleted) bool { return q.ID == "" || q.ID == d.Stream.Incarnation.String() })
+	super := DeletedRequest{VHost: q.VHost, Name: q.Name, Super: true}
+	switch {
+	case len(list) == 0 && slices.ContainsFunc(view.DeletedStreams(), super.names):
+		return nil, fmt.Errorf("%w: %q is a super stream; use millrace super undelete or super purge", catalog.ErrNotKept, q.Name)
+	case len(list) == 0:
+		return nil, fmt.Errorf("%w: %q in virtual host %q; deleted streams go when their time is over or their space is needed", catalog.ErrNotKept, q.Name, q.VHost)
+	case at < 0:
+		return nil, fmt.Errorf("%w: %q with id %q", catalog.ErrNotKept, q.Name, q.ID)
+	}
+	serial, newest := list[at].Serial, list[len(list)-1]
+	if q.ID == "" && newest.Serial != serial {
+		return nil, fmt.Errorf("%w: %q; the newest has id %s", ErrManyDeleted, q.Name, newest.Stream.Incarnation)
+	}
+	return slices.DeleteFunc(list, func(d *catalog.Deleted) bool { return d.Serial != serial }), nil
+}
+
+// read decodes a request and finds its streams. Another node may have deleted them just now,
+// so it brings r.View up to date.
+func (a *deletedAPI) read(r *Request) (q DeletedRequest, list []*catalog.Deleted, err error) {
+	if err := r.ReadJSON(&q); err != nil {
+		return q, nil, err
+	}
+	q.VHost = cmp.Or(q.VHost, "/")
+	ctx, cancel := context.WithTimeout(r.Context(), metadataTimeout)
+	defer cancel()
+	if err := a.Cluster.Current(ctx); err != nil {
+		return q, nil, err
+	}
+	r.View = a.Cluster.View()
+	if err := r.View.Permits(catalog.Command{Body: &catalog.UndeleteStreams{}}); err != nil {
+		return q, nil, err
+	}
+	list, err = q.find(r.View)
+	return q, list, err
+}
+
+func (a *deletedAPI) propose(r *Request, body catalog.Body) error {
+	ctx, cancel := context.WithTimeout(r.Context(), metadataTimeout)
+	defer cancel()
+	result, err := a.Cluster.Propose(ctx, body)
+	return cmp.Or(err, result.Err())
+}
+
+func (a *deletedAPI) undelete(r *Request) (any, error) {
+	q, list, err := a.read(r)
+	if err != nil {
+		return nil, err
+	}
+	body := &catalog.UndeleteStreams{As: q.As}
+	if q.Super {
+		body.Super = q.Name
+	}
+	for _, d := range list {
+		body.Streams = append(body.Streams, d.Deletion())
+	}
+	if _, trial, _ := r.View.Do(catalog.Command{Body: body}); errors.Is(trial.Err(), catalog.ErrVHostMissing) {
+		return nil, fmt.Errorf("%w; add it again first", trial.Err())
+	} else if trial.Err() != nil {
+		return nil, trial.Err()
+	}
+	streams := a.describe(r, list, !q.DryRun)
+	for i := range streams {
+		if err := streams[i].checkCopies(); err != nil {
+			return nil, err
+		}
+	}
+	if q.DryRun {
+		return streams, nil
+	}
+	if err := a.propose(r, body); err != nil {
+		return nil, err
+	}
+	for _, s := range streams {
+		r.Audit("stream undeleted", "stream", cmp.Or(q.As, s.Name), "vhost", s.VHost, "deleted_as", s.Name)
+	}
+	return streams, a.awaitLeaders(r.Context(), body.Streams)
+}
+
+// checkCopies refuses a stream without a majority of copies. Any fewer may all lag.
+func (s *DeletedStream) checkCopies() error {
+	switch has := len(s.Copies); {
+	case has >= s.CopiesNeeded:
+		return nil
+	case has+len(s.Silent) >= s.CopiesNeeded:
+		return fmt.Errorf("%w: %q needs %d of its copies and has %d without %s; try again when that is running",
+			catalog.ErrUnsafe, s.Name, s.CopiesNeeded, has, strings.Join(s.Silent, " and "))
+	}
+	return fmt.Errorf("%w: too few copies of %q are left, so confirmed messages could be missing", catalog.ErrNotKept, s.Name)
+}
+
+func (a *deletedAPI) awaitLeaders(ctx context.Context, streams []catalog.Deletion) error {
+	ctx, cancel := context.WithTimeout(ctx, leadersTimeout)
+	defer cancel()
+	for len(streams) > 0 {
+		s, ok := a.Cluster.View().Incarnation(streams[0].Stream)
+		if !ok || s.Led() {
+			streams = streams[1:]
+			continue
+		}
+		select {
+		case <-time.After(leadersPoll):
+		case <-ctx.Done():
+			return fmt.Errorf("%q is undeleted, but %w; millrace status shows the progress", s.Name, ErrNotLed)
+		}
+	}
+	_ = a.Cluster.AwaitLeaders(ctx) // lets the new leaders take office; an error may concern any stream
+	return nil
+}
+
+func (a *deletedAPI) purge(r *Request) (any, error) {
+	q, list, err := a.read(r)
+	if err != nil {
+		return nil, err
+	}
+	if q.As != "" {
+		return nil, fmt.Errorf("%w: a purge takes no new name", ErrBadBody)
+	}
+	streams := a.describe(r, list, false)
+	if q.DryRun {
+		return streams, nil
+	}
+	body := &catalog.ExpireDeleted{}
+	for _, d := range list {
+		body.Streams = append(body.Streams, catalog.Expiry{Deletion: d.Deletion()})
+	}
+	if err := a.propose(r, body); err != nil {
+		return nil, err
+	}
+	for _, s := range streams {
+		r.Audit("deleted stream purged", "stream", s.Name, "vhost", s.VHost)
+	}
+	return streams, nil
+}

@@ -1,0 +1,129 @@
+package admin
+
+import (
+	"fmt"
+	"io"
+	"math"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
+)
+
+// A log counts its reads. Each chunk has ten messages, and its first offset is its timestamp.
+// The tests of package admin try the lagMeter with real replicas too.
+type lagLog struct {
+	now              chunk.Timestamp
+	offsets          []chunk.Offset
+	reads, questions int
+	stuck, deposed   bool
+	readErr          error
+	readTakes        time.Duration
+}
+
+func (l *lagLog) BeginTracked(answer func(*replication.Tracked, error)) {
+	l.questions++
+	t := &replication.Tracked{Time: l.now}
+	for i, o := range l.offsets {
+		t.Offsets = append(t.Offsets, tracking.Reference{Ref: fmt.Sprint(i), Offset: o})
+	}
+	switch {
+	case l.deposed:
+		answer(nil, replication.ErrNotLeader)
+	case !l.stuck:
+		answer(t, nil)
+	}
+}
+
+func (l *lagLog) TimestampAt(o chunk.Offset) (chunk.Timestamp, chunk.Offset, bool, error) {
+	l.reads++
+	time.Sleep(l.readTakes)
+	return chunk.Timestamp(o - o%10), o - o%10 + 10, true, l.readErr
+}
+
+func describeLag(consumers []lagConsumer) (text string) {
+	for _, c := range consumers {
+		if c.AgeKnown {
+			text += fmt.Sprintf("%d/%d ", c.Messages, c.AgeMS)
+		} else {
+			text += fmt.Sprintf("%d/? ", c.Messages)
+		}
+	}
+	return text
+}
+
+func TestMeter_readsOnlyWhatHasChanged(t *testing.T) {
+	l := &lagLog{now: 1000, offsets: []chunk.Offset{14, 12, 99, math.MaxUint64}}
+	s := lagStream{ID: 1, Replica: l, Next: 100}
+	var m lagMeter
+	for _, step := range []struct {
+		name   string
+		change func()
+		want   string // messages/age
+		reads  int
+	}{
+		{"two share a chunk", func() {}, "85/990 87/990 0/0 0/0 ", 1},
+		{"time passes", func() { l.now = 2000 }, "85/1990 87/1990 0/0 0/0 ", 0},
+		{"a move within the chunk", func() { l.offsets[0] = 18 }, "81/1990 87/1990 0/0 0/0 ", 0},
+		{"a move to the next chunk", func() { l.offsets[0] = 19 }, "80/1980 87/1990 0/0 0/0 ", 1},
+		{"a move back", func() { l.offsets[0] = 0 }, "99/2000 87/1990 0/0 0/0 ", 1},
+		{"retention passes both", func() { s.First = 50 }, "99/1950 87/1950 0/0 0/0 ", 1},
+		{"a read fails", func() { l.offsets, l.readErr = []chunk.Offset{70}, io.ErrUnexpectedEOF }, "29/? ", 1},
+		{"it works again", func() { l.readErr = nil }, "29/1930 ", 1},
+		{"the clock is behind", func() { l.now = 5 }, "29/0 ", 0},
+		{"two are expected, one has stored", func() { l.now, s.Expected = 2000, []string{"0", "1"} }, "29/1930 50/1950 ", 1},
+		{"another node leads", func() { l.deposed = true }, "", 0},
+	} {
+		l.reads = 0
+		step.change()
+		if got := describeLag(m.Measure([]lagStream{s})[1]); got != step.want || l.reads != step.reads {
+			t.Errorf("%s: %q after %d reads, want %q after %d", step.name, got, l.reads, step.want, step.reads)
+		}
+	}
+	if m.Measure(nil); len(m.streams) != 0 {
+		t.Error("the meter remembers a stream that is gone")
+	}
+}
+
+func TestMeter_20000MovingConsumersTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, streams := &lagLog{now: 1000}, make([]lagStream, 10_000)
+		for i := range streams {
+			streams[i] = lagStream{ID: chunk.Incarnation(i), Replica: l, Next: 1000}
+		}
+		var m lagMeter
+		var report lagReport
+		for round := range chunk.Offset(10) {
+			l.reads, l.offsets = 0, []chunk.Offset{10 * round, 500 + 10*round}
+			if report = m.Measure(streams); l.reads != 2000 {
+				t.Fatalf("round %d made %d reads", round, l.reads)
+			}
+		}
+		for _, s := range streams {
+			if c := report[s.ID]; !c[0].AgeKnown || !c[1].AgeKnown || c[0].Messages != 909 {
+				t.Fatalf("after ten rounds, stream %d has %s", s.ID, describeLag(c))
+			}
+		}
+	})
+}
+
+func TestMeter_slowReplicas(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stuck := &lagLog{now: 100, offsets: []chunk.Offset{9}}
+		slow := &lagLog{now: 100, offsets: []chunk.Offset{19, 29, 39}, readTakes: time.Second}
+		streams := []lagStream{{ID: 1, Replica: stuck, Next: 50}, {ID: 2, Replica: slow, Next: 50}}
+		var m lagMeter
+		for _, want := range []string{"30/80 20/? 10/? ", "30/80 20/70 10/? ", "30/80 20/70 10/60 "} {
+			if r := m.Measure(streams); describeLag(r[1]) != "40/90 " || describeLag(r[2]) != want {
+				t.Errorf("got %q and %q, want the second to be %q", describeLag(r[1]), describeLag(r[2]), want)
+			}
+			stuck.stuck = true
+		}
+		if stuck.questions != 2 {
+			t.Errorf("the stuck replica got %d questions", stuck.questions)
+		}
+	})
+}

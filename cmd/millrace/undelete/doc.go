@@ -1,2 +1,0 @@
-// Package undelete has the commands for deleted streams. Its commands belong to the groups "stream" and "super".
-package undelete

@@ -1,0 +1,153 @@
+package backups
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"os"
+	"reflect"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/admin/backup"
+	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/internal/cli/command"
+	"github.com/millrace/millrace/internal/cli/terminal"
+)
+
+// ExportCommand returns "millrace stream export".
+func ExportCommand(t *terminal.Terminal) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "export NAME FILE", Short: "save a stream to a file", Args: command.Arguments(2, 2),
+		Long: `Saves a stream's messages, stored offsets, publisher sequences and settings while clients use it.
+The file is called FILE.partial until it is complete. Repeat an interrupted export to continue it.`,
+		Example: command.Examples("millrace stream export orders orders.export", ""),
+	}
+	vhost := cmd.Flags().String("vhost", "/", "virtual host")
+	overwrite := cmd.Flags().Bool("overwrite", false, "replace FILE once the new export is complete")
+	return define(cmd, t, func(ctx context.Context, s *session, args []string) (result, error) {
+		name, path := args[0], args[1]
+		stream, err := s.lookUp(ctx, *vhost, name)
+		switch {
+		case err != nil:
+			return nil, err
+		case stream == nil:
+			return nil, terminal.Fail(terminal.NotFound, "stream %q does not exist in %q", name, *vhost).Suggest("millrace stream list")
+		case stream.Restoring:
+			return nil, terminal.Fail(terminal.Conflict, "%q is still being restored", name).Suggest("finish its restore or import first")
+		case !stream.Readable:
+			return nil, s.unreadable(stream)
+		}
+		if err := checkDestination(path, *overwrite); err != nil {
+			return nil, err
+		}
+		if s.dryRun {
+			return s.previewExport(ctx, stream)
+		}
+		file, err := openLocked(path + ".partial")
+		if err != nil {
+			return nil, err
+		}
+		defer file.Close()
+		report, err := s.export(ctx, stream, file)
+		if err != nil {
+			return nil, err
+		}
+		return report, renameDurably(file.Name(), path)
+	})
+}
+
+func checkDestination(path string, overwrite bool) error {
+	info, err := os.Lstat(path)
+	switch {
+	case path == "-" || err == nil && !info.Mode().IsRegular():
+		return terminal.Usage("%s is not a regular file", path).Because("an export needs a file that it can continue and rename")
+	case err == nil && !overwrite:
+		return terminal.Fail(terminal.Conflict, "%s exists", path).Suggest("choose another file, or add --overwrite")
+	}
+	return nil
+}
+
+func (s *session) unreadable(stream *backup.Stream) error {
+	return terminal.Fail(terminal.NotAllowed, "user %q has no permission to read %q in %q", s.Login.User, stream.Name, stream.VHost).
+		Suggest("grant it with millrace permission set")
+}
+
+func (s *session) previewExport(ctx context.Context, stream *backup.Stream) (*streamReport, error) {
+	cut, err := s.cut(ctx, stream)
+	if err != nil {
+		return nil, err
+	}
+	return reportOf(wouldExport, &archive.Contents{Description: *cut.Description, Offsets: cut.Offsets, Sequences: cut.Sequences}), nil
+}
+
+// exportAttempts bounds how often an export starts over because of retention.
+const exportAttempts = 5
+
+// export writes a stream to a file and syncs it. A stream can't have a gap, so an export that
+// retention overtakes starts over at the new first offset.
+func (s *session) export(ctx context.Context, stream *backup.Stream, file *os.File) (*streamReport, error) {
+	prefix := archive.ReadPrefix(interruptible{ctx, file})
+	for range exportAttempts {
+		report, err := s.exportAfter(ctx, stream, file, prefix)
+		if !errors.Is(err, errOvertaken) {
+			return report, err
+		}
+		s.note("%q: %v, so its export starts over", stream.Name, err)
+		prefix = nil
+	}
+	return nil, terminal.Fail(terminal.Failed, "retention deletes messages faster than they can be copied").
+		Suggest("raise the stream's limits for a while with millrace stream retention")
+}
+
+// exportAfter keeps the prefix if it can. It always takes a new cut, so an export that is
+// continued days later is not stale.
+func (s *session) exportAfter(ctx context.Context, stream *backup.Stream, file *os.File, prefix *archive.Prefix) (*streamReport, error) {
+	cut, err := s.cut(ctx, stream)
+	if err != nil {
+		return nil, err
+	}
+	resumes, err := s.continues(ctx, stream, cut.Description, prefix)
+	if err != nil {
+		return nil, err
+	}
+	var keep int64
+	if resumes {
+		keep = prefix.Length
+	}
+	if err := file.Truncate(keep); err != nil {
+		return nil, err
+	}
+	buffer := bufio.NewWriterSize(io.NewOffsetWriter(file, keep), 256<<10)
+	var w *archive.Writer
+	if resumes {
+		w = prefix.Continue(buffer)
+	} else {
+		w = archive.NewWriter(buffer, stream.Incarnation, cut.Description.First)
+	}
+	from := w.Next()
+	if err := s.read(ctx, stream, from, cut.Description.Next, w.Add); err != nil {
+		return nil, err
+	}
+	contents, err := w.Finish(cut)
+	if err != nil {
+		return nil, err
+	}
+	report := reportOf(exported, contents)
+	report.Resumed = uint64(from - contents.First)
+	return report, errors.Join(buffer.Flush(), file.Sync())
+}
+
+// continues reports whether the stream still has the prefix's last chunk. The incarnation alone
+// is not enough, because a stream that lost a majority of its disks may reuse offsets.
+func (s *session) continues(ctx context.Context, stream *backup.Stream, now *archive.Description, prefix *archive.Prefix) (same bool, err error) {
+	if prefix == nil || prefix.Source != stream.Incarnation || prefix.Last.Next() > now.Next {
+		return false, nil
+	}
+	err = s.read(ctx, stream, prefix.Last.BaseOffset, prefix.Last.Next(), func(c *archive.Chunk) error {
+		same = reflect.DeepEqual(c.Content, prefix.Last.Content)
+		return nil
+	})
+	return same, err
+}

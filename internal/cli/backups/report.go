@@ -1,0 +1,131 @@
+package backups
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/internal/cli/output"
+	"github.com/millrace/millrace/internal/cli/terminal"
+)
+
+// The outcomes for a stream. Scripts read them from the JSON output.
+const (
+	wouldExport    = "would export"
+	exported       = "exported"
+	wouldImport    = "would import"
+	imported       = "imported"
+	importedBefore = "already imported"
+	skipped        = "skipped"
+)
+
+// streamReport is the result for one stream.
+type streamReport struct {
+	VHost    string `json:"vhost"`
+	Name     string `json:"name"`
+	Outcome  string `json:"outcome"`
+	Messages uint64 `json:"messages"`
+	Resumed  uint64 `json:"resumed_messages"` // that an interrupted run had copied
+	archive.Extent
+	StoredOffsets int `json:"stored_offsets"`
+	Sequences     int `json:"sequences"`
+
+	checksum uint32 // of the file
+}
+
+func reportOf(outcome string, c *archive.Contents) *streamReport {
+	return &streamReport{
+		VHost: c.VHost, Name: c.Name, Outcome: outcome, Messages: uint64(c.Next - c.First), Extent: c.Extent,
+		StoredOffsets: len(c.Offsets), Sequences: len(c.Sequences), checksum: c.Checksum,
+	}
+}
+
+// amount describes how much a command has copied, or would copy.
+func (s *session) amount(messages, bytes uint64, elapsed time.Duration) string {
+	text := output.Plural(messages, "message")
+	if bytes > 0 {
+		text += ", " + output.Size(bytes)
+	}
+	if !s.dryRun {
+		text += ", in " + elapsed.Round(time.Millisecond).String()
+	}
+	return text
+}
+
+func (r *streamReport) print(s *session, elapsed time.Duration) error {
+	return output.PrintOne(s.Terminal.Out, s.format, r, func(w io.Writer) error {
+		text := fmt.Sprintf("%s %s\nwith     %s, %s\n", r.Outcome, s.amount(r.Messages, r.Bytes, elapsed),
+			output.Plural(r.StoredOffsets, "stored offset"), output.Plural(r.Sequences, "publisher sequence"))
+		if r.Resumed > 0 {
+			text += "resumed  after " + output.Plural(r.Resumed, "message") + "\n"
+		}
+		if r.Digest != "" {
+			text += "digest   " + r.Digest + "\n"
+		}
+		_, err := io.WriteString(w, text)
+		return err
+	})
+}
+
+// clusterReport is the result of a backup or a restore.
+type clusterReport struct {
+	Backup      string              `json:"backup"` // its path
+	Time        time.Time           `json:"time"`
+	DryRun      bool                `json:"dry_run"`
+	Streams     []*streamReport     `json:"streams"`
+	Definitions []definitions.Entry `json:"definitions,omitempty"`     // that a restore creates
+	Skipped     []archive.Skipped   `json:"skipped_streams,omitempty"` // that the backup lacks
+
+	verb string
+}
+
+func (r *clusterReport) print(s *session, elapsed time.Duration) error {
+	list := output.Listing{Columns: []output.Column{
+		output.Left("STREAM"), output.Left("VHOST"), output.Left("OUTCOME"), output.Right("MESSAGES"), output.Left("DIGEST"),
+	}}
+	var streams, messages, bytes, earlier uint64
+	for _, stream := range r.Streams {
+		list.Add(stream, stream.Name, stream.VHost, stream.Outcome, output.CountCell(stream.Messages), stream.Digest)
+		if stream.Outcome == importedBefore {
+			earlier++
+		} else if stream.Outcome != skipped {
+			streams, messages, bytes = streams+1, messages+stream.Messages, bytes+stream.Bytes
+		}
+	}
+	if s.format == "csv" || s.format == "name" {
+		return list.Print(s.Terminal.Out, s.format)
+	}
+	return output.PrintOne(s.Terminal.Out, s.format, r, func(w io.Writer) error {
+		if len(r.Streams) > 0 {
+			if err := list.Print(w, s.format); err != nil {
+				return err
+			}
+		}
+		fmt.Fprintf(w, "%s %s, %s\n", r.verb, output.Plural(streams, "stream"), s.amount(messages, bytes, elapsed))
+		if earlier > 0 {
+			fmt.Fprintln(w, output.Plural(earlier, "stream"), "had been restored before")
+		}
+		if len(r.Definitions) > 0 {
+			fmt.Fprintln(w, r.verb, countKinds(r.Definitions))
+		}
+		_, err := terminal.Fprintf(w, "backup %s\n", r.Backup)
+		return err
+	})
+}
+
+func countKinds(entries []definitions.Entry) string {
+	counts := map[string]int{}
+	for _, e := range entries {
+		counts[e.Kind]++
+	}
+	var parts []string
+	for _, kind := range slices.Sorted(maps.Keys(counts)) {
+		parts = append(parts, output.Plural(counts[kind], kind))
+	}
+	return strings.Join(parts, ", ")
+}

@@ -1,0 +1,198 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/internal/cli/command"
+	"github.com/millrace/millrace/internal/cli/output"
+	"github.com/millrace/millrace/internal/cli/remote"
+	"github.com/millrace/millrace/internal/cli/terminal"
+	"github.com/millrace/millrace/internal/usertext"
+)
+
+func importCommand(t *terminal.Terminal) *cobra.Command {
+	return command.Group("import", "move over from RabbitMQ",
+		command.Examples("millrace import definitions definitions.json --dry-run", "shows what would be imported"),
+		importDefinitions(t))
+}
+
+func importDefinitions(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
+	cmd := &cobra.Command{
+		Use: "definitions FILE", Short: "import RabbitMQ's users, permissions, streams and limits", Args: command.Arguments(1, 1),
+		Long: `Imports virtual hosts, users, permissions, limits, streams, super streams and the
+retention of policies from RabbitMQ's exported definitions. It copies no messages.
+
+The node checks the whole file first. It then imports every entry that it can, and
+names the others with the reason. Existing users get the file's password and tags.
+You can repeat an import. The exit code is 1 if an entry is skipped, also in a dry run.`,
+		Example: command.Examples("rabbitmqctl export_definitions definitions.json", "on a RabbitMQ node",
+			"millrace import definitions definitions.json --dry-run", "changes nothing",
+			"millrace import definitions definitions.json -o wide", "lists every entry"),
+	}
+	l.addFlags(cmd, t)
+	l.DefaultTimeout(cmd, remote.LogTimeout)
+	dryRun := cmd.Flags().Bool("dry-run", false, "print what would happen, and change nothing")
+	shorten := cmd.Flags().Bool("shorten-retention", false, "let policies lower the limits of existing streams, which deletes messages")
+	vhost := cmd.Flags().String("into-vhost", "", "virtual host that receives the export of a single virtual host")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		report, err := l.importFile(cmd.Context(), args[0], url.Values{
+			"dry_run": {strconv.FormatBool(*dryRun)}, "shorten_retention": {strconv.FormatBool(*shorten)}, "vhost": {*vhost},
+		})
+		if err != nil {
+			return err
+		}
+		if err := printReport(t.Out, l.format, report); err != nil {
+			return err
+		}
+		return incomplete(report)
+	}
+	return cmd
+}
+
+// importFile sends a file to the node. It parses the file first, so that an error can name
+// the line as the user sees it.
+func (l *apiFlags) importFile(ctx context.Context, path string, options url.Values) (*definitions.Report, error) {
+	text, err := usertext.Read(path, definitions.BytesMax)
+	if errors.Is(err, usertext.ErrEncoding) || errors.Is(err, usertext.ErrTooLarge) {
+		return nil, terminal.Usage("%w", err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if _, err := definitions.Parse(text); err != nil {
+		return nil, terminal.Usage("%s, %w", path, err)
+	}
+	var report definitions.Report
+	err = l.Call(ctx, "POST", "/api/v1/definitions?"+options.Encode(), json.RawMessage(text), &report)
+	if errors.Is(err, remote.ErrNoSuchCall) {
+		err = terminal.Fail(terminal.Failed, "%s runs an older version of Millrace", l.Addr).Suggest("--addr http://HOST:7080      ask a node that is upgraded")
+	}
+	return &report, err
+}
+
+// printReport prints the counts, and a table of the entries that need attention.
+func printReport(w io.Writer, format string, report *definitions.Report) error {
+	if format == "json" {
+		return output.PrintJSON(w, report)
+	}
+	list := output.Listing{Columns: []output.Column{
+		output.Left("OUTCOME"), output.Left("KIND"), output.Left("VHOST"), output.Left("NAME"), output.Left("REASON"),
+	}}
+	rows := 0
+	for _, e := range report.Entries {
+		if format != "table" || e.Reason != "" || e.Outcome == definitions.Updated {
+			list.Add(e, string(e.Outcome), e.Kind, e.VHost, e.Name, e.Reason)
+			rows++
+		}
+	}
+	if format == "table" || format == "wide" {
+		printCounts(w, report)
+		if rows == 0 {
+			return nil
+		}
+		fmt.Fprintln(w)
+	}
+	return list.Print(w, format)
+}
+
+func printCounts(w io.Writer, report *definitions.Report) {
+	if len(report.Entries) == 0 {
+		fmt.Fprintln(w, "the file defines nothing")
+	}
+	for _, row := range []struct {
+		outcome definitions.Outcome
+		label   string // in a dry run
+	}{
+		{definitions.Created, "would create"}, {definitions.Updated, "would update"}, {definitions.Unchanged, "would keep"},
+		{definitions.Ignored, "would ignore"}, {definitions.Skipped, "would skip"},
+	} {
+		var kinds []string
+		counts := map[string]int{}
+		for _, e := range report.With(row.outcome) {
+			if counts[e.Kind]++; counts[e.Kind] == 1 {
+				kinds = append(kinds, e.Kind)
+			}
+		}
+		for i, kind := range kinds {
+			kinds[i] = strings.Replace(output.Plural(counts[kind], kind), "policys", "policies", 1)
+		}
+		if !report.DryRun {
+			row.label = string(row.outcome)
+		}
+		if len(kinds) > 0 {
+			fmt.Fprintf(w, "%-14s %s\n", row.label, strings.Join(kinds, ", "))
+		}
+	}
+}
+
+func incomplete(report *definitions.Report) error {
+	if skipped := len(report.With(definitions.Skipped)); skipped > 0 {
+		return terminal.Fail(terminal.Failed, "%d of %d entries can't be imported", skipped, len(report.Entries))
+	}
+	return nil
+}
+
+// imported counts what user import did.
+type imported struct {
+	VHosts      int `json:"vhosts"`
+	Users       int `json:"users"`
+	Permissions int `json:"permissions"`
+	Present     int `json:"present"` // virtual hosts and users that already existed
+}
+
+func (n *imported) count(e *definitions.Entry) {
+	switch {
+	case e.Outcome == definitions.Skipped, e.Outcome == definitions.Ignored:
+	case e.Kind == "permission":
+		n.Permissions++
+	case e.Outcome == definitions.Unchanged:
+		n.Present++
+	case e.Kind == "user":
+		n.Users++
+	default:
+		n.VHosts++
+	}
+}
+
+func userImport(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
+	cmd := &cobra.Command{
+		Use: "import FILE", Short: "import RabbitMQ's users, permissions and virtual hosts", Args: command.Arguments(1, 1),
+		Long: `Imports users, permissions and virtual hosts from RabbitMQ's exported definitions.
+Existing users and virtual hosts stay as they are, and permissions are set, so you can
+repeat an import. The exit code is 1 if one of them is skipped.
+
+millrace import definitions also imports streams, limits and policies.`,
+		Example: command.Examples("rabbitmqctl export_definitions definitions.json", "on a RabbitMQ node",
+			"millrace user import definitions.json", ""),
+	}
+	l.addFlags(cmd, t)
+	l.DefaultTimeout(cmd, remote.LogTimeout)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		report, err := l.importFile(cmd.Context(), args[0], url.Values{"access_only": {"true"}})
+		if err != nil {
+			return err
+		}
+		var done imported
+		for _, e := range report.Entries {
+			if done.count(&e); e.Reason != "" {
+				fmt.Fprintln(t.Err, e.Outcome, e)
+			}
+		}
+		err = l.done(t, done, "made %s and %s, set %s; %d were there already\n",
+			output.Plural(done.VHosts, "virtual host"), output.Plural(done.Users, "user"), output.Plural(done.Permissions, "permission"), done.Present)
+		return errors.Join(err, incomplete(report))
+	}
+	return cmd
+}

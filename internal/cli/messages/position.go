@@ -1,0 +1,128 @@
+package messages
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/internal/cli/command"
+	"github.com/millrace/millrace/internal/cli/terminal"
+	"github.com/millrace/millrace/wire"
+)
+
+// spec parses --offset and --since. reader.start resolves --last.
+func (o *consumeOptions) spec(hasLast bool) (wire.OffsetSpec, error) {
+	switch {
+	case hasLast && o.since+o.offset != "", o.since != "" && o.offset != "":
+		return wire.OffsetSpec{}, terminal.Usage("--offset, --last and --since each say where to start").Suggest("only one of them")
+	case hasLast:
+		return wire.OffsetSpec{Type: wire.OffsetNext}, nil
+	case o.since != "":
+		age, ok := command.ParsePeriod(o.since)
+		if !ok {
+			return wire.OffsetSpec{}, terminal.Usage("--since %s is not a duration with a unit", o.since).
+				Suggest("such as "+command.PeriodExample, "--offset @2026-11-30T10:00:00Z    start at a date")
+		}
+		return wire.FromTimestamp(max(time.Now().Add(-age).UnixMilli(), 0)), nil
+	}
+	text := o.offset
+	if text == "" {
+		text = map[bool]string{false: "first", true: "next"}[o.follow && o.name == ""]
+	}
+	switch text {
+	case "first":
+		return wire.OffsetSpec{Type: wire.OffsetFirst}, nil
+	case "last":
+		return wire.OffsetSpec{Type: wire.OffsetLast}, nil
+	case "next":
+		return wire.OffsetSpec{Type: wire.OffsetNext}, nil
+	}
+	if ms, ok := command.ParseMoment(text); ok {
+		return wire.FromTimestamp(ms), nil
+	}
+	if n, err := strconv.ParseUint(text, 10, 64); err == nil {
+		return wire.FromOffset(n), nil
+	}
+	return wire.OffsetSpec{}, terminal.Usage("--offset %s is not a position in a stream", text).
+		Suggest("first, last, next, a number, @2026-11-30T10:00:00Z, @1764496800000 (ms)")
+}
+
+// start finds out where to begin, and where to end.
+func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec, error) {
+	spec, back := r.spec, r.o.last
+	if r.o.name != "" {
+		offset, err := conn.QueryOffset(ctx, r.o.name, r.name)
+		switch {
+		case err == nil:
+			spec, back = wire.FromOffset(max(offset+1, offset)), 0 // the highest offset must not wrap to 0
+		case client.Code(err) != wire.CodeNoOffset:
+			return spec, err
+		}
+	}
+	if spec.Type == wire.OffsetTimestamp {
+		r.notBefore = spec.Timestamp
+	}
+	stats, err := conn.Stats(ctx, r.name)
+	if err != nil && (back > 0 || !r.o.follow) { // -f needs them only for notes
+		return spec, err
+	}
+	last, told := stats[wire.StatCommittedOffset]
+	told = told && err == nil
+	next := uint64(last + 1)
+	switch {
+	case back > 0 && !told:
+		return spec, terminal.Fail(terminal.Failed, "--last needs the stream's last offset, which this broker does not report").Suggest("--offset last    read the last chunk")
+	case back > 0:
+		spec = wire.FromOffset(next - min(back, next))
+	case told && spec.Type == wire.OffsetAt:
+		r.noteOutside(spec.Offset, stats[wire.StatFirstChunkID], next)
+	}
+	switch {
+	case r.o.follow:
+	case stats[wire.StatCommittedChunkID] < 0, spec.Type == wire.OffsetNext:
+		return spec, errNothing
+	case !told:
+		r.idle = idleEnd
+	default:
+		return spec, r.endAt(ctx, conn, spec, next)
+	}
+	return spec, nil
+}
+
+// noteOutside tells the user if the stream does not have an offset. first is negative if the stream
+// is empty.
+func (r *reader) noteOutside(offset uint64, first int64, next uint64) {
+	switch oldest := min(uint64(first), next); {
+	case offset > next, offset == next && r.o.name == "" && !r.o.follow:
+		r.out.note("offset %d is beyond the end of %s, whose next message gets offset %d", offset, r.name, next)
+	case offset < oldest:
+		r.out.note("offsets %d to %d of %s are deleted", offset, oldest-1, r.name)
+	}
+}
+
+var errNothing = errors.New("nothing to read")
+
+// idleEnd is how long a stream must be silent to count as fully read, when the last offset to
+// expect is unknown.
+const idleEnd = time.Second
+
+// endAt makes the reader stop before next, which follows the last committed record.
+func (r *reader) endAt(ctx context.Context, conn *client.Conn, spec wire.OffsetSpec, next uint64) error {
+	resolves := slices.ContainsFunc(conn.Server.Versions, func(v wire.CommandVersion) bool { return v.Key == wire.KeyResolveOffsetSpec })
+	if spec.Type == wire.OffsetTimestamp && resolves {
+		if offset, err := conn.ResolveOffset(ctx, r.name, spec); err == nil {
+			spec = wire.FromOffset(offset)
+		}
+	}
+	if next == 0 || spec.Type == wire.OffsetAt && spec.Offset >= next {
+		return errNothing
+	}
+	r.end = next
+	if spec.Type == wire.OffsetTimestamp || len(r.o.filters) > 0 {
+		r.idle = idleEnd // the last record may never be delivered
+	}
+	return nil
+}

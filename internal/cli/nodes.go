@@ -1,0 +1,228 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/internal/cli/command"
+	"github.com/millrace/millrace/internal/cli/output"
+	"github.com/millrace/millrace/internal/cli/remote"
+	"github.com/millrace/millrace/internal/cli/terminal"
+)
+
+func nodeCommand(t *terminal.Terminal) *cobra.Command {
+	return command.Group("node", "look at one node, and take it out of service for a while",
+		command.Examples(
+			"millrace node info", "the node at --addr",
+			"millrace node drain n2 --wait", "move its leaders away before it is stopped",
+			"millrace node undrain n2", "it may lead again"),
+		nodeInfo(t), nodeDrain(t), nodeUndrain(t))
+}
+
+func nodeInfo(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
+	cmd := &cobra.Command{
+		Use: "info [NODE]", Short: "show one node", Args: command.Arguments(0, 1),
+		Example: command.Examples("millrace node info", "the node at --addr", "millrace node info n2", "another one, as the cluster sees it"),
+	}
+	l.addFlags(cmd, t)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		c, err := l.cluster(cmd.Context())
+		if err != nil {
+			return err
+		}
+		name := c.Node
+		if len(args) == 1 {
+			name = args[0]
+		}
+		m, ok := member(c, name)
+		if !ok {
+			return noMember(name, c)
+		}
+		return output.PrintOne(t.Out, l.format, m, func(w io.Writer) error { return showMember(w, m) })
+	}
+	return cmd
+}
+
+func showMember(w io.Writer, m admin.Member) error {
+	_, err := terminal.Fprintf(w, "Node       %s\nState      %s\nMetadata   %s\nStreams    leads %d, has a replica of %d\nStream     %s\nHTTP       %s\nNodes      %s\nRack       %s\nVersion    %s\nJoined     %s\n",
+		m.Node, stateOf(m), roleOf(m), m.Leaders, m.Replicas, cmp.Or(m.Addresses["stream"], "-"), cmp.Or(m.Addresses["http"], "-"),
+		cmp.Or(m.Addresses["node"], "- (alone)"), cmp.Or(m.Rack, "-"), cmp.Or(m.Version, "-"), m.Joined.Format(time.DateTime))
+	return err
+}
+
+func nodeDrain(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
+	var wait bool
+	cmd := &cobra.Command{
+		Use: "drain NODE", Short: "move leaders away from a node and give it nothing new", Args: command.Arguments(1, 1),
+		Long: `Use this before you stop or upgrade a node. The streams that it leads get leaders on other
+nodes, one after the other and without a gap. The node also stops leading the metadata.
+Its replicas stay. If all replicas of a stream are on drained nodes, clients can't find its
+leader until you undrain one of them.`,
+		Example: command.Examples("millrace node drain n2 --wait --wait-timeout 10m", "until it leads nothing", "millrace node undrain n2", "afterwards"),
+	}
+	l.addFlags(cmd, t)
+	cmd.Flags().BoolVar(&wait, "wait", false, "wait until it leads nothing any more, at most --wait-timeout")
+	timeout := cmd.Flags().Duration("wait-timeout", 2*time.Minute, "how long --wait waits")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		c, err := setDrain(cmd, &l, "PUT", args[0])
+		if err != nil {
+			return err
+		}
+		if wait {
+			ctx, cancel := context.WithTimeout(cmd.Context(), *timeout)
+			defer cancel()
+			if c, err = poll(ctx, t, l.cluster, func(c admin.Cluster) (bool, string) {
+				m, _ := member(c, args[0])
+				return m.Leaders == 0 && !m.Leader, fmt.Sprintf("%s still leads %s", m.Node, output.Plural(m.Leaders, "stream"))
+			}); err != nil {
+				return err
+			}
+		}
+		return showDrain(t, &l, c, args[0])
+	}
+	return cmd
+}
+
+func nodeUndrain(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
+	cmd := &cobra.Command{
+		Use: "undrain NODE", Short: "let a drained node lead again", Args: command.Arguments(1, 1),
+		Example: command.Examples("millrace node undrain n2", ""),
+	}
+	l.addFlags(cmd, t)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		c, err := setDrain(cmd, &l, "DELETE", args[0])
+		if err != nil {
+			return err
+		}
+		return showDrain(t, &l, c, args[0])
+	}
+	return cmd
+}
+
+func setDrain(cmd *cobra.Command, l *apiFlags, method, node string) (c admin.Cluster, err error) {
+	return c, l.Call(cmd.Context(), method, "/api/v1/cluster/members/"+url.PathEscape(node)+"/drain", nil, &c)
+}
+
+func showDrain(t *terminal.Terminal, l *apiFlags, c admin.Cluster, node string) error {
+	m, ok := member(c, node)
+	if !ok {
+		return noMember(node, c)
+	}
+	return output.Printf(t.Out, l.format, m, "%s is %s, leads %s\n", m.Node, stateOf(m), output.Plural(m.Leaders, "stream"))
+}
+
+// summary is what status prints.
+type summary struct {
+	Cluster admin.Cluster `json:"cluster"`
+	Node    admin.Status  `json:"node"` // the node that answered
+}
+
+func statusCommand(t *terminal.Terminal) *cobra.Command {
+	var l apiFlags
+	cmd := &cobra.Command{
+		Use: "status", Short: "show the cluster on one screen; exit 8 if it is degraded", Args: command.Arguments(0, 0),
+		Example: command.Examples("millrace status", "exit 0: all is well", "millrace status -o json", "for scripts"),
+	}
+	l.addFlags(cmd, t)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		var s summary
+		var err error
+		if s.Cluster, err = l.lastKnown(cmd.Context()); err != nil {
+			return degradedIfNotReady(err)
+		}
+		if err := l.Call(cmd.Context(), "GET", "/api/v1/status", nil, &s.Node); err != nil {
+			return err
+		}
+		if err := output.PrintOne(t.Out, l.format, s, func(w io.Writer) error { return showStatus(w, s) }); err != nil {
+			return err
+		}
+		if s.Cluster.Removed {
+			return noMemberAnyMore(s.Cluster.Node)
+		}
+		problems := s.Cluster.Problems
+		if s.Cluster.ProblemDetails == nil { // older nodes don't list their own problems
+			if !s.Node.Ready {
+				problems = append(problems, s.Node.Node+" is not ready: "+s.Node.Reason)
+			}
+			if s.Node.Disk.Level == "low" {
+				problems = append(problems, s.Node.Node+": the disk is low")
+			}
+		}
+		if len(problems) > 0 {
+			return terminal.Fail(terminal.Degraded, "degraded: %s", strings.Join(problems, "; ")).Suggest(remedies(s.Cluster.ProblemDetails)...)
+		}
+		return nil
+	}
+	return cmd
+}
+
+// remedies returns each remedy of the problems once. Older nodes send none.
+func remedies(problems []admin.Problem) (list []string) {
+	for _, p := range problems {
+		if p.Remedy != "" && !slices.Contains(list, p.Remedy) {
+			list = append(list, p.Remedy)
+		}
+	}
+	if list == nil {
+		return []string{"millrace cluster members"}
+	}
+	return list
+}
+
+// degradedIfNotReady reports a starting node as degraded rather than unreachable, because it did
+// answer.
+func degradedIfNotReady(err error) error {
+	if !errors.Is(err, remote.ErrNotReady) {
+		return err
+	}
+	p := *terminal.Explain(err)
+	p.Code = terminal.Degraded
+	return &p
+}
+
+func showStatus(w io.Writer, s summary) error {
+	c, n := s.Cluster, s.Node
+	if c.Removed {
+		_, err := terminal.Fprintf(w, "cluster  %s   %s is no longer a member   version %s\n", c.ID, c.Node, n.Version)
+		return err
+	}
+	var led []string
+	for _, m := range c.Members {
+		led = append(led, fmt.Sprintf("%s %d", m.Node, m.Leaders))
+	}
+	_, err := terminal.Fprintf(w, "cluster  %s   %d/%d nodes   metadata led by %s (term %d)   version %s\n"+
+		"streams  %d (leaders %s)   under-replicated %d   without leader %d\n"+
+		"node     %s   up %s   connections %d   publishers %d   subscriptions %d\n"+
+		"disk     %s free of %s (%s)%s\n",
+		c.ID, nodesUp(c), len(c.Members), cmp.Or(c.Leader, "nobody"), c.Term, n.Version,
+		c.Streams, strings.Join(led, " · "), c.UnderReplicated, c.WithoutLeader,
+		n.Node, output.Period(time.Since(n.Started)), n.Connections, n.Publishers, n.Subscriptions,
+		output.Size(n.Disk.FreeBytes), output.Size(n.Disk.TotalBytes), n.Disk.Level, emptyStartNote(&n.Disk))
+	for _, a := range c.Advice {
+		if err == nil {
+			_, err = terminal.Fprintf(w, "advice   %s\n         %s\n", a.Text, a.Remedy)
+		}
+	}
+	return err
+}
+
+// emptyStartNote returns a note if the node started with an empty data directory.
+func emptyStartNote(d *admin.Disk) string {
+	if d.BeganEmpty {
+		return "   empty when the node started"
+	}
+	return ""
+}

@@ -1,0 +1,315 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"net/url"
+	"sort"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/internal/cli/command"
+	"github.com/millrace/millrace/internal/cli/output"
+	"github.com/millrace/millrace/internal/cli/remote"
+	"github.com/millrace/millrace/internal/cli/terminal"
+	"github.com/millrace/millrace/internal/usertext"
+)
+
+func streamRetention(t *terminal.Terminal) *cobra.Command {
+	var q streamFlags
+	var set []string
+	var run, dry bool
+	cmd := &cobra.Command{
+		Use: "retention NAME", Short: "show, change, try or run a stream's limits", Args: command.Arguments(1, 1),
+		Long: `Shows which messages a stream's limits delete next. Messages go in whole units, the oldest
+first. A new unit begins whenever a segment is full or old enough.
+
+max-bytes never takes the newest unit with messages, so the stream may be larger than that.
+max-age takes every unit whose last message is too old, including the newest: a stream that
+nobody writes to becomes empty. A message may stay a quarter of max-age longer, until its
+whole unit is too old.
+
+Nodes apply the limits when a segment ends, when you change them, every 10 s, and when the
+disk gets low.
+
+No single node's clock decides how old messages are. The time is what most nodes' clocks
+say, and nodes measure ages by clocks that nobody can set. So no message goes early because
+a clock is wrong or was changed. Only after all nodes were down do the clocks count as they
+are.`,
+		Example: command.Examples(
+			"millrace stream retention orders", "limits, units, and what goes next",
+			"millrace stream retention orders --set max-bytes=20GB --set max-age=7d", "change the limits, effective at once",
+			"millrace stream retention orders --set max-age=none", "remove a limit",
+			"millrace stream retention orders --set max-bytes=1GB --dry-run", "show what would be deleted",
+			"millrace stream retention orders --run", "apply the limits now"),
+	}
+	q.addFlags(cmd, t)
+	cmd.Flags().StringArrayVar(&set, "set", nil, "max-bytes=SIZE or max-age=AGE; none lifts it (repeatable)")
+	cmd.Flags().BoolVar(&run, "run", false, "apply the limits now")
+	cmd.Flags().BoolVar(&dry, "dry-run", false, "only show what would be deleted; with --set, under the new limits")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		limits, err := parseLimits(set)
+		switch {
+		case err != nil:
+			return err
+		case run && dry:
+			return terminal.Usage("--run and --dry-run exclude each other").Suggest("--dry-run   shows what a run would delete")
+		case run && len(set) > 0:
+			return terminal.Usage("--set needs no --run").Because("limits apply as soon as they are set").Suggest("--set … --dry-run   to see first what would go")
+		}
+		path := remote.StreamPath(q.vhost, args[0]) + "/retention"
+		var r admin.Retention
+		switch {
+		case run:
+			err = q.Call(cmd.Context(), "POST", path+"/run", nil, &r)
+		case len(set) > 0 && !dry:
+			err = q.Call(cmd.Context(), "PUT", path, limits, &r)
+		default:
+			err = q.Call(cmd.Context(), "GET", path+limitQuery(limits), nil, &r)
+		}
+		if err != nil {
+			return err
+		}
+		return showRetention(t.Out, q.format, &r, retentionMode{run: run, set: len(set) > 0 && !dry, dry: dry})
+	}
+	return cmd
+}
+
+// parseLimits converts the values of --set to the API's stream arguments.
+func parseLimits(set []string) (map[string]string, error) {
+	limits := map[string]string{}
+	for _, text := range set {
+		name, value, ok := strings.Cut(text, "=")
+		var key string
+		switch {
+		case !ok:
+			return nil, terminal.Usage("--set %s is not NAME=VALUE", text).Suggest("--set max-bytes=20GB", "--set max-age=7d")
+		case name == "max-bytes":
+			key = "max-length-bytes"
+		case name == "max-age":
+			key = "max-age"
+		case name == "segment-bytes" || name == "replicas" || name == "leader-locator" || name == "filter-size":
+			return nil, terminal.Usage("%s is fixed when a stream is created", name).Suggest("--set max-bytes=20GB", "--set max-age=7d")
+		default:
+			return nil, terminal.Usage("%q is not a limit", name).Suggest("--set max-bytes=20GB", "--set max-age=7d")
+		}
+		if _, twice := limits[key]; twice {
+			return nil, terminal.Usage("%s is set twice", name)
+		}
+		switch {
+		case value == "none":
+			value = ""
+		case value == "":
+			return nil, terminal.Usage("--set %s has no value", text).Suggest("--set " + name + "=none   to lift it")
+		case key == "max-length-bytes":
+			n, ok := usertext.Size(value)
+			if !ok || n == 0 {
+				return nil, terminal.Usage("%s is not a size", value).Suggest("--set max-bytes=20GB", "--set max-bytes=none   to lift it")
+			}
+			value = strconv.FormatInt(n, 10)
+		default:
+			var err error
+			if value, err = command.ProtocolAge(value); err != nil {
+				return nil, err
+			}
+		}
+		limits[key] = value
+	}
+	return limits, nil
+}
+
+func limitQuery(limits map[string]string) string {
+	if len(limits) == 0 {
+		return ""
+	}
+	values := url.Values{}
+	for key, value := range limits {
+		values.Set(key, value)
+	}
+	return "?" + values.Encode()
+}
+
+// retentionMode records which of --run, --set and --dry-run apply.
+type retentionMode struct{ run, set, dry bool }
+
+func showRetention(w io.Writer, format string, r *admin.Retention, mode retentionMode) error {
+	units := output.Listing{Columns: []output.Column{output.Right("FIRST").Named("first_offset"), output.Right("NEXT").Named("next_offset"), output.Right("MESSAGES"),
+		output.Right("USER").Named("user_bytes"), output.Right("DISK").Named("disk_bytes"), output.Right("SEGMENTS"),
+		output.Left("LAST MESSAGE"), output.Left("FATE")}}
+	for i := range r.Units {
+		u := &r.Units[i]
+		units.Add(u, output.CountCell(u.FirstOffset), output.CountCell(u.NextOffset), output.CountCell(u.Messages), output.SizeCell(u.UserBytes), output.SizeCell(u.DiskBytes), strconv.Itoa(u.Segments),
+			momentOf(u.LastTime), fate(u, mode))
+	}
+	switch format {
+	case "table":
+	case "json", "ndjson":
+		return output.PrintOne(w, format, r, nil)
+	default:
+		return units.Print(w, format)
+	}
+	if _, err := terminal.Fprintf(w, "Limits      %s\n", limitsText(r.MaxBytes, r.MaxAgeMS)); err != nil {
+		return err
+	}
+	if r.Unknown != "" {
+		_, err := terminal.Fprintf(w, "Units       unknown: %s\n", r.Unknown)
+		return err
+	}
+	if !mode.run && !mode.dry {
+		terminal.Fprintf(w, "Next look   %s, or when a segment ends\n", r.NextCheck.UTC().Format("2006-01-02 15:04:05 MST"))
+	}
+	if !r.Leads {
+		terminal.Fprintf(w, "Leader      another node; this replica deletes what the leader deletes\n")
+	}
+	if r.ClockDoubted {
+		terminal.Fprintf(w, "Clock       this node's differs from most nodes' clocks, or too few are known; it counts as %s\n", r.Now.UTC().Format("2006-01-02 15:04:05 MST"))
+	}
+	if err := units.Print(w, format); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintln(w, outcome(r, mode))
+	return err
+}
+
+func limitsText(bytes, ageMS int64) string {
+	var limits []string
+	if bytes > 0 {
+		limits = append(limits, "max-bytes "+output.Size(uint64(bytes)))
+	}
+	if ageMS > 0 {
+		limits = append(limits, "max-age "+age(time.Duration(ageMS)*time.Millisecond))
+	}
+	if len(limits) == 0 {
+		return "none: nothing is ever deleted"
+	}
+	sort.Strings(limits)
+	return strings.Join(limits, ", ")
+}
+
+// age formats a duration in the syntax of --max-age.
+func age(d time.Duration) string {
+	for _, unit := range []struct {
+		name string
+		span time.Duration
+	}{{"d", 24 * time.Hour}, {"h", time.Hour}, {"m", time.Minute}, {"s", time.Second}} {
+		if d >= unit.span && d%unit.span == 0 {
+			return strconv.FormatInt(int64(d/unit.span), 10) + unit.name
+		}
+	}
+	return d.String()
+}
+
+func momentOf(t *time.Time) output.Cell {
+	if t == nil {
+		return output.TextCell(output.None)
+	}
+	return output.TimeCell(t.UnixMilli())
+}
+
+// fate says whether retention deletes a unit, and why.
+func fate(u *admin.Unit, mode retentionMode) string {
+	why := map[string]string{"size": "over max-bytes", "age": "over max-age", "trim": "trimmed"}[u.Verdict]
+	switch {
+	case u.Goes && mode.run:
+		return "gone: " + why
+	case u.Goes && mode.dry:
+		return "would go: " + why
+	case u.Goes:
+		return "goes: " + why
+	case u.HeldBy != "":
+		return why + ", held: " + u.HeldBy
+	case u.Verdict == "newest":
+		return "stays as long as no newer unit begins"
+	}
+	return "stays"
+}
+
+func goingText(g admin.Going) string {
+	return fmt.Sprintf("%s in %s, %s of user data, %s of disk", output.Plural(g.Messages, "message"), output.Plural(g.Units, "unit"), output.Size(g.UserBytes), output.Size(g.DiskBytes))
+}
+
+func outcome(r *admin.Retention, mode retentionMode) string {
+	what := goingText(r.Goes)
+	switch {
+	case mode.run && r.Goes.Units == 0:
+		return fmt.Sprintf("nothing was deleted; the first offset is %s", output.Count(r.FirstOffset))
+	case mode.run:
+		return fmt.Sprintf("gone: %s; the first offset is %s", what, output.Count(r.FirstOffset))
+	case r.Goes.Units == 0:
+		return "nothing to delete now"
+	case mode.dry:
+		return "would go: " + what
+	}
+	return "goes: " + what
+}
+
+func streamTrim(t *terminal.Terminal) *cobra.Command {
+	var q destructiveFlags
+	var before string
+	cmd := &cobra.Command{
+		Use: "trim NAME --before OFFSET|@TIME", Short: "delete a stream's oldest messages", Args: command.Arguments(1, 1),
+		Long: `Deletes messages before an offset or a time, on all replicas. The message at that place and
+all later ones stay. Messages go in whole units, as in retention, and the newest unit stays.
+So some older messages may remain: millrace stream retention NAME lists the units.
+
+Offsets do not change. Stored offsets stay, but those of deleted messages expire when they
+have not been stored for tracking.grace. A replica that is down follows when it returns.`,
+		Example: command.Examples(
+			"millrace stream trim orders --before 5000000 --dry-run", "show what would be deleted",
+			"millrace stream trim orders --before 5000000", "asks for the name first",
+			"millrace stream trim orders --before @2026-11-30T10:00:00Z --yes", "in scripts"),
+	}
+	q.addFlags(cmd, t)
+	cmd.Flags().StringVar(&before, "before", "", "the first offset to keep, or @TIME in RFC 3339 or milliseconds since 1970")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		body, err := parseBefore(before)
+		if err != nil {
+			return err
+		}
+		body.DryRun = q.dry || !q.yes
+		path := remote.StreamPath(q.vhost, args[0]) + "/trim"
+		var done admin.Trimmed
+		if err := q.Call(cmd.Context(), "POST", path, body, &done); err != nil {
+			return err
+		}
+		if body.DryRun && !q.dry && done.Goes.Units > 0 {
+			if err := q.confirm(terminal.Sprintf("This deletes from %s: %s.", args[0], goingText(done.Goes)), args[0]); err != nil {
+				return err
+			}
+			// More units may have ended during the prompt. Delete only what the user has seen.
+			if err := q.Call(cmd.Context(), "POST", path, admin.TrimRequest{BeforeOffset: new(done.FirstOffset)}, &done); err != nil {
+				return err
+			}
+		}
+		done.DryRun = q.dry
+		return output.Printf(t.Out, q.format, done, "%s\n", trimmedText(done))
+	}
+	return cmd
+}
+
+func parseBefore(text string) (admin.TrimRequest, error) {
+	if ms, ok := command.ParseMoment(text); ok {
+		return admin.TrimRequest{BeforeTimestampMS: &ms}, nil
+	}
+	if offset, err := strconv.ParseUint(text, 10, 64); err == nil {
+		return admin.TrimRequest{BeforeOffset: &offset}, nil
+	}
+	return admin.TrimRequest{}, terminal.Usage("--before needs an offset or @TIME").Suggest("--before 5000000", "--before @2026-11-30T10:00:00Z")
+}
+
+func trimmedText(t admin.Trimmed) string {
+	what, first := goingText(t.Goes), output.Count(t.FirstOffset)
+	switch {
+	case t.Goes.Units == 0:
+		return "nothing to delete: no finished unit lies wholly before that place; the first offset is " + first
+	case t.DryRun:
+		return fmt.Sprintf("would delete %s; the first offset would be %s", what, first)
+	case t.Pending:
+		return fmt.Sprintf("the leader will delete %s, as soon as it can; the first offset will be %s", what, first)
+	}
+	return fmt.Sprintf("deleted %s; the first offset is %s", what, first)
+}

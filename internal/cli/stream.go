@@ -1,0 +1,287 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"sort"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/internal/cli/backups"
+	"github.com/millrace/millrace/internal/cli/command"
+	"github.com/millrace/millrace/internal/cli/output"
+	"github.com/millrace/millrace/internal/cli/remote"
+	"github.com/millrace/millrace/internal/cli/terminal"
+)
+
+func streamCommand(t *terminal.Terminal) *cobra.Command {
+	return command.Group("stream", "create, list, describe and delete streams",
+		command.Examples(
+			"millrace stream create orders --max-bytes 20GB --max-age 7d", "keep at most 20 GB and 7 days",
+			"millrace stream list", "all streams",
+			"millrace stream describe orders", "one stream, with its bytes by kind",
+			"millrace stream retention orders --set max-age=7d", "change what is kept",
+			"millrace stream delete orders", "asks for the name first",
+			"millrace stream undelete orders", "bring it back within a day"),
+		backups.ExportCommand(t), backups.ImportCommand(t),
+		streamCreate(t), streamList(t), streamDescribe(t), streamRetention(t), streamTrim(t), streamDelete(t),
+		deletedList(t), deletedStreams.UndeleteCommand(t), deletedStreams.PurgeCommand(t))
+}
+
+// streamFlags are the flags of the commands about streams.
+type streamFlags struct {
+	remote.API
+	vhost, format string
+}
+
+// replicaFlags adds --node, which selects one replica.
+type replicaFlags struct {
+	streamFlags
+	node string
+}
+
+func (q *replicaFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal, byDefault string) {
+	q.streamFlags.addFlags(cmd, t)
+	cmd.Flags().StringVar(&q.node, "node", "", "the replica on this node; without it "+byDefault)
+}
+
+// withNode adds the node to a path of the API.
+func (q *replicaFlags) withNode(path string) string {
+	if q.node == "" {
+		return path
+	}
+	return path + "?node=" + url.QueryEscape(q.node)
+}
+
+func (q *streamFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
+	q.API.AddFlags(cmd.Flags(), t)
+	cmd.Flags().StringVar(&q.vhost, "vhost", "/", "virtual host")
+	command.AddFormat(cmd, &q.format)
+}
+
+func streamCreate(t *terminal.Terminal) *cobra.Command {
+	var q streamFlags
+	cmd := &cobra.Command{
+		Use: "create NAME", Short: "create a stream", Args: command.Arguments(1, 1),
+		Example: command.Examples(
+			"millrace stream create orders", "no limit",
+			"millrace stream create orders --max-bytes 20GB --max-age 7d", "limit both size and age"),
+	}
+	q.addFlags(cmd, t)
+	parseArguments := command.AddStreamArguments(cmd.Flags())
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		arguments, err := parseArguments()
+		if err != nil {
+			return err
+		}
+		var s admin.Stream
+		body := admin.CreateStream{VHost: q.vhost, Name: args[0], Arguments: arguments}
+		err = q.Call(cmd.Context(), "POST", "/api/v1/streams", body, &s)
+		if errors.Is(err, remote.ErrStreamDiffers) {
+			return q.differs(cmd.Context(), err, args[0], arguments, cmd.Flags())
+		}
+		if err != nil {
+			return err
+		}
+		return output.Printf(t.Out, q.format, s, "created %s%s\n", s.Name, command.FewerReplicas(cmd.Flags(), len(s.Replicas)))
+	}
+	return cmd
+}
+
+func streamList(t *terminal.Terminal) *cobra.Command {
+	var q streamFlags
+	cmd := &cobra.Command{
+		Use: "list", Short: "list streams", Args: command.Arguments(0, 0),
+		Long: `Lists streams with the figures of their leaders' replicas. A "?" stands for a figure
+that is unknown because nodes are down. REPLICAS shows how many a stream has, and how many
+it wants if that differs.`,
+		Example: command.Examples("millrace stream list", "all virtual hosts", "millrace stream list -o json | jq '.[].name'", "for scripts"),
+	}
+	q.addFlags(cmd, t)
+	command.AnyVHost(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		path := "/api/v1/streams"
+		if cmd.Flags().Changed("vhost") {
+			path += "?vhost=" + url.QueryEscape(q.vhost)
+		}
+		var list []admin.Stream
+		if err := q.Call(cmd.Context(), "GET", path, nil, &list); err != nil {
+			return err
+		}
+		out := output.Listing{Columns: []output.Column{output.Left("NAME"), output.Left("VHOST"), output.Right("MESSAGES"), output.Right("FIRST").Named("first_offset"), output.Right("NEXT").Named("next_offset"),
+			output.Right("USER").Named("user_bytes"), output.Right("TRACKING").Named("tracking_bytes"), output.Right("SEGMENTS"), output.Left("LEADER"),
+			output.Wide(output.Right("OF USER").Named("of_user_ratio")), output.Wide(output.Right("OF BOUND").Named("of_bound_ratio")),
+			output.Wide(output.Right("OFFSETS").Named("stored_offsets")), output.Wide(output.Right("PUBLISHERS")), output.Wide(output.Right("WINDOW").Named("window_ms")),
+			output.Wide(output.Right("DROPPABLE").Named("droppable_bytes")), output.Wide(output.Right("DISK").Named("disk_bytes")), output.Right("REPLICAS"),
+			output.Wide(output.Right("WANTED").Named("wanted_replicas"))}}
+		for _, s := range list {
+			if s.FiguresOf == "" {
+				out.Add(s, append(unknownFigures(&s), replicasCell(&s), wantedCell(&s))...)
+				continue
+			}
+			out.Add(s, s.Name, s.VHost, output.CountCell(s.Messages), output.CountCell(s.FirstOffset), output.CountCell(s.NextOffset),
+				output.SizeCell(s.Bytes.User), output.SizeCell(s.Bytes.Tracking()), strconv.Itoa(s.Segments), ledBy(&s),
+				output.PercentCell(s.TrackingBytes, s.Bytes.User), output.PercentCell(s.TrackingBytes, s.TrackingBound),
+				strconv.Itoa(s.StoredOffsets), strconv.Itoa(s.Sequences), output.DurationCell(s.WindowMS, output.Milliseconds(s.WindowMS)),
+				output.SizeCell(s.Compaction.Droppable), output.SizeCell(s.Bytes.Disk), replicasCell(&s), wantedCell(&s))
+		}
+		return out.Print(t.Out, q.format)
+	}
+	return cmd
+}
+
+// unknownFigures is the row of a stream whose replicas are all unreachable.
+func unknownFigures(s *admin.Stream) []any {
+	row := []any{s.Name, s.VHost, output.Unknown, output.Unknown, output.Unknown, output.Unknown, output.Unknown, output.Unknown, ledBy(s)}
+	for len(row) < 16 {
+		row = append(row, output.Unknown)
+	}
+	return row
+}
+
+func replicasCell(s *admin.Stream) output.Cell {
+	has := strconv.Itoa(len(s.Replicas))
+	if s.WantedReplicas == 0 || s.WantedReplicas == len(s.Replicas) {
+		return output.Cell{Text: has, CSV: has}
+	}
+	return output.Cell{Text: fmt.Sprintf("%s of %d", has, s.WantedReplicas), CSV: has}
+}
+
+// wantedCell falls back on the present number, because an older node sends no other.
+func wantedCell(s *admin.Stream) string {
+	return strconv.Itoa(cmp.Or(s.WantedReplicas, len(s.Replicas)))
+}
+
+func ledBy(s *admin.Stream) output.Cell {
+	return output.Cell{Text: cmp.Or(s.Leader, "none"), CSV: s.Leader}
+}
+
+func streamDescribe(t *terminal.Terminal) *cobra.Command {
+	var q replicaFlags
+	cmd := &cobra.Command{
+		Use: "describe NAME", Short: "show one stream", Args: command.Arguments(1, 1),
+		Example: command.Examples("millrace stream describe orders", "", "millrace stream describe orders --node n2", "as n2's replica has it", "millrace stream describe orders -o json", "for scripts"),
+	}
+	q.addFlags(cmd, t, "the leader's")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		var s admin.Stream
+		if err := q.Call(cmd.Context(), "GET", q.withNode(remote.StreamPath(q.vhost, args[0])), nil, &s); err != nil {
+			return err
+		}
+		return output.PrintOne(t.Out, q.format, s, func(w io.Writer) error {
+			if err := describe(w, s); err != nil || q.format != "wide" {
+				return err
+			}
+			return q.describeSegments(cmd.Context(), w, args[0])
+		})
+	}
+	return cmd
+}
+
+// describe prints a stream's details as text.
+func describe(w io.Writer, s admin.Stream) error {
+	by := ""
+	if s.Creator != "" {
+		by = " by " + s.Creator
+	}
+	if s.Restoring {
+		fmt.Fprintln(w, "State        being restored: clients are refused until the restore or import has finished")
+	}
+	b, c := s.Bytes, s.Compaction
+	if s.FiguresOf == "" {
+		_, err := terminal.Fprintf(w, `Name         %s   vhost %s   created %s%s
+Arguments    %s
+Figures      unknown: %s
+Replicas     %s   leader %s   epoch %d
+`, s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), by, argumentsText(s.Arguments), s.Unknown,
+			strings.Join(s.Replicas, " "), leaderWithPin(s.Leader, s.Pinned), s.Epoch)
+		return err
+	}
+	_, err := terminal.Fprintf(w, `Name         %s   vhost %s   created %s%s
+Arguments    %s
+Messages     %s   offsets %s up to %s
+Size         %s in %s   user %s   trailers %s   deltas %s   snapshots %s   filters %s   indexes %s
+Tracking     %s for stored offsets and leader changes (%s of user bytes, %s of the %s limit)   %s for publisher sequences
+References   %s of %s stored offsets, %d evicted, %d not written yet   %s of %s publishers, %d evicted
+Window       %s: stored offsets may fall back this far if all nodes lose power
+Compaction   can free %s   since the log was opened: freed %s in %s and %s, %d failed
+Replicas     %s   leader %s   epoch %d   reported by %s
+`,
+		s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), by, argumentsText(s.Arguments),
+		output.Count(s.Messages), output.Count(s.FirstOffset), output.Count(s.NextOffset),
+		output.Size(b.Disk), output.Plural(s.Segments, "segment"), output.Size(b.User), output.Size(b.Trailer), output.Size(b.Delta), output.Size(b.Snapshot), output.Size(b.Filter), output.Size(b.Index),
+		output.Size(s.TrackingBytes), output.Percent(s.TrackingBytes, b.User), output.Percent(s.TrackingBytes, s.TrackingBound), output.Size(s.TrackingBound),
+		output.Size(s.SequenceBytes),
+		output.Count(uint64(s.StoredOffsets)), output.Count(uint64(s.StoredOffsetsMax)), s.StoredOffsetsEvicted, s.StoredOffsetsPending,
+		output.Count(uint64(s.Sequences)), output.Count(uint64(s.SequencesMax)), s.SequencesEvicted,
+		output.Milliseconds(s.WindowMS), output.Size(c.Droppable), output.Size(c.Dropped), output.Plural(c.Drops, "drop"), output.Plural(c.Merges, "merge"), c.Failures,
+		strings.Join(s.Replicas, " "), leaderWithPin(s.Leader, s.Pinned), s.Epoch, s.FiguresOf)
+	return err
+}
+
+func leaderWithPin(leader, pinned string) string {
+	text := cmp.Or(leader, "none at present")
+	if pinned != "" {
+		text += " (pinned to " + pinned + ")"
+	}
+	return text
+}
+
+// describeSegments adds what segment list shows.
+func (q *replicaFlags) describeSegments(ctx context.Context, w io.Writer, stream string) error {
+	var list []admin.Segment
+	if err := q.Call(ctx, "GET", q.withNode(remote.StreamPath(q.vhost, stream)+"/segments"), nil, &list); err != nil {
+		return err
+	}
+	if _, err := fmt.Fprintln(w); err != nil {
+		return err
+	}
+	out := segmentListing(list)
+	return out.Print(w, "wide")
+}
+
+func argumentsText(arguments map[string]string) string {
+	if len(arguments) == 0 {
+		return "none: nothing is ever deleted"
+	}
+	var pairs []string
+	for key, value := range arguments {
+		pairs = append(pairs, key+"="+value)
+	}
+	sort.Strings(pairs)
+	return strings.Join(pairs, " ")
+}
+
+func streamDelete(t *terminal.Terminal) *cobra.Command {
+	var q streamFlags
+	var deletion command.Deletion
+	cmd := &cobra.Command{
+		Use: "delete NAME", Short: "delete a stream and all its messages", Args: command.Arguments(1, 1),
+		Example: command.Examples("millrace stream delete orders", "asks for the name first", "millrace stream delete orders --yes", "in scripts",
+			"millrace stream delete orders --now", "for good; without --now, stream undelete can bring it back"),
+	}
+	q.addFlags(cmd, t)
+	deletion.AddFlags(cmd.Flags())
+	deletion.Outlook = func() (string, error) { return deletedStreams.Outlook(cmd.Context(), &q.API) }
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		var s admin.Stream
+		path := remote.StreamPath(q.vhost, args[0])
+		if err := q.Call(cmd.Context(), "GET", path, nil, &s); err != nil {
+			return err
+		}
+		warning, err := partitionWarning(cmd.Context(), &q.API, q.vhost, s.Name)
+		if err != nil {
+			return err
+		}
+		contents := command.Contents(s.FiguresOf != "", s.Messages, s.Bytes.User)
+		return deletion.Run(t, q.format, s.Name, contents, warning, func() error { return q.Call(cmd.Context(), "DELETE", path+deletion.Query(), nil, nil) })
+	}
+	return cmd
+}

@@ -1,0 +1,66 @@
+package hosting
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/hosting/roster"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+func (h *Host) fate(i chunk.Incarnation) (roster.Fate, *catalog.Stream) {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	return h.roster.Fate(h.view(), i)
+}
+
+// retire closes the replica of a claimed, deleted stream and leaves its files. A follower
+// first runs on for a moment, so that the leader can commit the last stored offsets.
+func (h *Host) retire(i chunk.Incarnation) {
+	if replica, runs := h.local.Replicas.Replica(i); runs && replica.ElectionState().Leads == 0 {
+		h.mu.RLock()
+		deleted := h.started.Add(time.Duration(h.roster.DeletedAt(i)) * time.Millisecond)
+		h.mu.RUnlock()
+		if wait := time.Until(deleted.Add(replication.RetireWithin)); wait > 0 {
+			time.AfterFunc(wait, func() { h.queue.add(i) })
+			return
+		}
+	}
+	h.close(i)
+	h.succeeded(i)
+}
+
+// close stops the replica of a claimed stream. A failure costs nothing that was confirmed.
+func (h *Host) close(i chunk.Incarnation) {
+	if err := h.local.Replicas.Retire(h.ctx, i); err != nil && h.ctx.Err() == nil {
+		h.log.Warn("a deleted stream did not close cleanly", "stream", i.String(), "error", err)
+	}
+}
+
+// misnamed reports whether the stream was undeleted under a name that its folder lacks.
+func (h *Host) misnamed(s *catalog.Stream) bool {
+	return h.local.Store.Misnamed(LogName(s.VHost, s.Name), s.Incarnation)
+}
+
+// ErrUndeleted means that the files of a deleted stream are in use again.
+var ErrUndeleted = errors.New("the stream was undeleted")
+
+// Discard removes the files of a deleted stream without asking the metadata. The journal
+// remembers the replica, so after an undelete it registers again instead of voting with an
+// empty log (D1).
+func (h *Host) Discard(d catalog.Deletion) error {
+	h.queue.claim(d.Stream)
+	defer h.queue.release(d.Stream)
+	state, _ := h.local.Store.Journal().State(d.Stream)
+	if fate, _ := h.fate(d.Stream); fate == roster.Runs || state.Promise > d.Epoch {
+		return ErrUndeleted // a fence can arrive before the view shows the undelete
+	}
+	h.close(d.Stream)
+	if err := context.Cause(h.ctx); err != nil {
+		return err
+	}
+	return h.local.Store.Discard(d.Stream)
+}

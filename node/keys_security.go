@@ -1,0 +1,164 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/millrace/millrace/internal/usertext"
+	"github.com/millrace/millrace/node/config"
+	"github.com/millrace/millrace/replication/link"
+)
+
+// peerSecurity authenticates nodes to each other by certificates, a shared secret, or both.
+type peerSecurity struct {
+	cert, key, authorities, secret string // paths; cert and secret may be empty
+	log                            hclog.Logger
+
+	mu      sync.Mutex // guards all below
+	fault   error      // why the newest files were rejected
+	loaded  string     // the fingerprint of the loaded files
+	pair    *tls.Certificate
+	roots   *x509.CertPool
+	secrets [][]byte
+}
+
+// newPeerSecurity returns nil for a node without a cluster.
+func newPeerSecurity(c config.Config, log hclog.Logger) *peerSecurity {
+	if !c.Clustered() {
+		return nil
+	}
+	return &peerSecurity{cert: c.NodeCert, key: c.NodeKey, authorities: c.NodeCA, secret: c.SecretFile, log: log}
+}
+
+// Certificate implements link.Security.
+func (s *peerSecurity) Certificate() (*tls.Certificate, *x509.CertPool, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	err := s.refresh()
+	return s.pair, s.roots, err
+}
+
+// Secrets implements link.Security.
+func (s *peerSecurity) Secrets() ([][]byte, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	err := s.refresh()
+	return s.secrets, err
+}
+
+// Watch polls the files until ctx ends. Without it, a failed rotation would go unnoticed
+// until a link breaks.
+func (s *peerSecurity) Watch(ctx context.Context) {
+	tick := time.NewTicker(pollEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			s.mu.Lock()
+			_ = s.refresh() // Certificate and Secrets return this error too
+			s.mu.Unlock()
+		}
+	}
+}
+
+// refresh loads the files if they have changed. It fails only if they were never loaded,
+// because a later error may be a half-finished rotation.
+func (s *peerSecurity) refresh() error {
+	var err error
+	if now := s.fingerprint(); now != s.loaded || s.loaded == "" {
+		if err = s.load(); err == nil {
+			s.loaded = now
+		}
+	}
+	if s.loaded == "" {
+		return err
+	}
+	s.report(err)
+	return nil
+}
+
+// report logs each problem once, and its end once.
+func (s *peerSecurity) report(fault error) {
+	switch was := s.fault; {
+	case fault != nil && (was == nil || fault.Error() != was.Error()):
+		s.log.Error("the nodes' secret or certificates have changed and can't be loaded; the previous ones stay in use", "error", fault)
+	case fault == nil && was != nil:
+		s.log.Info("the nodes' secret and certificates can be read again")
+	}
+	s.fault = fault
+}
+
+// fingerprint changes when one of the files does.
+func (s *peerSecurity) fingerprint() string {
+	var b strings.Builder
+	for _, path := range []string{s.cert, s.key, s.authorities, s.secret} {
+		if info, err := os.Stat(path); path != "" && err == nil {
+			fmt.Fprintf(&b, "%s %d %s %s\n", path, info.Size(), info.ModTime().Format(time.RFC3339Nano), info.Mode())
+		}
+	}
+	return b.String()
+}
+
+func (s *peerSecurity) load() error {
+	var pair *tls.Certificate
+	var roots *x509.CertPool
+	var secrets [][]byte
+	if s.cert != "" {
+		var texts [3][]byte
+		for i, f := range []struct{ key, path string }{{"node.tls.cert", s.cert}, {"node.tls.key", s.key}, {"node.tls.ca", s.authorities}} {
+			var err error
+			if texts[i], err = usertext.ReadPEM(f.path); err != nil {
+				return fmt.Errorf("%s: %w", f.key, err)
+			}
+		}
+		both, err := tls.X509KeyPair(texts[0], texts[1])
+		if err != nil {
+			return fmt.Errorf("node.tls.cert %s with node.tls.key %s: %w", s.cert, s.key, err)
+		}
+		if roots, err = link.ParseAuthorities(texts[2]); err != nil {
+			return fmt.Errorf("node.tls.ca %s: %w", s.authorities, err)
+		}
+		pair = &both
+	}
+	if s.secret != "" {
+		var err error
+		if secrets, err = readSecrets(s.secret); err != nil {
+			return fmt.Errorf("cluster.secret_file: %w", err)
+		}
+	}
+	s.pair, s.roots, s.secrets = pair, roots, secrets
+	return nil
+}
+
+// readSecrets reads the cluster's secrets. Older nodes treat a byte-order mark as part of
+// the first secret. So a node whose file has the mark signs with it too, and every node
+// accepts both forms.
+func readSecrets(path string) ([][]byte, error) {
+	marked := false
+	secrets, err := link.ReadSecrets(path, func(path string, raw []byte) ([]byte, error) {
+		marked = bytes.HasPrefix(raw, []byte(usertext.ByteOrderMark))
+		return usertext.Decode(path, raw)
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range slices.Clone(secrets) {
+		secrets = append(secrets, append([]byte(usertext.ByteOrderMark), s...))
+	}
+	if marked {
+		secrets[0], secrets[len(secrets)/2] = secrets[len(secrets)/2], secrets[0]
+	}
+	return secrets, nil
+}

@@ -1,9 +1,0 @@
-//go:build !linux
-
-package ports
-
-import "syscall"
-
-// limitSegments does nothing here. Only Linux stalls on a window that is smaller than a
-// segment.
-func limitSegments(_, _ string, _ syscall.RawConn) error { return nil }
