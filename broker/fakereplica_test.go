@@ -250,6 +250,9 @@ func (r *fakeReplica) StoreOffsetFrom(from replication.Origin, reference string,
 	if r.paused {
 		return 0, replication.ErrNotLeader
 	}
+	if last := r.origins[reference]; from.Since != 0 && last.node != from.Node && last.at >= from.Since {
+		return 0, replication.ErrOvertaken
+	}
 	return r.storeOffsetLocked(from.Node, reference, offset), nil
 }
 

@@ -62,7 +62,7 @@ func (s *storer) mended() {
 	eventually(s.t, "what was kept is sent", func() bool { return s.wire.asked(methodStoreLate) > before })
 }
 
-const methodStoreLate broker.Method = 11
+const methodStore, methodStoreLate broker.Method = 6, 11
 
 // What a client stores while the link to the leader's node is broken gets there
 // once it is back: the last of it, though the client stores nothing more.
@@ -191,5 +191,31 @@ func TestHandOn_besideAnOldNode(t *testing.T) {
 	eventually(t, "the store is dropped", func() bool { return s.broker.Stats().OffsetsDropped == 1 })
 	if n := s.wire.asked(methodStoreLate); n != 0 {
 		t.Errorf("%d late parcels were sent", n)
+	}
+}
+
+// Beside an old node, a store is resent after a broken link, unless another node has stored since.
+func TestHandOn_resentBesideAnOldNode(t *testing.T) {
+	for _, overtaken := range []bool{false, true} {
+		n := serveTwo(t, nil)
+		n.created(t, "s")
+		s := &storer{n, n.open(t), t}
+		settled := func() bool { return s.broker.Stats().OffsetsHeld == 0 }
+		s.store(5)
+		eventually(t, "the entry node has a receipt", settled)
+		s.wire.cut()
+		s.store(7)
+		eventually(t, "the store meets the break", func() bool { return s.wire.lastMissed() == methodStore })
+		want := chunk.Offset(7)
+		if overtaken {
+			want = 3
+			s.leader.open(t).send(&wire.StoreOffset{Reference: "r", Stream: "s", Offset: 3})
+			s.wantOffset(3)
+		}
+		s.wire.mend()
+		eventually(t, "the store is taken or dropped", settled)
+		if got := s.stored(); got != want || n.wire.asked(methodStoreLate) != 0 {
+			t.Errorf("stored is %d, want %d; %d late parcels were sent", got, want, n.wire.asked(methodStoreLate))
+		}
 	}
 }

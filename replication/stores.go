@@ -84,7 +84,7 @@ type Origin struct {
 	// Epoch is the epoch that the store was sent to, or 0 for any. A later leader refuses
 	// it, because it might overwrite a newer value.
 	Epoch chunk.Epoch
-	// Since is set when a node of release 0.2 or older resends a store. It is one more than
+	// Since is set when a node resends a store before all run release 0.3. It is one more than
 	// the last position that the node knew when its client stored. The leader accepts the
 	// store only if no other node has changed the reference from that position on (F8).
 	Since uint64

@@ -32,6 +32,8 @@ const (
 	parcelMax = 1000
 	// lateParcelsMax leaves most of a link's 1024 requests to publishers.
 	lateParcelsMax = 128
+	// placesMax bounds the streams whose last receipt is kept. Beyond it, some stores are not resent.
+	placesMax = 4096
 )
 
 // Leader names the leader of an epoch. The zero value means that a stream has none.
@@ -40,7 +42,8 @@ type Leader struct {
 	Epoch chunk.Epoch
 }
 
-// Held is a store on its way to a leader. Only a late parcel fills the last three fields.
+// Held is a store on its way to a leader. Only a late parcel fills the last three fields, but a
+// resent store has Since too.
 type Held struct {
 	Ref    string
 	Offset chunk.Offset
@@ -75,12 +78,14 @@ const (
 	Unanswered
 	// Unsent: the link had no room.
 	Unsent
+	// Refused: the node has answered a fresh parcel, but may not have taken all of it.
+	Refused
 )
 
 // Receipt answers a parcel.
 type Receipt struct {
 	Verdict Verdict
-	// Clock is the leader's clock. Only the receipt of a late parcel has it.
+	// Clock is the leader's clock. For a fresh parcel, it is the position of the last store, or 0.
 	Clock uint64
 	// Overtaken lists, ascending, the stores after which the reference may have changed.
 	Overtaken []int
@@ -104,6 +109,9 @@ type Receipt struct {
 // Outbox asks the old leader first. That one judges the store by its own times, and clears it
 // for its epoch if it will take no more changes.
 //
+// Nodes before release 0.3 know no late parcels. Beside them, the Outbox only resends a store that
+// got no answer, to the same leader. It dates that store by the last receipt before it.
+//
 // Each stream has one parcel under way at most, so this node's own stores stay in order.
 type Outbox struct {
 	streams  map[chunk.Incarnation]*route
@@ -112,6 +120,15 @@ type Outbox struct {
 	serial   uint64   // of the newest store
 	underWay [2]int   // fresh and late parcels
 	dropped  uint64
+	late     bool // all nodes know late parcels
+	// places has each stream's last receipt until they do.
+	places map[chunk.Incarnation]place
+}
+
+// place is the position that follows a store in the order of an epoch's leader.
+type place struct {
+	epoch chunk.Epoch
+	next  uint64
 }
 
 // route is the part of an Outbox for one stream.
@@ -123,7 +140,7 @@ type route struct {
 	busy   bool
 
 	to Leader // gets the next parcel
-	// silent means that the last late parcel for this leader got no answer.
+	// silent means that this leader has not answered the last parcel, and is asked again.
 	silent bool
 	// cleared is the newest epoch that is known to have ended.
 	cleared chunk.Epoch
@@ -141,6 +158,8 @@ type waitingStore struct {
 	cleared chunk.Epoch
 	// freshIn is the epoch whose leader may get the store without its time, or 0.
 	freshIn chunk.Epoch
+	// after is the stream's place when the client stored. It is zero if the store can't be resent.
+	after place
 	// serial numbers this store. Stores of the reference before the number oldest are settled.
 	serial, oldest uint64
 }
@@ -193,6 +212,9 @@ func (o *Outbox) Put(stream chunk.Incarnation, leader Leader, ref string, offset
 		o.count++
 	}
 	s.offset, s.made, s.serial, s.cleared, s.freshIn = offset, now, o.serial, r.cleared, leader.Epoch
+	if s.after = o.places[stream]; s.after.epoch != leader.Epoch {
+		s.after = place{}
+	}
 }
 
 func (o *Outbox) route(stream chunk.Incarnation) *route {
@@ -228,15 +250,16 @@ func (o *Outbox) Waiting(stream chunk.Incarnation, ref string, serial uint64) (w
 // Next again after each Put and Answered, and every few milliseconds while Len is not 0.
 //
 // leaderOf returns a stream's leader, and false if the stream is gone. late is false while some
-// node does not know late parcels. A store that would need one is then dropped.
+// node does not know late parcels. A store that would need one is then resent or dropped.
 func (o *Outbox) Next(now Nanos, late bool, leaderOf func(chunk.Incarnation) (Leader, bool)) (due []Parcel) {
+	o.late = late
 	o.order = slices.DeleteFunc(o.order, func(r *route) bool {
 		if r.busy {
 			return false
 		}
 		leader, exists := leaderOf(r.stream)
 		o.drop(r, func(s *waitingStore) bool {
-			return !exists || now-s.made > HoldFor || !late && (s.freshIn == 0 || s.freshIn != leader.Epoch)
+			return !exists || now-s.made > HoldFor || !late && (leader.Epoch == 0 || max(s.freshIn, s.after.epoch) != leader.Epoch)
 		})
 		if len(r.stores) == 0 {
 			delete(o.streams, r.stream)
@@ -316,6 +339,8 @@ func (r *route) parcel(now Nanos, late, room bool) (p Parcel, ok bool) {
 		if p.Late {
 			age := now - s.made
 			h.Since, h.Age, h.Cleared = r.earliest(s.made), age-age/driftShare, s.cleared
+		} else if s.freshIn == 0 || r.silent {
+			h.Since = s.after.next
 		}
 		s.freshIn = 0
 		p.Stores = append(p.Stores, h)
@@ -341,8 +366,14 @@ func (o *Outbox) Answered(p *Parcel, receipt Receipt, now Nanos) {
 		r.retryAt = now + retryFirst
 		return
 	}
-	if !p.Late && receipt.Verdict != Taken {
+	if o.late && !p.Late && receipt.Verdict != Taken {
 		return // a late parcel finds out why
+	}
+	if !o.late && receipt.Clock != 0 {
+		if o.places == nil || len(o.places) >= placesMax {
+			o.places = map[chunk.Incarnation]place{}
+		}
+		o.places[p.Stream] = place{p.To.Epoch, receipt.Clock + 1}
 	}
 	if r.silent = receipt.Verdict == Unanswered; p.Late && !r.silent {
 		r.reading, r.readAt = receipt.Clock, now
@@ -366,6 +397,8 @@ func (o *Outbox) Answered(p *Parcel, receipt Receipt, now Nanos) {
 			o.dropped++
 		case receipt.Verdict == Ended:
 			s.cleared = p.To.Epoch
+		case receipt.Verdict == Refused:
+			s.after = place{}
 		}
 	}
 	o.remove(r, func(s *waitingStore) bool { return s.oldest > s.serial })

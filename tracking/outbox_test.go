@@ -117,3 +117,37 @@ func TestOutbox_starvesNobody(t *testing.T) {
 		t.Error("the last reference is never sent")
 	}
 }
+
+// Beside an old node, the last receipt before a store dates it. A later receipt does not.
+func TestOutbox_resendsBesideAnOldNode(t *testing.T) {
+	for name, c := range map[string]struct {
+		position uint64
+		verdict  Verdict
+		leader   Leader
+		resent   bool
+	}{
+		"a broken link":  {20, Unanswered, firstLeader, true},
+		"no receipt":     {0, Unanswered, firstLeader, false},
+		"refused":        {20, Refused, firstLeader, false},
+		"an election":    {20, Unanswered, Leader{}, false},
+		"another leader": {20, Unanswered, Leader{"n1", 2}, false},
+	} {
+		var o Outbox
+		send := func() *Parcel { return &o.Next(0, false, ledBy(firstLeader))[0] }
+		o.Put(1, firstLeader, "r", 5, 0)
+		o.Answered(send(), Receipt{Clock: c.position}, 0)
+		o.Put(1, firstLeader, "other", 1, 0)
+		other := send()
+		o.Put(1, firstLeader, "r", 7, 0)
+		o.Answered(other, Receipt{Clock: 30}, 0)
+		o.Answered(send(), Receipt{Verdict: c.verdict}, 0)
+
+		due := o.Next(retryFirst, false, ledBy(c.leader))
+		if !c.resent && (len(due) > 0 || o.Dropped() != 1) {
+			t.Errorf("%s: due are %+v, and %d are dropped", name, due, o.Dropped())
+		}
+		if c.resent && (len(due) != 1 || due[0].Late || due[0].Stores[0] != Held{Ref: "r", Offset: 7, Since: 21}) {
+			t.Errorf("%s: due are %+v", name, due)
+		}
+	}
+}

@@ -149,7 +149,7 @@ func decodeStored(body []byte) (list []stored, err error) {
 }
 
 // storeReceipt is one stream in the answer to methodStore. position is that of the request's last
-// store. Only nodes of release 0.2 and older read it.
+// store. It dates the stores that are resent before all nodes run release 0.3.
 type storeReceipt struct {
 	stream   chunk.Incarnation
 	epoch    chunk.Epoch
@@ -158,6 +158,20 @@ type storeReceipt struct {
 
 func (p *storeReceipt) append(body []byte) []byte {
 	return appendU64(body, uint64(p.stream), uint64(p.epoch), p.position)
+}
+
+// decodePositions returns the position of each stream in a list of storeReceipts, or nil if the
+// list is malformed.
+func decodePositions(body []byte) map[chunk.Incarnation]uint64 {
+	r, positions := requestReader{rest: body}, map[chunk.Incarnation]uint64{}
+	for len(r.rest) > 0 && !r.failed {
+		p := storeReceipt{chunk.Incarnation(r.u64()), chunk.Epoch(r.u64()), r.u64()}
+		positions[p.stream] = p.position
+	}
+	if r.end() != nil {
+		return nil
+	}
+	return positions
 }
 
 func appendLate(body []byte, p *tracking.Parcel) []byte {

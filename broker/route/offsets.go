@@ -144,7 +144,7 @@ func (c *courier) send(parcels []tracking.Parcel) {
 		default:
 			r := fresh[node]
 			for _, h := range p.Stores {
-				s := stored{stream: p.Stream, epoch: p.To.Epoch, offset: h.Offset, reference: h.Ref}
+				s := stored{stream: p.Stream, epoch: p.To.Epoch, since: h.Since, offset: h.Offset, reference: h.Ref}
 				r.body = s.append(r.body)
 			}
 			r.parcels = append(r.parcels, p)
@@ -185,14 +185,23 @@ func (c *courier) ask(node string, method Method, body []byte, parcels ...tracki
 		return
 	}
 	err := c.config.Peers.Ask(node, method, body, time.Now().Add(c.config.RequestTimeout), func(status Status, answer []byte, err error) {
-		receipt := tracking.Receipt{Verdict: tracking.Taken}
-		if err == nil && method == methodStoreLate {
-			receipt, err = decodeLateReceipt(answer)
+		switch {
+		case err != nil:
+			c.answered(unanswered, parcels...)
+		case method == methodStoreLate:
+			receipt, err := decodeLateReceipt(answer)
+			if err != nil || status != statusDone {
+				receipt = unanswered
+			}
+			c.answered(receipt, parcels...)
+		case status != statusDone:
+			c.answered(tracking.Receipt{Verdict: tracking.Refused}, parcels...)
+		default:
+			positions := decodePositions(answer)
+			for _, p := range parcels {
+				c.answered(tracking.Receipt{Verdict: tracking.Taken, Clock: positions[p.Stream]}, p)
+			}
 		}
-		if err != nil || status != statusDone {
-			receipt = unanswered
-		}
-		c.answered(receipt, parcels...)
 	})
 	if errors.Is(err, ErrPeerBusy) {
 		c.answered(tracking.Receipt{Verdict: tracking.Unsent}, parcels...)
