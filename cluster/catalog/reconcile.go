@@ -198,12 +198,21 @@ func (r *reconciler) missedLeast(s *Stream) protocol.NodeID {
 		return cmp.Or(
 			cmp.Compare(r.uselessness(a), r.uselessness(b)),
 			cmp.Compare(r.rackmates(s, r.nodes[a.Node], a.Node), r.rackmates(s, r.nodes[b.Node], b.Node)),
+			cmp.Compare(r.drained(a.Node), r.drained(b.Node)),
 			cmp.Compare(unlike(a.Node, s.Pinned), unlike(b.Node, s.Pinned)),
 			cmp.Compare(unlike(a.Node, s.Leader.Node), unlike(b.Node, s.Leader.Node)),
 			cmp.Compare(r.standing[a.Node], r.standing[b.Node]),
 			cmp.Compare(r.state.Load(a.Node).Replicas+r.added[a.Node], r.state.Load(b.Node).Replicas+r.added[b.Node]),
 		)
 	}).Node
+}
+
+// drained is 1 for a node that is about to be stopped.
+func (r *reconciler) drained(id protocol.NodeID) int {
+	if r.nodes[id].Draining {
+		return 1
+	}
+	return 0
 }
 
 // uselessness is 0 for a replica that counts and is up.

@@ -128,6 +128,7 @@ func TestReconcile(t *testing.T) {
 		{name: "grows into other racks", nodes: "n1/a n2/a n3/a n4/b n5/c", on: "n1", want: "n1 n4 n5", copies: 2},
 		{name: "shrinks around its leader", nodes: "n1 n2 n3", on: "n2 n1 n3", wanted: 1, want: "n2"},
 		{name: "drops a dead replica first", nodes: "n1 n2 n3 n4", on: "n1 n2 n3 n4", down: "n3", want: "n1 n2 n4"},
+		{name: "drops from a drained node", nodes: "n1 n2 n3 n4~drain", on: "n1 n2 n3 n4", want: "n1 n2 n3"},
 		{name: "drops from the fullest rack", nodes: "n1/a n2/b n3/a n4/c", on: "n1 n2 n3 n4", want: "n1 n2 n4"},
 		{name: "waits for a node", nodes: "n1 n2 n3 n4", on: "n1 n2 n3", down: "n3", want: "n1 n2 n3"},
 		{name: "replaces a lost node", nodes: "n1 n2 n3 n4", on: "n1 n2 n3", lost: "n3", want: "n1 n2 n4", copies: 1},
