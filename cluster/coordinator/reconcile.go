@@ -1,8 +1,11 @@
 package coordinator
 
 import (
+	"time"
+
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/planner"
+	"github.com/millrace/millrace/replication/protocol"
 )
 
 // reconcile gives streams the replicas that they should have. The next call repeats what fails.
@@ -26,14 +29,22 @@ func (t *term) reconcile() {
 // logChange logs one part of a reconciler's command.
 func (t *term) logChange(s *catalog.Stream, body catalog.Body, part int) {
 	log := t.c.log.With("stream", s.Name, "vhost", s.VHost, "wanted", s.WantedCopies())
+	var from protocol.NodeID
 	switch c := body.(type) {
 	case *catalog.RetireReplicas:
-		log.Info("removing a replica", "node", c.Replicas[part].Node)
+		from = c.Replicas[part].Node
+		log.Info("removing a replica", "node", from)
 	case *catalog.AddReplicas:
-		if a := c.Replicas[part]; a.Instead == "" {
+		a := c.Replicas[part]
+		if from = a.Instead; from == "" {
 			log.Info("adding a missing replica", "node", a.Node)
 		} else {
-			log.Info("replacing a replica", "from", a.Instead, "to", a.Node)
+			log.Info("replacing a replica", "from", from, "to", a.Node)
+		}
+	}
+	if x, ok := s.Replica(from); ok && !x.Voter {
+		if rest := time.Duration(t.reconciler.Rest(from, t.now())) * time.Millisecond; rest > 0 {
+			log.Warn("a copy does not fit, so its node gets no other one for a while; after making room, millrace replica add starts one at once", "node", from, "pause", rest.Round(time.Minute))
 		}
 	}
 }

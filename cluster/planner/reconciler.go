@@ -60,6 +60,11 @@ func (r rest) renewed(now protocol.Tick) rest {
 // SeeDisks notes the state of all disks. A node that is missing from states has a sound one.
 func (r *Reconciler) SeeDisks(states map[protocol.NodeID]disks.State) { r.disks = states }
 
+// Rest returns how much longer a node gets no copy, because one did not fit on its disk.
+func (r *Reconciler) Rest(node protocol.NodeID, now protocol.Tick) protocol.Tick {
+	return max(r.nodes[node].rest.until, now) - now
+}
+
 // Next returns the changes of replicas that should start now. The caller proposes their Commands.
 func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, now protocol.Tick) catalog.Steps {
 	nodes, standing := map[protocol.NodeID]spell{}, map[protocol.NodeID]catalog.Standing{}

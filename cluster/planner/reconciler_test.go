@@ -85,6 +85,9 @@ func TestReconciler_restsAfterACopyThatDidNotFit(t *testing.T) {
 			}
 			c.must(&catalog.RemoveReplicas{Replicas: []catalog.Removed{{Stream: 1, Node: "n4", Registration: x.Registration}}})
 		}
+		if got := r.Rest("n4", now); got != wait {
+			t.Errorf("the node rests for %d ms, want %d", got, wait)
+		}
 		r.SeeDisks(nil)
 		now += wait
 		if steps := r.Next(c.view, allAreUp, now-1); !steps.Empty() {
