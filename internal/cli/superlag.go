@@ -62,17 +62,21 @@ func (q *streamFlags) withUnstored(ctx context.Context, list []readerLag, super 
 		if p.Messages == 0 && p.FiguresOf != "" || !answered(&p) {
 			continue
 		}
+		var r admin.Reference // all consumers without an offset have the same lag, so one is asked for
 		for _, consumer := range consumers {
 			if stored[p.Name][consumer.Reference] {
 				continue
 			}
-			var r admin.Reference
-			err := q.Call(ctx, "GET", remote.StreamPath(p.VHost, p.Name)+"/tracking/"+url.PathEscape(consumer.Reference)+"?unstored=true", nil, &r)
-			if isMissing(err) { // an older leader can't tell the age
-				r = admin.Reference{Reference: consumer.Reference, ReferenceBase64: consumer.ReferenceBase64, Kind: admin.KindOffset, State: admin.StateUnstored, Lag: &p.Messages}
-			} else if err != nil {
-				return nil, err
+			if r.State != admin.StateUnstored {
+				r = admin.Reference{}
+				err := q.Call(ctx, "GET", remote.StreamPath(p.VHost, p.Name)+"/tracking/"+url.PathEscape(consumer.Reference)+"?unstored=true", nil, &r)
+				if isMissing(err) { // an older leader can't tell the age
+					r = admin.Reference{Kind: admin.KindOffset, State: admin.StateUnstored, Lag: &p.Messages}
+				} else if err != nil {
+					return nil, err
+				}
 			}
+			r.Reference, r.ReferenceBase64 = consumer.Reference, consumer.ReferenceBase64
 			list = append(list, readerLag{Stream: p.Name, VHost: p.VHost, SuperStream: super.Name, Reference: r})
 		}
 	}
