@@ -186,10 +186,12 @@ func dependsOn(votes []string, rack string) bool {
 	return in > 0 && 2*in >= len(votes)
 }
 
-// lacksReplicas tells whether a stream has fewer replicas than it should have in this cluster.
-func (c *census) lacksReplicas(s *catalog.Stream) bool {
-	return len(s.Replicas) < min(s.WantedCopies(), c.nodes)
+// missingReplicas counts the replicas that a stream lacks in a cluster of so many nodes.
+func missingReplicas(s *catalog.Stream, nodes int) int {
+	return max(min(s.WantedCopies(), nodes)-len(s.Replicas), 0)
 }
+
+func (c *census) lacksReplicas(s *catalog.Stream) bool { return missingReplicas(s, c.nodes) > 0 }
 
 func (c *census) inheritedText() string {
 	return when(c.inherited.count > 0, "streams from before 0.3 could have more replicas: "+some(c.inherited.names, c.inherited.count))

@@ -1236,6 +1236,7 @@ components:
         epoch: {type: integer}
         replicas: {type: array, items: {type: string}}
         wanted_replicas: {type: integer, description: how many replicas it should have; a smaller cluster keeps one on each node}
+        missing_replicas: {type: integer, description: how many of the wanted replicas it lacks although the cluster has nodes for them}
         restoring: {type: boolean, description: the stream refuses clients until its restore has finished}
         pinned: {type: string, description: the node on which automatic balancing keeps the leader after a transfer}
         figures_of: {type: string, description: the node whose replica tells the figures below; absent where they are unknown}

@@ -32,6 +32,8 @@ type Stream struct {
 	Restoring   bool              `json:"restoring,omitempty"` // a restore has not finished, so clients are refused
 	// WantedReplicas is how many replicas it should have. A smaller cluster keeps one on each node.
 	WantedReplicas int `json:"wanted_replicas,omitempty"`
+	// MissingReplicas is how many of the wanted replicas it lacks, although there are nodes for them.
+	MissingReplicas int `json:"missing_replicas,omitempty"`
 	// FiguresOf names the node that supplied the figures. If it is empty, the figures are
 	// zero and Unknown has the reason.
 	FiguresOf string `json:"figures_of,omitempty"`
@@ -239,6 +241,7 @@ func (s *Streams) describeLocally(stream *catalog.Stream) Stream {
 		VHost: stream.VHost, Name: stream.Name, Incarnation: stream.Incarnation.String(), Created: timeOf(stream.Created), Creator: stream.Creator,
 		Arguments: stream.Arguments.Map(), Leader: string(stream.Leader.Node), Pinned: string(stream.Pinned), Epoch: uint64(stream.Epoch), Replicas: replicaNodes(stream),
 		Restoring: stream.Restoring(), WantedReplicas: stream.WantedCopies(),
+		MissingReplicas: missingReplicas(stream, s.cluster.View().StayingNodes()),
 	}
 	switch figures, err := s.local.Figures(stream.Incarnation); {
 	case err == nil:

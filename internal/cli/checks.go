@@ -109,9 +109,9 @@ func judgeCluster(f *checkResult, c *admin.Cluster) {
 func checkStream(t *terminal.Terminal) *cobra.Command {
 	return newCheck(t, "stream NAME", "can a stream be written and read, and are its replicas healthy?",
 		`Critical: there is no such stream, it has no leader that answers, a replica has
-stopped, or publishers are stopped since disks are low. Warning: a replica is not in
-sync or has damaged segments, or the disk of its node is nearly full. A replica is in
-sync if it would soon confirm what is published now.`,
+stopped, or publishers are stopped since disks are low. Warning: a replica is missing,
+is not in sync or has damaged segments, or the disk of its node is nearly full. A replica
+is in sync if it would soon confirm what is published now.`,
 		"millrace check stream orders", "", 1, inVHost,
 		func(p *checkFlags, cmd *cobra.Command, args []string, f *checkResult) error {
 			path := remote.StreamPath(p.vhost, args[0])
@@ -158,6 +158,9 @@ func judgeStream(f *checkResult, s *admin.Stream, replicas []admin.Replica) {
 		if r.Damaged != nil && *r.Damaged > 0 {
 			f.because(checkWarning, "the replica on %s has %s damaged", r.Node, output.Plural(*r.Damaged, "segment"))
 		}
+	}
+	if s.MissingReplicas > 0 {
+		f.because(checkWarning, "it lacks %s", output.Plural(s.MissingReplicas, "replica"))
 	}
 	switch {
 	case s.Leader == "":

@@ -49,6 +49,7 @@ func TestChecks_levels(t *testing.T) {
 		{"no metadata", cluster(admin.Cluster{Problems: []string{"x"}}), checkCritical, "x"},
 		{"a removed node", cluster(admin.Cluster{Removed: true, Seen: true, Problems: []string{"x"}}), checkCritical, "x"},
 		{"a whole stream", stream(led, whole...), 0, ""},
+		{"a missing replica", stream(admin.Stream{Leader: "n1", FiguresOf: "n1", MissingReplicas: 1}, whole...), checkWarning, "lacks 1 replica"},
 		{"no leader", stream(admin.Stream{}, whole...), checkCritical, "no leader"},
 		{"a silent leader", stream(admin.Stream{Leader: "n1", FiguresOf: "n2"}, whole...), checkCritical, "n1 does not answer"},
 		{"publishers stopped", stream(admin.Stream{Leader: "n1", FiguresOf: "n1", Figures: admin.Figures{PublishersStopped: true}}, whole...), checkCritical, "stopped"},
