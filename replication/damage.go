@@ -84,7 +84,7 @@ func (d *damage) dropEnd() {
 	if !errors.Is(c.run.log.Err(), segstore.ErrDamaged) {
 		return
 	}
-	found, err := c.run.log.Integrity.DropDamaged()
+	found, err := c.run.log.DropDamaged()
 	if err == nil && found.Tail != c.run.protocol.Tail() {
 		// The previous segment, which recovery had not read, is damaged too.
 		// The protocol must not continue from a tail that no longer exists.
@@ -110,7 +110,7 @@ func (d *damage) dropUnproven() {
 	case found == nil:
 		d.suspect = false
 	default:
-		if _, err := c.run.log.Integrity.DropFrom(found); err != nil {
+		if _, err := c.run.log.DropFrom(found); err != nil {
 			c.fail(err)
 			return
 		}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
@@ -12,10 +11,25 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// writer holds the end of a log, where chunks are appended. Only the mutator uses it.
+// writer adds chunks to the end of a log and makes them durable. Only the mutator uses it.
+//
+// Chunks reach the active segment's file in one place, write. They become durable in two: sync,
+// and syncFooter when the segment is sealed. Both report to progress.synced.
 type writer struct {
-	log     *Log
-	active  *segment // nil if the log ends without an unsealed segment
+	folder   *folder
+	progress *progress
+	segments *segmentList
+	cache    *logCache
+	config   *Config
+	replan   *planTrigger
+
+	tracking *tracking.State // as of the tail
+	cursor
+	buffers [][]byte // reused for each write
+}
+
+// cursor is what the writer knows about the end of the log. Each recovery finds it anew.
+type cursor struct {
 	unit    unitCount
 	skipped chunk.LSN // if above the tail, the end of a gap that follows the tail
 	// These four describe the last chunk.
@@ -24,15 +38,16 @@ type writer struct {
 	lastAt  int64  // its position in the active segment
 	lastCRC uint32 // of its head
 
-	buffers     [][]byte // reused for each write
-	checkpoints checkpointing
+	checkpoint checkpointing
 }
+
+func (w *writer) trackingKnown() bool { return w.tracking.Known() }
 
 // Stamp writes this replica's durable LSN into a chunk that came from a leader
 // and was verified; a follower does so before it appends. Mutator.
 func (l *Log) Stamp(c *Chunk) {
 	c.Header.SyncedLSN = l.Durable().LSN
-	c.Header.HeadCRC = chunk.Restamp(l.inc, c.Head, c.Header.SyncedLSN)
+	c.Header.HeadCRC = chunk.Restamp(l.folder.inc, c.Head, c.Header.SyncedLSN)
 }
 
 // Append adds chunks that continue the log, with one write for each segment. A chunk flagged
@@ -55,7 +70,7 @@ func (l *Log) Append(chunks ...*Chunk) error {
 			run++
 		}
 		if err := l.writer.appendRun(chunks[:run]); err != nil {
-			return l.wrap(fmt.Sprintf("append chunk %d", chunks[0].Header.LSN), err)
+			return l.folder.wrap(fmt.Sprintf("append chunk %d", chunks[0].Header.LSN), err)
 		}
 		chunks = chunks[run:]
 	}
@@ -64,11 +79,11 @@ func (l *Log) Append(chunks ...*Chunk) error {
 
 // checkContinues checks that each chunk follows its predecessor (B2).
 func (w *writer) checkContinues(chunks []*Chunk) error {
-	tail, next, digest, last := w.predecessor(), w.log.next, w.digest, w.last
+	tail, next, digest, last := w.predecessor(), w.progress.next, w.digest, w.last
 	for _, c := range chunks {
 		h := &c.Header
 		if err := continues(h, tail, next, digest, last); err != nil {
-			return w.log.wrap("append", err)
+			return w.folder.wrap("append", err)
 		}
 		tail, next, digest, last = h.Tail(), h.Next(), h.DigestAfter(), h.Timestamp
 	}
@@ -97,28 +112,34 @@ func continues(h *chunk.Header, tail chunk.Tail, next chunk.Offset, digest chunk
 
 // appendRun writes chunks that go to one segment.
 func (w *writer) appendRun(run []*Chunk) error {
-	l := w.log
 	first := &run[0].Header
-	if w.active != nil && first.Has(chunk.FlagSegmentStart) && l.summary.Size > 0 {
+	if w.segments.active != nil && first.Has(chunk.FlagSegmentStart) && w.progress.summary.Size > 0 {
 		if err := w.seal(); err != nil {
 			return err
 		}
 	}
 	switch {
-	case w.active == nil:
+	case w.segments.active == nil:
 		if err := w.beginSegment(first); err != nil {
 			return err
 		}
-	case l.summary.Size == 0: // the first write to this segment failed
-		w.setSummary(w.newSummary(w.active.name, first))
+	case w.progress.summary.Size == 0: // the first write to this segment failed
+		w.progress.setSummary(w.newSummary(w.segments.active.name, first))
 	}
-	s := w.active
-	h, err := l.store.handles.acquire(s)
+	s := w.segments.active
+	h, err := w.folder.handles.acquire(s)
 	if err != nil {
 		return err
 	}
-	defer l.store.handles.release(h)
+	defer w.folder.handles.release(h)
+	if err := w.write(h, run); err != nil {
+		return err
+	}
+	return w.account(s, run)
+}
 
+// write puts chunks at the end of the active segment's file, in one system call.
+func (w *writer) write(h *handle, run []*Chunk) error {
 	w.buffers = w.buffers[:0]
 	total := 0
 	for _, c := range run {
@@ -128,27 +149,26 @@ func (w *writer) appendRun(run []*Chunk) error {
 		}
 		total += len(c.Head) + len(c.Data)
 	}
-	position := l.summary.Size
+	position := w.progress.summary.Size
 	n, err := h.WriteVAt(w.buffers, position)
 	clear(w.buffers)
 	if err != nil || n < total {
 		// A later recovery must not find any part of a failed append.
-		return l.poisonIf(fmt.Errorf("wrote %d of %d bytes: %w", n, total, err), h.Truncate(position))
+		return w.progress.poisonIf(fmt.Errorf("wrote %d of %d bytes: %w", n, total, err), h.Truncate(position))
 	}
-	return w.account(s, run)
+	return nil
 }
 
 // account adds written chunks to tracking, index, summary, tail and cache.
 func (w *writer) account(s *segment, run []*Chunk) error {
-	l := w.log
 	for _, c := range run {
 		h := &c.Header
 		w.passGap(h.LSN - 1)
-		c.segment, c.position = s, l.summary.Size
-		if err := l.tracking.Apply(h, h.TrailerOf(c.Head)); err != nil {
+		c.segment, c.position = s, w.progress.summary.Size
+		if err := w.tracking.Apply(h, h.TrailerOf(c.Head)); err != nil {
 			// The CRCs match but the tracking data is invalid, so its writer has a bug.
 			// Tracking would drift from the log if appends continued.
-			return l.poisonIf(err, err)
+			return w.progress.poisonIf(err, err)
 		}
 		if x := s.sparse.Load(); x != nil {
 			x.Note(h, c.position)
@@ -159,53 +179,38 @@ func (w *writer) account(s *segment, run []*Chunk) error {
 		// The end moves before the tail, so a reader that sees the tail finds the chunk.
 		s.end.Store(c.position + int64(h.Length()))
 		w.advance(h, h.TrailerOf(c.Head))
-		l.store.cache.put(&l.cached, c)
+		w.cache.put(c)
 	}
-	w.checkpoints.due(l)
+	w.checkpointIfDue()
 	return nil
 }
 
 // advance adds the active segment's newest chunk to its summary and moves the tail.
 func (w *writer) advance(h *chunk.Header, payload []byte) {
-	l := w.log
 	w.digest = h.DigestAfter()
 	sequences := tracking.SequenceBytes(h, payload)
-	l.Compaction.trackingAppended(h, sequences)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.summary.Add(h, l.tail.Epoch)
-	l.summary.AddSequences(h, sequences)
-	l.tail, l.next = h.Tail(), h.Next()
-}
-
-func (w *writer) setSummary(s manifest.Summary) {
-	w.log.mu.Lock()
-	defer w.log.mu.Unlock()
-	w.log.summary = s
+	w.replan.trackingAppended(h, sequences)
+	w.progress.advance(h, sequences)
 }
 
 // beginSegment creates the file that starts with this chunk. It syncs the directory before
 // any chunk in the file can count as durable.
 func (w *writer) beginSegment(first *chunk.Header) error {
-	l := w.log
-	lsn, _, _, _ := l.state.End() // the first chunk's, unless its head is in a gap
-	s := &segment{log: l, name: manifest.Name{FirstLSN: lsn}, base: first.BaseOffset}
+	lsn, _, _, _ := w.segments.state.End() // the first chunk's, unless its head is in a gap
+	s := &segment{folder: w.folder, name: manifest.Name{FirstLSN: lsn}, base: first.BaseOffset}
 	s.sparse.Store(&segfile.Sparse{})
-	f, err := l.store.fs.OpenFile(s.path(), os.O_RDWR|os.O_CREATE|os.O_EXCL, segfile.FilePerm)
+	f, err := w.folder.fs.OpenFile(s.path(), os.O_RDWR|os.O_CREATE|os.O_EXCL, segfile.FilePerm)
 	if err != nil {
 		return fmt.Errorf("create segment %s: %w", s.name, err)
 	}
-	if err := l.store.fs.SyncDir(l.dir); err != nil {
+	if err := w.folder.fs.SyncDir(w.folder.dir); err != nil {
 		// The name may not survive a power loss. Even a successful retry would not prove
 		// that it does.
-		return l.poisonIf(errors.Join(err, f.Close()), err)
+		return w.progress.poisonIf(errors.Join(err, f.Close()), err)
 	}
-	l.store.handles.release(l.store.handles.adopt(s, f))
-	w.active = s
-	w.checkpoints.reset()
-	w.setSummary(w.newSummary(s.name, first))
-	lay := l.layout.Load()
-	l.publish(append(lay.segments[:len(lay.segments):len(lay.segments)], s))
+	w.folder.handles.release(w.folder.handles.adopt(s, f))
+	w.checkpoint = checkpointing{} // a waiting one describes the sealed segment
+	w.segments.begin(s, w.newSummary(s.name, first))
 	return nil
 }
 
@@ -242,15 +247,6 @@ func (u *unitCount) countSegment(s *manifest.Summary) {
 
 // setTail says where the log ends, before more chunks are read.
 func (w *writer) setTail(tail chunk.Tail, next chunk.Offset, digest chunk.Digest) {
-	w.log.mu.Lock()
-	defer w.log.mu.Unlock()
-	w.log.tail, w.log.next, w.digest = tail, next, digest
-}
-
-// summaries returns the summaries of all segments, the active one last.
-func (w *writer) summaries() []manifest.Summary {
-	if w.active == nil {
-		return w.log.state.Segments
-	}
-	return append(slices.Clip(w.log.state.Segments), w.log.summary)
+	w.digest = digest
+	w.progress.setTail(tail, next)
 }

@@ -71,11 +71,15 @@ func (s Spec) String() string {
 // Errors: ErrClosed, I/O errors. A place in a damaged segment is found
 // by Next, not here.
 func (l *Log) Attach(spec Spec, commit chunk.LSN) (*Reader, error) {
-	r := &Reader{log: l}
+	r := l.newReader()
 	if err := r.lookUp(func() error { return r.seek(spec, commit) }); err != nil {
-		return nil, l.wrap("attach at "+spec.String(), err)
+		return nil, l.folder.wrap("attach at "+spec.String(), err)
 	}
 	return r, nil
+}
+
+func (l *Log) newReader() *Reader {
+	return &Reader{progress: &l.progress, segments: &l.segments, cache: &l.cache}
 }
 
 // triesMax bounds the attempts of one search. Each retry means that a file has changed.
@@ -85,24 +89,23 @@ const triesMax = 100
 // out meanwhile: during one, the tail, the layout and the files disagree. Retention and
 // compaction may still replace a file, and then the search starts again.
 func (r *Reader) lookUp(search func() error) error {
-	l := r.log
-	l.reloading.RLock()
-	defer l.reloading.RUnlock()
 	err := errMoved
-	for tries := 0; errors.Is(err, errMoved) && tries < triesMax; tries++ {
-		if l.closed() {
-			return ErrClosed
+	r.segments.betweenCuts(func() {
+		for tries := 0; errors.Is(err, errMoved) && tries < triesMax; tries++ {
+			if r.progress.closed() {
+				err = ErrClosed
+				return
+			}
+			*r = Reader{progress: r.progress, segments: r.segments, cache: r.cache, cuts: r.segments.cuts.Load()}
+			err = search()
 		}
-		*r = Reader{log: l, cuts: l.cuts.Load()}
-		err = search()
-	}
+	})
 	return err
 }
 
 func (r *Reader) seek(spec Spec, commit chunk.LSN) error {
-	l := r.log
-	tail, next := l.end() // read first, so that the layout covers it
-	lay := l.layout.Load()
+	tail, next := r.progress.end() // read first, so that the layout covers it
+	lay := r.segments.layout.Load()
 	r.lsn, r.offset = tail.LSN+1, next // Next, and the fallback of the others
 	var err error
 	switch spec.Kind {
@@ -120,7 +123,7 @@ func (r *Reader) seek(spec Spec, commit chunk.LSN) error {
 	case AtTimestamp:
 		err = r.toTimestamp(lay, spec.Timestamp)
 	}
-	if safe := max(commit, l.Commit()); r.lsn > safe && spec.Kind != First {
+	if safe := max(commit, r.progress.Commit()); r.lsn > safe && spec.Kind != First {
 		spec.Offset = min(spec.Offset, next)
 		if spec.Kind == AtTimestamp && r.lsn > tail.LSN {
 			spec.Kind = Next
@@ -153,8 +156,8 @@ func (p *pendingStart) reachedBy(h *chunk.Header) bool {
 
 // rewindAfterCut moves a Reader with a pending start back if the log was cut.
 func (r *Reader) rewindAfterCut() {
-	if p := r.pending; p != nil && p.cuts != r.log.cuts.Load() {
-		p.cuts = r.log.cuts.Load()
+	if p := r.pending; p != nil && p.cuts != r.segments.cuts.Load() {
+		p.cuts = r.segments.cuts.Load()
 		r.lsn, r.anchored = p.safe+1, false
 		r.forgetPlace()
 	}
@@ -163,19 +166,15 @@ func (r *Reader) rewindAfterCut() {
 // AttachLSN returns a Reader of all chunks from an LSN on, including control chunks. A
 // leader feeds its followers from it.
 func (l *Log) AttachLSN(lsn chunk.LSN) *Reader {
-	return &Reader{log: l, all: true, verifyAll: true, lsn: lsn}
-}
-
-func (l *Log) end() (chunk.Tail, chunk.Offset) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.tail, l.next
+	r := l.newReader()
+	r.all, r.verifyAll, r.lsn = true, true, lsn
+	return r
 }
 
 // OffsetAfter returns the offset of the first record after the chunk lsn. That chunk is in
 // the log, or directly before its start.
 func (l *Log) OffsetAfter(lsn chunk.LSN) (o chunk.Offset, err error) {
-	r := &Reader{log: l}
+	r := l.newReader()
 	err = r.lookUp(func() (err error) {
 		o, err = r.offsetAfter(lsn)
 		return err
@@ -189,21 +188,20 @@ func (l *Log) OffsetAfter(lsn chunk.LSN) (o chunk.Offset, err error) {
 // Errors: a *DamageError, ErrClosed, I/O errors.
 func (l *Log) TimestampAt(o chunk.Offset) (at chunk.Timestamp, until chunk.Offset, ok bool, err error) {
 	var h chunk.Header
-	r := &Reader{log: l}
+	r := l.newReader()
 	err = r.lookUp(func() (err error) {
 		h, ok, err = r.headAt(o)
 		return err
 	})
 	if err != nil {
-		err = l.wrap("look for offset "+o.String(), err)
+		err = l.folder.wrap("look for offset "+o.String(), err)
 	}
 	return h.Timestamp, h.Next(), ok, err
 }
 
 func (r *Reader) headAt(o chunk.Offset) (h chunk.Header, ok bool, err error) {
-	l := r.log
-	_, next := l.end() // read first, so that the layout covers it
-	lay := l.layout.Load()
+	_, next := r.progress.end() // read first, so that the layout covers it
+	lay := r.segments.layout.Load()
 	if o < lay.start.Offset || o >= next {
 		return h, false, nil
 	}
@@ -228,8 +226,8 @@ func (r *Reader) headAt(o chunk.Offset) (h chunk.Header, ok bool, err error) {
 }
 
 func (r *Reader) offsetAfter(lsn chunk.LSN) (chunk.Offset, error) {
-	tail, next := r.log.end()
-	lay := r.log.layout.Load()
+	tail, next := r.progress.end()
+	lay := r.segments.layout.Load()
 	switch {
 	case lsn >= tail.LSN:
 		return next, nil
@@ -239,7 +237,7 @@ func (r *Reader) offsetAfter(lsn chunk.LSN) (chunk.Offset, error) {
 	r.lsn = lsn + 1
 	defer r.Rest()
 	if err := r.locate(); err != nil || r.segment == nil {
-		return r.log.First(), cmp.Or(errors.Join(err, r.log.tailDamage()), r.log.Err(), errMoved)
+		return r.segments.layout.Load().start.Offset, cmp.Or(errors.Join(err, r.progress.tailDamage()), r.progress.Err(), errMoved)
 	}
 	if sum := r.segment.summary.Load(); sum != nil && r.position >= sum.Size {
 		return sum.NextOffset, nil // compaction has dropped the rest
@@ -254,10 +252,10 @@ func (r *Reader) offsetAfter(lsn chunk.LSN) (chunk.Offset, error) {
 // locate finds the place of the Reader's LSN. It leaves segment nil where the
 // log has no such chunk now.
 func (r *Reader) locate() error {
-	if cuts := r.log.cuts.Load(); r.cuts != cuts {
+	if cuts := r.segments.cuts.Load(); r.cuts != cuts {
 		r.cuts, r.anchored = cuts, false
 	}
-	lay := r.log.layout.Load()
+	lay := r.segments.layout.Load()
 	if r.lsn < lay.start.LSN {
 		if r.offset < lay.start.Offset {
 			r.jumps++
@@ -267,14 +265,14 @@ func (r *Reader) locate() error {
 	}
 	i := lay.holding(r.lsn)
 	if i < 0 || lay.segments[i].gone.Load() {
-		if r.log.layout.Load() != lay {
+		if r.segments.layout.Load() != lay {
 			return errMoved // another file holds it by now
 		}
 		return nil
 	}
 	s := lay.segments[i]
 	if sum := s.summary.Load(); sum != nil && r.lsn > sum.LastLSN {
-		return r.log.tailDamage()
+		return r.progress.tailDamage()
 	}
 	if r.lsn == s.name.FirstLSN || s.damage.Load() != nil {
 		r.arrive(s, 0)
@@ -323,7 +321,7 @@ func (r *Reader) toOffset(lay *layout, o chunk.Offset) error {
 
 func (r *Reader) toTimestamp(lay *layout, t chunk.Timestamp) error {
 	for _, s := range lay.segments {
-		if users, last := s.lastUser(); users == 0 || last < t {
+		if users, last := r.lastUser(s); users == 0 || last < t {
 			continue
 		}
 		return r.startIn(s,
@@ -356,25 +354,12 @@ func (r *Reader) startIn(s *segment, before func(segfile.IndexEntry) bool, wante
 
 // lastUser returns how many user chunks the segment holds and the timestamp of
 // the last.
-func (s *segment) lastUser() (users uint64, last chunk.Timestamp) {
+func (r *Reader) lastUser(s *segment) (users uint64, last chunk.Timestamp) {
 	if sum := s.summary.Load(); sum != nil {
 		return sum.UserChunks, sum.LastTimestamp // no copy: a search asks thousands
 	}
-	sum := s.sum()
+	sum, _ := r.progress.summaryOf(s)
 	return sum.UserChunks, sum.LastTimestamp
-}
-
-// sum returns the segment's summary, up to now for an active one.
-func (s *segment) sum() manifest.Summary {
-	if sum := s.summary.Load(); sum != nil {
-		return *sum
-	}
-	s.log.mu.Lock()
-	defer s.log.mu.Unlock()
-	if sum := s.summary.Load(); sum != nil {
-		return *sum // sealed meanwhile
-	}
-	return s.log.summary
 }
 
 // toLast places the Reader at the last user chunk that is not above the commit.
@@ -384,7 +369,7 @@ func (r *Reader) toLast(lay *layout, commit chunk.LSN) error {
 	}
 	for i := lay.holding(commit); i >= 0; i-- {
 		s := lay.segments[i]
-		sum := s.sum()
+		sum, _ := r.progress.summaryOf(s)
 		if sum.UserChunks == 0 || sum.FirstLSN != s.name.FirstLSN {
 			continue
 		}
@@ -413,7 +398,7 @@ const lastCachedMax = 16
 // so every connection that is slightly behind asks for it after each commit.
 func (r *Reader) toLastCached(lay *layout, commit chunk.LSN) (found bool) {
 	for lsn := commit; !found && lsn >= lay.start.LSN && commit-lsn < lastCachedMax; lsn-- {
-		c := r.log.store.cache.get(&r.log.cached, lsn)
+		c := r.cache.get(lsn)
 		if c == nil {
 			return false
 		}
@@ -470,12 +455,12 @@ func (w *segmentWalk) release() { w.handles.release(w.file) }
 
 // walk opens the segment and its index.
 func (s *segment) walk() (*segmentWalk, segfile.Index, error) {
-	hs := &s.log.store.handles
+	hs := s.folder.handles
 	h, err := hs.acquire(s)
 	if err != nil {
 		return nil, nil, err
 	}
-	w := &segmentWalk{Walker: segfile.NewWalker(h, s.log.inc, 0, s.end.Load(), false), handles: hs, file: h}
+	w := &segmentWalk{Walker: segfile.NewWalker(h, s.folder.inc, 0, s.end.Load(), false), handles: hs, file: h}
 	x, err := s.index(w.Walker)
 	if err != nil {
 		w.release()
@@ -524,10 +509,10 @@ func (s *segment) index(w *segfile.Walker) (segfile.Index, error) {
 	if x := s.sparse.Load(); x != nil {
 		return x, nil
 	}
-	sum := s.sum()
-	fsys := s.log.store.fs
+	sum := s.summary.Load() // set before sparse is cleared
+	fsys := s.folder.fs
 	if b, err := vfs.ReadFile(fsys, s.indexPath()); err == nil {
-		if x, err := segfile.DecodeIndex(s.log.inc, b, sum.FirstLSN, sum.LastLSN, sum.Size); err == nil {
+		if x, err := segfile.DecodeIndex(s.folder.inc, b, sum.FirstLSN, sum.LastLSN, sum.Size); err == nil {
 			return x, nil
 		}
 	}
@@ -543,7 +528,7 @@ func (s *segment) index(w *segfile.Walker) (segfile.Index, error) {
 		x.Note(&h, at)
 	}
 	if !s.gone.Load() {
-		_ = writeCache(fsys, s.indexPath(), segfile.EncodeIndex(s.log.inc, x))
+		_ = writeCache(fsys, s.indexPath(), segfile.EncodeIndex(s.folder.inc, x))
 		s.indexBytes.Store(0)
 	}
 	return x, nil

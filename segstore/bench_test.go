@@ -42,11 +42,11 @@ func BenchmarkAppend(b *testing.B) {
 					f.sync()
 					b.StartTimer()
 				}
-				if f.log.summary.Size > 400<<20 {
+				if f.log.progress.summary.Size > 400<<20 {
 					b.StopTimer()
 					f.roll(true)
 					f.sync()
-					f.must(f.log.Retention.SetLogStart(f.log.summary.FirstLSN))
+					f.must(f.log.Retention.SetLogStart(f.log.progress.summary.FirstLSN))
 					b.StartTimer()
 				}
 			}
@@ -64,8 +64,8 @@ func BenchmarkRead(b *testing.B) {
 			f.barrier()
 			f.fill(64<<20, messages)
 			f.sync()
-			f.store.cache.cut(&f.log.cached, 0)
-			b.SetBytes(f.log.summary.UserBytes)
+			f.store.cache.cut(&f.log.cache.own, 0)
+			b.SetBytes(f.log.progress.summary.UserBytes)
 			b.ReportAllocs()
 			for b.Loop() {
 				f.drain()
@@ -80,7 +80,7 @@ func BenchmarkReadTail(b *testing.B) {
 	f.barrier()
 	f.fill(32<<20, 100)
 	f.sync()
-	b.SetBytes(f.log.summary.UserBytes)
+	b.SetBytes(f.log.progress.summary.UserBytes)
 	b.ReportAllocs()
 	for b.Loop() {
 		f.drain()

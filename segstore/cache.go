@@ -36,6 +36,16 @@ type cachedLog struct {
 	chunks ring[*Chunk]
 }
 
+// logCache is the cache as one log uses it.
+type logCache struct {
+	shared *cache
+	own    cachedLog
+}
+
+func (c *logCache) put(ch *Chunk)            { c.shared.put(&c.own, ch) }
+func (c *logCache) get(lsn chunk.LSN) *Chunk { return c.shared.get(&c.own, lsn) }
+func (c *logCache) clear()                   { c.shared.cut(&c.own, 0) }
+
 // put retains and adds a log's newest chunk.
 func (c *cache) put(l *cachedLog, ch *Chunk) {
 	if ch.memory() > c.max {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"sync"
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
@@ -32,6 +33,7 @@ var ErrStale = errors.New("segstore: compaction was overtaken")
 type Compaction struct {
 	plan.Compaction
 	rewriting
+	counts *compactionCounts
 
 	source *handle // open file of sources[at]
 	walk   *segfile.Walker
@@ -58,11 +60,14 @@ type CompactionStats struct {
 
 // CompactionPlanner finds the next Compaction of one log, and counts the finished ones.
 type CompactionPlanner struct {
-	log *Log
-	// spare is how many bytes of tracking may be appended before the log needs a new plan.
-	// It is 0 if the next seal is early enough.
-	spare int64
-	stats CompactionStats // guarded by log.mu; RetryRemovals sets BytesPinned
+	progress      *progress
+	segments      *segmentList
+	replan        *planTrigger
+	config        *Config
+	trackingKnown func() bool
+	freeSpace     func() (uint64, error)
+
+	counts compactionCounts
 }
 
 // Plan returns the next job, or nil if none is worth the work. With nil, until is the LSN
@@ -70,17 +75,16 @@ type CompactionPlanner struct {
 // only a new segment can change it. A log with unknown tracking is never compacted (C4).
 // Mutator.
 func (p *CompactionPlanner) Plan() (job *Compaction, until chunk.LSN) {
-	l := p.log
-	if l.Err() != nil {
+	if p.progress.Err() != nil {
 		return nil, 0
 	}
-	l.Retention.RetryRemovals()
-	if !l.tracking.Known() || l.rewriter.running() {
+	p.segments.retryRemovals()
+	if !p.trackingKnown() || p.segments.rewriting() {
 		return nil, 0
 	}
 	in := p.input()
 	if in.FreeBytes = math.MaxUint64; plan.Compact(&in).Kind != plan.CompactNone {
-		free, err := l.store.FreeSpace()
+		free, err := p.freeSpace()
 		if err != nil {
 			free = 0 // a job that keeps no chunk can still run
 		}
@@ -88,23 +92,22 @@ func (p *CompactionPlanner) Plan() (job *Compaction, until chunk.LSN) {
 	}
 	c := plan.Compact(&in)
 	if c.Kind == plan.CompactNone {
-		p.spare = c.Spare
+		p.replan.spare = c.Spare
 		return nil, c.Until
 	}
 	old := in.Segments[c.From:c.To]
-	job = &Compaction{Compaction: c, next: old[0].BaseOffset, digest: old[0].DigestBefore, lsn: old[0].FirstLSN - 1}
+	job = &Compaction{Compaction: c, counts: &p.counts, next: old[0].BaseOffset, digest: old[0].DigestBefore, lsn: old[0].FirstLSN - 1}
 	job.dropped = c.DroppedBytes
-	job.start(l, l.layout.Load().segments[c.From:c.To], old)
+	job.start(p.segments, p.segments.all()[c.From:c.To], old)
 	return job, 0
 }
 
 func (p *CompactionPlanner) input() plan.CompactInput {
-	l := p.log
 	in := plan.CompactInput{
-		Segments: l.writer.summaries(), Active: l.writer.active != nil,
-		Commit: l.Commit(), Durable: l.Durable().LSN, SegmentBytes: l.config.SegmentBytes,
+		Segments: p.segments.summaries(), Active: p.segments.active != nil,
+		Commit: p.progress.Commit(), Durable: p.progress.Durable().LSN, SegmentBytes: p.config.SegmentBytes,
 	}
-	for i, s := range l.layout.Load().segments {
+	for i, s := range p.segments.all() {
 		if s.damage.Load() == nil {
 			continue
 		}
@@ -124,7 +127,7 @@ func (p *CompactionPlanner) input() plan.CompactInput {
 // ErrClosed; I/O errors.
 func (c *Compaction) Step(bytes int64) (read int64, done bool, err error) {
 	for read < bytes && !c.done {
-		if c.log.closed() {
+		if c.progress.closed() {
 			return read, false, ErrClosed
 		}
 		n, err := c.step()
@@ -171,12 +174,12 @@ func (c *Compaction) skip(s *manifest.Summary) {
 
 func (c *Compaction) open() error {
 	s := c.sources[c.at]
-	h, err := c.log.store.handles.acquire(s)
+	h, err := c.folder.handles.acquire(s)
 	if err != nil {
 		return c.diagnose(0, err)
 	}
 	c.source = h
-	c.walk = segfile.NewWalker(h, c.log.inc, 0, s.end.Load(), true)
+	c.walk = segfile.NewWalker(h, c.folder.inc, 0, s.end.Load(), true)
 	return nil
 }
 
@@ -194,7 +197,7 @@ func (c *Compaction) close() error {
 
 func (c *Compaction) releaseSource() {
 	if c.source != nil {
-		c.log.store.handles.release(c.source)
+		c.folder.handles.release(c.source)
 		c.source, c.walk = nil, nil
 	}
 }
@@ -250,52 +253,71 @@ func (c *Compaction) Install() error {
 	if err := c.install(); err != nil {
 		return err
 	}
-	c.log.mu.Lock()
-	defer c.log.mu.Unlock()
-	stats := &c.log.Compaction.stats
-	if c.Kind == plan.CompactMerge {
-		stats.Merges++
-	} else {
-		stats.Drops++
-	}
-	stats.BytesDropped += c.DroppedBytes
-	stats.BytesRewritten += c.out.Size
+	c.counts.installed(&c.Compaction, c.out.Size)
 	return nil
 }
 
-// trackingAppended queues the log for a new plan once it has used up its spare bytes.
-func (p *CompactionPlanner) trackingAppended(h *chunk.Header, sequences int64) {
-	if p.spare <= 0 {
+// planTrigger tells the Compactor that a log needs a new plan.
+type planTrigger struct {
+	now func()
+	// spare is how many bytes of tracking may be appended before the log needs a new plan.
+	// It is 0 if the next seal is early enough. Only the mutator uses it.
+	spare int64
+}
+
+// trackingAppended asks for a new plan once the log has used up its spare bytes.
+func (t *planTrigger) trackingAppended(h *chunk.Header, sequences int64) {
+	if t.spare <= 0 {
 		return
 	}
-	if p.spare -= h.TrackingBytes() - sequences; p.spare <= 0 {
-		p.log.store.candidates.add(candidate{log: p.log})
+	if t.spare -= h.TrackingBytes() - sequences; t.spare <= 0 {
+		t.now()
 	}
 }
 
-// failed counts a failed job.
-func (p *CompactionPlanner) failed(err error) {
-	p.log.mu.Lock()
-	defer p.log.mu.Unlock()
-	p.stats.Failures++
-	p.stats.LastError = err
+// compactionCounts counts the finished and the failed jobs of one log.
+type compactionCounts struct {
+	mu    sync.Mutex // guards stats
+	stats CompactionStats
+}
+
+func (c *compactionCounts) installed(job *plan.Compaction, rewritten int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if job.Kind == plan.CompactMerge {
+		c.stats.Merges++
+	} else {
+		c.stats.Drops++
+	}
+	c.stats.BytesDropped += job.DroppedBytes
+	c.stats.BytesRewritten += rewritten
+}
+
+func (c *compactionCounts) failed(err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.stats.Failures++
+	c.stats.LastError = err
+}
+
+func (c *compactionCounts) read() CompactionStats {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.stats
 }
 
 // Stats tells what compaction has done since the log was opened, and what
 // it could do now.
-func (p *CompactionPlanner) Stats() CompactionStats { return p.statsOf(p.log.Segments()) }
+func (p *CompactionPlanner) Stats() CompactionStats { return p.statsOf(p.segments.infos()) }
 
 func (p *CompactionPlanner) statsOf(infos []SegmentInfo) CompactionStats {
-	droppable := plan.Droppable(p.droppableInput(infos))
-	p.log.mu.Lock()
-	defer p.log.mu.Unlock()
-	st := p.stats
-	st.BytesDroppable = droppable
+	st := p.counts.read()
+	st.BytesDroppable, st.BytesPinned = plan.Droppable(p.droppableInput(infos)), p.segments.pinnedBytes.Load()
 	return st
 }
 
 func (p *CompactionPlanner) droppableInput(infos []SegmentInfo) *plan.CompactInput {
-	in := &plan.CompactInput{Commit: p.log.Commit(), Durable: p.log.Durable().LSN}
+	in := &plan.CompactInput{Commit: p.progress.Commit(), Durable: p.progress.Durable().LSN}
 	for i := range infos {
 		in.Segments = append(in.Segments, infos[i].Summary)
 		in.Unreadable = append(in.Unreadable, infos[i].Damage != nil)

@@ -84,7 +84,7 @@ func (w *compactWalk) judgeFiles(l *Log, mem *vfstest.Mem) error {
 	for _, s := range l.Segments() {
 		want = append(want, segfile.SegmentFile(s.Name()))
 	}
-	entries, err := mem.List(l.dir)
+	entries, err := mem.List(l.folder.dir)
 	if err != nil {
 		return err
 	}
@@ -101,20 +101,20 @@ func (w *compactWalk) judgeFiles(l *Log, mem *vfstest.Mem) error {
 			return fmt.Errorf("chunk %d was dropped, commit is %d (C5)", s.DroppedLSN, l.Commit())
 		}
 	}
-	if !l.tracking.Known() {
+	if !l.writer.tracking.Known() {
 		return fmt.Errorf("tracking is unknown (F9)")
 	}
 	return w.judgeUsers(l)
 }
 
 func (w *compactWalk) judgeUsers(l *Log) error {
-	r, err := l.Attach(Spec{Kind: First}, l.tail.LSN)
+	r, err := l.Attach(Spec{Kind: First}, l.progress.tail.LSN)
 	if err != nil {
 		return err
 	}
 	defer r.Close()
 	for {
-		v, ok, err := r.Next(l.tail.LSN)
+		v, ok, err := r.Next(l.progress.tail.LSN)
 		if err != nil || !ok {
 			return err
 		}
@@ -142,7 +142,7 @@ func TestCrash_compaction(t *testing.T) {
 		w.publish(i % 2)
 		w.deltas(5)
 		// A seal may be found half done.
-		w.layouts = append(w.layouts, append(sealedNames(w.log), manifest.Name{FirstLSN: w.log.summary.FirstLSN}))
+		w.layouts = append(w.layouts, append(sealedNames(w.log), manifest.Name{FirstLSN: w.log.progress.summary.FirstLSN}))
 		w.roll(i == 4)
 	}
 	w.syncAll()
@@ -169,8 +169,8 @@ func TestCrash_compaction(t *testing.T) {
 	if drops < 4 || merges < 1 {
 		t.Errorf("%d drops, %d merges", drops, merges)
 	}
-	w.must(w.log.records.rewrite(w.log.state.Records()))
-	w.log.state.Obsolete = nil
+	w.must(w.log.segments.records.rewrite(w.log.segments.state.Records()))
+	w.log.segments.state.Obsolete = nil
 
 	// Retention over compacted files, and MANIFEST lost or not at the end.
 	after := sealedNames(w.log)
@@ -215,7 +215,7 @@ func TestCrash_compactionAndLostManifest(t *testing.T) {
 		t.Errorf("only %d states were looked at", len(states))
 	}
 	for i, after := range states {
-		must(t, after.Remove(k.log.file(segfile.ManifestName)))
+		must(t, after.Remove(k.log.folder.file(segfile.ManifestName)))
 		f := &fixture{t: t, fs: after, dir: k.dir, config: k.config, wrote: k.wrote}
 		f.openInline()
 		f.openLog()

@@ -33,11 +33,11 @@ func TestCompact_waitsForTheCommit(t *testing.T) {
 	if job, until := k.log.Compaction.Plan(); job != nil || until != head {
 		t.Fatalf("above the commit: %v, until %d, want %d", job, until, head)
 	}
-	k.log.commit.Store(uint64(head)) // committed by others, and not durable here
+	k.log.progress.commit.Store(uint64(head)) // committed by others, and not durable here
 	if job, until := k.log.Compaction.Plan(); job != nil || until != head {
 		t.Fatalf("above the durable tail: %v, until %d, want %d", job, until, head)
 	}
-	k.log.commit.Store(uint64(commit))
+	k.log.progress.commit.Store(uint64(commit))
 	k.sync()
 	if n := k.compactAll(); n != 1 {
 		t.Errorf("%d pieces of work once it is committed", n)
@@ -48,7 +48,7 @@ func TestCompact_waitsForTheCommit(t *testing.T) {
 func TestCompact_notWithUnknownTracking(t *testing.T) {
 	k := newTracker(t)
 	k.mixed()
-	k.log.tracking = tracking.New(tracking.Caps{}, k.log.Tail().LSN+1)
+	k.log.writer.tracking = tracking.New(tracking.Caps{}, k.log.Tail().LSN+1)
 	if job, _ := k.log.Compaction.Plan(); job != nil {
 		t.Errorf("planned %+v", job.Compaction)
 	}
@@ -145,7 +145,7 @@ func TestCompact_survivesLostManifest(t *testing.T) {
 	}
 	want := names()
 	must(t, k.store.Close())
-	must(t, k.fs.Remove(k.log.file(segfile.ManifestName)))
+	must(t, k.fs.Remove(k.log.folder.file(segfile.ManifestName)))
 	k.open()
 	k.openLog()
 	if !k.found.ManifestRebuilt || !slices.Equal(names(), want) {
@@ -187,7 +187,7 @@ func TestCompact_damagedSource(t *testing.T) {
 	if after[1].Damage == nil || after[1].Generation != 0 || after[0].Generation == 0 {
 		t.Errorf("segments %+v", after[:2])
 	}
-	content, err := vfs.ReadFile(k.fs, k.log.file(bad))
+	content, err := vfs.ReadFile(k.fs, k.log.folder.file(bad))
 	if err != nil || int64(len(content)) != infos[1].FileSize() {
 		t.Errorf("the damaged file has %d bytes, %v", len(content), err)
 	}
@@ -264,7 +264,7 @@ func TestCompact_headroom(t *testing.T) {
 	infos := k.log.Segments()
 	var used int64
 	for _, name := range k.files() {
-		e, err := k.fs.Stat(k.log.file(name))
+		e, err := k.fs.Stat(k.log.folder.file(name))
 		must(t, err)
 		used += e.Size
 	}
@@ -334,7 +334,7 @@ func TestCompact_readFileStays(t *testing.T) {
 	k.uncached()
 	content := k.content(Spec{Kind: First}) // checked now: the next read gives sections
 	// Complete blocks count as checked; the first MiB is one only with more in it.
-	k.log.layout.Load().segments[0].checked.add(0, checkedBlock)
+	k.log.segments.layout.Load().segments[0].checked.add(0, checkedBlock)
 	r, err := k.log.Attach(Spec{Kind: First}, k.log.Commit())
 	must(t, err)
 	defer r.Close()
@@ -347,7 +347,7 @@ func TestCompact_readFileStays(t *testing.T) {
 	want := make([]byte, length)
 	_, err = file.ReadAt(want, position)
 	must(t, err)
-	old := k.log.file(segfile.SegmentFile(k.log.Segments()[0].Name()))
+	old := k.log.folder.file(segfile.SegmentFile(k.log.Segments()[0].Name()))
 	if k.compactAll() == 0 {
 		t.Fatal("nothing was compacted")
 	}

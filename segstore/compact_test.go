@@ -141,7 +141,7 @@ func (f *fixture) wantPortrait(want portrait) {
 }
 
 // uncached forgets the chunks in memory, so that reading goes to the files.
-func (f *fixture) uncached() { f.store.cache.cut(&f.log.cached, 0) }
+func (f *fixture) uncached() { f.store.cache.cut(&f.log.cache.own, 0) }
 
 // rescan holds every summary against its file (I24).
 func (f *fixture) rescan() {
@@ -167,7 +167,7 @@ func (f *fixture) rescan() {
 // comes from the old one: bounds, lines, and what was dropped.
 func (f *fixture) scanSegment(s *manifest.Summary) manifest.Summary {
 	f.t.Helper()
-	file, err := f.fs.OpenFile(f.log.file(segfile.SegmentFile(s.Name())), 0, 0)
+	file, err := f.fs.OpenFile(f.log.folder.file(segfile.SegmentFile(s.Name())), 0, 0)
 	f.must(err)
 	defer func() { f.must(file.Close()) }()
 	got := manifest.Summary{
@@ -371,7 +371,7 @@ func TestCompact_placesAreFound(t *testing.T) {
 	look()
 	for _, name := range k.files() { // indexes are caches
 		if strings.HasSuffix(name, segfile.IndexSuffix) {
-			must(t, k.fs.Remove(k.log.file(name)))
+			must(t, k.fs.Remove(k.log.folder.file(name)))
 		}
 	}
 	look()

@@ -42,9 +42,9 @@ const (
 // The Compactor plans for a log after it opens, after each seal, and when its commit reaches
 // the LSN that the last plan waited for. An idle log costs nothing.
 type Compactor struct {
-	store *Store
-	enter func(l *Log, f func()) bool
-	rate  int64
+	candidates *candidates
+	enter      func(l *Log, f func()) bool
+	rate       int64
 
 	// Only the caller of Step uses these.
 	tokens int64 // bytes that may be read now; below zero they are owed
@@ -52,13 +52,19 @@ type Compactor struct {
 
 	// mu guards the fields below, which the logs' mutators change too.
 	mu  sync.Mutex
-	job *Compaction
+	job *logJob
 	// asked is the log whose mutator was asked to plan or install. ticket numbers these
 	// requests, so that a cancelled one does nothing.
 	asked  *Log
 	busy   bool // the mutator is running the request
 	ticket uint64
 	now    time.Time
+}
+
+// logJob is a Compaction and the log that planned it.
+type logJob struct {
+	*Compaction
+	log *Log
 }
 
 // candidate is a log that may have something to be compacted.
@@ -125,7 +131,7 @@ func (c *candidates) take(now time.Time) (l *Log, waiting bool) {
 
 // NewCompactor returns the node's compactor; a store has one at most.
 func (s *Store) NewCompactor(o CompactorOptions) *Compactor {
-	c := &Compactor{store: s, enter: o.Enter, rate: o.BytesPerSecond}
+	c := &Compactor{candidates: &s.candidates, enter: o.Enter, rate: o.BytesPerSecond}
 	if c.rate <= 0 {
 		c.rate = compactBytesPerSecond
 	}
@@ -148,7 +154,7 @@ func (c *Compactor) Run(ctx context.Context) {
 			c.Stop()
 			return
 		case <-timer.C:
-		case <-c.store.candidates.wake:
+		case <-c.candidates.wake:
 		}
 		timer.Reset(c.Step(time.Now()))
 	}
@@ -164,7 +170,7 @@ func (c *Compactor) Step(now time.Time) time.Duration {
 		case asked:
 			return compactRetry / compactBurst
 		case job == nil:
-			if l, waiting := c.store.candidates.take(now); l != nil {
+			if l, waiting := c.candidates.take(now); l != nil {
 				c.ask(l, func() { c.plan(l) })
 			} else if waiting {
 				return compactRetry
@@ -207,11 +213,11 @@ func (c *Compactor) refill(now time.Time) {
 
 // state returns the current job, and whether a request to a mutator is pending. It cancels
 // the request if that log has closed.
-func (c *Compactor) state(now time.Time) (job *Compaction, asked bool) {
+func (c *Compactor) state(now time.Time) (job *logJob, asked bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.now = now
-	if c.asked != nil && !c.busy && c.asked.closed() {
+	if c.asked != nil && !c.busy && c.asked.progress.closed() {
 		c.asked, c.ticket = nil, c.ticket+1
 	}
 	return c.job, c.asked != nil
@@ -251,7 +257,7 @@ func (c *Compactor) end() {
 	c.mu.Lock()
 	c.asked, c.busy = nil, false
 	c.mu.Unlock()
-	c.store.candidates.signal()
+	c.candidates.signal()
 }
 
 // plan runs as the log's mutator.
@@ -259,15 +265,15 @@ func (c *Compactor) plan(l *Log) {
 	job, until := l.Compaction.Plan()
 	switch {
 	case job != nil:
-		c.set(job)
-	case len(l.Retention.removals) > 0:
+		c.set(&logJob{job, l})
+	case len(l.segments.removals) > 0:
 		c.later(l, compactRetry)
 	case until != 0:
-		c.store.candidates.add(candidate{log: l, until: until})
+		c.candidates.add(candidate{log: l, until: until})
 	}
 }
 
-func (c *Compactor) set(job *Compaction) {
+func (c *Compactor) set(job *logJob) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.job = job
@@ -277,12 +283,12 @@ func (c *Compactor) later(l *Log, wait time.Duration) {
 	c.mu.Lock()
 	after := c.now.Add(wait)
 	c.mu.Unlock()
-	c.store.candidates.add(candidate{log: l, after: after})
+	c.candidates.add(candidate{log: l, after: after})
 }
 
 // work advances a job as far as the tokens allow, and installs it when it is done.
-func (c *Compactor) work(job *Compaction) {
-	if job.Log().closed() {
+func (c *Compactor) work(job *logJob) {
+	if job.log.progress.closed() {
 		c.jobFailed(job, ErrClosed)
 		return
 	}
@@ -292,17 +298,17 @@ func (c *Compactor) work(job *Compaction) {
 	case err != nil:
 		c.jobFailed(job, err)
 	case done:
-		l := job.Log()
+		l := job.log
 		c.ask(l, func() {
 			c.set(nil)
 			err := job.Install()
 			if err != nil && !errors.Is(err, ErrStale) {
-				l.Compaction.failed(err)
+				job.counts.failed(err)
 				c.later(l, compactRetryFailed)
 				return
 			}
 			// The next plan finds further work, and removes files that readers held open.
-			c.store.candidates.add(candidate{log: l})
+			c.candidates.add(candidate{log: l})
 		})
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -314,10 +320,10 @@ func (c *Compactor) work(job *Compaction) {
 }
 
 // jobFailed abandons a job and schedules the next plan.
-func (c *Compactor) jobFailed(job *Compaction, err error) {
+func (c *Compactor) jobFailed(job *logJob, err error) {
 	job.Abandon()
 	c.set(nil)
-	l := job.Log()
+	l := job.log
 	wait := compactRetryFailed
 	switch {
 	case errors.Is(err, ErrClosed):
@@ -326,7 +332,7 @@ func (c *Compactor) jobFailed(job *Compaction, err error) {
 		wait = compactRetry // the next plan will differ
 	}
 	if !errors.Is(err, ErrStale) {
-		l.Compaction.failed(err)
+		job.counts.failed(err)
 	}
 	c.later(l, wait)
 }

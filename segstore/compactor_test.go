@@ -147,7 +147,7 @@ func fillOther(k *tracker, l *Log) {
 	add := func(t chunk.Type, flags chunk.Flags, payload []byte) {
 		c := NewChunk(0)
 		m := chunk.Meta{
-			Incarnation: l.inc, Flags: flags, LSN: l.Tail().LSN + 1, Timestamp: k.now, Epoch: 1,
+			Incarnation: l.folder.inc, Flags: flags, LSN: l.Tail().LSN + 1, Timestamp: k.now, Epoch: 1,
 			BaseOffset: l.Next(), DigestBefore: l.Digest(), Trailer: payload,
 		}
 		c.Head, c.Header = chunk.BuildControl(t, &m, c.Head)

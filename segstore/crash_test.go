@@ -68,8 +68,8 @@ func (f *fixture) openInline() {
 
 // note takes the log's present state into the possible ones.
 func (w *crashWalk) note() {
-	b, _ := w.log.tracking.AppendCheckpoint(nil)
-	w.histories = append(w.histories, history{w.log.tail, w.log.next, w.log.writer.digest, string(b)})
+	b, _ := w.log.writer.tracking.AppendCheckpoint(nil)
+	w.histories = append(w.histories, history{w.log.progress.tail, w.log.progress.next, w.log.writer.digest, string(b)})
 }
 
 // cut truncates the log. Once it has returned, nothing above n may come back.
@@ -91,7 +91,7 @@ func (w *crashWalk) chunk(c *Chunk) {
 
 // foresee adds the state after a chunk before it is written.
 func (w *crashWalk) foresee(c *Chunk) {
-	b, _ := w.log.tracking.AppendCheckpoint(nil)
+	b, _ := w.log.writer.tracking.AppendCheckpoint(nil)
 	state, err := trackingFrom(w.log.config, b)
 	w.must(err)
 	h := &c.Header
@@ -166,16 +166,16 @@ func (w *crashWalk) recovered(mem *vfstest.Mem) (h history, err error) {
 	if err != nil {
 		return h, err
 	}
-	b, _ := l.tracking.AppendCheckpoint(nil)
-	h = history{l.tail, l.next, l.writer.digest, string(b)}
+	b, _ := l.writer.tracking.AppendCheckpoint(nil)
+	h = history{l.progress.tail, l.progress.next, l.writer.digest, string(b)}
 	state, _ := store.Journal().State(testIncarnation)
 	switch {
 	case l.Err() != nil || len(found.Damage) > 0 || found.Aside != journal.NotAside:
 		return h, fmt.Errorf("found %+v, %w", found, errors.Join(l.Err(), found.errors()))
-	case l.tail.LSN < w.durable:
-		return h, fmt.Errorf("tail %s, chunk %d was durable", l.tail, w.durable)
-	case l.durable != l.tail:
-		return h, fmt.Errorf("tail %s, durable %s", l.tail, l.durable)
+	case l.progress.tail.LSN < w.durable:
+		return h, fmt.Errorf("tail %s, chunk %d was durable", l.progress.tail, w.durable)
+	case l.progress.durable != l.progress.tail:
+		return h, fmt.Errorf("tail %s, durable %s", l.progress.tail, l.progress.durable)
 	case !slices.Contains(w.histories, h):
 		return h, fmt.Errorf("a log that never was: tail %s, next %d, digest %s", h.tail, h.next, h.digest)
 	case l.LogStart().LSN < w.start:
@@ -210,14 +210,14 @@ func (r *Recovery) errors() error {
 
 // readAll reads the log from its start; every record must follow the one before.
 func readAll(l *Log) error {
-	r, err := l.Attach(Spec{Kind: First}, l.tail.LSN)
+	r, err := l.Attach(Spec{Kind: First}, l.progress.tail.LSN)
 	if err != nil {
 		return err
 	}
 	defer r.Close()
 	next := l.First()
 	for {
-		v, ok, err := r.Next(l.tail.LSN)
+		v, ok, err := r.Next(l.progress.tail.LSN)
 		if err != nil {
 			return err
 		}
@@ -230,8 +230,8 @@ func readAll(l *Log) error {
 		next = v.Header.Next()
 		v.Release()
 	}
-	if next != l.next {
-		return fmt.Errorf("readable up to %d, log ends at %d", next, l.next)
+	if next != l.progress.next {
+		return fmt.Errorf("readable up to %d, log ends at %d", next, l.progress.next)
 	}
 	return nil
 }
@@ -287,7 +287,7 @@ func TestCrash_everyOperation(t *testing.T) {
 	w.openInline()
 	w.openLog()
 	publish(1)
-	w.must(w.log.records.rewrite(w.log.state.Records()))
+	w.must(w.log.segments.records.rewrite(w.log.segments.state.Records()))
 	w.must(w.store.journal.Close())
 	w.must(w.store.openJournal()) // rewrites the file
 	w.syncAll()

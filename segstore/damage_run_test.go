@@ -97,7 +97,7 @@ func TestDamage_inTheUnsealedFile(t *testing.T) {
 func TestLog_Check(t *testing.T) {
 	for name, damage := range map[string]func(f *fixture){
 		"flip": func(f *fixture) { f.edit(segmentOf(5), func(b []byte) []byte { b[70] ^= 1; return b }) },
-		"gone": func(f *fixture) { f.must(f.fs.(*vfstest.Mem).Remove(f.log.file(segmentOf(5)))) },
+		"gone": func(f *fixture) { f.must(f.fs.(*vfstest.Mem).Remove(f.log.folder.file(segmentOf(5)))) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := rolledFixture(t)

@@ -23,7 +23,7 @@ func TestDamage_newestFileAfterARoll(t *testing.T) {
 	base.publish(3, 20)
 	base.sync()
 	base.roll(true) // not synced: the new file's chunk may be lost
-	head := base.log.summary.Size
+	head := base.log.progress.summary.Size
 	base.log.shut()
 	base.must(base.store.Close())
 	for _, n := range []int64{0, 1, 20, 47, 48, 96, head - 1} {
@@ -63,7 +63,7 @@ func TestDamage_newestFileAfterARoll(t *testing.T) {
 func TestDamage_firstFile(t *testing.T) {
 	base := memFixture(t)
 	base.publish(1, 20)
-	size := base.log.summary.Size
+	size := base.log.progress.summary.Size
 	base.log.shut()
 	base.must(base.store.Close())
 	for n := int64(0); n < size; n += 7 {
@@ -88,8 +88,8 @@ func TestDamage_firstFile(t *testing.T) {
 func TestDamage_manifestAheadOfTheFiles(t *testing.T) {
 	f := rolledFixture(t)
 	f.stopped(func() {
-		f.must(f.fs.Remove(f.log.file(segmentOf(13))))
-		f.must(f.fs.Remove(f.log.file(segmentOf(9))))
+		f.must(f.fs.Remove(f.log.folder.file(segmentOf(13))))
+		f.must(f.fs.Remove(f.log.folder.file(segmentOf(9))))
 	})
 	f.wantDamage(13)
 	if len(f.found.Damage) < 2 || f.log.Segments()[2].Damage == nil {
@@ -105,7 +105,7 @@ func TestDamage_manifestAheadOfTheFiles(t *testing.T) {
 func TestDamage_renamedAndSwappedFiles(t *testing.T) {
 	t.Run("renamed", func(t *testing.T) {
 		f := rolledFixture(t)
-		f.stopped(func() { f.must(f.fs.Rename(f.log.file(segmentOf(5)), f.log.file(segmentOf(6)))) })
+		f.stopped(func() { f.must(f.fs.Rename(f.log.folder.file(segmentOf(5)), f.log.folder.file(segmentOf(6)))) })
 		if f.log.Err() != nil || len(f.found.Damage) != 1 || len(f.quarantined()) != 1 {
 			t.Errorf("%v, found %+v", f.log.Err(), f.found)
 		}
@@ -113,7 +113,7 @@ func TestDamage_renamedAndSwappedFiles(t *testing.T) {
 	t.Run("swapped", func(t *testing.T) {
 		f := rolledFixture(t)
 		f.stopped(func() {
-			a, b := f.log.file(segmentOf(5)), f.log.file(segmentOf(9))
+			a, b := f.log.folder.file(segmentOf(5)), f.log.folder.file(segmentOf(9))
 			f.must(f.fs.Rename(a, "data/x"))
 			f.must(f.fs.Rename(b, a))
 			f.must(f.fs.Rename("data/x", b))
@@ -131,9 +131,9 @@ func TestDamage_renamedAndSwappedFiles(t *testing.T) {
 	t.Run("a hole behind the unsealed file", func(t *testing.T) {
 		f := rolledFixture(t)
 		f.stopped(func() {
-			b, err := vfs.ReadFile(f.fs, f.log.file(segmentOf(13)))
+			b, err := vfs.ReadFile(f.fs, f.log.folder.file(segmentOf(13)))
 			f.must(err)
-			file, err := f.fs.OpenFile(f.log.file(segmentOf(40)), os.O_CREATE|os.O_RDWR, 0o644)
+			file, err := f.fs.OpenFile(f.log.folder.file(segmentOf(40)), os.O_CREATE|os.O_RDWR, 0o644)
 			f.must(err)
 			_, err = file.WriteAt(b, 0)
 			f.must(err)
@@ -147,12 +147,12 @@ func TestDamage_renamedAndSwappedFiles(t *testing.T) {
 	t.Run("both generations, one without a footer", func(t *testing.T) {
 		f := rolledFixture(t)
 		f.stopped(func() {
-			file, err := f.fs.OpenFile(f.log.file(segfile.SegmentFile(manifest.Name{FirstLSN: 5, Generation: 1})), os.O_CREATE|os.O_RDWR, 0o644)
+			file, err := f.fs.OpenFile(f.log.folder.file(segfile.SegmentFile(manifest.Name{FirstLSN: 5, Generation: 1})), os.O_CREATE|os.O_RDWR, 0o644)
 			f.must(err)
 			_, err = file.WriteAt([]byte("half a compaction"), 0)
 			f.must(err)
 			f.must(file.Close())
-			f.must(f.fs.Remove(f.log.file(segfile.ManifestName)))
+			f.must(f.fs.Remove(f.log.folder.file(segfile.ManifestName)))
 		})
 		f.wantAll(0, 22)
 		if len(f.found.Damage) != 0 {
@@ -221,7 +221,7 @@ func TestHandles_keepDirtyFiles(t *testing.T) {
 	f.roll(true)
 	f.sync()
 	f.publish(1, 20)
-	active := f.log.writer.active
+	active := f.log.segments.active
 	f.content(Spec{Kind: First}) // opens the sealed file too
 	has := func() bool {
 		f.store.handles.mu.Lock()
@@ -281,7 +281,7 @@ func TestDamage_unsealedFileLostBehindItsFirstSync(t *testing.T) {
 			f := memFixture(t)
 			file, first := c.write(f)
 			f.must(awaited(func(done func(error)) { f.store.journal.Promise(testIncarnation, 1, done) })) // behind the mark
-			f.must(f.fs.Remove(f.log.file(file)))
+			f.must(f.fs.Remove(f.log.folder.file(file)))
 			f.kill()
 			f.wantDamage(first)
 			f.restart()

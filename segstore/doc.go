@@ -22,7 +22,15 @@
 // One goroutine at a time calls a Log's mutators (Append, Sync, Truncate, …);
 // Readers, Tail, Durable and Stats may be used from anywhere.
 //
-// Each Log has three parts for its upkeep: Retention, Compaction and Integrity. The
-// Compactor and the Scrubber schedule that work across all logs of a store. Read Store, Log
+// A Log consists of parts, which newLog connects. Each uses only parts in the rows below its own,
+// and none points back to the Log or the Store.
+//
+//	Retention, CompactionPlanner, Integrity   the upkeep: what to drop, rewrite and repair
+//	writer, Reader                            chunks go in and become durable; chunks come out
+//	segmentList                               which segments there are, and the lock of cuts
+//	progress                                  tail, durable tail, commit and failure, and their lock
+//	folder, logCache                          the files, and the newest chunks in memory
+//
+// The Compactor and the Scrubber schedule the upkeep across all logs of a store. Read Store, Log
 // and Reader first, then recover.go.
 package segstore

@@ -219,7 +219,7 @@ func TestFailedWrite_ofASegmentsFirstChunk(t *testing.T) {
 		t.Errorf("unit start %t, epoch %d, want %d", info.UnitStart, info.FirstEpoch, f.epoch)
 	}
 	f.must(f.log.Close())
-	v, err := offline.VerifyDir(f.fs, f.log.dir, testIncarnation)
+	v, err := offline.VerifyDir(f.fs, f.log.folder.dir, testIncarnation)
 	if f.must(err); len(v.Problems) > 0 {
 		t.Errorf("%v", v.Problems)
 	}

@@ -46,7 +46,7 @@ func TestSegmentFigures_tellWhatCompactionGains(t *testing.T) {
 // fileSize returns 0 for a file that is not there.
 func (f *fixture) fileSize(name string) int64 {
 	f.t.Helper()
-	e, err := f.fs.Stat(path.Join(f.log.dir, name))
+	e, err := f.fs.Stat(path.Join(f.log.folder.dir, name))
 	if !errors.Is(err, fs.ErrNotExist) {
 		f.must(err)
 	}

@@ -275,7 +275,7 @@ func ends(o []chunk.Offset) []chunk.Offset {
 // files lists the log's directory.
 func (f *fixture) files() (names []string) {
 	f.t.Helper()
-	entries, err := f.fs.List(f.log.dir)
+	entries, err := f.fs.List(f.log.folder.dir)
 	f.must(err)
 	for _, e := range entries {
 		names = append(names, e.Name)
@@ -286,7 +286,7 @@ func (f *fixture) files() (names []string) {
 // edit changes a file of the log behind everybody's back.
 func (f *fixture) edit(name string, change func([]byte) []byte) {
 	f.t.Helper()
-	f.must(f.fs.(*vfstest.Mem).Edit(f.log.file(name), change))
+	f.must(f.fs.(*vfstest.Mem).Edit(f.log.folder.file(name), change))
 }
 
 func segmentOf(first chunk.LSN) string { return segfile.SegmentFile(nameOf(first)) }

@@ -100,14 +100,14 @@ func (r *search) next(s *Store) []*Log {
 // gone, and err otherwise.
 func (s *Store) openFailed(l *Log, err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
-		if exists, looked := vfs.Exists(s.fs, l.dir); looked == nil && !exists {
-			s.forget(l.inc)
+		if exists, looked := vfs.Exists(s.fs, l.folder.dir); looked == nil && !exists {
+			s.forget(l.folder.inc)
 			return fmt.Errorf("%w: its folder is gone: %w", ErrMissing, err)
 		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.logs, l.inc)
+	delete(s.logs, l.folder.inc)
 	return err
 }
 

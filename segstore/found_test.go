@@ -45,7 +45,7 @@ func TestGone_unsealedFile(t *testing.T) {
 			f.publish(3, 20)
 			f.sync()
 			durable := f.log.Durable()
-			f.must(f.mem().Remove(f.log.writer.active.path()))
+			f.must(f.mem().Remove(f.log.segments.active.path()))
 			f.must(f.mem().SyncDir(f.streamDir()))
 			f.publish(1, 20)
 			if err := f.log.syncNow(); !errors.Is(err, ErrGone) || f.log.Durable() != durable {
@@ -101,7 +101,7 @@ func TestGone_sealedFile(t *testing.T) {
 	f := rolledFixture(t)
 	heard := f.heard()
 	f.wantAll(0, 22) // opens the files
-	f.must(f.mem().Remove(f.log.file(segmentOf(5))))
+	f.must(f.mem().Remove(f.log.folder.file(segmentOf(5))))
 	f.must(f.store.Look(false))
 	f.must(f.store.Look(false))
 	if len(*heard) != 1 || f.log.Segments()[1].Damage == nil || f.log.Err() != nil {

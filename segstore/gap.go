@@ -37,14 +37,14 @@ func (l *Log) Skip(g Gap) error {
 	if err := l.Err(); err != nil {
 		return err
 	}
-	if g.Last <= l.tail.LSN {
-		return l.wrap("skip", fmt.Errorf("%w: gap to %d after %s", ErrNotContiguous, g.Last, l.tail))
+	if g.Last <= l.progress.tail.LSN {
+		return l.folder.wrap("skip", fmt.Errorf("%w: gap to %d after %s", ErrNotContiguous, g.Last, l.progress.tail))
 	}
 	if err := l.writer.recordLines(g.Lines); err != nil {
-		return l.wrap(fmt.Sprintf("skip to %d", g.Last), err)
+		return l.folder.wrap(fmt.Sprintf("skip to %d", g.Last), err)
 	}
 	if err := l.writer.beginAfterGap(g.Segments); err != nil {
-		return l.wrap(fmt.Sprintf("skip to %d", g.Last), err)
+		return l.folder.wrap(fmt.Sprintf("skip to %d", g.Last), err)
 	}
 	l.writer.skipped = g.Last
 	return nil
@@ -56,25 +56,25 @@ func (w *writer) beginAfterGap(inside []GapSegment) error {
 	if len(inside) == 0 {
 		return nil
 	}
-	if w.active != nil && w.log.summary.Size > 0 {
+	if w.segments.active != nil && w.progress.summary.Size > 0 {
 		if err := w.seal(); err != nil {
 			return err
 		}
 	}
-	lsn, _, _, _ := w.log.state.End()
-	if w.log.state.UnitStart == lsn || !slices.ContainsFunc(inside, func(s GapSegment) bool { return s.UnitStart }) {
+	lsn, _, _, _ := w.segments.state.End()
+	if w.segments.state.UnitStart == lsn || !slices.ContainsFunc(inside, func(s GapSegment) bool { return s.UnitStart }) {
 		return nil
 	}
-	return w.log.record(&manifest.Record{Kind: manifest.KindUnit, LSN: lsn})
+	return w.segments.record(&manifest.Record{Kind: manifest.KindUnit, LSN: lsn})
 }
 
 // predecessor returns what the next chunk must follow on: the tail, or the end of a
 // gap after it.
 func (w *writer) predecessor() chunk.Tail {
-	if w.skipped > w.log.tail.LSN {
+	if w.skipped > w.progress.tail.LSN {
 		return w.tailAt(w.skipped)
 	}
-	return w.log.tail
+	return w.progress.tail
 }
 
 // recordLines writes epoch lines to MANIFEST. The lines must ascend there, so the active
@@ -83,12 +83,12 @@ func (w *writer) recordLines(lines []manifest.EpochLine) error {
 	if len(lines) == 0 {
 		return nil
 	}
-	all := append(append([]manifest.EpochLine(nil), w.log.summary.Lines...), lines...)
+	all := append(append([]manifest.EpochLine(nil), w.progress.summary.Lines...), lines...)
 	for _, line := range all {
-		if slices.Contains(w.log.state.Lines, line) {
+		if slices.Contains(w.segments.state.Lines, line) {
 			continue
 		}
-		if err := w.log.record(&manifest.Record{Kind: manifest.KindLine, Line: line}); err != nil {
+		if err := w.segments.record(&manifest.Record{Kind: manifest.KindLine, Line: line}); err != nil {
 			return err
 		}
 	}
@@ -97,35 +97,23 @@ func (w *writer) recordLines(lines []manifest.EpochLine) error {
 
 // tailAt is the place of a missing chunk after the tail.
 func (w *writer) tailAt(lsn chunk.LSN) chunk.Tail {
-	epoch := max(w.log.tail.Epoch, manifest.LineAt(w.log.state.Lines, lsn).Epoch)
+	epoch := max(w.progress.tail.Epoch, manifest.LineAt(w.segments.state.Lines, lsn).Epoch)
 	return chunk.Tail{Epoch: epoch, LSN: lsn}
 }
 
-// passGap moves the tail over missing chunks up to an LSN, right before the
-// chunk after them is counted. The summary takes the gap's epoch lines, so that the footer
-// and the checkpoint have them if MANIFEST is lost.
+// passGap moves the tail over missing chunks up to an LSN, right before the chunk after them
+// is counted.
 func (w *writer) passGap(to chunk.LSN) {
-	l := w.log
 	w.skipped = 0
-	if to <= l.tail.LSN {
-		return
+	if to > w.progress.tail.LSN {
+		w.progress.passGap(w.tailAt(to), w.segments.state.Lines)
 	}
-	tail := w.tailAt(to)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, line := range l.state.Lines {
-		if line.Epoch > l.tail.Epoch && line.LSN > l.tail.LSN && line.LSN <= to {
-			l.summary.Lines = append(l.summary.Lines, line)
-		}
-	}
-	l.tail = tail
-	l.summary.DroppedLSN = max(l.summary.DroppedLSN, to)
 }
 
 // lastChunk returns the last chunk of the log at or below n: n, unless that is in a
 // gap.
 func (l *Log) lastChunk(n chunk.LSN) (chunk.LSN, error) {
-	lay := l.layout.Load()
+	lay := l.segments.layout.Load()
 	i := lay.holding(n)
 	if i < 0 {
 		return n, nil
@@ -146,14 +134,14 @@ func (l *Log) lastChunk(n chunk.LSN) (chunk.LSN, error) {
 // newSummary returns the summary of a segment whose first stored chunk is h. After a gap,
 // the segment begins at a lower LSN than h.
 func (w *writer) newSummary(name manifest.Name, h *chunk.Header) manifest.Summary {
-	s := manifest.NewSummary(w.log.inc, name.Generation, h)
-	if w.log.state.UnitStart == name.FirstLSN {
+	s := manifest.NewSummary(w.folder.inc, name.Generation, h)
+	if w.segments.state.UnitStart == name.FirstLSN {
 		s.UnitStart, w.unit = true, unitCount{}
 	}
 	if h.LSN > name.FirstLSN {
-		_, _, _, before := w.log.state.End()
+		_, _, _, before := w.segments.state.End()
 		s.FirstLSN, s.LastLSN = name.FirstLSN, name.FirstLSN-1
-		s.FirstEpoch = max(before.Epoch, manifest.LineAt(w.log.state.Lines, name.FirstLSN).Epoch)
+		s.FirstEpoch = max(before.Epoch, manifest.LineAt(w.segments.state.Lines, name.FirstLSN).Epoch)
 	}
 	return s
 }

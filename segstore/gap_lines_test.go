@@ -28,7 +28,7 @@ func TestSkip_linesSurvive(t *testing.T) {
 	retain := func(f *fixture) { f.must(f.log.Retention.SetLogStart(f.log.Segments()[1].FirstLSN)) }
 	compact := func(f *fixture) { f.compactAll() }
 	loseManifest := func(f *fixture) {
-		f.stopped(func() { f.must(f.fs.Remove(f.log.file(segfile.ManifestName))) })
+		f.stopped(func() { f.must(f.fs.Remove(f.log.folder.file(segfile.ManifestName))) })
 	}
 	cut := func(f *fixture) {
 		f.publish(1, 10)
@@ -59,7 +59,7 @@ func TestSkip_linesSurvive(t *testing.T) {
 					t.Fatalf("step %d: epochs %v, want %v", i+1, got, want)
 				}
 			}
-			if v, err := offline.VerifyDir(f.fs, f.log.dir, testIncarnation); err != nil || len(v.Problems) > 0 {
+			if v, err := offline.VerifyDir(f.fs, f.log.folder.dir, testIncarnation); err != nil || len(v.Problems) > 0 {
 				t.Errorf("the files do not verify: %v, %v", v, err)
 			}
 		})
@@ -76,7 +76,7 @@ func (f *fixture) wantEpochs(want []manifest.EpochLine) {
 			f.t.Fatalf("step %d: epochs %v, want %v", i+1, got, want)
 		}
 	}
-	if v, err := offline.VerifyDir(f.fs, f.log.dir, testIncarnation); err != nil || len(v.Problems) > 0 {
+	if v, err := offline.VerifyDir(f.fs, f.log.folder.dir, testIncarnation); err != nil || len(v.Problems) > 0 {
 		f.t.Errorf("the files do not verify: %v, %v", v, err)
 	}
 }
@@ -84,7 +84,7 @@ func (f *fixture) wantEpochs(want []manifest.EpochLine) {
 func (f *fixture) crashWithoutManifest() {
 	f.t.Helper()
 	f.sync()
-	f.must(f.fs.Remove(f.log.file(segfile.ManifestName)))
+	f.must(f.fs.Remove(f.log.folder.file(segfile.ManifestName)))
 	f.kill()
 }
 
@@ -92,7 +92,7 @@ func (f *fixture) crashWithoutManifest() {
 // follower that the uncommitted chunks of that epoch are committed.
 func TestSkip_lostLinesNeverExtendAnEpoch(t *testing.T) {
 	// Release 0.1 left the lines of gaps out of footers and checkpoints.
-	asReleased := func(f *fixture) { f.log.summary.Lines = f.log.summary.Lines[:1] }
+	asReleased := func(f *fixture) { f.log.progress.summary.Lines = f.log.progress.summary.Lines[:1] }
 	seal := func(f *fixture) { f.roll(true); f.sync() }
 	compact := func(f *fixture) { f.compactAll() }
 	damageLastRecord := func(f *fixture) {
@@ -143,7 +143,7 @@ func TestSkip_rebuildsFromALoneFileThatBeginsInAGap(t *testing.T) {
 			c.stop(f)
 			f.crashWithoutManifest()
 			f.wantAll(0, 2)
-			f.log.tracking = tracking.New(f.log.config.Caps, 1) // The next snapshot would come from a leader.
+			f.log.writer.tracking = tracking.New(f.log.config.Caps, 1) // The next snapshot would come from a leader.
 			f.roll(true)
 			f.wantEpochs(c.want)
 		})

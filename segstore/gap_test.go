@@ -77,7 +77,7 @@ func TestSkip_copiesACompactedLog(t *testing.T) {
 		if !f.log.Tracking().Known() || !slices.Equal(f.snapshot(), k.snapshot()) {
 			t.Errorf("%s: tracking differs", when)
 		}
-		if v, err := offline.VerifyDir(f.fs, f.log.dir, testIncarnation); err != nil || len(v.Problems) > 0 {
+		if v, err := offline.VerifyDir(f.fs, f.log.folder.dir, testIncarnation); err != nil || len(v.Problems) > 0 {
 			t.Errorf("%s: the files do not verify: %v, %v", when, v, err)
 		}
 	}
@@ -145,7 +145,7 @@ func TestSkip_unitStartSurvives(t *testing.T) {
 	_, err := f.log.Truncate(tail.LSN + 4)
 	must(t, err)
 	want("cut to its only chunk", size)
-	must(t, f.log.records.rewrite(f.log.state.Records()))
+	must(t, f.log.segments.records.rewrite(f.log.segments.state.Records()))
 	f.restart()
 	want("with MANIFEST rewritten", size)
 }
@@ -211,7 +211,7 @@ func TestSkip_truncateToTheGap(t *testing.T) {
 		t.Fatal("no gap")
 	}
 	n := behind.Header.LSN - 1
-	f.log.commit.Store(uint64(n)) // as if nothing behind were committed
+	f.log.progress.commit.Store(uint64(n)) // as if nothing behind were committed
 	if _, err := f.log.Truncate(n); err != nil {
 		t.Fatal(err)
 	}
@@ -244,7 +244,7 @@ func TestSkip_unsealedSegmentVerifies(t *testing.T) {
 	f := newFixture(t, vfstest.NewMem(), "data")
 	k.must(f.log.Skip(Gap{Last: v.Header.LSN - 1, Lines: k.log.Epochs()[:1]}))
 	f.append(v.Chunk())
-	if found, err := offline.VerifyDir(f.fs, f.log.dir, testIncarnation); err != nil || len(found.Problems) > 0 {
+	if found, err := offline.VerifyDir(f.fs, f.log.folder.dir, testIncarnation); err != nil || len(found.Problems) > 0 {
 		t.Errorf("the files do not verify: %v, %v", found, err)
 	}
 }

@@ -25,7 +25,7 @@ func TestHandles_unusedAreClosed(t *testing.T) {
 		f.store.CloseUnused()
 		open(1, "with bytes that are not synced")
 		f.sync()
-		h, err := f.store.handles.acquire(f.log.writer.active)
+		h, err := f.store.handles.acquire(f.log.segments.active)
 		must(t, err)
 		f.store.CloseUnused()
 		f.store.CloseUnused()

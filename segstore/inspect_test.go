@@ -65,7 +65,7 @@ func TestInspect_describesAStoppedLog(t *testing.T) {
 func TestVerifySegment_everyFlippedByte(t *testing.T) {
 	f := rolledFixture(t)
 	sum := f.log.Segments()[1].Summary
-	file := f.log.file(segmentOf(5))
+	file := f.log.folder.file(segmentOf(5))
 	size := f.size(segmentOf(5))
 	for at := int64(0); at < size; at++ {
 		flip := func(b []byte) []byte { b[at] ^= byte(1) << (at % 8); return b }
@@ -92,7 +92,7 @@ func TestDumpFile_skipsWhatIsBad(t *testing.T) {
 	})
 	var good, bad []chunk.LSN
 	var stretches []int64
-	f.must(offline.DumpFile(f.fs, f.log.file(segmentOf(1)), testIncarnation, func(d *offline.DumpedChunk) error {
+	f.must(offline.DumpFile(f.fs, f.log.folder.file(segmentOf(1)), testIncarnation, func(d *offline.DumpedChunk) error {
 		if d.Err != nil {
 			bad = append(bad, d.Header.LSN)
 			stretches = append(stretches, d.Bytes)
@@ -108,7 +108,7 @@ func TestDumpFile_skipsWhatIsBad(t *testing.T) {
 		t.Errorf("bad %v of %v bytes, want %v", bad, stretches, want)
 	}
 	stop := errors.New("enough")
-	if err := offline.DumpFile(f.fs, f.log.file(segmentOf(1)), testIncarnation, func(*offline.DumpedChunk) error { return stop }); !errors.Is(err, stop) {
+	if err := offline.DumpFile(f.fs, f.log.folder.file(segmentOf(1)), testIncarnation, func(*offline.DumpedChunk) error { return stop }); !errors.Is(err, stop) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -116,11 +116,11 @@ func TestDumpFile_skipsWhatIsBad(t *testing.T) {
 func TestInspect_namesWhatIsWrong(t *testing.T) {
 	f := rolledFixture(t)
 	f.must(f.store.Close())
-	f.must(f.fs.Remove(f.log.file(segmentOf(5))))
+	f.must(f.fs.Remove(f.log.folder.file(segmentOf(5))))
 	f.edit(segmentOf(1), func(b []byte) []byte { return b[:10] })
 	f.edit(segmentOf(13), func(b []byte) []byte { return b[:len(b)-1] })
 	f.edit(segfile.ManifestName, func(b []byte) []byte { return b[:len(b)-1] })
-	in, err := offline.Inspect(f.fs, f.log.dir, testIncarnation)
+	in, err := offline.Inspect(f.fs, f.log.folder.dir, testIncarnation)
 	f.must(err)
 	if len(in.Problems) != 1 || len(in.Segments) != 4 {
 		t.Fatalf("%v\n%s", in.Problems, describe(in))
@@ -137,18 +137,18 @@ func TestVerifyDir(t *testing.T) {
 	f := rolledFixture(t)
 	size := f.log.Stats().DiskBytes
 	f.must(f.store.Close())
-	v, err := offline.VerifyDir(f.fs, f.log.dir, testIncarnation)
+	v, err := offline.VerifyDir(f.fs, f.log.folder.dir, testIncarnation)
 	if err != nil || len(v.Problems) > 0 || v.Segments != 4 || v.Bytes != size {
 		t.Fatalf("%+v, %v; want %d bytes", v, err, size)
 	}
 	for name, change := range map[string]func(){
 		"flip":    func() { f.edit(segmentOf(5), func(b []byte) []byte { b[100] ^= 1; return b }) },
-		"missing": func() { f.must(f.fs.Remove(f.log.file(segmentOf(9)))) },
-		"unnamed": func() { f.must(f.fs.Rename(f.log.file(segfile.IndexFile(nameOf(1))), f.log.file("x"))) },
+		"missing": func() { f.must(f.fs.Remove(f.log.folder.file(segmentOf(9)))) },
+		"unnamed": func() { f.must(f.fs.Rename(f.log.folder.file(segfile.IndexFile(nameOf(1))), f.log.folder.file("x"))) },
 	} {
 		change()
 		before := len(v.Problems)
-		v, err = offline.VerifyDir(f.fs, f.log.dir, testIncarnation)
+		v, err = offline.VerifyDir(f.fs, f.log.folder.dir, testIncarnation)
 		if err != nil || len(v.Problems) <= before {
 			t.Errorf("%s: %v, %v", name, v.Problems, err)
 		}

@@ -11,30 +11,23 @@ import (
 	"github.com/millrace/millrace/segstore/segfile"
 )
 
-// Integrity finds and reports the damage in one log, and repairs it or cuts it away.
+// Integrity finds, reports and repairs the damage in one log. Log.DropFrom and Log.DropDamaged
+// cut away what can't be repaired.
 type Integrity struct {
-	log      *Log
-	listener atomic.Pointer[func()]
-	repaired uint64 // segments since the log was opened; guarded by log.mu
+	folder   *folder
+	progress *progress
+	segments *segmentList
+	replan   *planTrigger
+	repaired atomic.Uint64 // segments since the log was opened
 }
 
 // OnDamage sets a function that is called whenever a read meets damage in the log, known or
 // new, and when the log's folder is gone. Any goroutine may call f, so f must not block.
-func (g *Integrity) OnDamage(f func()) { g.listener.Store(&f) }
-
-func (g *Integrity) notify() {
-	if f := g.listener.Load(); f != nil {
-		(*f)()
-	}
-}
+func (g *Integrity) OnDamage(f func()) { g.folder.alarm.listener.Store(&f) }
 
 // Damaged lists the sealed segments that are known to be damaged, ascending.
 func (g *Integrity) Damaged() (names []manifest.Name) {
-	lay := g.log.layout.Load()
-	if lay == nil {
-		return nil // it is being opened
-	}
-	for _, s := range lay.segments {
+	for _, s := range g.segments.all() {
 		if s.summary.Load() != nil && s.knownDamage() != nil {
 			names = append(names, s.name)
 		}
@@ -45,14 +38,12 @@ func (g *Integrity) Damaged() (names []manifest.Name) {
 // count counts the segments that are known to be damaged, and the log's
 // end if it is.
 func (g *Integrity) count() (n int) {
-	if lay := g.log.layout.Load(); lay != nil {
-		for _, s := range lay.segments {
-			if s.knownDamage() != nil {
-				n++
-			}
+	for _, s := range g.segments.all() {
+		if s.knownDamage() != nil {
+			n++
 		}
 	}
-	if g.log.tailDamage() != nil {
+	if g.progress.tailDamage() != nil {
 		n++
 	}
 	return n
@@ -61,11 +52,11 @@ func (g *Integrity) count() (n int) {
 // Check verifies one segment as a scrub does, and records and returns its damage. It returns
 // nil if the segment is intact or leaves the log meanwhile. Errors: ErrMissing, I/O errors.
 func (g *Integrity) Check(file string) (*DamageError, error) {
-	for _, s := range g.log.layout.Load().segments {
+	for _, s := range g.segments.all() {
 		if segfile.SegmentFile(s.name) != file {
 			continue
 		}
-		f, err := openFileCheck(s)
+		f, err := g.openFileCheck(s)
 		if err != nil {
 			return nil, err
 		}
@@ -81,16 +72,15 @@ func (g *Integrity) Check(file string) (*DamageError, error) {
 // checkFilesExist marks each segment whose file is missing as damaged. A missing folder
 // poisons the log.
 func (g *Integrity) checkFilesExist() {
-	l := g.log
-	lay := l.layout.Load()
-	if lay == nil || l.closed() {
+	lay := g.segments.layout.Load()
+	if lay == nil || g.progress.closed() {
 		return
 	}
-	found, err := l.store.fs.List(l.dir)
-	if errors.Is(err, fs.ErrNotExist) && !l.closed() {
-		err = l.wrap("look", &fs.PathError{Op: "find", Path: l.dir, Err: ErrGone})
-		_ = l.poisonIf(err, err)
-		g.notify()
+	found, err := g.folder.fs.List(g.folder.dir)
+	if errors.Is(err, fs.ErrNotExist) && !g.progress.closed() {
+		err = g.folder.wrap("look", &fs.PathError{Op: "find", Path: g.folder.dir, Err: ErrGone})
+		_ = g.progress.poisonIf(err, err)
+		g.folder.alarm.notify()
 	}
 	if err != nil {
 		return // the next read or write reports other errors
@@ -103,7 +93,7 @@ func (g *Integrity) checkFilesExist() {
 		if there[segfile.SegmentFile(s.name)] || s.knownDamage() != nil {
 			continue
 		}
-		f := newFileCheck(s, nil)
+		f := g.newFileCheck(s, nil)
 		f.err = fmt.Errorf("%w: %w", ErrGone, fs.ErrNotExist)
 		f.damage()
 	}
@@ -147,58 +137,10 @@ func (s *segment) damagedAbove(d *DamageError, n chunk.LSN) bool {
 // segmentsAbove returns the segments that may hold chunks above n, the unsealed one
 // always.
 func (g *Integrity) segmentsAbove(n chunk.LSN) (above []*segment) {
-	lay := g.log.layout.Load()
-	if lay == nil {
-		return nil
-	}
-	for _, s := range lay.segments {
+	for _, s := range g.segments.all() {
 		if sum := s.summary.Load(); sum == nil || sum.LastLSN > n {
 			above = append(above, s)
 		}
 	}
 	return above
-}
-
-// DropFrom drops a damaged sealed segment, or the damaged chunks of the unsealed one, and
-// everything after them. DropDamaged does the same with the log's end. It is for a replica
-// that is set aside and that a leader is about to fill again. A copy of the file's readable
-// part goes to quarantine. Mark and known commit are lowered to the chunk before the damage,
-// so the log must be opened again afterwards. Mutator.
-func (g *Integrity) DropFrom(d *DamageError) (Recovery, error) {
-	l := g.log
-	n := d.Segment.FirstLSN - 1
-	if l.writer.active != nil && l.writer.active.name == d.Segment {
-		n = d.First - 1
-	}
-	if err := l.store.quarantineCopy(d.File, true); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return Recovery{}, l.wrap("keep a copy of the damaged file", err)
-	}
-	if err := l.store.syncer.Await(func(done func(error)) { l.store.journal.Lower(l.inc, n, done) }); err != nil {
-		return Recovery{}, l.wrap("lower the known commit", err)
-	}
-	l.commit.Store(min(l.commit.Load(), uint64(n)))
-	return l.Truncate(n)
-}
-
-// DropDamaged cuts off the damaged end of the log. It copies the file to quarantine, cuts
-// after the last good chunk, and lowers the mark and the known commit to it. Use it on a
-// replica that is set aside and that a leader will fill again, or when no other copy exists.
-// The journal still lists the replica as damaged. Mutator.
-func (g *Integrity) DropDamaged() (Recovery, error) {
-	l := g.log
-	var d *DamageError
-	if err := l.Err(); !errors.As(err, &d) {
-		return Recovery{Tail: l.Durable()}, err
-	}
-	n := l.Tail().LSN
-	if d.File != l.dir { // otherwise the file is missing
-		if err := l.store.quarantineCopy(d.File, false); err != nil {
-			return Recovery{}, l.wrap("keep a copy of the damaged file", err)
-		}
-	}
-	l.commit.Store(uint64(min(l.Commit(), n)))
-	if err := l.records.append(&manifest.Record{Kind: manifest.KindCut, LSN: n}); err != nil {
-		return Recovery{}, l.poisonIf(l.wrap("note the cut", err), err)
-	}
-	return l.reload("drop the damaged end", n)
 }

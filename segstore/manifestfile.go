@@ -87,14 +87,3 @@ func (m *manifestFile) rewrite(records []manifest.Record) error {
 	m.size = int64(len(b))
 	return nil
 }
-
-// record writes a record to MANIFEST and folds it.
-func (l *Log) record(r *manifest.Record) error {
-	if err := l.records.append(r); err != nil {
-		return l.poisonIf(err, l.records.broken)
-	}
-	if err := l.state.Apply(r); err != nil {
-		return l.poisonIf(err, err)
-	}
-	return nil
-}

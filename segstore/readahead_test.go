@@ -47,7 +47,7 @@ func TestReader_readAheadFollowsTheChunkSize(t *testing.T) {
 	counter.calls.Store(0)
 	counter.bytes.Store(0)
 	f.wantAll(0, 2*(large+small))
-	if read, size := counter.bytes.Load(), f.log.summary.Size; read > size+size/10 {
+	if read, size := counter.bytes.Load(), f.log.progress.summary.Size; read > size+size/10 {
 		t.Errorf("read %d bytes of a log of %d", read, size)
 	}
 	if calls := counter.calls.Load(); calls > 2*large+10 {

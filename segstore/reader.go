@@ -29,7 +29,10 @@ const (
 // cut, replaced or removed meanwhile. If retention removes chunks before the Reader gets
 // there, it skips them and counts that in Jumps.
 type Reader struct {
-	log    *Log
+	progress *progress
+	segments *segmentList
+	cache    *logCache
+
 	all    bool         // control chunks too
 	lsn    chunk.LSN    // of the next chunk to look at
 	offset chunk.Offset // first record that the Reader has not given out
@@ -88,18 +91,18 @@ func (r *Reader) Close() {
 // Errors: ErrClosed, I/O errors, or a *DamageError. The Reader stays at a damaged chunk
 // until Skip is called.
 func (r *Reader) Next(commit chunk.LSN) (v View, ok bool, err error) {
-	if r.pending != nil && r.log.closed() {
+	if r.pending != nil && r.progress.closed() {
 		return View{}, false, ErrClosed // a reopened log may never reach this Reader's LSN
 	}
 	r.rewindAfterCut()
 	for r.lsn <= commit {
-		if r.log.closed() {
+		if r.progress.closed() {
 			return View{}, false, ErrClosed
 		}
-		if c := r.log.store.cache.get(&r.log.cached, r.lsn); c != nil {
+		if c := r.cache.get(r.lsn); c != nil {
 			v, ok = r.fromCache(c)
 		} else {
-			lay := r.log.layout.Load()
+			lay := r.segments.layout.Load()
 			v, ok, err = r.fromFile(commit)
 			if errors.Is(err, errMoved) {
 				r.forgetPlace()
@@ -127,10 +130,9 @@ func (r *Reader) Next(commit chunk.LSN) (v View, ok bool, err error) {
 // outdated waits for a running cut, and reports whether the log has dropped lay. A cut
 // retires all segments until it is done. That must not look like the end of the log, because
 // nothing wakes a subscriber afterwards.
-func (r *Reader) outdated(lay *layout) bool {
-	r.log.reloading.RLock()
-	defer r.log.reloading.RUnlock()
-	return r.log.layout.Load() != lay || r.log.closed()
+func (r *Reader) outdated(lay *layout) (outdated bool) {
+	r.segments.betweenCuts(func() { outdated = r.segments.layout.Load() != lay || r.progress.closed() })
+	return outdated
 }
 
 // passed notes that a chunk was looked at.
@@ -152,7 +154,7 @@ func (r *Reader) fromCache(c *Chunk) (View, bool) {
 	r.Rest()
 	// A cached chunk says nothing about the disk, so the verified range starts over.
 	r.segment, r.position = c.segment, c.position+int64(c.Header.Length())
-	r.cuts, r.verified = r.log.cuts.Load(), checkedRun{}
+	r.cuts, r.verified = r.segments.cuts.Load(), checkedRun{}
 	r.passed(&c.Header)
 	if !r.wants(&c.Header) {
 		c.Release()
@@ -173,7 +175,7 @@ func (r *Reader) forgetPlace() {
 // fromFile looks at the next chunk in its file. ok is false if the Reader does
 // not want it or, with segment nil, if there is none now.
 func (r *Reader) fromFile(commit chunk.LSN) (v View, ok bool, err error) {
-	if r.segment == nil || r.segment.gone.Load() || r.cuts != r.log.cuts.Load() {
+	if r.segment == nil || r.segment.gone.Load() || r.cuts != r.segments.cuts.Load() {
 		r.forgetPlace()
 		if err := r.locate(); err != nil || r.segment == nil || r.lsn > commit {
 			return View{}, false, err
@@ -215,7 +217,7 @@ func (r *Reader) nextSegment() error {
 	if sum == nil {
 		// The owner has announced a commit whose bytes are not in the segment yet.
 		r.forgetPlace()
-		return r.log.tailDamage()
+		return r.progress.tailDamage()
 	}
 	if r.anchored && r.offset != sum.NextOffset {
 		return r.diagnose(fmt.Errorf("%w: it ends at offset %d, and not at %d", chunk.ErrMalformed, r.offset, sum.NextOffset))
@@ -238,7 +240,7 @@ func (r *Reader) head() (h chunk.Header, head []byte, err error) {
 	if b, err = r.bytes(n); err != nil {
 		return h, nil, err
 	}
-	if h, err = chunk.Decode(r.log.inc, b[:n]); err != nil {
+	if h, err = chunk.Decode(r.segment.folder.inc, b[:n]); err != nil {
 		return h, nil, err
 	}
 	if h.LSN < r.lsn || !r.segment.mayHold(&h) || r.position+int64(h.Length()) > r.segment.end.Load() ||
@@ -277,11 +279,11 @@ func (r *Reader) bytes(n int) ([]byte, error) {
 }
 
 func (r *Reader) read(b []byte, at int64) error {
-	h, err := r.log.store.handles.acquire(r.segment)
+	h, err := r.segment.folder.handles.acquire(r.segment)
 	if err != nil {
 		return err
 	}
-	defer r.log.store.handles.release(h)
+	defer r.segment.folder.handles.release(h)
 	return segfile.ReadFull(h, b, at)
 }
 
@@ -292,11 +294,11 @@ func (r *Reader) view(h *chunk.Header, head []byte, at int64) (View, error) {
 	v := View{Header: *h, Head: head}
 	if h.DataLength >= sendFileMin && !r.verifyAll && r.segment.knownDamage() == nil && r.segment.checked.has(at) {
 		r.verified = checkedRun{} // sending a chunk must not renew its check
-		file, err := r.log.store.handles.acquire(r.segment)
+		file, err := r.segment.folder.handles.acquire(r.segment)
 		if err != nil {
 			return View{}, err
 		}
-		v.handles, v.file = &r.log.store.handles, file
+		v.handles, v.file = r.segment.folder.handles, file
 		v.position = at + int64(len(head)-chunk.ClientHeaderLength)
 		// The head points into the block, so the View retains the block.
 		r.block.Retain()
@@ -320,7 +322,7 @@ func (r *Reader) view(h *chunk.Header, head []byte, at int64) (View, error) {
 // meanwhile, and reports bad or unreadable bytes as damage.
 func (r *Reader) diagnose(err error) error {
 	s := r.segment
-	if s.gone.Load() || r.cuts != r.log.cuts.Load() {
+	if s.gone.Load() || r.cuts != r.segments.cuts.Load() {
 		return errMoved
 	}
 	if errors.Is(err, fs.ErrNotExist) || segfile.IsBadChunk(err) || errors.Is(err, segfile.ErrRead) {

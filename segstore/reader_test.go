@@ -14,7 +14,7 @@ import (
 )
 
 // dropCache makes readers go to the files.
-func (f *fixture) dropCache() { f.store.cache.cut(&f.log.cached, 0) }
+func (f *fixture) dropCache() { f.store.cache.cut(&f.log.cache.own, 0) }
 
 // Attaching by time gives the first chunk at or after it by a full scan,
 // wherever segments end and however many chunks share a millisecond.
@@ -396,7 +396,7 @@ func TestReader_damageInASealedSegment(t *testing.T) {
 // A sealed segment that is gone or cut marks that segment only.
 func TestReader_missingSegment(t *testing.T) {
 	for name, change := range map[string]func(*fixture){
-		"missing": func(f *fixture) { f.must(f.fs.Remove(f.log.file(segmentOf(5)))) },
+		"missing": func(f *fixture) { f.must(f.fs.Remove(f.log.folder.file(segmentOf(5)))) },
 		"cut":     func(f *fixture) { f.edit(segmentOf(5), func(b []byte) []byte { return b[:len(b)-1] }) },
 		"empty":   func(f *fixture) { f.edit(segmentOf(5), func([]byte) []byte { return nil }) },
 	} {

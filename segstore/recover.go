@@ -58,7 +58,15 @@ type Recovery struct {
 // torn tail and lose acknowledged chunks silently.
 type recovery struct {
 	*Recovery
-	l *Log
+	// These are the parts of the log that recovery fills.
+	folder   *folder
+	progress *progress
+	segments *segmentList
+	writer   *writer
+
+	config *Config
+	// fresh means that Create has just made and synced the files.
+	fresh bool
 	// files are the segment files that are there, with their sizes.
 	files   map[manifest.Name]int64
 	indexes map[manifest.Name]bool
@@ -74,40 +82,26 @@ type recovery struct {
 }
 
 // recover reads the log's files again and replaces everything known about it.
-func (l *Log) recover() (Recovery, error) {
+func (l *Log) recover(fresh bool) (Recovery, error) {
+	l.progress.reset()
+	l.segments.reset()
+	l.cache.clear()
+	l.writer.cursor = cursor{}
 	var out Recovery
-	r := &recovery{Recovery: &out, l: l, files: map[manifest.Name]int64{}, indexes: map[manifest.Name]bool{}}
-	r.resetLog()
+	r := &recovery{
+		Recovery: &out, folder: &l.folder, progress: &l.progress, segments: &l.segments, writer: &l.writer,
+		config: &l.config, fresh: fresh, files: map[manifest.Name]int64{}, indexes: map[manifest.Name]bool{},
+	}
 	l.recoveryFailed = true
 	err := r.run()
 	l.recoveryFailed = err != nil
 	return out, err
 }
 
-// resetLog drops what is known about the files, before they are read again.
-func (r *recovery) resetLog() {
-	l := r.l
-	l.mu.Lock()
-	l.run++
-	l.poison, l.damage = nil, nil
-	l.tail, l.durable, l.next, l.summary = chunk.Tail{}, chunk.Tail{}, 0, manifest.Summary{}
-	l.mu.Unlock()
-	l.cuts.Add(1)
-	if lay := l.layout.Load(); lay != nil {
-		for _, s := range lay.segments {
-			s.retire()
-		}
-	}
-	l.store.cache.cut(&l.cached, 0)
-	l.writer = writer{log: l}
-	l.Retention.removals = nil
-}
-
 func (r *recovery) run() error {
-	l := r.l
-	kept, _ := l.store.journal.State(l.inc)
+	kept, _ := r.progress.journal.State(r.folder.inc)
 	r.mark, r.Aside = kept.Mark, kept.Aside
-	l.SetCommit(kept.Commit)
+	r.progress.raiseCommit(kept.Commit)
 	if err := r.list(); err != nil {
 		return err
 	}
@@ -120,8 +114,8 @@ func (r *recovery) run() error {
 	if err := r.finishSeals(); err != nil {
 		return err
 	}
-	if n := len(l.state.Segments); n > 0 { // a sealed record is of synced chunks
-		r.mark = max(r.mark, l.state.Segments[n-1].LastLSN)
+	if n := len(r.segments.state.Segments); n > 0 { // a sealed record is of synced chunks
+		r.mark = max(r.mark, r.segments.state.Segments[n-1].LastLSN)
 	}
 	if err := r.tidy(); err != nil {
 		return err
@@ -134,7 +128,7 @@ func (r *recovery) run() error {
 
 // list reads the directory.
 func (r *recovery) list() error {
-	found, err := r.l.store.fs.List(r.l.dir)
+	found, err := r.folder.fs.List(r.folder.dir)
 	if err != nil {
 		return err
 	}
@@ -161,21 +155,21 @@ func (r *recovery) list() error {
 
 // record appends a record to MANIFEST and applies it.
 func (r *recovery) record(record *manifest.Record) error {
-	if err := r.l.records.append(record); err != nil {
+	if err := r.segments.records.append(record); err != nil {
 		return err
 	}
 	r.finishedCut = r.finishedCut || record.Kind == manifest.KindCutDone
-	return r.l.state.Apply(record)
+	return r.segments.state.Apply(record)
 }
 
 func (r *recovery) remove(file string) error {
 	r.Removed = append(r.Removed, file)
-	return r.l.store.fs.Remove(r.l.file(file))
+	return r.folder.fs.Remove(r.folder.file(file))
 }
 
 func (r *recovery) quarantine(file string) error {
 	r.Quarantined = append(r.Quarantined, file)
-	return r.l.store.quarantine(r.l.file(file))
+	return r.folder.quarantine.move(r.folder.file(file))
 }
 
 // finishSeals adds the sealed records that an outdated copy of MANIFEST lacks. It takes them
@@ -185,9 +179,8 @@ func (r *recovery) quarantine(file string) error {
 // it may have reached the disk before its chunks. The scan verifies the chunks and cuts the
 // footer off as a torn tail. The result equals sealing the file and reopening it.
 func (r *recovery) finishSeals() error {
-	l := r.l
 	for {
-		first, _, _, _ := l.state.End()
+		first, _, _, _ := r.segments.state.End()
 		name, ok := r.newest(first)
 		if !ok {
 			return nil
@@ -196,14 +189,14 @@ func (r *recovery) finishSeals() error {
 		if err != nil || !ok {
 			return err
 		}
-		if l.state.CutOpen && sum.LastLSN >= l.state.Cut {
+		if r.segments.state.CutOpen && sum.LastLSN >= r.segments.state.Cut {
 			return nil // the cut is about to take it
 		}
 		if !r.footerProvesSync(&sum) {
 			return nil
 		}
 		record := manifest.Record{Kind: manifest.KindSealed, Summary: sum}
-		if trial := l.state; trial.Apply(&record) != nil {
+		if trial := r.segments.state; trial.Apply(&record) != nil {
 			return nil // not a segment of this log; the scan judges the bytes
 		}
 		if err := r.syncFile(name); err != nil {
@@ -242,7 +235,7 @@ func (r *recovery) footer(name manifest.Name) (s manifest.Summary, ok bool, err 
 		return s, false, err
 	}
 	defer func() { _ = f.Close() }()
-	s, err = segfile.ReadFooter(f, r.l.inc, r.files[name])
+	s, err = segfile.ReadFooter(f, r.folder.inc, r.files[name])
 	switch {
 	case errors.Is(err, manifest.ErrVersion):
 		return s, false, fmt.Errorf("%w: %s: %w", ErrVersion, segfile.SegmentFile(name), err)
@@ -258,9 +251,9 @@ func (r *recovery) footer(name manifest.Name) (s manifest.Summary, ok bool, err 
 // first, and files above a cut newest first. So the remaining files are contiguous even if a
 // crash interrupts it and MANIFEST is lost.
 func (r *recovery) tidy() error {
-	r.sealed = make(map[manifest.Name]*manifest.Summary, len(r.l.state.Segments))
-	for i := range r.l.state.Segments {
-		s := &r.l.state.Segments[i]
+	r.sealed = make(map[manifest.Name]*manifest.Summary, len(r.segments.state.Segments))
+	for i := range r.segments.state.Segments {
+		s := &r.segments.state.Segments[i]
 		r.sealed[s.Name()] = s
 	}
 	var below, above []manifest.Name
@@ -316,7 +309,7 @@ const (
 // classify decides what a segment file is. It may be removed only if it was replaced, was
 // cut, lies below the log start, or is covered by a complete recorded file.
 func (r *recovery) classify(name manifest.Name) verdict {
-	state := &r.l.state
+	state := &r.segments.state
 	end, _, _, _ := state.End()
 	switch {
 	case r.sealed[name] != nil:
@@ -337,8 +330,8 @@ func (r *recovery) classify(name manifest.Name) verdict {
 
 // covered reports whether a recorded file of the right length holds this file's first LSN.
 func (r *recovery) covered(name manifest.Name) bool {
-	for i := range r.l.state.Segments {
-		s := &r.l.state.Segments[i]
+	for i := range r.segments.state.Segments {
+		s := &r.segments.state.Segments[i]
 		if s.FirstLSN <= name.FirstLSN && name.FirstLSN <= s.LastLSN {
 			return r.files[s.Name()] == s.FileSize()
 		}
@@ -348,7 +341,6 @@ func (r *recovery) covered(name manifest.Name) bool {
 
 // openTail finds the unsealed file, reads it, and puts the log together.
 func (r *recovery) openTail() error {
-	l := r.l
 	active, err := r.findActive()
 	if err != nil {
 		return err
@@ -362,26 +354,24 @@ func (r *recovery) openTail() error {
 	if err := r.dropStaleRecords(); err != nil {
 		return err
 	}
-	segments := make([]*segment, 0, len(l.state.Segments)+1)
-	for i := range l.state.Segments {
-		segments = append(segments, r.sealedSegment(&l.state.Segments[i]))
-		l.writer.unit.countSegment(&l.state.Segments[i])
+	segments := make([]*segment, 0, len(r.segments.state.Segments)+1)
+	for i := range r.segments.state.Segments {
+		segments = append(segments, r.sealedSegment(&r.segments.state.Segments[i]))
+		r.writer.unit.countSegment(&r.segments.state.Segments[i])
 	}
 	if active != nil {
-		l.writer.active = active
-		l.writer.unit.countSegment(&l.summary)
+		r.segments.active = active
+		r.writer.unit.countSegment(&r.progress.summary)
 		segments = append(segments, active)
 	}
 	r.foldTracking(segments)
 	r.proveCommit()
-	l.mu.Lock()
-	l.durable, l.marked = l.tail, l.tail.LSN // see updateJournal
-	l.mu.Unlock()
-	r.Tail = l.tail
+	r.progress.recovered()
+	r.Tail = r.progress.tail
 	if err := r.updateJournal(); err != nil {
 		return err
 	}
-	l.publish(segments)
+	r.segments.publish(segments)
 	return nil
 }
 
@@ -390,10 +380,10 @@ func (r *recovery) openTail() error {
 // If the log then ends in a sealed segment, findActive reopens it.
 func (r *recovery) findActive() (*segment, error) {
 	for {
-		end, next, digest, tail := r.l.state.End()
-		r.l.writer.setTail(tail, next, digest)
+		end, next, digest, tail := r.segments.state.End()
+		r.writer.setTail(tail, next, digest)
 		// Tracking from before a cut or reset is void, even if it ends at the new tail's LSN.
-		r.l.tracking = tracking.New(r.l.config.Caps, r.l.state.Start.LSN)
+		r.writer.tracking = tracking.New(r.config.Caps, r.segments.state.Start.LSN)
 		name, ok := r.newest(end)
 		if !ok {
 			reopened, err := r.reopen()
@@ -403,13 +393,13 @@ func (r *recovery) findActive() (*segment, error) {
 			if reopened {
 				continue
 			}
-			return nil, r.checkEnd(&DamageError{File: r.l.dir, Segment: manifest.Name{FirstLSN: end}, Cause: errMissingEnd})
+			return nil, r.checkEnd(&DamageError{File: r.folder.dir, Segment: manifest.Name{FirstLSN: end}, Cause: errMissingEnd})
 		}
 		s, err := r.scan(name)
-		if err != nil || s != nil || r.l.damage != nil {
+		if err != nil || s != nil || r.progress.damage != nil {
 			return s, err
 		}
-		if err := errors.Join(r.remove(segfile.SegmentFile(name)), r.l.store.fs.SyncDir(r.l.dir)); err != nil {
+		if err := errors.Join(r.remove(segfile.SegmentFile(name)), r.folder.fs.SyncDir(r.folder.dir)); err != nil {
 			return nil, err
 		}
 		delete(r.files, name)
@@ -421,7 +411,7 @@ var errMissingEnd = errors.New("no file holds them")
 // sealedSegment returns the segment for a summary. If its file is missing or has the wrong
 // length, the segment is marked damaged and the rest of the log stays usable.
 func (r *recovery) sealedSegment(sum *manifest.Summary) *segment {
-	s := newSealedSegment(r.l, sum)
+	s := newSealedSegment(r.folder, sum)
 	if size, ok := r.files[s.name]; !ok || size != sum.FileSize() {
 		cause := fmt.Errorf("file has %d bytes, want %d", size, sum.FileSize())
 		if !ok {
@@ -434,7 +424,7 @@ func (r *recovery) sealedSegment(sum *manifest.Summary) *segment {
 
 // damaged marks a whole segment as unreadable.
 func (r *recovery) damaged(s *segment, cause error) {
-	sum := s.sum()
+	sum, _ := r.progress.summaryOf(s)
 	d := &DamageError{
 		File: s.path(), Segment: s.name, First: sum.FirstLSN, Last: sum.LastLSN,
 		Offset: sum.BaseOffset, Next: sum.NextOffset, Cause: cause,
@@ -446,29 +436,26 @@ func (r *recovery) damaged(s *segment, cause error) {
 // proveCommit raises the known commit. Retention and compaction drop only committed chunks,
 // so everything up to a dropped chunk is committed (C5).
 func (r *recovery) proveCommit() {
-	r.l.SetCommit(r.l.state.Start.LSN - 1)
-	for i := range r.l.state.Segments {
-		r.l.SetCommit(r.l.state.Segments[i].DroppedLSN)
+	r.progress.raiseCommit(r.segments.state.Start.LSN - 1)
+	for i := range r.segments.state.Segments {
+		r.progress.raiseCommit(r.segments.state.Segments[i].DroppedLSN)
 	}
 }
 
 // updateJournal records the result of the recovery.
 func (r *recovery) updateJournal() error {
-	l := r.l
-	l.mu.Lock()
-	damage := l.damage
-	l.mu.Unlock()
+	damage := r.progress.damage
 	if damage != nil {
 		r.Aside = journal.AsideDamaged
 	}
-	return l.store.syncer.Await(func(done func(error)) {
-		l.store.journal.Change(l.inc, func(s *journal.StreamState) {
+	return r.folder.syncer.Await(func(done func(error)) {
+		r.progress.journal.Change(r.folder.inc, func(s *journal.StreamState) {
 			if damage != nil {
 				s.Aside = journal.AsideDamaged
 				s.Mark = max(s.Mark, r.Mark)
 			}
-			s.Mark = max(s.Mark, l.tail.LSN)
-			s.Commit = max(s.Commit, min(l.Commit(), s.Mark))
+			s.Mark = max(s.Mark, r.progress.tail.LSN)
+			s.Commit = max(s.Commit, min(r.progress.Commit(), s.Mark))
 		}, done)
 	})
 }

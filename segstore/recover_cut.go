@@ -13,23 +13,22 @@ import (
 // finishCut completes a cut that MANIFEST records as begun (C3). tidy has removed the files
 // above it. If a bad chunk hides the place of the cut, endCut completes it after the scan.
 func (r *recovery) finishCut() error {
-	l := r.l
-	if !l.state.CutOpen {
+	if !r.segments.state.CutOpen {
 		return nil
 	}
-	n := l.state.Cut
+	n := r.segments.state.Cut
 	r.mark = min(r.mark, n)
-	if err := l.store.syncer.Await(func(done func(error)) { l.store.journal.Lower(l.inc, n, done) }); err != nil {
+	if err := r.folder.syncer.Await(func(done func(error)) { r.progress.lowerMark(n, done) }); err != nil {
 		return err
 	}
-	end, _, _, _ := l.state.End()
+	end, _, _, _ := r.segments.state.End()
 	if name, ok := r.newest(end); ok {
 		found, err := r.cutFile(name, n)
 		if err != nil || !found {
 			return err
 		}
 	}
-	if err := l.store.fs.SyncDir(l.dir); err != nil {
+	if err := r.folder.fs.SyncDir(r.folder.dir); err != nil {
 		return err
 	}
 	r.CutDone = true
@@ -40,13 +39,12 @@ func (r *recovery) finishCut() error {
 // the next start would cut off everything appended until then. A damaged log accepts no
 // appends, so its cut stays open.
 func (r *recovery) endCut() error {
-	l := r.l
-	if !l.state.CutOpen || l.damage != nil {
+	if !r.segments.state.CutOpen || r.progress.damage != nil {
 		return nil
 	}
 	r.CutDone = true
 	for _, kind := range []manifest.Kind{manifest.KindCut, manifest.KindCutDone} {
-		if err := r.record(&manifest.Record{Kind: kind, LSN: l.tail.LSN}); err != nil {
+		if err := r.record(&manifest.Record{Kind: kind, LSN: r.progress.tail.LSN}); err != nil {
 			return err
 		}
 	}
@@ -56,7 +54,6 @@ func (r *recovery) endCut() error {
 // cutFile cuts a file after the chunk n, which drops its footer too. found is
 // false if a bad chunk comes before.
 func (r *recovery) cutFile(name manifest.Name, n chunk.LSN) (found bool, err error) {
-	l := r.l
 	from, err := r.dropCaches(name, n)
 	if err != nil {
 		return false, err
@@ -66,7 +63,7 @@ func (r *recovery) cutFile(name manifest.Name, n chunk.LSN) (found bool, err err
 		return false, err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	position, err := endOf(f, l.inc, n, from, r.files[name])
+	position, err := endOf(f, r.folder.inc, n, from, r.files[name])
 	if err != nil {
 		if errors.Is(err, segfile.ErrRead) {
 			return false, err
@@ -88,11 +85,11 @@ func (r *recovery) dropCaches(name manifest.Name, n chunk.LSN) (from int64, err 
 		stale = append(stale, segfile.IndexFile(name))
 		delete(r.indexes, name)
 	}
-	b, exists, err := readIfThere(r.l.store.fs, r.l.file(segfile.CheckpointName))
+	b, exists, err := readIfThere(r.folder.fs, r.folder.file(segfile.CheckpointName))
 	if err != nil {
 		return 0, err
 	}
-	c, bad := segfile.DecodeCheckpoint(r.l.inc, b)
+	c, bad := segfile.DecodeCheckpoint(r.folder.inc, b)
 	switch {
 	case bad == nil && c.Summary.Name() == name && c.Summary.LastLSN <= n && c.LastAt <= r.files[name]:
 		from = c.LastAt
@@ -133,11 +130,10 @@ func endOf(f io.ReaderAt, inc chunk.Incarnation, n chunk.LSN, from, limit int64)
 // reopen unseals the last segment if no file follows it, because the next chunk may belong
 // to it. It does so by a cut at the segment's last chunk.
 func (r *recovery) reopen() (bool, error) {
-	l := r.l
-	if len(l.state.Segments) == 0 {
+	if len(r.segments.state.Segments) == 0 {
 		return false, nil
 	}
-	last := l.state.Segments[len(l.state.Segments)-1]
+	last := r.segments.state.Segments[len(r.segments.state.Segments)-1]
 	if last.Generation > 0 || r.files[last.Name()] != last.FileSize() || r.mark > last.LastLSN {
 		// A compacted segment is never the last one unless something was lost,
 		// and a damaged one must keep its summary.

@@ -13,33 +13,32 @@ import (
 
 // manifest reads and folds MANIFEST.
 func (r *recovery) manifest() error {
-	l := r.l
-	l.records = manifestFile{fs: l.store.fs, dir: l.dir, inc: l.inc, state: &l.state}
-	b, exists, err := readIfThere(l.store.fs, l.records.path())
+	r.segments.records = manifestFile{fs: r.folder.fs, dir: r.folder.dir, inc: r.folder.inc, state: &r.segments.state}
+	b, exists, err := readIfThere(r.folder.fs, r.segments.records.path())
 	if err != nil {
 		return err
 	}
-	records, good, err := manifest.Decode(l.inc, b)
+	records, good, err := manifest.Decode(r.folder.inc, b)
 	if errors.Is(err, manifest.ErrVersion) {
 		return fmt.Errorf("%w: %w", ErrVersion, err)
 	}
 	if err == nil && good > 0 {
-		l.state, err = manifest.Fold(l.inc, records)
+		r.segments.state, err = manifest.Fold(r.folder.inc, records)
 	}
 	if err != nil || good == 0 {
 		return r.rebuild(exists)
 	}
-	l.records.size = int64(good)
-	live := int64(len(manifest.Encode(l.inc, l.state.Records())))
-	if good < len(b) || manifest.WorthRewriting(int64(good), live) && len(l.state.Obsolete) == 0 {
-		return l.records.rewrite(l.state.Records())
+	r.segments.records.size = int64(good)
+	live := int64(len(manifest.Encode(r.folder.inc, r.segments.state.Records())))
+	if good < len(b) || manifest.WorthRewriting(int64(good), live) && len(r.segments.state.Obsolete) == 0 {
+		return r.segments.records.rewrite(r.segments.state.Records())
 	}
-	if l.fresh {
-		l.fresh = false
+	if r.fresh {
+		r.fresh = false
 		return nil
 	}
 	r.finishedCut = slices.ContainsFunc(records, func(record manifest.Record) bool { return record.Kind == manifest.KindCutDone })
-	return l.records.resync(records)
+	return r.segments.records.resync(records)
 }
 
 // dropStaleRecords rewrites MANIFEST without finished cuts and without epoch lines above the
@@ -48,12 +47,12 @@ func (r *recovery) manifest() error {
 func (r *recovery) dropStaleRecords() error {
 	// A crash after Skip leaves the lines of a gap that the log never passed. A damaged log
 	// keeps its lines, because their chunks may be readable again at the next start.
-	if n := manifest.CountLines(r.l.state.Lines, r.l.tail.LSN); n < len(r.l.state.Lines) && r.l.damage == nil {
-		r.l.state.Lines = r.l.state.Lines[:n]
+	if n := manifest.CountLines(r.segments.state.Lines, r.progress.tail.LSN); n < len(r.segments.state.Lines) && r.progress.damage == nil {
+		r.segments.state.Lines = r.segments.state.Lines[:n]
 	} else if !r.finishedCut {
 		return nil
 	}
-	err := r.l.records.rewrite(r.l.state.Records())
+	err := r.segments.records.rewrite(r.segments.state.Records())
 	if vfs.Full(err) {
 		return r.manifest()
 	}
@@ -63,11 +62,10 @@ func (r *recovery) dropStaleRecords() error {
 // restoreLines writes the epoch lines of gaps to MANIFEST again. No chunk shows these lines. It copies
 // them from the checkpoint, because a cut may remove that. It estimates those that no file has.
 func (r *recovery) restoreLines() error {
-	l := r.l
 	recordsLost := r.ManifestRebuilt || r.Sealed > 0 || r.lineMissing
-	lines, restored := l.Epochs(), false
-	before := l.state.Start.Line.Epoch
-	for _, s := range append(slices.Clip(l.state.Segments), l.summary) {
+	lines, restored := r.segments.epochs(), false
+	before := r.segments.state.Start.Line.Epoch
+	for _, s := range append(slices.Clip(r.segments.state.Segments), r.progress.summary) {
 		suspect := recordsLost || manifest.LineAt(lines, s.LastLSN).Epoch < s.LastEpoch
 		if suspect && s.DroppedLSN > 0 && s.LastEpoch > before {
 			lines, restored = r.estimateLines(lines, &s), true
@@ -77,13 +75,13 @@ func (r *recovery) restoreLines() error {
 	if !restored {
 		return nil
 	}
-	if active := l.summary; active.Size > 0 {
+	if active := r.progress.summary; active.Size > 0 {
 		active.Lines = slices.Clone(lines[manifest.CountLines(lines, active.FirstLSN-1):])
-		l.writer.setSummary(active)
+		r.progress.setSummary(active)
 	}
-	aboveTail := l.state.Lines[manifest.CountLines(l.state.Lines, l.tail.LSN):]
-	l.state.Lines = slices.Concat(lines, aboveTail)
-	return l.records.rewrite(l.state.Records())
+	aboveTail := r.segments.state.Lines[manifest.CountLines(r.segments.state.Lines, r.progress.tail.LSN):]
+	r.segments.state.Lines = slices.Concat(lines, aboveTail)
+	return r.segments.records.rewrite(r.segments.state.Records())
 }
 
 // estimateLines adds a line for each epoch that a segment's chunks show and the table lacks.
@@ -92,7 +90,7 @@ func (r *recovery) estimateLines(lines []manifest.EpochLine, s *manifest.Summary
 	last, next := s.FirstLSN-1, s.BaseOffset
 	if f, err := r.openFile(s.Name(), false); err == nil {
 		defer func() { _ = f.Close() }()
-		w := segfile.NewWalker(f, r.l.inc, 0, s.Size, false)
+		w := segfile.NewWalker(f, r.folder.inc, 0, s.Size, false)
 		for {
 			h, _, _, _, err := w.Next()
 			if err != nil {
@@ -110,8 +108,8 @@ func (r *recovery) estimateLines(lines []manifest.EpochLine, s *manifest.Summary
 // recordFirstOffset makes a new log start at Config.FirstOffset. The record is durable before
 // the log takes a chunk, and the next recovery repeats a write that a crash has interrupted.
 func (r *recovery) recordFirstOffset() error {
-	first := r.l.config.FirstOffset
-	if first == 0 || r.l.state.Start != (manifest.Start{LSN: 1}) {
+	first := r.config.FirstOffset
+	if first == 0 || r.segments.state.Start != (manifest.Start{LSN: 1}) {
 		return nil
 	}
 	return r.record(&manifest.Record{Kind: manifest.KindStart, Start: manifest.Start{LSN: 1, Offset: first}})
@@ -131,43 +129,41 @@ func readIfThere(fsys vfs.FS, name string) (b []byte, exists bool, err error) {
 // which the next search for the common point with the leader repeats. restoreLines deals
 // with the epoch lines of gaps (FORMAT.md 9.8).
 func (r *recovery) rebuild(exists bool) error {
-	l := r.l
 	r.ManifestRebuilt = true
 	if exists {
 		if err := r.quarantine(segfile.ManifestName); err != nil {
 			return err
 		}
 	}
-	l.state = manifest.NewState(l.inc)
+	r.segments.state = manifest.NewState(r.folder.inc)
 	if len(r.files) > 0 {
 		start, err := r.lowestStart()
 		if err != nil {
 			return err
 		}
-		l.state.Start = start
+		r.segments.state.Start = start
 		if start.Line.Epoch > 0 {
-			l.state.Lines = []manifest.EpochLine{start.Line}
+			r.segments.state.Lines = []manifest.EpochLine{start.Line}
 		}
 		if err := r.chain(); err != nil {
 			return err
 		}
 	}
-	return l.records.rewrite(l.state.Records())
+	return r.segments.records.rewrite(r.segments.state.Records())
 }
 
 // chain adds one sealed segment after another to the state, from their footers. It leaves
 // the last file unsealed, because nothing proves that it was synced.
 func (r *recovery) chain() error {
-	l := r.l
 	for {
-		end, _, _, _ := l.state.End()
+		end, _, _, _ := r.segments.state.End()
 		applied := false
 		for _, name := range r.generations(end) {
 			sum, ok, err := r.footer(name)
 			if err != nil {
 				return err
 			}
-			if ok && r.footerProvesSync(&sum) && l.state.Apply(&manifest.Record{Kind: manifest.KindSealed, Summary: sum}) == nil {
+			if ok && r.footerProvesSync(&sum) && r.segments.state.Apply(&manifest.Record{Kind: manifest.KindSealed, Summary: sum}) == nil {
 				applied = true
 				break
 			}
@@ -201,7 +197,7 @@ func (r *recovery) lowestStart() (manifest.Start, error) {
 		}
 	}
 	if lowest.FirstLSN == 1 {
-		return manifest.Start{LSN: 1, Offset: r.l.config.FirstOffset}, nil
+		return manifest.Start{LSN: 1, Offset: r.config.FirstOffset}, nil
 	}
 	for _, name := range r.generations(lowest.FirstLSN) {
 		if s, ok, err := r.footer(name); err != nil {
@@ -215,10 +211,10 @@ func (r *recovery) lowestStart() (manifest.Start, error) {
 		return manifest.Start{}, err
 	}
 	defer func() { _ = f.Close() }()
-	h, _, _, _, err := segfile.NewWalker(f, r.l.inc, 0, r.files[lowest], false).Next()
+	h, _, _, _, err := segfile.NewWalker(f, r.folder.inc, 0, r.files[lowest], false).Next()
 	if err != nil || h.LSN < lowest.FirstLSN {
 		return manifest.Start{}, fmt.Errorf("MANIFEST is lost, and %w", &DamageError{
-			File: r.l.file(segfile.SegmentFile(lowest)), Segment: lowest, First: lowest.FirstLSN, Cause: err,
+			File: r.folder.file(segfile.SegmentFile(lowest)), Segment: lowest, First: lowest.FirstLSN, Cause: err,
 		})
 	}
 	// The file may begin in a gap, which changes neither offset nor digest. Only the checkpoint

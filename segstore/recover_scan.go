@@ -19,7 +19,7 @@ func (r *recovery) openFile(name manifest.Name, write bool) (vfs.File, error) {
 	if write {
 		flag = os.O_RDWR
 	}
-	return r.l.store.fs.OpenFile(r.l.file(segfile.SegmentFile(name)), flag, 0)
+	return r.folder.fs.OpenFile(r.folder.file(segfile.SegmentFile(name)), flag, 0)
 }
 
 func (r *recovery) syncFile(name manifest.Name) error {
@@ -31,8 +31,8 @@ func (r *recovery) syncFile(name manifest.Name) error {
 }
 
 func (r *recovery) sync(f vfs.File) error {
-	err := r.l.store.syncer.Sync(f)
-	r.l.store.syncer.Forget(f)
+	err := r.folder.syncer.Sync(f)
+	r.folder.syncer.Forget(f)
 	return err
 }
 
@@ -40,21 +40,20 @@ func (r *recovery) sync(f vfs.File) error {
 // contiguous. It returns the active segment, or nil if no chunk is good. It cuts off a torn
 // tail, but keeps damage.
 func (r *recovery) scan(name manifest.Name) (*segment, error) {
-	l := r.l
 	f, err := r.openFile(name, true)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }()
 	size := r.files[name]
-	s := &segment{log: l, name: name, base: l.next}
+	s := &segment{folder: r.folder, name: name, base: r.progress.next}
 	s.sparse.Store(&segfile.Sparse{})
-	l.writer.setSummary(manifest.Summary{})
-	if c, state := r.loadCheckpoint(f, name, size); c != nil && c.Summary.DigestBefore == l.writer.digest {
+	r.progress.setSummary(manifest.Summary{})
+	if c, state := r.loadCheckpoint(f, name, size); c != nil && c.Summary.DigestBefore == r.writer.digest {
 		r.resume(c, state, s.sparse.Load())
 	}
-	from := l.summary.Size
-	w := segfile.NewWalker(f, l.inc, from, size, true)
+	from := r.progress.summary.Size
+	w := segfile.NewWalker(f, r.folder.inc, from, size, true)
 	unproven, cause := r.readChunks(w, name, s.sparse.Load())
 	r.ReadBytes += w.Position - from
 	if errors.Is(cause, chunk.ErrVersion) {
@@ -63,26 +62,25 @@ func (r *recovery) scan(name manifest.Name) (*segment, error) {
 	if err := r.checkRest(f, w.Position, size, name, cause); err != nil {
 		return nil, err
 	}
-	if l.summary.Size == 0 {
+	if r.progress.summary.Size == 0 {
 		return nil, nil
 	}
 	if err := r.makeDurable(f, unproven, size); err != nil {
 		return nil, err
 	}
-	s.base = l.summary.BaseOffset
-	s.end.Store(l.summary.Size)
-	s.synced.Store(l.summary.Size)
+	s.base = r.progress.summary.BaseOffset
+	s.end.Store(r.progress.summary.Size)
+	s.synced.Store(r.progress.summary.Size)
 	return s, nil
 }
 
 // resume restores the state from a checkpoint, which covers only synced chunks.
 func (r *recovery) resume(c *segfile.Checkpoint, state *tracking.State, x *segfile.Sparse) {
-	l := r.l
-	l.tracking = state
-	l.writer.setSummary(c.Summary)
-	l.writer.setTail(c.Summary.Tail(), c.Summary.NextOffset, c.Summary.DigestAfter)
-	l.writer.last, l.writer.lastAt, l.writer.lastCRC = c.Last, c.LastAt, c.LastCRC
-	l.writer.checkpoints.at = c.Summary.Size
+	r.writer.tracking = state
+	r.progress.setSummary(c.Summary)
+	r.writer.setTail(c.Summary.Tail(), c.Summary.NextOffset, c.Summary.DigestAfter)
+	r.writer.last, r.writer.lastAt, r.writer.lastCRC = c.Last, c.LastAt, c.LastCRC
+	r.writer.checkpoint.at = c.Summary.Size
 	r.mark = max(r.mark, c.Summary.LastLSN)
 	for i := range c.Index.Len() {
 		x.Add(c.Index.At(i))
@@ -114,31 +112,30 @@ func (r *recovery) readChunks(w *segfile.Walker, name manifest.Name, x *segfile.
 
 // take adds one chunk that the file holds to the log.
 func (r *recovery) take(h *chunk.Header, head []byte, at int64, name manifest.Name, x *segfile.Sparse) error {
-	l := r.l
-	if h.LSN > l.tail.LSN+1 && h.BaseOffset == l.next && h.DigestBefore == l.writer.digest {
+	if h.LSN > r.progress.tail.LSN+1 && h.BaseOffset == r.progress.next && h.DigestBefore == r.writer.digest {
 		// Only control chunks are missing: compaction had dropped them at the
 		// leader. What was dropped had been committed (C5).
-		l.writer.skipped = h.LSN - 1
+		r.writer.skipped = h.LSN - 1
 	}
-	if err := continues(h, l.writer.predecessor(), l.next, l.writer.digest, l.writer.last); err != nil {
+	if err := continues(h, r.writer.predecessor(), r.progress.next, r.writer.digest, r.writer.last); err != nil {
 		return err
 	}
-	if err := l.tracking.Apply(h, h.TrailerOf(head)); err != nil {
+	if err := r.writer.tracking.Apply(h, h.TrailerOf(head)); err != nil {
 		return err
 	}
 	if at == 0 {
-		l.writer.setSummary(l.writer.newSummary(name, h))
+		r.progress.setSummary(r.writer.newSummary(name, h))
 	}
-	if h.LSN > l.tail.LSN+1 {
-		l.SetCommit(h.LSN - 1)
-		if h.Epoch > l.writer.predecessor().Epoch && !h.Has(chunk.FlagEpochStart) {
+	if h.LSN > r.progress.tail.LSN+1 {
+		r.progress.raiseCommit(h.LSN - 1)
+		if h.Epoch > r.writer.predecessor().Epoch && !h.Has(chunk.FlagEpochStart) {
 			r.lineMissing = true
 		}
 	}
-	l.writer.passGap(h.LSN - 1)
+	r.writer.passGap(h.LSN - 1)
 	x.Note(h, at)
-	l.writer.advance(h, h.TrailerOf(head))
-	l.writer.last, l.writer.lastAt, l.writer.lastCRC = h.Timestamp, at, h.HeadCRC
+	r.writer.advance(h, h.TrailerOf(head))
+	r.writer.last, r.writer.lastAt, r.writer.lastCRC = h.Timestamp, at, h.HeadCRC
 	r.mark = max(r.mark, h.SyncedLSN)
 	return nil
 }
@@ -146,10 +143,9 @@ func (r *recovery) take(h *chunk.Header, head []byte, at int64, name manifest.Na
 // checkRest decides whether the bytes after the good chunks are torn or damaged. Intact
 // heads among them show how far the file had been synced.
 func (r *recovery) checkRest(f vfs.File, position, size int64, name manifest.Name, cause error) error {
-	l := r.l
 	if position < size {
-		err := segfile.ScanHeads(f, l.inc, position, size, func(h *chunk.Header, _ int64) bool {
-			if h.LSN > l.tail.LSN && h.Epoch >= l.tail.Epoch {
+		err := segfile.ScanHeads(f, r.folder.inc, position, size, func(h *chunk.Header, _ int64) bool {
+			if h.LSN > r.progress.tail.LSN && h.Epoch >= r.progress.tail.Epoch {
 				r.mark = max(r.mark, h.SyncedLSN)
 			}
 			return true
@@ -161,7 +157,7 @@ func (r *recovery) checkRest(f vfs.File, position, size int64, name manifest.Nam
 	if cause == nil {
 		cause = errMissingEnd
 	}
-	if err := r.checkEnd(&DamageError{File: l.file(segfile.SegmentFile(name)), Position: position, Segment: name, Cause: cause}); err != nil || l.damage != nil {
+	if err := r.checkEnd(&DamageError{File: r.folder.file(segfile.SegmentFile(name)), Position: position, Segment: name, Cause: cause}); err != nil || r.progress.damage != nil {
 		return err
 	}
 	if position < size {
@@ -176,19 +172,16 @@ func (r *recovery) checkRest(f vfs.File, position, size int64, name manifest.Nam
 // checkEnd marks the log damaged if chunks above its tail were once durable, or if an I/O
 // error hides what follows.
 func (r *recovery) checkEnd(d *DamageError) error {
-	l := r.l
 	r.Mark = max(r.Mark, r.mark)
-	if r.mark <= l.tail.LSN && !errors.Is(d.Cause, segfile.ErrRead) {
+	if r.mark <= r.progress.tail.LSN && !errors.Is(d.Cause, segfile.ErrRead) {
 		return nil
 	}
-	d.First, d.Offset = l.tail.LSN+1, l.next
-	if r.mark > l.tail.LSN {
+	d.First, d.Offset = r.progress.tail.LSN+1, r.progress.next
+	if r.mark > r.progress.tail.LSN {
 		d.Last = r.mark
 	}
 	r.Damage = append(r.Damage, d)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.damage = d
+	r.progress.setDamage(d)
 	return nil
 }
 
@@ -196,9 +189,8 @@ func (r *recovery) checkEnd(d *DamageError) error {
 // writes the chunks again: after a failed sync, the kernel considers pages clean that never
 // reached the disk.
 func (r *recovery) makeDurable(f vfs.File, unproven, size int64) error {
-	l := r.l
-	end := l.summary.Size
-	if unproven < 0 && (end == size || l.damage != nil) {
+	end := r.progress.summary.Size
+	if unproven < 0 && (end == size || r.progress.damage != nil) {
 		return nil
 	}
 	var buffer []byte
@@ -218,18 +210,17 @@ func (r *recovery) makeDurable(f vfs.File, unproven, size int64) error {
 	if err := r.sync(f); err != nil {
 		return err
 	}
-	return l.store.fs.SyncDir(l.dir)
+	return r.folder.fs.SyncDir(r.folder.dir)
 }
 
 // foldTracking rebuilds tracking from earlier segments if the unsealed segment is missing or
 // lacks a complete snapshot (E1, F9).
 func (r *recovery) foldTracking(segments []*segment) {
-	l := r.l
-	if l.tracking.Known() && l.tracking.Last().LSN == l.tail.LSN {
+	if r.writer.tracking.Known() && r.writer.tracking.Last().LSN == r.progress.tail.LSN {
 		return
 	}
-	from, position, first := trackingBase(l.state.Start.LSN, segments)
-	state := tracking.New(l.config.Caps, first)
+	from, position, first := trackingBase(r.segments.state.Start.LSN, segments)
+	state := tracking.New(r.config.Caps, first)
 	for _, s := range segments[min(from, len(segments)):] {
 		if err := r.foldSegment(state, s, position); err != nil {
 			r.damaged(s, err)
@@ -238,7 +229,7 @@ func (r *recovery) foldTracking(segments []*segment) {
 		}
 		position = 0
 	}
-	l.tracking = state
+	r.writer.tracking = state
 }
 
 // trackingBase says from where tracking must be folded: the newest complete
@@ -261,7 +252,7 @@ func (r *recovery) foldSegment(state *tracking.State, s *segment, position int64
 		return err
 	}
 	defer func() { _ = f.Close() }()
-	w := segfile.NewWalker(f, r.l.inc, position, s.end.Load(), false)
+	w := segfile.NewWalker(f, r.folder.inc, position, s.end.Load(), false)
 	for {
 		h, head, _, _, err := w.Next()
 		if errors.Is(err, io.EOF) {

@@ -28,7 +28,7 @@ func tailFixture(t testing.TB) *fixture {
 // places returns where each chunk of the unsealed segment starts, and the end.
 func (f *fixture) places() (at []int64) {
 	f.t.Helper()
-	b, err := vfs.ReadFile(f.fs, f.log.writer.active.path())
+	b, err := vfs.ReadFile(f.fs, f.log.segments.active.path())
 	f.must(err)
 	w := segfile.NewWalker(bytes.NewReader(b), testIncarnation, 0, int64(len(b)), true)
 	for {
@@ -104,7 +104,7 @@ func (f *fixture) copy() *fixture {
 
 func (f *fixture) size(name string) int64 {
 	f.t.Helper()
-	e, err := f.fs.Stat(f.log.file(name))
+	e, err := f.fs.Stat(f.log.folder.file(name))
 	f.must(err)
 	return e.Size
 }
@@ -190,7 +190,7 @@ func TestRecovery_everyFlippedBitBelowTheMark(t *testing.T) {
 	f.must(f.store.Close())
 	const broken = 4 // the fifth chunk; chunks behind it tell that it was synced
 	f.fs = f.fs.(*vfstest.Mem)
-	file := f.log.file(segmentOf(1))
+	file := f.log.folder.file(segmentOf(1))
 	for at := places[broken]; at < places[broken+1]; at++ {
 		bit := byte(1) << (at % 8)
 		flip := func(b []byte) []byte { b[at] ^= bit; return b }
@@ -279,7 +279,7 @@ func (f *fixture) snapshotDir() map[string][]byte {
 	f.t.Helper()
 	out := map[string][]byte{}
 	for _, n := range f.files() {
-		b, err := vfs.ReadFile(f.fs, f.log.file(n))
+		b, err := vfs.ReadFile(f.fs, f.log.folder.file(n))
 		f.must(err)
 		out[n] = b
 	}
@@ -350,7 +350,7 @@ func TestRecovery_manifest(t *testing.T) {
 	}
 	t.Run("missing", func(t *testing.T) {
 		f := rolledFixture(t)
-		f.stopped(func() { f.must(f.fs.Remove(f.log.file(segfile.ManifestName))) })
+		f.stopped(func() { f.must(f.fs.Remove(f.log.folder.file(segfile.ManifestName))) })
 		f.wantAll(0, 22)
 		if !f.found.ManifestRebuilt {
 			t.Errorf("found %+v", f.found)
@@ -360,7 +360,7 @@ func TestRecovery_manifest(t *testing.T) {
 		f := rolledFixture(t)
 		f.must(f.log.Retention.SetLogStart(9))
 		digest := f.log.Digest()
-		f.stopped(func() { f.must(f.fs.Remove(f.log.file(segfile.ManifestName))) })
+		f.stopped(func() { f.must(f.fs.Remove(f.log.folder.file(segfile.ManifestName))) })
 		f.wantAll(12, 22)
 		if s := f.log.LogStart(); s.LSN != 9 || s.Offset != 12 || f.log.Digest() != digest {
 			t.Errorf("log start %+v", s)
@@ -370,7 +370,7 @@ func TestRecovery_manifest(t *testing.T) {
 		f := rolledFixture(t)
 		f.stopped(func() {
 			for _, n := range f.files() {
-				f.must(f.fs.Remove(f.log.file(n)))
+				f.must(f.fs.Remove(f.log.folder.file(n)))
 			}
 		})
 		f.wantDamage(1)
@@ -414,25 +414,25 @@ func TestRecovery_index(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := rolledFixture(t)
-			want, err := vfs.ReadFile(f.fs, f.log.file(index))
+			want, err := vfs.ReadFile(f.fs, f.log.folder.file(index))
 			f.must(err)
 			f.stopped(func() { f.edit(index, change) })
 			f.wantSeeks()
-			if got, err := vfs.ReadFile(f.fs, f.log.file(index)); err != nil || !bytes.Equal(got, want) {
+			if got, err := vfs.ReadFile(f.fs, f.log.folder.file(index)); err != nil || !bytes.Equal(got, want) {
 				t.Errorf("the index was not mended: %v", err)
 			}
 		})
 	}
 	t.Run("missing", func(t *testing.T) {
 		f := rolledFixture(t)
-		f.stopped(func() { f.must(f.fs.Remove(f.log.file(index))) })
+		f.stopped(func() { f.must(f.fs.Remove(f.log.folder.file(index))) })
 		f.wantSeeks()
 	})
 	t.Run("without a segment", func(t *testing.T) {
 		f := rolledFixture(t)
 		stray := segfile.IndexFile(manifest.Name{FirstLSN: 7})
 		f.stopped(func() {
-			file, err := f.fs.OpenFile(f.log.file(stray), 0x42, 0o644)
+			file, err := f.fs.OpenFile(f.log.folder.file(stray), 0x42, 0o644)
 			f.must(err)
 			f.must(file.Close())
 		})

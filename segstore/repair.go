@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"sync/atomic"
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
@@ -51,6 +52,8 @@ const repairRead = 1 << 20
 // A Repair is used by one goroutine at a time.
 type Repair struct {
 	rewriting
+	replan   *planTrigger
+	repaired *atomic.Uint64
 	// strip keeps only user chunks, without their trailers. mayStrip means that the log
 	// needs none of the segment's tracking (E1).
 	strip, mayStrip bool
@@ -67,27 +70,26 @@ type Repair struct {
 //
 // Errors: ErrMissing, ErrSound, ErrBusy, ErrNotYet; ErrClosed, ErrPoisoned.
 func (g *Integrity) Repair(name manifest.Name) (*Repair, error) {
-	l := g.log
 	step := "repair segment " + name.String()
-	if err := l.mayRewrite(); err != nil {
-		return nil, l.wrap(step, err)
+	if err := g.progress.mayRewrite(); err != nil {
+		return nil, g.folder.wrap(step, err)
 	}
-	i := slices.IndexFunc(l.state.Segments, func(s manifest.Summary) bool { return s.Name() == name })
+	i := slices.IndexFunc(g.segments.state.Segments, func(s manifest.Summary) bool { return s.Name() == name })
 	if i < 0 {
-		return nil, l.wrap(step, ErrMissing)
+		return nil, g.folder.wrap(step, ErrMissing)
 	}
-	segments := l.layout.Load().segments
-	safe := min(l.Commit(), l.Durable().LSN)
+	segments := g.segments.all()
+	safe := min(g.progress.Commit(), g.progress.Durable().LSN)
 	switch {
 	case segments[i].knownDamage() == nil:
-		return nil, l.wrap(step, ErrSound)
-	case l.rewriter.running():
-		return nil, l.wrap(step, ErrBusy)
-	case safe <= l.state.Segments[i].LastLSN:
-		return nil, l.wrap(step, ErrNotYet)
+		return nil, g.folder.wrap(step, ErrSound)
+	case g.segments.rewriting():
+		return nil, g.folder.wrap(step, ErrBusy)
+	case safe <= g.segments.state.Segments[i].LastLSN:
+		return nil, g.folder.wrap(step, ErrNotYet)
 	}
-	r := &Repair{mayStrip: g.snapshotAfter(i, safe)}
-	r.start(l, segments[i:i+1], slices.Clone(l.state.Segments[i:i+1]))
+	r := &Repair{replan: g.replan, repaired: &g.repaired, mayStrip: g.snapshotAfter(i, safe)}
+	r.start(g.segments, segments[i:i+1], slices.Clone(g.segments.state.Segments[i:i+1]))
 	// Chunks that compaction or a gap has taken here must not come back from a replica that
 	// still has them: the summary would be wrong.
 	r.strip = r.old[0].Generation > 0 || r.old[0].DroppedLSN != 0
@@ -97,7 +99,7 @@ func (g *Integrity) Repair(name manifest.Name) (*Repair, error) {
 // snapshotAfter reports whether a later segment begins with a complete snapshot
 // up to an LSN.
 func (g *Integrity) snapshotAfter(i int, safe chunk.LSN) bool {
-	return slices.ContainsFunc(g.log.writer.summaries()[i+1:], func(s manifest.Summary) bool {
+	return slices.ContainsFunc(g.segments.summaries()[i+1:], func(s manifest.Summary) bool {
 		return s.Snapshot.Last.LSN != 0 && s.Snapshot.Last.LSN <= safe
 	})
 }
@@ -123,7 +125,7 @@ func (r *Repair) Fetch(ctx context.Context, source Source) error {
 		err = r.keepDamaged()
 	}
 	if err != nil {
-		return r.log.wrap("repair segment "+r.old[0].Name().String(), err)
+		return r.folder.wrap("repair segment "+r.old[0].Name().String(), err)
 	}
 	return nil
 }
@@ -137,10 +139,10 @@ func (r *Repair) fetch(ctx context.Context, source Source) error {
 	r.next, r.digest, r.last = old.BaseOffset, old.DigestBefore, 0
 	r.before = chunk.Tail{Epoch: old.FirstEpoch, LSN: old.FirstLSN - 1}
 	for lsn := old.FirstLSN; lsn <= old.LastLSN; {
-		if r.log.closed() {
+		if r.progress.closed() {
 			return ErrClosed
 		}
-		chunks, next, err := source.ReadRange(ctx, r.log.inc, lsn, old.LastLSN, repairRead)
+		chunks, next, err := source.ReadRange(ctx, r.folder.inc, lsn, old.LastLSN, repairRead)
 		if err != nil {
 			return err
 		}
@@ -175,7 +177,7 @@ func (r *Repair) takeAll(chunks []byte) error {
 
 // take verifies one chunk as a follower does and keeps it.
 func (r *Repair) take(head, data []byte) error {
-	h, err := chunk.Verify(r.log.inc, head, data)
+	h, err := chunk.Verify(r.folder.inc, head, data)
 	if err == nil && h.Type == chunk.User {
 		err = h.ValidateEntries(data)
 	}
@@ -196,7 +198,7 @@ func (r *Repair) take(head, data []byte) error {
 	// Everything up to the segment's end was durable here when it was sealed. The
 	// source's own mark says nothing about this disk.
 	h.SyncedLSN = r.old[0].FirstLSN - 1
-	h.HeadCRC = chunk.Restamp(r.log.inc, head, h.SyncedLSN)
+	h.HeadCRC = chunk.Restamp(r.folder.inc, head, h.SyncedLSN)
 	if r.strip {
 		err = r.keepStripped(&h, head, data)
 	} else {
@@ -245,7 +247,7 @@ func sameContent(a, b *manifest.Summary) bool {
 
 // keepDamaged copies the damaged file to quarantine, as far as it can be read.
 func (r *Repair) keepDamaged() error {
-	err := r.log.store.quarantineCopy(r.sources[0].path(), true)
+	err := r.folder.quarantine.copy(r.sources[0].path(), true)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // the damage is that the file is missing
 	}
@@ -256,7 +258,7 @@ func (r *Repair) keepDamaged() error {
 // Install.
 func (r *Repair) Abandon() {
 	r.abandon()
-	r.log.store.candidates.add(candidate{log: r.log})
+	r.replan.now()
 }
 
 // Install puts the fetched segment in the place of the damaged one. Mutator.
@@ -266,10 +268,8 @@ func (r *Repair) Install() error {
 	if err := r.install(); err != nil {
 		return err
 	}
-	r.log.mu.Lock()
-	r.log.Integrity.repaired++
-	r.log.mu.Unlock()
-	r.log.store.candidates.add(candidate{log: r.log})
+	r.repaired.Add(1)
+	r.replan.now()
 	return nil
 }
 
@@ -281,14 +281,14 @@ func (r *Repair) Install() error {
 func (l *Log) ReadRange(from, last chunk.LSN, max int) (chunks []byte, next chunk.LSN, err error) {
 	step := fmt.Sprintf("read chunks %d to %d", from, last)
 	if commit := l.Commit(); last > commit {
-		return nil, 0, l.wrap(step, fmt.Errorf("%w: commit %d", ErrNotYet, commit))
+		return nil, 0, l.folder.wrap(step, fmt.Errorf("%w: commit %d", ErrNotYet, commit))
 	}
 	r := l.AttachLSN(from)
 	defer r.Close()
 	for len(chunks) < max || len(chunks) == 0 {
 		v, ok, err := r.Next(last)
 		if err != nil {
-			return nil, 0, l.wrap(step, err)
+			return nil, 0, l.folder.wrap(step, err)
 		}
 		if !ok {
 			break
@@ -298,7 +298,7 @@ func (l *Log) ReadRange(from, last chunk.LSN, max int) (chunks []byte, next chun
 	}
 	// Check the start last, because retention may have moved it during the read.
 	if start := l.LogStart().LSN; from < start {
-		return nil, 0, l.wrap(step, fmt.Errorf("%w: the log starts at %d", ErrMissing, start))
+		return nil, 0, l.folder.wrap(step, fmt.Errorf("%w: the log starts at %d", ErrMissing, start))
 	}
 	return chunks, r.LSN(), nil
 }

@@ -101,7 +101,7 @@ var harms = map[string]func(f *fixture, file string){
 	"zeros":              func(f *fixture, file string) { f.edit(file, func(b []byte) []byte { return make([]byte, len(b)) }) },
 	"cut":                func(f *fixture, file string) { f.edit(file, func(b []byte) []byte { return b[:len(b)/2] }) },
 	"empty":              func(f *fixture, file string) { f.edit(file, func([]byte) []byte { return nil }) },
-	"missing":            func(f *fixture, file string) { f.must(f.fs.Remove(f.log.file(file))) },
+	"missing":            func(f *fixture, file string) { f.must(f.fs.Remove(f.log.folder.file(file))) },
 }
 
 // A damaged segment is fetched from a peer, however it is damaged, and whatever
@@ -321,7 +321,7 @@ func TestRepair_waitsForWhatFollows(t *testing.T) {
 	here, peer := replicas(t)
 	target := here.log.Segments()[4]
 	here.stopped(func() { harms["missing"](here.fixture, segfile.SegmentFile(target.Name())) })
-	here.log.commit.Store(uint64(target.LastLSN))
+	here.log.progress.commit.Store(uint64(target.LastLSN))
 	if err := here.repair(target.Name(), logSource{log: peer.log}); !errors.Is(err, ErrNotYet) {
 		t.Errorf("nothing behind it is committed: %v", err)
 	}
@@ -356,7 +356,7 @@ func TestReadRange(t *testing.T) {
 		}
 		var want []byte
 		for _, s := range segments {
-			b, err := vfs.ReadFile(here.fs, here.log.file(segfile.SegmentFile(s.Name())))
+			b, err := vfs.ReadFile(here.fs, here.log.folder.file(segfile.SegmentFile(s.Name())))
 			must(t, err)
 			want = append(want, b[:s.Size]...)
 		}
@@ -506,7 +506,7 @@ func (w *repairWalk) judge(mem *vfstest.Mem, before string, policy int) (repaire
 	}
 	if repaired {
 		f.wantPortrait(w.want)
-		if _, err := mem.Stat(f.log.file(segfile.SegmentFile(w.target))); err == nil {
+		if _, err := mem.Stat(f.log.folder.file(segfile.SegmentFile(w.target))); err == nil {
 			bad("the damaged file is still there")
 		}
 		return true

@@ -16,10 +16,12 @@ import (
 // It is complete and synced before install writes the "replaced" record. A log has one at a
 // time, so that two jobs never write the same file.
 type rewriting struct {
-	log     *Log
-	sources []*segment
-	old     []manifest.Summary
-	cuts    uint64 // of the log when the work was planned
+	folder   *folder
+	progress *progress
+	segments *segmentList
+	sources  []*segment
+	old      []manifest.Summary
+	cuts     uint64 // of the log when the work was planned
 
 	out   manifest.Summary
 	index segfile.Sparse
@@ -41,14 +43,12 @@ const (
 	copySync = 16 << 20
 )
 
-// running reports whether sealed segments are being rewritten now.
-func (w *rewriting) running() bool { return w != nil && !w.over.Load() }
-
 // start begins the rewriting of consecutive sealed segments. Mutator.
-func (w *rewriting) start(l *Log, sources []*segment, old []manifest.Summary) {
-	w.log, w.sources, w.old, w.cuts = l, sources, old, l.cuts.Load()
+func (w *rewriting) start(list *segmentList, sources []*segment, old []manifest.Summary) {
+	w.folder, w.progress, w.segments = list.folder, list.progress, list
+	w.sources, w.old = sources, old
+	w.cuts = list.startRewriting(&w.over)
 	w.begin()
-	l.rewriter = w
 }
 
 // begin makes the new file an empty one.
@@ -60,19 +60,16 @@ func (w *rewriting) begin() {
 	w.out = manifest.Replacing(w.old, generation+1)
 	w.index, w.buffer, w.unsynced = segfile.Sparse{}, w.buffer[:0], 0
 	if w.file != nil {
-		w.log.store.syncer.Forget(w.file)
+		w.folder.syncer.Forget(w.file)
 		_ = w.file.Close() // its content is discarded
 		w.file = nil       // flush empties it
 	}
 }
 
-// Log returns the log that is worked on.
-func (w *rewriting) Log() *Log { return w.log }
-
 // keepStripped adds a user chunk without its trailer.
 func (w *rewriting) keepStripped(h *chunk.Header, head, data []byte) error {
 	var kept chunk.Header
-	w.buffer, kept = chunk.Strip(w.log.inc, w.buffer, head, h)
+	w.buffer, kept = chunk.Strip(w.folder.inc, w.buffer, head, h)
 	return w.kept(&kept, data)
 }
 
@@ -98,7 +95,7 @@ func (w *rewriting) kept(h *chunk.Header, data []byte) error {
 func (w *rewriting) flush() error {
 	if w.file == nil {
 		// A file of this name can only be left from an abandoned job. No record names it.
-		f, err := w.log.store.fs.OpenFile(w.path(), os.O_RDWR|os.O_CREATE|os.O_TRUNC, segfile.FilePerm)
+		f, err := w.folder.fs.OpenFile(w.path(), os.O_RDWR|os.O_CREATE|os.O_TRUNC, segfile.FilePerm)
 		if err != nil {
 			return err
 		}
@@ -116,7 +113,7 @@ func (w *rewriting) flush() error {
 	return w.sync()
 }
 
-func (w *rewriting) path() string { return w.log.file(segfile.SegmentFile(w.out.Name())) }
+func (w *rewriting) path() string { return w.folder.file(segfile.SegmentFile(w.out.Name())) }
 
 // finish makes the new file whole and durable. The chunks are synced before the
 // footer is written, so that a footer vouches for them even where no record does
@@ -140,9 +137,9 @@ func (w *rewriting) finish() error {
 		return err
 	}
 	err := w.file.Close()
-	w.log.store.syncer.Forget(w.file)
+	w.folder.syncer.Forget(w.file)
 	w.file = nil
-	if err = errors.Join(err, w.log.store.fs.SyncDir(w.log.dir)); err != nil {
+	if err = errors.Join(err, w.folder.fs.SyncDir(w.folder.dir)); err != nil {
 		return err
 	}
 	w.buffer, w.done = nil, true
@@ -151,19 +148,19 @@ func (w *rewriting) finish() error {
 
 func (w *rewriting) sync() error {
 	w.unsynced = 0
-	return w.log.store.syncer.Sync(w.file)
+	return w.folder.syncer.Sync(w.file)
 }
 
 // abandon drops the work and its file, unless it is installed.
 func (w *rewriting) abandon() {
 	if w.file != nil {
-		w.log.store.syncer.Forget(w.file)
+		w.folder.syncer.Forget(w.file)
 		_ = w.file.Close()
 	}
 	// A file that stays is removed when the log is opened again. If that has happened
 	// already, the name may belong to another file by now.
-	if (w.file != nil || w.done) && !w.log.store.reopened(w.log) {
-		_ = w.log.store.fs.Remove(w.path())
+	if (w.file != nil || w.done) && !w.folder.reopened() {
+		_ = w.folder.fs.Remove(w.path())
 	}
 	w.file, w.done = nil, false
 	w.over.Store(true)
@@ -175,64 +172,30 @@ func (w *rewriting) abandon() {
 // Errors: ErrStale, then the work was for nothing; I/O errors. The new
 // file is removed unless a record may name it.
 func (w *rewriting) install() error {
-	l := w.log
 	if !w.done {
 		panic("segstore: install of a file that is not finished")
 	}
-	if err := l.Err(); err != nil {
+	if err := w.progress.Err(); err != nil {
 		w.abandon()
 		return err
 	}
-	record := manifest.Record{Kind: manifest.KindReplaced, Summary: w.out}
-	for i := range w.old {
-		record.Old = append(record.Old, w.old[i].Name())
-	}
-	after := l.state
-	// Every cut runs recovery, which has removed the new file.
-	if w.cuts != l.cuts.Load() || after.Apply(&record) != nil {
-		w.abandon()
-		return l.wrap("install "+w.out.Name().String(), ErrStale)
-	}
-	if err := l.records.append(&record); err != nil {
-		if l.records.broken != nil {
+	if unwritten, err := w.segments.recordReplaced(w.old, &w.out, w.cuts); err != nil {
+		if !unwritten {
 			w.done = false // a record may name the file: it must stay
 		}
 		w.abandon()
-		return l.poisonIf(l.wrap("install "+w.out.Name().String(), err), l.records.broken)
+		return w.folder.wrap("install "+w.out.Name().String(), err)
 	}
-	l.state = after
-	w.publish()
-	return nil
-}
-
-// publish shows readers the new segment and lets the old ones go.
-func (w *rewriting) publish() {
-	l := w.log
-	s := newSealedSegment(l, &w.out)
+	s := newSealedSegment(w.folder, &w.out)
 	s.dropped.Store(w.dropped)
 	for _, g := range w.sources {
 		s.dropped.Add(g.dropped.Load())
 	}
 	if w.index.Len() > 0 {
-		_ = writeCache(l.store.fs, s.indexPath(), segfile.EncodeIndex(l.inc, &w.index))
+		_ = writeCache(w.folder.fs, s.indexPath(), segfile.EncodeIndex(w.folder.inc, &w.index))
 	}
-	before := l.layout.Load().segments
-	segments := make([]*segment, 0, len(before))
-	for _, b := range before {
-		switch {
-		case b == w.sources[0]:
-			segments = append(segments, s)
-		case b.name.FirstLSN < s.name.FirstLSN || b.name.FirstLSN > w.out.LastLSN:
-			segments = append(segments, b)
-		}
-	}
-	l.publish(segments)
-	for _, g := range w.sources {
-		g.retire()
-		l.Retention.removals = append(l.Retention.removals, removal{segfile.SegmentFile(g.name), g}, removal{segfile.IndexFile(g.name), nil})
-	}
+	w.segments.replace(w.sources, s)
 	w.done = false
 	w.over.Store(true)
-	l.Retention.RetryRemovals()
-	l.Retention.shrinkManifest()
+	return nil
 }

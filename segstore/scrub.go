@@ -2,17 +2,10 @@ package segstore
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"io/fs"
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/manifest"
-	"github.com/millrace/millrace/segstore/segfile"
 )
 
 const (
@@ -45,20 +38,27 @@ type ScrubOptions struct {
 //
 // It owns no goroutine: Run is a loop around Step, which one goroutine calls.
 type Scrubber struct {
-	store  *Store
+	logs   func() []*Log // the open ones
 	period time.Duration
 	found  func(*Log, *DamageError)
 
 	// Only the caller of Step uses these.
-	queue  []*segment
+	queue  []logSegment
 	joined map[*Log]bool // the logs of this round
 	file   *fileCheck    // the one that is being read
+	log    *Log          // of file
 	tokens int64         // bytes that may be read now
 	rate   int64         // bytes a second
 	last   time.Time
 
 	mu    sync.Mutex // guards stats
 	stats ScrubStats
+}
+
+// logSegment is a segment and the log that holds it.
+type logSegment struct {
+	*segment
+	log *Log
 }
 
 // ScrubStats tells how far a Scrubber is and what it has found since it was
@@ -81,7 +81,7 @@ type ScrubStats struct {
 // NewScrubber returns a scrubber of the store's logs. Its first round begins with
 // the first step.
 func (s *Store) NewScrubber(o ScrubOptions) *Scrubber {
-	k := &Scrubber{store: s, period: o.Period, found: o.Found}
+	k := &Scrubber{logs: s.openLogs, period: o.Period, found: o.Found}
 	if k.period <= 0 {
 		k.period = ScrubPeriodDefault
 	}
@@ -169,14 +169,14 @@ func (k *Scrubber) begin(now time.Time) (wait time.Duration) {
 // segment.
 func (k *Scrubber) addNewLogs() bool {
 	total, before := k.Stats().RoundBytes, len(k.queue)
-	for _, l := range k.store.openLogs() {
-		lay := l.layout.Load()
+	for _, l := range k.logs() {
+		lay := l.segments.layout.Load()
 		if lay == nil || k.joined[l] {
 			continue
 		}
 		k.joined[l] = true
 		for _, s := range lay.segments {
-			k.queue = append(k.queue, s)
+			k.queue = append(k.queue, logSegment{s, l})
 			total += s.synced.Load()
 		}
 	}
@@ -204,12 +204,12 @@ func (k *Scrubber) next() bool {
 	for len(k.queue) > 0 {
 		s := k.queue[0]
 		k.queue = k.queue[1:]
-		if s.gone.Load() || s.damage.Load() != nil || s.log.closed() {
+		if s.gone.Load() || s.damage.Load() != nil || s.log.progress.closed() {
 			continue
 		}
-		f, err := openFileCheck(s)
+		f, err := s.log.Integrity.openFileCheck(s.segment)
 		if err == nil {
-			k.file = f
+			k.file, k.log = f, s.log
 			return true
 		}
 		if !s.gone.Load() {
@@ -221,7 +221,7 @@ func (k *Scrubber) next() bool {
 
 // finish closes the current file and reports its damage.
 func (k *Scrubber) finish() {
-	f := k.file
+	f, l := k.file, k.log
 	k.leave()
 	d := f.damage()
 	if d == nil {
@@ -229,122 +229,13 @@ func (k *Scrubber) finish() {
 	}
 	k.updateStats(func(st *ScrubStats) { st.Damaged++; st.Last = d })
 	if k.found != nil {
-		k.found(f.segment.log, d)
+		k.found(l, d)
 	}
-}
-
-// damage notes what is wrong with a file that was read, and returns it.
-func (f *fileCheck) damage() *DamageError {
-	if f.err == nil || f.overtaken() {
-		return nil
-	}
-	s := f.segment
-	d := &DamageError{File: s.path(), Position: f.walk.Position, Segment: s.name, First: f.next, Offset: f.offset, Cause: f.err}
-	if f.sealed != nil {
-		d.Last, d.Next = f.sealed.LastLSN, f.sealed.NextOffset
-		s.reportDamage(&s.damage, d)
-	} else {
-		s.reportDamage(&s.found, d)
-	}
-	return d
 }
 
 func (k *Scrubber) leave() {
 	if k.file != nil {
 		k.file.release()
-		k.file = nil
+		k.file, k.log = nil, nil
 	}
-}
-
-// fileCheck is a file that is being read through.
-type fileCheck struct {
-	segment *segment
-	handle  *handle
-	sealed  *manifest.Summary // nil for the unsealed one, of which synced bytes are read
-	cuts    uint64
-	walk    *segfile.Walker
-	sum     manifest.Summary
-	next    chunk.LSN // the chunk that is due, and its first record
-	offset  chunk.Offset
-	done    bool
-	err     error
-}
-
-// openFileCheck starts to verify a file. A file that has lost its name counts as damaged,
-// even if it is still open.
-func openFileCheck(s *segment) (*fileCheck, error) {
-	store := s.log.store
-	_, err := store.fs.Stat(s.path())
-	if errors.Is(err, fs.ErrNotExist) {
-		f := newFileCheck(s, nil)
-		f.done, f.err = true, err
-		return f, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	h, err := store.handles.acquire(s)
-	if err != nil {
-		return nil, err
-	}
-	return newFileCheck(s, h), nil
-}
-
-func (f *fileCheck) release() {
-	if f.handle != nil {
-		f.segment.log.store.handles.release(f.handle)
-	}
-}
-
-func newFileCheck(s *segment, h *handle) *fileCheck {
-	f := &fileCheck{segment: s, handle: h, sealed: s.summary.Load(), cuts: s.log.cuts.Load(), next: s.name.FirstLSN, offset: s.base}
-	limit := s.synced.Load()
-	if f.sealed != nil {
-		limit = f.sealed.Size
-	}
-	f.walk = segfile.NewWalker(h, s.log.inc, 0, limit, true)
-	return f
-}
-
-// overtaken reports whether the log has dropped or cut the file meanwhile, or has closed.
-func (f *fileCheck) overtaken() bool {
-	return f.segment.gone.Load() || f.cuts != f.segment.log.cuts.Load() || f.segment.log.closed()
-}
-
-// step reads one chunk, or at the end the footer, and returns the bytes it took.
-func (f *fileCheck) step() int64 {
-	if f.overtaken() {
-		f.done = true
-		return 0
-	}
-	h, _, _, _, err := f.walk.Next()
-	switch {
-	case errors.Is(err, io.EOF):
-		f.done, f.err = true, f.checkSummary()
-		return 0
-	case err != nil:
-		f.done, f.err = true, err
-		return 0
-	}
-	f.sum.Add(&h, h.Epoch)
-	f.next, f.offset = h.LSN+1, h.Next()
-	return int64(h.Length())
-}
-
-// checkSummary compares a sealed file's footer and totals with MANIFEST.
-func (f *fileCheck) checkSummary() error {
-	want := f.sealed
-	if want == nil {
-		return nil
-	}
-	footer, err := segfile.ReadFooter(f.handle, f.segment.log.inc, want.FileSize())
-	switch {
-	case err != nil:
-		return err
-	case !segfile.SameSummary(&footer, want):
-		return errors.New("footer differs from MANIFEST")
-	case f.sum.Size != want.Size || f.sum.Chain != want.Chain || f.sum.UserBytes != want.UserBytes || f.sum.Records != want.Records:
-		return errors.New("chunks and MANIFEST's counts differ")
-	}
-	return nil
 }

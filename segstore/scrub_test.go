@@ -105,7 +105,7 @@ func TestScrubber_logsOpenedLater(t *testing.T) {
 // round with the time.
 func TestScrubber_beginsWhereTheTimeIs(t *testing.T) {
 	s := newScrubbing(t)
-	segments := s.log.layout.Load().segments
+	segments := s.log.segments.layout.Load().segments
 	for _, of := range segments {
 		of.synced.Store(1000)
 	}
@@ -114,7 +114,7 @@ func TestScrubber_beginsWhereTheTimeIs(t *testing.T) {
 	for i := range segments {
 		again := s.store.NewScrubber(ScrubOptions{})
 		again.Step(start.Add(span*time.Duration(i)/4 + time.Hour))
-		if again.file != nil || len(again.queue) != len(segments) || again.queue[0] != segments[i] {
+		if again.file != nil || len(again.queue) != len(segments) || again.queue[0].segment != segments[i] {
 			t.Errorf("after %d quarters of a round it does not begin with segment %d", i, i)
 		}
 	}
@@ -138,7 +138,7 @@ func TestScrubber_findsEveryFlippedByte(t *testing.T) {
 			t.Fatalf("byte %d: damage %v, log %v", at, d, s.log.Err())
 		}
 		s.edit(name, flip)
-		s.log.layout.Load().segments[1].damage.Store(nil)
+		s.log.segments.layout.Load().segments[1].damage.Store(nil)
 	}
 	if st := s.scrubber.Stats(); st.Damaged == 0 || !errors.Is(st.Last, ErrDamaged) {
 		t.Errorf("%+v", st)
@@ -189,7 +189,7 @@ func TestScrubber_isOvertaken(t *testing.T) {
 // A big node is read at the rate that its size asks for.
 func TestScrubber_rate(t *testing.T) {
 	s := newScrubbing(t)
-	s.log.layout.Load().segments[0].synced.Store(100e9)
+	s.log.segments.layout.Load().segments[0].synced.Store(100e9)
 	s.scrubber.Step(s.clock)
 	if rate := s.scrubber.rate; rate < 100e9/int64(ScrubPeriodDefault/time.Second) || rate > 300_000 {
 		t.Errorf("%d bytes a second", rate)

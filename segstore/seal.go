@@ -13,49 +13,37 @@ import (
 // seal writes and syncs the active segment's footer, and then its record in MANIFEST. Only
 // then may the next append create a file, so at most one file is unsealed.
 func (w *writer) seal() error {
-	l := w.log
-	s := w.active
-	h, err := l.store.handles.acquire(s)
+	s := w.segments.active
+	h, err := w.folder.handles.acquire(s)
 	if err != nil {
 		return err
 	}
-	defer l.store.handles.release(h)
-	sealed := l.summary
+	defer w.folder.handles.release(h)
+	sealed := w.progress.summary
 	if _, err := h.WriteAt(manifest.AppendFooter(nil, &sealed), sealed.Size); err != nil {
-		return l.poisonIf(fmt.Errorf("write footer of %s: %w", s.name, err), h.Truncate(sealed.Size))
+		return w.progress.poisonIf(fmt.Errorf("write footer of %s: %w", s.name, err), h.Truncate(sealed.Size))
 	}
 	if err := w.syncFooter(h, s); err != nil {
 		return err
 	}
-	if err := l.records.append(&manifest.Record{Kind: manifest.KindSealed, Summary: sealed}); err != nil {
-		if fatal := l.records.broken; fatal != nil {
-			// The record may have reached the disk. Keeping the footer is safe either way.
-			return l.poisonIf(err, fatal)
-		}
-		// No record was written. The segment stays active if the footer can be removed.
-		return l.poisonIf(fmt.Errorf("seal %s: %w", s.name, err), h.Truncate(sealed.Size))
-	}
-	if err := l.state.Apply(&manifest.Record{Kind: manifest.KindSealed, Summary: sealed}); err != nil {
-		return l.poisonIf(err, err)
+	switch unwritten, err := w.segments.tryRecord(&manifest.Record{Kind: manifest.KindSealed, Summary: sealed}); {
+	case unwritten: // the segment stays active if the footer can be removed
+		return w.progress.poisonIf(fmt.Errorf("seal %s: %w", s.name, err), h.Truncate(sealed.Size))
+	case err != nil: // the record may have reached the disk, and keeping the footer is safe either way
+		return err
 	}
 	w.writeIndex(s)
-	s.summary.Store(&sealed)
-	s.sparse.Store(nil)
-	w.active = nil
-	w.setSummary(manifest.Summary{})
-	l.SaveProgress(nil)
-	l.store.candidates.add(candidate{log: l})
+	w.segments.seal(&sealed)
+	w.progress.save(nil)
+	w.replan.now()
 	return nil
 }
 
 // syncFooter syncs the file, which also makes the tail durable.
 func (w *writer) syncFooter(h *handle, s *segment) error {
-	l := w.log
-	l.mu.Lock()
-	tail, run := l.tail, l.run
-	l.mu.Unlock()
-	err := l.store.syncer.Sync(h.File)
-	_, err = l.synced(s, tail, l.summary.Size, run, err)
+	now := w.progress.status()
+	err := w.folder.syncer.Sync(h.File)
+	_, err = w.progress.synced(s, now.tail, w.progress.summary.Size, now.run, err)
 	return err
 }
 
@@ -63,7 +51,7 @@ func (w *writer) syncFooter(h *handle, s *segment) error {
 // rebuilds a missing index.
 func (w *writer) writeIndex(s *segment) {
 	if x := s.sparse.Load(); x != nil {
-		_ = writeCache(w.log.store.fs, s.indexPath(), segfile.EncodeIndex(w.log.inc, x))
+		_ = writeCache(w.folder.fs, s.indexPath(), segfile.EncodeIndex(w.folder.inc, x))
 	}
 }
 

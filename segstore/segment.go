@@ -1,7 +1,6 @@
 package segstore
 
 import (
-	"sort"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,9 +12,9 @@ import (
 
 // segment is one file of chunks as readers see it. Sealing does not replace the value.
 type segment struct {
-	log  *Log
-	name manifest.Name
-	base chunk.Offset
+	folder *folder
+	name   manifest.Name
+	base   chunk.Offset
 	// end is the position after the last chunk; it grows while the segment is
 	// active. synced ≤ end is what is known durable.
 	end, synced atomic.Int64
@@ -42,8 +41,8 @@ type segment struct {
 	written    checkedRun // only the mutator uses it
 }
 
-func newSealedSegment(l *Log, sum *manifest.Summary) *segment {
-	s := &segment{log: l, name: sum.Name(), base: sum.BaseOffset}
+func newSealedSegment(f *folder, sum *manifest.Summary) *segment {
+	s := &segment{folder: f, name: sum.Name(), base: sum.BaseOffset}
 	s.end.Store(sum.Size)
 	s.synced.Store(sum.Size)
 	s.summary.Store(sum)
@@ -53,12 +52,12 @@ func newSealedSegment(l *Log, sum *manifest.Summary) *segment {
 // retire sends readers elsewhere, and closes the file after its last use.
 func (s *segment) retire() {
 	s.gone.Store(true)
-	s.log.store.handles.drop(s)
+	s.folder.handles.drop(s)
 }
 
-func (s *segment) path() string { return s.log.file(segfile.SegmentFile(s.name)) }
+func (s *segment) path() string { return s.folder.file(segfile.SegmentFile(s.name)) }
 
-func (s *segment) indexPath() string { return s.log.file(segfile.IndexFile(s.name)) }
+func (s *segment) indexPath() string { return s.folder.file(segfile.IndexFile(s.name)) }
 
 // mayHold reports whether a chunk fits this segment's range. It detects swapped files.
 func (s *segment) mayHold(h *chunk.Header) bool {
@@ -80,29 +79,13 @@ func (s *segment) knownDamage() *DamageError {
 func (s *segment) reportDamage(as *atomic.Pointer[DamageError], d *DamageError) {
 	first := s.knownDamage() == nil
 	if as.CompareAndSwap(nil, d) && first {
-		s.log.store.damaged(s.log, d)
+		s.folder.alarm.found(d)
 	}
-	s.log.Integrity.notify()
+	s.folder.alarm.notify()
 }
 
 // dirty: the file holds bytes that no sync has covered.
 func (s *segment) dirty() bool { return s.summary.Load() == nil && s.end.Load() != s.synced.Load() }
-
-// layout is an immutable snapshot of a log's segments.
-type layout struct {
-	start    manifest.Start
-	segments []*segment // ascending; the last may be active
-}
-
-// holding returns the index of the last segment that begins at or below lsn, or -1.
-func (l *layout) holding(lsn chunk.LSN) int {
-	return sort.Search(len(l.segments), func(i int) bool { return l.segments[i].name.FirstLSN > lsn }) - 1
-}
-
-// at is holding for an offset.
-func (l *layout) at(o chunk.Offset) int {
-	return sort.Search(len(l.segments), func(i int) bool { return l.segments[i].base > o }) - 1
-}
 
 const (
 	// checkedBlock is the unit in which data is remembered as checked.
@@ -189,7 +172,7 @@ func (s *segment) indexSize() int64 {
 	n := s.indexBytes.Load()
 	if n == 0 {
 		n = noIndex // it is a cache, and may be missing
-		if info, err := s.log.store.fs.Stat(s.indexPath()); err == nil {
+		if info, err := s.folder.fs.Stat(s.indexPath()); err == nil {
 			n = info.Size
 		}
 		s.indexBytes.Store(n)

@@ -27,9 +27,9 @@ type SegmentFigures struct {
 
 // SegmentFigures describes all segments from the log start on, for operators.
 func (l *Log) SegmentFigures() []SegmentFigures {
-	l.reloading.RLock()
-	infos, segments := l.describe()
-	l.reloading.RUnlock()
+	var infos []SegmentInfo
+	var segments []*segment
+	l.segments.betweenCuts(func() { infos, segments = l.segments.describe() })
 	list := make([]SegmentFigures, len(infos))
 	for i := range infos {
 		list[i].SegmentInfo, list[i].IndexBytes = infos[i], segments[i].indexSize()
@@ -39,30 +39,7 @@ func (l *Log) SegmentFigures() []SegmentFigures {
 }
 
 // Segments describes all segments from the log start on.
-func (l *Log) Segments() []SegmentInfo {
-	l.reloading.RLock()
-	defer l.reloading.RUnlock()
-	infos, _ := l.describe()
-	return infos
-}
-
-// describe returns the descriptions and their segments. The caller holds reloading.
-func (l *Log) describe() ([]SegmentInfo, []*segment) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	segments := l.layout.Load().segments
-	infos := make([]SegmentInfo, 0, len(segments))
-	for _, s := range segments {
-		info := SegmentInfo{Damage: s.knownDamage(), DroppedBytes: s.dropped.Load()}
-		if sealed := s.summary.Load(); sealed != nil {
-			info.Summary, info.Sealed = *sealed, true
-		} else {
-			info.Summary = l.summary
-		}
-		infos = append(infos, info)
-	}
-	return infos, segments
-}
+func (l *Log) Segments() []SegmentInfo { return l.segments.infos() }
 
 // Stats describes a log in figures. Bytes are those of chunks on disk.
 type Stats struct {
@@ -98,12 +75,14 @@ type Stats struct {
 // Stats returns the current figures.
 func (l *Log) Stats() Stats {
 	commit, first := l.Commit(), l.First() // before the tail, which they must not pass
-	l.reloading.RLock()
-	infos, segments := l.describe()
-	l.mu.Lock()
-	st := Stats{Tail: l.tail, Durable: l.durable, Next: l.next, Repaired: l.Integrity.repaired, Err: l.err()}
-	l.mu.Unlock()
-	l.reloading.RUnlock()
+	var infos []SegmentInfo
+	var segments []*segment
+	var now status
+	l.segments.betweenCuts(func() {
+		infos, segments = l.segments.describe()
+		now = l.progress.status()
+	})
+	st := Stats{Tail: now.tail, Durable: now.durable, Next: now.next, Repaired: l.Integrity.repaired.Load(), Err: now.err}
 	st.Commit, st.First, st.Segments = commit, first, len(infos)
 	st.Compaction = l.Compaction.statsOf(infos)
 	summaries := make([]manifest.Summary, len(infos))

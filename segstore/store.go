@@ -7,7 +7,6 @@ import (
 	"io"
 	"io/fs"
 	"maps"
-	"os"
 	"path"
 	"slices"
 	"strings"
@@ -49,6 +48,7 @@ type Store struct {
 	syncer     *vfs.Syncer
 	ownsSyncer bool
 	lock       io.Closer
+	quarantine quarantine
 	journal    *journal.Journal
 	handles    handles
 	cache      cache
@@ -123,6 +123,7 @@ func (s *Store) open() error {
 	}
 	s.lock = lock
 	s.anchor()
+	s.quarantine = quarantine{fs: s.fs, dataDir: s.dir}
 	if err := s.openLocked(); err != nil {
 		return errors.Join(err, s.lock.Close())
 	}
@@ -172,7 +173,7 @@ func (s *Store) openLocked() error {
 
 func (s *Store) openJournal() (err error) {
 	s.journal, err = journal.Open(journal.Options{
-		FS: s.fs, Syncer: s.syncer, DataDir: s.dir, Streams: maps.Keys(s.dirs), Quarantine: s.quarantine, Restored: s.mended,
+		FS: s.fs, Syncer: s.syncer, DataDir: s.dir, Streams: maps.Keys(s.dirs), Quarantine: s.quarantine.move, Restored: s.mended,
 	})
 	return err
 }
@@ -195,87 +196,10 @@ func (s *Store) listStreams() error {
 		case ours && !removed && e.IsDir() && !twice:
 			s.dirs[inc] = e.Name
 		default:
-			if err := s.quarantine(name); err != nil {
+			if err := s.quarantine.move(name); err != nil {
 				return err
 			}
 		}
-	}
-	return nil
-}
-
-// quarantine moves an unknown or untrusted file out of the way, for an operator to inspect.
-func (s *Store) quarantine(name string) error {
-	to, err := s.quarantineName(name)
-	if err == nil {
-		err = s.fs.Rename(name, to)
-	}
-	if err != nil {
-		return fmt.Errorf("quarantine %s: %w", name, err)
-	}
-	return errors.Join(s.fs.SyncDir(path.Join(s.dir, segfile.QuarantineDir)), s.fs.SyncDir(path.Dir(name)))
-}
-
-// quarantineName returns a free name for something in quarantine.
-func (s *Store) quarantineName(name string) (string, error) {
-	if err := s.fs.MkdirAll(path.Join(s.dir, segfile.QuarantineDir), segfile.DirPerm); err != nil { // somebody may have tidied up
-		return "", err
-	}
-	flat := strings.ReplaceAll(strings.TrimPrefix(strings.TrimPrefix(name, s.dir), "/"), "/", "~")
-	for i := 0; ; i++ {
-		to := path.Join(s.dir, segfile.QuarantineDir, fmt.Sprintf("%s.%d", flat, i))
-		if exists, err := vfs.Exists(s.fs, to); err != nil || !exists {
-			return to, err
-		}
-	}
-}
-
-// quarantineCopy durably copies a file to quarantine. Unreadable bytes become zeros if holes
-// is set, and are an error otherwise.
-func (s *Store) quarantineCopy(name string, holes bool) error {
-	to, err := s.quarantineName(name)
-	if err != nil {
-		return err
-	}
-	from, err := s.fs.OpenFile(name, os.O_RDONLY, 0)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = from.Close() }()
-	f, err := s.fs.OpenFile(to, os.O_RDWR|os.O_CREATE|os.O_EXCL, segfile.FilePerm)
-	if err != nil {
-		return err
-	}
-	if err = copyFile(f, from, holes); err == nil {
-		err = f.Sync()
-	}
-	return errors.Join(err, f.Close(), s.fs.SyncDir(path.Join(s.dir, segfile.QuarantineDir)))
-}
-
-// copyFile falls back to single sectors after a read error, if holes is set.
-func copyFile(to, from vfs.File, holes bool) error {
-	const sector = 4096
-	size, err := from.Size()
-	if err != nil {
-		return err
-	}
-	buffer := make([]byte, 1<<20)
-	for at, most := int64(0), len(buffer); at < size; {
-		n, err := from.ReadAt(buffer[:min(int64(most), size-at)], at)
-		switch {
-		case n > 0:
-		case !holes:
-			return err
-		case most > sector:
-			most = sector
-			continue
-		default:
-			n = int(min(sector, size-at))
-			clear(buffer[:n])
-		}
-		if _, err := to.WriteAt(buffer[:n], at); err != nil {
-			return err
-		}
-		at += int64(n)
 	}
 	return nil
 }
@@ -403,11 +327,10 @@ func (s *Store) Open(inc chunk.Incarnation, c Config) (*Log, Recovery, error) {
 	s.mu.Lock()
 	dir, found := s.dirs[inc]
 	open := s.logs[inc]
-	l := &Log{store: s, dir: s.streamDir(dir), inc: inc, config: c.orDefault()}
-	l.Retention.log, l.Compaction.log, l.Integrity.log = l, l, l
+	_, fresh := s.fresh[inc]
+	l := s.newLog(inc, s.streamDir(dir), c)
 	if found && open == nil && !s.closed {
 		s.logs[inc] = l
-		_, l.fresh = s.fresh[inc]
 		delete(s.fresh, inc)
 	}
 	closed := s.closed
@@ -420,7 +343,7 @@ func (s *Store) Open(inc chunk.Incarnation, c Config) (*Log, Recovery, error) {
 	case open != nil:
 		return nil, Recovery{}, fmt.Errorf("open %s: its log is open: %w", inc, ErrExists)
 	}
-	r, err := l.recover()
+	r, err := l.recover(fresh)
 	if err != nil {
 		return nil, r, fmt.Errorf("open %s: %w", dir, s.openFailed(l, err))
 	}
@@ -431,11 +354,19 @@ func (s *Store) Open(inc chunk.Incarnation, c Config) (*Log, Recovery, error) {
 	return l, r, nil
 }
 
+// unregister forgets a log that has closed.
+func (s *Store) unregister(l *Log) {
+	s.candidates.drop(l)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.logs, l.folder.inc)
+}
+
 // reopened reports whether another Log has opened this closed log's files.
 func (s *Store) reopened(l *Log) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	other := s.logs[l.inc]
+	other := s.logs[l.folder.inc]
 	return other != nil && other != l
 }
 
@@ -459,7 +390,7 @@ func (s *Store) openLogs() []*Log {
 	for _, l := range s.logs {
 		logs = append(logs, l)
 	}
-	slices.SortFunc(logs, func(a, b *Log) int { return cmp.Compare(a.inc, b.inc) })
+	slices.SortFunc(logs, func(a, b *Log) int { return cmp.Compare(a.folder.inc, b.folder.inc) })
 	return logs
 }
 
@@ -509,7 +440,7 @@ func (s *Store) Quarantine(inc chunk.Incarnation) error {
 	if !found {
 		return nil
 	}
-	if err := s.quarantine(s.streamDir(dir)); err != nil {
+	if err := s.quarantine.move(s.streamDir(dir)); err != nil {
 		return err
 	}
 	s.forget(inc)

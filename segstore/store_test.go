@@ -97,7 +97,7 @@ func TestStore_quarantinesTheUnknown(t *testing.T) {
 	f.must(f.store.Close())
 	outside := filepath.Join(t.TempDir(), "outside")
 	must(t, os.WriteFile(outside, []byte("not ours"), 0o600))
-	log := f.log.dir
+	log := f.log.folder.dir
 	strange := map[string]func(name string) error{
 		".nfs0000000001":              func(n string) error { return os.WriteFile(n, nil, 0o600) },
 		"lost+found":                  func(n string) error { return os.Mkdir(n, 0o700) },
@@ -143,7 +143,7 @@ func TestStore_removesTemporaries(t *testing.T) {
 	f.sync()
 	f.must(f.store.Close())
 	for _, n := range []string{segfile.ManifestName + segfile.TempSuffix, segfile.CheckpointName + segfile.TempSuffix, segfile.IndexFile(nameOf(1)) + segfile.TempSuffix} {
-		file, err := f.fs.OpenFile(f.log.file(n), os.O_CREATE|os.O_RDWR, 0o644)
+		file, err := f.fs.OpenFile(f.log.folder.file(n), os.O_CREATE|os.O_RDWR, 0o644)
 		f.must(err)
 		f.must(file.Close())
 	}
@@ -199,13 +199,13 @@ func TestCheckpoint(t *testing.T) {
 		return f
 	}
 	f := build()
-	size := f.log.summary.Size
+	size := f.log.progress.summary.Size
 	f.kill()
 	f.wantAll(0, 104)
 	if f.found.ReadBytes == 0 || f.found.ReadBytes > 2*2000 {
 		t.Errorf("read %d of %d bytes", f.found.ReadBytes, size)
 	}
-	full, want := f.log.tracking, f.log.summary
+	full, want := f.log.writer.tracking, f.log.progress.summary
 	f = build()
 	must(t, f.log.Close())
 	f.openLog()
@@ -214,11 +214,11 @@ func TestCheckpoint(t *testing.T) {
 	}
 	f = build()
 	f.must(f.store.Close())
-	f.must(f.fs.Remove(f.log.file(segfile.CheckpointName)))
+	f.must(f.fs.Remove(f.log.folder.file(segfile.CheckpointName)))
 	f.open()
 	f.openLog()
-	if f.found.ReadBytes != size || !segfile.SameSummary(&f.log.summary, &want) {
-		t.Errorf("read %d bytes; from the head\n%+v, from the checkpoint\n%+v", f.found.ReadBytes, f.log.summary, want)
+	if f.found.ReadBytes != size || !segfile.SameSummary(&f.log.progress.summary, &want) {
+		t.Errorf("read %d bytes; from the head\n%+v, from the checkpoint\n%+v", f.found.ReadBytes, f.log.progress.summary, want)
 	}
 	for name, change := range map[string]func([]byte) []byte{
 		"cut":       func(b []byte) []byte { return b[:len(b)/2] },
@@ -233,16 +233,16 @@ func TestCheckpoint(t *testing.T) {
 			f.open()
 			f.openLog()
 			f.wantAll(0, 104)
-			if !segfile.SameSummary(&f.log.summary, &want) || trackingBytes(t, f.log.tracking) != trackingBytes(t, full) {
+			if !segfile.SameSummary(&f.log.progress.summary, &want) || trackingBytes(t, f.log.writer.tracking) != trackingBytes(t, full) {
 				t.Error("the log is not the same")
 			}
 		})
 	}
 	t.Run("older than a cut", func(t *testing.T) {
 		f := build()
-		old, err := vfs.ReadFile(f.fs, f.log.file(segfile.CheckpointName))
+		old, err := vfs.ReadFile(f.fs, f.log.folder.file(segfile.CheckpointName))
 		f.must(err)
-		f.log.commit.Store(0)
+		f.log.progress.commit.Store(0)
 		_, err = f.log.Truncate(5)
 		f.must(err)
 		f.elect()

@@ -3,6 +3,7 @@ package segstore
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 
 	"github.com/millrace/millrace/segstore/chunk"
@@ -17,15 +18,15 @@ import (
 // ErrBelowCommit means that n is below the known commit (B6), and nothing has changed. After
 // a *DamageError or an I/O error, the log accepts no chunk until it is reopened.
 func (l *Log) Truncate(n chunk.LSN) (Recovery, error) {
-	if err := l.mayRewrite(); err != nil {
+	if err := l.progress.mayRewrite(); err != nil {
 		return Recovery{}, err
 	}
 	if n >= l.Tail().LSN {
 		return Recovery{Tail: l.Durable()}, nil
 	}
-	if n < l.Commit() || n+1 < l.state.Start.LSN {
-		return Recovery{}, l.wrap(fmt.Sprintf("cut to %d", n),
-			fmt.Errorf("%w: known commit %d, log start %d", ErrBelowCommit, l.Commit(), l.state.Start.LSN))
+	if n < l.Commit() || n+1 < l.segments.state.Start.LSN {
+		return Recovery{}, l.folder.wrap(fmt.Sprintf("cut to %d", n),
+			fmt.Errorf("%w: known commit %d, log start %d", ErrBelowCommit, l.Commit(), l.segments.state.Start.LSN))
 	}
 	to, err := l.lastChunk(n)
 	if damage := (*DamageError)(nil); errors.As(err, &damage) {
@@ -34,15 +35,15 @@ func (l *Log) Truncate(n chunk.LSN) (Recovery, error) {
 		to, err = n, nil
 	}
 	if err != nil {
-		return Recovery{}, l.wrap(fmt.Sprintf("cut to %d", n), err)
+		return Recovery{}, l.folder.wrap(fmt.Sprintf("cut to %d", n), err)
 	}
 	lines, keep := l.Epochs(), min(to, l.Durable().LSN)
-	if err := l.records.append(&manifest.Record{Kind: manifest.KindCut, LSN: to}); err != nil {
-		return Recovery{}, l.poisonIf(l.wrap("note the cut", err), err)
+	if err := l.segments.announce("note the cut", &manifest.Record{Kind: manifest.KindCut, LSN: to}); err != nil {
+		return Recovery{}, err
 	}
 	r, err := l.reload(fmt.Sprintf("cut to %d", n), keep)
 	if err == nil {
-		err = l.tailDamage()
+		err = l.progress.tailDamage()
 	}
 	if err != nil || to == n {
 		return r, err
@@ -59,40 +60,68 @@ func (l *Log) Truncate(n chunk.LSN) (Recovery, error) {
 // Errors: ErrBelowCommit if the known commit is not below the start, or the
 // start is not above the tail.
 func (l *Log) Reset(start manifest.Start) (Recovery, error) {
-	if err := l.mayRewrite(); err != nil {
+	if err := l.progress.mayRewrite(); err != nil {
 		return Recovery{}, err
 	}
 	if l.Commit() >= start.LSN || l.Tail().LSN >= start.LSN {
-		return Recovery{}, l.wrap(fmt.Sprintf("reset to %d", start.LSN),
+		return Recovery{}, l.folder.wrap(fmt.Sprintf("reset to %d", start.LSN),
 			fmt.Errorf("%w: known commit %d, tail %s", ErrBelowCommit, l.Commit(), l.Tail()))
 	}
-	if err := l.records.append(&manifest.Record{Kind: manifest.KindStart, Start: start}); err != nil {
-		return Recovery{}, l.poisonIf(l.wrap("note the reset", err), err)
+	if err := l.segments.announce("note the reset", &manifest.Record{Kind: manifest.KindStart, Start: start}); err != nil {
+		return Recovery{}, err
 	}
 	return l.reload(fmt.Sprintf("reset to %d", start.LSN), start.LSN-1)
 }
 
-// mayRewrite is Err without damage, because a cut or a reset is how a damaged log recovers.
-func (l *Log) mayRewrite() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.isClosed {
-		return ErrClosed
+// DropFrom drops a damaged sealed segment, or the damaged chunks of the unsealed one, and
+// everything after them. DropDamaged does the same with the log's end. It is for a replica
+// that is set aside and that a leader is about to fill again. A copy of the file's readable
+// part goes to quarantine. Mark and known commit are lowered to the chunk before the damage,
+// so the log must be opened again afterwards. Mutator.
+func (l *Log) DropFrom(d *DamageError) (Recovery, error) {
+	n := d.Segment.FirstLSN - 1
+	if l.segments.active != nil && l.segments.active.name == d.Segment {
+		n = d.First - 1
 	}
-	return l.poison
+	if err := l.folder.quarantine.copy(d.File, true); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return Recovery{}, l.folder.wrap("keep a copy of the damaged file", err)
+	}
+	if err := l.folder.syncer.Await(func(done func(error)) { l.progress.lowerMark(n, done) }); err != nil {
+		return Recovery{}, l.folder.wrap("lower the known commit", err)
+	}
+	l.progress.lowerCommit(n)
+	return l.Truncate(n)
+}
+
+// DropDamaged cuts off the damaged end of the log. It copies the file to quarantine, cuts
+// after the last good chunk, and lowers the mark and the known commit to it. Use it on a
+// replica that is set aside and that a leader will fill again, or when no other copy exists.
+// The journal still lists the replica as damaged. Mutator.
+func (l *Log) DropDamaged() (Recovery, error) {
+	var d *DamageError
+	if err := l.Err(); !errors.As(err, &d) {
+		return Recovery{Tail: l.Durable()}, err
+	}
+	n := l.Tail().LSN
+	if d.File != l.folder.dir { // otherwise the file is missing
+		if err := l.folder.quarantine.copy(d.File, false); err != nil {
+			return Recovery{}, l.folder.wrap("keep a copy of the damaged file", err)
+		}
+	}
+	l.progress.lowerCommit(n)
+	if err := l.segments.announce("note the cut", &manifest.Record{Kind: manifest.KindCut, LSN: n}); err != nil {
+		return Recovery{}, err
+	}
+	return l.reload("drop the damaged end", n)
 }
 
 // reload runs recovery again. If that fails, it sets the durable tail to keep. Otherwise
 // Close would see an empty durable tail and record a cut of the whole log.
-func (l *Log) reload(step string, keep chunk.LSN) (Recovery, error) {
-	l.reloading.Lock()
-	r, err := l.recover()
-	l.reloading.Unlock()
+func (l *Log) reload(step string, keep chunk.LSN) (r Recovery, err error) {
+	l.segments.cut(func() { r, err = l.recover(false) })
 	if err != nil {
-		l.mu.Lock()
-		l.durable = chunk.Tail{LSN: keep}
-		l.mu.Unlock()
-		return r, l.poisonIf(l.wrap(step, err), err)
+		l.progress.setDurable(keep)
+		return r, l.progress.poisonIf(l.folder.wrap(step, err), err)
 	}
 	return r, nil
 }

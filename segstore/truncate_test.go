@@ -125,19 +125,19 @@ func TestTruncate_oldSyncIsNotBelieved(t *testing.T) {
 	f.publish(3, 40)
 	f.must(f.log.syncNow())
 	f.publish(3, 40)
-	old := syncRequest{log: f.log, segment: f.log.writer.active, tail: f.log.Tail(), end: f.log.summary.Size, run: f.log.run}
+	old := syncRequest{segment: f.log.segments.active, tail: f.log.Tail(), end: f.log.progress.summary.Size, run: f.log.progress.run}
 	_, err := f.log.Truncate(4)
 	f.must(err)
 	f.elect()
 	f.publish(4, 40)
-	if d, err := f.log.synced(old.segment, old.tail, old.end, old.run, nil); d.LSN != 4 || err != nil {
+	if d, err := f.log.progress.synced(old.segment, old.tail, old.end, old.run, nil); d.LSN != 4 || err != nil {
 		t.Errorf("durable %s, %v", d, err)
 	}
 }
 
 func TestReset_dropsTheLogAndBeginsAnew(t *testing.T) {
 	f := rolledFixture(t)
-	f.log.commit.Store(3)
+	f.log.progress.commit.Store(3)
 	start := manifest.Start{LSN: 1000, Offset: 500, Digest: 77, Line: manifest.EpochLine{Epoch: 6, LSN: 900, Offset: 450}}
 	if _, err := f.log.Reset(manifest.Start{LSN: 3}); !errors.Is(err, ErrBelowCommit) {
 		t.Errorf("reset below the commit: %v", err)
@@ -191,7 +191,7 @@ func TestReset_dropsTrackingThatEndsAtTheNewStart(t *testing.T) {
 // is committed and durable (E3).
 func TestSetLogStart(t *testing.T) {
 	f := rolledFixture(t)
-	f.log.commit.Store(7)
+	f.log.progress.commit.Store(7)
 	for lsn, want := range map[chunk.LSN]error{6: ErrNotSegmentStart, 99: ErrNotSegmentStart, 9: ErrNoSnapshot} {
 		if err := f.log.Retention.SetLogStart(lsn); !errors.Is(err, want) {
 			t.Errorf("log start %d: %v, want %v", lsn, err, want)
@@ -274,9 +274,9 @@ func TestSetLogStart_isLookedAtByCompaction(t *testing.T) {
 	f.roll(true)
 	f.publish(1, 10)
 	f.sync()
-	f.log.store.candidates.drop(f.log)
+	f.store.candidates.drop(f.log)
 	f.must(f.log.Retention.SetLogStart(3))
-	if l, _ := f.log.store.candidates.take(time.Now()); l != f.log {
+	if l, _ := f.store.candidates.take(time.Now()); l != f.log {
 		t.Error("compaction does not look at the log")
 	}
 }
@@ -334,22 +334,22 @@ func TestDropDamaged(t *testing.T) {
 		"a bad chunk":       {func(f *fixture) { f.edit(segmentOf(13), func(b []byte) []byte { b[len(b)-150] ^= 1; return b }) }, 1, 20},
 		"a bad first chunk": {func(f *fixture) { f.edit(segmentOf(13), func(b []byte) []byte { b[70] ^= 1; return b }) }, 1, 18},
 		"cut":               {func(f *fixture) { f.edit(segmentOf(13), func(b []byte) []byte { return b[:len(b)-1] }) }, 1, 20},
-		"the file is gone":  {func(f *fixture) { f.must(f.fs.Remove(f.log.file(segmentOf(13)))) }, 0, 18},
+		"the file is gone":  {func(f *fixture) { f.must(f.fs.Remove(f.log.folder.file(segmentOf(13)))) }, 0, 18},
 		"everything is gone": {func(f *fixture) {
-			f.must(f.fs.(*vfstest.Mem).Edit(f.log.file(segmentOf(13)), func([]byte) []byte { return nil }))
+			f.must(f.fs.(*vfstest.Mem).Edit(f.log.folder.file(segmentOf(13)), func([]byte) []byte { return nil }))
 		}, 1, 18},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := rolledFixture(t)
 			f.stopped(func() {
 				c.change(f)
-				f.must(f.fs.Remove(f.log.file(segfile.CheckpointName))) // it would vouch for what it covers
+				f.must(f.fs.Remove(f.log.folder.file(segfile.CheckpointName))) // it would vouch for what it covers
 			})
 			if !errors.Is(f.log.Err(), ErrDamaged) {
 				t.Fatalf("log says %v", f.log.Err())
 			}
 			before := len(f.quarantined())
-			_, err := f.log.Integrity.DropDamaged()
+			_, err := f.log.DropDamaged()
 			must(t, err)
 			if n := len(f.quarantined()) - before; n != c.copies {
 				t.Errorf("%d copies in quarantine", n)
@@ -363,7 +363,7 @@ func TestDropDamaged(t *testing.T) {
 			if f.log.Err() != nil || f.found.Aside != journal.AsideDamaged {
 				t.Errorf("%v, aside: %s", f.log.Err(), f.found.Aside)
 			}
-			if _, err := f.log.Integrity.DropDamaged(); err != nil {
+			if _, err := f.log.DropDamaged(); err != nil {
 				t.Errorf("with nothing damaged: %v", err)
 			}
 		})
@@ -396,7 +396,7 @@ func TestTruncate_rotBefore(t *testing.T) {
 	}
 	f.restart()
 	f.wantDamage(f.log.Tail().LSN + 1)
-	_, err := f.log.Integrity.DropDamaged()
+	_, err := f.log.DropDamaged()
 	f.must(err)
 	f.elect()
 	f.publish(2, 40)

@@ -59,7 +59,7 @@ func sixteenKiB(t *testing.T) (file string, content []byte, sum manifest.Summary
 			last += int(missing)
 			continue
 		}
-		file = k.log.file(segfile.SegmentFile(sum.Name()))
+		file = k.log.folder.file(segfile.SegmentFile(sum.Name()))
 		content, err := vfs.ReadFile(k.fs, file)
 		must(t, err)
 		return file, content, sum
@@ -134,8 +134,8 @@ func TestVerifySegment_everyBitOf16KiB(t *testing.T) {
 func TestScrubber_everyBitOf16KiB(t *testing.T) {
 	_, content, sum := sixteenKiB(t)
 	chunks := chunksOf(t, content, &sum)
-	l := &Log{inc: testIncarnation}
-	s := &segment{log: l, name: sum.Name(), base: sum.BaseOffset}
+	g := &Integrity{folder: &folder{inc: testIncarnation}, progress: &progress{}, segments: &segmentList{}}
+	s := &segment{folder: g.folder, name: sum.Name(), base: sum.BaseOffset}
 	s.summary.Store(&sum)
 	s.end.Store(sum.Size)
 	s.synced.Store(sum.Size)
@@ -147,7 +147,7 @@ func TestScrubber_everyBitOf16KiB(t *testing.T) {
 			i++
 		}
 		one.content[at] ^= 1 << (bit % 8)
-		f := newFileCheck(s, &handle{File: bytesFile{o: one}})
+		f := g.newFileCheck(s, &handle{File: bytesFile{o: one}})
 		for !f.done {
 			f.step()
 		}

@@ -1,0 +1,44 @@
+package segstore
+
+import (
+	"fmt"
+	"path"
+	"sync/atomic"
+
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/vfs"
+)
+
+// folder is the directory of one log, with the means to read, write and sync its files.
+// Any goroutine may use it.
+type folder struct {
+	inc        chunk.Incarnation
+	dir        string
+	fs         vfs.FS
+	syncer     *vfs.Syncer
+	handles    *handles
+	quarantine quarantine
+	alarm      damageAlarm
+	// reopened reports whether the log has closed, and another Log has opened the folder.
+	reopened func() bool
+}
+
+// file returns the path of a file of the log.
+func (f *folder) file(name string) string { return path.Join(f.dir, name) }
+
+// wrap adds the log and the failed step to an error.
+func (f *folder) wrap(step string, err error) error {
+	return fmt.Errorf("log %s: %s: %w", f.inc, step, err)
+}
+
+// damageAlarm passes on the news of damage in one log's files.
+type damageAlarm struct {
+	found    func(*DamageError)     // see Options.Damaged
+	listener atomic.Pointer[func()] // see Integrity.OnDamage
+}
+
+func (a *damageAlarm) notify() {
+	if f := a.listener.Load(); f != nil {
+		(*f)()
+	}
+}

@@ -1,0 +1,97 @@
+package segstore
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path"
+	"strings"
+
+	"github.com/millrace/millrace/segstore/segfile"
+	"github.com/millrace/millrace/segstore/vfs"
+)
+
+// quarantine is the folder in which unknown and untrusted files wait for an operator.
+type quarantine struct {
+	fs      vfs.FS
+	dataDir string
+}
+
+func (q quarantine) dir() string { return path.Join(q.dataDir, segfile.QuarantineDir) }
+
+// move durably moves a file or a folder to quarantine.
+func (q quarantine) move(name string) error {
+	to, err := q.freeName(name)
+	if err == nil {
+		err = q.fs.Rename(name, to)
+	}
+	if err != nil {
+		return fmt.Errorf("quarantine %s: %w", name, err)
+	}
+	return errors.Join(q.fs.SyncDir(q.dir()), q.fs.SyncDir(path.Dir(name)))
+}
+
+// freeName returns a free name for something in quarantine.
+func (q quarantine) freeName(name string) (string, error) {
+	if err := q.fs.MkdirAll(q.dir(), segfile.DirPerm); err != nil { // somebody may have tidied up
+		return "", err
+	}
+	flat := strings.ReplaceAll(strings.TrimPrefix(strings.TrimPrefix(name, q.dataDir), "/"), "/", "~")
+	for i := 0; ; i++ {
+		to := path.Join(q.dir(), fmt.Sprintf("%s.%d", flat, i))
+		if exists, err := vfs.Exists(q.fs, to); err != nil || !exists {
+			return to, err
+		}
+	}
+}
+
+// copy durably copies a file to quarantine. Unreadable bytes become zeros if holes
+// is set, and are an error otherwise.
+func (q quarantine) copy(name string, holes bool) error {
+	to, err := q.freeName(name)
+	if err != nil {
+		return err
+	}
+	from, err := q.fs.OpenFile(name, os.O_RDONLY, 0)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = from.Close() }()
+	f, err := q.fs.OpenFile(to, os.O_RDWR|os.O_CREATE|os.O_EXCL, segfile.FilePerm)
+	if err != nil {
+		return err
+	}
+	if err = copyFile(f, from, holes); err == nil {
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close(), q.fs.SyncDir(q.dir()))
+}
+
+// copyFile falls back to single sectors after a read error, if holes is set.
+func copyFile(to, from vfs.File, holes bool) error {
+	const sector = 4096
+	size, err := from.Size()
+	if err != nil {
+		return err
+	}
+	buffer := make([]byte, 1<<20)
+	for at, most := int64(0), len(buffer); at < size; {
+		n, err := from.ReadAt(buffer[:min(int64(most), size-at)], at)
+		switch {
+		case n > 0:
+		case !holes:
+			return err
+		case most > sector:
+			most = sector
+			continue
+		default:
+			n = int(min(sector, size-at))
+			clear(buffer[:n])
+		}
+		if _, err := to.WriteAt(buffer[:n], at); err != nil {
+			return err
+		}
+		at += int64(n)
+	}
+	return nil
+}

@@ -1,0 +1,285 @@
+package segstore
+
+import (
+	"errors"
+	"io/fs"
+	"slices"
+	"sort"
+	"sync"
+	"sync/atomic"
+
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/segfile"
+)
+
+// segmentList owns the list of a log's segments: MANIFEST on disk, and the layout that readers
+// see. Each change writes its record first, then switches the readers, and removes files last.
+// Recovery fills the list. After that, only the methods in this file change it.
+type segmentList struct {
+	folder   *folder
+	progress *progress // has the active segment's summary; a failed record poisons it
+
+	// Only the mutator uses these.
+	records   manifestFile
+	state     manifest.State
+	active    *segment     // nil if the log ends without an unsealed segment
+	removals  []removal    // files that could not be removed yet
+	rewritten *atomic.Bool // set once the last rewriting is over; nil before the first
+
+	// layout is what readers see of the files. It is nil until the first recovery has ended.
+	layout atomic.Pointer[layout]
+	// cuts counts the recoveries, which include all cuts. Each one invalidates the file
+	// positions that readers remember.
+	cuts atomic.Uint64
+	// pinnedBytes are those of replaced files that somebody still reads.
+	pinnedBytes atomic.Int64
+	// cutting is held while a cut rereads the files. Take it before progress.mu.
+	cutting sync.RWMutex
+}
+
+// layout is an immutable snapshot of a log's segments.
+type layout struct {
+	start    manifest.Start
+	segments []*segment // ascending; the last may be active
+}
+
+// holding returns the index of the last segment that begins at or below lsn, or -1.
+func (l *layout) holding(lsn chunk.LSN) int {
+	return sort.Search(len(l.segments), func(i int) bool { return l.segments[i].name.FirstLSN > lsn }) - 1
+}
+
+// at is holding for an offset.
+func (l *layout) at(o chunk.Offset) int {
+	return sort.Search(len(l.segments), func(i int) bool { return l.segments[i].base > o }) - 1
+}
+
+// all returns the segments that readers see. It returns none while the log is being opened.
+func (ls *segmentList) all() []*segment {
+	if lay := ls.layout.Load(); lay != nil {
+		return lay.segments
+	}
+	return nil
+}
+
+// publish shows readers the current files.
+func (ls *segmentList) publish(segments []*segment) {
+	ls.layout.Store(&layout{start: ls.state.Start, segments: segments})
+}
+
+// cut runs the recovery that carries out a cut. The tail, the layout and the files disagree
+// meanwhile, so betweenCuts waits.
+func (ls *segmentList) cut(recovery func()) {
+	ls.cutting.Lock()
+	defer ls.cutting.Unlock()
+	recovery()
+}
+
+// betweenCuts waits for a running cut, and keeps the next one out while it calls look.
+func (ls *segmentList) betweenCuts(look func()) {
+	ls.cutting.RLock()
+	defer ls.cutting.RUnlock()
+	look()
+}
+
+// summaries returns the summaries of all segments, the active one last. Mutator.
+func (ls *segmentList) summaries() []manifest.Summary {
+	if ls.active == nil {
+		return ls.state.Segments
+	}
+	return append(slices.Clip(ls.state.Segments), ls.progress.summary)
+}
+
+// epochs returns the epoch table (C1), ascending. Mutator.
+func (ls *segmentList) epochs() []manifest.EpochLine {
+	lines := append([]manifest.EpochLine(nil), ls.state.Lines...)
+	// A gap's lines are written before the chunk after it.
+	lines = slices.DeleteFunc(lines, func(line manifest.EpochLine) bool { return line.LSN > ls.progress.tail.LSN })
+	for _, line := range ls.progress.summary.Lines {
+		// A segment with gaps, or one that was opened again, has lines in both places.
+		if n := len(lines); n == 0 || line.Epoch > lines[n-1].Epoch {
+			lines = append(lines, line)
+		}
+	}
+	return lines
+}
+
+// describe returns the descriptions and their segments. Call it from betweenCuts.
+func (ls *segmentList) describe() ([]SegmentInfo, []*segment) {
+	segments := ls.all()
+	infos := make([]SegmentInfo, len(segments))
+	for i, s := range segments {
+		infos[i].Damage, infos[i].DroppedBytes = s.knownDamage(), s.dropped.Load()
+		infos[i].Summary, infos[i].Sealed = ls.progress.summaryOf(s)
+	}
+	return infos, segments
+}
+
+// infos describes all segments from the log start on.
+func (ls *segmentList) infos() (infos []SegmentInfo) {
+	ls.betweenCuts(func() { infos, _ = ls.describe() })
+	return infos
+}
+
+// record writes a record to MANIFEST and folds it.
+func (ls *segmentList) record(r *manifest.Record) error {
+	_, err := ls.tryRecord(r)
+	return err
+}
+
+// tryRecord is record for a caller that can undo its step. unwritten means that the record has
+// certainly not reached the disk. Any other failure poisons the log.
+func (ls *segmentList) tryRecord(r *manifest.Record) (unwritten bool, err error) {
+	if err := ls.records.append(r); err != nil {
+		return ls.records.broken == nil, ls.progress.poisonIf(err, ls.records.broken)
+	}
+	if err := ls.state.Apply(r); err != nil {
+		return false, ls.progress.poisonIf(err, err)
+	}
+	return false, nil
+}
+
+// announce writes a record that the next recovery carries out. A failure poisons the log.
+func (ls *segmentList) announce(step string, r *manifest.Record) error {
+	if err := ls.records.append(r); err != nil {
+		return ls.progress.poisonIf(ls.folder.wrap(step, err), err)
+	}
+	return nil
+}
+
+// announceCutAnew announces a cut after n in a new MANIFEST. It is for a log that is closing
+// after a failed sync, which may have been that of the old MANIFEST.
+func (ls *segmentList) announceCutAnew(n chunk.LSN) error {
+	return ls.records.rewrite(append(ls.state.Records(), manifest.Record{Kind: manifest.KindCut, LSN: n}))
+}
+
+// begin adds a new active segment. MANIFEST names a segment only once it is sealed.
+func (ls *segmentList) begin(s *segment, summary manifest.Summary) {
+	ls.active = s
+	ls.progress.setSummary(summary)
+	ls.publish(append(slices.Clip(ls.all()), s))
+}
+
+// seal shows readers that the active segment is complete. Its record is written.
+func (ls *segmentList) seal(summary *manifest.Summary) {
+	ls.active.summary.Store(summary)
+	ls.active.sparse.Store(nil)
+	ls.active = nil
+	ls.progress.setSummary(manifest.Summary{})
+}
+
+// moveStart drops the segments before the one with the index to, oldest first. After a crash,
+// recovery removes the files that are left.
+func (ls *segmentList) moveStart(to int) error {
+	s := ls.summaries()[to]
+	start := manifest.Start{LSN: s.FirstLSN, Offset: s.BaseOffset, Digest: s.DigestBefore, Line: manifest.LineAt(ls.epochs(), s.FirstLSN-1)}
+	if err := ls.record(&manifest.Record{Kind: manifest.KindStart, Start: start}); err != nil {
+		return ls.folder.wrap("move the log start", err)
+	}
+	segments := ls.all()
+	ls.publish(segments[to:])
+	for _, g := range segments[:to] {
+		g.retire()
+		ls.removals = append(ls.removals, removal{file: segfile.SegmentFile(g.name)}, removal{file: segfile.IndexFile(g.name)})
+	}
+	ls.retryRemovals()
+	ls.shrinkManifest()
+	return nil
+}
+
+// rewriting reports whether a job is writing a file that will replace sealed segments.
+func (ls *segmentList) rewriting() bool { return ls.rewritten != nil && !ls.rewritten.Load() }
+
+// startRewriting registers such a job until it sets over. It returns the count of cuts for
+// recordReplaced.
+func (ls *segmentList) startRewriting(over *atomic.Bool) (cuts uint64) {
+	ls.rewritten = over
+	return ls.cuts.Load()
+}
+
+// recordReplaced writes the record that puts a finished file in the place of old segments. The
+// work began at that count of cuts. unwritten is as for tryRecord.
+//
+// Errors: ErrStale, I/O errors.
+func (ls *segmentList) recordReplaced(old []manifest.Summary, by *manifest.Summary, cuts uint64) (unwritten bool, err error) {
+	record := manifest.Record{Kind: manifest.KindReplaced, Summary: *by}
+	for i := range old {
+		record.Old = append(record.Old, old[i].Name())
+	}
+	// Every cut runs recovery, which has removed the new file.
+	if trial := ls.state; cuts != ls.cuts.Load() || trial.Apply(&record) != nil {
+		return true, ErrStale
+	}
+	return ls.tryRecord(&record)
+}
+
+// replace shows readers the segment of recordReplaced, and lets the old ones go.
+func (ls *segmentList) replace(old []*segment, s *segment) {
+	before, last := ls.all(), s.summary.Load().LastLSN
+	segments := make([]*segment, 0, len(before))
+	for _, b := range before {
+		switch {
+		case b == old[0]:
+			segments = append(segments, s)
+		case b.name.FirstLSN < s.name.FirstLSN || b.name.FirstLSN > last:
+			segments = append(segments, b)
+		}
+	}
+	ls.publish(segments)
+	for _, g := range old {
+		g.retire()
+		ls.removals = append(ls.removals, removal{segfile.SegmentFile(g.name), g}, removal{segfile.IndexFile(g.name), nil})
+	}
+	ls.retryRemovals()
+	ls.shrinkManifest()
+}
+
+// retireAll sends the readers away from all segments, because the log closes or is cut.
+func (ls *segmentList) retireAll() {
+	for _, s := range ls.all() {
+		s.retire()
+	}
+}
+
+// reset forgets the files before recovery reads them again.
+func (ls *segmentList) reset() {
+	ls.cuts.Add(1)
+	ls.retireAll()
+	ls.active, ls.removals = nil, nil
+}
+
+// removal is a file that the log no longer holds. A replaced file stays while somebody reads
+// it, so that its disk usage remains visible.
+type removal struct {
+	file string
+	read *segment // nil if readers don't matter
+}
+
+// retryRemovals removes the files that the log has dropped, and keeps the list of those that stay.
+func (ls *segmentList) retryRemovals() {
+	left := ls.removals[:0]
+	var pinned int64
+	for _, f := range ls.removals {
+		if f.read != nil && f.read.pins.Load() > 0 {
+			pinned += f.read.end.Load()
+			left = append(left, f)
+			continue
+		}
+		if err := ls.folder.fs.Remove(ls.folder.file(f.file)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			left = append(left, f)
+		}
+	}
+	clear(ls.removals[len(left):])
+	ls.removals = left
+	ls.pinnedBytes.Store(pinned)
+}
+
+// shrinkManifest rewrites MANIFEST when most of it is history. The next append finds a failure.
+func (ls *segmentList) shrinkManifest() {
+	records := ls.state.Records()
+	if len(ls.removals) == 0 && manifest.WorthRewriting(ls.records.size, int64(len(manifest.Encode(ls.folder.inc, records)))) {
+		if ls.records.rewrite(records) == nil {
+			ls.state.Obsolete = nil
+		}
+	}
+}
