@@ -8,7 +8,7 @@ build: ## build bin/millrace, a static binary
 	CGO_ENABLED=0 go build -o bin/millrace ./cmd/millrace
 release: ## fill dist/ with binaries, deb, rpm, images and the chart (PLATFORMS=all, host or linux/arm64,…; VERSION=0.3.0)
 	CGO_ENABLED=0 go -C packaging run -trimpath . -platforms '$(or $(PLATFORMS),all)' -version '$(VERSION)'
-test: ## run the whole test suite
+test: ## run the unit tests, and a few tests with real nodes
 	go test ./...
 lint: ## run gofmt, go vet, staticcheck and errorlint
 	scripts/lint.sh
@@ -24,8 +24,8 @@ bench-peers: build ## measure beside RabbitMQ and NATS: all rows of docs/perform
 	scripts/bench.sh peers
 clients: ## test the official Go client, then install and test the others: all, or CLIENTS=javascript,java,python,rust,tools
 	go -C integration/goclient test -count 1 -timeout 20m -v ./... && CLIENTS=$(or $(CLIENTS),all) go test ./integration/clients -count 1 -timeout 30m -v
-cases: ## run the scripted cases with real clusters; CASES=all adds the slow ones
-	CASES=$(or $(CASES),1) go test ./integration ./integration/backups -p 1 -count 1 -timeout 30m -v -run '^Test(Safety|Operators|Cluster|Refill|ReplicaCases|Hostile|Namespaces|Company)_|^Test(Partition|Stored_damagedSnapshotKilled)$$'
+cases: ## run the tests with real nodes: all, or one folder of integration/cases (OF=disks, RUN=pattern); CASES=all adds the slow ones
+	go test -tags cases ./integration/cases/$(or $(OF),...) -p 1 -parallel 6 -count 1 -timeout 30m -v -run '$(value RUN)'
 torture: ## break a real cluster and check its history; docs/reliability.md explains SEED, TIME, NODES, FAULTS, BINARY, OLD, BROKEN, CHECK and OUT
 	@go -C integration/goclient test -c -o ../../build/torture.test ./torture && build/torture.test -torture $(foreach option,SEED TIME NODES FAULTS BINARY OLD BROKEN CHECK OUT,$(if $($(option)),-$(option) "$($(option))"))
 sim: ## simulate clusters by seed: SEED=7, or SEEDS=1..1000 [RESULTS=file] [TRACE=1]

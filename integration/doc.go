@@ -1,7 +1,8 @@
-// Package integration answers: does the whole hold together?
+// Package integration shows Millrace's main job with real processes.
 //
-// Its tests see Millrace from outside: the import table, nodes
-// started as processes and killed, the frames that real clients sent, and, in
-// a module of its own, the official Go client. No program imports this
-// package; harness, below it, is what other test code may use.
+// A node keeps its confirmed messages through kill -9, three nodes fail over, stored offsets push
+// out no message, and a backup restores. These tests run in `go test ./...`, and need neither root
+// nor a service. The package also checks that CASES.md and INVARIANTS.md name things that exist.
+//
+// The other tests with real nodes are in the folder cases. The packages harness and rig serve both.
 package integration

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/internal/cli/bench"
 	"github.com/millrace/millrace/internal/hosting"
 	"github.com/millrace/millrace/wire"
@@ -117,7 +118,7 @@ type wireGroup struct {
 
 func (w *wireTest) fill() {
 	w.t.Helper()
-	conn := dialNode(w.t, w.node)
+	conn := rig.Dial(w.t, w.node)
 	defer conn.Close()
 	arguments := map[string]string{"max-length-bytes": "20000000", "stream-max-segment-size-bytes": "500000"}
 	if err := conn.Create(w.t.Context(), "orders", arguments); err != nil {
@@ -137,7 +138,7 @@ func (w *wireTest) fill() {
 			w.t.Fatal(err)
 		}
 	}
-	ctx, cancel := context.WithTimeout(w.t.Context(), usableWithin)
+	ctx, cancel := context.WithTimeout(w.t.Context(), rig.UsableWithin)
 	defer cancel()
 	if err := pub.Drain(ctx); err != nil {
 		w.t.Fatal(err)
@@ -166,7 +167,7 @@ func (w *wireTest) storeFor(span time.Duration, kill func()) {
 	var work sync.WaitGroup
 	var killed atomic.Bool
 	for _, g := range w.groups {
-		g.conn = dialNode(w.t, w.node)
+		g.conn = rig.Dial(w.t, w.node)
 	}
 	begin, before := time.Now(), w.rounds()
 	for _, g := range w.groups {
@@ -286,7 +287,7 @@ func (w *wireTest) sample() {
 // looked at is not there; the next look is whole.
 func (w *wireTest) segments() (list []admin.Segment) {
 	w.t.Helper()
-	for giveUp := time.Now().Add(usableWithin); ; {
+	for giveUp := time.Now().Add(rig.UsableWithin); ; {
 		list = nil
 		err := w.node.Call("GET", "/api/v1/streams/%2F/orders/segments", nil, &list)
 		gone := func(s admin.Segment) bool { return s.State == "damaged" }
@@ -305,13 +306,13 @@ func (w *wireTest) settle(when string) {
 	w.t.Helper()
 	ctx, cancel := context.WithTimeout(w.t.Context(), time.Minute)
 	defer cancel()
-	conn := dialNode(w.t, w.node)
+	conn := rig.Dial(w.t, w.node)
 	defer conn.Close()
 	stats, err := conn.Stats(ctx, "orders")
 	if err != nil || stats["committed_offset"] != wireMessages-1 {
 		w.t.Fatalf("%s: the last offset is %d (error %v)", when, stats["committed_offset"], err)
 	}
-	reading, err := readAll(ctx, conn, "orders", wireMessages, w.ledger)
+	reading, err := rig.ReadAll(ctx, conn, "orders", wireMessages, w.ledger)
 	if err == nil {
 		err = reading.End()
 	}
@@ -328,7 +329,7 @@ func (w *wireTest) settle(when string) {
 // nor have been overtaken longer than allowed before the moment end.
 func (w *wireTest) answers(when string, end time.Time, allowed time.Duration) {
 	w.t.Helper()
-	conn := dialNode(w.t, w.node)
+	conn := rig.Dial(w.t, w.node)
 	defer conn.Close()
 	for _, g := range w.groups {
 		taken := uint64(len(g.taken))

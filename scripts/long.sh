@@ -27,22 +27,22 @@ step() { # name command…
   echo "--- $name: $((SECONDS - begin)) s"
 }
 
-integration() { # pattern variable=value…
-  env "${@:2}" go test ./integration -run "$1" -count 1 -timeout 60m -v
+integration() { # folder pattern variable=value…
+  env "${@:3}" go test -tags cases "./integration/$1" -run "$2" -count 1 -timeout 60m -v
 }
 
 # The steps that measure times come first. They need a quiet machine.
-step thousand integration '^TestThousand_' THOUSAND=1000 STARVED=20
+step thousand integration cases/limits '^TestThousand_' THOUSAND=1000 STARVED=20
 step bench make bench
 step bench-peers make bench-peers
 step bench-cluster make bench-peers ROWS=cluster ROUNDS=1
 step bench-tls make bench OF=tls
 step bench-tracking make bench OF=tracking
 step start make bench OF=start
-step install integration '^TestInstall_' INSTALL=1
-step limits integration '^TestLimits_manyTimes$' LIMITS=10
+step install integration cases/operations '^TestInstall_' INSTALL=1
+step limits integration cases/limits '^TestLimits_manyTimes$' LIMITS=10
 step console env CONSOLE=1 CONSOLE_STREAMS=5000 go test ./integration/console -run manyStreams -count 1 -timeout 30m -v
-step overtake-wire integration '^TestOvertakeWire$' OVERTAKE_WIRE=60s
+step overtake-wire integration . '^TestOvertakeWire$' OVERTAKE_WIRE=60s
 step cases make cases CASES=all
 step overtake env OVERTAKE_HOURS=24 OVERTAKE_MANY_HOURS=3 go test ./integration/overtake -count 1 -timeout 30m -v
 step clients make clients
@@ -54,7 +54,7 @@ step torture-single make torture SEED=14 TIME=2m NODES=1
 step torture-upgrade make torture SEED=15 OLD=de96cd3
 step torture-upgrade-0.2 make torture SEED=16 OLD=70a901c
 step torture-stall make torture SEED=17 FAULTS=hung-disk-all
-step full-load integration '^TestFullLoad_' FULL_LOAD=10m
+step full-load integration cases/limits '^TestFullLoad_' FULL_LOAD=10m
 step torture-broken make torture BROKEN=1
 step sim make sim SEEDS=1..20000 RESULTS="$notes/sim.results"
 step crash-states go test ./segstore -run '^TestCrash_everyState$' -count 1 -timeout 0 -v -crash.long -crash.states "${STATES:-500000}"

@@ -15,8 +15,8 @@ run() { # command…: unless the time is over
   "$@"
 }
 
-integration() { # pattern variable=value…
-  env "${@:2}" go test ./integration -run "$1" -count 1 -timeout 60m -v
+integration() { # folder pattern variable=value…
+  env "${@:3}" go test -tags cases "./integration/$1" -run "$2" -count 1 -timeout 60m -v
 }
 
 run make long STEP=crash-states STATES=2000000
@@ -31,9 +31,9 @@ while :; do
   echo $((seed + 5000)) >build/soak/seeds
   run make defects RESULTS="build/soak/defects-$(git rev-parse --short=12 HEAD)"
   run make cases CASES=all HOSTILE_PACKETS=1000000
-  run integration '^TestThousand_' THOUSAND=5000
-  run integration '^TestThousand_rolling$' ROLLING=500
+  run integration cases/limits '^TestThousand_' THOUSAND=5000
+  run integration cases/limits '^TestThousand_rolling$' ROLLING=500
   run env SNAPSHOT_KILLS=200 go test ./cluster/... -run '^TestSnapshots_killed$' -count 1 -timeout 60m -v
-  run integration '^TestOvertakeWire$' OVERTAKE_WIRE=600s
+  run integration . '^TestOvertakeWire$' OVERTAKE_WIRE=600s
   run env FUZZTIME=60s scripts/fuzz.sh
 done

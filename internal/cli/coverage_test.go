@@ -12,7 +12,7 @@ import (
 )
 
 // checkedRun matches a run in a script that is followed by a check of its standard output, or a
-// call of prints in integration/outputs_test.go.
+// call of prints in integration/cases/operations/outputs_test.go.
 var checkedRun = regexp.MustCompile(`(?m)^(?:exec|exits \d+) (millrace .*)\n(?:(?:stderr|! std\w+) .*\n)*(?:cmp\w* )?stdout |^\tprints\w*\([^"]*"(millrace [^"]*)`)
 
 // TestEveryCommandHasAnOutputTest fails for a command whose output no test checks. A check of its
@@ -23,7 +23,7 @@ func TestEveryCommandHasAnOutputTest(t *testing.T) {
 		t.Fatal(err)
 	}
 	var runs []string
-	for _, path := range append(scripts, "../../integration/outputs_test.go") {
+	for _, path := range append(scripts, "../../integration/cases/operations/outputs_test.go") {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
@@ -36,7 +36,7 @@ func TestEveryCommandHasAnOutputTest(t *testing.T) {
 	}
 	for _, c := range commandsOf(newRoot(&terminal.Terminal{Getenv: func(string) string { return "" }})) {
 		if !slices.ContainsFunc(runs, func(run string) bool { return strings.HasPrefix(run, c.CommandPath()+" ") }) {
-			t.Errorf("nothing checks the output of %s: add it to cmd/millrace/testdata/script or integration/outputs_test.go", c.CommandPath())
+			t.Errorf("nothing checks the output of %s: add it to cmd/millrace/testdata/script or integration/cases/operations/outputs_test.go", c.CommandPath())
 		}
 	}
 }

@@ -1,0 +1,68 @@
+//go:build cases
+
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/wire"
+)
+
+// A follower loses only its link to the stream's leader. The metadata's leader still reaches both,
+// so no node is down, and the follower can't hear from its leader that it is behind.
+func TestSafety_consumersLeaveAStuckFollower(t *testing.T) {
+	t.Parallel()
+	cluster, network := harness.StartPartitionable(t, 3)
+	c := &rig.LoadedCluster{T: t, Cluster: cluster}
+	c.Create()
+	s, third := c.Streams[0], cluster.MetaLeader()
+	leader, follower := cluster.Others(third)[0], cluster.Others(third)[1]
+	for _, s := range c.Streams {
+		c.Move(s, leader)
+		c.Level(s)
+	}
+	consumer := c.Dial(follower)
+	defer consumer.Abort()
+	ended := make(chan error, 1)
+	if _, err := consumer.Subscribe(t.Context(), client.ConsumerConfig{
+		Stream: s.Name, Offset: wire.FromOffset(0), Deliver: func(*client.Delivery) {}, Ended: func(err error) { ended <- err },
+	}); err != nil {
+		t.Fatal(err)
+	}
+	offered := func(by *harness.Node) bool {
+		conn := c.Dial(by)
+		defer conn.Close()
+		found, err := conn.Metadata(t.Context(), s.Name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return slices.ContainsFunc(found.Brokers.Slice(), func(b wire.Broker) bool { return fmt.Sprint(b.Host, ":", b.Port) == follower.Stream })
+	}
+	if !offered(third) {
+		t.Fatal("a healthy follower is not offered")
+	}
+
+	network.CutBoth(leader, follower)
+	fill(c, s, rig.FillBytes)
+	c.Until("the consumer is told to move", func() bool { return len(ended) > 0 })
+	if err := <-ended; !errors.Is(err, client.ErrStreamUnavailable) {
+		t.Errorf("the subscription ended with %v", err)
+	}
+	c.Until("no node offers the follower", func() bool { return !slices.ContainsFunc(cluster.Nodes, offered) })
+	now := rig.GetJSON[admin.Cluster](t, third, "/api/v1/cluster")
+	if now.UnderReplicated != 1 || !slices.ContainsFunc(now.ProblemDetails, func(p admin.Problem) bool { return p.Kind == "follower_behind" }) {
+		t.Errorf("status: %d under-replicated, %q", now.UnderReplicated, now.Problems)
+	}
+
+	network.Heal()
+	c.Until("the follower is offered again", func() bool {
+		return offered(third) && len(rig.GetJSON[admin.Cluster](t, third, "/api/v1/cluster").Problems) == 0
+	})
+}

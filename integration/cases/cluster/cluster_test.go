@@ -1,0 +1,123 @@
+//go:build cases
+
+package cluster
+
+import (
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+)
+
+// Three real processes. After every test here the replicas must be the same on
+// all nodes (harness.Cluster.SameReplicas).
+
+// offsetWindow is how far stored offsets may fall back when all nodes die.
+func offsetWindow(c *rig.LoadedCluster) (widest time.Duration) {
+	c.T.Helper()
+	for _, s := range c.Streams {
+		figures := c.Figures(c.Cluster.Leader(s.Name), s)
+		if figures.WindowMS <= 0 {
+			c.T.Errorf("%s announces a window of %d ms", s.Name, figures.WindowMS)
+		}
+		widest = max(widest, time.Duration(figures.WindowMS)*time.Millisecond)
+	}
+	return widest
+}
+
+// overtakeFollower kills a follower of a new stream, and waits until retention has deleted all
+// the offsets that it had.
+func overtakeFollower(c *rig.LoadedCluster) (s *rig.LoadedStream, away *harness.Node, had uint64) {
+	c.T.Helper()
+	conn := c.Dial(c.Cluster.Nodes[0])
+	s = &rig.LoadedStream{Name: "short", Ledger: harness.NewLedger()}
+	err := conn.Create(c.T.Context(), s.Name, map[string]string{"stream-max-segment-size-bytes": "100000", "max-length-bytes": "300000"})
+	conn.Close()
+	if err != nil {
+		c.T.Fatal(err)
+	}
+	c.Streams = []*rig.LoadedStream{s}
+	c.Start()
+	away = c.Cluster.Others(c.Cluster.Leader(s.Name))[0]
+	c.Until("the replica has something", func() bool { return c.Figures(away, s).NextOffset > 100 })
+	had = c.Figures(away, s).NextOffset
+	away.Kill()
+	leader := c.Cluster.Leader(s.Name)
+	c.Until("the leader has given up all that it had", func() bool { return c.Figures(leader, s).FirstOffset > had+1000 })
+	return s, away, had
+}
+
+// A follower that retention has overtaken drops its log and begins at its leader's log start.
+func TestCluster_behindRetention(t *testing.T) {
+	c := rig.NewLoadedCluster(t)
+	s, away, had := overtakeFollower(c)
+	c.Cluster.Restart(away)
+	c.Level(s)
+	if first := c.Figures(away, s).FirstOffset; first <= had {
+		t.Errorf("it begins at %d still, and had up to %d", first, had)
+	}
+	if err := s.Traffic.Stop(); err != nil {
+		t.Error(err)
+	}
+	if err := c.Cluster.SameReplicas(); err != nil {
+		t.Error(err)
+	}
+}
+
+// TestCluster_movesWithoutData moves the leader of an idle stream around, with
+// restarts between: epochs without messages must not keep replicas apart.
+func TestCluster_movesWithoutData(t *testing.T) {
+	c := rig.NewLoadedCluster(t)
+	s := c.Streams[0]
+	c.Streams = c.Streams[:1]
+	for i := range 6 {
+		from := c.Cluster.Leader(s.Name)
+		to := c.Cluster.Others(from)[i%2]
+		c.Until("the leader moves", func() bool {
+			status, _, err := c.Cluster.Nodes[i%3].Put("/api/v1/streams/%2F/"+s.Name+"/leader", admin.LeaderRequest{Node: to.Name})
+			return err == nil && status == 200
+		})
+		if i%3 == 2 {
+			from.Kill()
+			c.Cluster.Restart(from)
+		}
+		c.Level(s)
+	}
+	begin := time.Now()
+	c.Start()
+	c.Level(s)
+	t.Logf("FIGURE cluster idle moves: all replicas follow %d ms after the first message", time.Since(begin).Milliseconds())
+	c.Finish()
+}
+
+// TestCluster_transferToHungNode asks a leader to move to a node that hangs. The leader
+// goes on serving, and the move ends once the node continues.
+func TestCluster_transferToHungNode(t *testing.T) {
+	harness.LongCase(t)
+	c := rig.NewLoadedCluster(t)
+	c.Start()
+	s := c.Streams[0]
+	from := c.Cluster.Leader(s.Name)
+	to := c.Cluster.Others(from)[0]
+	if to == c.Cluster.MetaLeader() {
+		to = c.Cluster.Others(from)[1]
+	}
+	s.Traffic.Gap()
+	to.Pause()
+	var move sync.WaitGroup
+	move.Go(func() {
+		if status, body, err := from.Put("/api/v1/streams/%2F/"+s.Name+"/leader", admin.LeaderRequest{Node: to.Name}); err != nil || status != 200 {
+			t.Errorf("the move ends with status %d, %v: %s", status, err, body)
+		}
+	})
+	pass(7 * time.Second) // a transfer waits five seconds for its target
+	if leader, gap := c.Cluster.Leader(s.Name), s.Traffic.Gap(); leader != from || gap > rig.GapMax {
+		t.Errorf("%s leads after a gap of %v, and %s led before", leader.Name, gap, from.Name)
+	}
+	to.Continue()
+	move.Wait()
+	c.Finish()
+}

@@ -1,0 +1,3 @@
+// Package cluster tests replication between real nodes: failovers, partitions, placement, refills,
+// discovery, and stops.
+package cluster

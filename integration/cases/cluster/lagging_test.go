@@ -1,0 +1,214 @@
+//go:build cases
+
+package cluster
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/wire"
+)
+
+// first is what a reader got first, and when it was written.
+type first struct{ from, to, at int64 }
+
+// subscribed reads a stream from a place on a node, and hands over its first chunk.
+func subscribed(c *rig.LoadedCluster, n *harness.Node, stream string, from wire.OffsetSpec, properties map[string]string) <-chan first {
+	c.T.Helper()
+	got := make(chan first, 1)
+	conn := c.Dial(n)
+	c.T.Cleanup(conn.Abort)
+	_, err := conn.Subscribe(c.T.Context(), client.ConsumerConfig{
+		Stream: stream, Offset: from, Properties: properties,
+		Deliver: func(d *client.Delivery) {
+			select {
+			case got <- first{int64(d.Header.BaseOffset), int64(d.Header.Next()), int64(d.Header.Timestamp)}:
+			default:
+			}
+		},
+	})
+	if err != nil {
+		c.T.Fatalf("subscribe to %s on %s from %+v: %v", stream, n.Name, from, err)
+	}
+	return got
+}
+
+// lagging is a cluster with 1,000 messages on all nodes and 1,000 more that n3 does not
+// have, since it is cut off from the stream's leader, or from all. between is a moment
+// between the last 100 and those before.
+func lagging(t *testing.T, fromAll bool) (c *rig.LoadedCluster, network *harness.Network, between int64) {
+	t.Helper()
+	cluster, network := harness.StartPartitionable(t, 3, "MILLRACE_STREAM__METADATA_WAIT=500ms")
+	s := &rig.LoadedStream{Name: "orders", Ledger: harness.NewLedger()}
+	c = &rig.LoadedCluster{T: t, Cluster: cluster, Streams: []*rig.LoadedStream{s}}
+	n1, n2, n3 := cluster.Nodes[0], cluster.Nodes[1], cluster.Nodes[2]
+	conn := c.Dial(n1)
+	if err := conn.Create(t.Context(), s.Name, nil); err != nil {
+		t.Fatal(err)
+	}
+	conn.Close()
+	if cluster.Leader(s.Name) != n1 {
+		c.Move(s, n1)
+	}
+	c.Until("n2 leads the metadata", func() bool {
+		_, _, _ = n1.Post("/api/v1/cluster/transfer?to=" + n2.Name)
+		return cluster.MetaLeader() == n2
+	})
+	for producer := range uint32(10) {
+		publishOrders(c, n1, producer+1, 100)
+	}
+	if err := cluster.AwaitLevel(s.Name); err != nil {
+		t.Fatal(err)
+	}
+	network.CutBoth(n1, n3)
+	if fromAll {
+		network.CutBoth(n2, n3)
+	}
+	for producer := range uint32(9) {
+		publishOrders(c, n1, producer+11, 100)
+	}
+	between = time.Now().UnixMilli() + 1
+	c.Until("time goes by", func() bool { return time.Now().UnixMilli() > between })
+	publishOrders(c, n1, 20, 100)
+	return c, network, between
+}
+
+// wantFirst waits for readers' first chunks, each of which must hold an offset.
+func wantFirst(t *testing.T, readers map[string]<-chan first, at map[string]int64) {
+	t.Helper()
+	for what, got := range readers {
+		select {
+		case f := <-got:
+			if f.from > at[what] || f.to <= at[what] {
+				t.Errorf("%s: the first chunk is %d to %d, and should hold %d", what, f.from, f.to-1, at[what])
+			}
+		case <-time.After(rig.UsableWithin):
+			t.Errorf("%s: nothing comes", what)
+		}
+	}
+}
+
+// TestLagging_readersKeepTheirPlace has readers begin on a node whose replica has not
+// reached the place that they ask for. Once it has, none of them gets what lies before.
+func TestLagging_readersKeepTheirPlace(t *testing.T) {
+	t.Parallel()
+	c, network, between := lagging(t, false)
+	n1, n3 := c.Cluster.Nodes[0], c.Cluster.Nodes[2]
+	at := wire.OffsetSpec{Type: wire.OffsetAt, Offset: 1950}
+	readers := map[string]<-chan first{
+		"offset": subscribed(c, n3, "orders", at, nil),
+		"time":   subscribed(c, n3, "orders", wire.OffsetSpec{Type: wire.OffsetTimestamp, Timestamp: between}, nil),
+		"last":   subscribed(c, n3, "orders", wire.OffsetSpec{Type: wire.OffsetLast}, nil),
+		"next":   subscribed(c, n3, "orders", wire.OffsetSpec{Type: wire.OffsetNext}, nil),
+		"member": subscribed(c, n3, "orders", at, map[string]string{"name": "group", "single-active-consumer": "true"}),
+	}
+	conn := c.Dial(n3)
+	defer conn.Close()
+	if stats, err := conn.Stats(t.Context(), "orders"); err != nil || stats["committed_offset"] != 1999 {
+		t.Errorf("the stream's figures are %v, %v", stats, err)
+	}
+	if got, err := conn.ResolveOffset(t.Context(), "orders", at); err != nil || got < 1900 || got > 1950 {
+		t.Errorf("offset 1950 is at %d, %v", got, err)
+	}
+	network.Heal()
+	publishOrders(c, n1, 21, 100)
+	wantFirst(t, readers, map[string]int64{"offset": 1950, "time": 1900, "last": 1999, "next": 2000, "member": 1950})
+}
+
+// TestLagging_aloneWithoutTheOthers is the same on a node that can ask nobody. It does not
+// say either that a stream does not exist which was made meanwhile.
+func TestLagging_aloneWithoutTheOthers(t *testing.T) {
+	t.Parallel()
+	c, network, between := lagging(t, true)
+	n3 := c.Cluster.Nodes[2]
+	readers := map[string]<-chan first{
+		"offset": subscribed(c, n3, "orders", wire.OffsetSpec{Type: wire.OffsetAt, Offset: 1950}, nil),
+		"time":   subscribed(c, n3, "orders", wire.OffsetSpec{Type: wire.OffsetTimestamp, Timestamp: between}, nil),
+		"held":   subscribed(c, n3, "orders", wire.OffsetSpec{Type: wire.OffsetAt, Offset: 950}, nil),
+		"last":   subscribed(c, n3, "orders", wire.OffsetSpec{Type: wire.OffsetLast}, nil),
+	}
+	made := c.Dial(c.Cluster.Nodes[0])
+	defer made.Close()
+	if err := made.Create(t.Context(), "meanwhile", nil); err != nil {
+		t.Fatal(err)
+	}
+	conn := c.Dial(n3)
+	defer conn.Close()
+	for what, ask := range map[string]func(stream string) error{
+		"metadata": func(stream string) error { _, err := conn.Leader(t.Context(), stream); return err },
+		"figures":  func(stream string) error { _, err := conn.Stats(t.Context(), stream); return err },
+		"publisher": func(stream string) error {
+			_, err := conn.DeclarePublisher(t.Context(), client.PublisherConfig{Stream: stream})
+			return err
+		},
+	} {
+		if err := ask("meanwhile"); client.Code(err) != wire.CodeStreamNotAvailable {
+			t.Errorf("%s of a stream that the node has not heard of: %v", what, err)
+		}
+	}
+	network.Heal()
+	wantFirst(t, readers, map[string]int64{"offset": 1950, "time": 1900, "held": 950, "last": 999})
+}
+
+// TestLagging_unknownIsNotEmpty starts a node whose journal or whole disk is gone. Until
+// its replica has heard from the leader it knows of no message; clients and operators
+// must not be told that there is none.
+func TestLagging_unknownIsNotEmpty(t *testing.T) {
+	t.Parallel()
+	c, s := orders(t)
+	n1, n3 := c.Cluster.Nodes[0], c.Cluster.Nodes[2]
+	publishOrders(c, n1, 1, 1000)
+	if err := c.Cluster.AwaitLevel(s.Name); err != nil {
+		t.Fatal(err)
+	}
+	for _, gone := range []string{"journal", "."} {
+		n3.Stop()
+		if err := os.RemoveAll(filepath.Join(n3.DataDir, gone)); err != nil {
+			t.Fatal(err)
+		}
+		ready, err := n3.Launch()
+		if err != nil {
+			t.Fatal(err)
+		}
+		started := make(chan error, 1)
+		go func() { started <- ready() }()
+		var answers, figures int
+		for up := false; !up || !rig.Counts(n3)(c.Replicas(n1, s)); {
+			select {
+			case err := <-started:
+				if up = true; err != nil {
+					t.Fatal(err)
+				}
+			default:
+			}
+			if conn, err := c.DialWithin(n3, time.Second); err == nil {
+				stats, err := conn.Stats(t.Context(), s.Name)
+				conn.Abort()
+				if answers++; err == nil && stats["committed_offset"] != 999 {
+					t.Errorf("without %s: clients are told %v", gone, stats)
+				}
+			}
+			for _, query := range []string{"", "?node=" + n3.Name} {
+				var told admin.Stream
+				if gone == "." && query != "" {
+					continue // that replica holds less indeed
+				}
+				if err := n3.Call("GET", "/api/v1/streams/%2F/orders"+query, nil, &told); err != nil || told.Unknown != "" {
+					continue
+				}
+				if figures++; told.Messages != 1000 || told.NextOffset != 1000 {
+					t.Errorf("without %s: operators are told of %d messages by %q, next offset %d", gone, told.Messages, query, told.NextOffset)
+				}
+			}
+		}
+		if answers == 0 || figures == 0 {
+			t.Errorf("without %s: %d answers to clients, %d to operators", gone, answers, figures)
+		}
+	}
+}

@@ -1,0 +1,55 @@
+//go:build cases
+
+package cluster
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/integration/rig"
+)
+
+// TestSafety_lostDisk empties the data directory of a running node that leads the
+// metadata and a stream. The others go on without it, nothing that was confirmed is
+// lost, and after a start the node is filled again.
+func TestSafety_lostDisk(t *testing.T) {
+	c := rig.NewLoadedCluster(t)
+	c.Start()
+	victim := c.Cluster.MetaLeader()
+	c.Move(c.Streams[0], victim)
+	c.Gap()
+	now := time.Now()
+	for _, s := range c.Streams {
+		s.Traffic.Killed(now)
+	}
+	files, err := filepath.Glob(filepath.Join(victim.DataDir, "*"))
+	if err != nil || len(files) == 0 {
+		t.Fatalf("files %v: %v", files, err)
+	}
+	for _, name := range files {
+		if err := os.RemoveAll(name); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.Until("the node says that it has no disk", func() bool {
+		status, _, err := victim.Ask("GET", "/readyz")
+		return err == nil && status == 503
+	})
+	told := time.Since(now)
+	c.Flows()
+	gap := c.Gap()
+	t.Logf("FIGURE lost disk: with its directory emptied, %s is not ready after %d ms; longest gap %d ms; goal %d ms",
+		victim.Name, told.Milliseconds(), gap.Milliseconds(), rig.GapMax.Milliseconds())
+	if gap > 5*rig.GapMax {
+		t.Errorf("the longest gap is %v", gap)
+	}
+	if !victim.Running() {
+		t.Error("the node has ended, and can't say why")
+	}
+	victim.Stop()
+	t.Logf("FIGURE lost disk: started again, it counts for all streams after %d ms", refill(c, victim).Milliseconds())
+	c.Flows()
+	c.Finish()
+}

@@ -1,0 +1,377 @@
+//go:build cases
+
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/wire"
+)
+
+// These cuts need an exact order of events; `make torture` makes random ones. Proxies
+// hold the traffic between three nodes, and clients reach every node all the time.
+
+const (
+	// cutFor is longer than links, gossip and raft are patient.
+	cutFor = 3 * time.Second
+	// cutGapMax is how long publishers may be without a confirm while a majority
+	// is connected. It holds the time that clients lose with a leader that has
+	// been cut off and does not know.
+	cutGapMax = 10 * time.Second
+	// uncommittedMax is what a leader without a majority accepts (B7), and
+	// uncommittedSlack what may be on its way when it begins to refuse.
+	uncommittedMax   = 64 << 20
+	uncommittedSlack = 8 << 20
+)
+
+// strayAllowance lets one connection have more unconfirmed than a leader without
+// a majority accepts.
+var strayAllowance = []string{"--stream-unconfirmed-bytes", "134217728"}
+
+// cut tells the traffic that leaders may be lost from now on, and cuts.
+func cut(c *rig.WatchedCluster, how func()) (at time.Time) {
+	c.Gap()
+	at = time.Now()
+	for _, s := range c.Streams {
+		s.Traffic.Cut(at)
+	}
+	how()
+	return at
+}
+
+// heal ends the cut, and returns how soon all replicas follow again.
+func heal(c *rig.WatchedCluster) time.Duration {
+	c.T.Helper()
+	c.Network.Heal()
+	begin := time.Now()
+	for _, s := range c.Streams {
+		c.Level(s)
+	}
+	took := time.Since(begin)
+	for _, s := range c.Streams {
+		s.Traffic.Healed()
+	}
+	return took
+}
+
+// firstChunk subscribes on a node. The function that it returns waits for the first delivery.
+func firstChunk(c *rig.WatchedCluster, s *rig.LoadedStream, n *harness.Node, from wire.OffsetSpec) func() chunk.Header {
+	c.T.Helper()
+	conn, first := c.Dial(n), make(chan chunk.Header, 1)
+	var once sync.Once
+	deliver := func(d *client.Delivery) { once.Do(func() { first <- d.Header }) }
+	if _, err := conn.Subscribe(c.T.Context(), client.ConsumerConfig{Stream: s.Name, Offset: from, Deliver: deliver}); err != nil {
+		c.T.Fatal(err)
+	}
+	return func() (h chunk.Header) {
+		defer conn.Abort()
+		select {
+		case h = <-first:
+		case <-time.After(rig.UsableWithin):
+			c.T.Fatalf("a subscriber got no chunk within %v", rig.UsableWithin)
+		}
+		return h
+	}
+}
+
+// stray is a client that stays with the leader that is cut off, and sends
+// messages that nobody must ever find.
+type stray struct {
+	conn    *client.Conn
+	pub     *client.Publisher
+	declare func() error // pub anew
+	next    uint64
+
+	mu        sync.Mutex // guards all below
+	confirmed uint64     // the highest id
+	all       []uint64   // every id confirmed
+	refused   []wire.PublishingError
+	changed   chan struct{} // capacity 1
+}
+
+const (
+	strayProducer = 99
+	strayName     = "stray"
+	strayBytes    = 64 << 10
+)
+
+func startStray(c *rig.WatchedCluster, s *rig.LoadedStream, leader *harness.Node) *stray {
+	c.T.Helper()
+	y := &stray{conn: c.Dial(leader), changed: make(chan struct{}, 1)}
+	c.T.Cleanup(y.conn.Abort)
+	note := func() {
+		select {
+		case y.changed <- struct{}{}:
+		default:
+		}
+	}
+	y.declare = func() (err error) {
+		y.pub, err = y.conn.DeclarePublisher(c.T.Context(), client.PublisherConfig{
+			Stream: s.Name, Reference: strayName, FrameMessages: 4,
+			Confirmed: func(ids []uint64) {
+				y.mu.Lock()
+				defer y.mu.Unlock()
+				y.confirmed = max(y.confirmed, slices.Max(ids))
+				y.all = append(y.all, ids...)
+				note()
+			},
+			Refused: func(refused []wire.PublishingError) {
+				y.mu.Lock()
+				defer y.mu.Unlock()
+				y.refused = append(y.refused, refused...)
+				note()
+			},
+		})
+		return err
+	}
+	if err := y.declare(); err != nil {
+		c.T.Fatal(err)
+	}
+	return y
+}
+
+// send publishes so many bytes more.
+func (y *stray) send(c *rig.WatchedCluster, s *rig.LoadedStream, bytes int) {
+	c.T.Helper()
+	for range bytes / strayBytes {
+		y.next++
+		s.Ledger.Sent(strayProducer, y.next)
+		if err := y.pub.Send(y.next, harness.AppendMessage(nil, strayProducer, y.next, strayBytes)); err != nil {
+			y.ended(c, err)
+			return
+		}
+	}
+	if err := y.pub.Flush(); err != nil {
+		y.ended(c, err)
+	}
+}
+
+// ended: a publisher with a name ends with the first message that is refused.
+func (y *stray) ended(c *rig.WatchedCluster, err error) {
+	c.T.Helper()
+	y.mu.Lock()
+	defer y.mu.Unlock()
+	if len(y.refused) == 0 {
+		c.T.Fatal(err)
+	}
+}
+
+// await waits for an answer that is as wanted.
+func (y *stray) await(c *rig.WatchedCluster, what string, wanted func() bool) {
+	c.T.Helper()
+	deadline := time.After(rig.UsableWithin)
+	for {
+		y.mu.Lock()
+		done := wanted()
+		y.mu.Unlock()
+		if done {
+			return
+		}
+		select {
+		case <-y.changed:
+		case <-deadline:
+			c.T.Fatalf("%s: not within %v", what, rig.UsableWithin)
+		}
+	}
+}
+
+const strayOffset = 7
+
+// settled publishes what stays: a few messages that are confirmed, and an offset.
+func (y *stray) settled(c *rig.WatchedCluster, s *rig.LoadedStream) {
+	c.T.Helper()
+	y.send(c, s, 4*strayBytes)
+	y.await(c, "confirm of a stray's first messages", func() bool { return y.confirmed == y.next })
+	for id := range y.next {
+		s.Ledger.Confirmed(strayProducer, id+1)
+	}
+	if err := y.conn.StoreOffset(strayName, s.Name, strayOffset); err != nil {
+		c.T.Fatal(err)
+	}
+	if got, err := y.conn.QueryOffset(c.T.Context(), strayName, s.Name); err != nil || got != strayOffset {
+		c.T.Fatalf("the stray's offset is %d, %v", got, err)
+	}
+	// An offset survives its leader after StoreWindow. A busy machine gets five times as long.
+	pass(5 * harness.StoreWindow)
+}
+
+// pass lets time pass where time itself is what a promise or a fault is about, and
+// no condition could stand for it.
+func pass(d time.Duration) { <-time.After(d) }
+
+// lasts keeps a cut until it has been there for cutFor. How long it lasts is the
+// fault itself: a cut that ended once its effects are seen would be a shorter one.
+func lasts(at time.Time) { pass(time.Until(at.Add(cutFor))) }
+
+// cutMinority cuts a stream's leader off. It goes on accepting, up to its bound,
+// confirms nothing, and what it has written is taken back.
+func cutMinority(c *rig.WatchedCluster) {
+	s := c.Streams[0]
+	leader := c.Cluster.Leader(s.Name)
+	y := startStray(c, s, leader)
+	y.settled(c, s)
+	kept := y.next
+	at := cut(c, func() {
+		for _, n := range c.Cluster.Others(leader) {
+			c.Network.CutBoth(leader, n)
+		}
+	})
+	y.send(c, s, uncommittedMax+uncommittedSlack)
+	if err := y.conn.StoreOffset(strayName, s.Name, kept+1_000); err != nil {
+		c.T.Fatal(err)
+	}
+	y.await(c, "refusal of what is beyond the bound", func() bool { return len(y.refused) > 0 })
+	refusedAfter := time.Since(at)
+	c.Flows()
+	gap := c.Gap()
+	lasts(at)
+	y.mu.Lock()
+	if y.confirmed != kept {
+		c.T.Errorf("a leader without a majority confirmed %d messages", y.confirmed-kept)
+	}
+	first := y.refused[0]
+	if first.Code != wire.CodeStreamNotAvailable {
+		c.T.Errorf("it refuses with code %d, not %d", first.Code, wire.CodeStreamNotAvailable)
+	}
+	accepted := (first.ID - kept - 1) * strayBytes
+	y.mu.Unlock()
+	if accepted > uncommittedMax+uncommittedSlack/2 {
+		c.T.Errorf("it accepted %d bytes that nobody else had", accepted)
+	}
+	awaitFirst := firstChunk(c, s, leader, wire.OffsetSpec{Type: wire.OffsetNext})
+	back := heal(c)
+	start := awaitFirst()
+	if before := firstChunk(c, s, leader, wire.FromOffset(uint64(start.BaseOffset-1)))(); before.Epoch == start.Epoch {
+		c.T.Errorf("a subscriber of the deposed leader starts at offset %d, and misses the new leader's first messages", start.BaseOffset)
+	}
+	y.conn.Abort()
+	conn := c.Dial(c.Cluster.Leader(s.Name))
+	defer conn.Close()
+	if got, err := conn.QuerySequence(c.T.Context(), strayName, s.Name); err != nil || got != kept {
+		c.T.Errorf("the stray's sequence is %d (%v), not %d, the last confirmed", got, err, kept)
+	}
+	if got, err := conn.QueryOffset(c.T.Context(), strayName, s.Name); err != nil || got != strayOffset {
+		c.T.Errorf("the stray's offset is %d (%v), not %d as before the cut", got, err, strayOffset)
+	}
+	c.T.Logf("FIGURE %s: a stream's leader in the minority took %d MiB in %d ms, refused the rest and confirmed nothing; %d ms after healing it had taken all back, tracking too; others' longest gap %d ms",
+		c.T.Name(), accepted>>20, refusedAfter.Milliseconds(), back.Milliseconds(), gap.Milliseconds())
+}
+
+// cutApart cuts all nodes from each other, so that nobody is elected and the leader
+// goes on when they meet again. A publisher that it refused messages goes on where
+// it was, and then sends them again: what is confirmed to it must be there.
+func cutApart(c *rig.WatchedCluster) {
+	s := c.Streams[0]
+	leader := c.Cluster.Leader(s.Name)
+	y := startStray(c, s, leader)
+	y.settled(c, s)
+	at := cut(c, func() {
+		for i, n := range c.Cluster.Nodes {
+			for _, other := range c.Cluster.Nodes[i+1:] {
+				c.Network.CutBoth(n, other)
+			}
+		}
+	})
+	y.send(c, s, uncommittedMax+uncommittedSlack)
+	y.await(c, "refusal of what is beyond the bound", func() bool { return len(y.refused) > 0 })
+	back := heal(c)
+	y.mu.Lock()
+	from := y.refused[0].ID
+	y.mu.Unlock()
+	y.send(c, s, strayBytes)
+	if y.pub.Flush() != nil {
+		if err := y.declare(); err != nil {
+			c.T.Fatal(err)
+		}
+		from = y.pub.Last() + 1
+	}
+	for id := from; id <= y.next; id++ {
+		if err := y.pub.Send(id, harness.AppendMessage(nil, strayProducer, id, strayBytes)); err != nil {
+			c.T.Fatal(err)
+		}
+	}
+	if err := y.pub.Flush(); err != nil {
+		c.T.Fatal(err)
+	}
+	y.await(c, "confirms of what was sent again", func() bool { return slices.Contains(y.all, y.next) && slices.Contains(y.all, from) })
+	y.mu.Lock()
+	for _, id := range y.all {
+		s.Ledger.Confirmed(strayProducer, id)
+	}
+	y.mu.Unlock()
+	c.T.Logf("all apart for %d ms, level %d ms after; sent again from %d of %d", time.Since(at).Milliseconds(), back.Milliseconds(), from, y.next)
+}
+
+// cutLate holds what one node says to a stream's leader for as long as links are
+// patient. Meanwhile leadership goes elsewhere and comes back; a store that was on
+// its way to the first reign must not undo in the third what its client has stored
+// in the second.
+func cutLate(c *rig.WatchedCluster) {
+	s := c.Streams[0]
+	meta := c.Cluster.MetaLeader()
+	others := c.Cluster.Others(meta)
+	leader, asked := others[0], others[1]
+	c.Move(s, leader)
+	conn := c.Dial(asked)
+	defer conn.Close()
+	store := func(offset uint64) {
+		if err := conn.StoreOffset(strayName, s.Name, offset); err != nil {
+			c.T.Fatal(err)
+		}
+	}
+	wantStored := func(at *client.Conn, want uint64) {
+		if got, err := at.QueryOffset(c.T.Context(), strayName, s.Name); err != nil || got != want {
+			c.T.Errorf("the offset is %d (%v), and %d was stored last", got, err, want)
+		}
+	}
+	follow := func(n *harness.Node) {
+		c.Move(s, n)
+		c.Until("the asked node knows its leader", func() bool {
+			addr, err := conn.Leader(c.T.Context(), s.Name)
+			return err == nil && addr == n.Stream
+		})
+	}
+	follow(leader)
+	store(100)
+	wantStored(conn, 100)
+	at := cut(c, func() { c.Network.Cut(asked, leader) })
+	store(500)
+	follow(meta)
+	store(50)
+	wantStored(conn, 50)
+	follow(leader)
+	held := time.Since(at)
+	back := heal(c)
+	wantStored(conn, 50) // behind what was held, on the same link
+	other := c.Dial(meta)
+	defer other.Close()
+	wantStored(other, 50)
+	reportCut(c, fmt.Sprintf("a store held for %d ms while leadership went there and back", held.Milliseconds()), c.Gap(), back)
+}
+
+func reportCut(c *rig.WatchedCluster, what string, gap, back time.Duration) {
+	c.T.Helper()
+	c.T.Logf("FIGURE %s: %s: longest gap %d ms, all follow %d ms after healing", c.T.Name(), what, gap.Milliseconds(), back.Milliseconds())
+	if gap > cutGapMax {
+		c.T.Errorf("the longest gap is %v", gap)
+	}
+}
+
+func TestPartition(t *testing.T) {
+	for name, cut := range map[string]func(*rig.WatchedCluster){"minority": cutMinority, "late": cutLate, "apart": cutApart} {
+		t.Run(name, func(t *testing.T) {
+			cluster, network := harness.StartPartitionable(t, 3, strayAllowance...)
+			c := rig.NewWatchedCluster(t, cluster, network)
+			cut(c)
+			c.Judge()
+		})
+	}
+}

@@ -1,0 +1,145 @@
+//go:build cases
+
+package cluster
+
+import (
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// killed kills a node and tells the traffic.
+func killed(c *rig.LoadedCluster, n *harness.Node) {
+	now := time.Now()
+	for _, s := range c.Streams {
+		s.Traffic.Killed(now)
+	}
+	n.Kill()
+}
+
+// refill starts a node whose disk is empty, and watches its replicas until all
+// count. None may count before it holds what was there when the node began.
+func refill(c *rig.LoadedCluster, victim *harness.Node) time.Duration {
+	c.T.Helper()
+	asked := c.Cluster.Others(victim)[0]
+	had := map[*rig.LoadedStream]uint64{}
+	for _, s := range c.Streams {
+		had[s] = c.Figures(c.Cluster.Leader(s.Name), s).NextOffset
+	}
+	begin := time.Now()
+	ready := make(chan error, 1)
+	go func() { ready <- victim.TryRestart() }()
+	for counting := 0; counting < len(c.Streams); {
+		if time.Since(begin) > rig.FollowWithin {
+			c.T.Fatalf("%s does not count again after %v", victim.Name, rig.FollowWithin)
+		}
+		counting = 0
+		for _, s := range c.Streams {
+			list := c.Replicas(asked, s)
+			at := slices.IndexFunc(list, func(r admin.Replica) bool { return r.Node == victim.Name })
+			r := list[at]
+			if r.State == "down" || !r.Voter || r.NextOffset == nil {
+				continue
+			}
+			if *r.NextOffset < had[s] {
+				c.T.Fatalf("%s: the emptied replica on %s counts with %d of %d messages", s.Name, victim.Name, *r.NextOffset, had[s])
+			}
+			counting++
+		}
+	}
+	took := time.Since(begin)
+	if err := <-ready; err != nil {
+		c.T.Fatalf("start %s: %v", victim.Name, err)
+	}
+	for _, s := range c.Streams {
+		c.Level(s)
+	}
+	return took
+}
+
+// emptyFor is how long an emptied node and another are left to themselves; raft
+// and the coordinator would have elected somebody several times over.
+const emptyFor = 4 * time.Second
+
+// TestRefill_isNoMajority empties the disk of one node and stops another: the
+// third must not take the emptied one for a second voter, neither of the metadata
+// nor of a stream. When the other is back all goes on, and nothing is lost.
+func TestRefill_isNoMajority(t *testing.T) {
+	c := rig.NewLoadedCluster(t)
+	c.Start()
+	victim := c.Cluster.Nodes[1]
+	others := c.Cluster.Others(victim)
+	away, third := others[0], others[1]
+	window := offsetWindow(c)
+	now := time.Now()
+	for _, s := range c.Streams {
+		s.Traffic.KilledAll(now, window)
+	}
+	victim.Kill()
+	away.Kill()
+	if err := os.RemoveAll(victim.DataDir); err != nil {
+		t.Fatal(err)
+	}
+	ready := make(chan error, 1)
+	go func() { ready <- victim.TryRestart() }()
+	time.Sleep(2 * harness.StoreWindow) // what was on its way comes in
+	before := confirmed(c)
+	time.Sleep(time.Until(now.Add(emptyFor)))
+	if n := confirmed(c) - before; n > 0 {
+		t.Errorf("%d messages were confirmed by one node and an empty one", n)
+	}
+	if conn, err := c.DialWithin(third, time.Second); err == nil {
+		if err := conn.Create(t.Context(), "made-by-a-minority", nil); err == nil {
+			t.Error("a stream was created by one node and an empty one")
+		}
+		conn.Abort()
+	}
+	c.Cluster.Restart(away)
+	if err := <-ready; err != nil {
+		t.Fatalf("start %s: %v", victim.Name, err)
+	}
+	c.Flows()
+	for _, s := range c.Streams {
+		c.Await("the emptied replica counts again", s, rig.Counts(victim))
+		c.Level(s)
+	}
+	c.Finish()
+}
+
+// confirmed counts what publishers have had confirmed.
+func confirmed(c *rig.LoadedCluster) (n uint64) {
+	for _, s := range c.Streams {
+		_, of := s.Ledger.Counts()
+		n += of
+	}
+	return n
+}
+
+const mendedLine = "a damaged segment was fetched"
+
+// readDamaged reads a stream from its first message on a node that holds damage:
+// what comes must be right, or an error.
+func readDamaged(c *rig.LoadedCluster, n *harness.Node, s *rig.LoadedStream) {
+	c.T.Helper()
+	f := c.Figures(n, s)
+	got := n.ReadCopyWithin(s.Name, f.FirstOffset, f.NextOffset, time.Second)
+	want := c.Cluster.Others(n)[0].ReadCopy(s.Name, f.FirstOffset, f.NextOffset)
+	if want.Problem != nil {
+		c.T.Fatalf("a replica without damage: %v", want.Problem)
+	}
+	right := map[chunk.Offset]harness.Line{}
+	for _, l := range want.Chunks {
+		right[l.Base] = l
+	}
+	for _, l := range got.Chunks {
+		if right[l.Base] != l && l.Base < want.Next {
+			c.T.Fatalf("a reader on %s got %+v where %+v is", n.Name, l, right[l.Base])
+		}
+	}
+}

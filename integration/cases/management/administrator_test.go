@@ -1,0 +1,59 @@
+//go:build cases
+
+package management
+
+import (
+	"bufio"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+)
+
+func TestLogins_firstAdministrator(t *testing.T) {
+	t.Parallel()
+	file := rig.WriteFile(t, "password", "\ufeffadmin\r\n")
+	setting := "MILLRACE_BOOTSTRAP__ADMIN_PASSWORD_FILE=" + file
+	m := manager{t, harness.Start(t, setting), "admin"}
+	m.get("users", `[{"limits":{},"name":"admin","tags":["administrator"]}]`)
+	m.command(0, setting, "stream", "create", "orders") // as in the node's container
+	m.node.Stop()
+	m.must(os.Remove(file))
+	m.node.Restart()
+	m.get("queues/%2F/orders")
+}
+
+// nginx forwards by HTTP/1.0 and adds no header, unless it is told otherwise.
+func TestLogins_guestThroughAPlainProxy(t *testing.T) {
+	t.Parallel()
+	m := manager{t, harness.Start(t), "guest"}
+	conn, err := net.Dial("tcp", strings.TrimPrefix(m.node.HTTP, "http://"))
+	m.must(err)
+	defer conn.Close()
+	fmt.Fprint(conn, "GET /api/v1/users HTTP/1.0\r\nHost: 127.0.0.1\r\nAuthorization: Basic Z3Vlc3Q6Z3Vlc3Q=\r\n\r\n")
+	res, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	m.must(err)
+	defer res.Body.Close()
+	if res.StatusCode != http.StatusUnauthorized {
+		t.Errorf("guest is answered %d", res.StatusCode)
+	}
+}
+
+func TestLogins_adviceOnGuest(t *testing.T) {
+	t.Parallel()
+	const advice = "guest still has its first password"
+	m := manager{t, harness.StartCluster(t, 1).Nodes[0], "guest"}
+	rig.Eventually(t, "the log gives the advice", func() bool { return strings.Contains(m.node.Log(), advice) })
+	if said := m.command(0, "status"); !strings.Contains(said, advice) {
+		t.Fatalf("status gives no advice:\n%s", said)
+	}
+	m.command(0, "MILLRACE_NEW_PASSWORD=other", "user", "passwd", "guest")
+	if said := m.command(0, "MILLRACE_PASSWORD=other", "status"); strings.Contains(said, advice) {
+		t.Errorf("the advice stays:\n%s", said)
+	}
+}

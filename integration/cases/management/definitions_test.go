@@ -1,0 +1,125 @@
+//go:build cases
+
+package management
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"mime/multipart"
+	"net/http"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/wire"
+)
+
+// everyDefinition has every kind of entry. everything.txt beside it lists their outcomes.
+const everyDefinition = "../../../admin/definitions/testdata/everything.json"
+
+// importFile runs import definitions, and checks its exit code and parts of its output.
+func (m manager) importFile(code int, args []string, parts ...string) string {
+	m.Helper()
+	c := harness.StartCommand(m.T, nil, append([]string{"import", "definitions", "--addr", m.node.HTTP}, args...)...)
+	if got := c.Wait(time.Minute); got != code {
+		m.Fatalf("import %s: exit %d, want %d:\n%s%s", args, got, code, c.Out(), c.Err())
+	}
+	for _, part := range parts {
+		if !strings.Contains(c.Out()+c.Err(), part) {
+			m.Errorf("import %s does not say %q:\n%s%s", args, part, c.Out(), c.Err())
+		}
+	}
+	return c.Out()
+}
+
+func TestDefinitions_importedTwice(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3)
+	m := manager{t, c.Others(c.MetaLeader())[0], "guest"}
+	leftOut := strings.Fields("MD5 impersonator (?<!x)y nobody topic shovel mqtt ha-all federate segment-size jobs votes broken sixth events work plugins")
+	empty := m.get("definitions")
+	m.importFile(1, []string{everyDefinition, "--dry-run"}, append(leftOut, "would create   2 virtual hosts", "6 streams", "1 super stream")...)
+	planned := m.importFile(1, []string{everyDefinition, "--dry-run", "-o", "csv"})
+	m.get("definitions", empty)
+	m.importFile(1, []string{everyDefinition, "-o", "csv"}, planned)
+	first := m.get("definitions")
+	if again := m.importFile(1, []string{everyDefinition}, leftOut...); strings.Contains(again, "created") || strings.Contains(again, "updated") {
+		t.Errorf("the second import changes something:\n%s", again)
+	}
+	text, err := os.ReadFile(everyDefinition)
+	m.must(err)
+	m.want(400, "POST definitions", string(text), "imported except", "ha-all", "votes")
+	m.want(204, "POST definitions", first)
+	m.get("definitions", first)
+
+	w := &tenantsTest{t, m.node}
+	w.connect("bob", "shop")
+	w.connect("jörg", "shop")
+	ann := w.connect("ann", "shop")
+	m.wantPartitions(ann, "invoices", "invoices-us", "invoices-eu")
+	if _, err := ann.QueryOffset(t.Context(), "secret-plans", "secret-plans"); client.Code(err) != wire.CodeAccessRefused {
+		t.Errorf("the lookahead does not protect secret-plans: %v", err)
+	}
+	if err := ann.Create(t.Context(), "orders", map[string]string{"max-age": "1h"}); client.Code(err) != wire.CodeStreamAlreadyExists {
+		t.Errorf("a client declares orders as it did before the policy: %v", err)
+	}
+	m.get("queues/shop/orders", `"x-max-age":"1h"`, `"effective_policy_definition":{"max-age":"7D"}`)
+	m.get("queues/shop/invoices-us", `"effective_policy_definition":{"max-length-bytes":9007199254740993}`)
+	m.get("queues/shop/invoices-eu", `"effective_policy_definition":{"max-length-bytes":1000000}`)
+	m.get("queues/logs/web", `"arguments":{"x-queue-type":"stream"}`, `"effective_policy_definition":{}`)
+	m.get("vhost-limits/shop", `{"max-connections":50,"max-queues":5}`)
+	m.get("user-limits/ann", `{"max-connections":9}`)
+	if leaders := m.get("queues?columns=node"); strings.Count(leaders, m.node.Name+"@") == 6 {
+		t.Errorf("the importing node leads every stream: %s", leaders)
+	}
+}
+
+func TestDefinitions_files(t *testing.T) {
+	t.Parallel()
+	m := manager{t, harness.Start(t), "guest"}
+	const file = "{\n\"queues\": [{\"name\": \"größe\", \"type\": \"stream\"}]\n}\n"
+	m.importFile(2, []string{rig.WriteFile(t, "cut.json", file[:len(file)-3])}, "cut.json, line 2")
+	m.importFile(3, []string{rig.WriteFile(t, "d.json", file), "--into-vhost", "none"})
+	m.want(400, "POST definitions", strings.Repeat(" ", 64<<20+1-len(file))+file, "too large")
+	m.get("queues", "[]")
+	m.want(204, "POST definitions", strings.Repeat(" ", 64<<20-len(file))+file)
+	for form, text := range rig.SavedForms(file) {
+		m.want(201, "PUT vhosts/"+rig.InPath(form), "")
+		m.importFile(0, []string{rig.WriteFile(t, "d.json", text), "--into-vhost", form}, fmt.Sprintf("%-14s 1 stream", "created"))
+		m.want(204, "POST definitions/"+rig.InPath(form), text)
+		m.get("queues/"+rig.InPath(form)+"?columns=name", `[{"name":"größe"}]`)
+	}
+
+	var upload bytes.Buffer
+	form := multipart.NewWriter(&upload)
+	part, err := form.CreateFormFile("file", "d.json")
+	m.must(err)
+	_, err = io.WriteString(part, `{"vhosts": [{"name": "uploaded"}]}`)
+	m.must(errors.Join(err, form.Close()))
+	res, err := http.Post(strings.Replace(m.node.Management, "//", "//guest:guest@", 1)+"/api/definitions", form.FormDataContentType(), &upload)
+	m.must(err)
+	res.Body.Close()
+	m.get("vhosts/uploaded")
+}
+
+func TestDefinitions_shortenRetentionOnlyIfAsked(t *testing.T) {
+	t.Parallel()
+	m := manager{t, harness.Start(t), "guest"}
+	file := func(limit string) string {
+		return `{"queues": [{"name": "s", "type": "stream"}], "policies": [{"name": "p", "pattern": ".*", "definition": {` + limit + `}}]}`
+	}
+	m.want(204, "POST definitions", file(`"max-age": "1D"`))
+	m.want(204, "POST definitions", file(`"max-age": "7D"`))
+	m.want(400, "POST definitions", file(`"max-length-bytes": 1000000`), "--shorten-retention")
+	shorter := rig.WriteFile(t, "d.json", file(`"max-age": "8h"`))
+	m.importFile(1, []string{shorter}, "--shorten-retention")
+	m.get("queues/%2F/s", `"effective_policy_definition":{"max-age":"7D"}`)
+	m.importFile(0, []string{shorter, "--shorten-retention"}, "are deleted")
+	m.get("queues/%2F/s", `"effective_policy_definition":{"max-age":"8h"}`)
+}

@@ -1,0 +1,272 @@
+//go:build cases
+
+package operations
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+)
+
+// healthWithin is how long an answer about a node's health may take.
+const healthWithin = time.Second
+
+// health is what a node says of itself and its cluster in all the ways that there
+// are.
+type health struct {
+	t    *testing.T
+	name string // of the state that the node is in
+	node *harness.Node
+
+	alive, ready int      // statuses of /healthz and /readyz
+	why          string   // /readyz
+	metricReady  float64  // millrace_ready
+	metrics      []string // kinds of problems with a value in /metrics
+	counted      []string // kinds of problems whose own gauge is above 0
+	page         []string // kinds of problems in the data of the page; nil if it has none
+	pageSays     string
+	exit         int // of millrace status
+	status       string
+	slowest      time.Duration
+}
+
+// problemGauges maps the gauges that count nodes and streams to their kinds of problem.
+var problemGauges = map[string]string{
+	"millrace_nodes_down": "node_down", "millrace_streams_without_leader": "stream_unled", "millrace_streams_under_replicated": "under_replicated",
+}
+
+// lookAt asks a node in all ways.
+func lookAt(t *testing.T, n *harness.Node, state string) *health {
+	t.Helper()
+	h := &health{t: t, name: state, node: n}
+	h.alive, _ = h.ask("/healthz")
+	h.ready, h.why = h.ask("/readyz")
+	_, metrics := h.ask("/metrics")
+	for line := range strings.Lines(metrics) {
+		series, value, _ := strings.Cut(strings.TrimSpace(line), " ")
+		if kind, ok := strings.CutPrefix(series, `millrace_problems{kind="`); ok && value != "0" {
+			h.metrics = append(h.metrics, strings.TrimSuffix(kind, `"}`))
+		}
+		if kind := problemGauges[series]; kind != "" && value != "0" {
+			h.counted = append(h.counted, kind)
+		}
+		if series == "millrace_ready" {
+			_, _ = fmt.Sscan(value, &h.metricReady)
+		}
+	}
+	_, h.pageSays = h.ask("/api/v1/status")
+	var page struct {
+		Problems []struct{ Kind string }
+	}
+	if json.Unmarshal([]byte(h.pageSays), &page) == nil {
+		for _, p := range page.Problems {
+			h.page = append(h.page, p.Kind)
+		}
+	}
+	slices.Sort(h.metrics)
+	slices.Sort(h.page)
+	h.page = slices.Compact(h.page)
+	begin := time.Now()
+	h.exit, h.status = rig.Command(t, n, "status")
+	h.slowest = max(h.slowest, time.Since(begin))
+	return h
+}
+
+// ask bounds its wait, since some versions never answer.
+func (h *health) ask(path string) (status int, body string) {
+	h.t.Helper()
+	req, err := http.NewRequest(http.MethodGet, h.node.HTTP+path, nil)
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	req.SetBasicAuth("guest", "guest")
+	begin := time.Now()
+	res, err := (&http.Client{Timeout: 5 * healthWithin}).Do(req)
+	if err != nil {
+		h.t.Fatalf("%s: %s of %s does not answer: %v", h.name, path, h.node.Name, err)
+	}
+	defer res.Body.Close()
+	text, err := io.ReadAll(res.Body)
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	h.slowest = max(h.slowest, time.Since(begin))
+	return res.StatusCode, string(text)
+}
+
+// want tells where a node says something else than that clients are served, or are
+// not and why, and that there are problems of these kinds.
+func (h *health) want(ready bool, why string, kinds ...string) (problems []string) {
+	bad := func(format string, args ...any) { problems = append(problems, fmt.Sprintf(format, args...)) }
+	for where, says := range map[string]string{"/readyz": h.why, "the page's data": h.pageSays, "millrace status": h.status} {
+		if !strings.Contains(says, why) {
+			bad("%s says: %s", where, says)
+		}
+	}
+	if h.alive != http.StatusOK {
+		bad("/healthz answers %d", h.alive)
+	}
+	if (h.ready == http.StatusOK) != ready || (h.metricReady == 1) != ready {
+		bad("/readyz answers %d, %s; millrace_ready is %v", h.ready, strings.TrimSpace(h.why), h.metricReady)
+	}
+	slices.Sort(kinds)
+	if !slices.Equal(h.metrics, kinds) {
+		bad("/metrics has %q", h.metrics)
+	}
+	for gauge, kind := range problemGauges {
+		if slices.Contains(h.counted, kind) != slices.Contains(kinds, kind) {
+			bad("%s disagrees with the problems %q", gauge, kinds)
+		}
+	}
+	if h.page != nil && !slices.Equal(h.page, kinds) || h.page == nil && len(kinds) > 0 && !strings.Contains(h.pageSays, "not ready") {
+		bad("the page's data have %q: %s", h.page, h.pageSays)
+	}
+	if want := map[bool]int{true: 0, false: 8}[len(kinds) == 0]; h.exit != want {
+		bad("millrace status exits %d, want %d: %s", h.exit, want, h.status)
+	}
+	return problems
+}
+
+// agree waits until a node says in all ways what it should, and why no clients are
+// served.
+func agree(t *testing.T, n *harness.Node, state string, ready bool, why string, kinds ...string) {
+	t.Helper()
+	var problems []string
+	var slowest time.Duration
+	for end := time.Now().Add(rig.UsableWithin); time.Now().Before(end); {
+		h := lookAt(t, n, state)
+		slowest = max(slowest, h.slowest)
+		if problems = h.want(ready, why, kinds...); len(problems) == 0 {
+			t.Logf("FIGURE health, %s: the slowest answer took %d ms; goal %d ms", state, slowest.Milliseconds(), healthWithin.Milliseconds())
+			if slowest > 5*healthWithin {
+				t.Errorf("%s: an answer took %v", state, slowest)
+			}
+			return
+		}
+	}
+	t.Fatalf("%s: %s does not say in all ways that clients are served (%v) and the problems are %q:\n%s", state, n.Name, ready, kinds, strings.Join(problems, "\n"))
+}
+
+// TestHealth_ofACluster: from the first moment of a founding to the loss of the
+// majority, and when a node comes back alone after a power cut, a node answers
+// health checks at once, and page, status, metrics and /readyz agree.
+func TestHealth_ofACluster(t *testing.T) {
+	t.Parallel()
+	c := harness.NewCluster(t, 3)
+	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	ready, err := n1.Launch()
+	if err != nil {
+		t.Fatal(err)
+	}
+	rig.Eventually(t, "the HTTP port is open", func() bool { return dials(n1.HTTP) })
+	agree(t, n1, "founding", false, "1 of 3 expected nodes", "node_waiting")
+	if code, says := rig.Command(t, n1, "check", "cluster"); code != 2 || !strings.Contains(says, "1 of 3 expected nodes") {
+		t.Errorf("check cluster during the founding: exit %d: %s", code, says)
+	}
+	if _, err := net.Dial("tcp", n1.Stream); !errors.Is(err, syscall.ECONNREFUSED) {
+		t.Errorf("a client that comes during the founding: %v", err)
+	}
+	c.Restart(n2, n3)
+	if err := ready(); err != nil {
+		t.Fatal(err)
+	}
+	conn := rig.Dial(t, n1)
+	if err := conn.Create(t.Context(), "orders", nil); err != nil {
+		t.Fatal(err)
+	}
+	agree(t, n1, "healthy", true, "")
+	n3.Kill()
+	agree(t, n1, "one node dead", true, "", "node_down", "under_replicated")
+	n2.Pause() // as if its machine hung: it refuses no connection
+	agree(t, n1, "no majority", false, "missing: n2, n3", "metadata_unled", "no_majority", "node_down", "under_replicated")
+	if !dials("http://" + n1.Stream) {
+		t.Error("readers can't come any more")
+	}
+	n1.Kill()
+	n2.Kill()
+	if _, err = n1.Launch(); err != nil {
+		t.Fatal(err)
+	}
+	rig.Eventually(t, "the HTTP port is open", func() bool { return dials(n1.HTTP) })
+	agree(t, n1, "alone after a power cut", false, "missing: n2, n3", "node_waiting")
+}
+
+// TestHealth_ofALowDisk: publishers that are stopped are a problem, and no reason to
+// send readers away.
+func TestHealth_ofALowDisk(t *testing.T) {
+	t.Parallel()
+	d := rig.NewLowDisk(t)
+	d.Create("orders")
+	agree(t, d.Node, "one node alone", true, "")
+	d.Leave(rig.LowBelow - rig.MiB)
+	agree(t, d.Node, "disk low", true, "", "disk_low")
+	d.Leave(rig.AlarmBelow - rig.MiB)
+	agree(t, d.Node, "disk alarm", true, "", "disk_alarm")
+}
+
+// TestHealth_ofAStoppedReplica: a replica that can't write any more is an alarm on
+// every node, and counts neither as in sync nor for a stop of another node.
+func TestHealth_ofAStoppedReplica(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3)
+	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	conn := rig.Dial(t, n1)
+	if err := conn.Create(t.Context(), "orders", nil); err != nil {
+		t.Fatal(err)
+	}
+	const limit = 1 << 20 // no file of the metadata gets that large here
+	if err := unix.Prlimit(n3.PID(), unix.RLIMIT_FSIZE, &unix.Rlimit{Cur: limit, Max: limit}, nil); err != nil {
+		t.Fatal(err)
+	}
+	pub, err := conn.DeclarePublisher(t.Context(), client.PublisherConfig{Stream: "orders"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range 2 * limit / 1024 {
+		if _, err := pub.Publish(make([]byte, 1024)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := pub.Drain(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	said := func(n *harness.Node, exit int, says string, args ...string) {
+		t.Helper()
+		var code int
+		var text string
+		rig.Eventually(t, strings.Join(args, " ")+" says so", func() bool {
+			code, text = rig.Command(t, n, args...)
+			return code == exit && strings.Contains(text, says)
+		})
+	}
+	said(n1, 2, "the replica on n3 has stopped", "check", "stream", "orders")
+	said(n1, 2, "only n1 would be (n3: ", "check", "quorum", n2.Name)
+	said(n1, 0, "n3 may be stopped", "check", "quorum", n3.Name)
+	for _, n := range []*harness.Node{n1, n2} {
+		agree(t, n, "a replica has stopped, asked at "+n.Name, true, "", "disk_failed", "replica_stopped")
+	}
+	agree(t, n3, "what n3 writes fails", false, "the disk has failed", "disk_failed", "replica_stopped")
+}
+
+func dials(url string) bool {
+	conn, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
+	if err != nil {
+		return false
+	}
+	_ = conn.Close()
+	return true
+}

@@ -1,0 +1,141 @@
+//go:build cases
+
+package streams
+
+import (
+	"strconv"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/wire"
+)
+
+// chunkedStream is a new stream with a named publisher that sends one frame for each
+// call of frame. The body of each message is its offset.
+type chunkedStream struct {
+	*testing.T
+	name      string
+	conn      *client.Conn
+	publisher *client.Publisher
+	confirmed atomic.Int64
+}
+
+func newChunkedStream(t *testing.T, n *harness.Node, name string) *chunkedStream {
+	s := &chunkedStream{T: t, name: name, conn: rig.Dial(t, n)}
+	s.must(s.conn.Create(t.Context(), name, nil))
+	var err error
+	s.publisher, err = s.conn.DeclarePublisher(t.Context(), client.PublisherConfig{
+		Stream: name, Reference: "p", FrameMessages: 20_000, Window: 20_000,
+		Confirmed: func(ids []uint64) { s.confirmed.Add(int64(len(ids))) },
+	})
+	s.must(err)
+	return s
+}
+
+func (s *chunkedStream) must(err error) {
+	s.Helper()
+	if err != nil {
+		s.Fatal(err)
+	}
+}
+
+// send adds the messages with the offsets from up to to to the next frame.
+func (s *chunkedStream) send(from, to int, filter string) {
+	s.Helper()
+	for i := from; i < to; i++ {
+		if id, body := uint64(i+1), []byte(strconv.Itoa(i)); filter == "" {
+			s.must(s.publisher.Send(id, body))
+		} else {
+			s.must(s.publisher.SendFiltered(id, filter, body))
+		}
+	}
+}
+
+// frame sends the frame and waits until the publisher has so many confirms in all.
+func (s *chunkedStream) frame(confirms int64) {
+	s.Helper()
+	s.must(s.publisher.Drain(s.Context()))
+	rig.Eventually(s.T, "each message is confirmed once", func() bool { return s.confirmed.Load() == confirms })
+}
+
+// wantChunks subscribes and checks the number of records in each chunk that arrives.
+func (s *chunkedStream) wantChunks(from wire.OffsetType, properties map[string]string, want ...int) {
+	s.Helper()
+	sizes := make(chan int, 100)
+	consumer, err := s.conn.Subscribe(s.Context(), client.ConsumerConfig{
+		Stream: s.name, Offset: wire.OffsetSpec{Type: from}, Properties: properties,
+		Deliver: func(d *client.Delivery) {
+			for record, err := range d.Records() {
+				if err != nil || string(record.Message) != strconv.Itoa(int(record.Offset)) {
+					s.Errorf("offset %d holds %q: %v", record.Offset, record.Message, err)
+					break
+				}
+			}
+			sizes <- int(d.Header.Records)
+		},
+	})
+	s.must(err)
+	defer func() { s.must(consumer.Close(s.Context())) }()
+	for i := range want {
+		select {
+		case got := <-sizes:
+			if got != want[i] {
+				s.Fatalf("chunk %d has %d records, want chunks of %v", i, got, want)
+			}
+		case <-time.After(rig.UsableWithin):
+			s.Fatalf("chunk %d of %v did not arrive", i, want)
+		}
+	}
+}
+
+// TestChunks_startSmallAndGrow publishes single large frames to idle streams.
+func TestChunks_startSmallAndGrow(t *testing.T) {
+	t.Parallel()
+	n := harness.Start(t)
+	for messages, want := range map[int][]int{
+		256:    {256},
+		257:    {256, 1},
+		10_000: {256, 512, 1024, 2048, 4096, 2064},
+	} {
+		t.Run(strconv.Itoa(messages), func(t *testing.T) {
+			s := newChunkedStream(t, n, strconv.Itoa(messages))
+			s.send(0, messages, "")
+			s.frame(int64(messages))
+			s.wantChunks(wire.OffsetFirst, nil, want...)
+			s.wantChunks(wire.OffsetLast, nil, want[len(want)-1])
+		})
+	}
+	t.Run("duplicates take no room and are confirmed", func(t *testing.T) {
+		s := newChunkedStream(t, n, "duplicates")
+		s.send(0, 100, "")
+		s.frame(100)
+		s.send(0, 1000, "")
+		s.frame(1100)
+		s.wantChunks(wire.OffsetFirst, nil, 100, 256, 512, 132)
+	})
+	t.Run("each chunk has its own filter", func(t *testing.T) {
+		s := newChunkedStream(t, n, "filters")
+		s.send(0, 256, "north")
+		s.send(256, 768, "south")
+		s.send(768, 1000, "north")
+		s.frame(1000)
+		s.wantChunks(wire.OffsetFirst, map[string]string{"filter.0": "north"}, 256, 232)
+		s.wantChunks(wire.OffsetFirst, map[string]string{"filter.0": "south"}, 512)
+	})
+	t.Run("a sub-batch stays whole", func(t *testing.T) {
+		s := newChunkedStream(t, n, "sub-batch")
+		var bodies [][]byte
+		for i := range 1000 {
+			bodies = append(bodies, []byte(strconv.Itoa(i)))
+		}
+		s.must(s.publisher.SendSubBatch(1000, chunk.CompressionNone, bodies...))
+		s.send(1000, 1300, "")
+		s.frame(301)
+		s.wantChunks(wire.OffsetFirst, nil, 1000, 256, 44)
+	})
+}

@@ -1,0 +1,185 @@
+//go:build cases
+
+package streams
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+)
+
+// clockTest is a cluster whose clocks are set while streams are written.
+type clockTest struct {
+	rig.Operators
+	off time.Duration // how far clocks are set
+}
+
+// eachWay runs a test with clocks that are set forward and with clocks that are set
+// back. founded says how far each is ahead when the cluster is founded.
+func eachWay(t *testing.T, founded func(off time.Duration) []time.Duration, test func(*clockTest)) {
+	if _, err := harness.ClockBinary(); err != nil {
+		t.Fatal(err)
+	}
+	for name, off := range map[string]time.Duration{"forward": 2 * time.Hour, "back": -2 * time.Hour} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			cluster := harness.StartClusterWithClocks(t, 3, founded(off), rig.RetainOften...)
+			test(&clockTest{rig.Operators{T: t, Cluster: cluster, Next: map[string]int{}}, off})
+		})
+	}
+}
+
+// stream makes a stream of small segments.
+func (c *clockTest) stream(name, maxAge string) {
+	c.T.Helper()
+	c.Create(name, 0, map[string]string{"stream-max-segment-size-bytes": "65536", "max-age": maxAge})
+}
+
+// lead has a node lead a stream.
+func (c *clockTest) lead(stream string, node *harness.Node) {
+	c.T.Helper()
+	if c.Cluster.Leader(stream) != node {
+		c.Must(node, "replica", "transfer", stream, node.Name)
+	}
+	rig.Eventually(c.T, node.Name+" leads "+stream, func() bool { return c.Cluster.Leader(stream) == node })
+}
+
+// retained has the leader look at retention, and returns what that came to.
+func (c *clockTest) retained(stream string) (r admin.Retention) {
+	c.T.Helper()
+	if err := c.Cluster.Leader(stream).Call("POST", "/api/v1/streams/%2F/"+stream+"/retention/run", nil, &r); err != nil {
+		c.T.Fatal(err)
+	}
+	return r
+}
+
+// wantRight publishes a message: it bears the time at which that was, and nothing
+// that is minutes old has gone.
+func (c *clockTest) wantRight(when, stream string) {
+	c.T.Helper()
+	c.Publish(stream, 1)
+	r := c.retained(stream)
+	if r.FirstOffset != 0 {
+		c.T.Errorf("%s: the first offset is %d: messages went before their time", when, r.FirstOffset)
+	}
+	newest := r.Units[len(r.Units)-1].LastTime
+	if newest == nil || time.Since(*newest).Abs() > 5*time.Second {
+		c.T.Errorf("%s: a message of now is said to be of %v", when, newest)
+	}
+}
+
+// A node whose clock is two hours off takes no message before its time, and gives
+// none a wrong timestamp: not when it founds the cluster, not after a restart, and
+// not when its clock is set while it leads.
+func TestSafety_oneWrongClock(t *testing.T) {
+	wrong := func(off time.Duration) []time.Duration { return []time.Duration{0, 0, off} }
+	eachWay(t, wrong, func(c *clockTest) {
+		n1, n3 := c.Cluster.Nodes[0], c.Cluster.Nodes[2]
+		c.stream("s", "1h")
+		c.lead("s", n1)
+		c.Publish("s", 5*rig.UnitMessages)
+		c.lead("s", n3)
+		c.wantRight("founded with a wrong clock", "s")
+		n3.Kill()
+		n3.Restart()
+		c.lead("s", n3)
+		c.wantRight("started with a wrong clock", "s")
+		c.lead("s", n1)
+		n3.SetClock(0)
+		n1.SetClock(c.off)
+		rig.Eventually(c.T, "the status names the node whose clock is off", func() bool {
+			var status admin.Cluster
+			err := n1.Call("GET", "/api/v1/cluster", nil, &status)
+			said := strings.Join(status.Problems, "\n")
+			return err == nil && strings.Contains(said, "n1: the clock is off: 2h0m0s") && !strings.Contains(said, "n3")
+		})
+		ahead, err := n1.Metric("/metrics", "millrace_clock_ahead_seconds")
+		if off := time.Duration(ahead * float64(time.Second)); err != nil || (off-c.off).Abs() > 5*time.Second {
+			c.T.Errorf("the metric says that the clock is %v ahead (%v), want %v", off, err, c.off)
+		}
+		if check := c.Run(n3, "check", "cluster"); check.Code == 0 || !strings.Contains(check.Out+check.Err, "n1: the clock is off") {
+			c.T.Errorf("check cluster: exit %d: %s%s", check.Code, check.Out, check.Err)
+		}
+		c.wantRight("set while it leads", "s")
+	})
+}
+
+// When the clocks of all nodes are set while these run, messages go when they
+// should, neither earlier nor later. When all nodes were down, the clocks count as
+// they are, and the log says so.
+func TestSafety_allClocksAreSet(t *testing.T) {
+	const age = 4 * time.Second
+	right := func(time.Duration) []time.Duration { return nil }
+	eachWay(t, right, func(c *clockTest) {
+		c.stream("short", "4s")
+		c.stream("long", "1h")
+		c.Publish("long", 2*rig.UnitMessages)
+		// each publishes a message, and sees it go in time.
+		each := func(when string) {
+			c.T.Helper()
+			begun, offset := time.Now(), uint64(c.Next["short"])
+			c.Publish("short", 1)
+			published := time.Now()
+			for c.retained("short").FirstOffset <= offset {
+				if time.Since(published) > 5*age {
+					c.T.Fatalf("%s: a message stays for %s, and may for %s", when, time.Since(published), age)
+				}
+			}
+			if took := time.Since(begun); took < age {
+				c.T.Errorf("%s: a message went after %s, and may stay for %s", when, took, age)
+			}
+			c.T.Logf("FIGURE max-age 4s, %s: %.1f s; goal 6 s", when, time.Since(published).Seconds())
+		}
+		c.Publish("short", 1)
+		for _, n := range c.Cluster.Nodes {
+			n.SetClock(c.off)
+		}
+		each("all clocks were set")
+		one := c.Cluster.Leader("short")
+		one.Kill()
+		one.Restart()
+		c.lead("short", one)
+		each("a node was restarted since")
+		if first := c.retained("long").FirstOffset; first != 0 {
+			c.T.Errorf("messages of some seconds went by a max-age of an hour: the first offset is %d", first)
+		}
+		for _, n := range c.Cluster.Nodes {
+			n.Kill()
+			n.SetClock(2 * c.off.Abs())
+		}
+		c.Cluster.Restart(c.Cluster.Nodes...)
+		rig.Eventually(c.T, "what is old by all clocks has gone", func() bool {
+			return c.retained("long").FirstOffset == uint64(c.Next["long"])
+		})
+		if !slices.ContainsFunc(c.Cluster.Nodes, func(n *harness.Node) bool {
+			return strings.Contains(n.LogSinceStart(), "no other node has kept the time")
+		}) {
+			c.T.Error("no log says that the clocks count as they are")
+		}
+	})
+}
+
+// Messages that a node with a wrong clock has written two hours ahead go once they
+// have been there for max-age: neither at once, nor two hours late.
+func TestSafety_timestampsToCome(t *testing.T) {
+	t.Parallel()
+	const age = 3 * time.Second
+	node := harness.StartWithClock(t, 2*time.Hour, rig.RetainOften...)
+	r := &rig.NumberedNode{T: t, Node: node, Next: map[string]int{}}
+	r.Connect()
+	r.Create("s", "max-age", "3s")
+	r.Publish("s", 1)
+	begun := time.Now()
+	r.Restart(func() { node.Stop(); node.SetClock(0) })
+	rig.Eventually(t, "the message has gone", func() bool { first, _ := r.Stats("s"); return first == 1 })
+	took := time.Since(begun)
+	if took < age {
+		t.Errorf("it went after %s", took)
+	}
+	t.Logf("FIGURE max-age 3s, timestamps two hours ahead: %.1f s; goal 6 s", took.Seconds())
+}

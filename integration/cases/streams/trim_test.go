@@ -1,0 +1,131 @@
+//go:build cases
+
+package streams
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+)
+
+const trimmedPath = "/api/v1/streams/%2F/orders"
+
+// trimmable fills the stream "orders" at a node, and returns its five or more units.
+func trimmable(t *testing.T, n *harness.Node) (*rig.NumberedNode, []admin.Unit) {
+	t.Helper()
+	r := &rig.NumberedNode{T: t, Node: n, Next: map[string]int{}}
+	r.Connect()
+	r.Create("orders")
+	r.Publish("orders", 10)
+	r.Must(n.Call("PUT", trimmedPath+"/tracking/billing", admin.SetOffset{Offset: new(uint64(3))}, nil))
+	var report admin.Retention
+	for len(report.Units) < 5 {
+		r.Units("orders", 1)
+		r.Must(n.Call("GET", trimmedPath+"/retention", nil, &report))
+	}
+	return r, report.Units
+}
+
+// wantTrimmed reads all of "orders", and the offset that trimmable has stored.
+func wantTrimmed(r *rig.NumberedNode, first uint64) {
+	r.T.Helper()
+	if got := r.Read("orders", rig.FromFirst); got != int(first) {
+		r.T.Fatalf("%s: the stream starts at %d, want %d", r.Node.Name, got, first)
+	}
+	rig.Eventually(r.T, "the stored offset is 3", func() bool {
+		offset, err := r.Conn.QueryOffset(r.Context(), "billing", "orders")
+		return err == nil && offset == 3
+	})
+}
+
+func TestTrim(t *testing.T) {
+	t.Parallel()
+	r, units := trimmable(t, harness.Start(t))
+	second, last := units[1].FirstOffset, units[len(units)-1].FirstOffset
+	for _, c := range []struct {
+		flags string
+		exit  int
+		says  string
+		first uint64
+	}{
+		{"--yes", 2, "--before", 0},
+		{"--yes --before -1", 2, "--before", 0},
+		{"--yes --before @yesterday", 2, "--before", 0},
+		{"--yes --before 1000000", 2, "beyond the end", 0},
+		{fmt.Sprint("--before ", second), 2, "--yes", 0},
+		{fmt.Sprint("--dry-run --before ", second), 0, fmt.Sprintf("would delete %d messages in 1 unit", second), 0},
+		{fmt.Sprint("--yes --before ", second-1), 0, "nothing to delete", 0},
+		{fmt.Sprint("--yes --before @", units[0].LastTime.UnixMilli()), 0, "nothing to delete", 0},
+		{fmt.Sprint("--yes --before ", second), 0, fmt.Sprintf("deleted %d messages in 1 unit", second), second},
+		{"--yes --before 0 -o json", 0, fmt.Sprint(`"first_offset": `, second), second},
+		{fmt.Sprint("--yes --before ", units[3].FirstOffset-1), 0, "deleted", units[2].FirstOffset},
+		{"--yes --before @2200-01-01T00:00:00Z", 0, "deleted", last},
+	} {
+		rig.WantCommand(t, r.Node, "stream trim orders "+c.flags, c.exit, c.says)
+		wantTrimmed(r, c.first)
+	}
+	for _, body := range []map[string]int{{}, {"before_offset": -1}, {"before_offset": 1, "before_timestamp_ms": 1}} {
+		if status, answer, err := r.Node.Send("POST", trimmedPath+"/trim", body); status != http.StatusBadRequest {
+			t.Errorf("%v: %d %s %v", body, status, answer, err)
+		}
+	}
+	r.Restart(r.Node.Kill)
+	r.Units("orders", 3) // the time in the future must not reach these
+	r.Must(r.Node.Call("POST", trimmedPath+"/retention/run", nil, nil))
+	wantTrimmed(r, last)
+	wantQuietLog(r)
+}
+
+// One replica misses the trim, and the other two are killed right after it. The old leader
+// stays away until another node leads.
+func TestTrim_reachesEveryReplica(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3, rig.RetainOften...)
+	r, units := trimmable(t, c.Nodes[0])
+	r.Must(c.AwaitLevel("orders"))
+	leader, first := c.Leader("orders"), units[3].FirstOffset
+	others := c.Others(leader)
+	others[0].Kill()
+	rig.WantCommand(t, others[1], fmt.Sprint("stream trim orders --yes --before ", first+1), 0, "3 units")
+	others[1].Kill()
+	leader.Kill()
+	c.Restart(others...)
+	for _, n := range append(others, leader) {
+		if n == leader {
+			n.Restart()
+		}
+		rig.Eventually(t, n.Name+" has trimmed its replica", func() bool {
+			var s admin.Stream
+			return n.Call("GET", trimmedPath+"?node="+n.Name, nil, &s) == nil && s.FirstOffset == first
+		})
+		r.Node = n
+		r.Connect()
+		wantTrimmed(r, first)
+	}
+}
+
+func TestSafety_trimWaitsForTheUpgrade(t *testing.T) {
+	t.Parallel()
+	c := harness.Release01.StartCluster(t, 3)
+	r, units := trimmable(t, c.Nodes[2])
+	trim := fmt.Sprint("stream trim orders --yes --before ", units[2].FirstOffset)
+	for i, n := range c.Nodes {
+		if i > 0 {
+			if code, out := rig.Command(t, c.Nodes[0], strings.Fields(trim)...); code == 0 || !strings.Contains(out, "upgrade that node") {
+				t.Fatalf("with %d new nodes: exit code %d: %s", i, code, out)
+			}
+			wantTrimmed(r, 0)
+		}
+		n.Stop()
+		r.Must(n.TryUpgrade())
+	}
+	rig.Eventually(t, "the upgraded cluster trims", func() bool {
+		code, _ := rig.Command(t, c.Nodes[0], strings.Fields(trim)...)
+		return code == 0 && r.Describe("orders").FirstOffset == units[2].FirstOffset
+	})
+}

@@ -1,0 +1,144 @@
+//go:build cases
+
+package streams
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+)
+
+// awaitClosed waits for the checkpoints that logs write when they close.
+func awaitClosed(t *testing.T, n *harness.Node) {
+	t.Helper()
+	rig.Eventually(t, n.Name+" has closed its replicas", func() bool {
+		found, _ := filepath.Glob(filepath.Join(n.DataDir, "streams", "*", "CHECKPOINT"))
+		return len(found) == foldersIn(t, n, "streams")
+	})
+}
+
+// One node misses the messages and the deletion. The leader then dies, and the third node is
+// restarted. That node alone must have everything.
+func TestSafety_undeleteWithoutTheOldLeader(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3, "MILLRACE_TRACKING__INTERVAL_MIN=5s")
+	harness.Run(t, "stream", "create", "s", "--addr", c.Nodes[0].HTTP)
+	leader := c.Leader("s")
+	if err := c.AwaitLevel("s"); err != nil {
+		t.Fatal(err)
+	}
+	lagging, follower := c.Others(leader)[0], c.Others(leader)[1]
+	lagging.Kill()
+	rig.FillAndDelete(t, leader, "s", 500)
+	awaitClosed(t, leader)
+	leader.Kill()
+	follower.Kill()
+	c.Restart(lagging, follower)
+	harness.Run(t, "stream", "undelete", "s", "--as", "back", "--addr", lagging.HTTP)
+	rig.WantFilled(t, lagging, "back", 500)
+
+	c.Restart(leader)
+	for _, n := range c.Nodes { // the followers still run when these undeletes arrive
+		harness.Run(t, "stream", "delete", "back", "--yes", "--addr", n.HTTP)
+		harness.Run(t, "stream", "undelete", "back", "--addr", n.HTTP)
+		rig.WantFilled(t, n, "back", 500)
+	}
+	harness.Run(t, "stream", "delete", "back", "--yes", "--addr", leader.HTTP)
+	lagging.Kill()
+	harness.Run(t, "stream", "purge", "back", "--yes", "--addr", leader.HTTP)
+	c.Restart(lagging)
+	for _, n := range c.Nodes {
+		rig.Eventually(t, n.Name+" has removed the files", func() bool { return foldersIn(t, n, "streams")+foldersIn(t, n, "quarantine") == 0 })
+	}
+}
+
+// An empty replica and a lagging one are a majority of nodes, but must not elect a leader.
+func TestSafety_undeleteAfterCopiesWereGivenUp(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3)
+	leader, short, lagging := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	for _, name := range []string{"s", "doomed"} {
+		harness.Run(t, "stream", "create", name, "--addr", leader.HTTP)
+		harness.Run(t, "replica", "transfer", name, leader.Name, "--addr", leader.HTTP)
+		if err := c.AwaitLevel(name); err != nil {
+			t.Fatal(err)
+		}
+	}
+	lagging.Kill()
+	rig.FillAndDelete(t, leader, "s", 500)
+	rig.FillAndDelete(t, leader, "doomed", 500)
+	awaitClosed(t, leader)
+	leader.Kill()
+	short.Kill()
+	short.AddArgs("--disk-free-min", "900TB")
+	c.Restart(short, lagging)
+	rig.Eventually(t, "the short disk has given its copies up", func() bool { return foldersIn(t, short, "streams") == 0 })
+	rig.RefusesUndelete(t, lagging, "s", "has 1 without n1")
+
+	folders, _ := filepath.Glob(filepath.Join(leader.DataDir, "streams", "*-"+rig.DeletedOn(t, lagging)[1].ID))
+	if len(folders) != 1 || os.RemoveAll(folders[0]) != nil {
+		t.Fatalf("can't remove %v", folders)
+	}
+	short.Kill()
+	short.AddArgs("--disk-free-min", "1MB")
+	c.Restart(leader, short)
+	rig.RefusesUndelete(t, leader, "doomed", "no such deleted stream is kept")
+	harness.Run(t, "stream", "undelete", "s", "--addr", leader.HTTP)
+	for _, n := range c.Nodes {
+		rig.WantFilled(t, n, "s", 500)
+	}
+	rig.Eventually(t, "the useless last copy is removed", func() bool { return foldersIn(t, lagging, "streams") == 1 })
+}
+
+func TestUndelete_oldestGivesWayBeforeAnAlarm(t *testing.T) {
+	t.Parallel()
+	d := rig.NewLowDisk(t)
+	for _, name := range []string{"older", "newer"} {
+		d.Create(name)
+		rig.FillAndDelete(t, d.Node, name, 8000)
+	}
+	d.Leave(rig.AlarmBelow - 2*rig.MiB)
+	rig.Eventually(t, "one stream is purged", func() bool { return len(rig.DeletedOn(t, d.Node)) == 1 })
+	if log := d.Node.Log(); strings.Contains(log, "disk alarm") || strings.Contains(log, "getting low") {
+		t.Error("the disk counted as low")
+	}
+	rig.RefusesUndelete(t, d.Node, "older", "space is needed")
+	harness.Run(t, "stream", "undelete", "newer", "--addr", d.Node.HTTP)
+	rig.WantFilled(t, d.Node, "newer", 8000)
+}
+
+func TestUndelete_givesWayWithoutDiskLimits(t *testing.T) {
+	t.Parallel()
+	d := rig.NewLowDisk(t, "--disk-free-min", "0")
+	d.Create("s")
+	rig.FillAndDelete(t, d.Node, "s", 8000)
+	awaitClosed(t, d.Node)
+	d.Leave(0)
+	rig.Eventually(t, "the stream is purged", func() bool { return len(rig.DeletedOn(t, d.Node)) == 0 })
+}
+
+// The only clock jumps by a year, while the node is down and again while it runs.
+func TestSafety_undeleteWindowIgnoresClocks(t *testing.T) {
+	t.Parallel()
+	const year = 365 * 24 * time.Hour
+	n := harness.StartWithClock(t, 0)
+	for _, name := range []string{"day", "second"} {
+		harness.Run(t, "stream", "create", name, "--addr", n.HTTP)
+	}
+	rig.FillAndDelete(t, n, "day", 50)
+	n.Stop()
+	n.SetClock(year)
+	n.AddArgs("MILLRACE_UNDELETE__WINDOW=1s")
+	n.Restart()
+	rig.FillAndDelete(t, n, "second", 50)
+	n.SetClock(2 * year)
+	rig.Eventually(t, "the short window has ended", func() bool { return foldersIn(t, n, "streams") == 1 })
+	rig.RefusesUndelete(t, n, "second", "time is over")
+	harness.Run(t, "stream", "undelete", "day", "--addr", n.HTTP)
+	rig.WantFilled(t, n, "day", 50)
+}

@@ -1,0 +1,44 @@
+//go:build cases
+
+package upgrades
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+)
+
+// createShort creates a stream through a node, and takes one of its three replicas away.
+func createShort(c *rig.LoadedCluster, n *harness.Node, name string) {
+	c.T.Helper()
+	rig.WantCommand(c.T, n, "stream create "+name, 0, "")
+	rig.WantCommand(c.T, n, "replica remove "+name+" n2 --yes --wait", 0, "")
+}
+
+// wantNoCopying checks that streams from createShort keep two replicas after an upgrade. A later
+// stream gets its third one meanwhile, which shows that the cluster would have copied by then.
+func wantNoCopying(c *rig.LoadedCluster, names ...string) {
+	c.T.Helper()
+	n := c.Cluster.Nodes[0]
+	replicas := func(name string) int {
+		return len(rig.GetJSON[admin.Stream](c.T, n, "/api/v1/streams/%2F/"+name).Replicas)
+	}
+	createShort(c, n, "later")
+	rig.WantCommand(c.T, n, "replica count later 3", 0, "wants 3 replicas, not 2")
+	c.Until("the later stream gets its replica", func() bool {
+		return replicas("later") == 3 && rig.GetJSON[admin.Cluster](c.T, n, "/api/v1/cluster").UnderReplicated == 0
+	})
+	rig.WantCommand(c.T, n, "replica count later 1", 2, "This deletes replicas of 1 stream (later)")
+	for _, name := range names {
+		if got := replicas(name); got != 2 {
+			c.T.Errorf("%s has %d replicas after the upgrade, and had 2", name, got)
+		}
+	}
+	advice := rig.GetJSON[admin.Cluster](c.T, n, "/api/v1/cluster").Advice
+	if !slices.ContainsFunc(advice, func(p admin.Problem) bool { return p.Kind == "few_replicas" && strings.Contains(p.Text, names[0]) }) {
+		c.T.Errorf("no advice names the streams that could have more replicas: %+v", advice)
+	}
+}

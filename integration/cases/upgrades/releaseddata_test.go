@@ -1,0 +1,200 @@
+//go:build cases
+
+package upgrades
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"net/http"
+	"reflect"
+	"sync"
+	"testing"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/wire"
+)
+
+// releasedRounds publish more than the stream's limit allows.
+const releasedRounds = 20
+
+// TestSafety_releasedData opens data directories of the last release, of a node
+// that was stopped and of one that was killed: all that was there is there.
+func TestSafety_releasedData(t *testing.T) {
+	for name, end := range map[string]func(*harness.Node){
+		"stopped": func(n *harness.Node) { n.Stop() },
+		"killed":  (*harness.Node).Kill,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			n := harness.Release02.Start(t, rig.TrackingSettings...)
+			d := newReleasedData(t, n)
+			d.fill()
+			d.joinGroup() // and is in it at the end
+			before := d.look()
+			end(n)
+			if err := n.TryUpgrade(); err != nil {
+				t.Fatalf("start on the released data: %v", err)
+			}
+			d.Conn = rig.Dial(t, n)
+			defer d.Conn.Close()
+			for what, now := range d.look() {
+				if then := before[what]; !reflect.DeepEqual(now, then) {
+					t.Errorf("%s: the release had\n%v\nand now there is\n%v", what, then, now)
+				}
+			}
+			d.joinGroup()
+			next := d.LastOffset()
+			d.publishAs("writer", 100) // once more
+			if now := d.LastOffset(); now != next {
+				t.Errorf("messages sent again were stored: the last offset went from %d to %d", next, now)
+			}
+		})
+	}
+}
+
+// releasedData is a node with something of all that a data directory holds.
+type releasedData struct{ rig.TrackingNode }
+
+func newReleasedData(t *testing.T, n *harness.Node) *releasedData {
+	return &releasedData{rig.TrackingNode{T: t, Node: n, Conn: rig.Dial(t, n)}}
+}
+
+func (d *releasedData) fill() {
+	t := d.T
+	ctx := t.Context()
+	if err := d.Conn.Create(ctx, "orders", map[string]string{"max-length-bytes": "600000", "stream-max-segment-size-bytes": "65536"}); err != nil {
+		t.Fatal(err)
+	}
+	if err := d.Conn.CreateSuperStream(ctx, "super", []string{"super-a", "super-b"}, []string{"a", "b"}, nil); err != nil {
+		t.Fatal(err)
+	}
+	for range releasedRounds {
+		d.Publish()
+		d.Store()
+	}
+	d.publishAs("writer", 100)
+	for _, change := range []struct {
+		method, path string
+		body         any
+	}{
+		{http.MethodPut, "/api/v1/streams/%2F/orders/retention", map[string]string{"max-age": "100Y"}}, // recorded data must not expire
+		{http.MethodPost, "/api/v1/vhosts", map[string]string{"name": "shop"}},
+		{http.MethodPost, "/api/v1/users", admin.NewUser{Name: "ops", Tags: []string{"monitoring"}, Secret: admin.Secret{Password: "a long secret"}}},
+		{http.MethodPut, "/api/v1/permissions/shop/ops", admin.Patterns{Read: "^orders"}},
+	} {
+		if status, answer, err := d.Node.Send(change.method, change.path, change.body); err != nil || status/100 != 2 {
+			t.Fatalf("%s: %d, %v: %s", change.path, status, err, answer)
+		}
+	}
+	d.Until("all is written", func(s *admin.Stream) bool { return s.StoredOffsetsPending == 0 && s.FirstOffset > 0 })
+}
+
+// publishAs publishes messages 1 to n under a name.
+func (d *releasedData) publishAs(name string, n uint64) {
+	d.T.Helper()
+	ctx, cancel := context.WithTimeout(d.T.Context(), rig.UsableWithin)
+	defer cancel()
+	pub, err := d.Conn.DeclarePublisher(ctx, client.PublisherConfig{Stream: "orders", Reference: name})
+	if err != nil {
+		d.T.Fatal(err)
+	}
+	for id := uint64(1); id <= n && err == nil; id++ {
+		err = pub.Send(id, harness.AppendMessage(nil, 2, id, 100))
+	}
+	if err == nil {
+		err = pub.Drain(ctx)
+	}
+	if err == nil {
+		err = pub.Close(ctx)
+	}
+	if err != nil {
+		d.T.Fatal(err)
+	}
+}
+
+// joinGroup has a single active consumer of a group wait for its first message.
+func (d *releasedData) joinGroup() {
+	d.T.Helper()
+	reads := make(chan struct{})
+	var once sync.Once
+	_, err := d.Conn.Subscribe(d.T.Context(), client.ConsumerConfig{
+		Stream: "orders", Offset: wire.OffsetSpec{Type: wire.OffsetFirst},
+		Properties: map[string]string{"single-active-consumer": "true", "name": "app"},
+		Deliver:    func(*client.Delivery) { once.Do(func() { close(reads) }) },
+	})
+	if err != nil {
+		d.T.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(d.T.Context(), rig.UsableWithin)
+	defer cancel()
+	select {
+	case <-reads:
+	case <-ctx.Done():
+		d.T.Fatal("the member of the group reads nothing")
+	}
+}
+
+// look collects what must be the same in each release.
+func (d *releasedData) look() map[string]any {
+	d.T.Helper()
+	ctx, cancel := context.WithTimeout(d.T.Context(), rig.UsableWithin)
+	defer cancel()
+	seen := map[string]any{}
+	for _, path := range []string{"users", "permissions", "vhosts"} {
+		seen[path] = d.answer(path)
+	}
+	stream := d.answer("streams/%2F/orders").(map[string]any)
+	for _, field := range []string{
+		"incarnation", "created", "creator", "arguments", "first_offset", "next_offset", "messages", "stored_offsets", "publisher_sequences",
+	} {
+		seen["stream's "+field] = stream[field]
+	}
+	retention := d.answer("streams/%2F/orders/retention").(map[string]any)
+	seen["limits"] = []any{retention["max_bytes"], retention["max_age_ms"]}
+	for i := range rig.TrackingReferences {
+		name := fmt.Sprintf("reader-%02d", i)
+		offset, err := d.Conn.QueryOffset(ctx, name, "orders")
+		seen[name] = fmt.Sprint(offset, err)
+	}
+	sequence, err := d.Conn.QuerySequence(ctx, "writer", "orders")
+	seen["writer"] = fmt.Sprint(sequence, err)
+	partitions, err := d.Conn.Partitions(ctx, "super")
+	seen["partitions"] = fmt.Sprint(partitions, err)
+	route, err := d.Conn.Route(ctx, "super", "b")
+	seen["route"] = fmt.Sprint(route, err)
+	ops, err := client.Dial(ctx, client.Config{Addr: d.Node.Stream, User: "ops", Password: "a long secret", VirtualHost: "shop"})
+	if err == nil {
+		ops.Close()
+	}
+	seen["log-in"] = fmt.Sprint(err)
+	seen["messages"] = d.messages(ctx)
+	return seen
+}
+
+func (d *releasedData) answer(path string) any {
+	d.T.Helper()
+	return rig.GetJSON[any](d.T, d.Node, "/api/v1/"+path)
+}
+
+// messages reads the whole stream and returns a digest of all offsets and bodies.
+func (d *releasedData) messages(ctx context.Context) string {
+	d.T.Helper()
+	conn := rig.Dial(d.T, d.Node)
+	defer conn.Close()
+	last := uint64(d.LastOffset())
+	digest := sha256.New()
+	count := 0
+	err := rig.ReadRecords(ctx, conn, "orders", rig.FromFirst, last+1, func(record client.Record) error {
+		count++
+		fmt.Fprintf(digest, "%d %x\n", record.Offset, record.Message)
+		return nil
+	})
+	if err != nil {
+		d.T.Fatalf("read all: %v", err)
+	}
+	return fmt.Sprintf("%d messages %x", count, digest.Sum(nil))
+}

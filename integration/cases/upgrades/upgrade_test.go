@@ -1,0 +1,108 @@
+//go:build cases
+
+package upgrades
+
+import (
+	"encoding/json"
+	"errors"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+)
+
+// upgradeGapMax is how long publishers may be without a confirm when a node stops
+// to be upgraded. Machines that test other things too are slower: only five times
+// as long fails.
+const upgradeGapMax = 3 * time.Second
+
+// TestSafety_rollingUpgrade upgrades three nodes of each release one by one
+// under load, and takes the first one back once, as operators do who are not sure.
+// At the end the nodes use what is new, and a node of the old release is refused.
+func TestSafety_rollingUpgrade(t *testing.T) {
+	t.Parallel()
+	harness.EachRelease(t, upgradeUnderLoad)
+}
+
+func upgradeUnderLoad(t *testing.T, release *harness.Release) {
+	c := rig.NewWatchedCluster(t, release.StartCluster(t, 3), nil)
+	worst := time.Duration(0)
+	restart := func(n *harness.Node, as string, start func() error) {
+		t.Helper()
+		for _, s := range c.Streams {
+			c.Level(s) // the other two are a majority without it
+		}
+		c.Gap()
+		if code := n.Stop(); code != 0 {
+			t.Errorf("%s ended with %d", n.Name, code)
+		}
+		if err := start(); err != nil {
+			t.Fatalf("%s does not start as %s: %v", n.Name, as, err)
+		}
+		c.Flows()
+		gap := c.Gap()
+		worst = max(worst, gap)
+		t.Logf("%s is %s: longest gap %d ms", n.Name, as, gap.Milliseconds())
+	}
+	first, last := c.Cluster.Nodes[0], c.Cluster.Nodes[2]
+	createShort(c.LoadedCluster, last, "before")
+	restart(first, "upgraded", first.TryUpgrade)
+	createShort(c.LoadedCluster, last, "meanwhile")
+	if release == harness.Release01 {
+		harness.Run(t, "stream", "create", "early", "--addr", first.HTTP)
+		harness.Run(t, "stream", "delete", "early", "--yes", "--addr", first.HTTP)
+		rig.RefusesUndelete(t, first, "early", "needs version 0.2.0 on all nodes")
+	}
+	restart(first, "taken back", func() error { return first.TryDowngrade(release) })
+	for _, n := range c.Cluster.Nodes {
+		restart(n, "upgraded", n.TryUpgrade)
+		if n != last {
+			wantCommonVersion(c.LoadedCluster, n, release.Name+".0")
+		}
+	}
+	for _, n := range c.Cluster.Nodes {
+		wantCommonVersion(c.LoadedCluster, n, catalog.ReleaseOf(catalog.Version))
+	}
+	t.Logf("FIGURE rolling upgrade from %s: longest gap between confirms %d ms; goal %d ms", release.Name, worst.Milliseconds(), upgradeGapMax.Milliseconds())
+	if worst > 5*upgradeGapMax {
+		t.Errorf("publishers had nothing confirmed for %v", worst)
+	}
+	wantNoCopying(c.LoadedCluster, "before", "meanwhile")
+	refusesTheOldRelease(c.LoadedCluster, first, release)
+	c.Judge()
+}
+
+// wantCommonVersion waits until a node names the release that all members know.
+func wantCommonVersion(c *rig.LoadedCluster, n *harness.Node, want string) {
+	c.T.Helper()
+	c.Until("all nodes know "+want+", says "+n.Name, func() bool {
+		body, err := n.Get("/api/v1/cluster")
+		var now admin.Cluster
+		return err == nil && json.Unmarshal(body, &now) == nil && now.CommonVersion == want
+	})
+}
+
+// refusesTheOldRelease starts a node with the old release, once as the member that
+// it is and once as one that wants to join with an empty disk. Both must end and
+// say why. Then it goes on with the new release.
+func refusesTheOldRelease(c *rig.LoadedCluster, n *harness.Node, release *harness.Release) {
+	c.T.Helper()
+	n.Stop()
+	downgrade := func() error { return n.TryDowngrade(release) }
+	refusesUnchanged(c.T, n, downgrade, refusedByRelease)
+	kept := n.DataDir + "-kept"
+	if err := os.Rename(n.DataDir, kept); err != nil {
+		c.T.Fatal(err)
+	}
+	if err := downgrade(); err == nil || !strings.Contains(n.LogSinceStart(), "upgrade this node") {
+		c.T.Fatalf("a new node of the old release is not refused with advice (%v):\n%s", err, n.LogSinceStart())
+	}
+	if err := errors.Join(os.RemoveAll(n.DataDir), os.Rename(kept, n.DataDir), n.TryUpgrade()); err != nil {
+		c.T.Fatal(err)
+	}
+}

@@ -1,0 +1,273 @@
+package rig
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/harness"
+)
+
+const (
+	// GapMax is the longest time that publishers may be without a confirm when
+	// any node dies.
+	GapMax = 3 * time.Second
+	// UsableWithin is how soon a cluster must serve again after a fault (V23).
+	UsableWithin = 30 * time.Second
+	// StartMax is how long three nodes may take to found a cluster.
+	StartMax = 5 * time.Second
+)
+
+// LoadedCluster has three nodes, and three streams with traffic.
+type LoadedCluster struct {
+	T       *testing.T
+	Cluster *harness.Cluster
+	Streams []*LoadedStream
+	stopped bool
+}
+
+type LoadedStream struct {
+	Name    string
+	Ledger  *harness.Ledger
+	Traffic *harness.Traffic
+}
+
+const (
+	LoadedStreams    = 3
+	StreamPublishers = 2
+)
+
+func NewLoadedCluster(t *testing.T, args ...string) *LoadedCluster {
+	t.Helper()
+	c := &LoadedCluster{T: t, Cluster: harness.StartCluster(t, 3, args...)}
+	t.Logf("FIGURE cluster: three nodes are ready %d ms after their start; goal %d ms", c.Cluster.Ready.Milliseconds(), StartMax.Milliseconds())
+	if c.Cluster.Ready > 5*StartMax {
+		t.Errorf("the cluster took %v to start", c.Cluster.Ready)
+	}
+	c.Create()
+	return c
+}
+
+// Create makes the streams.
+func (c *LoadedCluster) Create() {
+	c.T.Helper()
+	c.CreateWith(nil)
+}
+
+func (c *LoadedCluster) CreateWith(more map[string]string) {
+	c.T.Helper()
+	arguments := map[string]string{"stream-max-segment-size-bytes": "200000"}
+	maps.Copy(arguments, more)
+	conn := c.Dial(c.Cluster.Nodes[0])
+	defer conn.Close()
+	for i := range LoadedStreams {
+		s := &LoadedStream{Name: fmt.Sprintf("stream-%d", i+1), Ledger: harness.NewLedger()}
+		if err := conn.Create(c.T.Context(), s.Name, arguments); err != nil {
+			c.T.Fatalf("create %s: %v", s.Name, err)
+		}
+		c.Streams = append(c.Streams, s)
+	}
+}
+
+func (c *LoadedCluster) Dial(n *harness.Node) *client.Conn {
+	c.T.Helper()
+	conn, err := c.DialWithin(n, UsableWithin)
+	if err != nil {
+		c.T.Fatalf("dial node %s: %v", n.Name, err)
+	}
+	return conn
+}
+
+// DialWithin connects to a node that may be unable to serve.
+func (c *LoadedCluster) DialWithin(n *harness.Node, patience time.Duration) (*client.Conn, error) {
+	ctx, cancel := context.WithTimeout(c.T.Context(), patience)
+	defer cancel()
+	return client.Dial(ctx, client.Config{Addr: n.Stream, Name: "cluster test", Timeout: patience})
+}
+
+// Start begins the traffic, and returns once it flows.
+func (c *LoadedCluster) Start() {
+	c.T.Helper()
+	for _, s := range c.Streams {
+		s.Traffic = harness.StartTraffic(c.Cluster.Addrs(), s.Name, s.Ledger, 1, StreamPublishers)
+	}
+	c.Flows()
+}
+
+// Flows waits until every publisher gets confirms.
+func (c *LoadedCluster) Flows() {
+	c.T.Helper()
+	ctx, cancel := context.WithTimeout(c.T.Context(), UsableWithin)
+	defer cancel()
+	for _, s := range c.Streams {
+		if err := s.Traffic.AwaitConfirms(ctx); err != nil {
+			c.T.Fatal(err)
+		}
+	}
+}
+
+// Gap returns the longest wait of any publisher for a confirm since the last call.
+func (c *LoadedCluster) Gap() (worst time.Duration) {
+	for _, s := range c.Streams {
+		worst = max(worst, s.Traffic.Gap())
+	}
+	return worst
+}
+
+// Stop ends the traffic, once.
+func (c *LoadedCluster) Stop() {
+	c.T.Helper()
+	if c.stopped {
+		return
+	}
+	c.stopped = true
+	for _, s := range c.Streams {
+		if err := s.Traffic.Stop(); err != nil {
+			c.T.Error(err)
+		}
+	}
+}
+
+// Finish ends the traffic. It then checks what readers get from every node, and compares the
+// disks.
+func (c *LoadedCluster) Finish() {
+	c.T.Helper()
+	c.Stop()
+	var sent, confirmed uint64
+	var stalest time.Duration
+	judged := 0
+	for _, s := range c.Streams {
+		n, m := s.Ledger.Counts()
+		sent, confirmed = sent+n, confirmed+m
+		worst, of := s.Traffic.Stalest()
+		stalest, judged = max(stalest, worst), judged+of
+	}
+	for _, s := range c.Streams {
+		if err := c.Cluster.AwaitLevel(s.Name); err != nil {
+			c.T.Fatal(err)
+		}
+		for _, n := range c.Cluster.Nodes {
+			if !IsGone(n)(c.Replicas(n, s)) {
+				c.Read(n, s)
+			}
+		}
+	}
+	if err := c.Cluster.SameReplicas(); err != nil {
+		c.T.Error(err)
+	}
+	c.T.Logf("FIGURE %s: %d messages sent, %d confirmed, each once and in order on every node that has a replica; replicas equal on all disks; stored offset at worst %d ms old at a kill (%d checks), goal %d ms",
+		c.T.Name(), sent, confirmed, stalest.Milliseconds(), judged, harness.StoreWindow.Milliseconds())
+}
+
+// Read compares one node's replica of a stream with the ledger.
+func (c *LoadedCluster) Read(n *harness.Node, s *LoadedStream) {
+	c.T.Helper()
+	CheckStream(c.T, n, s.Name, s.Ledger, s.Name+" on "+n.Name)
+}
+
+// Level waits until all replicas follow again, so that the next fault meets a complete
+// cluster.
+func (c *LoadedCluster) Level(s *LoadedStream) {
+	c.T.Helper()
+	if err := c.Cluster.AwaitFollowed(s.Name); err != nil {
+		c.T.Fatal(err)
+	}
+}
+
+// Move makes a node the leader of a stream. moveBy sends that request to another node.
+func (c *LoadedCluster) Move(s *LoadedStream, to *harness.Node) {
+	c.T.Helper()
+	c.MoveBy(to, s, to)
+}
+
+func (c *LoadedCluster) MoveBy(asked *harness.Node, s *LoadedStream, to *harness.Node) {
+	c.T.Helper()
+	if status, body, err := asked.Put("/api/v1/streams/%2F/"+s.Name+"/leader", admin.LeaderRequest{Node: to.Name}); err != nil || status != 200 {
+		c.T.Fatalf("move %s to %s: %d, %v: %s", s.Name, to.Name, status, err, body)
+	}
+}
+
+// Figures describes a node's replica of a stream.
+func (c *LoadedCluster) Figures(n *harness.Node, s *LoadedStream) admin.Stream {
+	c.T.Helper()
+	return GetJSON[admin.Stream](c.T, n, "/api/v1/streams/%2F/"+s.Name+"?node="+n.Name)
+}
+
+func (c *LoadedCluster) Until(what string, ok func() bool) {
+	c.T.Helper()
+	Eventually(c.T, what, ok)
+}
+
+// ClusterIDs are those that nodes have written down, without those that have none.
+func ClusterIDs(t *testing.T, nodes []*harness.Node) map[string][]string {
+	t.Helper()
+	found := map[string][]string{}
+	for _, n := range nodes {
+		text, err := os.ReadFile(filepath.Join(n.DataDir, "node.json"))
+		if os.IsNotExist(err) {
+			continue
+		}
+		var id struct{ Cluster string }
+		if err == nil {
+			err = json.Unmarshal(text, &id)
+		}
+		if err != nil {
+			t.Fatalf("node %s: %v", n.Name, err)
+		}
+		if id.Cluster != "" {
+			found[id.Cluster] = append(found[id.Cluster], n.Name)
+		}
+	}
+	return found
+}
+
+const (
+	// FillDefault is what a stream holds before a replica is added.
+	FillDefault  = 8 << 20
+	FillProducer = 98
+	FillBytes    = 16 << 10
+	// FollowWithin bounds how long a replica may take to catch up.
+	FollowWithin = 5 * time.Minute
+)
+
+// Replicas asks any node for a stream's replicas.
+func (c *LoadedCluster) Replicas(asked *harness.Node, s *LoadedStream) []admin.Replica {
+	c.T.Helper()
+	return GetJSON[[]admin.Replica](c.T, asked, "/api/v1/streams/%2F/"+s.Name+"/replicas")
+}
+
+// Await waits until replicas are as wanted, and returns how long that took.
+func (c *LoadedCluster) Await(what string, s *LoadedStream, ok func([]admin.Replica) bool) time.Duration {
+	c.T.Helper()
+	begin := time.Now()
+	for {
+		list := c.Replicas(c.Cluster.Nodes[0], s)
+		if ok(list) {
+			return time.Since(begin)
+		}
+		if time.Since(begin) > FollowWithin {
+			c.T.Fatalf("%s: not within %v: %+v", what, FollowWithin, list)
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+}
+
+func Counts(node *harness.Node) func([]admin.Replica) bool {
+	return func(list []admin.Replica) bool {
+		return slices.ContainsFunc(list, func(r admin.Replica) bool { return r.Node == node.Name && r.Voter })
+	}
+}
+
+func IsGone(node *harness.Node) func([]admin.Replica) bool {
+	return func(list []admin.Replica) bool {
+		return !slices.ContainsFunc(list, func(r admin.Replica) bool { return r.Node == node.Name })
+	}
+}

@@ -1,0 +1,69 @@
+package rig
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/harness"
+)
+
+func DeletedOn(t *testing.T, n *harness.Node) []admin.DeletedStream {
+	t.Helper()
+	list := GetJSON[admin.DeletedList](t, n, admin.DeletedPath)
+	return list.Streams
+}
+
+// FillAndDelete confirms the messages 1 to count, stores an offset, and deletes the stream
+// before that offset is written.
+func FillAndDelete(t *testing.T, n *harness.Node, stream string, count uint64) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), UsableWithin)
+	defer cancel()
+	conn := Dial(t, n)
+	defer conn.Abort()
+	pub, err := conn.DeclarePublisher(ctx, client.PublisherConfig{Stream: stream, Reference: "writer"})
+	for id := uint64(1); id <= count && err == nil; id++ {
+		err = pub.Send(id, fmt.Appendf(nil, "%1000d", id))
+	}
+	if err == nil {
+		err = errors.Join(pub.Drain(ctx), conn.StoreOffset("reader", stream, 42))
+	}
+	if err == nil {
+		_, err = conn.QueryOffset(ctx, "reader", stream)
+	}
+	if err := errors.Join(err, conn.Delete(ctx, stream)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// WantFilled checks all that FillAndDelete has written.
+func WantFilled(t *testing.T, n *harness.Node, stream string, count uint64) {
+	t.Helper()
+	conn := Dial(t, n)
+	defer conn.Abort()
+	if sequence, err := conn.QuerySequence(t.Context(), "writer", stream); err != nil || sequence != count {
+		t.Errorf("the sequence is %d (%v), want %d", sequence, err, count)
+	}
+	if offset, err := conn.QueryOffset(t.Context(), "reader", stream); err != nil || offset != 42 {
+		t.Errorf("the stored offset is %d (%v), want 42", offset, err)
+	}
+	got := strings.Fields(harness.Run(t, "consume", stream, "--offset", "first", "--count", fmt.Sprint(count), "-f", "--stream", n.Stream))
+	for i := range int(count) {
+		if i >= len(got) || got[i] != fmt.Sprint(i+1) {
+			t.Fatalf("message %d is wrong or missing among %d", i+1, len(got))
+		}
+	}
+}
+
+func RefusesUndelete(t *testing.T, n *harness.Node, stream, why string) {
+	t.Helper()
+	c := harness.StartCommand(t, nil, "stream", "undelete", stream, "--addr", n.HTTP)
+	if code := c.Wait(UsableWithin); code == 0 || !strings.Contains(c.Err(), why) {
+		t.Fatalf("undelete: exit %d, want a refusal with %q: %s", code, why, c.Err())
+	}
+}
