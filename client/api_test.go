@@ -1,7 +1,6 @@
 package client_test
 
 import (
-	"bytes"
 	"fmt"
 	"go/importer"
 	"go/token"
@@ -19,10 +18,16 @@ import (
 // UPDATE_API=1; then no line may go or change.
 const apiFile = "testdata/api.txt"
 
-// module is where our packages are; the API shows types of some of them.
 const module = "github.com/millrace/millrace/"
 
-// TestAPI compares the exported API, including every type of ours that it exposes, with apiFile.
+// public lists the packages that programs may rely on. docs/go.md tells users the same.
+var public = []string{"client", "wire", "wire/amqp", "wire/compress", "wire/routing", "segstore/chunk", "node", "node/config"}
+
+// unpromised lists what is exported only to connect the parts of a node. AdminParts serves the
+// tests of package admin, and node.Start overwrites Memory.
+var unpromised = []string{"node.Node.AdminParts", "broker.Config.Memory"}
+
+// TestAPI compares what the public packages export with apiFile.
 func TestAPI(t *testing.T) {
 	now := exportedAPI(t)
 	if os.Getenv("UPDATE_API") != "" {
@@ -50,51 +55,50 @@ func TestAPI(t *testing.T) {
 // exportedAPI returns a sorted line for each exported name.
 func exportedAPI(t *testing.T) []string {
 	t.Helper()
-	client := compiled(t)
-	api := api{lines: map[string]bool{}, seen: map[*types.TypeName]bool{}}
-	for _, name := range client.Scope().Names() {
-		if object := client.Scope().Lookup(name); object.Exported() {
-			api.object(object)
+	api := api{lines: map[string]bool{}, seen: map[string]bool{}}
+	for _, p := range compiled(t) {
+		for _, name := range p.Scope().Names() {
+			if object := p.Scope().Lookup(name); object.Exported() {
+				api.object(object)
+			}
 		}
 	}
 	return slices.Sorted(maps.Keys(api.lines))
 }
 
-// compiled loads this package's export data. It loads our dependencies first, or their constants
-// would be missing.
-func compiled(t *testing.T) (client *types.Package) {
+// compiled loads the export data of the public packages.
+func compiled(t *testing.T) (packages []*types.Package) {
 	t.Helper()
-	list := exec.Command("go", "list", "-export", "-deps", "-f", "{{.ImportPath}}\t{{.Export}}", ".")
+	list := exec.Command("go", "list", "-export", "-f", "{{.ImportPath}}\t{{.Export}}")
+	for _, path := range public {
+		list.Args = append(list.Args, module+path)
+		// go test doesn't see what a child process reads. Listing the folder ties the cached
+		// result to the sizes and times of its files.
+		if _, err := os.ReadDir("../" + path); err != nil {
+			t.Fatal(err)
+		}
+	}
 	list.Stderr = t.Output()
 	out, err := list.Output()
 	if err != nil {
 		t.Fatalf("go list: %v", err)
 	}
-	files := map[string]string{}
-	var ours []string // in dependency order
 	for line := range strings.Lines(string(out)) {
 		path, file, _ := strings.Cut(strings.TrimSpace(line), "\t")
-		files[path] = file
-		if strings.HasPrefix(path, module) {
-			ours = append(ours, path)
-		}
-	}
-	from := importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) {
-		text, err := os.ReadFile(files[path])
-		return io.NopCloser(bytes.NewReader(text)), err
-	})
-	for _, path := range ours {
-		if client, err = from.Import(path); err != nil {
+		open := func(string) (io.ReadCloser, error) { return os.Open(file) }
+		p, err := importer.ForCompiler(token.NewFileSet(), "gc", open).Import(path)
+		if err != nil {
 			t.Fatal(err)
 		}
+		packages = append(packages, p)
 	}
-	return client
+	return packages
 }
 
 // api gathers lines, and follows types of ours wherever a line names one.
 type api struct {
 	lines map[string]bool
-	seen  map[*types.TypeName]bool
+	seen  map[string]bool
 }
 
 func (a *api) add(format string, args ...any) { a.lines[fmt.Sprintf(format, args...)] = true }
@@ -133,19 +137,22 @@ func (a *api) signature(t types.Type) string {
 	return strings.TrimPrefix(types.TypeString(plain, short), "func")
 }
 
-// named adds a type of ours: what it is, its exported fields, its methods, its
-// constants, and the functions that make one.
+// named adds a type of ours: what it is, its exported fields and its methods. Of a type from
+// another package than the public ones, such as a group of settings, only the fields count.
 func (a *api) named(name *types.TypeName) {
-	if a.seen[name] || name.Pkg() == nil || !strings.HasPrefix(name.Pkg().Path(), module) {
+	if name.Pkg() == nil || !strings.HasPrefix(name.Pkg().Path(), module) {
 		return
 	}
-	a.seen[name] = true
 	self := short(name.Pkg()) + "." + name.Name()
+	if a.seen[self] {
+		return
+	}
+	a.seen[self] = true
 	switch under := name.Type().Underlying().(type) {
 	case *types.Struct:
 		a.add("type %s struct", self)
 		for field := range under.Fields() {
-			if field.Exported() {
+			if field.Exported() && !slices.Contains(unpromised, self+"."+field.Name()) {
 				a.add("field %s.%s %s", self, field.Name(), types.TypeString(field.Type(), short))
 				a.follow(field.Type())
 			}
@@ -156,31 +163,16 @@ func (a *api) named(name *types.TypeName) {
 		a.add("type %s %s", self, types.TypeString(under, short))
 		a.follow(under)
 	}
+	if !slices.Contains(public, short(name.Pkg())) {
+		return
+	}
 	receiver := name.Type()
 	if !types.IsInterface(receiver) {
 		receiver = types.NewPointer(receiver)
 	}
 	for method := range types.NewMethodSet(receiver).Methods() {
-		if f := method.Obj(); f.Exported() {
+		if f := method.Obj(); f.Exported() && !slices.Contains(unpromised, self+"."+f.Name()) {
 			a.add("method %s.%s%s", self, f.Name(), a.signature(method.Type()))
-		}
-	}
-	for _, other := range name.Pkg().Scope().Names() {
-		object := name.Pkg().Scope().Lookup(other)
-		made := object.Type()
-		switch o := object.(type) {
-		case *types.Const:
-		case *types.Func:
-			results := o.Signature().Results()
-			if results.Len() != 1 {
-				continue
-			}
-			made = results.At(0).Type()
-		default:
-			continue
-		}
-		if object.Exported() && types.Identical(made, name.Type()) {
-			a.object(object)
 		}
 	}
 }
