@@ -2,15 +2,29 @@ package broker
 
 import (
 	"slices"
+	"sync/atomic"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/admission"
 )
 
-// access says what a connection's user may do. The handshake sets user and vhost, which never
-// change after Open.
+// access says what a connection's user may do. The handshake sets user, vhost and quota, which
+// never change after Open.
 type access struct {
 	directory   Directory
 	user, vhost string
+	quota       *admission.QuotaUse // nil before Open
+}
+
+// stream looks a stream up in the connection's virtual host.
+func (a *access) stream(name string) (*catalog.Stream, bool) {
+	return a.directory.View().Stream(a.vhost, name)
+}
+
+// mayStay reports whether the user still exists, and may still use the connection's virtual host.
+func (a *access) mayStay() bool {
+	_, exists := a.directory.View().User(a.user)
+	return exists && a.mayEnter(a.vhost)
 }
 
 // mayEnter reports whether the user may open a virtual host.
@@ -38,29 +52,18 @@ func (a *access) mayOwn(name string, partitions []string) bool {
 		a.may(catalog.Configure, partitions...) && a.may(catalog.Write, partitions...)
 }
 
-// recheckAccess drops the publishers and subscriptions that the user may no longer have. It closes
-// the connection if the user is deleted or has lost the virtual host.
-func (s *session) recheckAccess() {
-	a := &s.access
-	if _, exists := a.directory.View().User(a.user); !exists || !a.mayEnter(a.vhost) {
-		s.kill()
-		return
-	}
-	for _, use := range s.uses.all() {
-		mayWrite, mayRead := a.may(catalog.Write, use.stream.Name), a.may(catalog.Read, use.stream.Name)
-		if !mayWrite || !mayRead {
-			s.uses.drop(use.stream.Incarnation, selection{
-				publisher:    func(*publisher) bool { return !mayWrite },
-				subscription: func(*subscription) bool { return !mayRead },
-			})
-		}
-	}
+// slot is the place of a publisher or a subscription in its user's quota and in the node's count.
+type slot struct {
+	quota *admission.QuotaUse
+	count *atomic.Int64
 }
 
-// recheckUnless must be called after registering a connection, publisher or subscription. The user
-// may have lost the permission just before, when recheckAccess could not yet find the new object.
-func (s *session) recheckUnless(stillAllowed bool) {
-	if !stillAllowed {
-		s.recheckAccess()
-	}
+func (s slot) take() {
+	s.count.Add(1)
+	s.quota.ChannelOpened()
+}
+
+func (s slot) free() {
+	s.count.Add(-1)
+	s.quota.ChannelClosed()
 }

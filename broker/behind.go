@@ -13,8 +13,8 @@ import (
 func (b *Broker) SetBehind(behind replication.Behind) {
 	b.behind.Store(&behind)
 	for _, stream := range behind.On(b.config.NodeName) {
-		for _, s := range b.users.of(stream) {
-			s.dropWaiting(stream)
+		for _, uses := range b.users.of(stream) {
+			uses.dropWaiting(stream)
 		}
 	}
 }
@@ -28,11 +28,11 @@ func (b *Broker) Behind() replication.Behind {
 }
 
 // dropWaiting ends the subscriptions of a stream that wait for its replica.
-func (s *session) dropWaiting(stream chunk.Incarnation) {
-	for _, use := range s.uses.all() {
+func (us *streamUses) dropWaiting(stream chunk.Incarnation) {
+	for _, use := range us.all() {
 		if use.stream.Incarnation == stream {
-			waiting := s.out.waiting(use)
-			s.uses.drop(stream, selection{subscription: func(sub *subscription) bool { return slices.Contains(waiting, sub) }})
+			waiting := us.out.waiting(use)
+			us.drop(stream, selection{subscription: func(sub *subscription) bool { return slices.Contains(waiting, sub) }})
 		}
 	}
 }

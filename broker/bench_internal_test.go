@@ -48,8 +48,8 @@ func BenchmarkSession_publish(b *testing.B) {
 	s.handshake.frameMax = config.FrameMax
 	_, leader := instantLeader(b)
 	declared, _ := leader.Declare("", nil)
-	s.publishers.byID[1] = &publisher{session: s, id: 1, use: &streamUse{}, leader: declared}
-	w := &writer{session: s}
+	s.uses.publishers[1] = &publisher{flow: &s.flow, out: &s.out, id: 1, use: &streamUse{}, leader: declared}
+	w := s.newWriter()
 	var build wire.PublishBuilder
 	build.Begin(nil, 1, 1)
 	for i := range messages {
@@ -60,12 +60,12 @@ func BenchmarkSession_publish(b *testing.B) {
 	b.SetBytes(messages * size)
 	sent := 0
 	for b.Loop() {
-		if err := s.publishers.publish(payload); err != nil {
+		if err := s.publish(payload); err != nil {
 			b.Fatal(err)
 		}
 		if sent += messages; sent%window == 0 {
 			s.out.take(w)
-			w.appendOutcomes(w.outcomes)
+			w.confirms.appendOutcomes(w.outcomes)
 			clear(w.outcomes)
 			if n := binary.BigEndian.Uint32(w.socket.Buf[9:]); n != window {
 				b.Fatalf("confirm of %d ids, want those of the whole window", n)

@@ -26,7 +26,7 @@ type Broker struct {
 	router         *route.Router // takes the commands of this node's clients to replicas
 	server         *route.Server // carries out the commands of other nodes' clients
 	admission      *admission.Control
-	logins         *admission.Logins
+	logins         authenticator
 	quotas         *admission.Quotas
 	flow           nodeFlow
 	users          streamUsers
@@ -69,7 +69,8 @@ func New(config Config, directory Directory, replicas Replicas, peers Peers, gua
 	// The other half of the memory is for partial frames and unread answers.
 	config.UnconfirmedBytesNode = min(config.UnconfirmedBytesNode, config.Memory.Max()/2)
 	b := &Broker{
-		config: config, directory: directory, logins: guard,
+		config: config, directory: directory,
+		logins: authenticator{logins: guard, directory: directory, certificateLogin: config.CertificateLogin},
 		admission: admission.NewControl(admission.ConnectionLimits{
 			Connections: config.Connections, ConnectionsPerAddress: config.ConnectionsPerAddress,
 			NewConnectionsPerAddress: config.NewConnectionsPerAddress,

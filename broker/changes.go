@@ -52,8 +52,8 @@ func (b *Broker) apply(changes []catalog.Change) {
 	for _, change := range changes {
 		switch change.Kind {
 		case catalog.StreamChanged:
-			for _, s := range b.users.of(cmp.Or(change.Stream, change.Before).Incarnation) {
-				s.uses.streamChanged(change.Before, change.Stream)
+			for _, uses := range b.users.of(cmp.Or(change.Stream, change.Before).Incarnation) {
+				uses.streamChanged(change.Before, change.Stream)
 			}
 		case catalog.GroupChanged:
 			b.groups.changed(cmp.Or(change.Group, change.GroupBefore))
@@ -69,28 +69,28 @@ func (b *Broker) apply(changes []catalog.Change) {
 	}
 }
 
-// streamUsers finds the sessions that use a stream.
+// streamUsers finds the connections that use a stream.
 type streamUsers struct {
-	mu       sync.Mutex // guards sessions
-	sessions multimap[chunk.Incarnation, *session]
+	mu   sync.Mutex // guards uses
+	uses multimap[chunk.Incarnation, *streamUses]
 }
 
-func (x *streamUsers) add(stream chunk.Incarnation, s *session) {
+func (x *streamUsers) add(stream chunk.Incarnation, us *streamUses) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.sessions.add(stream, s)
+	x.uses.add(stream, us)
 }
 
-func (x *streamUsers) remove(stream chunk.Incarnation, s *session) {
+func (x *streamUsers) remove(stream chunk.Incarnation, us *streamUses) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.sessions.remove(stream, s)
+	x.uses.remove(stream, us)
 }
 
-func (x *streamUsers) of(stream chunk.Incarnation) []*session {
+func (x *streamUsers) of(stream chunk.Incarnation) []*streamUses {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return slices.Collect(maps.Keys(x.sessions[stream]))
+	return slices.Collect(maps.Keys(x.uses[stream]))
 }
 
 // multimap has a non-empty set of values for each key. The zero value is ready to use.

@@ -23,16 +23,26 @@ const (
 	overtakenEvery = time.Minute
 )
 
+// deliverer turns chunks into Deliver frames. Only the writer goroutine uses it.
+type deliverer struct {
+	socket     *output
+	handshake  *handshake
+	uses       *streamUses
+	out        *outbox // decides whose turn it is; see schedule.go
+	groups     *groups
+	stats      *counters
+	roundBytes int
+}
+
 // deliver is the way out for messages. The ready subscriptions take turns to add chunks to the
 // writer's round. more is true if the round filled up before they were done.
-func (w *writer) deliver() (more bool, err error) {
-	most := w.session.config.DeliverBytes
-	for taken := 0; taken < most && !w.socket.Full(); {
-		sub, credit, seen := w.session.out.next()
+func (d *deliverer) deliver() (more bool, err error) {
+	for taken := 0; taken < d.roundBytes && !d.socket.Full(); {
+		sub, credit, seen := d.out.next()
 		if sub == nil {
 			return false, nil
 		}
-		n, err := w.serve(sub, credit, seen)
+		n, err := d.serve(sub, credit, seen)
 		if err != nil {
 			return false, err
 		}
@@ -43,21 +53,21 @@ func (w *writer) deliver() (more bool, err error) {
 
 // serve gives one subscription its turn. It returns only errors of the socket. An error of the log
 // ends just this subscription.
-func (w *writer) serve(sub *subscription, credit int, seen uint64) (bytes int, err error) {
+func (d *deliverer) serve(sub *subscription, credit int, seen uint64) (bytes int, err error) {
 	used, skipped, atEnd, caughtUp := 0, 0, false, false
 	broken := sub.startIfReached()
 	reader := sub.reader // sub.reader may be replaced as soon as the turn is over
-	stale := sub.member != nil && w.session.broker.groups.isStale()
+	stale := sub.member != nil && d.groups.isStale()
 	if stale || broken != nil || sub.start.Ahead {
 		credit, atEnd = 0, true
 	}
-	for used < credit && bytes < turnBytes && !w.socket.Full() {
+	for used < credit && bytes < turnBytes && !d.socket.Full() {
 		commit, _ := sub.replica.Committed()
 		expected := reader.Offset()
 		view, ok, failure := reader.Next(commit)
 		caughtUp = reader.LSN() > commit
 		if jumps := reader.Jumps(); jumps != sub.jumps && ok {
-			sub.overtaken(jumps, expected, view.Header.BaseOffset)
+			d.overtaken(sub, jumps, expected, view.Header.BaseOffset)
 		}
 		if failure != nil || !ok {
 			broken, atEnd = failure, true
@@ -71,24 +81,24 @@ func (w *writer) serve(sub *subscription, credit int, seen uint64) (bytes int, e
 		}
 		used++
 		bytes += wire.DeliverV2HeadSize + chunk.ClientHeaderLength + int(view.Header.DataLength)
-		if err = w.add(sub, view); err != nil {
+		if err = d.add(sub, view); err != nil {
 			break
 		}
 	}
 	if sub.filtered {
-		w.session.broker.stats.filterSent.Add(uint64(used))
-		w.session.broker.stats.filterSkipped.Add(uint64(skipped))
+		d.stats.filterSent.Add(uint64(used))
+		d.stats.filterSkipped.Add(uint64(skipped))
 	}
-	if used == credit || w.session.subscriptions.count() > readersKept {
+	if used == credit || d.uses.subscriptionCount() > readersKept {
 		reader.Rest()
 	}
 	switch {
-	case w.session.out.served(sub, used, seen, atEnd, caughtUp):
+	case d.out.served(sub, used, seen, atEnd, caughtUp):
 		reader.Close()
 	case broken != nil:
-		sub.fail(broken)
-	case stale && !w.session.broker.groups.isStale():
-		w.session.out.resume(sub) // groups.watch could not resume it during its turn
+		d.uses.fail(sub, broken)
+	case stale && !d.groups.isStale():
+		d.out.resume(sub) // groups.watch could not resume it during its turn
 	}
 	return bytes, err
 }
@@ -109,47 +119,45 @@ func (sub *subscription) startIfReached() error {
 
 // overtaken records that retention deleted messages before the subscription read them. It goes on
 // at the first remaining chunk. As with RabbitMQ, the client sees only a jump in the offsets.
-func (sub *subscription) overtaken(jumps uint64, from, to chunk.Offset) {
-	s := sub.session
-	s.broker.stats.overtaken.Add(jumps - sub.jumps)
+func (d *deliverer) overtaken(sub *subscription, jumps uint64, from, to chunk.Offset) {
+	d.stats.overtaken.Add(jumps - sub.jumps)
 	sub.jumps = jumps
 	if now := time.Now(); now.Sub(sub.loggedAt) >= overtakenEvery {
 		sub.loggedAt = now
-		s.broker.config.Log.Info("retention has overtaken a subscription, which goes on at the first message",
-			"connection", s.name, "stream", sub.use.stream.Name, "subscription", sub.id, "from", from, "to", to)
+		sub.log.Info("retention has overtaken a subscription, which goes on at the first message",
+			"stream", sub.use.stream.Name, "subscription", sub.id, "from", from, "to", to)
 	}
 }
 
 // add appends a Deliver frame with the chunk's bytes as they are stored. The frame may exceed the
 // negotiated limit: a chunk can't be split, and clients accept it.
-func (w *writer) add(sub *subscription, view segstore.View) error {
+func (d *deliverer) add(sub *subscription, view segstore.View) error {
 	h := &view.Header
 	sub.consumed.Add(uint64(h.Records))
 	sub.last.Store(int64(h.BaseOffset) + int64(h.Entries) - 1)
-	w.session.broker.stats.delivered.Add(uint64(h.Records))
-	w.session.broker.stats.deliveredChunks.Add(1)
+	d.stats.delivered.Add(uint64(h.Records))
+	d.stats.deliveredChunks.Add(1)
 	size := chunk.ClientHeaderLength + int(h.DataLength)
-	if w.session.handshake.deliverV2.Load() {
-		w.socket.Buf = wire.AppendDeliverV2(w.socket.Buf, sub.id, uint64(sub.use.committedChunk(sub.replica, h)), size)
+	if d.handshake.deliverV2.Load() {
+		d.socket.Buf = wire.AppendDeliverV2(d.socket.Buf, sub.id, uint64(sub.use.committedChunk(sub.replica, h)), size)
 	} else {
-		w.socket.Buf = wire.AppendDeliverV1(w.socket.Buf, sub.id, size)
+		d.socket.Buf = wire.AppendDeliverV1(d.socket.Buf, sub.id, size)
 	}
 	if file, position, length, ok := view.Section(); ok {
 		defer view.Release()
-		if err := w.flush(); err != nil {
+		if err := d.socket.Flush(); err != nil {
 			return err
 		}
-		return w.socket.SendFile(file, position, length)
+		return d.socket.SendFile(file, position, length)
 	}
 	header, data := view.Delivery()
-	w.socket.Buf = append(w.socket.Buf, header...)
+	d.socket.Buf = append(d.socket.Buf, header...)
 	if len(data) <= copiedBytesMax {
-		w.socket.Buf = append(w.socket.Buf, data...)
+		d.socket.Buf = append(d.socket.Buf, data...)
 		view.Release()
 		return nil
 	}
-	w.socket.Refer(data)
-	w.views = append(w.views, view)
+	d.socket.referTo(data, &view)
 	return nil
 }
 

@@ -37,24 +37,24 @@ type dispatchEntry struct {
 // Anything else is an unknown frame. Publish and StoreOffset are frequent, so their handlers read
 // the frame in place.
 var dispatch = map[wire.Key]dispatchEntry{
-	wire.KeyPeerProperties:          {connected | identified, command(toHandshake, (*handshake).peerProperties)},
-	wire.KeySaslHandshake:           {identified | authenticating, command(toHandshake, (*handshake).saslHandshake)},
-	wire.KeySaslAuthenticate:        {authenticating | open, command(toHandshake, (*handshake).saslAuthenticate)},
-	wire.KeyTune:                    {tuning | tuned, command(toHandshake, (*handshake).tune)},
-	wire.KeyTune.Answer():           {tuning | tuned, command(toHandshake, (*handshake).tune)},
-	wire.KeyOpen:                    {tuning | tuned, command(toHandshake, (*handshake).open)},
-	wire.KeyExchangeCommandVersions: {open, command(toHandshake, (*handshake).exchangeCommandVersions)},
-	wire.KeyHeartbeat:               {anyState, command(toSession, (*session).heartbeat)},
-	wire.KeyClose:                   {open, command(toSession, (*session).closeByClient)},
+	wire.KeyPeerProperties:          {connected | identified, command((*session).peerProperties)},
+	wire.KeySaslHandshake:           {identified | authenticating, command((*session).saslHandshake)},
+	wire.KeySaslAuthenticate:        {authenticating | open, command((*session).saslAuthenticate)},
+	wire.KeyTune:                    {tuning | tuned, command((*session).tune)},
+	wire.KeyTune.Answer():           {tuning | tuned, command((*session).tune)},
+	wire.KeyOpen:                    {tuning | tuned, command((*session).open)},
+	wire.KeyExchangeCommandVersions: {open, command((*session).exchangeCommandVersions)},
+	wire.KeyHeartbeat:               {anyState, command((*session).heartbeat)},
+	wire.KeyClose:                   {open, command((*session).closeByClient)},
 
-	wire.KeyDeclarePublisher: {open, command(toPublishers, (*publishers).declare)},
-	wire.KeyPublish:          {open, func(s *session, frame []byte) error { return s.publishers.publish(frame) }},
-	wire.KeyDeletePublisher:  {open, command(toPublishers, (*publishers).delete)},
+	wire.KeyDeclarePublisher: {open, command((*session).declarePublisher)},
+	wire.KeyPublish:          {open, (*session).publish},
+	wire.KeyDeletePublisher:  {open, command((*session).deletePublisher)},
 
-	wire.KeySubscribe:               {open, command(toSubscriptions, (*subscriptions).subscribe)},
-	wire.KeyCredit:                  {open, command(toSubscriptions, (*subscriptions).credit)},
-	wire.KeyUnsubscribe:             {open, command(toSubscriptions, (*subscriptions).unsubscribe)},
-	wire.KeyConsumerUpdate.Answer(): {open, command(toUpdates, (*consumerUpdates).answered)},
+	wire.KeySubscribe:               {open, command((*session).subscribe)},
+	wire.KeyCredit:                  {open, command((*session).credit)},
+	wire.KeyUnsubscribe:             {open, command((*session).unsubscribe)},
+	wire.KeyConsumerUpdate.Answer(): {open, command((*session).consumerUpdateAnswered)},
 	wire.KeyStoreOffset:             {open, func(s *session, frame []byte) error { return s.offsets.store(frame) }},
 
 	wire.KeyQueryPublisherSequence: {open, query((*session).queryPublisherSequence)},
@@ -62,20 +62,14 @@ var dispatch = map[wire.Key]dispatchEntry{
 	wire.KeyStreamStats:            {open, query((*session).streamStats)},
 	wire.KeyResolveOffsetSpec:      {open, query((*session).resolveOffsetSpec)},
 
-	wire.KeyCreate:            {open, command(toSession, (*session).create)},
-	wire.KeyDelete:            {open, command(toSession, (*session).delete)},
-	wire.KeyMetadata:          {open, limitLarge(command(toSession, (*session).metadata))},
+	wire.KeyCreate:            {open, command((*session).create)},
+	wire.KeyDelete:            {open, command((*session).delete)},
+	wire.KeyMetadata:          {open, limitLarge(command((*session).metadata))},
 	wire.KeyRoute:             {open, query((*session).route)},
 	wire.KeyPartitions:        {open, query((*session).partitions)},
-	wire.KeyCreateSuperStream: {open, command(toSession, (*session).createSuperStream)},
-	wire.KeyDeleteSuperStream: {open, command(toSession, (*session).deleteSuperStream)},
+	wire.KeyCreateSuperStream: {open, command((*session).createSuperStream)},
+	wire.KeyDeleteSuperStream: {open, command((*session).deleteSuperStream)},
 }
-
-func toSession(s *session) *session             { return s }
-func toHandshake(s *session) *handshake         { return &s.handshake }
-func toPublishers(s *session) *publishers       { return &s.publishers }
-func toSubscriptions(s *session) *subscriptions { return &s.subscriptions }
-func toUpdates(s *session) *consumerUpdates     { return &s.updates }
 
 // request is a pointer to the command C.
 type request[C any] interface {
@@ -83,22 +77,22 @@ type request[C any] interface {
 	wire.Command
 }
 
-// command returns a handler that decodes a frame and passes it to a method of one part of the session.
-func command[Part, C any, R request[C]](part func(*session) Part, run func(Part, R) error) handler {
+// command returns a handler that decodes a frame and passes it to a method of the session.
+func command[C any, R request[C]](run func(*session, R) error) handler {
 	return func(s *session, payload []byte) error {
 		var c C
 		if err := wire.Decode(payload, R(&c)); err != nil {
 			return violation{wire.CodeUnknownFrame, err}
 		}
-		return run(part(s), &c)
+		return run(s, &c)
 	}
 }
 
 // query returns a handler for a command that only reads. It retries while the stream has no leader.
 // An error becomes the response code, and the connection goes on.
 func query[C any, R request[C]](run func(*session, R) (wire.Command, error)) handler {
-	return command(toSession, func(s *session, q R) error {
-		if answer, err := awaitLeader(s, func() (wire.Command, error) { return run(s, q) }); err != nil {
+	return command(func(s *session, q R) error {
+		if answer, err := awaitLeader(&s.streams, func() (wire.Command, error) { return run(s, q) }); err != nil {
 			s.refuse(q, err)
 		} else {
 			s.out.answer(answer)

@@ -11,15 +11,11 @@
 // Read first: the table in dispatch.go, which names the handler of each command. Messages come in
 // through publish.go and go out through deliver.go. session.go lists the parts of a connection.
 //
-// The packages below this one each answer a smaller question:
+// The handlers are methods of session. The parts keep the state, and none of them points back to
+// the session. access, locator, flow and authenticator know no frame of the stream protocol.
 //
-//	route      Which replica carries out a command, on this node or on another?
-//	socket     How do bytes get to and from a client?
-//	admission  May one more connection come in?
-//	fanout     How does a commit wake many readers without delaying confirms?
-//	quota      May a user have one more connection, publisher or stream?
-//	sasl       Which user does a client claim to be?
-//	wait       How does a connection wait without outliving its client?
+// Package route finds the replica that carries out a command, on this node or on another. Package
+// socket moves bytes to and from a client. Package admission limits connections, logins and memory.
 //
 // Not here: the bytes of frames (wire), the log (segstore), and when a message is safe (replication).
 //

@@ -4,11 +4,9 @@ import (
 	"errors"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/broker/route"
-	"github.com/millrace/millrace/internal/wait"
 )
 
 const (
@@ -26,11 +24,22 @@ const (
 // publisher. So the broker sends it when the newer publisher has been gone for some seconds. It polls
 // for that, which needs no state on the leader's node and survives elections and link failures.
 type fencedPublishers struct {
-	session *session
+	streams *locator
+	uses    *streamUses
+	working *sync.WaitGroup // counts the goroutine of watch
 
 	mu       sync.Mutex   // guards the fields below
 	waiting  []*publisher // at most one for each id, because declaring an id forgets the old one
 	watching bool         // the goroutine of watch is running
+}
+
+// fence removes a publisher whose reference was taken over.
+func (f *fencedPublishers) fence(p *publisher) {
+	p.fenced.Store(true)
+	f.add(p) // before the id is free, so that the next declaration finds the entry
+	if !f.uses.removePublisher(p) {
+		f.forget(func(old *publisher) bool { return old == p })
+	}
 }
 
 func (f *fencedPublishers) add(p *publisher) {
@@ -39,7 +48,7 @@ func (f *fencedPublishers) add(p *publisher) {
 	f.waiting = append(f.waiting, p)
 	if !f.watching {
 		f.watching = true
-		f.session.broker.working.Go(f.watch)
+		f.working.Go(f.watch)
 	}
 }
 
@@ -54,10 +63,9 @@ func (f *fencedPublishers) forget(selected func(*publisher) bool) bool {
 
 // watch runs until no publisher waits, or the connection ends.
 func (f *fencedPublishers) watch() {
-	// The session's own Waiter would show these waits as back pressure on the connection.
-	w := &wait.Waiter{Stopping: f.session.waiter.Stopping, Closed: f.session.waiter.Closed, Gauge: new(atomic.Int64)}
+	streams := f.streams.inBackground()
 	var freeChecks map[*publisher]int
-	for w.Pause(nil, time.After(fencedCheckEvery)) == nil {
+	for streams.waiter.Pause(nil, time.After(fencedCheckEvery)) == nil {
 		f.mu.Lock()
 		waiting := slices.Clone(f.waiting)
 		f.watching = len(waiting) > 0
@@ -68,7 +76,7 @@ func (f *fencedPublishers) watch() {
 		before := freeChecks
 		freeChecks = map[*publisher]int{}
 		for _, p := range waiting {
-			if f.isFree(w, p) {
+			if isFree(streams, p) {
 				freeChecks[p] = before[p] + 1
 			}
 		}
@@ -84,8 +92,8 @@ func (f *fencedPublishers) watch() {
 }
 
 // isFree reports whether no other publisher holds p's reference. It is false if the leader can't tell.
-func (f *fencedPublishers) isFree(w *wait.Waiter, p *publisher) bool {
-	leader, err := f.session.broker.router.Leader(w, f.session.access.vhost, p.use.stream.Name)
+func isFree(streams *locator, p *publisher) bool {
+	leader, err := streams.leader(p.use.stream.Name)
 	if err != nil {
 		return errors.Is(err, route.ErrStreamMissing)
 	}
@@ -95,8 +103,7 @@ func (f *fencedPublishers) isFree(w *wait.Waiter, p *publisher) bool {
 
 // notify sends one MetadataUpdate. It drops the stream's other publishers too; see allPublishers.
 func (f *fencedPublishers) notify(name string) {
-	s := f.session
-	if stream, ok := s.broker.directory.View().Stream(s.access.vhost, name); !ok || !s.uses.drop(stream.Incarnation, allPublishers) {
-		s.uses.sendUpdate(name)
+	if stream, ok := f.streams.access.stream(name); !ok || !f.uses.drop(stream.Incarnation, allPublishers) {
+		f.uses.sendUpdate(name)
 	}
 }

@@ -159,7 +159,7 @@ func (g *groups) watch(ctx context.Context) {
 			return
 		case now := <-tick.C:
 			for _, m := range g.all() {
-				m.sub.session.updates.expire(m, now)
+				m.expire(now)
 			}
 			if g.isStale() {
 				g.catchUp(ctx)
@@ -201,6 +201,6 @@ func (g *groups) catchUp(ctx context.Context) {
 	g.ticked()
 	g.stale.Store(false)
 	for _, m := range g.all() { // listed again, since more may have become active meanwhile
-		m.sub.session.out.resume(m.sub)
+		m.out.resume(m.sub)
 	}
 }

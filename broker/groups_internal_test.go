@@ -28,7 +28,7 @@ func TestServe_endOfStaleness(t *testing.T) {
 	directory := new(contacts)
 	b := &Broker{config: Config{}.withDefaults(), directory: directory, groups: newGroups(directory, "n1", Defaults().GroupPatience)}
 	s := newSession(b, server, nil, nil)
-	sub := &subscription{session: s, use: &streamUse{}, member: new(member), credit: 1}
+	sub := &subscription{use: &streamUse{}, member: new(member), credit: 1}
 	s.out.activate(sub, new(segstore.Reader), route.Start{})
 	_, _, seen := s.out.next()
 	directory.ago.Store(int64(time.Hour))
@@ -36,7 +36,7 @@ func TestServe_endOfStaleness(t *testing.T) {
 	s.out.mu.Lock() // so that the turn can't end
 	ended := make(chan error)
 	go func() {
-		_, err := (&writer{session: s}).serve(sub, 1, seen)
+		_, err := s.newWriter().deliveries.serve(sub, 1, seen)
 		ended <- err
 	}()
 	for !b.groups.stale.Load() {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -18,10 +17,9 @@ import (
 // features they may use. 4.3.0 added ResolveOffsetSpec and the statistic committed_offset.
 const protocolVersion = "4.3.0"
 
-// handshake takes a connection from its first frame to Open, and keeps what was negotiated.
+// handshake is how far a connection has come on its way to Open, and what was negotiated.
 // Other goroutines may read it once opened is true; only the atomic fields change after that.
 type handshake struct {
-	session          *session
 	state            state
 	properties       map[string]string // what the client says about itself
 	mechanism        string
@@ -31,10 +29,10 @@ type handshake struct {
 	deliverV2        atomic.Bool // the client understands version 2 of Deliver
 }
 
-func (h *handshake) peerProperties(q *wire.PeerProperties) error {
-	h.state, h.properties = identified, q.Properties.Map()
-	h.session.out.answer(&wire.PeerPropertiesResponse{
-		Correlation: q.Correlation, Code: wire.CodeOK, Properties: h.session.broker.properties,
+func (s *session) peerProperties(q *wire.PeerProperties) error {
+	s.handshake.state, s.handshake.properties = identified, q.Properties.Map()
+	s.out.answer(&wire.PeerPropertiesResponse{
+		Correlation: q.Correlation, Code: wire.CodeOK, Properties: s.broker.properties,
 	})
 	return nil
 }
@@ -54,22 +52,22 @@ func serverProperties(config Config) wire.Properties {
 	)
 }
 
-func (h *handshake) saslHandshake(q *wire.SaslHandshake) error {
-	h.state = authenticating
-	h.session.out.answer(&wire.SaslHandshakeResponse{
-		Correlation: q.Correlation, Code: wire.CodeOK, Mechanisms: wire.StringsOf(saslMechanisms(h.session.conn.Secure())...),
+func (s *session) saslHandshake(q *wire.SaslHandshake) error {
+	s.handshake.state = authenticating
+	s.out.answer(&wire.SaslHandshakeResponse{
+		Correlation: q.Correlation, Code: wire.CodeOK, Mechanisms: wire.StringsOf(saslMechanisms(s.conn.Secure())...),
 	})
 	return nil
 }
 
 // saslAuthenticate logs the client in. On an open connection it renews the login.
-func (h *handshake) saslAuthenticate(q *wire.SaslAuthenticate) error {
-	s, arrived := h.session, time.Now()
+func (s *session) saslAuthenticate(q *wire.SaslAuthenticate) error {
+	h, arrived := &s.handshake, time.Now()
 	renewal := h.state == open
 	if renewal && q.Mechanism != h.mechanism {
-		return h.refuseLater(q, wire.CodeSaslCannotChangeMechanism, errSASLMechanism, arrived)
+		return s.refuseLater(q, wire.CodeSaslCannotChangeMechanism, errSASLMechanism, arrived)
 	}
-	user, err := h.logIn(q)
+	user, err := s.broker.logins.logIn(s.broker.context, s.conn, q.Mechanism, q.Data)
 	if !renewal {
 		s.frames.Until = s.frames.Until.Add(time.Since(arrived)) // the check does not count against the client
 	}
@@ -81,11 +79,11 @@ func (h *handshake) saslAuthenticate(q *wire.SaslAuthenticate) error {
 		return err // an answer would say that the password is wrong
 	case err != nil:
 		s.broker.stats.failedLogins.Add(1)
-		return h.refuseLater(q, wire.CodeAuthenticationFailure, err, arrived)
+		return s.refuseLater(q, wire.CodeAuthenticationFailure, err, arrived)
 	case renewal && user != s.access.user:
-		return h.refuseLater(q, wire.CodeSaslCannotChangeUsername, errOtherUser, arrived)
+		return s.refuseLater(q, wire.CodeSaslCannotChangeUsername, errOtherUser, arrived)
 	case renewal && !s.access.mayEnter(s.access.vhost):
-		return h.refuseLater(q, wire.CodeVirtualHostAccessFailure, errVHostAccess, arrived)
+		return s.refuseLater(q, wire.CodeVirtualHostAccessFailure, errVHostAccess, arrived)
 	}
 	s.respond(q.Key(), q.Correlation, wire.CodeOK)
 	if renewal {
@@ -98,46 +96,20 @@ func (h *handshake) saslAuthenticate(q *wire.SaslAuthenticate) error {
 	return nil
 }
 
-// logIn checks the client's password or certificate, and returns its user.
-func (h *handshake) logIn(q *wire.SaslAuthenticate) (string, error) {
-	b, conn := h.session.broker, h.session.conn
-	origin := admission.Origin{Port: admission.StreamPort, Address: admission.ClientAddress(conn.Peer.Addr(), conn.Local.Addr())}
-	if q.Mechanism != saslExternal || !conn.Secure() {
-		user, password, err := parseSASL(q.Mechanism, q.Data)
-		if err != nil {
-			return "", err
-		}
-		return user, b.logins.Password(b.context, origin, user, password)
-	}
-	var names []string
-	if chains := conn.TLS().VerifiedChains; len(chains) > 0 { // verified against tls.client_ca
-		names = certifiedUsers(chains[0][0], b.config.CertificateLogin)
-	}
-	if len(names) == 0 {
-		return "", errNoCertificate
-	}
-	user := names[0]
-	for _, name := range slices.Backward(names) { // the first name that exists wins
-		if _, exists := b.directory.View().User(name); exists {
-			user = name
-		}
-	}
-	return user, b.logins.Certified(origin, user)
-}
-
 // refuseLater answers a fixed time after the request arrived. This slows down guessing, and hides
 // how long the check took.
-func (h *handshake) refuseLater(q wire.Command, code wire.ResponseCode, cause error, arrived time.Time) error {
-	h.session.broker.stats.count(code)
-	return delayedRefusal{answer: wire.Refusal(q, code), cause: cause, until: arrived.Add(h.session.config.FailedLoginDelay)}
+func (s *session) refuseLater(q wire.Command, code wire.ResponseCode, cause error, arrived time.Time) error {
+	s.broker.stats.count(code)
+	return delayedRefusal{answer: wire.Refusal(q, code), cause: cause, until: arrived.Add(s.config.FailedLoginDelay)}
 }
 
 // tune takes the client's choice. The client may lower the frame limit but not raise it, and 0
 // keeps ours. Heartbeats start at once.
-func (h *handshake) tune(q *wire.Tune) error {
-	h.state, h.frameMax, h.heartbeatSeconds = tuned, min(q.FrameMax, h.session.config.FrameMax), q.Heartbeat
-	h.session.conn.Acknowledge() // Tune has no answer
-	h.session.out.setHeartbeat(h.heartbeatInterval() / 2)
+func (s *session) tune(q *wire.Tune) error {
+	h := &s.handshake
+	h.state, h.frameMax, h.heartbeatSeconds = tuned, min(q.FrameMax, s.config.FrameMax), q.Heartbeat
+	s.conn.Acknowledge() // Tune has no answer
+	s.out.setHeartbeat(h.heartbeatInterval() / 2)
 	return nil
 }
 
@@ -146,14 +118,14 @@ func (h *handshake) heartbeatInterval() time.Duration {
 	return min(time.Duration(h.heartbeatSeconds)*time.Second, 24*time.Hour)
 }
 
-func (h *handshake) open(q *wire.Open) (err error) {
-	s, b := h.session, h.session.broker
+func (s *session) open(q *wire.Open) (err error) {
+	h, b := &s.handshake, s.broker
 	arrived, user, vhost := time.Now(), s.access.user, q.VirtualHost
 	if !s.access.mayEnter(vhost) {
-		return h.refuseLater(q, wire.CodeVirtualHostAccessFailure, fmt.Errorf("%w: user %q, virtual host %q", errVHostAccess, user, vhost), arrived)
+		return s.refuseLater(q, wire.CodeVirtualHostAccessFailure, fmt.Errorf("%w: user %q, virtual host %q", errVHostAccess, user, vhost), arrived)
 	}
 	remote := func() admission.QuotaCounts { return b.router.RemoteCounts(&s.waiter, user, vhost) }
-	if s.quota, err = b.quotas.Connect(b.directory.View(), user, vhost, remote); err != nil {
+	if s.access.quota, err = b.quotas.Connect(b.directory.View(), user, vhost, remote); err != nil {
 		s.refuse(q, err)
 		return answered{err}
 	}
@@ -172,20 +144,20 @@ func (h *handshake) open(q *wire.Open) (err error) {
 	h.opened.Store(true)
 	b.admission.Opened(s.ticket)
 	b.stats.opened.Add(1)
-	b.config.Log.Debug("connection opened", "connection", s.name, "user", user, "vhost", vhost)
+	s.log.Debug("connection opened", "user", user, "vhost", vhost)
 	s.recheckUnless(s.access.mayEnter(vhost))
 	return nil
 }
 
 // exchangeCommandVersions switches to version 2 of Deliver if the client understands it. The switch
 // is permanent, and applies to existing subscriptions too.
-func (h *handshake) exchangeCommandVersions(q *wire.ExchangeCommandVersions) error {
+func (s *session) exchangeCommandVersions(q *wire.ExchangeCommandVersions) error {
 	for version := range q.Versions.All() {
 		if version.Key == wire.KeyDeliver && version.Max >= 2 {
-			h.deliverV2.Store(true)
+			s.handshake.deliverV2.Store(true)
 		}
 	}
-	h.session.out.answer(&wire.ExchangeCommandVersionsResponse{
+	s.out.answer(&wire.ExchangeCommandVersionsResponse{
 		Correlation: q.Correlation, Code: wire.CodeOK, Versions: wire.ServerVersions,
 	})
 	return nil

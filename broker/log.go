@@ -15,6 +15,20 @@ import (
 	"github.com/millrace/millrace/internal/admission"
 )
 
+// connectionLog adds a connection's name to each line.
+type connectionLog struct {
+	to   Logger
+	name string
+}
+
+func (l *connectionLog) Debug(message string, pairs ...any) { l.to.Debug(message, l.named(pairs)...) }
+func (l *connectionLog) Info(message string, pairs ...any)  { l.to.Info(message, l.named(pairs)...) }
+func (l *connectionLog) Warn(message string, pairs ...any)  { l.to.Warn(message, l.named(pairs)...) }
+
+func (l *connectionLog) named(pairs []any) []any {
+	return append([]any{"connection", l.name}, pairs...)
+}
+
 // logEnd logs why a connection ended, unless it ended normally.
 func (b *Broker) logEnd(s *session, err error) {
 	var broken violation
@@ -35,7 +49,7 @@ func (b *Broker) logEnd(s *session, err error) {
 		b.warn(s.conn.Peer, err)
 	case err == nil, errors.Is(err, io.EOF), errors.Is(err, net.ErrClosed):
 	default:
-		b.config.Log.Debug("connection ended", "connection", s.name, "error", err)
+		s.log.Debug("connection ended", "error", err)
 	}
 }
 

@@ -107,7 +107,7 @@ func (o *outbox) addOutcome(p *publisher, b *replication.Batch, err error) {
 	o.mu.Lock()
 	if o.dead {
 		o.mu.Unlock()
-		p.session.flow.release(b)
+		p.flow.release(b)
 		return
 	}
 	o.outcomes = append(o.outcomes, outcome{p, b, err})
@@ -142,7 +142,7 @@ func (o *outbox) discard() {
 	o.account.Hold(admission.Queued, 0)
 	o.mu.Unlock()
 	for _, outcome := range lost {
-		outcome.publisher.session.flow.release(outcome.batch)
+		outcome.publisher.flow.release(outcome.batch)
 	}
 	wait.Signal(o.wake)
 }

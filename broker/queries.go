@@ -2,10 +2,8 @@ package broker
 
 import (
 	"cmp"
-	"errors"
 
 	"github.com/millrace/millrace/broker/route"
-	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
 )
@@ -16,7 +14,7 @@ import (
 // queryPublisherSequence answers the last publishing id of a reference, or 0. The leader checks
 // with its majority first, and the connection's other commands wait meanwhile.
 func (s *session) queryPublisherSequence(q *wire.QueryPublisherSequence) (wire.Command, error) {
-	leader, err := s.leaderToRead(q.Stream)
+	leader, err := s.streams.leaderToRead(q.Stream)
 	if err != nil {
 		return nil, err
 	}
@@ -28,7 +26,7 @@ func (s *session) queryPublisherSequence(q *wire.QueryPublisherSequence) (wire.C
 }
 
 func (s *session) queryOffset(q *wire.QueryOffset) (wire.Command, error) {
-	leader, err := s.leaderToRead(q.Stream)
+	leader, err := s.streams.leaderToRead(q.Stream)
 	if err != nil {
 		return nil, err
 	}
@@ -46,14 +44,14 @@ func (s *session) queryOffset(q *wire.QueryOffset) (wire.Command, error) {
 // streamStats answers -1 for the chunks of an empty stream. If retention has emptied the stream,
 // it still answers the last offset.
 func (s *session) streamStats(q *wire.StreamStats) (wire.Command, error) {
-	bounds, err := askAnyReplica(s, q.Stream, (*route.Target).Bounds)
+	bounds, err := askAnyReplica(&s.streams, q.Stream, (*route.Target).Bounds)
 	stats := []wire.Stat{
 		{Name: wire.StatFirstChunkID, Value: bounds.First},
 		{Name: wire.StatLastChunkID, Value: bounds.Last},
 		{Name: wire.StatCommittedChunkID, Value: bounds.Last},
 		{Name: wire.StatCommittedOffset, Value: bounds.Next - 1},
 	}
-	if stream, ok := s.broker.directory.View().Stream(s.access.vhost, q.Stream); ok {
+	if stream, ok := s.access.stream(q.Stream); ok {
 		stats = append(stats, wire.Stat{Name: wire.StatIncarnation, Value: int64(stream.Incarnation)})
 	}
 	return &wire.StreamStatsResponse{Correlation: q.Correlation, Code: wire.CodeOK, Stats: wire.StatsOf(stats...)}, err
@@ -61,29 +59,6 @@ func (s *session) streamStats(q *wire.StreamStats) (wire.Command, error) {
 
 // resolveOffsetSpec answers where a subscription would start.
 func (s *session) resolveOffsetSpec(q *wire.ResolveOffsetSpec) (wire.Command, error) {
-	offset, err := askAnyReplica(s, q.Stream, func(t *route.Target) (chunk.Offset, error) { return t.Resolve(specOf(q.Offset)) })
+	offset, err := askAnyReplica(&s.streams, q.Stream, func(t *route.Target) (chunk.Offset, error) { return t.Resolve(specOf(q.Offset)) })
 	return &wire.ResolveOffsetSpecResponse{Correlation: q.Correlation, Code: wire.CodeOK, Offset: uint64(offset)}, err
-}
-
-// leaderToRead finds the leader of a stream that the user may read.
-func (s *session) leaderToRead(stream string) (route.Target, error) {
-	if !s.access.may(catalog.Read, stream) {
-		return route.Target{}, errAccess
-	}
-	return s.leader(stream)
-}
-
-// askAnyReplica asks the leader of a stream that the user may read. If the leader is unavailable,
-// it asks the other replicas.
-func askAnyReplica[A any](s *session, stream string, ask func(*route.Target) (A, error)) (answer A, err error) {
-	if !s.access.may(catalog.Read, stream) {
-		return answer, errAccess
-	}
-	targets, err := s.broker.router.Readable(&s.waiter, s.access.vhost, stream)
-	for i := range targets {
-		if answer, err = ask(&targets[i]); !errors.Is(err, route.ErrUnavailable) {
-			break
-		}
-	}
-	return answer, err
 }

@@ -88,8 +88,6 @@ func (b *Broker) openSessions() []*session {
 }
 
 func (s *session) describe() Connection {
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	c := Connection{
 		Name:     s.name,
 		PeerHost: s.conn.Peer.Addr().String(), PeerPort: int(s.conn.Peer.Port()),
@@ -103,18 +101,25 @@ func (s *session) describe() Connection {
 		state := s.conn.TLS()
 		c.TLS = tls.VersionName(state.Version) + " " + tls.CipherSuiteName(state.CipherSuite)
 	}
-	for _, p := range s.publishers.byID {
-		c.Publishers = append(c.Publishers, Publisher{
+	c.Publishers, c.Consumers = s.uses.describe()
+	return c
+}
+
+func (us *streamUses) describe() (publishers []Publisher, consumers []Consumer) {
+	us.mu.Lock()
+	defer us.mu.Unlock()
+	for _, p := range us.publishers {
+		publishers = append(publishers, Publisher{
 			ID: p.id, Stream: p.use.stream.Name, Reference: p.reference,
 			Published: p.published.Load(), Confirmed: p.confirmed.Load(), Errored: p.errored.Load(),
 		})
 	}
-	for _, sub := range s.subscriptions.byID {
-		c.Consumers = append(c.Consumers, sub.describe())
+	for _, sub := range us.subscriptions {
+		consumers = append(consumers, sub.describe())
 	}
-	slices.SortFunc(c.Publishers, func(x, y Publisher) int { return cmp.Compare(x.ID, y.ID) })
-	slices.SortFunc(c.Consumers, func(x, y Consumer) int { return cmp.Compare(x.SubscriptionID, y.SubscriptionID) })
-	return c
+	slices.SortFunc(publishers, func(x, y Publisher) int { return cmp.Compare(x.ID, y.ID) })
+	slices.SortFunc(consumers, func(x, y Consumer) int { return cmp.Compare(x.SubscriptionID, y.SubscriptionID) })
+	return publishers, consumers
 }
 
 func (sub *subscription) describe() Consumer {
@@ -130,12 +135,11 @@ func (sub *subscription) describe() Consumer {
 	return c
 }
 
-// activity expects session.mu to be held.
 func (sub *subscription) activity() string {
 	switch {
 	case sub.member == nil:
 		return "up"
-	case sub.member.stage == active:
+	case sub.member.isActive():
 		return "single_active"
 	}
 	return "waiting"

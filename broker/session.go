@@ -9,18 +9,21 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/broker/socket"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/internal/wait"
-	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
 )
 
-// session is one client's connection. Its reader goroutine runs serve, and owns all state that is
-// not marked otherwise. Its writer goroutine (writer.go) empties the outbox.
+// session is one client's connection. Its methods handle the commands (dispatch.go), and its parts
+// keep the state. Its reader goroutine runs serve, and owns all state that is not marked otherwise.
+// Its writer goroutine (writer.go) empties the outbox.
+//
+// A part knows nothing of the session; newSession gives it what it uses. Each lock belongs to one
+// type, and none is held during I/O. They nest in this order: streamUses, member, and then either
+// consumerUpdates or outbox.
 type session struct {
 	broker  *Broker
 	config  *Config
@@ -29,27 +32,22 @@ type session struct {
 	conn    *socket.Conn
 	frames  *socket.Reader
 	ticket  *admission.Ticket
-	account *admission.Account  // the connection's share of the node's memory; set by run
-	quota   *admission.QuotaUse // nil before Open
+	account *admission.Account // the connection's share of the node's memory; set by run
 
 	// A busy connection repeats one command, so handle keeps dispatch[lastKey].
 	lastKey   wire.Key
 	lastEntry dispatchEntry
 
-	handshake handshake
-	access    access
-	flow      flow
+	log       connectionLog
+	handshake handshake        // what was negotiated
+	access    access           // what the user may do
+	streams   locator          // where streams are
+	flow      flow             // back pressure on publishers
+	out       outbox           // what waits to be written
+	uses      streamUses       // the publishers and subscriptions
+	updates   consumerUpdates  // what single active consumers have not answered
+	fenced    fencedPublishers // publishers that wait for their reference
 	offsets   offsetStore
-	fenced    fencedPublishers
-	out       outbox
-
-	// mu guards the four parts below, since a change in the catalog removes from all of them at
-	// once. It is never held during I/O. out.mu may be taken inside it, but not the other way round.
-	mu            sync.Mutex
-	publishers    publishers
-	subscriptions subscriptions
-	updates       consumerUpdates
-	uses          streamUses
 
 	waiter             wait.Waiter
 	stopOnce, killOnce sync.Once
@@ -67,14 +65,17 @@ func newSession(b *Broker, conn net.Conn, settings *tls.Config, ticket *admissio
 	s.name = s.conn.Peer.String() + " -> " + s.conn.Local.String()
 	s.frames = socket.NewReader(s.conn.Stream, b.config.InitialFrameMax)
 	s.frames.Counter, s.frames.Until = &b.stats.receivedBytes, s.since.Add(b.config.HandshakeTimeout)
-	s.handshake = handshake{session: s, state: connected}
+	s.log = connectionLog{to: b.config.Log, name: s.name}
+	s.handshake.state = connected
+	s.streams = locator{access: &s.access, router: b.router, waiter: &s.waiter, config: s.config, context: b.context}
 	s.flow = flow{node: &b.flow, config: s.config, waiter: &s.waiter, room: make(chan struct{}, 1)}
-	s.fenced = fencedPublishers{session: s}
-	s.offsets = offsetStore{session: s}
-	s.publishers = publishers{session: s, byID: map[uint8]*publisher{}}
-	s.subscriptions = subscriptions{session: s, byID: map[uint8]*subscription{}}
-	s.updates = consumerUpdates{session: s, pending: map[uint32]*member{}}
-	s.uses = streamUses{session: s, byStream: map[chunk.Incarnation]*streamUse{}}
+	s.uses = streamUses{
+		streams: &s.streams, users: &b.users, groups: b.groups, out: &s.out, stats: &b.stats,
+		byStream: map[chunk.Incarnation]*streamUse{}, publishers: map[uint8]*publisher{}, subscriptions: map[uint8]*subscription{},
+	}
+	s.updates = consumerUpdates{timeout: s.config.ConsumerUpdateTimeout, overdue: s.closeOverdue, pending: map[uint32]*member{}}
+	s.fenced = fencedPublishers{streams: &s.streams, uses: &s.uses, working: &b.working}
+	s.offsets = offsetStore{access: &s.access, streams: &s.streams, uses: &s.uses}
 	s.out.init()
 	return s
 }
@@ -95,10 +96,10 @@ func (s *session) run() {
 	if errors.Is(err, wait.ErrStopping) {
 		s.flow.awaitConfirms()
 	}
-	s.awaitStores(s.subscriptions.all()...)
+	s.streams.awaitStores(s.uses.allSubscriptions()...)
 	s.uses.dropAll()
-	if s.quota != nil {
-		s.quota.Close()
+	if s.access.quota != nil {
+		s.access.quota.Close()
 	}
 	if kind, ok := errors.AsType[ending](err); ok {
 		kind.end(s)
@@ -109,6 +110,48 @@ func (s *session) run() {
 	<-s.writerDone
 	s.frames.Release()
 	s.broker.logEnd(s, err)
+}
+
+// write is the writer goroutine.
+func (s *session) write() {
+	defer close(s.writerDone)
+	if err := s.newWriter().run(); err != nil {
+		if errors.Is(err, socket.ErrBlocked) {
+			s.broker.stats.cutConsumers.Add(1)
+		}
+		s.broker.logEnd(s, err)
+		s.kill()
+	}
+}
+
+func (s *session) newWriter() *writer {
+	stats := &s.broker.stats
+	w := &writer{out: &s.out}
+	w.socket.Writer = socket.NewWriter(s.conn, s.config.BlockedSocketTimeout, s.account, &stats.sentBytes)
+	w.confirms = confirmer{socket: &w.socket, handshake: &s.handshake, uses: &s.uses, fenced: &s.fenced, stats: stats}
+	w.deliveries = deliverer{
+		socket: &w.socket, handshake: &s.handshake, uses: &s.uses, out: &s.out, groups: s.broker.groups, stats: stats,
+		roundBytes: s.config.DeliverBytes,
+	}
+	return w
+}
+
+// recheckAccess drops the publishers and subscriptions that the user may no longer have. It closes
+// the connection if the user is deleted or has lost the virtual host. Any goroutine may call it.
+func (s *session) recheckAccess() {
+	if !s.access.mayStay() {
+		s.kill()
+		return
+	}
+	s.uses.dropForbidden(&s.access)
+}
+
+// recheckUnless must be called after registering a connection, publisher or subscription. The user
+// may have lost the permission just before, when recheckAccess could not yet find the new object.
+func (s *session) recheckUnless(stillAllowed bool) {
+	if !stillAllowed {
+		s.recheckAccess()
+	}
 }
 
 // stop ends the connection gracefully: it reads no more, but still sends the confirms that arrive
@@ -244,31 +287,6 @@ func (s *session) reply(request wire.Command, correlation uint32, err error) boo
 	}
 	s.respond(request.Key(), correlation, wire.CodeOK)
 	return true
-}
-
-// leaderPause is the time between two attempts of awaitLeader. It polls, because no event tells
-// when an elected replica starts to lead.
-const leaderPause = 10 * time.Millisecond
-
-// awaitLeader retries an operation while its stream has no leader, at most for MetadataWait.
-// Clients handle "stream not available" badly, and an election is usually short.
-func awaitLeader[T any](s *session, try func() (T, error)) (T, error) {
-	until := time.Now().Add(s.config.MetadataWait)
-	for {
-		result, err := try()
-		retry := errors.Is(err, route.ErrUnavailable) || errors.Is(err, replication.ErrNotLeader)
-		if !retry || time.Now().After(until) {
-			return result, err
-		}
-		if _, ended := wait.For(&s.waiter, time.After(leaderPause), nil); ended != nil {
-			return result, err
-		}
-	}
-}
-
-// leader finds the leader of a stream in the connection's virtual host.
-func (s *session) leader(stream string) (route.Target, error) {
-	return s.broker.router.Leader(&s.waiter, s.access.vhost, stream)
 }
 
 // requestContext bounds the time of one command.

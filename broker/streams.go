@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -68,12 +67,12 @@ func (s *session) deleteStream(name string) (chunk.Incarnation, error) {
 	}
 	ctx, cancel := s.requestContext()
 	defer cancel()
-	stream, ok := s.broker.directory.View().Stream(s.access.vhost, name)
+	stream, ok := s.access.stream(name)
 	if !ok {
 		if err := s.broker.router.Missing(); !errors.Is(err, route.ErrStreamMissing) {
 			return 0, err // catching up would only time out
 		}
-		view, err := s.currentView(ctx)
+		view, err := s.streams.currentView(ctx)
 		if err != nil {
 			return 0, err
 		}
@@ -82,28 +81,4 @@ func (s *session) deleteStream(name string) (chunk.Incarnation, error) {
 		}
 	}
 	return stream.Incarnation, s.broker.directory.DeleteStream(ctx, s.access.vhost, name, s.handshake.deletesNow())
-}
-
-// currentView returns a catalog with every change that any node has confirmed so far. The answer
-// "does not exist" needs that, because clients take it as final.
-func (s *session) currentView(ctx context.Context) (*catalog.State, error) {
-	if err := s.broker.directory.Current(ctx); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrMetadata, err)
-	}
-	return s.broker.directory.View(), nil
-}
-
-// awaitStream is awaitLeader for a stream that another node may just have created. It catches up with
-// the metadata before it reports a missing stream. That costs a raft entry, so queries do without it.
-func awaitStream[T any](s *session, try func() (T, error)) (T, error) {
-	result, err := awaitLeader(s, try)
-	if !errors.Is(err, route.ErrStreamMissing) {
-		return result, err
-	}
-	ctx, cancel := context.WithTimeout(s.broker.context, s.config.MetadataWait)
-	defer cancel()
-	if _, err := s.currentView(ctx); err != nil {
-		return result, err
-	}
-	return awaitLeader(s, try)
 }

@@ -3,8 +3,6 @@ package broker
 import (
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -19,7 +17,6 @@ import (
 
 // subscription is one consumer of a connection: a reader of the log, and the client's credit.
 type subscription struct {
-	session    *session
 	id         uint8
 	use        *streamUse
 	replica    Replica // on this node
@@ -27,6 +24,8 @@ type subscription struct {
 	matcher    chunk.Matcher
 	filtered   bool
 	member     *member // nil unless it is a single active consumer
+	slot       slot
+	log        *connectionLog
 
 	// Guarded by outbox.mu; see schedule.go.
 	phase  phase
@@ -69,35 +68,10 @@ const (
 	shownBytesMax = 4 << 10
 )
 
-// subscriptions are the subscriptions of one connection.
-type subscriptions struct {
-	session *session
-	byID    map[uint8]*subscription // guarded by session.mu
-}
-
-func (ss *subscriptions) find(id uint8) *subscription {
-	ss.session.mu.Lock()
-	defer ss.session.mu.Unlock()
-	return ss.byID[id]
-}
-
-func (ss *subscriptions) all() []*subscription {
-	ss.session.mu.Lock()
-	defer ss.session.mu.Unlock()
-	return slices.Collect(maps.Values(ss.byID))
-}
-
-func (ss *subscriptions) count() int {
-	ss.session.mu.Lock()
-	defer ss.session.mu.Unlock()
-	return len(ss.byID)
-}
-
-func (ss *subscriptions) subscribe(q *wire.Subscribe) error {
-	s := ss.session
-	sub, err := ss.add(q)
+func (s *session) subscribe(q *wire.Subscribe) error {
+	sub, err := s.addSubscription(q)
 	if err == nil && sub.member != nil {
-		err = sub.member.join()
+		err = s.joinGroup(sub)
 	}
 	if errors.Is(err, errGroupUnknown) || errors.Is(err, wait.ErrStopping) || errors.Is(err, wait.ErrClosed) {
 		return err
@@ -114,12 +88,11 @@ func (ss *subscriptions) subscribe(q *wire.Subscribe) error {
 	return nil
 }
 
-// add makes its checks in RabbitMQ's order, so that clients get the same codes.
-func (ss *subscriptions) add(q *wire.Subscribe) (*subscription, error) {
-	s := ss.session
+// addSubscription makes its checks in RabbitMQ's order, so that clients get the same codes.
+func (s *session) addSubscription(q *wire.Subscribe) (*subscription, error) {
 	name, _ := q.Properties.Get(propertyName)
 	switch {
-	case ss.count() >= s.config.Subscriptions:
+	case s.uses.subscriptionCount() >= s.config.Subscriptions:
 		return nil, fmt.Errorf("%w: stream.subscriptions_per_connection is %d", errTooMany, s.config.Subscriptions)
 	case !s.access.may(catalog.Read, q.Stream):
 		return nil, errAccess
@@ -128,73 +101,50 @@ func (ss *subscriptions) add(q *wire.Subscribe) (*subscription, error) {
 	case q.Properties.Len() > propertiesMax:
 		return nil, fmt.Errorf("%w: %d properties of a subscription, at most %d", errTooMany, q.Properties.Len(), propertiesMax)
 	}
-	idInUse := ss.find(q.SubscriptionID) != nil
-	defer s.quota.EndReservation()
-	if err := s.quota.ReserveChannel(s.broker.directory.View()); err != nil {
+	idInUse := s.uses.subscription(q.SubscriptionID) != nil
+	defer s.access.quota.EndReservation()
+	if err := s.access.quota.ReserveChannel(s.broker.directory.View()); err != nil {
 		return nil, err
 	}
-	replica, err := awaitStream(s, func() (Replica, error) { return s.broker.router.Local(s.access.vhost, q.Stream) })
+	replica, err := awaitStream(&s.streams, func() (Replica, error) { return s.broker.router.Local(s.access.vhost, q.Stream) })
 	if err != nil {
 		return nil, err
 	}
 	if idInUse {
 		return nil, errSubscriptionInUse
 	}
-	return ss.open(q, replica)
+	return s.openSubscription(q, replica)
 }
 
-// open creates a subscription and registers it.
-func (ss *subscriptions) open(q *wire.Subscribe, replica Replica) (*subscription, error) {
-	s := ss.session
+// openSubscription creates a subscription and registers it.
+func (s *session) openSubscription(q *wire.Subscribe, replica Replica) (*subscription, error) {
 	use, err := s.uses.reserve(q.Stream)
 	if err != nil {
 		return nil, err
 	}
-	sub := &subscription{session: s, id: q.SubscriptionID, use: use, replica: replica, properties: shownProperties(q.Properties)}
+	sub := &subscription{
+		id: q.SubscriptionID, use: use, replica: replica, properties: shownProperties(q.Properties),
+		slot: slot{s.access.quota, &s.broker.stats.consumers}, log: &s.log,
+	}
 	sub.matcher, sub.filtered = matcherOf(q.Properties)
 	sub.last.Store(-1)
 	if single, _ := q.Properties.Get(propertySAC); single == "true" {
-		sub.member, err = newMember(sub, q) // it gets its reader when it becomes active
+		sub.member, err = s.newMember(sub, q) // it gets its reader when it becomes active
 	} else {
-		sub.reader, sub.start, err = sub.openReader(q.Offset)
+		sub.reader, sub.start, err = s.streams.openReader(use.stream.Incarnation, replica, specOf(q.Offset))
 	}
 	if err != nil {
 		s.uses.cancel(use)
 		return nil, err
 	}
-	if !s.uses.attach(use, func() {
-		ss.byID[sub.id] = sub
-		use.subscriptions++
-		if use.unwatch == nil {
-			use.unwatch = s.broker.waker.Watch(use.stream.Incarnation, replica.Watch, func() { s.out.advanced(use) })
-		}
-	}) {
+	if !s.uses.addSubscription(sub, &s.broker.waker) {
 		if sub.reader != nil {
 			sub.reader.Close()
 		}
 		return nil, route.ErrStreamMissing
 	}
-	s.broker.stats.consumers.Add(1)
-	s.quota.ChannelOpened()
+	sub.slot.take()
 	return sub, nil
-}
-
-// openReader opens a reader at the position that the client asks for. If the local replica has not
-// reached it, the reader is a placeholder until startIfReached replaces it.
-func (sub *subscription) openReader(spec wire.OffsetSpec) (*segstore.Reader, route.Start, error) {
-	s := sub.session
-	start, err := awaitLeader(s, func() (route.Start, error) {
-		return s.broker.router.FindStart(&s.waiter, sub.use.stream.Incarnation, sub.replica, specOf(spec))
-	})
-	if err != nil {
-		return nil, start, err
-	}
-	at := start.Spec
-	if start.Ahead {
-		at = segstore.Spec{Kind: segstore.Next}
-	}
-	reader, err := sub.replica.Attach(at)
-	return reader, start, err
 }
 
 // shownProperties returns the properties that operators see. It leaves out the filter values.
@@ -246,9 +196,9 @@ func matcherOf(properties wire.Properties) (matcher chunk.Matcher, filtered bool
 }
 
 // credit allows more chunks. It is answered only with an error.
-func (ss *subscriptions) credit(q *wire.Credit) error {
-	s, code := ss.session, wire.CodeSubscriptionIDDoesNotExist
-	if sub := ss.find(q.SubscriptionID); sub != nil {
+func (s *session) credit(q *wire.Credit) error {
+	code := wire.CodeSubscriptionIDDoesNotExist
+	if sub := s.uses.subscription(q.SubscriptionID); sub != nil {
 		if s.out.addCredit(sub, int(q.Credit), s.config.Credit) || sub.member == nil {
 			return nil
 		}
@@ -259,73 +209,14 @@ func (ss *subscriptions) credit(q *wire.Credit) error {
 	return nil
 }
 
-func (ss *subscriptions) unsubscribe(q *wire.Unsubscribe) error {
+func (s *session) unsubscribe(q *wire.Unsubscribe) error {
 	code := wire.CodeSubscriptionIDDoesNotExist
-	sub := ss.find(q.SubscriptionID)
-	ss.session.awaitStores(sub)
-	if sub != nil && ss.take(sub) {
-		ss.close(sub)
+	sub := s.uses.subscription(q.SubscriptionID)
+	s.streams.awaitStores(sub)
+	if sub != nil && s.uses.takeSubscription(sub) {
+		s.uses.close(nil, []*subscription{sub})
 		code = wire.CodeOK
 	}
-	ss.session.respond(q.Key(), q.Correlation, code)
+	s.respond(q.Key(), q.Correlation, code)
 	return nil
-}
-
-// take frees a subscription's id. It returns false if the subscription was removed already.
-func (ss *subscriptions) take(sub *subscription) bool {
-	ss.session.mu.Lock()
-	defer ss.session.mu.Unlock()
-	if ss.takeLocked(sub.use, sub.is) == nil {
-		return false
-	}
-	ss.session.uses.pruneLocked(sub.use)
-	return true
-}
-
-func (sub *subscription) is(other *subscription) bool { return sub == other }
-
-// takeLocked frees the ids of the selected subscriptions of a stream, and returns them for close.
-func (ss *subscriptions) takeLocked(use *streamUse, selected func(*subscription) bool) (taken []*subscription) {
-	for id, sub := range ss.byID {
-		if sub.use == use && selected != nil && selected(sub) {
-			delete(ss.byID, id)
-			use.subscriptions--
-			taken = append(taken, sub)
-		}
-	}
-	return taken
-}
-
-// close ends subscriptions whose ids are free already, and removes them from their groups.
-func (ss *subscriptions) close(taken ...*subscription) {
-	for _, sub := range taken {
-		sub.release()
-	}
-	ss.session.broker.groups.leave(taken)
-}
-
-// release ends the deliveries, and frees what the subscription holds on this node.
-func (sub *subscription) release() {
-	s := sub.session
-	if reader := s.out.remove(sub); reader != nil {
-		reader.Close()
-	}
-	if sub.member != nil {
-		s.mu.Lock()
-		s.updates.cancelLocked(sub.member)
-		s.mu.Unlock()
-	}
-	s.broker.stats.consumers.Add(-1)
-	s.quota.ChannelClosed()
-}
-
-// fail drops a subscription that can't go on. The MetadataUpdate makes the client subscribe again.
-func (sub *subscription) fail(cause error) {
-	s, stream := sub.session, sub.use.stream
-	if _, exists := s.broker.directory.View().Incarnation(stream.Incarnation); !exists {
-		s.uses.drop(stream.Incarnation, everything) // the stream is deleted, so one notice covers all
-		return
-	}
-	s.config.Log.Warn("subscription lost its log", "connection", s.name, "stream", stream.Name, "error", cause)
-	s.uses.drop(stream.Incarnation, selection{subscription: sub.is})
 }

@@ -28,10 +28,9 @@ func TestSubscribe_isAnsweredFirst(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := &session{}
-			o, w := &s.out, &writer{session: s}
+			o, w := &outbox{}, &writer{}
 			o.init()
-			sub := &subscription{session: s, use: &streamUse{}, reader: &segstore.Reader{}}
+			sub := &subscription{use: &streamUse{}, reader: &segstore.Reader{}}
 			steps(o, w, func() { o.start(sub, 1) })
 			if len(w.socket.Buf) == 0 {
 				t.Fatal("the writer has no answer")

@@ -105,7 +105,7 @@ func (s *session) removeSuperStream(name string) ([]chunk.Incarnation, error) {
 	}
 	ctx, cancel := s.requestContext()
 	defer cancel()
-	view, err := s.currentView(ctx) // the permission check needs all partitions too
+	view, err := s.streams.currentView(ctx) // the permission check needs all partitions too
 	if err != nil {
 		return nil, err
 	}

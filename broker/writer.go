@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"errors"
 	"time"
 
 	"github.com/millrace/millrace/broker/socket"
@@ -13,44 +12,33 @@ import (
 // confirms from the outbox, adds a bounded amount of deliveries, and writes everything at once.
 // So an answer waits for at most one round of deliveries.
 type writer struct {
-	session    *session
-	socket     socket.Writer
+	out        *outbox
+	socket     output
+	confirms   confirmer
+	deliveries deliverer
 	heartbeat  heartbeatTimer
-	views      []segstore.View // the chunks that the unflushed output refers to
-	outcomes   []outcome       // taken from the outbox
-	ids        []uint64        // scratch
-	duplicates []uint64        // scratch
+	outcomes   []outcome // taken from the outbox
 }
 
-// idsKept is the largest capacity of ids that an idle writer keeps.
-const idsKept = 16 << 10
-
-// write is the writer goroutine. It ends when the outbox is finished or dead, or the socket fails.
-func (s *session) write() {
-	defer close(s.writerDone)
-	w := &writer{session: s, socket: socket.NewWriter(s.conn, s.config.BlockedSocketTimeout, s.account, &s.broker.stats.sentBytes)}
+// run writes until the outbox is finished or dead, or the socket fails.
+func (w *writer) run() error {
 	defer w.heartbeat.stop()
-	defer w.releaseViews()
+	defer w.socket.releaseViews()
 	for {
-		state := s.out.take(w)
+		state := w.out.take(w)
 		if state.dead {
-			return
+			return nil
 		}
 		w.heartbeat.set(state.heartbeat)
 		more, err := w.round(state.cuts)
 		switch {
 		case err != nil:
-			if errors.Is(err, socket.ErrBlocked) {
-				s.broker.stats.cutConsumers.Add(1)
-			}
-			s.broker.logEnd(s, err)
-			s.kill()
-			return
+			return err
 		case w.socket.Wrote:
 			w.heartbeat.quiet = false
 		case more:
 		case state.finishing:
-			return
+			return nil
 		default:
 			w.sleep()
 		}
@@ -59,45 +47,55 @@ func (s *session) write() {
 
 // round writes what was taken from the outbox, and some deliveries. more is true if others are ready.
 func (w *writer) round(cuts []int) (more bool, err error) {
-	w.appendOutcomes(w.outcomes)
+	w.confirms.appendOutcomes(w.outcomes)
 	clear(w.outcomes)
 	w.socket.Wrote = false
 	if err := w.socket.WriteUpTo(cuts); err != nil {
 		return false, err
 	}
-	if more, err = w.deliver(); err != nil {
+	if more, err = w.deliveries.deliver(); err != nil {
 		return false, err
 	}
-	return more, w.flush()
+	return more, w.socket.Flush()
 }
 
 // sleep releases the writer's memory, and waits for work or the next heartbeat.
 func (w *writer) sleep() {
 	w.socket.Idle()
-	w.session.out.releaseBuffer()
-	if cap(w.ids) > idsKept {
-		w.ids, w.duplicates = nil, nil
-	}
+	w.out.releaseBuffer()
+	w.confirms.idle()
 	select {
-	case <-w.session.out.wake:
+	case <-w.out.wake:
 	case <-w.heartbeat.tick():
 		if w.heartbeat.due() {
-			w.session.out.answer(&wire.Heartbeat{})
+			w.out.answer(&wire.Heartbeat{})
 		}
 	}
 }
 
-func (w *writer) flush() error {
-	defer w.releaseViews()
-	return w.socket.Flush()
+// output is the socket's writer. It keeps the chunks that its unflushed bytes refer to.
+type output struct {
+	socket.Writer
+	views []segstore.View
 }
 
-func (w *writer) releaseViews() {
-	for i := range w.views {
-		w.views[i].Release()
+// referTo adds data without copying it, and releases its view after the next Flush.
+func (o *output) referTo(data []byte, view *segstore.View) {
+	o.Refer(data)
+	o.views = append(o.views, *view)
+}
+
+func (o *output) Flush() error {
+	defer o.releaseViews()
+	return o.Writer.Flush()
+}
+
+func (o *output) releaseViews() {
+	for i := range o.views {
+		o.views[i].Release()
 	}
-	clear(w.views)
-	w.views = w.views[:0]
+	clear(o.views)
+	o.views = o.views[:0]
 }
 
 // heartbeatTimer ticks once per interval. A heartbeat is due at the first tick, and at each later

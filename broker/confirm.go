@@ -1,0 +1,142 @@
+package broker
+
+import (
+	"errors"
+
+	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/wire"
+)
+
+// confirmer turns finished batches into PublishConfirm and PublishError frames. Only the writer
+// goroutine uses it.
+type confirmer struct {
+	socket    *output
+	handshake *handshake
+	uses      *streamUses
+	fenced    *fencedPublishers
+	stats     *counters
+
+	ids, duplicates []uint64 // scratch
+}
+
+// idsKept is the largest capacity of ids that an idle connection keeps.
+const idsKept = 16 << 10
+
+// idle releases large scratch buffers.
+func (c *confirmer) idle() {
+	if cap(c.ids) > idsKept {
+		c.ids, c.duplicates = nil, nil
+	}
+}
+
+// wantsOutcomes reports whether the client expects confirms and errors for a publisher. It does
+// so even after the publisher was fenced, until it uses the id for another one.
+func (c *confirmer) wantsOutcomes(p *publisher) bool {
+	return !p.closed.Load() || p.fenced.Load() && c.uses.publisher(p.id) == nil
+}
+
+// appendOutcomes appends the confirms and errors of finished batches. It merges the confirms of
+// one publisher.
+func (c *confirmer) appendOutcomes(outcomes []outcome) {
+	if len(outcomes) == 0 {
+		return
+	}
+	now, times := uptime(), &c.stats.confirmTimes
+	for i := range outcomes {
+		p, b := outcomes[i].publisher, outcomes[i].batch
+		if b == nil {
+			continue // merged into an earlier confirm
+		}
+		if outcomes[i].err != nil {
+			c.failed(p, b, outcomes[i].err)
+			continue
+		}
+		ids := append(c.ids[:0], b.IDs...)
+		times.observe(now-b.Received, len(b.IDs))
+		p.flow.release(b)
+		for j := i + 1; j < len(outcomes); j++ {
+			if outcomes[j].publisher == p && outcomes[j].err == nil && outcomes[j].batch != nil {
+				ids = append(ids, outcomes[j].batch.IDs...)
+				times.observe(now-outcomes[j].batch.Received, len(outcomes[j].batch.IDs))
+				p.flow.release(outcomes[j].batch)
+				outcomes[j].batch = nil
+			}
+		}
+		c.ids = ids
+		c.confirmed(p, ids)
+	}
+}
+
+// confirmed confirms at least one id. It overwrites ids.
+func (c *confirmer) confirmed(p *publisher, ids []uint64) {
+	c.stats.confirmed.Add(uint64(len(ids)))
+	p.confirmed.Add(uint64(len(ids)))
+	if !c.wantsOutcomes(p) {
+		return
+	}
+	if p.reference == "" { // its ids are opaque, and a repeated one is not a duplicate
+		c.appendConfirms(p, ids)
+		return
+	}
+	// Clients fail on a frame that names an id twice. So the rising ids are confirmed first, and
+	// the duplicates follow in frames of their own. Each of those ends where its ids stop rising.
+	rising, duplicates := ids[:1], c.duplicates[:0]
+	for _, id := range ids[1:] {
+		if id > rising[len(rising)-1] {
+			rising = append(rising, id)
+		} else {
+			duplicates = append(duplicates, id)
+		}
+	}
+	c.appendConfirms(p, rising)
+	from := 0
+	for i, id := range duplicates {
+		if i+1 == len(duplicates) || duplicates[i+1] <= id {
+			c.appendConfirms(p, duplicates[from:i+1])
+			from = i + 1
+		}
+	}
+	c.duplicates = duplicates
+}
+
+// appendConfirms appends PublishConfirm frames within the negotiated size.
+func (c *confirmer) appendConfirms(p *publisher, ids []uint64) {
+	most := wire.ConfirmIDsMax(c.handshake.frameMax)
+	for len(ids) > 0 {
+		n := min(most, len(ids))
+		c.socket.Buf = wire.AppendPublishConfirm(c.socket.Buf, p.id, ids[:n])
+		ids = ids[n:]
+	}
+}
+
+func (c *confirmer) failed(p *publisher, b *replication.Batch, err error) {
+	ids := append(c.ids[:0], b.IDs...)
+	c.ids = ids
+	p.flow.release(b)
+	p.errored.Add(uint64(len(ids)))
+	if errors.Is(err, replication.ErrFenced) && !p.closed.Load() { // else the client has closed it
+		c.fenced.fence(p)
+	}
+	if !c.wantsOutcomes(p) || route.OutcomeUnknown(err) {
+		return
+	}
+	code := codeOf(err)
+	c.stats.count(code)
+	c.stats.errored.Add(uint64(len(ids)))
+	c.socket.Buf = appendErrors(c.socket.Buf, p.id, ids, code, c.handshake.frameMax)
+	if p.hasGap.Load() {
+		c.uses.drop(p.use.stream.Incarnation, allPublishers) // the MetadataUpdate follows the errors
+	}
+}
+
+// appendErrors appends PublishError frames of at most frameMax bytes.
+func appendErrors(frames []byte, publisher uint8, ids []uint64, code wire.ResponseCode, frameMax uint32) []byte {
+	most := wire.PublishErrorIDsMax(frameMax)
+	for len(ids) > 0 {
+		n := min(most, len(ids))
+		frames = wire.AppendPublishError(frames, publisher, ids[:n], code)
+		ids = ids[n:]
+	}
+	return frames
+}

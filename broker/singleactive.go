@@ -1,0 +1,118 @@
+package broker
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
+	"github.com/millrace/millrace/wire"
+)
+
+// This file handles the commands of single active consumers. members.go has their states.
+
+var (
+	errGroupUnknown = errors.New("the metadata did not say in time whether the consumer is in its group")
+	errNoUpdate     = errors.New("the client did not answer ConsumerUpdate")
+)
+
+func (s *session) newMember(sub *subscription, q *wire.Subscribe) (*member, error) {
+	name, named := q.Properties.Get(propertyName)
+	if !named {
+		return nil, errNameMissing
+	}
+	if err := catalog.GroupName(name); err != nil {
+		return nil, err
+	}
+	m := &member{
+		sub: sub, partition: catalog.Plain, spec: q.Offset,
+		group: catalog.GroupRef{VHost: s.access.vhost, Stream: q.Stream, Name: name},
+		id:    catalog.MemberAt(s.config.NodeName, s.name, q.SubscriptionID),
+
+		directory: s.broker.directory, out: &s.out, updates: &s.updates,
+		fail: func(cause error) { s.uses.fail(sub, cause) },
+	}
+	if super, ok := q.Properties.Get(propertySuperStream); ok {
+		m.partition = s.broker.directory.View().PartitionIndex(s.access.vhost, super, q.Stream)
+	}
+	return m, nil
+}
+
+// joinGroup adds a new member to its group. errGroupUnknown must end the connection, because this node
+// and the catalog could otherwise disagree about the members.
+func (s *session) joinGroup(sub *subscription) error {
+	m := sub.member
+	answer := make(chan error, 1)
+	s.broker.groups.add(m)
+	s.broker.directory.ChangeGroups([]catalog.GroupChange{m.change(catalog.Join)}, func(_ int, err error) { answer <- err })
+	err, interrupted := wait.For(&s.waiter, answer, time.After(s.config.RequestTimeout))
+	_, refused := errors.AsType[*catalog.Refusal](err)
+	switch {
+	case errors.Is(interrupted, wait.ErrTimeout):
+		return errGroupUnknown
+	case interrupted != nil:
+		return interrupted
+	case refused:
+		s.broker.groups.remove(m)
+		if s.uses.takeSubscription(sub) {
+			s.uses.release(sub)
+		}
+		return err
+	case err != nil:
+		return fmt.Errorf("%w: %w", errGroupUnknown, err)
+	case s.uses.subscription(sub.id) != sub: // it was dropped during the wait
+		if s.streams.exists(sub.use.stream.Incarnation) {
+			return route.ErrUnavailable // for example, the replica has moved; the client may retry
+		}
+		return route.ErrStreamMissing
+	}
+	return nil
+}
+
+// consumerUpdateAnswered takes the answer to a ConsumerUpdate. It ignores an unknown correlation id.
+func (s *session) consumerUpdateAnswered(q *wire.ConsumerUpdateResponse) error {
+	m := s.updates.find(q.Correlation)
+	if m == nil {
+		return nil
+	}
+	stage, ok := m.answered(q.Correlation)
+	if !ok {
+		return nil
+	}
+	if q.Code != wire.CodeOK {
+		s.log.Debug("a client answered ConsumerUpdate with an error, which changes nothing", "subscription", m.sub.id, "code", q.Code)
+	}
+	if stage == activating {
+		s.activate(m, q.Offset)
+	} else {
+		s.streams.awaitStores(m.sub)
+		m.stopped()
+	}
+	m.reconcile()
+	return nil
+}
+
+// activate starts a member's deliveries at the position that the client has answered.
+func (s *session) activate(m *member, from wire.OffsetSpec) {
+	if from.Type == wire.OffsetNone {
+		from = m.spec
+	}
+	reader, at, err := s.streams.openReader(m.sub.use.stream.Incarnation, m.sub.replica, specOf(from))
+	if err != nil {
+		m.fail(err)
+	} else if !m.activate(reader, at) {
+		reader.Close()
+	}
+}
+
+// closeOverdue closes the connection of a member that does not answer, because its group is waiting.
+// Any goroutine may call it.
+func (s *session) closeOverdue(m *member) {
+	s.broker.stats.unanswered.Add(1)
+	s.log.Warn("a single active consumer did not answer in time; its connection is closed, the next one has its turn",
+		"stream", m.group.Stream, "group", m.group.Name, "subscription", m.sub.id,
+		"error", errNoUpdate, "limit", s.config.ConsumerUpdateTimeout)
+	s.kill()
+}
