@@ -43,7 +43,7 @@ replaced by a file that can't be read; 3: unknown.`,
 			return err
 		}
 		code, findings := judgeCertificates(list, time.Now(), warning, critical)
-		out := output.Listing{Columns: []output.Column{output.Left("FOR"), output.Left("SUBJECT"), output.Left("HOSTS"), output.Left("ENDS"), output.Right("LEFT")}}
+		out := output.NewListing(output.Left("FOR"), output.Left("SUBJECT"), output.Left("HOSTS"), output.Left("ENDS"), output.Right("LEFT"))
 		for _, c := range list {
 			out.Add(c, c.For, c.Subject, cmp.Or(strings.Join(c.Hosts, " "), "-"), c.Ends.Format(time.DateTime), daysLeft(c.Ends, time.Now()))
 		}

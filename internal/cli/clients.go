@@ -71,8 +71,8 @@ func connectionList(t *terminal.Terminal) *cobra.Command {
 		if err := c.Call(cmd.Context(), "GET", c.path("connections"), nil, &all); err != nil {
 			return err
 		}
-		out := output.Listing{Columns: []output.Column{output.Left("CONNECTION"), output.Left("NODE"), output.Left("USER"), output.Left("CLIENT"), output.Right("PUBLISHERS"),
-			output.Right("CONSUMERS"), output.Right("CONNECTED"), output.Wide(output.Left("VHOST")), output.Wide(output.Left("PRODUCT")), output.Wide(output.Left("TLS"))}}
+		out := output.NewListing(output.Left("CONNECTION"), output.Left("NODE"), output.Left("USER"), output.Left("CLIENT"), output.Right("PUBLISHERS"),
+			output.Right("CONSUMERS"), output.Right("CONNECTED"), output.Wide(output.Left("VHOST")), output.Wide(output.Left("PRODUCT")), output.Wide(output.Left("TLS")))
 		for _, k := range all.Items {
 			if c.excludes(cmd, k.VHost) {
 				continue
@@ -80,7 +80,7 @@ func connectionList(t *terminal.Terminal) *cobra.Command {
 			out.Add(k, k.Name, k.Node, k.User, cmp.Or(k.Properties["connection_name"], "-"), fmt.Sprint(k.Publishers), fmt.Sprint(k.Subscriptions),
 				ago(time.Since(k.Connected).Milliseconds()), k.VHost, cmp.Or(k.Properties["product"], "-"), cmp.Or(k.TLS, "-"))
 		}
-		return c.print(&out, all.Unknown)
+		return c.print(out, all.Unknown)
 	}
 	return cmd
 }
@@ -167,8 +167,8 @@ declared. A sub-batch counts as one message. Exits with 8 if a node does not ans
 		if err := c.Call(cmd.Context(), "GET", c.path("publishers"), nil, &all); err != nil {
 			return err
 		}
-		out := output.Listing{Columns: []output.Column{output.Left("REFERENCE"), output.Left("STREAM"), output.Left("NODE"), output.Left("CONNECTION"), output.Right("PUBLISHED"),
-			output.Right("CONFIRMED"), output.Right("REFUSED"), output.Wide(output.Left("USER")), output.Wide(output.Left("VHOST")), output.Wide(output.Right("ID"))}}
+		out := output.NewListing(output.Left("REFERENCE"), output.Left("STREAM"), output.Left("NODE"), output.Left("CONNECTION"), output.Right("PUBLISHED"),
+			output.Right("CONFIRMED"), output.Right("REFUSED"), output.Wide(output.Left("USER")), output.Wide(output.Left("VHOST")), output.Wide(output.Right("ID")))
 		for _, p := range all.Items {
 			if c.excludes(cmd, p.VHost) || stream != "" && p.Stream != stream {
 				continue
@@ -176,7 +176,7 @@ declared. A sub-batch counts as one message. Exits with 8 if a node does not ans
 			out.Add(p, cmp.Or(p.Reference, "-"), p.Stream, p.Node, p.Connection, output.Count(p.Published), output.Count(p.Confirmed), output.Count(p.Refused),
 				p.User, p.VHost, fmt.Sprint(p.ID))
 		}
-		return c.print(&out, all.Unknown)
+		return c.print(out, all.Unknown)
 	}
 	return cmd
 }
@@ -204,8 +204,8 @@ Exits with 8 if a node does not answer.`,
 		if err := c.Call(cmd.Context(), "GET", c.path("consumers"), nil, &all); err != nil {
 			return err
 		}
-		out := output.Listing{Columns: []output.Column{output.Left("REFERENCE"), output.Left("STREAM"), output.Left("NODE"), output.Left("CONNECTION"), output.Right("OFFSET"), output.Right("LAG"),
-			output.Right("CONSUMED"), output.Right("CREDIT"), output.Left("ACTIVITY"), output.Wide(output.Left("USER")), output.Wide(output.Left("VHOST")), output.Wide(output.Right("ID")), output.Wide(output.Left("WHY"))}}
+		out := output.NewListing(output.Left("REFERENCE"), output.Left("STREAM"), output.Left("NODE"), output.Left("CONNECTION"), output.Right("OFFSET"), output.Right("LAG"),
+			output.Right("CONSUMED"), output.Right("CREDIT"), output.Left("ACTIVITY"), output.Wide(output.Left("USER")), output.Wide(output.Left("VHOST")), output.Wide(output.Right("ID")), output.Wide(output.Left("WHY")))
 		for _, k := range all.Items {
 			if c.excludes(cmd, k.VHost) || stream != "" && k.Stream != stream || reference != "" && k.Reference != reference ||
 				over > 0 && (k.Lag == nil || *k.Lag <= over) {
@@ -218,7 +218,7 @@ Exits with 8 if a node does not answer.`,
 			out.Add(k, cmp.Or(k.Reference, "-"), k.Stream, k.Node, k.Connection, offset, lag, output.Count(k.Consumed), fmt.Sprint(k.Credit),
 				cmp.Or(k.Activity, "-"), k.User, k.VHost, fmt.Sprint(k.ID), cmp.Or(k.Why, "-"))
 		}
-		return c.print(&out, all.Unknown)
+		return c.print(out, all.Unknown)
 	}
 	return cmd
 }

@@ -17,7 +17,6 @@ import (
 	"github.com/millrace/millrace/cluster/membership"
 	"github.com/millrace/millrace/internal/cli/command"
 	"github.com/millrace/millrace/internal/cli/output"
-	"github.com/millrace/millrace/internal/cli/remote"
 	"github.com/millrace/millrace/internal/cli/terminal"
 )
 
@@ -28,17 +27,6 @@ func clusterCommand(t *terminal.Terminal) *cobra.Command {
 			"millrace cluster transfer n2", "have n2 lead the metadata",
 			"millrace cluster remove n3", "take a node out that never comes back"),
 		clusterInfo(t), clusterMembers(t), clusterLeader(t), clusterTransfer(t), clusterJoin(t), clusterRemove(t), clusterRecover(t))
-}
-
-// apiFlags are the flags of the commands that call the HTTP API.
-type apiFlags struct {
-	remote.API
-	format string
-}
-
-func (l *apiFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
-	l.API.AddFlags(cmd.Flags(), t)
-	command.AddFormat(cmd, &l.format)
 }
 
 // cluster fetches the cluster's state. It fails on a removed node, whose view is out of date.
@@ -114,8 +102,8 @@ func clusterMembers(t *terminal.Terminal) *cobra.Command {
 		if !slices.ContainsFunc(c.Members, func(m admin.Member) bool { return m.Rack != "" }) {
 			rack = output.Wide(rack)
 		}
-		out := output.Listing{Columns: []output.Column{output.Left("NODE"), output.Left("STATE"), output.Left("METADATA"), output.Right("LEADERS"), output.Right("REPLICAS"), output.Left("STREAM"), output.Left("HTTP"),
-			output.Wide(output.Left("NODES")), rack, output.Wide(output.Left("VERSION")), output.Wide(output.Left("JOINED"))}}
+		out := output.NewListing(output.Left("NODE"), output.Left("STATE"), output.Left("METADATA"), output.Right("LEADERS"), output.Right("REPLICAS"), output.Left("STREAM"), output.Left("HTTP"),
+			output.Wide(output.Left("NODES")), rack, output.Wide(output.Left("VERSION")), output.Wide(output.Left("JOINED")))
 		for _, m := range c.Members {
 			out.Add(m, m.Node, stateOf(m), roleOf(m), strconv.Itoa(m.Leaders), strconv.Itoa(m.Replicas), m.Addresses["stream"], m.Addresses["http"],
 				m.Addresses["node"], m.Rack, m.Version, m.Joined.Format(time.DateOnly))
@@ -189,7 +177,7 @@ func clusterTransfer(t *terminal.Terminal) *cobra.Command {
 		if err := l.Call(cmd.Context(), "POST", path, nil, &c); err != nil {
 			return err
 		}
-		return output.Printf(t.Out, l.format, c, "%s leads the metadata\n", cmp.Or(c.Leader, "nobody yet"))
+		return l.done(c, "%s leads the metadata\n", cmp.Or(c.Leader, "nobody yet"))
 	}
 	return cmd
 }
@@ -210,7 +198,7 @@ cluster.`,
 		if err := l.Call(cmd.Context(), "POST", "/api/v1/cluster/join", admin.Joining{Address: args[0]}, &answer); err != nil {
 			return err
 		}
-		return output.Printf(t.Out, l.format, answer, "%s is %s, of the same cluster\n", args[0], answer["node"])
+		return l.done(answer, "%s is %s, of the same cluster\n", args[0], answer["node"])
 	}
 	return cmd
 }
@@ -260,7 +248,7 @@ again with an empty data directory.`,
 				return err
 			}
 		}
-		return output.Printf(t.Out, l.format, map[string]string{"node": args[0], "state": done}, "%s is %s\n", args[0], done)
+		return l.done(map[string]string{"node": args[0], "state": done}, "%s is %s\n", args[0], done)
 	}
 	return cmd
 }

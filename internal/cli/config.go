@@ -76,7 +76,7 @@ each setting comes from. It does not ask a running node.`,
 }
 
 func showSettings(w io.Writer, format string, list []config.Effective, all bool) error {
-	out := output.Listing{Columns: []output.Column{output.Left("SETTING"), output.Left("VALUE"), output.Left("SOURCE")}}
+	out := output.NewListing(output.Left("SETTING"), output.Left("VALUE"), output.Left("SOURCE"))
 	for _, e := range list {
 		if !all && !e.Set {
 			continue

@@ -161,8 +161,8 @@ func (q *streamFlags) readerLags(ctx context.Context, streams []admin.Stream) (l
 }
 
 func printLags(t *terminal.Terminal, format string, list []readerLag) error {
-	out := output.Listing{Columns: []output.Column{output.Left("REFERENCE"), output.Left("STREAM"), output.Right("LAG").Named("lag_messages"), output.Right("BEHIND").Named("lag_ms"),
-		output.Right("STORED").Named("value"), output.Right("UPDATED").Named("age_ms"), output.Left("STATE"), output.Wide(output.Left("VHOST"))}}
+	out := output.NewListing(output.Left("REFERENCE"), output.Left("STREAM"), output.Right("LAG").Named("lag_messages"), output.Right("BEHIND").Named("lag_ms"),
+		output.Right("STORED").Named("value"), output.Right("UPDATED").Named("age_ms"), output.Left("STATE"), output.Wide(output.Left("VHOST")))
 	for _, l := range list {
 		out.Add(l, l.Reference.Reference, l.Stream, output.CountCell(*l.Lag), behind(l.LagMS), storedValue(&l.Reference), lastStore(&l.Reference), referenceState(&l.Reference), l.VHost)
 	}

@@ -65,7 +65,7 @@ why each is active or waits.`,
 }
 
 func printGroups(t *terminal.Terminal, format string, groups []admin.Group) error {
-	out := output.Listing{Columns: []output.Column{output.Left("GROUP"), output.Left("STREAM"), output.Right("PARTITION"), output.Right("MEMBERS"), output.Left("ACTIVE"), output.Left("NODE"), output.Wide(output.Left("VHOST"))}}
+	out := output.NewListing(output.Left("GROUP"), output.Left("STREAM"), output.Right("PARTITION"), output.Right("MEMBERS"), output.Left("ACTIVE"), output.Left("NODE"), output.Wide(output.Left("VHOST")))
 	for _, g := range groups {
 		partition, active, node := "-", "-", "-"
 		if g.Partition != nil {

@@ -86,9 +86,9 @@ func printReport(w io.Writer, format string, report *definitions.Report) error {
 	if format == "json" {
 		return output.PrintJSON(w, report)
 	}
-	list := output.Listing{Columns: []output.Column{
+	list := output.NewListing(
 		output.Left("OUTCOME"), output.Left("KIND"), output.Left("VHOST"), output.Left("NAME"), output.Left("REASON"),
-	}}
+	)
 	rows := 0
 	for _, e := range report.Entries {
 		if format != "table" || e.Reason != "" || e.Outcome == definitions.Updated {
@@ -190,7 +190,7 @@ millrace import definitions also imports streams, limits and policies.`,
 				fmt.Fprintln(t.Err, e.Outcome, e)
 			}
 		}
-		err = l.done(t, done, "made %s and %s, set %s; %d were there already\n",
+		err = l.done(done, "made %s and %s, set %s; %d were there already\n",
 			output.Plural(done.VHosts, "virtual host"), output.Plural(done.Users, "user"), output.Plural(done.Permissions, "permission"), done.Present)
 		return errors.Join(err, incomplete(report))
 	}

@@ -94,7 +94,7 @@ func limitSet(t *terminal.Terminal, of *limitable, prefix string) *cobra.Command
 		if err := l.Call(cmd.Context(), http.MethodPut, of.path(args[0]), limits, nil); err != nil {
 			return err
 		}
-		return l.done(t, limits, "%s: %s\n", args[0], of.show(limits))
+		return l.done(limits, "%s: %s\n", args[0], of.show(limits))
 	}
 	return cmd
 }
@@ -134,7 +134,7 @@ func limitClear(t *terminal.Terminal, of *limitable, prefix string) *cobra.Comma
 		if err := l.Call(cmd.Context(), http.MethodDelete, of.path(args[0])+query, nil, nil); err != nil {
 			return err
 		}
-		return l.done(t, map[string]any{"name": args[0], "cleared": names}, "%s has no %s any more\n", args[0], strings.Join(names, " or "))
+		return l.done(map[string]any{"name": args[0], "cleared": names}, "%s has no %s any more\n", args[0], strings.Join(names, " or "))
 	}
 	return cmd
 }
@@ -155,7 +155,7 @@ func limitList(t *terminal.Terminal, of *limitable, prefix string) *cobra.Comman
 		if err := l.Call(cmd.Context(), http.MethodGet, "/api/v1/"+of.collection, nil, &all); err != nil {
 			return err
 		}
-		out := output.Listing{Columns: []output.Column{output.Left("NAME")}}
+		out := output.NewListing(output.Left("NAME"))
 		for _, name := range of.names {
 			out.Columns = append(out.Columns, output.Right(strings.ToUpper(strings.ReplaceAll(name, "-", " "))))
 		}

@@ -121,7 +121,7 @@ func showDrain(t *terminal.Terminal, l *apiFlags, c admin.Cluster, node string) 
 	if !ok {
 		return noMember(node, c)
 	}
-	return output.Printf(t.Out, l.format, m, "%s is %s, leads %s\n", m.Node, stateOf(m), output.Plural(m.Leaders, "stream"))
+	return l.done(m, "%s is %s, leads %s\n", m.Node, stateOf(m), output.Plural(m.Leaders, "stream"))
 }
 
 // summary is what status prints.

@@ -73,7 +73,7 @@ user may not do any more.`,
 			return err
 		}
 		set := admin.Permission{User: args[0], VHost: vhost, Configure: p.Configure, Write: p.Write, Read: p.Read}
-		return l.done(t, set, "%s in %s: configure %s, write %s, read %s\n", args[0], vhost, pattern(p.Configure), pattern(p.Write), pattern(p.Read))
+		return l.done(set, "%s in %s: configure %s, write %s, read %s\n", args[0], vhost, pattern(p.Configure), pattern(p.Write), pattern(p.Read))
 	}
 	return cmd
 }
@@ -98,15 +98,10 @@ func permissionList(t *terminal.Terminal) *cobra.Command {
 		if of != "" {
 			query.Set("user", of)
 		}
-		var list []admin.Permission
-		if err := l.Call(cmd.Context(), "GET", "/api/v1/permissions?"+query.Encode(), nil, &list); err != nil {
-			return err
-		}
-		out := output.Listing{Columns: []output.Column{output.Left("USER"), output.Left("VHOST"), output.Left("CONFIGURE"), output.Left("WRITE"), output.Left("READ")}}
-		for _, p := range list {
-			out.Add(p, p.User, p.VHost, cmp.Or(p.Configure, "-"), cmp.Or(p.Write, "-"), cmp.Or(p.Read, "-"))
-		}
-		return out.Print(t.Out, l.format)
+		out := output.NewListing(output.Left("USER"), output.Left("VHOST"), output.Left("CONFIGURE"), output.Left("WRITE"), output.Left("READ"))
+		return printList(cmd, &l, "/api/v1/permissions?"+query.Encode(), out, func(p admin.Permission) []any {
+			return []any{p.User, p.VHost, cmp.Or(p.Configure, "-"), cmp.Or(p.Write, "-"), cmp.Or(p.Read, "-")}
+		})
 	}
 	return cmd
 }
@@ -128,7 +123,7 @@ func permissionClear(t *terminal.Terminal) *cobra.Command {
 		if err := l.Call(cmd.Context(), "DELETE", permissionPath(vhost, args[0]), nil, nil); err != nil {
 			return err
 		}
-		return l.done(t, map[string]string{"cleared": args[0], "vhost": vhost}, "%s has no access to %s any more\n", args[0], vhost)
+		return l.done(map[string]string{"cleared": args[0], "vhost": vhost}, "%s has no access to %s any more\n", args[0], vhost)
 	}
 	return cmd
 }
@@ -151,7 +146,7 @@ func vhostAdd(t *terminal.Terminal) *cobra.Command {
 		if err := l.Call(cmd.Context(), "POST", "/api/v1/vhosts", admin.NewVHost{Name: args[0]}, nil); err != nil {
 			return err
 		}
-		return l.done(t, map[string]string{"created": args[0]}, "created virtual host %s\n", args[0])
+		return l.done(map[string]string{"created": args[0]}, "created virtual host %s\n", args[0])
 	}
 	return cmd
 }
@@ -164,15 +159,10 @@ func vhostList(t *terminal.Terminal) *cobra.Command {
 	}
 	l.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		var list []admin.VHost
-		if err := l.Call(cmd.Context(), "GET", "/api/v1/vhosts", nil, &list); err != nil {
-			return err
-		}
-		out := output.Listing{Columns: []output.Column{output.Left("NAME"), output.Right("STREAMS"), output.Right("SUPER STREAMS"), output.Left("USERS"), output.Left("CREATED")}}
-		for _, v := range list {
-			out.Add(v, v.Name, strconv.Itoa(v.Streams), strconv.Itoa(v.SuperStreams), cmp.Or(strings.Join(v.Users, ","), "-"), v.Created.Format(time.DateTime))
-		}
-		return out.Print(t.Out, l.format)
+		out := output.NewListing(output.Left("NAME"), output.Right("STREAMS"), output.Right("SUPER STREAMS"), output.Left("USERS"), output.Left("CREATED"))
+		return printList(cmd, &l, "/api/v1/vhosts", out, func(v admin.VHost) []any {
+			return []any{v.Name, strconv.Itoa(v.Streams), strconv.Itoa(v.SuperStreams), cmp.Or(strings.Join(v.Users, ","), "-"), v.Created.Format(time.DateTime)}
+		})
 	}
 	return cmd
 }
@@ -200,7 +190,7 @@ func vhostDelete(t *terminal.Terminal) *cobra.Command {
 		if at >= 0 { // otherwise the node explains
 			name, streams := args[0], output.Plural(list[at].Streams, "stream")
 			if deletion.DryRun {
-				return l.done(t, map[string]string{"would_delete": name}, "would delete virtual host %s with %s\n", name, streams)
+				return l.done(map[string]string{"would_delete": name}, "would delete virtual host %s with %s\n", name, streams)
 			}
 			if err := deletion.Confirm(t, terminal.Sprintf("This deletes virtual host %s with %s and all their messages.", name, streams), name); err != nil {
 				return err
@@ -209,7 +199,7 @@ func vhostDelete(t *terminal.Terminal) *cobra.Command {
 		if err := l.Call(cmd.Context(), "DELETE", "/api/v1/vhosts/"+url.PathEscape(args[0])+deletion.Query(), nil, nil); err != nil {
 			return err
 		}
-		return l.done(t, map[string]string{"deleted": args[0]}, "deleted virtual host %s\n", args[0])
+		return l.done(map[string]string{"deleted": args[0]}, "deleted virtual host %s\n", args[0])
 	}
 	return cmd
 }

@@ -39,8 +39,8 @@ or removed. COMMITTED and BEHIND are in chunks. A "-" stands for an unknown figu
 }
 
 func printReplicas(t *terminal.Terminal, format string, list []admin.Replica) error {
-	out := output.Listing{Columns: []output.Column{output.Left("NODE"), output.Left("STATE"), output.Left("COUNTS"), output.Right("NEXT OFFSET"), output.Right("COMMITTED").Named("committed_lsn"),
-		output.Right("BEHIND").Named("behind_chunks"), output.Right("DISK").Named("disk_bytes"), output.Right("DAMAGED").Named("damaged_segments")}}
+	out := output.NewListing(output.Left("NODE"), output.Left("STATE"), output.Left("COUNTS"), output.Right("NEXT OFFSET"), output.Right("COMMITTED").Named("committed_lsn"),
+		output.Right("BEHIND").Named("behind_chunks"), output.Right("DISK").Named("disk_bytes"), output.Right("DAMAGED").Named("damaged_segments"))
 	for _, r := range list {
 		counts := "no"
 		if r.Voter {
@@ -197,7 +197,7 @@ NODE, and brings it back after a restart or a drain. millrace replica unpin ends
 		if err := q.Call(cmd.Context(), "PUT", remote.StreamPath(q.vhost, args[0])+"/leader", admin.LeaderRequest{Node: args[1]}, &s); err != nil {
 			return err
 		}
-		return output.Printf(t.Out, q.format, s, "%s leads %s\n", cmp.Or(s.Leader, "nobody yet"), s.Name)
+		return q.done(s, "%s leads %s\n", cmp.Or(s.Leader, "nobody yet"), s.Name)
 	}
 	return cmd
 }
@@ -213,7 +213,7 @@ func replicaUnpin(t *terminal.Terminal) *cobra.Command {
 		if err := q.Call(cmd.Context(), "DELETE", remote.StreamPath(q.vhost, args[0])+"/pin", nil, nil); err != nil {
 			return err
 		}
-		return output.Printf(t.Out, q.format, map[string]string{"unpinned": args[0]}, "the leader of %s is not pinned\n", args[0])
+		return q.done(map[string]string{"unpinned": args[0]}, "the leader of %s is not pinned\n", args[0])
 	}
 	return cmd
 }

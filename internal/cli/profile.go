@@ -146,7 +146,7 @@ func profileList(t *terminal.Terminal) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		out := output.Listing{Columns: []output.Column{output.Left("NAME"), output.Left("STREAM"), output.Left("HTTP API"), output.Left("USER"), output.Left("IN USE")}}
+		out := output.NewListing(output.Left("NAME"), output.Left("STREAM"), output.Left("HTTP API"), output.Left("USER"), output.Left("IN USE"))
 		for _, name := range slices.Sorted(maps.Keys(f.Profiles)) {
 			row := struct {
 				Name string `json:"name"`

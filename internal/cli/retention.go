@@ -137,9 +137,9 @@ func limitQuery(limits map[string]string) string {
 type retentionMode struct{ run, set, dry bool }
 
 func showRetention(w io.Writer, format string, r *admin.Retention, mode retentionMode) error {
-	units := output.Listing{Columns: []output.Column{output.Right("FIRST").Named("first_offset"), output.Right("NEXT").Named("next_offset"), output.Right("MESSAGES"),
+	units := output.NewListing(output.Right("FIRST").Named("first_offset"), output.Right("NEXT").Named("next_offset"), output.Right("MESSAGES"),
 		output.Right("USER").Named("user_bytes"), output.Right("DISK").Named("disk_bytes"), output.Right("SEGMENTS"),
-		output.Left("LAST MESSAGE"), output.Left("FATE")}}
+		output.Left("LAST MESSAGE"), output.Left("FATE"))
 	for i := range r.Units {
 		u := &r.Units[i]
 		units.Add(u, output.CountCell(u.FirstOffset), output.CountCell(u.NextOffset), output.CountCell(u.Messages), output.SizeCell(u.UserBytes), output.SizeCell(u.DiskBytes), strconv.Itoa(u.Segments),
@@ -272,21 +272,21 @@ have not been stored for tracking.grace. A replica that is down follows when it 
 		}
 		body.DryRun = q.dry || !q.yes
 		path := remote.StreamPath(q.vhost, args[0]) + "/trim"
-		var done admin.Trimmed
-		if err := q.Call(cmd.Context(), "POST", path, body, &done); err != nil {
+		var trimmed admin.Trimmed
+		if err := q.Call(cmd.Context(), "POST", path, body, &trimmed); err != nil {
 			return err
 		}
-		if body.DryRun && !q.dry && done.Goes.Units > 0 {
-			if err := q.confirm(terminal.Sprintf("This deletes from %s: %s.", args[0], goingText(done.Goes)), args[0]); err != nil {
+		if body.DryRun && !q.dry && trimmed.Goes.Units > 0 {
+			if err := q.confirm(terminal.Sprintf("This deletes from %s: %s.", args[0], goingText(trimmed.Goes)), args[0]); err != nil {
 				return err
 			}
 			// More units may have ended during the prompt. Delete only what the user has seen.
-			if err := q.Call(cmd.Context(), "POST", path, admin.TrimRequest{BeforeOffset: new(done.FirstOffset)}, &done); err != nil {
+			if err := q.Call(cmd.Context(), "POST", path, admin.TrimRequest{BeforeOffset: new(trimmed.FirstOffset)}, &trimmed); err != nil {
 				return err
 			}
 		}
-		done.DryRun = q.dry
-		return output.Printf(t.Out, q.format, done, "%s\n", trimmedText(done))
+		trimmed.DryRun = q.dry
+		return q.done(trimmed, "%s\n", trimmedText(trimmed))
 	}
 	return cmd
 }

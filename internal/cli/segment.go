@@ -103,13 +103,13 @@ func segmentList(t *terminal.Terminal) *cobra.Command {
 
 // segmentListing lists segments with their bytes by kind. DROPPABLE is what compaction could free,
 // and DROPPED is what it has freed since the log was opened.
-func segmentListing(list []admin.Segment) output.Listing {
-	out := output.Listing{Columns: []output.Column{output.Left("SEGMENT"), output.Right("FIRST").Named("first_offset"), output.Right("NEXT").Named("next_offset"), output.Right("MESSAGES"),
+func segmentListing(list []admin.Segment) *output.Listing {
+	out := output.NewListing(output.Left("SEGMENT"), output.Right("FIRST").Named("first_offset"), output.Right("NEXT").Named("next_offset"), output.Right("MESSAGES"),
 		output.Right("USER").Named("user_bytes"), output.Right("TRAILERS").Named("trailer_bytes"), output.Right("DELTAS").Named("delta_bytes"),
 		output.Right("SNAPSHOTS").Named("snapshot_bytes"), output.Right("FILTERS").Named("filter_bytes"), output.Right("INDEX").Named("index_bytes"),
 		output.Right("DISK").Named("disk_bytes"), output.Right("DROPPABLE").Named("droppable_bytes"), output.Right("DROPPED").Named("dropped_bytes"),
 		output.Left("STATE"), output.Wide(output.Right("CHUNKS")), output.Wide(output.Right("OFFSETS").Named("tracking_bytes")),
-		output.Wide(output.Right("SEQUENCES").Named("sequence_bytes")), output.Wide(output.Left("UNIT")), output.Wide(output.Left("OLDEST")), output.Wide(output.Left("NEWEST"))}}
+		output.Wide(output.Right("SEQUENCES").Named("sequence_bytes")), output.Wide(output.Left("UNIT")), output.Wide(output.Left("OLDEST")), output.Wide(output.Left("NEWEST")))
 	for _, g := range list {
 		unit := "-"
 		if g.UnitStart {
@@ -158,9 +158,9 @@ func segmentDump(t *terminal.Terminal) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		out := output.Listing{Columns: []output.Column{output.Right("POSITION"), output.Right("LSN"), output.Right("EPOCH"), output.Left("TYPE"), output.Right("FIRST").Named("first_offset"),
+		out := output.NewListing(output.Right("POSITION"), output.Right("LSN"), output.Right("EPOCH"), output.Left("TYPE"), output.Right("FIRST").Named("first_offset"),
 			output.Right("ENTRIES"), output.Right("RECORDS"), output.Right("DATA").Named("data_bytes"), output.Right("TRAILER").Named("trailer_bytes"),
-			output.Right("FILTER").Named("filter_bytes"), output.Left("TIME"), output.Left("FLAGS")}}
+			output.Right("FILTER").Named("filter_bytes"), output.Left("TIME"), output.Left("FLAGS"))
 		for _, c := range list {
 			out.Add(c, strconv.FormatInt(c.Position, 10), output.CountCell(c.LSN), output.CountCell(c.Epoch), c.Type, output.CountCell(c.FirstOffset),
 				strconv.Itoa(c.Entries), strconv.FormatUint(uint64(c.Records), 10), strconv.Itoa(c.DataBytes),
@@ -252,8 +252,8 @@ func verdictsOf(vhost, stream string, list []admin.Verdict) []fileVerdict {
 }
 
 func printVerdicts(t *terminal.Terminal, format string, verdicts []fileVerdict) error {
-	out := output.Listing{Columns: []output.Column{output.Left("SEGMENT"), output.Right("CHUNKS"), output.Right("RECORDS"), output.Right("BYTES"), output.Left("FOUND"), output.Left("NODE"),
-		output.Left("STREAM"), output.Wide(output.Left("VHOST"))}}
+	out := output.NewListing(output.Left("SEGMENT"), output.Right("CHUNKS"), output.Right("RECORDS"), output.Right("BYTES"), output.Left("FOUND"), output.Left("NODE"),
+		output.Left("STREAM"), output.Wide(output.Left("VHOST")))
 	bad, files, damaged, size := 0, 0, 0, uint64(0)
 	streams := map[[2]string]bool{}
 	var silent []string

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"sort"
 	"strconv"
 	"strings"
@@ -35,37 +34,6 @@ func streamCommand(t *terminal.Terminal) *cobra.Command {
 		deletedList(t), deletedStreams.UndeleteCommand(t), deletedStreams.PurgeCommand(t))
 }
 
-// streamFlags are the flags of the commands about streams.
-type streamFlags struct {
-	remote.API
-	vhost, format string
-}
-
-// replicaFlags adds --node, which selects one replica.
-type replicaFlags struct {
-	streamFlags
-	node string
-}
-
-func (q *replicaFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal, byDefault string) {
-	q.streamFlags.addFlags(cmd, t)
-	cmd.Flags().StringVar(&q.node, "node", "", "the replica on this node; without it "+byDefault)
-}
-
-// withNode adds the node to a path of the API.
-func (q *replicaFlags) withNode(path string) string {
-	if q.node == "" {
-		return path
-	}
-	return path + "?node=" + url.QueryEscape(q.node)
-}
-
-func (q *streamFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
-	q.API.AddFlags(cmd.Flags(), t)
-	cmd.Flags().StringVar(&q.vhost, "vhost", "/", "virtual host")
-	command.AddFormat(cmd, &q.format)
-}
-
 func streamCreate(t *terminal.Terminal) *cobra.Command {
 	var q streamFlags
 	cmd := &cobra.Command{
@@ -90,7 +58,7 @@ func streamCreate(t *terminal.Terminal) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return output.Printf(t.Out, q.format, s, "created %s%s\n", s.Name, command.FewerReplicas(cmd.Flags(), len(s.Replicas)))
+		return q.done(s, "created %s%s\n", s.Name, command.FewerReplicas(cmd.Flags(), len(s.Replicas)))
 	}
 	return cmd
 }
@@ -107,32 +75,23 @@ it wants if that differs.`,
 	q.addFlags(cmd, t)
 	command.AnyVHost(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		path := "/api/v1/streams"
-		if cmd.Flags().Changed("vhost") {
-			path += "?vhost=" + url.QueryEscape(q.vhost)
-		}
-		var list []admin.Stream
-		if err := q.Call(cmd.Context(), "GET", path, nil, &list); err != nil {
-			return err
-		}
-		out := output.Listing{Columns: []output.Column{output.Left("NAME"), output.Left("VHOST"), output.Right("MESSAGES"), output.Right("FIRST").Named("first_offset"), output.Right("NEXT").Named("next_offset"),
+		path := q.withVHost(cmd, "/api/v1/streams")
+		out := output.NewListing(output.Left("NAME"), output.Left("VHOST"), output.Right("MESSAGES"), output.Right("FIRST").Named("first_offset"), output.Right("NEXT").Named("next_offset"),
 			output.Right("USER").Named("user_bytes"), output.Right("TRACKING").Named("tracking_bytes"), output.Right("SEGMENTS"), output.Left("LEADER"),
 			output.Wide(output.Right("OF USER").Named("of_user_ratio")), output.Wide(output.Right("OF BOUND").Named("of_bound_ratio")),
 			output.Wide(output.Right("OFFSETS").Named("stored_offsets")), output.Wide(output.Right("PUBLISHERS")), output.Wide(output.Right("WINDOW").Named("window_ms")),
 			output.Wide(output.Right("DROPPABLE").Named("droppable_bytes")), output.Wide(output.Right("DISK").Named("disk_bytes")), output.Right("REPLICAS"),
-			output.Wide(output.Right("WANTED").Named("wanted_replicas"))}}
-		for _, s := range list {
+			output.Wide(output.Right("WANTED").Named("wanted_replicas")))
+		return printList(cmd, &q.apiFlags, path, out, func(s admin.Stream) []any {
 			if s.FiguresOf == "" {
-				out.Add(s, append(unknownFigures(&s), replicasCell(&s), wantedCell(&s))...)
-				continue
+				return append(unknownFigures(&s), replicasCell(&s), wantedCell(&s))
 			}
-			out.Add(s, s.Name, s.VHost, output.CountCell(s.Messages), output.CountCell(s.FirstOffset), output.CountCell(s.NextOffset),
+			return []any{s.Name, s.VHost, output.CountCell(s.Messages), output.CountCell(s.FirstOffset), output.CountCell(s.NextOffset),
 				output.SizeCell(s.Bytes.User), output.SizeCell(s.Bytes.Tracking()), strconv.Itoa(s.Segments), ledBy(&s),
 				output.PercentCell(s.TrackingBytes, s.Bytes.User), output.PercentCell(s.TrackingBytes, s.TrackingBound),
 				strconv.Itoa(s.StoredOffsets), strconv.Itoa(s.Sequences), output.DurationCell(s.WindowMS, output.Milliseconds(s.WindowMS)),
-				output.SizeCell(s.Compaction.Droppable), output.SizeCell(s.Bytes.Disk), replicasCell(&s), wantedCell(&s))
-		}
-		return out.Print(t.Out, q.format)
+				output.SizeCell(s.Compaction.Droppable), output.SizeCell(s.Bytes.Disk), replicasCell(&s), wantedCell(&s)}
+		})
 	}
 	return cmd
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/internal/cli/command"
 	"github.com/millrace/millrace/internal/cli/output"
-	"github.com/millrace/millrace/internal/cli/remote"
 	"github.com/millrace/millrace/internal/cli/terminal"
 	"github.com/millrace/millrace/internal/usertext"
 )
@@ -35,22 +34,9 @@ func superCommand(t *terminal.Terminal) *cobra.Command {
 
 const superListPath = "/api/v1/super-streams"
 
-// superOptions are the flags that all these commands have.
-type superOptions struct {
-	remote.API
-	vhost, format string
-}
-
-func addSuperOptions(cmd *cobra.Command, t *terminal.Terminal) *superOptions {
-	var o superOptions
-	o.AddFlags(cmd.Flags(), t)
-	cmd.Flags().StringVar(&o.vhost, "vhost", "/", "virtual host")
-	command.AddFormat(cmd, &o.format)
-	return &o
-}
-
-func (o *superOptions) path(name string) string {
-	return superListPath + "/" + url.PathEscape(o.vhost) + "/" + url.PathEscape(name)
+// superPath is the API's path of a super stream.
+func (q *streamFlags) superPath(name string) string {
+	return superListPath + "/" + url.PathEscape(q.vhost) + "/" + url.PathEscape(name)
 }
 
 func superCreate(t *terminal.Terminal) *cobra.Command {
@@ -61,7 +47,9 @@ func superCreate(t *terminal.Terminal) *cobra.Command {
 			"millrace super create orders --partitions 3 --max-age 7d", "orders-0, orders-1 and orders-2",
 			"millrace super create orders --binding-keys eu,us", "orders-eu and orders-us"),
 	}
-	o, arguments := addSuperOptions(cmd, t), command.AddStreamArguments(cmd.Flags())
+	var o streamFlags
+	o.addFlags(cmd, t)
+	arguments := command.AddStreamArguments(cmd.Flags())
 	count := cmd.Flags().Int("partitions", 0, "number of partitions, for publishers that hash their routing keys")
 	keys := cmd.Flags().String("binding-keys", "", "one routing key for each partition, with commas between them")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
@@ -81,7 +69,7 @@ func superCreate(t *terminal.Terminal) *cobra.Command {
 		for _, p := range s.Partitions {
 			fewer = cmp.Or(fewer, command.FewerReplicas(cmd.Flags(), len(p.Stream.Replicas)))
 		}
-		return output.Printf(t.Out, o.format, s, "created %s and its %s%s\n", s.Name, output.Plural(len(s.Partitions), "partition"), fewer)
+		return o.done(s, "created %s and its %s%s\n", s.Name, output.Plural(len(s.Partitions), "partition"), fewer)
 	}
 	return cmd
 }
@@ -93,13 +81,14 @@ func superRoute(t *terminal.Terminal) *cobra.Command {
 the key or looks it up among the binding keys. Exits with 3 if the key leads nowhere.`,
 		Example: command.Examples("millrace super route orders customer-17", "", "millrace super route orders 2 --routing key", "by binding key"),
 	}
-	o := addSuperOptions(cmd, t)
+	var o streamFlags
+	o.addFlags(cmd, t)
 	var strategy string
 	command.AddRouting(cmd.Flags(), &strategy)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var routed admin.Routed
 		query := url.Values{"key": {args[1]}, "routing": {strategy}}
-		if err := o.Call(cmd.Context(), "GET", o.path(args[0])+"/route?"+query.Encode(), nil, &routed); err != nil {
+		if err := o.Call(cmd.Context(), "GET", o.superPath(args[0])+"/route?"+query.Encode(), nil, &routed); err != nil {
 			return err
 		}
 		if len(routed.Partitions) == 0 {

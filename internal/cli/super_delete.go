@@ -20,17 +20,18 @@ func superDelete(t *terminal.Terminal) *cobra.Command {
 		Use: "delete NAME", Short: "delete a super stream with all its partitions", Args: command.Arguments(1, 1),
 		Example: command.Examples("millrace super delete orders", "asks for the name first", "millrace super delete orders --yes", "in scripts"),
 	}
-	o := addSuperOptions(cmd, t)
+	var o streamFlags
+	o.addFlags(cmd, t)
 	var deletion command.Deletion
 	deletion.AddFlags(cmd.Flags())
 	deletion.Outlook = func() (string, error) { return deletedSupers.Outlook(cmd.Context(), &o.API) }
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var s admin.SuperStream
-		if err := o.Call(cmd.Context(), "GET", o.path(args[0]), nil, &s); err != nil {
+		if err := o.Call(cmd.Context(), "GET", o.superPath(args[0]), nil, &s); err != nil {
 			return err
 		}
 		contents := output.Plural(len(s.Partitions), "partition") + " and " + command.Contents(figuresKnown(s.Partitions...), s.Messages, s.UserBytes)
-		return deletion.Run(t, o.format, s.Name, contents, "", func() error { return o.Call(cmd.Context(), "DELETE", o.path(args[0])+deletion.Query(), nil, nil) })
+		return deletion.Run(t, o.format, s.Name, contents, "", func() error { return o.Call(cmd.Context(), "DELETE", o.superPath(args[0])+deletion.Query(), nil, nil) })
 	}
 	return cmd
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"net/url"
 	"slices"
 	"strconv"
 
@@ -22,24 +21,17 @@ func superList(t *terminal.Terminal) *cobra.Command {
 		Long:    `Lists super streams. A "?" stands for a figure that is unknown because nodes are down.`,
 		Example: command.Examples("millrace super list", "all virtual hosts", "millrace super list -o name", "for scripts"),
 	}
-	o := addSuperOptions(cmd, t)
+	var o streamFlags
+	o.addFlags(cmd, t)
 	command.AnyVHost(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		path := superListPath
-		if cmd.Flags().Changed("vhost") {
-			path += "?vhost=" + url.QueryEscape(o.vhost)
-		}
-		var list []admin.SuperStream
-		if err := o.Call(cmd.Context(), "GET", path, nil, &list); err != nil {
-			return err
-		}
-		out := output.Listing{Columns: []output.Column{output.Left("NAME"), output.Left("VHOST"), output.Right("PARTITIONS"),
-			output.Right("MESSAGES"), output.Right("USER").Named("user_bytes")}}
-		for _, s := range list {
+		path := o.withVHost(cmd, superListPath)
+		out := output.NewListing(output.Left("NAME"), output.Left("VHOST"), output.Right("PARTITIONS"),
+			output.Right("MESSAGES"), output.Right("USER").Named("user_bytes"))
+		return printList(cmd, &o.apiFlags, path, out, func(s admin.SuperStream) []any {
 			messages, size := superFigures(figuresKnown(s.Partitions...), s.Messages, s.UserBytes)
-			out.Add(s, s.Name, s.VHost, strconv.Itoa(len(s.Partitions)), messages, size)
-		}
-		return out.Print(t.Out, o.format)
+			return []any{s.Name, s.VHost, strconv.Itoa(len(s.Partitions)), messages, size}
+		})
 	}
 	return cmd
 }
@@ -62,10 +54,11 @@ func superDescribe(t *terminal.Terminal) *cobra.Command {
 		Long:    "Shows the partitions side by side. WORST LAG counts the messages after the lowest stored offset,\nor all messages if a consumer has stored offsets only in other partitions.",
 		Example: command.Examples("millrace super describe orders", "", "millrace super describe orders -o name", "the partitions' names"),
 	}
-	o := addSuperOptions(cmd, t)
+	var o streamFlags
+	o.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var s admin.SuperStream
-		if err := o.Call(cmd.Context(), "GET", o.path(args[0]), nil, &s); err != nil {
+		if err := o.Call(cmd.Context(), "GET", o.superPath(args[0]), nil, &s); err != nil {
 			return err
 		}
 		table := partitionListing(s.Partitions)
@@ -84,9 +77,9 @@ func superDescribe(t *terminal.Terminal) *cobra.Command {
 }
 
 func partitionListing(partitions []admin.Partition) *output.Listing {
-	out := &output.Listing{Columns: []output.Column{output.Left("PARTITION"), output.Left("KEY"), output.Right("MESSAGES"),
+	out := output.NewListing(output.Left("PARTITION"), output.Left("KEY"), output.Right("MESSAGES"),
 		output.Right("USER").Named("user_bytes"), output.Left("LEADER"), output.Left("IN SYNC").Named("replicas_in_sync"),
-		output.Right("WORST LAG").Named("worst_lag_messages")}}
+		output.Right("WORST LAG").Named("worst_lag_messages"))
 	for _, p := range partitions {
 		s := &p.Stream
 		messages, size := superFigures(figuresKnown(p), s.Messages, s.Bytes.User)

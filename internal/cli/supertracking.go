@@ -190,7 +190,7 @@ func (c *destructiveFlags) deleteSuper(ctx context.Context, super *admin.SuperSt
 		}
 	}
 	result := map[string]any{"super_stream": super.Name, "partitions": list}
-	return output.Printf(c.Terminal.Out, c.format, result, "%s %s in %s\n", did(c.dry, "deleted", "would delete"), reference, output.Plural(len(list), "partition"))
+	return c.done(result, "%s %s in %s\n", did(c.dry, "deleted", "would delete"), reference, output.Plural(len(list), "partition"))
 }
 
 func (c *destructiveFlags) deleteAll(ctx context.Context, list []readerLag) error {

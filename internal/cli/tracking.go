@@ -97,8 +97,8 @@ func printReferences(w io.Writer, format string, list []admin.Reference) error {
 }
 
 func printReferenceRows(w io.Writer, format string, list []readerLag, withStream bool) error {
-	out := output.Listing{Columns: []output.Column{output.Left("REFERENCE"), output.Left("KIND"), output.Right("VALUE"), output.Right("LAG").Named("lag_messages"),
-		output.Right("BEHIND").Named("lag_ms"), output.Right("UPDATED").Named("age_ms"), output.Left("STATE"), output.Wide(output.Left("LAST UPDATE")), output.Wide(output.Right("LSN")), output.Wide(output.Right("SESSIONS"))}}
+	out := output.NewListing(output.Left("REFERENCE"), output.Left("KIND"), output.Right("VALUE"), output.Right("LAG").Named("lag_messages"),
+		output.Right("BEHIND").Named("lag_ms"), output.Right("UPDATED").Named("age_ms"), output.Left("STATE"), output.Wide(output.Left("LAST UPDATE")), output.Wide(output.Right("LSN")), output.Wide(output.Right("SESSIONS")))
 	if withStream {
 		out.Columns = slices.Insert(out.Columns, 1, output.Left("STREAM"))
 	}
@@ -414,7 +414,7 @@ must not be connected.`,
 				return err
 			}
 		}
-		return output.Printf(t.Out, c.format, r, "%s %s\n", did(c.dry, "deleted", "would delete"), r.Reference)
+		return c.done(r, "%s %s\n", did(c.dry, "deleted", "would delete"), r.Reference)
 	}
 	return cmd
 }

@@ -31,16 +31,14 @@ var (
 
 // deletedOptions are the flags that all these commands have.
 type deletedOptions struct {
-	remote.API
+	apiFlags
 	request admin.DeletedRequest
-	format  string
 }
 
 func (k deletedKind) addOptions(cmd *cobra.Command, t *terminal.Terminal) *deletedOptions {
 	o := &deletedOptions{request: admin.DeletedRequest{Super: k == deletedSupers}}
-	o.AddFlags(cmd.Flags(), t)
+	o.addFlags(cmd, t)
 	cmd.Flags().StringVar(&o.request.VHost, "vhost", "/", "virtual host")
-	command.AddFormat(cmd, &o.format)
 	return o
 }
 
@@ -82,10 +80,10 @@ func deletedList(t *terminal.Terminal) *cobra.Command {
 		if err := o.Call(cmd.Context(), "GET", path, nil, &list); err != nil {
 			return err
 		}
-		out := output.Listing{Columns: []output.Column{
+		out := output.NewListing(
 			output.Left("NAME"), output.Left("VHOST"), output.Left("ID"), output.Left("DELETED"), output.Right("LEFT").Named("left_ms"),
 			output.Right("DISK").Named("disk_bytes"), output.Left("COPIES"), output.Right("NEEDED").Named("copies_needed"), output.Left("SUPER").Named("super_stream"),
-		}}
+		)
 		for _, s := range list.Streams {
 			out.Add(s, s.Name, s.VHost, s.ID, output.TimeCell(s.Deleted.UnixMilli()), output.DurationCell(s.LeftMS, keptPeriod(s.LeftMS)),
 				output.SizeCell(s.DiskBytes), output.TextCell(strings.Join(s.Copies, " ")), strconv.Itoa(s.CopiesNeeded), output.TextCell(s.SuperStream))
@@ -122,9 +120,9 @@ Deleted streams are kept for the setting undelete.window (a day), unless their s
 			verb = "would undelete"
 		}
 		if o.request.As != "" {
-			return output.Printf(t.Out, o.format, streams, "%s %s as %s (%s)\n", verb, args[0], o.request.As, k.contents(streams))
+			return o.done(streams, "%s %s as %s (%s)\n", verb, args[0], o.request.As, k.contents(streams))
 		}
-		return output.Printf(t.Out, o.format, streams, "%s %s (%s)\n", verb, args[0], k.contents(streams))
+		return o.done(streams, "%s %s (%s)\n", verb, args[0], k.contents(streams))
 	}
 	return cmd
 }
@@ -148,7 +146,7 @@ func (k deletedKind) PurgeCommand(t *terminal.Terminal) *cobra.Command {
 			return err
 		}
 		if o.request.DryRun || len(streams) == 0 {
-			return output.Printf(t.Out, o.format, streams, "would purge %s (%s)\n", q.Name, k.contents(streams))
+			return o.done(streams, "would purge %s (%s)\n", q.Name, k.contents(streams))
 		}
 		if !*yes {
 			warning := terminal.Sprintf("This removes the deleted %s %s (%s). %s", k.noun, q.Name, k.contents(streams), command.Final)
@@ -160,7 +158,7 @@ func (k deletedKind) PurgeCommand(t *terminal.Terminal) *cobra.Command {
 		if streams, err = o.send(cmd, "purge", q); err != nil {
 			return err
 		}
-		return output.Printf(t.Out, o.format, streams, "purged %s (%s)\n", q.Name, k.contents(streams))
+		return o.done(streams, "purged %s (%s)\n", q.Name, k.contents(streams))
 	}
 	return cmd
 }

@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"fmt"
-	"io"
 	"net/url"
 	"strings"
 
@@ -125,17 +124,9 @@ it may do on the HTTP API.
 		if err := l.Call(cmd.Context(), "POST", "/api/v1/users", admin.NewUser{Name: args[0], Tags: tags, Secret: s}, nil); err != nil {
 			return err
 		}
-		return l.done(t, map[string]string{"created": args[0]}, "created user %s\n", args[0])
+		return l.done(map[string]string{"created": args[0]}, "created user %s\n", args[0])
 	}
 	return cmd
-}
-
-// done says that a change is done.
-func (l *apiFlags) done(t *terminal.Terminal, value any, format string, args ...any) error {
-	return output.PrintOne(t.Out, l.format, value, func(w io.Writer) error {
-		_, err := terminal.Fprintf(w, format, args...)
-		return err
-	})
 }
 
 func userList(t *terminal.Terminal) *cobra.Command {
@@ -146,19 +137,14 @@ func userList(t *terminal.Terminal) *cobra.Command {
 	}
 	l.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		var list []admin.User
-		if err := l.Call(cmd.Context(), "GET", "/api/v1/users", nil, &list); err != nil {
-			return err
-		}
-		out := output.Listing{Columns: []output.Column{output.Left("NAME"), output.Left("TAGS"), output.Left("LOGIN"), output.Left("VHOSTS")}}
-		for _, u := range list {
+		out := output.NewListing(output.Left("NAME"), output.Left("TAGS"), output.Left("LOGIN"), output.Left("VHOSTS"))
+		return printList(cmd, &l, "/api/v1/users", out, func(u admin.User) []any {
 			login := "password"
 			if !u.Password {
 				login = "certificate"
 			}
-			out.Add(u, u.Name, cmp.Or(strings.Join(u.Tags, ","), "-"), login, cmp.Or(strings.Join(u.VHosts, ","), "-"))
-		}
-		return out.Print(t.Out, l.format)
+			return []any{u.Name, cmp.Or(strings.Join(u.Tags, ","), "-"), login, cmp.Or(strings.Join(u.VHosts, ","), "-")}
+		})
 	}
 	return cmd
 }
@@ -182,7 +168,7 @@ connections stay. If no administrator can log in, use millrace user reset.`,
 		if err := l.Call(cmd.Context(), "PUT", userPath(args[0])+"/password", s, nil); err != nil {
 			return err
 		}
-		return l.done(t, map[string]string{"changed": args[0]}, "%s has another password\n", args[0])
+		return l.done(map[string]string{"changed": args[0]}, "%s has another password\n", args[0])
 	}
 	return cmd
 }
@@ -200,7 +186,7 @@ func userTags(t *terminal.Terminal) *cobra.Command {
 		if err := l.Call(cmd.Context(), "PUT", userPath(args[0])+"/tags", admin.UserTags{Tags: tags}, nil); err != nil {
 			return err
 		}
-		return l.done(t, admin.User{Name: args[0], Tags: tags}, "tags of %s: %s\n", args[0], cmp.Or(strings.Join(tags, ", "), "none"))
+		return l.done(admin.User{Name: args[0], Tags: tags}, "tags of %s: %s\n", args[0], cmp.Or(strings.Join(tags, ", "), "none"))
 	}
 	return cmd
 }
@@ -224,7 +210,7 @@ func userDelete(t *terminal.Terminal) *cobra.Command {
 		if err := l.Call(cmd.Context(), "DELETE", userPath(args[0]), nil, nil); err != nil {
 			return err
 		}
-		return l.done(t, map[string]string{"deleted": args[0]}, "deleted user %s\n", args[0])
+		return l.done(map[string]string{"deleted": args[0]}, "deleted user %s\n", args[0])
 	}
 	return cmd
 }

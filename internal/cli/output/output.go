@@ -27,6 +27,9 @@ type Listing struct {
 	values  []any
 }
 
+// NewListing returns a Listing without rows.
+func NewListing(columns ...Column) *Listing { return &Listing{Columns: columns} }
+
 // Column describes one column of a Listing.
 type Column struct {
 	title string

@@ -195,7 +195,7 @@ var exitCodes = map[int]int{
 	http.StatusGatewayTimeout:     terminal.Unreachable,
 }
 
-// refusal turns an error response into an terminal.Problem.
+// refusal turns an error response into a terminal.Problem.
 func refusal(res *http.Response) error {
 	if p := redirected(res); p != nil {
 		return p
