@@ -117,21 +117,12 @@ func toUTF8(raw []byte) []byte {
 	if order == nil {
 		return bytes.TrimPrefix(raw, []byte(ByteOrderMark))
 	}
-	text := make([]byte, 0, len(raw))
-	for len(raw) >= 2 {
-		r := rune(order.Uint16(raw))
-		raw = raw[2:]
-		if utf16.IsSurrogate(r) && len(raw) >= 2 {
-			r = utf16.DecodeRune(r, rune(order.Uint16(raw)))
-			raw = raw[2:]
-		}
-		if utf16.IsSurrogate(r) || r == utf8.RuneError {
-			text = append(text, noCharacter)
-			continue
-		}
-		text = utf8.AppendRune(text, r)
+	units := make([]uint16, len(raw)/2)
+	for i := range units {
+		units[i] = order.Uint16(raw[2*i:])
 	}
-	if len(raw) > 0 {
+	text := bytes.ReplaceAll([]byte(string(utf16.Decode(units))), []byte(string(utf8.RuneError)), []byte{noCharacter})
+	if len(raw)%2 == 1 {
 		text = append(text, noCharacter)
 	}
 	return bytes.TrimPrefix(text, []byte(ByteOrderMark))
