@@ -29,6 +29,15 @@ const (
 	stepTimeout = 500 * time.Millisecond
 )
 
+// Unread returns how many committed messages follow a stored offset, including deleted ones. next
+// is the offset after the last committed message. A client may have stored any number.
+func Unread(stored, next chunk.Offset) uint64 {
+	if stored >= next {
+		return 0
+	}
+	return uint64(next - 1 - stored)
+}
+
 // lagReplica is the part of a replication.Replica that waits for a turn or for the disk.
 type lagReplica interface {
 	BeginTracked(answer func(*replication.Tracked, error))
@@ -51,12 +60,12 @@ type lagConsumer struct {
 	AgeMS     uint64 // of the first unread message that the stream still has
 	AgeKnown  bool
 
-	unread   chunk.Offset // that message
+	unread   chunk.Offset // that message, if Messages is above 0
 	span     lagSpan      // the last one that was read for this consumer
 	measured uint64       // the last round that computed AgeMS, or tried to
 }
 
-// A span is a range of offsets that share a timestamp.
+// A lagSpan is a range of offsets that share a timestamp.
 type lagSpan struct {
 	from, until chunk.Offset
 	at          chunk.Timestamp
@@ -83,7 +92,7 @@ type lagState struct {
 	consumers []lagConsumer
 }
 
-// A lookup is a consumer that needs a timestamp from the disk.
+// A lagLookup is a consumer that needs a timestamp from the disk.
 type lagLookup struct {
 	stream   *lagState
 	consumer *lagConsumer
@@ -168,10 +177,7 @@ func (s *lagState) update(tracked *replication.Tracked, lookups []lagLookup) []l
 	s.now, s.consumers = tracked.Time, make([]lagConsumer, len(tracked.Offsets))
 	for i, o := range tracked.Offsets {
 		c := recallLag(before, o.Ref)
-		c.Messages = 0
-		if o.Offset < s.Next { // a client may store any number
-			c.Messages, c.unread = uint64(s.Next-1-o.Offset), max(o.Offset+1, s.First)
-		}
+		c.Messages, c.unread = Unread(o.Offset, s.Next), max(o.Offset+1, s.First)
 		s.consumers[i] = c
 	}
 	for _, reference := range s.Expected {

@@ -356,19 +356,19 @@ func storedOffsets(replica *replication.Replica, tracked *replication.Tracked, n
 		}
 		out := Reference{
 			Reference: o.Ref, ReferenceBase64: rawBytes(o.Ref), Kind: KindOffset, Value: uint64(o.Offset), State: "written", Ahead: o.Offset >= next,
-			Lag: new(uint64), LagMS: new(int64), Updated: new(timeOf(o.Updated)), AgeMS: new(max(int64(tracked.Time-o.Updated), 0)),
+			Lag: new(Unread(o.Offset, next)), LagMS: new(int64), Updated: new(timeOf(o.Updated)), AgeMS: new(max(int64(tracked.Time-o.Updated), 0)),
 		}
 		if o.Pending {
 			out.State = "pending"
 		}
-		if !out.Ahead && o.Offset+1 < next {
+		if *out.Lag > 0 {
 			if unread := max(o.Offset+1, first); unread >= chunkEnd {
 				chunkAge, chunkEnd = nil, unread+1
 				if at, end, ok, err := replica.TimestampAt(unread); ok && err == nil {
 					chunkAge, chunkEnd = new(max(int64(tracked.Time-at), 0)), end
 				}
 			}
-			out.Stale, *out.Lag, out.LagMS = tracking.Overtaken(o.Offset, first), uint64(next-1-o.Offset), chunkAge
+			out.Stale, out.LagMS = tracking.Overtaken(o.Offset, first), chunkAge
 		}
 		list = append(list, out)
 	}

@@ -142,9 +142,7 @@ func (h *streamSeries) sampleLag(replica *replication.Replica, now time.Time, ne
 		}
 		var worst uint64
 		for _, stored := range tracked.Offsets {
-			if stored.Offset < next {
-				worst = max(worst, uint64(next-1-stored.Offset))
-			}
+			worst = max(worst, admin.Unread(stored.Offset, next))
 		}
 		h.lastLag.Store(&worst)
 	})
