@@ -41,7 +41,7 @@ var versionLine = regexp.MustCompile(`(?m)^var Version = "(.+)"`)
 
 // sourceVersion returns the version that a plain `go build` gives.
 func sourceVersion() (string, error) {
-	path := filepath.Join(repository, mainPackage, "cli", "version.go")
+	path := filepath.Join(repository, "internal", "cli", "version.go")
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return "", err

@@ -66,7 +66,7 @@ func setUp(env *testscript.Env) error {
 	env.Setenv("MILLRACE_STREAM", n.Addresses().Stream)
 	env.Setenv("HTTP", n.Addresses().HTTP)
 	env.Setenv("DATA", c.DataDir)
-	goldens, err := filepath.Abs("account/testdata")
+	goldens, err := filepath.Abs("../../internal/cli/bench/testdata")
 	if err != nil {
 		return err
 	}
