@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -76,7 +77,7 @@ func subBatches(t *testing.T, p program) {
 		},
 	})
 	must(t, err)
-	eventually(t, "a chunk with a sub-batch arrives", batched.Load)
+	rig.Within(t, "a chunk with a sub-batch arrives", hangs, batched.Load)
 }
 
 // The node skips red chunks. No chunk has both colours, because each round waits for its confirms.
@@ -143,7 +144,7 @@ func nextOfEither(a, b *process) (*process, string) {
 // awaitGroups waits until each partition has that many consumers and the right one is active.
 func awaitGroups(t *testing.T, n *harness.Node, members int) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("%d consumers share the partitions", members), func() bool {
+	rig.Within(t, fmt.Sprintf("%d consumers share the partitions", members), hangs, func() bool {
 		var groups []struct {
 			Partition int
 			Members   []struct{ Role string }
@@ -166,7 +167,7 @@ func storedOffsets(t *testing.T, p program) {
 	for _, first := range []int{0, 100} {
 		consumer := p.play(t, "consume-stored", n.Stream)
 		consumer.receives(first, first+100)
-		eventually(t, "the offset is stored", func() bool {
+		rig.Within(t, "the offset is stored", hangs, func() bool {
 			offset, err := conn.QueryOffset(t.Context(), "reader", stream)
 			return err == nil && offset == uint64(first+99)
 		})
@@ -212,7 +213,7 @@ func reconnection(t *testing.T, p program) {
 func consumerNode(t *testing.T, c *harness.Cluster, ask *harness.Node) *harness.Node {
 	t.Helper()
 	var consumers struct{ Items []struct{ Node string } }
-	eventually(t, "the consumer is listed", func() bool {
+	rig.Within(t, "the consumer is listed", hangs, func() bool {
 		must(t, ask.Call(http.MethodGet, "/api/v1/consumers", nil, &consumers))
 		return len(consumers.Items) > 0
 	})

@@ -134,15 +134,3 @@ func (p *process) receives(first, end int) {
 		p.expect(fmt.Sprintf("message %s %d %d", stream, n, n))
 	}
 }
-
-func eventually(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	poll, giveUp := time.Tick(20*time.Millisecond), time.After(hangs)
-	for !holds() {
-		select {
-		case <-poll:
-		case <-giveUp:
-			t.Fatalf("waited %v until %s", hangs, what)
-		}
-	}
-}

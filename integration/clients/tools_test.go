@@ -16,6 +16,7 @@ import (
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
 )
 
 // TestTools runs tools that were written for RabbitMQ against the management port.
@@ -57,7 +58,7 @@ func adminInspects(t *testing.T, dir string, js program) {
 	must(t, err)
 	defer conn.Abort()
 	admin.run("close connection", "name="+strings.TrimSpace(admin.run("list connections name")))
-	eventually(t, "the connection is closed", func() bool { return conn.Err() != nil })
+	rig.Within(t, "the connection is closed", hangs, func() bool { return conn.Err() != nil })
 
 	admin.run("declare queue name=numbers queue_type=stream")
 	js.play(t, "publish-named", n.Stream).publish(0, 200)

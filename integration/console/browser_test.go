@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
@@ -77,17 +76,6 @@ func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-// eventually repeats a check until it succeeds.
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	end, tick := time.Now().Add(time.Minute), time.Tick(200*time.Millisecond)
-	for err := check(); err != nil; err = check() {
-		if (<-tick).After(end) {
-			t.Fatal(err)
-		}
 	}
 }
 

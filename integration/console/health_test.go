@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
 )
 
 var problemMetric = regexp.MustCompile(`millrace_problems{kind="(\w+)"} [1-9]`)
@@ -18,7 +19,7 @@ var problemMetric = regexp.MustCompile(`millrace_problems{kind="(\w+)"} [1-9]`)
 // The page is never reloaded. kinds are in alphabetical order.
 func agree(b *browser, n *harness.Node, verdict string, ready bool, kinds ...string) {
 	b.t.Helper()
-	eventually(b.t, func() error {
+	rig.Retry(b.t, time.Minute, func() error {
 		shown := b.do("health") // the verdict, and then each problem
 		if len(shown) == 0 || shown[0] != verdict || len(shown)-1 != len(kinds) {
 			return fmt.Errorf("the page shows %q, want %s with %q", shown, verdict, kinds)
@@ -51,7 +52,7 @@ func TestHealth_agrees(t *testing.T) {
 	n := c.Nodes[0]
 	ready, err := n.Launch()
 	must(t, err)
-	eventually(t, func() error {
+	rig.Retry(t, time.Minute, func() error {
 		_, err := n.Get("/healthz")
 		return err
 	})

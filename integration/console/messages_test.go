@@ -6,10 +6,12 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/console"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -87,7 +89,7 @@ func TestStreams_keepTheWorstReaders(t *testing.T) {
 		}
 		must(t, conn.StoreOffset("worst", stream, 0))
 	}
-	eventually(t, func() error {
+	rig.Retry(t, time.Minute, func() error {
 		var list admin.Across[struct{ Readers []admin.Reference }]
 		must(t, n.Call("GET", "/console/streams", nil, &list))
 		for _, s := range list.Items {

@@ -153,13 +153,3 @@ func await[T any](t *testing.T, c <-chan T, what string) T {
 		panic("unreachable")
 	}
 }
-
-// eventually waits for a condition.
-func eventually(t *testing.T, what string, within time.Duration, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(within); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("never within %v: %s", within, what)
-		}
-	}
-}

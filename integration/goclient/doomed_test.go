@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -93,7 +94,7 @@ func askAboutDoomed(t *testing.T, n *harness.Node) map[string]wire.ResponseCode 
 // node that was down also knows of the deletion.
 func awaitGivenUp(t *testing.T, d *application, restarted *harness.Node) {
 	t.Helper()
-	eventually(t, "the deleted stream's reliable clients give up", recoveryMax, func() bool {
+	rig.Within(t, "the deleted stream's reliable clients give up", recoveryMax, func() bool {
 		return d.producer.GetStatus() == ha.StatusClosed && d.consumer.GetStatus() == ha.StatusClosed
 	})
 	for command, code := range askAboutDoomed(t, restarted) {

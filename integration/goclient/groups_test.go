@@ -12,6 +12,7 @@ import (
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
 )
 
 // heardBy is a message and the group member that received it.
@@ -72,7 +73,7 @@ func (g *groupMembers) activeOn(name string) string {
 
 func (g *groupMembers) await(name, member string) {
 	g.t.Helper()
-	eventually(g.t, member+" is active on "+name, hangs, func() bool { return g.activeOn(name) == "["+member+"]" })
+	rig.Within(g.t, member+" is active on "+name, hangs, func() bool { return g.activeOn(name) == "["+member+"]" })
 }
 
 func (g *groupMembers) hears(want heardBy) {

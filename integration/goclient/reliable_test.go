@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
 )
 
 // environmentOf connects to the given nodes or to a load balancer.
@@ -95,14 +96,14 @@ func (a *application) exchange(t *testing.T, n int64) {
 		batch[i].SetPublishingId(i + 1)
 	}
 	var sent time.Time
-	eventually(t, a.name+" gets confirms", recoveryMax, func() bool {
+	rig.Within(t, a.name+" gets confirms", recoveryMax, func() bool {
 		if a.confirmed.Load() < n && a.producer.IsOpen() && time.Since(sent) > time.Second {
 			sent = time.Now()
 			_ = a.producer.BatchSend(batch) // it may fail while the producer reconnects
 		}
 		return a.confirmed.Load() == n
 	})
-	eventually(t, a.name+" gets messages", recoveryMax, func() bool { return a.received.Load() == n })
+	rig.Within(t, a.name+" gets messages", recoveryMax, func() bool { return a.received.Load() == n })
 }
 
 func dial(t *testing.T, n *harness.Node) *client.Conn {

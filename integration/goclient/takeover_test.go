@@ -10,6 +10,7 @@ import (
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -36,7 +37,7 @@ func TestReliable_takeover(t *testing.T) {
 	}
 	defer older.Close()
 	sendUntil := func(what string, done *atomic.Bool) {
-		eventually(t, what, time.Minute, func() bool {
+		rig.Within(t, what, time.Minute, func() bool {
 			_ = older.Send(amqp.NewMessage(body(0))) // it may fail while the producer reconnects
 			return done.Load()
 		})

@@ -201,11 +201,6 @@ func (c *LoadedCluster) Figures(n *harness.Node, s *LoadedStream) admin.Stream {
 	return GetJSON[admin.Stream](c.T, n, "/api/v1/streams/%2F/"+s.Name+"?node="+n.Name)
 }
 
-func (c *LoadedCluster) Until(what string, ok func() bool) {
-	c.T.Helper()
-	Eventually(c.T, what, ok)
-}
-
 // ClusterIDs are those that nodes have written down, without those that have none.
 func ClusterIDs(t *testing.T, nodes []*harness.Node) map[string][]string {
 	t.Helper()
@@ -247,17 +242,12 @@ func (c *LoadedCluster) Replicas(asked *harness.Node, s *LoadedStream) []admin.R
 // Await waits until replicas are as wanted, and returns how long that took.
 func (c *LoadedCluster) Await(what string, s *LoadedStream, ok func([]admin.Replica) bool) time.Duration {
 	c.T.Helper()
-	begin := time.Now()
-	for {
-		list := c.Replicas(c.Cluster.Nodes[0], s)
-		if ok(list) {
-			return time.Since(begin)
+	return Retry(c.T, FollowWithin, func() error {
+		if list := c.Replicas(c.Cluster.Nodes[0], s); !ok(list) {
+			return fmt.Errorf("still not true: %s: %+v", what, list)
 		}
-		if time.Since(begin) > FollowWithin {
-			c.T.Fatalf("%s: not within %v: %+v", what, FollowWithin, list)
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
+		return nil
+	})
 }
 
 func Counts(node *harness.Node) func([]admin.Replica) bool {

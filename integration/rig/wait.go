@@ -1,21 +1,41 @@
 package rig
 
 import (
+	"fmt"
 	"testing"
 	"time"
 )
 
-// Eventually waits for a condition, and fails the test when it does not come.
-func Eventually(t *testing.T, what string, is func() bool) {
+// pollEvery is the pause between two checks of a real node.
+const pollEvery = 10 * time.Millisecond
+
+// Retry repeats a check until it succeeds, and returns how long that took. When the time is up,
+// it fails the test with the check's last error.
+func Retry(t testing.TB, within time.Duration, check func() error) time.Duration {
 	t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	giveUp := time.After(UsableWithin)
-	for !is() {
-		select {
-		case <-tick.C:
-		case <-giveUp:
-			t.Fatalf("%s: not within %v", what, UsableWithin)
+	begin := time.Now()
+	for err := check(); err != nil; err = check() {
+		if time.Since(begin) > within {
+			t.Fatalf("after %v: %v", within, err)
 		}
+		time.Sleep(pollEvery)
 	}
+	return time.Since(begin)
+}
+
+// Within is Retry for a condition. The text what describes the wanted state.
+func Within(t testing.TB, what string, within time.Duration, is func() bool) time.Duration {
+	t.Helper()
+	return Retry(t, within, func() error {
+		if !is() {
+			return fmt.Errorf("still not true: %s", what)
+		}
+		return nil
+	})
+}
+
+// Eventually waits for a condition for as long as a cluster may take to recover.
+func Eventually(t testing.TB, what string, is func() bool) {
+	t.Helper()
+	Within(t, what, UsableWithin, is)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/admin/backup/archive"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -75,7 +76,7 @@ func TestBackup_afterADisaster(t *testing.T) {
 		t.Fatalf("restored %+v, saved %+v", r, orders)
 	}
 	c.Restart(leader)
-	eventually(t, func() error { return c.AwaitLevel("orders") })
+	rig.Retry(t, patience, func() error { return c.AwaitLevel("orders") })
 	fresh.run("replica remove --yes --wait orders", leader.Name) // a later replica must start at the same offset
 	fresh.run("replica add orders", leader.Name)
 	fresh.run("stream create other")
@@ -174,7 +175,7 @@ func TestSafety_backupWaitsForTheUpgrade(t *testing.T) {
 		n.Stop()
 		must(t, n.TryUpgrade())
 	}
-	eventually(t, func() error { return o.Call("GET", "/api/backup/ready", nil, nil) })
+	rig.Retry(t, patience, func() error { return o.Call("GET", "/api/backup/ready", nil, nil) })
 	o.run("backup", folder)
 	o.expect(0, "4 messages", "restore --only orders --as copy", folder)
 }

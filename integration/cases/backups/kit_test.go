@@ -20,6 +20,7 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -30,16 +31,6 @@ func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-func eventually(t *testing.T, try func() error) {
-	t.Helper()
-	deadline, tick := time.Now().Add(patience), time.Tick(20*time.Millisecond)
-	for err := try(); err != nil; err = try() {
-		if (<-tick).After(deadline) {
-			t.Fatal(err)
-		}
 	}
 }
 
@@ -198,7 +189,7 @@ func (o operator) consume(stream string, next uint64, properties map[string]stri
 	ctx, done := context.WithTimeout(o.t.Context(), patience)
 	defer done()
 	arrived, conn := make(chan seen), o.connect()
-	eventually(o.t, func() error {
+	rig.Retry(o.t, patience, func() error {
 		_, err := conn.Subscribe(ctx, client.ConsumerConfig{Stream: stream, Offset: wire.FromOffset(0), Properties: properties, Deliver: func(d *client.Delivery) {
 			select {
 			case arrived <- seen{uint64(d.Header.BaseOffset), uint64(d.Header.Next()), int64(d.Header.Timestamp), crc32.ChecksumIEEE(d.Data)}:
@@ -221,7 +212,7 @@ func (o operator) consume(stream string, next uint64, properties map[string]stri
 func (o operator) sequence(stream string) (sequence uint64) {
 	o.t.Helper()
 	conn := o.connect()
-	eventually(o.t, func() (err error) {
+	rig.Retry(o.t, patience, func() (err error) {
 		sequence, err = conn.QuerySequence(o.t.Context(), filler, stream)
 		return err
 	})

@@ -18,6 +18,7 @@ import (
 
 	"github.com/millrace/millrace/admin/backup/archive"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -149,7 +150,7 @@ func TestImport_maxAgeCountsFromTheRestore(t *testing.T) {
 	same(t, "a new message has the current time", time.Since(time.UnixMilli(chunks[5].timestamp)) < time.Hour, true)
 
 	o.run("stream retention old --set max-age=1s")
-	eventually(t, func() error {
+	rig.Retry(t, patience, func() error {
 		err := o.Call("POST", "/api/v1/streams/%2F/old/retention/run", nil, nil)
 		if o.describe("old").Messages > 0 {
 			err = errors.New("the messages don't expire")

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/millrace/millrace/integration/rig"
 )
 
 // A super stream that lacks a partition would route hashed keys to other partitions.
@@ -80,7 +82,7 @@ func TestRestore_bindsPartitionsBeforeUsersReturn(t *testing.T) {
 	o.run("user delete ada --yes")
 	o.run("super delete sales --yes")
 	o.run("restore --skip-existing", folder)
-	eventually(t, func() error {
+	rig.Retry(t, patience, func() error {
 		if !strings.Contains(o.Log(), "kind=user") || strings.Count(o.Log(), "kind=binding") < 2 {
 			return errors.New("the audit log lacks the user or a binding")
 		}

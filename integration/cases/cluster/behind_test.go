@@ -51,18 +51,18 @@ func TestSafety_consumersLeaveAStuckFollower(t *testing.T) {
 
 	network.CutBoth(leader, follower)
 	fill(c, s, rig.FillBytes)
-	c.Until("the consumer is told to move", func() bool { return len(ended) > 0 })
+	rig.Eventually(c.T, "the consumer is told to move", func() bool { return len(ended) > 0 })
 	if err := <-ended; !errors.Is(err, client.ErrStreamUnavailable) {
 		t.Errorf("the subscription ended with %v", err)
 	}
-	c.Until("no node offers the follower", func() bool { return !slices.ContainsFunc(cluster.Nodes, offered) })
+	rig.Eventually(c.T, "no node offers the follower", func() bool { return !slices.ContainsFunc(cluster.Nodes, offered) })
 	now := rig.GetJSON[admin.Cluster](t, third, "/api/v1/cluster")
 	if now.UnderReplicated != 1 || !slices.ContainsFunc(now.ProblemDetails, func(p admin.Problem) bool { return p.Kind == "follower_behind" }) {
 		t.Errorf("status: %d under-replicated, %q", now.UnderReplicated, now.Problems)
 	}
 
 	network.Heal()
-	c.Until("the follower is offered again", func() bool {
+	rig.Eventually(c.T, "the follower is offered again", func() bool {
 		return offered(third) && len(rig.GetJSON[admin.Cluster](t, third, "/api/v1/cluster").Problems) == 0
 	})
 }

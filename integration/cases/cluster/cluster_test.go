@@ -42,11 +42,11 @@ func overtakeFollower(c *rig.LoadedCluster) (s *rig.LoadedStream, away *harness.
 	c.Streams = []*rig.LoadedStream{s}
 	c.Start()
 	away = c.Cluster.Others(c.Cluster.Leader(s.Name))[0]
-	c.Until("the replica has something", func() bool { return c.Figures(away, s).NextOffset > 100 })
+	rig.Eventually(c.T, "the replica has something", func() bool { return c.Figures(away, s).NextOffset > 100 })
 	had = c.Figures(away, s).NextOffset
 	away.Kill()
 	leader := c.Cluster.Leader(s.Name)
-	c.Until("the leader has given up all that it had", func() bool { return c.Figures(leader, s).FirstOffset > had+1000 })
+	rig.Eventually(c.T, "the leader has given up all that it had", func() bool { return c.Figures(leader, s).FirstOffset > had+1000 })
 	return s, away, had
 }
 
@@ -76,7 +76,7 @@ func TestCluster_movesWithoutData(t *testing.T) {
 	for i := range 6 {
 		from := c.Cluster.Leader(s.Name)
 		to := c.Cluster.Others(from)[i%2]
-		c.Until("the leader moves", func() bool {
+		rig.Eventually(c.T, "the leader moves", func() bool {
 			status, _, err := c.Cluster.Nodes[i%3].Put("/api/v1/streams/%2F/"+s.Name+"/leader", admin.LeaderRequest{Node: to.Name})
 			return err == nil && status == 200
 		})

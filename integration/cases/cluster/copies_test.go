@@ -31,7 +31,7 @@ func foundAlone(t *testing.T, cluster *harness.Cluster) *rig.LoadedCluster {
 // awaitCopies waits until each stream has three replicas that count, on nodes that pass.
 func awaitCopies(c *rig.LoadedCluster, what string, asked *harness.Node, pass func(nodes string) bool) {
 	c.T.Helper()
-	c.Until("each stream has three replicas "+what, func() bool {
+	rig.Eventually(c.T, "each stream has three replicas "+what, func() bool {
 		var list []admin.Stream
 		var now admin.Cluster
 		if asked.Call("GET", "/api/v1/streams", nil, &list) != nil || asked.Call("GET", "/api/v1/cluster", nil, &now) != nil {
@@ -48,7 +48,7 @@ func on(want string) func(string) bool { return func(nodes string) bool { return
 // awaitVoters waits until the nodes that vote on metadata pass.
 func awaitVoters(c *rig.LoadedCluster, what string, asked *harness.Node, pass func([]admin.Member) bool) {
 	c.T.Helper()
-	c.Until(what, func() bool {
+	rig.Eventually(c.T, what, func() bool {
 		var now admin.Cluster
 		return asked.Call("GET", "/api/v1/cluster", nil, &now) == nil && now.Seen &&
 			pass(slices.DeleteFunc(now.Members, func(m admin.Member) bool { return !m.Voter }))

@@ -20,7 +20,7 @@ import (
 // Whether nodes find each other again, and nobody else.
 
 // togetherWithin is how soon after a restart or a long cut all nodes must be one
-// company again.
+// cluster again.
 const togetherWithin = 60 * time.Second
 
 // whole tells whether a node finds nothing wrong with a cluster of so many.

@@ -56,7 +56,7 @@ func lagging(t *testing.T, fromAll bool) (c *rig.LoadedCluster, network *harness
 	if cluster.Leader(s.Name) != n1 {
 		c.Move(s, n1)
 	}
-	c.Until("n2 leads the metadata", func() bool {
+	rig.Eventually(c.T, "n2 leads the metadata", func() bool {
 		_, _, _ = n1.Post("/api/v1/cluster/transfer?to=" + n2.Name)
 		return cluster.MetaLeader() == n2
 	})
@@ -74,7 +74,7 @@ func lagging(t *testing.T, fromAll bool) (c *rig.LoadedCluster, network *harness
 		publishOrders(c, n1, producer+11, 100)
 	}
 	between = time.Now().UnixMilli() + 1
-	c.Until("time goes by", func() bool { return time.Now().UnixMilli() > between })
+	rig.Eventually(c.T, "time goes by", func() bool { return time.Now().UnixMilli() > between })
 	publishOrders(c, n1, 20, 100)
 	return c, network, between
 }

@@ -33,7 +33,7 @@ func TestSafety_lostDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c.Until("the node says that it has no disk", func() bool {
+	rig.Eventually(c.T, "the node says that it has no disk", func() bool {
 		status, _, err := victim.Ask("GET", "/readyz")
 		return err == nil && status == 503
 	})

@@ -98,7 +98,7 @@ func TestSafety_oldDiskIsNoMajority(t *testing.T) {
 	first := swapDisk(t, n3, "")
 	c.Cluster.Restart(n3)
 	c.Await("the replica on the empty disk counts", s, rig.Counts(n3))
-	c.Until("n3 votes on metadata", func() bool { return votes(n1, n3) })
+	rig.Eventually(c.T, "n3 votes on metadata", func() bool { return votes(n1, n3) })
 
 	n2.Kill()
 	publishOrders(c, n1, 2, 500)
@@ -167,7 +167,7 @@ func TestSafety_pausedTwin(t *testing.T) {
 	c.Await("the replica of the second process counts", s, rig.Counts(n3))
 	publishOrders(c, n1, 2, 500)
 	n3.Continue()
-	c.Until("the process that hung ends", func() bool { return !n3.Running() })
+	rig.Eventually(c.T, "the process that hung ends", func() bool { return !n3.Running() })
 	if log := n3.LogSinceStart(); n3.ExitCode() != rig.ExitFailed || !strings.Contains(log, "another node of this name is running") {
 		t.Errorf("it ends with %d and says %s", n3.ExitCode(), log)
 	}

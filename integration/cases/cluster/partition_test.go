@@ -334,7 +334,7 @@ func cutLate(c *rig.WatchedCluster) {
 	}
 	follow := func(n *harness.Node) {
 		c.Move(s, n)
-		c.Until("the asked node knows its leader", func() bool {
+		rig.Eventually(c.T, "the asked node knows its leader", func() bool {
 			addr, err := conn.Leader(c.T.Context(), s.Name)
 			return err == nil && addr == n.Stream
 		})

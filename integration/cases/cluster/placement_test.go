@@ -16,7 +16,7 @@ import (
 // awaitSpread waits until each of three nodes leads two streams, and the named streams have the given leaders.
 func awaitSpread(c *rig.LoadedCluster, when string, fixed map[string]string) {
 	c.T.Helper()
-	c.Until("the leaders spread "+when, func() bool {
+	rig.Eventually(c.T, "the leaders spread "+when, func() bool {
 		var list []admin.Stream
 		err := c.Cluster.Nodes[0].Call("GET", "/api/v1/streams", nil, &list)
 		leads := map[string]int{}
@@ -55,7 +55,7 @@ func TestPlacement_leadersSpread(t *testing.T) {
 	rig.WantCommand(t, n1, "replica unpin busy", 0, "")
 
 	n3.Kill()
-	c.Until("n3 has lost its leaders", func() bool { return c.Cluster.Leader("pinned") != n3 })
+	rig.Eventually(c.T, "n3 has lost its leaders", func() bool { return c.Cluster.Leader("pinned") != n3 })
 	n3.Restart()
 	awaitSpread(c, "after the restart", fixed)
 	rig.WantCommand(t, n1, "stream describe pinned", 0, "leader n3 (pinned to n3)")

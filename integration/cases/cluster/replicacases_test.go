@@ -136,7 +136,7 @@ func checkRegisters(c *rig.LoadedCluster, round uint64, n *harness.Node, s *rig.
 		c.T.Fatalf("round %d: %s says of the commit %v (%v); clients were told %d", round, n.Name, stats, err, committed)
 	}
 	var got uint64
-	c.Until("the query is answered", func() bool { // while an epoch begins it is not
+	rig.Eventually(c.T, "the query is answered", func() bool { // while an epoch begins it is not
 		got, err = conn.QueryOffset(c.T.Context(), "r", s.Name)
 		return err == nil || client.Code(err) == wire.CodeNoOffset
 	})
@@ -207,7 +207,7 @@ func TestReplicaCases_damagedReplicaLeads(t *testing.T) {
 	s := c.Streams[0]
 	c.Start()
 	victim := c.Cluster.Others(c.Cluster.Leader(s.Name))[0]
-	c.Until("segments are sealed", func() bool { return c.Figures(victim, s).Segments > 4 })
+	rig.Eventually(c.T, "segments are sealed", func() bool { return c.Figures(victim, s).Segments > 4 })
 	victim.Stop()
 	files, err := filepath.Glob(filepath.Join(victim.DataDir, "streams", "*-"+c.Figures(c.Cluster.Others(victim)[0], s).Incarnation, "*.seg"))
 	if err != nil || len(files) < 5 {
@@ -223,7 +223,7 @@ func TestReplicaCases_damagedReplicaLeads(t *testing.T) {
 	}
 	c.Cluster.Restart(victim)
 	c.Level(s)
-	c.Until("the damaged replica leads", func() bool {
+	rig.Eventually(c.T, "the damaged replica leads", func() bool {
 		status, _, err := victim.Put("/api/v1/streams/%2F/"+s.Name+"/leader", admin.LeaderRequest{Node: victim.Name})
 		return err == nil && status == 200
 	})
@@ -231,7 +231,7 @@ func TestReplicaCases_damagedReplicaLeads(t *testing.T) {
 	if status, body, err := victim.Post("/api/v1/streams/%2F/" + s.Name + "/verify"); err != nil || status != 200 {
 		t.Fatalf("verify: %d, %v: %s", status, err, body)
 	}
-	c.Until("all three are fetched", func() bool {
+	rig.Eventually(c.T, "all three are fetched", func() bool {
 		return strings.Count(victim.Log(), mendedLine) == 3 && c.Figures(victim, s).DamagedSegments == 0
 	})
 	c.Flows()
@@ -273,7 +273,7 @@ func TestReplicaCases_journal(t *testing.T) {
 		c.Level(s)
 		// That it counts the catalog says before it has heard of the damage; to lead
 		// it must have entered anew.
-		c.Until("journal "+damage.name+": the replica leads", func() bool {
+		rig.Eventually(c.T, "journal "+damage.name+": the replica leads", func() bool {
 			status, _, err := victim.Put("/api/v1/streams/%2F/"+s.Name+"/leader", admin.LeaderRequest{Node: victim.Name})
 			return err == nil && status == 200 && c.Cluster.Leader(s.Name) == victim
 		})

@@ -93,14 +93,7 @@ func TestReplicas_nodeThatIsLost(t *testing.T) {
 		t.Errorf("add one on a node that is down: %d: %s", status, body)
 	}
 	c.Cluster.Restart(lost)
-	begin := time.Now()
-	for holds(c, lost, s) {
-		if time.Since(begin) > rig.UsableWithin {
-			t.Fatalf("the files of %s are still on %s", s.Name, lost.Name)
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
-	cleaned := time.Since(begin)
+	cleaned := rig.Within(t, "the files have left "+lost.Name, rig.UsableWithin, func() bool { return !holds(c, lost, s) })
 	for _, other := range c.Streams[1:] {
 		if !holds(c, lost, other) {
 			t.Errorf("the files of %s are gone from %s too", other.Name, lost.Name)
@@ -161,12 +154,7 @@ func TestReplicas_balance(t *testing.T) {
 		}
 		return led
 	}
-	for deadline := time.Now().Add(rig.UsableWithin); len(led()) < 3; {
-		if time.Now().After(deadline) {
-			t.Fatalf("leaders are not even: %v", led())
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
+	rig.Eventually(t, "each node leads a stream", func() bool { return len(led()) == 3 })
 	c.Finish()
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/integration/harness"
 )
 
-// Goals for a node whose company is gone.
+// Goals for a node whose peers are gone.
 const (
 	stopMax = 500 * time.Millisecond
 	// stopAloneMax has the time in it that a node without a majority waits for one,

@@ -4,12 +4,12 @@ package disks
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
@@ -229,12 +229,7 @@ func (r *damagedStream) waitForMark() {
 	r.t.Helper()
 	list := r.chunks(r.files(".seg")[0])
 	last := list[len(list)-1].lsn
-	deadline := time.Now().Add(rig.UsableWithin)
-	for tick := time.NewTicker(100 * time.Millisecond); r.mark() < last; <-tick.C {
-		if time.Now().After(deadline) {
-			r.t.Fatalf("%s: the mark is %d, want %d", r.stream, r.mark(), last)
-		}
-	}
+	rig.Eventually(r.t, fmt.Sprintf("the mark of %s is at LSN %d", r.stream, last), func() bool { return r.mark() >= last })
 }
 
 // with is the same stream under a subtest.

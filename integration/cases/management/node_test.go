@@ -16,6 +16,7 @@ import (
 
 // An operator's DELETE closes the client's connection and removes it from the list.
 func TestNode_managementClosesSockets(t *testing.T) {
+	t.Parallel()
 	n := harness.Start(t)
 	conn := rig.Dial(t, n)
 	defer conn.Close()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -173,13 +174,12 @@ func (l *tenantLimits) soon(what string, try func() error) {
 	if l.Failed() {
 		return
 	}
-	err := try()
-	for end := time.Now().Add(20 * time.Second); err != nil; err = try() {
-		if time.Now().After(end) {
-			l.Fatalf("%s: %v", what, err)
+	rig.Retry(l, 20*time.Second, func() error {
+		if err := try(); err != nil {
+			return fmt.Errorf("%s: %w", what, err)
 		}
-		time.Sleep(10 * time.Millisecond)
-	}
+		return nil
+	})
 }
 
 func (l *tenantLimits) dial(i int) (*client.Conn, error) {

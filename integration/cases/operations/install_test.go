@@ -14,6 +14,7 @@ import (
 // Go installs a version of a command only if its module works without the
 // directives that count in a clone alone.
 func TestInstall_needsNoClone(t *testing.T) {
+	t.Parallel()
 	var module struct{ Replace, Exclude []any }
 	if err := json.Unmarshal(output(t, exec.Command("go", "mod", "edit", "-json", "../../../go.mod")), &module); err != nil {
 		t.Fatal(err)

@@ -236,11 +236,12 @@ func lines(text string) []string {
 // awaitLine waits until a command has written so many lines.
 func awaitLine(t *testing.T, c *harness.Command, n int) {
 	t.Helper()
-	for end := time.Now().Add(rig.UsableWithin); strings.Count(c.Out(), "\n") < n; time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("%d lines of %d within %v: %s", strings.Count(c.Out(), "\n"), n, rig.UsableWithin, c.Err())
+	rig.Retry(t, rig.UsableWithin, func() error {
+		if got := strings.Count(c.Out(), "\n"); got < n {
+			return fmt.Errorf("%d lines of %d: %s", got, n, c.Err())
 		}
-	}
+		return nil
+	})
 }
 
 // difference tells where two lists part.
@@ -272,11 +273,10 @@ func TestLines_benchKeepsItsFigures(t *testing.T) {
 			t.Fatal(err)
 		}
 		bench := harness.StartCommand(t, nil, "bench", "produce", "load", "--time", "1m", "--rate", "1000", "--timeout", "2s", "--stream", n.Stream)
-		for end := time.Now().Add(rig.UsableWithin); ; time.Sleep(10 * time.Millisecond) {
-			if confirmed, err := n.Metric("/metrics", series); err == nil && confirmed > before || time.Now().After(end) {
-				break
-			}
-		}
+		rig.Eventually(t, "the benchmark gets confirms", func() bool {
+			confirmed, err := n.Metric("/metrics", series)
+			return err == nil && confirmed > before
+		})
 		r.end(bench)
 		if code := bench.Wait(rig.UsableWithin); code != r.code || !strings.Contains(bench.Out(), "MSG/S") {
 			t.Errorf("%s: exit %d: %s%s", r.name, code, bench.Out(), bench.Err())

@@ -21,6 +21,7 @@ const clientPatience = 10 * time.Second
 // connection that goes on; once the nodes are back the same call, sent again, is
 // carried out.
 func TestOperators_noMajority(t *testing.T) {
+	t.Parallel()
 	o := newOperators(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()

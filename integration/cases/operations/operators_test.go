@@ -25,6 +25,7 @@ func newOperators(t *testing.T, args ...string) *rig.Operators {
 // another one leads, or that have no replica there: all give the leader's answer,
 // and what one is told, all know.
 func TestOperators_anyNode(t *testing.T) {
+	t.Parallel()
 	o := newOperators(t)
 	const messages = 500
 	one := map[string]string{"initial-cluster-size": "1", "stream-max-segment-size-bytes": "100000"}
@@ -206,19 +207,17 @@ func TestOperators_whileNodesAreDown(t *testing.T) {
 // TestOperators_safeToStop: the check says no where exactly one stream, or the
 // metadata alone, would lose its majority, and yes otherwise.
 func TestOperators_safeToStop(t *testing.T) {
+	t.Parallel()
 	o := newOperators(t)
 	n1, n2, n3 := o.Cluster.Nodes[0], o.Cluster.Nodes[1], o.Cluster.Nodes[2]
 	check := func(of *harness.Node, want int, says string) {
 		t.Helper()
-		var s rig.Outcome
-		for end := time.Now().Add(rig.UsableWithin); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
-			if s = o.Run(n1, "check", "quorum", of.Name); s.Code == want && strings.Contains(s.Out, says) {
-				break
+		rig.Retry(t, rig.UsableWithin, func() error {
+			if s := o.Run(n1, "check", "quorum", of.Name); s.Code != want || !strings.Contains(s.Out, says) {
+				return fmt.Errorf("may %s stop? exit %d, want %d: %s%s", of.Name, s.Code, want, s.Out, s.Err)
 			}
-		}
-		if s.Code != want || !strings.Contains(s.Out, says) {
-			t.Errorf("may %s stop? exit %d, want %d: %s%s", of.Name, s.Code, want, s.Out, s.Err)
-		}
+			return nil
+		})
 	}
 	for i := range 5 {
 		o.Create(fmt.Sprint("s", i), 10, nil)
@@ -260,6 +259,7 @@ func TestOperators_safeToStop(t *testing.T) {
 // TestOperators_publishWithoutAMajority: the command says what it waits for, and
 // ends in bounded time, whether the node that is left led the stream or not.
 func TestOperators_publishWithoutAMajority(t *testing.T) {
+	t.Parallel()
 	o := newOperators(t)
 	o.Create("orders", 10, nil)
 	lines := filepath.Join(t.TempDir(), "lines.txt")

@@ -17,6 +17,7 @@ import (
 // TestOperators_access: users, permissions and virtual hosts that one node is
 // told hold on all of them, for who is connected there too.
 func TestOperators_access(t *testing.T) {
+	t.Parallel()
 	o := newOperators(t, "--stream-failed-login-delay", "20ms")
 	at := func(i int) *harness.Node { return o.Cluster.Nodes[i] }
 	do := func(node int, method, path string, body any) {

@@ -16,6 +16,7 @@ import (
 // come to nothing, is refused with its exit code and a word why; with all nodes
 // there, and with one that is lost.
 func TestOperators_refusals(t *testing.T) {
+	t.Parallel()
 	o := newOperators(t)
 	o.Create("all", 10, nil)
 	o.Create("one", 10, map[string]string{"initial-cluster-size": "1"})
@@ -88,6 +89,7 @@ func down(o *rig.Operators, asked, node *harness.Node) bool {
 // TestOperators_retentionEverywhere: what the leader's limits take goes on every
 // replica, also after each node has led in turn; all begin at the same message.
 func TestOperators_retentionEverywhere(t *testing.T) {
+	t.Parallel()
 	o := newOperators(t, rig.RetainOften...)
 	o.Create("s", 0, map[string]string{"stream-max-segment-size-bytes": "100000", "max-length-bytes": "300000"})
 	first := uint64(0)

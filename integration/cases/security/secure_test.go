@@ -11,11 +11,13 @@ import (
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
 )
 
 // TestSecure_renewed: a running node takes a new certificate, shows it to whoever
 // comes next, streams and operators alike, and keeps who is connected.
 func TestSecure_renewed(t *testing.T) {
+	t.Parallel()
 	n := harness.StartSecure(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -37,15 +39,7 @@ func TestSecure_renewed(t *testing.T) {
 		return c.ConnectionState().PeerCertificates[0].SerialNumber.String()
 	}
 	renewed := n.Renew(t).SerialNumber.String()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for shown(n.StreamTLS) != renewed || shown(n.HTTPTLS) != renewed {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			t.Fatal("the new certificate is not shown")
-		}
-	}
+	rig.Eventually(t, "both ports show the new certificate", func() bool { return shown(n.StreamTLS) == renewed && shown(n.HTTPTLS) == renewed })
 	if _, err := conn.Metadata(ctx, "s"); err != nil {
 		t.Errorf("who was connected is not any more: %v", err)
 	}

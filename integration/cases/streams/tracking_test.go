@@ -56,6 +56,7 @@ func mustStore(d *rig.TrackingNode, reference string, offset uint64) {
 // What an operator was told to be deleted or moved is so after kill -9 at once,
 // and what clients stored before does not come back.
 func TestTracking_changesAreForGood(t *testing.T) {
+	t.Parallel()
 	d := tracked(t)
 	for _, reference := range []string{"gone", "back", "forth", "kept"} {
 		mustStore(d, reference, 300)
@@ -93,6 +94,7 @@ func TestTracking_changesAreForGood(t *testing.T) {
 // Any 64 bits are a value: 0, and what lies far behind the stream's end. Such a
 // reader's lag is 0, it is shown as ahead, and to a consumer there goes what comes.
 func TestTracking_specialValues(t *testing.T) {
+	t.Parallel()
 	d := tracked(t)
 	values := map[string]uint64{"zero": 0, "last": 499, "far": 1 << 63, "farthest": 1<<64 - 1}
 	for reference, value := range values {

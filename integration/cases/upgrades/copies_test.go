@@ -28,7 +28,7 @@ func wantNoCopying(c *rig.LoadedCluster, names ...string) {
 	}
 	createShort(c, n, "later")
 	rig.WantCommand(c.T, n, "replica count later 3", 0, "wants 3 replicas, not 2")
-	c.Until("the later stream gets its replica", func() bool {
+	rig.Eventually(c.T, "the later stream gets its replica", func() bool {
 		return replicas("later") == 3 && rig.GetJSON[admin.Cluster](c.T, n, "/api/v1/cluster").UnderReplicated == 0
 	})
 	rig.WantCommand(c.T, n, "replica count later 1", 2, "This deletes replicas of 1 stream (later)")

@@ -80,7 +80,7 @@ func upgradeUnderLoad(t *testing.T, release *harness.Release) {
 // wantCommonVersion waits until a node names the release that all members know.
 func wantCommonVersion(c *rig.LoadedCluster, n *harness.Node, want string) {
 	c.T.Helper()
-	c.Until("all nodes know "+want+", says "+n.Name, func() bool {
+	rig.Eventually(c.T, "all nodes know "+want+", says "+n.Name, func() bool {
 		body, err := n.Get("/api/v1/cluster")
 		var now admin.Cluster
 		return err == nil && json.Unmarshal(body, &now) == nil && now.CommonVersion == want
