@@ -1,7 +1,7 @@
 # Every target is one line; `make` alone lists them.
 .DEFAULT_GOAL := help
 
-.PHONY: help build release test lint docs long soak bench bench-peers clients cases torture sim defects fuzz clean
+.PHONY: help build release test race lint docs long soak bench bench-peers clients cases torture sim defects fuzz clean
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 build: ## build bin/millrace, a static binary
@@ -10,6 +10,8 @@ release: ## fill dist/ with binaries, deb, rpm, images and the chart (PLATFORMS=
 	CGO_ENABLED=0 go -C packaging run -trimpath . -platforms '$(or $(PLATFORMS),all)' -version '$(VERSION)'
 test: ## run the unit tests, and a few tests with real nodes
 	go test ./...
+race: ## run the unit tests of every package with goroutines under the race detector
+	scripts/race.sh
 lint: ## run gofmt, go vet, staticcheck and errorlint
 	scripts/lint.sh
 docs: ## generate the pages on settings, commands, metrics, the HTTP API and packages
