@@ -13,11 +13,10 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// TestCluster_clientsAnywhere has clients publish, store and ask on any node of
-// three while a stream's leader is killed: what is confirmed is there, once and
-// in order; what is stored is the same on every node, and each tells where any
-// stream begins and ends; a reference that is declared on one node ends its
-// publisher on another.
+// Clients publish, store and query on any of three nodes while a stream's leader is killed. Every
+// confirmed message is there once and in order. All nodes give the same stored offsets, and know
+// where each stream begins and ends. Declaring a reference on one node ends its publisher on
+// another.
 func TestCluster_clientsAnywhere(t *testing.T) {
 	c := rig.NewLoadedCluster(t)
 	for _, s := range c.Streams {
@@ -44,7 +43,7 @@ func TestCluster_clientsAnywhere(t *testing.T) {
 	c.Finish()
 }
 
-// sameOffsets stores by way of each node, and asks every node.
+// sameOffsets stores an offset through each node, and queries it on every node.
 func sameOffsets(c *rig.LoadedCluster, stream string) {
 	c.T.Helper()
 	ctx, cancel := context.WithTimeout(c.T.Context(), rig.UsableWithin)
@@ -69,8 +68,8 @@ func sameOffsets(c *rig.LoadedCluster, stream string) {
 	}
 }
 
-// placesAnywhere asks every node where a stream begins and ends, and where a
-// subscription would, of which one node has a replica.
+// placesAnywhere creates a stream with one replica. It asks every node where the stream begins and
+// ends, and where a subscription would begin.
 func placesAnywhere(c *rig.LoadedCluster) {
 	c.T.Helper()
 	ctx, cancel := context.WithTimeout(c.T.Context(), rig.UsableWithin)

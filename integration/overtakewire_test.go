@@ -22,11 +22,10 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// What integration/overtake shows on a clock of its own, over the wire: a small
-// quiet stream under many stores. So that a minute does what otherwise takes
-// hours, the intervals are a hundredth of the defaults, and a control roll comes
-// at 64 KiB instead of 1 MiB. OVERTAKE_WIRE is how long offsets are stored before
-// the kills (make long STEP=overtake-wire: 60 s).
+// This test shows over real sockets what integration/overtake shows in virtual time: a small quiet
+// stream under many stores. The intervals are a hundredth of the defaults, and a control roll comes
+// at 64 KiB instead of 1 MiB, so a minute stands for hours. OVERTAKE_WIRE is how long offsets are
+// stored before the kills (make long STEP=overtake-wire: 60 s).
 
 const (
 	wireSpanDefault = 2 * time.Second
@@ -158,8 +157,8 @@ func (w *wireTest) fill() {
 // publishes, each is a control roll.
 func (w *wireTest) rolls() int { return len(w.rolled) }
 
-// storeFor has all references store for a while, and looks at the stream
-// meanwhile. If kill is given it is called at the end, while they still store.
+// storeFor stores under all references for a while, and samples the stream meanwhile. If kill is
+// not nil, it is called at the end, while the stores continue.
 func (w *wireTest) storeFor(span time.Duration, kill func()) {
 	w.t.Helper()
 	ctx, cancel := context.WithCancel(w.t.Context())
@@ -198,7 +197,7 @@ func (w *wireTest) storeFor(span time.Duration, kill func()) {
 	w.stores += (w.rounds() - before) * wireReferences / wireConnections
 }
 
-// rounds counts those of all groups that were taken.
+// rounds counts the finished rounds of all groups.
 func (w *wireTest) rounds() (n int) {
 	for _, g := range w.groups {
 		n += len(g.taken)
@@ -250,8 +249,8 @@ func (w *wireTest) describe() (s admin.Stream) {
 	return s
 }
 
-// sample looks at the stream: the number of its messages, and what tracking takes
-// of its bound (plan.TrackingBound).
+// sample checks the stream's number of messages, and how much of its bound tracking uses
+// (plan.TrackingBound).
 func (w *wireTest) sample() {
 	w.t.Helper()
 	if s := w.describe(); s.Messages != wireMessages {
@@ -283,8 +282,8 @@ func (w *wireTest) sample() {
 	}
 }
 
-// segments are the stream's files. One that compaction replaced while it was
-// looked at is not there; the next look is whole.
+// segments returns the stream's files. It may miss one that compaction has just replaced; the next
+// call is complete.
 func (w *wireTest) segments() (list []admin.Segment) {
 	w.t.Helper()
 	for giveUp := time.Now().Add(rig.UsableWithin); ; {
@@ -300,8 +299,8 @@ func (w *wireTest) segments() (list []admin.Segment) {
 	}
 }
 
-// settle reads the whole stream and holds it against what was published, and
-// the number of messages against what is described.
+// settle reads the whole stream, and compares it with what was published and with the stream's
+// description.
 func (w *wireTest) settle(when string) {
 	w.t.Helper()
 	ctx, cancel := context.WithTimeout(w.t.Context(), time.Minute)
@@ -325,8 +324,8 @@ func (w *wireTest) settle(when string) {
 	w.sample()
 }
 
-// answers asks for every stored offset: none may be ahead of what was stored,
-// nor have been overtaken longer than allowed before the moment end.
+// answers queries every stored offset. None may be ahead of what was stored, or older than allowed
+// at the time end.
 func (w *wireTest) answers(when string, end time.Time, allowed time.Duration) {
 	w.t.Helper()
 	conn := rig.Dial(w.t, w.node)
@@ -353,7 +352,7 @@ func (w *wireTest) answers(when string, end time.Time, allowed time.Duration) {
 	}
 }
 
-// revive starts the node after a kill and judges.
+// revive restarts the node after a kill, and checks its messages and offsets.
 func (w *wireTest) revive(killed time.Time) {
 	w.t.Helper()
 	w.node.Restart()
@@ -366,8 +365,8 @@ func (w *wireTest) revive(killed time.Time) {
 	}
 }
 
-// onDisk holds the lengths of a stopped node's files against the bound: nothing
-// but messages, tracking and a little beside is there.
+// onDisk compares the sizes of a stopped node's files with the bound. They may hold only messages,
+// tracking and a little overhead.
 func (w *wireTest) onDisk() {
 	w.t.Helper()
 	if code := w.node.Stop(); code != 0 {

@@ -34,6 +34,7 @@ type LoadedCluster struct {
 	stopped bool
 }
 
+// LoadedStream is a stream with its publishers, and the ledger of what they sent.
 type LoadedStream struct {
 	Name    string
 	Ledger  *harness.Ledger
@@ -45,6 +46,7 @@ const (
 	StreamPublishers = 2
 )
 
+// NewLoadedCluster starts three nodes and creates the streams. Start begins the traffic.
 func NewLoadedCluster(t *testing.T, args ...string) *LoadedCluster {
 	t.Helper()
 	c := &LoadedCluster{T: t, Cluster: harness.StartCluster(t, 3, args...)}
@@ -182,7 +184,7 @@ func (c *LoadedCluster) Level(s *LoadedStream) {
 	}
 }
 
-// Move makes a node the leader of a stream. moveBy sends that request to another node.
+// Move makes a node the leader of a stream. MoveBy sends that request to another node.
 func (c *LoadedCluster) Move(s *LoadedStream, to *harness.Node) {
 	c.T.Helper()
 	c.MoveBy(to, s, to)
@@ -201,7 +203,7 @@ func (c *LoadedCluster) Figures(n *harness.Node, s *LoadedStream) admin.Stream {
 	return GetJSON[admin.Stream](c.T, n, "/api/v1/streams/%2F/"+s.Name+"?node="+n.Name)
 }
 
-// ClusterIDs are those that nodes have written down, without those that have none.
+// ClusterIDs returns the cluster ids that the nodes have stored. It skips nodes without one.
 func ClusterIDs(t *testing.T, nodes []*harness.Node) map[string][]string {
 	t.Helper()
 	found := map[string][]string{}
@@ -250,12 +252,14 @@ func (c *LoadedCluster) Await(what string, s *LoadedStream, ok func([]admin.Repl
 	})
 }
 
+// Counts is a condition for Await: the node's replica counts towards the majority.
 func Counts(node *harness.Node) func([]admin.Replica) bool {
 	return func(list []admin.Replica) bool {
 		return slices.ContainsFunc(list, func(r admin.Replica) bool { return r.Node == node.Name && r.Voter })
 	}
 }
 
+// IsGone is a condition for Await: the node has no replica.
 func IsGone(node *harness.Node) func([]admin.Replica) bool {
 	return func(list []admin.Replica) bool {
 		return !slices.ContainsFunc(list, func(r admin.Replica) bool { return r.Node == node.Name })

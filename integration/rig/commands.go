@@ -38,7 +38,7 @@ func CommandAt(t *testing.T, node *harness.Node, in string, args ...string) *har
 	return harness.StartCommand(t, strings.NewReader(in), append([]string{"MILLRACE_ADDR=" + node.HTTP, "MILLRACE_STREAM=" + node.Stream}, args...)...)
 }
 
-// ExitFailed is the exit code of a node that does not start (README).
+// ExitFailed is the exit code of a node that does not start.
 const ExitFailed = 1
 
 // WantCommand runs a command line against a node, and checks the exit code and a part of the output.

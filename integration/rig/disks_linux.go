@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/integration/harness"
 )
 
-// SmallDisk mounts a file system of the size.
+// SmallDisk mounts a file system of the given size. It skips the test without root.
 func SmallDisk(t *testing.T, size string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -48,7 +48,7 @@ func NewLowDisk(t *testing.T, args ...string) *LowDisk {
 	return d
 }
 
-// Leave lets a ballast leave so many bytes free.
+// Leave resizes a ballast file so that the given number of bytes stays free.
 func (d *LowDisk) Leave(bytes int64) {
 	d.T.Helper()
 	var st syscall.Statfs_t

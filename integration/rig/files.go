@@ -41,7 +41,7 @@ func ReadFile(t *testing.T, path string) []byte {
 	return b
 }
 
-// SavedForms are a text as editors and shells save it.
+// SavedForms returns a text in the encodings and line ends that editors and shells save.
 func SavedForms(text string) map[string]string {
 	in16 := func(text string, order binary.AppendByteOrder) string {
 		var b []byte

@@ -173,7 +173,7 @@ func CheckOrders(t *testing.T, n *harness.Node, ledger *harness.Ledger, when str
 	CheckStream(t, n, "orders", ledger, when)
 }
 
-// Usage is what a node needs.
+// Usage is a node's use of memory and descriptors.
 type Usage struct {
 	Descriptors    int
 	Resident, Heap int64
@@ -181,7 +181,7 @@ type Usage struct {
 
 func MB(bytes int64) float64 { return float64(bytes) / 1e6 }
 
-// Warnings are the lines that a node has logged for people who must act.
+// Warnings returns the lines of a log that ask a person to act.
 func Warnings(log string) (list []string) {
 	for line := range strings.Lines(log) {
 		if strings.Contains(line, "[WARN]") || strings.Contains(line, "[ERROR]") {

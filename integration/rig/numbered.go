@@ -13,9 +13,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// NumberedNode is a node whose streams' limits are at work: the smallest segments,
-// and a short time between two looks. Every message says its offset, since one
-// publisher writes a stream, so each read proves what it reads.
+// NumberedNode is a node for tests of retention. Its streams have the smallest segments and one
+// publisher each. Every message holds its own offset, so a read can check itself.
 type NumberedNode struct {
 	T    *testing.T
 	Node *harness.Node
@@ -107,8 +106,8 @@ func (r *NumberedNode) Units(stream string, count int) {
 	}
 }
 
-// Stats returns the first offset that is there and the one behind the last. An
-// empty stream tells -1 on the wire, for both.
+// Stats returns a stream's first offset and its next one. The protocol gives -1 for an empty
+// stream, so Stats then asks the HTTP API.
 func (r *NumberedNode) Stats(stream string) (first, next int) {
 	r.T.Helper()
 	stats, err := r.Conn.Stats(r.Context(), stream)
@@ -126,8 +125,7 @@ func (r *NumberedNode) Describe(stream string) (s admin.Stream) {
 	return s
 }
 
-// Read returns the offset of the first record that a reader from a place gets,
-// having read up to the stream's end.
+// Read reads from a position to the stream's end, and returns the offset of the first record.
 func (r *NumberedNode) Read(stream string, from wire.OffsetSpec) (first int) {
 	r.T.Helper()
 	first, err := ReadNumbered(r.Context(), r.Conn, stream, from, r.Next[stream])

@@ -11,14 +11,14 @@ import (
 	"github.com/millrace/millrace/integration/harness"
 )
 
-// Operators are people who ask three real nodes by the command line.
+// Operators runs the command line against the nodes of a cluster.
 type Operators struct {
 	T       *testing.T
 	Cluster *harness.Cluster
 	Next    map[string]int // offset of a stream's next message, which says it
 }
 
-// Outcome is what one command came to.
+// Outcome is the result of one command.
 type Outcome struct {
 	Out, Err string
 	Code     int
@@ -34,7 +34,7 @@ func (o *Operators) Run(at *harness.Node, args ...string) Outcome {
 	return Outcome{cmd.Out(), cmd.Err(), code, time.Since(begin)}
 }
 
-// Must is run that has to succeed.
+// Must is Run for a command that has to succeed.
 func (o *Operators) Must(at *harness.Node, args ...string) string {
 	o.T.Helper()
 	s := o.Run(at, args...)

@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// TrackingSettings make rolls, control rolls and compactions of seconds' work.
+// TrackingSettings make rolls, control rolls and compactions happen within seconds.
 var TrackingSettings = []string{
 	"MILLRACE_TRACKING__INTERVAL_MIN=5ms", "MILLRACE_TRACKING__INTERVAL_MAX=20ms",
 	"MILLRACE_TRACKING__INTERVAL_LONGEST=50ms", "MILLRACE_TRACKING__CONTROL_ROLL_BYTES=4096",
@@ -25,6 +25,7 @@ const (
 	TrackingRetired      = 2_000
 )
 
+// TrackingNode is a node whose stream "orders" gets both messages and stored offsets.
 type TrackingNode struct {
 	T      *testing.T
 	Node   *harness.Node
@@ -33,7 +34,8 @@ type TrackingNode struct {
 	Stored uint64
 }
 
-// Publish publishes simple entries and a sub-batch, whose records count alone.
+// Publish publishes simple entries and a sub-batch. Each record of the sub-batch counts as a
+// message.
 func (d *TrackingNode) Publish() {
 	d.T.Helper()
 	ctx, cancel := context.WithTimeout(d.T.Context(), UsableWithin)

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/integration/harness"
 )
 
+// DeletedOn lists the deleted streams that a node can still undelete.
 func DeletedOn(t *testing.T, n *harness.Node) []admin.DeletedStream {
 	t.Helper()
 	list := GetJSON[admin.DeletedList](t, n, admin.DeletedPath)
@@ -60,6 +61,7 @@ func WantFilled(t *testing.T, n *harness.Node, stream string, count uint64) {
 	}
 }
 
+// RefusesUndelete checks that an undelete fails with the given reason.
 func RefusesUndelete(t *testing.T, n *harness.Node, stream, why string) {
 	t.Helper()
 	c := harness.StartCommand(t, nil, "stream", "undelete", stream, "--addr", n.HTTP)

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/integration/harness"
 )
 
-// WatchedCluster is a cluster test with readers on every node.
+// WatchedCluster is a LoadedCluster with consumers on every node.
 type WatchedCluster struct {
 	*LoadedCluster
 	Network  *harness.Network
@@ -17,6 +17,7 @@ type WatchedCluster struct {
 	seed     maphash.Seed
 }
 
+// NewWatchedCluster creates the streams, gives each node one to lead, and starts the traffic.
 func NewWatchedCluster(t *testing.T, cluster *harness.Cluster, network *harness.Network) *WatchedCluster {
 	t.Helper()
 	c := &WatchedCluster{
@@ -44,7 +45,7 @@ func (c *WatchedCluster) spread() {
 	}
 }
 
-// Judge is finish, and holds what readers have seen against what is there.
+// Judge compares what the consumers have seen with the final streams, and then calls Finish.
 func (c *WatchedCluster) Judge() {
 	c.T.Helper()
 	c.Stop()

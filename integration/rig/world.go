@@ -67,9 +67,9 @@ func (w *World) Run(in string, args ...string) (int, string) {
 	return commandWithInput(w.T, w.Node, in, args...)
 }
 
-// Add makes what the world lacks of each name: a virtual host, a user with a
-// permission in shop, and in shop a stream, a super stream and a reference of orders. It returns the
-// contents then; is are those of before.
+// Add creates what the world lacks for each name: a virtual host, a user with a permission in shop,
+// and in shop a stream, a super stream and a reference of orders. It takes the current contents,
+// and returns the new ones.
 func (w *World) Add(is map[string]string, names ...string) map[string]string {
 	w.T.Helper()
 	added := false

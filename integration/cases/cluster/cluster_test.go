@@ -67,8 +67,8 @@ func TestCluster_behindRetention(t *testing.T) {
 	}
 }
 
-// TestCluster_movesWithoutData moves the leader of an idle stream around, with
-// restarts between: epochs without messages must not keep replicas apart.
+// The leader of an idle stream moves several times, with restarts between the moves. Epochs without
+// messages must not keep the replicas apart.
 func TestCluster_movesWithoutData(t *testing.T) {
 	c := rig.NewLoadedCluster(t)
 	s := c.Streams[0]

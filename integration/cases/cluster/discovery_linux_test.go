@@ -13,7 +13,8 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// needNamespaces skips where they can't be had, or were not asked for.
+// needNamespaces skips the test unless slow cases are wanted and this process can make network
+// namespaces.
 func needNamespaces(t *testing.T) {
 	t.Helper()
 	harness.LongCase(t)
@@ -22,13 +23,12 @@ func needNamespaces(t *testing.T) {
 	}
 }
 
-// apart is how long nodes must be apart to show that they do nothing rash: several
-// times what raft, links and the search for others wait for.
+// apart is how long a cut lasts. It is several times as long as the timeouts of raft, the links and
+// discovery.
 const apart = 5 * time.Second
 
-// TestNamespaces_founding cuts nodes off before there is a cluster, behind a
-// restart, and with an emptied disk: no second cluster ever begins, and a
-// node alone takes nothing.
+// Nodes are cut off before the cluster is founded, after a restart, and with an emptied disk. They
+// never found a second cluster, and an isolated node accepts nothing.
 func TestNamespaces_founding(t *testing.T) {
 	needNamespaces(t)
 	cluster, wires := harness.PrepareInNamespaces(t, 3, true)
@@ -102,7 +102,7 @@ func TestNamespaces_founding(t *testing.T) {
 	c.Finish()
 }
 
-// takesNothing is what clients of a node without the others must find.
+// takesNothing checks that an isolated node refuses its clients.
 func takesNothing(c *rig.LoadedCluster, n *harness.Node) {
 	c.T.Helper()
 	ctx, cancel := context.WithTimeout(c.T.Context(), 2*time.Second)

@@ -17,13 +17,13 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// Whether nodes find each other again, and nobody else.
+// These tests check that nodes find their own cluster again, and join no other one.
 
 // togetherWithin is how soon after a restart or a long cut all nodes must be one
 // cluster again.
 const togetherWithin = 60 * time.Second
 
-// whole tells whether a node finds nothing wrong with a cluster of so many.
+// whole reports whether a node sees a healthy cluster of the given size.
 func whole(n *harness.Node, members int) bool {
 	var now admin.Cluster
 	if err := n.Call(http.MethodGet, "/api/v1/cluster", nil, &now); err != nil {
@@ -78,8 +78,8 @@ func meetOtherCluster(c *rig.LoadedCluster) {
 	}
 }
 
-// TestDiscovery_swappedAddresses has two clusters that share a secret, and names of
-// nodes, and swaps the addresses of one node each.
+// Two clusters share a secret and their node names. One node of each swaps its addresses with the
+// other.
 func TestDiscovery_swappedAddresses(t *testing.T) {
 	harness.LongCase(t)
 	secret := filepath.Join(t.TempDir(), "secret")

@@ -15,9 +15,8 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// TestIdentity_damaged damages the file that says which node a data directory is. A
-// node must not start with it as another one, or as one with an empty disk: it stops
-// and names a repair, which the test carries out as it is printed.
+// The file that holds a node's identity is damaged. The node must not start as another node, or as
+// one with an empty disk. It exits and prints a repair, which the test then carries out.
 func TestIdentity_damaged(t *testing.T) {
 	t.Parallel()
 	c, s := orders(t)

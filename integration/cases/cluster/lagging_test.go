@@ -15,10 +15,10 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// first is what a reader got first, and when it was written.
+// first is the first delivery that a consumer got, with its timestamp.
 type first struct{ from, to, at int64 }
 
-// subscribed reads a stream from a place on a node, and hands over its first chunk.
+// subscribed subscribes to a stream on a node, and hands over the first chunk.
 func subscribed(c *rig.LoadedCluster, n *harness.Node, stream string, from wire.OffsetSpec, properties map[string]string) <-chan first {
 	c.T.Helper()
 	got := make(chan first, 1)
@@ -79,7 +79,7 @@ func lagging(t *testing.T, fromAll bool) (c *rig.LoadedCluster, network *harness
 	return c, network, between
 }
 
-// wantFirst waits for readers' first chunks, each of which must hold an offset.
+// wantFirst waits for the first chunk of each consumer, and checks that it holds the wanted offset.
 func wantFirst(t *testing.T, readers map[string]<-chan first, at map[string]int64) {
 	t.Helper()
 	for what, got := range readers {
@@ -94,8 +94,8 @@ func wantFirst(t *testing.T, readers map[string]<-chan first, at map[string]int6
 	}
 }
 
-// TestLagging_readersKeepTheirPlace has readers begin on a node whose replica has not
-// reached the place that they ask for. Once it has, none of them gets what lies before.
+// Consumers subscribe on a node whose replica has not yet reached their start position. When it
+// catches up, none of them gets earlier messages.
 func TestLagging_readersKeepTheirPlace(t *testing.T) {
 	t.Parallel()
 	c, network, between := lagging(t, false)
@@ -121,8 +121,8 @@ func TestLagging_readersKeepTheirPlace(t *testing.T) {
 	wantFirst(t, readers, map[string]int64{"offset": 1950, "time": 1900, "last": 1999, "next": 2000, "member": 1950})
 }
 
-// TestLagging_aloneWithoutTheOthers is the same on a node that can ask nobody. It does not
-// say either that a stream does not exist which was made meanwhile.
+// The same holds on a node that reaches no other node. That node also does not deny a stream that
+// was created in the meantime.
 func TestLagging_aloneWithoutTheOthers(t *testing.T) {
 	t.Parallel()
 	c, network, between := lagging(t, true)
@@ -156,9 +156,8 @@ func TestLagging_aloneWithoutTheOthers(t *testing.T) {
 	wantFirst(t, readers, map[string]int64{"offset": 1950, "time": 1900, "held": 950, "last": 999})
 }
 
-// TestLagging_unknownIsNotEmpty starts a node whose journal or whole disk is gone. Until
-// its replica has heard from the leader it knows of no message; clients and operators
-// must not be told that there is none.
+// A node starts without its journal, or with an empty disk. Its replica knows no message until it
+// hears from the leader. The node must not tell clients or operators that the stream is empty.
 func TestLagging_unknownIsNotEmpty(t *testing.T) {
 	t.Parallel()
 	c, s := orders(t)

@@ -11,9 +11,8 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// TestSafety_lostDisk empties the data directory of a running node that leads the
-// metadata and a stream. The others go on without it, nothing that was confirmed is
-// lost, and after a start the node is filled again.
+// The data directory of a running node is emptied while the node leads the metadata and a stream.
+// The other nodes continue, and no confirmed message is lost. After a restart the node is refilled.
 func TestSafety_lostDisk(t *testing.T) {
 	c := rig.NewLoadedCluster(t)
 	c.Start()

@@ -15,9 +15,8 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// A node's data directory is exchanged while the node is stopped: for an empty one,
-// and later for the first one again. The first one lacks what the node has
-// confirmed on the second.
+// These tests replace a stopped node's data directory with an empty one, and later put the first
+// one back. The first directory lacks what the node confirmed on the second.
 
 // swapDisk stops a node and puts another folder in the place of its data
 // directory; "" is an empty one. It returns where the old one is now.
@@ -38,7 +37,7 @@ func swapDisk(t *testing.T, n *harness.Node, with string) (old string) {
 	return old
 }
 
-// orders is a cluster with a stream "orders" on all nodes.
+// orders starts a cluster with a stream "orders" on all nodes.
 func orders(t *testing.T, args ...string) (*rig.LoadedCluster, *rig.LoadedStream) {
 	t.Helper()
 	s := &rig.LoadedStream{Name: "orders", Ledger: harness.NewLedger()}
@@ -51,7 +50,7 @@ func orders(t *testing.T, args ...string) (*rig.LoadedCluster, *rig.LoadedStream
 	return c, s
 }
 
-// publishOrders has messages confirmed by way of a node.
+// publishOrders publishes messages through a node, and waits for the confirms.
 func publishOrders(c *rig.LoadedCluster, at *harness.Node, producer uint32, messages uint64) {
 	c.T.Helper()
 	conn := c.Dial(at)
@@ -87,9 +86,9 @@ func TestOldDisk_comesBack(t *testing.T) {
 	}
 }
 
-// TestSafety_oldDiskIsNoMajority has one node and the second disk of another confirm
-// messages and a new stream. Then that node is stopped, and the third one meets the
-// first disk: both lack what was confirmed, so they must do nothing together.
+// One node and the second disk of another confirm messages and a new stream. The first node then
+// stops, and the third node meets the other's first disk. Both lack what was confirmed, so they
+// must not form a majority.
 func TestSafety_oldDiskIsNoMajority(t *testing.T) {
 	t.Parallel()
 	c, s := orders(t)
@@ -149,8 +148,8 @@ func votes(asked, node *harness.Node) bool {
 		slices.ContainsFunc(now.Members, func(m admin.Member) bool { return m.Node == node.Name && m.Voter })
 }
 
-// TestSafety_pausedTwin has a node hang while a second process comes up under its name.
-// One of the two runs in the end, and nothing that was confirmed is lost.
+// A node hangs while a second process starts under its name. Only one of the two runs in the end,
+// and no confirmed message is lost.
 func TestSafety_pausedTwin(t *testing.T) {
 	t.Parallel()
 	c, s := orders(t)

@@ -82,8 +82,8 @@ func firstChunk(c *rig.WatchedCluster, s *rig.LoadedStream, n *harness.Node, fro
 	}
 }
 
-// stray is a client that stays with the leader that is cut off, and sends
-// messages that nobody must ever find.
+// stray is a client that stays with the isolated leader. Its messages must never appear in the
+// stream.
 type stray struct {
 	conn    *client.Conn
 	pub     *client.Publisher
@@ -138,7 +138,7 @@ func startStray(c *rig.WatchedCluster, s *rig.LoadedStream, leader *harness.Node
 	return y
 }
 
-// send publishes so many bytes more.
+// send publishes the given number of bytes.
 func (y *stray) send(c *rig.WatchedCluster, s *rig.LoadedStream, bytes int) {
 	c.T.Helper()
 	for range bytes / strayBytes {
@@ -154,7 +154,7 @@ func (y *stray) send(c *rig.WatchedCluster, s *rig.LoadedStream, bytes int) {
 	}
 }
 
-// ended: a publisher with a name ends with the first message that is refused.
+// ended checks that a named publisher ends at its first refused message.
 func (y *stray) ended(c *rig.WatchedCluster, err error) {
 	c.T.Helper()
 	y.mu.Lock()
@@ -164,7 +164,7 @@ func (y *stray) ended(c *rig.WatchedCluster, err error) {
 	}
 }
 
-// await waits for an answer that is as wanted.
+// await waits for the wanted answer.
 func (y *stray) await(c *rig.WatchedCluster, what string, wanted func() bool) {
 	c.T.Helper()
 	deadline := time.After(rig.UsableWithin)
@@ -185,7 +185,7 @@ func (y *stray) await(c *rig.WatchedCluster, what string, wanted func() bool) {
 
 const strayOffset = 7
 
-// settled publishes what stays: a few messages that are confirmed, and an offset.
+// settled publishes a few confirmed messages and stores an offset. These must survive.
 func (y *stray) settled(c *rig.WatchedCluster, s *rig.LoadedStream) {
 	c.T.Helper()
 	y.send(c, s, 4*strayBytes)
@@ -203,16 +203,16 @@ func (y *stray) settled(c *rig.WatchedCluster, s *rig.LoadedStream) {
 	pass(5 * harness.StoreWindow)
 }
 
-// pass lets time pass where time itself is what a promise or a fault is about, and
-// no condition could stand for it.
+// pass sleeps. Use it only where the time itself is the promise or the fault, so that no condition
+// can replace it.
 func pass(d time.Duration) { <-time.After(d) }
 
-// lasts keeps a cut until it has been there for cutFor. How long it lasts is the
-// fault itself: a cut that ended once its effects are seen would be a shorter one.
+// lasts keeps a cut until cutFor has passed. The length is part of the fault, so the cut must not
+// end when its effects show.
 func lasts(at time.Time) { pass(time.Until(at.Add(cutFor))) }
 
-// cutMinority cuts a stream's leader off. It goes on accepting, up to its bound,
-// confirms nothing, and what it has written is taken back.
+// cutMinority isolates a stream's leader. The leader accepts messages up to its bound and confirms
+// none. Its uncommitted messages are later truncated.
 func cutMinority(c *rig.WatchedCluster) {
 	s := c.Streams[0]
 	leader := c.Cluster.Leader(s.Name)
@@ -265,9 +265,9 @@ func cutMinority(c *rig.WatchedCluster) {
 		c.T.Name(), accepted>>20, refusedAfter.Milliseconds(), back.Milliseconds(), gap.Milliseconds())
 }
 
-// cutApart cuts all nodes from each other, so that nobody is elected and the leader
-// goes on when they meet again. A publisher that it refused messages goes on where
-// it was, and then sends them again: what is confirmed to it must be there.
+// cutApart cuts all nodes from each other, so no leader is elected, and the old leader continues
+// after the cut. A publisher whose messages were refused continues, and then sends them again.
+// Every confirmed message must be in the stream.
 func cutApart(c *rig.WatchedCluster) {
 	s := c.Streams[0]
 	leader := c.Cluster.Leader(s.Name)
@@ -310,10 +310,9 @@ func cutApart(c *rig.WatchedCluster) {
 	c.T.Logf("all apart for %d ms, level %d ms after; sent again from %d of %d", time.Since(at).Milliseconds(), back.Milliseconds(), from, y.next)
 }
 
-// cutLate holds what one node says to a stream's leader for as long as links are
-// patient. Meanwhile leadership goes elsewhere and comes back; a store that was on
-// its way to the first reign must not undo in the third what its client has stored
-// in the second.
+// cutLate delays one node's frames to a stream's leader for just under the link's timeout.
+// Meanwhile the leadership moves away and back. A store that was sent in the first epoch must not
+// overwrite, in the third, what the client stored in the second.
 func cutLate(c *rig.WatchedCluster) {
 	s := c.Streams[0]
 	meta := c.Cluster.MetaLeader()

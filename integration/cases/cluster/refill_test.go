@@ -23,8 +23,8 @@ func killed(c *rig.LoadedCluster, n *harness.Node) {
 	n.Kill()
 }
 
-// refill starts a node whose disk is empty, and watches its replicas until all
-// count. None may count before it holds what was there when the node began.
+// refill starts a node with an empty disk, and watches its replicas until all count towards a
+// majority. None may count before it has all that the stream had at the node's start.
 func refill(c *rig.LoadedCluster, victim *harness.Node) time.Duration {
 	c.T.Helper()
 	asked := c.Cluster.Others(victim)[0]
@@ -63,13 +63,13 @@ func refill(c *rig.LoadedCluster, victim *harness.Node) time.Duration {
 	return took
 }
 
-// emptyFor is how long an emptied node and another are left to themselves; raft
-// and the coordinator would have elected somebody several times over.
+// emptyFor is how long an emptied node and one other node run alone. Raft and the coordinator could
+// hold several elections in that time.
 const emptyFor = 4 * time.Second
 
-// TestRefill_isNoMajority empties the disk of one node and stops another: the
-// third must not take the emptied one for a second voter, neither of the metadata
-// nor of a stream. When the other is back all goes on, and nothing is lost.
+// One node's disk is emptied, and another node stops. The third node must not count the emptied one
+// as a voter, for the metadata or for a stream. When the stopped node returns, the cluster
+// continues and has lost nothing.
 func TestRefill_isNoMajority(t *testing.T) {
 	c := rig.NewLoadedCluster(t)
 	c.Start()
@@ -112,7 +112,7 @@ func TestRefill_isNoMajority(t *testing.T) {
 	c.Finish()
 }
 
-// confirmed counts what publishers have had confirmed.
+// confirmed counts the publishers' confirmed messages.
 func confirmed(c *rig.LoadedCluster) (n uint64) {
 	for _, s := range c.Streams {
 		_, of := s.Ledger.Counts()
@@ -123,8 +123,8 @@ func confirmed(c *rig.LoadedCluster) (n uint64) {
 
 const mendedLine = "a damaged segment was fetched"
 
-// readDamaged reads a stream from its first message on a node that holds damage:
-// what comes must be right, or an error.
+// readDamaged reads a whole stream on a node with damaged files. It must get correct messages or an
+// error.
 func readDamaged(c *rig.LoadedCluster, n *harness.Node, s *rig.LoadedStream) {
 	c.T.Helper()
 	f := c.Figures(n, s)

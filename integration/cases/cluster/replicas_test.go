@@ -17,10 +17,9 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// Four real processes, three replicas of each stream, and operators who change
-// where these are while the streams are written.
+// In these tests an operator changes the replicas of streams while publishers write.
 
-// fill puts so many bytes into a stream.
+// fill publishes the given number of bytes to a stream.
 func fill(c *rig.LoadedCluster, s *rig.LoadedStream, bytes int) {
 	c.T.Helper()
 	conn := c.Dial(c.Cluster.Leader(s.Name))
@@ -56,7 +55,7 @@ func changeReplicas(c *rig.LoadedCluster, asked *harness.Node, method string, s 
 	return status, string(body)
 }
 
-// mustChange is change that has to begin.
+// mustChange is changeReplicas for a change that must be accepted.
 func mustChange(c *rig.LoadedCluster, asked *harness.Node, method string, s *rig.LoadedStream, path string) {
 	c.T.Helper()
 	if status, body := changeReplicas(c, asked, method, s, path); status != http.StatusAccepted {
@@ -64,8 +63,8 @@ func mustChange(c *rig.LoadedCluster, asked *harness.Node, method string, s *rig
 	}
 }
 
-// TestReplicas_nodeThatIsLost removes the replicas of a node that is down, which
-// deletes them when it comes back; what would cost a majority is refused in words.
+// An operator removes the replicas of a node that is down, and the node deletes their files when it
+// returns. A change that would cost a majority is refused with a reason.
 func TestReplicas_nodeThatIsLost(t *testing.T) {
 	c := &rig.LoadedCluster{T: t, Cluster: harness.StartCluster(t, 3)}
 	c.Create()
@@ -119,7 +118,7 @@ func holds(c *rig.LoadedCluster, n *harness.Node, s *rig.LoadedStream) bool {
 	return len(folders) > 0
 }
 
-// TestReplicas_balance evens out leaders that a client's node has all of.
+// One node leads all streams, and a balance spreads the leaders.
 func TestReplicas_balance(t *testing.T) {
 	c := &rig.LoadedCluster{T: t, Cluster: harness.StartCluster(t, 3)}
 	c.CreateWith(map[string]string{"queue-leader-locator": "client-local"})
@@ -158,9 +157,8 @@ func TestReplicas_balance(t *testing.T) {
 	c.Finish()
 }
 
-// TestReplicas_ofATrimmedStream adds a replica to a stream that has lost its
-// first messages, and kills its node at once: it begins where the others do, and
-// has not forgotten that.
+// A replica is added to a trimmed stream, and its node is killed at once. The replica begins at the
+// same offset as the others, also after the restart.
 func TestReplicas_ofATrimmedStream(t *testing.T) {
 	c := &rig.LoadedCluster{T: t, Cluster: harness.StartCluster(t, 4, "--retention-interval", "100ms")}
 	c.CreateWith(map[string]string{"initial-cluster-size": "3", "max-length-bytes": "1000000"})

@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/integration/harness"
 )
 
-// Goals for a node whose peers are gone.
+// These are the time goals for a node whose peers are gone.
 const (
 	stopMax = 500 * time.Millisecond
 	// stopAloneMax has the time in it that a node without a majority waits for one,
@@ -67,7 +67,7 @@ func TestStop_withoutAMajority(t *testing.T) {
 	stopWithin(t, leader, "a leader without a majority", stopAloneMax)
 }
 
-// stopWithin stops a node and fails if that takes five times as long as it should.
+// stopWithin stops a node, and fails if that takes five times as long as the goal.
 func stopWithin(t *testing.T, n *harness.Node, what string, most time.Duration) {
 	t.Helper()
 	begin := time.Now()

@@ -57,7 +57,7 @@ func TestStop_waitsForQuorum(t *testing.T) {
 	}
 }
 
-// TestStop_quorumTimeout stops a node that the others never can do without.
+// A node stops although the others need it for their majority.
 func TestStop_quorumTimeout(t *testing.T) {
 	t.Parallel()
 	c, _ := orders(t, "--stop-quorum-timeout", "300ms")

@@ -15,13 +15,13 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// hindrance keeps a running node from making or writing files that are all there.
+// hindrance keeps a running node from creating or writing files. It removes none.
 type hindrance struct {
 	begin, end func(d *lostDisk)
 	says       string
 }
 
-// readOnly mounts the data directory once more, over itself and for reading alone.
+// readOnly mounts the data directory over itself, read-only.
 func readOnly() hindrance {
 	mount := func(d *lostDisk, args ...string) {
 		if out, err := exec.Command("mount", append(args, d.Node.DataDir)...).CombinedOutput(); err != nil {
@@ -39,7 +39,7 @@ func readOnly() hindrance {
 	}
 }
 
-// noDescriptors leaves the node those that it has.
+// noDescriptors keeps the node from opening more files.
 func noDescriptors() hindrance {
 	var was unix.Rlimit
 	return hindrance{
@@ -54,7 +54,7 @@ func noDescriptors() hindrance {
 	}
 }
 
-// noInodes fills a disk with files that are empty.
+// noInodes fills a disk with empty files.
 func noInodes() hindrance {
 	ballast := func(d *lostDisk) string { return filepath.Join(filepath.Dir(d.Node.DataDir), "ballast") }
 	return hindrance{
@@ -73,8 +73,8 @@ func noInodes() hindrance {
 	}
 }
 
-// TestBrokenDisk: a node that can't make the files that it needs confirms nothing that
-// it can't keep, says why, and goes on by itself once it can.
+// A node that can't create its files confirms nothing that it can't keep. It says why, and recovers
+// by itself when the fault ends.
 func TestBrokenDisk(t *testing.T) {
 	t.Parallel()
 	for name, h := range map[string]hindrance{
@@ -105,8 +105,8 @@ func TestBrokenDisk(t *testing.T) {
 	}
 }
 
-// seen waits until the disk has failed, as the node's own words tell: it has no
-// descriptor for a connection that could ask.
+// seen waits until the node logs that its disk has failed. The test can't ask, because the node has
+// no descriptor for a connection.
 func (h hindrance) seen(d *lostDisk) {
 	d.T.Helper()
 	if h.says != "too many open files" {

@@ -20,7 +20,7 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// tail is a stream whose only file is harmed from a position on.
+// tail is a stream whose only file is damaged from some position on.
 type tail struct {
 	*damagedStream
 	name string

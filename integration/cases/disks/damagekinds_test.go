@@ -17,8 +17,7 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Sizes of segments around what 32 bits hold are refused with the reference's
-// code or work.
+// A segment size near the 32-bit limit either works, or is refused with RabbitMQ's code.
 func TestDamage_segmentSizes(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)
@@ -45,8 +44,8 @@ func TestDamage_segmentSizes(t *testing.T) {
 	}
 }
 
-// A snapshot of the metadata is damaged and no log reaches behind it, or it does:
-// the node ends with a reason, or has all streams; never fewer.
+// A snapshot of the metadata is damaged, with or without a log that can replace it. The node either
+// exits with a reason or has all its streams.
 func TestDamage_metadataSnapshot(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)
@@ -87,8 +86,8 @@ func TestDamage_metadataSnapshot(t *testing.T) {
 	}
 }
 
-// A data directory that is a file, or has one where a folder should be or a folder
-// where a file should be: a reason, an exit code, nothing changed.
+// A file stands where a folder should be, or a folder where a file should be. The node exits with a
+// reason and changes nothing.
 func TestDamage_wrongKinds(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)
@@ -123,8 +122,8 @@ func TestDamage_wrongKinds(t *testing.T) {
 	r.wantAll()
 }
 
-// hashed names all files at or below a place with what is in them; the journal
-// counts starts, so that it differs after each.
+// hashed describes all files at or below a path by their contents. The journal counts starts, so it
+// differs after each one.
 func hashed(t *testing.T, at string) (all string) {
 	t.Helper()
 	err := filepath.WalkDir(at, func(path string, d os.DirEntry, err error) error {

@@ -22,8 +22,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// damagedStream is a stream whose files are treated badly while its node is down. All
-// messages are of one producer, numbered from 1.
+// damagedStream is a stream whose files a test damages while its node is down. One producer writes
+// all messages, numbered from 1.
 type damagedStream struct {
 	t      *testing.T
 	node   *harness.Node
@@ -175,21 +175,21 @@ func (r *damagedStream) wantRefused(other *damagedStream) {
 	}
 }
 
-// rotChunk is what counts here of a chunk in a file.
-type rotChunk struct {
+// fileChunk holds the fields of a stored chunk that these tests need.
+type fileChunk struct {
 	end         int64 // position behind it
 	lsn, synced chunk.LSN
 	next        chunk.Offset
 }
 
 // chunks lists a file's chunks.
-func (r *damagedStream) chunks(file string) (list []rotChunk) {
+func (r *damagedStream) chunks(file string) (list []fileChunk) {
 	r.t.Helper()
 	r.must(offline.DumpFile(vfs.OS{}, file, r.incarnation(), func(d *offline.DumpedChunk) error {
 		if d.Err != nil {
 			return d.Err
 		}
-		list = append(list, rotChunk{d.Position + d.Bytes, d.Header.LSN, d.Header.SyncedLSN, d.Header.Next()})
+		list = append(list, fileChunk{d.Position + d.Bytes, d.Header.LSN, d.Header.SyncedLSN, d.Header.Next()})
 		return nil
 	}))
 	return list

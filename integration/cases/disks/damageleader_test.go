@@ -70,8 +70,8 @@ func (r *damagedStream) publishUntil(done func() bool) {
 	}
 }
 
-// proven is the last chunk that a file itself says was durable. The node may be
-// writing to the file.
+// proven returns the last chunk that the file itself marks as durable. The node may be writing to
+// the file.
 func (r *damagedStream) proven(file string) (synced chunk.LSN) {
 	_ = offline.DumpFile(vfs.OS{}, file, r.incarnation(), func(d *offline.DumpedChunk) error {
 		if d.Err == nil {

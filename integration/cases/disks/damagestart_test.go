@@ -14,9 +14,8 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// No space when the node starts: it serves what it has, or it says that it
-// waits for space and begins once there is some; what was confirmed is left as it
-// is either way.
+// A node starts on a full disk. It either serves what it has, or says that it waits for space and
+// starts when there is some. Confirmed messages stay unchanged in both cases.
 func TestDamage_noSpaceAtStart(t *testing.T) {
 	t.Parallel()
 	disk := rig.SmallDisk(t, "24m")
@@ -57,8 +56,8 @@ func TestDamage_noSpaceAtStart(t *testing.T) {
 	r.wantAll()
 }
 
-// A directory that a new node is to begin in has no space: no partial start,
-// and with room it begins as if nothing had been.
+// A new node's directory has no space. The node leaves no partial state, and starts normally when
+// there is room.
 func TestDamage_noSpaceToBegin(t *testing.T) {
 	t.Parallel()
 	disk := rig.SmallDisk(t, "24m")

@@ -17,9 +17,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// A full disk: nothing is confirmed that is not stored, readers go on,
-// a start and a stop work, and with space again a named publisher gets all of
-// its messages in, once.
+// On a full disk a node confirms only what it has stored, consumers continue, and the node can stop
+// and start. When there is space again, each message of a named publisher is stored once.
 func TestFullDisk(t *testing.T) {
 	disk := rig.SmallDisk(t, "24m")
 	n := harness.StartIn(t, filepath.Join(disk, "data"), "--disk-free-min", "0") // to the last byte
@@ -50,7 +49,7 @@ func TestFullDisk(t *testing.T) {
 	f.read()
 }
 
-// fullDisk is one named publisher, and a disk that a ballast fills.
+// fullDisk has one named publisher, and a disk that a ballast file fills.
 type fullDisk struct {
 	t      *testing.T
 	node   *harness.Node
@@ -62,7 +61,7 @@ type fullDisk struct {
 
 func (f *fullDisk) ballast() string { return filepath.Join(f.disk, "ballast") }
 
-// fill leaves no byte.
+// fill uses up all free space.
 func (f *fullDisk) fill() {
 	f.t.Helper()
 	file, err := os.Create(f.ballast())
@@ -109,7 +108,7 @@ func (f *fullDisk) declare(ctx context.Context, conn *client.Conn) *client.Publi
 	}
 }
 
-// publish sends what is missing and count more, and has all of it confirmed.
+// publish sends the missing messages and count new ones, and waits for all confirms.
 func (f *fullDisk) publish(count uint64) {
 	f.t.Helper()
 	ctx, cancel := context.WithTimeout(f.t.Context(), rig.UsableWithin)
@@ -136,8 +135,7 @@ func (f *fullDisk) send(pub *client.Publisher, id uint64) {
 	_ = pub.Send(id, harness.AppendMessage(nil, 1, id, 1_000)) // the node may give up the publisher
 }
 
-// publishInVain sends until the node takes nothing any more: it gives up the
-// publisher, or keeps it waiting.
+// publishInVain sends until the node ends the publisher or makes it wait.
 func (f *fullDisk) publishInVain() {
 	f.t.Helper()
 	conn := rig.Dial(f.t, f.node)
@@ -155,8 +153,8 @@ func (f *fullDisk) publishInVain() {
 	}
 }
 
-// changeMetadata asks for more than the metadata's file has room for. It is for
-// the node to bear that; the answer does not matter.
+// changeMetadata asks for more changes than the metadata's file has room for. The node must survive
+// that; its answer does not matter.
 func (f *fullDisk) changeMetadata() {
 	f.t.Helper()
 	conn := rig.Dial(f.t, f.node)
@@ -172,8 +170,8 @@ func (f *fullDisk) changeMetadata() {
 	}
 }
 
-// restart starts the node on a full disk, which has space again once the node
-// has said that it needs some: it waits, or ends with a clear message.
+// restart starts the node on a full disk, and frees space when the node asks for some. The node
+// must wait, or exit with a clear message.
 func (f *fullDisk) restart() {
 	f.t.Helper()
 	const waits = "waits for space"

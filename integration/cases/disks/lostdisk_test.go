@@ -18,10 +18,9 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// A data directory that goes wrong below a running node.
+// These tests remove or replace the files of a running node.
 
-// lostDisk is a node with one publisher, which has one message confirmed after the
-// other, and keeps count.
+// lostDisk is a node with one publisher, which sends one message at a time and counts the confirms.
 type lostDisk struct {
 	*rig.NumberedNode
 	pub       *client.Publisher
@@ -53,8 +52,8 @@ func (d *lostDisk) send() {
 	}
 }
 
-// wantFailed waits until the node says everywhere that its disk has failed, with
-// words that name what is wrong.
+// wantFailed waits until all of the node's reports say that its disk has failed, and name the
+// cause.
 func (d *lostDisk) wantFailed(words string) {
 	d.T.Helper()
 	begin := time.Now()
@@ -134,7 +133,7 @@ func moved(pattern, says string) loss {
 	}
 }
 
-// covered has another disk lie over the data directory.
+// covered mounts another disk over the data directory.
 func covered() loss {
 	return loss{
 		lose: func(d *lostDisk) {
@@ -148,7 +147,7 @@ func covered() loss {
 	}
 }
 
-// copied has an exact copy in the place of the data directory.
+// copied replaces the data directory with an exact copy.
 func copied() loss {
 	away := moved("", "data directory")
 	return loss{
@@ -164,9 +163,8 @@ func copied() loss {
 	}
 }
 
-// TestLostDisk: nothing is confirmed that is written to files which nobody would find
-// any more, and the node says so everywhere. Where the files are put back, a start
-// finds everything that was confirmed.
+// A node confirms no message that it wrote to a lost file, and all its reports name the failure. If
+// the files are put back, the next start finds every confirmed message.
 func TestLostDisk(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]loss{
@@ -207,8 +205,8 @@ func TestLostDisk(t *testing.T) {
 	}
 }
 
-// TestLostDisk_mends: what a running node can write anew from memory it does, and
-// publishers notice nothing.
+// A running node rewrites the lost files that it can rebuild from memory, and publishers notice
+// nothing.
 func TestLostDisk_mends(t *testing.T) {
 	t.Parallel()
 	for name, lose := range map[string]func(*lostDisk){
@@ -237,8 +235,8 @@ func TestLostDisk_mends(t *testing.T) {
 	}
 }
 
-// TestLostDisk_beginsAnew: a node that has lost all says at its next start that it
-// begins without data, in its log and its status, and no longer after a further one.
+// A node that has lost everything says in its log and its status that it starts without data. It no
+// longer says so after the next restart.
 func TestLostDisk_beginsAnew(t *testing.T) {
 	t.Parallel()
 	d := newLostDisk(t, filepath.Join(t.TempDir(), "data"))

@@ -50,9 +50,9 @@ func TestLowDisk_retentionFreesSpaceFirst(t *testing.T) {
 	wantMetric(d.NumberedNode, "millrace_disk_alarm", 0)
 }
 
-// Where streams are within their limits, publishers are stopped; readers,
-// queries, stored offsets and deletions go on; a stream that is deleted ends the
-// alarm, and what was sent meanwhile is confirmed.
+// If all streams are within their limits, the node stops publishers. Consumers, queries, stored
+// offsets and deletions continue. Deleting a stream ends the alarm, and the waiting messages are
+// confirmed.
 func TestLowDisk_alarm(t *testing.T) {
 	t.Parallel()
 	d := rig.NewLowDisk(t)
@@ -116,7 +116,7 @@ func TestLowDisk_alarm(t *testing.T) {
 	}
 }
 
-// A stop and a start during the alarm work, and the alarm is there again.
+// A node can stop and start during the alarm, and then raises the alarm again.
 func TestLowDisk_restart(t *testing.T) {
 	t.Parallel()
 	d := rig.NewLowDisk(t)

@@ -17,10 +17,9 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// TestOperators_lowDisks has the disks of followers run low, one and then the
-// other: with one the stream goes on, and everybody sees whose replica is behind;
-// with two publishers are stopped and told, readers go on; with room again all
-// goes on and the replicas are the same.
+// The disks of the followers run low, one after the other. With one low disk the stream continues,
+// and every node shows which replica is behind. With two, publishers are stopped and told so, while
+// consumers continue. With room again, publishers continue and the replicas become equal.
 func TestOperators_lowDisks(t *testing.T) {
 	var disks, dirs []string
 	for range 3 {
@@ -104,7 +103,7 @@ func TestOperators_lowDisks(t *testing.T) {
 	}
 }
 
-// refused tells whether a node lets no new publisher in for its disks.
+// refused reports whether a node refuses new publishers because of low disks.
 func refused(o *rig.Operators, at *harness.Node) bool {
 	o.T.Helper()
 	ctx, cancel := context.WithTimeout(o.T.Context(), rig.UsableWithin)

@@ -15,8 +15,8 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// A busy machine is not a sick one. Publishers send as fast as they can beside a busy loop, and
-// retention deletes segments all the time. FULL_LOAD says for how long.
+// A full load must not look like a fault. Publishers send as fast as they can beside a busy loop,
+// and retention deletes segments all the time. FULL_LOAD says for how long.
 func TestFullLoad_movesNoLeaderAndRaisesNoAlarm(t *testing.T) {
 	length, err := time.ParseDuration(os.Getenv("FULL_LOAD"))
 	if err != nil {

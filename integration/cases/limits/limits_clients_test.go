@@ -19,7 +19,7 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// few is a value of settings that is quick to reach.
+// few is a small value for a setting, so that the test reaches the limit quickly.
 const few = 3
 
 var limitsOfClients = map[string]func(*limit){

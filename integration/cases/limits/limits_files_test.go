@@ -120,7 +120,7 @@ func (l *limit) file(text func(size int64) []byte, within int, args ...string) {
 	}
 }
 
-// settings has a settings file checked that is within a limit, and one beyond it.
+// settings checks one settings file that is within a limit, and one that is beyond it.
 func (l *limit) settings(within, beyond int64, text func(n int64) string) {
 	l.Helper()
 	for _, n := range []int64{within, beyond} {

@@ -23,8 +23,8 @@ type multitude struct {
 	add func(t *testing.T, n *harness.Node, from, to int)
 }
 
-// hashOfNobody is a password hash of RabbitMQ's kind. Users with one are made at once;
-// hashing a password takes a moment on purpose.
+// hashOfNobody is a password hash in RabbitMQ's format. Creating a user from a hash is quick, while
+// hashing a password is slow on purpose.
 const hashOfNobody = "AQIDBPDcHrFdghwZj2ivFqPDGec699aizJka6I3fNdD1fDrJ"
 
 var multitudes = []multitude{
@@ -77,7 +77,7 @@ func together(t *testing.T, n *harness.Node, from, to int, do func(conn *client.
 	all.Wait()
 }
 
-// fastest is the least time that a path takes, of some tries.
+// fastest returns the shortest time of several calls of a path.
 func fastest(t *testing.T, n *harness.Node, path string) time.Duration {
 	t.Helper()
 	best := time.Hour
@@ -91,9 +91,8 @@ func fastest(t *testing.T, n *harness.Node, path string) time.Duration {
 	return best
 }
 
-// TestLimits_manyTimes gives a node many times of what is usual, one kind after the
-// other: lists take as many times as long, not the square of it, the memory for each
-// stays the same, and the node starts again.
+// A node gets many times the usual number of things, one kind after the other. The time for a list
+// grows linearly, the memory for each thing stays the same, and the node can restart.
 func TestLimits_manyTimes(t *testing.T) {
 	times := rig.EnvNumber(t, "LIMITS", 0)
 	if times == 0 {

@@ -42,8 +42,8 @@ var limitsOfTenants = map[string]func(*limit){
 	},
 }
 
-// tenant makes a user and a virtual host of one name, with a limit for one of them, and
-// returns what connects as the user.
+// tenant creates a user and a virtual host of the same name, and sets a limit for one of them. It
+// returns a function that connects as the user.
 func (l *limit) tenant(name, of, flag string) func() (*client.Conn, error) {
 	l.Helper()
 	l.answered(201, "POST", "/api/v1/vhosts", admin.NewVHost{Name: name}, "")

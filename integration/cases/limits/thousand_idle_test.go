@@ -30,8 +30,8 @@ const (
 	descriptorsMore = 24
 )
 
-// usage measures each node, once idle streams have given up their files: when a
-// node has at most so many descriptors, or closedMax later.
+// usage measures each node after its idle streams have closed their files. It waits until the node
+// has at most the given number of descriptors, but no longer than closedMax.
 func (c *thousandTest) usage(most int) (all []rig.Usage) {
 	c.t.Helper()
 	more := func(n *harness.Node) bool { return n.Descriptors() > most }
@@ -45,8 +45,7 @@ func (c *thousandTest) usage(most int) (all []rig.Usage) {
 	return all
 }
 
-// settle waits until the nodes are nearly idle; what comes then shows in the
-// figure.
+// settle waits until the nodes are nearly idle. Any later work shows in the figure.
 func (c *thousandTest) settle() {
 	c.t.Helper()
 	for end := time.Now().Add(settleMax); time.Now().Before(end); {
@@ -56,7 +55,7 @@ func (c *thousandTest) settle() {
 	}
 }
 
-// shares are what each node needs of one core, in per cent.
+// shares returns each node's use of one core, in per cent.
 func (c *thousandTest) shares(window time.Duration) (shares []float64) {
 	before := make([]time.Duration, len(c.cluster.Nodes))
 	for i, n := range c.cluster.Nodes {
@@ -82,9 +81,8 @@ func (c *thousandTest) idle(with string) {
 	}
 }
 
-// TestThousand_idle counts what idle streams cost: to make, in descriptors, in
-// memory and in processor time; fresh, with messages, and with consumers that
-// wait.
+// The test measures what an idle stream costs in creation time, descriptors, memory and CPU. It
+// measures new streams, streams with messages, and streams with waiting consumers.
 func TestThousand_idle(t *testing.T) {
 	c, streams := newThousandTest(t)
 	c.create(fewStreams)

@@ -16,7 +16,7 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// drain has a node lead nothing, or lets it lead again.
+// drain drains a node, or ends its drain.
 func (c *thousandTest) drain(n *harness.Node, on bool) {
 	c.t.Helper()
 	method := "PUT"
@@ -63,8 +63,8 @@ func (a *audience) leave() {
 	}
 }
 
-// TestThousand_drain drains a node with a third of all leaders, each of which has
-// a client, stops it, and has it back.
+// A node that leads a third of all streams is drained, stopped and restarted. Each of its streams
+// has a client.
 func TestThousand_drain(t *testing.T) {
 	c, streams := newThousandTest(t)
 	c.create(streams)
@@ -120,7 +120,7 @@ const (
 	partitions = 30
 )
 
-// within fails unless each node's part of all streams is even to a sixth.
+// within fails if a node's share of the leaders differs from an even share by more than a sixth.
 func (c *thousandTest) within(when string, nodes ...*harness.Node) {
 	c.t.Helper()
 	led := c.leaders()
@@ -133,8 +133,8 @@ func (c *thousandTest) within(when string, nodes ...*harness.Node) {
 	}
 }
 
-// TestThousand_places makes streams by one connection, so that only the placement
-// spreads leaders, restarts the nodes one by one, and looks where leaders are.
+// One connection creates all streams, so only the placement spreads the leaders. The test then
+// restarts the nodes one by one, and checks where the leaders are.
 func TestThousand_places(t *testing.T) {
 	c, _ := newThousandTest(t)
 	conn := c.dial(c.cluster.Nodes[0])

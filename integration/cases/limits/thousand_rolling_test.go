@@ -20,9 +20,8 @@ const (
 	rollingLinesMinute = 50
 )
 
-// TestThousand_rolling restarts node after node under many streams that are
-// written: replicas are in step again in time, and nodes log by what happened, not
-// by streams.
+// The nodes restart one by one while publishers write to many streams. The replicas catch up in
+// time, and the number of log lines does not grow with the number of streams.
 func TestThousand_rolling(t *testing.T) {
 	streams := rig.EnvNumber(t, "ROLLING", 0)
 	if streams == 0 {

@@ -20,7 +20,7 @@ const (
 	lookInterval = 200 * time.Millisecond
 )
 
-// moves counts how often the leader of each stream is another, as a node says.
+// moves counts the leader changes of each stream, as one node reports them.
 type moves struct {
 	c      *thousandTest
 	count  map[string]int
@@ -62,8 +62,7 @@ func (c *thousandTest) watch(by *harness.Node) *moves {
 	return m
 }
 
-// end returns how many streams have moved, and how often the one did that has
-// moved most.
+// end returns how many streams have moved, and the most moves of any one stream.
 func (m *moves) end() (moved, most int) {
 	m.c.t.Helper()
 	close(m.cancel)
@@ -76,9 +75,8 @@ func (m *moves) end() (moved, most int) {
 	return moved, most
 }
 
-// TestThousand_starved leaves one node, the metadata's leader at first, hardly any
-// processor time: it is slow, then it hangs and comes back over and over. No
-// stream's leader may wander, and publishers go on.
+// The metadata's leader gets hardly any CPU time. It is slow at first, and then hangs and returns
+// again and again. No stream's leader may keep moving, and publishers continue.
 func TestThousand_starved(t *testing.T) {
 	c, streams := newThousandTest(t)
 	c.create(streams)

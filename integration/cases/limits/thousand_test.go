@@ -22,10 +22,9 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Three real processes and many streams, nearly all of them idle: what each costs
-// when it is made, while nothing happens, and when nodes come and go. Times and
-// shares of a processor are figures, printed beside their goals: these tests fail
-// only far beyond them, since a machine may be busy.
+// These tests run three nodes with many streams, nearly all idle. They measure what a stream costs
+// at its creation, while idle, and when nodes come and go. They print times and CPU shares beside
+// their goals, and fail only far beyond them, because the machine may be busy.
 
 const (
 	// creatorConns is how many creates are in flight at once: a connection has its
@@ -58,8 +57,7 @@ func newThousandTest(t *testing.T, args ...string) (c *thousandTest, streams int
 	return &thousandTest{t: t, cluster: harness.StartCluster(t, 3, args...)}, streams
 }
 
-// balanced has leaders chosen by what nodes lead already, whichever node a client is
-// connected to.
+// balanced places each new leader by the nodes' current leaders, whichever node the client uses.
 var balanced = map[string]string{"queue-leader-locator": "balanced"}
 
 // create makes streams until there are so many, by several connections, and
@@ -110,8 +108,8 @@ func (c *thousandTest) dial(n *harness.Node) *client.Conn {
 	return conn
 }
 
-// leaders counts what each node leads, as one that runs says; streams without a
-// leader count for "".
+// leaders counts each node's leaders, as a running node reports them. Streams without a leader
+// count under "".
 func (c *thousandTest) leaders() map[string]int {
 	c.t.Helper()
 	led := map[string]int{}
@@ -158,8 +156,7 @@ func (c *thousandTest) ask(conn *client.Conn) (map[string]string, error) {
 	return by, nil
 }
 
-// even fails unless each node leads its part of all streams, within ten parts of
-// a hundred.
+// even fails if a node's share of the leaders differs from an even share by more than 10 %.
 func (c *thousandTest) even(when string) {
 	c.t.Helper()
 	var led map[string]int
@@ -180,8 +177,7 @@ func (c *thousandTest) isEven(led map[string]int, nodes ...*harness.Node) bool {
 	return led[""] == 0
 }
 
-// doors are open connections to every node, as clients have them before a node
-// dies.
+// doors are connections to every node, opened before a node dies.
 type doors struct {
 	t *testing.T
 	// at is by the port that metadata names.
@@ -213,7 +209,7 @@ func (d *doors) close() {
 	}
 }
 
-// any returns a connection that lives.
+// any returns a connection that is still open.
 func (d *doors) any(i int) *client.Conn {
 	for _, port := range slices.Sorted(maps.Keys(d.at)) {
 		if conn := d.at[port][i%doorsEach]; conn.Err() == nil {
@@ -258,8 +254,8 @@ func (d *doors) write(ctx context.Context, i int, stream string) error {
 	return err
 }
 
-// writeAll writes one message to each stream, again and again where it fails, and
-// returns how long after begin the last was confirmed.
+// writeAll writes one message to each stream, and retries failures. It returns the time from begin
+// to the last confirm.
 func (c *thousandTest) writeAll(d *doors, begin time.Time, most time.Duration) time.Duration {
 	c.t.Helper()
 	ctx, cancel := context.WithDeadline(c.t.Context(), begin.Add(most))
@@ -295,7 +291,7 @@ func (c *thousandTest) writeAll(d *doors, begin time.Time, most time.Duration) t
 	return took
 }
 
-// status is the cluster's, as a node that runs says.
+// status returns the cluster's status from a running node.
 func (c *thousandTest) status() (now admin.Cluster) {
 	c.t.Helper()
 	for _, n := range c.cluster.Nodes {
@@ -328,8 +324,7 @@ func (c *thousandTest) goal(what string, took, goal time.Duration) {
 	}
 }
 
-// TestThousand_kill has a node die that leads a third of all streams, and come
-// back.
+// A node that leads a third of all streams is killed and restarted.
 func TestThousand_kill(t *testing.T) {
 	c, streams := newThousandTest(t)
 	c.create(streams)

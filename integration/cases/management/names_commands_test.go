@@ -44,8 +44,8 @@ func commands(t *testing.T, w *rig.World) []string {
 	return list
 }
 
-// nameless are the commands that act on nothing in a node that has a name. They take
-// none, or those of files, hosts and a benchmark's own streams.
+// nameless are the commands that take no name of anything in a node. Some take the names of files,
+// hosts or a benchmark's own streams.
 var nameless = strings.Fields(`
 	backup bench-consume bench-disk bench-e2e bench-produce bench-report bench-tracking
 	cert-check cert-client cert-init-ca cert-issue cert-server cert-show
@@ -60,9 +60,9 @@ type namedCommand struct {
 	changes []string
 }
 
-// namedCommands gives each other command the word NAME wherever it takes a name.
-// changes is what has to change then, of a thing that exists: keys with NAME in them.
-// A line that makes something comes before those that need it.
+// namedCommands lists every other command, with the word NAME wherever it takes a name. changes
+// holds the keys that must change then. A line that creates something comes before the lines that
+// need it.
 var namedCommands = []namedCommand{
 	{"vhost add -- NAME", []string{rig.EntryKey("vhost", "NAME"), rig.EntryKey("permission", "NAME", "guest")}},
 	{"user add --no-password -- NAME", []string{rig.EntryKey("user", "NAME")}},
@@ -165,8 +165,7 @@ var namedCommands = []namedCommand{
 	{"vhost delete --yes -- NAME", []string{rig.EntryKey("vhost", "NAME"), rig.EntryKey("permission", "NAME", "guest")}},
 }
 
-// TestSafety_namesInCommands gives each command each odd name in each place. It changes
-// what has that name, if it is to change anything, and nothing else.
+// Each command gets each odd name in each position. It may change only the thing with that name.
 func TestSafety_namesInCommands(t *testing.T) {
 	t.Parallel()
 	w := rig.NewWorld(t, harness.Start(t))
@@ -227,7 +226,7 @@ func TestSafety_namesInCommands(t *testing.T) {
 	}
 }
 
-// without is what one list has and the other has not.
+// without returns the items of list that other lacks.
 func without(list, other []string) []string {
 	return slices.DeleteFunc(slices.Clone(list), func(k string) bool { return slices.Contains(other, k) })
 }
@@ -249,8 +248,8 @@ func definitions(t *testing.T, i int, user string) string {
 	return file
 }
 
-// TestNames_forgetReaderDots has the offset of a reader named ".." forgotten: the stream
-// keeps its messages and its other readers.
+// Deleting the stored offset of the reference ".." leaves the stream's messages and its other
+// offsets alone.
 func TestNames_forgetReaderDots(t *testing.T) {
 	t.Parallel()
 	w := rig.NewWorld(t, harness.Start(t))

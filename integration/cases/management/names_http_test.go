@@ -60,9 +60,8 @@ var usual = map[string]string{
 	"super": "sales", "file": "00000000000000000001.0.seg", "exchange": "invoices", "key": "0", "limit": "max-connections",
 }
 
-// TestNames_pathsThatGetShorter sends each call with "..", "." or nothing in the
-// place of a name, by a client that follows redirects. Nothing may change, whatever
-// the port.
+// A client that follows redirects sends each call with "..", "." or nothing in place of a name.
+// Nothing may change, on either port.
 func TestNames_pathsThatGetShorter(t *testing.T) {
 	t.Parallel()
 	node := harness.StartSecure(t)
@@ -99,8 +98,8 @@ func TestNames_pathsThatGetShorter(t *testing.T) {
 	}
 }
 
-// An effect is what a call changes where an odd name stands in one of its places
-// and usual ones in the others: a key with NAME for the odd one. No place: nothing.
+// An effect is what a call changes when one position has an odd name and the others have usual
+// names. It is a key with NAME for the odd name. An effect without a position changes nothing.
 type effect map[string][]string
 
 // calls have a body, and an effect on things with odd names. Every call of the API
@@ -157,9 +156,8 @@ var calls = map[string]struct {
 
 func always(body any) func(int) any { return func(int) any { return body } }
 
-// TestSafety_namesOverHTTP gives each call of the API each odd name in each place, in
-// its path and in its query. It changes what has that name, if it is to change
-// anything, and nothing else.
+// Each call of the API gets each odd name in each position, in its path and in its query. It may
+// change only the thing with that name.
 func TestSafety_namesOverHTTP(t *testing.T) {
 	t.Parallel()
 	w := rig.NewWorld(t, harness.Start(t))

@@ -21,9 +21,8 @@ import (
 // refusalMax is how long a client waits to hear that it is beyond a limit.
 const refusalMax = 500 * time.Millisecond
 
-// TestTenants_limits: bob may have three connections, two publishers and
-// subscriptions, and four streams in his virtual host. Whatever he tries, he gets no
-// more, learns it quickly, and the log names the limit.
+// Bob may have three connections, two publishers and subscriptions, and four streams in his virtual
+// host. The node quickly refuses anything more, and its log names the limit.
 func TestTenants_limits(t *testing.T) {
 	t.Parallel()
 	newTenantLimits(t, harness.Start(t)).run()
@@ -137,7 +136,7 @@ func TestTenants_limitsByDefault(t *testing.T) {
 	}
 }
 
-// tenantLimits is bob at one or more nodes.
+// tenantLimits acts as bob on one or more nodes.
 type tenantLimits struct {
 	*tenantsTest
 	nodes []*harness.Node
@@ -168,7 +167,7 @@ func newTenantLimits(t *testing.T, nodes ...*harness.Node) *tenantLimits {
 	return l
 }
 
-// soon tries until it works; where the node has no limits at all, the test goes on.
+// soon retries until a call works. It does nothing if the test has already failed.
 func (l *tenantLimits) soon(what string, try func() error) {
 	l.Helper()
 	if l.Failed() {
@@ -268,8 +267,8 @@ func (l *tenantLimits) run() {
 	l.conns = nil
 }
 
-// burst has many clients come to all nodes at the same moment. As many get in as may.
-// Nodes that ask each other at that moment may let in some more.
+// burst connects many clients to all nodes at the same moment. The allowed number get in. Nodes
+// that ask each other at that moment may admit a few more.
 func (l *tenantLimits) burst() {
 	l.Helper()
 	const most, tries = 3, 30
@@ -323,7 +322,7 @@ func (l *tenantLimits) create() {
 	}
 }
 
-// any is one of the streams that are there.
+// any returns one of the existing streams.
 func (l *tenantLimits) any() string {
 	for i := range 12 {
 		name := fmt.Sprint("s", i)

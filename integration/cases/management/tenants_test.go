@@ -37,7 +37,7 @@ func startTenants(t *testing.T, args ...string) *tenantsTest {
 	return w
 }
 
-// do has the node change something, as guest.
+// do sends a change to the node as guest.
 func (w *tenantsTest) do(method, path string, body any) {
 	w.Helper()
 	if status, answer, err := w.node.Send(method, path, body); err != nil || status >= 300 {

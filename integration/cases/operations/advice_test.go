@@ -11,9 +11,8 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// TestAdvice_streamDiffers creates a stream that is there with other arguments. The
-// refusal says which differ. What it advises makes the stream what was asked for, and
-// costs no message.
+// A client creates an existing stream with other arguments. The refusal names the differences. Its
+// advice gives the stream the wanted arguments, and loses no message.
 func TestAdvice_streamDiffers(t *testing.T) {
 	t.Parallel()
 	w := rig.NewWorld(t, harness.Start(t))

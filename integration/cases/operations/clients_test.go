@@ -16,9 +16,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// TestOperators_clients: operators see the clients of all nodes at any of them,
-// and cut one off at another; while nodes hang or are down the list comes in time,
-// without theirs, and says so.
+// Any node lists the clients of all nodes, and can close a connection on another node. While a node
+// hangs or is down, the list arrives in time and says whose clients are missing.
 func TestOperators_clients(t *testing.T) {
 	o := newOperators(t)
 	const messages = 100
@@ -146,7 +145,7 @@ func connectPublisher(o *rig.Operators, at *harness.Node, stream string) *client
 	return conn
 }
 
-// addressOf is where the client of that name calls from.
+// addressOf returns the address of the client with that name.
 func addressOf(o *rig.Operators, name string, at *harness.Node) string {
 	o.T.Helper()
 	list := rig.Parsed[[]admin.Connection](o, o.Must(at, "connection", "list", "-o", "json"))

@@ -25,8 +25,7 @@ import (
 // healthWithin is how long an answer about a node's health may take.
 const healthWithin = time.Second
 
-// health is what a node says of itself and its cluster in all the ways that there
-// are.
+// health holds all of a node's reports about itself and its cluster.
 type health struct {
 	t    *testing.T
 	name string // of the state that the node is in
@@ -49,7 +48,7 @@ var problemGauges = map[string]string{
 	"millrace_nodes_down": "node_down", "millrace_streams_without_leader": "stream_unled", "millrace_streams_under_replicated": "under_replicated",
 }
 
-// lookAt asks a node in all ways.
+// lookAt collects all of a node's health reports.
 func lookAt(t *testing.T, n *harness.Node, state string) *health {
 	t.Helper()
 	h := &health{t: t, name: state, node: n}
@@ -108,8 +107,8 @@ func (h *health) ask(path string) (status int, body string) {
 	return res.StatusCode, string(text)
 }
 
-// want tells where a node says something else than that clients are served, or are
-// not and why, and that there are problems of these kinds.
+// want returns how the reports differ from the wanted state: whether clients are served, why not,
+// and the kinds of problems.
 func (h *health) want(ready bool, why string, kinds ...string) (problems []string) {
 	bad := func(format string, args ...any) { problems = append(problems, fmt.Sprintf(format, args...)) }
 	for where, says := range map[string]string{"/readyz": h.why, "the page's data": h.pageSays, "millrace status": h.status} {
@@ -141,8 +140,7 @@ func (h *health) want(ready bool, why string, kinds ...string) (problems []strin
 	return problems
 }
 
-// agree waits until a node says in all ways what it should, and why no clients are
-// served.
+// agree waits until all of a node's reports show the wanted state.
 func agree(t *testing.T, n *harness.Node, state string, ready bool, why string, kinds ...string) {
 	t.Helper()
 	var problems []string
@@ -161,9 +159,9 @@ func agree(t *testing.T, n *harness.Node, state string, ready bool, why string, 
 	t.Fatalf("%s: %s does not say in all ways that clients are served (%v) and the problems are %q:\n%s", state, n.Name, ready, kinds, strings.Join(problems, "\n"))
 }
 
-// TestHealth_ofACluster: from the first moment of a founding to the loss of the
-// majority, and when a node comes back alone after a power cut, a node answers
-// health checks at once, and page, status, metrics and /readyz agree.
+// A node answers health checks at once, and its console, status, metrics and /readyz agree. This
+// holds while the cluster is founded, when it loses its majority, and when a node returns alone
+// after a power cut.
 func TestHealth_ofACluster(t *testing.T) {
 	t.Parallel()
 	c := harness.NewCluster(t, 3)
@@ -205,8 +203,7 @@ func TestHealth_ofACluster(t *testing.T) {
 	agree(t, n1, "alone after a power cut", false, "missing: n2, n3", "node_waiting")
 }
 
-// TestHealth_ofALowDisk: publishers that are stopped are a problem, and no reason to
-// send readers away.
+// Stopped publishers count as a problem, but the node stays ready for consumers.
 func TestHealth_ofALowDisk(t *testing.T) {
 	t.Parallel()
 	d := rig.NewLowDisk(t)
@@ -218,8 +215,8 @@ func TestHealth_ofALowDisk(t *testing.T) {
 	agree(t, d.Node, "disk alarm", true, "", "disk_alarm")
 }
 
-// TestHealth_ofAStoppedReplica: a replica that can't write any more is an alarm on
-// every node, and counts neither as in sync nor for a stop of another node.
+// A replica that can't write raises an alarm on every node. It does not count as in sync, nor
+// towards the majority that lets another node stop.
 func TestHealth_ofAStoppedReplica(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)

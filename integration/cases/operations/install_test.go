@@ -11,8 +11,7 @@ import (
 	"testing"
 )
 
-// Go installs a version of a command only if its module works without the
-// directives that count in a clone alone.
+// `go install` of a version fails if go.mod has replace or exclude directives.
 func TestInstall_needsNoClone(t *testing.T) {
 	t.Parallel()
 	var module struct{ Replace, Exclude []any }

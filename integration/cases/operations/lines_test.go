@@ -23,7 +23,7 @@ type feed struct {
 	stop  chan struct{}
 }
 
-// feedTick is how long a line comes after the one before.
+// feedTick is the time between two lines.
 const feedTick = 2 * time.Millisecond
 
 func newFeed() *feed {
@@ -50,8 +50,8 @@ func newFeed() *feed {
 
 func line(n int) string { return fmt.Sprint("line ", n) }
 
-// failures are what happens to the leader of a stream, one after the other; each gives
-// the cluster back whole.
+// failures are the faults of a stream's leader, in order. Each one leaves the cluster complete
+// again.
 var failures = []struct {
 	name string
 	do   func(t *testing.T, c *harness.Cluster, leader *harness.Node)
@@ -130,8 +130,8 @@ func linesPastALostLeader(t *testing.T, c *harness.Cluster, what string, goal ti
 	expectLines(t, "consume -f", reading.Out(), total)
 }
 
-// TestLines_noNodeIsLeft kills the only node. The command gives up in the time that it was
-// given and says which lines are confirmed; with --resume the next run goes on behind them.
+// The only node is killed. The command gives up within its timeout, and says which lines are
+// confirmed. With --resume the next run continues after them.
 func TestLines_noNodeIsLeft(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)
@@ -171,9 +171,9 @@ func expectLines(t *testing.T, what, text string, total int) {
 	}
 }
 
-// TestSafety_linesThroughFailures has commands publish line by line and read along while
-// the stream's leader moves and its node ends. They are told of one node alone. Under a
-// name each line is stored once; without one, none is missing.
+// Commands publish and consume line by line while the stream's leader moves and its node ends. They
+// know the address of one node only. A named publisher stores each line once, and an unnamed one
+// loses none.
 func TestSafety_linesThroughFailures(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
@@ -244,7 +244,7 @@ func awaitLine(t *testing.T, c *harness.Command, n int) {
 	})
 }
 
-// difference tells where two lists part.
+// difference describes where two lists first differ.
 func difference(got, want []string) string {
 	for i := range min(len(got), len(want)) {
 		if got[i] != want[i] {

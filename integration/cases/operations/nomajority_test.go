@@ -16,10 +16,8 @@ import (
 // clientPatience is how long clients wait for an answer.
 const clientPatience = 10 * time.Second
 
-// TestOperators_noMajority: with two nodes of three gone, what a client wants made
-// or deleted is answered with "not available" before the client gives up, on a
-// connection that goes on; once the nodes are back the same call, sent again, is
-// carried out.
+// Two of three nodes are down. The third answers creates and deletes with "not available" before
+// the client gives up, and keeps the connection. When the nodes are back, the same calls succeed.
 func TestOperators_noMajority(t *testing.T) {
 	t.Parallel()
 	o := newOperators(t)

@@ -21,9 +21,8 @@ func newOperators(t *testing.T, args ...string) *rig.Operators {
 	return &rig.Operators{T: t, Cluster: harness.StartCluster(t, 3, args...), Next: map[string]int{}}
 }
 
-// TestOperators_anyNode has operators ask each node of three about streams that
-// another one leads, or that have no replica there: all give the leader's answer,
-// and what one is told, all know.
+// An operator asks each of three nodes about streams that it does not lead or does not hold. Every
+// node gives the leader's answer, and a change on one node shows on all.
 func TestOperators_anyNode(t *testing.T) {
 	t.Parallel()
 	o := newOperators(t)
@@ -81,7 +80,7 @@ func TestOperators_anyNode(t *testing.T) {
 	}
 }
 
-// readers changes and reads what a stream remembers, each at another node.
+// readers changes and reads stored offsets, each time through another node.
 func readers(o *rig.Operators, stream string, at *harness.Node, i int) {
 	o.T.Helper()
 	other := o.Cluster.Nodes[(i+1)%len(o.Cluster.Nodes)]
@@ -102,7 +101,7 @@ func readers(o *rig.Operators, stream string, at *harness.Node, i int) {
 	}
 }
 
-// trims has limits set and run at a node that does not lead.
+// trims sets and runs retention through a node that does not lead the stream.
 func trims(o *rig.Operators, stream string) {
 	o.T.Helper()
 	follower := o.Cluster.Others(o.Cluster.Leader(stream))[0]
@@ -124,9 +123,8 @@ func stable(text string) string {
 	}), "\n")
 }
 
-// TestOperators_whileNodesAreDown: with one node stopped and another hung, every
-// command that looks ends in bounded time, tells what it knows and says what it
-// does not.
+// One node is stopped and another hangs. Every reading command ends in bounded time, prints what it
+// knows, and says what is missing.
 func TestOperators_whileNodesAreDown(t *testing.T) {
 	o := newOperators(t)
 	o.Create("everywhere", 10, nil)
@@ -204,8 +202,8 @@ func TestOperators_whileNodesAreDown(t *testing.T) {
 	}
 }
 
-// TestOperators_safeToStop: the check says no where exactly one stream, or the
-// metadata alone, would lose its majority, and yes otherwise.
+// `check quorum` refuses a stop if even one stream, or only the metadata, would lose its majority.
+// It agrees otherwise.
 func TestOperators_safeToStop(t *testing.T) {
 	t.Parallel()
 	o := newOperators(t)

@@ -14,8 +14,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// TestOperators_access: users, permissions and virtual hosts that one node is
-// told hold on all of them, for who is connected there too.
+// A change of users, permissions or virtual hosts on one node applies on all nodes, also to open
+// connections.
 func TestOperators_access(t *testing.T) {
 	t.Parallel()
 	o := newOperators(t, "--stream-failed-login-delay", "20ms")

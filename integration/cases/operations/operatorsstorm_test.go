@@ -13,9 +13,9 @@ import (
 	"github.com/millrace/millrace/integration/harness"
 )
 
-// TestOperators_storm: a thousand clients that log in at once, as after a restart,
-// with a password that costs 40 ms of a core to prove, all get in, and the node
-// answers others meanwhile. Those that too many others keep out try again.
+// A thousand clients log in at once, as after a restart, with a password that takes 40 ms of CPU to
+// check. All get in, and the node answers others meanwhile. A client that is refused for the crowd
+// tries again.
 func TestOperators_storm(t *testing.T) {
 	const clients = 1000
 	n := harness.Start(t)

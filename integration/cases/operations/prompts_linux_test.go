@@ -73,8 +73,8 @@ func TestPrompts_interrupted(t *testing.T) {
 	}
 }
 
-// TestPrompts_answered: a password is taken as it is typed, without being shown, and a
-// name lets the command go on.
+// A password prompt takes the text as typed and does not show it. Typing the name at a confirmation
+// lets the command continue.
 func TestPrompts_answered(t *testing.T) {
 	t.Parallel()
 	w := rig.NewWorld(t, harness.Start(t))

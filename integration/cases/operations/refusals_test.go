@@ -12,9 +12,8 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// TestOperators_refusals: each command that would lose data or a majority, or
-// come to nothing, is refused with its exit code and a word why; with all nodes
-// there, and with one that is lost.
+// A command that would lose data or a majority, or have no effect, is refused with its exit code
+// and a reason. This holds with all nodes up, and with one node lost.
 func TestOperators_refusals(t *testing.T) {
 	t.Parallel()
 	o := newOperators(t)
@@ -75,7 +74,7 @@ func TestOperators_refusals(t *testing.T) {
 	}
 }
 
-// down tells whether a node counts as down where another is asked.
+// down reports whether the asked node counts another node as down.
 func down(o *rig.Operators, asked, node *harness.Node) bool {
 	o.T.Helper()
 	for _, m := range rig.Parsed[[]admin.Member](o, o.Must(asked, "cluster", "members", "-o", "json")) {
@@ -86,8 +85,7 @@ func down(o *rig.Operators, asked, node *harness.Node) bool {
 	return false
 }
 
-// TestOperators_retentionEverywhere: what the leader's limits take goes on every
-// replica, also after each node has led in turn; all begin at the same message.
+// Retention removes the same messages from every replica, also after each node has led the stream.
 func TestOperators_retentionEverywhere(t *testing.T) {
 	t.Parallel()
 	o := newOperators(t, rig.RetainOften...)

@@ -24,7 +24,7 @@ func TestSavedFiles_settings(t *testing.T) {
 	}
 }
 
-// Certificates, keys and secrets are good in every form, and a server starts with them.
+// A server starts with certificates, keys and secrets in every form that editors save.
 func TestSavedFiles_keys(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -52,8 +52,7 @@ func TestSavedFiles_keys(t *testing.T) {
 	}
 }
 
-// Users come out as they are in the file, and log in by passwords from files of any
-// form.
+// Imported users match their file, and log in with passwords from files in every form.
 func TestSavedFiles_users(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)

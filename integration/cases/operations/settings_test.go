@@ -14,11 +14,10 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// settingsWithin is enough for a command that reads files and asks nobody, on a
-// machine that is busy.
+// settingsWithin bounds a command that only reads files, on a busy machine.
 const settingsWithin = time.Minute
 
-// shownSettings are the values that a server would have, by key, and what went wrong.
+// shownSettings returns a server's effective settings by key, and any error.
 func shownSettings(t *testing.T, args ...string) (values map[string]string, problem string) {
 	t.Helper()
 	variables := 0
@@ -86,8 +85,8 @@ func TestSettings_spellings(t *testing.T) {
 	}
 }
 
-// Scripts and Compose files set empty variables for what nobody has set. They change
-// nothing, and least of all who may log in from outside.
+// Scripts and Compose files pass empty variables for unset values. These change nothing, above all
+// not who may log in from outside.
 func TestSettings_emptyVariables(t *testing.T) {
 	t.Parallel()
 	file := rig.WriteFile(t, "m.toml", "[stream]\nconnections = 50\n")
@@ -109,7 +108,7 @@ func TestSettings_emptyVariables(t *testing.T) {
 	}
 }
 
-// What can't be meant is refused with its line and what would be right.
+// An invalid setting is refused with its line and the valid values.
 func TestSettings_refused(t *testing.T) {
 	t.Parallel()
 	for _, row := range []struct {

@@ -14,8 +14,8 @@ import (
 	"github.com/millrace/millrace/integration/harness"
 )
 
-// hardening is what the unit for systemd takes away from the node, which needs none of
-// it. All of it together makes the score that systemd-analyze gives.
+// hardening lists the rights that the systemd unit takes from the node. Together they give the
+// score of systemd-analyze.
 var hardening = map[string]string{
 	"UMask": "0077", "StateDirectoryMode": "0700", "ProtectSystem": "strict", "ProtectHome": "yes", "PrivateTmp": "yes", "PrivateDevices": "yes",
 	"CapabilityBoundingSet": "", "AmbientCapabilities": "", "NoNewPrivileges": "yes", "RestrictSUIDSGID": "yes",

@@ -11,8 +11,7 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// TestWarnings_areForPeople: a start that goes well warns of nothing, and the end of
-// one node of three has the others warn of that alone.
+// A good start logs no warning. When one of three nodes dies, the others warn only about that.
 func TestWarnings_areForPeople(t *testing.T) {
 	// Not parallel: on a busy machine a node may stall, and the others rightly warn of that.
 	alone := harness.Start(t)

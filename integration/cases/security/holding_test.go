@@ -20,11 +20,10 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Clients that keep a node waiting hold its memory: they send half of a frame, or do not
-// read their answers. A node that has little memory goes on, and so do the clients that
-// do their part.
+// A client can hold a node's memory by sending half a frame, or by not reading its answers. A node
+// with little memory must survive that, and keep serving its other clients.
 
-// small is what the nodes of these tests get.
+// small is the memory and the number of files that the nodes of these tests get.
 var small = harness.Allowance{Memory: 512 << 20, Files: 1024}
 
 const (
@@ -91,8 +90,8 @@ func TestSafety_holding_largeAnswers(t *testing.T) {
 	s.end(n)
 }
 
-// A client that reads nothing is cut when its time is over: what the kernel takes for it
-// is no sign of life.
+// A client that reads nothing is closed at its timeout. Bytes that its kernel accepts do not count
+// as progress.
 func TestSafety_holding_neverReads(t *testing.T) {
 	t.Parallel()
 	const patience = 4 * time.Second
@@ -173,7 +172,7 @@ func closedByPeer(err error) bool {
 	return errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) || errors.Is(err, os.ErrDeadlineExceeded)
 }
 
-// enter logs a client in that reads nothing from then on.
+// enter logs in a client that reads nothing afterwards.
 func enter(t *testing.T, n *harness.Node) net.Conn {
 	t.Helper()
 	conn, err := net.Dial("tcp", n.Stream)
@@ -204,8 +203,8 @@ func enter(t *testing.T, n *harness.Node) net.Conn {
 	return conn
 }
 
-// steady is a publisher and a reader that do their part. Neither connects again: what
-// ends their connection fails the test.
+// steady is a well-behaved publisher and consumer. Neither reconnects, so a closed connection fails
+// the test.
 type steady struct {
 	t         *testing.T
 	conn      *client.Conn
@@ -240,7 +239,7 @@ func newSteady(t *testing.T, n *harness.Node, stream string) *steady {
 	return s
 }
 
-// run publishes a frame after the other, each when the last one is confirmed.
+// run publishes one frame at a time, and waits for its confirm.
 func (s *steady) run(p *client.Publisher) error {
 	message := make([]byte, 1000)
 	for {
@@ -287,7 +286,7 @@ func (s *steady) trickle(conns []net.Conn) {
 	}
 }
 
-// end says how the two went on, and that the node did.
+// end reports the progress of the publisher and the consumer, and checks that the node still runs.
 func (s *steady) end(n *harness.Node) {
 	s.t.Helper()
 	close(s.stop)

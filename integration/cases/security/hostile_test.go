@@ -24,9 +24,9 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// What strangers, nodes of other clusters and a member gone bad may send to the
-// ports between nodes of three real processes, while clients publish and read. The
-// nodes go on, keep what they had, and say what happened without filling the disk.
+// Strangers, nodes of other clusters and a malicious member send to the node ports of three nodes,
+// while clients publish and consume. The nodes keep running and keep their data. They log the
+// attacks without filling the disk.
 
 const (
 	// held is how many connections are kept half way, beyond what a node bears.
@@ -47,7 +47,7 @@ const (
 	brief = 500 * time.Millisecond
 )
 
-// hostileTest is a cluster test with somebody who means ill.
+// hostileTest is a loaded cluster with an attacker.
 type hostileTest struct {
 	*rig.LoadedCluster
 	id     string
@@ -78,8 +78,8 @@ func newHostileTest(t *testing.T, start func(testing.TB, int, ...string) *harnes
 	return h
 }
 
-// warm waits until the traffic has filled what nodes keep in memory of streams, so
-// that it is not taken for something else.
+// warm waits until the traffic has filled the nodes' caches, so that their growth does not look
+// like a leak.
 func (h *hostileTest) warm() {
 	h.T.Helper()
 	for end := time.Now().Add(rig.UsableWithin); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
@@ -89,7 +89,7 @@ func (h *hostileTest) warm() {
 	}
 }
 
-// as is somebody with the credentials of a node.
+// as returns a peer with the credentials of a node.
 func (h *hostileTest) as(node string, purpose byte, to *harness.Node) harness.Rogue {
 	h.T.Helper()
 	r := harness.Rogue{Purpose: purpose, Cluster: h.id, From: node, To: to.Name, Secret: h.Cluster.Secret}
@@ -120,8 +120,8 @@ func (h *hostileTest) bytes(n int) []byte {
 	return b
 }
 
-// throw sends bytes to an address and waits for the end, which must come before a
-// node's patience with a handshake ends.
+// throw sends bytes to an address, and waits until the node closes the connection. That must happen
+// before the handshake's timeout.
 func (h *hostileTest) throw(what, addr string, b []byte) {
 	h.T.Helper()
 	c, err := net.Dial("tcp", addr)
@@ -168,8 +168,8 @@ func (h *hostileTest) stands(after string) {
 	}
 }
 
-// quiet fails unless nodes have let go of what they held for the attackers, and have
-// logged little.
+// quiet fails unless the nodes have released what they held for the attackers, and have logged
+// little.
 func (h *hostileTest) quiet() {
 	h.T.Helper()
 	seconds := int(time.Since(h.begun).Seconds()) + 1
@@ -310,7 +310,7 @@ const (
 	refusedBusy     = 7
 )
 
-// wrongNames have a node's credentials, and say what these do not cover.
+// wrongNames have a node's credentials, but claim a name that these do not cover.
 func (h *hostileTest) wrongNames(n *harness.Node) {
 	h.T.Helper()
 	for _, purpose := range []byte("LR") {
@@ -385,8 +385,8 @@ func (h *hostileTest) wrongCertificates(n *harness.Node) {
 	}
 }
 
-// halfHandshakes keeps hundreds of connections half way; somebody with credentials
-// gets through all the same.
+// halfHandshakes leaves hundreds of handshakes unfinished. A peer with credentials must still get
+// through.
 func (h *hostileTest) halfHandshakes(n *harness.Node) {
 	h.T.Helper()
 	hello := harness.Rogue{Purpose: 'L', Cluster: h.id, From: "n3", To: n.Name}.Greeting()

@@ -68,9 +68,8 @@ func (k *keyHolder) stream(version byte, text []byte) []byte {
 	return append(append(bytes.Clone(k.label), head...), sealed...)
 }
 
-// TestHostile_gossipPort sends random packets, mutated ones, and messages sealed by
-// the right key that say what no node says, to the gossip of three processes: none
-// ends or grows, and their view of each other is as before.
+// The gossip ports of three nodes get random packets, mutated packets, and invalid messages under
+// the right key. No node exits or grows, and their view of each other stays the same.
 func TestHostile_gossipPort(t *testing.T) {
 	h := newHostileTest(t, harness.StartCluster)
 	k := h.keyHolder()
@@ -186,7 +185,7 @@ func TestHostile_gossipPort(t *testing.T) {
 	h.Finish()
 }
 
-// held keeps connections open that say nothing; they end by themselves.
+// held opens silent connections. The node must close them.
 func (h *hostileTest) held(addr string, first []byte) {
 	h.T.Helper()
 	var open []net.Conn

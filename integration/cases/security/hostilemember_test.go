@@ -17,9 +17,9 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// What whoever has a member's key may say behind a good handshake.
+// These tests send what a peer with a member's key can send after a valid handshake.
 
-// raftBytes are what a member's key lets one say to raft.
+// raftBytes sends invalid bytes to raft, with a member's key.
 func (h *hostileTest) raftBytes(bad, to *harness.Node) {
 	h.T.Helper()
 	for what, b := range map[string][]byte{
@@ -44,7 +44,8 @@ func (h *hostileTest) raftBytes(bad, to *harness.Node) {
 	}
 }
 
-// bundle is a whole link by a member's key: streams' connection, and requests'.
+// bundle opens both connections of a link with a member's key: one for streams and one for
+// requests.
 func (h *hostileTest) bundle(bad, to *harness.Node) (streams, requests net.Conn) {
 	h.T.Helper()
 	r := h.as(bad.Name, 'L', to)
@@ -69,7 +70,7 @@ func (h *hostileTest) bundle(bad, to *harness.Node) (streams, requests net.Conn)
 	return streams, requests
 }
 
-// frame is one of the link's, with its length.
+// frame encodes a frame of the link, with its length.
 func frame(kind byte, fields ...[]byte) []byte {
 	b := append([]byte{0, 0, 0, 0, kind, 0}, bytes.Join(fields, nil)...)
 	binary.BigEndian.PutUint32(b, uint32(len(b)-4))
@@ -80,7 +81,7 @@ func u64(v uint64) []byte { return binary.BigEndian.AppendUint64(nil, v) }
 
 func u32(v uint32) []byte { return binary.BigEndian.AppendUint32(nil, v) }
 
-// linkBytes are what a member's key lets one say as a replica.
+// linkBytes sends invalid frames as a replica, with a member's key.
 func (h *hostileTest) linkBytes(bad, to *harness.Node) {
 	h.T.Helper()
 	stream := u64(h.incarnation(h.Streams[0].Name))
@@ -126,8 +127,8 @@ func (h *hostileTest) linkBytes(bad, to *harness.Node) {
 	h.stands("frames of a member gone bad")
 }
 
-// requests are asked by a member's key: garbage to every number there is, and more
-// than is answered.
+// requests sends garbage to every request number, and more requests than the node answers, with a
+// member's key.
 func (h *hostileTest) requests(bad, to *harness.Node) {
 	h.T.Helper()
 	streams, requests := h.bundle(bad, to)

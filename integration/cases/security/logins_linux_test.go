@@ -20,8 +20,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Who gets in, and who keeps whom out. The nodes are on machines of their own, since
-// most limits are for addresses other than loopback.
+// These tests check the limits on logins. The nodes run in network namespaces, because most limits
+// do not apply to loopback.
 
 const (
 	// crowd is how many clients arrive together, as behind a proxy after a restart.
@@ -100,8 +100,7 @@ func TestLogins_aCrowdFromOneAddress(t *testing.T) {
 	}
 }
 
-// TestLogins_behindSilentStrangers has many connections that say nothing, or never
-// enough, come before a client.
+// Many silent or slow connections arrive before a client, which must still get in.
 func TestLogins_behindSilentStrangers(t *testing.T) {
 	t.Parallel()
 	const (
@@ -231,8 +230,8 @@ func TestSafety_passwordGuesses(t *testing.T) {
 	}
 }
 
-// TestLogins_guest: guest/guest is for the node's own machine, whatever proxy stands
-// there and whatever variable is empty.
+// The login guest/guest works only from the node's own machine, even behind a proxy or with an
+// empty variable.
 func TestLogins_guest(t *testing.T) {
 	t.Parallel()
 	n := harness.StartAway(t, "MILLRACE_STREAM__LOOPBACK_USERS=")

@@ -102,8 +102,7 @@ func TestPrivate_data(t *testing.T) {
 	}
 }
 
-// TestPrivate_sharedFolder: a data directory that has folders of others stays open to
-// them, and the messages in it do not.
+// A data directory with other users' folders stays open to those users, but its messages do not.
 func TestPrivate_sharedFolder(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -47,8 +47,7 @@ func restart(c *rig.LoadedCluster, n *harness.Node) {
 	c.Flows()
 }
 
-// TestSafety_rotatedSecret: the new secret comes behind the old one, then before it, and
-// then the old one goes.
+// The new secret is added after the old one and then moved before it. Then the old one is removed.
 func TestSafety_rotatedSecret(t *testing.T) {
 	t.Parallel()
 	old, fresh := strings.Repeat("old secret ", 4)+"\n", strings.Repeat("new secret ", 4)+"\n"
@@ -80,8 +79,8 @@ func TestSafety_rotatedSecret(t *testing.T) {
 	c.Finish()
 }
 
-// TestSafety_rotatedCertificates: the new authority comes beside the old one, then the
-// nodes get certificates of the new one, and then the old one goes.
+// The new authority is added beside the old one, and the nodes get certificates from it. Then the
+// old one is removed.
 func TestSafety_rotatedCertificates(t *testing.T) {
 	t.Parallel()
 	const name = "rotation"

@@ -20,15 +20,14 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// hostile is a name by which a client would change a terminal's title, ring, clear it,
-// and write lines of its own, by every kind of character that can do so.
+// hostile is a name with every kind of control character. On a terminal it would change the title,
+// ring the bell, clear the screen and write its own lines.
 const hostile = "\x1b]0;owned\x07\x1b[2J\r\nforged line\n\u009b31m\x7f\t\u202eknihs\u2066"
 
-// turned is the worst that the name of a stream may be.
+// turned is the most misleading name that a stream may have.
 const turned = "\u202esredro"
 
-// obeys returns the characters in what a terminal was sent that it obeys, but for line
-// ends and tabs.
+// obeys returns the control characters in a terminal's output, except line ends and tabs.
 func obeys(shown string) (list []string) {
 	const progress = "\r\x1b[K" // ours: it begins the line anew
 	for text := strings.NewReplacer("\r\n", "\n", progress, "").Replace(shown); text != ""; {

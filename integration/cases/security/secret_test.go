@@ -39,10 +39,9 @@ func outside(t *testing.T) string {
 	return ""
 }
 
-// TestCluster_bySecretAlone: three nodes with nothing but a secret file, at an
-// address that other machines reach: they found a cluster, are killed under load
-// and lose nothing. Who speaks without TLS there, or has another secret, is told
-// why, in his log and theirs, and is not let in.
+// Three nodes have only a secret file, and listen on an address that other machines can reach. They
+// found a cluster, are killed under load, and lose nothing. A peer without TLS or with another
+// secret is refused, and the logs of both sides say why.
 func TestCluster_bySecretAlone(t *testing.T) {
 	host := outside(t)
 	c := &rig.LoadedCluster{T: t, Cluster: harness.StartClusterAt(t, host, 3)}
@@ -85,7 +84,7 @@ func nodeAddress(t *testing.T, n *harness.Node) string {
 	return ""
 }
 
-// sayInPlain is what a node of before TLS would say; it is told that this won't do.
+// sayInPlain greets a node without TLS, and expects a refusal.
 func sayInPlain(t *testing.T, at string) {
 	t.Helper()
 	conn, err := net.Dial("tcp", at)

@@ -14,8 +14,8 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// TestSecure_renewed: a running node takes a new certificate, shows it to whoever
-// comes next, streams and operators alike, and keeps who is connected.
+// A running node loads a new certificate, and shows it to new connections on the stream and HTTP
+// ports. Existing connections stay open.
 func TestSecure_renewed(t *testing.T) {
 	t.Parallel()
 	n := harness.StartSecure(t)

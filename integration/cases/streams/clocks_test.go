@@ -19,8 +19,8 @@ type clockTest struct {
 	off time.Duration // how far clocks are set
 }
 
-// eachWay runs a test with clocks that are set forward and with clocks that are set
-// back. founded says how far each is ahead when the cluster is founded.
+// eachWay runs a test once with clocks set forward, and once with clocks set back. founded says how
+// far each clock is ahead when the cluster is founded.
 func eachWay(t *testing.T, founded func(off time.Duration) []time.Duration, test func(*clockTest)) {
 	if _, err := harness.ClockBinary(); err != nil {
 		t.Fatal(err)
@@ -49,7 +49,7 @@ func (c *clockTest) lead(stream string, node *harness.Node) {
 	rig.Eventually(c.T, node.Name+" leads "+stream, func() bool { return c.Cluster.Leader(stream) == node })
 }
 
-// retained has the leader look at retention, and returns what that came to.
+// retained runs retention on the leader, and returns the result.
 func (c *clockTest) retained(stream string) (r admin.Retention) {
 	c.T.Helper()
 	if err := c.Cluster.Leader(stream).Call("POST", "/api/v1/streams/%2F/"+stream+"/retention/run", nil, &r); err != nil {
@@ -58,8 +58,8 @@ func (c *clockTest) retained(stream string) (r admin.Retention) {
 	return r
 }
 
-// wantRight publishes a message: it bears the time at which that was, and nothing
-// that is minutes old has gone.
+// wantRight publishes a message and checks its timestamp. It also checks that retention has removed
+// no young message.
 func (c *clockTest) wantRight(when, stream string) {
 	c.T.Helper()
 	c.Publish(stream, 1)
@@ -73,9 +73,8 @@ func (c *clockTest) wantRight(when, stream string) {
 	}
 }
 
-// A node whose clock is two hours off takes no message before its time, and gives
-// none a wrong timestamp: not when it founds the cluster, not after a restart, and
-// not when its clock is set while it leads.
+// A node whose clock is two hours off removes no message early, and gives none a wrong timestamp.
+// This holds when it founds the cluster, after a restart, and when its clock is set while it leads.
 func TestSafety_oneWrongClock(t *testing.T) {
 	wrong := func(off time.Duration) []time.Duration { return []time.Duration{0, 0, off} }
 	eachWay(t, wrong, func(c *clockTest) {
@@ -109,9 +108,8 @@ func TestSafety_oneWrongClock(t *testing.T) {
 	})
 }
 
-// When the clocks of all nodes are set while these run, messages go when they
-// should, neither earlier nor later. When all nodes were down, the clocks count as
-// they are, and the log says so.
+// If the clocks of all running nodes are set, messages still expire on time. If all nodes were
+// down, the new time counts, and the log says so.
 func TestSafety_allClocksAreSet(t *testing.T) {
 	const age = 4 * time.Second
 	right := func(time.Duration) []time.Duration { return nil }
@@ -164,8 +162,8 @@ func TestSafety_allClocksAreSet(t *testing.T) {
 	})
 }
 
-// Messages that a node with a wrong clock has written two hours ahead go once they
-// have been there for max-age: neither at once, nor two hours late.
+// A node with a wrong clock has written timestamps that are two hours ahead. Those messages expire
+// after max-age, not at once and not two hours late.
 func TestSafety_timestampsToCome(t *testing.T) {
 	t.Parallel()
 	const age = 3 * time.Second

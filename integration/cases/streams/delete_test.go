@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// deletedAtOnce returns a node on which fifty streams have been deleted for good just now.
+// deletedAtOnce returns a node that has just deleted and purged fifty streams.
 func deletedAtOnce(t *testing.T) *harness.Node {
 	t.Helper()
 	n := harness.Start(t, "MILLRACE_UNDELETE__WINDOW=0")
@@ -46,8 +46,7 @@ func foldersIn(t *testing.T, n *harness.Node, folder string) int {
 	return len(entries)
 }
 
-// What was deleted is gone after a stop in order, however soon it comes: the
-// node ends well, and finds no folder that it does not know when it starts.
+// A node stops cleanly right after the deletions. Its next start finds no unknown folder.
 func TestStop_whileDeletedStreamsAreRemoved(t *testing.T) {
 	n := deletedAtOnce(t)
 	if code := n.Stop(); code != 0 {
@@ -60,8 +59,8 @@ func TestStop_whileDeletedStreamsAreRemoved(t *testing.T) {
 	}
 }
 
-// The same behind kill -9: a start knows from raft's log what was deleted, and does
-// not take a folder for one of a catalog that was rolled back.
+// The same holds after kill -9. The node learns the deletions from raft's log, and does not mistake
+// a leftover folder for a sign that the catalog was rolled back.
 func TestKill_whileDeletedStreamsAreRemoved(t *testing.T) {
 	n := deletedAtOnce(t)
 	n.Kill()

@@ -17,9 +17,8 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// TestDescribe_countsExactly: after tracking, compaction, retention and restarts
-// `stream describe -o json` says how many messages there are, to the message,
-// and what its segments' bytes are for.
+// `stream describe -o json` gives the exact number of messages and the use of the segments' bytes,
+// also after tracking, compaction, retention and restarts.
 func TestDescribe_countsExactly(t *testing.T) {
 	t.Parallel()
 	d := &rig.TrackingNode{T: t, Node: harness.Start(t, rig.TrackingSettings...)}
@@ -145,7 +144,7 @@ func mismatch(d *rig.TrackingNode, s *admin.Stream) error {
 	return nil
 }
 
-// offline: the files of the stopped node say the same.
+// offline checks that the stopped node's files give the same figures.
 func offline(d *rig.TrackingNode) {
 	d.T.Helper()
 	var segments []admin.Segment
@@ -159,7 +158,7 @@ func offline(d *rig.TrackingNode) {
 	}
 }
 
-// references: each answers its last value, with its exact lag.
+// references checks each reference's last value and exact lag.
 func references(d *rig.TrackingNode) {
 	d.T.Helper()
 	var list []admin.Reference

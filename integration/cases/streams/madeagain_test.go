@@ -10,9 +10,8 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// TestConsume_streamMadeAgain deletes a stream and makes another one of the same name
-// while a reader has lost its node. The offsets of the old stream mean nothing in the new
-// one: the reader says so and ends, and it stores none of them there.
+// A stream is deleted and created again while a consumer has lost its node. The old offsets mean
+// nothing in the new stream, so the consumer says so and exits without storing one.
 func TestConsume_streamMadeAgain(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)

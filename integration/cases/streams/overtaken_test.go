@@ -132,8 +132,7 @@ func TestOvertaken_attachWhileFilesGo(t *testing.T) {
 	wantQuietLog(r)
 }
 
-// However readers leave, nothing of them stays: no descriptor, no goroutine, and
-// no file that was given up is held open.
+// A consumer leaves no descriptor, goroutine or open deleted file behind, however it ends.
 func TestOvertaken_readersLeaveNothing(t *testing.T) {
 	t.Parallel()
 	r := newRetained(t)

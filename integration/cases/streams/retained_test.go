@@ -37,7 +37,7 @@ func fromOffset(o int) wire.OffsetSpec {
 	return wire.OffsetSpec{Type: wire.OffsetAt, Offset: uint64(o)}
 }
 
-// wantQuietLog finds no line of the level error.
+// wantQuietLog fails if the node has logged an error.
 func wantQuietLog(r *rig.NumberedNode) {
 	r.T.Helper()
 	for line := range strings.Lines(r.Node.Log()) {

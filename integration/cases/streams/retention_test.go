@@ -43,8 +43,8 @@ func TestRetention_ageOfAQuietStream(t *testing.T) {
 	}
 }
 
-// What goes is judged by its last message: on a slow stream nothing
-// younger than the limit ever goes.
+// Retention judges a segment by its last message, so a slow stream never loses a message that is
+// younger than the limit.
 func TestRetention_takesNothingTooYoung(t *testing.T) {
 	t.Parallel()
 	const limit = time.Second
@@ -67,8 +67,8 @@ func TestRetention_takesNothingTooYoung(t *testing.T) {
 	rig.Eventually(t, "old messages are gone", func() bool { first, _ := r.Stats("s"); return first > 0 })
 }
 
-// A limit that is changed is in force at once, and stays so over rolls and
-// restarts; it may be raised above the one at the creation.
+// A changed limit applies at once, and survives rolls and restarts. It may be higher than the limit
+// at the stream's creation.
 func TestRetention_changedLimitStays(t *testing.T) {
 	t.Parallel()
 	const unit = rig.UnitMessages * rig.MessageBytes
@@ -115,8 +115,7 @@ func TestRetention_changedLimitStays(t *testing.T) {
 	}
 }
 
-// A kill right behind a roll takes nothing that was confirmed, and numbering
-// goes on.
+// A kill right after a roll loses no confirmed message, and the offsets continue.
 func TestRetention_killBehindARoll(t *testing.T) {
 	t.Parallel()
 	r := newRetained(t)
@@ -136,8 +135,8 @@ func TestRetention_killBehindARoll(t *testing.T) {
 	rig.Eventually(t, "retention has removed a unit", func() bool { first, _ := r.Stats("s"); return first > 0 })
 }
 
-// Streams come and go beside others at their limits: those are held, and nothing
-// is said to have gone wrong.
+// Streams are created and deleted beside streams that are at their limits. Those limits hold, and
+// the node logs no error.
 func TestRetention_besideDeletions(t *testing.T) {
 	t.Parallel()
 	const streams, limit = 8, 4 * rig.SmallSegment
@@ -249,8 +248,8 @@ func TestRetention_readersAtAMovingFirstOffset(t *testing.T) {
 	}
 }
 
-// Every argument is checked when a stream is created; each create has one answer
-// and the connection goes on.
+// The node checks every argument of a new stream. Each create gets one answer, and the connection
+// stays open.
 func TestRetention_badArguments(t *testing.T) {
 	t.Parallel()
 	r := newRetained(t)

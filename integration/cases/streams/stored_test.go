@@ -56,8 +56,8 @@ const (
 	publishersEvicted = 50
 )
 
-// Beyond the cap the least recently writing publishers go; who stays is
-// de-duplicated as before, over rolls, a stop and a kill.
+// Beyond the cap, a stream forgets the publishers that have been silent longest. It still
+// deduplicates the others, across rolls, a stop and a kill.
 func TestStored_publisherCap(t *testing.T) {
 	t.Parallel()
 	d := smallSegments(t, fmt.Sprint("MILLRACE_TRACKING__PUBLISHERS=", publishersKept))
@@ -122,9 +122,8 @@ func TestStored_publisherCap(t *testing.T) {
 	check("sent again")
 }
 
-// A snapshot that has rotted costs no stored offset in silence: it is answered as
-// before, or the node says that the stream is not available; never that nothing
-// is stored.
+// A damaged snapshot never loses a stored offset silently. The node gives the right answer, or says
+// that the stream is not available.
 func TestStored_damagedSnapshot(t *testing.T) {
 	t.Parallel()
 	for newest, name := range []string{"newest", "one before"} {
@@ -139,8 +138,8 @@ func TestStored_damagedSnapshot(t *testing.T) {
 	}
 }
 
-// The same behind a kill, where no checkpoint stands in for the snapshot. A kill
-// takes stores that wait to be written, so that the test waits until none does.
+// The same holds after a kill, where no checkpoint can replace the snapshot. A kill loses pending
+// stores, so the test waits until all are written.
 func TestStored_damagedSnapshotKilled(t *testing.T) {
 	t.Parallel()
 	for newest, name := range []string{"newest", "one before"} {
@@ -227,8 +226,8 @@ func snapshotPlace(t *testing.T, dataDir string, nth int) (file string, position
 	return "", 0
 }
 
-// After compaction every offset is found where it is, the end that is told can be
-// reached, and kills in the midst of it leave files that touch without overlap.
+// After compaction every offset is in its place, and a consumer reaches the reported end. Kills
+// during compaction leave segments without gaps or overlaps.
 func TestCompacted_placesAndEnd(t *testing.T) {
 	t.Parallel()
 	d := smallSegments(t)
@@ -263,8 +262,8 @@ func TestCompacted_placesAndEnd(t *testing.T) {
 	places(d)
 }
 
-// places subscribes at offsets all over the stream, and holds the first chunk
-// against the offset and against what ResolveOffsetSpec says.
+// places subscribes at offsets all over the stream. It compares each first chunk with the offset
+// and with the answer to ResolveOffsetSpec.
 func places(d *rig.TrackingNode) {
 	d.T.Helper()
 	ctx, cancel := context.WithTimeout(d.T.Context(), 2*rig.UsableWithin)
@@ -302,8 +301,8 @@ func places(d *rig.TrackingNode) {
 	}
 }
 
-// filesTouch looks at the files: nothing is left behind, and each segment goes on
-// where the one before ends.
+// filesTouch checks that no file is left over, and that each segment begins where the previous one
+// ends.
 func filesTouch(d *rig.TrackingNode, when string) {
 	d.T.Helper()
 	rig.Eventually(d.T, when+": no temporary file is left", func() bool { // compaction may be writing one

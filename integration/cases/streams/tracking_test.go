@@ -53,8 +53,8 @@ func mustStore(d *rig.TrackingNode, reference string, offset uint64) {
 	wantStored(d, "stored", reference, offset)
 }
 
-// What an operator was told to be deleted or moved is so after kill -9 at once,
-// and what clients stored before does not come back.
+// An operator's change or deletion of a stored offset survives an immediate kill -9. The client's
+// earlier value does not return.
 func TestTracking_changesAreForGood(t *testing.T) {
 	t.Parallel()
 	d := tracked(t)
@@ -91,8 +91,9 @@ func TestTracking_changesAreForGood(t *testing.T) {
 	wantStored(d, "stopped", "twin", 5)
 }
 
-// Any 64 bits are a value: 0, and what lies far behind the stream's end. Such a
-// reader's lag is 0, it is shown as ahead, and to a consumer there goes what comes.
+// Any 64-bit value can be stored, including 0 and values far beyond the stream's end. Such a
+// consumer has a lag of 0 and is shown as ahead. A subscription at that offset gets the next
+// message.
 func TestTracking_specialValues(t *testing.T) {
 	t.Parallel()
 	d := tracked(t)
@@ -156,9 +157,8 @@ func firstFrom(d *rig.TrackingNode, at uint64) uint64 {
 	panic("unreachable")
 }
 
-// A reader that retention has overtaken is shown as stale, its lag counts what it
-// has missed, and every question about it gets one answer until the grace ends;
-// then it is gone, and stays so.
+// A stored offset that retention has overtaken is shown as stale, and its lag counts the missed
+// messages. All queries agree about it until the grace period ends. Then it is gone for good.
 func TestTracking_stale(t *testing.T) {
 	rows := []struct {
 		grace string

@@ -20,7 +20,7 @@ func same[T comparable](got, want T) string {
 	return fmt.Sprintf("%v, want %v", got, want)
 }
 
-// firstOf is the first problem that is one.
+// firstOf returns the first problem that is not empty.
 func firstOf(problems ...string) string {
 	for _, p := range problems {
 		if p != "" {
@@ -39,8 +39,8 @@ func lacks(properties wire.Properties, keys ...string) string {
 	return ""
 }
 
-// sameChunk compares chunks but for their time and for the lengths of trailer
-// and filter: ours read zero, since neither is ever sent.
+// sameChunk compares chunks, except for their timestamps and the lengths of trailer and filter.
+// Ours are zero, because the node sends neither.
 func sameChunk(got, want *wire.Deliver) string {
 	mine, err := chunk.DecodeClient(got.Chunk)
 	if err != nil {
@@ -60,7 +60,7 @@ func sameChunk(got, want *wire.Deliver) string {
 	return problem
 }
 
-// sameStats wants every figure of the reference; more are harmless.
+// sameStats wants every figure that RabbitMQ gives. More figures are harmless.
 func sameStats(got, want *wire.StreamStatsResponse) string {
 	mine := map[string]int64{}
 	for s := range got.Stats.All() {

@@ -116,8 +116,8 @@ var setups = map[string]wire.Command{
 	"events publisher":   &wire.DeclarePublisher{Correlation: 1003, PublisherID: 0, Stream: "events"},
 }
 
-// TestVectors sends every captured client frame to a running node and holds
-// each answer against the reference's: same shape, same code.
+// The test sends every captured client frame to a running node. Each answer must have the shape and
+// the code of RabbitMQ's.
 func TestVectors(t *testing.T) {
 	n := harness.Start(t)
 	prepare(t, n)
@@ -347,8 +347,8 @@ func (r *replay) next(name string, heartbeats bool) wire.Command {
 	}
 }
 
-// differs says how an answer differs in shape or code from the reference's.
-// What the two may have their own of (names, times, figures) is left out.
+// differs says how an answer differs from RabbitMQ's in shape or code. It ignores names, times and
+// figures.
 func (r *replay) differs(got, want wire.Command) string {
 	if fmt.Sprintf("%T", got) != fmt.Sprintf("%T", want) || got.Key() != want.Key() {
 		return "another command"

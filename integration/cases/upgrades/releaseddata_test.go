@@ -21,8 +21,8 @@ import (
 // releasedRounds publish more than the stream's limit allows.
 const releasedRounds = 20
 
-// TestSafety_releasedData opens data directories of the last release, of a node
-// that was stopped and of one that was killed: all that was there is there.
+// A node opens the data directories that the last release left after a stop and after a kill. It
+// must find all their contents.
 func TestSafety_releasedData(t *testing.T) {
 	for name, end := range map[string]func(*harness.Node){
 		"stopped": func(n *harness.Node) { n.Stop() },
@@ -56,7 +56,7 @@ func TestSafety_releasedData(t *testing.T) {
 	}
 }
 
-// releasedData is a node with something of all that a data directory holds.
+// releasedData is a node with some of everything that a data directory can hold.
 type releasedData struct{ rig.TrackingNode }
 
 func newReleasedData(t *testing.T, n *harness.Node) *releasedData {

@@ -21,9 +21,8 @@ import (
 // as long fails.
 const upgradeGapMax = 3 * time.Second
 
-// TestSafety_rollingUpgrade upgrades three nodes of each release one by one
-// under load, and takes the first one back once, as operators do who are not sure.
-// At the end the nodes use what is new, and a node of the old release is refused.
+// Three nodes of each release are upgraded one by one under load, and the first one is downgraded
+// once in between. At the end the nodes use the new features, and refuse a node of the old release.
 func TestSafety_rollingUpgrade(t *testing.T) {
 	t.Parallel()
 	harness.EachRelease(t, upgradeUnderLoad)
