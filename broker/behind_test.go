@@ -32,9 +32,10 @@ func TestBehind_metadataLeavesTheFollowerOut(t *testing.T) {
 }
 
 func TestBehind_consumersLeaveAfterTheLastChunk(t *testing.T) {
-	inVirtualTime(t, nil, func(t *testing.T, h *house, dial func() *peer) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
 		open := func() *peer {
-			p := dial()
+			p := h.dialWithoutDeadline(t)
 			p.advance(5, "guest", "guest", &wire.Tune{})
 			return p
 		}

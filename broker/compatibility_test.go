@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
@@ -38,9 +39,10 @@ func (c countedConn) Write(b []byte) (int, error) {
 // Some clients fail if the first Deliver or ConsumerUpdate comes with the answer to Subscribe.
 func TestSubscribe_answerHasItsOwnWrite(t *testing.T) {
 	h := serve(t, nil)
-	listener := writeCounter{listen(t), make(chan int, 100)}
+	counted, connect := listen(t)
+	listener := writeCounter{counted, make(chan int, 100)}
 	go h.broker.Serve(listener)
-	h.addr = listener.Addr().String()
+	h.connect = connect
 	p := h.open(t)
 	p.create("s")
 	p.declare(1, "", "s")
@@ -66,34 +68,36 @@ func TestSubscribe_answerHasItsOwnWrite(t *testing.T) {
 
 // Real replicas take references of 1 to 255 bytes, as do the nodes of earlier releases.
 func TestReferences_emptyAndTooLong(t *testing.T) {
-	n := forwardTo(t, serveReal(t, vfstest.NewMem(), "data", nil), nil)
-	for stream, p := range map[string]*peer{"local": n.leader.open(t), "forwarded": n.open(t)} {
-		n.created(t, stream)
-		wantOffset := func(reference string, code wire.ResponseCode, offset uint64) {
-			t.Helper()
-			got := p.ask(&wire.QueryOffset{Reference: reference, Stream: stream}).(*wire.QueryOffsetResponse)
-			if got.Code != code || got.Offset != offset {
-				t.Errorf("%s: offset of a reference of %d bytes: %+v, want %d and %d", stream, len(reference), got, code, offset)
+	synctest.Test(t, func(t *testing.T) {
+		n := forwardTo(t, serveReal(t, vfstest.NewMem(), "data", nil), nil)
+		for stream, p := range map[string]*peer{"local": n.leader.open(t), "forwarded": n.open(t)} {
+			n.created(t, stream)
+			wantOffset := func(reference string, code wire.ResponseCode, offset uint64) {
+				t.Helper()
+				got := p.ask(&wire.QueryOffset{Reference: reference, Stream: stream}).(*wire.QueryOffsetResponse)
+				if got.Code != code || got.Offset != offset {
+					t.Errorf("%s: offset of a reference of %d bytes: %+v, want %d and %d", stream, len(reference), got, code, offset)
+				}
 			}
-		}
-		p.declare(1, "", stream)
-		p.publish(1, 7, "a")
-		p.wantConfirms(1, 7, 1)
-		long := strings.Repeat("r", 256)
-		for _, reference := range []string{"", long} {
-			got := p.ask(&wire.QueryPublisherSequence{Reference: reference, Stream: stream}).(*wire.QueryPublisherSequenceResponse)
-			if got.Code != wire.CodeOK || got.Sequence != 0 {
-				t.Errorf("%s: sequence of a reference of %d bytes: %+v", stream, len(reference), got)
+			p.declare(1, "", stream)
+			p.publish(1, 7, "a")
+			p.wantConfirms(1, 7, 1)
+			long := strings.Repeat("r", 256)
+			for _, reference := range []string{"", long} {
+				got := p.ask(&wire.QueryPublisherSequence{Reference: reference, Stream: stream}).(*wire.QueryPublisherSequenceResponse)
+				if got.Code != wire.CodeOK || got.Sequence != 0 {
+					t.Errorf("%s: sequence of a reference of %d bytes: %+v", stream, len(reference), got)
+				}
+				wantOffset(reference, wire.CodeNoOffset, 0)
+				p.wantCode(p.ask(&wire.QueryOffset{Reference: reference, Stream: "missing"}), wire.CodeStreamDoesNotExist)
+				p.send(&wire.StoreOffset{Reference: reference, Stream: stream, Offset: 9})
 			}
-			wantOffset(reference, wire.CodeNoOffset, 0)
-			p.wantCode(p.ask(&wire.QueryOffset{Reference: reference, Stream: "missing"}), wire.CodeStreamDoesNotExist)
-			p.send(&wire.StoreOffset{Reference: reference, Stream: stream, Offset: 9})
+			wantOffset("", wire.CodeOK, 9)
+			wantOffset("(empty reference)", wire.CodeOK, 9) // the name on disk, which must not change
+			wantOffset(long, wire.CodeNoOffset, 0)
+			wantOffset(long[:255], wire.CodeNoOffset, 0)
 		}
-		wantOffset("", wire.CodeOK, 9)
-		wantOffset("(empty reference)", wire.CodeOK, 9) // the name on disk, which must not change
-		wantOffset(long, wire.CodeNoOffset, 0)
-		wantOffset(long[:255], wire.CodeNoOffset, 0)
-	}
+	})
 }
 
 func TestConfirm_duplicatesHaveTheirOwnFrame(t *testing.T) {

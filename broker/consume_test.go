@@ -5,6 +5,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/millrace/millrace/broker"
@@ -15,7 +16,7 @@ import (
 )
 
 // fill publishes chunks of the given numbers of messages to a stream.
-func (h *house) fill(t testing.TB, stream string, chunks ...int) {
+func (h *server) fill(t testing.TB, stream string, chunks ...int) {
 	t.Helper()
 	p := h.open(t)
 	if code := p.declare(0, "", stream); code != wire.CodeOK {
@@ -60,28 +61,30 @@ func TestSubscribe_beginsWhereItSays(t *testing.T) {
 		{"timestamp after all", wire.FromTimestamp(1<<63 - 1), none},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			p := h.open(t)
-			for _, stream := range []string{"s", "empty"} {
-				if code := p.subscribe(0, stream, row.spec, 1); code != wire.CodeOK {
-					t.Fatalf("code %d", code)
-				}
-				if stream == "s" && row.want != none {
-					if got := p.wantDeliver(); int(got.first) != row.want {
-						t.Fatalf("first chunk at %d, want %d", got.first, row.want)
+			synctest.Test(t, func(t *testing.T) {
+				p := h.open(t)
+				for _, stream := range []string{"s", "empty"} {
+					if code := p.subscribe(0, stream, row.spec, 1); code != wire.CodeOK {
+						t.Fatalf("code %d", code)
 					}
+					if stream == "s" && row.want != none {
+						if got := p.wantDeliver(); int(got.first) != row.want {
+							t.Fatalf("first chunk at %d, want %d", got.first, row.want)
+						}
+					}
+					p.wantSilence()
+					p.wantCode(p.ask(&wire.Unsubscribe{Correlation: p.next()}), wire.CodeOK)
 				}
-				p.wantSilence()
-				p.wantCode(p.ask(&wire.Unsubscribe{Correlation: p.next()}), wire.CodeOK)
-			}
-			// ResolveOffsetSpec agrees.
-			want := row.want
-			if want == none {
-				want = 9
-			}
-			answer := p.ask(&wire.ResolveOffsetSpec{Correlation: p.next(), Stream: "s", Offset: row.spec})
-			if got := answer.(*wire.ResolveOffsetSpecResponse); got.Code != wire.CodeOK || int(got.Offset) != want {
-				t.Fatalf("resolved to %+v, want %d", got, want)
-			}
+				// ResolveOffsetSpec agrees.
+				want := row.want
+				if want == none {
+					want = 9
+				}
+				answer := p.ask(&wire.ResolveOffsetSpec{Correlation: p.next(), Stream: "s", Offset: row.spec})
+				if got := answer.(*wire.ResolveOffsetSpecResponse); got.Code != wire.CodeOK || int(got.Offset) != want {
+					t.Fatalf("resolved to %+v, want %d", got, want)
+				}
+			})
 		})
 	}
 }
@@ -123,28 +126,30 @@ func TestSubscribe_codes(t *testing.T) {
 }
 
 func TestCredit_eachDeliverCostsOne(t *testing.T) {
-	h := serve(t, nil)
-	p := h.open(t)
-	p.create("s")
-	h.fill(t, "s", 1, 1, 1, 1, 1, 1)
-	p.subscribe(0, "s", first, 0)
-	p.wantSilence()
-	p.send(&wire.Credit{SubscriptionID: 0, Credit: 0})
-	p.wantSilence()
-	got := 0
-	for _, grant := range []int{1, 2} {
-		p.send(&wire.Credit{SubscriptionID: 0, Credit: uint16(grant)})
-		for range grant {
-			if d := p.wantDeliver(); int(d.first) != got {
-				t.Fatalf("chunk at %d, want %d", d.first, got)
-			}
-			got++
-		}
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := h.open(t)
+		p.create("s")
+		h.fill(t, "s", 1, 1, 1, 1, 1, 1)
+		p.subscribe(0, "s", first, 0)
 		p.wantSilence()
-	}
-	if c := h.broker.Connections()[0].Consumers[0]; c.Credits != 0 || c.Consumed != 3 || c.Offset != 2 || c.Lag != 3 {
-		t.Fatalf("consumer %+v", c)
-	}
+		p.send(&wire.Credit{SubscriptionID: 0, Credit: 0})
+		p.wantSilence()
+		got := 0
+		for _, grant := range []int{1, 2} {
+			p.send(&wire.Credit{SubscriptionID: 0, Credit: uint16(grant)})
+			for range grant {
+				if d := p.wantDeliver(); int(d.first) != got {
+					t.Fatalf("chunk at %d, want %d", d.first, got)
+				}
+				got++
+			}
+			p.wantSilence()
+		}
+		if c := h.broker.Connections()[0].Consumers[0]; c.Credits != 0 || c.Consumed != 3 || c.Offset != 2 || c.Lag != 3 {
+			t.Fatalf("consumer %+v", c)
+		}
+	})
 }
 
 func TestCredit_isCapped(t *testing.T) {
@@ -162,25 +167,27 @@ func TestCredit_isCapped(t *testing.T) {
 }
 
 func TestCredit_ofAnUnknownSubscription(t *testing.T) {
-	h := serve(t, nil)
-	p := h.open(t)
-	p.create("s")
-	h.fill(t, "s", 1, 1)
-	p.subscribe(7, "s", wire.OffsetSpec{Type: wire.OffsetNext}, 1)
-	// Credit behind Unsubscribe in one segment is an error; credit for an id
-	// that is used again counts for the new subscription.
-	p.send(&wire.Unsubscribe{Correlation: p.next(), SubscriptionID: 7}, &wire.Credit{SubscriptionID: 7, Credit: 1})
-	p.wantCode(p.read(), wire.CodeOK)
-	refused, ok := p.read().(*wire.CreditResponse)
-	if !ok || refused.Code != wire.CodeSubscriptionIDDoesNotExist || refused.SubscriptionID != 7 {
-		t.Fatalf("got %+v", refused)
-	}
-	p.subscribe(7, "s", first, 0)
-	p.send(&wire.Credit{SubscriptionID: 7, Credit: 1})
-	if got := p.wantDeliver(); got.first != 0 {
-		t.Fatalf("chunk at %d", got.first)
-	}
-	p.wantSilence()
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := h.open(t)
+		p.create("s")
+		h.fill(t, "s", 1, 1)
+		p.subscribe(7, "s", wire.OffsetSpec{Type: wire.OffsetNext}, 1)
+		// Credit behind Unsubscribe in one segment is an error; credit for an id
+		// that is used again counts for the new subscription.
+		p.send(&wire.Unsubscribe{Correlation: p.next(), SubscriptionID: 7}, &wire.Credit{SubscriptionID: 7, Credit: 1})
+		p.wantCode(p.read(), wire.CodeOK)
+		refused, ok := p.read().(*wire.CreditResponse)
+		if !ok || refused.Code != wire.CodeSubscriptionIDDoesNotExist || refused.SubscriptionID != 7 {
+			t.Fatalf("got %+v", refused)
+		}
+		p.subscribe(7, "s", first, 0)
+		p.send(&wire.Credit{SubscriptionID: 7, Credit: 1})
+		if got := p.wantDeliver(); got.first != 0 {
+			t.Fatalf("chunk at %d", got.first)
+		}
+		p.wantSilence()
+	})
 }
 
 func TestDeliver_versionFollowsTheAnnouncement(t *testing.T) {
@@ -246,52 +253,56 @@ func TestDeliver_tailConsumersAreWokenByThemselves(t *testing.T) {
 }
 
 func TestDeliver_uncommittedIsNotRead(t *testing.T) {
-	h := serve(t, nil)
-	p, consumer := h.open(t), h.open(t)
-	p.create("s")
-	p.declare(0, "", "s")
-	consumer.subscribe(0, "s", first, 10)
-	h.replica(t, "s").hold()
-	p.publish(0, 1, "a")
-	p.ask(&wire.Metadata{Correlation: p.next()})
-	consumer.wantSilence()
-	h.replica(t, "s").commit()
-	consumer.wantDeliver()
-	p.wantConfirms(0, 1, 1)
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p, consumer := h.open(t), h.open(t)
+		p.create("s")
+		p.declare(0, "", "s")
+		consumer.subscribe(0, "s", first, 10)
+		h.replica(t, "s").hold()
+		p.publish(0, 1, "a")
+		p.ask(&wire.Metadata{Correlation: p.next()})
+		consumer.wantSilence()
+		h.replica(t, "s").commit()
+		consumer.wantDeliver()
+		p.wantConfirms(0, 1, 1)
+	})
 }
 
 func TestUnsubscribe_nothingFollowsItsAnswer(t *testing.T) {
-	h := serve(t, nil)
-	p := h.open(t)
-	p.create("s")
-	p.declare(0, "", "s")
-	stop := make(chan struct{})
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		publisher := h.open(t)
-		publisher.declare(0, "", "s")
-		for i := uint64(0); ; i++ {
-			select {
-			case <-stop:
-				return
-			default:
-				publisher.publish(0, i, "m")
-				publisher.wantConfirms(0, i, 1)
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := h.open(t)
+		p.create("s")
+		p.declare(0, "", "s")
+		stop := make(chan struct{})
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			publisher := h.open(t)
+			publisher.declare(0, "", "s")
+			for i := uint64(0); ; i++ {
+				select {
+				case <-stop:
+					return
+				default:
+					publisher.publish(0, i, "m")
+					publisher.wantConfirms(0, i, 1)
+				}
 			}
-		}
-	}()
-	p.skip[wire.KeyDeliver] = true
-	for range 50 {
-		p.subscribe(0, "s", first, 65535)
-		p.wantCode(p.ask(&wire.Unsubscribe{Correlation: p.next()}), wire.CodeOK)
-		p.skip[wire.KeyDeliver] = false
-		p.ask(&wire.Metadata{Correlation: p.next()})
+		}()
 		p.skip[wire.KeyDeliver] = true
-	}
-	close(stop)
-	<-done
-	eventually(t, "nobody watches the stream", func() bool { return h.replica(t, "s").watched() == 0 })
+		for range 50 {
+			p.subscribe(0, "s", first, 65535)
+			p.wantCode(p.ask(&wire.Unsubscribe{Correlation: p.next()}), wire.CodeOK)
+			p.skip[wire.KeyDeliver] = false
+			p.ask(&wire.Metadata{Correlation: p.next()})
+			p.skip[wire.KeyDeliver] = true
+		}
+		close(stop)
+		<-done
+		wantSettled(t, "nobody watches the stream", func() bool { return h.replica(t, "s").watched() == 0 })
+	})
 }
 
 func TestDeliver_everythingOnceAndInOrder(t *testing.T) {

@@ -30,7 +30,7 @@ type fakeNode struct {
 
 	// Changes of groups are carried out one after the other, but not while held.
 	groupChanges chan func()
-	groupHold    sync.Mutex
+	groupHold    chan struct{} // has a token while held; a mutex would stop virtual time
 	commands     int           // of groups
 	contact      time.Duration // since the metadata's leader was heard
 	broken       error         // what changes of groups meet
@@ -52,13 +52,14 @@ func newFakeNode(t testing.TB, fs vfs.FS, dir string) *fakeNode {
 		gone:      map[string]bool{},
 
 		groupChanges: make(chan func(), 1024),
+		groupHold:    make(chan struct{}, 1),
 	}
 	t.Cleanup(func() { close(n.groupChanges) })
 	go func() {
 		for change := range n.groupChanges {
-			n.groupHold.Lock()
+			n.holdGroups()
 			change()
-			n.groupHold.Unlock()
+			n.releaseGroups()
 		}
 	}()
 	n.do(t, &catalog.PutNode{ID: nodeName, Disk: "d"})
@@ -67,6 +68,9 @@ func newFakeNode(t testing.TB, fs vfs.FS, dir string) *fakeNode {
 	n.permit(t, "guest", "/", ".*", ".*", ".*")
 	return n
 }
+
+func (n *fakeNode) holdGroups()    { n.groupHold <- struct{}{} }
+func (n *fakeNode) releaseGroups() { <-n.groupHold }
 
 func vhost(name string) catalog.Body { return &catalog.CreateVHost{Name: name} }
 
@@ -344,7 +348,7 @@ func (n *fakeNode) drain(t testing.TB, node string) {
 	n.do(t, mark)
 }
 
-// setID sets a node id without naming its type, which is not this room's.
+// setID sets a node id without naming its type, which this package may not import.
 func setID[ID ~string](id *ID, text string) { *id = ID(text) }
 
 func (n *fakeNode) DeleteStream(_ context.Context, vhost, name string, _ bool) error {

@@ -38,6 +38,7 @@ type fakeReplica struct {
 	refuseOnce bool  // and then no more
 	paused     bool
 	origins    map[string]fakeStore
+	position   uint64 // the last result of positionLocked
 }
 
 func newFakeReplica(log *segstore.Log, incarnation chunk.Incarnation, filterSize int) *fakeReplica {
@@ -256,16 +257,22 @@ func (r *fakeReplica) StoreOffsetFrom(from replication.Origin, reference string,
 	return r.storeOffsetLocked(from.Node, reference, offset), nil
 }
 
+// positionLocked reads the clock. As in a real replica, no two readings are equal.
+func (r *fakeReplica) positionLocked() uint64 {
+	r.position = max(r.position+1, uint64(time.Now().UnixNano()))
+	return r.position
+}
+
 func (r *fakeReplica) storeOffsetLocked(node, reference string, offset chunk.Offset) (at uint64) {
 	reference = strings.Clone(reference) // the caller's bytes are used again
-	r.offsets[reference], r.origins[reference] = offset, fakeStore{node, uint64(time.Now().UnixNano())}
+	r.offsets[reference], r.origins[reference] = offset, fakeStore{node, r.positionLocked()}
 	return r.origins[reference].at
 }
 
 func (r *fakeReplica) StoreLate(node string, _ chunk.Epoch, held []tracking.Held) tracking.Receipt {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	receipt := tracking.Receipt{Clock: uint64(time.Now().UnixNano())}
+	receipt := tracking.Receipt{Clock: r.positionLocked()}
 	if r.paused {
 		receipt.Verdict = tracking.Paused
 	}

@@ -2,6 +2,7 @@ package broker_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
@@ -17,24 +18,25 @@ func takeOver(older, newer *peer, stream string) {
 }
 
 func TestFenced_comesBackAfterTheNewerPublisher(t *testing.T) {
-	t.Parallel()
-	n := forwardTo(t, serveReal(t, vfstest.NewMem(), "data", nil), nil)
-	pairs := map[string][2]*peer{"local": {n.leader.open(t), n.open(t)}, "forwarded": {n.open(t), n.leader.open(t)}}
-	for stream, pair := range pairs {
-		n.created(t, stream)
-		takeOver(pair[0], pair[1], stream)
-		pair[1].Close()
-	}
-	for stream, pair := range pairs {
-		older := pair[0]
-		older.SetDeadline(time.Now().Add(25 * time.Second))
-		if got := older.await(wire.KeyMetadataUpdate).(*wire.MetadataUpdate); got.Stream != stream || got.Code != wire.CodeStreamNotAvailable {
-			t.Fatalf("%s: %+v", stream, got)
+	synctest.Test(t, func(t *testing.T) {
+		n := forwardTo(t, serveReal(t, vfstest.NewMem(), "data", nil), nil)
+		pairs := map[string][2]*peer{"local": {n.leader.open(t), n.open(t)}, "forwarded": {n.open(t), n.leader.open(t)}}
+		for stream, pair := range pairs {
+			n.created(t, stream)
+			takeOver(pair[0], pair[1], stream)
+			pair[1].Close()
 		}
-		older.declare(1, "r", stream)
-		older.publish(1, 1, "stored")
-		older.wantConfirms(1, 1, 1)
-	}
+		for stream, pair := range pairs {
+			older := pair[0]
+			older.SetDeadline(time.Now().Add(25 * time.Second))
+			if got := older.await(wire.KeyMetadataUpdate).(*wire.MetadataUpdate); got.Stream != stream || got.Code != wire.CodeStreamNotAvailable {
+				t.Fatalf("%s: %+v", stream, got)
+			}
+			older.declare(1, "r", stream)
+			older.publish(1, 1, "stored")
+			older.wantConfirms(1, 1, 1)
+		}
+	})
 }
 
 func TestFenced_whenTheClientIsNotified(t *testing.T) {
@@ -61,8 +63,9 @@ func TestFenced_whenTheClientIsNotified(t *testing.T) {
 		{"the stream is deleted", func(_, newer *peer) { newer.ask(&wire.Delete{Stream: "s"}) }, 1},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			inVirtualTime(t, nil, func(t *testing.T, _ *house, dial func() *peer) {
-				older, newer := dial(), dial()
+			synctest.Test(t, func(t *testing.T) {
+				h := serve(t, nil)
+				older, newer := h.dialWithoutDeadline(t), h.dialWithoutDeadline(t)
 				older.advance(5, "guest", "guest", &wire.Tune{})
 				newer.advance(5, "guest", "guest", &wire.Tune{})
 				older.create("s")

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/millrace/millrace/broker"
@@ -20,9 +21,9 @@ const entryNode = "n2"
 // twoNodes is a broker over the leading replicas, and one without any, which
 // forwards to it.
 type twoNodes struct {
-	*house        // the entry node
-	leader *house // nodeName
-	wire   *fakeLink
+	*server         // the entry node
+	leader  *server // nodeName
+	wire    *fakeLink
 }
 
 func serveTwo(t *testing.T, change func(*broker.Config)) *twoNodes {
@@ -31,7 +32,7 @@ func serveTwo(t *testing.T, change func(*broker.Config)) *twoNodes {
 }
 
 // forwardTo starts an entry node for a leader.
-func forwardTo(t *testing.T, leader *house, change func(*broker.Config)) *twoNodes {
+func forwardTo(t *testing.T, leader *server, change func(*broker.Config)) *twoNodes {
 	t.Helper()
 	link := &fakeLink{leader: leader.broker, open: true, waiting: map[int]func(broker.Status, []byte, error){}}
 	entry := startPeer(t, leader.fakeNode, noReplicas{}, link, func(c *broker.Config) {
@@ -169,88 +170,96 @@ func TestForward_takeoverAcrossNodes(t *testing.T) {
 
 // TestForward_endedSession: what a client had on the leader goes with it.
 func TestForward_endedSession(t *testing.T) {
-	n := serveTwo(t, nil)
-	n.created(t, "s")
-	p := n.open(t)
-	p.declare(1, "r", "s")
-	p.Close()
-	eventually(t, "the leader forgets the publisher", func() bool { return n.wire.asked(3) == 1 })
+	synctest.Test(t, func(t *testing.T) {
+		n := serveTwo(t, nil)
+		n.created(t, "s")
+		p := n.open(t)
+		p.declare(1, "r", "s")
+		p.Close()
+		wantSettled(t, "the leader forgets the publisher", func() bool { return n.wire.asked(3) == 1 })
+	})
 }
 
 // TestForward_lostLink: frames without an answer are neither confirmed nor
 // refused, and the client is told once.
 func TestForward_lostLink(t *testing.T) {
-	n := serveTwo(t, nil)
-	n.created(t, "s")
-	p := n.open(t)
-	p.declare(1, "r", "s")
-	n.replica(t, "s").hold()
-	p.publish(1, 1, "a")
-	eventually(t, "the frame is under way", func() bool { return n.wire.asked(2) == 1 })
-	n.wire.cut()
-	p.publish(1, 2, "b") // is not even sent
-	if update, ok := p.read().(*wire.MetadataUpdate); !ok || update.Stream != "s" {
-		t.Fatalf("got %+v", update)
-	}
-	p.wantSilence()
-	n.wire.mend()
-	n.replica(t, "s").commit()
-	if code := p.declare(1, "r", "s"); code != wire.CodeOK {
-		t.Fatalf("declare again: %s", code)
-	}
-	p.publish(1, 1, "a", "b")
-	p.wantConfirms(1, 1, 2)
-	if held := n.broker.Stats().Unconfirmed; held != 0 {
-		t.Errorf("%d bytes stay counted", held)
-	}
-	reader := n.leader.open(t)
-	reader.subscribe(0, "s", first, 10)
-	if d := reader.wantDeliver(); strings.Join(d.messages, "") != "a" {
-		t.Errorf("first stored %q", d.messages)
-	}
-	if d := reader.wantDeliver(); strings.Join(d.messages, "") != "b" {
-		t.Errorf("then stored %q", d.messages)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n := serveTwo(t, nil)
+		n.created(t, "s")
+		p := n.open(t)
+		p.declare(1, "r", "s")
+		n.replica(t, "s").hold()
+		p.publish(1, 1, "a")
+		wantSettled(t, "the frame is under way", func() bool { return n.wire.asked(2) == 1 })
+		n.wire.cut()
+		p.publish(1, 2, "b") // is not even sent
+		if update, ok := p.read().(*wire.MetadataUpdate); !ok || update.Stream != "s" {
+			t.Fatalf("got %+v", update)
+		}
+		p.wantSilence()
+		n.wire.mend()
+		n.replica(t, "s").commit()
+		if code := p.declare(1, "r", "s"); code != wire.CodeOK {
+			t.Fatalf("declare again: %s", code)
+		}
+		p.publish(1, 1, "a", "b")
+		p.wantConfirms(1, 1, 2)
+		if held := n.broker.Stats().Unconfirmed; held != 0 {
+			t.Errorf("%d bytes stay counted", held)
+		}
+		reader := n.leader.open(t)
+		reader.subscribe(0, "s", first, 10)
+		if d := reader.wantDeliver(); strings.Join(d.messages, "") != "a" {
+			t.Errorf("first stored %q", d.messages)
+		}
+		if d := reader.wantDeliver(); strings.Join(d.messages, "") != "b" {
+			t.Errorf("then stored %q", d.messages)
+		}
+	})
 }
 
 // TestForward_newLeader: the client hears once, when the new leader is known,
 // though the link broke before.
 func TestForward_newLeader(t *testing.T) {
-	n := serveTwo(t, func(c *broker.Config) { c.MetadataWait = time.Millisecond })
-	n.created(t, "s")
-	p := n.open(t)
-	p.declare(1, "", "s")
-	n.wire.cut()
-	n.depose(t, "s")
-	p.publish(1, 1, "a")
-	p.wantSilence()
-	n.wire.mend()
-	n.elect(t, "s")
-	if update, ok := p.read().(*wire.MetadataUpdate); !ok || update.Stream != "s" {
-		t.Fatalf("got %+v", update)
-	}
-	if code := p.declare(1, "", "s"); code != wire.CodeOK {
-		t.Fatalf("declare with the new leader: %s", code)
-	}
-	p.publish(1, 1, "a")
-	p.wantConfirms(1, 1, 1)
-	p.wantSilence()
+	synctest.Test(t, func(t *testing.T) {
+		n := serveTwo(t, func(c *broker.Config) { c.MetadataWait = time.Millisecond })
+		n.created(t, "s")
+		p := n.open(t)
+		p.declare(1, "", "s")
+		n.wire.cut()
+		n.depose(t, "s")
+		p.publish(1, 1, "a")
+		p.wantSilence()
+		n.wire.mend()
+		n.elect(t, "s")
+		if update, ok := p.read().(*wire.MetadataUpdate); !ok || update.Stream != "s" {
+			t.Fatalf("got %+v", update)
+		}
+		if code := p.declare(1, "", "s"); code != wire.CodeOK {
+			t.Fatalf("declare with the new leader: %s", code)
+		}
+		p.publish(1, 1, "a")
+		p.wantConfirms(1, 1, 1)
+		p.wantSilence()
+	})
 }
 
 // TestForward_waitsForTheLeader: a node that does not lead, or not yet, says so,
 // and the command is tried again with newer metadata.
 func TestForward_waitsForTheLeader(t *testing.T) {
-	n := serveTwo(t, func(c *broker.Config) { c.MetadataWait = patience })
-	n.created(t, "s")
-	n.wire.cut()
-	p := n.open(t)
-	p.send(&wire.DeclarePublisher{Correlation: 7, PublisherID: 1, Stream: "s"})
-	p.wantSilence()
-	n.wire.mend()
-	p.wantCode(p.read(), wire.CodeOK)
-	n.wire.refuse(3)
-	p.publish(1, 1, "a")
-	p.wantConfirms(1, 1, 1)
+	synctest.Test(t, func(t *testing.T) {
+		n := serveTwo(t, func(c *broker.Config) { c.MetadataWait = patience })
+		n.created(t, "s")
+		n.wire.cut()
+		p := n.open(t)
+		p.send(&wire.DeclarePublisher{Correlation: 7, PublisherID: 1, Stream: "s"})
+		p.wantSilence()
+		n.wire.mend()
+		p.wantCode(p.read(), wire.CodeOK)
+		n.wire.refuse(3)
+		p.publish(1, 1, "a")
+		p.wantConfirms(1, 1, 1)
+	})
 }
 
 // TestForward_places: a node without a replica answers where a stream begins and
@@ -303,21 +312,23 @@ func TestForward_places(t *testing.T) {
 // TestForward_placesWaitForANode: with nobody to ask the answer is held, and then
 // "not available"; never "does not exist".
 func TestForward_placesWaitForANode(t *testing.T) {
-	n := serveTwo(t, func(c *broker.Config) { c.MetadataWait = 20 * time.Millisecond })
-	n.created(t, "s")
-	p := n.open(t)
-	n.goes(nodeName)
-	p.wantCode(p.ask(&wire.StreamStats{Correlation: 1, Stream: "s"}), wire.CodeStreamNotAvailable)
-	p.wantCode(p.ask(&wire.ResolveOffsetSpec{Correlation: 1, Stream: "s", Offset: first}), wire.CodeStreamNotAvailable)
-	p.wantCode(p.ask(&wire.StreamStats{Correlation: 1, Stream: "none"}), wire.CodeStreamDoesNotExist)
-	patient := serveTwo(t, func(c *broker.Config) { c.MetadataWait = patience })
-	patient.created(t, "s")
-	p = patient.open(t)
-	patient.wire.cut()
-	p.send(&wire.StreamStats{Correlation: 1, Stream: "s"})
-	p.wantSilence()
-	patient.wire.mend()
-	p.wantCode(p.read(), wire.CodeOK)
+	synctest.Test(t, func(t *testing.T) {
+		n := serveTwo(t, func(c *broker.Config) { c.MetadataWait = 20 * time.Millisecond })
+		n.created(t, "s")
+		p := n.open(t)
+		n.goes(nodeName)
+		p.wantCode(p.ask(&wire.StreamStats{Correlation: 1, Stream: "s"}), wire.CodeStreamNotAvailable)
+		p.wantCode(p.ask(&wire.ResolveOffsetSpec{Correlation: 1, Stream: "s", Offset: first}), wire.CodeStreamNotAvailable)
+		p.wantCode(p.ask(&wire.StreamStats{Correlation: 1, Stream: "none"}), wire.CodeStreamDoesNotExist)
+		patient := serveTwo(t, func(c *broker.Config) { c.MetadataWait = patience })
+		patient.created(t, "s")
+		p = patient.open(t)
+		patient.wire.cut()
+		p.send(&wire.StreamStats{Correlation: 1, Stream: "s"})
+		p.wantSilence()
+		patient.wire.mend()
+		p.wantCode(p.read(), wire.CodeOK)
+	})
 }
 
 // TestForward_noRights: rights are the entry node's to look at.
@@ -360,30 +371,32 @@ func TestForward_refusals(t *testing.T) {
 // TestForward_stopsReading: with as many frames unanswered as one stream may
 // have, the session reads no more, and loses nothing; other streams go on.
 func TestForward_stopsReading(t *testing.T) {
-	n := serveTwo(t, nil)
-	n.created(t, "s")
-	n.created(t, "t")
-	p, q := n.open(t), n.open(t)
-	p.declare(1, "", "s")
-	q.declare(1, "", "t")
-	n.replica(t, "s").hold()
-	const frames = 300
-	sent := make(chan struct{})
-	go func() {
-		defer close(sent)
-		for i := range frames {
-			p.publish(1, uint64(i), "m")
+	synctest.Test(t, func(t *testing.T) {
+		n := serveTwo(t, nil)
+		n.created(t, "s")
+		n.created(t, "t")
+		p, q := n.open(t), n.open(t)
+		p.declare(1, "", "s")
+		q.declare(1, "", "t")
+		n.replica(t, "s").hold()
+		const frames = 300
+		sent := make(chan struct{})
+		go func() {
+			defer close(sent)
+			for i := range frames {
+				p.publish(1, uint64(i), "m")
+			}
+		}()
+		wantSettled(t, "the connection is blocked", func() bool { return n.broker.Stats().Blocked == 1 })
+		if got := n.wire.asked(2); got != 128 {
+			t.Errorf("%d frames are under way", got)
 		}
-	}()
-	eventually(t, "the connection is blocked", func() bool { return n.broker.Stats().Blocked == 1 })
-	if got := n.wire.asked(2); got != 128 {
-		t.Errorf("%d frames are under way", got)
-	}
-	q.publish(1, 1, "m")
-	q.wantConfirms(1, 1, 1)
-	n.replica(t, "s").commit()
-	p.wantConfirms(1, 0, frames)
-	<-sent
+		q.publish(1, 1, "m")
+		q.wantConfirms(1, 1, 1)
+		n.replica(t, "s").commit()
+		p.wantConfirms(1, 0, frames)
+		<-sent
+	})
 }
 
 func TestForward_framesOfOneWriteShareARequest(t *testing.T) {
@@ -408,40 +421,44 @@ func TestForward_framesOfOneWriteShareARequest(t *testing.T) {
 // TestForward_alarmOnTheLeader: publishers of other nodes are held up as those
 // here, and go on in order.
 func TestForward_alarmOnTheLeader(t *testing.T) {
-	n := serveTwo(t, nil)
-	n.created(t, "s")
-	p := n.open(t)
-	p.declare(1, "", "s")
-	n.leader.broker.SetAlarm("disk", true)
-	p.publish(1, 1, "a")
-	p.publish(1, 2, "b")
-	p.wantSilence()
-	if code := n.open(t).declare(1, "", "s"); code != wire.CodePreconditionFailed {
-		t.Errorf("declare under an alarm: %s", code)
-	}
-	n.leader.broker.SetAlarm("disk", false)
-	p.wantConfirms(1, 1, 2)
+	synctest.Test(t, func(t *testing.T) {
+		n := serveTwo(t, nil)
+		n.created(t, "s")
+		p := n.open(t)
+		p.declare(1, "", "s")
+		n.leader.broker.SetAlarm("disk", true)
+		p.publish(1, 1, "a")
+		p.publish(1, 2, "b")
+		p.wantSilence()
+		if code := n.open(t).declare(1, "", "s"); code != wire.CodePreconditionFailed {
+			t.Errorf("declare under an alarm: %s", code)
+		}
+		n.leader.broker.SetAlarm("disk", false)
+		p.wantConfirms(1, 1, 2)
+	})
 }
 
 // TestForward_alarmOutlivesTheLink: what waits for an alarm's end goes with the
 // link that it came by, since nobody waits for it any more.
 func TestForward_alarmOutlivesTheLink(t *testing.T) {
-	n := serveTwo(t, nil)
-	n.created(t, "s")
-	p, q := n.open(t), n.leader.open(t)
-	p.declare(1, "", "s")
-	q.declare(1, "", "s")
-	n.leader.broker.SetAlarm("disk", true)
-	p.publish(1, 1, "lost")
-	eventually(t, "the leader's node has it", func() bool { return n.wire.asked(2) == 1 })
-	n.wire.cut()
-	n.wire.mend()
-	n.leader.broker.SetAlarm("disk", false)
-	q.publish(1, 1, "kept")
-	q.wantConfirms(1, 1, 1)
-	if _, next := n.replica(t, "s").Committed(); next != 1 {
-		t.Errorf("%d messages are stored, want 1", next)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n := serveTwo(t, nil)
+		n.created(t, "s")
+		p, q := n.open(t), n.leader.open(t)
+		p.declare(1, "", "s")
+		q.declare(1, "", "s")
+		n.leader.broker.SetAlarm("disk", true)
+		p.publish(1, 1, "lost")
+		wantSettled(t, "the leader's node has it", func() bool { return n.wire.asked(2) == 1 })
+		n.wire.cut()
+		n.wire.mend()
+		n.leader.broker.SetAlarm("disk", false)
+		q.publish(1, 1, "kept")
+		q.wantConfirms(1, 1, 1)
+		if _, next := n.replica(t, "s").Committed(); next != 1 {
+			t.Errorf("%d messages are stored, want 1", next)
+		}
+	})
 }
 
 // TestServePeer_badRequests: another node's nonsense is answered, and changes

@@ -48,7 +48,7 @@ func FuzzSession(f *testing.F) {
 	for _, command := range clientCommands() {
 		f.Add(byte(5), frames(command))
 	}
-	h := fuzzHouse(f)
+	h := serveForFuzzing(f)
 	f.Fuzz(func(t *testing.T, steps byte, input []byte) {
 		h.createAgain(t, "s")
 		p := h.dial(t)
@@ -70,15 +70,15 @@ func FuzzSession(f *testing.F) {
 	})
 }
 
-// fuzzHouse is a broker that lives as long as the fuzzing.
-func fuzzHouse(f *testing.F) *house {
+// serveForFuzzing starts a broker that lives as long as the fuzzing.
+func serveForFuzzing(f *testing.F) *server {
 	return serveReal(f, vfstest.NewMem(), "data", func(c *broker.Config) {
 		c.FailedLoginDelay, c.CloseTimeout = time.Millisecond, 10*time.Millisecond
 	})
 }
 
 // createAgain makes sure that a stream is there.
-func (h *house) createAgain(t testing.TB, stream string) {
+func (h *server) createAgain(t testing.TB, stream string) {
 	t.Helper()
 	if _, there := h.View().Stream("/", stream); !there {
 		if err := h.directory.CreateStream(context.Background(), broker.CreateStream{VHost: "/", Name: stream}); err != nil {

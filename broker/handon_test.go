@@ -2,6 +2,7 @@ package broker_test
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster/catalog"
@@ -29,7 +30,7 @@ func storing(t *testing.T) *storer {
 	s := &storer{n, n.open(t), t}
 	s.store(5)
 	s.wantOffset(5)
-	eventually(t, "the entry node has heard", n.wire.answered)
+	wantSettled(t, "the entry node has heard", n.wire.answered)
 	return s
 }
 
@@ -67,73 +68,83 @@ const methodStore, methodStoreLate broker.Method = 6, 11
 // What a client stores while the link to the leader's node is broken gets there
 // once it is back: the last of it, though the client stores nothing more.
 func TestHandOn_acrossABreak(t *testing.T) {
-	s := storing(t)
-	s.wire.cut()
-	s.store(6)
-	s.store(7)
-	if got := s.stored(); got != 5 {
-		t.Fatalf("stored is %d while the link is broken", got)
-	}
-	s.mended()
-	s.wantOffset(7)
+	synctest.Test(t, func(t *testing.T) {
+		s := storing(t)
+		s.wire.cut()
+		s.store(6)
+		s.store(7)
+		if got := s.stored(); got != 5 {
+			t.Fatalf("stored is %d while the link is broken", got)
+		}
+		s.mended()
+		s.wantOffset(7)
+	})
 }
 
 // What was on its way when the link broke may have come through without an answer:
 // it is the node's own, and stands against nothing that is sent once more.
 func TestHandOn_underWay(t *testing.T) {
-	s := storing(t)
-	s.wire.hold()
-	s.send(&wire.StoreOffset{Reference: "r", Stream: "s", Offset: 6})
-	s.wantOffset(6) // and no answer
-	s.store(7)      // waits for that
-	s.wire.cut()
-	s.store(8)
-	s.mended()
-	s.wantOffset(8)
+	synctest.Test(t, func(t *testing.T) {
+		s := storing(t)
+		s.wire.hold()
+		s.send(&wire.StoreOffset{Reference: "r", Stream: "s", Offset: 6})
+		s.wantOffset(6) // and no answer
+		s.store(7)      // waits for that
+		s.wire.cut()
+		s.store(8)
+		s.mended()
+		s.wantOffset(8)
+	})
 }
 
 // What was stored by way of another node meanwhile stands, higher or lower.
 func TestHandOn_overtaken(t *testing.T) {
-	for _, newer := range []uint64{3, 9} {
-		s := storing(t)
-		s.wire.cut()
-		s.store(7)
-		other := s.leader.open(t)
-		other.send(&wire.StoreOffset{Reference: "r", Stream: "s", Offset: newer})
-		s.wantOffset(chunk.Offset(newer))
-		s.mended()
-		s.ask(&wire.QueryOffset{Correlation: s.next(), Reference: "r", Stream: "s"}) // behind it
-		if got := s.stored(); got != chunk.Offset(newer) {
-			t.Errorf("stored is %d, the last client stored %d", got, newer)
+	synctest.Test(t, func(t *testing.T) {
+		for _, newer := range []uint64{3, 9} {
+			s := storing(t)
+			s.wire.cut()
+			s.store(7)
+			other := s.leader.open(t)
+			other.send(&wire.StoreOffset{Reference: "r", Stream: "s", Offset: newer})
+			s.wantOffset(chunk.Offset(newer))
+			s.mended()
+			s.ask(&wire.QueryOffset{Correlation: s.next(), Reference: "r", Stream: "s"}) // behind it
+			if got := s.stored(); got != chunk.Offset(newer) {
+				t.Errorf("stored is %d, the last client stored %d", got, newer)
+			}
 		}
-	}
+	})
 }
 
 // Once the client has stored again over the link that is back, nothing older comes.
 func TestHandOn_newestLast(t *testing.T) {
-	s := storing(t)
-	s.wire.cut()
-	s.store(7)
-	s.wire.mend()
-	s.store(8)
-	s.wantOffset(8)
-	s.ask(&wire.QueryOffset{Correlation: s.next(), Reference: "r", Stream: "s"})
-	if got := s.stored(); got != 8 {
-		t.Errorf("stored is %d, want 8", got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := storing(t)
+		s.wire.cut()
+		s.store(7)
+		s.wire.mend()
+		s.store(8)
+		s.wantOffset(8)
+		s.ask(&wire.QueryOffset{Correlation: s.next(), Reference: "r", Stream: "s"})
+		if got := s.stored(); got != 8 {
+			t.Errorf("stored is %d, want 8", got)
+		}
+	})
 }
 
 // A query waits for the store that its node holds during a handover.
 func TestHandOn_queryWaits(t *testing.T) {
-	s := storing(t)
-	s.replica(t, "s").pause(true)
-	s.store(6)
-	s.send(&wire.QueryOffset{Correlation: s.next(), Reference: "r", Stream: "s"})
-	s.wantSilence()
-	s.replica(t, "s").pause(false)
-	if got := s.await((&wire.QueryOffsetResponse{}).Key()).(*wire.QueryOffsetResponse); got.Offset != 6 {
-		t.Errorf("the query is answered with %+v, want offset 6", got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := storing(t)
+		s.replica(t, "s").pause(true)
+		s.store(6)
+		s.send(&wire.QueryOffset{Correlation: s.next(), Reference: "r", Stream: "s"})
+		s.wantSilence()
+		s.replica(t, "s").pause(false)
+		if got := s.await((&wire.QueryOffsetResponse{}).Key()).(*wire.QueryOffsetResponse); got.Offset != 6 {
+			t.Errorf("the query is answered with %+v, want offset 6", got)
+		}
+	})
 }
 
 // A single active consumer keeps its turn until the leader has its last offset, because its
@@ -144,78 +155,86 @@ func TestHandOn_successorWaits(t *testing.T) {
 		"hang up":     func(p *peer) { p.Close() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := serve(t, nil)
-			h.agree(t)
-			a, b := h.open(t), h.open(t)
-			a.create("s")
-			a.joins(1, "s")
-			a.becomes(1, true, fromFirst)
-			b.joins(2, "s")
-			h.replica(t, "s").pause(true)
-			a.send(&wire.StoreOffset{Reference: "app", Stream: "s", Offset: 6})
-			leave(a)
-			b.wantSilence()
-			h.replica(t, "s").pause(false)
-			b.isTold(2, true)
-			if offset, _, _ := h.replica(t, "s").QueryOffset("app"); offset != 6 {
-				t.Errorf("the successor has its turn while the offset is %d", offset)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				h := serve(t, nil)
+				h.agree(t)
+				a, b := h.open(t), h.open(t)
+				a.create("s")
+				a.join(1, "s")
+				a.becomes(1, true, fromFirst)
+				b.join(2, "s")
+				h.replica(t, "s").pause(true)
+				a.send(&wire.StoreOffset{Reference: "app", Stream: "s", Offset: 6})
+				leave(a)
+				b.wantSilence()
+				h.replica(t, "s").pause(false)
+				b.wantUpdate(2, true)
+				if offset, _, _ := h.replica(t, "s").QueryOffset("app"); offset != 6 {
+					t.Errorf("the successor has its turn while the offset is %d", offset)
+				}
+			})
 		})
 	}
 }
 
 // A node that stops delivers what it holds first.
 func TestHandOn_stopWaits(t *testing.T) {
-	s := storing(t)
-	s.replica(t, "s").pause(true)
-	s.store(6)
-	closed := make(chan error, 1)
-	go func() { closed <- s.broker.Close(t.Context()) }()
-	asked := s.wire.asked(methodStoreLate)
-	eventually(t, "the node keeps asking", func() bool { return s.wire.asked(methodStoreLate) > asked+3 })
-	s.replica(t, "s").pause(false)
-	if err := <-closed; err != nil || s.stored() != 6 {
-		t.Errorf("after the stop (%v) the offset is %d, want 6", err, s.stored())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := storing(t)
+		s.replica(t, "s").pause(true)
+		s.store(6)
+		closed := make(chan error, 1)
+		go func() { closed <- s.broker.Close(t.Context()) }()
+		asked := s.wire.asked(methodStoreLate)
+		eventually(t, "the node keeps asking", func() bool { return s.wire.asked(methodStoreLate) > asked+3 })
+		s.replica(t, "s").pause(false)
+		if err := <-closed; err != nil || s.stored() != 6 {
+			t.Errorf("after the stop (%v) the offset is %d, want 6", err, s.stored())
+		}
+	})
 }
 
 // No node gets a late parcel while one of them may not know it.
 func TestHandOn_besideAnOldNode(t *testing.T) {
-	n := serveTwo(t, nil)
-	n.created(t, "s")
-	s := &storer{n, n.open(t), t}
-	s.store(5)
-	s.wantOffset(5)
-	s.replica(t, "s").pause(true)
-	s.store(6)
-	eventually(t, "the store is dropped", func() bool { return s.broker.Stats().OffsetsDropped == 1 })
-	if n := s.wire.asked(methodStoreLate); n != 0 {
-		t.Errorf("%d late parcels were sent", n)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n := serveTwo(t, nil)
+		n.created(t, "s")
+		s := &storer{n, n.open(t), t}
+		s.store(5)
+		s.wantOffset(5)
+		s.replica(t, "s").pause(true)
+		s.store(6)
+		wantSettled(t, "the store is dropped", func() bool { return s.broker.Stats().OffsetsDropped == 1 })
+		if n := s.wire.asked(methodStoreLate); n != 0 {
+			t.Errorf("%d late parcels were sent", n)
+		}
+	})
 }
 
 // Beside an old node, a store is resent after a broken link, unless another node has stored since.
 func TestHandOn_resentBesideAnOldNode(t *testing.T) {
-	for _, overtaken := range []bool{false, true} {
-		n := serveTwo(t, nil)
-		n.created(t, "s")
-		s := &storer{n, n.open(t), t}
-		settled := func() bool { return s.broker.Stats().OffsetsHeld == 0 }
-		s.store(5)
-		eventually(t, "the entry node has a receipt", settled)
-		s.wire.cut()
-		s.store(7)
-		eventually(t, "the store meets the break", func() bool { return s.wire.lastMissed() == methodStore })
-		want := chunk.Offset(7)
-		if overtaken {
-			want = 3
-			s.leader.open(t).send(&wire.StoreOffset{Reference: "r", Stream: "s", Offset: 3})
-			s.wantOffset(3)
+	synctest.Test(t, func(t *testing.T) {
+		for _, overtaken := range []bool{false, true} {
+			n := serveTwo(t, nil)
+			n.created(t, "s")
+			s := &storer{n, n.open(t), t}
+			settled := func() bool { return s.broker.Stats().OffsetsHeld == 0 }
+			s.store(5)
+			wantSettled(t, "the entry node has a receipt", settled)
+			s.wire.cut()
+			s.store(7)
+			wantSettled(t, "the store meets the break", func() bool { return s.wire.lastMissed() == methodStore })
+			want := chunk.Offset(7)
+			if overtaken {
+				want = 3
+				s.leader.open(t).send(&wire.StoreOffset{Reference: "r", Stream: "s", Offset: 3})
+				s.wantOffset(3)
+			}
+			s.wire.mend()
+			eventually(t, "the store is taken or dropped", settled)
+			if got := s.stored(); got != want || n.wire.asked(methodStoreLate) != 0 {
+				t.Errorf("stored is %d, want %d; %d late parcels were sent", got, want, n.wire.asked(methodStoreLate))
+			}
 		}
-		s.wire.mend()
-		eventually(t, "the store is taken or dropped", settled)
-		if got := s.stored(); got != want || n.wire.asked(methodStoreLate) != 0 {
-			t.Errorf("stored is %d, want %d; %d late parcels were sent", got, want, n.wire.asked(methodStoreLate))
-		}
-	}
+	})
 }

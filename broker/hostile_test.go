@@ -211,7 +211,7 @@ func TestHostile_endsFreeEverything(t *testing.T) {
 }
 
 // openTCP is open with the socket at hand.
-func (h *house) openTCP(t testing.TB) *peer {
+func (h *server) openTCP(t testing.TB) *peer {
 	t.Helper()
 	conn, err := net.Dial("tcp", h.addr)
 	if err != nil {
@@ -254,17 +254,18 @@ func TestHostile_churnLeavesNothing(t *testing.T) {
 }
 
 func TestHostile_idleSocketsDoNotKeepOthersOut(t *testing.T) {
-	inVirtualTime(t, func(c *broker.Config) { c.Unopened = 20 }, func(t *testing.T, h *house, dial func() *peer) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, func(c *broker.Config) { c.Unopened = 20 })
 		begin := time.Now()
 		for range 60 {
-			p := dial()
+			p := h.dialWithoutDeadline(t)
 			go p.Write(make([]byte, 3)) // a size that never gets whole
 		}
 		synctest.Wait() // until those that were dropped are gone
 		if s := h.broker.Stats(); s.Unopened > 20 || s.Connections > 22 {
 			t.Errorf("%d connections, %d of them not open", s.Connections, s.Unopened)
 		}
-		dial().advance(5, "guest", "guest", &wire.Tune{})
+		h.dialWithoutDeadline(t).advance(5, "guest", "guest", &wire.Tune{})
 		if took := time.Since(begin); took > 6*time.Second {
 			t.Errorf("a client got in after %v", took)
 		}
@@ -286,60 +287,64 @@ func TestHostile_bigLoginsCostLittle(t *testing.T) {
 }
 
 func TestHostile_failedLoginsHoldNobodyUp(t *testing.T) {
-	h := serve(t, func(c *broker.Config) { c.FailedLoginDelay = time.Hour })
-	for range 200 {
-		p := h.dial(t)
-		p.advance(2, "", "", nil)
-		p.send(plain(1, "guest", "wrong"))
-	}
-	eventually(t, "all are refused", func() bool { return h.broker.Stats().FailedLogins == 200 })
-	h.open(t).ask(&wire.Metadata{Correlation: 1}) // and the broker closes in time, see serve
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, func(c *broker.Config) { c.FailedLoginDelay = time.Hour })
+		for range 200 {
+			p := h.dial(t)
+			p.advance(2, "", "", nil)
+			p.send(plain(1, "guest", "wrong"))
+		}
+		wantSettled(t, "all are refused", func() bool { return h.broker.Stats().FailedLogins == 200 })
+		h.open(t).ask(&wire.Metadata{Correlation: 1}) // and the broker closes in time, see serve
+	})
 }
 
 func TestHostile_deleteUnderLoad(t *testing.T) {
-	h := serveReal(t, vfstest.NewMem(), "data", nil)
-	admin := h.open(t)
-	admin.create("s")
-	const clients = 30
-	var all sync.WaitGroup
-	started := make(chan struct{}, clients)
-	for i := range clients {
-		p := h.open(t)
-		all.Go(func() {
-			p.declare(0, "", "s")
-			p.subscribe(0, "s", first, 65535)
-			started <- struct{}{}
-			for id := uint64(0); ; id++ {
-				p.publish(0, id, "message of "+fmt.Sprint(i))
-				told := false
-				for waiting := true; waiting; {
-					switch c := p.read().(type) {
-					case *wire.MetadataUpdate:
-						told, waiting = true, false
-					case *wire.PublishConfirm, *wire.PublishError:
-						waiting = false
-					case *wire.Deliver:
-					default:
-						t.Errorf("got %+v", c)
+	synctest.Test(t, func(t *testing.T) {
+		h := serveReal(t, vfstest.NewMem(), "data", nil)
+		admin := h.open(t)
+		admin.create("s")
+		const clients = 30
+		var all sync.WaitGroup
+		started := make(chan struct{}, clients)
+		for i := range clients {
+			p := h.open(t)
+			all.Go(func() {
+				p.declare(0, "", "s")
+				p.subscribe(0, "s", first, 65535)
+				started <- struct{}{}
+				for id := uint64(0); ; id++ {
+					p.publish(0, id, "message of "+fmt.Sprint(i))
+					told := false
+					for waiting := true; waiting; {
+						switch c := p.read().(type) {
+						case *wire.MetadataUpdate:
+							told, waiting = true, false
+						case *wire.PublishConfirm, *wire.PublishError:
+							waiting = false
+						case *wire.Deliver:
+						default:
+							t.Errorf("got %+v", c)
+							return
+						}
+					}
+					if told {
 						return
 					}
 				}
-				if told {
-					return
-				}
-			}
+			})
+		}
+		for range clients {
+			<-started
+		}
+		if code := admin.delete("s"); code != wire.CodeOK {
+			t.Fatalf("delete: code %d", code)
+		}
+		all.Wait()
+		wantSettled(t, "nothing is left on the stream", func() bool {
+			s := h.broker.Stats()
+			return s.Publishers == 0 && s.Consumers == 0
 		})
-	}
-	for range clients {
-		<-started
-	}
-	if code := admin.delete("s"); code != wire.CodeOK {
-		t.Fatalf("delete: code %d", code)
-	}
-	all.Wait()
-	eventually(t, "nothing is left on the stream", func() bool {
-		s := h.broker.Stats()
-		return s.Publishers == 0 && s.Consumers == 0
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"os"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/millrace/millrace/broker"
@@ -23,20 +24,21 @@ import (
 // patience bounds what should happen at once.
 const patience = 10 * time.Second
 
-// house is a broker on a real socket, over a fake node.
-type house struct {
+// server is a broker that listens, over a fake node.
+type server struct {
 	*fakeNode
 	directory broker.Directory
 	broker    *broker.Broker
 	addr      string
+	connect   func() (net.Conn, error)
 }
 
-func serve(t testing.TB, change func(*broker.Config)) *house {
+func serve(t testing.TB, change func(*broker.Config)) *server {
 	t.Helper()
 	return serveOn(t, vfstest.NewMem(), "data", change)
 }
 
-func serveOn(t testing.TB, fs vfs.FS, dir string, change func(*broker.Config)) *house {
+func serveOn(t testing.TB, fs vfs.FS, dir string, change func(*broker.Config)) *server {
 	t.Helper()
 	node := newFakeNode(t, fs, dir)
 	h := startBroker(t, node, node, change)
@@ -44,14 +46,14 @@ func serveOn(t testing.TB, fs vfs.FS, dir string, change func(*broker.Config)) *
 	return h
 }
 
-func startBroker(t testing.TB, directory broker.Directory, replicas broker.Replicas, change func(*broker.Config)) *house {
+func startBroker(t testing.TB, directory broker.Directory, replicas broker.Replicas, change func(*broker.Config)) *server {
 	t.Helper()
 	return startPeer(t, directory, replicas, nil, change)
 }
 
 func startPeer(
 	t testing.TB, directory broker.Directory, replicas broker.Replicas, peers broker.Peers, change func(*broker.Config),
-) *house {
+) *server {
 	t.Helper()
 	config := broker.Config{NodeName: nodeName, FailedLoginDelay: 50 * time.Millisecond}
 	if change != nil {
@@ -61,7 +63,7 @@ func startPeer(
 	if err != nil {
 		t.Fatal(err)
 	}
-	listener := listen(t)
+	listener, connect := listen(t)
 	served := make(chan error, 1)
 	go func() { served <- b.Serve(listener) }()
 	t.Cleanup(func() {
@@ -74,7 +76,7 @@ func startPeer(
 			t.Errorf("serve: %v", err)
 		}
 	})
-	return &house{directory: directory, broker: b, addr: listener.Addr().String()}
+	return &server{directory: directory, broker: b, addr: listener.Addr().String(), connect: connect}
 }
 
 // guardOf has users prove themselves by the passwords that addUser gave them.
@@ -95,15 +97,6 @@ func guardOf(config broker.Config, directory broker.Directory) *admission.Logins
 	})
 }
 
-func listen(t testing.TB) net.Listener {
-	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return listener
-}
-
 // peer is a client that sends any frame and looks at each one that comes.
 type peer struct {
 	*client.Raw
@@ -111,18 +104,25 @@ type peer struct {
 	correlation uint32
 	skip        map[wire.Key]bool // what ask passes over
 	skipped     []wire.Command
-	reset       func()    // of openTCP: ends by RST
-	slow        *slowConn // of a connection in virtual time
+	reset       func() // of openTCP: ends by RST
 }
 
 // dial connects and says nothing.
-func (h *house) dial(t testing.TB) *peer {
+func (h *server) dial(t testing.TB) *peer {
 	t.Helper()
-	conn, err := net.Dial("tcp", h.addr)
+	conn, err := h.connect()
 	if err != nil {
 		t.Fatal(err)
 	}
 	return newPeer(t, conn)
+}
+
+// dialWithoutDeadline is dial for a test that lets much virtual time pass.
+func (h *server) dialWithoutDeadline(t testing.TB) *peer {
+	t.Helper()
+	p := h.dial(t)
+	p.SetDeadline(time.Time{})
+	return p
 }
 
 func newPeer(t testing.TB, conn net.Conn) *peer {
@@ -133,12 +133,12 @@ func newPeer(t testing.TB, conn net.Conn) *peer {
 }
 
 // open connects up to Open, as guest on the virtual host /.
-func (h *house) open(t testing.TB) *peer {
+func (h *server) open(t testing.TB) *peer {
 	t.Helper()
 	return h.openAs(t, "guest", "guest", &wire.Tune{FrameMax: 1 << 20, Heartbeat: 60})
 }
 
-func (h *house) openAs(t testing.TB, user, password string, tune *wire.Tune) *peer {
+func (h *server) openAs(t testing.TB, user, password string, tune *wire.Tune) *peer {
 	t.Helper()
 	p := h.dial(t)
 	p.advance(5, user, password, tune)
@@ -299,9 +299,11 @@ func (p *peer) wantClose(code wire.ResponseCode) {
 	}
 }
 
-// wantSilence wants nothing to come for a moment.
+// wantSilence wants nothing to come for a moment. Only in virtual time does that prove that
+// nothing is on its way.
 func (p *peer) wantSilence() {
 	p.t.Helper()
+	synctest.Wait()
 	p.SetDeadline(time.Now().Add(50 * time.Millisecond))
 	defer p.SetDeadline(time.Now().Add(patience))
 	if c, err := p.NextCommand(); !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -424,7 +426,15 @@ func takeApart(t testing.TB, d *wire.Deliver) delivered {
 	return out
 }
 
-// eventually waits for a condition.
+// wantSettled wants a condition to hold once all background work has ended. No time passes.
+func wantSettled(t testing.TB, what string, holds func() bool) {
+	t.Helper()
+	if synctest.Wait(); !holds() {
+		t.Fatalf("not true: %s", what)
+	}
+}
+
+// eventually waits for a condition that depends on a timer of the broker, or on a real socket.
 func eventually(t testing.TB, what string, holds func() bool) {
 	t.Helper()
 	deadline := time.After(patience)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/millrace/millrace/broker"
@@ -12,23 +13,25 @@ import (
 )
 
 func TestClose_confirmsWhatIsPublished(t *testing.T) {
-	h := serve(t, nil)
-	p := h.open(t)
-	p.create("s")
-	p.declare(0, "", "s")
-	replica := h.replica(t, "s")
-	replica.hold()
-	p.publish(0, 1, "a", "b")
-	p.ask(&wire.Metadata{Correlation: p.next()})
-	closed := make(chan error, 1)
-	go func() { closed <- h.broker.Close(context.Background()) }()
-	eventually(t, "the connection waits", func() bool { return h.broker.Stats().Connections == 1 && p.Send(&wire.Heartbeat{}) == nil })
-	replica.commit()
-	p.wantConfirms(0, 1, 2)
-	p.wantEnd()
-	if err := <-closed; err != nil {
-		t.Fatal(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := h.open(t)
+		p.create("s")
+		p.declare(0, "", "s")
+		replica := h.replica(t, "s")
+		replica.hold()
+		p.publish(0, 1, "a", "b")
+		p.ask(&wire.Metadata{Correlation: p.next()})
+		closed := make(chan error, 1)
+		go func() { closed <- h.broker.Close(context.Background()) }()
+		wantSettled(t, "the connection waits", func() bool { return h.broker.Stats().Connections == 1 && p.Send(&wire.Heartbeat{}) == nil })
+		replica.commit()
+		p.wantConfirms(0, 1, 2)
+		p.wantEnd()
+		if err := <-closed; err != nil {
+			t.Fatal(err)
+		}
+	})
 }
 
 func TestClose_cutsOffWhoKeepsItWaiting(t *testing.T) {
@@ -62,32 +65,36 @@ func TestEnd_ofTheClientsSideStillGetsItsAnswers(t *testing.T) {
 }
 
 func TestDeclare_waitsForTheLeader(t *testing.T) {
-	h := serve(t, func(c *broker.Config) { c.MetadataWait = patience })
-	p := h.open(t)
-	p.create("s")
-	h.depose(t, "s")
-	p.send(&wire.DeclarePublisher{Correlation: 7, Stream: "s"})
-	p.wantSilence()
-	h.elect(t, "s")
-	p.wantCode(p.read(), wire.CodeOK)
-	p.publish(0, 1, "m")
-	p.wantConfirms(0, 1, 1)
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, func(c *broker.Config) { c.MetadataWait = patience })
+		p := h.open(t)
+		p.create("s")
+		h.depose(t, "s")
+		p.send(&wire.DeclarePublisher{Correlation: 7, Stream: "s"})
+		p.wantSilence()
+		h.elect(t, "s")
+		p.wantCode(p.read(), wire.CodeOK)
+		p.publish(0, 1, "m")
+		p.wantConfirms(0, 1, 1)
+	})
 }
 
 // TestDeclare_ledElsewhere: who asks a node that has just lost the leader, as
 // another node's catalog did not know yet, is told at once.
 func TestDeclare_ledElsewhere(t *testing.T) {
-	h := serve(t, func(c *broker.Config) { c.MetadataWait = time.Hour })
-	p := h.open(t)
-	p.create("s")
-	h.addReplica(t, "s", "n2", "two.example:1234")
-	h.promote(t, "s", "n2")
-	h.depose(t, "s")
-	p.send(&wire.DeclarePublisher{Correlation: 7, Stream: "s"})
-	p.wantSilence()
-	h.electOther(t, "s", "n2")
-	p.wantCode(p.read(), wire.CodeStreamNotAvailable)
-	p.wantCode(p.ask(&wire.QueryOffset{Correlation: 8, Reference: "r", Stream: "s"}), wire.CodeStreamNotAvailable)
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, func(c *broker.Config) { c.MetadataWait = time.Hour })
+		p := h.open(t)
+		p.create("s")
+		h.addReplica(t, "s", "n2", "two.example:1234")
+		h.promote(t, "s", "n2")
+		h.depose(t, "s")
+		p.send(&wire.DeclarePublisher{Correlation: 7, Stream: "s"})
+		p.wantSilence()
+		h.electOther(t, "s", "n2")
+		p.wantCode(p.read(), wire.CodeStreamNotAvailable)
+		p.wantCode(p.ask(&wire.QueryOffset{Correlation: 8, Reference: "r", Stream: "s"}), wire.CodeStreamNotAvailable)
+	})
 }
 
 func TestSubscription_whoseLogEndsIsTakenAway(t *testing.T) {
@@ -117,35 +124,32 @@ func TestSubscription_whoseLogEndsIsTakenAway(t *testing.T) {
 }
 
 func TestAnswers_thatAreNotReadStopTheReading(t *testing.T) {
-	h := serve(t, func(c *broker.Config) { c.AnswerBytes = 64 << 10 })
-	p := h.openTCP(t)
-	// Each frame of 16 KiB asks for as much: a client that never reads could
-	// have the broker hold any amount.
-	var names []string
-	for range 60 {
-		names = append(names, strings.Repeat("n", 250)+string(rune('a'+len(names))))
-	}
-	p.SetDeadline(time.Now().Add(patience))
-	frame := wire.Append(nil, &wire.Metadata{Correlation: 1, Streams: wire.StringsOf(names...)})
-	sent := make(chan int, 1)
-	go func() {
-		n := 0
-		for n < 64<<20 {
-			if _, err := p.Write(frame); err != nil {
-				break
-			}
-			n += len(frame)
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, func(c *broker.Config) { c.AnswerBytes = 64 << 10 })
+		p := h.openAs(t, "guest", "guest", &wire.Tune{})
+		// Each frame of 16 KiB asks for as much: a client that never reads could
+		// have the broker hold any amount.
+		var names []string
+		for range 60 {
+			names = append(names, strings.Repeat("n", 250)+string(rune('a'+len(names))))
 		}
-		sent <- n
-	}()
-	eventually(t, "the broker reads no more", func() bool {
-		before := h.broker.Stats().ReceivedBytes
-		<-time.After(50 * time.Millisecond)
-		return before > 0 && h.broker.Stats().ReceivedBytes == before
+		frame := wire.Append(nil, &wire.Metadata{Correlation: 1, Streams: wire.StringsOf(names...)})
+		sent := make(chan int, 1)
+		go func() {
+			n := 0
+			for n < 64<<20 {
+				if _, err := p.Write(frame); err != nil {
+					break
+				}
+				n += len(frame)
+			}
+			sent <- n
+		}()
+		synctest.Wait() // until the broker reads no more
+		if got := h.broker.Stats().ReceivedBytes; got == 0 || got > 1<<20 {
+			t.Errorf("%d bytes were read from a client that reads nothing", got)
+		}
+		p.Close()
+		<-sent
 	})
-	if got := h.broker.Stats().ReceivedBytes; got > 32<<20 {
-		t.Errorf("%d bytes were read from a client that reads nothing", got)
-	}
-	p.Close()
-	<-sent
 }

@@ -3,6 +3,7 @@ package broker_test
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/millrace/millrace/broker"
@@ -111,48 +112,50 @@ func TestMetadata_namesOtherNodes(t *testing.T) {
 // gone is held while there can be another, and the leader is named all the same
 // if none comes.
 func TestMetadata_waitsForAnotherLeader(t *testing.T) {
-	metadata := &wire.Metadata{Correlation: 1, Streams: wire.StringsOf("s")}
-	leader := func(p *peer, answer wire.Command) string {
-		t.Helper()
-		m := answer.(*wire.MetadataResponse)
-		s := m.Streams.Slice()[0]
-		if s.Code != wire.CodeOK || s.Leader == wire.NoLeader {
-			t.Fatalf("%+v", s)
+	synctest.Test(t, func(t *testing.T) {
+		metadata := &wire.Metadata{Correlation: 1, Streams: wire.StringsOf("s")}
+		leader := func(p *peer, answer wire.Command) string {
+			t.Helper()
+			m := answer.(*wire.MetadataResponse)
+			s := m.Streams.Slice()[0]
+			if s.Code != wire.CodeOK || s.Leader == wire.NoLeader {
+				t.Fatalf("%+v", s)
+			}
+			return m.Brokers.Slice()[s.Leader].Host
 		}
-		return m.Brokers.Slice()[s.Leader].Host
-	}
-	start := func(wait time.Duration) (*house, *peer) {
-		h := serve(t, func(c *broker.Config) { c.MetadataWait = wait })
-		p := h.open(t)
-		p.create("s")
-		for node, addr := range map[string]string{"n2": "two.example:1234", "n3": "three.example:1234"} {
-			h.addReplica(t, "s", node, addr)
-			h.promote(t, "s", node)
+		start := func(wait time.Duration) (*server, *peer) {
+			h := serve(t, func(c *broker.Config) { c.MetadataWait = wait })
+			p := h.open(t)
+			p.create("s")
+			for node, addr := range map[string]string{"n2": "two.example:1234", "n3": "three.example:1234"} {
+				h.addReplica(t, "s", node, addr)
+				h.promote(t, "s", node)
+			}
+			h.depose(t, "s")
+			h.electOther(t, "s", "n2")
+			return h, p
 		}
+		h, p := start(patience)
+		if got := leader(p, p.ask(metadata)); got != "two.example" {
+			t.Fatalf("the leader is at %s", got)
+		}
+		h.goes("n2")
+		p.send(metadata)
+		p.wantSilence()
 		h.depose(t, "s")
-		h.electOther(t, "s", "n2")
-		return h, p
-	}
-	h, p := start(patience)
-	if got := leader(p, p.ask(metadata)); got != "two.example" {
-		t.Fatalf("the leader is at %s", got)
-	}
-	h.goes("n2")
-	p.send(metadata)
-	p.wantSilence()
-	h.depose(t, "s")
-	p.wantSilence()
-	h.electOther(t, "s", "n3")
-	if got := leader(p, p.read()); got != "three.example" {
-		t.Fatalf("the leader is at %s", got)
-	}
-	h.goes("n3") // one of three can elect nobody
-	if got := leader(p, p.ask(metadata)); got != "three.example" {
-		t.Fatalf("the leader is at %s", got)
-	}
-	h, p = start(20 * time.Millisecond)
-	h.goes("n2")
-	if got := leader(p, p.ask(metadata)); got != "two.example" {
-		t.Fatalf("the leader is at %s", got)
-	}
+		p.wantSilence()
+		h.electOther(t, "s", "n3")
+		if got := leader(p, p.read()); got != "three.example" {
+			t.Fatalf("the leader is at %s", got)
+		}
+		h.goes("n3") // one of three can elect nobody
+		if got := leader(p, p.ask(metadata)); got != "three.example" {
+			t.Fatalf("the leader is at %s", got)
+		}
+		h, p = start(20 * time.Millisecond)
+		h.goes("n2")
+		if got := leader(p, p.ask(metadata)); got != "two.example" {
+			t.Fatalf("the leader is at %s", got)
+		}
+	})
 }

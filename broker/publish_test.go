@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/replication"
@@ -96,29 +97,31 @@ func simple(id byte, message string) []byte {
 }
 
 func TestPublish_wrongSubBatchRefusesTheRestOfItsFrame(t *testing.T) {
-	h := serve(t, nil)
-	p := h.open(t)
-	p.create("s")
-	p.declare(0, "", "s")
-	body := []byte{0, 0, 0, 1, 'x', 0, 0, 0, 1, 'y'}
-	for i, row := range []struct {
-		name string
-		bad  []byte
-	}{
-		{"unknown compression", subBatch(2, 0xd0, 2, 10, 10, body)},
-		{"no records", subBatch(2, 0x80, 0, 10, 10, body)},
-		{"65,535 records in ten bytes", subBatch(2, 0x80, 65535, 10, 10, body)},
-		{"claims 4 GiB", subBatch(2, 0x90, 2, 0xffffffff, 10, body)},
-		{"claims 64 MiB and a byte", subBatch(2, 0x90, 2, 64<<20+1, 10, body)},
-		{"compressed nothing", subBatch(2, 0x90, 2, 10, 0, nil)},
-		{"reserved bits", subBatch(2, 0x8f, 2, 10, 10, body)},
-	} {
-		fields := bytes.Join([][]byte{{0, 0, 0, 0, 3}, simple(1, "before"), row.bad, simple(3, "behind")}, nil)
-		p.write(wireFrame(2, 1, fields...))
-		p.skip[wire.KeyPublishConfirm] = true
-		p.wantErrors(0, wire.CodePreconditionFailed, 2, 3)
-		eventually(t, row.name, func() bool { _, next := h.replica(t, "s").Committed(); return int(next) == i+1 })
-	}
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := h.open(t)
+		p.create("s")
+		p.declare(0, "", "s")
+		body := []byte{0, 0, 0, 1, 'x', 0, 0, 0, 1, 'y'}
+		for i, row := range []struct {
+			name string
+			bad  []byte
+		}{
+			{"unknown compression", subBatch(2, 0xd0, 2, 10, 10, body)},
+			{"no records", subBatch(2, 0x80, 0, 10, 10, body)},
+			{"65,535 records in ten bytes", subBatch(2, 0x80, 65535, 10, 10, body)},
+			{"claims 4 GiB", subBatch(2, 0x90, 2, 0xffffffff, 10, body)},
+			{"claims 64 MiB and a byte", subBatch(2, 0x90, 2, 64<<20+1, 10, body)},
+			{"compressed nothing", subBatch(2, 0x90, 2, 10, 0, nil)},
+			{"reserved bits", subBatch(2, 0x8f, 2, 10, 10, body)},
+		} {
+			fields := bytes.Join([][]byte{{0, 0, 0, 0, 3}, simple(1, "before"), row.bad, simple(3, "behind")}, nil)
+			p.write(wireFrame(2, 1, fields...))
+			p.skip[wire.KeyPublishConfirm] = true
+			p.wantErrors(0, wire.CodePreconditionFailed, 2, 3)
+			wantSettled(t, row.name, func() bool { _, next := h.replica(t, "s").Committed(); return int(next) == i+1 })
+		}
+	})
 }
 
 func TestPublish_subBatchTakesAnOffsetForEachRecord(t *testing.T) {
@@ -195,37 +198,41 @@ func TestPublish_takenOverPublisherHearsOfWhatItStored(t *testing.T) {
 }
 
 func TestPublish_lateConfirmsAreNotForTheNextPublisherOfTheID(t *testing.T) {
-	h := serve(t, nil)
-	p := h.open(t)
-	p.create("s")
-	p.declare(1, "", "s")
-	h.replica(t, "s").hold()
-	p.publish(1, 100, "old")
-	p.wantCode(p.ask(&wire.DeletePublisher{Correlation: p.next(), PublisherID: 1}), wire.CodeOK)
-	p.declare(1, "", "s")
-	p.publish(1, 200, "new")
-	p.ask(&wire.Metadata{Correlation: p.next()}) // both are handed over
-	h.replica(t, "s").commit()
-	p.wantConfirms(1, 200, 1)
-	p.wantSilence()
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := h.open(t)
+		p.create("s")
+		p.declare(1, "", "s")
+		h.replica(t, "s").hold()
+		p.publish(1, 100, "old")
+		p.wantCode(p.ask(&wire.DeletePublisher{Correlation: p.next(), PublisherID: 1}), wire.CodeOK)
+		p.declare(1, "", "s")
+		p.publish(1, 200, "new")
+		p.ask(&wire.Metadata{Correlation: p.next()}) // both are handed over
+		h.replica(t, "s").commit()
+		p.wantConfirms(1, 200, 1)
+		p.wantSilence()
+	})
 }
 
 func TestPublish_refusedBatchesErrByTheirReason(t *testing.T) {
-	h := serve(t, nil)
-	p := h.open(t)
-	p.create("s")
-	p.declare(0, "", "s")
-	h.replica(t, "s").fail(replication.ErrBacklog)
-	p.publish(0, 1, "a", "b")
-	p.wantErrors(0, wire.CodeStreamNotAvailable, 1, 2)
-	// Where the leader went away nobody knows what is stored: the client is told
-	// by MetadataUpdate, not by errors.
-	for _, err := range []error{replication.ErrNotLeader, replication.ErrUnavailable, replication.ErrClosed} {
-		h.replica(t, "s").fail(err)
-		p.publish(0, 3, "c")
-		p.ask(&wire.Metadata{Correlation: p.next()})
-		p.wantSilence()
-	}
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := h.open(t)
+		p.create("s")
+		p.declare(0, "", "s")
+		h.replica(t, "s").fail(replication.ErrBacklog)
+		p.publish(0, 1, "a", "b")
+		p.wantErrors(0, wire.CodeStreamNotAvailable, 1, 2)
+		// Where the leader went away nobody knows what is stored: the client is told
+		// by MetadataUpdate, not by errors.
+		for _, err := range []error{replication.ErrNotLeader, replication.ErrUnavailable, replication.ErrClosed} {
+			h.replica(t, "s").fail(err)
+			p.publish(0, 3, "c")
+			p.ask(&wire.Metadata{Correlation: p.next()})
+			p.wantSilence()
+		}
+	})
 }
 
 func TestPublish_confirmsStayWithinTheClientsFrames(t *testing.T) {
@@ -261,87 +268,95 @@ func TestPublish_confirmsStayWithinTheClientsFrames(t *testing.T) {
 }
 
 func TestPublish_unconfirmedBytesStopTheReading(t *testing.T) {
-	h := serve(t, func(c *broker.Config) { c.UnconfirmedBytes = 64 << 10 })
-	p := h.open(t)
-	p.create("s")
-	p.declare(0, "", "s")
-	replica := h.replica(t, "s")
-	replica.hold()
-	message := strings.Repeat("m", 10_000)
-	const n = 20
-	go func() {
-		for i := range n {
-			p.publish(0, uint64(i), message)
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, func(c *broker.Config) { c.UnconfirmedBytes = 64 << 10 })
+		p := h.open(t)
+		p.create("s")
+		p.declare(0, "", "s")
+		replica := h.replica(t, "s")
+		replica.hold()
+		message := strings.Repeat("m", 10_000)
+		const n = 20
+		go func() {
+			for i := range n {
+				p.publish(0, uint64(i), message)
+			}
+		}()
+		wantSettled(t, "the connection is blocked", func() bool { return h.broker.Stats().Blocked == 1 })
+		if held := h.broker.Stats().Unconfirmed; held > 64<<10+12_000 {
+			t.Fatalf("%d bytes are unconfirmed, the limit is 64 KiB and a frame", held)
 		}
-	}()
-	eventually(t, "the connection is blocked", func() bool { return h.broker.Stats().Blocked == 1 })
-	if held := h.broker.Stats().Unconfirmed; held > 64<<10+12_000 {
-		t.Fatalf("%d bytes are unconfirmed, the limit is 64 KiB and a frame", held)
-	}
-	if c := h.broker.Connections(); len(c) != 1 || !c[0].Blocked {
-		t.Fatalf("connections %+v, want one that is blocked", c)
-	}
-	replica.commit()
-	p.wantConfirms(0, 0, n)
-	eventually(t, "nothing is unconfirmed", func() bool {
-		s := h.broker.Stats()
-		return s.Blocked == 0 && s.Unconfirmed == 0 && s.Confirmed == n
+		if c := h.broker.Connections(); len(c) != 1 || !c[0].Blocked {
+			t.Fatalf("connections %+v, want one that is blocked", c)
+		}
+		replica.commit()
+		p.wantConfirms(0, 0, n)
+		wantSettled(t, "nothing is unconfirmed", func() bool {
+			s := h.broker.Stats()
+			return s.Blocked == 0 && s.Unconfirmed == 0 && s.Confirmed == n
+		})
 	})
 }
 
 func TestPublish_nodeLimitStopsTheReadingOfAll(t *testing.T) {
-	h := serve(t, func(c *broker.Config) { c.UnconfirmedBytes, c.UnconfirmedBytesNode = 64<<10, 64<<10 })
-	one, two := h.open(t), h.open(t)
-	one.create("s")
-	one.declare(0, "", "s")
-	two.declare(0, "", "s")
-	replica := h.replica(t, "s")
-	replica.hold()
-	message := strings.Repeat("m", 40_000)
-	one.publish(0, 1, message)
-	one.publish(0, 2, message)
-	one.ask(&wire.Metadata{Correlation: 1})
-	two.publish(0, 1, "held up by the other")
-	eventually(t, "the other is blocked", func() bool { return h.broker.Stats().Blocked == 1 })
-	replica.commit()
-	two.wantConfirms(0, 1, 1)
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, func(c *broker.Config) { c.UnconfirmedBytes, c.UnconfirmedBytesNode = 64<<10, 64<<10 })
+		one, two := h.open(t), h.open(t)
+		one.create("s")
+		one.declare(0, "", "s")
+		two.declare(0, "", "s")
+		replica := h.replica(t, "s")
+		replica.hold()
+		message := strings.Repeat("m", 40_000)
+		one.publish(0, 1, message)
+		one.publish(0, 2, message)
+		one.ask(&wire.Metadata{Correlation: 1})
+		two.publish(0, 1, "held up by the other")
+		wantSettled(t, "the other is blocked", func() bool { return h.broker.Stats().Blocked == 1 })
+		replica.commit()
+		two.wantConfirms(0, 1, 1)
+	})
 }
 
 func TestPublish_alarmHoldsPublishersUpButNotReaders(t *testing.T) {
-	h := serve(t, nil)
-	publisher, reader := h.open(t), h.open(t)
-	publisher.create("s")
-	publisher.declare(0, "", "s")
-	publisher.publish(0, 1, "a")
-	publisher.wantConfirms(0, 1, 1)
-	h.broker.SetAlarm("disk", true)
-	publisher.publish(0, 2, "b")
-	eventually(t, "the publisher is blocked", func() bool { return h.broker.Stats().Blocked == 1 })
-	if code := reader.declare(0, "", "s"); code != wire.CodePreconditionFailed {
-		t.Fatalf("declare during the alarm: code %d", code)
-	}
-	if code := reader.subscribe(0, "s", first, 10); code != wire.CodeOK {
-		t.Fatalf("subscribe during the alarm: code %d", code)
-	}
-	reader.wantDeliver()
-	h.broker.SetAlarm("disk", false)
-	publisher.wantConfirms(0, 2, 1)
-	reader.wantDeliver()
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		publisher, reader := h.open(t), h.open(t)
+		publisher.create("s")
+		publisher.declare(0, "", "s")
+		publisher.publish(0, 1, "a")
+		publisher.wantConfirms(0, 1, 1)
+		h.broker.SetAlarm("disk", true)
+		publisher.publish(0, 2, "b")
+		wantSettled(t, "the publisher is blocked", func() bool { return h.broker.Stats().Blocked == 1 })
+		if code := reader.declare(0, "", "s"); code != wire.CodePreconditionFailed {
+			t.Fatalf("declare during the alarm: code %d", code)
+		}
+		if code := reader.subscribe(0, "s", first, 10); code != wire.CodeOK {
+			t.Fatalf("subscribe during the alarm: code %d", code)
+		}
+		reader.wantDeliver()
+		h.broker.SetAlarm("disk", false)
+		publisher.wantConfirms(0, 2, 1)
+		reader.wantDeliver()
+	})
 }
 
 func TestPublish_ofADeadConnectionIsForgotten(t *testing.T) {
-	h := serve(t, nil)
-	p := h.open(t)
-	p.create("s")
-	p.declare(0, "", "s")
-	replica := h.replica(t, "s")
-	replica.hold()
-	p.publish(0, 1, "a")
-	p.ask(&wire.Metadata{Correlation: p.next()})
-	p.Close()
-	eventually(t, "the connection is gone", func() bool { return h.broker.Stats().Connections == 0 })
-	replica.commit()
-	eventually(t, "its batch is counted back", func() bool { return h.broker.Stats().Unconfirmed == 0 })
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := h.open(t)
+		p.create("s")
+		p.declare(0, "", "s")
+		replica := h.replica(t, "s")
+		replica.hold()
+		p.publish(0, 1, "a")
+		p.ask(&wire.Metadata{Correlation: p.next()})
+		p.Close()
+		wantSettled(t, "the connection is gone", func() bool { return h.broker.Stats().Connections == 0 })
+		replica.commit()
+		wantSettled(t, "its batch is counted back", func() bool { return h.broker.Stats().Unconfirmed == 0 })
+	})
 }
 
 func TestPublishers_codes(t *testing.T) {
@@ -403,28 +418,30 @@ func TestPublishers_256(t *testing.T) {
 }
 
 func TestPublish_filterValuesReachTheChunk(t *testing.T) {
-	h := serve(t, nil)
-	p := h.open(t)
-	p.create("s")
-	p.declare(0, "", "s")
-	for i, value := range []string{"eu", "us", ""} {
-		var b wire.PublishBuilder
-		b.Begin(nil, 2, 0)
-		b.AddFiltered(uint64(i), value, []byte("in "+value))
-		p.write(b.End())
-		p.wantConfirms(0, uint64(i), 1)
-	}
-	p.subscribe(0, "s", first, 10, "filter.0", "us")
-	if got := p.wantDeliver(); got.messages[0] != "in us" {
-		t.Fatalf("filtered by us: %q", got.messages)
-	}
-	p.wantSilence()
-	p.subscribe(1, "s", first, 10, "filter.0", "us", "match-unfiltered", "true")
-	for _, want := range []string{"in us", "in "} {
-		if got := p.wantDeliver(); got.messages[0] != want {
-			t.Fatalf("us or unfiltered: got %q, want %q", got.messages, want)
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := h.open(t)
+		p.create("s")
+		p.declare(0, "", "s")
+		for i, value := range []string{"eu", "us", ""} {
+			var b wire.PublishBuilder
+			b.Begin(nil, 2, 0)
+			b.AddFiltered(uint64(i), value, []byte("in "+value))
+			p.write(b.End())
+			p.wantConfirms(0, uint64(i), 1)
 		}
-	}
+		p.subscribe(0, "s", first, 10, "filter.0", "us")
+		if got := p.wantDeliver(); got.messages[0] != "in us" {
+			t.Fatalf("filtered by us: %q", got.messages)
+		}
+		p.wantSilence()
+		p.subscribe(1, "s", first, 10, "filter.0", "us", "match-unfiltered", "true")
+		for _, want := range []string{"in us", "in "} {
+			if got := p.wantDeliver(); got.messages[0] != want {
+				t.Fatalf("us or unfiltered: got %q, want %q", got.messages, want)
+			}
+		}
+	})
 }
 
 // TestPublish_refusedBatchEndsANamedPublisher: what is sent behind a refused batch
@@ -508,19 +525,21 @@ func TestPublish_wrongSubBatchEndsANamedPublisher(t *testing.T) {
 // TestPublish_behindARefusedBatch: what came together with a refused batch is
 // refused as well.
 func TestPublish_behindARefusedBatch(t *testing.T) {
-	n := serveTwo(t, nil)
-	n.created(t, "s")
-	p := n.open(t)
-	p.declare(0, "r", "s")
-	replica := n.replica(t, "s")
-	replica.failOnce(replication.ErrBacklog)
-	for id := uint64(1); id <= 20; id++ {
-		p.publish(0, id, "m")
-	}
-	p.skip = map[wire.Key]bool{wire.KeyPublishError: true, wire.KeyMetadataUpdate: true, wire.KeyPublishConfirm: true}
-	p.ask(&wire.Metadata{Correlation: p.next()})
-	eventually(t, "every frame is answered", func() bool { return n.broker.Stats().Unconfirmed == 0 })
-	if _, next := replica.Committed(); next != 0 {
-		t.Errorf("%d messages are stored behind one that was refused", next)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n := serveTwo(t, nil)
+		n.created(t, "s")
+		p := n.open(t)
+		p.declare(0, "r", "s")
+		replica := n.replica(t, "s")
+		replica.failOnce(replication.ErrBacklog)
+		for id := uint64(1); id <= 20; id++ {
+			p.publish(0, id, "m")
+		}
+		p.skip = map[wire.Key]bool{wire.KeyPublishError: true, wire.KeyMetadataUpdate: true, wire.KeyPublishConfirm: true}
+		p.ask(&wire.Metadata{Correlation: p.next()})
+		wantSettled(t, "every frame is answered", func() bool { return n.broker.Stats().Unconfirmed == 0 })
+		if _, next := replica.Committed(); next != 0 {
+			t.Errorf("%d messages are stored behind one that was refused", next)
+		}
+	})
 }

@@ -24,6 +24,7 @@ func newRealNode(t testing.TB, fs vfs.FS, dir string) *realNode {
 	n := &realNode{fakeNode: newFakeNode(t, fs, dir), lost: make(chan error, 16)}
 	n.node = replication.NewNode(replication.Config{
 		ID: nodeName, Store: n.store, Lost: func(_ chunk.Incarnation, err error) { n.lost <- err },
+		Workers: 2, // so that a stream whose write hangs leaves one for the others, even on one core
 	})
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), patience)
@@ -122,7 +123,7 @@ func (n *realNode) Replica(stream chunk.Incarnation) (broker.Replica, bool) {
 }
 
 // serveReal is serve with real replicas.
-func serveReal(t testing.TB, fs vfs.FS, dir string, change func(*broker.Config)) *house {
+func serveReal(t testing.TB, fs vfs.FS, dir string, change func(*broker.Config)) *server {
 	t.Helper()
 	node := newRealNode(t, fs, dir)
 	h := startBroker(t, node, node, change)

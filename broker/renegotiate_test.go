@@ -153,7 +153,7 @@ type sealing struct {
 	sequence  uint64
 }
 
-func (h *secureHouse) sealTLS(t *testing.T) *sealing {
+func (h *tlsServer) sealTLS(t *testing.T) *sealing {
 	t.Helper()
 	socket, err := net.Dial("tcp", h.addrTLS)
 	if err != nil {

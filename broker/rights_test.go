@@ -149,7 +149,7 @@ func superStream(name string) *wire.CreateSuperStream {
 
 // wantMetadataByRight: read or write shows a stream, and nothing else shows even
 // whether one is there.
-func (h *house) wantMetadataByRight(t *testing.T, p *peer, r rights) {
+func (h *server) wantMetadataByRight(t *testing.T, p *peer, r rights) {
 	t.Helper()
 	answer := p.ask(&wire.Metadata{Correlation: 1, Streams: wire.StringsOf("s", "absent")}).(*wire.MetadataResponse)
 	want := map[string]wire.ResponseCode{"s": wire.CodeOK, "absent": wire.CodeStreamDoesNotExist}

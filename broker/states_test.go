@@ -3,6 +3,7 @@ package broker_test
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"github.com/millrace/millrace/wire"
 )
@@ -105,20 +106,22 @@ func TestStates_everyCommandInEveryState(t *testing.T) {
 	for steps := range len(handshakeOutcomes) + 1 {
 		for name, command := range commands {
 			t.Run(fmt.Sprintf("%d %s", steps, name), func(t *testing.T) {
-				if name == "Delete" && steps == len(handshakeOutcomes) {
-					setup.create("other")
-				}
-				want := openOutcomes[name]
-				if steps < len(handshakeOutcomes) {
-					want = ends
-					if outcome, ok := handshakeOutcomes[steps][name]; ok {
-						want = outcome
+				synctest.Test(t, func(t *testing.T) {
+					if name == "Delete" && steps == len(handshakeOutcomes) {
+						setup.create("other")
 					}
-				}
-				p := h.dial(t)
-				p.advance(steps, "guest", "guest", &wire.Tune{FrameMax: 1 << 20, Heartbeat: 60})
-				p.send(command)
-				p.wantOutcome(want, steps)
+					want := openOutcomes[name]
+					if steps < len(handshakeOutcomes) {
+						want = ends
+						if outcome, ok := handshakeOutcomes[steps][name]; ok {
+							want = outcome
+						}
+					}
+					p := h.dial(t)
+					p.advance(steps, "guest", "guest", &wire.Tune{FrameMax: 1 << 20, Heartbeat: 60})
+					p.send(command)
+					p.wantOutcome(want, steps)
+				})
 			})
 		}
 	}

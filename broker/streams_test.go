@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/millrace/millrace/broker"
@@ -120,10 +121,10 @@ func TestCreate_asManyStreamsAsTheNodesMayHave(t *testing.T) {
 func TestDelete_tellsEachConnectionOnceForEachStream(t *testing.T) {
 	for _, kind := range []struct {
 		name  string
-		serve func() *house
+		serve func() *server
 	}{
-		{"fake", func() *house { return serve(t, nil) }},
-		{"real", func() *house { return serveReal(t, vfstest.NewMem(), "data", nil) }},
+		{"fake", func() *server { return serve(t, nil) }},
+		{"real", func() *server { return serveReal(t, vfstest.NewMem(), "data", nil) }},
 	} {
 		t.Run(kind.name, func(t *testing.T) {
 			h := kind.serve()
@@ -199,73 +200,77 @@ func TestDelete_tellsWhoOnlyAskedForOffsets(t *testing.T) {
 }
 
 func TestEpoch_aNewOneTakesThePublishersOnly(t *testing.T) {
-	h := serve(t, func(c *broker.Config) { c.MetadataWait = time.Millisecond })
-	publisher, consumer := h.open(t), h.open(t)
-	publisher.create("s")
-	publisher.declare(0, "", "s")
-	consumer.subscribe(0, "s", first, 10)
-	h.depose(t, "s")
-	h.replica(t, "s").fail(replication.ErrNotLeader)
-	publisher.publish(0, 1, "m") // whose fate nobody knows
-	publisher.wantSilence()      // a client that is told now finds nobody
-	if code := publisher.declare(1, "", "s"); code != wire.CodeStreamNotAvailable {
-		t.Fatalf("declare without a leader: code %d", code)
-	}
-	publisher.wantCode(publisher.ask(&wire.QueryOffset{Correlation: 1, Reference: "r", Stream: "s"}), wire.CodeStreamNotAvailable)
-	publisher.wantCode(publisher.ask(&wire.QueryPublisherSequence{Correlation: 1, Reference: "r", Stream: "s"}), wire.CodeStreamNotAvailable)
-	h.replica(t, "s").fail(nil)
-	h.elect(t, "s")
-	if update, ok := publisher.read().(*wire.MetadataUpdate); !ok || update.Stream != "s" {
-		t.Fatalf("got %+v", update)
-	}
-	if code := publisher.declare(0, "", "s"); code != wire.CodeOK {
-		t.Fatalf("declare with the new leader: code %d", code)
-	}
-	publisher.publish(0, 2, "m")
-	publisher.wantConfirms(0, 2, 1)
-	consumer.wantDeliver() // never interrupted, never told
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, func(c *broker.Config) { c.MetadataWait = time.Millisecond })
+		publisher, consumer := h.open(t), h.open(t)
+		publisher.create("s")
+		publisher.declare(0, "", "s")
+		consumer.subscribe(0, "s", first, 10)
+		h.depose(t, "s")
+		h.replica(t, "s").fail(replication.ErrNotLeader)
+		publisher.publish(0, 1, "m") // whose fate nobody knows
+		publisher.wantSilence()      // a client that is told now finds nobody
+		if code := publisher.declare(1, "", "s"); code != wire.CodeStreamNotAvailable {
+			t.Fatalf("declare without a leader: code %d", code)
+		}
+		publisher.wantCode(publisher.ask(&wire.QueryOffset{Correlation: 1, Reference: "r", Stream: "s"}), wire.CodeStreamNotAvailable)
+		publisher.wantCode(publisher.ask(&wire.QueryPublisherSequence{Correlation: 1, Reference: "r", Stream: "s"}), wire.CodeStreamNotAvailable)
+		h.replica(t, "s").fail(nil)
+		h.elect(t, "s")
+		if update, ok := publisher.read().(*wire.MetadataUpdate); !ok || update.Stream != "s" {
+			t.Fatalf("got %+v", update)
+		}
+		if code := publisher.declare(0, "", "s"); code != wire.CodeOK {
+			t.Fatalf("declare with the new leader: code %d", code)
+		}
+		publisher.publish(0, 2, "m")
+		publisher.wantConfirms(0, 2, 1)
+		consumer.wantDeliver() // never interrupted, never told
+	})
 }
 
 // TestReplica_takenAway: who reads a replica that this node is to have no more is
 // told once; another stream's readers on that connection, and others', go on.
 func TestReplica_takenAway(t *testing.T) {
-	h := serve(t, nil)
-	reader, bystander := h.open(t), h.open(t)
-	for _, stream := range []string{"s", "t"} {
-		reader.create(stream)
-	}
-	reader.subscribe(0, "s", first, 10)
-	reader.subscribe(1, "s", first, 10)
-	reader.subscribe(2, "t", first, 10)
-	bystander.subscribe(0, "t", first, 10)
-	for _, node := range []string{"n2", "n3"} {
-		h.addReplica(t, "s", node, node+".example:1234")
-		h.promote(t, "s", node)
-	}
-	h.depose(t, "s")
-	h.electOther(t, "s", "n2")
-	reader.wantSilence() // they read on through the election
-	h.takeAway(t, "s", nodeName)
-	if update, ok := reader.read().(*wire.MetadataUpdate); !ok || update.Code != wire.CodeStreamNotAvailable || update.Stream != "s" {
-		t.Fatalf("got %+v", update)
-	}
-	for id := range uint8(2) {
-		reader.wantCode(reader.ask(&wire.Unsubscribe{Correlation: reader.next(), SubscriptionID: id}), wire.CodeSubscriptionIDDoesNotExist)
-	}
-	h.fill(t, "t", 1)
-	reader.wantDeliver()
-	bystander.wantDeliver()
-	reader.wantSilence()
-	bystander.wantSilence()
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		reader, bystander := h.open(t), h.open(t)
+		for _, stream := range []string{"s", "t"} {
+			reader.create(stream)
+		}
+		reader.subscribe(0, "s", first, 10)
+		reader.subscribe(1, "s", first, 10)
+		reader.subscribe(2, "t", first, 10)
+		bystander.subscribe(0, "t", first, 10)
+		for _, node := range []string{"n2", "n3"} {
+			h.addReplica(t, "s", node, node+".example:1234")
+			h.promote(t, "s", node)
+		}
+		h.depose(t, "s")
+		h.electOther(t, "s", "n2")
+		reader.wantSilence() // they read on through the election
+		h.takeAway(t, "s", nodeName)
+		if update, ok := reader.read().(*wire.MetadataUpdate); !ok || update.Code != wire.CodeStreamNotAvailable || update.Stream != "s" {
+			t.Fatalf("got %+v", update)
+		}
+		for id := range uint8(2) {
+			reader.wantCode(reader.ask(&wire.Unsubscribe{Correlation: reader.next(), SubscriptionID: id}), wire.CodeSubscriptionIDDoesNotExist)
+		}
+		h.fill(t, "t", 1)
+		reader.wantDeliver()
+		bystander.wantDeliver()
+		reader.wantSilence()
+		bystander.wantSilence()
+	})
 }
 
 func TestStreamStats(t *testing.T) {
 	for _, kind := range []struct {
 		name  string
-		serve func() *house
+		serve func() *server
 	}{
-		{"fake", func() *house { return serve(t, nil) }},
-		{"real", func() *house { return serveReal(t, vfstest.NewMem(), "data", nil) }},
+		{"fake", func() *server { return serve(t, nil) }},
+		{"real", func() *server { return serveReal(t, vfstest.NewMem(), "data", nil) }},
 	} {
 		t.Run(kind.name, func(t *testing.T) {
 			h := kind.serve()
@@ -297,37 +302,40 @@ func TestStreamStats(t *testing.T) {
 }
 
 func TestRights_areFollowedWhileConnected(t *testing.T) {
-	h := serve(t, nil)
-	h.addUser(t, "ann", "pw")
-	h.permit(t, "ann", "/", ".*", ".*", ".*")
-	p := h.openAs(t, "ann", "pw", &wire.Tune{})
-	p.create("s")
-	p.create("t")
-	p.declare(0, "", "s")
-	p.subscribe(0, "s", first, 10)
-	p.declare(1, "", "t")
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		h.addUser(t, "ann", "pw")
+		h.permit(t, "ann", "/", ".*", ".*", ".*")
+		p := h.openAs(t, "ann", "pw", &wire.Tune{})
+		p.create("s")
+		p.create("t")
+		p.declare(0, "", "s")
+		p.subscribe(0, "s", first, 10)
+		p.declare(1, "", "t")
 
-	h.permit(t, "ann", "/", "", "^t", "^s")
-	if update, ok := p.read().(*wire.MetadataUpdate); !ok || update.Stream != "s" {
-		t.Fatalf("got %+v", update)
-	}
-	p.publish(0, 1, "m")
-	p.wantErrors(0, wire.CodePublisherDoesNotExist, 1)
-	p.publish(1, 1, "m")
-	p.wantConfirms(1, 1, 1)
-	h.fill(t, "s", 1)
-	p.wantDeliver() // reading goes on
+		h.permit(t, "ann", "/", "", "^t", "^s")
+		if update, ok := p.read().(*wire.MetadataUpdate); !ok || update.Stream != "s" {
+			t.Fatalf("got %+v", update)
+		}
+		p.publish(0, 1, "m")
+		p.wantErrors(0, wire.CodePublisherDoesNotExist, 1)
+		p.publish(1, 1, "m")
+		p.wantConfirms(1, 1, 1)
+		h.fill(t, "s", 1)
+		p.wantDeliver() // reading goes on
 
-	h.permit(t, "ann", "/", "", "^t", "")
-	if update, ok := p.read().(*wire.MetadataUpdate); !ok || update.Stream != "s" {
-		t.Fatalf("got %+v", update)
-	}
-	h.do(t, clearPermission("/", "ann"))
-	p.wantEnd()
+		h.permit(t, "ann", "/", "", "^t", "")
+		if update, ok := p.read().(*wire.MetadataUpdate); !ok || update.Stream != "s" {
+			t.Fatalf("got %+v", update)
+		}
+		synctest.Wait() // or the running check may see the next change, and drop "t" before the end
+		h.do(t, clearPermission("/", "ann"))
+		p.wantEnd()
 
-	q := h.openAs(t, "guest", "guest", &wire.Tune{})
-	h.do(t, deleteUser("guest"))
-	q.wantEnd()
+		q := h.openAs(t, "guest", "guest", &wire.Tune{})
+		h.do(t, deleteUser("guest"))
+		q.wantEnd()
+	})
 }
 
 func TestRenewal_looksAtTheRightsAgain(t *testing.T) {
@@ -341,42 +349,44 @@ func TestRenewal_looksAtTheRightsAgain(t *testing.T) {
 }
 
 func TestConnections_areListedAndClosed(t *testing.T) {
-	h := serve(t, nil)
-	p, q := h.open(t), h.open(t)
-	half := h.dial(t)
-	half.advance(4, "guest", "guest", &wire.Tune{})
-	p.create("s")
-	p.declare(4, "ref", "s")
-	p.subscribe(2, "s", first, 7, "identifier", "tag")
-	var all []broker.Connection
-	eventually(t, "both are open, and the writer has taken the credit", func() bool {
-		all = h.broker.Connections()
-		return len(all) >= 2 && slices.ContainsFunc(all, func(c broker.Connection) bool { return len(c.Consumers) == 1 && c.Consumers[0].Credits == 7 })
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p, q := h.open(t), h.open(t)
+		half := h.dial(t)
+		half.advance(4, "guest", "guest", &wire.Tune{})
+		p.create("s")
+		p.declare(4, "ref", "s")
+		p.subscribe(2, "s", first, 7, "identifier", "tag")
+		var all []broker.Connection
+		wantSettled(t, "both are open, and the writer has taken the credit", func() bool {
+			all = h.broker.Connections()
+			return len(all) >= 2 && slices.ContainsFunc(all, func(c broker.Connection) bool { return len(c.Consumers) == 1 && c.Consumers[0].Credits == 7 })
+		})
+		if len(all) != 2 {
+			t.Fatalf("%d connections are listed, want the two open ones", len(all))
+		}
+		i := slices.IndexFunc(all, func(c broker.Connection) bool { return len(c.Publishers) == 1 })
+		c := all[i]
+		if c.User != "guest" || c.VHost != "/" || c.Properties["connection_name"] != "peer" || c.Mechanism != "PLAIN" ||
+			c.FrameMax != 1<<20 || c.Name != p.LocalAddr().String()+" -> "+h.addr {
+			t.Errorf("connection %+v", c)
+		}
+		if got := c.Publishers[0]; got.ID != 4 || got.Reference != "ref" || got.Stream != "s" {
+			t.Errorf("publisher %+v", got)
+		}
+		if got := c.Consumers[0]; got.SubscriptionID != 2 || got.Stream != "s" || got.Properties["identifier"] != "tag" || got.Offset != -1 {
+			t.Errorf("consumer %+v", got)
+		}
+		if h.broker.CloseConnection("no such", "test") {
+			t.Error("closed a connection that is not there")
+		}
+		if !h.broker.CloseConnection(c.Name, "test") {
+			t.Error("connection not found")
+		}
+		p.wantEnd()
+		wantSettled(t, "it is listed no more", func() bool { return len(h.broker.Connections()) == 1 })
+		q.ask(&wire.Metadata{Correlation: q.next()})
 	})
-	if len(all) != 2 {
-		t.Fatalf("%d connections are listed, want the two open ones", len(all))
-	}
-	i := slices.IndexFunc(all, func(c broker.Connection) bool { return len(c.Publishers) == 1 })
-	c := all[i]
-	if c.User != "guest" || c.VHost != "/" || c.Properties["connection_name"] != "peer" || c.Mechanism != "PLAIN" ||
-		c.FrameMax != 1<<20 || c.Name != p.LocalAddr().String()+" -> "+h.addr {
-		t.Errorf("connection %+v", c)
-	}
-	if got := c.Publishers[0]; got.ID != 4 || got.Reference != "ref" || got.Stream != "s" {
-		t.Errorf("publisher %+v", got)
-	}
-	if got := c.Consumers[0]; got.SubscriptionID != 2 || got.Stream != "s" || got.Properties["identifier"] != "tag" || got.Offset != -1 {
-		t.Errorf("consumer %+v", got)
-	}
-	if h.broker.CloseConnection("no such", "test") {
-		t.Error("closed a connection that is not there")
-	}
-	if !h.broker.CloseConnection(c.Name, "test") {
-		t.Error("connection not found")
-	}
-	p.wantEnd()
-	eventually(t, "it is listed no more", func() bool { return len(h.broker.Connections()) == 1 })
-	q.ask(&wire.Metadata{Correlation: q.next()})
 }
 
 func TestSuperStreams(t *testing.T) {

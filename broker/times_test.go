@@ -1,7 +1,7 @@
 package broker_test
 
 import (
-	"context"
+	"bytes"
 	"errors"
 	"io"
 	"net"
@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker"
-	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -28,42 +27,6 @@ func pass(t testing.TB, d time.Duration) bool {
 	}
 }
 
-// pipes is a listener whose connections are made by dial.
-type pipes struct {
-	accepted chan net.Conn
-	closed   chan struct{}
-}
-
-func (p *pipes) Accept() (net.Conn, error) {
-	select {
-	case conn := <-p.accepted:
-		return conn, nil
-	case <-p.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-func (p *pipes) Close() error {
-	select {
-	case <-p.closed:
-	default:
-		close(p.closed)
-	}
-	return nil
-}
-
-func (p *pipes) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 5552} }
-
-func (p *pipes) dial(t testing.TB) *peer {
-	ours, theirs := net.Pipe()
-	p.accepted <- localPipe{theirs}
-	slow := &slowConn{Conn: ours, t: t}
-	dialled := newPeer(t, slow)
-	dialled.slow = slow
-	dialled.SetDeadline(time.Time{})
-	return dialled
-}
-
 // slowConn reads little at a time, with pauses if it is told to.
 type slowConn struct {
 	net.Conn
@@ -77,38 +40,6 @@ func (c *slowConn) Read(b []byte) (int, error) {
 		b = b[:min(len(b), 30_000)]
 	}
 	return c.Conn.Read(b)
-}
-
-// localPipe is a connection in memory that comes from loopback.
-type localPipe struct{ net.Conn }
-
-func (localPipe) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 50000} }
-func (localPipe) LocalAddr() net.Addr  { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 5552} }
-
-// inVirtualTime runs a test against a broker whose clock stands still while
-// anything happens.
-func inVirtualTime(t *testing.T, change func(*broker.Config), test func(t *testing.T, h *house, dial func() *peer)) {
-	synctest.Test(t, func(t *testing.T) {
-		node := newFakeNode(t, vfstest.NewMem(), "data")
-		config := broker.Config{NodeName: nodeName}
-		if change != nil {
-			change(&config)
-		}
-		b, err := broker.New(config, node, node, nil, guardOf(config, node))
-		if err != nil {
-			t.Fatal(err)
-		}
-		listener := &pipes{accepted: make(chan net.Conn), closed: make(chan struct{})}
-		served := make(chan error, 1)
-		go func() { served <- b.Serve(listener) }()
-		defer func() {
-			if err := b.Close(context.Background()); err != nil {
-				t.Error(err)
-			}
-			<-served
-		}()
-		test(t, &house{fakeNode: node, broker: b}, func() *peer { return listener.dial(t) })
-	})
 }
 
 // moments reads until the connection ends, and returns when each frame came and
@@ -131,8 +62,9 @@ func (p *peer) moments(start time.Time) (heartbeats []time.Duration, end time.Du
 }
 
 func TestHeartbeat_silentClientIsDropped(t *testing.T) {
-	inVirtualTime(t, nil, func(t *testing.T, h *house, dial func() *peer) {
-		p := dial()
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := h.dialWithoutDeadline(t)
 		p.advance(4, "guest", "guest", &wire.Tune{Heartbeat: 2})
 		start := time.Now()
 		p.ask(&wire.Open{Correlation: 1, VirtualHost: "/"})
@@ -150,8 +82,9 @@ func TestHeartbeat_silentClientIsDropped(t *testing.T) {
 }
 
 func TestHeartbeat_keepsTheConnectionOpen(t *testing.T) {
-	inVirtualTime(t, nil, func(t *testing.T, h *house, dial func() *peer) {
-		p := dial()
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := h.dialWithoutDeadline(t)
 		p.advance(5, "guest", "guest", &wire.Tune{Heartbeat: 5})
 		p.skip[wire.KeyHeartbeat] = true
 		got := make(chan error, 1)
@@ -170,8 +103,9 @@ func TestHeartbeat_keepsTheConnectionOpen(t *testing.T) {
 }
 
 func TestHeartbeat_noneIfTheClientWantsNone(t *testing.T) {
-	inVirtualTime(t, nil, func(t *testing.T, h *house, dial func() *peer) {
-		p := dial()
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := h.dialWithoutDeadline(t)
 		p.advance(5, "guest", "guest", &wire.Tune{Heartbeat: 0})
 		pass(t, 24*time.Hour)
 		p.ask(&wire.Metadata{Correlation: p.next()}) // nothing came, nothing ended
@@ -180,9 +114,10 @@ func TestHeartbeat_noneIfTheClientWantsNone(t *testing.T) {
 
 func TestHandshake_hasATimeThatNothingExtends(t *testing.T) {
 	for steps := range 5 {
-		inVirtualTime(t, nil, func(t *testing.T, h *house, dial func() *peer) {
+		synctest.Test(t, func(t *testing.T) {
+			h := serve(t, nil)
 			start := time.Now()
-			p := dial()
+			p := h.dialWithoutDeadline(t)
 			p.advance(steps, "guest", "guest", &wire.Tune{})
 			go func() {
 				for pass(t, 3*time.Second) && p.Send(&wire.Heartbeat{}) == nil {
@@ -196,9 +131,10 @@ func TestHandshake_hasATimeThatNothingExtends(t *testing.T) {
 }
 
 func TestHandshake_dripIsNotWaitedFor(t *testing.T) {
-	inVirtualTime(t, nil, func(t *testing.T, h *house, dial func() *peer) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
 		start := time.Now()
-		p := dial()
+		p := h.dialWithoutDeadline(t)
 		go func() {
 			for _, b := range wire.Append(nil, &wire.PeerProperties{Correlation: 1}) {
 				if _, err := p.Write([]byte{b}); err != nil || !pass(t, 5*time.Second) {
@@ -217,8 +153,9 @@ func TestFrame_mustArriveWholeInTime(t *testing.T) {
 		heartbeat uint32
 		want      time.Duration
 	}{{heartbeat: 7, want: 14 * time.Second}, {heartbeat: 0, want: 120 * time.Second}} {
-		inVirtualTime(t, nil, func(t *testing.T, h *house, dial func() *peer) {
-			p := dial()
+		synctest.Test(t, func(t *testing.T) {
+			h := serve(t, nil)
+			p := h.dialWithoutDeadline(t)
 			p.advance(5, "guest", "guest", &wire.Tune{Heartbeat: row.heartbeat})
 			p.skip[wire.KeyHeartbeat] = true
 			start := time.Now()
@@ -256,10 +193,11 @@ func TestRefusal_isWithheld(t *testing.T) {
 		{"renewal: other mechanism", 5, &wire.SaslAuthenticate{Correlation: 9, Mechanism: "AMQPLAIN"}, wire.CodeSaslCannotChangeMechanism},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			inVirtualTime(t, nil, func(t *testing.T, h *house, dial func() *peer) {
+			synctest.Test(t, func(t *testing.T) {
+				h := serve(t, func(c *broker.Config) { c.FailedLoginDelay = broker.Defaults().FailedLoginDelay })
 				h.do(t, vhost("closed"))
 				h.addUser(t, "other", "other")
-				p := dial()
+				p := h.dialWithoutDeadline(t)
 				p.advance(row.steps, "guest", "guest", &wire.Tune{})
 				start := time.Now()
 				p.send(row.request)
@@ -287,8 +225,9 @@ func TestRefusal_atOnce(t *testing.T) {
 		{"no data", &wire.SaslAuthenticate{Correlation: 9, Mechanism: "PLAIN"}, wire.CodeSaslError},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			inVirtualTime(t, nil, func(t *testing.T, h *house, dial func() *peer) {
-				p := dial()
+			synctest.Test(t, func(t *testing.T) {
+				h := serve(t, nil)
+				p := h.dialWithoutDeadline(t)
 				p.advance(2, "", "", nil)
 				start := time.Now()
 				p.wantCode(p.ask(row.request), row.code)
@@ -302,8 +241,9 @@ func TestRefusal_atOnce(t *testing.T) {
 }
 
 func TestRefusal_aClientThatGoesFreesItsPlace(t *testing.T) {
-	inVirtualTime(t, nil, func(t *testing.T, h *house, dial func() *peer) {
-		p := dial()
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := h.dialWithoutDeadline(t)
 		p.advance(2, "", "", nil)
 		p.send(plain(9, "guest", "wrong"))
 		p.Close()
@@ -315,8 +255,9 @@ func TestRefusal_aClientThatGoesFreesItsPlace(t *testing.T) {
 }
 
 func TestClose_unansweredEndsInTime(t *testing.T) {
-	inVirtualTime(t, nil, func(t *testing.T, h *house, dial func() *peer) {
-		p := dial()
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := h.dialWithoutDeadline(t)
 		p.advance(5, "guest", "guest", &wire.Tune{})
 		start := time.Now()
 		p.write(wireFrame(0x00ff, 1))
@@ -335,8 +276,9 @@ func TestClose_unansweredEndsInTime(t *testing.T) {
 }
 
 func TestMetadata_isHeldForALeader(t *testing.T) {
-	inVirtualTime(t, nil, func(t *testing.T, h *house, dial func() *peer) {
-		p := dial()
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := h.dialWithoutDeadline(t)
 		p.advance(5, "guest", "guest", &wire.Tune{})
 		p.create("s")
 		h.depose(t, "s")
@@ -366,11 +308,13 @@ func TestMetadata_isHeldForALeader(t *testing.T) {
 }
 
 func TestDeliver_aBlockedSocketIsCutInTime(t *testing.T) {
-	inVirtualTime(t, nil, func(t *testing.T, h *house, dial func() *peer) {
-		p := dial()
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := h.dialWithoutDeadline(t)
 		p.advance(5, "guest", "guest", &wire.Tune{})
 		start := time.Now()
-		p.send(&wire.Metadata{Correlation: 1}) // whose answer nobody reads
+		request := wire.Append(nil, &wire.Metadata{Correlation: 1, Streams: wire.StringsOf(strings.Repeat("n", 250))})
+		p.write(bytes.Repeat(request, 2*pipeBytes/len(request))) // nobody reads the answers
 		for h.broker.Stats().Connections > 0 {
 			pass(t, time.Second)
 		}
@@ -381,8 +325,15 @@ func TestDeliver_aBlockedSocketIsCutInTime(t *testing.T) {
 }
 
 func TestDeliver_aSlowConsumerIsNotCut(t *testing.T) {
-	inVirtualTime(t, nil, func(t *testing.T, h *house, dial func() *peer) {
-		publisher, slow := dial(), dial()
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		conn, err := h.connect()
+		if err != nil {
+			t.Fatal(err)
+		}
+		throttled := &slowConn{Conn: conn, t: t}
+		publisher, slow := h.dialWithoutDeadline(t), newPeer(t, throttled)
+		slow.SetDeadline(time.Time{})
 		for _, p := range []*peer{publisher, slow} {
 			p.advance(5, "guest", "guest", &wire.Tune{})
 		}
@@ -396,7 +347,7 @@ func TestDeliver_aSlowConsumerIsNotCut(t *testing.T) {
 		}
 		// A chunk takes a quarter of an hour, yet something is read all the time.
 		slow.subscribe(0, "s", first, n)
-		slow.slow.pause = 30 * time.Second
+		throttled.pause = 30 * time.Second
 		start := time.Now()
 		for want := range n {
 			if got := slow.wantDeliver(); int(got.first) != want {

@@ -78,24 +78,24 @@ func (a *authority) user(name string) tls.Certificate {
 	})
 }
 
-// secureHouse is a house with a TLS port beside the plain one.
-type secureHouse struct {
-	*house
+// tlsServer is a server with a TLS port beside the plain one.
+type tlsServer struct {
+	*server
 	authority *authority
 	addrTLS   string
 	lines     *logged
 }
 
-func serveTLS(t testing.TB, change func(*broker.Config), auth tls.ClientAuthType) *secureHouse {
+func serveTLS(t testing.TB, change func(*broker.Config), auth tls.ClientAuthType) *tlsServer {
 	t.Helper()
-	h := &secureHouse{authority: newAuthority(t), lines: &logged{}}
-	h.house = serve(t, func(c *broker.Config) {
+	h := &tlsServer{authority: newAuthority(t), lines: &logged{}}
+	h.server = serve(t, func(c *broker.Config) {
 		c.Log = h.lines
 		if change != nil {
 			change(c)
 		}
 	})
-	listener := listen(t)
+	listener, _ := listen(t)
 	h.addrTLS = listener.Addr().String()
 	settings := &tls.Config{
 		Certificates: []tls.Certificate{h.authority.server()}, ClientAuth: auth, ClientCAs: h.authority.pool(),
@@ -113,7 +113,7 @@ func serveTLS(t testing.TB, change func(*broker.Config), auth tls.ClientAuthType
 }
 
 // dialTLS connects and says nothing beyond the TLS handshake.
-func (h *secureHouse) dialTLS(t testing.TB, shows *tls.Certificate, version uint16) (*peer, error) {
+func (h *tlsServer) dialTLS(t testing.TB, shows *tls.Certificate, version uint16) (*peer, error) {
 	t.Helper()
 	settings := &tls.Config{RootCAs: h.authority.pool(), ServerName: "localhost", MinVersion: version, MaxVersion: version}
 	if shows != nil {
@@ -132,7 +132,7 @@ func (h *secureHouse) dialTLS(t testing.TB, shows *tls.Certificate, version uint
 	return newPeer(t, secure), nil
 }
 
-func (h *secureHouse) secure(t testing.TB) *peer {
+func (h *tlsServer) secure(t testing.TB) *peer {
 	t.Helper()
 	p, err := h.dialTLS(t, nil, 0)
 	if err != nil {
