@@ -6,6 +6,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/millrace/millrace/segstore/chunk"
@@ -252,39 +253,35 @@ func TestCompactor_failingDisk(t *testing.T) {
 }
 
 func TestCompactor_runs(t *testing.T) {
-	k := newTracker(t)
-	var turn sync.Mutex // stands for the log's turn
-	turned := make(chan struct{}, 1000)
-	ctx, stop := context.WithCancel(t.Context())
-	ended := make(chan struct{})
-	c := k.store.NewCompactor(CompactorOptions{Enter: func(_ *Log, f func()) bool {
+	synctest.Test(t, func(t *testing.T) {
+		k := newTracker(t)
+		var turn sync.Mutex // stands for the log's turn
+		ctx, stop := context.WithCancel(t.Context())
+		ended := make(chan struct{})
+		c := k.store.NewCompactor(CompactorOptions{Enter: func(_ *Log, f func()) bool {
+			go func() {
+				turn.Lock()
+				defer turn.Unlock()
+				f()
+			}()
+			return true
+		}})
 		go func() {
-			turn.Lock()
-			defer turn.Unlock()
-			f()
-			turned <- struct{}{}
+			defer close(ended)
+			c.Run(ctx)
 		}()
-		return true
-	}})
-	go func() {
-		defer close(ended)
-		c.Run(ctx)
-	}()
-	turn.Lock()
-	k.mixed()
-	before := k.portrait()
-	turn.Unlock()
-	deadline := time.After(20 * time.Second)
-	for k.log.Compaction.Stats().Drops < 4 {
-		select {
-		case <-turned:
-		case <-deadline:
-			t.Fatalf("compacted %+v", k.log.Compaction.Stats())
+		turn.Lock()
+		k.mixed()
+		before := k.portrait()
+		turn.Unlock()
+		time.Sleep(20 * time.Second) // virtual; the compactor waits for the commit and for its rate
+		if st := k.log.Compaction.Stats(); st.Drops < 4 {
+			t.Errorf("compacted %+v", st)
 		}
-	}
-	stop()
-	<-ended
-	turn.Lock()
-	defer turn.Unlock()
-	k.wantPortrait(before)
+		stop()
+		<-ended
+		turn.Lock()
+		defer turn.Unlock()
+		k.wantPortrait(before)
+	})
 }

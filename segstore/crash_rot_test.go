@@ -44,8 +44,8 @@ func (w *world) rot(out *outcome, seed uint64) (proven []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	rotten := &world{disk: disk, ghost: w.ghost.clone(), clock: crashTime}
-	proven, err = rotten.checkRot(out, hit)
+	damaged := &world{disk: disk, ghost: w.ghost.clone(), clock: crashTime}
+	proven, err = damaged.checkRot(out, hit)
 	if err != nil {
 		return nil, fmt.Errorf("%w\n  rot     bit %d of byte %d of %s, chunk %d", err, bit, at, file, hit)
 	}
@@ -58,7 +58,7 @@ func (w *world) checkRot(out *outcome, hit chunk.LSN) (proven []string, err erro
 	}
 	damaged := w.log.Err() != nil
 	noticed := damaged || len(w.found.Damage) > 0
-	met, err := w.readRotten(out, hit)
+	met, err := w.readDamaged(out, hit)
 	switch {
 	case err != nil:
 		return nil, err
@@ -123,9 +123,9 @@ func (g *ghost) rotBefore(state *vfstest.Mem, seed uint64) (flipped bool, err er
 		return false, nil // a file that was given up
 	}
 	if w.log.Tail().LSN < hit && hit <= proof && (w.log.Err() == nil || w.found.Aside != journal.AsideDamaged || w.found.Mark < proof) {
-		return false, fmt.Errorf("I25: chunk %d of %s was rotten and is called torn, but %d is known durable: %+v", hit, file, proof, w.found)
+		return false, fmt.Errorf("I25: chunk %d of %s was damaged and is called torn, but %d is known durable: %+v", hit, file, proof, w.found)
 	}
-	met, err := w.readRotten(&outcome{tail: g.now().tail(), start: w.log.LogStart()}, hit)
+	met, err := w.readDamaged(&outcome{tail: g.now().tail(), start: w.log.LogStart()}, hit)
 	if err == nil && !met && w.log.Tail().LSN >= hit {
 		err = fmt.Errorf("I26: rot in chunk %d was read and not noticed", hit)
 	}
@@ -143,9 +143,9 @@ func lastSegment(disk vfs.FS) (file string, err error) {
 	return file, err
 }
 
-// readRotten reads all that a log with a flipped bit gives out. met tells that
+// readDamaged reads all that a log with a flipped bit gives out. met tells that
 // the damage was met, and was named.
-func (w *world) readRotten(out *outcome, hit chunk.LSN) (met bool, err error) {
+func (w *world) readDamaged(out *outcome, hit chunk.LSN) (met bool, err error) {
 	was := w.ghost.histories[out.histories].cut(out.tail.LSN)
 	r := w.log.AttachLSN(out.start.LSN)
 	defer r.Close()

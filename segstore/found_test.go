@@ -68,16 +68,16 @@ func TestGone_folder(t *testing.T) {
 	f := memFixture(t)
 	f.publish(3, 20)
 	f.sync()
-	hurt := 0
-	f.log.Integrity.OnDamage(func() { hurt++ })
+	reports := 0
+	f.log.Integrity.OnDamage(func() { reports++ })
 	f.must(f.store.Look(false))
-	if hurt > 0 {
-		t.Error("a log is hurt that is there")
+	if reports > 0 {
+		t.Error("damage is reported for a log whose files are there")
 	}
 	f.must(f.mem().Rename(f.streamDir(), "away"))
 	f.must(f.store.Look(false))
-	if err := f.log.Err(); hurt != 1 || !errors.Is(err, ErrGone) {
-		t.Fatalf("told %d times; log: %v", hurt, err)
+	if err := f.log.Err(); reports != 1 || !errors.Is(err, ErrGone) {
+		t.Fatalf("told %d times; log: %v", reports, err)
 	}
 	f.must(f.log.Close())
 	for range 2 {
