@@ -129,15 +129,16 @@ func (c *cluster) elect(epoch chunk.Epoch, of ...protocol.NodeID) *fixture {
 	return f
 }
 
-// agree waits until the nodes have the leader's log and commit.
+// agree waits until the nodes have the leader's log, and all know that it is committed. A commit
+// that still advanced would let two nodes give different records.
 func (c *cluster) agree(leader *fixture, of ...protocol.NodeID) {
 	c.t.Helper()
 	for _, id := range of {
 		until(c.t, fmt.Sprintf("%s is level", id), func() bool {
 			want, _ := leader.replica.Committed()
 			got, _ := c.nodes[id].replica.Committed()
-			st := c.nodes[id].replica.Stats()
-			return got == want && st.Log.Tail == leader.replica.Stats().Log.Tail
+			tail := leader.replica.Stats().Log.Tail
+			return want == tail.LSN && got == want && c.nodes[id].replica.Stats().Log.Tail == tail
 		})
 		if want, got := leader.records(), c.nodes[id].records(); !slices.Equal(want, got) {
 			c.t.Fatalf("%s holds %d records %.300q, the leader %d %.300q", id, len(got), got, len(want), want)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
@@ -91,138 +92,144 @@ func smallSegments(f *fixture) {
 
 // A leader finds damage in a segment that no follower has yet. It reports that and steps
 // down, and a follower is elected without it.
-func TestHurt_leaderAboveCommit(t *testing.T) {
-	c := newCluster(t, smallSegments)
-	l := c.lead(1, "n1", "n2", "n3")
-	p := l.declare("p")
-	l.publish(p, message{id: 1, body: "common"})
-	c.agree(l, "n2", "n3")
-	c.link("n1", false)
-	file := l.publishSealed(p, 2)
-	tail := l.replica.Stats().Log.Durable
-	l.rot(file)
+func TestDamage_leaderAboveCommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, smallSegments)
+		l := c.lead(1, "n1", "n2", "n3")
+		p := l.declare("p")
+		l.publish(p, message{id: 1, body: "common"})
+		c.agree(l, "n2", "n3")
+		c.link("n1", false)
+		file := l.publishSealed(p, 2)
+		tail := l.replica.Stats().Log.Durable
+		l.rot(file)
 
-	err := l.hearLost()
-	if !errors.Is(err, segstore.ErrDamaged) || !strings.Contains(err.Error(), "orders") || !strings.Contains(err.Error(), "chunks") {
-		t.Errorf("it is lost by %v", err)
-	}
-	until(t, "the reign is over", func() bool { return l.replica.Stats().Role == RoleFollowing })
-	reports := []protocol.Report{l.fence(2), c.nodes["n2"].fence(2), c.nodes["n3"].fence(2)}
-	if r := reports[0]; !r.Damaged || !r.Aside || r.Mark != tail {
-		t.Errorf("it reports %+v, durable was %v", r, tail)
-	}
-	if d := protocol.SelectLeader(2, reports, c.config); d.Kind != protocol.Elected || d.Node == "n1" {
-		t.Errorf("election: %v %s", d.Kind, d.Node)
-	}
-	if l.replica.Stats().Log.Tail != tail {
-		t.Error("something was cut")
-	}
+		err := l.hearLost()
+		if !errors.Is(err, segstore.ErrDamaged) || !strings.Contains(err.Error(), "orders") || !strings.Contains(err.Error(), "chunks") {
+			t.Errorf("it is lost by %v", err)
+		}
+		until(t, "the reign is over", func() bool { return l.replica.Stats().Role == RoleFollowing })
+		reports := []protocol.Report{l.fence(2), c.nodes["n2"].fence(2), c.nodes["n3"].fence(2)}
+		if r := reports[0]; !r.Damaged || !r.Aside || r.Mark != tail {
+			t.Errorf("it reports %+v, durable was %v", r, tail)
+		}
+		if d := protocol.SelectLeader(2, reports, c.config); d.Kind != protocol.Elected || d.Node == "n1" {
+			t.Errorf("election: %v %s", d.Kind, d.Node)
+		}
+		if l.replica.Stats().Log.Tail != tail {
+			t.Error("something was cut")
+		}
+	})
 }
 
 // A replica that is set aside drops its damaged chunks only when a leader connects, and is
 // then refilled. It registers twice, because cutting the log ends its run.
-func TestHurt_filledAgain(t *testing.T) {
-	c := newCluster(t, smallSegments)
-	l := c.lead(1, "n1", "n2", "n3")
-	p := l.declare("p")
-	l.publish(p, message{id: 1, body: "common"})
-	c.agree(l, "n2", "n3")
-	c.link("n1", false)
-	l.rot(l.publishSealed(p, 2))
-	_ = l.hearLost()
-	tail := l.replica.Stats().Log.Tail
-	n2 := c.lead(2, "n2", "n3")
-	q := n2.declare("p")
-	n2.publish(q, numbered(2, 5, 10)...)
-	registered := make(chan error, 1)
-	register := func(as protocol.Registration) {
-		l.node.BeginRegistered(streamUnderTest, 2, as, func(err error) { registered <- err })
-		l.must(<-registered)
-	}
-	register(5)
-	if l.replica.Stats().Log.Tail != tail {
-		t.Error("something was cut while no leader had come")
-	}
-	c.link("n1", true)
-	if err := l.hearLost(); !errors.Is(err, segstore.ErrDamaged) {
-		t.Errorf("the second run ends by %v", err)
-	}
-	until(t, "the next run is on", func() bool { return l.replica.Stats().Role == RoleFollowing })
-	register(6)
-	c.link("n1", false)
-	c.link("n1", true)
-	c.agree(n2, "n1", "n3")
-	if damage := l.replica.Damage(); len(damage) != 0 {
-		t.Errorf("still damaged: %v", damage)
-	}
-	if files, err := l.fs.(*vfstest.Mem).List("data/quarantine"); err != nil || len(files) == 0 {
-		t.Errorf("no copy of the damaged file is kept: %v", err)
-	}
+func TestDamage_filledAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, smallSegments)
+		l := c.lead(1, "n1", "n2", "n3")
+		p := l.declare("p")
+		l.publish(p, message{id: 1, body: "common"})
+		c.agree(l, "n2", "n3")
+		c.link("n1", false)
+		l.rot(l.publishSealed(p, 2))
+		_ = l.hearLost()
+		tail := l.replica.Stats().Log.Tail
+		n2 := c.lead(2, "n2", "n3")
+		q := n2.declare("p")
+		n2.publish(q, numbered(2, 5, 10)...)
+		registered := make(chan error, 1)
+		register := func(as protocol.Registration) {
+			l.node.BeginRegistered(streamUnderTest, 2, as, func(err error) { registered <- err })
+			l.must(<-registered)
+		}
+		register(5)
+		if l.replica.Stats().Log.Tail != tail {
+			t.Error("something was cut while no leader had come")
+		}
+		c.link("n1", true)
+		if err := l.hearLost(); !errors.Is(err, segstore.ErrDamaged) {
+			t.Errorf("the second run ends by %v", err)
+		}
+		until(t, "the next run is on", func() bool { return l.replica.Stats().Role == RoleFollowing })
+		register(6)
+		c.link("n1", false)
+		c.link("n1", true)
+		c.agree(n2, "n1", "n3")
+		if damage := l.replica.Damage(); len(damage) != 0 {
+			t.Errorf("still damaged: %v", damage)
+		}
+		if files, err := l.fs.(*vfstest.Mem).List("data/quarantine"); err != nil || len(files) == 0 {
+			t.Errorf("no copy of the damaged file is kept: %v", err)
+		}
+	})
 }
 
 // Damage above the commit in the unsealed file is treated as in a sealed one, whether
 // recovery meets it or starts at a later checkpoint. Nothing is cut before a leader
 // connects, and then the log is refilled.
-func TestHurt_unsealed(t *testing.T) {
+func TestDamage_unsealed(t *testing.T) {
 	for name, last := range map[string]bool{"met by the next start": true, "behind a checkpoint": false} {
 		t.Run(name, func(t *testing.T) {
-			c := newCluster(t)
-			l := c.lead(1, "n1", "n2", "n3")
-			p := l.declare("p")
-			l.publish(p, message{id: 1, body: "common"})
-			c.agree(l, "n2", "n3")
-			c.link("n1", false)
-			file, middle := l.publishUnsealed(p, 2)
-			tail := l.replica.Stats().Log.Durable
-			l.rotAt(file, middle, last)
-			rotten, err := vfs.ReadFile(l.fs, file)
-			l.must(err)
-			if d, err := l.replica.Check(path.Base(file)); d == nil || err != nil {
-				t.Fatalf("check: %v, %v", d, err)
-			}
-			if err := l.hearLost(); !errors.Is(err, segstore.ErrDamaged) || !strings.Contains(err.Error(), "orders") {
-				t.Errorf("it is lost by %v", err)
-			}
-			until(t, "the next run is on", func() bool { return l.replica.Stats().Role == RoleFollowing && l.replica.log.Load() != nil })
-			reports := []protocol.Report{l.fence(2), c.nodes["n2"].fence(2), c.nodes["n3"].fence(2)}
-			if r := reports[0]; !r.Damaged || !r.Aside || r.Mark != tail {
-				t.Errorf("it reports %+v, durable was %v", r, tail)
-			}
-			if d := protocol.SelectLeader(2, reports, c.config); d.Kind != protocol.Elected || d.Node == "n1" {
-				t.Errorf("election: %v %s", d.Kind, d.Node)
-			}
-			register := func(as protocol.Registration) {
-				t.Helper()
-				until(t, "it is entered anew", func() bool { // the replica backs off after a short run
-					return l.node.Registered(l.context(), streamUnderTest, 2, as) == nil
-				})
-			}
-			register(5)
-			l.must(l.node.Configure(l.context(), streamUnderTest, c.config))
-			if b, err := vfs.ReadFile(l.fs, file); err != nil || !bytes.Equal(b, rotten) {
-				t.Errorf("the file was changed before a leader came: %v", err)
-			}
-			n2 := c.lead(3, "n2", "n3")
-			q := n2.declare("p")
-			n2.publish(q, numbered(2, 5, 10)...)
-			c.link("n1", true)
-			until(t, "what is damaged is gone", func() bool {
-				select {
-				case err := <-l.lost: // a run that has cut its log is over
-					if !errors.Is(err, segstore.ErrDamaged) {
-						t.Fatalf("a run ends by %v", err)
-					}
-					register(6)
-					c.link("n1", false)
-					c.link("n1", true)
-				default:
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t)
+				l := c.lead(1, "n1", "n2", "n3")
+				p := l.declare("p")
+				l.publish(p, message{id: 1, body: "common"})
+				c.agree(l, "n2", "n3")
+				c.link("n1", false)
+				file, middle := l.publishUnsealed(p, 2)
+				tail := l.replica.Stats().Log.Durable
+				l.rotAt(file, middle, last)
+				damaged, err := vfs.ReadFile(l.fs, file)
+				l.must(err)
+				if d, err := l.replica.Check(path.Base(file)); d == nil || err != nil {
+					t.Fatalf("check: %v, %v", d, err)
 				}
-				return len(l.replica.Damage()) == 0 && l.replica.Stats().Log.Tail == n2.replica.Stats().Log.Tail
+				if err := l.hearLost(); !errors.Is(err, segstore.ErrDamaged) || !strings.Contains(err.Error(), "orders") {
+					t.Errorf("it is lost by %v", err)
+				}
+				until(t, "the next run is on", func() bool { return l.replica.Stats().Role == RoleFollowing && l.replica.log.Load() != nil })
+				reports := []protocol.Report{l.fence(2), c.nodes["n2"].fence(2), c.nodes["n3"].fence(2)}
+				if r := reports[0]; !r.Damaged || !r.Aside || r.Mark != tail {
+					t.Errorf("it reports %+v, durable was %v", r, tail)
+				}
+				if d := protocol.SelectLeader(2, reports, c.config); d.Kind != protocol.Elected || d.Node == "n1" {
+					t.Errorf("election: %v %s", d.Kind, d.Node)
+				}
+				register := func(as protocol.Registration) {
+					t.Helper()
+					until(t, "it is entered anew", func() bool { // the replica backs off after a short run
+						return l.node.Registered(l.context(), streamUnderTest, 2, as) == nil
+					})
+				}
+				register(5)
+				l.must(l.node.Configure(l.context(), streamUnderTest, c.config))
+				if b, err := vfs.ReadFile(l.fs, file); err != nil || !bytes.Equal(b, damaged) {
+					t.Errorf("the file was changed before a leader came: %v", err)
+				}
+				n2 := c.lead(3, "n2", "n3")
+				q := n2.declare("p")
+				n2.publish(q, numbered(2, 5, 10)...)
+				c.link("n1", true)
+				until(t, "what is damaged is gone", func() bool {
+					select {
+					case err := <-l.lost: // a run that has cut its log is over
+						if !errors.Is(err, segstore.ErrDamaged) {
+							t.Fatalf("a run ends by %v", err)
+						}
+						register(6)
+						c.link("n1", false)
+						c.link("n1", true)
+					default:
+					}
+					return len(l.replica.Damage()) == 0 && l.replica.Stats().Log.Tail == n2.replica.Stats().Log.Tail
+				})
+				c.agree(n2, "n1", "n3")
+				if files, err := l.fs.(*vfstest.Mem).List("data/quarantine"); err != nil || len(files) == 0 {
+					t.Errorf("no copy of the damaged file is kept: %v", err)
+				}
 			})
-			c.agree(n2, "n1", "n3")
-			if files, err := l.fs.(*vfstest.Mem).List("data/quarantine"); err != nil || len(files) == 0 {
-				t.Errorf("no copy of the damaged file is kept: %v", err)
-			}
 		})
 	}
 }
@@ -230,235 +237,251 @@ func TestHurt_unsealed(t *testing.T) {
 // A follower that has just started does not know its commit. If the end of its log is
 // damaged, it drops the chunks from there on and gets them back from the leader, although
 // their logs never diverged.
-func TestHurt_unsealedFollower(t *testing.T) {
+func TestDamage_unsealedFollower(t *testing.T) {
 	for name, last := range map[string]bool{"met by the next start": true, "behind a checkpoint": false} {
 		t.Run(name, func(t *testing.T) {
-			before := newCluster(t)
-			l := before.lead(1, "n1", "n2", "n3")
-			p := l.declare("p")
-			l.publish(p, message{id: 1, body: "common"})
-			file, middle := l.publishUnsealed(p, 2)
-			before.agree(l, "n2", "n3")
-			forgotten := make(chan error, 1) // as if what was committed had not been noted yet
-			before.nodes["n3"].store.Journal().Change(streamUnderTest, func(s *journal.StreamState) { s.Commit = 1 }, func(err error) { forgotten <- err })
-			l.must(<-forgotten)
-			disks := map[protocol.NodeID]*vfstest.Mem{}
-			for id, f := range before.nodes {
-				disks[id] = f.fs.(*vfstest.Mem).Crash(vfstest.Policy{Writes: vfstest.KeepAll, Names: vfstest.KeepAll}, vfstest.Seeded(1))
-			}
-			c := newClusterOn(t, disks)
-			n3 := c.nodes["n3"]
-			n3.rotAt(file, middle, last)
-			if d, err := n3.replica.Check(path.Base(file)); d == nil || err != nil {
-				t.Fatalf("check: %v, %v", d, err)
-			}
-			if err := n3.hearLost(); !errors.Is(err, segstore.ErrDamaged) {
-				t.Errorf("it is lost by %v", err)
-			}
-			l = c.lead(2, "n1", "n2")
-			for as := protocol.Registration(5); n3.replica.Stats().Log.Tail != l.replica.Stats().Log.Tail || len(n3.replica.Damage()) > 0; as++ {
-				if as > 8 {
-					t.Fatalf("n3 is at %+v", n3.replica.Stats().Log)
+			synctest.Test(t, func(t *testing.T) {
+				before := newCluster(t)
+				l := before.lead(1, "n1", "n2", "n3")
+				p := l.declare("p")
+				l.publish(p, message{id: 1, body: "common"})
+				file, middle := l.publishUnsealed(p, 2)
+				before.agree(l, "n2", "n3")
+				forgotten := make(chan error, 1) // as if what was committed had not been noted yet
+				before.nodes["n3"].store.Journal().Change(streamUnderTest, func(s *journal.StreamState) { s.Commit = 1 }, func(err error) { forgotten <- err })
+				l.must(<-forgotten)
+				disks := map[protocol.NodeID]*vfstest.Mem{}
+				for id, f := range before.nodes {
+					disks[id] = f.fs.(*vfstest.Mem).Crash(vfstest.Policy{Writes: vfstest.KeepAll, Names: vfstest.KeepAll}, vfstest.Seeded(1))
 				}
-				until(t, "it is entered anew", func() bool { return n3.node.Registered(n3.context(), streamUnderTest, 2, as) == nil })
-				c.link("n3", false)
-				c.link("n3", true)
-				until(t, "it is level, or its run over", func() bool {
-					return len(n3.lost) > 0 || n3.replica.Stats().Log.Tail == l.replica.Stats().Log.Tail
-				})
-				for len(n3.lost) > 0 {
-					<-n3.lost
+				c := newClusterOn(t, disks)
+				n3 := c.nodes["n3"]
+				n3.rotAt(file, middle, last)
+				if d, err := n3.replica.Check(path.Base(file)); d == nil || err != nil {
+					t.Fatalf("check: %v, %v", d, err)
 				}
-			}
-			c.agree(l, "n2", "n3")
-			if files, err := disks["n3"].List("data/quarantine"); err != nil || len(files) == 0 {
-				t.Errorf("no copy of the damaged file is kept: %v", err)
-			}
+				if err := n3.hearLost(); !errors.Is(err, segstore.ErrDamaged) {
+					t.Errorf("it is lost by %v", err)
+				}
+				l = c.lead(2, "n1", "n2")
+				for as := protocol.Registration(5); n3.replica.Stats().Log.Tail != l.replica.Stats().Log.Tail || len(n3.replica.Damage()) > 0; as++ {
+					if as > 8 {
+						t.Fatalf("n3 is at %+v", n3.replica.Stats().Log)
+					}
+					until(t, "it is entered anew", func() bool { return n3.node.Registered(n3.context(), streamUnderTest, 2, as) == nil })
+					c.link("n3", false)
+					c.link("n3", true)
+					until(t, "it is level, or its run over", func() bool {
+						return len(n3.lost) > 0 || n3.replica.Stats().Log.Tail == l.replica.Stats().Log.Tail
+					})
+					for len(n3.lost) > 0 {
+						<-n3.lost
+					}
+				}
+				c.agree(l, "n2", "n3")
+				if files, err := disks["n3"].List("data/quarantine"); err != nil || len(files) == 0 {
+					t.Errorf("no copy of the damaged file is kept: %v", err)
+				}
+			})
 		})
 	}
 }
 
 // A majority has the chunks below the commit. If one is damaged in the leader's unsealed
 // file, the leader seals the file, fetches it from a peer and keeps leading.
-func TestHurt_unsealedBelowCommit(t *testing.T) {
-	c := newCluster(t)
-	l := c.lead(1, "n1", "n2", "n3")
-	p := l.declare("p")
-	l.publish(p, message{id: 1, body: "common"})
-	file, middle := l.publishUnsealed(p, 2)
-	c.agree(l, "n2", "n3")
-	want := l.records()
-	l.rotAt(file, middle, false)
-	if d, err := l.replica.Check(path.Base(file)); d == nil || err != nil {
-		t.Fatalf("check: %v, %v", d, err)
-	}
-	until(t, "it is sealed", func() bool { return len(l.replica.log.Load().Segments()) == 2 })
-	c.agree(l, "n2", "n3")
-	repaired, err := l.replica.Repair(t.Context(), peerSource{c.nodes["n2"].replica})
-	if err != nil || !slices.Equal(repaired, []string{path.Base(file)}) {
-		t.Fatalf("repaired %v, %v", repaired, err)
-	}
-	if damage := l.replica.Damage(); len(damage) != 0 || l.replica.Stats().Role != RoleLeading || len(l.lost) != 0 {
-		t.Errorf("damaged: %v; %v", damage, l.replica.Stats().Role)
-	}
-	if got := l.records(); !slices.Equal(got, want) {
-		t.Errorf("%d records, want %d", len(got), len(want))
-	}
+func TestDamage_unsealedBelowCommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		l := c.lead(1, "n1", "n2", "n3")
+		p := l.declare("p")
+		l.publish(p, message{id: 1, body: "common"})
+		file, middle := l.publishUnsealed(p, 2)
+		c.agree(l, "n2", "n3")
+		want := l.records()
+		l.rotAt(file, middle, false)
+		if d, err := l.replica.Check(path.Base(file)); d == nil || err != nil {
+			t.Fatalf("check: %v, %v", d, err)
+		}
+		until(t, "it is sealed", func() bool { return len(l.replica.log.Load().Segments()) == 2 })
+		c.agree(l, "n2", "n3")
+		repaired, err := l.replica.Repair(t.Context(), peerSource{c.nodes["n2"].replica})
+		if err != nil || !slices.Equal(repaired, []string{path.Base(file)}) {
+			t.Fatalf("repaired %v, %v", repaired, err)
+		}
+		if damage := l.replica.Damage(); len(damage) != 0 || l.replica.Stats().Role != RoleLeading || len(l.lost) != 0 {
+			t.Errorf("damaged: %v; %v", damage, l.replica.Stats().Role)
+		}
+		if got := l.records(); !slices.Equal(got, want) {
+			t.Errorf("%d records, want %d", len(got), len(want))
+		}
+	})
 }
 
 // A follower with damage below its commit is elected. Its barrier lies behind the
 // damaged chunk and is no longer in memory when the others want it. It can't serve
 // them, so it must make way for another leader.
-func TestHurt_unsealedBeforeItLeads(t *testing.T) {
-	c := newCluster(t, func(f *fixture) { f.cache = 1 })
-	l := c.lead(1, "n1", "n2", "n3")
-	file, middle := l.publishUnsealed(l.declare("p"), 1)
-	c.agree(l, "n2", "n3")
-	n2 := c.nodes["n2"]
-	n2.must(n2.fs.(*vfstest.Mem).Edit(file, func(b []byte) []byte { b[middle+10] ^= 8; return b }))
-	if d, err := n2.replica.Check(path.Base(file)); d == nil || err != nil {
-		t.Fatalf("check: %v, %v", d, err)
-	}
-	if got := c.elect(2, "n2", "n3"); got != n2 {
-		t.Fatal("another one is elected")
-	}
-	if err := n2.hearLost(); !errors.Is(err, segstore.ErrDamaged) {
-		t.Errorf("it is lost by %v", err)
-	}
-	c.agree(c.lead(3, "n3", "n1", "n2"), "n1")
+func TestDamage_unsealedBeforeItLeads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, func(f *fixture) { f.cache = 1 })
+		l := c.lead(1, "n1", "n2", "n3")
+		file, middle := l.publishUnsealed(l.declare("p"), 1)
+		c.agree(l, "n2", "n3")
+		n2 := c.nodes["n2"]
+		n2.must(n2.fs.(*vfstest.Mem).Edit(file, func(b []byte) []byte { b[middle+10] ^= 8; return b }))
+		if d, err := n2.replica.Check(path.Base(file)); d == nil || err != nil {
+			t.Fatalf("check: %v, %v", d, err)
+		}
+		if got := c.elect(2, "n2", "n3"); got != n2 {
+			t.Fatal("another one is elected")
+		}
+		if err := n2.hearLost(); !errors.Is(err, segstore.ErrDamaged) {
+			t.Errorf("it is lost by %v", err)
+		}
+		c.agree(c.lead(3, "n3", "n1", "n2"), "n1")
+	})
 }
 
 // If the unsealed file is deleted, later appends would be lost too. The replica is set
 // aside wherever its commit is.
-func TestHurt_unsealedGone(t *testing.T) {
-	c := newCluster(t)
-	l := c.lead(1, "n1", "n2", "n3")
-	p := l.declare("p")
-	l.publish(p, numbered(1, 10, 100)...)
-	c.agree(l, "n2", "n3")
-	n3 := c.nodes["n3"]
-	segments := n3.replica.log.Load().Segments()
-	file := n3.segmentFile(segments[len(segments)-1])
-	n3.must(n3.fs.(*vfstest.Mem).Remove(file))
-	if d, err := n3.replica.Check(path.Base(file)); d == nil || err != nil {
-		t.Fatalf("check: %v, %v", d, err)
-	}
-	if err := n3.hearLost(); !errors.Is(err, segstore.ErrDamaged) {
-		t.Errorf("it is lost by %v", err)
-	}
-	l.publish(p, numbered(11, 10, 100)...)
-	until(t, "it is entered anew", func() bool {
-		return n3.node.Registered(n3.context(), streamUnderTest, 1, 5) == nil
+func TestDamage_unsealedGone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		l := c.lead(1, "n1", "n2", "n3")
+		p := l.declare("p")
+		l.publish(p, numbered(1, 10, 100)...)
+		c.agree(l, "n2", "n3")
+		n3 := c.nodes["n3"]
+		segments := n3.replica.log.Load().Segments()
+		file := n3.segmentFile(segments[len(segments)-1])
+		n3.must(n3.fs.(*vfstest.Mem).Remove(file))
+		if d, err := n3.replica.Check(path.Base(file)); d == nil || err != nil {
+			t.Fatalf("check: %v, %v", d, err)
+		}
+		if err := n3.hearLost(); !errors.Is(err, segstore.ErrDamaged) {
+			t.Errorf("it is lost by %v", err)
+		}
+		l.publish(p, numbered(11, 10, 100)...)
+		until(t, "it is entered anew", func() bool {
+			return n3.node.Registered(n3.context(), streamUnderTest, 1, 5) == nil
+		})
+		c.link("n3", false)
+		c.link("n3", true)
+		c.agree(l, "n3")
 	})
-	c.link("n3", false)
-	c.link("n3", true)
-	c.agree(l, "n3")
 }
 
 // A start misses a sealed file that reaches above the known commit. Others may not have
 // those chunks, so the replica is set aside and refilled.
-func TestHurt_sealedMissingAtStart(t *testing.T) {
-	m := vfstest.NewMem()
-	before := newFixture(t, m, "/data", smallSegments)
-	before.lead(1)
-	p := before.declare("p")
-	for i := range uint64(20) {
-		before.publish(p, numbered(1+10*i, 10, 1000)...)
-	}
-	tail := before.replica.Stats().Log.Tail
-	segments := before.replica.log.Load().Segments()
-	last := segments[len(segments)-2]
-	kept := make(chan error, 1)
-	before.store.Journal().Change(streamUnderTest, func(s *journal.StreamState) { s.Commit = last.FirstLSN }, func(err error) { kept <- err })
-	before.must(<-kept)
-	crashed := m.Crash(vfstest.Policy{Writes: vfstest.KeepAll, Names: vfstest.KeepAll}, vfstest.Seeded(1))
-	before.must(crashed.Remove(before.segmentFile(last)))
-	f := before.on(crashed)
-	if r := f.fence(2); !r.Aside || !r.Damaged || r.Mark != tail {
-		t.Errorf("it reports %+v, durable was %v", r, tail)
-	}
-	if st := f.replica.Stats(); st.Log.Tail != tail {
-		t.Errorf("the tail is %v, and was %v", st.Log.Tail, tail)
-	}
+func TestDamage_sealedMissingAtStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := vfstest.NewMem()
+		before := newFixture(t, m, "/data", smallSegments)
+		before.lead(1)
+		p := before.declare("p")
+		for i := range uint64(20) {
+			before.publish(p, numbered(1+10*i, 10, 1000)...)
+		}
+		tail := before.replica.Stats().Log.Tail
+		segments := before.replica.log.Load().Segments()
+		last := segments[len(segments)-2]
+		kept := make(chan error, 1)
+		before.store.Journal().Change(streamUnderTest, func(s *journal.StreamState) { s.Commit = last.FirstLSN }, func(err error) { kept <- err })
+		before.must(<-kept)
+		crashed := m.Crash(vfstest.Policy{Writes: vfstest.KeepAll, Names: vfstest.KeepAll}, vfstest.Seeded(1))
+		before.must(crashed.Remove(before.segmentFile(last)))
+		f := before.on(crashed)
+		if r := f.fence(2); !r.Aside || !r.Damaged || r.Mark != tail {
+			t.Errorf("it reports %+v, durable was %v", r, tail)
+		}
+		if st := f.replica.Stats(); st.Log.Tail != tail {
+			t.Errorf("the tail is %v, and was %v", st.Log.Tail, tail)
+		}
+	})
 }
 
 // Damage above what a sole voter knows to be committed stops the stream: nobody
 // guesses, nothing is cut, and the error names what is lost.
-func TestHurt_soleVoter(t *testing.T) {
-	m := vfstest.NewMem()
-	before := newFixture(t, m, "/data", smallSegments)
-	before.lead(1)
-	p := before.declare("p")
-	for i := range uint64(20) {
-		before.publish(p, numbered(1+10*i, 10, 1000)...)
-	}
-	kept := make(chan error, 1) // as if what was committed had not been noted yet
-	before.store.Journal().Change(streamUnderTest, func(s *journal.StreamState) { s.Commit = 1 }, func(err error) { kept <- err })
-	before.must(<-kept)
-	f := before.on(m.Crash(vfstest.Policy{Writes: vfstest.KeepAll, Names: vfstest.KeepAll}, vfstest.Seeded(1)))
-	segments := f.replica.log.Load().Segments()
-	last := segments[len(segments)-2]
-	if commit, _ := f.replica.Committed(); commit >= last.LastLSN {
-		t.Fatalf("all up to %d is known to be committed, the segment ends at %d", commit, last.LastLSN)
-	}
-	tail := f.replica.Stats().Log.Tail
-	f.rot(f.sealedFile(len(segments) - 2))
-	if err := f.hearLost(); !errors.Is(err, segstore.ErrDamaged) || !strings.Contains(err.Error(), "offsets") {
-		t.Errorf("it is lost by %v", err)
-	}
-	until(t, "the next run is on", func() bool { return f.replica.Stats().Role == RoleFollowing })
-	report := f.fence(2)
-	if d := protocol.SelectLeader(2, []protocol.Report{report}, alone); d.Kind != protocol.Lost || d.Mark != tail {
-		t.Errorf("election: %v up to %v, the tail was %v; %+v", d.Kind, d.Mark, tail, report)
-	}
-	if f.replica.Stats().Log.Tail != tail {
-		t.Error("something was cut")
-	}
+func TestDamage_soleVoter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := vfstest.NewMem()
+		before := newFixture(t, m, "/data", smallSegments)
+		before.lead(1)
+		p := before.declare("p")
+		for i := range uint64(20) {
+			before.publish(p, numbered(1+10*i, 10, 1000)...)
+		}
+		kept := make(chan error, 1) // as if what was committed had not been noted yet
+		before.store.Journal().Change(streamUnderTest, func(s *journal.StreamState) { s.Commit = 1 }, func(err error) { kept <- err })
+		before.must(<-kept)
+		f := before.on(m.Crash(vfstest.Policy{Writes: vfstest.KeepAll, Names: vfstest.KeepAll}, vfstest.Seeded(1)))
+		segments := f.replica.log.Load().Segments()
+		last := segments[len(segments)-2]
+		if commit, _ := f.replica.Committed(); commit >= last.LastLSN {
+			t.Fatalf("all up to %d is known to be committed, the segment ends at %d", commit, last.LastLSN)
+		}
+		tail := f.replica.Stats().Log.Tail
+		f.rot(f.sealedFile(len(segments) - 2))
+		if err := f.hearLost(); !errors.Is(err, segstore.ErrDamaged) || !strings.Contains(err.Error(), "offsets") {
+			t.Errorf("it is lost by %v", err)
+		}
+		until(t, "the next run is on", func() bool { return f.replica.Stats().Role == RoleFollowing })
+		report := f.fence(2)
+		if d := protocol.SelectLeader(2, []protocol.Report{report}, alone); d.Kind != protocol.Lost || d.Mark != tail {
+			t.Errorf("election: %v up to %v, the tail was %v; %+v", d.Kind, d.Mark, tail, report)
+		}
+		if f.replica.Stats().Log.Tail != tail {
+			t.Error("something was cut")
+		}
+	})
 }
 
 // A node that starts may hear of its replica's new entry before it hears who
 // else holds the stream. The damaged end of the only replica stays all the same.
-func TestHurt_soleVotersEnd(t *testing.T) {
-	m := vfstest.NewMem()
-	before := newFixture(t, m, "/data")
-	before.lead(1)
-	p := before.declare("p")
-	for i := range uint64(20) {
-		before.publish(p, numbered(1+10*i, 10, 1000)...)
-	}
-	file := before.segmentFile(before.replica.log.Load().Segments()[0])
-	crashed := m.Crash(vfstest.Policy{Writes: vfstest.KeepAll, Names: vfstest.KeepAll}, vfstest.Seeded(1))
-	before.must(crashed.Edit(file, func(b []byte) []byte { b[len(b)/2] ^= 8; return b }))
-	f := before.on(crashed)
-	size := func() int {
-		b, err := vfs.ReadFile(crashed, file)
-		f.must(err)
-		return len(b)
-	}
-	whole := size()
-	registered := make(chan error, 1)
-	f.node.BeginRegistered(streamUnderTest, 1, 5, func(err error) { registered <- err })
-	f.must(<-registered)
-	f.must(f.node.Configure(t.Context(), streamUnderTest, alone))
-	if err := f.replica.log.Load().Err(); !errors.Is(err, segstore.ErrDamaged) {
-		t.Errorf("the end is damaged, the log says %v", err)
-	}
-	if n := size(); n != whole {
-		t.Errorf("its file was cut from %d bytes to %d", whole, n)
-	}
+func TestDamage_soleVotersEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := vfstest.NewMem()
+		before := newFixture(t, m, "/data")
+		before.lead(1)
+		p := before.declare("p")
+		for i := range uint64(20) {
+			before.publish(p, numbered(1+10*i, 10, 1000)...)
+		}
+		file := before.segmentFile(before.replica.log.Load().Segments()[0])
+		crashed := m.Crash(vfstest.Policy{Writes: vfstest.KeepAll, Names: vfstest.KeepAll}, vfstest.Seeded(1))
+		before.must(crashed.Edit(file, func(b []byte) []byte { b[len(b)/2] ^= 8; return b }))
+		f := before.on(crashed)
+		size := func() int {
+			b, err := vfs.ReadFile(crashed, file)
+			f.must(err)
+			return len(b)
+		}
+		whole := size()
+		registered := make(chan error, 1)
+		f.node.BeginRegistered(streamUnderTest, 1, 5, func(err error) { registered <- err })
+		f.must(<-registered)
+		f.must(f.node.Configure(t.Context(), streamUnderTest, alone))
+		if err := f.replica.log.Load().Err(); !errors.Is(err, segstore.ErrDamaged) {
+			t.Errorf("the end is damaged, the log says %v", err)
+		}
+		if n := size(); n != whole {
+			t.Errorf("its file was cut from %d bytes to %d", whole, n)
+		}
+	})
 }
 
 // Damage entirely below the known commit affects only its segment.
-func TestHurt_belowCommit(t *testing.T) {
-	f := newFixture(t, vfstest.NewMem(), "/data", smallSegments)
-	f.lead(1)
-	p := f.declare("p")
-	for i := range uint64(20) {
-		f.publish(p, numbered(1+10*i, 10, 1000)...)
-	}
-	f.rot(f.sealedFile(1))
-	f.publish(p, numbered(201, 10, 10)...)
-	if st := f.replica.Stats(); st.Role != RoleLeading || st.Log.Damaged != 1 || len(f.lost) != 0 {
-		t.Errorf("%v with %d damaged", st.Role, st.Log.Damaged)
-	}
+func TestDamage_belowCommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, vfstest.NewMem(), "/data", smallSegments)
+		f.lead(1)
+		p := f.declare("p")
+		for i := range uint64(20) {
+			f.publish(p, numbered(1+10*i, 10, 1000)...)
+		}
+		f.rot(f.sealedFile(1))
+		f.publish(p, numbered(201, 10, 10)...)
+		if st := f.replica.Stats(); st.Role != RoleLeading || st.Log.Damaged != 1 || len(f.lost) != 0 {
+			t.Errorf("%v with %d damaged", st.Role, st.Log.Damaged)
+		}
+	})
 }
