@@ -73,6 +73,7 @@ type Gossip struct {
 	local      Local
 	disk       string
 	list       *memberlist.Memberlist // nil before Listen
+	port       int                    // the port that list has bound
 	ring       *memberlist.Keyring
 	events     chan *memberlist.Node
 	closed     sync.Once
@@ -81,6 +82,9 @@ type Gossip struct {
 	mu     sync.Mutex // guards all below
 	disks  map[protocol.NodeID]disks.State
 	clocks map[protocol.NodeID]reading
+	// alive has a copy of each living member. The nodes that memberlist's Members returns change
+	// under memberlist's own lock, so only their names are safe to read.
+	alive map[string]*memberlist.Node
 }
 
 // New makes a Gossip that does not listen yet.
@@ -91,6 +95,7 @@ func New(config Config, local Local) *Gossip {
 	return &Gossip{
 		config: config, local: local, events: make(chan *memberlist.Node, eventsMax),
 		ownChanged: make(chan struct{}, 1), disks: map[protocol.NodeID]disks.State{}, clocks: map[protocol.NodeID]reading{},
+		alive: map[string]*memberlist.Node{},
 	}
 }
 
@@ -99,7 +104,7 @@ func (g *Gossip) Addr() string {
 	host, text, _ := net.SplitHostPort(g.config.Addr)
 	port, _ := strconv.Atoi(text)
 	if g.list != nil {
-		port = int(g.list.LocalNode().Port)
+		port = g.port
 	}
 	if port == 0 {
 		return ""
@@ -163,7 +168,8 @@ func (g *Gossip) bind(ctx context.Context, m *memberlist.Config) error {
 	if err != nil {
 		return err
 	}
-	m.Transport, m.BindPort, m.AdvertisePort = guard, guard.GetAutoBindPort(), guard.GetAutoBindPort()
+	g.port = guard.GetAutoBindPort()
+	m.Transport, m.BindPort, m.AdvertisePort = guard, g.port, g.port
 	if g.list, err = memberlist.Create(m); err != nil {
 		_ = guard.Shutdown()
 	}
@@ -187,7 +193,7 @@ func (g *Gossip) Run(ctx context.Context) {
 		case n := <-g.events:
 			g.observe(n)
 		case <-scan:
-			for _, n := range g.list.Members() {
+			for _, n := range g.aliveCopies() {
 				g.observe(n)
 			}
 		case <-ctx.Done():

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/binary"
 	"encoding/json"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -46,6 +48,13 @@ func (g *Gossip) observe(n *memberlist.Node) {
 	}
 }
 
+// aliveCopies returns what each living member last said about itself.
+func (g *Gossip) aliveCopies() []*memberlist.Node {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return slices.Collect(maps.Values(g.alive))
+}
+
 // reading is another node's wall time, and this node's monotonic time at that moment.
 type reading struct{ wall, at time.Time }
 
@@ -80,6 +89,13 @@ func (d delegate) NotifyLeave(n *memberlist.Node)  { d.enqueue(*n, memberlist.St
 // State because memberlist does not maintain that field.
 func (d delegate) enqueue(n memberlist.Node, state memberlist.NodeStateType) {
 	n.State, n.Meta = state, bytes.Clone(n.Meta)
+	d.g.mu.Lock()
+	if state == memberlist.StateAlive {
+		d.g.alive[n.Name] = &n
+	} else {
+		delete(d.g.alive, n.Name)
+	}
+	d.g.mu.Unlock()
 	select {
 	case d.g.events <- &n:
 	default:
