@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -102,6 +103,20 @@ func (s *site) bind() net.Listener {
 	}
 	s.addr = l.Addr().String()
 	return l
+}
+
+// bindLow is bind for a test that closes its port and wants it back. It stays below the kernel's
+// ephemeral ports, which any other test may get meanwhile.
+func (s *site) bindLow() net.Listener {
+	s.testbed.t.Helper()
+	for port := 11_000 + 4*(os.Getpid()%1000); port < 16_000; port++ {
+		if l, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(port)); err == nil {
+			s.addr = l.Addr().String()
+			return l
+		}
+	}
+	s.testbed.t.Fatal("no low port is free")
+	return nil
 }
 
 // open runs the node on a port until it is in its cluster, or ctx ends.

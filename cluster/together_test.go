@@ -166,7 +166,7 @@ func TestFound_staggered(t *testing.T) {
 	t.Parallel()
 	w := newTestbed(t)
 	sites := []*site{w.site("a"), w.site("b"), w.site("c")}
-	listeners := []net.Listener{sites[0].bind(), sites[1].bind(), sites[2].bind()}
+	listeners := []net.Listener{sites[0].bindLow(), sites[1].bindLow(), sites[2].bindLow()}
 	joins := Joins{Expect: 3}
 	for _, s := range sites {
 		joins.Addresses = append(joins.Addresses, s.addr)
