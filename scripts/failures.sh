@@ -23,7 +23,7 @@ summary=$(awk -v most=8 '
   /^[^ ]+\.go:[0-9]+:[0-9]+: / { print; next }
   /^ +[^ ]+\.go:[0-9]+: / {
     more = 0
-    if (/: (FIGURE |log of )/) next
+    if (/\.go:[0-9]+: (FIGURE |log of |[-0-9]+T[:.0-9]+[^ ]* \[[A-Z]+\])/) next
     said[test, ++count[test]] = substr($0, 1, 400)
     more = 3
     next

@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -95,8 +96,8 @@ func TestProver(t *testing.T) {
 func TestProver_givesMemoryBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := NewProver()
-		freed := 0
-		p.free = func() { freed++ }
+		var freed atomic.Int32
+		p.free = func() { freed.Add(1) }
 		prove := func(password string) {
 			t.Helper()
 			if p.Proves(GuestHash, []byte(password)) != (password == "guest") {
@@ -107,8 +108,8 @@ func TestProver_givesMemoryBack(t *testing.T) {
 			t.Helper()
 			time.Sleep(d)
 			synctest.Wait()
-			if freed != want {
-				t.Errorf("memory was given back %d times, not %d", freed, want)
+			if got := int(freed.Load()); got != want {
+				t.Errorf("memory was given back %d times, not %d", got, want)
 			}
 		}
 		prove("guest")

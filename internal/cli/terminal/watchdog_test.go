@@ -10,10 +10,18 @@ import (
 	"time"
 )
 
+// waitLines counts the lines that report a wait for a confirm.
+type waitLines struct{ atomic.Int32 }
+
+func (w *waitLines) Write(p []byte) (int, error) {
+	w.Add(int32(strings.Count(string(p), "waiting for a confirm\n")))
+	return len(p), nil
+}
+
 // The watchdog reports each wait once, and cancels only a wait that exceeds the limit.
 func TestVigil(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var told strings.Builder
+		var told waitLines
 		var counter atomic.Uint64
 		var idle atomic.Bool
 		w := Watchdog{Terminal: &Terminal{Err: &told}, Limit: 10 * time.Second, Poll: func() (uint64, string) {
@@ -27,7 +35,7 @@ func TestVigil(t *testing.T) {
 			t.Helper()
 			time.Sleep(after)
 			synctest.Wait()
-			if got := strings.Count(told.String(), "waiting for a confirm\n"); got != want || ctx.Err() != nil {
+			if got := int(told.Load()); got != want || ctx.Err() != nil {
 				t.Fatalf("%d lines, %v; want %d", got, context.Cause(ctx), want)
 			}
 		}
