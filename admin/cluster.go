@@ -9,8 +9,8 @@ import (
 
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/cluster/disks"
 	"github.com/millrace/millrace/cluster/membership"
+	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 )

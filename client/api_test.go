@@ -186,7 +186,7 @@ func (a *api) follow(t types.Type) {
 			a.follow(argument)
 		}
 	case *types.Alias:
-		a.follow(types.Unalias(t))
+		a.named(t.Obj()) // programs know the type by this name
 	case *types.Pointer:
 		a.follow(t.Elem())
 	case *types.Slice:

@@ -8,12 +8,11 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/cluster/coordinator"
+	"github.com/millrace/millrace/cluster/election"
 	"github.com/millrace/millrace/cluster/gossip"
 	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/cluster/membership"
 	"github.com/millrace/millrace/cluster/metaraft"
-	"github.com/millrace/millrace/cluster/presence"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -37,13 +36,13 @@ type Cluster struct {
 
 	identity     *identity.Store
 	addresses    *identity.AddressBook
-	presence     *presence.Tracker
+	presence     *identity.Presence
 	gossip       *gossip.Gossip
 	raft         *metaraft.Raft
 	local        *membership.Local
 	members      *membership.Members
-	coordinator  *coordinator.Coordinator
-	resignations *coordinator.Resignations
+	coordinator  *election.Coordinator
+	resignations *election.Resignations
 	awaitLeaders func(context.Context, metaraft.None) error
 	creator      *creator
 	proposer     *proposer

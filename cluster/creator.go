@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/cluster/coordinator"
+	"github.com/millrace/millrace/cluster/election"
 	"github.com/millrace/millrace/cluster/metaraft"
 	"github.com/millrace/millrace/replication/protocol"
 )
@@ -28,7 +28,7 @@ const (
 type creator struct {
 	stopped     <-chan struct{}
 	raft        *metaraft.Raft
-	coordinator *coordinator.Coordinator
+	coordinator *election.Coordinator
 	up          func(protocol.NodeID) bool
 	log         hclog.Logger
 	queue       chan *creation
@@ -51,7 +51,7 @@ type creation struct {
 // errGivenUp reports that the caller stopped waiting for a queued create.
 var errGivenUp = fmt.Errorf("%w: the outcome is unknown", ErrUnavailable)
 
-func newCreator(life context.Context, r *metaraft.Raft, k *coordinator.Coordinator, up func(protocol.NodeID) bool, log hclog.Logger) *creator {
+func newCreator(life context.Context, r *metaraft.Raft, k *election.Coordinator, up func(protocol.NodeID) bool, log hclog.Logger) *creator {
 	c := &creator{stopped: life.Done(), raft: r, coordinator: k, up: up, log: log, queue: make(chan *creation, createsMax)}
 	c.create = metaraft.RegisterAction(r, metaraft.MethodCreate, c.createHere)
 	c.createSuper = metaraft.RegisterAction(r, metaraft.MethodCreateSuper, c.createSuperHere)

@@ -12,7 +12,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/cluster/fence"
+	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -48,11 +48,11 @@ func newReplicas(d *disk, run protocol.RunID) *replicas {
 	return &replicas{disk: d, run: run, leads: map[chunk.Incarnation]chunk.Epoch{}, refuse: map[string]error{}, installed: map[string]int{}}
 }
 
-func (r *replicas) Fence(_ context.Context, node protocol.NodeID, requests []catalog.FenceRequest) ([]fence.Answer, error) {
+func (r *replicas) Fence(_ context.Context, node protocol.NodeID, requests []catalog.FenceRequest) ([]planner.FenceAnswer, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.fences++
-	answers := make([]fence.Answer, len(requests))
+	answers := make([]planner.FenceAnswer, len(requests))
 	for i, q := range requests {
 		s := q.Stream
 		switch err := r.refuse[s.Name]; {
@@ -81,7 +81,7 @@ func (r *replicas) Install(_ context.Context, node protocol.NodeID, installation
 		switch {
 		case r.leads[a.Stream] == a.Epoch:
 		case a.Run != r.run || a.Node != node || r.disk.promised[a.Stream] != a.Epoch:
-			answers[i] = fmt.Errorf("%w: another run", fence.ErrVoid)
+			answers[i] = fmt.Errorf("%w: another run", planner.ErrVoid)
 		default:
 			r.leads[a.Stream] = a.Epoch
 			r.installed[fmt.Sprintf("%s %d", a.Stream, a.Epoch)]++

@@ -8,9 +8,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/cluster/disks"
+	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/cluster/metaraft"
-	"github.com/millrace/millrace/cluster/presence"
+	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -45,7 +45,7 @@ const (
 type groups struct {
 	raft            *metaraft.Raft
 	disks           func() map[protocol.NodeID]disks.State
-	presence        *presence.Tracker
+	presence        *identity.Presence
 	patience        time.Duration
 	log             hclog.Logger
 	wake            metaraft.Signal // for run

@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/cluster/coordinator"
-	"github.com/millrace/millrace/cluster/disks"
+	"github.com/millrace/millrace/cluster/election"
 	"github.com/millrace/millrace/cluster/metaraft"
+	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -20,13 +20,13 @@ func (c *Cluster) AwaitLeaders(ctx context.Context) error {
 
 // LeaderOver reports that the local replica has stopped leading an epoch. The stream gets a new one.
 func (c *Cluster) LeaderOver(stream chunk.Incarnation, epoch chunk.Epoch) {
-	c.resignations.Add(coordinator.Resignation{Stream: stream, Epoch: epoch})
+	c.resignations.Add(election.Resignation{Stream: stream, Epoch: epoch})
 }
 
 // LeaderYields reports that the local replica, which is being removed, has handed the stream over
 // to heir (D3, D4).
 func (c *Cluster) LeaderYields(stream chunk.Incarnation, epoch chunk.Epoch, heir protocol.NodeID) {
-	c.resignations.Add(coordinator.Resignation{Stream: stream, Epoch: epoch, Heir: heir})
+	c.resignations.Add(election.Resignation{Stream: stream, Epoch: epoch, Heir: heir})
 }
 
 // MoveLeader moves a stream's leadership without losing a message: the old leader stops accepting,

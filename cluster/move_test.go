@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/cluster/disks"
+	"github.com/millrace/millrace/internal/disks"
 )
 
 // TestMoveLeader_refused: a leader goes only where it can. That it goes, a real

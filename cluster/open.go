@@ -12,13 +12,12 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/cluster/coordinator"
-	"github.com/millrace/millrace/cluster/disks"
+	"github.com/millrace/millrace/cluster/election"
 	"github.com/millrace/millrace/cluster/gossip"
 	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/cluster/membership"
 	"github.com/millrace/millrace/cluster/metaraft"
-	"github.com/millrace/millrace/cluster/presence"
+	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -70,7 +69,7 @@ type Config struct {
 
 // The types of the parts that a Config needs.
 type (
-	Fencer  = coordinator.Fencer
+	Fencer  = election.Fencer
 	Network = membership.Network
 	Host    = membership.Host
 	Joins   = membership.Joins
@@ -125,7 +124,7 @@ func Open(ctx context.Context, config Config) (*Cluster, error) {
 func assemble(config Config, id identity.Identity, addresses *identity.AddressBook) *Cluster {
 	c := &Cluster{node: config.Node, log: config.Log.Named("cluster"), addresses: addresses, keepMillis: config.UndeleteWindow.Milliseconds()}
 	c.life, c.stop = context.WithCancel(context.Background())
-	c.presence = presence.New(func(node protocol.NodeID, is catalog.Presence) {
+	c.presence = identity.NewPresence(func(node protocol.NodeID, is catalog.Presence) {
 		if is == catalog.Gone {
 			c.log.Warn("a node does not answer; its streams get leaders elsewhere", "node", node)
 		} else {
@@ -140,11 +139,11 @@ func assemble(config Config, id identity.Identity, addresses *identity.AddressBo
 		Time: config.Time, Timed: config.Timed, Log: config.Log.Named("raft"),
 	})
 	c.identity = identity.NewStore(config.Dir, id, c.raft.CheckDir)
-	c.coordinator = coordinator.New(c.raft, c.presence, config.Fencer, c.log)
+	c.coordinator = election.New(c.raft, c.presence, config.Fencer, c.log)
 	c.coordinator.BalanceDelay, c.coordinator.LowDisks = config.BalanceDelay, c.Low
 	c.coordinator.Disks = c.Disks
 	c.coordinator.ReplaceAfter = config.ReplaceAfter
-	c.resignations = coordinator.NewResignations(c.coordinator)
+	c.resignations = election.NewResignations(c.coordinator)
 	c.awaitLeaders = metaraft.RegisterAction(c.raft, metaraft.MethodAwait, c.coordinator.AwaitAll)
 	c.local, c.members = membership.New(membership.Config{
 		Dir: config.Dir, Node: c.node, Streams: config.Streams, Users: config.Users, Joins: config.Joins, ReplaceAfter: config.ReplaceAfter,

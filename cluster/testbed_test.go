@@ -19,9 +19,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/cluster/fence"
 	"github.com/millrace/millrace/cluster/gossip"
 	"github.com/millrace/millrace/cluster/metaraft"
+	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -259,7 +259,7 @@ func (f testbedFencer) of(node protocol.NodeID) (*replicas, error) {
 	return s.replicas, nil
 }
 
-func (f testbedFencer) Fence(ctx context.Context, node protocol.NodeID, requests []catalog.FenceRequest) ([]fence.Answer, error) {
+func (f testbedFencer) Fence(ctx context.Context, node protocol.NodeID, requests []catalog.FenceRequest) ([]planner.FenceAnswer, error) {
 	r, err := f.of(node)
 	if err != nil {
 		return nil, err

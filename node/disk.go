@@ -13,10 +13,9 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster"
-	"github.com/millrace/millrace/cluster/disks"
+	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
-	"github.com/millrace/millrace/segstore/plan"
 )
 
 // diskAlarm stops publishers while the disk is low or has failed. It keeps its own state,
@@ -71,16 +70,16 @@ func (s *storage) reclaim(wanted uint64) {
 
 // diskChanged passes a new disk level to the broker, the other nodes and the log.
 func (s *storage) diskChanged(disk replication.DiskStatus) {
-	stopped := s.alarm.set(disk.Level == plan.DiskAlarm)
-	s.metadata.tell(func(c *cluster.Cluster) { c.SetLow(disk.Level == plan.DiskAlarm) })
+	stopped := s.alarm.set(disk.Level == disks.LevelAlarm)
+	s.metadata.tell(func(c *cluster.Cluster) { c.SetLow(disk.Level == disks.LevelAlarm) })
 	figures := []any{
 		"free", humanize.IBytes(disk.Free), "alarm_below", humanize.IBytes(disk.Limits.Alarm), "low_below", humanize.IBytes(disk.Limits.Low),
 		"settings", "disk.free_min, disk.free_min_percent, disk.low_water_percent",
 	}
 	switch {
-	case disk.Level == plan.DiskAlarm:
+	case disk.Level == disks.LevelAlarm:
 		s.log.Error("disk alarm: publishers are stopped; consumers and deletions continue", figures...)
-	case disk.Level == plan.DiskLow:
+	case disk.Level == disks.LevelLow:
 		s.log.Warn("the disk is getting low: retention runs now", figures...)
 	case stopped:
 		s.log.Info("disk alarm is over: publishers go on", figures...)

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/cluster"
-	"github.com/millrace/millrace/cluster/disks"
+	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster"
-	"github.com/millrace/millrace/cluster/disks"
+	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/cluster/fence"
+	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/internal/hosting"
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/replication"
@@ -129,7 +129,7 @@ func (c *company) elect(epoch chunk.Epoch, prefer protocol.NodeID, of ...protoco
 	asked := s // catalogs never change a value that they gave out
 	var reports []protocol.Report
 	for _, id := range of {
-		var answers []fence.Answer
+		var answers []planner.FenceAnswer
 		c.until("node "+string(id)+" is reached", func() bool { // the links are only coming up
 			var err error
 			answers, err = c.nodes["n1"].fencer.Fence(c.context(), id, []catalog.FenceRequest{{Stream: &asked}})

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/replication/protocol"
-	"github.com/millrace/millrace/replication/timing"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/journal"
@@ -19,7 +18,7 @@ type core struct {
 	inbox    *inbox
 	counters *counters
 	epochs   *epochs
-	timer    timing.Timer
+	timer    replicaTimer
 	// perform is Replica.perform, which routes each output to the part that handles it.
 	perform func(*protocol.Output, payload)
 
@@ -29,7 +28,7 @@ type core struct {
 	// the clock to catch up with the log.
 	steady chunk.Timestamp
 	uptime time.Duration // steady at full precision
-	spacer timing.Spacer
+	spacer spacer
 
 	run     *run            // nil between runs
 	failed  error           // a write or sync failed, so the run ends with this turn

@@ -5,14 +5,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/plan"
 )
 
 // DiskConfig configures how a node monitors its disk. The zero value turns monitoring off.
 type DiskConfig struct {
-	Rule plan.DiskRule
+	Rule disks.AlarmRule
 	// Every is the time between two measurements. The default is 1 s.
 	Every time.Duration
 	// Changed is called with each new level, by one goroutine at a time.
@@ -28,10 +28,10 @@ type DiskConfig struct {
 
 // DiskStatus is the result of the last measurement.
 type DiskStatus struct {
-	Level       plan.DiskLevel
+	Level       disks.Level
 	Since       time.Time // when the level was reached
 	Free, Total uint64    // bytes
-	Limits      plan.DiskLimits
+	Limits      disks.Limits
 	Err         error // if set, the measurement failed and Free is from an earlier one
 }
 
@@ -43,7 +43,7 @@ const diskEveryDefault = time.Second
 // it counts the bytes written.
 type diskWatch struct {
 	node    *Node
-	rule    plan.DiskRule
+	rule    disks.AlarmRule
 	every   time.Duration
 	changed func(DiskStatus)
 	reclaim func(uint64)
@@ -176,7 +176,7 @@ func (d *diskWatch) updateLevel(now time.Time) (begin bool) {
 	if level != s.Level {
 		s.Level, s.Since = level, now
 	}
-	if level == plan.DiskRoomy {
+	if level == disks.LevelRoomy {
 		d.round.began = time.Time{}
 		return false
 	}

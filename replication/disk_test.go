@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/plan"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
@@ -22,7 +22,7 @@ type smallDisk struct {
 	mem *vfstest.Mem
 
 	mu     sync.Mutex // guards levels
-	levels []plan.DiskLevel
+	levels []disks.Level
 }
 
 func newSmallDisk(t *testing.T, change ...func(*fixture)) *smallDisk {
@@ -33,7 +33,7 @@ func newSmallDisk(t *testing.T, change ...func(*fixture)) *smallDisk {
 		f.config.RetainEvery = 240 * time.Hour
 		f.config.CompactBytesPerSecond = -1
 		f.config.Disk = DiskConfig{
-			Rule: plan.DiskRule{FreeMin: 1 << 20, LowPercent: 150, FloorPercent: 25},
+			Rule: disks.AlarmRule{FreeMin: 1 << 20, LowPercent: 150, FloorPercent: 25},
 			Changed: func(s DiskStatus) {
 				d.mu.Lock()
 				defer d.mu.Unlock()
@@ -65,7 +65,7 @@ func (d *smallDisk) wait() {
 	synctest.Wait()
 }
 
-func (d *smallDisk) wantLevels(want ...plan.DiskLevel) {
+func (d *smallDisk) wantLevels(want ...disks.Level) {
 	d.t.Helper()
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -93,7 +93,7 @@ func TestDisk_retentionComesBeforeTheAlarm(t *testing.T) {
 				}
 				d.leave(c.free)
 				d.wait()
-				d.wantLevels(plan.DiskLow, plan.DiskRoomy)
+				d.wantLevels(disks.LevelLow, disks.LevelRoomy)
 				if n := len(d.records()); n != 0 {
 					t.Fatalf("%d records are left", n)
 				}
@@ -110,19 +110,19 @@ func TestDisk_alarmComesAndGoesWithAMargin(t *testing.T) {
 		d.wantLevels()
 		d.leave(1<<20 + 1)
 		d.wait()
-		d.wantLevels(plan.DiskLow)
+		d.wantLevels(disks.LevelLow)
 		d.leave(1<<20 - 1)
 		d.wait()
-		d.wantLevels(plan.DiskLow, plan.DiskAlarm)
-		if s, watched := d.node.Disk(); !watched || s.Level != plan.DiskAlarm || s.Free != 1<<20-1 || s.Total != 4<<20 || s.Limits.Alarm != 1<<20 {
+		d.wantLevels(disks.LevelLow, disks.LevelAlarm)
+		if s, watched := d.node.Disk(); !watched || s.Level != disks.LevelAlarm || s.Free != 1<<20-1 || s.Total != 4<<20 || s.Limits.Alarm != 1<<20 {
 			t.Fatalf("status %+v", s)
 		}
 		d.leave(1<<20 + 1) // not yet
 		d.wait()
-		d.wantLevels(plan.DiskLow, plan.DiskAlarm)
+		d.wantLevels(disks.LevelLow, disks.LevelAlarm)
 		d.leave(3 << 19)
 		d.wait()
-		d.wantLevels(plan.DiskLow, plan.DiskAlarm, plan.DiskRoomy)
+		d.wantLevels(disks.LevelLow, disks.LevelAlarm, disks.LevelRoomy)
 	})
 }
 
@@ -258,7 +258,7 @@ func TestDisk_lowAtTheStart(t *testing.T) {
 		d.start(false)
 		d.lead(2)
 		d.wait()
-		d.wantLevels(plan.DiskLow, plan.DiskRoomy)
+		d.wantLevels(disks.LevelLow, disks.LevelRoomy)
 		if n := len(d.records()); n != 0 {
 			t.Fatalf("%d records are left", n)
 		}

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/replication/protocol"
-	"github.com/millrace/millrace/replication/timing"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/journal"
@@ -414,7 +413,7 @@ func TestClock_mayGoBack(t *testing.T) {
 
 // settableClock tells the time that a test sets.
 type settableClock struct {
-	timing.SystemClock
+	SystemClock
 	now atomic.Int64 // milliseconds
 }
 

@@ -5,7 +5,6 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/millrace/millrace/replication/timing"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -16,7 +15,7 @@ func unsafeString(b []byte) string { return unsafe.String(&b[0], len(b)) }
 
 // countingClock counts the timers that run.
 type countingClock struct {
-	timing.SystemClock
+	SystemClock
 	running atomic.Int64
 }
 

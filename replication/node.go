@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/replication/protocol"
-	"github.com/millrace/millrace/replication/timing"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/plan"
@@ -34,7 +33,7 @@ type Config struct {
 	// Scheduler runs the turns in place of Workers.
 	Scheduler Scheduler
 	// Clock defaults to the system clock.
-	Clock timing.Clock
+	Clock Clock
 	// Duplicates decides between two sessions of one reference.
 	Duplicates Duplicates
 	// Limits bound what a replica queues for others.
@@ -80,9 +79,9 @@ type Node struct {
 	config  Config // with the defaults filled in
 	started time.Time
 
-	timers     timing.Timers
+	timers     timerSet
 	compaction *compaction
-	time       *timing.Keeper
+	time       *timeKeeper
 	disk       *diskWatch
 	failures   *diskFailures
 	parked     atomic.Int64  // bytes of chunks that wait for room on the disk
@@ -102,7 +101,7 @@ func NewNode(c Config) *Node {
 		c.Workers = runtime.GOMAXPROCS(0)
 	}
 	if c.Clock == nil {
-		c.Clock = timing.SystemClock{}
+		c.Clock = SystemClock{}
 	}
 	if c.RetainEvery <= 0 {
 		c.RetainEvery = retainEveryDefault
@@ -114,8 +113,8 @@ func NewNode(c Config) *Node {
 		c.RunID = randomRun
 	}
 	n := &Node{
-		config: c, started: c.Clock.Now(), timers: timing.Timers{Clock: c.Clock},
-		time:     timing.NewKeeper(c.Clock, c.Clocks, c.TimeChanged),
+		config: c, started: c.Clock.Now(), timers: timerSet{Clock: c.Clock},
+		time:     newTimeKeeper(c.Clock, c.Clocks, c.TimeChanged),
 		replicas: map[chunk.Incarnation]*Replica{}, linked: map[protocol.NodeID]bool{}, stopped: make(chan struct{}),
 	}
 	n.sweepAt = n.started.Add(n.config.RetainEvery)

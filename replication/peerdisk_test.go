@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/plan"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
@@ -29,7 +29,7 @@ func newShortDisks(t *testing.T) *shortDisks {
 		s.disks[id].Limit(8 << 20)
 	}
 	s.cluster = newClusterOn(t, s.disks, func(f *fixture) {
-		f.config.Disk = DiskConfig{Rule: plan.DiskRule{FreeMin: 2 << 20, LowPercent: 150, FloorPercent: 50}, Every: 10 * time.Millisecond}
+		f.config.Disk = DiskConfig{Rule: disks.AlarmRule{FreeMin: 2 << 20, LowPercent: 150, FloorPercent: 50}, Every: 10 * time.Millisecond}
 		f.config.Neighbour = func(n protocol.NodeID) Neighbour { return Neighbour(s.neighbours[n].Load()) }
 	})
 	return s

@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/millrace/millrace/replication/timing"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/plan"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
@@ -16,7 +15,7 @@ import (
 // jumpingClock is the machine's clock, set forward or back by the test; its
 // steady half is never set.
 type jumpingClock struct {
-	timing.SystemClock
+	SystemClock
 	began time.Time
 	jump  atomic.Int64
 }

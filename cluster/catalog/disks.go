@@ -3,7 +3,7 @@ package catalog
 import (
 	"slices"
 
-	"github.com/millrace/millrace/cluster/disks"
+	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication/protocol"
 )
 

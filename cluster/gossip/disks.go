@@ -5,7 +5,7 @@ import (
 	"maps"
 	"time"
 
-	"github.com/millrace/millrace/cluster/disks"
+	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication/protocol"
 )
 

@@ -13,9 +13,8 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/cluster/disks"
 	"github.com/millrace/millrace/cluster/identity"
-	"github.com/millrace/millrace/cluster/presence"
+	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -44,7 +43,7 @@ type Local struct {
 	Address   string // for raft and links
 	View      func() *catalog.State
 	Addresses *identity.AddressBook
-	Presence  *presence.Tracker
+	Presence  *identity.Presence
 	// Member returns an error for a node that may not take part.
 	Member func(protocol.NodeID) error
 	// DiskChanged, if set, receives the troubles that have come or gone at another node's disk.

@@ -10,7 +10,6 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/identity"
-	"github.com/millrace/millrace/cluster/presence"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -52,7 +51,7 @@ func TestGossip_isAHint(t *testing.T) {
 	}
 	b.Put("n2", identity.Peer{Address: "old:1", Disk: "d"})
 	gone := map[protocol.NodeID]catalog.Presence{}
-	links := presence.New(func(n protocol.NodeID, p catalog.Presence) { gone[n] = p })
+	links := identity.NewPresence(func(n protocol.NodeID, p catalog.Presence) { gone[n] = p })
 	g := New(Config{}, Local{Addresses: b, Presence: links})
 	now := time.Now()
 	for _, n := range []protocol.NodeID{"n2", "n3"} {

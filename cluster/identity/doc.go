@@ -1,8 +1,8 @@
-// Package identity records whose data directory this is, and where the other nodes were.
+// Package identity records whose data directory this is, where the other nodes were, and which are up.
 //
-// A starting node needs both answers before it can read the catalog. Identity is the
+// A starting node needs the first two before it can read the catalog. Identity is the
 // content of node.json, and Store holds it while the node runs. AddressBook is the
-// content of nodes.json. The package talks to no other node.
+// content of nodes.json. Presence follows the links. The package talks to no other node.
 //
 // Invariants:
 //

@@ -13,7 +13,6 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/cluster/metaraft"
-	"github.com/millrace/millrace/cluster/presence"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/vfs"
 )
@@ -37,7 +36,7 @@ type Config struct {
 	Network   Network // nil for a node that stays alone
 	Identity  *identity.Store
 	Addresses *identity.AddressBook
-	Presence  *presence.Tracker
+	Presence  *identity.Presence
 	Raft      *metaraft.Raft
 	Log       hclog.Logger
 
@@ -136,7 +135,7 @@ func (l *Local) forget(node protocol.NodeID) {
 // addresses. It returns when ctx ends.
 func (l *Local) WatchPeers(ctx context.Context) {
 	before := ""
-	for tick := time.Tick(presence.CheckEvery); ; {
+	for tick := time.Tick(identity.CheckEvery); ; {
 		select {
 		case now := <-tick:
 			l.Presence.Check(now)

@@ -14,7 +14,6 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/identity"
-	"github.com/millrace/millrace/cluster/presence"
 	"github.com/millrace/millrace/cluster/raftstore"
 	"github.com/millrace/millrace/replication/protocol"
 )
@@ -48,7 +47,7 @@ type Config struct {
 	Node      protocol.NodeID
 	Dir       string  // the data directory
 	Network   Network // nil for a node that stays alone
-	Presence  *presence.Tracker
+	Presence  *identity.Presence
 	Addresses *identity.AddressBook
 	Time      func() time.Time               // for the timestamps of commands
 	Timed     func(write func() error) error // see raftstore.FailStop

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/millrace/millrace/cluster/presence"
+	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -52,7 +52,7 @@ func (r *Raft) newTransport(quit <-chan struct{}) raft.Transport {
 // calls raft backs off for up to 10 s, which would delay the start of a returning node as long.
 type waitingTransport struct {
 	*raft.NetworkTransport
-	presence *presence.Tracker
+	presence *identity.Presence
 	quit     <-chan struct{}
 }
 

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/cluster/fence"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -58,7 +57,7 @@ func (c *trio) rounds() {
 	for steps, _ := c.Round(c.view, c.now); !steps.Empty(); steps, _ = c.Round(c.view, c.now) {
 		for _, f := range steps.Fences {
 			for _, q := range f.Requests {
-				c.FenceAnswered(f.Node, q, fence.Answer{Report: protocol.Report{Stream: q.Stream.Incarnation, Epoch: q.Stream.Epoch, Node: f.Node, Run: 1}}, c.now)
+				c.FenceAnswered(f.Node, q, FenceAnswer{Report: protocol.Report{Stream: q.Stream.Incarnation, Epoch: q.Stream.Epoch, Node: f.Node, Run: 1}}, c.now)
 			}
 		}
 		for _, n := range steps.Installs {

@@ -7,8 +7,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/cluster/disks"
-	"github.com/millrace/millrace/cluster/fence"
+	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -124,7 +123,7 @@ func (p *Planner) Resigned(view *catalog.State, stream chunk.Incarnation, epoch 
 }
 
 // FenceAnswered records a node's report. After an error the node is asked again later.
-func (p *Planner) FenceAnswered(node protocol.NodeID, q catalog.FenceRequest, a fence.Answer, now protocol.Tick) {
+func (p *Planner) FenceAnswered(node protocol.NodeID, q catalog.FenceRequest, a FenceAnswer, now protocol.Tick) {
 	if a.Err == nil {
 		p.elections.Reported(a.Report)
 	} else {
@@ -133,13 +132,13 @@ func (p *Planner) FenceAnswered(node protocol.NodeID, q catalog.FenceRequest, a 
 	p.Touch(q.Stream.Incarnation)
 }
 
-// InstallAnswered records a new leader's answer. A fence.ErrVoid ends the epoch (A5). After any
+// InstallAnswered records a new leader's answer. ErrVoid ends the epoch (A5). After any
 // other error the installation is repeated later.
 func (p *Planner) InstallAnswered(view *catalog.State, a protocol.Assignment, err error, now protocol.Tick) {
 	switch s, ok := view.Incarnation(a.Stream); {
 	case err == nil:
 		p.elections.Installed(a.Stream, a.Epoch)
-	case ok && errors.Is(err, fence.ErrVoid):
+	case ok && errors.Is(err, ErrVoid):
 		p.elections.Over(s, a.Epoch)
 	default:
 		p.elections.InstallFailed(a.Stream, a.Epoch, now)

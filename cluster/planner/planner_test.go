@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/cluster/fence"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -36,7 +35,7 @@ func elected(t *testing.T) (*rig, Command) {
 	if len(steps.Fences) != 1 {
 		t.Fatalf("a new stream leads to %+v", steps)
 	}
-	r.FenceAnswered("n1", steps.Fences[0].Requests[0], fence.Answer{Report: protocol.Report{Stream: 7, Epoch: 1, Node: "n1", Run: 1}}, 1)
+	r.FenceAnswered("n1", steps.Fences[0].Requests[0], FenceAnswer{Report: protocol.Report{Stream: 7, Epoch: 1, Node: "n1", Run: 1}}, 1)
 	if steps, _ = r.Round(r.view, 1); len(steps.Elected) != 1 {
 		t.Fatalf("its report leads to %+v", steps)
 	}
@@ -49,7 +48,7 @@ func TestInstallAnswered(t *testing.T) {
 		grants, retries int
 	}{
 		{nil, 0, 0},
-		{fmt.Errorf("%w: another run", fence.ErrVoid), 1, 0},
+		{fmt.Errorf("%w: another run", ErrVoid), 1, 0},
 		{errors.New("no link"), 0, 1},
 	} {
 		r, assign := elected(t)

@@ -9,7 +9,7 @@ import (
 )
 
 // clock is the time of a world: it stands still until it is moved. It implements
-// timing.Clock; timers fire on the goroutine that moves it.
+// replication.Clock; timers fire on the goroutine that moves it.
 type clock struct {
 	mu     sync.Mutex // guards the fields below
 	now    time.Time

@@ -4,7 +4,6 @@ import (
 	"errors"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/cluster/fence"
 	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
@@ -137,10 +136,10 @@ const patience = 600 * millisecond
 // ask carries a question to a node and one answer back, through delays and losses.
 // If no answer comes in time, take gets an error. A question does not outlive the
 // connection, but may arrive twice. Only the answer to a fence has a report.
-func (r *metaReign) ask(n *node, question func(answer func(fence.Answer)), take func(fence.Answer)) {
+func (r *metaReign) ask(n *node, question func(answer func(planner.FenceAnswer)), take func(planner.FenceAnswer)) {
 	w := r.m.w
 	answered := false
-	reply := func(after int64, a fence.Answer) {
+	reply := func(after int64, a planner.FenceAnswer) {
 		w.after(after, func() {
 			if !answered && r.lives() {
 				answered = true
@@ -150,10 +149,10 @@ func (r *metaReign) ask(n *node, question func(answer func(fence.Answer)), take 
 		})
 	}
 	if !w.reaches(r.n, n) {
-		reply(r.m.delay(), fence.Answer{Err: errors.New("no link")})
+		reply(r.m.delay(), planner.FenceAnswer{Err: errors.New("no link")})
 		return
 	}
-	reply(patience, fence.Answer{Err: errors.New("late")})
+	reply(patience, planner.FenceAnswer{Err: errors.New("late")})
 	if r.m.lost() {
 		w.reach(markFenceLost)
 		return
@@ -163,7 +162,7 @@ func (r *metaReign) ask(n *node, question func(answer func(fence.Answer)), take 
 		if !n.lives(life) || n != r.n && !w.reaches(r.n, n) {
 			return
 		}
-		question(func(a fence.Answer) {
+		question(func(a planner.FenceAnswer) {
 			if !n.lives(life) {
 				return
 			}
@@ -185,9 +184,9 @@ func (r *metaReign) ask(n *node, question func(answer func(fence.Answer)), take 
 
 func (r *metaReign) fence(n *node, q catalog.FenceRequest) {
 	s := r.m.w.streamOf(q.Stream.Incarnation)
-	r.ask(n, func(answer func(fence.Answer)) {
+	r.ask(n, func(answer func(planner.FenceAnswer)) {
 		if err := n.host.startFenced(q.Stream); err != nil {
-			answer(fence.Answer{Err: err})
+			answer(planner.FenceAnswer{Err: err})
 			return
 		}
 		if n.dead {
@@ -198,23 +197,23 @@ func (r *metaReign) fence(n *node, q catalog.FenceRequest) {
 				r.m.w.log("report", "%s s%d e%d tail %v commit %d start %d aside %v", n.id, s.index, f.Report.Epoch, f.Report.Tail, f.Report.Commit, f.Report.LogStart, f.Report.Aside)
 				r.m.w.checker.checkReport(n, s, &f.Report)
 			}
-			answer(fence.Answer{Report: f.Report, Err: f.Err})
+			answer(planner.FenceAnswer{Report: f.Report, Err: f.Err})
 		})
-	}, func(a fence.Answer) { r.plan.FenceAnswered(n.id, q, a, r.tick()) })
+	}, func(a planner.FenceAnswer) { r.plan.FenceAnswered(n.id, q, a, r.tick()) })
 }
 
 func (r *metaReign) install(n *node, i *catalog.Installation) {
 	s := r.m.w.streamOf(i.Stream)
-	r.ask(n, func(answer func(fence.Answer)) {
+	r.ask(n, func(answer func(planner.FenceAnswer)) {
 		local, inheritance := &n.host.local, i.Inheritance
 		for _, pending := range inheritance.Pending {
 			if len(pending) > 0 {
 				r.m.w.reach(markInherited)
 			}
 		}
-		n.repl.BeginAssign(i.Assignment, &inheritance, func(err error) { answer(fence.Answer{Err: local.InstallOutcome(i, err)}) })
-	}, func(a fence.Answer) {
-		if _, ok := r.n.view.Incarnation(s.inc); ok && errors.Is(a.Err, fence.ErrVoid) {
+		n.repl.BeginAssign(i.Assignment, &inheritance, func(err error) { answer(planner.FenceAnswer{Err: local.InstallOutcome(i, err)}) })
+	}, func(a planner.FenceAnswer) {
+		if _, ok := r.n.view.Incarnation(s.inc); ok && errors.Is(a.Err, planner.ErrVoid) {
 			r.m.w.log("over", "s%d e%d: %s says %v", s.index, i.Epoch, n.id, a.Err)
 		}
 		r.plan.InstallAnswered(r.n.view, i.Assignment, a.Err, r.tick())
@@ -227,13 +226,13 @@ func (n *node) leadsEpoch(i chunk.Incarnation, e chunk.Epoch) bool {
 }
 
 func (r *metaReign) handover(n *node, h catalog.Handover) {
-	r.ask(n, func(answer func(fence.Answer)) {
+	r.ask(n, func(answer func(planner.FenceAnswer)) {
 		if !n.leadsEpoch(h.Stream, h.Epoch) {
-			answer(fence.Answer{Err: replication.ErrNotLeader})
+			answer(planner.FenceAnswer{Err: replication.ErrNotLeader})
 			return
 		}
-		n.repl.BeginHandover(h.Stream, h.To, func(err error) { answer(fence.Answer{Err: err}) })
-	}, func(a fence.Answer) {
+		n.repl.BeginHandover(h.Stream, h.To, func(err error) { answer(planner.FenceAnswer{Err: err}) })
+	}, func(a planner.FenceAnswer) {
 		if r.plan.HandoverAnswered(r.n.view, h, a.Err, r.tick()) {
 			r.m.w.reach(markHandover)
 		}

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/internal/hosting"
-	"github.com/millrace/millrace/internal/hosting/roster"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
@@ -18,7 +18,7 @@ import (
 type host struct {
 	n         *node
 	life      int
-	roster    *roster.Roster
+	roster    *planner.Roster
 	local     hosting.Local
 	lookingUp bool // dropUnlisted is scheduled
 	// removing holds the streams whose removal is under way. Like Host's claim, it makes other work
@@ -27,7 +27,7 @@ type host struct {
 }
 
 func newHost(n *node) *host {
-	return &host{n: n, life: n.life, roster: roster.New(n.id), removing: map[chunk.Incarnation]bool{}, local: hosting.Local{
+	return &host{n: n, life: n.life, roster: planner.NewRoster(n.id), removing: map[chunk.Incarnation]bool{}, local: hosting.Local{
 		Node: n.id, Store: n.store, Replicas: n.repl, Propose: n.wishFor,
 		Settings: func(c *catalog.Stream) replication.Settings { return n.w.streamOf(c.Incarnation).settings.Settings },
 		EndEpoch: func(i chunk.Incarnation, e chunk.Epoch) { n.ended(i, e, "") },
@@ -54,7 +54,7 @@ func (h *host) follow() {
 	}
 	for _, folder := range n.store.List() {
 		// The simulated metadata keeps no record of deletions. The next loop removes folders.
-		if i := folder.Incarnation; h.roster.Folder(h.roster.Stream(n.view, i), false) == roster.Quarantine {
+		if i := folder.Incarnation; h.roster.Folder(h.roster.Stream(n.view, i), false) == planner.Quarantine {
 			w.reach(markQuarantine)
 			w.log("put away", "%s s%d", n.id, w.streamOf(i).index)
 			if err := n.store.Quarantine(i); err != nil {

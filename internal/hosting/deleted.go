@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/hosting/roster"
+	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-func (h *Host) fate(i chunk.Incarnation) (roster.Fate, *catalog.Stream) {
+func (h *Host) fate(i chunk.Incarnation) (planner.Fate, *catalog.Stream) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	return h.roster.Fate(h.view(), i)
@@ -55,7 +55,7 @@ func (h *Host) Discard(d catalog.Deletion) error {
 	h.queue.claim(d.Stream)
 	defer h.queue.release(d.Stream)
 	state, _ := h.local.Store.Journal().State(d.Stream)
-	if fate, _ := h.fate(d.Stream); fate == roster.Runs || state.Promise > d.Epoch {
+	if fate, _ := h.fate(d.Stream); fate == planner.Runs || state.Promise > d.Epoch {
 		return ErrUndeleted // a fence can arrive before the view shows the undelete
 	}
 	h.close(d.Stream)

@@ -9,7 +9,7 @@
 //	deleted, but still kept      → close the replica and leave the files
 //	placed elsewhere, or purged  → remove the files
 //
-// Package roster decides what should run, and Local carries out one step. The simulator
+// planner.Roster decides what should run, and Local carries out one step. The simulator
 // uses both. Host adds the goroutines, locks and timers. Fencer carries the coordinator's
 // requests to replicas. Rules such as D1 are in replication/PROTOCOL.md.
 //

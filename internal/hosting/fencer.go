@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/cluster/fence"
+	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 )
@@ -32,14 +32,14 @@ type Fencer struct {
 
 // Fence asks a node's replicas to promise an epoch and report. One frame carries many
 // streams.
-func (f Fencer) Fence(ctx context.Context, node protocol.NodeID, requests []catalog.FenceRequest) ([]fence.Answer, error) {
+func (f Fencer) Fence(ctx context.Context, node protocol.NodeID, requests []catalog.FenceRequest) ([]planner.FenceAnswer, error) {
 	if node == f.Host.local.Node {
 		return f.fence(ctx, requests), nil
 	}
-	var all []fence.Answer
+	var all []planner.FenceAnswer
 	for len(requests) > 0 {
-		n := min(len(requests), fence.FrameStreams)
-		body, err := fence.EncodeRequests(requests[:n])
+		n := min(len(requests), planner.FrameStreams)
+		body, err := planner.EncodeFences(requests[:n])
 		if err != nil {
 			return nil, err
 		}
@@ -47,7 +47,7 @@ func (f Fencer) Fence(ctx context.Context, node protocol.NodeID, requests []cata
 		if err != nil {
 			return nil, err
 		}
-		list, err := fence.DecodeAnswers(answer)
+		list, err := planner.DecodeFenceAnswers(answer)
 		if err != nil {
 			return nil, fmt.Errorf("answer of node %s: %w", node, err)
 		}
@@ -57,8 +57,8 @@ func (f Fencer) Fence(ctx context.Context, node protocol.NodeID, requests []cata
 }
 
 // fence starts this node's replicas where necessary, and fences them.
-func (f Fencer) fence(ctx context.Context, requests []catalog.FenceRequest) []fence.Answer {
-	answers := make([]fence.Answer, len(requests))
+func (f Fencer) fence(ctx context.Context, requests []catalog.FenceRequest) []planner.FenceAnswer {
+	answers := make([]planner.FenceAnswer, len(requests))
 	var work sync.WaitGroup
 	slots := make(chan struct{}, opensMax)
 	for i, q := range requests {
@@ -78,7 +78,7 @@ func (f Fencer) fence(ctx context.Context, requests []catalog.FenceRequest) []fe
 		}
 	}
 	for k, result := range f.Host.local.Replicas.Fence(ctx, fences) {
-		answers[of[k]] = fence.Answer{Report: result.Report, Err: result.Err}
+		answers[of[k]] = planner.FenceAnswer{Report: result.Report, Err: result.Err}
 	}
 	return answers
 }
@@ -91,16 +91,16 @@ func (f Fencer) Install(ctx context.Context, node protocol.NodeID, list []catalo
 	}
 	var all []error
 	for len(list) > 0 {
-		n, bytes := 1, fence.InstallBytes(&list[0])
-		for n < len(list) && n < fence.FrameStreams && bytes < fence.FrameBytes {
-			bytes += fence.InstallBytes(&list[n])
+		n, bytes := 1, planner.InstallBytes(&list[0])
+		for n < len(list) && n < planner.FrameStreams && bytes < planner.FrameBytes {
+			bytes += planner.InstallBytes(&list[n])
 			n++
 		}
-		answer, err := f.Ask(ctx, node, methodInstall, fence.EncodeInstalls(list[:n]))
+		answer, err := f.Ask(ctx, node, methodInstall, planner.EncodeInstalls(list[:n]))
 		if err != nil {
 			return nil, err
 		}
-		outcomes, err := fence.DecodeOutcomes(answer)
+		outcomes, err := planner.DecodeOutcomes(answer)
 		if err != nil {
 			return nil, fmt.Errorf("answer of node %s: %w", node, err)
 		}
@@ -127,13 +127,13 @@ func (f Fencer) HandOver(ctx context.Context, h catalog.Handover) error {
 	if h.From == f.Host.local.Node {
 		return f.handOver(ctx, h)
 	}
-	answer, err := f.Ask(ctx, h.From, methodHandOver, fence.EncodeHandover(h))
+	answer, err := f.Ask(ctx, h.From, methodHandOver, planner.EncodeHandover(h))
 	if err != nil {
 		return err
 	}
-	outcomes, err := fence.DecodeOutcomes(answer)
+	outcomes, err := planner.DecodeOutcomes(answer)
 	if err != nil || len(outcomes) != 1 {
-		return fmt.Errorf("answer of node %s: %w", h.From, fence.ErrRequest)
+		return fmt.Errorf("answer of node %s: %w", h.From, planner.ErrRequest)
 	}
 	return outcomes[0]
 }
@@ -163,13 +163,13 @@ func (f Fencer) Serve(ctx context.Context, method uint16, body []byte) ([]byte, 
 		answer, err = f.serveFence(ctx, body)
 	case methodInstall:
 		var list []catalog.Installation
-		if list, err = fence.DecodeInstalls(body); err == nil {
-			answer = fence.EncodeOutcomes(f.installAll(ctx, list))
+		if list, err = planner.DecodeInstalls(body); err == nil {
+			answer = planner.EncodeOutcomes(f.installAll(ctx, list))
 		}
 	case methodHandOver:
 		var h catalog.Handover
-		if h, err = fence.DecodeHandover(body); err == nil {
-			answer = fence.EncodeOutcomes([]error{f.handOver(ctx, h)})
+		if h, err = planner.DecodeHandover(body); err == nil {
+			answer = planner.EncodeOutcomes([]error{f.handOver(ctx, h)})
 		}
 	default:
 		err = errors.ErrUnsupported
@@ -183,11 +183,11 @@ func (f Fencer) serveFence(ctx context.Context, body []byte) ([]byte, error) {
 	if meta := f.Host.meta.Load(); meta == nil || !meta.Entered() {
 		return nil, errNotEntered
 	}
-	requests, err := fence.DecodeRequests(body)
+	requests, err := planner.DecodeFences(body)
 	if err != nil {
 		return nil, err
 	}
-	return fence.EncodeAnswers(f.fence(ctx, requests)), nil
+	return planner.EncodeFenceAnswers(f.fence(ctx, requests)), nil
 }
 
 var errNotEntered = errors.New("the node is starting: its membership is not known to it yet")

@@ -10,7 +10,7 @@ import (
 
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/hosting/roster"
+	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/link"
@@ -42,13 +42,13 @@ type Host struct {
 	removing    sync.Mutex // removals run one at a time, because nobody waits for them
 
 	mu     sync.RWMutex // guards roster
-	roster *roster.Roster
+	roster *planner.Roster
 }
 
 // New returns a Host that starts replicas only for fences until Follow is called.
 func New(c *config.Config, store *segstore.Store, replicas *replication.Node, stopped *Stopped, log hclog.Logger) *Host {
 	node := protocol.NodeID(c.NodeName)
-	h := &Host{LookupEvery: time.Second, queue: newQueue(), stopped: stopped, log: log, started: time.Now(), roster: roster.New(node)}
+	h := &Host{LookupEvery: time.Second, queue: newQueue(), stopped: stopped, log: log, started: time.Now(), roster: planner.NewRoster(node)}
 	h.local = Local{
 		Node: node, Store: store, Replicas: replicas,
 		Settings: func(s *catalog.Stream) replication.Settings {
@@ -121,10 +121,10 @@ func (h *Host) sweepFolders(c *cluster.Cluster) {
 	for _, folder := range h.local.Store.List() {
 		i := folder.Incarnation
 		switch _, s := h.fate(i); h.roster.Folder(s, c.Deleted(i)) {
-		case roster.Keep:
-		case roster.Remove:
+		case planner.Keep:
+		case planner.Remove:
 			h.remove(i)
-		case roster.Quarantine:
+		case planner.Quarantine:
 			h.log.Warn("a stream's folder is unknown to the metadata: moved to quarantine", "stream", i.String())
 			if err := h.local.Store.Quarantine(i); err != nil {
 				h.log.Error("move to quarantine", "stream", i.String(), "error", err)

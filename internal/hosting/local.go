@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/cluster/fence"
+	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
@@ -96,7 +96,7 @@ func (l *Local) InstallOutcome(i *catalog.Installation, err error) error {
 	case errors.As(err, &refused) && refused.Reason == protocol.ReasonLeads && l.leads(i.Stream, i.Epoch):
 		return nil
 	case errors.As(err, &refused), errors.Is(err, replication.ErrMissing), errors.Is(err, replication.ErrUnavailable):
-		return fmt.Errorf("%w: %w", fence.ErrVoid, err)
+		return fmt.Errorf("%w: %w", planner.ErrVoid, err)
 	}
 	return err
 }

@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/hosting/roster"
+	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -52,7 +52,7 @@ func (h *Host) run() {
 // them out when they close.
 func (h *Host) removeUnplaced(list []chunk.Incarnation) {
 	for _, i := range list {
-		if fate, _ := h.fate(i); fate == roster.Removed {
+		if fate, _ := h.fate(i); fate == planner.Removed {
 			h.remove(i)
 		}
 	}
@@ -61,11 +61,11 @@ func (h *Host) removeUnplaced(list []chunk.Incarnation) {
 // reconcile starts, retires or removes the replica of a claimed stream.
 func (h *Host) reconcile(i chunk.Incarnation) {
 	switch fate, s := h.fate(i); fate {
-	case roster.Runs:
+	case planner.Runs:
 		h.startOrRetry(s)
-	case roster.Retired:
+	case planner.Retired:
 		h.retire(i)
-	case roster.Removed:
+	case planner.Removed:
 		h.remove(i)
 	}
 }

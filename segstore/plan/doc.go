@@ -1,4 +1,4 @@
-// Package plan decides what retention deletes, what compaction drops, and when the disk alarm is on.
+// Package plan decides what retention deletes and what compaction drops.
 //
 // It decides from summaries alone and changes nothing. Roll says when a log begins a new
 // segment, and Retain where the log starts. Compact says which segments lose their tracking

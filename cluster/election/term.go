@@ -1,4 +1,4 @@
-package coordinator
+package election
 
 import (
 	"context"
@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/cluster/fence"
 	"github.com/millrace/millrace/cluster/metaraft"
 	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/replication/protocol"
@@ -137,7 +136,7 @@ func (t *term) fence(f catalog.NodeFences) {
 		err = fmt.Errorf("%d answers to %d fences", len(answers), len(f.Requests))
 	}
 	if err != nil {
-		answers = slices.Repeat([]fence.Answer{{Err: err}}, len(f.Requests))
+		answers = slices.Repeat([]planner.FenceAnswer{{Err: err}}, len(f.Requests))
 	}
 	t.c.post(func(p *planner.Planner, _ *catalog.State) {
 		for i, q := range f.Requests {

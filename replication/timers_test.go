@@ -1,4 +1,4 @@
-package timing
+package replication
 
 import (
 	"slices"
@@ -10,12 +10,12 @@ import (
 
 func TestTimers_fireInTimeByOneTimer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		clock := &countingClock{}
-		ts := &Timers{Clock: clock}
+		clock := &timerCountingClock{}
+		ts := &timerSet{Clock: clock}
 		start := time.Now()
 		var rung []string
-		newTimer := func(name string) *Timer {
-			return &Timer{Fire: func() { rung = append(rung, name+" "+time.Since(start).String()) }}
+		newTimer := func(name string) *replicaTimer {
+			return &replicaTimer{Fire: func() { rung = append(rung, name+" "+time.Since(start).String()) }}
 		}
 		one, two, three := newTimer("one"), newTimer("two"), newTimer("three")
 		ts.Set(two, start.Add(2*time.Second))
@@ -48,13 +48,13 @@ func TestTimers_fireInTimeByOneTimer(t *testing.T) {
 	})
 }
 
-// countingClock counts the timers that run.
-type countingClock struct {
+// timerCountingClock counts the timers that run.
+type timerCountingClock struct {
 	SystemClock
 	running atomic.Int64
 }
 
-func (c *countingClock) AfterFunc(d time.Duration, f func()) func() bool {
+func (c *timerCountingClock) AfterFunc(d time.Duration, f func()) func() bool {
 	c.running.Add(1)
 	timer := time.AfterFunc(d, func() { c.running.Add(-1); f() })
 	return func() bool {

@@ -1,4 +1,4 @@
-package timing
+package replication
 
 import (
 	"sync"
@@ -8,17 +8,17 @@ import (
 	"github.com/millrace/millrace/segstore/plan"
 )
 
-// A Keeper compares the clocks every compareEvery, and more often until it knows the
+// A timeKeeper compares the clocks every compareEvery, and more often until it knows the
 // time. A clock that is set takes effect at the next comparison.
 const (
 	compareEvery      = time.Second
 	compareEveryFirst = 20 * time.Millisecond
 )
 
-// Keeper keeps the cluster time for one node. Timestamps and ages follow the clocks
+// timeKeeper keeps the cluster time for one node. Timestamps and ages follow the clocks
 // of all members, so one wrong clock cannot expire messages. Methods take now, a
 // recent reading of the local clock, which saves reading it again.
-type Keeper struct {
+type timeKeeper struct {
 	clock   Clock
 	started time.Time
 	clocks  func() plan.Clocks
@@ -30,16 +30,16 @@ type Keeper struct {
 	slept  time.Duration // how long the machine had been suspended at the last one
 }
 
-// NewKeeper returns a Keeper that reads the members' clocks from clocks and reports
+// newTimeKeeper returns a timeKeeper that reads the members' clocks from clocks and reports
 // jumps and disagreements to changed. Both may be nil; neither may block.
-func NewKeeper(clock Clock, clocks func() plan.Clocks, changed func(plan.TimeChange, time.Duration)) *Keeper {
-	k := &Keeper{clock: clock, started: clock.Now(), clocks: clocks, changed: changed}
+func newTimeKeeper(clock Clock, clocks func() plan.Clocks, changed func(plan.TimeChange, time.Duration)) *timeKeeper {
+	k := &timeKeeper{clock: clock, started: clock.Now(), clocks: clocks, changed: changed}
 	k.compare(k.started)
 	return k
 }
 
 // Steady returns the time since a fixed moment. Setting the clock does not affect it.
-func (k *Keeper) Steady(now time.Time) time.Duration {
+func (k *timeKeeper) Steady(now time.Time) time.Duration {
 	if c, ok := k.clock.(SteadyClock); ok {
 		return c.Steady()
 	}
@@ -48,7 +48,7 @@ func (k *Keeper) Steady(now time.Time) time.Duration {
 
 // compare compares the clocks if that is due. It returns the steady time in
 // milliseconds, including the time for which the machine was suspended.
-func (k *Keeper) compare(now time.Time) (steady int64) {
+func (k *timeKeeper) compare(now time.Time) (steady int64) {
 	passed := k.Steady(now)
 	k.mu.Lock()
 	steady, due := (passed + k.slept).Milliseconds(), passed >= k.due
@@ -80,7 +80,7 @@ func (k *Keeper) compare(now time.Time) (steady int64) {
 }
 
 // Time returns the cluster time.
-func (k *Keeper) Time(now time.Time) chunk.Timestamp {
+func (k *timeKeeper) Time(now time.Time) chunk.Timestamp {
 	steady := k.compare(now)
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -89,7 +89,7 @@ func (k *Keeper) Time(now time.Time) chunk.Timestamp {
 
 // TimeForAge returns the time against which a maximum age is checked. It returns false
 // while the time is too uncertain for anything to expire.
-func (k *Keeper) TimeForAge(age time.Duration, now time.Time) (chunk.Timestamp, bool) {
+func (k *timeKeeper) TimeForAge(age time.Duration, now time.Time) (chunk.Timestamp, bool) {
 	steady := k.compare(now)
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -97,14 +97,14 @@ func (k *Keeper) TimeForAge(age time.Duration, now time.Time) (chunk.Timestamp, 
 }
 
 // Found records the newest timestamp of a log that was just opened.
-func (k *Keeper) Found(newest chunk.Timestamp) {
+func (k *timeKeeper) Found(newest chunk.Timestamp) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.keeper.Found(newest)
 }
 
 // Announcement returns the clock and cluster time that this node reports to others.
-func (k *Keeper) Announcement(now time.Time) plan.OtherClock {
+func (k *timeKeeper) Announcement(now time.Time) plan.OtherClock {
 	steady := k.compare(now)
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -113,7 +113,7 @@ func (k *Keeper) Announcement(now time.Time) plan.OtherClock {
 
 // Majority returns the time that most members' clocks show, or false if too few
 // clocks are known.
-func (k *Keeper) Majority(now time.Time) (time.Time, bool) {
+func (k *timeKeeper) Majority(now time.Time) (time.Time, bool) {
 	steady := k.compare(now)
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -1,4 +1,4 @@
-package roster
+package planner
 
 import (
 	"errors"
@@ -22,7 +22,7 @@ func change(before, after *catalog.Stream) []catalog.Change {
 // state that placed the replica here.
 func TestChanged_removesWhatOnlyAFencePlaced(t *testing.T) {
 	for name, after := range map[string]*catalog.Stream{"deleted": nil, "moved on": streamOn("n3", 3)} {
-		r := New("n1")
+		r := NewRoster("n1")
 		if _, err := r.Fenced(nil, streamOn("n1", 2)); err != nil {
 			t.Fatal(err)
 		}
@@ -34,7 +34,7 @@ func TestChanged_removesWhatOnlyAFencePlaced(t *testing.T) {
 }
 
 func TestFenced_late(t *testing.T) {
-	r := New("n1")
+	r := NewRoster("n1")
 	for _, epoch := range []chunk.Epoch{2, 1} {
 		if s, err := r.Fenced(nil, streamOn("n1", epoch)); err != nil || s.Epoch != 2 {
 			t.Errorf("a fence of epoch %d gives %+v, %v", epoch, s, err)

@@ -1,4 +1,4 @@
-package presence
+package identity
 
 import (
 	"cmp"
@@ -11,25 +11,30 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
+// This file tells which other nodes are up.
+//
+// A node counts as gone once its link has been down for a grace period. That is only a
+// hint. A wrong answer costs time but never data, and it changes nobody's membership.
+
 const (
 	// grace is how long a node may be without a link before it counts as gone. The link to
 	// a healthy node comes back sooner.
 	grace = 300 * time.Millisecond
 	// firstGrace replaces grace for a node that has not been linked to this process yet.
 	firstGrace = 2 * time.Second
-	// CheckEvery is how often the owner of a Tracker calls Check.
+	// CheckEvery is how often the owner of a Presence calls Check.
 	CheckEvery = 100 * time.Millisecond
 )
 
-// Tracker follows the links to the other nodes. It is safe for concurrent use.
-type Tracker struct {
+// Presence follows the links to the other nodes. It is safe for concurrent use.
+type Presence struct {
 	changed func(protocol.NodeID, catalog.Presence)
 
 	mu    sync.Mutex // guards links
-	links map[protocol.NodeID]*link
+	links map[protocol.NodeID]*linkState
 }
 
-type link struct {
+type linkState struct {
 	up    bool
 	wasUp bool          // at some time since this process started
 	since time.Time     // when up was last set
@@ -37,22 +42,22 @@ type link struct {
 	back  chan struct{} // closed to end AwaitLink; nil while nobody waits
 }
 
-// New makes a Tracker. It calls changed, without holding a lock, when a node goes or returns.
-func New(changed func(protocol.NodeID, catalog.Presence)) *Tracker {
-	return &Tracker{links: make(map[protocol.NodeID]*link), changed: changed}
+// NewPresence makes a Presence. It calls changed, without holding a lock, when a node goes or returns.
+func NewPresence(changed func(protocol.NodeID, catalog.Presence)) *Presence {
+	return &Presence{links: make(map[protocol.NodeID]*linkState), changed: changed}
 }
 
 // Expect starts to track a node, which will count as gone unless it gets a link.
-func (t *Tracker) Expect(node protocol.NodeID) {
+func (t *Presence) Expect(node protocol.NodeID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.links[node] == nil {
-		t.links[node] = &link{since: time.Now()}
+		t.links[node] = &linkState{since: time.Now()}
 	}
 }
 
 // SetLinked records that the link to a node came up or broke.
-func (t *Tracker) SetLinked(node protocol.NodeID, up bool) {
+func (t *Presence) SetLinked(node protocol.NodeID, up bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	l := t.links[node]
@@ -60,7 +65,7 @@ func (t *Tracker) SetLinked(node protocol.NodeID, up bool) {
 		if !up {
 			return // the node is no longer a member
 		}
-		l = &link{}
+		l = &linkState{}
 		t.links[node] = l
 	}
 	if up {
@@ -70,7 +75,7 @@ func (t *Tracker) SetLinked(node protocol.NodeID, up bool) {
 }
 
 // Suspect ends the grace period of a node that has no link.
-func (t *Tracker) Suspect(node protocol.NodeID) {
+func (t *Presence) Suspect(node protocol.NodeID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if l := t.links[node]; l != nil && !l.up {
@@ -79,7 +84,7 @@ func (t *Tracker) Suspect(node protocol.NodeID) {
 }
 
 // Forget drops a node that is no longer a member. A new node of that name starts as up.
-func (t *Tracker) Forget(node protocol.NodeID) (wasGone bool) {
+func (t *Presence) Forget(node protocol.NodeID) (wasGone bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	l := t.links[node]
@@ -91,7 +96,7 @@ func (t *Tracker) Forget(node protocol.NodeID) (wasGone bool) {
 	return l.gone
 }
 
-func (l *link) release() {
+func (l *linkState) release() {
 	if l.back != nil {
 		close(l.back)
 		l.back = nil
@@ -100,7 +105,7 @@ func (l *link) release() {
 
 // AwaitLink waits until a broken link is back, the node is forgotten, the timeout passes or
 // quit is closed. It does not wait for a node that has never been linked.
-func (t *Tracker) AwaitLink(node protocol.NodeID, timeout time.Duration, quit <-chan struct{}) {
+func (t *Presence) AwaitLink(node protocol.NodeID, timeout time.Duration, quit <-chan struct{}) {
 	t.mu.Lock()
 	l := t.links[node]
 	if l == nil || l.up || !l.wasUp {
@@ -120,7 +125,7 @@ func (t *Tracker) AwaitLink(node protocol.NodeID, timeout time.Duration, quit <-
 }
 
 // Check decides which nodes have gone or returned, and reports them.
-func (t *Tracker) Check(now time.Time) {
+func (t *Presence) Check(now time.Time) {
 	news := map[protocol.NodeID]catalog.Presence{}
 	t.mu.Lock()
 	for node, l := range t.links {
@@ -141,25 +146,25 @@ func (t *Tracker) Check(now time.Time) {
 	}
 }
 
-func (t *Tracker) get(node protocol.NodeID) link {
+func (t *Presence) get(node protocol.NodeID) linkState {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if l := t.links[node]; l != nil {
 		return *l
 	}
-	return link{}
+	return linkState{}
 }
 
 // Linked tells whether a node has a link now.
-func (t *Tracker) Linked(node protocol.NodeID) bool { return t.get(node).up }
+func (t *Presence) Linked(node protocol.NodeID) bool { return t.get(node).up }
 
 // Up tells whether a node does not count as gone. Untracked nodes, such as this one, are up.
-func (t *Tracker) Up(node protocol.NodeID) bool { return !t.get(node).gone }
+func (t *Presence) Up(node protocol.NodeID) bool { return !t.get(node).gone }
 
 // Reachable is stricter than Up: it gives no grace period, neither to a broken link nor to a
 // node that has not been linked yet. Removals use it, because a majority that relies on a dead
 // node may be lost for good.
-func (t *Tracker) Reachable(node protocol.NodeID) bool {
+func (t *Presence) Reachable(node protocol.NodeID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	l := t.links[node]
@@ -167,7 +172,7 @@ func (t *Tracker) Reachable(node protocol.NodeID) bool {
 }
 
 // Nodes returns the sorted names of the nodes with a link, or of those without one.
-func (t *Tracker) Nodes(linked bool) []protocol.NodeID {
+func (t *Presence) Nodes(linked bool) []protocol.NodeID {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(t.links)), func(n protocol.NodeID) bool { return t.links[n].up != linked })
@@ -176,7 +181,7 @@ func (t *Tracker) Nodes(linked bool) []protocol.NodeID {
 // Away returns how long each node has been gone. It counts from the first call that found
 // the node gone, and keeps these times in since. A node that has never been linked is
 // catalog.Unseen during its grace period.
-func (t *Tracker) Away(since map[protocol.NodeID]time.Time, now time.Time) catalog.Away {
+func (t *Presence) Away(since map[protocol.NodeID]time.Time, now time.Time) catalog.Away {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	maps.DeleteFunc(since, func(n protocol.NodeID, _ time.Time) bool { return t.links[n] == nil || !t.links[n].gone })

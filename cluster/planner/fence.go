@@ -1,4 +1,4 @@
-package fence
+package planner
 
 import (
 	"encoding/binary"
@@ -13,8 +13,17 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Answer is a replica's report, or why there is none.
-type Answer struct {
+// The coordinator sends three kinds of request to the replicas of a node.
+//
+// A fence makes replicas promise a new epoch and report. An installation tells a replica
+// that it leads. A handover makes a leader step down for another one. This file encodes
+// those requests and their answers. Package election asks, and the node answers.
+//
+// The layouts are in replication/PROTOCOL.md, "Requests to replicas". Read FenceAnswer
+// first, then the Encode functions; testdata has a golden body for each.
+
+// FenceAnswer is a replica's report, or why there is none.
+type FenceAnswer struct {
 	Report protocol.Report
 	Err    error
 }
@@ -43,9 +52,9 @@ const (
 // coordinator asks again.
 var errFrameFull = errors.New("the answer is full; ask again")
 
-// EncodeRequests encodes requests to one node; at most FrameStreams.
-func EncodeRequests(requests []catalog.FenceRequest) ([]byte, error) {
-	w := writer{}
+// EncodeFences encodes requests to one node; at most FrameStreams.
+func EncodeFences(requests []catalog.FenceRequest) ([]byte, error) {
+	w := fieldWriter{}
 	w.u32(uint32(len(requests)))
 	for _, q := range requests {
 		text, err := json.Marshal(q.Stream)
@@ -57,9 +66,9 @@ func EncodeRequests(requests []catalog.FenceRequest) ([]byte, error) {
 	return w.b, nil
 }
 
-// DecodeRequests reverses EncodeRequests.
-func DecodeRequests(b []byte) ([]catalog.FenceRequest, error) {
-	r := reader{b: b}
+// DecodeFences reverses EncodeFences.
+func DecodeFences(b []byte) ([]catalog.FenceRequest, error) {
+	r := fieldReader{b: b}
 	list := make([]catalog.FenceRequest, r.count(4))
 	for i := range list {
 		s := &catalog.Stream{}
@@ -74,10 +83,10 @@ func DecodeRequests(b []byte) ([]catalog.FenceRequest, error) {
 	return list, r.end()
 }
 
-// EncodeAnswers encodes one answer for each request. Reports beyond FrameBytes become
+// EncodeFenceAnswers encodes one answer for each request. Reports beyond FrameBytes become
 // errors, so that the coordinator asks again.
-func EncodeAnswers(answers []Answer) []byte {
-	w := writer{}
+func EncodeFenceAnswers(answers []FenceAnswer) []byte {
+	w := fieldWriter{}
 	w.u32(uint32(len(answers)))
 	for i := range answers {
 		a := &answers[i]
@@ -93,10 +102,10 @@ func EncodeAnswers(answers []Answer) []byte {
 	return w.b
 }
 
-// DecodeAnswers reverses EncodeAnswers. Errors keep their text.
-func DecodeAnswers(b []byte) ([]Answer, error) {
-	r := reader{b: b}
-	list := make([]Answer, r.count(1))
+// DecodeFenceAnswers reverses EncodeFenceAnswers. Errors keep their text.
+func DecodeFenceAnswers(b []byte) ([]FenceAnswer, error) {
+	r := fieldReader{b: b}
+	list := make([]FenceAnswer, r.count(1))
 	for i := range list {
 		if list[i].Err = r.outcome(); list[i].Err == nil {
 			r.report(&list[i].Report)
@@ -110,7 +119,7 @@ const (
 	flagReportDamaged
 )
 
-func (w *writer) report(p *protocol.Report) {
+func (w *fieldWriter) report(p *protocol.Report) {
 	w.u64(uint64(p.Stream))
 	w.u64(uint64(p.Epoch))
 	w.name(p.Node)
@@ -124,7 +133,7 @@ func (w *writer) report(p *protocol.Report) {
 	w.bytes(p.Pending)
 }
 
-func (r *reader) report(p *protocol.Report) {
+func (r *fieldReader) report(p *protocol.Report) {
 	p.Stream, p.Epoch, p.Node = chunk.Incarnation(r.u64()), chunk.Epoch(r.u64()), r.name()
 	p.Run, p.Registration = protocol.RunID(r.u64()), protocol.Registration(r.u64())
 	p.Tail, p.Commit, p.LogStart = r.tail(), chunk.LSN(r.u64()), chunk.LSN(r.u64())
@@ -135,7 +144,7 @@ func (r *reader) report(p *protocol.Report) {
 
 // EncodeInstalls encodes installations on one node; at most FrameStreams.
 func EncodeInstalls(list []catalog.Installation) []byte {
-	w := writer{}
+	w := fieldWriter{}
 	w.u32(uint32(len(list)))
 	for i := range list {
 		a := &list[i]
@@ -170,7 +179,7 @@ func InstallBytes(i *catalog.Installation) int {
 
 // DecodeInstalls reverses EncodeInstalls.
 func DecodeInstalls(b []byte) ([]catalog.Installation, error) {
-	r := reader{b: b}
+	r := fieldReader{b: b}
 	list := make([]catalog.Installation, r.count(53))
 	for i := range list {
 		a := &list[i]
@@ -202,7 +211,7 @@ const (
 
 // EncodeOutcomes encodes what became of each of many requests.
 func EncodeOutcomes(errs []error) []byte {
-	w := writer{}
+	w := fieldWriter{}
 	w.u32(uint32(len(errs)))
 	for _, err := range errs {
 		w.outcome(err)
@@ -213,7 +222,7 @@ func EncodeOutcomes(errs []error) []byte {
 // DecodeOutcomes reverses EncodeOutcomes. An ErrVoid stays one, and other errors keep only
 // their text.
 func DecodeOutcomes(b []byte) ([]error, error) {
-	r := reader{b: b}
+	r := fieldReader{b: b}
 	list := make([]error, r.count(1))
 	for i := range list {
 		list[i] = r.outcome()
@@ -223,7 +232,7 @@ func DecodeOutcomes(b []byte) ([]error, error) {
 
 // EncodeHandover encodes one handover.
 func EncodeHandover(h catalog.Handover) []byte {
-	w := writer{}
+	w := fieldWriter{}
 	w.u64(uint64(h.Stream))
 	w.u64(uint64(h.Epoch))
 	w.name(h.From)
@@ -233,7 +242,7 @@ func EncodeHandover(h catalog.Handover) []byte {
 
 // DecodeHandover reverses EncodeHandover.
 func DecodeHandover(b []byte) (h catalog.Handover, err error) {
-	r := reader{b: b}
+	r := fieldReader{b: b}
 	h.Stream, h.Epoch, h.From, h.To = chunk.Incarnation(r.u64()), chunk.Epoch(r.u64()), r.name(), r.name()
 	return h, r.end()
 }
@@ -255,28 +264,28 @@ func (e *answeredError) Error() string { return e.text }
 
 func (e *answeredError) Is(target error) bool { return e.void && target == ErrVoid }
 
-// writer appends fields.
-type writer struct{ b []byte }
+// fieldWriter appends fields.
+type fieldWriter struct{ b []byte }
 
-func (w *writer) u32(v uint32) { w.b = binary.BigEndian.AppendUint32(w.b, v) }
-func (w *writer) u64(v uint64) { w.b = binary.BigEndian.AppendUint64(w.b, v) }
+func (w *fieldWriter) u32(v uint32) { w.b = binary.BigEndian.AppendUint32(w.b, v) }
+func (w *fieldWriter) u64(v uint64) { w.b = binary.BigEndian.AppendUint64(w.b, v) }
 
-func (w *writer) bytes(p []byte) {
+func (w *fieldWriter) bytes(p []byte) {
 	w.u32(uint32(len(p)))
 	w.b = append(w.b, p...)
 }
 
 // name writes a node's name, which has at most 255 bytes.
-func (w *writer) name(n protocol.NodeID) {
+func (w *fieldWriter) name(n protocol.NodeID) {
 	w.b = append(append(w.b, byte(len(n))), n...)
 }
 
-func (w *writer) tail(t chunk.Tail) {
+func (w *fieldWriter) tail(t chunk.Tail) {
 	w.u64(uint64(t.Epoch))
 	w.u64(uint64(t.LSN))
 }
 
-func (w *writer) flags(bits ...bool) {
+func (w *fieldWriter) flags(bits ...bool) {
 	f := byte(0)
 	for i, on := range bits {
 		if on {
@@ -286,7 +295,7 @@ func (w *writer) flags(bits ...bool) {
 	w.b = append(w.b, f)
 }
 
-func (w *writer) outcome(err error) {
+func (w *fieldWriter) outcome(err error) {
 	switch {
 	case err == nil:
 		w.b = append(w.b, outcomeDone)
@@ -300,17 +309,17 @@ func (w *writer) outcome(err error) {
 	w.bytes([]byte(strings.ToValidUTF8(text[:min(len(text), reasonBytes)], "")))
 }
 
-// reader consumes fields from b. After the first failure it returns only zeros.
-type reader struct {
+// fieldReader consumes fields from b. After the first failure it returns only zeros.
+type fieldReader struct {
 	b   []byte
 	err error
 }
 
-func (r *reader) fail() {
+func (r *fieldReader) fail() {
 	r.err, r.b = ErrRequest, nil
 }
 
-func (r *reader) take(n int) []byte {
+func (r *fieldReader) take(n int) []byte {
 	if r.err != nil || n > len(r.b) {
 		r.fail()
 		return nil
@@ -320,21 +329,21 @@ func (r *reader) take(n int) []byte {
 	return p
 }
 
-func (r *reader) u8() byte {
+func (r *fieldReader) u8() byte {
 	if p := r.take(1); p != nil {
 		return p[0]
 	}
 	return 0
 }
 
-func (r *reader) u32() uint32 {
+func (r *fieldReader) u32() uint32 {
 	if p := r.take(4); p != nil {
 		return binary.BigEndian.Uint32(p)
 	}
 	return 0
 }
 
-func (r *reader) u64() uint64 {
+func (r *fieldReader) u64() uint64 {
 	if p := r.take(8); p != nil {
 		return binary.BigEndian.Uint64(p)
 	}
@@ -343,7 +352,7 @@ func (r *reader) u64() uint64 {
 
 // count reads the number of items that follow, each of least bytes or more. It rejects a
 // number that the remaining bytes can't hold.
-func (r *reader) count(least int) int {
+func (r *fieldReader) count(least int) int {
 	n := int(r.u32())
 	if n > len(r.b)/least {
 		r.fail()
@@ -353,20 +362,20 @@ func (r *reader) count(least int) int {
 }
 
 // bytes is nil if there are none.
-func (r *reader) bytes() []byte {
+func (r *fieldReader) bytes() []byte {
 	if n := r.u32(); n > 0 {
 		return r.take(int(n))
 	}
 	return nil
 }
 
-func (r *reader) name() protocol.NodeID { return protocol.NodeID(r.take(int(r.u8()))) }
+func (r *fieldReader) name() protocol.NodeID { return protocol.NodeID(r.take(int(r.u8()))) }
 
-func (r *reader) tail() chunk.Tail {
+func (r *fieldReader) tail() chunk.Tail {
 	return chunk.Tail{Epoch: chunk.Epoch(r.u64()), LSN: chunk.LSN(r.u64())}
 }
 
-func (r *reader) flags(known byte) byte {
+func (r *fieldReader) flags(known byte) byte {
 	f := r.u8()
 	if f&^known != 0 {
 		r.fail()
@@ -374,7 +383,7 @@ func (r *reader) flags(known byte) byte {
 	return f
 }
 
-func (r *reader) outcome() error {
+func (r *fieldReader) outcome() error {
 	switch code := r.u8(); code {
 	case outcomeDone:
 		return nil
@@ -389,7 +398,7 @@ func (r *reader) outcome() error {
 	return r.err
 }
 
-func (r *reader) end() error {
+func (r *fieldReader) end() error {
 	if r.err == nil && len(r.b) > 0 {
 		r.fail()
 	}

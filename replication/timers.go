@@ -1,4 +1,4 @@
-package timing
+package replication
 
 import (
 	"container/heap"
@@ -6,20 +6,20 @@ import (
 	"time"
 )
 
-// Timers serves many deadlines with one timer of the Clock. It runs no timer while no
+// timerSet serves many deadlines with one timer of the Clock. It runs no timer while no
 // deadline is set.
-type Timers struct {
+type timerSet struct {
 	Clock Clock
 
-	mu     sync.Mutex // guards the fields below, and at and index of each Timer
+	mu     sync.Mutex // guards the fields below, and at and index of each replicaTimer
 	heap   timerHeap
 	armed  time.Time // when the timer fires; zero without one
 	stop   func() bool
 	closed bool
 }
 
-// Timer is one deadline. Fire is called with no lock held.
-type Timer struct {
+// replicaTimer is one deadline. Fire is called with no lock held.
+type replicaTimer struct {
 	at    time.Time
 	index int // position in the heap plus one, or 0 while not set
 	Fire  func()
@@ -27,7 +27,7 @@ type Timer struct {
 
 // Set makes t fire at the given time, unless it is already set to an earlier one. An owner
 // that is woken early must set it again.
-func (ts *Timers) Set(t *Timer, at time.Time) {
+func (ts *timerSet) Set(t *replicaTimer, at time.Time) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	switch {
@@ -44,7 +44,7 @@ func (ts *Timers) Set(t *Timer, at time.Time) {
 }
 
 // Clear cancels t.
-func (ts *Timers) Clear(t *Timer) {
+func (ts *timerSet) Clear(t *replicaTimer) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	if t.index > 0 {
@@ -53,7 +53,7 @@ func (ts *Timers) Clear(t *Timer) {
 }
 
 // arm sets the Clock's timer to the earliest deadline.
-func (ts *Timers) arm() {
+func (ts *timerSet) arm() {
 	if len(ts.heap) == 0 || ts.closed {
 		return
 	}
@@ -68,12 +68,12 @@ func (ts *Timers) arm() {
 	ts.stop = ts.Clock.AfterFunc(max(first.Sub(ts.Clock.Now()), 0), ts.fire)
 }
 
-func (ts *Timers) fire() {
-	var due []*Timer
+func (ts *timerSet) fire() {
+	var due []*replicaTimer
 	ts.mu.Lock()
 	now := ts.Clock.Now()
 	for len(ts.heap) > 0 && !ts.heap[0].at.After(now) {
-		due = append(due, heap.Pop(&ts.heap).(*Timer))
+		due = append(due, heap.Pop(&ts.heap).(*replicaTimer))
 	}
 	ts.armed = time.Time{}
 	ts.arm()
@@ -84,7 +84,7 @@ func (ts *Timers) fire() {
 }
 
 // Close stops all deadlines for good.
-func (ts *Timers) Close() {
+func (ts *timerSet) Close() {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	ts.closed = true
@@ -94,7 +94,7 @@ func (ts *Timers) Close() {
 }
 
 // timerHeap orders deadlines by time.
-type timerHeap []*Timer
+type timerHeap []*replicaTimer
 
 func (h timerHeap) Len() int           { return len(h) }
 func (h timerHeap) Less(i, j int) bool { return h[i].at.Before(h[j].at) }
@@ -104,7 +104,7 @@ func (h timerHeap) Swap(i, j int) {
 }
 
 func (h *timerHeap) Push(x any) {
-	t := x.(*Timer)
+	t := x.(*replicaTimer)
 	*h = append(*h, t)
 	t.index = len(*h)
 }

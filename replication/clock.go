@@ -1,6 +1,14 @@
-package timing
+package replication
 
 import "time"
+
+// The replicas of a node share their sources of time.
+//
+// Clock is the source of time, which tests and the simulator replace. timeKeeper turns its
+// readings into the cluster time. timerSet serves the deadlines of all replicas with one
+// system timer. spacer keeps the syncs of a busy stream apart.
+//
+// The rules that decide between clocks that disagree are in segstore/plan.
 
 // Clock is the source of time. Tests replace it.
 type Clock interface {
@@ -10,7 +18,7 @@ type Clock interface {
 	AfterFunc(d time.Duration, f func()) (stop func() bool)
 }
 
-// SteadyClock is a Clock with a separate monotonic reading. For other clocks the Keeper
+// SteadyClock is a Clock with a separate monotonic reading. For other clocks the timeKeeper
 // uses differences of Now, which are monotonic for the system clock.
 type SteadyClock interface {
 	Clock

@@ -1,4 +1,4 @@
-package fence
+package planner
 
 import (
 	"bytes"
@@ -34,24 +34,24 @@ var layouts = []layout{
 			Replicas: []catalog.Replica{{Node: "n1", Voter: true}, {Node: "n2", Voter: true, Aside: true, Registration: 2}},
 		}}},
 		func(v any) []byte {
-			b, err := EncodeRequests(v.([]catalog.FenceRequest))
+			b, err := EncodeFences(v.([]catalog.FenceRequest))
 			if err != nil {
 				panic(err)
 			}
 			return b
 		},
-		func(b []byte) (any, error) { return DecodeRequests(b) },
+		func(b []byte) (any, error) { return DecodeFences(b) },
 	},
 	{
-		"fence-answers", []Answer{
+		"fence-answers", []FenceAnswer{
 			{Report: protocol.Report{
 				Stream: 0x1111, Epoch: 3, Node: "n2", Run: 0x2222, Registration: 2, Tail: chunk.Tail{Epoch: 2, LSN: 9},
 				Commit: 8, LogStart: 1, Aside: true, Damaged: true, Mark: chunk.Tail{Epoch: 2, LSN: 10}, Pending: []byte("pending"),
 			}},
 			{Err: &answeredError{text: "no such replica"}},
 		},
-		func(v any) []byte { return EncodeAnswers(v.([]Answer)) },
-		func(b []byte) (any, error) { return DecodeAnswers(b) },
+		func(v any) []byte { return EncodeFenceAnswers(v.([]FenceAnswer)) },
+		func(b []byte) (any, error) { return DecodeFenceAnswers(b) },
 	},
 	{
 		"installs", []catalog.Installation{{
@@ -129,12 +129,12 @@ func TestFenceWire_voidStaysVoid(t *testing.T) {
 // TestFenceWire_fullAnswer: reports that fit no more are asked for again, none
 // is cut short.
 func TestFenceWire_fullAnswer(t *testing.T) {
-	answers := make([]Answer, 12)
+	answers := make([]FenceAnswer, 12)
 	for i := range answers {
 		answers[i].Report = protocol.Report{Stream: chunk.Incarnation(i + 1), Pending: make([]byte, 1<<20)}
 	}
-	b := EncodeAnswers(answers)
-	back, err := DecodeAnswers(b)
+	b := EncodeFenceAnswers(answers)
+	back, err := DecodeFenceAnswers(b)
 	if err != nil || len(back) != len(answers) || len(b) > FrameBytes+1<<20 {
 		t.Fatalf("%d answers in %d bytes, %v", len(back), len(b), err)
 	}

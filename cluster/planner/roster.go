@@ -1,4 +1,4 @@
-package roster
+package planner
 
 import (
 	"cmp"
@@ -10,6 +10,12 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
+
+// This file decides which streams should have a replica on one node.
+//
+// The catalog places replicas, but this node's copy of it may lag. A fence from the
+// coordinator therefore carries its stream, and the newer of the two states counts.
+// A Roster only decides. Package hosting and the simulator act on its answers.
 
 // Roster is what one node knows about streams beyond its view of the catalog. It has no
 // lock. A nil view stands for a catalog that is not open yet.
@@ -28,8 +34,8 @@ const (
 	deletionMillis = 60_000
 )
 
-// New returns the roster of a node that has just started.
-func New(node protocol.NodeID) *Roster {
+// NewRoster returns the roster of a node that has just started.
+func NewRoster(node protocol.NodeID) *Roster {
 	return &Roster{node: node, fenced: map[chunk.Incarnation]*catalog.Stream{}, deleted: map[chunk.Incarnation]int64{}}
 }
 

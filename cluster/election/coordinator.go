@@ -1,4 +1,4 @@
-package coordinator
+package election
 
 import (
 	"context"
@@ -8,11 +8,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/cluster/disks"
-	"github.com/millrace/millrace/cluster/fence"
+	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/cluster/metaraft"
 	"github.com/millrace/millrace/cluster/planner"
-	"github.com/millrace/millrace/cluster/presence"
+	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -23,9 +22,9 @@ import (
 type Fencer interface {
 	// Fence makes replicas promise their streams' newest epochs and report (A2, A3). The node
 	// creates replicas that it does not have yet.
-	Fence(ctx context.Context, node protocol.NodeID, requests []catalog.FenceRequest) ([]fence.Answer, error)
+	Fence(ctx context.Context, node protocol.NodeID, requests []catalog.FenceRequest) ([]planner.FenceAnswer, error)
 	// Install tells replicas that they lead (A5). An answer is nil if the replica leads the
-	// epoch, and fence.ErrVoid if it never will. Any other error allows a retry.
+	// epoch, and planner.ErrVoid if it never will. Any other error allows a retry.
 	Install(ctx context.Context, node protocol.NodeID, installations []catalog.Installation) ([]error, error)
 	// HandOver makes a leader stop accepting messages and commit all that it has (D4). It returns
 	// nil once the heir holds everything durably. The leader then accepts nothing until it learns
@@ -47,7 +46,7 @@ type Coordinator struct {
 	ReplaceAfter time.Duration
 
 	raft     *metaraft.Raft
-	presence *presence.Tracker
+	presence *identity.Presence
 	fencer   Fencer
 	log      hclog.Logger
 	wake     metaraft.Signal
@@ -62,7 +61,7 @@ type Coordinator struct {
 type event func(*planner.Planner, *catalog.State)
 
 // New makes an inactive Coordinator.
-func New(r *metaraft.Raft, p *presence.Tracker, fencer Fencer, log hclog.Logger) *Coordinator {
+func New(r *metaraft.Raft, p *identity.Presence, fencer Fencer, log hclog.Logger) *Coordinator {
 	return &Coordinator{raft: r, presence: p, fencer: fencer, log: log, wake: metaraft.NewSignal(), waiters: map[chunk.Incarnation][]*waiter{}}
 }
 

@@ -1,0 +1,67 @@
+package disks
+
+// Limits are the free bytes of a disk below which a node changes what it
+// does. Invariant: Floor <= Alarm <= Low; all zero: the disk is not watched.
+type Limits struct {
+	// Low: retention runs, so that publishers need not be stopped.
+	Low uint64
+	// Alarm: publishers are stopped, until there are Low bytes again.
+	Alarm uint64
+	// Floor: no message is written any more, whoever sent it, so that metadata,
+	// truncation and deletion always have room.
+	Floor uint64
+}
+
+// AlarmRule says how limits follow from the size of a disk.
+type AlarmRule struct {
+	FreeMin        int64 // bytes
+	FreeMinPercent int   // of the disk; the higher of the two is Limits.Alarm
+	LowPercent     int   // of Limits.Alarm, from 100 on
+	FloorPercent   int   // of Limits.Alarm, up to 100
+}
+
+// Limits returns the limits for a disk of so many bytes.
+func (r AlarmRule) Limits(total uint64) Limits {
+	alarm := max(uint64(max(r.FreeMin, 0)), share(total, r.FreeMinPercent))
+	return Limits{
+		Low:   max(share(alarm, r.LowPercent), alarm),
+		Alarm: alarm,
+		Floor: min(share(alarm, r.FloorPercent), alarm),
+	}
+}
+
+// share is percent of n; it does not overflow.
+func share(n uint64, percent int) uint64 {
+	p := uint64(max(percent, 0))
+	return n/100*p + n%100*p/100
+}
+
+// Level is how full a disk is.
+type Level uint8
+
+// The levels.
+const (
+	// LevelRoomy: there is enough room.
+	LevelRoomy Level = iota
+	// LevelLow: retention should make some.
+	LevelLow
+	// LevelAlarm: publishers are stopped.
+	LevelAlarm
+)
+
+func (l Level) String() string { return [...]string{"ok", "low", "alarm"}[l] }
+
+// Next returns the level after a measurement. An alarm stays until Low is reached, so that
+// publishers are not stopped and released constantly. retained says that retention has run
+// since the disk became low. Before that, publishers are stopped only at the floor.
+func (d Limits) Next(level Level, free uint64, retained bool) Level {
+	switch {
+	case free >= d.Low:
+		return LevelRoomy
+	case free < d.Alarm && (retained || free < d.Floor):
+		return LevelAlarm
+	case level == LevelAlarm:
+		return LevelAlarm
+	}
+	return LevelLow
+}
