@@ -3,6 +3,7 @@ package replication
 import (
 	"sort"
 
+	"github.com/millrace/millrace/internal/ring"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 )
@@ -152,13 +153,13 @@ func (a *assembler) sequences(dst []tracking.SequenceUpdate) []tracking.Sequence
 
 // finished records the LSN that the chunk got, and queues its batches to wait for the
 // commit.
-func (a *assembler) finished(lsn chunk.LSN, to *queue[waiting]) {
+func (a *assembler) finished(lsn chunk.LSN, to *ring.Queue[waiting]) {
 	for i, ref := range a.references {
 		ref.lsn, ref.building = lsn, false
 		a.references[i] = nil
 	}
 	for i, b := range a.batches {
-		to.push(waiting{b, lsn})
+		to.Push(waiting{b, lsn})
 		a.batches[i] = nil
 	}
 	a.reset()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/millrace/millrace/internal/ring"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -163,9 +164,9 @@ func TestAssembler_finishedHandsBatchesOver(t *testing.T) {
 	if s := a.sequences(nil); len(s) != 1 || s[0].Ref != "p" || s[0].Sequence != 7 {
 		t.Fatalf("sequences %+v", s)
 	}
-	var q queue[waiting]
+	var q ring.Queue[waiting]
 	a.finished(42, &q)
-	if q.len() != 1 || q.first().lsn != 42 || q.first().batch != b {
+	if q.Len() != 1 || q.At(0).lsn != 42 || q.At(0).batch != b {
 		t.Fatalf("waiting %+v", q)
 	}
 	if ref := p.reference; ref.building || ref.lsn != 42 || !ref.isDuplicate(7) || ref.isDuplicate(8) {

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/internal/ring"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -24,8 +25,8 @@ type assembly struct {
 	queued  atomic.Int64 // bytes that are published and not yet in the log
 	starved atomic.Bool  // low disks on other nodes stop the publishers
 
-	held    queue[*Batch]  // batches that may not be appended yet
-	waiting queue[waiting] // batches that are in the log and not committed
+	held    ring.Queue[*Batch]  // batches that may not be appended yet
+	waiting ring.Queue[waiting] // batches that are in the log and not committed
 
 	assembler assembler
 	growing   *segstore.Chunk // owns the buffers that the assembler fills
@@ -57,17 +58,17 @@ func (a *assembly) enqueue(b *Batch) {
 // protocol and the disks allow into chunks. It clears batches.
 func (a *assembly) takeBatches(batches []*Batch) {
 	for _, b := range batches {
-		a.held.push(b)
+		a.held.Push(b)
 	}
 	clear(batches)
-	for a.held.len() > 0 {
+	for a.held.Len() > 0 {
 		switch a.accept() {
 		case protocol.Hold:
 			return
 		case protocol.Refuse:
-			a.refuseForBacklog(a.held.pop())
+			a.refuseForBacklog(a.held.Pop())
 		default:
-			a.take(a.held.pop())
+			a.take(a.held.Pop())
 		}
 	}
 }
@@ -103,7 +104,7 @@ func (a *assembly) take(b *Batch) {
 	if !a.assembler.open {
 		a.assembler.limit.resetIfIdle(c.steady)
 	}
-	c.spacer.Arrived(c.uptime, a.assembler.open || a.waiting.len() > 0)
+	c.spacer.Arrived(c.uptime, a.assembler.open || a.waiting.Len() > 0)
 	placed := false
 	for i := 0; i < len(b.IDs); {
 		if ref != nil && ref.isDuplicate(b.IDs[i]) {
@@ -131,7 +132,7 @@ func (a *assembly) take(b *Batch) {
 	// All entries are duplicates. The confirm waits for the commit of the originals.
 	a.queued.Add(-int64(len(b.Data)))
 	if ref != nil && !c.run.protocol.Confirmable(ref.lsn) {
-		a.waiting.push(waiting{b, ref.lsn})
+		a.waiting.Push(waiting{b, ref.lsn})
 	} else {
 		a.confirm(b)
 	}
@@ -253,8 +254,8 @@ func (a *assembly) finishChunk() bool {
 
 // committed confirms the batches that end at or below lsn.
 func (a *assembly) committed(lsn chunk.LSN) {
-	for a.waiting.len() > 0 && a.waiting.first().lsn <= lsn {
-		a.confirm(a.waiting.pop().batch)
+	for a.waiting.Len() > 0 && a.waiting.At(0).lsn <= lsn {
+		a.confirm(a.waiting.Pop().batch)
 	}
 }
 
@@ -285,11 +286,11 @@ func (a *assembly) stepDown() {
 		a.growing.Release()
 		a.growing = nil
 	}
-	for a.held.len() > 0 {
-		a.fail(a.held.pop(), ErrNotLeader)
+	for a.held.Len() > 0 {
+		a.fail(a.held.Pop(), ErrNotLeader)
 	}
-	for a.waiting.len() > 0 {
-		b := a.waiting.pop().batch
+	for a.waiting.Len() > 0 {
+		b := a.waiting.Pop().batch
 		b.Sink.Failed(b, ErrNotLeader)
 	}
 }
@@ -316,7 +317,7 @@ func (a *assembly) markUnused(ref *reference) { a.unused = append(a.unused, ref)
 
 // forgetUnused drops references without sessions once all their batches are in the log.
 func (a *assembly) forgetUnused() {
-	if a.held.len() > 0 {
+	if a.held.Len() > 0 {
 		return
 	}
 	kept := a.unused[:0]
@@ -332,10 +333,10 @@ func (a *assembly) forgetUnused() {
 }
 
 // idle reports whether every accepted batch is in the log.
-func (a *assembly) idle() bool { return !a.assembler.open && a.held.len() == 0 }
+func (a *assembly) idle() bool { return !a.assembler.open && a.held.Len() == 0 }
 
 func (a *assembly) releaseBuffers() {
-	a.held.release()
-	a.waiting.release()
+	a.held.Release()
+	a.waiting.Release()
 	a.sequences, a.dataGuess = nil, 0
 }

@@ -306,7 +306,7 @@ func TestIdle_ownsNothing(t *testing.T) {
 			t.Fatalf("%d timers while nothing happens", n)
 		}
 		r := &f.replica.assembly
-		if r.held.ring != nil || r.waiting.ring != nil || r.growing != nil || f.replica.work.batches != nil || r.core.outputs != nil {
+		if r.held.Cap() > 0 || r.waiting.Cap() > 0 || r.growing != nil || f.replica.work.batches != nil || r.core.outputs != nil {
 			t.Fatal("an idle replica keeps buffers")
 		}
 		state, _ := f.store.Journal().State(streamUnderTest)

@@ -1,6 +1,10 @@
 package replication
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/millrace/millrace/internal/ring"
+)
 
 // Scheduler decides when replicas have their turns. The default uses Config.Workers
 // goroutines. The simulator has its own, on a single goroutine.
@@ -19,7 +23,7 @@ type Scheduler interface {
 type runQueue struct {
 	mu      sync.Mutex // guards the fields below
 	ready   sync.Cond
-	waiting queue[runner]
+	waiting ring.Queue[runner]
 	closed  bool
 	done    sync.WaitGroup
 }
@@ -44,7 +48,7 @@ func (q *runQueue) Ready(r *Replica) { q.push(r) }
 // push queues a replica. The caller ensures that it is not already queued or running.
 func (q *runQueue) push(r runner) {
 	q.mu.Lock()
-	q.waiting.push(r)
+	q.waiting.Push(r)
 	q.mu.Unlock()
 	q.ready.Signal()
 }
@@ -53,13 +57,13 @@ func (q *runQueue) push(r runner) {
 func (q *runQueue) pop() runner {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for q.waiting.len() == 0 {
+	for q.waiting.Len() == 0 {
 		if q.closed {
 			return nil
 		}
 		q.ready.Wait()
 	}
-	return q.waiting.pop()
+	return q.waiting.Pop()
 }
 
 func (q *runQueue) work() {

@@ -61,34 +61,3 @@ func TestRunQueue_busyReplicaGoesBehindTheOthers(t *testing.T) {
 		t.Fatalf("turns %q", order)
 	}
 }
-
-func TestQueue_isFirstInFirstOut(t *testing.T) {
-	var q queue[int]
-	next, want := 0, 0
-	for round := range 100 {
-		for range round % 7 {
-			q.push(next)
-			next++
-		}
-		for q.len() > round%3 {
-			if got := q.pop(); got != want {
-				t.Fatalf("popped %d, want %d", got, want)
-			}
-			want++
-		}
-	}
-	for q.len() > 0 {
-		if *q.first() != want {
-			t.Fatalf("first is %d, want %d", *q.first(), want)
-		}
-		q.pop()
-		want++
-	}
-	if want != next {
-		t.Fatalf("%d of %d came out", want, next)
-	}
-	q.release()
-	if q.ring != nil {
-		t.Fatal("an empty queue keeps its memory")
-	}
-}

@@ -19,6 +19,7 @@ var layers = []layer{
 	{path: "internal/usertext", reason: "settings and commands share it, so it knows neither"},
 	{path: "internal/wait", reason: "every part of the broker waits, so it knows none of them"},
 	{path: "internal/disks", reason: "the node and the simulator share these decisions"},
+	{path: "internal/ring", reason: "it holds items of any type"},
 	{path: "wire", may: []string{"segstore/chunk"}, libraries: []string{"wire/compress"},
 		reason: "the clients' protocol must not depend on how we store or replicate"},
 	{path: "client", may: []string{"wire/...", "segstore/chunk"}, libraries: []string{"client"},
@@ -27,7 +28,7 @@ var layers = []layer{
 		reason: "stored offsets are folded from chunks, whoever stores or sends those"},
 	{path: "segstore", may: []string{"tracking", "internal/disks"},
 		reason: "a log must be recovered and inspected without leaders or clients"},
-	{path: "replication", may: []string{"segstore/...", "tracking", "internal/disks"},
+	{path: "replication", may: []string{"segstore/...", "tracking", "internal/disks", "internal/ring"},
 		reason: "replicas take their assignments as values, wherever those come from"},
 	{path: "cluster", may: []string{"segstore/chunk", "segstore/vfs", "replication/protocol", "internal/disks"},
 		testsMay: []string{"replication/link"}, libraries: []string{"cluster/..."},
@@ -65,7 +66,7 @@ var pure = []string{
 	"segstore/chunk", "segstore/manifest", "segstore/plan",
 	"replication/protocol",
 	"cluster/catalog", "cluster/planner",
-	"internal/disks",
+	"internal/disks", "internal/ring",
 }
 
 // impureImports maps what a pure package may not import to the reason. Prefixes

@@ -1,6 +1,9 @@
 package link
 
-import "github.com/millrace/millrace/segstore/chunk"
+import (
+	"github.com/millrace/millrace/internal/ring"
+	"github.com/millrace/millrace/segstore/chunk"
+)
 
 // queue holds the frames that wait for a connection's writer. Each stream has its own line,
 // so a stream without credit blocks no other, and small messages overtake other streams'
@@ -19,7 +22,7 @@ type queue struct {
 	lines               map[chunk.Incarnation]*line
 	free                []*line
 	plain               line // requests and responses
-	urgent, bulk        ring[*line]
+	urgent, bulk        ring.Queue[*line]
 	bytes               int     // in all lines and in the batch being written
 	down                []*line // dropped lines, which get StreamUp when the queue is half empty
 }
@@ -27,7 +30,7 @@ type queue struct {
 // line is one stream's items, in order.
 type line struct {
 	stream chunk.Incarnation
-	items  ring[item]
+	items  ring.Queue[item]
 	bytes  int
 	credit int  // bytes that may still be sent; one frame may overdraw it
 	ready  bool // in a ring
@@ -46,8 +49,8 @@ type item struct {
 
 func (i *item) bytes() int { return i.size + len(i.large) + len(i.head) + len(i.data) }
 
-// freeLines bounds the lines that are kept for reuse.
-const freeLines = 1024
+// freeLines bounds the lines that are kept for reuse, and freeLineItems the memory of each.
+const freeLines, freeLineItems = 1024, 16
 
 func (q *queue) init(c *Config) {
 	q.window, q.bytesMax = c.WindowBytes, c.QueueBytes
@@ -62,15 +65,15 @@ func (q *queue) push(f *Frame) bool {
 		return true // StreamDown was already reported
 	}
 	cost := f.Credit()
-	full := l.items.n >= q.lineSize || cost > 0 && l.items.n > 0 && (l.bytes+cost > q.lineBytes || q.bytes+cost > q.bytesMax)
+	full := l.items.Len() >= q.lineSize || cost > 0 && l.items.Len() > 0 && (l.bytes+cost > q.lineBytes || q.bytes+cost > q.bytesMax)
 	if full {
 		q.dropLine(l)
 		return false
 	}
-	it := l.items.push()
+	it := l.items.Extend()
 	fields, err := appendFrame(it.header[:0], f)
 	if err != nil {
-		l.items.unpush()
+		l.items.PopLast()
 		q.dropLine(l)
 		return false
 	}
@@ -105,7 +108,7 @@ func (q *queue) line(s chunk.Incarnation) *line {
 
 // pushPlain queues a request or response with its body.
 func (q *queue) pushPlain(c *control, body []byte) {
-	it := q.plain.items.push()
+	it := q.plain.items.Extend()
 	it.size = len(appendControl(it.header[:0], c))
 	it.data = body
 	q.plain.bytes += it.bytes()
@@ -115,14 +118,14 @@ func (q *queue) pushPlain(c *control, body []byte) {
 
 // place puts a line into the ring that its first item belongs to.
 func (q *queue) place(l *line) {
-	if l.ready || l.items.n == 0 {
+	if l.ready || l.items.Len() == 0 {
 		return
 	}
-	switch first := l.items.at(0); {
+	switch first := l.items.At(0); {
 	case first.cost == 0:
-		*q.urgent.push() = l
+		q.urgent.Push(l)
 	case l.credit > 0:
-		*q.bulk.push() = l
+		q.bulk.Push(l)
 	default:
 		return
 	}
@@ -142,22 +145,19 @@ func (q *queue) batch(b []item) []item {
 	bytes := 0
 	for run := 0; bytes < batchBytes && len(b) < batchItems; {
 		from := &q.urgent
-		if from.n == 0 || run >= urgentRun && q.bulk.n > 0 {
+		if from.Len() == 0 || run >= urgentRun && q.bulk.Len() > 0 {
 			from, run = &q.bulk, 0
 		}
-		if from.n == 0 {
+		if from.Len() == 0 {
 			break
 		}
-		l := *from.at(0)
-		from.pop()
+		l := from.Pop()
 		l.ready = false
-		it := l.items.at(0)
-		b = append(b, *it)
+		b = append(b, l.items.Pop())
+		it := &b[len(b)-1]
 		bytes += it.bytes()
 		l.bytes -= it.bytes()
 		l.credit -= it.cost
-		*it = item{}
-		l.items.pop()
 		q.place(l)
 		q.retire(l)
 		run++
@@ -198,12 +198,14 @@ func (q *queue) credited(s chunk.Incarnation, n int) bool {
 
 // retire forgets a line that is empty and has all its credit.
 func (q *queue) retire(l *line) {
-	if l == &q.plain || l.items.n > 0 || l.down || l.credit != q.window {
+	if l == &q.plain || l.items.Len() > 0 || l.down || l.credit != q.window {
 		return
 	}
 	delete(q.lines, l.stream)
 	if len(q.free) < freeLines {
-		l.items.shrink()
+		if l.items.Cap() > freeLineItems {
+			l.items.Release()
+		}
 		q.free = append(q.free, l)
 	}
 }
@@ -215,19 +217,17 @@ func (q *queue) dropLine(l *line) {
 }
 
 func (q *queue) clear(l *line) {
-	for l.items.n > 0 {
-		it := l.items.at(0)
+	for l.items.Len() > 0 {
+		it := l.items.Pop()
 		q.bytes -= it.bytes()
 		if it.held != nil {
 			it.held.Release()
 		}
-		*it = item{}
-		l.items.pop()
 	}
 	l.bytes = 0
 	if l.ready {
-		q.urgent.remove(func(o *line) bool { return o == l })
-		q.bulk.remove(func(o *line) bool { return o == l })
+		q.urgent.DeleteFunc(func(o *line) bool { return o == l })
+		q.bulk.DeleteFunc(func(o *line) bool { return o == l })
 		l.ready = false
 	}
 }

@@ -76,8 +76,8 @@ func TestBacklog(t *testing.T) {
 			}
 		}
 	}
-	if b.n != 3 || b.bytes != 21 { // 499, 500 and 498 were never released
-		t.Fatalf("%d entries, %d bytes", b.n, b.bytes)
+	if b.marks.Len() != 3 || b.bytes != 21 { // 499, 500 and 498 were never released
+		t.Fatalf("%d entries, %d bytes", b.marks.Len(), b.bytes)
 	}
 	b.truncate(498)
 	if end, ok := b.release(600); !ok || end != 4980 || b.bytes != 0 {
@@ -88,7 +88,7 @@ func TestBacklog(t *testing.T) {
 	}
 	b.push(chunkAt(499))
 	b.push(chunkAt(520)) // a gap: all before it was committed
-	if b.n != 1 || b.first != 520 || b.bytes != 7 {
+	if b.marks.Len() != 1 || b.first != 520 || b.bytes != 7 {
 		t.Fatalf("after a gap: %+v", b)
 	}
 }
@@ -99,19 +99,19 @@ func TestFlight(t *testing.T) {
 	for n := chunk.LSN(1); !f.full(l); n++ {
 		f.add(n, 10)
 	}
-	if f.n != 100 || f.bytes != 1000 {
-		t.Fatalf("bounded by bytes: %d chunks, %d bytes", f.n, f.bytes)
+	if f.chunks.Len() != 100 || f.bytes != 1000 {
+		t.Fatalf("bounded by bytes: %d chunks, %d bytes", f.chunks.Len(), f.bytes)
 	}
 	f.release(60)
 	for n := chunk.LSN(101); !f.full(l); n++ {
 		f.add(n, 1)
 	}
-	if f.n != 200 || f.bytes != 560 {
-		t.Fatalf("bounded by chunks: %d chunks, %d bytes", f.n, f.bytes)
+	if f.chunks.Len() != 200 || f.bytes != 560 {
+		t.Fatalf("bounded by chunks: %d chunks, %d bytes", f.chunks.Len(), f.bytes)
 	}
 	f.reset()
 	f.add(1, 5000)
-	if f.n != 1 || !f.full(l) {
+	if f.chunks.Len() != 1 || !f.full(l) {
 		t.Fatal("one that is larger than the window goes alone")
 	}
 	f.release(1)

@@ -1,6 +1,9 @@
 package protocol
 
-import "github.com/millrace/millrace/segstore/chunk"
+import (
+	"github.com/millrace/millrace/internal/ring"
+	"github.com/millrace/millrace/segstore/chunk"
+)
 
 // phase is the state of a session on the leader's side.
 type phase uint8
@@ -62,12 +65,10 @@ func (p *Progress) Streaming() bool { return p.phase == phaseStreaming }
 // Acked returns the highest LSN that the follower has acknowledged in this session.
 func (p *Progress) Acked() chunk.LSN { return p.acked }
 
-// flight is the window of chunks sent and not acked: a ring of (LSN, bytes).
+// flight is the window of chunks sent and not acked.
 type flight struct {
-	ring  []sent
-	head  int
-	n     int
-	bytes int64
+	chunks ring.Queue[sent]
+	bytes  int64
 }
 
 type sent struct {
@@ -75,30 +76,23 @@ type sent struct {
 	bytes uint32
 }
 
-func (f *flight) reset() { f.head, f.n, f.bytes = 0, 0, 0 }
+func (f *flight) reset() {
+	f.chunks.Clear()
+	f.bytes = 0
+}
 
 // full reports whether the window is used up. An empty window takes a chunk of any size.
 func (f *flight) full(l Limits) bool {
-	return f.n > 0 && (f.n >= l.WindowChunks || f.bytes >= l.WindowBytes)
+	return f.chunks.Len() > 0 && (f.chunks.Len() >= l.WindowChunks || f.bytes >= l.WindowBytes)
 }
 
 func (f *flight) add(n chunk.LSN, bytes uint32) {
-	if f.n == len(f.ring) {
-		ring := make([]sent, max(64, 2*len(f.ring)))
-		for i := range f.n {
-			ring[i] = f.ring[(f.head+i)&(len(f.ring)-1)]
-		}
-		f.ring, f.head = ring, 0
-	}
-	f.ring[(f.head+f.n)&(len(f.ring)-1)] = sent{n, bytes}
-	f.n++
+	f.chunks.Push(sent{n, bytes})
 	f.bytes += int64(bytes)
 }
 
 func (f *flight) release(acked chunk.LSN) {
-	for f.n > 0 && f.ring[f.head].lsn <= acked {
-		f.bytes -= int64(f.ring[f.head].bytes)
-		f.head = (f.head + 1) & (len(f.ring) - 1)
-		f.n--
+	for f.chunks.Len() > 0 && f.chunks.At(0).lsn <= acked {
+		f.bytes -= int64(f.chunks.Pop().bytes)
 	}
 }
