@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -55,10 +56,9 @@ func TestLoad_flagBeatsEnvironmentBeatsFile(t *testing.T) {
 // flag, so that a setting without a field, or a field without a setting's
 // spelling, is found.
 func TestLoad_everySettingFromEverySource(t *testing.T) {
-	for _, s := range settings {
+	for i, s := range new(Config).settings() {
 		literal, text := `"localhost:1"`, "localhost:1"
-		d := Server()
-		switch s.value(&d).(type) {
+		switch s.field.(type) {
 		case *int, *int64, *uint32:
 			literal, text = "1", "1"
 		case *time.Duration:
@@ -79,7 +79,7 @@ func TestLoad_everySettingFromEverySource(t *testing.T) {
 			c      Config
 			err    error
 		}{{"file", fromFile, fileErr}, {"environment", fromEnv, envErr}, {"flag", fromFlag, flagErr}} {
-			if value := spell(s.value(&got.c)); value != text {
+			if value := spell(got.c.settings()[i].field); value != text {
 				t.Errorf("%s by %s: got %q, want %q (error %v)", s.key, got.source, value, text, got.err)
 			}
 		}
@@ -189,7 +189,7 @@ func TestSettings_haveEveryLimitOfTheBroker(t *testing.T) {
 		t.Fatalf("%d limits found", len(named))
 	}
 	for _, key := range named {
-		if !known(string(key[1])) {
+		if !slices.Contains(keys, string(key[1])) {
 			t.Errorf("%s is no setting", key[1])
 		}
 	}
@@ -197,20 +197,17 @@ func TestSettings_haveEveryLimitOfTheBroker(t *testing.T) {
 
 // Every time has a range that holds its default.
 func TestSettings_haveRanges(t *testing.T) {
-	for _, s := range settings {
+	for i, key := range keys {
 		c := Server()
-		field, is := s.value(&c).(*time.Duration)
+		field, is := c.settings()[i].field.(*time.Duration)
 		if !is {
 			continue
 		}
-		if _, ok := timeRanges[s.key]; !ok {
-			t.Errorf("%s has no range", s.key)
-		}
 		for _, beyond := range []time.Duration{time.Nanosecond, 100 * 365 * 24 * time.Hour} {
 			*field = beyond
-			allowed := beyond == time.Nanosecond && timeRanges[s.key].least == "0s"
-			if err := c.Validate(); !allowed && (err == nil || !strings.Contains(err.Error(), s.key+": ")) {
-				t.Errorf("%s may be %s: %v", s.key, beyond, err)
+			allowed := beyond == time.Nanosecond && (key == "tracking.grace" || key == "undelete.window")
+			if err := c.Validate(); !allowed && (err == nil || !strings.Contains(err.Error(), key+": ")) {
+				t.Errorf("%s may be %s: %v", key, beyond, err)
 			}
 		}
 	}

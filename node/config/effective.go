@@ -34,16 +34,16 @@ func Explain(defaults Config, path string, environ []string, flags *pflag.FlagSe
 		return nil, err
 	}
 	var all []Effective
-	for _, s := range settings {
+	for _, s := range c.settings() {
 		g, set := l.of(s)
-		all = append(all, Effective{s.key, s.shown(&c), g.source, set})
+		all = append(all, Effective{s.key, s.shown(), g.source, set})
 	}
 	return all, l.located(c.Validate())
 }
 
 // shown returns the setting's value for display. Durations become text.
-func (s setting) shown(c *Config) any {
-	switch v := s.value(c).(type) {
+func (s setting) shown() any {
+	switch v := s.field.(type) {
 	case *string:
 		return *v
 	case *int:
@@ -60,6 +60,14 @@ func (s setting) shown(c *Config) any {
 	panic("no form for setting " + s.key)
 }
 
+// written is like shown, but gives a size its unit.
+func (s setting) written() any {
+	if n, ok := usertext.Size(fmt.Sprint(s.shown())); ok && s.size {
+		return usertext.SizeText(n)
+	}
+	return s.shown()
+}
+
 // Template is a TOML file with every setting of a server, each commented out at
 // its default.
 func Template() string {
@@ -67,19 +75,15 @@ func Template() string {
 	var b strings.Builder
 	b.WriteString("# Settings of `millrace server`, each at its default. A flag beats the\n# environment, the environment this file; millrace config validate checks it.\n")
 	table := ""
-	for _, s := range slices.SortedStableFunc(slices.Values(settings), func(a, b setting) int {
+	for _, s := range slices.SortedStableFunc(slices.Values(defaults.settings()), func(a, b setting) int {
 		return strings.Compare(a.table(), b.table())
 	}) {
 		if t := s.table(); t != table {
 			table = t
 			fmt.Fprintf(&b, "\n[%s]\n", table)
 		}
-		value := s.shown(&defaults)
-		if n, ok := usertext.Size(fmt.Sprint(value)); ok && s.size() {
-			value = usertext.SizeText(n)
-		}
-		fmt.Fprintf(&b, "# %s\n", s.help(&defaults))
-		fmt.Fprintf(&b, "#%s = %s\n", strings.TrimPrefix(s.key, prefixOf(table)), literal(value))
+		fmt.Fprintf(&b, "# %s\n", s.help())
+		fmt.Fprintf(&b, "#%s = %s\n", strings.TrimPrefix(s.key, prefixOf(table)), literal(s.written()))
 	}
 	return b.String()
 }

@@ -24,8 +24,8 @@ func TestExplain_sources(t *testing.T) {
 		t.Fatal(err)
 	}
 	all, err := Explain(Server(), path, []string{"MILLRACE_HTTP__ADDR=env:2", "MILLRACE_NODE__ADDR=env:3"}, flags)
-	if err != nil || len(all) != len(settings) {
-		t.Fatalf("%d settings of %d: %v", len(all), len(settings), err)
+	if err != nil || len(all) != len(keys) {
+		t.Fatalf("%d settings of %d: %v", len(all), len(keys), err)
 	}
 	want := map[string]Effective{
 		"stream.addr":      {"stream.addr", "file:1", "file " + path, true},
@@ -47,8 +47,8 @@ func TestExplain_sources(t *testing.T) {
 // nothing.
 func TestTemplate_isTheDefault(t *testing.T) {
 	text := Template()
-	if strings.Count(text, "\n#") < 2*len(settings) {
-		t.Fatalf("not all of %d settings:\n%s", len(settings), text)
+	if strings.Count(text, "\n#") < 2*len(keys) {
+		t.Fatalf("not all of %d settings:\n%s", len(keys), text)
 	}
 	c, err := load(t, regexp.MustCompile(`(?m)^#([a-z_]+ = )`).ReplaceAllString(text, "$1"), nil)
 	if got, want := fmt.Sprintf("%+v", c), fmt.Sprintf("%+v", Server()); err != nil || got != want {

@@ -53,7 +53,7 @@ func (f *tomlFile) read() error {
 	f.parser.Reset(f.text)
 	table, empty := "", false
 	leave := func() {
-		if empty && !slices.ContainsFunc(settings, func(s setting) bool { return strings.HasPrefix(s.key, table+".") }) {
+		if empty && !slices.ContainsFunc(keys, func(key string) bool { return strings.HasPrefix(key, table+".") }) {
 			f.refuse(table)
 		}
 	}
@@ -91,7 +91,7 @@ func (f *tomlFile) take(key string, value *unstable.Node) error {
 		}
 		return nil
 	}
-	if !known(key) {
+	if !slices.Contains(keys, key) {
 		f.refuse(key)
 		return nil
 	}
@@ -117,7 +117,7 @@ func (f *tomlFile) take(key string, value *unstable.Node) error {
 }
 
 func (f *tomlFile) refuse(key string) {
-	f.unknown.add(func() error { return unknownKey(key, f.place(), nearest(key, keys())) })
+	f.unknown.add(func() error { return unknownKey(key, f.place(), nearest(key, keys)) })
 }
 
 // key returns the dotted key of an expression, and advances to its line.

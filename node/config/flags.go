@@ -6,15 +6,13 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
-
-	"github.com/millrace/millrace/internal/usertext"
 )
 
 // AddFlags declares a flag for every setting that defaults apply to.
 func AddFlags(flags *pflag.FlagSet, defaults Config) {
-	for _, s := range settings {
-		if !s.server || !defaults.Dev {
-			flags.Var(s.newFlag(&defaults), s.flag(), s.help(&defaults))
+	for _, s := range defaults.settings() {
+		if s.scope == devToo || !defaults.Dev {
+			flags.Var(s.newFlag(), s.flag(), s.help())
 		}
 	}
 }
@@ -26,9 +24,9 @@ type Flag struct {
 	typed    []string
 }
 
-func (s setting) newFlag(defaults *Config) *Flag {
-	f := &Flag{standard: fmt.Sprint(s.shown(defaults))}
-	switch v := s.value(defaults).(type) {
+func (s setting) newFlag() *Flag {
+	f := &Flag{standard: fmt.Sprint(s.written())}
+	switch v := s.field.(type) {
 	case *string:
 		f.kind = "string"
 	case *[]string:
@@ -37,8 +35,8 @@ func (s setting) newFlag(defaults *Config) *Flag {
 		f.kind = "duration"
 	default:
 		f.kind = "int"
-		if n, ok := usertext.Size(f.standard); ok && s.size() {
-			f.kind, f.standard = "size", usertext.SizeText(n)
+		if s.size {
+			f.kind = "size"
 		}
 	}
 	return f
@@ -62,10 +60,10 @@ func (f *Flag) String() string {
 }
 
 func readFlags(flags *pflag.FlagSet) source {
-	typed := source{}
+	typed, byFlag := source{}, settingsBy(setting.flag)
 	flags.Visit(func(f *pflag.Flag) {
 		if value, ok := f.Value.(*Flag); ok {
-			if s, ok := settingByFlag(f.Name); ok {
+			if s, ok := byFlag[f.Name]; ok {
 				by := "flag --" + f.Name
 				typed[s.key] = given{texts: value.typed, source: by, place: by}
 			}

@@ -68,9 +68,9 @@ func (l layers) of(s setting) (g given, ok bool) {
 func (l layers) over(defaults Config) (Config, error) {
 	c := defaults
 	var problems []error
-	for _, s := range settings {
+	for _, s := range c.settings() {
 		if g, ok := l.of(s); ok {
-			problems = append(problems, s.put(&c, g))
+			problems = append(problems, s.put(g))
 		}
 	}
 	return c, errors.Join(problems...)
@@ -114,21 +114,21 @@ func apart(err error) (all []error) {
 // others for a service of that name. An empty variable counts as not set, because scripts
 // and Compose files pass unset values that way.
 func readEnvironment(environ []string) (source, error) {
-	variables := source{}
+	variables, byName := source{}, settingsBy(setting.env)
 	var unknown complaints
 	for _, line := range environ {
 		name, value, _ := strings.Cut(line, "=")
 		if !strings.HasPrefix(name, envPrefix) {
 			continue
 		}
-		s, ok := settingByEnv(name)
+		s, ok := byName[name]
 		empty := strings.Trim(value, ", \t\r\n\"'") == "" // includes "$A,$B" with both unset
 		switch {
 		case ok && !empty:
 			by := "variable " + name
 			variables[s.key] = given{texts: []string{s.unquoted(value)}, source: by, place: by}
 		case !ok && strings.Contains(name, "__"):
-			unknown.add(func() error { return unknownKey(name, "the environment", nearest(name, envNames())) })
+			unknown.add(func() error { return unknownKey(name, "the environment", nearest(name, names(setting.env))) })
 		}
 	}
 	return variables, unknown.err()
@@ -137,7 +137,7 @@ func readEnvironment(environ []string) (source, error) {
 // unquoted strips the quotes, spaces and carriage returns that some readers of environment
 // files leave around a value. It keeps them if a path of that exact name exists.
 func (s setting) unquoted(value string) string {
-	if s.path() {
+	if s.path {
 		if _, err := os.Stat(value); err == nil {
 			return value
 		}

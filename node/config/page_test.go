@@ -7,8 +7,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-
-	"github.com/millrace/millrace/internal/usertext"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write the page of settings anew")
@@ -34,16 +32,12 @@ func settingsPage() string {
 		"`stream.frame_max` is `MILLRACE_STREAM__FRAME_MAX` and `--stream-frame-max`.\n\n| setting | default | meaning |\n|---|---|---|\n")
 	defaults := Server()
 	cell := strings.NewReplacer("|", `\|`, "<", "&lt;")
-	for _, s := range settings {
-		value := fmt.Sprint(s.shown(&defaults))
-		if n, ok := usertext.Size(value); ok && s.size() {
-			value = usertext.SizeText(n)
-		}
-		value = cmp.Or(strings.Trim(value, "[]"), "–")
+	for _, s := range defaults.settings() {
+		value := cmp.Or(strings.Trim(fmt.Sprint(s.written()), "[]"), "–")
 		if value != "–" {
 			value = "`" + value + "`"
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", s.key, value, cell.Replace(s.help(&defaults)))
+		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", s.key, value, cell.Replace(s.help()))
 	}
 	return b.String()
 }

@@ -3,7 +3,6 @@ package config
 import (
 	"fmt"
 	"math"
-	"slices"
 	"strings"
 	"time"
 
@@ -12,14 +11,14 @@ import (
 
 // put reads what a source gives into the setting's field. The spellings are the
 // same for the file, the environment and flags.
-func (s setting) put(c *Config, g given) error {
+func (s setting) put(g given) error {
 	text := strings.Join(g.texts, ", ")
 	ok := !g.list
-	switch field := s.value(c).(type) {
+	switch field := s.field.(type) {
 	case *[]string:
 		*field, ok = items(g), true
 	case *string:
-		*field = s.word(text)
+		*field = s.usual(text)
 	case *int:
 		ok = ok && whole(field, s.number, text)
 	case *int64:
@@ -27,34 +26,31 @@ func (s setting) put(c *Config, g given) error {
 	case *uint32:
 		ok = ok && whole(field, s.number, text)
 	case *time.Duration:
-		d, is := usertext.Duration(text)
-		if s.key == "stream.heartbeat" && d == 0 {
-			d = -time.Second // none, as in RabbitMQ; the broker takes 0 for its default
-		}
+		d, is := usertext.Duration(s.usual(text))
 		*field, ok = d, ok && is
 	}
 	if !ok {
-		return fmt.Errorf("%s is %q, but must be %s (%s)", s.key, text, s.kind(c), g.place)
+		return fmt.Errorf("%s is %q, but must be %s (%s)", s.key, text, s.kind(), g.place)
 	}
 	return nil
 }
 
 // kind says what the value of the setting must be.
-func (s setting) kind(c *Config) string {
-	switch s.value(c).(type) {
+func (s setting) kind() string {
+	switch s.field.(type) {
 	case *string:
 		return "one value, not a list"
 	case *time.Duration:
 		return "a time such as 10s, 5m or 2h"
 	}
-	if s.size() {
+	if s.size {
 		return "a size such as 64MB or 1GiB"
 	}
 	return "a whole number"
 }
 
 func (s setting) number(text string) (int64, bool) {
-	if s.size() {
+	if s.size {
 		return usertext.Size(text)
 	}
 	return usertext.Whole(text)
@@ -87,24 +83,22 @@ func items(g given) []string {
 	return list
 }
 
-// synonyms maps the words that RabbitMQ and other programs use to ours.
-var synonyms = map[string]string{"log.level warning": "warn", "log.level none": "off", "leaders.balance true": "on", "leaders.balance false": "off"}
-
-// word parses a text value. Known words ignore case, and paths stay unchanged.
-func (s setting) word(text string) string {
-	if s.path() {
-		return text
+// usual returns a single value in its usual spelling. Paths stay unchanged.
+func (s setting) usual(text string) string {
+	if !s.path {
+		text = strings.TrimSpace(text)
 	}
-	text = strings.TrimSpace(text)
-	known := strings.ReplaceAll(strings.ToLower(text), "-", "_")
-	if same, ok := synonyms[s.key+" "+known]; ok {
-		return same
-	}
-	if slices.Contains(choices[s.key], known) {
-		return known
-	}
-	if slices.Contains(mayBeEmpty, s.key) && known == "none" {
-		return ""
+	if s.respell != nil {
+		return s.respell(text)
 	}
 	return text
+}
+
+// textual reports whether the setting is a text or a list of them.
+func (s setting) textual() bool {
+	switch s.field.(type) {
+	case *string, *[]string:
+		return true
+	}
+	return false
 }
