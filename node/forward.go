@@ -2,7 +2,6 @@ package node
 
 import (
 	"errors"
-	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/broker"
@@ -10,14 +9,11 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// forwarder carries clients' commands between the brokers of two nodes, in both directions.
-type forwarder struct {
-	transport *transport
-	broker    atomic.Pointer[broker.Broker] // nil before it is open
-}
+// forwarder sends clients' commands to the brokers of other nodes.
+type forwarder struct{ transport *transport }
 
 // Ask implements broker.Peers.
-func (f *forwarder) Ask(
+func (f forwarder) Ask(
 	node string, method broker.Method, body []byte, deadline time.Time, done func(broker.Status, []byte, error),
 ) error {
 	links := f.transport.opened()
@@ -45,21 +41,12 @@ func peerError(err error) error {
 	return err
 }
 
-// serve passes the requests of another node's broker to this one, in order.
-func (f *forwarder) serve(peer protocol.NodeID, r *link.Request) {
-	b := f.broker.Load()
-	if b == nil {
-		r.Reply(statusUnknown, nil)
-		return
-	}
-	b.ServePeer(string(peer), broker.Method(r.Method), r.Body, func(status broker.Status, body []byte) {
-		r.Reply(uint16(status), body)
+// serveForwarded passes the commands that other nodes forward to b, in order.
+func (n *network) serveForwarded(b *broker.Broker) {
+	n.broker.Store(b) // first, so that b hears of the end of every link that it has served
+	n.requests.handle(groupForward, func(peer protocol.NodeID, r *link.Request) {
+		b.ServePeer(string(peer), broker.Method(r.Method), r.Body, func(status broker.Status, body []byte) {
+			r.Reply(uint16(status), body)
+		})
 	})
-}
-
-// down reports a broken link. It runs before any request arrives on the next link.
-func (f *forwarder) down(peer protocol.NodeID) {
-	if b := f.broker.Load(); b != nil {
-		b.PeerGone(string(peer))
-	}
 }

@@ -13,22 +13,29 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/node/config"
+	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // network is the port between nodes. Replicas, the metadata, the broker and the HTTP API
-// share it. Its exported methods implement cluster.Network.
+// share it. It implements cluster.Network here, and link.Handler in handler.go.
 type network struct {
 	config *config.Config
 	tasks  *tasks
 	log    hclog.Logger
 
-	transport *transport // for replicas' frames
-	forwarder forwarder  // for clients' commands
+	transport transport // for replicas' frames
 	requests  requests
+	// replicas and view are set before the port opens. view returns what this node knows of a
+	// stream and of a sender.
+	replicas *replication.Node
+	view     func(stream chunk.Incarnation, from protocol.NodeID) link.StreamView
+	broker   atomic.Pointer[broker.Broker] // nil before it is open
 	// host is the metadata. The port admits nobody until it is set.
 	host atomic.Pointer[cluster.Host]
 
@@ -40,8 +47,7 @@ type network struct {
 }
 
 func newNetwork(c *config.Config, tasks *tasks, log hclog.Logger) *network {
-	t := &transport{}
-	return &network{config: c, tasks: tasks, log: log, transport: t, forwarder: forwarder{transport: t}, requests: requests{tasks: tasks}}
+	return &network{config: c, tasks: tasks, log: log, requests: requests{tasks: tasks}}
 }
 
 // listen opens the port, if the node is configured for a cluster.
@@ -70,7 +76,7 @@ func (n *network) listen(context.Context) error {
 		_ = l.Close()
 		return fmt.Errorf("open the port between nodes: %w", err)
 	}
-	n.links = link.New(n.mux, link.Config{}, linkHandler{n.transport, n})
+	n.links = link.New(n.mux, link.Config{}, n)
 	n.transport.open(n.links)
 	return nil
 }
@@ -155,29 +161,4 @@ func (n *network) knocked(ctx context.Context, from protocol.NodeID, question []
 		return (*h).Knocked(ctx, from, question)
 	}
 	return nil
-}
-
-func (n *network) linked(node protocol.NodeID, up bool) {
-	if h := n.host.Load(); h != nil {
-		(*h).Linked(node, up)
-	}
-}
-
-// linkHandler implements link.Handler. The transport handles the replicas' frames.
-type linkHandler struct {
-	*transport
-	network *network
-}
-
-func (h linkHandler) Serve(peer protocol.NodeID, r *link.Request) { h.network.requests.serve(peer, r) }
-
-func (h linkHandler) Up(peer protocol.NodeID) {
-	h.transport.Up(peer)
-	h.network.linked(peer, true)
-}
-
-func (h linkHandler) Down(peer protocol.NodeID, why error) {
-	h.transport.Down(peer, why)
-	h.network.linked(peer, false)
-	h.network.forwarder.down(peer)
 }

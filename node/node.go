@@ -125,9 +125,10 @@ func (n *Node) Addresses() admin.Addresses {
 }
 
 func (n *Node) openStorage(context.Context) error {
-	if err := n.storage.open(n.tasks.ctx, &n.limits, n.network.transport, n.clocks); err != nil {
+	if err := n.storage.open(n.tasks.ctx, &n.limits, &n.network.transport, n.clocks); err != nil {
 		return err
 	}
+	n.network.replicas, n.network.view = n.storage.replicas, n.storage.hosting.StreamView
 	n.clocks.replicas = n.storage.replicas
 	n.startup.replicas.Store(n.storage.replicas)
 	return nil
@@ -180,12 +181,11 @@ func (n *Node) openBroker(context.Context) (err error) {
 	settings.NodeName, settings.ClusterName, settings.ReleaseVersion = n.config.NodeName, n.cluster.ID(), n.version
 	settings.Log, settings.Memory = n.log.Named("broker"), n.limits.clients
 	n.logins = n.loginGuard(settings)
-	forwarder := &n.network.forwarder
-	if n.broker, err = broker.New(settings, directory{n.cluster}, broker.ReplicasOf(n.storage.replicas), forwarder, n.logins); err != nil {
+	peers := forwarder{&n.network.transport}
+	if n.broker, err = broker.New(settings, directory{n.cluster}, broker.ReplicasOf(n.storage.replicas), peers, n.logins); err != nil {
 		return err
 	}
-	forwarder.broker.Store(n.broker)
-	n.network.requests.handle(groupForward, forwarder.serve)
+	n.network.serveForwarded(n.broker)
 	n.storage.alarm.attach(n.broker)
 	n.tasks.run(func(ctx context.Context) { n.memory.watch(ctx, n.broker, n.log) })
 	n.tasks.run(n.returnMemory)

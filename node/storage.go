@@ -97,7 +97,6 @@ func (s *storage) open(ctx context.Context, limits *limits, transport *transport
 	} else if errors.Is(err, fs.ErrNotExist) {
 		s.beginEmpty()
 	}
-	transport.replicas, transport.view = s.replicas, s.hosting.StreamView
 	s.scrubber = store.NewScrubber(segstore.ScrubOptions{Period: c.ScrubPeriod})
 	s.checks.Go(func() { s.scrubber.Run(ctx) })
 	s.checks.Go(func() { s.files.Run(ctx) })

@@ -84,7 +84,7 @@ func (c *company) start(id protocol.NodeID, l net.Listener, address func(protoco
 	n.storage.hosting.Follow(n.cluster)
 	n.network.mux, err = link.NewMux(link.MuxConfig{Listener: l, Cluster: "c", Node: id, Security: secret{}, Address: address})
 	c.must(err)
-	n.network.links = link.New(n.network.mux, link.Config{BackoffMin: 5 * time.Millisecond}, linkHandler{n.network.transport, n.network})
+	n.network.links = link.New(n.network.mux, link.Config{BackoffMin: 5 * time.Millisecond}, n.network)
 	n.network.transport.open(n.network.links)
 	c.t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
@@ -325,8 +325,7 @@ func TestResidents_lostFiles(t *testing.T) {
 // TestTransport_buffers: chunks come into the store's pools and every count goes
 // back.
 func TestTransport_buffers(t *testing.T) {
-	tr := &transport{}
-	head, data, held := tr.Buffer(100, 2000)
+	head, data, held := new(network).Buffer(100, 2000)
 	c := held.(*segstore.Chunk)
 	if len(head) != 100 || len(data) != 2000 || &c.Head[0] != &head[0] || &c.Data[0] != &data[0] || len(c.Data) != 2000 {
 		t.Fatalf("%d, %d", len(c.Head), len(c.Data))
