@@ -50,6 +50,7 @@ type CreateSuperStream struct {
 }
 
 // The broker reaches replicas and other nodes through these types. Package route describes them.
+// They have names here because package node may not import route.
 type (
 	Replicas = route.Replicas
 	Replica  = route.Replica

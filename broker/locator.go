@@ -10,7 +10,6 @@ import (
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/wait"
-	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -68,8 +67,7 @@ func awaitLeader[T any](l *locator, try func() (T, error)) (T, error) {
 	until := time.Now().Add(l.config.MetadataWait)
 	for {
 		result, err := try()
-		retry := errors.Is(err, route.ErrUnavailable) || errors.Is(err, replication.ErrNotLeader)
-		if !retry || time.Now().After(until) {
+		if !route.Retry(err) || time.Now().After(until) {
 			return result, err
 		}
 		if _, ended := wait.For(l.waiter, time.After(leaderPause), nil); ended != nil {

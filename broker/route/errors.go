@@ -27,6 +27,14 @@ var (
 	errMalformedRequest = errors.New("request of another node is malformed")
 )
 
+// The next four functions decide what follows a failure.
+
+// Retry reports whether a command that failed with err may succeed after an election, or once the
+// link is back.
+func Retry(err error) bool {
+	return errors.Is(err, ErrUnavailable) || errors.Is(err, replication.ErrNotLeader)
+}
+
 // retryable adds ErrUnavailable to a failure to reach the leader. The link may come back soon, or
 // another node may be elected.
 func retryable(err error) error {
