@@ -173,7 +173,7 @@ func (h *fixture) create(vhost, name string, arguments map[string]string) {
 
 // place creates a stream on the given nodes. The first one leads it.
 func (h *fixture) place(name string, id chunk.Incarnation, nodes ...protocol.NodeID) {
-	h.must(h.do(&catalog.CreateStreams{Streams: []catalog.NewStream{{VHost: "/", Name: name, Incarnation: id, Replicas: slices.Sorted(slices.Values(nodes)), Preferred: nodes[0]}}}))
+	h.must(h.do(&catalog.CreateStreams{Streams: []catalog.NewStream{{VHost: "/", Name: name, Incarnation: id, Replicas: slices.Sorted(slices.Values(nodes)), Copies: len(nodes), Preferred: nodes[0]}}}))
 	h.until("the stream is led", func() bool {
 		s, _ := h.view().Incarnation(id)
 		f, _ := h.Replicas.Figures(id)
