@@ -43,16 +43,16 @@ type bench struct {
 	fencer hosting.Fencer
 }
 
-// company is three of them, linked.
-type company struct {
+// linkedNodes is three such nodes, with links between them.
+type linkedNodes struct {
 	t     *testing.T
 	nodes map[protocol.NodeID]*bench
 	// stream is as the coordinator's catalog has it.
 	stream catalog.Stream
 }
 
-func newCompany(t *testing.T) *company {
-	c := &company{t: t, nodes: map[protocol.NodeID]*bench{}}
+func newLinkedNodes(t *testing.T) *linkedNodes {
+	c := &linkedNodes{t: t, nodes: map[protocol.NodeID]*bench{}}
 	c.stream = catalog.Stream{VHost: "/", Name: "orders", Incarnation: 0x5eed, ConfigVersion: 1}
 	where := map[protocol.NodeID]string{}
 	listeners := map[protocol.NodeID]net.Listener{}
@@ -70,7 +70,7 @@ func newCompany(t *testing.T) *company {
 	return c
 }
 
-func (c *company) start(id protocol.NodeID, l net.Listener, address func(protocol.NodeID) (string, error)) *bench {
+func (c *linkedNodes) start(id protocol.NodeID, l net.Listener, address func(protocol.NodeID) (string, error)) *bench {
 	n := newNode(config.Dev(), "test", hclog.NewNullLogger())
 	n.config.DataDir, n.config.NodeName = filepath.Join(c.t.TempDir(), "data"), string(id)
 	b := &bench{Node: n}
@@ -80,7 +80,7 @@ func (c *company) start(id protocol.NodeID, l net.Listener, address func(protoco
 	var err error
 	n.cluster, err = cluster.Open(c.context(), cluster.Config{Dir: n.config.DataDir, Node: id, Fencer: b.fencer})
 	c.must(err)
-	n.storage.hosting.LookupEvery = time.Hour // the company's stream is in no catalog
+	n.storage.hosting.LookupEvery = time.Hour // the cluster's stream is in no catalog
 	n.storage.hosting.Follow(n.cluster)
 	n.network.mux, err = link.NewMux(link.MuxConfig{Listener: l, Cluster: "c", Node: id, Security: secret{}, Address: address})
 	c.must(err)
@@ -94,20 +94,20 @@ func (c *company) start(id protocol.NodeID, l net.Listener, address func(protoco
 	return b
 }
 
-func (c *company) must(err error) {
+func (c *linkedNodes) must(err error) {
 	c.t.Helper()
 	if err != nil {
 		c.t.Fatal(err)
 	}
 }
 
-func (c *company) context() context.Context {
+func (c *linkedNodes) context() context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	c.t.Cleanup(cancel)
 	return ctx
 }
 
-func (c *company) until(what string, ok func() bool) {
+func (c *linkedNodes) until(what string, ok func() bool) {
 	c.t.Helper()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
@@ -122,7 +122,7 @@ func (c *company) until(what string, ok func() bool) {
 
 // elect has the coordinator on n1 elect a leader among some nodes, as
 // catalog.NextSteps would, and waits for its barrier.
-func (c *company) elect(epoch chunk.Epoch, prefer protocol.NodeID, of ...protocol.NodeID) *replication.Replica {
+func (c *linkedNodes) elect(epoch chunk.Epoch, prefer protocol.NodeID, of ...protocol.NodeID) *replication.Replica {
 	c.t.Helper()
 	s := c.stream
 	s.Epoch, s.Leader, s.Preferred = epoch, catalog.Leader{}, prefer
@@ -158,7 +158,7 @@ func (s sink) Confirmed(*replication.Batch)         { s <- nil }
 func (s sink) Failed(_ *replication.Batch, e error) { s <- e }
 
 // publish stores n messages and waits for their confirms.
-func (c *company) publish(r *replication.Replica, n int) error {
+func (c *linkedNodes) publish(r *replication.Replica, n int) error {
 	c.t.Helper()
 	p, err := r.Declare("")
 	if err != nil {
@@ -184,7 +184,7 @@ func (c *company) publish(r *replication.Replica, n int) error {
 }
 
 // agree waits until all replicas hold the leader's log, and know it committed.
-func (c *company) agree(leader *replication.Replica) {
+func (c *linkedNodes) agree(leader *replication.Replica) {
 	c.t.Helper()
 	want := leader.Stats()
 	for id, n := range c.nodes {
@@ -203,7 +203,7 @@ func (c *company) agree(leader *replication.Replica) {
 // nodes whose catalog does not know the stream yet, an election over the link,
 // messages, and another leader.
 func TestTransport_threeNodes(t *testing.T) {
-	c := newCompany(t)
+	c := newLinkedNodes(t)
 	l := c.elect(1, "n2", "n1", "n2", "n3")
 	c.must(c.publish(l, 300))
 	c.agree(l)
@@ -223,7 +223,7 @@ func TestTransport_threeNodes(t *testing.T) {
 // old leader, though no catalog has told of the new epoch; and a node can't push
 // chunks of a stream that it does not lead.
 func TestTransport_promiseCountsAtOnce(t *testing.T) {
-	c := newCompany(t)
+	c := newLinkedNodes(t)
 	l := c.elect(1, "n1", "n1", "n2", "n3")
 	c.must(c.publish(l, 10))
 	c.agree(l)
@@ -279,7 +279,7 @@ func TestTransport_promiseCountsAtOnce(t *testing.T) {
 // TestTransport_notEntered: a node that does not know whether its data directory
 // is the one that the metadata has answers no fence (D1).
 func TestTransport_notEntered(t *testing.T) {
-	c := newCompany(t)
+	c := newLinkedNodes(t)
 	c.elect(1, "n1", "n1", "n2", "n3")
 	n3 := c.nodes["n3"]
 	starting := hosting.New(&n3.config, n3.storage.store, n3.storage.replicas, &n3.storage.stopped, n3.log)
@@ -296,7 +296,7 @@ func TestTransport_notEntered(t *testing.T) {
 // TestResidents_lostFiles: a replica whose files are gone is not made anew as if
 // it had never acknowledged anything; the metadata enters it anew first.
 func TestResidents_lostFiles(t *testing.T) {
-	c := newCompany(t)
+	c := newLinkedNodes(t)
 	l := c.elect(1, "n1", "n1", "n2", "n3")
 	c.must(c.publish(l, 10))
 	c.agree(l)

@@ -10,9 +10,9 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// company simulates the nodes and leaders under a coordinator. Calls can be made to fail
+// simulatedCluster simulates the nodes and leaders under a coordinator. Calls can be made to fail
 // at random.
-type company struct {
+type simulatedCluster struct {
 	*stage
 	*rand.Rand
 	runs map[protocol.NodeID]protocol.RunID
@@ -22,7 +22,7 @@ type company struct {
 
 // round lets the coordinator look at all streams once and carries its steps
 // out; it reports whether there was anything to do.
-func (c *company) round() bool {
+func (c *simulatedCluster) round() bool {
 	c.t.Helper()
 	var all []chunk.Incarnation
 	for s := range c.state.Streams() {
@@ -67,13 +67,13 @@ func (c *company) round() bool {
 	return changed || !steps.Empty() || len(steps.Waiting) > 0
 }
 
-func (c *company) fails(node protocol.NodeID) bool {
+func (c *simulatedCluster) fails(node protocol.NodeID) bool {
 	return c.elections.Present(node) == Gone || c.IntN(100) < c.luck
 }
 
-func (c *company) up(node protocol.NodeID) bool { return c.elections.Present(node) == Up }
+func (c *simulatedCluster) up(node protocol.NodeID) bool { return c.elections.Present(node) == Up }
 
-func (c *company) fence(node protocol.NodeID, s *Stream) {
+func (c *simulatedCluster) fence(node protocol.NodeID, s *Stream) {
 	if c.fails(node) {
 		c.elections.FenceFailed(s.Incarnation, s.Epoch, node, "bad luck", c.tick)
 		return
@@ -85,7 +85,7 @@ func (c *company) fence(node protocol.NodeID, s *Stream) {
 	})
 }
 
-func (c *company) install(i Installation) {
+func (c *simulatedCluster) install(i Installation) {
 	s, ok := c.state.Incarnation(i.Stream)
 	switch {
 	case !ok:
@@ -101,7 +101,7 @@ func (c *company) install(i Installation) {
 
 // leaders lets each leader make one change: clear a replica, promote a learner or demote a
 // leaving voter.
-func (c *company) leaders() (changed bool) {
+func (c *simulatedCluster) leaders() (changed bool) {
 	for s := range c.state.Streams() {
 		i, ok := c.lead[s.Incarnation]
 		if !ok || i.Epoch != s.Epoch || !s.Led() || c.fails(s.Leader.Node) || c.runs[s.Leader.Node] != i.Run {
@@ -138,7 +138,7 @@ func (c *company) leaders() (changed bool) {
 }
 
 // quiet goes on until there is nothing to do.
-func (c *company) quiet(rounds int) {
+func (c *simulatedCluster) quiet(rounds int) {
 	c.t.Helper()
 	for range rounds {
 		if !c.round() {
@@ -152,8 +152,8 @@ func (c *company) quiet(rounds int) {
 	c.t.Fatalf("no end in %d rounds: %v", rounds, left)
 }
 
-func newCompany(t *testing.T, seed uint64, nodes ...protocol.NodeID) *company {
-	c := &company{
+func newSimulatedCluster(t *testing.T, seed uint64, nodes ...protocol.NodeID) *simulatedCluster {
+	c := &simulatedCluster{
 		stage: newStage(t, nodes...), Rand: rand.New(rand.NewPCG(seed, 1)),
 		runs: map[protocol.NodeID]protocol.RunID{}, lead: map[chunk.Incarnation]Installation{},
 	}
@@ -163,7 +163,7 @@ func newCompany(t *testing.T, seed uint64, nodes ...protocol.NodeID) *company {
 	return c
 }
 
-func (c *company) createMany(n int) {
+func (c *simulatedCluster) createMany(n int) {
 	c.t.Helper()
 	p := NewPlacer(c.state, func(protocol.NodeID) bool { return true })
 	command := &CreateStreams{}
@@ -181,8 +181,8 @@ func (c *company) createMany(n int) {
 
 // A node that leaves gives all its streams to the others, evenly, and each
 // stream keeps three voters and a leader.
-func TestCompany_nodeLeaves(t *testing.T) {
-	c := newCompany(t, 1, "n1", "n2", "n3", "n4", "n5")
+func TestSimulatedCluster_nodeLeaves(t *testing.T) {
+	c := newSimulatedCluster(t, 1, "n1", "n2", "n3", "n4", "n5")
 	c.createMany(100)
 	c.quiet(50)
 	c.ok(&MarkNode{ID: "n1", Leaving: true})
@@ -203,8 +203,8 @@ func TestCompany_nodeLeaves(t *testing.T) {
 
 // A drained node leads nothing; after the undrain a rebalance brings leaders
 // back, evenly.
-func TestCompany_drainAndBalance(t *testing.T) {
-	c := newCompany(t, 1, "n1", "n2", "n3")
+func TestSimulatedCluster_drainAndBalance(t *testing.T) {
+	c := newSimulatedCluster(t, 1, "n1", "n2", "n3")
 	c.createMany(90)
 	c.quiet(50)
 	c.ok(&MarkNode{ID: "n2", Draining: true})
@@ -229,10 +229,10 @@ func TestCompany_drainAndBalance(t *testing.T) {
 // Nodes come and go, restart, are emptied, drain and leave, calls fail: every
 // step keeps the invariants, and once all is well every stream has a leader
 // that leads it and nobody is left aside.
-func TestCompany_throughTroubles(t *testing.T) {
+func TestSimulatedCluster_throughTroubles(t *testing.T) {
 	nodes := []protocol.NodeID{"n1", "n2", "n3", "n4", "n5"}
 	for seed := range uint64(20) {
-		c := newCompany(t, seed, nodes...)
+		c := newSimulatedCluster(t, seed, nodes...)
 		c.createMany(12)
 		c.luck = 20
 		for range 400 {
