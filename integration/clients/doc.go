@@ -1,5 +1,4 @@
-// Package clients answers: do RabbitMQ's official stream clients and its tools
-// work with Millrace, unmodified?
+// Package clients tests that RabbitMQ's official stream clients and tools work with Millrace, unmodified.
 //
 // The tests run only for the names in CLIENTS, because they download packages and
 // need other toolchains. The Go client's tests are in integration/goclient.

@@ -1,4 +1,4 @@
-// Package harness answers: how do tests run real nodes, inject faults and check the results?
+// Package harness lets tests run real nodes, inject faults and check the results.
 //
 // Node and Cluster run the real binary on free ports, and can kill or pause it. Network and Wires
 // partition the nodes, and files.go damages their files. Ledger compares a stream with what was

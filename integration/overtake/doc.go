@@ -1,4 +1,4 @@
-// Package overtake answers: can tracking ever overtake user data?
+// Package overtake tests that stored offsets never push out messages.
 //
 // Its tests run one node's replicas (replication, segstore, tracking, on a disk
 // in memory) by a clock of their own: 24 hours pass in about a minute. A stream

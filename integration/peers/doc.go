@@ -1,4 +1,4 @@
-// Package peers answers: how fast is Millrace beside RabbitMQ and NATS JetStream?
+// Package peers measures Millrace beside RabbitMQ and NATS JetStream.
 //
 // `make bench-peers` runs TestPeers, which starts all brokers on loopback and prints the figures for
 // docs/performance.md. Read rows_test.go first: it lists the loads and the goals. Each round is a

@@ -1,4 +1,4 @@
-// Package sim answers: do real replicas keep their promises under randomly drawn faults?
+// Package sim tests that real replicas keep their promises under randomly drawn faults.
 //
 // A World is a cluster on one goroutine. Its nodes run the real replication and segstore on
 // vfstest.Mem. A simulated network joins them, and model clients and operators use them. Every

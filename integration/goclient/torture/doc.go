@@ -1,4 +1,4 @@
-// Package torture answers: does a real cluster keep its promises under faults?
+// Package torture tests that a real cluster keeps its promises under faults.
 //
 // `make torture` runs TestTorture, and docs/reliability.md explains the options. The test builds the
 // binaries and starts itself again in a sandbox. There, package faults breaks a cluster while

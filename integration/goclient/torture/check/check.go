@@ -1,4 +1,4 @@
-// Package check answers: did the cluster keep its promises in this history?
+// Package check judges whether the cluster kept its promises in a history.
 //
 // It has the checkers V1 to V27 of integration/INVARIANTS.md. They read only the history. A checker
 // reports what no correct cluster could have done, so it gives the cluster the benefit of every

@@ -1,4 +1,4 @@
-// Package faults answers: what happens to the cluster in a torture run?
+// Package faults causes the faults of a torture run.
 //
 // An Injector starts real nodes and works in rounds. A round causes one or two faults, holds them
 // for some seconds, repairs them, and waits until every replica has caught up. kinds.go lists the

@@ -1,4 +1,4 @@
-// Package history answers: what happened in a torture run?
+// Package history records what happened in a torture run.
 //
 // A Recorder writes events to one file, one JSON object a line, and Read loads them again. The
 // checkers and the report need nothing else, so both can be repeated from the folder alone.

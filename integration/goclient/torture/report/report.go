@@ -1,4 +1,4 @@
-// Package report answers: what does a torture run look like?
+// Package report draws a torture run.
 //
 // It writes one HTML page that needs no other file. It judges nothing: the verdicts come from
 // package check.

@@ -1,4 +1,4 @@
-// Package workload answers: what do clients do during a torture run?
+// Package workload is what clients do during a torture run.
 //
 // It runs the clients and records what they see. It judges nothing; package check does that. Read
 // startClients first. Each client is a function that works over one connection, and is called again
