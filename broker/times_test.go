@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/internal/nettest"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -314,7 +315,7 @@ func TestDeliver_aBlockedSocketIsCutInTime(t *testing.T) {
 		p.advance(5, "guest", "guest", &wire.Tune{})
 		start := time.Now()
 		request := wire.Append(nil, &wire.Metadata{Correlation: 1, Streams: wire.StringsOf(strings.Repeat("n", 250))})
-		p.write(bytes.Repeat(request, 2*pipeBytes/len(request))) // nobody reads the answers
+		p.write(bytes.Repeat(request, 2*nettest.BufferBytes/len(request))) // nobody reads the answers
 		for h.broker.Stats().Connections > 0 {
 			pass(t, time.Second)
 		}

@@ -20,6 +20,7 @@ var layers = []layer{
 	{path: "internal/wait", reason: "every part of the broker waits, so it knows none of them"},
 	{path: "internal/disks", reason: "the node and the simulator share these decisions"},
 	{path: "internal/ring", reason: "it holds items of any type"},
+	{path: "internal/nettest", reason: "the tests of several layers share it, so it knows none of them"},
 	{path: "wire", may: []string{"segstore/chunk"}, libraries: []string{"wire/compress"},
 		reason: "the clients' protocol must not depend on how we store or replicate"},
 	{path: "client", may: []string{"wire/...", "segstore/chunk"}, libraries: []string{"client"},
