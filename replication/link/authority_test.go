@@ -13,9 +13,14 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
+// The tests' certificates must be valid on the real clock and on the virtual one, which starts in 2000.
+var issued = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
+
+const century = 100 * 365 * 24 * time.Hour
+
 func authority(t *testing.T, cluster string) *Authority {
 	t.Helper()
-	a, err := NewAuthority(cluster, time.Now(), 24*time.Hour)
+	a, err := NewAuthority(cluster, issued, century)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,7 +30,7 @@ func authority(t *testing.T, cluster string) *Authority {
 // identity gives a node a certificate from one authority, and makes it trust further ones.
 func identity(t *testing.T, a *Authority, cluster string, node protocol.NodeID, others ...*Authority) *security {
 	t.Helper()
-	p, err := a.Issue(cluster, node, nil, time.Now(), time.Hour)
+	p, err := a.Issue(cluster, node, nil, issued, century)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +51,11 @@ func identity(t *testing.T, a *Authority, cluster string, node protocol.NodeID, 
 
 func TestAuthority_check(t *testing.T) {
 	now := time.Now()
-	a, other := authority(t, "c1"), authority(t, "c1")
+	a, err := NewAuthority("c1", now, 24*time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	other := authority(t, "c1")
 	issue := func(by *Authority, cluster string, node protocol.NodeID) Pair {
 		p, err := by.Issue(cluster, node, []string{"n1.example", "10.0.0.1"}, now, time.Hour)
 		if err != nil {

@@ -53,7 +53,7 @@ func (kept) Retain()  {}
 func (kept) Release() {}
 
 func benchPair(b *testing.B, secured bool) (*Links, *sink) {
-	w := newTown(b)
+	w := newTCPTown(b)
 	var of [2]Security
 	of[0], of[1] = withSecret(1), withSecret(1)
 	if secured {
@@ -74,7 +74,7 @@ func benchPair(b *testing.B, secured bool) (*Links, *sink) {
 	var links [2]*Links
 	var sinks [2]*sink
 	for i, n := range []protocol.NodeID{"a", "b"} {
-		l := listen(b)
+		l := w.listen()
 		w.move(n, l.Addr().String())
 		m, err := NewMux(MuxConfig{Listener: l, Cluster: "c1", Node: n, Security: of[i], Address: w.address})
 		if err != nil {

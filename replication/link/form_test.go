@@ -9,8 +9,10 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/millrace/millrace/internal/nettest"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -27,7 +29,7 @@ func elsewhere(c *MuxConfig, _ *Config) { c.near = far }
 
 // dialer is a node that only dials, by one secret.
 func dialer(w *town, node protocol.NodeID, secret byte, near func(net.Conn) bool) *Mux {
-	m := &Mux{config: MuxConfig{Cluster: "c1", Node: node, Security: withSecret(secret), Address: w.address, near: near}}
+	m := &Mux{config: MuxConfig{Cluster: "c1", Node: node, Security: withSecret(secret), Address: w.address, Dial: w.dial, near: near}}
 	m.config.setDefaults()
 	return m
 }
@@ -80,91 +82,98 @@ func between(t *testing.T, local, remote string) net.Conn {
 // Nodes with a secret encrypt all traffic between machines. They skip TLS between loopback
 // addresses, for speed.
 func TestForm_whatGoesOverTheWire(t *testing.T) {
-	for _, f := range []form{{"here", near}, {"elsewhere", far}} {
-		w := newTown(t)
-		change := func(c *MuxConfig, _ *Config) { c.near = f.near }
-		a, b := w.host(t, "a", withSecret(1), change), w.host(t, "b", withSecret(1), change)
-		there, _ := w.address("b")
-		p := newProxy(t, there)
-		w.move("b", p.addr())
-		a.links.Connect("b")
-		a.waitEvent("up b", 1)
-		a.links.Send("b", chunkFrame(1, 'x', 4096))
-		b.wait("the chunk", func() bool { return len(b.frames) == 1 })
-		plain := bytes.Contains(p.everything(), []byte(helloMagic)) || bytes.Contains(p.everything(), bytes2(64, 'x'))
-		if plain != (f.name == "here") {
-			t.Errorf("%s: in plain: %v", f.name, plain)
+	synctest.Test(t, func(t *testing.T) {
+		for _, f := range []form{{"here", near}, {"elsewhere", far}} {
+			w := newTown(t)
+			change := func(c *MuxConfig, _ *Config) { c.near = f.near }
+			a, b := w.host(t, "a", withSecret(1), change), w.host(t, "b", withSecret(1), change)
+			there, _ := w.address("b")
+			p := w.proxy(there)
+			w.move("b", p.addr())
+			a.links.Connect("b")
+			a.waitEvent("up b", 1)
+			a.links.Send("b", chunkFrame(1, 'x', 4096))
+			b.wait("the chunk", func() bool { return len(b.frames) == 1 })
+			plain := bytes.Contains(p.everything(), []byte(helloMagic)) || bytes.Contains(p.everything(), bytes2(64, 'x'))
+			if plain != (f.name == "here") {
+				t.Errorf("%s: in plain: %v", f.name, plain)
+			}
+			if f.name == "elsewhere" && p.recorded()[0] != firstOfTLS {
+				t.Errorf("a connection began with %x", p.recorded()[0])
+			}
 		}
-		if f.name == "elsewhere" && p.recorded()[0] != firstOfTLS {
-			t.Errorf("a connection began with %x", p.recorded()[0])
-		}
-	}
+	})
 }
 
 // An acceptor refuses a hello without TLS from another machine, and both ends report why.
 func TestForm_plainFromElsewhere(t *testing.T) {
-	for _, purpose := range []Purpose{PurposeRaft, PurposeLink, PurposeKnock} {
-		w := newTown(t)
-		b := w.host(t, "b", withSecret(1), func(c *MuxConfig, k *Config) { elsewhere(c, k); echo(c, k) })
-		h := hello{purpose: purpose, slots: 1, to: "b"}
-		if purpose == PurposeKnock {
-			h.to = ""
+	synctest.Test(t, func(t *testing.T) {
+		for _, purpose := range []Purpose{PurposeRaft, PurposeLink, PurposeKnock} {
+			w := newTown(t)
+			b := w.host(t, "b", withSecret(1), func(c *MuxConfig, k *Config) { elsewhere(c, k); echo(c, k) })
+			h := hello{purpose: purpose, slots: 1, to: "b"}
+			if purpose == PurposeKnock {
+				h.to = ""
+			}
+			there, _ := w.address("b")
+			_, err := dialer(w, "a", 1, near).dialAt(t.Context(), there, h, func() {})
+			if !errors.Is(err, ErrPlain) || !strings.Contains(err.Error(), "TLS is needed") {
+				t.Errorf("%c: the dialer is told %v", purpose, err)
+			}
+			b.waitRefused(ErrPlain)
 		}
-		there, _ := w.address("b")
-		_, err := dialer(w, "a", 1, near).dialAt(t.Context(), there, h, func() {})
-		if !errors.Is(err, ErrPlain) || !strings.Contains(err.Error(), "TLS is needed") {
-			t.Errorf("%c: the dialer is told %v", purpose, err)
-		}
-		b.waitRefused(ErrPlain)
-	}
+	})
 }
 
 // If the other end does not speak TLS, the dialer fails at once with a hint.
 func TestForm_nobodySpeaksTLSThere(t *testing.T) {
-	for name, answers := range map[string]func(net.Conn){
-		"an older node": func(c net.Conn) { _, _, _ = readHello(c) }, // and closes
-		"an HTTP server": func(c net.Conn) {
-			_, _ = io.ReadFull(c, make([]byte, 64))
-			_, _ = io.WriteString(c, "HTTP/1.1 400 Bad Request\r\n\r\n")
-		},
-	} {
-		l := listen(t)
-		defer l.Close()
-		go func() {
-			for {
-				c, err := l.Accept()
-				if err != nil {
-					return
+	synctest.Test(t, func(t *testing.T) {
+		for name, answers := range map[string]func(net.Conn){
+			"an older node": func(c net.Conn) { _, _, _ = readHello(c) }, // and closes
+			"an HTTP server": func(c net.Conn) {
+				_, _ = io.ReadFull(c, make([]byte, 64))
+				_, _ = io.WriteString(c, "HTTP/1.1 400 Bad Request\r\n\r\n")
+			},
+		} {
+			w := newTown(t)
+			l := w.listen()
+			defer l.Close()
+			go func() {
+				for {
+					c, err := l.Accept()
+					if err != nil {
+						return
+					}
+					answers(c)
+					_ = c.Close()
 				}
-				answers(c)
-				_ = c.Close()
+			}()
+			w.move("b", l.Addr().String())
+			_, err := dialer(w, "a", 1, far).dial(t.Context(), hello{purpose: PurposeRaft, slots: 1, to: "b"}, func() {})
+			if err == nil || !strings.Contains(err.Error(), "is that the port between nodes") {
+				t.Errorf("%s: %v", name, err)
 			}
-		}()
-		w := newTown(t)
-		w.move("b", l.Addr().String())
-		_, err := dialer(w, "a", 1, far).dial(t.Context(), hello{purpose: PurposeRaft, slots: 1, to: "b"}, func() {})
-		if err == nil || !strings.Contains(err.Error(), "is that the port between nodes") {
-			t.Errorf("%s: %v", name, err)
 		}
-	}
+	})
 }
 
 // relay is a man in the middle. It terminates any TLS with its own certificate, dials the
 // real node and copies all bytes.
 type relay struct {
+	town    *town
 	l       net.Listener
 	in, out bool // whether each side uses TLS
 	cert    *tls.Certificate
 	to      string
 }
 
-func newRelay(t *testing.T, to string, in, out bool) *relay {
+func newRelay(t *testing.T, w *town, to string, in, out bool) *relay {
 	t.Helper()
 	cert, err := newEphemeral(time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &relay{listen(t), in, out, cert, to}
+	r := &relay{w, w.listen(), in, out, cert, to}
 	t.Cleanup(func() { _ = r.l.Close() })
 	go r.run()
 	return r
@@ -182,7 +191,7 @@ func (r *relay) run() {
 
 func (r *relay) between(in net.Conn) {
 	defer in.Close()
-	out, err := net.Dial("tcp", r.to)
+	out, err := r.town.connect(r.to)
 	if err != nil {
 		return
 	}
@@ -216,26 +225,28 @@ func TestForm_betweenTwoNodes(t *testing.T) {
 		{here, there, ErrUnproven},
 	} {
 		t.Run(r.dialer.name+" to "+r.acceptor.name, func(t *testing.T) {
-			w := newTown(t)
-			b := w.host(t, "b", withSecret(1), func(c *MuxConfig, _ *Config) { c.near = r.acceptor.near })
-			layer := b.mux.Raft()
-			to, _ := w.address("b")
-			w.move("b", newRelay(t, to, r.dialer.name == "TLS", r.acceptor.name == "TLS").l.Addr().String())
-			c, err := dialer(w, "a", 1, r.dialer.near).dial(t.Context(), hello{purpose: PurposeRaft, slots: 1, to: "b"}, func() {})
-			if r.want == nil {
-				if err != nil {
-					t.Fatal(err)
+			synctest.Test(t, func(t *testing.T) {
+				w := newTown(t)
+				b := w.host(t, "b", withSecret(1), func(c *MuxConfig, _ *Config) { c.near = r.acceptor.near })
+				layer := b.mux.Raft()
+				to, _ := w.address("b")
+				w.move("b", newRelay(t, w, to, r.dialer.name == "TLS", r.acceptor.name == "TLS").l.Addr().String())
+				c, err := dialer(w, "a", 1, r.dialer.near).dial(t.Context(), hello{purpose: PurposeRaft, slots: 1, to: "b"}, func() {})
+				if r.want == nil {
+					if err != nil {
+						t.Fatal(err)
+					}
+					_ = c.Close()
+					return
 				}
-				_ = c.Close()
-				return
-			}
-			if !errors.Is(err, r.want) {
-				t.Errorf("the dialer: %v", err)
-			}
-			b.waitRefused(r.want)
-			if len(layer.conns) > 0 {
-				t.Error("raft got a connection")
-			}
+				if !errors.Is(err, r.want) {
+					t.Errorf("the dialer: %v", err)
+				}
+				b.waitRefused(r.want)
+				if len(layer.conns) > 0 {
+					t.Error("raft got a connection")
+				}
+			})
 		})
 	}
 }
@@ -259,173 +270,181 @@ func over(t *testing.T, h *host, purpose Purpose) (*tls.Conn, []byte) {
 
 // No part of one connection's handshake, from either side, is valid on another connection.
 func TestForm_proofsOfAnotherConnection(t *testing.T) {
-	w := newTown(t)
-	b := w.host(t, "b", withSecret(1), elsewhere)
-	first := (&hello{purpose: PurposeRaft, min: 1, max: 1, slots: 1, cluster: "c1", from: "a", to: "b"}).append(nil)
-	good := func(second, binding []byte) []byte {
-		p := proof(secretOf(1), labelDialer, first, second, binding)
-		return p[:]
-	}
-	var before, said []byte // the proof and the challenge of the good connection
-	for _, r := range []struct {
-		name  string
-		proof func(second, binding []byte) []byte
-		want  error
-	}{
-		{"nothing wrong", func(second, binding []byte) []byte { before, said = good(second, binding), second; return before }, nil},
-		{"the proof of before", func(_, _ []byte) []byte { return before }, ErrUnproven},
-		{"for the challenge of before", func(_, binding []byte) []byte { return good(said, binding) }, ErrUnproven},
-		{"without the connection", func(second, _ []byte) []byte { return good(second, nil) }, ErrUnproven},
-		{"the challenge itself", func(second, _ []byte) []byte { return second[answerBytes-proofBytes:] }, ErrUnproven},
-		{"as the acceptor", func(second, binding []byte) []byte {
-			p := proof(secretOf(1), labelAcceptor, first, second, binding)
+	synctest.Test(t, func(t *testing.T) {
+		w := newTown(t)
+		b := w.host(t, "b", withSecret(1), elsewhere)
+		first := (&hello{purpose: PurposeRaft, min: 1, max: 1, slots: 1, cluster: "c1", from: "a", to: "b"}).append(nil)
+		good := func(second, binding []byte) []byte {
+			p := proof(secretOf(1), labelDialer, first, second, binding)
 			return p[:]
-		}, ErrUnproven},
-		{"another secret", func(second, binding []byte) []byte {
-			p := proof(secretOf(2), labelDialer, first, second, binding)
-			return p[:]
-		}, ErrUnproven},
-		{"no proof", func(_, _ []byte) []byte { return emptyProof[:] }, ErrUnproven},
-	} {
-		c, binding := over(t, b, PurposeRaft)
-		_, _ = c.Write(first)
-		_, second, err := readAnswer(c)
-		if err != nil {
-			t.Fatalf("%s: %v", r.name, err)
 		}
-		_, _ = c.Write(r.proof(second, binding))
-		if _, _, err = readAnswer(c); !errors.Is(err, r.want) {
-			t.Errorf("%s: %v", r.name, err)
+		var before, said []byte // the proof and the challenge of the good connection
+		for _, r := range []struct {
+			name  string
+			proof func(second, binding []byte) []byte
+			want  error
+		}{
+			{"nothing wrong", func(second, binding []byte) []byte { before, said = good(second, binding), second; return before }, nil},
+			{"the proof of before", func(_, _ []byte) []byte { return before }, ErrUnproven},
+			{"for the challenge of before", func(_, binding []byte) []byte { return good(said, binding) }, ErrUnproven},
+			{"without the connection", func(second, _ []byte) []byte { return good(second, nil) }, ErrUnproven},
+			{"the challenge itself", func(second, _ []byte) []byte { return second[answerBytes-proofBytes:] }, ErrUnproven},
+			{"as the acceptor", func(second, binding []byte) []byte {
+				p := proof(secretOf(1), labelAcceptor, first, second, binding)
+				return p[:]
+			}, ErrUnproven},
+			{"another secret", func(second, binding []byte) []byte {
+				p := proof(secretOf(2), labelDialer, first, second, binding)
+				return p[:]
+			}, ErrUnproven},
+			{"no proof", func(_, _ []byte) []byte { return emptyProof[:] }, ErrUnproven},
+		} {
+			c, binding := over(t, b, PurposeRaft)
+			_, _ = c.Write(first)
+			_, second, err := readAnswer(c)
+			if err != nil {
+				t.Fatalf("%s: %v", r.name, err)
+			}
+			_, _ = c.Write(r.proof(second, binding))
+			if _, _, err = readAnswer(c); !errors.Is(err, r.want) {
+				t.Errorf("%s: %v", r.name, err)
+			}
+			_ = c.Close()
 		}
-		_ = c.Close()
-	}
-	b.wait("all refusals", func() bool { return len(b.refused) >= 7 }) // it reports after it has answered
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if len(b.refused) != 7 {
-		t.Errorf("refused: %v", b.refused)
-	}
+		b.wait("all refusals", func() bool { return len(b.refused) >= 7 }) // it reports after it has answered
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		if len(b.refused) != 7 {
+			t.Errorf("refused: %v", b.refused)
+		}
+	})
 }
 
 // An acceptor without the secret cannot pass by echoing the dialer's bytes or its own.
 func TestForm_rogueAcceptor(t *testing.T) {
-	cert, err := newEphemeral(time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name, answers := range map[string]func(first, third []byte, challenge *answer) []byte{
-		"the dialer's proof":     func(_, third []byte, _ *answer) []byte { return third },
-		"the dialer's nonce":     func(first, _ []byte, _ *answer) []byte { return first[18:50] },
-		"its own challenge":      func(_, _ []byte, c *answer) []byte { return c.value[:] },
-		"no proof":               func(_, _ []byte, _ *answer) []byte { return emptyProof[:] },
-		"nothing, and goes away": func(_, _ []byte, _ *answer) []byte { return nil },
-	} {
-		l := listen(t)
-		defer l.Close()
-		go func() {
-			in, err := l.Accept()
-			if err != nil {
-				return
-			}
-			c := tls.Server(in, boundConfig(cert, []string{protocolNames[PurposeRaft]}))
-			defer in.Close()
-			_, first, err := readHello(c)
-			if err != nil {
-				return
-			}
-			challenge := answer{version: 1}
-			copy(challenge.value[:], first[18:]) // the dialer's own, sent back
-			_, _ = c.Write(challenge.append(nil))
-			third := make([]byte, proofBytes)
-			if _, err := io.ReadFull(c, third); err != nil {
-				return
-			}
-			value := answers(first, third, &challenge)
-			if value == nil {
-				return
-			}
-			welcome := answer{version: 1}
-			copy(welcome.value[:], value)
-			_, _ = c.Write(welcome.append(nil))
-		}()
-		w := newTown(t)
-		w.move("b", l.Addr().String())
-		_, err := dialer(w, "a", 1, far).dial(t.Context(), hello{purpose: PurposeRaft, slots: 1, to: "b"}, func() {})
-		if want := ErrUnproven; name != "nothing, and goes away" && !errors.Is(err, want) || err == nil {
-			t.Errorf("%s: %v", name, err)
+	synctest.Test(t, func(t *testing.T) {
+		cert, err := newEphemeral(time.Now())
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
+		for name, answers := range map[string]func(first, third []byte, challenge *answer) []byte{
+			"the dialer's proof":     func(_, third []byte, _ *answer) []byte { return third },
+			"the dialer's nonce":     func(first, _ []byte, _ *answer) []byte { return first[18:50] },
+			"its own challenge":      func(_, _ []byte, c *answer) []byte { return c.value[:] },
+			"no proof":               func(_, _ []byte, _ *answer) []byte { return emptyProof[:] },
+			"nothing, and goes away": func(_, _ []byte, _ *answer) []byte { return nil },
+		} {
+			w := newTown(t)
+			l := w.listen()
+			defer l.Close()
+			go func() {
+				in, err := l.Accept()
+				if err != nil {
+					return
+				}
+				c := tls.Server(in, boundConfig(cert, []string{protocolNames[PurposeRaft]}))
+				defer in.Close()
+				_, first, err := readHello(c)
+				if err != nil {
+					return
+				}
+				challenge := answer{version: 1}
+				copy(challenge.value[:], first[18:]) // the dialer's own, sent back
+				_, _ = c.Write(challenge.append(nil))
+				third := make([]byte, proofBytes)
+				if _, err := io.ReadFull(c, third); err != nil {
+					return
+				}
+				value := answers(first, third, &challenge)
+				if value == nil {
+					return
+				}
+				welcome := answer{version: 1}
+				copy(welcome.value[:], value)
+				_, _ = c.Write(welcome.append(nil))
+			}()
+			w.move("b", l.Addr().String())
+			_, err := dialer(w, "a", 1, far).dial(t.Context(), hello{purpose: PurposeRaft, slots: 1, to: "b"}, func() {})
+			if want := ErrUnproven; name != "nothing, and goes away" && !errors.Is(err, want) || err == nil {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+	})
 }
 
 // A dialer that stops at any byte of the handshake, or of TLS's, is disconnected and never
 // admitted.
 func TestForm_truncated(t *testing.T) {
-	w := newTown(t)
-	b := w.host(t, "b", withSecret(1), elsewhere)
-	layer := b.mux.Raft()
-	first := (&hello{purpose: PurposeRaft, min: 1, max: 1, slots: 1, cluster: "c1", from: "a", to: "b"}).append(nil)
-	all := len(first) + proofBytes
-	for n := range all {
-		c, binding := over(t, b, PurposeRaft)
-		_, _ = c.Write(first[:min(n, len(first))])
-		if n >= len(first) {
-			_, second, err := readAnswer(c)
-			if err != nil {
-				t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		w := newTown(t)
+		b := w.host(t, "b", withSecret(1), elsewhere)
+		layer := b.mux.Raft()
+		first := (&hello{purpose: PurposeRaft, min: 1, max: 1, slots: 1, cluster: "c1", from: "a", to: "b"}).append(nil)
+		all := len(first) + proofBytes
+		for n := range all {
+			c, binding := over(t, b, PurposeRaft)
+			_, _ = c.Write(first[:min(n, len(first))])
+			if n >= len(first) {
+				_, second, err := readAnswer(c)
+				if err != nil {
+					t.Fatal(err)
+				}
+				third := proof(secretOf(1), labelDialer, first, second, binding)
+				_, _ = c.Write(third[:n-len(first)])
 			}
-			third := proof(secretOf(1), labelDialer, first, second, binding)
-			_, _ = c.Write(third[:n-len(first)])
+			_ = c.NetConn().(*nettest.Conn).CloseWrite()
+			if said, _ := io.ReadAll(c); len(said) > 0 {
+				t.Fatalf("after %d bytes: %d bytes were said", n, len(said))
+			}
 		}
-		_ = c.NetConn().(*net.TCPConn).CloseWrite()
-		if said, _ := io.ReadAll(c); len(said) > 0 {
-			t.Fatalf("after %d bytes: %d bytes were said", n, len(said))
+		there, _ := w.address("b")
+		p := w.proxy(there)
+		w.move("b", p.addr())
+		if _, err := dialer(w, "a", 1, far).dial(t.Context(), hello{purpose: PurposeRaft, slots: 1, to: "b"}, func() {}); err != nil {
+			t.Fatal(err)
 		}
-	}
-	there, _ := w.address("b")
-	p := newProxy(t, there)
-	w.move("b", p.addr())
-	if _, err := dialer(w, "a", 1, far).dial(t.Context(), hello{purpose: PurposeRaft, slots: 1, to: "b"}, func() {}); err != nil {
-		t.Fatal(err)
-	}
-	recorded := p.recorded()
-	for n := 0; n < len(recorded); n += 7 {
-		c := b.raw()
-		_, _ = c.Write(recorded[:n])
-		_ = c.(*net.TCPConn).CloseWrite()
-		closed(t, c)
-	}
-	b.wait("all refusals", func() bool { return len(b.refused) >= all+(len(recorded)+6)/7 })
-	if len(layer.conns) != 1 {
-		t.Errorf("raft got %d connections, not the good one alone", len(layer.conns))
-	}
+		recorded := p.recorded()
+		for n := 0; n < len(recorded); n += 7 {
+			c := b.raw()
+			_, _ = c.Write(recorded[:n])
+			_ = c.(*nettest.Conn).CloseWrite()
+			closed(t, c)
+		}
+		b.wait("all refusals", func() bool { return len(b.refused) >= all+(len(recorded)+6)/7 })
+		if len(layer.conns) != 1 {
+			t.Errorf("raft got %d connections, not the good one alone", len(layer.conns))
+		}
+	})
 }
 
 // A bit that is flipped on the way ends the link: no frame is believed that its
 // sender did not send.
 func TestForm_flippedBit(t *testing.T) {
-	w := newTown(t)
-	a, b := w.host(t, "a", withSecret(1), elsewhere), w.host(t, "b", withSecret(1), elsewhere)
-	there, _ := w.address("b")
-	p := newProxy(t, there)
-	w.move("b", p.addr())
-	a.links.Connect("b")
-	a.waitEvent("up b", 1)
-	b.waitEvent("up a", 1)
-	p.flip()
-	a.links.Send("b", chunkFrame(1, 'x', 4096))
-	b.waitEvent("down a", 1)
-	b.mu.Lock()
-	why := b.why
-	for i := range b.frames {
-		if !bytes.Equal(b.frames[i].Data, bytes2(4096, 'x')) {
-			t.Error("a changed chunk was believed")
+	synctest.Test(t, func(t *testing.T) {
+		w := newTown(t)
+		a, b := w.host(t, "a", withSecret(1), elsewhere), w.host(t, "b", withSecret(1), elsewhere)
+		there, _ := w.address("b")
+		p := w.proxy(there)
+		w.move("b", p.addr())
+		a.links.Connect("b")
+		a.waitEvent("up b", 1)
+		b.waitEvent("up a", 1)
+		p.flip()
+		a.links.Send("b", chunkFrame(1, 'x', 4096))
+		b.waitEvent("down a", 1)
+		b.mu.Lock()
+		why := b.why
+		for i := range b.frames {
+			if !bytes.Equal(b.frames[i].Data, bytes2(4096, 'x')) {
+				t.Error("a changed chunk was believed")
+			}
 		}
-	}
-	b.mu.Unlock()
-	if why == nil || !strings.Contains(why.Error(), "bad record MAC") {
-		t.Errorf("the link ended for %v", why)
-	}
-	b.waitEvent("up a", 2)
+		b.mu.Unlock()
+		if why == nil || !strings.Contains(why.Error(), "bad record MAC") {
+			t.Errorf("the link ended for %v", why)
+		}
+		b.waitEvent("up a", 2)
+	})
 }
 
 // No input gets in without the secret. The acceptor never hangs, and sends nothing but

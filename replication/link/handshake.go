@@ -124,8 +124,7 @@ func (m *Mux) dialOne(ctx context.Context, addr string, left int, h hello, made 
 		ctx, cancel = context.WithTimeout(ctx, max(time.Until(deadline)/time.Duration(left), addressPatience))
 		defer cancel()
 	}
-	var d net.Dialer
-	conn, err := d.DialContext(ctx, "tcp", addr)
+	conn, err := m.config.Dial(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/internal/nettest"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -67,6 +68,7 @@ func (c *counted) count() int {
 // host is a node with its handler, which records what it is told.
 type host struct {
 	t     *testing.T
+	town  *town
 	name  protocol.NodeID
 	mux   *Mux
 	links *Links
@@ -182,11 +184,24 @@ func (h *host) count(e string) (n int) {
 // town is a set of hosts that find each other.
 type town struct {
 	t     testing.TB
-	mu    sync.Mutex
+	open  func(addr string) (net.Listener, error)
+	dial  func(ctx context.Context, network, addr string) (net.Conn, error) // nil for TCP
+	mu    sync.Mutex                                                        // guards addrs
 	addrs map[protocol.NodeID]string
 }
 
-func newTown(t testing.TB) *town { return &town{t: t, addrs: map[protocol.NodeID]string{}} }
+// newTown returns a town on a network in memory, for a test in virtual time.
+func newTown(t testing.TB) *town {
+	network := new(nettest.Network)
+	open := func(addr string) (net.Listener, error) { return network.Listen(addr) }
+	return &town{t: t, open: open, dial: network.DialContext, addrs: map[protocol.NodeID]string{}}
+}
+
+// newTCPTown returns a town on real sockets.
+func newTCPTown(t testing.TB) *town {
+	open := func(addr string) (net.Listener, error) { return net.Listen("tcp", addr) }
+	return &town{t: t, open: open, addrs: map[protocol.NodeID]string{}}
+}
 
 func (w *town) address(n protocol.NodeID) (string, error) {
 	w.mu.Lock()
@@ -204,13 +219,18 @@ func (w *town) move(n protocol.NodeID, addr string) {
 	w.addrs[n] = addr
 }
 
-func listen(t testing.TB) net.Listener {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+func (w *town) listen() net.Listener {
+	w.t.Helper()
+	l, err := w.open("127.0.0.1:0")
 	if err != nil {
-		t.Fatal(err)
+		w.t.Fatal(err)
 	}
 	return l
+}
+
+// connect dials an address of a town in memory.
+func (w *town) connect(addr string) (net.Conn, error) {
+	return w.dial(context.Background(), "tcp", addr)
 }
 
 // quick has short heartbeats for tests.
@@ -222,11 +242,11 @@ var quick = Config{
 // host starts a node. change may alter its configuration.
 func (w *town) host(t *testing.T, name protocol.NodeID, s Security, change func(*MuxConfig, *Config)) *host {
 	t.Helper()
-	h := &host{t: t, name: name, changed: make(chan struct{})}
-	l := listen(t)
+	h := &host{t: t, town: w, name: name, changed: make(chan struct{})}
+	l := w.listen()
 	w.move(name, l.Addr().String())
 	mc := MuxConfig{
-		Listener: l, Cluster: "c1", Node: name, Security: s, Address: w.address,
+		Listener: l, Cluster: "c1", Node: name, Security: s, Address: w.address, Dial: w.dial,
 		Refused: func(_ net.Addr, err error) {
 			h.mu.Lock()
 			defer h.mu.Unlock()

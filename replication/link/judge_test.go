@@ -3,6 +3,7 @@ package link
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -54,34 +55,36 @@ func TestJudge(t *testing.T) {
 // A valid node pushes chunks for a stream that it does not lead: none gets in,
 // its other frames do, and the link stays.
 func TestLinks_chunksOfNoLeaderStayOut(t *testing.T) {
-	a, b := pair(t, nil)
-	b.mu.Lock()
-	b.admit = func(from protocol.NodeID, f *Frame) error {
-		s := StreamView{Known: f.Stream != 3, Replica: true, Epoch: 3, Leader: "a"}
-		if f.Stream == 1 {
-			s.Leader = "c"
+	synctest.Test(t, func(t *testing.T) {
+		a, b := pair(t, nil)
+		b.mu.Lock()
+		b.admit = func(from protocol.NodeID, f *Frame) error {
+			s := StreamView{Known: f.Stream != 3, Replica: true, Epoch: 3, Leader: "a"}
+			if f.Stream == 1 {
+				s.Leader = "c"
+			}
+			err := Judge(s, from, f)
+			if err != nil {
+				b.note("refused")
+			}
+			return err
 		}
-		err := Judge(s, from, f)
-		if err != nil {
-			b.note("refused")
+		b.mu.Unlock()
+		for n := range 100 {
+			a.links.Send("b", chunkFrame(1, n, 200<<10)) // beyond the window too
+			a.links.Send("b", chunkFrame(3, n, 200))
 		}
-		return err
-	}
-	b.mu.Unlock()
-	for n := range 100 {
-		a.links.Send("b", chunkFrame(1, n, 200<<10)) // beyond the window too
-		a.links.Send("b", chunkFrame(3, n, 200))
-	}
-	a.links.Send("b", chunkFrame(2, 0, 10))
-	a.links.Send("b", chunkFrame(1, 0, 10))
-	// Streams have connections of their own, so the good one may come first.
-	b.wait("the one that leads, and the others", func() bool { return len(b.frames) > 0 && b.count("refused") > 100 })
-	if s := b.links.Stats(); s.Connected != 1 || s.RefusedFrames < 100 {
-		t.Errorf("stats %+v", s)
-	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if len(b.frames) != 1 || b.frames[0].Stream != 2 || b.count("down a") > 0 {
-		t.Fatalf("%d frames, events %q", len(b.frames), b.events)
-	}
+		a.links.Send("b", chunkFrame(2, 0, 10))
+		a.links.Send("b", chunkFrame(1, 0, 10))
+		// Streams have connections of their own, so the good one may come first.
+		b.wait("the one that leads, and the others", func() bool { return len(b.frames) > 0 && b.count("refused") > 100 })
+		if s := b.links.Stats(); s.Connected != 1 || s.RefusedFrames < 100 {
+			t.Errorf("stats %+v", s)
+		}
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		if len(b.frames) != 1 || b.frames[0].Stream != 2 || b.count("down a") > 0 {
+			t.Fatalf("%d frames, events %q", len(b.frames), b.events)
+		}
+	})
 }

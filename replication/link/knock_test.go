@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"github.com/millrace/millrace/replication/protocol"
 )
@@ -37,49 +38,53 @@ func TestKnock_whoMayAsk(t *testing.T) {
 	}
 	for name, r := range rows {
 		t.Run(name, func(t *testing.T) {
-			w := newTown(t)
-			b := w.host(t, "b", r.asked, echo)
-			addr, _ := w.address("b")
-			asker, err := NewMux(MuxConfig{Listener: listen(t), Cluster: r.cluster, Node: r.node, Security: r.asker, Address: w.address})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer asker.Close()
-			answer, err := asker.Knock(t.Context(), addr, []byte("hm"))
-			if r.want == nil {
-				if err != nil || string(answer) != fmt.Sprintf("%s asked hm", r.node) {
-					t.Fatalf("answer %q, %v", answer, err)
+			synctest.Test(t, func(t *testing.T) {
+				w := newTown(t)
+				b := w.host(t, "b", r.asked, echo)
+				addr, _ := w.address("b")
+				asker, err := NewMux(MuxConfig{Listener: w.listen(), Cluster: r.cluster, Node: r.node, Security: r.asker, Address: w.address, Dial: w.dial})
+				if err != nil {
+					t.Fatal(err)
 				}
-				return
-			}
-			if err == nil {
-				t.Fatalf("answered %q", answer)
-			}
-			if !errors.Is(r.want, errAny) {
-				b.waitRefused(r.want)
-			}
+				defer asker.Close()
+				answer, err := asker.Knock(t.Context(), addr, []byte("hm"))
+				if r.want == nil {
+					if err != nil || string(answer) != fmt.Sprintf("%s asked hm", r.node) {
+						t.Fatalf("answer %q, %v", answer, err)
+					}
+					return
+				}
+				if err == nil {
+					t.Fatalf("answered %q", answer)
+				}
+				if !errors.Is(r.want, errAny) {
+					b.waitRefused(r.want)
+				}
+			})
 		})
 	}
 }
 
 func TestKnock_bounds(t *testing.T) {
-	w := newTown(t)
-	b := w.host(t, "b", withSecret(1), echo)
-	a := w.host(t, "a", withSecret(1), nil)
-	addr, _ := w.address("b")
-	if _, err := a.mux.Knock(t.Context(), addr, make([]byte, knockBytesMax+1)); !errors.Is(err, ErrTooLarge) {
-		t.Errorf("too long a question: %v", err)
-	}
-	c, err := a.mux.dialAt(t.Context(), addr, hello{purpose: PurposeKnock, slots: 1}, func() {})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	if _, err := c.Write([]byte{0xff, 0xff, 0xff, 0xff}); err != nil {
-		t.Fatal(err)
-	}
-	if said := closed(t, c); len(said) > 0 {
-		t.Errorf("said %q", said)
-	}
-	b.waitRefused(ErrTooLarge)
+	synctest.Test(t, func(t *testing.T) {
+		w := newTown(t)
+		b := w.host(t, "b", withSecret(1), echo)
+		a := w.host(t, "a", withSecret(1), nil)
+		addr, _ := w.address("b")
+		if _, err := a.mux.Knock(t.Context(), addr, make([]byte, knockBytesMax+1)); !errors.Is(err, ErrTooLarge) {
+			t.Errorf("too long a question: %v", err)
+		}
+		c, err := a.mux.dialAt(t.Context(), addr, hello{purpose: PurposeKnock, slots: 1}, func() {})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if _, err := c.Write([]byte{0xff, 0xff, 0xff, 0xff}); err != nil {
+			t.Fatal(err)
+		}
+		if said := closed(t, c); len(said) > 0 {
+			t.Errorf("said %q", said)
+		}
+		b.waitRefused(ErrTooLarge)
+	})
 }

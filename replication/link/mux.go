@@ -25,6 +25,8 @@ type MuxConfig struct {
 	Address func(protocol.NodeID) (string, error)
 	// Resolve returns the addresses of a host; nil asks the system.
 	Resolve func(ctx context.Context, host string) ([]string, error)
+	// Dial connects to an IP address and port; nil uses the system's network.
+	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 	// Member is called for each authenticated connection, and returns an error to refuse
 	// it. nil accepts all.
 	Member func(Purpose, protocol.NodeID) error
@@ -54,6 +56,9 @@ func (c *MuxConfig) setDefaults() {
 	}
 	if c.Resolve == nil {
 		c.Resolve = net.DefaultResolver.LookupHost
+	}
+	if c.Dial == nil {
+		c.Dial = new(net.Dialer).DialContext
 	}
 	if c.Member == nil {
 		c.Member = func(Purpose, protocol.NodeID) error { return nil }

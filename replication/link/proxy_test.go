@@ -4,13 +4,13 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"testing"
 )
 
 // proxy passes connections on and can stop passing bytes, or record them.
 type proxy struct {
-	l  net.Listener
-	to string
+	town *town
+	l    net.Listener
+	to   string
 
 	mu      sync.Mutex // guards the fields below
 	cond    *sync.Cond
@@ -21,11 +21,11 @@ type proxy struct {
 	flips   bool     // flip a bit in the dialer's next bytes
 }
 
-func newProxy(t *testing.T, to string) *proxy {
-	p := &proxy{l: listen(t), to: to}
+func (w *town) proxy(to string) *proxy {
+	p := &proxy{town: w, l: w.listen(), to: to}
 	p.cond = sync.NewCond(&p.mu)
 	go p.run()
-	t.Cleanup(func() {
+	w.t.Cleanup(func() {
 		_ = p.l.Close()
 		p.resume()
 		p.mu.Lock()
@@ -55,7 +55,7 @@ func (p *proxy) run() {
 		if err != nil {
 			return
 		}
-		out, err := net.Dial("tcp", p.to)
+		out, err := p.town.connect(p.to)
 		if err != nil {
 			_ = in.Close()
 			continue

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"testing"
+	"testing/synctest"
 )
 
 // dialAs opens a link as the node "other", which knows the versions up to newest. It returns the
@@ -35,28 +36,32 @@ func dialAs(t *testing.T, to *host, newest byte) (streams net.Conn, version byte
 }
 
 func TestVersion_decidesWhetherAnAckHasItsFlag(t *testing.T) {
-	for _, row := range []struct {
-		newest, want byte
-		golden       string
-	}{{1, 1, "ack"}, {2, 2, "ack-no-readers"}, {200, versionMax, "ack-no-readers"}} {
-		b := newTown(t).host(t, "b", withSecret(1), func(_ *MuxConfig, c *Config) {
-			c.HeartbeatEvery, c.HeartbeatTimeout = patience, 4*patience
-		})
-		c, version := dialAs(t, b, row.newest)
-		b.links.Send("other", samples()["ack-no-readers"])
-		want := hexFile(t, row.golden)
-		got := make([]byte, len(want))
-		if _, err := io.ReadFull(c, got); err != nil || version != row.want || !bytes.Equal(got, want) {
-			t.Errorf("a peer of version %d got version %d and the frame %x, %v", row.newest, version, got, err)
+	synctest.Test(t, func(t *testing.T) {
+		for _, row := range []struct {
+			newest, want byte
+			golden       string
+		}{{1, 1, "ack"}, {2, 2, "ack-no-readers"}, {200, versionMax, "ack-no-readers"}} {
+			b := newTown(t).host(t, "b", withSecret(1), func(_ *MuxConfig, c *Config) {
+				c.HeartbeatEvery, c.HeartbeatTimeout = patience, 4*patience
+			})
+			c, version := dialAs(t, b, row.newest)
+			b.links.Send("other", samples()["ack-no-readers"])
+			want := hexFile(t, row.golden)
+			got := make([]byte, len(want))
+			if _, err := io.ReadFull(c, got); err != nil || version != row.want || !bytes.Equal(got, want) {
+				t.Errorf("a peer of version %d got version %d and the frame %x, %v", row.newest, version, got, err)
+			}
 		}
-	}
+	})
 }
 
 func TestVersion_aFlagOfALaterOneEndsTheLink(t *testing.T) {
-	b := newTown(t).host(t, "b", withSecret(1), nil)
-	c, _ := dialAs(t, b, 1)
-	if _, err := c.Write(hexFile(t, "ack-no-readers")); err != nil {
-		t.Fatal(err)
-	}
-	b.wait("a malformed frame", func() bool { return errors.Is(b.why, ErrFrame) })
+	synctest.Test(t, func(t *testing.T) {
+		b := newTown(t).host(t, "b", withSecret(1), nil)
+		c, _ := dialAs(t, b, 1)
+		if _, err := c.Write(hexFile(t, "ack-no-readers")); err != nil {
+			t.Fatal(err)
+		}
+		b.wait("a malformed frame", func() bool { return errors.Is(b.why, ErrFrame) })
+	})
 }
