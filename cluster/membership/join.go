@@ -66,13 +66,12 @@ type search struct {
 }
 
 func (s *search) run(ctx context.Context) error {
-	for reported := time.Now(); ; {
+	for why, reported := "", time.Now(); ; {
 		if done, err := s.round(ctx); done || err != nil {
 			return err
 		}
-		why := s.obstacle
-		for _, addr := range slices.Sorted(maps.Keys(s.failures)) {
-			why += fmt.Sprintf("; %s: %v", addr, s.failures[addr])
+		if why == "" || ctx.Err() == nil { // a round that ctx has cut short would hide the real reason
+			why = s.reason()
 		}
 		s.Waiting(why)
 		if time.Since(reported) >= reportEvery {
@@ -83,6 +82,15 @@ func (s *search) run(ctx context.Context) error {
 			return fmt.Errorf("%w: no cluster yet: %s: %w", metaraft.ErrUnavailable, why, ctx.Err())
 		}
 	}
+}
+
+// reason explains why the last round has found no cluster.
+func (s *search) reason() string {
+	why := s.obstacle
+	for _, addr := range slices.Sorted(maps.Keys(s.failures)) {
+		why += fmt.Sprintf("; %s: %v", addr, s.failures[addr])
+	}
+	return why
 }
 
 // round knocks at every address once, and takes the step that the responses allow.
