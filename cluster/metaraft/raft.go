@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -66,7 +65,7 @@ type Raft struct {
 
 	current atomic.Pointer[instance] // nil before Open; replaced by Reopen
 	// inUse is held for reading during calls on the instance, and for writing to stop it.
-	inUse sync.RWMutex
+	inUse *useLock
 	// leadership receives each gain and loss of leadership, across instances.
 	leadership chan bool
 
@@ -87,7 +86,7 @@ type instance struct {
 
 // New makes a Raft that is not open yet. Its calls return ErrStopped once life has ended.
 func New(life context.Context, config Config) *Raft {
-	r := &Raft{config: config, life: life, view: newView(), leadership: make(chan bool, 16), handlers: map[uint16]handler{}}
+	r := &Raft{config: config, life: life, view: newView(), inUse: newUseLock(), leadership: make(chan bool, 16), handlers: map[uint16]handler{}}
 	r.failure, r.fail = context.WithCancelCause(context.Background())
 	r.propose = Register(r, MethodPropose, r.proposeHere)
 	r.barrier = Register(r, MethodBarrier, func(ctx context.Context, _ None) (None, error) { return None{}, r.Barrier(ctx) })

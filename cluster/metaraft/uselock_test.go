@@ -1,0 +1,37 @@
+package metaraft
+
+import (
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// Readers share the lock. A writer waits for them, and holds up the readers and writers after it.
+func TestUseLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, begin := newUseLock(), time.Now()
+		var holders sync.WaitGroup
+		hold := func(name string, lock, unlock func(), want ...time.Duration) {
+			holders.Go(func() {
+				lock()
+				defer unlock()
+				if waited := time.Since(begin); !slices.Contains(want, waited) {
+					t.Errorf("%s waited %s, want one of %s", name, waited, want)
+				}
+				time.Sleep(time.Second)
+			})
+			synctest.Wait()
+		}
+		hold("a reader", l.RLock, l.RUnlock, 0)
+		hold("a second reader", l.RLock, l.RUnlock, 0)
+		hold("a writer", l.Lock, l.Unlock, time.Second)
+		hold("a later reader", l.RLock, l.RUnlock, 2*time.Second, 3*time.Second)
+		hold("a later writer", l.Lock, l.Unlock, 2*time.Second, 3*time.Second)
+		holders.Wait()
+		if took := time.Since(begin); took != 4*time.Second {
+			t.Errorf("all took %s, so the last two have overlapped", took)
+		}
+	})
+}
