@@ -106,7 +106,8 @@ func changeUntilKilled(t *testing.T, dir string) {
 	fmt.Println("has", last)
 	go func() {
 		for {
-			_ = r.Snapshot().Error() // there may be nothing new
+			_ = r.Snapshot().Error()       // there may be nothing new
+			<-time.After(time.Millisecond) // raft names a snapshot by the millisecond, and leaves a namesake half done
 		}
 	}()
 	for i := last + 1; ; i++ {
