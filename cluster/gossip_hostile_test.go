@@ -64,26 +64,13 @@ func (i *insider) label() []byte {
 	return append([]byte{gossipHasLabel, byte(len(id))}, id...)
 }
 
-// packet sends one over UDP.
-func (i *insider) packet(plain []byte) {
-	i.t.Helper()
-	c, err := net.Dial("udp", i.s.gossip.Addr())
-	if err != nil {
-		i.t.Fatal(err)
-	}
-	defer c.Close()
-	if _, err := c.Write(append(i.label(), i.seal(plain, []byte(i.s.ID()))...)); err != nil {
-		i.t.Fatal(err)
-	}
-}
+// packet sends one message as a packet.
+func (i *insider) packet(plain []byte) { i.rawPacket(i.seal(plain, []byte(i.s.ID()))) }
 
-// stream sends one over TCP and waits until the node has closed it.
+// stream sends one message over a connection, and waits until the node has closed that.
 func (i *insider) stream(plain []byte) {
 	i.t.Helper()
-	c, err := net.Dial("tcp", i.s.gossip.Addr())
-	if err != nil {
-		i.t.Fatal(err)
-	}
+	c := i.s.dialGossip()
 	defer c.Close()
 	sealedBytes := 1 + i.key.NonceSize() + len(plain) + i.key.Overhead()
 	head := binary.BigEndian.AppendUint32([]byte{gossipEncrypt}, uint32(sealedBytes))
@@ -94,21 +81,18 @@ func (i *insider) stream(plain []byte) {
 	_, _ = io.Copy(io.Discard, c)
 }
 
-// raw sends bytes as they are behind the label, over UDP or TCP, and waits for the
-// end of the answer.
-func (i *insider) raw(network string, b []byte) {
+// rawPacket sends the label and then b as it is.
+func (i *insider) rawPacket(b []byte) { i.s.sendToGossip(append(i.label(), b...)) }
+
+// rawStream is rawPacket over a connection. It waits for the end of the answer.
+func (i *insider) rawStream(b []byte) {
 	i.t.Helper()
-	c, err := net.Dial(network, i.s.gossip.Addr())
-	if err != nil {
-		i.t.Fatal(err)
-	}
+	c := i.s.dialGossip()
 	defer c.Close()
 	_, _ = c.Write(append(i.label(), b...))
-	if tcp, is := c.(*net.TCPConn); is {
-		_ = tcp.CloseWrite()
-		_ = c.SetReadDeadline(time.Now().Add(patience))
-		_, _ = io.Copy(io.Discard, c)
-	}
+	_ = c.CloseWrite()
+	_ = c.SetReadDeadline(time.Now().Add(patience))
+	_, _ = io.Copy(io.Discard, c)
 }
 
 // padded is encryption version 0, whose padding the text ends with.
@@ -128,68 +112,66 @@ func (i *insider) framed(sealedBytes int, seal func(with []byte) []byte) []byte 
 // ones, and ones with wrong padding.
 func TestGossip_messagesThatEndMemberlist(t *testing.T) {
 	t.Parallel()
-	s := newTestbed(t).gossiping("n1")[0]
-	i := newInsider(t, s)
-	over := 1 + i.key.NonceSize() + i.key.Overhead()
-	blank := bytes.Repeat([]byte{16}, 16) // padding alone
-	wrong := bytes.Repeat([]byte{200}, 16)
-	for _, text := range [][]byte{blank, wrong} {
-		i.raw("tcp", i.framed(over+len(text), func(with []byte) []byte { return i.padded(text, with) }))
-		i.raw("udp", i.padded(text, []byte(i.s.ID())))
-	}
-	i.stream(nil)
-	i.packet(nil)
-	// Cut at each byte of what would be a message.
-	whole := i.framed(over+3, func(with []byte) []byte { return i.seal([]byte{gossipUser, 0x80, 0}, with) })
-	for n := range len(whole) {
-		i.raw("tcp", whole[:n])
-		i.raw("udp", whole[:n])
-	}
-	for n := range over + 2 { // lengths that hold less than a message
-		i.raw("tcp", append(binary.BigEndian.AppendUint32([]byte{gossipEncrypt}, uint32(n)), i.seal(nil, nil)...))
-	}
-	create(t, s.Cluster, "still-there")
+	inVirtualTime(t, func(t *testing.T) {
+		s := newTestbed(t).gossiping("n1")[0]
+		i := newInsider(t, s)
+		over := 1 + i.key.NonceSize() + i.key.Overhead()
+		blank := bytes.Repeat([]byte{16}, 16) // padding alone
+		wrong := bytes.Repeat([]byte{200}, 16)
+		for _, text := range [][]byte{blank, wrong} {
+			i.rawStream(i.framed(over+len(text), func(with []byte) []byte { return i.padded(text, with) }))
+			i.rawPacket(i.padded(text, []byte(i.s.ID())))
+		}
+		i.stream(nil)
+		i.packet(nil)
+		// Cut at each byte of what would be a message.
+		whole := i.framed(over+3, func(with []byte) []byte { return i.seal([]byte{gossipUser, 0x80, 0}, with) })
+		for n := range len(whole) {
+			i.rawStream(whole[:n])
+			i.rawPacket(whole[:n])
+		}
+		for n := range over + 2 { // lengths that hold less than a message
+			i.rawStream(append(binary.BigEndian.AppendUint32([]byte{gossipEncrypt}, uint32(n)), i.seal(nil, nil)...))
+		}
+		create(t, s.Cluster, "still-there")
+	})
 }
 
 // Silent connections, and those that announce megabytes, are bounded in number. Members
 // still get through.
 func TestGossip_streamsAreBounded(t *testing.T) {
 	t.Parallel()
-	s := newTestbed(t).gossiping("n1")[0]
-	i := newInsider(t, s)
-	const own = 9 * time.Second // memberlist by itself ends them after 10
-	ends := time.Now().Add(own)
-	var idle []net.Conn
-	for n := range 4 * gossip.StreamsMax {
-		c, err := net.Dial("tcp", s.gossip.Addr())
-		if err != nil {
-			t.Fatal(err)
+	inVirtualTime(t, func(t *testing.T) {
+		s := newTestbed(t).gossiping("n1")[0]
+		i := newInsider(t, s)
+		const own = 9 * time.Second // memberlist by itself ends them after 10
+		ends := time.Now().Add(own)
+		var idle []net.Conn
+		for n := range 4 * gossip.StreamsMax {
+			c := s.dialGossip()
+			defer c.Close()
+			if n%2 == 0 {
+				_, _ = c.Write(append(i.label(), gossipEncrypt, 0, 0x10, 0, 0, 1)) // 1 MiB, to come
+			}
+			idle = append(idle, c)
 		}
+		for _, c := range idle[:3*gossip.StreamsMax] {
+			_ = c.SetReadDeadline(ends)
+			if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) {
+				t.Fatal("an old stream is still open")
+			}
+		}
+		c := s.dialGossip()
 		defer c.Close()
-		if n%2 == 0 {
-			_, _ = c.Write(append(i.label(), gossipEncrypt, 0, 0x10, 0, 0, 1)) // 1 MiB, to come
+		ping := []byte("\x00\x81\xa5SeqNo\x01")
+		_, _ = c.Write(append(i.label(), i.framed(1+i.key.NonceSize()+len(ping)+i.key.Overhead(), func(with []byte) []byte {
+			return i.seal(ping, with)
+		})...))
+		_ = c.SetReadDeadline(time.Now().Add(patience))
+		if n, err := c.Read(make([]byte, 1)); n != 1 {
+			t.Errorf("a member's ping is not answered: %v", err)
 		}
-		idle = append(idle, c)
-	}
-	for _, c := range idle[:3*gossip.StreamsMax] {
-		_ = c.SetReadDeadline(ends)
-		if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Fatal("an old stream is still open")
-		}
-	}
-	c, err := net.Dial("tcp", s.gossip.Addr())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	ping := []byte("\x00\x81\xa5SeqNo\x01")
-	_, _ = c.Write(append(i.label(), i.framed(1+i.key.NonceSize()+len(ping)+i.key.Overhead(), func(with []byte) []byte {
-		return i.seal(ping, with)
-	})...))
-	_ = c.SetReadDeadline(time.Now().Add(patience))
-	if n, err := c.Read(make([]byte, 1)); n != 1 {
-		t.Errorf("a member's ping is not answered: %v", err)
-	}
+	})
 }
 
 // compressed wraps a message of so many zeros.
@@ -226,46 +208,47 @@ func pushPull(claimed uint32, brought int) []byte {
 // memory.
 func TestGossip_bombs(t *testing.T) {
 	// Not parallel: the heap would include the memory of the other tests.
-	s := newTestbed(t).gossiping("n1")[0]
-	i := newInsider(t, s)
-	if plain := compressed(1 << 20); len(plain) > 8<<10 {
-		t.Fatalf("a mebibyte of zeros takes %d bytes", len(plain))
-	}
-	var before, after runtime.MemStats
-	runtime.GC()
-	runtime.ReadMemStats(&before)
-	for name, send := range map[string]func(){
-		"a bomb beyond the bound over TCP":    func() { i.stream(compressed(48 << 20)) },
-		"a bomb within the bound over TCP":    func() { i.stream(compressed(8 << 20)) },
-		"a bomb of 40 MiB in one packet":      func() { i.packet(compressed(40 << 20)) },
-		"2^31 members claimed, none brought":  func() { i.stream(pushPull(1<<31, 0)) },
-		"1 M members claimed, none brought":   func() { i.stream(pushPull(1_000_000, 0)) },
-		"100,000 members brought":             func() { i.stream(pushPull(100_000, 100_000)) },
-		"a bomb that is cut":                  func() { b := compressed(8 << 20); i.stream(b[:len(b)/2]) },
-		"a length of what does not come":      func() { i.stream(pushPull(10, 3)) },
-		"an unknown message":                  func() { i.stream([]byte{0x7f, 1, 2, 3}) },
-		"an unknown message in a packet":      func() { i.packet([]byte{0x7f, 1, 2, 3}) },
-		"a packet with nothing in it":         func() { i.packet(nil) },
-		"packets in packets, a thousand deep": func() { i.packet(bytes.Repeat([]byte{7, 1, 0xff, 0xff}, 1000)) },
-	} {
-		send()
-		if n := len(s.gossip.Alive()); n != 1 {
-			t.Errorf("%s: %d members", name, n)
+	inVirtualTime(t, func(t *testing.T) {
+		s := newTestbed(t).gossiping("n1")[0]
+		i := newInsider(t, s)
+		if plain := compressed(1 << 20); len(plain) > 8<<10 {
+			t.Fatalf("a mebibyte of zeros takes %d bytes", len(plain))
 		}
-	}
-	create(t, s.Cluster, "still-there")
-	// A packet has no answer, so its handler may still be unpacking. Only what stays counts.
-	until(t, "the heap is within 64 MiB of its old size", func() bool {
+		var before, after runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&before)
+		for name, send := range map[string]func(){
+			"a bomb beyond the bound over TCP":    func() { i.stream(compressed(48 << 20)) },
+			"a bomb within the bound over TCP":    func() { i.stream(compressed(8 << 20)) },
+			"a bomb of 40 MiB in one packet":      func() { i.packet(compressed(40 << 20)) },
+			"2^31 members claimed, none brought":  func() { i.stream(pushPull(1<<31, 0)) },
+			"1 M members claimed, none brought":   func() { i.stream(pushPull(1_000_000, 0)) },
+			"100,000 members brought":             func() { i.stream(pushPull(100_000, 100_000)) },
+			"a bomb that is cut":                  func() { b := compressed(8 << 20); i.stream(b[:len(b)/2]) },
+			"a length of what does not come":      func() { i.stream(pushPull(10, 3)) },
+			"an unknown message":                  func() { i.stream([]byte{0x7f, 1, 2, 3}) },
+			"an unknown message in a packet":      func() { i.packet([]byte{0x7f, 1, 2, 3}) },
+			"a packet with nothing in it":         func() { i.packet(nil) },
+			"packets in packets, a thousand deep": func() { i.packet(bytes.Repeat([]byte{7, 1, 0xff, 0xff}, 1000)) },
+		} {
+			send()
+			if n := len(s.gossip.Alive()); n != 1 {
+				t.Errorf("%s: %d members", name, n)
+			}
+		}
+		create(t, s.Cluster, "still-there")
 		runtime.GC()
 		runtime.ReadMemStats(&after)
-		return after.HeapAlloc <= before.HeapAlloc+64<<20
+		if after.HeapAlloc > before.HeapAlloc+64<<20 {
+			t.Errorf("the heap grew from %d to %d bytes", before.HeapAlloc, after.HeapAlloc)
+		}
+		if total := after.TotalAlloc - before.TotalAlloc; total > 2<<30 {
+			t.Errorf("%d bytes were allocated", total)
+		}
+		s.lines.mu.Lock()
+		defer s.lines.mu.Unlock()
+		if n := len(s.lines.all); n > 200 {
+			t.Errorf("%d lines were logged", n)
+		}
 	})
-	if total := after.TotalAlloc - before.TotalAlloc; total > 2<<30 {
-		t.Errorf("%d bytes were allocated", total)
-	}
-	s.lines.mu.Lock()
-	defer s.lines.mu.Unlock()
-	if n := len(s.lines.all); n > 200 {
-		t.Errorf("%d lines were logged", n)
-	}
 }

@@ -52,36 +52,38 @@ func whoIsActive(v *catalog.State, group string) catalog.MemberID {
 // each is seen by the one that hears of it.
 func TestChangeGroups_fewCommands(t *testing.T) {
 	t.Parallel()
-	sites := newTestbed(t).gather("n1", "n2", "n3")
-	create(t, sites[0].Cluster, "s")
-	from := others(sites, leaderOf(t, sites))[0]
-	const members = 1000
-	before := from.View().Version()
-	var work sync.WaitGroup
-	for _, do := range []catalog.GroupAct{catalog.Join, catalog.Leave} {
-		for i := range members {
-			c := joins("app", memberOf(from.name, i))
-			c.Do = do
-			work.Add(1)
-			from.ChangeGroups([]catalog.GroupChange{c}, func(_ int, err error) {
-				defer work.Done()
-				if err != nil {
-					t.Errorf("%s %d: %v", do, i, err)
-				}
-				g, ok := from.View().Group("/", "s", "app")
-				if ok {
-					_, ok = g.Member(c.Member)
-				}
-				if ok != (do == catalog.Join) {
-					t.Errorf("%s %d is answered before it is seen", do, i)
-				}
-			})
+	inVirtualTime(t, func(t *testing.T) {
+		sites := newTestbed(t).gather("n1", "n2", "n3")
+		create(t, sites[0].Cluster, "s")
+		from := others(sites, leaderOf(t, sites))[0]
+		const members = 1000
+		before := from.View().Version()
+		var work sync.WaitGroup
+		for _, do := range []catalog.GroupAct{catalog.Join, catalog.Leave} {
+			for i := range members {
+				c := joins("app", memberOf(from.name, i))
+				c.Do = do
+				work.Add(1)
+				from.ChangeGroups([]catalog.GroupChange{c}, func(_ int, err error) {
+					defer work.Done()
+					if err != nil {
+						t.Errorf("%s %d: %v", do, i, err)
+					}
+					g, ok := from.View().Group("/", "s", "app")
+					if ok {
+						_, ok = g.Member(c.Member)
+					}
+					if ok != (do == catalog.Join) {
+						t.Errorf("%s %d is answered before it is seen", do, i)
+					}
+				})
+			}
+			work.Wait()
 		}
-		work.Wait()
-	}
-	if n := from.View().Version() - before; n > 40 {
-		t.Errorf("%d members came and went in %d commands", members, n)
-	}
+		if n := from.View().Version() - before; n > 40 {
+			t.Errorf("%d members came and went in %d commands", members, n)
+		}
+	})
 }
 
 // The node of the active member goes: the next one is active once it has been
@@ -89,51 +91,55 @@ func TestChangeGroups_fewCommands(t *testing.T) {
 // back it is told what it missed.
 func TestGroups_nodeGoes(t *testing.T) {
 	t.Parallel()
-	w := newTestbed(t)
-	w.groupPatience = 700 * time.Millisecond
-	sites := w.gather("n1", "n2", "n3")
-	create(t, sites[0].Cluster, "s")
-	victim := leaderOf(t, sites) // the metadata gets another leader too
-	rest := others(sites, victim)
-	for i, s := range append([]*site{victim}, rest...) {
-		if err := s.change(joins("app", memberOf(s.name, i)))[0]; err != nil {
-			t.Fatal(err)
+	inVirtualTime(t, func(t *testing.T) {
+		w := newTestbed(t)
+		w.groupPatience = 700 * time.Millisecond
+		sites := w.gather("n1", "n2", "n3")
+		create(t, sites[0].Cluster, "s")
+		victim := leaderOf(t, sites) // the metadata gets another leader too
+		rest := others(sites, victim)
+		for i, s := range append([]*site{victim}, rest...) {
+			if err := s.change(joins("app", memberOf(s.name, i)))[0]; err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	if got := whoIsActive(victim.View(), "app"); got.Node != victim.name {
-		t.Fatalf("active is %+v", got)
-	}
-	victim.stop()
-	for _, s := range rest {
-		eventually(t, s.Cluster, "the next is active", func(v *catalog.State) bool {
+		if got := whoIsActive(victim.View(), "app"); got.Node != victim.name {
+			t.Fatalf("active is %+v", got)
+		}
+		victim.stop()
+		for _, s := range rest {
+			eventually(t, s.Cluster, "the next is active", func(v *catalog.State) bool {
+				return whoIsActive(v, "app").Node == rest[0].name
+			})
+		}
+		victim.start(Joins{})
+		eventually(t, victim.Cluster, "both are asked to stop", func(v *catalog.State) bool {
+			g, _ := v.Group("/", "s", "app")
+			return g.Members[0].Role == catalog.Stopping && g.Members[1].Role == catalog.Stopping
+		})
+		ref := catalog.GroupRef{VHost: "/", Stream: "s", Name: "app"}
+		victim.change(catalog.GroupChange{Do: catalog.Leave, Group: ref, Member: memberOf(victim.name, 0)})
+		rest[0].change(catalog.GroupChange{Do: catalog.Stopped, Group: ref, Member: memberOf(rest[0].name, 1)})
+		eventually(t, rest[1].Cluster, "one is active again", func(v *catalog.State) bool {
 			return whoIsActive(v, "app").Node == rest[0].name
 		})
-	}
-	victim.start(Joins{})
-	eventually(t, victim.Cluster, "both are asked to stop", func(v *catalog.State) bool {
-		g, _ := v.Group("/", "s", "app")
-		return g.Members[0].Role == catalog.Stopping && g.Members[1].Role == catalog.Stopping
-	})
-	ref := catalog.GroupRef{VHost: "/", Stream: "s", Name: "app"}
-	victim.change(catalog.GroupChange{Do: catalog.Leave, Group: ref, Member: memberOf(victim.name, 0)})
-	rest[0].change(catalog.GroupChange{Do: catalog.Stopped, Group: ref, Member: memberOf(rest[0].name, 1)})
-	eventually(t, rest[1].Cluster, "one is active again", func(v *catalog.State) bool {
-		return whoIsActive(v, "app").Node == rest[0].name
 	})
 }
 
 // A node that hears of no leader knows since when.
 func TestContact(t *testing.T) {
 	t.Parallel()
-	sites := newTestbed(t).gather("n1", "n2", "n3")
-	for _, s := range sites {
-		if c := s.Contact(); c > 5*time.Second {
-			t.Errorf("%s heard of the leader %s ago", s.name, c)
+	inVirtualTime(t, func(t *testing.T) {
+		sites := newTestbed(t).gather("n1", "n2", "n3")
+		for _, s := range sites {
+			if c := s.Contact(); c > 5*time.Second {
+				t.Errorf("%s heard of the leader %s ago", s.name, c)
+			}
 		}
-	}
-	alone := others(sites, leaderOf(t, sites))[0]
-	for _, s := range others(sites, alone) {
-		s.stop()
-	}
-	until(t, "the time without contact grows", func() bool { return alone.Contact() > time.Second })
+		alone := others(sites, leaderOf(t, sites))[0]
+		for _, s := range others(sites, alone) {
+			s.stop()
+		}
+		until(t, "the time without contact grows", func() bool { return alone.Contact() > time.Second })
+	})
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
 )
@@ -13,48 +12,47 @@ import (
 // Ten thousand streams after a restart: every one has a new leader, by a few
 // calls and commands and not by some for each stream.
 func TestOpen_tenThousandStreams(t *testing.T) {
-	const streams, batch = 10_000, 1_000
-	dir, d := t.TempDir(), newDisk()
-	r := newReplicas(d, 1)
-	c := open(t, dir, r)
-	for first := 0; first < streams; first += batch {
-		command := &catalog.CreateStreams{}
-		placer := catalog.NewPlacer(c.View(), c.Up)
-		for i := range batch {
-			s, err := c.creator.place(placer, CreateStream{Incarnation: newIncarnation(), VHost: "/", Name: fmt.Sprintf("s%d", first+i)})
-			if err != nil {
+	inVirtualTime(t, func(t *testing.T) {
+		const streams, batch = 10_000, 1_000
+		dir, d := t.TempDir(), newDisk()
+		r := newReplicas(d, 1)
+		c := open(t, dir, r)
+		for first := 0; first < streams; first += batch {
+			command := &catalog.CreateStreams{}
+			placer := catalog.NewPlacer(c.View(), c.Up)
+			for i := range batch {
+				s, err := c.creator.place(placer, CreateStream{Incarnation: newIncarnation(), VHost: "/", Name: fmt.Sprintf("s%d", first+i)})
+				if err != nil {
+					t.Fatal(err)
+				}
+				command.Streams = append(command.Streams, s)
+			}
+			if err := c.raft.Do(within(t), command); err != nil {
 				t.Fatal(err)
 			}
-			command.Streams = append(command.Streams, s)
 		}
-		if err := c.raft.Do(within(t), command); err != nil {
+		if err := c.AwaitLeaders(within(t)); err != nil {
 			t.Fatal(err)
 		}
-	}
-	if err := c.AwaitLeaders(within(t)); err != nil {
-		t.Fatal(err)
-	}
-	if err := c.Close(); err != nil {
-		t.Fatal(err)
-	}
-
-	r = newReplicas(d, 2)
-	begin := time.Now()
-	c = open(t, dir, r)
-	opened := time.Since(begin)
-	if err := c.AwaitLeaders(within(t)); err != nil {
-		t.Fatal(err)
-	}
-	t.Logf("opened in %s, all %d led in %s", opened, streams, time.Since(begin))
-	fences, installs := r.calls()
-	if fences > 3 || installs > 5 {
-		t.Errorf("%d fences and %d installations", fences, installs)
-	}
-	for s := range c.View().Streams() {
-		if s.Epoch != 2 || s.Leader.Run != 2 {
-			t.Fatalf("stream %s: epoch %d, run %d", s.Name, s.Epoch, s.Leader.Run)
+		if err := c.Close(); err != nil {
+			t.Fatal(err)
 		}
-	}
+
+		r = newReplicas(d, 2)
+		c = open(t, dir, r)
+		if err := c.AwaitLeaders(within(t)); err != nil {
+			t.Fatal(err)
+		}
+		fences, installs := r.calls()
+		if fences > 3 || installs > 5 {
+			t.Errorf("%d fences and %d installations", fences, installs)
+		}
+		for s := range c.View().Streams() {
+			if s.Epoch != 2 || s.Leader.Run != 2 {
+				t.Fatalf("stream %s: epoch %d, run %d", s.Name, s.Epoch, s.Leader.Run)
+			}
+		}
+	})
 }
 
 // BenchmarkCreateStream is a create with its leader, sixteen in flight.

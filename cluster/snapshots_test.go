@@ -33,33 +33,35 @@ func TestSnapshots_damaged(t *testing.T) {
 		for _, older := range []bool{true, false} {
 			t.Run(fmt.Sprintf("log %s, older snapshot %v", log, older), func(t *testing.T) {
 				t.Parallel()
-				dir, newest, before := snapshotted(t, log, older)
-				for name, harm := range harms {
-					if name == "all missing" && log == "empty" && older {
-						continue // nothing is left that knows of it
-					}
-					copied := t.TempDir()
-					if err := os.CopyFS(copied, os.DirFS(dir)); err != nil {
-						t.Fatal(err)
-					}
-					folder := filepath.Join(copied, raftstore.Folder)
-					if err := harm(filepath.Join(folder, raftstore.SnapshotsFolder, newest)); err != nil {
-						t.Fatal(err)
-					}
-					again, err := Open(context.Background(), Config{Dir: copied, Node: "n1", Fencer: newReplicas(newDisk(), 1), Log: nullLog})
-					can := log == "whole" || log == "begins behind the older snapshot"
-					switch {
-					case err == nil:
-						if now := streams(again); now != before || !can {
-							t.Errorf("%s: it starts with %s, was %s", name, now, before)
+				inVirtualTime(t, func(t *testing.T) {
+					dir, newest, before := snapshotted(t, log, older)
+					for name, harm := range harms {
+						if name == "all missing" && log == "empty" && older {
+							continue // nothing is left that knows of it
 						}
-						again.Close()
-					case can:
-						t.Errorf("%s: it does not start: %v", name, err)
-					case !errors.Is(err, identity.ErrMismatch) && !strings.Contains(err.Error(), folder) || !strings.Contains(err.Error(), "backup"):
-						t.Errorf("%s: not said what to do: %v", name, err)
+						copied := t.TempDir()
+						if err := os.CopyFS(copied, os.DirFS(dir)); err != nil {
+							t.Fatal(err)
+						}
+						folder := filepath.Join(copied, raftstore.Folder)
+						if err := harm(filepath.Join(folder, raftstore.SnapshotsFolder, newest)); err != nil {
+							t.Fatal(err)
+						}
+						again, err := Open(context.Background(), Config{Dir: copied, Node: "n1", Fencer: newReplicas(newDisk(), 1), Log: nullLog})
+						can := log == "whole" || log == "begins behind the older snapshot"
+						switch {
+						case err == nil:
+							if now := streams(again); now != before || !can {
+								t.Errorf("%s: it starts with %s, was %s", name, now, before)
+							}
+							again.Close()
+						case can:
+							t.Errorf("%s: it does not start: %v", name, err)
+						case !errors.Is(err, identity.ErrMismatch) && !strings.Contains(err.Error(), folder) || !strings.Contains(err.Error(), "backup"):
+							t.Errorf("%s: not said what to do: %v", name, err)
+						}
 					}
-				}
+				})
 			})
 		}
 	}
@@ -68,22 +70,24 @@ func TestSnapshots_damaged(t *testing.T) {
 // What is left of a snapshot that a crash cut short is not taken for one, though
 // its name is the newest.
 func TestSnapshots_halfWritten(t *testing.T) {
-	dir, newest, before := snapshotted(t, "begins behind the newer", true)
-	folder := filepath.Join(dir, raftstore.Folder, raftstore.SnapshotsFolder)
-	half := filepath.Join(folder, "9-999999-9999999999999.tmp")
-	if err := os.CopyFS(half, os.DirFS(filepath.Join(folder, newest))); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Truncate(filepath.Join(half, "state.bin"), 7); err != nil {
-		t.Fatal(err)
-	}
-	c := open(t, dir, newReplicas(newDisk(), 1))
-	if now := streams(c); now != before {
-		t.Errorf("it starts with %s, was %s", now, before)
-	}
-	if _, err := os.Stat(half); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the half snapshot is still there: %v", err)
-	}
+	inVirtualTime(t, func(t *testing.T) {
+		dir, newest, before := snapshotted(t, "begins behind the newer", true)
+		folder := filepath.Join(dir, raftstore.Folder, raftstore.SnapshotsFolder)
+		half := filepath.Join(folder, "9-999999-9999999999999.tmp")
+		if err := os.CopyFS(half, os.DirFS(filepath.Join(folder, newest))); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Truncate(filepath.Join(half, "state.bin"), 7); err != nil {
+			t.Fatal(err)
+		}
+		c := open(t, dir, newReplicas(newDisk(), 1))
+		if now := streams(c); now != before {
+			t.Errorf("it starts with %s, was %s", now, before)
+		}
+		if _, err := os.Stat(half); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("the half snapshot is still there: %v", err)
+		}
+	})
 }
 
 // A snapshot that is lost or damaged while the node runs is made anew: a follower
@@ -100,22 +104,24 @@ func TestSnapshots_lostWhileRunning(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			dir, newest, before := snapshotted(t, "begins behind the newer", false)
-			w := newTestbed(t)
-			n1 := w.site("n1")
-			n1.dir = dir
-			n1.start(Joins{Expect: 1})
-			if err := harm(filepath.Join(dir, raftstore.Folder, raftstore.SnapshotsFolder), newest); err != nil {
-				t.Fatal(err)
-			}
-			n2 := w.site("n2")
-			n2.start(Joins{Addresses: []string{n1.addr}})
-			if now := streams(n2.Cluster); now != before {
-				t.Errorf("the follower has %s, and the leader %s", now, before)
-			}
-			if lacks, err := n1.raft.Store().LacksSnapshot(); lacks || err != nil {
-				t.Errorf("the leader lacks a snapshot still: %v, %v", lacks, err)
-			}
+			inVirtualTime(t, func(t *testing.T) {
+				dir, newest, before := snapshotted(t, "begins behind the newer", false)
+				w := newTestbed(t)
+				n1 := w.site("n1")
+				n1.dir = dir
+				n1.start(Joins{Expect: 1})
+				if err := harm(filepath.Join(dir, raftstore.Folder, raftstore.SnapshotsFolder), newest); err != nil {
+					t.Fatal(err)
+				}
+				n2 := w.site("n2")
+				n2.start(Joins{Addresses: []string{n1.addr}})
+				if now := streams(n2.Cluster); now != before {
+					t.Errorf("the follower has %s, and the leader %s", now, before)
+				}
+				if lacks, err := n1.raft.Store().LacksSnapshot(); lacks || err != nil {
+					t.Errorf("the leader lacks a snapshot still: %v, %v", lacks, err)
+				}
+			})
 		})
 	}
 }

@@ -9,10 +9,10 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -22,15 +22,17 @@ import (
 	"github.com/millrace/millrace/cluster/gossip"
 	"github.com/millrace/millrace/cluster/metaraft"
 	"github.com/millrace/millrace/cluster/planner"
+	"github.com/millrace/millrace/internal/nettest"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// testbed is a set of nodes that talk over real sockets.
+// testbed is a set of nodes on a network in memory. Use it in virtual time.
 type testbed struct {
-	t      *testing.T
-	secret byte
+	t       *testing.T
+	network nettest.Network
+	secret  byte
 	// groupPatience is its nodes'; 0 is the default.
 	groupPatience time.Duration
 
@@ -94,29 +96,21 @@ func (w *testbed) site(name protocol.NodeID) *site {
 	return s
 }
 
-// bind takes a port, so that others can be told of it before the node starts.
-func (s *site) bind() net.Listener {
-	s.testbed.t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+func (w *testbed) listen(addr string) *nettest.Listener {
+	w.t.Helper()
+	l, err := w.network.Listen(addr)
 	if err != nil {
-		s.testbed.t.Fatal(err)
+		w.t.Fatal(err)
 	}
-	s.addr = l.Addr().String()
 	return l
 }
 
-// bindLow is bind for a test that closes its port and wants it back. It stays below the kernel's
-// ephemeral ports, which any other test may get meanwhile.
-func (s *site) bindLow() net.Listener {
+// bind takes a new port, so that others can be told of it before the node starts.
+func (s *site) bind() net.Listener {
 	s.testbed.t.Helper()
-	for port := 11_000 + 4*(os.Getpid()%1000); port < 16_000; port++ {
-		if l, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(port)); err == nil {
-			s.addr = l.Addr().String()
-			return l
-		}
-	}
-	s.testbed.t.Fatal("no low port is free")
-	return nil
+	l := s.testbed.listen("127.0.0.1:0")
+	s.addr = l.Addr().String()
+	return l
 }
 
 // open runs the node on a port until it is in its cluster, or ctx ends.
@@ -145,23 +139,16 @@ func (s *site) start(joins Joins) {
 	}
 }
 
-// refused opens the node again and again until it is refused as it should be:
-// on a slow machine a try may end before the answer comes. nil: it was.
-func (s *site) refused(joins Joins, as func(error) bool) error {
-	patient := within(s.testbed.t)
-	for {
-		short, cancel := context.WithTimeout(patient, 1500*time.Millisecond)
-		err := s.open(short, s.bind(), joins)
-		cancel()
-		switch {
-		case err == nil:
-			return errors.New("it was not refused")
-		case as(err):
-			return nil
-		case patient.Err() != nil:
-			return err
-		}
+// refused returns the error of a start that must not succeed.
+func (s *site) refused(joins Joins) error {
+	s.testbed.t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	err := s.open(ctx, s.bind(), joins)
+	if err == nil {
+		s.testbed.t.Fatalf("%s was not refused", s.name)
 	}
+	return err
 }
 
 // stop is a clean end as far as raft goes; replicas forget that they lead.
@@ -192,7 +179,8 @@ func (n *wire) Open(h Host) {
 	secret := make([]byte, 32)
 	secret[0] = n.site.testbed.secret
 	m, err := link.NewMux(link.MuxConfig{
-		Listener: n.listener, Node: n.site.name, Security: shared{secret}, Address: h.Address, Knocked: h.Knocked,
+		Listener: n.listener, Dial: n.site.testbed.network.DialContext, Resolve: noNames,
+		Node: n.site.name, Security: shared{secret}, Address: h.Address, Knocked: h.Knocked,
 		Member:  func(_ link.Purpose, node protocol.NodeID) error { return h.Member(node) },
 		Refused: func(_ net.Addr, err error) { n.site.log.Info("refused", "error", err) },
 	})
@@ -308,17 +296,14 @@ func (w *testbed) gather(names ...protocol.NodeID) []*site {
 	return sites
 }
 
-// until waits for a condition that no channel tells of.
+// until lets virtual time pass until ok. It asks only while all nodes are idle.
 func until(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	deadline := time.NewTimer(patience)
-	defer deadline.Stop()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-deadline.C:
+	for deadline := time.Now().Add(patience); ; time.Sleep(10 * time.Millisecond) {
+		if synctest.Wait(); ok() {
+			return
+		}
+		if time.Now().After(deadline) {
 			t.Fatalf("never: %s", what)
 		}
 	}

@@ -24,6 +24,8 @@ type Config struct {
 	Addr string
 	// Host is advertised to the others if Addr names no single address.
 	Host string
+	// Network carries the gossip. The default is the operating system's.
+	Network Network
 	// Secrets are the cluster's secrets; the first one encrypts. Without any, the nodes use
 	// a key from the catalog.
 	Secrets [][]byte
@@ -163,10 +165,15 @@ func (g *Gossip) bind(ctx context.Context, m *memberlist.Config) error {
 		}
 		m.AdvertiseAddr = addresses[0]
 	}
-	guard, err := openGuard(ctx, m.BindAddr, at.Port, m.Logger)
+	network := g.config.Network
+	if network == nil {
+		network = &systemNetwork{log: m.Logger}
+	}
+	port, err := network.Listen(m.BindAddr, at.Port)
 	if err != nil {
 		return err
 	}
+	guard := newGuard(ctx, network, port, m.Logger)
 	g.port = guard.GetAutoBindPort()
 	m.Transport, m.BindPort, m.AdvertisePort = guard, g.port, g.port
 	if g.list, err = memberlist.Create(m); err != nil {

@@ -23,7 +23,8 @@ import (
 //	244 | n | label, n bytes | 10 | length | version | nonce | text | tag   a stream
 //	                                4 bytes   1         12     ≥ 1    16
 type guard struct {
-	*memberlist.NetTransport
+	Port
+	network Network
 	// When life ends, all connections that memberlist dialed are closed. Otherwise an
 	// unreachable machine would delay the node's stop for seconds.
 	life    context.Context
@@ -54,31 +55,15 @@ const (
 
 var errMalformed = errors.New("no Millrace node sends such a message")
 
-// openGuard listens on a host and port; port 0 takes a free one. It dials until life
-// ends.
-func openGuard(life context.Context, host string, port int, lines *log.Logger) (*guard, error) {
-	config := &memberlist.NetTransportConfig{BindAddrs: []string{host}, BindPort: port, Logger: lines}
-	tries := 1
-	if port == 0 {
-		tries = portTries
+// newGuard guards a port of the network. It dials until life ends.
+func newGuard(life context.Context, network Network, port Port, lines *log.Logger) *guard {
+	g := &guard{
+		Port: port, network: network, life: life, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
+		done: make(chan struct{}), log: lines,
 	}
-	var err error
-	for range tries {
-		var t *memberlist.NetTransport
-		if t, err = memberlist.NewNetTransport(config); err == nil {
-			g := &guard{
-				NetTransport: t, life: life, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
-				done: make(chan struct{}), log: lines,
-			}
-			go g.run()
-			return g, nil
-		}
-	}
-	return nil, err
+	go g.run()
+	return g
 }
-
-// portTries bounds the search for a port that is free for UDP and TCP.
-const portTries = 10
 
 // PacketCh and StreamCh give memberlist the checked input.
 func (g *guard) PacketCh() <-chan *memberlist.Packet { return g.packets }
@@ -88,7 +73,7 @@ func (g *guard) StreamCh() <-chan net.Conn           { return g.streams }
 func (g *guard) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(g.life, timeout)
 	defer cancel()
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+	conn, err := g.network.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}
@@ -112,7 +97,7 @@ func (d *dialed) Close() error {
 
 // Shutdown closes the listeners first, because they block until run takes their input.
 func (g *guard) Shutdown() error {
-	err := g.NetTransport.Shutdown()
+	err := g.Port.Shutdown()
 	close(g.done)
 	return err
 }
@@ -120,7 +105,7 @@ func (g *guard) Shutdown() error {
 func (g *guard) run() {
 	for {
 		select {
-		case p := <-g.NetTransport.PacketCh():
+		case p := <-g.Port.PacketCh():
 			if err := checkPacket(p.Buf); err != nil {
 				g.log.Printf("[ERR] memberlist: packet refused: %v from=%s", err, p.From)
 				continue
@@ -129,7 +114,7 @@ func (g *guard) run() {
 			case g.packets <- p:
 			case <-g.done:
 			}
-		case c := <-g.NetTransport.StreamCh():
+		case c := <-g.Port.StreamCh():
 			select {
 			case g.streams <- g.accept(c):
 			case <-g.done:
