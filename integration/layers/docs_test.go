@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"go/doc"
+	"go/parser"
 	"go/token"
 	"os"
 	"path/filepath"
@@ -81,7 +82,7 @@ func packagesPage(t *testing.T) string {
 
 // synopsis returns the first sentence of a package's comment, without "Package name".
 func synopsis(t *testing.T, dir string) string {
-	for _, src := range sources(t, dir, token.NewFileSet()) {
+	for _, src := range sources(t, dir, token.NewFileSet(), parser.PackageClauseOnly|parser.ParseComments) {
 		if words := strings.Fields(new(doc.Package).Synopsis(src.file.Doc.Text())); !src.test && len(words) > 2 {
 			return strings.Join(words[2:], " ")
 		}

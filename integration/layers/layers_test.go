@@ -45,7 +45,7 @@ func TestLayers_importsPointDown(t *testing.T) {
 			t.Errorf("%s holds Go code, but no row of the table covers it", dir)
 			continue
 		}
-		for _, src := range sources(t, dir, token.NewFileSet()) {
+		for _, src := range sources(t, dir, token.NewFileSet(), parser.ImportsOnly) {
 			for _, imp := range src.file.Imports {
 				path := strings.Trim(imp.Path.Value, `"`)
 				if problem := judge(dir, path, src.test); problem != "" {
@@ -121,7 +121,7 @@ func impureReason(path string) string {
 
 func TestLayers_purePackagesStartNothing(t *testing.T) {
 	for _, dir := range pure {
-		for _, src := range sources(t, dir, token.NewFileSet()) {
+		for _, src := range sources(t, dir, token.NewFileSet(), 0) {
 			if src.test {
 				continue
 			}
@@ -187,7 +187,7 @@ func TestLayers_judge(t *testing.T) {
 }
 
 // sources parses the Go files that lie directly in a folder.
-func sources(t *testing.T, dir string, fset *token.FileSet) []source {
+func sources(t *testing.T, dir string, fset *token.FileSet, mode parser.Mode) []source {
 	t.Helper()
 	entries, err := os.ReadDir(filepath.Join(root, dir))
 	if err != nil {
@@ -199,7 +199,7 @@ func sources(t *testing.T, dir string, fset *token.FileSet) []source {
 			continue
 		}
 		name := filepath.Join(dir, e.Name())
-		file, err := parser.ParseFile(fset, filepath.Join(root, name), nil, parser.ParseComments)
+		file, err := parser.ParseFile(fset, filepath.Join(root, name), nil, mode|parser.SkipObjectResolution)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -2,11 +2,12 @@ package layers
 
 import (
 	"go/ast"
-	"go/build"
 	"go/importer"
 	"go/parser"
 	"go/token"
 	"go/types"
+	"io"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -22,10 +23,14 @@ const orderFree = "order-free:"
 // keys (slices.Sorted(maps.Keys(m))), or say why the order does not matter.
 func TestLayers_purePackagesWalkMapsInOrder(t *testing.T) {
 	fset := token.NewFileSet()
-	from := sourceImporter(t, fset)
+	var paths []string
+	for _, dir := range pure {
+		paths = append(paths, moduleName+"/"+dir)
+	}
+	from := compiledImporter(t, fset, paths...)
 	for _, dir := range pure {
 		var files []*ast.File
-		for _, src := range sources(t, dir, fset) {
+		for _, src := range sources(t, dir, fset, parser.ParseComments) {
 			if !src.test {
 				files = append(files, src.file)
 			}
@@ -50,19 +55,22 @@ func TestLayers_purePackagesWalkMapsInOrder(t *testing.T) {
 	}
 }
 
-// sourceImporter reads imported packages from their source. A test that is built
-// with -trimpath does not know where Go's own packages are, so the go command is
-// asked.
-func sourceImporter(t *testing.T, fset *token.FileSet) types.Importer {
+// compiledImporter imports the given packages and their dependencies from the build cache. That is
+// much faster than checking their source.
+func compiledImporter(t *testing.T, fset *token.FileSet, packages ...string) types.Importer {
 	t.Helper()
-	if build.Default.GOROOT == "" {
-		root, err := exec.Command("go", "env", "GOROOT").Output()
-		if err != nil {
-			t.Fatalf("find the Go installation: %v", err)
-		}
-		build.Default.GOROOT = strings.TrimSpace(string(root))
+	list := exec.Command("go", append([]string{"list", "-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}"}, packages...)...)
+	list.Stderr = t.Output()
+	out, err := list.Output()
+	if err != nil {
+		t.Fatalf("compile %v: %v", packages, err)
 	}
-	return importer.ForCompiler(fset, "source", nil)
+	files := map[string]string{}
+	for line := range strings.SplitSeq(string(out), "\n") {
+		path, file, _ := strings.Cut(line, " ")
+		files[path] = file
+	}
+	return importer.ForCompiler(fset, "gc", func(path string) (io.ReadCloser, error) { return os.Open(files[path]) })
 }
 
 // walksMap returns the place where n begins to walk over a map in no order, or
@@ -142,7 +150,7 @@ func f(m map[int]int, s []int) {
 		t.Fatal(err)
 	}
 	info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}, Uses: map[*ast.Ident]types.Object{}}
-	from := sourceImporter(t, fset)
+	from := compiledImporter(t, fset, "maps", "slices")
 	if _, err := (&types.Config{Importer: from}).Check("p", fset, []*ast.File{file}, info); err != nil {
 		t.Fatal(err)
 	}
