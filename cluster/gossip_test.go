@@ -184,6 +184,24 @@ func TestGossip_keyOfTheCatalog(t *testing.T) {
 	})
 }
 
+// A late copy of a node's first registration lacks the gossip address. The node registers it again.
+func TestGossip_addressSurvivesALateRegistration(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		s := newTestbed(t).gossipingWith(func(s *site) { s.gossipConfig.Secrets = nil }, "n1", "n2")[1]
+		n, _ := s.View().Node(s.name)
+		late := &catalog.PutNode{ID: n.ID, Disk: n.Disk, Endpoints: n.Endpoints, Version: n.Version}
+		late.Endpoints.Gossip = ""
+		if err := s.raft.Do(within(t), late); err != nil {
+			t.Fatal(err)
+		}
+		until(t, "the catalog has the address again", func() bool {
+			n, _ := s.View().Node(s.name)
+			return n.Endpoints.Gossip == s.gossip.Addr()
+		})
+	})
+}
+
 // Noise on the port neither stops the node nor grows its memory.
 func TestGossip_noise(t *testing.T) {
 	// Not parallel: the heap would include the memory of the other tests.
