@@ -150,7 +150,7 @@ func TestGroup_partitionMoves(t *testing.T) {
 		b.wantSilence() // until the other has answered
 		a.wantSilence()
 		a.wantCode(a.ask(&wire.Credit{SubscriptionID: 1, Credit: 1}), wire.CodePreconditionFailed)
-		// What it has read is there for the next one at once.
+		// The next consumer can query the offset right after this one has stored it.
 		a.send(&wire.StoreOffset{Reference: "app", Stream: "s", Offset: 0})
 		if q, ok := b.ask(&wire.QueryOffset{Correlation: b.next(), Reference: "app", Stream: "s"}).(*wire.QueryOffsetResponse); !ok || q.Code != wire.CodeOK && q.Code != wire.CodeNoOffset {
 			t.Fatalf("query: %+v", q)

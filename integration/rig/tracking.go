@@ -20,7 +20,7 @@ var TrackingSettings = []string{
 
 const (
 	TrackingReferences = 50
-	// What must have happened before the counts are worth a look.
+	// A test judges the counts only after it has reached these amounts.
 	TrackingDroppedLeast = 10_000
 	TrackingRetired      = 2_000
 )

@@ -108,7 +108,7 @@ func TestRetention_changedLimitStays(t *testing.T) {
 	if first, next := r.Stats("s"); next-first < 34*rig.UnitMessages {
 		t.Errorf("without a limit %d messages are kept", next-first)
 	}
-	// Whoever declares the stream as it was created still has it.
+	// A client can still declare the stream with its first arguments.
 	err := r.Conn.Create(r.Context(), "s", map[string]string{"stream-max-segment-size-bytes": fmt.Sprint(rig.SmallSegment), "max-length-bytes": fmt.Sprint(20 * unit)})
 	if client.Code(err) != wire.CodeStreamAlreadyExists {
 		t.Errorf("declared again: %v", err)
@@ -277,7 +277,7 @@ func TestRetention_badArguments(t *testing.T) {
 	if list := streams(r); list != "good0 good1 good2 good3 good4" {
 		t.Errorf("streams: %s", list)
 	}
-	// What is fixed at creation can't be changed later.
+	// The node refuses to change the segment size of an existing stream.
 	r.Create("s")
 	if err := r.Node.Call("PUT", "/api/v1/streams/%2F/s/retention", map[string]string{"stream-max-segment-size-bytes": "100000"}, nil); err == nil || !strings.Contains(err.Error(), "400") {
 		t.Errorf("the size of segments was changed: %v", err)
