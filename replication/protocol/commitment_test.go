@@ -95,15 +95,14 @@ func TestBacklog(t *testing.T) {
 
 func TestFlight(t *testing.T) {
 	var f flight
-	l := Limits{WindowBytes: 1000, WindowChunks: 200}
-	for n := chunk.LSN(1); !f.full(l); n++ {
+	for n := chunk.LSN(1); !f.full(1000, 200); n++ {
 		f.add(n, 10)
 	}
 	if f.chunks.Len() != 100 || f.bytes != 1000 {
 		t.Fatalf("bounded by bytes: %d chunks, %d bytes", f.chunks.Len(), f.bytes)
 	}
 	f.release(60)
-	for n := chunk.LSN(101); !f.full(l); n++ {
+	for n := chunk.LSN(101); !f.full(1000, 200); n++ {
 		f.add(n, 1)
 	}
 	if f.chunks.Len() != 200 || f.bytes != 560 {
@@ -111,11 +110,11 @@ func TestFlight(t *testing.T) {
 	}
 	f.reset()
 	f.add(1, 5000)
-	if f.chunks.Len() != 1 || !f.full(l) {
+	if f.chunks.Len() != 1 || !f.full(1000, 200) {
 		t.Fatal("one that is larger than the window goes alone")
 	}
 	f.release(1)
-	if f.full(l) {
+	if f.full(1000, 200) {
 		t.Fatal("an empty window has room")
 	}
 }

@@ -106,7 +106,7 @@ func (l *Leader) appended(now Tick, in *Input, out []Output) []Output {
 		if p.phase != phaseStreaming || p.reading {
 			continue
 		}
-		if p.next == c.LSN && !p.flight.full(l.limits) {
+		if p.next == c.LSN && !l.windowFull(p) {
 			out = l.send(p, c, nil, now, out)
 		} else {
 			out = l.pump(p, now, out)

@@ -108,14 +108,31 @@ func (l *Leader) acknowledged(p *Progress, n chunk.LSN, now Tick, out []Output) 
 // pump asks for chunks to be read for a follower that lags and has room in its window.
 func (l *Leader) pump(p *Progress, now Tick, out []Output) []Output {
 	switch {
-	case p.phase != phaseStreaming || p.reading || p.next > l.tail || p.flight.full(l.limits):
+	case p.phase != phaseStreaming || p.reading || p.next > l.tail || l.windowFull(p):
 		return out
 	case p.next < l.start.LSN:
 		return l.hello(p, now, out) // retention has deleted the next chunk (C4)
 	}
 	p.reading, p.readFrom = true, p.next
 	return append(out, Output{Kind: OutRead, Peer: p.Member.Node, ID: uint64(p.session), LSN: p.next, Limit: l.tail,
-		Bytes: l.limits.WindowBytes - p.flight.bytes})
+		Bytes: l.windowBytes(p) - p.flight.bytes})
+}
+
+// windowBytes bounds the bytes that a follower has been sent and has not acked (B7).
+//
+// A follower takes one window for each of its syncs. At full load the log grows by the window of
+// the fastest follower in that time, so an equal window would never close a gap. A follower whose
+// next chunk is already committed therefore gets half as much again. Much more would overflow the
+// link's queue for the stream.
+func (l *Leader) windowBytes(p *Progress) int64 {
+	if p.next <= l.commit {
+		return l.limits.WindowBytes * 3 / 2
+	}
+	return l.limits.WindowBytes
+}
+
+func (l *Leader) windowFull(p *Progress) bool {
+	return p.flight.full(l.windowBytes(p), l.limits.WindowChunks)
 }
 
 // read sends one chunk that was read. LSNs missing before it make a gap.

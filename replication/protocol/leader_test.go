@@ -125,6 +125,39 @@ func TestLeader_keepsAWindow(t *testing.T) {
 	d.want(d.say("b", Message{Kind: MsgAck, LSN: 4}), "read>b:5-6")
 }
 
+// At full load, b acks a whole window in each round, and publishers fill it again. Follower c
+// misses ten rounds. It then syncs as often as b does, and must close the gap.
+func TestLeader_lateFollowerCatchesUpAtFullLoad(t *testing.T) {
+	const chunkBytes, window = 100, 8
+	d, l := leading(t, Limits{WindowBytes: window * chunkBytes}, threeVoters)
+	var step func(Input) // serves the reads that an input causes
+	step = func(in Input) {
+		for _, o := range d.step(in) {
+			if o.Kind != OutRead {
+				continue
+			}
+			for n := o.LSN; n <= o.Limit && int64(n-o.LSN)*chunkBytes < o.Bytes; n++ {
+				step(Input{Kind: InRead, Peer: o.Peer, ID: o.ID, Chunk: Chunk{LSN: n, Epoch: 1, Bytes: chunkBytes}})
+			}
+			step(Input{Kind: InReadEnd, Peer: o.Peer, ID: o.ID})
+		}
+	}
+	ackAll := func(n NodeID) { step(d.say(n, Message{Kind: MsgAck, LSN: l.peer(n).next - 1})) }
+	for round := range 40 {
+		for range window {
+			step(d.next(chunkBytes))
+		}
+		step(Input{Kind: InDurable, LSN: l.tail})
+		ackAll("b")
+		if round >= 10 {
+			ackAll("c")
+		}
+	}
+	if gap := l.commit - l.peer("c").acked; l.commit < 40*window || gap > window {
+		t.Fatalf("c lacks %d of %d committed chunks", gap, l.commit)
+	}
+}
+
 // TestLeader_retriesAFailedReading: one that brought nothing ends the session;
 // the next begins after a while, not at once.
 func TestLeader_retriesAFailedReading(t *testing.T) {

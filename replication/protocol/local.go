@@ -7,7 +7,7 @@ type Limits struct {
 	// UncommittedBytes bounds the bytes that a leader appends beyond its commit (B7).
 	UncommittedBytes int64
 	// WindowBytes and WindowChunks bound what is sent to one follower and not
-	// acked by it.
+	// acked by it. A follower that catches up gets more bytes; see Leader.windowBytes.
 	WindowBytes  int64
 	WindowChunks int
 	// Queries bounds the sequence queries that wait.

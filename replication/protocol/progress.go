@@ -82,8 +82,8 @@ func (f *flight) reset() {
 }
 
 // full reports whether the window is used up. An empty window takes a chunk of any size.
-func (f *flight) full(l Limits) bool {
-	return f.chunks.Len() > 0 && (f.chunks.Len() >= l.WindowChunks || f.bytes >= l.WindowBytes)
+func (f *flight) full(bytesMax int64, chunksMax int) bool {
+	return f.chunks.Len() > 0 && (f.chunks.Len() >= chunksMax || f.bytes >= bytesMax)
 }
 
 func (f *flight) add(n chunk.LSN, bytes uint32) {
