@@ -59,11 +59,8 @@ type (
 	Status   = route.Status
 )
 
-// The errors of Peers.
-var (
-	ErrPeerBusy = route.ErrPeerBusy
-	ErrPeerGone = route.ErrPeerGone
-)
+// ErrPeerBusy is the error of Peers for a full link.
+var ErrPeerBusy = route.ErrPeerBusy
 
 // ReplicasOf returns the replicas of a node.
 func ReplicasOf(node *replication.Node) Replicas { return nodeReplicas{node} }

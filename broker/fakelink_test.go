@@ -1,11 +1,14 @@
 package broker_test
 
 import (
+	"errors"
 	"sync"
 	"time"
 
 	"github.com/millrace/millrace/broker"
 )
+
+var errLinkCut = errors.New("the link is cut")
 
 // fakeLink carries requests from the entry node to the leader's at once, unless
 // a test cuts it or holds it up.
@@ -16,6 +19,7 @@ type fakeLink struct {
 	open    bool
 	holding bool          // answers, until the link is cut
 	busy    int           // how many requests are refused for want of room
+	late    int           // how many requests time out before they are served
 	count   int           // of requests
 	heard   int           // of answers
 	missed  broker.Method // of the last request that found the link cut
@@ -31,10 +35,14 @@ func (l *fakeLink) Ask(
 	switch {
 	case !l.open:
 		l.missed = method
-		return broker.ErrPeerGone
+		return errLinkCut
 	case l.busy > 0:
 		l.busy--
 		return broker.ErrPeerBusy
+	case l.late > 0:
+		l.late--
+		go done(0, nil, errors.New("no answer in time"))
+		return nil
 	}
 	l.count++
 	if l.methods == nil {
@@ -80,7 +88,7 @@ func (l *fakeLink) cut() {
 	l.open, l.holding, l.waiting = false, false, map[int]func(broker.Status, []byte, error){}
 	l.mu.Unlock()
 	for _, done := range lost {
-		done(0, nil, broker.ErrPeerGone)
+		done(0, nil, errLinkCut)
 	}
 	l.leader.PeerGone(entryNode)
 	l.entry.PeerGone(nodeName)
@@ -109,6 +117,12 @@ func (l *fakeLink) refuse(n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.busy = n
+}
+
+func (l *fakeLink) timeOut(n int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.late = n
 }
 
 func (l *fakeLink) asked(method broker.Method) int {

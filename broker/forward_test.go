@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"maps"
+	"math"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -259,6 +260,29 @@ func TestForward_waitsForTheLeader(t *testing.T) {
 		n.wire.refuse(3)
 		p.publish(1, 1, "a")
 		p.wantConfirms(1, 1, 1)
+	})
+}
+
+// A command that the link fails is retried, whatever the link's error is. When the time for that is
+// over, the client gets a code on which it retries by itself.
+func TestForward_retriesWhatTheLinkFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := serveTwo(t, func(c *broker.Config) { c.MetadataWait = time.Second })
+		n.created(t, "s")
+		p := n.open(t)
+		for _, row := range []struct {
+			timeouts int
+			want     wire.ResponseCode
+		}{{3, wire.CodeOK}, {math.MaxInt, wire.CodeStreamNotAvailable}} {
+			for _, q := range []wire.Command{
+				&wire.DeclarePublisher{Correlation: p.next(), PublisherID: byte(row.want), Stream: "s"},
+				&wire.QueryPublisherSequence{Correlation: p.next(), Reference: "r", Stream: "s"},
+				&wire.StreamStats{Correlation: p.next(), Stream: "s"},
+			} {
+				n.wire.timeOut(row.timeouts)
+				p.wantCode(p.ask(q), row.want)
+			}
+		}
 	})
 }
 

@@ -18,7 +18,7 @@ func (f forwarder) Ask(
 ) error {
 	links := f.transport.opened()
 	if links == nil {
-		return broker.ErrPeerGone
+		return link.ErrUnreachable
 	}
 	to := protocol.NodeID(node)
 	err := links.Ask(to, groupForward<<8+uint16(method), body, deadline, func(r link.Response, err error) {
@@ -30,13 +30,11 @@ func (f forwarder) Ask(
 	return peerError(err)
 }
 
-// peerError translates the link's errors for the broker.
+// peerError marks a full link for the broker, which then waits for room. The broker treats all other
+// errors alike: the node was not reached.
 func peerError(err error) error {
-	switch {
-	case errors.Is(err, link.ErrBacklog):
+	if errors.Is(err, link.ErrBacklog) {
 		return errors.Join(broker.ErrPeerBusy, err)
-	case errors.Is(err, link.ErrUnreachable):
-		return errors.Join(broker.ErrPeerGone, err)
 	}
 	return err
 }

@@ -1,6 +1,7 @@
 package route
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -20,14 +21,12 @@ var (
 	ErrPeerFailed       = errors.New("the leader's node failed")
 	// ErrPeerBusy says that the link to a node is full. It will have room again soon.
 	ErrPeerBusy = errors.New("broker: too many requests wait for the node")
-	// ErrPeerGone says that there is no link to a node, or that it broke before the answer.
-	ErrPeerGone = errors.New("broker: node is not reached")
 
 	errPeerTimeout      = errors.New("the leader's node did not answer in time")
 	errMalformedRequest = errors.New("request of another node is malformed")
 )
 
-// The next four functions decide what follows a failure.
+// The next functions decide what follows a failure.
 
 // Retry reports whether a command that failed with err may succeed after an election, or once the
 // link is back.
@@ -35,11 +34,16 @@ func Retry(err error) bool {
 	return errors.Is(err, ErrUnavailable) || errors.Is(err, replication.ErrNotLeader)
 }
 
-// retryable adds ErrUnavailable to a failure to reach the leader. The link may come back soon, or
-// another node may be elected.
-func retryable(err error) error {
-	if errors.Is(err, ErrPeerGone) || errors.Is(err, ErrPeerBusy) || errors.Is(err, errPeerTimeout) || errors.Is(err, ErrPeerFailed) || errors.Is(err, replication.ErrUnavailable) {
-		return errors.Join(ErrUnavailable, err)
+// unreached marks a request that got no answer as temporary, whatever the link's reason is. The
+// link may come back soon, or another node may be elected.
+func unreached(err error) error { return errors.Join(ErrUnavailable, err) }
+
+// failureOf returns the error of a request from the other node's status or the link's error. A node
+// that has failed counts as unreached.
+func failureOf(status Status, linkErr error) error {
+	err := cmp.Or(linkErr, errorOf(status))
+	if linkErr != nil || errors.Is(err, ErrPeerFailed) || errors.Is(err, replication.ErrUnavailable) {
+		return unreached(err)
 	}
 	return err
 }

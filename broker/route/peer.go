@@ -1,7 +1,6 @@
 package route
 
 import (
-	"cmp"
 	"errors"
 	"time"
 
@@ -14,7 +13,7 @@ type Peers interface {
 	// Ask sends a request to a node, where Server.Serve answers it. Requests to one node arrive in
 	// order. done gets the answer or an error, once and from any goroutine; it must not block.
 	// If Ask fails, nothing was sent and done is not called. The body must not change afterwards.
-	// Both may report ErrPeerBusy, ErrPeerGone or other errors.
+	// Both report a full link as ErrPeerBusy. Any other error means that the node was not reached.
 	Ask(node string, method Method, body []byte, deadline time.Time, done func(Status, []byte, error)) error
 }
 
@@ -63,13 +62,13 @@ func (p *peer) call(w *wait.Waiter, method Method, body []byte) ([]byte, error) 
 	deadline := time.Now().Add(timeout)
 	for {
 		err := p.ask(method, body, timeout, func(status Status, body []byte, err error) {
-			answer <- result{body, cmp.Or(err, errorOf(status))}
+			answer <- result{body, failureOf(status, err)}
 		})
 		if err == nil {
 			break
 		}
 		if !errors.Is(err, ErrPeerBusy) || time.Now().After(deadline) {
-			return nil, retryable(err)
+			return nil, unreached(err)
 		}
 		if err := w.Pause(nil, time.After(busyPause)); err != nil {
 			return nil, err
@@ -77,9 +76,9 @@ func (p *peer) call(w *wait.Waiter, method Method, body []byte) ([]byte, error) 
 	}
 	select {
 	case got := <-answer:
-		return got.body, retryable(got.err)
+		return got.body, got.err
 	case <-time.After(time.Until(deadline)):
-		return nil, retryable(errPeerTimeout)
+		return nil, unreached(errPeerTimeout)
 	case <-w.Closed:
 		return nil, wait.ErrClosed
 	}

@@ -58,7 +58,7 @@ func (s *Server) sequence(body []byte, reply replyFunc) {
 func (t *Target) QueryOffset(reference string) (offset chunk.Offset, known bool, err error) {
 	config := &t.router.config
 	if !t.router.offsets.await(t.Stream.Incarnation, reference, false, config.RequestTimeout, t.waiter.Closed) {
-		return 0, false, retryable(errPeerTimeout)
+		return 0, false, unreached(errPeerTimeout)
 	}
 	if now, ok := config.Catalog.View().Incarnation(t.Stream.Incarnation); !ok || now.Epoch != t.Stream.Epoch {
 		return 0, false, ErrUnavailable // that store may have gone to the next leader
