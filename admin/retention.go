@@ -14,7 +14,7 @@ import (
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/segstore/retention"
 )
 
 // Retention shows a stream's limits and what they delete.
@@ -42,7 +42,7 @@ type Going struct {
 	DiskBytes uint64 `json:"disk_bytes"`
 }
 
-func (g *Going) add(u *plan.Unit) {
+func (g *Going) add(u *retention.Unit) {
 	g.Units++
 	g.Messages += u.Records
 	g.UserBytes += uint64(u.UserBytes)
@@ -262,7 +262,7 @@ func (a retentionAPI) trim(r *Request, stream *catalog.Stream, body TrimRequest)
 	if err != nil {
 		return nil, err
 	}
-	trim, units := plan.TrimUnits(report.Units, offset, timestamp)
+	trim, units := retention.TrimUnits(report.Units, offset, timestamp)
 	out := Trimmed{DryRun: body.DryRun, FirstOffset: uint64(max(report.First, trim.Before))}
 	for i := range units {
 		out.Goes.add(&report.Units[i])

@@ -14,10 +14,10 @@ import (
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/segstore/retention"
 )
 
-// methodClock asks for a plan.OtherClock, as JSON.
+// methodClock asks for a retention.OtherClock, as JSON.
 const methodClock uint16 = groupClocks<<8 + 1
 
 const (
@@ -56,7 +56,7 @@ type clocks struct {
 }
 
 type clockAnswer struct {
-	clock plan.OtherClock
+	clock retention.OtherClock
 	at    time.Time
 }
 
@@ -109,7 +109,7 @@ func (k *clocks) ask(ctx context.Context, node protocol.NodeID) {
 	begun := time.Now()
 	body, err := k.network.call(ctx, node, methodClock, nil)
 	now := time.Now()
-	var clock plan.OtherClock
+	var clock retention.OtherClock
 	if err == nil {
 		clock, err = readClock(body)
 	}
@@ -122,7 +122,7 @@ func (k *clocks) ask(ctx context.Context, node protocol.NodeID) {
 }
 
 // readClock reads another node's answer.
-func readClock(body []byte) (clock plan.OtherClock, err error) {
+func readClock(body []byte) (clock retention.OtherClock, err error) {
 	if err := json.Unmarshal(body, &clock); err != nil {
 		return clock, fmt.Errorf("%w: %w", errAnswer, err)
 	}
@@ -152,12 +152,12 @@ func (k *clocks) others() (list []protocol.NodeID) {
 }
 
 // now estimates the current reading of each other member's clock.
-func (k *clocks) now() map[protocol.NodeID]plan.OtherClock {
+func (k *clocks) now() map[protocol.NodeID]retention.OtherClock {
 	c := k.metadata.opened()
 	if c == nil {
 		return nil
 	}
-	pinged, known := c.Clocks(), map[protocol.NodeID]plan.OtherClock{}
+	pinged, known := c.Clocks(), map[protocol.NodeID]retention.OtherClock{}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, node := range k.others() {
@@ -167,7 +167,7 @@ func (k *clocks) now() map[protocol.NodeID]plan.OtherClock {
 			known[node] = answer.clock.After(passed.Milliseconds())
 		} else if wall, ok := pinged[node]; ok {
 			// Gossip does not tell the age of a reading, so it counts as the oldest possible.
-			known[node] = plan.OtherClock{Wall: chunk.Timestamp(wall.UnixMilli()), Age: clockFresh.Milliseconds()}
+			known[node] = retention.OtherClock{Wall: chunk.Timestamp(wall.UnixMilli()), Age: clockFresh.Milliseconds()}
 		}
 	}
 	return known
@@ -180,11 +180,11 @@ func (k *clocks) enough() bool {
 }
 
 // all implements replication.Config.Clocks.
-func (k *clocks) all() plan.Clocks {
+func (k *clocks) all() retention.Clocks {
 	if k.metadata.opened() == nil {
-		return plan.Clocks{} // the members are not known yet
+		return retention.Clocks{} // the members are not known yet
 	}
-	c := plan.Clocks{Members: 1 + len(k.others())}
+	c := retention.Clocks{Members: 1 + len(k.others())}
 	for _, clock := range k.now() { // order-free: the receiver sorts them
 		c.Others = append(c.Others, clock)
 	}
@@ -209,15 +209,15 @@ func (k *clocks) start(ctx context.Context) {
 }
 
 // timeChanged implements replication.Config.TimeChanged.
-func (k *clocks) timeChanged(change plan.TimeChange, by time.Duration) {
+func (k *clocks) timeChanged(change retention.TimeChange, by time.Duration) {
 	switch change {
-	case plan.TimeBegins:
+	case retention.TimeBegins:
 		k.log.Info("no other node has kept the time: the age of messages now follows the current clocks", "clocks", len(k.now())+1)
-	case plan.TimeTaken:
+	case retention.TimeTaken:
 		k.log.Info("adopted the time that another node has kept")
-	case plan.TimeSet:
+	case retention.TimeSet:
 		k.log.Warn("most clocks were set, or this machine was suspended; the jump does not shorten the retention of messages", "by", by.String())
-	case plan.TimeOutvoted:
+	case retention.TimeOutvoted:
 		k.log.Warn("most nodes kept another time, and this node has taken it; no message expires earlier for that", "by", by.String())
 	}
 }

@@ -7,12 +7,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/segstore/retention"
 )
 
 // What another node says of its clock is taken whole or not at all.
 func TestClocks_hostileAnswers(t *testing.T) {
-	good, err := json.Marshal(plan.OtherClock{Wall: 5, Time: 7, Slow: true, Shifts: []plan.Shift{{From: 3, To: 2, By: -1}}})
+	good, err := json.Marshal(retention.OtherClock{Wall: 5, Time: 7, Slow: true, Shifts: []retention.Shift{{From: 3, To: 2, By: -1}}})
 	if err != nil {
 		t.Fatal(err)
 	}

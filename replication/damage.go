@@ -18,7 +18,7 @@ import (
 // leader has refilled its log.
 type damage struct {
 	core      *core
-	retention *retention
+	retention *retainer
 
 	unproven chunk.Tail // how far the log was durable when the replica was set aside
 	suspect  bool       // segments above the known commit may be damaged

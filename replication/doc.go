@@ -18,7 +18,7 @@
 // Read Replica.Turn first. It calls these parts, each of which has its own state:
 //
 //	core       steps the protocol and writes the log, for all other parts
-//	retention  deletes old messages
+//	retainer   deletes old messages
 //	damage     decides whether a damaged replica still counts
 //	pacing     writes stored offsets, and the snapshots that start segments
 //	assembly   turns batches into chunks and confirms them

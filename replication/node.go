@@ -15,7 +15,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/segstore/retention"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -43,9 +43,9 @@ type Config struct {
 	// Disk configures the monitoring of the disk.
 	Disk DiskConfig
 	// Clocks returns the known clocks of the cluster's members.
-	Clocks func() plan.Clocks
+	Clocks func() retention.Clocks
 	// TimeChanged is called when clocks jump or disagree, for the operator's log.
-	TimeChanged func(change plan.TimeChange, by time.Duration)
+	TimeChanged func(change retention.TimeChange, by time.Duration)
 	// Neighbour returns the state of another node. Call DisksChanged when its answer
 	// changes.
 	Neighbour func(protocol.NodeID) Neighbour
@@ -281,7 +281,7 @@ func (n *Node) nextSweep() time.Time {
 func (n *Node) Time() time.Time { return time.UnixMilli(int64(n.time.Time(n.config.Clock.Now()))) }
 
 // Clock returns the clock and cluster time that this node reports to others.
-func (n *Node) Clock() plan.OtherClock { return n.time.Announcement(n.config.Clock.Now()) }
+func (n *Node) Clock() retention.OtherClock { return n.time.Announcement(n.config.Clock.Now()) }
 
 // MostClocks returns the time that most members' clocks show, or false if too few
 // clocks are known.

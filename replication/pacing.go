@@ -17,7 +17,7 @@ import (
 // an election (F5).
 type pacing struct {
 	core      *core
-	retention *retention
+	retention *retainer
 	stores    *stores
 
 	pending  *tracking.Pending

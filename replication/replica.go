@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/segstore/retention"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -30,7 +30,7 @@ type Replica struct {
 
 	// Turns own these. Each part points only to parts above it, except lifecycle.
 	core      core
-	retention retention
+	retention retainer
 	damage    damage
 	pacing    pacing
 	assembly  assembly
@@ -53,7 +53,7 @@ func newReplica(n *Node, s Stream) *Replica {
 	c := &r.core
 	*c = core{node: n, stream: s, inbox: &r.inbox, counters: &r.counters, epochs: &r.epochs, perform: r.perform}
 	c.timer.Fire = r.inbox.wake
-	r.retention = retention{core: c}
+	r.retention = retainer{core: c}
 	r.damage = damage{core: c, retention: &r.retention}
 	r.pacing = pacing{core: c, retention: &r.retention, stores: &r.stores, pending: tracking.NewPending(s.Settings.Log.Caps)}
 	r.pacing.heard = n.position(n.config.Clock.Now())
@@ -235,7 +235,7 @@ type Settings struct {
 	RetainBytes int64
 	RetainAge   time.Duration
 	// Trim names messages that retention deletes whatever those bounds are.
-	Trim plan.Trim
+	Trim retention.Trim
 	// FilterLength is the size in bytes of a chunk's filter, if entries have
 	// filter values; 16 by default.
 	FilterLength int

@@ -6,13 +6,13 @@ import (
 
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/segstore/retention"
 )
 
-// retention deletes old messages by moving the log start. It runs after a roll, at an
+// retainer deletes old messages by moving the log start. It runs after a roll, at an
 // interval, when settings change and when the disk is low. The leader decides and tells
 // the protocol the new log start. Followers move theirs to it as soon as E3 allows.
-type retention struct {
+type retainer struct {
 	core    *core
 	limited atomic.Bool // the stream has a limit or a trim; any goroutine may read this
 
@@ -25,24 +25,24 @@ type retention struct {
 	// A node with a wrong clock may have written a timestamp in the future. Timestamps
 	// never decrease, so all later messages repeat it until that time comes. Meanwhile
 	// these two fields measure age by the steady clock.
-	sightings plan.Sightings  // when the log reached which LSN
-	unitBegan chunk.Timestamp // when the newest unit began, or 0 if unknown
+	sightings retention.Sightings // when the log reached which LSN
+	unitBegan chunk.Timestamp     // when the newest unit began, or 0 if unknown
 }
 
 // request makes this turn check the limits and the age of the open segment.
-func (r *retention) request() { r.due, r.rollCheck = true, true }
+func (r *retainer) request() { r.due, r.rollCheck = true, true }
 
 // takeRollCheck returns and clears rollCheck.
-func (r *retention) takeRollCheck() (wanted bool) {
+func (r *retainer) takeRollCheck() (wanted bool) {
 	wanted, r.rollCheck = r.rollCheck, false
 	return wanted
 }
 
 // follow makes this turn move the log start towards the leader's.
-func (r *retention) follow(start chunk.LSN) { r.leaderStart = start }
+func (r *retainer) follow(start chunk.LSN) { r.leaderStart = start }
 
 // rolled records that the log now ends with the snapshot of a new segment.
-func (r *retention) rolled(startsUnit bool) {
+func (r *retainer) rolled(startsUnit bool) {
 	r.snapshot = r.core.run.protocol.Tail().LSN
 	if startsUnit {
 		r.unitBegan = r.core.steady
@@ -51,14 +51,14 @@ func (r *retention) rolled(startsUnit bool) {
 
 // committed makes retention due once the newest snapshot is committed, because the
 // segments before it may then be deleted (E3).
-func (r *retention) committed(lsn chunk.LSN) {
+func (r *retainer) committed(lsn chunk.LSN) {
 	if r.snapshot != 0 && r.snapshot <= lsn {
 		r.snapshot, r.due = 0, true
 	}
 }
 
 // apply deletes what is due and answers this turn's queries.
-func (r *retention) apply() {
+func (r *retainer) apply() {
 	c, queries, due := r.core, r.queries, r.due
 	r.queries, r.due = nil, false
 	if !c.healthy() {
@@ -92,7 +92,7 @@ func (r *retention) apply() {
 
 // moveStart advances the log start as far as the protocol or the limits ask and E3
 // allows, and tells the protocol.
-func (r *retention) moveStart() {
+func (r *retainer) moveStart() {
 	c := r.core
 	log, s := c.run.log, &c.stream.Settings
 	before := log.LogStart().LSN
@@ -115,22 +115,22 @@ func (r *retention) moveStart() {
 	}
 }
 
-func (r *retention) policy(s *Settings) plan.Policy {
+func (r *retainer) policy(s *Settings) retention.Policy {
 	age := s.RetainAge.Milliseconds()
 	if s.Restored != 0 && int64(r.core.node.time.Time(r.core.now)-s.Restored) <= age {
 		age = 0 // the messages of an old backup would expire as soon as they are back
 	}
-	return plan.Policy{BytesMax: s.RetainBytes, AgeMax: age, Aged: r.sightings.Older(int64(r.core.steady), age), Trim: s.Trim}
+	return retention.Policy{BytesMax: s.RetainBytes, AgeMax: age, Aged: r.sightings.Older(int64(r.core.steady), age), Trim: s.Trim}
 }
 
 // logInFuture reports whether the log's newest timestamp is ahead of the cluster time.
-func (r *retention) logInFuture() bool {
+func (r *retainer) logInFuture() bool {
 	c := r.core
-	return c.run.log.LastTimestamp() > c.node.time.Time(c.now)+plan.ClockSlack
+	return c.run.log.LastTimestamp() > c.node.time.Time(c.now)+retention.ClockSlack
 }
 
 // rollTime returns the time against which the age of the newest unit is checked.
-func (r *retention) rollTime() time.Time {
+func (r *retainer) rollTime() time.Time {
 	c := r.core
 	ageMax := c.stream.Settings.Log.MaxAge
 	if ageMax <= 0 {
@@ -151,7 +151,7 @@ func (r *retention) rollTime() time.Time {
 
 // grace returns how many milliseconds a stored offset that points below the log start
 // is kept, counted back from this turn's timestamp.
-func (r *retention) grace() int64 {
+func (r *retainer) grace() int64 {
 	grace := r.core.stream.Settings.grace()
 	if grace == 0 {
 		return 0
@@ -177,9 +177,9 @@ type RetentionReport struct {
 	Leads bool // this replica is the leader, so it decides on retention
 	Bytes int64
 	Age   time.Duration
-	Units []plan.Unit  // the units before the run
-	First chunk.Offset // the log's first offset after the run
-	Now   time.Time    // the cluster time
+	Units []retention.Unit // the units before the run
+	First chunk.Offset     // the log's first offset after the run
+	Now   time.Time        // the cluster time
 	// Doubted means that this machine's clock disagrees with Now, or that the time is
 	// still unknown and nothing expires by age.
 	Doubted bool
@@ -210,7 +210,7 @@ func (r *Replica) Retention(q RetentionQuery, answer func(*RetentionReport, erro
 }
 
 // describe reports on the log as it is before this turn deletes anything.
-func (r *retention) describe(q RetentionQuery) *RetentionReport {
+func (r *retainer) describe(q RetentionQuery) *RetentionReport {
 	c, s := r.core, r.core.stream.Settings
 	if q.Bytes != nil {
 		s.RetainBytes = *q.Bytes
@@ -222,6 +222,6 @@ func (r *retention) describe(q RetentionQuery) *RetentionReport {
 	now := time.UnixMilli(int64(c.node.time.Time(c.now)))
 	return &RetentionReport{
 		Leads: c.epoch != 0, Bytes: s.RetainBytes, Age: s.RetainAge, Units: c.run.log.Retention.Units(r.policy(&s), judged),
-		Now: now, Doubted: !known || c.now.Sub(now).Abs() > 2*plan.ClockSlack*time.Millisecond, Next: c.node.nextSweep(),
+		Now: now, Doubted: !known || c.now.Sub(now).Abs() > 2*retention.ClockSlack*time.Millisecond, Next: c.node.nextSweep(),
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/segstore/retention"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
@@ -31,11 +31,11 @@ func (c *jumpingClock) set(d time.Duration)   { c.jump.Store(int64(d)) }
 const thirtyDays = 30 * 24 * time.Hour
 
 // clocksOf are the clocks of other members, as far ahead as given.
-func clocksOf(ahead ...time.Duration) func() plan.Clocks {
-	return func() plan.Clocks {
-		c := plan.Clocks{Members: 1 + len(ahead)}
+func clocksOf(ahead ...time.Duration) func() retention.Clocks {
+	return func() retention.Clocks {
+		c := retention.Clocks{Members: 1 + len(ahead)}
 		for _, d := range ahead {
-			c.Others = append(c.Others, plan.OtherClock{Wall: chunk.Timestamp(time.Now().Add(d).UnixMilli())})
+			c.Others = append(c.Others, retention.OtherClock{Wall: chunk.Timestamp(time.Now().Add(d).UnixMilli())})
 		}
 		return c
 	}
@@ -47,7 +47,7 @@ func TestRetention_whateverTheClocksSay(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		jump   time.Duration
-		others func() plan.Clocks
+		others func() retention.Clocks
 	}{
 		{"forward", thirtyDays, nil},
 		{"forward by less than an hour", 50 * time.Minute, nil},

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/segstore/retention"
 )
 
 // A timeKeeper compares the clocks every compareEvery, and more often until it knows the
@@ -21,18 +21,18 @@ const (
 type timeKeeper struct {
 	clock   Clock
 	started time.Time
-	clocks  func() plan.Clocks
-	changed func(change plan.TimeChange, by time.Duration)
+	clocks  func() retention.Clocks
+	changed func(change retention.TimeChange, by time.Duration)
 
 	mu     sync.Mutex // guards the fields below
-	keeper plan.Timekeeper
+	keeper retention.Timekeeper
 	due    time.Duration // steady time of the next comparison
 	slept  time.Duration // how long the machine had been suspended at the last one
 }
 
 // newTimeKeeper returns a timeKeeper that reads the members' clocks from clocks and reports
 // jumps and disagreements to changed. Both may be nil; neither may block.
-func newTimeKeeper(clock Clock, clocks func() plan.Clocks, changed func(plan.TimeChange, time.Duration)) *timeKeeper {
+func newTimeKeeper(clock Clock, clocks func() retention.Clocks, changed func(retention.TimeChange, time.Duration)) *timeKeeper {
 	k := &timeKeeper{clock: clock, started: clock.Now(), clocks: clocks, changed: changed}
 	k.compare(k.started)
 	return k
@@ -62,7 +62,7 @@ func (k *timeKeeper) compare(now time.Time) (steady int64) {
 	if !due {
 		return steady
 	}
-	clocks := plan.Clocks{Members: 1}
+	clocks := retention.Clocks{Members: 1}
 	if k.clocks != nil {
 		clocks = k.clocks()
 	}
@@ -73,7 +73,7 @@ func (k *timeKeeper) compare(now time.Time) (steady int64) {
 	steady = (passed + k.slept).Milliseconds()
 	change, by := k.keeper.Look(chunk.Timestamp(now.UnixMilli()), steady, clocks)
 	k.mu.Unlock()
-	if change != plan.TimeGoesOn && k.changed != nil {
+	if change != retention.TimeGoesOn && k.changed != nil {
 		k.changed(change, time.Duration(by)*time.Millisecond)
 	}
 	return steady
@@ -104,7 +104,7 @@ func (k *timeKeeper) Found(newest chunk.Timestamp) {
 }
 
 // Announcement returns the clock and cluster time that this node reports to others.
-func (k *timeKeeper) Announcement(now time.Time) plan.OtherClock {
+func (k *timeKeeper) Announcement(now time.Time) retention.OtherClock {
 	steady := k.compare(now)
 	k.mu.Lock()
 	defer k.mu.Unlock()

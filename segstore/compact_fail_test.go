@@ -11,7 +11,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
-	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/segstore/retention"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
@@ -120,7 +120,7 @@ func TestCompact_thenRetention(t *testing.T) {
 		k.mixed()
 		k.compactAll()
 		for _, f := range []*tracker{plain, k} {
-			_, err := f.log.Retention.Apply(plan.Policy{BytesMax: most}, f.now)
+			_, err := f.log.Retention.Apply(retention.Policy{BytesMax: most}, f.now)
 			must(t, err)
 		}
 		want := plain.portrait()
@@ -286,7 +286,7 @@ func TestCompact_overtaken(t *testing.T) {
 		want error
 	}{
 		{"by retention", func(k *tracker) {
-			_, err := k.log.Retention.Apply(plan.Policy{BytesMax: 1}, k.now)
+			_, err := k.log.Retention.Apply(retention.Policy{BytesMax: 1}, k.now)
 			k.must(err)
 		}, ErrStale},
 		{"by a cut", func(k *tracker) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/segstore/retention"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/tracking"
 )
@@ -19,7 +20,7 @@ type twins struct {
 	random         *rand.Rand
 	tracked, plain *tracker
 	compactor      *Compactor
-	policy         plan.Policy
+	policy         retention.Policy
 	stored         map[string]chunk.Offset // the last store of each reference
 	rolls          map[plan.RollKind]int
 	pieces         uint64
@@ -34,7 +35,7 @@ func newTwins(t *testing.T, seed uint64) *twins {
 		config.MaxAge = 100 * time.Second
 	}
 	limits := []int64{0, 1000, SegmentBytesMin, 3 * SegmentBytesMin, 7 * SegmentBytesMin}
-	w.policy = plan.Policy{BytesMax: limits[w.random.IntN(len(limits))], AgeMax: config.MaxAge.Milliseconds()}
+	w.policy = retention.Policy{BytesMax: limits[w.random.IntN(len(limits))], AgeMax: config.MaxAge.Milliseconds()}
 	for _, k := range []**tracker{&w.tracked, &w.plain} {
 		f := newFixture(t, vfstest.NewMem(), "data")
 		f.config = config

@@ -9,7 +9,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/journal"
-	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/segstore/retention"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
@@ -293,7 +293,7 @@ func TestCrash_everyOperation(t *testing.T) {
 	w.syncAll()
 	w.rollTo(true)
 	w.syncAll()
-	if _, err := w.log.Retention.Apply(plan.Policy{BytesMax: 1}, w.now); err != nil {
+	if _, err := w.log.Retention.Apply(retention.Policy{BytesMax: 1}, w.now); err != nil {
 		t.Fatal(err)
 	}
 	w.start = w.log.LogStart().LSN

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/segstore/retention"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
@@ -123,7 +123,7 @@ func (c *crowd) round(i int) {
 			}
 		}
 	case 3:
-		moved, err := c.log.Retention.Apply(plan.Policy{BytesMax: 300_000}, c.now)
+		moved, err := c.log.Retention.Apply(retention.Policy{BytesMax: 300_000}, c.now)
 		c.must(err)
 		if moved && !c.shortened {
 			c.shortened = true

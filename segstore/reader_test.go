@@ -8,7 +8,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/journal"
-	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/segstore/retention"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
@@ -532,7 +532,7 @@ func TestReader_concurrent(t *testing.T) {
 		}
 		if i%150 == 149 {
 			f.sync()
-			if _, err := f.log.Retention.Apply(plan.Policy{BytesMax: 40_000}, f.now); err != nil {
+			if _, err := f.log.Retention.Apply(retention.Policy{BytesMax: 40_000}, f.now); err != nil {
 				t.Error(err)
 			}
 		}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/segstore/retention"
 )
 
 // Retention decides where a log starts. All its methods are mutators of the log.
@@ -17,14 +17,14 @@ type Retention struct {
 
 // Apply drops the segments that a policy and rule E3 allow, and reports whether the log
 // start moved. It also retries failed removals.
-func (r *Retention) Apply(policy plan.Policy, now chunk.Timestamp) (moved bool, err error) {
+func (r *Retention) Apply(policy retention.Policy, now chunk.Timestamp) (moved bool, err error) {
 	if err := r.progress.Err(); err != nil {
 		return false, err
 	}
 	r.RetryRemovals()
 	in := r.input()
 	in.Policy, in.Now = policy, now
-	n := plan.Retain(&in)
+	n := retention.Retain(&in)
 	if n == 0 {
 		return false, nil
 	}
@@ -32,10 +32,10 @@ func (r *Retention) Apply(policy plan.Policy, now chunk.Timestamp) (moved bool, 
 }
 
 // Units reports what a policy would do with each retention unit now, oldest first.
-func (r *Retention) Units(policy plan.Policy, now chunk.Timestamp) []plan.Unit {
+func (r *Retention) Units(policy retention.Policy, now chunk.Timestamp) []retention.Unit {
 	in := r.input()
 	in.Policy, in.Now = policy, now
-	return plan.Units(&in)
+	return retention.Units(&in)
 }
 
 // SetLogStart drops everything before the segment that begins at lsn (E3). Readers in the
@@ -54,7 +54,7 @@ func (r *Retention) SetLogStart(lsn chunk.LSN) error {
 		if in.Segments[i].FirstLSN != lsn {
 			continue
 		}
-		if !plan.MayStart(&in, i) {
+		if !retention.MayStart(&in, i) {
 			return r.folder.wrap(fmt.Sprintf("log start %d", lsn), fmt.Errorf("%w: commit %d, durable %d", ErrNoSnapshot, in.Commit, in.Durable))
 		}
 		return r.moveStart(i)
@@ -71,15 +71,15 @@ func (r *Retention) RaiseLogStart(lsn chunk.LSN) error {
 	}
 	in := r.input()
 	for i := len(in.Segments) - 1; i > 0; i-- {
-		if in.Segments[i].FirstLSN <= lsn && plan.MayStart(&in, i) {
+		if in.Segments[i].FirstLSN <= lsn && retention.MayStart(&in, i) {
 			return r.moveStart(i)
 		}
 	}
 	return nil
 }
 
-func (r *Retention) input() plan.RetainInput {
-	return plan.RetainInput{Segments: r.segments.summaries(), Commit: r.progress.Commit(), Durable: r.progress.Durable().LSN}
+func (r *Retention) input() retention.RetainInput {
+	return retention.RetainInput{Segments: r.segments.summaries(), Commit: r.progress.Commit(), Durable: r.progress.Durable().LSN}
 }
 
 // moveStart drops the segments before the one with the index to.

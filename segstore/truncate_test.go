@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/segstore/retention"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/tracking"
@@ -220,15 +221,15 @@ func TestSetLogStart(t *testing.T) {
 func TestRetention_keepsTheLongestRunThatFits(t *testing.T) {
 	f := rolledFixture(t) // units of 3, 3, 3 and 2 chunks of 2 × 44 B and 48 B
 	const chunkBytes = 48 + 88
-	if moved, err := f.log.Retention.Apply(plan.Policy{BytesMax: 8 * chunkBytes}, f.now); err != nil || !moved {
+	if moved, err := f.log.Retention.Apply(retention.Policy{BytesMax: 8 * chunkBytes}, f.now); err != nil || !moved {
 		t.Fatalf("%v, %v", moved, err)
 	}
 	f.wantAll(6, 22)
-	if moved, err := f.log.Retention.Apply(plan.Policy{BytesMax: 8 * chunkBytes}, f.now); err != nil || moved {
+	if moved, err := f.log.Retention.Apply(retention.Policy{BytesMax: 8 * chunkBytes}, f.now); err != nil || moved {
 		t.Errorf("moved again: %v, %v", moved, err)
 	}
-	var gone plan.Unit
-	for _, u := range f.log.Retention.Units(plan.Policy{BytesMax: 1}, f.now) {
+	var gone retention.Unit
+	for _, u := range f.log.Retention.Units(retention.Policy{BytesMax: 1}, f.now) {
 		if u.Goes() {
 			gone.To, gone.UserBytes, gone.Records = u.To, gone.UserBytes+u.UserBytes, gone.Records+u.Records
 		}
@@ -237,7 +238,7 @@ func TestRetention_keepsTheLongestRunThatFits(t *testing.T) {
 		t.Errorf("to go: %+v", gone)
 	}
 	f.wantAll(6, 22)
-	if moved, err := f.log.Retention.Apply(plan.Policy{AgeMax: 1}, f.now+1000); err != nil || !moved {
+	if moved, err := f.log.Retention.Apply(retention.Policy{AgeMax: 1}, f.now+1000); err != nil || !moved {
 		t.Fatalf("%v, %v", moved, err)
 	}
 	f.wantAll(18, 22)
@@ -259,7 +260,7 @@ func TestSetLogStart_retriesRemovals(t *testing.T) {
 		t.Fatal("the file went although it could not")
 	}
 	faulty.Lift(rule)
-	_, err := f.log.Retention.Apply(plan.Policy{}, f.now)
+	_, err := f.log.Retention.Apply(retention.Policy{}, f.now)
 	f.must(err)
 	if slices.Contains(f.files(), segmentOf(1)) {
 		t.Error("the file is still there")

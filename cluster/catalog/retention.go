@@ -117,7 +117,7 @@ func (s *Stream) agrees(a Arguments) bool {
 	return a == s.Arguments || s.Declared != nil && a == *s.Declared
 }
 
-// Trim names the oldest messages of a stream, which an operator has deleted. plan.Trim
+// Trim names the oldest messages of a stream, which an operator has deleted. retention.Trim
 // explains why it needs both fields.
 type Trim struct {
 	Before chunk.Offset    `json:"before"` // the first offset that stays

@@ -64,7 +64,7 @@ var layers = []layer{
 var pure = []string{
 	"wire", "wire/amqp", "wire/routing",
 	"tracking",
-	"segstore/chunk", "segstore/manifest", "segstore/plan",
+	"segstore/chunk", "segstore/manifest", "segstore/plan", "segstore/retention",
 	"replication/protocol",
 	"cluster/catalog", "cluster/planner",
 	"internal/disks", "internal/ring",

@@ -4,7 +4,7 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/segstore/retention"
 )
 
 // clock is a machine's clock during one life of its node. As on a real machine, setting it
@@ -63,7 +63,7 @@ const (
 
 // reading is what another node said of its clock and time, and when.
 type reading struct {
-	says plan.OtherClock
+	says retention.OtherClock
 	at   int64
 }
 
@@ -105,7 +105,7 @@ func (n *node) awaitClocks(life int, until int64, then func()) {
 }
 
 // otherClocks is replication.Config's Clocks.
-func (n *node) otherClocks() (c plan.Clocks) {
+func (n *node) otherClocks() (c retention.Clocks) {
 	if !n.joined {
 		return c // who the members are is not known
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/segstore/retention"
 )
 
 // Host keeps the replicas that run on this node equal to those that the catalog places here.
@@ -53,7 +53,7 @@ func New(c *config.Config, store *segstore.Store, replicas *replication.Node, st
 		Node: node, Store: store, Replicas: replicas,
 		Settings: func(s *catalog.Stream) replication.Settings {
 			settings := Settings(s.Arguments, &c.Tracking)
-			settings.Trim = plan.Trim(s.Trim)
+			settings.Trim = retention.Trim(s.Trim)
 			settings.Log.FirstOffset = s.Origin.FirstOffset
 			settings.Restoring, settings.Restored = s.Restoring(), s.Origin.Finished
 			return settings

@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/retention"
 )
 
 // history builds a log's summaries segment by segment, from what each holds.
@@ -199,9 +200,9 @@ func TestCompact_anyLog(t *testing.T) {
 	for seed := range uint64(2000) {
 		r := rand.New(rand.NewPCG(seed, 4))
 		in := randomInput(r)
-		plain := RetainInput{
+		plain := retention.RetainInput{
 			Segments: in.Segments, Commit: in.Commit, Durable: in.Durable,
-			Policy: Policy{BytesMax: 1 + r.Int64N(3_000_000)},
+			Policy: retention.Policy{BytesMax: 1 + r.Int64N(3_000_000)},
 		}
 		wantStart := retained(&plain)
 		work := 0
@@ -234,7 +235,9 @@ func TestCompact_anyLog(t *testing.T) {
 }
 
 // retained returns the first offset that retention keeps.
-func retained(in *RetainInput) chunk.Offset { return in.Segments[Retain(in)].BaseOffset }
+func retained(in *retention.RetainInput) chunk.Offset {
+	return in.Segments[retention.Retain(in)].BaseOffset
+}
 
 func trackingOf(segments []manifest.Summary) int64 { return TrackingBytes(segments) }
 

@@ -48,7 +48,7 @@ var checkers = []struct {
 	{"tracking is equal on all replicas and in answers", "references", trackingAgrees, nil},
 	{"compaction changes no chunk", "chunks of compacted streams", chunksUnchanged, nil},
 	{"MANIFEST agrees with the files", "replicas", filesVerify, nil},
-	{"retention is neither early nor late", "samples", retention, nil},
+	{"retention is neither early nor late", "samples", retained, nil},
 	{"an epoch has one leader", "epochs", oneLeader, nil},
 	{"everything recovers after the last fault", "recoveries", nil, recovered},
 	{"no node panics, exits or leaks", "samples and exits", nil, nodesSurvive},

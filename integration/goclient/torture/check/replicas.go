@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/integration/goclient/torture/history"
-	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/segstore/retention"
 )
 
 // replicasAgree is V17. Retention may have got further on one replica than on another.
@@ -93,7 +93,7 @@ func (s *stream) mayStartAt(first uint64, at time.Duration) bool {
 	sentBy := func(t time.Duration) uint64 {
 		return uint64(sort.Search(len(s.sent), func(i int) bool { return s.sent[i].sent.Start > t }))
 	}
-	if first == 0 || s.AgeMax > 0 && first <= sentBy(at-s.AgeMax+plan.ClockSlack*time.Millisecond) {
+	if first == 0 || s.AgeMax > 0 && first <= sentBy(at-s.AgeMax+retention.ClockSlack*time.Millisecond) {
 		return true
 	}
 	// Retention removes whole segments, and the last chunk of a segment may exceed its size.
@@ -101,8 +101,8 @@ func (s *stream) mayStartAt(first uint64, at time.Duration) bool {
 	return s.BytesMax > 0 && first <= next && (next-first)*(s.MessageBytes+framingBytesMax)+2*s.SegmentBytes > s.BytesMax
 }
 
-// retention is V21.
-func retention(v *verdict, s *stream) {
+// retained is V21.
+func retained(v *verdict, s *stream) {
 	overdue := 0
 	for _, l := range s.leaders {
 		if s.BytesMax > 0 || s.AgeMax > 0 {
