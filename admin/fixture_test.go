@@ -23,7 +23,7 @@ import (
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/password"
-	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -258,7 +258,7 @@ func (h *fixture) Ask(ctx context.Context, node protocol.NodeID, r *PeerRequest)
 func (h *fixture) server() *Server {
 	p := h.Parts
 	p.Network = h
-	p.Logins = admission.NewLogins(admission.LoginConfig{
+	p.Logins = logins.New(logins.Config{
 		WrongMax: 10, Patience: time.Minute,
 		Stored: func(string) (string, bool) { return "secret", true },
 		Proves: func(stored string, password []byte) bool { return string(password) == stored },

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/node/config"
 )
 
@@ -29,7 +29,7 @@ type signedIn struct {
 // Sessions identifies the user of a request, by a password or by a session of the console.
 type Sessions struct {
 	*sessionStore
-	guard    *admission.Logins
+	guard    *logins.Guard
 	node     string
 	readOnly bool
 }
@@ -59,7 +59,7 @@ func (s *Sessions) identify(r *Request) (user string, err error) {
 	switch user, ok = s.User(secrets); {
 	case !ok:
 		return "", errSessionEnded
-	case s.guard.Certified(admission.Origin{Port: admission.HTTPPort, Address: origin(r.Request)}, user) != nil:
+	case s.guard.Certified(logins.Origin{Port: logins.HTTPPort, Address: origin(r.Request)}, user) != nil:
 		return "", errLoopbackLogin
 	case s.readOnly && r.Method != http.MethodGet:
 		return "", errReadOnly
@@ -93,18 +93,18 @@ func (s *Sessions) signOut(r *Request) (any, error) {
 
 // login checks the password of a request. The stream port uses the same guard, so both
 // ports share one limit on guesses.
-func login(guard *admission.Logins, req *http.Request) (user string, err error) {
+func login(guard *logins.Guard, req *http.Request) (user string, err error) {
 	user, password, ok := req.BasicAuth()
 	if !ok {
 		return "", errNoCredentials
 	}
-	from := admission.Origin{Port: admission.HTTPPort, Address: origin(req)}
+	from := logins.Origin{Port: logins.HTTPPort, Address: origin(req)}
 	switch err := guard.Password(req.Context(), from, user, []byte(password)); {
-	case errors.Is(err, admission.ErrLoginLate):
+	case errors.Is(err, logins.ErrLate):
 		return "", fmt.Errorf("%w: %w", errLateLogin, err)
-	case errors.Is(err, admission.ErrLoginLimited):
+	case errors.Is(err, logins.ErrLimited):
 		return "", errLimitedLogin
-	case errors.Is(err, admission.ErrLoopbackOnly):
+	case errors.Is(err, logins.ErrLoopbackOnly):
 		return "", errLoopbackLogin
 	case err != nil:
 		return "", errBadCredentials
@@ -137,7 +137,7 @@ func origin(req *http.Request) netip.Addr {
 		return netip.IPv4Unspecified()
 	}
 	if local, ok := req.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr); ok {
-		return admission.ClientAddress(address, local.AddrPort().Addr())
+		return logins.ClientAddress(address, local.AddrPort().Addr())
 	}
 	return address
 }

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/admission/logins"
 )
 
 func TestOrigin(t *testing.T) {
@@ -44,7 +44,7 @@ func TestOrigin(t *testing.T) {
 func TestLogin_lateIsNotWrong(t *testing.T) {
 	s := newFixture(t).server()
 	synctest.Test(t, func(t *testing.T) {
-		s.Sessions.guard = admission.NewLogins(admission.LoginConfig{
+		s.Sessions.guard = logins.New(logins.Config{
 			WrongMax: 10, Patience: time.Second,
 			Stored: func(string) (string, bool) { return "secret", true },
 			Proves: func(string, []byte) bool { time.Sleep(time.Minute); return true },

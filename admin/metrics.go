@@ -11,7 +11,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster"
-	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/node/config"
 )
 
@@ -54,8 +54,8 @@ var healthMetrics = []metric[Health]{
 	scalar("connections_closed_for_memory_total", "Connections closed because they held the most memory for the longest time.", func(h *Health) uint64 { return h.ConnectionsClosed }),
 }
 
-var loginMetrics = []metric[admission.Logins]{
-	family("failed_logins_total", "Failed logins by port (stream, http) and reason: wrong credentials, limited after too many guesses, loopback_only users from elsewhere, late checks.", func(g *admission.Logins, add addSeries) {
+var loginMetrics = []metric[logins.Guard]{
+	family("failed_logins_total", "Failed logins by port (stream, http) and reason: wrong credentials, limited after too many guesses, loopback_only users from elsewhere, late checks.", func(g *logins.Guard, add addSeries) {
 		for _, f := range g.Failures() {
 			add(float64(f.Count), f.Port.String(), f.Reason)
 		}
@@ -172,7 +172,7 @@ func newMetricsAPI(p Parts, health *HealthView) *metricsAPI {
 		}},
 		collector[cluster.RaftStatus]{raftMetrics, func() *cluster.RaftStatus { return new(p.Cluster.RaftStatus()) }},
 		collector[Health]{healthMetrics, func() *Health { return new(p.Health()) }},
-		collector[admission.Logins]{loginMetrics, func() *admission.Logins { return p.Logins }},
+		collector[logins.Guard]{loginMetrics, func() *logins.Guard { return p.Logins }},
 		collector[broker.Stats]{trafficMetrics, func() *broker.Stats { return new(p.Broker.Stats()) }},
 		collector[usage]{usageMetrics, func() *usage { return a.usage.get(healthTimeout, readUsage) }},
 	)

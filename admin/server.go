@@ -14,7 +14,7 @@ import (
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/node/config"
 )
 
@@ -25,7 +25,7 @@ type Parts struct {
 	Broker   *broker.Broker
 	Replicas *LocalReplicas
 	Network  Network
-	Logins   *admission.Logins
+	Logins   *logins.Guard
 	// Health must never block. Status may block on the disk.
 	Health func() Health
 	Status func() Status

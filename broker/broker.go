@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/broker/socket"
 	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/wire"
@@ -58,7 +59,7 @@ var ErrClosed = errors.New("broker: closed")
 
 // New returns a broker without listeners. If peers is nil, clients can't publish to streams that
 // other nodes lead. The guard decides who may log in. The error lists every problem of the configuration.
-func New(config Config, directory Directory, replicas Replicas, peers Peers, guard *admission.Logins) (*Broker, error) {
+func New(config Config, directory Directory, replicas Replicas, peers Peers, guard *logins.Guard) (*Broker, error) {
 	if err := config.Validate(); err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/wire"
@@ -39,9 +40,9 @@ var codes = []struct {
 }{
 	{errSASLMechanism, wire.CodeSaslMechanismNotSupported},
 	{errSASLMalformed, wire.CodeSaslError},
-	{admission.ErrWrongLogin, wire.CodeAuthenticationFailure},
-	{admission.ErrLoginLimited, wire.CodeAuthenticationFailure},
-	{admission.ErrLoopbackOnly, wire.CodeLoopbackOnly},
+	{logins.ErrWrong, wire.CodeAuthenticationFailure},
+	{logins.ErrLimited, wire.CodeAuthenticationFailure},
+	{logins.ErrLoopbackOnly, wire.CodeLoopbackOnly},
 	{errVHostAccess, wire.CodeVirtualHostAccessFailure},
 	{errAccess, wire.CodeAccessRefused},
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -72,10 +73,10 @@ func (s *session) saslAuthenticate(q *wire.SaslAuthenticate) error {
 		s.frames.Until = s.frames.Until.Add(time.Since(arrived)) // the check does not count against the client
 	}
 	switch {
-	case errors.Is(err, errSASLMechanism), errors.Is(err, errSASLMalformed), errors.Is(err, admission.ErrLoopbackOnly):
+	case errors.Is(err, errSASLMechanism), errors.Is(err, errSASLMalformed), errors.Is(err, logins.ErrLoopbackOnly):
 		s.refuse(q, err)
 		return answered{err}
-	case errors.Is(err, admission.ErrLoginLate):
+	case errors.Is(err, logins.ErrLate):
 		return err // an answer would say that the password is wrong
 	case err != nil:
 		s.broker.stats.failedLogins.Add(1)

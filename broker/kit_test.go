@@ -14,7 +14,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
@@ -80,11 +80,11 @@ func startPeer(
 }
 
 // guardOf has users prove themselves by the passwords that addUser gave them.
-func guardOf(config broker.Config, directory broker.Directory) *admission.Logins {
+func guardOf(config broker.Config, directory broker.Directory) *logins.Guard {
 	if config.LoopbackUsers == nil {
 		config.LoopbackUsers = broker.Defaults().LoopbackUsers
 	}
-	return admission.NewLogins(admission.LoginConfig{
+	return logins.New(logins.Config{
 		WrongMax: cmp.Or(config.FailedLogins, broker.Defaults().FailedLogins), LoopbackUsers: config.LoopbackUsers, Patience: patience,
 		Stored: func(user string) (string, bool) {
 			u, ok := directory.View().User(user)

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker/socket"
-	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/admission/logins"
 )
 
 // connectionLog adds a connection's name to each line.
@@ -43,7 +43,7 @@ func (b *Broker) logEnd(s *session, err error) {
 		b.warn(s.conn.Peer, err, "guess", guessProtocol(s.frames.First[:]))
 	case errors.As(err, &broken), errors.Is(err, socket.ErrBlocked), errors.Is(err, socket.ErrKeyUpdates):
 		b.warn(s.conn.Peer, err, "connection", s.name)
-	case errors.Is(err, admission.ErrWrongLogin), errors.Is(err, admission.ErrLoginLimited), errors.Is(err, admission.ErrLoopbackOnly), errors.Is(err, admission.ErrLoginLate):
+	case errors.Is(err, logins.ErrWrong), errors.Is(err, logins.ErrLimited), errors.Is(err, logins.ErrLoopbackOnly), errors.Is(err, logins.ErrLate):
 		// the guard has logged it
 	case errors.As(err, new(delayedRefusal)):
 		b.warn(s.conn.Peer, err)

@@ -5,19 +5,19 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/broker/socket"
-	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/admission/logins"
 )
 
 // authenticator finds out which user a connection belongs to.
 type authenticator struct {
-	logins           *admission.Logins
+	logins           *logins.Guard
 	directory        Directory
 	certificateLogin string // see Config.CertificateLogin
 }
 
 // logIn checks the client's password or certificate, and returns its user.
 func (a *authenticator) logIn(ctx context.Context, conn *socket.Conn, mechanism string, data []byte) (string, error) {
-	origin := admission.Origin{Port: admission.StreamPort, Address: admission.ClientAddress(conn.Peer.Addr(), conn.Local.Addr())}
+	origin := logins.Origin{Port: logins.StreamPort, Address: logins.ClientAddress(conn.Peer.Addr(), conn.Local.Addr())}
 	if mechanism != saslExternal || !conn.Secure() {
 		user, password, err := parseSASL(mechanism, data)
 		if err != nil {

@@ -9,7 +9,7 @@ import (
 // This file reads which user a client claims to be.
 //
 // parseSASL reads the user and password of PLAIN and AMQPLAIN. certifiedUsers reads the user from a
-// client's certificate, for EXTERNAL. admission.Logins decides whether the claim is true.
+// client's certificate, for EXTERNAL. logins.Guard decides whether the claim is true.
 
 // The supported mechanisms.
 const (

@@ -16,7 +16,7 @@ import (
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/password"
-	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/internal/hosting"
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/replication/protocol"
@@ -42,7 +42,7 @@ type Node struct {
 	cluster      *cluster.Cluster
 	metadata     deferredCluster // the cluster, for parts that open before it
 	clocks       *clocks
-	logins       *admission.Logins
+	logins       *logins.Guard
 	guest        guestWatch
 	broker       *broker.Broker
 	delays       delays
@@ -195,8 +195,8 @@ func (n *Node) openBroker(context.Context) (err error) {
 }
 
 // loginGuard returns the guard that the stream port and both HTTP ports share.
-func (n *Node) loginGuard(settings broker.Config) *admission.Logins {
-	return admission.NewLogins(admission.LoginConfig{
+func (n *Node) loginGuard(settings broker.Config) *logins.Guard {
+	return logins.New(logins.Config{
 		WrongMax: settings.FailedLogins, LoopbackUsers: settings.LoopbackUsers, Patience: settings.HandshakeTimeout,
 		Stored: func(name string) (hash string, known bool) {
 			user, known := n.cluster.View().User(name)

@@ -139,7 +139,7 @@ func (a *Control) enter(address netip.Addr, now time.Time, drop func()) (*Ticket
 
 // chargeLocked counts one more connection attempt of the address.
 func (a *Control) chargeLocked(address netip.Addr, now time.Time) (*addressLoad, error) {
-	key, local := addressKey(address)
+	key, local := AddressKey(address)
 	if local {
 		return &a.local, nil
 	}
@@ -269,4 +269,21 @@ func (a *Control) sweepLocked(now time.Time) {
 			delete(a.addresses, key)
 		}
 	}
+}
+
+// AddressKey returns the key for per-address limits. It is the address for IPv4, and the /64 for
+// IPv6 because one host can use all of it. Loopback and unknown addresses are local and have no
+// limits.
+func AddressKey(address netip.Addr) (key netip.Addr, local bool) {
+	address = address.Unmap()
+	if !address.IsValid() || address.IsLoopback() {
+		return netip.Addr{}, true
+	}
+	if address.Is6() {
+		prefix, err := address.WithZone("").Prefix(64)
+		if err == nil {
+			return prefix.Addr(), false
+		}
+	}
+	return address, false
 }

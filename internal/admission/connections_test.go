@@ -11,7 +11,13 @@ import (
 	"time"
 )
 
-func doorman(change func(*ConnectionLimits)) *Control {
+var (
+	stranger = netip.MustParseAddr("192.0.2.7")
+	other    = netip.MustParseAddr("192.0.2.8")
+	home     = netip.MustParseAddr("127.0.0.1")
+)
+
+func newControl(change func(*ConnectionLimits)) *Control {
 	config := ConnectionLimits{Connections: 10_000, ConnectionsPerAddress: 5_000, NewConnectionsPerAddress: 1_000, Unopened: 2_000, UnopenedPerAddress: 16}
 	change(&config)
 	return NewControl(config)
@@ -43,7 +49,7 @@ func TestAdmission_refusalsNameTheSetting(t *testing.T) {
 		{"rate", func(c *ConnectionLimits) { c.ConnectionsPerAddress, c.NewConnectionsPerAddress = 2, 1 }, stranger, errAddressFast, "stream.new_connections_per_address"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			a := doorman(row.change)
+			a := newControl(row.change)
 			for range 2 {
 				a.Opened(mustAdmit(t, a, row.address, never(t)))
 			}
@@ -56,7 +62,7 @@ func TestAdmission_refusalsNameTheSetting(t *testing.T) {
 }
 
 func TestAdmission_loopbackIsExemptFromAddressLimits(t *testing.T) {
-	a := doorman(func(c *ConnectionLimits) { c.ConnectionsPerAddress, c.NewConnectionsPerAddress = 1, 1 })
+	a := newControl(func(c *ConnectionLimits) { c.ConnectionsPerAddress, c.NewConnectionsPerAddress = 1, 1 })
 	for range 100 {
 		mustAdmit(t, a, home, never(t))
 	}
@@ -68,7 +74,7 @@ func TestAdmission_loopbackIsExemptFromAddressLimits(t *testing.T) {
 // and none of them is dropped for another.
 func TestAdmission_aCrowdWaitsForPlaces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := doorman(func(c *ConnectionLimits) { c.Unopened, c.UnopenedPerAddress = 3, 1 })
+		a := newControl(func(c *ConnectionLimits) { c.Unopened, c.UnopenedPerAddress = 3, 1 })
 		for range 100 {
 			admitted := mustAdmit(t, a, stranger, never(t))
 			if _, unopened := a.Counts(); unopened > 3 {
@@ -90,7 +96,7 @@ func TestAdmission_silenceMakesRoom(t *testing.T) {
 	}{{"one of few", 3, silentMax}, {"one of many", 1, silentCrowdMax}} {
 		t.Run(row.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				a := doorman(func(c *ConnectionLimits) { c.Unopened, c.UnopenedPerAddress = 4, row.crowd })
+				a := newControl(func(c *ConnectionLimits) { c.Unopened, c.UnopenedPerAddress = 4, row.crowd })
 				var dropped []int
 				begin := time.Now()
 				for i := range 6 {
@@ -118,7 +124,7 @@ func TestAdmission_silenceMakesRoom(t *testing.T) {
 // While places become free, even slow clients keep theirs: the machine is busy.
 func TestAdmission_slowClientsOfABusyMachine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := doorman(func(c *ConnectionLimits) { c.Unopened, c.UnopenedPerAddress = 50, 1 })
+		a := newControl(func(c *ConnectionLimits) { c.Unopened, c.UnopenedPerAddress = 50, 1 })
 		for i := range 1000 {
 			admitted := mustAdmit(t, a, stranger, never(t))
 			time.AfterFunc(2*silentMax-time.Millisecond, func() { a.Opened(admitted) })
@@ -131,7 +137,7 @@ func TestAdmission_slowClientsOfABusyMachine(t *testing.T) {
 
 func TestAdmission_aRefusedLoginMakesRoomAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := doorman(func(c *ConnectionLimits) { c.Unopened = 1 })
+		a := newControl(func(c *ConnectionLimits) { c.Unopened = 1 })
 		begin, dropped := time.Now(), false
 		failed := mustAdmit(t, a, stranger, func() { dropped = true })
 		time.AfterFunc(time.Millisecond, func() { a.Refuse(failed) })
@@ -143,7 +149,7 @@ func TestAdmission_aRefusedLoginMakesRoomAtOnce(t *testing.T) {
 }
 
 func TestAdmission_theEndEndsTheWait(t *testing.T) {
-	a := doorman(func(c *ConnectionLimits) { c.Unopened = 1 })
+	a := newControl(func(c *ConnectionLimits) { c.Unopened = 1 })
 	mustAdmit(t, a, stranger, never(t))
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -156,14 +162,14 @@ func TestAdmission_theEndEndsTheWait(t *testing.T) {
 }
 
 func TestAdmission_strangersLeaveHalfOfAllConnections(t *testing.T) {
-	if a := doorman(func(c *ConnectionLimits) { c.Connections = 700 }); a.slots != 350 {
+	if a := newControl(func(c *ConnectionLimits) { c.Connections = 700 }); a.slots != 350 {
 		t.Fatalf("%d places of 700 connections", a.slots)
 	}
 }
 
 func TestAdmission_endedConnectionsCountNoMore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := doorman(func(c *ConnectionLimits) { c.Connections, c.ConnectionsPerAddress, c.UnopenedPerAddress = 1, 1, 1 })
+		a := newControl(func(c *ConnectionLimits) { c.Connections, c.ConnectionsPerAddress, c.UnopenedPerAddress = 1, 1, 1 })
 		for round := range 50 {
 			admitted := mustAdmit(t, a, stranger, never(t))
 			if round%2 == 0 {
@@ -183,10 +189,22 @@ func TestAdmission_endedConnectionsCountNoMore(t *testing.T) {
 }
 
 func TestAdmission_ipv6CountsByNetwork(t *testing.T) {
-	a := doorman(func(c *ConnectionLimits) { c.ConnectionsPerAddress, c.NewConnectionsPerAddress = 1, 1<<20 })
+	a := newControl(func(c *ConnectionLimits) { c.ConnectionsPerAddress, c.NewConnectionsPerAddress = 1, 1<<20 })
 	mustAdmit(t, a, netip.MustParseAddr("2001:db8::1"), never(t))
 	if _, err := a.enter(netip.MustParseAddr("2001:db8::2"), time.Now().Add(time.Millisecond), never(t)); !errors.Is(err, errAddressFull) {
 		t.Fatalf("second address of one /64: %v, want %v", err, errAddressFull)
 	}
 	mustAdmit(t, a, netip.MustParseAddr("2001:db8:0:1::1"), never(t))
+}
+
+func TestAddressKey(t *testing.T) {
+	for text, want := range map[string]string{
+		"192.0.2.7": "192.0.2.7", "::ffff:192.0.2.7": "192.0.2.7", "2001:db8::1": "2001:db8::", "2001:db8::2": "2001:db8::", "fe80::1%eth0": "fe80::",
+		"127.0.0.9": "", "::1": "", "::ffff:127.0.0.1": "",
+	} {
+		key, local := AddressKey(netip.MustParseAddr(text))
+		if local != (want == "") || !local && key.String() != want {
+			t.Errorf("%s: %s, local %v", text, key, local)
+		}
+	}
 }

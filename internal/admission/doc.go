@@ -1,11 +1,10 @@
-// Package admission holds the limits on clients: who may connect and log in, and how much of a
-// node a connection may hold.
+// Package admission holds the limits on clients: who may connect, and how much of a node a
+// connection may hold.
 //
 //	Control    connections on the stream port, by node and address    connections.go
 //	HTTPGuard  connections on the HTTP ports, and their time limits   http.go
-//	Logins     wrong passwords, and the cost of checking passwords    logins.go
 //	Quotas     connections, channels and streams of users and hosts   quota.go
 //	Budget     memory that the node holds while it waits for clients  budget.go
 //
-// The package knows neither the stream protocol nor how passwords are hashed.
+// Package logins limits wrong passwords. Neither package knows the stream protocol.
 package admission

@@ -1,4 +1,4 @@
-package admission
+package logins
 
 import (
 	"context"
@@ -23,7 +23,7 @@ const proofTime = 40 * time.Millisecond
 
 // world has users with passwords and counts how many hashes it computes.
 type world struct {
-	*Logins
+	*Guard
 	mu        sync.Mutex // guards the fields below
 	passwords map[string]string
 	proofs    int
@@ -36,7 +36,7 @@ func inWorld(t *testing.T, test func(t *testing.T, w *world)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{passwords: map[string]string{"ann": "right", "bob": "right", "guest": "right"}}
-		w.Logins = NewLogins(LoginConfig{
+		w.Guard = New(Config{
 			WrongMax: 3, LoopbackUsers: []string{"guest"}, Patience: 10 * time.Second,
 			Stored: func(user string) (string, bool) {
 				w.mu.Lock()
@@ -90,19 +90,19 @@ func (w *world) want(t *testing.T, want error, from netip.Addr, user, password s
 func TestLogins_countsDifferentPasswordsOfAPair(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		for range 1000 {
-			w.want(t, ErrWrongLogin, stranger, "ann", "old")
+			w.want(t, ErrWrong, stranger, "ann", "old")
 		}
 		if w.proofs != 1 {
 			t.Errorf("one old password costs %d hashes", w.proofs)
 		}
 		w.want(t, nil, stranger, "ann", "right")
 		for i := range 2 {
-			w.want(t, ErrWrongLogin, other, "ann", fmt.Sprint("guess", i))
-			w.want(t, ErrWrongLogin, stranger, "ann", fmt.Sprint("guess", i))
+			w.want(t, ErrWrong, other, "ann", fmt.Sprint("guess", i))
+			w.want(t, ErrWrong, stranger, "ann", fmt.Sprint("guess", i))
 		}
-		w.want(t, ErrLoginLimited, stranger, "ann", "guess3")
-		w.want(t, ErrWrongLogin, stranger, "ann", "old") // already counted
-		w.want(t, nil, stranger, "ann", "right")         // it succeeded from this address before
+		w.want(t, ErrLimited, stranger, "ann", "guess3")
+		w.want(t, ErrWrong, stranger, "ann", "old") // already counted
+		w.want(t, nil, stranger, "ann", "right")    // it succeeded from this address before
 		w.want(t, nil, stranger, "bob", "right")
 		w.want(t, nil, other, "ann", "right")
 		w.want(t, nil, home, "ann", "right")
@@ -112,12 +112,12 @@ func TestLogins_countsDifferentPasswordsOfAPair(t *testing.T) {
 func TestLogins_refusesAPairUntilItsMinuteIsOver(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		for i := range 3 {
-			w.want(t, ErrWrongLogin, stranger, "ann", fmt.Sprint(i))
+			w.want(t, ErrWrong, stranger, "ann", fmt.Sprint(i))
 		}
 		w.want(t, nil, other, "ann", "right")
-		w.want(t, ErrLoginLimited, stranger, "ann", "right") // else guessing would go on
+		w.want(t, ErrLimited, stranger, "ann", "right") // else guessing would go on
 		time.Sleep(guessWindow - time.Second)
-		w.want(t, ErrLoginLimited, stranger, "ann", "right")
+		w.want(t, ErrLimited, stranger, "ann", "right")
 		time.Sleep(time.Second)
 		w.want(t, nil, stranger, "ann", "right")
 	})
@@ -128,14 +128,14 @@ func TestLogins_newPasswordsBeginAnew(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.want(t, nil, stranger, "ann", "right")
 		for i := range 3 {
-			w.want(t, ErrWrongLogin, stranger, "ann", fmt.Sprint(i))
+			w.want(t, ErrWrong, stranger, "ann", fmt.Sprint(i))
 		}
 		w.set("ann", "2")
-		w.want(t, ErrWrongLogin, stranger, "ann", "right")
+		w.want(t, ErrWrong, stranger, "ann", "right")
 		w.want(t, nil, stranger, "ann", "2")
 		delete(w.passwords, "ann")
-		w.want(t, ErrWrongLogin, stranger, "ann", "2")
-		w.want(t, ErrWrongLogin, stranger, "ann", "")
+		w.want(t, ErrWrong, stranger, "ann", "2")
+		w.want(t, ErrWrong, stranger, "ann", "")
 	})
 }
 
@@ -202,11 +202,11 @@ func TestLogins_lateIsNotWrong(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.scheduler.free = 0 // all cores are busy for ever
 		for i := range 5 {
-			w.want(t, ErrLoginLate, stranger, "ann", fmt.Sprint(i))
+			w.want(t, ErrLate, stranger, "ann", fmt.Sprint(i))
 		}
 		w.scheduler.free = 1
 		w.want(t, nil, stranger, "ann", "right")
-		if f := w.Failures()[7]; f != (LoginFailures{HTTPPort, "late", 5}) {
+		if f := w.Failures()[7]; f != (Failures{HTTPPort, "late", 5}) {
 			t.Errorf("counted is %v", f)
 		}
 	})
@@ -215,18 +215,18 @@ func TestLogins_lateIsNotWrong(t *testing.T) {
 func TestLogins_loopback(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		for i := range 10 {
-			w.want(t, ErrWrongLogin, home, "ann", fmt.Sprint(i))
+			w.want(t, ErrWrong, home, "ann", fmt.Sprint(i))
 		}
 		w.want(t, nil, home, "guest", "right")
 		w.want(t, nil, netip.MustParseAddr("::ffff:127.0.0.1"), "guest", "right")
 		w.want(t, ErrLoopbackOnly, stranger, "guest", "right")
-		w.want(t, ErrWrongLogin, stranger, "guest", "wrong")
+		w.want(t, ErrWrong, stranger, "guest", "wrong")
 	})
 }
 
 func TestLogins_certificates(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		for user, want := range map[string]error{"ann": nil, "nobody": ErrWrongLogin, "guest": ErrLoopbackOnly} {
+		for user, want := range map[string]error{"ann": nil, "nobody": ErrWrong, "guest": ErrLoopbackOnly} {
 			if err := w.Certified(Origin{StreamPort, stranger}, user); !errors.Is(err, want) {
 				t.Errorf("%s: %v", user, err)
 			}
@@ -236,7 +236,7 @@ func TestLogins_certificates(t *testing.T) {
 
 func TestLogins_isBounded(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		w.want(t, ErrWrongLogin, stranger, strings.Repeat("x", userBytesMax+1), "right")
+		w.want(t, ErrWrong, stranger, strings.Repeat("x", userBytesMax+1), "right")
 		if len(w.pairs) > 0 || w.proofs > 0 || len(w.lines[0]) > userBytesMax {
 			t.Errorf("%d pairs, %d proofs, line %q", len(w.pairs), w.proofs, w.lines)
 		}
@@ -254,33 +254,21 @@ func TestLogins_isBounded(t *testing.T) {
 func TestLogins_logIsShort(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		for range 100 {
-			w.want(t, ErrWrongLogin, stranger, "ann", "old")
+			w.want(t, ErrWrong, stranger, "ann", "old")
 		}
 		if len(w.lines) != 1 || !strings.Contains(w.lines[0], "ann") || strings.Contains(w.lines[0], "old") {
 			t.Fatalf("the log says %q", w.lines)
 		}
 		for i := range 100 {
-			w.want(t, ErrWrongLogin, home, fmt.Sprint("user", i), "old")
+			w.want(t, ErrWrong, home, fmt.Sprint("user", i), "old")
 		}
 		if len(w.lines) != linesMax {
 			t.Fatalf("%d lines in a minute", len(w.lines))
 		}
 		time.Sleep(logWindow)
-		w.want(t, ErrWrongLogin, stranger, "ann", "old")
+		w.want(t, ErrWrong, stranger, "ann", "old")
 		if last := w.lines[len(w.lines)-1]; len(w.lines) != linesMax+1 || !strings.HasSuffix(last, "repeated 99 others 81]") {
 			t.Errorf("the next line is %q", last)
 		}
 	})
-}
-
-func TestAddressKey(t *testing.T) {
-	for text, want := range map[string]string{
-		"192.0.2.7": "192.0.2.7", "::ffff:192.0.2.7": "192.0.2.7", "2001:db8::1": "2001:db8::", "2001:db8::2": "2001:db8::", "fe80::1%eth0": "fe80::",
-		"127.0.0.9": "", "::1": "", "::ffff:127.0.0.1": "",
-	} {
-		key, local := addressKey(netip.MustParseAddr(text))
-		if local != (want == "") || !local && key.String() != want {
-			t.Errorf("%s: %s, local %v", text, key, local)
-		}
-	}
 }

@@ -1,4 +1,4 @@
-package admission
+package logins
 
 import (
 	"errors"
@@ -23,30 +23,30 @@ func (p Port) String() string { return [...]string{"stream", "http"}[p] }
 var reasons = [...]struct {
 	err  error
 	name string
-}{{ErrWrongLogin, "wrong"}, {ErrLoginLimited, "limited"}, {ErrLoopbackOnly, "loopback_only"}, {ErrLoginLate, "late"}}
+}{{ErrWrong, "wrong"}, {ErrLimited, "limited"}, {ErrLoopbackOnly, "loopback_only"}, {ErrLate, "late"}}
 
 // counts are the failed logins since the start.
 type counts [ports][len(reasons)]atomic.Uint64
 
-// LoginFailures counts the failed logins since startup for one port and reason.
-type LoginFailures struct {
+// Failures counts the failed logins since startup for one port and reason.
+type Failures struct {
 	Port   Port
 	Reason string // wrong, limited, loopback_only or late
 	Count  uint64
 }
 
-// LoginFailures lists every kind of port with every reason.
-func (g *Logins) Failures() (list []LoginFailures) {
+// Failures lists every kind of port with every reason.
+func (g *Guard) Failures() (list []Failures) {
 	for port := range g.counts {
 		for i, reason := range reasons {
-			list = append(list, LoginFailures{Port(port), reason.name, g.counts[port][i].Load()})
+			list = append(list, Failures{Port(port), reason.name, g.counts[port][i].Load()})
 		}
 	}
 	return list
 }
 
 // recordFailure counts and logs a failure. It returns err with the user and address added.
-func (g *Logins) recordFailure(from Origin, user string, err error) error {
+func (g *Guard) recordFailure(from Origin, user string, err error) error {
 	if err == nil {
 		return nil
 	}

@@ -1,4 +1,4 @@
-package admission
+package logins
 
 import (
 	"context"
@@ -13,43 +13,18 @@ import (
 	"slices"
 	"sync"
 	"time"
-)
 
-// This file decides whether a client may log in now. The stream port and both HTTP ports share
-// one Logins, and so its limits.
-//
-// It knows neither sockets nor how passwords are hashed. Start with Logins.Password.
-//
-// # What is limited
-//
-// Logins counts distinct wrong passwords for each pair of user and address. A client that keeps
-// repeating one old password has made one guess. Beyond the limit, only that pair is refused, until
-// its minute is over. A password that succeeded from that address in the last ten minutes is still
-// accepted. A guess is counted before the check and refunded if it was right, so parallel guesses
-// can't exceed the limit.
-//
-// An address that guesses for many users is only slowed, because refusing it would lock out other
-// clients behind the same proxy. Its passwords are checked one at a time, with pauses. Addresses
-// are served round-robin, so a busy address delays another by at most one check.
-//
-// # What is remembered
-//
-// A check deliberately costs tens of milliseconds of CPU. Neither a thousand reconnecting clients
-// nor one that repeats a wrong password may stall the node. So results are cached for ten minutes,
-// and simultaneous logins with the same password share one check.
-//
-// The cache holds no passwords and is never written to disk. Its keys are an HMAC-SHA-256 of user,
-// stored hash and password, under a random key of this process. So changing a password invalidates
-// the cached results at once, and a client that was refused may try again.
+	"github.com/millrace/millrace/internal/admission"
+)
 
 // The reasons why a login fails. They are for the log. A client must learn only that the login
 // failed.
 var (
-	ErrWrongLogin   = errors.New("user or password is wrong")
-	ErrLoginLimited = errors.New("too many different wrong passwords within a minute: see stream.failed_logins_per_minute")
+	ErrWrong        = errors.New("user or password is wrong")
+	ErrLimited      = errors.New("too many different wrong passwords within a minute: see stream.failed_logins_per_minute")
 	ErrLoopbackOnly = errors.New("the user may log in from loopback only: see stream.loopback_users")
-	// ErrLoginLate says nothing about the password.
-	ErrLoginLate = errors.New("the node did not get to check the password in time")
+	// ErrLate says nothing about the password.
+	ErrLate = errors.New("the node did not get to check the password in time")
 )
 
 const (
@@ -64,8 +39,8 @@ const (
 	userBytesMax = 255
 )
 
-// LoginConfig is what Logins needs to know.
-type LoginConfig struct {
+// Config is what Guard needs to know.
+type Config struct {
 	// WrongMax is how many distinct wrong passwords a user may try per minute from one address.
 	// Loopback has no limit.
 	WrongMax int
@@ -79,7 +54,7 @@ type LoginConfig struct {
 	// Proves reports whether a password matches a stored hash. It must take as long for an empty
 	// hash, so that timing does not reveal which users exist.
 	Proves func(hash string, password []byte) bool
-	// Warn logs a failure. Logins limits how often it is called.
+	// Warn logs a failure. Guard limits how often it is called.
 	Warn func(message string, pairs ...any)
 }
 
@@ -99,9 +74,9 @@ func ClientAddress(peer, local netip.Addr) netip.Addr {
 	return peer
 }
 
-// Logins accepts or refuses logins. It is safe for concurrent use.
-type Logins struct {
-	config     LoginConfig
+// Guard accepts or refuses logins. It is safe for concurrent use.
+type Guard struct {
+	config     Config
 	key        [32]byte // random HMAC key
 	counts     counts
 	logLimiter logLimiter
@@ -136,12 +111,12 @@ type pair struct {
 	guesses map[digest]bool
 }
 
-// NewLogins returns a Logins that has seen no attempt yet.
-func NewLogins(config LoginConfig) *Logins {
+// New returns a Guard that has seen no attempt yet.
+func New(config Config) *Guard {
 	if config.Warn == nil {
 		config.Warn = func(string, ...any) {}
 	}
-	g := &Logins{
+	g := &Guard{
 		config: config, pairs: map[pairKey]*pair{}, right: map[digest]time.Time{}, wrong: map[digest]time.Time{}, trusted: map[attempt]time.Time{},
 	}
 	g.scheduler = scheduler{free: runtime.GOMAXPROCS(0), checks: map[attempt]*check{}, sources: map[netip.Addr]*source{}}
@@ -150,7 +125,7 @@ func NewLogins(config LoginConfig) *Logins {
 }
 
 // Password checks a login by password. It returns nil or wraps one of this package's errors.
-func (g *Logins) Password(ctx context.Context, from Origin, user string, password []byte) error {
+func (g *Guard) Password(ctx context.Context, from Origin, user string, password []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, g.config.Patience)
 	defer cancel()
 	err := g.password(ctx, from.Address, user, password)
@@ -162,8 +137,8 @@ func (g *Logins) Password(ctx context.Context, from Origin, user string, passwor
 
 // Certified checks a login by a certificate that TLS has verified. Certificates can't be guessed,
 // so there is no limit.
-func (g *Logins) Certified(from Origin, user string) error {
-	err := error(ErrWrongLogin)
+func (g *Guard) Certified(from Origin, user string) error {
+	err := error(ErrWrong)
 	if _, known := g.config.Stored(user); known {
 		err = g.allowed(from.Address, user)
 	}
@@ -171,20 +146,20 @@ func (g *Logins) Certified(from Origin, user string) error {
 }
 
 // allowed checks that an authenticated user may connect from address.
-func (g *Logins) allowed(address netip.Addr, user string) error {
+func (g *Guard) allowed(address netip.Addr, user string) error {
 	if !address.Unmap().IsLoopback() && slices.Contains(g.config.LoopbackUsers, user) {
 		return ErrLoopbackOnly
 	}
 	return nil
 }
 
-func (g *Logins) password(ctx context.Context, peer netip.Addr, user string, password []byte) error {
+func (g *Guard) password(ctx context.Context, peer netip.Addr, user string, password []byte) error {
 	if len(user) > userBytesMax {
-		return ErrWrongLogin
+		return ErrWrong
 	}
 	stored, _ := g.config.Stored(user)
 	id := g.digest(user, stored, password)
-	address, local := addressKey(peer)
+	address, local := admission.AddressKey(peer)
 	at := attempt{address, id}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -195,17 +170,17 @@ func (g *Logins) password(ctx context.Context, peer netip.Addr, user string, pas
 	}
 	switch {
 	case here.full(g.config.WrongMax, id) && !now.Before(g.trusted[at]):
-		return ErrLoginLimited
+		return ErrLimited
 	case now.Before(g.right[id]):
 		g.trustLocked(at, now)
 		return nil
 	case now.Before(g.wrong[id]):
 		here.count(id)
-		return ErrWrongLogin
+		return ErrWrong
 	}
 	c := g.scheduler.ask(at, stored, password, here, now)
 	if c == nil {
-		return ErrLoginLate
+		return ErrLate
 	}
 	here.count(id) // refunded if it is right
 	g.startLocked(now)
@@ -220,16 +195,16 @@ func (g *Logins) password(ctx context.Context, peer netip.Addr, user string, pas
 		if g.scheduler.leave(c) {
 			here.refund(id) // it was never checked
 		}
-		return fmt.Errorf("%w: %w", ErrLoginLate, ctx.Err())
+		return fmt.Errorf("%w: %w", ErrLate, ctx.Err())
 	case !c.right:
-		return ErrWrongLogin
+		return ErrWrong
 	}
 	g.trustLocked(at, time.Now())
 	return nil
 }
 
 // startLocked starts waiting checks, up to one per core.
-func (g *Logins) startLocked(now time.Time) {
+func (g *Guard) startLocked(now time.Time) {
 	for {
 		c, again := g.scheduler.next(now)
 		if c == nil {
@@ -247,7 +222,7 @@ func (g *Logins) startLocked(now time.Time) {
 }
 
 // wakeLocked schedules startLocked for the end of a pause. It does nothing if after is 0.
-func (g *Logins) wakeLocked(after time.Duration) {
+func (g *Guard) wakeLocked(after time.Duration) {
 	if after == 0 || g.scheduler.waking {
 		return
 	}
@@ -261,7 +236,7 @@ func (g *Logins) wakeLocked(after time.Duration) {
 }
 
 // check computes one hash.
-func (g *Logins) check(c *check) {
+func (g *Guard) check(c *check) {
 	right := g.config.Proves(c.stored, c.password)
 	clear(c.password)
 	g.mu.Lock()
@@ -276,7 +251,7 @@ func (g *Logins) check(c *check) {
 	g.startLocked(now)
 }
 
-func (g *Logins) endLocked(c *check, right bool, now time.Time) {
+func (g *Guard) endLocked(c *check, right bool, now time.Time) {
 	if right {
 		c.here.refund(c.at.id)
 	}
@@ -284,7 +259,7 @@ func (g *Logins) endLocked(c *check, right bool, now time.Time) {
 }
 
 // pairLocked returns the current minute's guesses for a user at an address.
-func (g *Logins) pairLocked(key pairKey, now time.Time) *pair {
+func (g *Guard) pairLocked(key pairKey, now time.Time) *pair {
 	p := g.pairs[key]
 	switch {
 	case p == nil:
@@ -318,14 +293,14 @@ func (p *pair) refund(id digest) {
 	}
 }
 
-func (g *Logins) trustLocked(at attempt, now time.Time) {
+func (g *Guard) trustLocked(at attempt, now time.Time) {
 	if at.address.IsValid() {
 		keep(g.trusted, at, now.Add(rememberedFor), now)
 	}
 }
 
 // digest computes a cache key that does not reveal the credentials.
-func (g *Logins) digest(user, stored string, password []byte) (id digest) {
+func (g *Guard) digest(user, stored string, password []byte) (id digest) {
 	m := hmac.New(sha256.New, g.key[:])
 	for _, part := range [][]byte{[]byte(user), []byte(stored), password} {
 		var size [8]byte
@@ -362,21 +337,4 @@ func makeSpace[K comparable, V any](kept map[K]V, expired func(V) bool) {
 		}
 		delete(kept, key)
 	}
-}
-
-// addressKey returns the key for per-address limits. It is the address for IPv4, and the /64 for
-// IPv6 because one host can use all of it. Loopback and unknown addresses are local and have no
-// limits.
-func addressKey(address netip.Addr) (key netip.Addr, local bool) {
-	address = address.Unmap()
-	if !address.IsValid() || address.IsLoopback() {
-		return netip.Addr{}, true
-	}
-	if address.Is6() {
-		prefix, err := address.WithZone("").Prefix(64)
-		if err == nil {
-			return prefix.Addr(), false
-		}
-	}
-	return address, false
 }

@@ -1,4 +1,4 @@
-package admission
+package logins
 
 import (
 	"bytes"
@@ -18,7 +18,7 @@ const (
 	waitingMax = 1000
 )
 
-// scheduler decides which password is checked next. Logins locks it and runs the checks.
+// scheduler decides which password is checked next. Guard locks it and runs the checks.
 type scheduler struct {
 	free    int                // cores without a check
 	checks  map[attempt]*check // waiting or running

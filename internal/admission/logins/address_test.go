@@ -1,4 +1,4 @@
-package admission
+package logins
 
 import (
 	"net/netip"
