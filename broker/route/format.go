@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/fields"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
@@ -59,10 +60,10 @@ func (d *declaration) append(body []byte) []byte {
 }
 
 func decodeDeclaration(body []byte) (d declaration, err error) {
-	r := requestReader{rest: body}
-	d.stream, d.epoch = chunk.Incarnation(r.u64()), chunk.Epoch(r.u64())
-	d.publisher, d.reference = r.u64(), r.text()
-	return d, r.end()
+	r := fields.NewReader(body)
+	d.stream, d.epoch = chunk.Incarnation(r.U64()), chunk.Epoch(r.U64())
+	d.publisher, d.reference = r.U64(), r.Text()
+	return d, endOf(&r)
 }
 
 // question asks a leader about a reference.
@@ -77,9 +78,9 @@ func (q *question) append(body []byte) []byte {
 }
 
 func decodeQuestion(body []byte) (q question, err error) {
-	r := requestReader{rest: body}
-	q.stream, q.epoch, q.reference = chunk.Incarnation(r.u64()), chunk.Epoch(r.u64()), r.text()
-	return q, r.end()
+	r := fields.NewReader(body)
+	q.stream, q.epoch, q.reference = chunk.Incarnation(r.U64()), chunk.Epoch(r.U64()), r.Text()
+	return q, endOf(&r)
 }
 
 // appendKnown encodes the answer to a question.
@@ -91,13 +92,13 @@ func appendKnown(body []byte, value uint64, known bool) []byte {
 }
 
 func decodeKnown(body []byte) (value uint64, known bool, err error) {
-	r := requestReader{rest: body}
-	flag := r.u8()
-	value = r.u64()
+	r := fields.NewReader(body)
+	flag := r.U8()
+	value = r.U64()
 	if flag > 1 || flag == 0 && value != 0 {
-		r.failed = true
+		r.Fail()
 	}
-	return value, flag == 1, r.end()
+	return value, flag == 1, endOf(&r)
 }
 
 // publishHead is the length of methodPublish's body before the frame.
@@ -110,20 +111,20 @@ func appendPublish(body []byte, publisher uint64, entries int, frame []byte) []b
 }
 
 func decodePublish(body []byte) (publisher uint64, entries int, frame []byte, err error) {
-	r := requestReader{rest: body}
-	publisher, entries = r.u64(), int(r.u32())
-	if r.failed || entries == 0 {
+	r := fields.NewReader(body)
+	publisher, entries = r.U64(), int(r.U32())
+	if r.Failed() || entries == 0 {
 		return 0, 0, nil, errMalformedRequest
 	}
-	return publisher, entries, r.rest, nil
+	return publisher, entries, r.Rest(), nil
 }
 
 func decodeClosed(body []byte) (publishers []uint64, err error) {
-	r := requestReader{rest: body}
-	for len(r.rest) > 0 && !r.failed {
-		publishers = append(publishers, r.u64())
+	r := fields.NewReader(body)
+	for r.More() {
+		publishers = append(publishers, r.U64())
 	}
-	return publishers, r.end()
+	return publishers, endOf(&r)
 }
 
 // stored is one offset in methodStore. Only the leader of its epoch takes it. Otherwise a delayed
@@ -141,11 +142,11 @@ func (s *stored) append(body []byte) []byte {
 }
 
 func decodeStored(body []byte) (list []stored, err error) {
-	r := requestReader{rest: body}
-	for len(r.rest) > 0 && !r.failed {
-		list = append(list, stored{chunk.Incarnation(r.u64()), chunk.Epoch(r.u64()), r.u64(), chunk.Offset(r.u64()), r.text()})
+	r := fields.NewReader(body)
+	for r.More() {
+		list = append(list, stored{chunk.Incarnation(r.U64()), chunk.Epoch(r.U64()), r.U64(), chunk.Offset(r.U64()), r.Text()})
 	}
-	return list, r.end()
+	return list, endOf(&r)
 }
 
 // storeReceipt is one stream in the answer to methodStore. position is that of the request's last
@@ -163,12 +164,12 @@ func (p *storeReceipt) append(body []byte) []byte {
 // decodePositions returns the position of each stream in a list of storeReceipts, or nil if the
 // list is malformed.
 func decodePositions(body []byte) map[chunk.Incarnation]uint64 {
-	r, positions := requestReader{rest: body}, map[chunk.Incarnation]uint64{}
-	for len(r.rest) > 0 && !r.failed {
-		p := storeReceipt{chunk.Incarnation(r.u64()), chunk.Epoch(r.u64()), r.u64()}
+	r, positions := fields.NewReader(body), map[chunk.Incarnation]uint64{}
+	for r.More() {
+		p := storeReceipt{chunk.Incarnation(r.U64()), chunk.Epoch(r.U64()), r.U64()}
 		positions[p.stream] = p.position
 	}
-	if r.end() != nil {
+	if endOf(&r) != nil {
 		return nil
 	}
 	return positions
@@ -183,14 +184,14 @@ func appendLate(body []byte, p *tracking.Parcel) []byte {
 }
 
 func decodeLate(body []byte) (p tracking.Parcel, err error) {
-	r := requestReader{rest: body}
-	p.Stream, p.To.Epoch, p.Late = chunk.Incarnation(r.u64()), chunk.Epoch(r.u64()), true
-	for len(r.rest) > 0 && !r.failed {
-		h := tracking.Held{Since: r.u64(), Age: tracking.Nanos(r.u64()), Cleared: chunk.Epoch(r.u64()), Offset: chunk.Offset(r.u64()), Ref: r.text()}
-		r.failed = r.failed || h.Age < 0 || h.Ref == ""
+	r := fields.NewReader(body)
+	p.Stream, p.To.Epoch, p.Late = chunk.Incarnation(r.U64()), chunk.Epoch(r.U64()), true
+	for r.More() {
+		h := tracking.Held{Since: r.U64(), Age: tracking.Nanos(r.U64()), Cleared: chunk.Epoch(r.U64()), Offset: chunk.Offset(r.U64()), Ref: r.Text()}
+		r.Require(h.Age >= 0 && h.Ref != "")
 		p.Stores = append(p.Stores, h)
 	}
-	return p, r.end()
+	return p, endOf(&r)
 }
 
 func appendLateReceipt(body []byte, receipt tracking.Receipt) []byte {
@@ -202,13 +203,13 @@ func appendLateReceipt(body []byte, receipt tracking.Receipt) []byte {
 }
 
 func decodeLateReceipt(body []byte) (receipt tracking.Receipt, err error) {
-	r := requestReader{rest: body}
-	receipt.Verdict, receipt.Clock = tracking.Verdict(r.u8()), r.u64()
-	for len(r.rest) > 0 && !r.failed {
-		receipt.Overtaken = append(receipt.Overtaken, int(r.u32()))
+	r := fields.NewReader(body)
+	receipt.Verdict, receipt.Clock = tracking.Verdict(r.U8()), r.U64()
+	for r.More() {
+		receipt.Overtaken = append(receipt.Overtaken, int(r.U32()))
 	}
-	r.failed = r.failed || receipt.Verdict > tracking.Unanswered || !slices.IsSorted(receipt.Overtaken)
-	return receipt, r.end()
+	r.Require(receipt.Verdict <= tracking.Unanswered && slices.IsSorted(receipt.Overtaken))
+	return receipt, endOf(&r)
 }
 
 func (e Bounds) append(body []byte) []byte {
@@ -216,9 +217,9 @@ func (e Bounds) append(body []byte) []byte {
 }
 
 func decodeBounds(body []byte) (Bounds, error) {
-	r := requestReader{rest: body}
-	e := Bounds{int64(r.u64()), int64(r.u64()), int64(r.u64())}
-	return e, r.end()
+	r := fields.NewReader(body)
+	e := Bounds{int64(r.U64()), int64(r.U64()), int64(r.U64())}
+	return e, endOf(&r)
 }
 
 // resolution is the body of methodResolve.
@@ -237,19 +238,19 @@ func (p *resolution) append(body []byte) []byte {
 }
 
 func decodeResolution(body []byte) (p resolution, err error) {
-	r := requestReader{rest: body}
-	p.stream, p.spec.Kind = chunk.Incarnation(r.u64()), segstore.SpecKind(r.u8())
-	switch value := r.u64(); p.spec.Kind {
+	r := fields.NewReader(body)
+	p.stream, p.spec.Kind = chunk.Incarnation(r.U64()), segstore.SpecKind(r.U8())
+	switch value := r.U64(); p.spec.Kind {
 	case segstore.AtTimestamp:
 		p.spec.Timestamp = chunk.Timestamp(value)
 	case segstore.AtOffset:
 		p.spec.Offset = chunk.Offset(value)
 	case segstore.First, segstore.Last, segstore.Next:
-		r.failed = r.failed || value != 0
+		r.Require(value == 0)
 	default:
-		r.failed = true
+		r.Fail()
 	}
-	return p, r.end()
+	return p, endOf(&r)
 }
 
 func appendCounted(body []byte, user, vhost string) []byte {
@@ -257,9 +258,9 @@ func appendCounted(body []byte, user, vhost string) []byte {
 }
 
 func decodeCounted(body []byte) (user, vhost string, err error) {
-	r := requestReader{rest: body}
-	user, vhost = r.text(), r.text()
-	return user, vhost, r.end()
+	r := fields.NewReader(body)
+	user, vhost = r.Text(), r.Text()
+	return user, vhost, endOf(&r)
 }
 
 func appendCounts(body []byte, c admission.QuotaCounts) []byte {
@@ -267,9 +268,9 @@ func appendCounts(body []byte, c admission.QuotaCounts) []byte {
 }
 
 func decodeCounts(body []byte) (admission.QuotaCounts, error) {
-	r := requestReader{rest: body}
-	c := admission.QuotaCounts{Connections: int64(r.u64()), Channels: int64(r.u64()), InVHost: int64(r.u64())}
-	if err := r.end(); err != nil || min(c.Connections, c.Channels, c.InVHost) < 0 {
+	r := fields.NewReader(body)
+	c := admission.QuotaCounts{Connections: int64(r.U64()), Channels: int64(r.U64()), InVHost: int64(r.U64())}
+	if err := endOf(&r); err != nil || min(c.Connections, c.Channels, c.InVHost) < 0 {
 		return admission.QuotaCounts{}, errMalformedRequest
 	}
 	return c, nil
@@ -284,57 +285,18 @@ func appendU64(body []byte, values ...uint64) []byte {
 
 // decodeU64 decodes a body that is a single number.
 func decodeU64(body []byte) (uint64, error) {
-	r := requestReader{rest: body}
-	value := r.u64()
-	return value, r.end()
+	r := fields.NewReader(body)
+	value := r.U64()
+	return value, endOf(&r)
 }
 
 func appendText(body []byte, text string) []byte {
 	return append(append(body, byte(len(text))), text...)
 }
 
-// requestReader reads the fields of a body. Once a field is missing, all further ones are zero.
-type requestReader struct {
-	rest   []byte
-	failed bool
-}
-
-func (r *requestReader) take(n int) []byte {
-	if r.failed || len(r.rest) < n {
-		r.failed = true
-		return nil
-	}
-	field := r.rest[:n]
-	r.rest = r.rest[n:]
-	return field
-}
-
-func (r *requestReader) u8() (v byte) {
-	if field := r.take(1); field != nil {
-		v = field[0]
-	}
-	return v
-}
-
-func (r *requestReader) u32() (v uint32) {
-	if field := r.take(4); field != nil {
-		v = binary.BigEndian.Uint32(field)
-	}
-	return v
-}
-
-func (r *requestReader) u64() (v uint64) {
-	if field := r.take(8); field != nil {
-		v = binary.BigEndian.Uint64(field)
-	}
-	return v
-}
-
-func (r *requestReader) text() string { return string(r.take(int(r.u8()))) }
-
-// end fails if a field was missing or bytes are left over.
-func (r *requestReader) end() error {
-	if r.failed || len(r.rest) > 0 {
+// endOf fails if a field was missing or invalid, or if bytes are left over.
+func endOf(r *fields.Reader) error {
+	if !r.Done() {
 		return errMalformedRequest
 	}
 	return nil

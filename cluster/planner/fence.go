@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/fields"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -68,15 +69,15 @@ func EncodeFences(requests []catalog.FenceRequest) ([]byte, error) {
 
 // DecodeFences reverses EncodeFences.
 func DecodeFences(b []byte) ([]catalog.FenceRequest, error) {
-	r := fieldReader{b: b}
+	r := fieldReader{fields.NewReader(b)}
 	list := make([]catalog.FenceRequest, r.count(4))
 	for i := range list {
 		s := &catalog.Stream{}
-		if text := r.bytes(); r.err == nil && json.Unmarshal(text, s) != nil {
-			r.fail()
+		if text := r.bytes(); !r.Failed() && json.Unmarshal(text, s) != nil {
+			r.Fail()
 		}
-		if r.err == nil && (s.Incarnation == 0 || s.Epoch == 0 || len(s.Replicas) == 0) {
-			r.fail()
+		if !r.Failed() && (s.Incarnation == 0 || s.Epoch == 0 || len(s.Replicas) == 0) {
+			r.Fail()
 		}
 		list[i].Stream = s
 	}
@@ -104,7 +105,7 @@ func EncodeFenceAnswers(answers []FenceAnswer) []byte {
 
 // DecodeFenceAnswers reverses EncodeFenceAnswers. Errors keep their text.
 func DecodeFenceAnswers(b []byte) ([]FenceAnswer, error) {
-	r := fieldReader{b: b}
+	r := fieldReader{fields.NewReader(b)}
 	list := make([]FenceAnswer, r.count(1))
 	for i := range list {
 		if list[i].Err = r.outcome(); list[i].Err == nil {
@@ -134,9 +135,9 @@ func (w *fieldWriter) report(p *protocol.Report) {
 }
 
 func (r *fieldReader) report(p *protocol.Report) {
-	p.Stream, p.Epoch, p.Node = chunk.Incarnation(r.u64()), chunk.Epoch(r.u64()), r.name()
-	p.Run, p.Registration = protocol.RunID(r.u64()), protocol.Registration(r.u64())
-	p.Tail, p.Commit, p.LogStart = r.tail(), chunk.LSN(r.u64()), chunk.LSN(r.u64())
+	p.Stream, p.Epoch, p.Node = chunk.Incarnation(r.U64()), chunk.Epoch(r.U64()), r.name()
+	p.Run, p.Registration = protocol.RunID(r.U64()), protocol.Registration(r.U64())
+	p.Tail, p.Commit, p.LogStart = r.tail(), chunk.LSN(r.U64()), chunk.LSN(r.U64())
 	f := r.flags(flagReportAside | flagReportDamaged)
 	p.Aside, p.Damaged = f&flagReportAside != 0, f&flagReportDamaged != 0
 	p.Mark, p.Pending = r.tail(), r.bytes()
@@ -179,21 +180,21 @@ func InstallBytes(i *catalog.Installation) int {
 
 // DecodeInstalls reverses EncodeInstalls.
 func DecodeInstalls(b []byte) ([]catalog.Installation, error) {
-	r := fieldReader{b: b}
+	r := fieldReader{fields.NewReader(b)}
 	list := make([]catalog.Installation, r.count(53))
 	for i := range list {
 		a := &list[i]
-		a.Stream, a.Epoch, a.Node = chunk.Incarnation(r.u64()), chunk.Epoch(r.u64()), r.name()
-		a.Run, a.Replicas.Version = protocol.RunID(r.u64()), protocol.ConfigVersion(r.u64())
+		a.Stream, a.Epoch, a.Node = chunk.Incarnation(r.U64()), chunk.Epoch(r.U64()), r.name()
+		a.Run, a.Replicas.Version = protocol.RunID(r.U64()), protocol.ConfigVersion(r.U64())
 		a.Replicas.Members = make([]protocol.Member, r.count(10))
 		for k := range a.Replicas.Members {
 			m := &a.Replicas.Members[k]
 			m.Node = r.name()
 			f := r.flags(flagMemberLearner | flagMemberAside)
 			m.Learner, m.Aside = f&flagMemberLearner != 0, f&flagMemberAside != 0
-			m.Registration = protocol.Registration(r.u64())
+			m.Registration = protocol.Registration(r.U64())
 		}
-		a.Inheritance.LogStart = chunk.LSN(r.u64())
+		a.Inheritance.LogStart = chunk.LSN(r.U64())
 		if n := r.count(4); n > 0 {
 			a.Inheritance.Pending = make([][]byte, n)
 		}
@@ -222,7 +223,7 @@ func EncodeOutcomes(errs []error) []byte {
 // DecodeOutcomes reverses EncodeOutcomes. An ErrVoid stays one, and other errors keep only
 // their text.
 func DecodeOutcomes(b []byte) ([]error, error) {
-	r := fieldReader{b: b}
+	r := fieldReader{fields.NewReader(b)}
 	list := make([]error, r.count(1))
 	for i := range list {
 		list[i] = r.outcome()
@@ -242,8 +243,8 @@ func EncodeHandover(h catalog.Handover) []byte {
 
 // DecodeHandover reverses EncodeHandover.
 func DecodeHandover(b []byte) (h catalog.Handover, err error) {
-	r := fieldReader{b: b}
-	h.Stream, h.Epoch, h.From, h.To = chunk.Incarnation(r.u64()), chunk.Epoch(r.u64()), r.name(), r.name()
+	r := fieldReader{fields.NewReader(b)}
+	h.Stream, h.Epoch, h.From, h.To = chunk.Incarnation(r.U64()), chunk.Epoch(r.U64()), r.name(), r.name()
 	return h, r.end()
 }
 
@@ -309,53 +310,15 @@ func (w *fieldWriter) outcome(err error) {
 	w.bytes([]byte(strings.ToValidUTF8(text[:min(len(text), reasonBytes)], "")))
 }
 
-// fieldReader consumes fields from b. After the first failure it returns only zeros.
-type fieldReader struct {
-	b   []byte
-	err error
-}
-
-func (r *fieldReader) fail() {
-	r.err, r.b = ErrRequest, nil
-}
-
-func (r *fieldReader) take(n int) []byte {
-	if r.err != nil || n > len(r.b) {
-		r.fail()
-		return nil
-	}
-	p := r.b[:n:n]
-	r.b = r.b[n:]
-	return p
-}
-
-func (r *fieldReader) u8() byte {
-	if p := r.take(1); p != nil {
-		return p[0]
-	}
-	return 0
-}
-
-func (r *fieldReader) u32() uint32 {
-	if p := r.take(4); p != nil {
-		return binary.BigEndian.Uint32(p)
-	}
-	return 0
-}
-
-func (r *fieldReader) u64() uint64 {
-	if p := r.take(8); p != nil {
-		return binary.BigEndian.Uint64(p)
-	}
-	return 0
-}
+// fieldReader reads what fieldWriter writes.
+type fieldReader struct{ fields.Reader }
 
 // count reads the number of items that follow, each of least bytes or more. It rejects a
 // number that the remaining bytes can't hold.
 func (r *fieldReader) count(least int) int {
-	n := int(r.u32())
-	if n > len(r.b)/least {
-		r.fail()
+	n := int(r.U32())
+	if n > len(r.Rest())/least {
+		r.Fail()
 		return 0
 	}
 	return n
@@ -363,44 +326,44 @@ func (r *fieldReader) count(least int) int {
 
 // bytes is nil if there are none.
 func (r *fieldReader) bytes() []byte {
-	if n := r.u32(); n > 0 {
-		return r.take(int(n))
+	if n := r.U32(); n > 0 {
+		return r.Bytes(int(n))
 	}
 	return nil
 }
 
-func (r *fieldReader) name() protocol.NodeID { return protocol.NodeID(r.take(int(r.u8()))) }
+func (r *fieldReader) name() protocol.NodeID { return protocol.NodeID(r.Short()) }
 
 func (r *fieldReader) tail() chunk.Tail {
-	return chunk.Tail{Epoch: chunk.Epoch(r.u64()), LSN: chunk.LSN(r.u64())}
+	return chunk.Tail{Epoch: chunk.Epoch(r.U64()), LSN: chunk.LSN(r.U64())}
 }
 
 func (r *fieldReader) flags(known byte) byte {
-	f := r.u8()
+	f := r.U8()
 	if f&^known != 0 {
-		r.fail()
+		r.Fail()
 	}
 	return f
 }
 
 func (r *fieldReader) outcome() error {
-	switch code := r.u8(); code {
+	switch code := r.U8(); code {
 	case outcomeDone:
 		return nil
 	case outcomeVoid, outcomeFailed:
 		text := r.bytes()
 		if len(text) > reasonBytes || !utf8.Valid(text) {
-			r.fail()
+			r.Fail()
 		}
 		return &answeredError{string(text), code == outcomeVoid}
 	}
-	r.fail()
-	return r.err
+	r.Fail()
+	return ErrRequest
 }
 
 func (r *fieldReader) end() error {
-	if r.err == nil && len(r.b) > 0 {
-		r.fail()
+	if !r.Done() {
+		return ErrRequest
 	}
-	return r.err
+	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/millrace/millrace/internal/fields"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -87,10 +88,10 @@ func frameFlags(m *protocol.Message) (flags byte) {
 	return flags
 }
 
-func checkLengths(f *Frame, fields int) error {
+func checkLengths(f *Frame, fieldBytes int) error {
 	switch {
-	case fields > fieldsMax:
-		return fmt.Errorf("fields of %d bytes: %w", fields, ErrTooLarge)
+	case fieldBytes > fieldsMax:
+		return fmt.Errorf("fields of %d bytes: %w", fieldBytes, ErrTooLarge)
 	case len(f.Head) > chunk.HeadLengthMax || len(f.Data) > chunk.DataLengthMax:
 		return fmt.Errorf("chunk of %d and %d bytes: %w", len(f.Head), len(f.Data), ErrTooLarge)
 	case len(f.Pending) > pendingMax:
@@ -147,8 +148,8 @@ type payloadSizes struct {
 func decodeFrame(p []byte, f *Frame) (payloadSizes, error) {
 	var b payloadSizes
 	*f = Frame{}
-	c := cursor{p: p}
-	kind, flags := c.u8(), c.u8()
+	c := cursor{fields.NewReader(p)}
+	kind, flags := c.U8(), c.U8()
 	m := &f.Message
 	m.Kind = messageKinds[kind]
 	if m.Kind == 0 || flags&^flagsOf[kind] != 0 {
@@ -156,20 +157,20 @@ func decodeFrame(p []byte, f *Frame) (payloadSizes, error) {
 	}
 	m.First, m.Aside = flags&flagFirst != 0, flags&flagAside != 0
 	m.NoReaders = flags&flagNoReaders != 0
-	f.Stream = chunk.Incarnation(c.u64())
-	m.Epoch = chunk.Epoch(c.u64())
-	m.Session = protocol.SessionID(c.u64())
+	f.Stream = chunk.Incarnation(c.U64())
+	m.Epoch = chunk.Epoch(c.U64())
+	m.Session = protocol.SessionID(c.U64())
 	switch m.Kind {
 	case protocol.MsgHello:
 		m.Stream = f.Stream
-		m.Config = protocol.ConfigVersion(c.u64())
+		m.Config = protocol.ConfigVersion(c.U64())
 	case protocol.MsgFound:
 		m.Tail = c.tail()
 		m.Start = c.start()
 	case protocol.MsgChunk:
-		m.Commit = chunk.LSN(c.u64())
+		m.Commit = chunk.LSN(c.U64())
 		b.head, b.data = c.length(chunk.HeadLengthMax), c.length(chunk.DataLengthMax)
-		c.require(b.head >= chunk.HeadLengthMin)
+		c.Require(b.head >= chunk.HeadLengthMin)
 		if m.First {
 			m.Tail = c.tail()
 		}
@@ -177,26 +178,26 @@ func decodeFrame(p []byte, f *Frame) (payloadSizes, error) {
 			m.Gap = c.gap()
 		}
 	case protocol.MsgPending:
-		m.ID = c.u64()
+		m.ID = c.U64()
 		b.pending = c.length(pendingMax)
 	case protocol.MsgCommit:
-		m.Commit = chunk.LSN(c.u64())
-		m.Start.LSN = chunk.LSN(c.u64())
+		m.Commit = chunk.LSN(c.U64())
+		m.Start.LSN = chunk.LSN(c.U64())
 	case protocol.MsgCheck, protocol.MsgChecked:
-		m.ID = c.u64()
+		m.ID = c.U64()
 	case protocol.MsgWelcome:
-		m.Run = protocol.RunID(c.u64())
-		m.Registration = protocol.Registration(c.u64())
+		m.Run = protocol.RunID(c.U64())
+		m.Registration = protocol.Registration(c.U64())
 	case protocol.MsgFind:
 		m.Tail = c.tail()
 	case protocol.MsgJoined, protocol.MsgAck:
-		m.LSN = chunk.LSN(c.u64())
+		m.LSN = chunk.LSN(c.U64())
 	case protocol.MsgRefuse:
-		m.Promised = chunk.Epoch(c.u64())
-		m.Reason = protocol.Reason(c.u8())
-		c.require(m.Reason <= protocol.ReasonStorage)
+		m.Promised = chunk.Epoch(c.U64())
+		m.Reason = protocol.Reason(c.U8())
+		c.Require(m.Reason <= protocol.ReasonStorage)
 	}
-	if !c.done() {
+	if !c.Done() {
 		return b, fmt.Errorf("%v of %d bytes: %w", m.Kind, len(p), ErrFrame)
 	}
 	return b, nil
@@ -240,25 +241,25 @@ func appendControl(dst []byte, c *control) []byte {
 }
 
 func decodeControl(p []byte) (control, error) {
-	c := cursor{p: p}
-	r := control{kind: c.u8()}
-	c.require(c.u8() == 0)
+	c := cursor{fields.NewReader(p)}
+	r := control{kind: c.U8()}
+	c.Require(c.U8() == 0)
 	switch r.kind {
 	case kindHeartbeat:
 	case kindCredit:
-		r.stream, r.bytes = chunk.Incarnation(c.u64()), c.u32()
-		c.require(r.bytes > 0)
+		r.stream, r.bytes = chunk.Incarnation(c.U64()), c.U32()
+		c.Require(r.bytes > 0)
 	case kindRequest, kindResponse:
-		r.id, r.method = c.u64(), c.u16()
+		r.id, r.method = c.U64(), c.U16()
 		if r.kind == kindRequest {
-			r.timeout = c.u32()
-			c.require(r.timeout > 0)
+			r.timeout = c.U32()
+			c.Require(r.timeout > 0)
 		}
 		r.body = c.length(bodyMax)
 	default:
-		c.bad = true
+		c.Fail()
 	}
-	if !c.done() {
+	if !c.Done() {
 		return r, fmt.Errorf("kind %#02x of %d bytes: %w", r.kind, len(p), ErrFrame)
 	}
 	return r, nil

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/millrace/millrace/internal/fields"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -91,14 +92,14 @@ func readHello(r io.Reader) (h hello, raw []byte, err error) {
 	if _, err = io.ReadFull(r, raw[6:]); err != nil {
 		return h, nil, err
 	}
-	c := cursor{p: raw[6:]}
-	h.min, h.max, h.slot, h.slots, h.bundle = c.u8(), c.u8(), c.u8(), c.u8(), c.u64()
-	copy(h.nonce[:], c.take(nonceBytes))
-	h.cluster, h.from, h.to = c.optionalText(), protocol.NodeID(c.text()), protocol.NodeID(c.optionalText())
+	c := cursor{fields.NewReader(raw[6:])}
+	h.min, h.max, h.slot, h.slots, h.bundle = c.U8(), c.U8(), c.U8(), c.U8(), c.U64()
+	copy(h.nonce[:], c.Bytes(nonceBytes))
+	h.cluster, h.from, h.to = c.Text(), protocol.NodeID(c.text()), protocol.NodeID(c.Text())
 	knock := h.purpose == PurposeKnock
-	c.require(knock == (h.to == "") && (knock || h.cluster != ""))
-	c.require(h.slot < h.slots && h.slots <= slotsMax && h.min <= h.max)
-	if !c.done() {
+	c.Require(knock == (h.to == "") && (knock || h.cluster != ""))
+	c.Require(h.slot < h.slots && h.slots <= slotsMax && h.min <= h.max)
+	if !c.Done() {
 		return h, nil, fmt.Errorf("hello of %d bytes: %w", n, ErrHandshake)
 	}
 	return h, raw, nil
@@ -135,9 +136,9 @@ func readAnswer(r io.Reader) (a answer, raw []byte, err error) {
 	if _, err = io.ReadFull(r, raw); err != nil {
 		return a, nil, err
 	}
-	c := cursor{p: raw}
-	a.code, a.version, a.bundle = c.u8(), c.u8(), c.u64()
-	copy(a.value[:], c.take(len(a.value)))
+	c := cursor{fields.NewReader(raw)}
+	a.code, a.version, a.bundle = c.U8(), c.U8(), c.U64()
+	copy(a.value[:], c.Bytes(len(a.value)))
 	if a.code != 0 {
 		return a, nil, fmt.Errorf("refused by the other side: %w", refusal(a.code))
 	}
