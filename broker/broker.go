@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/broker/socket"
 	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/internal/admission/logins"
+	"github.com/millrace/millrace/internal/pace"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/wire"
@@ -36,7 +37,7 @@ type Broker struct {
 	changes        changeQueue
 	properties     wire.Properties
 	stats          counters
-	warnings       logLimiter
+	warnings       pace.Limiter
 	largeMetadata  chan struct{} // holds a token while a large Metadata request is handled
 	catalogChanged wait.Broadcast
 	behind         atomic.Pointer[replication.Behind]

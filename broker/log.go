@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"net/netip"
-	"sync"
 	"syscall"
 	"time"
 
@@ -61,9 +60,11 @@ func disconnected(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, syscall.ECONNRESET)
 }
 
+const warningPause = 5 * time.Second
+
 // warn logs a client's mistake. All clients share one rate limit, so that they can't flood the log.
 func (b *Broker) warn(peer netip.AddrPort, err error, pairs ...any) {
-	suppressed, due := b.warnings.due(time.Now())
+	suppressed, due := b.warnings.Allow(warningPause)
 	if !due {
 		return
 	}
@@ -100,26 +101,4 @@ func guessTLSFailure(err error) string {
 		return "the client's certificate is not signed by tls.client_ca, or has expired"
 	}
 	return "see tls.verify"
-}
-
-// logLimiter allows one line per warningPause.
-type logLimiter struct {
-	mu         sync.Mutex // guards the fields below
-	next       time.Time
-	suppressed int
-}
-
-const warningPause = 5 * time.Second
-
-// due reports whether to log now, and how many lines were suppressed since the last one.
-func (l *logLimiter) due(now time.Time) (suppressed int, due bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if now.Before(l.next) {
-		l.suppressed++
-		return 0, false
-	}
-	suppressed, l.suppressed = l.suppressed, 0
-	l.next = now.Add(warningPause)
-	return suppressed, true
 }

@@ -11,16 +11,16 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/millrace/millrace/internal/pace"
 	"github.com/millrace/millrace/replication/link"
 )
 
 // refusalLog logs refused connections at a bounded rate, so strangers can't fill the disk.
 type refusalLog struct {
-	log hclog.Logger
+	log   hclog.Logger
+	lines pace.Limiter
 
-	mu      sync.Mutex // guards the fields below
-	last    time.Time  // of the last log line
-	skipped int        // refusals since that line
+	mu sync.Mutex // guards the fields below
 	// earlySince and earlyLast are the first and latest of a series of early refusals.
 	earlySince, earlyLast time.Time
 }
@@ -48,10 +48,7 @@ func (s *refusalLog) refused(from net.Addr, err error) {
 			return
 		}
 	}
-	if time.Since(s.last) < refusedEvery {
-		s.skipped++
-		return
+	if others, ok := s.lines.Allow(refusedEvery); ok {
+		s.log.Warn("a connection between nodes was refused", "from", from.String(), "error", err, "others", others)
 	}
-	s.log.Warn("a connection between nodes was refused", "from", from.String(), "error", err, "others", s.skipped)
-	s.last, s.skipped = time.Now(), 0
 }

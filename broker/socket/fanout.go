@@ -86,7 +86,7 @@ func (w *Waker) enqueue(l *listener) {
 // run wakes the queued listeners in order, and ends when none is left.
 func (w *Waker) run() {
 	var p pacer
-	defer p.timer.close()
+	defer p.timer.Close()
 	for round := w.take(nil); len(round) > 0; round = w.take(round) {
 		for _, l := range round {
 			p.wait()

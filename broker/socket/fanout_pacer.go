@@ -3,6 +3,8 @@ package socket
 import (
 	"runtime"
 	"time"
+
+	"github.com/millrace/millrace/internal/pace"
 )
 
 const (
@@ -17,7 +19,7 @@ const (
 
 // pacer spaces wake-ups. It begins with a pause, in which the commit's own confirms leave.
 type pacer struct {
-	timer timer
+	timer pace.Timer
 	left  int // wake-ups until the next pause
 }
 
@@ -32,7 +34,7 @@ func (p *pacer) wait() {
 // nextGroup pauses, and returns the number of wake-ups that may follow.
 func (p *pacer) nextGroup() int {
 	began, group := time.Now(), groupPerCore*runtime.GOMAXPROCS(0)
-	if p.timer.sleep(pause) != nil { // the process may be out of descriptors
+	if p.timer.Sleep(pause) != nil { // the process may be out of descriptors
 		time.Sleep(pause)
 	}
 	return max(group, int(time.Since(began)/spacingMax))

@@ -3,20 +3,18 @@ package gossip
 import (
 	"log"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/millrace/millrace/internal/pace"
 )
 
 // throttledLog passes on one line of memberlist a second at most. Memberlist logs a line for
 // every packet from a stranger.
 type throttledLog struct {
-	log hclog.Logger
-
-	mu      sync.Mutex // guards the two below
-	last    time.Time
-	dropped int
+	log   hclog.Logger
+	lines pace.Limiter
 }
 
 func newThrottledLog(to hclog.Logger) *log.Logger { return log.New(&throttledLog{log: to}, "", 0) }
@@ -26,15 +24,9 @@ func (h *throttledLog) Write(b []byte) (int, error) {
 	if level < h.log.GetLevel() { // a hidden line must not suppress a visible one
 		return len(b), nil
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if time.Since(h.last) < time.Second {
-		h.dropped++
-		return len(b), nil
+	if dropped, ok := h.lines.Allow(time.Second); ok {
+		h.log.Log(level, line, "others", dropped)
 	}
-	h.last = time.Now()
-	h.log.Log(level, line, "others", h.dropped)
-	h.dropped = 0
 	return len(b), nil
 }
 

@@ -14,10 +14,7 @@ import (
 // pace sends l.Messages at l.Rate. As in `millrace bench`, each body starts with the time at which
 // it was due.
 func pace(ctx context.Context, l bench.Load, send func(i int, body []byte) error) error {
-	timer, err := bench.NewTimer()
-	if err != nil {
-		return err
-	}
+	var timer bench.Timer
 	defer timer.Close()
 	begin := time.Now()
 	for i := range int(l.Messages) {

@@ -171,10 +171,7 @@ func (p *producer) confirm(ids []uint64) {
 }
 
 func (p *producer) run(ctx context.Context, begin time.Time) error {
-	timer, err := NewTimer()
-	if err != nil {
-		return err
-	}
+	var timer Timer
 	defer timer.Close()
 	end := begin.Add(p.load.Time)
 	for sent := uint64(0); p.load.Messages == 0 || sent < p.load.Messages; {

@@ -8,10 +8,7 @@ import (
 )
 
 func TestTimer_waitsUntilDueOrCancelled(t *testing.T) {
-	timer, err := NewTimer()
-	if err != nil {
-		t.Fatal(err)
-	}
+	var timer Timer
 	defer timer.Close()
 	for _, span := range []time.Duration{-time.Second, 0, 200 * time.Microsecond, 8 * time.Millisecond} {
 		due := time.Now().Add(span)

@@ -1,4 +1,4 @@
-package socket
+package pace
 
 import (
 	"os"
@@ -7,14 +7,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// timer sleeps in the network poller, so waiting sockets are noticed before each sleep ends.
+// Timer sleeps in the network poller, so waiting sockets are noticed before each sleep ends.
 // time.Sleep would end without a poll on a busy node, and a millisecond late on an idle one.
-type timer struct {
+// The zero value is ready for one goroutine.
+type Timer struct {
 	fd   int
 	file *os.File // nil before the first sleep
 }
 
-func (t *timer) sleep(d time.Duration) (err error) {
+// Sleep pauses for d, which must be positive. It fails if the process is out of descriptors.
+func (t *Timer) Sleep(d time.Duration) (err error) {
 	if t.file == nil {
 		if t.fd, err = unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_NONBLOCK|unix.TFD_CLOEXEC); err != nil {
 			return err
@@ -29,7 +31,8 @@ func (t *timer) sleep(d time.Duration) (err error) {
 	return err
 }
 
-func (t *timer) close() {
+// Close releases the timer.
+func (t *Timer) Close() {
 	if t.file != nil {
 		_ = t.file.Close()
 	}
