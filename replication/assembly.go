@@ -28,8 +28,8 @@ type assembly struct {
 	held    ring.Queue[*Batch]  // batches that may not be appended yet
 	waiting ring.Queue[waiting] // batches that are in the log and not committed
 
-	assembler assembler
-	growing   *segstore.Chunk // owns the buffers that the assembler fills
+	draft     draft
+	growing   *segstore.Chunk // owns the buffers that the draft fills
 	dataGuess int             // the data length of recent chunks
 	sequences []tracking.SequenceUpdate
 	unused    []*reference // references that may have lost their last session
@@ -101,10 +101,10 @@ func (a *assembly) take(b *Batch) {
 	if ref != nil {
 		ref.load(c.run.log.Tracking())
 	}
-	if !a.assembler.open {
-		a.assembler.limit.resetIfIdle(c.steady)
+	if !a.draft.open {
+		a.draft.limit.resetIfIdle(c.steady)
 	}
-	c.spacer.Arrived(c.uptime, a.assembler.open || a.waiting.Len() > 0)
+	c.spacer.Arrived(c.uptime, a.draft.open || a.waiting.Len() > 0)
 	placed := false
 	for i := 0; i < len(b.IDs); {
 		if ref != nil && ref.isDuplicate(b.IDs[i]) {
@@ -112,7 +112,7 @@ func (a *assembly) take(b *Batch) {
 			c.counters.duplicates.Add(1)
 			continue
 		}
-		j := a.assembler.run(b, i)
+		j := a.draft.run(b, i)
 		if j == i {
 			if !a.finishChunk() {
 				a.fail(b, cmp.Or(a.refusal(b.Publisher), ErrUnavailable))
@@ -121,12 +121,12 @@ func (a *assembly) take(b *Batch) {
 			continue
 		}
 		a.makeRoom(int(b.Ends[j-1] - b.start(i)))
-		a.assembler.append(b, i, j)
+		a.draft.append(b, i, j)
 		placed = true
 		i = j
 	}
 	if placed || ref != nil && ref.building {
-		a.assembler.batches = append(a.assembler.batches, b)
+		a.draft.batches = append(a.draft.batches, b)
 		return
 	}
 	// All entries are duplicates. The confirm waits for the commit of the originals.
@@ -159,18 +159,18 @@ func (a *assembly) refusal(p *Publisher) error {
 // sized like recent chunks: one that is too small costs a copy, and one that is too
 // large wastes cache.
 func (a *assembly) makeRoom(bytes int) {
-	if !a.assembler.open {
+	if !a.draft.open {
 		a.growing = segstore.NewChunk(max(bytes, a.dataGuess))
-		a.assembler.begin(a.growing.Head, a.growing.Data)
+		a.draft.begin(a.growing.Head, a.growing.Data)
 		return
 	}
-	total := a.assembler.builder.DataLength() + bytes
+	total := a.draft.builder.DataLength() + bytes
 	if total <= cap(a.growing.Data) {
 		return
 	}
 	larger := segstore.NewChunk(max(total, min(4*cap(a.growing.Data), chunk.DataLengthTarget)))
 	larger.Head, a.growing.Head = a.growing.Head, larger.Head
-	a.growing.Data = a.assembler.builder.Move(larger.Data)
+	a.growing.Data = a.draft.builder.Move(larger.Data)
 	a.growing.Release()
 	a.growing = larger
 }
@@ -186,10 +186,10 @@ const spacedBytesMax = 8 << 10
 // finishIfDue appends the open chunk, unless it should keep growing until the current
 // sync ends or the Spacer's wait is over.
 func (a *assembly) finishIfDue(flush bool) {
-	if !a.assembler.open {
+	if !a.draft.open {
 		return
 	}
-	c, bytes := a.core, a.assembler.builder.DataLength()
+	c, bytes := a.core, a.draft.builder.DataLength()
 	switch {
 	case flush || bytes >= earlyBytes:
 	case c.run.syncing:
@@ -232,22 +232,22 @@ func (a *assembly) finishChunk() bool {
 	}
 	built := a.growing
 	a.growing = nil
-	a.sequences = a.assembler.sequences(a.sequences[:0])
-	trailer, offsetBytes := a.pacing.userTrailer(a.sequences, chunk.TrailerLengthMax-a.assembler.trailerLength)
+	a.sequences = a.draft.sequences(a.sequences[:0])
+	trailer, offsetBytes := a.pacing.userTrailer(a.sequences, chunk.TrailerLengthMax-a.draft.trailerLength)
 	meta := a.core.meta(0)
-	meta.Filter, meta.Trailer = a.assembler.filter.Bytes(), trailer
-	built.Head, built.Data, built.Header = a.assembler.builder.Finish(&meta)
+	meta.Filter, meta.Trailer = a.draft.filter.Bytes(), trailer
+	built.Head, built.Data, built.Header = a.draft.builder.Finish(&meta)
 	dataLength := len(built.Data)
 	a.dataGuess = min(max(dataLength, a.dataGuess-a.dataGuess/8), chunk.DataLengthTarget)
 	if !a.core.append(built) {
 		return false
 	}
-	for _, b := range a.assembler.batches {
+	for _, b := range a.draft.batches {
 		a.queued.Add(-int64(len(b.Data)))
 	}
-	a.assembler.limit.appended(a.assembler.builder.Entries(), a.core.steady)
+	a.draft.limit.appended(a.draft.builder.Entries(), a.core.steady)
 	a.core.spacer.Appended(a.core.uptime)
-	a.assembler.finished(meta.LSN, &a.waiting)
+	a.draft.finished(meta.LSN, &a.waiting)
 	a.pacing.userWritten(chunk.ClientHeaderLength+dataLength, offsetBytes)
 	return true
 }
@@ -278,10 +278,10 @@ func (a *assembly) refuseForBacklog(b *Batch) {
 
 // stepDown drops the open chunk and fails all unconfirmed batches.
 func (a *assembly) stepDown() {
-	for _, b := range a.assembler.batches {
+	for _, b := range a.draft.batches {
 		a.fail(b, ErrNotLeader)
 	}
-	a.assembler.abandon()
+	a.draft.abandon()
 	if a.growing != nil {
 		a.growing.Release()
 		a.growing = nil
@@ -333,7 +333,7 @@ func (a *assembly) forgetUnused() {
 }
 
 // idle reports whether every accepted batch is in the log.
-func (a *assembly) idle() bool { return !a.assembler.open && a.held.Len() == 0 }
+func (a *assembly) idle() bool { return !a.draft.open && a.held.Len() == 0 }
 
 func (a *assembly) releaseBuffers() {
 	a.held.Release()

@@ -68,7 +68,7 @@ func newReplica(n *Node, s Stream) *Replica {
 
 	r.restoring.Store(s.Settings.Restoring)
 	r.retention.limited.Store(s.Settings.retains())
-	r.assembly.assembler.filterLength = s.Settings.FilterLength
+	r.assembly.draft.filterLength = s.Settings.FilterLength
 	return r
 }
 
@@ -277,7 +277,7 @@ func (r *Replica) configure(s Settings) {
 	r.core.setStamp()
 	r.restoring.Store(s.Restoring)
 	r.retention.limited.Store(s.retains())
-	r.assembly.assembler.filterLength = s.FilterLength
+	r.assembly.draft.filterLength = s.FilterLength
 	if r.core.run != nil {
 		r.core.run.log.Configure(s.Log)
 	}

@@ -57,7 +57,7 @@ func numbered(first uint64, n, size int) []message {
 	return list
 }
 
-func TestAssembler_runs(t *testing.T) {
+func TestDraft_runs(t *testing.T) {
 	named := &Publisher{reference: &reference{name: "p"}}
 	nameless := &Publisher{}
 	sub := func(id uint64) message { return message{id: id, body: "zip", batch: 5} }
@@ -80,7 +80,7 @@ func TestAssembler_runs(t *testing.T) {
 			[]message{{id: 2, body: string(make([]byte, 2<<20))}}, []int{0, 1}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			var a assembler
+			var a draft
 			a.reset()
 			if c.before != nil {
 				a.begin(nil, nil)
@@ -115,8 +115,8 @@ func TestAssembler_runs(t *testing.T) {
 	}
 }
 
-func TestAssembler_boundsEntriesAndKeepsAllBytes(t *testing.T) {
-	a := assembler{limit: chunkLimit{doublings: 8}} // under full load
+func TestDraft_boundsEntriesAndKeepsAllBytes(t *testing.T) {
+	a := draft{limit: chunkLimit{doublings: 8}} // under full load
 	b := batchOf(&Publisher{}, nil, make([]message, 70_000)...)
 	a.begin(nil, nil)
 	j := a.run(b, 0)
@@ -140,8 +140,8 @@ func TestAssembler_boundsEntriesAndKeepsAllBytes(t *testing.T) {
 	}
 }
 
-func TestAssembler_collectsFilterValues(t *testing.T) {
-	a := assembler{filterLength: 32}
+func TestDraft_collectsFilterValues(t *testing.T) {
+	a := draft{filterLength: 32}
 	a.begin(nil, nil)
 	b := batchOf(&Publisher{}, nil, message{id: 1, body: "x", filter: "eu"}, message{id: 2, body: "y"})
 	a.append(b, 0, 2)
@@ -154,8 +154,8 @@ func TestAssembler_collectsFilterValues(t *testing.T) {
 	}
 }
 
-func TestAssembler_finishedHandsBatchesOver(t *testing.T) {
-	var a assembler
+func TestDraft_finishedHandsBatchesOver(t *testing.T) {
+	var a draft
 	p := &Publisher{reference: &reference{name: "p"}}
 	b := batchOf(p, nil, message{id: 7, body: "x"})
 	a.begin(nil, nil)
@@ -173,6 +173,6 @@ func TestAssembler_finishedHandsBatchesOver(t *testing.T) {
 		t.Fatalf("reference %+v", ref)
 	}
 	if a.open || len(a.references) != 0 || a.trailerLength != 0 {
-		t.Fatal("the assembler is not empty")
+		t.Fatal("the draft is not empty")
 	}
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// assembler builds the next user chunk. It copies entries as their batches arrive, so only
+// draft is the next user chunk while it grows. It copies entries as their batches arrive, so only
 // the CRCs remain to be computed when the disk is ready.
-type assembler struct {
+type draft struct {
 	builder      chunk.Builder
 	filter       chunk.Filter
 	filterLength int // size of the filter in bytes, if any entry has a filter value
@@ -67,19 +67,19 @@ func (l *chunkLimit) resetIfIdle(now chunk.Timestamp) {
 
 // run returns the largest j for which the entries from i up to j can join the chunk in one
 // copy. It returns i if the chunk must be finished first. A duplicate ends a run.
-func (a *assembler) run(b *Batch, i int) int {
+func (d *draft) run(b *Batch, i int) int {
 	ref := b.Publisher.reference
-	if ref != nil && !ref.building && a.open &&
-		a.trailerLength+tracking.SequenceLengthMax(len(ref.name)) > sequencesLengthMax {
+	if ref != nil && !ref.building && d.open &&
+		d.trailerLength+tracking.SequenceLengthMax(len(ref.name)) > sequencesLengthMax {
 		return i
 	}
 	if b.isSubBatch(i) {
-		if a.open {
+		if d.open {
 			return i
 		}
 		return i + 1
 	}
-	j := min(len(b.IDs), i+a.limit.entries()-a.builder.Entries())
+	j := min(len(b.IDs), i+d.limit.entries()-d.builder.Entries())
 	if j == i {
 		return i
 	}
@@ -94,10 +94,10 @@ func (a *assembler) run(b *Batch, i int) int {
 		}
 	}
 	first := b.start(i)
-	if a.builder.Fits(int(b.Ends[j-1]-first), j-i) {
+	if d.builder.Fits(int(b.Ends[j-1]-first), j-i) {
 		return j
 	}
-	return i + sort.Search(j-i, func(n int) bool { return !a.builder.Fits(int(b.Ends[i+n]-first), n+1) })
+	return i + sort.Search(j-i, func(n int) bool { return !d.builder.Fits(int(b.Ends[i+n]-first), n+1) })
 }
 
 // sequencesLengthMax bounds the sequences of a chunk, to leave room for stored
@@ -113,15 +113,15 @@ func rising(ids []uint64, i int) int {
 	return j
 }
 
-// append copies the entries from i up to j into the chunk. The assembler must be open, and
+// append copies the entries from i up to j into the chunk. The draft must be open, and
 // j must come from run.
-func (a *assembler) append(b *Batch, i, j int) {
-	a.builder.AppendRun(b.Data[b.start(i):b.Ends[j-1]], j-i, b.records(i, j))
+func (d *draft) append(b *Batch, i, j int) {
+	d.builder.AppendRun(b.Data[b.start(i):b.Ends[j-1]], j-i, b.records(i, j))
 	if b.Filters == nil {
-		a.filter.Add(nil)
+		d.filter.Add(nil)
 	} else {
 		for _, value := range b.Filters[i:j] {
-			a.filter.Add(value)
+			d.filter.Add(value)
 		}
 	}
 	ref := b.Publisher.reference
@@ -131,21 +131,21 @@ func (a *assembler) append(b *Batch, i, j int) {
 	ref.seen, ref.last = true, b.IDs[j-1]
 	if !ref.building {
 		ref.building = true
-		a.references = append(a.references, ref)
-		a.trailerLength += tracking.SequenceLengthMax(len(ref.name))
+		d.references = append(d.references, ref)
+		d.trailerLength += tracking.SequenceLengthMax(len(ref.name))
 	}
 }
 
-// begin opens the assembler with buffers for a chunk.
-func (a *assembler) begin(head, data []byte) {
-	a.builder.Reset(head, data)
-	a.filter.Reset(a.filterLength)
-	a.open = true
+// begin opens the draft with buffers for a chunk.
+func (d *draft) begin(head, data []byte) {
+	d.builder.Reset(head, data)
+	d.filter.Reset(d.filterLength)
+	d.open = true
 }
 
 // sequences appends the sequences that the chunk's trailer must carry (F1).
-func (a *assembler) sequences(dst []tracking.SequenceUpdate) []tracking.SequenceUpdate {
-	for _, ref := range a.references {
+func (d *draft) sequences(dst []tracking.SequenceUpdate) []tracking.SequenceUpdate {
+	for _, ref := range d.references {
 		dst = append(dst, tracking.SequenceUpdate{Ref: ref.name, Sequence: ref.last})
 	}
 	return dst
@@ -153,30 +153,30 @@ func (a *assembler) sequences(dst []tracking.SequenceUpdate) []tracking.Sequence
 
 // finished records the LSN that the chunk got, and queues its batches to wait for the
 // commit.
-func (a *assembler) finished(lsn chunk.LSN, to *ring.Queue[waiting]) {
-	for i, ref := range a.references {
+func (d *draft) finished(lsn chunk.LSN, to *ring.Queue[waiting]) {
+	for i, ref := range d.references {
 		ref.lsn, ref.building = lsn, false
-		a.references[i] = nil
+		d.references[i] = nil
 	}
-	for i, b := range a.batches {
+	for i, b := range d.batches {
 		to.Push(waiting{b, lsn})
-		a.batches[i] = nil
+		d.batches[i] = nil
 	}
-	a.reset()
+	d.reset()
 }
 
 // abandon drops the chunk. Its references must reload their sequences from the log.
-func (a *assembler) abandon() {
-	for i, ref := range a.references {
+func (d *draft) abandon() {
+	for i, ref := range d.references {
 		ref.building, ref.loaded = false, false
-		a.references[i] = nil
+		d.references[i] = nil
 	}
-	clear(a.batches)
-	a.reset()
+	clear(d.batches)
+	d.reset()
 }
 
-func (a *assembler) reset() {
-	a.builder.Reset(nil, nil)
-	a.open, a.trailerLength = false, 0
-	a.references, a.batches = a.references[:0], a.batches[:0]
+func (d *draft) reset() {
+	d.builder.Reset(nil, nil)
+	d.open, d.trailerLength = false, 0
+	d.references, d.batches = d.references[:0], d.batches[:0]
 }
