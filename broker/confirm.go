@@ -14,7 +14,7 @@ type confirmer struct {
 	socket    *output
 	handshake *handshake
 	uses      *streamUses
-	fenced    *fencedPublishers
+	displaced *displacedPublishers
 	stats     *counters
 
 	ids, duplicates []uint64 // scratch
@@ -31,9 +31,9 @@ func (c *confirmer) idle() {
 }
 
 // wantsOutcomes reports whether the client expects confirms and errors for a publisher. It does
-// so even after the publisher was fenced, until it uses the id for another one.
+// so even after the publisher was displaced, until it uses the id for another one.
 func (c *confirmer) wantsOutcomes(p *publisher) bool {
-	return !p.closed.Load() || p.fenced.Load() && c.uses.publisher(p.id) == nil
+	return !p.closed.Load() || p.displaced.Load() && c.uses.publisher(p.id) == nil
 }
 
 // appendOutcomes appends the confirms and errors of finished batches. It merges the confirms of
@@ -115,8 +115,8 @@ func (c *confirmer) failed(p *publisher, b *replication.Batch, err error) {
 	c.ids = ids
 	p.flow.release(b)
 	p.errored.Add(uint64(len(ids)))
-	if errors.Is(err, replication.ErrFenced) && !p.closed.Load() { // else the client has closed it
-		c.fenced.fence(p)
+	if errors.Is(err, replication.ErrDisplaced) && !p.closed.Load() { // else the client has closed it
+		c.displaced.displace(p)
 	}
 	if !c.wantsOutcomes(p) || route.OutcomeUnknown(err) {
 		return

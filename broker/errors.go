@@ -70,7 +70,7 @@ var codes = []struct {
 	{admission.ErrQuota, wire.CodePreconditionFailed},
 	{route.ErrNoOffset, wire.CodeNoOffset},
 
-	{replication.ErrFenced, wire.CodePublisherDoesNotExist},
+	{replication.ErrDisplaced, wire.CodePublisherDoesNotExist},
 	{replication.ErrStarved, wire.CodePreconditionFailed},
 	{replication.ErrReferenceInUse, wire.CodePreconditionFailed},
 	{replication.ErrReferenceLength, wire.CodePreconditionFailed},

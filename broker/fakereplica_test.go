@@ -104,7 +104,7 @@ func (r *fakeReplica) Publish(b *replication.Batch) {
 	case r.refuseWith != nil:
 		failure = r.refuseWith
 	case name != "" && r.owners[name] != b.Publisher:
-		failure = replication.ErrFenced
+		failure = replication.ErrDisplaced
 	}
 	if failure != nil {
 		if r.refuseOnce {

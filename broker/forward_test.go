@@ -378,9 +378,9 @@ func TestForward_noRights(t *testing.T) {
 // TestForward_refusals: what the leader refuses is told as if it were here.
 func TestForward_refusals(t *testing.T) {
 	for err, code := range map[error]wire.ResponseCode{
-		replication.ErrBacklog: wire.CodeStreamNotAvailable,
-		replication.ErrEntry:   wire.CodePreconditionFailed,
-		replication.ErrFenced:  wire.CodePublisherDoesNotExist,
+		replication.ErrBacklog:   wire.CodeStreamNotAvailable,
+		replication.ErrEntry:     wire.CodePreconditionFailed,
+		replication.ErrDisplaced: wire.CodePublisherDoesNotExist,
 	} {
 		n := serveTwo(t, nil)
 		n.created(t, "s")

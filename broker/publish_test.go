@@ -164,7 +164,7 @@ func TestPublish_duplicatesAreConfirmedAndStoredOnce(t *testing.T) {
 	}
 }
 
-func TestPublish_takenOverPublisherIsFenced(t *testing.T) {
+func TestPublish_takenOverPublisherIsDisplaced(t *testing.T) {
 	h := serve(t, nil)
 	older, newer := h.open(t), h.open(t)
 	older.create("s")
@@ -174,13 +174,13 @@ func TestPublish_takenOverPublisherIsFenced(t *testing.T) {
 	older.wantErrors(1, wire.CodePublisherDoesNotExist, 5, 6)
 	newer.publish(2, 1, "new")
 	newer.wantConfirms(2, 1, 1)
-	// The fenced one's id is free.
+	// The displaced one's id is free.
 	if code := older.declare(1, "", "s"); code != wire.CodeOK {
 		t.Fatalf("declare again: code %d", code)
 	}
 }
 
-// What was stored before the takeover is confirmed, also when the fence has
+// What was stored before the takeover is confirmed, also when the takeover has
 // taken the publisher's id away meanwhile.
 func TestPublish_takenOverPublisherHearsOfWhatItStored(t *testing.T) {
 	h := serve(t, nil)

@@ -28,7 +28,7 @@ type publisher struct {
 	out       *outbox // takes them back
 
 	closed                        atomic.Bool   // the id no longer means this publisher
-	fenced                        atomic.Bool   // a newer publisher has taken the reference over
+	displaced                     atomic.Bool   // a newer publisher has taken the reference over
 	hasGap                        atomic.Bool   // a batch was refused; see route.LeavesGap
 	published, confirmed, errored atomic.Uint64 // entries, for operators
 }
@@ -97,7 +97,7 @@ func (s *session) openPublisher(q *wire.DeclarePublisher) (*publisher, error) {
 		p.leader.Close()
 		return nil, route.ErrStreamMissing
 	}
-	s.fenced.forget(func(old *publisher) bool {
+	s.displaced.forget(func(old *publisher) bool {
 		return old.id == p.id || old.reference == p.reference && old.use.stream.Name == q.Stream
 	})
 	p.slot.take()
@@ -114,7 +114,7 @@ func (s *session) deletePublisher(q *wire.DeletePublisher) error {
 	if p := s.uses.publisher(q.PublisherID); p != nil && s.uses.removePublisher(p) {
 		code = wire.CodeOK
 	}
-	s.fenced.forget(func(old *publisher) bool { return old.id == q.PublisherID })
+	s.displaced.forget(func(old *publisher) bool { return old.id == q.PublisherID })
 	s.respond(q.Key(), q.Correlation, code)
 	return nil
 }

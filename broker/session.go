@@ -39,14 +39,14 @@ type session struct {
 	lastEntry dispatchEntry
 
 	log       connectionLog
-	handshake handshake        // what was negotiated
-	access    access           // what the user may do
-	streams   locator          // where streams are
-	flow      flow             // back pressure on publishers
-	out       outbox           // what waits to be written
-	uses      streamUses       // the publishers and subscriptions
-	updates   consumerUpdates  // what single active consumers have not answered
-	fenced    fencedPublishers // publishers that wait for their reference
+	handshake handshake           // what was negotiated
+	access    access              // what the user may do
+	streams   locator             // where streams are
+	flow      flow                // back pressure on publishers
+	out       outbox              // what waits to be written
+	uses      streamUses          // the publishers and subscriptions
+	updates   consumerUpdates     // what single active consumers have not answered
+	displaced displacedPublishers // publishers that wait for their reference
 	offsets   offsetStore
 
 	waiter             wait.Waiter
@@ -74,7 +74,7 @@ func newSession(b *Broker, conn net.Conn, settings *tls.Config, ticket *admissio
 		byStream: map[chunk.Incarnation]*streamUse{}, publishers: map[uint8]*publisher{}, subscriptions: map[uint8]*subscription{},
 	}
 	s.updates = consumerUpdates{timeout: s.config.ConsumerUpdateTimeout, overdue: s.closeOverdue, pending: map[uint32]*member{}}
-	s.fenced = fencedPublishers{streams: &s.streams, uses: &s.uses, working: &b.working}
+	s.displaced = displacedPublishers{streams: &s.streams, uses: &s.uses, working: &b.working}
 	s.offsets = offsetStore{access: &s.access, streams: &s.streams, uses: &s.uses}
 	s.out.init()
 	return s
@@ -128,7 +128,7 @@ func (s *session) newWriter() *writer {
 	stats := &s.broker.stats
 	w := &writer{out: &s.out}
 	w.socket.Writer = socket.NewWriter(s.conn, s.config.BlockedSocketTimeout, s.account, &stats.sentBytes)
-	w.confirms = confirmer{socket: &w.socket, handshake: &s.handshake, uses: &s.uses, fenced: &s.fenced, stats: stats}
+	w.confirms = confirmer{socket: &w.socket, handshake: &s.handshake, uses: &s.uses, displaced: &s.displaced, stats: stats}
 	w.deliveries = deliverer{
 		socket: &w.socket, handshake: &s.handshake, uses: &s.uses, out: &s.out, groups: s.broker.groups, stats: stats,
 		roundBytes: s.config.DeliverBytes,

@@ -59,8 +59,8 @@ type session struct {
 	// lost receives the reason when the session becomes unusable, even if its connection is alive.
 	// It buffers two errors and drops any more.
 	lost chan error
-	// fenced is done once the broker has said that it does not know the publisher.
-	fenced sync.Once
+	// displaced is done once the broker has said that it does not know the publisher.
+	displaced sync.Once
 }
 
 func (s *session) lose(err error) {

@@ -316,7 +316,7 @@ func (p *ReliablePublisher) refused(s *session, refused []wire.PublishingError) 
 				permanent = append(permanent, r)
 			}
 		case wire.CodePublisherDoesNotExist:
-			s.fenced.Do(func() { time.AfterFunc(takeoverDelay, func() { s.lose(ErrTakenOver) }) })
+			s.displaced.Do(func() { time.AfterFunc(takeoverDelay, func() { s.lose(ErrTakenOver) }) })
 		default:
 			s.lose(&CodeError{Command: wire.KeyPublish, Code: r.Code})
 		}

@@ -46,7 +46,7 @@ func (a *assembly) enqueue(b *Batch) {
 	case size > chunk.DataLengthMax:
 		b.Sink.Failed(b, ErrEntry)
 	case b.Publisher.state.Load() != publisherOpen:
-		b.Sink.Failed(b, ErrFenced)
+		b.Sink.Failed(b, ErrDisplaced)
 	case a.queued.Add(size) > queuedBytesMax:
 		a.refuseForBacklog(b)
 	case !a.core.inbox.postBatch(b):
@@ -145,8 +145,8 @@ func (a *assembly) refusal(p *Publisher) error {
 		return ErrUnavailable
 	case a.core.epoch == 0 || p.epoch != a.core.epoch:
 		return ErrNotLeader
-	case p.isFenced():
-		return ErrFenced
+	case p.isDisplaced():
+		return ErrDisplaced
 	case p.refusedBefore.Load():
 		return ErrBacklog
 	case a.core.ending():

@@ -268,7 +268,7 @@ func TestDisk_lowAtTheStart(t *testing.T) {
 // A closed session's queued batches are void once its reference is declared again (F4).
 // Otherwise the new session's first message could count as a duplicate of an unconfirmed
 // one.
-func TestDisk_whatAClosedSessionLeftIsFenced(t *testing.T) {
+func TestDisk_whatAClosedSessionLeftIsDisplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSmallDisk(t)
 		defer d.stop()
@@ -287,7 +287,7 @@ func TestDisk_whatAClosedSessionLeftIsFenced(t *testing.T) {
 		d.leave(3 << 20)
 		d.must(sink.wait(t, 1))
 		d.wantRecords("first", "second")
-		if err := left.wait(t, 1); !errors.Is(err, ErrFenced) {
+		if err := left.wait(t, 1); !errors.Is(err, ErrDisplaced) {
 			t.Errorf("what was left: %v", err)
 		}
 	})

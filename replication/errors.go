@@ -13,9 +13,9 @@ var (
 	ErrNotLeader = errors.New("replication: not the leader")
 	// ErrHandingOver: the leader takes no changes of stored offsets during a handover (F5).
 	ErrHandingOver = fmt.Errorf("%w: it is handing the stream over", ErrNotLeader)
-	// ErrFenced: the publisher was closed, or another session has declared its reference
+	// ErrDisplaced: the publisher was closed, or another session has declared its reference
 	// (F4).
-	ErrFenced = errors.New("replication: publisher is gone")
+	ErrDisplaced = errors.New("replication: publisher is gone")
 	// ErrReferenceInUse: another session has the reference, and Config.Duplicates is Refuse
 	// (F4).
 	ErrReferenceInUse = errors.New("replication: reference is in use")

@@ -14,7 +14,7 @@ import (
 type Duplicates uint8
 
 const (
-	// Takeover fences the older session: its late batches fail with ErrFenced.
+	// Takeover displaces the older session: its late batches fail with ErrDisplaced.
 	Takeover Duplicates = iota
 	// Refuse fails the newcomer with ErrReferenceInUse.
 	Refuse
@@ -37,12 +37,12 @@ type Publisher struct {
 }
 
 // These are the states of a Publisher. The queued batches of a closed publisher are still
-// stored, unless its reference is declared again first. Those of a fenced publisher are
+// stored, unless its reference is declared again first. Those of a displaced publisher are
 // not.
 const (
 	publisherOpen uint32 = iota
 	publisherClosed
-	publisherFenced
+	publisherDisplaced
 )
 
 // Reference returns the name that the publisher was declared with.
@@ -60,12 +60,12 @@ func (p *Publisher) refused() {
 	}
 }
 
-// isFenced reports whether a newer declaration of the reference has voided this publisher's
-// unstored batches (F4). A closed publisher is fenced under every Duplicates setting,
+// isDisplaced reports whether a newer declaration of the reference has voided this publisher's
+// unstored batches (F4). A closed publisher is displaced under every Duplicates setting,
 // because its successor queries the sequence and continues from there.
-func (p *Publisher) isFenced() bool {
+func (p *Publisher) isDisplaced() bool {
 	switch p.state.Load() {
-	case publisherFenced:
+	case publisherDisplaced:
 		return true
 	case publisherClosed:
 		return p.reference != nil && p.place < p.reference.declared.Load()
@@ -159,7 +159,7 @@ func (ps *publishers) declare(name string) (*Publisher, error) {
 	}
 	if ps.duplicates == Takeover {
 		for _, older := range ref.sessions {
-			older.state.Store(publisherFenced)
+			older.state.Store(publisherDisplaced)
 		}
 		ref.sessions = ref.sessions[:0]
 	}

@@ -15,7 +15,7 @@ func TestDeclare_duplicates(t *testing.T) {
 		err        error
 		older      uint32 // state of the first session after the second's try
 	}{
-		{"takeover fences the older", Takeover, nil, publisherFenced},
+		{"takeover displaces the older", Takeover, nil, publisherDisplaced},
 		{"refuse leaves the older alone", Refuse, ErrReferenceInUse, publisherOpen},
 		{"share leaves both", Share, nil, publisherOpen},
 	} {
@@ -39,15 +39,15 @@ func TestDeclare_duplicates(t *testing.T) {
 				t.Fatalf("first session is in state %d, want %d", got, c.older)
 			}
 			if other.state.Load() != publisherOpen {
-				t.Fatal("a session of another reference was fenced")
+				t.Fatal("a session of another reference was displaced")
 			}
 			if second != nil && second.reference != first.reference {
 				t.Fatal("two sessions of one reference do not share its sequence")
 			}
 			first.Close()
 			first.Close()
-			if c.older == publisherFenced && first.state.Load() != publisherFenced {
-				t.Fatal("closing a fenced session opened it again")
+			if c.older == publisherDisplaced && first.state.Load() != publisherDisplaced {
+				t.Fatal("closing a displaced session opened it again")
 			}
 			if _, err := ps.declare("order"); c.duplicates == Refuse && err != nil {
 				t.Fatalf("after the first session's end: %v", err)

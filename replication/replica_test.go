@@ -120,10 +120,10 @@ func TestPublish_refusals(t *testing.T) {
 			t.Fatalf("failed %v, confirmed %v", sink.failed, sink.confirmed)
 		}
 	}
-	refused(older, ErrFenced, message{id: 2, body: "late"}, message{id: 3, body: "later"})
+	refused(older, ErrDisplaced, message{id: 2, body: "late"}, message{id: 3, body: "later"})
 	f.publish(newer, message{id: 2, body: "two"})
 	newer.Close()
-	refused(newer, ErrFenced, message{id: 3, body: "closed"})
+	refused(newer, ErrDisplaced, message{id: 3, body: "closed"})
 	refused(f.declare(""), ErrEntry, message{id: 1, body: strings.Repeat("x", chunk.DataLengthMax)})
 	last := f.declare("p")
 	f.fence(2) // deposes

@@ -59,7 +59,7 @@ func OutcomeUnknown(err error) bool {
 // batch were stored, the failed one would count as a duplicate when the client resends it. It
 // would then be confirmed without being stored.
 func LeavesGap(err error) bool {
-	return err != nil && !OutcomeUnknown(err) && !errors.Is(err, replication.ErrFenced)
+	return err != nil && !OutcomeUnknown(err) && !errors.Is(err, replication.ErrDisplaced)
 }
 
 // Status is the outcome of a request to another node.
@@ -68,7 +68,7 @@ type Status uint16
 const (
 	statusDone      Status = iota
 	statusNotLeader        // the node does not lead the stream in that epoch; a batch may or may not be stored
-	statusFenced
+	statusDisplaced
 	statusReferenceInUse
 	statusReferenceLength
 	statusEntry
@@ -89,7 +89,7 @@ var statuses = []struct {
 }{
 	{statusNotLeader, replication.ErrNotLeader},
 	{statusNotLeader, replication.ErrMissing},
-	{statusFenced, replication.ErrFenced},
+	{statusDisplaced, replication.ErrDisplaced},
 	{statusReferenceInUse, replication.ErrReferenceInUse},
 	{statusReferenceLength, replication.ErrReferenceLength},
 	{statusEntry, replication.ErrEntry},

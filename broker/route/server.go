@@ -106,7 +106,7 @@ func (s *Server) declare(node string, body []byte) error {
 	if err != nil {
 		return err
 	}
-	// Check the number first, because declaring fences an older publisher. A node's requests come
+	// Check the number first, because declaring displaces an older publisher. A node's requests come
 	// one at a time, so the number stays free.
 	if p, count := s.find(node, d.publisher); p != nil || count >= publishersMax {
 		return errMalformedRequest

@@ -33,7 +33,7 @@ func TestChanged_removesWhatOnlyAFencePlaced(t *testing.T) {
 	}
 }
 
-func TestFenced_late(t *testing.T) {
+func TestDisplaced_late(t *testing.T) {
 	r := NewRoster("n1")
 	for _, epoch := range []chunk.Epoch{2, 1} {
 		if s, err := r.Fenced(nil, streamOn("n1", epoch)); err != nil || s.Epoch != 2 {

@@ -97,13 +97,13 @@ type message struct {
 
 // connection is a publisher's session at one life of a node.
 type connection struct {
-	node    *node
-	life    int
-	replica *replication.Replica
-	right   *replication.Publisher
-	lastAt  int64
-	dead    bool
-	fenced  bool // another session of the reference was declared at the same leader
+	node      *node
+	life      int
+	replica   *replication.Replica
+	right     *replication.Publisher
+	lastAt    int64
+	dead      bool
+	displaced bool // another session of the reference was declared at the same leader
 }
 
 func (p *publisher) moves(from, to *stream) {
@@ -152,7 +152,7 @@ func (p *publisher) takeOver() {
 	if p.conn == old || p.conn.replica != old.replica || p.conn.life != old.life {
 		return
 	}
-	old.fenced = true
+	old.displaced = true
 	p.w.log("client", "%s takes over", p)
 	if len(rest) > 0 {
 		p.sendBy(old, rest)
@@ -292,7 +292,7 @@ type sink struct {
 	c        *connection
 	messages []message
 	stream   *stream
-	late     bool // the session was fenced before this came to the node
+	late     bool // the session was displaced before this came to the node
 	known    int  // messages that were committed before they were sent
 }
 
@@ -327,7 +327,7 @@ func (p *publisher) sendBy(c *connection, messages []message) {
 	c.lastAt = at
 	w.after(at-w.now, func() {
 		if c.node.lives(c.life) {
-			to.late = c.fenced
+			to.late = c.displaced
 			w.log("publish", "%s ids %d to %d at %s", p, b.IDs[0], b.IDs[len(b.IDs)-1], c.node.id)
 			c.replica.Publish(b)
 		}
@@ -340,7 +340,7 @@ func (s *sink) Confirmed(*replication.Batch) {
 		return
 	}
 	if s.late {
-		w.violate("F4", "%s: id %d confirmed to a session that was fenced before it came", s.p, s.messages[0].id)
+		w.violate("F4", "%s: id %d confirmed to a session that was displaced before it came", s.p, s.messages[0].id)
 	}
 	w.coverage[markDuplicate] += s.known
 	for _, m := range s.messages {
@@ -374,7 +374,7 @@ func (s *sink) Failed(_ *replication.Batch, err error) {
 		return
 	}
 	if s.late {
-		w.reach(markFenced)
+		w.reach(markDisplaced)
 	}
 	if errors.Is(err, replication.ErrBacklog) {
 		w.reach(markBacklog)

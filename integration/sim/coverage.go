@@ -56,7 +56,7 @@ const (
 	markGapLeads
 	markRegistered
 	markHandover
-	markFenced
+	markDisplaced
 	markInherited
 	markClockBack
 	markClockLeads
@@ -146,7 +146,7 @@ var markNames = [marks][2]string{
 	markGapLeads:       {"C5", "a replica with a gap in its log leads"},
 	markRegistered:     {"D1", "a replica is entered anew"},
 	markHandover:       {"D4", "a leader hands over"},
-	markFenced:         {"F4", "a fenced session publishes"},
+	markDisplaced:      {"F4", "a displaced session publishes"},
 	markInherited:      {"F5", "a leader inherits stored offsets that no chunk holds"},
 	markClockBack:      {"chunk times", "a clock is set back"},
 	markClockLeads:     {"max-age", "the clock of a node that leads is set by hours"},

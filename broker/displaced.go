@@ -10,20 +10,20 @@ import (
 )
 
 const (
-	// fencedCheckEvery is how often a connection asks whether its fenced publishers may come back.
-	fencedCheckEvery = time.Second
-	// fencedFreeChecks is how many checks in a row must find a reference free. The delay lets the
-	// newer publisher reconnect, so that the two don't keep fencing each other.
-	fencedFreeChecks = 5
+	// displacedCheckEvery is how often a connection asks whether its displaced publishers may come back.
+	displacedCheckEvery = time.Second
+	// displacedFreeChecks is how many checks in a row must find a reference free. The delay lets the
+	// newer publisher reconnect, so that the two don't keep displacing each other.
+	displacedFreeChecks = 5
 )
 
-// fencedPublishers are the publishers of a connection whose reference a newer publisher has taken over.
+// displacedPublishers are the publishers of a connection whose reference a newer publisher has taken over.
 //
 // The client gets code 18 for their messages, but the public clients declare a publisher again only
 // after a MetadataUpdate. If they got it at once, they would take the reference back from the newer
 // publisher. So the broker sends it when the newer publisher has been gone for some seconds. It polls
 // for that, which needs no state on the leader's node and survives elections and link failures.
-type fencedPublishers struct {
+type displacedPublishers struct {
 	streams *locator
 	uses    *streamUses
 	working *sync.WaitGroup // counts the goroutine of watch
@@ -33,16 +33,16 @@ type fencedPublishers struct {
 	watching bool         // the goroutine of watch is running
 }
 
-// fence removes a publisher whose reference was taken over.
-func (f *fencedPublishers) fence(p *publisher) {
-	p.fenced.Store(true)
+// displace removes a publisher whose reference was taken over.
+func (f *displacedPublishers) displace(p *publisher) {
+	p.displaced.Store(true)
 	f.add(p) // before the id is free, so that the next declaration finds the entry
 	if !f.uses.removePublisher(p) {
 		f.forget(func(old *publisher) bool { return old == p })
 	}
 }
 
-func (f *fencedPublishers) add(p *publisher) {
+func (f *displacedPublishers) add(p *publisher) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.waiting = append(f.waiting, p)
@@ -53,7 +53,7 @@ func (f *fencedPublishers) add(p *publisher) {
 }
 
 // forget stops waiting for the selected publishers, and reports whether there were any.
-func (f *fencedPublishers) forget(selected func(*publisher) bool) bool {
+func (f *displacedPublishers) forget(selected func(*publisher) bool) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	before := len(f.waiting)
@@ -62,10 +62,10 @@ func (f *fencedPublishers) forget(selected func(*publisher) bool) bool {
 }
 
 // watch runs until no publisher waits, or the connection ends.
-func (f *fencedPublishers) watch() {
+func (f *displacedPublishers) watch() {
 	streams := f.streams.inBackground()
 	var freeChecks map[*publisher]int
-	for streams.waiter.Pause(nil, time.After(fencedCheckEvery)) == nil {
+	for streams.waiter.Pause(nil, time.After(displacedCheckEvery)) == nil {
 		f.mu.Lock()
 		waiting := slices.Clone(f.waiting)
 		f.watching = len(waiting) > 0
@@ -83,7 +83,7 @@ func (f *fencedPublishers) watch() {
 		// A MetadataUpdate brings back all publishers of a stream, so all their references must be free.
 		for _, p := range waiting {
 			sameStream := func(other *publisher) bool { return other.use.stream.Name == p.use.stream.Name }
-			held := slices.ContainsFunc(waiting, func(other *publisher) bool { return sameStream(other) && freeChecks[other] < fencedFreeChecks })
+			held := slices.ContainsFunc(waiting, func(other *publisher) bool { return sameStream(other) && freeChecks[other] < displacedFreeChecks })
 			if !held && f.forget(sameStream) {
 				f.notify(p.use.stream.Name)
 			}
@@ -102,7 +102,7 @@ func isFree(streams *locator, p *publisher) bool {
 }
 
 // notify sends one MetadataUpdate. It drops the stream's other publishers too; see allPublishers.
-func (f *fencedPublishers) notify(name string) {
+func (f *displacedPublishers) notify(name string) {
 	if stream, ok := f.streams.access.stream(name); !ok || !f.uses.drop(stream.Incarnation, allPublishers) {
 		f.uses.sendUpdate(name)
 	}

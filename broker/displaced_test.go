@@ -17,7 +17,7 @@ func takeOver(older, newer *peer, stream string) {
 	older.wantErrors(1, wire.CodePublisherDoesNotExist, 1)
 }
 
-func TestFenced_comesBackAfterTheNewerPublisher(t *testing.T) {
+func TestDisplaced_comesBackAfterTheNewerPublisher(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := forwardTo(t, serveReal(t, vfstest.NewMem(), "data", nil), nil)
 		pairs := map[string][2]*peer{"local": {n.leader.open(t), n.open(t)}, "forwarded": {n.open(t), n.leader.open(t)}}
@@ -39,7 +39,7 @@ func TestFenced_comesBackAfterTheNewerPublisher(t *testing.T) {
 	})
 }
 
-func TestFenced_whenTheClientIsNotified(t *testing.T) {
+func TestDisplaced_whenTheClientIsNotified(t *testing.T) {
 	leave := func(p *peer) { p.ask(&wire.DeletePublisher{PublisherID: 1}) }
 	for _, row := range []struct {
 		name    string
@@ -53,7 +53,7 @@ func TestFenced_whenTheClientIsNotified(t *testing.T) {
 		{"its id is used again", func(older, newer *peer) { older.declare(1, "", "s"); leave(newer) }, 0},
 		{"it has come back by itself", func(older, _ *peer) { older.declare(2, "r", "s"); older.ask(&wire.DeletePublisher{PublisherID: 2}) }, 0},
 		{"it has a neighbour", func(older, newer *peer) { older.declare(2, "", "s"); leave(newer) }, 1},
-		{"a fenced neighbour must stay out", func(older, newer *peer) {
+		{"a displaced neighbour must stay out", func(older, newer *peer) {
 			older.declare(2, "other", "s")
 			newer.declare(2, "other", "s")
 			older.publish(2, 1, "refused")
