@@ -352,7 +352,7 @@ func TestDamage(t *testing.T) {
 	f.lead(1)
 	p := f.declare("")
 	f.publish(p, message{id: 1, body: "safe"})
-	f.publish(p, message{id: 2, body: "rotten"})
+	f.publish(p, message{id: 2, body: "broken"})
 	f.stop() // notes the mark
 	dir, err := m.List("/data/streams")
 	f.must(err)

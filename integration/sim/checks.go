@@ -104,7 +104,7 @@ func (ck *checker) checkRun(n *node, s *stream, g *replicaGhost, log *segstore.L
 	if p.Promise() < g.promise {
 		w.violate("I2", "%s has promised epoch %d of %s, and now knows of %d", n.id, g.promise, s, p.Promise())
 	}
-	aside := p.Aside() && w.faults.rotten == n
+	aside := p.Aside() && w.faults.corruptible == n
 	if aside && tail < g.durable {
 		w.reach(markRotEnd)
 	}
@@ -187,7 +187,7 @@ func (ck *checker) checkChunks(n *node, s *stream, g *replicaGhost, log *segstor
 		w.stats.Truncations++
 		w.log("cut", "%s s%d %d to %d", n.id, s.index, seen, tail)
 		w.reach(markCutTail)
-		if p := g.run; !p.Aside() || w.faults.rotten != n {
+		if p := g.run; !p.Aside() || w.faults.corruptible != n {
 			ck.checkKept(n, s, g, tail, g.durable)
 		}
 		g.loses(s, tail)
@@ -210,7 +210,7 @@ func (ck *checker) checkChunks(n *node, s *stream, g *replicaGhost, log *segstor
 	defer reader.Close()
 	for {
 		v, ok, err := reader.Next(tail)
-		if err != nil && w.opts.diskEvery == 0 && !n.dead && w.faults.rotten != n {
+		if err != nil && w.opts.diskEvery == 0 && !n.dead && w.faults.corruptible != n {
 			w.violate("I26", "%s can't read %s from %d on: %v", n.id, s, reader.LSN(), err)
 		}
 		if !ok || err != nil {
@@ -331,7 +331,7 @@ func (ck *checker) heldBeforeRemoval(m protocol.Member, s *stream, e chunk.Epoch
 func (ck *checker) rottedSince(id protocol.NodeID, s *stream, l *protocol.Leader, at chunk.LSN) bool {
 	n := ck.w.node(id)
 	_, _, p := n.replica(s)
-	if ck.w.faults.rotten != n || p == nil || !p.Aside() {
+	if ck.w.faults.corruptible != n || p == nil || !p.Aside() {
 		return false
 	}
 	ack := &n.remembered(s).ack

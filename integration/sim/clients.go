@@ -456,7 +456,7 @@ func (c *consumer) read() {
 		commit, _ := r.Committed()
 		view, ok, err := reader.Next(commit)
 		if err != nil {
-			if w.opts.diskEvery == 0 && !n.dead && w.faults.rotten != n {
+			if w.opts.diskEvery == 0 && !n.dead && w.faults.corruptible != n {
 				w.violate("I26", "%s reads at %s: %v", c, n.id, err)
 			}
 			return

@@ -131,7 +131,7 @@ var markNames = [marks][2]string{
 	markWithdrawn:      {"L1", "a node withdraws because its disk hangs"},
 	markRot:            {"I26", "a bit rots"},
 	markRotEnd:         {"I26", "rot at the end of a log sets a replica aside"},
-	markRotRepaired:    {"I26", "a rotten segment is repaired from another replica"},
+	markRotRepaired:    {"I26", "a corrupt segment is repaired from another replica"},
 	markAsideCommit:    {"I27", "something is committed while a voter is set aside"},
 	markJournalLost:    {"I27", "a node loses its journal"},
 	markOlderConfig:    {"I28", "a leader commits with an older configuration than the metadata's"},

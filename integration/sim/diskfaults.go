@@ -71,7 +71,7 @@ func (fl *faults) maySpareDisk(n *node) bool {
 			return false
 		}
 	}
-	if fl.rotten != nil && fl.rotten != n {
+	if fl.corruptible != nil && fl.corruptible != n {
 		return false // that is where the one bad copy may be
 	}
 	for _, s := range w.living() {
@@ -148,7 +148,7 @@ func (fl *faults) mayDamage(n *node) bool {
 // remains. In the active file, recovery or the scrub finds the damage.
 func (fl *faults) rotOne() {
 	w := fl.w
-	n := fl.rotten
+	n := fl.corruptible
 	if n == nil {
 		if n = w.anyNode(); len(w.nodes) < 3 || !n.up || !fl.mayDamage(n) {
 			return
@@ -203,7 +203,7 @@ func (fl *faults) rotOne() {
 	if err != nil || !hit {
 		return
 	}
-	fl.rotten = n
+	fl.corruptible = n
 	w.reach(markRot)
 	w.log("rot", "%s %s byte %d", n.id, file, at)
 }

@@ -8,9 +8,9 @@ import (
 
 // faults injects failures of nodes, links, disks and clocks.
 type faults struct {
-	w      *World
-	wiped  int64 // when a disk was last emptied
-	rotten *node // the only node whose disk may rot, or nil
+	w           *World
+	wiped       int64 // when a disk was last emptied
+	corruptible *node // the only node whose disk may rot, or nil
 	// vanished is the machine that is lost for good, or nil.
 	vanished *node
 }

@@ -120,9 +120,9 @@ func (ck *checker) checkWhole(n *node, s *stream, log *segstore.Log) {
 		v, ok, err := reader.Next(g.commit)
 		if err != nil {
 			switch {
-			case w.faults.rotten == n && !n.scrubbed() && len(log.Integrity.Damaged()) == 0:
+			case w.faults.corruptible == n && !n.scrubbed() && len(log.Integrity.Damaged()) == 0:
 				w.violate("I26", "%s reads rot of %s that nobody has noticed: %v", n.id, s, err)
-			case w.opts.diskEvery == 0 && w.faults.rotten != n:
+			case w.opts.diskEvery == 0 && w.faults.corruptible != n:
 				w.violate("I26", "%s: %v", n.id, err)
 			}
 			return
@@ -172,7 +172,7 @@ func (ck *checker) checkWhole(n *node, s *stream, log *segstore.Log) {
 // checkFiles compares the segment files with MANIFEST (I24).
 func (ck *checker) checkFiles(n *node, s *stream) {
 	w := ck.w
-	if w.failure != nil || w.faults.rotten == n || w.opts.diskEvery > 0 {
+	if w.failure != nil || w.faults.corruptible == n || w.opts.diskEvery > 0 {
 		return
 	}
 	for _, d := range n.store.List() {

@@ -181,7 +181,7 @@ func (ck *checker) take(n *node, s *stream, log *segstore.Log, commit chunk.LSN)
 			}
 		}
 		if !ok {
-			if w.opts.diskEvery == 0 && !n.dead && w.faults.rotten == nil {
+			if w.opts.diskEvery == 0 && !n.dead && w.faults.corruptible == nil {
 				w.violate("I6", "%s has committed chunk %d of %s, and nobody has it", n.id, g.commit+1, s)
 			}
 			return

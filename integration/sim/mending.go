@@ -18,7 +18,7 @@ func (n *node) housekeep(life int) {
 		if !n.lives(life) {
 			return
 		}
-		if w.faults.rotten == n && !n.dead {
+		if w.faults.corruptible == n && !n.dead {
 			n.scrubber.Step(clock{n, life}.Now())
 			n.mend()
 		}

@@ -296,7 +296,7 @@ func (n *node) lost(life int, inc chunk.Incarnation, err error) {
 	}
 	if errors.Is(err, replication.ErrUnavailable) {
 		n.w.violate("alarm", "%s stops %s: %v", n.id, s, err)
-	} else if n.w.opts.diskEvery == 0 && n.w.faults.rotten != n {
+	} else if n.w.opts.diskEvery == 0 && n.w.faults.corruptible != n {
 		n.w.violate("disk", "%s loses a run of %s without a fault: %v", n.id, s, err)
 	}
 	if c, ok := n.view.Incarnation(inc); ok && c.Leader.Node == n.id {

@@ -122,7 +122,7 @@ func (op *operators) balanceOne() {
 func (op *operators) leaveOne() {
 	w := op.w
 	leader := w.raft.leader
-	if len(w.nodes) < 4 || leader == nil || !w.raft.leads(leader) || w.faults.rotten != nil {
+	if len(w.nodes) < 4 || leader == nil || !w.raft.leads(leader) || w.faults.corruptible != nil {
 		return
 	}
 	view, out := leader.view, 0

@@ -7,7 +7,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-func following(t *testing.T) *desk { return &desk{t: t, r: follow(t)} }
+func following(t *testing.T) *stepper { return &stepper{t: t, r: follow(t)} }
 
 // hear is a message from leader b in epoch 1, session 1, unless it says other.
 func hear(m Message) Input {
@@ -173,18 +173,18 @@ func TestFollower_syncsBeforeACutSayNothing(t *testing.T) {
 // TestReplica_startCheck is A5, reason by reason.
 func TestReplica_startCheck(t *testing.T) {
 	for name, c := range map[string]struct {
-		change func(*desk, *Assignment)
+		change func(*stepper, *Assignment)
 		want   Reason
 	}{
-		"another stream":   {func(_ *desk, a *Assignment) { a.Stream = 2 }, ReasonStream},
-		"another node":     {func(_ *desk, a *Assignment) { a.Node = "b" }, ReasonOtherRun},
-		"another run":      {func(_ *desk, a *Assignment) { a.Run = 9 }, ReasonOtherRun},
-		"an older epoch":   {func(_ *desk, a *Assignment) { a.Epoch = 1 }, ReasonPromised},
-		"a later promise":  {func(d *desk, _ *Assignment) { d.step(Input{Kind: InFence, Epoch: 3}) }, ReasonPromised},
-		"never fenced":     {func(_ *desk, a *Assignment) { a.Epoch = 3 }, ReasonNoReport},
-		"damaged since":    {func(d *desk, _ *Assignment) { d.step(Input{Kind: InDamaged, Tail: chunk.Tail{Epoch: 1, LSN: 1}}) }, ReasonNoReport},
-		"a newer config":   {func(d *desk, _ *Assignment) { d.step(Input{Kind: InConfig, Config: &Configuration{Version: 2}}) }, ReasonStaleConfig},
-		"a tail that went": {func(d *desk, _ *Assignment) { d.r.durable = 0 }, ReasonLostTail},
+		"another stream":   {func(_ *stepper, a *Assignment) { a.Stream = 2 }, ReasonStream},
+		"another node":     {func(_ *stepper, a *Assignment) { a.Node = "b" }, ReasonOtherRun},
+		"another run":      {func(_ *stepper, a *Assignment) { a.Run = 9 }, ReasonOtherRun},
+		"an older epoch":   {func(_ *stepper, a *Assignment) { a.Epoch = 1 }, ReasonPromised},
+		"a later promise":  {func(d *stepper, _ *Assignment) { d.step(Input{Kind: InFence, Epoch: 3}) }, ReasonPromised},
+		"never fenced":     {func(_ *stepper, a *Assignment) { a.Epoch = 3 }, ReasonNoReport},
+		"damaged since":    {func(d *stepper, _ *Assignment) { d.step(Input{Kind: InDamaged, Tail: chunk.Tail{Epoch: 1, LSN: 1}}) }, ReasonNoReport},
+		"a newer config":   {func(d *stepper, _ *Assignment) { d.step(Input{Kind: InConfig, Config: &Configuration{Version: 2}}) }, ReasonStaleConfig},
+		"a tail that went": {func(d *stepper, _ *Assignment) { d.r.durable = 0 }, ReasonLostTail},
 	} {
 		d := following(t)
 		d.step(Input{Kind: InDurable, LSN: 1})
@@ -274,7 +274,7 @@ func TestFollower_resetsOnlyWhatNobodyKnowsCommitted(t *testing.T) {
 }
 
 // cutting is a follower whose truncation to 1 is under way.
-func cutting(t *testing.T) *desk {
+func cutting(t *testing.T) *stepper {
 	d := following(t)
 	d.step(hear(Message{Kind: MsgChunk, Chunk: user(2, 0)}))
 	d.step(hear(Message{Kind: MsgHello, Stream: 1, Session: 2}))

@@ -3,12 +3,12 @@ package protocol
 import "testing"
 
 // ackTail is a follower's ack of the leader's last chunk.
-func (d *desk) ackTail(from NodeID, noReaders bool) Input {
+func (d *stepper) ackTail(from NodeID, noReaders bool) Input {
 	return d.say(from, Message{Kind: MsgAck, LSN: d.r.Tail().LSN, NoReaders: noReaders})
 }
 
 // commitNext lets time pass, and commits a chunk by the acks of both followers. Only b has readers.
-func (d *desk) commitNext(after Tick, want string) {
+func (d *stepper) commitNext(after Tick, want string) {
 	d.t.Helper()
 	d.now += after
 	d.step(d.next(100))
@@ -17,7 +17,7 @@ func (d *desk) commitNext(after Tick, want string) {
 }
 
 // withWaitingCommit returns a busy leader that has not told c its last commit.
-func withWaitingCommit(t *testing.T) *desk {
+func withWaitingCommit(t *testing.T) *stepper {
 	d, _ := leading(t, Limits{}, threeVoters)
 	d.now = 100
 	for range 5 {

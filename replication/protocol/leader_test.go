@@ -7,22 +7,22 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// desk steps one replica and keeps what came out.
-type desk struct {
+// stepper steps one replica and keeps what came out.
+type stepper struct {
 	t   *testing.T
 	r   *Replica
 	now Tick
 	out []Output
 }
 
-func (d *desk) step(in Input) []Output {
+func (d *stepper) step(in Input) []Output {
 	d.out = d.r.Step(d.now, in, nil)
 	return d.out
 }
 
 // want steps and compares the kinds of what came out; a send is told by its
 // message and addressee.
-func (d *desk) want(in Input, want string) []Output {
+func (d *stepper) want(in Input, want string) []Output {
 	d.t.Helper()
 	d.step(in)
 	got := ""
@@ -48,7 +48,7 @@ func (d *desk) want(in Input, want string) []Output {
 }
 
 // say is a message from a peer in its present session with a leader.
-func (d *desk) say(from NodeID, m Message) Input {
+func (d *stepper) say(from NodeID, m Message) Input {
 	m.Epoch = d.r.leader.epoch
 	if p := d.r.leader.peer(from); p != nil && m.Session == 0 {
 		m.Session = p.session
@@ -57,17 +57,17 @@ func (d *desk) say(from NodeID, m Message) Input {
 }
 
 // next is the next chunk of a leader, of so many bytes.
-func (d *desk) next(bytes uint32) Input {
+func (d *stepper) next(bytes uint32) Input {
 	c := Chunk{Epoch: d.r.leader.epoch, Records: 1, Bytes: bytes}
 	c.LSN, c.Offset, c.Before = d.r.Next()
 	c.After = c.Before + 1
 	return Input{Kind: InAppend, Chunk: c}
 }
 
-func leading(t *testing.T, l Limits, c Configuration) (*desk, *Leader) {
+func leading(t *testing.T, l Limits, c Configuration) (*stepper, *Leader) {
 	r := newLeader(t, l, c)
 	lead, _ := r.Leading()
-	return &desk{t: t, r: r}, lead
+	return &stepper{t: t, r: r}, lead
 }
 
 // TestLeader_acceptsABoundedAmount is B7.

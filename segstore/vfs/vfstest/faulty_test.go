@@ -141,7 +141,7 @@ func TestFaulty_misdirectsAndRots(t *testing.T) {
 	if string(buf) != ".yy" {
 		t.Fatalf("read %q", buf)
 	}
-	_, err = f.ReadAt(buf, 0) // does not cover the rotten byte
+	_, err = f.ReadAt(buf, 0) // does not cover the corrupt byte
 	must(t, err)
 	if string(buf) != "..." {
 		t.Fatalf("read %q", buf)
