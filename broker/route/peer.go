@@ -22,10 +22,16 @@ const busyPause = 5 * time.Millisecond
 
 // peer holds what this node's clients have under way to one other node.
 type peer struct {
-	router     *Router
-	node       string
+	caller
 	window     frameWindow
 	publishers remotePublishers
+}
+
+// caller sends requests to one other node.
+type caller struct {
+	peers   Peers
+	node    string
+	timeout time.Duration // of call
 }
 
 func (r *Router) peer(node string) *peer {
@@ -33,8 +39,8 @@ func (r *Router) peer(node string) *peer {
 	defer r.mu.Unlock()
 	p := r.peers[node]
 	if p == nil {
-		p = &peer{router: r, node: node, window: frameWindow{byStream: map[chunk.Incarnation]int{}}}
-		p.publishers = remotePublishers{peer: p, open: map[uint64]*remotePublisher{}}
+		p = &peer{caller: caller{r.config.Peers, node, r.config.RequestTimeout}, window: frameWindow{byStream: map[chunk.Incarnation]int{}}}
+		p.publishers = remotePublishers{caller: &p.caller, window: &p.window, open: map[uint64]*remotePublisher{}}
 		r.peers[node] = p
 	}
 	return p
@@ -47,21 +53,20 @@ func (r *Router) PeerGone(node string) {
 	p.window.room.Announce()
 }
 
-func (p *peer) ask(method Method, body []byte, timeout time.Duration, done func(Status, []byte, error)) error {
-	return p.router.config.Peers.Ask(p.node, method, body, time.Now().Add(timeout), done)
+func (c *caller) ask(method Method, body []byte, timeout time.Duration, done func(Status, []byte, error)) error {
+	return c.peers.Ask(c.node, method, body, time.Now().Add(timeout), done)
 }
 
 // call sends a request and waits for its answer, at most for RequestTimeout.
-func (p *peer) call(w *wait.Waiter, method Method, body []byte) ([]byte, error) {
+func (c *caller) call(w *wait.Waiter, method Method, body []byte) ([]byte, error) {
 	type result struct {
 		body []byte
 		err  error
 	}
 	answer := make(chan result, 1)
-	timeout := p.router.config.RequestTimeout
-	deadline := time.Now().Add(timeout)
+	deadline := time.Now().Add(c.timeout)
 	for {
-		err := p.ask(method, body, timeout, func(status Status, body []byte, err error) {
+		err := c.ask(method, body, c.timeout, func(status Status, body []byte, err error) {
 			answer <- result{body, failureOf(status, err)}
 		})
 		if err == nil {

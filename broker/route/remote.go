@@ -33,7 +33,7 @@ const (
 // remotePublisher publishes to a leader on another node. Each frame is one request, which the
 // other node answers when the messages are committed.
 type remotePublisher struct {
-	peer   *peer
+	all    *remotePublishers
 	waiter *wait.Waiter
 	stream chunk.Incarnation
 	number uint64
@@ -48,12 +48,12 @@ func (p *remotePublisher) Publish(b *replication.Batch, frame []byte) error {
 		return nil
 	}
 	body := appendPublish(make([]byte, 0, publishHead+len(frame)), p.number, len(b.IDs), frame)
-	window := &p.peer.window
+	window := p.all.window
 	for {
 		var retry <-chan time.Time
 		room := window.room.Next()
 		if window.reserve(p.stream, len(body)) {
-			err := p.peer.ask(methodPublish, body, publishTimeout, func(status Status, _ []byte, err error) {
+			err := p.all.caller.ask(methodPublish, body, publishTimeout, func(status Status, _ []byte, err error) {
 				window.release(p.stream, len(body))
 				p.finish(b, status, err)
 			})
@@ -75,10 +75,9 @@ func (p *remotePublisher) Publish(b *replication.Batch, frame []byte) error {
 
 // finish returns a batch to its Sink. Without an answer, the outcome is unknown and the publisher is lost.
 func (p *remotePublisher) finish(b *replication.Batch, status Status, err error) {
-	switch {
-	case err != nil:
+	if err != nil {
 		err = errors.Join(ErrPublisherUnknown, err)
-	default:
+	} else {
 		err = errorOf(status)
 	}
 	if err == nil {
@@ -86,14 +85,14 @@ func (p *remotePublisher) finish(b *replication.Batch, status Status, err error)
 		return
 	}
 	if errors.Is(err, ErrPublisherUnknown) && !p.lost.Swap(true) {
-		p.peer.publishers.reportLater()
+		p.all.reportLater()
 	}
 	b.Sink.Failed(b, err)
 }
 
 func (p *remotePublisher) Lost() bool { return p.lost.Load() }
 
-func (p *remotePublisher) Close() { p.peer.publishers.close(p) }
+func (p *remotePublisher) Close() { p.all.close(p) }
 
 // frameWindow counts the unanswered Publish frames to one node.
 type frameWindow struct {
@@ -130,7 +129,8 @@ func (w *frameWindow) release(stream chunk.Incarnation, bytes int) {
 
 // remotePublishers are the publishers that this node has declared on one other node.
 type remotePublishers struct {
-	peer *peer
+	caller *caller
+	window *frameWindow
 
 	mu        sync.Mutex // guards the fields below; never held during a request
 	open      map[uint64]*remotePublisher
@@ -142,12 +142,12 @@ type remotePublishers struct {
 func (ps *remotePublishers) declare(t *Target, reference string, lost func()) (Publisher, error) {
 	ps.mu.Lock()
 	ps.last++
-	p := &remotePublisher{peer: ps.peer, waiter: t.waiter, stream: t.Stream.Incarnation, number: ps.last, onLost: lost}
+	p := &remotePublisher{all: ps, waiter: t.waiter, stream: t.Stream.Incarnation, number: ps.last, onLost: lost}
 	ps.open[p.number] = p
 	ps.mu.Unlock()
 	ps.sendClosed() // a closed publisher may still hold the reference there
 	d := declaration{p.stream, t.Stream.Epoch, p.number, reference}
-	if _, err := ps.peer.call(t.waiter, methodDeclare, d.append(nil)); err != nil {
+	if _, err := ps.caller.call(t.waiter, methodDeclare, d.append(nil)); err != nil {
 		ps.close(p) // the request may have arrived all the same
 		return nil, err
 	}
@@ -177,7 +177,7 @@ func (ps *remotePublishers) sendClosed() {
 	if len(closed) == 0 {
 		return
 	}
-	err := ps.peer.ask(methodClose, appendU64(nil, closed...), publishTimeout, func(Status, []byte, error) {})
+	err := ps.caller.ask(methodClose, appendU64(nil, closed...), publishTimeout, func(Status, []byte, error) {})
 	if errors.Is(err, ErrPeerBusy) {
 		ps.mu.Lock()
 		first := len(ps.closed) == 0
