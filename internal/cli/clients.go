@@ -42,12 +42,22 @@ func (c *clientFlags) excludes(cmd *cobra.Command, vhost string) bool {
 	return cmd.Flags().Changed("vhost") && vhost != c.vhost
 }
 
-// print prints a listing, and then fails if some nodes are missing from it.
-func (c *clientFlags) print(out *output.Listing, unknown []string) error {
-	if err := out.Print(c.Terminal.Out, c.format); err != nil || len(unknown) == 0 {
+// printClients is printList for a list that all nodes contribute to. It leaves out an entry whose
+// row is nil. After printing, it fails if some nodes are missing from the list.
+func printClients[T any](cmd *cobra.Command, c *clientFlags, of string, out *output.Listing, row func(T) []any) error {
+	var all admin.Across[T]
+	if err := c.Call(cmd.Context(), "GET", c.path(of), nil, &all); err != nil {
 		return err
 	}
-	return terminal.Fail(terminal.Degraded, "not known: %s", strings.Join(unknown, "; ")).Suggest("millrace cluster members")
+	for _, entry := range all.Items {
+		if cells := row(entry); cells != nil {
+			out.Add(entry, cells...)
+		}
+	}
+	if err := out.Print(c.Terminal.Out, c.format); err != nil || len(all.Unknown) == 0 {
+		return err
+	}
+	return terminal.Fail(terminal.Degraded, "not known: %s", strings.Join(all.Unknown, "; ")).Suggest("millrace cluster members")
 }
 
 func connectionCommand(t *terminal.Terminal) *cobra.Command {
@@ -67,20 +77,15 @@ func connectionList(t *terminal.Terminal) *cobra.Command {
 	}
 	c.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		var all admin.Across[admin.Connection]
-		if err := c.Call(cmd.Context(), "GET", c.path("connections"), nil, &all); err != nil {
-			return err
-		}
 		out := output.NewListing(output.Left("CONNECTION"), output.Left("NODE"), output.Left("USER"), output.Left("CLIENT"), output.Right("PUBLISHERS"),
 			output.Right("CONSUMERS"), output.Right("CONNECTED"), output.Wide(output.Left("VHOST")), output.Wide(output.Left("PRODUCT")), output.Wide(output.Left("TLS")))
-		for _, k := range all.Items {
+		return printClients(cmd, &c, "connections", out, func(k admin.Connection) []any {
 			if c.excludes(cmd, k.VHost) {
-				continue
+				return nil
 			}
-			out.Add(k, k.Name, k.Node, k.User, cmp.Or(k.Properties["connection_name"], "-"), fmt.Sprint(k.Publishers), fmt.Sprint(k.Subscriptions),
-				ago(time.Since(k.Connected).Milliseconds()), k.VHost, cmp.Or(k.Properties["product"], "-"), cmp.Or(k.TLS, "-"))
-		}
-		return c.print(out, all.Unknown)
+			return []any{k.Name, k.Node, k.User, cmp.Or(k.Properties["connection_name"], "-"), fmt.Sprint(k.Publishers), fmt.Sprint(k.Subscriptions),
+				ago(time.Since(k.Connected).Milliseconds()), k.VHost, cmp.Or(k.Properties["product"], "-"), cmp.Or(k.TLS, "-")}
+		})
 	}
 	return cmd
 }
@@ -163,20 +168,15 @@ declared. A sub-batch counts as one message. Exits with 8 if a node does not ans
 	c.addFlags(cmd, t)
 	cmd.Flags().StringVar(&stream, "stream", "", "only this stream")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		var all admin.Across[admin.Publisher]
-		if err := c.Call(cmd.Context(), "GET", c.path("publishers"), nil, &all); err != nil {
-			return err
-		}
 		out := output.NewListing(output.Left("REFERENCE"), output.Left("STREAM"), output.Left("NODE"), output.Left("CONNECTION"), output.Right("PUBLISHED"),
 			output.Right("CONFIRMED"), output.Right("REFUSED"), output.Wide(output.Left("USER")), output.Wide(output.Left("VHOST")), output.Wide(output.Right("ID")))
-		for _, p := range all.Items {
+		return printClients(cmd, &c, "publishers", out, func(p admin.Publisher) []any {
 			if c.excludes(cmd, p.VHost) || stream != "" && p.Stream != stream {
-				continue
+				return nil
 			}
-			out.Add(p, cmp.Or(p.Reference, "-"), p.Stream, p.Node, p.Connection, output.Count(p.Published), output.Count(p.Confirmed), output.Count(p.Refused),
-				p.User, p.VHost, fmt.Sprint(p.ID))
-		}
-		return c.print(out, all.Unknown)
+			return []any{cmp.Or(p.Reference, "-"), p.Stream, p.Node, p.Connection, output.Count(p.Published), output.Count(p.Confirmed), output.Count(p.Refused),
+				p.User, p.VHost, fmt.Sprint(p.ID)}
+		})
 	}
 	return cmd
 }
@@ -200,25 +200,20 @@ Exits with 8 if a node does not answer.`,
 	cmd.Flags().StringVar(&reference, "group", "", "only this reference")
 	cmd.Flags().Uint64Var(&over, "lag-over", 0, "only consumers that lag by more than this many messages")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		var all admin.Across[admin.Consumer]
-		if err := c.Call(cmd.Context(), "GET", c.path("consumers"), nil, &all); err != nil {
-			return err
-		}
 		out := output.NewListing(output.Left("REFERENCE"), output.Left("STREAM"), output.Left("NODE"), output.Left("CONNECTION"), output.Right("OFFSET"), output.Right("LAG"),
 			output.Right("CONSUMED"), output.Right("CREDIT"), output.Left("ACTIVITY"), output.Wide(output.Left("USER")), output.Wide(output.Left("VHOST")), output.Wide(output.Right("ID")), output.Wide(output.Left("WHY")))
-		for _, k := range all.Items {
+		return printClients(cmd, &c, "consumers", out, func(k admin.Consumer) []any {
 			if c.excludes(cmd, k.VHost) || stream != "" && k.Stream != stream || reference != "" && k.Reference != reference ||
 				over > 0 && (k.Lag == nil || *k.Lag <= over) {
-				continue
+				return nil
 			}
 			offset, lag := "-", "-"
 			if k.Offset != nil && k.Lag != nil {
 				offset, lag = output.Count(*k.Offset), output.Count(*k.Lag)
 			}
-			out.Add(k, cmp.Or(k.Reference, "-"), k.Stream, k.Node, k.Connection, offset, lag, output.Count(k.Consumed), fmt.Sprint(k.Credit),
-				cmp.Or(k.Activity, "-"), k.User, k.VHost, fmt.Sprint(k.ID), cmp.Or(k.Why, "-"))
-		}
-		return c.print(out, all.Unknown)
+			return []any{cmp.Or(k.Reference, "-"), k.Stream, k.Node, k.Connection, offset, lag, output.Count(k.Consumed), fmt.Sprint(k.Credit),
+				cmp.Or(k.Activity, "-"), k.User, k.VHost, fmt.Sprint(k.ID), cmp.Or(k.Why, "-")}
+		})
 	}
 	return cmd
 }
