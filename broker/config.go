@@ -53,7 +53,7 @@ type Config struct {
 	// failed login or Open is delayed. Default 3 s.
 	FailedLoginDelay time.Duration
 	// CloseTimeout [stream.close_timeout] is how long a client may take to
-	// answer our Close. Default 10 s.
+	// answer the broker's Close. Default 10 s.
 	CloseTimeout time.Duration
 	// PartialFrameTimeout [stream.partial_frame_timeout] is how long a frame
 	// may take to arrive whole where no heartbeat was agreed. Default 120 s.

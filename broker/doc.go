@@ -15,7 +15,7 @@
 // the session. access, locator, flow and authenticator know no frame of the stream protocol.
 //
 // Package route finds the replica that carries out a command, on this node or on another. Package
-// socket moves bytes to and from a client. Package admission limits connections, logins and memory.
+// socket moves bytes to and from a client. Packages admission and logins set the limits on clients.
 //
 // Not here: the bytes of frames (wire), the log (segstore), and when a message is safe (replication).
 //

@@ -4,18 +4,15 @@
 // passes through it. Cluster starts the parts below, and turns calls into catalog commands. Each
 // part imports only those above it in this list:
 //
-//	disks        how well a disk works, and when its node steps back (pure)
-//	catalog      the state, its commands and the election rules (pure)
-//	fence        the messages between the coordinator and replicas (pure)
-//	planner      the coordinator's decisions (pure)
-//	raftstore    raft's files
-//	password     password hashes
-//	identity     this node's identity, and the addresses of the others
-//	presence     which nodes are up
-//	gossip       hints about addresses, disks and clocks
-//	metaraft     raft, the view of the catalog, and calls to the raft leader
-//	membership   founding, joining and removal
-//	coordinator  the loop that gives every stream a leader
+//	catalog     the state, its commands and the election rules (pure)
+//	planner     the coordinator's decisions, and its messages to replicas (pure)
+//	raftstore   raft's files
+//	password    password hashes
+//	identity    this node's identity, the addresses of the others, and which are up
+//	gossip      hints about addresses, disks and clocks
+//	metaraft    raft, the view of the catalog, and calls to the raft leader
+//	membership  founding, joining and removal
+//	election    the coordinator: the loop that gives every stream a leader
 //
 // Read first: Open (open.go), then CreateStream (create.go). DESIGN.md explains the trade-offs.
 // Rule numbers such as A2 and D1 refer to replication/PROTOCOL.md.

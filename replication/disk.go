@@ -39,7 +39,7 @@ const diskEveryDefault = time.Second
 
 // diskWatch measures free space at an interval. When space is low, it first runs retention
 // on all replicas, and stops publishers only if that does not help. Below the floor
-// (DiskLimits.Floor) no message is written. To notice the floor between two measurements,
+// (disks.Limits.Floor) no message is written. To notice the floor between two measurements,
 // it counts the bytes written.
 type diskWatch struct {
 	node    *Node

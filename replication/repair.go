@@ -52,7 +52,7 @@ func (r *Replica) ReadRange(from, last chunk.LSN, max int) (chunks []byte, next 
 // use, and returns the files that it replaced. A segment that it cannot repair stays
 // unchanged and appears in the error and in Damage.
 //
-// Errors: those of segstore.Log.Repair, Repair.Fetch and InstallRepair;
+// Errors: those of segstore.Integrity.Repair, Repair.Fetch and Repair.Install;
 // ErrUnavailable, ErrClosed; the context's.
 func (r *Replica) Repair(ctx context.Context, source segstore.Source) (files []string, err error) {
 	log := r.log.Load()

@@ -23,7 +23,7 @@
 // Readers, Tail, Durable and Stats may be used from anywhere.
 //
 // A Log consists of parts, which newLog connects. Each uses only parts in the rows below its own,
-// and none points back to the Log or the Store.
+// and none points back to the Log or the Store. The Store hears from them through a few callbacks.
 //
 //	Retention, CompactionPlanner, Integrity   the upkeep: what to drop, rewrite and repair
 //	writer, Reader                            chunks go in and become durable; chunks come out

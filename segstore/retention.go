@@ -7,7 +7,8 @@ import (
 	"github.com/millrace/millrace/segstore/retention"
 )
 
-// Retention decides where a log starts. All its methods are mutators of the log.
+// Retention moves the start of a log as package retention decides. All its methods are mutators
+// of the log.
 type Retention struct {
 	folder   *folder
 	progress *progress

@@ -1,7 +1,7 @@
 // Package backup serves the HTTP calls that copy a stream out of a cluster and into one.
 //
-// It serves the HTTP calls behind backup, restore, stream export and stream import. They
-// belong to the command line and are not part of the public API.
+// The commands backup, restore, stream export and stream import use these calls. They are
+// not part of the public API.
 //
 //	export   stream ─▶ cut ─▶ chunks …
 //	import   begin ─▶ cut ─▶ append … ─▶ chunks … ─▶ cut ─▶ finish

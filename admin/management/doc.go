@@ -1,6 +1,6 @@
 // Package management serves RabbitMQ's management API, so that RabbitMQ's tools work with a cluster.
 //
-// It serves the part of RabbitMQ's management API that concerns streams. A stream appears
+// It has only the calls that concern streams. A stream appears
 // as a queue, and a super stream as a direct exchange with one binding for each partition.
 // Logins, tags and requests to other nodes come from package admin.
 //

@@ -27,7 +27,7 @@ func devCommand(t *terminal.Terminal) *cobra.Command {
 		Long: `Runs one node that needs no file, flag or network. It listens on loopback alone and
 lets guest/guest in. Its data is in ./millrace-data.`,
 		Example: command.Examples(
-			"millrace dev", "streams on 5552, page on 7080",
+			"millrace dev", "streams on 5552, console on 7080",
 			"millrace dev --data-dir /tmp/try --stream-addr localhost:0", "elsewhere, on a free port"),
 	}
 	defaults := config.Dev()

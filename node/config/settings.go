@@ -76,7 +76,7 @@ func (c *Config) settings() []setting {
 		brokerRow("stream.failed_login_delay", &c.Broker.FailedLoginDelay, timeout, serverOnly,
 			"how long the answer to a failed login is withheld"),
 		brokerRow("stream.close_timeout", &c.Broker.CloseTimeout, timeout, serverOnly,
-			"how long a client may take to answer our Close"),
+			"how long a client may take to answer the broker's Close"),
 		brokerRow("stream.partial_frame_timeout", &c.Broker.PartialFrameTimeout, timeout, serverOnly,
 			"how long a frame may take to arrive whole, where no heartbeat was agreed"),
 		brokerRow("stream.blocked_socket_timeout", &c.Broker.BlockedSocketTimeout, timeout, serverOnly,

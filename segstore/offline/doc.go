@@ -1,7 +1,6 @@
 // Package offline reads and verifies a stream's files without opening the store.
 //
-// It reads files without opening a store, so it works while the node is stopped. It changes
-// nothing.
+// It works while the node is stopped, and changes nothing.
 //
 // Read first: Inspect, VerifySegment.
 package offline
