@@ -45,7 +45,7 @@ var layers = []layer{
 		reason: "settings are checked without a running node"},
 	{path: "internal/hosting", may: []string{"tracking", "segstore/...", "replication/...", "cluster/...", "node/config"}, libraries: []string{"internal/hosting"},
 		reason: "which replicas run depends on neither clients nor operators"},
-	{path: "admin", may: []string{"wire/...", "tracking", "segstore/...", "replication", "replication/protocol", "cluster/...", "broker", "node/config", "internal/hosting", "internal/admission/...", "internal/disks", "internal/usertext"},
+	{path: "admin", may: []string{"wire/...", "tracking", "segstore/...", "replication", "replication/protocol", "cluster/...", "broker", "node/config", "internal/hosting", "internal/admission/...", "internal/disks", "internal/fields", "internal/usertext"},
 		testsMay: []string{"client", "node", "integration/harness"}, libraries: []string{"admin"},
 		reason: "it works on the parts of a running node, and neither starts nor connects them"},
 	{path: "node", may: []string{"tracking", "segstore/...", "replication/...", "cluster/...", "broker", "admin/...", "node/config", "internal/hosting", "internal/admission/...", "internal/disks", "internal/pace", "internal/usertext"},

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/millrace/millrace/internal/fields"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -110,25 +111,25 @@ func (b *Batch) readRecord(d *decoder) error {
 	if err != nil {
 		return err
 	}
-	f := fields{rest: payload}
+	f := fields.NewReader(payload)
 	switch kind {
 	case kindChunk:
-		c := f.chunk()
+		c := readChunk(&f)
 		b.Chunks, err = append(b.Chunks, c), c.Check()
 	case kindOffset:
-		b.Offsets = append(b.Offsets, Offset{Offset: chunk.Offset(f.number(8)), Reference: f.reference()})
+		b.Offsets = append(b.Offsets, Offset{Offset: chunk.Offset(f.U64()), Reference: readReference(&f)})
 	case kindSequence:
-		b.Sequences = append(b.Sequences, Sequence{Sequence: f.number(8), LSN: chunk.LSN(f.number(8)), Reference: f.reference()})
+		b.Sequences = append(b.Sequences, Sequence{Sequence: f.U64(), LSN: chunk.LSN(f.U64()), Reference: readReference(&f)})
 	case kindEnd:
 		b.Description = &Description{}
-		err = json.Unmarshal(f.bytes(len(payload)), b.Description)
+		err = json.Unmarshal(f.Bytes(len(payload)), b.Description)
 	default:
 		err = fmt.Errorf("kind %q is not expected here", kind)
 	}
 	if err != nil {
 		return d.bad("the record is malformed: %v", err)
 	}
-	if !f.complete() {
+	if !f.Done() {
 		return d.bad("the record is malformed: its fields don't match its length")
 	}
 	return nil
@@ -172,48 +173,21 @@ func appendShort[T string | []byte](b []byte, value T) []byte {
 	return append(append(b, byte(len(value))), value...)
 }
 
-// fields reads a payload. A field that is missing reads as zero and makes complete false.
-type fields struct {
-	rest   []byte
-	failed bool
+func readReference(f *fields.Reader) string {
+	reference := f.Text()
+	f.Require(reference != "")
+	return reference
 }
 
-func (f *fields) complete() bool { return !f.failed && len(f.rest) == 0 }
-
-func (f *fields) bytes(n int) []byte {
-	if n < 0 || n > len(f.rest) {
-		f.failed = true
-		return nil
-	}
-	b := f.rest[:n]
-	f.rest = f.rest[n:]
-	return b
-}
-
-func (f *fields) number(width int) (n uint64) {
-	for _, b := range f.bytes(width) {
-		n = n<<8 | uint64(b)
-	}
-	return n
-}
-
-func (f *fields) short() []byte { return f.bytes(int(f.number(1))) }
-
-func (f *fields) reference() string {
-	b := f.short()
-	f.failed = f.failed || len(b) == 0
-	return string(b)
-}
-
-func (f *fields) chunk() Chunk {
-	c := Chunk{LSN: chunk.LSN(f.number(8)), MarksLost: f.number(1) != 0}
-	for n := f.number(4); n > 0 && !f.failed; n-- {
-		c.Marks = append(c.Marks, Mark{Sequence: f.number(8), Alias: uint32(f.number(4)), Reference: string(f.short())})
+func readChunk(f *fields.Reader) Chunk {
+	c := Chunk{LSN: chunk.LSN(f.U64()), MarksLost: f.U8() != 0}
+	for n := f.U32(); n > 0 && !f.Failed(); n-- {
+		c.Marks = append(c.Marks, Mark{Sequence: f.U64(), Alias: f.U32(), Reference: f.Text()})
 	}
 	c.Content = chunk.Content{
-		BaseOffset: chunk.Offset(f.number(8)), Timestamp: chunk.Timestamp(f.number(8)),
-		Entries: uint16(f.number(2)), Records: uint32(f.number(4)),
-		Filter: f.short(), Data: f.bytes(int(f.number(4))),
+		BaseOffset: chunk.Offset(f.U64()), Timestamp: chunk.Timestamp(f.U64()),
+		Entries: f.U16(), Records: f.U32(),
+		Filter: f.Short(), Data: f.Bytes(int(f.U32())),
 	}
 	return c
 }

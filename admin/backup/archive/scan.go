@@ -4,6 +4,7 @@ import (
 	"io"
 	"math"
 
+	"github.com/millrace/millrace/internal/fields"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -60,9 +61,9 @@ func newReader(file io.Reader) (*reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := fields{rest: payload}
-	source, first := chunk.Incarnation(f.number(8)), chunk.Offset(f.number(8))
-	if kind != kindBegin || !f.complete() || first > chunk.ContentOffsetMax {
+	f := fields.NewReader(payload)
+	source, first := chunk.Incarnation(f.U64()), chunk.Offset(f.U64())
+	if kind != kindBegin || !f.Done() || first > chunk.ContentOffsetMax {
 		return nil, d.bad("this is not the file of a stream")
 	}
 	return &reader{decoder: d, source: source, digester: NewDigester(first)}, nil
