@@ -108,7 +108,7 @@ func TestHeartbeat_noneIfTheClientWantsNone(t *testing.T) {
 		h := serve(t, nil)
 		p := h.dialWithoutDeadline(t)
 		p.advance(5, "guest", "guest", &wire.Tune{Heartbeat: 0})
-		pass(t, 24*time.Hour)
+		pass(t, time.Hour)
 		p.ask(&wire.Metadata{Correlation: p.next()}) // nothing came, nothing ended
 	})
 }

@@ -207,6 +207,9 @@ func pushPull(claimed uint32, brought int) []byte {
 // real and merely announced. The node keeps running with the same members and bounded
 // memory.
 func TestGossip_bombs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it compresses 100 MiB on one goroutine")
+	}
 	// Not parallel: the heap would include the memory of the other tests.
 	inVirtualTime(t, func(t *testing.T) {
 		s := newTestbed(t).gossiping("n1")[0]

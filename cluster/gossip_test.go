@@ -212,7 +212,10 @@ func TestGossip_noise(t *testing.T) {
 			t.Fatalf("keys %v, %v", keys, err)
 		}
 		r := rand.New(rand.NewPCG(1, 2))
-		const packets = 20_000
+		packets := 20_000
+		if testing.Short() {
+			packets = 1_000
+		}
 		var before, after runtime.MemStats
 		runtime.GC()
 		runtime.ReadMemStats(&before)

@@ -13,7 +13,11 @@ import (
 // calls and commands and not by some for each stream.
 func TestOpen_tenThousandStreams(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
-		const streams, batch = 10_000, 1_000
+		const batch = 1_000
+		streams := 10_000
+		if testing.Short() {
+			streams = batch
+		}
 		dir, d := t.TempDir(), newDisk()
 		r := newReplicas(d, 1)
 		c := open(t, dir, r)

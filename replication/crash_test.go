@@ -45,7 +45,11 @@ var losses = []struct {
 // makes to its disk, while it publishes, stores offsets, rolls and retires, and
 // starts it again from what may be left.
 func TestCrash_confirmedSurvives(t *testing.T) {
-	const seeds, framesPerSeed, crashesPerSeed = 12, 60, 12
+	const framesPerSeed, crashesPerSeed = 60, 12
+	seeds := 12
+	if testing.Short() {
+		seeds = 3
+	}
 	total := 0
 	for seed := range uint64(seeds) {
 		synctest.Test(t, func(t *testing.T) {

@@ -58,7 +58,7 @@ step full-load integration cases/limits '^TestFullLoad_' FULL_LOAD=10m
 step torture-broken make torture BROKEN=1
 step sim make sim SEEDS=1..20000 RESULTS="$notes/sim.results"
 step crash-states go test ./segstore -run '^TestCrash_everyState$' -count 1 -timeout 0 -v -crash.long -crash.states "${STATES:-500000}"
-step race make race
+step race scripts/race.sh -short=false
 step readers go test -race ./segstore -run '^TestReaders_' -count 1 -timeout 60m -v -crowd.readers 500 -crowd.rounds 40
 step release scripts/reproduce.sh
 step helm scripts/helm.sh

@@ -130,6 +130,7 @@ func (w *compactWalk) judgeUsers(l *Log) error {
 // TestCrash_compaction kills a drop, a merge, and both under retention and roll,
 // before every operation on the disk.
 func TestCrash_compaction(t *testing.T) {
+	OnlyComputes(t)
 	w := &compactWalk{users: map[chunk.Offset]string{}}
 	w.crashWalk = newCrashWalk(t, Config{SegmentBytes: SegmentBytesMin})
 	w.judgeMore = w.judgeFiles
@@ -190,6 +191,7 @@ func TestCrash_compaction(t *testing.T) {
 // A power loss inside of a compaction that takes MANIFEST too: a footer vouches
 // for what is in front of it, so the files alone give the log back.
 func TestCrash_compactionAndLostManifest(t *testing.T) {
+	OnlyComputes(t)
 	k := newTracker(t)
 	k.mixed()
 	want := k.portrait()

@@ -202,7 +202,7 @@ func TestCompact_damagedSource(t *testing.T) {
 // again the work is done.
 func TestCompact_failingDisk(t *testing.T) {
 	for _, ops := range []vfstest.Op{vfstest.OpOpen, vfstest.OpRead, vfstest.OpCreate, vfstest.OpWrite, vfstest.OpSync, vfstest.OpSyncDir, vfstest.OpRemove} {
-		for after := range 8 {
+		for after := 0; after < 8; after += stride() {
 			k := newTracker(t)
 			k.mixed()
 			before := k.portrait()

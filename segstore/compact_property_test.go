@@ -210,7 +210,7 @@ func (f *fixture) refold() *tracking.State {
 func TestCompact_anyInput(t *testing.T) {
 	rolls := map[plan.RollKind]int{}
 	var pieces uint64
-	for seed := range uint64(25) {
+	for seed := uint64(0); seed < 25; seed += uint64(stride()) {
 		w := newTwins(t, seed)
 		for step := range 200 {
 			w.step()
@@ -233,7 +233,7 @@ func TestCompact_anyInput(t *testing.T) {
 		must(t, w.plain.store.Close())
 	}
 	t.Logf("rolls %v, %d pieces of compaction", rolls, pieces)
-	if rolls[plan.RollSize] < 50 || rolls[plan.RollControl] < 150 || rolls[plan.RollAge] < 20 || pieces < 80 {
+	if !testing.Short() && (rolls[plan.RollSize] < 50 || rolls[plan.RollControl] < 150 || rolls[plan.RollAge] < 20 || pieces < 80) {
 		t.Errorf("too little happened: rolls %v, %d pieces of compaction", rolls, pieces)
 	}
 }

@@ -114,7 +114,7 @@ func TestCompact_hundredSlowReaders(t *testing.T) {
 			k.uncached()
 			k.content(Spec{Kind: First}) // later reads give sections of files
 
-			const readers = 100
+			readers := crowdOf(100)
 			var paused, done sync.WaitGroup
 			held, late := make(chan struct{}), make(chan struct{})
 			errs := make(chan error, readers)

@@ -151,12 +151,12 @@ func (w *world) restartAfter(cause error) error {
 // faultScripts are all of one or two steps in a long run, else all of one step,
 // or each third, and some of two.
 func faultScripts() (scripts []script) {
-	single, double := 3*raceFactor, 97*raceFactor
+	single, double := 3, 97
 	switch {
 	case *crashLong:
 		single, double = 1, 1
 	case *crashFull:
-		single = raceFactor
+		single = 1
 	}
 	for n := 0; n < scriptsUpTo(2); n++ {
 		s := scriptAt(n)
@@ -171,6 +171,7 @@ func faultScripts() (scripts []script) {
 // reported is missing, nothing that failed is believed later, and the log goes
 // on without help.
 func TestFaults_everyOperationOfEveryStep(t *testing.T) {
+	segstore.OnlyComputes(t)
 	cases := 0
 	for _, s := range faultScripts() {
 		for _, fault := range diskFaults {
@@ -190,7 +191,7 @@ func TestFaults_everyOperationOfEveryStep(t *testing.T) {
 		}
 	}
 	t.Logf("%d faults", cases)
-	if cases < 1000/raceFactor {
+	if cases < 1000 {
 		t.Errorf("only %d faults were struck", cases)
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/segstore"
 )
 
 var (
@@ -90,6 +92,7 @@ func shortScripts(t *testing.T) (scripts []script) {
 // A log comes back from a crash at any moment with everything that was durable,
 // nothing that was not appended, and no guess.
 func TestCrash_everyState(t *testing.T) {
+	segstore.OnlyComputes(t)
 	// The heap is tiny: the default would collect it all the time.
 	defer debug.SetGCPercent(debug.SetGCPercent(1000))
 	how := walk{statesMax: 6, statesMaxDeep: 2, deepEach: 64, goOnEach: 8, killsEach: 8, rotEach: 8}
@@ -101,9 +104,9 @@ func TestCrash_everyState(t *testing.T) {
 		walkLong(t, how)
 	default:
 		scripts := shortScripts(t)
-		each := sampleEach * raceFactor
+		each := sampleEach
 		if *crashFull {
-			each = raceFactor
+			each = 1
 		}
 		var some []script
 		for n := 0; n < len(scripts); n += each {

@@ -239,6 +239,7 @@ func readAll(l *Log) error {
 // TestCrash_everyOperation walks a script that touches every operation of a log
 // and its store.
 func TestCrash_everyOperation(t *testing.T) {
+	OnlyComputes(t)
 	w := newCrashWalk(t, Config{CheckpointBytes: 700})
 	publish := func(n int) {
 		for range n {

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -311,7 +312,7 @@ func TestReaders_hundreds(t *testing.T) {
 	before := descriptors(t)
 	c := newCrowd(t)
 	var readers []func() error
-	for i := range *crowdReaders {
+	for i := range crowdOf(*crowdReaders) {
 		readers = append(readers, func() error { return c.reader(uint64(i)) })
 	}
 	readers = append(readers, c.sleeper)
@@ -365,7 +366,7 @@ func TestReaders_describeUnderLoad(t *testing.T) {
 		}
 		return nil
 	}
-	c.run(*crowdRounds, []func() error{describe, describe, describe, describe, describe, describe, describe, describe}, func() {})
+	c.run(*crowdRounds, slices.Repeat([]func() error{describe}, crowdOf(8)), func() {})
 	t.Logf("described %d times", c.attachs.Load())
 	if c.attachs.Load() < 100 {
 		t.Error("hardly ever described")
@@ -479,7 +480,7 @@ func (o *openFS) OpenFile(name string, flag int, perm os.FileMode) (vfs.File, er
 // In a log of 10,000 segments an attach by offset or time opens the one segment
 // that holds the place, and its index.
 func TestAttach_opensOneOfTenThousand(t *testing.T) {
-	const segments = 10_000
+	segments := 10_000 / stride()
 	counting := &openFS{FS: vfstest.NewMem()}
 	s, err := NewStore(Options{FS: counting, Dir: "data", Syncer: vfs.NewInlineSyncer(), HandlesMax: 4})
 	must(t, err)

@@ -351,7 +351,7 @@ func TestReader_damageInASealedSegment(t *testing.T) {
 	build := func() *fixture { return rolledFixture(t) }
 	size := build().size(segmentOf(5))
 	sum := build().log.Segments()[1].Summary
-	for at := int64(0); at < size; at += 3 {
+	for at := int64(0); at < size; at += int64(3 * stride()) {
 		f := build()
 		f.stopped(func() {
 			f.edit(segmentOf(5), func(b []byte) []byte { b[at] ^= byte(1) << (at % 8); return b })

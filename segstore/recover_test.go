@@ -61,7 +61,7 @@ func TestRecovery_cutAtEveryByteOfTheLastThreeChunks(t *testing.T) {
 	torn, places := build(false)
 	damaged, _ := build(true)
 	end := places[len(places)-1]
-	for cut := places[len(places)-4]; cut < end; cut++ {
+	for cut := places[len(places)-4]; cut < end; cut += int64(stride()) {
 		whole := 0
 		for places[whole+1] <= cut {
 			whole++

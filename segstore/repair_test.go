@@ -383,7 +383,7 @@ func TestReadRange(t *testing.T) {
 func TestRepair_failingDisk(t *testing.T) {
 	const ops = vfstest.OpCreate | vfstest.OpOpen | vfstest.OpWrite | vfstest.OpTruncate | vfstest.OpSync | vfstest.OpSyncDir | vfstest.OpRename | vfstest.OpRemove
 	for _, fault := range []vfstest.Fault{{Err: syscall.ENOSPC}, {Err: syscall.EIO, Sync: vfstest.BytesLostAtCrash}} {
-		for after := 0; ; after++ {
+		for after := 0; ; after += stride() {
 			here, peer := replicas(t)
 			want := here.portrait()
 			target := here.log.Segments()[1].Name()
@@ -438,6 +438,7 @@ type repairWalk struct {
 // the log is there; the damaged bytes are not lost while they are the only ones;
 // recovering again changes nothing.
 func TestCrash_repair(t *testing.T) {
+	OnlyComputes(t)
 	for harm, damage := range harms {
 		t.Run(harm, func(t *testing.T) {
 			here, peer := replicas(t)

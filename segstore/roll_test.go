@@ -80,7 +80,7 @@ func TestRoll_noEndlessRoll(t *testing.T) {
 			if refs > 0 {
 				r.delta()
 			}
-			for range 60 {
+			for range 60 / stride() {
 				r.publishOne()
 				for range deltas {
 					r.delta()

@@ -122,6 +122,7 @@ func (b *bigNode) stream(dataDir string, inc chunk.Incarnation, segments int) {
 // the size of the log, and an attach opens the one segment it is for.
 // `make bench OF=start` has a node of 100 GB in 5,000 segments.
 func TestStart_bigNode(t *testing.T) {
+	segstore.OnlyComputes(t)
 	dir := t.TempDir()
 	segments := max(*startGB*1_000_000_000/bigSegment / *startStreams, 1)
 	store, err := segstore.NewStore(segstore.Options{Dir: dir})

@@ -87,6 +87,7 @@ func chunksOf(t *testing.T, content []byte, sum *manifest.Summary) (all []chunkA
 // and the chunks and offsets that it costs are named: those of one chunk, or none
 // where it is the footer.
 func TestVerifySegment_everyBitOf16KiB(t *testing.T) {
+	OnlyComputes(t)
 	file, content, sum := sixteenKiB(t)
 	chunks := chunksOf(t, content, &sum)
 	begin := time.Now()
@@ -132,6 +133,7 @@ func TestVerifySegment_everyBitOf16KiB(t *testing.T) {
 // The same bits, met by the scrub: it marks the segment, and names the chunks
 // from the bad one to the segment's end.
 func TestScrubber_everyBitOf16KiB(t *testing.T) {
+	OnlyComputes(t)
 	_, content, sum := sixteenKiB(t)
 	chunks := chunksOf(t, content, &sum)
 	g := &Integrity{folder: &folder{inc: testIncarnation}, progress: &progress{}, segments: &segmentList{}}

@@ -73,14 +73,15 @@ func TestWriter_lendsRunsWithoutAllocating(t *testing.T) {
 }
 
 func TestFrameReader_cutsWhatComesInAnyPieces(t *testing.T) {
-	var count []byte
-	var want [][]byte
-	for size := range 300 {
-		payload := bytes.Repeat([]byte{byte(size)}, 4+size*size%9000)
-		want = append(want, payload)
-		count = append(count, framed(payload)...)
-	}
-	for _, piece := range []int{1, 7, 100, 4096, len(count)} {
+	// Each piece costs a system call, so small pieces get fewer frames.
+	for piece, frames := range map[int]int{1: 8, 7: 30, 100: 300, 4096: 300, 4 << 20: 300} {
+		var count []byte
+		var want [][]byte
+		for i := range frames {
+			payload := bytes.Repeat([]byte{byte(i)}, 4+i*i*211%9000)
+			want = append(want, payload)
+			count = append(count, framed(payload)...)
+		}
 		client, server := socketPair(t)
 		go func() {
 			for at := 0; at < len(count); at += piece {

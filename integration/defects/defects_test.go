@@ -91,7 +91,7 @@ func notice(root, overlay, test string) (string, error) {
 		}
 		return failure(failed, "segstore", "-skip", "^TestCrash_|^TestFaults_", "./...")
 	case "package":
-		return failure(failed, name, "-short", ".")
+		return failure(failed, name, ".")
 	case "nothing:":
 		return "does no harm: " + name, nil
 	}

@@ -1,5 +1,0 @@
-//go:build !race
-
-package segstore_test
-
-const raceFactor = 1
