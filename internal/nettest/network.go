@@ -3,6 +3,8 @@
 // Under testing/synctest, a goroutine that waits for a real socket stops the clock. One that waits
 // for a Network does not. A Network behaves like loopback: it has no delay, it refuses a dial to a
 // closed port, and it drops packets that nobody reads. It injects no faults.
+//
+// Tests that need real sockets get their ports from FreePort.
 package nettest
 
 import (
