@@ -21,7 +21,10 @@ type ReliableConsumer struct {
 	link    recovery
 	cfg     ConsumerConfig
 	current atomic.Pointer[Consumer]
-	next    atomic.Uint64 // the offset after the last delivered chunk; 0: none yet
+	place   place
+	// calling is held while Deliver or Update runs. A lost connection may still be in a callback
+	// when the next one begins.
+	calling sync.Mutex
 	// incarnation identifies the stream being read. It is 0 until a broker reports it.
 	incarnation int64
 
@@ -31,6 +34,33 @@ type ReliableConsumer struct {
 
 	mu     sync.Mutex        // guards stored
 	stored map[string]uint64 // offsets by reference, as StoreOffset got them
+}
+
+// place is how far a consumer has read. Only its newest session may read on, because a lost
+// connection may still hold chunks that the next one gets again.
+type place struct {
+	mu    sync.Mutex // guards what follows
+	owner *session
+	next  uint64 // the offset after the last delivered chunk; 0: none yet
+}
+
+// handTo ends the deliveries of earlier sessions, and returns where s goes on.
+func (p *place) handTo(s *session) (next uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.owner = s
+	return p.next
+}
+
+// advance reports whether s may deliver the chunk that ends before next.
+func (p *place) advance(s *session, next uint64) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.owner != s {
+		return false
+	}
+	p.next = next
+	return true
 }
 
 // idleChecks is the number of seconds without a chunk after which the consumer checks that its
@@ -62,7 +92,7 @@ func (c *ReliableConsumer) subscribe(ctx context.Context, s *session) error {
 		return err
 	}
 	cfg := c.cfg
-	if next := c.next.Load(); next > 0 {
+	if next := c.place.handTo(s); next > 0 {
 		cfg.Offset = wire.FromOffset(next)
 	}
 	var from uint64 // a replica that lags may begin before it
@@ -71,10 +101,21 @@ func (c *ReliableConsumer) subscribe(ctx context.Context, s *session) error {
 	}
 	cfg.Ended = s.lose
 	cfg.Deliver = func(d *Delivery) {
+		c.calling.Lock()
+		defer c.calling.Unlock()
+		if !c.place.advance(s, max(from, uint64(d.Header.Next()))) {
+			return
+		}
 		c.cfg.Deliver(d)
-		c.next.Store(max(from, uint64(d.Header.Next())))
 		c.chunks.Add(1)
 		c.link.progress.Store(true)
+	}
+	if update := cfg.Update; update != nil {
+		cfg.Update = func(active bool) wire.OffsetSpec {
+			c.calling.Lock()
+			defer c.calling.Unlock()
+			return update(active)
+		}
 	}
 	current, err := s.conn.Subscribe(ctx, cfg)
 	if err != nil {

@@ -24,6 +24,10 @@ type ReliablePublisher struct {
 	frames framer
 	last   uint64 // the last publishing id that was given
 
+	// reporting is held while Confirmed or Refused runs. A lost connection may still be reading its
+	// last frames when the next one begins.
+	reporting sync.Mutex
+
 	mu      sync.Mutex // guards what follows
 	changed sync.Cond
 	kept    unsettled
@@ -283,6 +287,8 @@ func (p *ReliablePublisher) retire(ctx context.Context, next *Conn) {
 }
 
 func (p *ReliablePublisher) confirmed(ids []uint64) {
+	p.reporting.Lock()
+	defer p.reporting.Unlock()
 	p.link.progress.Store(true)
 	if ids = p.take(ids); len(ids) > 0 && p.cfg.Confirmed != nil {
 		p.cfg.Confirmed(ids)
@@ -308,6 +314,8 @@ func (p *ReliablePublisher) settle(n int) {
 // refused reports the messages that are refused permanently. If another broker may accept a
 // message, it keeps the message and ends the session.
 func (p *ReliablePublisher) refused(s *session, refused []wire.PublishingError) {
+	p.reporting.Lock()
+	defer p.reporting.Unlock()
 	permanent := refused[:0]
 	for _, r := range refused {
 		switch r.Code {
