@@ -29,6 +29,9 @@ var unpromised = []string{"node.Node.AdminParts", "broker.Config.Memory"}
 
 // TestAPI compares what the public packages export with apiFile.
 func TestAPI(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it only compiles")
+	}
 	now := exportedAPI(t)
 	if os.Getenv("UPDATE_API") != "" {
 		if err := os.WriteFile(apiFile, []byte(strings.Join(now, "\n")+"\n"), 0o644); err != nil {

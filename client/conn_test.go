@@ -5,10 +5,10 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/millrace/millrace/wire"
@@ -86,137 +86,134 @@ func TestDial_settlesTune(t *testing.T) {
 }
 
 func TestDial_refused(t *testing.T) {
-	s := newFakeServer(t)
-	dial := func(change func(*Config)) error {
-		cfg := Config{Addr: s.addr(), Timeout: hangs}
-		change(&cfg)
-		_, err := Dial(t.Context(), cfg)
-		return err
-	}
-	if err := dial(func(c *Config) { c.User, c.Password = "u", "wrong" }); Code(err) != wire.CodeAuthenticationFailure {
-		t.Errorf("wrong password: %v", err)
-	}
-	if err := dial(func(c *Config) { c.VirtualHost = strings.Repeat("v", wire.StringMax+1) }); !errors.Is(err, ErrName) {
-		t.Errorf("long virtual host: %v", err)
-	}
-	s.answerTo(wire.KeyOpen, func(f *fakeSession, c wire.Command) bool {
-		f.send(wire.Refusal(c, wire.CodeVirtualHostAccessFailure))
-		return true
+	synctest.Test(t, func(t *testing.T) {
+		s := newFakeServer(t)
+		dial := func(change func(*Config)) error {
+			cfg := Config{Addr: s.addr(), Timeout: hangs}
+			change(&cfg)
+			_, err := Dial(t.Context(), cfg)
+			return err
+		}
+		if err := dial(func(c *Config) { c.User, c.Password = "u", "wrong" }); Code(err) != wire.CodeAuthenticationFailure {
+			t.Errorf("wrong password: %v", err)
+		}
+		if err := dial(func(c *Config) { c.VirtualHost = strings.Repeat("v", wire.StringMax+1) }); !errors.Is(err, ErrName) {
+			t.Errorf("long virtual host: %v", err)
+		}
+		s.answerTo(wire.KeyOpen, func(f *fakeSession, c wire.Command) bool {
+			f.send(wire.Refusal(c, wire.CodeVirtualHostAccessFailure))
+			return true
+		})
+		if err := dial(func(c *Config) {}); Code(err) != wire.CodeVirtualHostAccessFailure {
+			t.Errorf("no such virtual host: %v", err)
+		}
+		s.answerTo(wire.KeySaslHandshake, func(f *fakeSession, c wire.Command) bool {
+			f.send(&wire.SaslHandshakeResponse{Correlation: 2, Code: wire.CodeOK, Mechanisms: wire.StringsOf("EXTERNAL")})
+			return true
+		})
+		if err := dial(func(c *Config) {}); Code(err) != wire.CodeSaslMechanismNotSupported {
+			t.Errorf("no PLAIN: %v", err)
+		}
+		s.answerTo(wire.KeyPeerProperties, func(f *fakeSession, c wire.Command) bool { return true })
+		if err := dial(func(c *Config) { c.Timeout = 20 * time.Millisecond }); err == nil {
+			t.Error("a silent server: connected")
+		}
+		s.answerTo(wire.KeyPeerProperties, func(f *fakeSession, c wire.Command) bool {
+			f.send(&wire.Close{Correlation: 1, Code: wire.CodeInternalError, Reason: "not today"})
+			return true
+		})
+		var closed *ClosedError
+		if err := dial(func(c *Config) {}); !errors.As(err, &closed) || closed.Reason != "not today" {
+			t.Errorf("closed by the server: %v", err)
+		}
 	})
-	if err := dial(func(c *Config) {}); Code(err) != wire.CodeVirtualHostAccessFailure {
-		t.Errorf("no such virtual host: %v", err)
-	}
-	s.answerTo(wire.KeySaslHandshake, func(f *fakeSession, c wire.Command) bool {
-		f.send(&wire.SaslHandshakeResponse{Correlation: 2, Code: wire.CodeOK, Mechanisms: wire.StringsOf("EXTERNAL")})
-		return true
-	})
-	if err := dial(func(c *Config) {}); Code(err) != wire.CodeSaslMechanismNotSupported {
-		t.Errorf("no PLAIN: %v", err)
-	}
-	s.answerTo(wire.KeyPeerProperties, func(f *fakeSession, c wire.Command) bool { return true })
-	if err := dial(func(c *Config) { c.Timeout = 20 * time.Millisecond }); err == nil {
-		t.Error("a silent server: connected")
-	}
-	s.answerTo(wire.KeyPeerProperties, func(f *fakeSession, c wire.Command) bool {
-		f.send(&wire.Close{Correlation: 1, Code: wire.CodeInternalError, Reason: "not today"})
-		return true
-	})
-	var closed *ClosedError
-	if err := dial(func(c *Config) {}); !errors.As(err, &closed) || closed.Reason != "not today" {
-		t.Errorf("closed by the server: %v", err)
-	}
 }
 
 func TestDialLeader_goesWhereMetadataSays(t *testing.T) {
-	leader, other := newFakeServer(t), newFakeServer(t)
-	other.stream("s")
-	other.leader = leader.addr()
-	cfg := Config{Addr: other.addr(), Timeout: hangs}
-	c, err := DialLeader(t.Context(), cfg, "s")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	if c.Server.AdvertisedAddr != leader.addr() {
-		t.Errorf("connected to %s, leader is %s", c.Server.AdvertisedAddr, leader.addr())
-	}
-	if _, err := DialLeader(t.Context(), cfg, "missing"); Code(err) != wire.CodeStreamDoesNotExist {
-		t.Errorf("missing stream: %v", err)
-	}
-	other.leader = ""
-	same, err := DialLeader(t.Context(), cfg, "s")
-	if err != nil || same.Server.AdvertisedAddr != other.addr() {
-		t.Fatalf("leader is the first broker: %v", err)
-	}
-	defer same.Close()
-	if n := len(other.commands(wire.KeyOpen)); n != 3 {
-		t.Errorf("%d connections to the first broker, want 3: it must not be dialled twice", n)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		leader, other := newFakeServer(t), newFakeServer(t)
+		other.stream("s")
+		other.leader = leader.addr()
+		cfg := Config{Addr: other.addr(), Timeout: hangs}
+		c, err := DialLeader(t.Context(), cfg, "s")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if c.Server.AdvertisedAddr != leader.addr() {
+			t.Errorf("connected to %s, leader is %s", c.Server.AdvertisedAddr, leader.addr())
+		}
+		if _, err := DialLeader(t.Context(), cfg, "missing"); Code(err) != wire.CodeStreamDoesNotExist {
+			t.Errorf("missing stream: %v", err)
+		}
+		other.leader = ""
+		same, err := DialLeader(t.Context(), cfg, "s")
+		if err != nil || same.Server.AdvertisedAddr != other.addr() {
+			t.Fatalf("leader is the first broker: %v", err)
+		}
+		defer same.Close()
+		if n := len(other.commands(wire.KeyOpen)); n != 3 {
+			t.Errorf("%d connections to the first broker, want 3: it must not be dialled twice", n)
+		}
+	})
 }
 
 // During an election Metadata knows no leader; the client waits for one.
 func TestDialLeader_waitsForALeader(t *testing.T) {
-	s := newFakeServer(t)
-	s.stream("s")
-	s.leader = "-"
-	asked := 0
-	s.answerTo(wire.KeyMetadata, func(f *fakeSession, c wire.Command) bool {
-		if asked++; asked == 3 {
-			s.mu.Lock()
-			s.leader = ""
-			s.mu.Unlock()
+	synctest.Test(t, func(t *testing.T) {
+		s := newFakeServer(t)
+		s.stream("s")
+		s.leader = "-"
+		asked := 0
+		s.answerTo(wire.KeyMetadata, func(f *fakeSession, c wire.Command) bool {
+			if asked++; asked == 3 {
+				s.mu.Lock()
+				s.leader = ""
+				s.mu.Unlock()
+			}
+			return false
+		})
+		c, err := DialLeader(t.Context(), Config{Addr: s.addr(), Timeout: hangs}, "s")
+		if err != nil || asked != 3 {
+			t.Fatalf("asked %d times: %v", asked, err)
 		}
-		return false
+		c.Close()
+		s.leader = "-"
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Millisecond)
+		defer cancel()
+		if _, err := DialLeader(ctx, Config{Addr: s.addr()}, "s"); err == nil {
+			t.Error("connected to a leader that is not there")
+		}
 	})
-	c, err := DialLeader(t.Context(), Config{Addr: s.addr(), Timeout: hangs}, "s")
-	if err != nil || asked != 3 {
-		t.Fatalf("asked %d times: %v", asked, err)
-	}
-	c.Close()
-	s.leader = "-"
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Millisecond)
-	defer cancel()
-	if _, err := DialLeader(ctx, Config{Addr: s.addr()}, "s"); err == nil {
-		t.Error("connected to a leader that is not there")
-	}
 }
 
 // Metadata still names a dead leader for a while.
 func TestDialLeader_waitsForTheNext(t *testing.T) {
-	s, gone := newFakeServer(t), freeAddress(t)
-	s.stream("s")
-	s.leader = gone
-	asked := 0
-	s.answerTo(wire.KeyMetadata, func(*fakeSession, wire.Command) bool {
-		if asked++; asked == 3 {
-			s.mu.Lock()
-			s.leader = ""
-			s.mu.Unlock()
+	synctest.Test(t, func(t *testing.T) {
+		s, gone := newFakeServer(t), freeAddress(t)
+		s.stream("s")
+		s.leader = gone
+		asked := 0
+		s.answerTo(wire.KeyMetadata, func(*fakeSession, wire.Command) bool {
+			if asked++; asked == 3 {
+				s.mu.Lock()
+				s.leader = ""
+				s.mu.Unlock()
+			}
+			return false
+		})
+		c, err := DialLeader(t.Context(), Config{Addr: s.addr(), Timeout: hangs}, "s")
+		if err != nil || asked != 3 {
+			t.Fatalf("asked %d times: %v", asked, err)
 		}
-		return false
+		c.Close()
+		s.leader = gone
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		if _, err := DialLeader(ctx, Config{Addr: s.addr()}, "s"); err == nil || asked < 4 {
+			t.Errorf("a leader that stays away, asked %d times: %v", asked, err)
+		}
 	})
-	c, err := DialLeader(t.Context(), Config{Addr: s.addr(), Timeout: hangs}, "s")
-	if err != nil || asked != 3 {
-		t.Fatalf("asked %d times: %v", asked, err)
-	}
-	c.Close()
-	s.leader = gone
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-	defer cancel()
-	if _, err := DialLeader(ctx, Config{Addr: s.addr()}, "s"); err == nil || asked < 4 {
-		t.Errorf("a leader that stays away, asked %d times: %v", asked, err)
-	}
-}
-
-// freeAddress is one that nobody listens on.
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
 }
 
 func TestConn_commands(t *testing.T) {
@@ -307,17 +304,19 @@ func TestConn_answersOutOfOrder(t *testing.T) {
 }
 
 func TestConn_requestWithoutAnswer(t *testing.T) {
-	s := newFakeServer(t)
-	c := s.dial(func(cfg *Config) {})
-	s.answerTo(wire.KeyDelete, func(*fakeSession, wire.Command) bool { return true })
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
-	defer cancel()
-	if err := c.Delete(ctx, "s"); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("no answer: %v", err)
-	}
-	if err := c.Create(t.Context(), "s", nil); err != nil {
-		t.Errorf("the connection goes on: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := newFakeServer(t)
+		c := s.dial(func(cfg *Config) {})
+		s.answerTo(wire.KeyDelete, func(*fakeSession, wire.Command) bool { return true })
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+		defer cancel()
+		if err := c.Delete(ctx, "s"); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("no answer: %v", err)
+		}
+		if err := c.Create(t.Context(), "s", nil); err != nil {
+			t.Errorf("the connection goes on: %v", err)
+		}
+	})
 }
 
 // The server asks to close: we answer, and everything ends with its reason.
@@ -375,31 +374,32 @@ func TestConn_droppedByTheServer(t *testing.T) {
 // A broker that says nothing for two intervals is given up; one that sends
 // heartbeats is kept.
 func TestConn_heartbeats(t *testing.T) {
-	t.Parallel() // it takes two intervals, and the shortest is a second
-	s := newFakeServer(t)
-	s.tune.Heartbeat = 1
-	kept, silent := s.dial(nil), s.dial(nil)
-	beats := make(chan bool, 100)
-	s.answerTo(wire.KeyHeartbeat, func(f *fakeSession, _ wire.Command) bool {
-		if f.conn.RemoteAddr().String() == kept.raw.LocalAddr().String() {
-			f.send(&wire.Heartbeat{})
-			beats <- true
+	synctest.Test(t, func(t *testing.T) {
+		s := newFakeServer(t)
+		s.tune.Heartbeat = 1
+		kept, silent := s.dial(nil), s.dial(nil)
+		beats := make(chan bool, 100)
+		s.answerTo(wire.KeyHeartbeat, func(f *fakeSession, _ wire.Command) bool {
+			if f.conn.RemoteAddr().String() == kept.raw.LocalAddr().String() {
+				f.send(&wire.Heartbeat{})
+				beats <- true
+			}
+			return true
+		})
+		receive(t, silent.Done(), "end of the silent connection")
+		if !errors.Is(silent.Err(), ErrSilent) {
+			t.Errorf("silent connection ended by %v", silent.Err())
 		}
-		return true
+		receive(t, beats, "heartbeat")
+		if err := kept.Err(); err != nil {
+			t.Errorf("connection with heartbeats ended by %v", err)
+		}
 	})
-	receive(t, silent.Done(), "end of the silent connection")
-	if !errors.Is(silent.Err(), ErrSilent) {
-		t.Errorf("silent connection ended by %v", silent.Err())
-	}
-	receive(t, beats, "heartbeat")
-	if err := kept.Err(); err != nil {
-		t.Errorf("connection with heartbeats ended by %v", err)
-	}
 }
 
 // A hung broker also stops reading. The connection must still fail and unblock its writers.
 func TestConn_silentWhileWriting(t *testing.T) {
-	t.Parallel() // it takes two intervals, and the shortest is a second
+	t.Parallel() // in real time, because the heartbeat waits for a mutex, which stops the virtual clock
 	s := newFakeServer(t)
 	s.tune.Heartbeat = 1
 	c := s.dial(nil)

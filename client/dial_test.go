@@ -1,82 +1,74 @@
 package client
 
 import (
-	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/millrace/millrace/wire"
 )
 
-// silentAddress accepts connections and says nothing, as a broker that hangs.
-func silentAddress(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { l.Close() })
-	return l.Addr().String()
-}
-
 func TestDial_severalBrokers(t *testing.T) {
-	t.Parallel() // it waits for brokers that hang
-	first, second := newFakeServer(t), newFakeServer(t)
-	refused := newFakeServer(t)
-	refused.answerTo(wire.KeySaslAuthenticate, func(f *fakeSession, q wire.Command) bool {
-		f.send(wire.Refusal(q, wire.CodeAuthenticationFailure))
-		return true
-	})
-	closing := newFakeServer(t)
-	closing.answerTo(wire.KeySaslHandshake, func(f *fakeSession, _ wire.Command) bool {
-		f.conn.Close()
-		return true
-	})
-	gone, silent := freeAddress(t), silentAddress(t)
-	rows := []struct {
-		name  string
-		addr  string
-		addrs []string
-		want  string // the broker that it is connected to
-		code  wire.ResponseCode
-	}{
-		{"the first answers", first.addr(), []string{second.addr()}, first.addr(), 0},
-		{"nobody listens at the first", gone, []string{second.addr()}, second.addr(), 0},
-		{"the first hangs", silent, []string{gone, second.addr()}, second.addr(), 0},
-		{"the first ends in the handshake", closing.addr(), []string{second.addr()}, second.addr(), 0},
-		{"only further ones are named", "", []string{gone, second.addr()}, second.addr(), 0},
-		{"a refused login is an answer", refused.addr(), []string{second.addr()}, "", wire.CodeAuthenticationFailure},
-	}
-	for _, r := range rows {
-		before := len(second.commands(wire.KeySaslAuthenticate))
-		c, err := Dial(t.Context(), Config{Addr: r.addr, Addrs: r.addrs, Timeout: hangs})
-		if err != nil {
-			if r.want != "" || Code(err) != r.code {
-				t.Errorf("%s: %v", r.name, err)
-			}
-			if len(second.commands(wire.KeySaslAuthenticate)) != before {
-				t.Errorf("%s: the login was tried at another broker", r.name)
-			}
-			continue
+	synctest.Test(t, func(t *testing.T) {
+		first, second := newFakeServer(t), newFakeServer(t)
+		refused := newFakeServer(t)
+		refused.answerTo(wire.KeySaslAuthenticate, func(f *fakeSession, q wire.Command) bool {
+			f.send(wire.Refusal(q, wire.CodeAuthenticationFailure))
+			return true
+		})
+		closing := newFakeServer(t)
+		closing.answerTo(wire.KeySaslHandshake, func(f *fakeSession, _ wire.Command) bool {
+			f.conn.Close()
+			return true
+		})
+		gone, silent := freeAddress(t), silentAddress(t)
+		rows := []struct {
+			name  string
+			addr  string
+			addrs []string
+			want  string // the broker that it is connected to
+			code  wire.ResponseCode
+		}{
+			{"the first answers", first.addr(), []string{second.addr()}, first.addr(), 0},
+			{"nobody listens at the first", gone, []string{second.addr()}, second.addr(), 0},
+			{"the first hangs", silent, []string{gone, second.addr()}, second.addr(), 0},
+			{"the first ends in the handshake", closing.addr(), []string{second.addr()}, second.addr(), 0},
+			{"only further ones are named", "", []string{gone, second.addr()}, second.addr(), 0},
+			{"a refused login is an answer", refused.addr(), []string{second.addr()}, "", wire.CodeAuthenticationFailure},
 		}
-		if c.Server.AdvertisedAddr != r.want {
-			t.Errorf("%s: connected to %s, want %s", r.name, c.Server.AdvertisedAddr, r.want)
+		for _, r := range rows {
+			before := len(second.commands(wire.KeySaslAuthenticate))
+			c, err := Dial(t.Context(), Config{Addr: r.addr, Addrs: r.addrs, Timeout: hangs})
+			if err != nil {
+				if r.want != "" || Code(err) != r.code {
+					t.Errorf("%s: %v", r.name, err)
+				}
+				if len(second.commands(wire.KeySaslAuthenticate)) != before {
+					t.Errorf("%s: the login was tried at another broker", r.name)
+				}
+				continue
+			}
+			if c.Server.AdvertisedAddr != r.want {
+				t.Errorf("%s: connected to %s, want %s", r.name, c.Server.AdvertisedAddr, r.want)
+			}
+			c.Close()
 		}
-		c.Close()
-	}
+	})
 }
 
 // Without any answer the error names every broker, within the time allowed.
 func TestDial_noneOfSeveral(t *testing.T) {
-	gone, also := freeAddress(t), freeAddress(t)
-	_, err := Dial(t.Context(), Config{Addr: gone, Addrs: []string{also}, Timeout: hangs})
-	if err == nil || !strings.Contains(err.Error(), gone) || !strings.Contains(err.Error(), also) {
-		t.Errorf("nobody listens: %v", err)
-	}
-	begin := time.Now()
-	silent := silentAddress(t)
-	if _, err = Dial(t.Context(), Config{Addr: silent, Addrs: []string{gone}, Timeout: 50 * time.Millisecond}); err == nil || time.Since(begin) > hangs {
-		t.Errorf("a broker that hangs: %v after %v", err, time.Since(begin))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		gone, also := freeAddress(t), freeAddress(t)
+		_, err := Dial(t.Context(), Config{Addr: gone, Addrs: []string{also}, Timeout: hangs})
+		if err == nil || !strings.Contains(err.Error(), gone) || !strings.Contains(err.Error(), also) {
+			t.Errorf("nobody listens: %v", err)
+		}
+		begin := time.Now()
+		silent := silentAddress(t)
+		if _, err = Dial(t.Context(), Config{Addr: silent, Addrs: []string{gone}, Timeout: 50 * time.Millisecond}); err == nil || time.Since(begin) > 50*time.Millisecond {
+			t.Errorf("a broker that hangs: %v after %v", err, time.Since(begin))
+		}
+	})
 }

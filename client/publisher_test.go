@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/millrace/millrace/segstore/chunk"
@@ -75,57 +76,60 @@ func TestPublisher_referenceGoesOn(t *testing.T) {
 
 // The window: sending waits for confirms, and goes on when they come.
 func TestPublisher_waitsForTheWindow(t *testing.T) {
-	s := newFakeServer(t)
-	c := s.dial(nil)
-	frames := make(chan []uint64, 10)
-	s.answerTo(wire.KeyPublish, func(f *fakeSession, q wire.Command) bool {
-		var ids []uint64
-		entries := q.(*wire.Publish).Entries()
-		for e, ok := entries.Next(); ok; e, ok = entries.Next() {
-			ids = append(ids, e.PublishingID)
-		}
-		frames <- ids
-		return true
-	})
-	p := declare(t, c, PublisherConfig{Stream: "s", FrameMessages: 2, Window: 4})
-	sent := make(chan error, 1)
-	go func() {
-		for id := range uint64(6) {
-			if err := p.Send(id, []byte("x")); err != nil {
-				sent <- err
-				return
+	synctest.Test(t, func(t *testing.T) {
+		s := newFakeServer(t)
+		c := s.dial(nil)
+		frames := make(chan []uint64, 10)
+		s.answerTo(wire.KeyPublish, func(f *fakeSession, q wire.Command) bool {
+			var ids []uint64
+			entries := q.(*wire.Publish).Entries()
+			for e, ok := entries.Next(); ok; e, ok = entries.Next() {
+				ids = append(ids, e.PublishingID)
 			}
+			frames <- ids
+			return true
+		})
+		p := declare(t, c, PublisherConfig{Stream: "s", FrameMessages: 2, Window: 4})
+		sent := make(chan error, 1)
+		go func() {
+			for id := range uint64(6) {
+				if err := p.Send(id, []byte("x")); err != nil {
+					sent <- err
+					return
+				}
+			}
+			sent <- nil
+		}()
+		first := receive(t, frames, "first frame")
+		receive(t, frames, "second frame")
+		synctest.Wait()
+		if n := p.Unconfirmed(); n != 4 {
+			t.Errorf("%d messages open, want the window's 4", n)
 		}
-		sent <- nil
-	}()
-	first := receive(t, frames, "first frame")
-	receive(t, frames, "second frame")
-	if n := p.Unconfirmed(); n != 4 {
-		t.Errorf("%d messages open, want the window's 4", n)
-	}
-	select {
-	case ids := <-frames:
-		t.Errorf("frame %v beyond the window", ids)
-	case err := <-sent:
-		t.Errorf("sending ended with %v", err)
-	default:
-	}
-	s.mu.Lock()
-	for f := range s.sessions {
-		_, _ = f.conn.Write(wire.AppendPublishConfirm(nil, p.ID(), first))
-	}
-	s.mu.Unlock()
-	if ids := receive(t, frames, "third frame"); !slices.Equal(ids, []uint64{4, 5}) {
-		t.Errorf("third frame %v", ids)
-	}
-	if err := receive(t, sent, "end of sending"); err != nil {
-		t.Error(err)
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
-	defer cancel()
-	if err := p.Drain(ctx); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "4 messages") {
-		t.Errorf("drain without confirms: %v", err)
-	}
+		select {
+		case ids := <-frames:
+			t.Errorf("frame %v beyond the window", ids)
+		case err := <-sent:
+			t.Errorf("sending ended with %v", err)
+		default:
+		}
+		s.mu.Lock()
+		for f := range s.sessions {
+			_, _ = f.conn.Write(wire.AppendPublishConfirm(nil, p.ID(), first))
+		}
+		s.mu.Unlock()
+		if ids := receive(t, frames, "third frame"); !slices.Equal(ids, []uint64{4, 5}) {
+			t.Errorf("third frame %v", ids)
+		}
+		if err := receive(t, sent, "end of sending"); err != nil {
+			t.Error(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+		defer cancel()
+		if err := p.Drain(ctx); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "4 messages") {
+			t.Errorf("drain without confirms: %v", err)
+		}
+	})
 }
 
 func TestPublisher_refusedMessages(t *testing.T) {

@@ -24,9 +24,12 @@ type Raw struct {
 	heard  atomic.Bool // set by every read; cleared by Conn.watchSilence
 }
 
+// dialContext is the network. Tests in virtual time need one in memory.
+var dialContext = new(net.Dialer).DialContext
+
 // DialRaw connects to addr (host:port) and sends nothing yet.
 func DialRaw(ctx context.Context, addr string) (*Raw, error) {
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+	conn, err := dialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}

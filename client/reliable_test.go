@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/millrace/millrace/segstore/chunk"
@@ -172,7 +173,6 @@ func TestReliablePublisher_sendsAgainAsItWas(t *testing.T) {
 
 // Permanent errors end a publisher within the expected time.
 func TestReliablePublisher_ends(t *testing.T) {
-	t.Parallel() // it waits in case a refusal is temporary
 	const patience = 300 * time.Millisecond
 	rows := []struct {
 		name   string
@@ -195,48 +195,51 @@ func TestReliablePublisher_ends(t *testing.T) {
 	}
 	for _, r := range rows {
 		t.Run(r.name, func(t *testing.T) {
-			t.Parallel()
-			s := newFakeServer(t)
-			s.stream("s")
-			how := Recovery{Patience: patience}
-			if r.code != 0 {
-				how.Patience = hangs
-			}
-			s.answerTo(wire.KeyPublish, func(f *fakeSession, _ wire.Command) bool {
-				r.change(s)
-				return f.drop()
+			synctest.Test(t, func(t *testing.T) {
+				s := newFakeServer(t)
+				s.stream("s")
+				how := Recovery{Patience: patience}
+				if r.code != 0 {
+					how.Patience = hangs
+				}
+				s.answerTo(wire.KeyPublish, func(f *fakeSession, _ wire.Command) bool {
+					r.change(s)
+					return f.drop()
+				})
+				var ended []error
+				p := reliable(t, Config{Addr: s.addr()}, how, PublisherConfig{Stream: "s", Reference: "ref", Ended: func(err error) { ended = append(ended, err) }})
+				_, err := p.Publish(nil)
+				if err = errors.Join(err, p.Drain(t.Context())); r.want != nil && !errors.Is(err, r.want) || r.code != 0 && Code(err) != r.code {
+					t.Errorf("ended by %v", err)
+				}
+				if p.Err() == nil || p.Outage() == nil || p.Unconfirmed() != 1 || p.SettledUpTo() != 0 {
+					t.Errorf("err %v, outage %v, %d open, settled up to %d", p.Err(), p.Outage(), p.Unconfirmed(), p.SettledUpTo())
+				}
+				if _, err := p.Publish(nil); err == nil && p.Flush() == nil {
+					t.Error("it takes more messages")
+				}
+				if p.Close(); len(ended) != 1 || !errors.Is(ended[0], p.Err()) {
+					t.Errorf("Ended got %v, want %v once", ended, p.Err())
+				}
 			})
-			var ended []error
-			p := reliable(t, Config{Addr: s.addr()}, how, PublisherConfig{Stream: "s", Reference: "ref", Ended: func(err error) { ended = append(ended, err) }})
-			_, err := p.Publish(nil)
-			if err = errors.Join(err, p.Drain(t.Context())); r.want != nil && !errors.Is(err, r.want) || r.code != 0 && Code(err) != r.code {
-				t.Errorf("ended by %v", err)
-			}
-			if p.Err() == nil || p.Outage() == nil || p.Unconfirmed() != 1 || p.SettledUpTo() != 0 {
-				t.Errorf("err %v, outage %v, %d open, settled up to %d", p.Err(), p.Outage(), p.Unconfirmed(), p.SettledUpTo())
-			}
-			if _, err := p.Publish(nil); err == nil && p.Flush() == nil {
-				t.Error("it takes more messages")
-			}
-			if p.Close(); len(ended) != 1 || !errors.Is(ended[0], p.Err()) {
-				t.Errorf("Ended got %v, want %v once", ended, p.Err())
-			}
 		})
 	}
 }
 
 // The constructor fails if no broker answers.
 func TestReliable_neverConnected(t *testing.T) {
-	gone := freeAddress(t)
-	_, err := NewReliablePublisher(t.Context(), Config{Addr: gone}, Recovery{}, PublisherConfig{Stream: "s"})
-	if err == nil || !strings.Contains(err.Error(), gone) {
-		t.Errorf("publisher: %v", err)
-	}
-	s := newFakeServer(t)
-	_, err = NewReliableConsumer(t.Context(), Config{Addr: s.addr()}, Recovery{}, ConsumerConfig{Stream: "s", Deliver: func(*Delivery) {}})
-	if Code(err) != wire.CodeStreamDoesNotExist {
-		t.Errorf("consumer of a missing stream: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		gone := freeAddress(t)
+		_, err := NewReliablePublisher(t.Context(), Config{Addr: gone}, Recovery{}, PublisherConfig{Stream: "s"})
+		if err == nil || !strings.Contains(err.Error(), gone) {
+			t.Errorf("publisher: %v", err)
+		}
+		s := newFakeServer(t)
+		_, err = NewReliableConsumer(t.Context(), Config{Addr: s.addr()}, Recovery{}, ConsumerConfig{Stream: "s", Deliver: func(*Delivery) {}})
+		if Code(err) != wire.CodeStreamDoesNotExist {
+			t.Errorf("consumer of a missing stream: %v", err)
+		}
+	})
 }
 
 // A permanent refusal settles the message. After a temporary one, the message and all later ones

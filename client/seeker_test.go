@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/millrace/millrace/wire"
@@ -23,80 +24,85 @@ func where(tried *[]string, refuse ...string) opener {
 }
 
 func TestSeeker_findsTheBroker(t *testing.T) {
-	t.Parallel() // an election takes a while
-	entry, leader := newFakeServer(t), newFakeServer(t)
-	entry.stream("s")
-	leader.stream("s")
-	rows := []struct {
-		name   string
-		leader string // as the entry says
-		want   string
-	}{
-		{"the leader", leader.addr(), leader.addr()},
-		{"the entry leads", "", entry.addr()},
-		{"the leader has ended, and none is elected", freeAddress(t), entry.addr()},
-		{"the leader's address leads nowhere", "nowhere.invalid:5552", entry.addr()},
-		{"the leader's address leads to one that hangs", silentAddress(t), entry.addr()},
-	}
-	for _, r := range rows {
-		entry.mu.Lock()
-		entry.leader = r.leader
-		entry.mu.Unlock()
-		var tried []string
-		s := seeker{cfg: Config{Addr: entry.addr()}.withDefaults(), stream: "s"}
-		begin := time.Now()
-		c, err := s.connect(t.Context(), nil, where(&tried))
-		if err != nil || c.Server.AdvertisedAddr != r.want {
-			t.Errorf("%s: tried %q, %v; want %s", r.name, tried, err, r.want)
-			continue
+	synctest.Test(t, func(t *testing.T) {
+		entry, leader := newFakeServer(t), newFakeServer(t)
+		entry.stream("s")
+		leader.stream("s")
+		rows := []struct {
+			name   string
+			leader string // as the entry says
+			want   string
+		}{
+			{"the leader", leader.addr(), leader.addr()},
+			{"the entry leads", "", entry.addr()},
+			{"the leader has ended, and none is elected", freeAddress(t), entry.addr()},
+			{"the leader's address leads nowhere", "nowhere.invalid:5552", entry.addr()},
+			{"the leader's address leads to one that hangs", silentAddress(t), entry.addr()},
 		}
-		if time.Since(begin) > hangs {
-			t.Errorf("%s: it took %v", r.name, time.Since(begin))
+		for _, r := range rows {
+			entry.mu.Lock()
+			entry.leader = r.leader
+			entry.mu.Unlock()
+			var tried []string
+			s := seeker{cfg: Config{Addr: entry.addr()}.withDefaults(), stream: "s"}
+			begin := time.Now()
+			c, err := s.connect(t.Context(), nil, where(&tried))
+			if err != nil || c.Server.AdvertisedAddr != r.want {
+				t.Errorf("%s: tried %q, %v; want %s", r.name, tried, err, r.want)
+				continue
+			}
+			if time.Since(begin) > hangs {
+				t.Errorf("%s: it took %v", r.name, time.Since(begin))
+			}
+			c.Close()
 		}
-		c.Close()
-	}
+	})
 }
 
 // The seeker falls back to the brokers from Metadata when the configured ones are down. It does not
 // if their source was reached at an address other than its advertised one, because its "localhost"
 // may be another machine.
 func TestSeeker_learnsOfOthers(t *testing.T) {
-	for _, honest := range []bool{true, false} {
-		first, second := newFakeServer(t), newFakeServer(t)
-		first.stream("s")
-		second.stream("s")
-		first.leader = second.addr()
-		if !honest {
-			first.port++
-		}
-		s := seeker{cfg: Config{Addr: first.addr(), Timeout: hangs}.withDefaults(), stream: "s"}
-		var tried []string
-		c, err := s.connect(t.Context(), nil, where(&tried))
-		if err != nil {
-			t.Fatal(err)
-		}
-		c.Close()
-		first.listener.Close()
-		c, err = s.connect(t.Context(), nil, where(&tried))
-		if err == nil {
+	synctest.Test(t, func(t *testing.T) {
+		for _, honest := range []bool{true, false} {
+			first, second := newFakeServer(t), newFakeServer(t)
+			first.stream("s")
+			second.stream("s")
+			first.leader = second.addr()
+			if !honest {
+				first.port++
+			}
+			s := seeker{cfg: Config{Addr: first.addr(), Timeout: hangs}.withDefaults(), stream: "s"}
+			var tried []string
+			c, err := s.connect(t.Context(), nil, where(&tried))
+			if err != nil {
+				t.Fatal(err)
+			}
 			c.Close()
+			first.listener.Close()
+			c, err = s.connect(t.Context(), nil, where(&tried))
+			if err == nil {
+				c.Close()
+			}
+			if (err == nil) != honest {
+				t.Errorf("the broker is where it says: %v: %v", honest, err)
+			}
 		}
-		if (err == nil) != honest {
-			t.Errorf("the broker is where it says: %v: %v", honest, err)
-		}
-	}
+	})
 }
 
 // A missing stream is a permanent error, so no other broker is tried.
 func TestSeeker_missingStream(t *testing.T) {
-	entry := newFakeServer(t)
-	s := seeker{cfg: Config{Addr: entry.addr()}.withDefaults(), stream: "s"}
-	var tried []string
-	if _, err := s.connect(t.Context(), nil, where(&tried)); Code(err) != wire.CodeStreamDoesNotExist || len(tried) > 0 {
-		t.Errorf("tried %q, %v", tried, err)
-	}
-	entry.stream("s")
-	if _, err := s.connect(t.Context(), nil, where(&tried, entry.addr())); Code(err) != wire.CodeStreamNotAvailable || errors.Is(err, errUnreachable) {
-		t.Errorf("a stream that is not available: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		entry := newFakeServer(t)
+		s := seeker{cfg: Config{Addr: entry.addr()}.withDefaults(), stream: "s"}
+		var tried []string
+		if _, err := s.connect(t.Context(), nil, where(&tried)); Code(err) != wire.CodeStreamDoesNotExist || len(tried) > 0 {
+			t.Errorf("tried %q, %v", tried, err)
+		}
+		entry.stream("s")
+		if _, err := s.connect(t.Context(), nil, where(&tried, entry.addr())); Code(err) != wire.CodeStreamNotAvailable || errors.Is(err, errUnreachable) {
+			t.Errorf("a stream that is not available: %v", err)
+		}
+	})
 }

@@ -59,10 +59,7 @@ func (s *fakeSession) drop() bool {
 }
 
 func newFakeServer(t testing.TB) *fakeServer {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	listener := listen(t)
 	host, port, _ := net.SplitHostPort(listener.Addr().String())
 	n, _ := strconv.Atoi(port)
 	s := &fakeServer{t: t, listener: listener, host: host, port: uint32(n),
