@@ -9,13 +9,20 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/millrace/millrace/internal/nettest"
 )
 
-// serve starts a server that lets so many connections in and has a patience.
-func serve(t *testing.T, connections int, patience time.Duration, handler http.HandlerFunc) (addr string) {
+const serverAddress = "127.0.0.1:7090"
+
+// serve starts a server that lets so many connections in and has a patience. It listens in
+// memory.
+func serve(t *testing.T, connections int, patience time.Duration, handler http.HandlerFunc) (network *nettest.Network) {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	network = new(nettest.Network)
+	l, err := network.Listen(serverAddress)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,12 +41,12 @@ func serve(t *testing.T, connections int, patience time.Duration, handler http.H
 			t.Errorf("%d bytes are held after the end", held)
 		}
 	})
-	return l.Addr().String()
+	return network
 }
 
-func dial(t *testing.T, addr, request string) net.Conn {
+func dial(t *testing.T, network *nettest.Network, request string) net.Conn {
 	t.Helper()
-	conn, err := net.Dial("tcp", addr)
+	conn, err := network.Dial(serverAddress)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,71 +72,75 @@ func answered(conn net.Conn) error {
 // Somebody who opens any number of connections keeps nobody out, nor whoever waits for
 // a long answer.
 func TestHTTPGuard_letsNewConnectionsIn(t *testing.T) {
-	long, begun := make(chan struct{}), make(chan struct{})
-	addr := serve(t, 8, time.Minute, func(w http.ResponseWriter, req *http.Request) {
-		if req.URL.Path == "/long" {
-			close(begun)
-			<-long
+	synctest.Test(t, func(t *testing.T) {
+		long, begun := make(chan struct{}), make(chan struct{})
+		network := serve(t, 8, time.Minute, func(w http.ResponseWriter, req *http.Request) {
+			if req.URL.Path == "/long" {
+				close(begun)
+				<-long
+			}
+			_, _ = fmt.Fprintln(w, "ok")
+		})
+		patient := dial(t, network, strings.Replace(get, "/", "/long", 1))
+		<-begun
+		for range 50 {
+			dial(t, network, "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\n.")
+			if err := answered(dial(t, network, get)); err != nil {
+				t.Fatal(err)
+			}
 		}
-		_, _ = fmt.Fprintln(w, "ok")
+		close(long)
+		if err := answered(patient); err != nil {
+			t.Errorf("the long answer: %v", err)
+		}
 	})
-	patient := dial(t, addr, strings.Replace(get, "/", "/long", 1))
-	<-begun
-	for range 50 {
-		dial(t, addr, "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\n.")
-		if err := answered(dial(t, addr, get)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	close(long)
-	if err := answered(patient); err != nil {
-		t.Errorf("the long answer: %v", err)
-	}
 }
 
 // A client that does not send its body, or does not read, is cut; an answer that takes
 // longer than its patience is not.
 func TestHTTPGuard_patience(t *testing.T) {
-	const patience = 300 * time.Millisecond
-	ended := make(chan error, 1)
-	addr := serve(t, 8, patience, func(w http.ResponseWriter, req *http.Request) {
-		_, err := io.Copy(io.Discard, req.Body)
-		switch req.URL.Path {
-		case "/slow":
+	synctest.Test(t, func(t *testing.T) {
+		const patience = 300 * time.Millisecond
+		ended := make(chan error, 1)
+		network := serve(t, 8, patience, func(w http.ResponseWriter, req *http.Request) {
+			_, err := io.Copy(io.Discard, req.Body)
+			switch req.URL.Path {
+			case "/slow":
+				select {
+				case <-time.After(3 * patience):
+				case <-req.Context().Done():
+					return
+				}
+				_, err = fmt.Fprintln(w, "ok")
+			case "/large":
+				_, err = w.Write(make([]byte, 2*nettest.BufferBytes))
+			}
+			ended <- err
+		})
+		post := "POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\n\r\n%s"
+		for _, c := range []struct {
+			name, request string
+			fails         bool
+		}{
+			{"half a body", fmt.Sprintf(post, "/", "a"), true},
+			{"unread answer", strings.Replace(get, "/", "/large", 1), true},
+			{"slow answer", fmt.Sprintf(post, "/slow", "abc"), false},
+		} {
+			begin := time.Now()
+			conn := dial(t, network, c.request)
+			if !c.fails {
+				if err := answered(conn); err != nil {
+					t.Errorf("%s: %v", c.name, err)
+				}
+			}
 			select {
-			case <-time.After(3 * patience):
-			case <-req.Context().Done():
-				return
+			case err := <-ended:
+				if (err != nil) != c.fails || time.Since(begin) < patience {
+					t.Errorf("%s: after %v: %v", c.name, time.Since(begin), err)
+				}
+			case <-time.After(10 * time.Second):
+				t.Fatalf("%s: the node still waits", c.name)
 			}
-			_, err = fmt.Fprintln(w, "ok")
-		case "/large":
-			_, err = w.Write(make([]byte, 32<<20))
 		}
-		ended <- err
 	})
-	post := "POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\n\r\n%s"
-	for _, c := range []struct {
-		name, request string
-		fails         bool
-	}{
-		{"half a body", fmt.Sprintf(post, "/", "a"), true},
-		{"unread answer", strings.Replace(get, "/", "/large", 1), true},
-		{"slow answer", fmt.Sprintf(post, "/slow", "abc"), false},
-	} {
-		begin := time.Now()
-		conn := dial(t, addr, c.request)
-		if !c.fails {
-			if err := answered(conn); err != nil {
-				t.Errorf("%s: %v", c.name, err)
-			}
-		}
-		select {
-		case err := <-ended:
-			if (err != nil) != c.fails || time.Since(begin) < patience {
-				t.Errorf("%s: after %v: %v", c.name, time.Since(begin), err)
-			}
-		case <-time.After(10 * time.Second):
-			t.Fatalf("%s: the node still waits", c.name)
-		}
-	}
 }

@@ -45,6 +45,7 @@ func socketPair(t *testing.T) (writer, reader net.Conn) {
 const muchBytes = 32 << 20 // more than sockets hold
 
 func TestPatience_endsWithoutReading(t *testing.T) {
+	t.Parallel()
 	const limit = time.Second
 	writer, _ := socketPair(t)
 	took, err := write(writer, limit, muchBytes)
@@ -56,6 +57,7 @@ func TestPatience_endsWithoutReading(t *testing.T) {
 
 // A slow reader never times out while it makes progress.
 func TestPatience_waitsForSlowReaders(t *testing.T) {
+	t.Parallel()
 	const limit = 500 * time.Millisecond
 	writer, reader := socketPair(t)
 	stop := make(chan struct{})

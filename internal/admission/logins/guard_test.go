@@ -235,6 +235,9 @@ func TestLogins_certificates(t *testing.T) {
 }
 
 func TestLogins_isBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it only computes")
+	}
 	inWorld(t, func(t *testing.T, w *world) {
 		w.want(t, ErrWrong, stranger, strings.Repeat("x", userBytesMax+1), "right")
 		if len(w.pairs) > 0 || w.proofs > 0 || len(w.lines[0]) > userBytesMax {
