@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	seedsFlag   = flag.String("seeds", "1..40", "seeds to run: one, or a range a..b")
+	seedsFlag   = flag.String("seeds", "1..6", "seeds to run: one, or a range a..b")
 	traceFlag   = flag.Bool("trace", false, "print the trace of each seed that is run")
 	onceFlag    = flag.Bool("once", false, "run each seed once; else twice, or one of four of many, for equal traces (I31)")
 	resultsFlag = flag.String("results", "", "file to append results to; seeds that are in it are not run again")
@@ -47,12 +47,10 @@ func seedRange(t *testing.T, s string) (from, to uint64) {
 	return from, to
 }
 
-// TestSeeds runs the seeds and prints the trace of one that fails.
+// TestSeeds runs the seeds and prints the trace of one that fails. The default is only a few
+// seeds, because `make sim` runs a thousand for every change.
 func TestSeeds(t *testing.T) {
 	from, to := seedRange(t, *seedsFlag)
-	if testing.Short() && *seedsFlag == "1..40" {
-		to = 10
-	}
 	done, sum, coverage := readResults(t, *resultsFlag, from, to)
 	before := len(done)
 	out := openResults(t, *resultsFlag)
