@@ -1,8 +1,11 @@
 package admission
 
 import (
+	"io"
 	"net"
+	"os"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -22,7 +25,7 @@ func write(conn net.Conn, limit time.Duration, bytes int) (time.Duration, error)
 	return time.Since(begin), nil
 }
 
-// socketPair is a TCP connection with a reader that has little room.
+// socketPair returns both ends of a TCP connection.
 func socketPair(t *testing.T) (writer, reader net.Conn) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -34,7 +37,6 @@ func socketPair(t *testing.T) (writer, reader net.Conn) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = reader.Close() })
-	_ = reader.(*net.TCPConn).SetReadBuffer(4 << 10)
 	if writer, err = l.Accept(); err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +49,8 @@ const muchBytes = 32 << 20 // more than sockets hold
 func TestPatience_endsWithoutReading(t *testing.T) {
 	t.Parallel()
 	const limit = time.Second
-	writer, _ := socketPair(t)
+	writer, reader := socketPair(t)
+	_ = reader.(*net.TCPConn).SetReadBuffer(4 << 10)
 	took, err := write(writer, limit, muchBytes)
 	if err == nil || took < limit {
 		t.Fatalf("after %v: %v", took, err)
@@ -57,26 +60,47 @@ func TestPatience_endsWithoutReading(t *testing.T) {
 
 // A slow reader never times out while it makes progress.
 func TestPatience_waitsForSlowReaders(t *testing.T) {
-	t.Parallel()
-	const limit = 500 * time.Millisecond
-	writer, reader := socketPair(t)
-	stop := make(chan struct{})
-	defer close(stop)
-	go func() {
-		piece, ticks := make([]byte, muchBytes/32), time.NewTicker(limit/10)
-		defer ticks.Stop()
-		for {
-			select {
-			case <-stop:
-				return
-			case <-ticks.C:
+	synctest.Test(t, func(t *testing.T) {
+		const limit, pieces = time.Second, 20
+		writer, reader := net.Pipe()
+		defer writer.Close()
+		go func() {
+			for piece := make([]byte, 1); ; {
 				if _, err := reader.Read(piece); err != nil {
 					return
 				}
+				time.Sleep(limit / 2)
 			}
+		}()
+		if took, err := write(writer, limit, pieces); err != nil || took < limit {
+			t.Errorf("after %v: %v", took, err)
 		}
-	}()
-	if took, err := write(writer, limit, muchBytes/8); err != nil {
-		t.Fatalf("after %v: %v", took, err)
+		time.Sleep(limit) // the reader's last pause
+	})
+}
+
+// Bytes that leave the kernel's buffer are progress, although no write takes any.
+func TestPatience_countsAcknowledgedBytes(t *testing.T) {
+	writer, reader := socketPair(t)
+	p := NewPatience(writer, time.Hour, nil)
+	if _, ok := unacknowledged(p.raw); !ok {
+		t.Skip("this kernel can't be asked")
+	}
+	p.Begin()
+	written, much := 0, make([]byte, muchBytes)
+	for int64(written)-p.taken < 32<<10 { // until some bytes wait in our kernel
+		_ = writer.SetWriteDeadline(time.Now().Add(10 * time.Millisecond))
+		n, err := writer.Write(much)
+		if !p.Left(n, err) {
+			t.Fatal(err)
+		}
+		written += n
+	}
+	before := p.since
+	if _, err := io.CopyN(io.Discard, reader, int64(written)); err != nil {
+		t.Fatal(err)
+	}
+	if !p.Left(0, os.ErrDeadlineExceeded) || !p.since.After(before) {
+		t.Error("the reader's progress is not noticed")
 	}
 }
