@@ -1153,7 +1153,7 @@ components:
       description: Give either an offset or a time.
       properties:
         before_offset: {type: integer, description: the first offset that must stay; at most the stream's next offset}
-        before_timestamp_ms: {type: integer, description: messages written at this time or later stay}
+        before_timestamp_ms: {type: integer, description: messages written at this time or later stay; it must lie between 1973 and now}
         dry_run: {type: boolean}
     Trimmed:
       type: object

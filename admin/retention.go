@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/hosting"
+	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -261,6 +262,11 @@ func (a retentionAPI) trim(r *Request, stream *catalog.Stream, body TrimRequest)
 	})
 	if err != nil {
 		return nil, err
+	}
+	if body.BeforeTimestampMS != nil {
+		if err := usertext.CheckPast(*body.BeforeTimestampMS, report.Now); err != nil {
+			return nil, fmt.Errorf("%w: %w", catalog.ErrBadArgument, err)
+		}
 	}
 	trim, units := retention.TrimUnits(report.Units, offset, timestamp)
 	out := Trimmed{DryRun: body.DryRun, FirstOffset: uint64(max(report.First, trim.Before))}

@@ -11,6 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -171,6 +172,9 @@ func (trackingAPI) set(r *Request, replica *replication.Replica) (any, error) {
 	var body SetOffset
 	if err := cmp.Or(checkReference(r.PathValue("reference")), r.ReadJSON(&body)); err != nil {
 		return nil, err
+	}
+	if err := usertext.CheckMoment(body.TimestampMS); err != nil && body.TimestampMS != 0 {
+		return nil, fmt.Errorf("%w: %w", ErrBadQuery, err)
 	}
 	value, remove, err := body.resolve(replica)
 	if err != nil {

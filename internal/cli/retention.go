@@ -264,7 +264,7 @@ have not been stored for tracking.grace. A replica that is down follows when it 
 			"millrace stream trim orders --before @2026-11-30T10:00:00Z --yes", "in scripts"),
 	}
 	q.addFlags(cmd, t)
-	cmd.Flags().StringVar(&before, "before", "", "the first offset to keep, or @TIME in RFC 3339 or milliseconds since 1970")
+	cmd.Flags().StringVar(&before, "before", "", "the first offset to keep, or a past @TIME in RFC 3339 or milliseconds since 1970")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		body, err := parseBefore(before)
 		if err != nil {

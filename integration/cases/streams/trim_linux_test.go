@@ -13,7 +13,7 @@ import (
 func TestTrim_deletesWhatThePromptShowed(t *testing.T) {
 	t.Parallel()
 	r, units := trimmable(t, harness.Start(t))
-	x := harness.StartTerminal(t, nil, "stream", "trim", "orders", "--before", "@2200-01-01T00:00:00Z", "--addr", r.Node.HTTP)
+	x := harness.StartTerminal(t, nil, "stream", "trim", "orders", "--before", soon(), "--addr", r.Node.HTTP)
 	x.Await("This deletes from orders")
 	r.Units("orders", 3)
 	wantTrimmed(r, 0)

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/integration/harness"
@@ -64,7 +65,10 @@ func TestTrim(t *testing.T) {
 		{fmt.Sprint("--yes --before ", second), 0, fmt.Sprintf("deleted %d messages in 1 unit", second), second},
 		{"--yes --before 0 -o json", 0, fmt.Sprint(`"first_offset": `, second), second},
 		{fmt.Sprint("--yes --before ", units[3].FirstOffset-1), 0, "deleted", units[2].FirstOffset},
-		{"--yes --before @2200-01-01T00:00:00Z", 0, "deleted", last},
+		{"--yes --before @2099-01-01T00:00:00Z", 2, "in the future", units[2].FirstOffset},
+		{fmt.Sprint("--yes --before @", time.Now().UnixMicro()), 2, "milliseconds", units[2].FirstOffset},
+		{fmt.Sprint("--dry-run --before @", time.Now().Unix()), 2, "milliseconds", units[2].FirstOffset},
+		{"--yes --before " + soon(), 0, "deleted", last},
 	} {
 		rig.WantCommand(t, r.Node, "stream trim orders "+c.flags, c.exit, c.says)
 		wantTrimmed(r, c.first)
@@ -129,3 +133,6 @@ func TestSafety_trimWaitsForTheUpgrade(t *testing.T) {
 		return code == 0 && r.Describe("orders").FirstOffset == units[2].FirstOffset
 	})
 }
+
+// soon is a time after all messages of a test. A trim takes it, because a clock may be that far ahead.
+func soon() string { return fmt.Sprint("@", time.Now().Add(4*time.Minute).UnixMilli()) }
