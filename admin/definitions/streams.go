@@ -3,6 +3,8 @@ package definitions
 import (
 	"cmp"
 	"fmt"
+	"strconv"
+	"strings"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication/protocol"
@@ -95,8 +97,16 @@ func (p *Plan) superStreams(f *File) {
 	}
 }
 
+// word quotes a part of a binding's name if two bindings could otherwise get the same name.
+func word(text string) string {
+	if strings.ContainsAny(text, ` "`) {
+		return strconv.Quote(text)
+	}
+	return text
+}
+
 func (p *Plan) binding(b Binding) {
-	e := p.entry("binding", b.VHost, fmt.Sprintf("%s -> %s (%s)", b.Source, b.Destination, b.RoutingKey))
+	e := p.entry("binding", b.VHost, fmt.Sprintf("%s -> %s (%s)", word(b.Source), word(b.Destination), word(b.RoutingKey)))
 	if b.DestinationType == "exchange" {
 		p.note(e, Skipped, "Millrace has no bindings between exchanges")
 		return

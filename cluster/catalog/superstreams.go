@@ -194,6 +194,17 @@ type BindPartition struct {
 
 func (*BindPartition) kind() string { return "superstream.bind" }
 
+// keyBytesMax fits every binding key that CreateSuperStream can get from a client, so that a
+// restore or an undelete can bind it again. A byte that is not UTF-8 becomes three in JSON.
+const keyBytesMax = 3 * math.MaxUint16
+
+func (c *BindPartition) needs() int {
+	if len(c.Partition.Key) > maxNameBytes {
+		return Release03
+	}
+	return Release02
+}
+
 func (c *BindPartition) apply(e *edit) []Outcome {
 	p := c.Partition
 	old, ok := e.SuperStream(c.VHost, c.Name)
@@ -209,8 +220,10 @@ func (c *BindPartition) apply(e *edit) []Outcome {
 		return one(refuse(ErrBadArgument, "the partition order is %d, but must be from 0 to %d", p.Order.Value, math.MaxInt32))
 	case at >= 0:
 		super.Partitions[at].Order = cmp.Or(p.Order, super.Partitions[at].Order)
-	case len(p.Key) > maxNameBytes:
-		return one(refuse(ErrBadArgument, "the binding key has %d bytes, but at most %d are allowed", len(p.Key), maxNameBytes))
+	case len(p.Key) > keyBytesMax:
+		return one(refuse(ErrBadArgument, "the binding key has %d bytes, but at most %d are allowed", len(p.Key), keyBytesMax))
+	case c.needs() == Release03 && e.Agreed() < Release03:
+		return one(refuse(ErrBadArgument, "the binding key has %d bytes, but at most %d are allowed until all nodes run %s", len(p.Key), maxNameBytes, ReleaseOf(Release03)))
 	case count >= PartitionsMax:
 		return one(refuse(ErrLimit, "super stream %q has %d partitions, which is the most", c.Name, count))
 	default:

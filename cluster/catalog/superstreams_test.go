@@ -73,7 +73,7 @@ func TestSuperStream_bindings(t *testing.T) {
 	w.refused(bind("none", "a", Number{}), ErrStreamMissing)
 	w.refused(bind("p", "a", Given(-1)), ErrBadArgument)
 	w.refused(bind("p", "a", Given(1<<31)), ErrBadArgument)
-	w.refused(bind("p", strings.Repeat("k", 256), Number{}), ErrBadArgument)
+	w.refused(bind("p", strings.Repeat("k", keyBytesMax+1), Number{}), ErrBadArgument)
 	for i := 2; i < PartitionsMax; i++ {
 		w.ok(bind("p", fmt.Sprint(i), Number{}))
 	}
@@ -83,4 +83,19 @@ func TestSuperStream_bindings(t *testing.T) {
 	if got := w.streamsOf("/"); len(got) != 3 {
 		t.Errorf("streams %v, want all three", got)
 	}
+}
+
+// Release 0.2 refuses to bind a long key, so all nodes must refuse it until the version rises.
+func TestSuperStream_bindsALongKeyOnceAllNodesAgree(t *testing.T) {
+	w := newWorld(t, "n1")
+	w.ok(&PutNode{ID: "n1", Disk: "disk-n1", Version: ReleaseOf(Release02)})
+	w.ok(&RaiseVersion{To: Release02})
+	w.ok(&CreateSuperStream{VHost: "/", Name: "super", Partitions: partitions("p")})
+	bind := &BindPartition{VHost: "/", Name: "super", Partition: Partition{Stream: "p", Key: strings.Repeat("k", 256)}}
+	if err := w.state.Permits(Command{Body: bind}); !errors.Is(err, ErrOldMember) {
+		t.Errorf("with an old node: %v", err)
+	}
+	w.refused(bind, ErrBadArgument)
+	w.upgrade()
+	w.ok(bind)
 }
