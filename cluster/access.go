@@ -12,9 +12,42 @@ func (c *Cluster) CreateVHost(ctx context.Context, user, name string) error {
 	return c.raft.Do(ctx, &catalog.CreateVHost{Name: name, Owner: user})
 }
 
-// DeleteVHost deletes a virtual host with all its streams.
+// DeleteVHost deletes a virtual host with all its streams. ForGood also purges the streams that
+// were deleted from it earlier.
 func (c *Cluster) DeleteVHost(ctx context.Context, name string, f Finality) error {
-	return c.raft.Do(ctx, &catalog.DeleteVHost{Name: name, KeepMillis: f.keepMillis(c)})
+	deletion := &catalog.DeleteVHost{Name: name, KeepMillis: f.keepMillis(c)}
+	if f != ForGood {
+		return c.raft.Do(ctx, deletion)
+	}
+	if err := c.Current(ctx); err != nil {
+		return err
+	}
+	// Purge first, so that an interrupted call can be repeated. The second purge takes the
+	// streams that were deleted in between.
+	if _, exists := c.View().VHost(name); exists {
+		if err := c.purgeIn(ctx, name); err != nil {
+			return err
+		}
+	}
+	if err := c.raft.Do(ctx, deletion); err != nil {
+		return err
+	}
+	return c.purgeIn(ctx, name)
+}
+
+// purgeIn purges the deleted streams of a virtual host.
+func (c *Cluster) purgeIn(ctx context.Context, vhost string) error {
+	purge := &catalog.ExpireDeleted{}
+	for _, d := range c.View().DeletedStreams() {
+		if d.Stream.VHost == vhost {
+			purge.Streams = append(purge.Streams, catalog.Expiry{Deletion: d.Deletion()})
+		}
+	}
+	if len(purge.Streams) == 0 {
+		return nil
+	}
+	_, err := c.Propose(ctx, purge) // it refuses only streams that are no longer kept
+	return err
 }
 
 // LimitVHost changes the given limits of a virtual host. A negative value removes the limit.
