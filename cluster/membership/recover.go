@@ -27,12 +27,12 @@ type Recovery struct {
 }
 
 // PlanRecovery tells what Recover would do with the data directory of a stopped node.
-func PlanRecovery(dir string) (Recovery, error) {
+func PlanRecovery(dir string) (_ Recovery, err error) {
 	id, store, err := openForRecovery(dir)
 	if err != nil {
 		return Recovery{}, err
 	}
-	defer store.Close()
+	defer func() { err = errors.Join(err, store.Close(), identity.KeepOwner(dir)) }()
 	state, err := metaraft.Replay(store)
 	if err != nil {
 		return Recovery{}, err
@@ -58,12 +58,12 @@ func PlanRecovery(dir string) (Recovery, error) {
 // lost for good. Every entry in its log counts as committed. At the next start the catalog drops
 // the other nodes, and every stream without a replica on this one. The other nodes must never
 // return with their old data.
-func Recover(dir string) error {
+func Recover(dir string) (err error) {
 	id, store, err := openForRecovery(dir)
 	if err != nil {
 		return err
 	}
-	defer store.Close()
+	defer func() { err = errors.Join(err, store.Close(), identity.KeepOwner(dir)) }()
 	// Mark the identity first, so that the node can't start as an ordinary member after an
 	// interrupted recovery. Recover can be repeated.
 	id.Recovered, id.Together, id.Joining, id.Founding, id.Pledge = true, false, false, false, noPledge

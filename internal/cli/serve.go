@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/internal/cli/command"
 	"github.com/millrace/millrace/internal/cli/terminal"
 	"github.com/millrace/millrace/node"
@@ -185,6 +186,13 @@ func freePort(c config.Config, taken net.Addr) string {
 	return free + "    take free ports"
 }
 
+// holdsNode reports whether a folder exists and has a node's identity, or can't be searched for one.
+func holdsNode(dir string) bool {
+	_, errFolder := os.Stat(dir)
+	_, errFile := os.Lstat(filepath.Join(dir, identity.File))
+	return errFolder == nil && !errors.Is(errFile, os.ErrNotExist)
+}
+
 // startProblem says what to do about a node that did not start.
 func startProblem(err error, c config.Config) error {
 	var opErr *net.OpError
@@ -195,6 +203,9 @@ func startProblem(err error, c config.Config) error {
 			Suggest("millrace segment list … --data-dir only reads, and works beside it", "--data-dir ELSEWHERE")
 	case errors.As(err, &opErr) && errors.Is(opErr.Err, syscall.EADDRINUSE):
 		return p.Because("another process, perhaps another millrace, listens there").Suggest(freePort(c, opErr.Addr))
+	case errors.Is(err, os.ErrPermission) && holdsNode(c.DataDir):
+		return p.Because("the process may not use a file in "+c.DataDir+", which holds the node's data").
+			Suggest("start the node as the user who owns the folder", fmt.Sprintf("sudo chown -R %d %s    give it to this user", os.Geteuid(), terminal.ShellWord(c.DataDir)))
 	case errors.Is(err, os.ErrPermission):
 		return p.Because("the process may not use " + c.DataDir).Suggest("--data-dir ELSEWHERE")
 	}
