@@ -40,11 +40,16 @@ type Cluster struct {
 
 	guestPassword bool     // guest has its first password
 	behind        []string // the nodes that are up, and have a voter that is behind
-	leaderless    []string // the first leaderlessMax streams without a leader
-	census        census
+	leaderless    []string // the first namedMax streams without a leader
+	restoring     struct {
+		count int
+		names []string // the first namedMax
+	}
+	census census
 }
 
-const leaderlessMax = 5
+// namedMax bounds the streams that a problem names.
+const namedMax = 5
 
 // Member is one node of a cluster.
 type Member struct {
@@ -168,8 +173,13 @@ func clusterOf(o membership.Overview, self string, states map[protocol.NodeID]di
 		c.Streams++
 		if !s.Led() || slices.Contains(down, string(s.Leader.Node)) {
 			c.WithoutLeader++
-			if len(c.leaderless) < leaderlessMax {
+			if len(c.leaderless) < namedMax {
 				c.leaderless = append(c.leaderless, s.Name)
+			}
+		}
+		if s.Restoring() {
+			if c.restoring.count++; c.restoring.count <= namedMax {
+				c.restoring.names = append(c.restoring.names, s.Name)
 			}
 		}
 		short := c.census.lacksReplicas(s)

@@ -191,6 +191,12 @@ var clusterConditions = []condition[Cluster]{{
 	},
 	remedy: "bring back a majority of the replicas in millrace replica list STREAM",
 }, {
+	kind: "stream_restoring", level: LevelWarning,
+	text: func(c *Cluster) string {
+		return when(c.restoring.count > 0, "streams refuse clients until their restore has finished: "+some(c.restoring.names, c.restoring.count))
+	},
+	remedy: "if the millrace restore or stream import has stopped, run it again; to give up, delete these streams",
+}, {
 	kind: "under_replicated", level: LevelWarning,
 	text: func(c *Cluster) string {
 		return when(c.UnderReplicated > 0, fmt.Sprintf("under-replicated: %d of %s", c.UnderReplicated, counted(uint64(c.Streams), "stream")))

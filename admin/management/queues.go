@@ -73,6 +73,9 @@ func (q queues) describe(view *catalog.State, stream *catalog.Stream, s *admin.S
 		o["segments"], o["message_bytes"], o["message_stats"] = s.Segments, s.Bytes.User, object{"publish": s.NextOffset}
 		maps.Copy(o, messageCounts(*s))
 	}
+	if stream.Restoring() {
+		o["state"] = "down" // it refuses clients
+	}
 	if 2*len(online) <= len(members) && len(online) > 0 {
 		o["state"] = "minority"
 	}

@@ -108,10 +108,10 @@ func judgeCluster(f *checkResult, c *admin.Cluster) {
 
 func checkStream(t *terminal.Terminal) *cobra.Command {
 	return newCheck(t, "stream NAME", "can a stream be written and read, and are its replicas healthy?",
-		`Critical: there is no such stream, it has no leader that answers, a replica has
-stopped, or publishers are stopped since disks are low. Warning: a replica is missing,
-is not in sync or has damaged segments, or the disk of its node is nearly full. A replica
-is in sync if it would soon confirm what is published now.`,
+		`Critical: there is no such stream, it has no leader that answers, it is being restored, a
+replica has stopped, or publishers are stopped since disks are low. Warning: a replica is
+missing, is not in sync or has damaged segments, or the disk of its node is nearly full. A
+replica is in sync if it would soon confirm what is published now.`,
 		"millrace check stream orders", "", 1, inVHost,
 		func(p *checkFlags, cmd *cobra.Command, args []string, f *checkResult) error {
 			path := remote.StreamPath(p.vhost, args[0])
@@ -163,6 +163,8 @@ func judgeStream(f *checkResult, s *admin.Stream, replicas []admin.Replica) {
 		f.because(checkWarning, "it lacks %s", output.Plural(s.MissingReplicas, "replica"))
 	}
 	switch {
+	case s.Restoring:
+		f.because(checkCritical, "it refuses clients until its restore or import has finished")
 	case s.Leader == "":
 		f.because(checkCritical, "it has no leader")
 	case s.FiguresOf != s.Leader:
