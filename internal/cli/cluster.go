@@ -229,6 +229,7 @@ again with an empty data directory.`,
 		if !ok {
 			return noMember(args[0], c)
 		}
+		l.noteLostCopies(cmd.Context(), m.Node)
 		if !yes {
 			warning := terminal.Sprintf("This moves %s of %s (%s) to other nodes, then ends its membership.", output.Plural(m.Replicas, "replica"), m.Node, m.State)
 			if err := terminal.Confirm(t, warning, m.Node); err != nil {
@@ -307,12 +308,13 @@ this one has not got. You also lose every stream without a replica on this node.
 nodes are no longer members. They must never come back with their old data, but they can
 join again with an empty directory.
 
-Choose the node with the newest data, and start it afterwards as usual.`,
+Choose the node with the newest data, and start it afterwards as usual. Run the command as
+root or as the node's user; the files keep their owner.`,
 		Example: command.Examples(
 			"millrace cluster recover --data-dir /var/lib/millrace --dry-run", "what would be lost",
 			"millrace cluster recover --data-dir /var/lib/millrace", "asks for the node's name first"),
 	}
-	cmd.Flags().StringVar(&dir, "data-dir", "./millrace-data", "the stopped node's folder")
+	cmd.Flags().StringVar(&dir, "data-dir", cmp.Or(t.Getenv("MILLRACE_DATA__DIR"), "./millrace-data"), "the stopped node's folder (MILLRACE_DATA__DIR)")
 	cmd.Flags().BoolVar(&sure, "i-understand-data-loss", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would be lost")
 	command.AddFormat(cmd, &format)

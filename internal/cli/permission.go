@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/cli/command"
 	"github.com/millrace/millrace/internal/cli/output"
 	"github.com/millrace/millrace/internal/cli/terminal"
@@ -172,7 +173,7 @@ func vhostDelete(t *terminal.Terminal) *cobra.Command {
 	var deletion command.Deletion
 	cmd := &cobra.Command{
 		Use: "delete NAME", Short: "delete a virtual host with all its streams", Args: command.Arguments(1, 1),
-		Long:    "Deletes a virtual host with its streams, their messages, and its permissions.\nConnections to it are closed.",
+		Long:    "Deletes a virtual host with its streams, their messages, and its permissions.\nConnections to it are closed. --now also purges the streams that were deleted from it earlier.",
 		Example: command.Examples("millrace vhost delete test", "asks for the name first", "millrace vhost delete test --yes", "in scripts"),
 	}
 	l.addFlags(cmd, t)
@@ -189,6 +190,17 @@ func vhostDelete(t *terminal.Terminal) *cobra.Command {
 		}
 		if at >= 0 { // otherwise the node explains
 			name, streams := args[0], output.Plural(list[at].Streams, "stream")
+			if err := l.mayChange(cmd.Context(), deletion.DryRun); err != nil {
+				return err
+			}
+			if deletion.Now {
+				if earlier := l.kept(cmd.Context(), func(s admin.DeletedStream) bool { return s.VHost == name }); len(earlier) > 0 {
+					streams += " and " + output.Plural(len(earlier), "deleted stream")
+				}
+				l.noteDown(cmd.Context(), func(admin.Member) bool { return true })
+			} else if list[at].Streams > catalog.DeletedMax {
+				l.note("the cluster keeps at most %d deleted streams, so the others go for good", catalog.DeletedMax)
+			}
 			if deletion.DryRun {
 				return l.done(map[string]string{"would_delete": name}, "would delete virtual host %s with %s\n", name, streams)
 			}

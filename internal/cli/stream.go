@@ -239,6 +239,12 @@ func streamDelete(t *terminal.Terminal) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if err := q.mayChange(cmd.Context(), deletion.DryRun); err != nil {
+			return err
+		}
+		if deletion.Now {
+			q.noteRemains(cmd.Context(), s)
+		}
 		contents := command.Contents(s.FiguresOf != "", s.Messages, s.Bytes.User)
 		return deletion.Run(t, q.format, s.Name, contents, warning, func() error { return q.Call(cmd.Context(), "DELETE", path+deletion.Query(), nil, nil) })
 	}

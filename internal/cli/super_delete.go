@@ -30,6 +30,12 @@ func superDelete(t *terminal.Terminal) *cobra.Command {
 		if err := o.Call(cmd.Context(), "GET", o.superPath(args[0]), nil, &s); err != nil {
 			return err
 		}
+		if err := o.mayChange(cmd.Context(), deletion.DryRun); err != nil {
+			return err
+		}
+		if deletion.Now {
+			o.noteRemains(cmd.Context(), partitionsOf(&s)...)
+		}
 		contents := output.Plural(len(s.Partitions), "partition") + " and " + command.Contents(figuresKnown(s.Partitions...), s.Messages, s.UserBytes)
 		return deletion.Run(t, o.format, s.Name, contents, "", func() error { return o.Call(cmd.Context(), "DELETE", o.superPath(args[0])+deletion.Query(), nil, nil) })
 	}

@@ -174,6 +174,9 @@ func (c *destructiveFlags) stoppedAt(partition string, done int, err error) erro
 
 func (c *destructiveFlags) deleteSuper(ctx context.Context, super *admin.SuperStream, kind, reference string) error {
 	list, err := c.superReferences(ctx, super, kind, reference)
+	if err == nil {
+		err = c.tryDelete(ctx, list...)
+	}
 	if err != nil {
 		return err
 	}
@@ -214,6 +217,9 @@ func (c *destructiveFlags) expireSuper(ctx context.Context, super *admin.SuperSt
 		return slices.DeleteFunc(list, func(l readerLag) bool { return active[l.Reference.Reference] }), err
 	}
 	list, err := idle()
+	if err == nil {
+		err = c.mayChange(ctx, c.dry)
+	}
 	if err != nil {
 		return err
 	}

@@ -236,9 +236,12 @@ an offset already, you must type its name, or give --yes.`,
 		if err := encoded.decode(&args[1]); err != nil {
 			return err
 		}
-		if super, err := c.superNamed(cmd.Context(), args[0]); err != nil {
+		super, err := c.superNamed(cmd.Context(), args[0])
+		if err != nil {
 			return err
-		} else if super != nil {
+		}
+		c.noteConnected(cmd.Context(), args[0], super, args[1])
+		if super != nil {
 			return c.setSuper(cmd.Context(), super, args[1], body)
 		}
 		path := c.referencePath(args[0], args[1], "")
@@ -363,9 +366,12 @@ func trackingCopy(t *terminal.Terminal) *cobra.Command {
 		if err := encoded.decode(&args[1], &args[2]); err != nil {
 			return err
 		}
-		if super, err := c.superNamed(cmd.Context(), args[0]); err != nil {
+		super, err := c.superNamed(cmd.Context(), args[0])
+		if err != nil {
 			return err
-		} else if super != nil {
+		}
+		c.noteConnected(cmd.Context(), args[0], super, args[2])
+		if super != nil {
 			return c.copySuper(cmd.Context(), super, args[1], args[2])
 		}
 		return c.move(cmd.Context(), "POST", remote.StreamPath(c.vhost, args[0])+"/tracking/copy", func(dry bool) any {
@@ -396,14 +402,22 @@ must not be connected.`,
 		if err := encoded.decode(&args[1]); err != nil {
 			return err
 		}
-		if super, err := c.superNamed(cmd.Context(), args[0]); err != nil {
+		super, err := c.superNamed(cmd.Context(), args[0])
+		if err != nil {
 			return err
-		} else if super != nil {
+		}
+		if kind != admin.KindWriter {
+			c.noteConnected(cmd.Context(), args[0], super, args[1])
+		}
+		if super != nil {
 			return c.deleteSuper(cmd.Context(), super, cmp.Or(kind, admin.KindOffset), args[1])
 		}
 		path := c.referencePath(args[0], args[1], url.QueryEscape(kind))
 		var r admin.Reference
 		if err := c.Call(cmd.Context(), "GET", path, nil, &r); err != nil {
+			return err
+		}
+		if err := c.tryDelete(cmd.Context(), readerLag{Stream: args[0], Reference: r}); err != nil {
 			return err
 		}
 		if !c.dry {

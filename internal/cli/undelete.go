@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -145,6 +146,9 @@ func (k deletedKind) PurgeCommand(t *terminal.Terminal) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		o.noteDown(cmd.Context(), func(m admin.Member) bool {
+			return slices.ContainsFunc(streams, func(s admin.DeletedStream) bool { return slices.Contains(s.Silent, m.Node) })
+		})
 		if o.request.DryRun || len(streams) == 0 {
 			return o.done(streams, "would purge %s (%s)\n", q.Name, k.contents(streams))
 		}

@@ -165,6 +165,7 @@ connections stay. If no administrator can log in, use millrace user reset.`,
 		if err != nil {
 			return err
 		}
+		l.noteLoggedIn(cmd.Context(), args[0])
 		if err := l.Call(cmd.Context(), "PUT", userPath(args[0])+"/password", s, nil); err != nil {
 			return err
 		}
