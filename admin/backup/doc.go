@@ -4,11 +4,15 @@
 // not part of the public API.
 //
 //	export   stream ─▶ cut ─▶ chunks …
-//	import   begin ─▶ cut ─▶ append … ─▶ chunks … ─▶ cut ─▶ finish
+//	import   room ─▶ probe ─▶ begin ─▶ cut ─▶ append … ─▶ chunks … ─▶ cut ─▶ finish
 //
 // A node keeps no state between calls, and every call may be repeated on any node. A command
 // can therefore continue after any crash. Calls name a stream by its incarnation, so they
 // never reach a later stream of the same name.
 //
-// routes.go runs on the node that receives a call, and leader.go on the stream's leader.
+// An administrator may make every call. Permissions don't apply, because an administrator
+// could grant them anyway, and a backup must cover all virtual hosts.
+//
+// room.go keeps a restore from filling a disk. routes.go runs on the node that receives a
+// call, and leader.go on the stream's leader.
 package backup

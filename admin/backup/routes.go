@@ -24,6 +24,7 @@ const (
 	BatchBytes = 2 << 20
 
 	leaderPrefix = "/leader"
+	ownRoomPath  = "/peer" + Path + "room"
 	// bodyBytesMax fits the largest message, and is less than a link's largest request.
 	bodyBytesMax = 16<<20 + 512<<10
 	// forwardedCutBytesMax bounds a cut that crosses a link. It must fit one answer to be consistent.
@@ -41,7 +42,9 @@ type Stream struct {
 	Incarnation chunk.Incarnation `json:"incarnation"`
 	Origin      string            `json:"origin"` // catalog.Origin.ID
 	Restoring   bool              `json:"restoring"`
-	Readable    bool              `json:"readable"` // by the user who asks
+	// Readable is always true. Release 0.2 also asks administrators for the read permission.
+	Readable bool     `json:"readable"`
+	Nodes    []string `json:"nodes"` // of its replicas
 }
 
 // Catalog is one state of the cluster's metadata.
@@ -72,6 +75,8 @@ func Extend(server *admin.Server, parts admin.Parts) {
 		route("GET", Path+"ready", func(*admin.Request) (any, error) { return nil, nil }),
 		route("GET", Path+"catalog", s.catalog),
 		route("GET", Path+"stream", s.lookUp),
+		route("GET", Path+"room", s.room),
+		route("POST", Path+"probe", probe),
 		route("POST", Path+"begin", s.begin),
 		route("GET", Path+"cut", s.forward),
 		route("GET", Path+"chunks", s.forward),
@@ -79,6 +84,7 @@ func Extend(server *admin.Server, parts admin.Parts) {
 		route("POST", Path+"finish", s.forward),
 	)
 	server.ExtendPeers(
+		route("GET", ownRoomPath, s.ownRoom),
 		route("GET", leaderPrefix+Path+"cut", s.atLeader(leader.cut)),
 		route("GET", leaderPrefix+Path+"chunks", s.atLeader(leader.chunks)),
 		route("POST", leaderPrefix+Path+"append", s.atLeader(leader.append)),
@@ -112,11 +118,8 @@ func (s *service) refresh(r *admin.Request) error {
 	return nil
 }
 
-// describe also decides who may read messages. No tag replaces the read permission, except
-// that a restore must read back what it has written before permissions exist.
-func describe(r *admin.Request, s *catalog.Stream) *Stream {
-	readable := s.Restoring() || r.View.Allowed(s.VHost, r.User, catalog.Read, s.Name)
-	return &Stream{s.VHost, s.Name, s.Incarnation, s.Origin.ID, s.Restoring(), readable}
+func describe(s *catalog.Stream) *Stream {
+	return &Stream{s.VHost, s.Name, s.Incarnation, s.Origin.ID, s.Restoring(), true, nodesOf(s)}
 }
 
 func (s *service) catalog(r *admin.Request) (any, error) {
@@ -126,7 +129,7 @@ func (s *service) catalog(r *admin.Request) (any, error) {
 	all := Catalog{Definitions: definitions.Export(r.View)}
 	for vhost := range r.View.VHosts() {
 		for stream := range r.View.StreamsOf(vhost.Name) {
-			all.Streams = append(all.Streams, *describe(r, stream))
+			all.Streams = append(all.Streams, *describe(stream))
 		}
 	}
 	r.Audit("definitions exported with the hashes of passwords")
@@ -139,7 +142,7 @@ func (s *service) lookUp(r *admin.Request) (any, error) {
 		return nil, err
 	}
 	if stream, ok := r.View.Stream(r.Query("vhost"), r.Query("name")); ok {
-		return describe(r, stream), nil
+		return describe(stream), nil
 	}
 	_, err := r.VHost(r.Query("vhost"))
 	return (*Stream)(nil), err
@@ -184,9 +187,9 @@ func (s *service) begin(r *admin.Request) (any, error) {
 	}
 	if stream.Restoring() && stream.Origin.ID == body.Origin && stream.Arguments != current {
 		change := catalog.RetentionChange{MaxLengthBytes: &current.MaxLengthBytes.Value, MaxAge: &current.MaxAge}
-		return describe(r, stream), s.Cluster.SetRetention(r.Context(), body.VHost, body.Name, change)
+		return describe(stream), s.Cluster.SetRetention(r.Context(), body.VHost, body.Name, change)
 	}
-	return describe(r, stream), nil
+	return describe(stream), nil
 }
 
 // find returns the stream that ?incarnation= names.
@@ -213,9 +216,6 @@ func (s *service) forward(r *admin.Request) (any, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case r.Method != http.MethodPost && !describe(r, stream).Readable:
-		return refusal(http.StatusForbidden, "not_allowed", "millrace permission set --help",
-			"user %q has no permission to read %q", r.User, stream.Name), nil
 	case !stream.Led():
 		return nil, admin.ErrNotLed
 	}
@@ -228,6 +228,12 @@ func (s *service) forward(r *admin.Request) (any, error) {
 	body, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, bodyBytesMax))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", admin.ErrBadBody, err)
+	}
+	if len(body) > 0 && stream.Restoring() {
+		if node := s.shortNode(r, stream, len(body)); node != "" {
+			return refusal(http.StatusInsufficientStorage, "low_disk", "make room on "+node+", and run the same command again; it continues where it stopped",
+				"the restore stops here, because the disk of %s would get low", node), nil
+		}
 	}
 	query := r.URL.Query()
 	query.Set("via", s.Config.NodeName)

@@ -40,6 +40,9 @@ const (
 	unwatchedBytes = 2 << 30
 )
 
+// UnwatchedLow returns the free bytes below which a node without disk limits gives up deleted streams.
+func UnwatchedLow(total uint64) uint64 { return min(unwatchedBytes, total/10) }
+
 // KeeperConfig holds the parts that a Keeper works on.
 type KeeperConfig struct {
 	Cluster *cluster.Cluster
@@ -82,7 +85,7 @@ func (k *Keeper) round(ctx context.Context) {
 	list := k.c.Cluster.View().DeletedStreams()
 	if !k.c.DiskWatched && len(list) > 0 {
 		if total, err := k.c.Store.Capacity(); err == nil {
-			k.Reclaim(min(unwatchedBytes, total/10))
+			k.Reclaim(UnwatchedLow(total))
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout)

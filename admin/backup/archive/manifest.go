@@ -20,10 +20,13 @@ type Manifest struct {
 	Definitions json.RawMessage `json:"definitions"`
 }
 
-// Skipped names a stream that the user left out of a backup.
+// Skipped names a stream or a super stream that a backup lacks.
 type Skipped struct {
 	VHost string `json:"vhost"`
 	Name  string `json:"name"`
+	Super bool   `json:"super,omitempty"`
+	// Reason follows the word "because". It is empty if --skip-stream left the stream out.
+	Reason string `json:"reason,omitempty"`
 }
 
 // Entry identifies one stream file of a backup.

@@ -28,10 +28,9 @@ func TestBackup_skipsNamedStreams(t *testing.T) {
 	must(t, o.connect().Create(t.Context(), "lost", map[string]string{"initial-cluster-size": "1"}))
 	holder := c.Leader("lost")
 	o.Node = c.Others(holder)[0]
-	for _, line := range []string{"vhost add shop", "stream create lost --vhost shop", "stream create secret --vhost shop", "permission set guest shop --read ^lost"} {
+	for _, line := range []string{"vhost add shop", "stream create lost --vhost shop", "stream create secret --vhost shop"} {
 		o.run(line)
 	}
-	o.expect(terminal.NotAllowed, "--skip-stream shop/secret", "backup", folder)
 	holder.Stop()
 	o.expect(0, `no stream "typo"`, "backup --dry-run --skip-stream shop/secret --skip-stream lost --skip-stream typo", folder)
 	o.expect(terminal.Unreachable, "--skip-stream lost", "backup --timeout 2s --skip-stream shop/secret", folder)

@@ -184,11 +184,16 @@ type seen struct {
 }
 
 // consume returns the chunks from the first one up to next.
-func (o operator) consume(stream string, next uint64, properties map[string]string) (chunks []seen) {
+func (o operator) consume(stream string, next uint64, properties map[string]string) []seen {
+	o.t.Helper()
+	return o.consumeOn(o.connect(), stream, next, properties)
+}
+
+func (o operator) consumeOn(conn *client.Conn, stream string, next uint64, properties map[string]string) (chunks []seen) {
 	o.t.Helper()
 	ctx, done := context.WithTimeout(o.t.Context(), patience)
 	defer done()
-	arrived, conn := make(chan seen), o.connect()
+	arrived := make(chan seen)
 	rig.Retry(o.t, patience, func() error {
 		_, err := conn.Subscribe(ctx, client.ConsumerConfig{Stream: stream, Offset: wire.FromOffset(0), Properties: properties, Deliver: func(d *client.Delivery) {
 			select {

@@ -179,6 +179,7 @@ func TestImport_manyReferences(t *testing.T) {
 		end.Offsets = append(end.Offsets, archive.Offset{Reference: fmt.Sprint("\xff", i), Offset: 100})
 	}
 	writeOld(t, file, 1, "1h", end)
+	o.expect(7, "tracking.publishers", "stream import --dry-run", file, "many")
 	o.expect(7, "tracking.publishers", "stream import", file, "many")
 	for _, n := range c.Nodes {
 		n.Kill()
@@ -270,12 +271,12 @@ func TestCalls_checkRightsAndInput(t *testing.T) {
 	for _, line := range []string{"user add ada", "user tags ada monitoring", "permission set ada / --read .*", "user add root", "user tags root administrator"} {
 		o.run(line)
 	}
-	for _, call := range []string{"GET ready", "GET catalog", "GET stream", "POST begin", "GET cut", "GET chunks", "POST append", "POST finish"} {
+	for _, call := range []string{"GET ready", "GET catalog", "GET stream", "GET room", "POST probe", "POST begin", "GET cut", "GET chunks", "POST append", "POST finish"} {
 		want(401, "", call, "orders", nil)
 		want(403, "ada", call, "orders", nil)
 	}
-	want(403, "root", "GET chunks", "orders", nil)
-	want(403, "root", "GET cut", "orders", nil)
+	want(200, "root", "GET chunks", "orders", nil)
+	want(200, "root", "GET cut", "orders", nil)
 
 	batch := func(c archive.Chunk) []byte { return (&archive.Batch{Chunks: []archive.Chunk{c}}).Encode() }
 	want(412, "root", "POST append", "orders", batch(oldChunk(1)))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/backup"
 	"github.com/millrace/millrace/admin/backup/archive"
 	"github.com/millrace/millrace/internal/cli/command"
@@ -19,10 +20,10 @@ import (
 // BackupCommand returns "millrace backup".
 func BackupCommand(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "backup FOLDER", Short: "save all streams and definitions of a running cluster", Args: command.Arguments(1, 1),
+		Use: "backup FOLDER", Short: "save all streams and definitions of a running cluster", Args: withPath(1, 0),
 		Long: `Saves all streams with their stored offsets and publisher sequences, and all super streams, virtual
-hosts, users, permissions and limits. Each run adds a full backup to FOLDER and keeps the earlier
-ones. Repeat an interrupted backup to continue it.`,
+hosts, users, permissions and limits. It needs an administrator, but no permissions. Each run adds a
+full backup to the local FOLDER and keeps the earlier ones. Repeat an interrupted backup to continue it.`,
 		Example: command.Examples("millrace backup backups", "", "millrace restore backups", "restores the newest one"),
 	}
 	skip := cmd.Flags().StringArray("skip-stream", nil, "leave out this stream, given as NAME or VHOST/NAME; can be repeated")
@@ -43,26 +44,29 @@ func (s *session) backUp(ctx context.Context, folder string, skip []string) (*cl
 			return nil, suggestSkip(&stream, s.unreadable(&stream))
 		}
 	}
-	if s.dryRun {
-		report.Streams, _, err = s.exportAll(ctx, all.Streams, "")
-		return report, err
+	if err := s.checkFolder(ctx, folder, all.Streams); err != nil {
+		return nil, err
 	}
-	draft, err := openDraft(folder)
+	draft := &draft{}
+	if !s.dryRun {
+		if draft, err = openDraft(folder); err != nil {
+			return nil, err
+		}
+		defer draft.lock.Close()
+	}
+	entries, err := s.exportAll(ctx, all.Streams, draft.path, report)
 	if err != nil {
 		return nil, err
 	}
-	defer draft.lock.Close()
-	manifest := &archive.Manifest{Time: report.Time, Skipped: report.Skipped}
-	if report.Streams, manifest.Streams, err = s.exportAll(ctx, all.Streams, draft.path); err != nil {
-		return nil, err
-	}
 	saved := map[key]bool{}
-	for _, entry := range manifest.Streams {
+	for _, entry := range entries {
 		saved[key{entry.VHost, entry.Name}] = true
 	}
-	if err := s.keepAvailable(ctx, all.Definitions, saved); err != nil {
-		return nil, err
+	supers, err := s.keepAvailable(ctx, all.Definitions, saved)
+	if report.Skipped = append(report.Skipped, supers...); err != nil || s.dryRun {
+		return report, err
 	}
+	manifest := &archive.Manifest{Time: report.Time, Streams: entries, Skipped: report.Skipped}
 	if manifest.Definitions, err = json.Marshal(all.Definitions); err != nil {
 		return nil, err
 	}
@@ -71,18 +75,40 @@ func (s *session) backUp(ctx context.Context, folder string, skip []string) (*cl
 	return report, err
 }
 
-// exportAll exports streams into a folder. It leaves out those that are incomplete or get deleted.
-func (s *session) exportAll(ctx context.Context, streams []backup.Stream, folder string) (saved []*streamReport, entries []archive.Entry, err error) {
-	reports := make([]*streamReport, len(streams))
+// checkFolder finds out whether a folder can take a backup of the streams.
+func (s *session) checkFolder(ctx context.Context, folder string, streams []backup.Stream) error {
+	if exists(folder, manifestName) {
+		return terminal.Fail(terminal.Conflict, "%s is a backup itself", folder).Suggest("give the folder that contains it, or a new one")
+	}
+	var list []admin.Stream
+	if err := s.retry(ctx, "GET", "/api/v1/streams", nil, &list); err != nil {
+		return err
+	}
+	figures := indexBy(list, func(f admin.Stream) key { return key{f.VHost, f.Name} })
+	var bytes uint64
+	var left []string
+	for _, stream := range streams {
+		if !stream.Restoring {
+			bytes += figures[key{stream.VHost, stream.Name}].Bytes.User
+			left = append(left, filepath.Join(folder, incompleteName, entryOf(&stream).File()))
+		}
+	}
+	return s.checkDestination(existingPart(folder), bytes, left...)
+}
+
+// exportAll exports streams into a folder, and adds them to the report. It leaves out those that
+// are incomplete or get deleted.
+func (s *session) exportAll(ctx context.Context, streams []backup.Stream, folder string, report *clusterReport) (entries []archive.Entry, err error) {
+	reports, lacking := make([]*streamReport, len(streams)), make([]archive.Skipped, len(streams))
 	err = s.each(ctx, len(streams), func(ctx context.Context, s *session, i int) (err error) {
 		stream := &streams[i]
 		if stream.Restoring {
-			s.note("%q in %q is left out, because it is still being restored", stream.Name, stream.VHost)
+			lacking[i] = s.leaveOut(archive.Skipped{VHost: stream.VHost, Name: stream.Name, Reason: "it was still being restored"})
 			return nil
 		}
 		reports[i], err = s.exportInto(ctx, stream, folder)
 		if hasCode(err, terminal.NotFound) && s.isDeleted(ctx, stream) {
-			s.note("%q in %q is left out, because it was deleted meanwhile", stream.Name, stream.VHost)
+			lacking[i] = s.leaveOut(archive.Skipped{VHost: stream.VHost, Name: stream.Name, Reason: "it was deleted during the backup"})
 			return nil
 		}
 		if _, local := errors.AsType[*fs.PathError](err); err != nil && !local {
@@ -90,15 +116,17 @@ func (s *session) exportAll(ctx context.Context, streams []backup.Stream, folder
 		}
 		return about(stream.VHost, stream.Name, err)
 	})
-	saved = []*streamReport{}
-	for i, report := range reports {
-		if report != nil {
-			entry := entryOf(&streams[i])
-			entry.Checksum = report.checksum
-			saved, entries = append(saved, report), append(entries, *entry)
+	report.Streams = []*streamReport{}
+	for i, saved := range reports {
+		if saved == nil {
+			report.Skipped = append(report.Skipped, lacking[i])
+			continue
 		}
+		entry := entryOf(&streams[i])
+		entry.Checksum = saved.checksum
+		report.Streams, entries = append(report.Streams, saved), append(entries, *entry)
 	}
-	return saved, entries, err
+	return entries, err
 }
 
 // isDeleted asks the catalog, because a 404 may also come from a proxy.

@@ -6,20 +6,23 @@ import (
 	"errors"
 	"io"
 	"os"
+	"path/filepath"
 	"reflect"
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/backup"
 	"github.com/millrace/millrace/admin/backup/archive"
 	"github.com/millrace/millrace/internal/cli/command"
+	"github.com/millrace/millrace/internal/cli/remote"
 	"github.com/millrace/millrace/internal/cli/terminal"
 )
 
 // ExportCommand returns "millrace stream export".
 func ExportCommand(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "export NAME FILE", Short: "save a stream to a file", Args: command.Arguments(2, 2),
+		Use: "export NAME FILE", Short: "save a stream to a file", Args: withPath(2, 1),
 		Long: `Saves a stream's messages, stored offsets, publisher sequences and settings while clients use it.
 The file is called FILE.partial until it is complete. Repeat an interrupted export to continue it.`,
 		Example: command.Examples("millrace stream export orders orders.export", ""),
@@ -39,13 +42,13 @@ The file is called FILE.partial until it is complete. Repeat an interrupted expo
 		case !stream.Readable:
 			return nil, s.unreadable(stream)
 		}
-		if err := checkDestination(path, *overwrite); err != nil {
+		if err := s.checkFile(ctx, stream, path, *overwrite); err != nil {
 			return nil, err
 		}
 		if s.dryRun {
 			return s.previewExport(ctx, stream)
 		}
-		file, err := openLocked(path + ".partial")
+		file, err := openLocked(path + partialSuffix)
 		if err != nil {
 			return nil, err
 		}
@@ -58,20 +61,28 @@ The file is called FILE.partial until it is complete. Repeat an interrupted expo
 	})
 }
 
-func checkDestination(path string, overwrite bool) error {
+const partialSuffix = ".partial"
+
+// checkFile finds out whether a stream can be exported to a path.
+func (s *session) checkFile(ctx context.Context, stream *backup.Stream, path string, overwrite bool) error {
 	info, err := os.Lstat(path)
 	switch {
-	case path == "-" || err == nil && !info.Mode().IsRegular():
+	case err == nil && !info.Mode().IsRegular():
 		return terminal.Usage("%s is not a regular file", path).Because("an export needs a file that it can continue and rename")
 	case err == nil && !overwrite:
 		return terminal.Fail(terminal.Conflict, "%s exists", path).Suggest("choose another file, or add --overwrite")
 	}
-	return nil
+	var figures admin.Stream
+	if err := s.retry(ctx, "GET", remote.StreamPath(stream.VHost, stream.Name), nil, &figures); err != nil {
+		return err
+	}
+	return s.checkDestination(filepath.Dir(path), figures.Bytes.User, path+partialSuffix)
 }
 
+// unreadable explains the refusal of a node of release 0.2.
 func (s *session) unreadable(stream *backup.Stream) error {
 	return terminal.Fail(terminal.NotAllowed, "user %q has no permission to read %q in %q", s.Login.User, stream.Name, stream.VHost).
-		Suggest("grant it with millrace permission set")
+		Suggest("grant it with millrace permission set, or upgrade the node")
 }
 
 func (s *session) previewExport(ctx context.Context, stream *backup.Stream) (*streamReport, error) {

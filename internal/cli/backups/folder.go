@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -29,17 +30,24 @@ const (
 
 var completeName = regexp.MustCompile(`^(\d{6,9})-\d{8}T\d{6}Z$`)
 
-// newest returns the last complete backup in a folder and its number, or "" and 0.
-func newest(folder string) (path string, number int, err error) {
+// numberOf returns the number of a complete backup, and 0 for another path.
+func numberOf(path string) (number int) {
+	if match := completeName.FindStringSubmatch(filepath.Base(path)); match != nil {
+		number, _ = strconv.Atoi(match[1]) // nine digits fit
+	}
+	return number
+}
+
+// completeIn returns the paths of the complete backups in a folder, the newest first.
+func completeIn(folder string) (paths []string, err error) {
 	entries, err := os.ReadDir(folder)
 	for _, entry := range entries {
-		if match := completeName.FindStringSubmatch(entry.Name()); match != nil {
-			if n, _ := strconv.Atoi(match[1]); n > number {
-				path, number = filepath.Join(folder, entry.Name()), n
-			}
+		if numberOf(entry.Name()) > 0 {
+			paths = append(paths, filepath.Join(folder, entry.Name()))
 		}
 	}
-	return path, number, err
+	slices.SortStableFunc(paths, func(a, b string) int { return numberOf(b) - numberOf(a) })
+	return paths, err
 }
 
 func exists(folder, name string) bool {
@@ -55,9 +63,6 @@ type draft struct {
 
 // openDraft starts a backup in a folder, or continues the interrupted one.
 func openDraft(folder string) (*draft, error) {
-	if exists(folder, manifestName) {
-		return nil, terminal.Fail(terminal.Conflict, "%s is a backup itself", folder).Suggest("give the folder that contains it, or a new one")
-	}
 	path := filepath.Join(folder, incompleteName)
 	if err := os.MkdirAll(path, folderPerm); err != nil {
 		return nil, err
@@ -86,9 +91,13 @@ func (d *draft) commit(m *archive.Manifest) (string, error) {
 		return "", err
 	}
 	folder := filepath.Dir(d.path)
-	_, number, err := newest(folder)
+	earlier, err := completeIn(folder)
 	if err != nil {
 		return "", err
+	}
+	number := 0
+	if len(earlier) > 0 {
+		number = numberOf(earlier[0])
 	}
 	_ = syncFolder(filepath.Dir(folder)) // the folder may be new, but its parent need not be readable
 	path := filepath.Join(folder, fmt.Sprintf("%06d-%s", number+1, m.Time.Format("20060102T150405Z")))
@@ -110,27 +119,31 @@ func (d *draft) removeUnlisted(m *archive.Manifest) error {
 	return err
 }
 
-// openBackup reads the manifest of a backup, or of the newest backup in a folder.
-func (s *session) openBackup(folder string) (path string, m *archive.Manifest, err error) {
-	path, _, err = newest(folder)
+// backupsIn returns the backup that a folder is, or else those in it, the newest first.
+func (s *session) backupsIn(folder string) ([]string, error) {
+	paths, err := completeIn(folder)
 	switch {
 	case errors.Is(err, syscall.ENOTDIR):
-		return "", nil, terminal.Usage("%s is not a folder", folder).Suggest("millrace stream import FILE NAME    for the file of one stream")
+		return nil, terminal.Usage("%s is not a folder", folder).Suggest("millrace stream import FILE NAME    for the file of one stream")
 	case err != nil:
-		return "", nil, err
+		return nil, err
 	case exists(folder, manifestName):
-		path = folder
-	case path == "":
-		return "", nil, terminal.Fail(terminal.NotFound, "%s holds no complete backup", folder).
+		return []string{folder}, nil
+	case len(paths) == 0:
+		return nil, terminal.Fail(terminal.NotFound, "%s holds no complete backup", folder).
 			Suggest("repeat millrace backup if it was interrupted", "millrace stream import FILE NAME    for a single file that is complete")
 	case exists(folder, incompleteName):
-		s.note("a newer backup is incomplete; using %s", path)
+		s.note("a newer backup is incomplete; the newest complete one is %s", paths[0])
 	}
-	file, err := os.Open(filepath.Join(path, manifestName))
+	return paths, nil
+}
+
+func readManifest(backup string) (*archive.Manifest, error) {
+	file, err := os.Open(filepath.Join(backup, manifestName))
 	if err != nil {
-		return "", nil, err
+		return nil, err
 	}
 	defer file.Close()
-	m, err = archive.ReadManifest(file)
-	return path, m, inFile(file.Name(), err)
+	m, err := archive.ReadManifest(file)
+	return m, inFile(file.Name(), err)
 }

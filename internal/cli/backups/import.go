@@ -7,28 +7,32 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin/backup"
 	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/cli/command"
 	"github.com/millrace/millrace/internal/cli/remote"
 	"github.com/millrace/millrace/internal/cli/terminal"
+	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // ImportCommand returns "millrace stream import".
 func ImportCommand(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "import FILE NAME", Short: "create a stream from an exported file", Args: command.Arguments(2, 2),
+		Use: "import FILE NAME", Short: "create a stream from an exported file", Args: withPath(2, 0),
 		Long: `Creates a stream with the offsets, timestamps, stored offsets, publisher sequences and settings
 of an export. The stream refuses clients until it is complete. An import never changes another
 stream of that name. Repeat an interrupted import to continue it.`,
 		Example: command.Examples(
 			"millrace stream import orders.export orders", "",
-			"millrace stream import orders.export orders --dry-run", "checks the file and the name"),
+			"millrace stream import orders.export orders --dry-run", "checks the file, the name and the free space"),
 	}
 	vhost, until := cmd.Flags().String("vhost", "/", "virtual host"), addUntil(cmd)
 	return define(cmd, t, func(ctx context.Context, s *session, args []string) (result, error) {
@@ -37,10 +41,13 @@ stream of that name. Repeat an interrupted import to continue it.`,
 		if err != nil {
 			return nil, err
 		}
-		if err := job.check(ctx, s, existing); err != nil || s.dryRun {
+		if err := job.check(ctx, s, existing); err != nil {
+			return nil, err
+		}
+		if err := job.try(ctx, s, existing); err != nil || s.dryRun {
 			return job.report, err
 		}
-		return job.report, job.run(ctx, s)
+		return job.report, s.importAll(ctx, []*importJob{job}, func() error { return nil })
 	})
 }
 
@@ -67,6 +74,9 @@ func (m *moment) Set(text string) error {
 	if !ok {
 		return errors.New("give a time such as @2026-03-01T12:00:00Z")
 	}
+	if err := usertext.CheckPast(ms, time.Now()); err != nil {
+		return err
+	}
 	m.at, m.text = chunk.Timestamp(ms), text
 	return nil
 }
@@ -79,22 +89,46 @@ type importJob struct {
 	// check sets these.
 	begin  backup.Begin
 	report *streamReport
+	need   need
+
+	stream *backup.Stream // set by create
 }
+
+func (j *importJob) key() key { return key{j.vhost, j.name} }
+
+func (j *importJob) skip() { j.report = &streamReport{VHost: j.vhost, Name: j.name, Outcome: skipped} }
+
+// originSuffix ends the origin of every stream that is restored from a file with this checksum.
+func originSuffix(checksum uint32) string { return fmt.Sprintf("/%08x", checksum) }
 
 // check reads the whole file, and compares it with the stream that has the name, if any.
 func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stream) error {
 	if name, err := catalog.StreamName(j.name); err != nil || name != j.name {
 		return terminal.Usage("%q can't be the name of a stream: %w", j.name, cmp.Or(err, errors.New("it has a line break")))
 	}
-	contents, err := scanFile(ctx, j.path, j.until, nil)
+	var held chunk.Offset // by an interrupted run
+	if existing != nil && existing.Restoring {
+		cut, err := s.cut(ctx, existing)
+		if err != nil {
+			return about(j.vhost, j.name, err)
+		}
+		held, j.need.nodes = cut.Description.Next, existing.Nodes
+	}
+	contents, err := scanFile(ctx, j.path, j.until, func(c *archive.Chunk) error {
+		if c.BaseOffset >= held {
+			j.need.add(c)
+		}
+		return nil
+	})
 	if err != nil {
 		return err
 	}
+	j.need.complete(contents)
 	if j.until != archive.Forever && contents.Next == contents.First {
 		s.note("%q in %q gets no messages, because none in its file is as old as --until", j.name, j.vhost)
 	}
 	contents.VHost, contents.Name = j.vhost, j.name
-	j.begin = backup.Begin{Description: contents.Description, Origin: fmt.Sprintf("%s/%08x", contents.Digest, contents.Checksum)}
+	j.begin = backup.Begin{Description: contents.Description, Origin: contents.Digest + originSuffix(contents.Checksum)}
 	j.report = reportOf(wouldImport, contents)
 	if existing == nil {
 		return nil
@@ -116,43 +150,123 @@ func (j *importJob) checkOrigin(existing *backup.Stream) error {
 	return p.Suggest("choose another name, or delete that stream first")
 }
 
-// run creates the stream or continues to fill it, verifies it, and opens it to clients.
-func (j *importJob) run(ctx context.Context, s *session) error {
-	stream := &backup.Stream{}
-	if err := s.retry(ctx, "POST", backup.Path+"begin", j.begin, stream); err != nil {
+// try finds what would stop the import of a single file.
+func (j *importJob) try(ctx context.Context, s *session, existing *backup.Stream) error {
+	if existing == nil {
+		queue := definitions.Queue{Resource: definitions.Resource{VHost: j.vhost, Name: j.name, Type: "stream"}}
+		_, refused, err := s.importDefinitions(ctx, &definitions.File{Queues: []definitions.Queue{queue}}, true)
+		if err != nil {
+			return err
+		}
+		if len(refused) > 0 {
+			return terminal.Fail(terminal.Failed, "the cluster refuses %v", refused[0])
+		}
+	}
+	return s.checkFit(ctx, []*importJob{j})
+}
+
+// importAll creates all streams, and then fills and opens them. It calls rest before it opens
+// the last one.
+func (s *session) importAll(ctx context.Context, jobs []*importJob, rest func() error) error {
+	each := func(do func(*importJob, context.Context, *session) error) error {
+		return s.each(ctx, len(jobs), func(ctx context.Context, s *session, i int) error {
+			return about(jobs[i].vhost, jobs[i].name, do(jobs[i], ctx, s))
+		})
+	}
+	if err := each((*importJob).create); err != nil {
 		return err
 	}
-	if err := j.checkOrigin(stream); err != nil {
+	if err := s.checkPlaces(ctx, jobs); err != nil {
 		return err
 	}
-	if !stream.Restoring {
-		return j.verifyEarlier(ctx, s, stream)
-	}
-	contents, err := j.sendMessages(ctx, s, stream)
+	var unfilled atomic.Int64
+	unfilled.Store(int64(len(unfinished(jobs))))
+	var last *importJob
+	err := each(func(j *importJob, ctx context.Context, s *session) error {
+		if !j.stream.Restoring {
+			return j.verifyEarlier(ctx, s, j.stream)
+		}
+		if err := j.fill(ctx, s); err != nil {
+			return err
+		}
+		if unfilled.Add(-1) == 0 {
+			last = j
+			return nil
+		}
+		return j.finish(ctx, s)
+	})
 	if err != nil {
 		return err
 	}
-	if err := j.verifyMessages(ctx, s, stream); err != nil {
+	if err := rest(); err != nil || last == nil {
 		return err
 	}
-	if err := s.sendTracking(ctx, stream, contents); err != nil {
+	return about(last.vhost, last.name, last.finish(ctx, s))
+}
+
+// create creates the stream, unless an earlier run has done so.
+func (j *importJob) create(ctx context.Context, s *session) error {
+	if err := s.retry(ctx, "POST", backup.Path+"begin", j.begin, &j.stream); err != nil {
 		return err
 	}
-	if err := s.verifyTracking(ctx, stream, contents); err != nil {
+	j.need.nodes, j.report.Outcome = j.stream.Nodes, importedBefore
+	if j.stream.Restoring {
+		j.report.Outcome = wouldImport
+	}
+	return j.checkOrigin(j.stream)
+}
+
+// fill sends what the stream lacks, and verifies all of it.
+func (j *importJob) fill(ctx context.Context, s *session) error {
+	contents, err := j.sendMessages(ctx, s, j.stream)
+	if err != nil {
 		return err
 	}
-	if err := s.retry(ctx, "POST", pathOf("finish", stream), nil, nil); err != nil {
+	if err := j.verifyMessages(ctx, s, j.stream); err != nil {
+		return err
+	}
+	if err := s.sendTracking(ctx, j.stream, contents); err != nil {
+		return err
+	}
+	return s.verifyTracking(ctx, j.stream, contents)
+}
+
+// finish opens the stream to clients.
+func (j *importJob) finish(ctx context.Context, s *session) error {
+	if err := s.retry(ctx, "POST", pathOf("finish", j.stream), nil, nil); err != nil {
 		return err
 	}
 	j.report.Outcome = imported
-	_, err = s.lookUp(ctx, j.vhost, j.name) // the node that we talk to then knows the result too
+	_, err := s.lookUp(ctx, j.vhost, j.name) // the node that we talk to then knows the result too
 	return err
 }
 
+// send appends a batch. It sends a batch in halves if a proxy refuses its size.
 func (s *session) send(ctx context.Context, stream *backup.Stream, batch *archive.Batch) error {
 	body := remote.Binary(batch.Encode())
-	s.moved.Add(uint64(len(body)))
-	return s.retry(ctx, "POST", pathOf("append", stream), body, nil)
+	first, second := halves(batch)
+	if size := int64(len(body)); second == nil || size <= s.bodyBytesMax.Load() {
+		err := s.retry(ctx, "POST", pathOf("append", stream), body, nil)
+		if second == nil || !errors.Is(err, remote.ErrTooLarge) {
+			s.moved.Add(uint64(size))
+			return err
+		}
+		s.bodyBytesMax.Store(size / 2)
+	}
+	if err := s.send(ctx, stream, first); err != nil {
+		return err
+	}
+	return s.send(ctx, stream, second)
+}
+
+// halves splits a batch that has records of one kind. It returns nil for less than two records.
+func halves(b *archive.Batch) (first, second *archive.Batch) {
+	c, o, q := len(b.Chunks)/2, len(b.Offsets)/2, len(b.Sequences)/2
+	if c+o+q == 0 {
+		return nil, nil
+	}
+	return &archive.Batch{Chunks: b.Chunks[:c], Offsets: b.Offsets[:o], Sequences: b.Sequences[:q]},
+		&archive.Batch{Chunks: b.Chunks[c:], Offsets: b.Offsets[o:], Sequences: b.Sequences[q:]}
 }
 
 // sendMessages sends the chunks that the stream lacks.
@@ -201,7 +315,6 @@ func (j *importJob) verifyMessages(ctx context.Context, s *session, stream *back
 // verifyEarlier checks a stream that an earlier run has finished. The report has no digest
 // if the messages can't be read any more.
 func (j *importJob) verifyEarlier(ctx context.Context, s *session, stream *backup.Stream) error {
-	j.report.Outcome = importedBefore
 	err := j.verifyMessages(ctx, s, stream)
 	if errors.Is(err, errOvertaken) {
 		s.note("retention has deleted messages of %q since it was restored; use another name to get them back", j.name)
@@ -235,19 +348,21 @@ func (s *session) verifyTracking(ctx context.Context, stream *backup.Stream, wan
 	if err != nil {
 		return err
 	}
-	// A cluster may drop the offsets of deleted messages at once; see tracking.grace.
-	offsets, sequences := map[archive.Offset]bool{}, len(want.Sequences)-len(held.Sequences)
-	for _, o := range want.Offsets {
-		if o.Offset >= want.First {
-			offsets[o] = true
-		}
-	}
+	offsets := liveOffsets(want)
 	for _, o := range held.Offsets {
 		delete(offsets, o)
 	}
-	if len(offsets) > 0 || sequences > 0 {
-		return terminal.Fail(terminal.Unsafe, "the cluster has no room for %d of the stored offsets and %d of the publisher sequences", len(offsets), sequences).
-			Suggest("raise the settings tracking.stored_offsets and tracking.publishers, and run the same command again")
+	return noRoomForReferences(len(offsets), len(want.Sequences)-len(held.Sequences))
+}
+
+// liveOffsets leaves out the offsets of deleted messages, which a cluster may drop at once; see
+// tracking.grace.
+func liveOffsets(c *archive.Contents) map[archive.Offset]bool {
+	offsets := map[archive.Offset]bool{}
+	for _, o := range c.Offsets {
+		if o.Offset >= c.First {
+			offsets[o] = true
+		}
 	}
-	return nil
+	return offsets
 }

@@ -78,13 +78,23 @@ type clusterReport struct {
 	Time        time.Time           `json:"time"`
 	DryRun      bool                `json:"dry_run"`
 	Streams     []*streamReport     `json:"streams"`
-	Definitions []definitions.Entry `json:"definitions,omitempty"`     // that a restore creates
-	Skipped     []archive.Skipped   `json:"skipped_streams,omitempty"` // that the backup lacks
+	Definitions []definitions.Entry `json:"definitions,omitempty"`         // that a restore creates
+	Skipped     []archive.Skipped   `json:"skipped_streams,omitempty"`     // that the backup lacks
+	Refused     []definitions.Entry `json:"refused,omitempty"`             // by the cluster
+	Strangers   []string            `json:"users_not_in_backup,omitempty"` // that the cluster keeps
 
 	verb string
 }
 
 func (r *clusterReport) print(s *session, elapsed time.Duration) error {
+	if err := r.printResult(s, elapsed); err != nil || len(r.Refused) == 0 {
+		return err
+	}
+	return terminal.Fail(terminal.Failed, "the cluster refuses %d of the backup's entries, such as %v", len(r.Refused), r.Refused[0]).
+		Suggest("remove the cause, and run the same command again; it adds what is missing")
+}
+
+func (r *clusterReport) printResult(s *session, elapsed time.Duration) error {
 	list := output.Listing{Columns: []output.Column{
 		output.Left("STREAM"), output.Left("VHOST"), output.Left("OUTCOME"), output.Right("MESSAGES"), output.Left("DIGEST"),
 	}}
@@ -112,6 +122,9 @@ func (r *clusterReport) print(s *session, elapsed time.Duration) error {
 		}
 		if len(r.Definitions) > 0 {
 			fmt.Fprintln(w, r.verb, countKinds(r.Definitions))
+		}
+		if len(r.Skipped) > 0 {
+			fmt.Fprintf(w, "the backup lacks %d of the cluster's streams and super streams; the notes name them\n", len(r.Skipped))
 		}
 		_, err := terminal.Fprintf(w, "backup %s\n", r.Backup)
 		return err

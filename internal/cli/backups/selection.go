@@ -28,6 +28,8 @@ func (c *selection) addFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&c.as, "as", "", "new name for the one stream that --only selects")
 }
 
+func (c selection) isEverything() bool { return c.vhost == "" && len(c.names) == 0 }
+
 // apply removes from the definitions what is not selected. It returns the new name of each
 // selected stream.
 func (c selection) apply(f *definitions.File) (map[key]key, error) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net/url"
 	"sync"
 	"sync/atomic"
@@ -29,10 +30,11 @@ const (
 // session is a command's connection to the cluster. Each goroutine needs its own copy.
 type session struct {
 	remote.API
-	format string
-	dryRun bool
-	moved  *atomic.Uint64 // bytes sent and received
-	notes  *sync.Mutex    // guards standard error
+	format                 string
+	dryRun, skipSpaceCheck bool
+	moved                  *atomic.Uint64 // bytes sent and received
+	bodyBytesMax           *atomic.Int64  // of a batch; it falls when a proxy refuses one
+	notes                  *sync.Mutex    // guards standard error
 }
 
 // A result is what a command prints.
@@ -42,11 +44,13 @@ type result interface {
 
 // define gives a command the common flags and makes it call run.
 func define(cmd *cobra.Command, t *terminal.Terminal, run func(context.Context, *session, []string) (result, error)) *cobra.Command {
-	s := &session{moved: new(atomic.Uint64), notes: new(sync.Mutex)}
+	s := &session{moved: new(atomic.Uint64), bodyBytesMax: new(atomic.Int64), notes: new(sync.Mutex)}
+	s.bodyBytesMax.Store(math.MaxInt64)
 	s.AddFlags(cmd.Flags(), t)
 	s.DefaultTimeout(cmd, time.Minute)
 	command.AddFormat(cmd, &s.format)
 	cmd.Flags().BoolVar(&s.dryRun, "dry-run", false, "print what would happen, and change nothing")
+	cmd.Flags().BoolVar(&s.skipSpaceCheck, "skip-space-check", false, "start even if the messages seem too large for the free space")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx, started := cmd.Context(), time.Now()
 		// This call is not retried, so a wrong address fails at once.

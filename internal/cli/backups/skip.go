@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"net/url"
 	"slices"
 	"strings"
@@ -32,11 +33,24 @@ func (s *session) skip(all *backup.Catalog, names []string) (removed []archive.S
 			continue
 		}
 		stream := all.Streams[i]
-		s.note("%q in %q is left out, because --skip-stream names it", stream.Name, stream.VHost)
-		removed = append(removed, archive.Skipped{VHost: stream.VHost, Name: stream.Name})
+		removed = append(removed, s.leaveOut(archive.Skipped{VHost: stream.VHost, Name: stream.Name}))
 		all.Streams = slices.Delete(all.Streams, i, i+1)
 	}
 	return removed
+}
+
+// leaveOut prints a note on what a command leaves out, and returns it.
+func (s *session) leaveOut(lacking archive.Skipped) archive.Skipped {
+	s.noteLacking(lacking, "is left out")
+	return lacking
+}
+
+func (s *session) noteLacking(lacking archive.Skipped, state string) {
+	kind := "stream"
+	if lacking.Super {
+		kind = "super stream"
+	}
+	s.note("%s %q in %q %s, because %s", kind, lacking.Name, lacking.VHost, state, cmp.Or(lacking.Reason, "--skip-stream named it"))
 }
 
 // suggestSkip adds the flag that leaves a stream out to that stream's error.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/millrace/millrace/admin/backup/archive"
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/internal/cli/terminal"
 )
@@ -26,31 +27,32 @@ func partitionsOf(f *definitions.File) map[key][]partition {
 }
 
 // leaveOutSuper removes a super stream from the definitions. Its partitions stay as plain streams.
-func (s *session) leaveOutSuper(f *definitions.File, super key, because string) {
-	s.note("super stream %q in %q is left out, because %s", super.name, super.vhost, because)
+func (s *session) leaveOutSuper(f *definitions.File, super key, because string) archive.Skipped {
 	f.Exchanges = slices.DeleteFunc(f.Exchanges, func(x definitions.Exchange) bool { return key{x.VHost, x.Name} == super })
 	f.Bindings = slices.DeleteFunc(f.Bindings, func(b definitions.Binding) bool { return key{b.VHost, b.Source} == super })
+	return s.leaveOut(archive.Skipped{VHost: super.vhost, Name: super.name, Super: true, Reason: because})
 }
 
 // keepAvailable removes all other streams from the definitions. A super stream that loses a
-// partition goes too, unless the cluster now has it with exactly the remaining ones.
-func (s *session) keepAvailable(ctx context.Context, f *definitions.File, streams map[key]bool) error {
+// partition goes too, unless the cluster now has it with exactly the remaining ones. It returns
+// those super streams.
+func (s *session) keepAvailable(ctx context.Context, f *definitions.File, streams map[key]bool) (supers []archive.Skipped, err error) {
 	before, bindings := partitionsOf(f), len(f.Bindings)
 	if keepStreams(f, streams); len(f.Bindings) == bindings {
-		return nil
+		return nil, nil
 	}
 	cluster, err := s.catalog(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	existing := partitionsOf(cluster.Definitions)
 	for super, left := range partitionsOf(f) {
 		now, exists := existing[super]
 		if len(left) < len(before[super]) && (!exists || !slices.Equal(left, now)) {
-			s.leaveOutSuper(f, super, "some of its partitions are missing")
+			supers = append(supers, s.leaveOutSuper(f, super, "some of its partitions are missing"))
 		}
 	}
-	return nil
+	return supers, nil
 }
 
 // checkSuperStreams refuses to add partitions to a super stream that has others than the backup's.

@@ -84,6 +84,9 @@ var ErrNotReady = errors.New("not ready")
 // succeed. The exit code is still terminal.Failed, because scripts know that from release 0.1.
 var ErrAnswerLost = errors.New("answer lost")
 
+// ErrTooLarge means that a proxy has refused the size of a request.
+var ErrTooLarge = errors.New("request too large")
+
 // ask is Call without rewriting the address.
 func (a *API) ask(ctx context.Context, method, path string, body, into any) error {
 	if err := a.connect(); err != nil {
@@ -202,6 +205,11 @@ func refusal(res *http.Response) error {
 	}
 	if res.StatusCode == http.StatusRequestHeaderFieldsTooLarge {
 		return terminal.Usage("a name or value is too long for a request")
+	}
+	if res.StatusCode == http.StatusRequestEntityTooLarge {
+		p := terminal.Fail(terminal.Failed, "a proxy at %s refuses a request of %d bytes as too large (413)", res.Request.URL.Host, res.Request.ContentLength)
+		p.Err = ErrTooLarge
+		return p.Suggest("raise the proxy's limit for request bodies, which nginx calls client_max_body_size", "--addr http://HOST:"+httpPort+"    ask a node directly")
 	}
 	if res.StatusCode == http.StatusBadGateway {
 		p := terminal.Fail(terminal.Failed, "%s %s answers %s", res.Request.Method, res.Request.URL.Path, res.Status)

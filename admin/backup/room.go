@@ -1,0 +1,96 @@
+package backup
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/hosting"
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/vfs"
+)
+
+// roomTimeout bounds the wait for a node's figures. A restore goes on without them.
+const roomTimeout = time.Second
+
+// Room tells how much a restore may put on a node.
+type Room struct {
+	Node string `json:"node"`
+	// Known is false for a node that does not answer, or runs release 0.2. The figures are then 0.
+	Known bool `json:"known"`
+	// Bytes is the free space above the low mark. Below that mark the node gives up its deleted
+	// streams, and the disk alarm is near.
+	Bytes uint64 `json:"bytes"`
+	// StoredOffsets and Sequences are the node's limits for each stream.
+	StoredOffsets int `json:"stored_offsets"`
+	Sequences     int `json:"sequences"`
+}
+
+// ownRoom measures the disk, because a restore can outrun the watcher's figure.
+func (s *service) ownRoom(*admin.Request) (any, error) {
+	free, err := vfs.OS{}.FreeSpace(s.Replicas.DataDir)
+	disk, watched := s.Replicas.Running.Disk()
+	low := disk.Limits.Low
+	if !watched && err == nil {
+		disk.Total, err = vfs.OS{}.Capacity(s.Replicas.DataDir)
+		low = hosting.UnwatchedLow(disk.Total)
+	}
+	limits := &s.Config.Tracking
+	return Room{s.Config.NodeName, true, free - min(free, low), limits.StoredOffsets, limits.Publishers}, err
+}
+
+// room answers with the Room of each node that can get new replicas.
+func (s *service) room(r *admin.Request) (any, error) {
+	var nodes []string
+	for n := range r.View.Nodes() {
+		if !n.Leaving {
+			nodes = append(nodes, string(n.ID))
+		}
+	}
+	return s.roomOf(r, nodes), nil
+}
+
+func (s *service) roomOf(r *admin.Request, nodes []string) []Room {
+	ctx, cancel := context.WithTimeout(r.Context(), roomTimeout)
+	defer cancel()
+	rooms := make([]Room, len(nodes))
+	var asking sync.WaitGroup
+	for i, node := range nodes {
+		asking.Go(func() {
+			if s.Cluster.Up(protocol.NodeID(node)) {
+				request := &admin.PeerRequest{Method: http.MethodGet, Target: ownRoomPath, User: r.User}
+				rooms[i], _ = admin.Ask[Room](ctx, s.peers, node, request) // an error leaves it unknown
+			}
+			rooms[i].Node = node
+		})
+	}
+	asking.Wait()
+	return rooms
+}
+
+// shortNode returns a node of the stream that has no room for so many bytes, or "".
+func (s *service) shortNode(r *admin.Request, stream *catalog.Stream, bytes int) string {
+	rooms := s.roomOf(r, nodesOf(stream))
+	if at := slices.IndexFunc(rooms, func(room Room) bool { return room.Known && room.Bytes < uint64(bytes) }); at >= 0 {
+		return rooms[at].Node
+	}
+	return ""
+}
+
+func nodesOf(stream *catalog.Stream) (nodes []string) {
+	for _, replica := range stream.Replicas {
+		nodes = append(nodes, string(replica.Node))
+	}
+	return nodes
+}
+
+// probe discards its body. A command learns from it whether a proxy passes a body of that size.
+func probe(r *admin.Request) (any, error) {
+	_, err := io.Copy(io.Discard, io.LimitReader(r.Body, bodyBytesMax))
+	return nil, err
+}

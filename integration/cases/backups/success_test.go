@@ -1,0 +1,231 @@
+//go:build cases
+
+package backups
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/internal/cli/terminal"
+	"github.com/millrace/millrace/wire"
+)
+
+// The tests of this file share one rule. A command that reports success has done what its user
+// thinks. It says first what will not last or stays behind, and a dry run finds what the real run would.
+
+func TestRestore_interruptedShowsAndFinishes(t *testing.T) {
+	t.Parallel()
+	o, folder := operator{t, harness.Start(t)}, t.TempDir()
+	o.run("super create sales --partitions 2")
+	o.fill("sales-0", 2, 100)
+	o.run("user add ada --no-password")
+	saved := o.report("backup", folder)
+	o.run("super delete sales --yes")
+	o.run("user delete ada --yes")
+
+	o.killAt("append", 1, "restore", folder)
+	o.expect(terminal.Degraded, "until their restore has finished", "status")
+	o.expect(2, "until its restore or import has finished", "check stream sales-0")
+	_, queue, err := o.Manage("GET", "/api/queues/%2F/sales-0")
+	must(t, err)
+	same(t, "the management API calls it down", strings.Contains(string(queue), `"state":"down"`), true)
+
+	o.expect(0, "the backup lacks", "backup", folder)
+	o.expect(0, `"sales-0" in "/" is not in this backup, because it was still being restored`, "restore --dry-run --skip-existing", newestIn(t, folder))
+
+	// A repeat that is killed after the last message still leaves its trace.
+	o.killAt("catalog", 2, "restore", folder)
+	o.run("backup", folder)
+	repeat := o.report("restore", folder)
+	same(t, "backup", repeat.Backup, saved.Backup)
+	same(t, "digests", repeat.digests(), saved.digests())
+	o.expect(0, "ada", "user list")
+	o.run("status")
+}
+
+func newestIn(t *testing.T, folder string) string {
+	paths, err := filepath.Glob(filepath.Join(folder, "0*"))
+	must(t, err)
+	return paths[len(paths)-1]
+}
+
+func TestRestore_longAndAlikeBindings(t *testing.T) {
+	o, folder := withOrders(t, 0, 0)
+	conn, long := o.connect(), strings.Repeat("k", 256)
+	must(t, conn.CreateSuperStream(t.Context(), "sales", []string{"long", "a (b", "a"}, []string{long, "c", "b (c"}, nil))
+	o.run("backup", folder)
+	o.run("restore --only sales --into-vhost new", folder)
+	o.expect(0, "long\na (b\na\n", "super describe sales --vhost new -o name")
+	o.run("stream delete long --yes")
+	o.run("stream undelete long")
+	o.expect(0, "long\n", "super route sales --routing key", long)
+}
+
+func TestRestore_refusedEntryCostsOnlyItself(t *testing.T) {
+	o, folder := withOrders(t, 1, 100)
+	for _, line := range []string{"super create sales --partitions 2", "vhost add new", "vhost limit set new --max-queues 2"} {
+		o.run(line)
+	}
+	o.run("backup", folder)
+	const restore = "restore --only-vhost / --into-vhost new"
+	o.expect(terminal.Failed, `refuses stream "sales-1"`, restore+" --dry-run", folder)
+	o.expect(terminal.Failed, `refuses stream "sales-1"`, restore, folder)
+	same(t, "streams", o.run("stream list --vhost new -o name"), "orders\nsales-0\n")
+	same(t, "super streams", o.run("super list --vhost new -o name"), "")
+	o.run("vhost limit clear new")
+	o.run(restore, folder)
+	same(t, "partitions", o.run("super describe sales --vhost new -o name"), "sales-0\nsales-1\n")
+}
+
+func TestRestore_namesUsers(t *testing.T) {
+	o, folder := withOrders(t, 0, 0)
+	for _, line := range []string{"user add eve --tags administrator --no-password", "user add ada --no-password", "permission set ada --read .*"} {
+		o.run(line)
+	}
+	o.run("backup", folder)
+	for _, line := range []string{"user delete eve --yes", "permission clear ada", "user add newcomer --no-password"} {
+		o.run(line)
+	}
+	o.expect(0, `--skip-users: "eve" (administrator)`, "restore --skip-existing --dry-run", folder)
+	o.expect(0, `"ada" gets its saved permission in "/"`, "restore --skip-existing --dry-run", folder)
+	o.run("restore --skip-existing --skip-users", folder)
+	same(t, "users", o.run("user list -o name"), "ada\nguest\nnewcomer\n")
+	o.expect(0, `millrace user delete: "newcomer"`, "restore --skip-existing", folder)
+}
+
+// behindProxy returns the node as it is seen through a proxy that limits bodies, as nginx does.
+func (o operator) behindProxy(bodyBytesMax int64) operator {
+	target, err := url.Parse(o.HTTP)
+	must(o.t, err)
+	relay := httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }}
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.ContentLength <= bodyBytesMax {
+			relay.ServeHTTP(w, r)
+			return
+		}
+		_, _ = io.Copy(io.Discard, r.Body) // the command may be gone
+		http.Error(w, "<html>413 Request Entity Too Large</html>", http.StatusRequestEntityTooLarge)
+	}))
+	o.t.Cleanup(proxy.Close)
+	return operator{o.t, &harness.Node{HTTP: proxy.URL}}
+}
+
+func TestRestore_throughAProxyWithALimit(t *testing.T) {
+	o, folder := withOrders(t, 10, 256<<10)
+	saved := o.report("backup", folder)
+	same(t, "digest", o.behindProxy(1<<20).report("restore --only orders --as copy", folder).Streams[0].Digest, saved.Streams[0].Digest)
+	o.behindProxy(128<<10).expect(terminal.Failed, "client_max_body_size", "restore --only orders --as other --dry-run", folder)
+
+	var end archive.Batch
+	for i := range 500 {
+		end.Offsets = append(end.Offsets, archive.Offset{Reference: fmt.Sprintf("%0255d", i), Offset: 100})
+	}
+	writeOld(t, folder+".export", 1, "1h", end)
+	o.behindProxy(64<<10).expect(0, "500 stored offsets", "stream import", folder+".export", "many")
+}
+
+func TestBackup_refusesAPathElsewhere(t *testing.T) {
+	o, _ := withOrders(t, 0, 0)
+	for _, line := range []string{"backup s3://bucket/x", "backup ops@host:/backups", "backup -", "restore gs://x", "stream export orders s3://x", "stream import https://x a"} {
+		o.expect(terminal.BadUsage, " is not a ", line+" --dry-run")
+	}
+	o.run("backup ./s3:/x --dry-run")
+}
+
+func TestBackup_needsNoPermission(t *testing.T) {
+	o, folder := withOrders(t, 1, 100)
+	for _, line := range []string{"vhost add shop", "stream create carts --vhost shop", "permission clear guest shop", "permission clear guest"} {
+		o.run(line)
+	}
+	o.expect(0, "saved 2 streams, 1 message", "backup", folder)
+}
+
+func TestDeleteVHost_nowPurgesEarlierDeletions(t *testing.T) {
+	o, _ := withOrders(t, 0, 0)
+	for _, line := range []string{"vhost add shop", "stream create carts --vhost shop", "stream delete carts --vhost shop --yes", "stream delete orders --yes"} {
+		o.run(line)
+	}
+	shown := o.run("vhost delete shop --now --dry-run")
+	o.run("vhost delete shop --now --yes")
+	same(t, "deleted streams", o.run("stream deleted -o name"), "orders\n")
+	same(t, "dry run", shown, "would delete virtual host shop with 0 streams and 1 deleted stream\n")
+	rig.Retry(t, patience, func() error {
+		if folders, _ := filepath.Glob(filepath.Join(o.DataDir, "streams", "*")); len(folders) != 1 {
+			return errors.New("want only the folder of orders, got " + strings.Join(folders, ", "))
+		}
+		return nil
+	})
+}
+
+func TestTimes_thatCantBeMeant(t *testing.T) {
+	o, folder := withOrders(t, 1, 100)
+	o.run("backup", folder)
+	now := time.Now()
+	seconds, micros := fmt.Sprint("@", now.Unix()), fmt.Sprint("@", now.UnixMicro())
+	o.expect(terminal.BadUsage, "milliseconds since 1970, not seconds", "restore --only orders --as copy --until "+seconds, folder)
+	o.expect(terminal.BadUsage, "in the future", "restore --only orders --as copy --until @2099-01-01T00:00:00Z", folder)
+	o.expect(terminal.BadUsage, "in the future", "stream trim orders --yes --before @2099-01-01T00:00:00Z")
+	o.expect(terminal.BadUsage, "not microseconds", "stream trim orders --yes --before", micros)
+	o.expect(terminal.BadUsage, "not microseconds", "tracking set orders billing", micros)
+}
+
+func TestChanges_sayWhatStays(t *testing.T) {
+	o, _ := withOrders(t, 0, 0)
+	o.run("stream delete orders --yes")
+	o.run("stream create orders")
+	o.expect(0, "1 earlier stream with the same name", "stream delete orders --now --dry-run")
+
+	conn := o.connect()
+	_, err := conn.Subscribe(t.Context(), client.ConsumerConfig{
+		Stream: "orders", Offset: wire.FromOffset(0), Properties: map[string]string{"name": "billing"}, Deliver: func(*client.Delivery) {},
+	})
+	must(t, err)
+	for _, line := range []string{"tracking set orders billing 0", "tracking delete orders billing --dry-run"} {
+		o.expect(0, "its next store undoes this change", line)
+	}
+	o.fill("orders", 1, 100)
+	_, err = conn.DeclarePublisher(t.Context(), client.PublisherConfig{Stream: "orders", Reference: filler})
+	must(t, err)
+	o.expect(terminal.Conflict, "close the publisher", "tracking delete orders --kind writer --dry-run", filler)
+
+	o.run("user add ada --tags monitoring")
+	for _, line := range []string{"stream delete orders", "vhost delete /", "tracking delete orders billing"} {
+		args := append([]string{"MILLRACE_PASSWORD=secret"}, strings.Fields(line+" --dry-run --user ada --addr "+o.HTTP)...)
+		same(t, line, harness.StartCommand(t, nil, args...).Wait(patience), terminal.NotAllowed)
+	}
+	o.expect(0, "open connection", "user passwd guest")
+}
+
+func TestChanges_sayWhatALostNodeKeeps(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3)
+	o := operator{t, c.MetaLeader()}
+	o.run("stream create lone --replicas 1 --leader-locator client-local")
+	o.run("stream create orders")
+	o.run("stream delete lone --yes")
+	o.expect(terminal.BadUsage, "1 deleted stream may go for good (lone)", "cluster remove", o.Name)
+	down := c.Others(o.Node)[0]
+	down.Kill()
+	rig.Retry(t, patience, func() error {
+		var members struct{ Problems json.RawMessage }
+		if err := o.Call("GET", "/api/v1/cluster", nil, &members); err != nil || !strings.Contains(string(members.Problems), "down: ") {
+			return errors.Join(err, errors.New("no node is down"))
+		}
+		return nil
+	})
+	o.expect(0, down.Name+" is down, so its copies", "stream delete orders --now --dry-run")
+}

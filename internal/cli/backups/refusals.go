@@ -1,0 +1,91 @@
+package backups
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/millrace/millrace/admin/backup"
+	"github.com/millrace/millrace/admin/definitions"
+)
+
+// This file deals with entries that the cluster refuses, for example because of a limit. Such
+// an entry costs only itself and what depends on it. The command then exits with 1.
+
+// importDefinitions returns the entries that are new, and those that the cluster refuses.
+func (s *session) importDefinitions(ctx context.Context, f *definitions.File, dryRun bool) (created, refused []definitions.Entry, err error) {
+	var report definitions.Report
+	err = s.retry(ctx, "POST", fmt.Sprint("/api/v1/definitions?dry_run=", dryRun), f, &report)
+	return report.With(definitions.Created), report.With(definitions.Skipped), err
+}
+
+// apply imports definitions, and records the refused ones.
+func (r *restore) apply(ctx context.Context, f *definitions.File) error {
+	_, refused, err := r.importDefinitions(ctx, f, false)
+	r.refuse(refused...)
+	return err
+}
+
+func (r *restore) refuse(entries ...definitions.Entry) {
+	for _, e := range entries {
+		if !slices.Contains(r.report.Refused, e) {
+			r.note("the cluster refuses %v", e)
+			r.report.Refused = append(r.report.Refused, e)
+		}
+	}
+}
+
+// newQueues returns the definitions of the streams that the restore creates.
+func (r *restore) newQueues(existing map[key]*backup.Stream) []definitions.Queue {
+	jobs := indexBy(unfinished(r.jobs), (*importJob).key)
+	return slices.DeleteFunc(slices.Clone(r.definitions.Queues), func(q definitions.Queue) bool {
+		return jobs[key{q.VHost, q.Name}] == nil || existing[key{q.VHost, q.Name}] != nil
+	})
+}
+
+// tryStreams skips the streams that the cluster would refuse. It tries them apart from the
+// saved limits, because a limit may be below what existed.
+func (r *restore) tryStreams(ctx context.Context, existing map[key]*backup.Stream) error {
+	_, refused, err := r.importDefinitions(ctx, &definitions.File{VHosts: r.definitions.VHosts, Queues: r.newQueues(existing)}, true)
+	r.refuse(refused...)
+	jobs := indexBy(r.jobs, (*importJob).key)
+	for _, e := range refused {
+		if job := jobs[key{e.VHost, e.Name}]; job != nil && e.Kind == "stream" {
+			job.skip()
+		}
+	}
+	return err
+}
+
+// trySuperStreams returns the super streams that are new. It leaves out those of which the
+// cluster would refuse a part.
+func (r *restore) trySuperStreams(ctx context.Context, existing map[key]*backup.Stream) ([]definitions.Entry, error) {
+	f, queues := r.definitions, r.newQueues(existing)
+	try := func(exchanges []definitions.Exchange, bindings []definitions.Binding) (created, refused []definitions.Entry, err error) {
+		created, refused, err = r.importDefinitions(ctx, &definitions.File{VHosts: f.VHosts, Queues: queues, Exchanges: exchanges, Bindings: bindings}, true)
+		return slices.DeleteFunc(created, func(e definitions.Entry) bool { return e.Kind != "super stream" }),
+			slices.DeleteFunc(refused, func(e definitions.Entry) bool { return slices.Contains(r.report.Refused, e) }), err
+	}
+	if len(f.Exchanges) == 0 {
+		return nil, nil
+	}
+	created, refused, err := try(f.Exchanges, f.Bindings)
+	if err != nil || len(refused) == 0 {
+		return created, err
+	}
+	created = nil
+	for _, x := range slices.Clone(f.Exchanges) { // the report does not say to which one a binding belongs
+		super := key{x.VHost, x.Name}
+		own, refused, err := try([]definitions.Exchange{x}, slices.DeleteFunc(slices.Clone(f.Bindings), func(b definitions.Binding) bool { return key{b.VHost, b.Source} != super }))
+		switch {
+		case err != nil:
+			return nil, err
+		case len(refused) > 0:
+			r.refuse(refused...)
+			r.leaveOutSuper(f, super, "the cluster refuses a part of it")
+		default:
+			created = append(created, own...)
+		}
+	}
+	return created, nil
+}
