@@ -44,6 +44,7 @@ step limits integration cases/limits '^TestLimits_manyTimes$' LIMITS=10
 step console env CONSOLE=1 CONSOLE_STREAMS=5000 go test ./integration/console -run manyStreams -count 1 -timeout 30m -v
 step overtake-wire integration . '^TestOvertakeWire$' OVERTAKE_WIRE=60s
 step cases make cases CASES=all
+step restore integration cases/backups '^TestRestore_whateverTheClusterAccepted$' RESTORE_SEEDS=60
 step overtake env OVERTAKE_HOURS=24 OVERTAKE_MANY_HOURS=3 go test ./integration/overtake -count 1 -timeout 30m -v
 step clients make clients
 for seed in {1..12}; do # odd seeds have three nodes, and even seeds five
