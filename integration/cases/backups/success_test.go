@@ -218,6 +218,8 @@ func TestChanges_sayWhatALostNodeKeeps(t *testing.T) {
 	o.run("stream create orders")
 	o.run("stream delete lone --yes")
 	o.expect(terminal.BadUsage, "1 deleted stream may go for good (lone)", "cluster remove", o.Name)
+	folder := t.TempDir()
+	o.run("backup", folder)
 	down := c.Others(o.Node)[0]
 	down.Kill()
 	rig.Retry(t, patience, func() error {
@@ -228,4 +230,7 @@ func TestChanges_sayWhatALostNodeKeeps(t *testing.T) {
 		return nil
 	})
 	o.expect(0, down.Name+" is down, so its copies", "stream delete orders --now --dry-run")
+	restore := start(t, o.HTTP, "restore --only orders --as copy --dry-run", folder)
+	same(t, "exit code", restore.Wait(patience), 0)
+	same(t, "notes", restore.Err(), "note: the free space of "+down.Name+" is unknown, because it is down or older than release 0.3\n")
 }
