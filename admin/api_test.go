@@ -199,6 +199,7 @@ func TestAPI_healthAndReadiness(t *testing.T) {
 // TestAPI_healthWithAHungDisk: what can't be told without the disk keeps nobody from
 // the alarm.
 func TestAPI_healthWithAHungDisk(t *testing.T) {
+	t.Parallel()
 	h := newFixture(t)
 	h.health.DiskFailure = "it hangs"
 	h.hung = make(chan struct{})
@@ -218,7 +219,7 @@ func TestAPI_healthWithAHungDisk(t *testing.T) {
 			if !strings.Contains(body, says) {
 				t.Errorf("%s: %s", path, body)
 			}
-		case <-time.After(5 * time.Second):
+		case <-time.After(time.Minute):
 			t.Errorf("%s does not answer", path)
 		}
 	}

@@ -24,6 +24,7 @@ func crowd(t *testing.T) (n1, n2 *fixture, names []string) {
 // TestClients_ofAllNodes: whichever node is asked, the list has the clients of
 // all, says where each is, and names the nodes that did not answer.
 func TestClients_ofAllNodes(t *testing.T) {
+	t.Parallel()
 	p, _, names := crowd(t)
 	where := []string{"n1 " + names[0], "n2 " + names[1], "n2 " + names[2]}
 	for _, row := range []struct {
@@ -97,6 +98,7 @@ func TestClients_ofAllNodes(t *testing.T) {
 // TestClients_close: a connection is closed where it is, by whoever may, and a
 // name that is none, or two, or perhaps on a silent node, is refused.
 func TestClients_close(t *testing.T) {
+	t.Parallel()
 	p, n2, names := crowd(t)
 	_, extra := n2.connect("plain", "/", "")
 	at := func(name string) string { return "/api/v1/connections/" + url.PathEscape(name) }

@@ -14,6 +14,7 @@ import (
 )
 
 func TestCluster_callsAndRefusals(t *testing.T) {
+	t.Parallel()
 	h, n2, _ := newCluster(t)
 	h.must(h.do(&catalog.PutNode{ID: "down", Disk: "d"})) // a member that never runs
 	h.until("it is down", func() bool { return !h.Cluster.Up("down") })

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -24,6 +23,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/password"
 	"github.com/millrace/millrace/internal/admission/logins"
+	"github.com/millrace/millrace/internal/nettest"
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -66,12 +66,7 @@ func newCluster(t *testing.T) (n1, n2, n3 *fixture) {
 	}
 	configs, addresses := make([]config.Config, 3), make([]string, 3)
 	for i := range configs {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		addresses[i] = l.Addr().String()
-		l.Close()
+		addresses[i] = nettest.FreeAddress(t)
 		c := nodeConfig(t, config.Server(), fmt.Sprint("n", i+1))
 		c.NodeAddr, c.Join, c.BootstrapExpect, c.SecretFile = addresses[i], addresses, 3, secret
 		configs[i] = c
@@ -226,8 +221,7 @@ func (h *fixture) fill(name string) {
 	conn, _ := h.connect("plain", "/", "")
 	h.must(h.publish(conn, name, "gone", 5, 20_000).Close(h.t.Context()))
 	h.publish(conn, name, "app", 12, 10)
-	before := time.Now()
-	h.until("the next chunk gets a later timestamp", func() bool { return time.Since(before) > 5*time.Millisecond })
+	time.Sleep(6 * time.Millisecond) // the next chunk gets a later timestamp
 	h.publish(conn, name, "", 3, 10)
 	h.publish(conn, name, "", 5, 10)
 }

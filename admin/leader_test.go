@@ -3,6 +3,7 @@ package admin
 import "testing"
 
 func TestAPI_leader(t *testing.T) {
+	t.Parallel()
 	h, _, _ := newCluster(t)
 	handler := h.server().Handler()
 	const path = "/api/v1/streams/%2F/s/leader"

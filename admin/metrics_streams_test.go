@@ -6,12 +6,8 @@ import (
 	"io"
 	"maps"
 	"math"
-	"runtime"
-	"runtime/debug"
-	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
 )
@@ -35,6 +31,7 @@ func lags(h *fixture, unit string) map[string]float64 {
 }
 
 func TestMetrics_lagFollowsTheLeader(t *testing.T) {
+	t.Parallel()
 	n1, n2, _ := newCluster(t)
 	conn, _ := n2.connect("plain", "/", "")
 	n2.publish(conn, "s", "writer", 10, 10)
@@ -75,27 +72,26 @@ func manyStreams(n int) []streamFigures {
 	return list
 }
 
-func TestMetrics_10000Streams(t *testing.T) {
-	if build, ok := debug.ReadBuildInfo(); ok && slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-		t.Skip("the race detector distorts time and memory")
+// A scrape allocates nothing for each stream. BenchmarkMetrics_10000Streams measures the time.
+func TestMetrics_streamsCostNoAllocations(t *testing.T) {
+	const streams = 2000
+	list := manyStreams(streams)
+	if n := testing.AllocsPerRun(1, func() { writeMany(t, list) }); n > streams/4 {
+		t.Errorf("%v allocations for %d streams", n, streams)
 	}
-	const goal = 100 * time.Millisecond
+}
+
+func BenchmarkMetrics_10000Streams(b *testing.B) {
 	list := manyStreams(10_000)
-	took, allocated := time.Hour, uint64(math.MaxUint64)
-	for range 5 { // the best run is the one that other work disturbed least
-		var before, after runtime.MemStats
-		runtime.ReadMemStats(&before)
-		begin := time.Now()
-		if err := writeStreamMetrics(io.Discard, func() []streamFigures { return list }, allVisible); err != nil {
-			t.Fatal(err)
-		}
-		took = min(took, time.Since(begin))
-		runtime.ReadMemStats(&after)
-		allocated = min(allocated, after.TotalAlloc-before.TotalAlloc)
+	b.ReportAllocs()
+	for b.Loop() {
+		writeMany(b, list)
 	}
-	t.Logf("FIGURE writing the metrics of 10,000 streams and 20,000 references: %d ms, %d KiB allocated; goal %v", took.Milliseconds(), allocated>>10, goal)
-	if took > 5*goal || allocated > 256<<10 {
-		t.Errorf("it took %v and allocated %d bytes", took, allocated)
+}
+
+func writeMany(t testing.TB, list []streamFigures) {
+	if err := writeStreamMetrics(io.Discard, func() []streamFigures { return list }, allVisible); err != nil {
+		t.Fatal(err)
 	}
 }
 

@@ -215,6 +215,7 @@ func TestMetrics_confirmsAndFilters(t *testing.T) {
 }
 
 func TestMetrics_raft(t *testing.T) {
+	t.Parallel()
 	n1, n2, n3 := newCluster(t)
 	before := nodeMetric(n1, "raft_applied_index")
 	n1.addUser("new")

@@ -23,6 +23,7 @@ func withOffset(t *testing.T) (n1, n3 *fixture) {
 
 // TestPeers runs its parts on one cluster.
 func TestPeers(t *testing.T) {
+	t.Parallel()
 	n1, n3 := withOffset(t)
 	for name, part := range map[string]func(*testing.T, *fixture, *fixture){
 		"oneAnswer": oneAnswer, "rights": rightsAreCheckedFirst, "failuresComeBack": failuresComeBack,

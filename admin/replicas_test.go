@@ -9,6 +9,7 @@ import (
 )
 
 func TestAPI_replicas(t *testing.T) {
+	t.Parallel()
 	h, _, _ := newCluster(t)
 	h.place("one", 8, "n1")
 	conn, _ := h.connect("plain", "/", "")

@@ -9,6 +9,7 @@ import (
 
 // The partitions have different leaders, and the consumer has stored an offset in only one.
 func TestMetrics_lagInAPartitionWithoutStoredOffset(t *testing.T) {
+	t.Parallel()
 	n1, n2, _ := newCluster(t)
 	conn, _ := n1.connect("plain", "/", "")
 	n1.must(conn.CreateSuperStream(t.Context(), "sales", []string{"eu", "us"}, []string{"eu", "us"}, map[string]string{"initial-cluster-size": "3"}))

@@ -136,6 +136,7 @@ func TestTracking_copyAndDelete(t *testing.T) {
 }
 
 func TestTracking_expire(t *testing.T) {
+	t.Parallel()
 	h, handler := trackingFixture(t)
 	const old = 3000
 	h.until("the offsets are old", func() bool { return *h.references()["offset a/b"].AgeMS >= old })

@@ -18,6 +18,7 @@ import (
 // where each stream begins and ends. Declaring a reference on one node ends its publisher on
 // another.
 func TestCluster_clientsAnywhere(t *testing.T) {
+	t.Parallel()
 	c := rig.NewLoadedCluster(t)
 	for _, s := range c.Streams {
 		s.Traffic = harness.StartTrafficAnywhere(c.Cluster.Addrs(), s.Name, s.Ledger, 1, rig.StreamPublishers)

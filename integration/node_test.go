@@ -12,6 +12,7 @@ import (
 // A node is killed while publishers send. They resume after its restart, and the stream has every
 // confirmed message once and in order.
 func TestNode_resumesAfterAKill(t *testing.T) {
+	t.Parallel()
 	n, ledger := rig.StartWithOrders(t)
 	traffic := harness.StartTraffic([]string{n.Stream}, "orders", ledger, 2, 2)
 	confirms := func() {
@@ -34,6 +35,7 @@ func TestNode_resumesAfterAKill(t *testing.T) {
 }
 
 func TestNode_restoresABackup(t *testing.T) {
+	t.Parallel()
 	old, ledger := rig.StartWithOrders(t)
 	folder, fresh := t.TempDir(), harness.Start(t)
 	harness.Run(t, "backup", folder, "--addr", old.HTTP)
@@ -42,6 +44,7 @@ func TestNode_restoresABackup(t *testing.T) {
 }
 
 func TestNode_stopsInOrder(t *testing.T) {
+	t.Parallel()
 	n, ledger := rig.StartWithOrders(t)
 	conn := rig.Dial(t, n)
 	if err := conn.StoreOffset("reader", "orders", 123); err != nil {

@@ -3,6 +3,7 @@ package node
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/millrace/millrace/internal/nettest"
 	"github.com/millrace/millrace/node/config"
 )
 
@@ -43,6 +45,7 @@ func (l *logged) holds(words ...string) bool {
 
 // A node says in one line whether the address that clients are told leads to it.
 func TestAdvertised_saidAtStart(t *testing.T) {
+	closed := nettest.FreePort(t)
 	for _, row := range []struct {
 		name string
 		host string
@@ -50,7 +53,7 @@ func TestAdvertised_saidAtStart(t *testing.T) {
 		says []string
 	}{
 		{"its own", "127.0.0.1", 0, []string{"[INFO]", "advertised=127.0.0.1:", "leads to this machine"}},
-		{"nobody listens there", "127.0.0.1", 1, []string{"[WARN]", "advertised=127.0.0.1:1", "advertised.host", "refused"}},
+		{"nobody listens there", "127.0.0.1", closed, []string{"[WARN]", fmt.Sprint("advertised=127.0.0.1:", closed), "advertised.host", "refused"}},
 		{"no address", "256.0.0.1", 0, []string{"[WARN]", "advertised=256.0.0.1:", "resolve 256.0.0.1"}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
@@ -66,8 +69,7 @@ func TestAdvertised_saidAtStart(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer n.Stop(ctx)
-			w := &whole{t: t}
-			w.until("the log says it", func() bool { return log.holds(row.says...) })
+			until(t, "the log says it", func() bool { return log.holds(row.says...) })
 		})
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -32,7 +31,7 @@ func TestHealth_takesNoLockOfTheNode(t *testing.T) {
 	host := n.storage.hosting
 	n.storage.hosting = nil // a health check that reaches for one of its locks panics
 	defer func() { n.storage.hosting = host }()
-	client := http.Client{Timeout: 5 * time.Second}
+	client := http.Client{Timeout: patience}
 	for _, path := range []string{"/healthz", "/readyz"} {
 		res, err := client.Get("http://" + n.Addresses().HTTP + path)
 		if err != nil {

@@ -3,7 +3,6 @@ package node
 import (
 	"errors"
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/hosting"
@@ -12,6 +11,7 @@ import (
 // A fence may bring a stream that is deleted before the catalog here has shown it,
 // and a snapshot in place of entries then never does. Its replica must not stay.
 func TestResidents_heardOfAndGone(t *testing.T) {
+	t.Parallel()
 	w := newWhole(t)
 	w.start(w.config("n1"))
 	n := w.nodes["n1"]
@@ -29,13 +29,7 @@ func TestResidents_heardOfAndGone(t *testing.T) {
 	if _, runs := n.storage.replicas.Replica(7); !runs {
 		t.Fatal("the fence's replica does not run")
 	}
-	for deadline := time.Now().Add(20 * time.Second); n.storage.store.Has(7); {
-		select {
-		case <-time.After(20 * time.Millisecond):
-		case <-w.context(time.Until(deadline)).Done():
-			t.Fatal("the replica of a stream that the catalog does not have is still here")
-		}
-	}
+	until(t, "the replica is gone", func() bool { return !n.storage.store.Has(7) })
 	if err := fence(); err == nil {
 		t.Error("a late fence brings the stream back")
 	}

@@ -53,11 +53,14 @@ func TestWatch_due(t *testing.T) {
 }
 
 func TestWatch_releaseReturnsPooledBuffers(t *testing.T) {
-	var pool sync.Pool
-	pool.Put(new([128 << 20]byte))
+	const pooled = 128 << 20
 	new(idleWatch).Release()
-	if held := heldBytes(); held > 64<<20 {
-		t.Errorf("the process still holds %d bytes", held)
+	before := heldBytes()
+	var pool sync.Pool
+	pool.Put(new([pooled]byte))
+	new(idleWatch).Release()
+	if held := heldBytes(); held > before+pooled/2 {
+		t.Errorf("the process held %d bytes before, and now holds %d", before, held)
 	}
 	runtime.KeepAlive(&pool)
 }

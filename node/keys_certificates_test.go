@@ -100,29 +100,14 @@ func (r *rotating) shown() string {
 	return conn.ConnectionState().PeerCertificates[0].DNSNames[0]
 }
 
-// within waits for a condition, less than until files are looked at without a
-// sign.
-func (r *rotating) within(what string, holds func() bool) {
-	r.t.Helper()
-	late := time.After(pollEvery / 2)
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for !holds() {
-		select {
-		case <-late:
-			r.t.Fatalf("not in time: %s (%+v)", what, r.certs.status())
-		case <-tick.C:
-		}
-	}
-}
-
 func TestCertificates_newFilesAreTaken(t *testing.T) {
+	t.Parallel()
 	r := newRotating(t)
 	if got := r.shown(); got != "first.example" {
 		t.Fatalf("shown is %s", got)
 	}
 	r.put("", "second.example")
-	r.within("the second is shown", func() bool { return r.shown() == "second.example" })
+	until(t, "the second is shown", func() bool { return r.shown() == "second.example" })
 	if s := r.certs.status(); s.Error != "" || s.For != "clients" || !slices.Equal(s.Hosts, []string{"second.example"}) {
 		t.Errorf("status %+v", s)
 	}
@@ -131,6 +116,7 @@ func TestCertificates_newFilesAreTaken(t *testing.T) {
 // TestCertificates_linkedFolders: secrets in a container are links to a folder that
 // is exchanged by another link.
 func TestCertificates_linkedFolders(t *testing.T) {
+	t.Parallel()
 	r := newRotating(t)
 	r.put("v1", "v1.example")
 	r.put("v2", "v2.example")
@@ -147,14 +133,15 @@ func TestCertificates_linkedFolders(t *testing.T) {
 	link("v1", "..data")
 	link("..data/tls.crt", "tls.crt")
 	link("..data/tls.key", "tls.key")
-	r.within("v1 is shown", func() bool { return r.shown() == "v1.example" })
+	until(t, "v1 is shown", func() bool { return r.shown() == "v1.example" })
 	link("v2", "..data")
-	r.within("v2 is shown", func() bool { return r.shown() == "v2.example" })
+	until(t, "v2 is shown", func() bool { return r.shown() == "v2.example" })
 }
 
 // TestCertificates_whatCannotBeTakenIsNot: half of a rotation, a cut file or none
 // leave what is shown, and are told.
 func TestCertificates_whatCannotBeTakenIsNot(t *testing.T) {
+	t.Parallel()
 	r := newRotating(t)
 	next := r.pair("next.example")
 	good, err := os.ReadFile(r.certs.cert)
@@ -175,16 +162,16 @@ func TestCertificates_whatCannotBeTakenIsNot(t *testing.T) {
 		}, "no such file"},
 	} {
 		step.do()
-		r.within(step.name+" is told", func() bool { return strings.Contains(r.certs.status().Error, step.says) })
+		until(t, step.name+" is told", func() bool { return strings.Contains(r.certs.status().Error, step.says) })
 		if got := r.shown(); got != "first.example" {
 			t.Errorf("%s: shown is %s", step.name, got)
 		}
 	}
 	r.write("tls.crt", good)
-	r.within("all is well again", func() bool { return r.certs.status().Error == "" })
+	until(t, "all is well again", func() bool { return r.certs.status().Error == "" })
 	r.write("tls.key", next.KeyPEM)
 	r.write("tls.crt", next.CertPEM)
-	r.within("the rotation is done", func() bool { return r.shown() == "next.example" })
+	until(t, "the rotation is done", func() bool { return r.shown() == "next.example" })
 }
 
 // TestCertificates_authoritiesOfClients: they are exchanged as the certificate is.

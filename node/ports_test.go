@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/internal/nettest"
 	"github.com/millrace/millrace/node/config"
 )
 
@@ -71,7 +72,7 @@ func TestListen_everyAddress(t *testing.T) {
 // for whoever listens and for whoever reserves, also right after a node that was
 // killed with connections open.
 func TestListen_takenPortEndsAll(t *testing.T) {
-	first := listenOn(t, "127.0.0.1:0")
+	first := listenOn(t, nettest.FreeAddress(t))
 	addr := first.Stream[0].Addr().String()
 	taken := func(when string) {
 		t.Helper()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"sync"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/nettest"
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
@@ -58,22 +58,10 @@ func (w *whole) config(name string) config.Config {
 	}
 	c := config.Server()
 	c.NodeName, c.DataDir = name, filepath.Join(w.dir, name)
-	c.StreamAddr, c.HTTPAddr, c.NodeAddr = "127.0.0.1:0", "127.0.0.1:0", freeAddress(w.t)
+	c.StreamAddr, c.HTTPAddr, c.NodeAddr = "127.0.0.1:0", "127.0.0.1:0", nettest.FreeAddress(w.t)
 	c.GossipAddr = "127.0.0.1:0"
 	c.NodeCert, c.NodeKey, c.NodeCA = w.file(name+".crt", pair.CertPEM), w.file(name+".key", pair.KeyPEM), filepath.Join(w.dir, "ca.crt")
 	return c
-}
-
-// freeAddress is one that nobody listens on; it is told to others before the
-// node starts.
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
 }
 
 func (w *whole) context(d time.Duration) context.Context {
@@ -122,21 +110,6 @@ func (w *whole) start(all ...config.Config) {
 	}
 }
 
-func (w *whole) until(what string, ok func() bool) {
-	w.t.Helper()
-	end := time.NewTimer(patience)
-	defer end.Stop()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-end.C:
-			w.t.Fatalf("never: %s", what)
-		}
-	}
-}
-
 // led tells whether all streams have leaders, and none on a node.
 func led(v *catalog.State, not protocol.NodeID) bool {
 	for s := range v.Streams() {
@@ -150,6 +123,7 @@ func led(v *catalog.State, not protocol.NodeID) bool {
 // Three nodes with certificates: streams on all, a node drained, undrained and
 // removed with its replicas, while a fourth takes them.
 func TestTogether_certificatesDrainAndRemove(t *testing.T) {
+	t.Parallel()
 	w := newWhole(t)
 	var configs []config.Config
 	for _, name := range []string{"n1", "n2", "n3"} {
@@ -177,7 +151,7 @@ func TestTogether_certificatesDrainAndRemove(t *testing.T) {
 	if err := n2.Members().Drain(w.context(patience), "n1", true); err != nil {
 		t.Fatal(err)
 	}
-	w.until("n1 leads nothing, nor the metadata", func() bool {
+	until(t, "n1 leads nothing, nor the metadata", func() bool {
 		leader, ok := n2.Leader()
 		return led(n2.View(), "n1") && ok && leader != "n1"
 	})
@@ -190,7 +164,7 @@ func TestTogether_certificatesDrainAndRemove(t *testing.T) {
 	if err := n2.Members().Remove(w.context(patience), "n1"); err != nil {
 		t.Fatal(err)
 	}
-	w.until("n1 is no member, and its replicas are on n4", func() bool {
+	until(t, "n1 is no member, and its replicas are on n4", func() bool {
 		_, member := n2.View().Node("n1")
 		for s := range n2.View().Streams() {
 			if r, ok := s.Replica("n4"); !ok || !r.Voter || r.Aside || len(s.Replicas) != 3 {
@@ -200,7 +174,7 @@ func TestTogether_certificatesDrainAndRemove(t *testing.T) {
 		return !member
 	})
 	removed := w.nodes["n1"]
-	w.until("n1 knows that it is no member", func() bool {
+	until(t, "n1 knows that it is no member", func() bool {
 		return removed.Health().Removed && removed.cluster.Members().Overview(w.context(time.Second)).Removed
 	})
 	if n2.Members().Overview(w.context(patience)).Removed || w.nodes["n2"].Health().Removed {
@@ -211,11 +185,11 @@ func TestTogether_certificatesDrainAndRemove(t *testing.T) {
 	// One of the three is lost for ever: it goes too, though nothing can take
 	// its replicas.
 	w.stop("n3")
-	w.until("n3 can be removed", func() bool { return n2.Members().Remove(w.context(5*time.Second), "n3") == nil })
-	w.until("n3 is no member", func() bool { _, member := n2.View().Node("n3"); return !member })
-	w.until("all streams are led", func() bool { return led(n2.View(), "n3") })
-	w.until("one of two that are both there may go", func() bool { return n2.Members().Remove(w.context(5*time.Second), "n4") == nil })
-	w.until("n2 is alone and leads all", func() bool {
+	until(t, "n3 can be removed", func() bool { return n2.Members().Remove(w.context(5*time.Second), "n3") == nil })
+	until(t, "n3 is no member", func() bool { _, member := n2.View().Node("n3"); return !member })
+	until(t, "all streams are led", func() bool { return led(n2.View(), "n3") })
+	until(t, "one of two that are both there may go", func() bool { return n2.Members().Remove(w.context(5*time.Second), "n4") == nil })
+	until(t, "n2 is alone and leads all", func() bool {
 		nodes := 0
 		for range n2.View().Nodes() {
 			nodes++
@@ -226,6 +200,7 @@ func TestTogether_certificatesDrainAndRemove(t *testing.T) {
 
 // A node with another authority's certificate is not let in, whatever it knows.
 func TestTogether_strangersCertificate(t *testing.T) {
+	t.Parallel()
 	w, other := newWhole(t), newWhole(t)
 	one := w.config("n1")
 	w.start(one)

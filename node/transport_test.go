@@ -27,8 +27,21 @@ import (
 	"github.com/millrace/millrace/segstore/journal"
 )
 
-// patience bounds waits; nothing is measured by it.
+// patience bounds waits; nothing is measured by it. It is shorter than pollEvery, so a test of
+// certificates passes only if the node notices the change of a file.
 const patience = 20 * time.Second
+
+// until waits for a condition in real time.
+func until(t *testing.T, what string, ok func() bool) {
+	t.Helper()
+	for late, tick := time.After(patience), time.Tick(5*time.Millisecond); !ok(); {
+		select {
+		case <-tick:
+		case <-late:
+			t.Fatalf("timed out waiting until %s", what)
+		}
+	}
+}
 
 // secret is a cluster's.
 type secret struct{}
@@ -107,19 +120,6 @@ func (c *linkedNodes) context() context.Context {
 	return ctx
 }
 
-func (c *linkedNodes) until(what string, ok func() bool) {
-	c.t.Helper()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for late := time.After(patience); !ok(); {
-		select {
-		case <-tick.C:
-		case <-late:
-			c.t.Fatalf("never: %s", what)
-		}
-	}
-}
-
 // elect has the coordinator on n1 elect a leader among some nodes, as
 // catalog.NextSteps would, and waits for its barrier.
 func (c *linkedNodes) elect(epoch chunk.Epoch, prefer protocol.NodeID, of ...protocol.NodeID) *replication.Replica {
@@ -130,7 +130,7 @@ func (c *linkedNodes) elect(epoch chunk.Epoch, prefer protocol.NodeID, of ...pro
 	var reports []protocol.Report
 	for _, id := range of {
 		var answers []planner.FenceAnswer
-		c.until("node "+string(id)+" is reached", func() bool { // the links are only coming up
+		until(c.t, "node "+string(id)+" is reached", func() bool { // the links are only coming up
 			var err error
 			answers, err = c.nodes["n1"].fencer.Fence(c.context(), id, []catalog.FenceRequest{{Stream: &asked}})
 			return err == nil
@@ -147,7 +147,7 @@ func (c *linkedNodes) elect(epoch chunk.Epoch, prefer protocol.NodeID, of ...pro
 	outcomes, err := c.nodes["n1"].fencer.Install(c.context(), d.Node, []catalog.Installation{{Assignment: a, Inheritance: d.Inheritance}})
 	c.must(errors.Join(append(outcomes, err)...))
 	r, _ := c.nodes[d.Node].storage.replicas.Replica(s.Incarnation)
-	c.until("the barrier is committed", func() bool { return r.Stats().Role == replication.RoleLeading })
+	until(c.t, "the barrier is committed", func() bool { return r.Stats().Role == replication.RoleLeading })
 	return r
 }
 
@@ -192,7 +192,7 @@ func (c *linkedNodes) agree(leader *replication.Replica) {
 		if !ok {
 			c.t.Fatalf("no replica on %s", id)
 		}
-		c.until(fmt.Sprintf("%s holds what the leader does", id), func() bool {
+		until(c.t, fmt.Sprintf("%s holds what the leader does", id), func() bool {
 			got := r.Stats()
 			return got.Commit == want.Commit && got.Log.Tail == want.Log.Tail
 		})
@@ -233,10 +233,10 @@ func TestTransport_promiseCountsAtOnce(t *testing.T) {
 	send := func(from, to protocol.NodeID, f *replication.Frame) {
 		t.Helper()
 		c.nodes[from].network.links.Connect(to)
-		c.until("they are linked", func() bool { return c.nodes[from].network.links.Connected(to) })
+		until(c.t, "they are linked", func() bool { return c.nodes[from].network.links.Connected(to) })
 		refused := c.nodes[to].network.links.Stats().RefusedFrames
 		c.nodes[from].network.transport.Send(to, f)
-		c.until("the frame is refused", func() bool { return c.nodes[to].network.links.Stats().RefusedFrames > refused })
+		until(c.t, "the frame is refused", func() bool { return c.nodes[to].network.links.Stats().RefusedFrames > refused })
 	}
 	pushTo := func(from, to protocol.NodeID, stream chunk.Incarnation, epoch chunk.Epoch) {
 		t.Helper()

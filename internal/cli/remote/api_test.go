@@ -16,6 +16,7 @@ import (
 // If a node accepts connections but does not answer, the command says so. It does not suggest
 // starting another node.
 func TestCall_silence(t *testing.T) {
+	t.Parallel()
 	l, err := net.Listen("tcp", "localhost:0")
 	if err != nil {
 		t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/cli/terminal"
+	"github.com/millrace/millrace/internal/nettest"
 )
 
 // fakeNode answers calls with its name, and notes them.
@@ -49,12 +50,7 @@ func (n *fakeNode) got() []string {
 // deadNode is the URL of a node that has ended.
 func deadNode(t *testing.T) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return "http://" + l.Addr().String()
+	return "http://" + nettest.FreeAddress(t)
 }
 
 func apiOf(nodes ...string) *API {
