@@ -147,6 +147,9 @@ func LogName(vhost, name string) string {
 	return vhost + "/" + name
 }
 
+// ageSecondsMax is 200 years. A Duration overflows at 292, and could then be a short time.
+const ageSecondsMax = 200 * 365 * 86_400
+
 // Settings combines a stream's arguments with the node's settings.
 func Settings(a catalog.Arguments, t *config.Tracking) replication.Settings {
 	s := replication.Settings{
@@ -163,7 +166,7 @@ func Settings(a catalog.Arguments, t *config.Tracking) replication.Settings {
 		s.RetainBytes = bytes
 	}
 	if seconds, ok := a.MaxAgeSeconds(); ok {
-		s.RetainAge = time.Duration(seconds) * time.Second
+		s.RetainAge = time.Duration(min(seconds, ageSecondsMax)) * time.Second
 		s.Log.MaxAge = s.RetainAge
 	}
 	return s
