@@ -68,6 +68,7 @@ func TestContract_fields(t *testing.T) {
 		"user": User{}, "new_user": NewUser{}, "secret": Secret{}, "tags": UserTags{}, "permission": Permission{}, "patterns": Patterns{},
 		"super_stream": SuperStream{}, "create_super_stream": CreateSuperStream{}, "routed": Routed{},
 		"peer_request": PeerRequest{}, "recount": Recount{}, "recounted": Recounted{},
+		"policy": ListedPolicy{}, "policy_request": PolicyRequest{}, "policy_effect": PolicyEffect{},
 	} {
 		lines = append(lines, jsonFields(name, reflect.TypeOf(value))...)
 	}

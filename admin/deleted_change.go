@@ -30,6 +30,8 @@ type DeletedRequest struct {
 	ID     string `json:"id,omitempty"`
 	As     string `json:"as,omitempty"` // a new name
 	DryRun bool   `json:"dry_run,omitempty"`
+	// ShortenRetention lets today's policies give the streams lower limits than they had.
+	ShortenRetention bool `json:"shorten_retention,omitempty"`
 }
 
 func (q *DeletedRequest) names(d *catalog.Deleted) bool {
@@ -94,7 +96,7 @@ func (a *deletedAPI) undelete(r *Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	body := &catalog.UndeleteStreams{As: q.As}
+	body := &catalog.UndeleteStreams{As: q.As, Shorten: q.ShortenRetention && r.View.Agreed() >= catalog.Release03} // older members have no policies
 	if q.Super {
 		body.Super = q.Name
 	}

@@ -99,12 +99,12 @@ var streamMetrics = []streamMetric{
 		}
 	}},
 	{"stream_max_age_seconds", "The stream's max-age, if it has one.", func(p *metricsText, s *streamFigures) {
-		if seconds, ok := s.stream.Arguments.MaxAgeSeconds(); ok {
+		if seconds, ok := s.stream.InForce().MaxAgeSeconds(); ok {
 			p.series(s).value(uint64(seconds))
 		}
 	}},
 	{"stream_max_length_bytes", "The stream's max-length-bytes, if it has one.", func(p *metricsText, s *streamFigures) {
-		if limit, ok := s.stream.Arguments.MaxLength(); ok {
+		if limit, ok := s.stream.InForce().MaxLength(); ok {
 			p.series(s).value(uint64(limit))
 		}
 	}},

@@ -285,6 +285,7 @@ paths:
                 super: {type: boolean, description: The name is that of a super stream.}
                 id: {type: string, description: Chooses among deleted streams of one name. For a super stream it is any partition's.}
                 as: {type: string, description: A new name for an undeleted stream.}
+                shorten_retention: {type: boolean, description: Lets policies give an undeleted stream lower limits than it had.}
                 dry_run: {type: boolean}
       responses: &deletedResponses
         '200':
@@ -383,8 +384,8 @@ paths:
       summary: What the stream's limits delete. Limits in the query make it a dry run.
       x-tag: management
       parameters:
-        - {name: max-length-bytes, in: query, description: 'a dry run; empty for no bound', schema: {type: string}}
-        - {name: max-age, in: query, description: 'a dry run; empty for no bound', schema: {type: string}}
+        - {name: max-length-bytes, in: query, description: 'a dry run; empty for no bound, or default', schema: {type: string}}
+        - {name: max-age, in: query, description: 'a dry run; empty for no bound, or default', schema: {type: string}}
       responses:
         '200':
           description: The units and what becomes of each.
@@ -739,6 +740,48 @@ paths:
       responses:
         '204': {description: It is taken away.}
         default: {$ref: '#/components/responses/Failure'}
+  /api/v1/vhosts/{vhost}/protection:
+    parameters:
+      - {name: vhost, in: path, required: true, schema: {type: string}}
+    put: &putVhostProtection
+      summary: Protects the virtual host from deletion.
+      x-tag: administrator
+      responses: &protectionResponses
+        '204': {description: Done.}
+        default: {$ref: '#/components/responses/Failure'}
+    delete: &deleteVhostProtection
+      summary: Allows the deletion of the virtual host again.
+      x-tag: administrator
+      responses: *protectionResponses
+  /api/v1/policies:
+    get:
+      summary: The policies and operator policies, in the order in which they are tried.
+      x-tag: management
+      parameters:
+        - {name: vhost, in: query, schema: {type: string}}
+      responses:
+        '200':
+          description: The policies.
+          content: {application/json: {schema: {type: array, items: {$ref: '#/components/schemas/ListedPolicy'}}}}
+        default: {$ref: '#/components/responses/Failure'}
+  /api/v1/policies/set:
+    post:
+      summary: Creates or replaces a policy. An operator policy needs the tag administrator. 412 names the streams that would get lower limits.
+      x-tag: policymaker
+      requestBody: &policyRequest
+        required: true
+        content: {application/json: {schema: {$ref: '#/components/schemas/PolicyRequest'}}}
+      responses: &policyResponses
+        '200':
+          description: The streams whose limits change.
+          content: {application/json: {schema: {$ref: '#/components/schemas/PolicyEffect'}}}
+        default: {$ref: '#/components/responses/Failure'}
+  /api/v1/policies/delete:
+    post:
+      summary: Deletes the policy that vhost, name and operator identify. Its streams may get lower limits too.
+      x-tag: policymaker
+      requestBody: *policyRequest
+      responses: *policyResponses
   /api/v1/definitions:
     post:
       summary: Imports a RabbitMQ definitions file and reports on every entry.
@@ -746,7 +789,7 @@ paths:
       parameters:
         - {name: dry_run, in: query, schema: {type: boolean}, description: Changes nothing.}
         - {name: vhost, in: query, schema: {type: string}, description: Imports into this virtual host.}
-        - {name: shorten_retention, in: query, schema: {type: boolean}, description: Lets policies lower the limits of existing streams.}
+        - {name: shorten_retention, in: query, schema: {type: boolean}, description: Lets the file lower the limits of existing streams.}
         - {name: access_only, in: query, schema: {type: boolean}, description: 'Takes only virtual hosts, new users and permissions.'}
       requestBody:
         content: {application/json: {schema: {type: object}}}
@@ -903,6 +946,10 @@ paths:
     parameters: &byVhost
       - {name: vhost, in: query, required: true, schema: {type: string}}
     delete: *deleteVhost
+  /api/v1/vhost/protection:
+    parameters: *byVhost
+    put: *putVhostProtection
+    delete: *deleteVhostProtection
   /api/v1/vhost/limits:
     parameters: *byVhost
     get: *getVhostLimits
@@ -1117,6 +1164,14 @@ components:
         max_bytes: {type: integer, description: of user data; 0 is no bound}
         max_age_ms: {type: integer, description: of the last message of what is kept; 0 is no bound}
         leads: {type: boolean, description: the replica that answers decides}
+        limit_sources: &limitSources
+          type: object
+          description: where max-age and max-length-bytes come from; a limit that is as declared is left out
+          additionalProperties:
+            type: object
+            properties:
+              kind: {type: string, enum: [policy, set, operator policy]}
+              policy: {type: string}
         unknown: {type: string, description: why the leader's figures are missing}
         first_offset: {type: integer, description: the first message now}
         now: {type: string, format: date-time, description: what time it is by most nodes' clocks}
@@ -1223,6 +1278,49 @@ components:
       properties:
         max-length-bytes: {type: string}
         max-age: {type: string}
+    ListedPolicy:
+      type: object
+      properties:
+        vhost: {type: string, default: /}
+        name: {type: string}
+        operator: {type: boolean}
+        pattern: {type: string, description: a regular expression that is searched for in the names of streams}
+        apply_to: {type: string, default: all, enum: [all, queues, streams, classic_queues, quorum_queues, exchanges]}
+        priority: {type: integer}
+        definition: {type: object, description: only max-age and max-length-bytes have an effect}
+        streams: {type: integer, description: how many it governs}
+        passed_over: {type: string, description: why it never applies to a stream}
+    PolicyRequest:
+      type: object
+      properties:
+        vhost: {type: string, default: /}
+        name: {type: string}
+        operator: {type: boolean}
+        pattern: {type: string, description: a regular expression that is searched for in the names of streams}
+        apply_to: {type: string, default: all, enum: [all, queues, streams, classic_queues, quorum_queues, exchanges]}
+        priority: {type: integer}
+        definition: {type: object, description: only max-age and max-length-bytes have an effect}
+        dry_run: {type: boolean}
+        shorten_retention: {type: boolean, description: allows lower limits for existing streams; a dry run does not need it}
+    PolicyEffect:
+      type: object
+      properties:
+        dry_run: {type: boolean}
+        streams:
+          type: array
+          items:
+            type: object
+            properties:
+              name: {type: string}
+              before: &streamLimits
+                type: object
+                properties:
+                  max_bytes: {type: integer}
+                  max_age_ms: {type: integer}
+              after: *streamLimits
+              shortened: {type: boolean}
+              goes: *going
+              unknown: {type: string, description: 'why goes is missing; only a dry run asks for it, and only for shortened streams'}
     Stream:
       type: object
       properties:
@@ -1231,7 +1329,9 @@ components:
         incarnation: {type: string, description: one life of the name; 16 hex digits}
         created: {type: string, format: date-time}
         creator: {type: string}
-        arguments: {type: object, additionalProperties: {type: string}}
+        arguments: {type: object, additionalProperties: {type: string}, description: with the limits that are in force}
+        limit_sources: *limitSources
+        other_arguments: {type: object, description: the declared arguments that have no effect}
         leader: {type: string}
         epoch: {type: integer}
         replicas: {type: array, items: {type: string}}
@@ -1473,6 +1573,8 @@ components:
     VHost:
       type: object
       properties:
+        description: {type: string}
+        protected: {type: boolean, description: from deletion}
         name: {type: string}
         created: {type: string, format: date-time}
         streams: {type: integer}

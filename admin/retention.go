@@ -23,6 +23,8 @@ type Retention struct {
 	MaxBytes int64 `json:"max_bytes"`  // of user data; 0 is no limit
 	MaxAgeMS int64 `json:"max_age_ms"` // of a unit's last message; 0 is no limit
 	Leads    bool  `json:"leads"`      // this replica decides, and the others follow it
+	// Sources says where the limits come from that are not as declared, by the keys of their arguments.
+	Sources map[string]catalog.Source `json:"limit_sources,omitempty"`
 	// FirstOffset is the offset of the first message, after the deletions of a run.
 	FirstOffset uint64 `json:"first_offset"`
 	// Now is the time according to most nodes. ClockDoubted is set if this node's clock
@@ -97,11 +99,12 @@ func (a retentionAPI) show(r *Request, stream *catalog.Stream) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.report(r, stream, dryRun(change.In(stream.Arguments)))
+	stream = stream.With(change)
+	return a.report(r, stream, dryRun(stream))
 }
 
-func dryRun(arguments catalog.Arguments) replication.RetentionQuery {
-	limits := hosting.Settings(arguments, &config.Tracking{})
+func dryRun(stream *catalog.Stream) replication.RetentionQuery {
+	limits := hosting.Settings(stream.InForce(), &config.Tracking{})
 	return replication.RetentionQuery{Bytes: &limits.RetainBytes, Age: &limits.RetainAge}
 }
 
@@ -131,8 +134,9 @@ func (a retentionAPI) set(r *Request, stream *catalog.Stream, limits map[string]
 		err = a.awaitLimits(r, stream.Incarnation)
 	}
 	if err != nil { // the change has succeeded all the same
-		query := dryRun(stream.Arguments)
+		query := dryRun(stream)
 		out = Retention{MaxBytes: *query.Bytes, MaxAgeMS: query.Age.Milliseconds(), Units: []Unit{}, Unknown: err.Error()}
+		out.Sources = stream.Retention().Sources()
 	}
 	return out, nil
 }
@@ -153,7 +157,7 @@ func (a retentionAPI) awaitLimits(r *Request, incarnation chunk.Incarnation) err
 		if !ok {
 			return catalog.ErrStreamMissing
 		}
-		want := dryRun(stream.Arguments)
+		want := dryRun(stream)
 		got, err := a.askLeader(r, stream, "")
 		if err != nil || got.MaxBytes == *want.Bytes && got.MaxAgeMS == want.Age.Milliseconds() {
 			return err
@@ -179,7 +183,9 @@ func (a retentionAPI) report(r *Request, stream *catalog.Stream, query replicati
 	report, err := await(r.Context(), func(done func(*replication.RetentionReport, error)) { replica.Retention(query, done) })
 	switch {
 	case err == nil:
-		return retentionOf(report), nil
+		out := retentionOf(report)
+		out.Sources = stream.Retention().Sources()
+		return out, nil
 	case errors.Is(err, replication.ErrNotLeader):
 		return nil, errElsewhere
 	case r.Context().Err() != nil:

@@ -13,7 +13,7 @@ import (
 //
 //   - management sees the virtual hosts in which the user has a permission, their streams,
 //     and the user's own connections, publishers and consumers.
-//   - policymaker can also change the retention of those streams, as RabbitMQ's policies do.
+//   - policymaker can also change the retention of those streams, and their policies.
 //   - monitoring sees all virtual hosts, clients and nodes.
 //   - administrator can do everything, including users, permissions and profiles.
 var Tags = []string{administratorTag, managementTag, monitoringTag, policymakerTag}

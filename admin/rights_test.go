@@ -35,6 +35,11 @@ var needs = map[string]string{
 	"DELETE /api/v1/connections/{name}":                            "management",
 	"PUT /api/v1/streams/{vhost}/{stream}/retention":               "policymaker",
 	"POST /api/v1/streams/{vhost}/{stream}/retention/run":          "policymaker",
+	"GET /api/v1/policies":                                         "management",
+	"POST /api/v1/policies/set":                                    "policymaker",
+	"POST /api/v1/policies/delete":                                 "policymaker",
+	"PUT /api/v1/vhosts/{vhost}/protection":                        "administrator",
+	"DELETE /api/v1/vhosts/{vhost}/protection":                     "administrator",
 	"GET /api/v1/status":                                           "monitoring",
 	"GET /api/v1/replicas":                                         "monitoring",
 	"GET /api/v1/cluster":                                          "monitoring",
@@ -213,6 +218,34 @@ func TestRights_closeOnesOwn(t *testing.T) {
 	} {
 		if res, text := call(t, s.Handler(), row.user, "DELETE", "/api/v1/connections/"+router.Escape(connections[row.connection]), nil); res.StatusCode != row.status {
 			t.Errorf("%s closes %q: %d %s, want %d", row.user, row.connection, res.StatusCode, text, row.status)
+		}
+	}
+}
+
+// TestRights_ofPolicies: a policymaker changes the ordinary policies of its own virtual hosts.
+func TestRights_ofPolicies(t *testing.T) {
+	h, _ := tenants(t)
+	h.addUser("both", "policymaker", "monitoring")
+	handler := h.server().Handler()
+	for _, row := range []struct {
+		user, vhost       string
+		operator, shorten bool
+		status            int
+	}{
+		{"policymaker", "secret-vhost", false, true, 404},
+		{"both", "secret-vhost", false, true, 403},
+		{"policymaker", "own", true, true, 403},
+		{"policymaker", "own", false, false, 412},
+		{"policymaker", "own", false, true, 200},
+		{"administrator", "secret-vhost", true, true, 200},
+	} {
+		for _, verb := range []string{"set", "delete"} {
+			body := map[string]any{
+				"vhost": row.vhost, "name": "p", "operator": row.operator, "shorten_retention": row.shorten, "pattern": "", "definition": map[string]any{"max-age": "1D"},
+			}
+			if res, text := call(t, handler, row.user, "POST", PoliciesPath+"/"+verb, body); res.StatusCode != row.status && (verb == "set" || row.status != 412) {
+				t.Errorf("%s %+v: %d %s", verb, row, res.StatusCode, text)
+			}
 		}
 	}
 }

@@ -36,6 +36,7 @@ type Parts struct {
 type Server struct {
 	Peers    *Peers
 	Streams  *Streams
+	Policies *Policies
 	Clients  *Clients
 	Health   *HealthView
 	Sessions *Sessions
@@ -56,19 +57,20 @@ func New(p Parts) *Server {
 	s := &Server{view: p.Cluster.View, catchUp: p.Cluster.Current, Sessions: newSessions(p), hosts: hostsOf(hostNames(p.Config)), throttle: make(throttle, answersAtOnce), log: p.Log}
 	s.Peers = &Peers{self: p.Config.NodeName, network: p.Network}
 	s.Streams = &Streams{p.Cluster, p.Replicas, s.Peers}
+	s.Policies = &Policies{p.Cluster, p.Replicas, s.Peers}
 	s.Clients = &Clients{p.Broker, s.Peers}
 	s.Health = &HealthView{cluster: p.Cluster, broker: p.Broker, peers: s.Peers, own: p.Health, status: p.Status}
 	metrics := newMetricsAPI(p, s.Health)
 	metrics.streams.expected.peers = s.Peers
 	s.Extend(append(s.apiRoutes(p), metrics.routes()...)...)
-	s.ExtendPeers(superReadersRoute(p.Replicas))
+	s.ExtendPeers(superReadersRoute(p.Replicas), NewRoute("POST", previewPath, Administrator, s.Policies.servePreview))
 	return s
 }
 
 // apiRoutes collects the routes of all topics. A test compares them with openapi.yaml.
 func (s *Server) apiRoutes(p Parts) []Route {
 	return slices.Concat(
-		s.Streams.routes(), s.Clients.routes(), s.Health.routes(),
+		s.Streams.routes(), s.Policies.routes(), s.Clients.routes(), s.Health.routes(),
 		clusterAPI{p.Cluster, s.Health, s.Streams}.routes(),
 		replicasAPI{p.Cluster, s.Peers, s.Streams}.routes(),
 		superStreamsAPI{p.Cluster, s.Peers, s.Streams}.routes(),

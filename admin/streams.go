@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -24,12 +25,16 @@ type Stream struct {
 	Incarnation string            `json:"incarnation"`
 	Created     time.Time         `json:"created"`
 	Creator     string            `json:"creator,omitempty"`
-	Arguments   map[string]string `json:"arguments"`
+	Arguments   map[string]string `json:"arguments"`        // in force
 	Leader      string            `json:"leader,omitempty"` // empty while there is none
 	Pinned      string            `json:"pinned,omitempty"` // the node to which an operator has moved the leader
 	Epoch       uint64            `json:"epoch"`
 	Replicas    []string          `json:"replicas"`
 	Restoring   bool              `json:"restoring,omitempty"` // a restore has not finished, so clients are refused
+	// Sources says where the limits come from that are not as declared, by the keys of their arguments.
+	Sources map[string]catalog.Source `json:"limit_sources,omitempty"`
+	// OtherArguments were declared, and have no effect.
+	OtherArguments map[string]json.RawMessage `json:"other_arguments,omitempty"`
 	// WantedReplicas is how many replicas it should have. A smaller cluster keeps one on each node.
 	WantedReplicas int `json:"wanted_replicas,omitempty"`
 	// MissingReplicas is how many of the wanted replicas it lacks, although there are nodes for them.
@@ -99,7 +104,7 @@ func (s *Streams) list(r *Request) (any, error) {
 
 func (s *Streams) create(r *Request, body CreateStream) (any, error) {
 	vhost := cmp.Or(body.VHost, "/")
-	arguments, err := catalog.ParseArguments(body.Arguments)
+	arguments, err := parseArguments(body.Arguments)
 	if err != nil {
 		return nil, err
 	}
@@ -117,6 +122,15 @@ func (s *Streams) create(r *Request, body CreateStream) (any, error) {
 	}
 	r.Audit("stream created", "stream", body.Name, "vhost", vhost)
 	return Reply{http.StatusCreated, s.describeLocally(stream)}, nil
+}
+
+// parseArguments also keeps the arguments that have no effect.
+func parseArguments(given map[string]string) (catalog.Arguments, error) {
+	arguments, err := catalog.ParseArguments(given)
+	if err != nil {
+		return arguments, err
+	}
+	return arguments.WithOthers(arguments.OthersIn(given))
 }
 
 // Difference is an argument in which an existing stream differs from a request to create
@@ -239,7 +253,8 @@ func (s *Streams) figuresAt(r *Request, node string, streams []*catalog.Stream) 
 func (s *Streams) describeLocally(stream *catalog.Stream) Stream {
 	out := Stream{
 		VHost: stream.VHost, Name: stream.Name, Incarnation: stream.Incarnation.String(), Created: timeOf(stream.Created), Creator: stream.Creator,
-		Arguments: stream.Arguments.Map(), Leader: string(stream.Leader.Node), Pinned: string(stream.Pinned), Epoch: uint64(stream.Epoch), Replicas: replicaNodes(stream),
+		Arguments: stream.InForce().Map(), Sources: stream.Retention().Sources(), OtherArguments: stream.Arguments.OtherValues(),
+		Leader: string(stream.Leader.Node), Pinned: string(stream.Pinned), Epoch: uint64(stream.Epoch), Replicas: replicaNodes(stream),
 		Restoring: stream.Restoring(), WantedReplicas: stream.WantedCopies(),
 		MissingReplicas: missingReplicas(stream, s.cluster.View().StayingNodes()),
 	}

@@ -213,7 +213,7 @@ func (a superStreamsAPI) create(r *Request, body CreateSuperStream) (_ any, err 
 	if q.Partitions, err = body.partitions(); err != nil {
 		return nil, err
 	}
-	if q.Arguments, err = catalog.ParseArguments(body.Arguments); err != nil {
+	if q.Arguments, err = parseArguments(body.Arguments); err != nil {
 		return nil, err
 	}
 	err = a.cluster.CreateSuperStream(r.Context(), q)

@@ -100,6 +100,8 @@ type VHost struct {
 	SuperStreams int       `json:"super_streams"`
 	Users        []string  `json:"users"` // with permissions in it
 	Limits       Limits    `json:"limits,omitempty"`
+	Description  string    `json:"description,omitempty"`
+	Protected    bool      `json:"protected,omitempty"` // from deletion
 }
 
 // usersAPI shows and changes virtual hosts, users and permissions.
@@ -110,6 +112,8 @@ func (a usersAPI) routes() []Route {
 		{"GET", "/api/v1/vhosts", Tenant, here, a.listVHosts},
 		{"POST", "/api/v1/vhosts", Administrator, here, withBody(a.createVHost)},
 		{"DELETE", "/api/v1/vhosts/{vhost}", Administrator, here, a.deleteVHost},
+		{"PUT", "/api/v1/vhosts/{vhost}/protection", Administrator, here, Protection(a.cluster, true)},
+		{"DELETE", "/api/v1/vhosts/{vhost}/protection", Administrator, here, Protection(a.cluster, false)},
 		{"GET", "/api/v1/users", Administrator, here, a.listUsers},
 		{"POST", "/api/v1/users", Administrator, here, withBody(a.createUser)},
 		{"DELETE", "/api/v1/users/{user}", Administrator, here, a.deleteUser},
@@ -130,6 +134,7 @@ func (usersAPI) listVHosts(r *Request) (any, error) {
 	list := []VHost{}
 	for _, v := range vhosts {
 		out := VHost{Name: v.Name, Created: timeOf(v.Created), Users: []string{}, Streams: r.View.StreamCountIn(v.Name), Limits: LimitsOf(v.Limits)}
+		out.Description, out.Protected = v.Metadata.Description, v.Metadata.Protected
 		for range r.View.SuperStreamsOf(v.Name) {
 			out.SuperStreams++
 		}
@@ -157,6 +162,15 @@ func (a usersAPI) deleteVHost(r *Request) (any, error) {
 	return nil, r.audited(a.cluster.DeleteVHost(r.Context(), name, finality), "virtual host deleted with its streams", "vhost", name)
 }
 
+// Protection returns a handler that protects the path's virtual host from deletion, or ends that.
+func Protection(c *cluster.Cluster, protected bool) Handler {
+	return func(r *Request) (any, error) {
+		name := r.PathValue("vhost")
+		result, err := c.Propose(r.Context(), &catalog.DescribeVHost{Name: name, Change: catalog.MetadataChange{Protected: &protected}})
+		return nil, r.audited(cmp.Or(err, result.Err()), "protection from deletion changed", "vhost", name, "protected", protected)
+	}
+}
+
 func (usersAPI) listUsers(r *Request) (any, error) {
 	vhosts := map[string][]string{} // by user
 	for p := range r.View.Permissions() {
@@ -180,7 +194,7 @@ func (a usersAPI) createUser(r *Request, body NewUser) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = a.cluster.CreateUser(r.Context(), catalog.User{Name: body.Name, Hash: hash, Tags: body.Tags})
+	err = a.cluster.CreateUser(r.Context(), catalog.User{Name: body.Name, Hash: hash, Tags: slices.Sorted(slices.Values(body.Tags))})
 	return Reply{Status: http.StatusCreated}, r.audited(err, "user created", "user", body.Name, "tags", strings.Join(body.Tags, ","))
 }
 
@@ -203,10 +217,14 @@ func (a usersAPI) setPassword(r *Request, body Secret) (any, error) {
 
 func (a usersAPI) setTags(r *Request, body UserTags) (any, error) {
 	name := r.PathValue("user")
-	if err := checkTags(body.Tags); err != nil {
+	added := slices.Clone(body.Tags)
+	if user, ok := r.View.User(name); ok { // one of RabbitMQ's tools may have given it a tag that means nothing here
+		added = slices.DeleteFunc(added, func(tag string) bool { return slices.Contains(user.Tags, tag) })
+	}
+	if err := checkTags(added); err != nil {
 		return nil, err
 	}
-	tags := orEmpty(body.Tags) // the command would encode nil as "no change"
+	tags := orEmpty(slices.Sorted(slices.Values(body.Tags))) // the command would encode nil as "no change"
 	return nil, r.audited(a.cluster.ChangeUser(r.Context(), name, nil, &tags), "tags changed", "user", name, "tags", strings.Join(body.Tags, ","))
 }
 

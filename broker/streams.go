@@ -32,7 +32,7 @@ func (s *session) createStream(given string, properties wire.Properties) error {
 	if properties.Len() > argumentsMax {
 		return fmt.Errorf("%w: %d, at most %d", errArguments, properties.Len(), argumentsMax)
 	}
-	arguments, err := catalog.ParseArguments(properties.Map())
+	arguments, err := s.parseArguments(name, properties)
 	if err != nil {
 		return err
 	}
@@ -48,6 +48,19 @@ func (s *session) createStream(given string, properties wire.Properties) error {
 	}
 	s.awaitElections(slices.Values([]string{name}))
 	return nil
+}
+
+// parseArguments never refuses arguments that have no effect. It drops them if they are too large.
+func (s *session) parseArguments(stream string, properties wire.Properties) (catalog.Arguments, error) {
+	given := properties.Map()
+	arguments, err := catalog.ParseArguments(given)
+	if err != nil {
+		return arguments, err
+	}
+	if arguments, err = arguments.WithOthers(arguments.OthersIn(given)); err != nil {
+		s.log.Warn("a stream's unknown arguments are dropped", "stream", stream, "error", err)
+	}
+	return arguments, nil
 }
 
 // delete deletes a stream. The client gets the answer first, and then the MetadataUpdate for its

@@ -80,7 +80,7 @@ func (s *session) checkSuperStream(q *wire.CreateSuperStream) (CreateSuperStream
 	for i, stream := range streams {
 		request.Partitions = append(request.Partitions, catalog.Partition{Stream: stream, Key: keys[i]})
 	}
-	request.Arguments, err = catalog.ParseArguments(q.Arguments.Map())
+	request.Arguments, err = s.parseArguments(request.Name, q.Arguments)
 	if err != nil || q.Arguments.Len() > argumentsMax {
 		return request, fmt.Errorf("create super stream %q: arguments: %v", request.Name, err)
 	}

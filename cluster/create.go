@@ -35,7 +35,17 @@ func (c *Cluster) CreateStream(ctx context.Context, request CreateStream) (err e
 		return err
 	}
 	request.Local, request.Incarnation = cmp.Or(request.Local, c.node), newIncarnation()
-	return c.creator.create(ctx, request)
+	arguments := request.Arguments
+	request.Arguments = c.View().Keepable(arguments)
+	return c.logOthers(c.creator.create(ctx, request), request.VHost, request.Name, arguments)
+}
+
+// logOthers logs the arguments of a new stream that have no effect. It returns the create's err.
+func (c *Cluster) logOthers(err error, vhost, name string, a catalog.Arguments) error {
+	if err == nil && a.Others != "" {
+		c.log.Warn("a new stream has arguments that have no effect", "stream", name, "vhost", vhost, "arguments", a.Others)
+	}
+	return err
 }
 
 // NewSuperStream is a request for a new super stream.
@@ -66,11 +76,12 @@ func (c *Cluster) CreateSuperStream(ctx context.Context, request NewSuperStream)
 			return err
 		}
 		streams = append(streams, CreateStream{
-			VHost: request.VHost, Name: partition, Arguments: request.Arguments, Creator: request.Creator, Local: local,
+			VHost: request.VHost, Name: partition, Arguments: c.View().Keepable(request.Arguments), Creator: request.Creator, Local: local,
 			Incarnation: newIncarnation(),
 		})
 	}
-	return c.creator.createSuper(ctx, superCreation{request.VHost, name, streams, request.Partitions})
+	err = c.creator.createSuper(ctx, superCreation{request.VHost, name, streams, request.Partitions})
+	return c.logOthers(err, request.VHost, name, request.Arguments)
 }
 
 // superCreation is the request of MethodCreateSuper.

@@ -77,10 +77,8 @@ func (l leader) cut(r *admin.Request) (any, error) {
 		return nil, err
 	}
 	s := l.stream
-	batch := archive.Batch{Description: &archive.Description{
-		VHost: s.VHost, Name: s.Name, Arguments: s.Arguments.Map(), Declared: cmp.Or(s.Declared, &s.Arguments).Map(),
-		Time: time.UnixMilli(int64(cut.Time)).UTC(), Extent: archive.Extent{First: cut.First, Next: cut.Next},
-	}}
+	batch := archive.Batch{Description: descriptionOf(s)}
+	batch.Description.Time, batch.Description.Extent = time.UnixMilli(int64(cut.Time)).UTC(), archive.Extent{First: cut.First, Next: cut.Next}
 	// A cluster with an older node records no number, because that node would refuse the restore.
 	if wanted := s.ChosenCopies(); s.Copies.Wanted > 0 && wanted != s.Arguments.Copies() {
 		batch.Description.Replicas = wanted

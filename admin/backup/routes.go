@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"time"
 
@@ -159,9 +160,8 @@ func (s *service) begin(r *admin.Request) (any, error) {
 	if body.Origin == "" || len(body.Origin) > originBytesMax || body.First > chunk.ContentOffsetMax {
 		return nil, fmt.Errorf("%w: the origin or the first offset is out of range", catalog.ErrBadArgument)
 	}
-	declared, errDeclared := catalog.ParseArguments(body.Declared)
-	current, errCurrent := catalog.ParseArguments(body.Arguments)
-	if err := cmp.Or(errDeclared, errCurrent); err != nil {
+	saved, _, err := body.Stream()
+	if err != nil {
 		return nil, err
 	}
 	if body.Replicas != 0 {
@@ -169,8 +169,8 @@ func (s *service) begin(r *admin.Request) (any, error) {
 			return nil, fmt.Errorf("%q has its own number of replicas: %w", body.Name, err)
 		}
 	}
-	err := s.Cluster.CreateStream(r.Context(), cluster.CreateStream{
-		VHost: body.VHost, Name: body.Name, Arguments: declared, Creator: r.User, Local: definitions.NoNode,
+	err = s.Cluster.CreateStream(r.Context(), cluster.CreateStream{
+		VHost: body.VHost, Name: body.Name, Arguments: saved.AsDeclared(), Creator: r.User, Local: definitions.NoNode,
 		Origin: catalog.Origin{ID: body.Origin, FirstOffset: body.First}, Copies: body.Replicas,
 	})
 	if err == nil {
@@ -185,8 +185,8 @@ func (s *service) begin(r *admin.Request) (any, error) {
 	if !ok {
 		return nil, fmt.Errorf("%w: %q was deleted meanwhile", catalog.ErrStreamMissing, body.Name)
 	}
-	if stream.Restoring() && stream.Origin.ID == body.Origin && stream.Arguments != current {
-		change := catalog.RetentionChange{MaxLengthBytes: &current.MaxLengthBytes.Value, MaxAge: &current.MaxAge}
+	if stream.Restoring() && stream.Origin.ID == body.Origin && !maps.Equal(stream.Setting().Map(), saved.Setting().Map()) {
+		change := exactSetting(r.View, saved)
 		return describe(stream), s.Cluster.SetRetention(r.Context(), body.VHost, body.Name, change)
 	}
 	return describe(stream), nil

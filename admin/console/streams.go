@@ -58,10 +58,11 @@ func (s *survey) list(r *admin.Request) (any, error) {
 	nodes := r.View.StayingNodes()
 	for _, vhost := range vhosts {
 		for stream := range r.View.StreamsOf(vhost.Name) {
+			limits := stream.Retention()
 			row := streamRow{
 				VHost: stream.VHost, Name: stream.Name, figures: byID[stream.Incarnation],
 				Replicas: max(len(stream.Replicas), min(stream.WantedCopies(), nodes)), // missing ones too
-				MaxBytes: stream.Arguments.MaxLengthBytes.Value, MaxAge: stream.Arguments.MaxAge,
+				MaxBytes: limits.MaxLengthBytes, MaxAge: limits.MaxAge,
 			}
 			if up[stream.Leader.Node] {
 				row.Leader = string(stream.Leader.Node)

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/pcre"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/password"
 )
@@ -16,6 +18,9 @@ func (p *Plan) access(f *File) {
 	var outOfScope error
 	if p.options.VHost != "" {
 		outOfScope = errClusterWide
+	}
+	if v, ok := p.ownVHost(f); ok {
+		p.vhost(Entry{Kind: "virtual host", Name: v.Name}, &v)
 	}
 	for _, v := range f.VHosts {
 		if e := (Entry{Kind: "virtual host", Name: v.Name}); p.accept(e, outOfScope) {
@@ -37,7 +42,7 @@ func (p *Plan) access(f *File) {
 			p.note(e, Ignored, "a later entry of the file replaces it")
 			continue
 		}
-		set, err := TranslatePermission(given)
+		set, err := TranslatePermission(p.state, given)
 		if !p.accept(e, cmp.Or(outOfScope, err)) {
 			continue
 		}
@@ -46,21 +51,24 @@ func (p *Plan) access(f *File) {
 			e.Reason = "its patterns are translated to RE2 syntax"
 		}
 		old, exists := p.state.Permission(set.VHost, set.User)
-		p.change(e, outcomeOf(exists, exists && patterns == [3]string{old.Configure, old.Write, old.Read}), set)
+		p.change(e, outcomeOf(exists, exists && patterns == [3]string{old.Configure, old.Write, old.Read} && old.Written == set.Written), set)
 	}
 }
 
-func (p *Plan) vhost(e Entry, v *VHost) {
-	create := &catalog.CreateVHost{Name: v.Name}
-	if p.options.AccessOnly {
-		create.Owner = p.options.User
+// TranslatePermission returns the command that sets a permission with PCRE patterns.
+func TranslatePermission(view *catalog.State, p admin.Permission) (_ *catalog.SetPermission, err error) {
+	written := catalog.Patterns{Configure: p.Configure, Write: p.Write, Read: p.Read}
+	re2 := written
+	for action, pattern := range []*string{&re2.Configure, &re2.Write, &re2.Read} {
+		if *pattern, err = pcre.Translate(*pattern); err != nil {
+			return nil, fmt.Errorf("%w: %s %w", catalog.ErrBadArgument, catalog.Action(action), err)
+		}
 	}
-	if v.Metadata.Text("description") != "" || len(v.Metadata.Text("tags")) > len("[]") {
-		e.Reason = "Millrace keeps no description or tags"
+	set := &catalog.SetPermission{VHost: p.VHost, User: p.User, Configure: re2.Configure, Write: re2.Write, Read: re2.Read}
+	if written != re2 && view.Agreed() >= catalog.Release03 {
+		set.Written = written
 	}
-	if _, exists := p.state.VHost(v.Name); p.change(e, outcomeOf(exists, true), create) {
-		p.vhostLimits(v.Name, v.Limits)
-	}
+	return set, nil
 }
 
 func (p *Plan) user(e Entry, u *User) {
@@ -71,12 +79,14 @@ func (p *Plan) user(e Entry, u *User) {
 		p.note(e, Unchanged, "")
 		return
 	}
-	tags, others := u.SplitTags()
+	tags := p.state.KeptTags(u.TagList())
+	for _, tag := range tags {
+		if !slices.Contains(admin.Tags, tag) {
+			p.note(Entry{Kind: "user tag", Name: u.Name}, Ignored, fmt.Sprintf("tag %q is kept, but means nothing here", tag))
+		}
+	}
 	if !u.HasTags() {
 		tags = old.Tags
-	}
-	for _, tag := range others {
-		p.note(Entry{Kind: "user tag", Name: u.Name}, Ignored, fmt.Sprintf("tag %q means nothing here", tag))
 	}
 	if u.Name == p.options.User && !slices.Contains(tags, catalog.AdministratorTag) {
 		p.note(Entry{Kind: "user tag", Name: u.Name}, Skipped, "the user who imports stays an administrator")
@@ -125,18 +135,14 @@ func (p *Plan) hash(u *User, stored string) (hash string, err error) {
 	return "", errOwnPassword
 }
 
-// parameters plans the limits of virtual hosts and returns the operator policies.
-func (p *Plan) parameters(f *File) (operatorPolicies []Policy) {
+// parameters plans the limits of virtual hosts.
+func (p *Plan) parameters(f *File) {
 	for _, given := range f.Parameters {
 		e := p.entry("parameter", given.VHost, given.Name)
 		switch given.Component {
 		case "vhost-limits":
 			p.vhostLimits(e.VHost, given.Value)
-		case "operator_policy":
-			policy := Policy{VHost: e.VHost, Name: e.Name}
-			if p.accept(e, json.Unmarshal(given.Value, &policy)) {
-				operatorPolicies = append(operatorPolicies, policy)
-			}
+		case operatorPolicy: // see policies
 		default:
 			p.note(e, Skipped, fmt.Sprintf("Millrace has no component %q", given.Component))
 		}
@@ -149,7 +155,6 @@ func (p *Plan) parameters(f *File) (operatorPolicies []Policy) {
 			p.note(e, Skipped, "Millrace has no global parameters")
 		}
 	}
-	return operatorPolicies
 }
 
 func (p *Plan) vhostLimits(vhost string, given json.RawMessage) {

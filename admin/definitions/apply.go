@@ -37,14 +37,16 @@ func (p *Plan) Apply(ctx context.Context, c *cluster.Cluster, applied func(Entry
 		}
 		running.Wait()
 		for i, err := range errs {
-			e := &p.Report.Entries[batch[i].entry]
-			switch _, refused := errors.AsType[*catalog.Refusal](err); {
-			case err == nil:
-				applied(*e)
-			case refused:
-				e.Outcome, e.Reason = Skipped, err.Error()
-			default:
-				return fmt.Errorf("the import stopped at %s %q, after %d of %d changes, and can be repeated: %w", e.Kind, e.Name, done, len(p.steps), err)
+			for at := range batch[i].entries {
+				e := &p.Report.Entries[batch[i].entry+at]
+				switch _, refused := errors.AsType[*catalog.Refusal](err); {
+				case err == nil:
+					applied(*e)
+				case refused:
+					e.Outcome, e.Reason = Skipped, err.Error()
+				default:
+					return fmt.Errorf("the import stopped at %s %q, after %d of %d changes, and can be repeated: %w", e.Kind, e.Name, done, len(p.steps), err)
+				}
 			}
 		}
 		done += len(batch)

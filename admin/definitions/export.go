@@ -1,9 +1,8 @@
 package definitions
 
 import (
-	"bytes"
-	"cmp"
 	"encoding/json"
+	"maps"
 	"strconv"
 	"strings"
 
@@ -17,7 +16,7 @@ func Export(view *catalog.State) *File {
 	f.VHosts, f.Permissions = []VHost{}, []admin.Permission{}
 	f.TopicPermissions, f.GlobalParameters = []admin.Permission{}, []Parameter{}
 	for v := range view.VHosts() {
-		f.VHosts = append(f.VHosts, VHost{Name: v.Name})
+		f.VHosts = append(f.VHosts, VHost{v.Name, detailsOf(v)})
 		f.addContents(view, v)
 	}
 	for u := range view.Users() {
@@ -29,9 +28,10 @@ func Export(view *catalog.State) *File {
 	return f
 }
 
-// ExportVHost returns the streams, super streams and limits of one virtual host.
+// ExportVHost returns the streams, super streams, policies and limits of one virtual host.
 func ExportVHost(view *catalog.State, v *catalog.VHost) *File {
 	f := emptyFile()
+	f.Original, f.Details = v.Name, detailsOf(v)
 	f.addContents(view, v)
 	return f
 }
@@ -46,6 +46,9 @@ func emptyFile() *File {
 func (f *File) addContents(view *catalog.State, v *catalog.VHost) {
 	if len(v.Limits) > 0 {
 		f.Parameters = append(f.Parameters, Parameter{v.Name, "vhost-limits", "limits", encode(admin.LimitsOf(v.Limits))})
+	}
+	for _, policy := range v.Policies {
+		f.AddPolicy(admin.PolicyOf(v.Name, policy))
 	}
 	for stream := range view.StreamsOf(v.Name) {
 		f.Queues = append(f.Queues, QueueOf(stream))
@@ -69,26 +72,33 @@ func UserOf(u *catalog.User) User {
 	return User{u.Name, secret, encode(append([]string{}, u.Tags...)), encode(admin.LimitsOf(u.Limits))}
 }
 
-// PermissionOf describes a permission.
+// PermissionOf describes a permission with its patterns as they were written.
 func PermissionOf(p *catalog.Permission) admin.Permission {
-	return admin.Permission{User: p.User, VHost: p.VHost, Configure: p.Configure, Write: p.Write, Read: p.Read}
+	written := p.AsWritten()
+	return admin.Permission{User: p.User, VHost: p.VHost, Configure: written.Configure, Write: written.Write, Read: written.Read}
 }
 
 // QueueOf describes a stream. Its arguments stay as they were declared, because tools such as
 // Terraform delete a queue whose arguments have changed, and declare it again.
 func QueueOf(s *catalog.Stream) Queue {
-	declared := queueArguments(*cmp.Or(s.Declared, &s.Arguments))
-	current, changed := queueArguments(s.Arguments), Values{}
-	for _, limit := range []string{"max-age", "max-length-bytes"} {
-		if now := current["x-"+limit]; !bytes.Equal(now, declared["x-"+limit]) {
-			changed[limit] = encode(now) // null if the limit was lifted
-		}
+	changed, set := LimitValues(s.Arguments), s.Setting().Map()
+	maps.DeleteFunc(changed, func(key string, _ json.RawMessage) bool { _, ok := set[key]; return !ok })
+	return Queue{Resource{s.Name, s.VHost, "stream", true, false, queueArguments(s.AsDeclared())}, changed}
+}
+
+// LimitValues returns both retention limits by the keys of policies. Null is no limit.
+func LimitValues(a catalog.Arguments) Values {
+	values := Values{"max-length-bytes": encode(a.MaxLengthBytes), "max-age": encode(nil)}
+	if a.MaxAge != "" {
+		values["max-age"] = encode(a.MaxAge)
 	}
-	return Queue{Resource{s.Name, s.VHost, "stream", true, false, declared}, changed}
+	return values
 }
 
 func queueArguments(a catalog.Arguments) Values {
-	values := Values{"x-queue-type": encode("stream")}
+	values := Values{}
+	maps.Copy(values, a.OtherValues())
+	values["x-queue-type"] = encode("stream")
 	for key, text := range a.Map() {
 		if n, err := strconv.ParseInt(text, 10, 64); err == nil {
 			values["x-"+key] = encode(n)

@@ -37,14 +37,18 @@ type File struct {
 	Exchanges        []Exchange         `json:"exchanges"`
 	Bindings         []Binding          `json:"bindings"`
 
+	// The export of a single virtual host names and describes it at the top.
+	Original string `json:"original_vhost_name,omitempty"`
+	Details
+
 	unknown []string // top-level keys
 }
 
 var (
 	sections = strings.Fields("vhosts users permissions topic_permissions global_parameters parameters policies queues exchanges bindings")
-	// headers describe the export itself and define nothing.
+	// headers describe the export, or its single virtual host.
 	headers = strings.Fields(`rabbit_version rabbitmq_version product_name product_version rabbitmq_definition_format
-		original_cluster_name original_vhost_name explanation description metadata`)
+		original_cluster_name original_vhost_name explanation description metadata tags limits default_queue_type protected_from_deletion tracing`)
 )
 
 // Parse reads a file in UTF-8. Its error begins with the line that is wrong.
@@ -71,14 +75,6 @@ func Parse(text []byte) (*File, error) {
 	return &f, nil
 }
 
-// VHost is a virtual host.
-type VHost struct {
-	Name             string          `json:"name"`
-	DefaultQueueType string          `json:"default_queue_type,omitempty"`
-	Metadata         Values          `json:"metadata,omitempty"`
-	Limits           json.RawMessage `json:"limits,omitempty"`
-}
-
 // User is a user with a password, the hash of one, or neither.
 type User struct {
 	Name string `json:"name"`
@@ -89,25 +85,10 @@ type User struct {
 }
 
 // HasTags reports whether the entry says which tags the user has, even if it says none.
-func (u *User) HasTags() bool { return len(u.Tags) > 0 && string(u.Tags) != "null" }
+func (u *User) HasTags() bool { return isGiven(u.Tags) }
 
-// SplitTags returns the tags that Millrace knows, sorted, and the others.
-func (u *User) SplitTags() (known, others []string) {
-	var given []string
-	if json.Unmarshal(u.Tags, &given) != nil {
-		given = strings.Split(textOf(u.Tags), ",")
-	}
-	known = []string{}
-	for _, tag := range given {
-		if tag = strings.TrimSpace(tag); slices.Contains(admin.Tags, tag) {
-			known = append(known, tag)
-		} else if tag != "" {
-			others = append(others, tag)
-		}
-	}
-	slices.Sort(known)
-	return slices.Compact(known), others
-}
+// TagList returns the user's tags in their order. It is never nil.
+func (u *User) TagList() []string { return tagsOf(u.Tags) }
 
 // Parameter holds limits, an operator policy, or the settings of a plugin.
 type Parameter struct {
@@ -115,16 +96,6 @@ type Parameter struct {
 	Component string          `json:"component"`
 	Name      string          `json:"name"`
 	Value     json.RawMessage `json:"value"`
-}
-
-// Policy gives settings to the queues whose names match its pattern.
-type Policy struct {
-	VHost      string `json:"vhost"`
-	Name       string `json:"name"`
-	Pattern    string `json:"pattern"`
-	ApplyTo    string `json:"apply-to"`
-	Priority   int64  `json:"priority"`
-	Definition Values `json:"definition"`
 }
 
 // Resource is what queues and exchanges have in common.
@@ -142,7 +113,7 @@ func isTrue(flag any) bool { return flag == true || flag == "true" }
 // Queue is a queue of any type.
 type Queue struct {
 	Resource
-	// Retention holds the limits of a stream that differ from its arguments. Null lifts a limit.
+	// Retention holds the limits that were set on a stream after its creation. Null lifts a limit.
 	Retention Values `json:"millrace_retention,omitempty"`
 }
 
@@ -151,7 +122,11 @@ func (q *Queue) changedLimits() (catalog.RetentionChange, error) {
 	if others := slices.DeleteFunc(q.Retention.Keys(), isRetention); len(others) > 0 {
 		return catalog.RetentionChange{}, fmt.Errorf("millrace_retention holds %q, but the limits are max-age and max-length-bytes", others)
 	}
-	return retentionOf(q.Retention)
+	limits := map[string]string{}
+	for key := range q.Retention {
+		limits[key] = q.Retention.Text(key)
+	}
+	return catalog.ParseRetention(limits)
 }
 
 // Kind returns the queue's type, or fallback if the queue states none.
@@ -159,9 +134,9 @@ func (q *Queue) Kind(fallback string) string {
 	return cmp.Or(q.Arguments.Text("x-queue-type"), q.Type, fallback)
 }
 
-// StreamArguments converts the arguments of a stream queue. It also returns the names
-// of those that have no effect on a stream.
-func (q *Queue) StreamArguments() (arguments catalog.Arguments, unused []string, err error) {
+// StreamArguments converts the arguments of a stream queue. It also returns those
+// that have no effect on a stream, for Arguments.WithOthers.
+func (q *Queue) StreamArguments() (arguments catalog.Arguments, unused Values, err error) {
 	if q.Durable != nil && !isTrue(q.Durable) || isTrue(q.AutoDelete) {
 		return arguments, nil, fmt.Errorf("%w: a stream must be durable and must not be auto-delete", catalog.ErrBadArgument)
 	}
@@ -172,8 +147,9 @@ func (q *Queue) StreamArguments() (arguments catalog.Arguments, unused []string,
 		}
 	}
 	arguments, err = catalog.ParseArguments(given)
-	used := queueArguments(arguments)
-	return arguments, slices.DeleteFunc(q.Arguments.Keys(), func(key string) bool { return used[key] != nil }), err
+	used, unused := queueArguments(arguments), maps.Clone(q.Arguments)
+	maps.DeleteFunc(unused, func(key string, _ json.RawMessage) bool { return used[key] != nil })
+	return arguments, unused, err
 }
 
 // Exchange is an exchange of any type.

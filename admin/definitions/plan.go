@@ -66,6 +66,7 @@ type Options struct {
 	// they are, and the importer gets all permissions in new virtual hosts.
 	AccessOnly bool
 	// ShortenRetention lets the file lower the limits of existing streams, which deletes messages.
+	// Without it, such policies and retention settings are skipped.
 	ShortenRetention bool
 	// Proves reports whether a password matches a stored hash.
 	Proves func(hash string, password []byte) bool
@@ -77,14 +78,15 @@ type Plan struct {
 
 	options Options
 	state   *catalog.State // as it will be after the steps so far
+	home    string         // the virtual host of entries that name none
 	steps   []step
 	seen    map[Entry]bool
 }
 
-// A step is one command for an entry.
+// A step is one command for some adjacent entries.
 type step struct {
-	entry   int // index in Report.Entries
-	command catalog.Body
+	entry, entries int // the first one's index in Report.Entries, and their number
+	command        catalog.Body
 }
 
 var (
@@ -96,7 +98,7 @@ var (
 
 // NewPlan checks a whole file against the catalog.
 func NewPlan(f *File, view *catalog.State, options Options) *Plan {
-	p := &Plan{Report: Report{DryRun: true, Entries: []Entry{}}, options: options, state: view, seen: map[Entry]bool{}}
+	p := &Plan{Report: Report{DryRun: true, Entries: []Entry{}}, options: options, state: view, home: cmp.Or(f.Original, "/"), seen: map[Entry]bool{}}
 	if options.VHost != "" && len(f.VHosts) > 1 {
 		// The policies of one virtual host would set the retention of another's streams.
 		p.note(Entry{Kind: "section", Name: "all"}, Skipped, "the file has several virtual hosts, and this import is into one")
@@ -109,9 +111,13 @@ func NewPlan(f *File, view *catalog.State, options Options) *Plan {
 		}
 		return p
 	}
-	operatorPolicies := p.parameters(f)
-	streams := p.queues(f)
-	p.policies(streams, f.Policies, operatorPolicies)
+	p.parameters(f)
+	// The limits that are set on existing streams shield them from the policies. New streams come
+	// after the policies, so that they don't count as shortened.
+	existing, missing := p.queues(f)
+	p.streams(existing)
+	p.policies(f)
+	p.streams(missing)
 	p.superStreams(f)
 	for _, t := range f.TopicPermissions {
 		p.note(Entry{Kind: "topic permission", VHost: t.VHost, Name: t.User}, Skipped, "Millrace has no topic exchanges")
@@ -124,7 +130,7 @@ func NewPlan(f *File, view *catalog.State, options Options) *Plan {
 
 // entry starts the report on something inside a virtual host.
 func (p *Plan) entry(kind, vhost, name string) Entry {
-	return Entry{Kind: kind, VHost: cmp.Or(p.options.VHost, vhost, "/"), Name: name}
+	return Entry{Kind: kind, VHost: cmp.Or(p.options.VHost, vhost, p.home), Name: name}
 }
 
 // note reports an entry that needs no command.
@@ -150,16 +156,24 @@ func (p *Plan) accept(e Entry, err error) bool {
 // entry and returns false if the catalog would refuse the command.
 func (p *Plan) change(e Entry, outcome Outcome, body catalog.Body) bool {
 	if outcome != Unchanged {
-		command := catalog.Command{Body: body}
-		next, result, _ := p.state.Do(command)
-		if err := cmp.Or(p.state.Permits(command), result.Err()); err != nil {
+		if err := p.try(body, 1); err != nil {
 			p.note(e, Skipped, err.Error())
 			return false
 		}
-		p.state, p.steps = next, append(p.steps, step{entry: len(p.Report.Entries), command: body})
 	}
 	p.note(e, outcome, e.Reason)
 	return true
+}
+
+// try plans a command for the next so many entries, unless the catalog would refuse it.
+func (p *Plan) try(body catalog.Body, entries int) error {
+	command := catalog.Command{Body: body}
+	next, result, _ := p.state.Do(command)
+	if err := cmp.Or(p.state.Permits(command), result.Err()); err != nil {
+		return err
+	}
+	p.state, p.steps = next, append(p.steps, step{len(p.Report.Entries), entries, body})
+	return nil
 }
 
 func outcomeOf(exists, same bool) Outcome {

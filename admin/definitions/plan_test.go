@@ -73,7 +73,7 @@ func TestPlan_realExport(t *testing.T) {
 	for _, e := range p.Report.With(Skipped) {
 		skipped = append(skipped, e.Kind)
 	}
-	if strings.Join(skipped, ", ") != "classic queue, classic queue, policy key, topic permission" || p.state.StreamCount() != 5 {
+	if strings.Join(skipped, ", ") != "classic queue, classic queue, topic permission" || p.state.StreamCount() != 5 {
 		t.Error(report)
 	}
 }

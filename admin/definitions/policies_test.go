@@ -15,7 +15,7 @@ func limitsOf(t *testing.T, view *catalog.State, name string) string {
 	if !ok {
 		t.Fatalf("there is no stream %q", name)
 	}
-	return fmt.Sprintf("%s/%d", s.Arguments.MaxAge, s.Arguments.MaxLengthBytes.Value)
+	return fmt.Sprintf("%s/%d", s.Retention().MaxAge, s.Retention().MaxLengthBytes)
 }
 
 // Each row holds the policies that were set on RabbitMQ 4.2.5, and its answer for a stream
@@ -38,7 +38,7 @@ func TestPolicies_asRabbitMQAppliesThem(t *testing.T) {
 		for _, policy := range row.OperatorPolicies {
 			f.Parameters = append(f.Parameters, Parameter{Component: "operator_policy", Name: policy.Name, Value: encode(policy)})
 		}
-		p, report := plan(t, encode(f), newCluster("0.2.0"), asGuest)
+		p, report := plan(t, encode(f), newCluster("0.3.0"), asGuest)
 		if got, want := limitsOf(t, p.state, "s"), fmt.Sprintf("%s/%d", row.Effective.Age, row.Effective.Bytes); got != want {
 			t.Errorf("%s: the limits are %s, and RabbitMQ's %s:\n%s", row.Name, got, want, report)
 		}
@@ -49,9 +49,9 @@ func TestPolicies_asRabbitMQAppliesThem(t *testing.T) {
 func TestPolicies_keysOfOlderReleases(t *testing.T) {
 	for _, key := range []string{"ha-mode", "ha-sync-batch-size", "max-priority", "single-active-consumer"} {
 		file := `{"queues": [{"name": "s", "type": "stream"}], "policies": [
-			{"name": "high", "pattern": "(?<=x)", "priority": 1, "definition": {"max-length-bytes": 5, "` + key + `": 1}},
+			{"name": "high", "pattern": "s", "priority": 1, "definition": {"max-length-bytes": 5, "` + key + `": 1}},
 			{"name": "low", "pattern": "", "definition": {"max-age": "30D"}}]}`
-		if p, report := plan(t, []byte(file), newCluster("0.2.0"), asGuest); limitsOf(t, p.state, "s") != "30D/0" || !strings.Contains(report, key) {
+		if p, report := plan(t, []byte(file), newCluster("0.3.0"), asGuest); limitsOf(t, p.state, "s") != "30D/0" || !strings.Contains(report, key) {
 			t.Errorf("%s: the limits are %s:\n%s", key, limitsOf(t, p.state, "s"), report)
 		}
 	}
@@ -59,8 +59,8 @@ func TestPolicies_keysOfOlderReleases(t *testing.T) {
 
 func TestPlan_changedLimits(t *testing.T) {
 	const (
-		policy = `, "policies": [{"name": "p", "definition": {"max-age": "1D", "max-length-bytes": 9}}]`
-		capped = `, "parameters": [{"name": "o", "component": "operator_policy", "value": {"definition": {"max-length-bytes": 7}}}]`
+		policy = `, "policies": [{"name": "p", "pattern": "", "definition": {"max-age": "1D", "max-length-bytes": 9}}]`
+		capped = `, "parameters": [{"name": "o", "component": "operator_policy", "value": {"pattern": "", "definition": {"max-length-bytes": 7}}}]`
 	)
 	file := func(retention, rest string) []byte {
 		return []byte(`{"queues": [{"name": "s", "type": "stream", "arguments": {"x-max-age": "7D", "x-max-length-bytes": 100},
@@ -71,11 +71,12 @@ func TestPlan_changedLimits(t *testing.T) {
 		{`{"max-age": "14D"}`, "", "14D/100"},
 		{`{"max-age": null, "max-length-bytes": 9007199254740993}`, "", "/9007199254740993"},
 		{`{"max-age": "14D"}`, policy, "14D/9"},
+		{`{"max-age": "7D"}`, policy, "7D/9"},
 		{`{"max-length-bytes": null}`, capped, "7D/7"},
 	} {
-		first, _ := plan(t, file(row.retention, row.rest), newCluster("0.2.0"), asGuest)
+		first, _ := plan(t, file(row.retention, row.rest), newCluster("0.3.0"), asGuest)
 		exported := encode(Export(first.state))
-		second, report := plan(t, exported, newCluster("0.2.0"), asGuest)
+		second, report := plan(t, exported, newCluster("0.3.0"), asGuest)
 		if a, b := limitsOf(t, first.state, "s"), limitsOf(t, second.state, "s"); a != row.want || b != row.want {
 			t.Errorf("%s%s: the limits are %s, and %s after an export; want %s:\n%s", row.retention, row.rest, a, b, row.want, report)
 		}
@@ -83,12 +84,43 @@ func TestPlan_changedLimits(t *testing.T) {
 			t.Errorf("%s%s: the export lacks the declared arguments: %s", row.retention, row.rest, exported)
 		}
 	}
-	existing, _ := plan(t, file(`{}`, ""), newCluster("0.2.0"), asGuest)
+	existing, _ := plan(t, file(`{}`, ""), newCluster("0.3.0"), asGuest)
 	for retention, says := range map[string]string{
 		`{"max-age": "1D"}`: "--shorten-retention", `{"max-age": "soon"}`: "soon", `{"max_age": "14D"}`: "max_age", `{"max-length-bytes": -1}`: "-1",
 	} {
 		if p, report := plan(t, file(retention, ""), existing.state, asGuest); len(p.steps) > 0 || !strings.Contains(report, says) {
 			t.Errorf("%s: %d steps, want none and %q:\n%s", retention, len(p.steps), says, report)
 		}
+	}
+}
+
+func TestPlan_policiesShortenOnlyIfAsked(t *testing.T) {
+	const (
+		stream = `"queues": [{"name": "s", "type": "stream", "arguments": {"x-max-age": "7D"}}]`
+		hour   = `{"name": "hour", "pattern": "", "definition": {"max-age": "1h"}}`
+	)
+	existing, _ := plan(t, []byte("{"+stream+"}"), newCluster("0.3.0"), asGuest)
+	for _, row := range []struct {
+		file             string
+		careful, shorten string
+	}{
+		{`"policies": [` + hour + `]`, "7D/0", "1h/0"},
+		{`"parameters": [{"name": "o", "component": "operator_policy", "value": ` + hour + `}]`, "7D/0", "1h/0"},
+		{`"policies": [` + hour + `, {"name": "year", "pattern": "s", "priority": 1, "definition": {"max-age": "1Y"}}]`, "1Y/0", "1Y/0"},
+		{`"policies": [` + hour + `], "queues": [{"name": "s", "type": "stream", "arguments": {"x-max-age": "7D"}, "millrace_retention": {"max-age": "9D"}}]`, "9D/0", "9D/0"},
+		// A policy that can't be read might have governed the stream.
+		{`"policies": [` + hour + `, {"name": "year", "pattern": "(?<=s)", "priority": 1, "definition": {"max-age": "1Y"}}]`, "7D/0", "7D/0"},
+		{`"policies": [` + hour + `, {"name": "year", "pattern": "s", "priority": 1, "definition": {"max-age": "1y"}}]`, "7D/0", "7D/0"},
+		{`"policies": [{"name": "p", "patern": "^x", "definition": {"max-age": "1h"}}]`, "7D/0", "7D/0"},
+	} {
+		for options, want := range map[*Options]string{{}: row.careful, {ShortenRetention: true}: row.shorten} {
+			p, report := plan(t, []byte("{"+row.file+"}"), existing.state, *options)
+			if got := limitsOf(t, p.state, "s"); got != want || (want == "7D/0") != (len(p.Report.With(Skipped)) > 0) {
+				t.Errorf("%s with %+v: the limits are %s, want %s:\n%s", row.file, *options, got, want, report)
+			}
+		}
+	}
+	if p, report := plan(t, []byte(`{"policies": [`+hour+`], `+stream+`}`), newCluster("0.2.0"), asGuest); limitsOf(t, p.state, "s") != "7D/0" || !strings.Contains(report, "too old") {
+		t.Errorf("during an upgrade:\n%s", report)
 	}
 }

@@ -3,6 +3,7 @@ package definitions
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -11,31 +12,24 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// A plannedStream is a stream of the file, with the limits that were changed after its creation.
+// A plannedStream is a stream of the file, with the limits that were set after its creation.
 type plannedStream struct {
-	catalog.NewStream
-	changed catalog.RetentionChange
+	entry     Entry
+	arguments catalog.Arguments
+	changed   catalog.RetentionChange
 }
 
-// queues plans the stream queues and returns those that will exist.
-func (p *Plan) queues(f *File) (streams []plannedStream) {
-	defaults := map[string]string{}
+// queues returns the stream queues that can be read, and skips the other queues.
+func (p *Plan) queues(f *File) (existing, missing []plannedStream) {
+	defaults := map[string]*string{"": f.Change().DefaultQueueType}
 	for _, v := range f.VHosts {
-		if kind := cmp.Or(v.Metadata.Text("default_queue_type"), v.DefaultQueueType); kind != "undefined" {
-			defaults[v.Name] = kind
-		}
-	}
-	// The trial needs some node and some incarnation. The cluster chooses the real ones.
-	var someNode []protocol.NodeID
-	for n := range p.state.Nodes() {
-		someNode = []protocol.NodeID{n.ID}
+		defaults[v.Name] = v.Change().DefaultQueueType
 	}
 	for _, q := range f.Queues {
 		e := p.entry("stream", q.VHost, q.Name)
-		if kind := q.Kind(cmp.Or(defaults[q.VHost], "classic")); kind != "stream" {
-			e.Kind = "queue"
-			if kind == "classic" || kind == "quorum" {
-				e.Kind = kind + " queue"
+		if kind := q.Kind(*cmp.Or(defaults[q.VHost], new(DefaultKind(p.state, e.VHost)))); kind != "stream" {
+			if e.Kind = "queue"; kind == "" || kind == "classic" || kind == "quorum" {
+				e.Kind = cmp.Or(kind, "classic") + " queue"
 			}
 			p.note(e, Skipped, "Millrace has only streams")
 			continue
@@ -46,20 +40,65 @@ func (p *Plan) queues(f *File) (streams []plannedStream) {
 		if !p.accept(e, cmp.Or(err, errChanged)) {
 			continue
 		}
-		if len(unused) > 0 {
-			e.Reason = fmt.Sprintf("the arguments %q have no effect on a stream", unused)
+		if arguments, err = arguments.WithOthers(unused); err != nil {
+			e.Reason = "some arguments are dropped: " + strings.TrimPrefix(err.Error(), catalog.ErrBadArgument.Error()+": ")
+		} else if len(unused) > 0 {
+			e.Reason = fmt.Sprintf("the arguments %q have no effect on a stream", unused.Keys())
 		}
-		stream := catalog.NewStream{
-			VHost: e.VHost, Name: e.Name, Arguments: arguments, Creator: p.options.User,
-			Replicas: someNode, Incarnation: chunk.Incarnation(p.state.Version() + 1),
-		}
-		old, exists := p.state.Stream(e.VHost, e.Name)
-		same := exists && (old.Arguments == arguments || old.Declared != nil && *old.Declared == arguments)
-		if p.change(e, outcomeOf(exists, same), &catalog.CreateStreams{Streams: []catalog.NewStream{stream}}) {
-			streams = append(streams, plannedStream{stream, changed})
+		if _, exists := p.state.Stream(e.VHost, e.Name); exists {
+			existing = append(existing, plannedStream{e, arguments, changed})
+		} else {
+			missing = append(missing, plannedStream{e, arguments, changed})
 		}
 	}
-	return streams
+	return existing, missing
+}
+
+// DefaultKind returns the type of a queue that states none.
+func DefaultKind(view *catalog.State, vhost string) string {
+	if v, ok := view.VHost(vhost); ok && v.Metadata.DefaultQueueType != "" {
+		return v.Metadata.DefaultQueueType
+	}
+	return "classic"
+}
+
+// streams plans all creates first, so that they can run together, and then the changed limits.
+func (p *Plan) streams(list []plannedStream) {
+	// The trial needs some node and some incarnation. The cluster chooses the real ones.
+	var someNode []protocol.NodeID
+	for n := range p.state.Nodes() {
+		someNode = []protocol.NodeID{n.ID}
+	}
+	before := p.state
+	list = slices.DeleteFunc(list, func(s plannedStream) bool {
+		stream := catalog.NewStream{
+			VHost: s.entry.VHost, Name: s.entry.Name, Arguments: p.state.Keepable(s.arguments), Creator: p.options.User,
+			Replicas: someNode, Incarnation: chunk.Incarnation(p.state.Version() + 1),
+		}
+		old, exists := p.state.Stream(stream.VHost, stream.Name)
+		return !p.change(s.entry, outcomeOf(exists, exists && old.Agrees(s.arguments)), &catalog.CreateStreams{Streams: []catalog.NewStream{stream}})
+	})
+	for _, s := range list {
+		if _, existed := before.Stream(s.entry.VHost, s.entry.Name); s.changed != (catalog.RetentionChange{}) {
+			p.retention(&s, existed)
+		}
+	}
+}
+
+// retention plans the limits that were set on one stream.
+func (p *Plan) retention(s *plannedStream, existed bool) {
+	e := p.entry("retention setting", s.entry.VHost, s.entry.Name)
+	stream, _ := p.state.Stream(e.VHost, e.Name)
+	command := &catalog.SetRetention{VHost: e.VHost, Name: e.Name, Incarnation: stream.Incarnation, Change: s.changed}
+	if cut := stream.With(s.changed).Retention().Cuts(stream.Retention()); existed && cut != "" {
+		if !p.options.ShortenRetention {
+			p.note(e, Skipped, "the stream exists, and "+cut+" could delete its messages"+allowShortening)
+			return
+		}
+		e.Reason = "the stream exists and gets " + cut + "; messages beyond that are deleted"
+	}
+	_, result, changes := p.state.Do(catalog.Command{Body: command})
+	p.change(e, outcomeOf(existed, result.Err() == nil && len(changes) == 0), command)
 }
 
 // superStreams plans exchanges and bindings. A direct exchange becomes a super stream if

@@ -5,8 +5,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"maps"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/millrace/millrace/admin"
@@ -32,15 +35,35 @@ func (a access) vhosts(r *admin.Request) (list []object, err error) {
 			}
 			o["message_stats"] = object{"publish": published}
 		}
-		o["name"], o["description"], o["tags"], o["tracing"] = v.Name, "", []string{}, false
+		metadata := objectOf(definitions.MetadataOf(v.Metadata))
+		maps.Copy(o, metadata)
+		o["name"], o["metadata"] = v.Name, metadata
 		list = append(list, o)
 	}
 	return list, err
 }
 
+// putVHost creates a virtual host, and changes the metadata that the body names.
 func (a access) putVHost(r *admin.Request) (any, error) {
+	var body definitions.Details
+	if err := r.ReadLenientJSON(&body, admin.BodyBytesMax); err != nil && !errors.Is(err, io.EOF) { // the body is optional
+		return nil, err
+	}
 	name := r.PathValue("vhost")
-	return declared(a.propose(r, &catalog.CreateVHost{Name: name, Owner: r.User}, "virtual host created", "vhost", name), catalog.ErrVHostExists)
+	describe := &catalog.DescribeVHost{Name: name, Change: body.Change()}
+	if err := describe.Change.Check(); err != nil {
+		return nil, err
+	}
+	// Release 0.2 drops the metadata. Only a protection is worth a failure during an upgrade.
+	tooOld := r.View.Permits(catalog.Command{Body: describe})
+	if protected := describe.Change.Protected; tooOld != nil && protected != nil && *protected {
+		return nil, tooOld
+	}
+	answer, err := declared(a.propose(r, &catalog.CreateVHost{Name: name, Owner: r.User}, "virtual host created", "vhost", name), catalog.ErrVHostExists)
+	if err == nil && tooOld == nil && describe.Change != (catalog.MetadataChange{}) {
+		err = a.propose(r, describe, "virtual host described", "vhost", name)
+	}
+	return answer, err
 }
 
 func (a access) deleteVHost(r *admin.Request) (any, error) {
@@ -76,15 +99,44 @@ func whoami(r *admin.Request) (any, error) {
 	return one(listUsers)(r)
 }
 
-// putUser creates a user, or replaces its tags. Without a password or a hash, the password
-// stays: tools put back what they got, and no answer has the hash.
+// putUser creates or changes a user, and sets the limits that the body names.
 func (a access) putUser(r *admin.Request) (any, error) {
 	var body definitions.User
 	if err := r.ReadLenientJSON(&body, admin.BodyBytesMax); err != nil {
 		return nil, err
 	}
+	limits, err := userLimits(body.Limits)
+	if err != nil {
+		return nil, err
+	}
 	name := r.PathValue("user")
-	tags, _ := body.SplitTags()
+	answer, err := a.storeUser(r, name, &body)
+	if err == nil && len(limits) > 0 {
+		err = a.propose(r, &catalog.LimitUser{Name: name, Limits: limits}, "limits changed", "user", name, "limits", string(body.Limits))
+	}
+	return answer, err
+}
+
+// userLimits checks the limits in a user's body, so that a bad one changes nothing.
+func userLimits(given json.RawMessage) (list []catalog.Limit, err error) {
+	var values definitions.Values
+	if err := values.UnmarshalJSON(given); err != nil {
+		return nil, fmt.Errorf("%w: limits: %w", admin.ErrBadBody, err)
+	}
+	for _, name := range values.Keys() {
+		most, err := strconv.ParseInt(values.Text(name), 10, 64)
+		if err != nil || !slices.Contains(catalog.UserLimits, name) {
+			return nil, fmt.Errorf("%w: limit %q must be one of %s, and a whole number", admin.ErrBadBody, name, strings.Join(catalog.UserLimits, ", "))
+		}
+		list = append(list, catalog.Limit{Name: name, Most: most})
+	}
+	return list, nil
+}
+
+// storeUser creates a user, or replaces its tags. Without a password or a hash, the password
+// stays: tools put back what they got, and no answer has the hash.
+func (a access) storeUser(r *admin.Request, name string, body *definitions.User) (any, error) {
+	tags := body.TagList()
 	hash, err := body.Stored()
 	if err != nil {
 		return nil, err
@@ -117,7 +169,8 @@ func (a access) deleteUser(r *admin.Request) (any, error) {
 func listPermissions(r *admin.Request) (list []object, err error) {
 	for p := range r.View.Permissions() {
 		if selects(r, "vhost", p.VHost) && selects(r, "user", p.User) {
-			list = append(list, object{"user": p.User, "vhost": p.VHost, "configure": p.Configure, "write": p.Write, "read": p.Read})
+			written := p.AsWritten()
+			list = append(list, object{"user": p.User, "vhost": p.VHost, "configure": written.Configure, "write": written.Write, "read": written.Read})
 		}
 	}
 	_, err = selectedUsers(r)
@@ -130,7 +183,7 @@ func (a access) putPermission(r *admin.Request) (any, error) {
 		return nil, err
 	}
 	p.VHost, p.User = r.PathValue("vhost"), r.PathValue("user")
-	command, err := definitions.TranslatePermission(p)
+	command, err := definitions.TranslatePermission(r.View, p)
 	if err != nil {
 		return nil, err
 	}

@@ -77,8 +77,6 @@ func unsupported(r *admin.Request) (any, error) {
 		reason = "a stream can't be purged; change its retention, or delete it"
 	case section == "queues" && last == "get":
 		reason = "messages can't be read over HTTP; use a stream client or millrace consume"
-	case section == "policies", section == "operator-policies":
-		reason = "Millrace has no policies; use millrace stream retention, or import the policy with its streams"
 	case section == "parameters", section == "global-parameters":
 		reason = "Millrace has no parameters, shovels or federation"
 	case section == "bindings", section == "topic-permissions":

@@ -81,7 +81,7 @@ func page(r *admin.Request, items []object) (any, error) {
 	if r.Query("use_regex") != "true" {
 		pattern = regexp.QuoteMeta(pattern)
 	}
-	if parsed, err := syntax.Parse(pattern, syntax.Perl); err == nil && expandedSize(parsed) > filterBytesMax {
+	if parsed, err := syntax.Parse(pattern, syntax.Perl); err == nil && catalog.PatternSize(parsed) > filterBytesMax {
 		return nil, fmt.Errorf("%w: name may have at most %d characters with its repetitions written out", admin.ErrBadQuery, filterBytesMax)
 	}
 	filter, err := regexp.Compile("(?i)" + pattern)
@@ -102,23 +102,6 @@ func page(r *admin.Request, items []object) (any, error) {
 		"items": shown, "item_count": len(shown), "filtered_count": len(items), "total_count": total,
 		"page": number, "page_count": pages, "page_size": size,
 	}, err
-}
-
-// expandedSize estimates the length of a pattern with each x{n} written out. The compiler
-// does write them out, so a pattern of 1 KiB could take a million instructions.
-func expandedSize(re *syntax.Regexp) (size int) {
-	for _, sub := range re.Sub {
-		size += expandedSize(sub)
-	}
-	switch re.Op {
-	case syntax.OpLiteral:
-		return len(re.Rune)
-	case syntax.OpConcat:
-		return size
-	case syntax.OpRepeat:
-		return size * max(re.Min, re.Max, 1)
-	}
-	return size + 1
 }
 
 // selectColumns keeps the fields that ?columns= names. Its list is never nil.

@@ -62,11 +62,11 @@ func (q queues) describe(view *catalog.State, stream *catalog.Stream, s *admin.S
 			online = append(online, name)
 		}
 	}
-	queue := definitions.QueueOf(stream)
-	o := resource(queue.Resource)
+	o := resource(definitions.QueueOf(stream).Resource)
+	maps.Copy(o, policyFields(view, stream))
 	maps.Copy(o, object{
 		"node": nodeName(view, cmp.Or(s.Leader, s.Replicas[0])), "members": members, "online": online, "state": "down",
-		"exclusive": false, "policy": nil, "operator_policy": nil, "effective_policy_definition": objectOf(queue.Retention),
+		"exclusive": false,
 	})
 	if exact(s) {
 		o["state"], o["leader"] = "running", o["node"]
@@ -103,7 +103,7 @@ func (q queues) declare(r *admin.Request) (any, error) {
 	if err := cmp.Or(requireNew(r, name), r.ReadLenientJSON(&body, admin.BodyBytesMax)); err != nil {
 		return nil, err
 	}
-	arguments, err := streamArguments(&body, "classic")
+	arguments, err := streamArguments(&body, definitions.DefaultKind(r.View, vhost))
 	if err == nil && !r.IsAdministrator {
 		err = admission.CheckStreams(q.Cluster.View(), vhost, name, 1, q.Config.Broker.Streams)
 	}
@@ -130,10 +130,10 @@ func streamArguments(q *definitions.Queue, defaultKind string) (catalog.Argument
 		return catalog.Arguments{}, fmt.Errorf("%w: Millrace has no queues of type %q; set the argument x-queue-type to stream", catalog.ErrBadArgument, kind)
 	}
 	arguments, unused, err := q.StreamArguments()
-	if err == nil && len(unused) > 0 {
-		err = fmt.Errorf("%w: a stream does not take the arguments %q", catalog.ErrBadArgument, unused)
+	if err != nil {
+		return arguments, err
 	}
-	return arguments, err
+	return arguments.WithOthers(unused)
 }
 
 func (q queues) delete(r *admin.Request) (any, error) {

@@ -35,6 +35,7 @@ func routes(p *backend, f files) []admin.Route {
 	const tenant, monitor, administrator = admin.Tenant, admin.Monitor, admin.Administrator
 	n, q, x, c, a := nodes{p}, queues{p}, exchanges{p}, clients{p}, access{p}
 	v, u := limits{"vhost", p.Cluster.LimitVHost}, limits{"user", p.Cluster.LimitUser}
+	ordinary, operator := policies{p, false}, policies{p, true}
 	return slices.Concat(
 		[]admin.Route{
 			admin.NewRoute("GET", "/{$}", admin.Anyone, n.redirectToPage),
@@ -79,6 +80,8 @@ func routes(p *backend, f files) []admin.Route {
 		get(tenant, many(a.vhosts), "vhosts"),
 		get(tenant, one(a.vhosts), "vhosts/{vhost}"),
 		change(administrator, "vhosts/{vhost}", a.putVHost, a.deleteVHost),
+		call("POST", administrator, "vhosts/{vhost}/deletion/protection", admin.Protection(p.Cluster, true)),
+		call("DELETE", administrator, "vhosts/{vhost}/deletion/protection", admin.Protection(p.Cluster, false)),
 		get(tenant, whoami, "whoami"),
 		get(administrator, many(listUsers), "users"),
 		get(administrator, one(listUsers), "users/{user}"),
@@ -91,9 +94,15 @@ func routes(p *backend, f files) []admin.Route {
 		get(administrator, many(listUserLimits), "user-limits", "user-limits/{user}"),
 		change(administrator, "user-limits/{user}/{limit}", u.set, u.clear),
 
+		get(tenant, many(ordinary.list), "policies", "policies/{vhost}"),
+		get(tenant, one(ordinary.list), "policies/{vhost}/{policy}"),
+		change(admin.Policymaker, "policies/{vhost}/{policy}", ordinary.put, ordinary.delete),
+		get(tenant, many(operator.list), "operator-policies", "operator-policies/{vhost}"),
+		get(tenant, one(operator.list), "operator-policies/{vhost}/{policy}"),
+		change(administrator, "operator-policies/{vhost}/{policy}", operator.put, operator.delete),
+
 		// Monitoring tools read these lists, and an error would fail their whole run.
-		get(tenant, many(nothing), "channels", "policies", "policies/{vhost}", "operator-policies", "operator-policies/{vhost}",
-			"parameters", "global-parameters", "topic-permissions"),
+		get(tenant, many(nothing), "channels", "parameters", "global-parameters", "topic-permissions"),
 	)
 }
 

@@ -16,7 +16,7 @@ func TestRoutes_matchTheDocs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rights := map[string]admin.Right{"management": admin.Tenant, "monitoring": admin.Monitor, "administrator": admin.Administrator}
+	rights := map[string]admin.Right{"management": admin.Tenant, "policymaker": admin.Policymaker, "monitoring": admin.Monitor, "administrator": admin.Administrator}
 	documented := map[string]admin.Right{}
 	for _, row := range regexp.MustCompile("(?m)^\\| ([A-Z, ]+) \\| (`.*`) \\| (\\w+) \\|").FindAllStringSubmatch(string(page), -1) {
 		for method := range strings.SplitSeq(row[1], ", ") {

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 )
@@ -30,7 +31,7 @@ func (c *CreateVHost) apply(e *edit) []Outcome {
 	return one(nil)
 }
 
-// DeleteVHost deletes a virtual host with its streams, super streams and
+// DeleteVHost deletes a virtual host with its streams, super streams, policies and
 // permissions.
 type DeleteVHost struct {
 	Name string `json:"name"`
@@ -41,8 +42,10 @@ type DeleteVHost struct {
 func (*DeleteVHost) kind() string { return "vhost.delete" }
 
 func (c *DeleteVHost) apply(e *edit) []Outcome {
-	if _, ok := e.vhosts.get(c.Name); !ok {
+	if v, ok := e.vhosts.get(c.Name); !ok {
 		return one(refuse(ErrVHostMissing, "%q", c.Name))
+	} else if v.Metadata.Protected {
+		return one(refuse(ErrUnsafe, "virtual host %q is protected from deletion; millrace vhost unprotect allows it", c.Name))
 	}
 	before := e.State // the loops below iterate over the old state
 	for super := range before.SuperStreamsOf(c.Name) {
@@ -77,14 +80,14 @@ func (c *PutUser) apply(e *edit) []Outcome {
 	if r := checkName("user name", c.Name); r != nil {
 		return one(r)
 	}
-	user := User{Name: c.Name, Hash: c.Hash, Tags: sortedTags(c.Tags)}
+	user := User{Name: c.Name, Hash: c.Hash, Tags: e.KeptTags(c.Tags)}
 	if before, ok := e.users.get(c.Name); ok {
 		if c.New {
 			return one(refuse(ErrUserExists, "%q", c.Name))
 		}
 		user.Limits = before.Limits
 	}
-	if r := e.refuseLockout(c); r != nil {
+	if r := cmp.Or(e.refuseLockout(c), e.refuseTags(c.Tags)); r != nil {
 		return one(r)
 	}
 	e.users = e.users.put(c.Name, &user)
@@ -105,19 +108,36 @@ func (c *ChangeUser) apply(e *edit) []Outcome {
 	if _, ok := e.users.get(c.Name); !ok {
 		return one(refuse(ErrUserMissing, "%q", c.Name))
 	}
-	if r := e.refuseLockout(c); r != nil {
+	_, after := c.user(&e.State)
+	if r := cmp.Or(e.refuseLockout(c), e.refuseTags(after.Tags)); r != nil {
 		return one(r)
 	}
-	_, after := c.user(&e.State)
 	e.users = e.users.put(c.Name, &after)
 	e.accessChanged()
 	return one(nil)
 }
 
-func sortedTags(tags []string) []string {
-	tags = slices.Clone(tags)
-	slices.Sort(tags)
-	return slices.Compact(tags)
+// KeptTags returns a user's tags as the catalog keeps them: each once, and in the given order.
+// Older releases sort them.
+func (s *State) KeptTags(given []string) (tags []string) {
+	seen := map[string]bool{}
+	for _, tag := range given {
+		if !seen[tag] {
+			tags, seen[tag] = append(tags, tag), true
+		}
+	}
+	if s.Agreed() < Release03 {
+		slices.Sort(tags)
+	}
+	return tags
+}
+
+// refuseTags bounds a user's tags. Older releases don't.
+func (e *edit) refuseTags(tags []string) *Refusal {
+	if e.Agreed() < Release03 {
+		return nil
+	}
+	return checkTags(tags)
 }
 
 // DeleteUser deletes a user with all its permissions.
@@ -152,6 +172,8 @@ type SetPermission struct {
 	Configure string `json:"configure"`
 	Write     string `json:"write"`
 	Read      string `json:"read"`
+	// Written holds the patterns as a tool gave them, if they had to be translated.
+	Written Patterns `json:"written,omitzero" since:"4"`
 }
 
 func (*SetPermission) kind() string { return "permission.set" }
@@ -163,7 +185,7 @@ func (c *SetPermission) apply(e *edit) []Outcome {
 	if _, ok := e.users.get(c.User); !ok {
 		return one(refuse(ErrUserMissing, "%q", c.User))
 	}
-	p := &Permission{VHost: c.VHost, User: c.User, Configure: c.Configure, Write: c.Write, Read: c.Read}
+	p := &Permission{VHost: c.VHost, User: c.User, Configure: c.Configure, Write: c.Write, Read: c.Read, Written: c.Written}
 	if r := p.compile(); r != nil {
 		return one(r)
 	}

@@ -35,7 +35,7 @@ func (c *ChangeUser) user(s *State) (_ string, after User) {
 		after.Hash = *c.Hash
 	}
 	if c.Tags != nil {
-		after.Tags = sortedTags(*c.Tags)
+		after.Tags = s.KeptTags(*c.Tags)
 	}
 	return c.Name, after
 }

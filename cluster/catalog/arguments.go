@@ -6,7 +6,7 @@ import (
 	"strconv"
 )
 
-// The keys of stream arguments as clients send them; others are ignored.
+// The keys of stream arguments as clients send them. Others have no effect.
 const (
 	keyMaxLengthBytes     = "max-length-bytes"
 	keyMaxAge             = "max-age"
@@ -61,8 +61,7 @@ func (n *Number) UnmarshalJSON(b []byte) error {
 }
 
 // Arguments are what the creator of a stream asked for, as given: numbers as
-// numbers, texts as texts. Values compare with ==, which is the comparison that
-// tells ErrStreamExists from ErrStreamDiffers. The zero value asks for nothing.
+// numbers, texts as texts. Values compare with ==. The zero value asks for nothing.
 type Arguments struct {
 	MaxLengthBytes     Number `json:"max-length-bytes,omitzero"`
 	MaxAge             string `json:"max-age,omitempty"` // "" is absent
@@ -70,11 +69,14 @@ type Arguments struct {
 	InitialClusterSize Number `json:"initial-cluster-size,omitzero"`
 	LeaderLocator      string `json:"queue-leader-locator,omitempty"` // "" is absent
 	FilterBytes        Number `json:"stream-filter-size-bytes,omitzero"`
+	// Others is a JSON object with the arguments that have no effect. Two creates agree even if
+	// they differ in these, because release 0.2 has dropped them.
+	Others string `json:"others,omitempty" since:"4"`
 }
 
 // ParseArguments reads the arguments of a create. A bad value is an
 // ErrBadArgument that names the key and the values it may have; the first one
-// in the order of the struct is reported. Unknown keys are ignored.
+// in the order of the struct is reported. Unknown keys are left to OthersIn.
 func ParseArguments(given map[string]string) (Arguments, error) {
 	var a Arguments
 	for _, p := range []struct {
@@ -99,7 +101,7 @@ func ParseArguments(given map[string]string) (Arguments, error) {
 	return a, nil
 }
 
-// Map returns the arguments as a client would give them.
+// Map returns the arguments that have an effect, as a client would give them.
 func (a Arguments) Map() map[string]string {
 	m := make(map[string]string)
 	for _, p := range []struct {

@@ -150,6 +150,8 @@ func init() { // the registration table
 	enterSince[ExpireDeleted](Release02)
 	enterSince[LoseCopies](Release02)
 	enterSince[WantCopies](Release03)
+	enterSince[ChangePolicies](Release03)
+	enterSince[DescribeVHost](Release03)
 }
 
 // Encode writes the command as JSON.

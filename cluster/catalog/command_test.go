@@ -106,6 +106,8 @@ func story() []Body {
 		&UndeleteStreams{Streams: []Deletion{{part.Incarnation, 1}}, As: part.Name},
 		&WantCopies{[]Count{{part.Incarnation, 2}}},
 		&AddReplicas{[]Added{{Stream: part.Incarnation, Node: "n2", Automatic: true}}},
+		&ChangePolicies{VHost: "/", Shorten: true, Set: []Policy{policy("week", "^f", 1, `{"max-age":"7D"}`), operatorPolicy("cap", "", 0, `{"max-length-bytes":900}`)}},
+		&DescribeVHost{"/", MetadataChange{Description: new("all"), Tags: &[]string{"b", "a"}, Protected: new(true)}},
 	}
 }
 

@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/millrace/millrace/replication/protocol"
@@ -258,6 +259,9 @@ type UndeleteStreams struct {
 	As string `json:"as,omitempty"`
 	// Super names a super stream that was deleted with these streams, and returns with them.
 	Super string `json:"super,omitempty"`
+	// Shorten allows today's policies to give a stream lower limits than it had. Without it that
+	// is an ErrShortens.
+	Shorten bool `json:"shorten,omitempty" since:"4"`
 }
 
 func (*UndeleteStreams) kind() string { return "streams.undelete" }
@@ -276,6 +280,7 @@ func (c *UndeleteStreams) undelete(e *edit) *Refusal {
 		return refuse(ErrBadArgument, "an undelete needs a stream, and only a single stream can get a new name")
 	}
 	var list []Deleted
+	var cuts []string
 	for _, x := range c.Streams {
 		d, r := e.findDeleted(x)
 		if r == nil {
@@ -285,6 +290,13 @@ func (c *UndeleteStreams) undelete(e *edit) *Refusal {
 			return r
 		}
 		list = append(list, d)
+		back, _ := e.streams.get(x.Stream)
+		if cut := back.Retention().Cuts(d.Stream.Retention()); cut != "" && !c.Shorten {
+			cuts = append(cuts, fmt.Sprintf("%q would get %s", back.Name, cut))
+		}
+	}
+	if len(cuts) > 0 {
+		return refuseCuts(cuts)
 	}
 	for _, d := range list {
 		if c.As != "" && c.As != d.Stream.Name {
@@ -312,6 +324,7 @@ func (e *edit) revive(d *Deleted, name string) *Refusal {
 	}
 	s.Name, s.Preferred, s.Target = name, s.place(), ""
 	s.Epoch, s.Leader = s.Epoch+1, Leader{}
+	e.PoliciesOf(s.VHost).Govern(&s)
 	s.Replicas = slices.Clone(s.Replicas)
 	for at, r := range s.Replicas {
 		if slices.Contains(d.Lost, r.Node) {

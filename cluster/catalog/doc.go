@@ -52,5 +52,7 @@
 //   - At most one leader is ever recorded for an epoch of a stream (A1).
 //   - State.Agreed never falls, and a node that does not know that version can't
 //     apply the log from there on (RaiseVersion).
+//   - Stream.Retention alone decides a stream's limits. Stream.Policy and
+//     Stream.OperatorPolicy are what Policies.Govern gives for its name.
 //   - No message and no stored offset is here: those are in the streams.
 package catalog

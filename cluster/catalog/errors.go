@@ -33,6 +33,11 @@ var (
 	// ErrVHostMissing: no virtual host of that name.
 	ErrVHostMissing = errors.New("virtual host does not exist")
 
+	// ErrPolicyMissing: no policy or operator policy of that name.
+	ErrPolicyMissing = errors.New("policy does not exist")
+	// ErrShortens: a stream would keep fewer messages, and the command does not allow that.
+	ErrShortens = errors.New("this would shorten retention")
+
 	// ErrUserExists: the user is there already.
 	ErrUserExists = errors.New("user exists")
 	// ErrUserMissing: no user of that name.
@@ -120,6 +125,8 @@ var codes = []struct {
 	{"limit", ErrLimit},
 	{"not-kept", ErrNotKept},
 	{"name-taken", ErrNameTaken},
+	{"policy-missing", ErrPolicyMissing},
+	{"shortens", ErrShortens},
 }
 
 // Refusal says why a command, or one part of it, was not carried out. It

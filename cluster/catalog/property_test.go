@@ -116,7 +116,11 @@ func (g *generator) body(s *State) Body {
 		return &SetGossipKey{Key: bytes.Repeat([]byte{byte(g.n)}, gossipKeyBytes-g.IntN(2))}
 	}
 	if g.IntN(3) > 0 {
-		return g.group(st)
+		group := g.group(st)
+		if automatic {
+			return (&generator{Rand: rand.New(rand.NewPCG(uint64(g.n), 0))}).policies(st.VHost)
+		}
+		return group
 	}
 	if s.Agreed() >= Release02 && g.IntN(3) == 0 {
 		return &BindPartition{st.VHost, g.name(), Partition{st.Name, g.name(), Given(g.Int64N(4))}}
@@ -131,6 +135,16 @@ func (g *generator) body(s *State) Body {
 		c.Partitions = append(c.Partitions, p)
 	}
 	return c
+}
+
+// policies draws a change of policies.
+func (g *generator) policies(vhost string) Body {
+	p := policy(fmt.Sprint("p", g.IntN(3)), []string{"", "^s1", "[2-6]$"}[g.IntN(3)], g.Int64N(2), fmt.Sprintf(`{"max-age":"%dh"}`, 1+g.IntN(3)))
+	p.Operator = g.IntN(3) == 0
+	if g.IntN(3) == 0 {
+		return &ChangePolicies{VHost: vhost, Delete: []PolicyName{p.PolicyName}, Shorten: g.IntN(2) == 0}
+	}
+	return &ChangePolicies{VHost: vhost, Set: []Policy{p}, Shorten: g.IntN(4) > 0}
 }
 
 // group draws commands about consumer groups.
@@ -245,6 +259,10 @@ func checkState(t *testing.T, s *State) {
 		}
 		if _, ok := s.VHost(st.VHost); !ok {
 			t.Fatalf("stream %q outlived its virtual host", st.Name)
+		}
+		governed := *st
+		if s.PoliciesOf(st.VHost).Govern(&governed); !governed.equal(st) {
+			t.Fatalf("stream %+v should be governed as %+v", st, governed)
 		}
 		if len(st.Voters()) == 0 || st.Epoch == 0 || st.ConfigVersion == 0 {
 			t.Fatalf("stream %+v", st)

@@ -16,10 +16,21 @@ type RetentionChange struct {
 	MaxLengthBytes *int64 `json:"max-length-bytes,omitempty"`
 	// MaxAge, if not nil, is the new bound; "" lifts it.
 	MaxAge *string `json:"max-age,omitempty"`
+	// Unset names the limits that follow the policies and the declared arguments again.
+	Unset LimitSet `json:"unset,omitzero" since:"4"`
 }
 
+// LimitSet names some of the two retention limits.
+type LimitSet struct {
+	MaxLengthBytes bool `json:"max-length-bytes,omitempty"`
+	MaxAge         bool `json:"max-age,omitempty"`
+}
+
+// Default is the value that takes back a limit which was set on a stream.
+const Default = "default"
+
 // ParseRetention reads a change as operators give it: by the keys of a create,
-// with "" for no bound. Other arguments are fixed at a stream's creation, and
+// with "" for no bound, or Default. Other arguments are fixed at a stream's creation, and
 // asking for them is an ErrBadArgument.
 func ParseRetention(given map[string]string) (RetentionChange, error) {
 	var c RetentionChange
@@ -33,11 +44,17 @@ func ParseRetention(given map[string]string) (RetentionChange, error) {
 		var r *Refusal
 		switch text := given[key]; key {
 		case keyMaxLengthBytes:
+			if c.Unset.MaxLengthBytes = text == Default; text == Default {
+				continue
+			}
 			if text != "" {
 				r = number(&a.MaxLengthBytes, 1, math.MaxInt64)(key, text)
 			}
 			c.MaxLengthBytes = &a.MaxLengthBytes.Value
 		case keyMaxAge:
+			if c.Unset.MaxAge = text == Default; text == Default {
+				continue
+			}
 			if text != "" {
 				r = a.parseMaxAge(key, text)
 			}
@@ -54,7 +71,19 @@ func ParseRetention(given map[string]string) (RetentionChange, error) {
 	return c, nil
 }
 
-// In returns the arguments with the change made.
+// Map returns the limits that the change sets, as ParseRetention reads them.
+func (c RetentionChange) Map() map[string]string {
+	limits, all := map[string]string{}, c.In(Arguments{}).Map()
+	if c.MaxLengthBytes != nil {
+		limits[keyMaxLengthBytes] = all[keyMaxLengthBytes]
+	}
+	if c.MaxAge != nil {
+		limits[keyMaxAge] = all[keyMaxAge]
+	}
+	return limits
+}
+
+// In returns the arguments with the limits that the change sets.
 func (c RetentionChange) In(a Arguments) Arguments {
 	if c.MaxLengthBytes != nil {
 		a.MaxLengthBytes = Number{Value: *c.MaxLengthBytes, Given: *c.MaxLengthBytes != 0}
@@ -63,6 +92,51 @@ func (c RetentionChange) In(a Arguments) Arguments {
 		a.MaxAge = *c.MaxAge
 	}
 	return a
+}
+
+// AsDeclared returns the arguments that the stream was created with.
+func (s *Stream) AsDeclared() Arguments { return *cmp.Or(s.Declared, &s.Arguments) }
+
+// setLimits names the limits that were set on the stream. Before Release03, only a difference
+// from the declared arguments recorded that.
+func (s *Stream) setLimits() LimitSet {
+	declared := s.AsDeclared()
+	return LimitSet{
+		MaxLengthBytes: s.Set.MaxLengthBytes || s.Arguments.MaxLengthBytes != declared.MaxLengthBytes,
+		MaxAge:         s.Set.MaxAge || s.Arguments.MaxAge != declared.MaxAge,
+	}
+}
+
+// Setting returns the change that gives a stream with the declared arguments the limits that
+// were set on this one.
+func (s *Stream) Setting() (c RetentionChange) {
+	set := s.setLimits()
+	if set.MaxLengthBytes {
+		c.MaxLengthBytes = new(s.Arguments.MaxLengthBytes.Value)
+	}
+	if set.MaxAge {
+		c.MaxAge = new(s.Arguments.MaxAge)
+	}
+	return c
+}
+
+// With returns a copy of the stream with the change made.
+func (s Stream) With(c RetentionChange) *Stream {
+	declared, set := s.AsDeclared(), s.setLimits()
+	set.MaxLengthBytes = (set.MaxLengthBytes || c.MaxLengthBytes != nil) && !c.Unset.MaxLengthBytes
+	set.MaxAge = (set.MaxAge || c.MaxAge != nil) && !c.Unset.MaxAge
+	s.Arguments, s.Declared = c.In(s.Arguments), nil
+	if !set.MaxLengthBytes {
+		s.Arguments.MaxLengthBytes = declared.MaxLengthBytes
+	}
+	if !set.MaxAge {
+		s.Arguments.MaxAge = declared.MaxAge
+	}
+	if s.Arguments != declared {
+		s.Declared = &declared
+	}
+	s.Set = set
+	return &s
 }
 
 // SetRetention changes the retention of a stream that exists. The incarnation,
@@ -94,27 +168,22 @@ func (c *SetRetention) apply(e *edit) []Outcome {
 			return one(r)
 		}
 	}
-	arguments := c.Change.In(stream.Arguments)
-	if arguments == stream.Arguments {
-		return one(nil)
+	after := stream.With(c.Change)
+	if e.Agreed() < Release03 {
+		after.Set = LimitSet{}
 	}
-	if stream.Declared == nil {
-		declared := stream.Arguments
-		stream.Declared = &declared
+	if after.Arguments != stream.Arguments || after.setLimits() != stream.setLimits() {
+		e.putStream(after)
 	}
-	stream.Arguments = arguments
-	if *stream.Declared == arguments {
-		stream.Declared = nil
-	}
-	e.putStream(stream)
 	return one(nil)
 }
 
-// agrees tells whether a create with the arguments asks for the stream that is
+// Agrees tells whether a create with the arguments asks for the stream that is
 // there: as it is now, or as it was created. A client that declares its stream
 // at each start must not fail because an operator has changed a limit.
-func (s *Stream) agrees(a Arguments) bool {
-	return a == s.Arguments || s.Declared != nil && a == *s.Declared
+func (s *Stream) Agrees(a Arguments) bool {
+	a.Others = s.Arguments.Others
+	return a == s.Arguments || a == s.AsDeclared()
 }
 
 // Trim names the oldest messages of a stream, which an operator has deleted. retention.Trim

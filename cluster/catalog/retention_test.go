@@ -12,7 +12,7 @@ func TestSetRetention(t *testing.T) {
 	n.Arguments = Arguments{MaxLengthBytes: Given(1000), MaxAge: "7D", SegmentBytes: Given(70_000)}
 	w.ok(&CreateStreams{Streams: []NewStream{n}})
 	set := func(bytes *int64, age *string) *SetRetention {
-		return &SetRetention{"/", "s", n.Incarnation, RetentionChange{bytes, age}}
+		return &SetRetention{"/", "s", n.Incarnation, RetentionChange{MaxLengthBytes: bytes, MaxAge: age}}
 	}
 	number := func(v int64) *int64 { return &v }
 	text := func(v string) *string { return &v }

@@ -95,6 +95,9 @@ func (shot *snapshot) state() (*State, error) {
 		return nil, fmt.Errorf("%w: snapshot: a gossip key of %d bytes", ErrMalformed, n)
 	}
 	for _, v := range shot.VHosts {
+		if err := v.Policies.compile(); err != nil {
+			return nil, fmt.Errorf("%w: snapshot: a policy in %q: %v", ErrMalformed, v.Name, err)
+		}
 		e.vhosts = e.vhosts.put(v.Name, v)
 	}
 	for _, u := range shot.Users {
@@ -191,6 +194,7 @@ func diffGroups(before, after *State) []Change {
 func (s *Stream) equal(t *Stream) bool {
 	return s.VHost == t.VHost && s.Name == t.Name && s.Incarnation == t.Incarnation &&
 		s.Arguments == t.Arguments && s.Trim == t.Trim && s.Origin == t.Origin && s.Created == t.Created && s.Creator == t.Creator &&
+		s.Set == t.Set && s.Policy == t.Policy && s.OperatorPolicy == t.OperatorPolicy &&
 		s.Copies == t.Copies && s.Epoch == t.Epoch && s.Leader == t.Leader && s.ConfigVersion == t.ConfigVersion &&
 		s.Preferred == t.Preferred && s.Target == t.Target && s.Pinned == t.Pinned && slices.Equal(s.Replicas, t.Replicas) &&
 		(s.Declared == nil) == (t.Declared == nil) && (s.Declared == nil || *s.Declared == *t.Declared)

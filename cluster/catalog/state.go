@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"iter"
 	"regexp"
 	"slices"
@@ -47,13 +48,17 @@ type VHost struct {
 	Name    string          `json:"name"`
 	Created chunk.Timestamp `json:"created"`
 	Limits  Limits          `json:"limits,omitempty" since:"3"`
+
+	Metadata Metadata `json:"metadata,omitzero" since:"4"`
+	// Policies are in the order of Precedence. They are never written to.
+	Policies Policies `json:"policies,omitempty" since:"4"`
 }
 
 // User is an account that may log in. Hash has a form that package password verifies.
 type User struct {
 	Name string   `json:"name"`
 	Hash string   `json:"hash"`
-	Tags []string `json:"tags,omitempty"` // sorted: administrator, monitoring, …
+	Tags []string `json:"tags,omitempty"` // administrator, monitoring, …; see State.KeptTags
 
 	Limits Limits `json:"limits,omitempty" since:"3"`
 }
@@ -67,8 +72,22 @@ type Permission struct {
 	Configure string `json:"configure"`
 	Write     string `json:"write"`
 	Read      string `json:"read"`
+	// Written holds the patterns as a tool gave them, if they had to be translated.
+	Written Patterns `json:"written,omitzero" since:"4"`
 
 	compiled [3]*regexp.Regexp // by Action; nil matches nothing
+}
+
+// Patterns are the three patterns of a Permission.
+type Patterns struct {
+	Configure string `json:"configure"`
+	Write     string `json:"write"`
+	Read      string `json:"read"`
+}
+
+// AsWritten returns the patterns as they were given.
+func (p *Permission) AsWritten() Patterns {
+	return cmp.Or(p.Written, Patterns{p.Configure, p.Write, p.Read})
 }
 
 // Action is a kind of access that a Permission rules.
@@ -121,12 +140,18 @@ type Stream struct {
 	VHost       string            `json:"vhost"`
 	Name        string            `json:"name"`
 	Incarnation chunk.Incarnation `json:"incarnation"`
-	Arguments   Arguments         `json:"arguments"` // in force
+	Arguments   Arguments         `json:"arguments"` // with the limits that were set; see InForce
 	Created     chunk.Timestamp   `json:"created"`
 	Creator     string            `json:"creator,omitempty"` // user name
 	// Declared are the arguments that it was created with, if they were changed
 	// since. It is never written to.
 	Declared *Arguments `json:"declared,omitempty"`
+	// Set names limits that were set on the stream. Read it with setLimits.
+	Set LimitSet `json:"set,omitzero" since:"4"`
+	// Policy and OperatorPolicy are those that govern it. They are kept here, so that a fence
+	// carries them to a node whose catalog lags.
+	Policy         Rule `json:"policy,omitzero" since:"4"`
+	OperatorPolicy Rule `json:"operator-policy,omitzero" since:"4"`
 	// Trim is the furthest trim so far. Every leader applies it.
 	Trim Trim `json:"trim,omitzero" since:"3"`
 	// Origin is set if the stream comes from a backup.

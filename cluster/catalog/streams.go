@@ -102,7 +102,7 @@ func (e *edit) newStream(n NewStream) (*Stream, *Refusal) {
 		switch {
 		case old.Incarnation == n.Incarnation:
 			return old, nil // a retry whose request id is no longer remembered
-		case old.agrees(n.Arguments):
+		case old.Agrees(n.Arguments):
 			return old, refuse(ErrStreamExists, "%q in virtual host %q", n.Name, n.VHost)
 		}
 		return old, refuse(ErrStreamDiffers, "%q in virtual host %q", n.Name, n.VHost)
@@ -124,11 +124,13 @@ func (e *edit) newStream(n NewStream) (*Stream, *Refusal) {
 	if r != nil {
 		return nil, r
 	}
-	return &Stream{
+	stream := &Stream{
 		VHost: n.VHost, Name: n.Name, Incarnation: n.Incarnation, Arguments: n.Arguments,
 		Created: e.at, Creator: n.Creator, Origin: n.Origin, Copies: e.copiesOf(&n),
 		Epoch: 1, Replicas: replicas, ConfigVersion: 1, Preferred: n.Preferred,
-	}, nil
+	}
+	vhost.Policies.Govern(stream)
+	return stream, nil
 }
 
 // voters makes the first replicas of a stream.

@@ -82,6 +82,7 @@ func TestPages(t *testing.T) {
 	b, c := startBrowser(t), harness.StartCluster(t, 3)
 	furnish(t, c.Nodes[0])
 	must(t, c.Nodes[0].Call("PUT", "/api/v1/streams/%2F/sensor-6/leader", map[string]string{"node": "n3"}, nil))
+	harness.Run(t, "policy", "set", "month", "^invoices-", "--max-age", "30d", "--yes", "--addr", c.Nodes[0].HTTP)
 	c.Nodes[2].Kill()
 	b.do("connect", c.Nodes[1].HTTP)
 	b.do("auditSignIn")
@@ -100,7 +101,7 @@ func TestActions(t *testing.T) {
 	b.do("messages")
 	b.do("charts")
 	b.do("quoting", hostile)
-	for _, step := range []string{"streamActions", "superStreamActions", "consumerActions", "nodeActions", "userActions"} {
+	for _, step := range []string{"policyActions", "streamActions", "superStreamActions", "consumerActions", "nodeActions", "userActions"} {
 		b.do(step)
 	}
 	// The command line must know every command and flag that the console has shown.

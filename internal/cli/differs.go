@@ -33,6 +33,9 @@ func (q *streamFlags) differs(ctx context.Context, refused error, name string, a
 	limits := ""
 	var others []string
 	for _, d := range admin.Differences(there.Arguments, asked) {
+		if there.Sources[d.Argument].Policy != "" {
+			continue // a policy hides the declared limit, which may well be the same
+		}
 		switch d.Argument {
 		case "max-age":
 			limits += " --set max-age=" + cmp.Or(flags.Lookup("max-age").Value.String(), "none")

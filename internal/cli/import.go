@@ -30,8 +30,8 @@ func importDefinitions(t *terminal.Terminal) *cobra.Command {
 	var l apiFlags
 	cmd := &cobra.Command{
 		Use: "definitions FILE", Short: "import RabbitMQ's users, permissions, streams and limits", Args: command.Arguments(1, 1),
-		Long: `Imports virtual hosts, users, permissions, limits, streams, super streams and the
-retention of policies from RabbitMQ's exported definitions. It copies no messages.
+		Long: `Imports virtual hosts, users, permissions, limits, streams, super streams and
+policies from RabbitMQ's exported definitions. It copies no messages.
 
 The node checks the whole file first. It then imports every entry that it can, and
 names the others with the reason. Existing users get the file's password and tags.
@@ -43,8 +43,8 @@ You can repeat an import. The exit code is 1 if an entry is skipped, also in a d
 	l.addFlags(cmd, t)
 	l.DefaultTimeout(cmd, remote.LogTimeout)
 	dryRun := cmd.Flags().Bool("dry-run", false, "print what would happen, and change nothing")
-	shorten := cmd.Flags().Bool("shorten-retention", false, "let policies lower the limits of existing streams, which deletes messages")
-	vhost := cmd.Flags().String("into-vhost", "", "virtual host that receives the export of a single virtual host")
+	shorten := cmd.Flags().Bool("shorten-retention", false, "let the file lower the limits of existing streams, which deletes messages")
+	vhost := cmd.Flags().String("into-vhost", "", "virtual host that receives the export of a single one, in place of the one that the file names")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		report, err := l.importFile(cmd.Context(), args[0], url.Values{
 			"dry_run": {strconv.FormatBool(*dryRun)}, "shorten_retention": {strconv.FormatBool(*shorten)}, "vhost": {*vhost},
@@ -125,7 +125,7 @@ func printCounts(w io.Writer, report *definitions.Report) {
 			}
 		}
 		for i, kind := range kinds {
-			kinds[i] = strings.Replace(output.Plural(counts[kind], kind), "policys", "policies", 1)
+			kinds[i] = output.Plural(counts[kind], kind)
 		}
 		if !report.DryRun {
 			row.label = string(row.outcome)
@@ -160,7 +160,7 @@ func (n *imported) count(e *definitions.Entry) {
 		n.Present++
 	case e.Kind == "user":
 		n.Users++
-	default:
+	case e.Kind == "virtual host":
 		n.VHosts++
 	}
 }

@@ -132,7 +132,7 @@ func permissionClear(t *terminal.Terminal) *cobra.Command {
 func vhostCommand(t *terminal.Terminal) *cobra.Command {
 	return command.Group("vhost", "add, list and delete virtual hosts: name spaces for streams",
 		command.Examples("millrace vhost add test", "", "millrace vhost list", "", "millrace vhost delete test", "asks for the name first"),
-		vhostAdd(t), vhostList(t), vhostDelete(t), vhostLimitCommand(t))
+		vhostAdd(t), vhostList(t), vhostDelete(t), vhostProtect(t, true), vhostProtect(t, false), vhostLimitCommand(t))
 }
 
 func vhostAdd(t *terminal.Terminal) *cobra.Command {
@@ -148,6 +148,23 @@ func vhostAdd(t *terminal.Terminal) *cobra.Command {
 			return err
 		}
 		return l.done(map[string]string{"created": args[0]}, "created virtual host %s\n", args[0])
+	}
+	return cmd
+}
+
+func vhostProtect(t *terminal.Terminal, protect bool) *cobra.Command {
+	verb, short, method, result := "protect", "refuse the deletion of a virtual host", "PUT", "is protected from deletion"
+	if !protect {
+		verb, short, method, result = "unprotect", "allow the deletion of a virtual host again", "DELETE", "can be deleted"
+	}
+	var l apiFlags
+	cmd := &cobra.Command{Use: verb + " NAME", Short: short, Args: command.Arguments(1, 1), Example: command.Examples("millrace vhost "+verb+" shop", "")}
+	l.addFlags(cmd, t)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := l.Call(cmd.Context(), method, "/api/v1/vhosts/"+url.PathEscape(args[0])+"/protection", nil, nil); err != nil {
+			return err
+		}
+		return l.done(map[string]any{"name": args[0], "protected": protect}, "virtual host %s "+result+"\n", args[0])
 	}
 	return cmd
 }
@@ -173,7 +190,7 @@ func vhostDelete(t *terminal.Terminal) *cobra.Command {
 	var deletion command.Deletion
 	cmd := &cobra.Command{
 		Use: "delete NAME", Short: "delete a virtual host with all its streams", Args: command.Arguments(1, 1),
-		Long:    "Deletes a virtual host with its streams, their messages, and its permissions.\nConnections to it are closed. --now also purges the streams that were deleted from it earlier.",
+		Long:    "Deletes a virtual host with its streams, their messages, its policies and its permissions.\nConnections to it are closed. --now also purges the streams that were deleted from it earlier.",
 		Example: command.Examples("millrace vhost delete test", "asks for the name first", "millrace vhost delete test --yes", "in scripts"),
 	}
 	l.addFlags(cmd, t)
@@ -187,6 +204,9 @@ func vhostDelete(t *terminal.Terminal) *cobra.Command {
 		at := slices.IndexFunc(list, func(v admin.VHost) bool { return v.Name == args[0] })
 		if at < 0 && deletion.DryRun {
 			return terminal.Fail(terminal.NotFound, "virtual host %q does not exist", args[0]).Suggest("millrace vhost list")
+		}
+		if at >= 0 && list[at].Protected {
+			return terminal.Fail(terminal.Unsafe, "virtual host %q is protected from deletion", args[0]).Suggest("millrace vhost unprotect " + terminal.ShellWord(args[0]))
 		}
 		if at >= 0 { // otherwise the node explains
 			name, streams := args[0], output.Plural(list[at].Streams, "stream")

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/cli/command"
 	"github.com/millrace/millrace/internal/cli/output"
 	"github.com/millrace/millrace/internal/cli/remote"
@@ -33,6 +34,9 @@ max-age takes every unit whose last message is too old, including the newest: a 
 nobody writes to becomes empty. A message may stay a quarter of max-age longer, until its
 whole unit is too old.
 
+A limit that you set here beats a policy, and an operator policy caps it. The value "default"
+gives the limit back to the policy, or else to the declared argument.
+
 Nodes apply the limits when a segment ends, when you change them, every 10 s, and when the
 disk gets low.
 
@@ -44,11 +48,12 @@ are.`,
 			"millrace stream retention orders", "limits, units, and what goes next",
 			"millrace stream retention orders --set max-bytes=20GB --set max-age=7d", "change the limits, effective at once",
 			"millrace stream retention orders --set max-age=none", "remove a limit",
+			"millrace stream retention orders --set max-age=default", "follow the policy again",
 			"millrace stream retention orders --set max-bytes=1GB --dry-run", "show what would be deleted",
 			"millrace stream retention orders --run", "apply the limits now"),
 	}
 	q.addFlags(cmd, t)
-	cmd.Flags().StringArrayVar(&set, "set", nil, "max-bytes=SIZE or max-age=AGE; none lifts it (repeatable)")
+	cmd.Flags().StringArrayVar(&set, "set", nil, "max-bytes=SIZE or max-age=AGE; none lifts it, default takes the setting back (repeatable)")
 	cmd.Flags().BoolVar(&run, "run", false, "apply the limits now")
 	cmd.Flags().BoolVar(&dry, "dry-run", false, "only show what would be deleted; with --set, under the new limits")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -101,6 +106,7 @@ func parseLimits(set []string) (map[string]string, error) {
 			return nil, terminal.Usage("%s is set twice", name)
 		}
 		switch {
+		case value == catalog.Default:
 		case value == "none":
 			value = ""
 		case value == "":
@@ -155,6 +161,9 @@ func showRetention(w io.Writer, format string, r *admin.Retention, mode retentio
 	if _, err := terminal.Fprintf(w, "Limits      %s\n", limitsText(r.MaxBytes, r.MaxAgeMS)); err != nil {
 		return err
 	}
+	if text := sourcesText(r.Sources); text != "" {
+		terminal.Fprintf(w, "Sources     %s\n", text)
+	}
 	if r.Unknown != "" {
 		_, err := terminal.Fprintf(w, "Units       unknown: %s\n", r.Unknown)
 		return err
@@ -188,6 +197,17 @@ func limitsText(bytes, ageMS int64) string {
 	}
 	sort.Strings(limits)
 	return strings.Join(limits, ", ")
+}
+
+// sourcesText says where the limits come from that are not as declared.
+func sourcesText(sources map[string]catalog.Source) string {
+	var texts []string
+	for _, limit := range []struct{ key, flag string }{{"max-age", "max-age"}, {"max-length-bytes", "max-bytes"}} {
+		if source, ok := sources[limit.key]; ok {
+			texts = append(texts, limit.flag+" "+source.String())
+		}
+	}
+	return strings.Join(texts, ", ")
 }
 
 // age formats a duration in the syntax of --max-age.

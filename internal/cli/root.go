@@ -81,7 +81,7 @@ lose data, 8 degraded, 130 interrupted while it waited for an answer.`,
 		streamCommand(t), superCommand(t), messages.PublishCommand(t), messages.ConsumeCommand(t), segmentCommand(t), replicaCommand(t), trackingCommand(t), consumerCommand(t),
 		publisherCommand(t), connectionCommand(t),
 		messages.BenchCommand(t), versionCommand(t),
-		statusCommand(t), clusterCommand(t), nodeCommand(t), checkCommand(t), certCommand(t), userCommand(t), permissionCommand(t), vhostCommand(t),
+		statusCommand(t), clusterCommand(t), nodeCommand(t), checkCommand(t), certCommand(t), userCommand(t), permissionCommand(t), vhostCommand(t), policyCommand(t),
 		backups.BackupCommand(t), backups.RestoreCommand(t), importCommand(t), configCommand(t), profileCommand(t), generateCommand(t),
 	)
 	command.ReadTimes(root)

@@ -58,6 +58,9 @@ func streamCreate(t *terminal.Terminal) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if text := sourcesText(s.Sources); text != "" {
+			terminal.Fprintf(t.Err, "note: it has %s (%s)\n", argumentsText(s.Arguments), text)
+		}
 		return q.done(s, "created %s%s\n", s.Name, command.FewerReplicas(cmd.Flags(), len(s.Replicas)))
 	}
 	return cmd
@@ -154,12 +157,19 @@ func describe(w io.Writer, s admin.Stream) error {
 		fmt.Fprintln(w, "State        being restored: clients are refused until the restore or import has finished")
 	}
 	b, c := s.Bytes, s.Compaction
+	arguments := argumentsText(s.Arguments)
+	if text := sourcesText(s.Sources); text != "" {
+		arguments += " (" + text + ")"
+	}
+	if len(s.OtherArguments) > 0 {
+		arguments += "   without effect: " + valuesText(s.OtherArguments)
+	}
 	if s.FiguresOf == "" {
 		_, err := terminal.Fprintf(w, `Name         %s   vhost %s   created %s%s
 Arguments    %s
 Figures      unknown: %s
 Replicas     %s   leader %s   epoch %d
-`, s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), by, argumentsText(s.Arguments), s.Unknown,
+`, s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), by, arguments, s.Unknown,
 			strings.Join(s.Replicas, " "), leaderWithPin(s.Leader, s.Pinned), s.Epoch)
 		return err
 	}
@@ -173,7 +183,7 @@ Window       %s: stored offsets may fall back this far if all nodes lose power
 Compaction   can free %s   since the log was opened: freed %s in %s and %s, %d failed
 Replicas     %s   leader %s   epoch %d   reported by %s
 `,
-		s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), by, argumentsText(s.Arguments),
+		s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), by, arguments,
 		output.Count(s.Messages), output.Count(s.FirstOffset), output.Count(s.NextOffset),
 		output.Size(b.Disk), output.Plural(s.Segments, "segment"), output.Size(b.User), output.Size(b.Trailer), output.Size(b.Delta), output.Size(b.Snapshot), output.Size(b.Filter), output.Size(b.Index),
 		output.Size(s.TrackingBytes), output.Percent(s.TrackingBytes, b.User), output.Percent(s.TrackingBytes, s.TrackingBound), output.Size(s.TrackingBound),

@@ -103,6 +103,7 @@ Deleted streams are kept for the setting undelete.window (a day), unless their s
 	}
 	o := k.addOptions(cmd, t)
 	o.addChangeFlags(cmd)
+	cmd.Flags().BoolVar(&o.request.ShortenRetention, "shorten-retention", false, "let policies give it lower limits than it had, which deletes messages")
 	line := "millrace " + k.group + " undelete orders"
 	examples := []string{line, "", line + " --dry-run", "check that it can come back"}
 	if k == deletedStreams {

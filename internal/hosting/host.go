@@ -52,7 +52,7 @@ func New(c *config.Config, store *segstore.Store, replicas *replication.Node, st
 	h.local = Local{
 		Node: node, Store: store, Replicas: replicas,
 		Settings: func(s *catalog.Stream) replication.Settings {
-			settings := Settings(s.Arguments, &c.Tracking)
+			settings := Settings(s.InForce(), &c.Tracking)
 			settings.Trim = retention.Trim(s.Trim)
 			settings.Log.FirstOffset = s.Origin.FirstOffset
 			settings.Restoring, settings.Restored = s.Restoring(), s.Origin.Finished

@@ -48,6 +48,11 @@ type Description struct {
 	Arguments map[string]string `json:"arguments"`
 	// Declared are the arguments that the stream was created with. Clients may still use them.
 	Declared map[string]string `json:"declared"`
+	// Set holds the limits that were set on the stream, with "" for a lifted one. If it is nil,
+	// they are those in which Arguments differ from Declared.
+	Set map[string]string `json:"set,omitzero"`
+	// OtherArguments were declared, and have no effect.
+	OtherArguments map[string]json.RawMessage `json:"other_arguments,omitempty"`
 	// Replicas is the wanted number of replicas if it differs from the declared one.
 	Replicas int       `json:"replicas,omitempty"`
 	Time     time.Time `json:"time"` // of the cut

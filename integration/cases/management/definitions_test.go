@@ -42,9 +42,9 @@ func TestDefinitions_importedTwice(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
 	m := manager{t, c.Others(c.MetaLeader())[0], "guest"}
-	leftOut := strings.Fields("MD5 impersonator (?<!x)y nobody topic shovel mqtt ha-all federate segment-size jobs votes broken sixth events work plugins")
+	leftOut := strings.Fields("MD5 impersonator (?<!x)y nobody topic shovel mqtt (?<=w)eb jobs votes broken sixth events work plugins")
 	empty := m.get("definitions")
-	m.importFile(1, []string{everyDefinition, "--dry-run"}, append(leftOut, "would create   2 virtual hosts", "6 streams", "1 super stream")...)
+	m.importFile(1, []string{everyDefinition, "--dry-run"}, append(leftOut, "ha-all", "federate", "segment-size", "would create   2 virtual hosts", "6 streams", "1 super stream")...)
 	planned := m.importFile(1, []string{everyDefinition, "--dry-run", "-o", "csv"})
 	m.get("definitions", empty)
 	m.importFile(1, []string{everyDefinition, "-o", "csv"}, planned)
@@ -54,7 +54,7 @@ func TestDefinitions_importedTwice(t *testing.T) {
 	}
 	text, err := os.ReadFile(everyDefinition)
 	m.must(err)
-	m.want(400, "POST definitions", string(text), "imported except", "ha-all", "votes")
+	m.want(400, "POST definitions", string(text), "imported except", "year", "votes")
 	m.want(204, "POST definitions", first)
 	m.get("definitions", first)
 
@@ -70,8 +70,8 @@ func TestDefinitions_importedTwice(t *testing.T) {
 		t.Errorf("a client declares orders as it did before the policy: %v", err)
 	}
 	m.get("queues/shop/orders", `"x-max-age":"1h"`, `"effective_policy_definition":{"max-age":"7D"}`)
-	m.get("queues/shop/invoices-us", `"effective_policy_definition":{"max-length-bytes":9007199254740993}`)
-	m.get("queues/shop/invoices-eu", `"effective_policy_definition":{"max-length-bytes":1000000}`)
+	m.get("queues/shop/invoices-us", `"effective_policy_definition":{"max-length-bytes":9007199254740993,`)
+	m.get("queues/shop/invoices-eu", `"effective_policy_definition":{"max-length-bytes":1000000,`)
 	m.get("queues/logs/web", `"arguments":{"x-queue-type":"stream"}`, `"effective_policy_definition":{}`)
 	m.get("vhost-limits/shop", `{"max-connections":50,"max-queues":5}`)
 	m.get("user-limits/ann", `{"max-connections":9}`)

@@ -55,7 +55,7 @@ func TestTenants_onTheManagementPort(t *testing.T) {
 	state := func() string { return guest.get("definitions") + guest.get("connections") }
 	before := state()
 	theirs := url.PathEscape(strings.Split(guest.get("stream/connections/shop?columns=name"), `"`)[3])
-	tooLow := map[string]string{"management": "eve-vault", "monitoring": "bob", "administrator": "watcher"}
+	tooLow := map[string]string{"management": "eve-vault", "policymaker": "bob", "monitoring": "bob", "administrator": "watcher"}
 	for call, tag := range managementCalls(t) {
 		in := func(vhost string) string {
 			return strings.NewReplacer("{vhost}", vhost, "{stream}", vhost+"-orders", "{exchange}", vhost+"-super", "{name}", theirs, "{", "", "}", "").Replace(call)
@@ -94,6 +94,7 @@ func TestSafety_namesOnTheManagementPort(t *testing.T) {
 	t.Parallel()
 	w := rig.NewWorld(t, harness.Start(t))
 	m, calls := manager{t, w.Node, "guest"}, slices.Sorted(maps.Keys(managementCalls(t)))
+	const policy = `{"pattern": "", "definition": {"max-age": "1D"}}`
 	before, exported := w.Contents(), m.get("definitions")
 	for _, name := range odd {
 		key := strings.NewReplacer("{key}", rig.InPath(url.QueryEscape(name)), "{limit}", "max-connections")
@@ -106,6 +107,7 @@ func TestSafety_namesOnTheManagementPort(t *testing.T) {
 			{"PUT queues/{vhost}/{stream}", streamQueue}, {"PUT stream/super-streams/{vhost}/{exchange}", `{"partitions": 1}`},
 			{"PUT exchanges/{vhost}/{exchange}", directExchange}, {"POST bindings/{vhost}/e/{exchange}/q/{stream}", messageTo(name)},
 			{"POST exchanges/{vhost}/{exchange}/publish", messageTo(name)}, {"POST definitions/{vhost}", "{}"},
+			{"PUT policies/{vhost}/{policy}", policy}, {"PUT operator-policies/{vhost}/{policy}", policy}, {"POST vhosts/{vhost}/deletion/protection"},
 		}
 		for _, call := range calls {
 			if placeOfName.MatchString(call) && (strings.HasPrefix(call, "GET") || strings.Contains(call, "{name}")) {
@@ -113,6 +115,7 @@ func TestSafety_namesOnTheManagementPort(t *testing.T) {
 			}
 		}
 		for path := range strings.FieldsSeq(`bindings/{vhost}/e/{exchange}/q/{stream}/{key} exchanges/{vhost}/{exchange} queues/{vhost}/{stream}
+			policies/{vhost}/{policy} operator-policies/{vhost}/{policy} vhosts/{vhost}/deletion/protection
 			user-limits/{user}/{limit} vhost-limits/{vhost}/{limit} permissions/{vhost}/{user} users/{user} vhosts/{vhost}`) {
 			steps = append(steps, [2]string{"DELETE " + path})
 		}

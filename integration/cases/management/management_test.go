@@ -97,13 +97,12 @@ func TestManagement_queues(t *testing.T) {
 		`{"durable": true}`: "classic", `{"arguments": {"x-queue-type": "quorum"}}`: "quorum", `{`: "JSON",
 		`{"durable": false, "arguments": {"x-queue-type": "stream"}}`:    "durable",
 		`{"arguments": {"x-queue-type": "stream", "x-max-age": "soon"}}`: "max-age",
-		`{"arguments": {"x-queue-type": "stream", "x-message-ttl": 5}}`:  "x-message-ttl",
 	} {
 		m.want(400, "PUT queues/%2F/bad", body, reason)
 	}
 	m.want(400, "PUT queues/%2F/a%0Ab", streamQueue, "line break")
 	m.want(400, "DELETE queues/%2F/orders/contents", "", "purged")
-	m.want(400, "PUT policies/%2F/p", "{}", "no policies")
+	m.want(400, "PUT policies/%2F/p", `{"definition": {"max-age": "1D"}}`, "no pattern")
 	m.want(404, "GET shovels", "", `"error":"Object Not Found"`, "no AMQP")
 
 	m.want(200, "POST exchanges/%2f/amq.default/publish", messageTo("orders"), `{"routed":true}`)

@@ -94,6 +94,11 @@ var namedCommands = []namedCommand{
 	{"user limit clear -- NAME", []string{rig.EntryKey("user", "NAME")}},
 	{"vhost limit set --max-connections 9 -- NAME", []string{rig.EntryKey("vhost", "NAME")}},
 	{"vhost limit clear -- NAME", []string{rig.EntryKey("vhost", "NAME")}},
+	{"vhost protect -- NAME", nil},
+	{"vhost unprotect -- NAME", nil},
+	{"policy set --vhost shop --max-age 1d -- NAME ^none$", nil},
+	{"policy list --vhost=NAME", nil},
+	{"policy delete --vhost shop -- NAME", nil},
 	{"user passwd -- NAME", []string{rig.EntryKey("user", "NAME")}},
 	{"user reset --data-dir DATA -- NAME", nil}, // the user has a password already
 	{"stream retention --vhost shop --set max-age=3d -- NAME", []string{rig.EntryKey("stream", "shop", "NAME")}},

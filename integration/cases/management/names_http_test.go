@@ -57,7 +57,7 @@ func callsWithNames(t *testing.T, node *harness.Node) []string {
 // usual are names of things that exist.
 var usual = map[string]string{
 	"vhost": "shop", "stream": "orders", "reference": "app", "user": "bob", "node": "dev", "name": "nobody",
-	"super": "sales", "file": "00000000000000000001.0.seg", "exchange": "invoices", "key": "0", "limit": "max-connections",
+	"super": "sales", "file": "00000000000000000001.0.seg", "exchange": "invoices", "key": "0", "limit": "max-connections", "policy": "week",
 }
 
 // A client that follows redirects sends each call with "..", "." or nothing in place of a name.
@@ -148,6 +148,8 @@ var calls = map[string]struct {
 	"GET /api/v1/users/{user}/limits":                              {},
 	"PUT /api/v1/users/{user}/limits":                              {effect{"user": {rig.EntryKey("user", "NAME")}}, func(round int) any { return admin.Limits{"max-connections": int64(round)} }},
 	"DELETE /api/v1/vhosts/{vhost}/limits":                         {}, // none is set yet
+	"DELETE /api/v1/vhosts/{vhost}/protection":                     {}, // none is protected yet
+	"PUT /api/v1/vhosts/{vhost}/protection":                        {}, // the contents leave it out
 	"GET /api/v1/vhosts/{vhost}/limits":                            {},
 	"PUT /api/v1/vhosts/{vhost}/limits":                            {effect{"vhost": {rig.EntryKey("vhost", "NAME")}}, func(round int) any { return admin.Limits{"max-connections": int64(round)} }},
 	"PUT /api/v1/users/{user}/password":                            {body: always(admin.Secret{Password: "other"})}, // contents has bob's alone

@@ -52,6 +52,9 @@ func upgradeUnderLoad(t *testing.T, release *harness.Release) {
 	createShort(c.LoadedCluster, last, "before")
 	restart(first, "upgraded", first.TryUpgrade)
 	createShort(c.LoadedCluster, last, "meanwhile")
+	const policy = "policy set week ^(before|meanwhile)$ --max-age 7d --yes"
+	rig.WantCommand(t, first, policy, 4, "needs version 0.3.0 on all nodes")
+	rig.WantCommand(t, last, "stream retention before --set max-age=30d", 0, "")
 	if release == harness.Release01 {
 		harness.Run(t, "stream", "create", "early", "--addr", first.HTTP)
 		harness.Run(t, "stream", "delete", "early", "--yes", "--addr", first.HTTP)
@@ -71,6 +74,8 @@ func upgradeUnderLoad(t *testing.T, release *harness.Release) {
 	if worst > 5*upgradeGapMax {
 		t.Errorf("publishers had nothing confirmed for %v", worst)
 	}
+	rig.WantCommand(t, first, policy, 0, "new limits for 1 stream;")
+	rig.WantCommand(t, first, "stream describe before", 0, "max-age=30D (max-age set on the stream)")
 	wantNoCopying(c.LoadedCluster, "before", "meanwhile")
 	refusesTheOldRelease(c.LoadedCluster, first, release)
 	c.Judge()

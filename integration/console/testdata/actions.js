@@ -85,6 +85,22 @@ export async function nodeActions() {
   await row("events", /connection closed.*guest\s*n1/).waitFor();
 }
 
+export async function policyActions() {
+  await open("policies");
+  await act(button("Add policy"), "policy set sensors '^sensor-' --max-age 2w", {
+    fill: { Name: "sensors", Pattern: "^sensor-", "Age limit": "2w" }, warns: "None keeps less",
+  });
+  await row("policies", /sensors.*max-age 14D\s*12/).waitFor();
+  await act(page.getByTitle("Change policy sensors"), "policy set sensors '^sensor-' --max-bytes 1GB --max-age 14D --priority 3", {
+    fill: { "Size limit": "1GB", Priority: "3" }, warns: "Lower limits for 12 streams", confirm: "sensors",
+  });
+  await open("stream?stream=sensor-6");
+  await page.getByText("by policy").first().waitFor();
+  await open("policies");
+  await act(page.getByTitle("Delete policy sensors"), "policy delete sensors", { warns: "Lower limits", confirm: "sensors" });
+  assert.deepEqual(await api("policies"), []);
+}
+
 export async function userActions() {
   const password = (text) => ({ "New password": text, "Repeat the password": text });
   await open("users");

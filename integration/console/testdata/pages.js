@@ -15,6 +15,7 @@ const pages = async () => [
   [`chunks?stream=orders&file=${(await api("streams/%2F/orders/segments"))[0].file}`, "Entries"],
   ["super-streams", "invoices", "1.43×"],
   ["super-stream?name=invoices", "invoices-asia"],
+  ["policies", "invoices-", "max-age 30D"],
   ["consumers", "billing", "waiting", "is active"],
   ["connections", "worker-2"],
   ["nodes", "n3", "Open descriptors"],

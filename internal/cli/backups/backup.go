@@ -22,8 +22,9 @@ func BackupCommand(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "backup FOLDER", Short: "save all streams and definitions of a running cluster", Args: withPath(1, 0),
 		Long: `Saves all streams with their stored offsets and publisher sequences, and all super streams, virtual
-hosts, users, permissions and limits. It needs an administrator, but no permissions. Each run adds a
-full backup to the local FOLDER and keeps the earlier ones. Repeat an interrupted backup to continue it.`,
+hosts, users, permissions, policies and limits. It needs an administrator, but no permissions. Each
+run adds a full backup to the local FOLDER and keeps the earlier ones.
+Repeat an interrupted backup to continue it.`,
 		Example: command.Examples("millrace backup backups", "", "millrace restore backups", "restores the newest one"),
 	}
 	skip := cmd.Flags().StringArray("skip-stream", nil, "leave out this stream, given as NAME or VHOST/NAME; can be repeated")

@@ -35,6 +35,7 @@ stream of that name. Repeat an interrupted import to continue it.`,
 			"millrace stream import orders.export orders --dry-run", "checks the file, the name and the free space"),
 	}
 	vhost, until := cmd.Flags().String("vhost", "/", "virtual host"), addUntil(cmd)
+	guard := addRetentionGuard(cmd)
 	return define(cmd, t, func(ctx context.Context, s *session, args []string) (result, error) {
 		job := &importJob{path: args[0], vhost: *vhost, name: args[1], until: until.at}
 		existing, err := s.lookUp(ctx, job.vhost, job.name)
@@ -42,6 +43,12 @@ stream of that name. Repeat an interrupted import to continue it.`,
 			return nil, err
 		}
 		if err := job.check(ctx, s, existing); err != nil {
+			return nil, err
+		}
+		if err := guard.load(ctx, s); err != nil {
+			return nil, err
+		}
+		if err := guard.check(s, job); err != nil {
 			return nil, err
 		}
 		if err := job.try(ctx, s, existing); err != nil || s.dryRun {

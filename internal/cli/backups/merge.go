@@ -17,6 +17,11 @@ func preferExisting(f, existing *definitions.File) (kept []definitions.Entry) {
 			kept = append(kept, definitions.Entry{Kind: kind, VHost: vhost, Name: name, Reason: "it exists and is kept, although the backup's may differ"})
 		}
 	}
+	vhosts := indexBy(existing.VHosts, func(v definitions.VHost) string { return v.Name })
+	for _, v := range f.VHosts {
+		// An existing virtual host gets only the metadata that it lacks.
+		maps.DeleteFunc(v.Metadata, func(key string, _ json.RawMessage) bool { return vhosts[v.Name].Metadata[key] != nil })
+	}
 	users := indexBy(existing.Users, func(u definitions.User) string { return u.Name })
 	for i, u := range f.Users {
 		if old, ok := users[u.Name]; ok {
@@ -32,9 +37,9 @@ func preferExisting(f, existing *definitions.File) (kept []definitions.Entry) {
 			f.Permissions[i] = old
 		}
 	}
-	vhostLimits := indexBy(existing.Parameters, func(p definitions.Parameter) string { return p.VHost })
+	vhostLimits := indexBy(existing.Parameters, func(p definitions.Parameter) key { return key{p.VHost, p.Component} })
 	for i, p := range f.Parameters {
-		limits, differ := mergeLimits(p.Value, vhostLimits[p.VHost].Value)
+		limits, differ := mergeLimits(p.Value, vhostLimits[key{p.VHost, p.Component}].Value)
 		keep(differ, "limit of virtual host", "", p.VHost)
 		f.Parameters[i].Value = limits
 	}

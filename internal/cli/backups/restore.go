@@ -26,7 +26,7 @@ func RestoreCommand(t *terminal.Terminal) *cobra.Command {
 		Use: "restore FOLDER", Short: "bring back the streams and definitions of a backup", Args: withPath(1, 0),
 		Long: `Restores the newest complete backup in FOLDER, or the backup that FOLDER is. It checks all files
 first, and changes nothing if one is damaged, a stream's name is taken or the disks are too small.
-Existing users, permissions and limits are kept. Repeat an interrupted restore to continue it.`,
+Existing users, permissions, policies and limits are kept. Repeat an interrupted restore to continue it.`,
 		Example: command.Examples(
 			"millrace restore backups --dry-run", "checks files, names and free space",
 			"millrace restore backups", "everything",
@@ -39,13 +39,14 @@ Existing users, permissions and limits are kept. Repeat an interrupted restore t
 	skip := cmd.Flags().Bool("skip-existing", false, "leave out streams whose names are taken, and restore the others")
 	skipDamaged := cmd.Flags().Bool("skip-damaged", false, "leave out streams whose files are damaged or missing, and restore the others")
 	skipUsers := cmd.Flags().Bool("skip-users", false, "leave out users and permissions")
+	guard := addRetentionGuard(cmd)
 	return define(cmd, t, func(ctx context.Context, s *session, args []string) (result, error) {
 		for _, name := range []string{"only-vhost", "into-vhost", "as"} {
 			if flag := cmd.Flag(name); flag.Changed && flag.Value.String() == "" {
 				return nil, terminal.Usage("--%s is empty", name)
 			}
 		}
-		r := &restore{session: s, skipExisting: *skip, skipDamaged: *skipDamaged, skipUsers: *skipUsers, chosen: chosen, until: until.at}
+		r := &restore{session: s, skipExisting: *skip, skipDamaged: *skipDamaged, skipUsers: *skipUsers, chosen: chosen, until: until.at, retention: guard}
 		if err := r.prepare(ctx, args[0]); err != nil || s.dryRun {
 			return &r.report, err
 		}
@@ -61,6 +62,7 @@ type restore struct {
 	skipUsers    bool
 	chosen       selection
 	until        chunk.Timestamp
+	retention    *retentionGuard
 
 	// load sets these.
 	definitions *definitions.File
@@ -160,11 +162,18 @@ func (r *restore) check(ctx context.Context, cluster *backup.Catalog, existing m
 	if err != nil {
 		return err
 	}
+	policies, err := r.retention.plan(ctx, r.session, r.definitions)
+	if err != nil {
+		return err
+	}
+	if err := r.retention.check(r.session, r.jobs...); err != nil {
+		return err
+	}
 	if err := r.checkFit(ctx, r.jobs); err != nil {
 		return err
 	}
 	access, err := r.tryAccess(ctx, cluster.Definitions)
-	r.report.Definitions = slices.Concat(access, supers)
+	r.report.Definitions = slices.Concat(access, policies, supers)
 	return err
 }
 
@@ -229,6 +238,9 @@ func isDamage(err error) bool {
 // under the names that the restore needs, or publish to a super stream that still lacks partitions.
 func (r *restore) run(ctx context.Context) error {
 	if err := r.apply(ctx, &definitions.File{VHosts: r.definitions.VHosts}); err != nil {
+		return err
+	}
+	if err := r.retention.restore(ctx, r.session); err != nil {
 		return err
 	}
 	r.report.verb = "restored"

@@ -22,7 +22,7 @@ type selection struct {
 }
 
 func (c *selection) addFlags(flags *pflag.FlagSet) {
-	flags.StringVar(&c.vhost, "only-vhost", "", "restore only this virtual host, with its limits, permissions and their users")
+	flags.StringVar(&c.vhost, "only-vhost", "", "restore only this virtual host, with its policies, limits, permissions and their users")
 	flags.StringArrayVar(&c.names, "only", nil, "restore only this stream or super stream, from / or --only-vhost; can be repeated")
 	flags.StringVar(&c.intoVHost, "into-vhost", "", "restore the selection into this virtual host")
 	flags.StringVar(&c.as, "as", "", "new name for the one stream that --only selects")
@@ -66,7 +66,7 @@ func (c selection) apply(f *definitions.File) (map[key]key, error) {
 // keepNames keeps the named streams and super streams, with the partitions of the latter.
 func (c selection) keepNames(f *definitions.File) error {
 	named := func(vhost, name string) bool { return vhost == c.vhost && slices.Contains(c.names, name) }
-	f.Users, f.Permissions, f.Parameters = nil, nil, nil
+	f.Users, f.Permissions, f.Parameters, f.Policies = nil, nil, nil, nil
 	f.Exchanges = slices.DeleteFunc(f.Exchanges, func(x definitions.Exchange) bool { return !named(x.VHost, x.Name) })
 	f.Bindings = slices.DeleteFunc(f.Bindings, func(b definitions.Binding) bool { return !named(b.VHost, b.Source) })
 	streams := map[key]bool{}
@@ -97,6 +97,7 @@ func (c selection) keepVHost(f *definitions.File) {
 	f.Exchanges = slices.DeleteFunc(f.Exchanges, func(x definitions.Exchange) bool { return x.VHost != c.vhost })
 	f.Bindings = slices.DeleteFunc(f.Bindings, func(b definitions.Binding) bool { return b.VHost != c.vhost })
 	f.Parameters = slices.DeleteFunc(f.Parameters, func(p definitions.Parameter) bool { return p.VHost != c.vhost })
+	f.Policies = slices.DeleteFunc(f.Policies, func(p definitions.Policy) bool { return p.VHost != c.vhost })
 	f.Permissions = slices.DeleteFunc(f.Permissions, func(p admin.Permission) bool { return p.VHost != c.vhost })
 	permitted := map[string]bool{}
 	for _, p := range f.Permissions {
@@ -116,6 +117,9 @@ func renameVHost(f *definitions.File, name string) {
 	}
 	for i := range f.Parameters {
 		f.Parameters[i].VHost = name
+	}
+	for i := range f.Policies {
+		f.Policies[i].VHost = name
 	}
 	for i := range f.Permissions {
 		f.Permissions[i].VHost = name

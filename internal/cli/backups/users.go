@@ -50,7 +50,7 @@ func listUsers(users []definitions.User) string {
 	names := make([]string, len(users))
 	for i, u := range users {
 		names[i] = strconv.Quote(u.Name)
-		if tags, _ := u.SplitTags(); slices.Contains(tags, catalog.AdministratorTag) {
+		if slices.Contains(u.TagList(), catalog.AdministratorTag) {
 			names[i] += " (administrator)"
 		}
 	}

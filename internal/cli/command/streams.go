@@ -17,25 +17,18 @@ import (
 // AddStreamArguments declares the flags that configure a new stream. The returned function
 // converts them to the protocol's arguments.
 func AddStreamArguments(flags *pflag.FlagSet) func() (map[string]string, error) {
-	maxBytes := flags.String("max-bytes", "", "user bytes to keep, such as 20GB; oldest segments go first")
-	maxAge := flags.String("max-age", "", "how long to keep messages, such as 7d, 2w or 12h")
+	flags.String("max-bytes", "", "user bytes to keep, such as 20GB; oldest segments go first")
+	flags.String("max-age", "", "how long to keep messages, such as 7d, 2w or 12h")
 	segmentBytes := flags.String("segment-bytes", "", "user bytes in one file, such as 500MB")
 	locator := flags.String("leader-locator", "", "client-local or balanced")
 	replicas := flags.Int("replicas", 0, "copies; 0 = the cluster's choice")
 	filterBytes := flags.Int("filter-size", 0, "bytes of a chunk's filter, 16 to 255; 0 = the default")
 	return func() (arguments map[string]string, err error) {
-		arguments = map[string]string{}
-		for _, size := range []struct{ flag, key, text string }{
-			{"max-bytes", "max-length-bytes", *maxBytes}, {"segment-bytes", "stream-max-segment-size-bytes", *segmentBytes},
-		} {
-			if size.text == "" {
-				continue
-			}
-			n, ok := usertext.Size(size.text)
-			if !ok {
-				return nil, terminal.Usage("--%s %s is not a size", size.flag, size.text).Suggest("--" + size.flag + " 500MB")
-			}
-			arguments[size.key] = strconv.FormatInt(n, 10)
+		if arguments, err = ParseRetentionFlags(flags); err != nil {
+			return nil, err
+		}
+		if *segmentBytes != "" {
+			arguments["stream-max-segment-size-bytes"], err = sizeArgument("segment-bytes", *segmentBytes)
 		}
 		if *locator != "" {
 			arguments["queue-leader-locator"] = *locator
@@ -46,11 +39,28 @@ func AddStreamArguments(flags *pflag.FlagSet) func() (map[string]string, error) 
 		if *filterBytes != 0 {
 			arguments["stream-filter-size-bytes"] = strconv.Itoa(*filterBytes)
 		}
-		if *maxAge != "" {
-			arguments["max-age"], err = ProtocolAge(*maxAge)
-		}
 		return arguments, err
 	}
+}
+
+// ParseRetentionFlags converts --max-bytes and --max-age to the protocol's arguments.
+func ParseRetentionFlags(flags *pflag.FlagSet) (arguments map[string]string, err error) {
+	arguments = map[string]string{}
+	if text := flags.Lookup("max-bytes").Value.String(); text != "" {
+		arguments["max-length-bytes"], err = sizeArgument("max-bytes", text)
+	}
+	if text := flags.Lookup("max-age").Value.String(); text != "" && err == nil {
+		arguments["max-age"], err = ProtocolAge(text)
+	}
+	return arguments, err
+}
+
+func sizeArgument(flag, text string) (string, error) {
+	n, ok := usertext.Size(text)
+	if !ok {
+		return "", terminal.Usage("--%s %s is not a size", flag, text).Suggest("--" + flag + " 500MB")
+	}
+	return strconv.FormatInt(n, 10), nil
 }
 
 // FewerReplicas returns the end of a sentence about a new stream that got fewer replicas than

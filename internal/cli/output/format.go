@@ -17,6 +17,9 @@ func Plural[N int | uint64](n N, thing string) string {
 	if n == 1 {
 		return "1 " + thing
 	}
+	if stem, ok := strings.CutSuffix(thing, "cy"); ok { // policy
+		thing = stem + "cie"
+	}
 	return Count(uint64(n)) + " " + thing + "s"
 }
 

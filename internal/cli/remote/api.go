@@ -237,6 +237,8 @@ func refusal(res *http.Response) error {
 		p.Err = ErrNotReady
 	case admin.StreamDiffers:
 		p.Err = ErrStreamDiffers
+	case admin.Shortens:
+		return p.Suggest("millrace policy list", "--shorten-retention    accepts the lower limits in an undelete")
 	}
 	if f.Try != "" {
 		p.Suggest(f.Try)

@@ -14,6 +14,7 @@ import { ClusterHealth, Readiness } from "./views/health.js";
 import { Messages } from "./views/messages.js";
 import { Nodes } from "./views/nodes.js";
 import { Overview } from "./views/overview.js";
+import { Policies } from "./views/policies.js";
 import { Chunks, Segments } from "./views/segments.js";
 import { SignIn } from "./views/signin.js";
 import { Stream } from "./views/stream.js";
@@ -31,6 +32,7 @@ const views = [
   { path: "chunks", title: "Chunks", View: Chunks, parent: "streams" },
   { path: "super-streams", title: "Super streams", View: SuperStreams },
   { path: "super-stream", title: "Super stream", View: SuperStream, parent: "super-streams" },
+  { path: "policies", title: "Policies", View: Policies },
   { path: "consumers", title: "Consumers", View: Consumers },
   { path: "connections", title: "Connections", View: Connections },
   { path: "nodes", title: "Nodes", View: Nodes, right: "monitor" },

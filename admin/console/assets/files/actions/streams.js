@@ -49,7 +49,9 @@ export const deleteStream = (at) => ({
 });
 
 export function changeLimits(at, current) {
-  const fields = limits.map((f) => ({ ...f, value: current[f.argument] ?? "" }));
+  const fields = limits.map((f) => ({
+    ...f, value: current[f.argument] ?? "", hint: `${f.hint} "default" follows the policy.`, parse: (text) => (text === "default" ? text : f.parse(text)),
+  }));
   const changed = (v) => fields.filter((f) => v[f.key] !== f.value);
   return {
     label: "Change limits",

@@ -46,12 +46,22 @@ function deletion({ units, max_age_ms: maxAge, max_bytes: maxBytes, now }, offse
   return [byAge, bySize].filter(Boolean).join(" or ") || "never";
 }
 
+/**
+ * Adds to a limit where it comes from, unless it is as declared.
+ * @param {string} limit
+ * @param {{kind: string, policy?: string}} [source]
+ */
+function withSource(limit, source) {
+  if (source?.policy) return html`${limit} <small>by ${source.kind} <a href=${href("policies")}>${source.policy}</a></small>`;
+  return source?.kind === "set" ? html`${limit} <small>set on the stream</small>` : limit;
+}
+
 function retentionFacts(retention) {
   const oldest = retention.units.find((u) => u.messages > 0);
   const limited = retention.max_bytes > 0 || retention.max_age_ms > 0;
   return html`<${Facts} list=${[
-    ["Size limit", retention.max_bytes ? bytes(retention.max_bytes) : "none"],
-    ["Age limit", retention.max_age_ms ? period(retention.max_age_ms) : "none"],
+    ["Size limit", withSource(retention.max_bytes ? bytes(retention.max_bytes) : "none", retention.limit_sources?.["max-length-bytes"])],
+    ["Age limit", withSource(retention.max_age_ms ? period(retention.max_age_ms) : "none", retention.limit_sources?.["max-age"])],
     ["Oldest message", time(oldest?.first_time)],
     ["Deletes next", limited && oldest ? `${counted(oldest.messages, "message")}, ${deletion(retention, oldest.first_offset)}` : "nothing"],
     oldest?.held_by && ["Delayed by", oldest.held_by],

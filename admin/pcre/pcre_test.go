@@ -1,4 +1,4 @@
-package definitions
+package pcre
 
 import (
 	"regexp"
@@ -20,7 +20,7 @@ func TestTranslate_matchesTheSameNames(t *testing.T) {
 		} {
 			for _, rest := range []string{"", ".*", ".+$"} {
 				pcre := start + "(?!" + excluded + ")" + rest
-				re2, err := translate(pcre)
+				re2, err := Translate(pcre)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -38,7 +38,7 @@ func TestTranslate_matchesTheSameNames(t *testing.T) {
 
 func TestTranslate_respells(t *testing.T) {
 	for pcre, want := range map[string]string{"": "", "^a.*": "^a.*", `^a\Z`: "^a$", `(?#note)(?'n'a)\\Z`: `(a)\\Z`} {
-		if got, err := translate(pcre); got != want || err != nil {
+		if got, err := Translate(pcre); got != want || err != nil {
 			t.Errorf("%s gives %s, %v; want %s", pcre, got, err, want)
 		}
 	}
@@ -50,7 +50,7 @@ func TestTranslate_neverApproximates(t *testing.T) {
 		"^(?![^a])", "^(?!a(?!b))", "^(?!a)?", "^(?!)", "^(?!a", "^(?=a)", "(?<!a)b", `(a)\1`, "a++", "(", "(?#all)",
 		"^(?![a-z]{9})", "^(?!a{999})", "^" + strings.Repeat("a", patternBytesMax) + "(?!b)",
 	} {
-		if got, err := translate(pcre); err == nil {
+		if got, err := Translate(pcre); err == nil {
 			t.Errorf("%s is translated to %s", pcre, got)
 		}
 	}

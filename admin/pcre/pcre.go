@@ -1,4 +1,5 @@
-package definitions
+// Package pcre translates RabbitMQ's regular expressions to Go's.
+package pcre
 
 import (
 	"fmt"
@@ -7,9 +8,6 @@ import (
 	"regexp/syntax"
 	"slices"
 	"strings"
-
-	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/cluster/catalog"
 )
 
 // RabbitMQ matches names with PCRE, and Millrace with RE2, which has no lookaround and no
@@ -42,18 +40,8 @@ var (
 	fixedStart = regexp.MustCompile(`^(?:\^|\\A)(?:[\pL\pN_/:@ -]|\\[[:punct:]])*$`)
 )
 
-// TranslatePermission returns the command that sets a permission with PCRE patterns.
-func TranslatePermission(p admin.Permission) (_ *catalog.SetPermission, err error) {
-	for action, pattern := range []*string{&p.Configure, &p.Write, &p.Read} {
-		if *pattern, err = translate(*pattern); err != nil {
-			return nil, fmt.Errorf("%w: %s %w", catalog.ErrBadArgument, catalog.Action(action), err)
-		}
-	}
-	return &catalog.SetPermission{VHost: p.VHost, User: p.User, Configure: p.Configure, Write: p.Write, Read: p.Read}, nil
-}
-
-// translate returns a valid RE2 pattern for a PCRE pattern.
-func translate(pcre string) (string, error) {
+// Translate returns a valid RE2 pattern for a PCRE pattern.
+func Translate(pcre string) (string, error) {
 	_, err := regexp.Compile(pcre)
 	if err == nil {
 		return pcre, nil

@@ -1,0 +1,44 @@
+package backup
+
+import (
+	"cmp"
+
+	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// descriptionOf records a stream's name, arguments and limits.
+func descriptionOf(s *catalog.Stream) *archive.Description {
+	d := &archive.Description{
+		VHost: s.VHost, Name: s.Name, Arguments: s.InForce().Map(), Declared: s.AsDeclared().Map(), OtherArguments: s.Arguments.OtherValues(),
+	}
+	if s.Set != (catalog.LimitSet{}) || s.Policy.Policy != "" || s.OperatorPolicy.Policy != "" {
+		d.Set = s.Setting().Map()
+	}
+	return d
+}
+
+// Stream returns the stream as a restore creates it, before policies govern it. It also returns
+// the limits that were in force when it was saved.
+func (b *Begin) Stream() (_ *catalog.Stream, had catalog.Retention, _ error) {
+	declared, errDeclared := catalog.ParseArguments(b.Declared)
+	inForce, errInForce := catalog.ParseArguments(b.Arguments)
+	declared, errOthers := declared.WithOthers(b.OtherArguments)
+	setting, errSet := catalog.ParseRetention(b.Set)
+	saved := &catalog.Stream{Arguments: inForce, Declared: &declared}
+	if b.Set == nil {
+		setting = saved.Setting()
+	}
+	stream := catalog.Stream{VHost: b.VHost, Name: b.Name, Arguments: declared}.With(setting)
+	return stream, saved.Retention(), cmp.Or(errDeclared, errInForce, errOthers, errSet)
+}
+
+// exactSetting returns the change after which a stream has the set limits of saved, and no others.
+func exactSetting(view *catalog.State, saved *catalog.Stream) catalog.RetentionChange {
+	if view.Agreed() < catalog.Release03 { // a limit that equals the declared one then counts as not set
+		return catalog.RetentionChange{MaxLengthBytes: &saved.Arguments.MaxLengthBytes.Value, MaxAge: &saved.Arguments.MaxAge}
+	}
+	change := saved.Setting()
+	change.Unset = catalog.LimitSet{MaxLengthBytes: change.MaxLengthBytes == nil, MaxAge: change.MaxAge == nil}
+	return change
+}

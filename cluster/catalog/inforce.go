@@ -1,0 +1,111 @@
+package catalog
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+	"strings"
+)
+
+// Retention is the limits that are in force for a stream, and where each comes from.
+type Retention struct {
+	MaxLengthBytes     int64  // 0 is no limit
+	MaxAge             string // "" is no limit
+	BytesFrom, AgeFrom Source
+}
+
+// Source says where a limit comes from.
+type Source struct {
+	Kind   SourceKind `json:"kind"`
+	Policy string     `json:"policy,omitempty"`
+}
+
+// SourceKind is a way to give a stream a limit.
+type SourceKind string
+
+// The ways, from the weakest to the strongest.
+const (
+	ByArgument       SourceKind = "argument"
+	ByPolicy         SourceKind = "policy"
+	BySetting        SourceKind = "set"
+	ByOperatorPolicy SourceKind = "operator policy"
+)
+
+func (s Source) String() string {
+	switch s.Kind {
+	case ByArgument:
+		return "as declared"
+	case BySetting:
+		return "set on the stream"
+	}
+	return fmt.Sprintf("by %s %q", s.Kind, s.Policy)
+}
+
+// Retention decides the stream's limits, each by itself. A policy replaces the declared argument,
+// and a limit that was set on the stream replaces both. An operator policy caps a policy and a
+// set limit. As in RabbitMQ, it replaces the declared argument even if that is lower.
+func (s *Stream) Retention() (r Retention) {
+	set := s.setLimits()
+	r.MaxLengthBytes, r.BytesFrom = decide(s, set.MaxLengthBytes, s.Arguments.MaxLengthBytes.Value,
+		s.Policy.MaxLengthBytes, s.OperatorPolicy.MaxLengthBytes, lower)
+	r.MaxAge, r.AgeFrom = decide(s, set.MaxAge, s.Arguments.MaxAge, s.Policy.MaxAge, s.OperatorPolicy.MaxAge, lowerAge)
+	return r
+}
+
+func decide[T comparable](s *Stream, set bool, own, policy, operator T, lower func(a, b T) bool) (T, Source) {
+	var none T
+	limit, from := own, Source{Kind: ByArgument}
+	if set {
+		from.Kind = BySetting
+	} else if policy != none {
+		limit, from = policy, Source{ByPolicy, s.Policy.Policy}
+	}
+	if operator != none && (from.Kind == ByArgument || lower(operator, limit)) {
+		return operator, Source{ByOperatorPolicy, s.OperatorPolicy.Policy}
+	}
+	return limit, from
+}
+
+// lower compares two limits, of which 0 is none.
+func lower(a, b int64) bool { return a > 0 && (b == 0 || a < b) }
+
+func lowerAge(a, b string) bool {
+	x, _ := parseAge(a)
+	y, _ := parseAge(b)
+	return lower(x, y)
+}
+
+// InForce returns the stream's arguments with the limits of its Retention.
+func (s *Stream) InForce() Arguments {
+	r := s.Retention()
+	return RetentionChange{MaxLengthBytes: &r.MaxLengthBytes, MaxAge: &r.MaxAge}.In(s.Arguments)
+}
+
+// Sources returns the sources of the limits that are not as declared, by the keys of their arguments.
+func (r Retention) Sources() map[string]Source {
+	sources := map[string]Source{}
+	if r.BytesFrom.Kind != ByArgument {
+		sources[keyMaxLengthBytes] = r.BytesFrom
+	}
+	if r.AgeFrom.Kind != ByArgument {
+		sources[keyMaxAge] = r.AgeFrom
+	}
+	return sources
+}
+
+// Cuts describes the limits that are new or lower than before, with their sources. It returns ""
+// if the stream keeps all that it kept.
+func (r Retention) Cuts(before Retention) string {
+	var cuts []string
+	if lowerAge(r.MaxAge, before.MaxAge) {
+		cuts = append(cuts, fmt.Sprintf("%s %s %s (was %s)", keyMaxAge, r.MaxAge, r.AgeFrom, cmp.Or(before.MaxAge, "none")))
+	}
+	if lower(r.MaxLengthBytes, before.MaxLengthBytes) {
+		was := "none"
+		if before.MaxLengthBytes > 0 {
+			was = strconv.FormatInt(before.MaxLengthBytes, 10)
+		}
+		cuts = append(cuts, fmt.Sprintf("%s %d %s (was %s)", keyMaxLengthBytes, r.MaxLengthBytes, r.BytesFrom, was))
+	}
+	return strings.Join(cuts, " and ")
+}

@@ -1,0 +1,323 @@
+package catalog
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"iter"
+	"regexp"
+	"regexp/syntax"
+	"slices"
+	"strings"
+)
+
+// Bounds of policies. Every node matches the patterns against the names of a virtual host's
+// streams while it applies a command, and later commands wait for that.
+const (
+	PoliciesMax        = 100     // in one virtual host, with its operator policies
+	patternBytesMax    = 1 << 10 // of one pattern, as written and with its repetitions written out
+	patternsBytesMax   = 4 << 10 // of all patterns in one virtual host, with their repetitions written out
+	definitionBytesMax = 1 << 10 // of one policy's definition
+	namedStreamsMax    = 3       // that one refusal names
+)
+
+// PolicyName identifies a policy within its virtual host.
+type PolicyName struct {
+	Name string `json:"name"`
+	// Operator marks an operator policy, which caps the limits of streams.
+	Operator bool `json:"operator,omitempty"`
+}
+
+// Kind returns "policy" or "operator policy".
+func (n PolicyName) Kind() string {
+	if n.Operator {
+		return string(ByOperatorPolicy)
+	}
+	return string(ByPolicy)
+}
+
+// Policy gives retention limits to the streams whose names match its pattern. It is kept as it
+// was written, even if it can never apply to a stream, because tools read it back.
+type Policy struct {
+	PolicyName
+	Pattern string `json:"pattern"`
+	// RE2 is the pattern in Go's syntax, if that differs.
+	RE2      string `json:"re2,omitempty"`
+	ApplyTo  string `json:"apply-to"`
+	Priority int64  `json:"priority"`
+	// Definition is a JSON object with RabbitMQ's keys.
+	Definition string `json:"definition"`
+
+	// Compile derives these.
+	matcher    *regexp.Regexp
+	size       int
+	rule       Rule
+	passedOver string
+}
+
+// Rule is what one policy says about retention. A zero limit is one that it does not set.
+type Rule struct {
+	Policy         string `json:"policy"`
+	MaxLengthBytes int64  `json:"max-length-bytes,omitempty"`
+	MaxAge         string `json:"max-age,omitempty"`
+}
+
+// Same reports whether two policies were written alike.
+func (p *Policy) Same(q *Policy) bool {
+	return p.PolicyName == q.PolicyName && p.Pattern == q.Pattern && p.ApplyTo == q.ApplyTo && p.Priority == q.Priority && p.Definition == q.Definition
+}
+
+// PassedOver says why a compiled policy never applies to a stream. It is "" if it can apply.
+func (p *Policy) PassedOver() string { return p.passedOver }
+
+// queueKeys are the keys of policies that streams lack, besides dead-letter-*, ha-* and
+// max-in-memory-*.
+var queueKeys = strings.Fields(`expires message-ttl max-length max-priority overflow queue-mode delivery-limit
+	queue-master-locator target-group-size single-active-consumer`)
+
+// PassOver says why RabbitMQ never applies a policy to a stream, or returns "". One key that
+// streams lack is enough: RabbitMQ then passes the whole policy over, and tries the next.
+func PassOver(applyTo string, definition map[string]json.RawMessage) string {
+	if !slices.Contains([]string{"all", "queues", "streams"}, applyTo) {
+		return fmt.Sprintf("it applies to %q, not to streams", applyTo)
+	}
+	var lacking []string
+	for key := range definition { // order-free: the least is taken
+		if slices.Contains(queueKeys, key) ||
+			strings.HasPrefix(key, "dead-letter-") || strings.HasPrefix(key, "ha-") || strings.HasPrefix(key, "max-in-memory-") {
+			lacking = append(lacking, key)
+		}
+	}
+	if len(lacking) > 0 {
+		return fmt.Sprintf("a policy with %q applies to no stream", slices.Min(lacking))
+	}
+	return ""
+}
+
+// Compile checks a policy, and returns the copy that can govern streams.
+func (p Policy) Compile() (*Policy, error) {
+	if r := cmp.Or(checkName("policy name", p.Name), p.compilePattern(), p.compileDefinition()); r != nil {
+		return nil, r
+	}
+	return &p, nil
+}
+
+func (p *Policy) compilePattern() *Refusal {
+	text := cmp.Or(p.RE2, p.Pattern)
+	if len(p.Pattern) > patternBytesMax {
+		return refuse(ErrBadArgument, "the pattern has %d bytes, but at most %d are allowed", len(p.Pattern), patternBytesMax)
+	}
+	parsed, err := syntax.Parse(text, syntax.Perl)
+	if err != nil {
+		return refuse(ErrBadArgument, "pattern %q: %v", p.Pattern, err)
+	}
+	if p.size = PatternSize(parsed); p.size > patternBytesMax {
+		return refuse(ErrBadArgument, "pattern %q may have at most %d characters with its repetitions written out", p.Pattern, patternBytesMax)
+	}
+	p.matcher = regexp.MustCompile(text) // it was parsed above
+	return nil
+}
+
+// PatternSize estimates the length of a pattern with each x{n} written out. The compiler does
+// write them out, so a pattern of 1 KiB could take a million instructions.
+func PatternSize(re *syntax.Regexp) (size int) {
+	for _, sub := range re.Sub {
+		size += PatternSize(sub)
+	}
+	switch re.Op {
+	case syntax.OpLiteral:
+		return len(re.Rune)
+	case syntax.OpConcat:
+		return size
+	case syntax.OpRepeat:
+		return size * max(re.Min, re.Max, 1)
+	}
+	return size + 1
+}
+
+func (p *Policy) compileDefinition() *Refusal {
+	var values map[string]json.RawMessage
+	switch kinds := []string{"all", "queues", "streams", "classic_queues", "quorum_queues", "exchanges"}; {
+	case !slices.Contains(kinds, p.ApplyTo):
+		return refuse(ErrBadArgument, "apply-to is %q, but must be one of %s", p.ApplyTo, strings.Join(kinds, ", "))
+	case len(p.Definition) > definitionBytesMax:
+		return refuse(ErrBadArgument, "the definition has %d bytes, but at most %d are allowed", len(p.Definition), definitionBytesMax)
+	case json.Unmarshal([]byte(p.Definition), &values) != nil || len(values) == 0:
+		return refuse(ErrBadArgument, "the definition must be an object with at least one key, such as %s or %s", keyMaxAge, keyMaxLengthBytes)
+	}
+	if p.passedOver = PassOver(p.ApplyTo, values); p.passedOver != "" {
+		return nil
+	}
+	given := map[string]string{}
+	for _, key := range []string{keyMaxLengthBytes, keyMaxAge} {
+		if value, ok := values[key]; ok {
+			given[key] = strings.Trim(string(value), `"`)
+		}
+	}
+	limits, err := ParseArguments(given)
+	if err != nil {
+		return refusalOf(err)
+	}
+	p.rule = Rule{p.Name, limits.MaxLengthBytes.Value, limits.MaxAge}
+	return nil
+}
+
+// Policies are the compiled policies of one virtual host.
+type Policies []*Policy
+
+// compile makes the policies of a snapshot usable.
+func (list Policies) compile() (err error) {
+	for i, p := range list {
+		if p == nil {
+			return errors.New("it is null")
+		}
+		if list[i], err = p.Compile(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Find returns a policy, or nil.
+func (list Policies) Find(name PolicyName) *Policy {
+	if i := slices.IndexFunc(list, func(p *Policy) bool { return p.PolicyName == name }); i >= 0 {
+		return list[i]
+	}
+	return nil
+}
+
+// Precedence orders policies as RabbitMQ 4.2 tries them: the highest priority comes first, and
+// among equals the last name.
+func Precedence(a, b *Policy) int {
+	return cmp.Or(cmp.Compare(a.Kind(), b.Kind()), cmp.Compare(b.Priority, a.Priority), cmp.Compare(b.Name, a.Name))
+}
+
+func (p *Policy) matches(stream string) bool {
+	return p.passedOver == "" && p.matcher.MatchString(stream)
+}
+
+// Govern gives a stream the first policy and the first operator policy that match its name.
+// The list must be in the order of Precedence.
+func (list Policies) Govern(s *Stream) {
+	s.Policy, s.OperatorPolicy = Rule{}, Rule{}
+	for _, p := range list {
+		rule := &s.Policy
+		if p.Operator {
+			rule = &s.OperatorPolicy
+		}
+		if rule.Policy == "" && p.matches(s.Name) {
+			*rule = p.rule
+		}
+	}
+}
+
+// PoliciesOf returns the policies of a virtual host in the order of Precedence.
+func (s *State) PoliciesOf(vhost string) Policies {
+	if v, ok := s.vhosts.get(vhost); ok {
+		return v.Policies
+	}
+	return nil
+}
+
+// ChangePolicies sets and deletes policies of one virtual host, all or none. One after another,
+// they could pass through a state that deletes messages which the final one keeps.
+type ChangePolicies struct {
+	VHost  string       `json:"vhost"`
+	Set    []Policy     `json:"set,omitempty"`
+	Delete []PolicyName `json:"delete,omitempty"`
+	// Shorten allows the change to shorten the retention of existing streams. Without it such a
+	// change is an ErrShortens.
+	Shorten bool `json:"shorten,omitempty"`
+}
+
+func (*ChangePolicies) kind() string { return "policies.change" }
+
+func (c *ChangePolicies) apply(e *edit) []Outcome {
+	old, ok := e.vhosts.get(c.VHost)
+	if !ok {
+		return one(refuse(ErrVHostMissing, "%q", c.VHost))
+	}
+	vhost := *old
+	var r *Refusal
+	if vhost.Policies, r = c.in(old.Policies); r != nil {
+		return one(r)
+	}
+	var changed []*Stream
+	var cuts []string
+	for before := range c.concerned(&e.State, vhost.Policies) {
+		after := *before
+		if vhost.Policies.Govern(&after); after.Policy == before.Policy && after.OperatorPolicy == before.OperatorPolicy {
+			continue
+		}
+		changed = append(changed, &after)
+		if cut := after.Retention().Cuts(before.Retention()); cut != "" && !c.Shorten {
+			cuts = append(cuts, fmt.Sprintf("%q would get %s", after.Name, cut))
+		}
+	}
+	if len(cuts) > 0 {
+		return one(refuseCuts(cuts))
+	}
+	e.vhosts = e.vhosts.put(c.VHost, &vhost)
+	for _, s := range changed {
+		e.putStream(s)
+	}
+	return one(nil)
+}
+
+func refuseCuts(cuts []string) *Refusal {
+	if more := len(cuts) - namedStreamsMax; more > 0 {
+		cuts = append(cuts[:namedStreamsMax], fmt.Sprintf("and %d more", more))
+	}
+	return refuse(ErrShortens, "%s", strings.Join(cuts, "; "))
+}
+
+// in returns the policies after the change.
+func (c *ChangePolicies) in(old Policies) (Policies, *Refusal) {
+	list := slices.Clone(old)
+	for _, name := range c.Delete {
+		if list.Find(name) == nil {
+			return nil, refuse(ErrPolicyMissing, "%s %q in virtual host %q", name.Kind(), name.Name, c.VHost)
+		}
+		list = slices.DeleteFunc(list, func(p *Policy) bool { return p.PolicyName == name })
+	}
+	for _, given := range c.Set {
+		compiled, err := given.Compile()
+		if err != nil {
+			return nil, refusalOf(err)
+		}
+		list = append(slices.DeleteFunc(list, func(p *Policy) bool { return p.PolicyName == given.PolicyName }), compiled)
+		if len(list) > PoliciesMax {
+			return nil, refuse(ErrLimit, "a virtual host may have %d policies and operator policies", PoliciesMax)
+		}
+	}
+	size := 0
+	for _, p := range list {
+		size += p.size
+	}
+	if size > patternsBytesMax {
+		return nil, refuse(ErrLimit, "the patterns of a virtual host's policies may have %d characters together, with their repetitions written out", patternsBytesMax)
+	}
+	if len(list) == 0 {
+		return nil, nil // as a snapshot would bring it back
+	}
+	slices.SortFunc(list, Precedence)
+	return list, nil
+}
+
+// concerned yields the streams that a changed policy has governed or now matches. So the usual
+// change costs one match for each stream, however many policies there are.
+func (c *ChangePolicies) concerned(s *State, after Policies) iter.Seq[*Stream] {
+	before := s.PoliciesOf(c.VHost)
+	gone := slices.DeleteFunc(slices.Clone(before), func(p *Policy) bool { return slices.Contains(after, p) })
+	added := slices.DeleteFunc(slices.Clone(after), func(p *Policy) bool { return slices.Contains(before, p) })
+	return func(yield func(*Stream) bool) {
+		for stream := range s.StreamsOf(c.VHost) {
+			concerned := gone.Find(PolicyName{stream.Policy.Policy, false}) != nil || gone.Find(PolicyName{stream.OperatorPolicy.Policy, true}) != nil ||
+				slices.ContainsFunc(added, func(p *Policy) bool { return p.matches(stream.Name) })
+			if concerned && !yield(stream) {
+				return
+			}
+		}
+	}
+}
