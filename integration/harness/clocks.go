@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -87,73 +88,90 @@ var buildClock = sync.OnceValues(func() (string, error) {
 })
 
 // BuildWithClock builds the sources at root, of this version or of another one.
+//
+// A `go build` with the patch would compile nearly every package again, because nearly all import
+// time. So this compiles only time and main, and links them with the other packages of the ordinary
+// build. The linker refuses that if the patch changes anything that those packages see.
 func BuildWithClock(root, to string) error {
-	goroot, err := goOutput(root, "env", "GOROOT")
-	if err != nil {
-		return err
-	}
-	times := filepath.Join(goroot, "src", "time")
-	source, err := os.ReadFile(filepath.Join(times, "time.go"))
-	if err != nil {
-		return err
-	}
-	const reading = "func Now() Time {\n\tsec, nsec, mono := runtimeNow()\n"
-	changed := strings.Replace(string(source), reading, reading+"\tsec, nsec = set(sec, nsec)\n", 1)
-	if changed == string(source) {
-		return errors.New("this version of Go reads the clock in another way; change BuildWithClock")
-	}
 	dir, err := os.MkdirTemp("", "millrace-clock-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	replace := map[string]string{}
-	for at, text := range map[string]string{
-		filepath.Join(times, "time.go"):                             changed,
-		filepath.Join(times, "settable.go"):                         settableTime,
-		filepath.Join(root, "cmd", "millrace", "settable_clock.go"): settableMain,
-	} {
-		file := filepath.Join(dir, filepath.Base(at))
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			return err
-		}
-		replace[at] = file
-	}
-	overlay, err := json.Marshal(map[string]any{"Replace": replace})
+	overlayTime, err := patchTime(root, dir)
 	if err != nil {
 		return err
 	}
-	config := filepath.Join(dir, "overlay.json")
-	if err := os.WriteFile(config, overlay, 0o600); err != nil {
+	overlayMain, err := overlay(dir, filepath.Join(root, "cmd", "millrace", "shifted.go"), shiftedMain)
+	if err != nil {
 		return err
 	}
-	_, err = goOutput(root, "build", "-overlay", config, "-o", to, "./cmd/millrace")
-	return err
-}
-
-const settableTime = `package time
-
-// Ahead is by how many nanoseconds this process's clock is ahead of the machine's.
-var Ahead = new(int64)
-
-func set(sec int64, nsec int32) (int64, int32) {
-	all := int64(nsec) + *Ahead
-	sec, all = sec+all/1e9, all%1e9
-	if all < 0 {
-		sec, all = sec-1, all+1e9
+	const archive = "{{if .Export}}packagefile {{.ImportPath}}={{.Export}}{{end}}"
+	flags, err := goOutput(root, "env", "GOFLAGS")
+	if err != nil {
+		return err
 	}
-	return sec, int32(all)
+	// Other packages also see the file's name. Go keeps it for an overlay only with -trimpath.
+	keepName := "-gcflags=time="
+	if !slices.Contains(strings.Fields(flags), "-trimpath") {
+		keepName += "'-trimpath=" + filepath.Join(dir, "time.go") + "=>$GOROOT/src/time/time.go'"
+	}
+	patched, err := goOutput(root, "list", "-overlay", overlayTime, keepName, "-export", "-f", archive, "time")
+	if err != nil {
+		return err
+	}
+	ordinary, err := goOutput(root, "list", "-overlay", overlayMain, "-buildvcs=false", "-deps", "-export", "-f", archive, "./cmd/millrace")
+	if err != nil {
+		return err
+	}
+	archives := filepath.Join(dir, "importcfg")
+	if err := os.WriteFile(archives, []byte(ordinary+"\n"+patched), 0o600); err != nil { // the later line wins
+		return err
+	}
+	_, main, _ := strings.Cut(ordinary[strings.LastIndexByte(ordinary, '\n'):], "=")
+	// Another test may be starting the binary, so it must appear at once.
+	if _, err := goOutput(root, "tool", "link", "-w", "-checklinkname=0", "-importcfg", archives, "-o", to+".new", main); err != nil {
+		return err
+	}
+	return os.Rename(to+".new", to)
 }
-`
 
-const settableMain = `package main
+// patchTime returns an overlay in which package time asks package main for the time. The patch adds
+// no line and no symbol, because other packages refer to both by number.
+func patchTime(root, dir string) (string, error) {
+	path, err := goOutput(root, "list", "-f", "{{.Dir}}/time.go", "time")
+	if err != nil {
+		return "", err
+	}
+	source, err := os.ReadFile(path)
+	if err != nil {
+		return "", err
+	}
+	const link = "//go:linkname runtimeNow"
+	changed := strings.Replace(string(source), link+"\n", link+" main.shiftedNow\n", 1)
+	if changed == string(source) {
+		return "", errors.New("this version of Go reads the clock in another way; change patchTime")
+	}
+	return overlay(dir, path, changed)
+}
+
+// overlay writes an overlay to dir that gives a source file another text, and returns its path.
+func overlay(dir, source, text string) (string, error) {
+	file := filepath.Join(dir, filepath.Base(source))
+	config, err := json.Marshal(map[string]any{"Replace": map[string]string{source: file}})
+	return file + ".json", errors.Join(err, os.WriteFile(file, []byte(text), 0o600), os.WriteFile(file+".json", config, 0o600))
+}
+
+const shiftedMain = `package main
 
 import (
 	"os"
 	"syscall"
-	"time"
 	"unsafe"
 )
+
+// ahead is by how many nanoseconds this process's clock is ahead of the machine's.
+var ahead *int64
 
 func init() {
 	file, err := os.Open(os.Getenv("` + clockFileEnv + `"))
@@ -165,6 +183,23 @@ func init() {
 	if err != nil {
 		panic(err)
 	}
-	time.Ahead = (*int64)(unsafe.Pointer(&shared[0]))
+	ahead = (*int64)(unsafe.Pointer(&shared[0]))
+}
+
+//go:linkname runtimeNow time.runtimeNow
+func runtimeNow() (sec int64, nsec int32, mono int64)
+
+//go:linkname shiftedNow
+func shiftedNow() (int64, int32, int64) {
+	sec, nsec, mono := runtimeNow()
+	all := int64(nsec)
+	if ahead != nil {
+		all += *ahead
+	}
+	sec, all = sec+all/1e9, all%1e9
+	if all < 0 {
+		sec, all = sec-1, all+1e9
+	}
+	return sec, int32(all), mono
 }
 `
