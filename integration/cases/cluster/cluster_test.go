@@ -52,6 +52,7 @@ func overtakeFollower(c *rig.LoadedCluster) (s *rig.LoadedStream, away *harness.
 
 // A follower that retention has overtaken drops its log and begins at its leader's log start.
 func TestCluster_behindRetention(t *testing.T) {
+	t.Parallel()
 	c := rig.NewLoadedCluster(t)
 	s, away, had := overtakeFollower(c)
 	c.Cluster.Restart(away)
@@ -70,6 +71,7 @@ func TestCluster_behindRetention(t *testing.T) {
 // The leader of an idle stream moves several times, with restarts between the moves. Epochs without
 // messages must not keep the replicas apart.
 func TestCluster_movesWithoutData(t *testing.T) {
+	t.Parallel()
 	c := rig.NewLoadedCluster(t)
 	s := c.Streams[0]
 	c.Streams = c.Streams[:1]

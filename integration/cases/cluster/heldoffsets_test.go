@@ -37,6 +37,7 @@ func storeOnceEach(ctx context.Context, conn *client.Conn, node string) (stored 
 // TestCluster_plannedMovesKeepOffsets stores through all nodes while the leader is transferred,
 // drained and stopped.
 func TestCluster_plannedMovesKeepOffsets(t *testing.T) {
+	t.Parallel()
 	c := harness.StartCluster(t, 3)
 	rig.WantCommand(t, c.Nodes[0], "stream create orders", 0, "")
 	if err := c.AwaitFollowed("orders"); err != nil {

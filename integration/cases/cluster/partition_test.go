@@ -365,6 +365,7 @@ func reportCut(c *rig.WatchedCluster, what string, gap, back time.Duration) {
 }
 
 func TestPartition(t *testing.T) {
+	t.Parallel()
 	for name, cut := range map[string]func(*rig.WatchedCluster){"minority": cutMinority, "late": cutLate, "apart": cutApart} {
 		t.Run(name, func(t *testing.T) {
 			cluster, network := harness.StartPartitionable(t, 3, strayAllowance...)

@@ -71,6 +71,7 @@ const emptyFor = 4 * time.Second
 // as a voter, for the metadata or for a stream. When the stopped node returns, the cluster
 // continues and has lost nothing.
 func TestRefill_isNoMajority(t *testing.T) {
+	t.Parallel()
 	c := rig.NewLoadedCluster(t)
 	c.Start()
 	victim := c.Cluster.Nodes[1]

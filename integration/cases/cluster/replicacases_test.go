@@ -24,6 +24,7 @@ import (
 
 // A leader does not resend the chunks that a restarted follower already has.
 func TestReplicaCases_restartSendsLittle(t *testing.T) {
+	t.Parallel()
 	cluster, network := harness.StartPartitionable(t, 3)
 	c := &rig.LoadedCluster{T: t, Cluster: cluster}
 	c.Create()
@@ -58,6 +59,7 @@ func TestReplicaCases_restartSendsLittle(t *testing.T) {
 // The leader moves or is killed after each message and stored offset. The commit that clients
 // see never decreases, and queries return the last sequence and offset.
 func TestReplicaCases_registersFollowTheLeader(t *testing.T) {
+	t.Parallel()
 	const rounds = 10
 	c := rig.NewLoadedCluster(t)
 	c.Streams = c.Streams[:1]
@@ -162,6 +164,7 @@ func judgeRead(c *rig.LoadedCluster, s *rig.LoadedStream) {
 // Twenty consumers read from followers while chunks of nearly a megabyte arrive. Each gets all
 // chunks intact and in order, without reconnecting.
 func TestReplicaCases_readersOfWholeChunks(t *testing.T) {
+	t.Parallel()
 	c := rig.NewLoadedCluster(t)
 	c.Streams = c.Streams[:1]
 	s := c.Streams[0]
@@ -202,6 +205,7 @@ func TestReplicaCases_readersOfWholeChunks(t *testing.T) {
 // A replica with flipped bits in data, header and trailer becomes the leader. Its readers get
 // correct messages or an error, and it repairs all three segments.
 func TestReplicaCases_damagedReplicaLeads(t *testing.T) {
+	t.Parallel()
 	c := rig.NewLoadedCluster(t)
 	c.Streams = c.Streams[:1]
 	s := c.Streams[0]
@@ -241,6 +245,7 @@ func TestReplicaCases_damagedReplicaLeads(t *testing.T) {
 // The journal holds a replica's promise, mark and commit. After any damage to it, the replica
 // must register again before it counts. The other replicas keep serving.
 func TestReplicaCases_journal(t *testing.T) {
+	t.Parallel()
 	c := rig.NewLoadedCluster(t)
 	all := c.Streams
 	c.Streams = c.Streams[:1]
@@ -298,6 +303,7 @@ func TestReplicaCases_journal(t *testing.T) {
 // A follower restarts its log at the leader's log start, and then the other nodes die. It must
 // still serve all the offsets that it reports.
 func TestReplicaCases_lastOneServes(t *testing.T) {
+	t.Parallel()
 	c := rig.NewLoadedCluster(t)
 	s, away, had := overtakeFollower(c)
 	c.Stop()

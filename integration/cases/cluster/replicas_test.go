@@ -66,6 +66,7 @@ func mustChange(c *rig.LoadedCluster, asked *harness.Node, method string, s *rig
 // An operator removes the replicas of a node that is down, and the node deletes their files when it
 // returns. A change that would cost a majority is refused with a reason.
 func TestReplicas_nodeThatIsLost(t *testing.T) {
+	t.Parallel()
 	c := &rig.LoadedCluster{T: t, Cluster: harness.StartCluster(t, 3)}
 	c.Create()
 	c.Start()
@@ -120,6 +121,7 @@ func holds(c *rig.LoadedCluster, n *harness.Node, s *rig.LoadedStream) bool {
 
 // One node leads all streams, and a balance spreads the leaders.
 func TestReplicas_balance(t *testing.T) {
+	t.Parallel()
 	c := &rig.LoadedCluster{T: t, Cluster: harness.StartCluster(t, 3)}
 	c.CreateWith(map[string]string{"queue-leader-locator": "client-local"})
 	c.Start()
@@ -160,6 +162,7 @@ func TestReplicas_balance(t *testing.T) {
 // A replica is added to a trimmed stream, and its node is killed at once. The replica begins at the
 // same offset as the others, also after the restart.
 func TestReplicas_ofATrimmedStream(t *testing.T) {
+	t.Parallel()
 	c := &rig.LoadedCluster{T: t, Cluster: harness.StartCluster(t, 4, "--retention-interval", "100ms")}
 	c.CreateWith(map[string]string{"initial-cluster-size": "3", "max-length-bytes": "1000000"})
 	s := c.Streams[0]

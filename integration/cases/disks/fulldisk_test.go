@@ -20,6 +20,7 @@ import (
 // On a full disk a node confirms only what it has stored, consumers continue, and the node can stop
 // and start. When there is space again, each message of a named publisher is stored once.
 func TestFullDisk(t *testing.T) {
+	t.Parallel()
 	disk := rig.SmallDisk(t, "24m")
 	n := harness.StartIn(t, filepath.Join(disk, "data"), "--disk-free-min", "0") // to the last byte
 	f := &fullDisk{t: t, node: n, disk: disk, ledger: harness.NewLedger()}

@@ -21,6 +21,7 @@ import (
 // and every node shows which replica is behind. With two, publishers are stopped and told so, while
 // consumers continue. With room again, publishers continue and the replicas become equal.
 func TestOperators_lowDisks(t *testing.T) {
+	t.Parallel()
 	var disks, dirs []string
 	for range 3 {
 		disk := rig.SmallDisk(t, "64m")

@@ -19,6 +19,7 @@ import (
 // Any node lists the clients of all nodes, and can close a connection on another node. While a node
 // hangs or is down, the list arrives in time and says whose clients are missing.
 func TestOperators_clients(t *testing.T) {
+	t.Parallel()
 	o := newOperators(t)
 	const messages = 100
 	o.Create("orders", messages, nil)

@@ -126,6 +126,7 @@ func stable(text string) string {
 // One node is stopped and another hangs. Every reading command ends in bounded time, prints what it
 // knows, and says what is missing.
 func TestOperators_whileNodesAreDown(t *testing.T) {
+	t.Parallel()
 	o := newOperators(t)
 	o.Create("everywhere", 10, nil)
 	for i := range 3 {

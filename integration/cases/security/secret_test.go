@@ -43,6 +43,7 @@ func outside(t *testing.T) string {
 // found a cluster, are killed under load, and lose nothing. A peer without TLS or with another
 // secret is refused, and the logs of both sides say why.
 func TestCluster_bySecretAlone(t *testing.T) {
+	t.Parallel()
 	host := outside(t)
 	c := &rig.LoadedCluster{T: t, Cluster: harness.StartClusterAt(t, host, 3)}
 	c.Create()

@@ -76,6 +76,7 @@ func (c *clockTest) wantRight(when, stream string) {
 // A node whose clock is two hours off removes no message early, and gives none a wrong timestamp.
 // This holds when it founds the cluster, after a restart, and when its clock is set while it leads.
 func TestSafety_oneWrongClock(t *testing.T) {
+	t.Parallel()
 	wrong := func(off time.Duration) []time.Duration { return []time.Duration{0, 0, off} }
 	eachWay(t, wrong, func(c *clockTest) {
 		n1, n3 := c.Cluster.Nodes[0], c.Cluster.Nodes[2]
@@ -111,6 +112,7 @@ func TestSafety_oneWrongClock(t *testing.T) {
 // If the clocks of all running nodes are set, messages still expire on time. If all nodes were
 // down, the new time counts, and the log says so.
 func TestSafety_allClocksAreSet(t *testing.T) {
+	t.Parallel()
 	const age = 4 * time.Second
 	right := func(time.Duration) []time.Duration { return nil }
 	eachWay(t, right, func(c *clockTest) {

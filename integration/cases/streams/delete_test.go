@@ -48,6 +48,7 @@ func foldersIn(t *testing.T, n *harness.Node, folder string) int {
 
 // A node stops cleanly right after the deletions. Its next start finds no unknown folder.
 func TestStop_whileDeletedStreamsAreRemoved(t *testing.T) {
+	t.Parallel()
 	n := deletedAtOnce(t)
 	if code := n.Stop(); code != 0 {
 		t.Errorf("the node ended with %d", code)
@@ -62,6 +63,7 @@ func TestStop_whileDeletedStreamsAreRemoved(t *testing.T) {
 // The same holds after kill -9. The node learns the deletions from raft's log, and does not mistake
 // a leftover folder for a sign that the catalog was rolled back.
 func TestKill_whileDeletedStreamsAreRemoved(t *testing.T) {
+	t.Parallel()
 	n := deletedAtOnce(t)
 	n.Kill()
 	t.Logf("%d folders were left by the kill", foldersIn(t, n, "streams"))

@@ -160,14 +160,15 @@ func firstFrom(d *rig.TrackingNode, at uint64) uint64 {
 // A stored offset that retention has overtaken is shown as stale, and its lag counts the missed
 // messages. All queries agree about it until the grace period ends. Then it is gone for good.
 func TestTracking_stale(t *testing.T) {
+	t.Parallel()
 	rows := []struct {
 		grace string
 		stays bool
 	}{{"24h", true}, {"0s", false}}
 	for _, row := range rows {
 		t.Run(row.grace, func(t *testing.T) {
-			t.Setenv("MILLRACE_TRACKING__GRACE", row.grace)
-			d := &rig.TrackingNode{T: t, Node: harness.Start(t)}
+			t.Parallel()
+			d := &rig.TrackingNode{T: t, Node: harness.Start(t, "MILLRACE_TRACKING__GRACE="+row.grace)}
 			d.Conn = rig.Dial(t, d.Node)
 			t.Cleanup(func() { d.Conn.Close() })
 			err := d.Conn.Create(t.Context(), "orders", map[string]string{"max-length-bytes": "100000", "stream-max-segment-size-bytes": "65536"})

@@ -119,6 +119,7 @@ var setups = map[string]wire.Command{
 // The test sends every captured client frame to a running node. Each answer must have the shape and
 // the code of RabbitMQ's.
 func TestVectors(t *testing.T) {
+	t.Parallel()
 	n := harness.Start(t)
 	prepare(t, n)
 	done := map[string]bool{}
