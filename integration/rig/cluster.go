@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -122,6 +123,20 @@ func (c *LoadedCluster) Gap() (worst time.Duration) {
 		worst = max(worst, s.Traffic.Gap())
 	}
 	return worst
+}
+
+// Kill ends nodes at one moment while the traffic runs. Stored offsets are judged against that
+// moment, so no node waits until the one before it has exited.
+func (c *LoadedCluster) Kill(nodes ...*harness.Node) {
+	now := time.Now()
+	for _, s := range c.Streams {
+		s.Traffic.Killed(now)
+	}
+	var dying sync.WaitGroup
+	for _, n := range nodes {
+		dying.Go(n.Kill)
+	}
+	dying.Wait()
 }
 
 // Stop ends the traffic, once.

@@ -5,9 +5,7 @@ package cluster
 import (
 	"slices"
 	"strings"
-	"sync"
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/integration/harness"
@@ -55,20 +53,6 @@ func awaitVoters(c *rig.LoadedCluster, what string, asked *harness.Node, pass fu
 	})
 }
 
-// kill ends nodes at one moment. Stores are judged against that moment, so a node must not wait
-// until the one before it has exited.
-func kill(c *rig.LoadedCluster, nodes ...*harness.Node) {
-	now := time.Now()
-	for _, s := range c.Streams {
-		s.Traffic.Killed(now)
-	}
-	var dying sync.WaitGroup
-	for _, n := range nodes {
-		dying.Go(n.Kill)
-	}
-	dying.Wait()
-}
-
 // TestCluster_growsAndReplacesAMachine grows one node to three under load, and replaces the first
 // by a new machine. The only commands are those that start and remove nodes.
 func TestCluster_growsAndReplacesAMachine(t *testing.T) {
@@ -80,7 +64,7 @@ func TestCluster_growsAndReplacesAMachine(t *testing.T) {
 	awaitCopies(c, "after the growth", n1, on("n1 n2 n3"))
 	awaitVoters(c, "all three vote", n1, func(voters []admin.Member) bool { return len(voters) == 3 })
 
-	kill(c, n1)
+	c.Kill(n1)
 	c.Flows()
 	rig.WantCommand(t, n2, "cluster remove n1 --yes --wait", 0, "n1 is removed")
 	c.Cluster.Restart(n4)
@@ -108,12 +92,12 @@ func TestCluster_survivesARack(t *testing.T) {
 	awaitVoters(c, "a vote moves to the third rack", n4, func(voters []admin.Member) bool { return len(voters) == 5 && voters[4].Rack == "c" })
 	awaitCopies(c, "in three racks", n4, func(nodes string) bool { return nodes[:2] < "n4" && nodes[3:5] >= "n4" && nodes[6:] == "n6" })
 
-	kill(c, rackA...)
+	c.Kill(rackA...)
 	c.Flows()
 	awaitCopies(c, "without the dead rack", n4, on("n4 n5 n6"))
 	awaitVoters(c, "the dead nodes lose their votes", n4, func(voters []admin.Member) bool { return len(voters) == 3 && voters[0].Node == "n4" })
 
-	kill(c, n6) // the cluster can bear a further failure
+	c.Kill(n6) // the cluster can bear a further failure
 	c.Flows()
 	cluster.Restart(append(slices.Clone(rackA), n6)...)
 	awaitVoters(c, "the nodes return and vote", n4, func(voters []admin.Member) bool { return len(voters) == 5 && voters[0].Rack == "a" })

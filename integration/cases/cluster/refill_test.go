@@ -14,15 +14,6 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// killed kills a node and tells the traffic.
-func killed(c *rig.LoadedCluster, n *harness.Node) {
-	now := time.Now()
-	for _, s := range c.Streams {
-		s.Traffic.Killed(now)
-	}
-	n.Kill()
-}
-
 // refill starts a node with an empty disk, and watches its replicas until all count towards a
 // majority. None may count before it has all that the stream had at the node's start.
 func refill(c *rig.LoadedCluster, victim *harness.Node) time.Duration {

@@ -263,7 +263,7 @@ func TestReplicaCases_journal(t *testing.T) {
 	} {
 		victim := c.Cluster.Nodes[i%3]
 		damaged[victim]++
-		killed(c, victim)
+		c.Kill(victim)
 		files, err := filepath.Glob(filepath.Join(victim.DataDir, "journal", "*"))
 		if err != nil || len(files) == 0 {
 			t.Fatalf("journal %v, %v", files, err)

@@ -73,10 +73,7 @@ func TestReplicas_nodeThatIsLost(t *testing.T) {
 	s := c.Streams[0]
 	lost := c.Cluster.Others(c.Cluster.Leader(s.Name))[1] // not the first node, which await asks
 	here := c.Cluster.Others(lost)
-	for _, s := range c.Streams {
-		s.Traffic.Killed(time.Now())
-	}
-	lost.Kill()
+	c.Kill(lost)
 	c.Flows()
 	c.Await("the node counts as down", s, func(list []admin.Replica) bool {
 		return slices.ContainsFunc(list, func(r admin.Replica) bool { return r.Node == lost.Name && r.State == "down" })

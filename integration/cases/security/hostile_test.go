@@ -223,11 +223,7 @@ func testNodePort(h *hostileTest) {
 	// A member's key in other hands: the member itself is down.
 	bad := h.Cluster.MetaLeader()
 	h.Gap()
-	killed := time.Now()
-	for _, s := range h.Streams {
-		s.Traffic.Killed(killed)
-	}
-	bad.Kill()
+	h.Kill(bad)
 	h.down = bad
 	h.Flows()
 	h.Gap()

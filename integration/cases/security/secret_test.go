@@ -49,10 +49,7 @@ func TestCluster_bySecretAlone(t *testing.T) {
 	c.Create()
 	c.Start()
 	victim := c.Cluster.Leader(c.Streams[0].Name)
-	for _, s := range c.Streams {
-		s.Traffic.Killed(time.Now())
-	}
-	victim.Kill()
+	c.Kill(victim)
 	c.Flows()
 	c.Cluster.Restart(victim)
 	for _, s := range c.Streams {
