@@ -86,6 +86,10 @@ func TestOldDisk_comesBack(t *testing.T) {
 	}
 }
 
+// emptyFor is how long a node runs alone with an outdated one. Raft and the coordinator could hold
+// several elections in that time.
+const emptyFor = 4 * time.Second
+
 // One node and the second disk of another confirm messages and a new stream. The first node then
 // stops, and the third node meets the other's first disk. Both lack what was confirmed, so they
 // must not form a majority.

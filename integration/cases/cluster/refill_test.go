@@ -5,6 +5,7 @@ package cluster
 import (
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -54,10 +55,6 @@ func refill(c *rig.LoadedCluster, victim *harness.Node) time.Duration {
 	return took
 }
 
-// emptyFor is how long an emptied node and one other node run alone. Raft and the coordinator could
-// hold several elections in that time.
-const emptyFor = 4 * time.Second
-
 // One node's disk is emptied, and another node stops. The third node must not count the emptied one
 // as a voter, for the metadata or for a stream. When the stopped node returns, the cluster
 // continues and has lost nothing.
@@ -78,13 +75,17 @@ func TestRefill_isNoMajority(t *testing.T) {
 	if err := os.RemoveAll(victim.DataDir); err != nil {
 		t.Fatal(err)
 	}
-	ready := make(chan error, 1)
-	go func() { ready <- victim.TryRestart() }()
-	time.Sleep(2 * harness.StoreWindow) // what was on its way comes in
-	before := confirmed(c)
-	time.Sleep(time.Until(now.Add(emptyFor)))
-	if n := confirmed(c) - before; n > 0 {
-		t.Errorf("%d messages were confirmed by one node and an empty one", n)
+	sent, _ := countMessages(c)
+	ready, err := victim.Launch()
+	if err != nil {
+		t.Fatal(err)
+	}
+	// The node reports this after five seconds of asking. That is time for several elections.
+	rig.Eventually(t, "the emptied node is not taken in", func() bool {
+		return strings.Contains(victim.LogSinceStart(), "does not take this node in yet")
+	})
+	if _, confirmed := countMessages(c); confirmed > sent {
+		t.Errorf("%d new messages were confirmed by one node and an empty one", confirmed-sent)
 	}
 	if conn, err := c.DialWithin(third, time.Second); err == nil {
 		if err := conn.Create(t.Context(), "made-by-a-minority", nil); err == nil {
@@ -93,7 +94,7 @@ func TestRefill_isNoMajority(t *testing.T) {
 		conn.Abort()
 	}
 	c.Cluster.Restart(away)
-	if err := <-ready; err != nil {
+	if err := ready(); err != nil {
 		t.Fatalf("start %s: %v", victim.Name, err)
 	}
 	c.Flows()
@@ -104,13 +105,13 @@ func TestRefill_isNoMajority(t *testing.T) {
 	c.Finish()
 }
 
-// confirmed counts the publishers' confirmed messages.
-func confirmed(c *rig.LoadedCluster) (n uint64) {
+// countMessages counts what the publishers have sent, and how much of it is confirmed.
+func countMessages(c *rig.LoadedCluster) (sent, confirmed uint64) {
 	for _, s := range c.Streams {
-		_, of := s.Ledger.Counts()
-		n += of
+		all, of := s.Ledger.Counts()
+		sent, confirmed = sent+all, confirmed+of
 	}
-	return n
+	return sent, confirmed
 }
 
 const mendedLine = "a damaged segment was fetched"
