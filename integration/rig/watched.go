@@ -1,9 +1,7 @@
 package rig
 
 import (
-	"context"
-	"hash/maphash"
-	"slices"
+	"fmt"
 	"testing"
 
 	"github.com/millrace/millrace/integration/harness"
@@ -14,7 +12,6 @@ type WatchedCluster struct {
 	*LoadedCluster
 	Network  *harness.Network
 	watchers map[*LoadedStream][]*harness.Watcher
-	seed     maphash.Seed
 }
 
 // NewWatchedCluster creates the streams, gives each node one to lead, and starts the traffic.
@@ -22,13 +19,13 @@ func NewWatchedCluster(t *testing.T, cluster *harness.Cluster, network *harness.
 	t.Helper()
 	c := &WatchedCluster{
 		LoadedCluster: &LoadedCluster{T: t, Cluster: cluster}, Network: network,
-		watchers: map[*LoadedStream][]*harness.Watcher{}, seed: maphash.MakeSeed(),
+		watchers: map[*LoadedStream][]*harness.Watcher{},
 	}
 	c.Create()
 	c.spread()
 	for _, s := range c.Streams {
 		for _, n := range cluster.Nodes {
-			w := harness.Watch(n, s.Name, c.seed)
+			w := harness.Watch(n, s.Name, s.Ledger)
 			c.watchers[s] = append(c.watchers[s], w)
 			t.Cleanup(w.Stop)
 		}
@@ -45,18 +42,17 @@ func (c *WatchedCluster) spread() {
 	}
 }
 
-// Judge compares what the consumers have seen with the final streams, and then calls Finish.
+// Judge compares what the consumers have seen with the ledgers. Finish then reads the streams anew,
+// and must find the same.
 func (c *WatchedCluster) Judge() {
 	c.T.Helper()
 	c.Stop()
 	saw := uint64(0)
 	for _, s := range c.Streams {
-		final := harness.Watch(c.Cluster.Nodes[0], s.Name, c.seed)
-		c.awaitRead(s, append(slices.Clone(c.watchers[s]), final))
-		final.Stop()
-		for _, w := range c.watchers[s] {
-			w.Stop()
-			if err := w.Against(final); err != nil {
+		end := c.end(s)
+		for i, w := range c.watchers[s] {
+			Eventually(c.T, fmt.Sprintf("the consumer of %s on node %d reaches offset %d", s.Name, i+1, end), func() bool { return w.Next() >= end })
+			if err := w.End(); err != nil {
 				c.T.Error(err)
 			}
 			saw += w.Next()
@@ -66,8 +62,8 @@ func (c *WatchedCluster) Judge() {
 	c.Finish()
 }
 
-// awaitRead waits until readers are at the end of a stream.
-func (c *WatchedCluster) awaitRead(s *LoadedStream, watchers []*harness.Watcher) {
+// end returns the offset after a stream's last message, once all replicas have it.
+func (c *WatchedCluster) end(s *LoadedStream) uint64 {
 	c.T.Helper()
 	if err := c.Cluster.AwaitLevel(s.Name); err != nil {
 		c.T.Fatal(err)
@@ -78,12 +74,5 @@ func (c *WatchedCluster) awaitRead(s *LoadedStream, watchers []*harness.Watcher)
 	if err != nil {
 		c.T.Fatal(err)
 	}
-	end := uint64(stats["committed_offset"] + 1)
-	ctx, cancel := context.WithTimeout(c.T.Context(), UsableWithin)
-	defer cancel()
-	for _, w := range watchers {
-		if err := w.Await(ctx, end); err != nil {
-			c.T.Fatal(err)
-		}
-	}
+	return uint64(stats["committed_offset"] + 1)
 }
