@@ -8,7 +8,9 @@ import (
 // LongCase skips a case that is too slow for every change.
 func LongCase(t testing.TB) {
 	t.Helper()
-	if os.Getenv("CASES") != "all" {
+	if !allCases() {
 		t.Skip("runs in make cases CASES=all")
 	}
 }
+
+func allCases() bool { return os.Getenv("CASES") == "all" }

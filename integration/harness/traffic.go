@@ -37,9 +37,16 @@ type Traffic struct {
 	problems []error
 }
 
-// The pace of a publisher.
+// trafficTick is the time between two frames of a publisher, and between two stores. Each frame
+// costs three nodes a sync, so the full pace takes more than a core and is left to CASES=all.
+func trafficTick() time.Duration {
+	if allCases() {
+		return 2 * time.Millisecond
+	}
+	return 10 * time.Millisecond
+}
+
 const (
-	trafficTick  = 2 * time.Millisecond
 	trafficBurst = 10
 	trafficBytes = 100
 	// stalled is how long a publisher waits for a confirm before it looks for
@@ -157,7 +164,7 @@ func (f *Traffic) AwaitConfirms(ctx context.Context) error {
 			select {
 			case <-ctx.Done():
 				return fmt.Errorf("stream %s: publisher %d gets nothing confirmed: %w", f.stream, p.producer, ctx.Err())
-			case <-time.After(time.Millisecond):
+			case <-time.After(trafficTick()):
 			}
 		}
 	}
@@ -250,7 +257,7 @@ func (p *trafficPublisher) publish(ctx context.Context, conn *client.Conn) {
 	if p.resend(pub) != nil {
 		return
 	}
-	tick := time.NewTicker(trafficTick)
+	tick := time.NewTicker(trafficTick())
 	defer tick.Stop()
 	begun := time.Now()
 	for {
@@ -405,7 +412,7 @@ func (s *storer) store(ctx context.Context, conn *client.Conn, f *Traffic) {
 		return
 	}
 	s.judge(got, f)
-	tick := time.NewTicker(trafficTick)
+	tick := time.NewTicker(trafficTick())
 	defer tick.Stop()
 	for {
 		select {
@@ -423,9 +430,6 @@ func (s *storer) store(ctx context.Context, conn *client.Conn, f *Traffic) {
 		s.mu.Unlock()
 		if conn.StoreOffset(TrafficReference, f.stream, value) != nil {
 			return
-		}
-		if value%3 != 0 {
-			continue
 		}
 		got, err := query(ctx, conn, f.stream)
 		if err != nil || got < value {

@@ -6,8 +6,12 @@ import (
 	"time"
 )
 
-// pollEvery is the pause between two checks of a real node.
-const pollEvery = 10 * time.Millisecond
+// The pause between two checks is a tenth of the wait so far, within these bounds. Many checks start
+// a process, and a long wait must not take a core from the nodes.
+const (
+	pauseMin = 10 * time.Millisecond
+	pauseMax = 200 * time.Millisecond
+)
 
 // Retry repeats a check until it succeeds, and returns how long that took. When the time is up,
 // it fails the test with the check's last error.
@@ -18,7 +22,7 @@ func Retry(t testing.TB, within time.Duration, check func() error) time.Duration
 		if time.Since(begin) > within {
 			t.Fatalf("after %v: %v", within, err)
 		}
-		time.Sleep(pollEvery)
+		time.Sleep(min(max(time.Since(begin)/10, pauseMin), pauseMax))
 	}
 	return time.Since(begin)
 }

@@ -242,13 +242,13 @@ func newSteady(t *testing.T, n *harness.Node, stream string) *steady {
 // run publishes one frame at a time, and waits for its confirm.
 func (s *steady) run(p *client.Publisher) error {
 	message := make([]byte, 1000)
-	for {
+	for pace := time.Tick(5 * time.Millisecond); ; {
 		select {
 		case <-s.stop:
 			return nil
 		case <-s.conn.Done():
 			return s.conn.Err()
-		default:
+		case <-pace:
 		}
 		begin := time.Now()
 		for range 20 {

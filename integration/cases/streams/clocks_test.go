@@ -125,11 +125,7 @@ func TestSafety_allClocksAreSet(t *testing.T) {
 			begun, offset := time.Now(), uint64(c.Next["short"])
 			c.Publish("short", 1)
 			published := time.Now()
-			for c.retained("short").FirstOffset <= offset {
-				if time.Since(published) > 5*age {
-					c.T.Fatalf("%s: a message stays for %s, and may for %s", when, time.Since(published), age)
-				}
-			}
+			rig.Within(c.T, when+": the message has expired", 5*age, func() bool { return c.retained("short").FirstOffset > offset })
 			if took := time.Since(begun); took < age {
 				c.T.Errorf("%s: a message went after %s, and may stay for %s", when, took, age)
 			}
