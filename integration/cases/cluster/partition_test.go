@@ -68,13 +68,17 @@ func firstChunk(c *rig.WatchedCluster, s *rig.LoadedStream, n *harness.Node, fro
 	conn, first := c.Dial(n), make(chan chunk.Header, 1)
 	var once sync.Once
 	deliver := func(d *client.Delivery) { once.Do(func() { first <- d.Header }) }
-	if _, err := conn.Subscribe(c.T.Context(), client.ConsumerConfig{Stream: s.Name, Offset: from, Deliver: deliver}); err != nil {
+	ended := make(chan error, 1)
+	config := client.ConsumerConfig{Stream: s.Name, Offset: from, Deliver: deliver, Ended: func(err error) { ended <- err }}
+	if _, err := conn.Subscribe(c.T.Context(), config); err != nil {
 		c.T.Fatal(err)
 	}
 	return func() (h chunk.Header) {
 		defer conn.Abort()
 		select {
 		case h = <-first:
+		case err := <-ended:
+			c.T.Fatalf("a subscription from %+v ended before its first chunk: %v", from, err)
 		case <-time.After(rig.UsableWithin):
 			c.T.Fatalf("a subscriber got no chunk within %v", rig.UsableWithin)
 		}
@@ -283,14 +287,13 @@ func cutApart(c *rig.WatchedCluster) {
 	y.send(c, s, uncommittedMax+uncommittedSlack)
 	y.await(c, "refusal of what is beyond the bound", func() bool { return len(y.refused) > 0 })
 	back := heal(c)
+	c.Flows() // no replica got ahead during the cut, so they are level before the leader works again
 	y.mu.Lock()
 	from := y.refused[0].ID
 	y.mu.Unlock()
 	y.send(c, s, strayBytes)
 	if y.pub.Flush() != nil {
-		if err := y.declare(); err != nil {
-			c.T.Fatal(err)
-		}
+		rig.Retry(c.T, rig.UsableWithin, y.declare)
 		from = y.pub.Last() + 1
 	}
 	for id := from; id <= y.next; id++ {
@@ -365,7 +368,7 @@ func reportCut(c *rig.WatchedCluster, what string, gap, back time.Duration) {
 }
 
 func TestPartition(t *testing.T) {
-	t.Parallel()
+	// Not parallel: a cut must end within replication.DelayMax, or the node sends its consumers away.
 	for name, cut := range map[string]func(*rig.WatchedCluster){"minority": cutMinority, "late": cutLate, "apart": cutApart} {
 		t.Run(name, func(t *testing.T) {
 			cluster, network := harness.StartPartitionable(t, 3, strayAllowance...)
