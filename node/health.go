@@ -24,7 +24,7 @@ func (s *startup) wait(what string) { s.waiting.Store(what) }
 func (n *Node) Health() admin.Health {
 	h := admin.Health{
 		Node: n.config.NodeName, Version: n.version, Failure: admin.ErrorText(n.Err()),
-		Memory: n.memory.problem(), MemoryUsed: n.memory.used.Load(), MemoryLimit: n.memory.limit,
+		Memory: n.memory.problem(), MemoryUsed: n.memory.used.Load(), MemoryLimit: n.memory.limit.Load(),
 		ConnectionsHold: n.limits.clients.Held(), ConnectionsClosed: n.limits.clients.Cuts(),
 		Clock: n.clocks.problem(), ClockAheadMS: n.clocks.Ahead().Milliseconds(), TimeOutvoted: n.clocks.outvoted.Load(),
 	}

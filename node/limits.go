@@ -42,31 +42,30 @@ const (
 	cacheBytesMax = 32 << 20
 )
 
-// setLimits derives the limits from the settings and the machine.
+// setLimits derives the limits from the settings and the machine. The shares of the cache and of
+// connections stay as they are at the start, because a smaller one would close connections.
 func (n *Node) setLimits(context.Context) error {
-	found := machineMemory(os.DirFS("/"))
+	root := os.DirFS("/")
+	found, limit := machineMemory(root), int64(0)
 	switch {
 	case n.config.MemoryLimit > 0:
-		found = memoryLimit{Bytes: n.config.MemoryLimit, From: "memory.limit"}
-		n.memory.limit = found.Bytes
+		found.From, limit = "memory.limit", n.config.MemoryLimit
 	case os.Getenv("GOMEMLIMIT") != "":
 		if set := debug.SetMemoryLimit(-1); set < math.MaxInt64 { // else it is off
-			found = memoryLimit{Bytes: set, From: "GOMEMLIMIT"}
-			n.memory.limit = set
+			found.From, limit = "GOMEMLIMIT", set
 		}
 	default:
-		n.memory.limit = found.Bytes / 100 * memoryPercent
-	}
-	if n.memory.limit > 0 {
-		debug.SetMemoryLimit(n.memory.limit)
-		n.limits.cache = min(n.memory.limit/cachePart, cacheBytesMax)
+		limit = found.share()
+		n.tasks.run(func(ctx context.Context) { n.memory.follow(ctx, root, n.log) })
 	}
 	forClients := max(clientsMemoryMax, 2*n.config.Broker.UnconfirmedBytesNode)
-	if n.memory.limit > 0 {
-		forClients = min(forClients, max(n.memory.limit/clientsPart, clientsMemoryMin))
+	if limit > 0 {
+		n.memory.setLimit(limit)
+		n.limits.cache = min(limit/cachePart, cacheBytesMax)
+		forClients = min(forClients, max(limit/clientsPart, clientsMemoryMin))
 	}
 	n.limits.clients = admission.NewBudget(forClients)
-	n.log.Info("memory", "limit", humanize.IBytes(uint64(n.memory.limit)), "from", found.From, "for_connections", humanize.IBytes(uint64(forClients)))
+	n.log.Info("memory", "limit", humanize.IBytes(uint64(limit)), "from", found.From, "for_connections", humanize.IBytes(uint64(forClients)))
 	n.shareFiles(machineFiles())
 	return nil
 }

@@ -16,6 +16,9 @@ type memoryLimit struct {
 	From  string
 }
 
+// share returns the part of a limit that the Go runtime gets.
+func (l memoryLimit) share() int64 { return l.Bytes / 100 * memoryPercent }
+
 // machineMemory returns the tightest bound of this process's memory: the machine's own, that
 // of a control group (version 1 or 2), or the process's limit of data.
 func machineMemory(root fs.FS) memoryLimit {
@@ -59,7 +62,10 @@ func cgroupLimits(root fs.FS) []memoryLimit {
 		}
 		switch controllers := strings.Split(parts[1], ","); {
 		case parts[0] == "0" && parts[1] == "":
-			limits = append(limits, upwards(root, "sys/fs/cgroup", parts[2], "memory.max")...)
+			// Above memory.high the kernel kills nothing, but slows the process to a crawl.
+			for _, file := range []string{"memory.max", "memory.high"} {
+				limits = append(limits, upwards(root, "sys/fs/cgroup", parts[2], file)...)
+			}
 		case slices.Contains(controllers, "memory"):
 			limits = append(limits, upwards(root, "sys/fs/cgroup/memory", parts[2], "memory.limit_in_bytes")...)
 		}

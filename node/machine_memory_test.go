@@ -22,6 +22,10 @@ func TestMemory(t *testing.T) {
 			map[string]string{"proc/meminfo": machine, "proc/self/cgroup": "0::/system.slice/millrace.service\n",
 				"sys/fs/cgroup/system.slice/millrace.service/memory.max": "max\n", "sys/fs/cgroup/system.slice/memory.max": "536870912\n"},
 			memoryLimit{512 << 20, "the control group"}},
+		"version 2, memory.high is tighter": {
+			map[string]string{"proc/meminfo": machine, "proc/self/cgroup": "0::/millrace.service\n",
+				"sys/fs/cgroup/millrace.service/memory.max": "1073741824\n", "sys/fs/cgroup/millrace.service/memory.high": "536870912\n"},
+			memoryLimit{512 << 20, "the control group"}},
 		"version 2 in a container": {
 			map[string]string{"proc/meminfo": machine, "proc/self/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "268435456\n"},
 			memoryLimit{256 << 20, "the control group"}},

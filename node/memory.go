@@ -3,7 +3,9 @@ package node
 import (
 	"context"
 	"fmt"
+	"io/fs"
 	"runtime"
+	"runtime/debug"
 	"runtime/metrics"
 	"sync/atomic"
 	"time"
@@ -17,7 +19,7 @@ import (
 // memoryAlarm stops publishers before the node runs out of memory. Above its limit, Go
 // collects garbage constantly until the system kills the process.
 type memoryAlarm struct {
-	limit int64        // 0: none
+	limit atomic.Int64 // 0: none
 	used  atomic.Int64 // at the last measurement
 	on    atomic.Bool
 }
@@ -28,16 +30,35 @@ const (
 	memoryAlarmPercent = 80
 	memoryOverPercent  = 70
 	memoryCheckEvery   = time.Second
+	// machineCheckEvery is how soon a node notices that its control group or machine was resized.
+	machineCheckEvery = 5 * time.Second
 	// memoryReason is the alarm's name for the broker.
 	memoryReason = "memory"
 )
 
+// setLimit gives the alarm and Go's garbage collector their limit.
+func (m *memoryAlarm) setLimit(bytes int64) {
+	m.limit.Store(bytes)
+	debug.SetMemoryLimit(bytes)
+}
+
+// follow keeps the limit at the node's share of what the machine has, until ctx ends.
+func (m *memoryAlarm) follow(ctx context.Context, root fs.FS, log hclog.Logger) {
+	for sleep(ctx, machineCheckEvery) {
+		// Without any bound, the files could not be read this time.
+		if found := machineMemory(root); found.Bytes > 0 && found.share() != m.limit.Load() {
+			m.setLimit(found.share())
+			log.Info("the memory limit has changed", "limit", humanize.IBytes(uint64(found.share())), "from", found.From)
+		}
+	}
+}
+
 // update records a measurement and reports whether the alarm has begun or ended.
 func (m *memoryAlarm) update(used int64) (changed bool) {
 	m.used.Store(used)
-	on := m.on.Load()
-	switch percent := used * 100 / max(m.limit, 1); {
-	case m.limit == 0:
+	on, limit := m.on.Load(), m.limit.Load()
+	switch percent := used * 100 / max(limit, 1); {
+	case limit == 0:
 	case !on && percent >= memoryAlarmPercent:
 		m.on.Store(true)
 		return true
@@ -53,7 +74,7 @@ func (m *memoryAlarm) problem() string {
 	if !m.on.Load() {
 		return ""
 	}
-	return fmt.Sprintf("%s of %s are in use", humanize.IBytes(uint64(m.used.Load())), humanize.IBytes(uint64(m.limit)))
+	return fmt.Sprintf("%s of %s are in use", humanize.IBytes(uint64(m.used.Load())), humanize.IBytes(uint64(m.limit.Load())))
 }
 
 // watch measures the memory until ctx ends.
@@ -67,7 +88,7 @@ func (m *memoryAlarm) watch(ctx context.Context, clients *broker.Broker, log hcl
 		}
 		on := m.on.Load()
 		clients.SetAlarm(memoryReason, on)
-		figures := []any{"used", humanize.IBytes(uint64(m.used.Load())), "limit", humanize.IBytes(uint64(m.limit)), "setting", "memory.limit"}
+		figures := []any{"used", humanize.IBytes(uint64(m.used.Load())), "limit", humanize.IBytes(uint64(m.limit.Load())), "setting", "memory.limit"}
 		if on {
 			log.Error("memory alarm: publishers are stopped; consumers continue", figures...)
 		} else {

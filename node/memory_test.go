@@ -1,13 +1,23 @@
 package node
 
 import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
 )
 
 func TestMemoryAlarm_endsLowerThanItBegins(t *testing.T) {
-	m := memoryAlarm{limit: 1000 << 20}
+	var m memoryAlarm
+	m.limit.Store(1000 << 20)
 	for i, step := range []struct {
 		usedMiB int64
 		changed bool
@@ -43,4 +53,35 @@ func TestMemoryInUse(t *testing.T) {
 	if after := memoryInUse(); after > before+much/2 {
 		t.Errorf("%d bytes before, %d after", before, after)
 	}
+}
+
+func TestMemoryAlarm_followsTheControlGroup(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
+	root := t.TempDir()
+	write := func(name, text string) {
+		path := filepath.Join(root, name)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("proc/self/cgroup", "0::/\n")
+	synctest.Test(t, func(t *testing.T) {
+		var m memoryAlarm
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go m.follow(ctx, os.DirFS(root), hclog.NewNullLogger())
+		for _, step := range []struct {
+			high  string
+			limit int64
+			alarm bool // with 2.9 GB in use
+		}{{"8000000000", 6e9, false}, {"4000000000", 3e9, true}, {"unreadable", 3e9, true}, {"12000000000", 9e9, false}} {
+			write("sys/fs/cgroup/memory.high", step.high)
+			time.Sleep(machineCheckEvery)
+			synctest.Wait()
+			m.update(2.9e9)
+			if got := m.limit.Load(); got != step.limit || debug.SetMemoryLimit(-1) != got || m.on.Load() != step.alarm {
+				t.Errorf("memory.high is %s: the limit is %d, Go's is %d, the alarm is %v", step.high, got, debug.SetMemoryLimit(-1), m.on.Load())
+			}
+		}
+	})
 }
