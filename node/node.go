@@ -63,7 +63,8 @@ func newNode(c config.Config, version string, log hclog.Logger) *Node {
 func Start(ctx context.Context, c config.Config, version string, log hclog.Logger) (*Node, error) {
 	n := newNode(c, version, log)
 	for _, step := range []func(context.Context) error{
-		n.setLimits, n.loadCertificates, n.takePorts, n.serveHealth, n.openStorage, n.network.listen, n.openCluster, n.openBroker, n.serveOperators, n.serveClients,
+		n.chooseDataDir, n.setLimits, n.loadCertificates, n.takePorts, n.serveHealth, n.openStorage, n.network.listen,
+		n.openCluster, n.openBroker, n.serveOperators, n.serveClients,
 	} {
 		if err := step(ctx); err != nil {
 			stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
@@ -77,11 +78,8 @@ func Start(ctx context.Context, c config.Config, version string, log hclog.Logge
 // CheckFiles reads the files that a configuration names, and returns every problem that
 // would make Start fail.
 func CheckFiles(c config.Config) error {
-	var problem error
-	if info, err := os.Stat(c.DataDir); err == nil && !info.IsDir() {
-		problem = fmt.Errorf("data.dir: %s is not a folder", c.DataDir)
-	}
-	return errors.Join(problem, checkKeys(c))
+	_, users := firstUsers(&c)
+	return errors.Join(checkDataDir(c), checkKeys(c), users)
 }
 
 func (n *Node) loadCertificates(context.Context) (err error) {

@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path"
 	"regexp"
 	"strings"
 	"syscall"
@@ -13,16 +14,21 @@ import (
 )
 
 const (
-	unitPath     = "/usr/lib/systemd/system/millrace.service"
-	settingsPath = "/etc/millrace/millrace.toml"
-	// clusterSettings follows docs/install.md.
-	clusterSettings = `join = ["a:7081", "b:7081", "c:7081"]
-bootstrap.expect = 3
-cluster.secret_file = "/etc/millrace/secret"
-node.addr = ":7081"
-advertised.host = "{{.NodeName}}"
-`
+	unitPath        = "/usr/lib/systemd/system/millrace.service"
+	settingsPath    = "/etc/millrace/millrace.toml"
+	needrestartPath = "/etc/needrestart/conf.d/millrace.conf"
+	enabledPath     = "/etc/systemd/system/multi-user.target.wants/millrace.service"
 )
+
+// documented returns the first group of a pattern's first match in a page of the docs.
+func documented(t *testing.T, page, pattern string) string {
+	t.Helper()
+	found := regexp.MustCompile(pattern).FindStringSubmatch(read(t, "../docs/"+page))
+	if found == nil {
+		t.Fatalf("%s lacks %s", page, pattern)
+	}
+	return found[1]
+}
 
 // debianMachine installs the deb into an overlay of this machine's root folder. All changes
 // stay in memory. An empty /run hides the real systemd.
@@ -108,9 +114,11 @@ func TestDeb_cluster(t *testing.T) {
 	var systemd []<-chan string
 	for _, name := range []string{"a", "b", "c"} {
 		m := debianMachine(t, name)
-		m.write(settingsPath, clusterSettings, 0o644)
+		m.write(settingsPath, documented(t, "install.md", `(?s)millrace.toml <<'END'\n(.*?)END`), 0o644)
 		m.write("/run/secret", clusterSecret, 0o600)
-		m.run("install", "-o", "millrace", "-m", "600", "/run/secret", "/etc/millrace/secret")
+		m.write("/run/admin-password", appPassword, 0o600)
+		m.run("install", "-o", "millrace", "-m", "600", "/run/secret", "/run/admin-password", "/etc/millrace/")
+		m.env = append(m.env, "MILLRACE_USER=admin", "MILLRACE_PASSWORD_FILE=/etc/millrace/admin-password")
 		machines, systemd = append(machines, m), append(systemd, notifications(m.followUnit()))
 	}
 	introduce(machines, "")
@@ -125,6 +133,12 @@ func TestDeb_cluster(t *testing.T) {
 	machines[1].start()
 	machines[2].start()
 	expect(t, systemd[0], "READY=1", "WATCHDOG=1")
+
+	targets := strings.Split(documented(t, "monitoring.md", `targets: \["(.*)"\]`), `", "`)
+	for i, m := range machines { // as Prometheus on another machine does
+		_, port, _ := strings.Cut(targets[i], m.name+":")
+		eventually(t, "the metrics of "+targets[i], func() bool { return m.answers(port, "/metrics") && m.answers(port, "/metrics/streams") })
+	}
 
 	restartLeader(t, machines)
 	expect(t, systemd[0], "STOPPING=1\nSTATUS=draining", "STATUS=stopping", "STATUS=starting", "READY=1")
@@ -146,6 +160,14 @@ func TestDeb_installUpgradePurge(t *testing.T) {
 		}
 	}
 
+	// needrestart evaluates the file, and restarts no service whose pattern maps to 0.
+	const spared = `do $ARGV[0]; for $s ("millrace.service", "millrace-ui.service") { print "$s " for grep { $s =~ $_ && !$nrconf{override_rc}{$_} } keys %{$nrconf{override_rc}} }`
+	if got := m.run("perl", "-e", spared, needrestartPath); got != "millrace.service " {
+		t.Errorf("needrestart would spare %q", got)
+	}
+	// By its default dependencies, multi-user.target would wait until the node is ready.
+	contains(t, read(t, m.root+unitPath), "\nDefaultDependencies=no\n", "\nConflicts=shutdown.target\nBefore=shutdown.target\n")
+
 	systemd := notifications(m.followUnit())
 	m.start()
 	expect(t, systemd, "STATUS=starting", "READY=1")
@@ -165,10 +187,63 @@ func TestDeb_installUpgradePurge(t *testing.T) {
 	contains(t, m.consume(), "kept")
 	stop(m)
 
+	m.run("mkdir", "-p", path.Dir(enabledPath))
+	m.run("ln", "-s", unitPath, enabledPath)
+	m.run("dpkg", "--no-triggers", "--remove", "millrace")
+	if calls := read(t, m.root+"/run/calls"); !strings.Contains(calls, "stop millrace.service") || strings.Contains(calls, "disable") {
+		t.Errorf("a removal must stop the node and keep it enabled, but it calls systemctl with:\n%s", calls)
+	}
+	m.run("test", "-L", enabledPath)
 	m.run("dpkg", "--no-triggers", "--purge", "millrace")
-	contains(t, read(t, m.root+"/run/calls"), "stop millrace.service", "disable millrace.service")
-	for _, gone := range []string{"/usr/bin/millrace", "/etc/millrace", unitPath} {
-		m.run("test", "!", "-e", gone)
+	for _, gone := range []string{"/usr/bin/millrace", "/etc/millrace", unitPath, needrestartPath, enabledPath} {
+		m.run("test", "!", "-e", gone, "-a", "!", "-L", gone)
 	}
 	contains(t, m.run("stat", "-c", "%U", "/var/lib/millrace/node.json"), "millrace")
+}
+
+// refused starts the node, and expects an exit after which systemd does not restart it.
+func (m *machine) refused(parts ...string) {
+	m.t.Helper()
+	m.start()
+	kill := time.AfterFunc(patience, func() { _ = m.node.Process.Kill() })
+	defer kill.Stop()
+	_ = m.node.Wait()
+	contains(m.t, read(m.t, m.root+unitPath), fmt.Sprintf("\nRestartPreventExitStatus=%d\n", m.node.ProcessState.ExitCode()))
+	contains(m.t, m.log(), parts...)
+}
+
+func TestDeb_dataElsewhere(t *testing.T) {
+	t.Parallel()
+	m := debianMachine(t, "single")
+	introduce([]*machine{m}, "")
+	check(t, os.Mkdir(m.root+"/run/disk", 0o755))
+	check(t, syscall.Mount("tmpfs", m.root+"/run/disk", "tmpfs", syscall.MS_RDONLY, "size=16g")) // as by ProtectSystem
+	notifications(m.followUnit())
+	for settings, complaint := range map[string]string{
+		`data.dir = "/run/disk/data"`:                "ReadWritePaths=/run/disk/data",
+		`data.dri = "/run/disk/data"`:                `did you mean "data.dir"`,
+		`bootstrap.admin_password_file = "/nowhere"`: "/nowhere",
+	} {
+		m.write(settingsPath, settings, 0o644)
+		m.refused(complaint)
+	}
+
+	m.write(settingsPath, "", 0o644)
+	m.start()
+	m.await("millrace", "check", "ready")
+	m.run("millrace", "stream", "create", "orders")
+	stop(m)
+	check(t, syscall.Mount("", m.root+"/run/disk", "", syscall.MS_REMOUNT, ""))
+	m.write(settingsPath, `data.dir = "/run/disk/data"`, 0o644)
+	const both = "/run/disk/data holds no node, but /var/lib/millrace does"
+	m.refused(both)
+	said, _ := m.command("millrace", "config", "validate", settingsPath).CombinedOutput()
+	contains(t, string(said), both)
+
+	m.run("cp", "-a", "/var/lib/millrace", "/run/disk/data")
+	m.start()
+	m.await("millrace", "check", "ready")
+	contains(t, m.run("millrace", "status", "-o", "json"), `"/run/disk/data"`)
+	contains(t, m.run("millrace", "stream", "list"), "orders")
+	contains(t, m.log(), "holds a node too")
 }

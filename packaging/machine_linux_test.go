@@ -4,9 +4,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"io/fs"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -115,6 +117,17 @@ func (m *machine) run(words ...string) string {
 	return succeed(m.t, m.command(words...))
 }
 
+// answers reports whether another machine gets status 200 for a path.
+func (m *machine) answers(port any, path string) bool {
+	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: patience}
+	response, err := client.Get(fmt.Sprintf("http://%s:%v%s", m.ip, port, path))
+	if err != nil {
+		return false
+	}
+	response.Body.Close()
+	return response.StatusCode == http.StatusOK
+}
+
 // await repeats a command until it succeeds.
 func (m *machine) await(words ...string) {
 	m.t.Helper()
@@ -166,7 +179,7 @@ func (m *machine) createOrders() {
 
 func (m *machine) asApp(words ...string) *exec.Cmd {
 	cmd := m.command(append(words, "--user", "app")...)
-	cmd.Env = append([]string{"MILLRACE_PASSWORD=" + appPassword}, cmd.Env...)
+	cmd.Env = slices.Concat(cmd.Env, []string{"MILLRACE_PASSWORD=" + appPassword, "MILLRACE_PASSWORD_FILE="})
 	return cmd
 }
 

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io/fs"
-	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -42,15 +41,7 @@ type probe struct {
 	}
 }
 
-func (p probe) passes(m *machine) bool {
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: patience}
-	response, err := client.Get(fmt.Sprintf("http://%s:%d%s", m.ip, p.HTTPGet.Port, p.HTTPGet.Path))
-	if err != nil {
-		return false
-	}
-	response.Body.Close()
-	return response.StatusCode == http.StatusOK
-}
+func (p probe) passes(m *machine) bool { return m.answers(p.HTTPGet.Port, p.HTTPGet.Path) }
 
 // A statefulSet runs the rendered pods on machines, as Kubernetes would.
 type statefulSet struct {

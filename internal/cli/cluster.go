@@ -314,7 +314,7 @@ root or as the node's user; the files keep their owner.`,
 			"millrace cluster recover --data-dir /var/lib/millrace --dry-run", "what would be lost",
 			"millrace cluster recover --data-dir /var/lib/millrace", "asks for the node's name first"),
 	}
-	cmd.Flags().StringVar(&dir, "data-dir", cmp.Or(t.Getenv("MILLRACE_DATA__DIR"), "./millrace-data"), "the stopped node's folder (MILLRACE_DATA__DIR)")
+	cmd.Flags().StringVar(&dir, "data-dir", dataDirOf(t), "the stopped node's folder (MILLRACE_DATA__DIR)")
 	cmd.Flags().BoolVar(&sure, "i-understand-data-loss", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would be lost")
 	command.AddFormat(cmd, &format)

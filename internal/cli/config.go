@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -30,11 +31,11 @@ func configValidate(t *terminal.Terminal) *cobra.Command {
 	return &cobra.Command{
 		Use: "validate FILE", Short: "check a server's TOML file", Args: command.Arguments(1, 1),
 		Long: `Checks a file as a server does at its start: the keys, the values, how they go together,
-and the files of certificates and secrets that it names. Relative paths count from the
+and the files and folders that it names. Relative paths count from the
 folder that you are in. Exits with 2 and lists all problems if there are any.`,
 		Example: command.Examples("millrace config validate millrace.toml", "before a restart"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			c, err := config.Load(config.Server(), args[0], nil, pflag.NewFlagSet("", pflag.ContinueOnError))
+			c, err := config.Load(config.Server(), args[0], packagedDefaults(args[0]), pflag.NewFlagSet("", pflag.ContinueOnError))
 			if err == nil {
 				err = node.CheckFiles(c)
 			}
@@ -45,6 +46,20 @@ folder that you are in. Exits with 2 and lists all problems if there are any.`,
 			return err
 		},
 	}
+}
+
+// dataDirOf returns the data directory that a node's variables name. Commands in the node's
+// container have these variables too.
+func dataDirOf(t *terminal.Terminal) string {
+	return cmp.Or(t.Getenv("MILLRACE_DATA__DIR"), t.Getenv("MILLRACE_DEFAULT_DATA__DIR"), config.Server().DataDir)
+}
+
+// packagedDefaults returns the unit's default for the data directory, if path is the unit's file.
+func packagedDefaults(path string) []string {
+	if whole, _ := filepath.Abs(path); whole != "/etc/millrace/millrace.toml" {
+		return nil
+	}
+	return []string{"MILLRACE_DEFAULT_DATA__DIR=/var/lib/millrace"}
 }
 
 func configShow(t *terminal.Terminal) *cobra.Command {

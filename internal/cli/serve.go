@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -36,7 +37,7 @@ lets guest/guest in. Its data is in ./millrace-data.`,
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c, err := config.Load(defaults, "", os.Environ(), cmd.Flags())
 		if err != nil {
-			return configProblem(err)
+			return forGood(configProblem(err))
 		}
 		return serve(cmd.Context(), t, c)
 	}
@@ -60,14 +61,14 @@ file. An unknown key stops the start.`,
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c, err := config.Load(defaults, file, os.Environ(), cmd.Flags())
 		if err != nil {
-			return configProblem(err)
+			return forGood(configProblem(err))
 		}
 		return serve(cmd.Context(), t, c)
 	}
 	return cmd
 }
 
-func configProblem(err error) error {
+func configProblem(err error) *terminal.Problem {
 	return terminal.Usage("the configuration is invalid:\n%w", err).Suggest("millrace server --help    lists every key by its flag")
 }
 
@@ -203,9 +204,16 @@ func startProblem(err error, c config.Config) error {
 			Suggest("millrace segment list … --data-dir only reads, and works beside it", "--data-dir ELSEWHERE")
 	case errors.As(err, &opErr) && errors.Is(opErr.Err, syscall.EADDRINUSE):
 		return p.Because("another process, perhaps another millrace, listens there").Suggest(freePort(c, opErr.Addr))
+	case errors.Is(err, context.Canceled):
+	case node.CheckFiles(c) != nil:
+		return forGood(p)
 	case errors.Is(err, os.ErrPermission) && holdsNode(c.DataDir):
-		return p.Because("the process may not use a file in "+c.DataDir+", which holds the node's data").
+		return forGood(p).Because("the process may not use a file in "+c.DataDir+", which holds the node's data").
 			Suggest("start the node as the user who owns the folder", fmt.Sprintf("sudo chown -R %d %s    give it to this user", os.Geteuid(), terminal.ShellWord(c.DataDir)))
+	case underSystemd() && (errors.Is(err, syscall.EROFS) || errors.Is(err, os.ErrPermission)) && errors.As(err, new(*fs.PathError)):
+		return forGood(p).Because("the service may write only to /var/lib/millrace and to its ReadWritePaths, and only as its own user").Suggest(
+			"install -d -o millrace -g millrace -m 700 "+terminal.ShellWord(c.DataDir),
+			"systemctl edit millrace    add ReadWritePaths="+c.DataDir+" under [Service]; a path in /home also needs ProtectHome=no")
 	case errors.Is(err, os.ErrPermission):
 		return p.Because("the process may not use " + c.DataDir).Suggest("--data-dir ELSEWHERE")
 	}

@@ -2,15 +2,32 @@ package cli
 
 import (
 	"context"
+	"os"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/millrace/millrace/internal/cli/terminal"
 )
 
 // This file reports to a node's service manager.
 //
 // Outside a unit of Type=notify, everything here does nothing.
+
+// exitBadSettings is the code after which the unit does not restart a node (EX_CONFIG). The usual
+// code 2 would not do, because Go also ends with it after a panic or the watchdog's signal.
+const exitBadSettings = 78
+
+func underSystemd() bool { return os.Getenv("NOTIFY_SOCKET") != "" }
+
+// forGood marks a failed start that only a change of the settings cures.
+func forGood(p *terminal.Problem) *terminal.Problem {
+	if underSystemd() {
+		p.Code = exitBadSettings
+	}
+	return p
+}
 
 // pingsPerTimeout leaves room for late pings on a busy machine.
 const pingsPerTimeout = 4

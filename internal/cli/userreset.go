@@ -30,7 +30,7 @@ as root or as the node's user: the right to write to the data directory replaces
 If no administrator can log in, the user also becomes one.`,
 		Example: command.Examples("millrace user reset admin --data-dir /var/lib/millrace", "asks for the password"),
 	}
-	cmd.Flags().StringVar(&dir, "data-dir", cmp.Or(t.Getenv("MILLRACE_DATA__DIR"), "./millrace-data"), "the running node's folder (MILLRACE_DATA__DIR)")
+	cmd.Flags().StringVar(&dir, "data-dir", dataDirOf(t), "the running node's folder (MILLRACE_DATA__DIR)")
 	secret.addFileFlag(cmd)
 	command.AddFormat(cmd, &format)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

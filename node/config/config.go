@@ -5,6 +5,9 @@
 // valid values and its help. The flag and the environment variable derive from the key: stream.addr
 // is --stream-addr and MILLRACE_STREAM__ADDR. A flag overrides the environment, which overrides the
 // file, which overrides the default. An unknown key is an error.
+//
+// A package changes a default by a variable such as MILLRACE_DEFAULT_STREAM__ADDR. The systemd unit
+// and the image do so, because a flag or a usual variable would override the user's file.
 package config
 
 import (
@@ -84,6 +87,9 @@ type Config struct {
 	// authorities that verify client certificates. TLSVerify selects whether clients need
 	// one.
 	TLSCert, TLSKey, TLSClientCA, TLSVerify string
+	// DefaultDataDir is a package's default for DataDir, if the file or a variable overrides it. A
+	// node does not begin anew while that folder holds a node.
+	DefaultDataDir string
 	// Dev lets guest/guest in on loopback and listens nowhere else.
 	Dev bool
 }

@@ -237,3 +237,26 @@ func TestLoad_variablesFromFiles(t *testing.T) {
 		}
 	}
 }
+
+func TestLoad_fileBeatsTheDefaultsOfAPackage(t *testing.T) {
+	packaged := []string{"MILLRACE_DEFAULT_DATA__DIR=/var/lib/millrace", "MILLRACE_DEFAULT_HTTP__ADDR=:7080"}
+	for _, row := range []struct {
+		toml, variable  string
+		args            []string
+		dir, passedOver string
+	}{
+		{dir: "/var/lib/millrace"},
+		{toml: "data.dir = '/var/lib/millrace'", dir: "/var/lib/millrace"},
+		{toml: "data.dir = '/data'", dir: "/data", passedOver: "/var/lib/millrace"},
+		{variable: "MILLRACE_DATA__DIR=/data", dir: "/data", passedOver: "/var/lib/millrace"},
+		{args: []string{"--data-dir", "/data"}, dir: "/data"}, // a flag has always counted
+	} {
+		c, err := load(t, row.toml, append(packaged, row.variable), row.args...)
+		if err != nil || c.DataDir != row.dir || c.DefaultDataDir != row.passedOver || c.HTTPAddr != ":7080" {
+			t.Errorf("%+v: got %q in place of %q, %q, %v", row, c.DataDir, c.DefaultDataDir, c.HTTPAddr, err)
+		}
+	}
+	if _, err := load(t, "", []string{"MILLRACE_DEFAULT_DATA__DIRR=/x"}); err == nil || !strings.Contains(err.Error(), `mean "MILLRACE_DEFAULT_DATA__DIR"`) {
+		t.Errorf("a misspelled default gives %v", err)
+	}
+}

@@ -39,18 +39,26 @@ type given struct {
 type source map[string]given
 
 // layers are the sources; an earlier one beats the later ones.
-type layers []source
+type layers [4]source
+
+// The order of the layers.
+const (
+	byFlags = iota
+	byVariables
+	byFile
+	byPackage
+)
 
 func read(path string, environ []string, flags *pflag.FlagSet) (layers, error) {
 	file := source{}
 	if path != "" {
 		var err error
 		if file, err = readFile(path); err != nil {
-			return nil, err
+			return layers{}, err
 		}
 	}
-	environment, err := readEnvironment(environ)
-	return layers{readFlags(flags), environment, file}, err
+	variables, defaults, err := readEnvironment(environ)
+	return layers{byFlags: readFlags(flags), byVariables: variables, byFile: file, byPackage: defaults}, err
 }
 
 // of returns the value that applies to a setting, if any source sets it. Only texts and
@@ -71,6 +79,11 @@ func (l layers) over(defaults Config) (Config, error) {
 	for _, s := range c.settings() {
 		if g, ok := l.of(s); ok {
 			problems = append(problems, s.put(g))
+		}
+	}
+	if _, flagged := l[byFlags]["data.dir"]; !flagged {
+		if g, ok := l[byPackage]["data.dir"]; ok && g.texts[0] != c.DataDir {
+			c.DefaultDataDir = g.texts[0]
 		}
 	}
 	return c, errors.Join(problems...)
@@ -113,25 +126,31 @@ func apart(err error) (all []error) {
 // underscore: the CLI has its own (MILLRACE_ADDR), and Kubernetes sets MILLRACE_PORT and
 // others for a service of that name. An empty variable counts as not set, because scripts
 // and Compose files pass unset values that way.
-func readEnvironment(environ []string) (source, error) {
-	variables, byName := source{}, settingsBy(setting.env)
+func readEnvironment(environ []string) (variables, defaults source, _ error) {
+	variables, defaults = source{}, source{}
+	byName := settingsBy(setting.env)
 	var unknown complaints
 	for _, line := range environ {
 		name, value, _ := strings.Cut(line, "=")
 		if !strings.HasPrefix(name, envPrefix) {
 			continue
 		}
-		s, ok := byName[name]
+		into, prefix := variables, envPrefix
+		if strings.HasPrefix(name, defaultPrefix) {
+			into, prefix = defaults, defaultPrefix
+		}
+		s, ok := byName[envPrefix+strings.TrimPrefix(name, prefix)]
 		empty := strings.Trim(value, ", \t\r\n\"'") == "" // includes "$A,$B" with both unset
 		switch {
 		case ok && !empty:
 			by := "variable " + name
-			variables[s.key] = given{texts: []string{s.unquoted(value)}, source: by, place: by}
+			into[s.key] = given{texts: []string{s.unquoted(value)}, source: by, place: by}
 		case !ok && strings.Contains(name, "__"):
-			unknown.add(func() error { return unknownKey(name, "the environment", nearest(name, names(setting.env))) })
+			known := func(s setting) string { return s.variable(prefix) }
+			unknown.add(func() error { return unknownKey(name, "the environment", nearest(name, names(known))) })
 		}
 	}
-	return variables, unknown.err()
+	return variables, defaults, unknown.err()
 }
 
 // unquoted strips the quotes, spaces and carriage returns that some readers of environment

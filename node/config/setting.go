@@ -47,11 +47,17 @@ func (s setting) help() string {
 // flag is the name of the key's flag: stream.frame_max is --stream-frame-max.
 func (s setting) flag() string { return strings.NewReplacer(".", "-", "_", "-").Replace(s.key) }
 
-const envPrefix = "MILLRACE_"
+const (
+	envPrefix = "MILLRACE_"
+	// defaultPrefix begins the variables that change a default, and so yield to the file.
+	defaultPrefix = envPrefix + "DEFAULT_"
+)
 
 // env is the name of the key's variable: stream.frame_max is MILLRACE_STREAM__FRAME_MAX.
-func (s setting) env() string {
-	return envPrefix + strings.ToUpper(strings.ReplaceAll(s.key, ".", "__"))
+func (s setting) env() string { return s.variable(envPrefix) }
+
+func (s setting) variable(prefix string) string {
+	return prefix + strings.ToUpper(strings.ReplaceAll(s.key, ".", "__"))
 }
 
 // keys lists the keys of all settings.

@@ -12,7 +12,7 @@ import (
 func (c *Config) settings() []setting {
 	return []setting{
 		row("data.dir", &c.DataDir, "./millrace-data", folderPath, devToo,
-			"folder that holds everything this node keeps"),
+			"folder that holds everything this node keeps; the systemd unit and the image start from /var/lib/millrace"),
 		row("stream.addr", &c.StreamAddr, ":5552", address, devToo,
 			"where clients of the stream protocol connect"),
 		row("stream.tls.addr", &c.StreamTLSAddr, ":5551", addressOrOff, devToo,

@@ -3,6 +3,11 @@
 # a stream.
 set -e
 
+# The unit is gone by now, so systemctl can't disable it.
+if [ "$1" = purge ]; then
+  rm -f /etc/systemd/system/*.wants/millrace.service
+fi
+
 if [ -d /run/systemd/system ]; then
   systemctl daemon-reload || true
 fi

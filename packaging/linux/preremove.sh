@@ -7,8 +7,11 @@ case $1 in
     if [ -d /run/systemd/system ]; then
       systemctl stop millrace.service || true
     fi
-    if command -v systemctl >/dev/null; then
-      systemctl --no-reload disable millrace.service || true
-    fi
     ;;
 esac
+
+# dpkg keeps the settings until a purge, so the node stays enabled for a reinstallation. rpm moves
+# them away, and a reinstalled node must not start without them.
+if [ "$1" = 0 ] && command -v systemctl >/dev/null; then
+  systemctl --no-reload disable millrace.service || true
+fi
