@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,17 +27,29 @@ const guest = "guest"
 // cluster founds none, so it does not need the password's file any more.
 func firstUsers(c *config.Config) ([]catalog.User, error) {
 	tags := []string{catalog.AdministratorTag}
-	if c.AdminPasswordFile == "" {
+	name, given := c.FirstAdministrator()
+	if !given {
 		return []catalog.User{{Name: guest, Hash: password.GuestHash, Tags: tags}}, nil
 	}
 	if id, err := identity.Load(c.DataDir); err == nil && id.Cluster != "" && !id.Founding {
 		return nil, nil
 	}
-	hash, err := hashOfFile(c.AdminPasswordFile)
-	if err != nil {
-		return nil, fmt.Errorf("bootstrap.admin_password_file: %w", err)
+	hash, err := firstHash(c)
+	return []catalog.User{{Name: name, Hash: hash, Tags: tags}}, err
+}
+
+func firstHash(c *config.Config) (hash string, err error) {
+	key := "bootstrap.admin_password"
+	if c.AdminPassword != "" {
+		hash, err = admin.Secret{Password: c.AdminPassword}.Stored()
+	} else {
+		key += "_file"
+		hash, err = hashOfFile(c.AdminPasswordFile)
 	}
-	return []catalog.User{{Name: cmp.Or(c.AdminUser, "admin"), Hash: hash, Tags: tags}}, nil
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", key, err)
+	}
+	return hash, nil
 }
 
 func hashOfFile(path string) (string, error) {

@@ -17,6 +17,8 @@ type startup struct {
 	cluster  atomic.Pointer[cluster.Cluster]  // nil until the node is a member
 }
 
+const waitsForLeaders = "it waits for the streams to get leaders"
+
 func (s *startup) wait(what string) { s.waiting.Store(what) }
 
 // Health returns the node's report about itself. Orchestrators kill a node that answers

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
@@ -30,6 +31,8 @@ type Node struct {
 	started time.Time
 	tasks   *tasks
 	startup startup
+	// definitions is the content of definitions.file, until the start has imported it.
+	definitions *definitions.File
 
 	// The parts, in the order in which they open.
 	limits       limits
@@ -63,8 +66,8 @@ func newNode(c config.Config, version string, log hclog.Logger) *Node {
 func Start(ctx context.Context, c config.Config, version string, log hclog.Logger) (*Node, error) {
 	n := newNode(c, version, log)
 	for _, step := range []func(context.Context) error{
-		n.chooseDataDir, n.setLimits, n.loadCertificates, n.takePorts, n.serveHealth, n.openStorage, n.network.listen,
-		n.openCluster, n.openBroker, n.serveOperators, n.serveClients,
+		n.chooseDataDir, n.setLimits, n.loadCertificates, n.loadDefinitions, n.takePorts, n.serveHealth, n.openStorage, n.network.listen,
+		n.openCluster, n.openBroker, n.serveOperators, n.importDefinitions, n.serveClients,
 	} {
 		if err := step(ctx); err != nil {
 			stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
@@ -79,7 +82,8 @@ func Start(ctx context.Context, c config.Config, version string, log hclog.Logge
 // would make Start fail.
 func CheckFiles(c config.Config) error {
 	_, users := firstUsers(&c)
-	return errors.Join(checkDataDir(c), checkKeys(c), users)
+	_, imported := readDefinitions(&c)
+	return errors.Join(checkDataDir(c), checkKeys(c), users, imported)
 }
 
 func (n *Node) loadCertificates(context.Context) (err error) {
@@ -163,7 +167,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 	}
 	n.cluster = meta
 	n.startup.cluster.Store(meta)
-	n.startup.wait("it waits for the streams to get leaders")
+	n.startup.wait(waitsForLeaders)
 	s.peerDisks.up = meta.Up
 	n.metadata.open(meta)
 	n.tasks.run(n.watchMetadata)

@@ -61,6 +61,44 @@ func TestImage(t *testing.T) {
 	contains(t, m.consume(), "kept")
 }
 
+// TestImage_oneCommand starts the containers of docs/install.md, and logs in from another machine.
+func TestImage_oneCommand(t *testing.T) {
+	t.Parallel()
+	host, _ := container(t, "host", "")
+	as := func(m *machine, user, password string, words ...string) *exec.Cmd {
+		cmd := host.command(append(words, "--user", user, "--stream", m.ip+":5552")...)
+		cmd.Env = append([]string{"MILLRACE_PASSWORD=" + password}, cmd.Env...)
+		cmd.Stdin = strings.NewReader("hello\n")
+		return cmd
+	}
+	start := func(command string, variables ...string) *machine {
+		m, config := container(t, "single", "")
+		m.write("/definitions.json", `{"queues": [{"name": "orders", "type": "stream"}]}`, 0o644)
+		// An engine would forward the host's port, where the tests have an address for each machine.
+		m.env = append(append(m.env, variables...), "MILLRACE_DEFINITIONS__FILE=/definitions.json", "MILLRACE_ADVERTISED__HOST="+m.ip)
+		m.server = append(slices.Clone(config.Entrypoint), command)
+		introduce([]*machine{m}, "")
+		m.start()
+		eventually(t, "the ready line", func() bool { return strings.Contains(m.log(), "millrace is ready") })
+		return m
+	}
+	variable := documented(t, "install.md", `--env (\w+PASSWORD)=`) + "=" + appPassword
+	for _, command := range []string{"server", "dev"} {
+		m := start(command, variable)
+		succeed(t, as(m, "admin", appPassword, "millrace", "publish", "orders"))
+		contains(t, m.run("millrace", "consume", "orders"), "hello")
+		if strings.Contains(m.log(), "guest") || strings.Contains(m.log(), appPassword) {
+			t.Errorf("%s speaks of guest or shows the password", command)
+		}
+	}
+	m := start("dev")
+	contains(t, m.log(), "not from a container's host")
+	said, err := as(m, "guest", "guest", "millrace", "publish", "orders").CombinedOutput()
+	if err == nil || !strings.Contains(string(said), "loopback") {
+		t.Errorf("guest from another machine: %v\n%s", err, said)
+	}
+}
+
 // TestImage_secretOfRoot mounts the cluster's secret as Kubernetes does.
 func TestImage_secretOfRoot(t *testing.T) {
 	t.Parallel()

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -16,7 +17,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/identity"
+	"github.com/millrace/millrace/cluster/password"
 	"github.com/millrace/millrace/internal/cli/command"
 	"github.com/millrace/millrace/internal/cli/terminal"
 	"github.com/millrace/millrace/node"
@@ -27,9 +30,11 @@ func devCommand(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "dev", Short: "run one node on this machine, for trying and developing", Args: command.Arguments(0, 0),
 		Long: `Runs one node that needs no file, flag or network. It listens on loopback alone and
-lets guest/guest in. Its data is in ./millrace-data.`,
+lets guest/guest in. Its data is in ./millrace-data. In the container image it listens on
+all addresses, and clients on the host need the user admin: set MILLRACE_BOOTSTRAP__ADMIN_PASSWORD.`,
 		Example: command.Examples(
 			"millrace dev", "streams on 5552, console on 7080",
+			"millrace dev --definitions-file definitions.json", "with users and streams",
 			"millrace dev --data-dir /tmp/try --stream-addr localhost:0", "elsewhere, on a free port"),
 	}
 	defaults := config.Dev()
@@ -150,9 +155,26 @@ func readyLine(n *node.Node, c config.Config, after time.Duration) string {
 	}
 	try := "try: " + invocation() + " stream create orders" + addrFlag(c, a.HTTP)
 	if c.Dev {
-		try = "log in as guest/guest · " + try
+		parts = append(parts, loginHints(n.AdminParts().Cluster.View(), c)...)
 	}
 	return strings.Join(append(parts, try), " · ")
+}
+
+// loginHints says how a client can log in, as far as the node knows a login that works.
+func loginHints(view *catalog.State, c config.Config) []string {
+	name, given := c.FirstAdministrator()
+	if _, exists := view.User(name); given && exists {
+		return []string{"log in as " + terminal.Quote(name)}
+	}
+	if user, exists := view.User("guest"); !exists || user.Hash != password.GuestHash {
+		return nil
+	}
+	host, _, _ := net.SplitHostPort(c.StreamAddr)
+	if host == "localhost" || net.ParseIP(host).IsLoopback() || !slices.Contains(c.Broker.LoopbackUsers, "guest") {
+		return []string{"log in as guest/guest"}
+	}
+	return []string{"guest/guest works on loopback alone, so not from a container's host",
+		"for the user admin, start with MILLRACE_BOOTSTRAP__ADMIN_PASSWORD and new data"}
 }
 
 // addrFlag returns the --addr flag that commands need if the HTTP address is not the default.

@@ -11,6 +11,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -74,6 +75,10 @@ type Config struct {
 	// AdminUser and AdminPasswordFile give a new cluster its first administrator, in place
 	// of guest. An empty AdminUser means admin.
 	AdminUser, AdminPasswordFile string
+	// AdminPassword is that password itself, in place of the file.
+	AdminPassword string
+	// DefinitionsFile is imported at every start.
+	DefinitionsFile string
 	// LeadersBalance is "on" or "off".
 	LeadersBalance      string
 	LeadersBalanceDelay time.Duration
@@ -189,9 +194,18 @@ func (c Config) validateTogether(bad func(key, format string, args ...any)) {
 	if v := c.Verify(); slices.Contains(verifications, v) && (v != VerifyNone) != (c.TLSClientCA != "") {
 		bad("tls.verify", "%s and tls.client_ca %q do not go together: certificates are verified by those authorities", v, c.TLSClientCA)
 	}
-	if c.AdminUser != "" && c.AdminPasswordFile == "" {
-		bad("bootstrap.admin_user", "it needs bootstrap.admin_password_file")
+	if _, given := c.FirstAdministrator(); c.AdminUser != "" && !given {
+		bad("bootstrap.admin_user", "it needs bootstrap.admin_password_file or bootstrap.admin_password")
 	}
+	if c.AdminPassword != "" && c.AdminPasswordFile != "" {
+		bad("bootstrap.admin_password", "set it or bootstrap.admin_password_file, not both")
+	}
+}
+
+// FirstAdministrator returns the user that a new cluster gets in place of guest, if a password
+// is given for it.
+func (c Config) FirstAdministrator() (name string, given bool) {
+	return cmp.Or(c.AdminUser, "admin"), c.AdminPassword != "" || c.AdminPasswordFile != ""
 }
 
 // BalanceDelay returns the delay of automatic balancing, or 0 if it is turned off.

@@ -73,7 +73,10 @@ func TestLoad_everySettingFromEverySource(t *testing.T) {
 		}
 		fromFile, fileErr := load(t, toml, nil)
 		fromEnv, envErr := load(t, "", []string{s.env() + "=" + text})
-		fromFlag, flagErr := load(t, "", nil, "--"+s.flag()+"="+text)
+		fromFlag, flagErr := fromEnv, envErr
+		if !s.secret {
+			fromFlag, flagErr = load(t, "", nil, "--"+s.flag()+"="+text)
+		}
 		for _, got := range []struct {
 			source string
 			c      Config
@@ -258,5 +261,25 @@ func TestLoad_fileBeatsTheDefaultsOfAPackage(t *testing.T) {
 	}
 	if _, err := load(t, "", []string{"MILLRACE_DEFAULT_DATA__DIRR=/x"}); err == nil || !strings.Contains(err.Error(), `mean "MILLRACE_DEFAULT_DATA__DIR"`) {
 		t.Errorf("a misspelled default gives %v", err)
+	}
+}
+
+func TestLoad_passwordIsNeverShown(t *testing.T) {
+	const variable = "MILLRACE_BOOTSTRAP__ADMIN_PASSWORD="
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	AddFlags(flags, Server())
+	all, err := Explain(Server(), "", []string{variable + "sesame"}, flags)
+	if shown := fmt.Sprint(all); err != nil || strings.Contains(shown, "sesame") || flags.Lookup("bootstrap-admin-password") != nil {
+		t.Errorf("the password has a flag, or is shown: %v, %s", err, shown)
+	}
+	for _, row := range []struct{ toml, variable, says string }{
+		{"", variable + "sesame\r", "a line break"},
+		{"", variable + `"sesame"`, "quotes around it"},
+		{"bootstrap.admin_password = ['sesame']", "", "not a list"},
+		{"bootstrap.admin_password_file = 'file'", variable + "sesame", "not both"},
+	} {
+		if _, err := load(t, row.toml, []string{row.variable}); err == nil || !strings.Contains(err.Error(), row.says) || strings.Contains(err.Error(), "sesame") {
+			t.Errorf("%+v: %v", row, err)
+		}
 	}
 }

@@ -13,6 +13,9 @@ import (
 // sourceDefault is the source of a value that nobody set.
 const sourceDefault = "default"
 
+// hidden is shown in place of a password.
+const hidden = "(hidden)"
+
 // Effective is the value of a setting after all sources are applied.
 type Effective struct {
 	Key    string `json:"key"`
@@ -45,6 +48,9 @@ func Explain(defaults Config, path string, environ []string, flags *pflag.FlagSe
 func (s setting) shown() any {
 	switch v := s.field.(type) {
 	case *string:
+		if s.secret && *v != "" {
+			return hidden
+		}
 		return *v
 	case *int:
 		return *v

@@ -8,10 +8,10 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// AddFlags declares a flag for every setting that defaults apply to.
+// AddFlags declares a flag for every setting that defaults apply to, except for passwords.
 func AddFlags(flags *pflag.FlagSet, defaults Config) {
 	for _, s := range defaults.settings() {
-		if s.scope == devToo || !defaults.Dev {
+		if !s.secret && (s.scope == devToo || !defaults.Dev) {
 			flags.Var(s.newFlag(), s.flag(), s.help())
 		}
 	}

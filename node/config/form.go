@@ -17,6 +17,7 @@ type form struct {
 	path    bool // it names a file or a folder, so blanks count
 	size    bool // it counts bytes, and may have a unit
 	perNode bool // it may contain {{.NodeName}}
+	secret  bool // it has no flag, is never shown, and is taken as it is written
 	// respell, if set, turns other spellings of a value into the usual one.
 	respell func(text string) string
 	// check, if set, reports the problems of the value that field points to.
@@ -32,11 +33,22 @@ var (
 	folderPath   = form{path: true, check: checked(checkFolder).check}
 	address      = checked(checkAddress)
 	addressOrOff = form{respell: spelled(synonyms{"none": ""}).respell, check: orEmpty(address).check}
+	password     = form{secret: true, check: checked(checkPassword).check}
 	port         = checked(checkPort)
 	verification = orEmpty(oneOf(nil, verifications...))
 	// timeout allows 0, because settings files of 0.1 contain such zeros.
 	timeout = orZero(span("1ms", "365d"), "the default")
 )
+
+// checkPassword refuses what readers of environment files leave around a value. Nobody would log
+// in with it, and removing it could change a password that is meant so.
+func checkPassword(text string, bad complain) {
+	if strings.TrimSpace(text) != text || strings.ContainsAny(text, "\r\n") {
+		bad("it has a blank before or after it, or a line break")
+	} else if withoutQuotes(text) != text {
+		bad("it has quotes around it; if they belong to the password, use bootstrap.admin_password_file")
+	}
+}
 
 func checked[T any](check func(T, complain)) form {
 	return form{check: func(field any, bad complain) { check(*field.(*T), bad) }}

@@ -156,12 +156,18 @@ func readEnvironment(environ []string) (variables, defaults source, _ error) {
 // unquoted strips the quotes, spaces and carriage returns that some readers of environment
 // files leave around a value. It keeps them if a path of that exact name exists.
 func (s setting) unquoted(value string) string {
+	if s.secret {
+		return value
+	}
 	if s.path {
 		if _, err := os.Stat(value); err == nil {
 			return value
 		}
 	}
-	value = strings.TrimSpace(value)
+	return withoutQuotes(strings.TrimSpace(value))
+}
+
+func withoutQuotes(value string) string {
 	for _, quote := range []string{`"`, `'`} {
 		inner := strings.TrimSuffix(strings.TrimPrefix(value, quote), quote)
 		if value == quote+inner+quote && !strings.Contains(inner, quote) {

@@ -18,7 +18,9 @@ func (s setting) put(g given) error {
 	case *[]string:
 		*field, ok = items(g), true
 	case *string:
-		*field = s.usual(text)
+		if *field = text; !s.secret {
+			*field = s.usual(text)
+		}
 	case *int:
 		ok = ok && whole(field, s.number, text)
 	case *int64:
@@ -28,6 +30,9 @@ func (s setting) put(g given) error {
 	case *time.Duration:
 		d, is := usertext.Duration(s.usual(text))
 		*field, ok = d, ok && is
+	}
+	if s.secret {
+		text = hidden
 	}
 	if !ok {
 		return fmt.Errorf("%s is %q, but must be %s (%s)", s.key, text, s.kind(), g.place)

@@ -29,11 +29,16 @@ func (c *credentials) addFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
 		"file that holds the password (MILLRACE_PASSWORD_FILE, or MILLRACE_PASSWORD itself; default guest)")
 }
 
-// firstAdministrator returns the login that a node's own variables name, if its file exists.
-// Commands in the node's container have these variables too.
+// firstPasswordVariable holds the first administrator's password, if no file does.
+const firstPasswordVariable = "MILLRACE_BOOTSTRAP__ADMIN_PASSWORD"
+
+// firstAdministrator returns the login that a node's own variables name, if it has a password or
+// an existing file. Commands in the node's container have these variables too.
 func firstAdministrator(t *terminal.Terminal) (user, passwordFile string) {
 	passwordFile = t.Getenv("MILLRACE_BOOTSTRAP__ADMIN_PASSWORD_FILE")
-	if _, err := os.Stat(passwordFile); err != nil {
+	if t.Getenv(firstPasswordVariable) != "" {
+		passwordFile = ""
+	} else if _, err := os.Stat(passwordFile); err != nil {
 		return "", ""
 	}
 	return cmp.Or(t.Getenv("MILLRACE_BOOTSTRAP__ADMIN_USER"), "admin"), passwordFile
@@ -41,7 +46,9 @@ func firstAdministrator(t *terminal.Terminal) (user, passwordFile string) {
 
 func (c *credentials) Password(t *terminal.Terminal) (string, error) {
 	if user, file := firstAdministrator(t); c.User == user && c.passwordFile == "" && t.Getenv("MILLRACE_PASSWORD") == "" {
-		c.passwordFile = file
+		if c.passwordFile = file; file == "" && user != "" {
+			return t.Getenv(firstPasswordVariable), nil
+		}
 	}
 	if c.passwordFile == "" {
 		return cmp.Or(t.Getenv("MILLRACE_PASSWORD"), "guest"), nil
