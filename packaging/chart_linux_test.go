@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -27,8 +29,12 @@ func helm(t *testing.T, verb string, args ...string) *exec.Cmd {
 
 // render returns the chart's objects as JSON, by "Kind/name".
 func render(t *testing.T, args ...string) map[string][]byte {
+	return objectsIn(t, succeed(t, helm(t, "template millrace", args...)))
+}
+
+func objectsIn(t *testing.T, manifest string) map[string][]byte {
 	objects := map[string][]byte{}
-	for document := range strings.SplitSeq(succeed(t, helm(t, "template millrace", args...)), "\n---\n") {
+	for document := range strings.SplitSeq(manifest, "\n---\n") {
 		text, err := yaml.YAMLToJSONStrict([]byte(document))
 		check(t, err)
 		var object struct {
@@ -36,7 +42,9 @@ func render(t *testing.T, args ...string) map[string][]byte {
 			Metadata struct{ Name string }
 		}
 		check(t, json.Unmarshal(text, &object))
-		objects[object.Kind+"/"+object.Metadata.Name] = text
+		if object.Kind != "" {
+			objects[object.Kind+"/"+object.Metadata.Name] = text
+		}
 	}
 	return objects
 }
@@ -76,7 +84,7 @@ func TestChart_valid(t *testing.T) {
 	if validate([]byte(`{"apiVersion": "v1", "kind": "Service", "spec": {"clusterIp": "None"}}`)) == nil {
 		t.Error("the validator accepts a misspelled field")
 	}
-	for values, count := range map[string]int{requiredValues: 5, "--set=replicas=1,networkPolicy.enabled=false": 4, everything: 11} {
+	for values, count := range map[string]int{requiredValues: 7, "--set=replicas=1,networkPolicy.enabled=false": 6, everything: 13} {
 		objects := render(t, values)
 		if len(objects) != count {
 			t.Errorf("%s gives %d objects, want %d", values, len(objects), count)
@@ -102,10 +110,28 @@ func TestChart_badValues(t *testing.T) {
 		"replicas=0":            "/replicas",
 		"replica=3":             "'replica' not allowed",
 		"settings.log.level=x":  "/settings/log",
+		"userId=0":              "/userId",
 		"external.enabled=true": "must contain {{.NodeName}}",
 	} {
 		if out, err := helm(t, "template millrace", "--set", values).CombinedOutput(); err == nil || !strings.Contains(string(out), complaint) {
 			t.Errorf("%s: %v\n%s", values, err, out)
 		}
 	}
+}
+
+// The tests of templates_linux_test.go rely on this.
+func TestChart_sameWithoutHelm(t *testing.T) {
+	byHelm := render(t, "--values=testdata/everything.yaml")
+	for name, object := range (installation{values: read(t, "testdata/everything.yaml")}).objects(t) {
+		want := strings.ReplaceAll(string(byHelm[name]), versionOf(t), versionMark)
+		if checksum.ReplaceAllString(string(object), "") != checksum.ReplaceAllString(want, "") {
+			t.Errorf("%s is\n%s\nbut Helm gives\n%s", name, object, want)
+		}
+	}
+}
+
+var checksum = regexp.MustCompile(`[0-9a-f]{64}`)
+
+func versionOf(t *testing.T) string {
+	return strings.TrimSuffix(strings.TrimPrefix(filepath.Base(released(t, "millrace-*.tgz")), "millrace-"), ".tgz")
 }

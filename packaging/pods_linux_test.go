@@ -16,9 +16,10 @@ import (
 type podSpec struct {
 	SecurityContext struct{ RunAsUser, RunAsGroup, FSGroup int }
 	Containers      [1]struct {
-		Image string
-		Args  []string
-		Env   []struct {
+		Image   string
+		Args    []string
+		EnvFrom [1]struct{ ConfigMapRef struct{ Name string } }
+		Env     []struct {
 			Name, Value string
 			ValueFrom   struct{ FieldRef struct{ FieldPath string } }
 		}
@@ -47,6 +48,7 @@ func (p probe) passes(m *machine) bool { return m.answers(p.HTTPGet.Port, p.HTTP
 type statefulSet struct {
 	spec   podSpec
 	image  v1.Config
+	shared struct{ Data map[string]string } // the ConfigMap of the pods' variables
 	domain string
 	pods   []*machine
 }
@@ -61,8 +63,10 @@ func deploy(t *testing.T, secrets map[string]tree, values ...string) *statefulSe
 			Template    struct{ Spec podSpec }
 		}
 	}
-	check(t, json.Unmarshal(render(t, values...)["StatefulSet/millrace"], &object))
+	objects := render(t, values...)
+	check(t, json.Unmarshal(objects["StatefulSet/millrace"], &object))
 	s := &statefulSet{spec: object.Spec.Template.Spec, domain: "." + object.Spec.ServiceName + ".shop.svc.cluster.local"}
+	check(t, json.Unmarshal(objects["ConfigMap/"+s.spec.Containers[0].EnvFrom[0].ConfigMapRef.Name], &s.shared))
 	for i := range object.Spec.Replicas {
 		var m *machine
 		m, s.image = container(t, fmt.Sprint("millrace-", i), s.spec.Containers[0].Image)
@@ -85,6 +89,7 @@ func (s *statefulSet) mountVolumes(m *machine, secrets map[string]tree) {
 		}
 	}
 	for _, path := range paths {
+		check(m.t, os.MkdirAll(m.root+path, 0o755))
 		call(m.t, "chown", "-R", fmt.Sprint("0:", s.spec.SecurityContext.FSGroup), m.root+path)
 	}
 	check(m.t, os.Chmod(m.root+paths["data"], fs.ModeSetgid|0o775))
@@ -97,6 +102,9 @@ func (s *statefulSet) create(pods ...*machine) {
 		m.newAddress()
 		m.uid, m.gid = fmt.Sprint(s.spec.SecurityContext.RunAsUser), fmt.Sprint(s.spec.SecurityContext.RunAsGroup)
 		m.env, m.server = slices.Clone(s.image.Env), slices.Concat(s.image.Entrypoint, c.Args)
+		for name, value := range s.shared.Data {
+			m.env = append(m.env, name+"="+value)
+		}
 		fields := map[string]string{"metadata.name": m.name, "status.podIP": m.ip}
 		var earlier []string
 		for _, v := range c.Env {
@@ -147,10 +155,15 @@ func TestChart_oneNodeWithEverything(t *testing.T) {
 	made, err := readTree(authority.root + dir)
 	check(t, err)
 	tls := tree{"tls.crt": made["localhost.crt"], "tls.key": made["localhost.key"], "ca.crt": made["ca.crt"]}
+	definitions := tree{"definitions.json": plain([]byte(`{"queues": [{"name": "audit", "type": "stream"}]}`))}
 
-	m := deploy(t, map[string]tree{"cluster": clusterSecretFiles, "tls": tls}, "--values=testdata/everything.yaml", "--set=replicas=1").pods[0]
+	m := deploy(t, map[string]tree{"cluster": clusterSecretFiles, "tls": tls, "definitions": definitions}, "--values=testdata/everything.yaml", "--set=replicas=1").pods[0]
 	m.run("millrace", "stream", "create", "orders", "--addr", "https://localhost:7443", "--ca", "/etc/millrace/tls/ca.crt")
 	contains(t, m.run("millrace", "status", "-o", "json"), "millrace-0.streams.example.com:5551")
+	contains(t, m.run("millrace", "stream", "list"), "audit")
+	if !m.answers(15672, "/healthz") {
+		t.Error("the management port is closed")
+	}
 	stop(m)
 }
 

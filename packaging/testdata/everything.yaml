@@ -23,3 +23,9 @@ nodeSelector: {disk: ssd}
 tolerations: [{key: dedicated, operator: Exists}]
 podAnnotations: {team: shop}
 priorityClassName: high
+podLabels: {team: shop, app.kubernetes.io/name: other}
+management: {enabled: true}
+definitionsSecret: definitions
+userId: 1000620000
+extraVolumes: [{name: authorities, configMap: {name: authorities}}]
+extraVolumeMounts: [{name: authorities, mountPath: /etc/authorities}]

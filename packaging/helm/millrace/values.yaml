@@ -17,6 +17,14 @@ clusterSecret: ""
 adminSecret: ""
 adminUser: admin
 
+# A Secret whose key "definitions.json" holds users, permissions and streams in RabbitMQ's format.
+# Each pod imports it when it starts.
+definitionsSecret: ""
+
+# RabbitMQ's management API on port 15672, without TLS.
+management:
+  enabled: false
+
 # A Secret of type kubernetes.io/tls. With it, the nodes serve TLS on ports 5551 and 7443 too.
 tlsSecret: ""
 
@@ -26,6 +34,7 @@ clusterDomain: cluster.local
 settings: {}
 
 storage:
+  # Helm can't resize existing volumes. After a change it prints the commands that do.
   size: 50Gi
   className: ""
 
@@ -34,6 +43,9 @@ stop:
   quorumSeconds: 600
   # How long it may then take to hand its leaders over.
   drainSeconds: 45
+
+# An upgrade is refused if it would stop a pod while another one is down. This allows it.
+upgradeWhileDown: false
 
 # With "required", each pod needs a machine of its own. "preferred" lets pods share one.
 antiAffinity: required
@@ -57,6 +69,8 @@ networkPolicy:
 serviceMonitor:
   enabled: false
   labels: {}
+  # The label that tells releases apart in alerts and dashboards. The default is NAMESPACE/RELEASE.
+  cluster: ""
 
 # A node keeps its memory below three quarters of the limit.
 resources:
@@ -69,4 +83,13 @@ resources:
 nodeSelector: {}
 tolerations: []
 podAnnotations: {}
+podLabels: {}
 priorityClassName: ""
+
+# The id of the pods' user and group. With "auto" the platform assigns them, as OpenShift does.
+# Choose it before the first installation, because the user must own its files.
+userId: 10001
+
+# Further volumes and their mounts, such as one with the file for tls.client_ca.
+extraVolumes: []
+extraVolumeMounts: []

@@ -24,16 +24,36 @@ labels:
 {{- end }}
 {{- end }}
 
-{{/* The nodes' settings, as a container's variables. */}}
+{{/* The chart's values of 0.2 lack the key management, and `helm upgrade --reuse-values` keeps it so. */}}
+{{- define "millrace.management" -}}
+{{- if (.Values.management).enabled }}yes{{ end }}
+{{- end }}
+
+{{- define "millrace.httpPorts" -}}
+- {name: http, port: 7080}
+{{- if .Values.tlsSecret }}
+- {name: https, port: 7443}
+{{- end }}
+{{- if include "millrace.management" . }}
+- {name: management, port: 15672}
+{{- end }}
+{{- end }}
+
+{{/* The domain of the pods' names. */}}
+{{- define "millrace.domain" -}}
+{{ include "millrace.name" . }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{/* The nodes' settings, as a container's variables. None may depend on the number of replicas. */}}
 {{- define "millrace.settings" -}}
 {{- $name := include "millrace.name" . }}
-{{- $namespace := printf "%s.svc.%s" .Release.Namespace .Values.clusterDomain }}
-{{- $domain := printf "%s-nodes.%s" $name $namespace }}
-{{- $join := list }}
-{{- range until (int .Values.replicas) }}
-  {{- $join = append $join (printf "%s-%d.%s:7081" $name . $domain) }}
+{{- $domain := include "millrace.domain" . }}
+{{- $hosts := list }}
+{{- range list $name (print $name "-http") }}
+  {{- $full := print . "." $.Release.Namespace }}
+  {{- $hosts = concat $hosts (list . $full (print $full ".svc") (print $full ".svc." $.Values.clusterDomain)) }}
 {{- end }}
-{{- $hosts := list $name (print $name "." .Release.Namespace) (print $name "." .Release.Namespace ".svc") (print $name "." $namespace) (print "$(POD_NAME)." $domain) }}
+{{- $hosts = append $hosts (print "$(POD_NAME)." $domain) }}
 {{- /* Gossip gets the pod's address, because DNS may not know it yet when the pod starts.
        The data has a folder of its own, because the volume's top folder belongs to root. */}}
 {{- $settings := dict
@@ -43,14 +63,10 @@ labels:
   "advertised.host" (print "$(POD_NAME)." $domain)
   "http.hosts" (join "," $hosts)
   "data.dir" "/var/lib/millrace/data"
-  "bootstrap.expect" .Values.replicas
   "cluster.secret_file" "/etc/millrace/cluster/secret"
   "stop.quorum_timeout" .Values.stop.quorumSeconds
   "stop.drain_timeout" .Values.stop.drainSeconds
 }}
-{{- if gt (len $join) 1 }}
-  {{- $_ := set $settings "join" (join "," $join) }}
-{{- end }}
 {{- if .Values.external.enabled }}
   {{- if and (gt (int .Values.replicas) 1) (not (contains ".NodeName" .Values.external.host)) }}
     {{- fail "external.host must contain {{.NodeName}}, because clients tell nodes apart by their addresses" }}
@@ -63,6 +79,12 @@ labels:
 {{- if .Values.adminSecret }}
   {{- $_ := merge $settings (dict "bootstrap.admin_user" (.Values.adminUser | default "admin") "bootstrap.admin_password_file" "/etc/millrace/admin/password") }}
 {{- end }}
+{{- if .Values.definitionsSecret }}
+  {{- $_ := set $settings "definitions.file" "/etc/millrace/definitions/definitions.json" }}
+{{- end }}
+{{- if include "millrace.management" . }}
+  {{- $_ := set $settings "management.addr" ":15672" }}
+{{- end }}
 {{- range $key, $value := .Values.settings }}
   {{- $_ := set $settings $key $value }}
 {{- end }}
@@ -70,5 +92,25 @@ labels:
 - name: MILLRACE_{{ replace "." "__" $key | upper }}
   {{- /* Helm would print a large number with an exponent. */}}
   value: {{ kindIs "float64" $value | ternary (int64 $value) $value | quote }}
+{{- end }}
+{{- end }}
+
+{{/* Kubernetes replaces the pods from the last to the first, and doesn't look at the earlier ones.
+     So an update takes a second node away if a pod before a ready one is down. */}}
+{{- define "millrace.checkPods" -}}
+{{- $top := first . }}
+{{- $down := "" }}
+{{- range until (int (last .).spec.replicas) }}
+  {{- $pod := printf "%s-%d" (include "millrace.name" $top) . }}
+  {{- $found := lookup "v1" "Pod" $top.Release.Namespace $pod }}
+  {{- $ready := false }}
+  {{- range dig "status" "conditions" list $found }}
+    {{- $ready = or $ready (and (eq .type "Ready") (eq .status "True") (not $found.metadata.deletionTimestamp)) }}
+  {{- end }}
+  {{- if not $ready }}
+    {{- $down = $pod }}
+  {{- else if $down }}
+    {{- fail (printf "%s is not ready, and this upgrade would stop %s too. Bring it back first, or add --set upgradeWhileDown=true" $down $pod) }}
+  {{- end }}
 {{- end }}
 {{- end }}

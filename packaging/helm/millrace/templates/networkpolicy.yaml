@@ -22,4 +22,7 @@ spec:
         - port: 5551
         - port: 7443
         {{- end }}
+        {{- if include "millrace.management" . }}
+        - port: 15672
+        {{- end }}
 {{- end }}

@@ -12,14 +12,14 @@ spec:
     matchLabels:
       {{- include "millrace.selector" . | nindent 6 }}
       app.kubernetes.io/component: nodes
-  # The job names match those that `millrace generate prometheus-rules` expects.
+  # These labels are those that `millrace generate prometheus-rules` expects.
   endpoints:
+    {{- $cluster := .Values.serviceMonitor.cluster | default (print .Release.Namespace "/" .Release.Name) }}
+    {{- range $job, $path := dict "millrace" "/metrics" "millrace-streams" "/metrics/streams" }}
     - port: http
-      path: /metrics
+      path: {{ $path }}
       relabelings:
-        - {targetLabel: job, replacement: millrace}
-    - port: http
-      path: /metrics/streams
-      relabelings:
-        - {targetLabel: job, replacement: millrace-streams}
+        - {targetLabel: job, replacement: {{ $job }}}
+        - {targetLabel: cluster, replacement: {{ quote $cluster }}}
+    {{- end }}
 {{- end }}

@@ -1,5 +1,5 @@
 {{- $name := include "millrace.name" . -}}
-# The first address for clients and operators. It leads to any ready node.
+# The first address for clients and tools. It leads to any ready node.
 apiVersion: v1
 kind: Service
 metadata:
@@ -8,14 +8,24 @@ metadata:
 spec:
   selector:
     {{- include "millrace.selector" . | nindent 4 }}
-  # A login to the console is valid on one node only.
-  sessionAffinity: ClientIP
+  # A client in load-balancer mode reconnects until it arrives at the node that it wants.
+  sessionAffinity: None
   ports:
     {{- include "millrace.streamPorts" . | nindent 4 }}
-    - {name: http, port: 7080}
-    {{- if .Values.tlsSecret }}
-    - {name: https, port: 7443}
-    {{- end }}
+    {{- include "millrace.httpPorts" . | nindent 4 }}
+---
+# The address for browsers. A login to the console is valid on one node only.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-http
+  {{- include "millrace.metadata" . | nindent 2 }}
+spec:
+  selector:
+    {{- include "millrace.selector" . | nindent 4 }}
+  sessionAffinity: ClientIP
+  ports:
+    {{- include "millrace.httpPorts" . | nindent 4 }}
 ---
 # Gives each pod a name. Nodes must find each other before they are ready.
 apiVersion: v1

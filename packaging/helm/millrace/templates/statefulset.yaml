@@ -1,9 +1,22 @@
 {{- $name := include "millrace.name" . -}}
+{{- $pod := include "millrace.pod" . -}}
+{{- /* Helm finds the running StatefulSet only if it has a cluster to ask. */ -}}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- $size := .Values.storage.size -}}
+{{- if $running }}
+  {{- if and (ne (sha256sum $pod) (dig "metadata" "annotations" "millrace/pod-checksum" "" $running)) (not .Values.upgradeWhileDown) }}
+    {{- include "millrace.checkPods" (list . $running) }}
+  {{- end }}
+  {{- /* Kubernetes refuses any change of the claims' template. The notes say how to grow the claims. */}}
+  {{- $size = (first $running.spec.volumeClaimTemplates).spec.resources.requests.storage }}
+{{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
   {{- include "millrace.metadata" . | nindent 2 }}
+  annotations:
+    millrace/pod-checksum: {{ sha256sum $pod | quote }}
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ .Values.replicas }}
@@ -15,110 +28,7 @@ spec:
     matchLabels:
       {{- include "millrace.selector" . | nindent 6 }}
   template:
-    metadata:
-      labels:
-        {{- include "millrace.selector" . | nindent 8 }}
-      annotations: {{ toJson .Values.podAnnotations }}
-    spec:
-      # On SIGTERM a node waits for its quorum check, drains, and then needs at most 30 s.
-      terminationGracePeriodSeconds: {{ add .Values.stop.quorumSeconds .Values.stop.drainSeconds 45 }}
-      automountServiceAccountToken: false
-      enableServiceLinks: false
-      imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
-      nodeSelector: {{ toJson .Values.nodeSelector }}
-      tolerations: {{ toJson .Values.tolerations }}
-      priorityClassName: {{ quote .Values.priorityClassName }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 10001
-        runAsGroup: 10001
-        fsGroup: 10001
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile:
-          type: RuntimeDefault
-      affinity:
-        podAntiAffinity:
-          {{- if eq .Values.antiAffinity "required" }}
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels:
-                  {{- include "millrace.selector" . | nindent 18 }}
-          {{- end }}
-          preferredDuringSchedulingIgnoredDuringExecution:
-            {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: {{ . }}
-                labelSelector:
-                  matchLabels:
-                    {{- include "millrace.selector" $ | nindent 20 }}
-            {{- end }}
-      containers:
-        - name: millrace
-          image: "{{ required "set image.repository to the repository that you pushed the image to" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
-          args: [server]
-          env:
-            - name: POD_NAME
-              valueFrom:
-                fieldRef: {fieldPath: metadata.name}
-            - name: POD_IP
-              valueFrom:
-                fieldRef: {fieldPath: status.podIP}
-            {{- include "millrace.settings" . | trim | nindent 12 }}
-          ports:
-            - {name: stream, containerPort: 5552}
-            - {name: http, containerPort: 7080}
-            - {name: node, containerPort: 7081}
-            - {name: gossip, containerPort: 7946}
-            - {name: gossip-udp, containerPort: 7946, protocol: UDP}
-            {{- if .Values.tlsSecret }}
-            - {name: stream-tls, containerPort: 5551}
-            - {name: https, containerPort: 7443}
-            {{- end }}
-          # /healthz answers while the node starts, so no startup probe is needed.
-          livenessProbe:
-            httpGet: {path: /healthz, port: 7080}
-            periodSeconds: 10
-            timeoutSeconds: 5
-            failureThreshold: 6
-          readinessProbe:
-            httpGet: {path: /readyz, port: 7080}
-            periodSeconds: 5
-            timeoutSeconds: 3
-          resources: {{ toJson .Values.resources }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
-          volumeMounts:
-            - {name: data, mountPath: /var/lib/millrace}
-            - {name: cluster, mountPath: /etc/millrace/cluster, readOnly: true}
-            {{- if .Values.adminSecret }}
-            - {name: admin, mountPath: /etc/millrace/admin, readOnly: true}
-            {{- end }}
-            {{- if .Values.tlsSecret }}
-            - {name: tls, mountPath: /etc/millrace/tls, readOnly: true}
-            {{- end }}
-      volumes:
-        - name: cluster
-          secret:
-            secretName: {{ required "set clusterSecret to the name of a Secret with the key \"secret\"" .Values.clusterSecret | quote }}
-            defaultMode: 0440
-        {{- with .Values.adminSecret }}
-        - name: admin
-          secret:
-            secretName: {{ quote . }}
-            defaultMode: 0440
-        {{- end }}
-        {{- with .Values.tlsSecret }}
-        - name: tls
-          secret:
-            secretName: {{ quote . }}
-            defaultMode: 0440
-        {{- end }}
+    {{- $pod | nindent 4 }}
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -129,4 +39,4 @@ spec:
         {{- end }}
         resources:
           requests:
-            storage: {{ quote .Values.storage.size }}
+            storage: {{ quote $size }}

@@ -1,0 +1,209 @@
+package main
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"text/template"
+
+	"github.com/Masterminds/sprig/v3"
+	"sigs.k8s.io/yaml"
+)
+
+// These tests run the chart's templates without Helm, which takes too long to build for every
+// change. TestChart_sameWithoutHelm compares the two.
+
+type object = map[string]any
+
+// An installation is the input of the templates.
+type installation struct {
+	release  string            // the default is millrace
+	defaults string            // the default is the chart's values.yaml
+	values   string            // in YAML
+	cluster  map[string][]byte // what lookup finds, by "Kind/name"
+}
+
+func parse(t *testing.T, text string) object {
+	parsed := object{}
+	check(t, yaml.Unmarshal([]byte(text), &parsed))
+	return parsed
+}
+
+func overlay(base, over object) object {
+	for key, value := range over {
+		inner, isObject := value.(object)
+		if old, has := base[key].(object); isObject && has {
+			value = overlay(old, inner)
+		}
+		base[key] = value
+	}
+	return base
+}
+
+// run returns the output of the templates that match a pattern.
+func (in installation) run(t *testing.T, pattern string) (string, error) {
+	const dir = "helm/millrace/"
+	chart := template.New("chart").Option("missingkey=zero").Funcs(sprig.TxtFuncMap())
+	include := func(name string, data any) (string, error) {
+		var out strings.Builder
+		err := chart.ExecuteTemplate(&out, name, data)
+		return out.String(), err
+	}
+	_, err := chart.Funcs(template.FuncMap{
+		"include":  include,
+		"fromYaml": func(text string) object { return parse(t, text) },
+		"lookup":   func(_, kind, _, name string) object { return parse(t, string(in.cluster[kind+"/"+name])) },
+		"required": func(why string, value any) (any, error) {
+			if value == nil || value == "" {
+				return nil, errors.New(why)
+			}
+			return value, nil
+		},
+	}).ParseGlob(dir + "templates/*")
+	check(t, err)
+	values := parse(t, read(t, cmp.Or(in.defaults, dir+"values.yaml")))
+	values = overlay(overlay(values, parse(t, "{image: {repository: localhost/millrace}, clusterSecret: cluster}")), parse(t, in.values))
+	top := object{
+		"Values": values, "Chart": object{"AppVersion": versionMark},
+		"Release": object{"Name": cmp.Or(in.release, "millrace"), "Namespace": "shop", "Service": "Helm"},
+	}
+	files, _ := filepath.Glob(dir + "templates/" + pattern)
+	var all []string
+	for _, file := range files {
+		text, err := include(filepath.Base(file), top)
+		if err != nil {
+			return "", err
+		}
+		all = append(all, text)
+	}
+	return strings.Join(all, "\n---\n"), nil
+}
+
+func (in installation) objects(t *testing.T) map[string][]byte {
+	manifest, err := in.run(t, "*.yaml")
+	check(t, err)
+	return objectsIn(t, manifest)
+}
+
+// field returns a part of an object as JSON.
+func field(t *testing.T, text []byte, path ...string) string {
+	var at any = parse(t, string(text))
+	for _, key := range path {
+		at = at.(object)[key]
+	}
+	encoded, err := json.Marshal(at)
+	check(t, err)
+	return string(encoded)
+}
+
+func TestTemplates_services(t *testing.T) {
+	plain, managed := installation{}.objects(t), installation{values: "management: {enabled: true}"}.objects(t)
+	contains(t, string(plain["Service/millrace"]), `"sessionAffinity":"None"`, "5552", "7080")
+	contains(t, string(plain["Service/millrace-http"]), `"sessionAffinity":"ClientIP"`, "7080")
+	contains(t, string(plain["StatefulSet/millrace"]), ",millrace-http.shop.svc,") // the console accepts the name
+	for _, name := range []string{"Service/millrace", "Service/millrace-http", "NetworkPolicy/millrace", "StatefulSet/millrace"} {
+		if strings.Contains(string(plain[name]), "15672") || !strings.Contains(string(managed[name]), "15672") {
+			t.Errorf("%s must have the management port only if it is enabled", name)
+		}
+	}
+}
+
+func TestTemplates_pods(t *testing.T) {
+	pod := func(values string) string {
+		return field(t, installation{values: values}.objects(t)["StatefulSet/millrace"], "spec", "template")
+	}
+	if three := pod("replicas: 3"); pod("replicas: 1") != three || pod("replicas: 5") != three {
+		t.Error("a change of replicas restarts the pods")
+	}
+	contains(t, string(installation{values: "replicas: 5"}.objects(t)["ConfigMap/millrace-members"]), `EXPECT":"5"`, ",millrace-4.millrace-nodes.shop.svc.cluster.local:7081")
+	contains(t, pod(read(t, "testdata/everything.yaml")), `"app.kubernetes.io/name":"millrace","team":"shop"`, `"runAsUser":1000620000`,
+		`{"configMap":{"name":"authorities"},"name":"authorities"}`, `"mountPath":"/etc/authorities"`, `"secretName":"definitions"`)
+	if auto := pod("userId: auto"); strings.Contains(auto, "runAsUser") || strings.Contains(auto, `"fsGroup"`) {
+		t.Errorf("the platform can't assign the user:\n%s", auto)
+	}
+}
+
+func TestTemplates_releasesStayApartInPrometheus(t *testing.T) {
+	for _, release := range []string{"millrace-a", "millrace-b"} {
+		monitor := installation{release: release, values: "serviceMonitor: {enabled: true}"}.objects(t)["ServiceMonitor/"+release]
+		if strings.Count(string(monitor), `{"replacement":"shop/`+release+`","targetLabel":"cluster"}`) != 2 {
+			t.Errorf("both paths need the label cluster:\n%s", monitor)
+		}
+	}
+}
+
+// running returns a cluster with an installation, and a pod for each state.
+func running(t *testing.T, states ...string) map[string][]byte {
+	cluster := installation{}.objects(t)
+	for i, state := range states {
+		cluster[fmt.Sprint("Pod/millrace-", i)] = []byte(map[string]string{
+			"ready":    `{metadata: {}, status: {conditions: [{type: Ready, status: "True"}, {type: Other, status: "False"}]}}`,
+			"down":     `{metadata: {}, status: {conditions: [{type: Other, status: "True"}, {type: Ready, status: "False"}]}}`,
+			"stopping": `{metadata: {deletionTimestamp: now}, status: {conditions: [{type: Ready, status: "True"}]}}`,
+		}[state])
+	}
+	return cluster
+}
+
+func TestTemplates_upgradeWithAPodDown(t *testing.T) {
+	const restart = "image: {tag: newer}"
+	for _, row := range []struct {
+		states, values string
+		refused        bool
+	}{
+		{"ready ready ready", restart, false},
+		{"down ready ready", restart, true},
+		{"ready missing ready", restart, true},
+		{"stopping ready ready", restart, true},
+		{"ready ready down", restart, false}, // it goes first, so a bad upgrade can be corrected
+		{"down down down", restart, false},
+		{"down ready ready", "replicas: 4", false},
+		{"down ready ready", restart + "\nupgradeWhileDown: true", false},
+	} {
+		_, err := installation{values: row.values, cluster: running(t, strings.Fields(row.states)...)}.run(t, "*.yaml")
+		if (err != nil) != row.refused || err != nil && !strings.Contains(err.Error(), "is not ready") {
+			t.Errorf("%+v: %v", row, err)
+		}
+	}
+}
+
+func TestTemplates_largerVolumes(t *testing.T) {
+	in := installation{values: "storage: {size: 80Gi}"}
+	contains(t, string(in.objects(t)["StatefulSet/millrace"]), `"storage":"80Gi"`)
+	in.cluster = running(t, "ready", "ready", "ready")
+	contains(t, string(in.objects(t)["StatefulSet/millrace"]), `"storage":"50Gi"`)
+	notes, err := in.run(t, "NOTES.txt")
+	check(t, err)
+	contains(t, notes, `patch pvc data-millrace-2 -p '{"spec":{"resources":{"requests":{"storage":"80Gi"}}}}'`, "--cascade=orphan")
+	in.values = ""
+	if notes, _ = in.run(t, "NOTES.txt"); strings.Contains(notes, "pvc") {
+		t.Errorf("the size has not changed:\n%s", notes)
+	}
+}
+
+// `helm upgrade --reuse-values` gives the templates the old chart's defaults.
+func TestTemplates_upgradeFrom02(t *testing.T) {
+	objects := installation{defaults: "testdata/values-0.2.yaml"}.objects(t)
+	if !maps.EqualFunc(objects, installation{}.objects(t), slices.Equal) {
+		t.Error("the values of 0.2 give other objects than today's defaults")
+	}
+	const selector = `{"matchLabels":{"app.kubernetes.io/instance":"millrace","app.kubernetes.io/name":"millrace"}}`
+	for _, fixed := range [][3]string{
+		{"StatefulSet/millrace", "serviceName", `"millrace-nodes"`},
+		{"StatefulSet/millrace", "podManagementPolicy", `"Parallel"`},
+		{"StatefulSet/millrace", "selector", selector},
+		{"StatefulSet/millrace", "volumeClaimTemplates", `[{"metadata":{"name":"data"},"spec":{"accessModes":["ReadWriteOnce"],"resources":{"requests":{"storage":"50Gi"}}}}]`},
+		{"Service/millrace", "clusterIP", "null"},
+		{"Service/millrace-nodes", "clusterIP", `"None"`},
+	} {
+		if got := field(t, objects[fixed[0]], "spec", fixed[1]); got != fixed[2] {
+			t.Errorf("%s has the %s %s, which Kubernetes can't change from %s", fixed[0], fixed[1], got, fixed[2])
+		}
+	}
+}
