@@ -15,7 +15,7 @@ import (
 	"github.com/millrace/millrace/node/config"
 )
 
-// This file has the metrics of the node as a whole. Their number of series is fixed.
+// This file has the metrics of the node as a whole. Only the members add series to them.
 // metrics_streams.go has those that grow with the number of streams.
 
 // readinessMetrics are served even while the node starts.
@@ -35,6 +35,11 @@ var readinessMetrics = []metric[Seen]{
 var clusterMetrics = []metric[Cluster]{
 	scalar("nodes", "Members of the cluster.", func(c *Cluster) int { return len(c.Members) }),
 	scalar("nodes_down", "Members of the cluster that don't answer.", func(c *Cluster) int { return len(c.down()) }),
+	family("member_up", "1 if a member of the cluster answers, and 0 if it is down.", func(c *Cluster, add addSeries) {
+		for _, m := range c.Members {
+			add(float64(oneIf(m.State == memberUp)), m.Node)
+		}
+	}, "node"),
 	scalar("streams_without_leader", "Streams of the cluster that have no leader, or whose leader is down.", func(c *Cluster) int { return c.WithoutLeader }),
 	scalar("streams_under_replicated", "Streams of the cluster with a replica that is missing, down, catching up or behind.", func(c *Cluster) int { return c.UnderReplicated }),
 }

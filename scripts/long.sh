@@ -63,6 +63,7 @@ step race scripts/race.sh -short=false
 step readers go test -race ./segstore -run '^TestReaders_' -count 1 -timeout 60m -v -crowd.readers 500 -crowd.rounds 40
 step release scripts/reproduce.sh
 step helm scripts/helm.sh
+step alerts scripts/alerts.sh
 step fuzz env FUZZTIME="${FUZZTIME:-5s}" scripts/fuzz.sh
 step defects make defects QUICK=1 RESULTS="$notes/defects.results"
 

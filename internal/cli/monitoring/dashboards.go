@@ -9,7 +9,10 @@ const (
 	perNode = "{{instance}}"
 )
 
-var clusterVariable = variable{name: "cluster", from: "millrace_build_info", all: true}
+// clusterVariable is empty if the targets lack the label, and then selects their series.
+func clusterVariable(all bool) variable {
+	return variable{name: "cluster", from: "millrace_build_info", all: all}
+}
 
 func rate(counter string) string { return "rate(" + counter + inCluster + "[$__rate_interval])" }
 
@@ -20,7 +23,7 @@ func confirmTime(quantile string) string {
 }
 
 func overview() dashboard {
-	return dashboard{"millrace-overview", "Millrace overview", []variable{clusterVariable}, []panel{
+	return dashboard{"millrace-overview", "Millrace overview", []variable{clusterVariable(true)}, []panel{
 		number("Nodes ready", "short", "sum(millrace_ready"+inCluster+")"),
 		problem("Nodes down", "sum(max by (cluster) (millrace_nodes_down"+inCluster+"))"),
 		number("Streams", "short", "sum(max by (cluster) (millrace_streams"+inCluster+"))"),
@@ -33,10 +36,10 @@ func overview() dashboard {
 			query{"refused", totalRate("millrace_refused_messages_total")}, query{"delivered", totalRate("millrace_delivered_messages_total")}),
 		chart("Time to confirm", "s", query{"median", confirmTime("0.5")}, query{"99 %", confirmTime("0.99")}, query{"99.9 %", confirmTime("0.999")}),
 		chart("Consumers furthest behind", "s",
-			query{"{{reference}} on {{stream}} in {{vhost}}", "topk(10, max by (vhost, stream, reference) (millrace_consumer_lag_seconds" + inCluster + "))"}),
+			query{"{{reference}} on {{stream}} in {{vhost}} {{cluster}}", "topk(10, max by (cluster, vhost, stream, reference) (millrace_consumer_lag_seconds" + inCluster + "))"}),
 
 		chart("Free disk space", "bytes", query{perNode, "millrace_disk_free_bytes" + inCluster}),
-		chart("Largest streams", "bytes", query{"{{stream}} in {{vhost}}", "topk(10, max by (vhost, stream) (millrace_stream_disk_bytes" + inCluster + "))"}),
+		chart("Largest streams", "bytes", query{"{{stream}} in {{vhost}} {{cluster}}", "topk(10, max by (cluster, vhost, stream) (millrace_stream_disk_bytes" + inCluster + "))"}),
 		chart("Memory in use", "bytes", query{perNode, "millrace_memory_used_bytes" + inCluster}),
 
 		chart("Clients", "short",
@@ -54,7 +57,7 @@ func overview() dashboard {
 
 func oneStream() dashboard {
 	variables := []variable{
-		clusterVariable,
+		clusterVariable(false), // streams of one name in two clusters have nothing in common
 		{name: "vhost", from: "millrace_stream_leads" + inCluster},
 		{name: "stream", from: `millrace_stream_leads{cluster=~"$cluster",vhost="$vhost"}`},
 		{name: "reference", from: "millrace_consumer_lag_messages" + ofStream, all: true},

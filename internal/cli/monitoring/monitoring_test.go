@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -34,7 +35,7 @@ var (
 	notNames = regexp.MustCompile(`"(\\.|[^"\\])*"|#.*|\$\w+`)
 	shown    = regexp.MustCompile(`\{\{(?: \$labels\.)?(\w+)`)
 
-	promQL       = strings.Fields("and by changes count deriv group_left histogram_quantile label_values max max_over_time min on or rate resets sum time topk unless")
+	promQL       = strings.Fields("absent and by changes count deriv group_left histogram_quantile label_values max max_over_time min on or rate resets sum time topk unless")
 	targetLabels = []string{"cluster", "instance", "job"}
 )
 
@@ -107,19 +108,58 @@ func TestCheck_findsMistakes(t *testing.T) {
 	}
 }
 
-func TestRules_useRealMetricsAndAreExplained(t *testing.T) {
+type rule struct {
+	Alert, Expr, For    string
+	Labels, Annotations map[string]string
+}
+
+func defaultRules(t *testing.T) []rule {
 	var text bytes.Buffer
 	must(t, WriteRules(&text, DefaultRuleOptions))
-	var file struct {
-		Groups []struct {
-			Rules []struct {
-				Alert, Expr, For    string
-				Labels, Annotations map[string]string
+	var file struct{ Groups []struct{ Rules []rule } }
+	must(t, yaml.Unmarshal(text.Bytes(), &file))
+	return file.Groups[0].Rules
+}
+
+// Every grouping and matching keeps clusters apart. A dead node is named by one alert, and silences
+// those that follow from it. TestRules_byPromtool shows the effect.
+func TestRules_oneAlertForOneCause(t *testing.T) {
+	wanted := map[string]string{
+		"MillraceAbsent": "absent(up{", "MillraceNodeDown": "{{ $labels.node }}",
+		"MillraceScrapeFailed": "unless on (cluster)", "MillraceUnderReplicated": "unless on (cluster) millrace_member_up == 0",
+		"MillraceReplicaStalled": "unless on (cluster, node) millrace_member_up == 0",
+	}
+	for _, r := range defaultRules(t) {
+		for _, labels := range regexp.MustCompile(`\b(?:by|on) \((\w+)`).FindAllStringSubmatch(r.Expr, -1) {
+			if labels[1] != "cluster" {
+				t.Errorf("%s merges clusters by %s", r.Alert, labels[0])
 			}
 		}
+		if strings.Contains(r.Expr+r.Annotations["summary"], wanted[r.Alert]) {
+			delete(wanted, r.Alert)
+		}
 	}
-	must(t, yaml.Unmarshal(text.Bytes(), &file))
-	all, page, rules := servedMetrics(t), read(t, "../../../docs/monitoring.md"), file.Groups[0].Rules
+	for alert, part := range wanted {
+		t.Errorf("%s lacks %s", alert, part)
+	}
+}
+
+func TestRules_byPromtool(t *testing.T) {
+	if os.Getenv("PROMTOOL") == "" {
+		t.Skip("make long STEP=alerts runs this test")
+	}
+	dir := t.TempDir()
+	var text bytes.Buffer
+	must(t, WriteRules(&text, DefaultRuleOptions))
+	must(t, os.WriteFile(dir+"/rules.yaml", text.Bytes(), 0o600))
+	must(t, os.WriteFile(dir+"/failures.yaml", []byte(read(t, "testdata/failures.yaml")), 0o600))
+	if out, err := exec.Command(os.Getenv("PROMTOOL"), "test", "rules", dir+"/failures.yaml").CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
+
+func TestRules_useRealMetricsAndAreExplained(t *testing.T) {
+	all, page, rules := servedMetrics(t), read(t, "../../../docs/monitoring.md"), defaultRules(t)
 	for _, r := range rules {
 		if err := all.check(r.Expr, r.Annotations["summary"]); err != nil {
 			t.Errorf("%s: %v", r.Alert, err)

@@ -1,0 +1,70 @@
+# Failures, and all alerts that they fire. `promtool test rules` reads this file.
+rule_files: [rules.yaml]
+tests:
+  - name: one dead node fires one alert, and leaves another cluster's alerts alone
+    interval: 1m
+    input_series:
+      - {series: 'up{job="millrace", cluster="x", instance="a"}', values: 1x30}
+      - {series: 'up{job="millrace", cluster="x", instance="c"}', values: 1 0x30}
+      - {series: 'up{job="millrace-streams", cluster="x", instance="c"}', values: 1 0x30}
+      - {series: 'millrace_member_up{cluster="x", instance="a", node="c"}', values: 1 0x30}
+      - {series: 'millrace_member_up{cluster="x", instance="b", node="c"}', values: 1 0x30}
+      - {series: 'millrace_streams_under_replicated{cluster="x", instance="a"}', values: 0 4x30}
+      - {series: 'millrace_stream_replica_behind_chunks{cluster="x", instance="a", stream="s", node="c"}', values: 0+5x30}
+      - {series: 'up{job="millrace", cluster="y", instance="e"}', values: 0x30}
+      - {series: 'millrace_member_up{cluster="y", instance="d", node="c"}', values: 1x30}
+      - {series: 'millrace_streams_under_replicated{cluster="y", instance="d"}', values: 1x30}
+      - {series: 'millrace_stream_replica_behind_chunks{cluster="y", instance="d", stream="s", node="c"}', values: 0+5x30}
+    promql_expr_test:
+      - expr: &firing count by (alertname, cluster, node, instance) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="MillraceNodeDown", cluster="x", node="c"}', value: 1}
+          - {labels: '{alertname="MillraceScrapeFailed", cluster="y", instance="e"}', value: 1}
+          - {labels: '{alertname="MillraceUnderReplicated", cluster="y"}', value: 1}
+          - {labels: '{alertname="MillraceReplicaStalled", cluster="y", node="c"}', value: 1}
+
+  - name: a dead node does not hide a second failed scrape
+    interval: 1m
+    input_series:
+      - {series: 'up{job="millrace", instance="b"}', values: 0x10}
+      - {series: 'up{job="millrace", instance="c"}', values: 0x10}
+      - {series: 'millrace_member_up{instance="a", node="c"}', values: 0x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="MillraceNodeDown", node="c"}', value: 1}
+          - {labels: '{alertname="MillraceScrapeFailed", instance="b"}', value: 1}
+          - {labels: '{alertname="MillraceScrapeFailed", instance="c"}', value: 1}
+
+  - name: the pods of one release are gone, and then those of the other
+    interval: 1m
+    input_series:
+      - {series: 'up{job="millrace", cluster="x", instance="a"}', values: 1 1 stale}
+      - {series: 'up{job="millrace", cluster="y", instance="d"}', values: 1x10 stale}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="MillraceAbsent", cluster="x"}', value: 1}
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="MillraceAbsent", cluster="x"}', value: 1}
+          - {labels: '{alertname="MillraceAbsent", cluster="y"}', value: 1}
+
+  - name: targets without the label cluster are gone, and return with it
+    interval: 1m
+    input_series:
+      - {series: 'up{job="millrace", instance="a"}', values: 1 1 stale}
+      - {series: 'up{job="millrace", cluster="x", instance="a"}', values: _x10 1x10}
+    alert_rule_test:
+      - alertname: MillraceAbsent
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: Prometheus finds no node of Millrace.
+              description: Check that the pods exist, and that Prometheus discovers them.
+      - {alertname: MillraceAbsent, eval_time: 15m}
