@@ -65,36 +65,35 @@ func TestImage(t *testing.T) {
 func TestImage_oneCommand(t *testing.T) {
 	t.Parallel()
 	host, _ := container(t, "host", "")
-	as := func(m *machine, user, password string, words ...string) *exec.Cmd {
-		cmd := host.command(append(words, "--user", user, "--stream", m.ip+":5552")...)
+	m, config := container(t, "single", "")
+	introduce([]*machine{m}, "")
+	m.write("/definitions.json", `{"queues": [{"name": "orders", "type": "stream"}]}`, 0o644)
+	start := func(command string, variables ...string) {
+		// Without an engine that forwards the host's port, clients need the machine's own address.
+		m.env = slices.Concat(config.Env, variables, []string{"MILLRACE_DEFINITIONS__FILE=/definitions.json", "MILLRACE_ADVERTISED__HOST=" + m.ip})
+		m.server = append(slices.Clone(config.Entrypoint), command)
+		call(t, "find", m.root+"/var/lib/millrace", "-mindepth", "1", "-delete")
+		m.start()
+		eventually(t, "the ready line", func() bool { return strings.Contains(m.log(), "millrace is ready") })
+	}
+	publish := func(user, password string) *exec.Cmd {
+		cmd := host.command("millrace", "publish", "orders", "--user", user, "--stream", m.ip+":5552")
 		cmd.Env = append([]string{"MILLRACE_PASSWORD=" + password}, cmd.Env...)
 		cmd.Stdin = strings.NewReader("hello\n")
 		return cmd
 	}
-	start := func(command string, variables ...string) *machine {
-		m, config := container(t, "single", "")
-		m.write("/definitions.json", `{"queues": [{"name": "orders", "type": "stream"}]}`, 0o644)
-		// An engine would forward the host's port, where the tests have an address for each machine.
-		m.env = append(append(m.env, variables...), "MILLRACE_DEFINITIONS__FILE=/definitions.json", "MILLRACE_ADVERTISED__HOST="+m.ip)
-		m.server = append(slices.Clone(config.Entrypoint), command)
-		introduce([]*machine{m}, "")
-		m.start()
-		eventually(t, "the ready line", func() bool { return strings.Contains(m.log(), "millrace is ready") })
-		return m
-	}
-	variable := documented(t, "install.md", `--env (\w+PASSWORD)=`) + "=" + appPassword
 	for _, command := range []string{"server", "dev"} {
-		m := start(command, variable)
-		succeed(t, as(m, "admin", appPassword, "millrace", "publish", "orders"))
+		start(command, documented(t, "install.md", `--env (\w+PASSWORD=)`)+appPassword)
+		succeed(t, publish("admin", appPassword))
 		contains(t, m.run("millrace", "consume", "orders"), "hello")
+		stop(m)
 		if strings.Contains(m.log(), "guest") || strings.Contains(m.log(), appPassword) {
 			t.Errorf("%s speaks of guest or shows the password", command)
 		}
 	}
-	m := start("dev")
+	start("dev")
 	contains(t, m.log(), "not from a container's host")
-	said, err := as(m, "guest", "guest", "millrace", "publish", "orders").CombinedOutput()
-	if err == nil || !strings.Contains(string(said), "loopback") {
+	if said, err := publish("guest", "guest").CombinedOutput(); err == nil || !strings.Contains(string(said), "loopback") {
 		t.Errorf("guest from another machine: %v\n%s", err, said)
 	}
 }
