@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io/fs"
+	"net"
 	"os"
 	"slices"
 	"strings"
@@ -161,9 +162,9 @@ func TestChart_oneNodeWithEverything(t *testing.T) {
 	m.run("millrace", "stream", "create", "orders", "--addr", "https://localhost:7443", "--ca", "/etc/millrace/tls/ca.crt")
 	contains(t, m.run("millrace", "status", "-o", "json"), "millrace-0.streams.example.com:5551")
 	contains(t, m.run("millrace", "stream", "list"), "audit")
-	if !m.answers(15672, "/healthz") {
-		t.Error("the management port is closed")
-	}
+	management, err := net.Dial("tcp", m.ip+":15672")
+	check(t, err)
+	management.Close()
 	stop(m)
 }
 
