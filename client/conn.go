@@ -321,9 +321,12 @@ const silentMax = 4
 
 // watchSilence fails the connection once the broker has been silent for too long. It needs its own timer,
 // because a hung broker also stops reading, which blocks sendLoop in write.
+//
+// Nothing reads the socket while a callback runs. That time counts only if a write is stuck too,
+// because the callback itself may be the writer.
 func (c *Conn) watchSilence(silent int) {
 	time.AfterFunc(c.Server.Heartbeat/2, func() {
-		if silent++; c.raw.heard.Swap(false) {
+		if silent++; c.raw.heard.Swap(false) || c.raw.waits.Load() == 0 {
 			silent = 0
 		}
 		switch {

@@ -10,8 +10,8 @@
 // Read first: Dial and Config, then Publisher and Consumer, then recovery.go. Raw is the layer
 // below, for tests: it sends any bytes, right or wrong, and reads frames.
 //
-// Each Conn has two goroutines. One reads frames and runs the callbacks. A callback must return
-// quickly and must not wait for a response on the same connection, because nothing would read it.
+// Each Conn has two goroutines. One reads frames and runs the callbacks. A slow callback delays
+// all else on its connection. A callback must not wait for a response there: nothing would read it.
 // The other sends heartbeats, credits and responses to the broker's requests. So reading never
 // waits for writing, which would deadlock with a broker that is waiting for us to read.
 package client

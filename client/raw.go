@@ -22,6 +22,8 @@ type Raw struct {
 	conn   net.Conn
 	frames *wire.Splitter
 	heard  atomic.Bool // set by every read; cleared by Conn.watchSilence
+	// waits counts the calls of Next and Write that wait for the broker.
+	waits atomic.Int32
 }
 
 // dialContext is the network. Tests in virtual time need one in memory.
@@ -42,7 +44,11 @@ func NewRaw(conn net.Conn) *Raw {
 }
 
 // Write sends bytes as they are.
-func (r *Raw) Write(b []byte) (int, error) { return r.conn.Write(b) }
+func (r *Raw) Write(b []byte) (int, error) {
+	r.waits.Add(1)
+	defer r.waits.Add(-1)
+	return r.conn.Write(b)
+}
 
 // Send sends the commands' frames in one write.
 func (r *Raw) Send(commands ...wire.Command) error {
@@ -62,7 +68,9 @@ func (r *Raw) Next() ([]byte, error) {
 		if payload != nil || err != nil {
 			return payload, err
 		}
+		r.waits.Add(1)
 		n, err := r.conn.Read(r.frames.Space())
+		r.waits.Add(-1)
 		if n > 0 {
 			r.heard.Store(true)
 			r.frames.Received(n)
