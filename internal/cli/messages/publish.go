@@ -1,7 +1,6 @@
 package messages
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -47,6 +46,10 @@ func PublishCommand(t *terminal.Terminal) *cobra.Command {
 confirmed, which means that they are on the disks of a majority. Each line becomes the data
 section of an AMQP 1.0 message, as with the public clients. A line must fit into a frame.
 
+The input may be UTF-8 or UTF-16, with LF or CRLF at the ends of lines. The messages are UTF-8,
+without byte-order marks. A line in another encoding is sent as it is, with a note. --raw
+converts nothing: every byte but the LF goes into a message.
+
 --properties sets the standard properties message_id, correlation_id, subject, to, reply_to,
 group_id, reply_to_group_id, content_type and content_encoding. Any other key becomes an
 application property. With --routing-key, STREAM is a super stream, and all lines go to
@@ -71,7 +74,7 @@ lines are confirmed; the others may be stored as well.`,
 	cmd.Flags().StringVar(&o.name, "name", "", "publisher reference, which lets the broker drop duplicates")
 	cmd.Flags().BoolVar(&o.resume, "resume", false, "the n-th line has publishing id n, so lines that are stored already are not stored again (with --name)")
 	cmd.Flags().StringVar(&o.filter, "filter", "", "filter value of all messages")
-	cmd.Flags().BoolVar(&o.raw, "raw", false, "send lines as they are, not as AMQP 1.0 data sections")
+	cmd.Flags().BoolVar(&o.raw, "raw", false, "send lines byte for byte, not as AMQP 1.0 data sections")
 	cmd.Flags().StringArrayVar(&o.properties, "properties", nil, "a property of all messages, as `KEY=VALUE`; repeat the flag for more")
 	cmd.Flags().StringVar(&o.routingKey, "routing-key", "", "publish to the partition of a super stream that this key leads to")
 	command.AddRouting(cmd.Flags(), &o.routing)
@@ -154,7 +157,7 @@ func (o *publishOptions) run(ctx context.Context, t *terminal.Terminal, stream s
 	shown := terminal.ShowProgress(t, func() string {
 		return fmt.Sprintf("%s sent, %s confirmed, %s", output.Count(p.sent.Load()), output.Count(p.confirmed.Load()), output.Rate(p.confirmed.Load(), p.took()))
 	})
-	err = p.untilDone(ctx, in)
+	err = p.untilDone(ctx, newLineReader(in, o.raw, t.Err))
 	shown.End()
 	result := p.result()
 	if err != nil {
@@ -223,7 +226,7 @@ const closingTime = time.Second
 
 // untilDone calls publishAll, and abandons it shortly after ctx ends. A read of standard input can't be
 // cancelled and may block until the process exits.
-func (p *publishRun) untilDone(ctx context.Context, in io.Reader) error {
+func (p *publishRun) untilDone(ctx context.Context, in *lineReader) error {
 	done := make(chan error, 1)
 	go func() { done <- p.publishAll(ctx, in) }()
 	select {
@@ -240,7 +243,7 @@ func (p *publishRun) untilDone(ctx context.Context, in io.Reader) error {
 }
 
 // publishAll sends everything and waits until it is confirmed or refused.
-func (p *publishRun) publishAll(ctx context.Context, in io.Reader) error {
+func (p *publishRun) publishAll(ctx context.Context, in *lineReader) error {
 	// The watchdog times out first. It tracks confirms across all reconnections.
 	how := client.Recovery{Patience: 2 * p.access.Timeout}
 	pub, err := client.NewReliablePublisher(ctx, p.cfg, how, client.PublisherConfig{
@@ -274,21 +277,19 @@ func (p *publishRun) publishAll(ctx context.Context, in io.Reader) error {
 
 // send publishes line by line. It flushes whenever the input buffer is empty, so that lines from a
 // slow pipe are not delayed.
-func (p *publishRun) send(ctx context.Context, pub *client.ReliablePublisher, in io.Reader) error {
-	lines := bufio.NewReaderSize(in, 64<<10)
+func (p *publishRun) send(ctx context.Context, pub *client.ReliablePublisher, lines *lineReader) error {
 	id := p.offset()
-	var message, text []byte
+	var message []byte
 	for {
-		if lines.Buffered() == 0 && ctx.Err() != nil { // checking ctx for every line would cost 10 %
+		if lines.drained() && ctx.Err() != nil { // checking ctx for every line would cost 10 %
 			return ctx.Err()
 		}
-		var err error
-		text, err = readLine(lines, text[:0])
+		text, err := lines.next()
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
 		if err != nil {
-			return terminal.Fail(terminal.Failed, "can't read the input: %w", err)
+			return cmp.Or[error](pub.Drain(ctx), terminal.Fail(terminal.Failed, "can't read the input at line %d: %w", p.sent.Load()+1, err))
 		}
 		p.sent.Add(1)
 		if id++; id <= p.last && len(text) <= frameMax {
@@ -304,7 +305,7 @@ func (p *publishRun) send(ctx context.Context, pub *client.ReliablePublisher, in
 		if err := p.sendOne(pub, id, body); err != nil {
 			return err
 		}
-		if lines.Buffered() == 0 {
+		if lines.drained() {
 			if err := pub.Flush(); err != nil {
 				return err
 			}
@@ -325,29 +326,6 @@ func (o *publishOptions) sendOne(pub *client.ReliablePublisher, id uint64, messa
 		return pub.SendFiltered(id, o.filter, message)
 	}
 	return pub.Send(id, message)
-}
-
-// readLine appends the next line to dst and strips the line ending, which the last line may lack.
-// It stops reading once the line is longer than any frame.
-func readLine(in *bufio.Reader, dst []byte) ([]byte, error) {
-	for {
-		part, err := in.ReadSlice('\n')
-		dst = append(dst, part...)
-		switch {
-		case len(dst) > frameMax:
-			return dst, nil
-		case err == nil:
-			dst = dst[:len(dst)-1]
-			if n := len(dst); n > 0 && dst[n-1] == '\r' {
-				dst = dst[:n-1]
-			}
-			return dst, nil
-		case errors.Is(err, io.EOF) && len(dst) > 0:
-			return dst, nil
-		case !errors.Is(err, bufio.ErrBufferFull):
-			return nil, err
-		}
-	}
 }
 
 // explainFailure explains why a run stopped early.
