@@ -158,7 +158,7 @@ func TestCredit_isCapped(t *testing.T) {
 	p.create("s")
 	p.subscribe(0, "s", first, 65535)
 	for range 10 {
-		p.send(&wire.Credit{SubscriptionID: 0, Credit: 65535})
+		p.send(&wire.Credit{SubscriptionID: 0, Credit: 32767})
 	}
 	p.ask(&wire.Metadata{Correlation: p.next()})
 	if got := h.broker.Connections()[0].Consumers[0].Credits; got != 100 {

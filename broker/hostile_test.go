@@ -189,7 +189,7 @@ func TestHostile_endsFreeEverything(t *testing.T) {
 			p.reset()
 		}},
 		{"reset with much unread", func(p *peer) {
-			p.send(&wire.Credit{SubscriptionID: 0, Credit: 65535})
+			p.send(&wire.Credit{SubscriptionID: 0, Credit: 32767})
 			p.reset()
 		}},
 	} {

@@ -59,10 +59,10 @@ func (o *outbox) attachLocked(sub *subscription) {
 	o.enqueueLocked(sub)
 }
 
-// addCredit adds credit up to a maximum, and reports whether the subscription gets deliveries.
+// addCredit changes the credit within 0 and a maximum, and reports whether the subscription gets deliveries.
 func (o *outbox) addCredit(sub *subscription, credit, most int) (attached bool) {
 	o.mu.Lock()
-	sub.credit = min(sub.credit+credit, most)
+	sub.credit = min(max(sub.credit+credit, 0), most)
 	sub.creditsLeft.Store(int64(sub.credit))
 	woken := o.enqueueLocked(sub)
 	attached = sub.attached
@@ -135,7 +135,7 @@ func (o *outbox) next() (sub *subscription, credit int, seen uint64) {
 func (o *outbox) served(sub *subscription, used int, seen uint64, atEnd, caughtUp bool) (closeReader bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	sub.credit -= used
+	sub.credit = max(sub.credit-used, 0) // the client may have taken credit away meanwhile
 	sub.creditsLeft.Store(int64(sub.credit))
 	sub.phase = idle
 	sub.caughtUp = caughtUp && sub.use.advances == seen

@@ -195,11 +195,12 @@ func matcherOf(properties wire.Properties) (matcher chunk.Matcher, filtered bool
 	return chunk.NewMatcher(values, unfiltered), true
 }
 
-// credit allows more chunks. It is answered only with an error.
+// credit allows more chunks. It is answered only with an error. As in RabbitMQ, the number is
+// signed, and a negative one takes credit away.
 func (s *session) credit(q *wire.Credit) error {
 	code := wire.CodeSubscriptionIDDoesNotExist
 	if sub := s.uses.subscription(q.SubscriptionID); sub != nil {
-		if s.out.addCredit(sub, int(q.Credit), s.config.Credit) || sub.member == nil {
+		if s.out.addCredit(sub, int(int16(q.Credit)), s.config.Credit) || sub.member == nil {
 			return nil
 		}
 		code = wire.CodePreconditionFailed // an inactive member keeps the credit all the same

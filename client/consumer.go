@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"math"
 	"sync/atomic"
 
 	"github.com/millrace/millrace/segstore/chunk"
@@ -85,6 +86,9 @@ func (s *Consumer) ID() uint8 { return s.id }
 
 // Credit allows n more chunks. It may be called by Deliver.
 func (s *Consumer) Credit(n uint16) {
+	for ; n > math.MaxInt16; n -= math.MaxInt16 { // brokers read the number as signed
+		s.conn.sendSoon(&wire.Credit{SubscriptionID: s.id, Credit: math.MaxInt16})
+	}
 	s.conn.sendSoon(&wire.Credit{SubscriptionID: s.id, Credit: n})
 }
 

@@ -36,7 +36,8 @@ func (u *Unsubscribe) fields(c *codec) {
 }
 
 // Credit allows the server to deliver that many more chunks. It is answered
-// only when something is wrong.
+// only when something is wrong. Brokers read Credit as an int16, so a value above
+// 32,767 takes credit away.
 type Credit struct {
 	SubscriptionID uint8
 	Credit         uint16
