@@ -59,7 +59,7 @@ func (m *member) change(do catalog.GroupAct) catalog.GroupChange {
 	return catalog.GroupChange{Do: do, Group: m.group, Partition: m.partition, Member: m.id}
 }
 
-// start allows ConsumerUpdates. Call it after the answer to Subscribe is queued.
+// start allows ConsumerUpdates. Call it after the answer to Subscribe is written.
 func (m *member) start() {
 	m.mu.Lock()
 	m.started = true

@@ -16,12 +16,12 @@ import (
 type outbox struct {
 	mu       sync.Mutex // guards all but the channels; never held during I/O
 	answers  []byte     // whole frames, in order
-	cuts     []int      // positions in answers at which a write must end
 	outcomes []outcome
 	holding  bool // notices go to held; see holdNotices
 	held     []byte
 	// ready lists the subscriptions whose phase is queued, each once, in order of arrival.
 	ready     []*subscription
+	starting  []*subscription    // new subscriptions whose answers are queued or taken
 	heartbeat time.Duration      // between two checks whether a heartbeat is due; 0 for never
 	finishing bool               // the writer ends once the outbox is empty
 	dead      bool               // nothing more will be written
@@ -63,15 +63,6 @@ func (o *outbox) answerRaw(encode func([]byte) []byte) {
 	}
 	o.mu.Unlock()
 	wait.Signal(o.wake)
-}
-
-// cut makes sure that later frames leave in another write than those that are queued now.
-func (o *outbox) cut() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if len(o.answers) > 0 {
-		o.cuts = append(o.cuts, len(o.answers))
-	}
 }
 
 // notify queues a notice, which is a frame that the client did not ask for.
@@ -167,7 +158,7 @@ func (o *outbox) awaitSpace(most int, w *wait.Waiter) error {
 
 // writerState is the writer's copy of the outbox's fields of the same names.
 type writerState struct {
-	cuts            []int
+	starting        []*subscription
 	heartbeat       time.Duration
 	finishing, dead bool
 }
@@ -175,8 +166,8 @@ type writerState struct {
 // take swaps the queued answers and outcomes with the writer's empty buffers.
 func (o *outbox) take(w *writer) writerState {
 	o.mu.Lock()
-	state := writerState{cuts: o.cuts, heartbeat: o.heartbeat, finishing: o.finishing, dead: o.dead}
-	o.cuts = nil
+	state := writerState{starting: o.starting, heartbeat: o.heartbeat, finishing: o.finishing, dead: o.dead}
+	o.starting = nil
 	w.socket.Buf, o.answers = o.answers, w.socket.Buf // which flush has emptied
 	if w.socket.Buf == nil {
 		w.socket.Buf = socket.TakeOutput()

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"slices"
+	"time"
 
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/internal/wait"
@@ -38,19 +39,44 @@ func (o *outbox) advanced(use *streamUse) {
 	}
 }
 
-// start gives a new subscription its credit. Deliveries begin if it has a reader.
+// startHold is the pause between the answer to Subscribe and the subscription's first Deliver or
+// ConsumerUpdate. If the JavaScript client gets both in one read, it calls the application's
+// handler before the application has its consumer.
+const startHold = 5 * time.Millisecond
+
+// start gives a new subscription its credit, and holds it until the writer calls releaseSoon.
+// The answer to Subscribe must be queued already.
 func (o *outbox) start(sub *subscription, credit int) {
 	o.mu.Lock()
 	if !sub.closed {
 		sub.credit = credit
 		sub.creditsLeft.Store(int64(credit))
-		sub.unanswered = true
+		sub.held = true
+		o.starting = append(o.starting, sub)
 		if sub.reader != nil {
 			o.attachLocked(sub)
 		}
 	}
 	o.mu.Unlock()
 	wait.Signal(o.wake)
+}
+
+// releaseSoon ends the hold of subscriptions whose answers have just been written.
+func (o *outbox) releaseSoon(subs []*subscription) {
+	time.AfterFunc(startHold, func() {
+		o.mu.Lock()
+		for _, sub := range subs {
+			sub.held = false
+			o.enqueueLocked(sub)
+		}
+		o.mu.Unlock()
+		wait.Signal(o.wake)
+		for _, sub := range subs {
+			if sub.member != nil {
+				sub.member.start()
+			}
+		}
+	})
 }
 
 func (o *outbox) attachLocked(sub *subscription) {
@@ -102,7 +128,7 @@ func without[T comparable](list []T, item T) []T {
 
 // enqueueLocked queues a subscription if it is idle, has credit, and may have something to read.
 func (o *outbox) enqueueLocked(sub *subscription) bool {
-	if sub.phase != idle || sub.credit == 0 || sub.caughtUp || sub.closed || !sub.attached || o.dead {
+	if sub.phase != idle || sub.credit == 0 || sub.caughtUp || sub.held || sub.closed || !sub.attached || o.dead {
 		return false
 	}
 	sub.phase = queued
@@ -119,11 +145,6 @@ func (o *outbox) next() (sub *subscription, credit int, seen uint64) {
 		return nil, 0, 0
 	}
 	sub = o.ready[0]
-	if sub.unanswered { // end the round, so that the answer to Subscribe is written first
-		sub.unanswered = len(o.answers) > 0
-		wait.Signal(o.wake)
-		return nil, 0, 0
-	}
 	copy(o.ready, o.ready[1:])
 	o.ready = o.ready[:len(o.ready)-1]
 	sub.phase = running

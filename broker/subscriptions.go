@@ -33,10 +33,8 @@ type subscription struct {
 	closed bool
 	// caughtUp means that the reader has passed the commit, so the next advance will queue it.
 	// Credit must not queue it sooner, or busy readers would bypass socket.Waker.
-	caughtUp bool
-	// unanswered is true until the writer has taken the answer to Subscribe. Some clients fail if
-	// the first Deliver arrives in the same write.
-	unanswered bool
+	caughtUp   bool
+	held       bool         // it is within startHold of the answer to Subscribe
 	attached   bool         // it gets deliveries; a member does only while it is active
 	stopNotice wire.Command // to be sent after the running turn, which is the reader's last
 
@@ -81,10 +79,6 @@ func (s *session) subscribe(q *wire.Subscribe) error {
 	}
 	s.out.start(sub, min(int(q.Credit), s.config.Credit)) // only now, so that the answer leaves first
 	s.recheckUnless(s.access.may(catalog.Read, q.Stream))
-	if sub.member != nil {
-		s.out.cut() // the first ConsumerUpdate must not share a write with the answer either
-		sub.member.start()
-	}
 	return nil
 }
 

@@ -30,7 +30,10 @@ func (w *writer) run() error {
 			return nil
 		}
 		w.heartbeat.set(state.heartbeat)
-		more, err := w.round(state.cuts)
+		more, err := w.round()
+		if len(state.starting) > 0 {
+			w.out.releaseSoon(state.starting)
+		}
 		switch {
 		case err != nil:
 			return err
@@ -46,13 +49,10 @@ func (w *writer) run() error {
 }
 
 // round writes what was taken from the outbox, and some deliveries. more is true if others are ready.
-func (w *writer) round(cuts []int) (more bool, err error) {
+func (w *writer) round() (more bool, err error) {
 	w.confirms.appendOutcomes(w.outcomes)
 	clear(w.outcomes)
 	w.socket.Wrote = false
-	if err := w.socket.WriteUpTo(cuts); err != nil {
-		return false, err
-	}
 	if more, err = w.deliveries.deliver(); err != nil {
 		return false, err
 	}

@@ -61,19 +61,6 @@ func (w *Writer) cutBuf() {
 	}
 }
 
-// WriteUpTo writes Buf up to each of the ascending positions, with one write for each. Call it before Refer.
-func (w *Writer) WriteUpTo(positions []int) error {
-	for _, end := range positions {
-		w.count(end - w.begun)
-		w.account.Hold(admission.Answered, len(w.Buf))
-		if err := w.writeAll(w.Buf[w.begun:end]); err != nil {
-			return err
-		}
-		w.begun = end
-	}
-	return nil
-}
-
 // Flush writes all output and empties Buf.
 func (w *Writer) Flush() error {
 	w.cutBuf()

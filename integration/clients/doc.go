@@ -41,4 +41,8 @@
 //	consume-stored        reads 100 messages after the offset stored for "reader",
 //	                      and stores the offset of the last one
 //	consume-reconnecting  is consume, and survives the loss of its node
+//
+// Only the JavaScript program has the role consume-briefly. It prints "ready", and subscribes 100
+// times for each line of its input. Each time it prints "early" if its handler ran before
+// declareConsumer returned, or else "in order".
 package clients

@@ -135,6 +135,20 @@ const roles = {
     })
   },
 
+  async "consume-briefly"() {
+    const client = await connect()
+    for await (const numbers of rounds()) {
+      for (const _ of numbers) {
+        let consumer
+        let handled
+        const first = new Promise((resolve) => (handled = resolve))
+        consumer = await client.declareConsumer({ stream, offset: Offset.first() }, () => handled(consumer ? "in order" : "early"))
+        console.log(await first)
+        await client.closeConsumer(consumer.extendedId)
+      }
+    }
+  },
+
   async "consume-reconnecting"() {
     let next = 0n
     let current
