@@ -98,6 +98,7 @@ func (s *session) run() {
 	}
 	s.streams.awaitStores(s.uses.allSubscriptions()...)
 	s.uses.dropAll()
+	s.handshake.opened.Store(false)
 	if s.access.quota != nil {
 		s.access.quota.Close()
 	}
@@ -166,6 +167,7 @@ func (s *session) stop() {
 // kill closes the socket and ends both goroutines. Any goroutine may call it, more than once.
 func (s *session) kill() {
 	s.killOnce.Do(func() {
+		s.handshake.opened.Store(false)
 		close(s.waiter.Closed)
 		s.conn.Close()
 		s.out.discard()
@@ -175,12 +177,18 @@ func (s *session) kill() {
 // heartbeat has nothing to do, because any frame resets the read deadline.
 func (s *session) heartbeat(*wire.Heartbeat) error { return nil }
 
-func (s *session) closeByClient(q *wire.Close) error {
-	s.respond(q.Key(), q.Correlation, wire.CodeOK)
-	return answered{errClientClosed}
-}
+func (s *session) closeByClient(q *wire.Close) error { return clientClose{q.Correlation} }
 
-var errClientClosed = errors.New("closed by the client")
+// clientClose answers Close last. A client that has the answer is not listed any more, and no
+// longer counts against the limits of its user and virtual host.
+type clientClose struct{ correlation uint32 }
+
+func (clientClose) Error() string { return "closed by the client" }
+
+func (c clientClose) end(s *session) {
+	s.respond(wire.KeyClose, c.correlation, wire.CodeOK)
+	s.shutDown()
+}
 
 // ending is an error of a handler that also says how to close the connection. The publishers and
 // subscriptions are dropped before end is called.
