@@ -45,7 +45,7 @@ func BenchmarkSession_publish(b *testing.B) {
 	defer server.Close()
 	defer client.Close()
 	s := newSession(&Broker{config: config}, server, nil, nil)
-	s.handshake.frameMax = config.FrameMax
+	s.handshake.frameMax = config.proposedFrameMax()
 	_, leader := instantLeader(b)
 	declared, _ := leader.Declare("", nil)
 	s.uses.publishers[1] = &publisher{flow: &s.flow, out: &s.out, id: 1, use: &streamUse{}, leader: declared}

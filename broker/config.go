@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -32,7 +33,8 @@ type Config struct {
 	ReleaseVersion string
 
 	// FrameMax [stream.frame_max] is the largest frame accepted after Open, in
-	// bytes without the four of its size. Default 1 MiB, at most 16 MiB.
+	// bytes without the four of its size, at most 16 MiB. Default 1 MiB, and up to
+	// 16 MiB for a client that asks for no limit.
 	FrameMax uint32
 	// InitialFrameMax [stream.initial_frame_max] is the same before Open.
 	// Default 8 KiB, at most 64 KiB.
@@ -162,7 +164,8 @@ const (
 	memoryMin = 64 << 20
 )
 
-// Defaults returns the configuration with every default filled in.
+// Defaults returns the configuration with every default filled in. FrameMax stays 0, because its
+// default depends on the client.
 func Defaults() Config { return Config{}.withDefaults() }
 
 // withDefaults returns the configuration with every zero field filled in.
@@ -171,7 +174,6 @@ func (config Config) withDefaults() Config {
 	fill(&config.ClusterName, "millrace")
 	fill(&config.NodeName, "millrace@localhost")
 	fill(&config.ReleaseVersion, "dev")
-	fill(&config.FrameMax, wire.FrameMaxDefault)
 	fill(&config.InitialFrameMax, wire.FrameMaxBeforeOpen)
 	fill(&config.Heartbeat, 60*time.Second)
 	fill(&config.HandshakeTimeout, 10*time.Second)
@@ -208,6 +210,30 @@ func (config Config) withDefaults() Config {
 	return config
 }
 
+// proposedFrameMax is what Tune proposes.
+func (config *Config) proposedFrameMax() uint32 {
+	return cmp.Or(config.FrameMax, wire.FrameMaxDefault)
+}
+
+// framePart says which part of Memory one frame may be if no setting limits it. The read buffer
+// takes up to three times a frame's size, and unconfirmed messages may hold half of Memory.
+const framePart = 8
+
+// frameLimit returns the limit for a client that asks for one, or with 0 for none, and names what
+// sets it. A client can lower the proposal, but not raise it.
+func (config *Config) frameLimit(asked uint32) (limit uint32, from string) {
+	proposed := config.proposedFrameMax()
+	switch {
+	case asked > 0 && asked < proposed:
+		return asked, "the client's own choice, below stream.frame_max"
+	case asked > 0 || config.FrameMax > 0:
+		return proposed, "stream.frame_max"
+	case config.Memory.Max()/framePart < wire.FrameMaxCeiling:
+		return max(uint32(config.Memory.Max()/framePart), proposed), "from memory.limit, because stream.frame_max is not set"
+	}
+	return wire.FrameMaxCeiling, "the highest stream.frame_max"
+}
+
 // heartbeatSeconds is what Tune proposes.
 func (config *Config) heartbeatSeconds() uint32 {
 	return uint32(max(config.Heartbeat, 0) / time.Second)
@@ -232,7 +258,7 @@ func (config Config) Validate() error {
 	}
 	within("advertised.port", int64(config.AdvertisedPort), 0, 65535)
 	within("advertised.tls_port", int64(config.AdvertisedTLSPort), 0, 65535)
-	within("stream.frame_max", int64(config.FrameMax), 1024, wire.FrameMaxCeiling)
+	within("stream.frame_max", int64(config.proposedFrameMax()), 1024, wire.FrameMaxCeiling)
 	within("stream.initial_frame_max", int64(config.InitialFrameMax), 1024, initialFrameMaxCeiling)
 	within("stream.connections", int64(config.Connections), 1, 1<<20)
 	within("stream.connections_per_address", int64(config.ConnectionsPerAddress), 1, 1<<20)

@@ -112,7 +112,7 @@ func (s *session) serve() error {
 		payload, err := s.frames.Next()
 		switch {
 		case errors.Is(err, wire.ErrFrameTooLarge):
-			return violation{wire.CodeFrameTooLarge, err}
+			return violation{wire.CodeFrameTooLarge, s.frameTooLarge(err)}
 		case errors.Is(err, wire.ErrFrameTooSmall):
 			return violation{wire.CodeUnknownFrame, err}
 		case err != nil:

@@ -25,8 +25,9 @@ type handshake struct {
 	properties       map[string]string // what the client says about itself
 	mechanism        string
 	frameMax         uint32 // in force from Open on
+	frameMaxFrom     string // what has set it, for the log
 	heartbeatSeconds uint32
-	opened           atomic.Bool
+	opened           atomic.Bool // from Open until the connection ends
 	deliverV2        atomic.Bool // the client understands version 2 of Deliver
 }
 
@@ -93,7 +94,8 @@ func (s *session) saslAuthenticate(q *wire.SaslAuthenticate) error {
 	}
 	s.access.user, h.mechanism = user, q.Mechanism
 	h.state = tuning
-	s.out.answer(&wire.Tune{FrameMax: s.config.FrameMax, Heartbeat: s.config.heartbeatSeconds()})
+	h.frameMax, h.frameMaxFrom = s.config.frameLimit(s.config.proposedFrameMax()) // Open may come without Tune
+	s.out.answer(&wire.Tune{FrameMax: h.frameMax, Heartbeat: s.config.heartbeatSeconds()})
 	return nil
 }
 
@@ -104,14 +106,23 @@ func (s *session) refuseLater(q wire.Command, code wire.ResponseCode, cause erro
 	return delayedRefusal{answer: wire.Refusal(q, code), cause: cause, until: arrived.Add(s.config.FailedLoginDelay)}
 }
 
-// tune takes the client's choice. The client may lower the frame limit but not raise it, and 0
-// keeps ours. Heartbeats start at once.
+// tune takes the client's choice. Heartbeats start at once.
 func (s *session) tune(q *wire.Tune) error {
 	h := &s.handshake
-	h.state, h.frameMax, h.heartbeatSeconds = tuned, min(q.FrameMax, s.config.FrameMax), q.Heartbeat
+	h.state, h.heartbeatSeconds = tuned, q.Heartbeat
+	h.frameMax, h.frameMaxFrom = s.config.frameLimit(q.FrameMax)
 	s.conn.Acknowledge() // Tune has no answer
 	s.out.setHeartbeat(h.heartbeatInterval() / 2)
 	return nil
+}
+
+// frameTooLarge adds the frame's size, the limit and its origin to err.
+func (s *session) frameTooLarge(err error) error {
+	limit, from := s.handshake.frameMax, s.handshake.frameMaxFrom
+	if s.handshake.state != open {
+		limit, from = s.config.InitialFrameMax, "stream.initial_frame_max"
+	}
+	return fmt.Errorf("%w: it has %d bytes, and the limit is %d (%s)", err, s.frames.NextSize(), limit, from)
 }
 
 // heartbeatInterval is 0 without heartbeats. It is capped so that multiples of it don't overflow.
@@ -130,7 +141,7 @@ func (s *session) open(q *wire.Open) (err error) {
 		s.refuse(q, err)
 		return answered{err}
 	}
-	h.state, h.frameMax, s.access.vhost = open, cmp.Or(h.frameMax, s.config.FrameMax), vhost
+	h.state, s.access.vhost = open, vhost
 	interval := h.heartbeatInterval()
 	s.frames.SetLimit(h.frameMax)
 	s.frames.Until = time.Time{}

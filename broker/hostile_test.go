@@ -67,7 +67,6 @@ func TestHostile_framesAboveTheLimit(t *testing.T) {
 func TestHostile_tuneIsClamped(t *testing.T) {
 	h := serve(t, nil)
 	for _, tune := range []*wire.Tune{
-		{FrameMax: 0, Heartbeat: 0},
 		{FrameMax: 1<<32 - 1, Heartbeat: 1<<32 - 1},
 		{FrameMax: 1<<20 + 1, Heartbeat: 1},
 	} {

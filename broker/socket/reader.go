@@ -2,6 +2,7 @@ package socket
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"io"
 	"net"
@@ -66,6 +67,9 @@ func (r *Reader) Next() ([]byte, error) {
 		}
 	}
 }
+
+// NextSize returns the size that Next has refused.
+func (r *Reader) NextSize() uint32 { return binary.BigEndian.Uint32(r.splitter.Held()) }
 
 // JoinPublishes extends the Publish that Next has just returned, as wire.Splitter does. It never
 // waits for more bytes.
@@ -182,12 +186,16 @@ func (r *Reader) space() []byte {
 	return r.splitter.Space()
 }
 
+// wantMax bounds the buffer that a read begins with. After one huge frame, every heartbeat would
+// otherwise take a huge buffer.
+const wantMax = 4 << 20
+
 func (r *Reader) releaseIfEmpty() {
 	if r.buffer == nil {
 		return
 	}
 	if buf := r.splitter.Detach(); buf != nil {
-		r.buffer.bytes, r.want = buf, len(buf) // it may have grown
+		r.buffer.bytes, r.want = buf, min(len(buf), wantMax) // it may have grown
 		buffers.give(r.buffer)
 		r.buffer = nil
 	}

@@ -64,7 +64,7 @@ func (c *Config) settings() []setting {
 		row("log.format", &c.LogFormat, "text", oneOf(nil, "text", LogJSON), devToo,
 			"text, or json for one object per line"),
 		brokerRow("stream.frame_max", &c.Broker.FrameMax, sized(anyValue), serverOnly,
-			"largest frame accepted after Open, in bytes"),
+			"largest frame accepted after Open, in bytes; 0 = 1MiB, and up to 16MiB from a client that asks for no limit"),
 		brokerRow("stream.initial_frame_max", &c.Broker.InitialFrameMax, sized(anyValue), serverOnly,
 			"largest frame accepted before Open, in bytes"),
 		brokerRow("stream.heartbeat", &c.Broker.Heartbeat, heartbeat("1s", "1d"), serverOnly,

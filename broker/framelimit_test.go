@@ -1,0 +1,74 @@
+package broker_test
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/wire"
+)
+
+// A frame at the limit is confirmed within the memory for connections. One byte more ends the
+// connection, and the log says why.
+func TestFrames_limit(t *testing.T) {
+	for _, row := range []struct {
+		name           string
+		setting, asked uint32
+		memory         int64
+		limit          int
+		from           string
+	}{
+		{"no limit", 0, 0, 128 << 20, 16 << 20, "highest stream.frame_max"},
+		{"no limit, little memory", 0, 0, 32 << 20, 4 << 20, "memory.limit"},
+		{"no limit, but a setting", 1 << 20, 0, 128 << 20, 1 << 20, "(stream.frame_max)"},
+		{"more than was proposed", 0, 2 << 20, 128 << 20, 1 << 20, "(stream.frame_max)"},
+		{"less than was proposed", 0, 9000, 128 << 20, 9000, "client's own choice"},
+	} {
+		t.Run(row.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				log, memory := new(logged), admission.NewBudget(row.memory)
+				h := serve(t, func(c *broker.Config) { c.FrameMax, c.Memory, c.Log = row.setting, memory, log })
+				p := h.openAs(t, "guest", "guest", &wire.Tune{FrameMax: row.asked})
+				p.create("s")
+				p.declare(1, "", "s")
+				p.publish(1, 1, strings.Repeat("x", row.limit-wire.PublishOverhead))
+				p.wantConfirms(1, 1, 1)
+				size := binary.BigEndian.AppendUint32(nil, uint32(row.limit+1))
+				synctest.Wait()
+				p.write(size[:1]) // the broker takes a buffer for it
+				if synctest.Wait(); memory.Cuts() > 0 || memory.Held() > 4<<20 {
+					t.Errorf("%d connections were cut, and %d bytes are still held", memory.Cuts(), memory.Held())
+				}
+				p.write(size[1:])
+				p.wantClose(wire.CodeFrameTooLarge)
+				log.wantLine(t, fmt.Sprintf("it has %d bytes, and the limit is %d", row.limit+1, row.limit), row.from)
+			})
+		})
+	}
+}
+
+// Connections that each keep most of a large frame waiting can't hold more than the budget.
+func TestFrames_largeOnesShareTheBudget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const clients, size = 12, 4 << 20
+		memory := admission.NewBudget(32 << 20)
+		h := serve(t, func(c *broker.Config) { c.Memory = memory })
+		begun := slices.Concat(binary.BigEndian.AppendUint32(nil, size), make([]byte, size-100))
+		for range clients {
+			time.Sleep(time.Second)                                         // the budget pauses between its choices
+			_, _ = h.openAs(t, "guest", "guest", &wire.Tune{}).Write(begun) // it may be cut meanwhile
+			if synctest.Wait(); memory.Held() > memory.Max() {
+				t.Fatalf("the connections hold %d bytes of %d", memory.Held(), memory.Max())
+			}
+		}
+		if memory.Cuts() == 0 {
+			t.Error("no connection was cut")
+		}
+	})
+}
