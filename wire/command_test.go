@@ -160,8 +160,12 @@ func TestCommands_refuseOtherLengths(t *testing.T) {
 				}
 			}
 			_, err := decode(append(frame[:len(frame):len(frame)], 0))
-			if !errors.Is(err, ErrTrailing) && !takesMore(c) {
-				t.Errorf("%s: with a byte behind it: %v, want %v", c.Key(), err, ErrTrailing)
+			want := ErrTrailing
+			if c.Key() == KeyPublish { // the byte begins another entry
+				want = ErrTruncated
+			}
+			if !errors.Is(err, want) && !takesMore(c) {
+				t.Errorf("%s: with a byte behind it: %v, want %v", c.Key(), err, want)
 			}
 		}
 	}
@@ -170,6 +174,13 @@ func TestCommands_refuseOtherLengths(t *testing.T) {
 // mayEndAt names the commands with an end that may be missing.
 func mayEndAt(c Command, frame []byte, n int) bool {
 	switch c := c.(type) {
+	case *Publish: // between two entries
+		for entries := c.Entries(); n != len(frame)-len(entries.rest); {
+			if _, ok := entries.Next(); !ok {
+				return false
+			}
+		}
+		return true
 	case *Subscribe:
 		return n == len(frame)-4-len(c.Properties.list.raw)
 	case *ResolveOffsetSpec:
@@ -265,11 +276,8 @@ func TestDecode_badInputs(t *testing.T) {
 		{"ConsumerUpdate answer of type 6", "801a 0001 00000001 0001 0006", ErrOffsetType, "offset type"},
 		{"ConsumerUpdate answer with bytes behind an offset", "801a 0001 00000001 0001 0004 0000000000000000 00", ErrTrailing, ""},
 
-		{"Publish count -1", "0002 0001 00 ffffffff", ErrNegativeLength, "entries"},
-		{"Publish count 2^31-1", "0002 0001 00 7fffffff 0000000000000001 00000000", ErrCount, "entries"},
-		{"Publish count one too high", "0002 0001 00 00000002 0000000000000001 0000000c 000000000000000000000000", ErrTruncated, "entries[1]"},
-		{"Publish count one too low", "0002 0001 00 00000001 0000000000000001 00000000 0000000000000002 00000000", ErrTrailing, "entries"},
-		{"Publish count 0 with an entry", "0002 0001 00 00000000 0000000000000001 00000000", ErrTrailing, "entries"},
+		{"Publish without a count", "0002 0001 00 0000", ErrTruncated, "entries"},
+		{"Publish with half an entry behind the counted ones", "0002 0001 00 00000001 0000000000000001 00000000 0000000000000002", ErrTruncated, "entries[1]"},
 		{"Publish entry larger than the frame", "0002 0001 00 00000001 0000000000000001 00000003 6869", ErrTruncated, "entries[0]"},
 		{"Publish entry of 2 GiB", "0002 0001 00 00000001 0000000000000001 7fffffff 6869", ErrTruncated, "entries[0]"},
 		{"Publish sub-batch larger than the frame", "0002 0001 00 00000001 0000000000000001 80 0001 00000004 00000005 00000000", ErrTruncated, "entries[0]"},

@@ -26,8 +26,9 @@
 // for all commands, and every fault is a *DecodeError:
 //
 //   - An array has exactly as many elements as its count says, and nothing may
-//     follow the last field. Two exceptions, as in the reference: the
-//     properties of Subscribe and ResolveOffsetSpec may be missing, and bytes
+//     follow the last field. Three exceptions, as in the reference: the
+//     entries of Publish go to the frame's end, whatever the count says; the
+//     properties of Subscribe and ResolveOffsetSpec may be missing; and bytes
 //     may follow a ConsumerUpdate response whose offset type has no value.
 //   - String lengths are signed, as the written protocol has it: −1 is null,
 //     less is an error; the reference takes lengths from 32768 on. Null is

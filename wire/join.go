@@ -4,15 +4,18 @@ import "encoding/binary"
 
 // JoinPublishes extends a Publish with the entries of the frames that are buffered behind it.
 // payload must be the last result of Next, and p its decoded form. JoinPublishes updates p, and
-// returns the payload that a client would have sent for all those entries in one frame.
+// returns the payload that a client would have sent for all those entries in one frame. Its count
+// is right even if the client's was not, because a leader of release 0.2 checks it.
 //
 // It takes only valid Publish frames of the same publisher and version whose entries are all
 // accepted, and lets the payload grow to at most bytesMax. Next returns the first other frame.
 func (s *Splitter) JoinPublishes(payload []byte, p *Publish, bytesMax int) []byte {
+	entriesAt := len(payload) - len(p.entries)
+	count := payload[entriesAt-4:] // it precedes the entries
 	if s.Buffered() == 0 || p.Accepted < p.Count {
+		binary.BigEndian.PutUint32(count, uint32(p.Count))
 		return payload
 	}
-	entriesAt := len(payload) - len(p.entries)
 	joined := s.buf[s.start-len(payload) : s.start] // grows over the frames that it takes
 	for {
 		frame, _ := s.peek() // Next reports the error
@@ -31,7 +34,7 @@ func (s *Splitter) JoinPublishes(payload []byte, p *Publish, bytesMax int) []byt
 		p.Count += next.Count
 		p.Records += next.Records
 	}
-	binary.BigEndian.PutUint32(joined[entriesAt-4:], uint32(p.Count)) // the count precedes the entries
+	binary.BigEndian.PutUint32(count, uint32(p.Count))
 	p.Accepted, p.entries = p.Count, joined[entriesAt:]
 	return joined[:len(joined):len(joined)]
 }

@@ -30,6 +30,8 @@ func TestJoinPublishes(t *testing.T) {
 	two := slices.Concat(of(1), of(2))
 	miscounted := of(3)
 	miscounted[SizeSize+HeaderSize+4]++
+	malformed := of(3)
+	malformed[len(malformed)-2]++ // the message's size
 	bytesMax := len(of(1, 2, 3, 4, 5)) - SizeSize
 
 	for _, row := range []struct {
@@ -44,7 +46,9 @@ func TestJoinPublishes(t *testing.T) {
 		{"another version", two, frame(2, 7, 3), of(1, 2)},
 		{"another command", two, slices.Concat(Append(nil, &Heartbeat{}), of(3)), of(1, 2)},
 		{"an incomplete frame", two, of(3)[:20], of(1, 2)},
-		{"a malformed frame", two, miscounted, of(1, 2)},
+		{"a malformed frame", two, malformed, of(1, 2)},
+		{"a wrong count", slices.Concat(two, miscounted), nil, of(1, 2, 3)},
+		{"a wrong count in the only frame", miscounted, nil, of(3)},
 		{"a size above the limit", two, []byte{0xff, 0, 0, 0}, of(1, 2)},
 		{"a refused entry follows", two, of(refused), of(1, 2)},
 		{"a refused entry precedes", of(1, refused), of(2), of(1, refused)},

@@ -28,7 +28,7 @@ const (
 type Publish struct {
 	Version     uint16 // 1, or 2: with filter values
 	PublisherID uint8
-	Count       int // entries
+	Count       int // entries in the frame, whatever its count says
 	// Accepted is how many entries, from the first on, may be stored. The first
 	// one after them is a sub-batch that breaks a rule; it and all that follow
 	// are refused by PublishError 17, so that a sequence has no hole.
@@ -42,9 +42,9 @@ type Publish struct {
 func (*Publish) Key() Key              { return KeyPublish }
 func (p *Publish) wireVersion() uint16 { return p.Version }
 
-// DecodePublish decodes a Publish without an allocation. A frame whose count
-// and entries disagree, or that holds a sub-batch in version 2, is malformed
-// as a whole.
+// DecodePublish decodes a Publish without an allocation. It ignores the frame's count, which
+// the .NET client gets wrong when a filter function throws. A frame that ends within an entry,
+// or that holds a sub-batch in version 2, is malformed as a whole.
 func DecodePublish(payload []byte) (Publish, error) {
 	var p Publish
 	c, err := beginDecode(payload, KeyPublish)
@@ -60,11 +60,8 @@ func DecodePublish(payload []byte) (Publish, error) {
 
 func (p *Publish) fields(c *codec) {
 	c.u8("publisher id", &p.PublisherID)
-	sizeMin := idSize + 4
-	if c.version == 2 {
-		sizeMin += 2
-	}
-	c.count("entries", &p.Count, sizeMin)
+	count := uint32(p.Count)
+	c.u32("entries", &count)
 	if c.mode == writing {
 		c.out = append(c.out, p.entries...)
 		return
@@ -76,31 +73,26 @@ func (p *Publish) fields(c *codec) {
 	}
 }
 
-// check walks over the entries once: they must be Count, and fill the frame.
+// check walks over the entries once, and counts them. They must fill the frame.
 func (p *Publish) check(c *codec) {
-	rest := p.entries
-	p.Accepted, p.Records = p.Count, 0
-	for i := range p.Count {
+	count, accepted, records := 0, 0, 0
+	for rest := p.entries; len(rest) > 0; count++ {
 		raw, end, err := bounds(rest, c.version == 2)
 		if err != nil {
-			c.array, c.index = "entries", i
+			c.array, c.index = "entries", count
 			c.fail("", err)
 			return
 		}
 		switch {
-		case i >= p.Accepted:
+		case accepted < count:
 		case rest[raw]&subBatchBit == 0:
-			p.Records++
+			accepted, records = accepted+1, records+1
 		case sizesFit(rest[raw:end]):
-			p.Records += int(subBatchRecords(rest[raw:]))
-		default:
-			p.Accepted = i
+			accepted, records = accepted+1, records+int(subBatchRecords(rest[raw:]))
 		}
 		rest = rest[end:]
 	}
-	if len(rest) > 0 {
-		c.fail("entries", ErrTrailing)
-	}
+	p.Count, p.Accepted, p.Records = count, accepted, records
 }
 
 // bounds finds the first entry in b: its chunk form is b[raw:end]. The error

@@ -180,10 +180,14 @@ func (a Arguments) Locator() Locator {
 	return Balanced
 }
 
-// number returns a parser of an integer within [low, high].
+// number returns a parser of an integer within [low, high]. If there is no upper bound, it takes
+// any uint64, because clients send the largest one for "no limit".
 func number(n *Number, low, high int64) func(key, text string) *Refusal {
 	return func(key, text string) *Refusal {
 		v, err := strconv.ParseInt(text, 10, 64)
+		if unsigned, failure := strconv.ParseUint(text, 10, 64); failure == nil {
+			v, err = int64(min(unsigned, math.MaxInt64)), nil
+		}
 		if err == nil && low <= v && v <= high {
 			*n = Given(v)
 			return nil

@@ -51,7 +51,7 @@ func TestParseArguments(t *testing.T) {
 
 func TestParseArguments_refuses(t *testing.T) {
 	bad := map[string][]string{
-		"max-length-bytes":              {"", "0", "-1", "20gb", "1.5", " 1", "0x10", "9223372036854775808"},
+		"max-length-bytes":              {"", "0", "-1", "20gb", "1.5", " 1", "0x10", "18446744073709551616"},
 		"max-age":                       {"", "10", "s", "0s", "0.5s", "abc", "PT1H", "1H", "1d", "1 h", "+1h", "-1h", "1hh", "9223372036854775807Y", "300000000Y"},
 		"stream-max-segment-size-bytes": {"", "0", "-1", "3000000001", "1e6"},
 		"initial-cluster-size":          {"", "0", "-3", "three"},

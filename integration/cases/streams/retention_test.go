@@ -255,7 +255,7 @@ func TestRetention_badArguments(t *testing.T) {
 	r := newRetained(t)
 	for key, values := range map[string][]string{
 		"max-age":                       {"D", "10", "-1s", "1000000000Y", "", "5 s", "0s", "1.5h", "PT1H", "7d"},
-		"max-length-bytes":              {"-1", "1e6", "9999999999999999999", "", "0", " 5", "5MB"},
+		"max-length-bytes":              {"-1", "1e6", "99999999999999999999", "", "0", " 5", "5MB"},
 		"stream-max-segment-size-bytes": {"-1", "1e6", "9999999999999999999", "0", "3000000001"},
 		"stream-filter-size-bytes":      {"15", "256", "x", "-16"},
 	} {
