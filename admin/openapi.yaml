@@ -1612,13 +1612,13 @@ components:
         tags: {type: array, items: {type: string}}
         password: {type: string}
         password_hash: {type: string, description: 'in place of a password: base64 of RabbitMQ''s salt and sum'}
-        hashing_algorithm: {type: string, enum: [rabbit_password_hashing_sha256, rabbit_password_hashing_sha512]}
+        hashing_algorithm: {type: string, enum: [rabbit_password_hashing_sha256, rabbit_password_hashing_sha512, rabbit_password_hashing_pbkdf2_sha256]}
     Secret:
       type: object
       properties:
         password: {type: string}
         password_hash: {type: string, description: 'in place of a password: base64 of RabbitMQ''s salt and sum'}
-        hashing_algorithm: {type: string, enum: [rabbit_password_hashing_sha256, rabbit_password_hashing_sha512]}
+        hashing_algorithm: {type: string, enum: [rabbit_password_hashing_sha256, rabbit_password_hashing_sha512, rabbit_password_hashing_pbkdf2_sha256]}
     UserTags:
       type: object
       properties:

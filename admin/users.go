@@ -19,7 +19,7 @@ import (
 type Secret struct {
 	Password string `json:"password,omitempty"`
 	// Hash is the base64 of salt and digest. Algorithm is rabbit_password_hashing_sha256
-	// (the default) or rabbit_password_hashing_sha512.
+	// (the default), rabbit_password_hashing_sha512 or rabbit_password_hashing_pbkdf2_sha256.
 	Hash      string `json:"password_hash,omitempty"`
 	Algorithm string `json:"hashing_algorithm,omitempty"`
 }

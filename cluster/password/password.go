@@ -2,6 +2,7 @@ package password
 
 import (
 	"bytes"
+	"crypto/pbkdf2"
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/sha512"
@@ -42,9 +43,17 @@ const (
 	// by the hash of salt and password.
 	formSHA256 = "rabbit-sha256"
 	formSHA512 = "rabbit-sha512"
+	// formPBKDF2 is base64 of a salt of 16 bytes followed by the key of PBKDF2 with HMAC-SHA-256.
+	// Releases before 0.3 can't check it; package catalog knows that by this name.
+	formPBKDF2 = "rabbit-pbkdf2_sha256"
 )
 
-const rabbitSaltBytes = 4
+const (
+	rabbitSaltBytes = 4
+	pbkdf2SaltBytes = 16
+	// pbkdf2Rounds is fixed in RabbitMQ, as is the length of the key. So no hash can ask for more work.
+	pbkdf2Rounds = 210_000
+)
 
 // b64 is the base64 of argon2's usual text form: without padding.
 var b64 = base64.RawStdEncoding
@@ -66,11 +75,12 @@ func Hash(password []byte) string {
 // Import converts a hash from RabbitMQ's definitions to the stored form.
 func Import(algorithm, base64Hash string) (string, error) {
 	form := map[string]string{
-		"rabbit_password_hashing_sha256": formSHA256,
-		"rabbit_password_hashing_sha512": formSHA512,
+		"rabbit_password_hashing_sha256":        formSHA256,
+		"rabbit_password_hashing_sha512":        formSHA512,
+		"rabbit_password_hashing_pbkdf2_sha256": formPBKDF2,
 	}[algorithm]
 	if form == "" {
-		return "", fmt.Errorf("%w: algorithm %q is neither SHA-256 nor SHA-512 of RabbitMQ", ErrBadHash, algorithm)
+		return "", fmt.Errorf("%w: algorithm %q is none of RabbitMQ's SHA-256, SHA-512 and PBKDF2", ErrBadHash, algorithm)
 	}
 	text := "$" + form + "$" + base64Hash
 	return text, Check(text)
@@ -116,6 +126,14 @@ func (h saltedHash) proves(password []byte) bool {
 	return subtle.ConstantTimeCompare(d.Sum(nil), h.sum) == 1
 }
 
+// pbkdf2Hash is a parsed PBKDF2 hash of RabbitMQ.
+type pbkdf2Hash struct{ salt, sum []byte }
+
+func (h pbkdf2Hash) proves(password []byte) bool {
+	sum, err := pbkdf2.Key(sha256.New, string(password), h.salt, pbkdf2Rounds, sha256.Size)
+	return err == nil && subtle.ConstantTimeCompare(sum, h.sum) == 1
+}
+
 // parseHash reads a stored hash. The error never holds the hash.
 func parseHash(text string) (storedHash, error) {
 	parts := strings.Split(text, "$")
@@ -129,8 +147,11 @@ func parseHash(text string) (storedHash, error) {
 		return parseSalted(parts[2], sha256.New)
 	case form == formSHA512 && len(parts) == 3:
 		return parseSalted(parts[2], sha512.New)
+	case form == formPBKDF2 && len(parts) == 3:
+		salt, sum, err := splitSalted(parts[2], pbkdf2SaltBytes, sha256.Size)
+		return pbkdf2Hash{salt, sum}, err
 	default:
-		return nil, fmt.Errorf("%w: its form is not one of %s, %s, %s", ErrBadHash, formArgon2id, formSHA256, formSHA512)
+		return nil, fmt.Errorf("%w: its form is not one of %s, %s, %s, %s", ErrBadHash, formArgon2id, formSHA256, formSHA512, formPBKDF2)
 	}
 }
 
@@ -157,9 +178,14 @@ func parseArgon(parts []string) (storedHash, error) {
 }
 
 func parseSalted(text string, new func() hash.Hash) (storedHash, error) {
+	salt, sum, err := splitSalted(text, rabbitSaltBytes, new().Size())
+	return saltedHash{new, salt, sum}, err
+}
+
+func splitSalted(text string, saltBytes, sumBytes int) (salt, sum []byte, err error) {
 	b, err := base64.StdEncoding.DecodeString(text)
-	if err != nil || len(b) != rabbitSaltBytes+new().Size() {
-		return nil, fmt.Errorf("%w: it is not base64 of a salt of %d bytes and a sum", ErrBadHash, rabbitSaltBytes)
+	if err != nil || len(b) != saltBytes+sumBytes {
+		return nil, nil, fmt.Errorf("%w: it is not base64 of a salt of %d bytes and a sum", ErrBadHash, saltBytes)
 	}
-	return saltedHash{new, bytes.Clone(b[:rabbitSaltBytes]), b[rabbitSaltBytes:]}, nil
+	return bytes.Clone(b[:saltBytes]), b[saltBytes:], nil
 }

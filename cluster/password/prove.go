@@ -20,7 +20,7 @@ const (
 // Prover compares passwords with stored hashes. A proof takes tens of milliseconds of a
 // core and 19 MiB by intent, so callers bound how many run at once.
 type Prover struct {
-	decoy argonHash // is checked when the user has no argon2 hash
+	decoy argonHash // is checked when the user has no slow hash
 	free  func()    // gives memory back
 
 	mu   sync.Mutex  // guards idle
@@ -44,9 +44,9 @@ func NewProver() *Prover {
 func (p *Prover) Proves(stored string, password []byte) bool {
 	defer p.freeLater()
 	h, err := parseHash(stored)
-	_, argon := h.(argonHash)
+	_, fast := h.(saltedHash)
 	ok := err == nil && h.proves(password)
-	if !argon {
+	if err != nil || fast {
 		p.decoy.proves(password)
 	}
 	return ok

@@ -41,7 +41,7 @@ func (n *newSecret) addFlags(cmd *cobra.Command) {
 	n.addFileFlag(cmd)
 	f := cmd.Flags()
 	f.StringVar(&n.hashFile, "hash-file", "", "file that holds RabbitMQ's hash of the password, in base64")
-	f.StringVar(&n.algorithm, "hash-algorithm", "rabbit_password_hashing_sha256", "how that was made: this or rabbit_password_hashing_sha512")
+	f.StringVar(&n.algorithm, "hash-algorithm", "rabbit_password_hashing_sha256", "how that was made: this, rabbit_password_hashing_sha512 or rabbit_password_hashing_pbkdf2_sha256")
 	f.BoolVar(&n.none, "no-password", false, "let the user in by a certificate alone")
 }
 
