@@ -11,6 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
@@ -128,6 +129,14 @@ func (a trackingAPI) routes() []Route {
 		{"POST", streamRoute + "/tracking/copy", Administrator, atLeader, unlessRestoring(a.local.with(a.copy))},
 		{"POST", streamRoute + "/tracking/expire", Administrator, atLeader, unlessRestoring(a.local.with(a.expire))},
 	}
+}
+
+// References asks a stream's leader for its stored offsets and sequences.
+func (s *Streams) References(r *Request, stream *catalog.Stream) ([]Reference, error) {
+	if stream.Leader.Node == "" {
+		return nil, fmt.Errorf("%w: %q", ErrNotLed, stream.Name)
+	}
+	return fetch[[]Reference](s.peers, r, string(stream.Leader.Node), streamPath(stream)+"/tracking")
 }
 
 func (trackingAPI) list(r *Request, replica *replication.Replica) (any, error) {

@@ -85,11 +85,11 @@ func selectedUsers(r *admin.Request) ([]*catalog.User, error) {
 	return []*catalog.User{user}, nil
 }
 
-// listUsers leaves the hashes of passwords out. Only an export has them.
+// listUsers shows an empty hash, because rabbitmqadmin 2 requires the field. Only an export has the hashes.
 func listUsers(r *admin.Request) (list []object, err error) {
 	users, err := selectedUsers(r)
 	for _, u := range users {
-		list = append(list, object{"name": u.Name, "tags": append([]string{}, u.Tags...), "limits": admin.LimitsOf(u.Limits)})
+		list = append(list, object{"name": u.Name, "tags": append([]string{}, u.Tags...), "limits": admin.LimitsOf(u.Limits), "password_hash": ""})
 	}
 	return list, err
 }

@@ -109,7 +109,7 @@ func queueConsumer(c *admin.Consumer) object {
 	channel["connection_name"], channel["name"], channel["number"] = c.Connection, "", 0
 	return object{
 		"channel_details": channel, "consumer_tag": fmt.Sprint("stream.subid-", c.ID), "arguments": objectOf(c.Properties),
-		"ack_required": false, "exclusive": false, "prefetch_count": 0,
+		"ack_required": false, "exclusive": false, "prefetch_count": 0, "consumer_timeout": 0,
 	}
 }
 

@@ -8,6 +8,6 @@
 // sorting and choice of columns for all of them.
 //
 // The package keeps no state, and each answer is collected when it is requested. A message
-// count that can't be collected is left out, because an autoscaler would act on a zero.
+// count that can't be collected is left out or fails the call, because an autoscaler would act on a zero.
 // Clients of a node that does not answer are not counted.
 package management

@@ -17,6 +17,7 @@ var (
 	errUnsupported  = errors.New("not supported")
 	errNoPermission = errors.New("access refused")
 	errNotConfirmed = errors.New("the message is not confirmed")
+	errNotCounted   = errors.New("the number of messages is unknown")
 	errAlarm        = errors.New("a memory or disk alarm stops publishers")
 )
 
@@ -31,6 +32,7 @@ var statuses = []struct {
 	{errUnsupported, http.StatusNotFound, admin.NoSuchCall},
 	{errNoPermission, http.StatusForbidden, "not_allowed"},
 	{errNotConfirmed, http.StatusServiceUnavailable, "not_confirmed"},
+	{errNotCounted, http.StatusServiceUnavailable, "not_counted"},
 	{catalog.ErrSuperStreamMissing, http.StatusNotFound, "super_stream_missing"},
 	{catalog.ErrSuperStreamExists, http.StatusBadRequest, "super_stream_exists"},
 	{catalog.ErrStreamDiffers, http.StatusBadRequest, admin.StreamDiffers},

@@ -8,8 +8,8 @@ import (
 	"net/url"
 	"os"
 	"runtime"
-	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/millrace/millrace/admin"
@@ -18,7 +18,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// nodes serves the overview, the nodes and the health checks.
+// nodes serves the overview and the nodes.
 type nodes struct{ *backend }
 
 // nodeName returns NAME@HOST. Clients compare the host with the one in the stream's metadata.
@@ -58,7 +58,7 @@ func (n nodes) list(r *admin.Request) (list []object, err error) {
 	figures, err := n.figures(r)
 	for node := range r.View.Nodes() {
 		name := nodeName(r.View, string(node.ID))
-		if !selects(r, "node", name) && !selects(r, "node", string(node.ID)) {
+		if !selectsNode(r, node) {
 			continue
 		}
 		o := object{"name": name, "type": "disc", "running": n.Cluster.Up(node.ID), "being_drained": node.Draining, "partitions": []string{}}
@@ -70,11 +70,54 @@ func (n nodes) list(r *admin.Request) (list []object, err error) {
 				"uptime": f.UptimeMS, "os_pid": strconv.Itoa(f.PID), "processors": f.Processors, "sockets_used": f.Connections,
 				"mem_used": f.Health.MemoryUsed, "mem_limit": f.Health.MemoryLimit, "mem_alarm": f.Health.Memory != "",
 				"disk_free": f.Disk.FreeBytes, "disk_free_limit": f.Disk.AlarmBelowBytes, "disk_free_alarm": f.Disk.Level == "alarm",
+				// rabbitmqadmin 2 can't decode a node without these.
+				"rabbitmq_version": definitions.RabbitVersion, "rates_mode": "none", "enabled_plugins": []string{},
+				"run_queue": 0, "fd_total": 0, "proc_total": 0,
 			})
 		}
 		list = append(list, o)
 	}
 	return list, err
+}
+
+func selectsNode(r *admin.Request, node *catalog.Node) bool {
+	return selects(r, "node", nodeName(r.View, string(node.ID))) || selects(r, "node", string(node.ID))
+}
+
+// memory answers null for a node that is silent. After an error, Telegraf would not even report
+// that the node is down.
+func (n nodes) memory(r *admin.Request) (list []object, err error) {
+	figures, err := n.figures(r)
+	for node := range r.View.Nodes() {
+		if !selectsNode(r, node) {
+			continue
+		}
+		o := object{"memory": nil}
+		for _, f := range figures.Items {
+			if f.Health.Node == string(node.ID) {
+				o["memory"] = memoryOf(&f.Health)
+			}
+		}
+		list = append(list, o)
+	}
+	return list, err
+}
+
+// erlangMemory lists the kinds of memory that Millrace lacks, and that rabbitmqadmin 2 requires.
+var erlangMemory = strings.Fields(`allocated_unused atom binary code connection_channels connection_readers connection_writers
+	metadata_store metadata_store_ets metrics mgmt_db mnesia msg_index other_ets other_proc plugins queue_procs quorum_ets
+	quorum_queue_procs reserved_unallocated stream_queue_coordinator_procs stream_queue_procs stream_queue_replica_reader_procs`)
+
+func memoryOf(h *admin.Health) object {
+	used, held := h.MemoryUsed, min(h.ConnectionsHold, h.MemoryUsed)
+	o := object{
+		"connection_other": held, "other_system": used - held,
+		"strategy": "allocated", "total": object{"rss": used, "allocated": used, "erlang": used},
+	}
+	for _, kind := range erlangMemory {
+		o[kind] = 0
+	}
+	return o
 }
 
 // overview counts what the user may see. Listeners and traffic need the monitoring tag.
@@ -125,31 +168,6 @@ func listeners(view *catalog.State) []object {
 }
 
 func (n nodes) clusterName(*admin.Request) (any, error) { return object{"name": n.Cluster.ID()}, nil }
-
-func alarmed(h admin.Health) bool { return h.Memory != "" || h.DiskLevel == "alarm" }
-
-func (n nodes) alarms(r *admin.Request) (any, error) {
-	figures, err := n.figures(r)
-	if err != nil {
-		return nil, err
-	}
-	return verdict(slices.ContainsFunc(figures.Items, func(f nodeFigures) bool { return alarmed(f.Health) }), errAlarm.Error())
-}
-
-func (n nodes) localAlarms(*admin.Request) (any, error) {
-	return verdict(alarmed(n.Health()), errAlarm.Error())
-}
-
-func (n nodes) alive(*admin.Request) (any, error) {
-	return verdict(!n.Server.Health.Own().Ready, "the node is not ready; /readyz says why")
-}
-
-func verdict(failed bool, reason string) (any, error) {
-	if failed {
-		return admin.Reply{Status: http.StatusServiceUnavailable, Body: object{"status": "failed", "reason": reason}}, nil
-	}
-	return object{"status": "ok"}, nil
-}
 
 // redirectToPage keeps the host that the browser used, and changes the port.
 func (n nodes) redirectToPage(r *admin.Request) (any, error) {

@@ -48,12 +48,10 @@ func routes(p *backend, f files) []admin.Route {
 		get(tenant, n.clusterName, "cluster-name"),
 		get(monitor, many(n.list), "nodes"),
 		get(monitor, one(n.list), "nodes/{node}"),
-		get(tenant, n.alarms, "health/checks/alarms"),
-		get(tenant, n.localAlarms, "health/checks/local-alarms"),
-		get(tenant, n.alive, "aliveness-test/{vhost}"),
+		get(monitor, one(n.memory), "nodes/{node}/memory"),
+		checks{nodes{p}}.routes(),
 
-		get(tenant, many(q.list), "queues", "queues/{vhost}"),
-		get(tenant, one(q.list), "queues/{vhost}/{stream}"),
+		counts{queues{p}}.routes(),
 		change(tenant, "queues/{vhost}/{stream}", q.declare, q.delete),
 
 		get(tenant, many(listExchanges), "exchanges", "exchanges/{vhost}"),
@@ -102,7 +100,7 @@ func routes(p *backend, f files) []admin.Route {
 		change(administrator, "operator-policies/{vhost}/{policy}", operator.put, operator.delete),
 
 		// Monitoring tools read these lists, and an error would fail their whole run.
-		get(tenant, many(nothing), "channels", "parameters", "global-parameters", "topic-permissions"),
+		get(tenant, many(nothing), "channels", "parameters", "global-parameters", "topic-permissions", "federation-links", "federation-links/{vhost}"),
 	)
 }
 

@@ -20,7 +20,7 @@ func TestLogins_firstAdministrator(t *testing.T) {
 	file := rig.WriteFile(t, "password", "\ufeffadmin\r\n")
 	setting := "MILLRACE_BOOTSTRAP__ADMIN_PASSWORD_FILE=" + file
 	m := manager{t, harness.Start(t, setting), "admin"}
-	m.get("users", `[{"limits":{},"name":"admin","tags":["administrator"]}]`)
+	m.get("users", `[{"limits":{},"name":"admin","password_hash":"","tags":["administrator"]}]`)
 	m.command(0, setting, "stream", "create", "orders") // as in the node's container
 	m.node.Stop()
 	m.must(os.Remove(file))

@@ -55,10 +55,11 @@ func TestTenants_onTheManagementPort(t *testing.T) {
 	state := func() string { return guest.get("definitions") + guest.get("connections") }
 	before := state()
 	theirs := url.PathEscape(strings.Split(guest.get("stream/connections/shop?columns=name"), `"`)[3])
+	port := w.node.Stream[strings.LastIndex(w.node.Stream, ":")+1:]
 	tooLow := map[string]string{"management": "eve-vault", "policymaker": "bob", "monitoring": "bob", "administrator": "watcher"}
 	for call, tag := range managementCalls(t) {
 		in := func(vhost string) string {
-			return strings.NewReplacer("{vhost}", vhost, "{stream}", vhost+"-orders", "{exchange}", vhost+"-super", "{name}", theirs, "{", "", "}", "").Replace(call)
+			return strings.NewReplacer("{vhost}", vhost, "{stream}", vhost+"-orders", "{exchange}", vhost+"-super", "{name}", theirs, "{port}", port, "{protocol}", "stream", "{", "", "}", "").Replace(call)
 		}
 		as("").want(401, in("shop"), "")
 		as(tooLow[tag]).want(403, in("shop"), "", tag)
@@ -94,6 +95,7 @@ func TestSafety_namesOnTheManagementPort(t *testing.T) {
 	t.Parallel()
 	w := rig.NewWorld(t, harness.Start(t))
 	m, calls := manager{t, w.Node, "guest"}, slices.Sorted(maps.Keys(managementCalls(t)))
+	calls = slices.DeleteFunc(calls, func(call string) bool { return strings.Contains(call, "health/checks/") }) // they take no names
 	const policy = `{"pattern": "", "definition": {"max-age": "1D"}}`
 	before, exported := w.Contents(), m.get("definitions")
 	for _, name := range odd {

@@ -250,7 +250,7 @@ func TestManagement_answersForTheWholeCluster(t *testing.T) {
 	home.Kill()
 	m.want(400, "DELETE queues/%2F/orders?if-unused=true", "", "may have consumers")
 	leader.Kill()
-	if answer := m.get("queues/%2F/orders") + m.get("overview"); strings.Contains(answer, `"messages"`) {
+	if answer := m.get("queues/%2F") + m.get("overview"); strings.Contains(answer, `"messages"`) {
 		t.Errorf("a count without the leader: %s", answer)
 	}
 }
@@ -265,7 +265,7 @@ func TestManagement_usersAndVirtualHosts(t *testing.T) {
 	m.want(204, "PUT users/ann", `{"password": "ann", "tags": ["management"]}`)
 	m.want(412, "PUT users/guest", `{"password": "guest", "tags": ""}`, `"code":"unsafe"`)
 	m.want(412, "DELETE users/guest", "")
-	ann.get("whoami", `"name":"ann","tags":["management"]`)
+	ann.get("whoami", `"name":"ann"`, `"tags":["management"]`)
 
 	m.want(404, "PUT permissions/%2f/nobody", "{}")
 	m.want(400, "PUT permissions/%2f/ann", `{"read": "(?<!a)b"}`, "RE2")

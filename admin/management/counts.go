@@ -1,0 +1,91 @@
+package management
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+)
+
+// counts serves the calls that read a stream's figures from its leader.
+type counts struct{ queues }
+
+func (c counts) routes() []admin.Route {
+	return slices.Concat(
+		get(admin.Tenant, c.counted(many(c.list)), "queues", "queues/{vhost}"),
+		get(admin.Tenant, c.counted(many(c.detailed)), "queues/detailed"),
+		get(admin.Tenant, c.counted(one(c.list)), "queues/{vhost}/{stream}"),
+		get(admin.Tenant, c.tracking, "stream/{vhost}/{stream}/tracking"),
+	)
+}
+
+// detailed lists all streams. If the user has a virtual host called "detailed", the path means that one.
+func (c counts) detailed(r *admin.Request) ([]object, error) {
+	if _, err := r.VHost("detailed"); err == nil {
+		r.SetPathValue("vhost", "detailed")
+	}
+	return c.list(r)
+}
+
+// A call waits countWait for the leader of a stream that was just created or moved.
+const (
+	countWait  = time.Second
+	countPause = 100 * time.Millisecond
+)
+
+// counted fails a call that names its streams, unless it has all their counts. KEDA asks that
+// way, and would take a missing count for 0. A caller that chooses its columns gets what is known.
+func (c counts) counted(handle admin.Handler) admin.Handler {
+	return func(r *admin.Request) (any, error) {
+		named := r.PathValue("stream") != "" || r.Query("page") != "" && r.Query("name") != ""
+		if !named || r.Query("columns") != "" || r.Query("disable_stats") == "true" {
+			return handle(r)
+		}
+		for end := time.Now().Add(countWait); ; r.View = c.Cluster.View() {
+			answer, err := handle(r)
+			if err != nil {
+				return nil, err
+			}
+			if err := requireCounts(answer.(object)); err == nil || time.Now().After(end) {
+				return answer, err
+			}
+			time.Sleep(countPause)
+		}
+	}
+}
+
+// requireCounts takes one queue, or a page of them.
+func requireCounts(answer object) error {
+	items, paged := answer["items"].([]object)
+	if !paged {
+		items = []object{answer}
+	}
+	for _, queue := range items {
+		if queue["messages"] == nil {
+			return fmt.Errorf("%w: no leader of stream %q answers", errNotCounted, queue["name"])
+		}
+	}
+	return nil
+}
+
+// tracking lists stored offsets and the last publishing ids, or with ?type= one of the two.
+func (c counts) tracking(r *admin.Request) (any, error) {
+	stream, err := r.Stream()
+	if err != nil {
+		return nil, err
+	}
+	references, err := c.Server.Streams.References(r, stream)
+	values := map[string]object{admin.KindOffset: {}, admin.KindWriter: {}}
+	for _, reference := range references {
+		values[reference.Kind][reference.Reference] = reference.Value
+	}
+	answer := object{"offsets": values[admin.KindOffset], "writers": values[admin.KindWriter]}
+	switch r.Query("type") {
+	case admin.KindOffset:
+		delete(answer, "writers")
+	case admin.KindWriter:
+		delete(answer, "offsets")
+	}
+	return answer, err
+}
