@@ -41,8 +41,8 @@ func (o *outbox) advanced(use *streamUse) {
 
 // startHold is the pause between the answer to Subscribe and the subscription's first Deliver or
 // ConsumerUpdate. If the JavaScript client gets both in one read, it calls the application's
-// handler before the application has its consumer.
-const startHold = 5 * time.Millisecond
+// handler before the application has its consumer. On a busy machine 5 ms were too few.
+const startHold = 10 * time.Millisecond
 
 // start gives a new subscription its credit, and holds it until the writer calls releaseSoon.
 // The answer to Subscribe must be queued already.

@@ -22,7 +22,7 @@ func TestSubscribe_holdsItsFirstFrame(t *testing.T) {
 				t.Errorf("%s took %s, want %s", what, time.Since(begin), want)
 			}
 		}
-		const hold = 5 * time.Millisecond
+		const hold = 10 * time.Millisecond
 		deliver := func(id uint8) func() {
 			return func() {
 				if got := p.wantDeliver(); got.id != id {
