@@ -13,7 +13,7 @@ import (
 
 // ReliableConsumer is a consumer that reconnects when its connection breaks, or its broker stops or
 // loses the replica. It resubscribes right after the last delivered chunk, so each message is
-// delivered once and in order.
+// delivered once and in order. ConsumerConfig.Deliver may take any time.
 //
 // A single active consumer resumes where ConsumerConfig.Update says, because other members of its
 // group may have read further.
@@ -232,7 +232,12 @@ func (c *ReliableConsumer) resolveStart(ctx context.Context, conn *Conn) (err er
 
 // cutOff reports whether the broker has delivered nothing for a while and can't reach the leader.
 func (c *ReliableConsumer) cutOff(ctx context.Context, conn *Conn) bool {
-	if current := c.chunks.Load(); current != c.seen {
+	if !c.calling.TryLock() { // a callback runs, so nothing would read the answer to a probe
+		return false
+	}
+	current := c.chunks.Load()
+	c.calling.Unlock()
+	if current != c.seen {
 		c.checks, c.seen = 0, current
 		return false
 	}
