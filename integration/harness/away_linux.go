@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 )
@@ -29,12 +28,9 @@ const (
 	awayManagement = "15672"
 )
 
-var (
-	noNamespaces = sync.OnceValue(NoNamespaces)
-	// aways numbers the AwayNodes to give each its own subnet. The subnets below awayFirst belong
-	// to PrepareInNamespaces.
-	aways atomic.Int64
-)
+// aways numbers the AwayNodes to give each its own subnet. The subnets below awayFirst belong
+// to PrepareInNamespaces.
+var aways atomic.Int64
 
 const (
 	awayFirst = 10
@@ -45,7 +41,7 @@ const (
 // if namespaces are unavailable.
 func StartAway(t testing.TB, args ...string) *AwayNode {
 	t.Helper()
-	if why := noNamespaces(); why != "" {
+	if why := NoNamespaces(); why != "" {
 		t.Skip(why)
 	}
 	at := awayFirst + int(aways.Add(1)-1)%awayMost

@@ -12,6 +12,7 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -40,7 +41,11 @@ const (
 )
 
 // NoNamespaces returns why this process can't create network namespaces, or "" if it can.
-func NoNamespaces() string {
+func NoNamespaces() string { return triedNamespaces() }
+
+var triedNamespaces = sync.OnceValue(tryNamespaces)
+
+func tryNamespaces() string {
 	if os.Getuid() != 0 {
 		return "network namespaces need root"
 	}

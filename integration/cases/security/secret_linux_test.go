@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -17,26 +18,31 @@ import (
 	"github.com/millrace/millrace/replication/link"
 )
 
-// outside is an address of this machine that other machines could reach.
-func outside(t *testing.T) string {
+// reachable looks to a node like an address that other machines can reach.
+const reachable = "198.18.0.1"
+
+// runInNamespace runs the test again in a network namespace of its own, which has the address
+// reachable. It returns false in that second run.
+func runInNamespace(t *testing.T) (done bool) {
 	t.Helper()
-	addrs, err := net.InterfaceAddrs()
+	const inside = "TEST_IN_NAMESPACE"
+	if os.Getenv(inside) != "" {
+		return false
+	}
+	if why := harness.NoNamespaces(); why != "" {
+		t.Skip(why)
+	}
+	binary, err := harness.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, a := range addrs {
-		n, is := a.(*net.IPNet)
-		if !is || n.IP.To4() == nil || !n.IP.IsGlobalUnicast() {
-			continue
-		}
-		l, err := net.Listen("tcp", net.JoinHostPort(n.IP.String(), "0"))
-		if err == nil {
-			_ = l.Close()
-			return n.IP.String()
-		}
+	script := "ip link set lo up && ip addr add " + reachable + `/32 dev lo && exec "$0" "$@"`
+	again := exec.CommandContext(t.Context(), "unshare", "--net", "sh", "-c", script, os.Args[0], "-test.run", "^"+t.Name()+"$", "-test.v")
+	again.Env = append(os.Environ(), inside+"=1", "MILLRACE_BINARY="+binary)
+	if out, err := again.CombinedOutput(); err != nil || !strings.Contains(string(out), "--- PASS: "+t.Name()) {
+		t.Fatalf("in its namespace: %v\n%s", err, out)
 	}
-	t.Skip("this machine has no address but loopback")
-	return ""
+	return true
 }
 
 // Three nodes have only a secret file, and listen on an address that other machines can reach. They
@@ -44,8 +50,10 @@ func outside(t *testing.T) string {
 // secret is refused, and the logs of both sides say why.
 func TestCluster_bySecretAlone(t *testing.T) {
 	t.Parallel()
-	host := outside(t)
-	c := &rig.LoadedCluster{T: t, Cluster: harness.StartClusterAt(t, host, 3)}
+	if runInNamespace(t) {
+		return
+	}
+	c := &rig.LoadedCluster{T: t, Cluster: harness.StartClusterAt(t, reachable, 3)}
 	c.Create()
 	c.Start()
 	victim := c.Cluster.Leader(c.Streams[0].Name)
@@ -57,8 +65,8 @@ func TestCluster_bySecretAlone(t *testing.T) {
 	}
 	n1 := c.Cluster.Nodes[0]
 	at := nodeAddress(t, n1)
-	if on, _, _ := net.SplitHostPort(at); on != host {
-		t.Fatalf("n1 is found at %s, not at %s", at, host)
+	if on, _, _ := net.SplitHostPort(at); on != reachable {
+		t.Fatalf("n1 is found at %s, not at %s", at, reachable)
 	}
 	sayInPlain(t, at)
 	rig.Eventually(t, "n1 says that it was talked to in plain", func() bool { return strings.Contains(n1.Log(), link.ErrPlain.Error()) })
