@@ -283,7 +283,6 @@ func (o operator) contents() map[string]string {
 			}
 		}
 	}
-	conns := map[string]*client.Conn{}
 	for _, s := range o.streams() {
 		name := fmt.Sprintf("%q in %q", s.Name, s.VHost)
 		all["figures of "+name] = fmt.Sprint(s.Arguments, s.WantedReplicas, s.FirstOffset, s.NextOffset)
@@ -292,11 +291,11 @@ func (o operator) contents() map[string]string {
 		for _, r := range references {
 			all[fmt.Sprintf("%s %q of %s", r.Kind, admin.Exact(r.Reference, r.ReferenceBase64), name)] = fmt.Sprint(r.Value)
 		}
-		if conns[s.VHost] == nil {
-			conns[s.VHost] = o.connectTo(s.VHost)
-		}
 		if s.Messages > 0 {
-			all["messages of "+name] = fmt.Sprint(o.consumeOn(conns[s.VHost], s.Name, s.NextOffset, nil))
+			conn, err := client.DialLeader(o.t.Context(), client.Config{Addr: o.Stream, VirtualHost: s.VHost}, s.Name)
+			must(o.t, err)
+			all["messages of "+name] = fmt.Sprint(o.consumeOn(conn, s.Name, s.NextOffset, nil))
+			must(o.t, conn.Close())
 		}
 	}
 	return all
