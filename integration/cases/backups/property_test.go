@@ -118,10 +118,13 @@ func (g *generator) generate() {
 	for range 2 {
 		if name := g.name(); g.api("virtual host", "POST", admin.NewVHost{Name: name}, "/api/v1/vhosts") {
 			vhosts = append(vhosts, name)
+			g.manage("description", "PUT", object{"description": g.name(), "tags": g.name()}, "/api/vhosts/{}", name)
 		}
 	}
 	for _, vhost := range vhosts {
+		g.addPolicy(vhost)
 		g.addStreams(vhost)
+		g.addPolicy(vhost)
 		if g.IntN(2) == 0 { // a limit may be below what exists
 			g.api("limit", "PUT", object{"max-queues": pick[int64](g, 0, 1, math.MaxInt64), "max-connections": 100}, "/api/v1/vhosts/{}/limits", vhost)
 		}
@@ -149,6 +152,22 @@ func (g *generator) addUser(vhosts []string) {
 			g.manage("permission", "PUT", patterns, "/api/permissions/{}/{}", vhost, name)
 		}
 	}
+}
+
+// addPolicy may add a policy that governs streams, or one that they pass over.
+func (g *generator) addPolicy(vhost string) {
+	definition := pick(g, object{"max-age": "30D"}, object{"max-length-bytes": int64(1<<53 + 1)}, object{"max-age": "2Y", "max-length-bytes": 200_000_000},
+		object{"max-age": "1D", "overflow": g.name()}, object{g.name(): []any{1.5, nil}})
+	pattern, applyTo, priority := pick(g, ".*", g.pattern()), pick(g, "all", "queues", "streams", "exchanges"), pick(g, -1, 0, 7)
+	if g.IntN(2) == 0 {
+		g.manage("policy", "PUT", object{"pattern": pattern, "apply-to": applyTo, "priority": priority, "definition": definition},
+			"/api/"+pick(g, "policies", "operator-policies")+"/{}/{}", vhost, g.name())
+		return
+	}
+	g.api("policy", "POST", object{
+		"vhost": vhost, "name": pick(g, "limits", g.name()), "operator": g.IntN(2) == 0, "pattern": pattern, "apply_to": applyTo,
+		"priority": priority, "definition": definition, "shorten_retention": true,
+	}, admin.PoliciesPath+"/set")
 }
 
 func (g *generator) pattern() string {
@@ -286,6 +305,9 @@ func (o operator) contents() map[string]string {
 	for _, s := range o.streams() {
 		name := fmt.Sprintf("%q in %q", s.Name, s.VHost)
 		all["figures of "+name] = fmt.Sprint(s.Arguments, s.WantedReplicas, s.FirstOffset, s.NextOffset)
+		var limits admin.Retention
+		must(o.t, o.Call("GET", admin.InQuery("GET", withNames("/api/v1/streams/{}/{}/retention", s.VHost, s.Name)), nil, &limits))
+		all["limits of "+name] = fmt.Sprint(limits.MaxBytes, limits.MaxAgeMS)
 		var references []admin.Reference
 		must(o.t, o.Call("GET", admin.InQuery("GET", withNames("/api/v1/streams/{}/{}/tracking", s.VHost, s.Name)), nil, &references))
 		for _, r := range references {
