@@ -49,6 +49,8 @@ type DeletedStream struct {
 	Copies       []string `json:"copies"`
 	Silent       []string `json:"silent"`
 	CopiesNeeded int      `json:"copies_needed"`
+	// MaxAgeMS is the max-age that the stream gets back. Only an undelete answers with it.
+	MaxAgeMS int64 `json:"max_age_ms,omitempty"`
 }
 
 type deletedAPI struct {

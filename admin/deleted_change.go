@@ -32,6 +32,8 @@ type DeletedRequest struct {
 	DryRun bool   `json:"dry_run,omitempty"`
 	// ShortenRetention lets today's policies give the streams lower limits than they had.
 	ShortenRetention bool `json:"shorten_retention,omitempty"`
+	// LiftMaxAge brings the streams back without a max-age.
+	LiftMaxAge bool `json:"lift_max_age,omitempty"`
 }
 
 func (q *DeletedRequest) names(d *catalog.Deleted) bool {
@@ -97,20 +99,28 @@ func (a *deletedAPI) undelete(r *Request) (any, error) {
 		return nil, err
 	}
 	body := &catalog.UndeleteStreams{As: q.As, Shorten: q.ShortenRetention && r.View.Agreed() >= catalog.Release03} // older members have no policies
+	body.LiftMaxAge = q.LiftMaxAge
 	if q.Super {
 		body.Super = q.Name
 	}
 	for _, d := range list {
 		body.Streams = append(body.Streams, d.Deletion())
 	}
-	if _, trial, _ := r.View.Do(catalog.Command{Body: body}); errors.Is(trial.Err(), catalog.ErrVHostMissing) {
-		return nil, fmt.Errorf("%w; add it again first", trial.Err())
-	} else if trial.Err() != nil {
-		return nil, trial.Err()
+	after, trial, _ := r.View.Do(catalog.Command{Body: body})
+	if err := cmp.Or(r.View.Permits(catalog.Command{Body: body}), trial.Err()); errors.Is(err, catalog.ErrVHostMissing) {
+		return nil, fmt.Errorf("%w; add it again first", err)
+	} else if err != nil {
+		return nil, err
 	}
 	streams := a.describe(r, list, !q.DryRun)
 	for i := range streams {
-		if err := streams[i].checkCopies(); err != nil {
+		back, _ := after.Incarnation(list[i].Stream.Incarnation)
+		streams[i].MaxAgeMS = limitsInForce(back).MaxAgeMS
+		err := streams[i].checkCopies()
+		if !q.ShortenRetention && r.View.Agreed() >= catalog.Release03 { // older members can't lift the limit
+			err = cmp.Or(err, streams[i].checkAge())
+		}
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -124,6 +134,15 @@ func (a *deletedAPI) undelete(r *Request) (any, error) {
 		r.Audit("stream undeleted", "stream", cmp.Or(q.As, s.Name), "vhost", s.VHost, "deleted_as", s.Name)
 	}
 	return streams, a.awaitLeaders(r.Context(), body.Streams)
+}
+
+// checkAge refuses a stream whose max-age would delete the only copies of all its messages.
+func (s *DeletedStream) checkAge() error {
+	if s.MaxAgeMS == 0 || time.Since(s.Deleted).Milliseconds() < s.MaxAgeMS {
+		return nil
+	}
+	return fmt.Errorf("%w: all messages of %q are older than its max-age, so retention would delete them at once; --lift-max-age keeps them, and --shorten-retention accepts the loss",
+		catalog.ErrUnsafe, s.Name)
 }
 
 // checkCopies refuses a stream without a majority of copies. Any fewer may all lag.

@@ -268,6 +268,7 @@ paths:
                         copies: {type: array, items: {type: string}, description: The nodes that have a copy.}
                         silent: {type: array, items: {type: string}, description: The nodes that may have one and did not answer.}
                         copies_needed: {type: integer}
+                        max_age_ms: {type: integer, description: The max-age that the stream gets back. Only an undelete answers with it.}
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/deleted-streams/undelete:
     post:
@@ -285,7 +286,8 @@ paths:
                 super: {type: boolean, description: The name is that of a super stream.}
                 id: {type: string, description: Chooses among deleted streams of one name. For a super stream it is any partition's.}
                 as: {type: string, description: A new name for an undeleted stream.}
-                shorten_retention: {type: boolean, description: Lets policies give an undeleted stream lower limits than it had.}
+                shorten_retention: {type: boolean, description: Lets policies give an undeleted stream lower limits than it had. Lets its max-age delete all its messages.}
+                lift_max_age: {type: boolean, description: Brings the stream back without a max-age.}
                 dry_run: {type: boolean}
       responses: &deletedResponses
         '200':

@@ -262,6 +262,8 @@ type UndeleteStreams struct {
 	// Shorten allows today's policies to give a stream lower limits than it had. Without it that
 	// is an ErrShortens.
 	Shorten bool `json:"shorten,omitempty" since:"4"`
+	// LiftMaxAge sets the streams' max-age to none, so that messages stay that are too old by now.
+	LiftMaxAge bool `json:"lift-max-age,omitempty" since:"4"`
 }
 
 func (*UndeleteStreams) kind() string { return "streams.undelete" }
@@ -283,6 +285,9 @@ func (c *UndeleteStreams) undelete(e *edit) *Refusal {
 	var cuts []string
 	for _, x := range c.Streams {
 		d, r := e.findDeleted(x)
+		if r == nil && c.LiftMaxAge {
+			d.Stream = d.Stream.With(RetentionChange{MaxAge: new("")})
+		}
 		if r == nil {
 			r = e.revive(&d, cmp.Or(c.As, d.Stream.Name))
 		}

@@ -103,7 +103,8 @@ Deleted streams are kept for the setting undelete.window (a day), unless their s
 	}
 	o := k.addOptions(cmd, t)
 	o.addChangeFlags(cmd)
-	cmd.Flags().BoolVar(&o.request.ShortenRetention, "shorten-retention", false, "let policies give it lower limits than it had, which deletes messages")
+	cmd.Flags().BoolVar(&o.request.ShortenRetention, "shorten-retention", false, "let policies give it lower limits than it had, and let its max-age delete all its messages")
+	cmd.Flags().BoolVar(&o.request.LiftMaxAge, "lift-max-age", false, "bring it back without its max-age, so that messages stay that are too old by now")
 	line := "millrace " + k.group + " undelete orders"
 	examples := []string{line, "", line + " --dry-run", "check that it can come back"}
 	if k == deletedStreams {
@@ -113,13 +114,20 @@ Deleted streams are kept for the setting undelete.window (a day), unless their s
 	cmd.Example = command.Examples(examples...)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		o.request.Name = args[0]
-		streams, err := o.send(cmd, "undelete", o.request)
+		trial, verb := o.request, "would undelete"
+		trial.DryRun = true
+		streams, err := o.send(cmd, "undelete", trial)
 		if err != nil {
 			return err
 		}
-		verb := "undeleted"
-		if o.request.DryRun {
-			verb = "would undelete"
+		if at := slices.IndexFunc(streams, func(s admin.DeletedStream) bool { return s.MaxAgeMS > 0 }); at >= 0 {
+			o.note("max-age %s applies again at once, and deletes the messages that have become too old", age(time.Duration(streams[at].MaxAgeMS)*time.Millisecond))
+		}
+		if !o.request.DryRun {
+			verb = "undeleted"
+			if streams, err = o.send(cmd, "undelete", o.request); err != nil {
+				return err
+			}
 		}
 		if o.request.As != "" {
 			return o.done(streams, "%s %s as %s (%s)\n", verb, args[0], o.request.As, k.contents(streams))

@@ -234,3 +234,22 @@ func TestChanges_sayWhatALostNodeKeeps(t *testing.T) {
 	same(t, "exit code", restore.Wait(patience), 0)
 	same(t, "notes", restore.Err(), "note: the free space of "+down.Name+" is unknown, because it is down or older than release 0.3\n")
 }
+
+func TestUndelete_saysWhatMaxAgeDeletes(t *testing.T) {
+	o, _ := withOrders(t, 0, 0)
+	o.run("stream create brief --max-age 1s")
+	o.run("stream retention orders --set max-age=7d")
+	o.run("stream delete brief --yes")
+	o.run("stream delete orders --yes")
+	o.expect(0, "max-age 7d applies again", "stream undelete orders")
+	rig.Retry(t, patience, func() error {
+		if start(t, o.HTTP, "stream undelete brief --dry-run").Wait(patience) != terminal.Unsafe {
+			return errors.New("the undelete is not refused")
+		}
+		return nil
+	})
+	o.expect(terminal.Unsafe, "--lift-max-age", "stream undelete brief")
+	o.run("stream undelete brief --dry-run --shorten-retention")
+	o.run("stream undelete brief --lift-max-age")
+	o.expect(0, "none: nothing is ever deleted", "stream retention brief")
+}
