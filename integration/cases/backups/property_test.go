@@ -116,7 +116,8 @@ type object = map[string]any
 func (g *generator) generate() {
 	vhosts := []string{"/"}
 	for range 2 {
-		if name := g.name(); g.api("virtual host", "POST", admin.NewVHost{Name: name}, "/api/v1/vhosts") {
+		name := strings.ToValidUTF8(g.name(), "\ufffd") // as the JSON of the request has it
+		if g.api("virtual host", "POST", admin.NewVHost{Name: name}, "/api/v1/vhosts") {
 			vhosts = append(vhosts, name)
 			g.manage("description", "PUT", object{"description": g.name(), "tags": g.name()}, "/api/vhosts/{}", name)
 		}
