@@ -118,6 +118,7 @@ func NewPlan(f *File, view *catalog.State, options Options) *Plan {
 	p.streams(existing)
 	p.policies(f)
 	p.streams(missing)
+	p.ties(f)
 	p.superStreams(f)
 	for _, t := range f.TopicPermissions {
 		p.note(Entry{Kind: "topic permission", VHost: t.VHost, Name: t.User}, Skipped, "Millrace has no topic exchanges")

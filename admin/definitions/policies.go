@@ -142,6 +142,45 @@ func (p *Plan) changePolicies(vhost string, list []*catalog.Policy) {
 	}
 }
 
+// ties names the policies that have won a stream only by their name. RabbitMQ breaks such a tie by
+// the order in its store, so the stream may have had other limits there.
+func (p *Plan) ties(f *File) {
+	vhosts := map[string]bool{}
+	for _, policy := range f.AllPolicies() {
+		vhosts[p.entry("", policy.VHost, "").VHost] = true
+	}
+	for _, vhost := range slices.Sorted(maps.Keys(vhosts)) {
+		list, named := p.state.PoliciesOf(vhost), map[*catalog.Policy]bool{}
+		for s := range p.state.StreamsOf(vhost) {
+			for _, name := range []catalog.PolicyName{{Name: s.Policy.Policy}, {Name: s.OperatorPolicy.Policy, Operator: true}} {
+				winner := list.Find(name)
+				if winner == nil || named[winner] {
+					continue
+				}
+				if rival := rivalOf(winner, list, *s); rival != "" {
+					named[winner] = true
+					p.note(Entry{Kind: "tie", VHost: vhost, Name: name.Name}, Ignored, fmt.Sprintf(
+						"this %s governs %q, but %q has the same priority and matches too; RabbitMQ may have chosen that one", name.Kind(), s.Name, rival))
+				}
+			}
+		}
+	}
+}
+
+// rivalOf returns the name of another policy of the winner's kind and priority that would give
+// the stream other limits, or "".
+func rivalOf(winner *catalog.Policy, list catalog.Policies, s catalog.Stream) string {
+	for _, other := range list {
+		if other.Operator != winner.Operator || other.Priority != winner.Priority || other.Definition == winner.Definition {
+			continue
+		}
+		if (catalog.Policies{other}).Govern(&s); s.Policy.Policy != "" || s.OperatorPolicy.Policy != "" {
+			return other.Name
+		}
+	}
+	return ""
+}
+
 // withoutEffect names the part of a policy that is only kept, or returns "".
 func withoutEffect(vhost string, policy *catalog.Policy) string {
 	if why := policy.PassedOver(); why != "" {

@@ -124,3 +124,13 @@ func TestPlan_policiesShortenOnlyIfAsked(t *testing.T) {
 		t.Errorf("during an upgrade:\n%s", report)
 	}
 }
+
+func TestPlan_namesTies(t *testing.T) {
+	const file = `{"queues": [{"name": "orders", "type": "stream"}, {"name": "other", "type": "stream"}], "policies": [
+		{"name": "a", "pattern": "^%s", "definition": {"max-age": "1Y"}}, {"name": "b", "pattern": "^o", "definition": {"max-age": "1h"}}]}`
+	for pattern, ties := range map[string]int{"o": 1, "other": 1, "x": 0} {
+		if _, report := plan(t, fmt.Appendf(nil, file, pattern), newCluster("0.3.0"), asGuest); strings.Count(report, `"a" has the same priority`) != ties {
+			t.Errorf("with the pattern %q:\n%s", pattern, report)
+		}
+	}
+}

@@ -187,8 +187,8 @@ func (list Policies) Find(name PolicyName) *Policy {
 	return nil
 }
 
-// Precedence orders policies as RabbitMQ 4.2 tries them: the highest priority comes first, and
-// among equals the last name.
+// Precedence puts the highest priority first, and among equals the last name. RabbitMQ leaves
+// that tie open, and breaks it in this way while it has few policies.
 func Precedence(a, b *Policy) int {
 	return cmp.Or(cmp.Compare(a.Kind(), b.Kind()), cmp.Compare(b.Priority, a.Priority), cmp.Compare(b.Name, a.Name))
 }
