@@ -24,7 +24,7 @@ func (c *Cluster) DeleteVHost(ctx context.Context, name string, f Finality) erro
 	}
 	// Purge first, so that an interrupted call can be repeated. The second purge takes the
 	// streams that were deleted in between.
-	if _, exists := c.View().VHost(name); exists {
+	if v, exists := c.View().VHost(name); exists && !v.Metadata.Protected {
 		if err := c.purgeIn(ctx, name); err != nil {
 			return err
 		}

@@ -104,3 +104,24 @@ func TestManagement_readsBackWhatItWrote(t *testing.T) {
 		m.want(204, "DELETE users/ann", "")
 	}
 }
+
+// The file is RabbitMQ's export of the protected virtual host "shop".
+func TestDefinitions_ofOneVirtualHost(t *testing.T) {
+	t.Parallel()
+	const file = "../../../admin/definitions/testdata/vhost-rabbitmq-4.2.5.json"
+	m := manager{t, harness.Start(t), "guest"}
+	m.importFile(0, []string{file})
+	m.get("queues?columns=name,vhost,policy", `[{"name":"orders","policy":"week","vhost":"shop"}]`)
+	m.get("vhost-limits/shop", `{"max-queues":50}`)
+	m.get("vhosts/shop", `"default_queue_type":"stream"`, `"description":"The shop"`)
+	m.want(412, "DELETE vhosts/shop", "", "protected")
+	m.want(204, "DELETE queues/shop/orders", "")
+	if err := m.node.Call("DELETE", "/api/v1/vhosts/shop?now=true", nil, nil); err == nil {
+		t.Error("a protected virtual host is deleted for good")
+	}
+	m.command(0, "stream", "undelete", "orders", "--vhost", "shop")
+	m.want(204, "DELETE vhosts/shop/deletion/protection", "")
+	m.want(204, "DELETE vhosts/shop", "")
+	m.importFile(0, []string{file, "--into-vhost", "/"})
+	m.get("queues?columns=name,vhost,policy", `[{"name":"orders","policy":"week","vhost":"/"}]`)
+}
