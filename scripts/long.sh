@@ -47,6 +47,8 @@ step cases make cases CASES=all
 step restore integration cases/backups '^TestRestore_whateverTheClusterAccepted$' RESTORE_SEEDS=60
 step overtake env OVERTAKE_HOURS=24 OVERTAKE_MANY_HOURS=3 go test ./integration/overtake -count 1 -timeout 30m -v
 step clients make clients
+step rabbit-hole go -C integration/goclient test -run '^TestRabbitHole_' -count 1 -v
+step rabbitmq env RABBITMQ="${RABBITMQ:-$PWD/build/rabbitmq}" go -C integration/goclient test -run '^TestRabbitMQ_' -count 1 -timeout 30m -v # needs micromamba
 for seed in {1..12}; do # odd seeds have three nodes, and even seeds five
   step "torture-$seed" make torture SEED="$seed" TIME=4m
 done

@@ -4,6 +4,7 @@ go 1.26.0
 
 require (
 	github.com/anishathalye/porcupine v1.3.1
+	github.com/michaelklishin/rabbit-hole/v3 v3.5.0
 	github.com/millrace/millrace v0.0.0
 	github.com/rabbitmq/rabbitmq-stream-go-client v1.8.3
 	golang.org/x/sys v0.50.0

@@ -115,7 +115,7 @@ func TestDefinitions_ofOneVirtualHost(t *testing.T) {
 	m.get("vhost-limits/shop", `{"max-queues":50}`)
 	m.get("vhosts/shop", `"default_queue_type":"stream"`, `"description":"The shop"`)
 	m.want(412, "DELETE vhosts/shop", "", "protected")
-	m.want(204, "DELETE queues/shop/orders", "")
+	m.command(0, "stream", "delete", "orders", "--vhost", "shop", "--yes")
 	if err := m.node.Call("DELETE", "/api/v1/vhosts/shop?now=true", nil, nil); err == nil {
 		t.Error("a protected virtual host is deleted for good")
 	}
