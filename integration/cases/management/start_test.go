@@ -15,8 +15,8 @@ const startDefinitions = `{
 "vhosts": [{"name": "shop"}],
 "users": [{"name": "app", "password": "first", "tags": "monitoring"}],
 "permissions": [{"user": "app", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"}],
-"policies": [],
-"queues": [{"name": "orders", "vhost": "/", "type": "stream"}, {"name": "tasks", "vhost": "/", "type": "quorum"}]
+"policies": [{"vhost": "shop", "name": "week", "pattern": ".*", "definition": {"max-age": "7D"}}],
+"queues": [{"name": "events", "vhost": "shop", "type": "stream"}, {"name": "orders", "vhost": "/", "type": "stream"}, {"name": "tasks", "vhost": "/", "type": "quorum"}]
 }`
 
 // Three new nodes import one file at the same time. A restart then adds what the file has gained,
@@ -27,7 +27,8 @@ func TestStart_definitionsFile(t *testing.T) {
 	c := harness.StartCluster(t, 3, "MILLRACE_DEFINITIONS__FILE="+file)
 	for _, n := range c.Nodes {
 		m := manager{t, n, "guest"}
-		m.get("vhosts/shop")
+		m.get("policies/shop/week", `"7D"`)
+		m.get("queues/shop/events", `"max-age":"7D"`)
 		if log := n.Log(); strings.Count(log, "definition left out") != 1 || !strings.Contains(log, "name=tasks") {
 			t.Errorf("%s must report the quorum queue, and nothing else", n.Name)
 		}
@@ -42,7 +43,7 @@ func TestStart_definitionsFile(t *testing.T) {
 
 	changed := strings.NewReplacer(
 		`"tasks", "vhost": "/", "type": "quorum"`, `"audit", "vhost": "/", "type": "stream"`,
-		`"policies": []`, `"policies": [{"vhost": "/", "name": "short", "pattern": "^orders$", "definition": {"max-age": "77s"}}]`,
+		`"policies": [`, `"policies": [{"vhost": "/", "name": "short", "pattern": "^orders$", "definition": {"max-age": "77s"}}, `,
 	).Replace(startDefinitions)
 	m.must(os.WriteFile(file, []byte(changed), 0o600))
 	m.node.Stop()
