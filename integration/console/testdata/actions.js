@@ -43,7 +43,7 @@ export async function streamActions() {
   await act(button("Change limits"), "stream retention sensor-5 --set max-bytes=30kB --set max-age=none", {
     fill: { "Size limit": "30kB", "Age limit": "" }, warns: /delete [\d,]+ messages/, confirm: "sensor-5",
   });
-  await see(/Size limit\s*30.0 kB\s*Age limit\s*none/);
+  await see(/Size limit\s*30.0 kB set on the stream\s*Age limit\s*none set on the stream/);
   const to = (await api("streams/%2F/sensor-5")).leader === "n3" ? "n2" : "n3";
   await act(button("Move leader"), `replica transfer sensor-5 ${to}`, { choose: { "New leader": to } });
   assert.equal((await api("streams/%2F/sensor-5")).leader, to);
