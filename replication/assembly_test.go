@@ -21,14 +21,14 @@ func TestAssembly_chunkSizeFollowsTheLoad(t *testing.T) {
 			messages int
 			chunks   uint64
 		}{
-			{"a burst on a new stream", 0, 10_000, 6},
+			{"a burst on a new stream", 0, 10_000, 9},
 			{"more load", 0, 10_000, 2},
 			{"full load is not split", 900 * time.Millisecond, 10_000, 1},
 			{"a small frame", 0, 1, 1},
 			{"one small frame does not shrink chunks", 900 * time.Millisecond, 10_000, 1},
-			{"a burst after a pause", time.Second, 10_000, 6},
+			{"a burst after a pause", time.Second, 10_000, 9},
 			{"a trickle", 600 * time.Millisecond, 1, 1},
-			{"a burst after a trickle", 600 * time.Millisecond, 10_000, 6},
+			{"a burst after a trickle", 600 * time.Millisecond, 10_000, 9},
 		} {
 			time.Sleep(step.pause) // on synctest's clock
 			before := f.replica.Stats().Chunks
@@ -91,7 +91,7 @@ func TestAssembly_leaderChangesWithinABatch(t *testing.T) {
 	c.mu.Unlock()
 	messages, sink := numbered(1, 1000, 0), newCollector()
 	old.replica.Publish(batchOf(old.declare("p"), sink, messages...))
-	until(t, "the first chunk is committed", func() bool { return old.replica.Stats().Next == 256 })
+	until(t, "the first chunk is committed", func() bool { return old.replica.Stats().Next == firstChunkEntries })
 
 	c.link("n1", false)
 	next := c.lead(2, "n2", "n3")
@@ -99,7 +99,7 @@ func TestAssembly_leaderChangesWithinABatch(t *testing.T) {
 	if err := sink.wait(t, 1); !errors.Is(err, ErrNotLeader) || len(sink.ids()) > 0 {
 		t.Fatalf("the old leader confirmed %d messages and answered %v", len(sink.ids()), err)
 	}
-	next.wantSequence("p", 256)
+	next.wantSequence("p", firstChunkEntries)
 	next.publish(next.declare("p"), messages...)
 	var want []string
 	for _, m := range messages {

@@ -35,12 +35,12 @@ type draft struct {
 // entries, so a new leader that has only the first ones still de-duplicates correctly.
 // A sub-batch is one entry and is never split.
 type chunkLimit struct {
-	doublings int             // at most 8, because no chunk exceeds chunk.EntriesMax
+	doublings int             // at most 11, because no chunk exceeds chunk.EntriesMax
 	busyAt    chunk.Timestamp // steady time of the last chunk with firstChunkEntries or more
 }
 
 const (
-	firstChunkEntries = 256
+	firstChunkEntries = 32
 	// loadEndsAfter is how many milliseconds after busyAt the limit starts over. It spans
 	// many syncs, so an occasional small chunk under load does not shrink the next ones.
 	loadEndsAfter = 1000

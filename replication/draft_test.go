@@ -116,7 +116,7 @@ func TestDraft_runs(t *testing.T) {
 }
 
 func TestDraft_boundsEntriesAndKeepsAllBytes(t *testing.T) {
-	a := draft{limit: chunkLimit{doublings: 8}} // under full load
+	a := draft{limit: chunkLimit{doublings: 11}} // under full load
 	b := batchOf(&Publisher{}, nil, make([]message, 70_000)...)
 	a.begin(nil, nil)
 	j := a.run(b, 0)

@@ -198,8 +198,8 @@ func TestPublish_collectsWhileASyncIsInFlight(t *testing.T) {
 		}
 	}
 	_, _, _ = f.replica.QueryOffset("behind all")
-	// Large chunks are written during the sync, and the rest waits for it.
-	if st := f.replica.Stats(); st.Chunks < 2 || st.Chunks > 4 || len(sink.ids()) != 0 {
+	// Full and large chunks are written during the sync, and the rest waits for it. Four are full: 32 to 256 entries.
+	if st := f.replica.Stats(); st.Chunks < 2 || st.Chunks > 7 || len(sink.ids()) != 0 {
 		t.Fatalf("%d chunks while the first's sync hangs, %d messages confirmed", st.Chunks, len(sink.ids()))
 	}
 	close(release)

@@ -98,9 +98,9 @@ func TestChunks_startSmallAndGrow(t *testing.T) {
 	t.Parallel()
 	n := harness.Start(t)
 	for messages, want := range map[int][]int{
-		256:    {256},
-		257:    {256, 1},
-		10_000: {256, 512, 1024, 2048, 4096, 2064},
+		32:     {32},
+		33:     {32, 1},
+		10_000: {32, 64, 128, 256, 512, 1024, 2048, 4096, 1840},
 	} {
 		t.Run(strconv.Itoa(messages), func(t *testing.T) {
 			s := newChunkedStream(t, n, strconv.Itoa(messages))
@@ -112,20 +112,20 @@ func TestChunks_startSmallAndGrow(t *testing.T) {
 	}
 	t.Run("duplicates take no room and are confirmed", func(t *testing.T) {
 		s := newChunkedStream(t, n, "duplicates")
-		s.send(0, 100, "")
-		s.frame(100)
+		s.send(0, 10, "")
+		s.frame(10)
 		s.send(0, 1000, "")
-		s.frame(1100)
-		s.wantChunks(wire.OffsetFirst, nil, 100, 256, 512, 132)
+		s.frame(1010)
+		s.wantChunks(wire.OffsetFirst, nil, 10, 32, 64, 128, 256, 510)
 	})
 	t.Run("each chunk has its own filter", func(t *testing.T) {
 		s := newChunkedStream(t, n, "filters")
-		s.send(0, 256, "north")
-		s.send(256, 768, "south")
-		s.send(768, 1000, "north")
-		s.frame(1000)
-		s.wantChunks(wire.OffsetFirst, map[string]string{"filter.0": "north"}, 256, 232)
-		s.wantChunks(wire.OffsetFirst, map[string]string{"filter.0": "south"}, 512)
+		s.send(0, 32, "north")
+		s.send(32, 96, "south")
+		s.send(96, 200, "north")
+		s.frame(200)
+		s.wantChunks(wire.OffsetFirst, map[string]string{"filter.0": "north"}, 32, 104)
+		s.wantChunks(wire.OffsetFirst, map[string]string{"filter.0": "south"}, 64)
 	})
 	t.Run("a sub-batch stays whole", func(t *testing.T) {
 		s := newChunkedStream(t, n, "sub-batch")
@@ -136,6 +136,6 @@ func TestChunks_startSmallAndGrow(t *testing.T) {
 		s.must(s.publisher.SendSubBatch(1000, chunk.CompressionNone, bodies...))
 		s.send(1000, 1300, "")
 		s.frame(301)
-		s.wantChunks(wire.OffsetFirst, nil, 1000, 256, 44)
+		s.wantChunks(wire.OffsetFirst, nil, 1000, 32, 64, 128, 76)
 	})
 }
