@@ -44,10 +44,9 @@ func noDescriptors() hindrance {
 	var was unix.Rlimit
 	return hindrance{
 		begin: func(d *lostDisk) {
-			open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", d.Node.PID()))
-			d.Must(err)
 			d.Must(unix.Prlimit(d.Node.PID(), unix.RLIMIT_NOFILE, nil, &was))
-			d.Must(unix.Prlimit(d.Node.PID(), unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: uint64(len(open)), Max: was.Max}, nil))
+			// With a limit of 0, a descriptor that the node closes later can't be used again either.
+			d.Must(unix.Prlimit(d.Node.PID(), unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 0, Max: was.Max}, nil))
 		},
 		end:  func(d *lostDisk) { d.Must(unix.Prlimit(d.Node.PID(), unix.RLIMIT_NOFILE, &was, nil)) },
 		says: "too many open files",
