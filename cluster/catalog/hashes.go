@@ -2,20 +2,20 @@ package catalog
 
 import "strings"
 
-// hashVersion returns the version that a node must know to check passwords against a hash.
+// hashVersion returns the version that a node must know to check passwords against a hash, or 0.
 // An older node would store the hash, and then refuse the user's logins.
 func hashVersion(hash string) int {
 	if strings.HasPrefix(hash, "$rabbit-pbkdf2_sha256$") {
 		return Release03
 	}
-	return Release01
+	return 0
 }
 
 func (c *PutUser) needs() int { return hashVersion(c.Hash) }
 
 func (c *ChangeUser) needs() int {
 	if c.Hash == nil {
-		return Release01
+		return 0
 	}
 	return hashVersion(*c.Hash)
 }
