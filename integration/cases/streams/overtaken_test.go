@@ -199,15 +199,15 @@ func countOwned(r *rig.NumberedNode) owned {
 	return owned{len(list), int(goroutines)}
 }
 
-// openAndGone lists segment files that the node holds open though they are
-// deleted.
+// openAndGone lists the deleted files that the node holds open. It leaves out the disk's probe,
+// which is such a file on purpose from the first idle second on.
 func openAndGone(r *rig.NumberedNode) (files []string) {
 	r.T.Helper()
 	dir := fmt.Sprintf("/proc/%d/fd", r.Node.PID())
 	list, err := os.ReadDir(dir)
 	r.Must(err)
 	for _, entry := range list {
-		if name, err := os.Readlink(filepath.Join(dir, entry.Name())); err == nil && strings.HasSuffix(name, " (deleted)") {
+		if name, err := os.Readlink(filepath.Join(dir, entry.Name())); err == nil && strings.HasSuffix(name, " (deleted)") && filepath.Base(name) != "PROBE (deleted)" {
 			files = append(files, name)
 		}
 	}
