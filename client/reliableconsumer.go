@@ -22,9 +22,9 @@ type ReliableConsumer struct {
 	cfg     ConsumerConfig
 	current atomic.Pointer[Consumer]
 	place   place
-	// calling is held while Deliver or Update runs. A lost connection may still be in a callback
-	// when the next one begins.
-	calling sync.Mutex
+	// calling holds a token while Deliver or Update runs. A lost connection may still be in a
+	// callback when the next one begins.
+	calling chan struct{}
 	// incarnation identifies the stream being read. It is 0 until a broker reports it.
 	incarnation int64
 
@@ -74,7 +74,7 @@ func NewReliableConsumer(ctx context.Context, cfg Config, how Recovery, consumer
 	if err := checkNames(consumer.Stream); err != nil {
 		return nil, err
 	}
-	c := &ReliableConsumer{cfg: consumer, stored: map[string]uint64{}}
+	c := &ReliableConsumer{cfg: consumer, calling: make(chan struct{}, 1), stored: map[string]uint64{}}
 	c.link = recovery{attach: c.subscribe, stalled: c.cutOff, onEnd: c.onEnd}
 	c.link.seek.stream, c.link.seek.reads = consumer.Stream, true
 	if err := c.link.begin(ctx, cfg, how); err != nil {
@@ -101,8 +101,10 @@ func (c *ReliableConsumer) subscribe(ctx context.Context, s *session) error {
 	}
 	cfg.Ended = s.lose
 	cfg.Deliver = func(d *Delivery) {
-		c.calling.Lock()
-		defer c.calling.Unlock()
+		if !c.beginCall(s.conn) {
+			return
+		}
+		defer c.endCall()
 		if !c.place.advance(s, max(from, uint64(d.Header.Next()))) {
 			return
 		}
@@ -112,8 +114,10 @@ func (c *ReliableConsumer) subscribe(ctx context.Context, s *session) error {
 	}
 	if update := cfg.Update; update != nil {
 		cfg.Update = func(active bool) wire.OffsetSpec {
-			c.calling.Lock()
-			defer c.calling.Unlock()
+			if !c.beginCall(s.conn) {
+				return wire.OffsetSpec{}
+			}
+			defer c.endCall()
 			return update(active)
 		}
 	}
@@ -124,6 +128,23 @@ func (c *ReliableConsumer) subscribe(ctx context.Context, s *session) error {
 	c.current.Store(current)
 	return c.storeAll(s.conn) // the previous broker may have stopped before forwarding them
 }
+
+// beginCall waits until no other callback runs. It returns false once conn has ended. A blocked
+// callback can outlast any number of connections, and each would keep its goroutine and buffer.
+func (c *ReliableConsumer) beginCall(conn *Conn) bool {
+	select {
+	case c.calling <- struct{}{}:
+	case <-conn.Done():
+		return false
+	}
+	if conn.Err() != nil { // an earlier chunk may have been dropped, so this one must not pass
+		c.endCall()
+		return false
+	}
+	return true
+}
+
+func (c *ReliableConsumer) endCall() { <-c.calling }
 
 // checkIncarnation returns ErrStreamReplaced if the stream was recreated since the last subscription.
 // Resuming at the old offset would skip messages, or wait silently until the new stream is that
@@ -232,12 +253,10 @@ func (c *ReliableConsumer) resolveStart(ctx context.Context, conn *Conn) (err er
 
 // cutOff reports whether the broker has delivered nothing for a while and can't reach the leader.
 func (c *ReliableConsumer) cutOff(ctx context.Context, conn *Conn) bool {
-	if !c.calling.TryLock() { // a callback runs, so nothing would read the answer to a probe
+	if len(c.calling) > 0 { // a callback runs, so nothing would read the answer to a probe
 		return false
 	}
-	current := c.chunks.Load()
-	c.calling.Unlock()
-	if current != c.seen {
+	if current := c.chunks.Load(); current != c.seen {
 		c.checks, c.seen = 0, current
 		return false
 	}
@@ -271,5 +290,10 @@ func (c *ReliableConsumer) Err() error {
 	return err
 }
 
-// Close ends the consumer and its connection. It must not be called by a callback.
-func (c *ReliableConsumer) Close() { c.link.end() }
+// Close ends the consumer and its connection, and waits for a running callback. It must not be
+// called by a callback.
+func (c *ReliableConsumer) Close() {
+	c.link.end()
+	c.calling <- struct{}{}
+	c.endCall()
+}

@@ -55,6 +55,56 @@ func TestReliableConsumer_slowHandler(t *testing.T) {
 	})
 }
 
+// A broker closes a connection that is not read, so one blocked callback can outlast many of them.
+func TestReliableConsumer_blockedHandlerKeepsNoLostConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newFakeServer(t)
+		s.stream("s").fill(3)
+		var got []string
+		keep, done := gather(t, &got, 9)
+		goOn := make(chan struct{})
+		c, err := NewReliableConsumer(t.Context(), Config{Addr: s.addr()}, Recovery{}, ConsumerConfig{
+			Stream: "s", Offset: wire.FromOffset(0), Deliver: func(d *Delivery) { <-goOn; keep(d) },
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		synctest.Wait()
+		c.Conn().fail(errors.New("a write has failed"))
+		for range 3 {
+			time.Sleep(2 * pauseLongest)
+			c.Conn().Abort() // it waits for the connection's goroutines
+		}
+		close(goOn)
+		receive(t, done, "last message")
+		if want := s.stream("s").messages(t); !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
+func TestReliableConsumer_closeWaitsForTheCallbackOfALostConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newFakeServer(t)
+		s.stream("s").fill(1)
+		var returned atomic.Bool
+		c, err := NewReliableConsumer(t.Context(), Config{Addr: s.addr()}, Recovery{}, ConsumerConfig{
+			Stream: "s", Offset: wire.FromOffset(0), Deliver: func(*Delivery) { time.Sleep(time.Minute); returned.Store(true) },
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		c.Conn().fail(errors.New("a write has failed"))
+		time.Sleep(time.Second)
+		if c.Close(); !returned.Load() {
+			t.Error("Deliver still runs after Close")
+			time.Sleep(time.Minute)
+		}
+	})
+}
+
 // A callback that waits for a hung broker is not merely slow. This test needs real time,
 // because the heartbeat waits for a mutex meanwhile.
 func TestConn_silentWhileACallbackWrites(t *testing.T) {
