@@ -151,15 +151,20 @@ func (f *tomlFile) place() string { return fmt.Sprintf("%s, line %d", f.path, f.
 // quotes.
 const lookalikes = "\u00a0\u2018\u2019\u201c\u201d"
 
-// syntaxError quotes the faulty line, with invisible characters escaped.
+// syntaxError quotes the faulty line, with invisible characters escaped. It hides a line that may
+// hold a password, because the error goes to the log.
 func (f *tomlFile) syntaxError(err error) error {
 	var at *unstable.ParserError
 	if errors.As(err, &at) {
 		f.moveTo(int(f.parser.Range(at.Highlight).Offset))
 	}
 	line, _, _ := bytes.Cut(f.text[bytes.LastIndexByte(f.text[:f.at], '\n')+1:], []byte{'\n'})
+	shown := fmt.Sprintf("%+q", line[:min(len(line), keyBytesMax)])
+	if lower := strings.ToLower(string(line)); strings.Count(lower, "password") > strings.Count(lower, "password_file") {
+		err, shown = errors.New("check the quotes"), "the line is hidden, because it may hold a password" // err may quote it too
+	}
 	if bytes.ContainsAny(line, lookalikes) {
 		err = fmt.Errorf("%w, perhaps for a no-break space or a curly quote", err)
 	}
-	return fmt.Errorf("%s is no TOML: %w: %+q", f.place(), err, line[:min(len(line), keyBytesMax)])
+	return fmt.Errorf("%s is no TOML: %w: %s", f.place(), err, shown)
 }
