@@ -5,11 +5,13 @@ import (
 	"errors"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/internal/cli/command"
 	"github.com/millrace/millrace/internal/cli/terminal"
+	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -41,6 +43,10 @@ func (o *consumeOptions) spec(hasLast bool) (wire.OffsetSpec, error) {
 		return wire.OffsetSpec{Type: wire.OffsetNext}, nil
 	}
 	if ms, ok := command.ParseMoment(text); ok {
+		// Only a number can have the wrong unit, and 0 is the same in all. With -f, a future time makes sense.
+		if err := usertext.CheckMoment(ms); err != nil && ms != 0 && !strings.Contains(text, "T") {
+			return wire.OffsetSpec{}, terminal.Usage("--offset %s: %w", text, err).Suggest("@2026-11-30T10:00:00Z, @1764496800000 (ms)")
+		}
 		return wire.FromTimestamp(ms), nil
 	}
 	if n, err := strconv.ParseUint(text, 10, 64); err == nil {
