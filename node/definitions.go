@@ -20,8 +20,9 @@ import (
 // This file imports the definitions that the settings name.
 //
 // Every node does so at every start, and nobody watches a restart. So this import leaves existing
-// users and permissions alone: it must not bring back a password or a right that an operator has
-// taken away. Nodes may import at the same time, because the catalog refuses a second create.
+// users and permissions alone: it must not undo an operator's change of a password, tag or pattern.
+// It does create a deleted user or permission again. Nodes may import at the same time, because the
+// catalog refuses a second create.
 
 const (
 	// foundersPatience bounds the wait for the other founders. A cluster that has shrunk never has
@@ -103,8 +104,8 @@ func (n *Node) awaitFounders(ctx context.Context) {
 // importAtStart logs each change, and each entry that is left out.
 func importAtStart(ctx context.Context, c *cluster.Cluster, file *definitions.File, log hclog.Logger) error {
 	options := definitions.Options{Proves: password.NewProver().Proves}
-	changes := 0
-	err := definitions.NewPlan(keepingAccess(file, c.View()), c.View(), options).Apply(ctx, c, func(e definitions.Entry) {
+	view, changes := c.View(), 0
+	err := definitions.NewPlan(keepingAccess(file, view), view, options).Apply(ctx, c, func(e definitions.Entry) {
 		changes++
 		log.Info("definition imported", "kind", e.Kind, "name", e.Name, "vhost", e.VHost, "outcome", e.Outcome)
 	})

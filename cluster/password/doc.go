@@ -1,5 +1,5 @@
 // Package password hashes and checks passwords.
 //
-// New hashes are argon2id. Salted SHA-2 hashes imported from RabbitMQ are accepted too.
+// New hashes are argon2id. Salted SHA-2 and PBKDF2 hashes imported from RabbitMQ are accepted too.
 // The package knows nothing about users, and logins.Guard limits the attempts.
 package password

@@ -95,7 +95,7 @@ type Config struct {
 	// DefaultDataDir is a package's default for DataDir, if the file or a variable overrides it. A
 	// node does not begin anew while that folder holds a node.
 	DefaultDataDir string
-	// Dev lets guest/guest in on loopback and listens nowhere else.
+	// Dev lets guest/guest in on loopback. By default it listens nowhere else.
 	Dev bool
 }
 
