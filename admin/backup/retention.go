@@ -2,6 +2,7 @@ package backup
 
 import (
 	"cmp"
+	"maps"
 
 	"github.com/millrace/millrace/admin/backup/archive"
 	"github.com/millrace/millrace/cluster/catalog"
@@ -12,8 +13,10 @@ func descriptionOf(s *catalog.Stream) *archive.Description {
 	d := &archive.Description{
 		VHost: s.VHost, Name: s.Name, Arguments: s.InForce().Map(), Declared: s.AsDeclared().Map(), OtherArguments: s.Arguments.OtherValues(),
 	}
-	if s.Set != (catalog.LimitSet{}) || s.Policy.Policy != "" || s.OperatorPolicy.Policy != "" {
-		d.Set = s.Setting().Map()
+	// Set needs archive.Version2, so it stays out if the arguments tell the same.
+	implied := catalog.Stream{Arguments: s.InForce(), Declared: new(s.AsDeclared())}
+	if set := s.Setting().Map(); !maps.Equal(set, implied.Setting().Map()) {
+		d.Set = set
 	}
 	return d
 }

@@ -2,6 +2,7 @@ package archive
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -60,13 +61,13 @@ func complete(t *testing.T, w *Writer, b *Batch) {
 
 func streamFile(t *testing.T) []byte {
 	var file bytes.Buffer
-	complete(t, NewWriter(&file, 0xabc, 100), sample())
+	complete(t, NewWriter(&file, Version1, 0xabc, 100), sample())
 	return file.Bytes()
 }
 
 func manifestFile(t *testing.T) []byte {
 	var file bytes.Buffer
-	m := Manifest{sample().Description.Time, []Entry{{"/", "orders", 0xabc, 7}}, nil, []byte(`{"vhosts":[{"name":"/"}]}`)}
+	m := Manifest{sample().Description.Time, []Entry{{"/", "orders", 0xabc, 7}}, nil, []byte(`{"vhosts":[{"name":"/"}]}`), Version1}
 	must(t, m.Write(&file))
 	return file.Bytes()
 }
@@ -89,6 +90,34 @@ func TestGolden(t *testing.T) {
 	got.Extent = Extent{}
 	if read := (&Batch{chunks, got.Offsets, got.Sequences, &got.Description}); !reflect.DeepEqual(read, sample()) {
 		t.Errorf("read %+v", read)
+	}
+}
+
+func TestVersion_risesOnlyWithNewContent(t *testing.T) {
+	for name, row := range map[string]struct {
+		Description
+		want Version
+	}{
+		"changed limit":      {*sample().Description, Version1},
+		"limit of a policy":  {Description{Set: map[string]string{}}, Version2},
+		"other arguments":    {Description{OtherArguments: map[string]json.RawMessage{"x-team": []byte("1")}}, Version2},
+		"number of replicas": {Description{Replicas: 3}, Version2},
+	} {
+		var file bytes.Buffer
+		b := sample()
+		b.Description = &row.Description
+		complete(t, NewWriter(&file, row.Version(), 1, 100), b)
+		must(t, scanError(file.Bytes()))
+		if got := ReadPrefix(&file).Version; got != row.want {
+			t.Errorf("%s: the file has version %d, want %d", name, got, row.want)
+		}
+	}
+	for _, unknown := range []Version{0, Version2 + 1} {
+		var file bytes.Buffer
+		must(t, (&Manifest{Version: unknown}).Write(&file))
+		if err := manifestError(file.Bytes()); err == nil || !strings.Contains(err.Error(), "reads versions 1 to 2") {
+			t.Errorf("version %d: %v", unknown, err)
+		}
 	}
 }
 
@@ -144,7 +173,7 @@ func TestMalformed_isRefusedDespiteGoodChecksums(t *testing.T) {
 		var file bytes.Buffer
 		b := sample()
 		spoil(b)
-		b.encode(NewWriter(&file, 1, 100).encoder)
+		b.encode(NewWriter(&file, Version1, 1, 100).encoder)
 		if err := scanError(file.Bytes()); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("want %q, got %v", says, err)
 		}
@@ -200,7 +229,7 @@ func FuzzRead(f *testing.F) {
 			prefix.Continue(io.Discard)
 		}
 		var body bytes.Buffer
-		newEncoder(&body).record(kind, input, nil)
+		newEncoder(&body, Version1).record(kind, input, nil)
 		batch, err := DecodeBatch(body.Bytes())
 		if err != nil {
 			return

@@ -18,8 +18,7 @@ import (
 //
 // Each CRC continues the previous one, so it also detects missing and reordered records.
 const (
-	magic   = "MILLRACE"
-	version = 1
+	magic = "MILLRACE"
 
 	recordHeadBytes = 5
 	crcBytes        = 4
@@ -27,6 +26,16 @@ const (
 	payloadBytesMax = 256 << 20
 	// trustedBytesMax is the most memory that is allocated before the bytes have arrived.
 	trustedBytesMax = 2 << 20
+)
+
+// Version is the version of a file. A file gets the lowest one that holds its content, so an
+// older release reads what it can restore, and refuses the rest.
+type Version uint32
+
+// The versions. FORMAT.md lists what needs the second.
+const (
+	Version1 Version = 1 // of release 0.2
+	Version2 Version = 2 // of release 0.3
 )
 
 // The kinds of records.
@@ -59,9 +68,9 @@ type encoder struct {
 	err error
 }
 
-func newEncoder(w io.Writer) *encoder {
+func newEncoder(w io.Writer, version Version) *encoder {
 	e := &encoder{w: w}
-	e.write(be.AppendUint32([]byte(magic), version))
+	e.write(be.AppendUint32([]byte(magic), uint32(version)))
 	return e
 }
 
@@ -84,6 +93,7 @@ func (e *encoder) record(kind byte, fields, rest []byte) {
 // decoder reads records.
 type decoder struct {
 	r        *bufio.Reader
+	version  Version
 	crc      uint32
 	start    int64 // of the last record
 	position int64 // of the next byte
@@ -98,9 +108,9 @@ func newDecoder(r io.Reader) (*decoder, error) {
 	if err != nil {
 		return nil, err
 	}
-	if v := be.Uint32(head[len(magic):]); v != version {
+	if d.version = Version(be.Uint32(head[len(magic):])); d.version < Version1 || d.version > Version2 {
 		d.start = int64(len(magic))
-		return nil, d.bad("the format has version %d, and this release reads version %d", v, version)
+		return nil, d.bad("the format has version %d, and this release reads versions %d to %d", d.version, Version1, Version2)
 	}
 	return d, nil
 }

@@ -18,6 +18,9 @@ type Manifest struct {
 	// Definitions has the virtual hosts, users, permissions, limits, streams and super streams
 	// in the form of a definitions file.
 	Definitions json.RawMessage `json:"definitions"`
+	// Version covers the definitions and all stream files. An older release would otherwise take
+	// a newer stream file for a damaged one.
+	Version Version `json:"-"`
 }
 
 // Skipped names a stream or a super stream that a backup lacks.
@@ -54,7 +57,7 @@ func (e *Entry) File() string {
 
 // Write writes the manifest as a file.
 func (m *Manifest) Write(w io.Writer) error {
-	e := newEncoder(w)
+	e := newEncoder(w, m.Version)
 	e.json(kindManifest, m)
 	return e.err
 }
@@ -65,7 +68,7 @@ func ReadManifest(file io.Reader) (*Manifest, error) {
 	if err != nil {
 		return nil, err
 	}
-	var m Manifest
+	m := Manifest{Version: d.version}
 	if kind != kindManifest || json.Unmarshal(payload, &m) != nil {
 		return nil, d.bad("this is not the manifest of a backup")
 	}

@@ -59,6 +59,14 @@ type Description struct {
 	Extent
 }
 
+// Version returns the version that the stream's file needs.
+func (d *Description) Version() Version {
+	if d.Set != nil || len(d.OtherArguments) > 0 || d.Replicas != 0 {
+		return Version2
+	}
+	return Version1
+}
+
 // A Batch is a run of records. The leader's cut is a Batch without chunks.
 type Batch struct {
 	Chunks      []Chunk
@@ -67,14 +75,15 @@ type Batch struct {
 	Description *Description
 }
 
-// Encode returns the batch as the body of a request or an answer.
+// Encode returns the batch as the body of a request or an answer. That always has Version1, so
+// that the commands of release 0.2 can still save a stream.
 func (b *Batch) Encode() []byte {
 	size := 0
 	for i := range b.Chunks {
 		size += b.Chunks[i].Size()
 	}
 	body := bytes.NewBuffer(make([]byte, 0, size))
-	b.encode(newEncoder(body))
+	b.encode(newEncoder(body, Version1))
 	return body.Bytes()
 }
 

@@ -12,9 +12,10 @@ type Writer struct {
 	digester *Digester
 }
 
-// NewWriter starts the file of a stream whose messages begin at first.
-func NewWriter(w io.Writer, source chunk.Incarnation, first chunk.Offset) *Writer {
-	e := newEncoder(w)
+// NewWriter starts the file of a stream whose messages begin at first. The version must be that
+// of the description which Finish gets.
+func NewWriter(w io.Writer, version Version, source chunk.Incarnation, first chunk.Offset) *Writer {
+	e := newEncoder(w, version)
 	e.record(kindBegin, be.AppendUint64(be.AppendUint64(nil, uint64(source)), uint64(first)), nil)
 	return &Writer{e, NewDigester(first)}
 }
@@ -42,9 +43,10 @@ func (w *Writer) Finish(cut *Batch) (*Contents, error) {
 
 // Prefix is the start of a stream file, up to its last intact chunk.
 type Prefix struct {
-	Source chunk.Incarnation
-	Last   *Chunk
-	Length int64
+	Version Version
+	Source  chunk.Incarnation
+	Last    *Chunk
+	Length  int64
 
 	crc      uint32
 	digester *Digester
@@ -61,7 +63,7 @@ func ReadPrefix(file io.Reader) (prefix *Prefix) {
 		if err != nil || c == nil {
 			return prefix
 		}
-		prefix = &Prefix{r.source, c, r.decoder.position, r.decoder.crc, r.digester}
+		prefix = &Prefix{r.decoder.version, r.source, c, r.decoder.position, r.decoder.crc, r.digester}
 	}
 }
 

@@ -128,7 +128,7 @@ func oldChunk(offset chunk.Offset) archive.Chunk {
 // writeOld writes an export of old messages from offset 100 on.
 func writeOld(t *testing.T, path string, messages int, maxAge string, end archive.Batch) {
 	var file bytes.Buffer
-	w := archive.NewWriter(&file, 1, 100)
+	w := archive.NewWriter(&file, archive.Version1, 1, 100)
 	for range messages {
 		must(t, w.Add(new(oldChunk(w.Next()))))
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,6 +14,7 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/backup"
 	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/internal/cli/command"
 	"github.com/millrace/millrace/internal/cli/terminal"
 )
@@ -67,13 +69,25 @@ func (s *session) backUp(ctx context.Context, folder string, skip []string) (*cl
 	if report.Skipped = append(report.Skipped, supers...); err != nil || s.dryRun {
 		return report, err
 	}
-	manifest := &archive.Manifest{Time: report.Time, Streams: entries, Skipped: report.Skipped}
+	manifest := &archive.Manifest{Time: report.Time, Streams: entries, Skipped: report.Skipped, Version: versionOf(all.Definitions, report.Streams)}
 	if manifest.Definitions, err = json.Marshal(all.Definitions); err != nil {
 		return nil, err
 	}
 	report.verb = "saved"
 	report.Backup, err = draft.commit(manifest)
 	return report, err
+}
+
+// versionOf returns the lowest version of the archive that holds a backup.
+func versionOf(f *definitions.File, streams []*streamReport) archive.Version {
+	isOtherTag := func(tag string) bool { return !slices.Contains(admin.Tags, tag) }
+	if len(f.AllPolicies()) > 0 ||
+		slices.ContainsFunc(f.VHosts, func(v definitions.VHost) bool { return len(v.Metadata) > 0 }) ||
+		slices.ContainsFunc(f.Users, func(u definitions.User) bool { return slices.ContainsFunc(u.TagList(), isOtherTag) }) ||
+		slices.ContainsFunc(streams, func(r *streamReport) bool { return r.version == archive.Version2 }) {
+		return archive.Version2
+	}
+	return archive.Version1
 }
 
 // checkFolder finds out whether a folder can take a backup of the streams.

@@ -135,7 +135,7 @@ func (s *session) exportAfter(ctx context.Context, stream *backup.Stream, file *
 	if resumes {
 		w = prefix.Continue(buffer)
 	} else {
-		w = archive.NewWriter(buffer, stream.Incarnation, cut.Description.First)
+		w = archive.NewWriter(buffer, cut.Description.Version(), stream.Incarnation, cut.Description.First)
 	}
 	from := w.Next()
 	if err := s.read(ctx, stream, from, cut.Description.Next, w.Add); err != nil {
@@ -153,7 +153,7 @@ func (s *session) exportAfter(ctx context.Context, stream *backup.Stream, file *
 // continues reports whether the stream still has the prefix's last chunk. The incarnation alone
 // is not enough, because a stream that lost a majority of its disks may reuse offsets.
 func (s *session) continues(ctx context.Context, stream *backup.Stream, now *archive.Description, prefix *archive.Prefix) (same bool, err error) {
-	if prefix == nil || prefix.Source != stream.Incarnation || prefix.Last.Next() > now.Next {
+	if prefix == nil || prefix.Version != now.Version() || prefix.Source != stream.Incarnation || prefix.Last.Next() > now.Next {
 		return false, nil
 	}
 	err = s.read(ctx, stream, prefix.Last.BaseOffset, prefix.Last.Next(), func(c *archive.Chunk) error {

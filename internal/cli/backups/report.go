@@ -35,13 +35,14 @@ type streamReport struct {
 	StoredOffsets int `json:"stored_offsets"`
 	Sequences     int `json:"sequences"`
 
-	checksum uint32 // of the file
+	checksum uint32          // of the file
+	version  archive.Version // that the file needs
 }
 
 func reportOf(outcome string, c *archive.Contents) *streamReport {
 	return &streamReport{
 		VHost: c.VHost, Name: c.Name, Outcome: outcome, Messages: uint64(c.Next - c.First), Extent: c.Extent,
-		StoredOffsets: len(c.Offsets), Sequences: len(c.Sequences), checksum: c.Checksum,
+		StoredOffsets: len(c.Offsets), Sequences: len(c.Sequences), checksum: c.Checksum, version: c.Version(),
 	}
 }
 

@@ -1,0 +1,48 @@
+//go:build cases
+
+package upgrades
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/integration/harness"
+)
+
+// Release 0.2 knows no policies, and would restore a backup without them in silence.
+func TestBackup_release02RestoresAllOrRefuses(t *testing.T) {
+	t.Parallel()
+	release := harness.Releases[1]
+	n, old := harness.Start(t), release.Start(t)
+	run := func(line string, args ...string) {
+		t.Helper()
+		harness.Run(t, append(strings.Fields(line), append(args, "--addr", n.HTTP)...)...)
+	}
+	restore := func(says string) {
+		t.Helper()
+		folder := t.TempDir()
+		run("backup", folder)
+		command := exec.Command(release.Binary(t), "restore", folder, "--skip-damaged", "--addr", old.HTTP)
+		command.Env = []string{"MILLRACE_PROFILE=none"}
+		if out, err := command.CombinedOutput(); !strings.Contains(string(out), says) || (err == nil) != (says == "restored") {
+			t.Errorf("want %q, got %v: %s", says, err, out)
+		}
+	}
+	run("stream create orders --max-age 7d")
+	run("stream retention orders --set max-age=14d")
+	restore("restored")
+	if out := harness.Run(t, "stream", "retention", "orders", "--addr", old.HTTP); !strings.Contains(out, "max-age 14d") {
+		t.Errorf("the restored stream has other limits: %s", out)
+	}
+	for _, row := range []struct{ do, undo string }{
+		{"policy set later ^later- --max-age 1d", "policy delete later"},
+		{"policy set cap ^later- --max-age 1d --operator", "policy delete cap --operator"},
+		{"vhost protect /", "vhost unprotect /"},
+		{"stream retention orders --set max-age=7d", "stream retention orders --set max-age=default"},
+	} {
+		run(row.do)
+		restore("the format has version 2")
+		run(row.undo)
+	}
+}
