@@ -27,13 +27,25 @@ const NoNode = "\x00"
 // since NewPlan and refuses a command, the Report shows that entry as skipped. Any other
 // error stops the import.
 func (p *Plan) Apply(ctx context.Context, c *cluster.Cluster, applied func(Entry)) error {
+	return p.apply(func(s *step) error { return s.run(ctx, c) }, applied)
+}
+
+// errCreatedMeanwhile keeps the limits that were planned for an empty stream from one with messages.
+var errCreatedMeanwhile = fmt.Errorf("%w: the import has not created the stream; repeat it", catalog.ErrUnsafe)
+
+func (p *Plan) apply(run func(*step) error, applied func(Entry)) error {
 	p.Report.DryRun = false
+	notCreated := map[[2]string]bool{} // by virtual host and name
 	for done := 0; done < len(p.steps); {
 		batch := nextBatch(p.steps[done:])
 		errs := make([]error, len(batch))
 		var running sync.WaitGroup
 		for i := range batch {
-			running.Go(func() { errs[i] = batch[i].run(ctx, c) })
+			if set, ok := batch[i].command.(*catalog.SetRetention); ok && notCreated[[2]string{set.VHost, set.Name}] {
+				errs[i] = errCreatedMeanwhile
+				continue
+			}
+			running.Go(func() { errs[i] = run(&batch[i]) })
 		}
 		running.Wait()
 		for i, err := range errs {
@@ -42,8 +54,11 @@ func (p *Plan) Apply(ctx context.Context, c *cluster.Cluster, applied func(Entry
 				switch _, refused := errors.AsType[*catalog.Refusal](err); {
 				case err == nil:
 					applied(*e)
-				case refused:
+				case refused, errors.Is(err, errCreatedMeanwhile):
 					e.Outcome, e.Reason = Skipped, err.Error()
+					if _, create := batch[i].command.(*catalog.CreateStreams); create {
+						notCreated[[2]string{e.VHost, e.Name}] = true
+					}
 				default:
 					return fmt.Errorf("the import stopped at %s %q, after %d of %d changes, and can be repeated: %w", e.Kind, e.Name, done, len(p.steps), err)
 				}

@@ -125,6 +125,24 @@ func TestPlan_policiesShortenOnlyIfAsked(t *testing.T) {
 	}
 }
 
+// The importing node may not know yet of a stream that another node has created.
+func TestApply_leavesAStreamThatThePlanHasNotSeen(t *testing.T) {
+	existing, _ := plan(t, []byte(`{"queues": [{"name": "s", "type": "stream"}]}`), newCluster("0.3.0"), asGuest)
+	p, _ := plan(t, []byte(`{"queues": [{"name": "s", "type": "stream", "millrace_retention": {"max-age": "1s"}}]}`), newCluster("0.3.0"), asGuest)
+	state := existing.state
+	err := p.apply(func(s *step) error {
+		if create, ok := s.command.(*catalog.CreateStreams); ok {
+			create.Streams[0].Incarnation++ // the cluster draws a new one
+		}
+		var result catalog.Result
+		state, result, _ = state.Do(catalog.Command{Body: s.command})
+		return result.Err()
+	}, func(Entry) {})
+	if got := limitsOf(t, state, "s"); err != nil || got != "/0" || len(p.Report.With(Skipped)) != 2 {
+		t.Errorf("the limits are %s after %v: %v", got, p.Report.Entries, err)
+	}
+}
+
 func TestPlan_namesTies(t *testing.T) {
 	const file = `{"queues": [{"name": "orders", "type": "stream"}, {"name": "other", "type": "stream"}], "policies": [
 		{"name": "a", "pattern": "^%s", "definition": {"max-age": "1Y"}}, {"name": "b", "pattern": "^o", "definition": {"max-age": "1h"}}]}`
