@@ -176,10 +176,7 @@ func (q *PolicyRequest) authorize(r *Request) error {
 	if q.Operator {
 		return fmt.Errorf("%w: an operator policy needs the tag %s", ErrNotAllowed, administratorTag)
 	}
-	if _, ok := r.View.Permission(q.VHost, r.User); !ok { // the tag monitoring only shows the virtual host
-		return fmt.Errorf("%w: a policy needs a permission in virtual host %q", ErrNotAllowed, q.VHost)
-	}
-	return nil
+	return r.mayChangeRetention(q.VHost)
 }
 
 func (a *Policies) change(r *Request, q *PolicyRequest, command *catalog.ChangePolicies, message string, pairs ...any) (any, error) {

@@ -111,7 +111,7 @@ func dryRun(stream *catalog.Stream) replication.RetentionQuery {
 // set changes the limits that the body names, and reports their effect.
 func (a retentionAPI) set(r *Request, stream *catalog.Stream, limits map[string]string) (any, error) {
 	change, err := catalog.ParseRetention(limits)
-	if err != nil {
+	if err := cmp.Or(r.mayChangeRetention(stream.VHost), err); err != nil {
 		return nil, err
 	}
 	if len(limits) == 0 {

@@ -49,6 +49,14 @@ func (r Right) grantedTo(user *catalog.User) bool {
 	return slices.ContainsFunc(user.Tags, func(tag string) bool { return slices.Contains(tagsFor[r], tag) })
 }
 
+// mayChangeRetention refuses a policymaker who sees a virtual host only by the tag monitoring.
+func (r *Request) mayChangeRetention(vhost string) error {
+	if _, ok := r.View.Permission(vhost, r.User); !ok && !r.IsAdministrator {
+		return fmt.Errorf("%w: changing retention needs a permission in virtual host %q", ErrNotAllowed, vhost)
+	}
+	return nil
+}
+
 // admit checks the host name, the login and the right, in that order. It records in r
 // who the user is and what the user may see.
 func (s *Server) admit(needed Right, r *Request) (err error) {

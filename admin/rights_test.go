@@ -248,4 +248,7 @@ func TestRights_ofPolicies(t *testing.T) {
 			}
 		}
 	}
+	if res, text := call(t, handler, "both", "PUT", "/api/v1/streams/secret-vhost/secret-stream/retention", map[string]string{"max-age": "1s"}); res.StatusCode != 403 {
+		t.Errorf("a stream's own limit: %d %s", res.StatusCode, text)
+	}
 }
