@@ -118,7 +118,7 @@ func (a *deletedAPI) undelete(r *Request) (any, error) {
 		streams[i].MaxAgeMS = limitsInForce(back).MaxAgeMS
 		err := streams[i].checkCopies()
 		if !q.ShortenRetention && r.View.Agreed() >= catalog.Release03 { // older members can't lift the limit
-			err = cmp.Or(err, streams[i].checkAge())
+			err = cmp.Or(err, streams[i].checkAge(back))
 		}
 		if err != nil {
 			return nil, err
@@ -137,12 +137,16 @@ func (a *deletedAPI) undelete(r *Request) (any, error) {
 }
 
 // checkAge refuses a stream whose max-age would delete the only copies of all its messages.
-func (s *DeletedStream) checkAge() error {
+func (s *DeletedStream) checkAge(back *catalog.Stream) error {
 	if s.MaxAgeMS == 0 || time.Since(s.Deleted).Milliseconds() < s.MaxAgeMS {
 		return nil
 	}
-	return fmt.Errorf("%w: all messages of %q are older than its max-age, so retention would delete them at once; --lift-max-age keeps them, and --shorten-retention accepts the loss",
-		catalog.ErrUnsafe, s.Name)
+	remedy := "--lift-max-age keeps them"
+	if capped := back.OperatorPolicy; capped.MaxAge != "" {
+		remedy = fmt.Sprintf("--lift-max-age keeps them only if operator policy %q allows their age", capped.Policy)
+	}
+	return fmt.Errorf("%w: all messages of %q are older than its max-age, so retention would delete them at once; %s, and --shorten-retention accepts the loss",
+		catalog.ErrUnsafe, s.Name, remedy)
 }
 
 // checkCopies refuses a stream without a majority of copies. Any fewer may all lag.
