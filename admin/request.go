@@ -15,6 +15,7 @@ import (
 
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -192,7 +193,7 @@ func (r *Request) ReadLenientJSON(into any, bytesMax int64) error {
 
 func (r *Request) decode(into any, bytesMax int64, strict bool) error {
 	text, err := io.ReadAll(http.MaxBytesReader(r.writer, r.Body, bytesMax))
-	if err == nil && !utf8.Valid(text) {
+	if err == nil && (!utf8.Valid(text) || usertext.HalfCharacter(text) >= 0) {
 		// The decoder would replace the bad bytes with U+FFFD, which changes names.
 		err = errors.New("it is not UTF-8")
 	}

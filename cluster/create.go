@@ -5,6 +5,8 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/binary"
+	"fmt"
+	"unicode/utf8"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication/protocol"
@@ -74,6 +76,9 @@ func (c *Cluster) CreateSuperStream(ctx context.Context, request NewSuperStream)
 		partition, err := catalog.StreamName(p.Stream)
 		if err != nil {
 			return err
+		}
+		if !utf8.ValidString(p.Key) { // the command's JSON would turn it into another key
+			return fmt.Errorf("%w: the binding key of partition %q is not UTF-8", catalog.ErrBadArgument, partition)
 		}
 		streams = append(streams, CreateStream{
 			VHost: request.VHost, Name: partition, Arguments: c.View().Keepable(request.Arguments), Creator: request.Creator, Local: local,

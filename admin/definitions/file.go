@@ -66,6 +66,9 @@ func Parse(text []byte) (*File, error) {
 		}
 		return nil, fmt.Errorf("line %d: this is not a definitions file: %w", usertext.Line(text, max(int(offset)-1, 0)), err)
 	}
+	if at := usertext.HalfCharacter(text); at >= 0 {
+		return nil, fmt.Errorf("line %d: %w: %.6s is half of a character", usertext.Line(text, at), usertext.ErrEncoding, text[at:])
+	}
 	for _, key := range top.Keys() {
 		empty := slices.Contains([]string{"", "[]", "{}"}, top.Text(key))
 		if !empty && !slices.Contains(sections, strings.ToLower(key)) && !slices.Contains(headers, key) {

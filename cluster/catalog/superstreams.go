@@ -195,7 +195,7 @@ type BindPartition struct {
 func (*BindPartition) kind() string { return "superstream.bind" }
 
 // keyBytesMax fits every binding key that CreateSuperStream can get from a client, so that a
-// restore or an undelete can bind it again. A byte that is not UTF-8 becomes three in JSON.
+// restore or an undelete can bind it again. Release 0.2 turned each byte that is not UTF-8 into three.
 const keyBytesMax = 3 * math.MaxUint16
 
 func (c *BindPartition) needs() int {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/url"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -55,6 +56,11 @@ func superCreate(t *terminal.Terminal) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if cmd.Flags().Changed("partitions") == cmd.Flags().Changed("binding-keys") {
 			return terminal.Usage("give either --partitions or --binding-keys").Suggest("--partitions 3", "--binding-keys eu,us")
+		}
+		for _, text := range []string{args[0], o.vhost, *keys} {
+			if !utf8.ValidString(text) { // JSON would turn it into another text
+				return terminal.Usage("%q is not UTF-8", text)
+			}
 		}
 		body := admin.CreateSuperStream{Partitions: *count, BindingKeys: usertext.List(*keys)}
 		body.VHost, body.Name = o.vhost, args[0]

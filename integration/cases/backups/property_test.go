@@ -38,6 +38,9 @@ func TestRestore_whateverTheClusterAccepted(t *testing.T) {
 			g := &generator{operator: old, Rand: rand.New(rand.NewPCG(uint64(seed), 0)), accepted: map[string]int{}}
 			g.generate()
 			t.Log("accepted:", g.accepted)
+			if seed == 1 && g.accepted["stream with a policy's limit"] == 0 {
+				t.Error("the first seed no longer gives any stream a limit by a policy")
+			}
 			want := old.contents()
 			old.run("backup", folder)
 			fresh := startFor(t, nodes)
@@ -133,6 +136,11 @@ func (g *generator) generate() {
 	for range 5 {
 		g.addUser(vhosts)
 	}
+	for _, s := range g.streams() {
+		if s.Sources["max-age"].Policy != "" || s.Sources["max-length-bytes"].Policy != "" {
+			g.count("stream with a policy's limit", nil)
+		}
+	}
 }
 
 func (g *generator) addUser(vhosts []string) {
@@ -195,7 +203,7 @@ func (g *generator) arguments() map[string]string {
 }
 
 func (g *generator) key() string {
-	return pick(g, g.name(), g.name(), "", "\xff\x00\n", strings.Repeat("k", pick(g, 255, 256, math.MaxInt16)), strings.Repeat("\xff", math.MaxInt16))
+	return pick(g, g.name(), g.name(), "", "\x00\n", "\xff", strings.Repeat("k", pick(g, 255, 256, math.MaxInt16)), strings.Repeat("\x00", math.MaxInt16))
 }
 
 func (o operator) connectTo(vhost string) *client.Conn {

@@ -75,6 +75,29 @@ func TestRestore_longAndAlikeBindings(t *testing.T) {
 	o.expect(0, "long\n", "super route sales --routing key", long)
 }
 
+// A key that changed at its creation would route nothing.
+func TestBindingKeys_mustBeUTF8(t *testing.T) {
+	o, _ := withOrders(t, 0, 0)
+	o.run("super create sales --partitions 1")
+	if err := o.connect().CreateSuperStream(t.Context(), "bad", []string{"bad-0"}, []string{"\xff"}, nil); err == nil {
+		t.Error("the stream port takes the key")
+	}
+	o.expect(2, "not UTF-8", "super create bad --binding-keys", "\xff")
+	for _, key := range []string{"\xff", `\udcff`} {
+		for _, call := range []struct{ port, path, body string }{
+			{o.HTTP, "/api/v1/super-streams", `{"name": "bad", "binding_keys": ["KEY"]}`},
+			{o.Management, "/api/bindings/%2F/e/sales/q/orders", `{"routing_key": "KEY"}`},
+			{o.Management, "/api/definitions", `{"bindings": [{"source": "sales", "destination": "orders", "routing_key": "KEY"}]}`},
+		} {
+			body := json.RawMessage(strings.Replace(call.body, "KEY", key, 1))
+			if err := (&harness.Node{HTTP: call.port}).Call("POST", call.path, body, nil); err == nil || !strings.Contains(err.Error(), "UTF-8") {
+				t.Errorf("%s with %q: %v", call.path, key, err)
+			}
+		}
+	}
+	same(t, "streams", o.run("stream list -o name"), "orders\nsales-0\n")
+}
+
 func TestRestore_refusedEntryCostsOnlyItself(t *testing.T) {
 	o, folder := withOrders(t, 1, 100)
 	for _, line := range []string{"super create sales --partitions 2", "vhost add new", "vhost limit set new --max-queues 2"} {
@@ -239,7 +262,9 @@ func TestUndelete_saysWhatMaxAgeDeletes(t *testing.T) {
 	o, _ := withOrders(t, 0, 0)
 	o.run("stream create brief --max-age 1s")
 	o.run("stream retention orders --set max-age=7d")
+	o.run("policy set cap ^brief$ --operator --max-age 1s")
 	o.run("stream delete brief --yes")
+	o.run("policy delete cap --operator")
 	o.run("stream delete orders --yes")
 	o.expect(0, "max-age 7d applies again", "stream undelete orders")
 	rig.Retry(t, patience, func() error {
@@ -250,6 +275,9 @@ func TestUndelete_saysWhatMaxAgeDeletes(t *testing.T) {
 	})
 	o.expect(terminal.Unsafe, "--lift-max-age", "stream undelete brief")
 	o.run("stream undelete brief --dry-run --shorten-retention")
+	o.run("policy set cap ^brief$ --operator --max-age 1s")
+	o.expect(terminal.Unsafe, `operator policy "cap"`, "stream undelete brief --lift-max-age")
+	o.run("policy delete cap --operator")
 	o.run("stream undelete brief --lift-max-age")
 	o.expect(0, "none: nothing is ever deleted", "stream retention brief")
 }
