@@ -63,12 +63,14 @@ func (n *Node) importDefinitions(ctx context.Context) error {
 	}
 	n.startup.wait("it imports definitions.file")
 	defer n.startup.wait(waitsForLeaders)
+	level := hclog.Warn // a change at a restart may bring back a user whom somebody has deleted
 	if n.storage.beganEmpty {
+		level = hclog.Info
 		n.awaitFounders(ctx)
 	}
 	log := n.log.Named("definitions").With("file", n.config.DefinitionsFile)
 	done := func(ctx context.Context) bool {
-		err := importAtStart(ctx, n.cluster, file, log)
+		err := importAtStart(ctx, n.cluster, file, log, level)
 		if err != nil && ctx.Err() == nil {
 			log.Error("the import is incomplete, and is tried again", "error", err)
 		}
@@ -101,13 +103,13 @@ func (n *Node) awaitFounders(ctx context.Context) {
 	}
 }
 
-// importAtStart logs each change, and each entry that is left out.
-func importAtStart(ctx context.Context, c *cluster.Cluster, file *definitions.File, log hclog.Logger) error {
+// importAtStart logs each change at a level, and warns of each entry that is left out.
+func importAtStart(ctx context.Context, c *cluster.Cluster, file *definitions.File, log hclog.Logger, level hclog.Level) error {
 	options := definitions.Options{Proves: password.NewProver().Proves}
 	view, changes := c.View(), 0
 	err := definitions.NewPlan(keepingAccess(file, view), view, options).Apply(ctx, c, func(e definitions.Entry) {
 		changes++
-		log.Info("definition imported", "kind", e.Kind, "name", e.Name, "vhost", e.VHost, "outcome", e.Outcome)
+		log.Log(level, "definition imported", "kind", e.Kind, "name", e.Name, "vhost", e.VHost, "outcome", e.Outcome)
 	})
 	if err != nil {
 		return err
