@@ -34,7 +34,7 @@ type Cluster struct {
 	Authority *link.Authority
 }
 
-// StartCluster starts n nodes n1, n2, … and waits until all are ready. More args
+// StartCluster starts n nodes n1, n2, … and waits until all are ready and vote. More args
 // are added to every node's command line.
 func StartCluster(t testing.TB, n int, args ...string) *Cluster {
 	t.Helper()
@@ -134,7 +134,28 @@ func startCluster(t testing.TB, places []place, prove identity, args []string) *
 	begin := time.Now()
 	c.Restart(c.Nodes...)
 	c.Ready = time.Since(begin)
+	c.awaitVoters()
 	return c
+}
+
+// awaitVoters waits until a new cluster survives the loss of a minority. Its nodes get their votes
+// one by one, a moment after they are ready. The logs tell, because a test may have no login.
+func (c *Cluster) awaitVoters() {
+	c.t.Helper()
+	const votersMax = 5
+	minority := (min(len(c.Nodes), votersMax) - 1) / 2
+	for end := time.Now().Add(readyWithin); ; time.Sleep(10 * time.Millisecond) {
+		promoted := 0
+		for _, n := range c.Nodes {
+			promoted += strings.Count(n.Log(), "a node becomes a voter")
+		}
+		if promoted >= 2*minority {
+			return
+		}
+		if time.Now().After(end) {
+			c.t.Fatalf("only %d of %d nodes vote", 1+promoted, len(c.Nodes))
+		}
+	}
 }
 
 // prepareCluster creates the nodes without starting them.
