@@ -182,35 +182,47 @@ func (b *broker) fillCache(with burst) {
 }
 
 // read reads the whole stream with a new subscription. Its CPU time includes the reader's, because
-// the kernel charges the sending of queued bytes to either side.
+// the kernel charges the sending of queued bytes to either side. Its time counts from the first
+// delivery, because Millrace holds that one back on purpose, for about as long as the whole read takes.
 func (s *stream) read() cost {
 	s.reads++
 	request := wire.Append(nil, &wire.Subscribe{
 		Correlation: 7, SubscriptionID: s.reads, Stream: s.name, Offset: wire.OffsetSpec{Type: wire.OffsetFirst}, Credit: 10_000,
 	})
 	before := s.cpuSeconds(os.Getpid())
-	took := s.exchange(request, keyDeliver, recordsAt, s.messages)
+	_, err := s.conn.Write(request)
+	check(s.t, err)
+	first := s.receive(keyDeliver, recordsAt, 1)
+	begin := time.Now()
+	s.receive(keyDeliver, recordsAt, s.messages-first)
+	took := time.Since(begin).Seconds()
 	return cost{s.cpuSeconds(os.Getpid()) - before, took}
 }
 
 // exchange sends a request, and returns the seconds until the answers have covered all messages.
-// An answer has its number of messages at the position at.
 func (s *stream) exchange(request []byte, answer uint16, at, messages int) float64 {
 	begin := time.Now()
 	_, err := s.conn.Write(request)
 	check(s.t, err)
-	for messages > 0 {
+	s.receive(answer, at, messages)
+	return time.Since(begin).Seconds()
+}
+
+// receive reads answers until they cover at least so many messages, and returns how many they cover.
+// An answer has its number of messages at the position at.
+func (s *stream) receive(answer uint16, at, messages int) (covered int) {
+	for covered < messages {
 		key, frame, err := s.frames.next()
 		switch {
 		case err != nil:
-			s.t.Fatalf("%d messages are missing: %v", messages, err)
+			s.t.Fatalf("%d messages are missing: %v", messages-covered, err)
 		case key == answer:
-			messages -= int(be.Uint32(frame[at:]))
+			covered += int(be.Uint32(frame[at:]))
 		case key == uint16(wire.KeyPublishError):
 			s.t.Fatal("the broker refused a message")
 		}
 	}
-	return time.Since(begin).Seconds()
+	return covered
 }
 
 func check(t *testing.T, err error) {
