@@ -94,7 +94,7 @@ var statuses = []struct {
 	{catalog.ErrReplicaExists, http.StatusConflict, "replica_exists", "it is there: nothing is left to do; millrace replica list STREAM shows all"},
 	{catalog.ErrVHostExists, http.StatusConflict, "vhost_exists", ""},
 	{catalog.ErrVHostMissing, http.StatusNotFound, "vhost_missing", "see millrace vhost list"},
-	{catalog.ErrPolicyMissing, http.StatusNotFound, "policy_missing", "see millrace policy list"},
+	{catalog.ErrPolicyMissing, http.StatusNotFound, "policy_missing", "see millrace policy list; an operator policy needs --operator"},
 	{catalog.ErrShortens, http.StatusPreconditionFailed, Shortens, "shorten_retention accepts the lower limits"},
 	{catalog.ErrUserExists, http.StatusConflict, "user_exists", "millrace user passwd and millrace user tags change a user"},
 	{catalog.ErrUserMissing, http.StatusNotFound, "user_missing", "see millrace user list"},

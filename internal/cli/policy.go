@@ -43,7 +43,7 @@ type policyFlags struct {
 
 func (q *policyFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
 	q.streamFlags.addFlags(cmd, t)
-	cmd.Flags().BoolVar(&q.request.Operator, "operator", false, "an operator policy, which caps all other limits")
+	cmd.Flags().BoolVar(&q.request.Operator, "operator", false, "an operator policy, which caps policies and set limits, and replaces declared ones")
 	cmd.Flags().BoolVar(&q.request.DryRun, "dry-run", false, "show what would be deleted, and change nothing")
 	cmd.Flags().BoolVar(&q.yes, "yes", false, "do not ask for confirmation")
 }

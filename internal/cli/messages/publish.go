@@ -365,6 +365,8 @@ func (p *publishRun) confirmedLines(result published) string {
 	}
 	rest := output.Plural(result.Messages-upTo, "line")
 	switch {
+	case result.Messages == 0:
+		return "no line was sent"
 	case upTo == 0:
 		return fmt.Sprintf("no line is confirmed; %s may be stored all the same", rest)
 	case upTo < result.Messages:
