@@ -37,12 +37,12 @@ func TestOperators_anyNode(t *testing.T) {
 	}
 	for _, stream := range []string{"everywhere", "once-1", "once-2", "once-3"} {
 		leader := o.Cluster.Leader(stream)
+		o.Must(leader, "tracking", "set", stream, "app", "100", "--yes")
 		if stream == "everywhere" {
 			if err := o.Cluster.AwaitLevel(stream); err != nil {
 				t.Fatal(err)
 			}
 		}
-		o.Must(leader, "tracking", "set", stream, "app", "100", "--yes")
 		asLed := map[string]string{}
 		ask := [][]string{
 			{"stream", "describe", stream}, {"segment", "list", stream}, {"segment", "dump", stream, "00000000000000000001.0"},
