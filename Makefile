@@ -27,7 +27,7 @@ bench-peers: build ## measure beside RabbitMQ and NATS: all rows of docs/perform
 clients: ## test the official Go client, then install and test the others: all, or CLIENTS=javascript,java,python,rust,tools
 	go -C integration/goclient test -count 1 -timeout 20m -v ./... && CLIENTS=$(or $(CLIENTS),all) go test ./integration/clients -count 1 -timeout 30m -v
 cases: ## run the tests with real nodes: all, or one folder of integration/cases (OF=disks, RUN=pattern); CASES=all adds the slow ones
-	go test -tags cases ./integration/cases/$(or $(OF),...) -p 1 -parallel 6 -count 1 -timeout 30m -v -run '$(value RUN)'
+	go test -tags cases ./integration/cases/$(or $(OF),...) -p 1 -parallel 4 -count 1 -timeout 30m -v -run '$(value RUN)'
 torture: ## break a real cluster and check its history; docs/reliability.md explains SEED, TIME, NODES, FAULTS, BINARY, OLD, BROKEN, CHECK and OUT
 	@go -C integration/goclient test -c -o ../../build/torture.test ./torture && build/torture.test -torture $(foreach option,SEED TIME NODES FAULTS BINARY OLD BROKEN CHECK OUT,$(if $($(option)),-$(option) "$($(option))"))
 sim: ## simulate clusters by seed: SEED=7, or SEEDS=1..1000 [RESULTS=file] [TRACE=1]
