@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -26,13 +27,20 @@ import (
 // pauseMin is the shortest pause before a step. It limits the rate to 2 GB a second.
 const pauseMin = 2 * time.Millisecond
 
-// FS is the operating system's file system, with a gentler Remove.
+// backlogAgeMax is how long files may have been waiting without a break before further ones go at
+// once. A full load deletes faster than the steps free. The backlog would then grow until the disk
+// is short, and freeing all of it would stall the caller for many seconds.
+const backlogAgeMax = 30 * time.Second
+
+// Reclaimer is the operating system's file system, with a gentler Remove.
 type Reclaimer struct {
 	OS
 	dir     string
 	reserve func(capacity uint64) uint64
 	slots   chan struct{} // holds a token for each file that is kept open
 	queue   chan *orphan
+
+	backlogSince atomic.Pointer[time.Time] // when a file last found no other one waiting
 
 	stepping sync.Mutex // held while a file is out of the queue
 	wake     chan struct{}
@@ -67,7 +75,7 @@ func (f *Reclaimer) Remove(name string) error {
 
 // hold opens a file that is about to be removed. It returns nil if the file should go at once.
 func (f *Reclaimer) hold(name string) *orphan {
-	if e, err := f.Stat(name); err != nil || e.Size <= stepBytes || !supported(name) || f.short() {
+	if e, err := f.Stat(name); err != nil || e.Size <= stepBytes || !supported(name) || f.short() || f.behind() {
 		return nil
 	}
 	select {
@@ -81,6 +89,14 @@ func (f *Reclaimer) hold(name string) *orphan {
 		return nil
 	}
 	return &orphan{file: file, removed: time.Now()}
+}
+
+// behind reports whether the backlog is older than backlogAgeMax. Without one, it starts that time anew.
+func (f *Reclaimer) behind() bool {
+	if len(f.slots) == 0 {
+		f.backlogSince.Store(new(time.Now()))
+	}
+	return time.Since(*f.backlogSince.Load()) > backlogAgeMax
 }
 
 // release leaves the rest of a file to the system.

@@ -100,6 +100,20 @@ func TestRemove_dropsTheNameAndThenShrinks(t *testing.T) {
 	f.wantFreedInSteps()
 }
 
+func TestRemove_addsNothingToAnOldBacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.must(f.Remove(f.write("a")))
+		time.Sleep(backlogAgeMax + time.Second) // on synctest's clock
+		f.must(f.Remove(f.write("b")))
+		f.wantWaiting(1)
+		f.wantFreedInSteps()
+		f.must(f.Remove(f.write("c")))
+		f.must(f.Remove(f.write("d")))
+		f.wantWaiting(2)
+	})
+}
+
 func TestRemove_waitsForReaders(t *testing.T) {
 	f := newFixture(t)
 	reader, err := os.Open(f.write("a"))
