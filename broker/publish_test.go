@@ -180,7 +180,7 @@ func TestPublish_takenOverPublisherIsDisplaced(t *testing.T) {
 	}
 }
 
-// What was stored before the takeover is confirmed, also when the takeover has
+// The broker confirms the messages that it stored before the takeover, even if the takeover has
 // taken the publisher's id away meanwhile.
 func TestPublish_takenOverPublisherHearsOfWhatItStored(t *testing.T) {
 	h := serve(t, nil)

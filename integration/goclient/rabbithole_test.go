@@ -35,7 +35,7 @@ func (m manager) done(res *http.Response, err error) {
 	}
 }
 
-// What the tests write. Numbers have the type that a decoder gives them.
+// The tests write these values. Numbers have the type that a decoder gives them.
 var (
 	shop       = rabbithole.VhostSettings{Description: "The shop", Tags: []string{"live", "eu"}, DefaultQueueType: "stream"}
 	annTags    = rabbithole.UserTags{"policymaker", "impersonator", "management"}
