@@ -191,6 +191,10 @@ func (s *sickDisks) oneHangs() {
 }
 
 func (s *sickDisks) allHang() {
+	// A follower that is frozen before it has caught up is rightly reported as behind.
+	if err := s.Cluster.AwaitFollowed("s"); err != nil {
+		s.T.Fatal(err)
+	}
 	leader := s.Cluster.Leader("s")
 	var conns []*client.Conn
 	for _, n := range s.Cluster.Nodes {
@@ -201,13 +205,9 @@ func (s *sickDisks) allHang() {
 	for _, d := range s.disks {
 		d.freeze()
 	}
-	// The freeze may catch a follower that lacks a commit, or a chunk that no majority has. Status
-	// rightly reports that too, once it has lasted.
-	effects := []string{"follower_behind", "under_replicated", "stream_stuck"}
 	for _, n := range s.Cluster.Nodes { // the followers are idle now, so only their probes can tell
 		rig.Eventually(s.T, n.Name+" knows that all disks hang", func() bool {
-			causes := slices.DeleteFunc(s.kinds(n), func(kind string) bool { return slices.Contains(effects, kind) })
-			return slices.Equal(causes, []string{"disk_stalled", "disk_stalled", "disk_stalled"})
+			return slices.Equal(s.kinds(n), []string{"disk_stalled", "disk_stalled", "disk_stalled"})
 		})
 		if !isReady(n) {
 			s.T.Errorf("%s is not ready, although no other node could serve", n.Name)
