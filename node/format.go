@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/journal"
 )
 
@@ -24,7 +25,14 @@ func formatFor(agreed int) journal.Format {
 // the node can go back to the previous release.
 func (s *storage) followFormat(ctx context.Context, meta *cluster.Cluster) {
 	j := s.store.Journal()
-	for was, running, warned := j.Format(), true, false; was != journal.Newest; running = sleep(ctx, time.Second) {
+	// A raise reports no change, so a ticker looks too. The changes give a new node's first
+	// stream the new format without that wait.
+	changed := make(chan struct{}, 1)
+	defer meta.Subscribe(func([]catalog.Change) { wait.Signal(changed) })()
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	for was, warned := j.Format(), false; was != journal.Newest; {
+		running := ctx.Err() == nil
 		switch err := j.Raise(formatFor(meta.View().Agreed())); {
 		case err == nil && j.Format() != was:
 			was = j.Format()
@@ -37,6 +45,11 @@ func (s *storage) followFormat(ctx context.Context, meta *cluster.Cluster) {
 		}
 		if !running {
 			return // after a last look, because the version may have risen just before the stop
+		}
+		select {
+		case <-changed:
+		case <-tick.C:
+		case <-ctx.Done():
 		}
 	}
 }

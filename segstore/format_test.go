@@ -16,6 +16,9 @@ import (
 
 func TestFormat_raiseSurvivesCrashes(t *testing.T) {
 	f, intact := closedFixture(t)
+	if f.store.Journal().InForce(journal.Format2) {
+		t.Error("a new format is in force before the raise")
+	}
 	seen := map[journal.Format]bool{}
 	f.afterEachCrash(func() error { return f.store.Journal().Raise(journal.Newest) }, func(after *fixture) {
 		seen[after.store.Journal().Format()] = true
@@ -44,9 +47,15 @@ func TestFormat_raiseFails(t *testing.T) {
 		failure := s.Journal().Raise(journal.Newest)
 		struck := faulty.Hits(rule) > 0
 		faulty.Lift(rule)
+		if s.Journal().InForce(journal.Newest) != (failure == nil) {
+			t.Errorf("step %d: the raise ended with %v, and InForce disagrees", step, failure)
+		}
 		must(t, awaited(func(done func(error)) { s.Journal().Promise(1, 7, done) }))
 		after, err := NewStore(Options{FS: mem.Crash(vfstest.Policy{}, vfstest.Seeded(1)), Dir: "data"})
 		must(t, err)
+		if !s.Journal().InForce(journal.Newest) || !after.Journal().InForce(journal.Format2) {
+			t.Errorf("step %d: the format is on disk, but not in force", step)
+		}
 		if state, _ := after.Journal().State(1); state.Promise != 7 || after.Journal().Format() != journal.Newest {
 			t.Errorf("step %d (%v): %+v in format %v", step, failure, state, after.Journal().Format())
 		}

@@ -24,7 +24,7 @@ var (
 	// Format2 adds Release. Its directory may hold the folders of deleted streams, and
 	// metadata that release 0.1 can't read.
 	Format2 = Format{2, [3]uint8{0, 2, 0}}
-	// Format3 may hold metadata that release 0.2 can't read.
+	// Format3 may hold metadata and chunks that release 0.2 can't read.
 	Format3 = Format{3, [3]uint8{0, 3, 0}}
 
 	// Newest is the last format that this program reads.
@@ -55,6 +55,10 @@ func (j *Journal) Format() Format {
 	defer j.mu.Unlock()
 	return j.format
 }
+
+// InForce reports whether the directory is durably at f or a later format, so that f's bytes may
+// be written. It takes no lock. Once true, it stays true while the journal is open.
+func (j *Journal) InForce(f Format) bool { return j.inForce.Load() >= uint32(f.Version) }
 
 // Raise durably moves the directory to a newer format, and never to an older one. A crash
 // leaves the old journal or the new one, with the same states. It may be retried.

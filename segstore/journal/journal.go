@@ -12,6 +12,7 @@ import (
 	"path"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
@@ -30,6 +31,8 @@ type Journal struct {
 	syncer   *vfs.Syncer
 	lost     error
 	restored func(file string)
+	// inForce is the version of the format that the file is known to hold durably.
+	inForce atomic.Uint32
 
 	// mu guards everything below.
 	mu     sync.Mutex
@@ -135,6 +138,7 @@ func (j *Journal) writeOver(name string, good []byte) error {
 	}
 	j.size = int64(len(good))
 	j.file = &file{File: f, synced: j.size}
+	j.inForce.Store(uint32(j.format.Version))
 	return nil
 }
 
@@ -351,6 +355,7 @@ func (j *Journal) rewrite() error {
 	}
 	j.size = int64(len(b))
 	j.file = &file{File: f, synced: j.size}
+	j.inForce.Store(uint32(j.format.Version))
 	j.stats.Rewrites++
 	return nil
 }
