@@ -1,0 +1,148 @@
+package osiris
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// A Step is what one chunk of RabbitMQ adds to a copy of its stream.
+type Step struct {
+	// Parts hold the messages, and each passes chunk.Content.Check. A tracking chunk has none, and a
+	// chunk that is too large for Millrace has several.
+	Parts []chunk.Content
+	// Sequences count the messages up to the end of the last part. Without parts, they count those
+	// before the chunk. Each reference occurs once.
+	Sequences []Item
+	// Offsets were stored by consumers. Each reference occurs once.
+	Offsets []Item
+}
+
+// A Fold follows a log from any chunk on. Its zero value is ready.
+type Fold struct {
+	// Timestamp is that of the last part. RabbitMQ's timestamps can go back and Millrace's can't, so
+	// Add raises a lower one to this value, and counts that in Raised.
+	Timestamp chunk.Timestamp
+	Raised    int
+
+	started        bool
+	next, position chunk.Offset
+	ahead          []Item // sequences that wait for their messages
+}
+
+// matchAll stands in for RabbitMQ's Bloom filter, whose values are not known.
+var matchAll = bytes.Repeat([]byte{0xff}, chunk.FilterLengthMin)
+
+// Add folds the next chunk. The parts alias its data. After an error the Fold is unchanged.
+// Errors: ErrNotConsecutive, ErrMalformed.
+func (f *Fold) Add(c *Chunk) (Step, error) {
+	if f.started && c.BaseOffset != f.next {
+		return Step{}, fmt.Errorf("%w: a chunk begins at %d, and the previous one ends before %d", ErrNotConsecutive, c.BaseOffset, f.next)
+	}
+	step := Step{Offsets: lastOfEach(c.Offsets), Sequences: lastOfEach(c.Sequences)}
+	if c.Type == chunk.User {
+		whole := c.Content
+		whole.Timestamp = max(c.Timestamp, f.Timestamp)
+		if c.Filtered {
+			whole.Filter = matchAll
+		}
+		var err error
+		if step.Parts, err = split(whole); err != nil {
+			return Step{}, fmt.Errorf("%w: %w", ErrMalformed, err)
+		}
+		if whole.Timestamp != c.Timestamp {
+			f.Raised++
+		}
+		step.Sequences = lastOfEach(slices.Concat(f.ahead, c.Sequences))
+		f.Timestamp, f.ahead = whole.Timestamp, nil
+	} else {
+		// RabbitMQ writes a snapshot and its chunk together. If another tracking chunk follows, that
+		// chunk was lost in a crash, and so its sequences count nothing.
+		f.ahead = c.Ahead
+	}
+	f.started, f.next, f.position = true, c.Next(), c.Next()
+	if len(f.ahead) > 0 {
+		f.position = c.BaseOffset
+	}
+	return step, nil
+}
+
+// Next returns the offset after the last chunk.
+func (f *Fold) Next() chunk.Offset { return f.next }
+
+// Position returns the offset at which a new Fold must begin in order to miss nothing. It is Next,
+// unless the sequences of a snapshot still wait for their messages.
+func (f *Fold) Position() chunk.Offset { return f.position }
+
+// split cuts a chunk between its entries into parts that Millrace can hold.
+func split(whole chunk.Content) (parts []chunk.Content, err error) {
+	if len(whole.Data) <= chunk.DataLengthTarget && whole.Check() == nil {
+		return []chunk.Content{whole}, nil
+	}
+	h := chunk.Header{BaseOffset: whole.BaseOffset, Entries: whole.Entries, Records: whole.Records}
+	entries, rest, alone := h.EntriesIn(whole.Data), whole.Data, false
+	for entries.Next() {
+		e := entries.Entry()
+		if len(parts) == 0 || alone || e.SubBatch || len(parts[len(parts)-1].Data)+len(e.Raw) > chunk.DataLengthTarget {
+			parts = append(parts, chunk.Content{BaseOffset: e.Offset, Timestamp: whole.Timestamp, Filter: whole.Filter, Data: rest[:0]})
+		}
+		p := &parts[len(parts)-1]
+		p.Entries, p.Records, p.Data = p.Entries+1, p.Records+e.Records, p.Data[:len(p.Data)+len(e.Raw)]
+		rest, alone = rest[len(e.Raw):], e.SubBatch
+	}
+	for i := range parts {
+		if err := parts[i].Check(); err != nil {
+			return nil, err
+		}
+	}
+	return parts, entries.Err()
+}
+
+// lastOfEach returns the last item of each reference, in the order of the references.
+func lastOfEach(items []Item) []Item {
+	if len(items) < 2 {
+		return items
+	}
+	items = slices.Clone(items)
+	slices.Reverse(items)
+	slices.SortStableFunc(items, func(a, b Item) int { return strings.Compare(a.Reference, b.Reference) })
+	return slices.CompactFunc(items, func(a, b Item) bool { return a.Reference == b.Reference })
+}
+
+// Totals holds the stored offsets and sequences after a run of steps. Its zero value is ready.
+type Totals struct {
+	offsets, sequences latest
+}
+
+// Add applies the next step.
+func (t *Totals) Add(s *Step) {
+	t.offsets.set(s.Offsets)
+	t.sequences.set(s.Sequences)
+}
+
+// Offsets returns the last stored offset of each reference, in the order of first appearance.
+func (t *Totals) Offsets() []Item { return t.offsets.items }
+
+// Sequences returns the last sequence of each publisher, in the order of first appearance.
+func (t *Totals) Sequences() []Item { return t.sequences.items }
+
+type latest struct {
+	items []Item
+	index map[string]int
+}
+
+func (l *latest) set(items []Item) {
+	for _, item := range items {
+		if at, ok := l.index[item.Reference]; ok {
+			l.items[at] = item
+			continue
+		}
+		if l.index == nil {
+			l.index = map[string]int{}
+		}
+		l.index[item.Reference], l.items = len(l.items), append(l.items, item)
+	}
+}
