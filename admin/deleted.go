@@ -90,8 +90,8 @@ func (a *deletedAPI) describe(r *Request, list []*catalog.Deleted, hold bool) []
 			VHost: d.Stream.VHost, Name: d.Stream.Name, ID: d.Stream.Incarnation.String(), Deleted: time.UnixMilli(int64(d.At)).UTC(),
 			LeftMS: a.keeper.Left(d).Milliseconds(), Copies: []string{}, Silent: []string{}, CopiesNeeded: d.Quorum(),
 		}
-		if len(d.Bindings) > 0 {
-			s.SuperStream = d.Bindings[0].Super
+		if len(d.Partitions) > 0 {
+			s.SuperStream = d.Partitions[0].Super
 		}
 		for _, node := range d.Counting() {
 			switch c, has := answers[node][d.Stream.Incarnation]; {

@@ -41,7 +41,7 @@ func (q *DeletedRequest) names(d *catalog.Deleted) bool {
 		return false
 	}
 	if q.Super {
-		return slices.ContainsFunc(d.Bindings, func(b catalog.Binding) bool { return b.Super == q.Name && b.Of > 0 })
+		return slices.ContainsFunc(d.Partitions, func(b catalog.FormerPartition) bool { return b.Super == q.Name && b.Of > 0 })
 	}
 	return d.Stream.Name == q.Name
 }

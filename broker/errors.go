@@ -51,6 +51,7 @@ var codes = []struct {
 	{catalog.ErrSuperStreamMissing, wire.CodeStreamDoesNotExist},
 	{catalog.ErrStreamExists, wire.CodeStreamAlreadyExists},
 	{catalog.ErrSuperStreamExists, wire.CodeStreamAlreadyExists},
+	{catalog.ErrExchangeDiffers, wire.CodePreconditionFailed},
 	{catalog.ErrStreamDiffers, wire.CodePreconditionFailed},
 	{catalog.ErrBadArgument, wire.CodePreconditionFailed},
 	{catalog.ErrLimit, wire.CodePreconditionFailed},

@@ -48,11 +48,10 @@ func (c *DeleteVHost) apply(e *edit) []Outcome {
 		return one(refuse(ErrUnsafe, "virtual host %q is protected from deletion; millrace vhost unprotect allows it", c.Name))
 	}
 	before := e.State // the loops below iterate over the old state
-	for super := range before.SuperStreamsOf(c.Name) {
-		e.supers = e.supers.remove(key(super.VHost, super.Name))
-		e.changes = append(e.changes, Change{Kind: SuperStreamChanged})
+	for _, x := range within(before.exchanges, c.Name) {
+		e.removeExchange(x.VHost, x.Name)
 	}
-	for stream := range before.StreamsOf(c.Name) { // after the super streams, so that none is searched
+	for stream := range before.StreamsOf(c.Name) { // after the exchanges, so that none is searched
 		e.dropStream(stream)
 	}
 	e.keepDropped(&before, c.KeepMillis)

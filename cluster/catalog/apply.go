@@ -18,8 +18,8 @@ const (
 	NodeChanged
 	// AccessChanged: a virtual host, user or permission was created, changed or deleted.
 	AccessChanged
-	// SuperStreamChanged: a super stream is new, gone or has other partitions.
-	SuperStreamChanged
+	// ExchangeChanged: an exchange or super stream is new, gone or has other bindings.
+	ExchangeChanged
 	// GroupChanged: Group is new (GroupBefore is nil), gone (Group is nil) or
 	// has other members or roles.
 	GroupChanged
@@ -93,6 +93,7 @@ func (e *edit) dropStream(s *Stream) {
 	e.host(s.VHost, -1)
 	e.dropGroups(s)
 	e.unbindStream(s)
+	e.dropBindingsTo(s.VHost, Binding{To: s.Name})
 	e.changes = append(e.changes, Change{Kind: StreamChanged, Before: s})
 }
 

@@ -152,6 +152,10 @@ func init() { // the registration table
 	enterSince[WantCopies](Release03)
 	enterSince[ChangePolicies](Release03)
 	enterSince[DescribeVHost](Release03)
+	enterSince[DeclareExchange](Release03)
+	enterSince[DeleteExchange](Release03)
+	enterSince[Bind](Release03)
+	enterSince[Unbind](Release03)
 }
 
 // Encode writes the command as JSON.

@@ -108,6 +108,13 @@ func story() []Body {
 		&AddReplicas{[]Added{{Stream: part.Incarnation, Node: "n2", Automatic: true}}},
 		&ChangePolicies{VHost: "/", Shorten: true, Set: []Policy{policy("week", "^f", 1, `{"max-age":"7D"}`), operatorPolicy("cap", "", 0, `{"max-length-bytes":900}`)}},
 		&DescribeVHost{"/", MetadataChange{Description: new("all"), Tags: &[]string{"b", "a"}, Protected: new(true)}},
+		&DeclareExchange{"/", "events", Traits{Topic, true, true, true, "spare", `{"x-owner":"ada"}`}},
+		&DeclareExchange{"/", "spare", Traits{Type: Fanout}},
+		&Bind{"/", "events", Binding{"a.#", "full", false}},
+		&Bind{"/", "amq.topic", Binding{"#", "events", true}},
+		&Bind{"/", "spare", Binding{"", "restored", false}},
+		&Unbind{"/", "spare", Binding{"", "restored", false}},
+		&DeleteExchange{"/", "spare", true},
 	}
 }
 

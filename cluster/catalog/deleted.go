@@ -24,14 +24,23 @@ type Deleted struct {
 	// LeftMillis is how much longer the stream is kept. ExpireDeleted counts it down.
 	LeftMillis int64 `json:"left-ms"`
 	// Lost lists the nodes that have given their copies up, or have a new disk.
-	Lost     []protocol.NodeID `json:"lost,omitempty"`
-	Bindings []Binding         `json:"bindings,omitempty"`
+	Lost []protocol.NodeID `json:"lost,omitempty"`
+	// Partitions are its places in super streams, and Bindings those in other exchanges.
+	Partitions []FormerPartition `json:"bindings,omitempty"`
+	Bindings   []FormerBinding   `json:"exchange-bindings,omitempty" since:"4"`
 	// Orphan means that the virtual host was deleted. Its name may belong to another tenant now.
 	Orphan bool `json:"orphan,omitempty"`
 }
 
-// Binding is the place that a deleted stream had in a super stream.
-type Binding struct {
+// FormerBinding is a binding that led to a deleted stream.
+type FormerBinding struct {
+	Source  string          `json:"source"`
+	Created chunk.Timestamp `json:"created"` // tells the exchange from a later one of its name
+	Key     string          `json:"key"`
+}
+
+// FormerPartition is the place that a deleted stream had in a super stream.
+type FormerPartition struct {
 	Super   string          `json:"super"`
 	Created chunk.Timestamp `json:"created"` // tells the super stream from a later one of its name
 	Key     string          `json:"key"`
@@ -103,22 +112,34 @@ func (e *edit) keepDropped(before *State, millis int64) {
 		}
 	}
 	for _, vhost := range vhosts {
-		for super := range before.SuperStreamsOf(vhost) {
-			e.keepBindings(super, dropped[vhost])
+		for _, x := range within(before.exchanges, vhost) {
+			e.keepPartitions(x, dropped[vhost])
+			e.keepBindings(x, dropped[vhost])
 		}
 	}
 	e.limitDeleted()
 }
 
-func (e *edit) keepBindings(super *SuperStream, dropped map[string]*Deleted) {
-	b := Binding{Super: super.Name, Created: super.Created}
+func (e *edit) keepBindings(x *Exchange, dropped map[string]*Deleted) {
+	if _, stays := e.Exchange(x.VHost, x.Name); !stays {
+		return
+	}
+	for _, b := range x.Bindings {
+		if d := dropped[b.To]; d != nil && !b.ToExchange {
+			d.Bindings = append(d.Bindings, FormerBinding{x.Name, x.Created, b.Key})
+		}
+	}
+}
+
+func (e *edit) keepPartitions(super *SuperStream, dropped map[string]*Deleted) {
+	b := FormerPartition{Super: super.Name, Created: super.Created}
 	if _, stays := e.SuperStream(super.VHost, super.Name); !stays {
 		b.Of = len(super.Partitions)
 	}
 	for i, p := range super.Partitions {
 		if d := dropped[p.Stream]; d != nil {
 			b.Key, b.Order = p.Key, super.Order(i)
-			d.Bindings = append(d.Bindings, b)
+			d.Partitions = append(d.Partitions, b)
 		}
 	}
 }
@@ -252,7 +273,7 @@ func (c *LoseCopies) apply(e *edit) []Outcome {
 }
 
 // UndeleteStreams brings back all of the given streams, or none. A stream that keeps its
-// name also returns to those of its super streams that exist.
+// name also returns to those of its super streams and exchanges that exist.
 type UndeleteStreams struct {
 	Streams []Deletion `json:"streams"`
 	// As is a new name for a single stream.
@@ -340,12 +361,20 @@ func (e *edit) revive(d *Deleted, name string) *Refusal {
 	return nil
 }
 
-func (b Binding) partition(stream string) Partition {
+func (b FormerPartition) partition(stream string) Partition {
 	return Partition{Stream: stream, Key: b.Key, Order: Given(int64(b.Order))}
 }
 
 func (e *edit) rebind(d *Deleted) *Refusal {
 	for _, b := range d.Bindings {
+		if x, ok := e.Exchange(d.Stream.VHost, b.Source); ok && x.Created == b.Created {
+			bind := Bind{VHost: x.VHost, Source: x.Name, Binding: Binding{Key: b.Key, To: d.Stream.Name}}
+			if r := bind.apply(e)[0].Refusal; r != nil {
+				return r
+			}
+		}
+	}
+	for _, b := range d.Partitions {
 		if super, ok := e.SuperStream(d.Stream.VHost, b.Super); ok && super.Created == b.Created {
 			bind := BindPartition{VHost: super.VHost, Name: super.Name, Partition: b.partition(d.Stream.Name)}
 			if r := bind.apply(e)[0].Refusal; r != nil {
@@ -359,11 +388,11 @@ func (e *edit) rebind(d *Deleted) *Refusal {
 // reviveSuper refuses to leave a partition out, because hashed keys would change partitions.
 func (e *edit) reviveSuper(name string, partitions []Deleted) *Refusal {
 	super, had := &SuperStream{VHost: partitions[0].Stream.VHost, Name: name}, 0
-	if _, taken := e.SuperStream(super.VHost, name); taken {
+	if _, taken := e.Exchange(super.VHost, name); taken {
 		return refuse(ErrNameTaken, "super stream %q in virtual host %q", name, super.VHost)
 	}
 	for _, d := range partitions {
-		for _, b := range d.Bindings {
+		for _, b := range d.Partitions {
 			if b.Super == name && d.Serial == partitions[0].Serial {
 				super.Created, had = b.Created, b.Of
 				super.Partitions = append(super.Partitions, b.partition(d.Stream.Name))
@@ -374,6 +403,6 @@ func (e *edit) reviveSuper(name string, partitions []Deleted) *Refusal {
 		return refuse(ErrNotKept, "super stream %q has only %d of its %d partitions left; undelete them as plain streams", name, len(super.Partitions), had)
 	}
 	slices.SortStableFunc(super.Partitions, func(a, b Partition) int { return cmp.Compare(a.Order.Value, b.Order.Value) })
-	e.putSuper(super)
+	e.putExchange(super)
 	return nil
 }

@@ -1,5 +1,5 @@
-// Package catalog holds the streams, replicas and users of a cluster, and decides the next step for
-// each stream.
+// Package catalog holds the streams, replicas, exchanges and users of a cluster, and decides the next
+// step for each stream.
 //
 // It is the state machine behind the metadata raft. A Command is a value with
 // a versioned JSON form and a request id; State.Apply turns one State into the
@@ -8,7 +8,7 @@
 //
 // The package also makes decisions that others carry out. Placer chooses the nodes of a
 // new stream. NextSteps says which streams need a new epoch, a fence or a leader; package
-// planner calls it.
+// planner calls it. Router finds the streams to which an exchange routes a message.
 //
 // Read first: State, Stream, Command (command.go), NextSteps (steps.go).
 //

@@ -28,6 +28,13 @@ var (
 	// ErrSuperStreamMissing: no super stream of that name.
 	ErrSuperStreamMissing = errors.New("super stream does not exist")
 
+	// ErrExchangeMissing: no exchange or super stream of that name.
+	ErrExchangeMissing = errors.New("exchange does not exist")
+	// ErrExchangeDiffers: the exchange is there, declared with other traits.
+	ErrExchangeDiffers = errors.New("exchange exists with other arguments")
+	// ErrExchangeInternal: only other exchanges may publish to the exchange.
+	ErrExchangeInternal = errors.New("exchange is internal")
+
 	// ErrVHostExists: the virtual host is there already.
 	ErrVHostExists = errors.New("virtual host exists")
 	// ErrVHostMissing: no virtual host of that name.
@@ -127,6 +134,9 @@ var codes = []struct {
 	{"name-taken", ErrNameTaken},
 	{"policy-missing", ErrPolicyMissing},
 	{"shortens", ErrShortens},
+	{"exchange-missing", ErrExchangeMissing},
+	{"exchange-differs", ErrExchangeDiffers},
+	{"exchange-internal", ErrExchangeInternal},
 }
 
 // Refusal says why a command, or one part of it, was not carried out. It

@@ -17,7 +17,7 @@ type LeaderCounts struct {
 // NewLeaderCounts returns counts of zero for the streams of a state.
 func NewLeaderCounts(s *State) LeaderCounts {
 	c := LeaderCounts{map[protocol.NodeID]int{}, map[chunk.Incarnation]map[protocol.NodeID]int{}}
-	for _, super := range s.supers.all() {
+	for _, super := range s.exchanges.all() {
 		counts := map[protocol.NodeID]int{}
 		for _, p := range super.Partitions {
 			if i, ok := s.names.get(key(super.VHost, p.Stream)); ok && c.siblings[i] == nil {

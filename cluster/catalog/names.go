@@ -10,6 +10,9 @@ import (
 // users, nodes.
 const maxNameBytes = 255
 
+// reservedPrefix begins the names of built-in exchanges. No client may create such a name.
+const reservedPrefix = "amq."
+
 // StreamName returns the name under which a create stores a stream: carriage
 // returns and line feeds are dropped, then it must be 1 to 255 bytes of UTF-8
 // without control characters and not begin with "amq.". Else it is an
@@ -19,8 +22,8 @@ func StreamName(name string) (string, error) {
 	if r := checkName("stream name", clean); r != nil {
 		return "", r
 	}
-	if strings.HasPrefix(clean, "amq.") {
-		return "", refuse(ErrBadArgument, "stream name %q begins with %q, which is reserved", clean, "amq.")
+	if strings.HasPrefix(clean, reservedPrefix) {
+		return "", refuse(ErrBadArgument, "stream name %q begins with %q, which is reserved", clean, reservedPrefix)
 	}
 	return clean, nil
 }
@@ -43,4 +46,6 @@ func checkName(sort, name string) *Refusal {
 // key joins the parts of a name that is unique within something. No name holds
 // a control character, so the separator keeps keys apart and sorts them by
 // their first part.
-func key(parts ...string) string { return strings.Join(parts, "\x00") }
+func key(parts ...string) string { return strings.Join(parts, keySeparator) }
+
+const keySeparator = "\x00"

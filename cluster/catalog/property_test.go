@@ -49,6 +49,15 @@ func (g *generator) newStream() NewStream {
 	return n
 }
 
+func (g *generator) exchanges(st *Stream) Body {
+	source, other := fmt.Sprintf("s%d", g.IntN(2)), fmt.Sprintf("s%d", g.IntN(2))
+	b := []Binding{{To: st.Name}, {To: other, ToExchange: true}}[g.IntN(2)]
+	return []Body{
+		&DeclareExchange{st.VHost, source, Traits{Type: []string{Direct, Topic}[g.IntN(2)], AutoDelete: g.IntN(2) == 0}},
+		&Bind{st.VHost, source, b}, &Bind{st.VHost, "amq.fanout", b}, &Unbind{st.VHost, source, b}, &DeleteExchange{st.VHost, source, false},
+	}[g.IntN(5)]
+}
+
 func (g *generator) body(s *State) Body {
 	switch { // a world to begin with
 	case g.n <= 3:
@@ -117,6 +126,9 @@ func (g *generator) body(s *State) Body {
 	}
 	if g.IntN(3) > 0 {
 		group := g.group(st)
+		if automatic && g.n%4 == 0 {
+			return (&generator{Rand: rand.New(rand.NewPCG(uint64(g.n), uint64(st.Incarnation)))}).exchanges(st)
+		}
 		if automatic {
 			return (&generator{Rand: rand.New(rand.NewPCG(uint64(g.n), 0))}).policies(st.VHost)
 		}
@@ -243,7 +255,12 @@ func checkState(t *testing.T, s *State) {
 	if version := newest(reflect.ValueOf(s.snapshot())); version > s.Agreed() {
 		t.Fatalf("a field of version %d is set though the cluster uses version %d: %s", version, s.Agreed(), s.Encode())
 	}
-	for _, super := range s.supers.all() {
+	for _, super := range s.exchanges.all() {
+		for _, b := range super.Bindings {
+			if err := (&Bind{super.VHost, super.Name, b}).Check(s); err != nil {
+				t.Fatalf("a binding of %q leads nowhere: %v", super.Name, err)
+			}
+		}
 		for i, p := range super.Partitions {
 			if _, ok := s.Stream(super.VHost, p.Stream); !ok && s.Agreed() >= Release02 || i > 0 && super.Order(i) < super.Order(i-1) {
 				t.Fatalf("partition %d is deleted or out of order: %+v", i, super)
@@ -351,7 +368,7 @@ func checkChanges(t *testing.T, before, after *State, changes []Change) {
 		got[subject(c)] = true
 	}
 	for _, c := range Diff(before, after) {
-		if c.Kind == AccessChanged || c.Kind == SuperStreamChanged {
+		if c.Kind == AccessChanged || c.Kind == ExchangeChanged {
 			continue
 		}
 		if !got[subject(c)] {

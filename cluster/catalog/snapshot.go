@@ -11,18 +11,18 @@ import (
 type snapshot struct {
 	// Format is the version that the cluster uses (State.Agreed), or 1 before it
 	// has agreed on one.
-	Format      int            `json:"format"`
-	Version     uint64         `json:"version"`
-	VHosts      []*VHost       `json:"vhosts"`
-	Users       []*User        `json:"users"`
-	Permissions []*Permission  `json:"permissions"`
-	Nodes       []*Node        `json:"nodes"`
-	Streams     []*Stream      `json:"streams"`
-	Supers      []*SuperStream `json:"super-streams"`
-	Groups      []*Group       `json:"groups"`
-	Requests    []request      `json:"requests"` // oldest first
-	GossipKey   []byte         `json:"gossip-key,omitempty"`
-	Deleted     []*Deleted     `json:"deleted,omitempty" since:"3"`
+	Format      int           `json:"format"`
+	Version     uint64        `json:"version"`
+	VHosts      []*VHost      `json:"vhosts"`
+	Users       []*User       `json:"users"`
+	Permissions []*Permission `json:"permissions"`
+	Nodes       []*Node       `json:"nodes"`
+	Streams     []*Stream     `json:"streams"`
+	Exchanges   []*Exchange   `json:"super-streams"`
+	Groups      []*Group      `json:"groups"`
+	Requests    []request     `json:"requests"` // oldest first
+	GossipKey   []byte        `json:"gossip-key,omitempty"`
+	Deleted     []*Deleted    `json:"deleted,omitempty" since:"3"`
 }
 
 type request struct {
@@ -48,7 +48,7 @@ func (s *State) snapshot() *snapshot {
 		Permissions: collect(s.permissions),
 		Nodes:       collect(s.nodes),
 		Streams:     collect(s.streams),
-		Supers:      collect(s.supers),
+		Exchanges:   collect(s.exchanges),
 		Groups:      collect(s.groups),
 		Requests:    make([]request, 0, s.requests.order.len()),
 		GossipKey:   s.gossipKey,
@@ -128,8 +128,11 @@ func (shot *snapshot) state() (*State, error) {
 		}
 		e.putDeleted(d)
 	}
-	for _, p := range shot.Supers {
-		e.supers = e.supers.put(key(p.VHost, p.Name), p)
+	for _, x := range shot.Exchanges {
+		if x == nil || x.Traits.check() != nil || !slices.IsSortedFunc(x.Bindings, Binding.compare) {
+			return nil, fmt.Errorf("%w: snapshot: an exchange has bad traits, or bindings out of order", ErrMalformed)
+		}
+		e.exchanges = e.exchanges.put(key(x.VHost, x.Name), x)
 	}
 	for _, g := range shot.Groups {
 		e.groups = e.groups.put(key(g.VHost, g.Stream, g.Name), g)
@@ -171,8 +174,8 @@ func Diff(before, after *State) []Change {
 		}
 	}
 	changes = append(changes, diffGroups(before, after)...)
-	// Access and super streams are few and looked up afresh: no comparison.
-	return append(changes, Change{Kind: AccessChanged}, Change{Kind: SuperStreamChanged})
+	// Access and exchanges are few and looked up afresh: no comparison.
+	return append(changes, Change{Kind: AccessChanged}, Change{Kind: ExchangeChanged})
 }
 
 func diffGroups(before, after *State) []Change {

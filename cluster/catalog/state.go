@@ -28,8 +28,8 @@ type State struct {
 	nodes       tree[protocol.NodeID, *Node]
 	names       tree[string, chunk.Incarnation] // streams by key(vhost, name)
 	streams     tree[chunk.Incarnation, *Stream]
-	supers      tree[string, *SuperStream] // by key(vhost, name)
-	groups      tree[string, *Group]       // by key(vhost, stream, name)
+	exchanges   tree[string, *Exchange] // with super streams, by key(vhost, name)
+	groups      tree[string, *Group]    // by key(vhost, stream, name)
 	deleted     tree[chunk.Incarnation, *Deleted]
 	requests    memory
 	gossipKey   []byte
@@ -43,7 +43,7 @@ type State struct {
 // New returns the empty state, which a cluster starts from.
 func New() *State { return &State{} }
 
-// VHost is a name space for streams and super streams.
+// VHost is a name space for streams and exchanges.
 type VHost struct {
 	Name    string          `json:"name"`
 	Created chunk.Timestamp `json:"created"`
@@ -298,7 +298,7 @@ func (s *State) NodeCount() int { return s.nodes.len() }
 
 // Stream looks a stream up by its name.
 func (s *State) Stream(vhost, name string) (*Stream, bool) {
-	i, ok := s.names.get(key(vhost, name))
+	i, ok := s.names.get(vhost + keySeparator + name) // unlike key, this keeps short names off the heap
 	if !ok {
 		return nil, false
 	}

@@ -5,19 +5,11 @@ import (
 	"iter"
 	"math"
 	"slices"
-
-	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// SuperStream is a named, ordered set of partitions with binding keys. RabbitMQ's
-// tools see it as a direct exchange with one binding for each partition.
-type SuperStream struct {
-	VHost   string          `json:"vhost"`
-	Name    string          `json:"name"`
-	Created chunk.Timestamp `json:"created"`
-	// Partitions are sorted by Order. From Release02 on, each names a stream that exists.
-	Partitions []Partition `json:"partitions"`
-}
+// SuperStream is a named, ordered set of partitions with binding keys. It is a direct exchange
+// for which IsSuperStream holds.
+type SuperStream = Exchange
 
 // Partition is a stream of a super stream and the key that routes to it.
 type Partition struct {
@@ -30,23 +22,23 @@ type Partition struct {
 // Order returns the number of the partition at index i. A partition keeps its number
 // when others are added or removed. A group of single active consumers remembers that
 // number, and would refuse every new member if it changed.
-func (p *SuperStream) Order(i int) int {
-	if order := p.Partitions[i].Order; order.Given {
+func (x *Exchange) Order(i int) int {
+	if order := x.Partitions[i].Order; order.Given {
 		return int(order.Value)
 	}
 	return i
 }
 
 // Index returns the index of the partition that binds a stream by a key, or −1.
-func (p *SuperStream) Index(stream, key string) int {
-	return slices.IndexFunc(p.Partitions, func(part Partition) bool { return part.Stream == stream && part.Key == key })
+func (x *Exchange) Index(stream, key string) int {
+	return slices.IndexFunc(x.Partitions, func(part Partition) bool { return part.Stream == stream && part.Key == key })
 }
 
 // Route returns the streams whose binding key equals the routing key, in the
 // partitions' order.
-func (p *SuperStream) Route(key string) []string {
+func (x *Exchange) Route(key string) []string {
 	var streams []string
-	for _, part := range p.Partitions {
+	for _, part := range x.Partitions {
 		if part.Key == key {
 			streams = append(streams, part.Stream)
 		}
@@ -55,9 +47,9 @@ func (p *SuperStream) Route(key string) []string {
 }
 
 // Streams returns the partitions' streams, in order.
-func (p *SuperStream) Streams() []string {
-	streams := make([]string, len(p.Partitions))
-	for i, part := range p.Partitions {
+func (x *Exchange) Streams() []string {
+	streams := make([]string, len(x.Partitions))
+	for i, part := range x.Partitions {
 		streams[i] = part.Stream
 	}
 	return streams
@@ -65,12 +57,21 @@ func (p *SuperStream) Streams() []string {
 
 // SuperStream looks a super stream up.
 func (s *State) SuperStream(vhost, name string) (*SuperStream, bool) {
-	return s.supers.get(key(vhost, name))
+	if x, ok := s.exchanges.get(key(vhost, name)); ok && x.IsSuperStream() {
+		return x, true
+	}
+	return nil, false
 }
 
 // SuperStreamsOf yields the super streams of a virtual host by name.
 func (s *State) SuperStreamsOf(vhost string) iter.Seq[*SuperStream] {
-	return values(within(s.supers, vhost))
+	return func(yield func(*SuperStream) bool) {
+		for _, x := range within(s.exchanges, vhost) {
+			if x.IsSuperStream() && !yield(x) {
+				return
+			}
+		}
+	}
 }
 
 // PartitionIndex returns a stream's number in a super stream, or Plain if there
@@ -122,8 +123,10 @@ func (c *CreateSuperStream) create(e *edit) *Refusal {
 	if _, ok := e.vhosts.get(c.VHost); !ok {
 		return refuse(ErrVHostMissing, "%q", c.VHost)
 	}
-	if _, ok := e.SuperStream(c.VHost, c.Name); ok {
+	if x, ok := e.Exchange(c.VHost, c.Name); ok && x.IsSuperStream() {
 		return refuse(ErrSuperStreamExists, "%q in virtual host %q", c.Name, c.VHost)
+	} else if ok {
+		return refuse(ErrExchangeDiffers, "%q in virtual host %q is a %s exchange, and no super stream", c.Name, c.VHost, x.Traits.Kind())
 	}
 	super := &SuperStream{VHost: c.VHost, Name: c.Name, Created: e.at, Partitions: make([]Partition, len(c.Partitions))}
 	named := make(map[string]bool, len(c.Partitions))
@@ -142,7 +145,7 @@ func (c *CreateSuperStream) create(e *edit) *Refusal {
 		e.putStream(stream)
 		super.Partitions[i] = Partition{Stream: p.Name, Key: p.Key}
 	}
-	e.putSuper(super)
+	e.putExchange(super)
 	return nil
 }
 
@@ -172,8 +175,7 @@ func (c *DeleteSuperStream) apply(e *edit) []Outcome {
 		}
 	}
 	before := e.State
-	e.supers = e.supers.remove(key(c.VHost, c.Name))
-	e.changes = append(e.changes, Change{Kind: SuperStreamChanged})
+	e.dropExchange(c.VHost, c.Name)
 	for _, p := range super.Partitions {
 		if stream, ok := e.Stream(c.VHost, p.Stream); ok && !c.KeepStreams {
 			e.dropStream(stream)
@@ -235,7 +237,7 @@ func (c *BindPartition) apply(e *edit) []Outcome {
 		super.Partitions = append(super.Partitions, p)
 	}
 	slices.SortStableFunc(super.Partitions, func(a, b Partition) int { return cmp.Compare(a.Order.Value, b.Order.Value) })
-	e.putSuper(super)
+	e.putExchange(super)
 	return one(nil)
 }
 
@@ -265,7 +267,7 @@ func (e *edit) unbindDeleted() {
 	if e.Agreed() < Release02 {
 		return
 	}
-	for _, super := range e.supers.all() {
+	for _, super := range e.exchanges.all() {
 		e.unbind(super, func(p Partition) bool {
 			_, exists := e.Stream(super.VHost, p.Stream)
 			return !exists
@@ -287,21 +289,16 @@ func (e *edit) unbind(super *SuperStream, matches func(Partition) bool) {
 	if slices.ContainsFunc(super.Partitions, matches) {
 		super = super.numbered()
 		super.Partitions = slices.DeleteFunc(super.Partitions, matches)
-		e.putSuper(super)
+		e.putExchange(super)
 	}
 }
 
 // numbered returns a copy to change, in which every partition states its order.
-func (p *SuperStream) numbered() *SuperStream {
-	c := *p
-	c.Partitions = slices.Clone(p.Partitions)
+func (x *Exchange) numbered() *SuperStream {
+	c := *x
+	c.Partitions = slices.Clone(x.Partitions)
 	for i := range c.Partitions {
-		c.Partitions[i].Order = Given(int64(p.Order(i)))
+		c.Partitions[i].Order = Given(int64(x.Order(i)))
 	}
 	return &c
-}
-
-func (e *edit) putSuper(super *SuperStream) {
-	e.supers = e.supers.put(key(super.VHost, super.Name), super)
-	e.changes = append(e.changes, Change{Kind: SuperStreamChanged})
 }

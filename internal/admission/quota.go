@@ -227,18 +227,20 @@ func CheckStreams(view *catalog.State, vhost, name string, more, perNodeMax int)
 		ErrQuota, vhost, view.StreamCountIn(vhost), most, catalog.MaxQueues)
 }
 
-// CheckSuperStream returns the limit that refuses a new super stream, if any. A super stream may
-// have no partitions, so the number of super streams needs its own bound.
+// CheckSuperStream returns the limit that refuses a new super stream or another exchange, if any.
+// They may have no partitions, so their number needs its own bound.
 func CheckSuperStream(view *catalog.State, vhost, name string, partitions []catalog.Partition, perNodeMax int) error {
-	if _, exists := view.SuperStream(vhost, name); exists {
+	if _, exists := view.Exchange(vhost, name); exists {
 		return nil
 	}
 	count := 0
-	for range view.SuperStreamsOf(vhost) {
-		count++
+	for x := range view.ExchangesOf(vhost) {
+		if !x.BuiltIn() {
+			count++
+		}
 	}
 	if count >= perNodeMax*max(view.NodeCount(), 1) {
-		return fmt.Errorf("%w: virtual host %q has %d super streams (stream.streams_per_node)", ErrQuota, vhost, count)
+		return fmt.Errorf("%w: virtual host %q has %d super streams and exchanges (stream.streams_per_node)", ErrQuota, vhost, count)
 	}
 	if len(partitions) == 0 {
 		return nil
