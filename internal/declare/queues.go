@@ -1,0 +1,110 @@
+package declare
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/admission"
+)
+
+// Queue is the declaration of a queue. Only a stream can be declared.
+type Queue struct {
+	Name                           string
+	Durable, Exclusive, AutoDelete bool
+	Arguments                      Arguments
+	// Type counts if the arguments name no type.
+	Type string
+}
+
+// Kind returns the queue's type, or fallback if the queue states none.
+func (q Queue) Kind(fallback string) string {
+	return cmp.Or(Text(q.Arguments["x-queue-type"]), q.Type, fallback)
+}
+
+// DefaultKind returns the type of a new queue that states none.
+func DefaultKind(view *catalog.State, vhost string) string {
+	if v, ok := view.VHost(vhost); ok && v.Metadata.DefaultQueueType != "" {
+		return v.Metadata.DefaultQueueType
+	}
+	return "classic"
+}
+
+// SplitArguments converts the arguments of a stream queue. It also returns those
+// that have no effect on a stream, for Arguments.WithOthers.
+func (q Queue) SplitArguments() (arguments catalog.Arguments, unused Arguments, err error) {
+	if !q.Durable || q.AutoDelete || q.Exclusive {
+		return arguments, nil, fmt.Errorf("%w: a stream must be durable and must not be auto-delete or exclusive", catalog.ErrBadArgument)
+	}
+	given := map[string]string{}
+	for key, value := range q.Arguments {
+		if name, ok := strings.CutPrefix(key, "x-"); ok {
+			given[name] = Text(value)
+		}
+	}
+	arguments, err = catalog.ParseArguments(given)
+	used, unused := arguments.Map(), Arguments{}
+	for key, value := range q.Arguments {
+		if name, ok := strings.CutPrefix(key, "x-"); !ok || used[name] == "" && name != "queue-type" {
+			unused[key] = value
+		}
+	}
+	return arguments, unused, err
+}
+
+// StreamArguments returns all arguments of a queue, and refuses one that is no stream.
+func (q Queue) StreamArguments(defaultKind string) (catalog.Arguments, error) {
+	if kind := q.Kind(defaultKind); kind != "stream" {
+		return catalog.Arguments{}, fmt.Errorf("%w: Millrace has only streams, and no queues of type %q; set the argument x-queue-type to stream", catalog.ErrBadArgument, kind)
+	}
+	arguments, unused, err := q.SplitArguments()
+	if err != nil {
+		return arguments, err
+	}
+	return arguments.WithOthers(unused)
+}
+
+// DeclareStream checks a declaration. Unless the stream exists, the caller creates it with the arguments.
+func (r Rules) DeclareStream(q Queue) (arguments catalog.Arguments, exists bool, err error) {
+	if q.Name == "" {
+		return arguments, false, fmt.Errorf("%w: Millrace has only streams, and a stream needs a name", catalog.ErrBadArgument)
+	}
+	if err := r.RequireNew(q.Name); err != nil {
+		return arguments, false, err
+	}
+	old, exists := r.View.Stream(r.VHost, q.Name)
+	kind := "stream"
+	if !exists {
+		kind = DefaultKind(r.View, r.VHost)
+	}
+	switch arguments, err = q.StreamArguments(kind); {
+	case err != nil:
+	case exists && !old.Agrees(arguments):
+		err = fmt.Errorf("%w: %q in virtual host %q has %s, and not %s", catalog.ErrStreamDiffers, q.Name, r.VHost, describe(old.AsDeclared()), describe(arguments))
+	case r.StreamsPerNode > 0:
+		err = admission.CheckStreams(r.View, r.VHost, q.Name, 1, r.StreamsPerNode)
+	}
+	return arguments, exists, err
+}
+
+func describe(a catalog.Arguments) string {
+	return strings.TrimPrefix(fmt.Sprint(a.Map()), "map")
+}
+
+// Stream answers a passive declaration.
+func (r Rules) Stream(name string) (*catalog.Stream, error) {
+	return r.find(name, r.requireAny(name))
+}
+
+// DeleteStream returns the stream that the caller may delete.
+func (r Rules) DeleteStream(name string) (*catalog.Stream, error) {
+	return r.find(name, r.Require(catalog.Configure, name))
+}
+
+func (r Rules) find(name string, refusal error) (*catalog.Stream, error) {
+	if stream, ok := r.View.Stream(r.VHost, name); ok && refusal == nil {
+		return stream, nil
+	}
+	return nil, cmp.Or(refusal, fmt.Errorf("%w: %q in virtual host %q", catalog.ErrStreamMissing, name, r.VHost))
+}
