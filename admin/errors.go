@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/admin/router"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/admission/tokens"
 	"github.com/millrace/millrace/internal/hosting"
 	"github.com/millrace/millrace/replication"
 )
@@ -73,6 +74,9 @@ var statuses = []struct {
 	{errBadCredentials, http.StatusUnauthorized, "bad_credentials", "check user and password; guest is let in from loopback alone"},
 	{errLoopbackLogin, http.StatusUnauthorized, "loopback_only", "log in as another user, or on the node's own machine"},
 	{errLimitedLogin, http.StatusUnauthorized, "too_many_guesses", "wait for a minute and log in with the right password"},
+	{tokens.ErrExpired, http.StatusUnauthorized, "token_expired", "get a new token from the issuer"},
+	{tokens.ErrRefused, http.StatusUnauthorized, "bad_token", "the node's log says why (login failed)"},
+	{tokens.ErrNoKeys, http.StatusServiceUnavailable, "no_keys", "ask again when the issuer answers; millrace status, with a password, says what fails"},
 	{errSessionEnded, http.StatusUnauthorized, "session_ended", "sign in again"},
 	{errReadOnly, http.StatusForbidden, "read_only", "use the command line, or change the setting http.console"},
 	{errLateLogin, http.StatusServiceUnavailable, "late_login", "ask again in a moment; many passwords are being checked"},

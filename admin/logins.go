@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/admission/logins"
+	"github.com/millrace/millrace/internal/admission/tokens"
 	"github.com/millrace/millrace/node/config"
 )
 
@@ -26,7 +27,7 @@ type signedIn struct {
 	ReadOnly      bool   `json:"read_only"`
 }
 
-// Sessions identifies the user of a request, by a password or by a session of the console.
+// Sessions identifies the user of a request, by a password, a token or a session of the console.
 type Sessions struct {
 	*sessionStore
 	guard    *logins.Guard
@@ -47,7 +48,7 @@ func (s *Sessions) Routes() []Route {
 	}
 }
 
-func (s *Sessions) identify(r *Request) (user string, err error) {
+func (s *Sessions) identify(r *Request) (id logins.Identity, err error) {
 	if r.Header.Get(SessionHeader) != "" {
 		// The challenge Basic would make the browser open its own password dialog.
 		r.writer.Header().Set("WWW-Authenticate", "Session")
@@ -56,31 +57,32 @@ func (s *Sessions) identify(r *Request) (user string, err error) {
 	if !ok {
 		return login(s.guard, r.Request)
 	}
-	switch user, ok = s.User(secrets); {
+	switch id, ok = s.User(secrets); {
 	case !ok:
-		return "", errSessionEnded
-	case s.guard.Certified(logins.Origin{Port: logins.HTTPPort, Address: origin(r.Request)}, user) != nil:
-		return "", errLoopbackLogin
+		return id, errSessionEnded
+	case !id.ByToken() && s.guard.Certified(logins.Origin{Port: logins.HTTPPort, Address: origin(r.Request)}, id.Name) != nil:
+		return id, errLoopbackLogin
 	case s.readOnly && r.Method != http.MethodGet:
-		return "", errReadOnly
+		return id, errReadOnly
 	}
-	return user, nil
+	return id, nil
 }
 
 func (s *Sessions) signIn(r *Request) (any, error) {
 	// Check the password again, now that r.View is fixed. Otherwise a session could renew
 	// itself, or outlive a password that changed during the first check.
-	name, err := login(s.guard, r.Request)
+	id, err := login(s.guard, r.Request)
 	if err != nil {
 		return nil, err
 	}
-	user, ok := r.View.User(name)
-	if !ok || name != r.User {
+	tags, ok := id.Tags(r.View)
+	if !ok || id.Name != r.User {
 		return nil, errBadCredentials
 	}
-	secrets := s.Begin(user)
+	user, _ := r.View.User(id.Name)
+	secrets := s.Begin(id, user)
 	setSessionCookie(r.writer, r.Request, secrets.Cookie)
-	return signedIn{secrets.Token, name, s.node, Monitor.grantedTo(user), Policymaker.grantedTo(user), Administrator.grantedTo(user), s.readOnly}, nil
+	return signedIn{secrets.Token, id.Name, s.node, Monitor.grantedTo(tags), Policymaker.grantedTo(tags), Administrator.grantedTo(tags), s.readOnly}, nil
 }
 
 func (s *Sessions) signOut(r *Request) (any, error) {
@@ -91,25 +93,39 @@ func (s *Sessions) signOut(r *Request) (any, error) {
 	return nil, nil
 }
 
-// login checks the password of a request. The stream port uses the same guard, so both
-// ports share one limit on guesses.
-func login(guard *logins.Guard, req *http.Request) (user string, err error) {
-	user, password, ok := req.BasicAuth()
-	if !ok {
-		return "", errNoCredentials
-	}
+// login checks the password or the token of a request. All ports use the same guard, so they
+// share one limit on guesses.
+func login(guard *logins.Guard, req *http.Request) (id logins.Identity, err error) {
 	from := logins.Origin{Port: logins.HTTPPort, Address: origin(req)}
-	switch err := guard.Password(req.Context(), from, user, []byte(password)); {
-	case errors.Is(err, logins.ErrLate):
-		return "", fmt.Errorf("%w: %w", errLateLogin, err)
-	case errors.Is(err, logins.ErrLimited):
-		return "", errLimitedLogin
-	case errors.Is(err, logins.ErrLoopbackOnly):
-		return "", errLoopbackLogin
-	case err != nil:
-		return "", errBadCredentials
+	if scheme, token, _ := strings.Cut(req.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
+		id, err = guard.Token(req.Context(), from, []byte(token))
+	} else if user, password, ok := req.BasicAuth(); ok {
+		id, err = guard.Secret(req.Context(), from, user, []byte(password))
+	} else {
+		return id, errNoCredentials
 	}
-	return user, nil
+	return id, loginFailure(err)
+}
+
+// loginFailure keeps the details for the log, because they tell a stranger about the settings.
+func loginFailure(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, tokens.ErrNoKeys):
+		return tokens.ErrNoKeys
+	case errors.Is(err, tokens.ErrExpired):
+		return tokens.ErrExpired
+	case errors.Is(err, tokens.ErrRefused):
+		return tokens.ErrRefused
+	case errors.Is(err, logins.ErrLate):
+		return fmt.Errorf("%w: %w", errLateLogin, err)
+	case errors.Is(err, logins.ErrLimited):
+		return errLimitedLogin
+	case errors.Is(err, logins.ErrLoopbackOnly):
+		return errLoopbackLogin
+	}
+	return errBadCredentials
 }
 
 // proxyHeaders show that a request came through a proxy.

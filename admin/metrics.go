@@ -60,7 +60,7 @@ var healthMetrics = []metric[Health]{
 }
 
 var loginMetrics = []metric[logins.Guard]{
-	family("failed_logins_total", "Failed logins by port (stream, http) and reason: wrong credentials, limited after too many guesses, loopback_only users from elsewhere, late checks.", func(g *logins.Guard, add addSeries) {
+	family("failed_logins_total", "Failed logins by port (stream, amqp, http) and reason: wrong credentials, limited after too many guesses, loopback_only users from elsewhere, a refused token, no_keys of the issuer for a token, late checks.", func(g *logins.Guard, add addSeries) {
 		for _, f := range g.Failures() {
 			add(float64(f.Count), f.Port.String(), f.Reason)
 		}

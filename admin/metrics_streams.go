@@ -162,13 +162,7 @@ type streamScraper struct {
 // serve answers with the metrics of the local replicas that the user may see.
 func (a *streamScraper) serve(r *Request) (any, error) {
 	a.figures.refresh(func() []streamFigures { return a.gather(r.View) })
-	visible := func(s *catalog.Stream) bool {
-		if r.SeesAll {
-			return true
-		}
-		_, ok := r.View.Permission(s.VHost, r.User)
-		return ok
-	}
+	visible := func(s *catalog.Stream) bool { return r.SeesAll || r.Identity.MayEnter(r.View, s.VHost) }
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
 		_ = writeStreamMetrics(w, a.figures.newest, visible) // fails only if the client is gone

@@ -15,6 +15,7 @@ import (
 
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -81,7 +82,9 @@ type Reply struct {
 // A Request is an HTTP request whose user has logged in and may call the route.
 type Request struct {
 	*http.Request
-	User string
+	// User is the name for logs and lists. Identity says what the user may do.
+	User     string
+	Identity logins.Identity
 	// View is the catalog at the start of the request.
 	View *catalog.State
 	// SeesAll is set if the user may see every virtual host and every client.
@@ -141,7 +144,7 @@ func (r *Request) forThisReplica() bool { return r.fromPeer || r.Query("node") !
 func (r *Request) VHost(name string) (*catalog.VHost, error) {
 	v, ok := r.View.VHost(name)
 	if ok && !r.SeesAll {
-		_, ok = r.View.Permission(name, r.User)
+		ok = r.Identity.MayEnter(r.View, name)
 	}
 	if !ok {
 		return nil, fmt.Errorf("%w: %q", catalog.ErrVHostMissing, name)

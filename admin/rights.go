@@ -45,13 +45,13 @@ var tagsFor = map[Right][]string{
 	Administrator: {administratorTag},
 }
 
-func (r Right) grantedTo(user *catalog.User) bool {
-	return slices.ContainsFunc(user.Tags, func(tag string) bool { return slices.Contains(tagsFor[r], tag) })
+func (r Right) grantedTo(tags []string) bool {
+	return slices.ContainsFunc(tags, func(tag string) bool { return slices.Contains(tagsFor[r], tag) })
 }
 
 // mayChangeRetention refuses a policymaker who sees a virtual host only by the tag monitoring.
 func (r *Request) mayChangeRetention(vhost string) error {
-	if _, ok := r.View.Permission(vhost, r.User); !ok && !r.IsAdministrator {
+	if !r.Identity.MayEnter(r.View, vhost) && !r.IsAdministrator {
 		return fmt.Errorf("%w: changing retention needs a permission in virtual host %q", ErrNotAllowed, vhost)
 	}
 	return nil
@@ -69,17 +69,17 @@ func (s *Server) admit(needed Right, r *Request) (err error) {
 	if !s.hosts.include(r.Host) {
 		return fmt.Errorf("%w: %q", errOtherHost, hostOf(r.Host))
 	}
-	if r.User, err = s.Sessions.identify(r); err != nil {
+	if r.Identity, err = s.Sessions.identify(r); err != nil {
 		return err
 	}
-	r.View = s.view()
-	user, ok := r.View.User(r.User)
+	r.User, r.View = r.Identity.Name, s.view()
+	tags, ok := r.Identity.Tags(r.View)
 	if !ok {
 		return errBadCredentials
 	}
-	if !needed.grantedTo(user) {
+	if !needed.grantedTo(tags) {
 		return fmt.Errorf("%w: it needs the tag %s", ErrNotAllowed, strings.Join(tagsFor[needed], " or "))
 	}
-	r.SeesAll, r.IsAdministrator = Monitor.grantedTo(user), Administrator.grantedTo(user)
+	r.SeesAll, r.IsAdministrator = Monitor.grantedTo(tags), Administrator.grantedTo(tags)
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/admission/logins"
 )
 
 // This file remembers who is signed in to the console.
@@ -35,8 +36,9 @@ func (s sessionSecrets) key() sessionKey { return sha256.Sum256([]byte(s.Cookie 
 type sessionKey [sha256.Size]byte
 
 type session struct {
-	user  *catalog.User // at the time of the sign-in
-	began time.Time
+	identity logins.Identity
+	user     *catalog.User // at the time of the sign-in; nil for a token's user
+	began    time.Time
 }
 
 // sessionStore holds the sessions of a node. It is safe for concurrent use.
@@ -53,13 +55,13 @@ func newSessionStore(findUser func(name string) (*catalog.User, bool)) *sessionS
 }
 
 // Begin starts a session. If the user has too many, it ends the oldest one.
-func (s *sessionStore) Begin(user *catalog.User) sessionSecrets {
+func (s *sessionStore) Begin(id logins.Identity, user *catalog.User) sessionSecrets {
 	s.Sweep()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var own []sessionKey
 	for k, other := range s.sessions {
-		if other.user.Name == user.Name {
+		if other.identity.Name == id.Name {
 			own = append(own, k)
 		}
 	}
@@ -67,19 +69,19 @@ func (s *sessionStore) Begin(user *catalog.User) sessionSecrets {
 		delete(s.sessions, slices.MinFunc(own, func(a, b sessionKey) int { return s.sessions[a].began.Compare(s.sessions[b].began) }))
 	}
 	secrets := sessionSecrets{rand.Text(), rand.Text()}
-	s.sessions[secrets.key()] = session{user, time.Now()}
+	s.sessions[secrets.key()] = session{id, user, time.Now()}
 	return secrets
 }
 
 // User returns the user of a valid session.
-func (s *sessionStore) User(secrets sessionSecrets) (name string, ok bool) {
+func (s *sessionStore) User(secrets sessionSecrets) (id logins.Identity, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	found, ok := s.sessions[secrets.key()]
 	if !ok || !s.valid(found) {
-		return "", false
+		return logins.Identity{}, false
 	}
-	return found.user.Name, true
+	return found.identity, true
 }
 
 // End ends a session, if it exists.
@@ -98,6 +100,12 @@ func (s *sessionStore) Sweep() {
 }
 
 func (s *sessionStore) valid(found session) bool {
+	if time.Since(found.began) >= sessionLifetime {
+		return false
+	}
+	if found.identity.ByToken() {
+		return !found.identity.Expired()
+	}
 	now, ok := s.findUser(found.user.Name)
-	return ok && now.Hash == found.user.Hash && slices.Equal(now.Tags, found.user.Tags) && time.Since(found.began) < sessionLifetime
+	return ok && now.Hash == found.user.Hash && slices.Equal(now.Tags, found.user.Tags)
 }

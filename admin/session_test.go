@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/admission/logins"
 )
 
 func TestSessionStore_limits(t *testing.T) {
@@ -18,13 +19,13 @@ func TestSessionStore_limits(t *testing.T) {
 			}
 		}
 		ann, bob := &catalog.User{Name: "ann"}, &catalog.User{Name: "bob"}
-		other, oldest := s.Begin(bob), s.Begin(ann)
+		other, oldest := s.Begin(logins.Identity{Name: "bob"}, bob), s.Begin(logins.Identity{Name: "ann"}, ann)
 		time.Sleep(sessionLifetime - time.Second)
 		for range perUserMax - 1 {
-			s.Begin(ann)
+			s.Begin(logins.Identity{Name: "ann"}, ann)
 		}
 		want("the oldest session at the limit", oldest, true)
-		newest := s.Begin(ann)
+		newest := s.Begin(logins.Identity{Name: "ann"}, ann)
 		want("the oldest session beyond the limit", oldest, false)
 		want("another user's session", other, true)
 		time.Sleep(time.Second)

@@ -6,15 +6,19 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/admission/logins"
 )
 
-// access says what a connection's user may do. The handshake sets user, vhost and quota, which
-// never change after Open.
+// access says what a connection's user may do. The handshake sets vhost and quota, which never
+// change after Open. A renewal changes the login's rights, but not its user.
 type access struct {
-	directory   Directory
-	user, vhost string
-	quota       *admission.QuotaUse // nil before Open
+	directory Directory
+	login     logins.Session
+	vhost     string
+	quota     *admission.QuotaUse // nil before Open
 }
+
+func (a *access) user() string { return a.login.Identity().Name }
 
 // stream looks a stream up in the connection's virtual host.
 func (a *access) stream(name string) (*catalog.Stream, bool) {
@@ -22,23 +26,17 @@ func (a *access) stream(name string) (*catalog.Stream, bool) {
 }
 
 // mayStay reports whether the user still exists, and may still use the connection's virtual host.
-func (a *access) mayStay() bool {
-	_, exists := a.directory.View().User(a.user)
-	return exists && a.mayEnter(a.vhost)
-}
+func (a *access) mayStay() bool { return a.mayEnter(a.vhost) }
 
 // mayEnter reports whether the user may open a virtual host.
 func (a *access) mayEnter(vhost string) bool {
-	view := a.directory.View()
-	_, exists := view.VHost(vhost)
-	_, allowed := view.Permission(vhost, a.user)
-	return exists && allowed
+	return a.login.Identity().MayEnter(a.directory.View(), vhost)
 }
 
 // may reports whether the user has a permission on all of the streams.
 func (a *access) may(action catalog.Action, streams ...string) bool {
-	view := a.directory.View()
-	return !slices.ContainsFunc(streams, func(name string) bool { return !view.Allowed(a.vhost, a.user, action, name) })
+	view, id := a.directory.View(), a.login.Identity()
+	return !slices.ContainsFunc(streams, func(name string) bool { return !id.Allowed(view, a.vhost, action, name) })
 }
 
 // maySee reports whether the user may read or write each of the streams.

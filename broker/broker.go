@@ -28,7 +28,7 @@ type Broker struct {
 	router         *route.Router // takes the commands of this node's clients to replicas
 	server         *route.Server // carries out the commands of other nodes' clients
 	admission      *admission.Control
-	logins         authenticator
+	logins         *logins.Guard
 	quotas         *admission.Quotas
 	flow           nodeFlow
 	users          streamUsers
@@ -65,6 +65,7 @@ func New(config Config, directory Directory, replicas Replicas, peers Peers, gua
 		return nil, err
 	}
 	config = config.withDefaults()
+	config.InitialFrameMax = max(config.InitialFrameMax, uint32(guard.LoginBytesMax())) // a token can be large
 	if config.Memory == nil {
 		config.Memory = admission.NewBudget(max(2*config.UnconfirmedBytesNode, memoryMin))
 	}
@@ -72,7 +73,7 @@ func New(config Config, directory Directory, replicas Replicas, peers Peers, gua
 	config.UnconfirmedBytesNode = min(config.UnconfirmedBytesNode, config.Memory.Max()/2)
 	b := &Broker{
 		config: config, directory: directory,
-		logins: authenticator{logins: guard, directory: directory, certificateLogin: config.CertificateLogin},
+		logins: guard,
 		admission: admission.NewControl(admission.ConnectionLimits{
 			Connections: config.Connections, ConnectionsPerAddress: config.ConnectionsPerAddress,
 			NewConnectionsPerAddress: config.NewConnectionsPerAddress,

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -178,7 +179,7 @@ func (config Config) withDefaults() Config {
 	fill(&config.Heartbeat, 60*time.Second)
 	fill(&config.HandshakeTimeout, 10*time.Second)
 	fill(&config.TLSHandshakeTimeout, 10*time.Second)
-	fill(&config.CertificateLogin, byCommonName)
+	fill(&config.CertificateLogin, logins.ByCommonName)
 	fill(&config.FailedLoginDelay, 3*time.Second)
 	fill(&config.CloseTimeout, 10*time.Second)
 	fill(&config.PartialFrameTimeout, 120*time.Second)
@@ -300,8 +301,8 @@ func (config Config) Validate() error {
 			problems = append(problems, fmt.Errorf("%s is longer than 255 bytes: use a host name or an address", host.name))
 		}
 	}
-	if !slices.Contains(certificateLogins, config.CertificateLogin) {
-		problems = append(problems, fmt.Errorf("tls.login_from is %q: use one of %s", config.CertificateLogin, strings.Join(certificateLogins, ", ")))
+	if !slices.Contains(logins.CertificateLogins, config.CertificateLogin) {
+		problems = append(problems, fmt.Errorf("tls.login_from is %q: use one of %s", config.CertificateLogin, strings.Join(logins.CertificateLogins, ", ")))
 	}
 	return errors.Join(problems...)
 }

@@ -12,7 +12,7 @@
 // through publish.go and go out through deliver.go. session.go lists the parts of a connection.
 //
 // The handlers are methods of session. The parts keep the state, and none of them points back to
-// the session. access, locator, flow and authenticator know no frame of the stream protocol.
+// the session. access, locator and flow know no frame of the stream protocol.
 //
 // Package route finds the replica that carries out a command, on this node or on another. Package
 // socket moves bytes to and from a client. Packages admission and logins set the limits on clients.

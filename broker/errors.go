@@ -20,8 +20,6 @@ var ErrMetadata = errors.New("the cluster's metadata can't be changed now")
 var (
 	errVHostAccess       = errors.New("user has no access to the virtual host")
 	errAccess            = errors.New("access refused")
-	errOtherUser         = errors.New("a connection can't change its user")
-	errNoCertificate     = errors.New("the client has shown no certificate that names a user: see tls.client_ca, tls.verify and tls.login_from")
 	errTooMany           = errors.New("a limit of the connection is reached")
 	errReferenceTooLong  = errors.New("reference is longer than 255 bytes")
 	errReferenceInUse    = errors.New("connection has a publisher of the stream with this reference")
@@ -38,8 +36,8 @@ var codes = []struct {
 	err  error
 	code wire.ResponseCode
 }{
-	{errSASLMechanism, wire.CodeSaslMechanismNotSupported},
-	{errSASLMalformed, wire.CodeSaslError},
+	{logins.ErrMechanism, wire.CodeSaslMechanismNotSupported},
+	{logins.ErrMalformed, wire.CodeSaslError},
 	{logins.ErrWrong, wire.CodeAuthenticationFailure},
 	{logins.ErrLimited, wire.CodeAuthenticationFailure},
 	{logins.ErrLoopbackOnly, wire.CodeLoopbackOnly},

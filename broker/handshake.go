@@ -57,7 +57,7 @@ func serverProperties(config Config) wire.Properties {
 func (s *session) saslHandshake(q *wire.SaslHandshake) error {
 	s.handshake.state = authenticating
 	s.out.answer(&wire.SaslHandshakeResponse{
-		Correlation: q.Correlation, Code: wire.CodeOK, Mechanisms: wire.StringsOf(saslMechanisms(s.conn.Secure())...),
+		Correlation: q.Correlation, Code: wire.CodeOK, Mechanisms: wire.StringsOf(logins.Mechanisms(s.conn.Secure())...),
 	})
 	return nil
 }
@@ -67,14 +67,14 @@ func (s *session) saslAuthenticate(q *wire.SaslAuthenticate) error {
 	h, arrived := &s.handshake, time.Now()
 	renewal := h.state == open
 	if renewal && q.Mechanism != h.mechanism {
-		return s.refuseLater(q, wire.CodeSaslCannotChangeMechanism, errSASLMechanism, arrived)
+		return s.refuseLater(q, wire.CodeSaslCannotChangeMechanism, logins.ErrMechanism, arrived)
 	}
-	user, err := s.broker.logins.logIn(s.broker.context, s.conn, q.Mechanism, q.Data)
+	id, err := s.broker.logins.SASL(s.broker.context, clientOf(s.conn, logins.StreamPort, s.config.CertificateLogin), q.Mechanism, q.Data)
 	if !renewal {
 		s.frames.Until = s.frames.Until.Add(time.Since(arrived)) // the check does not count against the client
 	}
 	switch {
-	case errors.Is(err, errSASLMechanism), errors.Is(err, errSASLMalformed), errors.Is(err, logins.ErrLoopbackOnly):
+	case errors.Is(err, logins.ErrMechanism), errors.Is(err, logins.ErrMalformed), errors.Is(err, logins.ErrLoopbackOnly):
 		s.refuse(q, err)
 		return answered{err}
 	case errors.Is(err, logins.ErrLate):
@@ -82,20 +82,28 @@ func (s *session) saslAuthenticate(q *wire.SaslAuthenticate) error {
 	case err != nil:
 		s.broker.stats.failedLogins.Add(1)
 		return s.refuseLater(q, wire.CodeAuthenticationFailure, err, arrived)
-	case renewal && user != s.access.user:
-		return s.refuseLater(q, wire.CodeSaslCannotChangeUsername, errOtherUser, arrived)
-	case renewal && !s.access.mayEnter(s.access.vhost):
+	case renewal:
+		return s.renew(q, id, arrived)
+	}
+	s.respond(q.Key(), q.Correlation, wire.CodeOK)
+	s.access.login.Begin(id, s.tokenExpired)
+	h.state, h.mechanism = tuning, q.Mechanism
+	h.frameMax, h.frameMaxFrom = s.config.frameLimit(s.config.proposedFrameMax()) // Open may come without Tune
+	s.out.answer(&wire.Tune{FrameMax: h.frameMax, Heartbeat: s.config.heartbeatSeconds()})
+	return nil
+}
+
+// renew gives an open connection the rights of a new login. A new token may allow less.
+func (s *session) renew(q *wire.SaslAuthenticate, id logins.Identity, arrived time.Time) error {
+	if err := s.access.login.Renew(id); err != nil {
+		return s.refuseLater(q, wire.CodeSaslCannotChangeUsername, err, arrived)
+	}
+	if !s.access.mayStay() {
 		return s.refuseLater(q, wire.CodeVirtualHostAccessFailure, errVHostAccess, arrived)
 	}
 	s.respond(q.Key(), q.Correlation, wire.CodeOK)
-	if renewal {
-		s.recheckAccess()
-		return nil
-	}
-	s.access.user, h.mechanism = user, q.Mechanism
-	h.state = tuning
-	h.frameMax, h.frameMaxFrom = s.config.frameLimit(s.config.proposedFrameMax()) // Open may come without Tune
-	s.out.answer(&wire.Tune{FrameMax: h.frameMax, Heartbeat: s.config.heartbeatSeconds()})
+	s.offsets.forget()
+	s.recheckAccess()
 	return nil
 }
 
@@ -132,7 +140,7 @@ func (h *handshake) heartbeatInterval() time.Duration {
 
 func (s *session) open(q *wire.Open) (err error) {
 	h, b := &s.handshake, s.broker
-	arrived, user, vhost := time.Now(), s.access.user, q.VirtualHost
+	arrived, user, vhost := time.Now(), s.access.user(), q.VirtualHost
 	if !s.access.mayEnter(vhost) {
 		return s.refuseLater(q, wire.CodeVirtualHostAccessFailure, fmt.Errorf("%w: user %q, virtual host %q", errVHostAccess, user, vhost), arrived)
 	}

@@ -42,8 +42,7 @@ func (b *Broker) logEnd(s *session, err error) {
 		b.warn(s.conn.Peer, err, "guess", guessProtocol(s.frames.First[:]))
 	case errors.As(err, &broken), errors.Is(err, socket.ErrBlocked), errors.Is(err, socket.ErrKeyUpdates):
 		b.warn(s.conn.Peer, err, "connection", s.name)
-	case errors.Is(err, logins.ErrWrong), errors.Is(err, logins.ErrLimited), errors.Is(err, logins.ErrLoopbackOnly), errors.Is(err, logins.ErrLate):
-		// the guard has logged it
+	case logins.Logged(err):
 	case errors.As(err, new(delayedRefusal)):
 		b.warn(s.conn.Peer, err)
 	case err == nil, errors.Is(err, io.EOF), errors.Is(err, net.ErrClosed):

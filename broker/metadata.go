@@ -41,7 +41,6 @@ func (s *session) metadata(q *wire.Metadata) error {
 	s.awaitElections(q.Streams.All())
 	view := s.broker.directory.View()
 	nodes := &brokerList{broker: s.broker, secure: s.conn.Secure(), numbers: map[string]uint16{}}
-	rights, _ := view.Permission(s.access.vhost, s.access.user)
 	missing := codeOf(s.broker.router.Missing())
 	seen := map[string]struct{}{}
 	streams := wire.StreamsMetadataFrom(func(yield func(wire.StreamMetadata) bool) {
@@ -51,7 +50,7 @@ func (s *session) metadata(q *wire.Metadata) error {
 			}
 			seen[name] = struct{}{}
 			m := wire.StreamMetadata{Stream: name, Code: wire.CodeOK, Leader: wire.NoLeader}
-			if rights == nil || !rights.Allows(catalog.Read, name) && !rights.Allows(catalog.Write, name) {
+			if !s.access.maySee(name) {
 				m.Code = wire.CodeAccessRefused
 			} else if stream, ok := view.Stream(s.access.vhost, name); ok {
 				nodes.locate(&m, view, stream)

@@ -47,6 +47,9 @@ func (o *offsetStore) store(payload []byte) error {
 	return nil
 }
 
+// forget drops the cached permission.
+func (o *offsetStore) forget() { o.view = nil }
+
 func (o *offsetStore) storeUncached(q *wire.StoreOffset) {
 	o.view = nil
 	view := o.access.directory.View() // taken first, so that the cached results are at least as new

@@ -92,7 +92,7 @@ func (s *session) describe() Connection {
 		Name:     s.name,
 		PeerHost: s.conn.Peer.Addr().String(), PeerPort: int(s.conn.Peer.Port()),
 		Host: s.conn.Local.Addr().String(), Port: int(s.conn.Local.Port()),
-		User: s.access.user, VHost: s.access.vhost, Mechanism: s.handshake.mechanism,
+		User: s.access.user(), VHost: s.access.vhost, Mechanism: s.handshake.mechanism,
 		FrameMax: s.handshake.frameMax, Heartbeat: time.Duration(s.handshake.heartbeatSeconds) * time.Second,
 		Connected: s.since, Blocked: s.waiter.Blocked.Load(),
 		Properties: maps.Clone(s.handshake.properties),

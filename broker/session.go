@@ -84,6 +84,7 @@ func newSession(b *Broker, conn net.Conn, settings *tls.Config, ticket *admissio
 func (s *session) run() {
 	s.account = s.config.Memory.Open(s.kill)
 	defer s.account.Close()
+	defer s.access.login.End()
 	s.frames.Account = s.account
 	s.out.setAccount(s.account)
 	if err := s.conn.Handshake(s.broker.context, s.since, s.config.TLSHandshakeTimeout); err != nil {

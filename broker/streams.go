@@ -42,7 +42,7 @@ func (s *session) createStream(given string, properties wire.Properties) error {
 	ctx, cancel := s.requestContext()
 	defer cancel()
 	if err := s.broker.directory.CreateStream(ctx, CreateStream{
-		VHost: s.access.vhost, Name: name, Arguments: arguments, Creator: s.access.user,
+		VHost: s.access.vhost, Name: name, Arguments: arguments, Creator: s.access.user(),
 	}); err != nil {
 		return err
 	}

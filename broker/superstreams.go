@@ -60,7 +60,7 @@ func (s *session) createSuperStream(q *wire.CreateSuperStream) error {
 // checkSuperStream checks a request before anything is created. Bad arguments give an internal
 // error here, as in RabbitMQ.
 func (s *session) checkSuperStream(q *wire.CreateSuperStream) (CreateSuperStream, error) {
-	request := CreateSuperStream{VHost: s.access.vhost, Creator: s.access.user}
+	request := CreateSuperStream{VHost: s.access.vhost, Creator: s.access.user()}
 	var err error
 	if request.Name, err = catalog.StreamName(q.Name); err != nil {
 		return request, err

@@ -23,7 +23,7 @@ func ifReadable(next admin.Handler) admin.Handler {
 		if err != nil {
 			return nil, err
 		}
-		if !r.View.Allowed(stream.VHost, r.User, catalog.Read, stream.Name) {
+		if !r.Identity.Allowed(r.View, stream.VHost, catalog.Read, stream.Name) {
 			return admin.Reply{Status: http.StatusForbidden, Body: admin.Failure{
 				Code: "not_allowed", Message: fmt.Sprintf("user %q has no permission to read %q", r.User, stream.Name),
 				Try: "an administrator can grant it with millrace permission set",

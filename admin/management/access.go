@@ -95,6 +95,9 @@ func listUsers(r *admin.Request) (list []object, err error) {
 }
 
 func whoami(r *admin.Request) (any, error) {
+	if tags, _ := r.Identity.Tags(r.View); r.Identity.ByToken() {
+		return object{"name": r.User, "tags": tags}, nil
+	}
 	r.SetPathValue("user", r.User)
 	return one(listUsers)(r)
 }

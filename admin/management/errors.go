@@ -95,7 +95,7 @@ func unsupported(r *admin.Request) (any, error) {
 func require(r *admin.Request, action catalog.Action, names ...string) error {
 	vhost := r.PathValue("vhost")
 	for _, name := range names {
-		if !r.View.Allowed(vhost, r.User, action, name) {
+		if !r.Identity.Allowed(r.View, vhost, action, name) {
 			return fmt.Errorf("%w: user %q has no %s permission for %q in virtual host %q", errNoPermission, r.User, action, name, vhost)
 		}
 	}

@@ -121,7 +121,8 @@ func (t *Quotas) Connect(view *catalog.State, user, vhost string, remote func() 
 		}
 		return nil
 	})
-	if most := shareOf(t.connectionsMax); err == nil && !userLimited && view.UserCount() > 1 && here.Connections > int64(most) {
+	_, local := view.User(user) // a token's user is not
+	if most := shareOf(t.connectionsMax); err == nil && !userLimited && (view.UserCount() > 1 || !local) && here.Connections > int64(most) {
 		err = fmt.Errorf("%w: user %q has %d of the node's connections (stream.connections is %d), and the rest is for other users; %s of its own lifts this",
 			ErrQuota, user, most, t.connectionsMax, catalog.MaxConnections)
 	}

@@ -1,8 +1,10 @@
-// Package logins limits wrong passwords, and the cost of checking passwords.
+// Package logins finds out who a client is, by its password, token or certificate.
 //
-// A Guard decides whether a client may log in now. The stream port and both HTTP ports share one.
+// A Guard decides whether a client may log in now. All ports share one. It limits wrong passwords,
+// and the cost of checking passwords. A login gives an Identity, which says what the user may do.
 //
-// The package knows neither sockets nor how passwords are hashed. Read first: Guard.Password.
+// The package knows neither sockets nor how passwords are hashed. Read first: login.go, Identity
+// and Guard.Password.
 //
 // # What is limited
 //

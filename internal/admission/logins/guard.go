@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/admission/tokens"
 )
 
 // The reasons why a login fails. They are for the log. A client must learn only that the login
@@ -54,6 +55,8 @@ type Config struct {
 	// Proves reports whether a password matches a stored hash. It must take as long for an empty
 	// hash, so that timing does not reveal which users exist.
 	Proves func(hash string, password []byte) bool
+	// Tokens is nil if the node takes no tokens.
+	Tokens *tokens.Verifier
 	// Warn logs a failure. Guard limits how often it is called.
 	Warn func(message string, pairs ...any)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -206,7 +207,7 @@ func TestLogins_lateIsNotWrong(t *testing.T) {
 		}
 		w.scheduler.free = 1
 		w.want(t, nil, stranger, "ann", "right")
-		if f := w.Failures()[7]; f != (Failures{HTTPPort, "late", 5}) {
+		if f := w.Failures(); !slices.Contains(f, Failures{HTTPPort, "late", 5}) {
 			t.Errorf("counted is %v", f)
 		}
 	})

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/millrace/millrace/internal/admission/tokens"
 )
 
 // Port is the kind of port that a login came by.
@@ -14,16 +16,27 @@ type Port int
 const (
 	StreamPort Port = iota
 	HTTPPort
+	AMQPPort
 	ports int = iota
 )
 
-func (p Port) String() string { return [...]string{"stream", "http"}[p] }
+func (p Port) String() string { return [...]string{"stream", "http", "amqp"}[p] }
 
-// reasons gives each login error its metric label.
+// reasons gives each login error its metric label. The first matching row counts.
 var reasons = [...]struct {
 	err  error
 	name string
-}{{ErrWrong, "wrong"}, {ErrLimited, "limited"}, {ErrLoopbackOnly, "loopback_only"}, {ErrLate, "late"}}
+}{{ErrWrong, "wrong"}, {ErrLimited, "limited"}, {ErrLoopbackOnly, "loopback_only"}, {tokens.ErrRefused, "token"}, {tokens.ErrNoKeys, "no_keys"}, {ErrLate, "late"}}
+
+// Logged reports whether err is a failed login that a Guard has counted and logged.
+func Logged(err error) bool {
+	for _, reason := range reasons {
+		if errors.Is(err, reason.err) {
+			return true
+		}
+	}
+	return false
+}
 
 // counts are the failed logins since the start.
 type counts [ports][len(reasons)]atomic.Uint64
@@ -31,7 +44,7 @@ type counts [ports][len(reasons)]atomic.Uint64
 // Failures counts the failed logins since startup for one port and reason.
 type Failures struct {
 	Port   Port
-	Reason string // wrong, limited, loopback_only or late
+	Reason string // wrong, limited, loopback_only, token, no_keys or late
 	Count  uint64
 }
 
@@ -53,9 +66,12 @@ func (g *Guard) recordFailure(from Origin, user string, err error) error {
 	for i, reason := range reasons {
 		if errors.Is(err, reason.err) {
 			g.counts[from.Port][i].Add(1)
+			break
 		}
 	}
-	if len(user) > userBytesMax {
+	if tokens.Resembles([]byte(user)) { // the client has put it in the wrong field
+		user = "(a token as the name)"
+	} else if len(user) > userBytesMax {
 		user = fmt.Sprintf("a name of %d bytes", len(user))
 	}
 	address := from.Address.String()

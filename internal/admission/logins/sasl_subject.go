@@ -1,4 +1,4 @@
-package broker
+package logins
 
 import (
 	"cmp"
@@ -13,13 +13,13 @@ import (
 
 // The parts of a certificate that can name the user.
 const (
-	byCommonName        = "common_name"
-	byDistinguishedName = "distinguished_name"
-	byAlternativeName   = "subject_alternative_name"
+	ByCommonName        = "common_name"
+	ByDistinguishedName = "distinguished_name"
+	ByAlternativeName   = "subject_alternative_name"
 )
 
-// certificateLogins are the values of the setting tls.login_from.
-var certificateLogins = []string{byCommonName, byDistinguishedName, byAlternativeName}
+// CertificateLogins are the values of the setting tls.login_from.
+var CertificateLogins = []string{ByCommonName, ByDistinguishedName, ByAlternativeName}
 
 // certifiedUsers returns the user names in the given part of a certificate, the preferred one first.
 //
@@ -32,11 +32,11 @@ var certificateLogins = []string{byCommonName, byDistinguishedName, byAlternativ
 func certifiedUsers(cert *x509.Certificate, from string) []string {
 	var names []string
 	switch from {
-	case byCommonName:
+	case ByCommonName:
 		names = []string{strings.Join(commonNames(cert.RawSubject), ","), cert.Subject.CommonName}
-	case byDistinguishedName:
+	case ByDistinguishedName:
 		names = []string{distinguishedName(cert.RawSubject), cert.Subject.String()}
-	case byAlternativeName:
+	case ByAlternativeName:
 		switch {
 		case len(cert.DNSNames) > 0:
 			names = cert.DNSNames[:1]

@@ -1,4 +1,4 @@
-package broker
+package logins
 
 import (
 	"bytes"
@@ -22,20 +22,20 @@ func TestParseCredentials(t *testing.T) {
 		{name: "plain", mechanism: "PLAIN", data: "\x00ann\x00pw", user: "ann", password: "pw"},
 		{name: "plain empty password", mechanism: "PLAIN", data: "\x00ann\x00", user: "ann"},
 		{name: "plain empty user", mechanism: "PLAIN", data: "\x00\x00pw", password: "pw"},
-		{name: "plain nothing", mechanism: "PLAIN", err: errSASLMalformed},
-		{name: "plain no separator", mechanism: "PLAIN", data: "annpw", err: errSASLMalformed},
-		{name: "plain one separator", mechanism: "PLAIN", data: "\x00ann", err: errSASLMalformed},
-		{name: "plain three separators", mechanism: "PLAIN", data: "\x00ann\x00p\x00w", err: errSASLMalformed},
-		{name: "plain 100 separators", mechanism: "PLAIN", data: strings.Repeat("\x00", 100), err: errSASLMalformed},
-		{name: "plain authorization id", mechanism: "PLAIN", data: "eve\x00ann\x00pw", err: errSASLMalformed},
+		{name: "plain nothing", mechanism: "PLAIN", err: ErrMalformed},
+		{name: "plain no separator", mechanism: "PLAIN", data: "annpw", err: ErrMalformed},
+		{name: "plain one separator", mechanism: "PLAIN", data: "\x00ann", err: ErrMalformed},
+		{name: "plain three separators", mechanism: "PLAIN", data: "\x00ann\x00p\x00w", err: ErrMalformed},
+		{name: "plain 100 separators", mechanism: "PLAIN", data: strings.Repeat("\x00", 100), err: ErrMalformed},
+		{name: "plain authorization id", mechanism: "PLAIN", data: "eve\x00ann\x00pw", err: ErrMalformed},
 		{name: "amqplain", mechanism: "AMQPLAIN", data: login + password, user: "ann", password: "pw"},
 		{name: "amqplain other order", mechanism: "AMQPLAIN", data: password + amqField("x", 'S', "y") + login, user: "ann", password: "pw"},
-		{name: "amqplain no password", mechanism: "AMQPLAIN", data: login, err: errSASLMalformed},
-		{name: "amqplain wrong type", mechanism: "AMQPLAIN", data: login + amqField("PASSWORD", 'x', "pw"), err: errSASLMalformed},
-		{name: "amqplain cut", mechanism: "AMQPLAIN", data: (login + password)[:len(login+password)-1], err: errSASLMalformed},
-		{name: "external", mechanism: "EXTERNAL", err: errSASLMechanism},
-		{name: "anonymous", mechanism: "ANONYMOUS", err: errSASLMechanism},
-		{name: "lower case", mechanism: "plain", data: "\x00ann\x00pw", err: errSASLMechanism},
+		{name: "amqplain no password", mechanism: "AMQPLAIN", data: login, err: ErrMalformed},
+		{name: "amqplain wrong type", mechanism: "AMQPLAIN", data: login + amqField("PASSWORD", 'x', "pw"), err: ErrMalformed},
+		{name: "amqplain cut", mechanism: "AMQPLAIN", data: (login + password)[:len(login+password)-1], err: ErrMalformed},
+		{name: "external", mechanism: "EXTERNAL", err: ErrMechanism},
+		{name: "anonymous", mechanism: "ANONYMOUS", err: ErrMechanism},
+		{name: "lower case", mechanism: "plain", data: "\x00ann\x00pw", err: ErrMechanism},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			user, password, err := parseSASL(row.mechanism, []byte(row.data))

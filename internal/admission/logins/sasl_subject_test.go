@@ -1,4 +1,4 @@
-package broker
+package logins
 
 import (
 	"crypto/x509"
@@ -50,16 +50,16 @@ func TestCertifiedUsers(t *testing.T) {
 		from string
 		want []string
 	}{
-		{certificate(oidCN, "ann", oidO, "Test"), byCommonName, []string{"ann"}},
-		{certificate(oidCN, "Users", oidCN, "ann"), byCommonName, []string{"Users,ann", "ann"}},
-		{x509.Certificate{DNSNames: []string{"ann"}}, byCommonName, nil},
-		{certificate(oidCN, "vm", oidO, "client"), byDistinguishedName, []string{"O=client,CN=vm", "CN=vm,O=client"}},
-		{certificate(oidO, "client", oidCN, "vm"), byDistinguishedName, []string{"CN=vm,O=client"}},
-		{x509.Certificate{Subject: pkix.Name{CommonName: "ann"}}, byAlternativeName, nil},
-		{x509.Certificate{DNSNames: []string{"a.example", "b.example"}, URIs: []*url.URL{uri}}, byAlternativeName, []string{"a.example"}},
-		{x509.Certificate{EmailAddresses: []string{"ann@example"}, URIs: []*url.URL{uri}}, byAlternativeName, []string{"ann@example"}},
-		{x509.Certificate{URIs: []*url.URL{uri}}, byAlternativeName, []string{"spiffe://example/ann"}},
-		{x509.Certificate{IPAddresses: []net.IP{net.IPv4(192, 0, 2, 1)}}, byAlternativeName, []string{"192.0.2.1"}},
+		{certificate(oidCN, "ann", oidO, "Test"), ByCommonName, []string{"ann"}},
+		{certificate(oidCN, "Users", oidCN, "ann"), ByCommonName, []string{"Users,ann", "ann"}},
+		{x509.Certificate{DNSNames: []string{"ann"}}, ByCommonName, nil},
+		{certificate(oidCN, "vm", oidO, "client"), ByDistinguishedName, []string{"O=client,CN=vm", "CN=vm,O=client"}},
+		{certificate(oidO, "client", oidCN, "vm"), ByDistinguishedName, []string{"CN=vm,O=client"}},
+		{x509.Certificate{Subject: pkix.Name{CommonName: "ann"}}, ByAlternativeName, nil},
+		{x509.Certificate{DNSNames: []string{"a.example", "b.example"}, URIs: []*url.URL{uri}}, ByAlternativeName, []string{"a.example"}},
+		{x509.Certificate{EmailAddresses: []string{"ann@example"}, URIs: []*url.URL{uri}}, ByAlternativeName, []string{"ann@example"}},
+		{x509.Certificate{URIs: []*url.URL{uri}}, ByAlternativeName, []string{"spiffe://example/ann"}},
+		{x509.Certificate{IPAddresses: []net.IP{net.IPv4(192, 0, 2, 1)}}, ByAlternativeName, []string{"192.0.2.1"}},
 	} {
 		if got := certifiedUsers(&r.cert, r.from); !slices.Equal(got, r.want) {
 			t.Errorf("%s: %q, want %q", r.from, got, r.want)

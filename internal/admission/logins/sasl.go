@@ -1,4 +1,4 @@
-package broker
+package logins
 
 import (
 	"bytes"
@@ -9,7 +9,7 @@ import (
 // This file reads which user a client claims to be.
 //
 // parseSASL reads the user and password of PLAIN and AMQPLAIN. certifiedUsers reads the user from a
-// client's certificate, for EXTERNAL. logins.Guard decides whether the claim is true.
+// client's certificate, for EXTERNAL. Guard decides whether the claim is true.
 
 // The supported mechanisms.
 const (
@@ -20,13 +20,13 @@ const (
 
 // The errors of parseSASL.
 var (
-	errSASLMechanism = errors.New("SASL mechanism is not offered here")
-	errSASLMalformed = errors.New("SASL data is malformed")
+	ErrMechanism = errors.New("SASL mechanism is not offered here")
+	ErrMalformed = errors.New("SASL data is malformed")
 )
 
-// saslMechanisms lists what a connection offers. Under TLS it includes EXTERNAL even for clients
+// Mechanisms lists what a connection offers. Under TLS it includes EXTERNAL even for clients
 // without a certificate: some clients hang if their mechanism is missing, but none on a refusal.
-func saslMechanisms(secure bool) []string {
+func Mechanisms(secure bool) []string {
 	if secure {
 		return []string{amqPlain, saslExternal, saslPlain}
 	}
@@ -43,10 +43,10 @@ func parseSASL(mechanism string, data []byte) (user string, password []byte, err
 	case amqPlain:
 		name, password, ok = parseAMQPlain(data)
 	default:
-		return "", nil, errSASLMechanism
+		return "", nil, ErrMechanism
 	}
 	if !ok {
-		return "", nil, errSASLMalformed
+		return "", nil, ErrMalformed
 	}
 	return string(name), password, nil
 }

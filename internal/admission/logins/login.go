@@ -1,0 +1,105 @@
+package logins
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/millrace/millrace/internal/admission/tokens"
+)
+
+// ErrNoCertificate refuses the mechanism EXTERNAL.
+var ErrNoCertificate = errors.New("the client has shown no certificate that names a user: see tls.client_ca, tls.verify and tls.login_from")
+
+// Client is what a port knows of a connection before its login.
+type Client struct {
+	Origin
+	TLS *tls.ConnectionState // nil on a plain port
+	// CertificateLogin is one of CertificateLogins.
+	CertificateLogin string
+}
+
+// SASL logs a client in by its password, token or certificate.
+func (g *Guard) SASL(ctx context.Context, client Client, mechanism string, data []byte) (Identity, error) {
+	if mechanism != saslExternal || client.TLS == nil {
+		user, secret, err := parseSASL(mechanism, data)
+		if err != nil {
+			return Identity{}, err
+		}
+		return g.Secret(ctx, client.Origin, user, secret)
+	}
+	var names []string
+	if chains := client.TLS.VerifiedChains; len(chains) > 0 { // verified against tls.client_ca
+		names = certifiedUsers(chains[0][0], client.CertificateLogin)
+	}
+	if len(names) == 0 {
+		return Identity{}, ErrNoCertificate
+	}
+	user := names[0]
+	for _, name := range slices.Backward(names) { // the first name that exists wins
+		if _, exists := g.config.Stored(name); exists {
+			user = name
+		}
+	}
+	return local(user, g.Certified(client.Origin, user))
+}
+
+// Secret logs a client in by a password, or by a token in its place. With a token, user is ignored.
+func (g *Guard) Secret(ctx context.Context, from Origin, user string, secret []byte) (Identity, error) {
+	if g.config.Tokens != nil && tokens.Resembles(secret) {
+		return g.Token(ctx, from, secret)
+	}
+	return local(user, g.Password(ctx, from, user, secret))
+}
+
+func local(user string, err error) (Identity, error) {
+	if err != nil {
+		return Identity{}, err
+	}
+	return Identity{Name: user}, nil
+}
+
+// Token logs a client in by a token. A signature can't be guessed and is cheap to check, so there is
+// neither a limit nor a cache. The error wraps tokens.ErrRefused or ErrLate.
+func (g *Guard) Token(ctx context.Context, from Origin, text []byte) (Identity, error) {
+	id, err := g.token(ctx, text)
+	return id, g.recordFailure(from, unknownTokenUser, err)
+}
+
+// unknownTokenUser stands in the log for a user whom no valid token names.
+const unknownTokenUser = "(a token)"
+
+func (g *Guard) token(ctx context.Context, text []byte) (Identity, error) {
+	if g.config.Tokens == nil {
+		return Identity{}, fmt.Errorf("%w: this node has neither oauth.issuer nor oauth.jwks", tokens.ErrRefused)
+	}
+	ctx, cancel := context.WithTimeout(ctx, g.config.Patience)
+	defer cancel()
+	token, err := g.config.Tokens.Verify(ctx, text)
+	if errors.Is(err, tokens.ErrNoKeys) {
+		return Identity{}, lateError{err}
+	} else if err != nil {
+		return Identity{}, err
+	}
+	name := TokenPrefix + token.User
+	if _, taken := g.config.Stored(name); taken {
+		return Identity{}, fmt.Errorf("%w: a local user has the name %q", tokens.ErrRefused, name)
+	}
+	return Identity{name, token}, nil
+}
+
+// lateError is ErrLate with another text.
+type lateError struct{ error }
+
+func (e lateError) Unwrap() []error { return []error{e.error, ErrLate} }
+
+// LoginBytesMax is the size that a frame with a login must be allowed to have. It is 0 if the node
+// takes no tokens.
+func (g *Guard) LoginBytesMax() int {
+	if g.config.Tokens == nil {
+		return 0
+	}
+	return tokens.BytesMax + 1<<10
+}
