@@ -15,16 +15,15 @@ import (
 )
 
 // Consume makes each consumer read load.Messages from the start of its stream. The stream must hold
-// that many.
+// that many. The time runs from the first Subscribe, so that logging in and hanging up do not count.
 func (r *Runner) Consume(ctx context.Context, load Load) (Result, error) {
 	result := Result{Kind: "consume", Load: load, Started: time.Now()}
-	begin := time.Now()
 	consumers, err := r.consumers(ctx, load, wire.OffsetSpec{Type: wire.OffsetFirst}, nil)
 	if err != nil {
 		return result, err
 	}
 	result.Broker = consumers[0].conn.Server.Properties
-	err = r.collect(ctx, consumers, &result, begin, nil)
+	err = r.collect(ctx, consumers, &result, consumers[0].connected, nil)
 	return result, err
 }
 
@@ -38,7 +37,7 @@ func (r *Runner) collect(ctx context.Context, consumers []*consumer, result *Res
 			failure = ctx.Err()
 		}
 	}
-	bytes, latency := uint64(0), newHistogram()
+	elapsed, bytes, latency := time.Since(begin), uint64(0), newHistogram()
 	for _, c := range consumers {
 		hangUp(c.conn, failure)
 		result.Messages += c.taken
@@ -49,7 +48,7 @@ func (r *Runner) collect(ctx context.Context, consumers []*consumer, result *Res
 		}
 	}
 	result.EndToEnd = summary(latency)
-	result.finish(bytes, time.Since(begin))
+	result.finish(bytes, elapsed)
 	if failure != nil {
 		return failure
 	}
@@ -58,11 +57,12 @@ func (r *Runner) collect(ctx context.Context, consumers []*consumer, result *Res
 
 // consumer reads on a connection of its own.
 type consumer struct {
-	conn     *client.Conn
-	total    *Counters
-	messages uint64 // stop after so many
-	done     chan error
-	latency  *hdrhistogram.Histogram // nil: count chunks without decoding their records
+	conn      *client.Conn
+	connected time.Time
+	total     *Counters
+	messages  uint64 // stop after so many
+	done      chan error
+	latency   *hdrhistogram.Histogram // nil: count chunks without decoding their records
 
 	taken, bytes, disorder uint64
 	next                   chunk.Offset
@@ -77,7 +77,7 @@ func (r *Runner) consumers(ctx context.Context, load Load, from wire.OffsetSpec,
 		if err != nil {
 			return nil, fmt.Errorf("consumer %d: %w", i+1, err)
 		}
-		c := &consumer{conn: conn, total: &r.Counters, messages: load.Messages, done: make(chan error, 1)}
+		c := &consumer{conn: conn, connected: time.Now(), total: &r.Counters, messages: load.Messages, done: make(chan error, 1)}
 		if latencies != nil {
 			c.latency = latencies()
 		}
