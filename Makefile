@@ -22,7 +22,7 @@ soak: ## look for new faults for HOURS (8): kills, new seeds, crash states, fuzz
 	scripts/soak.sh
 bench: build ## measure this machine: OF=node (the default), tls, tracking, start, or guard (RECORD=1 for new baselines)
 	scripts/bench.sh $(OF)
-bench-peers: build ## measure beside RabbitMQ and NATS: all rows of docs/performance.md, or ROWS=P1,P9
+bench-peers: build ## measure beside RabbitMQ and NATS: all rows of docs/performance.md, or ROWS=M1,P9
 	scripts/bench.sh peers
 clients: ## test the official Go client, then install and test the others: all, or CLIENTS=javascript,java,python,rust,tools
 	go -C integration/goclient test -count 1 -timeout 20m -v ./... && CLIENTS=$(or $(CLIENTS),all) go test ./integration/clients -count 1 -timeout 30m -v

@@ -35,6 +35,7 @@ integration() { # folder pattern variable=value…
 step thousand integration cases/limits '^TestThousand_' THOUSAND=1000 STARVED=20
 step bench make bench
 step bench-peers make bench-peers
+step bench-release make bench-peers ROWS=release ROUNDS=5 TIME=3s
 step bench-cluster make bench-peers ROWS=cluster ROUNDS=1
 step bench-tls make bench OF=tls
 step bench-tracking make bench OF=tracking

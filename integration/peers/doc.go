@@ -2,7 +2,8 @@
 //
 // `make bench-peers` runs TestPeers, which starts all brokers on loopback and prints the figures for
 // docs/performance.md. Read rows_test.go first: it lists the loads and the goals. Each round is a
-// subtest, so a failure ends only that round's row. A missed goal is reported and is no failure.
+// subtest, so a failure ends only that round's row. A missed goal is reported. It is a
+// failure only in the rows that compare Millrace with its last release.
 //
 // The package is a module of its own, which keeps NATS out of the product's dependencies. It needs
 // Linux.

@@ -33,6 +33,14 @@ var (
 // figures are the values of one round.
 type figures map[figure]float64
 
+// better reports whether a is a better value than b.
+func (f figure) better(a, b float64) bool {
+	if f == rate || f == throughput || f.unit == " %" {
+		return a > b
+	}
+	return a < b
+}
+
 // format writes a value with three significant digits and its unit.
 func (f figure) format(value float64) string {
 	switch {

@@ -43,8 +43,11 @@ func newArrivals(expected int) *arrivals {
 	return &arrivals{latencies: make([]float64, 0, expected), expected: expected, complete: make(chan struct{})}
 }
 
-func (a *arrivals) add(body []byte) {
-	late := time.Since(time.Unix(0, int64(binary.BigEndian.Uint64(body))))
+func dueTime(body []byte) int64 { return int64(binary.BigEndian.Uint64(body)) }
+
+// add records a message that was due at a time in Unix nanoseconds.
+func (a *arrivals) add(due int64) {
+	late := time.Since(time.Unix(0, due))
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.latencies = append(a.latencies, 1000*late.Seconds())
@@ -58,7 +61,7 @@ func (a *arrivals) await(ctx context.Context) (bench.Latency, error) {
 	select {
 	case <-a.complete:
 	case <-ctx.Done():
-		return bench.Latency{}, fmt.Errorf("wait for the readers: %w", ctx.Err())
+		return bench.Latency{}, fmt.Errorf("wait for the messages: %w", ctx.Err())
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -2,6 +2,7 @@ package peers
 
 import (
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/internal/cli/bench"
@@ -36,10 +37,10 @@ const (
 )
 
 // read fills new streams, and measures the first read of them. The amount is what the slowest broker
-// takes in about two rounds: 1.2 million messages of 100 B, or 294,000 of 1 KiB.
+// takes in about five rounds: 3 million messages of 100 B, or 735,000 of 1 KiB.
 func read(l bench.Load, from source) load {
 	return load{round: func(r *round) {
-		const bytesPerSecond, overheadBytes = 300e6, 200
+		const bytesPerSecond, overheadBytes = 750e6, 200
 		fill, share := l, l
 		share.Messages = uint64(r.span.Seconds()*bytesPerSecond) / uint64((l.Size+overheadBytes)*l.Streams)
 		fill.Messages = share.Messages * uint64(l.Streams)
@@ -74,9 +75,9 @@ type manyStreamsDriver interface {
 	senders(r *round, streams []string) (send func(stream int, body []byte) error, drain func() error)
 }
 
-// manyStreams sends a message a second to each of 1,000 streams, spread evenly over the second.
+// manyStreams sends a message a second to each of many streams, spread evenly over the second.
 func manyStreams(r *round) {
-	driver, streams := r.driver.(manyStreamsDriver), streamNames(1000)
+	driver, streams := r.driver.(manyStreamsDriver), streamNames(*streamCount)
 	begin := time.Now()
 	driver.create(r, streams)
 	r.figures[creation] = time.Since(begin).Seconds()
@@ -88,4 +89,49 @@ func manyStreams(r *round) {
 	}
 	r.complete(sendFor(time.Second)) // a stream's first message may create files
 	r.measure(func() (bench.Result, error) { return sendFor(r.span) })
+}
+
+// spread sends 10,000 messages a second to many streams in turn, and measures their confirms. The
+// round is long enough to include the work that a node puts off. If writesMax is not 0, it caps the
+// nodes' disk writes a second.
+func spread(writesMax int) load {
+	l := load{latency: true, cold: true}
+	if writesMax > 0 {
+		l.needs = canCapDisk
+	}
+	l.round = func(r *round) {
+		traffic := single
+		if !r.subject.oneStream {
+			traffic.Streams = *streamCount
+		}
+		warmUp, measured := paced(traffic, 10_000, r.span/4), paced(traffic, r.rate(10_000), 2*r.span)
+		unmeasured, due := int(warmUp.Messages), make([]atomic.Int64, measured.Messages)
+		confirms := newArrivals(len(due))
+		send, drain := r.senders(r.newRunner(traffic.Streams, nil).Streams, func(stream int, ids []uint64) {
+			for _, id := range ids { // each publisher counts from 1
+				if i := int(id-1)*traffic.Streams + stream - unmeasured; i >= 0 {
+					confirms.add(due[i].Load())
+				}
+			}
+		})
+		check(r.t, pace(r.ctx, warmUp, func(i int, body []byte) error { return send(i%traffic.Streams, body) }))
+		check(r.t, drain())
+		if writesMax > 0 {
+			capDisk(r.t, writesMax, r.pids)
+		}
+		r.measure(func() (bench.Result, error) {
+			begin := time.Now()
+			err := pace(r.ctx, measured, func(i int, body []byte) error {
+				due[i].Store(dueTime(body))
+				return send(i%traffic.Streams, body)
+			})
+			if err := errors.Join(err, drain()); err != nil {
+				return bench.Result{}, err
+			}
+			perSecond := float64(len(due)) / time.Since(begin).Seconds()
+			latency, err := confirms.await(r.ctx)
+			return bench.Result{Messages: measured.Messages, PerSecond: perSecond, Confirm: latency}, err
+		})
+	}
+	return l
 }

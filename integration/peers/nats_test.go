@@ -128,7 +128,7 @@ func (natsDriver) endToEnd(r *round, l bench.Load) work {
 	stream := streamNames(1)[0]
 	leader := createNATSStreams(r, []string{stream})[0]
 	publisher, arrivals := dialNATS(r, leader, l.Window), newArrivals(int(l.Messages))
-	subscribeNATS(r, leader, stream, func(m *nats.Msg) { arrivals.add(m.Data) })
+	subscribeNATS(r, leader, stream, func(m *nats.Msg) { arrivals.add(dueTime(m.Data)) })
 	return func() (bench.Result, error) {
 		err := pace(r.ctx, l, func(_ int, body []byte) error { return publisher.send(stream, body) })
 		if err := errors.Join(err, publisher.drain(r.ctx)); err != nil {

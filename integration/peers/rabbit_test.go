@@ -8,19 +8,40 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"sync"
 	"testing"
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/speed"
 )
 
-// rabbitServer is the script behind Debian's wrapper, which would switch to the system's user and folders.
-const rabbitServer = "/usr/lib/rabbitmq/bin/rabbitmq-server"
+// debianRabbit is the script behind Debian's wrapper, which would switch to the system's user and folders.
+const debianRabbit = "/usr/lib/rabbitmq/bin/rabbitmq-server"
+
+// A rabbitInstallation says where the server's script and Erlang's programs are.
+type rabbitInstallation struct{ server, bin string }
+
+// findRabbit prefers RabbitMQ 4, which micromamba installs into the folder that -rabbitmq names.
+var findRabbit = sync.OnceValues(func() (rabbitInstallation, error) {
+	conda := rabbitInstallation{filepath.Join(*rabbitDir, "lib/rabbitmq/sbin/rabbitmq-server"), filepath.Join(*rabbitDir, "bin")}
+	if _, err := os.Stat(conda.server); err == nil {
+		return conda, nil
+	}
+	out, err := exec.Command("micromamba", "create", "-y", "-p", *rabbitDir, "-c", "conda-forge", "rabbitmq-server=4.2").CombinedOutput()
+	if err == nil {
+		return conda, nil
+	}
+	if _, absent := os.Stat(debianRabbit); absent != nil {
+		return conda, fmt.Errorf("install micromamba, or Debian's package rabbitmq-server: %w\n%s", err, out)
+	}
+	return rabbitInstallation{debianRabbit, "/usr/bin"}, nil
+})
 
 // A rabbitCluster is one or more RabbitMQ nodes with their own folders, ports and epmd. It serves
 // several rounds, because it takes seconds to start.
 type rabbitCluster struct {
 	broker
+	rabbitInstallation
 	subject  *subject
 	dir      string
 	epmdPort int
@@ -38,14 +59,13 @@ func useRabbit(t *testing.T, run *run, s *subject) *broker {
 		return &run.rabbit.broker
 	}
 	run.stopRabbit()
-	if _, err := os.Stat(rabbitServer); err != nil {
-		t.Fatalf("install the package rabbitmq-server: %v", err)
-	}
+	installation, err := findRabbit()
+	check(t, err)
 	dir, err := os.MkdirTemp("", "millrace-rabbitmq-")
 	check(t, err)
-	c := &rabbitCluster{broker: broker{driver: streamDriver{}, shared: true}, subject: s, dir: dir, epmdPort: freePort(t)}
+	c := &rabbitCluster{broker: broker{driver: streamDriver{}, stop: run.stopRabbit}, rabbitInstallation: installation, subject: s, dir: dir, epmdPort: freePort(t)}
 	run.rabbit = c
-	c.startProcess(t, "epmd", exec.Command("epmd", "-address", "127.0.0.1", "-port", strconv.Itoa(c.epmdPort)))
+	c.startProcess(t, "epmd", exec.Command(filepath.Join(c.bin, "epmd"), "-address", "127.0.0.1", "-port", strconv.Itoa(c.epmdPort)))
 	for i := range s.nodes { // one after another, so that all join the first
 		addr := c.startNode(t, fmt.Sprintf("rabbit%d", i+1))
 		c.awaitStart(t, func() error {
@@ -61,8 +81,13 @@ func useRabbit(t *testing.T, run *run, s *subject) *broker {
 	return &c.broker
 }
 
+// rabbitConfig has a large read buffer, and enough credit for the largest window of a publisher.
 const rabbitConfig = `listeners.tcp = none
 stream.listeners.tcp.1 = 127.0.0.1:%[1]d
+stream.tcp_listen_options.nodelay = true
+stream.tcp_listen_options.buffer = 1048576
+stream.initial_credits = 250000
+stream.credits_required_for_unblocking = 62500
 stream.advertised_host = 127.0.0.1
 stream.advertised_port = %[1]d
 cluster_formation.peer_discovery_backend = classic_config
@@ -78,9 +103,9 @@ func (c *rabbitCluster) startNode(t *testing.T, name string) (addr string) {
 	base, port := filepath.Join(c.dir, name), freePort(t)
 	check(t, os.WriteFile(base+".conf", fmt.Appendf(nil, rabbitConfig, port), 0o600))
 	check(t, os.WriteFile(base+".plugins", []byte("[rabbitmq_stream].\n"), 0o600))
-	cmd := exec.Command(rabbitServer)
+	cmd := exec.Command(c.server)
 	cmd.Env = []string{
-		"PATH=" + os.Getenv("PATH"), "HOME=" + c.dir, "LANG=C.UTF-8",
+		"PATH=" + c.bin + ":" + os.Getenv("PATH"), "HOME=" + c.dir, "LANG=C.UTF-8",
 		"RUNNING_UNDER_SYSTEMD=true", // the script then replaces itself with the broker
 		"ERL_EPMD_ADDRESS=127.0.0.1", "ERL_EPMD_PORT=" + strconv.Itoa(c.epmdPort),
 		"RABBITMQ_NODENAME=" + name + "@localhost", "RABBITMQ_DIST_PORT=" + strconv.Itoa(freePort(t)),

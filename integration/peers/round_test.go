@@ -20,6 +20,7 @@ import (
 // A round is one load on one broker. The broker and its streams last until the test t ends.
 type round struct {
 	*broker
+	subject  *subject
 	t        *testing.T
 	ctx      context.Context
 	span     time.Duration
@@ -34,7 +35,7 @@ type round struct {
 
 func (run *run) newRound(t *testing.T, s *subject) *round {
 	flushDisk(t)
-	return &round{broker: s.start(t, run, s), t: t, ctx: t.Context(), span: *span, figures: figures{}}
+	return &round{broker: s.start(t, run, s), subject: s, t: t, ctx: t.Context(), span: *span, figures: figures{}}
 }
 
 // flushDisk finishes the writes and deletions of earlier rounds, so that they don't slow this one.
@@ -48,7 +49,7 @@ func flushDisk(t *testing.T) {
 // limitTime kills a broker that takes far longer than expected, which also ends blocked writes.
 // Call the returned function when the work is done.
 func (r *round) limitTime(expected time.Duration) (done func()) {
-	ctx, cancel := context.WithTimeout(r.t.Context(), expected+45*time.Second)
+	ctx, cancel := context.WithTimeout(r.t.Context(), expected+2*time.Minute)
 	r.ctx = ctx
 	spare := context.AfterFunc(ctx, func() {
 		for _, pid := range r.pids {

@@ -21,23 +21,25 @@ const (
 )
 
 var (
-	outDir     = flag.String("out", "", "folder for the table and the profiles; TestPeers runs only with it")
-	picked     = flag.String("rows", "", "rows to measure, such as P1,P9, or cluster; the default is all P rows")
-	span       = flag.Duration("time", defaultSpan, "length of a round; all waits and amounts scale with it")
-	rounds     = flag.Int("rounds", defaultRounds, "rounds for each broker")
-	profileAll = flag.Bool("profile", false, "also profile the rows that miss no goal")
-	role       = flag.String("role", "", "run as a child process of TestPeers")
+	outDir      = flag.String("out", "", "folder for the table and the profiles; TestPeers runs only with it")
+	picked      = flag.String("rows", "", "rows to measure, such as M1,P9, or cluster, or release; the default is all M and P rows")
+	span        = flag.Duration("time", defaultSpan, "length of a round; all waits and amounts scale with it")
+	rounds      = flag.Int("rounds", defaultRounds, "rounds for each broker")
+	streamCount = flag.Int("streams", 1000, "streams of the rows with many")
+	rabbitDir   = flag.String("rabbitmq", "", "absolute path of RabbitMQ 4; micromamba installs it there")
+	profileAll  = flag.Bool("profile", false, "also profile the rows that miss no goal")
+	role        = flag.String("role", "", "run as a child process of TestPeers")
 )
 
-// These bounds keep a run within ten minutes on a machine that is slow or freezes all the time.
+// These bounds keep a run within twelve minutes on a machine that is slow or freezes all the time.
 const (
 	repeatsMax           = 2 // of one round
 	rateRepeatTimeMax    = 20 * time.Second
 	latencyRepeatTimeMax = 50 * time.Second
 	// All rounds must end by roundsUntil, because P16 and P17 need the rest of the time.
-	roundsUntil = 500 * time.Second
+	roundsUntil = 560 * time.Second
 	// rowTime is about what one round of all a row's brokers takes.
-	rowTime = 7 * time.Second
+	rowTime = 10 * time.Second
 )
 
 // scaled adapts a time that suits rounds of the default length to -time.
@@ -99,6 +101,9 @@ func TestPeers(t *testing.T) {
 		result := &result{row: row, rounds: map[*subject][]figures{}}
 		run.results = append(run.results, result)
 		t.Run(row.id, func(t *testing.T) { run.measureRow(t, result) })
+		if *picked == "release" {
+			result.requireGoals(t)
+		}
 		run.save(t) // an interrupted run keeps its finished rows
 	}
 }
@@ -109,8 +114,10 @@ func pickRows(t *testing.T) []row {
 		return peerRows
 	case "cluster":
 		return clusterRows
+	case "release":
+		return releaseRows
 	}
-	all := slices.Concat(peerRows, clusterRows)
+	all := slices.Concat(peerRows, clusterRows, releaseRows)
 	ids := strings.Fields(strings.ToUpper(strings.ReplaceAll(*picked, ",", " ")))
 	for _, id := range ids {
 		if !slices.ContainsFunc(all, func(r row) bool { return r.id == id }) {
@@ -122,6 +129,11 @@ func pickRows(t *testing.T) []row {
 
 func (run *run) measureRow(t *testing.T, result *result) {
 	defer func() { result.failed = t.Failed() }()
+	if needs := result.load.needs; needs != nil {
+		if result.skipped = needs(); result.skipped != nil {
+			t.Skip(result.skipped)
+		}
+	}
 	if result.load.whole != nil {
 		result.load.whole(t, run, result)
 		return
@@ -144,7 +156,7 @@ func (run *run) measureRow(t *testing.T, result *result) {
 		}
 		subjects = healthy
 	}
-	if *profileAll || result.missesGoal() {
+	if *profileAll || result.missesGoal() && run.hasTimeFor(2) {
 		t.Run("profile", func(t *testing.T) { run.profileCPU(t, result) })
 	}
 }
@@ -206,6 +218,9 @@ func (run *run) save(t *testing.T) string {
 	}
 	if *span != defaultSpan {
 		text += fmt.Sprintf(" All times are scaled: a minute lasted %v.", scaled(time.Minute).Round(time.Second))
+	}
+	if *streamCount != 1000 {
+		text += fmt.Sprintf(" The rows for 1,000 streams had %d.", *streamCount)
 	}
 	if !canWatchFreezes() {
 		text += " Frozen rounds were not detected, because that needs real-time priority."

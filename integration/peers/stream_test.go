@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -33,17 +32,28 @@ func (streamDriver) create(r *round, streams []string) { r.createStreams(streams
 const publishersPerConn = 250
 
 func (streamDriver) senders(r *round, streams []string) (send func(int, []byte) error, drain func() error) {
+	return r.senders(streams, func(int, []uint64) {})
+}
+
+// senders declares a publisher for each stream, on few connections to the streams' leaders.
+func (r *round) senders(streams []string, confirmed func(stream int, ids []uint64)) (send func(int, []byte) error, drain func() error) {
 	var publishers []*client.Publisher
 	var refused atomic.Bool
-	for group := range slices.Chunk(streams, publishersPerConn) {
-		conn := r.dial()
-		for _, stream := range group {
-			p, err := conn.DeclarePublisher(r.ctx, client.PublisherConfig{
-				Stream: stream, Refused: func([]wire.PublishingError) { refused.Store(true) },
-			})
-			check(r.t, err)
-			publishers = append(publishers, p)
+	asked, conns, counts := r.dial(r.addrs[0]), map[string]*client.Conn{}, map[string]int{}
+	for i, stream := range streams {
+		leader, err := asked.Leader(r.ctx, stream)
+		check(r.t, err)
+		if counts[leader]%publishersPerConn == 0 {
+			conns[leader] = r.dial(leader)
 		}
+		counts[leader]++
+		p, err := conns[leader].DeclarePublisher(r.ctx, client.PublisherConfig{
+			Stream:    stream,
+			Confirmed: func(ids []uint64) { confirmed(i, ids) },
+			Refused:   func([]wire.PublishingError) { refused.Store(true) },
+		})
+		check(r.t, err)
+		publishers = append(publishers, p)
 	}
 	send = func(stream int, body []byte) error {
 		if _, err := publishers[stream].Publish(body); err != nil {
@@ -69,18 +79,24 @@ func clientConfig(addr string) client.Config {
 	return client.Config{Addr: addr, Name: "bench", Timeout: 30 * time.Second}
 }
 
-func (r *round) dial() *client.Conn {
-	conn, err := client.Dial(r.ctx, clientConfig(r.addrs[0]))
+func (r *round) dial(addr string) *client.Conn {
+	conn, err := client.Dial(r.ctx, clientConfig(addr))
 	check(r.t, err)
 	r.t.Cleanup(func() { conn.Close() })
 	return conn
 }
 
+// deletionsMax is the number of streams above which a new start is quicker than deleting them.
+const deletionsMax = 100
+
 func (r *round) createStreams(streams []string, arguments map[string]string) *client.Conn {
-	conn := r.dial()
+	if r.stop != nil && len(streams) > deletionsMax {
+		r.t.Cleanup(r.stop)
+	}
+	conn := r.dial(r.addrs[0])
 	for _, stream := range streams {
 		check(r.t, conn.Create(r.ctx, stream, arguments))
-		if r.shared {
+		if r.stop != nil && len(streams) <= deletionsMax {
 			r.t.Cleanup(func() { check(r.t, conn.Delete(context.Background(), stream)) })
 		}
 	}

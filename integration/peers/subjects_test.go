@@ -21,19 +21,29 @@ type subject struct {
 	name  string
 	nodes int
 	start func(*testing.T, *run, *subject) *broker
+	// oneStream sends a load for many streams to a single one.
+	oneStream bool
+}
+
+func (s *subject) isOtherBroker() bool {
+	return strings.HasPrefix(s.name, "RabbitMQ") || strings.HasPrefix(s.name, "NATS")
 }
 
 var (
-	millrace1   = &subject{"Millrace on 1 node", 1, startMillrace}
-	millrace3   = &subject{"Millrace", 3, startMillrace}
-	millraceTLS = &subject{"Millrace with TLS", 3, startMillraceTLS}
-	rabbit1     = &subject{"RabbitMQ", 1, useRabbit}
-	rabbit3     = &subject{"RabbitMQ", 3, useRabbit}
-	nats1       = &subject{"NATS", 1, natsSyncing("2m")} // its default
-	nats3       = &subject{"NATS", 3, natsSyncing("2m")}
-	natsSync1   = &subject{"NATS, sync always", 1, natsSyncing("always")}
-	natsSync3   = &subject{"NATS, sync always", 3, natsSyncing("always")}
-	disk        = &subject{"append + fdatasync", 0, func(*testing.T, *run, *subject) *broker { return &broker{driver: diskDriver{}} }}
+	millrace1   = &subject{name: "Millrace on 1 node", nodes: 1, start: startMillrace}
+	millrace3   = &subject{name: "Millrace", nodes: 3, start: startMillrace}
+	millraceTLS = &subject{name: "Millrace with TLS", nodes: 3, start: startMillraceTLS}
+	oneStream1  = &subject{name: "one stream", nodes: 1, start: startMillrace, oneStream: true}
+	oneStream3  = &subject{name: "one stream", nodes: 3, start: startMillrace, oneStream: true}
+	released1   = &subject{name: "Millrace 0.2", nodes: 1, start: startReleased}
+	released3   = &subject{name: "Millrace 0.2", nodes: 3, start: startReleased}
+	rabbit1     = &subject{name: "RabbitMQ", nodes: 1, start: useRabbit}
+	rabbit3     = &subject{name: "RabbitMQ", nodes: 3, start: useRabbit}
+	nats1       = &subject{name: "NATS", nodes: 1, start: natsSyncing("2m")} // its default
+	nats3       = &subject{name: "NATS", nodes: 3, start: natsSyncing("2m")}
+	natsSync1   = &subject{name: "NATS, sync always", nodes: 1, start: natsSyncing("always")}
+	natsSync3   = &subject{name: "NATS, sync always", nodes: 3, start: natsSyncing("always")}
+	disk        = &subject{name: "append + fdatasync", start: func(*testing.T, *run, *subject) *broker { return &broker{driver: diskDriver{}} }}
 )
 
 // A broker is a running subject.
@@ -43,7 +53,8 @@ type broker struct {
 	pids    []int
 	startup time.Duration
 	nodes   []*harness.Node // of Millrace only
-	shared  bool            // it outlives the round, which must delete its streams
+	// stop is set if the broker outlives the round. The round must then delete its streams, or stop it.
+	stop func()
 }
 
 // A driver runs loads over one protocol. Each method prepares new streams, and returns the work to
@@ -60,6 +71,13 @@ func startMillrace(t *testing.T, _ *run, s *subject) *broker {
 		return millraceOf(harness.Start(t))
 	}
 	return millraceOf(harness.StartCluster(t, s.nodes).Nodes...)
+}
+
+func startReleased(t *testing.T, _ *run, s *subject) *broker {
+	if s.nodes == 1 {
+		return millraceOf(harness.Release02.Start(t))
+	}
+	return millraceOf(harness.Release02.StartCluster(t, s.nodes).Nodes...)
 }
 
 func startMillraceTLS(t *testing.T, _ *run, s *subject) *broker {

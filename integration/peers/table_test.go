@@ -15,6 +15,7 @@ type result struct {
 	row
 	rounds  map[*subject][]figures
 	failed  bool
+	skipped error    // why this machine can't run the row
 	notes   []string // about frozen rounds
 	profile string   // top entries, if the row missed a goal
 }
@@ -53,6 +54,8 @@ func (r *result) verdict(l line) string {
 	ours, haveOurs := r.median(r.subject, l.figure)
 	theirs, haveTheirs := r.median(l.peer, l.figure)
 	switch {
+	case r.skipped != nil:
+		return "skipped"
 	case r.failed || !haveOurs || !haveTheirs:
 		return failed
 	case min(ours, theirs) <= 0 && l.figure.unit != " %": // only a share can really be zero
@@ -69,6 +72,21 @@ func (r *result) missesGoal() bool {
 	return slices.ContainsFunc(r.lines, func(l line) bool { return r.verdict(l) == missed })
 }
 
+// requireGoals prints the ratio of each line with a goal, and fails the test unless the goal is met.
+func (r *result) requireGoals(t *testing.T) {
+	for _, l := range r.lines {
+		if l.goal.met == nil {
+			continue
+		}
+		ours, _ := r.median(r.subject, l.figure)
+		theirs, _ := r.median(l.peer, l.figure)
+		t.Logf("FIGURE %s, %s: %s × %s; goal: %s", r.work, l.figure.name, number(ours/theirs), l.peer.name, l.goal.text(l.figure))
+		if r.verdict(l) != met {
+			t.Errorf("%s misses its goal", r.id)
+		}
+	}
+}
+
 // markdown returns the row's lines of the table.
 func (r *result) markdown() (text string) {
 	id, work := r.id, r.work
@@ -82,6 +100,9 @@ func (r *result) markdown() (text string) {
 			peer = l.peer.name + ": " + l.figure.format(theirs)
 			if haveOurs && theirs > 0 {
 				ratio = number(ours / theirs)
+				if l.peer.isOtherBroker() && l.figure.better(theirs, ours) {
+					ratio = "**" + ratio + "**"
+				}
 			}
 		}
 		if l.goal.text != nil {
@@ -96,11 +117,14 @@ func (r *result) markdown() (text string) {
 // table returns the results in the order of their numbers, followed by the notes and the profiles.
 func table(results []*result) string {
 	text := "| row | work | figure | Millrace | peer | ratio | goal | result |\n|---|---|---|---|---|---|---|---|\n"
-	var notes, profiles string
+	var skips, notes, profiles string
 	for _, r := range slices.SortedStableFunc(slices.Values(results), func(a, b *result) int {
-		return cmp.Or(cmp.Compare(len(a.id), len(b.id)), cmp.Compare(a.id, b.id))
+		return cmp.Or(cmp.Compare(a.id[0], b.id[0]), cmp.Compare(len(a.id), len(b.id)), cmp.Compare(a.id, b.id))
 	}) {
 		text += r.markdown()
+		if r.skipped != nil {
+			skips += fmt.Sprintf("\n%s was skipped, because %v.\n", r.id, r.skipped)
+		}
 		if len(r.notes) > 0 {
 			notes += fmt.Sprintf("- %s: %s.\n", r.id, strings.Join(r.notes, "; "))
 		}
@@ -108,6 +132,7 @@ func table(results []*result) string {
 			profiles += fmt.Sprintf("\nProfile of %s, %s:\n\n```\n%s```\n", r.id, r.work, r.profile)
 		}
 	}
+	text += skips
 	if notes != "" {
 		text += "\nFrozen rounds, with the share of their time for which the machine stood still:\n\n" + notes
 	}
@@ -117,16 +142,17 @@ func table(results []*result) string {
 func TestTable_judgesMedians(t *testing.T) {
 	r := &result{
 		row: row{id: "P1", work: "publish", subject: millrace1, lines: []line{
-			{rate, rabbit1, ratioAtLeast(7)}, {cpu, rabbit1, atMost(0.25)}, {rate, nats1, ratioAtLeast(1)},
+			{rate, rabbit1, ratioAtLeast(7)}, {cpu, rabbit1, atMost(0.25)}, {rate, nats1, ratioAtLeast(1)}, {p50, rabbit1, noGoal},
 		}},
 		rounds: map[*subject][]figures{
-			millrace1: {{rate: 9e6, cpu: 0.1}, {rate: 3e6, cpu: 0.2}, {rate: 2e6, cpu: 0.9}},
-			rabbit1:   {{rate: 5e5, cpu: 2}},
+			millrace1: {{rate: 9e6, cpu: 0.1, p50: 3}, {rate: 3e6, cpu: 0.2}, {rate: 2e6, cpu: 0.9}},
+			rabbit1:   {{rate: 5e5, cpu: 2, p50: 2}},
 		},
 	}
 	want := "| P1 | publish | rate | 3M/s | RabbitMQ: 500k/s | 6 | ratio ≥ 7 | **missed** |\n" +
 		"|  |  | CPU per message | 0.2 µs | RabbitMQ: 2 µs | 0.1 | ≤ 0.25 µs | met |\n" +
-		"|  |  | rate | 3M/s |  |  | ratio ≥ 1 | **failed** |\n"
+		"|  |  | rate | 3M/s |  |  | ratio ≥ 1 | **failed** |\n" +
+		"|  |  | p50 | 3 ms | RabbitMQ: 2 ms | **1.5** |  |  |\n"
 	if got := r.markdown(); got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}

@@ -48,7 +48,7 @@ func readTail(addr, stream string) error {
 			if err != nil {
 				log.Fatal(err)
 			}
-			arrivals.add(record.Message)
+			arrivals.add(dueTime(record.Message))
 		}
 	}
 	for range tailReaderCount {
