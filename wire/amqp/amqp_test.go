@@ -7,6 +7,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/millrace/millrace/wire/internal/amqp10"
 )
 
 // An empty want means that the whole message is shown as its body.
@@ -70,10 +72,10 @@ func TestDecode_limits(t *testing.T) {
 		deep = List{deep}
 	}
 	for _, largest := range []any{deep, make(List, ValuesMax-1)} {
-		if Decode(AppendSection(nil, sectionValue, largest)).Value == nil {
+		if Decode(AppendSection(nil, amqp10.SectionValue, largest)).Value == nil {
 			t.Error("a message at the limit is not decoded")
 		}
-		if beyond := AppendSection(nil, sectionValue, List{largest}); !reflect.DeepEqual(Decode(beyond), Raw(beyond)) {
+		if beyond := AppendSection(nil, amqp10.SectionValue, List{largest}); !reflect.DeepEqual(Decode(beyond), Raw(beyond)) {
 			t.Error("a message beyond the limit is decoded")
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math"
 	"unicode/utf8"
+
+	"github.com/millrace/millrace/wire/internal/amqp10"
 )
 
 const (
@@ -36,7 +38,7 @@ func (d *decoder) value(b []byte, depth int) (value any, rest []byte) {
 // typeCode reads a type code, and skips the descriptors before it.
 func (d *decoder) typeCode(b []byte, depth int) (code byte, rest []byte) {
 	for d.require(len(b) > 0 && depth <= DepthMax) {
-		if b[0] != typeDescribed {
+		if b[0] != amqp10.Described {
 			return b[0], b[1:]
 		}
 		_, b = d.value(b[1:], depth+1)
@@ -46,14 +48,14 @@ func (d *decoder) typeCode(b []byte, depth int) (code byte, rest []byte) {
 
 // content reads a value whose type is known.
 func (d *decoder) content(code byte, b []byte, depth int) (value any, rest []byte) {
-	content, rest, ok := cutContent(code, b)
+	content, rest, ok := amqp10.CutContent(code, b)
 	d.values++
 	switch {
 	case !d.require(ok && d.values <= ValuesMax):
 		return nil, nil
-	case code < typeList:
+	case code < amqp10.List:
 		return scalar(code, content), rest
-	case code&^wide == typeMap:
+	case code&^amqp10.Wide == amqp10.Map:
 		return d.pairs(d.items(code, content, depth+1)), rest
 	}
 	return d.items(code, content, depth+1), rest
@@ -61,12 +63,12 @@ func (d *decoder) content(code byte, b []byte, depth int) (value any, rest []byt
 
 // items reads the content of a list, map or array. The items of an array share one type code.
 func (d *decoder) items(code byte, b []byte, depth int) []any {
-	count, b, ok := cutLength(code, b)
+	count, b, ok := amqp10.CutLength(code, b)
 	d.require(ok)
 	items := []any{}
 	var itemCode byte
 	for i := uint64(0); i < count && !d.failed; i++ {
-		if i == 0 || code < typeArray {
+		if i == 0 || code < amqp10.Array {
 			itemCode, b = d.typeCode(b, depth)
 		}
 		var item any
@@ -93,31 +95,30 @@ func (d *decoder) pairs(items []any) map[string]any {
 
 func scalar(code byte, b []byte) any {
 	switch code {
-	case typeNull:
+	case amqp10.Null:
 		return nil
-	case typeTrue, typeFalse, typeBoolean:
-		return code == typeTrue || unsigned(b) != 0
-	case typeEmptyList:
+	case amqp10.True, amqp10.False, amqp10.Boolean:
+		return code == amqp10.True || amqp10.Unsigned(b) != 0
+	case amqp10.EmptyList:
 		return []any{}
-	case 0x43, 0x44, 0x50, 0x52, typeSmallUlong, 0x60, 0x70, typeUlong: // unsigned, 0 to 8 bytes
-		n := unsigned(b)
+	case amqp10.ZeroUint, amqp10.ZeroUlong, amqp10.Ubyte, amqp10.SmallUint, amqp10.SmallUlong, amqp10.Ushort, amqp10.Uint, amqp10.Ulong:
+		n := amqp10.Unsigned(b)
 		return number(n, n <= exactMax)
-	case 0x51, 0x54, 0x55, 0x61, 0x71, typeLong, typeTimestamp: // signed, 1 to 8 bytes
-		unused := 64 - 8*len(b)
-		n := int64(unsigned(b)) << unused >> unused
+	case amqp10.Byte, amqp10.SmallInt, amqp10.SmallLong, amqp10.Short, amqp10.Int, amqp10.Long, amqp10.Timestamp:
+		n := amqp10.Signed(b)
 		return number(n, -exactMax <= n && n <= exactMax)
-	case typeFloat:
-		f := math.Float32frombits(uint32(unsigned(b)))
+	case amqp10.Float:
+		f := math.Float32frombits(uint32(amqp10.Unsigned(b)))
 		return number(f, math.Abs(float64(f)) <= math.MaxFloat64)
-	case typeDouble:
-		f := math.Float64frombits(unsigned(b))
+	case amqp10.Double:
+		f := math.Float64frombits(amqp10.Unsigned(b))
 		return number(f, math.Abs(f) <= math.MaxFloat64)
-	case typeChar:
-		return string(rune(unsigned(b)))
-	case typeUUID:
+	case amqp10.Char:
+		return string(rune(amqp10.Unsigned(b)))
+	case amqp10.UUID:
 		return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 	}
-	if code >= typeBinary && utf8.Valid(b) {
+	if code >= amqp10.Binary && utf8.Valid(b) {
 		return string(b)
 	}
 	return Bytes{b} // also decimals

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+
+	"github.com/millrace/millrace/wire/internal/amqp10"
 )
 
 // Values to encode are nil, bool, int64, float64, string, []byte, or of these types.
@@ -24,49 +26,41 @@ func (p *Properties) List() (list List) {
 
 // AppendSection appends a section with its value to dst.
 func AppendSection(dst []byte, section byte, value any) []byte {
-	return appendValue(append(dst, typeDescribed, typeSmallUlong, section), value)
+	return appendValue(append(dst, amqp10.Described, amqp10.SmallUlong, section), value)
 }
 
 // AppendData appends a data section to dst. That section alone is a complete message.
 func AppendData(dst, body []byte) []byte {
-	return appendSized(append(dst, typeDescribed, typeSmallUlong, sectionData), typeBinary, body)
+	return amqp10.AppendSized(append(dst, amqp10.Described, amqp10.SmallUlong, amqp10.SectionData), amqp10.Binary, body)
 }
 
 func appendValue(dst []byte, value any) []byte {
 	switch v := value.(type) {
 	case nil:
-		return append(dst, typeNull)
+		return append(dst, amqp10.Null)
 	case bool:
 		if v {
-			return append(dst, typeTrue)
+			return append(dst, amqp10.True)
 		}
-		return append(dst, typeFalse)
+		return append(dst, amqp10.False)
 	case int64:
-		return binary.BigEndian.AppendUint64(append(dst, typeLong), uint64(v))
+		return binary.BigEndian.AppendUint64(append(dst, amqp10.Long), uint64(v))
 	case Timestamp:
-		return binary.BigEndian.AppendUint64(append(dst, typeTimestamp), uint64(v))
+		return binary.BigEndian.AppendUint64(append(dst, amqp10.Timestamp), uint64(v))
 	case float64:
-		return binary.BigEndian.AppendUint64(append(dst, typeDouble), math.Float64bits(v))
+		return binary.BigEndian.AppendUint64(append(dst, amqp10.Double), math.Float64bits(v))
 	case []byte:
-		return appendSized(dst, typeBinary, v)
+		return amqp10.AppendSized(dst, amqp10.Binary, v)
 	case string:
-		return appendSized(dst, typeString, []byte(v))
+		return amqp10.AppendSized(dst, amqp10.String, v)
 	case Symbol:
-		return appendSized(dst, typeSymbol, []byte(v))
+		return amqp10.AppendSized(dst, amqp10.Symbol, v)
 	case List:
-		return appendItems(dst, typeList, v)
+		return appendItems(dst, amqp10.List, v)
 	case Map:
-		return appendItems(dst, typeMap, v)
+		return appendItems(dst, amqp10.Map, v)
 	}
 	panic(fmt.Sprintf("amqp: can't encode a %T", value))
-}
-
-// appendSized appends code, length and content.
-func appendSized(dst []byte, code byte, content []byte) []byte {
-	if len(content) <= math.MaxUint8 {
-		return append(append(dst, code, byte(len(content))), content...)
-	}
-	return append(binary.BigEndian.AppendUint32(append(dst, code|wide), uint32(len(content))), content...)
 }
 
 // appendItems appends code, size of the rest, number of items, and the items.
@@ -75,5 +69,5 @@ func appendItems(dst []byte, code byte, items []any) []byte {
 	for _, item := range items {
 		content = appendValue(content, item)
 	}
-	return append(binary.BigEndian.AppendUint32(append(dst, code|wide), uint32(len(content))), content...)
+	return append(binary.BigEndian.AppendUint32(append(dst, code|amqp10.Wide), uint32(len(content))), content...)
 }

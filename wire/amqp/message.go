@@ -1,6 +1,10 @@
 package amqp
 
-import "unicode/utf8"
+import (
+	"unicode/utf8"
+
+	"github.com/millrace/millrace/wire/internal/amqp10"
+)
 
 // Message is a message prepared for JSON. Encoding it never fails, and no byte of a body is lost.
 //
@@ -62,14 +66,14 @@ func Decode(message []byte) Message {
 	}
 	d := decoder{failed: len(message) == 0}
 	for rest := message; len(rest) > 0 && !d.failed; {
-		section, encoded, ok := cutDescriptor(rest)
-		if ok && plain && (section == sectionData || section == sectionValue) {
-			_, rest, _ = cutContent(encoded[0], encoded[1:]) // Body has read it
+		section, encoded, ok := amqp10.CutDescriptor(rest)
+		if ok && plain && (section == amqp10.SectionData || section == amqp10.SectionValue) {
+			_, rest, _ = amqp10.CutContent(encoded[0], encoded[1:]) // Body has read it
 			continue
 		}
 		var value any
 		value, rest = d.value(encoded, 0)
-		d.require(ok && !(plain && section == sectionSequence) && m.set(section, value))
+		d.require(ok && !(plain && section == amqp10.SectionSequence) && m.set(section, value))
 	}
 	if d.failed {
 		return Raw(message)
@@ -94,16 +98,16 @@ func (m *Message) set(section byte, value any) bool {
 			*fields[i] = list[i]
 		}
 		return isList || value == nil
-	case sectionSequence:
+	case amqp10.SectionSequence:
 		earlier, continues := m.Value.([]any)
 		fits := isList && (continues || m.Value == nil)
 		m.Value = append(earlier, list...)
 		return fits
-	case sectionValue:
+	case amqp10.SectionValue:
 		first := m.Value == nil
 		m.Value = value
 		return first
-	case sectionData: // Body has rejected it
+	case amqp10.SectionData: // Body has rejected it
 		return value == nil
 	}
 	return true
