@@ -1,0 +1,304 @@
+package convert
+
+import (
+	"encoding/hex"
+	"strconv"
+	"unicode/utf8"
+
+	"github.com/millrace/millrace/wire/amqp091"
+	"github.com/millrace/millrace/wire/internal/amqp10"
+)
+
+const (
+	// spareValues is how many more values a message may have than bytes. An array of nulls can
+	// claim four billion values in ten bytes.
+	spareValues = 4096
+	// keptBytesMax bounds each buffer that a Delivery keeps after a large message.
+	keptBytesMax = 64 << 10
+)
+
+// A Delivery is a stored message in AMQP 0-9-1. The zero value is ready for Read.
+type Delivery struct {
+	Exchange, RoutingKey []byte
+	Properties           amqp091.Properties
+	Body                 []byte
+
+	headers []byte
+	texts   []byte // what the message does not hold as it is delivered
+	values  int    // how many more may be read; negative after a failure
+}
+
+// Read converts a message of a stream. The fields point into the message and into d's own
+// memory, and are valid until the next call. Bytes that are not AMQP 1.0 become the body.
+func (d *Delivery) Read(message []byte, stream string, offset uint64) {
+	var s sections
+	d.reset(len(message), stream, offset)
+	if !s.cut(message) || !d.convert(&s) {
+		d.reset(0, stream, offset)
+		d.Body = message
+	}
+	d.Properties.Headers = d.headers
+}
+
+func (d *Delivery) reset(size int, stream string, offset uint64) {
+	*d = Delivery{headers: emptied(d.headers), texts: append(emptied(d.texts), stream...), values: size + spareValues}
+	d.RoutingKey = d.texts
+	d.headers = amqp091.AppendNumber(amqp091.AppendName(d.headers, OffsetHeader), amqp091.Int64, offset)
+}
+
+func emptied(buffer []byte) []byte {
+	if cap(buffer) > keptBytesMax {
+		return nil
+	}
+	return buffer[:0]
+}
+
+// keep takes d.texts with something appended, and returns that. It is never nil.
+func (d *Delivery) keep(longer []byte) []byte {
+	text := longer[len(d.texts):len(longer):len(longer)]
+	if d.texts = longer; text == nil {
+		return []byte{}
+	}
+	return text
+}
+
+// done records the failure of a list or a map that was read.
+func (d *Delivery) done(it *items) {
+	if it.failed {
+		d.values = -1
+	}
+}
+
+func (d *Delivery) convert(s *sections) (ok bool) {
+	pairs := s.annotations.items()
+	for pairs.more() {
+		d.readAnnotation(pairs.next().text(), pairs.next())
+	}
+	d.done(&pairs)
+	for pairs = s.application.items(); pairs.more(); {
+		d.putHeader(pairs.next().text(), pairs.next())
+	}
+	d.done(&pairs)
+	d.readHeader(s.header.items())
+	d.readProperties(s.properties.items())
+	d.readBody(s)
+	return d.values >= 0
+}
+
+func (d *Delivery) readAnnotation(name []byte, v value) {
+	switch p := &d.Properties; string(name) {
+	case keyExchange:
+		d.Exchange = short(v.text())
+	case keyRoutingKey:
+		if key := short(v.text()); key != nil {
+			d.RoutingKey = key
+		}
+	case keyType:
+		p.Type = short(v.text())
+	case keyExpiration:
+		p.Expiration = short(v.text())
+	case keyDeliveryMode:
+		p.DeliveryMode, p.HasDeliveryMode = octet(v)
+	case keyPriority:
+		p.Priority, p.HasPriority = octet(v)
+	default:
+		if hasPrefix(name, "x-") && !isHidden(name) {
+			d.putHeader(name, v)
+		}
+	}
+}
+
+// short returns nil for a text that does not fit a short string.
+func short(text []byte) []byte {
+	if len(text) > amqp091.ShortMax {
+		return nil
+	}
+	return text
+}
+
+func octet(v value) (uint8, bool) {
+	n, ok := v.unsigned()
+	return uint8(n), ok && n <= 255
+}
+
+// readHeader overrides what the annotations have said.
+func (d *Delivery) readHeader(fields items) {
+	p := &d.Properties
+	if durable, ok := fields.next().boolean(); durable {
+		p.DeliveryMode, p.HasDeliveryMode = persistent, true
+	} else if ok {
+		p.DeliveryMode, p.HasDeliveryMode = 1, true
+	}
+	if priority, ok := octet(fields.next()); ok {
+		p.Priority, p.HasPriority = priority, true
+	}
+	if millis, ok := fields.next().unsigned(); ok {
+		p.Expiration = d.keep(strconv.AppendUint(d.texts, millis, 10))
+	}
+	d.done(&fields)
+}
+
+func (d *Delivery) readProperties(fields items) {
+	if d.done(&fields); !fields.more() {
+		return
+	}
+	p := &d.Properties
+	p.MessageID = d.readID(fields.next(), "x-message-id")
+	if user := short(fields.next().text()); utf8.Valid(user) {
+		p.UserID = user
+	}
+	fields.next() // to
+	fields.next() // subject
+	p.ReplyTo = short(d.readAddress(fields.next().text()))
+	p.CorrelationID = d.readID(fields.next(), "x-correlation-id")
+	p.ContentType = short(fields.next().text())
+	p.ContentEncoding = short(fields.next().text())
+	fields.next() // absolute-expiry-time
+	if created := fields.next(); created.code == amqp10.Timestamp {
+		p.Timestamp, p.HasTimestamp = seconds(created), true
+	}
+	p.AppID = short(fields.next().text())
+	d.done(&fields)
+}
+
+func seconds(timestamp value) uint64 { return uint64(amqp10.Signed(timestamp.content) / 1000) }
+
+// readID returns an id as a short string, or else moves it to a header.
+func (d *Delivery) readID(v value, header string) []byte {
+	if n, ok := v.unsigned(); ok {
+		return d.keep(strconv.AppendUint(d.texts, n, 10))
+	}
+	switch text := v.text(); {
+	case v.code == amqp10.UUID:
+		return d.keep(appendUUID(d.texts, v.content))
+	case v.is(amqp10.Binary):
+		d.headers = amqp091.AppendValue(amqp091.AppendName(d.headers, header), amqp091.Value{Type: amqp091.Bytes, Data: text})
+	case len(text) > amqp091.ShortMax:
+		d.headers = amqp091.AppendValue(amqp091.AppendName(d.headers, header), amqp091.Value{Type: amqp091.String, Data: text})
+	default:
+		return text
+	}
+	return nil
+}
+
+func appendUUID(dst, uuid []byte) []byte {
+	dst = append(dst, uuidPrefix...)
+	for _, n := range uuidGroups {
+		dst, uuid = append(hex.AppendEncode(dst, uuid[:n]), '-'), uuid[n:]
+	}
+	return dst[:len(dst)-1]
+}
+
+// readAddress returns the name in the address of a queue, and any other address as it is.
+func (d *Delivery) readAddress(address []byte) []byte {
+	if !hasPrefix(address, queuePrefix) {
+		return address
+	}
+	name := d.texts
+	for rest := address[len(queuePrefix):]; len(rest) > 0; {
+		if rest[0] != '%' {
+			name, rest = append(name, rest[0]), rest[1:]
+			continue
+		}
+		var err error
+		if name, err = hex.AppendDecode(name, rest[1:min(3, len(rest))]); err != nil || len(rest) < 3 {
+			return address
+		}
+		rest = rest[3:]
+	}
+	return d.keep(name)
+}
+
+func (d *Delivery) readBody(s *sections) {
+	if s.encodedBody != nil {
+		d.Body, d.Properties.Type = s.encodedBody, d.keep(append(d.texts, typeEncoded...))
+		return
+	}
+	if d.Body = s.data; len(s.moreData) == 0 {
+		return
+	}
+	joined := append(d.texts, s.data...)
+	for rest := s.moreData; len(rest) > 0; {
+		var v value
+		section, encoded, _ := amqp10.CutDescriptor(rest) // cut has checked them
+		if v, rest, _ = cutValue(encoded); section == amqp10.SectionData {
+			joined = append(joined, v.content...)
+		}
+	}
+	d.Body = d.keep(joined)
+}
+
+// putHeader drops the offset of a message that was consumed and published again.
+func (d *Delivery) putHeader(name []byte, v value) {
+	if string(name) != OffsetHeader {
+		d.putField(name, v, 1)
+	}
+}
+
+// putField appends a field to a table, unless no table can have its name.
+func (d *Delivery) putField(name []byte, v value, depth int) {
+	if d.values--; short(name) != nil {
+		d.headers = amqp091.AppendName(d.headers, name)
+		d.putValue(v, depth)
+	}
+}
+
+// numberTypes has the types of AMQP 0-9-1 for the numbers of AMQP 1.0.
+var numberTypes = [256]amqp091.Type{
+	amqp10.Ubyte: amqp091.Uint8, amqp10.Ushort: amqp091.Uint16,
+	amqp10.ZeroUint: amqp091.Uint32, amqp10.SmallUint: amqp091.Uint32, amqp10.Uint: amqp091.Uint32,
+	amqp10.ZeroUlong: amqp091.Int64, amqp10.SmallUlong: amqp091.Int64, amqp10.Ulong: amqp091.Int64,
+	amqp10.Byte: amqp091.Int8, amqp10.Short: amqp091.Int16,
+	amqp10.SmallInt: amqp091.Int32, amqp10.Int: amqp091.Int32,
+	amqp10.SmallLong: amqp091.Int64, amqp10.Long: amqp091.Int64,
+	amqp10.Float: amqp091.Float32, amqp10.Double: amqp091.Float64,
+}
+
+func (d *Delivery) putValue(v value, depth int) {
+	number := func(kind amqp091.Type, bits uint64) { d.headers = amqp091.AppendNumber(d.headers, kind, bits) }
+	text := func(kind amqp091.Type, data []byte) {
+		d.headers = amqp091.AppendValue(d.headers, amqp091.Value{Type: kind, Data: data})
+	}
+	switch on, isBool := v.boolean(); {
+	case v.text() != nil:
+		text(amqp091.String, v.content)
+	case v.code == amqp10.SmallInt, v.code == amqp10.SmallLong:
+		number(numberTypes[v.code], uint64(amqp10.Signed(v.content)))
+	case numberTypes[v.code] != 0:
+		number(numberTypes[v.code], amqp10.Unsigned(v.content))
+	case on:
+		number(amqp091.Bool, 1)
+	case isBool:
+		number(amqp091.Bool, 0)
+	case v.code == amqp10.Timestamp:
+		number(amqp091.Timestamp, seconds(v))
+	case v.code == amqp10.UUID:
+		text(amqp091.String, d.keep(appendUUID(d.texts, v.content)))
+	case v.code == amqp10.Char:
+		text(amqp091.String, d.keep(utf8.AppendRune(d.texts, rune(amqp10.Unsigned(v.content)))))
+	case (v.code >= amqp10.List || v.code == amqp10.EmptyList) && depth <= amqp091.DepthMax:
+		d.putCompound(v, depth)
+	case len(v.content) == 0 || v.code >= amqp10.List: // null, or nested too deeply
+		number(amqp091.Void, 0)
+	default: // a decimal
+		text(amqp091.Bytes, v.content)
+	}
+}
+
+func (d *Delivery) putCompound(v value, depth int) {
+	kind, start, it := amqp091.Array, 0, v.items()
+	if v.is(amqp10.Map) {
+		kind = amqp091.Nested
+	}
+	d.headers, start = amqp091.BeginValue(d.headers, kind)
+	for it.more() && d.values >= 0 {
+		if kind == amqp091.Nested {
+			d.putField(it.next().text(), it.next(), depth+1)
+		} else {
+			d.values--
+			d.putValue(it.next(), depth+1)
+		}
+	}
+	d.headers = amqp091.EndValue(d.headers, start)
+	d.done(&it)
+}
