@@ -101,18 +101,12 @@ func discover(ctx context.Context, client *http.Client, issuer string) (string, 
 }
 
 func newClient(authorities string) (*http.Client, error) {
-	settings := &tls.Config{MinVersion: tls.VersionTLS12}
-	if authorities != "" {
-		text, err := usertext.ReadPEM(authorities)
-		if err != nil {
-			return nil, fmt.Errorf("oauth.ca: %w", err)
-		}
-		if settings.RootCAs = x509.NewCertPool(); !settings.RootCAs.AppendCertsFromPEM(text) {
-			return nil, fmt.Errorf("oauth.ca: %s has no certificate in PEM", authorities)
-		}
+	pool, err := authoritiesOf(authorities)
+	if err != nil {
+		return nil, err
 	}
 	return &http.Client{
-		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: settings},
+		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: pool}},
 		CheckRedirect: func(next *http.Request, earlier []*http.Request) error {
 			if len(earlier) > redirectsMax {
 				return errors.New("too many redirects")

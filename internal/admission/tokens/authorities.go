@@ -1,0 +1,46 @@
+package tokens
+
+import (
+	"crypto/x509"
+	"fmt"
+	"sync"
+
+	"golang.org/x/crypto/x509roots/fallback/bundle"
+
+	"github.com/millrace/millrace/internal/usertext"
+)
+
+// authoritiesOf returns those in a file, or else the public ones.
+func authoritiesOf(path string) (*x509.CertPool, error) {
+	if path == "" {
+		return publicAuthorities(), nil
+	}
+	text, err := usertext.ReadPEM(path)
+	if err != nil {
+		return nil, fmt.Errorf("oauth.ca: %w", err)
+	}
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(text) {
+		return nil, fmt.Errorf("oauth.ca: %s has no certificate in PEM", path)
+	}
+	return pool, nil
+}
+
+var publicAuthorities = sync.OnceValue(func() *x509.CertPool {
+	system, _ := x509.SystemCertPool()
+	return orBuiltIn(system)
+})
+
+// orBuiltIn serves the image, which has no file of authorities.
+func orBuiltIn(system *x509.CertPool) *x509.CertPool {
+	pool := x509.NewCertPool()
+	if system != nil && !system.Equal(pool) {
+		return system
+	}
+	for root := range bundle.Roots() {
+		if certificate, err := x509.ParseCertificate(root.Certificate); err == nil {
+			pool.AddCertWithConstraint(certificate, root.Constraint)
+		}
+	}
+	return pool
+}
