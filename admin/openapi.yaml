@@ -33,6 +33,7 @@ servers:
   - url: http://localhost:7080
 security:
   - basic: []
+  - bearer: []
 paths:
   /healthz:
     get:
@@ -1001,6 +1002,7 @@ paths:
 components:
   securitySchemes:
     basic: {type: http, scheme: basic}
+    bearer: {type: http, scheme: bearer, bearerFormat: JWT}
   responses:
     Text:
       description: Plain text.
@@ -1055,6 +1057,8 @@ components:
         memory_limit_bytes: {type: integer, description: 'memory that the node keeps to'}
         connections_held_bytes: {type: integer, description: 'memory held by half received requests, unread answers and unconfirmed messages'}
         connections_closed_for_memory: {type: integer, description: 'connections closed because they held the most memory for the longest time'}
+        oauth_keys: {type: integer, description: the keys with which the node checks tokens}
+        oauth_failure: {type: string, description: why the last load of these keys failed}
         time_outvoted: {type: boolean, description: 'most nodes keep another time, so this node deletes nothing by age'}
         clock_ahead_ms: {type: integer, description: 'how far it is ahead of most nodes'' clocks; below 0, behind'}
         stopped_replicas: {type: integer, description: replicas that should run on the node and don't}

@@ -38,6 +38,9 @@ type Health struct {
 	Stuck           []string `json:"stuck,omitempty"`            // some of them
 	Silent          string   `json:"silent,omitempty"`           // why the node did not report
 
+	OAuthKeys    int    `json:"oauth_keys,omitempty"`    // the issuer's keys in use
+	OAuthFailure string `json:"oauth_failure,omitempty"` // why their last load failed
+
 	// GuestPassword means that guest has its first password. All nodes see the same, so none sends it.
 	GuestPassword bool `json:"-"`
 }
@@ -158,6 +161,18 @@ var nodeConditions = []condition[Health]{{
 		return when(h.TimeOutvoted, "most nodes keep another time, so it deletes nothing by age")
 	},
 	remedy: "wait some seconds until NODE has taken their time; if this lasts, check the clocks of all nodes",
+}, {
+	kind: "oauth_no_keys", level: LevelCritical,
+	text: func(h *Health) string {
+		return when(h.OAuthKeys == 0, because("it accepts no token, because it has no keys", h.OAuthFailure))
+	},
+	remedy: "check the issuer, the way to it from NODE, and the oauth settings; NODE tries again by itself",
+}, {
+	kind: "oauth_old_keys", level: LevelWarning,
+	text: func(h *Health) string {
+		return when(h.OAuthKeys > 0, because("it checks tokens with the keys that it loaded earlier", h.OAuthFailure))
+	},
+	remedy: "check the issuer and the way to it from NODE; don't restart NODE meanwhile, because it would lose the keys",
 }, {
 	kind: "node_silent", level: LevelWarning,
 	text:   func(h *Health) string { return because("its health is unknown", h.Silent) },

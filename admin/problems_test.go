@@ -24,6 +24,8 @@ func TestProblems_ofOneNode(t *testing.T) {
 		{"a disk alarm", Health{DiskLevel: "alarm"}, []string{"disk_alarm"}, ""},
 		{"a clock that is off", Health{Clock: "2 h ahead"}, []string{"clock_off"}, ""},
 		{"a time that most nodes don't keep", Health{TimeOutvoted: true}, []string{"time_outvoted"}, ""},
+		{"an issuer that was never reached", Health{OAuthFailure: "refused"}, []string{"oauth_no_keys"}, ""},
+		{"an issuer that has gone", Health{OAuthKeys: 2, OAuthFailure: "refused"}, []string{"oauth_old_keys"}, ""},
 		{"two at once", Health{DiskLevel: "low", Clock: "2 h ahead"}, []string{"disk_low", "clock_off"}, ""},
 	} {
 		row.health.Node = "n1"

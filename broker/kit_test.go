@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/internal/admission/logins"
+	"github.com/millrace/millrace/internal/admission/tokens"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
@@ -59,7 +60,14 @@ func startPeer(
 	if change != nil {
 		change(&config)
 	}
-	b, err := broker.New(config, directory, replicas, peers, guardOf(config, directory))
+	return startGuarded(t, config, directory, replicas, peers, guardOf(config, directory, nil))
+}
+
+func startGuarded(
+	t testing.TB, config broker.Config, directory broker.Directory, replicas broker.Replicas, peers broker.Peers, guard *logins.Guard,
+) *server {
+	t.Helper()
+	b, err := broker.New(config, directory, replicas, peers, guard)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +88,7 @@ func startPeer(
 }
 
 // guardOf has users prove themselves by the passwords that addUser gave them.
-func guardOf(config broker.Config, directory broker.Directory) *logins.Guard {
+func guardOf(config broker.Config, directory broker.Directory, verifier *tokens.Verifier) *logins.Guard {
 	if config.LoopbackUsers == nil {
 		config.LoopbackUsers = broker.Defaults().LoopbackUsers
 	}
@@ -93,6 +101,7 @@ func guardOf(config broker.Config, directory broker.Directory) *logins.Guard {
 			}
 			return u.Hash, true
 		},
+		Tokens: verifier,
 		Proves: func(stored string, password []byte) bool { return stored == "hash of "+string(password) },
 	})
 }

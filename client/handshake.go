@@ -22,6 +22,9 @@ type Config struct {
 	User        string // default guest
 	Password    string // default guest, with the default user
 	VirtualHost string // default /
+	// Token, if set, returns an OAuth 2 token for each login, in place of Password. The
+	// broker closes the connection when the token expires, and a reliable client then logs in again.
+	Token func() (string, error)
 	// Name is the connection_name that the broker's tools show. Properties are further client
 	// properties.
 	Name       string
@@ -135,6 +138,12 @@ func (r *Raw) authenticate(cfg Config, _ *Server) error {
 	mechanism, data := "PLAIN", []byte("\x00"+cfg.User+"\x00"+cfg.Password)
 	if cfg.External {
 		mechanism, data = "EXTERNAL", nil
+	} else if cfg.Token != nil {
+		token, err := cfg.Token()
+		if err != nil {
+			return fmt.Errorf("get a token: %w", err)
+		}
+		data = []byte("\x00" + cfg.User + "\x00" + token)
 	}
 	answer, err := r.Request(&wire.SaslHandshake{Correlation: 2})
 	if err != nil {

@@ -34,6 +34,10 @@ func (n *Node) Health() admin.Health {
 	h.Waiting, _ = n.startup.waiting.Load().(string)
 	h.StuckStreams, h.Stuck = n.delays.stuckStreams()
 	h.StoppedReplicas, h.Stopped = n.storage.stopped.List()
+	if n.tokens != nil {
+		kept, err := n.tokens.Keys()
+		h.OAuthKeys, h.OAuthFailure = kept, admin.ErrorText(err)
+	}
 	if c := n.startup.cluster.Load(); c != nil {
 		h.Removed, h.NoMajority = c.Members().Removed(), c.Members().NoMajority()
 		h.GuestPassword = !n.config.Dev && n.guest.hasFirstPassword(c.View())

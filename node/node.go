@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/password"
 	"github.com/millrace/millrace/internal/admission/logins"
+	"github.com/millrace/millrace/internal/admission/tokens"
 	"github.com/millrace/millrace/internal/hosting"
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/replication/protocol"
@@ -37,7 +38,8 @@ type Node struct {
 	// The parts, in the order in which they open.
 	limits       limits
 	memory       memoryAlarm
-	certificates *certificates // nil without TLS
+	certificates *certificates    // nil without TLS
+	tokens       *tokens.Verifier // nil without OAuth
 	ports        portSet
 	http         httpServers
 	storage      *storage
@@ -66,7 +68,7 @@ func newNode(c config.Config, version string, log hclog.Logger) *Node {
 func Start(ctx context.Context, c config.Config, version string, log hclog.Logger) (*Node, error) {
 	n := newNode(c, version, log)
 	for _, step := range []func(context.Context) error{
-		n.chooseDataDir, n.setLimits, n.loadCertificates, n.loadDefinitions, n.takePorts, n.serveHealth, n.openStorage, n.network.listen,
+		n.chooseDataDir, n.setLimits, n.loadCertificates, n.followIssuer, n.loadDefinitions, n.takePorts, n.serveHealth, n.openStorage, n.network.listen,
 		n.openCluster, n.openBroker, n.serveOperators, n.importDefinitions, n.serveClients,
 	} {
 		if err := step(ctx); err != nil {
@@ -83,7 +85,8 @@ func Start(ctx context.Context, c config.Config, version string, log hclog.Logge
 func CheckFiles(c config.Config) error {
 	_, users := firstUsers(&c)
 	_, imported := readDefinitions(&c)
-	return errors.Join(checkDataDir(c), checkKeys(c), users, imported)
+	_, issuer := newVerifier(&c)
+	return errors.Join(checkDataDir(c), checkKeys(c), issuer, users, imported)
 }
 
 func (n *Node) loadCertificates(context.Context) (err error) {
@@ -208,6 +211,7 @@ func (n *Node) loginGuard(settings broker.Config) *logins.Guard {
 			return user.Hash, true
 		},
 		Proves: password.NewProver().Proves,
+		Tokens: n.tokens,
 		Warn:   n.log.Named("logins").Warn,
 	})
 }

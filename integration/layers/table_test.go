@@ -53,7 +53,7 @@ var layers = []layer{
 	{path: "node", may: []string{"tracking", "segstore/...", "replication/...", "cluster/...", "broker", "admin/...", "node/config", "internal/hosting", "internal/admission/...", "internal/disks", "internal/pace", "internal/usertext"},
 		testsMay: []string{"client", "wire"}, libraries: []string{"node"},
 		reason: "a node serves clients and commands, and is neither"},
-	{path: "internal/cli", may: []string{"wire/...", "client", "segstore/...", "replication/link", "replication/protocol", "cluster/...", "admin/...", "node/...", "internal/hosting", "internal/pace", "internal/usertext"},
+	{path: "internal/cli", may: []string{"wire/...", "client", "segstore/...", "replication/link", "replication/protocol", "cluster/...", "admin/...", "node/...", "internal/admission/tokens", "internal/hosting", "internal/pace", "internal/usertext"},
 		libraries: []string{"internal/cli/..."},
 		reason:    "commands reach a running node through its ports"},
 	{path: "cmd", may: []string{"internal/cli"}, testsMay: []string{"*"},

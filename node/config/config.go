@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/internal/admission/tokens"
 	"github.com/millrace/millrace/segstore/plan"
 	"github.com/millrace/millrace/tracking"
 )
@@ -92,6 +93,8 @@ type Config struct {
 	// authorities that verify client certificates. TLSVerify selects whether clients need
 	// one.
 	TLSCert, TLSKey, TLSClientCA, TLSVerify string
+	// OAuth says which tokens are accepted in place of passwords.
+	OAuth tokens.Config
 	// DefaultDataDir is a package's default for DataDir, if the file or a variable overrides it. A
 	// node does not begin anew while that folder holds a node.
 	DefaultDataDir string
@@ -168,7 +171,7 @@ func (c Config) Validate() error {
 		}
 	}
 	c.validateTogether(bad)
-	return errors.Join(append(all, c.Broker.Validate())...)
+	return errors.Join(append(all, c.Broker.Validate(), c.OAuth.Validate())...)
 }
 
 // validateTogether checks the rules that span several settings.

@@ -75,7 +75,11 @@ func (g *Guard) recordFailure(from Origin, user string, err error) error {
 		user = fmt.Sprintf("a name of %d bytes", len(user))
 	}
 	address := from.Address.String()
-	if repeated, others, due := g.logLimiter.due(user+" "+address, time.Now()); due {
+	who := user + " " + address
+	if user == unknownTokenUser { // tokens fail for many reasons, and only the log has them
+		who += " " + err.Error()
+	}
+	if repeated, others, due := g.logLimiter.due(who, time.Now()); due {
 		g.config.Warn("login failed", "user", user, "address", address, "port", from.Port.String(), "error", err, "repeated", repeated, "others", others)
 	}
 	return fmt.Errorf("%w: user %q from %s", err, user, address)

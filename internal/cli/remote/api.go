@@ -166,6 +166,9 @@ func (a *API) request(ctx context.Context, method, path string, body any) (*http
 	if err != nil {
 		return nil, err
 	}
+	if token := a.Login.tokenSource(password); token != nil {
+		password = token()
+	}
 	req.SetBasicAuth(a.Login.User, password)
 	req.Header.Set("Content-Type", contentType)
 	return req, nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/millrace/millrace/internal/admission/tokens"
 	"github.com/millrace/millrace/internal/cli/terminal"
 	"github.com/millrace/millrace/internal/usertext"
 )
@@ -26,7 +27,7 @@ func (c *credentials) addFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
 	flags.String("profile", t.Getenv("MILLRACE_PROFILE"), "saved addresses and login to use, or none (MILLRACE_PROFILE; see millrace profile)")
 	flags.StringVar(&c.User, "user", cmp.Or(t.Getenv("MILLRACE_USER"), administrator, "guest"), "user to log in as (MILLRACE_USER)")
 	flags.StringVar(&c.passwordFile, "password-file", t.Getenv("MILLRACE_PASSWORD_FILE"),
-		"file that holds the password (MILLRACE_PASSWORD_FILE, or MILLRACE_PASSWORD itself; default guest)")
+		"file that holds the password or an OAuth 2 token (MILLRACE_PASSWORD_FILE, or MILLRACE_PASSWORD itself; default guest)")
 }
 
 // firstPasswordVariable holds the first administrator's password, if no file does.
@@ -60,9 +61,28 @@ func (c *credentials) Password(t *terminal.Terminal) (string, error) {
 	if err != nil {
 		return "", terminal.Fail(terminal.BadUsage, "read the password: %w", err)
 	}
-	c.warnOfStraySpace(t, password)
+	if !tokens.Resembles([]byte(password)) {
+		c.warnOfStraySpace(t, password)
+	}
 	c.read = password
 	return password, nil
+}
+
+// tokenSource returns nil if the password is not a token. The function reads a regular file again
+// at each call, so that a long command can outlive its first token.
+func (c *credentials) tokenSource(password string) func() string {
+	if !tokens.Resembles([]byte(password)) {
+		return nil
+	}
+	return func() string {
+		if file, err := os.Stat(c.passwordFile); err == nil && file.Mode().IsRegular() {
+			// The file may be empty for a moment while it is being written.
+			if newer, _ := ReadPassword(c.passwordFile); tokens.Resembles([]byte(newer)) {
+				return strings.TrimSpace(newer)
+			}
+		}
+		return strings.TrimSpace(password)
+	}
 }
 
 // ReadPassword reads a password file and strips trailing newlines.

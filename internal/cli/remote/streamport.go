@@ -26,6 +26,7 @@ type StreamPort struct {
 	Timeout     time.Duration
 	flags       *pflag.FlagSet
 	needs       string
+	byToken     bool // set by Config
 }
 
 // AddFlags declares the flags for address, login, TLS, virtual host and timeout. needs names the
@@ -58,6 +59,9 @@ func (a *StreamPort) Config(name string) (client.Config, error) {
 		return client.Config{}, err
 	}
 	cfg := client.Config{User: a.login.User, Password: password, VirtualHost: a.VHost, Name: name, Timeout: a.Timeout}
+	if token := a.login.tokenSource(password); token != nil {
+		a.byToken, cfg.Token = true, func() (string, error) { return token(), nil }
+	}
 	port := streamPort
 	if a.secure() {
 		port = streamPortTLS
@@ -78,7 +82,7 @@ func (a *StreamPort) secure() bool { return a.tls || a.tlsFlags.given() }
 
 // external reports whether the certificate names the user, because nothing else does.
 func (a *StreamPort) external() bool {
-	return a.tlsFlags.cert != "" && !a.flags.Changed("user") && a.t.Getenv("MILLRACE_USER") == ""
+	return a.tlsFlags.cert != "" && !a.byToken && !a.flags.Changed("user") && a.t.Getenv("MILLRACE_USER") == ""
 }
 
 // Problem adds an exit code and advice to an error from package client.
@@ -101,6 +105,8 @@ func (a *StreamPort) Problem(err error, stream string) error {
 			Suggest("millrace consume " + command.InVHost(stream, a.VHost) + " --offset first -f    read the new stream")
 	case code == wire.CodeStreamDoesNotExist:
 		return terminal.Fail(terminal.NotFound, "there is no stream %q: %w", stream, err).Suggest("millrace stream create "+command.InVHost(stream, a.VHost), "millrace stream list")
+	case code == wire.CodeAuthenticationFailure && a.byToken:
+		return terminal.Fail(terminal.NotAllowed, "%s does not accept the token: %w", addr, err).Because("it may have expired; the node's log has the reason (login failed)")
 	case code == wire.CodeAuthenticationFailure:
 		return terminal.Fail(terminal.NotAllowed, "%s does not accept user or password: %w", addr, err).Suggest("--user NAME --password-file FILE")
 	case code == wire.CodeVirtualHostAccessFailure:
@@ -128,6 +134,9 @@ func (a *StreamPort) Problem(err error, stream string) error {
 
 // accessRefused names the permission that the user lacks.
 func (a *StreamPort) accessRefused(err error, stream string) error {
+	if a.byToken {
+		return terminal.Fail(terminal.NotAllowed, "the token needs a %s scope for %q in virtual host %q: %w", a.needs, stream, a.VHost, err)
+	}
 	who, user := terminal.Sprintf("user %q", a.login.User), a.login.User
 	if a.external() {
 		who, user = "the certificate's user", "USER"
