@@ -127,10 +127,10 @@ func (c *Clients) Consumers(r *Request) (Across[Consumer], error) {
 	return all, err
 }
 
-func (c *Clients) identify(conn *broker.Connection, id uint8, stream, reference string) AtStream {
+func (c *Clients) identify(conn *broker.Connection, id int, stream, reference string) AtStream {
 	return AtStream{
 		Stream: stream, VHost: conn.VHost, Reference: reference, ReferenceBase64: rawBytes(reference),
-		Node: c.peers.self, Connection: conn.Name, User: conn.User, ID: int(id),
+		Node: c.peers.self, Connection: conn.Name, User: conn.User, ID: id,
 	}
 }
 

@@ -44,7 +44,7 @@ func BenchmarkSession_publish(b *testing.B) {
 	server, client := net.Pipe()
 	defer server.Close()
 	defer client.Close()
-	s := newSession(&Broker{config: config}, server, nil, nil)
+	s := newSession(newClient(&Broker{config: config}, server, nil, nil))
 	s.handshake.frameMax = config.proposedFrameMax()
 	_, leader := instantLeader(b)
 	declared, _ := leader.Declare("", nil)
@@ -90,7 +90,7 @@ func storingSession(tb testing.TB) (*session, []byte) {
 	server, client := net.Pipe()
 	tb.Cleanup(func() { server.Close(); client.Close() })
 	view, leader := instantLeader(tb)
-	s := newSession(&Broker{config: Config{}.withDefaults(), directory: unchanged{view: view}}, server, nil, nil)
+	s := newSession(newClient(&Broker{config: Config{}.withDefaults(), directory: unchanged{view: view}}, server, nil, nil))
 	s.handshake.state = open
 	s.offsets.view, s.offsets.leader = view, leader
 	return s, wire.Append(nil, &wire.StoreOffset{Reference: "a consumer", Stream: "orders", Offset: 7})[wire.SizeSize:]

@@ -21,7 +21,7 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Broker serves the stream port of one node.
+// Broker serves the clients of one node.
 type Broker struct {
 	config         Config
 	directory      Directory
@@ -48,7 +48,7 @@ type Broker struct {
 
 	mu        sync.Mutex // guards the fields below
 	listeners map[net.Listener]struct{}
-	sessions  map[*session]struct{}
+	sessions  map[*Client]Session
 	port      int // of the first plain listener
 	portTLS   int // of the first TLS listener
 	closed    bool
@@ -85,7 +85,7 @@ func New(config Config, directory Directory, replicas Replicas, peers Peers, gua
 		properties:    serverProperties(config),
 		largeMetadata: make(chan struct{}, 1),
 		listeners:     map[net.Listener]struct{}{},
-		sessions:      map[*session]struct{}{},
+		sessions:      map[*Client]Session{},
 	}
 	b.context, b.cancel = context.WithCancel(context.Background())
 	b.router = route.New(b.context, route.Config{
@@ -102,22 +102,12 @@ func New(config Config, directory Directory, replicas Replicas, peers Peers, gua
 }
 
 // Serve accepts connections until the listener fails. It returns ErrClosed after Close.
-func (b *Broker) Serve(listener net.Listener) error { return b.serve(listener, nil) }
+func (b *Broker) Serve(listener net.Listener) error { return b.ServeTLS(listener, nil) }
 
 // ServeTLS is Serve for TLS connections. The broker sends many records at a time, so the settings
 // should have DynamicRecordSizingDisabled.
 func (b *Broker) ServeTLS(listener net.Listener, settings *tls.Config) error {
-	return b.serve(listener, settings)
-}
-
-func (b *Broker) serve(listener net.Listener, settings *tls.Config) error {
 	b.mu.Lock()
-	if b.closed {
-		b.mu.Unlock()
-		listener.Close()
-		return ErrClosed
-	}
-	b.listeners[listener] = struct{}{}
 	port := &b.port
 	if settings != nil {
 		port = &b.portTLS
@@ -126,11 +116,25 @@ func (b *Broker) serve(listener net.Listener, settings *tls.Config) error {
 		*port = tcp.Port
 	}
 	b.mu.Unlock()
+	return b.ServeProtocol(listener, settings, func(c *Client) Session { return newSession(c) })
+}
+
+// ServeProtocol is ServeTLS for any protocol. The settings are nil on a plain port. The connections
+// of all protocols share the broker's limits.
+func (b *Broker) ServeProtocol(listener net.Listener, settings *tls.Config, protocol Protocol) error {
+	b.mu.Lock()
+	if b.closed {
+		b.mu.Unlock()
+		listener.Close()
+		return ErrClosed
+	}
+	b.listeners[listener] = struct{}{}
+	b.mu.Unlock()
 	for {
 		conn, err := listener.Accept()
 		switch {
 		case err == nil:
-			b.accept(conn, settings)
+			b.accept(conn, settings, protocol)
 		case b.context.Err() != nil:
 			return ErrClosed
 		case temporary(err):
@@ -153,13 +157,13 @@ func temporary(err error) bool {
 }
 
 // accept starts a session, or closes the socket. It blocks until a login slot is free.
-func (b *Broker) accept(conn net.Conn, settings *tls.Config) {
-	var s *session
+func (b *Broker) accept(conn net.Conn, settings *tls.Config, protocol Protocol) {
+	var c *Client
 	ready := make(chan struct{})
 	peer := socket.AddrPort(conn.RemoteAddr())
 	ticket, err := b.admission.Admit(b.context, peer.Addr(), func() {
 		<-ready
-		s.kill()
+		c.Kill()
 	})
 	if err != nil {
 		conn.Close()
@@ -169,7 +173,8 @@ func (b *Broker) accept(conn net.Conn, settings *tls.Config) {
 		}
 		return
 	}
-	s = newSession(b, conn, settings, ticket)
+	c = newClient(b, conn, settings, ticket)
+	s := protocol(c)
 	close(ready)
 	b.stats.accepted.Add(1)
 	b.mu.Lock()
@@ -179,12 +184,12 @@ func (b *Broker) accept(conn net.Conn, settings *tls.Config) {
 		conn.Close()
 		return
 	}
-	b.sessions[s] = struct{}{}
+	b.sessions[c] = s
 	b.working.Go(func() {
-		s.run()
+		c.attend(s)
 		b.admission.Ended(ticket)
 		b.mu.Lock()
-		delete(b.sessions, s)
+		delete(b.sessions, c)
 		b.mu.Unlock()
 	})
 	b.mu.Unlock()
@@ -202,7 +207,7 @@ func (b *Broker) Close(ctx context.Context) error {
 	sessions := slices.Collect(maps.Keys(b.sessions))
 	b.mu.Unlock()
 	for _, s := range sessions {
-		s.stop()
+		s.Stop()
 	}
 	done := make(chan struct{})
 	go func() {
@@ -216,7 +221,7 @@ func (b *Broker) Close(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 		for _, s := range sessions {
-			s.kill()
+			s.Kill()
 		}
 		<-done
 		return ctx.Err()
@@ -230,23 +235,22 @@ func (b *Broker) Linger(ctx context.Context) { b.server.Linger(ctx) }
 // SetAlarm blocks or unblocks publishers for a reason such as "memory". Consumers are not affected.
 func (b *Broker) SetAlarm(reason string, on bool) {
 	b.flow.setAlarm(reason, on)
-	if !on {
-		b.alarmEnded()
-	}
+	b.alarmChanged(on)
 }
 
 // SetDiskAlarm is SetAlarm for the streams that this node leads. Publishers of other streams go on,
 // because their messages need no room here.
 func (b *Broker) SetDiskAlarm(on bool) {
 	b.flow.diskAlarm.Store(on)
-	if !on {
-		b.alarmEnded()
-	}
+	b.alarmChanged(on)
 }
 
-func (b *Broker) alarmEnded() {
+// alarmChanged wakes waiting publishers for a new alarm too, so that they can tell their clients.
+func (b *Broker) alarmChanged(on bool) {
 	b.flow.room.Announce()
-	b.server.AlarmEnded()
+	if !on {
+		b.server.AlarmEnded()
+	}
 }
 
 // ServePeer carries out a request of another node's broker; see route.Server.Serve.

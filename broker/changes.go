@@ -62,32 +62,41 @@ func (b *Broker) apply(changes []catalog.Change) {
 		}
 	}
 	b.catalogChanged.Announce()
+	if b.flow.diskAlarm.Load() {
+		b.flow.room.Announce() // another node may lead a blocked publisher's stream now
+	}
 	if accessChanged {
 		for _, s := range b.openSessions() {
-			s.recheckAccess()
+			s.RecheckAccess()
 		}
 	}
+}
+
+// streamUser is a connection's streamUses, or a Follower.
+type streamUser interface {
+	streamChanged(before, after *catalog.Stream)
+	dropWaiting(chunk.Incarnation)
 }
 
 // streamUsers finds the connections that use a stream.
 type streamUsers struct {
 	mu   sync.Mutex // guards uses
-	uses multimap[chunk.Incarnation, *streamUses]
+	uses multimap[chunk.Incarnation, streamUser]
 }
 
-func (x *streamUsers) add(stream chunk.Incarnation, us *streamUses) {
+func (x *streamUsers) add(stream chunk.Incarnation, us streamUser) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.uses.add(stream, us)
 }
 
-func (x *streamUsers) remove(stream chunk.Incarnation, us *streamUses) {
+func (x *streamUsers) remove(stream chunk.Incarnation, us streamUser) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.uses.remove(stream, us)
 }
 
-func (x *streamUsers) of(stream chunk.Incarnation) []*streamUses {
+func (x *streamUsers) of(stream chunk.Incarnation) []streamUser {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return slices.Collect(maps.Keys(x.uses[stream]))

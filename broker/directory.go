@@ -22,6 +22,8 @@ type Directory interface {
 	CreateSuperStream(ctx context.Context, request CreateSuperStream) error
 	// DeleteSuperStream deletes a super stream and its partitions.
 	DeleteSuperStream(ctx context.Context, vhost, name string, now bool) error
+	// Change applies a command that creates or deletes no stream, such as one for an exchange.
+	Change(ctx context.Context, command catalog.Body) error
 	// ChangeGroups reports that members on this node join, leave or have stopped. It does not block,
 	// and changes take effect in the order of the calls. It calls answered for each change once View
 	// shows it, from any goroutine and with no lock held. The error is the catalog's refusal, or says

@@ -11,6 +11,9 @@
 // Read first: the table in dispatch.go, which names the handler of each command. Messages come in
 // through publish.go and go out through deliver.go. session.go lists the parts of a connection.
 //
+// Client (client.go) is the part of a connection that knows no protocol. Package amqp builds its
+// sessions on it, so both protocols share logins, limits, alarms and the lists for operators.
+//
 // The handlers are methods of session. The parts keep the state, and none of them points back to
 // the session. access, locator and flow know no frame of the stream protocol.
 //

@@ -16,9 +16,11 @@ import (
 // outcome is unknown. Retrying is safe.
 var ErrMetadata = errors.New("the cluster's metadata can't be changed now")
 
+// ErrVHostAccess refuses a client that wants to enter a virtual host.
+var ErrVHostAccess = errors.New("user has no access to the virtual host")
+
 // The reasons for which a session itself refuses a command.
 var (
-	errVHostAccess       = errors.New("user has no access to the virtual host")
 	errAccess            = errors.New("access refused")
 	errTooMany           = errors.New("a limit of the connection is reached")
 	errReferenceTooLong  = errors.New("reference is longer than 255 bytes")
@@ -41,7 +43,7 @@ var codes = []struct {
 	{logins.ErrWrong, wire.CodeAuthenticationFailure},
 	{logins.ErrLimited, wire.CodeAuthenticationFailure},
 	{logins.ErrLoopbackOnly, wire.CodeLoopbackOnly},
-	{errVHostAccess, wire.CodeVirtualHostAccessFailure},
+	{ErrVHostAccess, wire.CodeVirtualHostAccessFailure},
 	{errAccess, wire.CodeAccessRefused},
 
 	{route.ErrStreamMissing, wire.CodeStreamDoesNotExist},

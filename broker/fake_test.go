@@ -101,6 +101,8 @@ func (n *fakeNode) apply(body catalog.Body) error {
 	return n.applyLocked(body)
 }
 
+func (n *fakeNode) Change(_ context.Context, body catalog.Body) error { return n.apply(body) }
+
 func (n *fakeNode) applyLocked(body catalog.Body) error { return n.carryOutLocked(body).Err() }
 
 func (n *fakeNode) carryOutLocked(body catalog.Body) catalog.Result {

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,7 +16,7 @@ type nodeFlow struct {
 	unconfirmed atomic.Int64   // bytes of all connections
 	alarm       atomic.Bool    // reasons is not empty
 	diskAlarm   atomic.Bool    // only the streams that this node leads are blocked
-	room        wait.Broadcast // unconfirmed fell below its limit, or an alarm ended
+	room        wait.Broadcast // unconfirmed fell below its limit, an alarm changed, or a leader moved during the disk alarm
 
 	mu      sync.Mutex // guards reasons
 	reasons []string   // why publishers are blocked, such as a lack of memory
@@ -31,10 +32,17 @@ func (n *nodeFlow) setAlarm(reason string, on bool) {
 	n.alarm.Store(len(n.reasons) > 0)
 }
 
+// reason returns the reasons of the alarm.
+func (n *nodeFlow) reason() string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return strings.Join(n.reasons, ", ")
+}
+
 // stopsLeaders reports whether an alarm blocks the publishers of streams that this node leads.
 func (n *nodeFlow) stopsLeaders() bool { return n.alarm.Load() || n.diskAlarm.Load() }
 
-// flow is the back pressure on one connection. The protocol has no command for it: the broker
+// flow is the back pressure on one connection. The broker
 // stops reading, and TCP slows the client down.
 type flow struct {
 	node        *nodeFlow
@@ -73,25 +81,30 @@ func (f *flow) release(b *replication.Batch) {
 	}
 }
 
+func (f *flow) belowLimits() bool {
+	return f.unconfirmed.Load() < f.config.UnconfirmedBytes && f.node.unconfirmed.Load() < f.config.UnconfirmedBytesNode
+}
+
 // hasRoom lets a closed publisher pass the disk alarm. Its stream has moved to another node, and
 // the client may be asking for the new leader on this connection.
 func (f *flow) hasRoom(p *publisher) bool {
-	return f.unconfirmed.Load() < f.config.UnconfirmedBytes &&
-		f.node.unconfirmed.Load() < f.config.UnconfirmedBytesNode &&
-		!f.node.alarm.Load() &&
-		(!f.node.diskAlarm.Load() || !p.local || p.closed.Load())
+	return f.belowLimits() && !f.node.alarm.Load() && (!f.node.diskAlarm.Load() || !p.local || p.closed.Load())
 }
 
 // awaitRoom blocks while the connection or the node has too many unconfirmed bytes, or an alarm is on.
 func (f *flow) awaitRoom(p *publisher) error {
-	if f.hasRoom(p) {
+	return f.await(func() bool { return f.hasRoom(p) })
+}
+
+func (f *flow) await(hasRoom func() bool) error {
+	if hasRoom() {
 		return nil
 	}
 	f.waiter.Block()
 	defer f.waiter.Unblock()
 	for {
 		changed := f.node.room.Next()
-		if f.hasRoom(p) {
+		if hasRoom() {
 			return nil
 		}
 		select {
@@ -106,9 +119,9 @@ func (f *flow) awaitRoom(p *publisher) error {
 }
 
 // awaitConfirms waits a moment for the outstanding batches, so that the client need not resend them.
-func (f *flow) awaitConfirms() {
+func (f *flow) awaitConfirms(limit time.Duration) {
 	f.waiter.Blocked.Store(true) // so that release signals room
-	timeout := time.NewTimer(flushTimeout)
+	timeout := time.NewTimer(limit)
 	defer timeout.Stop()
 	for f.unconfirmed.Load() > 0 {
 		select {

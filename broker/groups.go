@@ -131,7 +131,7 @@ func (g *groups) removeOrphansLocked(ref catalog.GroupRef, group *catalog.Group)
 
 // awaitLeaves waits a moment for the leaves in flight.
 func (g *groups) awaitLeaves(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
+	ctx, cancel := context.WithTimeout(ctx, FlushTimeout)
 	defer cancel()
 	for {
 		left := g.left.Next()

@@ -27,7 +27,7 @@ func TestServe_endOfStaleness(t *testing.T) {
 	defer client.Close()
 	directory := new(contacts)
 	b := &Broker{config: Config{}.withDefaults(), directory: directory, groups: newGroups(directory, "n1", Defaults().GroupPatience)}
-	s := newSession(b, server, nil, nil)
+	s := newSession(newClient(b, server, nil, nil))
 	sub := &subscription{use: &streamUse{}, member: new(member), credit: 1}
 	s.out.activate(sub, new(segstore.Reader), route.Start{})
 	_, _, seen := s.out.next()

@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"runtime"
@@ -9,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/wire"
 )
@@ -19,7 +17,7 @@ import (
 const protocolVersion = "4.3.0"
 
 // handshake is how far a connection has come on its way to Open, and what was negotiated.
-// Other goroutines may read it once opened is true; only the atomic fields change after that.
+// Other goroutines may read it once Client.opened is true; only the atomic field changes after that.
 type handshake struct {
 	state            state
 	properties       map[string]string // what the client says about itself
@@ -27,7 +25,6 @@ type handshake struct {
 	frameMax         uint32 // in force from Open on
 	frameMaxFrom     string // what has set it, for the log
 	heartbeatSeconds uint32
-	opened           atomic.Bool // from Open until the connection ends
 	deliverV2        atomic.Bool // the client understands version 2 of Deliver
 }
 
@@ -69,18 +66,14 @@ func (s *session) saslAuthenticate(q *wire.SaslAuthenticate) error {
 	if renewal && q.Mechanism != h.mechanism {
 		return s.refuseLater(q, wire.CodeSaslCannotChangeMechanism, logins.ErrMechanism, arrived)
 	}
-	id, err := s.broker.logins.SASL(s.broker.context, clientOf(s.conn, logins.StreamPort, s.config.CertificateLogin), q.Mechanism, q.Data)
-	if !renewal {
-		s.frames.Until = s.frames.Until.Add(time.Since(arrived)) // the check does not count against the client
-	}
+	id, err := s.Authenticate(logins.StreamPort, q.Mechanism, q.Data)
 	switch {
-	case errors.Is(err, logins.ErrMechanism), errors.Is(err, logins.ErrMalformed), errors.Is(err, logins.ErrLoopbackOnly):
+	case noGuess(err):
 		s.refuse(q, err)
 		return answered{err}
 	case errors.Is(err, logins.ErrLate):
 		return err // an answer would say that the password is wrong
 	case err != nil:
-		s.broker.stats.failedLogins.Add(1)
 		return s.refuseLater(q, wire.CodeAuthenticationFailure, err, arrived)
 	case renewal:
 		return s.renew(q, id, arrived)
@@ -99,19 +92,18 @@ func (s *session) renew(q *wire.SaslAuthenticate, id logins.Identity, arrived ti
 		return s.refuseLater(q, wire.CodeSaslCannotChangeUsername, err, arrived)
 	}
 	if !s.access.mayStay() {
-		return s.refuseLater(q, wire.CodeVirtualHostAccessFailure, errVHostAccess, arrived)
+		return s.refuseLater(q, wire.CodeVirtualHostAccessFailure, ErrVHostAccess, arrived)
 	}
 	s.respond(q.Key(), q.Correlation, wire.CodeOK)
 	s.offsets.forget()
-	s.recheckAccess()
+	s.RecheckAccess()
 	return nil
 }
 
-// refuseLater answers a fixed time after the request arrived. This slows down guessing, and hides
-// how long the check took.
+// refuseLater answers a fixed time after the request arrived; see Client.DelayRefusal.
 func (s *session) refuseLater(q wire.Command, code wire.ResponseCode, cause error, arrived time.Time) error {
 	s.broker.stats.count(code)
-	return delayedRefusal{answer: wire.Refusal(q, code), cause: cause, until: arrived.Add(s.config.FailedLoginDelay)}
+	return delayedRefusal{answer: wire.Refusal(q, code), cause: cause, since: arrived}
 }
 
 // tune takes the client's choice. Heartbeats start at once.
@@ -138,34 +130,23 @@ func (h *handshake) heartbeatInterval() time.Duration {
 	return min(time.Duration(h.heartbeatSeconds)*time.Second, 24*time.Hour)
 }
 
-func (s *session) open(q *wire.Open) (err error) {
-	h, b := &s.handshake, s.broker
-	arrived, user, vhost := time.Now(), s.access.user(), q.VirtualHost
-	if !s.access.mayEnter(vhost) {
-		return s.refuseLater(q, wire.CodeVirtualHostAccessFailure, fmt.Errorf("%w: user %q, virtual host %q", errVHostAccess, user, vhost), arrived)
-	}
-	remote := func() admission.QuotaCounts { return b.router.RemoteCounts(&s.waiter, user, vhost) }
-	if s.access.quota, err = b.quotas.Connect(b.directory.View(), user, vhost, remote); err != nil {
+func (s *session) open(q *wire.Open) error {
+	h, b, arrived := &s.handshake, s.broker, time.Now()
+	switch err := s.Enter(q.VirtualHost); {
+	case errors.Is(err, ErrVHostAccess):
+		return s.refuseLater(q, wire.CodeVirtualHostAccessFailure, err, arrived)
+	case err != nil:
 		s.refuse(q, err)
 		return answered{err}
 	}
-	h.state, s.access.vhost = open, vhost
-	interval := h.heartbeatInterval()
-	s.frames.SetLimit(h.frameMax)
-	s.frames.Until = time.Time{}
-	s.frames.IdleTimeout = interval*2 + interval/2
-	s.frames.FrameTimeout = cmp.Or(2*interval, s.config.PartialFrameTimeout)
-
+	h.state = open
 	host, port := b.advertised(s.conn.Secure())
 	s.out.answer(&wire.OpenResponse{
 		Correlation: q.Correlation, Code: wire.CodeOK,
 		Properties: wire.PropertiesOf("advertised_host", host, "advertised_port", strconv.Itoa(port)),
 	})
-	h.opened.Store(true)
-	b.admission.Opened(s.ticket)
-	b.stats.opened.Add(1)
-	s.log.Debug("connection opened", "user", user, "vhost", vhost)
-	s.recheckUnless(s.access.mayEnter(vhost))
+	s.Open(h.frameMax, h.heartbeatInterval())
+	s.recheckUnless(s.access.mayStay())
 	return nil
 }
 

@@ -45,7 +45,7 @@ func (l *locator) storer(stream string) (route.Target, error) {
 // openReader opens a reader of the local replica at the position that the client asks for. If the
 // replica has not reached it, the reader is a placeholder until startIfReached replaces it.
 func (l *locator) openReader(stream chunk.Incarnation, replica Replica, spec segstore.Spec) (*segstore.Reader, route.Start, error) {
-	start, err := awaitLeader(l, func() (route.Start, error) { return l.router.FindStart(l.waiter, stream, replica, spec) })
+	start, err := l.findStart(stream, replica, spec)
 	if err != nil {
 		return nil, start, err
 	}
@@ -55,6 +55,10 @@ func (l *locator) openReader(stream chunk.Incarnation, replica Replica, spec seg
 	}
 	reader, err := replica.Attach(at)
 	return reader, start, err
+}
+
+func (l *locator) findStart(stream chunk.Incarnation, replica Replica, spec segstore.Spec) (route.Start, error) {
+	return awaitLeader(l, func() (route.Start, error) { return l.router.FindStart(l.waiter, stream, replica, spec) })
 }
 
 // leaderPause is the time between two attempts of awaitLeader. It polls, because no event tells
@@ -119,6 +123,10 @@ func askAnyReplica[A any](l *locator, stream string, ask func(*route.Target) (A,
 	if !l.access.may(catalog.Read, stream) {
 		return answer, errAccess
 	}
+	return askReplicas(l, stream, ask)
+}
+
+func askReplicas[A any](l *locator, stream string, ask func(*route.Target) (A, error)) (answer A, err error) {
 	targets, err := l.router.Readable(l.waiter, l.access.vhost, stream)
 	for i := range targets {
 		if answer, err = ask(&targets[i]); !errors.Is(err, route.ErrUnavailable) {

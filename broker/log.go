@@ -29,25 +29,25 @@ func (l *connectionLog) named(pairs []any) []any {
 }
 
 // logEnd logs why a connection ended, unless it ended normally.
-func (b *Broker) logEnd(s *session, err error) {
-	var broken violation
+func (c *Client) logEnd(err error) {
+	b, broken := c.broker, violation{}
 	switch {
-	case s.account.Dropped():
-		b.warn(s.conn.Peer, errMemory, "connection", s.name)
-	case errors.Is(err, socket.ErrHandshake) && (disconnected(err) || s.broker.context.Err() != nil):
+	case c.account.Dropped():
+		b.warn(c.conn.Peer, errMemory, "connection", c.name)
+	case errors.Is(err, socket.ErrHandshake) && (disconnected(err) || b.context.Err() != nil):
 		// a probe that only checks whether the port is open
 	case errors.Is(err, socket.ErrHandshake):
-		b.warn(s.conn.Peer, err, "guess", guessTLSFailure(err))
-	case errors.As(err, &broken) && s.handshake.state != open:
-		b.warn(s.conn.Peer, err, "guess", guessProtocol(s.frames.First[:]))
+		b.warn(c.conn.Peer, err, "guess", guessTLSFailure(err))
+	case errors.As(err, &broken) && c.access.quota == nil:
+		b.warn(c.conn.Peer, err, "guess", guessProtocol(c.frames.First[:]))
 	case errors.As(err, &broken), errors.Is(err, socket.ErrBlocked), errors.Is(err, socket.ErrKeyUpdates):
-		b.warn(s.conn.Peer, err, "connection", s.name)
+		b.warn(c.conn.Peer, err, "connection", c.name)
 	case logins.Logged(err):
 	case errors.As(err, new(delayedRefusal)):
-		b.warn(s.conn.Peer, err)
+		b.warn(c.conn.Peer, err)
 	case err == nil, errors.Is(err, io.EOF), errors.Is(err, net.ErrClosed):
 	default:
-		s.log.Debug("connection ended", "error", err)
+		c.log.Debug("connection ended", "error", err)
 	}
 }
 
@@ -77,7 +77,7 @@ func guessProtocol(first []byte) string {
 	case first[0] == 0x16:
 		return "TLS: this port is plain; clients over TLS have a port of their own, stream.tls.addr"
 	case bytes.HasPrefix(first, []byte("AMQP")):
-		return "AMQP: this port speaks the stream protocol"
+		return "AMQP: this port speaks the stream protocol; AMQP 0-9-1 has a port of its own, amqp.addr"
 	case bytes.Equal(first, []byte("GET ")), bytes.Equal(first, []byte("POST")),
 		bytes.Equal(first, []byte("HEAD")), bytes.Equal(first, []byte("PUT ")):
 		return "HTTP: this port speaks the stream protocol"

@@ -1,24 +1,121 @@
 package broker
 
 import (
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
 	"github.com/millrace/millrace/broker/socket"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/internal/admission/logins"
+	"github.com/millrace/millrace/wire"
 )
 
-// clientOf describes a connection for its login.
-func clientOf(conn *socket.Conn, port logins.Port, certificateLogin string) logins.Client {
-	client := logins.Client{
-		Origin:           logins.Origin{Port: port, Address: logins.ClientAddress(conn.Peer.Addr(), conn.Local.Addr())},
-		CertificateLogin: certificateLogin,
+// Authenticate checks a password, token or certificate. Login takes the result.
+func (c *Client) Authenticate(port logins.Port, mechanism string, data []byte) (logins.Identity, error) {
+	return c.check(func() (logins.Identity, error) {
+		return c.broker.logins.SASL(c.broker.context, c.origin(port), mechanism, data)
+	})
+}
+
+// AuthenticateAgain checks a new password or token of the connection's user.
+func (c *Client) AuthenticateAgain(port logins.Port, secret []byte) (logins.Identity, error) {
+	return c.check(func() (logins.Identity, error) {
+		return c.broker.logins.Secret(c.broker.context, c.origin(port).Origin, c.access.user(), secret)
+	})
+}
+
+// check counts a failed login. Its time does not count against the client's handshake.
+func (c *Client) check(login func() (logins.Identity, error)) (logins.Identity, error) {
+	began := time.Now()
+	id, err := login()
+	if !c.frames.Until.IsZero() {
+		c.frames.Until = c.frames.Until.Add(time.Since(began))
 	}
-	if conn.Secure() {
-		client.TLS = new(conn.TLS())
+	if err != nil && !errors.Is(err, logins.ErrLate) && !noGuess(err) {
+		c.broker.stats.failedLogins.Add(1)
+	}
+	return id, err
+}
+
+// noGuess reports whether a login failed whatever its password is.
+func noGuess(err error) bool {
+	return errors.Is(err, logins.ErrMechanism) || errors.Is(err, logins.ErrMalformed) || errors.Is(err, logins.ErrLoopbackOnly)
+}
+
+func (c *Client) origin(port logins.Port) logins.Client {
+	client := logins.Client{
+		Origin:           logins.Origin{Port: port, Address: logins.ClientAddress(c.conn.Peer.Addr(), c.conn.Local.Addr())},
+		CertificateLogin: c.config.CertificateLogin,
+	}
+	if c.conn.Secure() {
+		client.TLS = new(c.conn.TLS())
 	}
 	return client
 }
 
-// tokenExpired closes a connection whose client has not renewed its token in time.
-func (s *session) tokenExpired() {
-	s.log.Info("connection closed, because its token has expired", "user", s.access.user())
-	s.kill()
+// Login returns the holder of the connection's identity.
+func (c *Client) Login() *logins.Session { return &c.access.login }
+
+// DelayRefusal holds the answer to a failed login back until FailedLoginDelay after its arrival.
+// That slows down guessing, and hides how long the check took. It keeps reading, so that a client
+// that disconnects frees its slot at once. It reports whether the client is still there.
+func (c *Client) DelayRefusal(arrived time.Time) bool {
+	c.broker.admission.Refuse(c.ticket)
+	return socket.TimedOut(c.frames.Discard(arrived.Add(c.config.FailedLoginDelay)))
 }
+
+// Enter counts the connection in a virtual host. The error is ErrVHostAccess or admission.ErrQuota.
+func (c *Client) Enter(vhost string) (err error) {
+	b, user := c.broker, c.access.user()
+	if !c.access.mayEnter(vhost) {
+		return fmt.Errorf("%w: user %q, virtual host %q", ErrVHostAccess, user, vhost)
+	}
+	remote := func() admission.QuotaCounts { return b.router.RemoteCounts(&c.waiter, user, vhost) }
+	if c.access.quota, err = b.quotas.Connect(b.directory.View(), user, vhost, remote); err != nil {
+		return err
+	}
+	c.access.vhost = vhost
+	return nil
+}
+
+// Open ends the handshake after Enter, and shows the connection to operators. A heartbeat of 0 is
+// none. The caller must check MayStay afterwards, because RecheckAccess could not find it before.
+func (c *Client) Open(frameMax uint32, heartbeat time.Duration) {
+	c.frames.SetLimit(frameMax)
+	c.frames.Until = time.Time{}
+	c.frames.IdleTimeout = heartbeat*2 + heartbeat/2
+	c.frames.FrameTimeout = cmp.Or(2*heartbeat, c.config.PartialFrameTimeout)
+	c.opened.Store(true)
+	c.broker.admission.Opened(c.ticket)
+	c.broker.stats.opened.Add(1)
+	c.log.Debug("connection opened", "user", c.access.user(), "vhost", c.access.vhost)
+}
+
+// Unlist hides a connection that is about to end from operators. Any goroutine may call it.
+func (c *Client) Unlist() { c.opened.Store(false) }
+
+// Leave undoes Enter and Open, if they happened. Call it once.
+func (c *Client) Leave() {
+	c.Unlist()
+	if c.access.quota != nil {
+		c.access.quota.Close()
+	}
+}
+
+// VHost returns the virtual host that the client has entered.
+func (c *Client) VHost() string { return c.access.vhost }
+
+// Quota returns the connection's entry in the limits of its user.
+func (c *Client) Quota() *admission.QuotaUse { return c.access.quota }
+
+// MayStay reports whether the user may still use the virtual host. Any goroutine may call it.
+func (c *Client) MayStay() bool { return c.access.mayStay() }
+
+// May reports whether the user has a permission on a stream or an exchange. Any goroutine may call it.
+func (c *Client) May(action catalog.Action, name string) bool { return c.access.may(action, name) }
+
+// ServerProperties returns what the broker says about itself.
+func (c *Client) ServerProperties() wire.Properties { return c.broker.properties }

@@ -67,20 +67,20 @@ func (s *session) metadata(q *wire.Metadata) error {
 }
 
 // awaitElections waits until none of the streams expects a leader, at most for MetadataWait.
-func (s *session) awaitElections(names iter.Seq[string]) {
-	timeout := time.After(s.config.MetadataWait)
+func (c *Client) awaitElections(names iter.Seq[string]) {
+	timeout := time.After(c.config.MetadataWait)
 	for {
-		changed := s.broker.catalogChanged.Next()
-		view, electing := s.broker.directory.View(), map[string]bool{}
+		changed := c.broker.catalogChanged.Next()
+		view, electing := c.broker.directory.View(), map[string]bool{}
 		for name := range names {
-			if stream, ok := view.Stream(s.access.vhost, name); ok && s.broker.expectsLeader(stream) {
+			if stream, ok := view.Stream(c.access.vhost, name); ok && c.broker.expectsLeader(stream) {
 				electing[stream.Name] = true
 			}
 		}
 		if len(electing) == 0 {
 			return
 		}
-		if _, err := wait.For(&s.waiter, changed, timeout); err != nil {
+		if _, err := wait.For(&c.waiter, changed, timeout); err != nil {
 			return
 		}
 		names = maps.Keys(electing)

@@ -11,6 +11,7 @@ import (
 // Connection is an open connection, as operators see it.
 type Connection struct {
 	Name       string // peer -> local
+	Protocol   string // stream or amqp
 	PeerHost   string
 	PeerPort   int
 	Host       string
@@ -24,13 +25,14 @@ type Connection struct {
 	Connected  time.Time
 	Blocked    bool              // a limit or an alarm keeps the broker from reading
 	Properties map[string]string // what the client told about itself
+	Channels   int               // of AMQP
 	Publishers []Publisher       // by id
 	Consumers  []Consumer        // by subscription id
 }
 
 // Publisher is one of a connection's publishers. The counts are of entries.
 type Publisher struct {
-	ID                            uint8
+	ID                            int
 	Stream                        string
 	Reference                     string
 	Published, Confirmed, Errored uint64
@@ -38,9 +40,9 @@ type Publisher struct {
 
 // Consumer is one of a connection's subscriptions.
 type Consumer struct {
-	SubscriptionID uint8
+	SubscriptionID int
 	Stream         string
-	Credits        int
+	Credits        int    // chunks, or with AMQP messages
 	Consumed       uint64 // records
 	// Offset is the base offset of the last chunk sent plus its entries minus one, or -1 before
 	// the first chunk. Lag is how far the last committed record is ahead of it.
@@ -55,54 +57,54 @@ type Consumer struct {
 func (b *Broker) Connections() []Connection {
 	sessions := b.openSessions()
 	all := make([]Connection, 0, len(sessions))
-	for _, s := range sessions {
-		all = append(all, s.describe())
+	for c, s := range sessions {
+		all = append(all, c.describe(s))
 	}
 	slices.SortFunc(all, func(x, y Connection) int { return cmp.Compare(x.Name, y.Name) })
 	return all
 }
 
-// CloseConnection closes the named connection's socket without sending Close.
-// It returns false if there is no such connection.
+// CloseConnection closes the named connection. It returns false if there is no such connection.
 func (b *Broker) CloseConnection(name, reason string) bool {
-	for _, s := range b.openSessions() {
-		if s.name == name {
+	for c, s := range b.openSessions() {
+		if c.name == name {
 			b.config.Log.Info("connection closed by an operator", "connection", name, "reason", reason)
-			s.kill()
+			s.Dismiss(reason)
 			return true
 		}
 	}
 	return false
 }
 
-func (b *Broker) openSessions() []*session {
+func (b *Broker) openSessions() map[*Client]Session {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	open := make([]*session, 0, len(b.sessions))
-	for s := range b.sessions {
-		if s.handshake.opened.Load() {
-			open = append(open, s)
-		}
-	}
+	open := maps.Clone(b.sessions)
+	maps.DeleteFunc(open, func(c *Client, _ Session) bool { return !c.opened.Load() })
 	return open
 }
 
-func (s *session) describe() Connection {
-	c := Connection{
-		Name:     s.name,
-		PeerHost: s.conn.Peer.Addr().String(), PeerPort: int(s.conn.Peer.Port()),
-		Host: s.conn.Local.Addr().String(), Port: int(s.conn.Local.Port()),
-		User: s.access.user(), VHost: s.access.vhost, Mechanism: s.handshake.mechanism,
-		FrameMax: s.handshake.frameMax, Heartbeat: time.Duration(s.handshake.heartbeatSeconds) * time.Second,
-		Connected: s.since, Blocked: s.waiter.Blocked.Load(),
-		Properties: maps.Clone(s.handshake.properties),
+func (c *Client) describe(s Session) Connection {
+	d := Connection{
+		Name:     c.name,
+		PeerHost: c.conn.Peer.Addr().String(), PeerPort: int(c.conn.Peer.Port()),
+		Host: c.conn.Local.Addr().String(), Port: int(c.conn.Local.Port()),
+		User: c.access.user(), VHost: c.access.vhost, Connected: c.since, Blocked: c.waiter.Blocked.Load(),
 	}
-	if s.conn.Secure() {
-		state := s.conn.TLS()
-		c.TLS = tls.VersionName(state.Version) + " " + tls.CipherSuiteName(state.CipherSuite)
+	if c.conn.Secure() {
+		state := c.conn.TLS()
+		d.TLS = tls.VersionName(state.Version) + " " + tls.CipherSuiteName(state.CipherSuite)
 	}
+	s.Describe(&d)
+	return d
+}
+
+// Describe implements Session.
+func (s *session) Describe(c *Connection) {
+	h := &s.handshake
+	c.Protocol, c.Mechanism, c.Properties = "stream", h.mechanism, maps.Clone(h.properties)
+	c.FrameMax, c.Heartbeat = h.frameMax, time.Duration(h.heartbeatSeconds)*time.Second
 	c.Publishers, c.Consumers = s.uses.describe()
-	return c
 }
 
 func (us *streamUses) describe() (publishers []Publisher, consumers []Consumer) {
@@ -110,7 +112,7 @@ func (us *streamUses) describe() (publishers []Publisher, consumers []Consumer) 
 	defer us.mu.Unlock()
 	for _, p := range us.publishers {
 		publishers = append(publishers, Publisher{
-			ID: p.id, Stream: p.use.stream.Name, Reference: p.reference,
+			ID: int(p.id), Stream: p.use.stream.Name, Reference: p.reference,
 			Published: p.published.Load(), Confirmed: p.confirmed.Load(), Errored: p.errored.Load(),
 		})
 	}
@@ -125,7 +127,7 @@ func (us *streamUses) describe() (publishers []Publisher, consumers []Consumer) 
 func (sub *subscription) describe() Consumer {
 	_, next := sub.replica.Committed()
 	c := Consumer{
-		SubscriptionID: sub.id, Stream: sub.use.stream.Name,
+		SubscriptionID: int(sub.id), Stream: sub.use.stream.Name,
 		Credits: int(sub.creditsLeft.Load()), Consumed: sub.consumed.Load(),
 		Offset: sub.last.Load(), Properties: sub.properties, Activity: sub.activity(),
 	}

@@ -1,15 +1,10 @@
 package broker
 
 import (
-	"context"
-	"crypto/tls"
 	"errors"
 	"io"
-	"net"
-	"sync"
 	"time"
 
-	"github.com/millrace/millrace/broker/socket"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/internal/wait"
@@ -17,7 +12,7 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// session is one client's connection. Its methods handle the commands (dispatch.go), and its parts
+// session is a connection of the stream protocol. Its methods handle the commands (dispatch.go), and its parts
 // keep the state. Its reader goroutine runs serve, and owns all state that is not marked otherwise.
 // Its writer goroutine (writer.go) empties the outbox.
 //
@@ -25,50 +20,26 @@ import (
 // type, and none is held during I/O. They nest in this order: streamUses, member, and then either
 // consumerUpdates or outbox.
 type session struct {
-	broker  *Broker
-	config  *Config
-	name    string // for operators: "peer -> local"
-	since   time.Time
-	conn    *socket.Conn
-	frames  *socket.Reader
-	ticket  *admission.Ticket
-	account *admission.Account // the connection's share of the node's memory; set by run
+	*Client
 
 	// A busy connection repeats one command, so handle keeps dispatch[lastKey].
 	lastKey   wire.Key
 	lastEntry dispatchEntry
 
-	log       connectionLog
 	handshake handshake           // what was negotiated
-	access    access              // what the user may do
-	streams   locator             // where streams are
-	flow      flow                // back pressure on publishers
 	out       outbox              // what waits to be written
 	uses      streamUses          // the publishers and subscriptions
 	updates   consumerUpdates     // what single active consumers have not answered
 	displaced displacedPublishers // publishers that wait for their reference
 	offsets   offsetStore
 
-	waiter             wait.Waiter
-	stopOnce, killOnce sync.Once
-	writerDone         chan struct{}
+	writerDone chan struct{}
 }
 
-// newSession returns the session of an accepted socket. The settings are nil on the plain port.
-func newSession(b *Broker, conn net.Conn, settings *tls.Config, ticket *admission.Ticket) *session {
-	s := &session{
-		broker: b, config: &b.config, since: time.Now(), conn: socket.New(conn, settings), ticket: ticket,
-		access:     access{directory: b.directory},
-		waiter:     wait.Waiter{Stopping: make(chan struct{}), Closed: make(chan struct{}), Gauge: &b.stats.blocked},
-		writerDone: make(chan struct{}),
-	}
-	s.name = s.conn.Peer.String() + " -> " + s.conn.Local.String()
-	s.frames = socket.NewReader(s.conn.Stream, b.config.InitialFrameMax)
-	s.frames.Counter, s.frames.Until = &b.stats.receivedBytes, s.since.Add(b.config.HandshakeTimeout)
-	s.log = connectionLog{to: b.config.Log, name: s.name}
-	s.handshake.state = connected
-	s.streams = locator{access: &s.access, router: b.router, waiter: &s.waiter, config: s.config, context: b.context}
-	s.flow = flow{node: &b.flow, config: s.config, waiter: &s.waiter, room: make(chan struct{}, 1)}
+// newSession returns the session of a client of the stream port.
+func newSession(c *Client) *session {
+	s, b := &session{Client: c, writerDone: make(chan struct{})}, c.broker
+	s.handshake.state, c.killed = connected, s.out.discard
 	s.uses = streamUses{
 		streams: &s.streams, users: &b.users, groups: b.groups, out: &s.out, stats: &b.stats,
 		byStream: map[chunk.Incarnation]*streamUse{}, publishers: map[uint8]*publisher{}, subscriptions: map[uint8]*subscription{},
@@ -80,56 +51,39 @@ func newSession(b *Broker, conn net.Conn, settings *tls.Config, ticket *admissio
 	return s
 }
 
-// run serves the connection until it ends, and then releases everything that it holds.
-func (s *session) run() {
-	s.account = s.config.Memory.Open(s.kill)
-	defer s.account.Close()
-	defer s.access.login.End()
-	s.frames.Account = s.account
+// Run implements Session.
+func (s *session) Run() error {
 	s.out.setAccount(s.account)
-	if err := s.conn.Handshake(s.broker.context, s.since, s.config.TLSHandshakeTimeout); err != nil {
-		s.kill()
-		s.broker.logEnd(s, err)
-		return
-	}
 	go s.write()
 	err := s.serve()
 	if errors.Is(err, wait.ErrStopping) {
-		s.flow.awaitConfirms()
+		s.flow.awaitConfirms(FlushTimeout)
 	}
 	s.streams.awaitStores(s.uses.allSubscriptions()...)
 	s.uses.dropAll()
-	s.handshake.opened.Store(false)
-	if s.access.quota != nil {
-		s.access.quota.Close()
-	}
+	s.Leave()
 	if kind, ok := errors.AsType[ending](err); ok {
 		kind.end(s)
 	} else if errors.Is(err, io.EOF) || errors.Is(err, wait.ErrStopping) {
 		s.shutDown() // the client may still be reading
 	}
-	s.kill()
+	s.Kill()
 	<-s.writerDone
-	s.frames.Release()
-	s.broker.logEnd(s, err)
+	return err
 }
 
 // write is the writer goroutine.
 func (s *session) write() {
 	defer close(s.writerDone)
 	if err := s.newWriter().run(); err != nil {
-		if errors.Is(err, socket.ErrBlocked) {
-			s.broker.stats.cutConsumers.Add(1)
-		}
-		s.broker.logEnd(s, err)
-		s.kill()
+		s.WriteFailed(err)
 	}
 }
 
 func (s *session) newWriter() *writer {
 	stats := &s.broker.stats
 	w := &writer{out: &s.out}
-	w.socket.Writer = socket.NewWriter(s.conn, s.config.BlockedSocketTimeout, s.account, &stats.sentBytes)
+	w.socket.Writer = s.NewWriter()
 	w.confirms = confirmer{socket: &w.socket, handshake: &s.handshake, uses: &s.uses, displaced: &s.displaced, stats: stats}
 	w.deliveries = deliverer{
 		socket: &w.socket, handshake: &s.handshake, uses: &s.uses, out: &s.out, groups: s.broker.groups, stats: stats,
@@ -138,41 +92,31 @@ func (s *session) newWriter() *writer {
 	return w
 }
 
-// recheckAccess drops the publishers and subscriptions that the user may no longer have. It closes
+// RecheckAccess drops the publishers and subscriptions that the user may no longer have. It closes
 // the connection if the user is deleted or has lost the virtual host. Any goroutine may call it.
-func (s *session) recheckAccess() {
+func (s *session) RecheckAccess() {
 	if !s.access.mayStay() {
-		s.kill()
+		s.Kill()
 		return
 	}
 	s.uses.dropForbidden(&s.access)
 }
 
 // recheckUnless must be called after registering a connection, publisher or subscription. The user
-// may have lost the permission just before, when recheckAccess could not yet find the new object.
+// may have lost the permission just before, when RecheckAccess could not yet find the new object.
 func (s *session) recheckUnless(stillAllowed bool) {
 	if !stillAllowed {
-		s.recheckAccess()
+		s.RecheckAccess()
 	}
 }
 
-// stop ends the connection gracefully: it reads no more, but still sends the confirms that arrive
-// soon. Any goroutine may call it, more than once.
-func (s *session) stop() {
-	s.stopOnce.Do(func() {
-		close(s.waiter.Stopping)
-		s.frames.Interrupt()
-	})
-}
+// Dismiss closes the socket without sending Close.
+func (s *session) Dismiss(string) { s.Kill() }
 
-// kill closes the socket and ends both goroutines. Any goroutine may call it, more than once.
-func (s *session) kill() {
-	s.killOnce.Do(func() {
-		s.handshake.opened.Store(false)
-		close(s.waiter.Closed)
-		s.conn.Close()
-		s.out.discard()
-	})
+// tokenExpired closes a connection whose client has not renewed its token in time.
+func (s *session) tokenExpired() {
+	s.log.Info("connection closed, because its token has expired", "user", s.access.user())
+	s.Kill()
 }
 
 // heartbeat has nothing to do, because any frame resets the read deadline.
@@ -233,41 +177,23 @@ func (a answered) end(s *session) { s.shutDown() }
 type delayedRefusal struct {
 	answer wire.Command
 	cause  error
-	until  time.Time
+	since  time.Time // when the request arrived
 }
 
 func (d delayedRefusal) Error() string { return "refused: " + d.cause.Error() }
 func (d delayedRefusal) Unwrap() error { return d.cause }
 
-// end keeps reading during the delay, so that a client that disconnects frees its slot at once.
 func (d delayedRefusal) end(s *session) {
-	s.broker.admission.Refuse(s.ticket)
-	if err := s.frames.Discard(d.until); !socket.TimedOut(err) {
-		return
+	if s.DelayRefusal(d.since) {
+		s.out.answer(d.answer)
+		s.shutDown()
 	}
-	s.out.answer(d.answer)
-	s.shutDown()
 }
 
-const (
-	// flushTimeout bounds each step of a graceful end, such as writing the last answers.
-	flushTimeout = 500 * time.Millisecond
-	// lingerTimeout is how long the client then has to close its side. If the broker closed at
-	// once, bytes still in transit would reset the connection and destroy the answers.
-	lingerTimeout = 250 * time.Millisecond
-)
-
-// shutDown lets the writer finish, closes the sending side, and gives the client time to read.
+// shutDown lets the writer finish, and gives the client time to read.
 func (s *session) shutDown() {
 	s.out.finish()
-	select {
-	case <-s.writerDone:
-		if s.conn.CloseWrite() {
-			s.frames.Discard(time.Now().Add(lingerTimeout))
-		}
-	case <-s.waiter.Closed:
-	case <-time.After(flushTimeout):
-	}
+	s.Linger(s.writerDone)
 }
 
 // respond queues an answer that consists of a code.
@@ -296,9 +222,4 @@ func (s *session) reply(request wire.Command, correlation uint32, err error) boo
 	}
 	s.respond(request.Key(), correlation, wire.CodeOK)
 	return true
-}
-
-// requestContext bounds the time of one command.
-func (s *session) requestContext() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(s.broker.context, s.config.RequestTimeout)
 }

@@ -114,5 +114,5 @@ func (s *session) closeOverdue(m *member) {
 	s.log.Warn("a single active consumer did not answer in time; its connection is closed, the next one has its turn",
 		"stream", m.group.Stream, "group", m.group.Name, "subscription", m.sub.id,
 		"error", errNoUpdate, "limit", s.config.ConsumerUpdateTimeout)
-	s.kill()
+	s.Kill()
 }

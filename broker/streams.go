@@ -39,7 +39,7 @@ func (s *session) createStream(given string, properties wire.Properties) error {
 	if err := admission.CheckStreams(s.broker.directory.View(), s.access.vhost, name, 1, s.config.Streams); err != nil {
 		return err
 	}
-	ctx, cancel := s.requestContext()
+	ctx, cancel := s.RequestContext()
 	defer cancel()
 	if err := s.broker.directory.CreateStream(ctx, CreateStream{
 		VHost: s.access.vhost, Name: name, Arguments: arguments, Creator: s.access.user(),
@@ -78,7 +78,7 @@ func (s *session) deleteStream(name string) (chunk.Incarnation, error) {
 	if !s.access.may(catalog.Configure, name) {
 		return 0, errAccess
 	}
-	ctx, cancel := s.requestContext()
+	ctx, cancel := s.RequestContext()
 	defer cancel()
 	stream, ok := s.access.stream(name)
 	if !ok {

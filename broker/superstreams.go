@@ -46,7 +46,7 @@ const partitionsMax = 1000
 func (s *session) createSuperStream(q *wire.CreateSuperStream) error {
 	request, err := s.checkSuperStream(q)
 	if err == nil {
-		ctx, cancel := s.requestContext()
+		ctx, cancel := s.RequestContext()
 		defer cancel()
 		err = s.broker.directory.CreateSuperStream(ctx, request)
 	}
@@ -103,7 +103,7 @@ func (s *session) removeSuperStream(name string) ([]chunk.Incarnation, error) {
 	if !s.access.may(catalog.Configure, name) {
 		return nil, errAccess
 	}
-	ctx, cancel := s.requestContext()
+	ctx, cancel := s.RequestContext()
 	defer cancel()
 	view, err := s.streams.currentView(ctx) // the permission check needs all partitions too
 	if err != nil {

@@ -9,6 +9,6 @@ func (b *Broker) Suspend(on bool) {
 		return
 	}
 	for s := range b.sessions {
-		go s.kill() // closing a socket waits for a send from a file, which may hang
+		go s.Kill() // closing a socket waits for a send from a file, which may hang
 	}
 }

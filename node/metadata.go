@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -65,6 +66,14 @@ func (d directory) CreateSuperStream(ctx context.Context, q broker.CreateSuperSt
 
 func (d directory) DeleteSuperStream(ctx context.Context, vhost, name string, now bool) error {
 	return markTemporary(d.Cluster.DeleteSuperStream(ctx, vhost, name, cluster.Finality(now)))
+}
+
+func (d directory) Change(ctx context.Context, command catalog.Body) error {
+	result, err := d.Propose(ctx, command)
+	if err != nil {
+		return markTemporary(err)
+	}
+	return result.Err()
 }
 
 func (d directory) Up(node string) bool { return d.Cluster.Up(protocol.NodeID(node)) }

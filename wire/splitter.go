@@ -128,6 +128,9 @@ func (s *Splitter) Buffered() int { return s.end - s.start }
 // Held returns the bytes that Buffered counts, valid until Space is called.
 func (s *Splitter) Held() []byte { return s.buf[s.start:s.end] }
 
+// Skip takes n of the held bytes. With Held, it serves a protocol that has other frames.
+func (s *Splitter) Skip(n int) { s.start += n }
+
 // Size is how much memory the buffer takes.
 func (s *Splitter) Size() int { return len(s.buf) }
 

@@ -1,6 +1,7 @@
 package route
 
 import (
+	"slices"
 	"sync"
 
 	"github.com/millrace/millrace/replication"
@@ -14,7 +15,7 @@ const batchBytesKept = 4 << 20
 
 // NewBatch copies the accepted entries of a frame into a pooled batch, in the layout of a chunk.
 func NewBatch(frame *wire.Publish) *replication.Batch {
-	b := batches.Get().(*replication.Batch)
+	b := EmptyBatch()
 	subBatches, filtered := frame.AppendAccepted(&b.IDs, &b.Ends, &b.Data)
 	if subBatches {
 		fillRecords(b, frame)
@@ -23,6 +24,35 @@ func NewBatch(frame *wire.Publish) *replication.Batch {
 		fillFilters(b, frame)
 	}
 	return b
+}
+
+// EmptyBatch returns a pooled batch, for a protocol that fills it without a Publish frame.
+func EmptyBatch() *replication.Batch { return batches.Get().(*replication.Batch) }
+
+// appendFrame appends the payload of a Publish frame with the simple entries of a batch.
+func appendFrame(body []byte, b *replication.Batch) []byte {
+	const perEntry = 8 + 2 // id and the filter's length
+	size, version := wire.PublishOverhead+len(b.Data)+perEntry*len(b.IDs), uint16(1)
+	for _, filter := range b.Filters {
+		size, version = size+len(filter), 2
+	}
+	// The frame's size field lands on the last bytes of body, which are put back afterwards.
+	at := len(body) - wire.SizeSize
+	last := [wire.SizeSize]byte(body[at:])
+	var frame wire.PublishBuilder
+	frame.Begin(slices.Grow(body, size)[:at], version, 0)
+	start := uint32(0)
+	for i, end := range b.Ends {
+		entry := wire.Entry{PublishingID: b.IDs[i], Raw: b.Data[start:end]}
+		if b.Filters != nil {
+			entry.Filter = b.Filters[i]
+		}
+		frame.AddEntry(&entry)
+		start = end
+	}
+	body = frame.End()
+	copy(body[at:], last[:])
+	return body
 }
 
 // FreeBatch returns a batch to the pool.

@@ -44,10 +44,13 @@ type remotePublisher struct {
 // Publish blocks the connection while too many frames are unanswered.
 func (p *remotePublisher) Publish(b *replication.Batch, frame []byte) error {
 	if p.Lost() {
-		b.Sink.Failed(b, ErrPublisherUnknown)
+		b.Sink.Failed(b, errors.Join(ErrPublisherUnknown, ErrNotSent))
 		return nil
 	}
 	body := appendPublish(make([]byte, 0, publishHead+len(frame)), p.number, len(b.IDs), frame)
+	if frame == nil {
+		body = appendFrame(body, b)
+	}
 	window := p.all.window
 	for {
 		var retry <-chan time.Time
@@ -62,7 +65,7 @@ func (p *remotePublisher) Publish(b *replication.Batch, frame []byte) error {
 			}
 			window.release(p.stream, len(body))
 			if !errors.Is(err, ErrPeerBusy) {
-				p.finish(b, 0, err)
+				p.finish(b, 0, errors.Join(ErrNotSent, err))
 				return nil
 			}
 			room, retry = nil, time.After(busyPause)

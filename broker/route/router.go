@@ -164,7 +164,7 @@ func HasReplica(stream *catalog.Stream, node string) bool {
 
 // Publisher is a publisher that is declared with a stream's leader.
 type Publisher interface {
-	// Publish passes on a batch and the frame that it was made of. The batch comes back through its
+	// Publish passes on a batch and the frame that it was made of, if any. The batch comes back through its
 	// Sink, perhaps at once. An error means that the connection ends; the caller then keeps the batch.
 	Publish(b *replication.Batch, frame []byte) error
 	// Lost reports whether the leader's node has forgotten the publisher, as after a link failure.

@@ -53,6 +53,9 @@ func (w *Waker) Watch(stream chunk.Incarnation, watch func(func()) (cancel func(
 	}
 }
 
+// Listeners returns how many watches a stream has.
+func (w *Waker) Listeners(stream chunk.Incarnation) int { return int(w.count(stream, 0).Load()) }
+
 // count changes the number of a stream's listeners, and returns their counter.
 func (w *Waker) count(stream chunk.Incarnation, change int64) *atomic.Int64 {
 	w.mu.Lock()

@@ -23,6 +23,7 @@ type Reader struct {
 	IdleTimeout, FrameTimeout time.Duration
 	Counter                   *atomic.Uint64 // of received bytes; may be nil
 	Account                   *admission.Account
+	Assembled                 int     // bytes of whole frames that the owner keeps until more arrive; they are charged too
 	First                     [4]byte // the connection's first bytes, which identify a foreign protocol
 
 	conn   net.Conn
@@ -68,6 +69,26 @@ func (r *Reader) Next() ([]byte, error) {
 	}
 }
 
+// Peek waits until n bytes are there, and returns all that are. With Skip, it reads the frames of
+// another protocol than Next does. The bytes are valid until a later Peek has to wait.
+func (r *Reader) Peek(n int) ([]byte, error) {
+	for r.splitter.Buffered() < n {
+		if err := r.fill(); err != nil {
+			return nil, err
+		}
+	}
+	return r.splitter.Held(), nil
+}
+
+// Held returns the bytes that Peek can return without waiting.
+func (r *Reader) Held() []byte { return r.splitter.Held() }
+
+// Skip takes the n bytes of a whole frame.
+func (r *Reader) Skip(n int) {
+	r.splitter.Skip(n)
+	r.begun = time.Time{}
+}
+
 // NextSize returns the size that Next has refused.
 func (r *Reader) NextSize() uint32 { return binary.BigEndian.Uint32(r.splitter.Held()) }
 
@@ -82,6 +103,9 @@ func (r *Reader) Interrupt() {
 	r.stopped.Store(true)
 	_ = r.conn.SetReadDeadline(time.Unix(1, 0))
 }
+
+// Resume undoes Interrupt, for the last words of a connection.
+func (r *Reader) Resume() { r.stopped.Store(false) }
 
 // Find reads until the pattern arrives or the deadline passes. It ignores frame boundaries.
 func (r *Reader) Find(pattern []byte, until time.Time) error {
@@ -123,7 +147,7 @@ func (r *Reader) Release() {
 
 // charge records the buffer's size in the account. It is not called when a buffer is returned
 // between two successful reads, so a busy connection changes no shared counter.
-func (r *Reader) charge() { r.Account.Hold(admission.Received, r.splitter.Size()) }
+func (r *Reader) charge() { r.Account.Hold(admission.Received, r.splitter.Size()+r.Assembled) }
 
 // fill waits for more bytes and appends them to the buffer.
 func (r *Reader) fill() error {

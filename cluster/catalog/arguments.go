@@ -134,7 +134,7 @@ func (a Arguments) MaxLength() (bytes int64, ok bool) {
 // MaxAgeSeconds returns the retention limit on a message's age; ok is false if there is
 // none.
 func (a Arguments) MaxAgeSeconds() (seconds int64, ok bool) {
-	return parseAge(a.MaxAge)
+	return ParseAge(a.MaxAge)
 }
 
 // SegmentSize returns the size in user bytes at which a segment rolls.
@@ -200,7 +200,7 @@ func number(n *Number, low, high int64) func(key, text string) *Refusal {
 }
 
 func (a *Arguments) parseMaxAge(key, text string) *Refusal {
-	if _, ok := parseAge(text); !ok {
+	if _, ok := ParseAge(text); !ok {
 		return refuse(ErrBadArgument,
 			"%s is %q, but must be a whole number above 0 and a unit, one of Y M D h m s (like 7D or 12h)", key, text)
 	}
@@ -219,9 +219,9 @@ func (a *Arguments) parseLocator(key, text string) *Refusal {
 		key, text)
 }
 
-// parseAge reads a whole number above zero and its unit. The bound is that the
+// ParseAge reads a whole number above zero and its unit. The bound is that the
 // age in milliseconds fits a timestamp.
-func parseAge(text string) (seconds int64, ok bool) {
+func ParseAge(text string) (seconds int64, ok bool) {
 	if text == "" || text[0] < '0' || text[0] > '9' {
 		return 0, false
 	}

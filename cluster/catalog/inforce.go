@@ -70,8 +70,8 @@ func decide[T comparable](s *Stream, set bool, own, policy, operator T, lower fu
 func lower(a, b int64) bool { return a > 0 && (b == 0 || a < b) }
 
 func lowerAge(a, b string) bool {
-	x, _ := parseAge(a)
-	y, _ := parseAge(b)
+	x, _ := ParseAge(a)
+	y, _ := ParseAge(b)
 	return lower(x, y)
 }
 

@@ -1,0 +1,167 @@
+package broker
+
+import (
+	"crypto/tls"
+	"errors"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/broker/socket"
+	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/wait"
+)
+
+// Client is what a connection has on a node, whatever its protocol: a socket, a login, a place in the
+// limits, and a way to the streams. The stream protocol's session embeds it. Another protocol uses
+// its exported methods, from the goroutine of Session.Run unless they say otherwise.
+type Client struct {
+	broker  *Broker
+	config  *Config
+	name    string // for operators: "peer -> local"
+	since   time.Time
+	conn    *socket.Conn
+	frames  *socket.Reader
+	ticket  *admission.Ticket
+	account *admission.Account // the connection's share of the node's memory; set by attend
+
+	log     connectionLog
+	access  access      // what the user may do
+	streams locator     // where streams are
+	flow    flow        // back pressure on publishers
+	opened  atomic.Bool // from entering a virtual host until the connection ends
+
+	waiter             wait.Waiter
+	stopOnce, killOnce sync.Once
+	killed             func() // is called by Kill; may be nil
+}
+
+// Session speaks one protocol with one Client. Any goroutine may call the methods after Run, but
+// only does so once the client has entered a virtual host.
+type Session interface {
+	// Run serves the connection until it ends, kills the client, and returns the reason.
+	Run() error
+	// Describe adds what only the protocol knows.
+	Describe(*Connection)
+	// RecheckAccess ends what the user may no longer do. It must not wait for the client.
+	RecheckAccess()
+	// Dismiss closes the connection for an operator.
+	Dismiss(reason string)
+}
+
+// Protocol makes the session of a new connection.
+type Protocol func(*Client) Session
+
+// newClient returns the client of an accepted socket. The settings are nil on a plain port.
+func newClient(b *Broker, conn net.Conn, settings *tls.Config, ticket *admission.Ticket) *Client {
+	c := &Client{
+		broker: b, config: &b.config, since: time.Now(), conn: socket.New(conn, settings), ticket: ticket,
+		access: access{directory: b.directory},
+		waiter: wait.Waiter{Stopping: make(chan struct{}), Closed: make(chan struct{}), Gauge: &b.stats.blocked},
+	}
+	c.name = c.conn.Peer.String() + " -> " + c.conn.Local.String()
+	c.frames = socket.NewReader(c.conn.Stream, b.config.InitialFrameMax)
+	c.frames.Counter, c.frames.Until = &b.stats.receivedBytes, c.since.Add(b.config.HandshakeTimeout)
+	c.log = connectionLog{to: b.config.Log, name: c.name}
+	c.streams = locator{access: &c.access, router: b.router, waiter: &c.waiter, config: c.config, context: b.context}
+	c.flow = flow{node: &b.flow, config: c.config, waiter: &c.waiter, room: make(chan struct{}, 1)}
+	return c
+}
+
+// attend runs a session, and then releases what the client holds.
+func (c *Client) attend(s Session) {
+	c.account = c.config.Memory.Open(c.Kill)
+	defer c.account.Close()
+	defer c.access.login.End()
+	c.frames.Account = c.account
+	err := c.conn.Handshake(c.broker.context, c.since, c.config.TLSHandshakeTimeout)
+	if err == nil {
+		err = s.Run()
+	}
+	c.Kill()
+	c.frames.Release()
+	c.logEnd(err)
+}
+
+// Config returns the broker's settings, with their defaults filled in.
+func (c *Client) Config() *Config { return c.config }
+
+// Log returns a logger that names the connection.
+func (c *Client) Log() Logger { return &c.log }
+
+// Warn logs a mistake of the client, within a rate limit that all clients share. Any goroutine may call it.
+func (c *Client) Warn(err error, pairs ...any) {
+	c.broker.warn(c.conn.Peer, err, append([]any{"connection", c.name}, pairs...)...)
+}
+
+// Conn returns the connection.
+func (c *Client) Conn() *socket.Conn { return c.conn }
+
+// Reader returns the connection's input.
+func (c *Client) Reader() *socket.Reader { return c.frames }
+
+// NewWriter returns the connection's output. Call it once.
+func (c *Client) NewWriter() socket.Writer {
+	return socket.NewWriter(c.conn, c.config.BlockedSocketTimeout, c.account, &c.broker.stats.sentBytes)
+}
+
+// Account returns the connection's share of the node's memory.
+func (c *Client) Account() *admission.Account { return c.account }
+
+// Ticket returns the connection's place among those that are logging in.
+func (c *Client) Ticket() *admission.Ticket { return c.ticket }
+
+// Waiter returns what ends the waits of Run's goroutine.
+func (c *Client) Waiter() *wait.Waiter { return &c.waiter }
+
+// WriteFailed ends a connection whose output has failed. Any goroutine may call it.
+func (c *Client) WriteFailed(err error) {
+	if errors.Is(err, socket.ErrBlocked) {
+		c.broker.stats.cutConsumers.Add(1)
+	}
+	c.logEnd(err)
+	c.Kill()
+}
+
+// Stop ends the connection gracefully: it reads no more, but still sends the confirms that arrive
+// soon. Any goroutine may call it, more than once.
+func (c *Client) Stop() {
+	c.stopOnce.Do(func() {
+		c.frames.Interrupt()
+		close(c.waiter.Stopping)
+	})
+}
+
+// Kill closes the socket and ends all waits. Any goroutine may call it, more than once.
+func (c *Client) Kill() {
+	c.killOnce.Do(func() {
+		c.opened.Store(false)
+		close(c.waiter.Closed)
+		c.conn.Close()
+		if c.killed != nil {
+			c.killed()
+		}
+	})
+}
+
+const (
+	// FlushTimeout bounds each step of a graceful end, such as writing the last answers.
+	FlushTimeout = 500 * time.Millisecond
+	// lingerTimeout is how long the client then has to close its side. If the broker closed at
+	// once, bytes still in transit would reset the connection and destroy the answers.
+	lingerTimeout = 250 * time.Millisecond
+)
+
+// Linger waits until the last answers are written, closes the sending side, and gives the client
+// time to read.
+func (c *Client) Linger(written <-chan struct{}) {
+	select {
+	case <-written:
+		if c.conn.CloseWrite() {
+			c.frames.Discard(time.Now().Add(lingerTimeout))
+		}
+	case <-c.waiter.Closed:
+	case <-time.After(FlushTimeout):
+	}
+}

@@ -1,0 +1,194 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/wire"
+)
+
+// This file is how a session of another protocol reaches streams. No method checks a permission.
+
+// Directory returns the cluster's metadata.
+func (c *Client) Directory() Directory { return c.broker.directory }
+
+// RequestContext bounds the time of one command.
+func (c *Client) RequestContext() (context.Context, context.CancelFunc) {
+	return context.WithTimeout(c.broker.context, c.config.RequestTimeout)
+}
+
+// InContact reports whether this node would know of a stream that was created a while ago.
+func (c *Client) InContact() bool {
+	return errors.Is(c.broker.router.Missing(), route.ErrStreamMissing)
+}
+
+// CatchUp waits until the catalog shows every change that any node has confirmed. It costs a raft entry.
+func (c *Client) CatchUp() error {
+	if !c.InContact() {
+		return c.broker.router.Missing() // catching up would only time out
+	}
+	ctx, cancel := context.WithTimeout(c.broker.context, c.config.MetadataWait)
+	defer cancel()
+	_, err := c.streams.currentView(ctx)
+	return err
+}
+
+// AwaitElection waits a moment for the leader of a new stream.
+func (c *Client) AwaitElection(stream string) { c.awaitElections(slices.Values([]string{stream})) }
+
+// Messages counts the offsets of a stream, from its first message to its last.
+func (c *Client) Messages(stream string) (uint64, error) {
+	bounds, err := awaitLeader(&c.streams, func() (route.Bounds, error) { return askReplicas(&c.streams, stream, (*route.Target).Bounds) })
+	if err != nil || bounds.First < 0 {
+		return 0, err
+	}
+	return uint64(bounds.Next - bounds.First), nil
+}
+
+// Readers counts this node's AMQP consumers of a stream, and its stream connections that consume it.
+func (c *Client) Readers(stream chunk.Incarnation) int { return c.broker.waker.Listeners(stream) }
+
+// Replica finds the replica of a stream on this node.
+func (c *Client) Replica(stream string) (Replica, error) {
+	return awaitStream(&c.streams, func() (Replica, error) { return c.broker.router.Local(c.access.vhost, stream) })
+}
+
+// FindStart is route.Router.FindStart, and waits a moment for a leader.
+func (c *Client) FindStart(stream chunk.Incarnation, replica Replica, spec segstore.Spec) (route.Start, error) {
+	return c.streams.findStart(stream, replica, spec)
+}
+
+// StoredOffset asks a stream's leader for the offset of a reference.
+func (c *Client) StoredOffset(stream, reference string) (offset chunk.Offset, known bool, err error) {
+	known, err = awaitLeader(&c.streams, func() (known bool, err error) {
+		leader, err := c.streams.leader(stream)
+		if err == nil {
+			offset, known, err = leader.QueryOffset(reference)
+		}
+		return known, err
+	})
+	return offset, known, err
+}
+
+// StoreOffset stores the offset of a reference, unless the stream is gone.
+func (c *Client) StoreOffset(stream *catalog.Stream, reference string, offset chunk.Offset) {
+	if leader, err := c.streams.storer(stream.Name); err == nil && leader.Stream.Incarnation == stream.Incarnation {
+		_ = leader.StoreOffset(reference, offset) // no protocol answers a store
+	}
+}
+
+// AwaitStores waits a moment for the leaders to take the stored offsets that this node holds.
+func (c *Client) AwaitStores(streams ...chunk.Incarnation) {
+	until := time.Now().Add(storesWait)
+	for _, stream := range streams {
+		c.broker.router.AwaitStores(stream, time.Until(until))
+	}
+}
+
+// Follower is a consumer of a local replica. Any goroutine calls its functions, which must not block.
+type Follower struct {
+	Advanced func() // messages were committed
+	Changed  func() // the catalog has changed or deleted the stream
+	Behind   func() // the replica has stopped following its leader; see Broker.SetBehind
+}
+
+func (f *Follower) streamChanged(_, _ *catalog.Stream) { f.Changed() }
+func (f *Follower) dropWaiting(chunk.Incarnation)      { f.Behind() }
+
+// Follow counts a consumer, and tells it about its stream. Any goroutine may call cancel, once.
+func (c *Client) Follow(stream chunk.Incarnation, replica Replica, f *Follower) (cancel func()) {
+	b := c.broker
+	b.users.add(stream, f)
+	b.stats.consumers.Add(1)
+	unwatch := b.waker.Watch(stream, replica.Watch, f.Advanced)
+	return func() {
+		unwatch()
+		b.stats.consumers.Add(-1)
+		b.users.remove(stream, f)
+	}
+}
+
+// Deliveries counts the work of one turn of a consumer.
+type Deliveries struct {
+	Messages, Chunks          uint64
+	FilterSent, FilterSkipped uint64 // chunks
+	Overtaken                 uint64
+}
+
+// CountDeliveries adds to the node's figures. Any goroutine may call it.
+func (c *Client) CountDeliveries(d Deliveries) {
+	stats := &c.broker.stats
+	stats.delivered.Add(d.Messages)
+	stats.deliveredChunks.Add(d.Chunks)
+	stats.filterSent.Add(d.FilterSent)
+	stats.filterSkipped.Add(d.FilterSkipped)
+	stats.overtaken.Add(d.Overtaken)
+}
+
+// CountPublishers changes the node's number of publishers.
+func (c *Client) CountPublishers(change int) { c.broker.stats.publishers.Add(int64(change)) }
+
+// MessageBytesMax is the size of the largest message, whatever the size of a frame is.
+func (c *Client) MessageBytesMax() int {
+	return int(min(wire.FrameMaxCeiling, max(c.config.Memory.Max()/framePart, wire.FrameMaxDefault)))
+}
+
+// Declare opens a publisher without a reference with a stream's leader, and returns the leader's
+// epoch. It does not wait for an election. Any goroutine may call it, and use the publisher.
+func (c *Client) Declare(stream chunk.Incarnation) (route.Publisher, chunk.Epoch, error) {
+	now, exists := c.broker.directory.View().Incarnation(stream)
+	if !exists {
+		return nil, 0, route.ErrStreamMissing
+	}
+	leader, err := c.streams.inBackground().leader(now.Name)
+	if err != nil {
+		return nil, 0, err
+	}
+	if leader.Stream.Incarnation != stream {
+		return nil, 0, route.ErrStreamMissing
+	}
+	publisher, err := leader.Declare("", func() {})
+	return publisher, leader.Stream.Epoch, err
+}
+
+// AddBatch counts a batch as unconfirmed until FinishBatch. It first waits while the connection or
+// the node has too many unconfirmed bytes, or an alarm stops the stream's publishers. It passes the
+// reason of such an alarm to blocked, perhaps several times. It counts the batch even if it fails.
+func (c *Client) AddBatch(b *replication.Batch, stream string, blocked func(reason string)) error {
+	b.Received = uptime()
+	err := c.flow.await(func() bool {
+		switch node := c.flow.node; {
+		case node.alarm.Load():
+			blocked(node.reason())
+		case node.diskAlarm.Load() && c.streams.ledHere(stream):
+			blocked("low on disk")
+		default:
+			return c.flow.belowLimits()
+		}
+		return false
+	})
+	c.flow.add(b)
+	c.broker.stats.published.Add(uint64(len(b.IDs)))
+	return err
+}
+
+// FinishBatch counts a batch as confirmed or failed, and frees it. Any goroutine may call it.
+func (c *Client) FinishBatch(b *replication.Batch, confirmed bool) {
+	if stats := &c.broker.stats; confirmed {
+		stats.confirmed.Add(uint64(len(b.IDs)))
+		stats.confirmTimes.observe(uptime()-b.Received, len(b.IDs))
+	} else {
+		stats.errored.Add(uint64(len(b.IDs)))
+	}
+	c.flow.release(b)
+}
+
+// AwaitBatches waits until all batches are finished, at most for limit. Call it only as the connection ends.
+func (c *Client) AwaitBatches(limit time.Duration) { c.flow.awaitConfirms(limit) }
