@@ -127,7 +127,7 @@ func (l *LocalReplicas) Figures(stream chunk.Incarnation) (Figures, error) {
 	}
 	log, tracked, c := &s.Log, &s.Tracking, &s.Log.Compaction
 	out := Figures{
-		FirstOffset: uint64(log.First), NextOffset: uint64(s.Next), Messages: uint64(s.Next - min(log.First, s.Next)),
+		FirstOffset: uint64(log.First), NextOffset: uint64(s.Next), Messages: s.Messages,
 		CommittedLSN: uint64(s.Commit), Segments: log.Segments, DamagedSegments: log.Damaged,
 		StoredOffsets: tracked.Offsets, StoredOffsetsMax: tracked.OffsetsMax, StoredOffsetsEvicted: tracked.OffsetsEvicted,
 		StoredOffsetsPending: s.PendingOffsets, WindowMS: s.WindowMilliseconds,

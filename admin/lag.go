@@ -20,6 +20,8 @@ import (
 //   - Consumers that wait in the same chunk share a read.
 //   - One round reads at most readsMax timestamps. The other consumers keep their previous
 //     lag in time, and go first in the next round.
+//
+// In a stream with holes, the lag in messages needs a read too. The same rules apply to it.
 
 const (
 	// readsMax bounds the disk reads of a round. With 20,000 consumers that all move and all
@@ -29,8 +31,8 @@ const (
 	stepTimeout = 500 * time.Millisecond
 )
 
-// Unread returns how many committed messages follow a stored offset, including deleted ones. next
-// is the offset after the last committed message. A client may have stored any number.
+// Unread returns how many committed offsets follow a stored one, including deleted ones and holes.
+// next is the offset after the last committed message. A client may have stored any number.
 func Unread(stored, next chunk.Offset) uint64 {
 	if stored >= next {
 		return 0
@@ -42,6 +44,7 @@ func Unread(stored, next chunk.Offset) uint64 {
 type lagReplica interface {
 	BeginTracked(answer func(*replication.Tracked, error))
 	TimestampAt(chunk.Offset) (at chunk.Timestamp, until chunk.Offset, ok bool, err error)
+	Count(from, to chunk.Offset) uint64
 }
 
 // lagStream is a stream that this node leads. Its readable messages are First to Next-1.
@@ -49,6 +52,7 @@ type lagStream struct {
 	ID          chunk.Incarnation
 	Replica     lagReplica
 	First, Next chunk.Offset
+	Holes       uint64 // offsets between them without a message
 	// Expected are references that should read the stream. One without a stored offset has read nothing.
 	Expected []string
 }
@@ -63,6 +67,32 @@ type lagConsumer struct {
 	unread   chunk.Offset // that message, if Messages is above 0
 	span     lagSpan      // the last one that was read for this consumer
 	measured uint64       // the last round that computed AgeMS, or tried to
+	holes    lagHoles
+}
+
+// lagHoles is the number of holes after a consumer. It stays true while its key does.
+type lagHoles struct {
+	key   holesKey
+	count uint64
+}
+
+type holesKey struct {
+	first, unread chunk.Offset
+	all           uint64
+}
+
+func (s *lagStream) holesKey(c *lagConsumer) holesKey { return holesKey{s.First, c.unread, s.Holes} }
+
+// knowsHoles reports whether the consumer's count of holes is up to date.
+func (s *lagStream) knowsHoles(c *lagConsumer) bool {
+	return s.Holes == 0 || c.holes.key == s.holesKey(c)
+}
+
+// countHoles reads the number of holes after a consumer, and corrects its lag.
+func (s *lagStream) countHoles(c *lagConsumer) {
+	offsets := c.Messages + c.holes.count
+	c.holes = lagHoles{s.holesKey(c), uint64(s.Next-c.unread) - s.Replica.Count(c.unread, s.Next)}
+	c.Messages = offsets - c.holes.count
 }
 
 // A lagSpan is a range of offsets that share a timestamp.
@@ -188,10 +218,14 @@ func (s *lagState) update(tracked *replication.Tracked, lookups []lagLookup) []l
 	slices.SortStableFunc(s.consumers, byReference) // a stored offset comes first, and stays
 	s.consumers = slices.CompactFunc(s.consumers, func(a, b lagConsumer) bool { return a.Reference == b.Reference })
 	for i := range s.consumers {
-		switch c := &s.consumers[i]; {
+		c := &s.consumers[i]
+		if c.holes.count = min(c.holes.count, s.Holes); c.holes.count >= c.Messages {
+			c.holes = lagHoles{} // the consumer has passed them
+		}
+		switch c.Messages -= c.holes.count; {
 		case c.Messages == 0:
 			c.AgeMS, c.AgeKnown, c.measured = 0, true, s.round
-		case c.span.holds(c.unread):
+		case c.span.holds(c.unread) && s.knowsHoles(c):
 			s.setAge(c, c.span)
 		default:
 			lookups = append(lookups, lagLookup{s, c})
@@ -215,13 +249,22 @@ func readTimestamps(lookups []lagLookup) {
 		return cmp.Or(cmp.Compare(a.consumer.measured, b.consumer.measured), cmp.Compare(a.consumer.unread, b.consumer.unread))
 	})
 	reads, begin := 0, time.Now()
+	mayRead := func() bool {
+		reads++
+		return reads <= readsMax && time.Since(begin) <= stepTimeout
+	}
 	for _, l := range lookups {
 		s, c := l.stream, l.consumer
-		if !s.lastRead.holds(c.unread) {
-			if reads == readsMax || time.Since(begin) > stepTimeout {
+		if !s.knowsHoles(c) {
+			if !mayRead() {
 				continue
 			}
-			reads++
+			s.countHoles(c)
+		}
+		if !s.lastRead.holds(c.unread) {
+			if !mayRead() {
+				continue
+			}
 			if at, until, ok, err := s.Replica.TimestampAt(c.unread); ok && err == nil {
 				s.lastRead = lagSpan{c.unread, until, at}
 			}

@@ -44,6 +44,34 @@ func (l *lagLog) TimestampAt(o chunk.Offset) (chunk.Timestamp, chunk.Offset, boo
 	return chunk.Timestamp(o - o%10), o - o%10 + 10, true, l.readErr
 }
 
+// Count pretends that the offsets 50 to 59 are a hole.
+func (l *lagLog) Count(from, to chunk.Offset) uint64 {
+	l.reads++
+	return uint64(to-from) - uint64(min(max(to, 50), 60)-min(max(from, 50), 60))
+}
+
+func TestMeter_leavesHolesOut(t *testing.T) {
+	l := &lagLog{now: 1000}
+	s := lagStream{ID: 1, Replica: l, Next: 100, Holes: 10, Expected: []string{"new"}}
+	var m lagMeter
+	for _, step := range []struct {
+		stored, next chunk.Offset
+		want         string
+		reads        int
+	}{
+		{14, 100, "75/990 90/1000 ", 4},
+		{14, 110, "85/990 100/1000 ", 0},
+		{54, 110, "50/950 100/1000 ", 2},
+		{105, 110, "4/900 100/1000 ", 2},
+		{109, 110, "0/0 100/1000 ", 0},
+	} {
+		l.offsets, s.Next, l.reads = []chunk.Offset{step.stored}, step.next, 0
+		if got := describeLag(m.Measure([]lagStream{s})[1]); got != step.want || l.reads != step.reads {
+			t.Errorf("at %d of %d: %q with %d reads, want %q with %d", step.stored, step.next, got, l.reads, step.want, step.reads)
+		}
+	}
+}
+
 func describeLag(consumers []lagConsumer) (text string) {
 	for _, c := range consumers {
 		if c.AgeKnown {

@@ -185,7 +185,10 @@ func (a *streamScraper) gather(view *catalog.State) []streamFigures {
 		list = append(list, streamFigures{Figures: f, stream: stream, labels: streamLabels(stream)})
 		if f.Leads {
 			stores[stream.Incarnation] = f.StoredOffsets+f.StoredOffsetsPending > 0
-			led = append(led, lagStream{ID: stream.Incarnation, Replica: replica, First: chunk.Offset(f.FirstOffset), Next: chunk.Offset(f.NextOffset)})
+			led = append(led, lagStream{
+				ID: stream.Incarnation, Replica: replica, First: chunk.Offset(f.FirstOffset), Next: chunk.Offset(f.NextOffset),
+				Holes: f.NextOffset - min(f.FirstOffset, f.NextOffset) - f.Messages,
+			})
 		}
 	}
 	lags := a.lags.get(lagTimeout, func() lagReport {

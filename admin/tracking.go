@@ -166,12 +166,11 @@ func unstored(r *Request, replica *replication.Replica, name string) (Reference,
 	if err != nil {
 		return Reference{}, err
 	}
-	first := replica.Stats().Log.First
-	_, next := replica.Committed()
-	out := Reference{Reference: name, ReferenceBase64: rawBytes(name), Kind: KindOffset, State: StateUnstored, Lag: new(uint64(next - min(first, next)))}
+	stats := replica.Stats()
+	out := Reference{Reference: name, ReferenceBase64: rawBytes(name), Kind: KindOffset, State: StateUnstored, Lag: new(stats.Messages)}
 	if *out.Lag == 0 {
 		out.LagMS = new(int64)
-	} else if at, _, ok, err := replica.TimestampAt(first); ok && err == nil {
+	} else if at, _, ok, err := replica.TimestampAt(stats.Log.First); ok && err == nil {
 		out.LagMS = new(max(int64(tracked.Time-at), 0))
 	}
 	return out, nil
@@ -357,8 +356,8 @@ func references(r *Request, replica *replication.Replica, kind, name string) ([]
 
 // storedOffsets describes the stored offsets with their lag.
 func storedOffsets(replica *replication.Replica, tracked *replication.Tracked, name string) (list []Reference) {
-	first := replica.Stats().Log.First
-	_, next := replica.Committed()
+	stats := replica.Stats()
+	first, next := stats.Log.First, stats.Next
 	// Walk in the order of the log, so that offsets in the same chunk share one read.
 	offsets := slices.SortedFunc(slices.Values(tracked.Offsets), func(a, b tracking.Reference) int { return cmp.Compare(a.Offset, b.Offset) })
 	var chunkAge *int64 // of the last chunk read; nil if the read failed
@@ -375,6 +374,9 @@ func storedOffsets(replica *replication.Replica, tracked *replication.Tracked, n
 			out.State = "pending"
 		}
 		if *out.Lag > 0 {
+			if stats.Log.Holes > 0 {
+				*out.Lag = replica.Count(o.Offset+1, next)
+			}
 			if unread := max(o.Offset+1, first); unread >= chunkEnd {
 				chunkAge, chunkEnd = nil, unread+1
 				if at, end, ok, err := replica.TimestampAt(unread); ok && err == nil {

@@ -31,6 +31,7 @@ func (instant) StoreLate(string, chunk.Epoch, []tracking.Held) tracking.Receipt 
 	return tracking.Receipt{}
 }
 func (instant) QueryOffset(string) (chunk.Offset, bool, error) { return 0, false, nil }
+func (instant) Count(_, _ chunk.Offset) uint64                 { return 0 }
 func (instant) Committed() (chunk.LSN, chunk.Offset)           { return 0, 0 }
 func (instant) Watch(func()) func()                            { return func() {} }
 func (instant) Attach(segstore.Spec) (*segstore.Reader, error) { return nil, segstore.ErrClosed }

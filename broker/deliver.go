@@ -17,7 +17,8 @@ const (
 	// copiedBytesMax is the size up to which copying a chunk is cheaper than another I/O vector.
 	copiedBytesMax = 4 << 10
 	// readersKept is the number of subscriptions up to which a connection's readers keep their
-	// read-ahead between turns. Each holds 128 KiB for as long as the client does not read.
+	// read-ahead between turns. Each holds 128 KiB for as long as the client does not read,
+	// and one chunk if the client gets it in parts.
 	readersKept = 8
 	// overtakenEvery limits how often the log reports that one subscription was overtaken.
 	overtakenEvery = time.Minute
@@ -64,7 +65,7 @@ func (d *deliverer) serve(sub *subscription, credit int, seen uint64) (bytes int
 	for used < credit && bytes < turnBytes && !d.socket.Full() {
 		commit, _ := sub.replica.Committed()
 		expected := reader.Offset()
-		view, ok, failure := reader.Next(commit)
+		view, ok, failure := d.next(reader, commit)
 		caughtUp = reader.LSN() > commit
 		if jumps := reader.Jumps(); jumps != sub.jumps && ok {
 			d.overtaken(sub, jumps, expected, view.Header.BaseOffset)
@@ -89,7 +90,10 @@ func (d *deliverer) serve(sub *subscription, credit int, seen uint64) (bytes int
 		d.stats.filterSent.Add(uint64(used))
 		d.stats.filterSkipped.Add(uint64(skipped))
 	}
-	if used == credit || d.uses.subscriptionCount() > readersKept {
+	if d.uses.subscriptionCount() > readersKept {
+		reader.DropShared()
+		reader.Rest()
+	} else if used == credit {
 		reader.Rest()
 	}
 	switch {
@@ -101,6 +105,14 @@ func (d *deliverer) serve(sub *subscription, credit int, seen uint64) (bytes int
 		d.out.resume(sub) // groups.watch could not resume it during its turn
 	}
 	return bytes, err
+}
+
+// next returns the next chunk, or the next part of it for a client that can't read it whole.
+func (d *deliverer) next(reader *segstore.Reader, commit chunk.LSN) (segstore.View, bool, error) {
+	if d.handshake.unshared.Load() {
+		return reader.NextUnshared(commit)
+	}
+	return reader.Next(commit)
 }
 
 // startIfReached opens the real reader once a lagging replica has reached the subscription's start.
@@ -130,11 +142,11 @@ func (d *deliverer) overtaken(sub *subscription, jumps uint64, from, to chunk.Of
 }
 
 // add appends a Deliver frame with the chunk's bytes as they are stored. The frame may exceed the
-// negotiated limit: a chunk can't be split, and clients accept it.
+// negotiated limit: clients accept it, as they do from RabbitMQ.
 func (d *deliverer) add(sub *subscription, view segstore.View) error {
 	h := &view.Header
 	sub.consumed.Add(uint64(h.Records))
-	sub.last.Store(int64(h.BaseOffset) + int64(h.Entries) - 1)
+	sub.last.Store(int64(h.Next()) - 1)
 	d.stats.delivered.Add(uint64(h.Records))
 	d.stats.deliveredChunks.Add(1)
 	size := chunk.ClientHeaderLength + int(h.DataLength)
@@ -177,5 +189,5 @@ func (use *streamUse) committedChunk(replica Replica, delivered *chunk.Header) c
 		use.committedBase, use.committedNext = reader.Offset(), next
 		reader.Close()
 	}
-	return use.committedBase
+	return max(use.committedBase, delivered.BaseOffset) // a part of that chunk begins later
 }

@@ -300,6 +300,8 @@ func (r *fakeReplica) QueryOffset(reference string) (chunk.Offset, bool, error) 
 	return offset, known, nil
 }
 
+func (r *fakeReplica) Count(from, to chunk.Offset) uint64 { return uint64(to - min(from, to)) }
+
 func (r *fakeReplica) Committed() (chunk.LSN, chunk.Offset) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

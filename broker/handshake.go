@@ -26,10 +26,13 @@ type handshake struct {
 	frameMaxFrom     string // what has set it, for the log
 	heartbeatSeconds uint32
 	deliverV2        atomic.Bool // the client understands version 2 of Deliver
+	unshared         atomic.Bool // the client needs each sub-batch in a chunk of its own
 }
 
 func (s *session) peerProperties(q *wire.PeerProperties) error {
 	s.handshake.state, s.handshake.properties = identified, q.Properties.Map()
+	// The JavaScript client reads only the first sub-batch of a chunk, and drops the rest in silence.
+	s.handshake.unshared.Store(s.handshake.properties["platform"] == "javascript")
 	s.out.answer(&wire.PeerPropertiesResponse{
 		Correlation: q.Correlation, Code: wire.CodeOK, Properties: s.broker.properties,
 	})

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // Connection is an open connection, as operators see it.
@@ -108,8 +110,8 @@ func (s *session) Describe(c *Connection) {
 }
 
 func (us *streamUses) describe() (publishers []Publisher, consumers []Consumer) {
+	var replicas []Replica
 	us.mu.Lock()
-	defer us.mu.Unlock()
 	for _, p := range us.publishers {
 		publishers = append(publishers, Publisher{
 			ID: int(p.id), Stream: p.use.stream.Name, Reference: p.reference,
@@ -117,7 +119,14 @@ func (us *streamUses) describe() (publishers []Publisher, consumers []Consumer) 
 		})
 	}
 	for _, sub := range us.subscriptions {
-		consumers = append(consumers, sub.describe())
+		consumers, replicas = append(consumers, sub.describe()), append(replicas, sub.replica)
+	}
+	us.mu.Unlock()
+	for i, replica := range replicas { // without the lock, because counting may wait for the disk
+		if c := &consumers[i]; c.Offset >= 0 {
+			_, next := replica.Committed()
+			c.Lag = int64(replica.Count(chunk.Offset(c.Offset+1), next))
+		}
 	}
 	slices.SortFunc(publishers, func(x, y Publisher) int { return cmp.Compare(x.ID, y.ID) })
 	slices.SortFunc(consumers, func(x, y Consumer) int { return cmp.Compare(x.SubscriptionID, y.SubscriptionID) })
@@ -125,16 +134,11 @@ func (us *streamUses) describe() (publishers []Publisher, consumers []Consumer) 
 }
 
 func (sub *subscription) describe() Consumer {
-	_, next := sub.replica.Committed()
-	c := Consumer{
+	return Consumer{
 		SubscriptionID: int(sub.id), Stream: sub.use.stream.Name,
 		Credits: int(sub.creditsLeft.Load()), Consumed: sub.consumed.Load(),
 		Offset: sub.last.Load(), Properties: sub.properties, Activity: sub.activity(),
 	}
-	if c.Offset >= 0 {
-		c.Lag = max(0, int64(next)-1-c.Offset)
-	}
-	return c
 }
 
 func (sub *subscription) activity() string {

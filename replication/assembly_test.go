@@ -91,7 +91,7 @@ func TestAssembly_leaderChangesWithinABatch(t *testing.T) {
 	c.mu.Unlock()
 	messages, sink := numbered(1, 1000, 0), newCollector()
 	old.replica.Publish(batchOf(old.declare("p"), sink, messages...))
-	until(t, "the first chunk is committed", func() bool { return old.replica.Stats().Next == firstChunkEntries })
+	until(t, "the first chunk is committed", func() bool { return old.replica.Stats().Next == firstChunkRecords })
 
 	c.link("n1", false)
 	next := c.lead(2, "n2", "n3")
@@ -99,7 +99,7 @@ func TestAssembly_leaderChangesWithinABatch(t *testing.T) {
 	if err := sink.wait(t, 1); !errors.Is(err, ErrNotLeader) || len(sink.ids()) > 0 {
 		t.Fatalf("the old leader confirmed %d messages and answered %v", len(sink.ids()), err)
 	}
-	next.wantSequence("p", firstChunkEntries)
+	next.wantSequence("p", firstChunkRecords)
 	next.publish(next.declare("p"), messages...)
 	var want []string
 	for _, m := range messages {

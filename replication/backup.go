@@ -14,6 +14,7 @@ import (
 // before Next.
 type Cut struct {
 	First, Next chunk.Offset
+	Holes       uint64 // offsets between them without a message
 	Tracked
 }
 
@@ -32,7 +33,12 @@ func (r *Replica) BeginCut(answer func(*Cut, error)) {
 			answer(nil, err)
 			return
 		}
-		cut := &Cut{r.core.run.log.First(), r.core.run.log.Next(), *tracked}
+		log := r.core.run.log
+		cut := &Cut{First: log.First(), Next: log.Next(), Tracked: *tracked}
+		if cut.Holes, err = log.Holes(cut.First, cut.Next); err != nil {
+			answer(nil, err)
+			return
+		}
 		r.requests.awaitTail(func(err error) { answer(cut, err) })
 	})
 }
@@ -48,7 +54,7 @@ type RestoreBatch struct {
 // BeginRestore appends a batch to a stream with Settings.Restoring, and answers when it is
 // committed. It skips what the log holds already, so a batch may be repeated.
 //
-// Errors: ErrRestoreBatch, ErrNotLeader, ErrBacklog, ErrStarved, ErrUnavailable, ErrClosed,
+// Errors: ErrRestoreBatch, ErrFormat, ErrNotLeader, ErrBacklog, ErrStarved, ErrUnavailable, ErrClosed,
 // a *RefusedError.
 func (r *Replica) BeginRestore(batch *RestoreBatch, done func(error)) {
 	if err := batch.check(); err != nil {
@@ -126,19 +132,22 @@ func (r restorer) appendChunk(content *chunk.Content) error {
 	if content.Next() <= log.Next() {
 		return nil
 	}
-	if content.BaseOffset != log.Next() || content.Timestamp < log.LastTimestamp() {
+	if !c.node.extended() && content.Extended() {
+		return ErrFormat
+	}
+	if content.Start() != log.Next() || content.Timestamp < log.LastTimestamp() {
 		return fmt.Errorf("%w: offset %d with timestamp %d can't follow a log that ends at %d with %d",
-			ErrRestoreBatch, content.BaseOffset, content.Timestamp, log.Next(), log.LastTimestamp())
+			ErrRestoreBatch, content.Start(), content.Timestamp, log.Next(), log.LastTimestamp())
 	}
 	c.stamp = content.Timestamp
 	if !r.pacing.roll(plan.AppendingUser) {
 		return ErrUnavailable
 	}
 	built, meta := segstore.NewChunk(len(content.Data)), c.meta(0)
-	meta.Filter = content.Filter
+	meta.Filter, meta.BaseOffset, meta.Hole = content.Filter, content.BaseOffset, content.Hole
 	var builder chunk.Builder
 	builder.Reset(built.Head, built.Data)
-	builder.AppendRun(content.Data, int(content.Entries), content.Records)
+	builder.AppendContent(content)
 	built.Head, built.Data, built.Header = builder.Finish(&meta)
 	if !c.append(built) {
 		return ErrUnavailable

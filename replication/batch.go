@@ -56,9 +56,31 @@ func (b *Batch) records(i, j int) uint32 {
 }
 
 // isSubBatch reports whether entry i is a sub-batch, which the top bit of its first byte
-// marks. A sub-batch needs a chunk of its own.
+// marks.
 func (b *Batch) isSubBatch(i int) bool {
 	return b.Records != nil && b.Data[b.start(i)]&0x80 != 0
+}
+
+// firstSubBatch returns the first sub-batch among the entries from i up to j, or j.
+func (b *Batch) firstSubBatch(i, j int) int {
+	for ; b.Records != nil && i < j; i++ {
+		if b.isSubBatch(i) {
+			return i
+		}
+	}
+	return j
+}
+
+// reaching returns the lowest j for which the entries from i up to j have so many records, or the
+// number of entries.
+func (b *Batch) reaching(i, records int) (j int) {
+	if b.Records == nil {
+		return min(len(b.IDs), i+max(records, 0))
+	}
+	for j = i; j < len(b.IDs) && records > 0; j++ {
+		records -= int(b.Records[j])
+	}
+	return j
 }
 
 // waiting is a batch that is confirmed when the chunk at lsn is committed.

@@ -16,6 +16,8 @@ type draft struct {
 	filterLength int // size of the filter in bytes, if any entry has a filter value
 
 	limit chunkLimit
+	// shares lets sub-batches share a chunk with other entries. It waits for data format 3.
+	shares bool
 
 	open bool // the builder has buffers, and at least one entry
 	// batches are the batches whose last entry is in this chunk.
@@ -26,34 +28,36 @@ type draft struct {
 	trailerLength int
 }
 
-// chunkLimit bounds the entries of a chunk. A consumer's credit and the offset "last"
+// chunkLimit bounds the records of a chunk. A consumer's credit and the offset "last"
 // both count in chunks, so large chunks swamp slow consumers. Small chunks cost
 // throughput. The limit therefore starts low, doubles whenever a chunk reaches it, and
 // starts over when the load has ended.
 //
 // A batch may span chunks. Each of them carries the sequence and the filter of its own
 // entries, so a new leader that has only the first ones still de-duplicates correctly.
-// A sub-batch is one entry and is never split.
+// A sub-batch is never split, so a chunk's last one may exceed the limit.
 type chunkLimit struct {
-	doublings int             // at most 11, because no chunk exceeds chunk.EntriesMax
-	busyAt    chunk.Timestamp // steady time of the last chunk with firstChunkEntries or more
+	doublings int             // at most doublingsMax
+	busyAt    chunk.Timestamp // steady time of the last chunk with firstChunkRecords or more
 }
 
 const (
-	firstChunkEntries = 32
+	firstChunkRecords = 32
+	// doublingsMax takes the limit just above chunk.EntriesMax.
+	doublingsMax = 11
 	// loadEndsAfter is how many milliseconds after busyAt the limit starts over. It spans
 	// many syncs, so an occasional small chunk under load does not shrink the next ones.
 	loadEndsAfter = 1000
 )
 
-func (l *chunkLimit) entries() int { return firstChunkEntries << l.doublings }
+func (l *chunkLimit) records() int { return firstChunkRecords << l.doublings }
 
 // appended adapts the limit to a chunk that was appended.
-func (l *chunkLimit) appended(entries int, now chunk.Timestamp) {
-	if entries >= firstChunkEntries {
+func (l *chunkLimit) appended(records int, now chunk.Timestamp) {
+	if records >= firstChunkRecords {
 		l.busyAt = now
 	}
-	if entries == l.entries() {
+	if records >= l.records() && l.doublings < doublingsMax {
 		l.doublings++
 	}
 }
@@ -73,25 +77,21 @@ func (d *draft) run(b *Batch, i int) int {
 		d.trailerLength+tracking.SequenceLengthMax(len(ref.name)) > sequencesLengthMax {
 		return i
 	}
-	if b.isSubBatch(i) {
+	if !d.shares && b.isSubBatch(i) {
 		if d.open {
 			return i
 		}
 		return i + 1
 	}
-	j := min(len(b.IDs), i+d.limit.entries()-d.builder.Entries())
+	j := b.reaching(i, d.limit.records()-int(d.builder.Records()))
 	if j == i {
 		return i
 	}
 	if ref != nil {
 		j = rising(b.IDs[:j], i)
 	}
-	if b.Records != nil {
-		for k := i + 1; k < j; k++ {
-			if b.isSubBatch(k) {
-				j = k
-			}
-		}
+	if !d.shares {
+		j = b.firstSubBatch(i, j)
 	}
 	first := b.start(i)
 	if d.builder.Fits(int(b.Ends[j-1]-first), j-i) {
@@ -116,7 +116,11 @@ func rising(ids []uint64, i int) int {
 // append copies the entries from i up to j into the chunk. The draft must be open, and
 // j must come from run.
 func (d *draft) append(b *Batch, i, j int) {
-	d.builder.AppendRun(b.Data[b.start(i):b.Ends[j-1]], j-i, b.records(i, j))
+	if entries := b.Data[b.start(i):b.Ends[j-1]]; d.shares && b.firstSubBatch(i, j) < j {
+		d.builder.AppendShared(entries, j-i, b.records(i, j))
+	} else {
+		d.builder.AppendRun(entries, j-i, b.records(i, j))
+	}
 	if b.Filters == nil {
 		d.filter.Add(nil)
 	} else {

@@ -115,6 +115,29 @@ func TestDraft_runs(t *testing.T) {
 	}
 }
 
+func TestDraft_sharedChunksAreBoundedByRecords(t *testing.T) {
+	messages := []message{{body: "x"}}
+	for range 12 {
+		messages = append(messages, message{body: "zip", batch: 10})
+	}
+	a, b := draft{shares: true}, batchOf(&Publisher{}, nil, append(messages, message{body: "y"})...)
+	got := ""
+	for i, j := 0, 0; i < len(b.IDs); i = j {
+		a.begin(nil, nil)
+		j = a.run(b, i)
+		a.append(b, i, j)
+		if j < len(b.IDs) && a.run(b, j) != j {
+			t.Fatal("a full chunk takes more")
+		}
+		_, _, h := a.builder.Finish(&chunk.Meta{LSN: 1, Epoch: 1})
+		got += fmt.Sprint(h.Records, h.Has(chunk.FlagShared), " ")
+		a.limit.appended(int(h.Records), 0)
+	}
+	if want := "41 true 70 true 11 true "; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
 func TestDraft_boundsEntriesAndKeepsAllBytes(t *testing.T) {
 	a := draft{limit: chunkLimit{doublings: 11}} // under full load
 	b := batchOf(&Publisher{}, nil, make([]message, 70_000)...)

@@ -39,6 +39,7 @@ type Stats struct {
 
 	Commit    chunk.LSN
 	Next      chunk.Offset // the offset after the last committed record
+	Messages  uint64       // committed records that the log holds
 	Published uint64       // entries that were stored
 	Bytes     uint64       // data bytes of those entries
 	Confirmed uint64       // entries confirmed, including duplicates
@@ -186,7 +187,20 @@ func (r *Replica) Stats() Stats {
 	if log := r.log.Load(); log != nil {
 		st.Log = log.Stats()
 	}
+	if st.Messages = uint64(st.Next - min(st.Log.First, st.Next)); st.Log.Holes > 0 {
+		st.Messages = r.Count(st.Log.First, st.Next)
+	}
 	return st
+}
+
+// Count returns the number of records from one offset up to another. It may read from the disk if
+// the stream has holes. A hole that retention has deleted, or that can't be read, counts as records.
+func (r *Replica) Count(from, to chunk.Offset) uint64 {
+	var holes uint64
+	if log := r.log.Load(); log != nil && from < to {
+		holes, _ = log.Holes(from, to)
+	}
+	return uint64(to-min(from, to)) - holes
 }
 
 // Segments describes the segments of the present run's log. Error:

@@ -6,6 +6,7 @@ import (
 	"os"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/tracking"
@@ -77,7 +78,7 @@ func (l *Log) Append(chunks ...*Chunk) error {
 	return nil
 }
 
-// checkContinues checks that each chunk follows its predecessor (B2).
+// checkContinues checks that each chunk follows its predecessor (B2), and may be written here.
 func (w *writer) checkContinues(chunks []*Chunk) error {
 	tail, next, digest, last := w.predecessor(), w.progress.next, w.digest, w.last
 	for _, c := range chunks {
@@ -85,7 +86,20 @@ func (w *writer) checkContinues(chunks []*Chunk) error {
 		if err := continues(h, tail, next, digest, last); err != nil {
 			return w.folder.wrap("append", err)
 		}
+		if err := w.raiseFor(h); err != nil {
+			return w.folder.wrap("raise the directory's format", err)
+		}
 		tail, next, digest, last = h.Tail(), h.Next(), h.DigestAfter(), h.Timestamp
+	}
+	return nil
+}
+
+// raiseFor raises the directory to the format that a chunk needs. A follower may get such a chunk
+// before it learns that all nodes know the format. The chunk proves that they do, because its
+// leader's directory was raised first.
+func (w *writer) raiseFor(h *chunk.Header) error {
+	if j := w.progress.journal; h.Extended() && !j.InForce(journal.Format3) {
+		return j.Raise(journal.Format3)
 	}
 	return nil
 }
@@ -100,8 +114,8 @@ func continues(h *chunk.Header, tail chunk.Tail, next chunk.Offset, digest chunk
 		return bad("LSN", h.LSN, tail.LSN+1)
 	case h.Epoch < tail.Epoch:
 		return bad("epoch", h.Epoch, tail.Epoch)
-	case h.BaseOffset != next:
-		return bad("base offset", h.BaseOffset, next)
+	case h.Start() != next:
+		return bad("base offset", h.BaseOffset, next+h.Hole)
 	case h.DigestBefore != digest:
 		return bad("digest", h.DigestBefore, digest)
 	case h.Timestamp < last:
@@ -197,7 +211,7 @@ func (w *writer) advance(h *chunk.Header, payload []byte) {
 // any chunk in the file can count as durable.
 func (w *writer) beginSegment(first *chunk.Header) error {
 	lsn, _, _, _ := w.segments.state.End() // the first chunk's, unless its head is in a gap
-	s := &segment{folder: w.folder, name: manifest.Name{FirstLSN: lsn}, base: first.BaseOffset}
+	s := &segment{folder: w.folder, name: manifest.Name{FirstLSN: lsn}, base: first.Start()}
 	s.sparse.Store(&segfile.Sparse{})
 	f, err := w.folder.fs.OpenFile(s.path(), os.O_RDWR|os.O_CREATE|os.O_EXCL, segfile.FilePerm)
 	if err != nil {

@@ -22,8 +22,8 @@ const (
 	Last
 	// Next is the place after everything written so far.
 	Next
-	// AtOffset is the chunk that holds Spec.Offset. It equals First for an offset before the
-	// log, and Next for one after it.
+	// AtOffset is the chunk that holds Spec.Offset, or that follows the hole which does. It
+	// equals First for an offset before the log, and Next for one after it.
 	AtOffset
 	// AtTimestamp is the first chunk not older than Spec.Timestamp. Without one, it equals
 	// Next.
@@ -114,6 +114,7 @@ func (r *Reader) seek(spec Spec, commit chunk.LSN) error {
 	case Last:
 		err = r.toLast(lay, commit)
 	case AtOffset:
+		r.split.from = min(spec.Offset, next)
 		switch {
 		case spec.Offset < lay.start.Offset:
 			r.lsn, r.offset = lay.start.LSN, lay.start.Offset
@@ -183,7 +184,8 @@ func (l *Log) OffsetAfter(lsn chunk.LSN) (o chunk.Offset, err error) {
 }
 
 // TimestampAt returns the timestamp of the user chunk that holds an offset, and the first
-// offset after that chunk. ok is false if no chunk holds it. Only chunk heads are read.
+// offset after that chunk. A hole counts as part of the chunk after it. ok is false if no chunk
+// holds the offset. Only chunk heads are read.
 //
 // Errors: a *DamageError, ErrClosed, I/O errors.
 func (l *Log) TimestampAt(o chunk.Offset) (at chunk.Timestamp, until chunk.Offset, ok bool, err error) {
@@ -215,7 +217,7 @@ func (r *Reader) headAt(o chunk.Offset) (h chunk.Header, ok bool, err error) {
 	}
 	_, h, err = r.segment.find(
 		func(e segfile.IndexEntry) bool { return e.Base <= o },
-		func(h *chunk.Header) bool { return h.Type == chunk.User && h.Contains(o) })
+		func(h *chunk.Header) bool { return h.Type == chunk.User && h.Next() > o })
 	switch {
 	case errors.Is(err, io.EOF):
 		return h, false, errMoved // it was cut, or replaced, meanwhile
@@ -246,7 +248,7 @@ func (r *Reader) offsetAfter(lsn chunk.LSN) (chunk.Offset, error) {
 	if err != nil {
 		return 0, r.diagnose(err)
 	}
-	return h.BaseOffset, nil
+	return h.Start(), nil
 }
 
 // locate finds the place of the Reader's LSN. It leaves segment nil where the
@@ -316,7 +318,7 @@ func (r *Reader) toOffset(lay *layout, o chunk.Offset) error {
 	}
 	return r.startIn(lay.segments[i],
 		func(e segfile.IndexEntry) bool { return e.Base <= o },
-		func(h *chunk.Header) bool { return h.Type == chunk.User && h.Contains(o) })
+		func(h *chunk.Header) bool { return h.Type == chunk.User && h.Next() > o })
 }
 
 func (r *Reader) toTimestamp(lay *layout, t chunk.Timestamp) error {

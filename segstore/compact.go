@@ -205,8 +205,8 @@ func (c *Compaction) releaseSource() {
 // continues checks a chunk against its predecessor. A mismatch is damage, which must not be
 // copied (I26).
 func (c *Compaction) continues(h *chunk.Header) error {
-	if h.LSN <= c.lsn || h.LSN > c.old[c.at].LastLSN || h.BaseOffset != c.next || h.DigestBefore != c.digest {
-		return fmt.Errorf("%w: chunk %d, offset %d after chunk %d, want offset %d", chunk.ErrMalformed, h.LSN, h.BaseOffset, c.lsn, c.next)
+	if h.LSN <= c.lsn || h.LSN > c.old[c.at].LastLSN || h.Start() != c.next || h.DigestBefore != c.digest {
+		return fmt.Errorf("%w: chunk %d, offset %d after chunk %d, want offset %d", chunk.ErrMalformed, h.LSN, h.Start(), c.lsn, c.next)
 	}
 	return nil
 }

@@ -112,7 +112,7 @@ func expected(infos []segstore.SegmentInfo, l *link) (head []byte, ok bool) {
 	if i < 0 || infos[i].Generation == 0 {
 		return l.head, true
 	}
-	return bytes.Join([][]byte{l.head[:chunk.StorageHeaderLength], l.FilterOf(l.head), chunk.ClientHeaderOf(l.head)}, nil), l.Type == chunk.User
+	return bytes.Join([][]byte{l.head[:chunk.StorageHeaderLength+l.FixedLength()], chunk.ClientHeaderOf(l.head)}, nil), l.Type == chunk.User
 }
 
 // sameHead compares a head that was read with the one that is expected: of a

@@ -107,6 +107,10 @@ var ops = []op{
 
 // rareOps stand only in scripts that name them.
 var rareOps = []op{
+	{'h', "leave holes from now on", func(w *world) (bool, error) {
+		w.holes = true
+		return true, nil
+	}},
 	{'K', "hear of a commit that is ahead of the disk, and save it", func(w *world) (bool, error) {
 		tail := w.ghost.now().tail().LSN
 		w.ghost.commitMax = max(w.ghost.commitMax, tail)
@@ -128,7 +132,7 @@ func opOf(letter byte) (op, error) {
 // script is a list of steps; what is before the colon is set-up, in which
 // crashes are not walked. A capital in front of the set-up stands for an image: J
 // and M for a journal or a MANIFEST that is about to be rewritten, D and G for a
-// log that is worth a drop or a merge, N for D and M together.
+// log that is worth a drop or a merge, N for D and M together, O and Q for D and G with holes.
 type script struct{ setup, steps string }
 
 func (s script) String() string { return s.setup + ":" + s.steps }
@@ -177,6 +181,14 @@ func (s script) setUp(faulty bool) (w *world, idle bool, err error) {
 var grown = map[byte]func(*world) error{
 	'J': (*world).growJournal, 'M': (*world).growManifest,
 	'D': (*world).growDroppable, 'G': (*world).growMergeable, 'N': (*world).growDroppableManifest,
+	'O': withHoles((*world).growDroppable), 'Q': withHoles((*world).growMergeable),
+}
+
+func withHoles(grow func(*world) error) func(*world) error {
+	return func(w *world) error {
+		w.holes = true
+		return grow(w)
+	}
 }
 
 // big tells whether a set-up makes big files, so that each state takes long.
@@ -216,7 +228,7 @@ func fromImage(letter byte, faulty bool) (*world, error) {
 	}
 	w := &world{
 		disk: powerLoss(image.disk), ghost: image.ghost.clone(),
-		epoch: image.epoch, version: image.version, clock: image.clock, user: image.user,
+		epoch: image.epoch, version: image.version, clock: image.clock, user: image.user, holes: image.holes,
 	}
 	if faulty {
 		w.faulty = vfstest.NewFaulty(w.disk)

@@ -128,6 +128,25 @@ func TestCrash_everyState(t *testing.T) {
 	}
 }
 
+// holeScripts are scripts whose logs have holes. The first raises the directory's format too.
+var holeScripts = []string{"eash:bs", "ehasc:rbs", "ehbrbs:t", "ehbrbs:m", "ehbrbrasc:R", "ehbs:bk", "O:C", "O:CrR", "O:BaqI", "Q:C", "Q:HkC"}
+
+func TestCrash_everyStateWithHoles(t *testing.T) {
+	segstore.OnlyComputes(t)
+	var scripts []script
+	for _, text := range holeScripts {
+		s, err := parseScript(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		scripts = append(scripts, s)
+	}
+	all, err := walk{statesMax: 6, statesMaxDeep: 2, deepEach: 64, goOnEach: 4, killsEach: 8, rotEach: 4}.walkAll(scripts)
+	if err != nil || all.states < 50*len(scripts) {
+		t.Fatalf("%s: %v", all, err)
+	}
+}
+
 func replay(t *testing.T, k walk) {
 	p, err := parsePlace(*crashReplay)
 	if err != nil {

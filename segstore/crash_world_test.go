@@ -164,7 +164,8 @@ type world struct {
 	epoch   chunk.Epoch
 	version uint64
 	clock   chunk.Timestamp
-	user    int // counts user chunks, for their contents
+	user    int  // counts user chunks, for their contents
+	holes   bool // most user chunks follow a hole
 }
 
 // create makes a node with the stream, empty, and another one beside it.
@@ -286,6 +287,10 @@ func (w *world) update() tracking.Update {
 func (w *world) message() *segstore.Chunk {
 	w.user++
 	m := w.meta(0)
+	if w.holes {
+		m.Hole = chunk.Offset(w.user % 3)
+		m.BaseOffset += m.Hole
+	}
 	var entries []byte
 	for i := range 2 {
 		body := bytes.Repeat(fmt.Appendf(nil, "%d.%d.%d/", w.epoch, w.user, i), 400)[:150+w.user*97%400]

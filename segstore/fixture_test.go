@@ -36,6 +36,8 @@ type fixture struct {
 	now    chunk.Timestamp
 	// wrote is what user chunks carry, by offset.
 	wrote map[chunk.Offset][]byte
+	// holes puts a hole before most user chunks.
+	holes bool
 }
 
 // newFixture makes a store on fsys with an empty log of epoch 1. The barrier is
@@ -154,6 +156,10 @@ func (f *fixture) user(records, size int) *Chunk {
 func (f *fixture) userWith(records, size int, updates []tracking.Update) *Chunk {
 	f.t.Helper()
 	m := f.meta(0)
+	if f.holes {
+		m.Hole = chunk.Offset(m.LSN % 4)
+		m.BaseOffset += m.Hole
+	}
 	var entries []byte
 	for i := range records {
 		o := m.BaseOffset + chunk.Offset(i)

@@ -36,6 +36,27 @@ func TestFormat_raiseSurvivesCrashes(t *testing.T) {
 	}
 }
 
+// A follower may get an extended chunk before its node has raised the format.
+func TestFormat_extendedChunkRaisesIt(t *testing.T) {
+	f, _ := closedFixture(t)
+	f.openLog()
+	tail, kept := f.log.Tail(), 0
+	f.afterEachCrash(func() error {
+		f.shared(10)
+		return f.log.syncNow()
+	}, func(after *fixture) {
+		if after.openLog(); after.log.Tail() != tail {
+			kept++
+			if !after.store.Journal().InForce(journal.Format3) {
+				t.Error("release 0.2 would open a directory with a chunk that it can't read")
+			}
+		}
+	})
+	if kept == 0 {
+		t.Error("no crash has kept the chunk")
+	}
+}
+
 // Whichever step of a raise fails, a promise that is made afterwards must last.
 func TestFormat_raiseFails(t *testing.T) {
 	for step := 0; ; step++ {

@@ -143,7 +143,7 @@ func summaryParts(lines int) []part {
 		{8, "delta chunks"}, {8, "delta bytes"}, {8, "snapshot chunks"}, {8, "snapshot bytes"},
 		{8, "size: bytes of all chunks"}, {8, "position of the last user chunk"},
 		{8, "snapshot's first part: LSN"}, {8, "and position"}, {8, "snapshot's last part: LSN"}, {8, "and position"},
-		{8, "highest dropped or stripped LSN"}, {8, "trailer bytes of sequences"}, {8, "snapshot bytes of sequences"}, {8, "reserved"},
+		{8, "highest dropped or stripped LSN"}, {8, "trailer bytes of sequences"}, {8, "snapshot bytes of sequences"}, {8, "holes"},
 	}
 	for range lines {
 		parts = append(parts, part{8, "epoch line: epoch"}, part{8, "its first LSN"}, part{8, "its first offset"})

@@ -54,6 +54,8 @@ type Reader struct {
 
 	verified  checkedRun // ends at position
 	verifyAll bool
+
+	split split // see NextUnshared
 }
 
 // Offset returns the offset of the first record that Next has not given out.
@@ -61,7 +63,12 @@ type Reader struct {
 func (r *Reader) Offset() chunk.Offset { return r.offset }
 
 // LSN returns the LSN of the next chunk. Next returns nothing while it is above the commit.
-func (r *Reader) LSN() chunk.LSN { return r.lsn }
+func (r *Reader) LSN() chunk.LSN {
+	if r.split.open() {
+		return r.split.whole.Header.LSN
+	}
+	return r.lsn
+}
 
 // Jumps counts the times that retention took what the Reader had not read.
 func (r *Reader) Jumps() uint64 { return r.jumps }
@@ -81,6 +88,7 @@ func (r *Reader) Rest() {
 
 // Close ends the use of the Reader.
 func (r *Reader) Close() {
+	r.DropShared()
 	r.Rest()
 	r.segment = nil
 }
@@ -244,8 +252,8 @@ func (r *Reader) head() (h chunk.Header, head []byte, err error) {
 		return h, nil, err
 	}
 	if h.LSN < r.lsn || !r.segment.mayHold(&h) || r.position+int64(h.Length()) > r.segment.end.Load() ||
-		r.anchored && h.BaseOffset != r.offset {
-		return h, nil, fmt.Errorf("%w: chunk %d at offset %d where %d at %d is due", chunk.ErrMalformed, h.LSN, h.BaseOffset, r.lsn, r.offset)
+		r.anchored && h.Start() != r.offset {
+		return h, nil, fmt.Errorf("%w: chunk %d at offset %d where %d at %d is due", chunk.ErrMalformed, h.LSN, h.Start(), r.lsn, r.offset)
 	}
 	return h, b[:n], nil
 }
@@ -292,7 +300,8 @@ func (r *Reader) read(b []byte, at int64) error {
 // everything that goes to another replica (I26).
 func (r *Reader) view(h *chunk.Header, head []byte, at int64) (View, error) {
 	v := View{Header: *h, Head: head}
-	if h.DataLength >= sendFileMin && !r.verifyAll && r.segment.knownDamage() == nil && r.segment.checked.has(at) {
+	inMemory := r.verifyAll || r.split.wanted && h.Has(chunk.FlagShared)
+	if h.DataLength >= sendFileMin && !inMemory && r.segment.knownDamage() == nil && r.segment.checked.has(at) {
 		r.verified = checkedRun{} // sending a chunk must not renew its check
 		file, err := r.segment.folder.handles.acquire(r.segment)
 		if err != nil {

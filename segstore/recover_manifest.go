@@ -223,7 +223,7 @@ func (r *recovery) lowestStart() (manifest.Start, error) {
 	if c, _ := r.loadCheckpoint(f, lowest, r.files[lowest]); c != nil {
 		epoch = c.Summary.FirstEpoch
 	}
-	return startBefore(lowest.FirstLSN, h.BaseOffset, h.DigestBefore, epoch), nil
+	return startBefore(lowest.FirstLSN, h.Start(), h.DigestBefore, epoch), nil
 }
 
 // startBefore derives a log start from its first chunk. The true beginning of that chunk's

@@ -82,9 +82,7 @@ func (r *recovery) resume(c *segfile.Checkpoint, state *tracking.State, x *segfi
 	r.writer.last, r.writer.lastAt, r.writer.lastCRC = c.Last, c.LastAt, c.LastCRC
 	r.writer.checkpoint.at = c.Summary.Size
 	r.mark = max(r.mark, c.Summary.LastLSN)
-	for i := range c.Index.Len() {
-		x.Add(c.Index.At(i))
-	}
+	x.Resume(c)
 }
 
 // readChunks adds good chunks to the log. It returns the position of the first chunk above
@@ -112,7 +110,7 @@ func (r *recovery) readChunks(w *segfile.Walker, name manifest.Name, x *segfile.
 
 // take adds one chunk that the file holds to the log.
 func (r *recovery) take(h *chunk.Header, head []byte, at int64, name manifest.Name, x *segfile.Sparse) error {
-	if h.LSN > r.progress.tail.LSN+1 && h.BaseOffset == r.progress.next && h.DigestBefore == r.writer.digest {
+	if h.LSN > r.progress.tail.LSN+1 && h.Start() == r.progress.next && h.DigestBefore == r.writer.digest {
 		// Only control chunks are missing: compaction had dropped them at the
 		// leader. What was dropped had been committed (C5).
 		r.writer.skipped = h.LSN - 1

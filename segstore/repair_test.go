@@ -38,7 +38,14 @@ func replicas(t testing.TB) (here, peer *tracker) {
 	t.Helper()
 	here = newTracker(t)
 	here.mixed()
-	peer = &tracker{fixture: newFixture(t, vfstest.NewMem(), "data")}
+	return here, here.replica()
+}
+
+// replica copies the log as a follower does that misses nothing.
+func (k *tracker) replica() *tracker {
+	t, here := k.t, k
+	t.Helper()
+	peer := &tracker{fixture: newFixture(t, vfstest.NewMem(), "data")}
 	r := here.log.AttachLSN(1)
 	defer r.Close()
 	for {
@@ -55,7 +62,7 @@ func replicas(t testing.TB) (here, peer *tracker) {
 		must(t, peer.log.syncNow())
 	}
 	peer.sync()
-	return here, peer
+	return peer
 }
 
 // repair fetches a segment and installs it.

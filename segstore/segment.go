@@ -62,7 +62,7 @@ func (s *segment) indexPath() string { return s.folder.file(segfile.IndexFile(s.
 // mayHold reports whether a chunk fits this segment's range. It detects swapped files.
 func (s *segment) mayHold(h *chunk.Header) bool {
 	sum := s.summary.Load()
-	return h.LSN >= s.name.FirstLSN && h.BaseOffset >= s.base && (sum == nil || h.LSN <= sum.LastLSN && h.Next() <= sum.NextOffset)
+	return h.LSN >= s.name.FirstLSN && h.Start() >= s.base && (sum == nil || h.LSN <= sum.LastLSN && h.Next() <= sum.NextOffset)
 }
 
 // knownDamage returns the damage that is known of a segment, nil if none is.

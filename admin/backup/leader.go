@@ -78,7 +78,7 @@ func (l leader) cut(r *admin.Request) (any, error) {
 	}
 	s := l.stream
 	batch := archive.Batch{Description: descriptionOf(s)}
-	batch.Description.Time, batch.Description.Extent = time.UnixMilli(int64(cut.Time)).UTC(), archive.Extent{First: cut.First, Next: cut.Next}
+	batch.Description.Time, batch.Description.Extent = time.UnixMilli(int64(cut.Time)).UTC(), archive.Extent{First: cut.First, Next: cut.Next, Holes: cut.Holes}
 	// A cluster with an older node records no number, because that node would refuse the restore.
 	if wanted := s.ChosenCopies(); s.Copies.Wanted > 0 && wanted != s.Arguments.Copies() {
 		batch.Description.Replicas = wanted
@@ -101,7 +101,8 @@ func (l leader) cut(r *admin.Request) (any, error) {
 }
 
 // chunks answers with the first chunks from offset ?from= up to ?to=. It skips those that
-// retention has deleted.
+// retention has deleted. The commands of release 0.2 don't send ?shared=true, and get each
+// sub-batch in a chunk of its own.
 func (l leader) chunks(r *admin.Request) (any, error) {
 	from, errFrom := strconv.ParseUint(r.Query("from"), 10, 64)
 	to, errTo := strconv.ParseUint(r.Query("to"), 10, 64)
@@ -129,7 +130,15 @@ func (l leader) chunks(r *admin.Request) (any, error) {
 		if size += c.Size(); size > BatchBytes && len(batch.Chunks) > 0 {
 			break
 		}
-		batch.Chunks = append(batch.Chunks, c)
+		if r.Query("shared") == "true" {
+			batch.Chunks = append(batch.Chunks, c)
+			continue
+		}
+		for part := range c.Unshared {
+			if part.Next() > chunk.Offset(from) && part.Start() < chunk.Offset(to) {
+				batch.Chunks = append(batch.Chunks, part)
+			}
+		}
 	}
 	return binary(batch.Encode()), nil
 }
@@ -138,10 +147,8 @@ func (l leader) chunks(r *admin.Request) (any, error) {
 // checksums that would hide damage.
 func copyChunk(view *segstore.View) (archive.Chunk, error) {
 	h := &view.Header
-	c := archive.Chunk{LSN: h.LSN, MarksLost: h.Has(chunk.FlagStripped), Content: chunk.Content{
-		BaseOffset: h.BaseOffset, Timestamp: h.Timestamp, Entries: h.Entries, Records: h.Records,
-		Filter: bytes.Clone(view.Filter()), Data: bytes.Clone(view.Data),
-	}}
+	c := archive.Chunk{LSN: h.LSN, MarksLost: h.Has(chunk.FlagStripped), Content: chunk.ContentOf(h, view.Head, bytes.Clone(view.Data))}
+	c.Filter = bytes.Clone(c.Filter)
 	items := tracking.ItemsIn(h.TrailerOf(view.Head))
 	for items.Next() {
 		if item := items.Item(); item.Publisher && !item.Forget {

@@ -169,6 +169,11 @@ func (s *service) begin(r *admin.Request) (any, error) {
 			return nil, fmt.Errorf("%q has its own number of replicas: %w", body.Name, err)
 		}
 	}
+	if body.Extended() {
+		if err := r.View.Requires(catalog.Release03); err != nil {
+			return nil, fmt.Errorf("%q has holes, or sub-batches that share chunks: %w", body.Name, err)
+		}
+	}
 	err = s.Cluster.CreateStream(r.Context(), cluster.CreateStream{
 		VHost: body.VHost, Name: body.Name, Arguments: saved.AsDeclared(), Creator: r.User, Local: definitions.NoNode,
 		Origin: catalog.Origin{ID: body.Origin, FirstOffset: body.First}, Copies: body.Replicas,

@@ -54,8 +54,8 @@ type streamRate struct {
 
 type streamSeries struct {
 	published, lag series
-	asking         atomic.Bool            // the replica has yet to report the lag
-	lastLag        atomic.Pointer[uint64] // nil unless a report awaits the next sample
+	asking         atomic.Bool                 // the replica has yet to report the lag
+	lastLag        atomic.Pointer[offsetRange] // nil unless a report awaits the next sample
 }
 
 func newSampler(parts admin.Parts) *sampler { return &sampler{parts: parts, sampled: time.Now()} }
@@ -115,7 +115,7 @@ func chooseRecorded(streams []*streamRate) []*streamRate {
 func (r *streamRate) sample(replica *replication.Replica, now time.Time, seconds float64) {
 	commit, next := replica.Committed()
 	if r.rate = 0; r.started && next > r.next {
-		r.rate = float64(next-r.next) / seconds
+		r.rate = float64(replica.Count(r.next, next)) / seconds
 	}
 	r.next, r.started, r.busy = next, commit > 0, r.busy*busyDecay+r.rate
 	switch {
@@ -127,10 +127,12 @@ func (r *streamRate) sample(replica *replication.Replica, now time.Time, seconds
 	}
 }
 
-// sampleLag records the replica's previous report and asks for another. It never waits.
+type offsetRange struct{ from, to chunk.Offset }
+
+// sampleLag records the replica's previous report and asks for another. It never waits for a turn.
 func (h *streamSeries) sampleLag(replica *replication.Replica, now time.Time, next chunk.Offset) {
-	if lag := h.lastLag.Swap(nil); lag != nil {
-		h.lag.Add(now.Unix(), float64(*lag))
+	if unread := h.lastLag.Swap(nil); unread != nil {
+		h.lag.Add(now.Unix(), float64(replica.Count(unread.from, unread.to)))
 	}
 	if h.asking.Swap(true) {
 		return
@@ -144,7 +146,7 @@ func (h *streamSeries) sampleLag(replica *replication.Replica, now time.Time, ne
 		for _, stored := range tracked.Offsets {
 			worst = max(worst, admin.Unread(stored.Offset, next))
 		}
-		h.lastLag.Store(&worst)
+		h.lastLag.Store(&offsetRange{next - chunk.Offset(worst), next})
 	})
 }
 

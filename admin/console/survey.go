@@ -141,7 +141,7 @@ func (s *survey) ledStreams() (list []*ledStream) {
 		}
 		stats := replica.Stats()
 		f := figures{
-			ID: uint64(id), Following: 1, Messages: uint64(stats.Next - min(stats.Log.First, stats.Next)),
+			ID: uint64(id), Following: 1, Messages: stats.Messages,
 			Bytes: stats.Log.DiskBytes, Rate: float32(s.sampler.rate(id)), StoredOffsets: stats.Tracking.Offsets,
 		}
 		for _, follower := range stats.Followers {

@@ -32,6 +32,8 @@ type Replica interface {
 	QueryOffset(reference string) (offset chunk.Offset, known bool, err error)
 	// Committed returns the last committed chunk and the offset after its records.
 	Committed() (chunk.LSN, chunk.Offset)
+	// Count returns the number of records between two offsets. It may read from the disk.
+	Count(from, to chunk.Offset) uint64
 	// Watch calls wake whenever the commit advances. wake must not block.
 	Watch(wake func()) (cancel func())
 	// Attach opens a reader.

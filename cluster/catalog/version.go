@@ -124,14 +124,21 @@ func (s *State) Permits(c Command) error {
 		}
 	}
 	need := c.version()
+	if _, raise := c.Body.(*RaiseVersion); raise {
+		if common, _ := s.common(); need <= common {
+			return nil
+		}
+	}
+	return s.Requires(need)
+}
+
+// Requires returns an ErrOldMember unless the cluster uses a version.
+func (s *State) Requires(need int) error {
 	if need <= s.Agreed() {
 		return nil
 	}
 	common, oldest := s.common()
 	if need <= common {
-		if _, raise := c.Body.(*RaiseVersion); raise {
-			return nil
-		}
 		return refuse(ErrOldMember, "the last one is being upgraded; try again")
 	}
 	return refuse(ErrOldMember, "this needs version %s on all nodes, and %s; upgrade that node, or remove it if it is gone for good",

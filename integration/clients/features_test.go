@@ -11,7 +11,9 @@ import (
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/amqp"
 )
 
 var features = []struct {
@@ -78,6 +80,50 @@ func subBatches(t *testing.T, p program) {
 	})
 	must(t, err)
 	rig.Within(t, "a chunk with a sub-batch arrives", hangs, batched.Load)
+	sharedChunks(t, p, conn, consumer, 300)
+}
+
+// sharedChunks sends one frame in which plain messages and sub-batches of five take turns. The
+// frame has more parts than a consumer has credits.
+func sharedChunks(t *testing.T, p program, conn *client.Conn, consumer *process, first int) {
+	var shared atomic.Bool
+	_, err := conn.Subscribe(t.Context(), client.ConsumerConfig{
+		Stream: stream, Offset: wire.FromOffset(uint64(first)),
+		Deliver: func(d *client.Delivery) {
+			if d.Header.Entries > 2 && d.Header.Records > uint32(d.Header.Entries) {
+				shared.Store(true)
+			}
+		},
+	})
+	must(t, err)
+	publisher, err := conn.DeclarePublisher(t.Context(), client.PublisherConfig{Stream: stream, FrameMessages: 1000})
+	must(t, err)
+	var want []string
+	number := first
+	next := func(offset int) []byte {
+		want = append(want, fmt.Sprintf("message %s %d %d", stream, offset, number))
+		number++
+		return amqp.AppendData(nil, fmt.Append(nil, number-1))
+	}
+	for id := range uint64(200) {
+		if id%4 < 2 {
+			must(t, publisher.Send(id, next(number)))
+			continue
+		}
+		var bodies [][]byte
+		for offset := range 5 {
+			if !p.batchOffsetsFromZero {
+				offset = number
+			}
+			bodies = append(bodies, next(offset))
+		}
+		must(t, publisher.SendSubBatch(id, chunk.CompressionGzip, bodies...))
+	}
+	must(t, publisher.Drain(t.Context()))
+	for _, line := range want {
+		consumer.expect(line)
+	}
+	rig.Within(t, "sub-batches share a chunk", hangs, shared.Load)
 }
 
 // The node skips red chunks. No chunk has both colours, because each round waits for its confirms.

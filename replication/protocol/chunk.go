@@ -6,7 +6,8 @@ import "github.com/millrace/millrace/segstore/chunk"
 type Chunk struct {
 	LSN     chunk.LSN
 	Epoch   chunk.Epoch
-	Offset  chunk.Offset // base offset
+	Offset  chunk.Offset // where the log ends before the chunk
+	Hole    chunk.Offset // offsets without records between Offset and the first record
 	Records uint32
 	Bytes   uint32 // the full length, which windows and limits count
 	Type    chunk.Type
@@ -18,13 +19,13 @@ type Chunk struct {
 // ChunkOf describes a chunk by its header.
 func ChunkOf(h *chunk.Header) Chunk {
 	return Chunk{
-		LSN: h.LSN, Epoch: h.Epoch, Offset: h.BaseOffset, Records: h.Records, Bytes: uint32(h.Length()),
+		LSN: h.LSN, Epoch: h.Epoch, Offset: h.Start(), Hole: h.Hole, Records: h.Records, Bytes: uint32(h.Length()),
 		Type: h.Type, Flags: h.Flags, Before: h.DigestBefore, After: h.DigestAfter(),
 	}
 }
 
 // Next is the offset after the chunk's last record.
-func (c *Chunk) Next() chunk.Offset { return c.Offset + chunk.Offset(c.Records) }
+func (c *Chunk) Next() chunk.Offset { return c.Offset + c.Hole + chunk.Offset(c.Records) }
 
 // Tail is the chunk's place in the order of tails.
 func (c *Chunk) Tail() chunk.Tail { return chunk.Tail{Epoch: c.Epoch, LSN: c.LSN} }

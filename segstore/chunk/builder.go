@@ -19,7 +19,9 @@ type Meta struct {
 	// BaseOffset is the offset of the first record; for a control chunk that of
 	// the record to come.
 	BaseOffset Offset
-	// Trailer is copied; at most TrailerLengthMax bytes.
+	// Hole counts the offsets without messages directly before a user chunk's BaseOffset.
+	Hole Offset
+	// Trailer is copied; at most TrailerLengthMax bytes, less HoleLength after a hole.
 	Trailer []byte
 	// Filter is copied; empty, or FilterLengthMin to FilterLengthMax bytes made
 	// by FilterFNV.
@@ -31,14 +33,13 @@ type Meta struct {
 // of entries and allocates only where a buffer must grow.
 //
 // Invariant: len(data) ≤ DataLengthTarget unless entries == 1, entries ≤
-// EntriesMax, and a sub-batch is alone.
+// EntriesMax, and a sub-batch is alone unless AppendShared added it.
 type Builder struct {
 	head, data []byte
 	entries    int
 	records    uint32
-	// alone is set once a sub-batch is in: it shares its chunk with nobody,
-	// since one public client reads only a chunk's first.
-	alone bool
+	// alone is set once AppendRun has added a sub-batch, and shared once AppendShared has.
+	alone, shared bool
 }
 
 // Reset starts a chunk in the given buffers, whose contents are overwritten.
@@ -63,9 +64,9 @@ func (b *Builder) Records() uint32 { return b.records }
 // DataLength returns the bytes of data so far.
 func (b *Builder) DataLength() int { return len(b.data) }
 
-// Fits tells whether that many simple entries, of so many bytes together, may
+// Fits tells whether that many entries, of so many bytes together, may
 // still join. A single entry always fits an empty chunk, if DataLengthMax
-// allows it at all; a sub-batch may be appended only to an empty one.
+// allows it at all. AppendRun takes a sub-batch only into an empty one.
 func (b *Builder) Fits(dataBytes, entries int) bool {
 	if b.entries == 0 && entries == 1 {
 		return dataBytes <= DataLengthMax
@@ -78,15 +79,34 @@ func (b *Builder) Fits(dataBytes, entries int) bool {
 // has asked Fits; a run that breaks the Builder's invariant panics.
 func (b *Builder) AppendRun(entries []byte, count int, records uint32) {
 	batch := len(entries) > 0 && entries[0]&subBatchBit != 0
-	if count < 1 || len(entries) < 4*count || records < uint32(count) ||
-		!b.Fits(len(entries), count) || batch && (b.entries > 0 || count > 1) {
+	if batch && (b.entries > 0 || count > 1) {
+		panic(fmt.Sprintf("chunk: a sub-batch in a run of %d entries behind %d entries", count, b.entries))
+	}
+	b.add(entries, count, records)
+	b.alone = batch
+}
+
+// AppendShared is AppendRun for a run with at least one sub-batch, which may share the chunk with
+// other entries. If it does, the chunk gets FlagShared.
+func (b *Builder) AppendShared(entries []byte, count int, records uint32) {
+	b.add(entries, count, records)
+	b.shared = true
+}
+
+// AppendContent fills an empty Builder with the entries of a Content that Check has accepted.
+func (b *Builder) AppendContent(c *Content) {
+	b.add(c.Data, int(c.Entries), c.Records)
+	b.shared = c.Shared()
+}
+
+func (b *Builder) add(entries []byte, count int, records uint32) {
+	if count < 1 || len(entries) < 4*count || records < uint32(count) || !b.Fits(len(entries), count) {
 		panic(fmt.Sprintf("chunk: run of %d entries, %d records, %d bytes does not fit behind %d entries, %d bytes",
 			count, records, len(entries), b.entries, len(b.data)))
 	}
 	b.data = append(b.data, entries...)
 	b.entries += count
 	b.records += records
-	b.alone = batch
 }
 
 // Finish completes a user chunk. Head and data are the Builder's buffers, grown
@@ -95,6 +115,9 @@ func (b *Builder) AppendRun(entries []byte, count int, records uint32) {
 // panic.
 func (b *Builder) Finish(m *Meta) (head, data []byte, h Header) {
 	h = m.header(User)
+	if b.shared && b.entries > 1 {
+		h.Flags |= FlagShared
+	}
 	h.DataLength = uint32(len(b.data))
 	h.Entries = uint16(b.entries)
 	h.Records = b.records
@@ -116,7 +139,10 @@ func (m *Meta) header(t Type) Header {
 	h := Header{
 		Type: t, Flags: m.Flags, LSN: m.LSN, SyncedLSN: m.SyncedLSN, DigestBefore: m.DigestBefore,
 		TrailerLength: uint32(len(m.Trailer)), FilterLength: uint8(len(m.Filter)),
-		Timestamp: m.Timestamp, Epoch: m.Epoch, BaseOffset: m.BaseOffset,
+		Timestamp: m.Timestamp, Epoch: m.Epoch, BaseOffset: m.BaseOffset, Hole: m.Hole,
+	}
+	if m.Hole > 0 {
+		h.Flags |= FlagAfterHole
 	}
 	if len(m.Filter) > 0 {
 		h.FilterAlgorithm = FilterFNV
@@ -125,7 +151,7 @@ func (m *Meta) header(t Type) Header {
 }
 
 func (m *Meta) build(head []byte, h *Header) []byte {
-	if len(m.Trailer) > TrailerLengthMax || len(m.Filter) > FilterLengthMax ||
+	if h.holeLength()+len(m.Trailer) > TrailerLengthMax || len(m.Filter) > FilterLengthMax ||
 		len(m.Filter) > 0 && len(m.Filter) < FilterLengthMin {
 		panic(fmt.Sprintf("chunk: %d bytes of trailer, %d of filter", len(m.Trailer), len(m.Filter)))
 	}
@@ -135,7 +161,7 @@ func (m *Meta) build(head []byte, h *Header) []byte {
 	n := h.HeadLength()
 	head = slices.Grow(head, n)[:n]
 	copy(head[StorageHeaderLength:], m.Filter)
-	copy(head[StorageHeaderLength+len(m.Filter):], m.Trailer)
+	copy(head[StorageHeaderLength+h.FixedLength():], m.Trailer)
 	h.putHead(head)
 	h.putHeadCRC(m.Incarnation, head)
 	return head
@@ -152,7 +178,7 @@ func Restamp(inc Incarnation, head []byte, synced LSN) uint32 {
 }
 
 // Strip appends to dst the head of a user chunk without its trailer, flagged
-// stripped; client header and filter are the same bytes as before. A head that
+// stripped; client header, filter and hole are the same bytes as before. A head that
 // has no trailer is only copied. head must be one that Decode has accepted as h.
 func Strip(inc Incarnation, dst, head []byte, h *Header) ([]byte, Header) {
 	out := *h
@@ -162,7 +188,7 @@ func Strip(inc Incarnation, dst, head []byte, h *Header) ([]byte, Header) {
 	out.TrailerLength = 0
 	out.Flags |= FlagStripped
 	from := len(dst)
-	dst = append(dst, head[:StorageHeaderLength+int(h.FilterLength)]...)
+	dst = append(dst, head[:StorageHeaderLength+h.FixedLength()]...)
 	dst = append(dst, ClientHeaderOf(head[:h.HeadLength()])...)
 	out.putHead(dst[from:])
 	out.putHeadCRC(inc, dst[from:])

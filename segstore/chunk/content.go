@@ -14,6 +14,16 @@ type Content struct {
 	Records    uint32
 	Filter     []byte // empty, or made by FilterFNV
 	Data       []byte
+	// Hole counts the offsets directly before BaseOffset that no message has.
+	Hole Offset
+}
+
+// ContentOf returns the content of a user chunk. It aliases head and data.
+func ContentOf(h *Header, head, data []byte) Content {
+	return Content{
+		BaseOffset: h.BaseOffset, Hole: h.Hole, Timestamp: h.Timestamp, Entries: h.Entries, Records: h.Records,
+		Filter: h.FilterOf(head), Data: data,
+	}
 }
 
 // These bounds keep arithmetic on copied offsets and timestamps far from overflow.
@@ -25,6 +35,26 @@ const (
 // Next returns the offset after the last record.
 func (c *Content) Next() Offset { return c.BaseOffset + Offset(c.Records) }
 
+// Start returns the offset at which a log must end to take the content.
+func (c *Content) Start() Offset { return c.BaseOffset - c.Hole }
+
+// Shared reports whether a sub-batch shares the content with other entries.
+func (c *Content) Shared() bool {
+	for entries := c.entries(); c.Entries > 1 && entries.Next(); {
+		if entries.entry.SubBatch {
+			return true
+		}
+	}
+	return false
+}
+
+// Extended reports whether the content makes a chunk of ExtendedVersion.
+func (c *Content) Extended() bool { return c.Hole > 0 || c.Shared() }
+
+func (c *Content) entries() Entries {
+	return Entries{rest: c.Data, offset: c.BaseOffset, entries: c.Entries, records: c.Records}
+}
+
 // Check returns nil if a Builder can make a chunk of the content.
 // Errors: ErrMalformed, ErrEntries.
 func (c *Content) Check() error {
@@ -32,7 +62,7 @@ func (c *Content) Check() error {
 		return fmt.Errorf("%w: the chunk at offset %d has %s", ErrMalformed, c.BaseOffset, what)
 	}
 	switch {
-	case c.BaseOffset > ContentOffsetMax || c.Timestamp < 0 || c.Timestamp > contentTimestampMax:
+	case c.BaseOffset > ContentOffsetMax || c.Hole > c.BaseOffset || c.Timestamp < 0 || c.Timestamp > contentTimestampMax:
 		return bad("an offset or a timestamp out of range")
 	case len(c.Filter) > FilterLengthMax || len(c.Filter) > 0 && len(c.Filter) < FilterLengthMin:
 		return bad("a filter of an invalid size")
@@ -41,12 +71,8 @@ func (c *Content) Check() error {
 	case !new(Builder).Fits(len(c.Data), int(c.Entries)):
 		return bad("too much data")
 	}
-	h := Header{BaseOffset: c.BaseOffset, Entries: c.Entries, Records: c.Records}
-	entries := h.EntriesIn(c.Data)
+	entries := c.entries()
 	for entries.Next() {
-		if c.Entries > 1 && entries.Entry().SubBatch {
-			return bad("a sub-batch beside other entries")
-		}
 	}
 	return entries.Err()
 }

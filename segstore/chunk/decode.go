@@ -60,8 +60,8 @@ func Decode(inc Incarnation, head []byte) (Header, error) {
 	if got := headCRC(inc, head); got != want {
 		return Header{}, fmt.Errorf("%w: computed %08x, stored %08x", ErrHeadCRC, got, want)
 	}
-	if head[3] > FormatVersion {
-		return Header{}, fmt.Errorf("%w: version %d, known %d", ErrVersion, head[3], FormatVersion)
+	if head[3] > ExtendedVersion {
+		return Header{}, fmt.Errorf("%w: version %d, known %d", ErrVersion, head[3], ExtendedVersion)
 	}
 	h := load(head)
 	if err := h.check(head); err != nil {
@@ -73,7 +73,7 @@ func Decode(inc Incarnation, head []byte) (Header, error) {
 func load(head []byte) Header {
 	be := binary.BigEndian
 	c := ClientHeaderOf(head)
-	return Header{
+	h := Header{
 		Type:            Type(head[4]),
 		Flags:           Flags(be.Uint16(head[6:])),
 		LSN:             LSN(be.Uint64(head[8:])),
@@ -91,14 +91,23 @@ func load(head []byte) Header {
 		BaseOffset:      Offset(be.Uint64(c[24:])),
 		DataCRC:         be.Uint32(c[32:]),
 	}
+	if h.Has(FlagAfterHole) && h.TrailerLength >= HoleLength { // CheckFields refuses a shorter one
+		h.Hole = Offset(be.Uint64(head[StorageHeaderLength+int(h.FilterLength):]))
+		h.TrailerLength -= HoleLength
+	}
+	return h
 }
 
 // check holds a head's fields against each other.
 func (h *Header) check(head []byte) error {
 	be := binary.BigEndian
 	c := ClientHeaderOf(head)
-	if head[5] != 0 || be.Uint16(head[42:]) != 0 || be.Uint64(c[40:]) != 0 || h.Flags&^flagsUnderstood != 0 {
+	if head[5] != 0 || be.Uint16(head[42:]) != 0 || be.Uint64(c[40:]) != 0 || h.Flags&^flagsUnderstood != 0 ||
+		head[3] < h.version() {
 		return fmt.Errorf("%w: chunk %d", ErrReserved, h.LSN)
+	}
+	if head[3] > h.version() {
+		return fmt.Errorf("%w: chunk %d has version %d without a flag that needs it", ErrMalformed, h.LSN, head[3])
 	}
 	if c[0] != clientMagic || c[1] != head[4] || be.Uint32(c[36:]) != h.DataLength {
 		return fmt.Errorf("%w: client header and storage header differ in chunk %d", ErrMalformed, h.LSN)
@@ -129,6 +138,10 @@ func (h *Header) CheckFields() error {
 		return bad("snapshot flag")
 	case h.Has(FlagStripped) && (h.Type != User || h.TrailerLength != 0):
 		return bad("stripped flag")
+	case h.Has(FlagAfterHole) != (h.Hole > 0) || h.Hole > h.BaseOffset || h.Hole > 0 && h.Type != User:
+		return bad("hole")
+	case h.Has(FlagShared) && h.Entries < 2:
+		return bad("shared flag")
 	}
 	if h.Type == User {
 		if h.Entries == 0 || h.Records < uint32(h.Entries) || h.DataLength < 4*uint32(h.Entries) {

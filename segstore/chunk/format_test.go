@@ -63,6 +63,7 @@ func TestFormat_limits(t *testing.T) {
 	for name, value := range map[string]Flags{
 		"segment start": FlagSegmentStart, "unit start": FlagUnitStart, "epoch start": FlagEpochStart,
 		"snapshot first": FlagSnapshotFirst, "snapshot last": FlagSnapshotLast, "stripped": FlagStripped,
+		"after hole": FlagAfterHole, "shared": FlagShared,
 	} {
 		if !strings.Contains(page, fmt.Sprintf("| %s | 0x%04x |", name, uint16(value))) {
 			t.Errorf("2.1 does not say that %q is %04x", name, uint16(value))

@@ -37,7 +37,7 @@ func FuzzVerify(f *testing.F) {
 		if h.FilterAlgorithm > FilterFNV || h.Has(FlagStripped) || h.Entries > 1 && h.DataLength > DataLengthTarget {
 			return // no Builder here makes these
 		}
-		if h.Type == User && raw[n]&subBatchBit != 0 && h.Entries > 1 {
+		if c := ContentOf(&h, raw, raw[n:n+d]); c.Shared() != h.Has(FlagShared) {
 			return
 		}
 		if again := rebuild(&h, raw[:n], raw[n:n+d]); !bytes.Equal(again, raw[:n+d]) {

@@ -47,6 +47,7 @@ var goldens = []struct {
 	{"barrier", Header{Type: Delta, Flags: FlagEpochStart, LSN: 47, SyncedLSN: 46, Timestamp: 1700000001500, Epoch: 4, BaseOffset: 1008}},
 	{"snapshot-first", Header{Type: Snapshot, Flags: FlagSegmentStart | FlagUnitStart | FlagSnapshotFirst, LSN: 48, SyncedLSN: 47, Timestamp: 1700000060000, Epoch: 4, BaseOffset: 1008}},
 	{"snapshot-last", Header{Type: Snapshot, Flags: FlagSnapshotLast, LSN: 49, SyncedLSN: 47, Timestamp: 1700000060000, Epoch: 4, BaseOffset: 1008}},
+	{"hole-shared", Header{Type: User, Flags: FlagAfterHole | FlagShared, LSN: 50, SyncedLSN: 49, Entries: 2, Records: 3, Timestamp: 1700000060005, Epoch: 4, BaseOffset: 1011, Hole: 3}},
 }
 
 // TestGoldens: each file decodes to its fields, is built from them again byte
@@ -72,7 +73,7 @@ func TestGoldens(t *testing.T) {
 			if h != want {
 				t.Fatalf("got  %+v\nwant %+v", h, want)
 			}
-			if h.BaseOffset != next {
+			if h.Start() != next {
 				t.Fatalf("base offset %d, the chunk before ends at %d", h.BaseOffset, next)
 			}
 			if err := h.ValidateEntries(data); err != nil {
@@ -92,7 +93,7 @@ func rebuild(h *Header, head, data []byte) []byte {
 	m := Meta{
 		Incarnation: testIncarnation, Flags: h.Flags, LSN: h.LSN, SyncedLSN: h.SyncedLSN,
 		DigestBefore: h.DigestBefore, Timestamp: h.Timestamp, Epoch: h.Epoch, BaseOffset: h.BaseOffset,
-		Trailer: h.TrailerOf(head), Filter: h.FilterOf(head),
+		Hole: h.Hole, Trailer: h.TrailerOf(head), Filter: h.FilterOf(head),
 	}
 	if h.Type != User {
 		out, _ := BuildControl(h.Type, &m, nil)
@@ -100,7 +101,7 @@ func rebuild(h *Header, head, data []byte) []byte {
 	}
 	var b Builder
 	b.Reset(nil, nil)
-	b.AppendRun(data, int(h.Entries), h.Records)
+	b.AppendContent(new(ContentOf(h, head, data)))
 	head, data, _ = b.Finish(&m)
 	return append(head, data...)
 }

@@ -25,8 +25,12 @@ const (
 	// TrailerLengthMax bounds trailer, delta and one snapshot part.
 	TrailerLengthMax = 4 << 20
 
-	// FormatVersion is the last byte of the magic of the chunks written here.
+	// FormatVersion is the last byte of a chunk's magic, unless Header.Extended says otherwise.
 	FormatVersion = 1
+	// ExtendedVersion is that byte in a chunk that needs format 3 of the data directory.
+	ExtendedVersion = 2
+	// HoleLength is what the size of a hole takes in a head. It counts towards TrailerLengthMax.
+	HoleLength = 8
 	// MagicLength counts the bytes that every version starts with; the version
 	// follows them.
 	MagicLength = 3
@@ -35,7 +39,8 @@ const (
 	clientMagic     = 0x50
 	headCRCAt       = 44
 	flagsUnderstood = FlagSegmentStart | FlagUnitStart | FlagEpochStart |
-		FlagSnapshotFirst | FlagSnapshotLast | FlagStripped
+		FlagSnapshotFirst | FlagSnapshotLast | FlagStripped | flagsExtended
+	flagsExtended = FlagAfterHole | FlagShared
 )
 
 // Type tells what a chunk carries. The values are those of the client protocol.
@@ -77,6 +82,10 @@ const (
 	// FlagStripped: compaction took this user chunk's trailer. That it was there
 	// is proof of commit (C5) and leaves tracking unknown across it (F9).
 	FlagStripped
+	// FlagAfterHole: offsets without messages precede this user chunk. Header.Hole counts them.
+	FlagAfterHole
+	// FlagShared: this user chunk holds a sub-batch and at least one more entry.
+	FlagShared
 )
 
 // Header holds both headers of a chunk, decoded. Its zero value is no chunk.
@@ -94,6 +103,9 @@ type Header struct {
 	FilterLength    uint8
 	FilterAlgorithm uint8 // 0 when there is no filter
 	HeadCRC         uint32
+	// Hole counts the offsets directly before BaseOffset that no message has. Only a stream that
+	// was copied from another broker has holes.
+	Hole Offset
 
 	// The client header's fields follow. A control chunk has 0 entries, 0
 	// records and BaseOffset = the offset that the next record will take.
@@ -105,11 +117,36 @@ type Header struct {
 	DataCRC    uint32
 }
 
-// HeadLength returns the bytes of storage header, filter, trailer and client
+// HeadLength returns the bytes of storage header, filter, hole, trailer and client
 // header together.
 func (h *Header) HeadLength() int {
-	return HeadLengthMin + int(h.FilterLength) + int(h.TrailerLength)
+	return HeadLengthMin + h.FixedLength() + int(h.TrailerLength)
 }
+
+// FixedLength returns the bytes between the storage header and the trailer: the filter, and the
+// size of a hole. Compaction keeps them.
+func (h *Header) FixedLength() int { return int(h.FilterLength) + h.holeLength() }
+
+func (h *Header) holeLength() int {
+	if h.Has(FlagAfterHole) {
+		return HoleLength
+	}
+	return 0
+}
+
+// Extended reports whether the chunk has ExtendedVersion, which releases before 0.3 refuse.
+func (h *Header) Extended() bool { return h.Flags&flagsExtended != 0 }
+
+func (h *Header) version() byte {
+	if h.Extended() {
+		return ExtendedVersion
+	}
+	return FormatVersion
+}
+
+// Start returns the offset at which the log ended before this chunk. That is BaseOffset, unless
+// the chunk follows a hole.
+func (h *Header) Start() Offset { return h.BaseOffset - h.Hole }
 
 // Length returns the bytes of the whole chunk, as it takes them on disk.
 func (h *Header) Length() int { return h.HeadLength() + int(h.DataLength) }
@@ -152,7 +189,7 @@ func (h *Header) FilterOf(head []byte) []byte {
 // TrailerOf returns the trailer, or a control chunk's payload, inside a head;
 // it aliases it.
 func (h *Header) TrailerOf(head []byte) []byte {
-	return head[StorageHeaderLength+int(h.FilterLength):][:h.TrailerLength:h.TrailerLength]
+	return head[StorageHeaderLength+h.FixedLength():][:h.TrailerLength:h.TrailerLength]
 }
 
 // ClientHeaderOf returns the last 48 bytes of a head: followed by the data they
@@ -171,7 +208,7 @@ func ClientHeaderOf(head []byte) []byte { return head[len(head)-ClientHeaderLeng
 //	| length | length |len |algo |   |of head |
 //	+--------+--------+----+-----+---+--------+
 //
-// then filter, trailer and the client header, 48 bytes:
+// then the filter, the size of a hole if there is one, the trailer and the client header, 48 bytes:
 //
 //	 0   1    2       4        8            16           24           32
 //	+---+----+-------+--------+------------+------------+------------+
@@ -183,22 +220,30 @@ func ClientHeaderOf(head []byte) []byte { return head[len(head)-ClientHeaderLeng
 //	|of data |length  |   0    |       |
 //	+--------+--------+--------+-------+
 //
-// putHead fills both around a filter and a trailer that are in place already.
+// The stored trailer length includes the size of a hole, so every version finds the head's end.
+//
+// putHead fills all around a filter and a trailer that are in place already.
 // The CRC of the head comes last, by putHeadCRC.
 func (h *Header) putHead(head []byte) {
 	be := binary.BigEndian
-	be.PutUint32(head[0:], magic|FormatVersion)
+	be.PutUint32(head[0:], magic|uint32(h.version()))
 	head[4], head[5] = byte(h.Type), 0
 	be.PutUint16(head[6:], uint16(h.Flags))
 	be.PutUint64(head[8:], uint64(h.LSN))
 	be.PutUint64(head[16:], uint64(h.SyncedLSN))
 	be.PutUint64(head[24:], uint64(h.DigestBefore))
 	be.PutUint32(head[32:], h.DataLength)
-	be.PutUint32(head[36:], h.TrailerLength)
+	be.PutUint32(head[36:], h.TrailerLength+uint32(h.holeLength()))
 	head[40], head[41] = h.FilterLength, h.FilterAlgorithm
 	be.PutUint16(head[42:], 0)
+	if h.Has(FlagAfterHole) {
+		be.PutUint64(head[StorageHeaderLength+int(h.FilterLength):], uint64(h.Hole))
+	}
+	h.putClient(ClientHeaderOf(head))
+}
 
-	c := ClientHeaderOf(head)
+func (h *Header) putClient(c []byte) {
+	be := binary.BigEndian
 	c[0], c[1] = clientMagic, byte(h.Type)
 	be.PutUint16(c[2:], h.Entries)
 	be.PutUint32(c[4:], h.Records)

@@ -6,8 +6,8 @@ import (
 	"strconv"
 )
 
-// Offset numbers one record of a stream. User records are dense: control
-// chunks take no offset, so Next − First is the number of records.
+// Offset numbers one record of a stream. Control chunks take no offset, so Next − First is the
+// number of records, less the holes of a stream that was copied from another broker.
 type Offset uint64
 
 // LSN numbers one chunk of a log, of whatever type; the first is 1, and 0

@@ -56,14 +56,16 @@ type Summary struct {
 	// Lines are those of the epochs that begin in this segment, ascending.
 	Lines []EpochLine
 
+	// A hole belongs to the segment of the chunk after it, so BaseOffset may lie in one.
 	BaseOffset, NextOffset    chunk.Offset
 	DigestBefore, DigestAfter chunk.Digest
 	// FirstTimestamp and LastTimestamp are those of user chunks; 0 without any.
 	FirstTimestamp, LastTimestamp chunk.Timestamp
 
 	UserChunks, Entries, Records uint64
-	UserBytes                    int64 // client headers and data of user chunks
-	TrailerBytes, FilterBytes    int64 // of user chunks
+	Holes                        uint64 // offsets without a record
+	UserBytes                    int64  // client headers and data of user chunks
+	TrailerBytes, FilterBytes    int64  // of user chunks; the size of a hole counts as filter
 	DeltaChunks, SnapshotChunks  uint64
 	DeltaBytes, SnapshotBytes    int64 // whole chunks
 	SequenceBytes                SequenceBytes
@@ -84,7 +86,7 @@ func NewSummary(inc chunk.Incarnation, generation uint32, h *chunk.Header) Summa
 	return Summary{
 		Incarnation: inc, Generation: generation, UnitStart: h.Has(chunk.FlagUnitStart),
 		FirstLSN: h.LSN, LastLSN: h.LSN - 1, FirstEpoch: h.Epoch, LastEpoch: h.Epoch,
-		BaseOffset: h.BaseOffset, NextOffset: h.BaseOffset,
+		BaseOffset: h.Start(), NextOffset: h.Start(),
 		DigestBefore: h.DigestBefore, DigestAfter: h.DigestBefore,
 	}
 }
@@ -94,7 +96,7 @@ func NewSummary(inc chunk.Incarnation, generation uint32, h *chunk.Header) Summa
 // that an epoch's line is known although a segment starts with it.
 func (s *Summary) Add(h *chunk.Header, before chunk.Epoch) {
 	if h.Epoch != before {
-		s.Lines = append(s.Lines, EpochLine{Epoch: h.Epoch, LSN: h.LSN, Offset: h.BaseOffset})
+		s.Lines = append(s.Lines, EpochLine{Epoch: h.Epoch, LSN: h.LSN, Offset: h.Start()})
 	}
 	s.LastLSN, s.LastEpoch, s.NextOffset = h.LSN, h.Epoch, h.Next()
 	s.count(h)
@@ -143,9 +145,10 @@ func (s *Summary) addUser(h *chunk.Header) {
 	s.UserChunks++
 	s.Entries += uint64(h.Entries)
 	s.Records += uint64(h.Records)
+	s.Holes += uint64(h.Hole)
 	s.UserBytes += h.UserBytes()
 	s.TrailerBytes += int64(h.TrailerLength)
-	s.FilterBytes += int64(h.FilterLength)
+	s.FilterBytes += int64(h.FixedLength())
 	s.DigestAfter = h.DigestAfter()
 	if h.Has(chunk.FlagStripped) {
 		s.DroppedLSN = max(s.DroppedLSN, h.LSN)
@@ -201,7 +204,7 @@ func (s *Summary) Check() error {
 		return bad("LSNs")
 	case s.FirstEpoch > s.LastEpoch:
 		return bad("epochs")
-	case s.NextOffset < s.BaseOffset || uint64(s.NextOffset-s.BaseOffset) != s.Records:
+	case s.NextOffset < s.BaseOffset || s.Records+s.Holes < s.Holes || uint64(s.NextOffset-s.BaseOffset) != s.Records+s.Holes:
 		return bad("offsets and records differ")
 	case s.UserBytes < 0 || s.TrailerBytes < 0 || s.FilterBytes < 0 || s.DeltaBytes < 0 || s.SnapshotBytes < 0 || s.Size != sum:
 		return bad("bytes by kind and size differ")

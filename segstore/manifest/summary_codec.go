@@ -46,20 +46,15 @@ func appendSummary(dst []byte, s *Summary) []byte {
 		uint64(s.Size), uint64(s.LastUser),
 		uint64(s.Snapshot.First.LSN), uint64(s.Snapshot.First.Position),
 		uint64(s.Snapshot.Last.LSN), uint64(s.Snapshot.Last.Position),
-		uint64(s.DroppedLSN), uint64(s.SequenceBytes.Trailer), uint64(s.SequenceBytes.Snapshot),
+		uint64(s.DroppedLSN), uint64(s.SequenceBytes.Trailer), uint64(s.SequenceBytes.Snapshot), s.Holes,
 	} {
 		dst = be.AppendUint64(dst, v)
 	}
-	dst = append(dst, make([]byte, summaryFixedLength-summaryFieldsLength)...)
 	for _, l := range s.Lines {
 		dst = appendLine(dst, l)
 	}
 	return dst
 }
-
-// summaryFieldsLength is what the fields take; the rest up to the fixed length
-// is reserved and zero.
-const summaryFieldsLength = 24 + 29*8
 
 // readSummary reads what appendSummary wrote. It trusts nothing: the CRC has
 // been checked, but the writer may have been faulty.
@@ -94,7 +89,8 @@ func readSummary(b []byte) (Summary, error) {
 	s.Snapshot.First, s.Snapshot.Last = place(), place()
 	s.DroppedLSN = chunk.LSN(next())
 	s.SequenceBytes.Trailer, s.SequenceBytes.Snapshot = int64(next()), int64(next())
-	if flags&^summaryUnitStart != 0 || !allZero(b[at:summaryFixedLength]) {
+	s.Holes = next()
+	if flags&^summaryUnitStart != 0 {
 		return Summary{}, fmt.Errorf("%w: reserved bits of a summary are set", ErrContradiction)
 	}
 	for at := summaryFixedLength; at < len(b); at += lineLength {
@@ -130,13 +126,4 @@ func readLine(b []byte) EpochLine {
 		LSN:    chunk.LSN(be.Uint64(b[8:])),
 		Offset: chunk.Offset(be.Uint64(b[16:])),
 	}
-}
-
-func allZero(b []byte) bool {
-	for _, c := range b {
-		if c != 0 {
-			return false
-		}
-	}
-	return true
 }

@@ -113,9 +113,9 @@ func (v *verification) place(at int64, h *chunk.Header) {
 	last := &v.last
 	switch {
 	case v.open != nil:
-		v.open.Last, v.open.Next = h.LSN-1, h.BaseOffset
+		v.open.Last, v.open.Next = h.LSN-1, h.Start()
 		v.open = nil
-	case last.LSN != 0 && (h.LSN <= last.LSN || h.BaseOffset != last.Next() || h.DigestBefore != last.DigestAfter() ||
+	case last.LSN != 0 && (h.LSN <= last.LSN || h.Start() != last.Next() || h.DigestBefore != last.DigestAfter() ||
 		h.Timestamp < last.Timestamp || h.Epoch < last.Epoch):
 		v.chunk(at, h, fmt.Errorf("%w: chunk %d after %d", segfile.ErrNotContiguous, h.LSN, last.LSN))
 	}
@@ -138,7 +138,7 @@ func (v *verification) end() {
 	if want.Generation == 0 && !segfile.SameSummary(sum, want) {
 		whole("chunks differ from MANIFEST's summary")
 	}
-	if sum.Size != want.Size || sum.Chain != want.Chain || sum.UserBytes != want.UserBytes || sum.Records != want.Records {
+	if sum.Size != want.Size || sum.Chain != want.Chain || sum.UserBytes != want.UserBytes || sum.Records != want.Records || sum.Holes != want.Holes {
 		whole("chunks and MANIFEST's counts differ")
 	}
 }

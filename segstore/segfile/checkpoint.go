@@ -39,20 +39,21 @@ var errBadCheckpoint = errors.New("segstore: bad checkpoint")
 //	| bytes of footer u32 | index entries u32 | footer | entries | tracking|
 //	+----------------------------------------------------------------------+
 //
-// The footer is the summary so far, in its own block; entries are 32 B each;
-// the tracking state takes the rest. The CRC starts from the incarnation and
+// The footer is the summary so far, in its own block; entries are those of an index, of
+// version 2 if the summary has holes; the tracking state takes the rest. The CRC starts from the incarnation and
 // covers the body.
 func EncodeCheckpoint(inc chunk.Incarnation, c *Checkpoint, x Index) []byte {
 	be := binary.BigEndian
 	footer := manifest.AppendFooter(nil, &c.Summary)
-	b := make([]byte, checkpointHead, checkpointHead+checkpointFixed+len(footer)+indexEntryLength*x.Len()+len(c.Tracking))
+	holes := c.Summary.Holes > 0
+	b := make([]byte, checkpointHead, checkpointHead+checkpointFixed+len(footer)+entryLength(holes)*x.Len()+len(c.Tracking))
 	b = be.AppendUint64(b, uint64(c.Last))
 	b = be.AppendUint64(b, uint64(c.LastAt))
 	b = be.AppendUint32(b, c.LastCRC)
 	b = be.AppendUint32(b, uint32(len(footer)))
 	b = be.AppendUint32(b, uint32(x.Len()))
 	b = append(b, footer...)
-	b = appendEntries(b, x)
+	b = appendEntries(b, x, holes)
 	b = append(b, c.Tracking...)
 	be.PutUint32(b[0:], checkpointMagic)
 	be.PutUint32(b[4:], chunk.CRC(inc, b[checkpointHead:]))
@@ -73,14 +74,17 @@ func DecodeCheckpoint(inc chunk.Incarnation, b []byte) (*Checkpoint, error) {
 	}
 	footer, n := int(be.Uint32(b[20:])), int(be.Uint32(b[24:]))
 	b = b[checkpointFixed:]
-	if len(b) < footer || (len(b)-footer)/indexEntryLength < n {
+	if len(b) < footer {
 		return nil, errBadCheckpoint
 	}
 	var err error
 	if c.Summary, err = manifest.DecodeFooter(inc, b[:footer]); err != nil {
 		return nil, fmt.Errorf("%w: %w", errBadCheckpoint, err)
 	}
-	c.Index = readEntries(b[footer:][:n*indexEntryLength])
-	c.Tracking = b[footer+n*indexEntryLength:]
+	b, holes := b[footer:], c.Summary.Holes > 0
+	if len(b)/entryLength(holes) < n {
+		return nil, errBadCheckpoint
+	}
+	c.Index, c.Tracking = readEntries(b[:n*entryLength(holes)], holes), b[n*entryLength(holes):]
 	return c, nil
 }

@@ -16,10 +16,11 @@ const indexStride = 64 << 10
 // IndexEntry tells where one chunk of a segment lies, of whatever type. The
 // first chunk always has one.
 type IndexEntry struct {
-	Base      chunk.Offset
+	Base      chunk.Offset // the chunk's Start
 	LSN       chunk.LSN
 	Timestamp chunk.Timestamp
 	Position  int64
+	Holes     uint64 // the segment's offsets below Base that have no record
 }
 
 // Index gives a position at which to start a search. It is only a hint.
@@ -44,6 +45,7 @@ const sparseBlock = 256
 type Sparse struct {
 	blocks atomic.Pointer[[]*[sparseBlock]IndexEntry]
 	n      atomic.Int64
+	holes  uint64 // of all noted chunks; only the adding goroutine uses it
 }
 
 func (x *Sparse) Len() int { return int(x.n.Load()) }
@@ -66,14 +68,24 @@ func (x *Sparse) Add(e IndexEntry) {
 
 // Note adds an entry for the first chunk, and then one every indexStride bytes.
 func (x *Sparse) Note(h *chunk.Header, position int64) {
-	if n := x.Len(); n > 0 && position < x.At(n-1).Position+indexStride {
-		return
+	if n := x.Len(); n == 0 || position >= x.At(n-1).Position+indexStride {
+		x.Add(IndexEntry{Base: h.Start(), LSN: h.LSN, Timestamp: h.Timestamp, Position: position, Holes: x.holes})
 	}
-	x.Add(IndexEntry{Base: h.BaseOffset, LSN: h.LSN, Timestamp: h.Timestamp, Position: position})
+	x.holes += uint64(h.Hole)
+}
+
+// Resume fills an empty index from a checkpoint.
+func (x *Sparse) Resume(c *Checkpoint) {
+	for _, e := range c.Index {
+		x.Add(e)
+	}
+	x.holes = c.Summary.Holes
 }
 
 // FileSize returns the size that the index would have as a file.
-func (x *Sparse) FileSize() int64 { return indexHeaderLength + indexEntryLength*int64(x.Len()) }
+func (x *Sparse) FileSize() int64 {
+	return indexHeaderLength + int64(entryLength(hasHoles(x))*x.Len())
+}
 
 // Entries is an index read from a file.
 type Entries []IndexEntry
@@ -85,7 +97,19 @@ const (
 	indexMagic        = 0xD34D4901 // D3 'M' 'I', version 1
 	indexHeaderLength = 16
 	indexEntryLength  = 32
+	// Version 2 adds Holes to each entry.
+	holesIndexMagic  = indexMagic + 1
+	holesEntryLength = indexEntryLength + 8
 )
+
+func hasHoles(x Index) bool { return x.Len() > 0 && x.At(x.Len()-1).Holes > 0 }
+
+func entryLength(holes bool) int {
+	if holes {
+		return holesEntryLength
+	}
+	return indexEntryLength
+}
 
 // errBadIndex reports an unusable index file. The reader then rebuilds it from the segment.
 var errBadIndex = errors.New("segstore: bad index file")
@@ -97,19 +121,22 @@ var errBadIndex = errors.New("segstore: bad index file")
 //	| magic  | count  | CRC-32C|   0    | entry 0 | …
 //	+--------+--------+--------+--------+---------+-- -
 //
-// An entry is base offset, LSN, timestamp, position, u64 each. The CRC starts
-// from the incarnation and covers the entries.
+// An entry is base offset, LSN, timestamp, position and in version 2 holes, u64 each. The CRC
+// starts from the incarnation and covers the entries.
 func EncodeIndex(inc chunk.Incarnation, x Index) []byte {
 	be := binary.BigEndian
-	b := make([]byte, indexHeaderLength, indexHeaderLength+indexEntryLength*x.Len())
-	b = appendEntries(b, x)
-	be.PutUint32(b[0:], indexMagic)
+	holes := hasHoles(x)
+	b := make([]byte, indexHeaderLength, indexHeaderLength+entryLength(holes)*x.Len())
+	b = appendEntries(b, x, holes)
+	if be.PutUint32(b[0:], indexMagic); holes {
+		be.PutUint32(b[0:], holesIndexMagic)
+	}
 	be.PutUint32(b[4:], uint32(x.Len()))
 	be.PutUint32(b[8:], chunk.CRC(inc, b[indexHeaderLength:]))
 	return b
 }
 
-func appendEntries(b []byte, x Index) []byte {
+func appendEntries(b []byte, x Index, holes bool) []byte {
 	be := binary.BigEndian
 	for i := range x.Len() {
 		e := x.At(i)
@@ -117,18 +144,24 @@ func appendEntries(b []byte, x Index) []byte {
 		b = be.AppendUint64(b, uint64(e.LSN))
 		b = be.AppendUint64(b, uint64(e.Timestamp))
 		b = be.AppendUint64(b, uint64(e.Position))
+		if holes {
+			b = be.AppendUint64(b, e.Holes)
+		}
 	}
 	return b
 }
 
-func readEntries(b []byte) Entries {
+func readEntries(b []byte, holes bool) Entries {
 	be := binary.BigEndian
-	x := make(Entries, len(b)/indexEntryLength)
+	x := make(Entries, len(b)/entryLength(holes))
 	for i := range x {
-		e := b[i*indexEntryLength:]
+		e := b[i*entryLength(holes):]
 		x[i] = IndexEntry{
 			Base: chunk.Offset(be.Uint64(e)), LSN: chunk.LSN(be.Uint64(e[8:])),
 			Timestamp: chunk.Timestamp(be.Uint64(e[16:])), Position: int64(be.Uint64(e[24:])),
+		}
+		if holes {
+			x[i].Holes = be.Uint64(e[32:])
 		}
 	}
 	return x
@@ -138,20 +171,23 @@ func readEntries(b []byte) Entries {
 // many bytes of chunks. Error: errBadIndex.
 func DecodeIndex(inc chunk.Incarnation, b []byte, first, last chunk.LSN, size int64) (Entries, error) {
 	be := binary.BigEndian
-	if len(b) < indexHeaderLength || be.Uint32(b) != indexMagic || be.Uint32(b[12:]) != 0 {
+	if len(b) < indexHeaderLength || be.Uint32(b) != indexMagic && be.Uint32(b) != holesIndexMagic || be.Uint32(b[12:]) != 0 {
 		return nil, fmt.Errorf("%w: header", errBadIndex)
 	}
-	body := b[indexHeaderLength:]
-	if uint64(len(body)) != indexEntryLength*uint64(be.Uint32(b[4:])) || chunk.CRC(inc, body) != be.Uint32(b[8:]) {
+	body, holes := b[indexHeaderLength:], be.Uint32(b) == holesIndexMagic
+	if uint64(len(body)) != uint64(entryLength(holes))*uint64(be.Uint32(b[4:])) || chunk.CRC(inc, body) != be.Uint32(b[8:]) {
 		return nil, fmt.Errorf("%w: length or CRC", errBadIndex)
 	}
-	x := readEntries(body)
+	x := readEntries(body, holes)
+	if holes != hasHoles(x) {
+		return nil, fmt.Errorf("%w: version", errBadIndex)
+	}
 	for i, e := range x {
 		if e.LSN < first || e.LSN > last || e.Position < 0 || e.Position >= size {
 			return nil, fmt.Errorf("%w: entry %d is not of this segment", errBadIndex, i)
 		}
 		if i > 0 {
-			if p := x[i-1]; e.LSN <= p.LSN || e.Position <= p.Position || e.Base < p.Base || e.Timestamp < p.Timestamp {
+			if p := x[i-1]; e.LSN <= p.LSN || e.Position <= p.Position || e.Base < p.Base || e.Timestamp < p.Timestamp || e.Holes < p.Holes {
 				return nil, fmt.Errorf("%w: entry %d is out of order", errBadIndex, i)
 			}
 		}

@@ -79,26 +79,14 @@ func (f *Fold) Position() chunk.Offset { return f.position }
 
 // split cuts a chunk between its entries into parts that Millrace can hold.
 func split(whole chunk.Content) (parts []chunk.Content, err error) {
-	if len(whole.Data) <= chunk.DataLengthTarget && whole.Check() == nil {
-		return []chunk.Content{whole}, nil
-	}
-	h := chunk.Header{BaseOffset: whole.BaseOffset, Entries: whole.Entries, Records: whole.Records}
-	entries, rest, alone := h.EntriesIn(whole.Data), whole.Data, false
-	for entries.Next() {
-		e := entries.Entry()
-		if len(parts) == 0 || alone || e.SubBatch || len(parts[len(parts)-1].Data)+len(e.Raw) > chunk.DataLengthTarget {
-			parts = append(parts, chunk.Content{BaseOffset: e.Offset, Timestamp: whole.Timestamp, Filter: whole.Filter, Data: rest[:0]})
-		}
-		p := &parts[len(parts)-1]
-		p.Entries, p.Records, p.Data = p.Entries+1, p.Records+e.Records, p.Data[:len(p.Data)+len(e.Raw)]
-		rest, alone = rest[len(e.Raw):], e.SubBatch
-	}
-	for i := range parts {
-		if err := parts[i].Check(); err != nil {
+	for part, rest := whole.CutToFit(); ; part, rest = rest.CutToFit() {
+		if err := part.Check(); err != nil {
 			return nil, err
 		}
+		if parts = append(parts, part); len(rest.Data) == 0 {
+			return parts, nil
+		}
 	}
-	return parts, entries.Err()
 }
 
 // lastOfEach returns the last item of each reference, in the order of the references.

@@ -93,6 +93,64 @@ func TestGolden(t *testing.T) {
 	}
 }
 
+// extended is the sample with a hole before the second chunk, and a shared last chunk.
+func extended() *Batch {
+	b := sample()
+	b.Chunks[1].Hole = 4
+	for i := 1; i < len(b.Chunks); i++ {
+		b.Chunks[i].BaseOffset += 4
+	}
+	last := &b.Chunks[4]
+	last.Data, last.Entries, last.Records = chunk.AppendSimple(last.Data, []byte("x")), 2, 3
+	return b
+}
+
+func TestGolden_version2(t *testing.T) {
+	var file bytes.Buffer
+	complete(t, NewWriter(&file, Version2, 0xabc, 100), extended())
+	if *rewrite {
+		must(t, os.WriteFile("testdata/v2.stream", file.Bytes(), 0o644))
+	}
+	golden, err := os.ReadFile("testdata/v2.stream")
+	if !bytes.Equal(golden, file.Bytes()) {
+		t.Errorf("the file differs from what is written now (%v)", err)
+	}
+	var chunks []Chunk
+	got, err := Scan(&file, Forever, func(c *Chunk) error {
+		chunks = append(chunks, *c)
+		return nil
+	})
+	must(t, err)
+	if !reflect.DeepEqual(chunks, extended().Chunks) || got.Messages() != 7 || got.Holes != 4 || got.Shared != 1 || got.Version() != Version2 {
+		t.Errorf("read %+v with %+v", got.Extent, chunks)
+	}
+	early, err := Scan(bytes.NewReader(golden), 10, nil)
+	if must(t, err); early.Next != 101 || early.Extended() {
+		t.Errorf("before the hole, the stream has %+v", early.Extent)
+	}
+}
+
+func TestBatch_hasVersion2OnlyForExtendedChunks(t *testing.T) {
+	for i, want := range []Version{Version1, Version2, Version1, Version1, Version2} {
+		body := (&Batch{Chunks: extended().Chunks[i : i+1]}).Encode()
+		if got := Version(be.Uint32(body[len(magic):])); got != want {
+			t.Errorf("chunk %d: version %d", i, got)
+		}
+	}
+	parts := slices.Collect(extended().Chunks[4].Unshared)
+	if len(parts) != 2 || parts[0].Extended() || parts[0].Marks != nil || len(parts[1].Marks) != 2 {
+		t.Errorf("the parts are %+v", parts)
+	}
+}
+
+func TestWriter_refusesAGapThatIsNoHole(t *testing.T) {
+	b, w := extended(), NewWriter(io.Discard, Version2, 1, 100)
+	must(t, w.Add(&b.Chunks[0]))
+	if b.Chunks[1].Hole--; w.Add(&b.Chunks[1]) == nil {
+		t.Error("a missing message has passed for a hole")
+	}
+}
+
 func TestVersion_risesOnlyWithNewContent(t *testing.T) {
 	for name, row := range map[string]struct {
 		Description
@@ -108,7 +166,7 @@ func TestVersion_risesOnlyWithNewContent(t *testing.T) {
 		b.Description = &row.Description
 		complete(t, NewWriter(&file, row.Version(), 1, 100), b)
 		must(t, scanError(file.Bytes()))
-		if got := ReadPrefix(&file).Version; got != row.want {
+		if got := Version(be.Uint32(file.Bytes()[len(magic):])); got != row.want {
 			t.Errorf("%s: the file has version %d, want %d", name, got, row.want)
 		}
 	}
@@ -160,15 +218,16 @@ func TestDamage_isRefusedWithItsRecord(t *testing.T) {
 
 func TestMalformed_isRefusedDespiteGoodChecksums(t *testing.T) {
 	for says, spoil := range map[string]func(*Batch){
-		"offset 200":           func(b *Batch) { b.Chunks[1].BaseOffset = 200 },
-		"timestamp 5 ":         func(b *Batch) { b.Chunks[1].Timestamp = 5 },
-		"out of range":         func(b *Batch) { b.Chunks[0].Timestamp = -1 },
-		"filter":               func(b *Batch) { b.Chunks[0].Filter = []byte{1} },
-		"too few":              func(b *Batch) { b.Chunks[0].Entries = 0 },
-		"left over":            func(b *Batch) { b.Chunks[0].Records = 2 },
-		"beside other entries": func(b *Batch) { b.Chunks[4].Entries = 2 },
-		"fields":               func(b *Batch) { b.Offsets[0].Reference = "" },
-		"digest":               func(b *Batch) { b.Description.Digest = "sha256:0" },
+		"offset 200":               func(b *Batch) { b.Chunks[1].BaseOffset = 200 },
+		"timestamp 5 ":             func(b *Batch) { b.Chunks[1].Timestamp = 5 },
+		"out of range":             func(b *Batch) { b.Chunks[0].Timestamp = -1 },
+		"filter":                   func(b *Batch) { b.Chunks[0].Filter = []byte{1} },
+		"too few":                  func(b *Batch) { b.Chunks[0].Entries = 0 },
+		"left over":                func(b *Batch) { b.Chunks[0].Records = 2 },
+		"cut short":                func(b *Batch) { b.Chunks[4].Entries = 2 },
+		"offset 100 has an offset": func(b *Batch) { b.Chunks[0].Hole = 101 },
+		"fields":                   func(b *Batch) { b.Offsets[0].Reference = "" },
+		"digest":                   func(b *Batch) { b.Description.Digest = "sha256:0" },
 	} {
 		var file bytes.Buffer
 		b := sample()

@@ -14,7 +14,17 @@ type Extent struct {
 	Next   chunk.Offset `json:"next_offset"`
 	Bytes  uint64       `json:"bytes"`
 	Digest string       `json:"digest,omitempty"`
+	// Holes counts the offsets between First and Next that no message has.
+	Holes uint64 `json:"holes,omitempty"`
+	// Shared counts the chunks in which a sub-batch is not alone. A cut does not know it.
+	Shared uint64 `json:"shared_chunks,omitempty"`
 }
+
+// Messages returns the number of messages.
+func (e *Extent) Messages() uint64 { return uint64(e.Next-e.First) - e.Holes }
+
+// Extended reports whether only release 0.3 or later can store the messages.
+func (e *Extent) Extended() bool { return e.Holes > 0 || e.Shared > 0 }
 
 // A Digester computes the Extent of consecutive chunks.
 type Digester struct {
@@ -32,13 +42,17 @@ func NewDigester(first chunk.Offset) *Digester {
 
 // Add takes the next chunk. It fails if that does not continue the earlier ones.
 func (d *Digester) Add(c *Chunk) error {
-	if c.BaseOffset != d.extent.Next || c.Timestamp < d.newest {
-		return fmt.Errorf("offset %d with timestamp %d can't follow chunks that end at %d with %d", c.BaseOffset, c.Timestamp, d.extent.Next, d.newest)
+	if c.Start() != d.extent.Next || c.Timestamp < d.newest {
+		return fmt.Errorf("offset %d with timestamp %d can't follow chunks that end at %d with %d", c.Start(), c.Timestamp, d.extent.Next, d.newest)
 	}
 	d.hash.Write(appendContentHead(nil, &c.Content))
 	d.hash.Write(c.Data)
 	d.extent.Next, d.newest = c.Next(), c.Timestamp
 	d.extent.Bytes += uint64(len(c.Data))
+	d.extent.Holes += uint64(c.Hole)
+	if c.Shared() {
+		d.extent.Shared++
+	}
 	return nil
 }
 

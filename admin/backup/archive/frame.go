@@ -40,12 +40,13 @@ const (
 
 // The kinds of records.
 const (
-	kindBegin    = 'B'
-	kindChunk    = 'C'
-	kindOffset   = 'O'
-	kindSequence = 'S'
-	kindEnd      = 'E'
-	kindManifest = 'M'
+	kindBegin     = 'B'
+	kindChunk     = 'C'
+	kindAfterHole = 'H'
+	kindOffset    = 'O'
+	kindSequence  = 'S'
+	kindEnd       = 'E'
+	kindManifest  = 'M'
 )
 
 var (

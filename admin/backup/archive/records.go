@@ -61,7 +61,7 @@ type Description struct {
 
 // Version returns the version that the stream's file needs.
 func (d *Description) Version() Version {
-	if d.Set != nil || len(d.OtherArguments) > 0 || d.Replicas != 0 {
+	if d.Set != nil || len(d.OtherArguments) > 0 || d.Replicas != 0 || d.Extended() {
 		return Version2
 	}
 	return Version1
@@ -75,15 +75,18 @@ type Batch struct {
 	Description *Description
 }
 
-// Encode returns the batch as the body of a request or an answer. That always has Version1, so
-// that the commands of release 0.2 can still save a stream.
+// Encode returns the batch as the body of a request or an answer. That has Version1 unless a chunk
+// needs more, so that the commands of release 0.2 can still save a stream.
 func (b *Batch) Encode() []byte {
-	size := 0
+	size, version := 0, Version1
 	for i := range b.Chunks {
 		size += b.Chunks[i].Size()
+		if version == Version1 && b.Chunks[i].Extended() {
+			version = Version2
+		}
 	}
 	body := bytes.NewBuffer(make([]byte, 0, size))
-	b.encode(newEncoder(body, Version1))
+	b.encode(newEncoder(body, version))
 	return body.Bytes()
 }
 
@@ -130,6 +133,12 @@ func (b *Batch) readRecord(d *decoder) error {
 	case kindChunk:
 		c := readChunk(&f)
 		b.Chunks, err = append(b.Chunks, c), c.Check()
+	case kindAfterHole:
+		hole := chunk.Offset(f.U64())
+		f.Require(hole > 0)
+		c := readChunk(&f)
+		c.Hole = hole
+		b.Chunks, err = append(b.Chunks, c), c.Check()
 	case kindOffset:
 		b.Offsets = append(b.Offsets, Offset{Offset: chunk.Offset(f.U64()), Reference: readReference(&f)})
 	case kindSequence:
@@ -151,7 +160,7 @@ func (b *Batch) readRecord(d *decoder) error {
 
 // Size returns an upper bound on the bytes of the chunk's record.
 func (c *Chunk) Size() int {
-	const fixedBytes, markBytes = 64, 13
+	const fixedBytes, markBytes = 72, 13
 	size := fixedBytes + len(c.Filter) + len(c.Data)
 	for _, m := range c.Marks {
 		size += markBytes + len(m.Reference)
@@ -159,20 +168,38 @@ func (c *Chunk) Size() int {
 	return size
 }
 
+// Unshared yields the chunk in parts that release 0.2 can store, apart from a hole. The last part
+// has the marks.
+func (c *Chunk) Unshared(yield func(Chunk) bool) {
+	for part, rest := c.CutUnshared(); ; part, rest = rest.CutUnshared() {
+		if rest.Entries == 0 {
+			yield(Chunk{part, c.LSN, c.Marks, c.MarksLost})
+			return
+		}
+		if !yield(Chunk{Content: part, LSN: c.LSN}) {
+			return
+		}
+	}
+}
+
 func (c *Chunk) encode(e *encoder) {
 	var lost byte
 	if c.MarksLost {
 		lost = 1
 	}
-	b := append(be.AppendUint64(nil, uint64(c.LSN)), lost)
+	kind, b := byte(kindChunk), []byte(nil)
+	if c.Hole > 0 {
+		kind, b = kindAfterHole, be.AppendUint64(nil, uint64(c.Hole))
+	}
+	b = append(be.AppendUint64(b, uint64(c.LSN)), lost)
 	b = be.AppendUint32(b, uint32(len(c.Marks)))
 	for _, m := range c.Marks {
 		b = appendShort(be.AppendUint32(be.AppendUint64(b, m.Sequence), m.Alias), m.Reference)
 	}
-	e.record(kindChunk, appendContentHead(b, &c.Content), c.Data)
+	e.record(kind, appendContentHead(b, &c.Content), c.Data)
 }
 
-// appendContentHead appends all fields of the content except its data.
+// appendContentHead appends all fields of the content except its data and its hole.
 func appendContentHead(b []byte, c *chunk.Content) []byte {
 	b = be.AppendUint64(b, uint64(c.BaseOffset))
 	b = be.AppendUint64(b, uint64(c.Timestamp))

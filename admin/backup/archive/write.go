@@ -12,16 +12,25 @@ type Writer struct {
 	digester *Digester
 }
 
-// NewWriter starts the file of a stream whose messages begin at first. The version must be that
-// of the description which Finish gets.
+// NewWriter starts the file of a stream whose messages begin at first. Only the finished file shows
+// which version its chunks need, so call SetVersion after Finish.
 func NewWriter(w io.Writer, version Version, source chunk.Incarnation, first chunk.Offset) *Writer {
 	e := newEncoder(w, version)
 	e.record(kindBegin, be.AppendUint64(be.AppendUint64(nil, uint64(source)), uint64(first)), nil)
 	return &Writer{e, NewDigester(first)}
 }
 
-// Next returns the offset that the next chunk must have.
+// SetVersion changes the version of a file. No checksum covers it.
+func SetVersion(file io.WriterAt, version Version) error {
+	_, err := file.WriteAt(be.AppendUint32(nil, uint32(version)), int64(len(magic)))
+	return err
+}
+
+// Next returns the offset at which the next chunk must start.
 func (w *Writer) Next() chunk.Offset { return w.digester.extent.Next }
+
+// Messages counts the messages so far.
+func (w *Writer) Messages() uint64 { return w.digester.extent.Messages() }
 
 // Add writes the next chunk.
 func (w *Writer) Add(c *Chunk) error {
@@ -43,10 +52,9 @@ func (w *Writer) Finish(cut *Batch) (*Contents, error) {
 
 // Prefix is the start of a stream file, up to its last intact chunk.
 type Prefix struct {
-	Version Version
-	Source  chunk.Incarnation
-	Last    *Chunk
-	Length  int64
+	Source chunk.Incarnation
+	Last   *Chunk
+	Length int64
 
 	crc      uint32
 	digester *Digester
@@ -63,7 +71,7 @@ func ReadPrefix(file io.Reader) (prefix *Prefix) {
 		if err != nil || c == nil {
 			return prefix
 		}
-		prefix = &Prefix{r.decoder.version, r.source, c, r.decoder.position, r.decoder.crc, r.digester}
+		prefix = &Prefix{r.source, c, r.decoder.position, r.decoder.crc, r.digester}
 	}
 }
 

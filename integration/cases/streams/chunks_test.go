@@ -136,6 +136,21 @@ func TestChunks_startSmallAndGrow(t *testing.T) {
 		s.must(s.publisher.SendSubBatch(1000, chunk.CompressionNone, bodies...))
 		s.send(1000, 1300, "")
 		s.frame(301)
-		s.wantChunks(wire.OffsetFirst, nil, 1000, 32, 64, 128, 76)
+		s.wantChunks(wire.OffsetFirst, nil, 1000, 64, 128, 108)
+	})
+	t.Run("sub-batches share chunks", func(t *testing.T) {
+		s := newChunkedStream(t, n, "shared")
+		s.send(0, 2, "")
+		for i := 2; i < 14; i += 2 {
+			s.must(s.publisher.SendSubBatch(uint64(i+2), chunk.CompressionGzip, []byte(strconv.Itoa(i)), []byte(strconv.Itoa(i+1))))
+		}
+		s.send(14, 17, "")
+		s.frame(11)
+		s.wantChunks(wire.OffsetFirst, nil, 17)
+		var err error
+		s.conn, err = client.Dial(t.Context(), client.Config{Addr: n.Stream, Properties: map[string]string{"platform": "javascript"}})
+		s.must(err)
+		defer s.conn.Close()
+		s.wantChunks(wire.OffsetFirst, nil, 2, 2, 2, 2, 2, 2, 2, 3)
 	})
 }

@@ -96,7 +96,7 @@ func (s *session) previewExport(ctx context.Context, stream *backup.Stream) (*st
 // exportAttempts bounds how often an export starts over because of retention.
 const exportAttempts = 5
 
-// export writes a stream to a file and syncs it. A stream can't have a gap, so an export that
+// export writes a stream to a file and syncs it. A file can't have a gap, so an export that
 // retention overtakes starts over at the new first offset.
 func (s *session) export(ctx context.Context, stream *backup.Stream, file *os.File) (*streamReport, error) {
 	prefix := archive.ReadPrefix(interruptible{ctx, file})
@@ -137,8 +137,8 @@ func (s *session) exportAfter(ctx context.Context, stream *backup.Stream, file *
 	} else {
 		w = archive.NewWriter(buffer, cut.Description.Version(), stream.Incarnation, cut.Description.First)
 	}
-	from := w.Next()
-	if err := s.read(ctx, stream, from, cut.Description.Next, w.Add); err != nil {
+	resumed := w.Messages()
+	if err := s.read(ctx, stream, w.Next(), cut.Description.Next, w.Add); err != nil {
 		return nil, err
 	}
 	contents, err := w.Finish(cut)
@@ -146,17 +146,17 @@ func (s *session) exportAfter(ctx context.Context, stream *backup.Stream, file *
 		return nil, err
 	}
 	report := reportOf(exported, contents)
-	report.Resumed = uint64(from - contents.First)
-	return report, errors.Join(buffer.Flush(), file.Sync())
+	report.Resumed = resumed
+	return report, errors.Join(buffer.Flush(), archive.SetVersion(file, report.version), file.Sync())
 }
 
 // continues reports whether the stream still has the prefix's last chunk. The incarnation alone
 // is not enough, because a stream that lost a majority of its disks may reuse offsets.
 func (s *session) continues(ctx context.Context, stream *backup.Stream, now *archive.Description, prefix *archive.Prefix) (same bool, err error) {
-	if prefix == nil || prefix.Version != now.Version() || prefix.Source != stream.Incarnation || prefix.Last.Next() > now.Next {
+	if prefix == nil || prefix.Source != stream.Incarnation || prefix.Last.Next() > now.Next {
 		return false, nil
 	}
-	err = s.read(ctx, stream, prefix.Last.BaseOffset, prefix.Last.Next(), func(c *archive.Chunk) error {
+	err = s.read(ctx, stream, prefix.Last.Start(), prefix.Last.Next(), func(c *archive.Chunk) error {
 		same = reflect.DeepEqual(c.Content, prefix.Last.Content)
 		return nil
 	})

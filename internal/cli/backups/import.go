@@ -282,7 +282,7 @@ func (j *importJob) sendMessages(ctx context.Context, s *session, stream *backup
 	if err != nil {
 		return nil, err
 	}
-	j.report.Resumed = uint64(cut.Description.Next - j.begin.First)
+	j.report.Resumed = cut.Description.Messages()
 	batch, size := &archive.Batch{}, 0
 	contents, err := scanFile(ctx, j.path, j.until, func(c *archive.Chunk) error {
 		if c.BaseOffset < cut.Description.Next {

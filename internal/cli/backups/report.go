@@ -41,7 +41,7 @@ type streamReport struct {
 
 func reportOf(outcome string, c *archive.Contents) *streamReport {
 	return &streamReport{
-		VHost: c.VHost, Name: c.Name, Outcome: outcome, Messages: uint64(c.Next - c.First), Extent: c.Extent,
+		VHost: c.VHost, Name: c.Name, Outcome: outcome, Messages: c.Messages(), Extent: c.Extent,
 		StoredOffsets: len(c.Offsets), Sequences: len(c.Sequences), checksum: c.Checksum, version: c.Version(),
 	}
 }

@@ -184,7 +184,7 @@ var errOvertaken = errors.New("retention has deleted messages before they were c
 // read passes the chunks from one offset up to another to visit.
 func (s *session) read(ctx context.Context, stream *backup.Stream, from, to chunk.Offset, visit func(*archive.Chunk) error) error {
 	for from < to {
-		batch, err := s.fetch(ctx, fmt.Sprintf("%s&from=%d&to=%d", pathOf("chunks", stream), from, to))
+		batch, err := s.fetch(ctx, fmt.Sprintf("%s&from=%d&to=%d&shared=true", pathOf("chunks", stream), from, to))
 		if err != nil {
 			return err
 		}
@@ -192,7 +192,7 @@ func (s *session) read(ctx context.Context, stream *backup.Stream, from, to chun
 			return errOvertaken
 		}
 		for _, c := range batch.Chunks {
-			if c.BaseOffset != from {
+			if c.Start() != from {
 				return errOvertaken
 			}
 			if err := visit(&c); err != nil {

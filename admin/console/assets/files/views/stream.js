@@ -74,7 +74,7 @@ function Positions({ stream, readers }) {
     .map((r) => ({ at: r.value + 1 - stream.first_offset, title: `${r.reference} at ${count(r.value)}` }));
   return html`
     <div class="gauge">
-      <${Bar} label="Positions of the consumers. All have read the filled part." whole=${stream.messages} parts=${[lines[0].at]} lines=${lines} />
+      <${Bar} label="Positions of the consumers. All have read the filled part." whole=${stream.next_offset - stream.first_offset} parts=${[lines[0].at]} lines=${lines} />
       <p><small>Retention edge: ${count(stream.first_offset)}</small><small>End: ${count(stream.next_offset)}</small></p>
     </div>`;
 }

@@ -1,0 +1,61 @@
+package replication
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
+)
+
+func (f *fixture) restore(chunks ...chunk.Content) error {
+	done := make(chan error, 1)
+	f.replica.BeginRestore(&RestoreBatch{Chunks: chunks}, func(err error) { done <- err })
+	return <-done
+}
+
+func TestRestore_holesAndSharedChunksWaitForFormat3(t *testing.T) {
+	one := func(base, hole chunk.Offset) chunk.Content {
+		return chunk.Content{BaseOffset: base, Hole: hole, Entries: 1, Records: 1, Data: chunk.AppendSimple(nil, []byte(base.String()))}
+	}
+	shared := func(base chunk.Offset) chunk.Content {
+		c := one(base, 0)
+		c.Entries, c.Records, c.Data = 2, 3, chunk.AppendSubBatch(c.Data, chunk.CompressionGzip, 2, 9, []byte("zip"))
+		return c
+	}
+	f := newFixture(t, vfstest.NewMem(), "data", func(f *fixture) { f.stream.Settings.Restoring = true })
+	f.lead(1)
+	f.must(f.restore(one(0, 0)))
+	for _, c := range []chunk.Content{one(5, 4), shared(1)} {
+		if err := f.restore(c); !errors.Is(err, ErrFormat) || f.store.Journal().InForce(journal.Format3) {
+			t.Fatalf("before the raise: %v", err)
+		}
+	}
+	f.must(f.store.Journal().Raise(journal.Format3))
+	for _, c := range []chunk.Content{one(5, 0), one(5, 3), one(5, 5), one(5, 6)} {
+		if err := f.restore(c); !errors.Is(err, ErrRestoreBatch) {
+			t.Fatalf("a hole of %d where 4 offsets are missing: %v", c.Hole, err)
+		}
+	}
+	for range 2 {
+		f.must(f.restore(one(5, 4), shared(6), one(1<<40, 1<<40-9)))
+	}
+	f.wantRecords("0", "5", "6", "zip", chunk.Offset(1<<40).String())
+	if st := f.replica.Stats(); st.Messages != 6 || st.Next != 1<<40+1 || f.replica.Count(3, 100) != 4 {
+		t.Errorf("%d messages up to offset %d, and %d from 3 to 100", st.Messages, st.Next, f.replica.Count(3, 100))
+	}
+}
+
+func TestPublish_subBatchesShareChunksFromFormat3On(t *testing.T) {
+	f := newFixture(t, vfstest.NewMem(), "data")
+	f.lead(1)
+	p := f.declare("")
+	for _, want := range []uint64{3, 4} {
+		f.publish(p, message{body: "zip", batch: 2}, message{body: "x"}, message{body: "zip", batch: 1})
+		if got := f.replica.Stats().Chunks; got != want {
+			t.Fatalf("%d chunks, want %d", got, want)
+		}
+		f.must(f.store.Journal().Raise(journal.Format3))
+	}
+}

@@ -1,0 +1,75 @@
+package segstore
+
+import (
+	"errors"
+	"io"
+
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/segfile"
+)
+
+// Holes counts the offsets from one up to another that lie in the log and have no record. It reads
+// from the disk only if an end of the range lies inside a segment with holes.
+//
+// Errors: a *DamageError, ErrClosed, I/O errors.
+func (l *Log) Holes(from, to chunk.Offset) (holes uint64, err error) {
+	r := l.newReader()
+	err = r.lookUp(func() error {
+		lay := l.segments.layout.Load()
+		holes = 0
+		for i := max(lay.at(from), 0); from < to && i < len(lay.segments) && lay.segments[i].base < to; i++ {
+			below, err := r.holesBelow(lay.segments[i], from)
+			if err != nil {
+				return err
+			}
+			all, err := r.holesBelow(lay.segments[i], to)
+			if err != nil {
+				return err
+			}
+			holes += all - below
+		}
+		return nil
+	})
+	if err != nil {
+		return 0, l.folder.wrap("count the holes after offset "+from.String(), err)
+	}
+	return holes, nil
+}
+
+// holesBelow counts a segment's offsets below o that have no record.
+func (r *Reader) holesBelow(s *segment, o chunk.Offset) (holes uint64, err error) {
+	sum, _ := r.progress.summaryOf(s)
+	switch {
+	case sum.Holes == 0 || o <= sum.BaseOffset:
+		return 0, nil
+	case o >= sum.NextOffset:
+		return sum.Holes, nil
+	}
+	// The search always tries the entry that it ends with, and that has the most holes.
+	indexed := func(e segfile.IndexEntry) bool {
+		if e.Base <= o {
+			holes = max(holes, e.Holes)
+		}
+		return e.Base <= o
+	}
+	if x := s.sparse.Load(); x != nil {
+		if segfile.Search(x, indexed); holes == sum.Holes {
+			return holes, nil
+		}
+	}
+	if d := s.damage.Load(); d != nil {
+		return 0, d
+	}
+	r.segment = s
+	_, _, err = s.find(indexed, func(h *chunk.Header) bool {
+		holes += uint64(min(h.BaseOffset, o) - min(h.Start(), o))
+		return h.Next() >= o
+	})
+	switch {
+	case errors.Is(err, io.EOF):
+		return 0, errMoved // it was replaced meanwhile
+	case err != nil:
+		return 0, r.diagnose(err)
+	}
+	return holes, nil
+}

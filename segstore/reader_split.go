@@ -1,0 +1,56 @@
+package segstore
+
+import "github.com/millrace/millrace/segstore/chunk"
+
+// split is a Reader's progress through a chunk with chunk.FlagShared.
+type split struct {
+	wanted bool
+	from   chunk.Offset // parts that end at or before it are skipped
+
+	// These two are set between the first part of a chunk and its last.
+	whole View
+	rest  chunk.Content
+}
+
+func (s *split) open() bool { return s.rest.Entries > 0 }
+
+func (s *split) close() {
+	s.whole.Release()
+	s.rest = chunk.Content{}
+}
+
+// NextUnshared is like Next, but gives a chunk with chunk.FlagShared out in parts. Each part is one
+// sub-batch or has none, and has its own client header. A Reader uses only one of the two methods.
+//
+// The Reader keeps the chunk in memory until its last part, even after Rest.
+func (r *Reader) NextUnshared(commit chunk.LSN) (View, bool, error) {
+	s := &r.split
+	s.wanted = true
+	if !s.open() {
+		v, ok, err := r.Next(commit)
+		if !ok || !v.Header.Has(chunk.FlagShared) {
+			return v, ok, err
+		}
+		s.whole, s.rest = v, chunk.ContentOf(&v.Header, v.Head, v.Data)
+	}
+	var part chunk.Content
+	for part, s.rest = s.rest.CutUnshared(); part.Next() <= s.from && s.open(); {
+		part, s.rest = s.rest.CutUnshared()
+	}
+	v := View{Data: part.Data, owner: s.whole.owner}
+	v.Header, v.Head = s.whole.Header.Part(&part)
+	v.owner.Retain()
+	if s.from = part.Next(); !s.open() {
+		s.close()
+	}
+	return v, true, nil
+}
+
+// DropShared gives back the chunk that NextUnshared keeps. The next call reads it again.
+func (r *Reader) DropShared() {
+	if s := &r.split; s.open() {
+		r.lsn, r.offset, r.anchored = s.whole.Header.LSN, s.from, false
+		r.forgetPlace()
+		s.close()
+	}
+}
