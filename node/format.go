@@ -6,7 +6,6 @@ import (
 
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/journal"
 )
 
@@ -28,7 +27,12 @@ func (s *storage) followFormat(ctx context.Context, meta *cluster.Cluster) {
 	// A raise reports no change, so a ticker looks too. The changes give a new node's first
 	// stream the new format without that wait.
 	changed := make(chan struct{}, 1)
-	defer meta.Subscribe(func([]catalog.Change) { wait.Signal(changed) })()
+	defer meta.Subscribe(func([]catalog.Change) {
+		select {
+		case changed <- struct{}{}:
+		default:
+		}
+	})()
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for was, warned := j.Format(), false; was != journal.Newest; {
