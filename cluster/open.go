@@ -52,6 +52,8 @@ type Config struct {
 	LowChanged func()
 	// Timed, if set, runs each write of raft, so that the node can see a disk that hangs.
 	Timed func(write func() error) error
+	// Format3, if set, tells whether earlier releases refuse the data directory. Raft then syncs less often.
+	Format3 func() bool
 	// Waiting, if set, receives what Open is waiting for.
 	Waiting func(what string)
 	// GroupPatience is how long a node may be gone before its single active consumers are
@@ -136,7 +138,7 @@ func assemble(config Config, id identity.Identity, addresses *identity.AddressBo
 	})
 	c.raft = metaraft.New(c.life, metaraft.Config{
 		Node: c.node, Dir: config.Dir, Network: config.Network, Presence: c.presence, Addresses: addresses,
-		Time: config.Time, Timed: config.Timed, Log: config.Log.Named("raft"),
+		Time: config.Time, Timed: config.Timed, Format3: config.Format3, Log: config.Log.Named("raft"),
 	})
 	c.identity = identity.NewStore(config.Dir, id, c.raft.CheckDir)
 	c.coordinator = election.New(c.raft, c.presence, config.Fencer, c.log)

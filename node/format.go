@@ -20,6 +20,8 @@ func formatFor(agreed int) journal.Format {
 	return journal.Format1
 }
 
+func (s *storage) hasFormat3() bool { return s.store.Journal().InForce(journal.Format3) }
+
 // followFormat raises the data directory's format once every member is upgraded. Until then
 // the node can go back to the previous release.
 func (s *storage) followFormat(ctx context.Context, meta *cluster.Cluster) {

@@ -159,7 +159,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 		Fencer:    fencer, Registered: s.hosting.Registered, LowChanged: s.peerDisksChanged, Time: s.replicas.Time, Timed: s.times.Time,
 		Waiting: n.startup.wait, GroupPatience: n.config.Broker.GroupPatience, Log: n.log,
 		Rack: n.config.NodeRack, BalanceDelay: n.config.BalanceDelay(), UndeleteWindow: n.config.UndeleteWindow,
-		ReplaceAfter: n.config.ReplicasReplaceAfter,
+		ReplaceAfter: n.config.ReplicasReplaceAfter, Format3: s.hasFormat3,
 	}
 	if err := n.network.configure(&settings); err != nil {
 		return err

@@ -50,7 +50,9 @@ type Config struct {
 	Addresses *identity.AddressBook
 	Time      func() time.Time               // for the timestamps of commands
 	Timed     func(write func() error) error // see raftstore.FailStop
-	Log       hclog.Logger
+	// Format3, if set, tells whether earlier releases refuse the data directory.
+	Format3 func() bool
+	Log     hclog.Logger
 }
 
 // Raft is one node's part in the metadata raft. It is safe for concurrent use. View,
@@ -101,6 +103,9 @@ func (r *Raft) Open(id identity.Identity, connect func(protocol.NodeID)) (err er
 		return err
 	}
 	r.store.Timed = r.config.Timed
+	if r.config.Format3 != nil {
+		r.store.AllowRecent(r.config.Format3)
+	}
 	for _, node := range r.config.Addresses.Others(id.Node) {
 		connect(node)
 	}

@@ -1,6 +1,7 @@
 // Package raftstore keeps the metadata's raft log and snapshots on disk, and checks them.
 //
-// The log and the votes are in one bbolt file, and snapshots are in a folder beside it.
+// The log and the votes are in one bbolt file, and snapshots are in a folder beside it. In data
+// format 3, the newest entries wait in a small file that needs fewer syncs (recent.go).
 // Open checks all of them, because after damage raft would silently start with less data,
 // or crash. FailStop blocks all writes after a failed one.
 //

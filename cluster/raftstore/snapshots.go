@@ -67,15 +67,9 @@ func (s *Store) LacksSnapshot() (bool, error) {
 	return err != nil || len(list) == 0 || list[0].Index+1 < first, nil
 }
 
-// storedRaft is the part of a store that checkSnapshots reads.
-type storedRaft interface {
-	raft.LogStore
-	raft.StableStore
-}
-
 // checkSnapshots hides the damaged snapshots in a folder. It fails if the sound ones and
 // the log together lack any entry.
-func checkSnapshots(folder string, all raft.SnapshotStore, stored storedRaft, log hclog.Logger) (*soundSnapshots, error) {
+func checkSnapshots(folder string, all raft.SnapshotStore, stored raft.LogStore, votes raft.StableStore, log hclog.Logger) (*soundSnapshots, error) {
 	entries, err := os.ReadDir(folder)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -103,7 +97,7 @@ func checkSnapshots(folder string, all raft.SnapshotStore, stored storedRaft, lo
 	if damaged > newest { // an older one may just be half removed
 		log.Error("a snapshot of the metadata is damaged and not used", "snapshot", worst)
 	}
-	term, err := stored.GetUint64([]byte("CurrentTerm"))
+	term, err := votes.GetUint64([]byte("CurrentTerm"))
 	if err != nil && !errors.Is(err, boltdb.ErrKeyNotFound) {
 		return nil, fmt.Errorf("read raft's term: %w", err)
 	}

@@ -37,6 +37,7 @@ type Store struct {
 	Snapshots raft.SnapshotStore
 	*FailStop // the votes
 	bolt      *boltdb.BoltStore
+	recent    *recentLog
 	// file is a second handle on bolt's file, for Found.
 	file vfs.File
 }
@@ -78,6 +79,9 @@ func (s *Store) open(folder string, log hclog.Logger, failed func(error)) (err e
 	if s.file, err = (vfs.OS{}).OpenFile(filepath.Join(folder, File), os.O_RDONLY, 0); err != nil {
 		return err
 	}
+	if s.recent, err = openRecent(vfs.Anchor(vfs.OS{}, s.file), folder, s.bolt); err != nil {
+		return err
+	}
 	if err := removeHalves(filepath.Join(folder, SnapshotsFolder)); err != nil {
 		return fmt.Errorf("remove half snapshots: %w", err)
 	}
@@ -85,12 +89,12 @@ func (s *Store) open(folder string, log hclog.Logger, failed func(error)) (err e
 	if err != nil {
 		return err
 	}
-	sound, err := checkSnapshots(filepath.Join(folder, SnapshotsFolder), snapshots, s.bolt, log)
+	sound, err := checkSnapshots(filepath.Join(folder, SnapshotsFolder), snapshots, s.recent, s.bolt, log)
 	if err != nil {
 		return err
 	}
 	sound.found = s.file.Found
-	s.FailStop = newFailStop(s.bolt, s.bolt, log, failed)
+	s.FailStop = newFailStop(s.recent, s.bolt, log, failed)
 	s.FailStop.found = s.file.Found
 	s.Snapshots = sound
 	s.Logs, err = raft.NewLogCache(logCacheEntries, s.FailStop)
@@ -116,12 +120,22 @@ func removeHalves(folder string) error {
 	return err
 }
 
+// AllowRecent lets the store use RecentFile while allowed returns true. Call it before the first write.
+func (s *Store) AllowRecent(allowed func() bool) { s.recent.allowed = allowed }
+
 // Found returns vfs.ErrGone if the store's file no longer exists under its name.
 func (s *Store) Found() error { return s.file.Found() }
 
 // Close closes the files. No raft may use the store any more.
 func (s *Store) Close() error {
-	err := s.bolt.Close()
+	var err error
+	if s.FailStop != nil && !s.Broken() && s.Found() == nil {
+		_ = s.recent.retire() // if it fails, the next start reads the entries from the file
+	}
+	if s.recent != nil {
+		err = s.recent.close()
+	}
+	err = errors.Join(err, s.bolt.Close())
 	if s.file != nil {
 		err = errors.Join(err, s.file.Close())
 	}
