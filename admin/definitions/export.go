@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/declare"
 )
 
 // Export returns the definitions of the whole cluster, with the hashes of passwords.
@@ -28,7 +29,7 @@ func Export(view *catalog.State) *File {
 	return f
 }
 
-// ExportVHost returns the streams, super streams, policies and limits of one virtual host.
+// ExportVHost returns the streams, exchanges, policies and limits of one virtual host.
 func ExportVHost(view *catalog.State, v *catalog.VHost) *File {
 	f := emptyFile()
 	f.Original, f.Details = v.Name, detailsOf(v)
@@ -53,9 +54,11 @@ func (f *File) addContents(view *catalog.State, v *catalog.VHost) {
 	for stream := range view.StreamsOf(v.Name) {
 		f.Queues = append(f.Queues, QueueOf(stream))
 	}
-	for super := range view.SuperStreamsOf(v.Name) {
-		f.Exchanges = append(f.Exchanges, ExchangeOf(super))
-		f.Bindings = append(f.Bindings, BindingsOf(super)...)
+	for x := range view.ExchangesOf(v.Name) {
+		if !x.BuiltIn() {
+			f.Exchanges = append(f.Exchanges, ExchangeOf(x))
+		}
+		f.Bindings = append(f.Bindings, BindingsOf(x)...)
 	}
 }
 
@@ -109,16 +112,24 @@ func queueArguments(a catalog.Arguments) Values {
 	return values
 }
 
-// ExchangeOf describes a super stream.
-func ExchangeOf(s *catalog.SuperStream) Exchange {
-	return Exchange{Resource{s.Name, s.VHost, "direct", true, false, Values{"x-super-stream": encode(true)}}, false}
+// ExchangeOf describes an exchange or a super stream.
+func ExchangeOf(x *catalog.Exchange) Exchange {
+	d := declare.ExchangeOf(x)
+	return Exchange{Resource{x.Name, x.VHost, d.Type, d.Durable, d.AutoDelete, d.Arguments}, d.Internal}
 }
 
-// BindingsOf describes the partitions of a super stream, in order.
-func BindingsOf(s *catalog.SuperStream) []Binding {
-	list := make([]Binding, len(s.Partitions))
-	for i, p := range s.Partitions {
-		list[i] = Binding{s.Name, s.VHost, p.Stream, "queue", p.Key, Values{partitionOrder: encode(s.Order(i))}}
+// BindingsOf describes the partitions of a super stream in order, and then all other bindings.
+func BindingsOf(x *catalog.Exchange) []Binding {
+	list := make([]Binding, 0, x.BindingCount())
+	for i, p := range x.Partitions {
+		list = append(list, Binding{x.Name, x.VHost, p.Stream, ToQueue, p.Key, Values{declare.PartitionOrder: encode(x.Order(i))}})
+	}
+	for _, b := range x.Bindings {
+		kind := ToQueue
+		if b.ToExchange {
+			kind = ToExchange
+		}
+		list = append(list, Binding{x.Name, x.VHost, b.To, kind, b.Key, Values{}})
 	}
 	return list
 }

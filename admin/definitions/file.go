@@ -13,6 +13,7 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/declare"
 	"github.com/millrace/millrace/internal/usertext"
 )
 
@@ -132,27 +133,12 @@ func (q *Queue) changedLimits() (catalog.RetentionChange, error) {
 	return catalog.ParseRetention(limits)
 }
 
-// Kind returns the queue's type, or fallback if the queue states none.
-func (q *Queue) Kind(fallback string) string {
-	return cmp.Or(q.Arguments.Text("x-queue-type"), q.Type, fallback)
-}
+// isDurable takes a missing flag for true.
+func (r *Resource) isDurable() bool { return r.Durable == nil || isTrue(r.Durable) }
 
-// StreamArguments converts the arguments of a stream queue. It also returns those
-// that have no effect on a stream, for Arguments.WithOthers.
-func (q *Queue) StreamArguments() (arguments catalog.Arguments, unused Values, err error) {
-	if q.Durable != nil && !isTrue(q.Durable) || isTrue(q.AutoDelete) {
-		return arguments, nil, fmt.Errorf("%w: a stream must be durable and must not be auto-delete", catalog.ErrBadArgument)
-	}
-	given := map[string]string{}
-	for key := range q.Arguments {
-		if name, ok := strings.CutPrefix(key, "x-"); ok {
-			given[name] = q.Arguments.Text(key)
-		}
-	}
-	arguments, err = catalog.ParseArguments(given)
-	used, unused := queueArguments(arguments), maps.Clone(q.Arguments)
-	maps.DeleteFunc(unused, func(key string, _ json.RawMessage) bool { return used[key] != nil })
-	return arguments, unused, err
+// Declaration returns the entry as a client would declare it.
+func (q *Queue) Declaration() declare.Queue {
+	return declare.Queue{Name: q.Name, Type: q.Type, Durable: q.isDurable(), AutoDelete: isTrue(q.AutoDelete), Arguments: q.Arguments}
 }
 
 // Exchange is an exchange of any type.
@@ -161,15 +147,16 @@ type Exchange struct {
 	Internal any `json:"internal"`
 }
 
-// CheckSuperStream returns an error if no super stream can stand in for the exchange.
-func (x *Exchange) CheckSuperStream() error {
-	switch {
-	case x.Type != "direct":
-		return fmt.Errorf("%w: the type is %q, but Millrace has only the direct exchanges of super streams", catalog.ErrBadArgument, x.Type)
-	case isTrue(x.AutoDelete), isTrue(x.Internal), x.Arguments["alternate-exchange"] != nil:
-		return fmt.Errorf("%w: a super stream can't be auto-delete or internal, or have an alternate exchange", catalog.ErrBadArgument)
+// Declaration returns the entry as a client would declare it.
+func (x *Exchange) Declaration() declare.Exchange {
+	return declare.Exchange{
+		Name: x.Name, Type: x.Type, Durable: x.isDurable(), AutoDelete: isTrue(x.AutoDelete), Internal: isTrue(x.Internal), Arguments: x.Arguments,
 	}
-	return nil
+}
+
+// IsSuperStream reports whether stream clients would see the exchange.
+func (x *Exchange) IsSuperStream() bool {
+	return (&catalog.Exchange{Name: x.Name, Traits: x.Declaration().Traits()}).IsSuperStream()
 }
 
 // Binding routes from an exchange to a queue or to another exchange.
@@ -182,15 +169,15 @@ type Binding struct {
 	Arguments       Values `json:"arguments"`
 }
 
-const partitionOrder = "x-stream-partition-order"
+// The values of Binding.DestinationType.
+const (
+	ToQueue    = "queue"
+	ToExchange = "exchange"
+)
 
-// Command returns the command that makes the binding's queue a partition.
-func (b *Binding) Command() (*catalog.BindPartition, error) {
-	p := catalog.Partition{Stream: b.Destination, Key: b.RoutingKey}
-	if order := b.Arguments.Text(partitionOrder); order != "" && p.Order.UnmarshalJSON([]byte(order)) != nil {
-		return nil, fmt.Errorf("%w: %s is %q, but must be a whole number", catalog.ErrBadArgument, partitionOrder, order)
-	}
-	return &catalog.BindPartition{VHost: b.VHost, Name: b.Source, Partition: p}, nil
+// Declaration returns the entry as a client would declare it.
+func (b *Binding) Declaration() declare.Binding {
+	return declare.Binding{Source: b.Source, Destination: b.Destination, ToExchange: b.DestinationType == ToExchange, Key: b.RoutingKey, Arguments: b.Arguments}
 }
 
 // Values is a JSON object whose members stay encoded, so large numbers stay exact.
@@ -207,7 +194,7 @@ func (v *Values) UnmarshalJSON(text []byte) error {
 	}
 	*v = Values{}
 	for _, pair := range pairs {
-		(*v)[textOf(pair[0])] = pair[1]
+		(*v)[declare.Text(pair[0])] = pair[1]
 	}
 	return nil
 }
@@ -233,11 +220,4 @@ func (v Values) Keys() []string { return slices.Sorted(maps.Keys(v)) }
 
 // Text returns a string without its quotes, another value as written, and "" for null
 // or a missing member.
-func (v Values) Text(key string) string { return textOf(v[key]) }
-
-func textOf(value json.RawMessage) (text string) {
-	if json.Unmarshal(value, &text) != nil {
-		return string(value)
-	}
-	return text
-}
+func (v Values) Text(key string) string { return declare.Text(v[key]) }

@@ -59,7 +59,7 @@ type Options struct {
 	// User and Password are the importer's login. An import never changes that password
 	// or drops the administrator tag, so the importer can't be locked out.
 	User, Password string
-	// VHost, if set, receives all streams, super streams, policies and parameters, whatever
+	// VHost, if set, receives all streams, exchanges, policies and parameters, whatever
 	// virtual host they name. Entries of the whole cluster are then skipped.
 	VHost string
 	// AccessOnly imports only virtual hosts, users and permissions. Existing users stay as
@@ -119,9 +119,9 @@ func NewPlan(f *File, view *catalog.State, options Options) *Plan {
 	p.policies(f)
 	p.streams(missing)
 	p.ties(f)
-	p.superStreams(f)
+	p.exchanges(f)
 	for _, t := range f.TopicPermissions {
-		p.note(Entry{Kind: "topic permission", VHost: t.VHost, Name: t.User}, Skipped, "Millrace has no topic exchanges")
+		p.note(Entry{Kind: "topic permission", VHost: t.VHost, Name: t.User}, Skipped, "Millrace has no permissions for routing keys")
 	}
 	for _, key := range f.unknown {
 		p.note(Entry{Kind: "section", Name: key}, Skipped, "Millrace does not know this section")

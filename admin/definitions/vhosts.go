@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/declare"
 )
 
 // VHost is a virtual host.
@@ -41,19 +42,19 @@ func (d *Details) Change() (c catalog.MetadataChange) {
 		return nil
 	}
 	if value := given("description", d.Description); value != nil {
-		c.Description = new(textOf(value))
+		c.Description = new(declare.Text(value))
 	}
 	if value := given("tags", d.Tags); value != nil {
 		c.Tags = new(tagsOf(value))
 	}
 	if value := given("default_queue_type", d.DefaultQueueType); value != nil {
-		c.DefaultQueueType = new(strings.TrimPrefix(textOf(value), noQueueType))
+		c.DefaultQueueType = new(strings.TrimPrefix(declare.Text(value), noQueueType))
 	}
 	if value := given("protected_from_deletion", d.Protected); value != nil {
-		c.Protected = new(isTrue(textOf(value)))
+		c.Protected = new(isTrue(declare.Text(value)))
 	}
 	if value := given("tracing", d.Tracing); value != nil {
-		c.Tracing = new(isTrue(textOf(value)))
+		c.Tracing = new(isTrue(declare.Text(value)))
 	}
 	return c
 }
@@ -79,7 +80,7 @@ func isGiven(value json.RawMessage) bool { return len(value) > 0 && string(value
 func tagsOf(value json.RawMessage) []string {
 	var given []string
 	if json.Unmarshal(value, &given) != nil {
-		given = strings.Split(textOf(value), ",")
+		given = strings.Split(declare.Text(value), ",")
 	}
 	tags := []string{}
 	for _, tag := range given {

@@ -4,12 +4,11 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
-	"strconv"
-	"strings"
+	"maps"
 
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/wire/amqp"
+	"github.com/millrace/millrace/wire/convert"
 )
 
 // message is the body of a publish call. Its properties are those of AMQP 0.9.1.
@@ -20,36 +19,31 @@ type message struct {
 	Properties definitions.Values `json:"properties"`
 }
 
-// encode returns the message in AMQP 1.0, and its filter value. Headers that start with
-// "x-" become annotations, and the others application properties.
-func (m *message) encode(exchange string) (encoded []byte, filter string, err error) {
+// encode returns the message as the AMQP port would store it, and its filter value.
+func (m *message) encode(exchange, user string) (encoded []byte, filter string, err error) {
 	payload, err := m.payload()
 	if err != nil {
 		return nil, "", err
 	}
+	p, err := convert.PropertiesOf(m.givenProperties())
+	if err == nil && p.UserID != nil && string(p.UserID) != user {
+		err = fmt.Errorf("property user_id is %q, but the user is %q", p.UserID, user)
+	}
+	if err != nil {
+		return nil, "", fmt.Errorf("%w: %w", catalog.ErrBadArgument, err)
+	}
+	return convert.Append(nil, []byte(exchange), []byte(m.RoutingKey), &p, []byte(payload)), string(convert.FilterValue(p.Headers)), nil
+}
+
+// givenProperties leaves out the empty fields of a form, and takes a list of pairs for the headers.
+func (m *message) givenProperties() definitions.Values {
+	given := maps.Clone(m.Properties)
+	maps.DeleteFunc(given, func(name string, _ json.RawMessage) bool { return m.Properties.Text(name) == "" })
 	var headers definitions.Values
-	if err := headers.UnmarshalJSON(m.Properties["headers"]); err != nil {
-		return nil, "", fmt.Errorf("%w: headers: %w", catalog.ErrBadArgument, err)
+	if headers.UnmarshalJSON(given["headers"]) == nil && headers != nil {
+		given["headers"], _ = json.Marshal(headers) // they were JSON
 	}
-	annotations := amqp.Map{amqp.Symbol("x-exchange"), exchange, amqp.Symbol("x-routing-key"), m.RoutingKey}
-	var application amqp.Map
-	for _, key := range headers.Keys() {
-		switch value, ok := scalar(headers[key]); {
-		case !ok:
-			return nil, "", fmt.Errorf("%w: header %q must be a string, a number or a boolean", catalog.ErrBadArgument, key)
-		case key == "x-exchange", key == "x-routing-key": // set above
-		case strings.HasPrefix(key, "x-"):
-			annotations = append(annotations, amqp.Symbol(key), value)
-		default:
-			application = append(application, key, value)
-		}
-	}
-	encoded = amqp.AppendSection(nil, amqp.SectionAnnotations, annotations)
-	encoded = amqp.AppendSection(encoded, amqp.SectionProperties, m.properties())
-	if len(application) > 0 {
-		encoded = amqp.AppendSection(encoded, amqp.SectionApplicationProperties, application)
-	}
-	return amqp.AppendData(encoded, []byte(payload)), headers.Text("x-stream-filter-value"), nil
+	return given
 }
 
 func (m *message) payload() (string, error) {
@@ -62,37 +56,4 @@ func (m *message) payload() (string, error) {
 		}
 	}
 	return "", fmt.Errorf("%w: payload must be given, and match its payload_encoding, which is string or base64", catalog.ErrBadArgument)
-}
-
-// properties converts the properties that AMQP 1.0 has too.
-func (m *message) properties() amqp.List {
-	text := m.Properties.Text
-	p := amqp.Properties{
-		MessageID: orNil(text("message_id")), ReplyTo: orNil(text("reply_to")), CorrelationID: orNil(text("correlation_id")),
-		ContentType: orNil(amqp.Symbol(text("content_type"))), ContentEncoding: orNil(amqp.Symbol(text("content_encoding"))),
-	}
-	if seconds, err := strconv.ParseUint(text("timestamp"), 10, 53); err == nil {
-		p.CreationTime = amqp.Timestamp(seconds * 1000)
-	}
-	return p.List()
-}
-
-func orNil[T ~string](text T) any {
-	if text == "" {
-		return nil
-	}
-	return text
-}
-
-// scalar decodes a JSON value. ok is false for a list or an object.
-func scalar(raw json.RawMessage) (value any, ok bool) {
-	if n, err := strconv.ParseInt(string(raw), 10, 64); err == nil {
-		return n, true
-	}
-	err := json.Unmarshal(raw, &value)
-	switch value.(type) {
-	case []any, map[string]any:
-		return nil, false
-	}
-	return value, err == nil
 }

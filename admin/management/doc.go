@@ -2,6 +2,7 @@
 //
 // It has only the calls that concern streams. A stream appears
 // as a queue, and a super stream as a direct exchange with one binding for each partition.
+// Package declare has the rules for declaring them, which the AMQP port shares.
 // Logins, tags and requests to other nodes come from package admin.
 //
 // Read routes.go first. Each group of calls has its own file. lists.go does the paging,

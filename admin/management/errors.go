@@ -10,12 +10,12 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/declare"
 )
 
 var (
 	errNotFound     = errors.New("not found")
 	errUnsupported  = errors.New("not supported")
-	errNoPermission = errors.New("access refused")
 	errNotConfirmed = errors.New("the message is not confirmed")
 	errNotCounted   = errors.New("the number of messages is unknown")
 	errAlarm        = errors.New("a memory or disk alarm stops publishers")
@@ -30,7 +30,9 @@ var statuses = []struct {
 }{
 	{errNotFound, http.StatusNotFound, "not_found"},
 	{errUnsupported, http.StatusNotFound, admin.NoSuchCall},
-	{errNoPermission, http.StatusForbidden, "not_allowed"},
+	{declare.ErrRefused, http.StatusForbidden, "not_allowed"},
+	{catalog.ErrExchangeInternal, http.StatusForbidden, "not_allowed"},
+	{catalog.ErrExchangeDiffers, http.StatusBadRequest, "exchange_differs"},
 	{errNotConfirmed, http.StatusServiceUnavailable, "not_confirmed"},
 	{errNotCounted, http.StatusServiceUnavailable, "not_counted"},
 	{catalog.ErrSuperStreamMissing, http.StatusNotFound, "super_stream_missing"},
@@ -81,25 +83,26 @@ func unsupported(r *admin.Request) (any, error) {
 		reason = "messages can't be read over HTTP; use a stream client or millrace consume"
 	case section == "parameters", section == "global-parameters":
 		reason = "Millrace has no parameters, shovels or federation"
-	case section == "bindings", section == "topic-permissions":
-		reason = "Millrace routes only from the direct exchange of a super stream to its streams"
+	case section == "topic-permissions":
+		reason = "Millrace has no permissions for routing keys"
 	}
 	if reason != "" {
 		return nil, fmt.Errorf("%w: %s", catalog.ErrBadArgument, reason)
 	}
-	return nil, fmt.Errorf("%w: %s %s; Millrace has streams only, and no AMQP", errUnsupported, r.Method, r.URL.EscapedPath())
+	return nil, fmt.Errorf("%w: %s %s; Millrace has streams only", errUnsupported, r.Method, r.URL.EscapedPath())
 }
 
-// require checks a permission in the virtual host of the path. As in RabbitMQ, the
-// administrator tag does not replace it.
-func require(r *admin.Request, action catalog.Action, names ...string) error {
+// rules returns the rules for the path's virtual host. As in RabbitMQ, the administrator tag does
+// not replace a permission. It lifts the quotas, as in Millrace's own API.
+func (p *backend) rules(r *admin.Request) declare.Rules {
 	vhost := r.PathValue("vhost")
-	for _, name := range names {
-		if !r.Identity.Allowed(r.View, vhost, action, name) {
-			return fmt.Errorf("%w: user %q has no %s permission for %q in virtual host %q", errNoPermission, r.User, action, name, vhost)
-		}
+	rules := declare.Rules{View: r.View, VHost: vhost, User: r.User, May: func(action catalog.Action, name string) bool {
+		return r.Identity.Allowed(r.View, vhost, action, name)
+	}}
+	if !r.IsAdministrator {
+		rules.StreamsPerNode = p.Config.Broker.Streams
 	}
-	return nil
+	return rules
 }
 
 // declared answers a PUT: 201 if it created something, and 204 if err is exists.

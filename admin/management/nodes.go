@@ -123,7 +123,7 @@ func memoryOf(h *admin.Health) object {
 // overview counts what the user may see. Listeners and traffic need the monitoring tag.
 func (n nodes) overview(r *admin.Request) ([]object, error) {
 	streams, streamsErr := selectedStreams(r)
-	supers, supersErr := selectedSupers(r)
+	exchanges, exchangesErr := selectedExchanges(r)
 	connections, err := n.Server.Clients.Connections(r)
 	consumers := 0
 	for _, c := range connections.Items {
@@ -134,10 +134,14 @@ func (n nodes) overview(r *admin.Request) ([]object, error) {
 		"product_name": "Millrace", "product_version": self.Version, "cluster_name": n.Cluster.ID(), "node": nodeName(r.View, self.Node),
 		"rabbitmq_version": definitions.RabbitVersion, "management_version": definitions.RabbitVersion,
 		"erlang_version": "", "erlang_full_version": "", "rates_mode": "none", "message_stats": object{},
-		"exchange_types": []object{{"name": "direct", "description": "the exchange of a super stream", "enabled": true}},
-		"queue_totals":   messageCounts(n.Server.Streams.Describe(r, streams)...),
+		"exchange_types": []object{
+			{"name": "direct", "description": "routes by equal keys", "enabled": true},
+			{"name": "fanout", "description": "routes to all bindings", "enabled": true},
+			{"name": "topic", "description": "routes by patterns", "enabled": true},
+		},
+		"queue_totals": messageCounts(n.Server.Streams.Describe(r, streams)...),
 		"object_totals": object{
-			"queues": len(streams), "exchanges": len(supers), "connections": len(connections.Items), "consumers": consumers, "channels": 0,
+			"queues": len(streams), "exchanges": len(exchanges), "connections": len(connections.Items), "consumers": consumers, "channels": 0,
 		},
 	}
 	if r.SeesAll {
@@ -152,7 +156,7 @@ func (n nodes) overview(r *admin.Request) ([]object, error) {
 		o["message_stats"] = object{"publish": published, "confirm": confirmed, "deliver_get": delivered}
 		o["listeners"] = listeners(r.View)
 	}
-	return []object{o}, cmp.Or(streamsErr, supersErr, err)
+	return []object{o}, cmp.Or(streamsErr, exchangesErr, err)
 }
 
 func listeners(view *catalog.State) []object {

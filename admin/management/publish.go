@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/declare"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -16,11 +17,7 @@ import (
 // messages serves the publishing of single messages.
 type messages struct{ *backend }
 
-const (
-	// defaultExchange routes to the stream that the routing key names.
-	defaultExchange = "amq.default"
-	appendPath      = "/management/append"
-)
+const appendPath = "/management/append"
 
 // An appendRequest asks a stream's leader to store one message.
 type appendRequest struct {
@@ -35,35 +32,32 @@ const appendBytesMax = 8 * admin.BodyBytesMax
 
 // publish answers once every stream that the message is routed to has committed it.
 func (m messages) publish(r *admin.Request) (any, error) {
+	rules, exchange := m.rules(r), r.PathValue("exchange")
 	var body message
-	if err := cmp.Or(require(r, catalog.Write, r.PathValue("exchange")), r.ReadLenientJSON(&body, admin.BodyBytesMax)); err != nil {
+	if err := cmp.Or(rules.Require(catalog.Write, exchange), r.ReadLenientJSON(&body, admin.BodyBytesMax)); err != nil {
 		return nil, err
 	}
-	exchange, names := "", []string{body.RoutingKey}
-	if r.PathValue("exchange") != defaultExchange {
-		supers, err := selectedSupers(r)
-		if err != nil {
-			return nil, err
-		}
-		exchange, names = supers[0].Name, supers[0].Route(body.RoutingKey)
+	var names []string
+	if exchange == declare.DefaultExchange {
+		exchange, names = "", []string{body.RoutingKey} // so a refusal does not tell whether the stream exists
 	}
-	encoded, filter, err := body.encode(exchange)
-	if err := cmp.Or(require(r, catalog.Write, names...), err); err != nil {
+	streams, routeErr := new(catalog.Router).Route(r.View, rules.VHost, exchange, body.RoutingKey)
+	for _, stream := range streams {
+		names = append(names, stream.Name)
+	}
+	encoded, filter, err := body.encode(exchange, r.User)
+	if err := cmp.Or(routeErr, rules.Require(catalog.Write, names...), err); err != nil {
 		return nil, err
 	}
 	if most := int(m.Config.Broker.FrameMax); most > 0 && len(encoded) > most {
 		return nil, fmt.Errorf("%w: the message has %d bytes, and stream.frame_max is %d", catalog.ErrBadArgument, len(encoded), most)
 	}
-	routed := false
-	for _, name := range names {
-		if stream, ok := r.View.Stream(r.PathValue("vhost"), name); ok {
-			if err := m.sendToLeader(r, stream, appendRequest{stream.Incarnation, encoded, filter}); err != nil {
-				return nil, fmt.Errorf("%w by %q: %w", errNotConfirmed, name, err)
-			}
-			routed = true
+	for _, stream := range streams {
+		if err := m.sendToLeader(r, stream, appendRequest{stream.Incarnation, encoded, filter}); err != nil {
+			return nil, fmt.Errorf("%w by %q: %w", errNotConfirmed, stream.Name, err)
 		}
 	}
-	return object{"routed": routed}, nil
+	return object{"routed": len(streams) > 0}, nil
 }
 
 func (m messages) sendToLeader(r *admin.Request, stream *catalog.Stream, request appendRequest) error {

@@ -11,7 +11,6 @@ import (
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/admission"
 )
 
 // queues serves streams as queues.
@@ -98,47 +97,23 @@ func messageCounts(streams ...admin.Stream) object {
 }
 
 func (q queues) declare(r *admin.Request) (any, error) {
-	vhost, name := r.PathValue("vhost"), r.PathValue("stream")
+	rules, name := q.rules(r), r.PathValue("stream")
 	var body definitions.Queue
-	if err := cmp.Or(requireNew(r, name), r.ReadLenientJSON(&body, admin.BodyBytesMax)); err != nil {
+	if err := cmp.Or(rules.RequireNew(name), r.ReadLenientJSON(&body, admin.BodyBytesMax)); err != nil {
 		return nil, err
 	}
-	arguments, err := streamArguments(&body, definitions.DefaultKind(r.View, vhost))
-	if err == nil && !r.IsAdministrator {
-		err = admission.CheckStreams(q.Cluster.View(), vhost, name, 1, q.Config.Broker.Streams)
-	}
-	if err != nil {
+	body.Name = name
+	arguments, exists, err := rules.DeclareStream(body.Declaration())
+	if err != nil || exists {
 		return nil, err
 	}
-	err = q.Cluster.CreateStream(r.Context(), cluster.CreateStream{VHost: vhost, Name: name, Arguments: arguments, Creator: r.User})
-	return declared(audited(r, err, "stream created", "stream", name, "vhost", vhost), catalog.ErrStreamExists)
-}
-
-// requireNew checks names that are to be created. The cluster drops line breaks from a
-// name, and the result might be one for which the user has no permission.
-func requireNew(r *admin.Request, names ...string) error {
-	for _, name := range names {
-		if stored, err := catalog.StreamName(name); stored != name {
-			return cmp.Or(err, fmt.Errorf("%w: the name %q holds a line break", catalog.ErrBadArgument, name))
-		}
-	}
-	return require(r, catalog.Configure, names...)
-}
-
-func streamArguments(q *definitions.Queue, defaultKind string) (catalog.Arguments, error) {
-	if kind := q.Kind(defaultKind); kind != "stream" {
-		return catalog.Arguments{}, fmt.Errorf("%w: Millrace has no queues of type %q; set the argument x-queue-type to stream", catalog.ErrBadArgument, kind)
-	}
-	arguments, unused, err := q.StreamArguments()
-	if err != nil {
-		return arguments, err
-	}
-	return arguments.WithOthers(unused)
+	err = q.Cluster.CreateStream(r.Context(), cluster.CreateStream{VHost: rules.VHost, Name: name, Arguments: arguments, Creator: r.User})
+	return declared(audited(r, err, "stream created", "stream", name, "vhost", rules.VHost), catalog.ErrStreamExists)
 }
 
 func (q queues) delete(r *admin.Request) (any, error) {
-	stream, err := r.Stream()
-	if err := cmp.Or(err, require(r, catalog.Configure, r.PathValue("stream"))); err != nil {
+	stream, err := q.rules(r).DeleteStream(r.PathValue("stream"))
+	if err != nil {
 		return nil, err
 	}
 	if err := q.checkConditions(r, stream); err != nil {

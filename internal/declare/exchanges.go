@@ -98,7 +98,7 @@ func (r Rules) DeclareExchange(x Exchange) (catalog.Body, error) {
 	case strings.HasPrefix(x.Name, "amq."):
 		err = fmt.Errorf("%w: exchange name %q begins with \"amq.\", which is reserved", ErrRefused, x.Name)
 	case alternate != "":
-		err = r.requireBind(Binding{Source: x.Name, Destination: alternate})
+		err = r.RequireBind(Binding{Source: x.Name, Destination: alternate})
 	}
 	if err == nil && r.StreamsPerNode > 0 {
 		err = admission.CheckSuperStream(r.View, r.VHost, x.Name, nil, r.StreamsPerNode)
@@ -172,7 +172,8 @@ func (b Binding) Command(view *catalog.State, vhost string) (catalog.Body, error
 	return permitted(view, &catalog.BindPartition{VHost: vhost, Name: b.Source, Partition: p})
 }
 
-func (r Rules) requireBind(b Binding) error {
+// RequireBind checks the rights to add or remove a binding.
+func (r Rules) RequireBind(b Binding) error {
 	if b.Source == "" || b.ToExchange && b.Destination == "" {
 		return errDefault
 	}
@@ -181,7 +182,7 @@ func (r Rules) requireBind(b Binding) error {
 
 // Bind returns the command that adds a binding, or nil if it exists.
 func (r Rules) Bind(b Binding) (catalog.Body, error) {
-	if err := r.requireBind(b); err != nil {
+	if err := r.RequireBind(b); err != nil {
 		return nil, err
 	}
 	return b.Command(r.View, r.VHost)
@@ -189,7 +190,7 @@ func (r Rules) Bind(b Binding) (catalog.Body, error) {
 
 // Unbind returns the command that removes a binding, or nil if there is none.
 func (r Rules) Unbind(b Binding) (catalog.Body, error) {
-	if err := r.requireBind(b); err != nil {
+	if err := r.RequireBind(b); err != nil {
 		return nil, err
 	}
 	switch x, ok := r.View.Exchange(r.VHost, b.Source); {

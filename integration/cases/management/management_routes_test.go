@@ -76,7 +76,7 @@ func TestTenants_onTheManagementPort(t *testing.T) {
 		}
 	}
 	as("").want(401, "GET no/such/call", "")
-	bob.get("overview", `"connections":0,"consumers":0,"exchanges":0,"queues":1`)
+	bob.get("overview", `"connections":0,"consumers":0,"exchanges":3,"queues":1`)
 	bob.get("queues/shop/shop-orders", `"consumer_details":[],"consumers":1`)
 	as("watcher").get("stream/consumers", "eve-vault")
 	as("watcher").want(403, "DELETE queues/vault/vault-orders", "")
@@ -108,6 +108,7 @@ func TestSafety_namesOnTheManagementPort(t *testing.T) {
 			{"PUT vhost-limits/{vhost}/{limit}", `{"value": 1}`}, {"PUT user-limits/{user}/{limit}", `{"value": 1}`},
 			{"PUT queues/{vhost}/{stream}", streamQueue}, {"PUT stream/super-streams/{vhost}/{exchange}", `{"partitions": 1}`},
 			{"PUT exchanges/{vhost}/{exchange}", directExchange}, {"POST bindings/{vhost}/e/{exchange}/q/{stream}", messageTo(name)},
+			{"POST bindings/{vhost}/e/{exchange}/e/{destination}", messageTo(name)},
 			{"POST exchanges/{vhost}/{exchange}/publish", messageTo(name)}, {"POST definitions/{vhost}", "{}"},
 			{"PUT policies/{vhost}/{policy}", policy}, {"PUT operator-policies/{vhost}/{policy}", policy}, {"POST vhosts/{vhost}/deletion/protection"},
 		}
@@ -116,7 +117,8 @@ func TestSafety_namesOnTheManagementPort(t *testing.T) {
 				steps = append(steps, [2]string{call})
 			}
 		}
-		for path := range strings.FieldsSeq(`bindings/{vhost}/e/{exchange}/q/{stream}/{key} exchanges/{vhost}/{exchange} queues/{vhost}/{stream}
+		for path := range strings.FieldsSeq(`bindings/{vhost}/e/{exchange}/q/{stream}/{key} bindings/{vhost}/e/{exchange}/e/{destination}/{key}
+			exchanges/{vhost}/{exchange} queues/{vhost}/{stream}
 			policies/{vhost}/{policy} operator-policies/{vhost}/{policy} vhosts/{vhost}/deletion/protection
 			user-limits/{user}/{limit} vhost-limits/{vhost}/{limit} permissions/{vhost}/{user} users/{user} vhosts/{vhost}`) {
 			steps = append(steps, [2]string{"DELETE " + path})

@@ -103,7 +103,7 @@ func TestManagement_queues(t *testing.T) {
 	m.want(400, "PUT queues/%2F/a%0Ab", streamQueue, "line break")
 	m.want(400, "DELETE queues/%2F/orders/contents", "", "purged")
 	m.want(400, "PUT policies/%2F/p", `{"definition": {"max-age": "1D"}}`, "no pattern")
-	m.want(404, "GET shovels", "", `"error":"Object Not Found"`, "no AMQP")
+	m.want(404, "GET shovels", "", `"error":"Object Not Found"`, "streams only")
 
 	m.want(200, "POST exchanges/%2f/amq.default/publish", messageTo("orders"), `{"routed":true}`)
 	m.want(200, "POST exchanges/%2f/amq.default/publish", messageTo("none"), `{"routed":false}`)
@@ -143,7 +143,7 @@ func TestManagement_queues(t *testing.T) {
 func TestManagement_superStreams(t *testing.T) {
 	t.Parallel()
 	m := manager{t, harness.Start(t), "guest"}
-	m.want(400, "PUT exchanges/%2F/x", `{"type": "topic"}`, "only the direct exchanges")
+	m.want(400, "PUT exchanges/%2F/x", `{"type": "headers"}`, "direct, fanout and topic")
 	m.want(201, "PUT exchanges/%2F/x", directExchange)
 	m.want(204, "PUT exchanges/%2F/x", directExchange)
 	for _, n := range []string{"10", "0", "2"} {
@@ -219,7 +219,7 @@ func TestManagement_answersForTheWholeCluster(t *testing.T) {
 		m.get("queues/%2F/orders", fmt.Sprintf(`"messages":%d,`, id), `"consumers":1,`, `"leader":"`+leader.Name+"@")
 	}
 	m.want(200, "POST exchanges/%2f/amq.default/publish", messageTo("orders"), "true")
-	m.get("overview", `"messages":21,`, `"publish":20}`, `"object_totals":{"channels":0,"connections":1,"consumers":1,"exchanges":0,"queues":1}`)
+	m.get("overview", `"messages":21,`, `"publish":20}`, `"object_totals":{"channels":0,"connections":1,"consumers":1,"exchanges":3,"queues":1}`)
 	m.get("overview", `"rabbitmq_version":"`+conn.Server.Properties["version"]+`"`)
 	m.get("vhosts/%2F", `"messages":21,`)
 	m.get("stream/publishers/%2F/orders", `"reference":"till"`, `"publisher_id":`, `"confirmed":20`)

@@ -57,7 +57,7 @@ func callsWithNames(t *testing.T, node *harness.Node) []string {
 // usual are names of things that exist.
 var usual = map[string]string{
 	"vhost": "shop", "stream": "orders", "reference": "app", "user": "bob", "node": "dev", "name": "nobody",
-	"super": "sales", "file": "00000000000000000001.0.seg", "exchange": "invoices", "key": "0", "limit": "max-connections", "policy": "week",
+	"super": "sales", "file": "00000000000000000001.0.seg", "exchange": "invoices", "destination": "invoices", "key": "0", "limit": "max-connections", "policy": "week",
 }
 
 // A client that follows redirects sends each call with "..", "." or nothing in place of a name.

@@ -1,0 +1,53 @@
+package definitions
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/declare"
+)
+
+// exchanges plans exchanges, super streams and bindings.
+func (p *Plan) exchanges(f *File) {
+	for _, x := range f.Exchanges {
+		e := p.entry("exchange", x.VHost, x.Name)
+		command, err := x.Declaration().Command(p.state, e.VHost)
+		if !p.accept(e, err) {
+			continue
+		}
+		if x.IsSuperStream() {
+			e.Kind = "super stream"
+		}
+		p.change(e, outcomeOf(command == nil, true), command)
+	}
+	for _, ordered := range []bool{true, false} { // a partition without an order goes last
+		for _, b := range f.Bindings {
+			if ordered == (b.Arguments.Text(declare.PartitionOrder) != "") {
+				p.binding(b.VHost, b.Declaration())
+			}
+		}
+	}
+}
+
+// word quotes a part of a binding's name if two bindings could otherwise get the same name.
+func word(text string) string {
+	if strings.ContainsAny(text, ` "`) {
+		return strconv.Quote(text)
+	}
+	return text
+}
+
+func (p *Plan) binding(vhost string, b declare.Binding) {
+	destination := word(b.Destination)
+	if b.ToExchange {
+		destination = "exchange " + destination
+	}
+	e := p.entry("binding", vhost, fmt.Sprintf("%s -> %s (%s)", word(b.Source), destination, word(b.Key)))
+	command, err := b.Command(p.state, e.VHost)
+	if p.accept(e, err) {
+		x, _ := p.state.Exchange(e.VHost, b.Source)
+		p.change(e, outcomeOf(x.Binds(catalog.Binding{Key: b.Key, To: b.Destination, ToExchange: b.ToExchange}), command == nil), command)
+	}
+}

@@ -1,0 +1,85 @@
+package management
+
+import (
+	"cmp"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// pathBinding returns the ends that the path names: {exchange}, and {stream} or {destination}.
+func pathBinding(r *admin.Request) definitions.Binding {
+	b := definitions.Binding{Source: r.PathValue("exchange"), Destination: r.PathValue("stream"), DestinationType: definitions.ToQueue}
+	if name := r.PathValue("destination"); name != "" {
+		b.Destination, b.DestinationType = name, definitions.ToExchange
+	}
+	return b
+}
+
+func listBindings(r *admin.Request) (list []object, err error) {
+	selected, err := selectedExchanges(r)
+	path := pathBinding(r)
+	for _, x := range selected {
+		for _, b := range definitions.BindingsOf(x) {
+			leadsThere := path.Destination == "" || b.Destination == path.Destination && b.DestinationType == path.DestinationType
+			if key := propertiesKey(b.RoutingKey); leadsThere && selects(r, "key", key) {
+				list = append(list, object{
+					"source": b.Source, "vhost": b.VHost, "destination": b.Destination, "destination_type": b.DestinationType,
+					"routing_key": b.RoutingKey, "arguments": objectOf(b.Arguments), "properties_key": key,
+				})
+			}
+		}
+	}
+	if _, ok := r.View.Exchange(r.PathValue("vhost"), path.Destination); !ok && path.DestinationType == definitions.ToExchange {
+		return nil, catalog.MissingExchange(r.PathValue("vhost"), path.Destination)
+	}
+	return list, cmp.Or(err, checkStream(r))
+}
+
+// propertiesKey names a binding in a path. A tilde stands for the empty routing key.
+func propertiesKey(routingKey string) string {
+	return cmp.Or(strings.ReplaceAll(url.QueryEscape(routingKey), "~", "%7E"), "~")
+}
+
+func (x exchanges) bind(r *admin.Request) (any, error) {
+	rules, b := x.rules(r), pathBinding(r)
+	var body definitions.Binding
+	if err := cmp.Or(rules.RequireBind(b.Declaration()), r.ReadLenientJSON(&body, admin.BodyBytesMax)); err != nil {
+		return nil, err
+	}
+	b.RoutingKey, b.Arguments = body.RoutingKey, body.Arguments
+	command, err := rules.Bind(b.Declaration())
+	if err == nil && command != nil {
+		err = x.proposeBinding(r, command, &b, "bound")
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Location", url.PathEscape(b.Destination)+"/"+url.PathEscape(propertiesKey(b.RoutingKey)))
+		w.WriteHeader(http.StatusCreated)
+	}), err
+}
+
+func (x exchanges) unbind(r *admin.Request) (any, error) {
+	rules, b := x.rules(r), pathBinding(r)
+	found, err := listBindings(r)
+	if err := cmp.Or(rules.RequireBind(b.Declaration()), err); err != nil || len(found) == 0 {
+		return nil, cmp.Or(err, errNotFound)
+	}
+	b.RoutingKey, _ = found[0]["routing_key"].(string)
+	command, err := rules.Unbind(b.Declaration())
+	if err != nil {
+		return nil, err
+	}
+	return nil, x.proposeBinding(r, command, &b, "unbound")
+}
+
+func (x exchanges) proposeBinding(r *admin.Request, command catalog.Body, b *definitions.Binding, done string) error {
+	vhost := r.PathValue("vhost")
+	if _, ok := r.View.SuperStream(vhost, b.Source); ok && b.DestinationType == definitions.ToQueue {
+		return x.propose(r, command, "partition "+done, "super_stream", b.Source, "stream", b.Destination, "vhost", vhost)
+	}
+	return x.propose(r, command, b.DestinationType+" "+done, "exchange", b.Source, "destination", b.Destination, "key", b.RoutingKey, "vhost", vhost)
+}
