@@ -45,4 +45,9 @@ func TestBackup_release02RestoresAllOrRefuses(t *testing.T) {
 		restore("the format has version 2")
 		run(row.undo)
 	}
+	management := harness.Node{HTTP: n.Management}
+	if err := management.Call("POST", "/api/bindings/%2F/e/amq.topic/q/orders", map[string]any{}, nil); err != nil {
+		t.Fatal(err)
+	}
+	restore("the format has version 2")
 }

@@ -23,9 +23,9 @@ import (
 func BackupCommand(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "backup FOLDER", Short: "save all streams and definitions of a running cluster", Args: withPath(1, 0),
-		Long: `Saves all streams with their stored offsets and publisher sequences, and all super streams, virtual
-hosts, users, permissions, policies and limits. It needs an administrator, but no permissions. Each
-run adds a full backup to the local FOLDER and keeps the earlier ones.
+		Long: `Saves all streams with their stored offsets and publisher sequences, and all super streams, exchanges,
+virtual hosts, users, permissions, policies and limits. It needs an administrator, but no permissions.
+Each run adds a full backup to the local FOLDER and keeps the earlier ones.
 Repeat an interrupted backup to continue it.`,
 		Example: command.Examples("millrace backup backups", "", "millrace restore backups", "restores the newest one"),
 	}
@@ -81,7 +81,7 @@ func (s *session) backUp(ctx context.Context, folder string, skip []string) (*cl
 // versionOf returns the lowest version of the archive that holds a backup.
 func versionOf(f *definitions.File, streams []*streamReport) archive.Version {
 	isOtherTag := func(tag string) bool { return !slices.Contains(admin.Tags, tag) }
-	if len(f.AllPolicies()) > 0 ||
+	if len(f.AllPolicies()) > 0 || hasExchanges(f) ||
 		slices.ContainsFunc(f.VHosts, func(v definitions.VHost) bool { return len(v.Metadata) > 0 }) ||
 		slices.ContainsFunc(f.Users, func(u definitions.User) bool { return slices.ContainsFunc(u.TagList(), isOtherTag) }) ||
 		slices.ContainsFunc(streams, func(r *streamReport) bool { return r.version == archive.Version2 }) {

@@ -57,35 +57,37 @@ func (r *restore) tryStreams(ctx context.Context, existing map[key]*backup.Strea
 	return err
 }
 
-// trySuperStreams returns the super streams that are new. It leaves out those of which the
-// cluster would refuse a part.
-func (r *restore) trySuperStreams(ctx context.Context, existing map[key]*backup.Stream) ([]definitions.Entry, error) {
+// tryExchanges returns the exchanges and super streams that are new. It leaves out the super
+// streams of which the cluster would refuse a part.
+func (r *restore) tryExchanges(ctx context.Context, existing map[key]*backup.Stream) ([]definitions.Entry, error) {
 	f, queues := r.definitions, r.newQueues(existing)
 	try := func(exchanges []definitions.Exchange, bindings []definitions.Binding) (created, refused []definitions.Entry, err error) {
 		created, refused, err = r.importDefinitions(ctx, &definitions.File{VHosts: f.VHosts, Queues: queues, Exchanges: exchanges, Bindings: bindings}, true)
-		return slices.DeleteFunc(created, func(e definitions.Entry) bool { return e.Kind != "super stream" }),
+		return slices.DeleteFunc(created, func(e definitions.Entry) bool { return e.Kind != "super stream" && e.Kind != "exchange" }),
 			slices.DeleteFunc(refused, func(e definitions.Entry) bool { return slices.Contains(r.report.Refused, e) }), err
 	}
-	if len(f.Exchanges) == 0 {
+	if len(f.Exchanges)+len(f.Bindings) == 0 {
 		return nil, nil
 	}
 	created, refused, err := try(f.Exchanges, f.Bindings)
 	if err != nil || len(refused) == 0 {
 		return created, err
 	}
-	created = nil
 	for _, x := range slices.Clone(f.Exchanges) { // the report does not say to which one a binding belongs
+		if !x.IsSuperStream() {
+			continue
+		}
 		super := key{x.VHost, x.Name}
-		own, refused, err := try([]definitions.Exchange{x}, slices.DeleteFunc(slices.Clone(f.Bindings), func(b definitions.Binding) bool { return key{b.VHost, b.Source} != super }))
-		switch {
-		case err != nil:
+		partitions := slices.DeleteFunc(slices.Clone(f.Bindings), func(b definitions.Binding) bool { return key{b.VHost, b.Source} != super || toExchange(b) })
+		if _, refused, err = try([]definitions.Exchange{x}, partitions); err != nil {
 			return nil, err
-		case len(refused) > 0:
+		}
+		if len(refused) > 0 {
 			r.refuse(refused...)
 			r.leaveOutSuper(f, super, "the cluster refuses a part of it")
-		default:
-			created = append(created, own...)
 		}
 	}
-	return created, nil
+	created, refused, err = try(f.Exchanges, f.Bindings)
+	r.refuse(refused...)
+	return created, err
 }

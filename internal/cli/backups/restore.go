@@ -158,7 +158,7 @@ func (r *restore) check(ctx context.Context, cluster *backup.Catalog, existing m
 	if _, err := r.keepAvailable(ctx, r.definitions, available); err != nil {
 		return err
 	}
-	supers, err := r.trySuperStreams(ctx, existing)
+	supers, err := r.tryExchanges(ctx, existing)
 	if err != nil {
 		return err
 	}

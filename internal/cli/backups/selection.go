@@ -23,7 +23,7 @@ type selection struct {
 
 func (c *selection) addFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&c.vhost, "only-vhost", "", "restore only this virtual host, with its policies, limits, permissions and their users")
-	flags.StringArrayVar(&c.names, "only", nil, "restore only this stream or super stream, from / or --only-vhost; can be repeated")
+	flags.StringArrayVar(&c.names, "only", nil, "restore only this stream, or this super stream or exchange with its streams, from / or --only-vhost; can be repeated")
 	flags.StringVar(&c.intoVHost, "into-vhost", "", "restore the selection into this virtual host")
 	flags.StringVar(&c.as, "as", "", "new name for the one stream that --only selects")
 }
@@ -63,18 +63,22 @@ func (c selection) apply(f *definitions.File) (map[key]key, error) {
 	return targets, nil
 }
 
-// keepNames keeps the named streams and super streams, with the partitions of the latter.
+// keepNames keeps the named streams and exchanges, with the streams that are bound to the latter.
 func (c selection) keepNames(f *definitions.File) error {
 	named := func(vhost, name string) bool { return vhost == c.vhost && slices.Contains(c.names, name) }
 	f.Users, f.Permissions, f.Parameters, f.Policies = nil, nil, nil, nil
 	f.Exchanges = slices.DeleteFunc(f.Exchanges, func(x definitions.Exchange) bool { return !named(x.VHost, x.Name) })
-	f.Bindings = slices.DeleteFunc(f.Bindings, func(b definitions.Binding) bool { return !named(b.VHost, b.Source) })
+	f.Bindings = slices.DeleteFunc(f.Bindings, func(b definitions.Binding) bool {
+		return !named(b.VHost, b.Source) || toExchange(b) && !named(b.VHost, b.Destination)
+	})
 	streams := map[key]bool{}
 	for _, q := range f.Queues {
 		streams[key{q.VHost, q.Name}] = named(q.VHost, q.Name)
 	}
 	for _, b := range f.Bindings {
-		streams[key{b.VHost, b.Destination}] = true
+		if !toExchange(b) {
+			streams[key{b.VHost, b.Destination}] = true
+		}
 	}
 	keepStreams(f, streams)
 	for _, name := range c.names {
@@ -88,7 +92,7 @@ func (c selection) keepNames(f *definitions.File) error {
 // keepStreams removes all other streams and their bindings.
 func keepStreams(f *definitions.File, streams map[key]bool) {
 	f.Queues = slices.DeleteFunc(f.Queues, func(q definitions.Queue) bool { return !streams[key{q.VHost, q.Name}] })
-	f.Bindings = slices.DeleteFunc(f.Bindings, func(b definitions.Binding) bool { return !streams[key{b.VHost, b.Destination}] })
+	f.Bindings = slices.DeleteFunc(f.Bindings, func(b definitions.Binding) bool { return !toExchange(b) && !streams[key{b.VHost, b.Destination}] })
 }
 
 func (c selection) keepVHost(f *definitions.File) {

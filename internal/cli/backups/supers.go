@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/admin/backup/archive"
 	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/cli/terminal"
 )
 
@@ -17,19 +18,37 @@ type partition struct{ stream, key string }
 func partitionsOf(f *definitions.File) map[key][]partition {
 	supers := map[key][]partition{}
 	for _, x := range f.Exchanges {
-		supers[key{x.VHost, x.Name}] = nil
+		if x.IsSuperStream() {
+			supers[key{x.VHost, x.Name}] = nil
+		}
 	}
 	for _, b := range f.Bindings {
 		super := key{b.VHost, b.Source}
-		supers[super] = append(supers[super], partition{b.Destination, b.RoutingKey})
+		if list, ok := supers[super]; ok && !toExchange(b) {
+			supers[super] = append(list, partition{b.Destination, b.RoutingKey})
+		}
 	}
 	return supers
+}
+
+func toExchange(b definitions.Binding) bool { return b.DestinationType == definitions.ToExchange }
+
+// hasExchanges reports whether the definitions route by more than plain super streams.
+func hasExchanges(f *definitions.File) bool {
+	supers := partitionsOf(f)
+	return slices.ContainsFunc(f.Exchanges, func(x definitions.Exchange) bool { return x.Declaration().Traits() != catalog.Traits{} }) ||
+		slices.ContainsFunc(f.Bindings, func(b definitions.Binding) bool {
+			_, fromSuper := supers[key{b.VHost, b.Source}]
+			return !fromSuper || toExchange(b)
+		})
 }
 
 // leaveOutSuper removes a super stream from the definitions. Its partitions stay as plain streams.
 func (s *session) leaveOutSuper(f *definitions.File, super key, because string) archive.Skipped {
 	f.Exchanges = slices.DeleteFunc(f.Exchanges, func(x definitions.Exchange) bool { return key{x.VHost, x.Name} == super })
-	f.Bindings = slices.DeleteFunc(f.Bindings, func(b definitions.Binding) bool { return key{b.VHost, b.Source} == super })
+	f.Bindings = slices.DeleteFunc(f.Bindings, func(b definitions.Binding) bool {
+		return key{b.VHost, b.Source} == super || toExchange(b) && key{b.VHost, b.Destination} == super
+	})
 	return s.leaveOut(archive.Skipped{VHost: super.vhost, Name: super.name, Super: true, Reason: because})
 }
 
