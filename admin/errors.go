@@ -89,7 +89,7 @@ var statuses = []struct {
 	{catalog.ErrSuperStreamExists, http.StatusConflict, "super_stream_exists", "millrace super describe NAME shows its partitions"},
 	{catalog.ErrSuperStreamMissing, http.StatusNotFound, "super_stream_missing", "see millrace super list"},
 	{catalog.ErrExchangeDiffers, http.StatusConflict, "exchange_differs", "choose another name"},
-	{catalog.ErrExchangeMissing, http.StatusNotFound, "exchange_missing", ""},
+	{catalog.ErrExchangeMissing, http.StatusNotFound, "exchange_missing", "see millrace exchange list"},
 	{catalog.ErrStreamExists, http.StatusConflict, "stream_exists", "the stream is there with the same arguments: nothing is left to do"},
 	{catalog.ErrStreamDiffers, http.StatusConflict, StreamDiffers, "millrace stream retention STREAM --set changes the limits of a stream; with --dry-run it says first what would go"},
 	{catalog.ErrStreamMissing, http.StatusNotFound, "stream_missing", "see millrace stream list"},

@@ -139,6 +139,30 @@ paths:
           description: The cluster afterwards.
           content: {application/json: {schema: {$ref: '#/components/schemas/Cluster'}}}
         default: {$ref: '#/components/responses/Failure'}
+  /api/v1/exchanges:
+    get:
+      summary: Lists exchanges, with super streams and the built-in ones.
+      x-tag: management
+      parameters:
+        - {name: vhost, in: query, description: only this virtual host, schema: {type: string}}
+        - {name: exchange, in: query, description: only exchanges of this name; 404 if there is none, schema: {type: string}}
+      responses:
+        '200':
+          description: The exchanges.
+          content: {application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Exchange'}}}}
+        default: {$ref: '#/components/responses/Failure'}
+  /api/v1/bindings:
+    get:
+      summary: Lists the bindings of exchanges, with the partitions of super streams.
+      x-tag: management
+      parameters:
+        - {name: vhost, in: query, description: only this virtual host, schema: {type: string}}
+        - {name: exchange, in: query, description: only exchanges of this name; 404 if there is none, schema: {type: string}}
+      responses:
+        '200':
+          description: The bindings.
+          content: {application/json: {schema: {type: array, items: {$ref: '#/components/schemas/Binding'}}}}
+        default: {$ref: '#/components/responses/Failure'}
   /api/v1/super-streams:
     get:
       summary: Lists super streams with their partitions.
@@ -1411,6 +1435,25 @@ components:
         partitions: {type: integer, minimum: 1, maximum: 1000, description: their keys count from 0}
         binding_keys: {type: array, maxItems: 1000, items: {type: string}}
         arguments: {type: object, description: of each partition, additionalProperties: {type: string}}
+    Exchange:
+      type: object
+      properties:
+        vhost: {type: string}
+        name: {type: string}
+        type: {type: string, enum: [direct, fanout, topic]}
+        super_stream: {type: boolean}
+        auto_delete: {type: boolean}
+        internal: {type: boolean}
+        alternate: {type: string, description: the exchange for messages that match no binding}
+        bindings: {type: integer, description: the number of those that lead from it}
+    Binding:
+      type: object
+      properties:
+        vhost: {type: string}
+        exchange: {type: string}
+        key: {type: string}
+        destination: {type: string}
+        to_exchange: {type: boolean, description: The destination is an exchange and not a stream.}
     SuperStream:
       type: object
       properties:

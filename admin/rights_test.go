@@ -25,6 +25,8 @@ var needs = map[string]string{
 	"GET /api/v1/streams/{vhost}/{stream}/tracking":                "management",
 	"GET /api/v1/streams/{vhost}/{stream}/tracking/{reference}":    "management",
 	"GET /api/v1/streams/{vhost}/{stream}/replicas":                "management",
+	"GET /api/v1/exchanges":                                        "management",
+	"GET /api/v1/bindings":                                         "management",
 	"GET /api/v1/super-streams":                                    "management",
 	"GET /api/v1/super-streams/{vhost}/{super}":                    "management",
 	"GET /api/v1/super-streams/{vhost}/{super}/route":              "management",

@@ -79,7 +79,7 @@ func (s *Server) apiRoutes(p Parts) []Route {
 		trackingAPI{p.Replicas}.routes(),
 		groupsAPI{p.Cluster, s.Clients}.routes(),
 		usersAPI{p.Cluster}.routes(),
-		limitRoutes(p.Cluster), pageRoutes(),
+		limitRoutes(p.Cluster), exchangeRoutes(), pageRoutes(),
 	)
 }
 

@@ -37,6 +37,7 @@ func furnish(t *testing.T, n *harness.Node) {
 	for _, name := range names {
 		must(t, conn.Create(ctx, name, map[string]string{"max-age": "7D", "stream-max-segment-size-bytes": "20000"}))
 	}
+	must(t, (&harness.Node{HTTP: n.Management}).Call("POST", "/api/bindings/%2F/e/amq.topic/q/orders", map[string]any{"routing_key": "order.#"}, nil))
 	for i, name := range partitions {
 		publish(t, conn, name, "", numbered(300-90*i)...)
 	}

@@ -30,8 +30,8 @@ func importDefinitions(t *terminal.Terminal) *cobra.Command {
 	var l apiFlags
 	cmd := &cobra.Command{
 		Use: "definitions FILE", Short: "import RabbitMQ's users, permissions, streams and limits", Args: command.Arguments(1, 1),
-		Long: `Imports virtual hosts, users, permissions, limits, streams, super streams and
-policies from RabbitMQ's exported definitions. It copies no messages.
+		Long: `Imports virtual hosts, users, permissions, limits, streams, super streams, exchanges
+and policies from RabbitMQ's exported definitions. It copies no messages.
 
 The node checks the whole file first. It then imports every entry that it can, and
 names the others with the reason. Existing users get the file's password and tags.

@@ -70,6 +70,8 @@ var namedCommands = []namedCommand{
 	{"permission set --read x -- bob NAME", []string{rig.EntryKey("permission", "NAME", "bob")}},
 	{"super create --vhost shop --partitions 1 -- NAME", []string{rig.EntryKey("super", "shop", "NAME"), rig.EntryKey("stream", "shop", "NAME-0")}},
 	{"super list --vhost=NAME", nil},
+	{"exchange list --vhost=NAME", nil},
+	{"exchange bindings --vhost shop -- NAME", nil},
 	{"super describe --vhost shop -- NAME", nil},
 	{"super route --vhost shop -- NAME NAME", nil},
 	{"super delete --vhost shop --yes -- NAME", []string{rig.EntryKey("super", "shop", "NAME"), rig.EntryKey("stream", "shop", "NAME-0")}},

@@ -154,6 +154,8 @@ func TestTenants_seeTheirOwn(t *testing.T) {
 	}{
 		{"bob", "/api/v1/streams", 200, "shop-orders"},
 		{"bob", "/api/v1/super-streams", 200, "shop-sales"},
+		{"bob", "/api/v1/exchanges", 200, "shop-sales"},
+		{"bob", "/api/v1/bindings", 200, "shop-sales-0"},
 		{"bob", "/api/v1/connections", 200, "bob at shop"},
 		{"bob", "/", 200, "Millrace"},
 		{"bob", "/api/v1/users", 403, "administrator"},

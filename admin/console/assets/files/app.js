@@ -19,7 +19,7 @@ import { Chunks, Segments } from "./views/segments.js";
 import { SignIn } from "./views/signin.js";
 import { Stream } from "./views/stream.js";
 import { Streams } from "./views/streams.js";
-import { SuperStream, SuperStreams } from "./views/superstreams.js";
+import { Exchange, SuperStream, SuperStreams } from "./views/superstreams.js";
 import { Users } from "./views/users.js";
 
 // A view with a parent has no entry in the navigation. right is a field of the session.
@@ -32,6 +32,7 @@ const views = [
   { path: "chunks", title: "Chunks", View: Chunks, parent: "streams" },
   { path: "super-streams", title: "Super streams", View: SuperStreams },
   { path: "super-stream", title: "Super stream", View: SuperStream, parent: "super-streams" },
+  { path: "exchange", title: "Exchange", View: Exchange, parent: "super-streams" },
   { path: "policies", title: "Policies", View: Policies },
   { path: "consumers", title: "Consumers", View: Consumers },
   { path: "connections", title: "Connections", View: Connections },

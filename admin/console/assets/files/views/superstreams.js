@@ -22,11 +22,46 @@ const columns = [
   number("Skew", skewOf, factor, "Messages in the largest partition, compared with the average"),
 ];
 
+/** @param {{auto_delete: boolean, internal: boolean, alternate?: string}} x */
+const featuresOf = (x) => [x.auto_delete && "auto-delete", x.internal && "internal", x.alternate && `alternate ${x.alternate}`].filter(Boolean).join(", ");
+
+const exchangeColumns = [
+  text("Name", (x) => x.name, (name, x) => html`<a href=${href("exchange", { vhost: x.vhost, name })}>${name}</a>`),
+  text("Virtual host", (x) => x.vhost),
+  text("Type", (x) => x.type),
+  number("Bindings", (x) => x.bindings),
+  text("Features", featuresOf),
+];
+
+const bindingColumns = [
+  text("Key", (b) => b.key),
+  text("To", (b) => (b.to_exchange ? "exchange" : "stream")),
+  text("Destination", (b) => b.destination, (name, b) =>
+    b.to_exchange ? html`<a href=${href("exchange", { vhost: b.vhost, name })}>${name}</a>` : streamLink(b.vhost, name)),
+];
+
+/**
+ * Super streams have their own table, and a built-in exchange matters only once it is bound.
+ * @param {{name: string, super_stream: boolean, bindings: number}} x
+ */
+const isShown = (x) => !x.super_stream && (x.bindings > 0 || !x.name.startsWith("amq."));
+
 export function SuperStreams({ user }) {
   const vhosts = useLive(user.administrator && "/api/v1/vhosts", 10_000).data;
+  const exchanges = useLive("/api/v1/exchanges").data?.filter(isShown) ?? [];
   return html`
     <${Heading} title="Super streams">${vhosts && actionButton(createSuperStream(vhosts), "primary")}<//>
-    <${Card} from=${useLive("/api/v1/super-streams")}>${(rows) => html`<${Table} name="super streams" rows=${rows} columns=${columns} sort="Name" />`}<//>`;
+    <${Card} from=${useLive("/api/v1/super-streams")}>${(rows) => html`<${Table} name="super streams" rows=${rows} columns=${columns} sort="Name" />`}<//>
+    ${exchanges.length > 0 && html`<${Card} title="Other exchanges"><${Table} name="exchanges" rows=${exchanges} columns=${exchangeColumns} sort="Name" /><//>`}`;
+}
+
+/** @param {{at: {vhost: string}, params: {name?: string}}} props */
+export function Exchange({ at: { vhost }, params: { name } }) {
+  return html`
+    <${Heading} title=${name ?? "Exchange"} note="Exchange in virtual host ${vhost}" />
+    <${Card} title="Bindings" from=${useLive(url("/api/v1/bindings", { vhost, exchange: name }))}>
+      ${(rows) => html`<${Table} name="bindings" rows=${rows} columns=${bindingColumns} />`}
+    <//>`;
 }
 
 const partitionColumns = (largest) => [
