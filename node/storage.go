@@ -48,7 +48,7 @@ type storage struct {
 	repairer *hosting.Repairer
 	comparer hosting.Comparer
 	scrubber *segstore.Scrubber
-	checks   sync.WaitGroup // runs comparer, scrubber, keeper, files, watchRoom and followFormat
+	checks   sync.WaitGroup // runs comparer, scrubber, keeper, files, checkpoints, watchRoom and followFormat
 
 	times     vfs.Watch     // of all writes and syncs, the metadata's too
 	state     atomic.Uint32 // the disks.State that follows from them
@@ -83,6 +83,9 @@ func (s *storage) open(ctx context.Context, limits *limits, transport *transport
 		return fmt.Errorf("open the data directory: %w", err)
 	}
 	s.store = store
+	if err := store.SharedLogLost(); err != nil {
+		s.log.Error("the newest messages of any stream may be missing here: all replicas of this node are set aside until they have caught up", "error", err)
+	}
 	closeToOthers(c.DataDir, s.log)
 	s.replicas = replication.NewNode(replication.Config{
 		ID: protocol.NodeID(c.NodeName), Store: store, Transport: transport, Limits: protocol.Limits{RetryAfter: retryAfterMS},
@@ -100,6 +103,11 @@ func (s *storage) open(ctx context.Context, limits *limits, transport *transport
 	s.scrubber = store.NewScrubber(segstore.ScrubOptions{Period: c.ScrubPeriod})
 	s.checks.Go(func() { s.scrubber.Run(ctx) })
 	s.checks.Go(func() { s.files.Run(ctx) })
+	s.checks.Go(func() {
+		store.RunCheckpoints(ctx, func(err error) {
+			s.log.Warn("the shared log keeps its records, and streams sync their own files once it is full", "error", err)
+		})
+	})
 	s.checks.Go(func() { s.watchRoom(ctx) })
 	return nil
 }

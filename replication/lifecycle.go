@@ -336,6 +336,6 @@ func (l *lifecycle) scheduleNextTurn() {
 		return
 	}
 	l.marked = durable
-	c.run.log.SaveProgress(nil)
+	c.run.log.NoteProgress()
 	r.releaseBuffers()
 }

@@ -40,6 +40,7 @@ type cursor struct {
 	lastCRC uint32 // of its head
 
 	checkpoint checkpointing
+	unsynced   copyForLog
 }
 
 func (w *writer) trackingKnown() bool { return w.tracking.Known() }
@@ -170,6 +171,7 @@ func (w *writer) write(h *handle, run []*Chunk) error {
 		// A later recovery must not find any part of a failed append.
 		return w.progress.poisonIf(fmt.Errorf("wrote %d of %d bytes: %w", n, total, err), h.Truncate(position))
 	}
+	w.unsynced.add(w.segments.active, position, total, run)
 	return nil
 }
 
@@ -208,7 +210,7 @@ func (w *writer) advance(h *chunk.Header, payload []byte) {
 }
 
 // beginSegment creates the file that starts with this chunk. It syncs the directory before
-// any chunk in the file can count as durable.
+// any chunk in the file can count as durable. A new stream leaves that to the shared log.
 func (w *writer) beginSegment(first *chunk.Header) error {
 	lsn, _, _, _ := w.segments.state.End() // the first chunk's, unless its head is in a gap
 	s := &segment{folder: w.folder, name: manifest.Name{FirstLSN: lsn}, base: first.Start()}
@@ -217,7 +219,10 @@ func (w *writer) beginSegment(first *chunk.Header) error {
 	if err != nil {
 		return fmt.Errorf("create segment %s: %w", s.name, err)
 	}
-	if err := w.folder.fs.SyncDir(w.folder.dir); err != nil {
+	if !w.folder.unsynced {
+		err = w.folder.fs.SyncDir(w.folder.dir)
+	}
+	if err != nil {
 		// The name may not survive a power loss. Even a successful retry would not prove
 		// that it does.
 		return w.progress.poisonIf(errors.Join(err, f.Close()), err)

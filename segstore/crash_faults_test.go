@@ -172,8 +172,14 @@ func faultScripts() (scripts []script) {
 // on without help.
 func TestFaults_everyOperationOfEveryStep(t *testing.T) {
 	segstore.OnlyComputes(t)
-	cases := 0
-	for _, s := range faultScripts() {
+	if cases := strikeAll(t, faultScripts()); cases < 1000 {
+		t.Errorf("only %d faults were struck", cases)
+	}
+}
+
+// strikeAll lets each operation of each script's last step fail in every way, and counts the faults.
+func strikeAll(t *testing.T, scripts []script) (cases int) {
+	for _, s := range scripts {
 		for _, fault := range diskFaults {
 			for _, kill := range []bool{false, true} {
 				for after := 0; ; after++ {
@@ -191,7 +197,5 @@ func TestFaults_everyOperationOfEveryStep(t *testing.T) {
 		}
 	}
 	t.Logf("%d faults", cases)
-	if cases < 1000 {
-		t.Errorf("only %d faults were struck", cases)
-	}
+	return cases
 }

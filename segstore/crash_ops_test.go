@@ -117,6 +117,9 @@ var rareOps = []op{
 		w.log.SetCommit(tail)
 		return w.log.Durable().LSN < tail, w.SaveProgress()
 	}},
+	{'S', "raise the format, which starts the shared log", (*world).raise},
+	{'W', "write the older file of the shared log back", (*world).checkpoint},
+	{'L', "append more than the shared log takes", (*world).appendMuch},
 	{'Z', "die behind the rename of a MANIFEST, and start", func(w *world) (bool, error) { return true, w.dieAtRename() }},
 }
 
@@ -133,6 +136,7 @@ func opOf(letter byte) (op, error) {
 // crashes are not walked. A capital in front of the set-up stands for an image: J
 // and M for a journal or a MANIFEST that is about to be rewritten, D and G for a
 // log that is worth a drop or a merge, N for D and M together, O and Q for D and G with holes.
+// F stands for streams that were created through the shared log.
 type script struct{ setup, steps string }
 
 func (s script) String() string { return s.setup + ":" + s.steps }
@@ -163,6 +167,9 @@ func (s script) setUp(faulty bool) (w *world, idle bool, err error) {
 	if setup != "" && grown[setup[0]] != nil {
 		w, err = fromImage(setup[0], faulty)
 		setup = setup[1:]
+	} else if rest, shared := strings.CutPrefix(setup, "F"); shared {
+		w, err = create(vfstest.NewMem(), faulty, (*world).raise)
+		setup = rest
 	} else {
 		w, err = create(vfstest.NewMem(), faulty)
 	}

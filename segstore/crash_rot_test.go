@@ -84,6 +84,9 @@ func (w *world) checkRot(out *outcome, hit chunk.LSN) (proven []string, err erro
 // whether there was anything to flip.
 func (g *ghost) rotBefore(state *vfstest.Mem, seed uint64) (flipped bool, err error) {
 	disk := powerLoss(state)
+	if len(logged(disk)) > 0 {
+		return false, nil // the replay may undo the flip
+	}
 	file, err := lastSegment(disk)
 	if err != nil || file == "" {
 		return false, err

@@ -168,14 +168,20 @@ type world struct {
 	holes   bool // most user chunks follow a hole
 }
 
-// create makes a node with the stream, empty, and another one beside it.
-func create(disk vfs.FS, faulty bool) (*world, error) {
+// create makes a node with the stream, empty, and another one beside it. It takes the given steps
+// before it creates them.
+func create(disk vfs.FS, faulty bool, first ...func(*world) (bool, error)) (*world, error) {
 	w := newWorld(disk)
 	if faulty {
 		w.faulty = vfstest.NewFaulty(disk)
 	}
 	if err := w.start(nil); err != nil {
 		return nil, err
+	}
+	for _, step := range first {
+		if _, err := step(w); err != nil {
+			return nil, err
+		}
 	}
 	for name, inc := range map[string]chunk.Incarnation{crashStream: crashIncarnation, "/other": otherIncarnation} {
 		if err := w.store.Create(name, inc); err != nil {
@@ -204,7 +210,7 @@ func (w *world) start(before func(n int, what string)) error {
 	}
 	w.syncer, w.store, w.log, w.job = vfs.NewInlineSyncer(), nil, nil, nil
 	var err error
-	w.store, err = segstore.NewStore(segstore.Options{FS: w.process, Dir: crashDir, Syncer: w.syncer, HandlesMax: 2})
+	w.store, err = segstore.NewStore(segstore.Options{FS: w.process, Dir: crashDir, Syncer: w.syncer, HandlesMax: 2, SharedLogBytes: crashSharedLogBytes})
 	return err
 }
 

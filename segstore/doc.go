@@ -1,11 +1,12 @@
 // Package segstore keeps a node's logs on disk.
 //
-// A Store is one node's data directory: the streams' logs, the journal and the quarantine. A
-// Log is one replica's log. It appends chunks to segment files, syncs them in groups, seals
+// A Store is one node's data directory: the streams' logs, the journal, the shared log (package
+// wal) and the quarantine. A Log is one replica's log.
+// It appends chunks to segment files, syncs them in groups, seals
 // full segments, and recovers after a crash. A Reader walks a log's user chunks in order,
 // from memory at the tail and from the files elsewhere.
 //
-//	Append ─▶ active segment ─▶ Sync ─▶ durable tail
+//	Append ─▶ active segment ─▶ Sync, of the segment or of the shared log ─▶ durable tail
 //	   │            │ roll: footer, sealed record
 //	   ▼            ▼
 //	chunk cache   sealed segments ◀── MANIFEST names them

@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/wal"
 )
 
 // folder is the directory of one log, with the means to read, write and sync its files.
@@ -17,10 +18,29 @@ type folder struct {
 	fs         vfs.FS
 	syncer     *vfs.Syncer
 	handles    *handles
+	shared     *wal.Log
 	quarantine quarantine
 	alarm      damageAlarm
 	// reopened reports whether the log has closed, and another Log has opened the folder.
 	reopened func() bool
+	// unsynced is set for a new stream while only the shared log makes its names durable. Only the
+	// mutator uses it.
+	unsynced bool
+}
+
+// syncNames makes a new stream's names durable. Every sync of the stream's own files needs that.
+func (f *folder) syncNames() error {
+	if !f.unsynced {
+		return nil
+	}
+	if err := f.shared.Release(f.inc); err != nil {
+		return err
+	}
+	if err := f.fs.SyncDir(f.dir); err != nil { // the log may have had no record of the first segment
+		return err
+	}
+	f.unsynced = false
+	return nil
 }
 
 // file returns the path of a file of the log.

@@ -74,13 +74,14 @@ func TestFormat_raiseFails(t *testing.T) {
 		must(t, awaited(func(done func(error)) { s.Journal().Promise(1, 7, done) }))
 		after, err := NewStore(Options{FS: mem.Crash(vfstest.Policy{}, vfstest.Seeded(1)), Dir: "data"})
 		must(t, err)
-		if !s.Journal().InForce(journal.Newest) || !after.Journal().InForce(journal.Format2) {
-			t.Errorf("step %d: the format is on disk, but not in force", step)
+		format := s.Journal().Format() // the old one if the shared log could not be made
+		if !s.Journal().InForce(format) || !after.Journal().InForce(format) || after.SharedLogLost() != nil {
+			t.Errorf("step %d: the format is on disk, but not in force or incomplete: %v", step, after.SharedLogLost())
 		}
-		if state, _ := after.Journal().State(1); state.Promise != 7 || after.Journal().Format() != journal.Newest {
+		if state, _ := after.Journal().State(1); state.Promise != 7 || after.Journal().Format() != format {
 			t.Errorf("step %d (%v): %+v in format %v", step, failure, state, after.Journal().Format())
 		}
-		must(t, errors.Join(s.Close(), after.Close()))
+		must(t, errors.Join(s.Journal().Raise(journal.Newest), s.Close(), after.Close()))
 		if !struck {
 			return
 		}

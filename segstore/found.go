@@ -40,7 +40,7 @@ func (s *Store) Found() error {
 // Look checks that the data directory, the journal and the files of some streams still
 // exist. It takes the streams in turn, and reports a missing file to its log as damage. It
 // also creates and removes a probe file: now and then, or every time if suspicious is set.
-// One goroutine calls Look, about once a second. The errors are those of Found.
+// It has the journal's notes synced. One goroutine calls Look, about once a second. The errors are those of Found.
 func (s *Store) Look(suspicious bool) error {
 	if err := s.Found(); err != nil {
 		return err
@@ -48,6 +48,8 @@ func (s *Store) Look(suspicious bool) error {
 	if err := s.journal.Restore(); err != nil {
 		return err
 	}
+	s.journal.Sync(nil)
+	s.shared.Look()
 	if s.search.looks++; suspicious || s.search.looks%triedEvery == 0 {
 		if err := s.probe(); err != nil {
 			return err
@@ -162,6 +164,9 @@ func (s *Store) Rename(name string, inc chunk.Incarnation) error {
 	from, found := s.shutLog(inc)
 	if !found {
 		return nil
+	}
+	if err := s.shared.Release(inc); err != nil {
+		return err
 	}
 	to := segfile.DirName(name, inc)
 	// If the folder has vanished, Open reports that.

@@ -19,6 +19,8 @@ type manifestFile struct {
 	fs  vfs.FS
 	dir string
 	inc chunk.Incarnation
+	// folder, if set, may have names that are not durable yet.
+	folder *folder
 	// state is what the file says, nil while that is not known.
 	state *manifest.State
 	size  int64
@@ -28,10 +30,25 @@ type manifestFile struct {
 
 func (m *manifestFile) path() string { return path.Join(m.dir, segfile.ManifestName) }
 
+// syncNames must precede every change, because the shared log can restore only the first record.
+func (m *manifestFile) syncNames() error {
+	if m.folder == nil {
+		return nil
+	}
+	if err := m.folder.syncNames(); err != nil {
+		m.broken = fmt.Errorf("%w: %w", ErrPoisoned, err)
+		return m.broken
+	}
+	return nil
+}
+
 // append writes one record and syncs it.
 func (m *manifestFile) append(r *manifest.Record) error {
 	if m.broken != nil {
 		return m.broken
+	}
+	if err := m.syncNames(); err != nil {
+		return err
 	}
 	f, err := m.fs.OpenFile(m.path(), os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) && m.state != nil {
@@ -79,6 +96,9 @@ func (m *manifestFile) resync(records []manifest.Record) error {
 
 // rewrite replaces the file by one that holds these records only.
 func (m *manifestFile) rewrite(records []manifest.Record) error {
+	if err := m.syncNames(); err != nil {
+		return err
+	}
 	b := manifest.Encode(m.inc, records)
 	if err := vfs.WriteFileSynced(m.fs, m.path(), b, segfile.FilePerm); err != nil {
 		m.broken = fmt.Errorf("%w: MANIFEST: %w", ErrPoisoned, err)

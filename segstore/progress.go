@@ -148,12 +148,15 @@ func (p *progress) synced(s *segment, tail chunk.Tail, end int64, run uint64, er
 // Holding mu keeps this from undoing a cut. A cut clears the durable tail under mu and then
 // lowers the journal's mark. So a mark written under mu either precedes the lowering, or
 // covers only chunks that the cut has kept.
-func (p *progress) markFirst(s *segment) {
+func (p *progress) markFirst(s *segment, shared bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.marked < s.name.FirstLSN && p.durable.LSN >= s.name.FirstLSN {
 		p.marked = p.durable.LSN
-		p.journal.Progress(p.inc, p.durable.LSN, p.Commit(), nil)
+		p.journal.NoteProgress(p.inc, p.durable.LSN, p.Commit())
+		if !shared { // a replay of the shared log raises the mark too
+			p.journal.Sync(nil)
+		}
 	}
 }
 

@@ -42,7 +42,7 @@ type Recovery struct {
 
 // recovery reads a log's files and brings them into a consistent state, in these steps:
 //
-//  1. List the directory.
+//  1. Take the stream's records out of the shared log, and list the directory.
 //  2. Read MANIFEST, or rebuild it from the footers.
 //  3. Add the sealed records that MANIFEST lacks.
 //  4. Remove obsolete files, and quarantine unknown ones.
@@ -65,7 +65,7 @@ type recovery struct {
 	writer   *writer
 
 	config *Config
-	// fresh means that Create has just made and synced the files.
+	// fresh means that Create has just made the files.
 	fresh bool
 	// files are the segment files that are there, with their sizes.
 	files   map[manifest.Name]int64
@@ -99,6 +99,12 @@ func (l *Log) recover(fresh bool) (Recovery, error) {
 }
 
 func (r *recovery) run() error {
+	// A start must not replay chunks that this recovery cuts off.
+	if !r.fresh {
+		if err := r.folder.shared.Release(r.folder.inc); err != nil {
+			return err
+		}
+	}
 	kept, _ := r.progress.journal.State(r.folder.inc)
 	r.mark, r.Aside = kept.Mark, kept.Aside
 	r.progress.raiseCommit(kept.Commit)
@@ -447,6 +453,8 @@ func (r *recovery) updateJournal() error {
 	damage := r.progress.damage
 	if damage != nil {
 		r.Aside = journal.AsideDamaged
+	} else if r.folder.unsynced && r.progress.tail.LSN == 0 {
+		return nil // the shared log has the new stream's state
 	}
 	return r.folder.syncer.Await(func(done func(error)) {
 		r.progress.journal.Change(r.folder.inc, func(s *journal.StreamState) {

@@ -13,7 +13,7 @@ import (
 
 // manifest reads and folds MANIFEST.
 func (r *recovery) manifest() error {
-	r.segments.records = manifestFile{fs: r.folder.fs, dir: r.folder.dir, inc: r.folder.inc, state: &r.segments.state}
+	r.segments.records = manifestFile{fs: r.folder.fs, dir: r.folder.dir, inc: r.folder.inc, folder: r.folder, state: &r.segments.state}
 	b, exists, err := readIfThere(r.folder.fs, r.segments.records.path())
 	if err != nil {
 		return err

@@ -42,7 +42,10 @@ func (w *writer) seal() error {
 // syncFooter syncs the file, which also makes the tail durable.
 func (w *writer) syncFooter(h *handle, s *segment) error {
 	now := w.progress.status()
-	err := w.folder.syncer.Sync(h.File)
+	err := w.folder.syncNames()
+	if err == nil {
+		err = w.folder.syncer.Sync(h.File)
+	}
 	_, err = w.progress.synced(s, now.tail, w.progress.summary.Size, now.run, err)
 	return err
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/wal"
 )
 
 // Options say where a Store lives and what it may use.
@@ -30,6 +31,8 @@ type Options struct {
 	// open segment files, 1,024 by default.
 	CacheBytes int64
 	HandlesMax int
+	// SharedLogBytes is the size of the shared log. The default follows from the disk's size.
+	SharedLogBytes int64
 	// Damaged, if set, is called once for each damage that recovery, a reader, the scrub or
 	// compaction finds. Any goroutine may call it, so it must not block.
 	Damaged func(l *Log, d *DamageError)
@@ -50,6 +53,8 @@ type Store struct {
 	lock       io.Closer
 	quarantine quarantine
 	journal    *journal.Journal
+	shared     *wal.Log
+	sharedLost error
 	handles    handles
 	cache      cache
 	candidates candidates
@@ -63,20 +68,21 @@ type Store struct {
 	// mu guards the fields below.
 	mu   sync.Mutex
 	dirs map[chunk.Incarnation]string // names below streams/
-	// fresh holds the streams that were created but not opened yet. Their files are durable.
-	fresh  map[chunk.Incarnation]struct{}
+	// fresh holds the streams that were created but not opened yet. The value is true if only the
+	// shared log makes their files durable.
+	fresh  map[chunk.Incarnation]bool
 	logs   map[chunk.Incarnation]*Log // open ones
 	closed bool
 }
 
-// NewStore opens a data directory. It locks it against other processes, reads the node
-// journal, and finishes removals that a crash interrupted. Files in it whose names this
-// program never writes go to quarantine.
+// NewStore opens a data directory. It locks it against other processes, replays the shared log,
+// reads the node journal, and finishes removals that a crash interrupted. Files in it whose names
+// this program never writes go to quarantine.
 //
 // Errors: vfs.ErrLocked, ErrVersion, I/O errors.
 func NewStore(o Options) (*Store, error) {
 	s := &Store{fs: o.FS, dir: o.Dir, syncer: o.Syncer, dirs: map[chunk.Incarnation]string{}, logs: map[chunk.Incarnation]*Log{},
-		fresh: map[chunk.Incarnation]struct{}{}}
+		fresh: map[chunk.Incarnation]bool{}}
 	if s.fs == nil {
 		s.fs = vfs.OS{}
 	}
@@ -98,13 +104,13 @@ func NewStore(o Options) (*Store, error) {
 	if s.handles.max <= 0 {
 		s.handles.max = handlesMaxDefault
 	}
-	if err := s.open(); err != nil {
+	if err := s.open(o.SharedLogBytes); err != nil {
 		return nil, fmt.Errorf("open data directory %s: %w", s.dir, err)
 	}
 	return s, nil
 }
 
-func (s *Store) open() error {
+func (s *Store) open(sharedLogBytes int64) error {
 	// This comes first, or the files of a later release would go to quarantine.
 	if err := journal.CheckFormat(s.fs, s.dir); err != nil {
 		return err
@@ -124,7 +130,7 @@ func (s *Store) open() error {
 	s.lock = lock
 	s.anchor()
 	s.quarantine = quarantine{fs: s.fs, dataDir: s.dir}
-	if err := s.openLocked(); err != nil {
+	if err := s.openLocked(sharedLogBytes); err != nil {
 		return errors.Join(err, s.lock.Close())
 	}
 	return nil
@@ -158,22 +164,20 @@ func (s *Store) makeDir() error {
 	return nil
 }
 
-func (s *Store) openLocked() error {
+func (s *Store) openLocked(sharedLogBytes int64) error {
 	if err := s.fs.SyncDir(s.dir); err != nil {
 		return err
 	}
 	if err := s.listStreams(); err != nil {
 		return err
 	}
-	if err := s.syncNames(); err != nil { // a killed process may have left a new folder unsynced
-		return err
-	}
-	return s.openJournal()
+	return s.openSharedLog(sharedLogBytes)
 }
 
 func (s *Store) openJournal() (err error) {
 	s.journal, err = journal.Open(journal.Options{
 		FS: s.fs, Syncer: s.syncer, DataDir: s.dir, Streams: maps.Keys(s.dirs), Quarantine: s.quarantine.move, Restored: s.mended,
+		Prepare: s.prepareFormat,
 	})
 	return err
 }
@@ -252,60 +256,6 @@ func (s *Store) Has(inc chunk.Incarnation) bool {
 
 func (s *Store) streamDir(dir string) string { return path.Join(s.dir, segfile.StreamsDir, dir) }
 
-// Create makes the files of a new stream and remembers it in the journal. name
-// is the stream's full name, virtual host included; only its hash is used.
-// Error: ErrExists.
-func (s *Store) Create(name string, inc chunk.Incarnation) error {
-	return s.CreateWithPromise(name, inc, 0)
-}
-
-// CreateWithPromise is like Create, and promises an epoch in the same journal record.
-func (s *Store) CreateWithPromise(name string, inc chunk.Incarnation, promise chunk.Epoch) error {
-	dir := segfile.DirName(name, inc)
-	s.mu.Lock()
-	_, exists := s.dirs[inc]
-	if !exists && !s.closed {
-		s.dirs[inc] = dir
-	}
-	closed := s.closed
-	s.mu.Unlock()
-	switch {
-	case closed:
-		return ErrClosed
-	case exists:
-		return fmt.Errorf("create %s: %w", dir, ErrExists)
-	}
-	if err := s.create(s.streamDir(dir), inc, promise); err != nil {
-		s.forget(inc)
-		return fmt.Errorf("create %s: %w", dir, err)
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.fresh[inc] = struct{}{}
-	return nil
-}
-
-func (s *Store) create(dir string, inc chunk.Incarnation, promise chunk.Epoch) error {
-	if err := s.fs.MkdirAll(dir, segfile.DirPerm); err != nil {
-		return err
-	}
-	records := manifestFile{fs: s.fs, dir: dir, inc: inc}
-	// The journal need not wait for MANIFEST: a folder without one opens as an empty log.
-	return s.syncer.Overlap(
-		func() error { return s.recordFolder(inc, promise) },
-		func() error { return records.rewrite(nil) },
-	)
-}
-
-// recordFolder enters a new stream in the journal. The folder's name must be durable first,
-// because a record without a folder means that the files were lost.
-func (s *Store) recordFolder(inc chunk.Incarnation, promise chunk.Epoch) error {
-	if err := s.syncNames(); err != nil {
-		return err
-	}
-	return s.syncer.Await(func(done func(error)) { s.journal.Promise(inc, promise, done) })
-}
-
 // syncNames makes the names of streams' folders durable.
 func (s *Store) syncNames() error {
 	return s.names.Do(func() error { return s.fs.SyncDir(path.Join(s.dir, segfile.StreamsDir)) })
@@ -327,8 +277,9 @@ func (s *Store) Open(inc chunk.Incarnation, c Config) (*Log, Recovery, error) {
 	s.mu.Lock()
 	dir, found := s.dirs[inc]
 	open := s.logs[inc]
-	_, fresh := s.fresh[inc]
+	unsynced, fresh := s.fresh[inc]
 	l := s.newLog(inc, s.streamDir(dir), c)
+	l.folder.unsynced = unsynced
 	if found && open == nil && !s.closed {
 		s.logs[inc] = l
 		delete(s.fresh, inc)
@@ -414,13 +365,19 @@ func (s *Store) Discard(inc chunk.Incarnation) error {
 func (s *Store) removeFolder(inc chunk.Incarnation, gone func() error) error {
 	dir, found := s.shutLog(inc)
 	if !found {
+		if err := s.shared.Release(inc); err != nil { // the folder has vanished
+			return err
+		}
 		return gone()
 	}
 	from, to := s.streamDir(dir), s.streamDir(dir+segfile.RemovedSuffix)
-	if err := s.fs.Rename(from, to); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("remove %s: %w", dir, err)
-	}
-	if err := s.syncNames(); err != nil {
+	err := s.shared.Abandon(inc, func() error {
+		if err := ignoreMissing(s.fs.Rename(from, to)); err != nil {
+			return err
+		}
+		return s.syncNames()
+	})
+	if err != nil {
 		return fmt.Errorf("remove %s: %w", dir, err)
 	}
 	if err := gone(); err != nil {
@@ -439,6 +396,9 @@ func (s *Store) Quarantine(inc chunk.Incarnation) error {
 	dir, found := s.shutLog(inc)
 	if !found {
 		return nil
+	}
+	if err := s.shared.Release(inc); err != nil {
+		return err
 	}
 	if err := s.quarantine.move(s.streamDir(dir)); err != nil {
 		return err
@@ -459,6 +419,7 @@ type StoreStats struct {
 	Damaged int
 	Cache   CacheStats
 	Journal journal.Stats
+	Shared  wal.Stats
 	Syncs   vfs.SyncStats
 }
 
@@ -471,11 +432,11 @@ func (s *Store) Stats() StoreStats {
 		st.Damaged += l.Integrity.count()
 	}
 	st.OpenFiles = s.handles.count()
-	st.Cache, st.Journal, st.Syncs = s.cache.snapshot(), s.journal.Stats(), s.syncer.Stats()
+	st.Cache, st.Journal, st.Shared, st.Syncs = s.cache.snapshot(), s.journal.Stats(), s.shared.Stats(), s.syncer.Stats()
 	return st
 }
 
-// Close closes the logs that are still open, the journal and the directory.
+// Close closes the logs that are still open, empties the shared log, and closes the directory.
 func (s *Store) Close() error {
 	s.mu.Lock()
 	if s.closed {
@@ -489,7 +450,7 @@ func (s *Store) Close() error {
 		errs = append(errs, l.Close())
 		l.shut()
 	}
-	errs = append(errs, s.journal.Close())
+	errs = append(errs, s.shared.Close(), s.journal.Close())
 	if s.ownsSyncer {
 		errs = append(errs, s.syncer.Close())
 	}

@@ -4,6 +4,8 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
+	"github.com/millrace/millrace/segstore/wal"
 )
 
 // syncRequest is one call of Sync on its way. It is pooled with its callback,
@@ -15,8 +17,11 @@ type syncRequest struct {
 	tail     chunk.Tail
 	end      int64
 	run      uint64
-	done     func(chunk.Tail, error)
-	answer   func(error) // r.finish, bound once
+	// shared means that the shared log has the bytes. If it fails, the segment is synced instead,
+	// unless the stream is new and its names depend on the log too.
+	shared, isNew bool
+	done          func(chunk.Tail, error)
+	answer        func(error) // r.finish, bound once
 }
 
 var syncRequests sync.Pool
@@ -39,7 +44,8 @@ func newSyncRequest() *syncRequest {
 // log must be closed and opened again.
 func (l *Log) Sync(done func(durable chunk.Tail, err error)) { l.writer.sync(done) }
 
-// sync passes the active segment's file to the syncer, which calls finish.
+// sync passes a copy of the new bytes to the shared log, or else the active segment's file to the
+// syncer. Both call finish.
 func (w *writer) sync(done func(durable chunk.Tail, err error)) {
 	now, s := w.progress.status(), w.segments.active
 	if now.err != nil || s == nil || now.durable == now.tail {
@@ -53,14 +59,47 @@ func (w *writer) sync(done func(durable chunk.Tail, err error)) {
 	}
 	r := newSyncRequest()
 	r.progress, r.handle, r.segment, r.tail, r.end, r.run, r.done = w.progress, h, s, now.tail, w.progress.summary.Size, now.run, done
+	if w.syncShared(r) {
+		return
+	}
+	if err := w.folder.syncNames(); err != nil {
+		r.finish(err)
+		return
+	}
 	w.folder.syncer.Submit(h.File, r.answer)
 }
 
+// syncShared offers the request to the shared log, and reports whether the log has taken it.
+func (w *writer) syncShared(r *syncRequest) bool {
+	defer w.unsynced.drop()
+	at := r.segment.synced.Load()
+	data := w.unsynced.between(r.segment, at, r.end)
+	// A file that has lost its name goes to the syncer, which reports that.
+	if data == nil || !w.progress.journal.InForce(journal.Format3) || r.handle.Found() != nil {
+		return false
+	}
+	record := wal.Record{Kind: wal.Bytes, Stream: w.folder.inc, Segment: r.segment.name.FirstLSN, Position: at, Last: uint64(r.tail.LSN), Data: data}
+	if at == 0 && w.folder.unsynced {
+		record.Kind = wal.FirstBytes
+	}
+	r.shared, r.isNew = true, w.folder.unsynced
+	if w.folder.shared.Append(&record, r.answer) {
+		return true
+	}
+	r.shared = false
+	return false
+}
+
 func (r *syncRequest) finish(err error) {
+	if err != nil && r.shared && !r.isNew {
+		r.shared = false
+		r.segment.folder.syncer.Submit(r.handle.File, r.answer)
+		return
+	}
 	done := r.done
 	durable, err := r.progress.synced(r.segment, r.tail, r.end, r.run, err)
 	if err == nil {
-		r.progress.markFirst(r.segment)
+		r.progress.markFirst(r.segment, r.shared)
 	}
 	r.segment.folder.handles.release(r.handle)
 	answer := r.answer
@@ -74,6 +113,12 @@ func (l *Log) syncNow() error {
 	return l.folder.syncer.Await(func(done func(error)) { l.Sync(func(_ chunk.Tail, err error) { done(err) }) })
 }
 
-// SaveProgress writes the durable mark and the known commit to the journal. The owner
-// calls it when the log becomes idle. done may be nil. Mutator.
+// SaveProgress writes the durable mark and the known commit to the journal. done may be nil.
+// Mutator.
 func (l *Log) SaveProgress(done func(error)) { l.progress.save(done) }
+
+// NoteProgress is SaveProgress for a log that becomes idle. It leaves the sync to Store.Look, so
+// that any number of streams cost one sync a second. Mutator.
+func (l *Log) NoteProgress() {
+	l.progress.journal.NoteProgress(l.folder.inc, l.Durable().LSN, l.Commit())
+}

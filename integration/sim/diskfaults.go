@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
@@ -31,7 +32,7 @@ func (fl *faults) disturbOne() {
 		rule.Ops, rule.Path = vfstest.OpWrite, "*.seg"
 		rule.Short = w.rng.IntN(100)
 	default:
-		rule.Ops = vfstest.OpSync // of the journal, of MANIFEST too
+		rule.Ops = vfstest.OpSync // of the journal, MANIFEST and the shared log too
 	}
 	w.log("disk", "%s fails %v", n.id, rule.Ops)
 	n.rules = append(n.rules, n.disk.Add(rule))
@@ -208,8 +209,8 @@ func (fl *faults) rotOne() {
 	w.log("rot", "%s %s byte %d", n.id, file, at)
 }
 
-// loseJournalOne takes a node's journal from it, or a bit of it, if the others
-// can do without the node.
+// loseJournalOne takes a node's journal from it, or a bit of it, or half of its shared log, if the
+// others can do without the node.
 func (fl *faults) loseJournalOne() {
 	w := fl.w
 	n := w.anyNode()
@@ -218,9 +219,12 @@ func (fl *faults) loseJournalOne() {
 	}
 	w.reach(markJournalLost)
 	w.log("journal", "%s", n.id)
+	shared := n.store.Journal().InForce(journal.Format3)
 	n.crash()
 	const journal = "d/journal/JOURNAL"
-	if w.chance(500) {
+	if shared && w.chance(300) {
+		n.loseSharedLog()
+	} else if w.chance(500) {
 		_ = n.mem.Remove(journal)
 		_ = n.mem.SyncDir("d/journal")
 	} else {

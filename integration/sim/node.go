@@ -144,7 +144,7 @@ func (n *node) start() {
 			}
 		})
 	})
-	store, err := segstore.NewStore(segstore.Options{FS: n.disk, Dir: "d", Syncer: syncer, CacheBytes: w.opts.cache, HandlesMax: 8})
+	store, err := segstore.NewStore(segstore.Options{FS: n.disk, Dir: "d", Syncer: syncer, CacheBytes: w.opts.cache, HandlesMax: 8, SharedLogBytes: w.sharedLogBytes()})
 	if n.dead {
 		n.die()
 		return
@@ -154,6 +154,10 @@ func (n *node) start() {
 		return
 	}
 	n.store = store
+	if n.checkpoint(life); n.dead {
+		n.die()
+		return
+	}
 	n.repl = replication.NewNode(replication.Config{
 		ID: n.id, Store: store, Clock: clock{n, life}, Scheduler: scheduler{n, life}, Transport: transport{n, life},
 		Limits: w.opts.limits, RetainEvery: w.opts.retainEvery, Clocks: n.otherClocks, CompactBytesPerSecond: w.opts.compactRate,

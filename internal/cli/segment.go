@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -20,6 +21,8 @@ import (
 	"github.com/millrace/millrace/internal/cli/terminal"
 	"github.com/millrace/millrace/internal/hosting"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/offline"
+	"github.com/millrace/millrace/segstore/vfs"
 )
 
 func segmentCommand(t *terminal.Terminal) *cobra.Command {
@@ -38,16 +41,22 @@ type source struct {
 	replicaFlags
 	dataDir     string
 	incarnation string
+	warnings    io.Writer
 }
 
 func (s *source) addFlags(cmd *cobra.Command, t *terminal.Terminal, byDefault string) {
 	s.replicaFlags.addFlags(cmd, t, byDefault)
+	s.warnings = t.Err
 	cmd.Flags().StringVar(&s.dataDir, "data-dir", "", "read the files of a stopped node in this folder instead of asking a running one")
 	cmd.Flags().StringVar(&s.incarnation, "incarnation", "", "16 hex digits; for files that were moved out of their stream's folder")
 }
 
 // folders returns the folders of the named stream, or of all streams if name is empty.
 func (s *source) folders(name string) ([]admin.StreamFolder, error) {
+	if missing, err := offline.Unreplayed(vfs.OS{}, s.dataDir); err == nil && len(missing) > 0 {
+		fmt.Fprintf(s.warnings, "After a power loss, the newest chunks of %s are only in the node's shared log. They look missing or damaged until the node has started again.\n",
+			output.Plural(len(missing), "stream"))
+	}
 	if name == "" {
 		return admin.StreamFolders(s.dataDir)
 	}

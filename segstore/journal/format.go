@@ -63,6 +63,11 @@ func (j *Journal) InForce(f Format) bool { return j.inForce.Load() >= uint32(f.V
 // Raise durably moves the directory to a newer format, and never to an older one. A crash
 // leaves the old journal or the new one, with the same states. It may be retried.
 func (j *Journal) Raise(to Format) error {
+	if j.prepare != nil && !j.InForce(to) {
+		if err := j.prepare(to); err != nil {
+			return err
+		}
+	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	switch {

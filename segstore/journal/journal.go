@@ -31,6 +31,7 @@ type Journal struct {
 	syncer   *vfs.Syncer
 	lost     error
 	restored func(file string)
+	prepare  func(Format) error
 	// inForce is the version of the format that the file is known to hold durably.
 	inForce atomic.Uint32
 
@@ -78,6 +79,8 @@ type Options struct {
 	Quarantine func(file string) error
 	// Restored is called after a vanished file was written again. It must not block.
 	Restored func(file string)
+	// Prepare, if set, creates what a directory must hold before Raise gives it a format.
+	Prepare func(Format) error
 }
 
 // Open reads the node's journal, and moves a damaged one to quarantine. If the journal is
@@ -85,7 +88,7 @@ type Options struct {
 // sets every stream aside, and Lost returns the reason.
 func Open(o Options) (*Journal, error) {
 	fsys, streams := o.FS, o.Streams
-	j := &Journal{fs: fsys, dir: path.Join(o.DataDir, segfile.JournalDir), syncer: o.Syncer, restored: o.Restored, format: Format1}
+	j := &Journal{fs: fsys, dir: path.Join(o.DataDir, segfile.JournalDir), syncer: o.Syncer, restored: o.Restored, prepare: o.Prepare, format: Format1}
 	if err := fsys.MkdirAll(j.dir, segfile.DirPerm); err != nil {
 		return nil, err
 	}
@@ -179,10 +182,20 @@ func (j *Journal) Promise(inc chunk.Incarnation, epoch chunk.Epoch, done func(er
 
 // Progress remembers the durable mark and the known commit. Neither goes down.
 func (j *Journal) Progress(inc chunk.Incarnation, mark, commit chunk.LSN, done func(error)) {
-	j.Change(inc, func(s *StreamState) {
+	j.Change(inc, progress(mark, commit), done)
+}
+
+// NoteProgress is Progress without a sync of its own. It drops an error, because the mark is only
+// a lower bound.
+func (j *Journal) NoteProgress(inc chunk.Incarnation, mark, commit chunk.LSN) {
+	_ = j.Note(inc, progress(mark, commit))
+}
+
+func progress(mark, commit chunk.LSN) func(*StreamState) {
+	return func(s *StreamState) {
 		s.Mark = max(s.Mark, mark)
 		s.Commit = max(s.Commit, min(commit, s.Mark))
-	}, done)
+	}
 }
 
 // Lower takes the durable mark back to n, and the known commit with it: before
@@ -201,20 +214,42 @@ func (j *Journal) SetAside(inc chunk.Incarnation, why Aside, done func(error)) {
 // short, and may be nil.
 func (j *Journal) Change(inc chunk.Incarnation, change func(*StreamState), done func(error)) {
 	j.mu.Lock()
+	j.sync(j.change(inc, change), done)
+}
+
+// Note is Change without a sync. The state is durable after the next Change or Sync.
+func (j *Journal) Note(inc chunk.Incarnation, change func(*StreamState)) error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.change(inc, change)
+}
+
+// Sync makes all states durable, and calls done as Change does.
+func (j *Journal) Sync(done func(error)) {
+	j.mu.Lock()
+	var err error
+	if j.suspect || j.closed {
+		err = j.write(nil)
+	}
+	j.sync(err, done)
+}
+
+// change writes a stream's new state. The caller holds mu.
+func (j *Journal) change(inc chunk.Incarnation, change func(*StreamState)) error {
 	was, known := j.states[inc]
 	s := was
 	change(&s)
-	if known && s == was && !j.suspect && !j.closed && j.file.waiting == 0 {
-		j.mu.Unlock()
-		answer(done, nil)
-		return
+	if known && s == was && !j.suspect && !j.closed {
+		return nil
 	}
 	j.states[inc] = s
-	j.append(AppendState(nil, j.id, inc, j.file.synced, &s), done, func() {
+	err := j.write(AppendState(nil, j.id, inc, j.file.synced, &s))
+	if err != nil {
 		if j.states[inc] = was; !known {
 			delete(j.states, inc)
 		}
-	})
+	}
+	return err
 }
 
 // Remove forgets a stream.
@@ -222,28 +257,24 @@ func (j *Journal) Remove(inc chunk.Incarnation, done func(error)) {
 	j.mu.Lock()
 	was, known := j.states[inc]
 	delete(j.states, inc)
-	j.append(AppendGone(nil, j.id, inc, j.file.synced), done, func() {
-		if known {
-			j.states[inc] = was
-		}
-	})
+	err := j.write(AppendGone(nil, j.id, inc, j.file.synced))
+	if err != nil && known {
+		j.states[inc] = was
+	}
+	j.sync(err, done)
 }
 
-// append writes a record and requests a sync. It calls undo if the write fails. The caller
-// holds mu, and append releases it.
-func (j *Journal) append(record []byte, done func(error), undo func()) {
-	err := j.write(record)
+// sync requests a sync, unless the write before it has failed or everything is durable. The caller
+// holds mu, and sync releases it.
+func (j *Journal) sync(written error, done func(error)) {
 	f, end := j.file, j.size
-	if err == nil {
-		f.waiting++
-	} else {
-		undo()
-	}
-	j.mu.Unlock()
-	if err != nil {
-		answer(done, err)
+	if written != nil || f.synced == end {
+		j.mu.Unlock()
+		answer(done, written)
 		return
 	}
+	f.waiting++
+	j.mu.Unlock()
 	j.syncer.Submit(f.File, func(err error) {
 		j.synced(f, end, err)
 		if errors.Is(err, vfs.ErrPoisoned) || errors.Is(err, vfs.ErrGone) {

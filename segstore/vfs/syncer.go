@@ -1,8 +1,10 @@
 package vfs
 
 import (
+	"cmp"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -132,6 +134,29 @@ func (s *Syncer) Overlap(first, second func() error) error {
 	go func() { ended <- first() }()
 	err := second()
 	return errors.Join(<-ended, err)
+}
+
+// eachAtOnce is how many operations Each runs at once. Syncs that overlap share the commits of
+// the file system's journal.
+const eachAtOnce = 32
+
+// Each runs n independent operations that wait for the disk, and returns the first one's error. An
+// inline Syncer runs them in their order.
+func (s *Syncer) Each(n int, operation func(i int) error) error {
+	errs := make([]error, n)
+	var next atomic.Int64
+	work := func() {
+		for i := next.Add(1) - 1; i < int64(n); i = next.Add(1) - 1 {
+			errs[i] = operation(int(i))
+		}
+	}
+	var others sync.WaitGroup
+	for i := 1; i < min(n, eachAtOnce) && !s.inline; i++ {
+		others.Go(work)
+	}
+	work()
+	others.Wait()
+	return cmp.Or(errs...)
 }
 
 // Forget drops the record of a failed sync of f. Call it when closing f.

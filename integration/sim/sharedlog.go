@@ -1,0 +1,45 @@
+package sim
+
+import "github.com/millrace/millrace/segstore/journal"
+
+// sharedLogBytes lets the shared log fill many times in a run, at a size that depends on the seed.
+func (w *World) sharedLogBytes() int64 { return 8 << 10 << (w.seed % 7) }
+
+// sharesLog reports whether this seed's nodes raise their format as soon as they start. The other
+// seeds stand for a cluster that still has an older member.
+func (w *World) sharesLog() bool { return w.seed%4 != 1 }
+
+// checkpoint does what a node's own goroutines do: it raises the format, takes steps of the shared
+// log's checkpoint, and has the journal's notes synced.
+func (n *node) checkpoint(life int) {
+	w := n.w
+	if w.sharesLog() {
+		_ = n.store.Journal().Raise(journal.Format3) // the next round tries again
+	}
+	more, _ := n.store.CheckpointStep()
+	n.store.Journal().Sync(nil)
+	if stats := n.store.Stats().Shared; stats.Checkpoints > 1 {
+		w.reach(markSharedLogReused)
+	} else if stats.Records > 0 && stats.Refusals > 0 {
+		w.reach(markSharedLogFull)
+	}
+	pause := w.opts.pace * w.between(50*millisecond, 500*millisecond)
+	if more {
+		pause = w.between(millisecond, 20*millisecond)
+	}
+	w.after(pause, func() {
+		if n.lives(life) && !n.dead {
+			n.checkpoint(life)
+		}
+		if n.lives(life) && n.dead {
+			n.die()
+		}
+	})
+}
+
+// loseSharedLog removes a file of a stopped node's shared log.
+func (n *node) loseSharedLog() {
+	n.w.reach(markSharedLogLost)
+	_ = n.mem.Remove([]string{"d/journal/WAL.0", "d/journal/WAL.1"}[n.w.rng.IntN(2)])
+	_ = n.mem.SyncDir("d/journal")
+}

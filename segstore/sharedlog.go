@@ -1,0 +1,148 @@
+package segstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
+	"github.com/millrace/millrace/segstore/wal"
+)
+
+const (
+	// The shared log takes 1/128 of the disk, within these bounds.
+	sharedLogBytesMin = 256 << 10
+	sharedLogBytesMax = 64 << 20
+	sharedLogShare    = 128
+
+	// checkpointPause lies between two streams of a checkpoint that is ahead. A checkpoint then
+	// takes about 600 of a disk's writes a second.
+	checkpointPause = 5 * time.Millisecond
+)
+
+// openSharedLog replays the shared log, and then opens the journal. The replay comes first,
+// because it may create folders that a lost journal must set aside.
+func (s *Store) openSharedLog(bytes int64) (err error) {
+	if bytes <= 0 {
+		bytes = sharedLogBytesMax
+		if capacity, err := s.Capacity(); err == nil && capacity > 0 {
+			bytes = int64(min(max(capacity/sharedLogShare, sharedLogBytesMin), sharedLogBytesMax))
+		}
+	}
+	s.shared, err = wal.Open(wal.Options{FS: s.fs, Syncer: s.syncer, DataDir: s.dir, FileBytes: bytes / 2, WriteBack: s.writeBack})
+	if err != nil {
+		return err
+	}
+	replayed, err := s.replay()
+	if err == nil {
+		err = s.syncNames() // also of folders that a killed process has left unsynced
+	}
+	if err == nil {
+		err = s.openJournal()
+	}
+	if err == nil {
+		if err = s.finishReplay(replayed); err != nil {
+			_ = s.journal.Close()
+		}
+	}
+	if err != nil {
+		_ = s.shared.Close() // it was not started, so it keeps its records
+	}
+	return err
+}
+
+// replay writes the records to the streams' files, and returns what they prove about each stream.
+func (s *Store) replay() (map[chunk.Incarnation]journal.StreamState, error) {
+	var mu sync.Mutex
+	proven := map[chunk.Incarnation]journal.StreamState{}
+	err := s.shared.Replay(func(inc chunk.Incarnation, records iter.Seq2[*wal.Record, error]) error {
+		w := writeBack{store: s, inc: inc, starting: true}
+		err := w.run(records)
+		mu.Lock()
+		defer mu.Unlock()
+		proven[inc] = w.proven
+		return err
+	})
+	return proven, err
+}
+
+// finishReplay tells the journal what the replay has found. Only then may the log be emptied.
+func (s *Store) finishReplay(proven map[chunk.Incarnation]journal.StreamState) error {
+	inForce, lost := s.journal.InForce(journal.Format3), s.shared.Lost()
+	if errors.Is(lost, wal.ErrMissing) && !inForce {
+		lost = nil // older formats have no shared log
+	}
+	for _, inc := range slices.Sorted(maps.Keys(proven)) {
+		// The mark also reveals a file or a folder that was lost together with the power.
+		if _, known := s.journal.State(inc); known || s.Has(inc) {
+			if err := s.journal.Note(inc, atLeast(proven[inc])); err != nil {
+				return err
+			}
+		}
+	}
+	if s.sharedLost = lost; lost != nil {
+		for _, stream := range s.List() {
+			if err := s.journal.Note(stream.Incarnation, func(kept *journal.StreamState) { kept.Aside = journal.AsideJournalLost }); err != nil {
+				return err
+			}
+		}
+	}
+	if err := s.syncer.Await(s.journal.Sync); err != nil {
+		return err
+	}
+	if errors.Is(lost, wal.ErrDamaged) {
+		if err := s.shared.Quarantine(s.quarantine.move); err != nil {
+			return err
+		}
+	}
+	if inForce || lost != nil || s.shared.Stats().Bytes > 0 {
+		return s.shared.Start()
+	}
+	return nil
+}
+
+// prepareFormat creates the shared log before the directory gets format 3. From then on a missing
+// file means a loss.
+func (s *Store) prepareFormat(to journal.Format) error {
+	if to.Version < journal.Format3.Version {
+		return nil
+	}
+	return s.shared.Start()
+}
+
+// SharedLogLost returns why the start has set all replicas aside for want of the shared log, or nil.
+func (s *Store) SharedLogLost() error { return s.sharedLost }
+
+// CheckpointStep takes one step of a checkpoint of the shared log, and reports whether more is due.
+// Without checkpoints the log fills up, and each stream syncs its own file. One goroutine at a time
+// may call CheckpointStep or RunCheckpoints.
+func (s *Store) CheckpointStep() (more bool, err error) {
+	progress, err := s.shared.Checkpoint()
+	return progress != wal.Idle && err == nil, err
+}
+
+// RunCheckpoints keeps room in the shared log until ctx ends. It calls failed for the first of a
+// series of failures. Look has a failed checkpoint tried again.
+func (s *Store) RunCheckpoints(ctx context.Context, failed func(error)) {
+	for failing := false; ctx.Err() == nil; {
+		progress, err := s.shared.Checkpoint()
+		if err != nil && !failing {
+			failed(fmt.Errorf("checkpoint of the shared log: %w", err))
+		}
+		switch failing = err != nil; {
+		case failing || progress == wal.Idle:
+			select {
+			case <-s.shared.Due():
+			case <-ctx.Done():
+			}
+		case progress == wal.Ahead:
+			time.Sleep(checkpointPause)
+		}
+	}
+}

@@ -1,0 +1,87 @@
+package wal
+
+import (
+	"fmt"
+
+	"github.com/millrace/millrace/segstore/vfs"
+)
+
+// appender collects records in batches. To the Syncer it is a file whose sync first writes the
+// waiting batches. So records that arrive during one sync share the next write and sync.
+//
+// A failure ends an appender. The log gets a new one after it was emptied.
+type appender struct {
+	vfs.File // nil: a Syncer calls only Datasync and Found
+	log      *Log
+
+	// Log.mu guards these.
+	waiting []batch
+	spare   []byte
+	err     error
+}
+
+// batch is the bytes of one write.
+type batch struct {
+	file   int
+	at     int64
+	number uint64
+	bytes  []byte
+}
+
+// add puts a record at the end of the current file, and returns its position. The caller holds mu.
+func (a *appender) add(r *Record) (at int64, err error) {
+	l := a.log
+	f := &l.files[l.current]
+	if err := f.grow(f.end+int64(batchHeadLength+r.length()), l.step()); err != nil {
+		return 0, err
+	}
+	last := len(a.waiting) - 1
+	if last < 0 || a.waiting[last].file != l.current || len(a.waiting[last].bytes)+r.length() > batchBytesMax {
+		l.batches++
+		a.waiting = append(a.waiting, batch{l.current, f.end, l.batches, append(a.spare, zeros[:batchHeadLength]...)})
+		a.spare, last = nil, last+1
+		f.end += batchHeadLength
+	}
+	at = f.end
+	a.waiting[last].bytes = appendRecord(a.waiting[last].bytes, f.salt, at, r)
+	f.end += int64(r.length())
+	return at, nil
+}
+
+// Datasync writes and syncs the batches that wait now, one after the other.
+func (a *appender) Datasync() error {
+	l := a.log
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for n := len(a.waiting); n > 0 && a.err == nil; n-- {
+		b := a.waiting[0]
+		a.waiting = append(a.waiting[:0], a.waiting[1:]...)
+		f := l.files[b.file]
+		l.mu.Unlock()
+		err := b.write(&f)
+		l.mu.Lock()
+		if err != nil {
+			a.err = fmt.Errorf("the shared log: %w", err)
+			l.signal()
+			break
+		}
+		l.files[b.file].synced = b.at + int64(len(b.bytes))
+		a.spare = b.bytes[:0]
+		l.stats.Syncs++
+	}
+	return a.err
+}
+
+func (b *batch) write(f *file) error {
+	putBatchHead(b.bytes, f.salt, b.at, b.number)
+	if _, err := f.WriteAt(b.bytes, b.at); err != nil {
+		return err
+	}
+	if err := f.Datasync(); err != nil {
+		return err
+	}
+	return f.Found()
+}
+
+// Found has nothing to do, because Datasync has looked for each file that it wrote.
+func (a *appender) Found() error { return nil }

@@ -1,0 +1,107 @@
+package wal
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/vfs"
+)
+
+// round is the checkpoint in progress.
+type round struct {
+	streams []chunk.Incarnation // those with records in the older file
+	done    int
+}
+
+// Progress says what is left after a step of a checkpoint.
+type Progress uint8
+
+const (
+	// Idle means that nothing is left.
+	Idle Progress = iota
+	// Ahead means that the next step may wait, to leave the disk to the confirms.
+	Ahead
+	// Behind means that the current file fills faster than the older one is written back.
+	Behind
+)
+
+// Due receives a value when Checkpoint has work.
+func (l *Log) Due() <-chan struct{} { return l.due }
+
+func (l *Log) signal() {
+	select {
+	case l.due <- struct{}{}:
+	default:
+	}
+}
+
+// Look notices a file that has vanished, and has a failed checkpoint tried again.
+func (l *Log) Look() {
+	l.emptying.RLock()
+	defer l.emptying.RUnlock()
+	l.mu.Lock()
+	files, out := l.files, l.out
+	l.mu.Unlock()
+	var gone error
+	for i := range files {
+		if out != nil && gone == nil {
+			gone = files[i].Found()
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if errors.Is(gone, vfs.ErrGone) && out.err == nil {
+		out.err = gone
+	}
+	if l.failed() || !l.files[1-l.current].empty() {
+		l.signal()
+	}
+}
+
+// failed reports whether the log needs a restart. The caller holds mu.
+func (l *Log) failed() bool { return l.started && (l.out == nil || l.out.err != nil) }
+
+// Checkpoint takes one step towards an empty older file: it writes back one stream, or empties the
+// file at the end. It also restarts a log that has failed. One goroutine at a time may call it.
+func (l *Log) Checkpoint() (Progress, error) {
+	l.mu.Lock()
+	failed := l.failed()
+	l.mu.Unlock()
+	if failed {
+		return Idle, l.Start()
+	}
+	l.emptying.RLock()
+	defer l.emptying.RUnlock()
+	l.mu.Lock()
+	older, out := 1-l.current, l.out
+	f, filled := l.files[older], l.files[l.current].end
+	if out != nil && !f.empty() && l.round.streams == nil {
+		l.round.streams = slices.DeleteFunc(l.streams.sorted(), func(inc chunk.Incarnation) bool { return !l.streams[inc].in[older] })
+	}
+	l.mu.Unlock()
+	switch r := &l.round; {
+	case out == nil || f.empty():
+		return Idle, nil
+	case f.synced < f.end:
+		return Behind, l.syncer.Sync(out)
+	case r.done < len(r.streams):
+		inc := r.streams[r.done]
+		if err := l.withStream(inc, func(s *stream) error { return l.writeStream(inc, s, l.writeBack) }); err != nil {
+			return Idle, err
+		}
+		// The round should end when the current file is half full.
+		if r.done++; int64(r.done)*l.fileBytes < 2*filled*int64(len(r.streams)) {
+			return Behind, nil
+		}
+		return Ahead, nil
+	}
+	if err := l.emptyFile(older); err != nil {
+		return Idle, err
+	}
+	l.round = round{}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.stats.Checkpoints++
+	return Idle, nil
+}

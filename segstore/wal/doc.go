@@ -1,0 +1,18 @@
+// Package wal is a node's shared log: a write-ahead log that lets all streams share one sync.
+//
+// A stream writes its chunks to its own segment file, and gives this log a copy. One write and one
+// sync then make the copies of all waiting streams durable. The segment files are synced later.
+//
+//	Append ─▶ batch ─▶ current file ─ full ─▶ older file ─▶ write-back ─▶ empty file
+//	                        ▲                                                 │
+//	                        └─────────────────────────────────────────────────┘
+//
+// A record leaves the log only through a write-back: the owner writes its bytes again, and syncs
+// them. So nothing depends on what the page cache has done with the first write. A checkpoint
+// writes back the older file, Release one stream, and a start or stop all of them.
+//
+// The package does not know what a segment is. segstore/FORMAT.md describes the bytes, and argues
+// each crash state.
+//
+// Read first: Log, Record, writeback.go.
+package wal

@@ -1,0 +1,60 @@
+package wal
+
+import (
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// index says where each stream's records are. Log.mu guards it.
+type index map[chunk.Incarnation]*stream
+
+// stream is a stream with records that a start would replay.
+type stream struct {
+	// writing is held during a write-back of the stream. Take it before Log.mu.
+	writing sync.Mutex
+	// places are the records that were not written back yet, oldest first.
+	places []place
+	// in says which files hold records. That outlasts the write-back, until the file is emptied.
+	in [2]bool
+}
+
+type place struct {
+	at, length uint32
+	file       uint8
+	doubtful   bool
+}
+
+func (x index) add(r *Record, file int, at int64) {
+	s := x[r.Stream]
+	if s == nil {
+		s = &stream{}
+		x[r.Stream] = s
+	}
+	s.places = append(s.places, place{at: uint32(at), length: uint32(r.length()), file: uint8(file)})
+	s.in[file] = true
+}
+
+// doubt marks all records so far.
+func (x index) doubt() {
+	for _, s := range x {
+		for i := range s.places {
+			s.places[i].doubtful = true
+		}
+	}
+}
+
+// sorted returns the streams in an order that is the same in every run.
+func (x index) sorted() []chunk.Incarnation { return slices.Sorted(maps.Keys(x)) }
+
+// forget removes what an emptied file held.
+func (x index) forget(file int) {
+	for inc, s := range x {
+		s.places = slices.DeleteFunc(s.places, func(p place) bool { return int(p.file) == file })
+		if s.in[file] = false; !s.in[1-file] {
+			delete(x, inc)
+		}
+	}
+}

@@ -1,0 +1,164 @@
+package wal
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math"
+)
+
+// load opens both files and indexes their records, the older file first.
+func (l *Log) load(flag int) error {
+	var scanners [2]*scanner
+	for i := range l.files {
+		f, err := l.fs.OpenFile(l.name(i), flag, 0)
+		if errors.Is(err, fs.ErrNotExist) {
+			l.lost = fmt.Errorf("%w: %s", ErrMissing, l.name(i))
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		l.files[i].File = f
+		if scanners[i], err = newScanner(&l.files[i]); errors.Is(err, ErrDamaged) {
+			l.lost = err
+		} else if err != nil {
+			return err
+		}
+	}
+	unreadable := l.lost != nil
+	if scanners[1].number() > scanners[0].number() {
+		l.current = 1
+	}
+	for _, i := range []int{1 - l.current, l.current} {
+		if err := l.loadFile(i, scanners[i]); err != nil {
+			return err
+		}
+	}
+	if unreadable {
+		l.streams.doubt() // that file may be the newer one
+	}
+	return nil
+}
+
+// loadFile indexes one file. A batch is written only after the one before it is durable. So a bad
+// batch is a torn write if it is the last one, and damage otherwise.
+func (l *Log) loadFile(i int, s *scanner) error {
+	if s == nil {
+		return nil
+	}
+	f := &l.files[i]
+	for s.batch != nil {
+		if s.at != f.end || l.batches != 0 && s.number() != l.batches+1 {
+			l.lost = fmt.Errorf("%w: %s before byte %d", ErrDamaged, l.name(i), s.at)
+			l.streams.doubt()
+		}
+		s.records(func(r *Record, at int64) {
+			if r.Kind == void {
+				delete(l.streams, r.Stream)
+			} else {
+				l.streams.add(r, i, at)
+			}
+		})
+		l.batches, f.end = s.number(), s.at+int64(len(s.batch))
+		f.synced = f.end
+		if err := s.next(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// scanner walks the valid batches of a file, and skips all other bytes.
+type scanner struct {
+	in    *bufio.Reader
+	salt  uint64
+	at    int64
+	batch []byte // the one at that position; nil at the end of the file
+}
+
+// newScanner reads the file's head and its first batch. Errors: ErrDamaged, I/O errors.
+func newScanner(f *file) (*scanner, error) {
+	size, err := f.Size()
+	if err != nil {
+		return nil, err
+	}
+	size = min(size, math.MaxUint32)
+	s := &scanner{in: bufio.NewReaderSize(io.NewSectionReader(f, 0, size), int(min(size+batchHeadLength, 2*batchBytesMax)))}
+	head, err := s.peek(fileHeadLength)
+	if err != nil {
+		return nil, err
+	}
+	salt, ok := decodeFileHead(head)
+	if !ok {
+		return nil, fmt.Errorf("%w: the first bytes of %s", ErrDamaged, f.Name())
+	}
+	*f = file{File: f.File, salt: salt, end: fileHeadLength, synced: fileHeadLength, size: size}
+	s.salt, s.batch = salt, head
+	return s, s.next()
+}
+
+// number returns that of the current batch, or 0.
+func (s *scanner) number() uint64 {
+	if s == nil || s.batch == nil {
+		return 0
+	}
+	return be.Uint64(s.batch[8:])
+}
+
+// peek returns the next n bytes, or fewer at the end of the file.
+func (s *scanner) peek(n int) ([]byte, error) {
+	b, err := s.in.Peek(min(n, s.in.Size()))
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return b, err
+}
+
+func (s *scanner) skip(n int) {
+	_, _ = s.in.Discard(n) // these bytes are buffered
+	s.at += int64(n)
+}
+
+// next moves to the next valid batch.
+func (s *scanner) next() error {
+	s.skip(len(s.batch))
+	for {
+		s.batch = nil
+		head, err := s.peek(batchHeadLength)
+		if err != nil || len(head) < batchHeadLength {
+			return err
+		}
+		if _, length, ok := decodeBatchHead(head, s.salt, s.at); ok {
+			if s.batch, err = s.peek(length); err != nil {
+				return err
+			}
+			if len(s.batch) == length && s.records(func(*Record, int64) {}) {
+				return nil
+			}
+		}
+		// Each batch begins with the salt.
+		rest, _ := s.in.Peek(s.in.Buffered())
+		salt := be.AppendUint64(nil, s.salt)
+		if found := bytes.Index(rest[1:], salt); found >= 0 {
+			s.skip(1 + found)
+		} else {
+			s.skip(len(rest) - len(salt) + 1)
+		}
+	}
+}
+
+// records shows the batch's records with their positions. It returns false at a bad one.
+func (s *scanner) records(show func(r *Record, at int64)) bool {
+	var r Record
+	for i, ok := batchHeadLength, false; i < len(s.batch); i += r.length() {
+		if r, ok = decodeRecord(s.batch[i:], s.salt, s.at+int64(i)); !ok {
+			return false
+		}
+		show(&r, s.at+int64(i))
+	}
+	return true
+}

@@ -1,0 +1,168 @@
+package wal
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"os"
+	"path"
+	"sync"
+
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/segfile"
+	"github.com/millrace/millrace/segstore/vfs"
+)
+
+// The reasons why a start may not have found all records.
+var (
+	ErrMissing = errors.New("a file of the shared log is missing")
+	ErrDamaged = errors.New("the shared log is damaged")
+)
+
+// WriteBack writes one stream's records to its files, and makes them durable. A record's Data is
+// valid until the next record. It may run for several streams at once.
+type WriteBack func(stream chunk.Incarnation, records iter.Seq2[*Record, error]) error
+
+// Options are what a Log needs of its store.
+type Options struct {
+	FS      vfs.FS
+	Syncer  *vfs.Syncer
+	DataDir string
+	// FileBytes is the size at which one of the two files is full.
+	FileBytes int64
+	WriteBack WriteBack
+}
+
+// Log is the shared log. Its methods may be called concurrently, except where they say otherwise.
+type Log struct {
+	fs        vfs.FS
+	syncer    *vfs.Syncer
+	dir       string
+	fileBytes int64
+	writeBack WriteBack
+	lost      error
+	due       chan struct{}
+
+	// emptying is held for writing while both files are emptied, and for reading by all other
+	// write-backs. Take it first.
+	emptying sync.RWMutex
+	round    round // only Checkpoint uses it
+
+	mu      sync.Mutex // guards the fields below
+	files   [2]file
+	current int       // the file that takes records
+	batches uint64    // the number of the last batch
+	out     *appender // nil before Start, during a restart, and after Close
+	started bool
+	streams index
+	stats   Stats
+}
+
+// Stats counts a log's work since it was opened.
+type Stats struct {
+	// Records were taken. Refusals were not, because the log was full or had failed.
+	Records, Refusals  uint64
+	Syncs, Checkpoints uint64
+	// Bytes is the size of the records that a start would read.
+	Bytes int64
+}
+
+// Open reads the log and changes nothing. The owner calls Replay next, and then Start.
+func Open(o Options) (*Log, error) { return open(o, os.O_RDWR) }
+
+func open(o Options, flag int) (*Log, error) {
+	l := &Log{
+		fs: o.FS, syncer: o.Syncer, dir: path.Join(o.DataDir, segfile.JournalDir), fileBytes: o.FileBytes, writeBack: o.WriteBack,
+		due: make(chan struct{}, 1), streams: index{},
+	}
+	if err := l.load(flag); err != nil {
+		l.closeFiles()
+		return nil, fmt.Errorf("read the shared log: %w", err)
+	}
+	return l, nil
+}
+
+// Read shows the records in a stopped node's log, one stream after the other. It changes nothing.
+func Read(fsys vfs.FS, dataDir string, show WriteBack) error {
+	l, err := open(Options{FS: fsys, Syncer: vfs.NewInlineSyncer(), DataDir: dataDir}, os.O_RDONLY)
+	if err != nil {
+		return err
+	}
+	defer l.closeFiles()
+	return l.Replay(show)
+}
+
+func (l *Log) name(file int) string { return path.Join(l.dir, fmt.Sprintf("WAL.%d", file)) }
+
+// Lost returns why Open may not have found all records, or nil. Errors: ErrMissing, ErrDamaged.
+func (l *Log) Lost() error { return l.lost }
+
+// Append adds a record, and calls done as vfs.Syncer.Submit does. It returns false, and never calls
+// done, if the log is full, has failed or was not started. The caller then syncs its own files.
+func (l *Log) Append(r *Record, done func(error)) bool {
+	l.mu.Lock()
+	out := l.out
+	taken := out != nil && out.err == nil && l.take(r)
+	if taken {
+		l.stats.Records++
+	} else {
+		l.stats.Refusals++
+	}
+	l.mu.Unlock()
+	if taken {
+		l.syncer.Submit(out, done)
+	}
+	return taken
+}
+
+// take adds a record if there is room. It goes on to the other file when the current one is full.
+func (l *Log) take(r *Record) bool {
+	if f := &l.files[l.current]; !f.empty() && f.end+int64(batchHeadLength+r.length()) > l.fileBytes {
+		if other := &l.files[1-l.current]; !other.empty() || other.grow(fileHeadLength+int64(batchHeadLength+r.length()), l.step()) != nil {
+			return false
+		}
+		l.current = 1 - l.current
+		l.signal()
+	}
+	at, err := l.out.add(r)
+	if err == nil {
+		l.streams.add(r, l.current, at)
+	}
+	return err == nil
+}
+
+// step is the size by which a file grows.
+func (l *Log) step() int64 { return min(l.fileBytes/8, int64(len(zeros))) }
+
+// Stats returns the current figures.
+func (l *Log) Stats() Stats {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	s := l.stats
+	for i := range l.files {
+		s.Bytes += max(l.files[i].end-fileHeadLength, 0)
+	}
+	return s
+}
+
+// Close writes all records back and leaves the log empty. After an error the records stay for the
+// next start. No other method may run meanwhile.
+func (l *Log) Close() (err error) {
+	defer l.closeFiles()
+	if l.started {
+		l.drain()
+		if l.Stats().Bytes > 0 {
+			err = l.empty()
+		}
+	}
+	l.started = false
+	return err
+}
+
+func (l *Log) closeFiles() {
+	for i := range l.files {
+		if f := l.files[i].File; f != nil {
+			_ = f.Close() // everything that counts was synced
+		}
+	}
+}

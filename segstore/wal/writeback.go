@@ -1,0 +1,220 @@
+package wal
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/segfile"
+)
+
+// Replay writes back all records with the given function. They stay in the log until Start.
+func (l *Log) Replay(writeBack WriteBack) error {
+	l.mu.Lock()
+	streams := l.streams.sorted()
+	l.mu.Unlock()
+	return l.syncer.Each(len(streams), func(i int) error {
+		return l.withStream(streams[i], func(s *stream) error { return l.writeStream(streams[i], s, writeBack) })
+	})
+}
+
+// Quarantine moves the files of a damaged log away. Call it between Replay and Start.
+func (l *Log) Quarantine(move func(file string) error) error {
+	for i := range l.files {
+		if f := l.files[i].File; f != nil {
+			l.files[i].File = nil
+			if err := errors.Join(f.Close(), move(l.name(i))); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// Start empties the log, creates its files if they are missing, and lets it take records. It does
+// nothing for a log that takes records already.
+func (l *Log) Start() error { return l.restart(nil) }
+
+// restart is Start. It also restarts a log whose appender is the given one.
+func (l *Log) restart(unwanted *appender) error {
+	l.emptying.Lock()
+	defer l.emptying.Unlock()
+	l.mu.Lock()
+	works := l.out != nil && l.out != unwanted && l.out.err == nil
+	l.mu.Unlock()
+	if works {
+		return nil
+	}
+	l.drain()
+	if err := l.empty(); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.out, l.started, l.round = &appender{log: l}, true, round{}
+	return nil
+}
+
+// drain makes the log refuse records, and waits for those on their way.
+func (l *Log) drain() {
+	l.mu.Lock()
+	out := l.out
+	l.out = nil
+	l.mu.Unlock()
+	if out != nil {
+		_ = l.syncer.Sync(out) // a failure is reported to the records' owners
+		l.syncer.Forget(out)
+	}
+}
+
+// empty writes everything back and empties both files. The older file goes first, because the
+// newer one may cancel its records.
+func (l *Log) empty() error {
+	if err := l.Replay(l.writeBack); err != nil {
+		return err
+	}
+	if err := l.emptyFile(1 - l.current); err != nil {
+		return err
+	}
+	return l.emptyFile(l.current)
+}
+
+// emptyFile cancels the records of a file. They must have been written back.
+func (l *Log) emptyFile(i int) error {
+	l.mu.Lock()
+	old := l.files[i].File
+	l.mu.Unlock()
+	f, err := emptied(l.fs, l.name(i), old)
+	if err != nil {
+		return err
+	}
+	if old != nil && old != f.File {
+		_ = old.Close() // it has no name any more
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.files[i] = f
+	l.streams.forget(i)
+	return nil
+}
+
+// Release makes a stream's files independent of the log. It writes the stream's records back, and
+// then cancels them. Call it before the files lose bytes or names, because a start would otherwise
+// bring those back. The stream must not append meanwhile.
+func (l *Log) Release(inc chunk.Incarnation) error {
+	return l.cancel(inc, func(s *stream) error { return l.writeStream(inc, s, l.writeBack) })
+}
+
+// Abandon is Release for files that go as a whole. It calls remove in place of the write-back.
+func (l *Log) Abandon(inc chunk.Incarnation, remove func() error) error {
+	removed := false
+	err := l.cancel(inc, func(s *stream) error {
+		removed = true
+		if err := remove(); err != nil {
+			return err
+		}
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		s.places = nil
+		return nil
+	})
+	if !removed {
+		return remove()
+	}
+	return err
+}
+
+// cancel runs first, and then makes a void record durable. If that record fails, it empties the
+// whole log. It does nothing for a stream without records.
+func (l *Log) cancel(inc chunk.Incarnation, first func(*stream) error) error {
+	var out *appender
+	failed := false
+	l.emptying.RLock()
+	err := l.withStream(inc, func(s *stream) (err error) {
+		if err = first(s); err == nil {
+			out, failed = l.void(inc)
+		}
+		return err
+	})
+	l.emptying.RUnlock()
+	if failed {
+		return l.restart(out)
+	}
+	return err
+}
+
+// void writes the record that cancels a stream's records. A full file takes it too.
+func (l *Log) void(inc chunk.Incarnation) (out *appender, failed bool) {
+	l.mu.Lock()
+	out = l.out
+	if failed = out == nil || out.err != nil; !failed {
+		_, err := out.add(&Record{Kind: void, Stream: inc})
+		failed = err != nil
+	}
+	l.mu.Unlock()
+	if failed || l.syncer.Sync(out) != nil {
+		return out, true
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.streams, inc)
+	return out, false
+}
+
+// withStream calls f if the stream has records, and keeps other write-backs of it out meanwhile.
+func (l *Log) withStream(inc chunk.Incarnation, f func(*stream) error) error {
+	find := func() *stream {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return l.streams[inc]
+	}
+	s := find()
+	if s == nil {
+		return nil
+	}
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	if find() != s {
+		return nil // its records were cancelled meanwhile
+	}
+	return f(s)
+}
+
+// writeStream writes back a stream's durable records. After an error they stay for the next try.
+func (l *Log) writeStream(inc chunk.Incarnation, s *stream, writeBack WriteBack) error {
+	l.mu.Lock()
+	files := l.files
+	places := slices.Clone(s.places)
+	l.mu.Unlock()
+	if i := slices.IndexFunc(places, func(p place) bool { return int64(p.at) >= files[p.file].synced }); i >= 0 {
+		places = places[:i]
+	}
+	if len(places) == 0 {
+		return nil
+	}
+	err := writeBack(inc, func(yield func(*Record, error) bool) {
+		var buffer []byte
+		var r Record
+		for _, p := range places {
+			f := &files[p.file]
+			buffer = slices.Grow(buffer[:0], int(p.length))[:p.length]
+			if err := segfile.ReadFull(f, buffer, int64(p.at)); err != nil {
+				yield(nil, err)
+				return
+			}
+			var ok bool
+			if r, ok = decodeRecord(buffer, f.salt, int64(p.at)); !ok {
+				r = Record{Kind: Rotted, Stream: inc}
+			}
+			if r.Doubtful = p.doubtful; !yield(&r, nil) {
+				return
+			}
+		}
+	})
+	if err == nil {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		s.places = slices.Clone(s.places[len(places):])
+	}
+	return err
+}

@@ -1,0 +1,210 @@
+package segstore
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"iter"
+	"os"
+	"path"
+
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
+	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/segfile"
+	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/wal"
+)
+
+// writeBack makes durable in a stream's own files what the shared log holds for it.
+//
+// It writes the bytes again even if the page cache has them. The kernel calls a page clean after
+// a failed write, and may tell nobody.
+type writeBack struct {
+	store *Store
+	inc   chunk.Incarnation
+	// starting allows creating the names that a power loss has taken. While the node runs, a
+	// missing name was removed on purpose or by somebody else, and stays missing.
+	starting bool
+	// proven is what the records say about the stream's state in the journal.
+	proven journal.StreamState
+
+	dir      string // empty if the stream has no folder
+	newNames bool   // the folder needs a sync
+	created  bool
+
+	// These describe the segment that is being written. file is nil if that is missing.
+	segment chunk.LSN
+	file    vfs.File
+	size    int64 // of the file when it was opened
+	at      int64 // where the buffer goes
+	buffer  []byte
+}
+
+// writeBackBytes is the size up to which adjacent records share a write.
+const writeBackBytes = 256 << 10
+
+// writeBack is the wal.WriteBack of a running store.
+func (s *Store) writeBack(inc chunk.Incarnation, records iter.Seq2[*wal.Record, error]) error {
+	w := writeBack{store: s, inc: inc}
+	if err := w.run(records); err != nil || !w.created || w.dir == "" {
+		return err
+	}
+	return s.recordFolder(inc, w.proven.Promise)
+}
+
+func (w *writeBack) run(records iter.Seq2[*wal.Record, error]) (err error) {
+	if dir, found := w.store.folder(w.inc); found {
+		w.dir = w.store.streamDir(dir)
+	}
+	for r, unread := range records {
+		if err = unread; err == nil {
+			err = w.apply(r)
+		}
+		if err != nil {
+			break
+		}
+	}
+	if err = errors.Join(err, w.closeSegment()); err == nil && w.newNames {
+		err = ignoreMissing(w.store.fs.SyncDir(w.dir))
+	}
+	if err != nil {
+		return fmt.Errorf("write the shared log back to %s: %w", w.dir, err)
+	}
+	return nil
+}
+
+func (w *writeBack) apply(r *wal.Record) error {
+	switch r.Kind {
+	case wal.Create:
+		return w.create(r)
+	case wal.Rotted:
+		return w.syncFolder()
+	}
+	if !r.Doubtful {
+		w.proven.Mark = max(w.proven.Mark, chunk.LSN(r.Last))
+	}
+	if w.dir == "" {
+		return nil
+	}
+	if r.Segment != w.segment {
+		if err := w.openSegment(r); err != nil {
+			return err
+		}
+	}
+	// A cut may have cancelled a doubtful record. So it must not overwrite what came after that.
+	if w.file == nil || r.Doubtful && r.Position < w.size {
+		return nil
+	}
+	if r.Position != w.at+int64(len(w.buffer)) || len(w.buffer) >= writeBackBytes {
+		if err := w.flush(); err != nil {
+			return err
+		}
+		w.at = r.Position
+	}
+	w.buffer = append(w.buffer, r.Data...)
+	return nil
+}
+
+// create makes a new stream's folder and MANIFEST.
+func (w *writeBack) create(r *wal.Record) error {
+	w.created, w.proven.Promise = true, chunk.Epoch(r.Last)
+	if name := string(r.Data); w.dir == "" && w.starting {
+		if _, inc, ours := segfile.ParseDirName(name); !ours || inc != w.inc {
+			return fmt.Errorf("%w: a new folder has the name %q", wal.ErrDamaged, name)
+		}
+		w.dir = w.store.streamDir(name)
+		if err := w.store.fs.MkdirAll(w.dir, segfile.DirPerm); err != nil {
+			return err
+		}
+		w.store.mu.Lock()
+		w.store.dirs[w.inc] = name
+		w.store.mu.Unlock()
+	}
+	if w.dir == "" {
+		return nil
+	}
+	w.newNames = true
+	f, size, err := w.open(segfile.ManifestName, os.O_CREATE)
+	if f == nil {
+		return err
+	}
+	// MANIFEST gets its second record only after this one is cancelled.
+	if first := manifest.Encode(w.inc, nil); size <= int64(len(first)) {
+		_, err = f.WriteAt(first, 0)
+	}
+	return errors.Join(err, f.Datasync(), f.Close())
+}
+
+// syncFolder syncs all that an unreadable record may have stood for.
+func (w *writeBack) syncFolder() error {
+	if w.starting {
+		return wal.ErrDamaged // it was readable a moment ago
+	}
+	if w.dir == "" {
+		return nil
+	}
+	w.created, w.newNames = true, true
+	found, err := w.store.fs.List(w.dir)
+	for _, e := range found {
+		if err == nil && e.IsRegular() {
+			var f vfs.File
+			if f, _, err = w.open(e.Name, 0); f != nil {
+				err = errors.Join(f.Datasync(), f.Close())
+			}
+		}
+	}
+	return ignoreMissing(err)
+}
+
+// open returns nil for a missing file.
+func (w *writeBack) open(name string, flag int) (f vfs.File, size int64, err error) {
+	if f, err = w.store.fs.OpenFile(path.Join(w.dir, name), os.O_RDWR|flag, segfile.FilePerm); err != nil {
+		return nil, 0, ignoreMissing(err)
+	}
+	if size, err = f.Size(); err != nil {
+		return nil, 0, errors.Join(err, f.Close())
+	}
+	return f, size, nil
+}
+
+// openSegment goes on to a record's file. Only files of generation 0 take appends. Retention,
+// compaction or a repair may have removed the file since.
+func (w *writeBack) openSegment(r *wal.Record) (err error) {
+	if err := w.closeSegment(); err != nil {
+		return err
+	}
+	isNew, flag := r.Kind == wal.FirstBytes, 0
+	if isNew && w.starting {
+		flag = os.O_CREATE
+	}
+	w.segment, w.newNames = r.Segment, w.newNames || isNew
+	w.file, w.size, err = w.open(segfile.SegmentFile(manifest.Name{FirstLSN: r.Segment}), flag)
+	return err
+}
+
+func (w *writeBack) flush() (err error) {
+	if len(w.buffer) > 0 {
+		_, err = w.file.WriteAt(w.buffer, w.at)
+		w.buffer = w.buffer[:0]
+	}
+	return err
+}
+
+func (w *writeBack) closeSegment() error {
+	if w.file == nil {
+		return nil
+	}
+	err := errors.Join(w.flush(), w.file.Datasync(), w.file.Close())
+	w.file = nil
+	return err
+}
+
+// ignoreMissing returns nil if err says that a stream's file or folder is not there. The stream's
+// log reports that. A data directory that has vanished stays an error.
+func ignoreMissing(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
