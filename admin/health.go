@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/wal"
 )
 
 // Status summarizes a node.
@@ -26,6 +27,7 @@ type Status struct {
 	Disk            Disk          `json:"disk"`
 	Scrub           Scrub         `json:"scrub"`
 	DamagedSegments int           `json:"damaged_segments"` // a damaged end of a log counts as one
+	SharedLog       wal.Stats     `json:"-"`                // only the metrics show it
 	Certificates    []Certificate `json:"certificates,omitempty"`
 	Addresses       Addresses     `json:"addresses"`
 	VHosts          int           `json:"vhosts"`

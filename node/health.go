@@ -53,11 +53,11 @@ func (n *Node) Health() admin.Health {
 
 // Status describes the process. Package admin adds health and counts.
 func (n *Node) Status() admin.Status {
-	scrub := n.storage.scrubber.Stats()
+	scrub, store := n.storage.scrubber.Stats(), n.storage.store.Stats()
 	compared, differing := n.storage.comparer.Counts()
 	return admin.Status{
 		Node: n.config.NodeName, Version: n.version, Started: n.started.UTC(), DataDir: n.config.DataDir, Addresses: n.Addresses(),
-		Disk: n.storage.diskStatus(), DamagedSegments: n.storage.store.Stats().Damaged, Certificates: describeKeys(n.certificates, n.network.keys),
+		Disk: n.storage.diskStatus(), DamagedSegments: store.Damaged, SharedLog: store.Shared, Certificates: describeKeys(n.certificates, n.network.keys),
 		Scrub: admin.Scrub{
 			Rounds: scrub.Rounds, RoundBegan: scrub.RoundBegan.UTC(), RoundBytes: scrub.RoundBytes, RoundDone: scrub.RoundDone,
 			Bytes: scrub.Bytes, Damaged: scrub.Damaged, Unread: scrub.Unread, Compared: compared, Differing: differing,
