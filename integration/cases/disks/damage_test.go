@@ -85,6 +85,7 @@ func harmTails(t *testing.T, marked bool, cuts map[string]func(end []int64) int6
 		}
 	}
 	n.Kill()
+	other.checkpoint()
 	torn := 0
 	for _, r := range all {
 		r.harm(cuts[r.name], do)
@@ -172,6 +173,44 @@ func TestDamage_tailCut(t *testing.T) {
 			wantTails(harmTails(t, marked, cuts, os.Truncate))
 		})
 	}
+}
+
+// A power loss may take a new stream's whole folder. The shared log brings it back, and the
+// offline commands say so until then.
+func TestDamage_sharedLogRestores(t *testing.T) {
+	t.Parallel()
+	n := harness.Start(t)
+	cut, gone := newDamagedStream(t, n, "cut"), newDamagedStream(t, n, "gone")
+	cut.publish(3, 100)
+	gone.publish(3, 100)
+	n.Kill()
+	cut.must(harness.Cut(cut.files(".seg")[0], 5))
+	gone.must(os.RemoveAll(gone.dir()))
+	program, err := harness.Binary()
+	cut.must(err)
+	said, _ := exec.Command(program, "segment", "verify", "--all", "--data-dir", n.DataDir).CombinedOutput()
+	if !strings.Contains(string(said), "the newest chunks of 2 streams are only in the node's shared log") {
+		t.Errorf("segment verify does not name the shared log:\n%s", said)
+	}
+	n.Restart()
+	cut.wantAll()
+	gone.wantAll()
+}
+
+// A single node that has lost its shared log says so, and goes on with what its segments hold.
+func TestDamage_sharedLogMissing(t *testing.T) {
+	t.Parallel()
+	n := harness.Start(t)
+	r := newDamagedStream(t, n, "orders")
+	r.publish(3, 100)
+	n.Kill()
+	r.must(os.Remove(filepath.Join(n.DataDir, "journal/WAL.0")))
+	n.Restart()
+	if log := n.LogSinceStart(); !strings.Contains(log, "a file of the shared log is missing") {
+		t.Errorf("the log does not name the loss:\n%s", log)
+	}
+	r.publish(1, 100)
+	r.wantAll()
 }
 
 // Zeros overwrite or follow the end of the unsealed file. The node must treat them like a

@@ -122,14 +122,14 @@ func TestDamage_wrongKinds(t *testing.T) {
 	r.wantAll()
 }
 
-// hashed describes all files at or below a path by their contents. The journal counts starts, so it
-// differs after each one.
+// hashed describes all files at or below a path by their contents. Each start writes the journal and
+// the shared log again, so it leaves those out.
 func hashed(t *testing.T, at string) (all string) {
 	t.Helper()
 	err := filepath.WalkDir(at, func(path string, d os.DirEntry, err error) error {
 		if err == nil && d.IsDir() {
 			all += fmt.Sprintln(path)
-		} else if err == nil && d.Name() != "JOURNAL" {
+		} else if err == nil && d.Name() != "JOURNAL" && !strings.HasPrefix(d.Name(), "WAL.") {
 			all += fmt.Sprintf("%s %x\n", path, sha256.Sum256(rig.ReadFile(t, path)))
 		}
 		return err

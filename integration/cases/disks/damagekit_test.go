@@ -223,6 +223,18 @@ func (r *damagedStream) mark() chunk.LSN {
 	return state.Mark
 }
 
+// checkpoint empties the shared log of a killed node, and keeps the journal's marks as they are.
+// Otherwise the next start would undo damage to the newest chunks.
+func (r *damagedStream) checkpoint() {
+	r.t.Helper()
+	file := filepath.Join(r.node.DataDir, "journal/JOURNAL")
+	journal := rig.ReadFile(r.t, file)
+	store, err := segstore.NewStore(segstore.Options{Dir: r.node.DataDir})
+	r.must(err)
+	r.must(store.Close())
+	r.must(os.WriteFile(file, journal, 0o600))
+}
+
 // waitForMark waits until the journal covers all that was published, as it does
 // after a second without traffic.
 func (r *damagedStream) waitForMark() {

@@ -34,6 +34,7 @@ func TestDamage_leaderAhead(t *testing.T) {
 	last := common[len(common)-1]
 	r.publishUntil(func() bool { return r.proven(file) > last.lsn })
 	r.node.Kill()
+	r.checkpoint()
 	r.must(harness.Flip(file, 8*(last.end-50)))
 
 	c.Restart(r.node, followers[0])
