@@ -40,6 +40,7 @@ step bench-cluster make bench-peers ROWS=cluster ROUNDS=1
 step bench-tls make bench OF=tls
 step bench-tracking make bench OF=tracking
 step start make bench OF=start
+step power-loss env POWER_LOSS=10000 go -C integration/goclient test ./torture/faults -run '^TestPowerLoss_' -count 1 -timeout 30m -v
 step install integration cases/operations '^TestInstall_' INSTALL=1
 step limits integration cases/limits '^TestLimits_manyTimes$' LIMITS=10
 step console env CONSOLE=1 CONSOLE_STREAMS=5000 go test ./integration/console -run manyStreams -count 1 -timeout 30m -v
@@ -50,9 +51,11 @@ step overtake env OVERTAKE_HOURS=24 OVERTAKE_MANY_HOURS=3 go test ./integration/
 step clients make clients
 step rabbit-hole go -C integration/goclient test -run '^TestRabbitHole_' -count 1 -v
 step rabbitmq env RABBITMQ="${RABBITMQ:-$PWD/build/rabbitmq}" go -C integration/goclient test -run '^TestRabbitMQ_' -count 1 -timeout 30m -v # needs micromamba
-for seed in {1..12}; do # odd seeds have three nodes, and even seeds five
+for seed in {1..10}; do # odd seeds have three nodes, and even seeds five
   step "torture-$seed" make torture SEED="$seed" TIME=4m
 done
+step torture-11 make torture SEED=11 TIME=4m STREAMS=200 FAULTS=power-loss,power-loss-all
+step torture-12 make torture SEED=12 TIME=4m STREAMS=200 NODES=1 FAULTS=power-loss-all
 step torture-long make torture SEED=13 TIME=40m
 step torture-single make torture SEED=14 TIME=2m NODES=1
 step torture-upgrade make torture SEED=15 OLD=de96cd3
@@ -62,6 +65,7 @@ step full-load integration cases/limits '^TestFullLoad_' FULL_LOAD=10m
 step torture-broken make torture BROKEN=1
 step sim make sim SEEDS=1..20000 RESULTS="$notes/sim.results"
 step crash-states go test ./segstore -run '^TestCrash_everyState$' -count 1 -timeout 0 -v -crash.long -crash.states "${STATES:-500000}"
+step crash-states-shared go test ./segstore -run '_sharedLog$' -count 1 -timeout 0 -v -crash.long
 step race scripts/race.sh -short=false
 step readers go test -race ./segstore -run '^TestReaders_' -count 1 -timeout 60m -v -crowd.readers 500 -crowd.rounds 40
 step release scripts/reproduce.sh

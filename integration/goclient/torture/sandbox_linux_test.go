@@ -35,6 +35,8 @@ type job struct {
 	Plan   faults.Plan
 	Dir    string // gets the history, the logs and the report
 	Defect string
+	// Streams is the least number of streams.
+	Streams int
 }
 
 // run records a history. A run that ends early is no error here, because its history may say why.
@@ -83,6 +85,7 @@ func runInside(t *testing.T, spec string) {
 		run.Nodes = append(run.Nodes, fmt.Sprint("n", i+1))
 	}
 	recorder.Record(history.Event{Run: &run})
+	workload.AddQuiet(j.Streams)
 	injector := faults.Start(t, j.Plan, recorder, j.Dir, workload.NodeArgs...)
 	clients := workload.Start(t, injector.Cluster, recorder, j.Plan.Seed)
 	defer func() {

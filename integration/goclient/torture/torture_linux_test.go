@@ -28,6 +28,7 @@ var (
 	seed    = flag.Uint64("SEED", 1, "chooses the faults and the workload")
 	length  = flag.Duration("TIME", 0, "how long to cause faults; without it, each of FAULTS happens once")
 	nodes   = flag.Int("NODES", 0, "1, 3 or 5; without it, odd seeds have 3 and even seeds 5")
+	streams = flag.Int("STREAMS", 0, "add quiet streams until there are this many")
 	rounds  = flag.String("FAULTS", "", "cause only these faults, such as kill-leader,cut-leader+power-loss")
 	binary  = flag.String("BINARY", "", "test this binary, not a build of the source")
 	old     = flag.String("OLD", "", "start with this commit or binary, and upgrade under load")
@@ -99,7 +100,7 @@ func torture(ctx context.Context, builds string) (passed string, err error) {
 	if err != nil {
 		return "", err
 	}
-	j := job{Plan: plan, Dir: filepath.Join(*out, fmt.Sprint(plan.Seed))}
+	j := job{Plan: plan, Dir: filepath.Join(*out, fmt.Sprint(plan.Seed)), Streams: *streams}
 	if err := j.run(ctx); err != nil {
 		return "", err
 	}

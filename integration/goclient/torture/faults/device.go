@@ -30,8 +30,8 @@ const diskBytes = 4 << 30
 // mount namespace ends.
 type disk struct{ dir, image string }
 
-func (d *disk) create() error {
-	if err := run("mkfs.ext4", "-q", "-m", "0", "-E", "lazy_journal_init=1", d.image, fmt.Sprint(diskBytes>>10, "k")); err != nil {
+func (d *disk) create(bytes int64) error {
+	if err := run("mkfs.ext4", "-q", "-m", "0", "-E", "lazy_journal_init=1", d.image, fmt.Sprint(bytes>>10, "k")); err != nil {
 		return err
 	}
 	return d.mount()

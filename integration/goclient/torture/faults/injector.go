@@ -99,7 +99,7 @@ func (in *Injector) equip(n *harness.Node) {
 	in.must(os.Mkdir(n.DataDir, 0o700))
 	if in.plan.Root {
 		in.disks[n] = &disk{dir: n.DataDir, image: n.DataDir + ".img"}
-		in.must(in.disks[n].create())
+		in.must(in.disks[n].create(diskBytes))
 	}
 	n.SetClock(0)
 	n.AddArgs(in.keys.flags(n)...)

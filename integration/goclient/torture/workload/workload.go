@@ -39,6 +39,17 @@ var (
 	streams = []*history.Stream{ledger, official, contended, sized, aged, compacted, bulk}
 )
 
+// quiet are further streams with one slow publisher each. Their writes share the nodes' syncs.
+var quiet []*history.Stream
+
+// AddQuiet adds quiet streams until there are that many streams in all. Call it before Start.
+func AddQuiet(all int) {
+	for len(streams) < all {
+		quiet = append(quiet, &history.Stream{Name: fmt.Sprint("quiet-", len(quiet)), MessageBytes: 1000})
+		streams = append(streams, quiet[len(quiet)-1])
+	}
+}
+
 // Streams names the streams that exist for the whole run. The first has the most clients.
 func Streams() (names []string) {
 	for _, s := range streams {
@@ -102,6 +113,10 @@ func (w *Workload) startClients(pace time.Duration) {
 	w.start(aged, "named publisher", 4*pace, namedPublisher(w.ids.Add(1), declareAt(anyNode)))
 	w.start(compacted, "named publisher", 5*pace, namedPublisher(w.ids.Add(1), declareAt(theLeader)))
 	w.start(bulk, "named publisher", pace, namedPublisher(w.ids.Add(1), declareAt(anyNode)))
+
+	for _, s := range quiet {
+		w.start(s, "named publisher", 10*pace, namedPublisher(w.ids.Add(1), declareAt(anyNode)))
+	}
 
 	member, values := groupMember(), scattered()
 	for i := range 3 {
