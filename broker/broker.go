@@ -38,6 +38,7 @@ type Broker struct {
 	properties     wire.Properties
 	stats          counters
 	warnings       pace.Limiter
+	losses         pace.Limiter  // see Client.Lost
 	largeMetadata  chan struct{} // holds a token while a large Metadata request is handled
 	catalogChanged wait.Broadcast
 	behind         atomic.Pointer[replication.Behind]

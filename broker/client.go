@@ -95,6 +95,14 @@ func (c *Client) Warn(err error, pairs ...any) {
 	c.broker.warn(c.conn.Peer, err, append([]any{"connection", c.name}, pairs...)...)
 }
 
+// Lost logs that messages were lost or skipped, within a rate limit that all clients share. Any
+// goroutine may call it.
+func (c *Client) Lost(message string, pairs ...any) {
+	if suppressed, due := c.broker.losses.Allow(warningPause); due {
+		c.log.Warn(message, append(pairs, "more", suppressed)...)
+	}
+}
+
 // Conn returns the connection.
 func (c *Client) Conn() *socket.Conn { return c.conn }
 

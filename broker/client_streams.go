@@ -43,13 +43,21 @@ func (c *Client) CatchUp() error {
 // AwaitElection waits a moment for the leader of a new stream.
 func (c *Client) AwaitElection(stream string) { c.awaitElections(slices.Values([]string{stream})) }
 
-// Messages counts the offsets of a stream, from its first message to its last.
+// Messages counts the messages of a stream. It counts holes in the offsets too, unless this node's
+// replica has them.
 func (c *Client) Messages(stream string) (uint64, error) {
 	bounds, err := awaitLeader(&c.streams, func() (route.Bounds, error) { return askReplicas(&c.streams, stream, (*route.Target).Bounds) })
 	if err != nil || bounds.First < 0 {
 		return 0, err
 	}
-	return uint64(bounds.Next - bounds.First), nil
+	from, to := chunk.Offset(bounds.First), chunk.Offset(bounds.Next)
+	replica, err := c.broker.router.Local(c.access.vhost, stream)
+	if err != nil {
+		return uint64(to - from), nil
+	}
+	_, here := replica.Committed()
+	here = min(max(here, from), to)
+	return replica.Count(from, here) + uint64(to-here), nil
 }
 
 // Readers counts this node's AMQP consumers of a stream, and its stream connections that consume it.

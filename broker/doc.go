@@ -1,4 +1,4 @@
-// Package broker serves clients of the stream protocol.
+// Package broker serves clients of the stream protocol, and keeps what all protocols share.
 //
 // It listens on the stream port and keeps one session for each connection. A session passes each
 // command on to the package that can carry it out: Publish to the leading replica, Subscribe to a

@@ -32,6 +32,8 @@ type server struct {
 	broker    *broker.Broker
 	addr      string
 	connect   func() (net.Conn, error)
+
+	connectAMQP func() (net.Conn, error) // nil until the first dialAMQP
 }
 
 func serve(t testing.TB, change func(*broker.Config)) *server {

@@ -10,10 +10,16 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
+// The protocols of a Connection.
+const (
+	ProtocolStream = "stream"
+	ProtocolAMQP   = "amqp"
+)
+
 // Connection is an open connection, as operators see it.
 type Connection struct {
 	Name       string // peer -> local
-	Protocol   string // stream or amqp
+	Protocol   string // ProtocolStream or ProtocolAMQP
 	PeerHost   string
 	PeerPort   int
 	Host       string
@@ -42,10 +48,11 @@ type Publisher struct {
 
 // Consumer is one of a connection's subscriptions.
 type Consumer struct {
-	SubscriptionID int
-	Stream         string
-	Credits        int    // chunks, or with AMQP messages
-	Consumed       uint64 // records
+	SubscriptionID    int
+	Stream            string
+	Credits           int    // chunks, or with AMQP messages
+	Channel, Prefetch int    // of AMQP
+	Consumed          uint64 // records
 	// Offset is the base offset of the last chunk sent plus its entries minus one, or -1 before
 	// the first chunk. Lag is how far the last committed record is ahead of it.
 	Offset     int64
@@ -104,7 +111,7 @@ func (c *Client) describe(s Session) Connection {
 // Describe implements Session.
 func (s *session) Describe(c *Connection) {
 	h := &s.handshake
-	c.Protocol, c.Mechanism, c.Properties = "stream", h.mechanism, maps.Clone(h.properties)
+	c.Protocol, c.Mechanism, c.Properties = ProtocolStream, h.mechanism, maps.Clone(h.properties)
 	c.FrameMax, c.Heartbeat = h.frameMax, time.Duration(h.heartbeatSeconds)*time.Second
 	c.Publishers, c.Consumers = s.uses.describe()
 }

@@ -1,4 +1,4 @@
 // Package compress packs and unpacks the messages of a sub-batch.
 //
-// Clients and the console use it. The broker stores and delivers sub-batches unopened.
+// Clients, the console and the AMQP port use it. The stream port passes sub-batches on unopened.
 package compress

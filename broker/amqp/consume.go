@@ -1,0 +1,267 @@
+package amqp
+
+import (
+	"cmp"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/wire/amqp091"
+)
+
+// The arguments of basic.consume.
+const (
+	argumentOffset     = "x-stream-offset"
+	argumentFilter     = "x-stream-filter"
+	argumentUnfiltered = "x-stream-match-unfiltered"
+	argumentTracking   = "x-stream-automatic-offset-tracking"
+)
+
+const (
+	// consumersMax bounds the consumers of a connection. It allows one on each channel.
+	consumersMax = channelsMax
+	// filtersMax bounds the filter values of a consumer, as on the stream port.
+	filtersMax = 1024
+)
+
+// consumer is one basic.consume.
+type consumer struct {
+	id       int
+	tag      string
+	channel  *channel
+	stream   *catalog.Stream // as it was at the start
+	replica  broker.Replica  // on this node
+	prefetch int
+	tracked  bool // its acks are stored as the offset of its tag
+	shown    map[string]string
+	unfollow func()
+
+	// Guarded by outbox.mu; see schedule.go.
+	phase    phase
+	live     bool // it has started, and not ended
+	advanced bool // the commit has advanced since its last turn began
+	caughtUp bool // it has read all that is committed, so only an advance queues it
+	window   window
+	consumed uint64
+
+	// Owned by the reader.
+	resumeAt chunk.Offset // the offset after the one that it has stored last
+	storeDue bool         // it is in session.acked
+
+	cursor cursor // owned by the writer once the consumer has started
+}
+
+func (ch *channel) qos(q *amqp091.BasicQos) error {
+	switch {
+	case q.PrefetchSize != 0:
+		return raise(amqp091.NotImplemented, "a prefetch size is not supported: set only the prefetch count")
+	case q.Global && q.PrefetchCount != 0:
+		return raise(amqp091.NotImplemented, "streams don't support a global prefetch count: set one for each consumer")
+	case !q.Global:
+		ch.prefetch = q.PrefetchCount
+	}
+	return nil
+}
+
+func (s *session) consume(ch *channel, q *amqp091.BasicConsume) error {
+	name := cmp.Or(q.Queue, ch.lastQueue)
+	if name == replyQueue {
+		return raise(amqp091.PreconditionFailed, "Millrace has only streams, and no direct reply-to")
+	}
+	if err := s.rules().Require(catalog.Read, name); err != nil {
+		return err
+	}
+	stream, err := s.findStream(name)
+	switch {
+	case err != nil:
+		return err
+	case q.NoAck:
+		return raise(amqp091.NotImplemented, "stream %q does not support automatic acknowledgement: acks are a consumer's credit", name)
+	case ch.prefetch == 0:
+		return raise(amqp091.PreconditionFailed, "consumer prefetch count is not set for stream %q: call basic.qos first", name)
+	case s.out.consumer(ch, q.Tag) != nil:
+		return raise(amqp091.NotAllowed, "consumer tag %q is in use on channel %d", q.Tag, ch.id)
+	case s.out.consumerCount() >= consumersMax:
+		return raise(amqp091.PreconditionFailed, "a connection may have %d consumers, including cancelled ones with unacknowledged messages", consumersMax)
+	}
+	c := &consumer{tag: q.Tag, channel: ch, stream: stream, prefetch: int(ch.prefetch), shown: shown(q.Arguments)}
+	if err := s.place(c, q.Arguments); err != nil {
+		return err
+	}
+	if c.tag == "" {
+		c.tag = "amq.ctag-" + rand.Text()
+	}
+	delete(c.shown, argumentFilter)
+	c.shown["name"] = c.tag
+
+	c.unfollow = s.client.Follow(stream.Incarnation, c.replica, &broker.Follower{
+		Advanced: func() { s.out.advanced(c) },
+		Changed:  func() { s.recheck(c) },
+		Behind: func() {
+			if s.out.isCaughtUp(c) {
+				s.cancel(c)
+			}
+		},
+	})
+	s.out.start(c, q.NoWait)
+	s.recheck(c) // a change may have come before the consumer was live
+	return nil
+}
+
+// place reads a consumer's arguments, and finds where it starts.
+func (s *session) place(c *consumer, arguments amqp091.Table) (err error) {
+	spec, err := specOf(arguments, time.Now())
+	if err != nil {
+		return err
+	}
+	if c.cursor.matcher, err = matcherOf(arguments); err != nil {
+		return err
+	}
+	if c.tracked, err = flagOf(arguments, argumentTracking); err != nil {
+		return err
+	}
+	if c.tracked && c.tag == "" {
+		return raise(amqp091.PreconditionFailed, "%s needs a consumer tag: choose one that stays the same at each start", argumentTracking)
+	}
+	name := c.stream.Name
+	if c.replica, err = s.client.Replica(name); errors.Is(err, route.ErrNoReplica) {
+		return fmt.Errorf("%w: connect to a node that holds %q", err, name)
+	} else if err != nil {
+		return err
+	}
+	if c.tracked {
+		stored, known, err := s.client.StoredOffset(name, c.tag)
+		if err != nil {
+			return err
+		}
+		if known {
+			c.resumeAt = min(stored, math.MaxInt64) + 1
+			spec = segstore.Spec{Kind: segstore.AtOffset, Offset: c.resumeAt}
+		}
+	}
+	start, err := s.client.FindStart(c.stream.Incarnation, c.replica, spec)
+	if err != nil {
+		return err
+	}
+	return c.cursor.open(c.replica, start, spec.Offset)
+}
+
+// specOf reads where a consumer wants to start.
+func specOf(arguments amqp091.Table, now time.Time) (segstore.Spec, error) {
+	value, given := arguments.Get(argumentOffset)
+	text, _ := value.Text()
+	offset, isNumber := value.Int()
+	age, isAge := catalog.ParseAge(text)
+	at := func(seconds int64) segstore.Spec {
+		return segstore.Spec{Kind: segstore.AtTimestamp, Timestamp: chunk.Timestamp(max(seconds, 0) * 1000)}
+	}
+	switch {
+	case !given, value.Type == amqp091.Void, text == "next":
+		return segstore.Spec{Kind: segstore.Next}, nil
+	case text == "first":
+		return segstore.Spec{Kind: segstore.First}, nil
+	case text == "last":
+		return segstore.Spec{Kind: segstore.Last}, nil
+	case isNumber && offset >= 0:
+		return segstore.Spec{Kind: segstore.AtOffset, Offset: chunk.Offset(offset)}, nil
+	case isAge:
+		return at(now.Unix() - age), nil
+	case value.Type == amqp091.Timestamp:
+		return at(min(int64(value.Bits()), math.MaxInt64/1000)), nil
+	}
+	return segstore.Spec{}, raise(amqp091.PreconditionFailed,
+		"%s must be first, last, next, an integer from 0 on, a timestamp, or an age such as 7D", argumentOffset)
+}
+
+// matcherOf reads a consumer's filter. It returns nil without filter values.
+func matcherOf(arguments amqp091.Table) (*chunk.Matcher, error) {
+	unfiltered, err := flagOf(arguments, argumentUnfiltered)
+	filter, given := arguments.Get(argumentFilter)
+	if err != nil || !given {
+		return nil, err
+	}
+	items := []amqp091.Value{filter}
+	if filter.Type == amqp091.Array {
+		items = slices.Collect(filter.Items())
+	}
+	var values [][]byte
+	for _, item := range items {
+		text, ok := item.Text()
+		if !ok || len(items) > filtersMax {
+			return nil, raise(amqp091.PreconditionFailed, "%s must be a string, or an array of up to %d strings", argumentFilter, filtersMax)
+		}
+		values = append(values, []byte(text))
+	}
+	if values == nil {
+		return nil, nil
+	}
+	return new(chunk.NewMatcher(values, unfiltered)), nil
+}
+
+// flagOf reads a boolean. Settings files can often give only text, so that counts too.
+func flagOf(arguments amqp091.Table, name string) (bool, error) {
+	value, given := arguments.Get(name)
+	on, isFlag := value.Bool()
+	text, _ := value.Text()
+	if given && !isFlag && text != "true" && text != "false" {
+		return false, raise(amqp091.PreconditionFailed, "%s must be a boolean", name)
+	}
+	return on || text == "true", nil
+}
+
+// settle returns credit. The next flush wakes the writer, and stores the offsets.
+func (s *session) settle(ch *channel, q settlement) error {
+	s.credited = true
+	known := s.out.settle(ch, q, func(c *consumer, resumeAt chunk.Offset) {
+		if c.tracked && resumeAt > c.resumeAt {
+			c.resumeAt = resumeAt
+			if !c.storeDue {
+				c.storeDue = true
+				s.acked = append(s.acked, c)
+			}
+		}
+	})
+	if !known {
+		return raise(amqp091.PreconditionFailed, "unknown delivery tag %d", q.tag)
+	}
+	return nil
+}
+
+// endConsumers ends consumers at the client's wish. It waits for their stored offsets, because a
+// successor may ask another node where to go on.
+func (s *session) endConsumers(consumers ...*consumer) {
+	var tracked []chunk.Incarnation
+	for _, c := range consumers {
+		if s.out.end(c, nil) {
+			c.unfollow()
+		}
+		if c.tracked {
+			tracked = append(tracked, c.stream.Incarnation)
+		}
+	}
+	s.client.AwaitStores(tracked...)
+}
+
+// cancel ends a consumer that can't go on, and tells the client. Any goroutine may call it.
+func (s *session) cancel(c *consumer) {
+	if s.out.end(c, &amqp091.BasicCancel{Tag: c.tag, NoWait: true}) {
+		c.unfollow()
+	}
+}
+
+// recheck cancels a consumer that has lost its stream, its replica or its permission. An election
+// does not affect it, because it reads the local replica. Any goroutine may call it.
+func (s *session) recheck(c *consumer) {
+	now, exists := s.client.Directory().View().Incarnation(c.stream.Incarnation)
+	if !exists || now.Name != c.stream.Name || !route.HasReplica(now, s.client.Config().NodeName) || !s.client.May(catalog.Read, now.Name) {
+		s.cancel(c)
+	}
+}

@@ -1,0 +1,205 @@
+package amqp
+
+import (
+	"cmp"
+	"errors"
+	"math"
+
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/declare"
+	"github.com/millrace/millrace/wire/amqp091"
+	"github.com/millrace/millrace/wire/convert"
+)
+
+// replyQueue is the name of RabbitMQ's direct reply-to. FastStream declares it whenever it connects.
+const replyQueue = "amq.rabbitmq.reply-to"
+
+func (s *session) rules() declare.Rules {
+	c := s.client
+	return declare.Rules{
+		View: c.Directory().View(), VHost: c.VHost(), User: c.Login().Identity().Name, May: c.May, StreamsPerNode: c.Config().Streams,
+	}
+}
+
+// find runs a question about something that should exist. Clients take "not found" as final, and
+// another node may just have created the thing. So find catches up before it gives that answer.
+func (s *session) find(ask func(declare.Rules) error) error {
+	if err := ask(s.rules()); !isMissing(err) {
+		return err
+	}
+	if err := s.client.CatchUp(); err != nil {
+		return err
+	}
+	return ask(s.rules())
+}
+
+// decide runs a decision that depends on what exists, so it catches up first. If the metadata is
+// out of reach, a client can still declare what this node knows.
+func (s *session) decide(decision func(declare.Rules) error) error {
+	if err := decision(s.rules()); errors.Is(err, declare.ErrRefused) {
+		return err // without the cost of catching up
+	}
+	behind := s.client.CatchUp()
+	err := decision(s.rules())
+	if isMissing(err) {
+		return cmp.Or(behind, err)
+	}
+	return err
+}
+
+// change carries out the command that a decision returns, if any.
+func (s *session) change(decision func(declare.Rules) (catalog.Body, error)) error {
+	var command catalog.Body
+	err := s.decide(func(r declare.Rules) (err error) {
+		command, err = decision(r)
+		return err
+	})
+	if err != nil || command == nil {
+		return err
+	}
+	ctx, cancel := s.client.RequestContext()
+	defer cancel()
+	return s.client.Directory().Change(ctx, command)
+}
+
+// unlessMissing makes it a success to remove what is not there, as it is in RabbitMQ.
+func unlessMissing(err error) error {
+	if isMissing(err) {
+		return nil
+	}
+	return err
+}
+
+func (s *session) declareQueue(ch *channel, q *amqp091.QueueDeclare) (answer *amqp091.QueueDeclareOK, err error) {
+	name := q.Queue
+	switch {
+	case name == replyQueue:
+		return &amqp091.QueueDeclareOK{Queue: name, Consumers: 1}, nil
+	case q.Passive:
+		name = cmp.Or(name, ch.lastQueue)
+	default:
+		if err := s.createStream(q); err != nil {
+			return nil, err
+		}
+	}
+	stream, err := s.findStream(name)
+	if err != nil {
+		return nil, err
+	}
+	ch.lastQueue = name
+	answer = &amqp091.QueueDeclareOK{Queue: name, Consumers: uint32(s.client.Readers(stream.Incarnation))}
+	if !q.NoWait {
+		messages, _ := s.client.Messages(name) // the stream exists, even if no replica answers
+		answer.Messages = uint32(min(messages, math.MaxInt32))
+	}
+	return answer, nil
+}
+
+func (s *session) findStream(name string) (stream *catalog.Stream, err error) {
+	err = s.find(func(r declare.Rules) (err error) {
+		stream, err = r.Stream(name)
+		return err
+	})
+	return stream, err
+}
+
+// createStream creates a stream, unless it exists with the same arguments.
+func (s *session) createStream(q *amqp091.QueueDeclare) error {
+	queue := declare.Queue{Name: q.Queue, Durable: q.Durable, Exclusive: q.Exclusive, AutoDelete: q.AutoDelete, Arguments: convert.Arguments(q.Arguments)}
+	request, exists := broker.CreateStream{Name: q.Queue}, false
+	err := s.decide(func(r declare.Rules) (err error) {
+		request.VHost, request.Creator = r.VHost, r.User
+		request.Arguments, exists, err = r.DeclareStream(queue)
+		return err
+	})
+	if err != nil || exists {
+		return err
+	}
+	ctx, cancel := s.client.RequestContext()
+	defer cancel()
+	if err := s.client.Directory().CreateStream(ctx, request); err != nil && !errors.Is(err, catalog.ErrStreamExists) {
+		return err
+	}
+	s.client.AwaitElection(q.Queue)
+	return nil
+}
+
+func (s *session) deleteQueue(ch *channel, q *amqp091.QueueDelete) (*amqp091.QueueDeleteOK, error) {
+	name := cmp.Or(q.Queue, ch.lastQueue)
+	var stream *catalog.Stream
+	err := s.find(func(r declare.Rules) (err error) {
+		stream, err = r.DeleteStream(name)
+		return err
+	})
+	if err != nil {
+		return &amqp091.QueueDeleteOK{}, unlessMissing(err)
+	}
+	messages, err := s.client.Messages(name)
+	switch {
+	case q.IfEmpty && err != nil:
+		return nil, err
+	case q.IfEmpty && messages > 0:
+		return nil, raise(amqp091.PreconditionFailed, "stream %q is not empty", name)
+	case q.IfUnused && s.client.Readers(stream.Incarnation) > 0:
+		return nil, raise(amqp091.PreconditionFailed, "stream %q is in use", name)
+	}
+	ctx, cancel := s.client.RequestContext()
+	defer cancel()
+	err = s.client.Directory().DeleteStream(ctx, stream.VHost, name, false)
+	return &amqp091.QueueDeleteOK{Messages: uint32(min(messages, math.MaxInt32))}, unlessMissing(err)
+}
+
+func (s *session) declareExchange(q *amqp091.ExchangeDeclare) error {
+	if q.Passive {
+		return s.find(func(r declare.Rules) error { return r.Exchange(q.Exchange) })
+	}
+	x := declare.Exchange{
+		Name: q.Exchange, Type: q.Kind, Durable: q.Durable, AutoDelete: q.AutoDelete, Internal: q.Internal, Arguments: convert.Arguments(q.Arguments),
+	}
+	err := s.change(func(r declare.Rules) (catalog.Body, error) { return r.DeclareExchange(x) })
+	if errors.Is(err, catalog.ErrSuperStreamExists) { // another client was faster
+		return nil
+	}
+	return err
+}
+
+func (s *session) deleteExchange(q *amqp091.ExchangeDelete) error {
+	return unlessMissing(s.change(func(r declare.Rules) (catalog.Body, error) { return r.DeleteExchange(q.Exchange, q.IfUnused) }))
+}
+
+// binding returns the binding of a queue. Without a name and a key, both are the channel's last queue.
+func (ch *channel) binding(exchange, queue, key string, arguments amqp091.Table) declare.Binding {
+	if queue == "" {
+		queue, key = ch.lastQueue, cmp.Or(key, ch.lastQueue)
+	}
+	return declare.Binding{Source: exchange, Destination: queue, Key: key, Arguments: convert.Arguments(arguments)}
+}
+
+func exchangeBinding(source, destination, key string) declare.Binding {
+	return declare.Binding{Source: source, Destination: destination, ToExchange: true, Key: key}
+}
+
+func (s *session) bind(b declare.Binding) error { return s.changeBinding(b, declare.Rules.Bind) }
+
+func (s *session) unbind(b declare.Binding) error {
+	return unlessMissing(s.changeBinding(b, declare.Rules.Unbind))
+}
+
+func (s *session) changeBinding(b declare.Binding, decision func(declare.Rules, declare.Binding) (catalog.Body, error)) error {
+	return s.change(func(r declare.Rules) (catalog.Body, error) {
+		if isTopic(r.View, r.VHost, b.Source) && !s.client.Login().Identity().MayRoute(r.VHost, catalog.Read, b.Source, b.Key) {
+			return nil, refusedKey(b.Source, b.Key)
+		}
+		return decision(r, b)
+	})
+}
+
+func isTopic(view *catalog.State, vhost, exchange string) bool {
+	x, exists := view.Exchange(vhost, exchange)
+	return exists && x.Traits.Kind() == catalog.Topic
+}
+
+func refusedKey(exchange, key string) error {
+	return raise(amqp091.AccessRefused, "the token does not allow the routing key %q of exchange %q", key, exchange)
+}

@@ -1,0 +1,24 @@
+// Package amqp serves clients of AMQP 0-9-1, for streams only.
+//
+// A session is built on a broker.Client, so it shares logins, limits and alarms with the stream port.
+//
+//	         ┌ reader goroutine: frame → dispatch → outlet → leader ─┐ confirms
+//	socket ──┤                                                       ↓
+//	         └ writer goroutine: outbox → answers, confirms; cursor → deliveries
+//
+// Read first: session.go, and the switch in dispatch.go. Messages come in through publish.go and
+// outlet.go, and go out through deliver.go and cursor.go.
+//
+// The reader gathers what the frames in its buffer cause, and flushes it before it waits for more
+// bytes. So adjacent messages share a batch, and adjacent acks share a wake-up and a stored offset.
+//
+// Not here: the bytes of frames (amqp091), the conversion of messages (convert), the rules of
+// declarations (declare), and routing (catalog.Router).
+//
+// Invariants:
+//   - A message is acknowledged only when all its streams have committed it.
+//   - No message is sent to a leader twice, and those of a connection reach a stream in order.
+//   - Nothing follows the frame that closes a channel or ends a consumer.
+//   - A consumer never has more unsettled deliveries than its prefetch count.
+//   - A stored offset never passes an unsettled delivery.
+package amqp

@@ -1,0 +1,177 @@
+package amqp
+
+import (
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/admission/logins"
+	"github.com/millrace/millrace/internal/declare"
+	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/amqp091"
+	"github.com/millrace/millrace/wire/convert"
+)
+
+// incoming is a message whose frames are arriving. It owns its bytes, because frames of other
+// channels may come in between. The body grows with what arrives, never with what the header claims.
+type incoming struct {
+	exchange, key []byte
+	mandatory     bool
+	header        []byte             // the payload of the header frame; empty until that has come
+	properties    amqp091.Properties // they point into header
+	size          uint64             // of the whole body
+	body          []byte             // stays empty if the body is one frame
+	charged       int                // its part of Reader.Assembled
+}
+
+var incomings = sync.Pool{New: func() any { return new(incoming) }}
+
+// incomingBytesKept is the size of the largest buffers that are kept for reuse.
+const incomingBytesKept = 4 << 20
+
+func (s *session) publish(ch *channel, q *amqp091.BasicPublish) error {
+	if q.Immediate {
+		return raise(amqp091.NotImplemented, "the flag immediate is not supported")
+	}
+	m := incomings.Get().(*incoming)
+	m.exchange, m.key, m.mandatory = append(m.exchange[:0], q.Exchange...), append(m.key[:0], q.RoutingKey...), q.Mandatory
+	ch.incoming = m
+	s.charge(m)
+	return nil
+}
+
+func (s *session) charge(m *incoming) {
+	held := cap(m.header) + cap(m.body)
+	s.frames.Assembled += held - m.charged
+	m.charged = held
+}
+
+func (s *session) dropIncoming(ch *channel) {
+	m := ch.incoming
+	if m == nil {
+		return
+	}
+	s.frames.Assembled -= m.charged
+	ch.incoming, m.header, m.body, m.charged = nil, m.header[:0], m.body[:0], 0
+	if cap(m.body) <= incomingBytesKept {
+		incomings.Put(m)
+	}
+}
+
+// content takes a header or a body frame, and passes the message on after its last frame.
+func (s *session) content(ch *channel, frame amqp091.Frame) (err error) {
+	m, body := ch.incoming, []byte(nil)
+	switch {
+	case m == nil || (frame.Type == amqp091.FrameHeader) != (len(m.header) == 0):
+		return raise(amqp091.UnexpectedFrame, "a frame of type %d is out of turn on channel %d", frame.Type, ch.id)
+	case frame.Type == amqp091.FrameHeader:
+		m.header = append(m.header, frame.Payload...)
+		if m.size, err = amqp091.DecodeHeader(m.header, &m.properties); err != nil {
+			return raise(amqp091.SyntaxError, "header of a message: %w", err)
+		}
+		if most := s.client.MessageBytesMax(); m.size > uint64(most) {
+			return raise(amqp091.PreconditionFailed, "message size %d is larger than the limit of %d", m.size, most)
+		}
+	case uint64(len(m.body)+len(frame.Payload)) > m.size:
+		return raise(amqp091.FrameError, "a message's body is longer than the %d bytes that its header names", m.size)
+	case uint64(len(frame.Payload)) == m.size:
+		body = frame.Payload
+	default:
+		m.body = append(m.body, frame.Payload...)
+		body = m.body
+	}
+	if s.charge(m); uint64(len(body)) < m.size {
+		return nil
+	}
+	defer s.dropIncoming(ch)
+	return s.accept(ch, m, body)
+}
+
+// accept checks and routes a whole message, and adds it to the open batch of each of its streams.
+func (s *session) accept(ch *channel, m *incoming, body []byte) error {
+	id, filter := s.client.Login().Identity(), convert.FilterValue(m.properties.Headers)
+	if user := m.properties.UserID; user != nil && !id.Is(string(user)) {
+		return raise(amqp091.PreconditionFailed, "the property user_id is %q, but the connection's user is %q", user, id.Name)
+	}
+	if len(filter) > wire.StringMax {
+		return raise(amqp091.PreconditionFailed, "%s has %d bytes, and the limit is %d", convert.FilterHeader, len(filter), wire.StringMax)
+	}
+	streams, err := s.route(id, m)
+	if err != nil {
+		return err
+	}
+	// A node that is cut off can't tell whether a binding exists by now.
+	doubtful := len(streams) == 0 && !s.client.InContact()
+	if len(streams) == 0 && m.mandatory && !(doubtful && ch.confirming) {
+		s.out.answerRaw(func(b []byte) []byte { return m.appendReturn(b, ch.id, body, s.agreed.frameMax) })
+	}
+	var to receipt
+	if ch.confirming {
+		to = s.out.expect(ch, len(streams), doubtful)
+	}
+	for _, stream := range streams {
+		if s.outlets.add(stream, to, m, body, filter) {
+			if err := s.flush(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (m *incoming) appendReturn(b []byte, channel uint16, body []byte, frameMax uint32) []byte {
+	b = amqp091.AppendMethod(b, channel, &amqp091.BasicReturn{
+		Code: amqp091.NoRoute, Text: amqp091.NoRoute.String(), Exchange: m.exchange, RoutingKey: m.key,
+	})
+	return amqp091.AppendBody(amqp091.AppendFrame(b, amqp091.FrameHeader, channel, m.header), channel, body, frameMax)
+}
+
+// routes remembers the last exchange and key of a connection, which most messages repeat.
+type routes struct {
+	router        catalog.Router
+	exchange, key string
+	topic         bool // the exchange is a topic exchange
+	// The user may write to the exchange while the catalog and the identity are these.
+	view *catalog.State
+	id   logins.Identity
+
+	caughtUp time.Time // when a message without a route last made the node catch up
+}
+
+// catchUpEvery limits how often a connection's messages without a route make the node catch up with
+// the metadata. Each time costs a raft entry, and some publishers send only such messages.
+const catchUpEvery = 5 * time.Second
+
+// route returns the streams of a message. Another node may just have made the exchange or a binding,
+// so it catches up before it reports none.
+func (s *session) route(id logins.Identity, m *incoming) ([]*catalog.Stream, error) {
+	streams, err := s.routeNow(id, m)
+	unrouted := err == nil && len(streams) == 0 && time.Since(s.routes.caughtUp) >= catchUpEvery
+	if !unrouted && (err == nil || !isMissing(err)) {
+		return streams, err
+	}
+	behind := s.client.CatchUp()
+	s.routes.caughtUp = time.Now()
+	if behind != nil && err != nil {
+		return nil, behind
+	}
+	return s.routeNow(id, m)
+}
+
+func (s *session) routeNow(id logins.Identity, m *incoming) ([]*catalog.Stream, error) {
+	r, view, vhost := &s.routes, s.client.Directory().View(), s.client.VHost()
+	if view != r.view || id != r.id || r.exchange != string(m.exchange) {
+		exchange := string(m.exchange)
+		if err := s.rules().Require(catalog.Write, declare.RightName(exchange)); err != nil {
+			return nil, err
+		}
+		r.view, r.id, r.exchange, r.topic = view, id, exchange, isTopic(view, vhost, exchange)
+	}
+	if r.key != string(m.key) {
+		r.key = string(m.key)
+	}
+	if r.topic && !id.MayRoute(vhost, catalog.Write, r.exchange, r.key) {
+		return nil, refusedKey(r.exchange, r.key)
+	}
+	return r.router.Route(view, vhost, r.exchange, r.key)
+}

@@ -1,0 +1,188 @@
+package amqp
+
+import (
+	"errors"
+	"io"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/socket"
+	"github.com/millrace/millrace/internal/admission/logins"
+	"github.com/millrace/millrace/internal/wait"
+	"github.com/millrace/millrace/wire/amqp091"
+)
+
+// Protocol returns what Broker.ServeProtocol needs for AMQP 0-9-1. All ports of a node share one.
+func Protocol() broker.Protocol {
+	memory := newReaderMemory()
+	return func(c *broker.Client) broker.Session {
+		s := &session{client: c, frames: c.Reader(), memory: memory, channels: map[uint16]*channel{}, written: make(chan struct{})}
+		s.out.init()
+		s.outlets.init(c, &s.out)
+		return s
+	}
+}
+
+// session is one client's connection. Its reader goroutine runs Run, and owns all state that is not
+// marked otherwise. Its writer goroutine (writer.go) empties the outbox.
+type session struct {
+	client  *broker.Client
+	frames  *socket.Reader
+	decoder amqp091.Decoder
+	memory  *readerMemory
+
+	agreed   agreement // never changes once the connection is open
+	channels map[uint16]*channel
+	routes   routes
+	outlets  outlets
+	acked    []*consumer // whose offsets the next flush stores
+	credited bool        // the next flush wakes the writer
+
+	// Any goroutine may use these.
+	out          outbox
+	channelCount atomic.Int64
+	dismissal    atomic.Pointer[exception] // why the connection was stopped, unless the node stops
+	written      chan struct{}             // closed when the writer has ended
+}
+
+// Run implements broker.Session.
+func (s *session) Run() error {
+	s.out.account = s.client.Account()
+	go s.write()
+	err := s.open()
+	if err == nil {
+		err = s.serve()
+	}
+	err = s.end(err)
+	s.client.Kill()
+	s.outlets.close()
+	<-s.written
+	return err
+}
+
+// serve handles frames until the connection ends, and returns the reason.
+func (s *session) serve() error {
+	for {
+		if held := s.frames.Held(); len(held) < amqp091.HeadSize || amqp091.FrameSize(held) > uint64(len(held)) {
+			if err := s.flush(); err != nil {
+				return err
+			}
+		}
+		frame, err := s.next(s.agreed.frameMax)
+		if err == nil {
+			err = s.handle(frame)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// next returns the next frame, which is valid until the next call.
+func (s *session) next(frameMax uint32) (amqp091.Frame, error) {
+	held, err := s.frames.Peek(amqp091.HeadSize)
+	if err != nil {
+		return amqp091.Frame{}, err
+	}
+	size := amqp091.FrameSize(held)
+	if size > uint64(frameMax) {
+		return amqp091.Frame{}, raise(amqp091.FrameError, "a frame has %d bytes, and the limit is %d", size, frameMax)
+	}
+	if held, err = s.frames.Peek(int(size)); err != nil {
+		return amqp091.Frame{}, err
+	}
+	s.frames.Skip(int(size))
+	frame, err := amqp091.DecodeFrame(held[:size])
+	if err != nil {
+		return frame, &exception{code: amqp091.FrameError, cause: err}
+	}
+	return frame, nil
+}
+
+// flush passes on what the frames since the last flush have caused.
+func (s *session) flush() error {
+	if s.credited {
+		s.credited = false
+		wait.Signal(s.out.wake)
+	}
+	for _, c := range s.acked {
+		s.client.StoreOffset(c.stream, c.tag, c.resumeAt-1)
+		c.storeDue = false
+	}
+	clear(s.acked)
+	s.acked = s.acked[:0]
+	if err := s.outlets.flush(s.agreed.wantsBlocked); err != nil {
+		return err
+	}
+	return s.out.awaitSpace(s.client.Config().AnswerBytes, s.client.Waiter())
+}
+
+// end releases what the connection holds, and says its last words. It returns the reason to log.
+func (s *session) end(err error) error {
+	c := s.client
+	_ = s.flush() // it fails only if the connection is stopped, and then refuses the messages
+	patience, answerWait := c.Config().RequestTimeout, c.Config().CloseTimeout
+	e, _ := errors.AsType[*exception](err)
+	if errors.Is(err, wait.ErrStopping) {
+		<-c.Waiter().Stopping
+		s.frames.Resume()
+		patience, answerWait = broker.FlushTimeout, broker.FlushTimeout
+		if e = s.dismissal.Load(); e == nil {
+			e = raise(amqp091.ConnectionForced, "the node stops")
+		}
+	}
+	c.Unlist()
+	s.endConsumers(s.out.consumersOf(nil)...)
+	// A publisher without confirms has only the end of the connection to tell that its messages are safe.
+	c.AwaitBatches(patience)
+	c.Leave()
+	for _, ch := range s.channels {
+		s.dropChannel(ch)
+	}
+	switch {
+	case e != nil:
+		if e.code != amqp091.ConnectionForced && !logins.Logged(e) {
+			c.Warn(e)
+		}
+		s.out.finish(&amqp091.ConnectionClose{Code: e.code, Text: e.text(), Cause: e.method})
+		_ = s.frames.Find(closeOK, time.Now().Add(answerWait))
+	case errors.Is(err, errClosedByClient):
+		s.out.finish(&amqp091.ConnectionCloseOK{})
+	case errors.Is(err, io.EOF), errors.Is(err, errOtherProtocol): // the client may still be reading
+		s.out.finish(nil)
+	default:
+		return err
+	}
+	c.Linger(s.written)
+	return err
+}
+
+// closeOK is searched for as bytes, because frame boundaries are unknown after an exception.
+var closeOK = amqp091.AppendMethod(nil, 0, &amqp091.ConnectionCloseOK{})
+
+// Dismiss implements broker.Session.
+func (s *session) Dismiss(reason string) {
+	s.dismissal.CompareAndSwap(nil, raise(amqp091.ConnectionForced, "%s", reason))
+	s.client.Unlist()
+	s.out.stopDeliveries()
+	s.client.Stop()
+}
+
+// RecheckAccess implements broker.Session. Publishing needs nothing, because each message is checked.
+func (s *session) RecheckAccess() {
+	if !s.client.MayStay() {
+		s.Dismiss("the user may no longer use this virtual host")
+		return
+	}
+	for _, c := range s.out.consumersOf(nil) {
+		s.recheck(c)
+	}
+}
+
+// Describe implements broker.Session.
+func (s *session) Describe(c *broker.Connection) {
+	s.agreed.describe(c)
+	c.Protocol, c.Channels = broker.ProtocolAMQP, int(s.channelCount.Load())
+	c.Publishers, c.Consumers = s.outlets.describe(), s.out.describe()
+}

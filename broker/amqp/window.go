@@ -1,0 +1,97 @@
+package amqp
+
+import (
+	"sort"
+
+	"github.com/millrace/millrace/internal/ring"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// delivery is a message that was sent to a consumer.
+type delivery struct {
+	tag     uint64
+	offset  chunk.Offset
+	settled bool
+}
+
+const (
+	// deliveryBytes is the memory that an unsettled delivery counts as.
+	deliveryBytes = 24
+	// windowKept is the largest queue that a consumer keeps while it is empty.
+	windowKept = 64
+)
+
+// settlement is a basic.ack, basic.nack or basic.reject.
+type settlement struct {
+	tag      uint64
+	multiple bool // it covers all earlier tags too; with tag 0, all tags
+	requeue  bool
+}
+
+// window holds the unsettled deliveries of one consumer.
+type window struct {
+	// list rises by tag and by offset. Its first delivery is unsettled, and so is at least half of it.
+	list      ring.Queue[delivery]
+	unsettled int
+	sentEnd   chunk.Offset // the offset after the last delivery
+	doneEnd   chunk.Offset // the offset after the last delivery that was settled without requeue
+}
+
+func (w *window) add(tag uint64, offset chunk.Offset) {
+	w.list.Push(delivery{tag: tag, offset: offset})
+	w.unsettled++
+	w.sentEnd = offset + 1
+}
+
+// find returns the index of the first delivery whose tag is not below tag, and whether that is the
+// unsettled delivery with the tag.
+func (w *window) find(tag uint64) (at int, found bool) {
+	if w.list.Len() > 0 && w.list.At(0).tag < tag { // most clients settle in order
+		at = sort.Search(w.list.Len(), func(i int) bool { return w.list.At(i).tag >= tag })
+	}
+	return at, at < w.list.Len() && w.list.At(at).tag == tag && !w.list.At(at).settled
+}
+
+// settle returns how many deliveries a settlement has settled.
+func (w *window) settle(s settlement) (count int) {
+	from, found := w.find(s.tag)
+	to := from
+	if found {
+		to++
+	}
+	if s.multiple {
+		if from = 0; s.tag == 0 {
+			to = w.list.Len()
+		}
+	}
+	for i := from; i < to; i++ {
+		if d := w.list.At(i); !d.settled {
+			d.settled = true
+			count++
+			if !s.requeue {
+				w.doneEnd = max(w.doneEnd, d.offset+1)
+			}
+		}
+	}
+	w.unsettled -= count
+	for w.list.Len() > 0 && w.list.At(0).settled {
+		w.list.Pop()
+	}
+	if w.list.Len() > 2*w.unsettled {
+		w.list.DeleteFunc(func(d delivery) bool { return d.settled })
+	}
+	if w.list.Len() == 0 && w.list.Cap() > windowKept {
+		w.list.Release()
+	}
+	return count
+}
+
+// resumeAt returns where the consumer should go on after a restart, or 0 if it has finished no message.
+// Libraries requeue their prefetched messages when they shut down, so those don't move it. A later
+// ack does pass them, because a stream delivers nothing again.
+func (w *window) resumeAt() chunk.Offset {
+	if w.list.Len() > 0 {
+		return min(w.doneEnd, w.list.At(0).offset)
+	}
+	return w.doneEnd
+}

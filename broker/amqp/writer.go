@@ -1,0 +1,80 @@
+package amqp
+
+import (
+	"time"
+
+	"github.com/millrace/millrace/broker/socket"
+	"github.com/millrace/millrace/wire/amqp091"
+)
+
+// write is the writer goroutine. In each round it takes the answers and confirms from the outbox, adds
+// a bounded amount of deliveries, and writes everything at once.
+func (s *session) write() {
+	defer close(s.written)
+	w := &writer{out: &s.out, socket: s.client.NewWriter(), closed: s.client.Waiter().Closed}
+	w.deliveries = deliverer{client: s.client, out: &s.out, memory: s.memory, agreed: &s.agreed, cancel: s.cancel}
+	defer w.deliveries.dropKept(true)
+	if err := w.run(); err != nil {
+		s.client.WriteFailed(err)
+	}
+}
+
+type writer struct {
+	out        *outbox
+	socket     socket.Writer
+	deliveries deliverer
+	closed     <-chan struct{}
+	heartbeats <-chan time.Time // nil until they are agreed
+	quiet      bool             // nothing was written since the last tick of heartbeats
+}
+
+// run writes until the outbox is finished, or the socket is closed or fails.
+func (w *writer) run() error {
+	for {
+		if w.socket.Buf == nil {
+			w.socket.Buf = socket.TakeOutput()
+		}
+		buf, heartbeat, finishing := w.out.take(w.socket.Buf)
+		if heartbeat > 0 && w.heartbeats == nil {
+			w.heartbeats, w.quiet = time.Tick(heartbeat), true
+		}
+		buf, more := w.deliveries.deliver(buf)
+		w.socket.Buf, w.quiet = buf, w.quiet && len(buf) == 0
+		if err := w.socket.Flush(); err != nil || finishing {
+			return err
+		}
+		if !w.await(more) {
+			return nil
+		}
+	}
+}
+
+// ready is a channel that never blocks.
+var ready = func() chan struct{} {
+	c := make(chan struct{})
+	close(c)
+	return c
+}()
+
+// await handles the timers, and waits for work unless there is more. It returns false once the
+// socket is closed.
+func (w *writer) await(more bool) bool {
+	work := ready
+	if !more {
+		w.socket.Idle()
+		work = w.out.wake
+	}
+	select {
+	case <-work:
+	case <-w.deliveries.sweep:
+		w.deliveries.dropKept(false)
+	case <-w.heartbeats:
+		if w.quiet {
+			w.socket.Buf = amqp091.AppendFrame(w.socket.Buf, amqp091.FrameHeartbeat, 0, nil)
+		}
+		w.quiet = true
+	case <-w.closed:
+		return false
+	}
+	return true
+}

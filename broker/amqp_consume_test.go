@@ -1,0 +1,235 @@
+package broker_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
+	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/amqp091"
+	"github.com/millrace/millrace/wire/compress"
+	"github.com/millrace/millrace/wire/convert"
+)
+
+const automaticTracking = "x-stream-automatic-offset-tracking"
+
+// filled returns a client whose stream "s" has one chunk with a to e.
+func filled(t *testing.T, h *server) *amqpPeer {
+	p := h.openAMQP(t).confirming()
+	p.declare("s")
+	p.publish("s", "a", "b", "c", "d", "e")
+	p.wantAcks(5)
+	return p
+}
+
+func TestAMQP_startsAnywhere(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serveReal(t, vfstest.NewMem(), "data", nil)
+		p := filled(t, h)
+		time.Sleep(time.Hour)
+		p.publish("s", "f", "g")
+		p.wantAcks(7)
+		all := []string{"0:a", "1:b", "2:c", "3:d", "4:e", "5:f", "6:g", "7:h", "8:i"}
+		consumers := map[*amqpPeer]int{}
+		for _, row := range []struct {
+			offset any
+			from   int
+		}{
+			{"first", 0}, {"last", 5}, {"next", 7}, {amqp091.Value{Type: amqp091.Void}, 7}, {3, 3}, {amqp091.Number(amqp091.Uint8, 6), 6}, {8, 8},
+			{"30m", 5}, {"7D", 0}, {amqp091.Number(amqp091.Timestamp, uint64(time.Now().Unix()-1)), 5},
+		} {
+			c := h.openAMQP(t)
+			c.consume("s", "", 100, "x-stream-offset", row.offset)
+			consumers[c] = row.from
+		}
+		p.publish("s", "h", "i")
+		for c, from := range consumers {
+			c.wantDeliveries(all[from:]...)
+		}
+	})
+}
+
+func TestAMQP_prefetchIsCredit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := filled(t, serve(t, nil))
+		p.consume("s", "c", 2, "x-stream-offset", "first")
+		p.wantDeliveries("0:a", "1:b")
+		p.send(1, &amqp091.BasicReject{DeliveryTag: 2, Requeue: true})
+		p.wantDeliveries("2:c")
+		time.Sleep(time.Minute) // the consumer gives its chunk back meanwhile
+		p.send(1, &amqp091.BasicNack{DeliveryTag: 3, Multiple: true})
+		p.wantDeliveries("3:d", "4:e")
+
+		p.consume("s", "second", 1, "x-stream-offset", 3)
+		p.wantDeliveries("3:d")
+		p.cancel("c")
+		p.send(1, &amqp091.BasicAck{DeliveryTag: 4}) // of the cancelled consumer
+		p.wantSilence()
+		p.send(1, &amqp091.BasicAck{Multiple: true})
+		p.wantDeliveries("4:e")
+		p.send(1, &amqp091.BasicAck{DeliveryTag: 5})
+		p.wantException(406, "unknown delivery tag 5")
+	})
+}
+
+func TestAMQP_filtersSelectChunks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := serveTwo(t, nil)
+		n.created(t, "s")
+		p := n.openAMQP(t).confirming()
+		message := func(filter string) []byte {
+			m := outgoing{key: "s", body: filter}
+			if filter != "" {
+				m.properties.Headers = table("x-stream-filter-value", filter)
+			}
+			return m.on(1)
+		}
+		for i, filter := range []string{"red", "green", ""} {
+			p.write(message(filter))
+			p.wantAcks(uint64(i + 1))
+		}
+		p.write(append(message(""), message("blue")...))
+		p.wantAcks(5)
+		c := n.leader.openAMQP(t)
+		c.consume("s", "", 9, "x-stream-offset", 0, "x-stream-filter", amqp091.List(amqp091.Text("red"), amqp091.Text("blue")))
+		c.wantDeliveries("0:red", "3:", "4:blue")
+		c.consume("s", "", 9, "x-stream-offset", 0, "x-stream-filter", "green", "x-stream-match-unfiltered", true)
+		c.wantDeliveries("1:green", "2:", "3:", "4:blue")
+	})
+}
+
+func TestAMQP_unpacksSubBatches(t *testing.T) {
+	for name, memory := range map[string]int64{"with memory": 64 << 20, "without memory to keep a chunk": 256 << 10} {
+		inTime(t, name, func(t *testing.T) {
+			h := serveReal(t, vfstest.NewMem(), "data", func(c *broker.Config) { c.Memory = admission.NewBudget(memory) })
+			publisher := h.open(t)
+			publisher.create("s")
+			publisher.declare(1, "", "s")
+			var frame wire.PublishBuilder
+			frame.Begin(nil, 1, 1)
+			var wanted []string
+			for c := range chunk.CompressionZstd + 1 {
+				var messages [][]byte
+				for range 3 {
+					wanted = append(wanted, fmt.Sprintf("%d:m%[1]d", len(wanted)))
+					messages = append(messages, fmt.Append(nil, "m", len(wanted)-1))
+				}
+				data, size, err := new(compress.Packer).Pack(c, messages)
+				if err != nil {
+					t.Fatal(err)
+				}
+				frame.AddSubBatch(uint64(c), uint8(c), 3, uint32(size), data)
+			}
+			frame.AddSubBatch(5, 1, 2, 100, []byte("no gzip"))
+			frame.Add(6, []byte("plain"))
+			publisher.write(frame.End())
+			publisher.wantConfirms(1, 0, 7)
+
+			p := h.openAMQP(t)
+			p.consume("s", "", 1, "x-stream-offset", 1)
+			for i, message := range append(wanted[1:], "17:plain") {
+				p.wantDeliveries(message)
+				p.send(1, &amqp091.BasicAck{DeliveryTag: uint64(i + 1)})
+			}
+			if overtaken := h.broker.Stats().Overtaken; overtaken != 0 {
+				t.Errorf("it counts as overtaken %d times", overtaken)
+			}
+		})
+	}
+}
+
+func TestAMQP_headerAboveTheFrameSizeBecomesTheBody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		publisher := h.open(t)
+		publisher.create("s")
+		publisher.declare(1, "", "s")
+		stored := string(convert.Append(nil, nil, nil, &amqp091.Properties{Headers: table("h", strings.Repeat("h", 200<<10))}, nil))
+		publisher.publish(1, 0, stored)
+		p := h.openAMQP(t)
+		p.consume("s", "", 1, "x-stream-offset", 0)
+		if m := p.delivery(); m.body != stored || string(m.properties.Type) != "amqp-1.0" {
+			t.Errorf("got %d bytes of type %q", len(m.body), m.properties.Type)
+		}
+	})
+}
+
+func TestAMQP_acksAreStored(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := filled(t, h)
+		wantStored := func(want int) {
+			t.Helper()
+			synctest.Wait()
+			if offset, known, _ := h.replica(t, "s").QueryOffset("app"); known != (want >= 0) || known && int(offset) != want {
+				t.Fatalf("the stored offset is %d (known: %v), want %d", offset, known, want)
+			}
+		}
+		p.consume("s", "app", 9, "x-stream-offset", "first", automaticTracking, true)
+		p.wantDeliveries("0:a", "1:b", "2:c", "3:d", "4:e")
+		p.send(1, &amqp091.BasicAck{DeliveryTag: 2})
+		wantStored(-1)
+		p.send(1, &amqp091.BasicReject{DeliveryTag: 1})
+		wantStored(1)
+		// A library shuts down: it requeues what it has prefetched, and finishes the message in hand.
+		p.cancel("app")
+		p.send(1, &amqp091.BasicNack{DeliveryTag: 4, Requeue: true}, &amqp091.BasicNack{DeliveryTag: 5, Requeue: true}, &amqp091.BasicAck{DeliveryTag: 3})
+		wantStored(2)
+
+		p.consume("s", "app", 9, "x-stream-offset", "first") // without the argument, the tag means nothing
+		p.wantDeliveries("0:a", "1:b", "2:c", "3:d", "4:e")
+		p.send(1, &amqp091.BasicAck{Multiple: true})
+		wantStored(2)
+		p.cancel("app")
+		p.consume("s", "app", 9, "x-stream-offset", "first", automaticTracking, true)
+		p.wantDeliveries("3:d", "4:e")
+		p.write(append(methods(1, &amqp091.BasicAck{Multiple: true}), methods(0, &amqp091.ConnectionClose{})...))
+		want[*amqp091.ConnectionCloseOK](p)
+		wantStored(4)
+	})
+}
+
+// TestAMQP_acksPushOutNoMessage: the messages fill half of the stream's size limit. The stored offsets
+// would fill it many times if they counted.
+func TestAMQP_acksPushOutNoMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const consumers, messages = 100, 50
+		h := serveReal(t, vfstest.NewMem(), "data", nil)
+		p := h.openAMQP(t).confirming()
+		p.declare("s", "x-max-length-bytes", 10_000, "x-stream-max-segment-size-bytes", 1_000)
+		for i := range uint64(messages / 10) {
+			p.publish("s", strings.Fields(strings.Repeat("a-message-of-about-fifty-bytes-that-must-stay-here ", 10))...)
+			p.wantAcks(10 * (i + 1))
+		}
+		var all []*amqpPeer
+		for i := range consumers {
+			all = append(all, h.openAMQP(t))
+			all[i].consume("s", fmt.Sprint("consumer-", i), 1, "x-stream-offset", "first", automaticTracking, true)
+		}
+		for offset := range int64(messages) {
+			for _, c := range all {
+				m := c.delivery()
+				if m.offset != offset {
+					t.Fatalf("got offset %d, want %d", m.offset, offset)
+				}
+				c.send(1, &amqp091.BasicAck{DeliveryTag: m.tag})
+			}
+			time.Sleep(10 * time.Second) // so that each round of offsets is written
+		}
+		p.publish("s", "new") // retention runs
+		p.wantAcks(messages + 1)
+		time.Sleep(time.Hour)
+		p.consume("s", "late", 1, "x-stream-offset", "first")
+		if m := p.delivery(); m.offset != 0 {
+			t.Errorf("the stream begins at %d", m.offset)
+		}
+		p.consume("s", "consumer-7", 1, "x-stream-offset", "first", automaticTracking, true)
+		p.wantDeliveries("50:new")
+	})
+}

@@ -1,0 +1,207 @@
+package broker_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/wire/amqp091"
+)
+
+func wantAck(p *amqpPeer, tag uint64, multiple bool) {
+	p.t.Helper()
+	if got := want[*amqp091.BasicAck](p); *got != (amqp091.BasicAck{DeliveryTag: tag, Multiple: multiple}) {
+		p.t.Fatalf("got %+v, want tag %d and multiple %v", got, tag, multiple)
+	}
+}
+
+func wantNack(p *amqpPeer, tag uint64) {
+	p.t.Helper()
+	if got := want[*amqp091.BasicNack](p); got.DeliveryTag != tag {
+		p.t.Fatalf("got %+v, want tag %d", got, tag)
+	}
+}
+
+// wantStored wants a stream to hold exactly these messages.
+func (h *server) wantStored(t *testing.T, stream string, messages ...string) {
+	t.Helper()
+	p := h.openAMQP(t)
+	p.consume(stream, "c", 1000, "x-stream-offset", "first")
+	p.wantDeliveries(messages...)
+	p.Close()
+}
+
+func TestAMQP_adjacentMessagesShareABatchAndAnAck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := h.openAMQP(t)
+		p.declare("s")
+		p.publish("s", "unnumbered")
+		p.confirming().wantSilence()
+		before, _ := h.replica(t, "s").Committed()
+		p.publish("s", "a", "", "c")
+		wantAck(p, 3, true)
+		if after, _ := h.replica(t, "s").Committed(); after != before+1 {
+			t.Errorf("three messages made %d chunks", after-before)
+		}
+		h.wantStored(t, "s", "0:unnumbered", "1:a", "2:", "3:c")
+	})
+}
+
+func TestAMQP_confirmWaitsForEveryStream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		h.upgrade(t)
+		p := h.openAMQP(t).confirming()
+		for _, name := range []string{"s", "t"} {
+			p.declare(name)
+			p.send(1, &amqp091.QueueBind{Exchange: "amq.topic", RoutingKey: "#", NoWait: true}, &amqp091.QueueBind{Exchange: "amq.topic", RoutingKey: "a.*"})
+			want[*amqp091.QueueBindOK](p)
+		}
+		both := outgoing{exchange: "amq.topic", key: "a.b", body: "both"}.on(1)
+		h.replica(t, "t").hold()
+		p.write(both)
+		p.publish("s", "later")
+		p.wantSilence()
+		h.replica(t, "t").commit()
+		wantAck(p, 2, true)
+		h.wantStored(t, "s", "0:both", "1:later")
+
+		h.replica(t, "t").failOnce(replication.ErrBacklog)
+		p.write(append(both, outgoing{key: "s"}.on(1)...))
+		wantNack(p, 3)
+		wantAck(p, 4, false)
+	})
+}
+
+func TestAMQP_messagesWithoutARoute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := h.openAMQP(t).confirming()
+		p.publish("none", "dropped")
+		wantAck(p, 1, false)
+		body := strings.Repeat("b", 200<<10)
+		p.write(outgoing{exchange: "amq.direct", key: "k", body: body, mandatory: true, properties: amqp091.Properties{MessageID: []byte("id")}}.on(1))
+		if back, m := want[*amqp091.BasicReturn](p), p.content(); back.Code != 312 || string(back.RoutingKey) != "k" || m.body != body || string(m.properties.MessageID) != "id" {
+			t.Errorf("returned: %+v with %d bytes and %+v", back, len(m.body), m.properties)
+		}
+		wantAck(p, 2, false)
+
+		h.setContact(time.Minute) // the stream may exist by now
+		p.publish("none", "doubtful")
+		wantNack(p, 3)
+	})
+}
+
+func TestAMQP_framesOfChannelsInterleave(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := h.openAMQP(t)
+		p.declare("s")
+		p.openChannel(2)
+		head := amqp091.AppendHeader(methods(2, &amqp091.BasicPublish{RoutingKey: []byte("s")}), 2, 4, &amqp091.Properties{Type: []byte("two")})
+		p.write(amqp091.AppendBody(head, 2, []byte("ab"), 4096))
+		p.wantSilence()
+		p.publish("s", "between")
+		p.write(amqp091.AppendBody(nil, 2, []byte("cd"), 4096))
+		h.wantStored(t, "s", "0:between", "1:abcd")
+	})
+}
+
+func TestAMQP_holdsMessagesDuringAnElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := serveTwo(t, nil)
+		n.created(t, "s")
+		n.created(t, "other")
+		p := n.openAMQP(t).confirming()
+		p.publish("s", "a")
+		wantAck(p, 1, false)
+
+		n.depose(t, "s")
+		p.publish("s", "b")
+		p.wantSilence()
+		p.publish("s", "c")
+		p.publish("other", "goes on")
+		n.leader.wantStored(t, "other", "0:goes on")
+		time.Sleep(10 * time.Second)
+		n.elect(t, "s")
+		p.wantAcks(4)
+		n.leader.wantStored(t, "s", "0:a", "1:b", "2:c")
+
+		n.depose(t, "s") // and no leader comes
+		p.publish("s", "d")
+		wantNack(p, 5)
+	})
+}
+
+func TestAMQP_brokenLinkFailsOnlyWhatWasSent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := serveTwo(t, nil)
+		n.created(t, "s")
+		p := n.openAMQP(t).confirming()
+		p.publish("s", "a")
+		wantAck(p, 1, false)
+		n.wire.hold()
+		p.publish("s", "unknown")
+		p.wantSilence()
+		n.wire.cut()
+		wantNack(p, 2)
+		p.publish("s", "held")
+		p.wantSilence()
+		n.wire.mend()
+		wantAck(p, 3, false)
+
+		n.wire.mu.Lock()
+		n.wire.open = false // before the broker hears of it
+		n.wire.mu.Unlock()
+		p.publish("s", "unsent")
+		p.wantSilence()
+		n.wire.mend()
+		wantAck(p, 4, false)
+		n.leader.wantStored(t, "s", "0:a", "1:unknown", "2:held", "3:unsent")
+
+		p.send(1, &amqp091.BasicQos{PrefetchCount: 1}, &amqp091.BasicConsume{Queue: "s"})
+		want[*amqp091.BasicQosOK](p)
+		p.wantException(406, "no replica on this node")
+	})
+}
+
+func TestAMQP_closeWaitsForHeldMessages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := h.openAMQP(t)
+		p.declare("s")
+		h.depose(t, "s")
+		p.write(slices.Concat(outgoing{key: "s", body: "a"}.on(1), methods(0, &amqp091.ConnectionClose{})))
+		p.wantSilence()
+		h.elect(t, "s")
+		want[*amqp091.ConnectionCloseOK](p)
+		h.wantStored(t, "s", "0:a")
+	})
+}
+
+func TestAMQP_alarmBlocksPublishers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := h.openAMQP(t).confirming()
+		p.declare("s")
+		for i, alarm := range []struct {
+			reason string
+			set    func(bool)
+		}{{"memory", func(on bool) { h.broker.SetAlarm("memory", on) }}, {"low on disk", h.broker.SetDiskAlarm}} {
+			alarm.set(true)
+			p.publish("s", "a")
+			if got := want[*amqp091.ConnectionBlocked](p); got.Reason != alarm.reason {
+				t.Errorf("blocked for %q", got.Reason)
+			}
+			p.wantSilence()
+			h.wantStored(t, "s", []string{"0:a"}[:i]...) // consumers go on
+			alarm.set(false)
+			want[*amqp091.ConnectionUnblocked](p)
+			wantAck(p, uint64(i+1), false)
+		}
+	})
+}
