@@ -15,11 +15,13 @@ import (
 type Connection struct {
 	Name             string            `json:"name"` // "client address -> node address", as in RabbitMQ
 	Node             string            `json:"node"`
+	Protocol         string            `json:"protocol"` // stream or amqp; empty from a node of release 0.2
 	User             string            `json:"user"`
 	VHost            string            `json:"vhost"`
 	Mechanism        string            `json:"mechanism"`     // of the login
 	TLS              string            `json:"tls,omitempty"` // version and cipher; absent on the plain port
 	Connected        time.Time         `json:"connected"`
+	Channels         int               `json:"channels,omitempty"` // of AMQP
 	Publishers       int               `json:"publishers"`
 	Subscriptions    int               `json:"subscriptions"`
 	Properties       map[string]string `json:"client_properties"`
@@ -36,6 +38,7 @@ type AtStream struct {
 	ReferenceBase64 []byte `json:"reference_base64,omitempty"` // see inexact
 	Node            string `json:"node"`
 	Connection      string `json:"connection"`
+	Protocol        string `json:"protocol"` // of its connection
 	User            string `json:"user"`
 	ID              int    `json:"id"` // within its connection
 }
@@ -54,7 +57,10 @@ type Consumer struct {
 	Offset   *uint64 `json:"offset,omitempty"` // of the last message sent; nil before the first
 	Lag      *uint64 `json:"lag_messages,omitempty"`
 	Consumed uint64  `json:"consumed"` // messages sent
-	Credit   int     `json:"credit"`   // in chunks
+	Credit   int     `json:"credit"`   // in chunks, or with AMQP in messages
+	// Only AMQP consumers have these. Their reference is the consumer tag.
+	Channel  int `json:"channel,omitempty"`
+	Prefetch int `json:"prefetch,omitempty"`
 	// Only single active consumers have these. Activity is single_active or waiting, and Why
 	// has the reason.
 	Activity string `json:"activity,omitempty"`
@@ -86,6 +92,7 @@ func (c *Clients) Connections(r *Request) (Across[Connection], error) {
 	for _, conn := range c.broker.Connections() {
 		own = append(own, Connection{
 			Name: conn.Name, Node: c.peers.self, User: conn.User, VHost: conn.VHost, Mechanism: conn.Mechanism, TLS: conn.TLS,
+			Protocol: conn.Protocol, Channels: conn.Channels,
 			Connected: conn.Connected, Publishers: len(conn.Publishers), Subscriptions: len(conn.Consumers), Properties: conn.Properties,
 			FrameMax: conn.FrameMax, HeartbeatSeconds: int(conn.Heartbeat.Seconds()), Blocked: conn.Blocked,
 		})
@@ -115,6 +122,7 @@ func (c *Clients) Consumers(r *Request) (Across[Consumer], error) {
 			out := Consumer{
 				AtStream: c.identify(&conn, s.SubscriptionID, s.Stream, s.Properties["name"]),
 				Consumed: s.Consumed, Credit: s.Credits, Activity: when(s.Activity != "up", s.Activity), Properties: s.Properties,
+				Channel: s.Channel, Prefetch: s.Prefetch,
 			}
 			if s.Offset >= 0 {
 				out.Offset, out.Lag = new(uint64(s.Offset)), new(uint64(s.Lag))
@@ -130,7 +138,7 @@ func (c *Clients) Consumers(r *Request) (Across[Consumer], error) {
 func (c *Clients) identify(conn *broker.Connection, id int, stream, reference string) AtStream {
 	return AtStream{
 		Stream: stream, VHost: conn.VHost, Reference: reference, ReferenceBase64: rawBytes(reference),
-		Node: c.peers.self, Connection: conn.Name, User: conn.User, ID: id,
+		Node: c.peers.self, Connection: conn.Name, Protocol: conn.Protocol, User: conn.User, ID: id,
 	}
 }
 

@@ -35,6 +35,8 @@ type Status struct {
 	Connections     int           `json:"connections"`
 	Publishers      int           `json:"publishers"`
 	Subscriptions   int           `json:"subscriptions"`
+	AMQPConnections int           `json:"amqp_connections,omitempty"` // among Connections
+	AMQPChannels    int           `json:"amqp_channels,omitempty"`
 }
 
 // Certificate is a certificate that the node presents.
@@ -86,6 +88,8 @@ type Addresses struct {
 	Advertised    string `json:"advertised"`
 	StreamTLS     string `json:"stream_tls,omitempty"`
 	AdvertisedTLS string `json:"advertised_tls,omitempty"`
+	AMQP          string `json:"amqp,omitempty"`
+	AMQPTLS       string `json:"amqp_tls,omitempty"`
 	HTTP          string `json:"http"`
 	HTTPTLS       string `json:"http_tls,omitempty"`
 	Management    string `json:"management,omitempty"`
@@ -153,6 +157,10 @@ func (v *HealthView) count(status *Status) {
 		status.Connections++
 		status.Publishers += len(c.Publishers)
 		status.Subscriptions += len(c.Consumers)
+		if c.Protocol == broker.ProtocolAMQP {
+			status.AMQPConnections++
+			status.AMQPChannels += c.Channels
+		}
 	}
 }
 

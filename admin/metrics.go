@@ -70,20 +70,20 @@ var loginMetrics = []metric[logins.Guard]{
 var trafficMetrics = []metric[broker.Stats]{
 	scalar("published_messages_total", "Messages received from publishers, including duplicates.", func(s *broker.Stats) uint64 { return s.Published }),
 	scalar("confirmed_messages_total", "Messages confirmed to publishers.", func(s *broker.Stats) uint64 { return s.Confirmed }),
-	scalar("refused_messages_total", "Messages answered with a publish error.", func(s *broker.Stats) uint64 { return s.Errored }),
+	scalar("refused_messages_total", "Messages answered with a publish error, or over AMQP not confirmed.", func(s *broker.Stats) uint64 { return s.Errored }),
 	scalar("delivered_messages_total", "Messages sent to consumers.", func(s *broker.Stats) uint64 { return s.Delivered }),
 	scalar("delivered_bytes_total", "Bytes of chunks sent to consumers.", func(s *broker.Stats) uint64 { return s.SentBytes }),
 	histogram("confirm_seconds", "Histogram of the time from reading a message to sending its confirm, on the publisher's node.", func(s *broker.Stats) broker.Histogram { return s.ConfirmTimes }),
 	scalar("filter_chunks_sent_total", "Chunks sent to subscriptions that have a filter.", func(s *broker.Stats) uint64 { return s.FilterSent }),
 	scalar("filter_chunks_skipped_total", "Chunks not sent because they don't match a subscription's filter.", func(s *broker.Stats) uint64 { return s.FilterSkipped }),
 	scalar("blocked_connections", "Connections that the node doesn't read because of an alarm or too many unconfirmed messages.", func(s *broker.Stats) int { return s.Blocked }),
-	scalar("refused_connections_total", "Clients of the stream port that a connection limit turned away.", func(s *broker.Stats) uint64 { return s.Refused }),
-	scalar("unopened_connections", "Clients of the stream port that are logging in.", func(s *broker.Stats) int { return s.Unopened }),
+	scalar("refused_connections_total", "Clients of the stream and AMQP ports that a connection limit turned away.", func(s *broker.Stats) uint64 { return s.Refused }),
+	scalar("unopened_connections", "Clients of the stream and AMQP ports that are logging in.", func(s *broker.Stats) int { return s.Unopened }),
 	scalar("unanswered_consumer_updates_total", "Connections closed because a single active consumer did not answer in time.", func(s *broker.Stats) uint64 { return s.Unanswered }),
 	scalar("overtaken_subscriptions_total", "Times that retention deleted unread messages, so that a subscription skipped to the first message.", func(s *broker.Stats) uint64 { return s.Overtaken }),
 	scalar("held_offsets", "Stored offsets that this node holds until their stream's leader takes them.", func(s *broker.Stats) int { return s.OffsetsHeld }),
 	scalar("dropped_offsets_total", "Stored offsets that this node gave up, because a later change may have overtaken them or no leader took them in time.", func(s *broker.Stats) uint64 { return s.OffsetsDropped }),
-	family("protocol_errors_total", "Answers to clients by response code other than ok.", func(s *broker.Stats, add addSeries) {
+	family("protocol_errors_total", "Answers to stream clients by response code other than ok.", func(s *broker.Stats, add addSeries) {
 		for code, n := range s.Errors {
 			add(float64(n), strconv.Itoa(int(code)))
 		}
@@ -93,6 +93,8 @@ var trafficMetrics = []metric[broker.Stats]{
 var usageMetrics = []metric[usage]{
 	scalar("streams", "Streams in the catalog.", func(u *usage) int { return u.Streams }),
 	scalar("connections", "Connected clients.", func(u *usage) int { return u.Connections }),
+	scalar("amqp_connections", "Connected clients that speak AMQP 0-9-1.", func(u *usage) int { return u.AMQPConnections }),
+	scalar("amqp_channels", "Open channels of AMQP clients.", func(u *usage) int { return u.AMQPChannels }),
 	scalar("publishers", "Declared publishers.", func(u *usage) int { return u.Publishers }),
 	scalar("subscriptions", "Open subscriptions.", func(u *usage) int { return u.Subscriptions }),
 	scalar("disk_free_bytes", "Free bytes on the file system of the data directory.", func(u *usage) uint64 { return u.Disk.FreeBytes }),

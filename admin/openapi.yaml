@@ -1158,12 +1158,16 @@ components:
             advertised_tls: {type: string, description: what clients over TLS are told to connect to}
             http: {type: string}
             http_tls: {type: string}
+            amqp: {type: string}
+            amqp_tls: {type: string}
             management: {type: string}
         vhosts: {type: integer}
         streams: {type: integer}
         connections: {type: integer}
         publishers: {type: integer}
         subscriptions: {type: integer}
+        amqp_connections: {type: integer, description: those of the connections that speak AMQP 0-9-1}
+        amqp_channels: {type: integer}
     Certificate:
       type: object
       properties:
@@ -1700,6 +1704,8 @@ components:
         subscriptions: {type: integer}
         frame_max: {type: integer, description: The negotiated size limit of a frame in bytes}
         heartbeat_seconds: {type: integer}
+        protocol: {type: string, description: 'stream or amqp; empty from a node of release 0.2'}
+        channels: {type: integer, description: of an AMQP connection}
         blocked: {type: boolean, description: A limit or an alarm keeps the node from reading the connection}
         client_properties: {type: object, additionalProperties: {type: string}}
     Publisher:
@@ -1714,6 +1720,7 @@ components:
         connection: {type: string}
         user: {type: string}
         id: {type: integer, description: within its connection}
+        protocol: {type: string, description: of its connection}
         published: {type: integer}
         confirmed: {type: integer}
         refused: {type: integer}
@@ -1729,10 +1736,13 @@ components:
         connection: {type: string}
         user: {type: string}
         id: {type: integer, description: within its connection}
+        protocol: {type: string, description: of its connection}
         offset: {type: integer, description: of the last message sent}
         lag_messages: {type: integer, description: committed behind that}
         consumed: {type: integer, description: messages sent}
-        credit: {type: integer, description: chunks that it may be sent}
+        credit: {type: integer, description: 'chunks that it may be sent, or with AMQP messages'}
+        channel: {type: integer, description: of an AMQP consumer}
+        prefetch: {type: integer, description: of an AMQP consumer}
         properties: {type: object, additionalProperties: {type: string}, description: "The properties of the subscription, without filter values"}
         activity: {type: string, description: of a single active consumer, enum: [single_active, waiting]}
         why: {type: string, description: 'what a single active consumer waits for, or why it is active'}

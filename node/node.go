@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/amqp"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/password"
@@ -120,6 +121,7 @@ func (n *Node) Addresses() admin.Addresses {
 	c, p := &n.config, &n.ports
 	a := admin.Addresses{
 		Stream: portAddress(c.StreamAddr, p.Stream), StreamTLS: portAddress(c.StreamTLSAddr, p.StreamTLS),
+		AMQP: portAddress(c.AMQPAddr, p.AMQP), AMQPTLS: portAddress(c.AMQPTLSAddr, p.AMQPTLS),
 		HTTP: portAddress(c.HTTPAddr, p.HTTP), HTTPTLS: portAddress(c.HTTPTLSAddr, p.HTTPTLS), Management: portAddress(c.ManagementAddr, p.Management),
 		Advertised: net.JoinHostPort(c.AdvertisedHost, strconv.Itoa(c.AdvertisedPort)),
 	}
@@ -216,7 +218,7 @@ func (n *Node) loginGuard(settings broker.Config) *logins.Guard {
 	})
 }
 
-// serveClients opens the stream ports once every stream has a leader.
+// serveClients opens the stream and AMQP ports once every stream has a leader.
 func (n *Node) serveClients(ctx context.Context) error {
 	if err := n.cluster.AwaitLeaders(ctx); err != nil {
 		return fmt.Errorf("wait for the streams' leaders: %w", err)
@@ -231,10 +233,13 @@ func (n *Node) serveClients(ctx context.Context) error {
 	}
 	n.tasks.serve("clients", plain, broker.ErrClosed, n.broker.Serve)
 	n.tasks.serve("clients over TLS", secure, broker.ErrClosed, func(l net.Listener) error { return n.broker.ServeTLS(l, n.certificates.ForStreams()) })
+	if err := n.serveAMQP(); err != nil {
+		return err
+	}
 	n.startup.wait("")
 	a := n.Addresses()
 	n.log.Info("ready", "node", n.config.NodeName, "stream", a.Stream, "stream_tls", a.StreamTLS, "advertised", a.Advertised,
-		"http", a.HTTP, "management", a.Management, "data", n.config.DataDir)
+		"amqp", a.AMQP, "amqp_tls", a.AMQPTLS, "http", a.HTTP, "management", a.Management, "data", n.config.DataDir)
 	for _, address := range []string{a.Advertised, a.AdvertisedTLS} {
 		if address != "" && !n.config.Dev {
 			n.tasks.run(func(ctx context.Context) { checkAdvertised(ctx, address, n.log) })
@@ -244,6 +249,20 @@ func (n *Node) serveClients(ctx context.Context) error {
 		n.tasks.run(n.watchGuest)
 	}
 	return nil
+}
+
+func (n *Node) serveAMQP() error {
+	protocol := amqp.Protocol()
+	plain, err := openPort(n.ports.AMQP)
+	if err != nil {
+		return err
+	}
+	n.tasks.serve("AMQP clients", plain, broker.ErrClosed, func(l net.Listener) error { return n.broker.ServeProtocol(l, nil, protocol) })
+	secure, err := openPort(n.ports.AMQPTLS)
+	n.tasks.serve("AMQP clients over TLS", secure, broker.ErrClosed, func(l net.Listener) error {
+		return n.broker.ServeProtocol(l, n.certificates.ForStreams(), protocol)
+	})
+	return err
 }
 
 // Failed is closed when the node can't continue. Err then returns the reason.

@@ -22,11 +22,11 @@ type port interface {
 	Close() error
 }
 
-// portSet holds a node's ports. A service has one port for each address of its host. The stream
-// ports are only reserved until the node can serve clients.
+// portSet holds a node's ports. A service has one port for each address of its host. The stream and
+// AMQP ports are only reserved until the node can serve clients.
 type portSet struct {
-	Stream, StreamTLS         []*reservedPort
-	HTTP, HTTPTLS, Management []net.Listener
+	Stream, StreamTLS, AMQP, AMQPTLS []*reservedPort
+	HTTP, HTTPTLS, Management        []net.Listener
 }
 
 // takePorts takes all configured ports, or none.
@@ -43,6 +43,12 @@ func takePorts(c config.Config) (l portSet, err error) {
 	l.HTTPTLS, err = takePort(c.HTTPTLSAddr, listen, err)
 	l.HTTP, err = takePort(c.HTTPAddr, listen, err)
 	l.Management, err = takePort(c.ManagementAddr, listen, err)
+	l.AMQPTLS, err = takePort(c.AMQPTLSAddr, reservePort, err)
+	if c.AMQPIfFree {
+		l.AMQP, _ = takePort(c.AMQPAddr, reservePort, err) // last, so that it takes no port from another service
+	} else {
+		l.AMQP, err = takePort(c.AMQPAddr, reservePort, err)
+	}
 	if err != nil {
 		l.Close()
 		return portSet{}, err
@@ -110,6 +116,8 @@ func portAddress[P port](addr string, on []P) string {
 func (l *portSet) Close() {
 	closePorts(l.Stream)
 	closePorts(l.StreamTLS)
+	closePorts(l.AMQP)
+	closePorts(l.AMQPTLS)
 	closePorts(l.HTTP)
 	closePorts(l.HTTPTLS)
 	closePorts(l.Management)
@@ -150,7 +158,7 @@ func (l *portSet) Advertise(c *config.Config) (err error) {
 
 // Exposed reports whether any port is open beyond loopback.
 func (l *portSet) Exposed() bool {
-	return slices.ContainsFunc(slices.Concat(l.Stream, l.StreamTLS), exposed) || slices.ContainsFunc(slices.Concat(l.HTTP, l.HTTPTLS, l.Management), exposed)
+	return slices.ContainsFunc(slices.Concat(l.Stream, l.StreamTLS, l.AMQP, l.AMQPTLS), exposed) || slices.ContainsFunc(slices.Concat(l.HTTP, l.HTTPTLS, l.Management), exposed)
 }
 
 func exposed[P port](p P) bool { return !p.Addr().(*net.TCPAddr).IP.IsLoopback() }

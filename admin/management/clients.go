@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/broker"
 )
 
 // clients serves the connections, publishers and consumers of all nodes.
@@ -16,7 +17,7 @@ type clients struct{ *backend }
 func (c clients) connections(r *admin.Request) (list []object, err error) {
 	all, err := c.Server.Clients.Connections(r)
 	for _, one := range all.Items {
-		if selects(r, "vhost", one.VHost) && selects(r, "name", one.Name) {
+		if selects(r, "vhost", one.VHost) && selects(r, "name", one.Name) && selectsProtocol(r, one.Protocol) {
 			list = append(list, connection(&one))
 		}
 	}
@@ -33,11 +34,14 @@ func connection(c *admin.Connection) object {
 	o := object{
 		"name": c.Name, "node": c.Node, "user": c.User, "vhost": c.VHost, "protocol": "stream", "state": "running",
 		"connected_at": c.Connected.UnixMilli(), "client_properties": properties, "user_provided_name": properties["connection_name"],
-		"auth_mechanism": c.Mechanism, "ssl": c.TLS != "", "frame_max": c.FrameMax, "timeout": c.HeartbeatSeconds, "channels": 0,
+		"auth_mechanism": c.Mechanism, "ssl": c.TLS != "", "frame_max": c.FrameMax, "timeout": c.HeartbeatSeconds, "channels": c.Channels,
 	}
 	peer, local, _ := strings.Cut(c.Name, " -> ")
 	o["peer_host"], o["peer_port"] = splitAddress(peer)
 	o["host"], o["port"] = splitAddress(local)
+	if c.Protocol == broker.ProtocolAMQP {
+		o["protocol"] = "AMQP 0-9-1"
+	}
 	if c.Blocked {
 		o["state"] = "blocked"
 	}
@@ -106,15 +110,26 @@ func streamConsumer(c *admin.Consumer) object {
 // queueConsumer is the form of /api/consumers, which was made for AMQP channels.
 func queueConsumer(c *admin.Consumer) object {
 	channel := connectionDetails(&c.AtStream)
-	channel["connection_name"], channel["name"], channel["number"] = c.Connection, "", 0
-	return object{
+	channel["connection_name"], channel["name"], channel["number"] = c.Connection, "", c.Channel
+	o := object{
 		"channel_details": channel, "consumer_tag": fmt.Sprint("stream.subid-", c.ID), "arguments": objectOf(c.Properties),
-		"ack_required": false, "exclusive": false, "prefetch_count": 0, "consumer_timeout": 0,
+		"ack_required": false, "exclusive": false, "prefetch_count": c.Prefetch, "consumer_timeout": 0,
 	}
+	if c.Protocol == broker.ProtocolAMQP {
+		channel["name"] = fmt.Sprintf("%s (%d)", c.Connection, c.Channel)
+		o["consumer_tag"], o["ack_required"] = c.Reference, true
+		delete(o["arguments"].(object), "name")
+	}
+	return o
 }
 
 func selectsUse(r *admin.Request, at *admin.AtStream) bool {
-	return selects(r, "vhost", at.VHost) && selects(r, "stream", at.Stream) && selects(r, "name", at.Connection)
+	return selects(r, "vhost", at.VHost) && selects(r, "stream", at.Stream) && selects(r, "name", at.Connection) && selectsProtocol(r, at.Protocol)
+}
+
+// selectsProtocol leaves AMQP clients out of the lists below /api/stream, as RabbitMQ does.
+func selectsProtocol(r *admin.Request, protocol string) bool {
+	return protocol != broker.ProtocolAMQP || !strings.HasPrefix(r.URL.Path, "/api/stream/")
 }
 
 func connectionDetails(at *admin.AtStream) object {

@@ -125,9 +125,9 @@ func (n nodes) overview(r *admin.Request) ([]object, error) {
 	streams, streamsErr := selectedStreams(r)
 	exchanges, exchangesErr := selectedExchanges(r)
 	connections, err := n.Server.Clients.Connections(r)
-	consumers := 0
+	consumers, channels := 0, 0
 	for _, c := range connections.Items {
-		consumers += c.Subscriptions
+		consumers, channels = consumers+c.Subscriptions, channels+c.Channels
 	}
 	self := n.Health()
 	o := object{
@@ -141,7 +141,7 @@ func (n nodes) overview(r *admin.Request) ([]object, error) {
 		},
 		"queue_totals": messageCounts(n.Server.Streams.Describe(r, streams)...),
 		"object_totals": object{
-			"queues": len(streams), "exchanges": len(exchanges), "connections": len(connections.Items), "consumers": consumers, "channels": 0,
+			"queues": len(streams), "exchanges": len(exchanges), "connections": len(connections.Items), "consumers": consumers, "channels": channels,
 		},
 	}
 	if r.SeesAll {

@@ -45,6 +45,8 @@ type Node struct {
 	DataDir string
 	// Stream is host:port of the stream protocol; HTTP and Management are URLs.
 	Stream, HTTP, Management string
+	// AMQP is host:port of AMQP 0-9-1, if the test has given the node one.
+	AMQP string
 	// Peers and Gossip are a cluster node's host:port for other nodes.
 	Peers, Gossip string
 	// Ready is how long the last start took, from the process's start to its
@@ -109,6 +111,9 @@ func (n *Node) start(stream, http, management string) {
 // readyLine is what `dev` prints once clients are served.
 var readyLine = regexp.MustCompile(`ready after .*streams (\S+).*page http://(\S+).*management http://(\S+)`)
 
+// amqpPart is in the ready line of a node with --amqp-addr.
+var amqpPart = regexp.MustCompile(`· AMQP (\S+:\d+)`)
+
 func (n *Node) tryStart(stream, http, management string) error {
 	ready, err := n.launch(stream, http, management)
 	if err != nil {
@@ -142,6 +147,9 @@ func (n *Node) launch(stream, http, management string) (awaitReady func() error,
 	line := append(slices.Clone(n.enter), program)
 	line = append(line, n.command, "--data-dir", n.DataDir, "--stream-addr", stream, "--http-addr", http,
 		"--management-addr", management, "--node-addr", "localhost:0", "--gossip-addr", "localhost:0", "--log-level", "info")
+	if n.command == "dev" && n.program == "" {
+		line = append(line, "--amqp-addr=") // dev would take a fixed port
+	}
 	// Keep a nearly full test machine from raising disk alarms. Tests of low disks override these
 	// variables with flags.
 	environment := append(os.Environ(), "MILLRACE_DISK__FREE_MIN=67108864", "MILLRACE_DISK__FREE_MIN_PERCENT=0")
@@ -174,7 +182,7 @@ func (n *Node) launch(stream, http, management string) (awaitReady func() error,
 		for lines.Scan() {
 			fmt.Fprintln(n.log, lines.Text())
 			if found := readyLine.FindStringSubmatch(lines.Text()); found != nil {
-				ready <- found
+				ready <- append(found, amqpPart.FindStringSubmatch(lines.Text())...)
 			}
 		}
 		_ = process.Wait() // how it ended is in ProcessState
@@ -185,6 +193,9 @@ func (n *Node) launch(stream, http, management string) (awaitReady func() error,
 		case found := <-ready:
 			n.Ready = time.Since(begin)
 			n.Stream, n.HTTP, n.Management = found[1], "http://"+found[2], "http://"+found[3]
+			if len(found) > 4 {
+				n.AMQP = found[5]
+			}
 			return nil
 		case <-exited:
 			return fmt.Errorf("it ended before it was ready: %v", process.ProcessState)

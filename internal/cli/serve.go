@@ -33,17 +33,19 @@ func devCommand(t *terminal.Terminal) *cobra.Command {
 lets guest/guest in. Its data is in ./millrace-data. In the container image it listens on
 all addresses, and clients on the host need the user admin: set MILLRACE_BOOTSTRAP__ADMIN_PASSWORD.`,
 		Example: command.Examples(
-			"millrace dev", "streams on 5552, console on 7080",
+			"millrace dev", "streams on 5552, AMQP on 5672 if it is free, console on 7080",
 			"millrace dev --definitions-file definitions.json", "with users and streams",
 			"millrace dev --data-dir /tmp/try --stream-addr localhost:0", "elsewhere, on a free port"),
 	}
 	defaults := config.Dev()
+	defaults.AMQPAddr = "localhost:5672"
 	config.AddFlags(cmd.Flags(), defaults)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c, err := config.Load(defaults, "", os.Environ(), cmd.Flags())
 		if err != nil {
 			return forGood(configProblem(err))
 		}
+		c.AMQPIfFree = !cmd.Flags().Changed("amqp-addr") && os.Getenv("MILLRACE_AMQP__ADDR") == ""
 		return serve(cmd.Context(), t, c)
 	}
 	return cmd
@@ -153,6 +155,14 @@ func readyLine(n *node.Node, c config.Config, after time.Duration) string {
 	if a.Management != "" {
 		parts = append(parts, "management http://"+a.Management)
 	}
+	if a.AMQP != "" {
+		parts = append(parts, "AMQP "+a.AMQP)
+	} else if c.AMQPAddr != "" {
+		parts = append(parts, "no AMQP, because "+c.AMQPAddr+" is in use; --amqp-addr takes another port")
+	}
+	if a.AMQPTLS != "" {
+		parts = append(parts, "AMQP over TLS "+a.AMQPTLS)
+	}
 	try := "try: " + invocation() + " stream create orders" + addrFlag(c, a.HTTP)
 	if c.Dev {
 		parts = append(parts, loginHints(n.AdminParts().Cluster.View(), c)...)
@@ -205,6 +215,9 @@ func freePort(c config.Config, taken net.Addr) string {
 	free := "--stream-addr localhost:0 --http-addr localhost:0"
 	if c.ManagementAddr != "" {
 		free += " --management-addr localhost:0"
+	}
+	if c.AMQPAddr != "" && !c.AMQPIfFree {
+		free += " --amqp-addr localhost:0"
 	}
 	return free + "    take free ports"
 }

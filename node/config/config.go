@@ -26,12 +26,14 @@ import (
 // Config is what a node is started with. The zero value is not useful; begin
 // with Server or Dev, the two sets of defaults.
 type Config struct {
-	DataDir        string
-	StreamAddr     string
-	StreamTLSAddr  string // not served without TLSCert
-	HTTPAddr       string
-	HTTPTLSAddr    string // empty: not served
-	ManagementAddr string // empty: not served
+	DataDir               string
+	StreamAddr            string
+	StreamTLSAddr         string // not served without TLSCert
+	AMQPAddr, AMQPTLSAddr string // empty: not served
+	AMQPIfFree            bool   // the node starts without AMQPAddr if it can't have that port
+	HTTPAddr              string
+	HTTPTLSAddr           string // empty: not served
+	ManagementAddr        string // empty: not served
 	// HTTPHosts are further host names that the HTTP ports accept.
 	HTTPHosts   []string
 	HTTPMetrics string // MetricsOpen or MetricsLogin
@@ -191,8 +193,8 @@ func (c Config) validateTogether(bad func(key, format string, args ...any)) {
 	if (c.TLSCert != "") != (c.TLSKey != "") {
 		bad("tls.cert", "tls.cert and tls.key must be set together")
 	}
-	if c.TLSCert == "" && (c.TLSClientCA != "" || c.TLSVerify != "" || c.HTTPTLSAddr != "") {
-		bad("tls.cert", "tls.client_ca, tls.verify and http.tls.addr need it; millrace cert server makes one")
+	if c.TLSCert == "" && (c.TLSClientCA != "" || c.TLSVerify != "" || c.HTTPTLSAddr != "" || c.AMQPTLSAddr != "") {
+		bad("tls.cert", "tls.client_ca, tls.verify, amqp.tls.addr and http.tls.addr need it; millrace cert server makes one")
 	}
 	if v := c.Verify(); slices.Contains(verifications, v) && (v != VerifyNone) != (c.TLSClientCA != "") {
 		bad("tls.verify", "%s and tls.client_ca %q do not go together: certificates are verified by those authorities", v, c.TLSClientCA)

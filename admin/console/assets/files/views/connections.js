@@ -23,7 +23,8 @@ function useRates(path, counter) {
 }
 
 const client = (_, c) => html`
-  ${clientOf(c) || "unnamed"} ${c.tls && badge("plain", "TLS")} ${c.blocked && badge("warning", "blocked")}<br /><small>${c.name}</small>`;
+  ${clientOf(c) || "unnamed"} ${c.protocol === "amqp" && badge("plain", "AMQP")} ${c.tls && badge("plain", "TLS")}
+  ${c.blocked && badge("warning", "blocked")}<br /><small>${c.name}</small>`;
 
 export function Connections() {
   const [published, delivered] = [useRates("/api/v1/publishers", "published"), useRates("/api/v1/consumers", "consumed")];

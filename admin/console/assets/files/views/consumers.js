@@ -57,7 +57,7 @@ const subscriptionColumns = [
   text("Node", (c) => c.node),
   number("Delivered", (c) => c.consumed),
   number("Lag", (c) => c.lag_messages, count, "Messages that the node has not sent yet"),
-  number("Credit", (c) => c.credit, count, "Chunks that the consumer is ready to receive"),
+  number("Credit", (c) => c.credit, count, "Chunks that the consumer is ready to receive; with AMQP, messages"),
 ];
 
 export function Consumers() {
