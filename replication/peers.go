@@ -150,7 +150,7 @@ func (p *peers) send(out *protocol.Output, c *segstore.Chunk) {
 		return
 	}
 	f := &p.frame
-	*f = Frame{Stream: p.core.stream.Incarnation, Message: out.Message}
+	*f = Frame{Stream: p.core.stream.Incarnation, Message: out.Message, Unhurried: out.Unhurried}
 	switch out.Message.Kind {
 	case protocol.MsgPending:
 		p.sendPending(out.Peer, f)

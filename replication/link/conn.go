@@ -29,7 +29,10 @@ type conn struct {
 	control []byte // heartbeats and credit, sent before all other frames
 	queue   queue
 	flow    flow
-	asks    asks
+	// later wakes the writer for unhurried frames. It runs while waits is set, and is made by the first of them.
+	later *time.Timer
+	waits bool
+	asks  asks
 }
 
 const readerBytes = 64 << 10
@@ -54,6 +57,20 @@ func (c *conn) poke() {
 	}
 }
 
+// unhurriedWait keeps a commit within the 5 ms of rule B8, although timers fire up to 1 ms late.
+const unhurriedWait = 4 * time.Millisecond
+
+// pokeLater wakes the writer within unhurriedWait, unless it writes before that. The caller holds mu.
+func (c *conn) pokeLater() {
+	switch {
+	case c.later == nil:
+		c.later = time.AfterFunc(unhurriedWait, c.poke)
+	case !c.waits:
+		c.later.Reset(unhurriedWait)
+	}
+	c.waits = true
+}
+
 // send queues a frame. If the queue is full or the frame too large, it drops the stream's
 // frames and reports StreamDown.
 func (c *conn) send(f *Frame) {
@@ -68,6 +85,11 @@ func (c *conn) send(f *Frame) {
 		return
 	}
 	fits := c.queue.push(f)
+	if fits && f.Unhurried {
+		c.pokeLater()
+		c.mu.Unlock()
+		return
+	}
 	c.mu.Unlock()
 	if !fits {
 		c.b.peer.links.handler.StreamDown(c.b.peer.node, f.Stream)

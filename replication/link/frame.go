@@ -18,6 +18,8 @@ type Frame struct {
 	// Message.Chunk is not sent; the receiver derives it from the chunk's bytes.
 	// Message.Stream is set only in a hello, where it equals Stream.
 	Message protocol.Message
+	// Unhurried lets the frame wait up to unhurriedWait for a write that other frames cause. It is not sent.
+	Unhurried bool
 	// Head and Data are the bytes of a MsgChunk. The sender must not change them, and Held
 	// keeps them alive. The receiver of a delivered frame owns the bytes and one reference.
 	Head, Data []byte

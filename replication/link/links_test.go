@@ -64,6 +64,35 @@ func TestLinks_framesOfAStreamArriveInOrder(t *testing.T) {
 	})
 }
 
+func TestLinks_unhurriedFramesShareAWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b := pair(t, func(_ *MuxConfig, c *Config) { c.Connections = 1 })
+		send := func(stream chunk.Incarnation, unhurried bool) {
+			a.links.Send("b", &Frame{Stream: stream, Unhurried: unhurried, Message: protocol.Message{Kind: protocol.MsgCommit, Epoch: 3, Session: 1}})
+		}
+		want := func(after time.Duration, frames int) {
+			t.Helper()
+			time.Sleep(after)
+			synctest.Wait()
+			b.mu.Lock()
+			defer b.mu.Unlock()
+			if len(b.frames) != frames {
+				t.Fatalf("%d frames have arrived, want %d", len(b.frames), frames)
+			}
+		}
+		want(0, 0)
+		for round := range 2 {
+			send(1, true)
+			want(unhurriedWait/2, 4*round)
+			send(2, true)
+			want(unhurriedWait/2, 4*round+2) // the second frame does not prolong the wait
+			send(3, true)
+			send(4, false)
+			want(0, 4*round+4)
+		}
+	})
+}
+
 func TestLinks_bothDialAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTown(t)

@@ -67,6 +67,10 @@ func (c *conn) flush(w *writer) (bool, error) {
 	c.mu.Lock()
 	w.control, c.control = c.control, w.control[:0]
 	w.batch = c.queue.batch(w.batch[:0])
+	if c.waits { // the writer goes on until nothing is left
+		c.later.Stop()
+		c.waits = false
+	}
 	c.mu.Unlock()
 	if len(w.control)+len(w.batch) == 0 {
 		return false, nil

@@ -7,8 +7,9 @@ func (l *Leader) tell(now Tick, out []Output) []Output {
 		if p.phase != phaseStreaming {
 			continue
 		}
-		if p.startSent < l.start.LSN || p.commitSent < l.commit && !l.commitMayWait(p, now) {
+		if newStart := p.startSent < l.start.LSN; newStart || p.commitSent < l.commit && !l.commitMayWait(p, now) {
 			out = l.sendCommit(p, now, out)
+			out[len(out)-1].Unhurried = !newStart && p.noReaders && !l.busy()
 		}
 	}
 	return out
@@ -18,8 +19,10 @@ func (l *Leader) tell(now Tick, out []Output) []Output {
 // That saves a write here, and a read and a turn there. It pays only on a busy stream:
 // otherwise no chunk comes in time, and the timer is an extra cost.
 func (l *Leader) commitMayWait(p *Progress, now Tick) bool {
-	return p.noReaders && l.streak.length() >= l.limits.CommitDelay && now < p.commitDue(l.limits.CommitDelay)
+	return p.noReaders && l.busy() && now < p.commitDue(l.limits.CommitDelay)
 }
+
+func (l *Leader) busy() bool { return l.streak.length() >= l.limits.CommitDelay }
 
 // commitDue returns when a commit that waits must be sent.
 func (p *Progress) commitDue(delay Tick) Tick { return p.commitAt + delay }

@@ -45,13 +45,24 @@ func TestLeader_letsACommitWait(t *testing.T) {
 			t.Fatalf("the deadline is %d at %d", at, d.now)
 		}
 		d.now += 5
-		d.want(Input{Kind: InTick}, "commit>c")
+		if d.want(Input{Kind: InTick}, "commit>c")[0].Unhurried {
+			t.Error("the commit may wait a second time")
+		}
 	})
 	t.Run("a reader ends the wait", func(t *testing.T) {
 		d := withWaitingCommit(t)
 		d.want(d.ackTail("c", false), "commit>c")
 	})
-	t.Run("after a pause no commit waits", func(t *testing.T) {
+	t.Run("on a quiet stream it may wait in the link", func(t *testing.T) {
+		d, _ := leading(t, Limits{}, threeVoters)
+		d.now = 100
+		d.step(d.next(100))
+		d.step(d.ackTail("c", true))
+		if out := d.want(d.ackTail("b", false), "commit commit>b commit>c"); out[1].Unhurried || !out[2].Unhurried {
+			t.Errorf("unhurried with readers: %v; without: %v", out[1].Unhurried, out[2].Unhurried)
+		}
+	})
+	t.Run("after a pause no commit waits for a chunk", func(t *testing.T) {
 		withWaitingCommit(t).commitNext(5, "commit commit>b commit>c")
 	})
 }

@@ -76,7 +76,7 @@ const (
 	// Limit and about Bytes bytes: InRead for each, then InReadEnd, all with ID.
 	OutRead
 	// OutSend: send Message to Peer; the bytes of a chunk, or the pending
-	// updates, go with it.
+	// updates, go with it. If Unhurried is set, it may wait for the messages of other streams (B8).
 	OutSend
 )
 
@@ -88,18 +88,19 @@ func (k OutputKind) String() string { return outputNames[k] }
 
 // Output is one action for the driver. Kind determines which fields are used.
 type Output struct {
-	Kind    OutputKind
-	First   bool
-	Reason  Reason
-	Peer    NodeID
-	Epoch   chunk.Epoch
-	LSN     chunk.LSN
-	Limit   chunk.LSN
-	Offset  chunk.Offset
-	Bytes   int64
-	ID      uint64
-	Chunk   Chunk
-	Message Message
+	Kind      OutputKind
+	First     bool
+	Unhurried bool
+	Reason    Reason
+	Peer      NodeID
+	Epoch     chunk.Epoch
+	LSN       chunk.LSN
+	Limit     chunk.LSN
+	Offset    chunk.Offset
+	Bytes     int64
+	ID        uint64
+	Chunk     Chunk
+	Message   Message
 
 	Gap      *Gap
 	Start    LogStart
