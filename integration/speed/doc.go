@@ -8,7 +8,8 @@
 //
 // Two figures need no baseline. A publisher awaits the confirm of each small frame. The syncs per
 // confirm, which strace counts, then show an added sync. The elapsed time per CPU time shows an
-// added wait.
+// added wait. Two more counts have fixed limits: the syncs per confirm on 200 streams, and the syncs
+// per create.
 //
 // A figure over its limit is measured again for up to 35 s, and fails only if every attempt is
 // over it. Baselines are medians, so a loss a few points above 25 % can pass. The guard sees no

@@ -1,6 +1,7 @@
 package speed
 
 import (
+	"cmp"
 	"encoding/json"
 	"flag"
 	"maps"
@@ -90,6 +91,8 @@ var (
 		{name: "publish frame by frame", nodes: 1, burst: tinyFrame, alone: scenario.countSyncs},
 		{name: "replicate frame by frame", nodes: 3, burst: tinyFrame, alone: scenario.measureWaits},
 		{name: "replicate frame by frame", nodes: 3, burst: tinyFrame, alone: scenario.countSyncs},
+		{name: "publish to 200 streams", nodes: 1, alone: scenario.countSharedSyncs},
+		{name: "create streams", nodes: 1, alone: scenario.countCreateSyncs},
 	}
 )
 
@@ -131,7 +134,7 @@ func TestGuard(t *testing.T) {
 		}
 		t.Logf("FIGURE speed guard, %s: %.2f%s; limit %.2f", name, slices.Min(attempts[name]), unit, base.limit(name))
 		if tooSlow(name) {
-			t.Errorf("%s: every attempt shows a loss of more than 25 %% of the speed: %.2f", name, attempts[name])
+			t.Errorf("%s: every attempt is over the limit of %.2f: %.2f", name, base.limit(name), attempts[name])
 		}
 	}
 }
@@ -216,12 +219,12 @@ type baselines map[string]float64
 
 // absolute reports whether a figure is measured without the reference.
 func absolute(name string) bool {
-	return strings.HasSuffix(name, syncsSuffix) || strings.HasSuffix(name, waitsSuffix)
+	return countLimits[name] > 0 || strings.HasSuffix(name, syncsSuffix) || strings.HasSuffix(name, waitsSuffix)
 }
 
 func (b baselines) limit(name string) float64 {
 	if absolute(name) {
-		return costFactorMax
+		return cmp.Or(countLimits[name], costFactorMax)
 	}
 	if inMemory, ok := strings.CutSuffix(name, onDiskSuffix); ok {
 		return max(1, b[inMemory]) * costFactorMax
