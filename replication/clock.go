@@ -6,7 +6,7 @@ import "time"
 //
 // Clock is the source of time, which tests and the simulator replace. timeKeeper turns its
 // readings into the cluster time. timerSet serves the deadlines of all replicas with one
-// system timer. spacer keeps the syncs of a busy stream apart.
+// system timer.
 //
 // The rules that decide between clocks that disagree are in segstore/plan.
 

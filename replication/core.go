@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/vfs"
 )
 
 // core is the state that all parts of a replica share: the time of the current turn,
@@ -28,7 +29,7 @@ type core struct {
 	// the clock to catch up with the log.
 	steady chunk.Timestamp
 	uptime time.Duration // steady at full precision
-	spacer spacer
+	spacer vfs.Spacer
 
 	run     *run            // nil between runs
 	failed  error           // a write or sync failed, so the run ends with this turn

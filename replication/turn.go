@@ -15,7 +15,7 @@ import (
 // (0.5 to 5 ms), new messages collect in the open chunk, and the turn appends that chunk
 // as soon as the sync ends. An idle stream therefore confirms a message after one sync,
 // and a busy stream pays one sync for thousands of messages. On a faster disk,
-// spacer keeps the syncs of a steady flow 0.5 ms apart.
+// vfs.Spacer keeps the syncs of a steady flow 0.5 ms apart.
 //
 // Two invariants hold:
 //

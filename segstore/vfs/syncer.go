@@ -30,6 +30,7 @@ var ErrSyncerClosed = errors.New("vfs: syncer is closed")
 // owns no goroutine.
 type Syncer struct {
 	parallel int
+	started  time.Time
 
 	// mu guards everything below; it is never held over a sync or a callback.
 	mu    sync.Mutex
@@ -50,6 +51,13 @@ type Syncer struct {
 	held         *fileSyncs
 	later        func(sync func())
 	deferred     []*fileSyncs // those that later was asked about, in that order
+}
+
+// Spaced is a File that many writers share. The Syncer lets its Spacer delay each sync, so that a
+// steady flow of requests shares few syncs on a fast disk too. An inline Syncer never waits.
+type Spaced interface {
+	// Spacer returns memory that only the Syncer uses.
+	Spacer() *Spacer
 }
 
 // fileSyncs holds the requests for one file.
@@ -77,7 +85,7 @@ type SyncStats struct {
 // NewSyncer returns a Syncer that syncs up to parallel files at once (at least
 // one).
 func NewSyncer(parallel int) *Syncer {
-	s := &Syncer{parallel: max(parallel, 1), files: make(map[File]*fileSyncs)}
+	s := &Syncer{parallel: max(parallel, 1), started: time.Now(), files: make(map[File]*fileSyncs)}
 	s.idle.L = &s.mu
 	s.run = s.work
 	return s
@@ -97,6 +105,9 @@ func (s *Syncer) Submit(f File, done func(error)) {
 		fs = s.take(f)
 	}
 	fs.waiting = append(fs.waiting, done)
+	if spaced, ok := f.(Spaced); ok {
+		spaced.Spacer().Arrived(time.Since(s.started), fs.active)
+	}
 	switch {
 	case s.inline:
 		s.submitInline(fs)
@@ -237,6 +248,9 @@ func (s *Syncer) work() {
 		if s.first == len(s.queue) {
 			s.queue, s.first = s.queue[:0], 0
 		}
+		if spaced, ok := fs.file.(Spaced); ok {
+			s.gather(spaced.Spacer())
+		}
 		s.syncOne(fs)
 		if len(fs.waiting) > 0 {
 			s.push(fs)
@@ -248,6 +262,19 @@ func (s *Syncer) work() {
 	if s.workers == 0 {
 		s.idle.Broadcast()
 	}
+}
+
+// gather waits for more requests if the spacer says so. It is entered and left with mu held.
+func (s *Syncer) gather(spacer *Spacer) {
+	now := time.Since(s.started)
+	if wait := spacer.Wait(now); wait > 0 {
+		s.mu.Unlock()
+		time.Sleep(wait)
+		s.mu.Lock()
+		now = time.Since(s.started)
+	}
+	spacer.Appended(now)
+	spacer.SyncBegan(now)
 }
 
 // syncOne runs one sync and answers the requests it covers. It is entered and

@@ -13,6 +13,7 @@ import (
 type appender struct {
 	vfs.File // nil: a Syncer calls only Datasync and Found
 	log      *Log
+	spacer   vfs.Spacer
 
 	// Log.mu guards these.
 	waiting []batch
@@ -82,6 +83,9 @@ func (b *batch) write(f *file) error {
 	}
 	return f.Found()
 }
+
+// Spacer implements vfs.Spaced.
+func (a *appender) Spacer() *vfs.Spacer { return &a.spacer }
 
 // Found has nothing to do, because Datasync has looked for each file that it wrote.
 func (a *appender) Found() error { return nil }

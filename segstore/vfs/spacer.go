@@ -1,4 +1,4 @@
-package replication
+package vfs
 
 import "time"
 
@@ -13,7 +13,8 @@ const (
 	pauseMax = 2048
 )
 
-// spacer decides whether a stream's open chunk should wait for more messages.
+// Spacer decides whether a sync should wait for more data. A stream has one for its open chunk, and
+// the shared log has one for its records. This text speaks of the first.
 //
 // A fast disk ends a sync before much has gathered. A steady flow of single messages then
 // pays a write, a sync and several wake-ups for each of them, which exhausts the CPU and
@@ -29,7 +30,7 @@ const (
 //     do not wait. This pause grows with each useless wait and shrinks with each useful one.
 //
 // All times are readings of one clock. The zero value is ready.
-type spacer struct {
+type Spacer struct {
 	due        time.Duration // the earliest time for the next chunk
 	overlapEnd time.Duration // chunks may begin to wait until then
 	arrived    time.Duration // when the last batch arrived
@@ -43,10 +44,10 @@ type spacer struct {
 }
 
 // SyncBegan records the begin of a sync.
-func (s *spacer) SyncBegan(now time.Duration) { s.due = now + spacing }
+func (s *Spacer) SyncBegan(now time.Duration) { s.due = now + spacing }
 
 // Arrived records a batch. overlaps says whether an earlier batch is unconfirmed.
-func (s *spacer) Arrived(now time.Duration, overlaps bool) {
+func (s *Spacer) Arrived(now time.Duration, overlaps bool) {
 	if s.waiting {
 		s.joined = true
 		s.stalled = s.stalled || now-s.arrived >= spacing
@@ -58,7 +59,7 @@ func (s *spacer) Arrived(now time.Duration, overlaps bool) {
 }
 
 // Wait returns how much longer the open chunk should wait, or 0 to append it now.
-func (s *spacer) Wait(now time.Duration) time.Duration {
+func (s *Spacer) Wait(now time.Duration) time.Duration {
 	if s.skip > 0 || !within(s.due-now, spacing) || !within(s.overlapEnd-now, overlapLasts) {
 		return 0
 	}
@@ -71,7 +72,7 @@ func (s *spacer) Wait(now time.Duration) time.Duration {
 func within(left, length time.Duration) bool { return left > 0 && left <= length }
 
 // Appended records that the open chunk was appended, and judges its wait.
-func (s *spacer) Appended(now time.Duration) {
+func (s *Spacer) Appended(now time.Duration) {
 	switch {
 	case !s.waiting:
 		s.skip = max(s.skip-1, 0)

@@ -1,7 +1,9 @@
-package replication
+package vfs
 
 import (
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -19,7 +21,7 @@ type flowResult struct {
 
 // runFlow plays a flow for ten seconds on a disk that syncs in 0.15 ms. Timers fire a
 // millisecond after the last event, as they do in an idle process.
-func runFlow(s *spacer, from time.Duration, f flow) (r flowResult) {
+func runFlow(s *Spacer, from time.Duration, f flow) (r flowResult) {
 	var open, syncing, unsent int // batches
 	var syncEnd, timer time.Duration
 	for now := from; now < from+10*time.Second; now += 10 * microsecond {
@@ -53,7 +55,7 @@ func runFlow(s *spacer, from time.Duration, f flow) (r flowResult) {
 
 func TestSpacer_spacesASteadyFlow(t *testing.T) {
 	for _, every := range []time.Duration{10 * microsecond, 50 * microsecond, 100 * microsecond} {
-		if r := runFlow(new(spacer), 0, flow{every, 1, 10_000}); r.syncs > 20_000 || r.syncs < 19_000 {
+		if r := runFlow(new(Spacer), 0, flow{every, 1, 10_000}); r.syncs > 20_000 || r.syncs < 19_000 {
 			t.Errorf("a batch every %v: %d syncs in 10 s, want one every 0.5 ms", every, r.syncs)
 		}
 	}
@@ -70,16 +72,66 @@ func TestSpacer_avoidsUselessWaits(t *testing.T) {
 		"ten unconfirmed batches": {flow{10 * microsecond, 1, 10}, 50},
 		"rare bursts":             {flow{5 * time.Millisecond, 20, 10_000}, 10},
 	} {
-		if r := runFlow(new(spacer), 0, c.flow); r.waits > c.waitsMax {
+		if r := runFlow(new(Spacer), 0, c.flow); r.waits > c.waitsMax {
 			t.Errorf("%s: %d of %d chunks waited, want at most %d", name, r.waits, r.syncs, c.waitsMax)
 		}
 	}
 }
 
 func TestSpacer_resumesAfterAPause(t *testing.T) {
-	var s spacer
+	var s Spacer
 	runFlow(&s, 0, flow{10 * microsecond, 1, 2})
 	if r := runFlow(&s, 10*time.Second, flow{50 * microsecond, 1, 10_000}); r.syncs > 20_000+pauseMax {
 		t.Errorf("%d syncs in 10 s, want one every 0.5 ms after the pause", r.syncs)
 	}
+}
+
+// sharedFile takes 0.15 ms for a sync.
+type sharedFile struct {
+	File
+	spacer Spacer
+}
+
+func (f *sharedFile) Spacer() *Spacer { return &f.spacer }
+func (f *sharedFile) Found() error    { return nil }
+
+func (f *sharedFile) Datasync() error {
+	time.Sleep(150 * microsecond)
+	return nil
+}
+
+func TestSyncer_spacesASteadyFlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, f := NewSyncer(4), &sharedFile{}
+		var open sync.WaitGroup
+		for range 1000 {
+			open.Add(1)
+			begin := time.Now()
+			s.Submit(f, func(error) {
+				if took := time.Since(begin); took > spacing+150*microsecond {
+					t.Errorf("a request took %v", took)
+				}
+				open.Done()
+			})
+			time.Sleep(100 * microsecond)
+		}
+		open.Wait()
+		_ = s.Close()
+		if syncs := s.Stats().Syncs; syncs > 205 {
+			t.Errorf("%d syncs in 100 ms", syncs)
+		}
+	})
+}
+
+func TestSyncer_neverDelaysALoneWriter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, f, begin := NewSyncer(4), &sharedFile{}, time.Now()
+		for range 100 {
+			_ = s.Sync(f)
+			time.Sleep(50 * microsecond)
+		}
+		if took := time.Since(begin); took != 100*200*microsecond {
+			t.Errorf("100 syncs took %v", took)
+		}
+	})
 }
