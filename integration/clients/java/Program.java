@@ -22,6 +22,11 @@ public class Program {
   static Environment connect() throws Exception {
     // For guest at "localhost", the client would ignore the addresses of the other nodes.
     String address = "guest:guest@127.0.0.1:" + System.getenv("PORT");
+    String tokens = System.getenv("TOKEN_URL");
+    if (tokens != null) {
+      return Environment.builder().host("127.0.0.1").port(Integer.parseInt(System.getenv("PORT"))).oauth2()
+          .tokenEndpointUri(tokens).clientId("app").clientSecret("secret").grantType("client_credentials").environmentBuilder().build();
+    }
     String authority = System.getenv("CA_FILE");
     if (authority == null) {
       return Environment.builder().uri("rabbitmq-stream://" + address).build();

@@ -1,0 +1,50 @@
+package clients
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/internal/admission/tokens/tokentest"
+)
+
+// The Java client fetches its tokens, and renews them on its open connections.
+func TestTokens_javaRenewsThem(t *testing.T) {
+	skipUnlessChosen(t, "java")
+	p := languages[slices.IndexFunc(languages, func(l language) bool { return l.name == "java" })].install(t)
+	const lifetime = 15 * time.Second
+	issuer, issued := tokentest.Serve(t), make(chan struct{}, 100)
+	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		token := issuer.Token("app", "configure:*/* write:*/* read:*/*", tokentest.Until(time.Now().Add(lifetime)))
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(map[string]any{"access_token": token, "token_type": "Bearer", "expires_in": lifetime.Seconds()})
+		issued <- struct{}{}
+	}))
+	defer endpoint.Close()
+	n := harness.Start(t, "--oauth-issuer", issuer.URL, "--oauth-resource-server-id", tokentest.Audience)
+	p.env = []string{"TOKEN_URL=" + endpoint.URL}
+	publisher := p.play(t, "publish", n.Stream)
+	publisher.publish(0, round)
+	connections := func() string {
+		text, err := n.Get("/api/v1/connections")
+		must(t, err)
+		return string(text)
+	}
+	before := connections()
+	for range 3 { // the third comes after the first has expired
+		select {
+		case <-issued:
+		case <-time.After(hangs):
+			t.Fatal("the client asks for no new token")
+		}
+	}
+	publisher.publish(round, 2*round)
+	if after := connections(); after != before || !strings.Contains(after, "oauth:app") {
+		t.Errorf("the connections were\n%s\nand are\n%s", before, after)
+	}
+}
