@@ -37,6 +37,7 @@ step bench make bench
 step bench-peers make bench-peers
 step bench-release make bench-peers ROWS=release ROUNDS=5 TIME=3s
 step bench-cluster make bench-peers ROWS=cluster ROUNDS=1
+step bench-amqp env RABBITMQ="${RABBITMQ:-$PWD/build/rabbitmq}" AMQP_ROUNDS=5 go -C integration/goclient test -run '^TestAMQPSpeed$' -count 1 -v # needs micromamba
 step bench-tls make bench OF=tls
 step bench-tracking make bench OF=tracking
 step start make bench OF=start

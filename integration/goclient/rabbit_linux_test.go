@@ -27,6 +27,8 @@ type rabbit struct {
 	manager
 	prefix string
 	env    []string
+	amqp   string // host:port
+	pid    int
 }
 
 func freePort() string {
@@ -47,15 +49,15 @@ func startRabbit(t *testing.T) *rabbit {
 			t.Fatalf("micromamba: %v\n%s", err, out)
 		}
 	}
-	dir, port, epmd := t.TempDir(), freePort(), freePort()
+	dir, port, epmd, amqp := t.TempDir(), freePort(), freePort(), "127.0.0.1:"+freePort()
 	for name, text := range map[string]string{
-		"rabbit.conf": "listeners.tcp = none\nmanagement.tcp.ip = 127.0.0.1\nmanagement.tcp.port = " + port + "\nlog.console.level = critical\n",
+		"rabbit.conf": "listeners.tcp.1 = " + amqp + "\nmanagement.tcp.ip = 127.0.0.1\nmanagement.tcp.port = " + port + "\nlog.console.level = critical\n",
 		"plugins":     "[rabbitmq_management].\n",
 	} {
 		must(0, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
 	const loopback = "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}"
-	r := &rabbit{newManager(t, "http://127.0.0.1:"+port), prefix, []string{
+	r := &rabbit{manager: newManager(t, "http://127.0.0.1:"+port), prefix: prefix, amqp: amqp, env: []string{
 		"PATH=" + prefix + "/bin:" + os.Getenv("PATH"), "HOME=" + dir, "LANG=C.UTF-8",
 		"RUNNING_UNDER_SYSTEMD=true", // the script then replaces itself with the broker
 		"ERL_EPMD_ADDRESS=127.0.0.1", "ERL_EPMD_PORT=" + epmd, "RABBITMQ_NODENAME=rabbit@localhost", "RABBITMQ_DIST_PORT=" + freePort(),
@@ -66,6 +68,7 @@ func startRabbit(t *testing.T) *rabbit {
 	for _, cmd := range []*exec.Cmd{exec.Command(prefix+"/bin/epmd", "-address", "127.0.0.1", "-port", epmd), exec.Command(server)} {
 		cmd.Dir, cmd.Env, cmd.Stdout = dir, r.env, os.Stdout
 		t.Cleanup(must(speed.Start(cmd)))
+		r.pid = cmd.Process.Pid
 	}
 	for end := time.Now().Add(10 * time.Minute); ; time.Sleep(time.Second) {
 		overview, err := r.Overview()
