@@ -6,7 +6,9 @@ import (
 	"cmp"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -16,6 +18,7 @@ import (
 
 	"github.com/millrace/millrace/integration/goclient/torture/history"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/internal/nettest"
 )
 
 const (
@@ -103,7 +106,28 @@ func (in *Injector) equip(n *harness.Node) {
 	}
 	n.SetClock(0)
 	n.AddArgs(in.keys.flags(n)...)
-	n.Use(cmp.Or(in.plan.Old, in.plan.Program))
+	if host, _, _ := net.SplitHostPort(n.Stream); in.speaksAMQP(in.plan.Program) {
+		n.AMQP = net.JoinHostPort(host, strconv.Itoa(nettest.FreePort(in.t)))
+	}
+	in.use(n, cmp.Or(in.plan.Old, in.plan.Program))
+}
+
+// use sets a node's program. An earlier release would refuse the flag for the AMQP port.
+func (in *Injector) use(n *harness.Node, program string) {
+	n.Use(program)
+	if n.DropFlag(amqpFlag); n.AMQP != "" && in.speaksAMQP(program) {
+		n.AddArgs(amqpFlag, n.AMQP)
+	}
+}
+
+const amqpFlag = "--amqp-addr"
+
+func (in *Injector) speaksAMQP(program string) bool {
+	text, err := exec.Command(program, "server", amqpFlag, "", "--help").CombinedOutput()
+	if err != nil && !strings.Contains(string(text), amqpFlag) {
+		in.must(fmt.Errorf("%s server --help: %w\n%s", program, err, text))
+	}
+	return err == nil
 }
 
 // Run carries the plan out, and leaves the cluster healthy. It aims at the given streams, and calls

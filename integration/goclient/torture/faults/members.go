@@ -102,7 +102,7 @@ func (f *fault) admit() (leaving *harness.Node) {
 	leaving = anyone(f)[0]
 	f.hit(history.Impaired, []*harness.Node{f.spare, leaving})
 	f.event.Detail = f.spare.Name + " replaces " + leaving.Name
-	f.spare.Use(f.plan.Program)
+	f.use(f.spare, f.plan.Program)
 	f.launch(f.spare)
 	f.Cluster.Nodes = append(f.Cluster.Nodes, f.spare)
 	f.announce(f.Cluster.Nodes)

@@ -117,7 +117,7 @@ func stepClock(f *fault) repair {
 // rollingRestart restarts the nodes one by one with the build under test.
 func rollingRestart(f *fault) repair {
 	for _, n := range everyone(f) {
-		n.Use(f.plan.Program)
+		f.use(n, f.plan.Program)
 		f.restart(n)
 		f.sleep(calm / 2)
 	}

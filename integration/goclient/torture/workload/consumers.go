@@ -109,7 +109,7 @@ func (s *session) delivered(d *client.Delivery) uint64 {
 			op.Offset = uint64(record.Offset)
 		}
 		body := record.Message
-		if s.stream == official {
+		if s.stream == official || s.stream == overAMQP {
 			body, _ = client.UnwrapData(body)
 		}
 		op.Messages = appendMessage(op.Messages, body)

@@ -126,7 +126,7 @@ func (w *Workload) readReplica(n node, stream *history.Stream) error {
 		}
 	}
 	var errs []error
-	for _, reference := range []string{"single", "shared", "contended", "named publisher of " + stream.Name} {
+	for _, reference := range []string{"single", "shared", "contended", ackedReference, "named publisher of " + stream.Name} {
 		errs = append(errs,
 			s.ask(history.Query, reference, func() (uint64, error) { return queryOffset(conn, reference, stream.Name) }),
 			s.ask(history.Sequence, reference, func() (uint64, error) { return conn.QuerySequence(context.Background(), reference, stream.Name) }))

@@ -34,9 +34,10 @@ var (
 	aged      = &history.Stream{Name: "aged", MessageBytes: 100, AgeMax: 20 * time.Second}
 	compacted = &history.Stream{Name: "compacted", MessageBytes: 30}
 	// bulk has large chunks and many frames in flight, so a returning replica has megabytes to copy.
-	bulk = &history.Stream{Name: "bulk", MessageBytes: 2000, SegmentBytes: 2 << 20, BytesMax: 32 << 20}
+	bulk     = &history.Stream{Name: "bulk", MessageBytes: 2000, SegmentBytes: 2 << 20, BytesMax: 32 << 20}
+	overAMQP = &history.Stream{Name: "amqp", MessageBytes: 100, SegmentBytes: 256 << 10}
 
-	streams = []*history.Stream{ledger, official, contended, sized, aged, compacted, bulk}
+	streams = []*history.Stream{ledger, official, contended, sized, aged, compacted, bulk, overAMQP}
 )
 
 // quiet are further streams with one slow publisher each. Their writes share the nodes' syncs.
@@ -78,7 +79,7 @@ type Workload struct {
 }
 
 // node is a copy of a node's addresses, because a restart writes to the harness.Node.
-type node struct{ name, stream, http string }
+type node struct{ name, stream, http, amqp string }
 
 // Start creates the streams and starts the clients. The seed sets their pace.
 func Start(t testing.TB, cluster *harness.Cluster, recorder *history.Recorder, seed uint64) *Workload {
@@ -116,6 +117,14 @@ func (w *Workload) startClients(pace time.Duration) {
 
 	for _, s := range quiet {
 		w.start(s, "named publisher", 10*pace, namedPublisher(w.ids.Add(1), declareAt(anyNode)))
+	}
+	if w.randomNode().amqp != "" {
+		w.start(overAMQP, "AMQP publisher", 2*pace, unnamedPublisher(declareAMQP))
+		w.start(overAMQP, "AMQP consumer", pace, amqpConsumer())
+		w.start(overAMQP, "acking consumer", pace, ackingConsumer())
+		w.start(overAMQP, "offset reader", 2*pace, offsetReader(ackedReference))
+	} else { // the binary under test is older than its AMQP port
+		w.start(overAMQP, "unnamed publisher", 3*pace, unnamedPublisher(declareOfficial))
 	}
 
 	member, values := groupMember(), scattered()
@@ -159,7 +168,7 @@ func (w *Workload) createStreams() error {
 func (w *Workload) SetNodes(nodes []*harness.Node) {
 	var list []node
 	for _, n := range nodes {
-		list = append(list, node{n.Name, n.Stream, n.HTTP})
+		list = append(list, node{n.Name, n.Stream, n.HTTP, n.AMQP})
 	}
 	w.nodes.Store(&list)
 }
