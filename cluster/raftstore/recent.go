@@ -92,7 +92,10 @@ func (l *recentLog) read() (err error) {
 	case err != nil:
 		return err
 	}
-	if l.entries, l.end, err = decodeRecords(content, l.generation); err != nil || len(l.entries) == 0 {
+	switch l.entries, l.end, err = decodeRecords(content, l.generation); {
+	case err == nil && !l.inUse():
+		return l.close() // its name may not be durable, so the next use makes it again
+	case err != nil || len(l.entries) == 0:
 		return err
 	}
 	// The last process may have ended before its sync, or because that failed.
@@ -150,6 +153,9 @@ func (l *recentLog) empty(use bool) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.entries = nil
+	if !use {
+		return l.close()
+	}
 	return nil
 }
 
