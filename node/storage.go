@@ -96,7 +96,7 @@ func (s *storage) open(ctx context.Context, limits *limits, transport *transport
 	})
 	s.hosting = hosting.New(c, store, s.replicas, &s.stopped, s.log.Named("hosting"))
 	if _, err := storedName(c.DataDir); err == nil {
-		s.hosting.JournalLost = store.Journal().Made()
+		s.hosting.JournalLost = store.Journal().Made() || store.SharedLogLost() != nil
 	} else if errors.Is(err, fs.ErrNotExist) {
 		s.beginEmpty()
 	}

@@ -45,7 +45,7 @@ func (h *host) follow() {
 	n.entered = true
 	w.log("entered", "%s at %d", n.id, n.server.applied)
 	var unjournaled []chunk.Incarnation
-	if n.store.Journal().Made() && !n.meta.fresh {
+	if (n.store.Journal().Made() || n.store.SharedLogLost() != nil) && !n.meta.fresh {
 		unjournaled = h.local.Unjournaled(n.view)
 	}
 	n.meta.fresh = false
