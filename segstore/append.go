@@ -40,7 +40,7 @@ type cursor struct {
 	lastCRC uint32 // of its head
 
 	checkpoint checkpointing
-	unsynced   copyForLog
+	forLog     copyForLog
 }
 
 func (w *writer) trackingKnown() bool { return w.tracking.Known() }
@@ -171,7 +171,7 @@ func (w *writer) write(h *handle, run []*Chunk) error {
 		// A later recovery must not find any part of a failed append.
 		return w.progress.poisonIf(fmt.Errorf("wrote %d of %d bytes: %w", n, total, err), h.Truncate(position))
 	}
-	w.unsynced.add(w.segments.active, position, total, run)
+	w.forLog.add(w.segments.active, position, total, run)
 	return nil
 }
 

@@ -357,7 +357,12 @@ func (w *world) sync() error {
 // syncInFlight asks for a sync that a later one answers.
 func (w *world) syncInFlight() {
 	w.syncer.Hold()
-	w.log.Sync(func(durable chunk.Tail, err error) { w.reported(durable) })
+	w.log.Sync(func(durable chunk.Tail, err error) {
+		// The answer may come just before a cut that takes these chunks.
+		if len(w.ghost.histories) == 1 || durable.LSN <= w.ghost.now().tail().LSN {
+			w.reported(durable)
+		}
+	})
 }
 
 // SaveProgress has mark and commit written, and notes that they were.

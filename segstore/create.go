@@ -10,8 +10,14 @@ import (
 	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/segstore/segfile"
+	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/segstore/wal"
 )
+
+// newStream is a stream that was created and not opened yet.
+type newStream struct {
+	unsynced bool // see folder.unsynced
+}
 
 // Create makes the files of a new stream and remembers it in the journal. name
 // is the stream's full name, virtual host included; only its hash is used.
@@ -43,7 +49,7 @@ func (s *Store) CreateWithPromise(name string, inc chunk.Incarnation, promise ch
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.fresh[inc] = unsynced
+	s.fresh[inc] = newStream{unsynced}
 	return nil
 }
 
@@ -65,7 +71,10 @@ func (s *Store) create(name string, inc chunk.Incarnation, promise chunk.Epoch) 
 			}
 		})
 		if err == nil {
-			return true, s.createUnsynced(dir, inc, promise)
+			if err = s.createUnsynced(dir, inc, promise); err != nil {
+				err = errors.Join(err, s.shared.Abandon(inc, func() error { return vfs.RemoveAll(s.fs, dir) }))
+			}
+			return true, err
 		}
 	}
 	records := manifestFile{fs: s.fs, dir: dir, inc: inc}

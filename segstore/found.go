@@ -40,7 +40,7 @@ func (s *Store) Found() error {
 // Look checks that the data directory, the journal and the files of some streams still
 // exist. It takes the streams in turn, and reports a missing file to its log as damage. It
 // also creates and removes a probe file: now and then, or every time if suspicious is set.
-// It has the journal's notes synced. One goroutine calls Look, about once a second. The errors are those of Found.
+// It also syncs the journal. One goroutine calls Look, about once a second. The errors are those of Found.
 func (s *Store) Look(suspicious bool) error {
 	if err := s.Found(); err != nil {
 		return err

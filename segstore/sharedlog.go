@@ -128,7 +128,7 @@ func (s *Store) CheckpointStep() (more bool, err error) {
 }
 
 // RunCheckpoints keeps room in the shared log until ctx ends. It calls failed for the first of a
-// series of failures. Look has a failed checkpoint tried again.
+// series of failures. Look retries a failed checkpoint.
 func (s *Store) RunCheckpoints(ctx context.Context, failed func(error)) {
 	for failing := false; ctx.Err() == nil; {
 		progress, err := s.shared.Checkpoint()

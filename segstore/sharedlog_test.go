@@ -14,6 +14,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/journal"
+	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/segstore/offline"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
@@ -24,13 +25,19 @@ const firstSharedFile = "data/journal/WAL.0"
 
 // sharedFixture is a new stream with six messages that only the shared log has made durable.
 func sharedFixture(t *testing.T) *fixture {
+	f := unsyncedFixture(t)
+	f.syncEach(3)
+	return f
+}
+
+// unsyncedFixture is a stream that the shared log has created. Its barrier is not synced.
+func unsyncedFixture(t *testing.T) *fixture {
 	f := &fixture{t: t, fs: vfstest.NewMem(), dir: "data", epoch: 1, now: testTime, wrote: map[chunk.Offset][]byte{}}
 	f.openSmall(f.fs, vfs.NewInlineSyncer())
 	f.must(f.store.Journal().Raise(journal.Format3))
 	f.must(f.store.Create(testName, testIncarnation))
 	f.openLog()
 	f.barrier()
-	f.syncEach(3)
 	return f
 }
 
@@ -436,5 +443,31 @@ func TestSharedLog_removalWorksOnAFullDisk(t *testing.T) {
 	f.must(f.store.Remove(testIncarnation))
 	if _, err := f.fs.Stat(f.streamDir()); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the folder is still there: %v", err)
+	}
+}
+
+// A new stream leaves the shared log when its MANIFEST changes. A record may be on its way then.
+func TestSharedLog_releaseWaitsForARecordOnItsWay(t *testing.T) {
+	f := unsyncedFixture(t)
+	f.publish(4, 100)
+	f.store.syncer.Hold()
+	f.log.Sync(func(_ chunk.Tail, err error) { f.must(err) })
+	f.must(f.log.Skip(Gap{Last: 9, Lines: []manifest.EpochLine{{Epoch: 2, LSN: 7, Offset: 8}}}))
+	f.store.syncer.Resume()
+	if f.log.Durable().LSN != 5 {
+		t.Fatalf("durable up to %s, want chunk 5", f.log.Durable())
+	}
+	f.wantAfterPowerLoss(8)
+}
+
+func TestSharedLog_failedCreateStaysAway(t *testing.T) {
+	f := sharedFixture(t)
+	disk := f.reopenOn(vfs.NewInlineSyncer())
+	disk.Add(vfstest.Rule{Ops: vfstest.OpWrite, Path: "MANIFEST", Times: 1, Fault: vfstest.Fault{Err: syscall.ENOSPC}})
+	if err := f.store.Create("/other", 7); !errors.Is(err, syscall.ENOSPC) {
+		t.Fatalf("Create returned %v, want ENOSPC", err)
+	}
+	if f.powerOff(); f.store.Has(7) {
+		t.Error("the start has made the stream that was refused")
 	}
 }

@@ -66,11 +66,9 @@ type Store struct {
 	names vfs.SharedSync
 
 	// mu guards the fields below.
-	mu   sync.Mutex
-	dirs map[chunk.Incarnation]string // names below streams/
-	// fresh holds the streams that were created but not opened yet. The value is true if only the
-	// shared log makes their files durable.
-	fresh  map[chunk.Incarnation]bool
+	mu     sync.Mutex
+	dirs   map[chunk.Incarnation]string // names below streams/
+	fresh  map[chunk.Incarnation]newStream
 	logs   map[chunk.Incarnation]*Log // open ones
 	closed bool
 }
@@ -82,7 +80,7 @@ type Store struct {
 // Errors: vfs.ErrLocked, ErrVersion, I/O errors.
 func NewStore(o Options) (*Store, error) {
 	s := &Store{fs: o.FS, dir: o.Dir, syncer: o.Syncer, dirs: map[chunk.Incarnation]string{}, logs: map[chunk.Incarnation]*Log{},
-		fresh: map[chunk.Incarnation]bool{}}
+		fresh: map[chunk.Incarnation]newStream{}}
 	if s.fs == nil {
 		s.fs = vfs.OS{}
 	}
@@ -277,9 +275,9 @@ func (s *Store) Open(inc chunk.Incarnation, c Config) (*Log, Recovery, error) {
 	s.mu.Lock()
 	dir, found := s.dirs[inc]
 	open := s.logs[inc]
-	unsynced, fresh := s.fresh[inc]
+	created, fresh := s.fresh[inc]
 	l := s.newLog(inc, s.streamDir(dir), c)
-	l.folder.unsynced = unsynced
+	l.folder.unsynced = created.unsynced
 	if found && open == nil && !s.closed {
 		s.logs[inc] = l
 		delete(s.fresh, inc)

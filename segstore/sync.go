@@ -71,9 +71,9 @@ func (w *writer) sync(done func(durable chunk.Tail, err error)) {
 
 // syncShared offers the request to the shared log, and reports whether the log has taken it.
 func (w *writer) syncShared(r *syncRequest) bool {
-	defer w.unsynced.drop()
+	defer w.forLog.drop()
 	at := r.segment.synced.Load()
-	data := w.unsynced.between(r.segment, at, r.end)
+	data := w.forLog.between(r.segment, at, r.end)
 	// A file that has lost its name goes to the syncer, which reports that.
 	if data == nil || !w.progress.journal.InForce(journal.Format3) || r.handle.Found() != nil {
 		return false

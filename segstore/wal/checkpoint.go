@@ -36,7 +36,7 @@ func (l *Log) signal() {
 	}
 }
 
-// Look notices a file that has vanished, and has a failed checkpoint tried again.
+// Look notices a file that has vanished, and retries a failed checkpoint.
 func (l *Log) Look() {
 	l.emptying.RLock()
 	defer l.emptying.RUnlock()

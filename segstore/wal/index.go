@@ -13,7 +13,7 @@ type index map[chunk.Incarnation]*stream
 
 // stream is a stream with records that a start would replay.
 type stream struct {
-	// writing is held during a write-back of the stream. Take it before Log.mu.
+	// writing is held during a write-back of the stream.
 	writing sync.Mutex
 	// places are the records that were not written back yet, oldest first.
 	places []place

@@ -3,6 +3,7 @@ package wal
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -16,7 +17,7 @@ func (l *Log) load(flag int) error {
 	for i := range l.files {
 		f, err := l.fs.OpenFile(l.name(i), flag, 0)
 		if errors.Is(err, fs.ErrNotExist) {
-			l.lost = fmt.Errorf("%w: %s", ErrMissing, l.name(i))
+			l.lost = cmp.Or(l.lost, fmt.Errorf("%w: %s", ErrMissing, l.name(i)))
 			continue
 		}
 		if err != nil {

@@ -34,6 +34,7 @@ type Options struct {
 }
 
 // Log is the shared log. Its methods may be called concurrently, except where they say otherwise.
+// The order of the locks is emptying, stream.writing, mu.
 type Log struct {
 	fs        vfs.FS
 	syncer    *vfs.Syncer
@@ -44,7 +45,7 @@ type Log struct {
 	due       chan struct{}
 
 	// emptying is held for writing while both files are emptied, and for reading by all other
-	// write-backs. Take it first.
+	// write-backs.
 	emptying sync.RWMutex
 	round    round // only Checkpoint uses it
 

@@ -131,6 +131,7 @@ func (l *Log) cancel(inc chunk.Incarnation, first func(*stream) error) error {
 	failed := false
 	l.emptying.RLock()
 	err := l.withStream(inc, func(s *stream) (err error) {
+		l.awaitRecords(s)
 		if err = first(s); err == nil {
 			out, failed = l.void(inc)
 		}
@@ -141,6 +142,20 @@ func (l *Log) cancel(inc chunk.Incarnation, first func(*stream) error) error {
 		return l.restart(out)
 	}
 	return err
+}
+
+// awaitRecords waits until a stream's records are durable or have failed. A write-back leaves out
+// a record that is on its way, and the void after it would cancel a chunk that counts as durable.
+func (l *Log) awaitRecords(s *stream) {
+	l.mu.Lock()
+	out, waiting := l.out, false
+	if n := len(s.places); n > 0 {
+		waiting = int64(s.places[n-1].at) >= l.files[s.places[n-1].file].synced
+	}
+	l.mu.Unlock()
+	if waiting && out != nil {
+		_ = l.syncer.Sync(out) // the record's owner hears of a failure
+	}
 }
 
 // void writes the record that cancels a stream's records. A full file takes it too.
