@@ -28,6 +28,8 @@ type CreateStream struct {
 	// Copies, if set, is the wanted number of replicas in place of the declared one. The caller
 	// must check that all members know it.
 	Copies int `json:",omitempty"`
+	// Mirror creates a mirror without a feed. The caller must check that all members know it.
+	Mirror bool `json:",omitempty"`
 }
 
 // CreateStream creates a stream and waits for its leader. A stream that gets no leader before ctx

@@ -231,6 +231,7 @@ func (c *creator) place(placer *catalog.Placer, request CreateStream) (catalog.N
 	return catalog.NewStream{
 		VHost: request.VHost, Name: request.Name, Arguments: request.Arguments, Creator: request.Creator,
 		Incarnation: request.Incarnation, Replicas: place.Replicas, Preferred: place.Leader, Origin: request.Origin, Copies: request.Copies,
+		Mirror: request.Mirror,
 	}, nil
 }
 

@@ -56,6 +56,11 @@ func (c *DeleteVHost) apply(e *edit) []Outcome {
 	}
 	e.keepDropped(&before, c.KeepMillis)
 	e.orphanDeleted(c.Name)
+	for f := range before.Feeds() {
+		if f.VHost == c.Name {
+			e.dropFeed(f)
+		}
+	}
 	for _, p := range within(before.permissions, c.Name) {
 		e.permissions = e.permissions.remove(key(p.VHost, p.User))
 	}

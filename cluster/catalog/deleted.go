@@ -348,6 +348,9 @@ func (e *edit) revive(d *Deleted, name string) *Refusal {
 	if _, r := e.newStream(NewStream{VHost: s.VHost, Name: name, Incarnation: s.Incarnation, Replicas: s.Voters()}); r != nil {
 		return r
 	}
+	if name != s.Name {
+		s.Mirror = Mirror{} // the source has no stream of the new name
+	}
 	s.Name, s.Preferred, s.Target = name, s.place(), ""
 	s.Epoch, s.Leader = s.Epoch+1, Leader{}
 	e.PoliciesOf(s.VHost).Govern(&s)

@@ -45,6 +45,13 @@ var (
 	// ErrShortens: a stream would keep fewer messages, and the command does not allow that.
 	ErrShortens = errors.New("this would shorten retention")
 
+	// ErrFeedExists: a feed of that name exists, with any source.
+	ErrFeedExists = errors.New("feed exists")
+	// ErrFeedMissing: no feed of that name.
+	ErrFeedMissing = errors.New("feed does not exist")
+	// ErrNoMirror: the stream is an ordinary one.
+	ErrNoMirror = errors.New("stream is no mirror")
+
 	// ErrUserExists: the user is there already.
 	ErrUserExists = errors.New("user exists")
 	// ErrUserMissing: no user of that name.
@@ -130,6 +137,9 @@ var codes = []struct {
 	{"group-missing", ErrGroupMissing},
 	{"group-differs", ErrGroupDiffers},
 	{"limit", ErrLimit},
+	{"feed-exists", ErrFeedExists},
+	{"feed-missing", ErrFeedMissing},
+	{"no-mirror", ErrNoMirror},
 	{"not-kept", ErrNotKept},
 	{"name-taken", ErrNameTaken},
 	{"policy-missing", ErrPolicyMissing},

@@ -23,6 +23,7 @@ type snapshot struct {
 	Requests    []request     `json:"requests"` // oldest first
 	GossipKey   []byte        `json:"gossip-key,omitempty"`
 	Deleted     []*Deleted    `json:"deleted,omitempty" since:"3"`
+	Feeds       []*Feed       `json:"feeds,omitempty" since:"4"`
 }
 
 type request struct {
@@ -53,6 +54,7 @@ func (s *State) snapshot() *snapshot {
 		Requests:    make([]request, 0, s.requests.order.len()),
 		GossipKey:   s.gossipKey,
 		Deleted:     slices.Collect(values(s.deleted.all())),
+		Feeds:       slices.Collect(s.Feeds()),
 	}
 	for _, id := range s.requests.order.all() {
 		r, _ := s.requests.by.get(id)
@@ -134,6 +136,12 @@ func (shot *snapshot) state() (*State, error) {
 		}
 		e.exchanges = e.exchanges.put(key(x.VHost, x.Name), x)
 	}
+	for _, f := range shot.Feeds {
+		if f == nil {
+			return nil, fmt.Errorf("%w: snapshot: a feed is null", ErrMalformed)
+		}
+		e.feeds = e.feeds.put(f.Name, f)
+	}
 	for _, g := range shot.Groups {
 		e.groups = e.groups.put(key(g.VHost, g.Stream, g.Name), g)
 	}
@@ -197,7 +205,7 @@ func diffGroups(before, after *State) []Change {
 func (s *Stream) equal(t *Stream) bool {
 	return s.VHost == t.VHost && s.Name == t.Name && s.Incarnation == t.Incarnation &&
 		s.Arguments == t.Arguments && s.Trim == t.Trim && s.Origin == t.Origin && s.Created == t.Created && s.Creator == t.Creator &&
-		s.Set == t.Set && s.Policy == t.Policy && s.OperatorPolicy == t.OperatorPolicy &&
+		s.Mirror == t.Mirror && s.Set == t.Set && s.Policy == t.Policy && s.OperatorPolicy == t.OperatorPolicy &&
 		s.Copies == t.Copies && s.Epoch == t.Epoch && s.Leader == t.Leader && s.ConfigVersion == t.ConfigVersion &&
 		s.Preferred == t.Preferred && s.Target == t.Target && s.Pinned == t.Pinned && slices.Equal(s.Replicas, t.Replicas) &&
 		(s.Declared == nil) == (t.Declared == nil) && (s.Declared == nil || *s.Declared == *t.Declared)

@@ -31,6 +31,7 @@ type State struct {
 	exchanges   tree[string, *Exchange] // with super streams, by key(vhost, name)
 	groups      tree[string, *Group]    // by key(vhost, stream, name)
 	deleted     tree[chunk.Incarnation, *Deleted]
+	feeds       tree[string, *Feed]
 	requests    memory
 	gossipKey   []byte
 
@@ -156,6 +157,8 @@ type Stream struct {
 	Trim Trim `json:"trim,omitzero" since:"3"`
 	// Origin is set if the stream comes from a backup.
 	Origin Origin `json:"origin,omitzero" since:"3"`
+	// Mirror is set while the stream takes no publishers, because it copies another one.
+	Mirror Mirror `json:"mirror,omitzero" since:"4"`
 
 	// Epoch is the newest that was given out (A1); it grows only.
 	Epoch chunk.Epoch `json:"epoch"`

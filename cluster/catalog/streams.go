@@ -30,6 +30,8 @@ type NewStream struct {
 	Origin Origin `json:"origin,omitzero" since:"3"`
 	// Copies, if set, is the wanted number of replicas in place of the declared one.
 	Copies int `json:"copies,omitempty" since:"4"`
+	// Mirror creates a mirror without a feed. It begins at Origin.FirstOffset.
+	Mirror bool `json:"mirror,omitempty" since:"4"`
 }
 
 // Origin describes the backup that a stream is restored from.
@@ -126,7 +128,7 @@ func (e *edit) newStream(n NewStream) (*Stream, *Refusal) {
 	}
 	stream := &Stream{
 		VHost: n.VHost, Name: n.Name, Incarnation: n.Incarnation, Arguments: n.Arguments,
-		Created: e.at, Creator: n.Creator, Origin: n.Origin, Copies: e.copiesOf(&n),
+		Created: e.at, Creator: n.Creator, Origin: n.Origin, Copies: e.copiesOf(&n), Mirror: e.mirrorSince(&n),
 		Epoch: 1, Replicas: replicas, ConfigVersion: 1, Preferred: n.Preferred,
 	}
 	vhost.Policies.Govern(stream)

@@ -1,0 +1,290 @@
+package catalog
+
+import (
+	"cmp"
+	"iter"
+	"regexp"
+	"regexp/syntax"
+	"slices"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// FeedsMax bounds the feeds of a cluster. The metadata's leader asks each source every 30 s.
+const FeedsMax = 100
+
+// Feed names a source, and the streams of it that mirrors in one virtual host follow.
+type Feed struct {
+	Name  string `json:"name"`
+	VHost string `json:"vhost"`
+	// Match is a regular expression for the names of streams and super streams.
+	Match  string     `json:"match,omitempty"`
+	Source FeedSource `json:"source"`
+	// Replace lets the feed rename the older streams that have the names of its mirrors.
+	Replace bool            `json:"replace,omitempty"`
+	Created chunk.Timestamp `json:"created,omitempty"`
+	// Promoted names the streams that the feed no longer follows. It is never written to.
+	Promoted []string `json:"promoted,omitempty"`
+}
+
+// FeedSource says where a source is and how to log in. No answer, log or backup may show its
+// Password or Key.
+type FeedSource struct {
+	HTTP []string `json:"http"` // URLs of its HTTP API
+	// Rabbit holds the URLs of RabbitMQ's stream port. It is empty if the source is Millrace.
+	Rabbit   []string `json:"rabbit,omitempty"`
+	VHost    string   `json:"vhost"`
+	User     string   `json:"user"`
+	Password string   `json:"password"`
+	// CA, Cert and Key are in PEM.
+	CA   string `json:"ca,omitempty"`
+	Cert string `json:"cert,omitempty"`
+	Key  string `json:"key,omitempty"`
+}
+
+// Mirror marks a stream that takes no publishers, because it copies another one.
+type Mirror struct {
+	Since chunk.Timestamp `json:"since"` // never 0
+	// Feed may be empty, or name a feed that is gone. Read it with State.FeedOf.
+	Feed string `json:"feed,omitempty"`
+	Halt Halt   `json:"halt,omitzero"`
+	// Gap, if given, is the end of the mirror at which an operator has accepted a gap.
+	Gap Number `json:"gap,omitzero"`
+}
+
+// Halt says why a mirror has stopped copying. Only an operator lets it continue.
+type Halt struct {
+	// Overtaken means that the source has deleted messages which the mirror lacks. Otherwise the
+	// source has diverged: it does not have the mirror's messages.
+	Overtaken bool         `json:"overtaken,omitempty"`
+	Reason    string       `json:"reason"`
+	Next      chunk.Offset `json:"next"` // the end of the mirror
+}
+
+// Mirrored reports whether the stream is a mirror.
+func (s *Stream) Mirrored() bool { return s.Mirror.Since != 0 }
+
+// Halted reports whether the mirror waits for an operator.
+func (m Mirror) Halted() bool { return m.Halt.Reason != "" }
+
+// Feed looks a feed up.
+func (s *State) Feed(name string) (*Feed, bool) { return s.feeds.get(name) }
+
+// Feeds yields all feeds.
+func (s *State) Feeds() iter.Seq[*Feed] { return values(s.feeds.all()) }
+
+// FeedOf returns the feed that a stream follows, or nil.
+func (s *State) FeedOf(stream *Stream) *Feed {
+	if f, ok := s.feeds.get(stream.Mirror.Feed); ok && f.VHost == stream.VHost {
+		return f
+	}
+	return nil
+}
+
+// MirrorsOf returns the streams that follow a feed, by name.
+func (s *State) MirrorsOf(f *Feed) (list []*Stream) {
+	for stream := range s.StreamsOf(f.VHost) {
+		if stream.Mirror.Feed == f.Name {
+			list = append(list, stream)
+		}
+	}
+	return list
+}
+
+// Matcher compiles the feed's pattern.
+func (f *Feed) Matcher() (*regexp.Regexp, error) {
+	parsed, err := syntax.Parse(f.Match, syntax.Perl)
+	if err != nil {
+		return nil, refuse(ErrBadArgument, "pattern %q: %v", f.Match, err)
+	}
+	if PatternSize(parsed) > patternsBytesMax {
+		return nil, refuse(ErrBadArgument, "a feed's pattern may have at most %d characters with its repetitions written out", patternsBytesMax)
+	}
+	return regexp.MustCompile(f.Match), nil // it was parsed above
+}
+
+// CreateFeed adds a feed. Package node/mirror then creates its mirrors.
+type CreateFeed struct {
+	Feed Feed `json:"feed"`
+}
+
+func (*CreateFeed) kind() string { return "feed.create" }
+
+func (c *CreateFeed) apply(e *edit) []Outcome {
+	f := c.Feed
+	if r := checkName("feed name", f.Name); r != nil {
+		return one(r)
+	}
+	if _, err := f.Matcher(); err != nil {
+		return one(refusalOf(err))
+	}
+	_, exists := e.feeds.get(f.Name)
+	switch _, hosted := e.vhosts.get(f.VHost); {
+	case exists:
+		return one(refuse(ErrFeedExists, "%q", f.Name))
+	case !hosted:
+		return one(refuse(ErrVHostMissing, "%q", f.VHost))
+	case len(f.Source.HTTP) == 0:
+		return one(refuse(ErrBadArgument, "a feed needs the URL of its source's HTTP API"))
+	case e.feeds.len() >= FeedsMax:
+		return one(refuse(ErrLimit, "the cluster has %d feeds, which is the most", FeedsMax))
+	}
+	f.Created, f.Promoted = e.at, nil
+	e.feeds = e.feeds.put(f.Name, &f)
+	return one(nil)
+}
+
+// DeleteFeed ends a feed. Its mirrors stay read-only, and another feed can adopt them.
+type DeleteFeed struct {
+	Name string `json:"name"`
+}
+
+func (*DeleteFeed) kind() string { return "feed.delete" }
+
+func (c *DeleteFeed) apply(e *edit) []Outcome {
+	f, ok := e.feeds.get(c.Name)
+	if !ok {
+		return one(refuse(ErrFeedMissing, "%q", c.Name))
+	}
+	for _, mirror := range e.MirrorsOf(f) {
+		s := *mirror
+		s.Mirror = Mirror{Since: s.Mirror.Since}
+		e.putStream(&s)
+	}
+	e.dropFeed(f)
+	return one(nil)
+}
+
+func (e *edit) dropFeed(f *Feed) { e.feeds = e.feeds.remove(f.Name) }
+
+// MirrorStep is what a ChangeMirror does.
+type MirrorStep string
+
+// The steps. Halting and promoting come from the stream's leader, and need its epoch.
+const (
+	// MirrorAttach makes a mirror without a feed follow one.
+	MirrorAttach MirrorStep = "attach"
+	// MirrorHalt stops a mirror, and MirrorResume lets it try again.
+	MirrorHalt   MirrorStep = "halt"
+	MirrorResume MirrorStep = "resume"
+	// MirrorAcceptGap lets an overtaken mirror continue at the source's first message.
+	MirrorAcceptGap MirrorStep = "accept-gap"
+	// MirrorPromote makes a mirror an ordinary stream. A feed ends with its last mirror.
+	MirrorPromote MirrorStep = "promote"
+	// MirrorDemote makes an ordinary stream a mirror without a feed. A new epoch ends its publishers.
+	MirrorDemote MirrorStep = "demote"
+)
+
+// ChangeMirror takes one step with one stream.
+type ChangeMirror struct {
+	Stream chunk.Incarnation `json:"stream"`
+	Step   MirrorStep        `json:"step"`
+	Feed   string            `json:"feed,omitempty"`
+	Epoch  chunk.Epoch       `json:"epoch,omitempty"`
+	Halt   Halt              `json:"halt,omitzero"`
+}
+
+func (*ChangeMirror) kind() string { return "mirror.change" }
+
+func (c *ChangeMirror) apply(e *edit) []Outcome {
+	s, r := e.modify(c.Stream)
+	if r != nil {
+		return one(r)
+	}
+	feed := e.FeedOf(s)
+	if r := c.change(e, s, feed); r != nil {
+		return one(r)
+	}
+	e.putStream(s)
+	if c.Step == MirrorPromote && feed != nil {
+		e.release(*feed, s.Name)
+	}
+	return one(nil)
+}
+
+func (c *ChangeMirror) change(e *edit, s *Stream, feed *Feed) *Refusal {
+	m := &s.Mirror
+	switch {
+	case c.Step == MirrorDemote && s.Restoring():
+		return refuse(ErrUnsafe, "%q is being restored", s.Name)
+	case c.Step == MirrorDemote:
+		if !s.Mirrored() {
+			m.Since, s.Preferred = max(e.at, 1), s.place()
+			s.Epoch, s.Leader = s.Epoch+1, Leader{}
+		}
+	case !s.Mirrored():
+		return refuse(ErrNoMirror, "%q in virtual host %q", s.Name, s.VHost)
+	case (c.Step == MirrorHalt || c.Step == MirrorPromote) && c.Epoch != s.Epoch:
+		return refuse(ErrStaleEpoch, "stream %q is at epoch %d, not %d", s.Name, s.Epoch, c.Epoch)
+	case c.Step == MirrorAttach:
+		*m = Mirror{Since: m.Since, Feed: c.Feed}
+		if e.FeedOf(s) == nil {
+			return refuse(ErrFeedMissing, "%q in virtual host %q", c.Feed, s.VHost)
+		}
+		if feed != nil {
+			return refuse(ErrNameTaken, "%q follows feed %q", s.Name, feed.Name)
+		}
+	case c.Step == MirrorHalt && c.Halt.Reason != "":
+		m.Halt, m.Gap = c.Halt, Number{}
+	case c.Step == MirrorResume:
+		m.Halt = Halt{}
+	case c.Step == MirrorAcceptGap && !m.Halt.Overtaken:
+		return refuse(ErrUnsafe, "%q is not overtaken, so it has no gap to accept", s.Name)
+	case c.Step == MirrorAcceptGap:
+		m.Halt, m.Gap = Halt{}, Given(int64(min(m.Halt.Next, chunk.ContentOffsetMax)))
+	case c.Step == MirrorPromote:
+		*m = Mirror{}
+	default:
+		return refuse(ErrBadArgument, "%q is no step of a mirror, or it lacks its reason", c.Step)
+	}
+	return nil
+}
+
+// release records that a feed's mirror was promoted.
+func (e *edit) release(f Feed, name string) {
+	for s := range e.StreamsOf(f.VHost) {
+		if s.Mirror.Feed == f.Name {
+			f.Promoted = append(slices.Clip(f.Promoted), name)
+			e.feeds = e.feeds.put(f.Name, &f)
+			return
+		}
+	}
+	e.dropFeed(&f)
+}
+
+// RenameStream frees a stream's name for a mirror. It is a deletion and an undelete in one step, so
+// no crash can leave the stream deleted.
+type RenameStream struct {
+	Stream chunk.Incarnation `json:"stream"`
+	From   string            `json:"from"`
+	To     string            `json:"to"`
+}
+
+func (*RenameStream) kind() string { return "stream.rename" }
+
+func (c *RenameStream) apply(e *edit) []Outcome {
+	s, ok := e.streams.get(c.Stream)
+	if !ok || s.Name != c.From {
+		return one(refuse(ErrStreamMissing, "%q", c.From))
+	}
+	before := *e
+	e.dropStream(s)
+	r := e.revive(&Deleted{Stream: s}, c.To)
+	if renamed, _ := e.streams.get(c.Stream); r == nil {
+		if cut := renamed.Retention().Cuts(s.Retention()); cut != "" {
+			r = refuse(ErrShortens, "%q would get %s", c.To, cut)
+		}
+	}
+	if r != nil {
+		*e = before
+	}
+	return one(r)
+}
+
+// mirrorSince returns the Mirror of a new stream.
+func (e *edit) mirrorSince(n *NewStream) (m Mirror) {
+	if n.Mirror {
+		m.Since = cmp.Or(e.at, 1)
+	}
+	return m
+}
