@@ -146,6 +146,8 @@ func (a *assembly) refusal(p *Publisher) error {
 		return ErrUnavailable
 	case a.core.epoch == 0 || p.epoch != a.core.epoch:
 		return ErrNotLeader
+	case a.core.stream.Settings.Mirror:
+		return ErrMirror
 	case p.isDisplaced():
 		return ErrDisplaced
 	case p.refusedBefore.Load():

@@ -76,11 +76,11 @@ func (c *core) readClock() {
 }
 
 // setStamp chooses the timestamp of the next chunks. Timestamps in a log never decrease.
-// During a restore the log's time therefore stands still: a barrier with the current time
+// In a restore or a mirror the log's time therefore stands still: a barrier with the current time
 // would keep the remaining messages from getting their original timestamps.
 func (c *core) setStamp() {
 	c.stamp = 0
-	if !c.stream.Settings.Restoring {
+	if s := &c.stream.Settings; !s.Restoring && !s.Mirror {
 		c.stamp = c.node.time.Time(c.now)
 	}
 	if c.run != nil {

@@ -35,6 +35,7 @@
 //     confirmed only when its original is (F2).
 //   - A publisher's sequence is stored in the same chunk as its messages (F1).
 //   - A replica answers nothing for an epoch below its promise (A2).
+//   - A stream takes chunks from publishers or from BeginMirror, never from both.
 //   - A failed write or sync ends the run. The next run trusts nothing that was
 //     written after the last successful sync.
 package replication

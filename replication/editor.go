@@ -57,6 +57,7 @@ func (e *editor) tracked() (*Tracked, error) {
 	}
 	e.pacing.takeStores()
 	list := &Tracked{Time: e.core.node.time.Time(e.core.now), Offsets: e.pacing.pending.References(state)}
+	list.Offsets = slices.DeleteFunc(list.Offsets, func(o tracking.Reference) bool { return o.Ref == positionReference })
 	sessions := e.publishers.sessions()
 	for ref, s := range state.Publishers() {
 		list.Sequences = append(list.Sequences, TrackedSequence{ref, s.Last, s.LSN, sessions[ref]})

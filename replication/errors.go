@@ -38,9 +38,13 @@ var (
 	ErrRestoring = fmt.Errorf("%w: the stream is being restored", ErrUnavailable)
 	// ErrRestoreBatch: a RestoreBatch is malformed or does not continue the log.
 	ErrRestoreBatch = errors.New("replication: the batch can't be restored")
-	// ErrFormat: a RestoreBatch has holes or shared sub-batches, and this node's directory is not
+	// ErrFormat: a copied chunk has holes or shared sub-batches, and this node's directory is not
 	// raised to format 3 yet.
 	ErrFormat = fmt.Errorf("%w: holes and shared sub-batches wait until all nodes run release 0.3", ErrUnavailable)
+	// ErrMirror: the stream takes no publishers until it is promoted.
+	ErrMirror = fmt.Errorf("%w: the stream is a mirror", ErrUnavailable)
+	// ErrMirrorBatch: a MirrorBatch is malformed or does not continue the log.
+	ErrMirrorBatch = errors.New("replication: the batch can't be mirrored")
 	// ErrHandover: the target of a handover did not catch up in time, or the leader was
 	// deposed. The current leader continues.
 	ErrHandover = errors.New("replication: handover failed")

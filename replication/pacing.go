@@ -112,7 +112,7 @@ func (p *pacing) takeStores() {
 	state := c.run.log.Tracking()
 	before := p.pending.Version()
 	for _, s := range p.stored {
-		if p.pacer.Store(state, s.reference, s.offset, c.stamp, c.steady) == tracking.Back {
+		if string(s.reference) != positionReference && p.pacer.Store(state, s.reference, s.offset, c.stamp, c.steady) == tracking.Back {
 			p.urgent = true
 		}
 	}
@@ -226,7 +226,7 @@ func (p *pacing) roll(next plan.Appending) bool {
 	if next == plan.AppendingDelta || next == plan.AppendingUser && p.dueInTrailer() {
 		offsetBytes = int64(p.pending.Bytes())
 	}
-	kind := log.ShouldRoll(p.retention.rollTime(), next, offsetBytes)
+	kind := log.ShouldRoll(p.retention.rollTime(next), next, offsetBytes)
 	if kind == plan.RollNone {
 		return true
 	}
@@ -313,6 +313,9 @@ const evictionsEvery = time.Minute
 func (p *pacing) updateStats() {
 	c := p.core
 	stats := c.run.log.Tracking().Stats()
+	if _, has := c.run.log.Tracking().Offset([]byte(positionReference)); has {
+		stats.Offsets--
+	}
 	c.counters.setTracking(stats, p.pending, p.pacer, p.stores)
 	evictions := stats.OffsetsEvicted + stats.PublishersEvicted
 	if evictions < p.evictions {

@@ -27,6 +27,7 @@ type Replica struct {
 	counters   counters
 	log        atomic.Pointer[segstore.Log] // nil between runs
 	restoring  atomic.Bool                  // a copy of Settings.Restoring
+	mirrored   atomic.Bool                  // a copy of Settings.Mirror
 
 	// Turns own these. Each part points only to parts above it, except lifecycle.
 	core      core
@@ -67,6 +68,7 @@ func newReplica(n *Node, s Stream) *Replica {
 	r.lifecycle = lifecycle{core: c, replica: r}
 
 	r.restoring.Store(s.Settings.Restoring)
+	r.mirrored.Store(s.Settings.Mirror)
 	r.retention.limited.Store(s.Settings.retains())
 	r.assembly.draft.filterLength = s.Settings.FilterLength
 	return r
@@ -90,10 +92,13 @@ func (r *Replica) Publish(b *Batch) { r.assembly.enqueue(b) }
 // another session has the same reference, Config.Duplicates decides which one may publish
 // (F4).
 //
-// Errors: ErrNotLeader, ErrRestoring, ErrStarved, ErrReferenceLength, ErrReferenceInUse.
+// Errors: ErrNotLeader, ErrRestoring, ErrMirror, ErrStarved, ErrReferenceLength, ErrReferenceInUse.
 func (r *Replica) Declare(reference string) (*Publisher, error) {
 	if r.Restoring() {
 		return nil, ErrRestoring
+	}
+	if r.Mirrored() {
+		return nil, ErrMirror
 	}
 	if r.assembly.starved.Load() {
 		return nil, ErrStarved
@@ -103,10 +108,15 @@ func (r *Replica) Declare(reference string) (*Publisher, error) {
 
 // Sequence answers with the highest publishing id stored under a reference, if there is
 // one. The answer waits until that id is committed and a majority has confirmed that this
-// replica still leads (F3).
+// replica still leads (F3). A mirror refuses, because its sequence may be out of date by the
+// time of its promotion.
 func (r *Replica) Sequence(reference string, answer func(sequence uint64, ok bool, err error)) {
 	if err := checkReference(reference); err != nil {
 		answer(0, false, err)
+		return
+	}
+	if r.Mirrored() {
+		answer(0, false, ErrMirror)
 		return
 	}
 	r.inbox.ask(event{kind: eventSequence, name: reference, sequence: answer})
@@ -248,6 +258,8 @@ type Settings struct {
 	Restoring bool
 	// Restored is when a restore finished, or 0. RetainAge counts from then at the earliest.
 	Restored chunk.Timestamp
+	// Mirror means that only BeginMirror appends messages.
+	Mirror bool
 }
 
 func (s *Settings) grace() int64 {
@@ -273,8 +285,13 @@ func (s *Settings) retains() bool {
 
 // configure applies new settings inside a turn.
 func (r *Replica) configure(s Settings) {
+	promoted := r.core.stream.Settings.Mirror && !s.Mirror
 	r.core.stream.Settings = s
 	r.core.setStamp()
+	if promoted {
+		r.pacing.promoted()
+	}
+	r.mirrored.Store(s.Mirror)
 	r.restoring.Store(s.Restoring)
 	r.retention.limited.Store(s.retains())
 	r.assembly.draft.filterLength = s.FilterLength

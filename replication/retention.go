@@ -1,11 +1,13 @@
 package replication
 
 import (
+	"math"
 	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/plan"
 	"github.com/millrace/millrace/segstore/retention"
 )
 
@@ -129,14 +131,15 @@ func (r *retainer) logInFuture() bool {
 	return c.run.log.LastTimestamp() > c.node.time.Time(c.now)+retention.ClockSlack
 }
 
-// rollTime returns the time against which the age of the newest unit is checked.
-func (r *retainer) rollTime() time.Time {
+// rollTime returns the time against which the age of the newest unit is checked. Copied
+// messages roll by their own time.
+func (r *retainer) rollTime(next plan.Appending) time.Time {
 	c := r.core
 	ageMax := c.stream.Settings.Log.MaxAge
 	if ageMax <= 0 {
 		return c.now
 	}
-	if c.stream.Settings.Restoring {
+	if s := &c.stream.Settings; s.Restoring || s.Mirror && next == plan.AppendingUser {
 		return time.UnixMilli(int64(c.stamp))
 	}
 	if !r.logInFuture() {
@@ -152,6 +155,9 @@ func (r *retainer) rollTime() time.Time {
 // grace returns how many milliseconds a stored offset that points below the log start
 // is kept, counted back from this turn's timestamp.
 func (r *retainer) grace() int64 {
+	if r.core.stream.Settings.Mirror {
+		return math.MaxInt64 // its offsets have the times of copied messages
+	}
 	grace := r.core.stream.Settings.grace()
 	if grace == 0 {
 		return 0

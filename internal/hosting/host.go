@@ -57,6 +57,7 @@ func New(c *config.Config, store *segstore.Store, replicas *replication.Node, st
 			settings.Trim = retention.Trim(s.Trim)
 			settings.Log.FirstOffset = s.Origin.FirstOffset
 			settings.Restoring, settings.Restored = s.Restoring(), s.Origin.Finished
+			settings.Mirror = s.Mirrored()
 			return settings
 		},
 		// Nothing is lost while meta is nil: Follow reconciles every stream.

@@ -1,0 +1,251 @@
+package replication
+
+import (
+	"fmt"
+
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/tracking"
+)
+
+// positionReference holds how far a mirror has read its source. It is a stored offset, so it is
+// written after the offsets that were copied before it, and never without them. Clients can't
+// store it, and lists leave it out.
+const positionReference = "\x00mirror"
+
+// mirrorTrailerMax leaves room for a hole.
+const mirrorTrailerMax = chunk.TrailerLengthMax - chunk.HoleLength
+
+// MirrorEnd is the committed end of a mirror.
+type MirrorEnd struct {
+	Next      chunk.Offset
+	Timestamp chunk.Timestamp // no later chunk may have a lower one
+	Position  chunk.Offset    // the last MirrorBatch.Position, or an earlier one, or 0
+	Sequences []TrackedSequence
+}
+
+// MirrorChunk is a chunk of the source, with the sequences of its publishers.
+type MirrorChunk struct {
+	chunk.Content
+	Sequences []tracking.SequenceUpdate // each reference once
+}
+
+// MirrorBatch continues a mirror. Its parts are applied in the order of the fields.
+type MirrorBatch struct {
+	// Epoch and Next say where the caller believes the log to end.
+	Epoch chunk.Epoch
+	Next  chunk.Offset
+	// Offsets and Position may refer only to committed messages, because pending offsets can
+	// survive an election that drops the uncommitted chunks (F5). A Position of 0 changes nothing.
+	Offsets  []TrackingChange
+	Position chunk.Offset
+	Chunks   []MirrorChunk
+	// Sequences correct those of the mirror after the last chunk.
+	Sequences []tracking.SequenceUpdate
+}
+
+// Mirrored reports whether the replica refuses publishers because it is a mirror.
+func (r *Replica) Mirrored() bool { return r.mirrored.Load() }
+
+// BeginMirrorEnd writes the pending offsets, and answers when the end of the log is committed.
+//
+// Errors: ErrNotLeader, ErrTrackingUnknown, ErrClosed, a *RefusedError.
+func (r *Replica) BeginMirrorEnd(answer func(*MirrorEnd, error)) {
+	r.inbox.call(func(err error) {
+		var tracked *Tracked
+		if err == nil {
+			tracked, err = r.editor.tracked()
+		}
+		if err != nil {
+			answer(nil, err)
+			return
+		}
+		r.pacing.flush()
+		position, _, _ := r.pacing.lookup(positionReference)
+		end := &MirrorEnd{r.core.run.log.Next(), r.core.run.log.LastTimestamp(), position, tracked.Sequences}
+		r.requests.awaitTail(func(err error) { answer(end, err) })
+	})
+}
+
+// BeginMirror applies a batch to a stream with Settings.Mirror. It answers when the chunks and
+// sequences are committed. Stored offsets are written as those of clients are.
+//
+// After ErrBacklog and ErrStarved nothing has changed. Other errors: ErrMirrorBatch, ErrFormat,
+// ErrNotLeader, ErrUnavailable, ErrClosed, a *RefusedError.
+func (r *Replica) BeginMirror(batch *MirrorBatch, done func(error)) {
+	if err := batch.check(); err != nil {
+		done(fmt.Errorf("%w: %w", ErrMirrorBatch, err))
+		return
+	}
+	r.inbox.call(func(err error) {
+		if err == nil {
+			err = copier{&r.core, &r.pacing, &r.assembly, &r.editor}.apply(batch)
+		}
+		if err != nil || !batch.writes() {
+			done(err)
+			return
+		}
+		r.requests.awaitTail(done)
+	})
+}
+
+func (b *MirrorBatch) writes() bool { return len(b.Chunks)+len(b.Sequences) > 0 }
+
+func (b *MirrorBatch) check() error {
+	for i := range b.Chunks {
+		c := &b.Chunks[i]
+		if err := c.Check(); err != nil {
+			return err
+		}
+		if length, err := sequencesLength(c.Sequences); err != nil {
+			return err
+		} else if length > mirrorTrailerMax {
+			return fmt.Errorf("the chunk at offset %d has too many publishers", c.BaseOffset)
+		}
+	}
+	for _, o := range b.Offsets {
+		if err := checkReference(o.Reference); err != nil {
+			return err
+		}
+	}
+	_, err := sequencesLength(b.Sequences)
+	return err
+}
+
+// sequencesLength checks a list of sequences, and returns a bound on its encoded length.
+func sequencesLength(list []tracking.SequenceUpdate) (length int, _ error) {
+	seen := map[string]bool{}
+	for _, s := range list {
+		if err := checkReference(s.Ref); err != nil {
+			return 0, err
+		}
+		if seen[s.Ref] {
+			return 0, fmt.Errorf("publisher %q has two sequences", s.Ref)
+		}
+		seen[s.Ref] = true
+		length += tracking.SequenceLengthMax(len(s.Ref))
+	}
+	return length, nil
+}
+
+// copier writes a MirrorBatch in the leader's turn. The chunks take the same path as published
+// ones, so followers and recovery need not know about mirrors.
+type copier struct {
+	core     *core
+	pacing   *pacing
+	assembly *assembly
+	editor   *editor
+}
+
+func (m copier) apply(batch *MirrorBatch) error {
+	c := m.core
+	switch {
+	case !m.editor.accepts() || c.epoch != batch.Epoch || !m.pacing.stores.open():
+		return ErrNotLeader
+	case !c.stream.Settings.Mirror:
+		return fmt.Errorf("%w: the stream is no mirror", ErrMirrorBatch)
+	case c.run.log.Next() != batch.Next || !m.assembly.idle():
+		return fmt.Errorf("%w: the log does not end at %d", ErrMirrorBatch, batch.Next)
+	case !batch.writes():
+	case c.node.disk.full() || m.assembly.starved.Load():
+		return ErrStarved
+	case m.assembly.accept() != protocol.Take:
+		return ErrBacklog
+	}
+	m.storeOffsets(batch)
+	defer c.setStamp()
+	for i := range batch.Chunks {
+		if err := m.appendChunk(&batch.Chunks[i]); err != nil {
+			return err
+		}
+	}
+	if !m.correct(batch.Sequences) {
+		return ErrUnavailable
+	}
+	return nil
+}
+
+func (m copier) storeOffsets(batch *MirrorBatch) {
+	p := m.pacing
+	p.takeStores() // clients' earlier stores go first
+	before := p.pending.Version()
+	for i := range batch.Offsets {
+		if batch.Offsets[i].Reference != positionReference {
+			p.change(&batch.Offsets[i])
+		}
+	}
+	if batch.Position != 0 {
+		p.change(&TrackingChange{Reference: positionReference, Offset: batch.Position})
+	}
+	if p.pending.Version() != before {
+		m.core.step(protocol.Input{Kind: protocol.InStored, ID: p.pending.Version()})
+	}
+}
+
+func (m copier) appendChunk(content *MirrorChunk) error {
+	c, log := m.core, m.core.run.log
+	if !c.node.extended() && content.Extended() {
+		return ErrFormat
+	}
+	if content.Start() != log.Next() || content.Timestamp < log.LastTimestamp() {
+		return fmt.Errorf("%w: offset %d with timestamp %d can't follow a log that ends at %d with %d",
+			ErrMirrorBatch, content.Start(), content.Timestamp, log.Next(), log.LastTimestamp())
+	}
+	c.stamp = content.Timestamp
+	if !m.pacing.roll(plan.AppendingUser) {
+		return ErrUnavailable
+	}
+	length, _ := sequencesLength(content.Sequences)
+	trailer, offsetBytes := m.pacing.userTrailer(content.Sequences, mirrorTrailerMax-length)
+	built, meta := segstore.NewChunk(len(content.Data)), c.meta(0)
+	meta.Filter, meta.BaseOffset, meta.Hole, meta.Trailer = content.Filter, content.BaseOffset, content.Hole, trailer
+	var builder chunk.Builder
+	builder.Reset(built.Head, built.Data)
+	builder.AppendContent(&content.Content)
+	built.Head, built.Data, built.Header = builder.Finish(&meta)
+	if !c.append(built) {
+		return ErrUnavailable
+	}
+	m.pacing.userWritten(chunk.ClientHeaderLength+len(content.Data), offsetBytes)
+	return nil
+}
+
+// correct makes the mirror's sequences equal to the given ones. Only a snapshot may hold a sequence
+// without its message, and it can add only unknown publishers, after a chunk without sequences. So a
+// delta first forgets the wrong ones. correct returns false if the run is over.
+func (m copier) correct(sequences []tracking.SequenceUpdate) bool {
+	var wrong, right []tracking.SequenceUpdate
+	for _, s := range sequences {
+		has, known := m.core.run.log.Tracking().Sequence([]byte(s.Ref))
+		if known && !s.Forget && has.Last == s.Sequence {
+			continue
+		}
+		if known {
+			wrong = append(wrong, tracking.SequenceUpdate{Ref: s.Ref, Forget: true})
+		}
+		if !s.Forget {
+			right = append(right, s)
+		}
+	}
+	m.editor.forgetSequences(wrong)
+	if len(right) == 0 || m.core.failed != nil {
+		return m.core.failed == nil
+	}
+	_, ok := m.core.appendControl(chunk.Delta, 0, nil)
+	return ok && m.pacing.startSegment(plan.RollControl, right)
+}
+
+// promoted runs when a mirror becomes an ordinary stream. Its stored offsets have the times of
+// copied messages. They get the present time, so that they don't look abandoned.
+func (p *pacing) promoted() {
+	if !p.accepts() {
+		return
+	}
+	c, state := p.core, p.core.run.log.Tracking()
+	p.change(&TrackingChange{Reference: positionReference, Forget: true})
+	for ref := range state.Offsets() {
+		state.Refresh([]byte(ref), c.stamp)
+	}
+}
