@@ -22,6 +22,9 @@ type ConsumerConfig struct {
 	Start func(context.Context, *Conn) (wire.OffsetSpec, error)
 	// Deliver is called for each chunk.
 	Deliver func(*Delivery)
+	// DeliverRaw, if set, is called instead with each chunk's unchecked bytes, which are valid during
+	// the call. With RabbitMQ's property chunk_selector=all they include trailers.
+	DeliverRaw func(chunk []byte)
 	// Credit is how many chunks may be on their way; default 10.
 	Credit uint16
 	// ManualCredit makes the caller responsible for Consumer.Credit. Otherwise the consumer grants
@@ -134,11 +137,24 @@ func (s *Consumer) update(active bool) wire.OffsetSpec {
 	return spec
 }
 
-// receive checks a chunk and hands it on.
+// receive hands a chunk on.
 func (s *Consumer) receive(d *wire.Deliver) error {
 	if s.ended.Load() {
 		return nil
 	}
+	if s.cfg.DeliverRaw != nil {
+		s.cfg.DeliverRaw(d.Chunk)
+	} else if err := s.deliver(d); err != nil {
+		return err
+	}
+	if !s.cfg.ManualCredit {
+		s.Credit(1)
+	}
+	return nil
+}
+
+// deliver checks a chunk and calls Deliver.
+func (s *Consumer) deliver(d *wire.Deliver) error {
 	header, err := chunk.DecodeClient(d.Chunk)
 	data := d.Chunk[wire.ChunkHeaderSize:]
 	switch {
@@ -153,9 +169,6 @@ func (s *Consumer) receive(d *wire.Deliver) error {
 	}
 	s.delivery.Header, s.delivery.Data, s.delivery.Committed = header, data, chunk.Offset(d.CommittedChunkID)
 	s.cfg.Deliver(&s.delivery)
-	if !s.cfg.ManualCredit {
-		s.Credit(1)
-	}
 	return nil
 }
 
