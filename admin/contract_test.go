@@ -88,6 +88,7 @@ func TestContract_metrics(t *testing.T) {
 	h := newFixture(t)
 	conn, _ := h.connect("plain", "/", "")
 	_ = conn.Delete(t.Context(), "missing") // counts as a protocol error
+	h.health.Feeds = []FeedHealth{{Feed: "dr", States: map[string]int{"level": 1}}}
 	_, body := call(t, h.server().Handler(), "", "GET", "/metrics", nil)
 	families := parse(t, body)
 	var lines []string

@@ -28,6 +28,7 @@ var (
 	ErrNoConnection = errors.New("no such connection")
 	ErrManyDeleted  = errors.New("more than one deleted stream has that name")
 	ErrNotLed       = errors.New("the stream has no leader at present")
+	ErrSource       = errors.New("the source can't be read")
 	ErrSilent       = errors.New("the node does not answer")
 )
 
@@ -102,6 +103,11 @@ var statuses = []struct {
 	{catalog.ErrVHostMissing, http.StatusNotFound, "vhost_missing", "see millrace vhost list"},
 	{catalog.ErrPolicyMissing, http.StatusNotFound, "policy_missing", "see millrace policy list; an operator policy needs --operator"},
 	{catalog.ErrShortens, http.StatusPreconditionFailed, Shortens, "shorten_retention accepts the lower limits"},
+	{ErrSource, http.StatusServiceUnavailable, "source_unreadable", "check the source's addresses, certificate and login; its user needs the tag administrator"},
+	{catalog.ErrFeedExists, http.StatusConflict, "feed_exists", "choose another name, or delete the feed first; its mirrors then wait for the next one"},
+	{catalog.ErrFeedMissing, http.StatusNotFound, "feed_missing", "see millrace mirror list"},
+	{catalog.ErrNoMirror, http.StatusConflict, "no_mirror", "see millrace mirror status"},
+	{replication.ErrMirror, http.StatusConflict, "mirror", "publish to its source, or use millrace mirror promote"},
 	{catalog.ErrUserExists, http.StatusConflict, "user_exists", "millrace user passwd and millrace user tags change a user"},
 	{catalog.ErrUserMissing, http.StatusNotFound, "user_missing", "see millrace user list"},
 	{errNoReplica, http.StatusNotFound, "no_replica", ""},

@@ -327,6 +327,133 @@ paths:
       x-tag: administrator
       requestBody: *deletedRequest
       responses: *deletedResponses
+  /api/v1/mirrors:
+    get:
+      summary: Lists feeds and mirrors with their progress. It shows no password.
+      x-tag: monitoring
+      parameters:
+        - {name: feed, in: query, schema: {type: string}}
+      responses:
+        '200': &mirrorReport
+          description: The feeds and their streams.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  feeds:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        name: {type: string}
+                        vhost: {type: string}
+                        match: {type: string}
+                        from: {type: array, items: {type: string}}
+                        from_http: {type: array, items: {type: string}}
+                        from_vhost: {type: string}
+                        from_user: {type: string}
+                        replace: {type: boolean}
+                        created: {type: string, format: date-time}
+                        failure: {type: string, description: Why the source's definitions could not be taken over the last time.}
+                  mirrors:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        feed: {type: string}
+                        vhost: {type: string}
+                        stream: {type: string}
+                        state: {type: string, enum: [copying, level, unreachable, missing, overtaken, diverged, name taken, refused, detached, unknown]}
+                        reason: {type: string}
+                        stuck: {type: boolean, description: It has made no progress for a minute.}
+                        leader: {type: string}
+                        began_at_offset: {type: integer}
+                        next_offset: {type: integer}
+                        behind_offsets: {type: integer, description: What the source had at the last comparison and the mirror lacks.}
+                        level_at: {type: string, format: date-time, description: The mirror has all that the source had at this time.}
+                        lag_seconds: {type: number, description: Since level_at. Without that since its leader began.}
+                        raised_timestamps: {type: integer, description: Chunks that got a later timestamp from this leader.}
+        default: {$ref: '#/components/responses/Failure'}
+  /api/v1/mirrors/create:
+    post:
+      summary: Creates a feed, and answers when its mirrors exist. 503 if the source can't be read.
+      x-tag: administrator
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [name, from_http, from_user, from_password]
+              properties:
+                name: {type: string}
+                vhost: {type: string, default: /}
+                match: {type: string, description: A regular expression for the names of streams and super streams.}
+                from: {type: array, items: {type: string}, description: 'Only for RabbitMQ: rabbitmq-stream://HOST:PORT or rabbitmq-stream+tls://HOST:PORT.'}
+                from_http: {type: array, items: {type: string}, description: URLs of RabbitMQ's management API or of Millrace's HTTP API.}
+                from_vhost: {type: string, description: The default is vhost.}
+                from_user: {type: string}
+                from_password: {type: string, writeOnly: true}
+                from_ca: {type: string, description: The authorities to trust in PEM.}
+                from_cert: {type: string, description: A client certificate in PEM.}
+                from_key: {type: string, writeOnly: true}
+                replace: {type: boolean, description: Keeps an existing stream as NAME.before-failback.}
+                dry_run: {type: boolean}
+      responses:
+        '200': *mirrorReport
+        '201': *mirrorReport
+        default: {$ref: '#/components/responses/Failure'}
+  /api/v1/mirrors/promote:
+    post:
+      summary: Makes mirrors ordinary streams. 412 if one differs from its source or that still changes.
+      x-tag: administrator
+      requestBody: &mirrorRequest
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                feed: {type: string}
+                vhost: {type: string, default: /, description: Counts only without a feed.}
+                streams: {type: array, items: {type: string}, description: Streams or super streams. The default is all mirrors of the feed or all without one.}
+                force: {type: boolean, description: Promotes without comparing.}
+                dry_run: {type: boolean, description: Only for a promotion.}
+                accept_gap: {type: boolean, description: Resumes an overtaken mirror at the source's first message.}
+      responses: &mirrorResponses
+        '200':
+          description: One entry for each stream. Check each error.
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    vhost: {type: string}
+                    stream: {type: string}
+                    next_offset: {type: integer, description: After a promotion the offset of the stream's first own message.}
+                    error: {type: string}
+        default: {$ref: '#/components/responses/Failure'}
+  /api/v1/mirrors/resume:
+    post:
+      summary: Lets overtaken and diverged mirrors try again.
+      x-tag: administrator
+      requestBody: *mirrorRequest
+      responses: *mirrorResponses
+  /api/v1/mirrors/delete:
+    post:
+      summary: Ends a feed. Its mirrors stay read-only.
+      x-tag: administrator
+      requestBody: *mirrorRequest
+      responses: *mirrorResponses
+  /api/v1/mirrors/demote:
+    post:
+      summary: Makes the named streams mirrors without a feed.
+      x-tag: administrator
+      requestBody: *mirrorRequest
+      responses: *mirrorResponses
   /api/v1/streams/{vhost}/{stream}/leader:
     parameters: *stream
     put: &putStreamLeader
@@ -1087,6 +1214,21 @@ components:
         clock_ahead_ms: {type: integer, description: 'how far it is ahead of most nodes'' clocks; below 0, behind'}
         stopped_replicas: {type: integer, description: replicas that should run on the node and don't}
         stopped: {type: array, items: {type: string}, description: some of them and why}
+        feeds:
+          type: array
+          description: Sums up the mirrors that the node leads.
+          items:
+            type: object
+            properties:
+              feed: {type: string}
+              states: {type: object, additionalProperties: {type: integer}}
+              behind_offsets: {type: integer}
+              lag_seconds: {type: number}
+              stopped_mirrors: {type: integer}
+              stopped: {type: array, items: {type: string}}
+              stuck_mirrors: {type: integer}
+              stuck: {type: array, items: {type: string}}
+              failure: {type: string}
         stuck_streams: {type: integer, description: streams that the node leads and whose messages have waited 8 s for a majority}
         stuck: {type: array, items: {type: string}, description: some of them}
         silent: {type: string, description: why another node could not be asked}
@@ -1372,6 +1514,7 @@ components:
         wanted_replicas: {type: integer, description: how many replicas it should have; a smaller cluster keeps one on each node}
         missing_replicas: {type: integer, description: how many of the wanted replicas it lacks although the cluster has nodes for them}
         restoring: {type: boolean, description: the stream refuses clients until its restore has finished}
+        mirror: {type: boolean, description: It copies another stream and refuses publishers.}
         pinned: {type: string, description: the node on which automatic balancing keeps the leader after a transfer}
         figures_of: {type: string, description: the node whose replica tells the figures below; absent where they are unknown}
         unknown: {type: string, description: why the figures are unknown}

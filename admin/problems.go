@@ -36,7 +36,9 @@ type Health struct {
 	Stopped         []string `json:"stopped,omitempty"`          // some of them, with reasons
 	StuckStreams    int      `json:"stuck_streams,omitempty"`    // streams that the node leads and can't commit
 	Stuck           []string `json:"stuck,omitempty"`            // some of them
-	Silent          string   `json:"silent,omitempty"`           // why the node did not report
+	// Feeds sums up the mirrors that the node leads.
+	Feeds  []FeedHealth `json:"feeds,omitempty"`
+	Silent string       `json:"silent,omitempty"` // why the node did not report
 
 	OAuthKeys    int    `json:"oauth_keys,omitempty"`    // the issuer's keys in use
 	OAuthFailure string `json:"oauth_failure,omitempty"` // why their last load failed
@@ -151,6 +153,24 @@ var nodeConditions = []condition[Health]{{
 		return when(h.StuckStreams > 0, "no majority confirms the messages of "+some(h.Stuck, h.StuckStreams))
 	},
 	remedy: "check the disks of the nodes in millrace replica list STREAM, and their links to NODE",
+}, {
+	kind: "mirror_stopped", level: LevelWarning,
+	text: func(h *Health) string {
+		return because("mirrors have stopped", h.feedsText(func(f *FeedHealth) string { return some(f.Stopped, f.StoppedMirrors) }))
+	},
+	remedy: "millrace mirror status gives the reason for each",
+}, {
+	kind: "mirror_stuck", level: LevelWarning,
+	text: func(h *Health) string {
+		return because("mirrors have made no progress for a minute", h.feedsText(func(f *FeedHealth) string { return some(f.Stuck, f.StuckMirrors) }))
+	},
+	remedy: "check the source and the way to it; millrace mirror status gives the last error",
+}, {
+	kind: "feed_failing", level: LevelWarning,
+	text: func(h *Health) string {
+		return because("new streams of a source get no mirrors", h.feedsText(func(f *FeedHealth) string { return f.Failure }))
+	},
+	remedy: "check the source's HTTP API and the feed's login; millrace mirror list shows the feed",
 }, {
 	kind: "clock_off", level: LevelWarning,
 	text:   func(h *Health) string { return because("the clock is off", h.Clock) },

@@ -31,6 +31,7 @@ type Stream struct {
 	Epoch       uint64            `json:"epoch"`
 	Replicas    []string          `json:"replicas"`
 	Restoring   bool              `json:"restoring,omitempty"` // a restore has not finished, so clients are refused
+	Mirror      bool              `json:"mirror,omitempty"`    // it copies another stream, so publishers are refused
 	// Sources says where the limits come from that are not as declared, by the keys of their arguments.
 	Sources map[string]catalog.Source `json:"limit_sources,omitempty"`
 	// OtherArguments were declared, and have no effect.
@@ -255,7 +256,7 @@ func (s *Streams) describeLocally(stream *catalog.Stream) Stream {
 		VHost: stream.VHost, Name: stream.Name, Incarnation: stream.Incarnation.String(), Created: timeOf(stream.Created), Creator: stream.Creator,
 		Arguments: stream.InForce().Map(), Sources: stream.Retention().Sources(), OtherArguments: stream.Arguments.OtherValues(),
 		Leader: string(stream.Leader.Node), Pinned: string(stream.Pinned), Epoch: uint64(stream.Epoch), Replicas: replicaNodes(stream),
-		Restoring: stream.Restoring(), WantedReplicas: stream.WantedCopies(),
+		Restoring: stream.Restoring(), Mirror: stream.Mirrored(), WantedReplicas: stream.WantedCopies(),
 		MissingReplicas: missingReplicas(stream, s.cluster.View().StayingNodes()),
 	}
 	switch figures, err := s.local.Figures(stream.Incarnation); {

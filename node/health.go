@@ -6,6 +6,7 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/internal/disks"
+	"github.com/millrace/millrace/node/mirror"
 	"github.com/millrace/millrace/replication"
 )
 
@@ -15,6 +16,7 @@ type startup struct {
 	waiting  atomic.Value                     // a string: what the start is waiting for, or ""
 	replicas atomic.Pointer[replication.Node] // nil until the disk is open
 	cluster  atomic.Pointer[cluster.Cluster]  // nil until the node is a member
+	mirrors  atomic.Pointer[mirror.Service]   // nil until the HTTP API is open
 }
 
 const waitsForLeaders = "it waits for the streams to get leaders"
@@ -41,6 +43,9 @@ func (n *Node) Health() admin.Health {
 	if c := n.startup.cluster.Load(); c != nil {
 		h.Removed, h.NoMajority = c.Members().Removed(), c.Members().NoMajority()
 		h.GuestPassword = !n.config.Dev && n.guest.hasFirstPassword(c.View())
+	}
+	if m := n.startup.mirrors.Load(); m != nil {
+		h.Feeds = m.Health()
 	}
 	if r := n.startup.replicas.Load(); r != nil {
 		if disk, watched := r.Disk(); watched {

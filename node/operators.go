@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/admin/console"
 	"github.com/millrace/millrace/admin/management"
 	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/node/mirror"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
 )
@@ -55,6 +56,9 @@ func (n *Node) serveOperators(context.Context) error {
 	admin.ServeDeleted(server, n.AdminParts(), n.storage.keeper.Load())
 	n.tasks.run(console.New(server, n.AdminParts()).Run)
 	backup.Extend(server, n.AdminParts())
+	mirrors := mirror.New(server, n.AdminParts())
+	n.startup.mirrors.Store(mirrors)
+	n.tasks.run(mirrors.Run)
 	n.http.management.Open(management.New(server, n.AdminParts()))
 	n.http.main.Open(server.Handler())
 	n.stopping = newStopPreparer(n.cluster, server.Peers, n.log)

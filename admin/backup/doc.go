@@ -1,7 +1,7 @@
 // Package backup serves the HTTP calls that copy a stream out of a cluster and into one.
 //
-// The commands backup, restore, stream export and stream import use these calls. They are
-// not part of the public API.
+// The commands backup, restore, stream export and stream import use these calls, and so do
+// the mirrors of another cluster. They are not part of the public API.
 //
 //	export   stream ─▶ cut ─▶ chunks …
 //	import   room ─▶ probe ─▶ begin ─▶ cut ─▶ append … ─▶ chunks … ─▶ cut ─▶ finish

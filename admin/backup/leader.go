@@ -94,7 +94,7 @@ func (l leader) cut(r *admin.Request) (any, error) {
 		return refusal(http.StatusConflict, "elsewhere", "give the address of "+l.Config.NodeName+" in --addr",
 			"%q has more references than one node can pass to another", s.Name), nil
 	}
-	if !s.Restoring() {
+	if !s.Restoring() && r.Query("for") != "mirror" { // a mirror takes a cut every second
 		r.Audit("export started", "stream", s.Name, "vhost", s.VHost)
 	}
 	return binary(body), nil

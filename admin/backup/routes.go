@@ -43,6 +43,7 @@ type Stream struct {
 	Incarnation chunk.Incarnation `json:"incarnation"`
 	Origin      string            `json:"origin"` // catalog.Origin.ID
 	Restoring   bool              `json:"restoring"`
+	Mirror      bool              `json:"mirror,omitempty"`
 	// Readable is always true. Release 0.2 also asks administrators for the read permission.
 	Readable bool     `json:"readable"`
 	Nodes    []string `json:"nodes"` // of its replicas
@@ -120,12 +121,24 @@ func (s *service) refresh(r *admin.Request) error {
 }
 
 func describe(s *catalog.Stream) *Stream {
-	return &Stream{s.VHost, s.Name, s.Incarnation, s.Origin.ID, s.Restoring(), true, nodesOf(s)}
+	return &Stream{s.VHost, s.Name, s.Incarnation, s.Origin.ID, s.Restoring(), s.Mirrored(), true, nodesOf(s)}
 }
 
+// catalog answers with all definitions. With ?vhost= it answers with that virtual host, without users.
 func (s *service) catalog(r *admin.Request) (any, error) {
 	if err := s.refresh(r); err != nil {
 		return nil, err
+	}
+	if r.URL.Query().Has("vhost") {
+		vhost, err := r.VHost(r.Query("vhost"))
+		if err != nil {
+			return nil, err
+		}
+		one := Catalog{Definitions: definitions.ExportVHost(r.View, vhost)}
+		for stream := range r.View.StreamsOf(vhost.Name) {
+			one.Streams = append(one.Streams, *describe(stream))
+		}
+		return one, nil
 	}
 	all := Catalog{Definitions: definitions.Export(r.View)}
 	for vhost := range r.View.VHosts() {

@@ -82,7 +82,7 @@ lose data, 8 degraded, 130 interrupted while it waited for an answer.`,
 		publisherCommand(t), connectionCommand(t),
 		messages.BenchCommand(t), versionCommand(t),
 		statusCommand(t), clusterCommand(t), nodeCommand(t), checkCommand(t), certCommand(t), userCommand(t), permissionCommand(t), vhostCommand(t), policyCommand(t),
-		backups.BackupCommand(t), backups.RestoreCommand(t), importCommand(t), configCommand(t), profileCommand(t), generateCommand(t),
+		mirrorCommand(t), backups.BackupCommand(t), backups.RestoreCommand(t), importCommand(t), configCommand(t), profileCommand(t), generateCommand(t),
 	)
 	command.ReadTimes(root)
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return applyProfile(t, cmd.Flags()) }

@@ -30,7 +30,7 @@ func streamCommand(t *terminal.Terminal) *cobra.Command {
 			"millrace stream delete orders", "asks for the name first",
 			"millrace stream undelete orders", "bring it back within a day"),
 		backups.ExportCommand(t), backups.ImportCommand(t),
-		streamCreate(t), streamList(t), streamDescribe(t), streamRetention(t), streamTrim(t), streamDelete(t),
+		streamCreate(t), streamList(t), streamDescribe(t), streamRetention(t), streamTrim(t), streamDemote(t), streamDelete(t),
 		deletedList(t), deletedStreams.UndeleteCommand(t), deletedStreams.PurgeCommand(t))
 }
 
@@ -155,6 +155,9 @@ func describe(w io.Writer, s admin.Stream) error {
 	}
 	if s.Restoring {
 		fmt.Fprintln(w, "State        being restored: clients are refused until the restore or import has finished")
+	}
+	if s.Mirror {
+		fmt.Fprintln(w, "State        a mirror: publishers are refused until it is promoted; see millrace mirror status")
 	}
 	b, c := s.Bytes, s.Compaction
 	arguments := argumentsText(s.Arguments)

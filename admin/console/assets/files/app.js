@@ -12,6 +12,7 @@ import { Consumers } from "./views/consumers.js";
 import { Events } from "./views/events.js";
 import { ClusterHealth, Readiness } from "./views/health.js";
 import { Messages } from "./views/messages.js";
+import { Mirrors } from "./views/mirrors.js";
 import { Nodes } from "./views/nodes.js";
 import { Overview } from "./views/overview.js";
 import { Policies } from "./views/policies.js";
@@ -34,6 +35,7 @@ const views = [
   { path: "super-stream", title: "Super stream", View: SuperStream, parent: "super-streams" },
   { path: "exchange", title: "Exchange", View: Exchange, parent: "super-streams" },
   { path: "policies", title: "Policies", View: Policies },
+  { path: "mirrors", title: "Mirrors", View: Mirrors, right: "monitor" },
   { path: "consumers", title: "Consumers", View: Consumers },
   { path: "connections", title: "Connections", View: Connections },
   { path: "nodes", title: "Nodes", View: Nodes, right: "monitor" },

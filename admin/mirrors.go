@@ -1,0 +1,52 @@
+package admin
+
+import (
+	"fmt"
+	"strings"
+)
+
+// FeedHealth sums up those mirrors of a feed that one node leads. Package node/mirror fills it in.
+type FeedHealth struct {
+	Feed       string         `json:"feed"`   // empty for the mirrors without one
+	States     map[string]int `json:"states"` // every state, with the number of its mirrors
+	Behind     uint64         `json:"behind_offsets"`
+	LagSeconds float64        `json:"lag_seconds"` // of the mirror that has not been level for longest
+	// Stopped names some of the mirrors that need an operator, and Stuck some that make no progress.
+	StoppedMirrors int      `json:"stopped_mirrors,omitempty"`
+	Stopped        []string `json:"stopped,omitempty"`
+	StuckMirrors   int      `json:"stuck_mirrors,omitempty"`
+	Stuck          []string `json:"stuck,omitempty"`
+	// Failure says why the metadata's leader has not read the source's definitions for a minute.
+	Failure string `json:"failure,omitempty"`
+}
+
+// feedsText joins what describe says about each feed.
+func (h *Health) feedsText(describe func(*FeedHealth) string) string {
+	var texts []string
+	for i := range h.Feeds {
+		if text := describe(&h.Feeds[i]); text != "" {
+			texts = append(texts, fmt.Sprintf("feed %q: %s", h.Feeds[i].Feed, text))
+		}
+	}
+	return strings.Join(texts, "; ")
+}
+
+var mirrorMetrics = []metric[Health]{
+	family("mirrors", "Mirrors that this node leads, by state.", func(h *Health, add addSeries) {
+		for _, f := range h.Feeds {
+			for state, n := range f.States {
+				add(float64(n), f.Feed, state)
+			}
+		}
+	}, "feed", "state"),
+	family("mirror_behind_offsets", "Offsets that the mirrors which this node leads still had to copy at their last comparison.", func(h *Health, add addSeries) {
+		for _, f := range h.Feeds {
+			add(float64(f.Behind), f.Feed)
+		}
+	}, "feed"),
+	family("mirror_lag_seconds", "The longest time since a mirror that this node leads was known to be level with its source.", func(h *Health, add addSeries) {
+		for _, f := range h.Feeds {
+			add(f.LagSeconds, f.Feed)
+		}
+	}, "feed"),
+}

@@ -1,0 +1,303 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/internal/cli/command"
+	"github.com/millrace/millrace/internal/cli/output"
+	"github.com/millrace/millrace/internal/cli/remote"
+	"github.com/millrace/millrace/internal/cli/terminal"
+	"github.com/millrace/millrace/internal/usertext"
+	"github.com/millrace/millrace/node/mirror"
+)
+
+func mirrorCommand(t *terminal.Terminal) *cobra.Command {
+	return command.Group("mirror", "follow the streams of RabbitMQ or of another cluster",
+		command.Examples(
+			"millrace mirror create old --from rabbitmq-stream://mover@rabbit --from-http http://rabbit:15672", "from RabbitMQ",
+			"millrace mirror create dr --from-http https://mover@site-a:7443", "from Millrace",
+			"millrace mirror status old", "how far each stream is",
+			"millrace mirror promote old", "open the streams to publishers"),
+		mirrorCreate(t), mirrorList(t), mirrorStatus(t), mirrorPromote(t), mirrorResume(t), mirrorDelete(t))
+}
+
+// sourceFlags describe the source of a new feed.
+type sourceFlags struct {
+	feed                        mirror.NewFeed
+	streams                     []string
+	passwordFile, ca, cert, key string
+}
+
+func mirrorCreate(t *terminal.Terminal) *cobra.Command {
+	var q streamFlags
+	var s sourceFlags
+	cmd := &cobra.Command{
+		Use: "create FEED", Short: "create a feed, and a mirror of each of its streams", Args: command.Arguments(1, 1),
+		Long: `Creates a feed. It gives each matching stream of the source a read-only mirror with the same offsets,
+timestamps, stored offsets and publisher sequences. Every 30 s it takes over new streams, super
+streams and retention. The nodes connect to the source, whose user needs the tag administrator.
+On RabbitMQ that user also needs the read permission.`,
+		Example: command.Examples(
+			"millrace mirror create old --from rabbitmq-stream://mover@rabbit --from-http http://rabbit:15672 --from-password-file pw", "",
+			"millrace mirror create dr --from-http https://mover@site-a:7443 --from-password-file pw --match '^orders'", "",
+			"millrace mirror create back --from-http https://mover@site-b:7443 --from-password-file pw --replace", ""),
+	}
+	q.addFlags(cmd, t)
+	q.DefaultTimeout(cmd, remote.LogTimeout)
+	flags := cmd.Flags()
+	flags.StringSliceVar(&s.feed.From, "from", nil, "RabbitMQ's stream port as rabbitmq-stream://USER@HOST:PORT or rabbitmq-stream+tls://…; several with commas")
+	flags.StringSliceVar(&s.feed.FromHTTP, "from-http", nil, "URL of RabbitMQ's management API or of Millrace's HTTP API; several with commas")
+	flags.StringVar(&s.feed.FromVHost, "from-vhost", "", "the source's virtual host (default: that of --vhost)")
+	flags.StringVar(&s.passwordFile, "from-password-file", "", "file that holds the source's password (or MILLRACE_FROM_PASSWORD itself)")
+	flags.StringVar(&s.ca, "from-ca", "", "file with the authorities to trust for the source (default: those of the nodes' systems)")
+	flags.StringVar(&s.cert, "from-cert", "", "file with a client certificate for the source")
+	flags.StringVar(&s.key, "from-key", "", "file with its key")
+	flags.StringVar(&s.feed.Match, "match", "", "regular expression for the names of streams and super streams (default: all)")
+	flags.StringArrayVar(&s.streams, "stream", nil, "a stream or super stream to follow, instead of --match; may be repeated")
+	flags.BoolVar(&s.feed.Replace, "replace", false, "keep an existing stream as NAME.before-failback, and mirror the source's")
+	flags.BoolVar(&s.feed.DryRun, "dry-run", false, "try the source and show its streams, and create nothing")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		s.feed.Name, s.feed.VHost = args[0], q.vhost
+		if err := cmp.Or(s.readAddresses(), s.readNames(), s.readSecrets(t)); err != nil {
+			return err
+		}
+		var report mirror.Report
+		if err := q.Call(cmd.Context(), "POST", mirror.Path+"/create", s.feed, &report); err != nil {
+			return err
+		}
+		return printCreated(&q.apiFlags, &s.feed, &report)
+	}
+	return cmd
+}
+
+// readAddresses takes the user out of the URLs. Its errors don't repeat one, which may hold a password.
+func (s *sourceFlags) readAddresses() error {
+	if len(s.feed.FromHTTP) == 0 {
+		return terminal.Usage("--from-http is needed").Suggest("--from-http http://USER@HOST:15672    for RabbitMQ, with --from", "--from-http http://USER@HOST:7080    for Millrace")
+	}
+	for _, list := range [][]string{s.feed.From, s.feed.FromHTTP} {
+		for i, address := range list {
+			u, err := url.Parse(address)
+			if err != nil || u.Host == "" {
+				return terminal.Usage("an address of the source is not a URL").Suggest("--from "+mirror.RabbitScheme+"://USER@HOST:5552", "--from-http http://USER@HOST:PORT")
+			}
+			if _, given := u.User.Password(); given {
+				return terminal.Usage("an address of the source holds a password").Because("other users of the machine can see a command line").Suggest("--from-password-file FILE")
+			}
+			if user := u.User.Username(); s.feed.FromUser == "" {
+				s.feed.FromUser = user
+			} else if user != "" && user != s.feed.FromUser {
+				return terminal.Usage("the addresses name the users %q and %q, but a feed has one login", s.feed.FromUser, user)
+			}
+			u.User = nil
+			list[i] = u.String()
+		}
+	}
+	if s.feed.FromUser == "" {
+		return terminal.Usage("no address names the source's user").Suggest("--from-http http://USER@HOST:PORT")
+	}
+	return nil
+}
+
+func (s *sourceFlags) readNames() error {
+	switch {
+	case len(s.streams) == 0:
+		return nil
+	case s.feed.Match != "":
+		return terminal.Usage("--stream and --match can't be used together")
+	}
+	var quoted []string
+	for _, name := range s.streams {
+		quoted = append(quoted, regexp.QuoteMeta(name))
+	}
+	s.feed.Match = "^(" + strings.Join(quoted, "|") + ")$"
+	return nil
+}
+
+func (s *sourceFlags) readSecrets(t *terminal.Terminal) (err error) {
+	if s.feed.Password = t.Getenv("MILLRACE_FROM_PASSWORD"); s.passwordFile != "" {
+		if s.feed.Password, err = remote.ReadPassword(s.passwordFile); err != nil {
+			return terminal.Usage("read the source's password: %w", err)
+		}
+	}
+	if s.feed.Password == "" {
+		return terminal.Usage("the source's password is needed").Suggest("--from-password-file FILE", "MILLRACE_FROM_PASSWORD=…")
+	}
+	for _, file := range []struct {
+		path string
+		into *string
+	}{{s.ca, &s.feed.CA}, {s.cert, &s.feed.Cert}, {s.key, &s.feed.Key}} {
+		if file.path == "" {
+			continue
+		}
+		text, err := usertext.ReadPEM(file.path)
+		if err != nil {
+			return terminal.Usage("read a file for the source's TLS: %w", err)
+		}
+		*file.into = string(text)
+	}
+	return nil
+}
+
+func printCreated(q *apiFlags, feed *mirror.NewFeed, report *mirror.Report) error {
+	out, fine := output.NewListing(output.Left("STREAM"), output.Left("STATE"), output.Left("NOTE")), 0
+	for _, m := range report.Mirrors {
+		out.Add(m, m.Stream, string(m.State), cmp.Or(m.Reason, output.None))
+		if m.State.Fine() {
+			fine++
+		}
+	}
+	verb := "created"
+	if feed.DryRun {
+		verb = "would create"
+	}
+	if err := printWithSummary(q, out, fmt.Sprintf("%s feed %s with %s", verb, terminal.Quote(feed.Name), output.Plural(fine, "mirror"))); err != nil {
+		return err
+	}
+	if lacking := len(report.Mirrors) - fine; lacking > 0 {
+		return terminal.Fail(terminal.Degraded, "%s can't be mirrored now", output.Plural(lacking, "stream")).Suggest("remove the cause; a feed tries again every 30 s")
+	}
+	return nil
+}
+
+// printWithSummary ends a table with a line of text.
+func printWithSummary(q *apiFlags, out *output.Listing, summary string) error {
+	err := out.Print(q.Terminal.Out, q.format)
+	if err == nil && (q.format == "table" || q.format == "wide") {
+		_, err = io.WriteString(q.Terminal.Out, summary+"\n")
+	}
+	return err
+}
+
+func mirrorList(t *terminal.Terminal) *cobra.Command {
+	var q apiFlags
+	cmd := &cobra.Command{Use: "list", Short: "list feeds", Args: command.Arguments(0, 0), Example: command.Examples("millrace mirror list", "")}
+	q.addFlags(cmd, t)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		var report mirror.Report
+		if err := q.Call(cmd.Context(), "GET", mirror.Path, nil, &report); err != nil {
+			return err
+		}
+		out := output.NewListing(output.Left("FEED"), output.Left("VHOST"), output.Left("SOURCE"), output.Wide(output.Left("SOURCE VHOST")), output.Wide(output.Left("USER")),
+			output.Left("MATCH"), output.Right("STREAMS"), output.Right("LEVEL"), output.Left("FAILURE"))
+		for _, f := range report.Feeds {
+			var streams, level uint64
+			for _, m := range report.Mirrors {
+				if m.Feed == f.Name {
+					streams++
+				}
+				if m.Feed == f.Name && m.State == mirror.Level {
+					level++
+				}
+			}
+			out.Add(f, f.Name, f.VHost, strings.Join(slices.Concat(f.From, f.FromHTTP), ","), f.FromVHost, f.FromUser,
+				cmp.Or(f.Match, output.None), output.CountCell(streams), output.CountCell(level), cmp.Or(f.Failure, output.None))
+		}
+		return out.Print(t.Out, q.format)
+	}
+	return cmd
+}
+
+func mirrorStatus(t *terminal.Terminal) *cobra.Command {
+	var q apiFlags
+	cmd := &cobra.Command{
+		Use: "status [FEED]", Short: "show how far each mirror is", Args: command.Arguments(0, 1),
+		Long: `Shows the mirrors of one feed, or all. BEHIND and COPIED count offsets at the last comparison with the
+source. LAG is the time since the mirror was known to have everything. The exit code is 8 if a
+mirror has stopped or can't reach its source.`,
+		Example: command.Examples("millrace mirror status old", "", "millrace mirror status old --wait", "until all are level"),
+	}
+	q.addFlags(cmd, t)
+	wait := cmd.Flags().Bool("wait", false, "show the progress until every mirror is level or has stopped")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		report, err := fetchMirrors(cmd, &q, strings.Join(args, ""), *wait)
+		if err != nil {
+			return err
+		}
+		return printMirrors(&q, report)
+	}
+	return cmd
+}
+
+func fetchMirrors(cmd *cobra.Command, q *apiFlags, feed string, wait bool) (*mirror.Report, error) {
+	var line atomic.Value
+	if line.Store(""); wait {
+		defer terminal.ShowProgress(q.Terminal, func() string { return line.Load().(string) }).End()
+	}
+	for {
+		var report mirror.Report
+		if err := q.Call(cmd.Context(), "GET", mirror.Path+"?feed="+url.QueryEscape(feed), nil, &report); err != nil {
+			return nil, err
+		}
+		if !wait || !slices.ContainsFunc(report.Mirrors, underWay) {
+			return &report, nil
+		}
+		line.Store(summaryOf(report.Mirrors))
+		select {
+		case <-time.After(250 * time.Millisecond):
+		case <-cmd.Context().Done():
+			return nil, terminal.Fail(terminal.Interrupted, "interrupted; the mirrors go on copying")
+		}
+	}
+}
+
+// underWay reports whether a mirror may become level by itself.
+func underWay(m mirror.Mirror) bool {
+	return !m.Stuck && slices.Contains([]mirror.State{mirror.Copying, mirror.Unreachable, mirror.Unknown}, m.State)
+}
+
+func summaryOf(mirrors []mirror.Mirror) string {
+	var level, copied, behind uint64
+	for _, m := range mirrors {
+		if m.State == mirror.Level {
+			level++
+		}
+		copied, behind = copied+copiedBy(m), behind+m.Behind
+	}
+	return fmt.Sprintf("%d of %d level; %s copied, %s behind", level, len(mirrors), output.Plural(copied, "offset"), output.Count(behind))
+}
+
+func copiedBy(m mirror.Mirror) uint64 { return m.Next - min(m.First, m.Next) }
+
+func printMirrors(q *apiFlags, report *mirror.Report) error {
+	out := output.NewListing(output.Left("STREAM"), output.Left("VHOST"), output.Left("FEED"), output.Left("STATE"), output.Right("NEXT").Named("next_offset"),
+		output.Right("BEHIND").Named("behind_offsets"), output.Right("COPIED").Named("copied_ratio"), output.Right("LAG").Named("lag_ms"),
+		output.Wide(output.Left("LEADER")), output.Wide(output.Right("RAISED TIMESTAMPS")), output.Left("NOTE"))
+	var troubled []string
+	for _, m := range report.Mirrors {
+		lag, state := output.TextCell(output.None), string(m.State)
+		if d := time.Duration(m.LagSeconds * float64(time.Second)); !m.LevelAt.IsZero() {
+			lag = output.DurationCell(d.Milliseconds(), output.Period(d))
+		}
+		if m.Stuck {
+			m.Reason = "no progress for over a minute: " + cmp.Or(m.Reason, "the source sends nothing")
+		}
+		out.Add(m, m.Stream, m.VHost, cmp.Or(m.Feed, output.None), state, output.CountCell(m.Next), output.CountCell(m.Behind),
+			output.PercentCell(copiedBy(m), copiedBy(m)+m.Behind), lag, cmp.Or(m.Leader, output.None), output.CountCell(uint64(m.RaisedTimestamps)), cmp.Or(m.Reason, output.None))
+		if !m.State.Fine() || m.Stuck {
+			troubled = append(troubled, m.Stream)
+		}
+	}
+	if err := printWithSummary(q, out, summaryOf(report.Mirrors)); err != nil {
+		return err
+	}
+	for _, f := range report.Feeds {
+		if f.Failure != "" {
+			return terminal.Fail(terminal.Degraded, "feed %q can't look for new streams: %s", f.Name, f.Failure)
+		}
+	}
+	if len(troubled) > 0 {
+		return terminal.Fail(terminal.Degraded, "%s can't copy", output.Plural(len(troubled), "mirror")).Suggest("millrace mirror resume --help")
+	}
+	return nil
+}

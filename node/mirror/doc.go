@@ -1,0 +1,23 @@
+// Package mirror copies streams of RabbitMQ or of another Millrace cluster into read-only streams,
+// and promotes those.
+//
+// The catalog holds the feeds, and marks the streams that are mirrors. The metadata's leader reads
+// each source's definitions and creates the mirrors (feed.go). The leader of each mirror runs its
+// worker, so an election moves the worker and fences the old one.
+//
+//	RabbitMQ ── subscription ─▶ rabbit.go ───┐
+//	                                         ├─▶ tail ─▶ replication.Replica.BeginMirror
+//	Millrace ── cut, chunks ──▶ millrace.go ─┘
+//
+// A worker has no state outside the mirror's log. Read tail.go first, then worker.go.
+//
+// Invariants:
+//
+//  1. Every message of a mirror has the source's offset and bytes. A hole stands only for
+//     tracking chunks that the worker has seen, or for a gap that an operator has accepted.
+//  2. A sequence is never ahead of the mirror's messages. An offset is stored only after the
+//     messages that came before it are committed.
+//  3. A worker first finds the mirror's last chunk in the source. If the source has deleted that
+//     chunk, it must not begin after what the worker has read. Otherwise the mirror halts.
+//  4. A stream takes chunks from its worker or from publishers, never from both.
+package mirror

@@ -1,0 +1,268 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// stillFor is how long a source must not change before its mirror is promoted.
+const stillFor = 2 * time.Second
+
+// mark is the state of a mirror at one moment. Its leader gets it with each step of a promotion, and
+// returns the new one.
+type mark struct {
+	Stream  chunk.Incarnation
+	Force   bool
+	Epoch   chunk.Epoch
+	Began   int64 // tells the worker from another one of its epoch
+	Next    chunk.Offset
+	Changes uint64
+	Error   string
+}
+
+// marksBytesMax bounds a request with marks for all streams that a cluster may have.
+const marksBytesMax = 16 << 20
+
+var errMoving = errors.New("its source still changes; stop the publishers and consumers there")
+
+// promote makes mirrors ordinary streams. Without Force it promotes none unless all of them are level
+// twice, with no change in between.
+func (s *Service) promote(r *admin.Request, q Request) (any, error) {
+	if q.Feed != "" && !q.Force {
+		if err := s.complete(r, q); err != nil {
+			return nil, err
+		}
+	}
+	streams, err := selected(r.View, q)
+	if err != nil {
+		return nil, err
+	}
+	if len(streams) == 0 {
+		return nil, fmt.Errorf("%w: there is nothing to promote", catalog.ErrNoMirror)
+	}
+	marks := make([]mark, len(streams))
+	for i, stream := range streams {
+		marks[i] = mark{Stream: stream.Incarnation, Force: q.Force}
+	}
+	if err := s.check(r, q, streams, marks); err != nil {
+		return nil, err
+	}
+	if !q.DryRun {
+		s.askLeaders(r, promotePath, streams, marks)
+	}
+	outcomes := outcomesOf(streams)
+	for i, m := range marks {
+		if outcomes[i].Next, outcomes[i].Error = uint64(m.Next), m.Error; m.Error == "" && !q.DryRun {
+			r.Audit("mirror promoted", "stream", streams[i].Name, "vhost", streams[i].VHost, "next_offset", m.Next, "force", q.Force)
+		}
+	}
+	return outcomes, nil
+}
+
+// complete takes over the source's newest definitions. The promotion of a whole feed fails if a
+// stream has no mirror, because that stream would be left behind unnoticed.
+func (s *Service) complete(r *admin.Request, q Request) (err error) {
+	if err := s.readAtLeader(r, q.Feed); err != nil {
+		return err
+	}
+	if r.View, err = s.currentView(r.Context()); err != nil || len(q.Streams) > 0 {
+		return err
+	}
+	report, err := s.report(r, q.Feed)
+	var reasons []string
+	for _, m := range report.Mirrors {
+		if stream, ok := r.View.Stream(m.VHost, m.Stream); !ok || stream.Mirror.Feed != q.Feed {
+			reasons = append(reasons, fmt.Sprintf("%q has no mirror: %s", m.Stream, m.Reason))
+		}
+	}
+	return errors.Join(err, refusal(reasons))
+}
+
+func refusal(reasons []string) error {
+	if len(reasons) == 0 {
+		return nil
+	}
+	if more := len(reasons) - namedMax; more > 0 {
+		reasons = append(reasons[:namedMax], fmt.Sprintf("and %d more", more))
+	}
+	return fmt.Errorf("%w: nothing was promoted: %s", catalog.ErrUnsafe, strings.Join(reasons, "; "))
+}
+
+// check fills in the marks.
+func (s *Service) check(r *admin.Request, q Request, streams []*catalog.Stream, marks []mark) error {
+	if q.Force {
+		if q.DryRun {
+			s.askLeaders(r, comparePath, streams, marks)
+		}
+		return nil
+	}
+	s.askLeaders(r, comparePath, streams, marks)
+	if first := slices.Clone(marks); !slices.ContainsFunc(marks, func(m mark) bool { return m.Error != "" }) {
+		select {
+		case <-time.After(stillFor):
+		case <-r.Context().Done():
+			return r.Context().Err()
+		}
+		s.askLeaders(r, comparePath, streams, marks)
+		for i := range marks {
+			if marks[i].Error == "" {
+				marks[i].Error = admin.ErrorText(marks[i].since(first[i]))
+			}
+		}
+	}
+	var reasons []string
+	for i, m := range marks {
+		if m.Error != "" {
+			reasons = append(reasons, fmt.Sprintf("%q: %s", streams[i].Name, m.Error))
+		}
+	}
+	return refusal(reasons)
+}
+
+// since returns an error if the mirror has changed since an earlier mark.
+func (m mark) since(earlier mark) error {
+	switch {
+	case m.Epoch != earlier.Epoch || m.Began != earlier.Began:
+		return errors.New("its leader has changed; try again")
+	case m != earlier:
+		return errMoving
+	}
+	return nil
+}
+
+// askLeaders replaces each mark by the answer of its stream's leader.
+func (s *Service) askLeaders(r *admin.Request, path string, streams []*catalog.Stream, marks []mark) {
+	indexes := map[string][]int{} // by node
+	for i, stream := range streams {
+		indexes[string(stream.Leader.Node)] = append(indexes[string(stream.Leader.Node)], i)
+	}
+	var all sync.WaitGroup
+	for node, list := range indexes {
+		all.Go(func() {
+			var sent, got []mark
+			for _, i := range list {
+				sent = append(sent, marks[i])
+			}
+			err := admin.ErrNotLed
+			if node != "" {
+				got, err = ask[[]mark](r, s.peers, node, path, sent)
+			}
+			for k, i := range list {
+				if err != nil || len(got) != len(list) {
+					marks[i].Error = fmt.Sprint("its leader gives no answer: ", err)
+				} else {
+					marks[i] = got[k]
+				}
+			}
+		})
+	}
+	all.Wait()
+}
+
+// atLeader takes one step of a promotion with the workers of this node.
+func (s *Service) atLeader(step func(*worker, context.Context, mark) (mark, error)) admin.Handler {
+	return func(r *admin.Request) (any, error) {
+		var marks []mark
+		if err := r.ReadLenientJSON(&marks, marksBytesMax); err != nil {
+			return nil, err
+		}
+		view, err := s.currentView(r.Context())
+		if err != nil {
+			return nil, err
+		}
+		each(len(marks), func(i int) {
+			w, err := s.awaitWorker(r.Context(), view, marks[i].Stream)
+			if err == nil {
+				marks[i], err = step(w, r.Context(), marks[i])
+			}
+			marks[i].Error = admin.ErrorText(err)
+		})
+		return marks, nil
+	}
+}
+
+// awaitWorker gives this node a moment to learn of a new mirror, or of its feed.
+func (s *Service) awaitWorker(ctx context.Context, view *catalog.State, stream chunk.Incarnation) (w *worker, err error) {
+	wanted, ok := view.Incarnation(stream)
+	err = poll(ctx, 2*time.Second, func() bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		w = s.workers[stream]
+		return !ok || w != nil && w.stream.Epoch >= wanted.Epoch && w.stream.Mirror.Feed == wanted.Mirror.Feed
+	})
+	if err != nil || !ok {
+		return nil, admin.ErrNotLed
+	}
+	return w, nil
+}
+
+func poll(ctx context.Context, patience time.Duration, holds func() bool) error {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	for tick := time.Tick(5 * time.Millisecond); !holds(); <-tick {
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+// mark writes the pending offsets, and returns the committed end.
+func (w *worker) mark(ctx context.Context, m mark) (mark, error) {
+	replica, err := w.replica()
+	if err != nil {
+		return m, err
+	}
+	end, err := await(ctx, replica.BeginMirrorEnd)
+	if err != nil {
+		return m, err
+	}
+	p := w.seen()
+	m.Epoch, m.Began, m.Next, m.Changes = w.stream.Epoch, p.started.UnixNano(), end.Next, p.changes
+	return m, nil
+}
+
+func (w *worker) compareFor(ctx context.Context, m mark) (mark, error) {
+	if !m.Force {
+		if err := w.compare(ctx); err != nil {
+			return m, err
+		}
+	}
+	return w.mark(ctx, m)
+}
+
+// promote returns when the stream takes publishers. The catalog refuses if another leader could have
+// copied more.
+func (w *worker) promote(ctx context.Context, compared mark) (mark, error) {
+	release, err := w.hold(ctx)
+	if err != nil {
+		return compared, err
+	}
+	defer release()
+	m, err := w.mark(ctx, compared)
+	if err == nil && !m.Force {
+		err = m.since(compared)
+	}
+	if err == nil {
+		err = w.change(ctx, catalog.ChangeMirror{Step: catalog.MirrorPromote})
+	}
+	if err != nil {
+		return m, err
+	}
+	w.cancel()
+	// A next leader learns of the promotion from the catalog, so a timeout is no failure.
+	_ = poll(ctx, commitTimeout, func() bool {
+		replica, err := w.replica()
+		return err != nil || !replica.Mirrored()
+	})
+	return m, nil
+}

@@ -1,0 +1,237 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
+	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/osiris"
+)
+
+const (
+	// A worker compares with RabbitMQ's end every compareEvery, and more often while it is behind.
+	compareEvery       = 10 * time.Second
+	compareBehindEvery = 2 * time.Second
+	// peekChunks bounds the chunks that one look at the source's end receives.
+	peekChunks = 16
+	// silentMax is how long a subscription may send nothing although the source has more.
+	silentMax = 30 * time.Second
+)
+
+// fromRabbit follows a RabbitMQ stream with a subscription to all its chunks.
+type fromRabbit struct {
+	*worker
+	tail *tail
+	conn *client.Conn
+
+	fold    osiris.Fold
+	started bool         // fold has had a chunk
+	read    chunk.Offset // where a subscription continues
+	heardAt time.Time
+	// stored collects the source's offsets until they may be written.
+	stored map[string]replication.TrackingChange
+	// goals are the oldest and the newest comparison that the mirror has not reached.
+	goals []goal
+}
+
+// goal is the end that the source had at a time.
+type goal struct {
+	end chunk.Offset
+	at  time.Time
+}
+
+func (f *fromRabbit) follow(ctx context.Context) (err error) {
+	pool := f.source.rabbit
+	if f.conn, err = pool.leader(ctx, f.stream.Name); err != nil {
+		return err
+	}
+	defer pool.release(f.conn)
+	// Offsets may lag behind the messages after a crash, so the position can be the lower one.
+	f.read, f.stored = min(f.tail.position, f.tail.anchor()), map[string]replication.TrackingChange{}
+	for {
+		if err := f.receive(ctx); !errors.Is(err, errOverflow) {
+			return err
+		}
+		if !f.wait(ctx, rand.N(retryMin)) {
+			return ctx.Err()
+		}
+	}
+}
+
+// receive copies what one subscription brings.
+func (f *fromRabbit) receive(ctx context.Context) error {
+	s, err := f.source.rabbit.subscribe(ctx, f.conn, f.stream.Name, f.read)
+	if err != nil {
+		return err
+	}
+	defer s.close(ctx, f.conn)
+	f.heardAt = time.Now()
+	due := time.NewTimer(0)
+	defer due.Stop()
+	for {
+		compares := true
+		select {
+		case <-s.arrived:
+			compares = false
+		case <-due.C:
+		case <-f.hurry:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		if compares {
+			if err := f.compare(ctx); err != nil {
+				return err
+			}
+		}
+		if err := f.drain(ctx, s); err != nil {
+			return err
+		}
+		switch {
+		case len(f.goals) > 0 && time.Since(f.heardAt) > silentMax:
+			return sourceFailed(fmt.Errorf("it has sent nothing from offset %d on for %v", f.read, silentMax))
+		case compares && len(f.goals) > 0:
+			due.Reset(compareBehindEvery)
+		case compares:
+			due.Reset(compareEvery - rand.N(compareEvery/4))
+		}
+	}
+}
+
+// drain writes the queued chunks, and notes the goals that are reached.
+func (f *fromRabbit) drain(ctx context.Context, s *subscription) error {
+	chunks, done, ended := s.take()
+	defer done()
+	for _, raw := range chunks {
+		if err := f.add(ctx, raw); err != nil {
+			return err
+		}
+	}
+	var levelAt time.Time
+	for len(f.goals) > 0 && f.reached(f.goals[0].end) {
+		levelAt, f.goals = latest(levelAt, f.goals[0].at), f.goals[1:]
+	}
+	// Chunks before the position were read before. Their offsets would only set newer ones back.
+	if t := f.tail; len(chunks) > 0 && f.read >= t.position || len(t.batch.Chunks) > 0 || !levelAt.IsZero() {
+		if err := f.write(ctx, t, f.stored, f.fold.Position()); err != nil {
+			return err
+		}
+		clear(f.stored)
+		t.position = f.fold.Position()
+	}
+	if !levelAt.IsZero() {
+		f.level(levelAt)
+	}
+	if len(chunks) > 0 {
+		f.heardAt = time.Now()
+	}
+	if ended != nil && !errors.Is(ended, errOverflow) {
+		return sourceFailed(ended)
+	}
+	return ended
+}
+
+func (f *fromRabbit) reached(end chunk.Offset) bool { return end == 0 || f.started && f.read >= end }
+
+// add passes one chunk to the tail.
+func (f *fromRabbit) add(ctx context.Context, raw []byte) error {
+	t := f.tail
+	c, err := osiris.DecodeDelivered(raw)
+	if err != nil {
+		return sourceFailed(err)
+	}
+	if !f.started {
+		if err := t.begins(c.BaseOffset); err != nil {
+			return err
+		}
+	}
+	f.fold.Timestamp = 0 // the tail raises timestamps, after it has compared them
+	step, err := f.fold.Add(c)
+	if err != nil {
+		return sourceFailed(err)
+	}
+	f.started, f.read = true, c.Next()
+	for i, part := range step.Parts {
+		var sequences []tracking.SequenceUpdate
+		if i == len(step.Parts)-1 {
+			sequences = updatesOf(step.Sequences)
+		}
+		if err := t.add(part, sequences); err != nil {
+			return err
+		}
+	}
+	if c.Type != chunk.User {
+		if err := f.addTracking(ctx, c.BaseOffset, step.Sequences); err != nil {
+			return err
+		}
+	}
+	for _, o := range step.Offsets {
+		f.stored[o.Reference] = replication.TrackingChange{Reference: o.Reference, Offset: chunk.Offset(o.Value)}
+	}
+	return nil
+}
+
+// addTracking writes the sequences of a snapshot, unless the mirror has later messages.
+func (f *fromRabbit) addTracking(ctx context.Context, offset chunk.Offset, sequences []osiris.Item) error {
+	t := f.tail
+	if err := t.skips(offset); err != nil || len(sequences) == 0 || offset < t.next && t.next != f.stream.Origin.FirstOffset {
+		return err
+	}
+	t.batch.Sequences = updatesOf(sequences)
+	return f.write(ctx, t, nil, 0)
+}
+
+func updatesOf(items []osiris.Item) (list []tracking.SequenceUpdate) {
+	for _, item := range items {
+		list = append(list, tracking.SequenceUpdate{Ref: item.Reference, Sequence: item.Value})
+	}
+	return list
+}
+
+// compare looks for the source's end, and makes it a goal. A subscription at "last" begins with the
+// last chunk of messages. If many tracking chunks follow that, or it has none, a second look begins
+// where the worker is.
+func (f *fromRabbit) compare(ctx context.Context) error {
+	began := time.Now()
+	end, exact, err := f.endFrom(ctx, wire.OffsetSpec{Type: wire.OffsetLast})
+	if known := max(f.read, f.tail.next); err == nil && (!exact || end == 0) && end <= known {
+		var further chunk.Offset
+		further, exact, err = f.endFrom(ctx, wire.FromOffset(uint64(max(known, 1)-1)))
+		end = max(end, further)
+	}
+	if err != nil {
+		return err
+	}
+	f.note(func(p *progress) { p.end = end })
+	if halt := f.tail.ends(end); halt != nil && exact {
+		halt.doubtful = end == 0 // RabbitMQ sends nothing while a new leader waits for its replicas
+		return halt
+	}
+	if end > f.read && len(f.goals) == 0 {
+		f.heardAt = began
+	}
+	if !exact {
+		began = time.Time{} // reaching this goal proves nothing
+	}
+	f.goals = append(f.goals[:min(len(f.goals), 1)], goal{end, began})
+	return nil
+}
+
+// endFrom returns the end of the chunks from a place on. It is exact if it includes all chunks that
+// the source had before the call.
+func (f *fromRabbit) endFrom(ctx context.Context, from wire.OffsetSpec) (end chunk.Offset, exact bool, _ error) {
+	headers, err := f.source.rabbit.peek(ctx, f.conn, client.ConsumerConfig{Stream: f.stream.Name, Offset: from, Properties: allChunks, Credit: peekChunks})
+	if len(headers) == 0 {
+		return 0, true, err
+	}
+	// Messages after the last ones were written during the call.
+	newer := from.Type == wire.OffsetLast && slices.ContainsFunc(headers[1:], func(h chunk.Header) bool { return h.Type == chunk.User })
+	return headers[len(headers)-1].Next(), len(headers) < peekChunks || newer, nil
+}

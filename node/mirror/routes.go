@@ -1,0 +1,319 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// Path is that of the report. The other calls are below it.
+const Path = "/api/v1/mirrors"
+
+// Only other nodes call these.
+const (
+	ownPath     = "/peer/mirrors"
+	readPath    = ownPath + "/read"
+	comparePath = ownPath + "/compare"
+	promotePath = ownPath + "/promote"
+)
+
+// NewFeed is the request to create a feed.
+type NewFeed struct {
+	Name      string   `json:"name"`
+	VHost     string   `json:"vhost,omitempty"`
+	Match     string   `json:"match,omitempty"`
+	From      []string `json:"from,omitempty"`
+	FromHTTP  []string `json:"from_http"`
+	FromVHost string   `json:"from_vhost,omitempty"`
+	FromUser  string   `json:"from_user"`
+	Password  string   `json:"from_password"`
+	CA        string   `json:"from_ca,omitempty"`
+	Cert      string   `json:"from_cert,omitempty"`
+	Key       string   `json:"from_key,omitempty"`
+	Replace   bool     `json:"replace,omitempty"`
+	DryRun    bool     `json:"dry_run,omitempty"`
+}
+
+// Request selects mirrors: those of a feed, or without Feed the detached ones of a virtual host.
+type Request struct {
+	Feed  string `json:"feed,omitempty"`
+	VHost string `json:"vhost,omitempty"`
+	// Streams narrows the selection. The name of a super stream stands for its partitions.
+	Streams   []string `json:"streams,omitempty"`
+	Force     bool     `json:"force,omitempty"`      // promote without comparing
+	DryRun    bool     `json:"dry_run,omitempty"`    // of a promotion
+	AcceptGap bool     `json:"accept_gap,omitempty"` // resume at the source's first message
+}
+
+// Outcome is what a request has done to one stream.
+type Outcome struct {
+	VHost  string `json:"vhost"`
+	Stream string `json:"stream"`
+	// Next is where a promoted stream ended. Its first own message gets this offset.
+	Next  uint64 `json:"next_offset"`
+	Error string `json:"error,omitempty"` // why the stream is unchanged, or may be
+}
+
+func (s *Service) extend(server *admin.Server) {
+	change := func(path string, handle admin.Handler) admin.Route {
+		return admin.NewRoute("POST", path, admin.Administrator, handle)
+	}
+	server.Extend(
+		admin.NewRoute("GET", Path, admin.Monitor, s.list),
+		change(Path+"/create", withBody(s, s.create)),
+		change(Path+"/delete", withBody(s, s.delete)),
+		change(Path+"/resume", withBody(s, s.resume)),
+		change(Path+"/promote", withBody(s, s.promote)),
+		change(Path+"/demote", withBody(s, s.demote)),
+	)
+	server.ExtendPeers(
+		admin.NewRoute("GET", ownPath, admin.Monitor, func(*admin.Request) (any, error) { return admin.Across[part]{Items: []part{s.own()}}, nil }),
+		change(readPath, withBody(s, func(r *admin.Request, q Request) (any, error) {
+			return struct{}{}, s.read(r.Context(), q.Feed)
+		})),
+		change(comparePath, s.atLeader((*worker).compareFor)),
+		change(promotePath, s.atLeader((*worker).promote)),
+	)
+}
+
+// withBody passes a handler the decoded body and a current view, once all members know mirrors.
+func withBody[B any](s *Service, handle func(*admin.Request, B) (any, error)) admin.Handler {
+	return func(r *admin.Request) (_ any, err error) {
+		var body B
+		if err := r.ReadJSON(&body); err != nil {
+			return nil, err
+		}
+		if r.View, err = s.currentView(r.Context()); err != nil {
+			return nil, err
+		}
+		if err := r.View.Requires(catalog.Release03); err != nil {
+			return nil, err
+		}
+		return handle(r, body)
+	}
+}
+
+func (s *Service) currentView(ctx context.Context) (*catalog.State, error) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	if err := s.parts.Cluster.Current(ctx); err != nil {
+		return nil, fmt.Errorf("%w: %w", cluster.ErrUnavailable, err)
+	}
+	return s.parts.Cluster.View(), nil
+}
+
+func (s *Service) list(r *admin.Request) (any, error) {
+	name := r.Query("feed")
+	if _, ok := r.View.Feed(name); name != "" && !ok {
+		return nil, fmt.Errorf("%w: %q", catalog.ErrFeedMissing, name)
+	}
+	return s.report(r, name)
+}
+
+func (s *Service) report(r *admin.Request, feed string) (*Report, error) {
+	if r.View.Agreed() < catalog.Release03 { // older nodes don't know the request
+		return reportOf(r.View, nil, feed), nil
+	}
+	all, err := admin.AskAll(s.peers, r, ownPath, []part{s.own()})
+	return reportOf(r.View, all.Items, feed), err
+}
+
+// create tries the source first, so that a wrong address or password creates nothing. It answers
+// when the mirrors exist.
+func (s *Service) create(r *admin.Request, body NewFeed) (_ any, err error) {
+	ctx, vhost := r.Context(), cmp.Or(body.VHost, "/")
+	f := &catalog.Feed{Name: body.Name, VHost: vhost, Match: body.Match, Replace: body.Replace, Source: catalog.FeedSource{
+		Rabbit: body.From, VHost: cmp.Or(body.FromVHost, vhost), User: body.FromUser, Password: body.Password, CA: body.CA, Cert: body.Cert, Key: body.Key,
+	}}
+	for _, address := range body.FromHTTP {
+		f.Source.HTTP = append(f.Source.HTTP, strings.TrimRight(address, "/"))
+	}
+	if _, result, _ := r.View.Do(catalog.Command{Body: &catalog.CreateFeed{Feed: *f}}); result.Err() != nil {
+		return nil, result.Err()
+	}
+	o, err := s.try(ctx, f)
+	if err != nil {
+		return nil, err
+	}
+	if body.DryRun {
+		f.Created = chunk.Timestamp(time.Now().UnixMilli())
+		return &Report{[]Feed{describeFeed(f)}, append([]Mirror{}, preview(r.View, f, o)...)}, nil
+	}
+	if err := propose(ctx, &s.parts, &catalog.CreateFeed{Feed: *f}); err != nil {
+		return nil, err
+	}
+	r.Audit("feed created", "feed", f.Name, "vhost", vhost, "from", strings.Join(f.Source.HTTP, ","), "replace", f.Replace)
+	if err := s.readAtLeader(r, f.Name); err != nil {
+		return nil, fmt.Errorf("the feed exists and keeps trying, but: %w", err)
+	}
+	if r.View, err = s.currentView(ctx); err != nil {
+		return nil, err
+	}
+	report, err := s.report(r, f.Name)
+	for i := range report.Mirrors {
+		if m := &report.Mirrors[i]; m.State == Unknown { // its worker is starting
+			m.State, m.Reason, m.Next = Copying, "", m.First
+		}
+	}
+	return admin.Reply{Status: http.StatusCreated, Body: report}, err
+}
+
+// try checks that a source can be read.
+func (s *Service) try(ctx context.Context, f *catalog.Feed) (*offer, error) {
+	if f.Source.User == "" {
+		return nil, fmt.Errorf("%w: a feed needs the name of a user of its source", catalog.ErrBadArgument)
+	}
+	from, err := newSource(f, &s.memory)
+	if err != nil {
+		return nil, err
+	}
+	defer from.close()
+	if from.rabbit != nil {
+		conn, err := from.rabbit.connect(ctx, "")
+		if err != nil {
+			return nil, sourceFailed(err)
+		}
+		from.rabbit.release(conn)
+	}
+	return from.offer(ctx, f)
+}
+
+// readAtLeader makes the metadata's leader take over a source's definitions now.
+func (s *Service) readAtLeader(r *admin.Request, feed string) error {
+	leader, ok := s.parts.Cluster.Leader()
+	if !ok {
+		return cluster.ErrNoLeader
+	}
+	_, err := ask[struct{}](r, s.peers, string(leader), readPath, Request{Feed: feed})
+	return err
+}
+
+// askTimeout bounds a request to another node, which may work on many thousand streams.
+const askTimeout = 10 * time.Minute
+
+func ask[T any](r *admin.Request, peers *admin.Peers, node, path string, body any) (T, error) {
+	ctx, cancel := context.WithTimeout(r.Context(), askTimeout)
+	defer cancel()
+	text, _ := json.Marshal(body) // strings and numbers always encode
+	return admin.Ask[T](ctx, peers, node, &admin.PeerRequest{Method: "POST", Target: path, User: r.User, Body: text})
+}
+
+func (s *Service) delete(r *admin.Request, q Request) (any, error) {
+	if len(q.Streams) > 0 || q.DryRun {
+		return nil, fmt.Errorf("%w: a deletion takes only the name of a feed", catalog.ErrBadArgument)
+	}
+	streams, err := selected(r.View, Request{Feed: q.Feed})
+	if err == nil {
+		err = propose(r.Context(), &s.parts, &catalog.DeleteFeed{Name: q.Feed})
+	}
+	if err != nil {
+		return nil, err
+	}
+	r.Audit("feed deleted", "feed", q.Feed)
+	return outcomesOf(streams), nil
+}
+
+// resume lets the halted ones among the selected mirrors try again.
+func (s *Service) resume(r *admin.Request, q Request) (any, error) {
+	streams, err := selected(r.View, q)
+	if err != nil {
+		return nil, err
+	}
+	step := catalog.MirrorResume
+	if q.AcceptGap {
+		step = catalog.MirrorAcceptGap
+	}
+	streams = slices.DeleteFunc(streams, func(s *catalog.Stream) bool { return !s.Mirror.Halted() })
+	return s.changeAll(r, q, streams, step, "mirror resumed")
+}
+
+func (s *Service) demote(r *admin.Request, q Request) (any, error) {
+	if len(q.Streams) == 0 || q.Feed != "" {
+		return nil, fmt.Errorf("%w: a demotion takes the names of streams, and no feed", catalog.ErrBadArgument)
+	}
+	streams, err := named(r.View, cmp.Or(q.VHost, "/"), q.Streams)
+	if err != nil {
+		return nil, err
+	}
+	return s.changeAll(r, q, streams, catalog.MirrorDemote, "stream demoted")
+}
+
+func (s *Service) changeAll(r *admin.Request, q Request, streams []*catalog.Stream, step catalog.MirrorStep, message string) (any, error) {
+	if q.DryRun {
+		return nil, fmt.Errorf("%w: only a promotion has a dry run", catalog.ErrBadArgument)
+	}
+	outcomes := outcomesOf(streams)
+	each(len(streams), func(i int) {
+		err := propose(r.Context(), &s.parts, &catalog.ChangeMirror{Stream: streams[i].Incarnation, Step: step})
+		if outcomes[i].Error = admin.ErrorText(err); err == nil {
+			r.Audit(message, "stream", streams[i].Name, "vhost", streams[i].VHost, "step", step)
+		}
+	})
+	return outcomes, nil
+}
+
+func outcomesOf(streams []*catalog.Stream) []Outcome {
+	list := make([]Outcome, len(streams))
+	for i, s := range streams {
+		list[i] = Outcome{VHost: s.VHost, Stream: s.Name, Next: uint64(s.Mirror.Halt.Next)}
+	}
+	return list
+}
+
+// selected returns the mirrors of a request.
+func selected(view *catalog.State, q Request) ([]*catalog.Stream, error) {
+	f, ok := view.Feed(q.Feed)
+	vhost := cmp.Or(q.VHost, "/")
+	if ok {
+		vhost = f.VHost
+	} else if q.Feed != "" {
+		return nil, fmt.Errorf("%w: %q", catalog.ErrFeedMissing, q.Feed)
+	}
+	other := func(s *catalog.Stream) bool { return !s.Mirrored() || view.FeedOf(s) != f }
+	if len(q.Streams) == 0 {
+		return slices.DeleteFunc(slices.Collect(view.StreamsOf(vhost)), other), nil
+	}
+	streams, err := named(view, vhost, q.Streams)
+	if at := slices.IndexFunc(streams, other); at >= 0 {
+		if owner := view.FeedOf(streams[at]); owner != nil {
+			return nil, fmt.Errorf("%w: %q follows feed %q", catalog.ErrBadArgument, streams[at].Name, owner.Name)
+		} else if streams[at].Mirrored() {
+			return nil, fmt.Errorf("%w: %q has no feed", catalog.ErrBadArgument, streams[at].Name)
+		}
+		return nil, fmt.Errorf("%w: %q", catalog.ErrNoMirror, streams[at].Name)
+	}
+	return streams, err
+}
+
+// named returns the streams with the given names, and the partitions of such super streams.
+func named(view *catalog.State, vhost string, names []string) (streams []*catalog.Stream, _ error) {
+	var all []string
+	for _, name := range names {
+		super, isSuper := view.SuperStream(vhost, name)
+		if isSuper {
+			all = append(all, super.Streams()...)
+		}
+		if _, isStream := view.Stream(vhost, name); isStream || !isSuper {
+			all = append(all, name)
+		}
+	}
+	slices.Sort(all)
+	for _, name := range slices.Compact(all) {
+		s, ok := view.Stream(vhost, name)
+		if !ok {
+			return nil, fmt.Errorf("%w: %q in %q", catalog.ErrStreamMissing, name, vhost)
+		}
+		streams = append(streams, s)
+	}
+	return streams, nil
+}

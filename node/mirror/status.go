@@ -1,0 +1,180 @@
+package mirror
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// State says how a stream of a feed is doing.
+type State string
+
+// The states.
+const (
+	Copying     State = "copying"
+	Level       State = "level"       // it had all of its source at the last comparison
+	Unreachable State = "unreachable" // the source does not answer, or refuses
+	Missing     State = "missing"     // the source no longer has the stream
+	Overtaken   State = "overtaken"   // the source has deleted messages that the mirror lacks
+	Diverged    State = "diverged"    // the source does not have the mirror's messages
+	NameTaken   State = "name taken"  // another stream is in the place of the mirror
+	Refused     State = "refused"     // the mirror can't be created
+	Detached    State = "detached"    // it has no feed
+	Unknown     State = "unknown"     // its leader does not answer
+)
+
+// states are those that a node can report.
+var states = []State{Copying, Level, Unreachable, Missing, Overtaken, Diverged, NameTaken, Refused, Detached}
+
+// stopped reports whether the state lasts until somebody acts.
+func (s State) stopped() bool {
+	return slices.Contains([]State{Missing, Overtaken, Diverged, NameTaken, Refused}, s)
+}
+
+// Fine reports whether nothing is wrong with a mirror in this state.
+func (s State) Fine() bool { return s == Copying || s == Level || s == Detached }
+
+func haltedState(h catalog.Halt) State {
+	if h.Overtaken {
+		return Overtaken
+	}
+	return Diverged
+}
+
+// Mirror describes one stream of a feed.
+type Mirror struct {
+	Feed   string `json:"feed,omitempty"`
+	VHost  string `json:"vhost"`
+	Stream string `json:"stream"`
+	State  State  `json:"state"`
+	Reason string `json:"reason,omitempty"`
+	Stuck  bool   `json:"stuck,omitempty"` // it has made no progress for a minute
+	Leader string `json:"leader,omitempty"`
+	First  uint64 `json:"began_at_offset"`
+	Next   uint64 `json:"next_offset"`
+	// Behind counts the offsets that the source had at the last comparison, and the mirror lacks.
+	Behind uint64 `json:"behind_offsets"`
+	// LevelAt is a time at which the source had nothing that the mirror lacks now. LagSeconds have
+	// passed since then, or since the leader began if it knows no such time.
+	LevelAt    time.Time `json:"level_at,omitzero"`
+	LagSeconds float64   `json:"lag_seconds"`
+	// RaisedTimestamps counts the chunks that got a later timestamp from this leader.
+	RaisedTimestamps int `json:"raised_timestamps,omitempty"`
+}
+
+func byName(a, b Mirror) int {
+	return cmp.Or(cmp.Compare(a.Feed, b.Feed), cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Stream, b.Stream))
+}
+
+// describe returns what the catalog knows about a mirror.
+func describe(s *catalog.Stream, hasFeed bool) Mirror {
+	m := Mirror{VHost: s.VHost, Stream: s.Name, State: Unknown, Leader: string(s.Leader.Node), First: uint64(s.Origin.FirstOffset)}
+	if !hasFeed {
+		m.State, m.Reason = Detached, "it has no feed"
+		return m
+	}
+	if m.Feed = s.Mirror.Feed; s.Mirror.Halted() {
+		m.State, m.Reason, m.Next = haltedState(s.Mirror.Halt), s.Mirror.Halt.Reason, uint64(s.Mirror.Halt.Next)
+	}
+	return m
+}
+
+// Feed describes a feed without its secrets.
+type Feed struct {
+	Name      string    `json:"name"`
+	VHost     string    `json:"vhost"`
+	Match     string    `json:"match"`
+	From      []string  `json:"from,omitempty"` // RabbitMQ's stream port
+	FromHTTP  []string  `json:"from_http"`
+	FromVHost string    `json:"from_vhost"`
+	FromUser  string    `json:"from_user"`
+	Replace   bool      `json:"replace,omitempty"`
+	Created   time.Time `json:"created"`
+	// Failure says why the source's definitions could not be taken over the last time.
+	Failure string `json:"failure,omitempty"`
+}
+
+func describeFeed(f *catalog.Feed) Feed {
+	return Feed{
+		Name: f.Name, VHost: f.VHost, Match: f.Match, Replace: f.Replace, Created: time.UnixMilli(int64(f.Created)).UTC(),
+		From: f.Source.Rabbit, FromHTTP: f.Source.HTTP, FromVHost: f.Source.VHost, FromUser: f.Source.User,
+	}
+}
+
+// Report describes feeds and mirrors.
+type Report struct {
+	Feeds   []Feed   `json:"feeds"`
+	Mirrors []Mirror `json:"mirrors"`
+}
+
+// part is what one node contributes to a Report.
+type part struct {
+	Mirrors  []Mirror
+	Notes    []Mirror // of readings; see takeOver
+	Failures []failure
+}
+
+type failure struct {
+	Feed, Text string
+	Lasting    bool
+}
+
+// unmirrored returns the notes about streams that still have no mirror.
+func (p *part) unmirrored(view *catalog.State) (rows []Mirror) {
+	for _, note := range p.Notes {
+		s, exists := view.Stream(note.VHost, note.Stream)
+		if _, lasts := view.Feed(note.Feed); lasts && note.State != "" && (!exists || s.Mirror.Feed != note.Feed) {
+			rows = append(rows, note)
+		}
+	}
+	return rows
+}
+
+// reportOf joins the catalog with the nodes' parts. It covers one feed, or all if name is empty.
+func reportOf(view *catalog.State, parts []part, name string) *Report {
+	type key struct{ vhost, stream string }
+	report := &Report{Feeds: []Feed{}, Mirrors: []Mirror{}}
+	led, notes, failures := map[key][]Mirror{}, map[key]Mirror{}, map[string]string{}
+	for _, p := range parts {
+		for _, m := range p.Mirrors {
+			led[key{m.VHost, m.Stream}] = append(led[key{m.VHost, m.Stream}], m)
+		}
+		for _, note := range p.Notes {
+			notes[key{note.VHost, note.Stream}] = note
+		}
+		for _, f := range p.Failures {
+			failures[f.Feed] = f.Text
+		}
+		report.Mirrors = append(report.Mirrors, p.unmirrored(view)...)
+	}
+	for s := range view.Streams() {
+		if !s.Mirrored() {
+			continue
+		}
+		m, k := describe(s, view.FeedOf(s) != nil), key{s.VHost, s.Name}
+		// A node whose catalog lags may report a mirror that it no longer leads, or an old state.
+		at := slices.IndexFunc(led[k], func(l Mirror) bool {
+			return l.Leader == m.Leader && l.Feed == m.Feed && (m.State == Unknown || l.State == m.State)
+		})
+		if at >= 0 {
+			m = led[k][at]
+		} else if m.State == Unknown {
+			m.Reason = "its leader has not reported yet"
+		}
+		if note := notes[k]; note.Feed == m.Feed {
+			m.Reason = cmp.Or(m.Reason, note.Reason)
+		}
+		report.Mirrors = append(report.Mirrors, m)
+	}
+	for f := range view.Feeds() {
+		if name == "" || f.Name == name {
+			report.Feeds = append(report.Feeds, describeFeed(f))
+			report.Feeds[len(report.Feeds)-1].Failure = failures[f.Name]
+		}
+	}
+	report.Mirrors = slices.DeleteFunc(report.Mirrors, func(m Mirror) bool { return name != "" && m.Feed != name })
+	slices.SortFunc(report.Mirrors, byName)
+	return report
+}

@@ -1,0 +1,178 @@
+package mirror
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/wire"
+)
+
+// Credit counts chunks, whose sizes are not known beforehand. So the credit only aims at a share of
+// flowingBytes. A subscription that would exceed heldBytesMax drops its chunks and starts again.
+const (
+	heldBytesMax = 96 << 20
+	flowingBytes = 16 << 20
+	sharesMin    = 4
+	creditMin    = 2
+	creditMax    = 4096
+)
+
+// memory counts the chunks from RabbitMQ that one node holds.
+type memory struct {
+	held    atomic.Int64
+	holders atomic.Int64
+}
+
+// allChunks makes RabbitMQ send trailers and tracking chunks too.
+var allChunks = map[string]string{"chunk_selector": "all"}
+
+var errOverflow = errors.New("the node holds too many chunks")
+
+// subscription queues the chunks of one stream for its worker.
+type subscription struct {
+	memory   *memory
+	consumer *client.Consumer
+	arrived  chan struct{}
+	// The worker owns these.
+	window, credit int
+
+	mu    sync.Mutex // guards the fields below
+	queue [][]byte
+	held  int64 // bytes that are queued or taken
+	ended error
+}
+
+func (p *pool) subscribe(ctx context.Context, conn *client.Conn, stream string, from chunk.Offset) (_ *subscription, err error) {
+	s := &subscription{memory: p.memory, arrived: make(chan struct{}, 1), window: creditMin, credit: creditMin}
+	s.consumer, err = conn.Subscribe(context.WithoutCancel(ctx), client.ConsumerConfig{
+		Stream: stream, Offset: wire.FromOffset(uint64(from)), Properties: allChunks, Credit: creditMin, ManualCredit: true,
+		DeliverRaw: func(raw []byte) { s.put(raw, nil) }, Ended: func(err error) { s.put(nil, err) },
+	})
+	if err != nil {
+		s.discard()
+		return nil, p.failed(conn, err)
+	}
+	return s, nil
+}
+
+// put queues a chunk, or ends the queue. A single chunk always fits if the node holds no other.
+func (s *subscription) put(raw []byte, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch held := s.memory.held.Load(); {
+	case s.ended != nil:
+	case err != nil:
+		s.ended = err
+	case held > 0 && held+int64(len(raw)) > heldBytesMax:
+		s.ended = errOverflow
+	default:
+		s.queue = append(s.queue, bytes.Clone(raw))
+		s.count(int64(len(raw)))
+	}
+	select {
+	case s.arrived <- struct{}{}:
+	default:
+	}
+}
+
+// count must be called under the lock.
+func (s *subscription) count(bytes int64) {
+	before := s.held
+	s.held += bytes
+	s.memory.held.Add(bytes)
+	s.memory.holders.Add(min(s.held, 1) - min(before, 1))
+}
+
+// take returns the queued chunks, and why no more will come. It asks for more at once, so that
+// they arrive while these are written. The caller must call done when it no longer holds them.
+func (s *subscription) take() (chunks [][]byte, done func(), ended error) {
+	s.mu.Lock()
+	chunks, ended, s.queue = s.queue, s.ended, nil
+	s.mu.Unlock()
+	size := 0
+	for _, c := range chunks {
+		size += len(c)
+	}
+	if len(chunks) > 0 && ended == nil {
+		if 2*len(chunks) >= s.window {
+			s.window *= 2
+		}
+		share := flowingBytes / int(max(s.memory.holders.Load(), sharesMin))
+		s.window = max(min(s.window, creditMax, share/(size/len(chunks))), 1)
+		if s.credit -= len(chunks); s.credit < s.window {
+			s.consumer.Credit(uint16(s.window - s.credit))
+			s.credit = s.window
+		}
+	}
+	return chunks, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.count(-int64(size))
+	}, ended
+}
+
+func (s *subscription) discard() {
+	s.put(nil, client.ErrClosed)
+	_, done, _ := s.take()
+	done()
+}
+
+func (s *subscription) close(ctx context.Context, conn *client.Conn) {
+	s.discard()
+	unsubscribe(ctx, conn, s.consumer)
+}
+
+// unsubscribe closes a connection that does not answer. It ignores the end of ctx, because other
+// streams go on using the connection and its subscription ids.
+func unsubscribe(ctx context.Context, conn *client.Conn, c *client.Consumer) {
+	if errors.Is(c.Close(context.WithoutCancel(ctx)), context.DeadlineExceeded) {
+		conn.Abort()
+	}
+}
+
+// peek returns the headers of the first chunks at an offset, up to credit. RabbitMQ sends those that
+// exist before it answers the next request, which here is the check that it still leads the stream.
+func (p *pool) peek(ctx context.Context, conn *client.Conn, config client.ConsumerConfig) ([]chunk.Header, error) {
+	headers := make(chan chunk.Header, config.Credit)
+	config.ManualCredit, config.DeliverRaw = true, func(raw []byte) {
+		if h, err := chunk.DecodeClient(raw); err == nil && len(headers) < cap(headers) {
+			headers <- h
+		}
+	}
+	consumer, err := conn.Subscribe(context.WithoutCancel(ctx), config)
+	if err != nil {
+		return nil, p.failed(conn, err)
+	}
+	defer unsubscribe(ctx, conn, consumer)
+	leader, err := conn.Leader(ctx, config.Stream)
+	if err == nil && leader != conn.Server.AdvertisedAddr {
+		err = errors.New("the stream's leader has moved to " + leader)
+	}
+	if err != nil {
+		return nil, p.failed(conn, err)
+	}
+	list := make([]chunk.Header, len(headers))
+	for i := range list {
+		list[i] = <-headers
+	}
+	return list, nil
+}
+
+// firstOffset returns the offset of a stream's first message, or 0 if it has none.
+func (p *pool) firstOffset(ctx context.Context, stream string) (chunk.Offset, error) {
+	conn, err := p.leader(ctx, stream)
+	if err != nil {
+		return 0, err
+	}
+	defer p.release(conn)
+	headers, err := p.peek(ctx, conn, client.ConsumerConfig{Stream: stream, Offset: wire.OffsetSpec{Type: wire.OffsetFirst}, Credit: 1})
+	if len(headers) == 0 {
+		return 0, err
+	}
+	return min(headers[0].BaseOffset, chunk.ContentOffsetMax), nil
+}

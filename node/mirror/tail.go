@@ -1,0 +1,174 @@
+package mirror
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
+)
+
+// tail is the end of a mirror during one attempt to copy. It decides whether the source's chunks
+// continue the mirror, and collects those that do.
+type tail struct {
+	next     chunk.Offset    // after the last message, including the collected ones
+	newest   chunk.Timestamp // of that message
+	position chunk.Offset    // the source has no message from next up to here
+	last     *fingerprint    // of the last written chunk; nil if the mirror holds none
+	// gapAt is the end at which the source may begin later than the mirror ends.
+	gapAt catalog.Number
+
+	batch  replication.MirrorBatch
+	raised int // timestamps in batch
+}
+
+// fingerprint identifies a chunk without keeping its data.
+type fingerprint struct {
+	base, next chunk.Offset
+	digest     [sha256.Size]byte
+}
+
+func fingerprintOf(c *chunk.Content) *fingerprint {
+	return &fingerprint{c.BaseOffset, c.Next(), sha256.Sum256(c.Data)}
+}
+
+// haltError ends an attempt because the source can't continue the mirror.
+type haltError struct {
+	catalog.Halt
+	// doubtful means that the source may only be recovering, so the worker keeps trying.
+	doubtful bool
+}
+
+func (e *haltError) Error() string { return e.Reason }
+
+func (t *tail) diverged(format string, args ...any) *haltError {
+	return &haltError{Halt: catalog.Halt{Reason: fmt.Sprintf(format, args...), Next: t.batch.Next}}
+}
+
+// anchor returns an offset in the chunk that the source must still agree on.
+func (t *tail) anchor() chunk.Offset {
+	if t.last != nil {
+		return t.last.base
+	}
+	return max(t.next, 1) - 1
+}
+
+// begins checks the offset from which the source has every chunk.
+func (t *tail) begins(first chunk.Offset) error {
+	if first <= max(t.next, t.position) || t.gapAt == catalog.Given(int64(t.next)) {
+		return nil
+	}
+	return &haltError{Halt: catalog.Halt{Overtaken: true, Next: t.next,
+		Reason: fmt.Sprintf("the source has deleted offsets %d to %d before they were copied", max(t.next, t.position), first-1)}}
+}
+
+// ends checks the offset after the source's last chunk.
+func (t *tail) ends(next chunk.Offset) *haltError {
+	if next >= t.next {
+		return nil
+	}
+	return t.diverged("the source ends at offset %d and the mirror at %d, so the source was created again or has lost messages", next, t.next)
+}
+
+// skips checks an offset at which the source has no message.
+func (t *tail) skips(offset chunk.Offset) error {
+	if t.last != nil && t.last.base <= offset && offset < t.last.next {
+		return t.differs(offset)
+	}
+	return nil
+}
+
+func (t *tail) differs(offset chunk.Offset) error {
+	return t.diverged("the source differs from the mirror at offset %d, so it was created again or has lost messages", offset)
+}
+
+// add takes the source's next chunk of messages. It checks one that the mirror has already, and
+// collects a new one. The caller vouches that the source has no message between its chunks.
+func (t *tail) add(c chunk.Content, sequences []tracking.SequenceUpdate) error {
+	if c.BaseOffset < t.next {
+		// The mirror's timestamps may have been raised, but never lowered.
+		if c.Next() > t.next || c.Timestamp > t.newest || t.last != nil && c.Next() > t.last.base && *fingerprintOf(&c) != *t.last {
+			return t.differs(c.BaseOffset)
+		}
+		return nil
+	}
+	if c.Hole = c.BaseOffset - t.next; c.Timestamp < t.newest {
+		c.Timestamp = t.newest
+		t.raised++
+	}
+	t.batch.Chunks = append(t.batch.Chunks, replication.MirrorChunk{Content: c, Sequences: sequences})
+	t.next, t.newest = c.Next(), c.Timestamp
+	return nil
+}
+
+// take returns the collected batch. The caller must write it or give the tail up.
+func (t *tail) take() (batch *replication.MirrorBatch, raised int) {
+	batch, raised = new(t.batch), t.raised
+	if n := len(batch.Chunks); n > 0 {
+		t.last = fingerprintOf(&batch.Chunks[n-1].Content)
+	}
+	t.batch, t.raised = replication.MirrorBatch{Epoch: batch.Epoch, Next: t.next}, 0
+	return batch, raised
+}
+
+// youngFor is how long a mirror without messages may begin wherever its source does. Retention may
+// delete the source's first segment between the creation of the mirror and its first chunk.
+const youngFor = time.Minute
+
+// readTail also returns the mirror's sequences.
+func readTail(ctx context.Context, replica *replication.Replica, s *catalog.Stream) (*tail, []replication.TrackedSequence, error) {
+	end, err := await(ctx, replica.BeginMirrorEnd)
+	if err != nil {
+		return nil, nil, err
+	}
+	t := &tail{next: end.Next, newest: end.Timestamp, position: end.Position, gapAt: s.Mirror.Gap}
+	t.batch = replication.MirrorBatch{Epoch: s.Epoch, Next: end.Next}
+	if end.Next == s.Origin.FirstOffset && time.Since(time.UnixMilli(int64(s.Mirror.Since))) < youngFor {
+		t.gapAt = catalog.Given(int64(end.Next))
+	}
+	t.last, err = lastChunk(replica)
+	return t, end.Sequences, err
+}
+
+// lastChunk returns nil if the replica holds no message.
+func lastChunk(replica *replication.Replica) (*fingerprint, error) {
+	commit, _ := replica.Committed()
+	reader, err := replica.Attach(segstore.Spec{Kind: segstore.Last})
+	if err != nil {
+		return nil, err
+	}
+	defer reader.Close()
+	view, ok, err := reader.Next(commit)
+	if err != nil || !ok {
+		return nil, err
+	}
+	defer view.Release()
+	h := &view.Header
+	return fingerprintOf(&chunk.Content{BaseOffset: h.BaseOffset, Records: h.Records, Data: view.Data}), h.VerifyData(view.Data)
+}
+
+// commitTimeout bounds the wait for a mirror's majority.
+const commitTimeout = 30 * time.Second
+
+// await starts an operation of a replica and waits for its result.
+func await[T any](ctx context.Context, begin func(done func(T, error))) (none T, _ error) {
+	type result struct {
+		value T
+		err   error
+	}
+	results := make(chan result, 1)
+	begin(func(value T, err error) { results <- result{value, err} })
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
+	defer cancel()
+	select {
+	case r := <-results:
+		return r.value, r.err
+	case <-ctx.Done():
+		return none, fmt.Errorf("wait for the mirror's replicas: %w", ctx.Err())
+	}
+}

@@ -1,0 +1,299 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/disks"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
+)
+
+const (
+	// levelFor is how long a comparison counts. Workers compare at least twice as often.
+	levelFor = 20 * time.Second
+	// stuckAfter is how long a mirror may make no progress before that is a problem.
+	stuckAfter = time.Minute
+	// A failed attempt is repeated after retryMin, and then ever later up to retryMax.
+	retryMin = 250 * time.Millisecond
+	retryMax = 5 * time.Second
+	// rememberedMax bounds the source's offsets that a worker remembers.
+	rememberedMax = 4 * tracking.OffsetsMaxDefault
+)
+
+// worker copies one stream while this node leads its mirror in one epoch.
+type worker struct {
+	parts  *admin.Parts
+	stream *catalog.Stream
+	source *source // nil without a feed
+	cancel context.CancelFunc
+	hurry  chan struct{} // asks for a comparison now
+	// writing is held while the mirror changes. A promotion holds it to keep the mirror as it is.
+	writing chan struct{}
+
+	// offsets holds the source's values that were stored last. Only a new value overwrites what a
+	// consumer of the mirror has stored.
+	offsets map[string]chunk.Offset
+
+	mu       sync.Mutex // guards progress
+	progress progress
+}
+
+// progress is what a worker knows about its mirror.
+type progress struct {
+	started  time.Time
+	levelAt  time.Time // the mirror has all that the source had at this time
+	movedAt  time.Time
+	failedAt time.Time
+	failure  error // of the last attempt, until another one gets an answer
+	next     chunk.Offset
+	read     chunk.Offset // how far the source was read
+	end      chunk.Offset // of the source at the last comparison
+	changes  uint64       // counts copied chunks and offsets
+	raised   int
+}
+
+func newWorker(parts *admin.Parts, stream *catalog.Stream, from *source) *worker {
+	return &worker{
+		parts: parts, stream: stream, source: from, hurry: make(chan struct{}, 1), writing: make(chan struct{}, 1),
+		offsets: map[string]chunk.Offset{}, progress: progress{started: time.Now()},
+	}
+}
+
+func (w *worker) copies() bool { return w.source != nil && !w.stream.Mirror.Halted() }
+
+func (w *worker) note(change func(*progress)) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	change(&w.progress)
+}
+
+func (w *worker) seen() (p progress) {
+	w.note(func(now *progress) { p = *now })
+	return p
+}
+
+// run makes attempts until ctx ends. It halts the mirror only if two attempts in a row ask for
+// that, because a source can answer wrongly while it changes its leader.
+func (w *worker) run(ctx context.Context) {
+	log := w.parts.Log.With("stream", w.stream.Name, "vhost", w.stream.VHost, "feed", w.stream.Mirror.Feed)
+	var suspected bool
+	for pause := retryMin; ; pause = min(2*pause, retryMax) {
+		err := w.attempt(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		before := w.seen().failure
+		if before == nil {
+			pause, suspected = retryMin, false
+		}
+		w.note(func(p *progress) { p.failure, p.failedAt = err, time.Now() })
+		halt, halts := errors.AsType[*haltError](err)
+		if halts = halts && !halt.doubtful; halts && suspected {
+			err = w.change(ctx, catalog.ChangeMirror{Step: catalog.MirrorHalt, Halt: halt.Halt})
+			log.Error("a mirror stops", "why", halt.Reason, "recorded", err == nil)
+		} else if state := stateAfter(err); state != Copying && (before == nil || stateAfter(before) != state) {
+			log.Warn("a mirror can't copy", "error", err)
+		}
+		suspected = halts
+		if !w.wait(ctx, pause) {
+			return
+		}
+	}
+}
+
+// wait returns false if ctx ends. It returns early if somebody asks for a comparison.
+func (w *worker) wait(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+	case <-w.hurry:
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
+func (w *worker) change(ctx context.Context, c catalog.ChangeMirror) error {
+	c.Stream, c.Epoch = w.stream.Incarnation, w.stream.Epoch
+	return propose(ctx, w.parts, &c)
+}
+
+func (w *worker) replica() (*replication.Replica, error) {
+	if replica, ok := w.parts.Replicas.Running.Replica(w.stream.Incarnation); ok {
+		return replica, nil
+	}
+	return nil, admin.ErrNotLed
+}
+
+// attempt copies until something fails.
+func (w *worker) attempt(ctx context.Context) error {
+	replica, err := w.replica()
+	if err != nil {
+		return err
+	}
+	t, sequences, err := readTail(ctx, replica, w.stream)
+	if err != nil {
+		return err
+	}
+	w.note(func(p *progress) { p.next, p.read = t.next, max(t.next, t.position) })
+	if w.source.rabbit != nil {
+		return (&fromRabbit{worker: w, tail: t}).follow(ctx)
+	}
+	return newFromMillrace(w, t, sequences).follow(ctx)
+}
+
+// hold keeps the mirror as it is until release is called.
+func (w *worker) hold(ctx context.Context) (release func(), _ error) {
+	select {
+	case w.writing <- struct{}{}:
+		return func() { <-w.writing }, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+var errDiskAlarm = errors.New("the disk of the mirror's leader is low")
+
+// write commits what the tail has collected, and then stores the source's offsets and the position.
+func (w *worker) write(ctx context.Context, t *tail, offsets map[string]replication.TrackingChange, position chunk.Offset) error {
+	batch, raised := t.take()
+	stores := &replication.MirrorBatch{Epoch: batch.Epoch, Next: t.next, Position: position}
+	for _, reference := range slices.Sorted(maps.Keys(offsets)) {
+		if known, ok := w.offsets[reference]; offsets[reference].Forget || !ok || known != offsets[reference].Offset {
+			stores.Offsets = append(stores.Offsets, offsets[reference])
+		}
+	}
+	if disk, _ := w.parts.Replicas.Running.Disk(); len(batch.Chunks) > 0 && disk.Level == disks.LevelAlarm {
+		return errDiskAlarm
+	}
+	release, err := w.hold(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	if ctx.Err() != nil { // the mirror may have been promoted meanwhile
+		return ctx.Err()
+	}
+	for _, b := range []*replication.MirrorBatch{batch, stores} {
+		if err := w.apply(ctx, b); err != nil {
+			clear(w.offsets) // the replica may have lost its pending offsets
+			return err
+		}
+	}
+	w.remember(stores.Offsets)
+	w.note(func(p *progress) {
+		changes := len(batch.Chunks) + len(stores.Offsets)
+		if changes > 0 || position > p.read {
+			p.movedAt, p.failure = time.Now(), nil
+		}
+		p.next, p.read = t.next, max(p.read, t.next, position)
+		p.changes, p.raised = p.changes+uint64(changes), p.raised+raised
+	})
+	return nil
+}
+
+func (w *worker) apply(ctx context.Context, b *replication.MirrorBatch) error {
+	if len(b.Chunks)+len(b.Sequences)+len(b.Offsets) == 0 && b.Position == 0 {
+		return nil
+	}
+	replica, err := w.replica()
+	if err == nil {
+		_, err = await(ctx, func(done func(bool, error)) { replica.BeginMirror(b, func(err error) { done(true, err) }) })
+	}
+	return err
+}
+
+func (w *worker) remember(changes []replication.TrackingChange) {
+	if len(w.offsets) > rememberedMax {
+		clear(w.offsets)
+	}
+	for _, c := range changes {
+		if w.offsets[c.Reference] = c.Offset; c.Forget {
+			delete(w.offsets, c.Reference)
+		}
+	}
+}
+
+// level records that the mirror has all that the source had at a time.
+func (w *worker) level(at time.Time) {
+	w.note(func(p *progress) { p.levelAt, p.failure, p.read = at, nil, max(p.read, p.end) })
+}
+
+// compareTimeout bounds the wait for a mirror to become level.
+const compareTimeout = 15 * time.Second
+
+// compare waits until the mirror has all that the source has now.
+func (w *worker) compare(ctx context.Context) error {
+	if !w.copies() {
+		m := w.status()
+		return fmt.Errorf("it is %s: %s", m.State, m.Reason)
+	}
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, compareTimeout)
+	defer cancel()
+	select {
+	case w.hurry <- struct{}{}:
+	default:
+	}
+	for tick := time.Tick(20 * time.Millisecond); ; {
+		switch p := w.seen(); {
+		case p.levelAt.After(began):
+			return nil
+		case p.failedAt.After(began) && p.failure != nil:
+			return p.failure
+		case ctx.Err() != nil:
+			return fmt.Errorf("it is still %d offsets behind its source", p.behind())
+		}
+		<-tick
+	}
+}
+
+func (p *progress) behind() uint64 { return uint64(p.end - min(p.read, p.end)) }
+
+// status describes the mirror.
+func (w *worker) status() Mirror {
+	m, p := describe(w.stream, w.source != nil), w.seen()
+	m.LevelAt, m.Behind, m.RaisedTimestamps = p.levelAt.UTC(), p.behind(), p.raised
+	if replica, err := w.replica(); err == nil {
+		_, next := replica.Committed()
+		m.Next = uint64(max(next, p.next))
+	}
+	if w.source != nil {
+		m.LagSeconds = time.Since(latest(p.started, p.levelAt)).Seconds()
+	}
+	switch {
+	case !w.copies():
+		return m
+	case p.failure != nil:
+		m.State, m.Reason = stateAfter(p.failure), p.failure.Error()
+	case time.Since(p.levelAt) < levelFor:
+		m.State = Level
+	default:
+		m.State = Copying
+	}
+	m.Stuck = !m.State.stopped() && time.Since(latest(p.started, p.levelAt, p.movedAt)) > stuckAfter
+	return m
+}
+
+func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
+
+// stateAfter returns the state of a mirror whose last attempt has failed with err.
+func stateAfter(err error) State {
+	if halt, ok := errors.AsType[*haltError](err); ok {
+		return haltedState(halt.Halt)
+	}
+	switch {
+	case errors.Is(err, errMissing):
+		return Missing
+	case errors.Is(err, admin.ErrSource):
+		return Unreachable
+	}
+	return Copying // the trouble is on this side
+}
