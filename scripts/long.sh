@@ -31,6 +31,14 @@ integration() { # folder pattern variable=value…
   env "${@:3}" go test -tags cases "./integration/$1" -run "$2" -count 1 -timeout 60m -v
 }
 
+mirrors() { # RabbitMQ's folder, pattern, variable=value…
+  env RABBITMQ="$1" "${@:3}" go -C integration/goclient test -run "$2" -count 1 -timeout 60m -v
+}
+
+debian_mirrors() {
+  scripts/rabbitmq-debian.sh "$PWD/build/rabbitmq-debian" && mirrors "$PWD/build/rabbitmq-debian" '^TestMirror_'
+}
+
 # The steps that measure times come first. They need a quiet machine.
 step thousand integration cases/limits '^TestThousand_' THOUSAND=1000 STARVED=20
 step bench make bench
@@ -38,6 +46,7 @@ step bench-peers make bench-peers
 step bench-release make bench-peers ROWS=release ROUNDS=5 TIME=3s
 step bench-cluster make bench-peers ROWS=cluster ROUNDS=1
 step bench-amqp env RABBITMQ="${RABBITMQ:-$PWD/build/rabbitmq}" AMQP_ROUNDS=5 go -C integration/goclient test -run '^TestAMQPSpeed$' -count 1 -v # needs micromamba
+step mirror-speed mirrors "${RABBITMQ:-$PWD/build/rabbitmq}" '^TestMirrorSpeed_' MIRROR_MB="${MIRROR_MB:-1000,10000}" MIRROR_STREAMS="${MIRROR_STREAMS:-1000}"
 step bench-tls make bench OF=tls
 step bench-tracking make bench OF=tracking
 step start make bench OF=start
@@ -52,6 +61,8 @@ step overtake env OVERTAKE_HOURS=24 OVERTAKE_MANY_HOURS=3 go test ./integration/
 step clients make clients
 step rabbit-hole go -C integration/goclient test -run '^TestRabbitHole_' -count 1 -v
 step rabbitmq env RABBITMQ="${RABBITMQ:-$PWD/build/rabbitmq}" go -C integration/goclient test -run '^TestRabbitMQ_' -count 1 -timeout 30m -v # needs micromamba
+step mirror-rabbitmq mirrors "${RABBITMQ:-$PWD/build/rabbitmq}" '^TestMirror_'
+step mirror-rabbitmq-3.10 debian_mirrors # needs Debian 12, and root for Erlang
 for seed in {1..10}; do # odd seeds have three nodes, and even seeds five
   step "torture-$seed" make torture SEED="$seed" TIME=4m
 done

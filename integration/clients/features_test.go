@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/amqp"
+	"github.com/millrace/millrace/wire/osiris/osiristest"
 )
 
 var features = []struct {
@@ -26,6 +27,7 @@ var features = []struct {
 	{"filter", filter},
 	{"super stream group", func(t *testing.T, p program) { superStreamGroup(t, p, harness.Start(t)) }},
 	{"stored offsets", storedOffsets},
+	{"mirror of RabbitMQ", mirrorOfRabbit},
 	{"TLS", overTLS},
 	{"reconnection", reconnection},
 }
@@ -218,6 +220,27 @@ func storedOffsets(t *testing.T, p program) {
 			return err == nil && offset == uint64(first+99)
 		})
 		consumer.kill()
+	}
+}
+
+// The consumer's offset comes from RabbitMQ, and a hole follows it.
+func mirrorOfRabbit(t *testing.T, p program) {
+	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
+	offsetOf := func(n int) chunk.Offset { return chunk.Offset(n + n/10) }
+	for n := 0; n < 200; n += 10 {
+		messages := osiristest.Chunk{Offset: offsetOf(n), Timestamp: 1}
+		for i := range 10 {
+			messages.Entries = append(messages.Entries, chunk.AppendSimple(nil, client.WrapData(nil, fmt.Append(nil, n+i))))
+		}
+		stored := osiristest.Offset("reader", uint64(offsetOf(min(n+9, 99))))
+		source.Append(stream, messages, osiristest.Chunk{Type: chunk.Delta, Offset: offsetOf(n) + 10, Items: [][]byte{stored}})
+	}
+	site.Run("mirror create old", source.Flags...)
+	site.Run("mirror status old --wait")
+	site.Run("mirror promote old --force")
+	consumer := p.play(t, "consume-stored", site.Stream)
+	for n := 100; n < 200; n++ {
+		consumer.expect(fmt.Sprintf("message %s %d %d", stream, offsetOf(n), n))
 	}
 }
 

@@ -11,8 +11,10 @@ import (
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/amqp"
+	"github.com/millrace/millrace/wire/osiris/osiristest"
 )
 
 const (
@@ -105,6 +107,13 @@ func TestActions(t *testing.T) {
 	for _, step := range []string{"policyActions", "streamActions", "superStreamActions", "consumerActions", "nodeActions", "userActions"} {
 		b.do(step)
 	}
+	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: c.Nodes[0]}
+	source.Replace("copied", osiristest.Chunk{Entries: osiristest.Messages("a")})
+	site.Run("mirror create old", source.Flags...)
+	site.Await("copied", "level", 1)
+	source.Replace("copied", osiristest.Chunk{Offset: 5, Entries: osiristest.Messages("b")})
+	rig.Eventually(t, "the mirror halts", func() bool { return strings.Contains(c.Leader("copied").Log(), "a mirror stops") })
+	b.do("mirrorActions")
 	// The command line must know every command and flag that the console has shown.
 	for _, line := range b.do("shownCommands") {
 		words := strings.Fields(line)

@@ -29,6 +29,8 @@ type rabbit struct {
 	env    []string
 	amqp   string // host:port
 	pid    int
+	dir    string
+	kill   func()
 }
 
 func freePort() string {
@@ -37,8 +39,9 @@ func freePort() string {
 	return strconv.Itoa(l.Addr().(*net.TCPAddr).Port)
 }
 
-// startRabbit installs RabbitMQ 4 into the folder that RABBITMQ names, unless it is there.
-func startRabbit(t *testing.T) *rabbit {
+// startRabbit installs RabbitMQ 4 into the folder that RABBITMQ names, unless it is there. More
+// lines for rabbitmq.conf also turn on the stream plugin.
+func startRabbit(t *testing.T, settings ...string) *rabbit {
 	prefix := os.Getenv("RABBITMQ")
 	if prefix == "" {
 		t.Skip("set RABBITMQ to an absolute path, into which micromamba installs RabbitMQ")
@@ -50,9 +53,13 @@ func startRabbit(t *testing.T) *rabbit {
 		}
 	}
 	dir, port, epmd, amqp := t.TempDir(), freePort(), freePort(), "127.0.0.1:"+freePort()
+	plugins := "rabbitmq_management"
+	if len(settings) > 0 {
+		plugins += ",rabbitmq_stream"
+	}
 	for name, text := range map[string]string{
-		"rabbit.conf": "listeners.tcp.1 = " + amqp + "\nmanagement.tcp.ip = 127.0.0.1\nmanagement.tcp.port = " + port + "\nlog.console.level = critical\n",
-		"plugins":     "[rabbitmq_management].\n",
+		"rabbit.conf": "listeners.tcp.1 = " + amqp + "\nmanagement.tcp.ip = 127.0.0.1\nmanagement.tcp.port = " + port + "\nlog.console.level = critical\n" + strings.Join(settings, "\n") + "\n",
+		"plugins":     "[" + plugins + "].\n",
 	} {
 		must(0, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
@@ -65,16 +72,29 @@ func startRabbit(t *testing.T) *rabbit {
 		"RABBITMQ_MNESIA_BASE=" + dir, "RABBITMQ_LOG_BASE=" + dir, "RABBITMQ_LOGS=-", "RABBITMQ_SCHEDULER_BIND_TYPE=u",
 		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=" + loopback, "RABBITMQ_CTL_ERL_ARGS=" + loopback,
 	}}
-	for _, cmd := range []*exec.Cmd{exec.Command(prefix+"/bin/epmd", "-address", "127.0.0.1", "-port", epmd), exec.Command(server)} {
-		cmd.Dir, cmd.Env, cmd.Stdout = dir, r.env, os.Stdout
-		t.Cleanup(must(speed.Start(cmd)))
-		r.pid = cmd.Process.Pid
-	}
+	r.dir = dir
+	r.launch(exec.Command(prefix+"/bin/epmd", "-address", "127.0.0.1", "-port", epmd))
+	r.start()
+	return r
+}
+
+func (r *rabbit) launch(cmd *exec.Cmd) (kill func()) {
+	cmd.Dir, cmd.Env, cmd.Stdout = r.dir, r.env, os.Stdout
+	kill = must(speed.Start(cmd))
+	r.t.Cleanup(kill)
+	r.pid = cmd.Process.Pid
+	return kill
+}
+
+// start starts the broker, and waits for its management API.
+func (r *rabbit) start() {
+	t := r.t
+	r.kill = r.launch(exec.Command(filepath.Join(r.prefix, "lib/rabbitmq/sbin/rabbitmq-server")))
 	for end := time.Now().Add(10 * time.Minute); ; time.Sleep(time.Second) {
 		overview, err := r.Overview()
 		if err == nil {
 			t.Log("RabbitMQ", overview.RabbitMQVersion)
-			return r
+			return
 		}
 		if time.Now().After(end) {
 			t.Fatal(err)

@@ -85,6 +85,15 @@ export async function nodeActions() {
   await row("events", /connection closed.*guest\s*n1/).waitFor();
 }
 
+export async function mirrorActions() {
+  await open("mirrors");
+  await row("mirrors", /copied.*overtaken.*offsets 1 to 4/).waitFor();
+  await act(button("Accept gap"), "mirror resume old --stream copied --accept-gap", { warns: "for good", confirm: "copied" });
+  await row("mirrors", /copied.*level\s*6/).waitFor();
+  await act(button("Promote"), "mirror promote old", { warns: "opens 1 stream", confirm: "old" });
+  await see("There are no feeds");
+}
+
 export async function policyActions() {
   await open("policies");
   await act(button("Add policy"), "policy set sensors '^sensor-' --max-age 2w", {

@@ -17,6 +17,7 @@ const pages = async () => [
   ["exchange?name=amq.topic", "order.#"],
   ["super-stream?name=invoices", "invoices-asia"],
   ["policies", "invoices-", "max-age 30D"],
+  ["mirrors", "There are no feeds"],
   ["consumers", "billing", "waiting", "is active"],
   ["connections", "worker-2"],
   ["nodes", "n3", "Open descriptors"],

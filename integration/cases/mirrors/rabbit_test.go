@@ -1,0 +1,188 @@
+//go:build cases
+
+package mirrors
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/node/mirror"
+	"github.com/millrace/millrace/segstore/chunk"
+	ot "github.com/millrace/millrace/wire/osiris/osiristest"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func same(t *testing.T, what string, got, want any) {
+	t.Helper()
+	if fmt.Sprint(got) != fmt.Sprint(want) {
+		t.Fatalf("%s:\n got %v\nwant %v", what, got, want)
+	}
+}
+
+var began = chunk.Timestamp(time.Now().Add(-time.Hour).UnixMilli())
+
+// user is a chunk with one message, of publisher "p". Its sequence is 100 above its offset.
+func user(offset chunk.Offset, text string) ot.Chunk {
+	return ot.Chunk{Offset: offset, Timestamp: began + chunk.Timestamp(offset), Entries: ot.Messages(text), Items: [][]byte{ot.Sequence("p", uint64(offset)+100)}}
+}
+
+func delta(offset chunk.Offset, stored uint64) ot.Chunk {
+	return ot.Chunk{Type: chunk.Delta, Offset: offset, Timestamp: began, Items: [][]byte{ot.Offset("c", stored)}}
+}
+
+func snapshot(offset chunk.Offset, items ...[]byte) ot.Chunk {
+	return ot.Chunk{Type: chunk.Snapshot, Offset: offset, Timestamp: began, Items: items}
+}
+
+func offsetsOf(list []rig.Message) (offsets []uint64) {
+	for _, m := range list {
+		offsets = append(offsets, m.Offset)
+	}
+	return offsets
+}
+
+// publish sends one message with a publishing id, and waits for its confirm.
+func publish(t *testing.T, conn *client.Conn, stream, reference string, id uint64) {
+	t.Helper()
+	p, err := conn.DeclarePublisher(t.Context(), client.PublisherConfig{Stream: stream, Reference: reference})
+	must(t, err)
+	must(t, p.Send(id, make([]byte, 15_000)))
+	must(t, p.Drain(t.Context()))
+	must(t, p.Close(t.Context()))
+}
+
+func TestFromRabbit_keepsOffsetsTimestampsAndTracking(t *testing.T) {
+	t.Parallel()
+	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
+	large := strings.Repeat("x", chunk.DataLengthTarget*2/3)
+	source.Replace("s",
+		snapshot(9, ot.SnapshotSequence("gone", 2, 7), ot.SnapshotSequence("first", 9, 1), ot.Offset("zero", 0)),
+		ot.Chunk{Offset: 10, Timestamp: began + 20, Entries: ot.Messages(large, large), Filter: make([]byte, 16)},
+		delta(12, 10), delta(13, 11), user(14, "an earlier timestamp"), delta(15, 14))
+	site.Run("mirror create old", source.Flags...)
+	same(t, "raised timestamps", site.Await("s", mirror.Level, 15).RaisedTimestamps, 1)
+
+	// A restart finds the last chunk again. A consumer's own offset stays until the source's changes.
+	site.Kill()
+	site.Restart()
+	site.Await("s", mirror.Level, 15)
+	conn := site.Connect()
+	must(t, conn.StoreOffset("c", "s", 3))
+	source.Append("s", user(16, "live"))
+	site.Await("s", mirror.Level, 17)
+	stored, err := conn.QueryOffset(t.Context(), "c", "s")
+	same(t, "the consumer's offset", fmt.Sprint(stored, err), "3 <nil>")
+	source.Append("s", delta(17, 16))
+	if list := site.Run("tracking list s"); strings.Contains(list, "mirror") {
+		t.Errorf("the position is listed:\n%s", list)
+	}
+
+	site.Expect(0, "1 stream promoted", "mirror promote old")
+	same(t, "tracking", rig.Tracking(t, conn, "s", "gone", "first", "zero", "c", "p"), "gone published 7; first published 1; zero stored 0; c stored 16; p published 116")
+	publish(t, conn, "s", "p", 116)
+	publish(t, conn, "s", "p", 117)
+	all := rig.Messages(t, conn, "s", 0, 18)
+	same(t, "offsets", offsetsOf(all), []int{10, 11, 14, 16, 17})
+	same(t, "timestamps", []int64{all[1].Timestamp, all[2].Timestamp}, []chunk.Timestamp{began + 20, began + 20})
+	same(t, "a subscription inside a hole", offsetsOf(rig.Messages(t, conn, "s", 12, 15)), []int{14})
+	site.Expect(0, `"stored_offsets": 2`, "stream describe s -o json")
+	site.Expect(0, "[]", "mirror list -o json")
+}
+
+func TestFromRabbit_stopsAndNeverSkips(t *testing.T) {
+	t.Parallel()
+	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
+	log := []ot.Chunk{user(0, "a"), user(1, "b"), delta(2, 1), delta(3, 1)}
+	later := user(1, "b")
+	later.Timestamp += 1000
+	cases := map[string]struct {
+		state mirror.State
+		log   []ot.Chunk
+	}{
+		"shorter":       {mirror.Diverged, log[:1]},
+		"empty":         {mirror.Diverged, nil},
+		"longer":        {mirror.Diverged, []ot.Chunk{user(0, "a"), user(1, "other"), user(2, "c")}},
+		"same-bytes":    {mirror.Diverged, []ot.Chunk{user(0, "a"), later, user(2, "c")}},
+		"hole-in-place": {mirror.Diverged, []ot.Chunk{user(0, "a"), delta(1, 0), user(2, "c")}},
+		"lost":          {mirror.Overtaken, []ot.Chunk{snapshot(5, ot.SnapshotSequence("p", 4, 104)), user(6, "c")}},
+		"all-copied":    {mirror.Level, []ot.Chunk{snapshot(4), user(5, "c")}},
+		"lost-tracking": {mirror.Level, []ot.Chunk{user(0, "a"), user(1, "b"), user(2, "c")}},
+		"deleted":       {mirror.Missing, nil},
+	}
+	for name := range cases {
+		source.Replace(name, log...)
+	}
+	site.Run("mirror create old", source.Flags...)
+	site.Run("mirror status old --wait")
+	source.SetDown(true)
+	site.Await("lost", mirror.Unreachable, 2)
+	for name, c := range cases {
+		source.Replace(name, c.log...)
+	}
+	source.Delete("deleted")
+	source.SetDown(false)
+	for name, c := range cases {
+		if m := site.Await(name, c.state, 0); c.state != mirror.Level && m.Next != 2 {
+			t.Errorf("%s has gone on to %d", name, m.Next)
+		}
+	}
+	site.Await("all-copied", mirror.Level, 6)
+	site.Await("lost-tracking", mirror.Level, 3)
+	site.Expect(7, "nothing was promoted", "mirror promote old")
+	if n, err := site.Metric("/metrics", `millrace_mirrors{feed="old",state="diverged"}`); n != 5 {
+		t.Errorf("the metric counts %v (%v)", n, err)
+	}
+
+	// A halt outlasts a restart, and a source that would fit again.
+	rig.Eventually(t, "the halts are recorded", func() bool { return strings.Count(site.Log(), "a mirror stops") == 5 })
+	site.Kill()
+	source.Replace("shorter", log...)
+	site.Restart()
+	site.Await("all-copied", mirror.Level, 6)
+	site.Expect(1, "not overtaken", "mirror resume old --stream shorter --accept-gap")
+	site.Run("mirror resume old --stream shorter")
+	site.Await("shorter", mirror.Level, 2)
+	site.Run("mirror resume old --stream lost --accept-gap")
+	site.Await("lost", mirror.Level, 7)
+	same(t, "offsets around the gap", offsetsOf(rig.Messages(t, site.Connect(), "lost", 0, 7)), []int{0, 1, 6})
+	source.Replace("lost", user(9, "d"))
+	site.Await("lost", mirror.Overtaken, 7)
+}
+
+// RabbitMQ's snapshot counts the messages of the next chunk. If they never arrive, the publisher
+// must be able to send them again.
+func TestFromRabbit_forcedAfterASnapshot(t *testing.T) {
+	t.Parallel()
+	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
+	for _, name := range []string{"cut", "resumed"} {
+		source.Replace(name, user(0, "a"), snapshot(1, ot.SnapshotSequence("p", 1, 101), ot.Offset("c", 0)))
+	}
+	site.Run("mirror create old", source.Flags...)
+	site.Run("mirror status old --wait")
+	source.SetDown(true)
+	site.Expect(7, "can't be read", "mirror promote old --stream cut")
+	site.Run("mirror promote old --stream cut --force")
+	conn := site.Connect()
+	same(t, "tracking", rig.Tracking(t, conn, "cut", "p", "c"), "p published 100; c stored 0")
+	publish(t, conn, "cut", "p", 101)
+	same(t, "offsets", offsetsOf(rig.Messages(t, conn, "cut", 0, 2)), []int{0, 1})
+
+	source.Append("resumed", ot.Chunk{Offset: 2, Timestamp: began, Entries: ot.Messages("b")})
+	source.SetDown(false)
+	site.Await("resumed", mirror.Level, 3)
+	site.Run("backup", filepath.Join(t.TempDir(), "backup"))
+	site.Run("mirror promote old --force")
+	same(t, "tracking", rig.Tracking(t, conn, "resumed", "p"), "p published 101")
+}

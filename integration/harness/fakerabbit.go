@@ -1,0 +1,198 @@
+package harness
+
+import (
+	"encoding/json"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strconv"
+	"sync"
+	"testing"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/osiris/osiristest"
+)
+
+// FakeRabbit answers what a mirror asks of RabbitMQ, from logs that a test writes chunk by chunk.
+// It accepts every login. The tests in integration/goclient make the same checks with the real one.
+type FakeRabbit struct {
+	// Flags are those of `millrace mirror create`.
+	Flags []string
+
+	addr     *net.TCPAddr
+	mu       sync.Mutex // guards all below, and the sessions' fields
+	logs     map[string][]osiristest.Chunk
+	sessions map[*fakeSession]bool
+	down     bool
+}
+
+type fakeSession struct {
+	raw           *client.Raw
+	subscriptions map[uint8]*fakeSubscription
+}
+
+type fakeSubscription struct {
+	stream string
+	at     int // index of the next chunk
+	credit int
+	all    bool
+}
+
+// StartFakeRabbit starts one without streams.
+func StartFakeRabbit(t testing.TB) *FakeRabbit {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := &FakeRabbit{addr: l.Addr().(*net.TCPAddr), logs: map[string][]osiristest.Chunk{}, sessions: map[*fakeSession]bool{}}
+	api := httptest.NewServer(http.HandlerFunc(r.definitions))
+	r.Flags = []string{"--from", "rabbitmq-stream://mover@" + l.Addr().String(), "--from-http", api.URL}
+	t.Cleanup(func() {
+		l.Close()
+		api.Close()
+		r.SetDown(true)
+	})
+	go func() {
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			go r.serve(&fakeSession{client.NewRaw(conn), map[uint8]*fakeSubscription{}})
+		}
+	}()
+	return r
+}
+
+// Replace gives a stream another log, and ends all connections. No chunks is an empty stream.
+func (r *FakeRabbit) Replace(stream string, log ...osiristest.Chunk) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.logs[stream] = slices.Clone(log)
+	r.hangUp()
+}
+
+// Append continues a stream's log.
+func (r *FakeRabbit) Append(stream string, chunks ...osiristest.Chunk) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.logs[stream] = append(r.logs[stream], chunks...)
+	for s := range r.sessions {
+		r.deliver(s)
+	}
+}
+
+// Delete removes a stream.
+func (r *FakeRabbit) Delete(stream string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.logs, stream)
+	r.hangUp()
+}
+
+// SetDown ends all connections of the stream port. While down is true, it ends new ones too.
+func (r *FakeRabbit) SetDown(down bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.down = down
+	r.hangUp()
+}
+
+func (r *FakeRabbit) hangUp() {
+	for s := range r.sessions {
+		s.raw.Close()
+	}
+	clear(r.sessions)
+}
+
+func (r *FakeRabbit) definitions(w http.ResponseWriter, _ *http.Request) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	queues := []any{}
+	for name := range r.logs {
+		queues = append(queues, map[string]any{"name": name, "arguments": map[string]string{"x-queue-type": "stream"}})
+	}
+	_ = json.NewEncoder(w).Encode(map[string]any{"queues": queues}) // the node may be gone
+}
+
+func (r *FakeRabbit) serve(s *fakeSession) {
+	defer s.raw.Close()
+	r.mu.Lock()
+	r.sessions[s] = !r.down
+	r.mu.Unlock()
+	for going := true; going; {
+		payload, err := s.raw.Next()
+		if err != nil {
+			return
+		}
+		command, err := wire.FromClient(payload)
+		r.mu.Lock()
+		if going = err == nil && r.sessions[s] && s.raw.Send(r.answer(s, command)...) == nil; going {
+			r.deliver(s)
+		}
+		r.mu.Unlock()
+	}
+}
+
+func (r *FakeRabbit) answer(s *fakeSession, command wire.Command) []wire.Command {
+	ok := func(correlation uint32) wire.Command {
+		return &wire.Response{To: command.Key(), Correlation: correlation, Code: wire.CodeOK}
+	}
+	switch q := command.(type) {
+	case *wire.PeerProperties:
+		return []wire.Command{&wire.PeerPropertiesResponse{Correlation: q.Correlation, Code: wire.CodeOK, Properties: wire.PropertiesOf("product", "RabbitMQ", "version", "3.10.8")}}
+	case *wire.SaslHandshake:
+		return []wire.Command{&wire.SaslHandshakeResponse{Correlation: q.Correlation, Code: wire.CodeOK, Mechanisms: wire.StringsOf("PLAIN")}}
+	case *wire.SaslAuthenticate:
+		return []wire.Command{ok(q.Correlation), &wire.Tune{}}
+	case *wire.Open:
+		at := wire.PropertiesOf("advertised_host", "127.0.0.1", "advertised_port", strconv.Itoa(r.addr.Port))
+		return []wire.Command{&wire.OpenResponse{Correlation: q.Correlation, Code: wire.CodeOK, Properties: at}}
+	case *wire.Metadata:
+		stream := wire.StreamMetadata{Stream: q.Streams.Slice()[0], Code: wire.CodeOK}
+		if _, exists := r.logs[stream.Stream]; !exists {
+			stream.Code = wire.CodeStreamDoesNotExist
+		}
+		return []wire.Command{&wire.MetadataResponse{
+			Correlation: q.Correlation, Brokers: wire.BrokersOf(wire.Broker{Host: "127.0.0.1", Port: uint32(r.addr.Port)}), Streams: wire.StreamsMetadataOf(stream),
+		}}
+	case *wire.Subscribe:
+		selector, _ := q.Properties.Get("chunk_selector")
+		s.subscriptions[q.SubscriptionID] = &fakeSubscription{q.Stream, attach(r.logs[q.Stream], q.Offset), int(q.Credit), selector == "all"}
+		return []wire.Command{ok(q.Correlation)}
+	case *wire.Credit:
+		if sub := s.subscriptions[q.SubscriptionID]; sub != nil {
+			sub.credit += int(q.Credit)
+		}
+	case *wire.Unsubscribe:
+		delete(s.subscriptions, q.SubscriptionID)
+		return []wire.Command{ok(q.Correlation)}
+	case *wire.Close:
+		return []wire.Command{ok(q.Correlation)}
+	}
+	return nil
+}
+
+// attach returns the index at which a subscription starts. One beyond the end gets what comes next.
+func attach(log []osiristest.Chunk, spec wire.OffsetSpec) int {
+	at := len(log)
+	for i, c := range log {
+		switch {
+		case spec.Type == wire.OffsetLast && c.Type == chunk.User:
+			at = i
+		case spec.Type == wire.OffsetFirst, spec.Type == wire.OffsetAt && spec.Offset < uint64(c.Offset)+uint64(c.Records()):
+			return i
+		}
+	}
+	return at
+}
+
+func (r *FakeRabbit) deliver(s *fakeSession) {
+	for id, sub := range s.subscriptions {
+		for log := r.logs[sub.stream]; sub.credit > 0 && sub.at < len(log); sub.at++ {
+			if c := log[sub.at]; sub.all || c.Type == chunk.User {
+				sub.credit--
+				_ = s.raw.Send(&wire.Deliver{Version: 1, SubscriptionID: id, Chunk: c.Delivered()}) // serve notices the end
+			}
+		}
+	}
+}
