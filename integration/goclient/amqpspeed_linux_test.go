@@ -28,7 +28,12 @@ const (
 type contestant struct {
 	name, addr string
 	pid        int
-	rates, cpu map[string][]float64 // by job: messages a second, and microseconds for a message
+	// By job: messages a second, and the microseconds of the broker and the client for a message.
+	rates, cpu, clientCPU map[string][]float64
+}
+
+func (c *contestant) forget() {
+	c.rates, c.cpu, c.clientCPU = map[string][]float64{}, map[string][]float64{}, map[string][]float64{}
 }
 
 // TestAMQPSpeed publishes with confirms and consumes over AMQP 0-9-1, on Millrace and on RabbitMQ's
@@ -38,23 +43,22 @@ func TestAMQPSpeed(t *testing.T) {
 	if os.Getenv("AMQP_ROUNDS") == "" {
 		t.Skip("make long STEP=bench-amqp runs this test")
 	}
-	rounds, messages := must(strconv.Atoi(os.Getenv("AMQP_ROUNDS"))), must(strconv.Atoi(cmp.Or(os.Getenv("AMQP_MESSAGES"), "200000")))
+	rounds, messages := must(strconv.Atoi(os.Getenv("AMQP_ROUNDS"))), must(strconv.Atoi(cmp.Or(os.Getenv("AMQP_MESSAGES"), "100000")))
 	peer, node := startRabbit(t), harness.Start(t, "--amqp-addr", "127.0.0.1:0")
-	ours := &contestant{"Millrace", node.AMQP, node.PID(), map[string][]float64{}, map[string][]float64{}}
-	theirs := &contestant{"RabbitMQ", peer.amqp, peer.pid, map[string][]float64{}, map[string][]float64{}}
+	ours := &contestant{name: "Millrace", addr: node.AMQP, pid: node.PID()}
+	theirs := &contestant{name: "RabbitMQ", addr: peer.amqp, pid: peer.pid}
 	for round := range 1 + rounds {
 		for _, c := range []*contestant{ours, theirs} {
-			c.play(t, fmt.Sprint("round-", round), messages)
-			if round == 0 { // it warms the broker up
-				clear(c.rates)
-				clear(c.cpu)
+			if round <= 1 { // round 0 only warms the broker up
+				c.forget()
 			}
+			c.play(t, fmt.Sprint("round-", round), messages)
 		}
 	}
 	for _, job := range []string{"publishing with confirms", "consuming"} {
 		for _, c := range []*contestant{ours, theirs} {
-			t.Logf("FIGURE AMQP %s, %s: %.0f messages/s (%.0f to %.0f), %.1f µs of the broker's CPU for a message", job, c.name,
-				speed.Median(c.rates[job]), speed.Quantile(c.rates[job], 0), speed.Quantile(c.rates[job], 1), speed.Median(c.cpu[job]))
+			t.Logf("FIGURE AMQP %s, %s: %.0f messages/s (%.0f to %.0f), CPU for a message: broker %.1f µs, client %.1f µs", job, c.name,
+				speed.Median(c.rates[job]), speed.Quantile(c.rates[job], 0), speed.Quantile(c.rates[job], 1), speed.Median(c.cpu[job]), speed.Median(c.clientCPU[job]))
 		}
 		ratio := speed.Median(ours.rates[job]) / speed.Median(theirs.rates[job])
 		t.Logf("FIGURE AMQP %s: %.2f times RabbitMQ's speed", job, ratio)
@@ -77,10 +81,12 @@ func (c *contestant) play(t *testing.T, stream string, messages int) {
 
 func (c *contestant) measure(job string, messages int, work func()) {
 	syscall.Sync() // so that nobody waits for what the other broker has left unwritten
-	used, began := must(speed.CPUTime(c.pid)), time.Now()
+	perMessage := func(pid int) float64 { return float64(must(speed.CPUTime(pid)).Microseconds()) / float64(messages) }
+	broker, client, began := perMessage(c.pid), perMessage(os.Getpid()), time.Now()
 	work()
 	c.rates[job] = append(c.rates[job], float64(messages)/time.Since(began).Seconds())
-	c.cpu[job] = append(c.cpu[job], float64((must(speed.CPUTime(c.pid))-used).Microseconds())/float64(messages))
+	c.cpu[job] = append(c.cpu[job], perMessage(c.pid)-broker)
+	c.clientCPU[job] = append(c.clientCPU[job], perMessage(os.Getpid())-client)
 }
 
 func publishConfirmed(t *testing.T, channel *amqp.Channel, stream string, messages int) {
