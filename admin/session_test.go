@@ -7,6 +7,8 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/admission/logins"
+	"github.com/millrace/millrace/internal/admission/tokens"
+	"github.com/millrace/millrace/internal/admission/tokens/tokentest"
 )
 
 func TestSessionStore_limits(t *testing.T) {
@@ -31,5 +33,29 @@ func TestSessionStore_limits(t *testing.T) {
 		time.Sleep(time.Second)
 		want("an expired session", other, false)
 		want("the newest session", newest, true)
+	})
+}
+
+func TestSessionStore_aSessionEndsWithItsToken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		issuer := tokentest.New(t)
+		verifier, err := tokens.New(tokens.Config{JWKS: issuer.KeysFile(), ResourceServerID: tokentest.Audience})
+		if err != nil {
+			t.Fatal(err)
+		}
+		go verifier.Run(t.Context(), func(error) {})
+		guard := logins.New(logins.Config{Tokens: verifier, Patience: time.Minute, Stored: func(string) (string, bool) { return "", false }})
+		id, err := guard.Token(t.Context(), logins.Origin{}, []byte(issuer.Token("ann", "tag:management")))
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := newSessionStore(nil)
+		secrets := s.Begin(id, nil)
+		for _, valid := range []bool{true, false} {
+			time.Sleep(time.Hour - time.Second)
+			if _, ok := s.User(secrets); ok != valid {
+				t.Errorf("at %v, valid is %t", time.Now(), ok)
+			}
+		}
 	})
 }

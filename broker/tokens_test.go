@@ -13,6 +13,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
+const tokenConnectionsMax = 20
+
 // withTokens runs a test in virtual time, with a broker that takes an issuer's tokens and has the
 // streams a and b.
 func withTokens(t *testing.T, test func(*testing.T, *server, *tokentest.Issuer)) {
@@ -23,7 +25,7 @@ func withTokens(t *testing.T, test func(*testing.T, *server, *tokentest.Issuer))
 			t.Fatal(err)
 		}
 		go verifier.Run(t.Context(), func(error) {})
-		node, config := newFakeNode(t, vfstest.NewMem(), "data"), broker.Config{NodeName: nodeName}
+		node, config := newFakeNode(t, vfstest.NewMem(), "data"), broker.Config{NodeName: nodeName, Connections: tokenConnectionsMax}
 		h := startGuarded(t, config, node, node, nil, guardOf(config, node, verifier))
 		h.fakeNode = node
 		boss := h.open(t)
@@ -150,5 +152,19 @@ func TestTokens_aLocalUserWithThePrefixExcludesTheToken(t *testing.T) {
 			p.advance(2, "", "", nil)
 			p.wantCode(p.ask(plain(1, "oauth:ann", secret)), want)
 		}
+	})
+}
+
+// The cluster has one local user, who alone could take all connections.
+func TestTokens_aUserLeavesConnectionsForOthers(t *testing.T) {
+	withTokens(t, func(t *testing.T, h *server, issuer *tokentest.Issuer) {
+		token := issuer.Token("guest", "read:*/*")
+		for range tokenConnectionsMax * 9 / 10 {
+			h.openWith(t, token)
+		}
+		p := h.dial(t)
+		p.advance(4, "", token, &wire.Tune{})
+		p.wantCode(p.ask(&wire.Open{VirtualHost: "/"}), wire.CodePreconditionFailed)
+		h.open(t)
 	})
 }
