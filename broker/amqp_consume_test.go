@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/wire"
@@ -75,6 +76,42 @@ func TestAMQP_prefetchIsCredit(t *testing.T) {
 		p.wantDeliveries("4:e")
 		p.send(1, &amqp091.BasicAck{DeliveryTag: 5})
 		p.wantException(406, "unknown delivery tag 5")
+	})
+}
+
+func TestAMQP_offsetsHaveHoles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := filled(t, h)
+		h.replica(t, "s").leaveHole(95)
+		p.publish("s", "f", "g")
+		p.wantAcks(7)
+		p.consume("s", "in the hole", 9, "x-stream-offset", 50)
+		p.wantDeliveries("100:f", "101:g")
+		for _, messages := range [][]string{{"4:e"}, {"100:f"}, {"101:g"}} {
+			c := h.openAMQP(t)
+			c.consume("s", "app", 1, "x-stream-offset", 4, automaticTracking, true)
+			c.wantDeliveries(messages...)
+			c.send(1, &amqp091.BasicAck{DeliveryTag: 1})
+			synctest.Wait()
+		}
+	})
+}
+
+func TestAMQP_consumerLeavesAFollowerThatIsBehind(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := filled(t, h)
+		p.consume("s", "reading", 1, "x-stream-offset", "first")
+		p.wantDeliveries("0:a")
+		p.consume("s", "waiting", 1)
+		p.wantSilence()
+		stream, _ := h.View().Stream("/", "s")
+		h.broker.SetBehind(replication.Behind{nodeName: {stream.Incarnation}})
+		if got := want[*amqp091.BasicCancel](p); got.Tag != "waiting" {
+			t.Errorf("%q is cancelled", got.Tag)
+		}
+		p.wantSilence()
 	})
 }
 

@@ -169,6 +169,31 @@ func TestAMQP_brokenLinkFailsOnlyWhatWasSent(t *testing.T) {
 	})
 }
 
+// TestAMQP_handoverLosesNothing: the old leader returns what it has not written, after later messages have come.
+func TestAMQP_handoverLosesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := serveTwo(t, nil)
+		n.created(t, "s")
+		p := n.openAMQP(t).confirming()
+		p.publish("s", "a")
+		wantAck(p, 1, false)
+		n.replica(t, "s").failOnce(replication.ErrNotLeader)
+		p.publish("s", "returned")
+		wantAck(p, 2, false)
+
+		n.leader.broker.SetDiskAlarm(true)
+		p.publish("s", "waits there")
+		p.wantSilence()
+		n.depose(t, "s")
+		p.publish("s", "waits here")
+		p.wantSilence()
+		n.leader.broker.SetDiskAlarm(false)
+		n.elect(t, "s")
+		p.wantAcks(4)
+		n.leader.wantStored(t, "s", "0:a", "1:returned", "2:waits there", "3:waits here")
+	})
+}
+
 func TestAMQP_closeWaitsForHeldMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := serve(t, nil)

@@ -44,9 +44,9 @@ const queuedBytesMax = 256 << 20
 func (a *assembly) enqueue(b *Batch) {
 	switch size := int64(len(b.Data)); {
 	case size > chunk.DataLengthMax:
-		b.Sink.Failed(b, ErrEntry)
+		b.fail(ErrEntry)
 	case b.Publisher.state.Load() != publisherOpen:
-		b.Sink.Failed(b, ErrDisplaced)
+		b.fail(ErrDisplaced)
 	case a.queued.Add(size) > queuedBytesMax:
 		a.refuseForBacklog(b)
 	case !a.core.inbox.postBatch(b):
@@ -115,6 +115,7 @@ func (a *assembly) take(b *Batch) {
 		}
 		j := a.draft.run(b, i)
 		if j == i {
+			b.offered = placed
 			if !a.finishChunk() {
 				a.fail(b, cmp.Or(a.refusal(b.Publisher), ErrUnavailable))
 				return
@@ -242,6 +243,9 @@ func (a *assembly) finishChunk() bool {
 	built.Head, built.Data, built.Header = a.draft.builder.Finish(&meta)
 	dataLength := len(built.Data)
 	a.dataGuess = min(max(dataLength, a.dataGuess-a.dataGuess/8), chunk.DataLengthTarget)
+	for _, b := range a.draft.batches {
+		b.offered = true
+	}
 	if !a.core.append(built) {
 		return false
 	}
@@ -270,7 +274,7 @@ func (a *assembly) confirm(b *Batch) {
 // fail answers a batch that still counts as queued.
 func (a *assembly) fail(b *Batch, err error) {
 	a.queued.Add(-int64(len(b.Data)))
-	b.Sink.Failed(b, err)
+	b.fail(err)
 }
 
 func (a *assembly) refuseForBacklog(b *Batch) {
@@ -294,7 +298,7 @@ func (a *assembly) stepDown() {
 	}
 	for a.waiting.Len() > 0 {
 		b := a.waiting.Pop().batch
-		b.Sink.Failed(b, ErrNotLeader)
+		b.fail(ErrNotLeader)
 	}
 }
 

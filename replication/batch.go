@@ -24,6 +24,10 @@ type Batch struct {
 	Sink    Sink
 	// Received is when the frame was read, by a clock of the Sink's choice. Replicas ignore it.
 	Received time.Duration
+	// Unstored is set in a failed batch that has reached no log. Sending it again can't store it twice.
+	Unstored bool
+
+	offered bool // a chunk with some of its entries may be in a log
 }
 
 // Sink gets the result of each batch. Turns call it in the order in which a publisher's
@@ -31,8 +35,14 @@ type Batch struct {
 type Sink interface {
 	// Confirmed means that every entry is committed or duplicates a committed entry.
 	Confirmed(b *Batch)
-	// Failed means that no entry will be confirmed. Some or all may be stored anyway.
+	// Failed means that no entry will be confirmed. Some or all may be stored anyway, unless b.Unstored is set.
 	Failed(b *Batch, err error)
+}
+
+// fail returns the batch to its Sink.
+func (b *Batch) fail(err error) {
+	b.Unstored = !b.offered
+	b.Sink.Failed(b, err)
 }
 
 // start returns where entry i begins in Data.

@@ -215,8 +215,8 @@ func TestCluster_divergence(t *testing.T) {
 	c.link("n1", true)
 	c.agree(n2, "n1", "n3")
 	n2.wantRecords("common", "kept")
-	if err := sink.wait(t, 1); !errors.Is(err, ErrNotLeader) {
-		t.Errorf("the deposed leader's batch: %v", err)
+	if err := sink.wait(t, 1); !errors.Is(err, ErrNotLeader) || len(sink.unstored) > 0 {
+		t.Errorf("the deposed leader's batch: %v, unstored %v", err, sink.unstored)
 	}
 	if got := l.replica.Stats().Role; got != RoleFollowing {
 		t.Errorf("the deposed leader is %v", got)
@@ -327,6 +327,21 @@ func TestCluster_handsOver(t *testing.T) {
 	n3.wantOffset("c", 1)
 	n3.wantSequence("p", 1)
 	c.agree(n3, "n1", "n2")
+}
+
+// The leader holds a batch during a handover, and returns it as one that may go to the next leader.
+func TestCluster_handoverReturnsHeldBatchesUnstored(t *testing.T) {
+	c := newCluster(t)
+	l := c.lead(1, "n1", "n2", "n3")
+	p, sink := l.declare(""), newCollector()
+	c.agree(l, "n2", "n3")
+	l.must(l.node.Handover(l.context(), streamUnderTest, "n3"))
+	l.replica.Publish(batchOf(p, sink, message{id: 1, body: "held"}))
+	n3 := c.lead(2, "n3", "n2")
+	if err := sink.wait(t, 1); !errors.Is(err, ErrNotLeader) || len(sink.unstored) != 1 {
+		t.Errorf("the batch came back with %v, unstored %v", err, sink.unstored)
+	}
+	n3.wantRecords()
 }
 
 // If no election follows a handover, it times out, and the held batches are stored without

@@ -227,6 +227,7 @@ type collector struct {
 	mu        sync.Mutex
 	confirmed []uint64
 	failed    []uint64
+	unstored  []uint64 // those of failed that have reached no log
 	errs      []error
 	changed   chan struct{}
 }
@@ -244,6 +245,9 @@ func (c *collector) Confirmed(b *Batch) {
 func (c *collector) Failed(b *Batch, err error) {
 	c.mu.Lock()
 	c.failed = append(c.failed, b.IDs...)
+	if b.Unstored {
+		c.unstored = append(c.unstored, b.IDs...)
+	}
 	c.errs = append(c.errs, err)
 	c.mu.Unlock()
 	c.tell()

@@ -116,8 +116,8 @@ func TestPublish_refusals(t *testing.T) {
 		if err := sink.wait(t, 1); !errors.Is(err, want) {
 			t.Fatalf("got %v, want %v", err, want)
 		}
-		if len(sink.failed) != len(messages) || len(sink.confirmed) != 0 {
-			t.Fatalf("failed %v, confirmed %v", sink.failed, sink.confirmed)
+		if len(sink.unstored) != len(messages) || len(sink.confirmed) != 0 {
+			t.Fatalf("failed %v, unstored %v, confirmed %v", sink.failed, sink.unstored, sink.confirmed)
 		}
 	}
 	refused(older, ErrDisplaced, message{id: 2, body: "late"}, message{id: 3, body: "later"})

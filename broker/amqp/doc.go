@@ -17,7 +17,7 @@
 //
 // Invariants:
 //   - A message is acknowledged only when all its streams have committed it.
-//   - No message is sent to a leader twice, and those of a connection reach a stream in order.
+//   - The node stores no message twice, and those of a connection reach a stream in order.
 //   - Nothing follows the frame that closes a channel or ends a consumer.
 //   - A consumer never has more unsettled deliveries than its prefetch count.
 //   - A stored offset never passes an unsettled delivery.

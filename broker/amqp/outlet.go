@@ -1,14 +1,18 @@
 package amqp
 
 import (
+	"cmp"
 	"errors"
+	"slices"
+	"sort"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/broker/route"
-	"github.com/millrace/millrace/internal/ring"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -16,6 +20,9 @@ import (
 const (
 	// holdMax is how long a batch waits for a leader before it fails. It covers several elections.
 	holdMax = 30 * time.Second
+	// answersWait is how long an outlet waits for the answers of a former leader. One that is alive
+	// has usually answered before its successor is known.
+	answersWait = time.Second
 	// The pause between two attempts to reach a leader doubles from the first to the last.
 	retryFirst, retryLast = 5 * time.Millisecond, 100 * time.Millisecond
 )
@@ -25,8 +32,11 @@ const (
 // An AMQP client knows nothing of leaders, and can't be asked to declare a publisher again. So the
 // outlet does that itself, and holds the batches meanwhile. It does so on a goroutine of its own: the
 // connection's other streams and its consumers go on. Held batches count as unconfirmed, which
-// bounds them. A batch that a leader may have received is never sent again, because the leader may
-// have stored it. It fails, and the client decides.
+// bounds them.
+//
+// A batch that may be in a log is never sent again. It fails, and the client decides. But a leader
+// that hands over or stops returns the batches that it has not written, and those go to the next
+// leader. They are older than the held ones, so the outlet waits for the old leader's answers first.
 type outlet struct {
 	id      int
 	stream  chunk.Incarnation
@@ -34,138 +44,222 @@ type outlet struct {
 	out     *outbox
 	holders *sync.WaitGroup
 
-	open  *parcel // is being filled; owned by the reader
-	lease *lease  // nil without a leader; owned by hold while that runs, and otherwise by the reader
+	open *parcel // is being filled; owned by the reader
+	sent uint64  // numbers the parcels; owned by the reader
 
 	published, confirmed, errored atomic.Uint64 // messages, for operators
 
-	mu   sync.Mutex          // guards held
-	held ring.Queue[*parcel] // hold runs as long as this is not empty
+	mu      sync.Mutex // guards the fields below, and those of its leases
+	lease   *lease     // nil without a leader
+	held    []*parcel  // by number
+	holding bool       // hold runs; the reader passes nothing on meanwhile
+	closed  bool
 }
 
 // lease is a publisher that is declared with one leader.
 type lease struct {
 	route.Publisher
-	epoch chunk.Epoch
-	ended atomic.Bool // the leader has gone, even if the catalog does not show that yet
+	epoch    chunk.Epoch
+	ended    bool          // the leader has gone, even if the catalog does not show that yet
+	flying   int           // parcels without an answer
+	answered chan struct{} // gets a token when flying falls to 0
 }
 
 // parcel is a batch on its way, and the batch's Sink.
 type parcel struct {
 	outlet   *outlet
+	number   uint64
 	name     string // of the stream
 	batch    *replication.Batch
 	receipts []receipt
 	filters  []byte // the memory of batch.Filters
 	lease    *lease
-	until    time.Time // when it stops waiting for a leader
+	until    time.Time // when it stops waiting for a leader; zero until it is first held
 }
 
 // send passes a parcel on, or holds it.
 func (o *outlet) send(p *parcel) {
-	if !o.isHolding() && o.leased() && o.pass(p) {
-		return
-	}
-	p.until = time.Now().Add(holdMax)
+	o.sent++
+	p.number = o.sent
+	stream, _ := o.client.Directory().View().Incarnation(o.stream)
 	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.held.Push(p); o.held.Len() == 1 {
+	direct := !o.holding && o.boardLocked(p, stream)
+	if !direct {
+		o.holdLocked(p)
+	}
+	o.mu.Unlock()
+	if direct {
+		p.pass()
+	}
+}
+
+// boardLocked gives a parcel the lease, if that is with the stream's present leader. pass must follow.
+func (o *outlet) boardLocked(p *parcel, stream *catalog.Stream) bool {
+	l := o.lease
+	if l == nil || stream == nil || stream.Epoch != l.epoch || l.ended || l.Lost() {
+		return false
+	}
+	l.flying++
+	p.lease, p.batch.Unstored = l, false
+	return true
+}
+
+func (p *parcel) pass() {
+	if err := p.lease.Publish(p.batch, nil); err != nil {
+		p.Failed(p.batch, err)
+	}
+}
+
+func (o *outlet) holdLocked(p *parcel) {
+	if p.until.IsZero() {
+		p.until = time.Now().Add(holdMax)
+	}
+	at := sort.Search(len(o.held), func(i int) bool { return o.held[i].number > p.number })
+	o.held = slices.Insert(o.held, at, p)
+	if !o.holding {
+		o.holding = true
 		o.holders.Go(o.hold)
 	}
 }
 
-func (o *outlet) isHolding() bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.held.Len() > 0
-}
-
-// leased reports whether the lease is with the stream's present leader.
-func (o *outlet) leased() bool {
-	stream, exists := o.client.Directory().View().Incarnation(o.stream)
-	return o.lease != nil && exists && stream.Epoch == o.lease.epoch && !o.lease.ended.Load() && !o.lease.Lost()
-}
-
-// pass gives a parcel to the leader. It returns false if the parcel has not left this node.
-func (o *outlet) pass(p *parcel) bool {
-	p.lease = o.lease
-	if err := o.lease.Publish(p.batch, nil); err != nil {
-		p.finish(false)
-	}
-	return p.lease != nil
-}
-
 // hold sends the held parcels as soon as there is a leader.
 func (o *outlet) hold() {
-	o.mu.Lock()
-	for o.held.Len() > 0 {
-		p := *o.held.At(0)
-		o.mu.Unlock()
-		if err := o.deliver(p); err != nil {
-			o.client.Lost("published messages have reached no leader", "stream", p.name, "error", err)
-			p.finish(false)
-		}
-		o.mu.Lock()
-		o.held.Pop()
-	}
-	o.held.Release()
-	o.mu.Unlock()
-}
-
-// deliver tries to pass a parcel on until its time is up, its stream is gone or its connection has ended.
-func (o *outlet) deliver(p *parcel) error {
-	for pause := retryFirst; ; pause = min(2*pause, retryLast) {
+	defer o.releaseIfClosed()
+	for pause := retryFirst; o.passHeld(); pause = min(2*pause, retryLast) {
 		err := o.renew()
-		if err == nil {
-			if o.pass(p) {
-				return nil
-			}
-			err = route.ErrNotSent
+		if err == nil && !o.passHeld() {
+			return
 		}
-		if errors.Is(err, route.ErrStreamMissing) || time.Now().After(p.until) {
-			return err
+		deadline := time.Now()
+		if errors.Is(err, route.ErrStreamMissing) || !o.sleep(pause, nil) {
+			deadline = deadline.Add(holdMax)
 		}
-		select {
-		case <-time.After(pause):
-		case <-o.client.Waiter().Closed:
-			return err
-		}
+		o.expire(deadline, cmp.Or(err, route.ErrUnavailable))
 	}
 }
 
-// renew gets a lease with the present leader, unless the outlet has one.
-func (o *outlet) renew() error {
-	if o.leased() {
-		return nil
+// sleep returns false if the connection has ended.
+func (o *outlet) sleep(limit time.Duration, wake <-chan struct{}) bool {
+	select {
+	case <-time.After(limit):
+	case <-wake:
+	case <-o.client.Waiter().Closed:
+		return false
 	}
-	o.release()
+	return true
+}
+
+// passHeld passes parcels on while the lease lasts. If none is left it returns false, and hold must end.
+func (o *outlet) passHeld() (more bool) {
+	for {
+		stream, _ := o.client.Directory().View().Incarnation(o.stream)
+		o.mu.Lock()
+		more = len(o.held) > 0
+		if o.holding = more; !more || !o.boardLocked(o.held[0], stream) {
+			o.mu.Unlock()
+			return more
+		}
+		p := o.held[0]
+		o.held[0], o.held = nil, o.held[1:]
+		o.mu.Unlock()
+		p.pass()
+	}
+}
+
+// expire fails the held parcels whose time is up at the deadline.
+func (o *outlet) expire(deadline time.Time, cause error) {
+	var late []*parcel
+	o.mu.Lock()
+	o.held = slices.DeleteFunc(o.held, func(p *parcel) bool {
+		if deadline.Before(p.until) {
+			return false
+		}
+		late = append(late, p)
+		return true
+	})
+	o.mu.Unlock()
+	for _, p := range late {
+		o.client.Lost("published messages have reached no leader", "stream", p.name, "error", cause)
+		p.finish(false)
+	}
+}
+
+// renew ends the lease, and gets one with the present leader. While hold runs, nothing else changes the lease.
+func (o *outlet) renew() error {
+	if old := o.lease; old != nil {
+		old.Close() // first, because the leader's node then returns what an alarm holds there
+		for until := time.Now().Add(answersWait); !o.retire(old, !time.Now().Before(until)); {
+			if !o.sleep(time.Until(until), old.answered) {
+				until = time.Now()
+			}
+		}
+	}
 	publisher, epoch, err := o.client.Declare(o.stream)
 	if err == nil {
-		o.lease = &lease{Publisher: publisher, epoch: epoch}
+		o.mu.Lock()
+		o.lease = &lease{Publisher: publisher, epoch: epoch, answered: make(chan struct{}, 1)}
+		o.mu.Unlock()
 	}
 	return err
 }
 
-func (o *outlet) release() {
-	if o.lease != nil {
-		o.lease.Close()
+// retire drops the lease if all its parcels are answered, or anyway.
+func (o *outlet) retire(old *lease, anyway bool) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if old.flying == 0 || anyway {
 		o.lease = nil
+	}
+	return o.lease == nil
+}
+
+// close lets no parcel be held again, and ends the lease once nothing is held.
+func (o *outlet) close() {
+	o.mu.Lock()
+	o.closed = true
+	o.mu.Unlock()
+	o.releaseIfClosed()
+}
+
+func (o *outlet) releaseIfClosed() {
+	o.mu.Lock()
+	l := o.lease
+	release := o.closed && !o.holding && l != nil
+	if release {
+		o.lease = nil
+	}
+	o.mu.Unlock()
+	if release {
+		l.Close()
 	}
 }
 
 // Confirmed implements replication.Sink.
-func (p *parcel) Confirmed(*replication.Batch) { p.finish(true) }
+func (p *parcel) Confirmed(*replication.Batch) {
+	p.landed(false)
+	p.finish(true)
+}
 
-// Failed implements replication.Sink.
+// Failed implements replication.Sink. ErrDisplaced says that renew has just closed the lease.
 func (p *parcel) Failed(_ *replication.Batch, err error) {
-	if route.OutcomeUnknown(err) {
-		p.lease.ended.Store(true)
+	if held := p.landed(route.OutcomeUnknown(err) || errors.Is(err, replication.ErrDisplaced)); !held {
+		p.finish(false)
 	}
-	if errors.Is(err, route.ErrNotSent) {
-		p.lease = nil // pass has not returned yet, and sees this
-		return
+}
+
+// landed takes a leader's answer. It holds the parcel again if that keeps the order, and stores nothing twice.
+func (p *parcel) landed(leaderGone bool) (held bool) {
+	o, l := p.outlet, p.lease
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	l.ended = l.ended || leaderGone
+	if l.flying--; l.flying == 0 {
+		wait.Signal(l.answered)
 	}
-	p.finish(false)
+	if held = leaderGone && p.batch.Unstored && o.lease == l && !o.closed; held {
+		o.holdLocked(p)
+	}
+	return held
 }
 
 func (p *parcel) finish(confirmed bool) {

@@ -118,14 +118,14 @@ func (os *outlets) prune() {
 	}
 	os.prunedIn, os.prunedAt = view, time.Now()
 	for stream, o := range os.byStream {
-		if _, exists := view.Incarnation(stream); !exists && !o.isHolding() {
+		if _, exists := view.Incarnation(stream); !exists {
 			os.remove(o)
 		}
 	}
 }
 
 func (os *outlets) remove(o *outlet) {
-	o.release()
+	o.close()
 	os.client.CountPublishers(-1)
 	os.mu.Lock()
 	defer os.mu.Unlock()
@@ -134,10 +134,10 @@ func (os *outlets) remove(o *outlet) {
 
 // close closes all outlets of a killed connection.
 func (os *outlets) close() {
-	os.holders.Wait()
 	for _, o := range os.byStream {
 		os.remove(o)
 	}
+	os.holders.Wait()
 }
 
 // describe shows each outlet as a publisher. Any goroutine may call it.

@@ -19,9 +19,6 @@ var (
 	ErrAlarm            = errors.New("publishers are held up by an alarm")
 	ErrPublisherUnknown = errors.New("the leader's node does not know the publisher any more")
 	ErrPeerFailed       = errors.New("the leader's node failed")
-	// ErrNotSent joins the error of a batch that has not left this node. Its Sink gets it before
-	// Publish returns.
-	ErrNotSent = errors.New("the batch was not sent")
 	// ErrPeerBusy says that the link to a node is full. It will have room again soon.
 	ErrPeerBusy = errors.New("broker: too many requests wait for the node")
 

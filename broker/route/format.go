@@ -101,6 +101,10 @@ func decodeKnown(body []byte) (value uint64, known bool, err error) {
 	return value, flag == 1, endOf(&r)
 }
 
+// unstoredAnswer is the body of a refusal of methodPublish, if the batch has reached no log. Nodes
+// of release 0.2 neither send nor read it.
+const unstoredAnswer = "\x01"
+
 // publishHead is the length of methodPublish's body before the frame.
 const publishHead = 8 + 4
 

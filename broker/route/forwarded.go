@@ -19,7 +19,7 @@ type forwardedBatch struct {
 
 func (f forwardedBatch) publish() {
 	if f.publisher.hasGap.Load() {
-		f.finish(f.batch, ErrPublisherUnknown)
+		f.refuse()
 		return
 	}
 	f.batch.Publisher, f.batch.Sink = f.publisher.publisher, &f
@@ -36,8 +36,18 @@ func (f *forwardedBatch) Failed(b *replication.Batch, err error) {
 }
 
 func (f *forwardedBatch) finish(b *replication.Batch, err error) {
+	var body []byte
+	if b.Unstored {
+		body = []byte(unstoredAnswer)
+	}
 	FreeBatch(b)
-	f.reply(statusOf(err), nil)
+	f.reply(statusOf(err), body)
+}
+
+// refuse fails a batch that the replica has not seen.
+func (f *forwardedBatch) refuse() {
+	f.batch.Unstored = true
+	f.finish(f.batch, ErrPublisherUnknown)
 }
 
 // alarmQueue holds forwarded batches while an alarm blocks publishers. The link's credit bounds
@@ -95,7 +105,7 @@ func (q *alarmQueue) dropLocked(which func(*forwardedBatch) bool) {
 			return false
 		}
 		f.publisher.hasGap.Store(true)
-		f.finish(f.batch, ErrPublisherUnknown)
+		f.refuse()
 		return true
 	})
 }

@@ -44,7 +44,8 @@ type remotePublisher struct {
 // Publish blocks the connection while too many frames are unanswered.
 func (p *remotePublisher) Publish(b *replication.Batch, frame []byte) error {
 	if p.Lost() {
-		b.Sink.Failed(b, errors.Join(ErrPublisherUnknown, ErrNotSent))
+		b.Unstored = true
+		b.Sink.Failed(b, ErrPublisherUnknown)
 		return nil
 	}
 	body := appendPublish(make([]byte, 0, publishHead+len(frame)), p.number, len(b.IDs), frame)
@@ -56,8 +57,9 @@ func (p *remotePublisher) Publish(b *replication.Batch, frame []byte) error {
 		var retry <-chan time.Time
 		room := window.room.Next()
 		if window.reserve(p.stream, len(body)) {
-			err := p.all.caller.ask(methodPublish, body, publishTimeout, func(status Status, _ []byte, err error) {
+			err := p.all.caller.ask(methodPublish, body, publishTimeout, func(status Status, answer []byte, err error) {
 				window.release(p.stream, len(body))
+				b.Unstored = err == nil && string(answer) == unstoredAnswer
 				p.finish(b, status, err)
 			})
 			if err == nil {
@@ -65,7 +67,8 @@ func (p *remotePublisher) Publish(b *replication.Batch, frame []byte) error {
 			}
 			window.release(p.stream, len(body))
 			if !errors.Is(err, ErrPeerBusy) {
-				p.finish(b, 0, errors.Join(ErrNotSent, err))
+				b.Unstored = true
+				p.finish(b, 0, err)
 				return nil
 			}
 			room, retry = nil, time.After(busyPause)

@@ -61,12 +61,12 @@ func (s *Server) Serve(node string, method Method, body []byte, answer func(Stat
 		reply(statusOf(err), receipts)
 	case method == methodStoreLate:
 		reply.with(s.storeLate(node, body))
-	case s.router.context.Err() != nil:
-		reply.with(nil, replication.ErrClosed)
 	case method == methodPublish:
 		if err := s.publish(node, body, reply); err != nil {
-			reply.with(nil, err)
+			reply(statusOf(err), []byte(unstoredAnswer))
 		}
+	case s.router.context.Err() != nil:
+		reply.with(nil, replication.ErrClosed)
 	case method == methodDeclare:
 		reply.with(nil, s.declare(node, body))
 	case method == methodClose:
@@ -133,6 +133,9 @@ func (s *Server) find(node string, number uint64) (p *localPublisher, count int)
 }
 
 func (s *Server) publish(node string, body []byte, reply replyFunc) error {
+	if s.router.context.Err() != nil {
+		return replication.ErrClosed
+	}
 	number, entries, payload, err := decodePublish(body)
 	if err != nil {
 		return err

@@ -218,10 +218,49 @@ func amqpIsManaged(t *testing.T, n *harness.SecureNode) {
 	}
 }
 
-// TestAMQP_leaderDies: the publisher is on another node, and has messages under way at the kill.
-func TestAMQP_leaderDies(t *testing.T) {
-	const window = 100
+func TestAMQP_threeNodes(t *testing.T) {
 	cluster := harness.StartCluster(t, 3, withAMQP)
+	t.Run("a publisher without confirms loses nothing when the leader hands over", func(t *testing.T) { amqpHandsOver(t, cluster) })
+	t.Run("the leader dies under a publisher on another node", func(t *testing.T) { amqpLeaderDies(t, cluster) })
+}
+
+// amqpHandsOver moves the leader to the publisher's node, away from it, and between the other two.
+func amqpHandsOver(t *testing.T, cluster *harness.Cluster) {
+	c := openAMQP(t, cluster.Named("n1"))
+	c.declare("moving")
+	plain, err := c.conn.Channel()
+	c.must(err)
+	stop, sent := make(chan struct{}), make(chan int)
+	go func() {
+		i := 0
+		for tick := time.Tick(200 * time.Microsecond); plain.Publish("", "moving", false, false, amqp091.Publishing{Body: body(i)}) == nil; {
+			select {
+			case <-tick:
+				i++
+			case <-stop:
+				sent <- i + 1
+				return
+			}
+		}
+	}()
+	for _, to := range []string{"n2", "n1", "n3", "n2"} {
+		harness.Run(t, "replica", "transfer", "moving", to, "--addr", cluster.Named("n1").HTTP)
+	}
+	close(stop)
+	count := await(t, sent, "the publisher")
+	c.publish("", "moving", amqp091.Publishing{Body: body(count)})
+	deliveries := c.consume("moving", "c")
+	for i := range count + 1 {
+		d := await(t, deliveries, "a delivery")
+		if string(d.Body) != string(body(i)) {
+			t.Fatalf("got %q, want message %d of %d", d.Body, i, count)
+		}
+		c.must(d.Ack(false))
+	}
+}
+
+func amqpLeaderDies(t *testing.T, cluster *harness.Cluster) {
+	const window = 100
 	openAMQP(t, cluster.Named("n1")).declare("s")
 	leader := cluster.Leader("s")
 	c := openAMQP(t, cluster.Others(leader)[0])
