@@ -226,12 +226,12 @@ func (g *generator) addStreams(vhost string) {
 	g.count("super stream", conn.CreateSuperStream(ctx, super, partitions, keys, g.arguments()))
 	other := g.name()
 	g.manage("super stream", "PUT", object{"type": "direct", "durable": true}, "/api/exchanges/{}/{}", vhost, other)
-	topic := g.name()
-	g.manage("exchange", "PUT", object{"type": "topic", "internal": g.IntN(2) == 0, "arguments": object{"alternate-exchange": other}}, "/api/exchanges/{}/{}", vhost, topic)
+	const topic = "events"
+	g.manage("exchange", "PUT", object{"type": "topic", "internal": a < b, "arguments": object{"alternate-exchange": other}}, "/api/exchanges/{}/{}", vhost, topic)
 	for _, ends := range [][2]string{{topic, super}, {other, topic}, {"amq.direct", topic}} {
-		g.manage("binding", "POST", object{"routing_key": g.name()}, "/api/bindings/{}/e/{}/e/{}", vhost, ends[0], ends[1])
+		g.manage("binding", "POST", object{"routing_key": b}, "/api/bindings/{}/e/{}/e/{}", vhost, ends[0], ends[1])
 	}
-	g.manage("binding", "POST", object{"routing_key": g.name()}, "/api/bindings/{}/e/{}/q/{}", vhost, topic, a)
+	g.manage("binding", "POST", object{"routing_key": c}, "/api/bindings/{}/e/{}/q/{}", vhost, topic, a)
 	if g.IntN(3) == 0 {
 		g.count("deletion", conn.Delete(ctx, pick(g, partitions...)))
 	}
