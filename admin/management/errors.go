@@ -96,7 +96,7 @@ func unsupported(r *admin.Request) (any, error) {
 // not replace a permission. It lifts the quotas, as in Millrace's own API.
 func (p *backend) rules(r *admin.Request) declare.Rules {
 	vhost := r.PathValue("vhost")
-	rules := declare.Rules{View: r.View, VHost: vhost, User: r.User, May: func(action catalog.Action, name string) bool {
+	rules := declare.Rules{View: r.View, VHost: vhost, User: r.User, MayRoute: r.Identity.MayRoute, May: func(action catalog.Action, name string) bool {
 		return r.Identity.Allowed(r.View, vhost, action, name)
 	}}
 	if !r.IsAdministrator {

@@ -46,7 +46,7 @@ func (m messages) publish(r *admin.Request) (any, error) {
 		names = append(names, stream.Name)
 	}
 	encoded, filter, err := body.encode(exchange, r.User)
-	if err := cmp.Or(routeErr, rules.Require(catalog.Write, names...), err); err != nil {
+	if err := cmp.Or(routeErr, rules.RequireKey(catalog.Write, exchange, body.RoutingKey), rules.Require(catalog.Write, names...), err); err != nil {
 		return nil, err
 	}
 	if most := int(m.Config.Broker.FrameMax); most > 0 && len(encoded) > most {

@@ -19,6 +19,7 @@ func (s *session) rules() declare.Rules {
 	c := s.client
 	return declare.Rules{
 		View: c.Directory().View(), VHost: c.VHost(), User: c.Login().Identity().Name, May: c.May, StreamsPerNode: c.Config().Streams,
+		MayRoute: c.Login().Identity().MayRoute,
 	}
 }
 
@@ -187,19 +188,10 @@ func (s *session) unbind(b declare.Binding) error {
 }
 
 func (s *session) changeBinding(b declare.Binding, decision func(declare.Rules, declare.Binding) (catalog.Body, error)) error {
-	return s.change(func(r declare.Rules) (catalog.Body, error) {
-		if isTopic(r.View, r.VHost, b.Source) && !s.client.Login().Identity().MayRoute(r.VHost, catalog.Read, b.Source, b.Key) {
-			return nil, refusedKey(b.Source, b.Key)
-		}
-		return decision(r, b)
-	})
+	return s.change(func(r declare.Rules) (catalog.Body, error) { return decision(r, b) })
 }
 
 func isTopic(view *catalog.State, vhost, exchange string) bool {
 	x, exists := view.Exchange(vhost, exchange)
 	return exists && x.Traits.Kind() == catalog.Topic
-}
-
-func refusedKey(exchange, key string) error {
-	return raise(amqp091.AccessRefused, "the token does not allow the routing key %q of exchange %q", key, exchange)
 }

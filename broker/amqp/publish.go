@@ -1,6 +1,7 @@
 package amqp
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
@@ -171,7 +172,7 @@ func (s *session) routeNow(id logins.Identity, m *incoming) ([]*catalog.Stream, 
 		r.key = string(m.key)
 	}
 	if r.topic && !id.MayRoute(vhost, catalog.Write, r.exchange, r.key) {
-		return nil, refusedKey(r.exchange, r.key)
+		return nil, cmp.Or(s.rules().RequireKey(catalog.Write, r.exchange, r.key), declare.ErrRefused) // the token may be newer now
 	}
 	return r.router.Route(view, vhost, r.exchange, r.key)
 }

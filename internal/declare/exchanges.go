@@ -182,7 +182,7 @@ func (r Rules) RequireBind(b Binding) error {
 
 // Bind returns the command that adds a binding, or nil if it exists.
 func (r Rules) Bind(b Binding) (catalog.Body, error) {
-	if err := r.RequireBind(b); err != nil {
+	if err := cmp.Or(r.RequireBind(b), r.RequireKey(catalog.Read, b.Source, b.Key)); err != nil {
 		return nil, err
 	}
 	return b.Command(r.View, r.VHost)
@@ -190,7 +190,7 @@ func (r Rules) Bind(b Binding) (catalog.Body, error) {
 
 // Unbind returns the command that removes a binding, or nil if there is none.
 func (r Rules) Unbind(b Binding) (catalog.Body, error) {
-	if err := r.RequireBind(b); err != nil {
+	if err := cmp.Or(r.RequireBind(b), r.RequireKey(catalog.Read, b.Source, b.Key)); err != nil {
 		return nil, err
 	}
 	switch x, ok := r.View.Exchange(r.VHost, b.Source); {

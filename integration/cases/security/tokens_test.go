@@ -107,6 +107,12 @@ func TestTokens_overHTTP(t *testing.T) {
 	tenant.want("PUT", n.Management+"/api/queues/%2F/other", queue, 403, "no configure permission")
 	tenant.want("POST", n.Management+"/api/exchanges/%2F/amq.default/publish",
 		`{"routing_key": "orders", "payload": "m", "payload_encoding": "string", "properties": {}}`, 200, `"routed":true`)
+	european := bearer(t, issuer.Token("guest", "tag:management write:%2F/*/eu.* read:%2F/*/eu.*"))
+	for key, status := range map[string][2]int{"eu.paid": {201, 200}, "us.paid": {403, 403}} {
+		body := `{"routing_key": "` + key + `", "payload": "m", "payload_encoding": "string"}`
+		european.want("POST", n.Management+"/api/bindings/%2F/e/amq.topic/q/new-1", body, status[0], "")
+		european.want("POST", n.Management+"/api/exchanges/%2F/amq.topic/publish", body, status[1], "")
+	}
 	bearer(t, issuer.Token("guest", "read:*/*")).want("GET", n.HTTP+"/api/v1/streams", "", 403, "tag")
 
 	for _, secret := range []string{"guest", token} {
