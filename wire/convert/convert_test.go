@@ -174,6 +174,13 @@ func TestAppend(t *testing.T) {
 	}
 }
 
+func TestAppend_bytes(t *testing.T) {
+	want := unhex(t, `005370 c005 04 42 40 40 41 005372 c121 04 a30a "x-exchange" a100 a30d "x-routing-key" a101 "k" 005373 45 005375 a001 "b"`)
+	if got := Append(nil, nil, []byte("k"), &amqp091.Properties{}, []byte("b")); !bytes.Equal(got, want) {
+		t.Errorf("%x, want %x", got, want)
+	}
+}
+
 func TestPropertiesOf(t *testing.T) {
 	for given, want := range map[string]string{
 		`{"delivery_mode": 2, "priority": "3", "timestamp": 5, "expiration": 60, "type": "t", "app_id": "", "other": 1, "user_id": null}`: `||"" DeliveryMode=2 Priority=3 Expiration=60 Timestamp=5 Type=t AppID=F[`,

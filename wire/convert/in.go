@@ -106,9 +106,12 @@ func appendHeader(dst []byte, p *amqp091.Properties) []byte {
 		dst = append(dst, amqp10.Ubyte, p.Priority)
 	}
 	dst = list.field(dst, p.HasPriority)
-	if millis, ok := ttl(p.Expiration); ok {
-		dst = list.field(binary.BigEndian.AppendUint32(append(dst, amqp10.Uint), millis), true)
+	millis, expires := ttl(p.Expiration)
+	if expires {
+		dst = binary.BigEndian.AppendUint32(append(dst, amqp10.Uint), millis)
 	}
+	dst = list.field(dst, expires)
+	dst = list.field(appendBool(dst, true), true) // first-acquirer, as RabbitMQ stores it
 	return list.endFields(dst)
 }
 
