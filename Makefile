@@ -24,7 +24,7 @@ bench: build ## measure this machine: OF=node (the default), tls, tracking, star
 	scripts/bench.sh $(OF)
 bench-peers: build ## measure beside RabbitMQ and NATS: all rows of docs/performance.md, or ROWS=M1,P9
 	scripts/bench.sh peers
-clients: ## test the official Go client, then install and test the others: all, or CLIENTS=javascript,java,python,rust,tools
+clients: ## test the official Go client, then install and test the others: all, or some, as in CLIENTS=java,pika,spring,tools
 	go -C integration/goclient test -count 1 -timeout 20m -v ./... && CLIENTS=$(or $(CLIENTS),all) go test ./integration/clients -count 1 -timeout 30m -v
 cases: ## run the tests with real nodes: all, or one folder of integration/cases (OF=disks, RUN=pattern); CASES=all adds the slow ones
 	go test -tags cases ./integration/cases/$(or $(OF),...) -p 1 -parallel 4 -count 1 -timeout 30m -v -run '$(value RUN)'

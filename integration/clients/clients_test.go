@@ -24,6 +24,16 @@ type language struct {
 	remarks map[string]string
 }
 
+const (
+	mavenBuild = "rm -rf lib && mvn -B -q dependency:copy-dependencies -DoutputDirectory=lib && javac -encoding UTF-8 -cp 'lib/*' Program.java"
+	pipInstall = "rm -rf lib && python3 -m pip install --quiet --target lib -r requirements.txt"
+)
+
+var (
+	java   = []string{"java", "-XX:TieredStopAtLevel=1", "-Dfile.encoding=UTF-8", "-cp", ".:lib/*", "Program"}
+	python = []string{"env", "PYTHONPATH=lib", "python3", "-u", "program.py"}
+)
+
 var javascript = language{
 	name:    "javascript",
 	build:   "npm ci --ignore-scripts --no-audit --no-fund",
@@ -36,15 +46,15 @@ var javascript = language{
 var languages = []language{
 	{
 		name:    "java",
-		build:   "rm -rf lib && mvn -B -q dependency:copy-dependencies -DoutputDirectory=lib && javac -cp 'lib/*' Program.java",
-		command: []string{"java", "-XX:TieredStopAtLevel=1", "-cp", ".:lib/*", "Program"},
+		build:   mavenBuild,
+		command: java,
 		remarks: map[string]string{"reconnection": "program skips a repeat"},
 	},
 	javascript,
 	{
 		name:    "python",
-		build:   "rm -rf lib && python3 -m pip install --quiet --target lib -r requirements.txt",
-		command: []string{"env", "PYTHONPATH=lib", "python3", "-u", "program.py"},
+		build:   pipInstall,
+		command: python,
 		remarks: map[string]string{"reconnection": "program resends"},
 	},
 	{
@@ -105,8 +115,8 @@ func table(names []string, results map[[2]string]string) string {
 // skipUnlessChosen fails on an unknown name, so that a typo can't skip every test.
 func skipUnlessChosen(t *testing.T, name string) {
 	t.Helper()
-	known := []string{"all", "tools"}
-	for _, l := range languages {
+	known := []string{"all", "tools", "faststream", "spring", "spring-cloud"}
+	for _, l := range slices.Concat(languages, amqpLibraries) {
 		known = append(known, l.name)
 	}
 	chosen := strings.Fields(strings.ReplaceAll(os.Getenv("CLIENTS"), ",", " "))

@@ -1,16 +1,16 @@
-// Package clients tests that RabbitMQ's official stream clients and tools work with Millrace, unmodified.
+// Package clients tests that RabbitMQ's stream clients, AMQP clients and tools work with Millrace, unmodified.
 //
 // The tests run only for the names in CLIENTS, because they download packages and
 // need other toolchains. The Go client's tests are in integration/goclient.
 //
 //	CLIENTS=all go test ./integration/clients -count 1 -timeout 30m -v
 //
-//	name        needs
-//	java        JDK 17, Maven
-//	javascript  Node.js 20, npm
-//	python      Python 3.11, pip
-//	rust        cargo, a C compiler
-//	tools       Debian 12's apt-get, Python 3.11, pip, Node.js 20, npm
+//	name                                     needs
+//	java, amqp-java, spring, spring-cloud    JDK 17, Maven
+//	javascript, amqplib                      Node.js 20, npm
+//	python, pika, faststream                 Python 3.11, pip
+//	rust                                     cargo, a C compiler
+//	tools                                    Debian 12's apt-get, Python 3.11, pip, Node.js 20, npm
 //
 // Downloads and build output go to millrace/clients in the user's cache directory.
 //
@@ -45,4 +45,16 @@
 // Only the JavaScript program has the role consume-briefly. It prints "ready", and subscribes 100
 // times for each line of its input. Each time it prints "early" if its handler ran before
 // declareConsumer returned, or else "in order".
+//
+// # AMQP 0-9-1
+//
+// The programs for pika, amqplib and amqp-java declare the stream and bind it to a topic exchange.
+// amqp_test.go checks them. They have the roles publish, consume (from OFFSET, if that is set) and
+// consume-stored, in which the node stores the acks, and these two:
+//
+//	publish-properties    publishes one message with every property, without waiting for input
+//	consume-properties    prints the properties and the body of each message as JSON
+//
+// The folders spring, spring-cloud and faststream hold applications that publish and consume by
+// themselves. applications_test.go checks what they print.
 package clients

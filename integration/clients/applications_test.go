@@ -1,0 +1,93 @@
+package clients
+
+import (
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+	"testing"
+
+	"github.com/millrace/millrace/internal/nettest"
+)
+
+// applicationMessages is how many numbers an application publishes to each destination.
+const applicationMessages = 30
+
+const springBuild = `set -e; for boot in boot3 boot4; do rm -rf $boot
+	mvn -B -q -P $boot dependency:copy-dependencies -DoutputDirectory=$boot/lib
+	javac -J-XX:TieredStopAtLevel=1 -proc:none -parameters -cp "$boot/lib/*" -d $boot Application.java
+done`
+
+func portOf(t *testing.T, address string) string {
+	_, port, err := net.SplitHostPort(address)
+	must(t, err)
+	return port
+}
+
+// linesOf returns "LABEL NUMBER" for each label and number.
+func linesOf(labels ...string) (lines []string) {
+	for _, label := range labels {
+		for n := range applicationMessages {
+			lines = append(lines, fmt.Sprint(label, " ", n))
+		}
+	}
+	return lines
+}
+
+// expectAll reads these lines in any order, each once.
+func (p *process) expectAll(lines ...string) {
+	p.t.Helper()
+	for len(lines) > 0 {
+		line := p.next()
+		at := slices.Index(lines, line)
+		if at < 0 {
+			p.t.Fatalf("%s printed %q, and not one of %q", p.name, line, lines)
+		}
+		lines = slices.Delete(lines, at, at+1)
+	}
+}
+
+// The applications are told nothing about the broker but its host and ports.
+func TestSpring(t *testing.T) {
+	plain := linesOf("amqp-listener", "super-stream-listener")
+	for n := range applicationMessages {
+		plain = append(plain, fmt.Sprint("stream-listener-", []string{"us ", "eu "}[n%2], n))
+	}
+	for name, lines := range map[string][]string{"spring": plain, "spring-cloud": linesOf("orders", "invoices")} {
+		t.Run(name, func(t *testing.T) {
+			skipUnlessChosen(t, name)
+			p := language{name: name, build: springBuild}.install(t)
+			for _, boot := range []string{"boot3", "boot4"} {
+				t.Run(boot, func(t *testing.T) {
+					n, web := startWithAMQP(t), nettest.FreeAddress(t)
+					p.command = []string{"java", "-XX:TieredStopAtLevel=1", "-cp", boot + ":" + boot + "/lib/*", "shop.Application",
+						"--spring.rabbitmq.host=localhost", "--spring.rabbitmq.port=" + portOf(t, n.AMQP), "--spring.rabbitmq.stream.port=" + portOf(t, n.Stream),
+						"--server.address=localhost", "--server.port=" + portOf(t, web)}
+					p.start(t, name).expectAll(append([]string{"started"}, lines...)...)
+					expectHealthy(t, "localhost:"+portOf(t, web))
+				})
+			}
+		})
+	}
+}
+
+func expectHealthy(t *testing.T, address string) {
+	res, err := http.Get("http://" + address + "/actuator/health")
+	must(t, err)
+	defer res.Body.Close()
+	var health struct {
+		Status     string
+		Components map[string]struct{ Status string }
+	}
+	must(t, json.NewDecoder(res.Body).Decode(&health))
+	if res.StatusCode != http.StatusOK || health.Status != "UP" || health.Components["rabbit"].Status != "UP" {
+		t.Errorf("the health is %d %+v", res.StatusCode, health)
+	}
+}
+
+func TestFastStream(t *testing.T) {
+	skipUnlessChosen(t, "faststream")
+	p := language{name: "faststream", build: pipInstall, command: python}.install(t)
+	p.start(t, "faststream", "PORT="+portOf(t, startWithAMQP(t).AMQP)).expectAll(linesOf("orders")...)
+}
