@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io/fs"
+	"net"
 	"os/exec"
 	"slices"
 	"strings"
@@ -43,7 +44,7 @@ func TestImage(t *testing.T) {
 	t.Parallel()
 	m, config := container(t, "single", "")
 	introduce([]*machine{m}, "")
-	if config.User != "10001:10001" || config.StopSignal != "SIGTERM" || len(config.ExposedPorts) != 6 {
+	if config.User != "10001:10001" || config.StopSignal != "SIGTERM" || len(config.ExposedPorts) != 8 {
 		t.Errorf("the image's settings are %+v", config)
 	}
 	contains(t, m.run("millrace", "version"), "millrace "+config.Labels["org.opencontainers.image.version"]+"\n")
@@ -53,12 +54,29 @@ func TestImage(t *testing.T) {
 	}
 	m.start()
 	m.await(health...)
+	if speaksAMQP(m.ip + ":5672") {
+		t.Error("the image opens the AMQP port by itself")
+	}
 	m.createOrders()
 	m.publish("kept")
 	stop(m)
 	m.start()
 	m.await(health...)
 	contains(t, m.consume(), "kept")
+}
+
+// speaksAMQP reports whether a server answers the protocol's header with a method frame.
+func speaksAMQP(address string) bool {
+	conn, err := net.Dial("tcp", address)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	frameType := make([]byte, 1)
+	if _, err = conn.Write([]byte("AMQP\x00\x00\x09\x01")); err == nil {
+		_, err = conn.Read(frameType)
+	}
+	return err == nil && frameType[0] == 1
 }
 
 // TestImage_oneCommand starts the containers of docs/install.md, and logs in from another machine.
@@ -83,7 +101,10 @@ func TestImage_oneCommand(t *testing.T) {
 		return cmd
 	}
 	for _, command := range []string{"server", "dev"} {
-		start(command, documented(t, "install.md", `--env (\w+PASSWORD=)`)+appPassword)
+		start(command, documented(t, "install.md", `--env (\w+PASSWORD=)`)+appPassword, documented(t, "install.md", `--env (\w+AMQP__ADDR=:\d+)`))
+		if !speaksAMQP(m.ip + ":5672") {
+			t.Errorf("%s does not serve AMQP", command)
+		}
 		succeed(t, publish("admin", appPassword))
 		contains(t, m.run("millrace", "consume", "orders"), "hello")
 		stop(m)
@@ -122,7 +143,7 @@ func TestCompose(t *testing.T) {
 	t.Parallel()
 	variables := types.Mapping{"CLUSTER_SECRET": clusterSecret, "ADMIN_PASSWORD": appPassword}
 	project, err := loader.LoadWithContext(t.Context(), types.ConfigDetails{
-		ConfigFiles: []types.ConfigFile{{Filename: released(t, "compose.yaml")}}, Environment: variables,
+		ConfigFiles: []types.ConfigFile{{Filename: released(t, "compose.yaml")}, {Filename: released(t, "compose.amqp.yaml")}}, Environment: variables,
 	})
 	check(t, err)
 	var machines []*machine
@@ -144,6 +165,11 @@ func TestCompose(t *testing.T) {
 		m.start()
 	}
 	restartLeader(t, machines)
+	for i, name := range project.ServiceNames() {
+		if ports := project.Services[name].Ports; len(ports) != 3 || !speaksAMQP(fmt.Sprint(machines[i].ip, ":", ports[2].Target)) {
+			t.Errorf("%s does not serve AMQP at the last of %+v", name, ports)
+		}
+	}
 	if users := machines[0].run("millrace", "user", "list"); strings.Contains(users, "guest") {
 		t.Errorf("guest exists beside the first administrator:\n%s", users)
 	}

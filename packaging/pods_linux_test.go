@@ -165,6 +165,12 @@ func TestChart_oneNodeWithEverything(t *testing.T) {
 	management, err := net.Dial("tcp", m.ip+":15672")
 	check(t, err)
 	management.Close()
+	secure, err := net.Dial("tcp", m.ip+":5671")
+	check(t, err)
+	secure.Close()
+	if !speaksAMQP(m.ip + ":5672") {
+		t.Error("the pod does not serve AMQP")
+	}
 	stop(m)
 }
 

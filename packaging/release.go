@@ -115,9 +115,14 @@ func (r *release) addPortableFiles() error {
 			return err
 		}
 	}
-	compose, err := os.ReadFile("compose.yaml")
-	if err != nil {
-		return err
+	for _, name := range []string{"compose.yaml", "compose.amqp.yaml"} {
+		compose, err := os.ReadFile(name)
+		if err != nil {
+			return err
+		}
+		if err := r.addBytes(name, r.stamp(compose)); err != nil {
+			return err
+		}
 	}
 	chart, err := readTree("helm")
 	if err != nil {
@@ -125,7 +130,7 @@ func (r *release) addPortableFiles() error {
 	}
 	chart["millrace/Chart.yaml"] = plain(r.stamp(chart["millrace/Chart.yaml"].data))
 	chart["millrace/LICENSE"] = r.licences["LICENSE"]
-	return errors.Join(r.addBytes("compose.yaml", r.stamp(compose)), r.addArchive("millrace-"+r.version+".tgz", chart))
+	return r.addArchive("millrace-"+r.version+".tgz", chart)
 }
 
 func (r *release) stamp(text []byte) []byte {

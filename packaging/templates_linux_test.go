@@ -114,6 +114,19 @@ func TestTemplates_services(t *testing.T) {
 	}
 }
 
+func TestTemplates_amqp(t *testing.T) {
+	for values, want := range map[string][2]bool{
+		"tlsSecret: tls": {false, false}, "amqp: {enabled: true}": {true, false}, "{amqp: {enabled: true}, tlsSecret: tls}": {true, true},
+	} {
+		objects := installation{values: values}.objects(t)
+		for _, name := range []string{"Service/millrace", "Service/millrace-nodes", "NetworkPolicy/millrace", "StatefulSet/millrace"} {
+			if text := string(objects[name]); [2]bool{strings.Contains(text, "5672"), strings.Contains(text, "5671")} != want {
+				t.Errorf("with %s, %s has other AMQP ports than %v", values, name, want)
+			}
+		}
+	}
+}
+
 func TestTemplates_pods(t *testing.T) {
 	pod := func(values string) string {
 		return field(t, installation{values: values}.objects(t)["StatefulSet/millrace"], "spec", "template")

@@ -24,6 +24,7 @@ tolerations: [{key: dedicated, operator: Exists}]
 podAnnotations: {team: shop}
 priorityClassName: high
 podLabels: {team: shop, app.kubernetes.io/name: other}
+amqp: {enabled: true}
 management: {enabled: true}
 definitionsSecret: definitions
 userId: 1000620000

@@ -21,6 +21,10 @@ adminUser: admin
 # Each pod imports it when it starts.
 definitionsSecret: ""
 
+# AMQP 0-9-1 on port 5672. With tlsSecret, the nodes serve it over TLS on port 5671 too.
+amqp:
+  enabled: false
+
 # RabbitMQ's management API on port 15672, without TLS.
 management:
   enabled: false

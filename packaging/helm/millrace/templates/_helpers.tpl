@@ -22,9 +22,19 @@ labels:
 {{- if .Values.tlsSecret }}
 - {name: stream-tls, port: 5551}
 {{- end }}
+{{- if include "millrace.amqp" . }}
+- {name: amqp, port: 5672}
+{{- if .Values.tlsSecret }}
+- {name: amqp-tls, port: 5671}
+{{- end }}
+{{- end }}
 {{- end }}
 
-{{/* The chart's values of 0.2 lack the key management, and `helm upgrade --reuse-values` keeps it so. */}}
+{{/* The chart's values of 0.2 lack the keys amqp and management, and `helm upgrade --reuse-values` keeps it so. */}}
+{{- define "millrace.amqp" -}}
+{{- if (.Values.amqp).enabled }}yes{{ end }}
+{{- end }}
+
 {{- define "millrace.management" -}}
 {{- if (.Values.management).enabled }}yes{{ end }}
 {{- end }}
@@ -81,6 +91,12 @@ labels:
 {{- end }}
 {{- if .Values.definitionsSecret }}
   {{- $_ := set $settings "definitions.file" "/etc/millrace/definitions/definitions.json" }}
+{{- end }}
+{{- if include "millrace.amqp" . }}
+  {{- $_ := set $settings "amqp.addr" ":5672" }}
+  {{- if .Values.tlsSecret }}
+    {{- $_ := set $settings "amqp.tls.addr" ":5671" }}
+  {{- end }}
 {{- end }}
 {{- if include "millrace.management" . }}
   {{- $_ := set $settings "management.addr" ":15672" }}

@@ -67,6 +67,12 @@ spec:
         - {name: stream-tls, containerPort: 5551}
         - {name: https, containerPort: 7443}
         {{- end }}
+        {{- if include "millrace.amqp" . }}
+        - {name: amqp, containerPort: 5672}
+        {{- if .Values.tlsSecret }}
+        - {name: amqp-tls, containerPort: 5671}
+        {{- end }}
+        {{- end }}
         {{- if include "millrace.management" . }}
         - {name: management, containerPort: 15672}
         {{- end }}

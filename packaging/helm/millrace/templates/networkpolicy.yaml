@@ -22,6 +22,12 @@ spec:
         - port: 5551
         - port: 7443
         {{- end }}
+        {{- if include "millrace.amqp" . }}
+        - port: 5672
+        {{- if .Values.tlsSecret }}
+        - port: 5671
+        {{- end }}
+        {{- end }}
         {{- if include "millrace.management" . }}
         - port: 15672
         {{- end }}
