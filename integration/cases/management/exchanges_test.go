@@ -76,6 +76,8 @@ func TestExchanges_routeAndSurvive(t *testing.T) {
 	if got := m.run("exchange bindings --vhost part"); !strings.HasSuffix(got, "DESTINATION events part *.paid stream paid") {
 		t.Errorf("the part: %s", got)
 	}
+	m = manager{t, harness.Start(t, "--definitions-file", rig.WriteFile(t, "definitions.json", exported)), "guest"}
+	same("a start with definitions.file")
 	m = manager{t, harness.Start(t), "guest"}
 	m.run("restore " + folder)
 	same("a restore")
