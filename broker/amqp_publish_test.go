@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/wire/amqp091"
 )
@@ -205,6 +206,28 @@ func TestAMQP_closeWaitsForHeldMessages(t *testing.T) {
 		h.elect(t, "s")
 		want[*amqp091.ConnectionCloseOK](p)
 		h.wantStored(t, "s", "0:a")
+	})
+}
+
+func TestAMQP_mirrorRefusesMessages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		h.upgrade(t)
+		p := h.openAMQP(t).confirming()
+		p.declare("s")
+		h.depose(t, "s")
+		p.publish("s", "held")
+		p.wantSilence()
+		stream, _ := h.View().Stream("/", "s")
+		h.do(t, &catalog.ChangeMirror{Stream: stream.Incarnation, Step: catalog.MirrorDemote})
+		h.elect(t, "s")
+		demoted := time.Now()
+		if wantNack(p, 1); time.Since(demoted) > time.Second {
+			t.Errorf("the held message fails after %s", time.Since(demoted))
+		}
+		p.publish("s", "late")
+		p.wantException(403, "is a mirror")
+		h.wantStored(t, "s")
 	})
 }
 

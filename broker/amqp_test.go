@@ -331,6 +331,15 @@ func TestAMQP_hostileClients(t *testing.T) {
 			p.send(1, &amqp091.BasicConsume{Queue: "full"})
 			p.wantException(406, "2047 consumers")
 		},
+		"consumers with large filters": func(t *testing.T, h *server, check func()) {
+			filter := amqp091.List(slices.Repeat([]amqp091.Value{amqp091.Text("f")}, 1024)...)
+			consume := methods(1, &amqp091.BasicConsume{Queue: "s", NoWait: true, Arguments: table("x-stream-filter", filter)})
+			p := h.openAMQP(t)
+			_, _ = p.Write(append(methods(1, &amqp091.BasicQos{PrefetchCount: 1}), slices.Repeat(consume, 1000)...))
+			if check(); h.broker.Stats().Consumers > 0 {
+				t.Error("the connection is still there")
+			}
+		},
 		"a message that is too large": func(t *testing.T, h *server, check func()) {
 			p := h.openAMQP(t)
 			p.publish("s", strings.Repeat(large, 100))

@@ -155,6 +155,9 @@ func (c *Client) Declare(stream chunk.Incarnation) (route.Publisher, chunk.Epoch
 	if !exists {
 		return nil, 0, route.ErrStreamMissing
 	}
+	if now.Mirrored() {
+		return nil, 0, replication.ErrMirror
+	}
 	leader, err := c.streams.inBackground().leader(now.Name)
 	if err != nil {
 		return nil, 0, err

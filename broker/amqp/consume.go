@@ -30,6 +30,8 @@ const (
 	consumersMax = channelsMax
 	// filtersMax bounds the filter values of a consumer, as on the stream port.
 	filtersMax = 1024
+	// A consumer counts as consumerBytes of memory, and its arguments as a multiple of their size.
+	consumerBytes, argumentsWeight = 1 << 10, 4
 )
 
 // consumer is one basic.consume.
@@ -42,6 +44,7 @@ type consumer struct {
 	prefetch int
 	tracked  bool // its acks are stored as the offset of its tag
 	shown    map[string]string
+	bytes    int // the memory that it counts as
 	unfollow func()
 
 	// Guarded by outbox.mu; see schedule.go.
@@ -101,6 +104,7 @@ func (s *session) consume(ch *channel, q *amqp091.BasicConsume) error {
 	}
 	delete(c.shown, argumentFilter)
 	c.shown["name"] = c.tag
+	c.bytes = consumerBytes + argumentsWeight*len(q.Arguments)
 
 	c.unfollow = s.client.Follow(stream.Incarnation, c.replica, &broker.Follower{
 		Advanced: func() { s.out.advanced(c) },

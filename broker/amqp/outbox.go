@@ -14,7 +14,7 @@ import (
 // and consumers in schedule.go. Any goroutine may add to it without blocking. Only the connection's
 // reader waits, in awaitSpace.
 type outbox struct {
-	account *admission.Account // is charged for answers and unsettled deliveries
+	account *admission.Account // is charged for answers, consumers and unsettled deliveries
 	wake    chan struct{}      // gets a token when the writer has work
 	space   chan struct{}      // gets a token when the writer has taken the answers
 
@@ -33,6 +33,7 @@ type outbox struct {
 	ready     ring.Queue[*consumer]  // those whose phase is queued
 	made      int                    // numbers the consumers
 	unsettled int                    // deliveries of all consumers
+	held      int                    // the sum of the consumers' bytes
 	stopped   bool                   // no consumer gets another turn
 }
 
@@ -67,7 +68,7 @@ func (o *outbox) appendLocked(channel uint16, m amqp091.Method) {
 }
 
 func (o *outbox) chargeLocked() {
-	o.account.Hold(admission.Queued, len(o.answers)+o.unsettled*deliveryBytes)
+	o.account.Hold(admission.Queued, len(o.answers)+o.held+o.unsettled*deliveryBytes)
 }
 
 // closeChannel queues a channel's last frame, and forgets its confirms and deliveries. Its consumers
@@ -78,7 +79,7 @@ func (o *outbox) closeChannel(ch *channel, last amqp091.Method) {
 	o.unconfirmed -= ch.confirms.pending.Len()
 	for _, c := range ch.consumers {
 		o.settledLocked(c.window.unsettled)
-		delete(o.consumers, c)
+		o.forgetLocked(c)
 	}
 	ch.closed, ch.confirms, ch.consumers = true, confirms{}, nil
 	o.appendLocked(ch.id, last)

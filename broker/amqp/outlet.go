@@ -131,7 +131,7 @@ func (o *outlet) hold() {
 			return
 		}
 		deadline := time.Now()
-		if errors.Is(err, route.ErrStreamMissing) || !o.sleep(pause, nil) {
+		if errors.Is(err, route.ErrStreamMissing) || errors.Is(err, replication.ErrMirror) || !o.sleep(pause, nil) {
 			deadline = deadline.Add(holdMax)
 		}
 		o.expire(deadline, cmp.Or(err, route.ErrUnavailable))

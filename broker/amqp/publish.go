@@ -2,6 +2,7 @@ package amqp
 
 import (
 	"cmp"
+	"slices"
 	"sync"
 	"time"
 
@@ -27,8 +28,12 @@ type incoming struct {
 
 var incomings = sync.Pool{New: func() any { return new(incoming) }}
 
-// incomingBytesKept is the size of the largest buffers that are kept for reuse.
-const incomingBytesKept = 4 << 20
+const (
+	// incomingBytes is the memory that a message counts as beside its header and body.
+	incomingBytes = 1 << 10
+	// incomingBytesKept is the size of the largest buffers that are kept for reuse.
+	incomingBytesKept = 4 << 20
+)
 
 func (s *session) publish(ch *channel, q *amqp091.BasicPublish) error {
 	if q.Immediate {
@@ -42,7 +47,7 @@ func (s *session) publish(ch *channel, q *amqp091.BasicPublish) error {
 }
 
 func (s *session) charge(m *incoming) {
-	held := cap(m.header) + cap(m.body)
+	held := incomingBytes + cap(m.header) + cap(m.body)
 	s.frames.Assembled += held - m.charged
 	m.charged = held
 }
@@ -100,6 +105,9 @@ func (s *session) accept(ch *channel, m *incoming, body []byte) error {
 	streams, err := s.route(id, m)
 	if err != nil {
 		return err
+	}
+	if at := slices.IndexFunc(streams, (*catalog.Stream).Mirrored); at >= 0 {
+		return raise(amqp091.AccessRefused, "stream %q is a mirror: publish to its source, or promote it", streams[at].Name)
 	}
 	// A node that is cut off can't tell whether a binding exists by now.
 	doubtful := len(streams) == 0 && !s.client.InContact()

@@ -35,6 +35,8 @@ func (o *outbox) start(c *consumer, noWait bool) {
 	c.id, c.live = o.made, true
 	o.made++
 	o.consumers[c] = struct{}{}
+	o.held += c.bytes
+	o.chargeLocked()
 	c.channel.consumers = append(c.channel.consumers, c)
 	o.starting = append(o.starting, c)
 	if !noWait {
@@ -71,9 +73,14 @@ func (c *consumer) is(other *consumer) bool { return c == other }
 
 func (o *outbox) forgetIfDoneLocked(c *consumer) {
 	if !c.live && c.phase != running && c.window.unsettled == 0 {
-		delete(o.consumers, c)
+		o.forgetLocked(c)
 		c.channel.consumers = slices.DeleteFunc(c.channel.consumers, c.is)
 	}
+}
+
+func (o *outbox) forgetLocked(c *consumer) {
+	delete(o.consumers, c)
+	o.held -= c.bytes
 }
 
 // stopDeliveries gives no consumer another turn.
