@@ -78,14 +78,14 @@ func connectionList(t *terminal.Terminal) *cobra.Command {
 	c.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		out := output.NewListing(output.Left("CONNECTION"), output.Left("NODE"), output.Left("USER"), output.Left("CLIENT"), output.Right("PUBLISHERS"),
-			output.Right("CONSUMERS"), output.Right("CONNECTED"), output.Left("PROTOCOL"),
-			output.Wide(output.Left("VHOST")), output.Wide(output.Left("PRODUCT")), output.Wide(output.Left("TLS")))
+			output.Right("CONSUMERS"), output.Right("CONNECTED"),
+			output.Wide(output.Left("VHOST")), output.Wide(output.Left("PRODUCT")), output.Wide(output.Left("TLS")), output.Left("PROTOCOL"))
 		return printClients(cmd, &c, "connections", out, func(k admin.Connection) []any {
 			if c.excludes(cmd, k.VHost) {
 				return nil
 			}
 			return []any{k.Name, k.Node, k.User, cmp.Or(k.Properties["connection_name"], "-"), fmt.Sprint(k.Publishers), fmt.Sprint(k.Subscriptions),
-				ago(time.Since(k.Connected).Milliseconds()), cmp.Or(k.Protocol, "stream"), k.VHost, cmp.Or(k.Properties["product"], "-"), cmp.Or(k.TLS, "-")}
+				ago(time.Since(k.Connected).Milliseconds()), k.VHost, cmp.Or(k.Properties["product"], "-"), cmp.Or(k.TLS, "-"), cmp.Or(k.Protocol, "stream")}
 		})
 	}
 	return cmd
