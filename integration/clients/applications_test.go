@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/internal/nettest"
 )
 
@@ -54,13 +55,17 @@ func TestSpring(t *testing.T) {
 	for n := range applicationMessages {
 		plain = append(plain, fmt.Sprint("stream-listener-", []string{"us ", "eu "}[n%2], n))
 	}
+	brokers := map[string]func(*testing.T) *harness.Node{"boot3": startWithAMQP, "boot4": func(t *testing.T) *harness.Node {
+		c := harness.StartCluster(t, 3, "--amqp-addr", "localhost:0")
+		return c.Others(c.MetaLeader())[0] // its catalog lags behind each declaration
+	}}
 	for name, lines := range map[string][]string{"spring": plain, "spring-cloud": linesOf("orders", "invoices")} {
 		t.Run(name, func(t *testing.T) {
 			skipUnlessChosen(t, name)
 			p := language{name: name, build: springBuild}.install(t)
 			for _, boot := range []string{"boot3", "boot4"} {
 				t.Run(boot, func(t *testing.T) {
-					n, web := startWithAMQP(t), nettest.FreeAddress(t)
+					n, web := brokers[boot](t), nettest.FreeAddress(t)
 					p.command = []string{"java", "-XX:TieredStopAtLevel=1", "-cp", boot + ":" + boot + "/lib/*", "shop.Application",
 						"--spring.rabbitmq.host=localhost", "--spring.rabbitmq.port=" + portOf(t, n.AMQP), "--spring.rabbitmq.stream.port=" + portOf(t, n.Stream),
 						"--server.address=localhost", "--server.port=" + portOf(t, web)}
