@@ -236,7 +236,11 @@ func TestAMQP_acksAreStored(t *testing.T) {
 // would fill it many times if they counted.
 func TestAMQP_acksPushOutNoMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const consumers, messages = 100, 50
+		const messages = 50
+		consumers := 100
+		if testing.Short() {
+			consumers = 20
+		}
 		h := serveReal(t, vfstest.NewMem(), "data", nil)
 		p := h.openAMQP(t).confirming()
 		p.declare("s", "x-max-length-bytes", 10_000, "x-stream-max-segment-size-bytes", 1_000)
