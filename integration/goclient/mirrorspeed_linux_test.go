@@ -80,16 +80,20 @@ func TestMirrorSpeed_history(t *testing.T) {
 			syscall.Sync() // RabbitMQ's unwritten pages must not slow the others
 			consumer, disk := peer.consumeAll(name, messages), diskTime(t, mb)
 			site := rig.Site{T: t, Node: harness.Start(t)}
+			began := time.Now()
 			site.Run("mirror create old --stream "+name, peer.plain...)
-			began, copied := time.Now(), site.Await(name, "", 0).Next
-			rig.Within(t, "the history is copied", time.Hour, func() bool { return site.Await(name, "", 0).Next >= messages })
-			speed := float64(messages-copied) * messageBytes / 1e6 / time.Since(began).Seconds()
+			for next := uint64(0); next < messages; {
+				time.Sleep(20 * time.Millisecond) // asking more often would slow the node
+				next = site.Await(name, "", next+1).Next
+			}
+			speed := float64(mb) / time.Since(began).Seconds()
 			bound, peak := float64(mb)/max(consumer, disk).Seconds(), peakResident(site.Node)
-			t.Logf("FIGURE mirror of %d MB: %.0f MB/s with at most %d MB of memory; a consumer reads %.0f MB/s, and the disk writes %.0f MB/s",
-				mb, speed, peak, float64(mb)/consumer.Seconds(), float64(mb)/disk.Seconds())
+			t.Logf("FIGURE mirror of %d MB: %.0f MB/s with %v of CPU and at most %d MB of memory; a consumer reads %.0f MB/s, and the disk writes %.0f MB/s",
+				mb, speed, site.CPU(), peak, float64(mb)/consumer.Seconds(), float64(mb)/disk.Seconds())
 			if firstPeak = cmp.Or(firstPeak, peak); speed < bound/2 || peak > firstPeak*5/4 {
 				t.Errorf("want %.0f MB/s, and the %d MB of memory of the first size", bound/2, firstPeak)
 			}
+			site.Stop()
 			must(0, peer.connect().Delete(t.Context(), name))
 		})
 	}

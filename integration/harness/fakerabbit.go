@@ -38,6 +38,7 @@ type fakeSubscription struct {
 	stream string
 	at     int // index of the next chunk
 	credit int
+	limit  int // RabbitMQ begins to send only above this credit
 	all    bool
 }
 
@@ -157,7 +158,7 @@ func (r *FakeRabbit) answer(s *fakeSession, command wire.Command) []wire.Command
 		}}
 	case *wire.Subscribe:
 		selector, _ := q.Properties.Get("chunk_selector")
-		s.subscriptions[q.SubscriptionID] = &fakeSubscription{q.Stream, attach(r.logs[q.Stream], q.Offset), int(q.Credit), selector == "all"}
+		s.subscriptions[q.SubscriptionID] = &fakeSubscription{q.Stream, attach(r.logs[q.Stream], q.Offset), int(q.Credit), int(q.Credit) / 2, selector == "all"}
 		return []wire.Command{ok(q.Correlation)}
 	case *wire.Credit:
 		if sub := s.subscriptions[q.SubscriptionID]; sub != nil {
@@ -188,6 +189,9 @@ func attach(log []osiristest.Chunk, spec wire.OffsetSpec) int {
 
 func (r *FakeRabbit) deliver(s *fakeSession) {
 	for id, sub := range s.subscriptions {
+		if sub.credit <= sub.limit {
+			continue
+		}
 		for log := r.logs[sub.stream]; sub.credit > 0 && sub.at < len(log); sub.at++ {
 			if c := log[sub.at]; sub.all || c.Type == chunk.User {
 				sub.credit--

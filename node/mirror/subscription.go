@@ -18,8 +18,9 @@ const (
 	heldBytesMax = 96 << 20
 	flowingBytes = 16 << 20
 	sharesMin    = 4
-	creditMin    = 2
 	creditMax    = 4096
+	// firstCredit is 1, because RabbitMQ sends nothing while at most half of the first credit is left.
+	firstCredit = 1
 )
 
 // memory counts the chunks from RabbitMQ that one node holds.
@@ -48,9 +49,9 @@ type subscription struct {
 }
 
 func (p *pool) subscribe(ctx context.Context, conn *client.Conn, stream string, from chunk.Offset) (_ *subscription, err error) {
-	s := &subscription{memory: p.memory, arrived: make(chan struct{}, 1), window: creditMin, credit: creditMin}
+	s := &subscription{memory: p.memory, arrived: make(chan struct{}, 1), window: firstCredit, credit: firstCredit}
 	s.consumer, err = conn.Subscribe(context.WithoutCancel(ctx), client.ConsumerConfig{
-		Stream: stream, Offset: wire.FromOffset(uint64(from)), Properties: allChunks, Credit: creditMin, ManualCredit: true,
+		Stream: stream, Offset: wire.FromOffset(uint64(from)), Properties: allChunks, Credit: firstCredit, ManualCredit: true,
 		DeliverRaw: func(raw []byte) { s.put(raw, nil) }, Ended: func(err error) { s.put(nil, err) },
 	})
 	if err != nil {

@@ -66,7 +66,7 @@ func publish(t *testing.T, conn *client.Conn, stream, reference string, id uint6
 func TestFromRabbit_keepsOffsetsTimestampsAndTracking(t *testing.T) {
 	t.Parallel()
 	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
-	large := strings.Repeat("x", chunk.DataLengthTarget*2/3)
+	large := strings.Repeat("x", chunk.DataLengthTarget*5/2) // two leave a credit of 1
 	source.Replace("s",
 		snapshot(9, ot.SnapshotSequence("gone", 2, 7), ot.SnapshotSequence("first", 9, 1), ot.Offset("zero", 0)),
 		ot.Chunk{Offset: 10, Timestamp: began + 20, Entries: ot.Messages(large, large), Filter: make([]byte, 16)},
@@ -82,6 +82,9 @@ func TestFromRabbit_keepsOffsetsTimestampsAndTracking(t *testing.T) {
 	must(t, conn.StoreOffset("c", "s", 3))
 	source.Append("s", user(16, "live"))
 	site.Await("s", mirror.Level, 17)
+	if log := site.Log(); strings.Contains(log, "can't copy") {
+		t.Errorf("the worker had to connect again:\n%s", log)
+	}
 	stored, err := conn.QueryOffset(t.Context(), "c", "s")
 	same(t, "the consumer's offset", fmt.Sprint(stored, err), "3 <nil>")
 	source.Append("s", delta(17, 16))
