@@ -430,12 +430,12 @@ func (ck *checker) checkSend(n *node, f *replication.Frame) {
 	}
 }
 
-// checkDelivered checks that a consumer gets committed, intact messages without holes.
+// checkDelivered checks that a consumer gets committed, intact messages, and misses none.
 func (ck *checker) checkDelivered(c *consumer, n *node, r *replication.Replica, v *segstore.View) {
 	w := ck.w
 	g, h := &c.stream.ghost, &v.Header
 	log, _ := r.Inspect()
-	if h.BaseOffset > c.next && log != nil && log.First() < h.BaseOffset && !(c.next == 0 && h.BaseOffset == log.First()) {
+	if h.Start() > c.next && log != nil && log.First() < h.Start() && !(c.next == 0 && h.Start() == log.First()) {
 		w.violate("I9", "%s gets offset %d from %s, it is at %d and the stream begins at %d", c, h.BaseOffset, n.id, c.next, log.First())
 		return
 	}

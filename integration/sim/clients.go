@@ -45,6 +45,9 @@ func (wl *workload) startClients() {
 	if w.opts.bookmarks {
 		wl.addBookmarks()
 	}
+	for i := 0; w.opts.extended && i < len(w.streams); i++ {
+		wl.clients = append(wl.clients, &copier{w: w, stream: w.streams[i]})
+	}
 	for _, c := range wl.clients {
 		wl.loop(c)
 	}

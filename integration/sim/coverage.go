@@ -98,6 +98,10 @@ const (
 	markCopyReplaced
 	markRackChanged
 	markRecounted
+	markShared
+	markHoleRewritten
+	markHoleInGap
+	markHoleWithoutManifest
 	marks
 )
 
@@ -161,37 +165,41 @@ var markNames = [marks][2]string{
 	markAged:            {"max-age", "messages go for their age"},
 	markCalmElection:    {"L1", "a leader is elected in the calm phase"},
 
-	markMetaMidway:      {"raft", "a leader of the metadata ends with commands under way"},
-	markMetaUnheard:     {"raft", "a command is committed by the next leader, and nobody is told"},
-	markMetaLost:        {"raft", "a command or its answer gets lost"},
-	markMetaRepeated:    {"requests", "a command comes again that was carried out"},
-	markMetaLag:         {"raft", "a node does not hear of a commit in time"},
-	markMetaRestored:    {"snapshots", "a node begins with its snapshot and the entries behind it"},
-	markMetaSnapshot:    {"snapshots", "a node gets a snapshot in place of entries"},
-	markMetaBatch:       {"steps", "one command carries several streams"},
-	markMetaStale:       {"steps", "a coordinator's step is refused: things stand elsewhere"},
-	markTwoCoordinators: {"steps", "a coordinator begins while the last one is at work"},
-	markSeenWrongly:     {"presence", "the coordinator takes a node for gone that is there"},
-	markFenceLost:       {"A3", "a fence, or what is answered to the coordinator, gets lost"},
-	markFenceAhead:      {"A3", "a fence comes before the catalog that it is of"},
-	markHeardAlone:      {"I29", "a node has heard of a stream by a fence alone"},
-	markDiskReplaced:    {"D1", "a node comes back with an empty disk"},
-	markRecreated:       {"I29", "a stream is made whose name was another's"},
-	markTransfer:        {"D4", "an operator wants a leader elsewhere"},
-	markDrained:         {"drain", "a node drains"},
-	markUndrained:       {"drain", "a node works again"},
-	markAdded:           {"D3", "a replica is added"},
-	markMoved:           {"D3", "a replica is to take another's place"},
-	markRetire:          {"D3", "a replica is to go"},
-	markNodeLeaves:      {"members", "a node is to leave"},
-	markNodeRemoved:     {"members", "a node is removed"},
-	markNodeJoined:      {"members", "a node joins"},
-	markBalanced:        {"balance", "leaders or replicas are evened out"},
-	markVanished:        {"copies", "a machine is lost for good"},
-	markCopyAdded:       {"copies", "the cluster adds a missing replica"},
-	markCopyReplaced:    {"copies", "the cluster replaces a replica of a lost machine"},
-	markRackChanged:     {"copies", "the cluster moves a replica to another rack"},
-	markRecounted:       {"copies", "an operator changes the wanted number"},
+	markMetaMidway:          {"raft", "a leader of the metadata ends with commands under way"},
+	markMetaUnheard:         {"raft", "a command is committed by the next leader, and nobody is told"},
+	markMetaLost:            {"raft", "a command or its answer gets lost"},
+	markMetaRepeated:        {"requests", "a command comes again that was carried out"},
+	markMetaLag:             {"raft", "a node does not hear of a commit in time"},
+	markMetaRestored:        {"snapshots", "a node begins with its snapshot and the entries behind it"},
+	markMetaSnapshot:        {"snapshots", "a node gets a snapshot in place of entries"},
+	markMetaBatch:           {"steps", "one command carries several streams"},
+	markMetaStale:           {"steps", "a coordinator's step is refused: things stand elsewhere"},
+	markTwoCoordinators:     {"steps", "a coordinator begins while the last one is at work"},
+	markSeenWrongly:         {"presence", "the coordinator takes a node for gone that is there"},
+	markFenceLost:           {"A3", "a fence, or what is answered to the coordinator, gets lost"},
+	markFenceAhead:          {"A3", "a fence comes before the catalog that it is of"},
+	markHeardAlone:          {"I29", "a node has heard of a stream by a fence alone"},
+	markDiskReplaced:        {"D1", "a node comes back with an empty disk"},
+	markRecreated:           {"I29", "a stream is made whose name was another's"},
+	markTransfer:            {"D4", "an operator wants a leader elsewhere"},
+	markDrained:             {"drain", "a node drains"},
+	markUndrained:           {"drain", "a node works again"},
+	markAdded:               {"D3", "a replica is added"},
+	markMoved:               {"D3", "a replica is to take another's place"},
+	markRetire:              {"D3", "a replica is to go"},
+	markNodeLeaves:          {"members", "a node is to leave"},
+	markNodeRemoved:         {"members", "a node is removed"},
+	markNodeJoined:          {"members", "a node joins"},
+	markBalanced:            {"balance", "leaders or replicas are evened out"},
+	markVanished:            {"copies", "a machine is lost for good"},
+	markCopyAdded:           {"copies", "the cluster adds a missing replica"},
+	markCopyReplaced:        {"copies", "the cluster replaces a replica of a lost machine"},
+	markRackChanged:         {"copies", "the cluster moves a replica to another rack"},
+	markRecounted:           {"copies", "an operator changes the wanted number"},
+	markShared:              {"I11", "a sub-batch shares a committed chunk"},
+	markHoleRewritten:       {"I19", "a segment with holes is compacted or repaired"},
+	markHoleInGap:           {"C5", "a follower gets holes between gaps"},
+	markHoleWithoutManifest: {"I20", "a log with holes loses its MANIFEST"},
 }
 
 // Coverage counts how often a run was in each of these states.

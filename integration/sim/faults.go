@@ -30,7 +30,7 @@ func (fl *faults) plan() {
 		{o.recreateEvery, w.operators.recreateOne}, {o.strandEvery, fl.strandOne}, {o.visitEvery, w.load.visit},
 		{o.drainEvery, w.operators.drainOne}, {o.balanceEvery, w.operators.balanceOne}, {o.leaveEvery, w.operators.leaveOne},
 		{o.replaceEvery, fl.replaceOne}, {o.hangEvery, fl.hangOne}, {o.agesEvery, w.ages.setClocksFar},
-		{o.countEvery, w.operators.countOne}, {o.vanishEvery, fl.vanishOne},
+		{o.countEvery, w.operators.countOne}, {o.vanishEvery, fl.vanishOne}, {o.manifestEvery, fl.loseManifestOne},
 	} {
 		if f.every > 0 {
 			fl.again(f.every, f.do)

@@ -131,9 +131,11 @@ func (ck *checker) checkWhole(n *node, s *stream, log *segstore.Log) {
 			break
 		}
 		if v.Header.Type == chunk.User {
-			if v.Header.BaseOffset != next {
-				w.violate("I4", "%s has a hole in %s at offset %d", n.id, s, next)
+			if v.Header.Start() != next {
+				w.violate("I4", "%s lacks offset %d of %s", n.id, next, s)
 			}
+			next = v.Header.BaseOffset
+			ck.checkExtended(n, &v.Header)
 			ck.entries(&v, func(uid uint64, _ []byte) {
 				if int(next) >= len(g.uids) || g.uids[next] != uid {
 					w.violate("I4", "%s holds message %d of %s at offset %d", n.id, uid, s, next)
@@ -150,7 +152,13 @@ func (ck *checker) checkWhole(n *node, s *stream, log *segstore.Log) {
 		if x.Generation > 0 {
 			w.reach(markCompactedRead)
 		}
+		if x.Holes > 0 && x.Generation > 0 {
+			w.reach(markHoleRewritten)
+		} else if x.Holes > 0 && x.DroppedLSN > 0 {
+			w.reach(markHoleInGap)
+		}
 	}
+	ck.checkCounts(n, s, log)
 	if log.First() > 0 {
 		w.reach(markRetired)
 	}
@@ -166,6 +174,23 @@ func (ck *checker) checkWhole(n *node, s *stream, log *segstore.Log) {
 			w.log("segment", "%s s%d from %d at %d: %d bytes, unit start %v", n.id, s.index, x.BaseOffset, x.FirstLSN, x.UserBytes, x.UnitStart)
 		}
 		w.violate("I21", "%s has given up %s up to offset %d, its retention of %d bytes takes %d", n.id, s, log.First(), s.settings.RetainBytes, kept)
+	}
+}
+
+// checkCounts compares the number of messages after some offsets with the ghost.
+func (ck *checker) checkCounts(n *node, s *stream, log *segstore.Log) {
+	r, _, _ := n.replica(s)
+	var want uint64
+	for o := log.Next(); ck.w.failure == nil && ck.w.opts.extended && o > log.First(); {
+		if o--; s.ghost.uids[o] != noMessage {
+			want++
+		}
+		if o%16 != 0 && o != log.First() {
+			continue
+		}
+		if got := r.Count(o, log.Next()); got != want {
+			ck.w.violate("I4", "%s counts %d messages of %s from offset %d on, and %d are committed", n.id, got, s, o, want)
+		}
 	}
 }
 

@@ -228,12 +228,18 @@ func (ck *checker) committed(s *stream, v *segstore.View) {
 	if h.Type != chunk.User {
 		return
 	}
-	if int(h.BaseOffset) != len(g.uids) {
-		w.violate("I4", "committed chunk %v begins at offset %d, %d are committed", h.Tail(), h.BaseOffset, len(g.uids))
+	if int(h.Start()) != len(g.uids) {
+		w.violate("I4", "committed chunk %v begins at offset %d, %d are committed", h.Tail(), h.Start(), len(g.uids))
 		return
 	}
+	for range h.Hole {
+		g.uids = append(g.uids, noMessage)
+	}
+	if h.Has(chunk.FlagShared) {
+		w.reach(markShared)
+	}
 	if n := len(g.units); n == 0 || g.units[n-1].bytes >= segstore.SegmentBytesMin {
-		g.units = append(g.units, unit{first: h.BaseOffset})
+		g.units = append(g.units, unit{first: h.Start()})
 	}
 	g.units[len(g.units)-1].bytes += h.UserBytes()
 	// Eviction looks at the chunk as a whole, so what is told apart here are the

@@ -36,7 +36,7 @@ type options struct {
 	rotEvery, journalEvery, clockEvery, recreateEvery          int64
 	strandEvery, drainEvery, balanceEvery, leaveEvery          int64
 	replaceEvery, agesEvery                                    int64
-	countEvery, vanishEvery                                    int64
+	countEvery, vanishEvery, manifestEvery                     int64
 	midTurnPerMille                                            int // of crashes
 	downMax                                                    int64
 	policy                                                     vfstest.Policy
@@ -46,6 +46,7 @@ type options struct {
 
 	bookmarks bool // clients store offsets through any node
 	onlyMoves bool // leaders change only by plan
+	extended  bool // nodes raise their format, and a copier leaves holes
 
 	bodyMax     int
 	batchMax    int // records of a sub-batch; 0: there are none

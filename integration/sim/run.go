@@ -50,6 +50,9 @@ func (w *World) live() {
 	if w.seed%bookmarksEvery == 4 {
 		w.drawBookmarks()
 	}
+	if w.seed%extendedEvery == 1 {
+		w.drawExtended()
+	}
 	w.build()
 	w.load.startClients()
 	w.faults.plan()

@@ -1,0 +1,114 @@
+package sim
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
+	"github.com/millrace/millrace/segstore/segfile"
+)
+
+// Some seeds have chunks of version 2: sub-batches share chunks, and a copier leaves holes in the
+// offsets. Each node raises its format at a time of its own, so a follower may get such a chunk first.
+const extendedEvery = 4
+
+// noMessage stands in the ghost for an offset in a hole.
+const noMessage = math.MaxUint64
+
+func (w *World) drawExtended() {
+	o := &w.opts
+	if o.extended = true; !o.faultless && w.chance(500) {
+		o.manifestEvery = w.between(200*millisecond, 2*second)
+	}
+	if w.chance(500) {
+		w.drawTracking()
+	}
+}
+
+// loseManifestOne takes the MANIFEST of a stream from a node. Recovery must then find from the
+// segments where they start.
+func (fl *faults) loseManifestOne() {
+	w := fl.w
+	n, s := w.anyNode(), w.anyStream()
+	_, log, _ := n.replica(s)
+	if log == nil || len(w.nodes) < 3 || !fl.mayDamage(n) {
+		return
+	}
+	if log.Stats().Holes > 0 {
+		w.reach(markHoleWithoutManifest)
+	}
+	w.log("manifest", "%s s%d", n.id, s.index)
+	for _, d := range n.store.List() {
+		if d.Incarnation == s.inc {
+			n.crash()
+			folder := fmt.Sprintf("d/streams/%s-%s", d.Hash, d.Incarnation)
+			_ = n.mem.Remove(folder + "/" + segfile.ManifestName)
+			_ = n.mem.SyncDir(folder)
+		}
+	}
+}
+
+// raiseLater raises a node's format some time after its start, if the seed asks for that.
+func (n *node) raiseLater(life int) {
+	if !n.w.opts.extended {
+		return
+	}
+	n.afterDisk(n.w.between(0, 500*millisecond), func() {
+		if !n.lives(life) {
+			return
+		}
+		err := n.store.Journal().Raise(journal.Format3)
+		if n.dead {
+			n.die()
+		} else if err != nil {
+			n.raiseLater(life)
+		}
+	})
+}
+
+// copier appends chunks after holes, as an import does. The stream counts as being restored only
+// for that moment, so the holes meet publishers, stored offsets, retention and all faults.
+type copier struct {
+	w      *World
+	stream *stream
+}
+
+func (c *copier) String() string { return "copier" }
+func (c *copier) settled() bool  { return true }
+
+func (c *copier) moves(from, to *stream) {
+	if c.stream == from {
+		c.stream = to
+	}
+}
+
+func (c *copier) act() {
+	w := c.w
+	n, r, _ := w.load.leading(c.stream)
+	if n == nil || w.calm {
+		return
+	}
+	// Each message has a publisher of its own, because nothing orders those of a copier.
+	uid := uint64(len(w.load.uids))
+	w.load.uids = append(w.load.uids, published{stream: c.stream.index, client: -1 - int(uid), id: 1, length: w.rng.IntN(w.opts.bodyMax)})
+	log, _ := r.Inspect()
+	hole := chunk.Offset(1 + w.rng.IntN(3))
+	content := chunk.Content{
+		BaseOffset: log.Next() + hole, Hole: hole, Timestamp: log.LastTimestamp(), Entries: 1, Records: 1,
+		Data: chunk.AppendSimple(nil, w.load.bodyOf(nil, uid)),
+	}
+	restoring := c.stream.settings.Settings
+	restoring.Restoring = true
+	r.SetSettings(restoring)
+	r.BeginRestore(&replication.RestoreBatch{Chunks: []chunk.Content{content}}, func(error) {}) // the ghost sees what is committed
+	r.SetSettings(c.stream.settings.Settings)
+}
+
+// checkExtended looks at a chunk of version 2 in a node's log.
+func (ck *checker) checkExtended(n *node, h *chunk.Header) {
+	if h.Extended() && !n.store.Journal().InForce(journal.Format3) && ck.w.opts.journalEvery == 0 {
+		ck.w.violate("I4", "%s holds chunk %v of version 2 in a directory that release 0.2 would open", n.id, h.Tail())
+	}
+}
