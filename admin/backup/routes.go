@@ -23,6 +23,8 @@ const (
 	Path = "/api/backup/"
 	// BatchBytes bounds a batch of several chunks. A larger chunk travels alone.
 	BatchBytes = 2 << 20
+	// ChunkBytesMax bounds the record of such a chunk.
+	ChunkBytesMax = bodyBytesMax - 1<<10
 
 	leaderPrefix = "/leader"
 	ownRoomPath  = "/peer" + Path + "room"

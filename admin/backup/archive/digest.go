@@ -56,6 +56,9 @@ func (d *Digester) Add(c *Chunk) error {
 	return nil
 }
 
+// Next returns the offset after the chunks so far.
+func (d *Digester) Next() chunk.Offset { return d.extent.Next }
+
 // Extent describes the chunks so far.
 func (d *Digester) Extent() Extent {
 	extent := d.extent

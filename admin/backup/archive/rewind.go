@@ -57,12 +57,7 @@ func (r *rewinder) rewind(c *Contents) {
 		return
 	}
 	c.Extent = r.kept.Extent()
-	if c.Next == 0 {
-		c.Offsets = nil
-	}
-	for i := range c.Offsets {
-		c.Offsets[i].Offset = min(c.Offsets[i].Offset, c.Next-1)
-	}
+	c.RewindOffsets()
 	var sequences []Sequence
 	for _, s := range c.Sequences {
 		known := s.LSN < r.dropped.LSN
@@ -74,4 +69,14 @@ func (r *rewinder) rewind(c *Contents) {
 		}
 	}
 	c.Sequences = sequences
+}
+
+// RewindOffsets moves the stored offsets beyond the stream's end back to its last message.
+func (c *Contents) RewindOffsets() {
+	if c.Next == 0 {
+		c.Offsets = nil
+	}
+	for i := range c.Offsets {
+		c.Offsets[i].Offset = min(c.Offsets[i].Offset, c.Next-1)
+	}
 }

@@ -71,7 +71,8 @@ func (r interruptible) Read(p []byte) (int, error) {
 // scanFile is archive.Scan for a path.
 func scanFile(ctx context.Context, path string, until chunk.Timestamp, visit func(*archive.Chunk) error) (*archive.Contents, error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
-		return nil, terminal.Usage("%s is not a regular file", path).Suggest("millrace restore FOLDER    for the folder of a backup")
+		return nil, terminal.Usage("%s is not a regular file", path).
+			Suggest("millrace restore FOLDER    for the folder of a backup", "for a stream of RabbitMQ, give the folder with its *"+segmentSuffix+" files")
 	}
 	file, err := os.Open(path)
 	if err != nil {

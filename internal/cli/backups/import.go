@@ -26,18 +26,26 @@ import (
 // ImportCommand returns "millrace stream import".
 func ImportCommand(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "import FILE NAME", Short: "create a stream from an exported file", Args: withPath(2, 0),
+		Use: "import FILE|FOLDER NAME", Short: "create a stream from an exported file, or from RabbitMQ's files", Args: withPath(2, 0),
 		Long: `Creates a stream with the offsets, timestamps, stored offsets, publisher sequences and settings
 of an export. The stream refuses clients until it is complete. An import never changes another
-stream of that name. Repeat an interrupted import to continue it.`,
+stream of that name. Repeat an interrupted import to continue it.
+
+FOLDER is the folder of a stream on a stopped RabbitMQ node, which should be the stream's leader.
+The import drops an incomplete last chunk, and refuses any other damage. The folder holds no
+settings, so flags such as --max-age give them.`,
 		Example: command.Examples(
 			"millrace stream import orders.export orders", "",
-			"millrace stream import orders.export orders --dry-run", "checks the file, the name and the free space"),
+			"millrace stream import orders.export orders --dry-run", "checks the file, the name and the free space",
+			"millrace stream import mnesia/rabbit@a/stream/__orders_1764496800000000000 orders --max-age 7d", "from RabbitMQ"),
 	}
 	vhost, until := cmd.Flags().String("vhost", "/", "virtual host"), addUntil(cmd)
-	guard := addRetentionGuard(cmd)
+	guard, arguments := addRetentionGuard(cmd), command.AddStreamArguments(cmd.Flags())
 	return define(cmd, t, func(ctx context.Context, s *session, args []string) (result, error) {
 		job := &importJob{path: args[0], vhost: *vhost, name: args[1], until: until.at}
+		if err := job.chooseSource(s, arguments); err != nil {
+			return nil, err
+		}
 		existing, err := s.lookUp(ctx, job.vhost, job.name)
 		if err != nil {
 			return nil, err
@@ -88,10 +96,11 @@ func (m *moment) Set(text string) error {
 	return nil
 }
 
-// importJob brings one file into one stream.
+// importJob brings one file, or one folder of RabbitMQ, into one stream.
 type importJob struct {
 	path, vhost, name string
 	until             chunk.Timestamp
+	rabbit            *rabbitFolder // nil for a file
 
 	// check sets these.
 	begin  backup.Begin
@@ -99,6 +108,32 @@ type importJob struct {
 	need   need
 
 	stream *backup.Stream // set by create
+}
+
+// chooseSource finds out whether the path is a folder of RabbitMQ. Only that takes stream arguments.
+func (j *importJob) chooseSource(s *session, flags func() (map[string]string, error)) error {
+	arguments, errFlags := flags()
+	_, errArguments := catalog.ParseArguments(arguments)
+	segments, err := rabbitSegments(j.path)
+	switch {
+	case errFlags != nil || err != nil:
+		return cmp.Or(errFlags, err)
+	case errArguments != nil:
+		return terminal.Usage("%w", errArguments)
+	case len(segments) > 0:
+		j.rabbit = &rabbitFolder{segments: segments, arguments: arguments, read: s.scanned}
+	case len(arguments) > 0:
+		return terminal.Usage("flags for a stream's settings need a folder with *%s files, and %s is none", segmentSuffix, j.path).
+			Because("an exported file has its own settings").Suggest("millrace stream retention NAME --set max-age=7d    after the import")
+	}
+	return nil
+}
+
+func (j *importJob) scan(ctx context.Context, visit func(*archive.Chunk) error) (*archive.Contents, error) {
+	if j.rabbit != nil {
+		return j.rabbit.scan(ctx, j.until, visit)
+	}
+	return scanFile(ctx, j.path, j.until, visit)
 }
 
 func (j *importJob) key() key { return key{j.vhost, j.name} }
@@ -121,7 +156,7 @@ func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stre
 		}
 		held, j.need.nodes = cut.Description.Next, existing.Nodes
 	}
-	contents, err := scanFile(ctx, j.path, j.until, func(c *archive.Chunk) error {
+	contents, err := j.scan(ctx, func(c *archive.Chunk) error {
 		if c.BaseOffset >= held {
 			j.need.add(c)
 		}
@@ -129,6 +164,11 @@ func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stre
 	})
 	if err != nil {
 		return err
+	}
+	if j.rabbit != nil {
+		for _, note := range j.rabbit.notes {
+			s.note("%s", note)
+		}
 	}
 	j.need.complete(contents)
 	if j.until != archive.Forever && contents.Next == contents.First {
@@ -284,7 +324,7 @@ func (j *importJob) sendMessages(ctx context.Context, s *session, stream *backup
 	}
 	j.report.Resumed = cut.Description.Messages()
 	batch, size := &archive.Batch{}, 0
-	contents, err := scanFile(ctx, j.path, j.until, func(c *archive.Chunk) error {
+	contents, err := j.scan(ctx, func(c *archive.Chunk) error {
 		if c.BaseOffset < cut.Description.Next {
 			return nil
 		}

@@ -33,6 +33,7 @@ type session struct {
 	format                 string
 	dryRun, skipSpaceCheck bool
 	moved                  *atomic.Uint64 // bytes sent and received
+	scanned                *atomic.Uint64 // bytes read from RabbitMQ's files
 	bodyBytesMax           *atomic.Int64  // of a batch; it falls when a proxy refuses one
 	notes                  *sync.Mutex    // guards standard error
 }
@@ -44,7 +45,7 @@ type result interface {
 
 // define gives a command the common flags and makes it call run.
 func define(cmd *cobra.Command, t *terminal.Terminal, run func(context.Context, *session, []string) (result, error)) *cobra.Command {
-	s := &session{moved: new(atomic.Uint64), bodyBytesMax: new(atomic.Int64), notes: new(sync.Mutex)}
+	s := &session{moved: new(atomic.Uint64), scanned: new(atomic.Uint64), bodyBytesMax: new(atomic.Int64), notes: new(sync.Mutex)}
 	s.bodyBytesMax.Store(math.MaxInt64)
 	s.AddFlags(cmd.Flags(), t)
 	s.DefaultTimeout(cmd, time.Minute)
@@ -57,7 +58,7 @@ func define(cmd *cobra.Command, t *terminal.Terminal, run func(context.Context, 
 		if err := s.Call(ctx, "GET", backup.Path+"ready", nil, nil); err != nil {
 			return err
 		}
-		progress := terminal.ShowProgress(t, func() string { return output.Size(s.moved.Load()) + " transferred" })
+		progress := terminal.ShowProgress(t, s.progress)
 		done, err := run(ctx, s, args)
 		progress.End()
 		if err == nil {
@@ -73,6 +74,14 @@ func define(cmd *cobra.Command, t *terminal.Terminal, run func(context.Context, 
 		return p
 	}
 	return cmd
+}
+
+func (s *session) progress() string {
+	text := output.Size(s.moved.Load()) + " transferred"
+	if scanned := s.scanned.Load(); scanned > 0 {
+		return output.Size(scanned) + " read, " + text
+	}
+	return text
 }
 
 func (s *session) note(format string, args ...any) {
