@@ -40,7 +40,9 @@ func (c *Cluster) CreateStream(ctx context.Context, request CreateStream) (err e
 	}
 	request.Local, request.Incarnation = cmp.Or(request.Local, c.node), newIncarnation()
 	arguments := request.Arguments
-	request.Arguments = c.View().Keepable(arguments)
+	if request.Arguments, err = c.View().Declarable(request.VHost, request.Name, arguments); err != nil {
+		return err
+	}
 	return c.logOthers(c.creator.create(ctx, request), request.VHost, request.Name, arguments)
 }
 
@@ -82,8 +84,12 @@ func (c *Cluster) CreateSuperStream(ctx context.Context, request NewSuperStream)
 		if !utf8.ValidString(p.Key) { // the command's JSON would turn it into another key
 			return fmt.Errorf("%w: the binding key of partition %q is not UTF-8", catalog.ErrBadArgument, partition)
 		}
+		arguments, err := c.View().Declarable(request.VHost, partition, request.Arguments)
+		if err != nil {
+			return err
+		}
 		streams = append(streams, CreateStream{
-			VHost: request.VHost, Name: partition, Arguments: c.View().Keepable(request.Arguments), Creator: request.Creator, Local: local,
+			VHost: request.VHost, Name: partition, Arguments: arguments, Creator: request.Creator, Local: local,
 			Incarnation: newIncarnation(),
 		})
 	}

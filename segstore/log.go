@@ -81,7 +81,7 @@ type Config struct {
 	CheckpointBytes int64
 	// Caps bound the tracking state.
 	Caps tracking.Caps
-	// FirstOffset is the offset at LSN 1. It is 0 unless the stream was restored from a backup.
+	// FirstOffset is the offset at LSN 1. It is 0 unless the stream was restored, or has an initial offset.
 	// It never changes, and all replicas must have the same.
 	FirstOffset chunk.Offset
 }

@@ -172,7 +172,7 @@ func (s *service) begin(r *admin.Request) (any, error) {
 		return nil, err
 	}
 	const originBytesMax = 128
-	if body.Origin == "" || len(body.Origin) > originBytesMax || body.First > chunk.ContentOffsetMax {
+	if body.Origin == "" || len(body.Origin) > originBytesMax || body.First > chunk.CopiedOffsetMax {
 		return nil, fmt.Errorf("%w: the origin or the first offset is out of range", catalog.ErrBadArgument)
 	}
 	saved, _, err := body.Stream()

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"math"
 	"strconv"
+
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // The keys of stream arguments as clients send them. Others have no effect.
@@ -14,6 +16,7 @@ const (
 	keyInitialClusterSize = "initial-cluster-size"
 	keyLeaderLocator      = "queue-leader-locator"
 	keyFilterBytes        = "stream-filter-size-bytes"
+	keyInitialOffset      = "stream-initial-offset"
 )
 
 // Defaults and bounds of stream arguments.
@@ -69,6 +72,8 @@ type Arguments struct {
 	InitialClusterSize Number `json:"initial-cluster-size,omitzero"`
 	LeaderLocator      string `json:"queue-leader-locator,omitempty"` // "" is absent
 	FilterBytes        Number `json:"stream-filter-size-bytes,omitzero"`
+	// InitialOffset is the offset of the first message.
+	InitialOffset Number `json:"stream-initial-offset,omitzero" since:"4"`
 	// Others is a JSON object with the arguments that have no effect. Two creates agree even if
 	// they differ in these, because release 0.2 has dropped them.
 	Others string `json:"others,omitempty" since:"4"`
@@ -89,6 +94,7 @@ func ParseArguments(given map[string]string) (Arguments, error) {
 		{keyInitialClusterSize, number(&a.InitialClusterSize, 1, math.MaxInt64)},
 		{keyLeaderLocator, a.parseLocator},
 		{keyFilterBytes, number(&a.FilterBytes, DefaultFilterBytes, MaxFilterBytes)},
+		{keyInitialOffset, number(&a.InitialOffset, 0, int64(chunk.ContentOffsetMax))},
 	} {
 		text, ok := given[p.key]
 		if !ok {
@@ -112,6 +118,7 @@ func (a Arguments) Map() map[string]string {
 		{keySegmentBytes, a.SegmentBytes},
 		{keyInitialClusterSize, a.InitialClusterSize},
 		{keyFilterBytes, a.FilterBytes},
+		{keyInitialOffset, a.InitialOffset},
 	} {
 		if p.n.Given {
 			m[p.key] = strconv.FormatInt(p.n.Value, 10)

@@ -25,6 +25,7 @@ func TestParseArguments(t *testing.T) {
 		{"more replicas than nodes", given{"initial-cluster-size": "99"}, Arguments{InitialClusterSize: Given(99)}},
 		{"locator of .NET", given{"queue-leader-locator": "least-leaders"}, Arguments{LeaderLocator: "least-leaders"}},
 		{"filter", given{"stream-filter-size-bytes": "255"}, Arguments{FilterBytes: Given(255)}},
+		{"highest initial offset", given{"stream-initial-offset": "4611686018427387903"}, Arguments{InitialOffset: Given(1<<62 - 1)}},
 		{"explicit defaults are given", given{
 			"stream-max-segment-size-bytes": "500000000", "queue-leader-locator": "client-local", "stream-filter-size-bytes": "16",
 		}, Arguments{SegmentBytes: Given(500_000_000), LeaderLocator: "client-local", FilterBytes: Given(16)}},
@@ -57,6 +58,7 @@ func TestParseArguments_refuses(t *testing.T) {
 		"initial-cluster-size":          {"", "0", "-3", "three"},
 		"queue-leader-locator":          {"", "Balanced", "client_local", "nearest"},
 		"stream-filter-size-bytes":      {"", "15", "256", "-16", "x"},
+		"stream-initial-offset":         {"", "-1", "4611686018427387904", "18446744073709551615", "1e6"},
 	}
 	for key, values := range bad {
 		for _, v := range values {

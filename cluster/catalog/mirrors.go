@@ -231,7 +231,7 @@ func (c *ChangeMirror) change(e *edit, s *Stream, feed *Feed) *Refusal {
 	case c.Step == MirrorAcceptGap && !m.Halt.Overtaken:
 		return refuse(ErrUnsafe, "%q is not overtaken, so it has no gap to accept", s.Name)
 	case c.Step == MirrorAcceptGap:
-		m.Halt, m.Gap = Halt{}, Given(int64(min(m.Halt.Next, chunk.ContentOffsetMax)))
+		m.Halt, m.Gap = Halt{}, Given(int64(min(m.Halt.Next, chunk.CopiedOffsetMax)))
 	case c.Step == MirrorPromote:
 		*m = Mirror{}
 	default:

@@ -1,6 +1,9 @@
 package catalog
 
-import "encoding/json"
+import (
+	"encoding/json"
+	"fmt"
+)
 
 // otherBytesMax bounds the arguments of one stream that have no effect, as JSON.
 const otherBytesMax = 1 << 10
@@ -46,4 +49,16 @@ func (s *State) Keepable(a Arguments) Arguments {
 		a.Others = ""
 	}
 	return a
+}
+
+// Declarable returns the arguments that a create may propose. While a member is too old for an initial
+// offset, it refuses one that would have an effect, and drops any other.
+func (s *State) Declarable(vhost, name string, a Arguments) (Arguments, error) {
+	if err := s.Requires(Release03); err != nil {
+		if _, exists := s.Stream(vhost, name); !exists && a.InitialOffset.Value > 0 {
+			return a, fmt.Errorf("%s: %w", keyInitialOffset, err)
+		}
+		a.InitialOffset = Number{}
+	}
+	return s.Keepable(a), nil
 }

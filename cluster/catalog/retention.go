@@ -59,7 +59,7 @@ func ParseRetention(given map[string]string) (RetentionChange, error) {
 				r = a.parseMaxAge(key, text)
 			}
 			c.MaxAge = &a.MaxAge
-		case keySegmentBytes, keyInitialClusterSize, keyLeaderLocator, keyFilterBytes:
+		case keySegmentBytes, keyInitialClusterSize, keyLeaderLocator, keyFilterBytes, keyInitialOffset:
 			r = refuse(ErrBadArgument, "%s is fixed when a stream is created; only %s and %s can be changed", key, keyMaxLengthBytes, keyMaxAge)
 		default:
 			r = refuse(ErrBadArgument, "%q is not a retention limit; the limits are %s and %s", key, keyMaxLengthBytes, keyMaxAge)
@@ -183,6 +183,9 @@ func (c *SetRetention) apply(e *edit) []Outcome {
 // at each start must not fail because an operator has changed a limit.
 func (s *Stream) Agrees(a Arguments) bool {
 	a.Others = s.Arguments.Others
+	if !s.Arguments.InitialOffset.Given { // release 0.2 has dropped it, and RabbitMQ's folders lack it
+		a.InitialOffset = Number{}
+	}
 	return a == s.Arguments || a == s.AsDeclared()
 }
 

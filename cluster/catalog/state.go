@@ -155,7 +155,7 @@ type Stream struct {
 	OperatorPolicy Rule `json:"operator-policy,omitzero" since:"4"`
 	// Trim is the furthest trim so far. Every leader applies it.
 	Trim Trim `json:"trim,omitzero" since:"3"`
-	// Origin is set if the stream comes from a backup.
+	// Origin is set if the stream comes from a backup, or begins above offset 0.
 	Origin Origin `json:"origin,omitzero" since:"3"`
 	// Mirror is set while the stream takes no publishers, because it copies another one.
 	Mirror Mirror `json:"mirror,omitzero" since:"4"`

@@ -34,7 +34,7 @@ type NewStream struct {
 	Mirror bool `json:"mirror,omitempty" since:"4"`
 }
 
-// Origin describes the backup that a stream is restored from.
+// Origin says where a stream begins, and from which backup it is restored.
 type Origin struct {
 	// ID identifies the content, so that an interrupted restore continues only with the same.
 	ID          string       `json:"id"`
@@ -130,6 +130,9 @@ func (e *edit) newStream(n NewStream) (*Stream, *Refusal) {
 		VHost: n.VHost, Name: n.Name, Incarnation: n.Incarnation, Arguments: n.Arguments,
 		Created: e.at, Creator: n.Creator, Origin: n.Origin, Copies: e.copiesOf(&n), Mirror: e.mirrorSince(&n),
 		Epoch: 1, Replicas: replicas, ConfigVersion: 1, Preferred: n.Preferred,
+	}
+	if n.Origin.ID == "" && !n.Mirror && n.Arguments.InitialOffset.Given { // a copy begins where its source does
+		stream.Origin.FirstOffset = chunk.Offset(n.Arguments.InitialOffset.Value)
 	}
 	vhost.Policies.Govern(stream)
 	return stream, nil

@@ -20,6 +20,7 @@ var changedBy = map[string]string{
 	"initial-cluster-size":          "millrace replica add STREAM NODE    one more replica",
 	"queue-leader-locator":          "millrace replica transfer STREAM NODE    have another node lead it",
 	"stream-max-segment-size-bytes": "--segment-bytes as it was: it is fixed when a stream is created",
+	"stream-initial-offset":         "--initial-offset as it was: it is fixed when a stream is created",
 	"stream-filter-size-bytes":      "--filter-size as it was: it is fixed when a stream is created",
 }
 

@@ -97,7 +97,7 @@ func parseLimits(set []string) (map[string]string, error) {
 			key = "max-length-bytes"
 		case name == "max-age":
 			key = "max-age"
-		case name == "segment-bytes" || name == "replicas" || name == "leader-locator" || name == "filter-size":
+		case name == "segment-bytes" || name == "replicas" || name == "leader-locator" || name == "filter-size" || name == "initial-offset":
 			return nil, terminal.Usage("%s is fixed when a stream is created", name).Suggest("--set max-bytes=20GB", "--set max-age=7d")
 		default:
 			return nil, terminal.Usage("%q is not a limit", name).Suggest("--set max-bytes=20GB", "--set max-age=7d")

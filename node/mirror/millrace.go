@@ -195,7 +195,7 @@ func (s *source) batch(ctx context.Context, call string) (*archive.Batch, error)
 
 func (s *source) cut(ctx context.Context, stream chunk.Incarnation) (*archive.Batch, error) {
 	cut, err := s.batch(ctx, "cut?for=mirror&incarnation="+stream.String())
-	if err == nil && (cut.Description == nil || cut.Description.Next > chunk.ContentOffsetMax || cut.Description.First > cut.Description.Next) {
+	if err == nil && (cut.Description == nil || cut.Description.Next > chunk.CopiedOffsetMax || cut.Description.First > cut.Description.Next) {
 		return nil, sourceFailed(errors.New("its cut is malformed"))
 	}
 	return cut, err

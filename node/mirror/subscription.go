@@ -175,5 +175,5 @@ func (p *pool) firstOffset(ctx context.Context, stream string) (chunk.Offset, er
 	if len(headers) == 0 {
 		return 0, err
 	}
-	return min(headers[0].BaseOffset, chunk.ContentOffsetMax), nil
+	return min(headers[0].BaseOffset, chunk.CopiedOffsetMax), nil
 }

@@ -28,7 +28,10 @@ func ContentOf(h *Header, head, data []byte) Content {
 
 // These bounds keep arithmetic on copied offsets and timestamps far from overflow.
 const (
-	ContentOffsetMax    Offset    = math.MaxInt64 / 2
+	// ContentOffsetMax is the highest offset at which a new stream may begin, as in RabbitMQ.
+	ContentOffsetMax Offset = math.MaxInt64 / 2
+	// CopiedOffsetMax is the highest offset that a copy takes. It leaves such a stream room to grow.
+	CopiedOffsetMax               = ContentOffsetMax + ContentOffsetMax/2
 	contentTimestampMax Timestamp = 1 << 48
 )
 
@@ -62,7 +65,7 @@ func (c *Content) Check() error {
 		return fmt.Errorf("%w: the chunk at offset %d has %s", ErrMalformed, c.BaseOffset, what)
 	}
 	switch {
-	case c.BaseOffset > ContentOffsetMax || c.Hole > c.BaseOffset || c.Timestamp < 0 || c.Timestamp > contentTimestampMax:
+	case c.BaseOffset > CopiedOffsetMax || c.Hole > c.BaseOffset || c.Timestamp < 0 || c.Timestamp > contentTimestampMax:
 		return bad("an offset or a timestamp out of range")
 	case len(c.Filter) > FilterLengthMax || len(c.Filter) > 0 && len(c.Filter) < FilterLengthMin:
 		return bad("a filter of an invalid size")

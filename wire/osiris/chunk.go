@@ -75,7 +75,7 @@ func decodeHeader(b []byte) (header, error) {
 		return header{}, fmt.Errorf("%w: its header starts with %x", ErrMalformed, b[:2])
 	case uint64(h.DataLength)+uint64(trailer) > LengthMax:
 		return header{}, fmt.Errorf("%w: its header claims %d bytes of data and %d of trailer", ErrMalformed, h.DataLength, trailer)
-	case h.Entries == 0 || h.BaseOffset > chunk.ContentOffsetMax:
+	case h.Entries == 0 || h.BaseOffset > chunk.CopiedOffsetMax:
 		return header{}, fmt.Errorf("%w: its header claims %d entries at offset %d", ErrMalformed, h.Entries, h.BaseOffset)
 	}
 	return header{h, int(trailer), int(b[44])}, nil

@@ -159,6 +159,7 @@ func TestVersion_risesOnlyWithNewContent(t *testing.T) {
 		"changed limit":      {*sample().Description, Version1},
 		"limit of a policy":  {Description{Set: map[string]string{}}, Version2},
 		"other arguments":    {Description{OtherArguments: map[string]json.RawMessage{"x-team": []byte("1")}}, Version2},
+		"initial offset":     {Description{Declared: map[string]string{"stream-initial-offset": "100"}}, Version2},
 		"number of replicas": {Description{Replicas: 3}, Version2},
 	} {
 		var file bytes.Buffer

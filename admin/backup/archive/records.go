@@ -61,7 +61,7 @@ type Description struct {
 
 // Version returns the version that the stream's file needs.
 func (d *Description) Version() Version {
-	if d.Set != nil || len(d.OtherArguments) > 0 || d.Replicas != 0 || d.Extended() {
+	if d.Set != nil || len(d.OtherArguments) > 0 || d.Replicas != 0 || d.Extended() || d.Declared["stream-initial-offset"] != "" {
 		return Version2
 	}
 	return Version1

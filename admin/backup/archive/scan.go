@@ -63,7 +63,7 @@ func newReader(file io.Reader) (*reader, error) {
 	}
 	f := fields.NewReader(payload)
 	source, first := chunk.Incarnation(f.U64()), chunk.Offset(f.U64())
-	if kind != kindBegin || !f.Done() || first > chunk.ContentOffsetMax {
+	if kind != kindBegin || !f.Done() || first > chunk.CopiedOffsetMax {
 		return nil, d.bad("this is not the file of a stream")
 	}
 	return &reader{decoder: d, source: source, digester: NewDigester(first)}, nil

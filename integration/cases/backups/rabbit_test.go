@@ -75,7 +75,6 @@ func (o operator) wantRecorded(r *recorded) {
 	}))
 	same(t, "the first offset after a subscription in a hole", first[0], next)
 	same(t, "messages", o.describe(r.name).Messages, len(r.offsets))
-	o.expect(0, "", "segment verify "+r.name)
 }
 
 func TestImport_foldersOfRabbitMQ(t *testing.T) {
@@ -91,6 +90,7 @@ func TestImport_foldersOfRabbitMQ(t *testing.T) {
 		same(t, "resumed messages", imported.Resumed, len(r.offsets))
 		digests[r.name] = imported.Digest
 		o.wantRecorded(r)
+		o.run("segment verify", r.name)
 	}
 	o.expect(0, "already imported", "stream import --max-age 100Y", whole.folder, whole.name)
 	o.expect(4, "exists", "stream import", whole.folder, whole.name)
@@ -101,12 +101,21 @@ func TestImport_foldersOfRabbitMQ(t *testing.T) {
 	must(t, o.Call("GET", "/api/v1/streams/%2F/whole/tracking/slow", nil, &slow))
 	same(t, "lag", *slow.Lag, whole.after(0))
 	rig.Eventually(t, "the metrics have the exact lag", func() bool {
-		metrics, _ := leader.Get("/metrics")
+		metrics, _ := leader.Get("/metrics/streams")
 		return slices.ContainsFunc(strings.Split(string(metrics), "\n"), func(line string) bool {
 			return strings.HasPrefix(line, "millrace_consumer_lag_messages") && strings.Contains(line, `"slow"`) &&
 				strings.Contains(line, `"whole"`) && strings.HasSuffix(line, fmt.Sprint(" ", whole.after(0)))
 		})
 	})
+
+	paused := make(chan uint64, 1)
+	conn := operator{t, leader}.connect()
+	_, err := conn.Subscribe(t.Context(), client.ConsumerConfig{
+		Stream: whole.name, Offset: wire.FromOffset(0), Credit: 1, ManualCredit: true,
+		Deliver: func(d *client.Delivery) { paused <- uint64(d.Header.Next()) - 1 },
+	})
+	must(t, err)
+	o.expect(0, fmt.Sprint(`"lag_messages": `, whole.after(<-paused)), "consumer list -o json")
 
 	leader.Kill()
 	o.Node = c.Others(leader)[0]

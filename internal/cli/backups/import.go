@@ -41,6 +41,7 @@ settings, so flags such as --max-age give them.`,
 	}
 	vhost, until := cmd.Flags().String("vhost", "/", "virtual host"), addUntil(cmd)
 	guard, arguments := addRetentionGuard(cmd), command.AddStreamArguments(cmd.Flags())
+	_ = cmd.Flags().MarkHidden("initial-offset") // the flag exists
 	return define(cmd, t, func(ctx context.Context, s *session, args []string) (result, error) {
 		job := &importJob{path: args[0], vhost: *vhost, name: args[1], until: until.at}
 		if err := job.chooseSource(s, arguments); err != nil {
@@ -113,13 +114,15 @@ type importJob struct {
 // chooseSource finds out whether the path is a folder of RabbitMQ. Only that takes stream arguments.
 func (j *importJob) chooseSource(s *session, flags func() (map[string]string, error)) error {
 	arguments, errFlags := flags()
-	_, errArguments := catalog.ParseArguments(arguments)
+	parsed, errArguments := catalog.ParseArguments(arguments)
 	segments, err := rabbitSegments(j.path)
 	switch {
 	case errFlags != nil || err != nil:
 		return cmp.Or(errFlags, err)
 	case errArguments != nil:
 		return terminal.Usage("%w", errArguments)
+	case parsed.InitialOffset.Given:
+		return terminal.Usage("an import keeps the offsets, so it takes no --initial-offset")
 	case len(segments) > 0:
 		j.rabbit = &rabbitFolder{segments: segments, arguments: arguments, read: s.scanned}
 	case len(arguments) > 0:

@@ -46,7 +46,7 @@ func rabbitSegments(folder string) (segments []rabbitSegment, err error) {
 	for _, entry := range entries {
 		suffix := filepath.Ext(entry.Name())
 		digits, path := strings.TrimSuffix(entry.Name(), suffix), filepath.Join(folder, entry.Name())
-		first, err := strconv.ParseUint(digits, 10, 62)
+		first, err := strconv.ParseUint(digits, 10, 63)
 		switch {
 		case err != nil || len(digits) != offsetDigits:
 		case suffix == segmentSuffix:

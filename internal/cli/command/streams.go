@@ -23,6 +23,7 @@ func AddStreamArguments(flags *pflag.FlagSet) func() (map[string]string, error) 
 	locator := flags.String("leader-locator", "", "client-local or balanced")
 	replicas := flags.Int("replicas", 0, "copies; 0 = the cluster's choice")
 	filterBytes := flags.Int("filter-size", 0, "bytes of a chunk's filter, 16 to 255; 0 = the default")
+	initialOffset := flags.Uint64("initial-offset", 0, "offset of the first message")
 	return func() (arguments map[string]string, err error) {
 		if arguments, err = ParseRetentionFlags(flags); err != nil {
 			return nil, err
@@ -38,6 +39,9 @@ func AddStreamArguments(flags *pflag.FlagSet) func() (map[string]string, error) 
 		}
 		if *filterBytes != 0 {
 			arguments["stream-filter-size-bytes"] = strconv.Itoa(*filterBytes)
+		}
+		if *initialOffset != 0 {
+			arguments["stream-initial-offset"] = strconv.FormatUint(*initialOffset, 10)
 		}
 		return arguments, err
 	}
