@@ -83,6 +83,34 @@ func subBatches(t *testing.T, p program) {
 	must(t, err)
 	rig.Within(t, "a chunk with a sub-batch arrives", hangs, batched.Load)
 	sharedChunks(t, p, conn, consumer, 300)
+	if !p.batchOffsetsFromZero {
+		importedStream(t, p)
+	}
+}
+
+// importedStream resumes a consumer inside a hole of a stream that RabbitMQ wrote.
+func importedStream(t *testing.T, p program) {
+	n := harness.Start(t)
+	harness.Run(t, "stream", "import", "../cases/backups/testdata/rabbitmq/whole", stream, "--addr", n.HTTP)
+	conn := rig.Dial(t, n)
+	defer conn.Abort()
+	var want []string
+	var stored uint64 // the last offset before the first hole
+	must(t, rig.ReadRecords(t.Context(), conn, stream, wire.FromOffset(0), 150, func(r client.Record) error {
+		if body, _ := amqp.Body(r.Message); uint64(r.Offset) > stored+1 {
+			want = append(want, fmt.Sprintf("message %s %d %s", stream, r.Offset, body))
+		} else {
+			stored = uint64(r.Offset)
+		}
+		return nil
+	}))
+	must(t, conn.StoreOffset("reader", stream, stored))
+	_, err := conn.QueryOffset(t.Context(), "reader", stream)
+	must(t, err)
+	consumer := p.play(t, "consume-stored", n.Stream)
+	for _, line := range want[:round/2] { // some programs stop after 100 offsets, and holes count then
+		consumer.expect(line)
+	}
 }
 
 // sharedChunks sends one frame in which plain messages and sub-batches of five take turns. The

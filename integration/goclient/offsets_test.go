@@ -2,6 +2,9 @@ package goclient
 
 import (
 	"errors"
+	"os"
+	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -211,4 +214,28 @@ func TestStoredOffset(t *testing.T) {
 		t.Errorf("resumed at %d, want 17", d.offset)
 	}
 	t.Log("FIGURE official Go client: a stored offset survives a clean restart and kill -9")
+}
+
+// A consumer resumes inside a hole of a stream that RabbitMQ wrote, and misses nothing.
+func TestOffsets_ofAnImportedStream(t *testing.T) {
+	const folder = "../cases/backups/testdata/rabbitmq/whole"
+	n := harness.Start(t)
+	harness.Run(t, "stream", "import", folder, "moved", "--addr", n.HTTP)
+	var offsets []int64
+	for line := range strings.Lines(string(must(os.ReadFile(folder + ".txt")))) {
+		if offset, err := strconv.ParseInt(strings.Fields(line)[0], 10, 64); err == nil {
+			offsets = append(offsets, offset)
+		}
+	}
+	hole := 0
+	for offsets[hole] == int64(hole) {
+		hole++
+	}
+	got := make(chan int64, len(offsets))
+	consume(t, environment(t, n), "moved", stream.OffsetSpecification{}.Offset(int64(hole)), func(d delivery) { got <- d.offset })
+	for _, want := range offsets[hole:] {
+		if offset := await(t, got, "a message"); offset != want {
+			t.Fatalf("got offset %d, want %d", offset, want)
+		}
+	}
 }
