@@ -10,9 +10,9 @@ import (
 	"github.com/millrace/millrace/segstore/segfile"
 )
 
-// Some seeds have chunks of version 2: sub-batches share chunks, and a copier leaves holes in the
-// offsets. Each node raises its format at a time of its own, so a follower may get such a chunk first.
-const extendedEvery = 4
+// In some seeds a copier leaves holes in the offsets. Each node then raises its format at a time of its
+// own, so a follower may get a chunk of version 2 first.
+const extendedEvery = 3
 
 // noMessage stands in the ghost for an offset in a hole.
 const noMessage = math.MaxUint64
@@ -36,6 +36,9 @@ func (fl *faults) loseManifestOne() {
 	if log == nil || len(w.nodes) < 3 || !fl.mayDamage(n) {
 		return
 	}
+	if log.Tail().LSN < log.LogStart().LSN {
+		return // MANIFEST is all that an empty log has, so its loss is that of the replica
+	}
 	if log.Stats().Holes > 0 {
 		w.reach(markHoleWithoutManifest)
 	}
@@ -48,24 +51,6 @@ func (fl *faults) loseManifestOne() {
 			_ = n.mem.SyncDir(folder)
 		}
 	}
-}
-
-// raiseLater raises a node's format some time after its start, if the seed asks for that.
-func (n *node) raiseLater(life int) {
-	if !n.w.opts.extended {
-		return
-	}
-	n.afterDisk(n.w.between(0, 500*millisecond), func() {
-		if !n.lives(life) {
-			return
-		}
-		err := n.store.Journal().Raise(journal.Format3)
-		if n.dead {
-			n.die()
-		} else if err != nil {
-			n.raiseLater(life)
-		}
-	})
 }
 
 // copier appends chunks after holes, as an import does. The stream counts as being restored only

@@ -28,7 +28,7 @@
 // Some seeds have racks, and machines that never return (copies.go). After the calm, each stream
 // must have its wanted replicas, spread over the racks as far as the nodes allow.
 //
-// Some seeds have holes in the offsets, and sub-batches that share chunks (copier.go).
+// Some seeds have holes in the offsets, and nodes that lose a MANIFEST (copier.go).
 //
 // Each node applies encoded commands or a snapshot to the real catalog, and the hashes must
 // agree. The decisions of the coordinator and of package hosting are the product's own too.

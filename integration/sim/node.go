@@ -175,7 +175,6 @@ func (n *node) start() {
 	n.scrubber = store.NewScrubber(segstore.ScrubOptions{Period: 2 * time.Second})
 	n.housekeep(life)
 	n.askClocks(life)
-	n.raiseLater(life)
 	for _, l := range w.links {
 		if l.ends[0] == n || l.ends[1] == n {
 			number := l.number

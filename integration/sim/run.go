@@ -50,7 +50,7 @@ func (w *World) live() {
 	if w.seed%bookmarksEvery == 4 {
 		w.drawBookmarks()
 	}
-	if w.seed%extendedEvery == 1 {
+	if w.seed%extendedEvery == 1 && w.sharesLog() && w.ages == nil && !w.opts.bookmarks {
 		w.drawExtended()
 	}
 	w.build()

@@ -13,7 +13,7 @@ func (w *World) sharesLog() bool { return w.seed%4 != 1 }
 // log's checkpoint, and has the journal's notes synced.
 func (n *node) checkpoint(life int) {
 	w := n.w
-	if w.sharesLog() {
+	if w.sharesLog() && (!w.opts.extended || w.chance(500)) {
 		_ = n.store.Journal().Raise(journal.Format3) // the next round tries again
 	}
 	more, _ := n.store.CheckpointStep()
