@@ -42,7 +42,7 @@ func (d *damage) assess() {
 	if c.failed != nil || c.stopped != 0 || d.suspect {
 		return
 	}
-	if err := c.run.log.Err(); errors.Is(err, segstore.ErrGone) {
+	if err := c.run.log.Err(); errors.Is(err, segstore.ErrGone) || errors.Is(err, segstore.ErrPoisoned) {
 		c.fail(err)
 		return
 	}

@@ -211,6 +211,26 @@ func TestSharedLog_checkpointsKeepRoom(t *testing.T) {
 	})
 }
 
+// A failed write-back may drop a chunk that is in no record yet. A later sync must not cover it.
+func TestSharedLog_failedCheckpointStopsTheLog(t *testing.T) {
+	f := sharedFixture(t)
+	disk := f.reopenOn(vfs.NewInlineSyncer())
+	f.syncEach(25)
+	f.publish(1, 100)
+	disk.Add(vfstest.Rule{Ops: vfstest.OpSync, Path: "*.seg", Times: 1, Fault: vfstest.Fault{Err: syscall.EIO, Sync: vfstest.BytesDropped}})
+	var err error
+	for more := true; more; {
+		more, err = f.store.CheckpointStep()
+	}
+	if synced := f.log.syncNow(); !errors.Is(err, syscall.EIO) || !errors.Is(synced, ErrPoisoned) {
+		t.Fatalf("the checkpoint ends with %v, and the next sync with %v", err, synced)
+	}
+	f.must(f.log.Close())
+	f.openLog()
+	f.uncached()
+	f.wantAll(0, 56)
+}
+
 // The kernel takes pages for clean after a failed sync, so the next sync proves nothing by itself.
 func TestSharedLog_failedCheckpointWritesAgain(t *testing.T) {
 	for _, fate := range []vfstest.SyncFailure{vfstest.BytesLostAtCrash, vfstest.BytesDropped} {

@@ -195,8 +195,26 @@ func (w *writeBack) closeSegment() error {
 	if w.file == nil {
 		return nil
 	}
-	err := errors.Join(w.flush(), w.file.Datasync(), w.file.Close())
+	err := errors.Join(w.flush(), w.syncSegment(), w.file.Close())
 	w.file = nil
+	return err
+}
+
+// syncSegment stops the stream's open log if the sync fails. The failure may have dropped any of
+// the file's unsynced bytes, and a reader would take that for damage. Opening the log again writes
+// the records back first.
+func (w *writeBack) syncSegment() error {
+	err := w.file.Datasync()
+	if err == nil {
+		return nil
+	}
+	w.store.mu.Lock()
+	l := w.store.logs[w.inc]
+	w.store.mu.Unlock()
+	if l != nil {
+		err = l.progress.poisonIf(err, err)
+		l.folder.alarm.notify()
+	}
 	return err
 }
 
