@@ -91,20 +91,20 @@ func manyStreams(r *round) {
 	r.measure(func() (bench.Result, error) { return sendFor(r.span) })
 }
 
-// spread sends 10,000 messages a second to many streams in turn, and measures their confirms. The
-// round is long enough to include the work that a node puts off. If writesMax is not 0, it caps the
-// nodes' disk writes a second.
+// spread sends 10,000 messages a second to many streams in turn, and measures their confirms. If
+// writesMax is not 0, it caps the nodes' disk writes a second. The round then lasts until the shared
+// log has filled a file, so that the checkpoint's writes count too.
 func spread(writesMax int) load {
-	l := load{latency: true, cold: true}
+	l, spans := load{latency: true, cold: true}, time.Duration(2)
 	if writesMax > 0 {
-		l.needs = canCapDisk
+		l.needs, spans = canCapDisk, 8
 	}
 	l.round = func(r *round) {
 		traffic := single
 		if !r.subject.oneStream {
 			traffic.Streams = *streamCount
 		}
-		warmUp, measured := paced(traffic, 10_000, r.span/4), paced(traffic, r.rate(10_000), 2*r.span)
+		warmUp, measured := paced(traffic, 10_000, r.span/4), paced(traffic, r.rate(10_000), spans*r.span)
 		unmeasured, due := int(warmUp.Messages), make([]atomic.Int64, measured.Messages)
 		confirms := newArrivals(len(due))
 		send, drain := r.senders(r.newRunner(traffic.Streams, nil).Streams, func(stream int, ids []uint64) {

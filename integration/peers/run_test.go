@@ -156,7 +156,7 @@ func (run *run) measureRow(t *testing.T, result *result) {
 		}
 		subjects = healthy
 	}
-	if *profileAll || result.missesGoal() && run.hasTimeFor(2) {
+	if *profileAll || result.missesGoal() && run.hasTimeFor(1) {
 		t.Run("profile", func(t *testing.T) { run.profileCPU(t, result) })
 	}
 }
@@ -193,7 +193,7 @@ func (run *run) measureRound(t *testing.T, result *result, s *subject) (ok bool)
 			limit.repeatTimeLeft -= time.Since(begin)
 		}
 		attempts = append(attempts, r)
-		outOfTime := limit.repeatTimeLeft <= 0 || !run.hasTimeFor(2)
+		outOfTime := limit.repeatTimeLeft <= 0 || !run.hasTimeFor(min(2, *rounds))
 		if r.stalledShare <= limit.stalledShareMax || len(attempts) > repeatsMax || outOfTime {
 			break
 		}
