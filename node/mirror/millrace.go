@@ -107,6 +107,9 @@ func (f *fromMillrace) copyChunks(ctx context.Context, stream chunk.Incarnation,
 				return err
 			}
 		}
+		if !t.writeDue() {
+			return f.submit(ctx, t)
+		}
 		return f.write(ctx, t, offsetsOf(cut, func(o chunk.Offset) bool { return o < t.next }), 0)
 	})
 }

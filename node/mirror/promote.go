@@ -222,7 +222,7 @@ func (w *worker) mark(ctx context.Context, m mark) (mark, error) {
 	if err != nil {
 		return m, err
 	}
-	end, err := await(ctx, replica.BeginMirrorEnd)
+	end, err := readEnd(ctx, replica)
 	if err != nil {
 		return m, err
 	}

@@ -77,9 +77,14 @@ func (f *fromRabbit) receive(ctx context.Context) error {
 	due := time.NewTimer(0)
 	defer due.Stop()
 	for {
-		compares := true
+		compares, committed := true, (<-chan struct{})(nil)
+		if c := f.tail.committing; c != nil {
+			committed = c.done
+		}
 		select {
 		case <-s.arrived:
+			compares = false
+		case <-committed:
 			compares = false
 		case <-due.C:
 		case <-f.hurry:
@@ -118,13 +123,8 @@ func (f *fromRabbit) drain(ctx context.Context, s *subscription) error {
 	for len(f.goals) > 0 && f.reached(f.goals[0].end) {
 		levelAt, f.goals = latest(levelAt, f.goals[0].at), f.goals[1:]
 	}
-	// Chunks before the position were read before. Their offsets would only set newer ones back.
-	if t := f.tail; len(chunks) > 0 && f.read >= t.position || len(t.batch.Chunks) > 0 || !levelAt.IsZero() {
-		if err := f.write(ctx, t, f.stored, f.fold.Position()); err != nil {
-			return err
-		}
-		clear(f.stored)
-		t.position = f.fold.Position()
+	if err := f.store(ctx, len(chunks) > 0, !levelAt.IsZero() || ended != nil && f.read >= max(f.tail.position, f.tail.next)); err != nil {
+		return err
 	}
 	if !levelAt.IsZero() {
 		f.level(levelAt)
@@ -136,6 +136,25 @@ func (f *fromRabbit) drain(ctx context.Context, s *subscription) error {
 		return sourceFailed(ended)
 	}
 	return ended
+}
+
+// store submits new messages. It writes the offsets and the position once the messages pause, and
+// from time to time.
+func (f *fromRabbit) store(ctx context.Context, received, urgent bool) error {
+	t := f.tail
+	switch fresh := len(t.batch.Chunks) > 0; {
+	case urgent:
+	case fresh && !t.writeDue():
+		return f.submit(ctx, t)
+	case !fresh && t.committing == nil && (!received || f.read < t.position):
+		return nil // the offsets before the position would only set newer ones back
+	}
+	if err := f.write(ctx, t, f.stored, f.fold.Position()); err != nil {
+		return err
+	}
+	clear(f.stored)
+	t.position = f.fold.Position()
+	return nil
 }
 
 func (f *fromRabbit) reached(end chunk.Offset) bool { return end == 0 || f.started && f.read >= end }

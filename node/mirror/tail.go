@@ -2,8 +2,8 @@ package mirror
 
 import (
 	"context"
-	"crypto/sha256"
 	"fmt"
+	"hash/maphash"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
@@ -23,18 +23,49 @@ type tail struct {
 	// gapAt is the end at which the source may begin later than the mirror ends.
 	gapAt catalog.Number
 
-	batch  replication.MirrorBatch
-	raised int // timestamps in batch
+	batch replication.MirrorBatch
+	// These describe what has happened since the last write.
+	writtenAt      time.Time
+	committing     *commit // of the last batch, or nil
+	chunks, raised int
+}
+
+// writeEvery is how long batches may follow each other without a write, which stores the offsets.
+const writeEvery = 500 * time.Millisecond
+
+func (t *tail) writeDue() bool { return time.Since(t.writtenAt) >= writeEvery }
+
+// commit is the replica's answer to a batch.
+type commit struct {
+	done chan struct{} // closed when err is set
+	err  error
+}
+
+// awaitCommit accepts nil.
+func awaitCommit(ctx context.Context, c *commit) error {
+	if c == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
+	defer cancel()
+	select {
+	case <-c.done:
+		return c.err
+	case <-ctx.Done():
+		return fmt.Errorf("wait for the mirror's replicas: %w", ctx.Err())
+	}
 }
 
 // fingerprint identifies a chunk without keeping its data.
 type fingerprint struct {
 	base, next chunk.Offset
-	digest     [sha256.Size]byte
+	digest     uint64
 }
 
+var seed = maphash.MakeSeed()
+
 func fingerprintOf(c *chunk.Content) *fingerprint {
-	return &fingerprint{c.BaseOffset, c.Next(), sha256.Sum256(c.Data)}
+	return &fingerprint{c.BaseOffset, c.Next(), maphash.Bytes(seed, c.Data)}
 }
 
 // haltError ends an attempt because the source can't continue the mirror.
@@ -107,13 +138,13 @@ func (t *tail) add(c chunk.Content, sequences []tracking.SequenceUpdate) error {
 }
 
 // take returns the collected batch. The caller must write it or give the tail up.
-func (t *tail) take() (batch *replication.MirrorBatch, raised int) {
-	batch, raised = new(t.batch), t.raised
+func (t *tail) take() *replication.MirrorBatch {
+	batch := new(t.batch)
 	if n := len(batch.Chunks); n > 0 {
 		t.last = fingerprintOf(&batch.Chunks[n-1].Content)
 	}
-	t.batch, t.raised = replication.MirrorBatch{Epoch: batch.Epoch, Next: t.next}, 0
-	return batch, raised
+	t.batch = replication.MirrorBatch{Epoch: batch.Epoch, Next: t.next}
+	return batch
 }
 
 // youngFor is how long a mirror without messages may begin wherever its source does. Retention may
@@ -122,7 +153,7 @@ const youngFor = time.Minute
 
 // readTail also returns the mirror's sequences.
 func readTail(ctx context.Context, replica *replication.Replica, s *catalog.Stream) (*tail, []replication.TrackedSequence, error) {
-	end, err := await(ctx, replica.BeginMirrorEnd)
+	end, err := readEnd(ctx, replica)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -155,20 +186,16 @@ func lastChunk(replica *replication.Replica) (*fingerprint, error) {
 // commitTimeout bounds the wait for a mirror's majority.
 const commitTimeout = 30 * time.Second
 
-// await starts an operation of a replica and waits for its result.
-func await[T any](ctx context.Context, begin func(done func(T, error))) (none T, _ error) {
-	type result struct {
-		value T
-		err   error
+// readEnd waits until the end of a mirror is committed.
+func readEnd(ctx context.Context, replica *replication.Replica) (*replication.MirrorEnd, error) {
+	var end *replication.MirrorEnd
+	c := &commit{done: make(chan struct{})}
+	replica.BeginMirrorEnd(func(e *replication.MirrorEnd, err error) {
+		end, c.err = e, err
+		close(c.done)
+	})
+	if err := awaitCommit(ctx, c); err != nil {
+		return nil, err
 	}
-	results := make(chan result, 1)
-	begin(func(value T, err error) { results <- result{value, err} })
-	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
-	defer cancel()
-	select {
-	case r := <-results:
-		return r.value, r.err
-	case <-ctx.Done():
-		return none, fmt.Errorf("wait for the mirror's replicas: %w", ctx.Err())
-	}
+	return end, nil
 }

@@ -91,6 +91,9 @@ func (w *worker) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
+		if stateAfter(err) == Copying {
+			clear(w.offsets) // the replica may have lost its pending offsets
+		}
 		before := w.seen().failure
 		if before == nil {
 			pause, suspected = retryMin, false
@@ -149,65 +152,96 @@ func (w *worker) attempt(ctx context.Context) error {
 	return newFromMillrace(w, t, sequences).follow(ctx)
 }
 
-// hold keeps the mirror as it is until release is called.
+// hold keeps the worker from starting a change until release is called. It fails once ctx has ended,
+// because the mirror may then be promoted.
 func (w *worker) hold(ctx context.Context) (release func(), _ error) {
 	select {
 	case w.writing <- struct{}{}:
-		return func() { <-w.writing }, nil
+		if ctx.Err() == nil {
+			return func() { <-w.writing }, nil
+		}
+		<-w.writing
 	case <-ctx.Done():
-		return nil, ctx.Err()
 	}
+	return nil, ctx.Err()
 }
 
 var errDiskAlarm = errors.New("the disk of the mirror's leader is low")
 
+// submit starts to write what the tail has collected, and returns when the batch before it is
+// committed. So one batch is appended while the other is synced.
+func (w *worker) submit(ctx context.Context, t *tail) error {
+	release, err := w.hold(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	return w.append(ctx, t)
+}
+
+// append is submit under the hold.
+func (w *worker) append(ctx context.Context, t *tail) error {
+	batch := t.take()
+	if len(batch.Chunks)+len(batch.Sequences) == 0 {
+		return nil
+	}
+	if disk, _ := w.parts.Replicas.Running.Disk(); len(batch.Chunks) > 0 && disk.Level == disks.LevelAlarm {
+		return errDiskAlarm
+	}
+	before := t.committing
+	t.committing = w.apply(batch)
+	t.chunks += len(batch.Chunks)
+	return awaitCommit(ctx, before)
+}
+
 // write commits what the tail has collected, and then stores the source's offsets and the position.
 func (w *worker) write(ctx context.Context, t *tail, offsets map[string]replication.TrackingChange, position chunk.Offset) error {
-	batch, raised := t.take()
-	stores := &replication.MirrorBatch{Epoch: batch.Epoch, Next: t.next, Position: position}
+	stores := &replication.MirrorBatch{Epoch: t.batch.Epoch, Next: t.next, Position: position}
 	for _, reference := range slices.Sorted(maps.Keys(offsets)) {
 		if known, ok := w.offsets[reference]; offsets[reference].Forget || !ok || known != offsets[reference].Offset {
 			stores.Offsets = append(stores.Offsets, offsets[reference])
 		}
-	}
-	if disk, _ := w.parts.Replicas.Running.Disk(); len(batch.Chunks) > 0 && disk.Level == disks.LevelAlarm {
-		return errDiskAlarm
 	}
 	release, err := w.hold(ctx)
 	if err != nil {
 		return err
 	}
 	defer release()
-	if ctx.Err() != nil { // the mirror may have been promoted meanwhile
-		return ctx.Err()
+	if err = w.append(ctx, t); err == nil {
+		err = awaitCommit(ctx, t.committing)
 	}
-	for _, b := range []*replication.MirrorBatch{batch, stores} {
-		if err := w.apply(ctx, b); err != nil {
-			clear(w.offsets) // the replica may have lost its pending offsets
-			return err
-		}
+	if err == nil && (len(stores.Offsets) > 0 || position != 0) {
+		err = awaitCommit(ctx, w.apply(stores))
+	}
+	if err != nil {
+		return err
 	}
 	w.remember(stores.Offsets)
 	w.note(func(p *progress) {
-		changes := len(batch.Chunks) + len(stores.Offsets)
+		changes := t.chunks + len(stores.Offsets)
 		if changes > 0 || position > p.read {
 			p.movedAt, p.failure = time.Now(), nil
 		}
 		p.next, p.read = t.next, max(p.read, t.next, position)
-		p.changes, p.raised = p.changes+uint64(changes), p.raised+raised
+		p.changes, p.raised = p.changes+uint64(changes), p.raised+t.raised
 	})
+	t.committing, t.chunks, t.raised, t.writtenAt = nil, 0, 0, time.Now()
 	return nil
 }
 
-func (w *worker) apply(ctx context.Context, b *replication.MirrorBatch) error {
-	if len(b.Chunks)+len(b.Sequences)+len(b.Offsets) == 0 && b.Position == 0 {
-		return nil
+// apply hands a batch to the replica.
+func (w *worker) apply(b *replication.MirrorBatch) *commit {
+	c := &commit{done: make(chan struct{})}
+	finish := func(err error) {
+		c.err = err
+		close(c.done)
 	}
-	replica, err := w.replica()
-	if err == nil {
-		_, err = await(ctx, func(done func(bool, error)) { replica.BeginMirror(b, func(err error) { done(true, err) }) })
+	if replica, err := w.replica(); err != nil {
+		finish(err)
+	} else {
+		replica.BeginMirror(b, finish)
 	}
-	return err
+	return c
 }
 
 func (w *worker) remember(changes []replication.TrackingChange) {
