@@ -267,7 +267,7 @@ func mirrorOfRabbit(t *testing.T, p program) {
 	site.Run("mirror status old --wait")
 	site.Run("mirror promote old --force")
 	consumer := p.play(t, "consume-stored", site.Stream)
-	for n := 100; n < 200; n++ {
+	for n := 100; n < 150; n++ { // some programs stop 100 offsets after the stored one
 		consumer.expect(fmt.Sprintf("message %s %d %d", stream, offsetOf(n), n))
 	}
 }
