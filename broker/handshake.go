@@ -31,7 +31,7 @@ type handshake struct {
 
 func (s *session) peerProperties(q *wire.PeerProperties) error {
 	s.handshake.state, s.handshake.properties = identified, q.Properties.Map()
-	// The JavaScript client reads only the first sub-batch of a chunk, and drops the rest in silence.
+	// The JavaScript client reads only the first sub-batch of a chunk, and crashes on one after a plain message.
 	s.handshake.unshared.Store(s.handshake.properties["platform"] == "javascript")
 	s.out.answer(&wire.PeerPropertiesResponse{
 		Correlation: q.Correlation, Code: wire.CodeOK, Properties: s.broker.properties,

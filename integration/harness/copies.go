@@ -36,10 +36,10 @@ func newCopy(where string, first chunk.Offset) Copy {
 	return Copy{Where: where, First: first, Next: first}
 }
 
-// add appends the next user chunk and checks that there is no gap in the offsets.
+// add appends the next user chunk and checks that no offset is missing, apart from a stated hole.
 func (c *Copy) add(h *chunk.Header) {
-	if h.BaseOffset != c.Next {
-		c.fail("V10: a chunk begins at offset %d where %d is due", h.BaseOffset, c.Next)
+	if h.Start() != c.Next {
+		c.fail("V10: a chunk begins at offset %d where %d is due", h.Start(), c.Next)
 	}
 	c.Chunks = append(c.Chunks, Line{h.BaseOffset, h.Records, h.Timestamp, h.Epoch, h.DataCRC})
 	c.Next = h.Next()
