@@ -22,6 +22,7 @@ const (
 type decoder struct {
 	values int
 	failed bool
+	exact  bool // keep the values that JSON can't carry
 }
 
 // require records a failure unless ok is true. It reports whether decoding can go on.
@@ -53,6 +54,8 @@ func (d *decoder) content(code byte, b []byte, depth int) (value any, rest []byt
 	switch {
 	case !d.require(ok && d.values <= ValuesMax):
 		return nil, nil
+	case code < amqp10.List && d.exact:
+		return exactScalar(code, content), rest
 	case code < amqp10.List:
 		return scalar(code, content), rest
 	case code&^amqp10.Wide == amqp10.Map:
@@ -122,6 +125,29 @@ func scalar(code byte, b []byte) any {
 		return string(b)
 	}
 	return Bytes{b} // also decimals
+}
+
+// exactScalar is scalar without the concessions to JSON.
+func exactScalar(code byte, b []byte) any {
+	switch code {
+	case amqp10.Ulong:
+		return amqp10.Unsigned(b)
+	case amqp10.Long:
+		return amqp10.Signed(b)
+	case amqp10.Timestamp:
+		return Timestamp(amqp10.Signed(b))
+	case amqp10.Float:
+		return float64(math.Float32frombits(uint32(amqp10.Unsigned(b))))
+	case amqp10.Double:
+		return math.Float64frombits(amqp10.Unsigned(b))
+	case amqp10.Binary, amqp10.Binary | amqp10.Wide:
+		return b
+	}
+	value := scalar(code, b)
+	if other, ok := value.(Bytes); ok {
+		return other.Base64
+	}
+	return value
 }
 
 // number returns n as a string unless JSON can carry it.

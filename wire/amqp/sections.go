@@ -33,3 +33,29 @@ func Body(message []byte) (body []byte, ok bool) {
 	}
 	return body, body != nil
 }
+
+// DecodeProperties returns a message's standard and application properties for a program. Unlike
+// Decode, it keeps all numbers as numbers, binary values as []byte and times as Timestamp. Both
+// results are empty if they can't be read. They may share message's memory.
+func DecodeProperties(message []byte) (standard Properties, application map[string]any) {
+	d := decoder{exact: true}
+	for len(message) > 0 && !d.failed {
+		section, encoded, ok := amqp10.CutDescriptor(message)
+		if !ok || section > SectionApplicationProperties { // the body follows the properties
+			break
+		}
+		var value any
+		switch value, message = d.value(encoded, 0); section {
+		case SectionProperties:
+			var m Message
+			d.require(m.set(section, value))
+			standard = m.Properties
+		case SectionApplicationProperties:
+			application, _ = value.(map[string]any)
+		}
+	}
+	if d.failed {
+		return Properties{}, nil
+	}
+	return standard, application
+}
