@@ -69,6 +69,7 @@ func (c *Conn) Subscribe(ctx context.Context, cfg ConsumerConfig) (*Consumer, er
 		}
 	}
 	s := &Consumer{conn: c, cfg: cfg}
+	s.delivery.consumer = s
 	s.readFrom(cfg.Offset)
 	if s.id, err = freeID(c, &c.consumers, s); err != nil {
 		return nil, err
@@ -180,8 +181,9 @@ type Delivery struct {
 	// knows of; 0 with Deliver version 1.
 	Committed chunk.Offset
 
-	from   chunk.Offset
-	unpack compress.Unpacker
+	consumer *Consumer
+	from     chunk.Offset
+	unpack   compress.Unpacker
 }
 
 // Record is one message. Message is valid until the next record is read.

@@ -1,14 +1,18 @@
 // Package client is a Go client for Millrace and for other brokers of the stream protocol.
 //
-// It is the client of the command line, the benchmark and the tests. It has two layers:
+// Most programs need only Connect, Client.Publish and Client.Consume. The examples show them.
+// The package has three layers:
 //
-//   - Conn is one connection with its publishers and consumers, with as few copies and
-//     locks as the protocol allows. When it breaks, everything on it ends with the reason.
+//   - Client publishes and consumes messages with properties, on streams and super streams. It
+//     stores the offsets of named consumers. It is built on the next layer.
 //   - ReliablePublisher and ReliableConsumer reconnect to another broker. They find it through the
 //     configured addresses and the cluster's metadata (seeker.go).
+//   - Conn is one connection with its publishers and consumers, with as few copies and
+//     locks as the protocol allows. When it breaks, everything on it ends with the reason.
 //
-// Read first: Dial and Config, then Publisher and Consumer, then recovery.go. Raw is the layer
-// below, for tests: it sends any bytes, right or wrong, and reads frames.
+// The two lower layers are for tools. Their publishers send only full or flushed frames, and take
+// encoded messages (WrapData). Their callbacks may run before the constructor returns. Raw is
+// for tests: it sends any bytes, right or wrong, and reads frames.
 //
 // Each Conn has two goroutines. One reads frames and runs the callbacks. A slow callback delays
 // all else on its connection. A callback must not wait for a response there: nothing would read it.

@@ -236,19 +236,27 @@ func (c *ReliableConsumer) resolveStart(ctx context.Context, conn *Conn) (err er
 			return err // another broker may serve it
 		}
 	}
-	moves := offset.Type == wire.OffsetNext || offset.Type == wire.OffsetLast
-	resolves := slices.ContainsFunc(conn.Server.Versions, func(v wire.CommandVersion) bool { return v.Key == wire.KeyResolveOffsetSpec })
-	if moves && resolves && c.cfg.Properties["single-active-consumer"] == "" {
-		at, err := conn.ResolveOffset(ctx, c.cfg.Stream, offset)
-		switch {
-		case err == nil:
-			offset = wire.FromOffset(at)
-		case Code(err) != wire.CodeNoOffset:
+	if c.cfg.Properties["single-active-consumer"] == "" {
+		if offset, err = conn.pinOffset(ctx, c.cfg.Stream, offset); err != nil {
 			return err
 		}
 	}
 	c.cfg.Offset, c.cfg.Start = offset, nil
 	return nil
+}
+
+// pinOffset turns "next" and "last" into a number, if the broker can tell it.
+func (c *Conn) pinOffset(ctx context.Context, stream string, offset wire.OffsetSpec) (wire.OffsetSpec, error) {
+	moves := offset.Type == wire.OffsetNext || offset.Type == wire.OffsetLast
+	resolves := slices.ContainsFunc(c.Server.Versions, func(v wire.CommandVersion) bool { return v.Key == wire.KeyResolveOffsetSpec })
+	if !moves || !resolves {
+		return offset, nil
+	}
+	at, err := c.ResolveOffset(ctx, stream, offset)
+	if Code(err) == wire.CodeNoOffset {
+		return offset, nil
+	}
+	return wire.FromOffset(at), err
 }
 
 // cutOff reports whether the broker has delivered nothing for a while and can't reach the leader.

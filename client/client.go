@@ -1,0 +1,191 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/routing"
+)
+
+// Client publishes to and consumes from the streams and super streams of one virtual host. It
+// reconnects by itself, and is safe for concurrent use. It opens a connection for each stream
+// that it publishes to, and for each that it consumes.
+type Client struct {
+	options Options
+	life    context.Context // ends with Close
+	end     context.CancelFunc
+	running sync.WaitGroup // the outboxes
+
+	mu       sync.Mutex // guards what follows
+	cfg      Config     // Addrs grows by the brokers that the cluster names
+	closed   bool
+	routes   map[string]*routes
+	outboxes map[string]*outbox
+	failure  error // of the first Send that has failed since the last Flush
+}
+
+// Options adjust a Client. The zero value is valid.
+type Options struct {
+	// Reference turns on deduplication: a message that is resent after a reconnect is stored once.
+	// Only one client at a time may use a reference on a stream. The earlier one gets ErrTakenOver.
+	Reference string
+	// Routing is routing.Hash or routing.Key. By default a super stream whose partitions are
+	// numbered is routed by hash, and any other by its binding keys.
+	Routing string
+	// Patience is how long an outage may last before a call fails with ErrNoBroker. By default a
+	// running Consume waits for ever, and all else for 30 s.
+	Patience time.Duration
+	// Log is told when a consumer loses its broker, and when it has one again; default slog.Default.
+	Log *slog.Logger
+}
+
+// Connect returns a client for a URL such as rabbitmq-stream://guest:guest@localhost:5552; see
+// ParseURL. It fails at once if no broker accepts the login. ctx bounds only this call.
+func Connect(ctx context.Context, url string) (*Client, error) {
+	cfg, err := ParseURL(url)
+	if err != nil {
+		return nil, err
+	}
+	return Open(ctx, cfg, Options{})
+}
+
+// Open is Connect with all settings, such as certificates and tokens.
+func Open(ctx context.Context, cfg Config, options Options) (*Client, error) {
+	if !routing.Valid(options.Routing) {
+		return nil, fmt.Errorf("routing %q is neither %q nor %q", options.Routing, routing.Hash, routing.Key)
+	}
+	if err := checkReference(options.Reference); err != nil {
+		return nil, err
+	}
+	cfg.Heartbeat = cmp.Or(cfg.Heartbeat, heartbeatDefault)
+	conn, err := Dial(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	conn.closeQuickly()
+	options.Log = cmp.Or(options.Log, slog.Default())
+	c := &Client{options: options, cfg: cfg.withDefaults(), routes: map[string]*routes{}, outboxes: map[string]*outbox{}}
+	c.life, c.end = context.WithCancel(context.Background())
+	return c, nil
+}
+
+// referenceMax is the longest name, in bytes, under which every broker stores an offset or a sequence.
+const referenceMax = 255
+
+func checkReference(name string) error {
+	if len(name) > referenceMax {
+		return fmt.Errorf("%w: a name of %d bytes, at most %d", ErrName, len(name), referenceMax)
+	}
+	return nil
+}
+
+// Close waits up to Config.Timeout for outstanding confirms, and returns what Flush would. It then
+// closes the publishers' connections, and makes each Consume return ErrClosed.
+func (c *Client) Close() error {
+	c.mu.Lock()
+	c.closed = true
+	c.mu.Unlock()
+	ctx, cancel := context.WithTimeout(context.Background(), c.config().Timeout)
+	defer cancel()
+	err := c.Flush(ctx)
+	c.end()
+	c.running.Wait()
+	return err
+}
+
+// DeclareStream creates a stream unless it exists. arguments may be nil, or hold limits such as
+// "max-age": "7D". It fails if the stream exists with other arguments.
+func (c *Client) DeclareStream(ctx context.Context, name string, arguments map[string]string) error {
+	return c.declare(ctx, name, func(conn *Conn) error { return conn.Create(ctx, name, arguments) })
+}
+
+// DeclareSuperStream creates a super stream with the partitions name-0, name-1 and so on, unless it exists.
+func (c *Client) DeclareSuperStream(ctx context.Context, name string, partitions int, arguments map[string]string) error {
+	var streams, keys []string
+	for i := range partitions {
+		streams, keys = append(streams, name+"-"+strconv.Itoa(i)), append(keys, strconv.Itoa(i))
+	}
+	return c.declare(ctx, name, func(conn *Conn) error {
+		err := conn.CreateSuperStream(ctx, name, streams, keys, arguments)
+		if Code(err) != wire.CodeStreamAlreadyExists {
+			return err
+		}
+		found, err := conn.Partitions(ctx, name)
+		if Code(err) == wire.CodeStreamDoesNotExist || err == nil && !slices.Equal(found, streams) {
+			return fmt.Errorf("it exists with other partitions, or a stream has one of its names: %w",
+				&CodeError{Command: wire.KeyCreateSuperStream, Code: wire.CodePreconditionFailed})
+		}
+		return err
+	})
+}
+
+func (c *Client) declare(ctx context.Context, name string, create func(*Conn) error) error {
+	if err := c.ask(ctx, c.patience(patienceDefault), create); err != nil && Code(err) != wire.CodeStreamAlreadyExists {
+		return fmt.Errorf("declare %q: %w", name, err)
+	}
+	return nil
+}
+
+func (c *Client) patience(otherwise time.Duration) time.Duration {
+	if c.options.Patience > 0 {
+		return c.options.Patience
+	}
+	return otherwise
+}
+
+func (c *Client) config() Config {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.cfg
+}
+
+// ask runs a rare request on a connection of its own, and repeats it during an outage. Each attempt
+// begins with another broker, because one that answers may be cut off from the rest.
+func (c *Client) ask(ctx context.Context, patience time.Duration, request func(*Conn) error) error {
+	began := time.Now()
+	for attempt, wait := 0, pauseFirst; c.life.Err() == nil; attempt, wait = attempt+1, min(2*wait, pauseLongest) {
+		cfg := c.config()
+		addrs := cfg.addresses()
+		cfg.Addr, cfg.Addrs = addrs[attempt%len(addrs)], addrs
+		conn, err := Dial(ctx, cfg)
+		if err == nil {
+			err = request(conn)
+			conn.closeQuickly()
+		}
+		switch {
+		case err == nil || !mayPass(err):
+			return err
+		case time.Since(began) >= patience:
+			return fmt.Errorf("%w for %s: %w", ErrNoBroker, patience, err)
+		case !pause(ctx, wait):
+			return fmt.Errorf("%w: %w", ctx.Err(), err)
+		}
+	}
+	return ErrClosed
+}
+
+// mayPass reports whether a request that has failed may succeed later.
+func mayPass(err error) bool {
+	code := Code(err)
+	return !isPermanent(err) && !errors.Is(err, ErrName) &&
+		(code == 0 || code == wire.CodeStreamNotAvailable || code == wire.CodeInternalError)
+}
+
+// learn adds a stream's brokers to the known ones, if their advertised addresses work from here.
+func (c *Client) learn(ctx context.Context, conn *Conn, found topology) {
+	var s seeker
+	s.learn(conn, found)
+	more := s.known(ctx).Addrs
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.cfg.Addrs = slices.Concat(c.cfg.Addrs, more)
+	c.cfg.Addrs = c.cfg.addresses()
+}

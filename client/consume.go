@@ -1,0 +1,107 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/millrace/millrace/wire"
+)
+
+// Handler processes one message. If it returns nil, the message counts as done. An error ends
+// Consume, and the next Consume of that name begins with the same message.
+type Handler func(context.Context, Message) error
+
+// Consume calls handle for each message of a stream or a super stream, until ctx ends. It then
+// stores its place and returns nil. It returns an error if handle does, or if the stream is deleted
+// or forbidden. It outlasts restarts of brokers and changes of the leader.
+//
+// The calls run one at a time on the caller's goroutine, in the order of each stream, and may take
+// any time.
+//
+// The broker remembers under name which messages are done. A new name begins with the first message.
+// After a crash, the last messages may come again. Consumers with the same name form a group: one
+// of them reads each stream or partition, and another takes over when it leaves. With an empty name,
+// the consumer reads alone and stores nothing.
+func (c *Client) Consume(ctx context.Context, stream, name string, handle Handler) error {
+	return c.ConsumeFrom(ctx, stream, name, wire.OffsetSpec{Type: wire.OffsetFirst}, handle)
+}
+
+// ConsumeFrom is Consume with another start, such as wire.FromTimestamp(ms) or
+// wire.OffsetSpec{Type: wire.OffsetNext}. A stored offset of the name goes before start.
+func (c *Client) ConsumeFrom(ctx context.Context, stream, name string, start wire.OffsetSpec, handle Handler) error {
+	running, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	defer context.AfterFunc(c.life, func() { stop(ErrClosed) })()
+	var readers []*reader
+	err := func() (err error) {
+		defer func() { // also after a panic of the handler, so that the group goes on
+			stop(err)
+			if ctx.Err() != nil && (errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx))) {
+				err = nil
+			}
+			err = errors.Join(err, closeReaders(context.WithoutCancel(ctx), readers))
+		}()
+		if err := checkReference(name); err != nil {
+			return err
+		}
+		r, err := c.lookUp(running, stream)
+		if err != nil {
+			return err
+		}
+		work := make(chan received, readerCredit*len(r.streams))
+		for _, partition := range r.streams {
+			next := &reader{client: c, stream: partition, name: name, start: start, work: work, stop: stop}
+			if err := next.subscribe(running, r); err != nil {
+				return causeOr(running, err)
+			}
+			readers = append(readers, next)
+		}
+		return serve(running, readers, work, handle)
+	}()
+	if err != nil {
+		return fmt.Errorf("consume %q: %w", stream, err)
+	}
+	return nil
+}
+
+// causeOr returns why ctx has ended, or else err.
+func causeOr(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+// serve handles the chunks of all readers until ctx ends or handle fails.
+func serve(ctx context.Context, readers []*reader, work <-chan received, handle Handler) error {
+	tick := time.NewTicker(stallCheckEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-tick.C:
+			for _, r := range readers {
+				r.logOutage()
+			}
+		case chunk := <-work:
+			if err := chunk.reader.handleChunk(ctx, chunk, handle); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// closeReaders closes all at once, so that an outage delays the end only once.
+func closeReaders(ctx context.Context, readers []*reader) (err error) {
+	results := make(chan error)
+	for _, r := range readers {
+		go func() { results <- r.close(ctx) }()
+	}
+	for range readers {
+		err = errors.Join(err, <-results)
+	}
+	return err
+}

@@ -1,0 +1,239 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/wire"
+)
+
+// reader reads one stream or partition for Consume.
+//
+// The handler does not run in the connection's callbacks. The broker's request to hand a partition
+// over would wait there behind every chunk on its way, and the broker would give up on us. So
+// chunks are copied to a queue, and credit bounds that queue.
+//
+// A named reader is a single active consumer. Its queued chunks are void once its turn or its
+// subscription has ended, because another member of the group may be reading them.
+type reader struct {
+	client       *Client
+	stream, name string
+	start        wire.OffsetSpec // applies while no offset is known
+	work         chan<- received
+	stop         context.CancelCauseFunc // ends Consume
+
+	consumer *ReliableConsumer
+	turn     atomic.Uint64 // counts the broker's activations and deactivations
+	active   atomic.Bool
+	out      bool // an outage was logged
+
+	mu sync.Mutex // held while the handler runs; guards what follows
+	// next follows the last message that was handled; 0: none yet.
+	next uint64
+	// via is the connection that delivered that message. It is nil once the next member has the turn.
+	via      *Conn
+	sent     uint64 // the value of next when an offset was last sent
+	sentTime time.Time
+}
+
+// received is a chunk that waits for the handler.
+type received struct {
+	reader   *reader
+	turn     uint64
+	delivery *Delivery
+}
+
+const (
+	// readerCredit is how many chunks of a stream may be on their way or queued.
+	readerCredit = 10
+	// storeEvery is how often the offset is stored within a chunk. It is also stored after each chunk.
+	storeEvery = 100 * time.Millisecond
+	// forever is a patience that never runs out.
+	forever = 100 * 365 * 24 * time.Hour
+)
+
+func (r *reader) subscribe(ctx context.Context, of *routes) (err error) {
+	cfg := ConsumerConfig{
+		Stream: r.stream, Offset: r.start, Credit: readerCredit, ManualCredit: true,
+		Deliver: func(d *Delivery) { r.enqueue(ctx, d) }, Ended: r.stop,
+	}
+	if r.name != "" {
+		cfg.Properties = map[string]string{"single-active-consumer": "true", "name": r.name}
+		if of.super {
+			cfg.Properties["super-stream"] = of.name
+		}
+		cfg.Start = func(ctx context.Context, conn *Conn) (wire.OffsetSpec, error) {
+			start, err := conn.pinOffset(ctx, r.stream, r.start)
+			if err == nil {
+				r.start = start
+			}
+			return start, err
+		}
+		cfg.Update = func(active bool) wire.OffsetSpec { return r.update(ctx, active) }
+	}
+	r.consumer, err = NewReliableConsumer(ctx, r.client.config(), Recovery{Patience: r.client.patience(forever)}, cfg)
+	return err
+}
+
+func (r *reader) enqueue(ctx context.Context, d *Delivery) {
+	if r.name != "" && !r.active.Load() {
+		d.consumer.Credit(1)
+		return
+	}
+	own := &Delivery{Header: d.Header, Data: bytes.Clone(d.Data), from: d.from, consumer: d.consumer}
+	select {
+	case r.work <- received{r, r.turn.Load(), own}:
+	case <-ctx.Done():
+	}
+}
+
+// update begins or ends the reader's turn. It waits for a running handler.
+func (r *reader) update(ctx context.Context, active bool) wire.OffsetSpec {
+	r.active.Store(active)
+	r.turn.Add(1)
+	r.mu.Lock()
+	if !active {
+		r.store() // the broker reads this before the answer
+		r.via = nil
+	}
+	next := r.next
+	r.mu.Unlock()
+	if !active {
+		return wire.OffsetSpec{}
+	}
+	// A callback can't wait for an answer on its own connection.
+	if err := r.client.ask(ctx, r.client.patience(forever), func(conn *Conn) error {
+		stored, err := r.reconcile(ctx, conn, next)
+		next = max(next, stored)
+		return err
+	}); err != nil {
+		r.stop(err)
+	}
+	if next == 0 {
+		return r.start
+	}
+	return wire.FromOffset(next)
+}
+
+// reconcile returns the offset that follows the stored one, or 0 if none is stored. If next is
+// higher, it stores that first, because a broker that fails may lose the newest offsets.
+func (r *reader) reconcile(ctx context.Context, conn *Conn, next uint64) (uint64, error) {
+	stored, err := r.query(ctx, conn)
+	if err != nil || stored >= next {
+		return stored, err
+	}
+	if err := conn.StoreOffset(r.name, r.stream, next-1); err != nil {
+		return 0, err
+	}
+	return r.query(ctx, conn)
+}
+
+func (r *reader) query(ctx context.Context, conn *Conn) (next uint64, err error) {
+	offset, err := conn.QueryOffset(ctx, r.name, r.stream)
+	switch {
+	case Code(err) == wire.CodeNoOffset:
+		return 0, nil
+	case err != nil:
+		return 0, err
+	}
+	return min(offset, math.MaxUint64-1) + 1, nil
+}
+
+// handleChunk passes a chunk's messages to the handler, and then asks for another chunk.
+func (r *reader) handleChunk(ctx context.Context, c received, handle Handler) error {
+	for record, err := range c.delivery.Records() {
+		if err != nil {
+			return err
+		}
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if current, err := r.handleRecord(ctx, c, record, handle); err != nil {
+			return fmt.Errorf("offset %d of %q: %w", record.Offset, r.stream, err)
+		} else if !current {
+			break
+		}
+	}
+	r.mu.Lock()
+	r.store()
+	r.mu.Unlock()
+	if from := c.delivery.consumer; !from.ended.Load() { // else its id may have been reused
+		from.Credit(1)
+	}
+	return nil
+}
+
+// handleRecord calls the handler, unless the chunk is void.
+func (r *reader) handleRecord(ctx context.Context, c received, record Record, handle Handler) (current bool, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	from := c.delivery.consumer
+	if r.name != "" && (c.turn != r.turn.Load() || from.ended.Load()) {
+		return false, nil
+	}
+	if err := handle(ctx, messageOf(r.stream, record)); err != nil || r.name == "" {
+		return true, err
+	}
+	r.next, r.via = uint64(record.Offset)+1, from.conn
+	if time.Since(r.sentTime) >= storeEvery {
+		r.store()
+	}
+	return true, nil
+}
+
+// store sends the offset if it has changed. The caller holds mu.
+func (r *reader) store() {
+	if r.via != nil && r.sent != r.next {
+		_ = r.via.StoreOffset(r.name, r.stream, r.next-1) // reconcile makes up for a lost one
+		r.sent, r.sentTime = r.next, time.Now()
+	}
+}
+
+var errNotStored = errors.New("the broker has dropped it; check the user's permissions and the limit on stored offsets")
+
+// close makes sure that the offset is stored, and only then leaves the group.
+func (r *reader) close(ctx context.Context) error {
+	defer r.consumer.Close()
+	r.mu.Lock()
+	next, via := r.next, r.via
+	r.mu.Unlock()
+	// The old offsets mean nothing to a stream that was deleted.
+	if ended := r.consumer.Err(); via == nil || isPermanent(ended) {
+		return nil
+	}
+	timeout := r.client.config().Timeout
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	stored, err := r.reconcile(ctx, via, next)
+	if err != nil {
+		err = r.client.ask(ctx, timeout, func(conn *Conn) (err error) {
+			stored, err = r.reconcile(ctx, conn, next)
+			return err
+		})
+	}
+	if err == nil && stored < next {
+		err = errNotStored
+	}
+	if err != nil {
+		return fmt.Errorf("store offset %d of %q: %w", next-1, r.stream, err)
+	}
+	return nil
+}
+
+// logOutage logs when the reader has lost its broker or found one.
+func (r *reader) logOutage() {
+	outage, log := r.consumer.Outage(), r.client.options.Log
+	switch {
+	case outage != nil && !r.out:
+		log.Warn("the consumer has no broker and keeps trying", "stream", r.stream, "consumer", r.name, "error", outage)
+	case outage == nil && r.out:
+		log.Info("the consumer has a broker again", "stream", r.stream, "consumer", r.name)
+	}
+	r.out = outage != nil
+}
