@@ -81,7 +81,7 @@ func judge(dir, path string, test bool) string {
 		switch {
 		case mustBePure && !slices.Contains(pure, ours):
 			return "a pure package imports only pure packages of ours"
-		case testPackage(ours) && (test || below(dir, "integration")):
+		case testPackage(ours) && (test || testPackage(dir) || below(dir, "integration")):
 			return ""
 		case testPackage(ours):
 			return "only tests may import it"

@@ -55,6 +55,8 @@ var layers = []layer{
 	{path: "node", may: []string{"node/mirror", "tracking", "segstore/...", "replication/...", "cluster/...", "broker", "broker/amqp", "admin/...", "node/config", "internal/hosting", "internal/admission/...", "internal/disks", "internal/pace", "internal/usertext"},
 		testsMay: []string{"client", "wire"}, libraries: []string{"node"},
 		reason: "a node serves clients and commands, and is neither"},
+	{path: "millracetest", may: []string{"node", "node/config"}, testsMay: []string{"client"}, libraries: []string{"millracetest"},
+		reason: "it starts nodes for the tests of any client"},
 	{path: "internal/cli", may: []string{"wire/...", "client", "segstore/...", "replication/link", "replication/protocol", "cluster/...", "admin/...", "node/...", "internal/admission/tokens", "internal/hosting", "internal/pace", "internal/usertext"},
 		libraries: []string{"internal/cli/..."},
 		reason:    "commands reach a running node through its ports"},

@@ -38,6 +38,9 @@ func FreePort(t testing.TB) int {
 	return port
 }
 
+// TakePort is FreePort for callers without a test.
+func TakePort() (int, error) { return ports.take() }
+
 // FreeAddress returns the address of a FreePort.
 func FreeAddress(t testing.TB) string {
 	t.Helper()

@@ -1,0 +1,309 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/millracetest"
+	"github.com/millrace/millrace/wire"
+)
+
+// front is a client of a real node that has the stream "s".
+type front struct {
+	*client.Client
+	t    *testing.T
+	ctx  context.Context
+	node *millracetest.Node
+}
+
+func newFront(t *testing.T, options client.Options) *front {
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	t.Cleanup(cancel)
+	f := &front{t: t, ctx: ctx, node: millracetest.Start(t)}
+	f.Client = f.open(options)
+	f.must(f.DeclareStream(ctx, "s", nil))
+	return f
+}
+
+func (f *front) must(err error) {
+	f.t.Helper()
+	if err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+func (f *front) open(options client.Options) *client.Client {
+	options.Log = slog.New(slog.DiscardHandler)
+	c, err := client.Open(f.ctx, client.Config{Addr: f.node.Addr}, options)
+	f.must(err)
+	f.t.Cleanup(func() { c.Close() })
+	return c
+}
+
+func (f *front) dial() *client.Conn {
+	conn, err := client.Dial(f.ctx, client.Config{Addr: f.node.Addr})
+	f.must(err)
+	f.t.Cleanup(conn.Abort)
+	return conn
+}
+
+// numbered returns messages whose ids and routing keys count from first.
+func numbered(first, n int) (messages []client.Message) {
+	for i := first; i < first+n; i++ {
+		messages = append(messages, client.Message{ID: strconv.Itoa(i), RoutingKey: strconv.Itoa(i)})
+	}
+	return messages
+}
+
+// take consumes n messages, and returns their ids.
+func (f *front) take(stream, name string, n int) (ids []string) {
+	f.t.Helper()
+	ctx, cancel := context.WithCancel(f.ctx)
+	defer cancel()
+	f.must(f.Consume(ctx, stream, name, func(_ context.Context, m client.Message) error {
+		if ids = append(ids, m.ID); len(ids) == n {
+			cancel()
+		}
+		return nil
+	}))
+	return ids
+}
+
+func (f *front) expect(ids []string, first, n int) {
+	f.t.Helper()
+	if !slices.EqualFunc(ids, numbered(first, n), func(id string, m client.Message) bool { return id == m.ID }) {
+		f.t.Fatalf("want %d messages from %d, got %d: %.200s", n, first, len(ids), fmt.Sprint(ids))
+	}
+}
+
+func TestClient_handlerFails(t *testing.T) {
+	f := newFront(t, client.Options{})
+	f.must(f.Publish(f.ctx, "s", numbered(0, 10)...))
+	broken := errors.New("broken")
+	if err := f.Consume(f.ctx, "s", "app", func(_ context.Context, m client.Message) error {
+		return map[string]error{"4": broken}[m.ID]
+	}); !errors.Is(err, broken) {
+		t.Fatalf("got %v", err)
+	}
+	f.expect(f.take("s", "app", 2), 4, 2)
+	func() {
+		defer func() { _ = recover() }()
+		t.Error(f.Consume(f.ctx, "s", "app", func(context.Context, client.Message) error { panic("broken") }))
+	}()
+	f.expect(f.take("s", "app", 4), 6, 4)
+	f.expect(f.take("s", "", 10), 0, 10)
+}
+
+// The node restarts while the handler is in the middle of a chunk, and more chunks are queued.
+func TestClient_restartUnderTheHandler(t *testing.T) {
+	f := newFront(t, client.Options{Reference: "r"})
+	for i := range 30 {
+		f.must(f.Publish(f.ctx, "s", numbered(5*i, 5)...))
+	}
+	for i, name := range []string{"app", ""} {
+		ctx, cancel := context.WithCancel(f.ctx)
+		var ids []string
+		f.must(f.Consume(ctx, "s", name, func(_ context.Context, m client.Message) error {
+			switch ids = append(ids, m.ID); len(ids) {
+			case 7:
+				f.node.Stop(t)
+				confirmation, err := f.Send(ctx, "s", numbered(150+i, 1)...)
+				f.must(err)
+				f.node.Restart(t)
+				return confirmation.Wait(ctx)
+			case 151 + i:
+				cancel()
+			}
+			return nil
+		}))
+		cancel()
+		f.expect(ids, 0, 151+i)
+	}
+}
+
+// A second member joins in the middle of the partitions, and then the first one leaves.
+func TestClient_group(t *testing.T) {
+	f := newFront(t, client.Options{})
+	f.must(f.DeclareSuperStream(f.ctx, "all", 2, nil))
+	var mu sync.Mutex
+	seen, sent := map[string]int{}, 0
+	heard := make(chan string, 1)
+	join := func(member string) (leave func()) {
+		ctx, cancel := context.WithCancel(f.ctx)
+		done := make(chan error)
+		go func() {
+			done <- f.Consume(ctx, "all", "app", func(_ context.Context, m client.Message) error {
+				mu.Lock()
+				seen[m.ID]++
+				mu.Unlock()
+				select { // the test sets the pace, so chunks stay queued
+				case heard <- member:
+				case <-ctx.Done():
+				}
+				return nil
+			})
+		}()
+		return func() { cancel(); f.must(<-done) }
+	}
+	hear := func() string {
+		select {
+		case member := <-heard:
+			return member
+		case <-f.ctx.Done():
+			t.Fatal("no member gets a message")
+			return ""
+		}
+	}
+	publish := func() {
+		f.must(f.Publish(f.ctx, "all", numbered(sent, 20)...))
+		sent += 20
+	}
+	publish()
+	leaveA := join("a")
+	hear()
+	leaveB := join("b")
+	for publish(); hear() != "b"; {
+		publish()
+	}
+	leaveA()
+	for publish(); ; hear() {
+		mu.Lock()
+		all := len(seen) == sent
+		mu.Unlock()
+		if all {
+			break
+		}
+	}
+	leaveB()
+	for id, times := range seen {
+		if times != 1 {
+			t.Errorf("message %s was handled %d times", id, times)
+		}
+	}
+}
+
+func TestClient_start(t *testing.T) {
+	f := newFront(t, client.Options{})
+	f.must(f.Publish(f.ctx, "s", numbered(0, 5)...))
+	for _, want := range []string{"3", "4"} { // the second run has a stored offset
+		ctx, cancel := context.WithCancel(f.ctx)
+		var got string
+		f.must(f.ConsumeFrom(ctx, "s", "app", wire.FromOffset(3), func(_ context.Context, m client.Message) error {
+			got = m.ID
+			cancel()
+			return nil
+		}))
+		if cancel(); got != want {
+			t.Errorf("got message %q, want %s", got, want)
+		}
+	}
+}
+
+func TestClient_bindingKeys(t *testing.T) {
+	f := newFront(t, client.Options{})
+	f.must(f.dial().CreateSuperStream(f.ctx, "by", []string{"by-eu", "by-us"}, []string{"eu", "us"}, nil))
+	for _, key := range []string{"", "asia"} {
+		if err := f.Publish(f.ctx, "by", client.Message{ID: "not sent", RoutingKey: "us"}, client.Message{RoutingKey: key}); !errors.Is(err, client.ErrNoRoute) {
+			t.Errorf("key %q: %v", key, err)
+		}
+	}
+	f.must(f.Publish(f.ctx, "by", client.Message{ID: "0", RoutingKey: "eu"}, client.Message{ID: "1", RoutingKey: "us"}))
+	f.expect(f.take("by-us", "", 1), 1, 1)
+	if err := f.DeclareSuperStream(f.ctx, "by", 2, nil); client.Code(err) != wire.CodePreconditionFailed {
+		t.Errorf("other partitions: %v", err)
+	}
+}
+
+func TestClient_failures(t *testing.T) {
+	f := newFront(t, client.Options{})
+	ignore := func(context.Context, client.Message) error { return nil }
+	for _, err := range []error{f.Publish(f.ctx, "none", client.Message{}), f.Consume(f.ctx, "none", "app", ignore)} {
+		if client.Code(err) != wire.CodeStreamDoesNotExist {
+			t.Errorf("a missing stream: %v", err)
+		}
+	}
+	f.must(f.DeclareStream(f.ctx, "s", nil))
+	if err := f.DeclareStream(f.ctx, "s", map[string]string{"max-age": "1D"}); client.Code(err) != wire.CodePreconditionFailed {
+		t.Errorf("other arguments: %v", err)
+	}
+
+	_, err := f.Send(f.ctx, "s", client.Message{ID: "0"}, client.Message{Body: make([]byte, 2<<20)}, client.Message{ID: "1"})
+	f.must(err)
+	if err := f.Flush(f.ctx); !errors.Is(err, client.ErrTooLarge) {
+		t.Errorf("a large message: %v", err)
+	}
+	f.must(f.Flush(f.ctx))
+	f.expect(f.take("s", "", 2), 0, 2)
+
+	conn := f.dial()
+	if err := f.Consume(f.ctx, "s", "app", func(_ context.Context, m client.Message) error {
+		if m.ID == "1" {
+			return conn.Delete(f.ctx, "s")
+		}
+		return nil
+	}); client.Code(err) != wire.CodeStreamDoesNotExist {
+		t.Errorf("consume a deleted stream: %v", err)
+	}
+	if err := f.Publish(f.ctx, "s", client.Message{}); client.Code(err) != wire.CodeStreamDoesNotExist {
+		t.Errorf("publish to a deleted stream: %v", err)
+	}
+	f.must(f.DeclareStream(f.ctx, "s", nil))
+	f.must(f.Publish(f.ctx, "s", client.Message{}))
+
+	if err := f.Consume(f.ctx, "s", "app", func(context.Context, client.Message) error { return f.Close() }); !errors.Is(err, client.ErrClosed) {
+		t.Errorf("consume while the client closes: %v", err)
+	}
+	if err := f.Publish(f.ctx, "s", client.Message{}); !errors.Is(err, client.ErrClosed) {
+		t.Errorf("publish after Close: %v", err)
+	}
+}
+
+// Close waits for the confirms. More messages are sent than the window holds.
+func TestClient_sendAndClose(t *testing.T) {
+	f := newFront(t, client.Options{})
+	c := f.open(client.Options{})
+	for _, m := range numbered(0, 25_000) {
+		_, err := c.Send(f.ctx, "s", m)
+		f.must(err)
+	}
+	f.must(c.Close())
+	f.expect(f.take("s", "app", 25_000), 0, 25_000)
+}
+
+func TestClient_contextEndsTheWaitForABroker(t *testing.T) {
+	f := newFront(t, client.Options{})
+	f.must(f.Publish(f.ctx, "s", client.Message{}))
+	f.node.Stop(t)
+	for _, n := range []int{1, 20_000} { // the wait for a confirm, and for room
+		ctx, cancel := context.WithTimeout(f.ctx, 20*time.Millisecond)
+		if err := f.Publish(ctx, "s", make([]client.Message, n)...); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("%d messages: %v", n, err)
+		}
+		cancel()
+	}
+	f.node.Restart(t)
+	f.must(f.Flush(f.ctx))
+}
+
+func BenchmarkClient_Send(b *testing.B) {
+	c, err := client.Connect(b.Context(), millracetest.Start(b).URL)
+	check(err)
+	defer c.Close()
+	check(c.DeclareStream(b.Context(), "s", nil))
+	m := client.Message{Body: make([]byte, 100)}
+	b.ReportAllocs()
+	for b.Loop() {
+		_, err := c.Send(b.Context(), "s", m)
+		check(err)
+	}
+	check(c.Flush(b.Context()))
+}

@@ -1,0 +1,98 @@
+package millracetest
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+)
+
+// Cluster is three nodes. It keeps serving while any one of them is stopped.
+type Cluster struct {
+	Nodes []*Node
+	// URL names all nodes, for client.Connect. Other clients take a list of each Node's URL.
+	URL string
+}
+
+const clusterSize = 3
+
+// StartCluster returns three nodes that serve clients until the test ends. The options apply to each.
+func StartCluster(t testing.TB, options ...Option) *Cluster {
+	t.Helper()
+	secret := filepath.Join(t.TempDir(), "secret")
+	if err := os.WriteFile(secret, []byte(rand.Text()+rand.Text()), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c := &Cluster{}
+	var addrs, join []string
+	for i := range clusterSize {
+		n, err := prepare(fmt.Sprint("n", i+1))
+		if err != nil {
+			t.Fatal(err)
+		}
+		n.closeAfter(t)
+		c.Nodes, addrs, join = append(c.Nodes, n), append(addrs, n.Addr), append(join, n.settings.NodeAddr)
+	}
+	c.URL = urlOf(addrs...)
+	for _, n := range c.Nodes {
+		n.settings.SecretFile, n.settings.Join, n.settings.BootstrapExpect = secret, join, clusterSize
+		if err := n.configure(options); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var starting sync.WaitGroup
+	failures := make([]error, clusterSize)
+	for i, n := range c.Nodes {
+		starting.Go(func() { failures[i] = n.start() })
+	}
+	starting.Wait()
+	if err := errors.Join(failures...); err != nil {
+		t.Fatal(err)
+	}
+	await(t, "all nodes vote", func() bool { return c.allVote(t.Context()) })
+	return c
+}
+
+// allVote reports whether the cluster survives the loss of a node. The nodes get their votes a
+// moment after they serve clients.
+func (c *Cluster) allVote(ctx context.Context) bool {
+	first := c.Nodes[0].current().AdminParts().Cluster
+	votes := 0
+	for _, member := range first.Members().Overview(ctx).Members {
+		if member.Voter {
+			votes++
+		}
+	}
+	// So far only the metadata's leader may know the last vote. A command that changes nothing commits it.
+	return votes == clusterSize && first.Members().Drain(ctx, first.Node(), false) == nil
+}
+
+// Leader returns the running node that leads a stream of the virtual host "/". It waits for an election.
+func (c *Cluster) Leader(t testing.TB, stream string) (leader *Node) {
+	t.Helper()
+	await(t, fmt.Sprintf("stream %q has a leader", stream), func() bool {
+		for _, n := range c.Nodes {
+			if running := n.current(); running != nil {
+				if s, ok := running.AdminParts().Cluster.View().Stream("/", stream); ok && string(s.Leader.Node) == n.Name {
+					leader = n
+				}
+			}
+		}
+		return leader != nil
+	})
+	return leader
+}
+
+func await(t testing.TB, what string, is func() bool) {
+	t.Helper()
+	for end := time.Now().Add(patience); !is(); time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("millracetest: after %s it is still not true that %s", patience, what)
+		}
+	}
+}
