@@ -27,6 +27,7 @@ type FakeRabbit struct {
 	logs     map[string][]osiristest.Chunk
 	sessions map[*fakeSession]bool
 	down     bool
+	leader   *net.TCPAddr // of all streams
 }
 
 type fakeSession struct {
@@ -49,6 +50,7 @@ func StartFakeRabbit(t testing.TB) *FakeRabbit {
 		t.Fatal(err)
 	}
 	r := &FakeRabbit{addr: l.Addr().(*net.TCPAddr), logs: map[string][]osiristest.Chunk{}, sessions: map[*fakeSession]bool{}}
+	r.leader = r.addr
 	api := httptest.NewServer(http.HandlerFunc(r.definitions))
 	r.Flags = []string{"--from", "rabbitmq-stream://mover@" + l.Addr().String(), "--from-http", api.URL}
 	t.Cleanup(func() {
@@ -88,6 +90,13 @@ func (r *FakeRabbit) Delete(stream string) {
 	defer r.mu.Unlock()
 	delete(r.logs, stream)
 	r.hangUp()
+}
+
+// Follow names another one as the leader of all streams.
+func (r *FakeRabbit) Follow(leader *FakeRabbit) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.leader = leader.addr
 }
 
 // SetDown ends all connections of the stream port. While down is true, it ends new ones too.
@@ -154,7 +163,7 @@ func (r *FakeRabbit) answer(s *fakeSession, command wire.Command) []wire.Command
 			stream.Code = wire.CodeStreamDoesNotExist
 		}
 		return []wire.Command{&wire.MetadataResponse{
-			Correlation: q.Correlation, Brokers: wire.BrokersOf(wire.Broker{Host: "127.0.0.1", Port: uint32(r.addr.Port)}), Streams: wire.StreamsMetadataOf(stream),
+			Correlation: q.Correlation, Brokers: wire.BrokersOf(wire.Broker{Host: "127.0.0.1", Port: uint32(r.leader.Port)}), Streams: wire.StreamsMetadataOf(stream),
 		}}
 	case *wire.Subscribe:
 		selector, _ := q.Properties.Get("chunk_selector")

@@ -189,3 +189,19 @@ func TestFromRabbit_forcedAfterASnapshot(t *testing.T) {
 	site.Run("mirror promote old --force")
 	same(t, "tracking", rig.Tracking(t, conn, "resumed", "p"), "p published 101")
 }
+
+// A replica of RabbitMQ may lag, so it must not make a mirror look level.
+func TestFromRabbit_readsOnlyFromTheLeader(t *testing.T) {
+	t.Parallel()
+	first, second, site := harness.StartFakeRabbit(t), harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
+	first.Replace("s", user(0, "a"))
+	second.Replace("s", user(0, "a"), user(1, "b"))
+	site.Run("mirror create old", first.Flags...)
+	site.Await("s", mirror.Level, 1)
+	first.Follow(second)
+	rig.Eventually(t, "the mirror is promoted", func() bool {
+		exit, _ := rig.Command(t, site.Node, "mirror", "promote", "old")
+		return exit == 0
+	})
+	same(t, "the end", describe(site, "s").NextOffset, 2)
+}

@@ -1,0 +1,154 @@
+package replication
+
+import (
+	"errors"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
+	"github.com/millrace/millrace/tracking"
+)
+
+func newMirror(t *testing.T, m *vfstest.Mem) *fixture {
+	f := newFixture(t, m, "/data", func(f *fixture) { f.stream.Settings.Mirror = true })
+	f.must(f.store.Journal().Raise(journal.Format3))
+	f.lead(1)
+	return f
+}
+
+func (f *fixture) mirror(batch MirrorBatch) error {
+	done := make(chan error, 1)
+	f.replica.BeginMirror(&batch, func(err error) { done <- err })
+	return <-done
+}
+
+func (f *fixture) mirrorEnd() (end *MirrorEnd) {
+	done := make(chan error, 1)
+	f.replica.BeginMirrorEnd(func(e *MirrorEnd, err error) {
+		end = e
+		done <- err
+	})
+	f.must(<-done)
+	return end
+}
+
+// copied is the batch with the nth message, from 1 on. It has the offset 2n−1, after a hole.
+func copied(n uint64) MirrorBatch {
+	content := chunk.Content{
+		BaseOffset: chunk.Offset(2*n - 1), Hole: 1, Timestamp: chunk.Timestamp(n), Entries: 1, Records: 1, Data: chunk.AppendSimple(nil, []byte("m")),
+	}
+	return MirrorBatch{Epoch: 1, Next: content.Start(), Chunks: []MirrorChunk{{content, []tracking.SequenceUpdate{{Ref: "p", Sequence: n}}}}}
+}
+
+func TestMirror_refusesBadBatches(t *testing.T) {
+	f := newMirror(t, vfstest.NewMem())
+	f.must(f.mirror(copied(1)))
+	for name, spoil := range map[string]func(*MirrorBatch){
+		"another end":        func(b *MirrorBatch) { b.Next++ },
+		"a missing chunk":    func(b *MirrorBatch) { b.Chunks[0].Hole = 0 },
+		"an earlier time":    func(b *MirrorBatch) { b.Chunks[0].Timestamp = 0 },
+		"wrong entries":      func(b *MirrorBatch) { b.Chunks[0].Records++ },
+		"a publisher twice":  func(b *MirrorBatch) { b.Chunks[0].Sequences = append(b.Chunks[0].Sequences, b.Chunks[0].Sequences...) },
+		"no publisher":       func(b *MirrorBatch) { b.Sequences = []tracking.SequenceUpdate{{}} },
+		"too long reference": func(b *MirrorBatch) { b.Offsets = []TrackingChange{{Reference: strings.Repeat("x", 256)}} },
+	} {
+		batch := copied(2)
+		spoil(&batch)
+		if err := f.mirror(batch); !errors.Is(err, ErrMirrorBatch) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	f.lead(2)
+	if err := f.mirror(copied(2)); !errors.Is(err, ErrNotLeader) {
+		t.Errorf("the worker of an earlier epoch gets %v", err)
+	}
+	if end := f.mirrorEnd(); end.Next != 2 || end.Timestamp != 1 {
+		t.Errorf("the mirror ends with %+v", end)
+	}
+}
+
+func TestMirror_takesChunksFromOneSideOnly(t *testing.T) {
+	f := newMirror(t, vfstest.NewMem())
+	f.must(f.mirror(copied(1)))
+	f.must(f.mirror(MirrorBatch{Epoch: 1, Next: 2, Position: 2}))
+	f.must(f.replica.StoreOffset(positionReference, 99))
+	_, errDeclare := f.replica.Declare("")
+	if _, _, err := f.sequence("p"); !errors.Is(err, ErrMirror) || !errors.Is(errDeclare, ErrMirror) || f.mirrorEnd().Position != 2 {
+		t.Fatalf("clients get %v and %v, and the position is %d", errDeclare, err, f.mirrorEnd().Position)
+	}
+
+	f.replica.SetSettings(Settings{})
+	if err := f.mirror(copied(2)); !errors.Is(err, ErrMirrorBatch) || f.mirrorEnd().Position != 0 {
+		t.Fatalf("after the promotion a batch gets %v, and the position is %d", err, f.mirrorEnd().Position)
+	}
+	f.wantSequence("p", 1)
+	p, sink := f.declare(""), newCollector()
+	f.publish(p, message{body: "own"})
+
+	f.replica.SetSettings(Settings{Mirror: true})
+	until(t, "the stream is demoted", f.replica.Mirrored)
+	f.replica.Publish(batchOf(p, sink, message{body: "late"}))
+	if err := sink.wait(t, 1); !errors.Is(err, ErrMirror) {
+		t.Errorf("a publisher from before the demotion gets %v", err)
+	}
+	f.wantRecords("m", "own")
+}
+
+// After a power loss, the sequences are those of the messages, and the position has its offsets.
+func TestMirror_survivesCrashes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		type crash struct {
+			fs        *vfstest.Mem
+			committed uint64
+		}
+		var mu sync.Mutex // guards crashes, committed and random
+		var crashes []crash
+		var committed uint64
+		m, random := vfstest.NewMem(), rand.New(rand.NewPCG(1, 0))
+		f := newMirror(t, m)
+		m.Observe(func(vfstest.Op, string) {
+			mu.Lock()
+			defer mu.Unlock()
+			crashes = append(crashes, crash{m.Crash(losses[len(crashes)%len(losses)].policy, vfstest.Seeded(random.Uint64())), committed})
+		})
+		for n := uint64(1); n <= 8; n++ {
+			batch := copied(n)
+			if n%3 == 0 {
+				batch.Sequences = []tracking.SequenceUpdate{{Ref: "corrected", Sequence: n}}
+			}
+			f.must(f.mirror(batch))
+			mu.Lock()
+			committed = n
+			mu.Unlock()
+			next := chunk.Offset(2 * n)
+			f.must(f.mirror(MirrorBatch{Epoch: 1, Next: next, Position: next, Offsets: []TrackingChange{{Reference: "c", Offset: next - 1}}}))
+			if n%2 == 0 {
+				f.mirrorEnd()
+			}
+		}
+		f.stop()
+		for i, c := range crashes {
+			g := f.on(c.fs)
+			g.lead(2)
+			end, sequences := g.mirrorEnd(), map[string]uint64{}
+			for _, s := range end.Sequences {
+				sequences[s.Reference] = s.Sequence
+			}
+			stored, _, err := g.replica.QueryOffset("c")
+			g.must(err)
+			if n := uint64(end.Next / 2); n < c.committed || sequences["p"] != n || sequences["corrected"] > n || uint64(end.Timestamp) != n ||
+				end.Position > end.Next || stored != max(end.Position, 1)-1 {
+				t.Errorf("crash %d after %d messages leaves %+v and the offset %d", i, c.committed, end, stored)
+			}
+			g.stop()
+		}
+		if len(crashes) < 30 {
+			t.Errorf("only %d crash states were checked", len(crashes))
+		}
+	})
+}
