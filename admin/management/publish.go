@@ -53,23 +53,24 @@ func (m messages) publish(r *admin.Request) (any, error) {
 		return nil, fmt.Errorf("%w: the message has %d bytes, and stream.frame_max is %d", catalog.ErrBadArgument, len(encoded), most)
 	}
 	for _, stream := range streams {
-		if err := m.sendToLeader(r, stream, appendRequest{stream.Incarnation, encoded, filter}); err != nil {
+		if err := Append(r, m.Server.Peers, stream, encoded, filter); err != nil {
 			return nil, fmt.Errorf("%w by %q: %w", errNotConfirmed, stream.Name, err)
 		}
 	}
 	return object{"routed": len(streams) > 0}, nil
 }
 
-func (m messages) sendToLeader(r *admin.Request, stream *catalog.Stream, request appendRequest) error {
+// Append has a stream's leader store one message, and waits for the commit. It checks no permission.
+func Append(r *admin.Request, peers *admin.Peers, stream *catalog.Stream, message []byte, filter string) error {
 	switch {
 	case r.View.Agreed() < catalog.Release02:
 		return catalog.ErrOldMember
 	case !stream.Led():
 		return admin.ErrNotLed
 	}
-	body, err := json.Marshal(request)
+	body, err := json.Marshal(appendRequest{stream.Incarnation, message, filter})
 	if err == nil {
-		_, err = admin.Ask[object](r.Context(), m.Server.Peers, string(stream.Leader.Node),
+		_, err = admin.Ask[object](r.Context(), peers, string(stream.Leader.Node),
 			&admin.PeerRequest{Method: "POST", Target: appendPath, User: r.User, Body: body})
 	}
 	return err
