@@ -1,15 +1,14 @@
 package console
 
 import (
-	"bytes"
 	"context"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/wire/amqp"
 	"github.com/millrace/millrace/wire/compress"
 )
 
@@ -25,63 +24,129 @@ const (
 	searchTime = time.Second
 	// unpackedBytesMax bounds the memory for one compressed sub-batch.
 	unpackedBytesMax = 16 << 20
+	// windowMax bounds the messages of one step backwards. A step that runs out of time is wasted.
+	windowMax = 16 << 10
 )
 
 // browseQuery selects messages.
 type browseQuery struct {
-	From  segstore.Spec
-	Count int
-	Match []byte // bytes that the body must contain
+	From     segstore.Spec
+	Backward bool // take the last messages before From.Offset
+	Count    int
+	Filter   filter
+	BytesMax int // of each body, and of its properties
 }
 
-// MessagePage is the result of a browseQuery.
+// MessagePage is the result of a browseQuery. It has every matching message from From to Next-1, oldest first.
 type MessagePage struct {
 	Messages []Message `json:"messages"`
-	Next     uint64    `json:"next"` // the offset at which the following page starts
-	End      uint64    `json:"end"`  // the offset after the last committed message
+	From     uint64    `json:"from"`
+	Next     uint64    `json:"next"`  // the offset at which the following page starts
+	End      uint64    `json:"end"`   // the offset after the last committed message
+	Older    uint64    `json:"older"` // messages before From, whether they match or not
+	Newer    uint64    `json:"newer"` // messages from Next on
 }
 
 // readPage returns one page of messages.
-func readPage(ctx context.Context, replica *replication.Replica, q browseQuery) (MessagePage, error) {
-	commit, end := replica.Committed()
-	reader, err := replica.Attach(q.From)
-	if err != nil {
-		return MessagePage{}, err
+func readPage(ctx context.Context, replica *replication.Replica, q browseQuery) (page MessagePage, err error) {
+	stats := replica.Stats()
+	s := scan{replica: replica, commit: stats.Commit, query: q, until: math.MaxUint64, deadline: time.Now().Add(searchTime)}
+	if q.Backward {
+		page, err = s.readBackward(ctx, stats.Log.First, min(q.From.Offset, stats.Next))
+	} else {
+		err = s.read(ctx, q.From)
+		page = s.page
 	}
-	defer reader.Close()
-	reader.VerifyAll()
-	s := scan{query: q, deadline: time.Now().Add(searchTime)}
-	s.page = MessagePage{Messages: []Message{}, Next: uint64(max(reader.Offset(), q.From.Offset)), End: uint64(end)}
-	for !s.done() && ctx.Err() == nil {
-		view, ok, err := reader.Next(commit)
-		if err != nil || !ok {
-			return s.page, err
-		}
-		err = s.addChunk(&view)
-		view.Release()
-		if err != nil {
-			return MessagePage{}, err
-		}
-	}
-	return s.page, nil
+	page.End = uint64(stats.Next)
+	page.Older = replica.Count(stats.Log.First, min(chunk.Offset(page.From), stats.Next))
+	page.Newer = replica.Count(max(chunk.Offset(page.Next), stats.Log.First), stats.Next)
+	return page, err
 }
 
-// A scan fills a page.
+// A scan reads a range of offsets, and fills a page.
 type scan struct {
+	replica  *replication.Replica
+	commit   chunk.LSN
 	query    browseQuery
+	until    uint64 // the end of the range
 	deadline time.Time
 	page     MessagePage
 	unpacker compress.Unpacker
 }
 
-func (s *scan) full() bool { return len(s.page.Messages) >= s.query.Count }
-func (s *scan) done() bool { return s.full() || time.Now().After(s.deadline) }
-
-func (s *scan) matches(raw []byte) bool {
-	if body, ok := amqp.Body(raw); ok {
-		raw = body
+// readBackward reads ever larger windows before an offset, because a log can only be read forwards.
+func (s *scan) readBackward(ctx context.Context, first, before chunk.Offset) (MessagePage, error) {
+	page := MessagePage{Messages: []Message{}, From: uint64(before), Next: uint64(before)}
+	deadline := s.deadline
+	s.deadline = deadline.Add(leaderTimeout) // the first window must end, or the next page would start at the same place
+	for size := uint64(s.query.Count); s.query.Count > 0 && before > first; size = min(4*size, windowMax) {
+		from := stepBack(s.replica.Count, first, before, size)
+		s.until = uint64(before)
+		if err := s.read(ctx, segstore.Spec{Kind: segstore.AtOffset, Offset: from}); err != nil || s.late() {
+			return page, err
+		}
+		page.Messages, page.From = append(s.page.Messages, page.Messages...), uint64(from)
+		s.query.Count -= len(s.page.Messages)
+		// A sub-batch that can't be shown may begin before the window.
+		if len(page.Messages) > 0 && (s.query.Count == 0 || page.Messages[0].Offset < page.From) {
+			page.From = page.Messages[0].Offset
+		}
+		before, s.deadline = chunk.Offset(page.From), deadline
 	}
-	return bytes.Contains(raw, s.query.Match)
+	return page, nil
+}
+
+// stepBack returns the offset that lies size messages before another, or first. Holes don't count.
+func stepBack(count func(from, to chunk.Offset) uint64, first, before chunk.Offset, size uint64) chunk.Offset {
+	low, high := first, before-chunk.Offset(min(size, uint64(before-first)))
+	if count(high, before) == size {
+		return high
+	}
+	for low < high {
+		if middle := high - (high-low)/2; count(middle, before) >= size {
+			low = middle
+		} else {
+			high = middle - 1
+		}
+	}
+	return low
+}
+
+// read replaces s.page with the messages from a position on.
+func (s *scan) read(ctx context.Context, from segstore.Spec) error {
+	reader, err := s.replica.Attach(from)
+	if err != nil {
+		return err
+	}
+	defer reader.Close()
+	reader.VerifyAll()
+	start := uint64(max(reader.Offset(), from.Offset))
+	s.page = MessagePage{Messages: []Message{}, From: start, Next: start}
+	for !s.done() && ctx.Err() == nil {
+		view, ok, err := reader.Next(s.commit)
+		if err != nil || !ok {
+			return err
+		}
+		err = s.addChunk(&view)
+		view.Release()
+		if err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+func (s *scan) late() bool { return time.Now().After(s.deadline) }
+func (s *scan) done() bool { return s.full() || s.late() }
+
+func (s *scan) full() bool {
+	return s.page.Next >= s.until || !s.query.Backward && len(s.page.Messages) >= s.query.Count
+}
+
+// keep adds a message. On the way backwards, it pushes out the oldest one.
+func (s *scan) keep(m Message) {
+	s.page.Messages = append(s.page.Messages, m)
+	s.page.Messages = s.page.Messages[max(len(s.page.Messages)-s.query.Count, 0):]
 }
 
 func (s *scan) addChunk(view *segstore.View) error {
@@ -92,9 +157,13 @@ func (s *scan) addChunk(view *segstore.View) error {
 		if end <= s.page.Next {
 			continue
 		}
+		if uint64(entry.Offset) >= s.until { // a hole ends the range
+			s.page.Next = s.until
+			break
+		}
 		// The broker stores sub-batches unchecked. A bad one must not hide later messages.
 		if err := s.addEntry(entry, at); err != nil && !s.full() {
-			s.page.Messages = append(s.page.Messages, Message{
+			s.keep(Message{
 				Offset: uint64(entry.Offset), TimestampMS: at, Bytes: len(entry.Body),
 				Problem: fmt.Sprintf("can't show this sub-batch of %d messages: %v", entry.Records, err),
 			})
@@ -112,8 +181,8 @@ func (s *scan) addEntry(entry chunk.Entry, at int64) error {
 	add := func(raw []byte) {
 		if offset >= s.page.Next && !s.full() {
 			s.page.Next = offset + 1
-			if s.matches(raw) {
-				s.page.Messages = append(s.page.Messages, messageOf(offset, at, raw))
+			if s.query.Filter.matches(raw) {
+				s.keep(messageOf(offset, at, raw, s.query.BytesMax))
 			}
 		}
 		offset++

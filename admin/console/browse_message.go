@@ -7,7 +7,7 @@ import (
 	"github.com/millrace/millrace/wire/amqp"
 )
 
-// shownBytesMax bounds the body of a Message, and its properties.
+// shownBytesMax bounds the body of a Message in a list, and its properties.
 const shownBytesMax = 16 << 10
 
 // Message is a message prepared for display.
@@ -24,26 +24,25 @@ type Message struct {
 }
 
 // messageOf decodes a message. The result shares no memory with raw.
-func messageOf(offset uint64, at int64, raw []byte) Message {
+func messageOf(offset uint64, at int64, raw []byte, bytesMax int) Message {
 	m, decoded := Message{Offset: offset, TimestampMS: at, Bytes: len(raw)}, amqp.Decode(raw)
+	shorten := func(content []byte) []byte {
+		m.Truncated = m.Truncated || len(content) > bytesMax
+		return bytes.Clone(content[:min(len(content), bytesMax)])
+	}
 	switch {
 	case decoded.Text != nil:
-		m.Body = m.shorten([]byte(*decoded.Text))
+		m.Body = shorten([]byte(*decoded.Text))
 	case decoded.Value != nil:
-		m.Body = m.shorten(indented(decoded.Value))
+		m.Body = shorten(indented(decoded.Value))
 	default:
-		m.Body, m.Binary = m.shorten(decoded.Binary), true
+		m.Body, m.Binary = shorten(decoded.Binary), true
 	}
 	decoded.Text, decoded.Binary, decoded.Value = nil, nil, nil
-	if properties := string(m.shorten(indented(decoded))); properties != "{}" {
+	if properties := string(shorten(indented(decoded))); properties != "{}" {
 		m.Properties = properties
 	}
 	return m
-}
-
-func (m *Message) shorten(content []byte) []byte {
-	m.Truncated = m.Truncated || len(content) > shownBytesMax
-	return bytes.Clone(content[:min(len(content), shownBytesMax)])
 }
 
 func indented(value any) []byte {

@@ -29,11 +29,12 @@ type Console struct {
 	server  *admin.Server
 	events  *eventLog
 	sampler *sampler
+	lags    *lagRecorder
 }
 
 // New adds the console's calls to a server that is not serving yet.
 func New(server *admin.Server, parts admin.Parts) *Console {
-	c := &Console{parts, server, newEventLog(parts.Config.NodeName), newSampler(parts)}
+	c := &Console{parts, server, newEventLog(parts.Config.NodeName), newSampler(parts), &lagRecorder{}}
 	streams := newSurvey(parts, server.Peers, c.sampler)
 	server.OnAudit = c.events.Changed
 	server.Extend(server.Sessions.Routes()...)
@@ -43,11 +44,12 @@ func New(server *admin.Server, parts admin.Parts) *Console {
 		admin.NewRoute("GET", historyPath, admin.Monitor, c.history),
 		admin.NewRoute("GET", "/console/streams", admin.Tenant, streams.list),
 		admin.NewRoute("GET", streamRoute+"/history", admin.Tenant, c.askLeader),
-		admin.NewRoute("GET", streamRoute+"/messages", admin.Tenant, ifReadable(c.askLeader)),
+		admin.NewRoute("GET", streamRoute+"/messages", admin.Tenant, ifAllowed(catalog.Read, "read", c.askLeader)),
+		admin.NewRoute("POST", streamRoute+"/messages", admin.Tenant, ifAllowed(catalog.Write, "write to", c.publish)),
 	)
 	server.ExtendPeers(
 		admin.NewRoute("GET", surveyPath, admin.Monitor, streams.serveOwn),
-		admin.NewRoute("GET", peerPrefix+streamRoute+"/history", admin.Monitor, c.withReplica(c.sampler.streamHistory)),
+		admin.NewRoute("GET", peerPrefix+streamRoute+"/history", admin.Monitor, c.withReplica(c.streamHistory)),
 		admin.NewRoute("GET", peerPrefix+streamRoute+"/messages", admin.Monitor, c.withReplica(make(readSlots, readsAtOnce).read)),
 	)
 	return c
@@ -62,6 +64,7 @@ func (c *Console) Run(ctx context.Context) {
 		}
 	})
 	defer unsubscribe()
+	go c.recordLags(ctx)
 	for tick := time.Tick(time.Second); ; {
 		select {
 		case <-ctx.Done():
@@ -69,6 +72,18 @@ func (c *Console) Run(ctx context.Context) {
 		case <-tick:
 			c.sampler.sample(time.Now())
 			c.events.Alarms(c.alarms())
+		}
+	}
+}
+
+// recordLags has its own goroutine, so that a hung disk delays neither alarms nor a stop.
+func (c *Console) recordLags(ctx context.Context) {
+	for tick := time.Tick(time.Second); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick:
+			c.lags.round(time.Now(), c.sampler.led())
 		}
 	}
 }
@@ -81,7 +96,7 @@ func (c *Console) alarms() map[string]string {
 	}
 	for node := range c.parts.Cluster.View().Nodes() {
 		if !c.parts.Network.Up(node.ID) {
-			text := string(node.ID) + " is down"
+			text := string(node.ID) + downSuffix
 			active[text] = text
 		}
 	}
@@ -95,6 +110,7 @@ func (c *Console) listEvents(r *admin.Request) (any, error) {
 		return e.Kind == eventChange && !r.IsAdministrator
 	})
 	slices.SortStableFunc(all.Items, func(a, b event) int { return b.Time.Compare(a.Time) })
+	all.Items = withoutEchoes(all.Items)
 	return all, err
 }
 
@@ -117,6 +133,18 @@ func (c *Console) history(r *admin.Request) (any, error) {
 		return nil, err
 	}
 	return admin.AskAll(c.server.Peers, r, historyPath+"?span="+span.Name, []chart{c.sampler.nodeHistory(span)})
+}
+
+// streamHistory returns a stream's rate, and the lag of the consumer that ?reference= names or else the worst lag.
+func (c *Console) streamHistory(r *admin.Request, stream *catalog.Stream, _ *replication.Replica) (any, error) {
+	span, err := spanOf(r)
+	if err != nil {
+		return nil, err
+	}
+	id, now := stream.Incarnation, time.Now().Unix()
+	return chart{span, now, map[string][]point{
+		"published": c.sampler.streamHistory(id, span, now), "lag": c.lags.history(consumerKey{id, r.Query("reference")}, span, now),
+	}}, nil
 }
 
 // askLeader passes a request to its counterpart under peerPrefix on the stream's leader.

@@ -1,7 +1,9 @@
 package console
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -26,6 +28,9 @@ const (
 	// perKindMax applies to each kind, so that a wave of elections can't push out its cause.
 	perKindMax   = 200
 	textBytesMax = 1 << 10
+	// sameWithin is how close events must be to count as one.
+	sameWithin = 15 * time.Second
+	downSuffix = " is down"
 )
 
 // event is something that a node has done or noticed.
@@ -35,6 +40,10 @@ type event struct {
 	Node string    `json:"node"`
 	User string    `json:"user,omitempty"`
 	Text string    `json:"text"`
+	// Details has what the text leaves out.
+	Details string `json:"details,omitempty"`
+
+	streams int // of an election
 }
 
 // eventLog holds the events of one node. It is safe for concurrent use, except for Alarms.
@@ -51,23 +60,36 @@ func newEventLog(node string) *eventLog { return &eventLog{node: node, byKind: m
 
 // Changed records an operator's change. pairs holds keys and values in turn.
 func (l *eventLog) Changed(user, message string, pairs []any) {
-	var details []string
-	for i := 0; i+1 < len(pairs); i += 2 {
-		details = append(details, fmt.Sprintf("%v %q", pairs[i], fmt.Sprint(pairs[i+1])))
-	}
-	if len(details) > 0 {
-		message += ": " + strings.Join(details, ", ")
-	}
-	l.add(eventChange, user, message)
+	text, details := retell(user, message, pairs)
+	l.add(event{Kind: eventChange, User: user, Text: text, Details: details})
 }
 
 // Elections records the elections that this node has won, except for a new stream's first.
 func (l *eventLog) Elections(changes []catalog.Change) {
 	for _, c := range changes {
 		if s := c.Stream; s != nil && s.Epoch > 1 && c.Before != nil && string(s.Leader.Node) == l.node && c.Before.Leader.Node != s.Leader.Node {
-			l.add(eventElection, "", fmt.Sprintf("%s leads %q in %q, epoch %d", l.node, s.Name, s.VHost, s.Epoch))
+			l.elected(s)
 		}
 	}
+}
+
+// elected joins the elections of one wave into one event.
+func (l *eventLog) elected(s *catalog.Stream) {
+	name := quoted(s.Name)
+	if s.VHost != "/" {
+		name += " in " + s.VHost
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	list := l.byKind[eventElection]
+	if len(list) == 0 || time.Since(list[len(list)-1].Time) > sameWithin {
+		l.addLocked(event{Kind: eventElection, Text: l.node + " became the leader of " + name, streams: 1})
+		return
+	}
+	last := &list[len(list)-1]
+	names := cmp.Or(last.Details, strings.TrimPrefix(last.Text, l.node+" became the leader of "))
+	last.streams++
+	last.Text, last.Details = fmt.Sprintf("%s became the leader of %d streams", l.node, last.streams), shortened(names+", "+name)
 }
 
 // Alarms records which alarms have begun or ended since the previous call. active maps a
@@ -75,12 +97,17 @@ func (l *eventLog) Elections(changes []catalog.Change) {
 func (l *eventLog) Alarms(active map[string]string) {
 	for key, text := range active {
 		if l.alarms[key] == "" {
-			l.add(eventAlarm, "", text)
+			l.add(event{Kind: eventAlarm, Text: text})
 		}
 	}
 	for key, text := range l.alarms {
-		if active[key] == "" {
-			l.add(eventResolved, "", text)
+		if active[key] != "" {
+			continue
+		}
+		if node, ok := strings.CutSuffix(key, downSuffix); ok {
+			l.add(event{Kind: eventResolved, Text: node + " is no longer down"})
+		} else {
+			l.add(event{Kind: eventResolved, Text: "This has ended: " + text})
 		}
 	}
 	l.alarms = active
@@ -96,12 +123,38 @@ func (l *eventLog) List() (all []event) {
 	return all
 }
 
-func (l *eventLog) add(kind, user, text string) {
-	if len(text) > textBytesMax {
-		text = strings.ToValidUTF8(text[:textBytesMax], "") + "…"
-	}
+func (l *eventLog) add(e event) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	list := append(l.byKind[kind], event{time.Now(), kind, l.node, user, text})
-	l.byKind[kind] = list[max(len(list)-perKindMax, 0):]
+	l.addLocked(e)
+}
+
+func (l *eventLog) addLocked(e event) {
+	e.Time, e.Node, e.Text, e.Details = time.Now(), l.node, shortened(e.Text), shortened(e.Details)
+	list := append(l.byKind[e.Kind], e)
+	l.byKind[e.Kind] = list[max(len(list)-perKindMax, 0):]
+}
+
+func shortened(text string) string {
+	if len(text) <= textBytesMax {
+		return text
+	}
+	return strings.ToValidUTF8(text[:textBytesMax], "") + "…"
+}
+
+// withoutEchoes joins an alarm that several nodes have noticed into one event. The events are sorted, newest first.
+func withoutEchoes(events []event) []event {
+	joined, latest := []event{}, map[string]int{}
+	for _, e := range events {
+		i, seen := latest[e.Text]
+		if seen && joined[i].Time.Sub(e.Time) <= sameWithin && !slices.Contains(strings.Split(joined[i].Node, ", "), e.Node) {
+			joined[i].Node += ", " + e.Node
+			continue
+		}
+		if e.Kind == eventAlarm || e.Kind == eventResolved {
+			latest[e.Text] = len(joined)
+		}
+		joined = append(joined, e)
+	}
+	return joined
 }

@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"net/http"
 	"strconv"
 
@@ -16,16 +17,16 @@ import (
 // readsAtOnce bounds the memory and the disk time that browsing takes from consumers.
 const readsAtOnce = 2
 
-// ifReadable requires the permission that a consumer needs. No tag replaces it.
-func ifReadable(next admin.Handler) admin.Handler {
+// ifAllowed requires the permission that a consumer or a publisher needs. No tag replaces it.
+func ifAllowed(action catalog.Action, verb string, next admin.Handler) admin.Handler {
 	return func(r *admin.Request) (any, error) {
 		stream, err := r.Stream()
 		if err != nil {
 			return nil, err
 		}
-		if !r.Identity.Allowed(r.View, stream.VHost, catalog.Read, stream.Name) {
+		if !r.Identity.Allowed(r.View, stream.VHost, action, stream.Name) {
 			return admin.Reply{Status: http.StatusForbidden, Body: admin.Failure{
-				Code: "not_allowed", Message: fmt.Sprintf("user %q has no permission to read %q", r.User, stream.Name),
+				Code: "not_allowed", Message: fmt.Sprintf("user %q has no permission to %s %q", r.User, verb, stream.Name),
 				Try: "an administrator can grant it with millrace permission set",
 			}}, nil
 		}
@@ -36,8 +37,7 @@ func ifReadable(next admin.Handler) admin.Handler {
 type readSlots chan struct{}
 
 func (slots readSlots) read(r *admin.Request, _ *catalog.Stream, replica *replication.Replica) (any, error) {
-	_, end := replica.Committed()
-	query, err := queryOf(r, end)
+	query, err := queryOf(r)
 	if err != nil {
 		return nil, err
 	}
@@ -50,25 +50,33 @@ func (slots readSlots) read(r *admin.Request, _ *catalog.Stream, replica *replic
 	}
 }
 
-// queryOf reads ?count=, ?match=, and ?offset= or ?time=. Without a position, a search starts
-// at the first message, and any other request gets the last messages.
-func queryOf(r *admin.Request, end chunk.Offset) (browseQuery, error) {
+// queryOf reads ?count=, the filters ?match=, ?field= and ?property=, and one of the positions
+// ?offset=, ?time= and ?before=. Without a position, a request gets the last messages that
+// match. ?whole=true asks for a single message, however large.
+func queryOf(r *admin.Request) (browseQuery, error) {
 	count, err := strconv.Atoi(cmp.Or(r.Query("count"), "10"))
 	if err != nil || count < 1 || count > pageCountMax {
 		return browseQuery{}, fmt.Errorf("%w: count must be 1 to %d", admin.ErrBadQuery, pageCountMax)
 	}
-	position, err := strconv.ParseUint(cmp.Or(r.Query("offset"), r.Query("time"), "0"), 10, 63)
+	position, err := strconv.ParseUint(cmp.Or(r.Query("offset"), r.Query("time"), r.Query("before"), "0"), 10, 63)
 	if err != nil {
 		return browseQuery{}, fmt.Errorf("%w: offset and time must be whole numbers from 0 on", admin.ErrBadQuery)
 	}
-	from := segstore.Spec{Kind: segstore.AtOffset}
+	q := browseQuery{From: segstore.Spec{Kind: segstore.AtOffset, Offset: chunk.Offset(position)}, Count: count, BytesMax: shownBytesMax}
 	switch {
 	case r.Query("offset") != "":
-		from.Offset = chunk.Offset(position)
 	case r.Query("time") != "":
-		from = segstore.Spec{Kind: segstore.AtTimestamp, Timestamp: chunk.Timestamp(position)}
-	case r.Query("match") == "":
-		from.Offset = end - min(end, chunk.Offset(count))
+		q.From = segstore.Spec{Kind: segstore.AtTimestamp, Timestamp: chunk.Timestamp(position)}
+	case r.Query("before") != "":
+		q.Backward = true
+	default:
+		q.Backward, q.From.Offset = true, math.MaxUint64
 	}
-	return browseQuery{From: from, Count: count, Match: []byte(r.Query("match"))}, nil
+	if r.Query("whole") == "true" {
+		q.Count, q.BytesMax = 1, math.MaxInt
+	}
+	fields, fieldsErr := parseConditions(r.Query("field"))
+	properties, err := parseConditions(r.Query("property"))
+	q.Filter = filter{[]byte(r.Query("match")), fields, properties}
+	return q, cmp.Or(fieldsErr, err)
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/admin"
@@ -15,10 +14,9 @@ import (
 )
 
 const (
-	// recordedMax bounds the streams with a history. Each takes up to 45 kB.
+	// recordedMax bounds the streams with a history. Each takes up to 35 kB.
 	recordedMax = 200
-	// watchedFor is how long a stream's lag is recorded after somebody has viewed it. Reading
-	// the lag takes a turn of the replica, so other streams are spared.
+	// watchedFor is how long a stream or a consumer keeps its history after somebody has viewed it.
 	watchedFor = 10 * time.Minute
 	// busyDecay makes a stream's activity count half after about a minute.
 	busyDecay = 0.99
@@ -49,13 +47,7 @@ type streamRate struct {
 	rate    float64      // messages per second
 	busy    float64      // a decaying sum of rates
 	watched time.Time
-	history *streamSeries // nil unless the stream is among the recorded ones
-}
-
-type streamSeries struct {
-	published, lag series
-	asking         atomic.Bool                 // the replica has yet to report the lag
-	lastLag        atomic.Pointer[offsetRange] // nil unless a report awaits the next sample
+	history *series // nil unless the stream is among the recorded ones
 }
 
 func newSampler(parts admin.Parts) *sampler { return &sampler{parts: parts, sampled: time.Now()} }
@@ -80,7 +72,7 @@ func (s *sampler) sample(now time.Time) {
 		}
 	}
 	for _, stream := range chooseRecorded(active) {
-		stream.history.published.Add(now.Unix(), stream.rate)
+		stream.history.Add(now.Unix(), stream.rate)
 	}
 }
 
@@ -106,7 +98,7 @@ func chooseRecorded(streams []*streamRate) []*streamRate {
 		if i >= recordedMax {
 			stream.history, stream.busy = nil, stream.rate
 		} else if stream.history == nil {
-			stream.history = &streamSeries{}
+			stream.history = &series{}
 		}
 	}
 	return streams[:min(len(streams), recordedMax)]
@@ -118,36 +110,22 @@ func (r *streamRate) sample(replica *replication.Replica, now time.Time, seconds
 		r.rate = float64(replica.Count(r.next, next)) / seconds
 	}
 	r.next, r.started, r.busy = next, commit > 0, r.busy*busyDecay+r.rate
-	switch {
-	case r.watched.IsZero():
-	case now.Sub(r.watched) > watchedFor:
+	if now.Sub(r.watched) > watchedFor {
 		r.watched = time.Time{}
-	case r.history != nil:
-		r.history.sampleLag(replica, now, next)
 	}
 }
 
-type offsetRange struct{ from, to chunk.Offset }
-
-// sampleLag records the replica's previous report and asks for another. It never waits for a turn.
-func (h *streamSeries) sampleLag(replica *replication.Replica, now time.Time, next chunk.Offset) {
-	if unread := h.lastLag.Swap(nil); unread != nil {
-		h.lag.Add(now.Unix(), float64(replica.Count(unread.from, unread.to)))
-	}
-	if h.asking.Swap(true) {
-		return
-	}
-	replica.BeginTracked(func(tracked *replication.Tracked, err error) {
-		defer h.asking.Store(false)
-		if err != nil {
-			return
+// led returns the running replicas of the streams that this node leads.
+func (s *sampler) led() map[chunk.Incarnation]lagSource {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	sources := make(map[chunk.Incarnation]lagSource, len(s.streams))
+	for id := range s.streams {
+		if replica, ok := s.parts.Replicas.Running.Replica(id); ok {
+			sources[id] = replica
 		}
-		var worst uint64
-		for _, stored := range tracked.Offsets {
-			worst = max(worst, admin.Unread(stored.Offset, next))
-		}
-		h.lastLag.Store(&offsetRange{next - chunk.Offset(worst), next})
-	})
+	}
+	return sources
 }
 
 // rate returns the messages per second that a stream has committed recently.
@@ -167,19 +145,15 @@ func (s *sampler) nodeHistory(span span) chart {
 	return chart{span, now, map[string][]point{"published": s.published.Points(span, now), "delivered": s.delivered.Points(span, now)}}
 }
 
-// streamHistory returns a stream's history and marks the stream as watched.
-func (s *sampler) streamHistory(r *admin.Request, stream *catalog.Stream, _ *replication.Replica) (any, error) {
-	span, err := spanOf(r)
-	if err != nil {
-		return nil, err
-	}
+// streamHistory returns a stream's rates and marks the stream as watched.
+func (s *sampler) streamHistory(id chunk.Incarnation, span span, now int64) []point {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	series, now := &streamSeries{}, time.Now().Unix()
-	if found := s.streams[stream.Incarnation]; found != nil {
-		found.watched, series = time.Now(), cmp.Or(found.history, series)
+	history := &series{}
+	if found := s.streams[id]; found != nil {
+		found.watched, history = time.Now(), cmp.Or(found.history, history)
 	}
-	return chart{span, now, map[string][]point{"published": series.published.Points(span, now), "lag": series.lag.Points(span, now)}}, nil
+	return history.Points(span, now)
 }
 
 func spanOf(r *admin.Request) (span, error) {

@@ -6,7 +6,7 @@ import (
 )
 
 func TestChooseRecorded(t *testing.T) {
-	watched, quiet := &streamRate{watched: time.Now()}, &streamRate{busy: 1, history: &streamSeries{}}
+	watched, quiet := &streamRate{watched: time.Now()}, &streamRate{busy: 1, history: &series{}}
 	streams := []*streamRate{quiet, watched}
 	for range recordedMax - 1 {
 		streams = append(streams, &streamRate{busy: 2})

@@ -72,6 +72,7 @@ func TestSession_guards(t *testing.T) {
 	guest := signIn(t, n, "guest")
 	guest.want(200, "GET", "/api/v1/users")
 	guest.want(403, "DELETE", "/api/v1/vhosts/%2F")
+	guest.want(403, "POST", "/console/stream/messages?vhost=/&stream=s")
 	guest.with("Cookie", "").want(401, "GET", "/api/v1/users")
 	guest.with(admin.SessionHeader, "").want(401, "GET", "/api/v1/users")
 	guest.with("Via", "proxy").want(401, "GET", "/api/v1/users")
@@ -118,7 +119,7 @@ func TestTenants_seeOnlyTheirOwn(t *testing.T) {
 	addUser(t, n, "tenant", "management")
 	addUser(t, n, "monitor", "monitoring")
 	must(t, n.Call("POST", "/api/v1/vhosts", admin.NewVHost{Name: "own"}, nil))
-	must(t, n.Call("PUT", "/api/v1/permissions/own/tenant", admin.Patterns{Read: "^open$"}, nil))
+	must(t, n.Call("PUT", "/api/v1/permissions/own/tenant", admin.Patterns{Read: "^open$", Write: "^closed$"}, nil))
 	for stream, vhost := range map[string]string{"open": "own", "closed": "own", "secret": "/"} {
 		must(t, n.Call("POST", "/api/v1/streams", admin.CreateStream{VHost: vhost, Name: stream}, nil))
 	}
@@ -137,6 +138,13 @@ func TestTenants_seeOnlyTheirOwn(t *testing.T) {
 			t.Errorf("%s tells the tenant: %s", path, body)
 		}
 	}
+	for stream, status := range map[string]int{"own&stream=open": 403, "own&stream=closed": 400, "/&stream=secret": 404} { // 400 is for the missing body
+		nobody.want(401, "POST", "/console/stream/messages?vhost="+stream)
+		monitor.want(403, "POST", "/console/stream/messages?vhost="+stream)
+		tenant.want(status, "POST", "/console/stream/messages?vhost="+stream)
+	}
+	tenant.want(403, "POST", admin.DeletedPath+"/undelete")
+	monitor.want(403, "POST", admin.DeletedPath+"/undelete")
 	monitor.want(404, "GET", "/peer/console/streams/own/open/messages")
 	monitor.want(403, "DELETE", "/api/v1/streams/own/open")
 	if body, _ := monitor.want(200, "GET", "/console/events"); strings.Contains(body, "tenant") {

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/wire/osiris/osiristest"
 )
 
 func TestMessages_pages(t *testing.T) {
@@ -30,13 +31,19 @@ func TestMessages_pages(t *testing.T) {
 	n.Stop()
 	n.Restart() // the chunks now come from files
 	for query, want := range map[string]string{
-		"count=100":          "0:a 1:x 2:x… 3:b 4:c 5:d 6:! 8:e next 9",
-		"count=1":            "8:e next 9",
-		"offset=4&count=1":   "4:c next 5",
-		"offset=99":          "next 99",
-		"time=1&count=1":     "0:a next 1",
-		"time=9999999999999": "next 9",
-		"match=d&count=1":    "5:d next 6",
+		"count=100":                "0:a 1:x 2:x… 3:b 4:c 5:d 6:! 8:e next 9",
+		"count=1":                  "8:e next 9",
+		"offset=4&count=1":         "4:c next 5",
+		"offset=99":                "next 99",
+		"time=1&count=1":           "0:a next 1",
+		"time=9999999999999":       "next 9",
+		"match=d&offset=0&count=1": "5:d next 6",
+		"match=x&count=1":          "6:! next 9",
+		"match=x&before=6":         "1:x 2:x… next 6",
+		"before=5&count=2":         "3:b 4:c next 5",
+		"before=8&count=3":         "4:c 5:d 6:! next 8",
+		"before=0":                 "next 0",
+		"offset=2&whole=true":      "2:x next 3",
 	} {
 		var page console.MessagePage
 		must(t, n.Call("GET", path+query, nil, &page))
@@ -54,8 +61,61 @@ func TestMessages_pages(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", query, got, want)
 		}
 	}
-	for _, query := range []string{"count=0", "count=101", "offset=-1", "time=noon", "offset=99999999999999999999"} {
+	for _, query := range []string{"count=0", "count=101", "field=a==", "property=.", "before=x", "offset=-1", "time=noon", "offset=99999999999999999999"} {
 		withPassword(t, n, "guest", "guest").want(400, "GET", path+query)
+	}
+}
+
+// TestMessages_holes pages through a stream that lacks most of its offsets, in both directions.
+func TestMessages_holes(t *testing.T) {
+	t.Parallel()
+	const far = 1 << 40
+	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
+	source.Replace("s", osiristest.Chunk{Offset: 7, Entries: osiristest.Messages("a", "b", "c")})
+	site.Run("mirror create old", source.Flags...)
+	site.Await("s", "level", 10)
+	source.Replace("s", osiristest.Chunk{Offset: far, Entries: osiristest.Messages("d", "e")})
+	rig.Eventually(t, "the mirror halts", func() bool { return strings.Contains(site.Log(), "a mirror stops") })
+	site.Run("mirror resume old --stream s --accept-gap")
+	site.Await("s", "level", far+2)
+	for query, want := range map[string]string{
+		"count=100": "0 abcde 0", "count=3": "2 cde 0", "count=2": "3 de 0", "before=1000&count=2": "1 bc 2",
+		"offset=9&count=2": "2 cd 1", "offset=1000&count=1": "3 d 1", "offset=0&count=1": "0 a 4", "match=a": "0 a 0", "before=3": "0  5",
+	} {
+		var page console.MessagePage
+		must(t, site.Call("GET", "/console/stream/messages?vhost=/&stream=s&"+query, nil, &page))
+		bodies := ""
+		for _, m := range page.Messages {
+			bodies += string(m.Body)
+		}
+		if got := fmt.Sprintf("%d %s %d", page.Older, bodies, page.Newer); got != want {
+			t.Errorf("%s: got %q, want %q", query, got, want)
+		}
+	}
+	if err := site.Call("POST", "/console/stream/messages?vhost=/&stream=s", console.NewMessage{}, nil); err == nil || !strings.Contains(err.Error(), "mirror") {
+		t.Errorf("publishing to a mirror: %v", err)
+	}
+}
+
+func TestMessages_publish(t *testing.T) {
+	t.Parallel()
+	const path = "/console/stream/messages?vhost=/&stream=s"
+	n := harness.Start(t)
+	must(t, dial(t, n, "").Create(t.Context(), "s", nil))
+	for _, region := range []string{"eu", "us"} {
+		must(t, n.Call("POST", path, console.NewMessage{Body: `{"to":"` + region + `"}`, Properties: [][2]string{{"subject", hostile}, {"region", region}}}, nil))
+	}
+	for _, refused := range []console.NewMessage{{Properties: [][2]string{{"a", "1"}, {"a", "2"}}}, {Body: strings.Repeat("x", admin.BodyBytesMax)}} {
+		if n.Call("POST", path, refused, nil) == nil {
+			t.Errorf("%.40v is accepted", refused)
+		}
+	}
+	for _, query := range []string{"field=to%3Deu", "property=region%3Deu+subject~owned"} {
+		var page console.MessagePage
+		must(t, n.Call("GET", path+"&"+query, nil, &page))
+		if len(page.Messages) != 1 || string(page.Messages[0].Body) != `{"to":"eu"}` || page.End != 2 {
+			t.Errorf("%s: got %+v", query, page)
+		}
 	}
 }
 

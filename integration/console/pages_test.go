@@ -86,11 +86,15 @@ func TestPages(t *testing.T) {
 	furnish(t, c.Nodes[0])
 	must(t, c.Nodes[0].Call("PUT", "/api/v1/streams/%2F/sensor-6/leader", map[string]string{"node": "n3"}, nil))
 	harness.Run(t, "policy", "set", "month", "^invoices-", "--max-age", "30d", "--yes", "--addr", c.Nodes[0].HTTP)
+	must(t, dial(t, c.Nodes[1], "").Create(t.Context(), "scratch", nil))
+	must(t, c.Nodes[1].Call("DELETE", "/api/v1/streams/%2F/scratch", nil, nil))
 	c.Nodes[2].Kill()
 	b.do("connect", c.Nodes[1].HTTP)
 	b.do("auditSignIn")
 	b.do("signIn", "guest", "guest")
-	b.do("auditPages")
+	b.do("auditPages", hostile)
+	c.Nodes[0].Kill()
+	b.do("auditOutage")
 }
 
 // TestActions uses every control, on a node that must ask another for the streams.
@@ -102,6 +106,7 @@ func TestActions(t *testing.T) {
 	b.do("signIn", "guest", "guest")
 	b.do("tables")
 	b.do("messages")
+	b.do("downloads", hostile)
 	b.do("charts")
 	b.do("quoting", hostile)
 	for _, step := range []string{"policyActions", "streamActions", "superStreamActions", "consumerActions", "nodeActions", "userActions"} {
@@ -117,7 +122,11 @@ func TestActions(t *testing.T) {
 	// The command line must know every command and flag that the console has shown.
 	for _, line := range b.do("shownCommands") {
 		words := strings.Fields(line)
-		if help := harness.Run(t, append(words[1:], "--help")...); !strings.Contains(help, strings.Join(words[:3], " ")) {
+		name := strings.Join(words[:3], " ")
+		if words[1] == "publish" { // it has no subcommands
+			name = "usage: millrace publish"
+		}
+		if help := harness.Run(t, append(words[1:], "--help")...); !strings.Contains(help, name) {
 			t.Errorf("%s is no command:\n%s", line, help)
 		}
 	}

@@ -50,6 +50,13 @@ export async function streamActions() {
   await open("stream?stream=invoices-eu");
   await act(button("Delete stream"), "stream delete invoices-eu", { warns: /300 messages.*super stream "invoices"/, confirm: "invoices-eu" });
   assert.equal((await api("streams/%2F/invoices-eu")).code, "stream_missing");
+  const [{ id }] = (await api("deleted-streams")).streams;
+  await act(button("Undelete"), `stream undelete invoices-eu --id ${id} --as back`, { fill: { "New name": "back" }, warns: "brings back 1 stream" });
+  await row("streams", /back.*300/).waitFor();
+  await open("messages?stream=back&offset=0");
+  await act(button("Publish"), "publish back --properties region=eu --properties subject=a=b", { fill: { Body: "two\nlines", Properties: "region=eu\nsubject=a=b\n" } });
+  await page.locator(".message summary", { hasText: /300.*two lines/ }).press("Enter");
+  await see(/subject: "a=b".*region: "eu"/);
 }
 
 export async function superStreamActions() {
@@ -82,7 +89,7 @@ export async function nodeActions() {
   await act(button("Undrain"), "node undrain n3");
   await page.getByTitle("Drain n3").waitFor();
   await open("events");
-  await row("events", /connection closed.*guest\s*n1/).waitFor();
+  await row("events", /guest closed the connection.*n1/).waitFor();
 }
 
 export async function mirrorActions() {

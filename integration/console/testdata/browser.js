@@ -1,7 +1,7 @@
 // The browser, and the steps that all tests use.
 import { chromium } from "playwright-core";
 
-export const browser = await chromium.launch({ executablePath: process.argv[2], args: ["--disable-gpu", "--disable-quic"] });
+export const browser = await chromium.launch({ executablePath: process.argv[2], args: ["--disable-gpu", "--disable-quic", "--disable-lcd-text"] });
 export const page = await browser.newPage({ viewport: { width: 1280, height: 900 }, permissions: ["clipboard-read"] });
 
 // faults fail the running step. Error statuses are expected, unless a file is missing.

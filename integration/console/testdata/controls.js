@@ -13,8 +13,7 @@ export async function tables() {
   await page.reload();
   await page.locator("[data-theme=dark] th[aria-sort=descending]").waitFor();
   assert.deepEqual(await row("streams").locator("a").allInnerTexts(), ["invoices-eu", "invoices-us", "invoices-asia"]);
-  const [download] = await Promise.all([page.waitForEvent("download"), button("CSV").press("Enter")]);
-  assert.match(readFileSync(await download.path(), "utf8"), /^"invoices-eu","n\d",3,300,/m);
+  assert.match((await saved(button("CSV")))[1], /^"invoices-eu","n\d",3,300,/m);
   await open("stream?stream=..");
   await see("leads, in sync");
   await open("stream?stream=missing");
@@ -29,24 +28,69 @@ export async function tables() {
   await page.setViewportSize({ width: 1280, height: 900 });
 }
 
+const message = (hasText) => page.locator(".message", { hasText });
+const offsets = () => page.locator(".message > summary b").allInnerTexts();
+
+/** @param {import("playwright-core").Locator} opener */
+async function saved(opener) {
+  const [download] = await Promise.all([page.waitForEvent("download"), opener.press("Enter")]);
+  return [download.suggestedFilename(), readFileSync(await download.path(), "utf8")];
+}
+
 export async function messages() {
   await open("messages?stream=orders");
-  await see('"customer": "9007199254740993"');
-  await button("Copy", page.locator("article").first()).click();
+  await message("last order").locator("summary").press("Enter");
+  await see('customer: "9007199254740993"');
+  await button("Copy", message("last order")).click();
   assert.equal(await page.evaluate(() => navigator.clipboard.readText()), "last order");
-  await page.getByText("Older").click();
-  await see("Offset 1,980");
-  await page.getByLabel("From time").fill("2020-01-01T00:00");
-  await page.getByLabel("Containing").fill('"order":777,');
-  await page.keyboard.press("Enter");
-  await see("Offset 777");
-  assert.equal(await page.locator("article").count(), 1);
+  await button("Filter by application_properties.region").press("Enter");
+  await see("1 found in the whole stream");
   await page.goBack();
-  await see("Offset 1,980");
+  await page.getByText("Older").click();
+  await message("1,950").waitFor();
+  assert.equal((await offsets())[0], "1,974");
+  await page.getByLabel("From time").fill("2020-01-01T00:00");
+  await page.getByLabel("Containing").fill("77");
+  await page.getByLabel("JSON field").fill("order>770 order<773 status=paid");
+  await page.keyboard.press("Enter");
+  await see("2 found");
+  assert.deepEqual(await offsets(), ["772", "771"]);
+  await page.goBack();
+  await message("1,950").waitFor();
+
+  // New messages leave the list alone until the user asks for them.
+  await open("messages?stream=clicks");
+  const before = await offsets();
+  await page.locator(".news").waitFor();
+  assert.deepEqual(await offsets(), before);
+  await page.getByLabel("Follow").check();
+  await page.locator(".message > summary b").first().filter({ hasNotText: new RegExp(`^${before[0]}$`) }).waitFor();
+}
+
+/** @param {string} hostile */
+export async function downloads(hostile) {
+  const large = `{"id":12345678901234567890,"pad":"${"x".repeat(20_000)}"}`;
+  const post = (body) => page.evaluate(async (text) => (await import(document.querySelector("script[type=module]").src.replace("app.js", "lib/api.js")))
+    .call("POST", "/console/stream/messages?vhost=/&stream=\u202esredro", { body: text }), body);
+  await post(large);
+  await post('{"2":12345678901234567890,"1":{"<b>":[true]}}');
+  await open("messages?stream=\u202esredro");
+  await message("<b>").locator("summary").press("Enter");
+  await see(/2: 12345678901234567890.*1: 1 field.*<b>: 1 item.*0: true/);
+  await message("pad").locator("summary").press("Enter");
+  assert.deepEqual(await saved(button("Download body", message("pad"))), ["_sredro-2.txt", large]);
+  const [name, text] = await saved(button("Download"));
+  assert.equal(name, "_sredro-0-3.ndjson");
+  assert.doesNotMatch(text.replaceAll("\n", ""), /[\p{Cc}\p{Bidi_Control}]/u);
+  assert.deepEqual(text.trim().split("\n", 3).map((line) => JSON.parse(line).body), [hostile, hostile, large]);
 }
 
 export async function charts() {
-  await open("stream?stream=orders"); // starts the recording of lag
+  await open("consumers");
+  await row("offsets", "bytes").getByRole("link").first().press("Enter"); // its name is not UTF-8
+  await see("Messages: 799 now");
+  await page.getByText("Its next messages").press("Enter");
+  await message("1,201").waitFor();
   await open("overview");
   await see(/Published: [1-9][\d,]* now.*Delivered: [1-9]/);
   await button("Show as table").click();
@@ -80,6 +124,10 @@ export async function sessions() {
   }
   await open("messages?stream=orders");
   await see("no permission to read");
+  await button("Publish").click();
+  await page.locator("dialog [type=submit]").click();
+  await see("no permission to write");
+  await open("streams");
   await api("users/zoë/password", "PUT", { password: "other" });
   await see("the session has ended");
 }

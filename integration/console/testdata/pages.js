@@ -1,4 +1,5 @@
 // What each page must show, and the checks that all pages must pass.
+import assert from "node:assert/strict";
 import axe from "axe-core";
 import { api, button, enter, faults, loaded, open, page, row, see } from "./browser.js";
 
@@ -7,7 +8,7 @@ const looks = [["light", 1280], ["dark", 390], ...(shots ? [["dark", 1280], ["li
 
 // pages lists each address with texts that prove its data has arrived.
 const pages = async () => [
-  ["overview", /billing\s*orders\s*1,500/, "free of"],
+  ["overview", /billing\s*orders.{4,8}1,500/, "free of"],
   ["streams", "sensor-16", "2,000"],
   ["stream?stream=orders", "leads, in sync", "billing", "shop", "in about"],
   ["messages?stream=orders", "last order", "de ad be ef"],
@@ -19,7 +20,8 @@ const pages = async () => [
   ["policies", "invoices-", "max-age 30D"],
   ["mirrors", "There are no feeds"],
   ["consumers", "billing", "waiting", "is active"],
-  ["connections", "worker-2"],
+  ["consumer?stream=orders&name=shipping", "Messages: 99 now", "is active"],
+  ["connections", /worker-2.{0,70}orders/],
   ["nodes", "n3", "Open descriptors"],
   ["users", "administrator"],
   ["events", "latest events"],
@@ -49,7 +51,7 @@ async function audit(name) {
       return [...serious.map((v) => `${v.id}: ${v.nodes[0].html} ${v.nodes[0].failureSummary}`), ...wide.map((e) => `too wide: ${e.innerText.slice(0, 40)}`)];
     });
     faults.push(...found.map((fault) => `${name}, ${colorScheme}, ${width} px: ${fault}`));
-    if (shots) await page.screenshot({ path: `${shots}/${name}-${colorScheme}-${width}.png`, fullPage: name !== "dialog" });
+    if (shots) await page.screenshot({ path: `${shots}/${name}-${colorScheme}-${width}.png`, fullPage: !["dialog", "publish"].includes(name) });
   }
 }
 
@@ -59,20 +61,23 @@ export async function auditSignIn() {
   await audit("sign-in");
 }
 
-export async function auditPages() {
+export async function auditPages(hostile) {
   await see("2 of 3 nodes up, 20 streams under-replicated");
   await open("events");
   await see("n3 is down");
-  await see(/n[12] leads "sensor-6"/);
+  await row("events", /n[12] became the leader of .*“sensor-6”/).waitFor();
   for (const [address, ...texts] of await pages()) {
     await open(address);
     for (const text of texts) await see(text);
+    if (address.startsWith("messages")) for (const i of [0, 2]) await page.locator(".message > summary").nth(i).click();
+    if (address === "streams") await row("deleted streams", "scratch").waitFor();
+    if (address === "overview") assert.equal(await page.getByText("No data from n3").count(), 1);
     faults.push(...await page.locator("[role=alert]").allInnerTexts());
     await audit(address.split("?")[0]);
   }
   await open("streams");
   await row("streams", /sensor-6.*2 of 3/).waitFor();
-  for (const address of ["stream?stream=\u202esredro", "messages?stream=\u202esredro", "connections", "consumers"]) {
+  for (const address of ["stream?stream=\u202esredro", "messages?stream=\u202esredro", "connections", `consumer?stream=\u202esredro&name=${encodeURIComponent(hostile)}`, "consumers"]) {
     await open(address);
     await see("<img src=x>\\u001b]0;owned");
     await checkText();
@@ -81,6 +86,18 @@ export async function auditPages() {
   await page.getByLabel("New position").fill("next");
   await see("to confirm");
   await audit("dialog");
+  await open("messages?stream=orders&count=1");
+  await button("Publish").click();
+  await audit("publish");
+}
+
+// auditOutage looks at a cluster that has lost its majority. Its totals must not read as a loss of messages.
+export async function auditOutage() {
+  await open("overview");
+  await see(/Messages(≥ [\d,]+|unknown)! \d+ streams? not counted/);
+  await see("No data from n1, n3");
+  assert.equal(await page.getByText("No data from").count(), 1);
+  if (shots) await audit("outage");
 }
 
 // timePages measures how long each page takes to show all its data.
@@ -98,8 +115,18 @@ export async function timePages(streams) {
     await loaded();
     const ms = Math.round(await page.evaluate(() => performance.now()));
     figures.push(`${address.split("?")[0]}: ${byLink} ms by link, ${ms} ms by reload`);
-    faults.push(...await page.locator("[role=alert], .footnote").allInnerTexts());
+    faults.push(...await page.locator("[role=alert], .footnote, .silence").allInnerTexts());
     if (Math.max(byLink, ms) > 5 * 1000) faults.push(figures.at(-1));
   }
   return figures;
+}
+
+/** @param {string} path */
+export async function picture(path) {
+  await page.setViewportSize({ width: 1280, height: 740 });
+  await open("messages?stream=orders&field=status%3Dpaid+total>100&property=region%3Deu");
+  await page.locator(".message > summary").nth(2).click();
+  await page.mouse.move(0, 0);
+  await see(/Healthy\s*3 of 3 nodes up/);
+  await page.screenshot({ path });
 }

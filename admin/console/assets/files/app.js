@@ -8,6 +8,7 @@ import { badge, Heading } from "./lib/parts.js";
 import { href, route } from "./lib/route.js";
 import { ThemeSwitch } from "./lib/theme.js";
 import { Connections } from "./views/connections.js";
+import { Consumer } from "./views/consumer.js";
 import { Consumers } from "./views/consumers.js";
 import { Events } from "./views/events.js";
 import { ClusterHealth, Readiness } from "./views/health.js";
@@ -37,6 +38,7 @@ const views = [
   { path: "policies", title: "Policies", View: Policies },
   { path: "mirrors", title: "Mirrors", View: Mirrors, right: "monitor" },
   { path: "consumers", title: "Consumers", View: Consumers },
+  { path: "consumer", title: "Consumer", View: Consumer, parent: "consumers" },
   { path: "connections", title: "Connections", View: Connections },
   { path: "nodes", title: "Nodes", View: Nodes, right: "monitor" },
   { path: "users", title: "Users", View: Users, right: "administrator" },
@@ -68,10 +70,10 @@ function Console({ user }) {
   const allowed = views.filter((v) => !v.right || user[v.right]);
   const { View, title, parent } = allowed.find((v) => v.path === view) ?? missing;
   const at = { vhost: params.vhost ?? "/", stream: params.stream };
-  const place = href(view, at);
+  const place = href(view, { ...at, name: params.name });
   const main = useRef();
   useLayoutEffect(() => {
-    document.title = visible([params.stream ?? params.name, title, "Millrace"].filter(Boolean).join(" · "));
+    document.title = visible([params.name, params.stream, title, "Millrace"].filter(Boolean).join(" · "));
     main.current.focus({ preventScroll: true });
     scrollTo(0, 0);
   }, [place]);

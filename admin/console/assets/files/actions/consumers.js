@@ -2,8 +2,13 @@
 import { call, get, url } from "../lib/api.js";
 import { command, count, fromBase64 } from "../lib/format.js";
 
-const pathOf = ({ vhost, stream, reference, reference_base64: raw }) =>
-  url("/api/v1/stream/reference", { vhost, stream, reference: raw ? fromBase64(raw) : reference });
+/**
+ * Returns a reference for an address, as bytes if it is not UTF-8.
+ * @param {{reference: string, reference_base64?: string}} reader
+ */
+export const referenceOf = ({ reference, reference_base64: raw }) => (raw ? fromBase64(raw) : reference);
+
+const pathOf = (reader) => url("/api/v1/stream/reference", { vhost: reader.vhost, stream: reader.stream, reference: referenceOf(reader) });
 
 const commandFor = (verb, { vhost, stream, reference, reference_base64: raw }, ...more) =>
   command(verb, [stream, raw ?? reference, ...more], { base64: Boolean(raw), vhost });

@@ -24,11 +24,11 @@ export const createStream = (vhosts) => ({
   run: (v) => call("POST", "/api/v1/streams", { vhost: v.vhost, name: v.name, arguments: newArguments(v) }),
 });
 
-// Says whether a deletion can be undone. "group" is the command that has the undelete.
-export async function outlook(group) {
+// Says whether a deletion can be undone.
+export async function outlook() {
   const { keep_ms } = await get("/api/v1/deleted-streams?name=");
   if (keep_ms === 0) return "This can't be undone.";
-  return `"millrace ${group} undelete" can bring the messages back for ${period(keep_ms)}, unless their space is needed.`;
+  return `An undelete on the Streams page can bring the messages back for ${period(keep_ms)}, unless their space is needed.`;
 }
 
 export const deleteStream = (at) => ({
@@ -43,7 +43,7 @@ export const deleteStream = (at) => ({
     ]);
     const lost = stream.figures_of ? `${counted(stream.messages, "message")} (${bytes(stream.bytes.user)})` : "all messages";
     const partitions = supers.map((s) => ` It is a partition of super stream "${s.name}", so routing keys will go to other partitions.`);
-    return { text: `This deletes the stream with ${lost} and all stored offsets.${partitions.join("")} ${await outlook("stream")}`, confirm: at.stream };
+    return { text: `This deletes the stream with ${lost} and all stored offsets.${partitions.join("")} ${await outlook()}`, confirm: at.stream };
   },
   run: () => call("DELETE", url("/api/v1/stream", at)).then(() => go("streams")),
 });
@@ -113,6 +113,36 @@ export const deleteSuperStream = ({ vhost, name, partitions, messages }) => ({
   title: `Delete super stream ${name}`,
   danger: true,
   command: () => command("super delete", [name], { vhost }),
-  preview: async () => ({ text: `This deletes ${counted(partitions.length, "partition")} with at least ${counted(messages, "message")}. ${await outlook("super")}`, confirm: name }),
+  preview: async () => ({ text: `This deletes ${counted(partitions.length, "partition")} with at least ${counted(messages, "message")}. ${await outlook()}`, confirm: name }),
   run: () => call("DELETE", url("/api/v1/super-stream", { vhost, super: name })).then(() => go("super-streams")),
 });
+
+/** @param {{vhost: string, name: string, id: string, super_stream?: string}} deleted */
+export function undelete({ vhost, name, id, super_stream: parent }) {
+  const [all, lift, shorten] = ["The whole super stream", "Lift its age limit", "Accept lower limits"];
+  const request = (v) => ({
+    vhost, id, name: v.what === all ? parent : name, super: v.what === all, as: v.as,
+    lift_max_age: v.limits.includes(lift), shorten_retention: v.limits.includes(shorten),
+  });
+  const send = (v, dryRun) => call("POST", "/api/v1/deleted-streams/undelete", { ...request(v), dry_run: dryRun });
+  return {
+    label: "Undelete",
+    title: `Undelete stream ${name}`,
+    fields: [
+      parent && { key: "what", label: "Bring back", options: ["This partition", all] },
+      { key: "as", label: "New name", hint: "Leave it empty to keep the name." },
+      { key: "limits", label: "If retention would delete its messages", type: "checkboxes", options: [lift, shorten], value: [] },
+    ].filter(Boolean),
+    command(v) {
+      const q = request(v);
+      const flags = { id, as: q.as, "lift-max-age": q.lift_max_age, "shorten-retention": q.shorten_retention, vhost };
+      return command(q.super ? "super undelete" : "stream undelete", [q.name], flags);
+    },
+    async preview(v) {
+      const streams = await send(v, true);
+      const text = `This brings back ${counted(streams.length, "stream")} (${bytes(sum(streams, (s) => s.disk_bytes))}) with the stored offsets.`;
+      return v.limits.includes(shorten) ? { text: `${text} Retention may delete messages at once.`, confirm: name } : { text };
+    },
+    run: (v) => send(v, false),
+  };
+}

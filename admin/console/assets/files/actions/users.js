@@ -87,6 +87,6 @@ export const deleteVHost = ({ name, streams }) => ({
   title: `Delete virtual host ${name}`,
   danger: true,
   command: () => command("vhost delete", [name]),
-  preview: async () => ({ text: `This deletes the virtual host with ${counted(streams, "stream")} and all their messages. ${await outlook("stream")}`, confirm: name }),
+  preview: async () => ({ text: `This deletes the virtual host with ${counted(streams, "stream")} and all their messages. ${await outlook()}`, confirm: name }),
   run: () => call("DELETE", url("/api/v1/vhost", { vhost: name })),
 });

@@ -3,7 +3,7 @@
 //   label, title   the text of its button, and the heading of its dialog
 //   right          the field of the session that allows it; "administrator" by default
 //   danger         true if it destroys something
-//   fields         [{ key, label, value, hint, type, options, required }]
+//   fields         [{ key, label, value, hint, type, options, rows, required }]
 //   command(v)     the same action on the command line; v holds the values of the fields
 //   preview(v)     a dry run that resolves to { text, confirm }; the user must type confirm
 //   run(v)         makes the change, and may resolve to { report } for the user
@@ -26,7 +26,7 @@ export function actionButton(action, kind = action.danger ? "danger" : "") {
   return html`<button class=${kind} title=${action.title} onClick=${() => opened.set(action)}>${action.label}</button>`;
 }
 
-function Field({ field: { key, label, hint, type = "text", options, required }, value, onChange }) {
+function Field({ field: { key, label, hint, type = "text", options, rows, required }, value, onChange }) {
   if (type === "checkboxes") {
     const toggle = (option) => onChange(options.filter((o) => value.includes(o) !== (o === option)));
     return html`
@@ -41,6 +41,7 @@ function Field({ field: { key, label, hint, type = "text", options, required }, 
       <label for=${props.id}>${label}</label>
       ${options
         ? html`<select ...${props}>${options.map((o) => html`<option value=${o}>${o}</option>`)}</select>`
+        : rows ? html`<textarea ...${props} rows=${rows} spellcheck=${false} />`
         : html`<input ...${props} type=${type} autocapitalize="off" autocomplete=${type === "password" ? "new-password" : "off"} />`}
       ${hint && html`<small id="hint-${key}">${hint}</small>`}
     </div>`;

@@ -4,6 +4,8 @@ import { get } from "./api.js";
 import { store, useLayoutEffect, useState } from "./html.js";
 
 export const paused = store(false);
+// silences has an entry { why: "NODE: reason" } for each node that is missing from an answer on the screen.
+export const silences = store([]);
 const generation = store(0);
 
 // refresh reloads all data on the screen now.
@@ -36,5 +38,13 @@ export function useLive(path, everyMs = 2000) {
       clearTimeout(timer);
     };
   }, [path, generation.use()]);
-  return state.path === path ? state : {};
+  const current = state.path === path ? state : {};
+  const silent = Array.isArray(current.data?.unknown) ? current.data.unknown : [];
+  useLayoutEffect(() => {
+    if (silent.length === 0) return undefined;
+    const own = silent.map((why) => ({ why }));
+    silences.set([...silences.get(), ...own]);
+    return () => silences.set(silences.get().filter((entry) => !own.includes(entry)));
+  }, [silent.join()]);
+  return current;
 }

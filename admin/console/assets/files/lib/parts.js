@@ -1,5 +1,5 @@
 // Small components that many views share.
-import { html, useState } from "./html.js";
+import { html, store, useLayoutEffect, useRef, useState } from "./html.js";
 import { href } from "./route.js";
 
 const marks = { good: "✓", warning: "!", critical: "✕" };
@@ -18,6 +18,10 @@ export function time(value) {
 export const streamLink = (vhost, stream) => html`
   <a href=${href("stream", { vhost, stream })}>${stream}</a>${vhost !== "/" && html`<small> in ${vhost}</small>`}`;
 
+/** @param {{vhost: string, stream: string, reference?: string, reference_base64?: string}} consumer */
+export const consumerLink = ({ vhost, stream, reference, reference_base64: base64 }) =>
+  (reference ? html`<a href=${href("consumer", { vhost, stream, name: reference, base64 })}>${reference}</a>` : "–");
+
 export const Heading = ({ title, note, children }) => html`
   <div class="heading">
     <div><h1>${title}</h1>${note && html`<p class="muted">${note}</p>`}</div>
@@ -27,14 +31,29 @@ export const Heading = ({ title, note, children }) => html`
 export const Failure = ({ error }) => error && html`
   <p class="notice critical" role="alert">${error.message}${error.advice && html`<br />Try: ${error.advice}`}</p>`;
 
+// failures lists { owner, message } for the errors on the page.
+const failures = store([]);
+
+/**
+ * Shows an error, unless another part of the page shows the same one.
+ * @param {{error: Error}} props
+ */
+function FailureOnce({ error }) {
+  const owner = useRef();
+  const first = failures.use().find((f) => f.message === error.message);
+  useLayoutEffect(() => {
+    failures.set([...failures.get(), { owner, message: error.message }]);
+    return () => failures.set(failures.get().filter((f) => f.owner !== owner));
+  }, [error.message]);
+  return first?.owner === owner ? html`<${Failure} error=${error} />` : html`<p class="muted">Not available now.</p>`;
+}
+
 // Loaded shows a result of useLive. Its child is a function of the data.
 export const Loaded = ({ from: { data, error }, children }) => html`
-  <${Failure} error=${error} />
+  ${error && html`<${FailureOnce} error=${error} />`}
   ${error && data && html`<p class="muted">The figures below are out of date.</p>`}
   ${!error && !data && html`<p class="empty" aria-busy="true">Loading…</p>`}
-  ${data && children(data)}
-  ${Array.isArray(data?.unknown) && data.unknown.length > 0 && html`
-    <p class="footnote" title=${data.unknown.join("; ")}>No data from ${data.unknown.map((why) => why.split(":")[0]).join(", ")}.</p>`}`;
+  ${data && children(data)}`;
 
 // A Card with "from" treats its child as Loaded does.
 export const Card = ({ title, tools, from, children }) => html`

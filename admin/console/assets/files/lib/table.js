@@ -2,6 +2,7 @@
 //
 // A column is { name, value(row), show(value, row), numeric, hint }. Filters, sorting and CSV
 // use value, and the screen uses show. A column without value holds buttons or a picture.
+import { save } from "./download.js";
 import { count, visible } from "./format.js";
 import { html, useMemo } from "./html.js";
 import { route, setParams } from "./route.js";
@@ -29,10 +30,7 @@ function download(name, rows, columns) {
   // A spreadsheet would run text that starts like a formula.
   const cell = (v) => (typeof v === "string" ? `"${visible(v).replace(/^\s*[=+@-]/, "'$&").replaceAll('"', '""')}"` : v ?? "");
   const lines = [columns.map((c) => c.name), ...rows.map((row) => columns.map((c) => c.value(row)))];
-  const file = new Blob(lines.map((line) => `${line.map(cell).join(",")}\r\n`), { type: "text/csv" });
-  const link = Object.assign(document.createElement("a"), { href: URL.createObjectURL(file), download: `${name}.csv` });
-  link.click();
-  URL.revokeObjectURL(link.href);
+  save(`${name}.csv`, lines.map((line) => `${line.map(cell).join(",")}\r\n`));
 }
 
 function Header({ column: { name, value, numeric, hint, unlabelled }, sort, onSort }) {

@@ -1,17 +1,17 @@
 import { closeConnection } from "../actions/nodes.js";
 import { actionButton } from "../lib/dialog.js";
-import { rate } from "../lib/format.js";
+import { count, rate } from "../lib/format.js";
 import { html, useMemo, useRef } from "../lib/html.js";
 import { useLive } from "../lib/live.js";
-import { badge, Card, Heading } from "../lib/parts.js";
+import { badge, Card, Heading, streamLink } from "../lib/parts.js";
 import { buttons, number, Table, text } from "../lib/table.js";
 
+const streamsShown = 3;
 const keyOf = (c) => `${c.node} ${c.connection ?? c.name}`;
 const clientOf = ({ client_properties: p }) => [p?.connection_name, p?.product, p?.version].filter(Boolean).join(" · ");
 
 // useRates compares a counter in two successive answers, and returns each connection's rate.
-function useRates(path, counter) {
-  const { data } = useLive(path);
+function useRates(data, counter) {
   const previous = useRef({ totals: new Map() });
   return useMemo(() => {
     const [before, now] = [previous.current, { totals: new Map(), at: performance.now() / 1000 }];
@@ -26,14 +26,34 @@ const client = (_, c) => html`
   ${clientOf(c) || "unnamed"} ${c.protocol === "amqp" && badge("plain", "AMQP")} ${c.tls && badge("plain", "TLS")}
   ${c.blocked && badge("warning", "blocked")}<br /><small>${c.name}</small>`;
 
+/**
+ * Makes a column of the streams that each connection uses. The filter and the CSV get all of them.
+ * @param {string} name
+ * @param {{items: {stream: string}[]}} [data] publishers or consumers
+ */
+function streamsColumn(name, data) {
+  const byConnection = Map.groupBy(data?.items ?? [], keyOf);
+  const streamsOf = (c) => [...new Set(byConnection.get(keyOf(c))?.map((item) => item.stream))];
+  function show(_, c) {
+    const streams = streamsOf(c);
+    if (streams.length === 0) return "–";
+    const more = streams.length - streamsShown;
+    return html`
+      ${streams.slice(0, streamsShown).map((stream) => html`<div>${streamLink(c.vhost, stream)}</div>`)}
+      ${more > 0 && html`<small title=${streams.slice(streamsShown).join(", ")}>and ${count(more)} more</small>`}`;
+  }
+  return text(name, (c) => streamsOf(c).join(", "), show);
+}
+
 export function Connections() {
-  const [published, delivered] = [useRates("/api/v1/publishers", "published"), useRates("/api/v1/consumers", "consumed")];
+  const [publishers, consumers] = [useLive("/api/v1/publishers").data, useLive("/api/v1/consumers").data];
+  const [published, delivered] = [useRates(publishers, "published"), useRates(consumers, "consumed")];
   const columns = [
     text("Client", (c) => `${clientOf(c)} ${c.name}`, client),
     text("User", (c) => (c.vhost === "/" ? c.user : `${c.user} in ${c.vhost}`)),
     text("Node", (c) => c.node),
-    number("Publishers", (c) => c.publishers),
-    number("Subscriptions", (c) => c.subscriptions),
+    streamsColumn("Publishes to", publishers),
+    streamsColumn("Reads", consumers),
     number("In", (c) => published.get(keyOf(c)), rate, "Messages published per second"),
     number("Out", (c) => delivered.get(keyOf(c)), rate, "Messages delivered per second"),
     buttons((c) => actionButton(closeConnection(c))),

@@ -3,7 +3,7 @@ import { actionButton } from "../lib/dialog.js";
 import { count, period, sum } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { useLive } from "../lib/live.js";
-import { badge, Card, Heading, streamLink } from "../lib/parts.js";
+import { badge, Card, consumerLink, Heading, streamLink } from "../lib/parts.js";
 import { href } from "../lib/route.js";
 import { buttons, number, Table, text } from "../lib/table.js";
 
@@ -12,22 +12,31 @@ export const streamColumn = text("Stream", (r) => r.stream, (stream, r) => strea
 export const connectionColumn = text("Connection", (c) => c.connection,
   (name) => html`<a href=${href("connections", { "connections.filter": name })} title=${name}>${name.split(" -> ")[0]}</a>`);
 
-const keyOf = (r) => [r.vhost, r.stream, r.reference, r.reference_base64].join("\0");
-const levels = { overtaken: "critical", "beyond the end": "warning", connected: "good", active: "good", deactivating: "warning" };
-const stateBadge = (state) => badge(levels[state] ?? "plain", state);
+export const keyOf = (r) => [r.vhost, r.stream, r.reference, r.reference_base64].join("\0");
+const levels = { connected: "good", active: "good", deactivating: "warning", level: "good", late: "warning", "beyond the end": "warning", overtaken: "critical" };
+export const stateBadge = (state) => badge(levels[state] ?? "plain", state);
+const lateMs = 60_000;
+const lateMessages = 100_000;
+
+/** @param {{lag_messages: number, lag_ms?: number, stale?: boolean, ahead?: boolean}} r */
+export function paceOf(r) {
+  if (r.stale) return "overtaken";
+  if (r.ahead) return "beyond the end";
+  if (r.lag_messages === 0) return "level";
+  return r.lag_ms >= lateMs || r.lag_messages >= lateMessages ? "late" : "behind";
+}
+
+export const referenceColumn = text("Reference", (r) => r.reference, (_, r) => consumerLink(r));
+export const paceColumn = text("State", paceOf, stateBadge, "Late: by a minute or by 100,000 messages. Overtaken: retention has passed the offset.");
 
 // StoredOffsets lists readers. The caller supplies the second column.
 export function StoredOffsets({ readers, consumers = [], column }) {
   const connected = new Set(consumers.map(keyOf));
-  function stateOf(r) {
-    if (r.stale) return "overtaken";
-    if (r.ahead) return "beyond the end";
-    return connected.has(keyOf(r)) ? "connected" : "stored";
-  }
   const columns = [
-    text("Reference", (r) => r.reference),
+    referenceColumn,
     column,
-    text("State", stateOf, stateBadge, "Connected: a subscription has this name. Overtaken: retention has passed the offset."),
+    paceColumn,
+    text("Subscribed", (r) => (connected.has(keyOf(r)) ? "yes" : ""), undefined, "A subscription has this name"),
     number("Offset", (r) => r.value, count, "The last message that the consumer has read"),
     number("Lag", (r) => r.lag_messages, count, "Messages after the stored offset"),
     number("Lag in time", (r) => r.lag_ms, period, "Age of the first unread message"),
@@ -50,9 +59,9 @@ export function Groups({ groups }) {
   return html`<${Table} name="members" rows=${members} columns=${memberColumns} empty="No single active consumers." />`;
 }
 
-const subscriptionColumns = [
+export const subscriptionColumns = [
   streamColumn,
-  text("Reference", (c) => c.reference),
+  referenceColumn,
   connectionColumn,
   text("Node", (c) => c.node),
   number("Delivered", (c) => c.consumed),

@@ -6,10 +6,9 @@ import { number, Table, text } from "../lib/table.js";
 const kindBadge = (kind) => badge({ alarm: "warning", resolved: "good" }[kind] ?? "plain", kind);
 
 const columns = [
-  text("Event", (e) => e.text),
+  text("Event", (e) => [e.text, e.details].filter(Boolean).join(": "), (_, e) => html`${e.text}${e.details && html`<br /><small>${e.details}</small>`}`),
   text("Kind", (e) => e.kind, kindBadge),
-  text("User", (e) => e.user),
-  text("Node", (e) => e.node, undefined, "The node that recorded the event"),
+  text("Node", (e) => e.node, undefined, "The nodes that recorded the event"),
   number("Time", (e) => Date.parse(e.time), time),
 ];
 

@@ -2,7 +2,7 @@
 // judgement, so it agrees with millrace status and the metrics.
 import { count, counted } from "../lib/format.js";
 import { html } from "../lib/html.js";
-import { useLive } from "../lib/live.js";
+import { silences, useLive } from "../lib/live.js";
 import { badge } from "../lib/parts.js";
 
 /** @typedef {{kind: string, level: string, text: string, remedy?: string}} Problem */
@@ -13,10 +13,18 @@ const item = (p) => html`
     ${p.level === "advice" && "Advice: "}<span>${p.text}</span>${p.remedy && html`<br /><small>What to do: ${p.remedy}</small>`}
   </li>`;
 
+// Silence is the page's only notice of the nodes whose figures are missing.
+function Silence() {
+  const reasons = [...new Set(silences.use().map((entry) => entry.why))].sort();
+  const nodes = [...new Set(reasons.map((why) => why.split(":")[0]))];
+  return nodes.length > 0 && html`<p class="silence" title=${reasons.join("; ")}>No data from ${nodes.join(", ")}, so this page may be incomplete.</p>`;
+}
+
 const banner = (level, verdict, text, problems = []) => html`
   <div id="health" class="notice ${level}" role="status">
     <p>${badge(level, verdict)} ${text}</p>
     ${problems.length > 0 && html`<ul>${problems.map(item)}</ul>`}
+    <${Silence} />
   </div>`;
 
 const failed = (error) => banner("critical", error.status === 503 ? "Not ready" : "Unknown", error.message.replace(/^not ready: /, ""));

@@ -1,18 +1,18 @@
 import { url } from "../lib/api.js";
 import { Chart } from "../lib/chart.js";
-import { bytes, count, rate, sum } from "../lib/format.js";
+import { bytes, count, counted, rate, sum } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { useLive } from "../lib/live.js";
-import { Card, Facts, Heading, streamLink } from "../lib/parts.js";
+import { badge, Card, Facts, Heading, streamLink } from "../lib/parts.js";
 import { href } from "../lib/route.js";
 import { Grid, number, text } from "../lib/table.js";
-import { readersOf, streamColumn } from "./consumers.js";
+import { paceColumn, readersOf, referenceColumn, streamColumn } from "./consumers.js";
 import { EventList } from "./events.js";
 import { Disk } from "./nodes.js";
 
 const shown = 5;
 const largest = (rows, pick) => rows.filter((row) => pick(row) > 0).sort((a, b) => pick(b) - pick(a)).slice(0, shown);
-const lagColumns = [text("Reference", (r) => r.reference), streamColumn, number("Lag", (r) => r.lag_messages)];
+const lagColumns = [referenceColumn, streamColumn, paceColumn, number("Lag", (r) => r.lag_messages)];
 const sizeColumns = [
   text("Stream", (s) => s.name, (name, s) => streamLink(s.vhost, name)),
   number("Messages", (s) => s.messages),
@@ -24,20 +24,27 @@ export function Overview({ user, params }) {
   const history = useLive(user.monitor && url("/console/history", { span: params.span }));
   const nodes = useLive(user.monitor && "/console/nodes", 5000);
   const events = useLive(user.monitor && "/console/events", 5000);
-  const total = (pick) => streams.data && sum(streams.data.items, pick);
+  const uncounted = streams.data?.items.filter((s) => s.messages == null).length;
+  function total(pick, format) {
+    if (!streams.data) return "–";
+    const known = format(sum(streams.data.items, pick));
+    if (uncounted === 0) return known;
+    return html`${uncounted < streams.data.items.length ? `≥ ${known}` : "unknown"}<br />${badge("warning", `${counted(uncounted, "stream")} not counted`)}`;
+  }
   return html`
     <${Heading} title="Overview" />
     <${Facts} kind="tiles" list=${[
       ["Streams", count(streams.data?.items.length)],
-      ["Messages", count(total((s) => s.messages))],
-      ["Size of one copy", bytes(total((s) => s.bytes))],
-      ["Publish rate", rate(total((s) => s.rate))],
+      ["Messages", total((s) => s.messages, count)],
+      ["Size of one copy", total((s) => s.bytes, bytes)],
+      ["Publish rate", total((s) => s.rate, rate)],
     ]} />
     ${user.monitor && html`<${Chart} title="Messages per second" from=${history} lines=${{ published: "Published", delivered: "Delivered" }} />`}
     <div class="columns">
       <${Card} title="Worst lag" from=${streams} tools=${html`<a href=${href("consumers")}>All consumers</a>`}>
         ${({ items }) => html`
-          <${Grid} name="late consumers" rows=${largest(readersOf(items), (r) => r.lag_messages)} columns=${lagColumns} empty="No stored offset is behind." />`}
+          <${Grid} name="late consumers" rows=${largest(readersOf(items), (r) => r.lag_messages)} columns=${lagColumns}
+            empty=${uncounted > 0 ? "The lag on some streams is unknown." : "No stored offset is behind."} />`}
       <//>
       <${Card} title="Largest streams" from=${streams} tools=${html`<a href=${href("streams", { "streams.sort": "-Size" })}>All streams</a>`}>
         ${({ items }) => html`<${Grid} name="streams" rows=${largest(items, (s) => s.bytes)} columns=${sizeColumns} />`}

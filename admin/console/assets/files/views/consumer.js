@@ -1,0 +1,69 @@
+// One consumer: a stored offset on a stream, and the subscriptions that use its name.
+import { deleteOffset, referenceOf, setOffset } from "../actions/consumers.js";
+import { url } from "../lib/api.js";
+import { Chart } from "../lib/chart.js";
+import { actionButton } from "../lib/dialog.js";
+import { count, period, rate } from "../lib/format.js";
+import { html } from "../lib/html.js";
+import { useLive } from "../lib/live.js";
+import { badge, Card, Facts, Heading, Loaded, streamLink } from "../lib/parts.js";
+import { href } from "../lib/route.js";
+import { Table } from "../lib/table.js";
+import { Groups, keyOf, paceOf, stateBadge, subscriptionColumns } from "./consumers.js";
+
+const trendSeconds = 60;
+
+/**
+ * Says where the lag has gone in the last minute.
+ * @param {number} lag
+ * @param {{t: number, v: number}[]} [points]
+ */
+function trend(lag, points = []) {
+  const recent = points.filter((p) => p.t >= points.at(-1).t - trendSeconds);
+  if (lag === 0) return "It has read everything.";
+  if (recent.length < 3) return "";
+  const slope = (recent.at(-1).v - recent[0].v) / (recent.at(-1).t - recent[0].t);
+  if (Math.abs(slope) < 0.5) return "Its lag is steady.";
+  return slope > 0 ? `It falls behind by ${rate(slope)}.` : `It catches up by ${rate(-slope)}, and is level in about ${period((1000 * lag) / -slope)}.`;
+}
+
+/** @param {{at: {vhost: string, stream: string}, params: Record<string, string>}} props */
+export function Consumer({ at, params }) {
+  const who = { ...at, reference: params.name ?? "", reference_base64: params.base64 };
+  const query = { ...at, reference: referenceOf(who) };
+  const stored = useLive(url("/api/v1/stream/reference", { ...query, unstored: true }));
+  const history = useLive(url("/console/stream/history", { ...query, span: params.span }));
+  const recent = useLive(params.span && url("/console/stream/history", query)).data ?? history.data;
+  const consumers = useLive("/api/v1/consumers");
+  const groups = (useLive("/api/v1/groups").data ?? []).filter((g) => g.vhost === at.vhost && g.stream === at.stream && g.name === who.reference);
+  const subscriptions = consumers.data?.items.filter((c) => keyOf(c) === keyOf(who));
+  const hasOffset = stored.data && stored.data.state !== "unstored";
+  const reader = { ...stored.data, ...at };
+  const summary = (r) => html`
+    <div class="toolbar">
+      <span>
+        ${hasOffset ? stateBadge(paceOf(r)) : badge("plain", "no stored offset")} ${hasOffset && trend(r.lag_messages, recent?.series.lag)}
+        ${r.stale && " Retention has deleted messages that it has not read."}
+      </span>
+      ${r.lag_messages > 0 && html`<a href=${href("messages", { ...at, offset: hasOffset ? r.value + 1 : 0, count: 10 })}>Its next messages</a>`}
+    </div>
+    <${Facts} kind="tiles" list=${[
+      ["Lag", count(r.lag_messages)],
+      ["Lag in time", period(r.lag_ms)],
+      ["Stored offset", count(hasOffset ? r.value : undefined)],
+      ["Last stored", hasOffset ? `${period(r.age_ms)} ago` : "never"],
+    ]} />
+    <div class="columns">
+      <${Chart} title="Lag" from=${history} lines=${{ lag: "Messages" }} />
+      <${Chart} title="Messages per second" from=${history} lines=${{ published: "Published" }} />
+    </div>
+    <${Card} title="Subscriptions" from=${consumers}>${() => html`
+      <${Table} name="subscriptions" rows=${subscriptions} columns=${subscriptionColumns.slice(2)} empty="No subscription has this name. A consumer may also subscribe without one." />`}
+    <//>
+    ${groups.length > 0 && html`<${Card} title="Group"><${Groups} groups=${groups} /><//>`}`;
+  return html`
+    <${Heading} title=${who.reference || "Consumer"} note=${html`Consumer of ${streamLink(at.vhost, at.stream)}`}>
+      ${hasOffset && [actionButton(setOffset(reader)), actionButton({ ...deleteOffset(reader), label: "Delete offset" })]}
+    <//>
+    <${Loaded} from=${stored}>${summary}<//>`;
+}

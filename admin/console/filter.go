@@ -1,0 +1,188 @@
+package console
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"math/big"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/wire/amqp"
+)
+
+// This file selects messages by their text, by fields of a JSON body and by properties.
+//
+//	conditions = condition { " " condition }         all must hold
+//	condition  = name { "." name } [ sign value ]    without a sign, the field must exist
+//	sign       = "=" | "!=" | "<" | "<=" | ">" | ">=" | "~"
+//
+// A name or a value with special characters is written as a JSON string.
+
+// filterBytesMax bounds a list of conditions, and with it the work for each message.
+const filterBytesMax = 1 << 10
+
+const quotedPattern = `"(?:[^"\\]|\\.)*"`
+
+var (
+	namePattern       = regexp.MustCompile(`^(?:` + quotedPattern + `|[^\s."=!<>~]+)`)
+	comparisonPattern = regexp.MustCompile(`^\s*(!=|<=|>=|[=<>~])\s*(` + quotedPattern + `|[^\s"=<>~][^\s"]*)`)
+	numberPattern     = regexp.MustCompile(`^-?\d{1,60}(\.\d{1,60})?([eE][+-]?\d{1,3})?$`)
+)
+
+// A filter selects messages. The zero value selects all.
+type filter struct {
+	text               []byte // that the body must contain
+	fields, properties []condition
+}
+
+type condition struct {
+	path        []string
+	sign, value string
+	number      *big.Rat // nil unless value is a number
+}
+
+func parseConditions(text string) (list []condition, err error) {
+	if len(text) > filterBytesMax {
+		return nil, fmt.Errorf("%w: a filter has at most %d bytes", admin.ErrBadQuery, filterBytesMax)
+	}
+	for text = strings.TrimSpace(text); text != ""; {
+		c, rest, ok := cutCondition(text)
+		if !ok {
+			return nil, fmt.Errorf(`%w: %q is no condition; write it like status=paid, total>100 or customer.name~"van der"`, admin.ErrBadQuery, text)
+		}
+		list, text = append(list, c), strings.TrimSpace(rest)
+	}
+	return list, nil
+}
+
+func cutCondition(text string) (c condition, rest string, ok bool) {
+	for more := true; more; {
+		word := namePattern.FindString(text)
+		name, ok := unquote(word)
+		if !ok {
+			return c, "", false
+		}
+		c.path = append(c.path, name)
+		text, more = strings.CutPrefix(text[len(word):], ".")
+	}
+	if found := comparisonPattern.FindStringSubmatch(text); found != nil {
+		if c.value, ok = unquote(found[2]); !ok {
+			return c, "", false
+		}
+		c.sign, c.number, text = found[1], numberOf(c.value), text[len(found[0]):]
+	}
+	return c, text, text == "" || text[0] == ' '
+}
+
+func unquote(word string) (text string, ok bool) {
+	if !strings.HasPrefix(word, `"`) {
+		return word, word != ""
+	}
+	err := json.Unmarshal([]byte(word), &text)
+	return text, err == nil
+}
+
+// numberOf reads a number exactly, because a float would confuse long IDs. It returns nil for other text.
+func numberOf(text string) *big.Rat {
+	if !numberPattern.MatchString(text) {
+		return nil
+	}
+	number, _ := new(big.Rat).SetString(text)
+	return number
+}
+
+// matches reports whether a stored message passes the filter.
+func (f *filter) matches(raw []byte) bool {
+	body, ok := amqp.Body(raw)
+	if !ok {
+		body = raw
+	}
+	if !bytes.Contains(body, f.text) {
+		return false
+	}
+	if len(f.fields) > 0 {
+		if !ok {
+			if value := amqp.Decode(raw).Value; value != nil {
+				body = indented(value)
+			}
+		}
+		if !allHold(f.fields, jsonValue(body)) {
+			return false
+		}
+	}
+	return len(f.properties) == 0 || allHold(f.properties, propertyGroups(raw)...)
+}
+
+// jsonValue returns nil if text is not JSON.
+func jsonValue(text []byte) (value any) {
+	dec := json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(text, []byte("\ufeff"))))
+	dec.UseNumber()
+	_ = dec.Decode(&value)
+	return value
+}
+
+func propertyGroups(raw []byte) []any {
+	m := amqp.Decode(raw)
+	groups, _ := jsonValue(indented([]any{m.Properties, m.ApplicationProperties, m.Annotations})).([]any)
+	return groups
+}
+
+// allHold reports whether each condition holds in one of the values.
+func allHold(conditions []condition, values ...any) bool {
+	for _, c := range conditions {
+		if !slices.ContainsFunc(values, func(value any) bool { return c.holds(value, c.path) }) {
+			return false
+		}
+	}
+	return true
+}
+
+// holds follows a path into a value. In a list, a number selects one item, and otherwise any item will do.
+func (c *condition) holds(value any, path []string) bool {
+	if len(path) == 0 && c.sign == "" {
+		return true
+	}
+	switch value := value.(type) {
+	case []any:
+		if len(path) > 0 {
+			if i, err := strconv.Atoi(path[0]); err == nil && i >= 0 && i < len(value) {
+				return c.holds(value[i], path[1:])
+			}
+		}
+		return slices.ContainsFunc(value, func(item any) bool { return c.holds(item, path) })
+	case map[string]any:
+		if len(path) == 0 {
+			return false
+		}
+		field, ok := value[path[0]]
+		return ok && c.holds(field, path[1:])
+	}
+	return len(path) == 0 && c.compare(cmp.Or(value, any("null")))
+}
+
+func (c *condition) compare(value any) bool {
+	text := fmt.Sprint(value)
+	order := strings.Compare(text, c.value)
+	// The text "007" differs from 7, but it is less than 10.
+	if _, isText := value.(string); c.number != nil && c.sign != "~" {
+		ranks := c.sign != "=" && c.sign != "!="
+		switch number := numberOf(text); {
+		case number == nil && ranks:
+			return false
+		case number != nil && (ranks || !isText):
+			order = number.Cmp(c.number)
+		}
+	}
+	switch c.sign {
+	case "~":
+		return strings.Contains(text, c.value)
+	case "!=":
+		return order != 0
+	}
+	return strings.Contains(c.sign, [...]string{"<", "=", ">"}[order+1])
+}
