@@ -31,7 +31,9 @@ func devCommand(t *terminal.Terminal) *cobra.Command {
 		Use: "dev", Short: "run one node on this machine, for trying and developing", Args: command.Arguments(0, 0),
 		Long: `Runs one node that needs no file, flag or network. It listens on loopback alone and
 lets guest/guest in. Its data is in ./millrace-data. In the container image it listens on
-all addresses, and clients on the host need the user admin: set MILLRACE_BOOTSTRAP__ADMIN_PASSWORD.`,
+all addresses, and clients on the host need the user admin: set MILLRACE_BOOTSTRAP__ADMIN_PASSWORD.
+
+Every setting is a flag. This page has the common ones, and millrace server --help has all.`,
 		Example: command.Examples(
 			"millrace dev", "streams on 5552, AMQP on 5672 if it is free, console on 7080",
 			"millrace dev --definitions-file definitions.json", "with users and streams",

@@ -8,11 +8,12 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// AddFlags declares a flag for every setting that defaults apply to, except for passwords.
+// AddFlags declares a flag for every setting, except for passwords. With the defaults of Dev, the
+// help lists only the common ones.
 func AddFlags(flags *pflag.FlagSet, defaults Config) {
 	for _, s := range defaults.settings() {
-		if !s.secret && (s.scope == devToo || !defaults.Dev) {
-			flags.Var(s.newFlag(), s.flag(), s.help())
+		if !s.secret {
+			flags.VarPF(s.newFlag(), s.flag(), "", s.help()).Hidden = defaults.Dev && s.scope == serverOnly
 		}
 	}
 }

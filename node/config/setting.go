@@ -13,7 +13,7 @@ type setting struct {
 	fallback string // describes the value that applies while the setting is empty
 }
 
-// A scope says which commands have a flag for a setting.
+// A scope says which commands list a setting in their help.
 type scope bool
 
 const (
