@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -43,6 +45,9 @@ func (k portKind) diagnose(addr string, secure bool, err error) *terminal.Proble
 	switch refused := errors.Is(err, syscall.ECONNREFUSED); {
 	case unresolved:
 		return p.Because("the host name can't be resolved").Suggest(k.flag + " HOST    check the spelling, or use an IP address")
+	case refused && hostPort == "localhost:"+k.number && serviceInstalled():
+		return p.Because("this machine's millrace service is stopped, is starting, or listens elsewhere").
+			Suggest("systemctl status millrace    see its state and log", "sudo systemctl start millrace", k.flag+" HOST    use a node elsewhere")
 	case refused && hostPort == "localhost:"+k.number:
 		return p.Because("no node listens on this machine's default port").Suggest("millrace dev    start a node here", k.flag+" HOST    use a node elsewhere")
 	case refused:
@@ -65,6 +70,18 @@ func (k portKind) diagnose(addr string, secure bool, err error) *terminal.Proble
 		return p.Because(timeoutReason).Suggest(others, "--timeout 1m    wait longer")
 	}
 	return p.Because("the connection broke: the node has stopped or is at a limit, or this is not its "+k.name).Suggest(rightPort, others)
+}
+
+// unitFolders are where the packages and operators put the systemd unit.
+var unitFolders = []string{"/etc/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system"}
+
+// serviceInstalled reports whether this machine runs its node as a service. A dev node would take
+// that node's ports.
+func serviceInstalled() bool {
+	return slices.ContainsFunc(unitFolders, func(folder string) bool {
+		_, err := os.Stat(folder + "/millrace.service")
+		return err == nil
+	})
 }
 
 func (k portKind) needsTLS(p *terminal.Problem) *terminal.Problem {

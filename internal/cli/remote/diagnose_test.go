@@ -2,6 +2,7 @@ package remote
 
 import (
 	"net"
+	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -9,6 +10,7 @@ import (
 
 // These failures are made up, because a test can't rely on DNS or on the default ports.
 func TestDiagnose(t *testing.T) {
+	useUnitFolder(t)
 	for _, c := range []struct {
 		kind     portKind
 		addr     string
@@ -26,4 +28,21 @@ func TestDiagnose(t *testing.T) {
 			t.Errorf("%s, %v: why %q, try %q", c.addr, c.cause, p.Why, p.Try)
 		}
 	}
+}
+
+func TestDiagnose_StoppedService(t *testing.T) {
+	if err := os.WriteFile(useUnitFolder(t)+"/millrace.service", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	p := httpKind.diagnose("http://localhost:7080", false, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED})
+	if try := strings.Join(p.Try, "\n"); !strings.Contains(try, "systemctl start millrace") || strings.Contains(try, "millrace dev") {
+		t.Errorf("try %q", try)
+	}
+}
+
+func useUnitFolder(t *testing.T) string {
+	before := unitFolders
+	t.Cleanup(func() { unitFolders = before })
+	unitFolders = []string{t.TempDir()}
+	return unitFolders[0]
 }
