@@ -92,7 +92,11 @@ func printReport(w io.Writer, format string, report *definitions.Report) error {
 	rows := 0
 	for _, e := range report.Entries {
 		if format != "table" || e.Reason != "" || e.Outcome == definitions.Updated {
-			list.Add(e, string(e.Outcome), e.Kind, e.VHost, e.Name, e.Reason)
+			outcome := string(e.Outcome)
+			if format == "table" || format == "wide" {
+				outcome = outcomeText(report, e.Outcome)
+			}
+			list.Add(e, outcome, e.Kind, e.VHost, e.Name, e.Reason)
 			rows++
 		}
 	}
@@ -106,20 +110,24 @@ func printReport(w io.Writer, format string, report *definitions.Report) error {
 	return list.Print(w, format)
 }
 
+// outcomeText names an outcome for people. A dry run must not claim that anything has happened.
+func outcomeText(report *definitions.Report, outcome definitions.Outcome) string {
+	if !report.DryRun {
+		return string(outcome)
+	}
+	return "would " + map[definitions.Outcome]string{
+		definitions.Created: "create", definitions.Updated: "update", definitions.Unchanged: "keep", definitions.Ignored: "ignore", definitions.Skipped: "skip",
+	}[outcome]
+}
+
 func printCounts(w io.Writer, report *definitions.Report) {
 	if len(report.Entries) == 0 {
 		fmt.Fprintln(w, "the file defines nothing")
 	}
-	for _, row := range []struct {
-		outcome definitions.Outcome
-		label   string // in a dry run
-	}{
-		{definitions.Created, "would create"}, {definitions.Updated, "would update"}, {definitions.Unchanged, "would keep"},
-		{definitions.Ignored, "would ignore"}, {definitions.Skipped, "would skip"},
-	} {
+	for _, outcome := range []definitions.Outcome{definitions.Created, definitions.Updated, definitions.Unchanged, definitions.Ignored, definitions.Skipped} {
 		var kinds []string
 		counts := map[string]int{}
-		for _, e := range report.With(row.outcome) {
+		for _, e := range report.With(outcome) {
 			if counts[e.Kind]++; counts[e.Kind] == 1 {
 				kinds = append(kinds, e.Kind)
 			}
@@ -127,11 +135,8 @@ func printCounts(w io.Writer, report *definitions.Report) {
 		for i, kind := range kinds {
 			kinds[i] = output.Plural(counts[kind], kind)
 		}
-		if !report.DryRun {
-			row.label = string(row.outcome)
-		}
 		if len(kinds) > 0 {
-			fmt.Fprintf(w, "%-14s %s\n", row.label, strings.Join(kinds, ", "))
+			fmt.Fprintf(w, "%-14s %s\n", outcomeText(report, outcome), strings.Join(kinds, ", "))
 		}
 	}
 }
