@@ -129,7 +129,8 @@ func streamDescribe(t *terminal.Terminal) *cobra.Command {
 	var q replicaFlags
 	cmd := &cobra.Command{
 		Use: "describe NAME", Short: "show one stream", Args: command.Arguments(1, 1),
-		Example: command.Examples("millrace stream describe orders", "", "millrace stream describe orders --node n2", "as n2's replica has it", "millrace stream describe orders -o json", "for scripts"),
+		Example: command.Examples("millrace stream describe orders", "", "millrace stream describe orders -o wide", "with the details of tracking, and the segments",
+			"millrace stream describe orders --node n2", "as n2's replica has it", "millrace stream describe orders -o json", "for scripts"),
 	}
 	q.addFlags(cmd, t, "the leader's")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -138,7 +139,7 @@ func streamDescribe(t *terminal.Terminal) *cobra.Command {
 			return err
 		}
 		return output.PrintOne(t.Out, q.format, s, func(w io.Writer) error {
-			if err := describe(w, s); err != nil || q.format != "wide" {
+			if err := describe(w, s, q.format == "wide"); err != nil || q.format != "wide" {
 				return err
 			}
 			return q.describeSegments(cmd.Context(), w, args[0])
@@ -148,7 +149,7 @@ func streamDescribe(t *terminal.Terminal) *cobra.Command {
 }
 
 // describe prints a stream's details as text.
-func describe(w io.Writer, s admin.Stream) error {
+func describe(w io.Writer, s admin.Stream, wide bool) error {
 	by := ""
 	if s.Creator != "" {
 		by = " by " + s.Creator
@@ -159,7 +160,7 @@ func describe(w io.Writer, s admin.Stream) error {
 	if s.Mirror {
 		fmt.Fprintln(w, "State        a mirror: publishers are refused until it is promoted; see millrace mirror status")
 	}
-	b, c := s.Bytes, s.Compaction
+	b := s.Bytes
 	arguments := argumentsText(s.Arguments)
 	if text := sourcesText(s.Sources); text != "" {
 		arguments += " (" + text + ")"
@@ -180,22 +181,32 @@ Replicas     %s   leader %s   epoch %d
 Arguments    %s
 Messages     %s   offsets %s up to %s
 Size         %s in %s   user %s   trailers %s   deltas %s   snapshots %s   filters %s   indexes %s
-Tracking     %s for stored offsets and leader changes (%s of user bytes, %s of the %s limit)   %s for publisher sequences
-References   %s of %s stored offsets, %d evicted, %d not written yet   %s of %s publishers, %d evicted
-Window       %s: stored offsets may fall back this far if all nodes lose power
-Compaction   can free %s   since the log was opened: freed %s in %s and %s, %d failed
+%s
 Replicas     %s   leader %s   epoch %d   reported by %s
 `,
 		s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), by, arguments,
 		output.Count(s.Messages), output.Count(s.FirstOffset), output.Count(s.NextOffset),
 		output.Size(b.Disk), output.Plural(s.Segments, "segment"), output.Size(b.User), output.Size(b.Trailer), output.Size(b.Delta), output.Size(b.Snapshot), output.Size(b.Filter), output.Size(b.Index),
+		terminal.Paragraph(trackingText(&s, wide)),
+		strings.Join(s.Replicas, " "), leaderWithPin(s.Leader, s.Pinned), s.Epoch, s.FiguresOf)
+	return err
+}
+
+// trackingText is one line, unless the user asks for more or something has gone wrong.
+func trackingText(s *admin.Stream, wide bool) string {
+	b, c := s.Bytes, s.Compaction
+	if !wide && s.StoredOffsetsEvicted == 0 && s.SequencesEvicted == 0 && c.Failures == 0 {
+		return "Tracking     " + output.Plural(s.StoredOffsets, "stored offset") + "   " + output.Plural(s.Sequences, "named publisher")
+	}
+	return fmt.Sprintf(`Tracking     %s for stored offsets and leader changes (%s of user bytes, %s of the %s limit)   %s for publisher sequences
+References   %s of %s stored offsets, %d evicted, %d not written yet   %s of %s publishers, %d evicted
+Window       %s: stored offsets may fall back this far if all nodes lose power
+Compaction   can free %s   since the log was opened: freed %s in %s and %s, %d failed`,
 		output.Size(s.TrackingBytes), output.Percent(s.TrackingBytes, b.User), output.Percent(s.TrackingBytes, s.TrackingBound), output.Size(s.TrackingBound),
 		output.Size(s.SequenceBytes),
 		output.Count(uint64(s.StoredOffsets)), output.Count(uint64(s.StoredOffsetsMax)), s.StoredOffsetsEvicted, s.StoredOffsetsPending,
 		output.Count(uint64(s.Sequences)), output.Count(uint64(s.SequencesMax)), s.SequencesEvicted,
-		output.Milliseconds(s.WindowMS), output.Size(c.Droppable), output.Size(c.Dropped), output.Plural(c.Drops, "drop"), output.Plural(c.Merges, "merge"), c.Failures,
-		strings.Join(s.Replicas, " "), leaderWithPin(s.Leader, s.Pinned), s.Epoch, s.FiguresOf)
-	return err
+		output.Milliseconds(s.WindowMS), output.Size(c.Droppable), output.Size(c.Dropped), output.Plural(c.Drops, "drop"), output.Plural(c.Merges, "merge"), c.Failures)
 }
 
 func leaderWithPin(leader, pinned string) string {
