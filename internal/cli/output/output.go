@@ -8,8 +8,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/jedib0t/go-pretty/v6/table"
-	"github.com/jedib0t/go-pretty/v6/text"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/millrace/millrace/internal/cli/terminal"
@@ -114,43 +112,6 @@ func (l *Listing) printCSV(w io.Writer) error {
 		lines = append(lines, line)
 	}
 	return writeCSV(w, lines)
-}
-
-func (l *Listing) printTable(w io.Writer, wide bool) error {
-	t := table.NewWriter()
-	style := table.StyleDefault
-	style.Format.Header = text.FormatDefault // keep the case of the titles
-	style.Options = table.OptionsNoBordersAndSeparators
-	style.Box.PaddingLeft, style.Box.PaddingRight = "", "  "
-	t.SetStyle(style)
-	header := table.Row{}
-	var configs []table.ColumnConfig
-	for _, c := range l.Columns {
-		if c.wide && !wide {
-			continue
-		}
-		header = append(header, c.title)
-		if c.right {
-			configs = append(configs, table.ColumnConfig{Number: len(header), Align: text.AlignRight, AlignHeader: text.AlignRight})
-		}
-	}
-	t.SetColumnConfigs(configs)
-	t.AppendHeader(header)
-	for _, cells := range l.rows {
-		row := table.Row{}
-		for i, cell := range cells {
-			if wide || !l.Columns[i].wide {
-				row = append(row, terminal.Quote(cell.Text))
-			}
-		}
-		t.AppendRow(row)
-	}
-	for line := range strings.Lines(t.Render()) {
-		if _, err := fmt.Fprintln(w, strings.TrimRight(line, " \n")); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // PrintOne writes a single value as JSON, YAML or CSV. For the other formats it calls show.

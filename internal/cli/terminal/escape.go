@@ -47,6 +47,7 @@ func Escape(into, text []byte, keep ...rune) []byte {
 // An EscapingWriter escapes all control characters except newline and tab. It is safe for concurrent use.
 type EscapingWriter struct {
 	To      io.Writer
+	Columns int // the width of the terminal, or 0
 	mu      sync.Mutex
 	partial []byte // an incomplete character that the next Write completes
 }

@@ -30,7 +30,8 @@ func OfProcess() *Terminal {
 		Getenv: os.Getenv,
 	}
 	if t.OutTTY {
-		t.Out = &EscapingWriter{To: os.Stdout}
+		columns, _, _ := term.GetSize(int(os.Stdout.Fd())) // 0 if it is unknown
+		t.Out = &EscapingWriter{To: os.Stdout, Columns: columns}
 	}
 	return t
 }
