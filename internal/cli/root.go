@@ -33,19 +33,6 @@ func Main(args []string) int {
 	return terminal.Report(t.Err, root.ExecuteContext(ctx))
 }
 
-// helpTemplate puts the examples first: most who ask for help want a line to
-// copy.
-const helpTemplate = `{{with .Example}}{{.}}
-
-{{end}}{{with (or .Long .Short)}}{{.}}
-
-{{end}}usage: {{if .HasAvailableSubCommands}}{{.CommandPath}} COMMAND{{else}}{{.UseLine}}{{end}}
-{{if .HasAvailableSubCommands}}{{range .Commands}}{{if .IsAvailableCommand}}
-  {{rpad .Name .NamePadding}} {{.Short}}{{end}}{{end}}
-{{end}}{{if .HasAvailableLocalFlags}}
-{{.LocalFlags.FlagUsages | trimTrailingWhitespaces}}
-{{end}}`
-
 func newRoot(t *terminal.Terminal) *cobra.Command {
 	var version bool
 	root := &cobra.Command{
@@ -84,6 +71,7 @@ lose data, 8 degraded, 130 interrupted while it waited for an answer.`,
 		statusCommand(t), clusterCommand(t), nodeCommand(t), checkCommand(t), certCommand(t), userCommand(t), permissionCommand(t), vhostCommand(t), policyCommand(t),
 		mirrorCommand(t), backups.BackupCommand(t), backups.RestoreCommand(t), importCommand(t), configCommand(t), profileCommand(t), generateCommand(t),
 	)
+	root.AddCommand(connectingTopic(t))
 	command.ReadTimes(root)
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return applyProfile(t, cmd.Flags()) }
 	root.Args = command.NoSubcommand
