@@ -72,6 +72,7 @@ lose data, 8 degraded, 130 interrupted while it waited for an answer.`,
 		mirrorCommand(t), backups.BackupCommand(t), backups.RestoreCommand(t), importCommand(t), configCommand(t), profileCommand(t), generateCommand(t),
 	)
 	root.AddCommand(connectingTopic(t))
+	addWatch(t, root)
 	command.ReadTimes(root)
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return applyProfile(t, cmd.Flags()) }
 	root.Args = command.NoSubcommand

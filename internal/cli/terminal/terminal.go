@@ -13,6 +13,9 @@ type Terminal struct {
 	Out, Err io.Writer
 	// draw is standard error without escaping, for our own control sequences.
 	draw io.Writer
+	// screen is standard output without escaping, and size measures it. Both are nil without a terminal.
+	screen io.Writer
+	size   func() (columns, rows int)
 	// These report which streams are terminals. Prompts and progress lines need one.
 	InTTY, OutTTY, ErrTTY bool
 	Getenv                func(string) string
@@ -30,7 +33,11 @@ func OfProcess() *Terminal {
 		Getenv: os.Getenv,
 	}
 	if t.OutTTY {
-		columns, _, _ := term.GetSize(int(os.Stdout.Fd())) // 0 if it is unknown
+		t.screen, t.size = os.Stdout, func() (columns, rows int) {
+			columns, rows, _ = term.GetSize(int(os.Stdout.Fd())) // 0 if they are unknown
+			return columns, rows
+		}
+		columns, _ := t.size()
 		t.Out = &EscapingWriter{To: os.Stdout, Columns: columns}
 	}
 	return t
