@@ -28,7 +28,7 @@ var unit string
 func generateCommand(t *terminal.Terminal) *cobra.Command {
 	return command.Group("generate", "write files for shells, manuals, services and monitoring",
 		command.Examples(
-			"source <(millrace generate completion bash)", "complete commands and flags in this shell",
+			"source <(millrace generate completion bash)", "complete commands, flags and names in this shell",
 			"millrace generate man man", "a page for each command, in the folder man",
 			"millrace generate config >millrace.toml", "every setting, at its default",
 			"millrace generate prometheus-rules >millrace.rules.yaml", "alerts",
@@ -61,8 +61,7 @@ var shells = map[string]func(*cobra.Command, io.Writer) error{
 func generateCompletion(t *terminal.Terminal) *cobra.Command {
 	names := []string{"bash", "zsh", "fish", "powershell"}
 	return &cobra.Command{
-		Use: "completion " + strings.Join(names, "|"), Short: "a script that completes commands and flags in a shell", Args: command.Arguments(1, 1),
-		ValidArgs: names,
+		Use: "completion " + strings.Join(names, "|"), Short: "a script that completes commands, flags and names in a shell", Args: command.Arguments(1, 1),
 		Example: command.Examples(
 			"source <(millrace generate completion bash)", "in this shell",
 			"millrace generate completion zsh >\"${fpath[1]}/_millrace\"", "in every zsh",

@@ -15,6 +15,9 @@ import (
 // noProfile selects no profile, so no profile can have this name.
 const noProfile = "none"
 
+// fromProfile annotates a flag that a profile has set.
+const fromProfile = "profile"
+
 // applyProfile sets the flags that neither the command line nor the environment has set. It does nothing
 // for a command that connects to no node.
 func applyProfile(t *terminal.Terminal, flags *pflag.FlagSet) error {
@@ -70,6 +73,7 @@ func (p *profile) apply(t *terminal.Terminal, name string, flags *pflag.FlagSet)
 			if err := flags.Set(flag, value); err != nil {
 				return err
 			}
+			flags.Lookup(flag).Annotations = map[string][]string{fromProfile: {name}}
 		case flag == address: // the default address probably belongs to another cluster
 			return terminal.Usage("profile %q has no --%s, which this command needs", name, flag).Suggest("--"+flag+" HOST", "--profile none    use no profile")
 		}

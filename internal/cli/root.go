@@ -30,7 +30,9 @@ func Main(args []string) int {
 	t.Interrupted = ctx.Done()
 	root := newRoot(t)
 	root.SetArgs(args)
-	return terminal.Report(t.Err, root.ExecuteContext(ctx))
+	cmd, err := root.ExecuteContextC(ctx)
+	suggestNames(t, cmd, err)
+	return terminal.Report(t.Err, err)
 }
 
 func newRoot(t *terminal.Terminal) *cobra.Command {
@@ -63,6 +65,7 @@ lose data, 8 degraded, 130 interrupted while it waited for an answer.`,
 		return flagProblem(err).Suggest(cmd.CommandPath() + " --help")
 	})
 	root.CompletionOptions.HiddenDefaultCmd = true
+	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)
 	root.AddCommand(
 		devCommand(t), serverCommand(t),
 		streamCommand(t), superCommand(t), exchangeCommand(t), messages.PublishCommand(t), messages.ConsumeCommand(t), segmentCommand(t), replicaCommand(t), trackingCommand(t), consumerCommand(t),
@@ -73,6 +76,7 @@ lose data, 8 degraded, 130 interrupted while it waited for an answer.`,
 	)
 	root.AddCommand(connectingTopic(t))
 	addWatch(t, root)
+	addCompletion(t, root)
 	command.ReadTimes(root)
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return applyProfile(t, cmd.Flags()) }
 	root.Args = command.NoSubcommand

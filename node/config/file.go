@@ -117,7 +117,7 @@ func (f *tomlFile) take(key string, value *unstable.Node) error {
 }
 
 func (f *tomlFile) refuse(key string) {
-	f.unknown.add(func() error { return unknownKey(key, f.place(), nearest(key, keys)) })
+	f.unknown.add(func() error { return unknownKey(key, f.place(), usertext.Nearest(key, keys, typosMax)) })
 }
 
 // key returns the dotted key of an expression, and advances to its line.

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/spf13/pflag"
+
+	"github.com/millrace/millrace/internal/usertext"
 )
 
 // ErrUnknownKey means that a source sets an unknown key. That stops the start, because an
@@ -147,7 +149,9 @@ func readEnvironment(environ []string) (variables, defaults source, _ error) {
 			into[s.key] = given{texts: []string{s.unquoted(value)}, source: by, place: by}
 		case !ok && strings.Contains(name, "__"):
 			known := func(s setting) string { return s.variable(prefix) }
-			unknown.add(func() error { return unknownKey(name, "the environment", nearest(name, names(known))) })
+			unknown.add(func() error {
+				return unknownKey(name, "the environment", usertext.Nearest(name, names(known), typosMax))
+			})
 		}
 	}
 	return variables, defaults, unknown.err()
@@ -208,3 +212,6 @@ func (c *complaints) err() error {
 	}
 	return errors.Join(c.told...)
 }
+
+// typosMax is how many edits an unknown key may be from the key that an error suggests.
+const typosMax = 3

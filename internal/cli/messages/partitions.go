@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/internal/cli/command"
+	"github.com/millrace/millrace/internal/cli/remote"
 	"github.com/millrace/millrace/internal/cli/terminal"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/routing"
@@ -31,8 +32,9 @@ func dialSuperStream(ctx context.Context, cfg client.Config, name string, missin
 
 // partition returns the partition that --routing-key leads to.
 func (o *publishOptions) partition(ctx context.Context, cfg client.Config, name string) (string, error) {
-	conn, partitions, err := dialSuperStream(ctx, cfg, name, terminal.Fail(terminal.NotFound, "there is no super stream %q", name).
-		Suggest("millrace super list", "without --routing-key, if it is a plain stream"))
+	missing := terminal.Fail(terminal.NotFound, "there is no super stream %q", name).Suggest("millrace super list", "without a routing key, if it is a plain stream")
+	missing.Err = remote.ErrMissing
+	conn, partitions, err := dialSuperStream(ctx, cfg, name, missing)
 	if err != nil {
 		return "", err
 	}

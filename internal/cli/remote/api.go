@@ -77,6 +77,9 @@ var ErrNoSuchCall = errors.New("no such call")
 // ErrStreamDiffers means that the stream already exists with different arguments.
 var ErrStreamDiffers = errors.New("stream differs")
 
+// ErrMissing means that the node has nothing under a name that the user gave.
+var ErrMissing = errors.New("missing")
+
 // ErrNotReady means that the node is still starting.
 var ErrNotReady = errors.New("not ready")
 
@@ -233,6 +236,9 @@ func refusal(res *http.Response) error {
 			Because("this does not look like a Millrace node's HTTP API").Suggest("--addr http://HOST:" + httpPort)
 	}
 	p := terminal.Fail(code, "%s", f.Message)
+	if code == terminal.NotFound {
+		p.Err = ErrMissing
+	}
 	switch f.Code {
 	case admin.NoSuchCall:
 		p.Err, f.Try = ErrNoSuchCall, "millrace cluster members -o wide    the node may be older than this command"

@@ -1,20 +1,23 @@
-package config
+package usertext
 
 import "strings"
 
-// nearest returns the candidate that is at most three edits away, or "". Case
-// and the choice between - and _ are no edits.
-func nearest(word string, candidates []string) string {
-	best, found := 4, ""
+// Nearest returns the candidate that is closest to word and at most edits away, or "". Case and the
+// choice between - and _ are no edits.
+func Nearest(word string, candidates []string, edits int) string {
+	best, found := edits+1, ""
 	for _, c := range candidates {
-		if d := editDistance(plain(word), plain(c)); d < best {
+		if len(word) > len(c)+edits {
+			continue
+		}
+		if d := editDistance(plainName(word), plainName(c)); d < best {
 			best, found = d, c
 		}
 	}
 	return found
 }
 
-func plain(name string) string { return strings.ReplaceAll(strings.ToLower(name), "-", "_") }
+func plainName(name string) string { return strings.ReplaceAll(strings.ToLower(name), "-", "_") }
 
 // editDistance is Levenshtein's, by rows.
 func editDistance(a, b string) int {
