@@ -30,28 +30,50 @@ func dialSuperStream(ctx context.Context, cfg client.Config, name string, missin
 	return nil, nil, err
 }
 
-// partition returns the partition that --routing-key leads to.
-func (o *publishOptions) partition(ctx context.Context, cfg client.Config, name string) (string, error) {
+// A router finds the partitions for routing keys.
+type router struct {
+	cfg        client.Config
+	name       string
+	partitions []string
+	hashed     bool
+	bound      map[string]string // the binding keys seen so far
+}
+
+func newRouter(ctx context.Context, cfg client.Config, name, strategy string) (*router, error) {
 	missing := terminal.Fail(terminal.NotFound, "there is no super stream %q", name).Suggest("millrace super list", "without a routing key, if it is a plain stream")
 	missing.Err = remote.ErrMissing
 	conn, partitions, err := dialSuperStream(ctx, cfg, name, missing)
 	if err != nil {
+		return nil, err
+	}
+	conn.Close()
+	hashed := cmp.Or(strategy, routing.Default(name, partitions)) == routing.Hash && len(partitions) > 0
+	return &router{cfg, name, partitions, hashed, map[string]string{}}, nil
+}
+
+// partition connects anew for each binding key, because a node may have stopped since the last one.
+func (r *router) partition(ctx context.Context, key string) (string, error) {
+	if r.hashed {
+		return routing.ByHash(key, r.partitions)[0], nil
+	}
+	if partition, ok := r.bound[key]; ok {
+		return partition, nil
+	}
+	conn, err := client.Dial(ctx, r.cfg)
+	if err != nil {
 		return "", err
 	}
 	defer conn.Close()
-	if cmp.Or(o.routing, routing.Default(name, partitions)) == routing.Hash {
-		partitions = routing.ByHash(o.routingKey, partitions)
-	} else {
-		partitions, err = conn.Route(ctx, name, o.routingKey)
-	}
+	partitions, err := conn.Route(ctx, r.name, key)
 	switch {
 	case err != nil:
 		return "", err
 	case len(partitions) == 0:
-		return "", command.NoRoute(name, cfg.VirtualHost, o.routingKey)
+		return "", command.NoRoute(r.name, r.cfg.VirtualHost, key)
 	case len(partitions) > 1:
-		return "", terminal.Fail(terminal.Conflict, "the key %q is bound to several partitions: %q", o.routingKey, partitions).Suggest("publish to each of them by its name")
+		return "", terminal.Fail(terminal.Conflict, "the key %q is bound to several partitions: %q", key, partitions).Suggest("publish to each of them by its name")
 	}
+	r.bound[key] = partitions[0]
 	return partitions[0], nil
 }
 
@@ -62,5 +84,5 @@ func explainMissing(ctx context.Context, cfg client.Config, name string, missing
 		return missing
 	}
 	conn.Close()
-	return terminal.Usage("%q is a super stream, so its messages need a routing key", name).Suggest("--routing-key KEY")
+	return terminal.Usage("%q is a super stream, so its messages need a routing key", name).Suggest("--routing-key KEY", "--routing-field NAME or --routing-separator TEXT    for a key in each line")
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -19,7 +20,6 @@ import (
 	"github.com/millrace/millrace/internal/cli/remote"
 	"github.com/millrace/millrace/internal/cli/terminal"
 	"github.com/millrace/millrace/wire"
-	"github.com/millrace/millrace/wire/amqp"
 )
 
 // frameMax is the frame size that publish asks for, and the most that a node allows. A broker with
@@ -27,13 +27,14 @@ import (
 const frameMax = 16 << 20
 
 type publishOptions struct {
-	access              remote.StreamPort
-	format, name        string
-	filter              string
-	resume, raw         bool
-	routingKey, routing string
-	properties          []string
-	sections            []byte // properties, encoded
+	access                         remote.StreamPort
+	format, name                   string
+	filter                         string
+	resume, raw, json              bool
+	routingKey, routing            string
+	routingField, routingSeparator string
+	properties                     []string
+	sections                       []byte // properties, encoded
 }
 
 // PublishCommand returns "millrace publish".
@@ -52,8 +53,11 @@ converts nothing: every byte but the LF goes into a message.
 
 --properties sets the standard properties message_id, correlation_id, subject, to, reply_to,
 group_id, reply_to_group_id, content_type and content_encoding. Any other key becomes an
-application property. With --routing-key, STREAM is a super stream, and all lines go to
-that key's partition.
+application property. With --json, each line is a message as consume -o json prints it, with
+its own properties and any body. With --raw on both sides, the copy is exact to the byte.
+
+With --routing-key, STREAM is a super stream, and all lines go to that key's partition.
+--routing-field and --routing-separator take a key from each line instead.
 
 If its node stops or the stream's leader moves, the command goes on at another node and
 sends the unconfirmed lines again. With --name each line is stored once. Without it, some of
@@ -65,6 +69,8 @@ lines are confirmed; the others may be stored as well.`,
 			"millrace publish orders events.log", "lines of a file",
 			"millrace publish orders --properties region=eu", "with an application property",
 			"millrace publish sales --routing-key customer-17", "to a super stream",
+			"millrace publish sales --routing-field customer.id", "lines of JSON, each to its own partition",
+			"millrace consume old -o json | millrace publish new --json", "copy messages with their properties",
 			"tail -f events.log | millrace publish orders", "as they come",
 			"millrace publish orders events.log --name import --resume", "can be interrupted and run again"),
 	}
@@ -77,6 +83,9 @@ lines are confirmed; the others may be stored as well.`,
 	cmd.Flags().BoolVar(&o.raw, "raw", false, "send lines byte for byte, not as AMQP 1.0 data sections")
 	cmd.Flags().StringArrayVar(&o.properties, "properties", nil, "a property of all messages, as `KEY=VALUE`; repeat the flag for more")
 	cmd.Flags().StringVar(&o.routingKey, "routing-key", "", "publish to the partition of a super stream that this key leads to")
+	cmd.Flags().StringVar(&o.routingField, "routing-field", "", "each line is JSON, and this field is its routing key; dots lead into objects")
+	cmd.Flags().StringVar(&o.routingSeparator, "routing-separator", "", "each line is a routing key, this text, and the message")
+	cmd.Flags().BoolVar(&o.json, "json", false, "each line is a message in the JSON of consume -o json")
 	command.AddRouting(cmd.Flags(), &o.routing)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := o.check(); err != nil {
@@ -105,7 +114,11 @@ func (o *publishOptions) check() (err error) {
 	switch {
 	case o.resume && o.name == "":
 		return terminal.Usage("--resume needs the name that the lines were sent under").Suggest("--name import")
-	case o.routing != "" && o.routingKey == "":
+	case o.routingKey != "" && o.keyPerLine(), o.routingField != "" && o.routingSeparator != "":
+		return terminal.Usage("--routing-key, --routing-field and --routing-separator each give the key").Suggest("only one of them")
+	case o.json && len(o.properties) > 0:
+		return terminal.Usage("with --json, each line has its own properties").Suggest("without --properties")
+	case o.routing != "" && o.routingKey == "" && !o.keyPerLine():
 		return terminal.Usage("--routing needs a key").Suggest("--routing-key KEY")
 	case o.raw && len(o.properties) > 0:
 		return terminal.Usage("a raw message has no properties").Suggest("without --raw")
@@ -113,6 +126,8 @@ func (o *publishOptions) check() (err error) {
 	o.sections, err = encodeProperties(o.properties)
 	return err
 }
+
+func (o *publishOptions) keyPerLine() bool { return o.routingField+o.routingSeparator != "" }
 
 // published is the command's answer.
 type published struct {
@@ -146,10 +161,19 @@ func (o *publishOptions) run(ctx context.Context, t *terminal.Terminal, stream s
 	}
 	cfg.FrameMax = frameMax
 	p := publishRun{publishOptions: o, cfg: cfg, stream: stream}
-	if o.routingKey != "" {
-		if p.stream, err = o.partition(ctx, cfg, stream); err != nil {
-			return o.access.Problem(err, stream)
-		}
+	if o.routingKey != "" || o.keyPerLine() {
+		p.router, err = newRouter(ctx, cfg, stream, o.routing)
+	}
+	if err == nil && o.routingKey != "" {
+		p.stream, err = p.router.partition(ctx, o.routingKey)
+	}
+	if err != nil {
+		return o.access.Problem(err, stream)
+	}
+	p.notes = t.Err
+	lines := newLineReader(in, o.raw && !o.json, t.Err)
+	if o.json || o.routingField != "" {
+		lines.notes = nil // such a line is refused, not sent
 	}
 	watch := terminal.Watchdog{Terminal: t, Limit: o.access.Timeout, Poll: p.waitingFor}
 	ctx, end := watch.Start(ctx)
@@ -157,7 +181,7 @@ func (o *publishOptions) run(ctx context.Context, t *terminal.Terminal, stream s
 	shown := terminal.ShowProgress(t, func() string {
 		return fmt.Sprintf("%s sent, %s confirmed, %s", output.Count(p.sent.Load()), output.Count(p.confirmed.Load()), output.Rate(p.confirmed.Load(), p.took()))
 	})
-	err = p.untilDone(ctx, newLineReader(in, o.raw, t.Err))
+	err = p.untilDone(ctx, lines)
 	shown.End()
 	result := p.result()
 	if err != nil {
@@ -177,12 +201,38 @@ type publishRun struct {
 	*publishOptions
 	cfg                      client.Config
 	stream                   string
-	begin                    time.Time // written before pub
-	last                     uint64    // the broker's last publishing id at the start; written before pub
+	router                   *router // nil without a routing key
+	notes                    io.Writer
+	begin                    time.Time // written before outlets
 	sent, confirmed, refused atomic.Uint64
 	refusedWith              atomic.Uint32
-	before                   atomic.Uint64                            // lines that an earlier run has stored
-	pub                      atomic.Pointer[client.ReliablePublisher] // nil until it is declared
+	before                   atomic.Uint64             // lines that an earlier run has stored
+	outlets                  atomic.Pointer[[]*outlet] // nil until all are declared
+}
+
+// An outlet publishes to one stream or partition. Line n has the publishing id base + n.
+type outlet struct {
+	*client.ReliablePublisher
+	stream string
+	base   uint64
+	stored uint64        // the broker's last publishing id at the start
+	newest atomic.Uint64 // the id of the last line that came here
+}
+
+// declared returns the outlets, or nil before the first line is read.
+func (p *publishRun) declared() []*outlet {
+	if outlets := p.outlets.Load(); outlets != nil {
+		return *outlets
+	}
+	return nil
+}
+
+// each calls do for every outlet, and returns the first error.
+func (p *publishRun) each(do func(*outlet) error) (first error) {
+	for _, out := range p.declared() {
+		first = cmp.Or(first, do(out))
+	}
+	return first
 }
 
 // result returns the counts so far.
@@ -191,15 +241,15 @@ func (p *publishRun) result() published {
 		Stream: p.stream, Messages: p.sent.Load(), Confirmed: p.confirmed.Load(), Refused: p.refused.Load(),
 		Seconds: p.took().Seconds(), Before: p.before.Load(),
 	}
-	if pub := p.pub.Load(); pub != nil {
-		r.Repeated = pub.Repeated()
+	for _, out := range p.declared() {
+		r.Repeated += out.Repeated()
 	}
 	return r
 }
 
-// took returns the time since the publisher was declared.
+// took returns the time since the publishers were declared.
 func (p *publishRun) took() time.Duration {
-	if p.pub.Load() == nil {
+	if p.declared() == nil {
 		return 0
 	}
 	return time.Since(p.begin)
@@ -207,16 +257,17 @@ func (p *publishRun) took() time.Duration {
 
 // waitingFor is the watchdog's Poll.
 func (p *publishRun) waitingFor() (counter uint64, what string) {
-	pub := p.pub.Load()
-	if pub == nil {
+	if p.declared() == nil {
 		return 0, fmt.Sprintf("a leader of %s (%s)", p.stream, p.access.Addr)
 	}
 	counter = 1 + p.confirmed.Load() + p.refused.Load()
-	if err := pub.Outage(); err != nil {
-		return counter, fmt.Sprintf("a node that takes messages for %s: %v", p.stream, err)
-	}
-	if n := pub.Unconfirmed(); n > 0 {
-		what = fmt.Sprintf("%s to be confirmed: a majority of the replicas of %s must have them on disk", output.Plural(n, "message"), p.stream)
+	for _, out := range p.declared() {
+		if err := out.Outage(); err != nil {
+			return counter, fmt.Sprintf("a node that takes messages for %s: %v", out.stream, err)
+		}
+		if n := out.Unconfirmed(); n > 0 {
+			what = fmt.Sprintf("%s to be confirmed: a majority of the replicas of %s must have them on disk", output.Plural(n, "message"), out.stream)
+		}
 	}
 	return counter, what
 }
@@ -244,10 +295,35 @@ func (p *publishRun) untilDone(ctx context.Context, in *lineReader) error {
 
 // publishAll sends everything and waits until it is confirmed or refused.
 func (p *publishRun) publishAll(ctx context.Context, in *lineReader) error {
+	streams := []string{p.stream}
+	if p.keyPerLine() {
+		streams = slices.Compact(slices.Sorted(slices.Values(p.router.partitions))) // a stream may have several keys
+	}
+	var outlets []*outlet
+	for _, stream := range streams {
+		out, err := p.declare(ctx, stream)
+		if err != nil {
+			return err
+		}
+		defer out.Close()
+		defer context.AfterFunc(ctx, out.Close)() // only Close unblocks a Send that waits for the window
+		outlets = append(outlets, out)
+	}
+	p.begin = time.Now()
+	p.outlets.Store(&outlets)
+	err := p.send(ctx, in)
+	if _, badLine := errors.AsType[*terminal.Problem](err); err != nil && !badLine {
+		return err
+	}
+	flushed := p.each((*outlet).Flush) // so that the partitions confirm side by side
+	return cmp.Or(p.each(func(out *outlet) error { return out.Drain(ctx) }), flushed, err)
+}
+
+func (p *publishRun) declare(ctx context.Context, stream string) (*outlet, error) {
 	// The watchdog times out first. It tracks confirms across all reconnections.
 	how := client.Recovery{Patience: 2 * p.access.Timeout}
 	pub, err := client.NewReliablePublisher(ctx, p.cfg, how, client.PublisherConfig{
-		Stream: p.stream, Reference: p.name,
+		Stream: stream, Reference: p.name,
 		Confirmed: func(ids []uint64) { p.confirmed.Add(uint64(len(ids))) },
 		Refused: func(list []wire.PublishingError) {
 			p.refused.Add(uint64(len(list)))
@@ -255,70 +331,93 @@ func (p *publishRun) publishAll(ctx context.Context, in *lineReader) error {
 		},
 	})
 	if client.Code(err) == wire.CodeStreamDoesNotExist {
-		return explainMissing(ctx, p.cfg, p.stream, err)
+		return nil, explainMissing(ctx, p.cfg, stream, err)
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
-	defer pub.Close()
-	defer context.AfterFunc(ctx, pub.Close)() // only Close unblocks a Send that waits for the window
-	p.begin, p.last = time.Now(), pub.Last()
-	p.pub.Store(pub)
-	switch err := p.send(ctx, pub, in); {
-	case errors.Is(err, client.ErrTooLarge) && pub.Err() == nil:
-		line := p.sent.Swap(p.sent.Load() - 1) // it was counted, but not sent
-		return cmp.Or[error](pub.Drain(ctx), terminal.Fail(terminal.Failed, "line %d does not fit into a frame: %w", line, err).
-			Suggest("shorter lines, or a higher stream.frame_max on the nodes"))
-	case err != nil:
-		return err
+	out := &outlet{ReliablePublisher: pub, stream: stream, stored: pub.Last()}
+	if !p.resume {
+		out.base = out.stored
 	}
-	return pub.Drain(ctx)
+	return out, nil
 }
 
 // send publishes line by line. It flushes whenever the input buffer is empty, so that lines from a
-// slow pipe are not delayed.
-func (p *publishRun) send(ctx context.Context, pub *client.ReliablePublisher, lines *lineReader) error {
-	id := p.offset()
+// slow pipe are not delayed. A fault of the input is a terminal.Problem.
+func (p *publishRun) send(ctx context.Context, lines *lineReader) error {
 	var message []byte
-	for {
-		if lines.drained() && ctx.Err() != nil { // checking ctx for every line would cost 10 %
-			return ctx.Err()
-		}
-		text, err := lines.next()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return cmp.Or[error](pub.Drain(ctx), terminal.Fail(terminal.Failed, "can't read the input at line %d: %w", p.sent.Load()+1, err))
-		}
-		p.sent.Add(1)
-		if id++; id <= p.last && len(text) <= frameMax {
-			p.before.Add(1)
-			p.confirmed.Add(1)
-			continue
-		}
-		body := text
-		if !p.raw {
-			message = amqp.AppendData(append(message[:0], p.sections...), text)
-			body = message
-		}
-		if err := p.sendOne(pub, id, body); err != nil {
-			return err
-		}
-		if lines.drained() {
-			if err := pub.Flush(); err != nil {
+	for n := uint64(1); ; n++ {
+		if lines.drained() { // checking ctx for every line would cost 10 %
+			if err := cmp.Or(ctx.Err(), p.each((*outlet).Flush)); err != nil {
 				return err
 			}
+		}
+		text, err := lines.next()
+		switch {
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil:
+			return terminal.Fail(terminal.Failed, "can't read the input at line %d: %w", n, err)
+		case len(text) > frameMax:
+			return tooLarge(n, client.ErrTooLarge)
+		case n == 1 && !p.json && isRecord(text):
+			fmt.Fprintln(p.notes, "note: each line of JSON becomes a body; --json publishes the messages that the lines describe")
+		}
+		key, text, err := p.cutKey(text)
+		if err == nil {
+			message, err = p.encode(message[:0], text)
+		}
+		if err != nil {
+			return terminal.Fail(terminal.Failed, "can't publish line %d: %w", n, err)
+		}
+		if err := p.sendLine(ctx, n, key, message); err != nil {
+			return err
 		}
 	}
 }
 
-// offset returns the first line's publishing id minus one.
-func (p *publishRun) offset() uint64 {
-	if p.resume {
-		return 0
+func (p *publishRun) sendLine(ctx context.Context, n uint64, key string, message []byte) error {
+	out, err := p.outletFor(ctx, key)
+	if err != nil {
+		return err
 	}
-	return p.last
+	id := out.base + n
+	if id <= out.stored {
+		p.sent.Add(1)
+		p.before.Add(1)
+		p.confirmed.Add(1)
+		return nil
+	}
+	before := out.newest.Swap(id)
+	p.sent.Add(1)
+	err = p.sendOne(out.ReliablePublisher, id, message)
+	if errors.Is(err, client.ErrTooLarge) && out.Err() == nil {
+		p.sent.Store(n - 1) // it was counted, but not sent
+		out.newest.Store(before)
+		return tooLarge(n, err)
+	}
+	return err
+}
+
+func tooLarge(line uint64, err error) error {
+	return terminal.Fail(terminal.Failed, "line %d does not fit into a frame: %w", line, err).Suggest("shorter lines, or a higher stream.frame_max on the nodes")
+}
+
+func (p *publishRun) outletFor(ctx context.Context, key string) (*outlet, error) {
+	outlets := p.declared()
+	if key == "" {
+		return outlets[0], nil
+	}
+	partition, err := p.router.partition(ctx, key)
+	if err != nil {
+		return nil, p.access.Problem(err, p.stream)
+	}
+	i := slices.IndexFunc(outlets, func(out *outlet) bool { return out.stream == partition })
+	if i < 0 {
+		return nil, terminal.Fail(terminal.Conflict, "the partition %q was added after the command had started", partition)
+	}
+	return outlets[i], nil
 }
 
 func (o *publishOptions) sendOne(pub *client.ReliablePublisher, id uint64, message []byte) error {
@@ -332,7 +431,7 @@ func (o *publishOptions) sendOne(pub *client.ReliablePublisher, id uint64, messa
 func (p *publishRun) explainFailure(ctx context.Context, err error, result published) error {
 	var b, waited *terminal.Problem
 	so := p.confirmedLines(result)
-	unanswered := p.pub.Load() == nil && errors.Is(err, net.ErrClosed) // the handshake timed out
+	unanswered := p.declared() == nil && errors.Is(err, net.ErrClosed) // the handshake timed out
 	switch {
 	case errors.As(context.Cause(ctx), &waited) && !unanswered:
 		b = waited.Because(so).Suggest("millrace replica list "+terminal.ShellWord(p.stream)+"    which replicas are there", "--timeout 5m    wait longer")
@@ -342,7 +441,7 @@ func (p *publishRun) explainFailure(ctx context.Context, err error, result publi
 		b = terminal.Fail(terminal.Conflict, "another publisher has taken over the name %q", p.name).Because(so)
 	default:
 		b = terminal.Explain(p.access.Problem(err, p.stream))
-		if p.pub.Load() != nil {
+		if p.declared() != nil {
 			b.Because(so)
 		}
 	}
@@ -354,11 +453,12 @@ func (p *publishRun) explainFailure(ctx context.Context, err error, result publi
 
 // confirmedLines says which lines are stored for certain.
 func (p *publishRun) confirmedLines(result published) string {
-	pub := p.pub.Load()
-	if pub == nil {
-		return "no line was sent"
+	upTo := result.Messages
+	for _, out := range p.declared() {
+		if settled := out.SettledUpTo(); settled < out.newest.Load() {
+			upTo = min(upTo, settled-min(out.base, settled))
+		}
 	}
-	upTo := min(pub.SettledUpTo()-min(p.offset(), pub.SettledUpTo()), result.Messages)
 	text := fmt.Sprintf("lines 1 to %d are confirmed", upTo)
 	if result.Refused > 0 {
 		text += fmt.Sprintf(", except %d that were refused", result.Refused)

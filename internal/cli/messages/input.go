@@ -1,0 +1,95 @@
+package messages
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/millrace/millrace/internal/usertext"
+	"github.com/millrace/millrace/wire/amqp"
+)
+
+// This file turns a line of the input into a routing key and a message.
+
+// cutKey returns a line's routing key, and the part of the line that is the message.
+func (o *publishOptions) cutKey(line []byte) (key string, rest []byte, err error) {
+	switch {
+	case o.routingSeparator != "":
+		before, after, found := bytes.Cut(line, []byte(o.routingSeparator))
+		if !found || len(before) == 0 {
+			return "", nil, fmt.Errorf("it does not start with a key and %q", o.routingSeparator)
+		}
+		return string(before), after, nil
+	case o.routingField != "":
+		key, err = fieldOf(line, o.routingField)
+	}
+	return key, line, err
+}
+
+// fieldOf returns a text or a number from a JSON object. Dots in path lead into inner objects,
+// unless a field has them in its name.
+func fieldOf(line []byte, path string) (string, error) {
+	var object map[string]any
+	if err := decodeLine(line, &object); err != nil {
+		return "", err
+	}
+	for rest := path; object != nil; {
+		if number, ok := object[rest].(json.Number); ok {
+			return number.String(), nil
+		}
+		if text, _ := object[rest].(string); text != "" {
+			return text, nil
+		}
+		var outer string
+		outer, rest, _ = strings.Cut(rest, ".")
+		object, _ = object[outer].(map[string]any)
+	}
+	return "", fmt.Errorf("it has no text or number in the field %q", path)
+}
+
+// encode appends a line's message to dst.
+func (o *publishOptions) encode(dst, line []byte) ([]byte, error) {
+	switch {
+	case !o.json && o.raw:
+		return append(dst, line...), nil
+	case !o.json:
+		return amqp.AppendData(append(dst, o.sections...), line), nil
+	}
+	var r record
+	if err := decodeLine(line, &r); err != nil {
+		return nil, err
+	}
+	if !o.raw {
+		return amqp.AppendMessage(dst, &r.Message)
+	}
+	if (r.Text == nil) == (r.Binary == nil) || r.Value != nil || r.Properties != (amqp.Properties{}) || len(r.Annotations)+len(r.ApplicationProperties) > 0 {
+		return nil, errors.New("a raw message has body or body_base64, and no properties; give --raw to both consume and publish, or to neither")
+	}
+	return append(dst, r.Bytes()...), nil
+}
+
+// decodeLine reads one JSON object. It refuses what package json would drop or replace in silence.
+func decodeLine(line []byte, into any) error {
+	line = bytes.TrimSpace(bytes.TrimPrefix(line, []byte(usertext.ByteOrderMark)))
+	switch {
+	case len(line) == 0:
+		return errors.New("it is empty")
+	case line[0] != '{' || !json.Valid(line):
+		return errors.New("it is not one JSON object; jq -c puts each object on one line")
+	case !utf8.Valid(line) || usertext.HalfCharacter(line) >= 0:
+		return errors.New("it has text that is not UTF-8")
+	}
+	d := json.NewDecoder(bytes.NewReader(line))
+	d.UseNumber()
+	d.DisallowUnknownFields()
+	return d.Decode(into)
+}
+
+// isRecord reports whether a line looks like the JSON of consume.
+func isRecord(line []byte) bool {
+	var r record
+	return decodeLine(line, &r) == nil && r.Timestamp != 0
+}
