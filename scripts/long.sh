@@ -46,6 +46,7 @@ step bench-peers make bench-peers
 step bench-release make bench-peers ROWS=release ROUNDS=5 TIME=3s
 step bench-cluster make bench-peers ROWS=cluster ROUNDS=1
 step bench-amqp env RABBITMQ="${RABBITMQ:-$PWD/build/rabbitmq}" AMQP_ROUNDS=5 go -C integration/goclient test -run '^TestAMQPSpeed$' -count 1 -v # needs micromamba
+step bench-client go test ./client -run '^$' -bench '^BenchmarkClient_Send$' -benchtime 5s
 step mirror-speed mirrors "${RABBITMQ:-$PWD/build/rabbitmq}" '^TestMirrorSpeed_' MIRROR_MB="${MIRROR_MB:-1000,10000}" MIRROR_STREAMS="${MIRROR_STREAMS:-1000}"
 step bench-tls make bench OF=tls
 step bench-tracking make bench OF=tracking
