@@ -1,0 +1,49 @@
+package client
+
+import (
+	"context"
+	"testing"
+
+	"github.com/millrace/millrace/wire"
+)
+
+// Two chunks are queued, and something happens after the first. A member of a group must then leave
+// the second to its successor. A consumer without a name resumes after both, so it must handle both.
+func TestReader_queuedChunks(t *testing.T) {
+	for _, c := range []struct {
+		what, name string
+		event      func(*reader, *Consumer)
+		handled    int
+	}{
+		{"nothing", "app", func(*reader, *Consumer) {}, 2},
+		{"the turn ends", "app", func(r *reader, _ *Consumer) { r.update(t.Context(), false) }, 1},
+		{"the connection breaks", "app", func(_ *reader, s *Consumer) { s.conn.Abort() }, 1},
+		{"the connection breaks", "", func(_ *reader, s *Consumer) { s.conn.Abort() }, 2},
+	} {
+		server := newFakeServer(t)
+		for range 2 {
+			server.stream("s").append([]byte{0, 0, 0, 1, 'x'}, 1)
+		}
+		work := make(chan received, 2)
+		r := &reader{stream: "s", name: c.name, work: work}
+		r.active.Store(true)
+		subscription, err := server.dial(nil).Subscribe(t.Context(), ConsumerConfig{
+			Stream: "s", Offset: wire.FromOffset(0), Deliver: func(d *Delivery) { r.enqueue(t.Context(), d) },
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		handled := 0
+		for _, queued := range []received{receive(t, work, "chunk"), receive(t, work, "chunk")} {
+			if queued.delivery.Header.BaseOffset == 1 {
+				c.event(r, subscription)
+			}
+			if err := r.handleChunk(t.Context(), queued, func(context.Context, Message) error { handled++; return nil }); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if handled != c.handled {
+			t.Errorf("name %q, %s: %d messages were handled, want %d", c.name, c.what, handled, c.handled)
+		}
+	}
+}
