@@ -56,26 +56,28 @@ func (f *fromRabbit) follow(ctx context.Context) (err error) {
 	defer pool.release(f.conn)
 	// Offsets may lag behind the messages after a crash, so the position can be the lower one.
 	f.read, f.stored = min(f.tail.position, f.tail.anchor()), map[string]replication.TrackingChange{}
+	due := time.NewTimer(0)
+	defer due.Stop()
 	for {
-		if err := f.receive(ctx); !errors.Is(err, errOverflow) {
+		if err := f.receive(ctx, due); !errors.Is(err, errOverflow) {
 			return err
 		}
-		if !f.wait(ctx, rand.N(retryMin)) {
+		select {
+		case <-time.After(rand.N(retryMin)):
+		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
 }
 
-// receive copies what one subscription brings.
-func (f *fromRabbit) receive(ctx context.Context) error {
+// receive copies what one subscription brings, and compares when that is due.
+func (f *fromRabbit) receive(ctx context.Context, due *time.Timer) error {
 	s, err := f.source.rabbit.subscribe(ctx, f.conn, f.stream.Name, f.read)
 	if err != nil {
 		return err
 	}
 	defer s.close(ctx, f.conn)
 	f.heardAt = time.Now()
-	due := time.NewTimer(0)
-	defer due.Stop()
 	for {
 		compares, committed := true, (<-chan struct{})(nil)
 		if c := f.tail.committing; c != nil {
@@ -95,6 +97,7 @@ func (f *fromRabbit) receive(ctx context.Context) error {
 			if err := f.compare(ctx); err != nil {
 				return err
 			}
+			due.Reset(compareBehindEvery)
 		}
 		if err := f.drain(ctx, s); err != nil {
 			return err
@@ -102,9 +105,7 @@ func (f *fromRabbit) receive(ctx context.Context) error {
 		switch {
 		case len(f.goals) > 0 && time.Since(f.heardAt) > silentMax:
 			return sourceFailed(fmt.Errorf("it has sent nothing from offset %d on for %v", f.read, silentMax))
-		case compares && len(f.goals) > 0:
-			due.Reset(compareBehindEvery)
-		case compares:
+		case compares && len(f.goals) == 0:
 			due.Reset(compareEvery - rand.N(compareEvery/4))
 		}
 	}
