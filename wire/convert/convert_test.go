@@ -246,6 +246,16 @@ func FuzzAppend(f *testing.F) {
 	})
 }
 
+func TestRead_largeHeadersStayInTheBody(t *testing.T) {
+	// The header is an array of a million zeros, each of which takes no byte here and nine in a table.
+	message := append(unhex(t, `005374 c10e02 a101 "h" f0 00000005 00100000 44 005375 b0 00100000`), make([]byte, 1<<20)...)
+	var d Delivery
+	d.Read(message, "s", 7)
+	if len(d.Properties.Headers) > 100 || !bytes.Equal(d.Body, message) || string(d.Properties.Type) != typeEncoded {
+		t.Errorf("%d bytes of headers, %d of the body, and the type %q", len(d.Properties.Headers), len(d.Body), d.Properties.Type)
+	}
+}
+
 func FuzzRead(f *testing.F) {
 	f.Add(Append(nil, nil, nil, full(), []byte("body")))
 	f.Add(unhex(f, "005374 c10902 a100 e004 02 50 0102 005375 a00168 005375 a00169"))

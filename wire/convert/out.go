@@ -13,6 +13,8 @@ const (
 	// spareValues is how many more values a message may have than bytes. An array of nulls can
 	// claim four billion values in ten bytes.
 	spareValues = 4096
+	// headersBytesMax is the size of the largest frame, and headers can't be split.
+	headersBytesMax = 128 << 10
 	// keptBytesMax bounds each buffer that a Delivery keeps after a large message.
 	keptBytesMax = 64 << 10
 )
@@ -30,12 +32,17 @@ type Delivery struct {
 
 // Read converts a message of a stream. The fields point into the message and into d's own
 // memory, and are valid until the next call. Bytes that are not AMQP 1.0 become the body.
+// So does a message whose headers fit no frame, with the type amqp-1.0.
 func (d *Delivery) Read(message []byte, stream string, offset uint64) {
 	var s sections
 	d.reset(len(message), stream, offset)
 	if !s.cut(message) || !d.convert(&s) {
+		tooLarge := len(d.headers) > headersBytesMax
 		d.reset(0, stream, offset)
 		d.Body = message
+		if tooLarge {
+			d.Properties.Type = d.keep(append(d.texts, typeEncoded...))
+		}
 	}
 	d.Properties.Headers = d.headers
 }
@@ -82,8 +89,11 @@ func (d *Delivery) convert(s *sections) (ok bool) {
 	d.readHeader(s.header.items())
 	d.readProperties(s.properties.items())
 	d.readBody(s)
-	return d.values >= 0
+	return d.goesOn()
 }
+
+// goesOn reports whether the conversion has not failed so far.
+func (d *Delivery) goesOn() bool { return d.values >= 0 && len(d.headers) <= headersBytesMax }
 
 func (d *Delivery) readAnnotation(name []byte, v value) {
 	switch p := &d.Properties; string(name) {
@@ -237,7 +247,8 @@ func (d *Delivery) putHeader(name []byte, v value) {
 
 // putField appends a field to a table, unless no table can have its name.
 func (d *Delivery) putField(name []byte, v value, depth int) {
-	if d.values--; short(name) != nil {
+	d.values--
+	if short(name) != nil && d.goesOn() {
 		d.headers = amqp091.AppendName(d.headers, name)
 		d.putValue(v, depth)
 	}
@@ -291,7 +302,7 @@ func (d *Delivery) putCompound(v value, depth int) {
 		kind = amqp091.Nested
 	}
 	d.headers, start = amqp091.BeginValue(d.headers, kind)
-	for it.more() && d.values >= 0 {
+	for it.more() && d.goesOn() {
 		if kind == amqp091.Nested {
 			d.putField(it.next().text(), it.next(), depth+1)
 		} else {
