@@ -329,7 +329,7 @@ func (c *UndeleteStreams) undelete(e *edit) *Refusal {
 			continue
 		}
 		if r := e.rebind(&d); r != nil {
-			return r
+			return &Refusal{Code: r.Code, Text: r.Text + "; remove bindings, or undelete the stream under a new name, which leaves its own out"}
 		}
 	}
 	if c.Super != "" {

@@ -102,6 +102,23 @@ func TestRouter_betweenExchanges(t *testing.T) {
 	w.routes("super", "k.2", "")
 }
 
+func TestRouter_boundsItsWork(t *testing.T) {
+	w := newRouting(t, "a")
+	for i := range 64 { // each pattern has its own branch, which fits a long key in many ways
+		branch := strings.NewReplacer("0", "k.", "1", "*.").Replace(fmt.Sprintf("%06b", i))
+		w.bind("amq.topic", branch+"#."+strings.Repeat("*.", 30)+"end", "a")
+	}
+	var r Router
+	for range 2 {
+		if _, err := r.Route(w.state, "/", "amq.topic", strings.Repeat("k.", 126)+"end"); !errors.Is(err, ErrLimit) {
+			t.Errorf("a long key: %v", err)
+		}
+	}
+	if streams, err := r.Route(w.state, "/", "amq.topic", strings.Repeat("k.", 36)+"end"); err != nil || len(streams) != 1 {
+		t.Errorf("a shorter key reaches %d streams: %v", len(streams), err)
+	}
+}
+
 func TestExchanges_autoDelete(t *testing.T) {
 	w := newRouting(t, "a", "b")
 	for _, name := range []string{"outer", "inner", "unused"} {
@@ -151,7 +168,10 @@ func TestExchanges_undelete(t *testing.T) {
 }
 
 func TestExchanges_limits(t *testing.T) {
-	w := newRouting(t, "a")
+	w := newRouting(t, "a", "gone")
+	w.bind("amq.direct", "k", "gone")
+	gone := w.get("gone")
+	w.ok(&DeleteStreams{Streams: []OldStream{{"/", "gone", gone.Incarnation}}, KeepMillis: 1})
 	full := make([]Binding, BindingsMax)
 	for i := range full {
 		full[i] = Binding{Key: fmt.Sprintf("%05d", i), To: "a"}
@@ -170,6 +190,10 @@ func TestExchanges_limits(t *testing.T) {
 	}
 	if err := w.do(&Bind{"/", "amq.topic", Binding{Key: "l", To: "a"}}).Err(); !errors.Is(err, ErrLimit) {
 		t.Errorf("a full virtual host: %v", err)
+	}
+	undelete := &UndeleteStreams{Streams: []Deletion{{gone.Incarnation, gone.Epoch}}}
+	if err := w.do(undelete).Err(); !errors.Is(err, ErrLimit) || !strings.Contains(err.Error(), "under a new name") {
+		t.Errorf("an undelete without room for its binding: %v", err)
 	}
 }
 

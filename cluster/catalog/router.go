@@ -6,6 +6,11 @@ import (
 	"strings"
 )
 
+// TopicStepsMax bounds the work of matching one message, in all the topic exchanges that it passes.
+// A step tries one word of the key against all patterns that begin alike. Only many long patterns
+// with wildcards, together with a long key, come near it.
+const TopicStepsMax = 100_000
+
 // A Router finds the streams that get a message. The zero value is ready. It keeps its working
 // memory and its last answer between calls, so only one goroutine may use it.
 type Router struct {
@@ -42,8 +47,14 @@ func (r *Router) Route(s *State, vhost, exchange, key string) ([]*Stream, error)
 	}
 	r.visited = append(r.visited[:0], x)
 	clear(r.seen)
+	r.topic.steps = 0
 	for i := 0; i < len(r.visited); i++ {
 		r.visit(r.visited[i])
+		if r.topic.steps > TopicStepsMax {
+			r.state = nil
+			return nil, refuse(ErrLimit, "matching the routing key in exchange %q takes more than %d steps: use fewer words, or fewer patterns with wildcards",
+				r.visited[i].Name, TopicStepsMax)
+		}
 	}
 	slices.SortFunc(r.streams, func(a, b *Stream) int { return strings.Compare(a.Name, b.Name) })
 	r.streams = slices.Compact(r.streams)
@@ -140,6 +151,7 @@ func (k keyRange) split(word string) (ending []Binding, longer keyRange) {
 // Trying each way to spread the words over several "#" would take exponential time. The matcher
 // instead enters each range of patterns at most once for each position in the key.
 type topicMatcher struct {
+	steps   int // beyond TopicStepsMax, the matches are incomplete
 	words   []string
 	matches [][]Binding
 	// entered has the lowest position at which a "#" has begun, by the index of the first pattern of
@@ -166,9 +178,10 @@ func (m *topicMatcher) match(bindings []Binding, key string) [][]Binding {
 
 // walk matches the rest of the patterns in k against the words from a position on.
 func (m *topicMatcher) walk(k keyRange, at int) {
-	if len(k.bindings) == 0 {
+	if len(k.bindings) == 0 || m.steps > TopicStepsMax {
 		return
 	}
+	m.steps++
 	if at < len(m.words) {
 		if word := m.words[at]; word != "*" && word != "#" {
 			m.step(k, word, at+1)
