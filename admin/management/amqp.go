@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/wire/convert"
 )
 
@@ -20,14 +21,14 @@ type message struct {
 }
 
 // encode returns the message as the AMQP port would store it, and its filter value.
-func (m *message) encode(exchange, user string) (encoded []byte, filter string, err error) {
+func (m *message) encode(exchange string, user logins.Identity) (encoded []byte, filter string, err error) {
 	payload, err := m.payload()
 	if err != nil {
 		return nil, "", err
 	}
 	p, err := convert.PropertiesOf(m.givenProperties())
-	if err == nil && p.UserID != nil && string(p.UserID) != user {
-		err = fmt.Errorf("property user_id is %q, but the user is %q", p.UserID, user)
+	if err == nil && p.UserID != nil && !user.Is(string(p.UserID)) {
+		err = fmt.Errorf("property user_id is %q, but the user is %q", p.UserID, user.Name)
 	}
 	if err != nil {
 		return nil, "", fmt.Errorf("%w: %w", catalog.ErrBadArgument, err)

@@ -43,6 +43,9 @@ type nodeFigures struct {
 	Published   uint64       `json:"published"`
 	Confirmed   uint64       `json:"confirmed"`
 	Delivered   uint64       `json:"delivered"`
+	// The catalog does not have the AMQP addresses.
+	AMQP    string `json:"amqp,omitempty"`
+	AMQPTLS string `json:"amqp_tls,omitempty"`
 }
 
 // figures returns the figures of the nodes that answer. Nodes of release 0.1 don't.
@@ -51,7 +54,18 @@ func (n nodes) figures(r *admin.Request) (admin.Across[nodeFigures], error) {
 	return admin.AskAll(n.Server.Peers, r, nodeFiguresPath, []nodeFigures{{
 		Health: status.Health, Disk: status.Disk, UptimeMS: time.Since(status.Started).Milliseconds(), PID: os.Getpid(), Processors: runtime.NumCPU(),
 		Connections: traffic.Connections, Published: traffic.Published, Confirmed: traffic.Confirmed, Delivered: traffic.Delivered,
+		AMQP: listening(n.Config.AMQPAddr, status.Addresses.AMQP), AMQPTLS: listening(n.Config.AMQPTLSAddr, status.Addresses.AMQPTLS),
 	}})
+}
+
+// listening returns the configured host, or :: for all, with the port that the node has taken.
+func listening(configured, taken string) string {
+	host, _ := splitAddress(configured)
+	_, port := splitAddress(taken)
+	if port == 0 {
+		return ""
+	}
+	return net.JoinHostPort(cmp.Or(host, "::"), strconv.Itoa(port))
 }
 
 func (n nodes) list(r *admin.Request) (list []object, err error) {
@@ -154,15 +168,22 @@ func (n nodes) overview(r *admin.Request) ([]object, error) {
 			published, confirmed, delivered = published+f.Published, confirmed+f.Confirmed, delivered+f.Delivered
 		}
 		o["message_stats"] = object{"publish": published, "confirm": confirmed, "deliver_get": delivered}
-		o["listeners"] = listeners(r.View)
+		o["listeners"] = listeners(r.View, figures.Items)
 	}
 	return []object{o}, cmp.Or(streamsErr, exchangesErr, err)
 }
 
-func listeners(view *catalog.State) []object {
+// listeners lists the stream ports of all nodes, and the AMQP ports of those that have answered.
+func listeners(view *catalog.State, answers []nodeFigures) []object {
 	list := []object{}
 	for node := range view.Nodes() {
-		for _, l := range [][2]string{{"stream", node.Stream}, {"stream/ssl", node.StreamTLS}} {
+		ports := [][2]string{{"stream", node.Stream}, {"stream/ssl", node.StreamTLS}}
+		for _, f := range answers {
+			if f.Health.Node == string(node.ID) {
+				ports = append(ports, [2]string{"amqp", f.AMQP}, [2]string{"amqp/ssl", f.AMQPTLS})
+			}
+		}
+		for _, l := range ports {
 			if host, port := splitAddress(l[1]); port != 0 {
 				list = append(list, object{"node": nodeName(view, string(node.ID)), "protocol": l[0], "ip_address": host, "port": port})
 			}

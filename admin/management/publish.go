@@ -45,7 +45,7 @@ func (m messages) publish(r *admin.Request) (any, error) {
 	for _, stream := range streams {
 		names = append(names, stream.Name)
 	}
-	encoded, filter, err := body.encode(exchange, r.User)
+	encoded, filter, err := body.encode(exchange, r.Identity)
 	if err := cmp.Or(routeErr, rules.RequireKey(catalog.Write, exchange, body.RoutingKey), rules.Require(catalog.Write, names...), err); err != nil {
 		return nil, err
 	}

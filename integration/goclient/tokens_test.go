@@ -2,7 +2,9 @@ package goclient
 
 import (
 	"errors"
+	"io"
 	"net"
+	"net/http"
 	"strconv"
 	"strings"
 	"testing"
@@ -63,7 +65,7 @@ func TestTokens(t *testing.T) {
 	declare(t, env, "b")
 	for name, test := range map[string]func(*testing.T){
 		"stream client": n.streamClient, "scopes": n.scopes, "refusals": n.refusals, "renewal and expiry": n.renewalAndExpiry,
-		"fewer scopes": n.fewerScopes,
+		"fewer scopes": n.fewerScopes, "management": n.management,
 	} {
 		t.Run(name, test)
 	}
@@ -109,6 +111,26 @@ func (n tokenNode) scopes(t *testing.T) {
 	}
 	if own, other := sendOne(t, conn, "", "a", amqp.Publishing{UserId: "oauth:guest"}), sendOne(t, conn, "", "a", amqp.Publishing{UserId: "bob"}); own != 0 || other != amqp.PreconditionFailed {
 		t.Errorf("user_id gives %d for the own name, and %d for another", own, other)
+	}
+}
+
+func (n tokenNode) management(t *testing.T) {
+	call := func(method, path, body string) string {
+		request := must(http.NewRequest(method, n.Management+"/api/"+path, strings.NewReader(body)))
+		request.Header.Set("Authorization", "Bearer "+n.issuer.Token("ann", "write:*/* tag:monitoring"))
+		answer := must(http.DefaultClient.Do(request))
+		defer answer.Body.Close()
+		return string(must(io.ReadAll(answer.Body)))
+	}
+	for user, routed := range map[string]bool{"ann": true, "oauth:ann": true, "bob": false} {
+		message := `{"routing_key": "a", "payload": "", "payload_encoding": "string", "properties": {"user_id": "` + user + `"}}`
+		if answer := call("POST", "exchanges/%2F/amq.default/publish", message); strings.Contains(answer, `"routed":true`) != routed {
+			t.Errorf("user_id %s: %s", user, answer)
+		}
+	}
+	_, port, _ := net.SplitHostPort(n.AMQP)
+	if answer := call("GET", "overview", ""); !strings.Contains(answer, `"port":`+port+`,"protocol":"amqp"`) || strings.Contains(answer, "amqp/ssl") {
+		t.Errorf("the overview has other listeners: %s", answer)
 	}
 }
 
