@@ -121,10 +121,13 @@ func (t *Quotas) Connect(view *catalog.State, user, vhost string, remote func() 
 		}
 		return nil
 	})
-	_, local := view.User(user) // a token's user is not
+	_, local := view.User(user) // false for a token's user
 	if most := shareOf(t.connectionsMax); err == nil && !userLimited && (view.UserCount() > 1 || !local) && here.Connections > int64(most) {
-		err = fmt.Errorf("%w: user %q has %d of the node's connections (stream.connections is %d), and the rest is for other users; %s of its own lifts this",
-			ErrQuota, user, most, t.connectionsMax, catalog.MaxConnections)
+		err = fmt.Errorf("%w: user %q has %d of the node's connections (stream.connections is %d), and the rest is for other users",
+			ErrQuota, user, most, t.connectionsMax)
+		if local {
+			err = fmt.Errorf("%w; %s of its own lifts this", err, catalog.MaxConnections)
+		}
 	}
 	if err != nil {
 		c.release()
@@ -167,7 +170,7 @@ func (c *QuotaUse) ReserveChannel(view *catalog.State) error {
 	most, limited := limitOfUser(view, c.userName, catalog.MaxChannels)
 	return c.check(here, limited, func(n QuotaCounts) error {
 		if limited && n.Channels > most {
-			return fmt.Errorf("%w: user %q may have %d publishers and subscriptions (%s)", ErrQuota, c.userName, most, catalog.MaxChannels)
+			return fmt.Errorf("%w: user %q may have %d publishers, subscriptions and AMQP channels (%s)", ErrQuota, c.userName, most, catalog.MaxChannels)
 		}
 		return nil
 	})

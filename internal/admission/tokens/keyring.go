@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// reloadPause is the least time between two loads. A token with a new key waits that long at most.
+	// reloadPause is the least time between two loads. A token with a new key may wait that long, and
+	// then for the load.
 	reloadPause = 2 * time.Second
 	// refreshEvery bounds how long a key is accepted after the issuer has withdrawn it.
 	refreshEvery = time.Minute
