@@ -274,3 +274,72 @@ func TestAMQP_acksPushOutNoMessage(t *testing.T) {
 		p.wantDeliveries("50:new")
 	})
 }
+
+func TestAMQP_requeuedMessagesAreNotPassed(t *testing.T) {
+	ack := func(tag uint64) amqp091.Method { return &amqp091.BasicAck{DeliveryTag: tag} }
+	requeue := func(tag uint64) amqp091.Method { return &amqp091.BasicReject{DeliveryTag: tag, Requeue: true} }
+	for name, settlements := range map[string][]amqp091.Method{
+		"the last is finished first":      {ack(1), ack(5), requeue(2), requeue(3), requeue(4)},
+		"the last is finished later":      {ack(1), requeue(2), requeue(3), requeue(4), ack(5)},
+		"one ack covers all that is left": {requeue(2), &amqp091.BasicAck{Multiple: true}},
+	} {
+		inTime(t, name, func(t *testing.T) {
+			p := filled(t, serve(t, nil))
+			p.consume("s", "app", 9, "x-stream-offset", "first", automaticTracking, true)
+			p.wantDeliveries("0:a", "1:b", "2:c", "3:d", "4:e")
+			p.send(1, settlements...)
+			p.cancel("app")
+			p.consume("s", "app", 9, automaticTracking, true)
+			p.wantDeliveries("1:b", "2:c", "3:d", "4:e")
+		})
+	}
+}
+
+func TestAMQP_closeWaitsForAcksAfterACancel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		h.agree(t)
+		p := filled(t, h)
+		p.consume("s", "app", 1, "x-stream-offset", "first", automaticTracking, true)
+		p.wantDeliveries("0:a")
+		p.cancel("app")
+		h.replica(t, "s").pause(true)
+		p.send(1, &amqp091.BasicAck{DeliveryTag: 1}, &amqp091.ChannelClose{})
+		p.wantSilence()
+		h.replica(t, "s").pause(false)
+		want[*amqp091.ChannelCloseOK](p)
+		if _, known, _ := h.replica(t, "s").QueryOffset("app"); !known {
+			t.Error("the offset is not stored")
+		}
+	})
+}
+
+func TestAMQP_acksWithoutTheReadRightStoreNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := filled(t, h)
+		p.consume("s", "app", 1, "x-stream-offset", "first", automaticTracking, true)
+		p.wantDeliveries("0:a")
+		h.permit(t, "guest", "/", ".*", ".*", "")
+		want[*amqp091.BasicCancel](p)
+		p.send(1, &amqp091.BasicAck{DeliveryTag: 1})
+		p.wantSilence()
+		if _, known, _ := h.replica(t, "s").QueryOffset("app"); known {
+			t.Error("the offset is stored")
+		}
+	})
+}
+
+func TestAMQP_keepsFewArgumentsOfAConsumer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		var arguments []any
+		for i := range 500 {
+			arguments = append(arguments, fmt.Sprint(i), true)
+		}
+		filled(t, h).consume("s", "c", 1, arguments...)
+		if kept := len(h.broker.Connections()[0].Consumers[0].Properties); kept > 17 {
+			t.Errorf("%d arguments are kept", kept)
+		}
+	})
+}

@@ -1,12 +1,14 @@
 package broker_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/wire/amqp091"
@@ -251,5 +253,119 @@ func TestAMQP_alarmBlocksPublishers(t *testing.T) {
 			want[*amqp091.ConnectionUnblocked](p)
 			wantAck(p, uint64(i+1), false)
 		}
+	})
+}
+
+func TestAMQP_alarmOnTheLeadersNodeLosesNothing(t *testing.T) {
+	for name, before := range map[string]int{"before the first message": 0, "between two messages": 1} {
+		inTime(t, name, func(t *testing.T) {
+			n := serveTwo(t, nil)
+			n.created(t, "s")
+			n.wire.keepDeadlines()
+			p := n.openAMQP(t)
+			var wanted []string
+			for i := range 200 { // more frames than may be on their way
+				if i == before {
+					n.leader.broker.SetDiskAlarm(true)
+				}
+				p.publish("s", "m")
+				synctest.Wait()
+				wanted = append(wanted, fmt.Sprint(i, ":m"))
+			}
+			time.Sleep(2 * time.Minute)
+			n.leader.broker.SetDiskAlarm(false)
+			p.send(0, &amqp091.ConnectionClose{})
+			want[*amqp091.ConnectionCloseOK](p)
+			n.leader.wantStored(t, "s", wanted...)
+		})
+	}
+}
+
+func TestAMQP_stalledStreamLetsTheConnectionGoOn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := serveTwo(t, nil)
+		n.created(t, "s")
+		n.created(t, "other")
+		p := n.openAMQP(t).confirming()
+		n.replica(t, "s").hold()
+		var wanted []string
+		for i := range 200 { // more frames than may be on their way
+			p.publish("s", fmt.Sprint(i))
+			synctest.Wait()
+			wanted = append(wanted, fmt.Sprint(i, ":", i))
+		}
+		p.publish("other", "goes on")
+		n.leader.wantStored(t, "other", "0:goes on")
+		n.replica(t, "s").commit()
+		p.wantAcks(201)
+		n.leader.wantStored(t, "s", wanted...)
+	})
+}
+
+func TestAMQP_closedConnectionWaitsForABusyLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := serveTwo(t, nil)
+		n.created(t, "s")
+		p := n.openAMQP(t).confirming()
+		p.publish("s", "a")
+		wantAck(p, 1, false)
+		n.wire.refuse(3)
+		p.publish("s", "b")
+		synctest.Wait()
+		n.broker.CloseConnection(n.broker.Connections()[0].Name, "closed by admin")
+		wantAck(p, 2, false)
+	})
+}
+
+func TestAMQP_nodeThatCannotCatchUpAcksNoUnroutedMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := h.openAMQP(t).confirming()
+		h.lag(vhost("other"))
+		for tag := range uint64(2) {
+			p.publish("new", "a")
+			wantNack(p, tag+1)
+		}
+		h.catchesUp(t)
+		time.Sleep(time.Minute)
+		p.publish("new", "a")
+		wantAck(p, 3, false)
+	})
+}
+
+func TestAMQP_closeTellsOfLostMessages(t *testing.T) {
+	for name, lose := range map[string]func(*testing.T, *server){
+		"refused":      func(t *testing.T, h *server) { h.replica(t, "s").failOnce(replication.ErrBacklog) },
+		"still held":   func(t *testing.T, h *server) { h.depose(t, "s") },
+		"uncommitted":  func(t *testing.T, h *server) { h.replica(t, "s").hold() },
+		"route unsure": func(t *testing.T, h *server) { _ = h.DeleteStream(t.Context(), "/", "s", false); h.lag(vhost("other")) },
+	} {
+		inTime(t, name, func(t *testing.T) {
+			h := serve(t, nil)
+			p := h.openAMQP(t)
+			p.declare("s")
+			lose(t, h)
+			p.publish("s", "a")
+			p.send(0, &amqp091.ConnectionClose{})
+			p.wantClose(amqp091.InternalError, "may be lost")
+		})
+	}
+	inTime(t, "a nack has told it already", func(t *testing.T) {
+		h := serve(t, nil)
+		p := h.openAMQP(t).confirming()
+		p.declare("s")
+		h.replica(t, "s").failOnce(replication.ErrBacklog)
+		p.publish("s", "a")
+		wantNack(p, 1)
+		p.send(0, &amqp091.ConnectionClose{})
+		want[*amqp091.ConnectionCloseOK](p)
+	})
+}
+
+func TestAMQP_frameMaxBoundsMessages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := serve(t, func(c *broker.Config) { c.FrameMax = 4096 }).openAMQP(t)
+		p.publish("s", strings.Repeat("m", 4097))
+		p.wantException(406, "limit of 4096")
 	})
 }

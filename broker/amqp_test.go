@@ -5,6 +5,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/wire/amqp091"
 )
 
@@ -237,7 +239,7 @@ func TestAMQP_quotas(t *testing.T) {
 		}
 		p.openChannel(2)
 		p.send(3, &amqp091.ChannelOpen{})
-		p.wantClose(amqp091.NotAllowed, "max-channels")
+		p.wantClose(amqp091.NotAllowed, "AMQP channels (max-channels)")
 		h.openAMQP(t).openChannel(2)
 	})
 }
@@ -387,6 +389,87 @@ func TestAMQP_hostileClients(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestAMQP_budgetClosesTheHoarder: the hoarder keeps sending whole frames and small whole messages.
+func TestAMQP_budgetClosesTheHoarder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, func(c *broker.Config) { c.Memory = admission.NewBudget(8 << 20) })
+		consumer := h.openAMQP(t).confirming()
+		consumer.declare("s")
+		consumer.publish("s", make([]string, 250)...)
+		consumer.wantAcks(250)
+		consumer.consume("s", "c", 250, "x-stream-offset", "first")
+		for range 250 {
+			consumer.delivery()
+		}
+		time.Sleep(time.Hour)
+		consumer.send(1, &amqp091.BasicAck{DeliveryTag: 1})
+
+		hoarder, slow := h.openAMQP(t), h.openAMQP(t).confirming()
+		for id := uint16(2); id < 200; id++ {
+			hoarder.openChannel(id)
+		}
+		large := outgoing{body: strings.Repeat("m", 100<<10)}
+		var err error
+		for id := uint16(2); id < 200 && err == nil; id++ {
+			if id == 40 {
+				slow.write(large.on(1)[:50<<10])
+				time.Sleep(time.Second)
+			}
+			b := amqp091.AppendHeader(methods(id, &amqp091.BasicPublish{}), id, 1<<20, &amqp091.Properties{})
+			_, err = hoarder.Write(append(amqp091.AppendBody(b, id, []byte(large.body), 128<<10), outgoing{}.on(1)...))
+			synctest.Wait()
+		}
+		if err == nil {
+			t.Error("the hoarder is still there")
+		}
+		slow.write(large.on(1)[50<<10:])
+		slow.wantAcks(1)
+		consumer.cancel("c")
+	})
+}
+
+// outrun is a directory in which another client creates each stream a moment earlier, without arguments.
+type outrun struct{ *fakeNode }
+
+func (d outrun) CreateStream(ctx context.Context, request broker.CreateStream) error {
+	_ = d.fakeNode.CreateStream(ctx, broker.CreateStream{VHost: request.VHost, Name: request.Name})
+	return catalog.ErrStreamExists
+}
+
+func TestAMQP_loserOfTwoDeclarationsComparesArguments(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := newFakeNode(t, vfstest.NewMem(), "data")
+		p := startBroker(t, outrun{node}, node, nil).openAMQP(t)
+		p.declare("same")
+		p.send(1, streamQueue("other", "x-max-age", "1h"))
+		p.wantException(406, "max-age")
+	})
+}
+
+func TestAMQP_connectionsShareCatchingUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		var all []*amqpPeer
+		for range 10 {
+			all = append(all, h.openAMQP(t))
+		}
+		var entries atomic.Int64
+		h.mu.Lock()
+		h.catchingUp = func() { entries.Add(1); time.Sleep(time.Millisecond) }
+		h.mu.Unlock()
+		for _, p := range all {
+			p.send(1, &amqp091.QueueDeclare{Queue: "none", Passive: true})
+			synctest.Wait()
+		}
+		for _, p := range all {
+			p.wantException(404, "none")
+		}
+		if entries.Load() != 2 { // the first began before the other nine asked
+			t.Errorf("the node has caught up %d times", entries.Load())
+		}
+	})
 }
 
 // FuzzAMQP: no bytes on an open connection crash the node, hang it, or leave memory behind.

@@ -40,6 +40,7 @@ type Broker struct {
 	warnings       pace.Limiter
 	losses         pace.Limiter  // see Client.Lost
 	largeMetadata  chan struct{} // holds a token while a large Metadata request is handled
+	catchUps       catchUps
 	catalogChanged wait.Broadcast
 	behind         atomic.Pointer[replication.Behind]
 
@@ -74,7 +75,7 @@ func New(config Config, directory Directory, replicas Replicas, peers Peers, gua
 	config.UnconfirmedBytesNode = min(config.UnconfirmedBytesNode, config.Memory.Max()/2)
 	b := &Broker{
 		config: config, directory: directory,
-		logins: guard,
+		logins: guard, catchUps: catchUps{turn: make(chan struct{}, 1)},
 		admission: admission.NewControl(admission.ConnectionLimits{
 			Connections: config.Connections, ConnectionsPerAddress: config.ConnectionsPerAddress,
 			NewConnectionsPerAddress: config.NewConnectionsPerAddress,

@@ -37,8 +37,8 @@ type Client struct {
 	killed             func() // is called by Kill; may be nil
 }
 
-// Session speaks one protocol with one Client. Any goroutine may call the methods after Run, but
-// only does so once the client has entered a virtual host.
+// Session speaks one protocol with one Client. Any goroutine may call the methods other than Run,
+// but only does so once the client has entered a virtual host.
 type Session interface {
 	// Run serves the connection until it ends, kills the client, and returns the reason.
 	Run() error

@@ -1,9 +1,12 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/broker/route"
@@ -30,14 +33,37 @@ func (c *Client) InContact() bool {
 }
 
 // CatchUp waits until the catalog shows every change that any node has confirmed. It costs a raft entry.
+// The node's connections have one such entry on its way at a time, and those that wait share the next.
 func (c *Client) CatchUp() error {
 	if !c.InContact() {
 		return c.broker.router.Missing() // catching up would only time out
 	}
 	ctx, cancel := context.WithTimeout(c.broker.context, c.config.MetadataWait)
 	defer cancel()
+	shared := &c.broker.catchUps
+	before := shared.begun.Load()
+	select {
+	case shared.turn <- struct{}{}:
+		defer func() { <-shared.turn }()
+	case <-ctx.Done():
+		return fmt.Errorf("%w: %w", ErrMetadata, ctx.Err())
+	}
+	if shared.succeeded > before {
+		return nil
+	}
+	number := shared.begun.Add(1)
 	_, err := c.streams.currentView(ctx)
+	if err == nil {
+		shared.succeeded = number
+	}
 	return err
+}
+
+// catchUps numbers the attempts of Client.CatchUp on a node.
+type catchUps struct {
+	turn      chan struct{} // holds a token during an attempt
+	begun     atomic.Uint64
+	succeeded uint64 // the last attempt that did; guarded by turn
 }
 
 // AwaitElection waits a moment for the leader of a new stream.
@@ -143,9 +169,9 @@ func (c *Client) CountDeliveries(d Deliveries) {
 // CountPublishers changes the node's number of publishers.
 func (c *Client) CountPublishers(change int) { c.broker.stats.publishers.Add(int64(change)) }
 
-// MessageBytesMax is the size of the largest message, whatever the size of a frame is.
+// MessageBytesMax is the size of the largest message. A client of the stream port gets it in one frame.
 func (c *Client) MessageBytesMax() int {
-	return int(min(wire.FrameMaxCeiling, max(c.config.Memory.Max()/framePart, wire.FrameMaxDefault)))
+	return int(min(int64(cmp.Or(c.config.FrameMax, wire.FrameMaxCeiling)), max(c.config.Memory.Max()/framePart, wire.FrameMaxDefault)))
 }
 
 // Declare opens a publisher without a reference with a stream's leader, and returns the leader's
@@ -158,7 +184,9 @@ func (c *Client) Declare(stream chunk.Incarnation) (route.Publisher, chunk.Epoch
 	if now.Mirrored() {
 		return nil, 0, replication.ErrMirror
 	}
-	leader, err := c.streams.inBackground().leader(now.Name)
+	streams := c.streams.inBackground()
+	streams.waiter.Stopping = nil // a stopped connection still passes on what it has read
+	leader, err := streams.leader(now.Name)
 	if err != nil {
 		return nil, 0, err
 	}

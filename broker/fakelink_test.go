@@ -18,6 +18,7 @@ type fakeLink struct {
 	mu      sync.Mutex // guards all below
 	open    bool
 	holding bool          // answers, until the link is cut
+	expires bool          // requests time out at their deadlines
 	busy    int           // how many requests are refused for want of room
 	late    int           // how many requests time out before they are served
 	count   int           // of requests
@@ -28,7 +29,7 @@ type fakeLink struct {
 }
 
 func (l *fakeLink) Ask(
-	_ string, method broker.Method, body []byte, _ time.Time, done func(broker.Status, []byte, error),
+	_ string, method broker.Method, body []byte, deadline time.Time, done func(broker.Status, []byte, error),
 ) error {
 	l.mu.Lock()
 	defer l.mu.Unlock() // in the order asked
@@ -51,6 +52,9 @@ func (l *fakeLink) Ask(
 	l.methods[method]++
 	id := l.count
 	l.waiting[id] = done
+	if l.expires {
+		time.AfterFunc(time.Until(deadline), func() { l.expire(id) })
+	}
 	l.leader.ServePeer(entryNode, method, append([]byte(nil), body...), func(status broker.Status, answer []byte) {
 		go l.answer(id, status, answer)
 	})
@@ -72,6 +76,23 @@ func (l *fakeLink) answer(id int, status broker.Status, body []byte) {
 		l.heard++
 		l.mu.Unlock()
 	}
+}
+
+func (l *fakeLink) expire(id int) {
+	l.mu.Lock()
+	done := l.waiting[id]
+	delete(l.waiting, id)
+	l.mu.Unlock()
+	if done != nil {
+		done(0, nil, errors.New("no answer in time"))
+	}
+}
+
+// keepDeadlines lets later requests time out. It needs virtual time.
+func (l *fakeLink) keepDeadlines() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.expires = true
 }
 
 // answered tells whether the entry node has heard all answers.

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -31,7 +32,7 @@ const (
 	// filtersMax bounds the filter values of a consumer, as on the stream port.
 	filtersMax = 1024
 	// A consumer counts as consumerBytes of memory, and its arguments as a multiple of their size.
-	consumerBytes, argumentsWeight = 1 << 10, 4
+	consumerBytes, argumentsWeight = 2 << 10, 4
 )
 
 // consumer is one basic.consume.
@@ -239,19 +240,16 @@ func (s *session) settle(ch *channel, q settlement) error {
 	return nil
 }
 
-// endConsumers ends consumers at the client's wish. It waits for their stored offsets, because a
-// successor may ask another node where to go on.
+// endConsumers ends consumers at the client's wish. It waits for the connection's stored offsets,
+// because a successor may ask another node where to go on.
 func (s *session) endConsumers(consumers ...*consumer) {
-	var tracked []chunk.Incarnation
 	for _, c := range consumers {
 		if s.out.end(c, nil) {
 			c.unfollow()
 		}
-		if c.tracked {
-			tracked = append(tracked, c.stream.Incarnation)
-		}
 	}
-	s.client.AwaitStores(tracked...)
+	s.client.AwaitStores(slices.Collect(maps.Keys(s.stored))...)
+	clear(s.stored)
 }
 
 // cancel ends a consumer that can't go on, and tells the client. Any goroutine may call it.

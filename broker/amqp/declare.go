@@ -109,17 +109,21 @@ func (s *session) findStream(name string) (stream *catalog.Stream, err error) {
 func (s *session) createStream(q *amqp091.QueueDeclare) error {
 	queue := declare.Queue{Name: q.Queue, Durable: q.Durable, Exclusive: q.Exclusive, AutoDelete: q.AutoDelete, Arguments: convert.Arguments(q.Arguments)}
 	request, exists := broker.CreateStream{Name: q.Queue}, false
-	err := s.decide(func(r declare.Rules) (err error) {
+	decision := func(r declare.Rules) (err error) {
 		request.VHost, request.Creator = r.VHost, r.User
 		request.Arguments, exists, err = r.DeclareStream(queue)
 		return err
-	})
-	if err != nil || exists {
+	}
+	if err := s.decide(decision); err != nil || exists {
 		return err
 	}
 	ctx, cancel := s.client.RequestContext()
 	defer cancel()
-	if err := s.client.Directory().CreateStream(ctx, request); err != nil && !errors.Is(err, catalog.ErrStreamExists) {
+	err := s.client.Directory().CreateStream(ctx, request)
+	if errors.Is(err, catalog.ErrStreamExists) { // another client was faster, perhaps with other arguments
+		err = s.decide(decision)
+	}
+	if err != nil {
 		return err
 	}
 	s.client.AwaitElection(q.Queue)
@@ -158,9 +162,10 @@ func (s *session) declareExchange(q *amqp091.ExchangeDeclare) error {
 	x := declare.Exchange{
 		Name: q.Exchange, Type: q.Kind, Durable: q.Durable, AutoDelete: q.AutoDelete, Internal: q.Internal, Arguments: convert.Arguments(q.Arguments),
 	}
-	err := s.change(func(r declare.Rules) (catalog.Body, error) { return r.DeclareExchange(x) })
-	if errors.Is(err, catalog.ErrSuperStreamExists) { // another client was faster
-		return nil
+	decision := func(r declare.Rules) (catalog.Body, error) { return r.DeclareExchange(x) }
+	err := s.change(decision)
+	if errors.Is(err, catalog.ErrSuperStreamExists) { // another client was faster, perhaps with other arguments
+		return s.change(decision)
 	}
 	return err
 }

@@ -20,5 +20,6 @@
 //   - The node stores no message twice, and those of a connection reach a stream in order.
 //   - Nothing follows the frame that closes a channel or ends a consumer.
 //   - A consumer never has more unsettled deliveries than its prefetch count.
-//   - A stored offset never passes an unsettled delivery.
+//   - A stored offset never passes an unsettled delivery. It passes a requeued one only if the consumer goes on.
+//   - connection.close-ok says that all routed messages without a confirm are committed.
 package amqp

@@ -141,14 +141,16 @@ func (s *session) logIn() error {
 	return nil
 }
 
-// shownBytesMax bounds the part of a client's table that is kept for operators.
-const shownBytesMax = 4 << 10
+// These bound the part of a client's table that is kept for operators.
+const shownFieldsMax, shownBytesMax = 16, 4 << 10
 
 // shown returns the fields of a table as operators see them.
 func shown(table amqp091.Table) map[string]string {
 	var kept amqp091.Table
+	fields := 0
 	for name, value := range table.All() {
-		if len(kept)+len(name)+len(value.Data) <= shownBytesMax {
+		if fields < shownFieldsMax && len(kept)+len(name)+len(value.Data) <= shownBytesMax {
+			fields++
 			kept = kept.With(string(name), value)
 		}
 	}

@@ -23,6 +23,9 @@ const (
 	// answersWait is how long an outlet waits for the answers of a former leader. One that is alive
 	// has usually answered before its successor is known.
 	answersWait = time.Second
+	// probeEvery is how often an outlet checks a leader that answers nothing for an alarm. Two such
+	// periods are shorter than the time for which the leader's node keeps a batch during an alarm.
+	probeEvery = 20 * time.Second
 	// The pause between two attempts to reach a leader doubles from the first to the last.
 	retryFirst, retryLast = 5 * time.Millisecond, 100 * time.Millisecond
 )
@@ -30,11 +33,11 @@ const (
 // outlet takes one connection's messages to the leader of one stream.
 //
 // An AMQP client knows nothing of leaders, and can't be asked to declare a publisher again. So the
-// outlet does that itself, and holds the batches meanwhile. It does so on a goroutine of its own: the
-// connection's other streams and its consumers go on. Held batches count as unconfirmed, which
-// bounds them.
+// outlet does that itself, and holds the batches meanwhile. It also holds them while the link to the
+// leader is full, or the leader has an alarm. It does so on a goroutine of its own: the connection's
+// other streams and its consumers go on. Held batches count as unconfirmed, which bounds them.
 //
-// A batch that may be in a log is never sent again. It fails, and the client decides. But a leader
+// The outlet never resends a batch that may be in a log. That fails, and the client decides. But a leader
 // that hands over or stops returns the batches that it has not written, and those go to the next
 // leader. They are older than the held ones, so the outlet waits for the old leader's answers first.
 type outlet struct {
@@ -43,6 +46,7 @@ type outlet struct {
 	client  *broker.Client
 	out     *outbox
 	holders *sync.WaitGroup
+	atRisk  *atomic.Int64 // of the connection
 
 	open *parcel // is being filled; owned by the reader
 	sent uint64  // numbers the parcels; owned by the reader
@@ -50,7 +54,7 @@ type outlet struct {
 	published, confirmed, errored atomic.Uint64 // messages, for operators
 
 	mu      sync.Mutex // guards the fields below, and those of its leases
-	lease   *lease     // nil without a leader
+	lease   *lease     // the latest one; nil before the first
 	held    []*parcel  // by number
 	holding bool       // hold runs; the reader passes nothing on meanwhile
 	closed  bool
@@ -63,7 +67,13 @@ type lease struct {
 	ended    bool          // the leader has gone, even if the catalog does not show that yet
 	flying   int           // parcels without an answer
 	answered chan struct{} // gets a token when flying falls to 0
+	heard    bool          // an answer has come since the probe was set
+	probing  bool          // the probe is set
+	retired  bool          // renew has waited for its answers; owned by hold
+	closing  sync.Once
 }
+
+func (l *lease) close() { l.closing.Do(l.Close) }
 
 // parcel is a batch on its way, and the batch's Sink.
 type parcel struct {
@@ -72,6 +82,7 @@ type parcel struct {
 	name     string // of the stream
 	batch    *replication.Batch
 	receipts []receipt
+	untold   int64  // messages without a receipt
 	filters  []byte // the memory of batch.Filters
 	lease    *lease
 	until    time.Time // when it stops waiting for a leader; zero until it is first held
@@ -88,12 +99,15 @@ func (o *outlet) send(p *parcel) {
 		o.holdLocked(p)
 	}
 	o.mu.Unlock()
-	if direct {
-		p.pass()
+	if direct && !p.lease.TryPublish(p.batch) {
+		o.mu.Lock()
+		p.lease.leaveLocked()
+		o.holdLocked(p)
+		o.mu.Unlock()
 	}
 }
 
-// boardLocked gives a parcel the lease, if that is with the stream's present leader. pass must follow.
+// boardLocked gives a parcel the lease, if that is with the stream's present leader. The caller then publishes it.
 func (o *outlet) boardLocked(p *parcel, stream *catalog.Stream) bool {
 	l := o.lease
 	if l == nil || stream == nil || stream.Epoch != l.epoch || l.ended || l.Lost() {
@@ -101,7 +115,44 @@ func (o *outlet) boardLocked(p *parcel, stream *catalog.Stream) bool {
 	}
 	l.flying++
 	p.lease, p.batch.Unstored = l, false
+	o.setProbeLocked(l)
 	return true
+}
+
+func (l *lease) leaveLocked() {
+	l.flying--
+	if l.flying == 0 {
+		wait.Signal(l.answered)
+	}
+}
+
+func (o *outlet) setProbeLocked(l *lease) {
+	if !l.probing && l.flying > 0 && !l.ended && !o.closed {
+		l.probing, l.heard = true, false
+		time.AfterFunc(probeEvery, func() { o.probe(l) })
+	}
+}
+
+// probe ends a lease whose parcels wait on another node for an alarm. That node then returns them,
+// and the outlet holds them. They would otherwise time out there, with an unknown outcome.
+func (o *outlet) probe(l *lease) {
+	o.mu.Lock()
+	silent := !l.heard && l.flying > 0 && !l.ended && !o.closed
+	l.probing = false
+	o.setProbeLocked(l)
+	o.mu.Unlock()
+	if !silent {
+		return
+	}
+	switch publisher, _, err := o.client.Declare(o.stream); {
+	case err == nil:
+		publisher.Close()
+	case errors.Is(err, route.ErrAlarm):
+		o.mu.Lock()
+		l.ended = true
+		o.mu.Unlock()
+		l.close()
+	}
 }
 
 func (p *parcel) pass() {
@@ -131,6 +182,9 @@ func (o *outlet) hold() {
 			return
 		}
 		deadline := time.Now()
+		if errors.Is(err, route.ErrAlarm) || errors.Is(err, replication.ErrStarved) {
+			o.postpone(deadline.Add(holdMax))
+		}
 		if errors.Is(err, route.ErrStreamMissing) || errors.Is(err, replication.ErrMirror) || !o.sleep(pause, nil) {
 			deadline = deadline.Add(holdMax)
 		}
@@ -166,6 +220,15 @@ func (o *outlet) passHeld() (more bool) {
 	}
 }
 
+// postpone lets the held parcels wait longer. An alarm blocks publishers for as long as it lasts.
+func (o *outlet) postpone(until time.Time) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, p := range o.held {
+		p.until = until
+	}
+}
+
 // expire fails the held parcels whose time is up at the deadline.
 func (o *outlet) expire(deadline time.Time, cause error) {
 	var late []*parcel
@@ -179,16 +242,16 @@ func (o *outlet) expire(deadline time.Time, cause error) {
 	})
 	o.mu.Unlock()
 	for _, p := range late {
-		o.client.Lost("published messages have reached no leader", "stream", p.name, "error", cause)
-		p.finish(false)
+		p.finish(cause)
 	}
 }
 
 // renew ends the lease, and gets one with the present leader. While hold runs, nothing else changes the lease.
 func (o *outlet) renew() error {
-	if old := o.lease; old != nil {
-		old.Close() // first, because the leader's node then returns what an alarm holds there
-		for until := time.Now().Add(answersWait); !o.retire(old, !time.Now().Before(until)); {
+	if old := o.lease; old != nil && !old.retired {
+		old.retired = true
+		old.close() // first, because the leader's node then returns what an alarm holds there
+		for until := time.Now().Add(answersWait); !o.retire(old) && time.Now().Before(until); {
 			if !o.sleep(time.Until(until), old.answered) {
 				until = time.Now()
 			}
@@ -203,14 +266,13 @@ func (o *outlet) renew() error {
 	return err
 }
 
-// retire drops the lease if all its parcels are answered, or anyway.
-func (o *outlet) retire(old *lease, anyway bool) bool {
+// retire ends a lease, and reports whether all its parcels are answered. Those that come back later
+// are still held, until there is a new lease.
+func (o *outlet) retire(old *lease) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if old.flying == 0 || anyway {
-		o.lease = nil
-	}
-	return o.lease == nil
+	old.ended = true
+	return old.flying == 0
 }
 
 // close lets no parcel be held again, and ends the lease once nothing is held.
@@ -230,20 +292,20 @@ func (o *outlet) releaseIfClosed() {
 	}
 	o.mu.Unlock()
 	if release {
-		l.Close()
+		l.close()
 	}
 }
 
 // Confirmed implements replication.Sink.
 func (p *parcel) Confirmed(*replication.Batch) {
 	p.landed(false)
-	p.finish(true)
+	p.finish(nil)
 }
 
-// Failed implements replication.Sink. ErrDisplaced says that renew has just closed the lease.
+// Failed implements replication.Sink. ErrDisplaced says that the outlet has just closed the lease.
 func (p *parcel) Failed(_ *replication.Batch, err error) {
 	if held := p.landed(route.OutcomeUnknown(err) || errors.Is(err, replication.ErrDisplaced)); !held {
-		p.finish(false)
+		p.finish(err)
 	}
 }
 
@@ -252,21 +314,23 @@ func (p *parcel) landed(leaderGone bool) (held bool) {
 	o, l := p.outlet, p.lease
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	l.ended = l.ended || leaderGone
-	if l.flying--; l.flying == 0 {
-		wait.Signal(l.answered)
-	}
+	l.ended, l.heard = l.ended || leaderGone, true
+	l.leaveLocked()
 	if held = leaderGone && p.batch.Unstored && o.lease == l && !o.closed; held {
 		o.holdLocked(p)
 	}
 	return held
 }
 
-func (p *parcel) finish(confirmed bool) {
-	o := p.outlet
+// finish confirms a parcel, or fails it with an error.
+func (p *parcel) finish(err error) {
+	o, confirmed := p.outlet, err == nil
 	count := &o.errored
 	if confirmed {
 		count = &o.confirmed
+		o.atRisk.Add(-p.untold)
+	} else if p.untold > 0 {
+		o.client.Lost("messages without confirms may be lost", "stream", p.name, "messages", p.untold, "error", err)
 	}
 	count.Add(uint64(len(p.batch.IDs)))
 	o.out.finished(p.receipts, confirmed) // first, so that the confirms are queued when the last batch is gone

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/broker"
@@ -33,6 +34,7 @@ type outlets struct {
 	prunedIn  *catalog.State
 	prunedAt  time.Time
 	holders   sync.WaitGroup // the goroutines of outlet.hold
+	atRisk    atomic.Int64   // messages without a confirm that have failed or are not committed yet, once for each stream
 
 	mu       sync.Mutex // guards changes of byStream, and other goroutines' reads
 	byStream map[chunk.Incarnation]*outlet
@@ -45,7 +47,7 @@ func (os *outlets) init(client *broker.Client, out *outbox) {
 func (os *outlets) of(stream *catalog.Stream) *outlet {
 	o := os.byStream[stream.Incarnation]
 	if o == nil {
-		o = &outlet{id: os.made, stream: stream.Incarnation, client: os.client, out: os.out, holders: &os.holders}
+		o = &outlet{id: os.made, stream: stream.Incarnation, client: os.client, out: os.out, holders: &os.holders, atRisk: &os.atRisk}
 		os.made++
 		os.client.CountPublishers(1)
 		os.mu.Lock()
@@ -75,6 +77,9 @@ func (os *outlets) add(stream *catalog.Stream, to receipt, m *incoming, body, fi
 	}
 	b.IDs, b.Ends = append(b.IDs, uint64(len(b.IDs))), append(b.Ends, uint32(len(b.Data)))
 	p.receipts = to.appendTo(p.receipts)
+	if to.channel == nil {
+		p.untold++
+	}
 	os.openBytes += len(b.Data) - start
 	return os.openBytes >= openBytesMax
 }
@@ -86,6 +91,7 @@ func (os *outlets) flush(tellBlocked bool) (failure error) {
 		p, told := o.open, false
 		o.open = nil
 		o.published.Add(uint64(len(p.batch.IDs)))
+		os.atRisk.Add(p.untold)
 		err := os.client.AddBatch(p.batch, p.name, func(reason string) {
 			if tellBlocked && !told {
 				told = true
@@ -93,7 +99,7 @@ func (os *outlets) flush(tellBlocked bool) (failure error) {
 			}
 		})
 		if failure = cmp.Or(failure, err); failure != nil {
-			p.finish(false)
+			p.finish(failure)
 			continue
 		}
 		if told {

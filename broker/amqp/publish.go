@@ -57,7 +57,7 @@ func (s *session) dropIncoming(ch *channel) {
 	if m == nil {
 		return
 	}
-	s.frames.Assembled -= m.charged
+	s.frames.PassOn(m.charged)
 	ch.incoming, m.header, m.body, m.charged = nil, m.header[:0], m.body[:0], 0
 	if cap(m.body) <= incomingBytesKept {
 		incomings.Put(m)
@@ -109,8 +109,12 @@ func (s *session) accept(ch *channel, m *incoming, body []byte) error {
 	if at := slices.IndexFunc(streams, (*catalog.Stream).Mirrored); at >= 0 {
 		return raise(amqp091.AccessRefused, "stream %q is a mirror: publish to its source, or promote it", streams[at].Name)
 	}
-	// A node that is cut off can't tell whether a binding exists by now.
-	doubtful := len(streams) == 0 && !s.client.InContact()
+	// A node that is cut off or behind can't tell whether a binding exists by now.
+	doubtful := len(streams) == 0 && (s.routes.behind || !s.client.InContact())
+	if doubtful && !ch.confirming && !m.mandatory {
+		s.outlets.atRisk.Add(1)
+		s.client.Lost("a message without a confirm has no route, and this node's metadata may be old", "exchange", string(m.exchange))
+	}
 	if len(streams) == 0 && m.mandatory && !(doubtful && ch.confirming) {
 		s.out.answerRaw(func(b []byte) []byte { return m.appendReturn(b, ch.id, body, s.agreed.frameMax) })
 	}
@@ -145,6 +149,7 @@ type routes struct {
 	id   logins.Identity
 
 	caughtUp time.Time // when a message without a route last made the node catch up
+	behind   bool      // that has failed
 }
 
 // catchUpEvery limits how often a connection's messages without a route make the node catch up with
@@ -160,7 +165,7 @@ func (s *session) route(id logins.Identity, m *incoming) ([]*catalog.Stream, err
 		return streams, err
 	}
 	behind := s.client.CatchUp()
-	s.routes.caughtUp = time.Now()
+	s.routes.caughtUp, s.routes.behind = time.Now(), behind != nil
 	if behind != nil && err != nil {
 		return nil, behind
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire/amqp091"
@@ -200,6 +201,7 @@ func (o *outbox) settle(ch *channel, q settlement, moved func(c *consumer, resum
 		c := ch.consumers[i]
 		if count := c.window.settle(q); count > 0 {
 			o.settledLocked(count)
+			o.account.Progress(admission.Queued)
 			moved(c, c.window.resumeAt())
 			o.enqueueLocked(c)
 			o.forgetIfDoneLocked(c)

@@ -8,8 +8,10 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/broker/socket"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/internal/wait"
+	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire/amqp091"
 )
 
@@ -18,6 +20,7 @@ func Protocol() broker.Protocol {
 	memory := newReaderMemory()
 	return func(c *broker.Client) broker.Session {
 		s := &session{client: c, frames: c.Reader(), memory: memory, channels: map[uint16]*channel{}, written: make(chan struct{})}
+		s.stored = map[chunk.Incarnation]bool{}
 		s.out.init()
 		s.outlets.init(c, &s.out)
 		return s
@@ -36,8 +39,9 @@ type session struct {
 	channels map[uint16]*channel
 	routes   routes
 	outlets  outlets
-	acked    []*consumer // whose offsets the next flush stores
-	credited bool        // the next flush wakes the writer
+	acked    []*consumer                // whose offsets the next flush stores
+	stored   map[chunk.Incarnation]bool // the streams whose stored offsets may still be on their way
+	credited bool                       // the next flush wakes the writer
 
 	// Any goroutine may use these.
 	out          outbox
@@ -107,7 +111,10 @@ func (s *session) flush() error {
 		wait.Signal(s.out.wake)
 	}
 	for _, c := range s.acked {
-		s.client.StoreOffset(c.stream, c.tag, c.resumeAt-1)
+		if s.client.May(catalog.Read, c.stream.Name) {
+			s.client.StoreOffset(c.stream, c.tag, c.resumeAt-1)
+			s.stored[c.stream.Incarnation] = true
+		}
 		c.storeDue = false
 	}
 	clear(s.acked)
@@ -118,7 +125,7 @@ func (s *session) flush() error {
 	return s.out.awaitSpace(s.client.Config().AnswerBytes, s.client.Waiter())
 }
 
-// end releases what the connection holds, and says its last words. It returns the reason to log.
+// end releases what the connection holds, and sends connection.close or close-ok. It returns the reason to log.
 func (s *session) end(err error) error {
 	c := s.client
 	_ = s.flush() // it fails only if the connection is stopped, and then refuses the messages
@@ -134,8 +141,11 @@ func (s *session) end(err error) error {
 	}
 	c.Unlist()
 	s.endConsumers(s.out.consumersOf(nil)...)
-	// A publisher without confirms has only the end of the connection to tell that its messages are safe.
 	c.AwaitBatches(patience)
+	// A publisher without confirms has only the end of the connection to tell that its messages are safe.
+	if n := s.outlets.atRisk.Load(); n > 0 && errors.Is(err, errClosedByClient) {
+		e = raise(amqp091.InternalError, "%d of the messages that were published without confirms may be lost", n)
+	}
 	c.Leave()
 	for _, ch := range s.channels {
 		s.dropChannel(ch)

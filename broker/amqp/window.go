@@ -35,6 +35,15 @@ type window struct {
 	unsettled int
 	sentEnd   chunk.Offset // the offset after the last delivery
 	doneEnd   chunk.Offset // the offset after the last delivery that was settled without requeue
+	// requeued holds the stored offset back. Later requeues gather in the second pin, so that a steady
+	// flow of them does not keep the first one in place for ever.
+	requeued [2]pin
+}
+
+// pin is the lowest of some requeued offsets. The zero pin stands for none.
+type pin struct {
+	offset chunk.Offset
+	until  chunk.Offset // sentEnd at the last of the requeues; finishing a delivery from there on lifts the pin
 }
 
 func (w *window) add(tag uint64, offset chunk.Offset) {
@@ -68,8 +77,10 @@ func (w *window) settle(s settlement) (count int) {
 		if d := w.list.At(i); !d.settled {
 			d.settled = true
 			count++
-			if !s.requeue {
-				w.doneEnd = max(w.doneEnd, d.offset+1)
+			if s.requeue {
+				w.requeue(d.offset)
+			} else {
+				w.finish(d.offset)
 			}
 		}
 	}
@@ -86,12 +97,36 @@ func (w *window) settle(s settlement) (count int) {
 	return count
 }
 
-// resumeAt returns where the consumer should go on after a restart, or 0 if it has finished no message.
-// Libraries requeue their prefetched messages when they shut down, so those don't move it. A later
-// ack does pass them, because a stream delivers nothing again.
-func (w *window) resumeAt() chunk.Offset {
-	if w.list.Len() > 0 {
-		return min(w.doneEnd, w.list.At(0).offset)
+func (w *window) requeue(offset chunk.Offset) {
+	p := &w.requeued[0]
+	if p.until != 0 && p.until != w.sentEnd {
+		p = &w.requeued[1]
 	}
-	return w.doneEnd
+	if p.until != 0 {
+		offset = min(offset, p.offset)
+	}
+	*p = pin{offset, w.sentEnd}
+}
+
+func (w *window) finish(offset chunk.Offset) {
+	w.doneEnd = max(w.doneEnd, offset+1)
+	for w.requeued[0].until != 0 && offset >= w.requeued[0].until {
+		w.requeued = [2]pin{w.requeued[1]}
+	}
+}
+
+// resumeAt returns where the consumer should go on after a restart, or 0 if it has finished no message.
+// Libraries requeue their prefetched messages when they shut down, so it stays before those. It passes
+// them only if the consumer goes on, and finishes a message that was sent after the requeue.
+func (w *window) resumeAt() chunk.Offset {
+	at := w.doneEnd
+	if w.list.Len() > 0 {
+		at = min(at, w.list.At(0).offset)
+	}
+	for _, p := range w.requeued {
+		if p.until != 0 {
+			at = min(at, p.offset)
+		}
+	}
+	return at
 }

@@ -15,6 +15,7 @@ func TestWindow_agreesWithAList(t *testing.T) {
 	var open []delivery
 	var tag uint64
 	var doneEnd chunk.Offset
+	var requeued []pin // after which no newer delivery was finished
 	for range 20_000 {
 		if random.IntN(2) == 0 {
 			tag += 1 + random.Uint64N(2)
@@ -29,15 +30,38 @@ func TestWindow_agreesWithAList(t *testing.T) {
 			if covered && !s.requeue {
 				doneEnd = max(doneEnd, d.offset+1)
 			}
+			if covered && s.requeue {
+				requeued = append(requeued, pin{d.offset, w.sentEnd})
+			}
 			return covered
 		})
+		requeued = slices.DeleteFunc(requeued, func(p pin) bool { return doneEnd > p.until })
 		resumeAt := doneEnd
 		if len(open) > 0 {
 			resumeAt = min(doneEnd, open[0].offset)
 		}
-		if count := w.settle(s); count != before-len(open) || w.resumeAt() != resumeAt || w.list.Len() > 2*len(open) {
+		for _, p := range requeued {
+			resumeAt = min(resumeAt, p.offset)
+		}
+		count := w.settle(s)
+		// The window may stay behind, because it joins requeues. It must not while there is none.
+		if count != before-len(open) || w.resumeAt() > resumeAt || len(requeued) == 0 && w.resumeAt() != resumeAt || w.list.Len() > 2*len(open) {
 			t.Fatalf("%+v settled %d and resumes at %d with %d kept; want %d, %d and at most %d",
 				s, count, w.resumeAt(), w.list.Len(), before-len(open), resumeAt, 2*len(open))
 		}
+	}
+}
+
+func TestWindow_steadyRequeuesLetTheOffsetMove(t *testing.T) {
+	const prefetch, messages = 10, 1000
+	var w window
+	for tag := uint64(1); tag <= messages; tag++ {
+		w.add(tag, chunk.Offset(tag))
+		if tag >= prefetch {
+			w.settle(settlement{tag: tag - prefetch + 1, requeue: tag%3 == 0})
+		}
+	}
+	if at := w.resumeAt(); at < messages-4*prefetch {
+		t.Errorf("the consumer resumes at %d of %d", at, messages)
 	}
 }

@@ -56,6 +56,8 @@ func (p *localPublisher) Publish(b *replication.Batch, _ []byte) error {
 	return nil
 }
 
+func (p *localPublisher) TryPublish(b *replication.Batch) bool { return p.Publish(b, nil) == nil }
+
 func (p *localPublisher) Lost() bool { return false }
 
 func (p *localPublisher) Close() {

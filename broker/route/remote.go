@@ -43,6 +43,15 @@ type remotePublisher struct {
 
 // Publish blocks the connection while too many frames are unanswered.
 func (p *remotePublisher) Publish(b *replication.Batch, frame []byte) error {
+	return p.publish(b, frame, p.waiter.Pause)
+}
+
+func (p *remotePublisher) TryPublish(b *replication.Batch) bool {
+	return p.publish(b, nil, func(<-chan struct{}, <-chan time.Time) error { return ErrPeerBusy }) == nil
+}
+
+// publish calls pause whenever there is no room for the frame, and gives up if that fails.
+func (p *remotePublisher) publish(b *replication.Batch, frame []byte, pause func(<-chan struct{}, <-chan time.Time) error) error {
 	if p.Lost() {
 		b.Unstored = true
 		b.Sink.Failed(b, ErrPublisherUnknown)
@@ -73,7 +82,7 @@ func (p *remotePublisher) Publish(b *replication.Batch, frame []byte) error {
 			}
 			room, retry = nil, time.After(busyPause)
 		}
-		if err := p.waiter.Pause(room, retry); err != nil {
+		if err := pause(room, retry); err != nil {
 			return err
 		}
 	}

@@ -167,6 +167,8 @@ type Publisher interface {
 	// Publish passes on a batch and the frame that it was made of, if any. The batch comes back through its
 	// Sink, perhaps at once. An error means that the connection ends; the caller then keeps the batch.
 	Publish(b *replication.Batch, frame []byte) error
+	// TryPublish is Publish without a frame and without waiting. After false, the caller keeps the batch.
+	TryPublish(b *replication.Batch) bool
 	// Lost reports whether the leader's node has forgotten the publisher, as after a link failure.
 	Lost() bool
 	Close()

@@ -34,6 +34,7 @@ type Reader struct {
 	buffer   *buffer   // the splitter's memory; nil while it has none
 	want     int       // size of the next buffer
 	begun    time.Time // when the incomplete frame began; zero if there is none
+	passed   int       // bytes that have left Assembled since the last progress
 	stopped  atomic.Bool
 	received uint64   // bytes
 	peek     [16]byte // see readPortable
@@ -89,6 +90,12 @@ func (r *Reader) Skip(n int) {
 	r.begun = time.Time{}
 }
 
+// PassOn takes n bytes from Assembled, because the owner keeps them no longer.
+func (r *Reader) PassOn(n int) {
+	r.Assembled -= n
+	r.passed += n
+}
+
 // NextSize returns the size that Next has refused.
 func (r *Reader) NextSize() uint32 { return binary.BigEndian.Uint32(r.splitter.Held()) }
 
@@ -104,7 +111,7 @@ func (r *Reader) Interrupt() {
 	_ = r.conn.SetReadDeadline(time.Unix(1, 0))
 }
 
-// Resume undoes Interrupt, for the last words of a connection.
+// Resume undoes Interrupt, so that a closing connection can read the answer to its close.
 func (r *Reader) Resume() { r.stopped.Store(false) }
 
 // Find reads until the pattern arrives or the deadline passes. It ignores frame boundaries.
@@ -152,8 +159,10 @@ func (r *Reader) charge() { r.Account.Hold(admission.Received, r.splitter.Size()
 // fill waits for more bytes and appends them to the buffer.
 func (r *Reader) fill() error {
 	r.releaseIfEmpty()
-	if r.begun.IsZero() {
-		r.Account.Progress(admission.Received) // the last frame was whole
+	// The last frame was whole. But whole frames are no progress while most of what they began stays.
+	if r.begun.IsZero() && r.passed >= r.Assembled {
+		r.passed = 0
+		r.Account.Progress(admission.Received)
 	}
 	if err := r.setDeadline(r.deadline(time.Now())); err != nil {
 		return err
