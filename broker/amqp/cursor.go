@@ -155,7 +155,8 @@ func (c *cursor) nextChunk(t *turn) error {
 		return nil
 	}
 	if !again {
-		if t.counts.Chunks++; c.matcher != nil {
+		t.counts.Chunks++
+		if c.matcher != nil {
 			t.counts.FilterSent++
 		}
 	}
@@ -224,7 +225,8 @@ func (c *cursor) drop() {
 	if c.reader == nil {
 		return
 	}
-	if c.reader.Rest(); c.inChunk {
+	c.reader.Rest()
+	if c.inChunk {
 		c.leaveChunk()
 		c.reader.Close()
 		c.reader, c.dropped = nil, true

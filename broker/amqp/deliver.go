@@ -62,7 +62,8 @@ func (d *deliverer) serve(buf []byte, c *consumer, credit int) []byte {
 	var broken error
 	for len(d.offsets) < credit && t.bytes < turnBytes && !t.atEnd && broken == nil {
 		message, offset, found, err := c.cursor.next(t)
-		if broken = err; found {
+		broken = err
+		if found {
 			before := len(buf)
 			buf = d.appendDelivery(buf, c, message, offset)
 			t.bytes += len(buf) - before

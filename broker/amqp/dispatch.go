@@ -46,7 +46,8 @@ func (s *session) handle(frame amqp091.Frame) (err error) {
 		return err
 	}
 	e := exceptionOf(err)
-	if e.method = method; ch == nil || !e.code.ClosesChannel() {
+	e.method = method
+	if ch == nil || !e.code.ClosesChannel() {
 		return e
 	}
 	s.client.Log().Debug("channel closed", "channel", ch.id, "error", e)

@@ -97,7 +97,8 @@ func (o *outbox) setHeartbeat(heartbeat time.Duration) {
 // finish queues the connection's last frame, if there is one, and lets the writer end.
 func (o *outbox) finish(last amqp091.Method) {
 	o.mu.Lock()
-	if o.appendConfirmsLocked(); last != nil {
+	o.appendConfirmsLocked()
+	if last != nil {
 		o.appendLocked(0, last)
 	}
 	o.finishing = true
@@ -127,7 +128,8 @@ func (o *outbox) take(buf []byte) (longer []byte, heartbeat time.Duration, finis
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.appendConfirmsLocked()
-	if buf = append(buf, o.answers...); cap(o.answers) > answersKept {
+	buf = append(buf, o.answers...)
+	if cap(o.answers) > answersKept {
 		o.answers = nil
 	}
 	o.answers = o.answers[:0]

@@ -41,22 +41,22 @@ const (
 // that hands over or stops returns the batches that it has not written, and those go to the next
 // leader. They are older than the held ones, so the outlet waits for the old leader's answers first.
 type outlet struct {
-	id      int
-	stream  chunk.Incarnation
-	client  *broker.Client
-	out     *outbox
-	holders *sync.WaitGroup
-	atRisk  *atomic.Int64 // of the connection
+	id       int
+	stream   chunk.Incarnation
+	client   *broker.Client
+	out      *outbox
+	holdRuns *sync.WaitGroup
+	atRisk   *atomic.Int64 // of the connection
 
-	open *parcel // is being filled; owned by the reader
-	sent uint64  // numbers the parcels; owned by the reader
+	open *pendingBatch // is being filled; owned by the reader
+	sent uint64        // numbers the batches; owned by the reader
 
 	published, confirmed, errored atomic.Uint64 // messages, for operators
 
-	mu      sync.Mutex // guards the fields below, and those of its leases
-	lease   *lease     // the latest one; nil before the first
-	held    []*parcel  // by number
-	holding bool       // hold runs; the reader passes nothing on meanwhile
+	mu      sync.Mutex      // guards the fields below, and those of its leases
+	lease   *lease          // the latest one; nil before the first
+	held    []*pendingBatch // by number
+	holding bool            // hold runs; the reader passes nothing on meanwhile
 	closed  bool
 }
 
@@ -65,8 +65,8 @@ type lease struct {
 	route.Publisher
 	epoch    chunk.Epoch
 	ended    bool          // the leader has gone, even if the catalog does not show that yet
-	flying   int           // parcels without an answer
-	answered chan struct{} // gets a token when flying falls to 0
+	inFlight int           // batches without an answer
+	drained  chan struct{} // gets a token when inFlight falls to 0
 	heard    bool          // an answer has come since the probe was set
 	probing  bool          // the probe is set
 	retired  bool          // renew has waited for its answers; owned by hold
@@ -75,8 +75,8 @@ type lease struct {
 
 func (l *lease) close() { l.closing.Do(l.Close) }
 
-// parcel is a batch on its way, and the batch's Sink.
-type parcel struct {
+// pendingBatch is a batch on its way, and its Sink.
+type pendingBatch struct {
 	outlet   *outlet
 	number   uint64
 	name     string // of the stream
@@ -88,13 +88,13 @@ type parcel struct {
 	until    time.Time // when it stops waiting for a leader; zero until it is first held
 }
 
-// send passes a parcel on, or holds it.
-func (o *outlet) send(p *parcel) {
+// send passes a batch on, or holds it.
+func (o *outlet) send(p *pendingBatch) {
 	o.sent++
 	p.number = o.sent
 	stream, _ := o.client.Directory().View().Incarnation(o.stream)
 	o.mu.Lock()
-	direct := !o.holding && o.boardLocked(p, stream)
+	direct := !o.holding && o.assignLocked(p, stream)
 	if !direct {
 		o.holdLocked(p)
 	}
@@ -107,37 +107,37 @@ func (o *outlet) send(p *parcel) {
 	}
 }
 
-// boardLocked gives a parcel the lease, if that is with the stream's present leader. The caller then publishes it.
-func (o *outlet) boardLocked(p *parcel, stream *catalog.Stream) bool {
+// assignLocked gives a batch the lease, if that is with the stream's present leader. The caller then publishes it.
+func (o *outlet) assignLocked(p *pendingBatch, stream *catalog.Stream) bool {
 	l := o.lease
 	if l == nil || stream == nil || stream.Epoch != l.epoch || l.ended || l.Lost() {
 		return false
 	}
-	l.flying++
+	l.inFlight++
 	p.lease, p.batch.Unstored = l, false
 	o.setProbeLocked(l)
 	return true
 }
 
 func (l *lease) leaveLocked() {
-	l.flying--
-	if l.flying == 0 {
-		wait.Signal(l.answered)
+	l.inFlight--
+	if l.inFlight == 0 {
+		wait.Signal(l.drained)
 	}
 }
 
 func (o *outlet) setProbeLocked(l *lease) {
-	if !l.probing && l.flying > 0 && !l.ended && !o.closed {
+	if !l.probing && l.inFlight > 0 && !l.ended && !o.closed {
 		l.probing, l.heard = true, false
 		time.AfterFunc(probeEvery, func() { o.probe(l) })
 	}
 }
 
-// probe ends a lease whose parcels wait on another node for an alarm. That node then returns them,
+// probe ends a lease whose batches wait on another node for an alarm. That node then returns them,
 // and the outlet holds them. They would otherwise time out there, with an unknown outcome.
 func (o *outlet) probe(l *lease) {
 	o.mu.Lock()
-	silent := !l.heard && l.flying > 0 && !l.ended && !o.closed
+	silent := !l.heard && l.inFlight > 0 && !l.ended && !o.closed
 	l.probing = false
 	o.setProbeLocked(l)
 	o.mu.Unlock()
@@ -155,13 +155,13 @@ func (o *outlet) probe(l *lease) {
 	}
 }
 
-func (p *parcel) pass() {
+func (p *pendingBatch) pass() {
 	if err := p.lease.Publish(p.batch, nil); err != nil {
 		p.Failed(p.batch, err)
 	}
 }
 
-func (o *outlet) holdLocked(p *parcel) {
+func (o *outlet) holdLocked(p *pendingBatch) {
 	if p.until.IsZero() {
 		p.until = time.Now().Add(holdMax)
 	}
@@ -169,11 +169,11 @@ func (o *outlet) holdLocked(p *parcel) {
 	o.held = slices.Insert(o.held, at, p)
 	if !o.holding {
 		o.holding = true
-		o.holders.Go(o.hold)
+		o.holdRuns.Go(o.hold)
 	}
 }
 
-// hold sends the held parcels as soon as there is a leader.
+// hold sends the held batches as soon as there is a leader.
 func (o *outlet) hold() {
 	defer o.releaseIfClosed()
 	for pause := retryFirst; o.passHeld(); pause = min(2*pause, retryLast) {
@@ -203,13 +203,14 @@ func (o *outlet) sleep(limit time.Duration, wake <-chan struct{}) bool {
 	return true
 }
 
-// passHeld passes parcels on while the lease lasts. If none is left it returns false, and hold must end.
+// passHeld passes batches on while the lease lasts. If none is left it returns false, and hold must end.
 func (o *outlet) passHeld() (more bool) {
 	for {
 		stream, _ := o.client.Directory().View().Incarnation(o.stream)
 		o.mu.Lock()
 		more = len(o.held) > 0
-		if o.holding = more; !more || !o.boardLocked(o.held[0], stream) {
+		o.holding = more
+		if !more || !o.assignLocked(o.held[0], stream) {
 			o.mu.Unlock()
 			return more
 		}
@@ -220,7 +221,7 @@ func (o *outlet) passHeld() (more bool) {
 	}
 }
 
-// postpone lets the held parcels wait longer. An alarm blocks publishers for as long as it lasts.
+// postpone lets the held batches wait longer. An alarm blocks publishers for as long as it lasts.
 func (o *outlet) postpone(until time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -229,11 +230,11 @@ func (o *outlet) postpone(until time.Time) {
 	}
 }
 
-// expire fails the held parcels whose time is up at the deadline.
+// expire fails the held batches whose time is up at the deadline.
 func (o *outlet) expire(deadline time.Time, cause error) {
-	var late []*parcel
+	var late []*pendingBatch
 	o.mu.Lock()
-	o.held = slices.DeleteFunc(o.held, func(p *parcel) bool {
+	o.held = slices.DeleteFunc(o.held, func(p *pendingBatch) bool {
 		if deadline.Before(p.until) {
 			return false
 		}
@@ -252,7 +253,7 @@ func (o *outlet) renew() error {
 		old.retired = true
 		old.close() // first, because the leader's node then returns what an alarm holds there
 		for until := time.Now().Add(answersWait); !o.retire(old) && time.Now().Before(until); {
-			if !o.sleep(time.Until(until), old.answered) {
+			if !o.sleep(time.Until(until), old.drained) {
 				until = time.Now()
 			}
 		}
@@ -260,22 +261,22 @@ func (o *outlet) renew() error {
 	publisher, epoch, err := o.client.Declare(o.stream)
 	if err == nil {
 		o.mu.Lock()
-		o.lease = &lease{Publisher: publisher, epoch: epoch, answered: make(chan struct{}, 1)}
+		o.lease = &lease{Publisher: publisher, epoch: epoch, drained: make(chan struct{}, 1)}
 		o.mu.Unlock()
 	}
 	return err
 }
 
-// retire ends a lease, and reports whether all its parcels are answered. Those that come back later
+// retire ends a lease, and reports whether all its batches are answered. Those that come back later
 // are still held, until there is a new lease.
 func (o *outlet) retire(old *lease) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	old.ended = true
-	return old.flying == 0
+	return old.inFlight == 0
 }
 
-// close lets no parcel be held again, and ends the lease once nothing is held.
+// close lets no batch be held again, and ends the lease once nothing is held.
 func (o *outlet) close() {
 	o.mu.Lock()
 	o.closed = true
@@ -297,20 +298,20 @@ func (o *outlet) releaseIfClosed() {
 }
 
 // Confirmed implements replication.Sink.
-func (p *parcel) Confirmed(*replication.Batch) {
-	p.landed(false)
+func (p *pendingBatch) Confirmed(*replication.Batch) {
+	p.answered(false)
 	p.finish(nil)
 }
 
 // Failed implements replication.Sink. ErrDisplaced says that the outlet has just closed the lease.
-func (p *parcel) Failed(_ *replication.Batch, err error) {
-	if held := p.landed(route.OutcomeUnknown(err) || errors.Is(err, replication.ErrDisplaced)); !held {
+func (p *pendingBatch) Failed(_ *replication.Batch, err error) {
+	if held := p.answered(route.OutcomeUnknown(err) || errors.Is(err, replication.ErrDisplaced)); !held {
 		p.finish(err)
 	}
 }
 
-// landed takes a leader's answer. It holds the parcel again if that keeps the order, and stores nothing twice.
-func (p *parcel) landed(leaderGone bool) (held bool) {
+// answered takes a leader's answer. It holds the batch again if that keeps the order, and stores nothing twice.
+func (p *pendingBatch) answered(leaderGone bool) (held bool) {
 	o, l := p.outlet, p.lease
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -322,8 +323,8 @@ func (p *parcel) landed(leaderGone bool) (held bool) {
 	return held
 }
 
-// finish confirms a parcel, or fails it with an error.
-func (p *parcel) finish(err error) {
+// finish confirms a batch, or fails it with an error.
+func (p *pendingBatch) finish(err error) {
 	o, confirmed := p.outlet, err == nil
 	count := &o.errored
 	if confirmed {

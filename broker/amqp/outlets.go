@@ -28,42 +28,42 @@ type outlets struct {
 	client *broker.Client
 	out    *outbox
 
-	filling   []*outlet // those with an open parcel
+	filling   []*outlet // those with an open batch
 	openBytes int
 	made      int // numbers the outlets
 	prunedIn  *catalog.State
 	prunedAt  time.Time
-	holders   sync.WaitGroup // the goroutines of outlet.hold
+	holdRuns  sync.WaitGroup // the goroutines of outlet.hold
 	atRisk    atomic.Int64   // messages without a confirm that have failed or are not committed yet, once for each stream
 
 	mu       sync.Mutex // guards changes of byStream, and other goroutines' reads
 	byStream map[chunk.Incarnation]*outlet
 }
 
-func (os *outlets) init(client *broker.Client, out *outbox) {
-	os.client, os.out, os.byStream = client, out, map[chunk.Incarnation]*outlet{}
+func (set *outlets) init(client *broker.Client, out *outbox) {
+	set.client, set.out, set.byStream = client, out, map[chunk.Incarnation]*outlet{}
 }
 
-func (os *outlets) of(stream *catalog.Stream) *outlet {
-	o := os.byStream[stream.Incarnation]
+func (set *outlets) of(stream *catalog.Stream) *outlet {
+	o := set.byStream[stream.Incarnation]
 	if o == nil {
-		o = &outlet{id: os.made, stream: stream.Incarnation, client: os.client, out: os.out, holders: &os.holders, atRisk: &os.atRisk}
-		os.made++
-		os.client.CountPublishers(1)
-		os.mu.Lock()
-		os.byStream[stream.Incarnation] = o
-		os.mu.Unlock()
+		o = &outlet{id: set.made, stream: stream.Incarnation, client: set.client, out: set.out, holdRuns: &set.holdRuns, atRisk: &set.atRisk}
+		set.made++
+		set.client.CountPublishers(1)
+		set.mu.Lock()
+		set.byStream[stream.Incarnation] = o
+		set.mu.Unlock()
 	}
 	return o
 }
 
 // add converts a message into the open batch of a stream. It reports whether a flush is due.
-func (os *outlets) add(stream *catalog.Stream, to receipt, m *incoming, body, filter []byte) (full bool) {
-	o := os.of(stream)
+func (set *outlets) add(stream *catalog.Stream, to receipt, m *incoming, body, filter []byte) (full bool) {
+	o := set.of(stream)
 	if o.open == nil {
-		o.open = &parcel{outlet: o, name: stream.Name, batch: route.EmptyBatch()}
+		o.open = &pendingBatch{outlet: o, name: stream.Name, batch: route.EmptyBatch()}
 		o.open.batch.Sink = o.open
-		os.filling = append(os.filling, o)
+		set.filling = append(set.filling, o)
 	}
 	p, b := o.open, o.open.batch
 	const sizeLength = 4 // of a simple entry
@@ -80,22 +80,22 @@ func (os *outlets) add(stream *catalog.Stream, to receipt, m *incoming, body, fi
 	if to.channel == nil {
 		p.untold++
 	}
-	os.openBytes += len(b.Data) - start
-	return os.openBytes >= openBytesMax
+	set.openBytes += len(b.Data) - start
+	return set.openBytes >= openBytesMax
 }
 
 // flush sends the open batches. It blocks under back pressure, and can tell the client of an alarm.
 // After an error all of them have failed or are sent.
-func (os *outlets) flush(tellBlocked bool) (failure error) {
-	for _, o := range os.filling {
+func (set *outlets) flush(tellBlocked bool) (failure error) {
+	for _, o := range set.filling {
 		p, told := o.open, false
 		o.open = nil
 		o.published.Add(uint64(len(p.batch.IDs)))
-		os.atRisk.Add(p.untold)
-		err := os.client.AddBatch(p.batch, p.name, func(reason string) {
+		set.atRisk.Add(p.untold)
+		err := set.client.AddBatch(p.batch, p.name, func(reason string) {
 			if tellBlocked && !told {
 				told = true
-				os.out.answer(0, &amqp091.ConnectionBlocked{Reason: reason})
+				set.out.answer(0, &amqp091.ConnectionBlocked{Reason: reason})
 			}
 		})
 		if failure = cmp.Or(failure, err); failure != nil {
@@ -103,55 +103,55 @@ func (os *outlets) flush(tellBlocked bool) (failure error) {
 			continue
 		}
 		if told {
-			os.out.answer(0, &amqp091.ConnectionUnblocked{})
+			set.out.answer(0, &amqp091.ConnectionUnblocked{})
 		}
 		o.send(p)
 	}
-	clear(os.filling)
-	os.filling, os.openBytes = os.filling[:0], 0
-	os.prune()
+	clear(set.filling)
+	set.filling, set.openBytes = set.filling[:0], 0
+	set.prune()
 	return failure
 }
 
 // prune closes the outlets of deleted streams.
-func (os *outlets) prune() {
-	if len(os.byStream) == 0 {
+func (set *outlets) prune() {
+	if len(set.byStream) == 0 {
 		return
 	}
-	view := os.client.Directory().View()
-	if view == os.prunedIn || time.Since(os.prunedAt) < pruneEvery {
+	view := set.client.Directory().View()
+	if view == set.prunedIn || time.Since(set.prunedAt) < pruneEvery {
 		return
 	}
-	os.prunedIn, os.prunedAt = view, time.Now()
-	for stream, o := range os.byStream {
+	set.prunedIn, set.prunedAt = view, time.Now()
+	for stream, o := range set.byStream {
 		if _, exists := view.Incarnation(stream); !exists {
-			os.remove(o)
+			set.remove(o)
 		}
 	}
 }
 
-func (os *outlets) remove(o *outlet) {
+func (set *outlets) remove(o *outlet) {
 	o.close()
-	os.client.CountPublishers(-1)
-	os.mu.Lock()
-	defer os.mu.Unlock()
-	delete(os.byStream, o.stream)
+	set.client.CountPublishers(-1)
+	set.mu.Lock()
+	defer set.mu.Unlock()
+	delete(set.byStream, o.stream)
 }
 
 // close closes all outlets of a killed connection.
-func (os *outlets) close() {
-	for _, o := range os.byStream {
-		os.remove(o)
+func (set *outlets) close() {
+	for _, o := range set.byStream {
+		set.remove(o)
 	}
-	os.holders.Wait()
+	set.holdRuns.Wait()
 }
 
 // describe shows each outlet as a publisher. Any goroutine may call it.
-func (os *outlets) describe() (all []broker.Publisher) {
-	view := os.client.Directory().View()
-	os.mu.Lock()
-	defer os.mu.Unlock()
-	for _, o := range os.byStream {
+func (set *outlets) describe() (all []broker.Publisher) {
+	view := set.client.Directory().View()
+	set.mu.Lock()
+	defer set.mu.Unlock()
+	for _, o := range set.byStream {
 		if stream, exists := view.Incarnation(o.stream); exists {
 			all = append(all, broker.Publisher{
 				ID: o.id, Stream: stream.Name, Published: o.published.Load(), Confirmed: o.confirmed.Load(), Errored: o.errored.Load(),

@@ -86,7 +86,8 @@ func (s *session) content(ch *channel, frame amqp091.Frame) (err error) {
 		m.body = append(m.body, frame.Payload...)
 		body = m.body
 	}
-	if s.charge(m); uint64(len(body)) < m.size {
+	s.charge(m)
+	if uint64(len(body)) < m.size {
 		return nil
 	}
 	defer s.dropIncoming(ch)

@@ -213,7 +213,8 @@ func (o *outbox) settle(ch *channel, q settlement, moved func(c *consumer, resum
 // settledLocked gives credit back to the connection. If it had none, all consumers may be waiting.
 func (o *outbox) settledLocked(count int) {
 	spent := o.unsettled >= unsettledMax
-	if o.unsettled -= count; spent {
+	o.unsettled -= count
+	if spent {
 		for c := range o.consumers {
 			o.enqueueLocked(c)
 		}

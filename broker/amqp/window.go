@@ -69,7 +69,8 @@ func (w *window) settle(s settlement) (count int) {
 		to++
 	}
 	if s.multiple {
-		if from = 0; s.tag == 0 {
+		from = 0
+		if s.tag == 0 {
 			to = w.list.Len()
 		}
 	}
