@@ -196,7 +196,11 @@ Replicas     %s   leader %s   epoch %d   reported by %s
 func trackingText(s *admin.Stream, wide bool) string {
 	b, c := s.Bytes, s.Compaction
 	if !wide && s.StoredOffsetsEvicted == 0 && s.SequencesEvicted == 0 && c.Failures == 0 {
-		return "Tracking     " + output.Plural(s.StoredOffsets, "stored offset") + "   " + output.Plural(s.Sequences, "named publisher")
+		pending := ""
+		if s.StoredOffsetsPending > 0 {
+			pending = fmt.Sprintf(", %d not written yet", s.StoredOffsetsPending)
+		}
+		return "Tracking     " + output.Plural(s.StoredOffsets, "stored offset") + pending + "   " + output.Plural(s.Sequences, "named publisher")
 	}
 	return fmt.Sprintf(`Tracking     %s for stored offsets and leader changes (%s of user bytes, %s of the %s limit)   %s for publisher sequences
 References   %s of %s stored offsets, %d evicted, %d not written yet   %s of %s publishers, %d evicted
