@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"maps"
+	"os"
 	"slices"
 	"time"
 
@@ -133,8 +134,7 @@ func newLookup(t *terminal.Terminal, cmd *cobra.Command, args []string) (*lookup
 	return &lookup{&terminal.Terminal{Err: io.Discard, Getenv: t.Getenv}, cmd, args}, cancel
 }
 
-// ask returns what call finds in time. It doesn't wait for a call that ignores its context, such as one
-// that reads the password from a pipe.
+// ask returns what call finds in time. It doesn't wait while a failed call diagnoses the port.
 func (l *lookup) ask(call func(context.Context, *streamFlags) []string) []string {
 	q, ctx := l.api(), l.cmd.Context()
 	if q == nil {
@@ -163,6 +163,10 @@ func (l *lookup) api() *streamFlags {
 		_ = flags.Set(f.Name, f.Value.String()) // the API lacks the command's other flags
 	})
 	if applyProfile(l.t, flags) != nil {
+		return nil
+	}
+	// A pipe has its password only once, and that is for the command itself.
+	if file, err := os.Stat(flags.Lookup("password-file").Value.String()); err == nil && !file.Mode().IsRegular() {
 		return nil
 	}
 	if stream := own.Lookup("stream"); isConnecting(own, "stream") {
