@@ -4,6 +4,8 @@ package operations
 
 import (
 	"errors"
+	"fmt"
+	"io"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -129,4 +131,30 @@ func TestCommandLine_superStreamLosesANode(t *testing.T) {
 	wantOutput(t, rig.CommandAt(t, n, "3\n", "publish", "s", "--routing-key", "b", "--name", "once"), 0, "confirmed")
 	wantOutput(t, reader, 0, "^2\n3\n")
 	described(`s-b +b +3 .* 2 of 3 +2\n`)
+}
+
+// Each partition gets its own lines once and in order, although one loses its leader in the middle.
+func TestCommandLine_keyInEachLineLosesANode(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 3)
+	wantOutput(t, rig.CommandAt(t, c.Nodes[1], "", "super", "create", "s", "--binding-keys", "a,b"), 0, "2 partitions\n")
+	victim := c.Leader("s-b")
+	at := "--stream=" + strings.Join(c.Addrs(), ",")
+	in, feed := io.Pipe()
+	defer feed.Close()
+	publishing := harness.StartCommand(t, in, "publish", "s", "--routing-separator", ":", "--name", "once", at)
+	reading := harness.StartCommand(t, nil, "consume", "s-b", "-f", "--offset", "first", at)
+	const total = 200
+	for i := range total {
+		if i == total/2 {
+			awaitLine(t, reading, 10)
+			victim.Kill()
+		}
+		fmt.Fprintf(feed, "a:%s\nb:%[1]s\n", line(i))
+	}
+	feed.Close()
+	wantOutput(t, publishing, 0, "400 messages confirmed")
+	for _, partition := range []string{"s-a", "s-b"} {
+		expectLines(t, partition, harness.Run(t, "consume", partition, at), total)
+	}
 }
