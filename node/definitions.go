@@ -41,7 +41,7 @@ func readDefinitions(c *config.Config) (*definitions.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("definitions.file: %w", err)
 	}
-	file, err := definitions.Parse(text)
+	file, err := definitions.ParseSaved(text)
 	if err != nil {
 		return nil, fmt.Errorf("definitions.file: %s, %w", c.DefinitionsFile, err)
 	}

@@ -72,12 +72,36 @@ func Parse(text []byte) (*File, error) {
 	}
 	for _, key := range top.Keys() {
 		empty := slices.Contains([]string{"", "[]", "{}"}, top.Text(key))
-		if !empty && !slices.Contains(sections, strings.ToLower(key)) && !slices.Contains(headers, key) {
+		if !empty && !isSection(key) && !slices.Contains(headers, key) {
 			f.unknown = append(f.unknown, key)
 		}
 	}
 	return &f, nil
 }
+
+// ParseSaved is Parse for a file that a user has saved. It refuses JSON without any section of
+// definitions, such as the answer to a failed download.
+func ParseSaved(text []byte) (*File, error) {
+	f, err := Parse(text)
+	if err != nil {
+		return nil, err
+	}
+	var top Values
+	if err := json.Unmarshal(text, &top); err != nil {
+		return nil, err
+	}
+	if slices.ContainsFunc(top.Keys(), isSection) {
+		return f, nil
+	}
+	// The management port answers with error and reason, and the HTTP API with code and message.
+	if code := cmp.Or(top.Text("error"), top.Text("code")); code != "" {
+		answer := strings.TrimSuffix(code+": "+cmp.Or(top.Text("reason"), top.Text("message")), ": ")
+		return nil, fmt.Errorf("line 1: this is a server's error answer, not a definitions file: %.200q", answer)
+	}
+	return nil, errors.New(`line 1: this is not a definitions file: it has no section such as "users" or "queues"`)
+}
+
+func isSection(key string) bool { return slices.Contains(sections, strings.ToLower(key)) }
 
 // User is a user with a password, the hash of one, or neither.
 type User struct {

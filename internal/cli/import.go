@@ -70,7 +70,7 @@ func (l *apiFlags) importFile(ctx context.Context, path string, options url.Valu
 	if err != nil {
 		return nil, err
 	}
-	if _, err := definitions.Parse(text); err != nil {
+	if _, err := definitions.ParseSaved(text); err != nil {
 		return nil, terminal.Usage("%s, %w", path, err)
 	}
 	var report definitions.Report
