@@ -13,6 +13,10 @@ import (
 func (p *Plan) exchanges(f *File) {
 	for _, x := range f.Exchanges {
 		e := p.entry("exchange", x.VHost, x.Name)
+		if _, builtIn := p.state.Exchange(e.VHost, x.Name); !builtIn && strings.HasPrefix(x.Name, "amq.") {
+			p.note(e, Ignored, "it is one of RabbitMQ's own exchanges")
+			continue
+		}
 		command, err := x.Declaration().Command(p.state, e.VHost)
 		if !p.accept(e, err) {
 			continue

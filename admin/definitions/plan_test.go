@@ -93,6 +93,8 @@ func TestPlan_changesNothingThatItMustNot(t *testing.T) {
 		{asGuest, `{"vhosts": [{"name": "/", "limits": {"max-queues": "few"}}]}`, "not a whole number"},
 		{asGuest, `{"exchanges": [{"name": "x", "type": "direct", "arguments": {"x-super-stream": true}}]}`, "too old"},
 		{asGuest, `{"queues": [{"name": "a\nb", "type": "stream"}]}`, "line break"},
+		{asGuest, `{"exchanges": [{"name": "amq.rabbitmq.log", "type": "topic", "internal": true}]}`, "ignored exchange"},
+		{asGuest, `{"exchanges": [{"name": "amq.headers", "type": "headers"}]}`, "ignored exchange"},
 		{intoVHost, `{"users": [{"name": "ann"}]}`, "whole cluster"},
 		{intoVHost, `{"vhosts": [{"name": "a"}, {"name": "b"}], "queues": [{"name": "s", "vhost": "a", "type": "stream"}]}`, "several virtual hosts"},
 		{accessOnly, `{"users": [{"name": "guest", "password": "other"}], "queues": [{"name": "s", "type": "stream"}]}`, "import definitions"},
