@@ -258,7 +258,7 @@ func (p *publishRun) took() time.Duration {
 // waitingFor is the watchdog's Poll.
 func (p *publishRun) waitingFor() (counter uint64, what string) {
 	if p.declared() == nil {
-		return 0, fmt.Sprintf("a leader of %s (%s)", p.stream, p.access.Addr)
+		return 0, fmt.Sprintf("a leader of %s (%s); if the stream is a mirror, it takes no messages", p.stream, p.access.Addr)
 	}
 	counter = 1 + p.confirmed.Load() + p.refused.Load()
 	for _, out := range p.declared() {
@@ -434,13 +434,14 @@ func (p *publishRun) explainFailure(ctx context.Context, err error, result publi
 	unanswered := p.declared() == nil && errors.Is(err, net.ErrClosed) // the handshake timed out
 	switch {
 	case errors.As(context.Cause(ctx), &waited) && !unanswered:
-		b = waited.Because(so).Suggest("millrace replica list "+terminal.ShellWord(p.stream)+"    which replicas are there", "--timeout 5m    wait longer")
+		b = p.suggestMirror(waited.Because(so), err).
+			Suggest("millrace replica list "+command.InVHost(p.stream, p.access.VHost)+"    which replicas are there", "--timeout 5m    wait longer")
 	case ctx.Err() != nil && waited == nil:
 		b = terminal.Fail(terminal.Failed, "interrupted after %s, of which %d are confirmed", output.Plural(result.Messages, "message"), result.Confirmed).Because(so)
 	case errors.Is(err, client.ErrTakenOver):
 		b = terminal.Fail(terminal.Conflict, "another publisher has taken over the name %q", p.name).Because(so)
 	default:
-		b = terminal.Explain(p.access.Problem(err, p.stream))
+		b = p.suggestMirror(terminal.Explain(p.access.Problem(err, p.stream)), err)
 		if p.declared() != nil {
 			b.Because(so)
 		}
@@ -449,6 +450,19 @@ func (p *publishRun) explainFailure(ctx context.Context, err error, result publi
 		return b.Suggest("the same command again: what is stored is not stored twice")
 	}
 	return b
+}
+
+// suggestMirror adds advice if a node has refused a publisher as "not available". The protocol has
+// that one code for a mirror and for a stream between two leaders.
+func (p *publishRun) suggestMirror(b *terminal.Problem, err error) *terminal.Problem {
+	refused := func(err error) bool { return client.Code(err) == wire.CodeStreamNotAvailable }
+	stream := p.stream
+	if at := slices.IndexFunc(p.declared(), func(out *outlet) bool { return refused(out.Outage()) }); at >= 0 {
+		stream = p.declared()[at].stream
+	} else if !refused(err) {
+		return b
+	}
+	return b.Suggest("millrace stream describe " + command.InVHost(stream, p.access.VHost) + "    whether it is a mirror, which takes messages only after a promotion")
 }
 
 // confirmedLines says which lines are stored for certain.
