@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/broker/route"
@@ -20,19 +21,23 @@ const (
 	// read-ahead between turns. Each holds 128 KiB for as long as the client does not read,
 	// and one chunk if the client gets it in parts.
 	readersKept = 8
+	// sharedBytesKept bounds the chunks in parts that a connection with more subscriptions keeps.
+	// Beyond it a reader fetches its chunk again for each turn.
+	sharedBytesKept = 16 << 20
 	// overtakenEvery limits how often the log reports that one subscription was overtaken.
 	overtakenEvery = time.Minute
 )
 
 // deliverer turns chunks into Deliver frames. Only the writer goroutine uses it.
 type deliverer struct {
-	socket     *output
-	handshake  *handshake
-	uses       *streamUses
-	out        *outbox // decides whose turn it is; see schedule.go
-	groups     *groups
-	stats      *counters
-	roundBytes int
+	socket      *output
+	handshake   *handshake
+	uses        *streamUses
+	out         *outbox // decides whose turn it is; see schedule.go
+	groups      *groups
+	stats       *counters
+	roundBytes  int
+	sharedBytes atomic.Int64 // see sharedBytesKept; any goroutine may close a reader
 }
 
 // deliver is the way out for messages. The ready subscriptions take turns to add chunks to the
@@ -91,7 +96,7 @@ func (d *deliverer) serve(sub *subscription, credit int, seen uint64) (bytes int
 		d.stats.filterSkipped.Add(uint64(skipped))
 	}
 	if d.uses.subscriptionCount() > readersKept {
-		reader.DropShared()
+		reader.KeepShared(&d.sharedBytes, sharedBytesKept)
 		reader.Rest()
 	} else if used == credit {
 		reader.Rest()

@@ -60,7 +60,12 @@ type Reader struct {
 
 // Offset returns the offset of the first record that Next has not given out.
 // Right after Attach it is that of the chunk where the Reader starts.
-func (r *Reader) Offset() chunk.Offset { return r.offset }
+func (r *Reader) Offset() chunk.Offset {
+	if r.split.open() {
+		return r.split.from
+	}
+	return r.offset
+}
 
 // LSN returns the LSN of the next chunk. Next returns nothing while it is above the commit.
 func (r *Reader) LSN() chunk.LSN {

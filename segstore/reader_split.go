@@ -1,6 +1,10 @@
 package segstore
 
-import "github.com/millrace/millrace/segstore/chunk"
+import (
+	"sync/atomic"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
 
 // split is a Reader's progress through a chunk with chunk.FlagShared.
 type split struct {
@@ -10,13 +14,20 @@ type split struct {
 	// These two are set between the first part of a chunk and its last.
 	whole View
 	rest  chunk.Content
+
+	// kept includes bytes for whole, if KeepShared has counted it.
+	kept  *atomic.Int64
+	bytes int64
 }
 
 func (s *split) open() bool { return s.rest.Entries > 0 }
 
 func (s *split) close() {
 	s.whole.Release()
-	s.rest = chunk.Content{}
+	if s.rest = (chunk.Content{}); s.kept != nil {
+		s.kept.Add(-s.bytes)
+		s.kept = nil
+	}
 }
 
 // NextUnshared is like Next, but gives a chunk with chunk.FlagShared out in parts. Each part is one
@@ -44,6 +55,23 @@ func (r *Reader) NextUnshared(commit chunk.LSN) (View, bool, error) {
 		s.close()
 	}
 	return v, true, nil
+}
+
+// KeepShared bounds the chunks that several Readers keep for NextUnshared. It counts this Reader's chunk
+// in kept until its last part, or drops it if kept would exceed bytesMax. Only one goroutine may call it
+// for a counter.
+func (r *Reader) KeepShared(kept *atomic.Int64, bytesMax int64) {
+	s := &r.split
+	if !s.open() || s.kept != nil {
+		return
+	}
+	// A small chunk keeps the whole read that it came with.
+	if s.bytes = int64(max(len(s.whole.Data), readAhead)); kept.Load()+s.bytes > bytesMax {
+		r.DropShared()
+		return
+	}
+	s.kept = kept
+	kept.Add(s.bytes)
 }
 
 // DropShared gives back the chunk that NextUnshared keeps. The next call reads it again.

@@ -2,6 +2,7 @@ package segstore
 
 import (
 	"fmt"
+	"sync/atomic"
 	"testing"
 
 	"github.com/millrace/millrace/segstore/chunk"
@@ -63,5 +64,31 @@ func TestNextUnshared(t *testing.T) {
 		if r.Close(); got != row.want {
 			t.Errorf("%s: got %s, want %s", name, got, row.want)
 		}
+	}
+}
+
+func TestKeepShared_boundsTheChunksOfSeveralReaders(t *testing.T) {
+	f := memFixture(t)
+	f.shared(0)
+	commit := f.log.Tail().LSN
+	var kept atomic.Int64
+	var readers [2]*Reader
+	for i := range readers {
+		r, err := f.log.Attach(Spec{Kind: AtOffset}, commit)
+		must(t, err)
+		defer r.Close()
+		readers[i] = r
+	}
+	got := ""
+	for _, i := range []int{0, 1, 0, 0, 1, 1} {
+		r := readers[i]
+		v, _, err := r.NextUnshared(commit)
+		must(t, err)
+		v.Release()
+		r.KeepShared(&kept, readAhead)
+		got += fmt.Sprintf("%d %v, ", r.Offset(), r.split.open())
+	}
+	if want := "2 true, 2 false, 5 true, 8 false, 5 true, 8 false, "; got != want || kept.Load() != 0 {
+		t.Errorf("got %s and %d bytes, want %s", got, kept.Load(), want)
 	}
 }
