@@ -23,6 +23,7 @@ type MirrorEnd struct {
 	Next      chunk.Offset
 	Timestamp chunk.Timestamp // no later chunk may have a lower one
 	Position  chunk.Offset    // the last MirrorBatch.Position, or an earlier one, or 0
+	Offsets   []tracking.Reference
 	Sequences []TrackedSequence
 }
 
@@ -64,7 +65,7 @@ func (r *Replica) BeginMirrorEnd(answer func(*MirrorEnd, error)) {
 		}
 		r.pacing.flush()
 		position, _, _ := r.pacing.lookup(positionReference)
-		end := &MirrorEnd{r.core.run.log.Next(), r.core.run.log.LastTimestamp(), position, tracked.Sequences}
+		end := &MirrorEnd{r.core.run.log.Next(), r.core.run.log.LastTimestamp(), position, tracked.Offsets, tracked.Sequences}
 		r.requests.awaitTail(func(err error) { answer(end, err) })
 	})
 }
@@ -238,14 +239,27 @@ func (m copier) correct(sequences []tracking.SequenceUpdate) bool {
 }
 
 // promoted runs when a mirror becomes an ordinary stream. Its stored offsets have the times of
-// copied messages. They get the present time, so that they don't look abandoned.
+// copied messages. They are written again with the present time, so that they don't look abandoned
+// to this leader or a later one. The position goes last, because it tells that this is still to do.
 func (p *pacing) promoted() {
 	if !p.accepts() {
 		return
 	}
 	c, state := p.core, p.core.run.log.Tracking()
-	p.change(&TrackingChange{Reference: positionReference, Forget: true})
-	for ref := range state.Offsets() {
-		state.Refresh([]byte(ref), c.stamp)
+	p.flush() // makes room for all references
+	for _, r := range p.pending.References(state) {
+		if ref := []byte(r.Ref); r.Ref != positionReference {
+			p.pacer.Forget(state, ref, c.stamp, c.steady) // an unchanged value would not be written
+			p.pacer.Store(state, ref, r.Offset, c.stamp, c.steady)
+		}
+	}
+	p.pacer.Forget(state, []byte(positionReference), c.stamp, c.steady)
+	p.flush()
+}
+
+// finishPromotion lets a new leader do what the promotion has left undone.
+func (p *pacing) finishPromotion() {
+	if _, has, _ := p.lookup(positionReference); has && !p.core.stream.Settings.Mirror {
+		p.promoted()
 	}
 }

@@ -152,3 +152,25 @@ func TestMirror_survivesCrashes(t *testing.T) {
 		}
 	})
 }
+
+// The promotion may reach a replica while it leads, or before it does.
+func TestMirror_promotionOutlastsTheLeader(t *testing.T) {
+	for _, leads := range []bool{true, false} {
+		m := vfstest.NewMem()
+		f := newMirror(t, m)
+		f.must(f.mirror(copied(1)))
+		f.must(f.mirror(MirrorBatch{Epoch: 1, Next: 2, Position: 2, Offsets: []TrackingChange{{Reference: "c", Offset: 1}}}))
+		f.mirrorEnd()
+		if leads {
+			f.replica.SetSettings(Settings{})
+			f.mirrorEnd()
+		}
+		f.stop()
+		f.stream.Settings.Mirror = false
+		g := f.on(m)
+		g.lead(2)
+		if end := g.mirrorEnd(); end.Position != 0 || len(end.Offsets) != 1 || end.Offsets[0].Offset != 1 || end.Offsets[0].Updated <= 1 {
+			t.Errorf("leads %v: the next leader has %+v", leads, end)
+		}
+	}
+}

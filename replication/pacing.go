@@ -91,7 +91,8 @@ func (p *pacing) lead() bool {
 		return false
 	}
 	p.stores.lead(c.epoch, before)
-	return true
+	p.finishPromotion()
+	return c.failed == nil
 }
 
 func (p *pacing) stepDown() {
