@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/millrace/millrace/admin"
@@ -23,8 +24,9 @@ import (
 // leader answers a call on the node that leads its stream.
 type leader struct {
 	*admin.Parts
-	stream  *catalog.Stream
-	replica *replication.Replica
+	stream     *catalog.Stream
+	replica    *replication.Replica
+	mirrorCuts *mirrorCuts
 }
 
 func (s *service) atLeader(handle func(leader, *admin.Request) (any, error)) admin.Handler {
@@ -37,7 +39,7 @@ func (s *service) atLeader(handle func(leader, *admin.Request) (any, error)) adm
 		if !ok {
 			return nil, admin.ErrNotLed
 		}
-		result, err := handle(leader{&s.Parts, stream, replica}, r)
+		result, err := handle(leader{&s.Parts, stream, replica, s.mirrorCuts}, r)
 		_, refused := errors.AsType[*replication.RefusedError](err)
 		switch {
 		case errors.Is(err, replication.ErrRestoreBatch):
@@ -94,10 +96,34 @@ func (l leader) cut(r *admin.Request) (any, error) {
 		return refusal(http.StatusConflict, "elsewhere", "give the address of "+l.Config.NodeName+" in --addr",
 			"%q has more references than one node can pass to another", s.Name), nil
 	}
-	if !s.Restoring() && r.Query("for") != "mirror" { // a mirror takes a cut every second
+	if !s.Restoring() && (r.Query("for") != "mirror" || l.mirrorCuts.first(r.User, s.Incarnation)) {
 		r.Audit("export started", "stream", s.Name, "vhost", s.VHost)
 	}
 	return binary(body), nil
+}
+
+// mirrorCuts lets the audit log name each user and stream once an hour. A mirror takes a cut every
+// 250 ms to 5 s.
+type mirrorCuts struct {
+	mu    sync.Mutex
+	since time.Time
+	seen  map[mirrorCut]bool
+}
+
+type mirrorCut struct {
+	user   string
+	stream chunk.Incarnation
+}
+
+func (m *mirrorCuts) first(user string, stream chunk.Incarnation) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if time.Since(m.since) >= time.Hour {
+		m.since, m.seen = time.Now(), map[mirrorCut]bool{}
+	}
+	seen := m.seen[mirrorCut{user, stream}]
+	m.seen[mirrorCut{user, stream}] = true
+	return !seen
 }
 
 // chunks answers with the first chunks from offset ?from= up to ?to=. It skips those that

@@ -65,13 +65,14 @@ type Begin struct {
 
 type service struct {
 	admin.Parts
-	peers *admin.Peers
-	slots chan struct{}
+	peers      *admin.Peers
+	slots      chan struct{}
+	mirrorCuts *mirrorCuts
 }
 
 // Extend adds the calls to a server that is not serving yet.
 func Extend(server *admin.Server, parts admin.Parts) {
-	s := &service{parts, server.Peers, make(chan struct{}, callsAtOnce)}
+	s := &service{parts, server.Peers, make(chan struct{}, callsAtOnce), new(mirrorCuts)}
 	route := func(method, path string, handle admin.Handler) admin.Route {
 		return admin.NewRoute(method, path, admin.Administrator, gated(handle))
 	}
