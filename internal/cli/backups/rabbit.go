@@ -45,6 +45,10 @@ func (f *rabbitFolder) scan(ctx context.Context, until chunk.Timestamp, visit fu
 			return nil, err
 		}
 	}
+	last := f.segments[len(f.segments)-1]
+	if indexed, ok := last.lastIndexed(); ok && indexed >= s.next {
+		f.notes = append(f.notes, fmt.Sprintf("%s ends before offset %d, but its index lists a chunk at %d; messages may be missing, so %s", last.path, s.next, indexed, anotherFolder))
+	}
 	if s.fold.Raised > 0 {
 		f.notes = append(f.notes, fmt.Sprintf("RabbitMQ's clock went back, so the import raises the timestamps of %s", output.Plural(s.fold.Raised, "chunk")))
 	}

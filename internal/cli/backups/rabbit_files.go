@@ -25,7 +25,9 @@ const (
 	indexSuffix   = ".index"
 	// offsetDigits is the length of the offset that names a segment and its index.
 	offsetDigits = 20
-	readBytes    = 256 << 10
+	// indexEntryLength is the length of a chunk's entry in an index. The entry begins with the offset.
+	indexEntryLength = 29
+	readBytes        = 256 << 10
 )
 
 // rabbitSegment is one *.segment file.
@@ -69,6 +71,17 @@ func checkIndexed(index string) error {
 		return terminal.Fail(terminal.Failed, "%s is missing, although its index is there", segment).Suggest(anotherFolder)
 	}
 	return err
+}
+
+// lastIndexed returns the offset of the last chunk in the segment's index. An import needs no index,
+// so an unreadable one counts as empty.
+func (s rabbitSegment) lastIndexed() (_ chunk.Offset, ok bool) {
+	index, err := os.ReadFile(strings.TrimSuffix(s.path, segmentSuffix) + indexSuffix)
+	entries := (len(index) - len(osiris.SegmentHeader)) / indexEntryLength
+	if err != nil || entries < 1 {
+		return 0, false
+	}
+	return chunk.Offset(binary.BigEndian.Uint64(index[len(osiris.SegmentHeader)+(entries-1)*indexEntryLength:])), true
 }
 
 const anotherFolder = "copy the folder again while RabbitMQ is stopped, or take that of another replica"

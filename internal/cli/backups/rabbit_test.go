@@ -80,8 +80,15 @@ func TestRabbitFolder(t *testing.T) {
 		change func(files)
 		want   string
 	}{
-		"whole":                 {func(files) {}, whole + "[]"},
-		"other files":           {func(f files) { f["._"+lastFile], f["00000000000000000018.index"] = []byte("x"), []byte("OSII0001") }, whole + "[]"},
+		"whole":       {func(files) {}, whole + "[]"},
+		"other files": {func(f files) { f["._"+lastFile], f["00000000000000000018.index"] = []byte("x"), []byte("OSII0001") }, whole + "[]"},
+		"index beyond the end": {func(f files) {
+			f[lastFile] = f[lastFile][:153]
+			f["00000000000000000015.index"] = slices.Concat(make([]byte, 8+2*29+7), []byte{17}, make([]byte, 21))
+		}, "ends before offset 17, but its index lists a chunk at 17"},
+		"whole with an index": {func(f files) {
+			f["00000000000000000015.index"] = slices.Concat(make([]byte, 8+2*29+7), []byte{17}, make([]byte, 21))
+		}, whole + "[]"},
 		"torn data":             {func(f files) { f[lastFile] = f[lastFile][:204] }, torn},
 		"torn header":           {func(f files) { f[lastFile] = f[lastFile][:160] }, torn},
 		"zeros at the end":      {func(f files) { f[lastFile] = append(f[lastFile][:153], make([]byte, 2*readBytes)...) }, torn},
