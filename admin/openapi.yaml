@@ -372,7 +372,7 @@ paths:
                         next_offset: {type: integer}
                         behind_offsets: {type: integer, description: What the source had at the last comparison and the mirror lacks.}
                         level_at: {type: string, format: date-time, description: The mirror has all that the source had at this time.}
-                        lag_seconds: {type: number, description: Since level_at. Without that since its leader began.}
+                        lag_seconds: {type: number, description: Since level_at. Without that since its newest message.}
                         raised_timestamps: {type: integer, description: Chunks that got a later timestamp from this leader.}
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/mirrors/create:

@@ -23,7 +23,8 @@ type Feed struct {
 	// Replace lets the feed rename the older streams that have the names of its mirrors.
 	Replace bool            `json:"replace,omitempty"`
 	Created chunk.Timestamp `json:"created,omitempty"`
-	// Promoted names the streams that the feed no longer follows. It is never written to.
+	// Promoted names the streams that the feed no longer follows. release replaces the slice, and never
+	// changes it in place.
 	Promoted []string `json:"promoted,omitempty"`
 }
 

@@ -7,12 +7,14 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/osiris"
 	"github.com/millrace/millrace/wire/osiris/osiristest"
 )
 
@@ -27,6 +29,8 @@ type FakeRabbit struct {
 	logs     map[string][]osiristest.Chunk
 	sessions map[*fakeSession]bool
 	down     bool
+	silent   bool
+	maxAge   string       // of all streams
 	leader   *net.TCPAddr // of all streams
 }
 
@@ -107,6 +111,21 @@ func (r *FakeRabbit) SetDown(down bool) {
 	r.hangUp()
 }
 
+// SetSilent withholds all chunks, as a new leader does while it waits for its replicas.
+func (r *FakeRabbit) SetSilent(silent bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.silent = silent
+	r.hangUp()
+}
+
+// SetMaxAge gives all streams that argument.
+func (r *FakeRabbit) SetMaxAge(age string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.maxAge = age
+}
+
 func (r *FakeRabbit) hangUp() {
 	for s := range r.sessions {
 		s.raw.Close()
@@ -114,12 +133,19 @@ func (r *FakeRabbit) hangUp() {
 	clear(r.sessions)
 }
 
-func (r *FakeRabbit) definitions(w http.ResponseWriter, _ *http.Request) {
+func (r *FakeRabbit) definitions(w http.ResponseWriter, req *http.Request) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	queues := []any{}
+	if name, ok := strings.CutPrefix(req.URL.Path, "/api/queues///"); ok {
+		_ = json.NewEncoder(w).Encode(map[string]int{"messages": len(r.logs[name])})
+		return
+	}
+	queues, arguments := []any{}, map[string]string{"x-queue-type": "stream"}
+	if r.maxAge != "" {
+		arguments["x-max-age"] = r.maxAge
+	}
 	for name := range r.logs {
-		queues = append(queues, map[string]any{"name": name, "arguments": map[string]string{"x-queue-type": "stream"}})
+		queues = append(queues, map[string]any{"name": name, "arguments": arguments})
 	}
 	_ = json.NewEncoder(w).Encode(map[string]any{"queues": queues}) // the node may be gone
 }
@@ -169,6 +195,9 @@ func (r *FakeRabbit) answer(s *fakeSession, command wire.Command) []wire.Command
 		selector, _ := q.Properties.Get("chunk_selector")
 		s.subscriptions[q.SubscriptionID] = &fakeSubscription{q.Stream, attach(r.logs[q.Stream], q.Offset), int(q.Credit), int(q.Credit) / 2, selector == "all"}
 		return []wire.Command{ok(q.Correlation)}
+	case *wire.QueryOffset:
+		offset, code := storedOffset(r.logs[q.Stream], q.Reference)
+		return []wire.Command{&wire.QueryOffsetResponse{Correlation: q.Correlation, Code: code, Offset: offset}}
 	case *wire.Credit:
 		if sub := s.subscriptions[q.SubscriptionID]; sub != nil {
 			sub.credit += int(q.Credit)
@@ -180,6 +209,23 @@ func (r *FakeRabbit) answer(s *fakeSession, command wire.Command) []wire.Command
 		return []wire.Command{ok(q.Correlation)}
 	}
 	return nil
+}
+
+func storedOffset(log []osiristest.Chunk, reference string) (offset uint64, code wire.ResponseCode) {
+	code = wire.CodeNoOffset
+	for _, c := range log {
+		decoded, err := osiris.DecodeStored(c.Stored())
+		if err != nil {
+			continue
+		}
+		step, _ := new(osiris.Fold).Add(decoded) // any chunk may be the first
+		for _, o := range step.Offsets {
+			if o.Reference == reference {
+				offset, code = o.Value, wire.CodeOK
+			}
+		}
+	}
+	return offset, code
 }
 
 // attach returns the index at which a subscription starts. One beyond the end gets what comes next.
@@ -198,7 +244,7 @@ func attach(log []osiristest.Chunk, spec wire.OffsetSpec) int {
 
 func (r *FakeRabbit) deliver(s *fakeSession) {
 	for id, sub := range s.subscriptions {
-		if sub.credit <= sub.limit {
+		if sub.credit <= sub.limit || r.silent {
 			continue
 		}
 		for log := r.logs[sub.stream]; sub.credit > 0 && sub.at < len(log); sub.at++ {

@@ -9,7 +9,8 @@
 //	                                         ├─▶ tail ─▶ replication.Replica.BeginMirror
 //	Millrace ── cut, chunks ──▶ millrace.go ─┘
 //
-// A worker has no state outside the mirror's log. Read tail.go first, then worker.go.
+// A worker resumes from the mirror's log alone. It forgets which offsets it has copied, so a planned
+// promotion asks the source for them (references.go). Read tail.go first, then worker.go.
 //
 // Invariants:
 //
@@ -20,4 +21,5 @@
 //  3. A worker first finds the mirror's last chunk in the source. If the source has deleted that
 //     chunk, it must not begin after what the worker has read. Otherwise the mirror halts.
 //  4. A stream takes chunks from its worker or from publishers, never from both.
+//  5. A feed shortens the limits of an existing mirror only after it was level with that source.
 package mirror

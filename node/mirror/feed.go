@@ -81,7 +81,7 @@ func choose(all *backup.Catalog, f *catalog.Feed) (*offer, error) {
 		}
 	}
 	policies, unreadable := policiesOf(file, inVHost)
-	taken := map[string]bool{} // has every stream
+	taken := map[string]bool{} // holds every stream; true if the feed takes it
 	for _, q := range file.Queues {
 		if !inVHost(q.VHost) || q.Declaration().Kind("classic") != "stream" {
 			continue
@@ -165,9 +165,9 @@ func limitsFor(mirror, source *catalog.Stream) (change catalog.RetentionChange) 
 
 // takeOver makes the catalog follow an offer. It returns what users should know about single
 // streams, and those that have no mirror. Every step may be repeated, and none deletes a stream.
-func takeOver(ctx context.Context, parts *admin.Parts, f *catalog.Feed, from *source, o *offer) (notes []Mirror, _ error) {
-	rows := make([]Mirror, len(o.streams))
-	each(len(rows), func(i int) { rows[i] = adoption{parts, f, from, &o.streams[i]}.run(ctx) })
+func (s *Service) takeOver(ctx context.Context, f *catalog.Feed, from *source, o *offer) (notes []Mirror, _ error) {
+	parts, rows := &s.parts, make([]Mirror, len(o.streams))
+	each(len(rows), func(i int) { rows[i] = adoption{parts, s.peers, f, from, &o.streams[i]}.run(ctx) })
 	lacking := map[string]bool{}
 	for _, row := range rows {
 		if lacking[row.Stream] = row.State != ""; row.Reason != "" {
@@ -202,28 +202,34 @@ func each(n int, do func(int)) {
 // adoption gives one stream of a source its mirror.
 type adoption struct {
 	parts  *admin.Parts
+	peers  *admin.Peers
 	feed   *catalog.Feed
 	source *source
 	stream *offered
 }
 
-var errNameTaken = errors.New("a stream of this name exists")
+var (
+	errNameTaken  = errors.New("a stream of this name exists")
+	errReleased   = errors.New("the feed no longer follows the stream")
+	errLimitsKept = errors.New("it keeps its limits until it is level with its source")
+)
 
 // run returns a row without a state if the stream has its mirror.
 func (a adoption) run(ctx context.Context) Mirror {
 	row := Mirror{Feed: a.feed.Name, VHost: a.feed.VHost, Stream: a.stream.Name}
-	if slices.Contains(a.feed.Promoted, a.stream.Name) {
-		return row
-	}
 	ctx, cancel := context.WithTimeout(ctx, 2*sourceTimeout)
 	defer cancel()
-	mirror, err := a.mirror(ctx)
+	mirror, created, err := a.mirror(ctx, a.parts.Cluster.View())
 	if err == nil {
-		mirror, err = a.follow(ctx, mirror)
+		mirror, err = a.follow(ctx, mirror, created)
 	}
-	if err != nil {
+	switch {
+	case errors.Is(err, errReleased):
+	case errors.Is(err, errLimitsKept):
+		row.Reason = err.Error()
+	case err != nil:
 		row.State, row.Reason = stateWithout(err), err.Error()
-	} else {
+	default:
 		row.Reason = a.stream.noteFor(mirror)
 	}
 	return row
@@ -269,22 +275,31 @@ func obstacle(view *catalog.State, f *catalog.Feed, there *catalog.Stream, o *of
 
 // mirror finds or creates the mirror. A new one has no feed yet, so it gets its limits before any
 // message.
-func (a adoption) mirror(ctx context.Context) (*catalog.Stream, error) {
-	view := a.parts.Cluster.View()
-	there, exists := view.Stream(a.feed.VHost, a.stream.Name)
-	if a.stream.err != nil {
-		return nil, a.stream.err
+func (a adoption) mirror(ctx context.Context, view *catalog.State) (_ *catalog.Stream, created bool, _ error) {
+	// A promotion since the reading began must not look like a stream that is in the way.
+	if now, ok := view.Feed(a.feed.Name); !ok || idOf(now) != idOf(a.feed) || slices.Contains(now.Promoted, a.stream.Name) {
+		return nil, false, errReleased
 	}
+	if a.stream.err != nil {
+		return nil, false, a.stream.err
+	}
+	there, exists := view.Stream(a.feed.VHost, a.stream.Name)
 	if exists {
 		if err := obstacle(view, a.feed, there, a.stream); err != nil || there.Mirrored() {
-			return there, err
+			return there, false, err
 		}
 	}
+	mirror, err := a.create(ctx, view)
+	return mirror, true, err
+}
+
+// create sets aside a stream that has the name.
+func (a adoption) create(ctx context.Context, view *catalog.State) (*catalog.Stream, error) {
 	first, err := a.source.firstOffset(ctx, a.stream.Name)
 	if err != nil {
 		return nil, err
 	}
-	if exists {
+	if there, exists := view.Stream(a.feed.VHost, a.stream.Name); exists {
 		if err := a.setAside(ctx, view, there); err != nil {
 			return nil, fmt.Errorf("%w, and can't be renamed: %w", errNameTaken, err)
 		}
@@ -326,24 +341,47 @@ func (a adoption) setAside(ctx context.Context, view *catalog.State, s *catalog.
 	return err
 }
 
-// follow gives the mirror its source's limits, and then attaches it to the feed. A halted mirror keeps
-// its limits, because it may hold the only copy of a stream that the source has replaced.
-func (a adoption) follow(ctx context.Context, mirror *catalog.Stream) (*catalog.Stream, error) {
+// follow gives the mirror its source's limits, and attaches it to the feed. An existing mirror may hold
+// the only copy of a stream that the source has replaced. So it gets shorter limits only after it was level.
+func (a adoption) follow(ctx context.Context, mirror *catalog.Stream, created bool) (*catalog.Stream, error) {
 	if mirror.Mirror.Halted() && mirror.Mirror.Feed == a.feed.Name {
 		return mirror, nil
 	}
 	change := limitsFor(mirror, &a.stream.Stream)
-	if after := mirror.With(change); after.Arguments != mirror.Arguments || after.Set != mirror.Set {
-		if err := propose(ctx, a.parts, &catalog.SetRetention{VHost: mirror.VHost, Name: mirror.Name, Incarnation: mirror.Incarnation, Change: change}); err != nil {
+	after := mirror.With(change)
+	limit := func(ctx context.Context, _ *catalog.Stream) error {
+		if after.Arguments == mirror.Arguments && after.Set == mirror.Set {
+			return nil
+		}
+		return propose(ctx, a.parts, &catalog.SetRetention{VHost: mirror.VHost, Name: mirror.Name, Incarnation: mirror.Incarnation, Change: change})
+	}
+	steps := []func(context.Context, *catalog.Stream) error{limit, a.attach}
+	if !created && after.Retention().Cuts(mirror.Retention()) != "" {
+		steps = []func(context.Context, *catalog.Stream) error{a.attach, a.awaitLevel, limit}
+	}
+	for _, step := range steps {
+		if err := step(ctx, mirror); err != nil {
 			return nil, err
 		}
 	}
-	if mirror.Mirror.Feed != a.feed.Name {
-		if err := propose(ctx, a.parts, &catalog.ChangeMirror{Stream: mirror.Incarnation, Step: catalog.MirrorAttach, Feed: a.feed.Name}); err != nil {
-			return nil, err
-		}
+	return after, nil
+}
+
+func (a adoption) attach(ctx context.Context, mirror *catalog.Stream) error {
+	if mirror.Mirror.Feed == a.feed.Name {
+		return nil
 	}
-	return mirror.With(change), nil
+	return propose(ctx, a.parts, &catalog.ChangeMirror{Stream: mirror.Incarnation, Step: catalog.MirrorAttach, Feed: a.feed.Name})
+}
+
+// awaitLevel asks the mirror's leader for a new comparison with the source.
+func (a adoption) awaitLevel(ctx context.Context, mirror *catalog.Stream) error {
+	standings := []standing{{Stream: mirror.Incarnation}}
+	askLeaders(ctx, "feed "+a.feed.Name, a.peers, levelPath, []*catalog.Stream{mirror}, standings)
+	if why := standings[0].Error; why != "" {
+		return fmt.Errorf("%w: %s", errLimitsKept, why)
+	}
+	return nil
 }
 
 // preview returns the rows that a new feed would get.

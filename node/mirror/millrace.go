@@ -64,6 +64,9 @@ func (f *fromMillrace) round(ctx context.Context, stream chunk.Incarnation) erro
 	if err != nil {
 		return err
 	}
+	if name := cut.Description.Name; name != f.stream.Name { // the next attempt looks the name up again
+		return sourceFailed(fmt.Errorf("it has renamed the stream to %q", name))
+	}
 	extent := cut.Description.Extent
 	f.note(func(p *progress) { p.end = extent.Next })
 	if halt := t.ends(extent.Next); halt != nil {
@@ -202,6 +205,14 @@ func (s *source) cut(ctx context.Context, stream chunk.Incarnation) (*archive.Ba
 		return nil, sourceFailed(errors.New("its cut is malformed"))
 	}
 	return cut, err
+}
+
+func (s *source) cutByName(ctx context.Context, name string) (*archive.Batch, error) {
+	stream, err := s.lookUp(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return s.cut(ctx, stream)
 }
 
 // chunks passes the chunks between two offsets to use. It fetches the next batch while use runs.

@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/admin/backup"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 const exported = `{"definitions": {
@@ -154,5 +155,43 @@ func TestOpenAPI_describesEveryField(t *testing.T) {
 				t.Errorf("openapi.yaml lacks %s of %T", name, value)
 			}
 		}
+	}
+}
+
+func TestStatus_countsTheLagOfANewWorkerFromItsLastMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		parts := &admin.Parts{Replicas: &admin.LocalReplicas{Running: &replication.Node{}}}
+		w := newWorker(parts, &catalog.Stream{Mirror: catalog.Mirror{Since: 1, Feed: "f"}}, &source{})
+		if err := w.write(t.Context(), &tail{newest: chunk.Timestamp(time.Now().Add(-time.Hour).UnixMilli())}, nil, 0); err != nil {
+			t.Fatal(err)
+		}
+		if lag := w.status().LagSeconds; lag != 3600 {
+			t.Errorf("the lag is %v s", lag)
+		}
+	})
+}
+
+func TestTail_needsAMessageWhereItsLastOneWas(t *testing.T) {
+	afterHole := chunk.Content{BaseOffset: 12, Hole: 5, Records: 1}
+	for first, differs := range map[chunk.Offset]bool{0: true, 10: false} { // retention has emptied the first mirror
+		for _, err := range []error{(&tail{first: first, next: 10}).skips(9), (&tail{first: first, next: 10}).add(afterHole, nil)} {
+			if (err != nil) != differs {
+				t.Errorf("a mirror from offset %d gives %v", first, err)
+			}
+		}
+	}
+}
+
+// The promotion of the last mirror has ended the feed.
+func TestAdoption_takesTheFeedFromItsView(t *testing.T) {
+	a := adoption{feed: &catalog.Feed{Name: "f", Replace: true}, stream: &offered{}}
+	if _, _, err := a.mirror(t.Context(), catalog.New()); !errors.Is(err, errReleased) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestIsNews(t *testing.T) {
+	if !isNews(errDiskAlarm, nil) || !isNews(errDiskAlarm, replication.ErrFormat) || isNews(errDiskAlarm, errDiskAlarm) || isNews(replication.ErrBacklog, nil) {
+		t.Error("the log must have each lasting error once")
 	}
 }

@@ -17,9 +17,9 @@ import (
 // stillFor is how long a source must not change before its mirror is promoted.
 const stillFor = 2 * time.Second
 
-// mark is the state of a mirror at one moment. Its leader gets it with each step of a promotion, and
+// standing is the state of a mirror at one moment. Its leader gets it with each step of a promotion, and
 // returns the new one.
-type mark struct {
+type standing struct {
 	Stream  chunk.Incarnation
 	Force   bool
 	Epoch   chunk.Epoch
@@ -29,13 +29,13 @@ type mark struct {
 	Error   string
 }
 
-// marksBytesMax bounds a request with marks for all streams that a cluster may have.
-const marksBytesMax = 16 << 20
+// standingsBytesMax bounds a request with standings for all streams that a cluster may have.
+const standingsBytesMax = 16 << 20
 
 var errMoving = errors.New("its source still changes; stop the publishers and consumers there")
 
 // promote makes mirrors ordinary streams. Without Force it promotes none unless all of them are level
-// twice, with no change in between.
+// twice, with no change in between, and have the stored offsets of their sources.
 func (s *Service) promote(r *admin.Request, q Request) (any, error) {
 	if q.Feed != "" && !q.Force {
 		if err := s.complete(r, q); err != nil {
@@ -49,18 +49,18 @@ func (s *Service) promote(r *admin.Request, q Request) (any, error) {
 	if len(streams) == 0 {
 		return nil, fmt.Errorf("%w: there is nothing to promote", catalog.ErrNoMirror)
 	}
-	marks := make([]mark, len(streams))
+	standings := make([]standing, len(streams))
 	for i, stream := range streams {
-		marks[i] = mark{Stream: stream.Incarnation, Force: q.Force}
+		standings[i] = standing{Stream: stream.Incarnation, Force: q.Force}
 	}
-	if err := s.check(r, q, streams, marks); err != nil {
+	if err := s.check(r, q, streams, standings); err != nil {
 		return nil, err
 	}
 	if !q.DryRun {
-		s.askLeaders(r, promotePath, streams, marks)
+		askLeaders(r.Context(), r.User, s.peers, promotePath, streams, standings)
 	}
 	outcomes := outcomesOf(streams)
-	for i, m := range marks {
+	for i, m := range standings {
 		if outcomes[i].Next, outcomes[i].Error = uint64(m.Next), m.Error; m.Error == "" && !q.DryRun {
 			r.Audit("mirror promoted", "stream", streams[i].Name, "vhost", streams[i].VHost, "next_offset", m.Next, "force", q.Force)
 		}
@@ -91,36 +91,44 @@ func refusal(reasons []string) error {
 	if len(reasons) == 0 {
 		return nil
 	}
-	if more := len(reasons) - namedMax; more > 0 {
-		reasons = append(reasons[:namedMax], fmt.Sprintf("and %d more", more))
-	}
-	return fmt.Errorf("%w: nothing was promoted: %s", catalog.ErrUnsafe, strings.Join(reasons, "; "))
+	return fmt.Errorf("%w: nothing was promoted: %s", catalog.ErrUnsafe, strings.Join(firstOf(reasons), "; "))
 }
 
-// check fills in the marks.
-func (s *Service) check(r *admin.Request, q Request, streams []*catalog.Stream, marks []mark) error {
+// firstOf shortens a list for a message.
+func firstOf(list []string) []string {
+	if more := len(list) - namedMax; more > 0 {
+		return append(list[:namedMax], fmt.Sprintf("and %d more", more))
+	}
+	return list
+}
+
+// check fills in the standings.
+func (s *Service) check(r *admin.Request, q Request, streams []*catalog.Stream, standings []standing) error {
 	if q.Force {
 		if q.DryRun {
-			s.askLeaders(r, comparePath, streams, marks)
+			askLeaders(r.Context(), r.User, s.peers, comparePath, streams, standings)
 		}
 		return nil
 	}
-	s.askLeaders(r, comparePath, streams, marks)
-	if first := slices.Clone(marks); !slices.ContainsFunc(marks, func(m mark) bool { return m.Error != "" }) {
+	askLeaders(r.Context(), r.User, s.peers, comparePath, streams, standings)
+	if first := slices.Clone(standings); allFine(standings) {
 		select {
 		case <-time.After(stillFor):
 		case <-r.Context().Done():
 			return r.Context().Err()
 		}
-		s.askLeaders(r, comparePath, streams, marks)
-		for i := range marks {
-			if marks[i].Error == "" {
-				marks[i].Error = admin.ErrorText(marks[i].since(first[i]))
+		askLeaders(r.Context(), r.User, s.peers, comparePath, streams, standings)
+		for i := range standings {
+			if standings[i].Error == "" {
+				standings[i].Error = admin.ErrorText(standings[i].since(first[i]))
 			}
 		}
 	}
+	if allFine(standings) {
+		askLeaders(r.Context(), r.User, s.peers, referencesPath, streams, standings)
+	}
 	var reasons []string
-	for i, m := range marks {
+	for i, m := range standings {
 		if m.Error != "" {
 			reasons = append(reasons, fmt.Sprintf("%q: %s", streams[i].Name, m.Error))
 		}
@@ -128,8 +136,12 @@ func (s *Service) check(r *admin.Request, q Request, streams []*catalog.Stream, 
 	return refusal(reasons)
 }
 
-// since returns an error if the mirror has changed since an earlier mark.
-func (m mark) since(earlier mark) error {
+func allFine(standings []standing) bool {
+	return !slices.ContainsFunc(standings, func(m standing) bool { return m.Error != "" })
+}
+
+// since returns an error if the mirror has changed since an earlier standing.
+func (m standing) since(earlier standing) error {
 	switch {
 	case m.Epoch != earlier.Epoch || m.Began != earlier.Began:
 		return errors.New("its leader has changed; try again")
@@ -139,8 +151,8 @@ func (m mark) since(earlier mark) error {
 	return nil
 }
 
-// askLeaders replaces each mark by the answer of its stream's leader.
-func (s *Service) askLeaders(r *admin.Request, path string, streams []*catalog.Stream, marks []mark) {
+// askLeaders replaces each standing by the answer of its stream's leader.
+func askLeaders(ctx context.Context, user string, peers *admin.Peers, path string, streams []*catalog.Stream, standings []standing) {
 	indexes := map[string][]int{} // by node
 	for i, stream := range streams {
 		indexes[string(stream.Leader.Node)] = append(indexes[string(stream.Leader.Node)], i)
@@ -148,19 +160,19 @@ func (s *Service) askLeaders(r *admin.Request, path string, streams []*catalog.S
 	var all sync.WaitGroup
 	for node, list := range indexes {
 		all.Go(func() {
-			var sent, got []mark
+			var sent, got []standing
 			for _, i := range list {
-				sent = append(sent, marks[i])
+				sent = append(sent, standings[i])
 			}
 			err := admin.ErrNotLed
 			if node != "" {
-				got, err = ask[[]mark](r, s.peers, node, path, sent)
+				got, err = ask[[]standing](ctx, user, peers, node, path, sent)
 			}
 			for k, i := range list {
 				if err != nil || len(got) != len(list) {
-					marks[i].Error = fmt.Sprint("its leader gives no answer: ", err)
+					standings[i].Error = fmt.Sprint("its leader gives no answer: ", err)
 				} else {
-					marks[i] = got[k]
+					standings[i] = got[k]
 				}
 			}
 		})
@@ -169,24 +181,24 @@ func (s *Service) askLeaders(r *admin.Request, path string, streams []*catalog.S
 }
 
 // atLeader takes one step of a promotion with the workers of this node.
-func (s *Service) atLeader(step func(*worker, context.Context, mark) (mark, error)) admin.Handler {
+func (s *Service) atLeader(step func(*worker, context.Context, standing) (standing, error)) admin.Handler {
 	return func(r *admin.Request) (any, error) {
-		var marks []mark
-		if err := r.ReadLenientJSON(&marks, marksBytesMax); err != nil {
+		var standings []standing
+		if err := r.ReadLenientJSON(&standings, standingsBytesMax); err != nil {
 			return nil, err
 		}
 		view, err := s.currentView(r.Context())
 		if err != nil {
 			return nil, err
 		}
-		each(len(marks), func(i int) {
-			w, err := s.awaitWorker(r.Context(), view, marks[i].Stream)
+		each(len(standings), func(i int) {
+			w, err := s.awaitWorker(r.Context(), view, standings[i].Stream)
 			if err == nil {
-				marks[i], err = step(w, r.Context(), marks[i])
+				standings[i], err = step(w, r.Context(), standings[i])
 			}
-			marks[i].Error = admin.ErrorText(err)
+			standings[i].Error = admin.ErrorText(err)
 		})
-		return marks, nil
+		return standings, nil
 	}
 }
 
@@ -205,10 +217,10 @@ func (s *Service) awaitWorker(ctx context.Context, view *catalog.State, stream c
 	return w, nil
 }
 
-func poll(ctx context.Context, patience time.Duration, holds func() bool) error {
+func poll(ctx context.Context, patience time.Duration, done func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	for tick := time.Tick(5 * time.Millisecond); !holds(); <-tick {
+	for tick := time.Tick(5 * time.Millisecond); !done(); <-tick {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -216,8 +228,8 @@ func poll(ctx context.Context, patience time.Duration, holds func() bool) error 
 	return nil
 }
 
-// mark writes the pending offsets, and returns the committed end.
-func (w *worker) mark(ctx context.Context, m mark) (mark, error) {
+// settle writes the pending offsets, and returns the committed end.
+func (w *worker) settle(ctx context.Context, m standing) (standing, error) {
 	replica, err := w.replica()
 	if err != nil {
 		return m, err
@@ -231,24 +243,28 @@ func (w *worker) mark(ctx context.Context, m mark) (mark, error) {
 	return m, nil
 }
 
-func (w *worker) compareFor(ctx context.Context, m mark) (mark, error) {
+func (w *worker) awaitLevel(ctx context.Context, m standing) (standing, error) {
+	return m, w.compare(ctx)
+}
+
+func (w *worker) compareFor(ctx context.Context, m standing) (standing, error) {
 	if !m.Force {
 		if err := w.compare(ctx); err != nil {
 			return m, err
 		}
 	}
-	return w.mark(ctx, m)
+	return w.settle(ctx, m)
 }
 
 // promote returns when the stream takes publishers. The catalog refuses if another leader could have
 // copied more.
-func (w *worker) promote(ctx context.Context, compared mark) (mark, error) {
-	release, err := w.hold(ctx)
+func (w *worker) promote(ctx context.Context, compared standing) (standing, error) {
+	release, err := w.freeze(ctx)
 	if err != nil {
 		return compared, err
 	}
 	defer release()
-	m, err := w.mark(ctx, compared)
+	m, err := w.settle(ctx, compared)
 	if err == nil && !m.Force {
 		err = m.since(compared)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/url"
 	"slices"
 	"time"
 
@@ -34,7 +35,7 @@ type fromRabbit struct {
 
 	fold    osiris.Fold
 	started bool         // fold has had a chunk
-	read    chunk.Offset // where a subscription continues
+	readTo  chunk.Offset // where a subscription continues
 	heardAt time.Time
 	// stored collects the source's offsets until they may be written.
 	stored map[string]replication.TrackingChange
@@ -55,7 +56,7 @@ func (f *fromRabbit) follow(ctx context.Context) (err error) {
 	}
 	defer pool.release(f.conn)
 	// Offsets may lag behind the messages after a crash, so the position can be the lower one.
-	f.read, f.stored = min(f.tail.position, f.tail.anchor()), map[string]replication.TrackingChange{}
+	f.readTo, f.stored = min(f.tail.position, f.tail.anchor()), map[string]replication.TrackingChange{}
 	due := time.NewTimer(0)
 	defer due.Stop()
 	for {
@@ -72,7 +73,7 @@ func (f *fromRabbit) follow(ctx context.Context) (err error) {
 
 // receive copies what one subscription brings, and compares when that is due.
 func (f *fromRabbit) receive(ctx context.Context, due *time.Timer) error {
-	s, err := f.source.rabbit.subscribe(ctx, f.conn, f.stream.Name, f.read)
+	s, err := f.source.rabbit.subscribe(ctx, f.conn, f.stream.Name, f.readTo)
 	if err != nil {
 		return err
 	}
@@ -104,7 +105,7 @@ func (f *fromRabbit) receive(ctx context.Context, due *time.Timer) error {
 		}
 		switch {
 		case len(f.goals) > 0 && time.Since(f.heardAt) > silentMax:
-			return sourceFailed(fmt.Errorf("it has sent nothing from offset %d on for %v", f.read, silentMax))
+			return sourceFailed(fmt.Errorf("it has sent nothing from offset %d on for %v", f.readTo, silentMax))
 		case compares && len(f.goals) == 0:
 			due.Reset(compareEvery - rand.N(compareEvery/4))
 		}
@@ -124,13 +125,16 @@ func (f *fromRabbit) drain(ctx context.Context, s *subscription) error {
 	for len(f.goals) > 0 && f.reached(f.goals[0].end) {
 		levelAt, f.goals = latest(levelAt, f.goals[0].at), f.goals[1:]
 	}
-	if err := f.store(ctx, len(chunks) > 0, !levelAt.IsZero() || ended != nil && f.read >= max(f.tail.position, f.tail.next)); err != nil {
+	caughtUp := f.readTo >= max(f.tail.position, f.tail.next)
+	lastChance := ended != nil && caughtUp
+	received, urgent := len(chunks) > 0, !levelAt.IsZero() || lastChance
+	if err := f.store(ctx, received, urgent); err != nil {
 		return err
 	}
 	if !levelAt.IsZero() {
 		f.level(levelAt)
 	}
-	if len(chunks) > 0 {
+	if received {
 		f.heardAt = time.Now()
 	}
 	if ended != nil && !errors.Is(ended, errOverflow) {
@@ -143,11 +147,15 @@ func (f *fromRabbit) drain(ctx context.Context, s *subscription) error {
 // from time to time.
 func (f *fromRabbit) store(ctx context.Context, received, urgent bool) error {
 	t := f.tail
-	switch fresh := len(t.batch.Chunks) > 0; {
+	fresh := len(t.batch.Chunks) > 0
+	quiet, rereading := !fresh && t.committing == nil, f.readTo < t.position
+	switch {
 	case urgent:
 	case fresh && !t.writeDue():
 		return f.submit(ctx, t)
-	case !fresh && t.committing == nil && (!received || f.read < t.position):
+	case quiet && !received:
+		return nil
+	case quiet && rereading:
 		return nil // the offsets before the position would only set newer ones back
 	}
 	if err := f.write(ctx, t, f.stored, f.fold.Position()); err != nil {
@@ -158,7 +166,7 @@ func (f *fromRabbit) store(ctx context.Context, received, urgent bool) error {
 	return nil
 }
 
-func (f *fromRabbit) reached(end chunk.Offset) bool { return end == 0 || f.started && f.read >= end }
+func (f *fromRabbit) reached(end chunk.Offset) bool { return end == 0 || f.started && f.readTo >= end }
 
 // add passes one chunk to the tail.
 func (f *fromRabbit) add(ctx context.Context, raw []byte) error {
@@ -177,7 +185,7 @@ func (f *fromRabbit) add(ctx context.Context, raw []byte) error {
 	if err != nil {
 		return sourceFailed(err)
 	}
-	f.started, f.read = true, c.Next()
+	f.started, f.readTo = true, c.Next()
 	for i, part := range step.Parts {
 		var sequences []tracking.SequenceUpdate
 		if i == len(step.Parts)-1 {
@@ -201,7 +209,8 @@ func (f *fromRabbit) add(ctx context.Context, raw []byte) error {
 // addTracking writes the sequences of a snapshot, unless the mirror has later messages.
 func (f *fromRabbit) addTracking(ctx context.Context, offset chunk.Offset, sequences []osiris.Item) error {
 	t := f.tail
-	if err := t.skips(offset); err != nil || len(sequences) == 0 || offset < t.next && t.next != f.stream.Origin.FirstOffset {
+	outdated := offset < t.next && t.hadMessages()
+	if err := t.skips(offset); err != nil || len(sequences) == 0 || outdated {
 		return err
 	}
 	t.batch.Sequences = updatesOf(sequences)
@@ -221,7 +230,7 @@ func updatesOf(items []osiris.Item) (list []tracking.SequenceUpdate) {
 func (f *fromRabbit) compare(ctx context.Context) error {
 	began := time.Now()
 	end, exact, err := f.endFrom(ctx, wire.OffsetSpec{Type: wire.OffsetLast})
-	if known := max(f.read, f.tail.next); err == nil && (!exact || end == 0) && end <= known {
+	if known := max(f.readTo, f.tail.next); err == nil && (!exact || end == 0) && end <= known {
 		var further chunk.Offset
 		further, exact, err = f.endFrom(ctx, wire.FromOffset(uint64(max(known, 1)-1)))
 		end = max(end, further)
@@ -234,7 +243,12 @@ func (f *fromRabbit) compare(ctx context.Context) error {
 		halt.doubtful = end == 0 // RabbitMQ sends nothing while a new leader waits for its replicas
 		return halt
 	}
-	if end > f.read && len(f.goals) == 0 {
+	if end == 0 && exact {
+		if exact, err = f.isEmpty(ctx); err != nil {
+			return err
+		}
+	}
+	if end > f.readTo && len(f.goals) == 0 {
 		f.heardAt = began
 	}
 	if !exact {
@@ -242,6 +256,20 @@ func (f *fromRabbit) compare(ctx context.Context) error {
 	}
 	f.goals = append(f.goals[:min(len(f.goals), 1)], goal{end, began})
 	return nil
+}
+
+// isEmpty tells an empty stream from one whose new leader sends nothing yet.
+func (f *fromRabbit) isEmpty(ctx context.Context) (bool, error) {
+	if !slices.ContainsFunc(f.conn.Server.Versions, func(v wire.CommandVersion) bool { return v.Key == wire.KeyStreamStats }) {
+		var queue struct{ Messages int64 } // some seconds old
+		err := f.source.getJSON(ctx, "/api/queues/"+url.PathEscape(f.source.VHost)+"/"+url.PathEscape(f.stream.Name), &queue)
+		return queue.Messages == 0, err
+	}
+	stats, err := f.conn.Stats(ctx, f.stream.Name)
+	if err != nil {
+		return false, f.source.rabbit.failed(f.conn, err)
+	}
+	return stats["first_chunk_id"] < 0, nil
 }
 
 // endFrom returns the end of the chunks from a place on. It is exact if it includes all chunks that

@@ -21,10 +21,12 @@ const Path = "/api/v1/mirrors"
 
 // Only other nodes call these.
 const (
-	ownPath     = "/peer/mirrors"
-	readPath    = ownPath + "/read"
-	comparePath = ownPath + "/compare"
-	promotePath = ownPath + "/promote"
+	ownPath        = "/peer/mirrors"
+	readPath       = ownPath + "/read"
+	comparePath    = ownPath + "/compare"
+	levelPath      = ownPath + "/level"
+	referencesPath = ownPath + "/references"
+	promotePath    = ownPath + "/promote"
 )
 
 // NewFeed is the request to create a feed.
@@ -79,9 +81,11 @@ func (s *Service) extend(server *admin.Server) {
 	server.ExtendPeers(
 		admin.NewRoute("GET", ownPath, admin.Monitor, func(*admin.Request) (any, error) { return admin.Across[part]{Items: []part{s.own()}}, nil }),
 		change(readPath, withBody(s, func(r *admin.Request, q Request) (any, error) {
-			return struct{}{}, s.read(r.Context(), q.Feed)
+			return struct{}{}, s.readFeed(r.Context(), q.Feed)
 		})),
 		change(comparePath, s.atLeader((*worker).compareFor)),
+		change(levelPath, s.atLeader((*worker).awaitLevel)),
+		change(referencesPath, s.atLeader((*worker).checkReferences)),
 		change(promotePath, s.atLeader((*worker).promote)),
 	)
 }
@@ -194,18 +198,18 @@ func (s *Service) readAtLeader(r *admin.Request, feed string) error {
 	if !ok {
 		return cluster.ErrNoLeader
 	}
-	_, err := ask[struct{}](r, s.peers, string(leader), readPath, Request{Feed: feed})
+	_, err := ask[struct{}](r.Context(), r.User, s.peers, string(leader), readPath, Request{Feed: feed})
 	return err
 }
 
 // askTimeout bounds a request to another node, which may work on many thousand streams.
 const askTimeout = 10 * time.Minute
 
-func ask[T any](r *admin.Request, peers *admin.Peers, node, path string, body any) (T, error) {
-	ctx, cancel := context.WithTimeout(r.Context(), askTimeout)
+func ask[T any](ctx context.Context, user string, peers *admin.Peers, node, path string, body any) (T, error) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	text, _ := json.Marshal(body) // strings and numbers always encode
-	return admin.Ask[T](ctx, peers, node, &admin.PeerRequest{Method: "POST", Target: path, User: r.User, Body: text})
+	return admin.Ask[T](ctx, peers, node, &admin.PeerRequest{Method: "POST", Target: path, User: user, Body: text})
 }
 
 func (s *Service) delete(r *admin.Request, q Request) (any, error) {

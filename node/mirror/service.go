@@ -161,13 +161,13 @@ func (s *Service) readDue(ctx context.Context, view *catalog.State) {
 			state.readAt, state.notes, state.failure = time.Time{}, nil, ""
 		case time.Since(state.readAt) >= readEvery && len(state.reading) == 0:
 			state.readAt = time.Now()
-			s.tasks.Go(func() { _ = s.read(ctx, f.Name) }) // it records its failure
+			s.tasks.Go(func() { _ = s.readFeed(ctx, f.Name) }) // it records its failure
 		}
 	}
 }
 
-// read takes over the present definitions of a feed's source.
-func (s *Service) read(ctx context.Context, name string) error {
+// readFeed takes over the present definitions of a feed's source.
+func (s *Service) readFeed(ctx context.Context, name string) error {
 	f, err := s.currentFeed(ctx, name)
 	if err != nil {
 		return err
@@ -207,7 +207,7 @@ func (s *Service) readFrom(ctx context.Context, id feedID, state *feedState) ([]
 	if f, ok = s.parts.Cluster.View().Feed(id.name); !ok || idOf(f) != id { // it has ended while the source answered
 		return nil, nil
 	}
-	return takeOver(ctx, &s.parts, f, state.source, o)
+	return s.takeOver(ctx, f, state.source, o)
 }
 
 func (s *Service) currentFeed(ctx context.Context, name string) (*catalog.Feed, error) {

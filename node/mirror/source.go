@@ -167,11 +167,7 @@ func (s *source) firstOffset(ctx context.Context, name string) (chunk.Offset, er
 	if s.rabbit != nil {
 		return s.rabbit.firstOffset(ctx, name)
 	}
-	stream, err := s.lookUp(ctx, name)
-	if err != nil {
-		return 0, err
-	}
-	cut, err := s.cut(ctx, stream)
+	cut, err := s.cutByName(ctx, name)
 	if err != nil {
 		return 0, err
 	}

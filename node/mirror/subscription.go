@@ -164,14 +164,20 @@ func (p *pool) peek(ctx context.Context, conn *client.Conn, config client.Consum
 	return list, nil
 }
 
-// firstOffset returns the offset of a stream's first message, or 0 if it has none.
+// firstOffset returns the offset of a stream's first message. If retention has left only tracking
+// chunks, it returns the offset of the first of those. It returns 0 for an empty stream.
 func (p *pool) firstOffset(ctx context.Context, stream string) (chunk.Offset, error) {
 	conn, err := p.leader(ctx, stream)
 	if err != nil {
 		return 0, err
 	}
 	defer p.release(conn)
-	headers, err := p.peek(ctx, conn, client.ConsumerConfig{Stream: stream, Offset: wire.OffsetSpec{Type: wire.OffsetFirst}, Credit: 1})
+	config := client.ConsumerConfig{Stream: stream, Offset: wire.OffsetSpec{Type: wire.OffsetFirst}, Credit: 1}
+	headers, err := p.peek(ctx, conn, config)
+	if err == nil && len(headers) == 0 {
+		config.Properties = allChunks
+		headers, err = p.peek(ctx, conn, config)
+	}
 	if len(headers) == 0 {
 		return 0, err
 	}

@@ -16,6 +16,7 @@ import (
 // tail is the end of a mirror during one attempt to copy. It decides whether the source's chunks
 // continue the mirror, and collects those that do.
 type tail struct {
+	first    chunk.Offset    // where the mirror began
 	next     chunk.Offset    // after the last message, including the collected ones
 	newest   chunk.Timestamp // of that message
 	position chunk.Offset    // the source has no message from next up to here
@@ -81,6 +82,9 @@ func (t *tail) diverged(format string, args ...any) *haltError {
 	return &haltError{Halt: catalog.Halt{Reason: fmt.Sprintf(format, args...), Next: t.batch.Next}}
 }
 
+// hadMessages reports whether the offset before next is that of a message. Retention may have deleted it.
+func (t *tail) hadMessages() bool { return t.next != t.first }
+
 // anchor returns an offset in the chunk that the source must still agree on.
 func (t *tail) anchor() chunk.Offset {
 	if t.last != nil {
@@ -108,7 +112,9 @@ func (t *tail) ends(next chunk.Offset) *haltError {
 
 // skips checks an offset at which the source has no message.
 func (t *tail) skips(offset chunk.Offset) error {
-	if t.last != nil && t.last.base <= offset && offset < t.last.next {
+	inLastChunk := t.last != nil && t.last.base <= offset && offset < t.last.next
+	isLastMessage := t.hadMessages() && offset == t.next-1
+	if inLastChunk || isLastMessage {
 		return t.differs(offset)
 	}
 	return nil
@@ -122,11 +128,16 @@ func (t *tail) differs(offset chunk.Offset) error {
 // collects a new one. The caller vouches that the source has no message between its chunks.
 func (t *tail) add(c chunk.Content, sequences []tracking.SequenceUpdate) error {
 	if c.BaseOffset < t.next {
-		// The mirror's timestamps may have been raised, but never lowered.
-		if c.Next() > t.next || c.Timestamp > t.newest || t.last != nil && c.Next() > t.last.base && *fingerprintOf(&c) != *t.last {
+		longer := c.Next() > t.next
+		later := c.Timestamp > t.newest // the mirror's timestamps may have been raised, but never lowered
+		overlapsLast := t.last != nil && c.Next() > t.last.base
+		if longer || later || overlapsLast && *fingerprintOf(&c) != *t.last {
 			return t.differs(c.BaseOffset)
 		}
 		return nil
+	}
+	if c.Start() < t.next && t.hadMessages() { // its hole covers the mirror's last message
+		return t.differs(t.next - 1)
 	}
 	if c.Hole = c.BaseOffset - t.next; c.Timestamp < t.newest {
 		c.Timestamp = t.newest
@@ -157,9 +168,9 @@ func readTail(ctx context.Context, replica *replication.Replica, s *catalog.Stre
 	if err != nil {
 		return nil, nil, err
 	}
-	t := &tail{next: end.Next, newest: end.Timestamp, position: end.Position, gapAt: s.Mirror.Gap}
+	t := &tail{first: s.Origin.FirstOffset, next: end.Next, newest: end.Timestamp, position: end.Position, gapAt: s.Mirror.Gap}
 	t.batch = replication.MirrorBatch{Epoch: s.Epoch, Next: end.Next}
-	if end.Next == s.Origin.FirstOffset && time.Since(time.UnixMilli(int64(s.Mirror.Since))) < youngFor {
+	if !t.hadMessages() && time.Since(time.UnixMilli(int64(s.Mirror.Since))) < youngFor {
 		t.gapAt = catalog.Given(int64(end.Next))
 	}
 	t.last, err = lastChunk(replica)

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,8 +41,8 @@ type worker struct {
 	writing chan struct{}
 
 	// offsets holds the source's values that were stored last. Only a new value overwrites what a
-	// consumer of the mirror has stored.
-	offsets map[string]chunk.Offset
+	// consumer of the mirror has stored. The worker changes it under mu.
+	offsets storedOffsets
 
 	mu       sync.Mutex // guards progress
 	progress progress
@@ -51,11 +52,12 @@ type worker struct {
 type progress struct {
 	started  time.Time
 	levelAt  time.Time // the mirror has all that the source had at this time
+	newest   time.Time // of the last copied message, or else when the stream became a mirror
 	movedAt  time.Time
 	failedAt time.Time
 	failure  error // of the last attempt, until another one gets an answer
 	next     chunk.Offset
-	read     chunk.Offset // how far the source was read
+	readTo   chunk.Offset // how far the source was read
 	end      chunk.Offset // of the source at the last comparison
 	changes  uint64       // counts copied chunks and offsets
 	raised   int
@@ -64,7 +66,7 @@ type progress struct {
 func newWorker(parts *admin.Parts, stream *catalog.Stream, from *source) *worker {
 	return &worker{
 		parts: parts, stream: stream, source: from, hurry: make(chan struct{}, 1), writing: make(chan struct{}, 1),
-		offsets: map[string]chunk.Offset{}, progress: progress{started: time.Now()},
+		offsets: storedOffsets{}, progress: progress{started: time.Now()},
 	}
 }
 
@@ -92,7 +94,9 @@ func (w *worker) run(ctx context.Context) {
 			return
 		}
 		if stateAfter(err) == Copying {
+			w.mu.Lock()
 			clear(w.offsets) // the replica may have lost its pending offsets
+			w.mu.Unlock()
 		}
 		before := w.seen().failure
 		if before == nil {
@@ -105,12 +109,22 @@ func (w *worker) run(ctx context.Context) {
 			log.Error("a mirror stops", "why", halt.Reason, "recorded", err == nil)
 		} else if state := stateAfter(err); state != Copying && (before == nil || stateAfter(before) != state) {
 			log.Warn("a mirror can't copy", "error", err)
+		} else if state == Copying && isNews(err, before) {
+			log.Warn("a mirror can't write", "error", err)
 		}
-		suspected = halts
+		if suspected = halts; suspected { // a request for a comparison must not hasten the second attempt
+			time.Sleep(retryMin)
+		}
 		if !w.wait(ctx, pause) {
 			return
 		}
 	}
+}
+
+// isNews reports whether an error of this side belongs in the log. Elections and load cause the others.
+func isNews(err, before error) bool {
+	usual := errors.Is(err, admin.ErrNotLed) || errors.Is(err, replication.ErrNotLeader) || errors.Is(err, replication.ErrBacklog)
+	return !usual && admin.ErrorText(err) != admin.ErrorText(before)
 }
 
 // wait returns false if ctx ends. It returns early if somebody asks for a comparison.
@@ -145,16 +159,20 @@ func (w *worker) attempt(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	w.note(func(p *progress) { p.next, p.read = t.next, max(t.next, t.position) })
+	w.note(func(p *progress) { p.next, p.readTo, p.newest = t.next, max(t.next, t.position), w.newest(t) })
 	if w.source.rabbit != nil {
 		return (&fromRabbit{worker: w, tail: t}).follow(ctx)
 	}
 	return newFromMillrace(w, t, sequences).follow(ctx)
 }
 
-// hold keeps the worker from starting a change until release is called. It fails once ctx has ended,
+func (w *worker) newest(t *tail) time.Time {
+	return time.UnixMilli(int64(cmp.Or(t.newest, w.stream.Mirror.Since)))
+}
+
+// freeze keeps the worker from starting a change until release is called. It fails once ctx has ended,
 // because the mirror may then be promoted.
-func (w *worker) hold(ctx context.Context) (release func(), _ error) {
+func (w *worker) freeze(ctx context.Context) (release func(), _ error) {
 	select {
 	case w.writing <- struct{}{}:
 		if ctx.Err() == nil {
@@ -171,7 +189,7 @@ var errDiskAlarm = errors.New("the disk of the mirror's leader is low")
 // submit starts to write what the tail has collected, and returns when the batch before it is
 // committed. So one batch is appended while the other is synced.
 func (w *worker) submit(ctx context.Context, t *tail) error {
-	release, err := w.hold(ctx)
+	release, err := w.freeze(ctx)
 	if err != nil {
 		return err
 	}
@@ -179,7 +197,7 @@ func (w *worker) submit(ctx context.Context, t *tail) error {
 	return w.append(ctx, t)
 }
 
-// append is submit under the hold.
+// append is submit while the mirror is frozen.
 func (w *worker) append(ctx context.Context, t *tail) error {
 	batch := t.take()
 	if len(batch.Chunks)+len(batch.Sequences) == 0 {
@@ -202,7 +220,7 @@ func (w *worker) write(ctx context.Context, t *tail, offsets map[string]replicat
 			stores.Offsets = append(stores.Offsets, offsets[reference])
 		}
 	}
-	release, err := w.hold(ctx)
+	release, err := w.freeze(ctx)
 	if err != nil {
 		return err
 	}
@@ -219,10 +237,10 @@ func (w *worker) write(ctx context.Context, t *tail, offsets map[string]replicat
 	w.remember(stores.Offsets)
 	w.note(func(p *progress) {
 		changes := t.chunks + len(stores.Offsets)
-		if changes > 0 || position > p.read {
+		if changes > 0 || position > p.readTo {
 			p.movedAt, p.failure = time.Now(), nil
 		}
-		p.next, p.read = t.next, max(p.read, t.next, position)
+		p.next, p.readTo, p.newest = t.next, max(p.readTo, t.next, position), w.newest(t)
 		p.changes, p.raised = p.changes+uint64(changes), p.raised+t.raised
 	})
 	t.committing, t.chunks, t.raised, t.writtenAt = nil, 0, 0, time.Now()
@@ -245,6 +263,8 @@ func (w *worker) apply(b *replication.MirrorBatch) *commit {
 }
 
 func (w *worker) remember(changes []replication.TrackingChange) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	if len(w.offsets) > rememberedMax {
 		clear(w.offsets)
 	}
@@ -257,7 +277,7 @@ func (w *worker) remember(changes []replication.TrackingChange) {
 
 // level records that the mirror has all that the source had at a time.
 func (w *worker) level(at time.Time) {
-	w.note(func(p *progress) { p.levelAt, p.failure, p.read = at, nil, max(p.read, p.end) })
+	w.note(func(p *progress) { p.levelAt, p.failure, p.readTo = at, nil, max(p.readTo, p.end) })
 }
 
 // compareTimeout bounds the wait for a mirror to become level.
@@ -289,7 +309,7 @@ func (w *worker) compare(ctx context.Context) error {
 	}
 }
 
-func (p *progress) behind() uint64 { return uint64(p.end - min(p.read, p.end)) }
+func (p *progress) behind() uint64 { return uint64(p.end - min(p.readTo, p.end)) }
 
 // status describes the mirror.
 func (w *worker) status() Mirror {
@@ -300,7 +320,7 @@ func (w *worker) status() Mirror {
 		m.Next = uint64(max(next, p.next))
 	}
 	if w.source != nil {
-		m.LagSeconds = time.Since(latest(p.started, p.levelAt)).Seconds()
+		m.LagSeconds = max(time.Since(cmp.Or(p.levelAt, p.newest, p.started)), 0).Seconds()
 	}
 	switch {
 	case !w.copies():

@@ -186,4 +186,15 @@ func TestFromMillrace_followsRetentionAndOperators(t *testing.T) {
 	b.Run("mirror resume dr --accept-gap")
 	b.Await("s", mirror.Level, end)
 	same(t, "tracking", tracked(b, "s"), tracked(a, "s"))
+	same(t, "the audit lines, one for each stream", strings.Count(a.Log(), "export started"), 2)
+
+	b.Run("tracking delete s kept --yes")
+	b.Expect(7, `"kept" has none here and 35 there`, "mirror promote dr --stream s")
+
+	// The source makes room for a mirror of its own, so its stream gets another name.
+	rabbit := harness.StartFakeRabbit(t)
+	rabbit.Replace("s")
+	a.Run("mirror create old --replace", rabbit.Flags...)
+	b.Expect(7, "nothing was promoted", "mirror promote dr --stream s")
+	b.Await("s", mirror.Diverged, 0)
 }

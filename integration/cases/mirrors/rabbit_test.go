@@ -205,3 +205,59 @@ func TestFromRabbit_readsOnlyFromTheLeader(t *testing.T) {
 	})
 	same(t, "the end", describe(site, "s").NextOffset, 2)
 }
+
+// The mirror may hold the only copy of what the source had before it was created again.
+func TestFromRabbit_keepsItsLimitsUntilItIsLevel(t *testing.T) {
+	t.Parallel()
+	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
+	for _, name := range []string{"same", "emptied", "other"} {
+		source.Replace(name, user(0, "a"))
+	}
+	site.Run("mirror create old", source.Flags...)
+	site.Run("mirror status old --wait")
+	site.Run("mirror delete old")
+	source.Replace("emptied")
+	source.Replace("other", user(0, "b"))
+	source.Replace("new")
+	source.SetMaxAge("7D")
+	site.Expect(8, "diverged", "mirror create old", source.Flags...)
+	for name, want := range map[string]string{"same": "7D", "new": "7D", "emptied": "", "other": ""} {
+		same(t, "the age limit of "+name, describe(site, name).Arguments["max-age"], want)
+	}
+}
+
+func TestFromRabbit_promotesOnlyWhereConsumersCanContinue(t *testing.T) {
+	t.Parallel()
+	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
+	source.Replace("tried", user(0, "a"), user(1, "b"), delta(2, 0))
+	source.Replace("gap", user(0, "a"))
+	source.Replace("only-tracking", snapshot(5001, ot.Offset("c", 5000)))
+	site.Run("mirror create old", source.Flags...)
+	site.Run("mirror status old --wait")
+	source.Replace("gap", snapshot(2, ot.Offset("c", 1)))
+	rig.Eventually(t, "the halt is recorded", func() bool { return strings.Contains(site.Log(), "a mirror stops") })
+	site.Run("mirror resume old --accept-gap")
+	site.Run("mirror status old --wait")
+	site.Run("tracking set tried c 1 --yes")
+	site.Run("tracking set tried trial 1")
+	site.Expect(7, `"gap": it ends at offset 1 and its source at 3, so new messages would reuse offsets; publish one message to the source; `+
+		`"tried": its stored offsets differ from the source's ("c" has 1 here and 0 there)`, "mirror promote old")
+
+	site.Run("tracking set tried c 0 --yes")
+	source.Append("gap", user(3, "b"))
+	site.Run("mirror promote old")
+	same(t, "the end of a stream without messages", describe(site, "only-tracking").NextOffset, 5001)
+}
+
+func TestFromRabbit_takesSilenceForNoEmptyStream(t *testing.T) {
+	t.Parallel()
+	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
+	source.Replace("full", user(0, "a"))
+	source.Replace("empty")
+	source.SetSilent(true)
+	site.Run("mirror create old", source.Flags...)
+	site.Run("mirror promote old --stream empty") // gives the other worker 2 s
+	same(t, "the state", site.Await("full", "", 0).State, mirror.Copying)
+	source.SetSilent(false)
+	site.Await("full", mirror.Level, 1)
+}
