@@ -258,7 +258,7 @@ func TestReplicaCases_journal(t *testing.T) {
 	}{
 		{"removed", os.Remove},
 		{"emptied", func(p string) error { return os.Truncate(p, 0) }},
-		{"a bit flipped", func(p string) error { return harness.Flip(p, 8*20) }},
+		{"a bit flipped", func(p string) error { return harness.Flip(p, 8*12) }},
 		{"garbage", func(p string) error { return os.WriteFile(p, bytes.Repeat([]byte("x"), 500), 0o600) }},
 	} {
 		victim := c.Cluster.Nodes[i%3]
