@@ -52,6 +52,7 @@ var nameless = strings.Fields(`
 	check-advertised check-cluster check-disk check-ready check-tls
 	cluster-info cluster-join cluster-leader cluster-members cluster-recover
 	config-show config-validate dev generate-completion generate-config generate-grafana generate-man generate-prometheus-rules generate-systemd
+	mirror-list
 	profile-add profile-list profile-remove profile-use
 	replica-balance server status user-limit-list user-list version vhost-limit-list vhost-list`)
 
@@ -135,6 +136,13 @@ var namedCommands = []namedCommand{
 	{"publisher list --node=NAME", nil},
 	{"cluster remove --yes -- NAME", nil},
 	{"cluster transfer -- NAME", nil},
+	{"mirror create --dry-run --from-http SELF -- NAME", nil},
+	{"mirror delete -- NAME", nil},
+	{"mirror promote -- NAME", nil},
+	{"mirror promote --vhost shop --force --stream=NAME", nil},
+	{"mirror resume -- NAME", nil},
+	{"mirror status -- NAME", nil},
+	{"stream demote --vhost=NAME none", nil},
 	{"node drain -- NAME", nil},
 	{"node info -- NAME", nil},
 	{"node undrain -- NAME", nil},
@@ -209,6 +217,8 @@ func TestSafety_namesInCommands(t *testing.T) {
 				switch args[j] {
 				case "FILE":
 					args[j] = definitions(t, i, name)
+				case "SELF":
+					args[j] = "http://guest:guest@" + w.Node.HTTP
 				case "DATA":
 					args[j] = w.Node.DataDir
 				default:
