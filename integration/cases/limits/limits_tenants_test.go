@@ -25,7 +25,7 @@ var limitsOfTenants = map[string]func(*limit){
 	},
 	"connections of a virtual host": func(l *limit) { l.connections(l.tenant("hosts", "vhost", "--max-connections")) },
 	"connections of a user":         func(l *limit) { l.connections(l.tenant("users", "user", "--max-connections")) },
-	"publishers and subscriptions of a user": func(l *limit) {
+	"publishers, subscriptions and AMQP channels of a user": func(l *limit) {
 		conn, err := l.tenant("channels", "user", "--max-channels")()
 		if err != nil {
 			l.Fatal(err)
