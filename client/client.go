@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strconv"
 	"sync"
@@ -92,13 +93,17 @@ func checkReference(name string) error {
 func (c *Client) Close() error {
 	c.mu.Lock()
 	c.closed = true
+	outboxes := slices.Collect(maps.Values(c.outboxes))
 	c.mu.Unlock()
+	for _, o := range outboxes {
+		o.seal()
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), c.config().Timeout)
 	defer cancel()
 	err := c.Flush(ctx)
 	c.end()
 	c.running.Wait()
-	return err
+	return cmp.Or(err, c.takeFailure())
 }
 
 // DeclareStream creates a stream unless it exists. arguments may be nil, or hold limits such as

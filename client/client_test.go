@@ -307,3 +307,21 @@ func BenchmarkClient_Send(b *testing.B) {
 	}
 	check(c.Flush(b.Context()))
 }
+
+func TestClient_handlerFailsOnTheLastMessage(t *testing.T) {
+	f := newFront(t, client.Options{})
+	f.must(f.Publish(f.ctx, "s", numbered(0, 1)...))
+	failed := errors.New("failed")
+	for i := 1; i <= 2; i++ {
+		f.must(f.Publish(f.ctx, "s", numbered(i, 1)...))
+		err := f.ConsumeFrom(f.ctx, "s", "app", wire.OffsetSpec{Type: wire.OffsetLast}, func(_ context.Context, m client.Message) error {
+			if m.ID != "1" {
+				t.Errorf("call %d began with message %s, want 1", i, m.ID)
+			}
+			return failed
+		})
+		if !errors.Is(err, failed) {
+			t.Fatal(err)
+		}
+	}
+}

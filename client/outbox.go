@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/millrace/millrace/wire"
 )
@@ -25,6 +26,7 @@ type outbox struct {
 	bytes    int           // of waiting
 	progress chan struct{} // closed when passed or err changes; nil while nobody waits
 	err      error         // why the outbox has ended
+	sealed   bool          // the client is closing, so no message may join
 }
 
 type awaited struct {
@@ -44,13 +46,16 @@ func newOutbox(stream string) *outbox { return &outbox{stream: stream, wake: mak
 func (o *outbox) add(ctx context.Context, message []byte, confirmation *Confirmation) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for len(o.waiting) >= outboxMessagesMax || o.bytes >= outboxBytesMax {
+	for !o.sealed && (len(o.waiting) >= outboxMessagesMax || o.bytes >= outboxBytesMax) {
 		if err := o.await(ctx); err != nil {
 			return err
 		}
 	}
 	if o.err != nil {
 		return o.err
+	}
+	if o.sealed {
+		return ErrClosed
 	}
 	o.waiting, o.bytes = append(o.waiting, awaited{confirmation, len(message)}), o.bytes+len(message)
 	if o.unsent = append(o.unsent, message); len(o.unsent) == 1 {
@@ -60,6 +65,14 @@ func (o *outbox) add(ctx context.Context, message []byte, confirmation *Confirma
 		}
 	}
 	return nil
+}
+
+// seal refuses further messages, also those that wait for room. A later flush then covers them all.
+func (o *outbox) seal() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.sealed = true
+	o.advance()
 }
 
 // flush waits until the messages added so far are settled.
@@ -94,7 +107,7 @@ func (o *outbox) await(ctx context.Context) error {
 func (o *outbox) run(ctx context.Context, cfg Config, options Options) error {
 	var first uint64 // the publishing id of message 0
 	ended := make(chan error, 1)
-	p, err := NewReliablePublisher(ctx, cfg, Recovery{Patience: options.Patience}, PublisherConfig{
+	p, err := awaitPublisher(ctx, cfg, options.Patience, PublisherConfig{
 		Stream: o.stream, Reference: options.Reference, Window: outboxMessagesMax,
 		Confirmed: func(ids []uint64) { o.settle(first, nil, ids...) },
 		Refused: func(refused []wire.PublishingError) {
@@ -132,6 +145,25 @@ func (o *outbox) run(ctx context.Context, cfg Config, options Options) error {
 		clear(batch)
 		if err := p.Flush(); err != nil {
 			return err
+		}
+	}
+}
+
+// awaitPublisher is NewReliablePublisher, repeated during an outage.
+func awaitPublisher(ctx context.Context, cfg Config, patience time.Duration, publisher PublisherConfig) (*ReliablePublisher, error) {
+	if patience <= 0 {
+		patience = patienceDefault
+	}
+	began := time.Now()
+	for wait := pauseFirst; ; wait = min(2*wait, pauseLongest) {
+		p, err := NewReliablePublisher(ctx, cfg, Recovery{Patience: patience}, publisher)
+		switch {
+		case err == nil || !mayPass(err):
+			return p, err
+		case time.Since(began) >= patience:
+			return nil, fmt.Errorf("%w for %s: %w", ErrNoBroker, patience, err)
+		case !pause(ctx, wait):
+			return nil, ErrClosed
 		}
 	}
 }

@@ -25,6 +25,7 @@ type reader struct {
 	client       *Client
 	stream, name string
 	start        wire.OffsetSpec // applies while no offset is known
+	pinned       uint64          // the offset that a start of "next" or "last" has become; else 0
 	work         chan<- received
 	stop         context.CancelCauseFunc // ends Consume
 
@@ -70,8 +71,8 @@ func (r *reader) subscribe(ctx context.Context, of *routes) (err error) {
 		}
 		cfg.Start = func(ctx context.Context, conn *Conn) (wire.OffsetSpec, error) {
 			start, err := conn.pinOffset(ctx, r.stream, r.start)
-			if err == nil {
-				r.start = start
+			if err == nil && start != r.start {
+				r.start, r.pinned = start, start.Offset
 			}
 			return start, err
 		}
@@ -110,6 +111,10 @@ func (r *reader) update(ctx context.Context, active bool) wire.OffsetSpec {
 	// A callback can't wait for an answer on its own connection.
 	if err := r.client.ask(ctx, r.client.patience(forever), func(conn *Conn) error {
 		stored, err := r.reconcile(ctx, conn, next)
+		if err == nil && max(next, stored) == 0 && r.pinned > 0 {
+			// If the first message fails, the next Consume must not pin a later start.
+			stored, err = r.reconcile(ctx, conn, r.pinned)
+		}
 		next = max(next, stored)
 		return err
 	}); err != nil {
@@ -210,12 +215,19 @@ func (r *reader) close(ctx context.Context) error {
 	timeout := r.client.config().Timeout
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	stored, err := r.reconcile(ctx, via, next)
-	if err != nil {
-		err = r.client.ask(ctx, timeout, func(conn *Conn) (err error) {
+	var stored uint64
+	storeAt := func(conn *Conn) (err error) {
+		if err = r.consumer.checkIncarnation(ctx, conn); err == nil {
 			stored, err = r.reconcile(ctx, conn, next)
-			return err
-		})
+		}
+		return err
+	}
+	err := storeAt(via)
+	if err != nil {
+		err = r.client.ask(ctx, timeout, storeAt)
+	}
+	if errors.Is(err, ErrStreamReplaced) {
+		return nil
 	}
 	if err == nil && stored < next {
 		err = errNotStored

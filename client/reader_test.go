@@ -47,3 +47,28 @@ func TestReader_queuedChunks(t *testing.T) {
 		}
 	}
 }
+
+func TestReader_closeStoresNothingInANewStream(t *testing.T) {
+	server := newFakeServer(t)
+	r := &reader{client: server.client(), stream: "s", name: "app", next: 5, via: server.dial(nil)}
+	var err error
+	r.consumer, err = NewReliableConsumer(t.Context(), r.client.config(), Recovery{}, ConsumerConfig{
+		Stream: "s", Offset: wire.FromOffset(0), Deliver: func(*Delivery) {},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.consumer.incarnation.Store(1)
+	r.via.Abort()
+	server.answerTo(wire.KeyStreamStats, func(s *fakeSession, c wire.Command) bool {
+		s.send(&wire.StreamStatsResponse{Correlation: c.(*wire.StreamStats).Correlation, Code: wire.CodeOK,
+			Stats: wire.StatsOf(wire.Stat{Name: wire.StatIncarnation, Value: 2})})
+		return true
+	})
+	if err := r.close(t.Context()); err != nil {
+		t.Error(err)
+	}
+	if stored := server.commands(wire.KeyStoreOffset); len(stored) > 0 {
+		t.Errorf("%d offsets were stored", len(stored))
+	}
+}

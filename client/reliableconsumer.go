@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -26,7 +25,7 @@ type ReliableConsumer struct {
 	// callback when the next one begins.
 	calling chan struct{}
 	// incarnation identifies the stream being read. It is 0 until a broker reports it.
-	incarnation int64
+	incarnation atomic.Int64
 
 	chunks atomic.Uint64 // delivered
 	seen   uint64        // the value of chunks at the last stall check
@@ -158,10 +157,9 @@ func (c *ReliableConsumer) checkIncarnation(ctx context.Context, conn *Conn) err
 		return err
 	}
 	current := stats[wire.StatIncarnation]
-	if current != 0 && c.incarnation != 0 && current != c.incarnation {
+	if current != 0 && !c.incarnation.CompareAndSwap(0, current) && current != c.incarnation.Load() {
 		return ErrStreamReplaced
 	}
-	c.incarnation = cmp.Or(current, c.incarnation)
 	return nil
 }
 

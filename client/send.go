@@ -41,6 +41,10 @@ func (c *Client) Flush(ctx context.Context) error {
 			return err
 		}
 	}
+	return c.takeFailure()
+}
+
+func (c *Client) takeFailure() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	err := c.failure
