@@ -3,6 +3,8 @@ package messages
 import (
 	"cmp"
 	"context"
+	"errors"
+	"time"
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/internal/cli/command"
@@ -51,20 +53,51 @@ func newRouter(ctx context.Context, cfg client.Config, name, strategy string) (*
 	return &router{cfg, name, partitions, hashed, map[string]string{}}, nil
 }
 
-// partition connects anew for each binding key, because a node may have stopped since the last one.
-func (r *router) partition(ctx context.Context, key string) (string, error) {
+// routePause is the time between two attempts to look up a binding key.
+const routePause = 100 * time.Millisecond
+
+// route looks up a binding key. The outlets follow the cluster, so it asks their nodes first.
+func (r *router) route(ctx context.Context, key string, outlets []*outlet) ([]string, error) {
+	for _, out := range outlets {
+		if conn := out.Conn(); conn != nil {
+			if partitions, err := conn.Route(ctx, r.name, key); !isOutage(err) {
+				return partitions, err
+			}
+		}
+	}
+	conn, err := client.Dial(ctx, r.cfg)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	return conn.Route(ctx, r.name, key)
+}
+
+// isOutage reports whether a request has failed for a reason that may pass.
+func isOutage(err error) bool {
+	code := client.Code(err)
+	return err != nil && !errors.Is(err, client.ErrName) &&
+		(code == 0 || code == wire.CodeStreamNotAvailable || code == wire.CodeInternalError)
+}
+
+// partition returns the partition of a key. It outlasts an outage that is shorter than patience.
+func (r *router) partition(ctx context.Context, key string, outlets []*outlet, patience time.Duration) (string, error) {
 	if r.hashed {
 		return routing.ByHash(key, r.partitions)[0], nil
 	}
 	if partition, ok := r.bound[key]; ok {
 		return partition, nil
 	}
-	conn, err := client.Dial(ctx, r.cfg)
-	if err != nil {
-		return "", err
+	began := time.Now()
+	partitions, err := r.route(ctx, key, outlets)
+	for isOutage(err) && time.Since(began) < patience {
+		select {
+		case <-ctx.Done():
+			return "", err
+		case <-time.After(routePause):
+		}
+		partitions, err = r.route(ctx, key, outlets)
 	}
-	defer conn.Close()
-	partitions, err := conn.Route(ctx, r.name, key)
 	switch {
 	case err != nil:
 		return "", err

@@ -165,7 +165,7 @@ func (o *publishOptions) run(ctx context.Context, t *terminal.Terminal, stream s
 		p.router, err = newRouter(ctx, cfg, stream, o.routing)
 	}
 	if err == nil && o.routingKey != "" {
-		p.stream, err = p.router.partition(ctx, o.routingKey)
+		p.stream, err = p.router.partition(ctx, o.routingKey, nil, 0)
 	}
 	if err != nil {
 		return o.access.Problem(err, stream)
@@ -409,7 +409,7 @@ func (p *publishRun) outletFor(ctx context.Context, key string) (*outlet, error)
 	if key == "" {
 		return outlets[0], nil
 	}
-	partition, err := p.router.partition(ctx, key)
+	partition, err := p.router.partition(ctx, key, outlets, 2*p.access.Timeout) // the watchdog times out first
 	if err != nil {
 		return nil, p.access.Problem(err, p.stream)
 	}
