@@ -19,6 +19,7 @@ type Message struct {
 	Properties string `json:"properties,omitempty"`
 	Body       []byte `json:"body,omitempty"`
 	Binary     bool   `json:"binary,omitempty"`    // the body is not text
+	Value      bool   `json:"value,omitempty"`     // the body is the JSON of a number, list or map
 	Truncated  bool   `json:"truncated,omitempty"` // the body or the properties are incomplete
 	Problem    string `json:"problem,omitempty"`   // why the content is missing
 }
@@ -34,7 +35,7 @@ func messageOf(offset uint64, at int64, raw []byte, bytesMax int) Message {
 	case decoded.Text != nil:
 		m.Body = shorten([]byte(*decoded.Text))
 	case decoded.Value != nil:
-		m.Body = shorten(indented(decoded.Value))
+		m.Body, m.Value = shorten(indented(decoded.Value)), true
 	default:
 		m.Body, m.Binary = shorten(decoded.Binary), true
 	}

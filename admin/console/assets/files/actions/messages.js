@@ -13,6 +13,7 @@ import { go } from "../lib/route.js";
  * @property {string} [body] as base64
  * @property {string} [properties] as JSON
  * @property {boolean} [binary]
+ * @property {boolean} [value] the body is the JSON of a number, list or map
  * @property {boolean} [truncated]
  * @property {string} [problem]
  */
@@ -69,16 +70,30 @@ export async function saveBody(at, m) {
 }
 
 /**
+ * Removes the white space from JSON. Parsing it would round integers above 2^53.
+ * @param {string} json
+ */
+const compact = (json) => json.replace(/("[^"\\]*(?:\\.[^"\\]*)*")|\s+/g, "$1");
+
+/**
+ * Returns a message as one line of JSON.
+ * @param {Message} m
+ */
+function lineOf({ offset, timestamp_ms, problem, binary, value, body = "", properties = "{}" }) {
+  const text = binary ? "" : new TextDecoder("utf-8", { ignoreBOM: true }).decode(fromBase64(body));
+  const content = value ? `{"body_value":${compact(text)}}` : JSON.stringify(binary ? { body_base64: body } : { body: text });
+  const objects = [JSON.stringify({ offset, timestamp_ms }), compact(properties), problem ? JSON.stringify({ problem }) : content];
+  const members = objects.map((object) => object.slice(1, -1)).filter(Boolean);
+  return `${visible(`{${members.join(",")}}`)}\n`;
+}
+
+/**
  * Saves one line of JSON for each message.
  * @param {Place} at
  * @param {Message[]} messages
  */
 export async function saveMessages(at, messages) {
   const lines = [];
-  for (const listed of messages) {
-    const { offset, timestamp_ms, problem, binary, body = "", properties = "{}" } = await whole(at, listed);
-    const content = binary ? { body_base64: body } : { body: new TextDecoder("utf-8", { ignoreBOM: true }).decode(fromBase64(body)) };
-    lines.push(`${visible(JSON.stringify({ offset, timestamp_ms, ...JSON.parse(properties), ...(problem ? { problem } : content) }))}\n`);
-  }
+  for (const listed of messages) lines.push(lineOf(await whole(at, listed)));
   save(`${at.stream}-${messages[0].offset}-${messages.at(-1).offset}.ndjson`, lines);
 }
