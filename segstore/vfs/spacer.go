@@ -13,8 +13,9 @@ const (
 	pauseMax = 2048
 )
 
-// Spacer decides whether a sync should wait for more data. A stream has one for its open chunk, and
-// the shared log has one for its records. This text speaks of the first.
+// Spacer decides whether a sync should wait for more data. Each stream has a Spacer that delays its
+// open chunk. The shared log has one that delays its unwritten records by the same rules, so "chunk"
+// below also stands for those records.
 //
 // A fast disk ends a sync before much has gathered. A steady flow of single messages then
 // pays a write, a sync and several wake-ups for each of them, which exhausts the CPU and
