@@ -223,6 +223,20 @@ func (a *ages) knownAge(x stored, leader *node) int64 {
 	return min(age, max(now-reached, now-leader.began))
 }
 
+// knownUnitAge is knownAge for the first of these messages. It goes together with those that may
+// share its unit, so a timestamp in the future among them holds it too.
+func (a *ages) knownUnitAge(messages []stored, leader *node) int64 {
+	first := messages[0]
+	age := a.knownAge(first, leader)
+	for _, x := range messages {
+		if x.at-first.at > a.most/4 {
+			break
+		}
+		age = min(age, a.knownAge(x, leader)+x.at-first.at)
+	}
+	return age
+}
+
 // checkLate checks that each leader has removed its expired messages.
 func (a *ages) checkLate() {
 	w := a.w
@@ -236,7 +250,7 @@ func (a *ages) checkLate() {
 		if p == nil || p.Role() != protocol.Leading || int(log.First()) >= len(s.ghost.when) {
 			continue
 		}
-		if age := a.knownAge(s.ghost.when[log.First()], n); age > a.lateAfter(w.now) {
+		if age := a.knownUnitAge(s.ghost.when[log.First():], n); age > a.lateAfter(w.now) {
 			w.violate("max-age", "%s keeps offset %d of %s for %s, it may stay for %s", c.Leader.Node, log.First(), s, span(age), span(a.most))
 		}
 	}
