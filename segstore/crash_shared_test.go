@@ -26,7 +26,7 @@ var sharedPointed = []string{
 	"eas:S", "F:e", "Fe:s", "Fe:Ls", "Fea:r", "Feas:Ls", "Feas:Lsr", "Feaf:r", "Feaf:q", "Feasbsas:W", "Feasbsa:sW", "FeasbsasW:Ls",
 	"Seasas:qeLs", "Seasas:teas", "Seasas:tes", "Seasaf:q", "Seasaf:as", "Seascras:meLs", "Seasas:Xeas",
 	"Seasbsas:qW", "Seasbsas:qeLsW", "Seasbsasbs:W", "Seasbsasbs:qeas", "SeasbsasWbsas:W", "SeasbsasWbsasWbs:as",
-	"Seascbsasrasc:RW", "Seascrasrasc:Rk", "DSasrascrasc:C", "DSasrascrascC:k", "Feask:as", "Feaso:as",
+	"Seascbsasrasc:RW", "Seascrasrasc:Rk", "DSasrascrasc:C", "DSasrascrascC:k", "Feask:as", "SeasZ:r", "SeasZ:q", "SeasZ:X", "Feaso:as",
 }
 
 func (w *world) raise() (bool, error) {

@@ -24,6 +24,8 @@ type manifestFile struct {
 	// state is what the file says, nil while that is not known.
 	state *manifest.State
 	size  int64
+	// nameInDoubt is set while the file has no records, and no sync of this process has covered its name.
+	nameInDoubt bool
 	// broken holds the error of a failed sync. The file's content is unknown from then on.
 	broken error
 }
@@ -64,11 +66,14 @@ func (m *manifestFile) append(r *manifest.Record) error {
 		m.broken = f.Truncate(m.size)
 		return errors.Join(fmt.Errorf("append %s record: %w", r.Kind, err), f.Close())
 	}
-	if err := f.Datasync(); err != nil {
+	if err = f.Datasync(); err == nil && m.nameInDoubt {
+		err = m.fs.SyncDir(m.dir)
+	}
+	if err != nil {
 		m.broken = fmt.Errorf("%w: MANIFEST: %w", ErrPoisoned, err)
 		return errors.Join(m.broken, f.Close())
 	}
-	m.size += int64(len(b))
+	m.size, m.nameInDoubt = m.size+int64(len(b)), false
 	return f.Close()
 }
 

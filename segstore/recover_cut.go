@@ -43,6 +43,11 @@ func (r *recovery) endCut() error {
 		return nil
 	}
 	r.CutDone = true
+	return r.cutAtTail()
+}
+
+// cutAtTail records a finished cut that takes no chunk.
+func (r *recovery) cutAtTail() error {
 	for _, kind := range []manifest.Kind{manifest.KindCut, manifest.KindCutDone} {
 		if err := r.record(&manifest.Record{Kind: kind, LSN: r.progress.tail.LSN}); err != nil {
 			return err

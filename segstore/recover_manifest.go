@@ -37,6 +37,10 @@ func (r *recovery) manifest() error {
 		r.fresh = false
 		return nil
 	}
+	if len(records) == 0 { // most quiet streams; two syncs for each would dominate a start
+		r.segments.records.nameInDoubt = true
+		return nil
+	}
 	r.finishedCut = slices.ContainsFunc(records, func(record manifest.Record) bool { return record.Kind == manifest.KindCutDone })
 	return r.segments.records.resync(records)
 }
@@ -48,7 +52,13 @@ func (r *recovery) dropStaleRecords() error {
 	// A crash after Skip leaves the lines of a gap that the log never passed. A damaged log
 	// keeps its lines, because their chunks may be readable again at the next start.
 	if n := manifest.CountLines(r.segments.state.Lines, r.progress.tail.LSN); n < len(r.segments.state.Lines) && r.progress.damage == nil {
-		r.segments.state.Lines = r.segments.state.Lines[:n]
+		// A start does not sync a MANIFEST without records. So the old file must lose the lines too.
+		if len(r.segments.state.Segments) == 0 {
+			if err := r.cutAtTail(); err != nil {
+				return err
+			}
+		}
+		r.segments.state.Lines = r.segments.state.Lines[:min(n, len(r.segments.state.Lines))]
 	} else if !r.finishedCut {
 		return nil
 	}
