@@ -64,6 +64,7 @@ func (s *Store) create(name string, inc chunk.Incarnation, promise chunk.Epoch) 
 	if err := s.fs.MkdirAll(dir, segfile.DirPerm); err != nil {
 		return false, err
 	}
+	s.made.Add(1)
 	if s.journal.InForce(journal.Format3) {
 		err := s.syncer.Await(func(done func(error)) {
 			if !s.shared.Append(&wal.Record{Kind: wal.Create, Stream: inc, Last: uint64(promise), Data: []byte(name)}, done) {
@@ -110,8 +111,10 @@ func atLeast(proven journal.StreamState) func(*journal.StreamState) {
 // recordFolder enters a new stream in the journal. The folder's name must be durable first,
 // because a record without a folder means that the files were lost.
 func (s *Store) recordFolder(inc chunk.Incarnation, promise chunk.Epoch) error {
-	if err := s.syncNames(); err != nil {
-		return err
+	if s.named.Load() < s.made.Load() { // one sync serves all new streams of a checkpoint
+		if err := s.syncNames(); err != nil {
+			return err
+		}
 	}
 	return s.syncer.Await(func(done func(error)) { s.journal.Promise(inc, promise, done) })
 }

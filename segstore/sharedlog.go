@@ -22,8 +22,8 @@ const (
 	sharedLogShare    = 128
 
 	// checkpointPause lies between two streams of a checkpoint that is ahead. A checkpoint then
-	// takes about 600 of a disk's writes a second.
-	checkpointPause = 5 * time.Millisecond
+	// takes a few hundred of a disk's writes a second.
+	checkpointPause = 10 * time.Millisecond
 )
 
 // openSharedLog replays the shared log, and then opens the journal. The replay comes first,

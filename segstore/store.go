@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/journal"
@@ -64,6 +65,8 @@ type Store struct {
 
 	// names syncs the directory streams/.
 	names vfs.SharedSync
+	// made counts the new folders there, and named those that a sync has covered.
+	made, named atomic.Uint64
 
 	// mu guards the fields below.
 	mu     sync.Mutex
@@ -256,7 +259,14 @@ func (s *Store) streamDir(dir string) string { return path.Join(s.dir, segfile.S
 
 // syncNames makes the names of streams' folders durable.
 func (s *Store) syncNames() error {
-	return s.names.Do(func() error { return s.fs.SyncDir(path.Join(s.dir, segfile.StreamsDir)) })
+	return s.names.Do(func() error {
+		made := s.made.Load()
+		err := s.fs.SyncDir(path.Join(s.dir, segfile.StreamsDir))
+		if err == nil {
+			s.named.Store(made)
+		}
+		return err
+	})
 }
 
 func (s *Store) forget(inc chunk.Incarnation) {

@@ -1,13 +1,16 @@
 package vfs
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 const (
 	// spacing is the time from the begin of a sync to the next chunk.
 	spacing = 500 * time.Microsecond
-	// overlapLasts is how long a batch that arrived before an earlier one's confirm counts
+	// overlapSpacings is for how many spacings a batch that arrived before an earlier one's confirm counts
 	// as a sign that the publishers do not wait for confirms.
-	overlapLasts = 4 * spacing
+	overlapSpacings = 4
 	// pauseMax bounds a pause, in chunks. Useless waits then stay below the 99.9th
 	// percentile, and a stream adapts to new publishers within about a second.
 	pauseMax = 2048
@@ -32,6 +35,9 @@ const (
 //
 // All times are readings of one clock. The zero value is ready.
 type Spacer struct {
+	// Spacing replaces the default of 0.5 ms.
+	Spacing time.Duration
+
 	due        time.Duration // the earliest time for the next chunk
 	overlapEnd time.Duration // chunks may begin to wait until then
 	arrived    time.Duration // when the last batch arrived
@@ -44,24 +50,26 @@ type Spacer struct {
 	skip  int // the chunks that are left of the pause
 }
 
+func (s *Spacer) spacing() time.Duration { return cmp.Or(s.Spacing, spacing) }
+
 // SyncBegan records the begin of a sync.
-func (s *Spacer) SyncBegan(now time.Duration) { s.due = now + spacing }
+func (s *Spacer) SyncBegan(now time.Duration) { s.due = now + s.spacing() }
 
 // Arrived records a batch. overlaps says whether an earlier batch is unconfirmed.
 func (s *Spacer) Arrived(now time.Duration, overlaps bool) {
 	if s.waiting {
 		s.joined = true
-		s.stalled = s.stalled || now-s.arrived >= spacing
+		s.stalled = s.stalled || now-s.arrived >= s.spacing()
 	}
 	if overlaps {
-		s.overlapEnd = now + overlapLasts
+		s.overlapEnd = now + overlapSpacings*s.spacing()
 	}
 	s.arrived = now
 }
 
 // Wait returns how much longer the open chunk should wait, or 0 to append it now.
 func (s *Spacer) Wait(now time.Duration) time.Duration {
-	if s.skip > 0 || !within(s.due-now, spacing) || !within(s.overlapEnd-now, overlapLasts) {
+	if s.skip > 0 || !within(s.due-now, s.spacing()) || !within(s.overlapEnd-now, overlapSpacings*s.spacing()) {
 		return 0
 	}
 	s.waiting = true
@@ -77,7 +85,7 @@ func (s *Spacer) Appended(now time.Duration) {
 	switch {
 	case !s.waiting:
 		s.skip = max(s.skip-1, 0)
-	case !s.joined || s.stalled || now-s.arrived >= spacing:
+	case !s.joined || s.stalled || now-s.arrived >= s.spacing():
 		s.skip = s.pause
 		s.pause = min(4*s.pause+1, pauseMax)
 	default:

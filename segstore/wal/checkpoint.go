@@ -90,8 +90,8 @@ func (l *Log) Checkpoint() (Progress, error) {
 		if err := l.withStream(inc, func(s *stream) error { return l.writeStream(inc, s, l.writeBack) }); err != nil {
 			return Idle, err
 		}
-		// The round should end when the current file is half full.
-		if r.done++; int64(r.done)*l.fileBytes < 2*filled*int64(len(r.streams)) {
+		// The round should end when the current file is three quarters full.
+		if r.done++; 3*int64(r.done)*l.fileBytes < 4*filled*int64(len(r.streams)) {
 			return Behind, nil
 		}
 		return Ahead, nil

@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/segfile"
+	"github.com/millrace/millrace/segstore/vfs"
 )
 
 // Replay writes back all records with the given function. They stay in the log until Start.
@@ -51,7 +52,7 @@ func (l *Log) restart(unwanted *appender) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.out, l.started, l.round = &appender{log: l}, true, round{}
+	l.out, l.started, l.round = &appender{log: l, spacer: vfs.Spacer{Spacing: syncSpacing}}, true, round{}
 	return nil
 }
 
