@@ -74,7 +74,7 @@ func TestPowerLoss_fullSharedLog(t *testing.T) {
 	must(t, d.remount()) // the start must not find the files in the page cache
 
 	n.Restart()
-	ready, afterLoss := n.Ready, n.Resident()
+	ready, resident, heap := n.Ready, n.Resident(), n.Heap()
 	var messages atomic.Uint64
 	inGroups(t, n, streams, func(conn *client.Conn, first, next int) (err error) {
 		for i := first; i < next && err == nil; i++ {
@@ -86,9 +86,12 @@ func TestPowerLoss_fullSharedLog(t *testing.T) {
 	n.Stop()
 	must(t, d.remount())
 	n.Restart()
-	t.Logf("FIGURE power loss: %.1f MiB in the shared log, %d of %d streams needed it, all %d confirmed messages are there; ready after %.1f s with %.0f MB, after a stop %.1f s with %.0f MB",
-		held/(1<<20), len(lost), streams, messages.Load(), ready.Seconds(), rig.MB(afterLoss), n.Ready.Seconds(), rig.MB(n.Resident()))
-	if ready > readyGoal || afterLoss > n.Resident()+sharedLogBytes/2 {
+	t.Logf("FIGURE power loss: %.1f MiB in the shared log, %d of %d streams needed it, all %d confirmed messages are there; ready after %.1f s",
+		held/(1<<20), len(lost), streams, messages.Load(), ready.Seconds())
+	// Resident memory differs by more than the log's size from start to start, with the collector's timing.
+	t.Logf("FIGURE power loss: %.0f MB resident and %.0f MB of live heap; after a stop %.0f MB and %.0f MB, and ready after %.1f s",
+		rig.MB(resident), rig.MB(heap), rig.MB(n.Resident()), rig.MB(n.Heap()), n.Ready.Seconds())
+	if ready > readyGoal || heap > n.Heap()+sharedLogBytes/4 {
 		t.Errorf("the node must be ready within %v, and its memory must not grow with the log", readyGoal)
 	}
 }
