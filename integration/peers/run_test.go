@@ -155,6 +155,7 @@ func (run *run) measureRow(t *testing.T, result *result) {
 			}
 		}
 		subjects = healthy
+		slices.Reverse(subjects) // a place in the order can be worth a tenth
 	}
 	if *profileAll || result.missesGoal() && run.hasTimeFor(1) {
 		t.Run("profile", func(t *testing.T) { run.profileCPU(t, result) })
