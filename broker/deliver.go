@@ -182,17 +182,12 @@ func (d *deliverer) add(sub *subscription, view segstore.View) error {
 // node knows. A reader at the tail is delivering that chunk. For other readers it is looked up
 // once per advance of the commit. Only the writer calls it.
 func (use *streamUse) committedChunk(replica Replica, delivered *chunk.Header) chunk.Offset {
-	_, next := replica.Committed()
-	switch {
-	case next <= delivered.Next():
-		return delivered.BaseOffset
-	case next != use.committedNext:
-		reader, err := replica.Attach(segstore.Spec{Kind: segstore.Last})
-		if err != nil {
-			return delivered.BaseOffset
+	if _, next := replica.Committed(); next > delivered.Next() && next != use.committedNext {
+		if reader, err := replica.Attach(segstore.Spec{Kind: segstore.Last}); err == nil {
+			use.committedBase, use.committedNext = reader.Offset(), next
+			reader.Close()
 		}
-		use.committedBase, use.committedNext = reader.Offset(), next
-		reader.Close()
 	}
-	return max(use.committedBase, delivered.BaseOffset) // a part of that chunk begins later
+	// The answer never falls, although the committed offset may lag behind the commit after a start.
+	return max(use.committedBase, delivered.BaseOffset)
 }
