@@ -94,9 +94,11 @@ func TestForm_whatGoesOverTheWire(t *testing.T) {
 			a.waitEvent("up b", 1)
 			a.links.Send("b", chunkFrame(1, 'x', 4096))
 			b.wait("the chunk", func() bool { return len(b.frames) == 1 })
-			plain := bytes.Contains(p.everything(), []byte(helloMagic)) || bytes.Contains(p.everything(), bytes2(64, 'x'))
-			if plain != (f.name == "here") {
-				t.Errorf("%s: in plain: %v", f.name, plain)
+			// The magic alone has three bytes, which encrypted bytes sometimes contain.
+			hello := bytes.Contains(p.everything(), append([]byte{byte(PurposeLink)}, helloMagic...))
+			data := bytes.Contains(p.everything(), bytes2(64, 'x'))
+			if plain := f.name == "here"; hello != plain || data != plain {
+				t.Errorf("%s: the hello is in plain: %v; the chunk is: %v", f.name, hello, data)
 			}
 			if f.name == "elsewhere" && p.recorded()[0] != firstOfTLS {
 				t.Errorf("a connection began with %x", p.recorded()[0])
