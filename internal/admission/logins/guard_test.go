@@ -192,9 +192,11 @@ func TestLogins_guessesAtManyUsersKeepNobodyOut(t *testing.T) {
 		quick(slowedPause+2*proofTime, stranger, "eve")
 		cancel()
 		synctest.Wait()
+		w.Guard.mu.Lock() // the last check is still running
 		if len(w.scheduler.checks) > 1 || len(w.scheduler.order) > 0 {
 			t.Errorf("%d checks are left of clients that have gone", len(w.scheduler.checks))
 		}
+		w.Guard.mu.Unlock()
 		time.Sleep(time.Second)
 	})
 }
