@@ -1,6 +1,8 @@
 package segstore
 
 import (
+	"errors"
+	"os"
 	"slices"
 	"testing"
 
@@ -159,4 +161,22 @@ func TestSkip_crashLeavesNoLinesAboveTheTail(t *testing.T) {
 	f.elect()
 	f.publish(6, 10)
 	f.wantEpochs([]manifest.EpochLine{{Epoch: 1, LSN: 1}, {Epoch: 4, LSN: 2}})
+}
+
+// A process may have died after it renamed a MANIFEST without records. A start does not sync that name.
+func TestSkip_firstRecordSyncsTheName(t *testing.T) {
+	f := memFixture(t)
+	f.sync()
+	name := f.log.folder.file(segfile.ManifestName)
+	f.stopped(func() {
+		file, err := f.fs.OpenFile(name+segfile.TempSuffix, os.O_WRONLY|os.O_CREATE, segfile.FilePerm)
+		f.must(err)
+		_, err = file.WriteAt(manifest.Encode(testIncarnation, nil), 0)
+		f.must(errors.Join(err, file.Sync(), file.Close(), f.fs.Rename(file.Name(), name)))
+	})
+	f.skipEpochs()
+	f.sync()
+	want := f.log.Epochs()
+	f.powerOff()
+	f.wantEpochs(want)
 }
