@@ -70,7 +70,7 @@ func mirrorPromote(t *terminal.Terminal) *cobra.Command {
 each mirror with its source twice, 2 s apart, and promotes none if one differs or still changes.
 NEXT is the offset of a stream's first own message. A feed ends with its last mirror.
 
---force skips the comparison. What was not copied is then lost, and new messages reuse its offsets.
+--force skips the comparison. The stream then lacks the uncopied messages, and new ones reuse their offsets.
 Without FEED the command takes the mirrors in --vhost that have no feed, and needs --force.`,
 		Example: command.Examples(
 			"millrace mirror promote old --dry-run", "compare, and change nothing",
