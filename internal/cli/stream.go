@@ -148,12 +148,17 @@ func streamDescribe(t *terminal.Terminal) *cobra.Command {
 	return cmd
 }
 
+// byCreator ends the words "created at that time". A mirror has no creator.
+func byCreator(name string) string {
+	if name == "" {
+		return ""
+	}
+	return " by " + name
+}
+
 // describe prints a stream's details as text.
 func describe(w io.Writer, s admin.Stream, wide bool) error {
-	by := ""
-	if s.Creator != "" {
-		by = " by " + s.Creator
-	}
+	by := byCreator(s.Creator)
 	if s.Restoring {
 		fmt.Fprintln(w, "State        being restored: clients are refused until the restore or import has finished")
 	}

@@ -67,8 +67,8 @@ func superDescribe(t *terminal.Terminal) *cobra.Command {
 		}
 		return output.PrintOne(t.Out, o.format, s, func(w io.Writer) error {
 			messages, size := superFigures(figuresKnown(s.Partitions...), s.Messages, s.UserBytes)
-			_, err := terminal.Fprintf(w, "Name         %s   vhost %s   created %s by %s\nMessages     %s in %s   user %s\n",
-				s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), cmp.Or(s.Creator, output.Unknown),
+			_, err := terminal.Fprintf(w, "Name         %s   vhost %s   created %s%s\nMessages     %s in %s   user %s\n",
+				s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), byCreator(s.Creator),
 				messages.Text, output.Plural(len(s.Partitions), "partition"), size.Text)
 			return cmp.Or(err, table.Print(w, o.format))
 		})
