@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/speed"
+	"github.com/millrace/millrace/internal/nettest"
 )
 
 // A rabbit is a RabbitMQ node with its own folder and epmd. It listens on loopback only.
@@ -33,11 +33,7 @@ type rabbit struct {
 	kill   func()
 }
 
-func freePort() string {
-	l := must(net.Listen("tcp", "127.0.0.1:0"))
-	defer l.Close()
-	return strconv.Itoa(l.Addr().(*net.TCPAddr).Port)
-}
+func freePort() string { return strconv.Itoa(must(nettest.TakePort())) }
 
 // startRabbit installs RabbitMQ 4 into the folder that RABBITMQ names, unless it is there. More
 // lines for rabbitmq.conf also turn on the stream plugin.
