@@ -242,6 +242,10 @@ func FuzzTopic(f *testing.F) {
 	f.Add(strings.Repeat("#.a.", 63)+"b "+strings.Repeat("#.", 127)+"b", strings.Repeat("a.", 127)+"a")
 	var m topicMatcher
 	f.Fuzz(func(t *testing.T, patterns, key string) {
+		if (strings.Count(patterns, ".")+2)*(strings.Count(key, ".")+2) > TopicStepsMax {
+			t.Skip("so many words may take more steps than a message gets")
+		}
+		m.steps = 0 // as Route does for each message
 		var bindings, want []Binding
 		for pattern := range strings.SplitSeq(patterns, " ") {
 			bindings = append(bindings, Binding{Key: pattern})
