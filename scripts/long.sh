@@ -45,7 +45,7 @@ debian_mirrors() {
 step thousand integration cases/limits '^TestThousand_' THOUSAND=1000 STARVED=20
 step bench make bench
 step bench-peers make bench-peers
-step bench-release make bench-peers ROWS=release ROUNDS=5 TIME=3s
+step bench-release make bench-peers ROWS=release ROUNDS=15 TIME=3s
 step bench-cluster make bench-peers ROWS=cluster ROUNDS=1
 step bench-amqp env RABBITMQ="${RABBITMQ:-$PWD/build/rabbitmq}" AMQP_ROUNDS=5 go -C integration/goclient test -run '^TestAMQPSpeed$' -count 1 -v # needs micromamba
 step bench-client go test ./client -run '^$' -bench '^BenchmarkClient_Send$' -benchtime 5s
