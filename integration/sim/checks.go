@@ -426,7 +426,9 @@ func (ck *checker) checkSend(n *node, f *replication.Frame) {
 		if _, log, _ := n.replica(s); log != nil && m.LSN > log.Durable().LSN {
 			ck.w.violate("I5", "%s acks %d of %s, durable is %v", n.id, m.LSN, s, log.Durable())
 		}
-		g.ack = *m
+		// A fault may end this turn before checkReplica sees it. The ack still counts, and the
+		// next run must have its chunks.
+		g.ack, g.durable = *m, max(g.durable, m.LSN)
 	}
 }
 
