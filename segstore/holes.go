@@ -46,9 +46,10 @@ func (r *Reader) holesBelow(s *segment, o chunk.Offset) (holes uint64, err error
 		return sum.Holes, nil
 	}
 	// The search always tries the entry that it ends with, and that has the most holes.
+	counted := sum.BaseOffset // holes covers the offsets below it
 	indexed := func(e segfile.IndexEntry) bool {
 		if e.Base <= o {
-			holes = max(holes, e.Holes)
+			holes, counted = max(holes, e.Holes), max(counted, e.Base)
 		}
 		return e.Base <= o
 	}
@@ -62,8 +63,12 @@ func (r *Reader) holesBelow(s *segment, o chunk.Offset) (holes uint64, err error
 	}
 	r.segment = s
 	_, _, err = s.find(indexed, func(h *chunk.Header) bool {
+		if h.Start() != counted {
+			return true // find has skipped a bad chunk with offsets, and now returns its error
+		}
 		holes += uint64(min(h.BaseOffset, o) - min(h.Start(), o))
-		return h.Next() >= o
+		counted = h.Next()
+		return counted >= o
 	})
 	switch {
 	case errors.Is(err, io.EOF):

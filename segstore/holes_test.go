@@ -140,6 +140,22 @@ func TestHoles_areRepaired(t *testing.T) {
 	}
 }
 
+// A search passes over a bad chunk in the unsealed segment, and that chunk's hole is unknown.
+func TestHoles_areNotMiscountedBehindRot(t *testing.T) {
+	f := memFixture(t)
+	f.holes = true
+	f.publish(1, 10)
+	rotten := f.log.Segments()[0].Size
+	f.publish(3, 10)
+	from := f.log.Next() - 1
+	f.sync()
+	f.flip(f.log.folder.file(segmentOf(1)), int(rotten)+20)
+	var damage *DamageError
+	if holes, err := f.log.Holes(from, f.log.Next()); !errors.As(err, &damage) {
+		t.Errorf("the last message's offset has %d holes, and the error is %v", holes, err)
+	}
+}
+
 func TestHoles_aCutTakesTheHoleWithItsChunk(t *testing.T) {
 	f := memFixture(t)
 	f.holes = true

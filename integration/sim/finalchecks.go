@@ -188,6 +188,9 @@ func (ck *checker) checkCounts(n *node, s *stream, log *segstore.Log) {
 		if o%16 != 0 && o != log.First() {
 			continue
 		}
+		if _, err := log.Holes(o, log.Next()); err != nil && ck.w.faults.corruptible == n {
+			return // rot hides a hole, which then counts as messages
+		}
 		if got := r.Count(o, log.Next()); got != want {
 			ck.w.violate("I4", "%s counts %d messages of %s from offset %d on, and %d are committed", n.id, got, s, o, want)
 		}
