@@ -18,18 +18,22 @@ type checker struct {
 	body []byte // scratch for the expected body of a message
 }
 
+// data returns a chunk's data, from its file if the View has left it there.
+func (ck *checker) data(v *segstore.View) []byte {
+	file, position, length, ok := v.Section()
+	if !ok {
+		return v.Data
+	}
+	b := make([]byte, length)
+	if _, err := file.ReadAt(b, position); err != nil {
+		ck.w.violate("I26", "chunk %v can't be read: %v", v.Header.Tail(), err)
+	}
+	return b[chunk.ClientHeaderLength:]
+}
+
 // entries gives the messages of a chunk.
 func (ck *checker) entries(v *segstore.View, each func(uid uint64, body []byte)) {
-	data := v.Data
-	if file, position, length, ok := v.Section(); ok {
-		b := make([]byte, length)
-		if _, err := file.ReadAt(b, position); err != nil {
-			ck.w.violate("I26", "chunk %v can't be read: %v", v.Header.Tail(), err)
-			return
-		}
-		data = b[chunk.ClientHeaderLength:]
-	}
-	it := v.Header.EntriesIn(data)
+	it := v.Header.EntriesIn(ck.data(v))
 	message := func(body []byte) {
 		if len(body) < 8 {
 			ck.w.violate("I11", "chunk %v holds a message of %d bytes", v.Header.Tail(), len(body))
@@ -217,6 +221,7 @@ func (ck *checker) checkChunks(n *node, s *stream, g *replicaGhost, log *segstor
 			return
 		}
 		ck.checkChunk(n, s, g, &v.Header)
+		ck.keepCopy(s, &v)
 		v.Release()
 		if w.failure != nil {
 			return

@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"bytes"
+
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
@@ -13,7 +15,9 @@ type ghost struct {
 	commit chunk.LSN
 	at     []facts // of the committed chunks, by LSN − 1
 	// written are all chunks that any replica ever held: one place, one chunk (I3).
-	written   map[chunk.Tail]facts
+	written map[chunk.Tail]facts
+	// copies has the written chunks that are not committed, if the stream has a retention.
+	copies    map[chunk.Tail]segstore.View
 	leaders   map[chunk.Epoch]*protocol.Replica
 	uids      []uint64          // of the committed records, by offset
 	sequences map[string]uint64 // committed, by reference
@@ -56,7 +60,7 @@ type unit struct {
 
 func newGhost(caps tracking.Caps) ghost {
 	return ghost{
-		written: map[chunk.Tail]facts{}, leaders: map[chunk.Epoch]*protocol.Replica{},
+		written: map[chunk.Tail]facts{}, copies: map[chunk.Tail]segstore.View{}, leaders: map[chunk.Epoch]*protocol.Replica{},
 		sequences: map[string]uint64{}, order: map[int]uint64{},
 		tracking: tracking.New(caps, 1),
 		recency:  map[string]chunk.LSN{}, window: caps.Publishers, takenIn: map[string]chunk.Epoch{},
@@ -168,8 +172,16 @@ func (ck *checker) observeCommit(n *node, s *stream) {
 	w.log("commit", "s%d %d by %s e%d", s.index, g.commit, n.id, l.Epoch())
 }
 
-// take reads committed chunks from the log of the leader that committed them.
-// It reads from another replica the chunks that retention deleted in the same turn.
+// keepCopy keeps a chunk for take, because retention may delete it in the turn that commits it.
+func (ck *checker) keepCopy(s *stream, v *segstore.View) {
+	g, at := &s.ghost, v.Header.Tail()
+	if _, kept := g.copies[at]; !kept && at.LSN > g.commit && (s.settings.RetainBytes > 0 || ck.w.ages != nil) {
+		g.copies[at] = segstore.View{Header: v.Header, Head: bytes.Clone(v.Head), Data: bytes.Clone(ck.data(v))}
+	}
+}
+
+// take reads committed chunks from the log of the leader that committed them. If that fails, it
+// tries the other replicas, and then the copy of a chunk that retention has deleted.
 func (ck *checker) take(n *node, s *stream, log *segstore.Log, commit chunk.LSN) {
 	w := ck.w
 	g := &s.ghost
@@ -179,6 +191,9 @@ func (ck *checker) take(n *node, s *stream, log *segstore.Log, commit chunk.LSN)
 			if _, other, p := w.nodes[i].replica(s); p != nil && p.Tail().LSN > g.commit && epochAt(p, g.commit+1) == epochOf(log, g.commit+1) {
 				v, ok = ck.chunkAt(other, g.commit+1)
 			}
+		}
+		if !ok && g.commit+1 < log.LogStart().LSN {
+			v, ok = g.copies[chunk.Tail{Epoch: epochOf(log, g.commit+1), LSN: g.commit + 1}]
 		}
 		if !ok {
 			if w.opts.diskEvery == 0 && !n.dead && w.faults.corruptible == nil {
@@ -222,6 +237,7 @@ func (ck *checker) committed(s *stream, v *segstore.View) {
 	w.stats.Committed++
 	g.at = append(g.at, factsOf(h))
 	g.commit = h.LSN
+	delete(g.copies, h.Tail())
 	if err := g.tracking.Apply(h, h.TrailerOf(v.Head)); err != nil {
 		w.violate("I17", "tracking of committed chunk %v: %v", h.Tail(), err)
 	}
