@@ -39,6 +39,8 @@ type bookmark struct {
 	through   *node
 	// takenIn has an entry for each store: the newest epoch whose leader took it, or 0.
 	takenIn []chunk.Epoch
+	// inDoubt is the last store that was dropped because its node skipped a leader.
+	inDoubt chunk.Offset
 }
 
 // bookmarkBase lifts the stored offsets above every log start, so that none expires.
@@ -107,7 +109,7 @@ func (b *bookmark) takenLate(offset chunk.Offset, e chunk.Epoch) {
 // checkKept checks that the leader has the last store, once the node no longer holds it.
 func (b *bookmark) checkKept() {
 	w, last := b.w, len(b.takenIn)-1
-	if last < 0 || b.held() || b.stream.deleted {
+	if last < 0 || b.held() || b.stream.deleted || b.inDoubt == bookmarkBase+chunk.Offset(last) {
 		return
 	}
 	if b.takenIn[last] == 0 {

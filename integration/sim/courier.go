@@ -16,6 +16,15 @@ type courier struct {
 	life    int
 	outbox  tracking.Outbox
 	ticking bool
+	asked   map[chunk.Incarnation]askedLeader
+}
+
+// askedLeader is the newest epoch that a node has sent a stream's parcels to.
+type askedLeader struct {
+	epoch chunk.Epoch
+	// skipped means that the node has not asked the leader before it. Its held stores are then in
+	// doubt (F8).
+	skipped bool
 }
 
 const courierEvery = 5 * millisecond
@@ -67,6 +76,9 @@ var unanswered = tracking.Receipt{Verdict: tracking.Unanswered}
 func (c *courier) carry(p *tracking.Parcel) {
 	n, w := c.n, c.n.w
 	to := w.node(protocol.NodeID(p.To.Node))
+	if last := c.asked[p.Stream].epoch; p.To.Epoch > last {
+		c.asked[p.Stream] = askedLeader{p.To.Epoch, last > 0 && p.To.Epoch > last+1}
+	}
 	from, intact, delay := "", func() bool { return n.lives(c.life) }, func() int64 { return w.between(1, 100) }
 	if l := w.link(n, to); l != nil {
 		number, wasUp := l.number, l.up
@@ -87,6 +99,11 @@ func (c *courier) carry(p *tracking.Parcel) {
 				receipt = unanswered
 			}
 			w.log("parcel", "%s→%s s%d e%d late %v %v: %v", n.id, to.id, w.streamOf(p.Stream).index, p.To.Epoch, p.Late, p.Stores, receipt)
+			for _, i := range receipt.Overtaken {
+				if h := p.Stores[i]; c.asked[p.Stream].skipped && h.Cleared+1 < p.To.Epoch {
+					w.streamOf(p.Stream).bookmarks[h.Ref].inDoubt = h.Offset
+				}
+			}
 			c.outbox.Answered(p, receipt, c.now())
 			c.send()
 		})

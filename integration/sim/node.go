@@ -123,7 +123,7 @@ func (n *node) start() {
 	w := n.w
 	n.life++
 	n.up, n.dead, n.turning, n.fuse.changes = true, false, false, 0
-	n.ready, n.courier = nil, &courier{n: n, life: n.life}
+	n.ready, n.courier = nil, &courier{n: n, life: n.life, asked: map[chunk.Incarnation]askedLeader{}}
 	n.clocks, n.began = map[protocol.NodeID]reading{}, w.now
 	n.entered, n.joined, n.carrying = false, false, false
 	n.gone, n.linked = map[protocol.NodeID]bool{}, map[protocol.NodeID]bool{}
