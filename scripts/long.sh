@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # Runs the tests that take too long for every change, and prints their figures at the
 # end. A step that passed is noted in build/long/COMMIT and skipped, so an interrupted run
-# resumes. COMMIT is the last one that changes more than Markdown. With a step's name as its
-# argument, the script runs that step only.
+# resumes. COMMIT is the last one that changes more than Markdown, and uncommitted changes add
+# their hash. With a step's name as its argument, the script runs that step only.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 commit=$(git log -1 --format=%h --abbrev=12 -- . ':!*.md')
-git diff --quiet HEAD -- . ':!*.md' || commit+=-dirty
+git diff --quiet HEAD -- . ':!*.md' || commit+=-$(git diff HEAD -- . ':!*.md' | git hash-object --stdin | cut -c 1-8)
 notes=build/long/$commit
 mkdir -p "$notes"
 only=${1:-}
@@ -24,6 +24,7 @@ step() { # name command…
     return
   fi
   echo "=== $name: $*"
+  rm -f "$notes/$name.passed"
   "$@" 2>&1 | tee "$notes/$name.log"
   touch "$notes/$name.passed"
   echo "--- $name: $((SECONDS - begin)) s"
@@ -81,7 +82,7 @@ step torture-broken make torture BROKEN=1
 step sim make sim SEEDS=1..20000 RESULTS="$notes/sim.results"
 step crash-states go test ./segstore -run '^TestCrash_everyState$' -count 1 -timeout 0 -v -crash.long -crash.states "${STATES:-500000}"
 step crash-states-shared go test ./segstore -run '_sharedLog$' -count 1 -timeout 0 -v -crash.long
-step race scripts/race.sh -short=false
+step race scripts/race.sh -short=false -count 1
 step readers go test -race ./segstore -run '^TestReaders_' -count 1 -timeout 60m -v -crowd.readers 500 -crowd.rounds 40
 step release scripts/reproduce.sh
 step helm scripts/helm.sh
