@@ -92,6 +92,9 @@ func (r *rabbit) start() {
 			t.Log("RabbitMQ", overview.RabbitMQVersion)
 			return
 		}
+		if speed.Ended(r.pid) {
+			t.Fatal("RabbitMQ ended during its start")
+		}
 		if time.Now().After(end) {
 			t.Fatal(err)
 		}

@@ -147,7 +147,7 @@ func await(t *testing.T, what string, try func() error) {
 func (b *broker) awaitStart(t *testing.T, probe func() error) {
 	await(t, "the broker, which logs to "+*outDir, func() error {
 		for _, pid := range b.pids {
-			if strings.Contains(procStatus(pid), "(zombie)") {
+			if speed.Ended(pid) {
 				t.Fatalf("the broker ended while it started; its log is in %s", *outDir)
 			}
 		}

@@ -37,6 +37,13 @@ func Start(cmd *exec.Cmd) (kill func(), err error) {
 	}), nil
 }
 
+// Ended reports whether a process from Start has ended by itself.
+func Ended(pid int) bool {
+	var info unix.Siginfo
+	err := unix.Waitid(unix.P_PID, pid, &info, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil)
+	return err == nil && info.Signo != 0
+}
+
 // AllowedCPUs returns the numbers of the CPUs that the calling thread may run on.
 func AllowedCPUs() (cpus []int, err error) {
 	var set unix.CPUSet
