@@ -11,6 +11,7 @@ import (
 
 // pythonOf returns a command that runs the first Python block of a page, with its address replaced.
 func pythonOf(t *testing.T, page, address, with string) []string {
+	t.Helper()
 	text, err := os.ReadFile("../../" + page)
 	must(t, err)
 	_, rest, _ := strings.Cut(string(text), "```python\n")

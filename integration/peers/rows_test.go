@@ -104,7 +104,7 @@ var peerRows = []row{
 // and a missed goal then fails the run.
 var releaseRows = []row{
 	{"R1", "publish 100 B", millrace1, publish(small), []line{{rate, released1, ratioAtLeast(0.95)}, {cpu, released1, noGoal}}},
-	// Its rounds differ by a factor of two, so they can't show a twentieth.
+	// R2 has no goal: its rounds differ by a factor of two, which would hide a loss of 5 %.
 	{"R2", "publish 100 B, one message a frame", millrace1, publish(single), []line{{rate, released1, noGoal}, {cpu, released1, noGoal}}},
 	{"R3", "publish 100 B, 3 nodes", millrace3, publish(small), []line{{rate, released3, ratioAtLeast(0.95)}, {cpu, released3, noGoal}}},
 }

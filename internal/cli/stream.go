@@ -148,7 +148,7 @@ func streamDescribe(t *terminal.Terminal) *cobra.Command {
 	return cmd
 }
 
-// byCreator ends the words "created at that time". A mirror has no creator.
+// byCreator returns " by NAME", or nothing for a stream without a creator, such as a mirror.
 func byCreator(name string) string {
 	if name == "" {
 		return ""
