@@ -194,7 +194,8 @@ func (r *Replica) Stats() Stats {
 }
 
 // Count returns the number of records from one offset up to another. It may read from the disk if
-// the stream has holes. A hole that retention has deleted, or that can't be read, counts as records.
+// the stream has holes. A hole that retention has deleted counts as records. So do all holes of the
+// range if a chunk that the count needs can't be read.
 func (r *Replica) Count(from, to chunk.Offset) uint64 {
 	var holes uint64
 	if log := r.log.Load(); log != nil && from < to {

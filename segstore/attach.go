@@ -68,8 +68,8 @@ func (s Spec) String() string {
 // commit; the other places depend on what the log holds now. Attach opens one segment at
 // most.
 //
-// Errors: ErrClosed, I/O errors. A place in a damaged segment is found
-// by Next, not here.
+// Errors: ErrClosed, I/O errors, or a *DamageError if the search meets new damage. Next reports
+// a place in a segment that is known to be unreadable.
 func (l *Log) Attach(spec Spec, commit chunk.LSN) (*Reader, error) {
 	r := l.newReader()
 	if err := r.lookUp(func() error { return r.seek(spec, commit) }); err != nil {
@@ -215,14 +215,14 @@ func (r *Reader) headAt(o chunk.Offset) (h chunk.Header, ok bool, err error) {
 	if d := r.segment.damage.Load(); d != nil {
 		return h, false, d
 	}
-	_, h, err = r.segment.find(
+	at, h, err := r.segment.find(
 		func(e segfile.IndexEntry) bool { return e.Base <= o },
 		func(h *chunk.Header) bool { return h.Type == chunk.User && h.Next() > o })
 	switch {
 	case errors.Is(err, io.EOF):
 		return h, false, errMoved // it was cut, or replaced, meanwhile
 	case err != nil:
-		return h, false, r.diagnose(err)
+		return h, false, r.diagnoseAt(r.segment, at, err)
 	}
 	return h, true, nil
 }
@@ -347,8 +347,7 @@ func (r *Reader) startIn(s *segment, before func(segfile.IndexEntry) bool, wante
 		err = fmt.Errorf("%w: it does not hold the chunk looked for", chunk.ErrMalformed)
 	}
 	if err != nil {
-		r.segment = s
-		return r.diagnose(err)
+		return r.diagnoseAt(s, at, err)
 	}
 	r.start(s, at, &h)
 	return nil
@@ -383,8 +382,7 @@ func (r *Reader) toLast(lay *layout, commit chunk.LSN) error {
 		case errors.Is(err, io.EOF):
 			continue // its user chunks are all above the commit
 		case err != nil:
-			r.segment = s
-			return r.diagnose(err)
+			return r.diagnoseAt(s, at, err)
 		}
 		r.start(s, at, &h)
 		return nil
@@ -432,7 +430,7 @@ func (s *segment) lastAt(sum *manifest.Summary, lsn chunk.LSN) (at int64, h chun
 		for w.Position = from; w.Position < until; {
 			g, _, _, position, err := w.Next()
 			if err != nil {
-				return 0, h, err
+				return position, h, err
 			}
 			if g.Type == chunk.User && g.LSN <= lsn {
 				h, at, found = g, position, true
@@ -475,11 +473,11 @@ func (s *segment) walk() (*segmentWalk, segfile.Index, error) {
 // entry for which indexed is true, so no wanted chunk may precede such an entry.
 //
 // An unsealed segment can't be repaired yet, but its leader must still feed followers. So
-// find skips bad chunks there. A match directly after a bad chunk is an error, because the
-// bad chunk may have been the first match.
+// find skips a bad chunk there, if the next chunk is unwanted and indexed is true for it.
+// Otherwise the bad chunk may have been the first match.
 //
 // Errors: io.EOF if there is none, chunk.ErrMalformed where the file is not this
-// segment's, those of the walker.
+// segment's, those of the walker. The position is then that of the bad chunk.
 func (s *segment) find(indexed func(segfile.IndexEntry) bool, wanted func(*chunk.Header) bool) (at int64, h chunk.Header, err error) {
 	w, x, err := s.walk()
 	if err != nil {
@@ -488,21 +486,47 @@ func (s *segment) find(indexed func(segfile.IndexEntry) bool, wanted func(*chunk
 	defer w.release()
 	_, w.Position = segfile.Search(x, indexed)
 	var skippedErr error // of a bad chunk right before
+	var skippedAt int64
 	for {
 		h, _, _, at, err = w.Next()
 		switch {
 		case segfile.IsBadChunk(err) && s.summary.Load() == nil && w.Resume(at+1):
-			skippedErr = err
+			skippedErr, skippedAt = err, at
 		case err != nil:
 			return at, h, err
 		case !s.mayHold(&h):
 			return at, h, fmt.Errorf("%w: chunk %d is not of this segment", chunk.ErrMalformed, h.LSN)
-		case wanted(&h):
-			return at, h, skippedErr
+		case skippedErr == nil:
+			if wanted(&h) {
+				return at, h, nil
+			}
+		case wanted(&h) || !indexed(segfile.IndexEntry{Base: h.Start(), LSN: h.LSN, Timestamp: h.Timestamp}):
+			return skippedAt, h, skippedErr
 		default:
 			skippedErr = nil
 		}
 	}
+}
+
+// diagnoseAt is diagnose for a search that has failed at a position. It first finds out which
+// chunk is due there, because damage above the commit sets a replica aside.
+func (r *Reader) diagnoseAt(s *segment, position int64, cause error) error {
+	r.arrive(s, position)
+	r.lsn, r.offset = s.name.FirstLSN, s.base
+	if w, x, err := s.walk(); err == nil {
+		defer w.release()
+		if i, at := segfile.Search(x, func(e segfile.IndexEntry) bool { return e.Position <= position }); i >= 0 {
+			r.lsn, r.offset, w.Position = x.At(i).LSN, x.At(i).Base, at
+		}
+		for w.Position < position {
+			h, _, _, _, err := w.Next()
+			if err != nil {
+				break
+			}
+			r.lsn, r.offset = h.LSN+1, h.Next()
+		}
+	}
+	return r.diagnose(cause)
 }
 
 // index returns the segment's index from memory or from its file. If the file is unusable,

@@ -2,6 +2,7 @@ package segstore
 
 import (
 	"errors"
+	"fmt"
 	"io"
 
 	"github.com/millrace/millrace/segstore/chunk"
@@ -45,8 +46,8 @@ func (r *Reader) holesBelow(s *segment, o chunk.Offset) (holes uint64, err error
 	case o >= sum.NextOffset:
 		return sum.Holes, nil
 	}
-	// The search always tries the entry that it ends with, and that has the most holes.
 	counted := sum.BaseOffset // holes covers the offsets below it
+	// The search always tries the entry that it ends with, and that has the most holes.
 	indexed := func(e segfile.IndexEntry) bool {
 		if e.Base <= o {
 			holes, counted = max(holes, e.Holes), max(counted, e.Base)
@@ -61,20 +62,22 @@ func (r *Reader) holesBelow(s *segment, o chunk.Offset) (holes uint64, err error
 	if d := s.damage.Load(); d != nil {
 		return 0, d
 	}
-	r.segment = s
-	_, _, err = s.find(indexed, func(h *chunk.Header) bool {
+	at, _, err := s.find(indexed, func(h *chunk.Header) bool {
 		if h.Start() != counted {
-			return true // find has skipped a bad chunk with offsets, and now returns its error
+			return true // a chunk with offsets is missing
 		}
 		holes += uint64(min(h.BaseOffset, o) - min(h.Start(), o))
 		counted = h.Next()
 		return counted >= o
 	})
+	if err == nil && counted < o {
+		err = fmt.Errorf("%w: no chunk starts at offset %d", chunk.ErrMalformed, counted)
+	}
 	switch {
 	case errors.Is(err, io.EOF):
 		return 0, errMoved // it was replaced meanwhile
 	case err != nil:
-		return 0, r.diagnose(err)
+		return 0, r.diagnoseAt(s, at, err)
 	}
 	return holes, nil
 }

@@ -1,0 +1,78 @@
+package segstore
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// rottenHead returns a log whose unsealed segment has a user chunk with a bad head, the header
+// of that chunk, and its position. A control chunk and so many user chunks follow it.
+func rottenHead(t *testing.T, users int) (f *fixture, bad chunk.Header, at int64) {
+	f = memFixture(t)
+	f.publish(3, 40)
+	at = f.log.Segments()[0].Size
+	c := f.user(2, 40)
+	bad = c.Header
+	f.append(c)
+	f.elect()
+	f.publish(users, 40)
+	f.sync()
+	f.uncached()
+	f.flip(f.log.folder.file(segmentOf(1)), int(at)+20)
+	return f, bad, at
+}
+
+// A search that passed the bad chunk would hide its messages from a consumer. One that named a
+// later chunk would have the replica set aside (A7).
+func TestSearch_namesTheBadChunkThatItLooksFor(t *testing.T) {
+	attach := func(f *fixture, spec Spec) error {
+		_, err := f.log.Attach(spec, f.log.Tail().LSN)
+		return err
+	}
+	for name, search := range map[string]func(*fixture, *chunk.Header) error{
+		"offset": func(f *fixture, h *chunk.Header) error {
+			return attach(f, Spec{Kind: AtOffset, Offset: h.BaseOffset})
+		},
+		"timestamp": func(f *fixture, h *chunk.Header) error {
+			return attach(f, Spec{Kind: AtTimestamp, Timestamp: h.Timestamp})
+		},
+		"last": func(f *fixture, h *chunk.Header) error {
+			_, err := f.log.Attach(Spec{Kind: Last}, h.LSN)
+			return err
+		},
+		"time of an offset": func(f *fixture, h *chunk.Header) error {
+			_, _, _, err := f.log.TimestampAt(h.BaseOffset)
+			return err
+		},
+		"LSN, asked twice": func(f *fixture, h *chunk.Header) error {
+			r := f.log.AttachLSN(h.LSN)
+			defer r.Close()
+			_, _, _ = r.Next(f.log.Tail().LSN)
+			_, _, err := r.Next(f.log.Tail().LSN)
+			return err
+		},
+	} {
+		for users := range 2 {
+			t.Run(fmt.Sprintf("%s, %d user chunks follow", name, users), func(t *testing.T) {
+				f, bad, at := rottenHead(t, users)
+				var d *DamageError
+				if err := search(f, &bad); !errors.As(err, &d) || d.First != bad.LSN || d.Position != at {
+					t.Errorf("got %v, want damage of chunk %d at byte %d", err, bad.LSN, at)
+				}
+				if d := f.log.Integrity.DamagedAbove(bad.LSN); d != nil {
+					t.Errorf("the damage counts as above its chunk: %v", d)
+				}
+			})
+		}
+	}
+}
+
+func TestSearch_passesABadChunkThatItDoesNotNeed(t *testing.T) {
+	f, bad, _ := rottenHead(t, 1)
+	if got := f.content(Spec{Kind: AtOffset, Offset: bad.Next()}); len(got) != 2 || got[0] != bad.Next() {
+		t.Errorf("read %v, want two messages from %d on", got, bad.Next())
+	}
+}
