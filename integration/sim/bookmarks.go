@@ -109,11 +109,13 @@ func (b *bookmark) takenLate(offset chunk.Offset, e chunk.Epoch) {
 // checkKept checks that the leader has the last store, once the node no longer holds it.
 func (b *bookmark) checkKept() {
 	w, last := b.w, len(b.takenIn)-1
-	if last < 0 || b.held() || b.stream.deleted || b.inDoubt == bookmarkBase+chunk.Offset(last) {
+	if last < 0 || b.held() || b.stream.deleted {
 		return
 	}
 	if b.takenIn[last] == 0 {
-		w.violate("I16", "%s: %s has dropped store %d in a planned move", b, b.through.id, last)
+		if b.inDoubt != bookmarkBase+chunk.Offset(last) {
+			w.violate("I16", "%s: %s has dropped store %d in a planned move", b, b.through.id, last)
+		}
 		return
 	}
 	_, r, e := w.load.leading(b.stream)

@@ -432,7 +432,7 @@ func (ck *checker) checkSend(n *node, f *replication.Frame) {
 			ck.w.violate("I5", "%s acks %d of %s, durable is %v", n.id, m.LSN, s, log.Durable())
 		}
 		// A fault may end this turn before checkReplica sees it. The ack still counts, and the
-		// next run must have its chunks.
+		// next run must have those of its chunks that are committed by then (I7).
 		g.ack, g.durable = *m, max(g.durable, m.LSN)
 	}
 }

@@ -19,10 +19,10 @@ type courier struct {
 	asked   map[chunk.Incarnation]askedLeader
 }
 
-// askedLeader is the newest epoch that a node has sent a stream's parcels to.
+// askedLeader is the newest epoch that a node has chosen for a stream's held stores.
 type askedLeader struct {
 	epoch chunk.Epoch
-	// skipped means that the node has not asked the leader before it. Its held stores are then in
+	// skipped means that the node has not asked the previous leader. Its held stores are then in
 	// doubt (F8).
 	skipped bool
 }
@@ -50,6 +50,13 @@ func (c *courier) store(s *stream, reference string, offset chunk.Offset) {
 			return
 		}
 	}
+	if holds, _ := c.outbox.Waiting(s.inc, "", c.outbox.Serial()); !holds {
+		first := leader.Epoch
+		if known, ok := n.view.Incarnation(s.inc); ok && first == 0 {
+			first = max(known.Epoch, 1) - 1 // the leader of known.Epoch is still to come
+		}
+		c.asked[s.inc] = askedLeader{epoch: first}
+	}
 	c.outbox.Put(s.inc, leader, reference, offset, c.now())
 	c.send()
 }
@@ -76,9 +83,7 @@ var unanswered = tracking.Receipt{Verdict: tracking.Unanswered}
 func (c *courier) carry(p *tracking.Parcel) {
 	n, w := c.n, c.n.w
 	to := w.node(protocol.NodeID(p.To.Node))
-	if last := c.asked[p.Stream].epoch; p.To.Epoch > last {
-		c.asked[p.Stream] = askedLeader{p.To.Epoch, last > 0 && p.To.Epoch > last+1}
-	}
+	c.turnTo(w.streamOf(p.Stream), p.To.Epoch)
 	from, intact, delay := "", func() bool { return n.lives(c.life) }, func() int64 { return w.between(1, 100) }
 	if l := w.link(n, to); l != nil {
 		number, wasUp := l.number, l.up
@@ -108,6 +113,19 @@ func (c *courier) carry(p *tracking.Parcel) {
 			c.send()
 		})
 	})
+}
+
+// turnTo notes that a parcel goes to the leader of an epoch.
+func (c *courier) turnTo(s *stream, epoch chunk.Epoch) {
+	last := c.asked[s.inc].epoch
+	if epoch <= last {
+		return
+	}
+	skipped := false
+	for between := last + 1; between < epoch; between++ {
+		skipped = skipped || s.ghost.leaders[between] != nil
+	}
+	c.asked[s.inc] = askedLeader{epoch, skipped}
 }
 
 // judge hands a parcel to the node's replica. from is empty for the node's own.

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"errors"
 	"fmt"
 	"path"
 
@@ -188,8 +189,9 @@ func (ck *checker) checkCounts(n *node, s *stream, log *segstore.Log) {
 		if o%16 != 0 && o != log.First() {
 			continue
 		}
-		if _, err := log.Holes(o, log.Next()); err != nil && ck.w.faults.corruptible == n {
-			return // rot hides a hole, which then counts as messages
+		want := want
+		if _, err := log.Holes(o, log.Next()); errors.Is(err, segstore.ErrDamaged) && ck.w.faults.corruptible == n {
+			want = uint64(log.Next() - o) // holes then count as messages
 		}
 		if got := r.Count(o, log.Next()); got != want {
 			ck.w.violate("I4", "%s counts %d messages of %s from offset %d on, and %d are committed", n.id, got, s, o, want)
