@@ -508,25 +508,39 @@ func (s *segment) find(indexed func(segfile.IndexEntry) bool, wanted func(*chunk
 	}
 }
 
-// diagnoseAt is diagnose for a search that has failed at a position. It first finds out which
-// chunk is due there, because damage above the commit sets a replica aside.
+// diagnoseAt is diagnose for a search that has failed at a position. Damage above the commit sets
+// a replica aside, so it matters which chunk lies there. If that is unknown, it may be the newest.
 func (r *Reader) diagnoseAt(s *segment, position int64, cause error) error {
 	r.arrive(s, position)
-	r.lsn, r.offset = s.name.FirstLSN, s.base
-	if w, x, err := s.walk(); err == nil {
-		defer w.release()
-		if i, at := segfile.Search(x, func(e segfile.IndexEntry) bool { return e.Position <= position }); i >= 0 {
-			r.lsn, r.offset, w.Position = x.At(i).LSN, x.At(i).Base, at
-		}
-		for w.Position < position {
-			h, _, _, _, err := w.Next()
-			if err != nil {
-				break
-			}
-			r.lsn, r.offset = h.LSN+1, h.Next()
-		}
+	var known bool
+	if r.lsn, r.offset, known = s.dueAt(position); !known && s.summary.Load() == nil {
+		tail, _ := r.progress.end()
+		r.lsn = max(r.lsn, tail.LSN)
 	}
 	return r.diagnose(cause)
+}
+
+// dueAt returns the LSN and offset that follow the chunks before a position. If a bad range
+// reaches up to the position, they are those of that range's start, and known is false.
+func (s *segment) dueAt(position int64) (lsn chunk.LSN, offset chunk.Offset, known bool) {
+	lsn, offset = s.name.FirstLSN, s.base
+	w, x, err := s.walk()
+	if err != nil {
+		return lsn, offset, position == 0
+	}
+	defer w.release()
+	if i, at := segfile.Search(x, func(e segfile.IndexEntry) bool { return e.Position <= position }); i >= 0 {
+		lsn, offset, w.Position = x.At(i).LSN, x.At(i).Base, at
+	}
+	for w.Position < position {
+		h, _, _, at, err := w.Next()
+		if err == nil {
+			lsn, offset = h.LSN+1, h.Next()
+		} else if !w.Resume(at+1) || w.Position >= position {
+			return lsn, offset, false
+		}
+	}
+	return lsn, offset, true
 }
 
 // index returns the segment's index from memory or from its file. If the file is unusable,

@@ -70,6 +70,18 @@ func TestSearch_namesTheBadChunkThatItLooksFor(t *testing.T) {
 	}
 }
 
+// Nothing tells which chunk lies in the middle of a bad range, so it may be above the commit.
+func TestSearch_takesAnUnknownBadChunkForTheNewest(t *testing.T) {
+	f, bad, at := rottenHead(t, 1)
+	f.edit(segmentOf(1), func(b []byte) []byte { clear(b[at:]); return b })
+	if _, err := f.log.Attach(Spec{Kind: Last}, bad.LSN); !errors.Is(err, ErrDamaged) {
+		t.Fatal(err)
+	}
+	if f.log.Integrity.DamagedAbove(bad.LSN) == nil {
+		t.Errorf("the damage counts as below the commit: %v", f.log.Segments()[0].Damage)
+	}
+}
+
 func TestSearch_passesABadChunkThatItDoesNotNeed(t *testing.T) {
 	f, bad, _ := rottenHead(t, 1)
 	if got := f.content(Spec{Kind: AtOffset, Offset: bad.Next()}); len(got) != 2 || got[0] != bad.Next() {
