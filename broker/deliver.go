@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -186,6 +187,8 @@ func (use *streamUse) committedChunk(replica Replica, delivered *chunk.Header) c
 		if reader, err := replica.Attach(segstore.Spec{Kind: segstore.Last}); err == nil {
 			use.committedBase, use.committedNext = reader.Offset(), next
 			reader.Close()
+		} else if errors.Is(err, segstore.ErrDamaged) {
+			use.committedNext = next // the search would fail again
 		}
 	}
 	// The answer never falls, although the committed offset may lag behind the commit after a start.

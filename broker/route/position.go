@@ -97,7 +97,7 @@ func (r *Router) FindStart(w *wait.Waiter, incarnation chunk.Incarnation, replic
 }
 
 // Reached reports whether a position is in the committed part of a replica's log, on which all
-// replicas agree.
+// replicas agree. Damage on the way there counts as reached, so that Attach reports it.
 func Reached(replica Replica, spec segstore.Spec) bool {
 	commit, next := replica.Committed()
 	switch spec.Kind {
@@ -108,7 +108,7 @@ func Reached(replica Replica, spec segstore.Spec) bool {
 	case segstore.AtTimestamp:
 		reader, err := replica.Attach(spec)
 		if err != nil {
-			return false
+			return errors.Is(err, segstore.ErrDamaged)
 		}
 		defer reader.Close()
 		return reader.LSN() <= commit && reader.Offset() < next
