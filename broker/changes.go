@@ -52,6 +52,7 @@ func (b *Broker) apply(changes []catalog.Change) {
 	for _, change := range changes {
 		switch change.Kind {
 		case catalog.StreamChanged:
+			b.router.StreamChanged(change.Before, change.Stream)
 			for _, uses := range b.users.of(cmp.Or(change.Stream, change.Before).Incarnation) {
 				uses.streamChanged(change.Before, change.Stream)
 			}

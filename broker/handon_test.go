@@ -132,6 +132,17 @@ func TestHandOn_newestLast(t *testing.T) {
 	})
 }
 
+// Only the old leader knows exactly when a reference last changed. Without its word, the next leader
+// may have to drop the store.
+func TestHandOn_storeDuringAnElectionGoesToTheOldLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := storing(t)
+		s.depose(t, "s")
+		s.store(6)
+		eventually(t, "the old leader is asked", func() bool { return s.wire.asked(methodStoreLate) > 0 })
+	})
+}
+
 // A query waits for the store that its node holds during a handover.
 func TestHandOn_queryWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -1,6 +1,7 @@
 package tracking
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -123,6 +124,8 @@ type Outbox struct {
 	late     bool // all nodes know late parcels
 	// places has each stream's last receipt until they do.
 	places map[chunk.Incarnation]place
+	// deposed has the last leader of each stream with an election under way.
+	deposed map[chunk.Incarnation]Leader
 }
 
 // place is the position that follows a store in the order of an epoch's leader.
@@ -199,7 +202,7 @@ func (o *Outbox) Put(stream chunk.Incarnation, leader Leader, ref string, offset
 	}
 	r := o.route(stream)
 	if r.to.Epoch == 0 {
-		r.to = leader
+		r.to = cmp.Or(leader, o.deposed[stream])
 	}
 	if leader.Epoch > 0 {
 		r.cleared = max(r.cleared, leader.Epoch-1) // its election has collected all that remains of them
@@ -214,6 +217,22 @@ func (o *Outbox) Put(stream chunk.Incarnation, leader Leader, ref string, offset
 	s.offset, s.made, s.serial, s.cleared, s.freshIn = offset, now, o.serial, r.cleared, leader.Epoch
 	if s.after = o.places[stream]; s.after.epoch != leader.Epoch {
 		s.after = place{}
+	}
+}
+
+// Deposed names the leader that a stream had before its election, so that it judges the stores that
+// come during the election too. The zero Leader says that the election is over, or the stream gone.
+func (o *Outbox) Deposed(stream chunk.Incarnation, leader Leader) {
+	if leader.Epoch == 0 {
+		delete(o.deposed, stream)
+		return
+	}
+	if o.deposed == nil {
+		o.deposed = map[chunk.Incarnation]Leader{}
+	}
+	o.deposed[stream] = leader
+	if r := o.streams[stream]; r != nil && r.to.Epoch == 0 {
+		r.to = leader
 	}
 }
 

@@ -58,6 +58,34 @@ func TestOutbox_timesOfALateStore(t *testing.T) {
 	}
 }
 
+// The node may hear of the election before or after the store.
+func TestOutbox_asksTheDeposedLeaderFirst(t *testing.T) {
+	for _, heardFirst := range []bool{true, false} {
+		var o Outbox
+		if heardFirst {
+			o.Deposed(1, firstLeader)
+		}
+		o.Put(1, Leader{}, "r", 7, 0)
+		if !heardFirst {
+			o.Deposed(1, firstLeader)
+		}
+		o.Deposed(1, Leader{})
+		next := Leader{"n2", 2}
+		var last Parcel
+		for i, to := range []Leader{firstLeader, firstLeader, next, next} { // the clock, then the store
+			due := o.Next(0, true, ledBy(next))
+			if len(due) != 1 || due[0].To != to {
+				t.Fatalf("parcel %d is %+v, want one to %v", i, due, to)
+			}
+			last = due[0]
+			o.Answered(&last, Receipt{Verdict: map[Leader]Verdict{firstLeader: Ended, next: Taken}[to], Clock: 1}, 0)
+		}
+		if last.Stores[0].Cleared != firstLeader.Epoch || len(o.deposed) > 0 {
+			t.Errorf("sent %+v, and still knows %v", last.Stores, o.deposed)
+		}
+	}
+}
+
 func TestOutbox_repeatsAnUnsentParcel(t *testing.T) {
 	var o Outbox
 	o.Put(1, firstLeader, "r", 7, 0)

@@ -273,6 +273,22 @@ func (r *Router) Storer(w *wait.Waiter, vhost, name string) (Target, error) {
 	return t, err
 }
 
+// StreamChanged takes note of elections, for the offsets that clients store during them. A leader
+// whose node is down is not worth asking.
+func (r *Router) StreamChanged(before, after *catalog.Stream) {
+	if before == nil {
+		return
+	}
+	c := r.offsets
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if after == nil || after.Led() {
+		c.outbox.Deposed(before.Incarnation, tracking.Leader{})
+	} else if before.Led() && r.config.Catalog.Up(string(before.Leader.Node)) {
+		c.outbox.Deposed(before.Incarnation, leaderOf(before))
+	}
+}
+
 // AwaitStores waits until a leader has taken the offsets that this node's clients have stored in a
 // stream so far, at most for limit.
 func (r *Router) AwaitStores(stream chunk.Incarnation, limit time.Duration) {

@@ -3,6 +3,7 @@ package sim
 import (
 	"slices"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -37,6 +38,19 @@ func (c *courier) leaderOf(i chunk.Incarnation) (tracking.Leader, bool) {
 		return tracking.Leader{}, exists
 	}
 	return tracking.Leader{Node: string(s.Leader.Node), Epoch: s.Epoch}, true
+}
+
+// changed does what route.Router.StreamChanged does.
+func (c *courier) changed(changes []catalog.Change) {
+	for _, change := range changes {
+		switch before, after := change.Before, change.Stream; {
+		case before == nil:
+		case after == nil || after.Led():
+			c.outbox.Deposed(before.Incarnation, tracking.Leader{})
+		case before.Led() && !c.n.gone[before.Leader.Node]:
+			c.outbox.Deposed(before.Incarnation, tracking.Leader{Node: string(before.Leader.Node), Epoch: before.Epoch})
+		}
+	}
 }
 
 // store takes a client's store. A leader on this node gets it at once.

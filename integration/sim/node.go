@@ -269,6 +269,7 @@ func (n *node) changed(changes []catalog.Change) {
 	if n.wishes.Changed(changes) {
 		n.carrySoon()
 	}
+	n.courier.changed(changes)
 	n.host.changed(changes)
 }
 
