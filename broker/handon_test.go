@@ -138,8 +138,12 @@ func TestHandOn_storeDuringAnElectionGoesToTheOldLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := storing(t)
 		s.depose(t, "s")
-		s.store(6)
+		s.send(&wire.StoreOffset{Reference: "r", Stream: "s", Offset: 6})
 		eventually(t, "the old leader is asked", func() bool { return s.wire.asked(methodStoreLate) > 0 })
+		s.elect(t, "s")
+		if err := s.broker.Close(t.Context()); err != nil || s.stored() != 6 {
+			t.Errorf("after the stop (%v) the offset is %d, want 6", err, s.stored())
+		}
 	})
 }
 

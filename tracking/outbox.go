@@ -143,6 +143,9 @@ type route struct {
 	busy   bool
 
 	to Leader // gets the next parcel
+	// deposed means that this leader's epoch was over when it was chosen. What it takes may get no
+	// further, so the next leader gets it too.
+	deposed bool
 	// silent means that this leader has not answered the last parcel, and is asked again.
 	silent bool
 	// cleared is the newest epoch that is known to have ended.
@@ -203,6 +206,7 @@ func (o *Outbox) Put(stream chunk.Incarnation, leader Leader, ref string, offset
 	r := o.route(stream)
 	if r.to.Epoch == 0 {
 		r.to = cmp.Or(leader, o.deposed[stream])
+		r.deposed = r.to != leader
 	}
 	if leader.Epoch > 0 {
 		r.cleared = max(r.cleared, leader.Epoch-1) // its election has collected all that remains of them
@@ -232,7 +236,7 @@ func (o *Outbox) Deposed(stream chunk.Incarnation, leader Leader) {
 	}
 	o.deposed[stream] = leader
 	if r := o.streams[stream]; r != nil && r.to.Epoch == 0 {
-		r.to = leader
+		r.to, r.deposed = leader, true
 	}
 }
 
@@ -324,7 +328,7 @@ func (o *Outbox) remove(r *route, which func(*waitingStore) bool) (removed int) 
 // follow turns to a newer leader once the old one has cleared all stores, or does not answer.
 func (r *route) follow(leader Leader) {
 	if leader.Epoch > r.to.Epoch && (r.silent || !slices.ContainsFunc(r.stores, r.concerns)) {
-		r.to, r.silent, r.reading, r.retryAt, r.pause = leader, false, 0, 0, 0
+		r.to, r.deposed, r.silent, r.reading, r.retryAt, r.pause = leader, false, false, 0, 0, 0
 	}
 }
 
@@ -384,6 +388,9 @@ func (o *Outbox) Answered(p *Parcel, receipt Receipt, now Nanos) {
 		}
 		r.retryAt = now + retryFirst
 		return
+	}
+	if r.deposed && receipt.Verdict == Taken && len(p.Stores) > 0 {
+		receipt.Verdict = Unanswered
 	}
 	if o.late && !p.Late && receipt.Verdict != Taken {
 		return // a late parcel finds out why

@@ -86,6 +86,24 @@ func TestOutbox_asksTheDeposedLeaderFirst(t *testing.T) {
 	}
 }
 
+// A deposed leader that is not fenced yet takes stores, but may pass them on to nobody.
+func TestOutbox_keepsWhatADeposedLeaderTakes(t *testing.T) {
+	var o Outbox
+	o.Deposed(1, firstLeader)
+	o.Put(1, Leader{}, "r", 7, 0)
+	next := Leader{"n2", 2}
+	for i, to := range []Leader{firstLeader, firstLeader, next, next} {
+		due := o.Next(0, true, ledBy(next))
+		if len(due) != 1 || due[0].To != to || i == 3 && due[0].Stores[0].Cleared != 0 {
+			t.Fatalf("parcel %d is %+v, want an uncleared one to %v", i, due, to)
+		}
+		o.Answered(&due[0], Receipt{Verdict: Taken, Clock: 1}, 0)
+	}
+	if o.Len() != 0 || o.Dropped() != 0 {
+		t.Errorf("%d are held and %d dropped", o.Len(), o.Dropped())
+	}
+}
+
 func TestOutbox_repeatsAnUnsentParcel(t *testing.T) {
 	var o Outbox
 	o.Put(1, firstLeader, "r", 7, 0)
