@@ -80,7 +80,10 @@ func (r *Router) FindStart(w *wait.Waiter, incarnation chunk.Incarnation, replic
 	switch {
 	case !ok:
 		return here, ErrStreamMissing
-	case r.config.Peers == nil, r.leads(stream), Reached(replica, spec):
+	case r.config.Peers == nil, r.leads(stream):
+		return here, nil
+	}
+	if ok, _ := holds(replica, spec); ok { // after an error, another node may know the position
 		return here, nil
 	}
 	offset, err := r.remoteStart(w, stream, spec)
@@ -96,24 +99,31 @@ func (r *Router) FindStart(w *wait.Waiter, incarnation chunk.Incarnation, replic
 	return here, err // "next" is refused, since no new message can reach this node now
 }
 
-// Reached reports whether a position is in the committed part of a replica's log, on which all
-// replicas agree. Damage on the way there counts as reached, so that Attach reports it.
+// Reached reports whether a subscription can stop waiting for its position. Damage on the way
+// there ends the wait too, so that Attach reports it.
 func Reached(replica Replica, spec segstore.Spec) bool {
+	ok, err := holds(replica, spec)
+	return ok || errors.Is(err, segstore.ErrDamaged)
+}
+
+// holds reports whether a position is in the committed part of a replica's log, on which all
+// replicas agree.
+func holds(replica Replica, spec segstore.Spec) (bool, error) {
 	commit, next := replica.Committed()
 	switch spec.Kind {
 	case segstore.First:
-		return true
+		return true, nil
 	case segstore.AtOffset:
-		return spec.Offset < next
+		return spec.Offset < next, nil
 	case segstore.AtTimestamp:
 		reader, err := replica.Attach(spec)
 		if err != nil {
-			return errors.Is(err, segstore.ErrDamaged)
+			return false, err
 		}
 		defer reader.Close()
-		return reader.LSN() <= commit && reader.Offset() < next
+		return reader.LSN() <= commit && reader.Offset() < next, nil
 	}
-	return false
+	return false, nil
 }
 
 // remoteStart asks other nodes for a position, the leader first. The result is never beyond what
