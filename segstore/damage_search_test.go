@@ -77,8 +77,18 @@ func TestSearch_takesAnUnknownBadChunkForTheNewest(t *testing.T) {
 	if _, err := f.log.Attach(Spec{Kind: Last}, bad.LSN); !errors.Is(err, ErrDamaged) {
 		t.Fatal(err)
 	}
-	if f.log.Integrity.DamagedAbove(bad.LSN) == nil {
-		t.Errorf("the damage counts as below the commit: %v", f.log.Segments()[0].Damage)
+	d := f.log.Integrity.DamagedAbove(bad.LSN)
+	if d == nil {
+		t.Fatalf("the damage counts as below the commit: %v", f.log.Segments()[0].Damage)
+	}
+	// The cut leaves a damaged end, which the replica's next run drops.
+	if _, err := f.log.DropFrom(d); !errors.Is(err, ErrDamaged) {
+		t.Fatal(err)
+	}
+	f.restart()
+	_, err := f.log.DropDamaged()
+	if f.must(err); f.log.Tail().LSN != bad.LSN-1 {
+		t.Errorf("the log ends at %v, want before chunk %d", f.log.Tail(), bad.LSN)
 	}
 }
 
