@@ -210,6 +210,10 @@ func (s *State) cut(n chunk.LSN) {
 // remove those files before a rewrite.
 func (s *State) Records() []Record {
 	var out []Record
+	// The cut comes first. At the end, it would void records that came after it.
+	if s.CutOpen {
+		out = append(out, Record{Kind: KindCut, LSN: s.Cut})
+	}
 	if s.Start != (Start{LSN: 1}) {
 		out = append(out, Record{Kind: KindStart, Start: s.Start})
 	}
@@ -249,9 +253,6 @@ func (s *State) Records() []Record {
 	emit(^chunk.LSN(0))
 	if s.UnitStart != 0 {
 		out = append(out, Record{Kind: KindUnit, LSN: s.UnitStart})
-	}
-	if s.CutOpen {
-		out = append(out, Record{Kind: KindCut, LSN: s.Cut})
 	}
 	return out
 }

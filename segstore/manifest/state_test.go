@@ -2,7 +2,9 @@ package manifest
 
 import (
 	"errors"
+	"fmt"
 	"reflect"
+	"slices"
 	"testing"
 
 	"github.com/millrace/millrace/segstore/chunk"
@@ -207,5 +209,42 @@ func TestState_unitStart(t *testing.T) {
 		if again := fold(t, s.Records()...); again.UnitStart != x.want {
 			t.Errorf("%s: rewritten it starts at %d, want %d", name, again.UnitStart, x.want)
 		}
+	}
+}
+
+// A rewrite keeps the state for every order of records that Apply accepts, including orders that no log writes.
+func TestState_everyOrderFoldsBack(t *testing.T) {
+	all, seen := sampleRecords(), map[string]bool{}
+	var extend func(before []Record)
+	extend = func(before []Record) {
+		for _, r := range all {
+			records := append(slices.Clone(before), r)
+			s, err := Fold(testIncarnation, records)
+			if key := fmt.Sprint(s); err == nil && !seen[key] {
+				seen[key] = true
+				again, err := Fold(testIncarnation, s.Records())
+				if err != nil || !sameState(&s, &again) || again.UnitStart != s.UnitStart {
+					t.Errorf("after %v: %v", kinds(records), err)
+				}
+				extend(records)
+			}
+		}
+	}
+	extend(nil)
+}
+
+func kinds(records []Record) (all []Kind) {
+	for _, r := range records {
+		all = append(all, r.Kind)
+	}
+	return all
+}
+
+// A damaged log keeps its cut open, and a leader may then reset it.
+func TestState_rewriteKeepsAResetAboveAnOpenCut(t *testing.T) {
+	start := Start{LSN: 1000, Line: EpochLine{Epoch: 6, LSN: 900}}
+	s := fold(t, Record{Kind: KindCut, LSN: 10}, Record{Kind: KindStart, Start: start})
+	if again := fold(t, s.Records()...); !slices.Equal(again.Lines, []EpochLine{start.Line}) || !again.CutOpen {
+		t.Errorf("lines %v, cut open %t", again.Lines, again.CutOpen)
 	}
 }
