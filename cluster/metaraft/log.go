@@ -11,7 +11,7 @@ import (
 // does not answer, or a lost majority.
 type quietLog struct{ hclog.Logger }
 
-func (r *Raft) libraryLog() hclog.Logger { return quietLog{r.config.Log} }
+func (r *Raft) raftLogger() hclog.Logger { return quietLog{r.config.Log} }
 
 // routine lists the errors that raft repeats for as long as another node is down.
 var routine = []string{"failed to heartbeat", "failed to appendEntries", "failed to make requestVote", "failed to make requestPreVote",

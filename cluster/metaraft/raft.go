@@ -99,7 +99,7 @@ func New(life context.Context, config Config) *Raft {
 // node waits for a leader to fill it. For any other node an empty store means lost data.
 // Once the store has proven sound, Open calls connect for each other known member.
 func (r *Raft) Open(id identity.Identity, connect func(protocol.NodeID)) (err error) {
-	if r.store, err = raftstore.Open(r.config.Dir, r.libraryLog(), r.FailDisk); err != nil {
+	if r.store, err = raftstore.Open(r.config.Dir, r.raftLogger(), r.FailDisk); err != nil {
 		return err
 	}
 	r.store.Timed = r.config.Timed
@@ -132,7 +132,7 @@ func (r *Raft) Open(id identity.Identity, connect func(protocol.NodeID)) (err er
 // start runs a new instance. The view already shows the entries up to published.
 func (r *Raft) start(alone, bootstrap bool, published uint64) error {
 	quit := make(chan struct{})
-	config, transport := r.libraryConfig(alone), r.newTransport(quit)
+	config, transport := r.raftConfig(alone), r.newTransport(quit)
 	if bootstrap {
 		if err := raft.BootstrapCluster(config, r.store.Logs, r.store.FailStop, r.store.Snapshots, transport, onlyVoter(r.config.Node)); err != nil {
 			return fmt.Errorf("found cluster: %w", err)
@@ -152,7 +152,7 @@ func onlyVoter(node protocol.NodeID) raft.Configuration {
 	return raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(node), Address: raft.ServerAddress(node)}}}
 }
 
-func (r *Raft) libraryConfig(alone bool) *raft.Config {
+func (r *Raft) raftConfig(alone bool) *raft.Config {
 	timeout := Timeout
 	if alone {
 		timeout = aloneTimeout
@@ -166,7 +166,7 @@ func (r *Raft) libraryConfig(alone bool) *raft.Config {
 	c.SnapshotThreshold, c.SnapshotInterval, c.TrailingLogs = snapshotThreshold, snapshotInterval, trailingLogs
 	c.NoLegacyTelemetry = true
 	c.NotifyCh = r.leadership
-	c.Logger = r.libraryLog()
+	c.Logger = r.raftLogger()
 	return c
 }
 

@@ -38,7 +38,7 @@ func (r *Raft) newTransport(quit <-chan struct{}) raft.Transport {
 		return t
 	}
 	t := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: namedLayer{r.config.Network.Raft(), r.config.Node}, MaxPool: connectionsPerNode, Timeout: rpcTimeout, Logger: r.libraryLog(),
+		Stream: namedLayer{r.config.Network.Raft(), r.config.Node}, MaxPool: connectionsPerNode, Timeout: rpcTimeout, Logger: r.raftLogger(),
 		MaxRPCsInFlight: appendsInFlight,
 	})
 	go func() { // raft itself would first wait for all calls, even those to dead machines
