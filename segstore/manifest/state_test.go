@@ -212,7 +212,7 @@ func TestState_unitStart(t *testing.T) {
 	}
 }
 
-// A rewrite keeps the state for every order of records that Apply accepts, including orders that no log writes.
+// A rewrite keeps the state for every order of the sample records that Apply accepts, including orders that no log writes.
 func TestState_everyOrderFoldsBack(t *testing.T) {
 	all, seen := sampleRecords(), map[string]bool{}
 	var extend func(before []Record)
