@@ -44,7 +44,7 @@ func (c *Content) Start() Offset { return c.BaseOffset - c.Hole }
 // Shared reports whether a sub-batch shares the content with other entries.
 func (c *Content) Shared() bool {
 	for entries := c.entries(); c.Entries > 1 && entries.Next(); {
-		if entries.entry.SubBatch {
+		if entries.isSubBatch() {
 			return true
 		}
 	}
@@ -55,7 +55,7 @@ func (c *Content) Shared() bool {
 func (c *Content) Extended() bool { return c.Hole > 0 || c.Shared() }
 
 func (c *Content) entries() Entries {
-	return Entries{rest: c.Data, offset: c.BaseOffset, entries: c.Entries, records: c.Records}
+	return Entries{data: c.Data, offset: c.BaseOffset, entries: c.Entries, records: c.Records}
 }
 
 // Check returns nil if a Builder can make a chunk of the content.

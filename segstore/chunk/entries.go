@@ -109,18 +109,20 @@ func AppendSubBatch(dst []byte, c Compression, records uint16, uncompressed uint
 // The walk ends with an error unless bytes, entries and records all come out
 // as the header says.
 type Entries struct {
-	rest    []byte
-	entry   Entry
-	offset  Offset
-	entries uint16 // still to come
-	records uint32 // still to come
-	lsn     LSN
-	err     error
+	data []byte
+	// These describe the present entry. Next stores no slices, because most walks only count.
+	start, end int
+	first      Offset
+	offset     Offset // of the next entry
+	entries    uint16 // still to come
+	records    uint32 // still to come
+	lsn        LSN
+	err        error
 }
 
 // EntriesIn starts a walk over the chunk's data.
 func (h *Header) EntriesIn(data []byte) Entries {
-	return Entries{rest: data, offset: h.BaseOffset, entries: h.Entries, records: h.Records, lsn: h.LSN}
+	return Entries{data: data, offset: h.BaseOffset, entries: h.Entries, records: h.Records, lsn: h.LSN}
 }
 
 // Next steps to the next entry, and tells whether there is one.
@@ -128,32 +130,48 @@ func (it *Entries) Next() bool {
 	if it.err != nil {
 		return false
 	}
+	rest := it.data[it.end:]
 	if it.entries == 0 {
-		if len(it.rest) != 0 || it.records != 0 {
-			it.err = fmt.Errorf("%w: %d bytes and %d records left over in chunk %d", ErrEntries, len(it.rest), it.records, it.lsn)
+		if len(rest) != 0 || it.records != 0 {
+			it.err = fmt.Errorf("%w: %d bytes and %d records left over in chunk %d", ErrEntries, len(rest), it.records, it.lsn)
 		}
 		return false
 	}
-	e, err := ParseEntry(it.rest)
+	length, records, err := measureEntry(rest)
 	if err != nil {
 		it.err = fmt.Errorf("%w: at offset %d of chunk %d: %w", ErrEntries, it.offset, it.lsn, err)
 		return false
 	}
-	if e.Records > it.records {
+	if records > it.records {
 		it.err = fmt.Errorf("%w: more records than %d in chunk %d", ErrEntries, it.records, it.lsn)
 		return false
 	}
-	e.Offset = it.offset
-	it.offset += Offset(e.Records)
-	it.records -= e.Records
+	it.start, it.end = it.end, it.end+length
+	it.first, it.offset = it.offset, it.offset+Offset(records)
+	it.records -= records
 	it.entries--
-	it.rest = it.rest[len(e.Raw):]
-	it.entry = e
 	return true
 }
 
+// measureEntry is ParseEntry without the Entry, which costs more than a simple entry's header.
+func measureEntry(b []byte) (length int, records uint32, _ error) {
+	if len(b) >= simpleHeaderLength && b[0]&subBatchBit == 0 {
+		if body := int(binary.BigEndian.Uint32(b)); body <= len(b)-simpleHeaderLength {
+			return simpleHeaderLength + body, 1, nil
+		}
+	}
+	e, err := ParseEntry(b)
+	return len(e.Raw), e.Records, err
+}
+
+func (it *Entries) isSubBatch() bool { return it.data[it.start]&subBatchBit != 0 }
+
 // Entry returns the entry that Next stepped to.
-func (it *Entries) Entry() Entry { return it.entry }
+func (it *Entries) Entry() (e Entry) {
+	e, _ = ParseEntry(it.data[it.start:it.end]) // Next has checked it
+	e.Offset = it.first
+	return e
+}
 
 // Err returns why the walk ended early: nil, or ErrEntries.
 func (it *Entries) Err() error { return it.err }

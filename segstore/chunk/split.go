@@ -11,26 +11,23 @@ func (c *Content) CutToFit() (part, rest Content) {
 	if len(c.Data) <= DataLengthTarget {
 		return *c, c.after(c)
 	}
-	return c.cut(func(part *Content, e *Entry) bool { return len(part.Data)+len(e.Raw) <= DataLengthTarget })
+	return c.cut(func(end int, _ bool) bool { return end <= DataLengthTarget })
 }
 
 // CutUnshared returns the longest leading part that is one sub-batch or has none, and the rest.
 func (c *Content) CutUnshared() (part, rest Content) {
-	return c.cut(func(part *Content, e *Entry) bool { return !e.SubBatch && part.Data[0]&subBatchBit == 0 })
+	return c.cut(func(_ int, subBatch bool) bool { return !subBatch && c.Data[0]&subBatchBit == 0 })
 }
 
-// cut takes the first entry, and those that join it.
-func (c *Content) cut(joins func(part *Content, e *Entry) bool) (part, rest Content) {
+// cut takes the first entry, and those that join it. joins gets an entry's end in the data.
+func (c *Content) cut(joins func(end int, subBatch bool) bool) (part, rest Content) {
 	part = *c
-	part.Entries, part.Records, part.Data = 0, 0, c.Data[:0]
-	for entries := c.entries(); entries.Next(); {
-		e := &entries.entry
-		if part.Entries > 0 && !joins(&part, e) {
+	part.Entries = 0
+	for entries := c.entries(); entries.Next(); part.Entries++ {
+		if part.Entries > 0 && !joins(entries.end, entries.isSubBatch()) {
+			part.Records, part.Data = uint32(entries.first-c.BaseOffset), c.Data[:entries.start]
 			return part, c.after(&part)
 		}
-		part.Entries++
-		part.Records += e.Records
-		part.Data = c.Data[:len(part.Data)+len(e.Raw)]
 	}
 	return *c, c.after(c)
 }
