@@ -25,6 +25,9 @@ const (
 	peekChunks = 16
 	// silentMax is how long a subscription may send nothing although the source has more.
 	silentMax = 30 * time.Second
+	// A worker submits a batch once it has batchBytesTarget bytes, so that decoding, appending and
+	// syncing overlap.
+	batchBytesTarget = 1 << 20
 )
 
 // fromRabbit follows a RabbitMQ stream with a subscription to all its chunks.
@@ -80,14 +83,11 @@ func (f *fromRabbit) receive(ctx context.Context, due *time.Timer) error {
 	defer s.close(ctx, f.conn)
 	f.heardAt = time.Now()
 	for {
-		compares, committed := true, (<-chan struct{})(nil)
-		if c := f.tail.committing; c != nil {
-			committed = c.done
-		}
+		compares := true
 		select {
 		case <-s.arrived:
 			compares = false
-		case <-committed:
+		case <-f.tail.committing.lastDone():
 			compares = false
 		case <-due.C:
 		case <-f.hurry:
@@ -117,6 +117,11 @@ func (f *fromRabbit) drain(ctx context.Context, s *subscription) error {
 	chunks, done, ended := s.take()
 	defer done()
 	for _, raw := range chunks {
+		if f.tail.batchBytes >= batchBytesTarget {
+			if err := f.submit(ctx, f.tail); err != nil {
+				return err
+			}
+		}
 		if err := f.add(ctx, raw); err != nil {
 			return err
 		}
@@ -148,7 +153,7 @@ func (f *fromRabbit) drain(ctx context.Context, s *subscription) error {
 func (f *fromRabbit) store(ctx context.Context, received, urgent bool) error {
 	t := f.tail
 	fresh := len(t.batch.Chunks) > 0
-	quiet, rereading := !fresh && t.committing == nil, f.readTo < t.position
+	quiet, rereading := !fresh && len(t.committing) == 0, f.readTo < t.position
 	switch {
 	case urgent:
 	case fresh && !t.writeDue():

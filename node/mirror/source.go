@@ -41,7 +41,8 @@ type source struct {
 	http    *http.Client
 	current atomic.Int64  // index of the URL that has answered last
 	batches chan struct{} // has an entry for each batch in memory
-	rabbit  *pool         // nil if the source is Millrace
+	memory  *memory
+	rabbit  *pool // nil if the source is Millrace
 }
 
 // newSource checks the addresses and certificates, and connects to nothing yet.
@@ -55,7 +56,7 @@ func newSource(f *catalog.Feed, memory *memory) (*source, error) {
 			return nil, err
 		}
 	}
-	s := &source{FeedSource: f.Source, batches: make(chan struct{}, requestsAtOnce), http: &http.Client{
+	s := &source{FeedSource: f.Source, memory: memory, batches: make(chan struct{}, requestsAtOnce), http: &http.Client{
 		Timeout: sourceTimeout,
 		// A redirect could take the password elsewhere.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },

@@ -23,10 +23,11 @@ const (
 	firstCredit = 1
 )
 
-// memory counts the chunks from RabbitMQ that one node holds.
+// memory counts the bytes that one node holds for its mirrors.
 type memory struct {
-	held    atomic.Int64
-	holders atomic.Int64
+	held        atomic.Int64 // chunks from RabbitMQ
+	holders     atomic.Int64
+	uncommitted atomic.Int64 // batches that replicas have not answered
 }
 
 // allChunks makes RabbitMQ send trailers and tracking chunks too.

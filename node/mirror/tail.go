@@ -24,10 +24,11 @@ type tail struct {
 	// gapAt is the end at which the source may begin later than the mirror ends.
 	gapAt catalog.Number
 
-	batch replication.MirrorBatch
+	batch      replication.MirrorBatch
+	batchBytes int // of its messages
 	// These describe what has happened since the last write.
 	writtenAt      time.Time
-	committing     *commit // of the last batch, or nil
+	committing     commits
 	chunks, raised int
 }
 
@@ -35,27 +36,6 @@ type tail struct {
 const writeEvery = 500 * time.Millisecond
 
 func (t *tail) writeDue() bool { return time.Since(t.writtenAt) >= writeEvery }
-
-// commit is the replica's answer to a batch.
-type commit struct {
-	done chan struct{} // closed when err is set
-	err  error
-}
-
-// awaitCommit accepts nil.
-func awaitCommit(ctx context.Context, c *commit) error {
-	if c == nil {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
-	defer cancel()
-	select {
-	case <-c.done:
-		return c.err
-	case <-ctx.Done():
-		return fmt.Errorf("wait for the mirror's replicas: %w", ctx.Err())
-	}
-}
 
 // fingerprint identifies a chunk without keeping its data.
 type fingerprint struct {
@@ -144,7 +124,7 @@ func (t *tail) add(c chunk.Content, sequences []tracking.SequenceUpdate) error {
 		t.raised++
 	}
 	t.batch.Chunks = append(t.batch.Chunks, replication.MirrorChunk{Content: c, Sequences: sequences})
-	t.next, t.newest = c.Next(), c.Timestamp
+	t.next, t.newest, t.batchBytes = c.Next(), c.Timestamp, t.batchBytes+len(c.Data)
 	return nil
 }
 
@@ -154,7 +134,7 @@ func (t *tail) take() *replication.MirrorBatch {
 	if n := len(batch.Chunks); n > 0 {
 		t.last = fingerprintOf(&batch.Chunks[n-1].Content)
 	}
-	t.batch = replication.MirrorBatch{Epoch: batch.Epoch, Next: t.next}
+	t.batch, t.batchBytes = replication.MirrorBatch{Epoch: batch.Epoch, Next: t.next}, 0
 	return batch
 }
 
@@ -205,7 +185,7 @@ func readEnd(ctx context.Context, replica *replication.Replica) (*replication.Mi
 		end, c.err = e, err
 		close(c.done)
 	})
-	if err := awaitCommit(ctx, c); err != nil {
+	if err := c.await(ctx); err != nil {
 		return nil, err
 	}
 	return end, nil

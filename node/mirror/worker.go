@@ -186,8 +186,8 @@ func (w *worker) freeze(ctx context.Context) (release func(), _ error) {
 
 var errDiskAlarm = errors.New("the disk of the mirror's leader is low")
 
-// submit starts to write what the tail has collected, and returns when the batch before it is
-// committed. So one batch is appended while the other is synced.
+// submit starts to write what the tail has collected. It waits for earlier batches only if the node is
+// far ahead of their commits. So some batches are appended while others are synced.
 func (w *worker) submit(ctx context.Context, t *tail) error {
 	release, err := w.freeze(ctx)
 	if err != nil {
@@ -199,6 +199,7 @@ func (w *worker) submit(ctx context.Context, t *tail) error {
 
 // append is submit while the mirror is frozen.
 func (w *worker) append(ctx context.Context, t *tail) error {
+	bytes := t.batchBytes
 	batch := t.take()
 	if len(batch.Chunks)+len(batch.Sequences) == 0 {
 		return nil
@@ -206,10 +207,9 @@ func (w *worker) append(ctx context.Context, t *tail) error {
 	if disk, _ := w.parts.Replicas.Running.Disk(); len(batch.Chunks) > 0 && disk.Level == disks.LevelAlarm {
 		return errDiskAlarm
 	}
-	before := t.committing
-	t.committing = w.apply(batch)
+	t.committing = append(t.committing, w.apply(batch, bytes))
 	t.chunks += len(batch.Chunks)
-	return awaitCommit(ctx, before)
+	return t.committing.awaitRoom(ctx, w.source.memory)
 }
 
 // write commits what the tail has collected, and then stores the source's offsets and the position.
@@ -226,10 +226,10 @@ func (w *worker) write(ctx context.Context, t *tail, offsets map[string]replicat
 	}
 	defer release()
 	if err = w.append(ctx, t); err == nil {
-		err = awaitCommit(ctx, t.committing)
+		err = t.committing.awaitAll(ctx)
 	}
 	if err == nil && (len(stores.Offsets) > 0 || position != 0) {
-		err = awaitCommit(ctx, w.apply(stores))
+		err = w.apply(stores, 0).await(ctx)
 	}
 	if err != nil {
 		return err
@@ -243,17 +243,13 @@ func (w *worker) write(ctx context.Context, t *tail, offsets map[string]replicat
 		p.next, p.readTo, p.newest = t.next, max(p.readTo, t.next, position), w.newest(t)
 		p.changes, p.raised = p.changes+uint64(changes), p.raised+t.raised
 	})
-	t.committing, t.chunks, t.raised, t.writtenAt = nil, 0, 0, time.Now()
+	t.chunks, t.raised, t.writtenAt = 0, 0, time.Now()
 	return nil
 }
 
 // apply hands a batch to the replica.
-func (w *worker) apply(b *replication.MirrorBatch) *commit {
-	c := &commit{done: make(chan struct{})}
-	finish := func(err error) {
-		c.err = err
-		close(c.done)
-	}
+func (w *worker) apply(b *replication.MirrorBatch, bytes int) *commit {
+	c, finish := w.source.memory.beginCommit(bytes)
 	if replica, err := w.replica(); err != nil {
 		finish(err)
 	} else {
