@@ -26,6 +26,15 @@ func (m *memory) beginCommit(bytes int) (_ *commit, finish func(error)) {
 	}
 }
 
+func (c *commit) answered() bool {
+	select {
+	case <-c.done:
+		return true
+	default:
+		return false
+	}
+}
+
 func (c *commit) await(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
@@ -49,8 +58,9 @@ func (q commits) lastDone() <-chan struct{} {
 }
 
 // awaitRoom waits until the node is less than aheadBytes ahead, or only the newest batch is left.
+// It also takes the answers that have come, so that a failure ends the attempt early.
 func (q *commits) awaitRoom(ctx context.Context, m *memory) error {
-	return q.awaitWhile(ctx, func() bool { return len(*q) > 1 && m.uncommitted.Load() >= aheadBytes })
+	return q.awaitWhile(ctx, func() bool { return len(*q) > 1 && ((*q)[0].answered() || m.uncommitted.Load() >= aheadBytes) })
 }
 
 func (q *commits) awaitAll(ctx context.Context) error {

@@ -59,6 +59,16 @@ func TestCommits_reportTheOldestFailure(t *testing.T) {
 	}
 }
 
+func TestCommits_reportAFailureAlthoughThereIsRoom(t *testing.T) {
+	var m memory
+	q, finish := unanswered(&m, 1, 1, 1)
+	finish[0](nil)
+	finish[1](replication.ErrBacklog)
+	if err := q.awaitRoom(t.Context(), &m); !errors.Is(err, replication.ErrBacklog) {
+		t.Errorf("got %v, want the second batch's failure", err)
+	}
+}
+
 func TestCommits_awaitAllIncludesTheNewest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q, finish := unanswered(new(memory), 1, 1)
