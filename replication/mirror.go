@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/millrace/millrace/replication/protocol"
-	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/plan"
 	"github.com/millrace/millrace/tracking"
@@ -25,12 +24,6 @@ type MirrorEnd struct {
 	Position  chunk.Offset    // the last MirrorBatch.Position, or an earlier one, or 0
 	Offsets   []tracking.Reference
 	Sequences []TrackedSequence
-}
-
-// MirrorChunk is a chunk of the source, with the sequences of its publishers.
-type MirrorChunk struct {
-	chunk.Content
-	Sequences []tracking.SequenceUpdate // each reference once
 }
 
 // MirrorBatch continues a mirror. Its parts are applied in the order of the fields.
@@ -71,9 +64,10 @@ func (r *Replica) BeginMirrorEnd(answer func(*MirrorEnd, error)) {
 }
 
 // BeginMirror applies a batch to a stream with Settings.Mirror. It answers when the chunks and
-// sequences are committed. Stored offsets are written as those of clients are.
+// sequences are committed. Stored offsets are written as those of clients are. The replica takes
+// the chunks over, so the caller must not use them again, even after an error.
 //
-// After ErrBacklog and ErrStarved nothing has changed. Other errors: ErrMirrorBatch, ErrFormat,
+// After ErrBacklog and ErrStarved the mirror is unchanged. Other errors: ErrMirrorBatch, ErrFormat,
 // ErrNotLeader, ErrUnavailable, ErrClosed, a *RefusedError.
 func (r *Replica) BeginMirror(batch *MirrorBatch, done func(error)) {
 	if err := batch.check(); err != nil {
@@ -97,7 +91,10 @@ func (b *MirrorBatch) writes() bool { return len(b.Chunks)+len(b.Sequences) > 0 
 func (b *MirrorBatch) check() error {
 	for i := range b.Chunks {
 		c := &b.Chunks[i]
-		if err := c.Check(); err != nil {
+		if err := c.CheckFields(); err != nil {
+			return err
+		}
+		if err := c.Stage(); err != nil {
 			return err
 		}
 		if length, err := sequencesLength(c.Sequences); err != nil {
@@ -200,13 +197,9 @@ func (m copier) appendChunk(content *MirrorChunk) error {
 	}
 	length, _ := sequencesLength(content.Sequences)
 	trailer, offsetBytes := m.pacing.userTrailer(content.Sequences, mirrorTrailerMax-length)
-	built, meta := segstore.NewChunk(len(content.Data)), c.meta(0)
+	meta := c.meta(0)
 	meta.Filter, meta.BaseOffset, meta.Hole, meta.Trailer = content.Filter, content.BaseOffset, content.Hole, trailer
-	var builder chunk.Builder
-	builder.Reset(built.Head, built.Data)
-	builder.AppendContent(&content.Content)
-	built.Head, built.Data, built.Header = builder.Finish(&meta)
-	if !c.append(built) {
+	if !c.append(content.finish(&meta)) {
 		return ErrUnavailable
 	}
 	m.pacing.userWritten(chunk.ClientHeaderLength+len(content.Data), offsetBytes)

@@ -42,20 +42,22 @@ func copied(n uint64) MirrorBatch {
 	content := chunk.Content{
 		BaseOffset: chunk.Offset(2*n - 1), Hole: 1, Timestamp: chunk.Timestamp(n), Entries: 1, Records: 1, Data: chunk.AppendSimple(nil, []byte("m")),
 	}
-	return MirrorBatch{Epoch: 1, Next: content.Start(), Chunks: []MirrorChunk{{content, []tracking.SequenceUpdate{{Ref: "p", Sequence: n}}}}}
+	return MirrorBatch{Epoch: 1, Next: content.Start(), Chunks: []MirrorChunk{{Content: content, Sequences: []tracking.SequenceUpdate{{Ref: "p", Sequence: n}}}}}
 }
 
 func TestMirror_refusesBadBatches(t *testing.T) {
 	f := newMirror(t, vfstest.NewMem())
 	f.must(f.mirror(copied(1)))
 	for name, spoil := range map[string]func(*MirrorBatch){
-		"another end":        func(b *MirrorBatch) { b.Next++ },
-		"a missing chunk":    func(b *MirrorBatch) { b.Chunks[0].Hole = 0 },
-		"an earlier time":    func(b *MirrorBatch) { b.Chunks[0].Timestamp = 0 },
-		"wrong entries":      func(b *MirrorBatch) { b.Chunks[0].Records++ },
-		"a publisher twice":  func(b *MirrorBatch) { b.Chunks[0].Sequences = append(b.Chunks[0].Sequences, b.Chunks[0].Sequences...) },
-		"no publisher":       func(b *MirrorBatch) { b.Sequences = []tracking.SequenceUpdate{{}} },
-		"too long reference": func(b *MirrorBatch) { b.Offsets = []TrackingChange{{Reference: strings.Repeat("x", 256)}} },
+		"another end":                func(b *MirrorBatch) { b.Next++ },
+		"a missing chunk":            func(b *MirrorBatch) { b.Chunks[0].Hole = 0 },
+		"an earlier time":            func(b *MirrorBatch) { b.Chunks[0].Timestamp = 0 },
+		"wrong entries":              func(b *MirrorBatch) { b.Chunks[0].Records++ },
+		"a cut entry":                func(b *MirrorBatch) { b.Chunks[0].Data = b.Chunks[0].Data[:4] },
+		"a bad filter after staging": func(b *MirrorBatch) { f.must(b.Chunks[0].Stage()); b.Chunks[0].Filter = []byte{1} },
+		"a publisher twice":          func(b *MirrorBatch) { b.Chunks[0].Sequences = append(b.Chunks[0].Sequences, b.Chunks[0].Sequences...) },
+		"no publisher":               func(b *MirrorBatch) { b.Sequences = []tracking.SequenceUpdate{{}} },
+		"too long reference":         func(b *MirrorBatch) { b.Offsets = []TrackingChange{{Reference: strings.Repeat("x", 256)}} },
 	} {
 		batch := copied(2)
 		spoil(&batch)
@@ -69,6 +71,24 @@ func TestMirror_refusesBadBatches(t *testing.T) {
 	}
 	if end := f.mirrorEnd(); end.Next != 2 || end.Timestamp != 1 {
 		t.Errorf("the mirror ends with %+v", end)
+	}
+}
+
+func TestMirror_appendsTheBufferOfAStagedChunk(t *testing.T) {
+	f, batch := newMirror(t, vfstest.NewMem()), copied(1)
+	c := &batch.Chunks[0]
+	source := c.Data
+	f.must(c.Stage())
+	buffer := c.buffer
+	clear(source)
+	if c.Memory() != cap(buffer.Data) {
+		t.Errorf("the chunk counts %d bytes for a buffer of %d", c.Memory(), cap(buffer.Data))
+	}
+	c.Timestamp = 7
+	f.must(f.mirror(batch))
+	f.wantRecords("m")
+	if buffer.Header.Timestamp != 7 { // the cache still holds the buffer
+		t.Errorf("the buffer has the header %+v", buffer.Header)
 	}
 }
 

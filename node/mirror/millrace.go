@@ -106,7 +106,7 @@ func (f *fromMillrace) copyChunks(ctx context.Context, stream chunk.Incarnation,
 			if err := t.begins(c.Start()); err != nil {
 				return err
 			}
-			if err := t.add(c.Content, f.sequencesOf(c, final[c.LSN])); err != nil {
+			if err := t.add(replication.MirrorChunk{Content: c.Content, Sequences: f.sequencesOf(c, final[c.LSN])}); err != nil {
 				return err
 			}
 		}

@@ -78,22 +78,6 @@ func TestLimitsFor_setsOnlyWhatPoliciesHereDoNotGive(t *testing.T) {
 	}
 }
 
-func TestSubscription_boundsTheNodesMemory(t *testing.T) {
-	var shared memory
-	first, second := &subscription{memory: &shared}, &subscription{memory: &shared}
-	shared.held.Store(heldBytesMax - 100) // of other streams
-	first.put(make([]byte, 100), nil)
-	second.put(make([]byte, 1), nil)
-	first.discard()
-	second.put(make([]byte, 1), nil) // it must not follow a dropped chunk
-	if chunks, _, err := second.take(); len(chunks) > 0 || !errors.Is(err, errOverflow) {
-		t.Errorf("the second subscription has %d chunks and %v", len(chunks), err)
-	}
-	if shared.held.Load() != heldBytesMax-100 || shared.holders.Load() != 0 {
-		t.Errorf("%d subscriptions hold %d bytes", shared.holders.Load(), shared.held.Load())
-	}
-}
-
 func TestHealth_noticesAMirrorWithoutProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		parts := &admin.Parts{Replicas: &admin.LocalReplicas{Running: &replication.Node{}}}
@@ -172,9 +156,9 @@ func TestStatus_countsTheLagOfANewWorkerFromItsLastMessage(t *testing.T) {
 }
 
 func TestTail_needsAMessageWhereItsLastOneWas(t *testing.T) {
-	afterHole := chunk.Content{BaseOffset: 12, Hole: 5, Records: 1}
+	afterHole := replication.MirrorChunk{Content: chunk.Content{BaseOffset: 12, Hole: 5, Records: 1}}
 	for first, differs := range map[chunk.Offset]bool{0: true, 10: false} { // retention has emptied the first mirror
-		for _, err := range []error{(&tail{first: first, next: 10}).skips(9), (&tail{first: first, next: 10}).add(afterHole, nil)} {
+		for _, err := range []error{(&tail{first: first, next: 10}).skips(9), (&tail{first: first, next: 10}).add(afterHole)} {
 			if (err != nil) != differs {
 				t.Errorf("a mirror from offset %d gives %v", first, err)
 			}

@@ -116,13 +116,13 @@ func (f *fromRabbit) receive(ctx context.Context, due *time.Timer) error {
 func (f *fromRabbit) drain(ctx context.Context, s *subscription) error {
 	chunks, done, ended := s.take()
 	defer done()
-	for _, raw := range chunks {
+	for _, c := range chunks {
 		if f.tail.batchBytes >= batchBytesTarget {
 			if err := f.submit(ctx, f.tail); err != nil {
 				return err
 			}
 		}
-		if err := f.add(ctx, raw); err != nil {
+		if err := f.add(ctx, c); err != nil {
 			return err
 		}
 	}
@@ -174,29 +174,26 @@ func (f *fromRabbit) store(ctx context.Context, received, urgent bool) error {
 func (f *fromRabbit) reached(end chunk.Offset) bool { return end == 0 || f.started && f.readTo >= end }
 
 // add passes one chunk to the tail.
-func (f *fromRabbit) add(ctx context.Context, raw []byte) error {
+func (f *fromRabbit) add(ctx context.Context, c received) error {
 	t := f.tail
-	c, err := osiris.DecodeDelivered(raw)
-	if err != nil {
-		return sourceFailed(err)
-	}
 	if !f.started {
 		if err := t.begins(c.BaseOffset); err != nil {
 			return err
 		}
 	}
 	f.fold.Timestamp = 0 // the tail raises timestamps, after it has compared them
-	step, err := f.fold.Add(c)
+	step, err := f.fold.Add(c.Chunk)
 	if err != nil {
 		return sourceFailed(err)
 	}
 	f.started, f.readTo = true, c.Next()
 	for i, part := range step.Parts {
-		var sequences []tracking.SequenceUpdate
+		next := c.staged[i]
+		next.Content = part
 		if i == len(step.Parts)-1 {
-			sequences = updatesOf(step.Sequences)
+			next.Sequences = updatesOf(step.Sequences)
 		}
-		if err := t.add(part, sequences); err != nil {
+		if err := t.add(next); err != nil {
 			return err
 		}
 	}

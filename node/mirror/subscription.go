@@ -1,7 +1,6 @@
 package mirror
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"sync"
@@ -44,7 +43,7 @@ type subscription struct {
 	window, credit int
 
 	mu    sync.Mutex // guards the fields below
-	queue [][]byte
+	queue []received
 	held  int64 // bytes that are queued or taken
 	ended error
 }
@@ -53,7 +52,7 @@ func (p *pool) subscribe(ctx context.Context, conn *client.Conn, stream string, 
 	s := &subscription{memory: p.memory, arrived: make(chan struct{}, 1), window: firstCredit, credit: firstCredit}
 	s.consumer, err = conn.Subscribe(context.WithoutCancel(ctx), client.ConsumerConfig{
 		Stream: stream, Offset: wire.FromOffset(uint64(from)), Properties: allChunks, Credit: firstCredit, ManualCredit: true,
-		DeliverRaw: func(raw []byte) { s.put(raw, nil) }, Ended: func(err error) { s.put(nil, err) },
+		DeliverRaw: s.deliver, Ended: s.end,
 	})
 	if err != nil {
 		s.discard()
@@ -62,25 +61,37 @@ func (p *pool) subscribe(ctx context.Context, conn *client.Conn, stream string, 
 	return s, nil
 }
 
+// deliver spares the decoding of chunks that are still on their way after the end.
+func (s *subscription) deliver(raw []byte) {
+	s.mu.Lock()
+	open := s.ended == nil
+	s.mu.Unlock()
+	if open {
+		s.put(decodeReceived(raw))
+	}
+}
+
 // put queues a chunk, or ends the queue. A single chunk always fits if the node holds no other.
-func (s *subscription) put(raw []byte, err error) {
+func (s *subscription) put(c received, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch held := s.memory.held.Load(); {
 	case s.ended != nil:
 	case err != nil:
 		s.ended = err
-	case held > 0 && held+int64(len(raw)) > heldBytesMax:
+	case held > 0 && held+int64(c.bytes) > heldBytesMax:
 		s.ended = errOverflow
 	default:
-		s.queue = append(s.queue, bytes.Clone(raw))
-		s.count(int64(len(raw)))
+		s.queue = append(s.queue, c)
+		s.count(int64(c.bytes))
 	}
 	select {
 	case s.arrived <- struct{}{}:
 	default:
 	}
 }
+
+func (s *subscription) end(err error) { s.put(received{}, err) }
 
 // count must be called under the lock.
 func (s *subscription) count(bytes int64) {
@@ -92,13 +103,13 @@ func (s *subscription) count(bytes int64) {
 
 // take returns the queued chunks, and why no more will come. It asks for more at once, so that
 // they arrive while these are written. The caller must call done when it no longer holds them.
-func (s *subscription) take() (chunks [][]byte, done func(), ended error) {
+func (s *subscription) take() (chunks []received, done func(), ended error) {
 	s.mu.Lock()
 	chunks, ended, s.queue = s.queue, s.ended, nil
 	s.mu.Unlock()
 	size := 0
 	for _, c := range chunks {
-		size += len(c)
+		size += c.bytes
 	}
 	if len(chunks) > 0 && ended == nil {
 		if 2*len(chunks) >= s.window {
@@ -119,7 +130,7 @@ func (s *subscription) take() (chunks [][]byte, done func(), ended error) {
 }
 
 func (s *subscription) discard() {
-	s.put(nil, client.ErrClosed)
+	s.end(client.ErrClosed)
 	_, done, _ := s.take()
 	done()
 }

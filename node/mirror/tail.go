@@ -10,7 +10,6 @@ import (
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/tracking"
 )
 
 // tail is the end of a mirror during one attempt to copy. It decides whether the source's chunks
@@ -25,7 +24,7 @@ type tail struct {
 	gapAt catalog.Number
 
 	batch      replication.MirrorBatch
-	batchBytes int // of its messages
+	batchBytes int // of memory that its messages hold
 	// These describe what has happened since the last write.
 	writtenAt      time.Time
 	committing     commits
@@ -106,12 +105,12 @@ func (t *tail) differs(offset chunk.Offset) error {
 
 // add takes the source's next chunk of messages. It checks one that the mirror has already, and
 // collects a new one. The caller vouches that the source has no message between its chunks.
-func (t *tail) add(c chunk.Content, sequences []tracking.SequenceUpdate) error {
+func (t *tail) add(c replication.MirrorChunk) error {
 	if c.BaseOffset < t.next {
 		longer := c.Next() > t.next
 		later := c.Timestamp > t.newest // the mirror's timestamps may have been raised, but never lowered
 		overlapsLast := t.last != nil && c.Next() > t.last.base
-		if longer || later || overlapsLast && *fingerprintOf(&c) != *t.last {
+		if longer || later || overlapsLast && *fingerprintOf(&c.Content) != *t.last {
 			return t.differs(c.BaseOffset)
 		}
 		return nil
@@ -123,8 +122,8 @@ func (t *tail) add(c chunk.Content, sequences []tracking.SequenceUpdate) error {
 		c.Timestamp = t.newest
 		t.raised++
 	}
-	t.batch.Chunks = append(t.batch.Chunks, replication.MirrorChunk{Content: c, Sequences: sequences})
-	t.next, t.newest, t.batchBytes = c.Next(), c.Timestamp, t.batchBytes+len(c.Data)
+	t.batch.Chunks = append(t.batch.Chunks, c)
+	t.next, t.newest, t.batchBytes = c.Next(), c.Timestamp, t.batchBytes+c.Memory()
 	return nil
 }
 

@@ -61,6 +61,18 @@ func (c *Content) entries() Entries {
 // Check returns nil if a Builder can make a chunk of the content.
 // Errors: ErrMalformed, ErrEntries.
 func (c *Content) Check() error {
+	if err := c.CheckFields(); err != nil {
+		return err
+	}
+	entries := c.entries()
+	for entries.Next() {
+	}
+	return entries.Err()
+}
+
+// CheckFields is Check for entries that are known to be valid. It does not read Data.
+// Errors: ErrMalformed.
+func (c *Content) CheckFields() error {
 	bad := func(what string) error {
 		return fmt.Errorf("%w: the chunk at offset %d has %s", ErrMalformed, c.BaseOffset, what)
 	}
@@ -74,8 +86,5 @@ func (c *Content) Check() error {
 	case !new(Builder).Fits(len(c.Data), int(c.Entries)):
 		return bad("too much data")
 	}
-	entries := c.entries()
-	for entries.Next() {
-	}
-	return entries.Err()
+	return nil
 }

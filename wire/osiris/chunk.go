@@ -33,6 +33,9 @@ type Chunk struct {
 	chunk.Content
 	Type     chunk.Type
 	Filtered bool // some message has a filter value
+	// Parts are the Content of a user chunk, cut between its entries to sizes that Millrace can hold.
+	// A Fold reads the messages only here, so the caller may move each part's Data.
+	Parts []chunk.Content
 	// Offsets and Sequences come from the trailer, or from the entry of a tracking chunk.
 	Offsets   []Item
 	Sequences []Item
@@ -131,7 +134,9 @@ func (h *header) decode(b []byte) (*Chunk, error) {
 	c := &Chunk{Type: h.Type, Filtered: h.filter > 0, Content: chunk.Content{
 		BaseOffset: h.BaseOffset, Timestamp: h.Timestamp, Entries: h.Entries, Records: h.Records, Data: data,
 	}}
-	if h.Type != chunk.User {
+	if h.Type == chunk.User {
+		c.Parts = split(c.Content)
+	} else {
 		entry, _ := chunk.ParseEntry(data)
 		if h.Records != 1 || entry.SubBatch || !c.readItems(entry.Body, h.Type == chunk.Snapshot) {
 			return bad(ErrMalformed, "the %s does not decode", h.Type)
@@ -141,6 +146,15 @@ func (h *header) decode(b []byte) (*Chunk, error) {
 		return bad(ErrMalformed, "the trailer does not decode")
 	}
 	return c, nil
+}
+
+func split(rest chunk.Content) (parts []chunk.Content) {
+	for len(rest.Data) > 0 {
+		var part chunk.Content
+		part, rest = rest.CutToFit()
+		parts = append(parts, part)
+	}
+	return parts
 }
 
 // These are the kinds of items.

@@ -36,7 +36,7 @@ type Fold struct {
 // matchAll stands in for RabbitMQ's Bloom filter, whose values are not known.
 var matchAll = bytes.Repeat([]byte{0xff}, chunk.FilterLengthMin)
 
-// Add folds the next chunk. The parts alias its data. After an error the Fold is unchanged.
+// Add folds the next chunk. The parts alias the data of c.Parts. After an error the Fold is unchanged.
 // Errors: ErrNotConsecutive, ErrMalformed.
 func (f *Fold) Add(c *Chunk) (Step, error) {
 	if f.started && c.BaseOffset != f.next {
@@ -44,20 +44,22 @@ func (f *Fold) Add(c *Chunk) (Step, error) {
 	}
 	step := Step{Offsets: lastOfEach(c.Offsets), Sequences: lastOfEach(c.Sequences)}
 	if c.Type == chunk.User {
-		whole := c.Content
-		whole.Timestamp = max(c.Timestamp, f.Timestamp)
-		if c.Filtered {
-			whole.Filter = matchAll
+		timestamp := max(c.Timestamp, f.Timestamp)
+		for _, part := range c.Parts {
+			part.Timestamp = timestamp
+			if c.Filtered {
+				part.Filter = matchAll
+			}
+			if err := part.CheckFields(); err != nil {
+				return Step{}, fmt.Errorf("%w: %w", ErrMalformed, err)
+			}
+			step.Parts = append(step.Parts, part)
 		}
-		var err error
-		if step.Parts, err = split(whole); err != nil {
-			return Step{}, fmt.Errorf("%w: %w", ErrMalformed, err)
-		}
-		if whole.Timestamp != c.Timestamp {
+		if timestamp != c.Timestamp {
 			f.Raised++
 		}
 		step.Sequences = lastOfEach(slices.Concat(f.ahead, c.Sequences))
-		f.Timestamp, f.ahead = whole.Timestamp, nil
+		f.Timestamp, f.ahead = timestamp, nil
 	} else {
 		// RabbitMQ writes a snapshot and its chunk together. If another tracking chunk follows, that
 		// chunk was lost in a crash, and so its sequences count nothing.
@@ -76,18 +78,6 @@ func (f *Fold) Next() chunk.Offset { return f.next }
 // Position returns the offset at which a new Fold must begin in order to miss nothing. It is Next,
 // unless the sequences of a snapshot still wait for their messages.
 func (f *Fold) Position() chunk.Offset { return f.position }
-
-// split cuts a chunk between its entries into parts that Millrace can hold.
-func split(whole chunk.Content) (parts []chunk.Content, err error) {
-	for part, rest := whole.CutToFit(); ; part, rest = rest.CutToFit() {
-		if err := part.Check(); err != nil {
-			return nil, err
-		}
-		if parts = append(parts, part); len(rest.Data) == 0 {
-			return parts, nil
-		}
-	}
-}
 
 // lastOfEach returns the last item of each reference, in the order of the references.
 func lastOfEach(items []Item) []Item {

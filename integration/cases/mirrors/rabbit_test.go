@@ -4,6 +4,7 @@ package mirrors
 
 import (
 	"fmt"
+	"hash/crc32"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -102,6 +103,27 @@ func TestFromRabbit_keepsOffsetsTimestampsAndTracking(t *testing.T) {
 	same(t, "a subscription inside a hole", offsetsOf(rig.Messages(t, conn, "s", 12, 15)), []int{14})
 	site.Expect(0, `"stored_offsets": 2`, "stream describe s -o json")
 	site.Expect(0, "[]", "mirror list -o json")
+}
+
+// The history is larger than the node's cache, so later messages arrive in the buffers of earlier ones.
+func TestFromRabbit_copiesALongHistoryOfLargeChunks(t *testing.T) {
+	t.Parallel()
+	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
+	var log []ot.Chunk
+	var want []rig.Message
+	for i := range 60 {
+		c := ot.Chunk{Offset: chunk.Offset(len(want)), Timestamp: began}
+		for range 1 + i%12 {
+			text := strings.Repeat(fmt.Sprintf("%4d", len(want)), 75_000)
+			c.Entries = append(c.Entries, ot.Messages(text)...)
+			want = append(want, rig.Message{Offset: uint64(len(want)), Timestamp: int64(began), CRC: crc32.ChecksumIEEE([]byte(text))})
+		}
+		log = append(log, c)
+	}
+	source.Replace("s", log...)
+	site.Run("mirror create old", source.Flags...)
+	site.Await("s", mirror.Level, uint64(len(want)))
+	rig.SameMessages(t, messages(site, "s", uint64(len(want))), want)
 }
 
 func TestFromRabbit_stopsAndNeverSkips(t *testing.T) {
