@@ -115,8 +115,7 @@ func (s *subscription) take() (chunks []received, done func(), ended error) {
 		if 2*len(chunks) >= s.window {
 			s.window *= 2
 		}
-		share := flowingBytes / int(max(s.memory.holders.Load(), sharesMin))
-		s.window = max(min(s.window, creditMax, share/(size/len(chunks))), 1)
+		s.window = min(s.window, windowMax(size/len(chunks), int(s.memory.holders.Load())))
 		if s.credit -= len(chunks); s.credit < s.window {
 			s.consumer.Credit(uint16(s.window - s.credit))
 			s.credit = s.window
@@ -127,6 +126,19 @@ func (s *subscription) take() (chunks []received, done func(), ended error) {
 		defer s.mu.Unlock()
 		s.count(-int64(size))
 	}, ended
+}
+
+// windowMax returns how many chunks of a size one of so many busy subscriptions may ask for.
+func windowMax(chunkBytes, holders int) int {
+	chunks := flowingBytes / chunkBytes
+	share := chunks / max(holders, sharesMin)
+	// With a window of 1, the connection rests while each credit travels. So a second chunk may take
+	// the room of subscriptions that are not busy.
+	floor := 1
+	if chunks >= 2*max(holders, 1) {
+		floor = 2
+	}
+	return min(max(share, floor), creditMax)
 }
 
 func (s *subscription) discard() {

@@ -41,6 +41,24 @@ func TestSubscription_endsAtADamagedChunk(t *testing.T) {
 	}
 }
 
+func TestWindowMax(t *testing.T) {
+	for _, c := range []struct{ chunkBytes, holders, want int }{
+		{100, 1, creditMax},
+		{1 << 20, 0, 4},
+		{1 << 20, 4, 4},
+		{1 << 20, 8, 2},
+		{1 << 20, 1000, 1},
+		{8 << 20, 1, 2},
+		{8 << 20, 2, 1},
+		{9 << 20, 1, 1},
+		{1 << 30, 1, 1},
+	} {
+		if got := windowMax(c.chunkBytes, c.holders); got != c.want {
+			t.Errorf("%+v: got %d", c, got)
+		}
+	}
+}
+
 func TestDecodeReceived_movesEachPartIntoItsBuffer(t *testing.T) {
 	const size = chunk.DataLengthTarget * 2 / 3
 	entries := ot.Messages(strings.Repeat("a", size), strings.Repeat("b", size), strings.Repeat("c", 3*size))

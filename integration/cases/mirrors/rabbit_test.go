@@ -67,7 +67,7 @@ func publish(t *testing.T, conn *client.Conn, stream, reference string, id uint6
 func TestFromRabbit_keepsOffsetsTimestampsAndTracking(t *testing.T) {
 	t.Parallel()
 	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
-	large := strings.Repeat("x", chunk.DataLengthTarget*5/2) // two leave a credit of 1
+	large := strings.Repeat("x", chunk.DataLengthTarget*9/2) // two leave a credit of 1
 	source.Replace("s",
 		snapshot(9, ot.SnapshotSequence("gone", 2, 7), ot.SnapshotSequence("first", 9, 1), ot.Offset("zero", 0)),
 		ot.Chunk{Offset: 10, Timestamp: began + 20, Entries: ot.Messages(large, large), Filter: make([]byte, 16)},
