@@ -166,6 +166,19 @@ func TestTail_needsAMessageWhereItsLastOneWas(t *testing.T) {
 	}
 }
 
+func TestFromRabbit_writesLessOftenWhileItCatchesUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for every, goals := range map[time.Duration][]goal{writeEvery: nil, compareBehindEvery: {{end: 9}}} {
+			for _, since := range []time.Duration{every - 1, every} {
+				f := fromRabbit{tail: &tail{writtenAt: time.Now().Add(-since)}, goals: goals}
+				if due := f.writeDue(); due != (since == every) {
+					t.Errorf("with %d goals, %v after a write: due is %v", len(goals), since, due)
+				}
+			}
+		}
+	})
+}
+
 // The promotion of the last mirror has ended the feed.
 func TestAdoption_takesTheFeedFromItsView(t *testing.T) {
 	a := adoption{feed: &catalog.Feed{Name: "f", Replace: true}, stream: &offered{}}

@@ -156,7 +156,7 @@ func (f *fromRabbit) store(ctx context.Context, received, urgent bool) error {
 	quiet, rereading := !fresh && len(t.committing) == 0, f.readTo < t.position
 	switch {
 	case urgent:
-	case fresh && !t.writeDue():
+	case fresh && !f.writeDue():
 		return f.submit(ctx, t)
 	case quiet && !received:
 		return nil
@@ -169,6 +169,14 @@ func (f *fromRabbit) store(ctx context.Context, received, urgent bool) error {
 	clear(f.stored)
 	t.position = f.fold.Position()
 	return nil
+}
+
+// writeDue is true less often while the mirror catches up, because copying pauses for a write.
+func (f *fromRabbit) writeDue() bool {
+	if len(f.goals) > 0 {
+		return time.Since(f.tail.writtenAt) >= compareBehindEvery
+	}
+	return f.tail.writeDue()
 }
 
 func (f *fromRabbit) reached(end chunk.Offset) bool { return end == 0 || f.started && f.readTo >= end }
