@@ -23,6 +23,19 @@ import (
 
 const messageBytes = 1000
 
+// keepInMemory puts the files of new streams into /dev/shm, if that has room. A real source has its own
+// disk. On the mirror's disk, reading a large history takes half of the speed that diskTime measures.
+func (s *source) keepInMemory(mb int) {
+	var shm syscall.Statfs_t
+	if err := syscall.Statfs("/dev/shm", &shm); err != nil || shm.Bavail*uint64(shm.Bsize) < uint64(mb)*1.1e6 {
+		s.t.Logf("/dev/shm has no room for %d MB, so the source shares the mirror's disk", mb)
+		return
+	}
+	dir, streams := must(os.MkdirTemp("/dev/shm", "millrace-test-")), filepath.Join(s.dir, "rabbit@localhost", "stream")
+	s.t.Cleanup(func() { os.RemoveAll(dir) })
+	must(0, errors.Join(os.RemoveAll(streams), os.Symlink(dir, streams)))
+}
+
 // flood publishes at RabbitMQ's full speed while more allows it, and returns the number of messages.
 func (s *source) flood(name string, more func(sent uint64) bool) (sent uint64) {
 	p := must(s.connect().DeclarePublisher(s.t.Context(), client.PublisherConfig{Stream: name}))
@@ -75,6 +88,7 @@ func TestMirrorSpeed_history(t *testing.T) {
 	for size := range strings.SplitSeq(os.Getenv("MIRROR_MB"), ",") {
 		t.Run(size, func(t *testing.T) {
 			mb, name := must(strconv.Atoi(size)), "history-"+size
+			peer.keepInMemory(mb)
 			peer.create(name)
 			messages := peer.flood(name, func(sent uint64) bool { return sent < uint64(mb)*1e6/messageBytes })
 			syscall.Sync() // RabbitMQ's unwritten pages must not slow the others
@@ -83,7 +97,8 @@ func TestMirrorSpeed_history(t *testing.T) {
 			began := time.Now()
 			site.Run("mirror create old --stream "+name, peer.plain...)
 			for next := uint64(0); next < messages; {
-				time.Sleep(20 * time.Millisecond) // asking more often would slow the node
+				// Asking more often would slow the node, and the answers' garbage would count as its memory.
+				time.Sleep(max(20*time.Millisecond, time.Since(began)/50))
 				next = site.Await(name, "", next+1).Next
 			}
 			speed := float64(mb) / time.Since(began).Seconds()
