@@ -91,10 +91,7 @@ func (b *MirrorBatch) writes() bool { return len(b.Chunks)+len(b.Sequences) > 0 
 func (b *MirrorBatch) check() error {
 	for i := range b.Chunks {
 		c := &b.Chunks[i]
-		if err := c.CheckFields(); err != nil {
-			return err
-		}
-		if err := c.Stage(); err != nil {
+		if err := c.checkContent(); err != nil {
 			return err
 		}
 		if length, err := sequencesLength(c.Sequences); err != nil {

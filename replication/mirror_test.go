@@ -92,6 +92,14 @@ func TestMirror_appendsTheBufferOfAStagedChunk(t *testing.T) {
 	}
 }
 
+// A buffer can be far larger than its chunk, and the caller has counted only the chunk.
+func TestMirror_takesNoBufferForABatchThatWaits(t *testing.T) {
+	batch := copied(1)
+	if err := batch.check(); err != nil || batch.Chunks[0].staged() {
+		t.Errorf("the check gives %v, or has staged the chunk", err)
+	}
+}
+
 func TestMirror_takesChunksFromOneSideOnly(t *testing.T) {
 	f := newMirror(t, vfstest.NewMem())
 	f.must(f.mirror(copied(1)))

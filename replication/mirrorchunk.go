@@ -16,36 +16,48 @@ type MirrorChunk struct {
 	builder chunk.Builder
 }
 
-// Stage checks the entries, and moves Data into the buffer that the replica will append. After that
-// only Timestamp, Hole, Filter and Sequences may change. BeginMirror stages the chunks that need it,
-// but a caller that must copy Data anyway saves a copy by calling Stage.
+// Stage checks the entries, and moves Data into the buffer that the replica will append. That saves a
+// copy for a caller that can't keep Data. Afterwards only Timestamp, Hole, Filter and Sequences may change.
 //
 // Errors: chunk.ErrMalformed, chunk.ErrEntries.
 func (c *MirrorChunk) Stage() error {
-	if c.buffer != nil {
-		return nil
-	}
 	entries := chunk.Content{BaseOffset: c.BaseOffset, Entries: c.Entries, Records: c.Records, Data: c.Data}
 	if err := entries.Check(); err != nil {
 		return err
 	}
-	c.buffer = segstore.NewChunk(len(c.Data))
-	c.builder.Reset(c.buffer.Head, c.buffer.Data)
-	c.builder.AppendContent(&entries)
-	c.Data = c.buffer.Data[:len(c.Data)]
+	c.fillBuffer()
 	return nil
 }
 
-// Memory returns the size of the buffer that a staged chunk holds, or the length of another's Data.
-func (c *MirrorChunk) Memory() int {
-	if c.buffer == nil {
-		return len(c.Data)
-	}
-	return cap(c.Data)
+func (c *MirrorChunk) staged() bool { return c.buffer != nil }
+
+func (c *MirrorChunk) fillBuffer() {
+	c.buffer = segstore.NewChunk(len(c.Data))
+	c.builder.Reset(c.buffer.Head, c.buffer.Data)
+	c.builder.AppendContent(&c.Content)
+	c.Data = c.buffer.Data[:len(c.Data)]
 }
 
-// finish completes a staged chunk. The caller gets the buffer's one reference.
+// Memory returns the size of the chunk's buffer, or the length of Data if it is not staged.
+func (c *MirrorChunk) Memory() int {
+	if c.staged() {
+		return cap(c.Data)
+	}
+	return len(c.Data)
+}
+
+func (c *MirrorChunk) checkContent() error {
+	if c.staged() {
+		return c.CheckFields()
+	}
+	return c.Check()
+}
+
+// finish completes a checked chunk. The caller gets the buffer's one reference.
 func (c *MirrorChunk) finish(meta *chunk.Meta) *segstore.Chunk {
+	if !c.staged() {
+		c.fillBuffer()
+	}
 	c.buffer.Head, c.buffer.Data, c.buffer.Header = c.builder.Finish(meta)
 	return c.buffer
 }
