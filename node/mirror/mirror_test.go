@@ -168,7 +168,7 @@ func TestTail_needsAMessageWhereItsLastOneWas(t *testing.T) {
 
 func TestFromRabbit_writesLessOftenWhileItCatchesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for every, goals := range map[time.Duration][]goal{writeEvery: nil, compareBehindEvery: {{end: 9}}} {
+		for every, goals := range map[time.Duration][]goal{writeEvery: nil, writeBehindEvery: {{end: 9}}} {
 			for _, since := range []time.Duration{every - 1, every} {
 				f := fromRabbit{tail: &tail{writtenAt: time.Now().Add(-since)}, goals: goals}
 				if due := f.writeDue(); due != (since == every) {

@@ -21,6 +21,8 @@ const (
 	// A worker compares with RabbitMQ's end every compareEvery, and more often while it is behind.
 	compareEvery       = 10 * time.Second
 	compareBehindEvery = 2 * time.Second
+	// writeBehindEvery replaces writeEvery while the worker is behind, because copying pauses for a write.
+	writeBehindEvery = 2 * time.Second
 	// peekChunks bounds the chunks that one look at the source's end receives.
 	peekChunks = 16
 	// silentMax is how long a subscription may send nothing although the source has more.
@@ -132,14 +134,14 @@ func (f *fromRabbit) drain(ctx context.Context, s *subscription) error {
 	}
 	caughtUp := f.readTo >= max(f.tail.position, f.tail.next)
 	lastChance := ended != nil && caughtUp
-	received, urgent := len(chunks) > 0, !levelAt.IsZero() || lastChance
-	if err := f.store(ctx, received, urgent); err != nil {
+	arrived, urgent := len(chunks) > 0, !levelAt.IsZero() || lastChance
+	if err := f.store(ctx, arrived, urgent); err != nil {
 		return err
 	}
 	if !levelAt.IsZero() {
 		f.level(levelAt)
 	}
-	if received {
+	if arrived {
 		f.heardAt = time.Now()
 	}
 	if ended != nil && !errors.Is(ended, errOverflow) {
@@ -150,7 +152,7 @@ func (f *fromRabbit) drain(ctx context.Context, s *subscription) error {
 
 // store submits new messages. It writes the offsets and the position once the messages pause, and
 // from time to time.
-func (f *fromRabbit) store(ctx context.Context, received, urgent bool) error {
+func (f *fromRabbit) store(ctx context.Context, arrived, urgent bool) error {
 	t := f.tail
 	fresh := len(t.batch.Chunks) > 0
 	quiet, rereading := !fresh && len(t.committing) == 0, f.readTo < t.position
@@ -158,7 +160,7 @@ func (f *fromRabbit) store(ctx context.Context, received, urgent bool) error {
 	case urgent:
 	case fresh && !f.writeDue():
 		return f.submit(ctx, t)
-	case quiet && !received:
+	case quiet && !arrived:
 		return nil
 	case quiet && rereading:
 		return nil // the offsets before the position would only set newer ones back
@@ -171,10 +173,9 @@ func (f *fromRabbit) store(ctx context.Context, received, urgent bool) error {
 	return nil
 }
 
-// writeDue is true less often while the mirror catches up, because copying pauses for a write.
 func (f *fromRabbit) writeDue() bool {
 	if len(f.goals) > 0 {
-		return time.Since(f.tail.writtenAt) >= compareBehindEvery
+		return time.Since(f.tail.writtenAt) >= writeBehindEvery
 	}
 	return f.tail.writeDue()
 }

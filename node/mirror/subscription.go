@@ -61,7 +61,7 @@ func (p *pool) subscribe(ctx context.Context, conn *client.Conn, stream string, 
 	return s, nil
 }
 
-// deliver spares the decoding of chunks that are still on their way after the end.
+// deliver decodes and queues a chunk, unless the queue has ended.
 func (s *subscription) deliver(raw []byte) {
 	s.mu.Lock()
 	open := s.ended == nil
