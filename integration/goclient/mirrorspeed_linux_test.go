@@ -23,13 +23,12 @@ import (
 
 const messageBytes = 1000
 
-// keepInMemory puts the files of new streams into /dev/shm, if that has room. A real source has its own
-// disk. On the mirror's disk, reading a large history takes half of the speed that diskTime measures.
+// keepInMemory puts the files of new streams into /dev/shm, because a real source has its own disk.
+// On the mirror's disk, reading a large history would take half of the speed that diskTime measures.
 func (s *source) keepInMemory(mb int) {
 	var shm syscall.Statfs_t
 	if err := syscall.Statfs("/dev/shm", &shm); err != nil || shm.Bavail*uint64(shm.Bsize) < uint64(mb)*1.1e6 {
-		s.t.Logf("/dev/shm has no room for %d MB, so the source shares the mirror's disk", mb)
-		return
+		s.t.Fatalf("/dev/shm has no room for %d MB; set MIRROR_MB to smaller sizes", mb)
 	}
 	dir, streams := must(os.MkdirTemp("/dev/shm", "millrace-test-")), filepath.Join(s.dir, "rabbit@localhost", "stream")
 	s.t.Cleanup(func() { os.RemoveAll(dir) })
@@ -97,8 +96,8 @@ func TestMirrorSpeed_history(t *testing.T) {
 			began := time.Now()
 			site.Run("mirror create old --stream "+name, peer.plain...)
 			for next := uint64(0); next < messages; {
-				// Asking more often would slow the node, and the answers' garbage would count as its memory.
-				time.Sleep(max(20*time.Millisecond, time.Since(began)/50))
+				// Each size gets about as many requests, because they cost the node time and memory.
+				time.Sleep(time.Duration(mb) * 20 * time.Microsecond)
 				next = site.Await(name, "", next+1).Next
 			}
 			speed := float64(mb) / time.Since(began).Seconds()
