@@ -24,8 +24,9 @@ func (s *session) publish(payload []byte) error {
 		s.refuseEntries(&frame, 0, wire.CodePublisherDoesNotExist)
 		return nil
 	case p.hasGap.Load():
+		// An error from here would overtake that of the refused batch. The MetadataUpdate after that
+		// one answers this frame too, like the batches in between.
 		p.errored.Add(uint64(frame.Count))
-		s.refuseEntries(&frame, 0, wire.CodeStreamNotAvailable)
 		return nil
 	}
 	received := uptime()

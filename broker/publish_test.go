@@ -543,3 +543,30 @@ func TestPublish_behindARefusedBatch(t *testing.T) {
 		}
 	})
 }
+
+// A client may resend from the first id that it sees refused, so no later error may overtake that one.
+func TestPublish_firstErrorNamesTheFirstRefusedBatch(t *testing.T) {
+	var frames []byte
+	for id := range uint64(20) {
+		var b wire.PublishBuilder
+		b.Begin(nil, 1, 0)
+		b.Add(id+1, []byte("m"))
+		frames = wire.Append(append(frames, b.End()...), &wire.Heartbeat{})
+	}
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		h.open(t).create("s")
+		h.replica(t, "s").fail(replication.ErrBacklog)
+		for range 20 { // the connection's reader races with its writer
+			p := h.open(t)
+			p.declare(0, "r", "s")
+			p.write(frames)
+			p.wantErrors(0, wire.CodeStreamNotAvailable, 1)
+			for c := p.read(); c.Key() != wire.KeyMetadataUpdate; c = p.read() {
+				if c.Key() != wire.KeyPublishError {
+					t.Fatalf("got %+v before the MetadataUpdate", c)
+				}
+			}
+		}
+	})
+}
