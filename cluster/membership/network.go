@@ -22,6 +22,7 @@ type Network interface {
 	// has only a secret.
 	Certified() (string, error)
 	// Belong sets this node's cluster. Links and raft's connections work only afterwards.
+	// A change breaks the links.
 	Belong(cluster string)
 	// Knock sends a question to whichever node is at an address.
 	Knock(ctx context.Context, addr string, question []byte) ([]byte, error)

@@ -128,13 +128,21 @@ func (l *Links) Forget(node protocol.NodeID) {
 // Suspend breaks all links and keeps them down, or lets them come up again. It does not block.
 func (l *Links) Suspend(on bool) {
 	l.suspended.Store(on)
+	if on {
+		l.breakAll(ErrClosed)
+	}
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	for _, p := range l.peers {
-		if on {
-			p.breakLink(ErrClosed)
-		}
 		p.wake()
+	}
+}
+
+func (l *Links) breakAll(why error) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	for _, p := range l.peers {
+		p.breakLink(why)
 	}
 }
 

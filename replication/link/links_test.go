@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -131,6 +132,35 @@ func TestLinks_comesBack(t *testing.T) {
 			h.mu.Unlock()
 		}
 	})
+}
+
+// A node that starts over leaves its cluster, which admits it again only once its links are gone.
+func TestLinks_endWhenANodeLeavesItsCluster(t *testing.T) {
+	const connections = 3 // of a link
+	for _, leaver := range []protocol.NodeID{"a", "b"} {
+		for at := 1; at <= connections+1; at++ { // during each handshake, and after the last
+			synctest.Test(t, func(t *testing.T) {
+				w, hosts := newTown(t), map[protocol.NodeID]*host{}
+				var steps atomic.Int32
+				step := func(Purpose, protocol.NodeID) error {
+					if int(steps.Add(1)) == at {
+						hosts[leaver].mux.Belong("")
+					}
+					return nil
+				}
+				for _, name := range []protocol.NodeID{"a", "b"} {
+					hosts[name] = w.host(t, name, withSecret(1), func(m *MuxConfig, _ *Config) { m.Member = step })
+				}
+				hosts["a"].links.Connect("b")
+				synctest.Wait()
+				_ = step(PurposeLink, "a")
+				synctest.Wait()
+				if hosts["a"].links.Connected("b") || hosts["b"].links.Connected("a") {
+					t.Errorf("the link is up although %s has left at step %d", leaver, at)
+				}
+			})
+		}
+	}
 }
 
 // A node that moves to another address under its name is found there.

@@ -133,11 +133,15 @@ func (m *Mux) Raft() *Layer {
 	return l
 }
 
-// Belong sets the node's cluster.
+// Belong sets the node's cluster. A change breaks all links, including those that are not up yet.
 func (m *Mux) Belong(cluster string) {
 	m.mu.Lock()
-	defer m.mu.Unlock()
+	changed, links := m.config.Cluster != cluster, m.links
 	m.config.Cluster = cluster
+	m.mu.Unlock()
+	if changed && links != nil {
+		links.breakAll(ErrCluster)
+	}
 }
 
 // belongs returns the cluster that the node belongs to, "" if none yet.

@@ -120,7 +120,7 @@ func (p *peer) dial() {
 	})
 	p.mu.Lock()
 	p.cancelDial = nil
-	if err != nil || p.bundle != nil || p.links.Suspended() {
+	if err != nil || p.bundle != nil || p.links.Suspended() || p.outdated(&first.hello) {
 		p.mu.Unlock()
 		if err == nil {
 			_ = first.Close()
@@ -142,6 +142,10 @@ func (p *peer) dial() {
 	}
 }
 
+// outdated reports whether this node has left a hello's cluster during the handshake. It is called
+// under the lock before the peer gets a bundle, so Mux.Belong misses none.
+func (p *peer) outdated(h *hello) bool { return h.cluster != p.links.mux.belongs() }
+
 // admit decides on a connection that the peer dialed.
 func (p *peer) admit(h *hello) (*bundle, error) {
 	p.mu.Lock()
@@ -151,6 +155,8 @@ func (p *peer) admit(h *hello) (*bundle, error) {
 	switch {
 	case p.links.Suspended():
 		return nil, ErrBusy
+	case p.outdated(h):
+		return nil, ErrCluster
 	case h.slot > 0:
 		if b == nil || b.dialed || b.id != h.bundle || int(h.slots) != len(b.conns) {
 			return nil, ErrBusy
