@@ -95,9 +95,10 @@ func TestMirrorSpeed_history(t *testing.T) {
 			site := rig.Site{T: t, Node: harness.Start(t)}
 			began := time.Now()
 			site.Run("mirror create old --stream "+name, peer.plain...)
+			// Each size gets about as many requests, because they cost the node time and memory.
+			tick := time.Tick(time.Duration(mb) * 20 * time.Microsecond)
 			for next := uint64(0); next < messages; {
-				// Each size gets about as many requests, because they cost the node time and memory.
-				time.Sleep(time.Duration(mb) * 20 * time.Microsecond)
+				<-tick
 				next = site.Await(name, "", next+1).Next
 			}
 			speed := float64(mb) / time.Since(began).Seconds()
