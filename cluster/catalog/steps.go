@@ -16,7 +16,7 @@ type FenceRequest struct {
 }
 
 // Installation tells a replica that it leads, and what it inherits from the election. It
-// is safe to repeat.
+// is safe to repeat. A repeat ends a handover (D4).
 type Installation struct {
 	protocol.Assignment
 	Inheritance protocol.Inheritance
@@ -131,7 +131,7 @@ func (d *decider) led(s *Stream) {
 	p := d.elections.of(s)
 	switch {
 	case p.over, d.elections.Present(s.Leader.Node) == Gone && d.majorityUp(s):
-		d.steps.Grants = append(d.steps.Grants, Grant{Stream: s.Incarnation, Epoch: s.Epoch + 1, Prefer: p.passed.to})
+		d.steps.Grants = append(d.steps.Grants, Grant{Stream: s.Incarnation, Epoch: s.Epoch + 1, Prefer: p.heir(s)})
 	case p.installed:
 		if !d.relieve(s, p) {
 			d.handOver(s, p)
@@ -147,6 +147,15 @@ func (d *decider) led(s *Stream) {
 		p.installing = true
 		d.installs[a.Node] = append(d.installs[a.Node], Installation{a, p.inheritance})
 	}
+}
+
+// heir returns the node that the next election should prefer, or "". The election ends a transfer,
+// so its target counts even if this coordinator has seen no handover.
+func (p *election) heir(s *Stream) protocol.NodeID {
+	if p.passed.to == "" && s.transferable(s.Target) == nil {
+		return s.Target
+	}
+	return p.passed.to
 }
 
 // elect handles a stream whose newest epoch has no leader yet.

@@ -390,3 +390,22 @@ func TestNextSteps_manyAtOnce(t *testing.T) {
 		t.Errorf("a deleted stream is remembered: %d", len(g.elections.streams))
 	}
 }
+
+// An epoch may end before the coordinator hears of a handover. The next election withdraws the
+// transfer, so it must prefer the target (D4).
+func TestNextSteps_transferOutlastsItsEpoch(t *testing.T) {
+	for _, target := range []protocol.NodeID{"n2", "n3"} {
+		g := newStage(t, "n1", "n2", "n3")
+		g.led("s", "n1", "n2", "n3")
+		i := g.get("s").Incarnation
+		g.ok(&TransferLeaders{Transfers: []Transfer{{Stream: i, To: target}}})
+		g.expect("s", "install n1")
+		g.elections.Over(g.get("s"), 1)
+		g.ok(&GrantEpochs{Streams: NextSteps(g.state, g.elections, []chunk.Incarnation{i}, g.tick).Grants})
+		g.expect("s", "fence n1, fence n2, fence n3")
+		for _, node := range g.get("s").Voters() {
+			g.report("s", node, 1, 5)
+		}
+		g.expect("s", "elect "+string(target))
+	}
+}
