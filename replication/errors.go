@@ -46,7 +46,7 @@ var (
 	// ErrMirrorBatch: a MirrorBatch is malformed or does not continue the log.
 	ErrMirrorBatch = errors.New("replication: the batch can't be mirrored")
 	// ErrHandover: the target of a handover did not catch up in time, or the leader was
-	// deposed. The current leader continues.
+	// deposed or assigned again. The current leader continues.
 	ErrHandover = errors.New("replication: handover failed")
 	// ErrMissing: no replica of that stream is on this node.
 	ErrMissing = errors.New("replication: no such replica on this node")

@@ -41,6 +41,9 @@ func (r *Replica) report(out []Output) []Output {
 func (r *Replica) assigned(now Tick, in *Input, out []Output) []Output {
 	a := in.Assignment
 	if why := r.startCheck(a); why != 0 {
+		if why == ReasonLeads {
+			why, out = r.leader.reassigned(out)
+		}
 		return append(out, Output{Kind: OutRefuse, ID: in.ID, Reason: why, Epoch: r.journal.Promise})
 	}
 	if f := &r.follower; f.epoch == a.Epoch && f.leader != "" {

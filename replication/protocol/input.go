@@ -22,8 +22,6 @@ const (
 	// InTransfer asks the leader to hand over to Peer. If Peer is empty, the leader
 	// chooses.
 	InTransfer
-	// InCancel abandons a handover.
-	InCancel
 
 	// From the local disk.
 
@@ -71,7 +69,7 @@ const (
 	InTick
 )
 
-var inputNames = [...]string{"none", "fence", "assign", "config", "registered", "transfer", "cancel",
+var inputNames = [...]string{"none", "fence", "assign", "config", "registered", "transfer",
 	"persisted", "durable", "truncated", "reset", "log-start", "damaged", "failed", "append", "flushed",
 	"stored", "query", "connected", "disconnected", "message", "read", "read-end", "tick"}
 

@@ -84,8 +84,6 @@ func (l *Leader) step(now Tick, in *Input, out []Output) []Output {
 		return l.handOver(now, in, out)
 	case InFlushed:
 		return l.flushed(now, out)
-	case InCancel:
-		l.transfer = transfer{}
 	case InTick:
 		return l.tick(now, out)
 	}

@@ -153,8 +153,26 @@ func (l *Leader) advanceHandover(now Tick, out []Output) []Output {
 		out = append(out, Output{Kind: OutTransfer, Peer: t.target, ID: t.id, Epoch: l.epoch, LSN: l.tail})
 	}
 	if now-t.since >= l.limits.TransferAfter || t.held && !t.told && now-t.heldSince >= l.limits.HoldAfter {
-		out = append(out, Output{Kind: OutTransferFailed, Peer: t.target, ID: t.id, Epoch: l.epoch})
-		*t = transfer{}
+		return l.abandonHandover(out)
 	}
 	return out
+}
+
+func (l *Leader) abandonHandover(out []Output) []Output {
+	t := l.transfer
+	l.transfer = transfer{}
+	return append(out, Output{Kind: OutTransferFailed, Peer: t.target, ID: t.id, Epoch: l.epoch})
+}
+
+// reassigned answers a repeated assignment. A new coordinator repeats each assignment, and does not
+// know its predecessor's handovers. The leader ends the handover here, so that publishers don't wait
+// for TransferAfter (D4).
+func (l *Leader) reassigned(out []Output) (Reason, []Output) {
+	switch {
+	case l.transfer.told:
+		return ReasonNotLeader, out
+	case l.transfer.on:
+		out = l.abandonHandover(out)
+	}
+	return ReasonLeads, out
 }

@@ -292,9 +292,26 @@ func TestLeader_transferNeedsATarget(t *testing.T) {
 	if out[0].Peer != "b" || out[0].ID != 5 {
 		t.Fatalf("%+v", out[0])
 	}
-	d.want(Input{Kind: InCancel}, "")
-	if l.Accept() != Take {
-		t.Fatal(l.Accept())
+}
+
+// A new coordinator first repeats the assignment. It knows nothing of a handover, so the leader
+// must not wait for the coordinator to finish the handover (D4).
+func TestLeader_transferMeetsANewCoordinator(t *testing.T) {
+	d, l := leading(t, Limits{}, threeVoters)
+	again := Input{Kind: InAssign, Known: true, Assignment: &Assignment{Stream: d.r.stream, Epoch: 1, Node: "a", Run: d.r.run, Replicas: threeVoters}}
+
+	d.want(Input{Kind: InTransfer, Peer: "b", ID: 5}, "flush")
+	if out := d.want(again, "transfer-failed refuse"); out[0].ID != 5 || out[1].Reason != ReasonLeads || l.Accept() != Take {
+		t.Fatalf("an unfinished handover: %+v, and publishers get %v", out, l.Accept())
+	}
+	if out := d.want(again, "refuse"); out[0].Reason != ReasonLeads {
+		t.Fatalf("no handover: %v", out[0].Reason)
+	}
+
+	d.want(Input{Kind: InTransfer, Peer: "b", ID: 6}, "flush")
+	d.want(Input{Kind: InFlushed}, "transfer")
+	if out := d.want(again, "refuse"); out[0].Reason != ReasonNotLeader || l.Accept() != Hold {
+		t.Fatalf("a complete handover: %v, and publishers get %v", out[0].Reason, l.Accept())
 	}
 }
 

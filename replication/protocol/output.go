@@ -19,7 +19,7 @@ const (
 	OutPropose
 	// OutTransfer: hand over to Peer now; all is committed and durable there.
 	OutTransfer
-	// OutTransferFailed: the transfer to Peer took too long; appends go on.
+	// OutTransferFailed: the transfer to Peer is abandoned; appends go on.
 	OutTransferFailed
 
 	// Changes of role.
@@ -162,7 +162,7 @@ const (
 
 	ReasonPromised    // a higher epoch is promised
 	ReasonLeads       // this replica already leads that epoch
-	ReasonNotLeader   // this replica does not lead (any more)
+	ReasonNotLeader   // this replica does not lead, or has handed over
 	ReasonNoReport    // no report for this epoch in this run (A5)
 	ReasonOtherRun    // the report is another run's (A5)
 	ReasonAside       // this replica is set aside
