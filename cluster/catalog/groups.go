@@ -32,6 +32,9 @@ type Member struct {
 	MemberID
 	Role  Role  `json:"role"`
 	Reach Reach `json:"reach,omitempty"`
+	// Revoked counts the turns that ended without the member's answer. A node that catches up
+	// skips states, so it may find the member Active both before and after another one's turn.
+	Revoked uint64 `json:"revoked,omitempty" since:"4"`
 }
 
 // MemberID names a subscription: connections are named uniquely by their nodes.
@@ -234,7 +237,7 @@ func (c *ActivateGroup) apply(e *edit) []Outcome {
 	}
 	for i := range g.Members {
 		if g.Members[i].Role == Stopping {
-			g.Members[i].Role = Waiting
+			e.revokeTurn(&g.Members[i])
 		}
 	}
 	e.putGroup(g)
@@ -258,7 +261,7 @@ func (c *ReachMembers) apply(e *edit) []Outcome {
 	before := e.State
 	for _, old := range before.groups.all() {
 		g := old.clone()
-		if g.reach(c.Node, c.Reach) {
+		if e.reach(g, c.Node, c.Reach) {
 			e.putGroup(g)
 		}
 	}
@@ -269,7 +272,7 @@ func (c *ReachMembers) apply(e *edit) []Outcome {
 // is presumed down need not confirm its stop: it can't answer, and its node has stopped
 // delivering by then. A disconnected member is still awaited. It may never have received
 // the order to stop, and would consume beside its successor.
-func (g *Group) reach(node protocol.NodeID, r Reach) (changed bool) {
+func (e *edit) reach(g *Group, node protocol.NodeID, r Reach) (changed bool) {
 	for i := range g.Members {
 		m := &g.Members[i]
 		if m.Node != node || !m.reaches(r) {
@@ -277,11 +280,21 @@ func (g *Group) reach(node protocol.NodeID, r Reach) (changed bool) {
 		}
 		changed = true
 		m.Reach = r
-		if r == PresumedDown && m.Role == Stopping {
-			m.Role = Waiting
+		if r == PresumedDown && m.Role != Waiting {
+			e.revokeTurn(m)
 		}
 	}
 	return changed
+}
+
+// revokeTurn records that a group goes on without a member's answer.
+func (e *edit) revokeTurn(m *Member) {
+	if m.Role == Stopping {
+		m.Role = Waiting
+	}
+	if e.Agreed() >= Release03 {
+		m.Revoked++
+	}
 }
 
 // reaches tells whether r changes the member's Reach. PresumedDown never goes back to

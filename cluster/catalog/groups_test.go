@@ -303,3 +303,33 @@ func TestGroupSteps(t *testing.T) {
 		t.Errorf("a node is removed: %q", got)
 	}
 }
+
+// Older nodes don't know Member.Revoked, so the count waits for the upgrade.
+func TestGroup_countsRevokedTurns(t *testing.T) {
+	for _, test := range []struct {
+		name, release, script string
+		want                  uint64
+	}{
+		{"disconnected", "0.3.0", "+A n2? n2.", 0},
+		{"presumed down twice", "0.3.0", "+A n2x n2. n2x n2.", 2},
+		{"presumed down while waiting", "0.3.0", "+A +b A! n2x n2.", 0},
+		{"presumed down while stopping", "0.3.0", "+A +b n2x -b n2.", 1},
+		{"passed over by an operator", "0.3.0", "+A +b ! -b", 1},
+		{"beside older nodes", "0.2.0", "+A n2x n2.", 0},
+	} {
+		c := newCrew(t, 1) // a second member takes the turn from the first
+		for _, id := range []protocol.NodeID{"n1", "n2"} {
+			c.ok(&PutNode{ID: id, Disk: "disk-" + string(id), Version: test.release})
+		}
+		c.ok(c.state.Raise())
+		c.play(test.script)
+		restored, err := Restore(c.state.Encode())
+		if err != nil {
+			t.Fatal(err)
+		}
+		g, _ := restored.Group("/", "s", "app")
+		if m, ok := g.Member(member("A")); !ok || m.Revoked != test.want {
+			t.Errorf("%s: %+v, want %d revoked turns", test.name, m, test.want)
+		}
+	}
+}
