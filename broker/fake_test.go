@@ -30,12 +30,12 @@ type fakeNode struct {
 
 	// Changes of groups are carried out one after the other, but not while held.
 	groupChanges chan func()
-	groupHold    chan struct{} // has a token while held; a mutex would stop virtual time
-	commands     int           // of groups
-	contact      time.Duration // since the metadata's leader was heard
-	broken       error         // what changes of groups meet
-	behind       catalog.Body  // what View does not show yet
-	catchingUp   func()        // called by Current
+	groupHold    chan struct{}  // has a token while held; a mutex would stop virtual time
+	commands     int            // of groups
+	contact      time.Duration  // since the metadata's leader was heard
+	broken       error          // what changes of groups meet
+	behind       []catalog.Body // what View does not show yet
+	catchingUp   func()         // called by Current
 }
 
 func newFakeNode(t testing.TB, fs vfs.FS, dir string) *fakeNode {
@@ -150,21 +150,22 @@ func (n *fakeNode) Current(context.Context) error {
 }
 
 // lag has the node not know what was decided, until it catches up with that.
-func (n *fakeNode) lag(decided catalog.Body) {
+func (n *fakeNode) lag(decided ...catalog.Body) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.behind = decided
 }
 
+// catchesUp applies all of it at once, so View shows no state in between.
 func (n *fakeNode) catchesUp(t testing.TB) {
 	n.mu.Lock()
-	decided := n.behind
-	n.behind = nil
-	err := n.applyLocked(decided)
-	n.mu.Unlock()
-	if err != nil {
-		t.Fatal(err)
+	defer n.mu.Unlock()
+	for _, decided := range n.behind {
+		if err := n.applyLocked(decided); err != nil {
+			t.Fatal(err)
+		}
 	}
+	n.behind = nil
 }
 
 func (n *fakeNode) Contact() time.Duration {

@@ -481,6 +481,41 @@ func TestGroup_outOfContact(t *testing.T) {
 	})
 }
 
+// Another member may have a whole turn while a node is out of contact. The node then finds its own
+// member active as before, but must ask it for a new position.
+func TestGroup_missesAnotherTurn(t *testing.T) {
+	group, other := catalog.GroupRef{VHost: "/", Stream: "s", Name: "app"}, catalog.MemberAt("n2", "c", 1)
+	reach := func(r catalog.Reach) catalog.Body { return &catalog.ReachMembers{Node: nodeName, Reach: r} }
+	for _, absence := range []catalog.Reach{catalog.Disconnected, catalog.PresumedDown} {
+		synctest.Test(t, func(t *testing.T) {
+			h, publisher := serveGroup(t, nil)
+			h.do(t, &catalog.PutNode{ID: nodeName, Disk: "d", Version: "0.3.0"})
+			h.do(t, &catalog.RaiseVersion{To: catalog.Release03})
+			a := h.open(t)
+			a.join(1, "s")
+			a.becomes(1, true, fromNone)
+			a.wantMessages(1, "0", "1", "2")
+
+			h.setContact(time.Minute)
+			publisher.publishNumber(3)
+			publisher.publishNumber(4)
+			a.wantSilence()
+			h.lag(reach(absence), &catalog.JoinGroup{Group: group, Partition: catalog.Plain, Member: other},
+				&catalog.LeaveGroups{Group: group, Member: other}, reach(catalog.Connected))
+			h.catchesUp(t)
+			h.setContact(0)
+			if absence == catalog.Disconnected { // it has kept its turn
+				a.wantMessages(1, "3", "4")
+			} else {
+				a.becomes(1, false, fromNone)
+				a.becomes(1, true, wire.FromOffset(4))
+				a.wantMessages(1, "4")
+			}
+			a.wantSilence()
+		})
+	}
+}
+
 // A member that begins while its node catches up is delivered to once that is done,
 // though nothing is published any more.
 func TestGroup_beginsWhileCatchingUp(t *testing.T) {

@@ -36,8 +36,9 @@ type member struct {
 
 	mu      sync.Mutex // guards the fields below
 	stage   memberStage
-	started bool // Subscribe is answered, so ConsumerUpdates may follow
-	ended   bool // the subscription has lost its id
+	revoked uint64 // catalog.Member.Revoked when the last turn began
+	started bool   // Subscribe is answered, so ConsumerUpdates may follow
+	ended   bool   // the subscription has lost its id
 	// proposing is true while a change is on its way to the metadata. No activation or other change
 	// begins meanwhile, so a delayed change can't apply to a later state.
 	proposing bool
@@ -81,20 +82,21 @@ func (m *member) isActive() bool {
 	return m.stage == active
 }
 
-// role returns the member's role in the catalog.
-func (m *member) role() (role catalog.Role, present bool) {
-	g, ok := m.directory.View().Group(m.group.VHost, m.group.Stream, m.group.Name)
-	if !ok {
-		return catalog.Waiting, false
+// entry returns the member as the catalog has it. An absent member has no role.
+func (m *member) entry() (entry catalog.Member, present bool) {
+	if g, ok := m.directory.View().Group(m.group.VHost, m.group.Stream, m.group.Name); ok {
+		entry, present = g.Member(m.id)
 	}
-	entry, ok := g.Member(m.id)
-	switch {
-	case !ok:
-		return catalog.Waiting, false
-	case entry.Role == catalog.Active && entry.Reach == catalog.PresumedDown:
-		return catalog.Waiting, true // the group has gone on without this node
+	if entry.Reach == catalog.PresumedDown {
+		entry.Role = catalog.Waiting // the group has gone on without this node
 	}
-	return entry.Role, true
+	return entry, present
+}
+
+// keepsTurnLocked reports whether the member's last turn has lasted until entry. If another member
+// may have read meanwhile, this one must stop, and name a new position for its next turn.
+func (m *member) keepsTurnLocked(entry catalog.Member) bool {
+	return entry.Role == catalog.Active && entry.Revoked == m.revoked
 }
 
 // reconcile takes the next step from the member's stage towards its role.
@@ -107,14 +109,15 @@ func (m *member) reconcile() {
 		m.mu.Unlock()
 		return
 	}
-	role, present := m.role()
+	entry, present := m.entry()
 	switch {
-	case (m.stage == active || m.stage == activating) && role != catalog.Active:
+	case (m.stage == active || m.stage == activating) && !m.keepsTurnLocked(entry):
 		unused = m.sendUpdateLocked(false)
 	case m.proposing || m.stage != waiting || !present:
-	case role == catalog.Active:
+	case entry.Role == catalog.Active:
+		m.revoked = entry.Revoked
 		m.sendUpdateLocked(true)
-	case role == catalog.Stopping:
+	case entry.Role == catalog.Stopping:
 		proposal = catalog.Stopped
 	}
 	if !present && !m.proposing { // the catalog has removed a live member
@@ -190,7 +193,7 @@ func (m *member) stopped() {
 func (m *member) activate(reader *segstore.Reader, at route.Start) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if role, _ := m.role(); m.ended || m.stage != activating || role != catalog.Active {
+	if entry, _ := m.entry(); m.ended || m.stage != activating || !m.keepsTurnLocked(entry) {
 		return false
 	}
 	m.stage = active
