@@ -156,7 +156,7 @@ func (n *fakeNode) lag(decided ...catalog.Body) {
 	n.behind = decided
 }
 
-// catchesUp applies all of it at once, so View shows no state in between.
+// catchesUp applies all pending commands at once, so View shows no state in between.
 func (n *fakeNode) catchesUp(t testing.TB) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

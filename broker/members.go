@@ -15,7 +15,7 @@ import (
 //
 //	          role active: ConsumerUpdate(1)        answer: attach a reader
 //	waiting ──────────────────────────→ activating ────────────────────→ active
-//	   ↑                                    │ role not active:              │
+//	   ↑                                    │ turn lost or revoked:         │
 //	   │ answer: propose "stopped"          │ ConsumerUpdate(0)             │
 //	   └────────────────── stopping ←───────┴───────────────────────────────┘
 //
@@ -82,7 +82,7 @@ func (m *member) isActive() bool {
 	return m.stage == active
 }
 
-// entry returns the member as the catalog has it. An absent member has no role.
+// entry returns the member's catalog entry. A member that is presumed down counts as Waiting.
 func (m *member) entry() (entry catalog.Member, present bool) {
 	if g, ok := m.directory.View().Group(m.group.VHost, m.group.Stream, m.group.Name); ok {
 		entry, present = g.Member(m.id)
@@ -93,8 +93,8 @@ func (m *member) entry() (entry catalog.Member, present bool) {
 	return entry, present
 }
 
-// keepsTurnLocked reports whether the member's last turn has lasted until entry. If another member
-// may have read meanwhile, this one must stop, and name a new position for its next turn.
+// keepsTurnLocked reports whether the member is still in the turn that it last began. If another
+// member may have read meanwhile, this one must stop, and name a new position for its next turn.
 func (m *member) keepsTurnLocked(entry catalog.Member) bool {
 	return entry.Role == catalog.Active && entry.Revoked == m.revoked
 }
