@@ -107,18 +107,23 @@ func (g *Group) member(id MemberID) int {
 	return slices.IndexFunc(g.Members, func(m Member) bool { return m.MemberID == id })
 }
 
+// awaitsMember reports whether a member may still be consuming, although it was told to stop or
+// is disconnected. Its answer or its next Reach causes another evaluation.
+func (g *Group) awaitsMember() bool {
+	return slices.ContainsFunc(g.Members, func(m Member) bool {
+		return m.Role == Stopping || m.Role == Active && m.Reach == Disconnected
+	})
+}
+
 // evaluate decides which member should be active, and changes the roles as far as is safe
 // now.
 func (g *Group) evaluate() {
+	if g.awaitsMember() {
+		return
+	}
 	var active []int
 	for i, m := range g.Members {
-		switch {
-		case m.Role == Stopping:
-			return // its answer causes the next evaluation
-		case m.Role != Active || m.Reach == PresumedDown:
-		case m.Reach == Disconnected:
-			return // it may still be consuming
-		default:
+		if m.Role == Active && m.Reach == Connected {
 			active = append(active, i)
 		}
 	}
@@ -279,6 +284,9 @@ func (e *edit) reach(g *Group, node protocol.NodeID, r Reach) (changed bool) {
 			continue
 		}
 		changed = true
+		if m.Reach == PresumedDown && e.Agreed() >= Release03 && g.awaitsMember() {
+			m.Role = Waiting // its successor may still be consuming
+		}
 		m.Reach = r
 		if r == PresumedDown && m.Role != Waiting {
 			e.revokeTurn(m)

@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"errors"
+	"math/rand/v2"
 	"strings"
 	"testing"
 
@@ -20,6 +21,13 @@ func newCrew(t *testing.T, partition int) *crew {
 	w := newWorld(t, "n1", "n2")
 	w.stream("s", "n1")
 	return &crew{w, GroupRef{"/", "s", "app"}, partition}
+}
+
+func (c *crew) upgradeTo(release string) {
+	for _, id := range []protocol.NodeID{"n1", "n2"} {
+		c.ok(&PutNode{ID: id, Disk: "disk-" + string(id), Version: release})
+	}
+	c.ok(c.state.Raise())
 }
 
 func member(name string) MemberID {
@@ -318,10 +326,7 @@ func TestGroup_countsRevokedTurns(t *testing.T) {
 		{"beside older nodes", "0.2.0", "+A n2x n2.", 0},
 	} {
 		c := newCrew(t, 1) // a second member takes the turn from the first
-		for _, id := range []protocol.NodeID{"n1", "n2"} {
-			c.ok(&PutNode{ID: id, Disk: "disk-" + string(id), Version: test.release})
-		}
-		c.ok(c.state.Raise())
+		c.upgradeTo(test.release)
 		c.play(test.script)
 		restored, err := Restore(c.state.Encode())
 		if err != nil {
@@ -330,6 +335,59 @@ func TestGroup_countsRevokedTurns(t *testing.T) {
 		g, _ := restored.Group("/", "s", "app")
 		if m, ok := g.Member(member("A")); !ok || m.Revoked != test.want {
 			t.Errorf("%s: %+v, want %d revoked turns", test.name, m, test.want)
+		}
+	}
+}
+
+// A member that was presumed down must not read beside its successor when it returns.
+func TestGroup_returnAwaitsTheSuccessor(t *testing.T) {
+	for _, test := range []struct {
+		partition    int
+		script, want string
+	}{
+		{Plain, "+A +b n2x n1? n2.", "A *b?"},
+		{Plain, "+A +b n2x n1? n2. n1x", "*A *bx"},
+		{1, "+A n2x +b +c n2.", "A ~b c"},
+		{1, "+A n2x +b +c n2. b!", "A *b c"},
+	} {
+		c := newCrew(t, test.partition)
+		c.upgradeTo("0.3.0")
+		c.play(test.script)
+		if got := c.show(); got != test.want {
+			t.Errorf("%s ends as %q, want %q", test.script, got, test.want)
+		}
+	}
+}
+
+// An active member reads alone, in any order of joins, leaves, answers and outages.
+func TestGroup_activeMemberIsAlone(t *testing.T) {
+	for seed := range uint64(200) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		c := newCrew(t, Plain+random.IntN(4))
+		c.upgradeTo("0.3.0")
+		script := "+A"
+		c.play(script)
+		g, _ := c.state.Group("/", "s", "app")
+		for range 40 {
+			words := strings.Fields("+A +B +c +d n1? n1x n1. n2? n2x n2. !")
+			for _, m := range g.Members {
+				if words = append(words, m.Connection+"!"); len(g.Members) > 1 {
+					words = append(words, "-"+m.Connection)
+				}
+			}
+			word := words[random.IntN(len(words))]
+			script += " " + word
+			c.play(word)
+			g, _ = c.state.Group("/", "s", "app")
+			roles := map[Role]int{}
+			for _, m := range g.Members {
+				if m.Reach != PresumedDown {
+					roles[m.Role]++
+				}
+			}
+			if roles[Active] > 0 && roles[Active]+roles[Stopping] > 1 {
+				t.Fatalf("partition %d: %s ends as %q", c.partition, script, c.show())
+			}
 		}
 	}
 }
