@@ -30,6 +30,9 @@ const (
 	// delays only the creator. With a shorter wait, a node with a slow disk would lead
 	// none of a burst of new streams.
 	placePatience protocol.Tick = 1_000
+	// movePatience is how long an election waits for the target of a move. Publishers wait
+	// meanwhile. With a shorter wait, one slow sync would undo a whole batch of moves.
+	movePatience protocol.Tick = 1_000
 	// The pause before a retry starts at retryFirst and doubles up to retryMost.
 	retryFirst protocol.Tick = 50
 	retryMost  protocol.Tick = 2_000

@@ -53,7 +53,7 @@ func TestNextSteps_transferWaitsForNoThird(t *testing.T) {
 	}{
 		{[]protocol.NodeID{"n1", "n3"}, "elect n3"},
 		{[]protocol.NodeID{"n2", "n3"}, "wake 101"},
-		{[]protocol.NodeID{"n1", "n2"}, "wake 101"},
+		{[]protocol.NodeID{"n1", "n2"}, "wake 1001"},
 	} {
 		g := newStage(t, "n1", "n2", "n3")
 		g.settle("s", "n1", "n2", "n3")
@@ -75,6 +75,39 @@ func TestNextSteps_transferWaitsForNoThird(t *testing.T) {
 		g.report("s", "n1", 2, 10)
 		g.report("s", "n3", 2, 10)
 		g.expect("s", "wake 101")
+	}
+}
+
+// The target syncs its promise before it reports. A slow sync must not undo the move, but publishers
+// wait at most a second for it (D4).
+func TestNextSteps_electionAwaitsASlowTarget(t *testing.T) {
+	for move, endEpoch := range map[string]func(*stage){
+		"handover":        func(g *stage) { g.elections.HandedOver(g.get("s"), 1, "n3") },
+		"new coordinator": func(g *stage) { g.transfer("s", "n3"); g.elections.Over(g.get("s"), 1) },
+	} {
+		for _, target := range []struct {
+			name string
+			act  func(*stage)
+			want string
+		}{
+			{"reports", func(g *stage) { g.report("s", "n3", 1, 9) }, "elect n3"},
+			{"fails", func(g *stage) { g.fail("s", "n3") }, "elect n1"},
+			{"hangs", func(g *stage) { g.tick = 1001 }, "elect n1"},
+		} {
+			t.Run(move+"/"+target.name, func(t *testing.T) {
+				g := newStage(t, "n1", "n2", "n3")
+				g.settle("s", "n1", "n2", "n3")
+				endEpoch(g)
+				g.ok(&GrantEpochs{Streams: NextSteps(g.state, g.elections, []chunk.Incarnation{g.get("s").Incarnation}, g.tick).Grants})
+				g.expect("s", "fence n1, fence n2, fence n3")
+				g.report("s", "n1", 1, 9)
+				g.report("s", "n2", 1, 8)
+				g.tick = 500
+				g.expect("s", "wake 1001")
+				target.act(g)
+				g.expect("s", target.want)
+			})
+		}
 	}
 }
 

@@ -188,6 +188,9 @@ func (p *election) patience(s *Stream) protocol.Tick {
 	if s.Epoch == 1 && slices.Contains(p.asked, s.Preferred) {
 		return placePatience
 	}
+	if slices.Contains(p.asked, cmp.Or(p.before.to, s.Target)) {
+		return movePatience
+	}
 	return fencePatience
 }
 

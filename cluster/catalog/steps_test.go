@@ -398,7 +398,7 @@ func TestNextSteps_transferOutlastsItsEpoch(t *testing.T) {
 		g := newStage(t, "n1", "n2", "n3")
 		g.led("s", "n1", "n2", "n3")
 		i := g.get("s").Incarnation
-		g.ok(&TransferLeaders{Transfers: []Transfer{{Stream: i, To: target}}})
+		g.transfer("s", target)
 		g.expect("s", "install n1")
 		g.elections.Over(g.get("s"), 1)
 		g.ok(&GrantEpochs{Streams: NextSteps(g.state, g.elections, []chunk.Incarnation{i}, g.tick).Grants})
