@@ -64,6 +64,7 @@ type Elections struct {
 type election struct {
 	epoch   chunk.Epoch
 	asked   []protocol.NodeID // fenced, no answer yet
+	began   protocol.Tick     // when the first fence was sent
 	since   protocol.Tick     // when the last fence was sent
 	reports []protocol.Report
 	refused []refusal     // fences that a replica declined

@@ -111,6 +111,22 @@ func TestNextSteps_electionAwaitsASlowTarget(t *testing.T) {
 	}
 }
 
+// The target's second does not begin again when another voter's fence is retried.
+func TestNextSteps_retryGivesATargetNoMoreTime(t *testing.T) {
+	nodes := []protocol.NodeID{"n1", "n2", "n3", "n4", "n5"}
+	g := newStage(t, nodes...)
+	g.settle("s", nodes...)
+	g.transfer("s", "n5")
+	g.ok(&GrantEpochs{Streams: []Grant{{Stream: g.get("s").Incarnation, Epoch: 2}}})
+	g.next("s")
+	for _, node := range nodes[:3] {
+		g.report("s", node, 1, 9)
+	}
+	g.fail("s", "n4")
+	g.tick = 500
+	g.expect("s", "fence n4, wake 1001")
+}
+
 func TestNextSteps_transferWaitsForItsTarget(t *testing.T) {
 	g := newStage(t, "n1", "n2")
 	g.settle("s", "n1", "n2")

@@ -131,7 +131,7 @@ func (d *decider) led(s *Stream) {
 	p := d.elections.of(s)
 	switch {
 	case p.over, d.elections.Present(s.Leader.Node) == Gone && d.majorityUp(s):
-		d.steps.Grants = append(d.steps.Grants, Grant{Stream: s.Incarnation, Epoch: s.Epoch + 1, Prefer: p.heir(s)})
+		d.steps.Grants = append(d.steps.Grants, Grant{Stream: s.Incarnation, Epoch: s.Epoch + 1, Prefer: p.passed.heir(s)})
 	case p.installed:
 		if !d.relieve(s, p) {
 			d.handOver(s, p)
@@ -149,13 +149,13 @@ func (d *decider) led(s *Stream) {
 	}
 }
 
-// heir returns the node that the next election should prefer, or "". The election ends a transfer,
+// heir returns the node that the election after h should prefer, or "". The election ends a transfer,
 // so its target counts even if this coordinator has seen no handover.
-func (p *election) heir(s *Stream) protocol.NodeID {
-	if p.passed.to == "" && s.transferable(s.Target) == nil {
+func (h succession) heir(s *Stream) protocol.NodeID {
+	if h.to == "" && s.transferable(s.Target) == nil {
 		return s.Target
 	}
-	return p.passed.to
+	return h.to
 }
 
 // elect handles a stream whose newest epoch has no leader yet.
@@ -167,13 +167,13 @@ func (d *decider) elect(s *Stream) {
 	decision := protocol.SelectLeader(s.Epoch, p.reports, s.Configuration(), d.preference(s)...)
 	enough := decision.Kind == protocol.Elected
 	switch {
-	case enough && (p.decided(decision.Node) || d.now >= p.since+p.patience(s)):
+	case enough && (p.decided(decision.Node) || d.now >= p.deadline(s)):
 		p.inheritance = decision.Inheritance
 		d.steps.Elected = append(d.steps.Elected, Assign{
 			Stream: s.Incarnation, Epoch: s.Epoch, Node: decision.Node, Run: decision.Run, ConfigVersion: s.ConfigVersion,
 		})
 	case enough:
-		d.wake(s, p.since+p.patience(s)) // more may come, and may hold more
+		d.wake(s, p.deadline(s)) // more may come, and may hold more
 	case len(p.asked) == 0:
 		d.steps.Stuck = append(d.steps.Stuck, Stuck{s, p.why(decision)})
 		p.later(d.now)
@@ -183,15 +183,15 @@ func (d *decider) elect(s *Stream) {
 	}
 }
 
-// patience is how long the election waits for live voters that have not reported.
-func (p *election) patience(s *Stream) protocol.Tick {
-	if s.Epoch == 1 && slices.Contains(p.asked, s.Preferred) {
-		return placePatience
+// deadline is when the election stops waiting for live voters that have not reported.
+func (p *election) deadline(s *Stream) protocol.Tick {
+	switch {
+	case s.Epoch == 1 && slices.Contains(p.asked, s.Preferred):
+		return p.since + placePatience
+	case slices.Contains(p.asked, p.before.heir(s)):
+		return max(p.began+movePatience, p.since+fencePatience)
 	}
-	if slices.Contains(p.asked, cmp.Or(p.before.to, s.Target)) {
-		return movePatience
-	}
-	return fencePatience
+	return p.since + fencePatience
 }
 
 // fence asks the voters that are up and owe a report.
@@ -201,7 +201,7 @@ func (d *decider) fence(s *Stream, p *election) {
 			continue
 		}
 		p.asked = append(p.asked, id)
-		p.since = d.now
+		p.began, p.since = cmp.Or(p.began, d.now), d.now
 		d.fences[id] = append(d.fences[id], FenceRequest{s})
 	}
 }
