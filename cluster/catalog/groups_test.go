@@ -359,6 +359,17 @@ func TestGroup_returnAwaitsTheSuccessor(t *testing.T) {
 	}
 }
 
+// Release 0.2 keeps a returning member active. Until the upgrade ends, all nodes must do the same,
+// or their catalogs would differ.
+func TestGroup_returnBesideOlderNodes(t *testing.T) {
+	c := newCrew(t, Plain)
+	c.upgradeTo("0.2.0")
+	c.play("+A +b n2x n1? n2.")
+	if got, want := c.show(), "*A *b?"; got != want {
+		t.Errorf("the group is %q, want %q", got, want)
+	}
+}
+
 // An active member reads alone, in any order of joins, leaves, answers and outages.
 func TestGroup_activeMemberIsAlone(t *testing.T) {
 	for seed := range uint64(200) {
