@@ -127,6 +127,19 @@ func TestNextSteps_retryGivesATargetNoMoreTime(t *testing.T) {
 	g.expect("s", "fence n4, wake 1001")
 }
 
+// A target that has lost its data can't win, so the election does not prefer it.
+func TestNextSteps_electionIgnoresAnEmptiedTarget(t *testing.T) {
+	g := newStage(t, "n1", "n2", "n3")
+	g.settle("s", "n1", "n2", "n3")
+	g.transfer("s", "n3")
+	g.ok(register(g.get("s"), "n3"))
+	g.elections.Over(g.get("s"), 1)
+	grants := NextSteps(g.state, g.elections, []chunk.Incarnation{g.get("s").Incarnation}, g.tick).Grants
+	if len(grants) != 1 || grants[0].Prefer != "" {
+		t.Errorf("the grants are %+v, want one without a preference", grants)
+	}
+}
+
 func TestNextSteps_transferWaitsForItsTarget(t *testing.T) {
 	g := newStage(t, "n1", "n2")
 	g.settle("s", "n1", "n2")
