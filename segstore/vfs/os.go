@@ -20,7 +20,7 @@ var _ FS = OS{}
 
 // OpenFile implements FS.
 func (OS) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
-	f, err := os.OpenFile(name, flag|unix.O_NOFOLLOW, perm)
+	f, err := open(name, flag|unix.O_NOFOLLOW, perm)
 	if err != nil {
 		return nil, err
 	}
@@ -29,6 +29,20 @@ func (OS) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
 		return nil, errors.Join(err, f.Close())
 	}
 	return &osFile{File: f, conn: conn}, nil
+}
+
+// open is os.OpenFile without the attempt to add the file to Go's poller. That attempt takes five
+// system calls, and fails for every file on a disk.
+func open(name string, flag int, perm fs.FileMode) (*os.File, error) {
+	var fd int
+	err := retryInterrupted(func() (err error) {
+		fd, err = unix.Open(name, flag|unix.O_CLOEXEC, uint32(perm.Perm()))
+		return err
+	})
+	if err != nil {
+		return nil, &fs.PathError{Op: "open", Path: name, Err: err}
+	}
+	return os.NewFile(uintptr(fd), name), nil
 }
 
 // Remove implements FS.
@@ -79,7 +93,7 @@ func entryOf(info fs.FileInfo) Entry {
 
 // SyncDir implements FS.
 func (OS) SyncDir(dir string) error {
-	d, err := os.Open(dir)
+	d, err := open(dir, os.O_RDONLY, 0)
 	if err != nil {
 		return err
 	}
