@@ -46,11 +46,18 @@ func resize(buf []byte, size int64) []byte {
 	if size <= old {
 		return buf[:size]
 	}
-	return append(buf, make([]byte, size-old)...) // zeroed once, amortized
+	if size > int64(cap(buf)) { // append would grow a large file by only a quarter
+		grown := make([]byte, size, max(size, 2*old))
+		copy(grown, buf)
+		return grown
+	}
+	clear(buf[old:size])
+	return buf[:size]
 }
 
+// write keeps p.
 func (m *Mem) write(n *node, p []byte, at int64) {
-	m.apply(n, change{at: at, bytes: slices.Clone(p)})
+	m.apply(n, change{at: at, bytes: p})
 }
 
 func (m *Mem) truncate(n *node, size int64) {
