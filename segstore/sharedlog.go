@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"path"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/journal"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/wal"
 )
 
@@ -24,6 +26,10 @@ const (
 	// checkpointPause lies between two streams of a checkpoint that is ahead. A checkpoint then
 	// takes a few hundred of a disk's writes a second.
 	checkpointPause = 10 * time.Millisecond
+
+	// syncTreeStreamsMin is the number of streams from which a replay syncs the whole file system.
+	// Fewer streams are not worth the wait for other programs' writes.
+	syncTreeStreamsMin = 128
 )
 
 // openSharedLog replays the shared log, and then opens the journal. The replay comes first,
@@ -61,15 +67,20 @@ func (s *Store) openSharedLog(bytes int64) (err error) {
 func (s *Store) replay() (map[chunk.Incarnation]journal.StreamState, error) {
 	var mu sync.Mutex
 	proven := map[chunk.Incarnation]journal.StreamState{}
-	err := s.shared.Replay(func(inc chunk.Incarnation, records iter.Seq2[*wal.Record, error]) error {
-		w := writeBack{store: s, inc: inc, starting: true}
-		err := w.run(records)
-		mu.Lock()
-		defer mu.Unlock()
-		proven[inc] = w.proven
-		return err
-	})
-	return proven, err
+	write := func(syncedLater bool) error {
+		return s.shared.Replay(func(inc chunk.Incarnation, records iter.Seq2[*wal.Record, error]) error {
+			w := writeBack{store: s, inc: inc, starting: true, syncedLater: syncedLater}
+			err := w.run(records)
+			mu.Lock()
+			defer mu.Unlock()
+			proven[inc] = w.proven
+			return err
+		})
+	}
+	if s.shared.Streams() < syncTreeStreamsMin {
+		return proven, write(false)
+	}
+	return proven, s.fs.SyncTree(path.Join(s.dir, segfile.StreamsDir), write)
 }
 
 // finishReplay tells the journal what the replay has found. Only then may the log be emptied.

@@ -95,6 +95,14 @@ func countSyncs(mem *vfstest.Mem) *atomic.Int64 {
 	return &syncs
 }
 
+func firstBarrier(inc chunk.Incarnation) *Chunk {
+	c := NewChunk(0)
+	c.Head, c.Header = chunk.BuildControl(chunk.Delta, &chunk.Meta{
+		Incarnation: inc, Flags: chunk.FlagEpochStart | chunk.FlagSegmentStart | chunk.FlagUnitStart, LSN: 1, Epoch: 1,
+	}, c.Head)
+	return c
+}
+
 func TestSharedLog_oneSyncForAllStreams(t *testing.T) {
 	const streams = 200
 	mem, syncer := vfstest.NewMem(), vfs.NewInlineSyncer()
@@ -115,11 +123,7 @@ func TestSharedLog_oneSyncForAllStreams(t *testing.T) {
 	syncer.Defer(func(func()) {})
 	durable := 0
 	for _, l := range logs {
-		c := NewChunk(0)
-		c.Head, c.Header = chunk.BuildControl(chunk.Delta, &chunk.Meta{
-			Incarnation: l.Incarnation(), Flags: chunk.FlagEpochStart | chunk.FlagSegmentStart | chunk.FlagUnitStart, LSN: 1, Epoch: 1,
-		}, c.Head)
-		must(t, l.Append(c))
+		must(t, l.Append(firstBarrier(l.Incarnation())))
 		l.Sync(func(tail chunk.Tail, err error) { must(t, err); durable += int(tail.LSN) })
 	}
 	if durable > 0 {

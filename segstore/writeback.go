@@ -26,6 +26,8 @@ type writeBack struct {
 	// starting allows creating the names that a power loss has taken. While the node runs, a
 	// missing name was removed on purpose or by somebody else, and stays missing.
 	starting bool
+	// syncedLater means that the caller syncs all streams together, before it gives up their records.
+	syncedLater bool
 	// proven is what the records say about the stream's state in the journal.
 	proven journal.StreamState
 
@@ -65,7 +67,7 @@ func (w *writeBack) run(records iter.Seq2[*wal.Record, error]) (err error) {
 			break
 		}
 	}
-	if err = errors.Join(err, w.closeSegment()); err == nil && w.newNames {
+	if err = errors.Join(err, w.closeSegment()); err == nil && w.newNames && !w.syncedLater {
 		err = w.synced(ignoreMissing(w.store.fs.SyncDir(w.dir)))
 	}
 	if err != nil {
@@ -133,7 +135,7 @@ func (w *writeBack) create(r *wal.Record) error {
 	if first := manifest.Encode(w.inc, nil); size <= int64(len(first)) {
 		_, err = f.WriteAt(first, 0)
 	}
-	return errors.Join(err, w.synced(f.Datasync()), f.Close())
+	return errors.Join(err, w.syncFile(f), f.Close())
 }
 
 // replaceRotted syncs all that a damaged record may have stood for.
@@ -203,9 +205,16 @@ func (w *writeBack) closeSegment() error {
 	if w.file == nil {
 		return nil
 	}
-	err := errors.Join(w.flush(), w.synced(w.file.Datasync()), w.file.Close())
+	err := errors.Join(w.flush(), w.syncFile(w.file), w.file.Close())
 	w.file = nil
 	return err
+}
+
+func (w *writeBack) syncFile(f vfs.File) error {
+	if w.syncedLater {
+		return nil
+	}
+	return w.synced(f.Datasync())
 }
 
 // synced stops the stream's open log if a sync has failed. The failure may have dropped any

@@ -59,3 +59,10 @@ func (a anchored) SyncDir(dir string) error {
 	}
 	return a.FS.SyncDir(dir)
 }
+
+func (a anchored) SyncTree(dir string, write func(covered bool) error) error {
+	if err := a.lock.Found(); err != nil {
+		return err
+	}
+	return a.FS.SyncTree(dir, write)
+}

@@ -1,6 +1,6 @@
 // Package vfs is the file system through which Millrace reads and writes its files.
 //
-// OS is the real one: each method is one system call, and links are not followed. Watch tells how
+// OS is the real one: most methods are one system call, and links are not followed. Watch tells how
 // long its operations take, and Reclaimer deletes large files gently. Package vfstest has the
 // file systems for tests.
 //
@@ -10,7 +10,7 @@
 //
 //   - A write is durable after a later Datasync or Sync of the same file
 //     returned nil; a created, renamed or removed name is durable after a later
-//     SyncDir of its directory. Neither implies the other.
+//     SyncDir of its directory. Neither implies the other. SyncTree can stand for both.
 //   - A failed sync is terminal: what was written before it may be gone, and a
 //     later success proves nothing about it.
 //   - A file that was removed or replaced stays readable through its open Files,

@@ -31,7 +31,7 @@ func (OS) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
 	return &osFile{File: f, conn: conn}, nil
 }
 
-// open is os.OpenFile without the attempt to add the file to Go's poller. That attempt takes five
+// open is os.OpenFile without the attempt to add the file to Go's poller. On Linux that takes five
 // system calls, and fails for every file on a disk.
 func open(name string, flag int, perm fs.FileMode) (*os.File, error) {
 	var fd int

@@ -10,3 +10,6 @@ func (f *osFile) Datasync() error { return f.Sync() }
 
 // blockSize is the unit of st's counts.
 func blockSize(st *unix.Statfs_t) uint64 { return uint64(st.Bsize) }
+
+// SyncTree implements FS. These systems have no call that waits for a whole file system.
+func (OS) SyncTree(_ string, write func(covered bool) error) error { return write(false) }

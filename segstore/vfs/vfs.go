@@ -42,6 +42,10 @@ type FS interface {
 	Stat(name string) (Entry, error)
 	// SyncDir makes the names in a directory durable.
 	SyncDir(dir string) error
+	// SyncTree calls write, and then makes all files and names in dir's folders durable. It may
+	// also wait for other programs' writes to the disk. If the system has no such sync, covered
+	// is false, and write must sync its own changes.
+	SyncTree(dir string, write func(covered bool) error) error
 	// FreeSpace returns the bytes that a plain process may still write.
 	FreeSpace(dir string) (uint64, error)
 	// Capacity returns the size in bytes of the disk that holds a directory.

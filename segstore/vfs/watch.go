@@ -71,8 +71,8 @@ func (w *Watch) endSync(operation uint64) {
 	delete(w.running, operation)
 }
 
-// FS returns a file system whose writes and syncs w times. Removals and truncations are left out,
-// because freeing a large file takes long on a sound disk too.
+// FS returns a file system whose writes and syncs w times. Removals, truncations and SyncTree are
+// left out, because they can take long on a sound disk too.
 func (w *Watch) FS(fsys FS) FS { return watchedFS{fsys, w} }
 
 type watchedFS struct {

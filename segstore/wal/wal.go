@@ -20,8 +20,8 @@ var (
 	ErrDamaged = errors.New("the shared log is damaged")
 )
 
-// WriteBack writes one stream's records to its files, and makes them durable. A record's Data is
-// valid until the next record. It may run for several streams at once.
+// WriteBack writes one stream's records to its files, and makes them durable, except as Replay
+// allows. A record's Data is valid until the next record. It may run for several streams at once.
 type WriteBack func(stream chunk.Incarnation, records iter.Seq2[*Record, error]) error
 
 // Options are what a Log needs of its store.

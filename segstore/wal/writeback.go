@@ -9,7 +9,15 @@ import (
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-// Replay writes back all records with the given function. They stay in the log until Start.
+// Streams returns how many streams have records in the log.
+func (l *Log) Streams() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.streams)
+}
+
+// Replay writes back all records with the given function. They stay in the log until Start, so the
+// function may leave its syncs for later. Start must not follow if such a sync fails.
 func (l *Log) Replay(writeBack WriteBack) error {
 	l.mu.Lock()
 	streams := l.streams.sorted()

@@ -208,6 +208,17 @@ func (f *Faulty) SyncDir(dir string) error {
 	return f.FS.SyncDir(dir)
 }
 
+// SyncTree implements FS.
+func (f *Faulty) SyncTree(dir string, write func(covered bool) error) error {
+	return f.FS.SyncTree(dir, func(covered bool) error {
+		err := write(covered)
+		if err == nil {
+			_, err = f.strike(OpSync, dir)
+		}
+		return err
+	})
+}
+
 // FreeSpace implements FS.
 func (f *Faulty) FreeSpace(dir string) (uint64, error) {
 	if _, err := f.strike(OpFreeSpace, dir); err != nil {

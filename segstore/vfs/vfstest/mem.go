@@ -307,6 +307,28 @@ func (m *Mem) SyncDir(dir string) error {
 	return nil
 }
 
+// SyncTree implements FS.
+func (m *Mem) SyncTree(dir string, write func(covered bool) error) error {
+	if err := write(true); err != nil {
+		return err
+	}
+	m.begin(OpSync, dir)
+	defer m.mu.Unlock()
+	n, err := m.find("sync", dir)
+	if err == nil {
+		n.makeTreeDurable()
+	}
+	return err
+}
+
+func (n *node) makeTreeDurable() {
+	n.makeDurable()
+	n.makeNamesDurable(nil)
+	for _, child := range n.entries {
+		child.makeTreeDurable()
+	}
+}
+
 // makeNamesDurable applies the pending changes of names up to and with last, or
 // all of them. A renaming shared with another directory takes along what that
 // one did before it.

@@ -55,7 +55,7 @@ func resize(buf []byte, size int64) []byte {
 	return buf[:size]
 }
 
-// write keeps p.
+// write keeps p, so the caller must not change it.
 func (m *Mem) write(n *node, p []byte, at int64) {
 	m.apply(n, change{at: at, bytes: p})
 }

@@ -7,7 +7,7 @@ import "strings"
 type Op uint32
 
 // The operations. OpOpen is any opening, OpCreate besides it one that may make
-// the file; OpSync is Sync and Datasync of a file.
+// the file; OpSync is Sync and Datasync of a file, and SyncTree.
 const (
 	OpOpen Op = 1 << iota
 	OpCreate

@@ -75,6 +75,11 @@ func TestPowerLoss_fullSharedLog(t *testing.T) {
 
 	n.Restart()
 	ready, resident, heap := n.Ready, n.Resident(), n.Heap()
+	// The start has emptied the shared log, so its replay must be durable by now.
+	n.Kill()
+	must(t, d.control(shutdown))
+	must(t, d.remount())
+	n.Restart()
 	var messages atomic.Uint64
 	inGroups(t, n, streams, func(conn *client.Conn, first, next int) (err error) {
 		for i := first; i < next && err == nil; i++ {
