@@ -273,6 +273,7 @@ func (l *lifecycle) majorityGone() bool {
 // finishClose closes the inbox and answers everything that is still open.
 func (l *lifecycle) finishClose(err error) {
 	c, r := l.core, l.replica
+	c.step(protocol.Input{Kind: protocol.InClosed})
 	r.stepDown()
 	late := c.inbox.close()
 	for _, b := range late.batches {

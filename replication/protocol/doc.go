@@ -52,7 +52,8 @@
 // order. Only InDurable says that a write has finished. The driver answers OutTruncate
 // and OutReset once they are durable, and the replica accepts no chunk until then. After
 // any error the driver steps InFailed, recovers the log and creates a Replica with a new
-// run id (A5). The journal, retention and compaction may rely only on Persistable.
+// run id (A5). The journal, retention and compaction may rely only on Persistable. The
+// driver steps InClosed when it closes or removes the replica.
 //
 // Links. After OutConnect the driver steps InConnected if the link is up, and again
 // whenever it comes back. It steps InDisconnected when the link breaks. OutRead asks for

@@ -40,6 +40,8 @@ const (
 	InDamaged
 	// InFailed: a write or sync failed; this run of the replica is over.
 	InFailed
+	// InClosed: the replica was closed or removed; no input follows.
+	InClosed
 
 	// From clients, to the leader.
 
@@ -70,7 +72,7 @@ const (
 )
 
 var inputNames = [...]string{"none", "fence", "assign", "config", "registered", "transfer",
-	"persisted", "durable", "truncated", "reset", "log-start", "damaged", "failed", "append", "flushed",
+	"persisted", "durable", "truncated", "reset", "log-start", "damaged", "failed", "closed", "append", "flushed",
 	"stored", "query", "connected", "disconnected", "message", "read", "read-end", "tick"}
 
 func (k InputKind) String() string { return inputNames[k] }

@@ -62,14 +62,17 @@ func (l *Leader) message(now Tick, in *Input, out []Output) []Output {
 	return out
 }
 
-// welcomed records that the follower has promised the epoch, or that its registration has
-// changed. It ignores a follower that has restarted since the session began.
+// welcomed records that the follower has promised the epoch, or that it is no longer set
+// aside. It ignores a follower that has restarted since the session began.
 func (l *Leader) welcomed(p *Progress, m *Message, now Tick, out []Output) []Output {
 	switch {
 	case p.phase == phaseHello:
 		p.phase, p.since = phaseSearching, now
 	case p.phase < phaseHello || p.run != m.Run:
 		return out
+	case m.Registration > p.registration:
+		// The replica may have been removed meanwhile, and a link drops the acks of such a node.
+		return l.hello(p, now, out)
 	}
 	p.run, p.registration, p.aside = m.Run, m.Registration, m.Aside
 	return l.recount(now, out)
@@ -186,13 +189,14 @@ func (l *Leader) send(p *Progress, c *Chunk, gap *Gap, now Tick, out []Output) [
 	return out
 }
 
-// tick repeats unanswered hellos and proposals, and sends pending offsets and commits that are due.
+// tick restarts sessions that are not established, and repeats unanswered proposals. It also sends
+// pending offsets and commits that are due.
 func (l *Leader) tick(now Tick, out []Output) []Output {
 	for i := range l.peers {
 		p := &l.peers[i]
 		switch {
 		case p.phase == phaseDown:
-		case p.phase != phaseStreaming:
+		case !p.established():
 			if now-p.since >= l.limits.RetryAfter {
 				out = l.hello(p, now, out)
 			}
@@ -220,7 +224,7 @@ func (l *Leader) deadline() (Tick, bool) {
 		p := &l.peers[i]
 		switch {
 		case p.phase == phaseDown:
-		case p.phase != phaseStreaming:
+		case !p.established():
 			note(p.since + l.limits.RetryAfter)
 		default:
 			if l.shareable(p) {

@@ -12,7 +12,8 @@ type Limits struct {
 	WindowChunks int
 	// Queries bounds the sequence queries that wait.
 	Queries int
-	// RetryAfter is when an unanswered hello or proposal is repeated.
+	// RetryAfter is when a leader repeats an unanswered proposal, or restarts a session that is
+	// not established.
 	RetryAfter Tick
 	// TransferAfter is the timeout of a whole handover.
 	TransferAfter Tick

@@ -62,6 +62,12 @@ func (p *Progress) Session() SessionID { return p.session }
 // Streaming reports whether the search is done.
 func (p *Progress) Streaming() bool { return p.phase == phaseStreaming }
 
+// established reports whether chunks flow to the replica that the configuration names. A replica
+// with an older registration may be gone, and its successor does not know the session (D1).
+func (p *Progress) established() bool {
+	return p.Streaming() && p.registration >= p.Member.Registration
+}
+
 // Acked returns the highest LSN that the follower has acknowledged in this session.
 func (p *Progress) Acked() chunk.LSN { return p.acked }
 

@@ -105,6 +105,8 @@ func (r *Replica) Step(now Tick, in Input, out []Output) []Output {
 		return r.damaged(in.Tail, out)
 	case InFailed:
 		return r.stop(ReasonStorage, out)
+	case InClosed:
+		return r.follower.leave(ReasonStoppedRun, out)
 	case InMessage:
 		if in.Message.Kind == MsgHello && r.role == Leading {
 			return r.challenged(now, &in, out)
