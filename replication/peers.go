@@ -106,19 +106,32 @@ func (p *peers) mustPark(a *arrival) bool {
 }
 
 // parkedBytesMax bounds the parked chunks of a whole node. Further chunks are dropped.
-// The gap ends the session at the next chunk, and a new session resends them.
 const parkedBytesMax = 64 << 20
 
 // park keeps a frame for later. It returns the link credit at once, so that the leader's
 // other messages still arrive. The leader's own window bounds the chunks.
+//
+// A dropped chunk leaves an empty frame, because the leader may never send a later chunk.
+// That frame ends the session once the disk has space, and a new session resends the chunks.
 func (p *peers) park(a *arrival) {
 	a.ReturnCredit()
 	if p.core.node.parked.Add(int64(a.Credit())) > parkedBytesMax {
 		p.releaseParked(a)
-		return
+		if p.endsWithDropped(&a.Message) {
+			return
+		}
 	}
 	p.parked = append(p.parked, *a)
 	a.Frame = Frame{}
+}
+
+// endsWithDropped reports whether the last parked frame is a dropped chunk of m's session.
+func (p *peers) endsWithDropped(m *protocol.Message) bool {
+	if len(p.parked) == 0 {
+		return false
+	}
+	last := &p.parked[len(p.parked)-1]
+	return last.Held == nil && last.Message.Epoch == m.Epoch && last.Message.Session == m.Session
 }
 
 func (p *peers) releaseParked(a *arrival) {

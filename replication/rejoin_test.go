@@ -79,6 +79,31 @@ func TestRejoin_newRegistrationRepeatsLostAcks(t *testing.T) {
 	})
 }
 
+// A node with a full disk drops chunks once other streams have used up its memory for them.
+func TestRejoin_droppedChunksAreSentAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newShortDisks(t)
+		leader, follower := s.lead(1, "n1", "n2", "n3"), s.nodes["n3"]
+		s.agree(leader, "n3")
+		s.leave("n3", 1<<20-1)
+		follower.node.parked.Add(parkedBytesMax)
+		p := leader.declare("")
+		for i := range uint64(5) {
+			leader.publish(p, numbered(10*i+1, 10, 1000)...)
+		}
+		synctest.Wait()
+		if n := len(follower.replica.peers.parked); n > 1 {
+			t.Errorf("%d frames are parked beyond the limit", n)
+		}
+
+		s.leave("n3", 4<<20)
+		s.agree(leader, "n3")
+		if n := follower.node.parked.Load() - parkedBytesMax; n != 0 {
+			t.Errorf("%d bytes are still parked", n)
+		}
+	})
+}
+
 func (c *cluster) awaitPromotion() {
 	c.t.Helper()
 	until(c.t, "the leader proposes a promotion", func() bool {
