@@ -203,7 +203,7 @@ func trackingText(s *admin.Stream, wide bool) string {
 	if !wide && s.StoredOffsetsEvicted == 0 && s.SequencesEvicted == 0 && c.Failures == 0 {
 		pending := ""
 		if s.StoredOffsetsPending > 0 {
-			pending = fmt.Sprintf(", %d not written yet", s.StoredOffsetsPending)
+			pending = fmt.Sprintf(" on disk, %d not written yet", s.StoredOffsetsPending)
 		}
 		return "Tracking     " + output.Plural(s.StoredOffsets, "stored offset") + pending + "   " + output.Plural(s.Sequences, "named publisher")
 	}
