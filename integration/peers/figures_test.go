@@ -71,7 +71,7 @@ func (all figures) String() string {
 // A goal judges Millrace's value of a figure, perhaps against a peer's.
 type goal struct {
 	text func(figure) string
-	met  func(ours, theirs float64) bool
+	met  func(ours, theirs, ratio float64) bool
 }
 
 var noGoal goal
@@ -79,34 +79,34 @@ var noGoal goal
 func atMost(bound float64) goal {
 	return goal{
 		func(f figure) string { return "≤ " + f.format(bound) },
-		func(ours, _ float64) bool { return ours <= bound },
+		func(ours, _, _ float64) bool { return ours <= bound },
 	}
 }
 
 func exactly(value float64) goal {
 	return goal{
 		func(f figure) string { return f.format(value) },
-		func(ours, _ float64) bool { return ours == value },
+		func(ours, _, _ float64) bool { return ours == value },
 	}
 }
 
 func ratioAtLeast(bound float64) goal {
 	return goal{
 		func(figure) string { return "ratio ≥ " + number(bound) },
-		func(ours, theirs float64) bool { return ours >= bound*theirs },
+		func(_, _, ratio float64) bool { return ratio >= bound },
 	}
 }
 
 func ratioAtMost(bound float64) goal {
 	return goal{
 		func(figure) string { return "ratio ≤ " + number(bound) },
-		func(ours, theirs float64) bool { return ours <= bound*theirs },
+		func(_, _, ratio float64) bool { return ratio <= bound },
 	}
 }
 
 func excessAtMost(bound float64) goal {
 	return goal{
 		func(f figure) string { return "≤ peer + " + f.format(bound) },
-		func(ours, theirs float64) bool { return ours <= theirs+bound },
+		func(ours, theirs, _ float64) bool { return ours <= theirs+bound },
 	}
 }

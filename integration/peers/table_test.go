@@ -44,6 +44,25 @@ func (r *result) median(s *subject, f figure) (median float64, ok bool) {
 	return speed.Median(values), true
 }
 
+// ratio compares Millrace with the line's peer. For a release it returns the median of the ratios
+// of single rounds, because a machine's speed drifts by more than two versions differ.
+func (r *result) ratio(l line) float64 {
+	if l.peer != released1 && l.peer != released3 {
+		ours, _ := r.median(r.subject, l.figure)
+		theirs, _ := r.median(l.peer, l.figure)
+		return ours / theirs
+	}
+	var ratios []float64
+	ours, theirs := r.rounds[r.subject], r.rounds[l.peer]
+	for i := range min(len(ours), len(theirs)) {
+		ratios = append(ratios, ours[i][l.figure]/theirs[i][l.figure])
+	}
+	if len(ratios) == 0 {
+		return 0
+	}
+	return speed.Median(ratios)
+}
+
 const (
 	met    = "met"
 	missed = "**missed**"
@@ -62,7 +81,7 @@ func (r *result) verdict(l line) string {
 		return failed
 	case l.goal.met == nil:
 		return ""
-	case l.goal.met(ours, theirs):
+	case l.goal.met(ours, theirs, r.ratio(l)):
 		return met
 	}
 	return missed
@@ -78,9 +97,7 @@ func (r *result) requireGoals(t *testing.T) {
 		if l.goal.met == nil {
 			continue
 		}
-		ours, _ := r.median(r.subject, l.figure)
-		theirs, _ := r.median(l.peer, l.figure)
-		t.Logf("FIGURE %s, %s: %s × %s; goal: %s", r.work, l.figure.name, number(ours/theirs), l.peer.name, l.goal.text(l.figure))
+		t.Logf("FIGURE %s, %s: %s × %s; goal: %s", r.work, l.figure.name, number(r.ratio(l)), l.peer.name, l.goal.text(l.figure))
 		if r.verdict(l) != met {
 			t.Errorf("%s misses its goal", r.id)
 		}
@@ -99,7 +116,7 @@ func (r *result) markdown() (text string) {
 		if theirs, ok := r.median(l.peer, l.figure); ok {
 			peer = l.peer.name + ": " + l.figure.format(theirs)
 			if haveOurs && theirs > 0 {
-				ratio = number(ours / theirs)
+				ratio = number(r.ratio(l))
 				if l.peer.isOtherBroker() && l.figure.better(theirs, ours) {
 					ratio = "**" + ratio + "**"
 				}
@@ -155,5 +172,19 @@ func TestTable_judgesMedians(t *testing.T) {
 		"|  |  | p50 | 3 ms | RabbitMQ: 2 ms | **1.5** |  |  |\n"
 	if got := r.markdown(); got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
+	}
+}
+
+func TestTable_comparesReleasesRoundByRound(t *testing.T) {
+	l := line{rate, released1, ratioAtLeast(0.95)}
+	// The machine halves its speed between the two brokers' second rounds.
+	for want, rounds := range map[string]map[*subject][]figures{
+		met:    {millrace1: {{rate: 100}, {rate: 50}, {rate: 50}}, released1: {{rate: 100}, {rate: 100}, {rate: 50}}},
+		missed: {millrace1: {{rate: 90}, {rate: 90}, {rate: 45}}, released1: {{rate: 100}, {rate: 50}, {rate: 50}}},
+	} {
+		r := &result{row: row{subject: millrace1}, rounds: rounds}
+		if got := r.verdict(l); got != want {
+			t.Errorf("the verdict at ratio %v is %s, want %s", r.ratio(l), got, want)
+		}
 	}
 }
