@@ -86,7 +86,7 @@ func TestMirrorSpeed_history(t *testing.T) {
 	peer, firstPeak := startSource(t), 0
 	must(harness.Binary()) // the compiler would be slow with the setting below
 	// A mirror makes so little garbage that 10 GB can pass without a collection. The peak would then
-	// grow with the size, up to twice the live heap, although the node holds no more.
+	// include that garbage, and grow with the size although the live heap does not.
 	t.Setenv("GOGC", "10")
 	for size := range strings.SplitSeq(os.Getenv("MIRROR_MB"), ",") {
 		t.Run(size, func(t *testing.T) {

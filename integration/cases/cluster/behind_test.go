@@ -26,7 +26,7 @@ func TestSafety_consumersLeaveAStuckFollower(t *testing.T) {
 	leader, follower := cluster.Others(third)[0], cluster.Others(third)[1]
 	for _, s := range c.Streams {
 		c.Move(s, leader)
-		// A move writes a chunk. If the cut took its ack, the follower would be behind in an idle stream too.
+		// A move writes a chunk. Its ack must arrive before the link is cut, or the idle stream would lag too.
 		rig.Eventually(c.T, "the leader has the acks of both followers", func() bool {
 			followers := c.Figures(leader, s).Followers
 			return len(followers) == 2 && !slices.ContainsFunc(followers, func(f admin.Follower) bool { return !f.Linked || f.Behind > 0 })
