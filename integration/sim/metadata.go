@@ -216,6 +216,7 @@ func (n *node) carryWishes(life int) {
 		for i, x := range asked {
 			switch o := result.Outcomes[i]; {
 			case errors.Is(o.Err(), catalog.ErrStaleVersion):
+				n.retryAt = n.w.now + wishPause
 				again(x)
 			case o.Refusal == nil:
 				n.w.reach(markRegistered)
