@@ -190,7 +190,7 @@ func (w *World) drawFaults() {
 		o.rotEvery = w.between(500*millisecond, 3*second)
 	}
 	if w.chance(150) {
-		o.journalEvery = w.between(2*second, 8*second)
+		o.journalEvery = w.between(300*millisecond, second) // most attempts find that the node cannot be spared
 	}
 	if w.chance(300) {
 		o.clockEvery = w.between(200*millisecond, 2*second)
