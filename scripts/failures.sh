@@ -21,6 +21,7 @@ summary=$(awk -v most=8 '
   /^(panic: |fatal error: |WARNING: DATA RACE)/ { crash = 24 }
   crash > 0 { crash--; print; next }
   /^[^ ]+\.go:[0-9]+:[0-9]+: / { print; next }
+  /^ +FAIL: [^ ]+\.txtar:/ { said[test, ++count[test]] = substr($0, 1, 400); next }
   /^ +[^ ]+\.go:[0-9]+: / {
     more = 0
     if (/\.go:[0-9]+: (FIGURE |log of |[-0-9]+T[:.0-9]+[^ ]* \[[A-Z]+\])/) next
