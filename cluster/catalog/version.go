@@ -17,9 +17,10 @@ const (
 	Release01 = 2
 	Release02 = 3
 	Release03 = 4
+	Release04 = 5
 
 	// Version is the newest version that this program knows.
-	Version = Release03
+	Version = Release04
 )
 
 // releases tells which release first knew a version. The list only grows: every
@@ -31,6 +32,7 @@ var releases = []struct {
 	{Release01, "0.1.0"},
 	{Release02, "0.2.0"},
 	{Release03, "0.3.0"},
+	{Release04, "0.4.0"},
 }
 
 // KnownBy returns the newest version that a release knows, as far as this program can

@@ -26,9 +26,11 @@ var (
 	Format2 = Format{2, [3]uint8{0, 2, 0}}
 	// Format3 may hold metadata and chunks that release 0.2 can't read.
 	Format3 = Format{3, [3]uint8{0, 3, 0}}
+	// Format4 may hold metadata that release 0.3 can't read.
+	Format4 = Format{4, [3]uint8{0, 4, 0}}
 
 	// Newest is the last format that this program reads.
-	Newest = Format3
+	Newest = Format4
 )
 
 func (f Format) check() error {
