@@ -563,7 +563,7 @@ paths:
       x-tag: policymaker
       responses:
         '200':
-          description: The units before the run. Those with goes set are deleted now.
+          description: The units before the run. Those with goes set are deleted now, or as soon as held_by ends.
           content: {application/json: {schema: {$ref: '#/components/schemas/Retention'}}}
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/streams/{vhost}/{stream}/trim:
@@ -1361,6 +1361,7 @@ components:
             messages: {type: integer}
             user_bytes: {type: integer}
             disk_bytes: {type: integer}
+        goes_later: *going
         units:
           type: array
           description: as they are, or were before a run; the oldest first
@@ -1376,8 +1377,8 @@ components:
               disk_bytes: {type: integer}
               first_time: {type: string, format: date-time, description: of messages}
               last_time: {type: string, format: date-time}
-              verdict: {type: string, enum: [stays, newest, size, age, trim], description: 'newest: over a limit, but stays as long as no newer unit begins; size, age, trim: it is to go'}
-              goes: {type: boolean}
+              verdict: {type: string, enum: [stays, newest, size, age, trim], description: 'newest: over the size limit, but stays as long as no newer unit begins; size, age, trim: it is to go'}
+              goes: {type: boolean, description: 'it goes now, or as soon as held_by ends. Other units beyond a limit count in goes_later: they wait for a newer unit, or for the end of a restore''s grace'}
               held_by: {type: string, description: what delays the deletion}
     TrimRequest:
       type: object
@@ -1496,7 +1497,8 @@ components:
               after: *streamLimits
               shortened: {type: boolean}
               goes: *going
-              unknown: {type: string, description: 'why goes is missing; only a dry run asks for it, and only for shortened streams'}
+              goes_later: *going
+              unknown: {type: string, description: 'why goes is missing or may be too low; only a dry run asks for it, and only for shortened streams'}
     Stream:
       type: object
       properties:

@@ -93,8 +93,10 @@ type StreamEffect struct {
 	After     StreamLimits `json:"after"`
 	Shortened bool         `json:"shortened"`
 	// Goes is what the new limits of a shortened stream delete at once. Only a dry run asks for it.
-	Goes    Going  `json:"goes"`
-	Unknown string `json:"unknown,omitempty"` // why Goes is missing
+	Goes Going `json:"goes"`
+	// GoesLater is as in Retention.
+	GoesLater Going  `json:"goes_later,omitzero"`
+	Unknown   string `json:"unknown,omitempty"` // why Goes is missing, or may be too low
 }
 
 // StreamLimits are the retention limits of a stream. 0 is no limit.
@@ -219,6 +221,22 @@ type previewQuery struct {
 	StreamLimits
 }
 
+// A previewAnswer has the figures of Retention. Releases up to 0.3 send no Later.
+type previewAnswer struct {
+	Going
+	Later *Going `json:"later"`
+}
+
+func (p *previewAnswer) fill(e *StreamEffect) {
+	e.Goes = p.Going
+	e.Unknown = ""
+	if p.Later != nil {
+		e.GoesLater = *p.Later
+	} else if e.After.MaxAgeMS > 0 {
+		e.Unknown = "its leader runs an older release, which does not count the newest messages"
+	}
+}
+
 // preview asks the leaders what goes. The keys of streams are indexes of effects.
 func (a *Policies) preview(r *Request, streams map[int]*catalog.Stream, effects []StreamEffect) {
 	led := map[string][]int{}
@@ -228,7 +246,7 @@ func (a *Policies) preview(r *Request, streams map[int]*catalog.Stream, effects 
 		}
 	}
 	inParallel(slices.Collect(maps.Keys(led)), func(node string) (any, error) {
-		var answers []*Going
+		var answers []*previewAnswer
 		err := a.peers.checkUp(node)
 		for part := range slices.Chunk(led[node], previewsAtOnce) {
 			var queries []previewQuery
@@ -242,7 +260,7 @@ func (a *Policies) preview(r *Request, streams map[int]*catalog.Stream, effects 
 				if err != nil {
 					effects[i].Unknown = err.Error()
 				} else if at < len(answers) && answers[at] != nil {
-					effects[i].Goes, effects[i].Unknown = *answers[at], ""
+					answers[at].fill(&effects[i])
 				}
 			}
 		}
@@ -250,28 +268,30 @@ func (a *Policies) preview(r *Request, streams map[int]*catalog.Stream, effects 
 	})
 }
 
-func (a *Policies) askLeader(r *Request, node string, queries []previewQuery) ([]*Going, error) {
+func (a *Policies) askLeader(r *Request, node string, queries []previewQuery) ([]*previewAnswer, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), readTimeout)
 	defer cancel()
 	body, _ := json.Marshal(queries) // numbers always encode
-	return Ask[[]*Going](ctx, a.peers, node, &PeerRequest{Method: http.MethodPost, Target: previewPath, User: r.User, Body: body})
+	return Ask[[]*previewAnswer](ctx, a.peers, node, &PeerRequest{Method: http.MethodPost, Target: previewPath, User: r.User, Body: body})
 }
 
-// servePreview answers each query, with null if this node has no running replica.
+// servePreview answers each query, with null if this node does not lead the stream. A follower
+// may lack messages.
 func (a *Policies) servePreview(r *Request) (any, error) {
 	var queries []previewQuery
 	if err := r.ReadLenientJSON(&queries, previewBytesMax); err != nil {
 		return nil, err
 	}
-	answers := make([]*Going, len(queries))
+	answers := make([]*previewAnswer, len(queries))
 	for i, q := range queries {
 		replica, err := a.local.find(q.Stream)
 		if err != nil {
 			continue
 		}
 		query := replication.RetentionQuery{Bytes: &q.MaxBytes, Age: new(time.Duration(q.MaxAgeMS) * time.Millisecond)}
-		if report, err := await(r.Context(), func(done func(*replication.RetentionReport, error)) { replica.Retention(query, done) }); err == nil {
-			answers[i] = new(retentionOf(report).Goes)
+		if report, err := await(r.Context(), func(done func(*replication.RetentionReport, error)) { replica.Retention(query, done) }); err == nil && report.Leads {
+			figures := retentionOf(report)
+			answers[i] = &previewAnswer{figures.Goes, figures.GoesLater}
 		}
 	}
 	return answers, r.Context().Err()

@@ -33,8 +33,11 @@ type Retention struct {
 	ClockDoubted bool      `json:"clock_doubted"`
 	NextCheck    time.Time `json:"next_check"` // of the periodic check
 	Goes         Going     `json:"goes"`
-	Unknown      string    `json:"unknown,omitempty"` // why the leader's figures are missing
-	Units        []Unit    `json:"units"`             // oldest first, before the deletions of a run
+	// GoesLater is beyond the limits too, but waits for a newer unit or for the end of a restore's
+	// grace. Only a leader of release 0.3 or earlier leaves it out, and its Goes may be too low.
+	GoesLater *Going `json:"goes_later,omitempty"`
+	Unknown   string `json:"unknown,omitempty"` // why the leader's figures are missing
+	Units     []Unit `json:"units"`             // oldest first, before the deletions of a run
 }
 
 // Going sums up the units that retention deletes.
@@ -64,7 +67,7 @@ type Unit struct {
 	FirstTime   *time.Time `json:"first_time,omitempty"` // of messages
 	LastTime    *time.Time `json:"last_time,omitempty"`
 	// Verdict is "stays", "trim", or the exceeded limit: "size" or "age". It is "newest" for
-	// a unit that exceeds a limit but stays until a newer unit begins.
+	// a unit that exceeds the size limit but stays until a newer unit has a message.
 	Verdict string `json:"verdict"`
 	Goes    bool   `json:"goes"`
 	HeldBy  string `json:"held_by,omitempty"` // what delays the deletion
@@ -117,6 +120,12 @@ func (a retentionAPI) set(r *Request, stream *catalog.Stream, limits map[string]
 	if len(limits) == 0 {
 		return nil, fmt.Errorf("%w: name a limit, such as max-length-bytes or max-age", catalog.ErrBadArgument)
 	}
+	// Ask before the change, because the deleted units are gone right after it.
+	values := url.Values{}
+	for key, value := range limits {
+		values.Set(key, value)
+	}
+	out, unknown := a.askLeader(r, stream, "?"+values.Encode())
 	if err := a.cluster.SetRetention(r.Context(), stream.VHost, stream.Name, change); err != nil {
 		return nil, err
 	}
@@ -124,18 +133,12 @@ func (a retentionAPI) set(r *Request, stream *catalog.Stream, limits map[string]
 	if stream, err = findStream(a.cluster.View(), stream.VHost, stream.Name); err != nil {
 		return nil, err
 	}
-	// The leader may not have applied the change yet, so ask it for a dry run.
-	values := url.Values{}
-	for key, value := range limits {
-		values.Set(key, value)
+	if unknown == nil {
+		unknown = a.awaitLimits(r, stream.Incarnation)
 	}
-	out, err := a.askLeader(r, stream, "?"+values.Encode())
-	if err == nil {
-		err = a.awaitLimits(r, stream.Incarnation)
-	}
-	if err != nil { // the change has succeeded all the same
+	if unknown != nil { // the change has succeeded all the same
 		query := dryRun(stream)
-		out = Retention{MaxBytes: *query.Bytes, MaxAgeMS: query.Age.Milliseconds(), Units: []Unit{}, Unknown: err.Error()}
+		out = Retention{MaxBytes: *query.Bytes, MaxAgeMS: query.Age.Milliseconds(), Units: []Unit{}, Unknown: unknown.Error()}
 		out.Sources = stream.Retention().Sources()
 	}
 	return out, nil
@@ -197,7 +200,7 @@ func (a retentionAPI) report(r *Request, stream *catalog.Stream, query replicati
 func retentionOf(r *replication.RetentionReport) Retention {
 	out := Retention{
 		MaxBytes: r.Bytes, MaxAgeMS: r.Age.Milliseconds(), Leads: r.Leads, FirstOffset: uint64(r.First),
-		Now: r.Now.UTC(), ClockDoubted: r.Doubted, NextCheck: r.Next.UTC(), Units: []Unit{},
+		Now: r.Now.UTC(), ClockDoubted: r.Doubted, NextCheck: r.Next.UTC(), GoesLater: &Going{}, Units: []Unit{},
 	}
 	for _, u := range r.Units {
 		unit := Unit{
@@ -210,6 +213,8 @@ func retentionOf(r *replication.RetentionReport) Retention {
 		}
 		if unit.Goes {
 			out.Goes.add(&u)
+		} else if u.GoesLater() {
+			out.GoesLater.add(&u)
 		}
 		out.Units = append(out.Units, unit)
 	}

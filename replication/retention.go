@@ -119,10 +119,16 @@ func (r *retainer) moveStart() {
 
 func (r *retainer) policy(s *Settings) retention.Policy {
 	age := s.RetainAge.Milliseconds()
-	if s.Restored != 0 && int64(r.core.node.time.Time(r.core.now)-s.Restored) <= age {
-		age = 0 // the messages of an old backup would expire as soon as they are back
+	if r.justRestored(s) {
+		age = 0
 	}
 	return retention.Policy{BytesMax: s.RetainBytes, AgeMax: age, Aged: r.sightings.Older(int64(r.core.steady), age), Trim: s.Trim}
+}
+
+// justRestored reports whether max-age is suspended. The messages of an old backup would
+// otherwise expire as soon as they are back.
+func (r *retainer) justRestored(s *Settings) bool {
+	return s.Restored != 0 && int64(r.core.node.time.Time(r.core.now)-s.Restored) <= s.RetainAge.Milliseconds()
 }
 
 // logInFuture reports whether the log's newest timestamp is ahead of the cluster time.
@@ -167,67 +173,4 @@ func (r *retainer) grace() int64 {
 		return int64(r.core.stamp) // reaches back to 1970, so no offset expires
 	}
 	return grace + int64(r.core.stamp-now)
-}
-
-// RetentionQuery asks which messages retention would delete.
-type RetentionQuery struct {
-	// Bytes and Age, if set, replace the stream's limits in the report. Zero means no limit.
-	Bytes *int64
-	Age   *time.Duration
-	// Run also applies retention now, always with the stream's own limits.
-	Run bool
-}
-
-// RetentionReport answers a RetentionQuery.
-type RetentionReport struct {
-	Leads bool // this replica is the leader, so it decides on retention
-	Bytes int64
-	Age   time.Duration
-	Units []retention.Unit // the units before the run
-	First chunk.Offset     // the log's first offset after the run
-	Now   time.Time        // the cluster time
-	// Doubted means that this machine's clock disagrees with Now, or that the time is
-	// still unknown and nothing expires by age.
-	Doubted bool
-	Next    time.Time // when retention runs next at the latest
-}
-
-// retentionQuery is a query that waits for the end of the turn.
-type retentionQuery struct {
-	query  RetentionQuery
-	answer func(*RetentionReport, error)
-	report *RetentionReport
-}
-
-// Retention answers a query from a turn.
-//
-// Errors: ErrNotLeader for a Run, ErrUnavailable, ErrClosed.
-func (r *Replica) Retention(q RetentionQuery, answer func(*RetentionReport, error)) {
-	r.inbox.call(func(err error) {
-		if err != nil {
-			answer(nil, err)
-			return
-		}
-		r.retention.queries = append(r.retention.queries, retentionQuery{query: q, answer: answer})
-		if q.Run && r.core.epoch != 0 {
-			r.retention.request()
-		}
-	})
-}
-
-// describe reports on the log as it is before this turn deletes anything.
-func (r *retainer) describe(q RetentionQuery) *RetentionReport {
-	c, s := r.core, r.core.stream.Settings
-	if q.Bytes != nil {
-		s.RetainBytes = *q.Bytes
-	}
-	if q.Age != nil {
-		s.RetainAge = *q.Age
-	}
-	judged, known := c.node.time.TimeForAge(s.RetainAge, c.now)
-	now := time.UnixMilli(int64(c.node.time.Time(c.now)))
-	return &RetentionReport{
-		Leads: c.epoch != 0, Bytes: s.RetainBytes, Age: s.RetainAge, Units: c.run.log.Retention.Units(r.policy(&s), judged),
-		Now: now, Doubted: !known || c.now.Sub(now).Abs() > 2*retention.ClockSlack*time.Millisecond, Next: c.node.nextSweep(),
-	}
 }

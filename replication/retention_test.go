@@ -233,10 +233,10 @@ func TestRetention_reports(t *testing.T) {
 		report := f.ask(RetentionQuery{Bytes: &bytes})
 		units, goes := report.Units, 0
 		for _, u := range units {
-			if u.Goes() {
-				goes++
-			} else if u.Hold != 0 {
+			if u.Hold != 0 {
 				return false
+			} else if u.Goes() {
+				goes++
 			}
 		}
 		return report.Leads && goes > 0 && goes < len(units) && report.First == 0

@@ -144,6 +144,7 @@ func (q *policyFlags) change(cmd *cobra.Command, args []string, verb, done strin
 func lossText(streams []admin.StreamEffect) string {
 	var shortened, unknown int
 	var goes admin.Going
+	var later uint64
 	for _, s := range streams {
 		if s.Shortened {
 			shortened++
@@ -151,14 +152,19 @@ func lossText(streams []admin.StreamEffect) string {
 		if s.Unknown != "" {
 			unknown++
 		}
-		goes.Messages, goes.UserBytes = goes.Messages+s.Goes.Messages, goes.UserBytes+s.Goes.UserBytes
+		goes.Messages += s.Goes.Messages
+		goes.UserBytes += s.Goes.UserBytes
+		later += s.GoesLater.Messages
 	}
 	if shortened == 0 {
 		return ""
 	}
 	text := fmt.Sprintf("lower limits for %s delete %s (%s) at once", output.Plural(shortened, "stream"), output.Plural(goes.Messages, "message"), output.Size(goes.UserBytes))
+	if later > 0 {
+		text += ", and " + output.Count(later) + " more later"
+	}
 	if unknown > 0 {
-		text += ", and an unknown number in " + output.Plural(unknown, "stream") + " whose leader does not answer"
+		text += ", and an unknown number in " + output.Plural(unknown, "stream") + " whose leader can't tell"
 	}
 	return text
 }

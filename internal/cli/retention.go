@@ -1,9 +1,12 @@
 package cli
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/url"
+	"slices"
 	"sort"
 	"strconv"
 	"strings"
@@ -23,7 +26,7 @@ import (
 func streamRetention(t *terminal.Terminal) *cobra.Command {
 	var q streamFlags
 	var set []string
-	var run, dry bool
+	var run, dry, yes bool
 	cmd := &cobra.Command{
 		Use: "retention NAME", Short: "show, change, try or run a stream's limits", Args: command.Arguments(1, 1),
 		Long: `Shows which messages a stream's limits delete next. Messages go in whole units, the oldest
@@ -36,6 +39,9 @@ whole unit is too old.
 
 A limit that you set here beats a policy, and an operator policy caps it. The value "default"
 gives the limit back to the policy, or else to the declared argument.
+
+If new limits delete messages, the command asks first on a terminal. Without a terminal it
+goes on, and prints what they delete.
 
 Nodes apply the limits when a segment ends, when you change them, every 10 s, and when the
 disk gets low.
@@ -56,6 +62,7 @@ are.`,
 	cmd.Flags().StringArrayVar(&set, "set", nil, "max-bytes=SIZE or max-age=AGE; none lifts it, default takes the setting back (repeatable)")
 	cmd.Flags().BoolVar(&run, "run", false, "apply the limits now")
 	cmd.Flags().BoolVar(&dry, "dry-run", false, "only show what would be deleted; with --set, under the new limits")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		limits, err := parseLimits(set)
 		switch {
@@ -67,6 +74,11 @@ are.`,
 			return terminal.Usage("--set needs no --run").Because("limits apply as soon as they are set").Suggest("--set … --dry-run   to see first what would go")
 		}
 		path := remote.StreamPath(q.vhost, args[0]) + "/retention"
+		if len(set) > 0 && !dry && !yes && t.InTTY {
+			if err := confirmLimits(cmd.Context(), &q, args[0], limits); err != nil {
+				return err
+			}
+		}
 		var r admin.Retention
 		switch {
 		case run:
@@ -82,6 +94,25 @@ are.`,
 		return showRetention(t.Out, q.format, &r, retentionMode{run: run, set: len(set) > 0 && !dry, dry: dry})
 	}
 	return cmd
+}
+
+// confirmLimits asks the user unless a dry run shows that the limits delete nothing.
+func confirmLimits(ctx context.Context, q *streamFlags, name string, limits map[string]string) error {
+	var r admin.Retention
+	err := q.Call(ctx, "GET", remote.StreamPath(q.vhost, name)+"/retention"+limitQuery(limits), nil, &r)
+	var refusal *terminal.Problem
+	var effect string
+	switch {
+	case errors.As(err, &refusal) && refusal.Code == terminal.Unreachable: // the change itself needs no leader
+		effect = "its leader can't tell what they delete"
+	case err != nil:
+		return err
+	case r.Goes.Messages == 0 && reservation(&r) == "":
+		return nil
+	default:
+		effect = outcome(&r, retentionMode{dry: true})
+	}
+	return terminal.Confirm(q.Terminal, terminal.Sprintf("New limits for %s: ", name)+effect+". "+command.Final, name)
 }
 
 // parseLimits converts the values of --set to the API's stream arguments.
@@ -234,6 +265,8 @@ func momentOf(t *time.Time) output.Cell {
 func fate(u *admin.Unit, mode retentionMode) string {
 	why := map[string]string{"size": "over max-bytes", "age": "over max-age", "trim": "trimmed"}[u.Verdict]
 	switch {
+	case u.HeldBy != "" && u.Goes:
+		return "goes soon: " + why + "; " + u.HeldBy
 	case u.Goes && mode.run:
 		return "gone: " + why
 	case u.Goes && mode.dry:
@@ -252,19 +285,46 @@ func goingText(g admin.Going) string {
 	return fmt.Sprintf("%s in %s, %s of user data, %s of disk", output.Plural(g.Messages, "message"), output.Plural(g.Units, "unit"), output.Size(g.UserBytes), output.Size(g.DiskBytes))
 }
 
+// outcome sums up what the limits delete.
 func outcome(r *admin.Retention, mode retentionMode) string {
-	what := goingText(r.Goes)
+	text := "goes: " + goingText(r.Goes)
 	switch {
-	case mode.run && r.Goes.Units == 0:
-		return fmt.Sprintf("nothing was deleted; the first offset is %s", output.Count(r.FirstOffset))
 	case mode.run:
-		return fmt.Sprintf("gone: %s; the first offset is %s", what, output.Count(r.FirstOffset))
+		return runOutcome(r)
 	case r.Goes.Units == 0:
-		return "nothing to delete now"
+		text = "nothing to delete now"
 	case mode.dry:
-		return "would go: " + what
+		text = "would go: " + goingText(r.Goes)
 	}
-	return "goes: " + what
+	if more := reservation(r); more != "" {
+		text += "; " + more
+	}
+	return text
+}
+
+// reservation says what the limits may delete beyond r.Goes. It is "" if there is nothing.
+func reservation(r *admin.Retention) string {
+	beyond := func(u admin.Unit) bool { return !u.Goes && u.Verdict != "stays" }
+	switch {
+	case !r.Leads:
+		return "more may go, because this replica does not lead"
+	case r.GoesLater == nil && slices.ContainsFunc(r.Units, beyond):
+		return "more may go, because the leader's older release does not count the newest messages"
+	case r.GoesLater != nil && r.GoesLater.Messages > 0:
+		return "goes later: " + goingText(*r.GoesLater)
+	}
+	return ""
+}
+
+func runOutcome(r *admin.Retention) string {
+	first := output.Count(r.FirstOffset)
+	switch {
+	case r.Goes.Units == 0:
+		return "nothing was deleted; the first offset is " + first
+	case slices.ContainsFunc(r.Units, func(u admin.Unit) bool { return u.Goes && u.HeldBy != "" }):
+		return fmt.Sprintf("gone, or going soon: %s; the first offset is %s", goingText(r.Goes), first)
+	}
+	return fmt.Sprintf("gone: %s; the first offset is %s", goingText(r.Goes), first)
 }
 
 func streamTrim(t *terminal.Terminal) *cobra.Command {

@@ -18,6 +18,11 @@ type Policy struct {
 	Trim Trim
 }
 
+// TooOld tells whether a timestamp is beyond the age limit.
+func (p *Policy) TooOld(at, now chunk.Timestamp) bool {
+	return p.AgeMax > 0 && int64(now-at) > p.AgeMax
+}
+
 // RetainInput holds a log's segments, with the active one last, and how far the log is
 // committed and durable.
 type RetainInput struct {
@@ -116,7 +121,7 @@ func expired(in *RetainInput, starts []int, unit int) bool {
 	}
 	for i := unitEnd(in.Segments, starts, unit) - 1; i >= starts[unit]; i-- {
 		if s := &in.Segments[i]; s.UserChunks > 0 {
-			return s.LastLSN <= in.Policy.Aged || int64(in.Now-s.LastTimestamp) > in.Policy.AgeMax
+			return s.LastLSN <= in.Policy.Aged || in.Policy.TooOld(s.LastTimestamp, in.Now)
 		}
 	}
 	return false

@@ -1,6 +1,12 @@
 package retention
 
-import "github.com/millrace/millrace/segstore/chunk"
+import (
+	"slices"
+
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/plan"
+)
 
 // Verdict is what retention makes of a unit.
 type Verdict uint8
@@ -9,8 +15,8 @@ type Verdict uint8
 const (
 	// Stays: it is within the policy.
 	Stays Verdict = iota
-	// Newest means that the unit exceeds a limit but stays until a newer unit begins. An age
-	// limit begins one by itself; a size limit needs the next message.
+	// Newest means that the unit exceeds the size limit, but stays until a newer unit has a
+	// message.
 	Newest
 	// TooMuch and TooOld mean that this unit or a newer one exceeds the limit. Units go
 	// oldest first.
@@ -24,7 +30,7 @@ func (v Verdict) String() string {
 	return [...]string{"stays", "newest", "size", "age", "trim"}[v]
 }
 
-// Hold is the reason why a unit stays although the policy would remove it (E3).
+// Hold is the reason why a unit is still there although the policy removes it.
 type Hold uint8
 
 // The holds.
@@ -38,12 +44,19 @@ const (
 	// loss could still take it.
 	HoldSnapshotUncommitted
 	HoldSnapshotUnsynced
+	// HoldOpen: it is the newest unit, and the next check ends it.
+	HoldOpen
+	// HoldClocks: the time is not known.
+	HoldClocks
+	// HoldRestored: restored messages stay for the age limit, counted from the restore.
+	HoldRestored
 )
 
 func (h Hold) String() string {
 	return [...]string{
 		"", "its messages are not committed yet", "no complete snapshot of tracking lies behind it",
 		"the snapshot of tracking behind it is not committed yet", "the snapshot of tracking behind it is not synced yet",
+		"the next check must end this unit first", "the clocks are not trusted yet", "restored messages stay for max-age after the restore",
 	}[h]
 }
 
@@ -60,17 +73,60 @@ type Unit struct {
 	Hold                    Hold // of a unit that should go and does not
 }
 
-// Goes tells whether retention takes the unit now.
-func (u *Unit) Goes() bool {
-	return (u.Verdict == TooMuch || u.Verdict == TooOld || u.Verdict == Trimmed) && u.Hold == HoldNone
+// Goes tells whether retention takes the unit, now or as soon as its hold ends.
+func (u *Unit) Goes() bool { return u.Verdict != Stays && !u.GoesLater() }
+
+// GoesLater tells whether the unit is beyond a limit, but may stay for long.
+func (u *Unit) GoesLater() bool { return u.Verdict == Newest || u.Hold == HoldRestored }
+
+// Units says what retention does with a log, unit by unit from the oldest on. It takes the
+// leader's steps: first the roll by age, and then Retain.
+func Units(in *RetainInput) []Unit {
+	units := sumUp(in)
+	rolled := afterRoll(in, units)
+	starts := unitStarts(rolled.Segments)
+	keep, why := wanted(rolled, starts)
+	gone := Retain(in)
+	for i := range units {
+		switch u := &units[i]; {
+		case i >= keep:
+			if in.Policy.BytesMax > 0 && u.UserBytes > in.Policy.BytesMax {
+				u.Verdict = Newest
+			}
+		case u.From < gone:
+			u.Verdict = why
+		case keep == len(units):
+			u.Verdict = why
+			u.Hold = HoldOpen
+		default:
+			u.Verdict = why
+			u.Hold = holds(in, starts[keep])
+		}
+	}
+	return units
 }
 
-// Units explains what Retain does with the same input, unit by unit from the
-// oldest on.
-func Units(in *RetainInput) []Unit {
+// afterRoll returns the input as it is after the roll by age, if one is due. A unit with
+// timestamps in the future rolls by the steady clock, which only Policy.Aged shows here.
+func afterRoll(in *RetainInput, units []Unit) *RetainInput {
+	if len(units) == 0 {
+		return in
+	}
+	newest := &units[len(units)-1]
+	roll := plan.Roll(&plan.RollInput{
+		Appending: plan.AppendingNothing, UnitUsed: newest.Records > 0, UnitFirst: newest.FirstTimestamp, Now: in.Now, MaxAge: in.Policy.AgeMax,
+	})
+	if !roll.StartsUnit() && !expired(in, unitStarts(in.Segments), len(units)-1) {
+		return in
+	}
+	rolled := *in
+	rolled.Segments = append(slices.Clone(in.Segments), manifest.Summary{UnitStart: true, BaseOffset: newest.NextOffset, NextOffset: newest.NextOffset})
+	return &rolled
+}
+
+// sumUp returns the units of a log without verdicts.
+func sumUp(in *RetainInput) []Unit {
 	starts := unitStarts(in.Segments)
-	keep, why := wanted(in, starts)
-	goes := Retain(in)
 	units := make([]Unit, len(starts))
 	for i := range starts {
 		u := &units[i]
@@ -89,20 +145,6 @@ func Units(in *RetainInput) []Unit {
 				u.LastTimestamp = s.LastTimestamp
 			}
 		}
-		switch {
-		case i < keep:
-			u.Verdict = why
-			if u.From >= goes {
-				u.Hold = holds(in, starts[keep])
-			}
-		case overAlone(in, starts, i):
-			u.Verdict = Newest
-		}
 	}
 	return units
-}
-
-// overAlone tells whether a unit that stays is over a limit all by itself.
-func overAlone(in *RetainInput, starts []int, unit int) bool {
-	return in.Policy.BytesMax > 0 && userBytes(in.Segments, starts, unit) > in.Policy.BytesMax || expired(in, starts, unit)
 }

@@ -35,6 +35,10 @@ func TestUnits(t *testing.T) {
 			[]unit{{TooMuch, HoldUncommitted}, {TooMuch, HoldUncommitted}, {}, {}}},
 		{"no snapshot", RetainInput{Segments: bare, Policy: Policy{BytesMax: 100}, Commit: 100, Durable: 100},
 			[]unit{{TooMuch, HoldNoSnapshot}, {}}},
+		{"age takes the newest unit too", RetainInput{Segments: four, Policy: Policy{AgeMax: 1000}, Now: 5001, Commit: 100, Durable: 100},
+			[]unit{{TooOld, 0}, {TooOld, 0}, {TooOld, 0}, {TooOld, HoldOpen}}},
+		{"also with timestamps in the future", RetainInput{Segments: four, Policy: Policy{AgeMax: 1000, Aged: 100}, Commit: 100, Durable: 100},
+			[]unit{{TooOld, 0}, {TooOld, 0}, {TooOld, 0}, {TooOld, HoldOpen}}},
 		{"empty log", RetainInput{}, nil},
 	} {
 		got := Units(&c.in)
@@ -69,7 +73,7 @@ func TestUnits_agreeWithRetain(t *testing.T) {
 			if u.From != segments && !stays {
 				t.Fatalf("%v: a hole before segment %d", segs, u.From)
 			}
-			if !u.Goes() {
+			if !u.Goes() || u.Hold != HoldNone {
 				stays = true
 			} else if stays {
 				t.Fatalf("%v: a unit goes behind one that stays", segs)

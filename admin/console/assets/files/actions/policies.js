@@ -37,8 +37,10 @@ function change(verb, requestOf) {
       shortens.add(v);
       const names = cut.slice(0, namesMax).map((s) => s.name).join(", ") + (cut.length > namesMax ? ", …" : "");
       const lost = `${counted(sum(cut, (s) => s.goes.messages), "message")} (${bytes(sum(cut, (s) => s.goes.user_bytes))})`;
-      const unknown = cut.some((s) => s.unknown) ? " Some leaders don't answer, so it may be more." : "";
-      return { text: `Lower limits for ${counted(cut.length, "stream")} (${names}) delete ${lost} now.${unknown}`, confirm: request.name };
+      const later = sum(cut, (s) => s.goes_later?.messages ?? 0);
+      const more = later > 0 ? ` They delete ${counted(later, "more message")} later.` : "";
+      const unknown = cut.some((s) => s.unknown) ? " Some leaders can't tell, so it may be more." : "";
+      return { text: `Lower limits for ${counted(cut.length, "stream")} (${names}) delete ${lost} now.${more}${unknown}`, confirm: request.name };
     },
     async run(v) {
       const request = requestOf(v);

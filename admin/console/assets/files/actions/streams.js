@@ -60,9 +60,11 @@ export function changeLimits(at, current) {
     fields,
     command: (v) => command("stream retention", [at.stream], { set: changed(v).map((f) => `${f.key}=${v[f.key] || "none"}`), vhost: at.vhost }),
     async preview(v) {
-      const { goes } = await get(url("/api/v1/stream/retention", { ...at, ...argumentsOf(changed(v), v) }));
-      if (goes.messages === 0) return { text: "These limits delete nothing now." };
-      return { text: `These limits delete ${counted(goes.messages, "message")} (${bytes(goes.user_bytes)}) now.`, confirm: at.stream };
+      const { goes, goes_later: later, leads } = await get(url("/api/v1/stream/retention", { ...at, ...argumentsOf(changed(v), v) }));
+      const unsure = leads && later ? "" : " The leader can't tell exactly, so it may be more.";
+      const more = later?.messages ? ` They delete ${counted(later.messages, "more message")} later.` : unsure;
+      if (goes.messages === 0 && !more) return { text: "These limits delete nothing now." };
+      return { text: `These limits delete ${counted(goes.messages, "message")} (${bytes(goes.user_bytes)}) now.${more}`, confirm: at.stream };
     },
     run: (v) => changed(v).length > 0 && call("PUT", url("/api/v1/stream/retention", at), argumentsOf(changed(v), v)),
   };
@@ -140,7 +142,9 @@ export function undelete({ vhost, name, id, super_stream: parent }) {
     },
     async preview(v) {
       const streams = await send(v, true);
-      const text = `This brings back ${counted(streams.length, "stream")} (${bytes(sum(streams, (s) => s.disk_bytes))}) with the stored offsets.`;
+      const age = streams.find((s) => s.max_age_ms)?.max_age_ms;
+      const aged = age ? ` The age limit of ${period(age)} applies again at once, and deletes the messages that have become too old.` : "";
+      const text = `This brings back ${counted(streams.length, "stream")} (${bytes(sum(streams, (s) => s.disk_bytes))}) with the stored offsets.${aged}`;
       return v.limits.includes(shorten) ? { text: `${text} Retention may delete messages at once.`, confirm: name } : { text };
     },
     run: (v) => send(v, false),

@@ -1,0 +1,111 @@
+package replication
+
+import (
+	"time"
+
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/retention"
+)
+
+// RetentionQuery asks which messages retention would delete.
+type RetentionQuery struct {
+	// Bytes and Age, if set, replace the stream's limits in the report. Zero means no limit.
+	Bytes *int64
+	Age   *time.Duration
+	// Run also applies retention now, always with the stream's own limits.
+	Run bool
+}
+
+// RetentionReport answers a RetentionQuery.
+type RetentionReport struct {
+	Leads bool // this replica is the leader, so it decides on retention
+	Bytes int64
+	Age   time.Duration
+	Units []retention.Unit // the units before the run
+	First chunk.Offset     // the log's first offset after the run
+	Now   time.Time        // the cluster time
+	// Doubted means that this machine's clock disagrees with Now, or that the time is
+	// still unknown and nothing expires by age.
+	Doubted bool
+	Next    time.Time // when retention runs next at the latest
+}
+
+// retentionQuery is a query that waits for the end of the turn.
+type retentionQuery struct {
+	query  RetentionQuery
+	answer func(*RetentionReport, error)
+	report *RetentionReport
+}
+
+// Retention answers a query from a turn.
+//
+// Errors: ErrNotLeader for a Run, ErrUnavailable, ErrClosed.
+func (r *Replica) Retention(q RetentionQuery, answer func(*RetentionReport, error)) {
+	r.inbox.call(func(err error) {
+		if err != nil {
+			answer(nil, err)
+			return
+		}
+		r.retention.queries = append(r.retention.queries, retentionQuery{query: q, answer: answer})
+		if q.Run && r.core.epoch != 0 {
+			r.retention.request()
+		}
+	})
+}
+
+// describe reports on the log as it is before this turn deletes anything.
+func (r *retainer) describe(q RetentionQuery) *RetentionReport {
+	c, s := r.core, r.core.stream.Settings
+	if q.Bytes != nil {
+		s.RetainBytes = *q.Bytes
+	}
+	if q.Age != nil {
+		s.RetainAge = *q.Age
+	}
+	_, known := c.node.time.TimeForAge(s.RetainAge, c.now)
+	now := time.UnixMilli(int64(c.node.time.Time(c.now)))
+	return &RetentionReport{
+		Leads: c.epoch != 0, Bytes: s.RetainBytes, Age: s.RetainAge, Units: r.forecast(s),
+		Now: now, Doubted: !known || c.now.Sub(now).Abs() > 2*retention.ClockSlack*time.Millisecond, Next: c.node.nextSweep(),
+	}
+}
+
+// forecast returns what the settings delete. It includes the units that only wait for the
+// clocks, or for the end of a restore's grace.
+func (r *retainer) forecast(s Settings) []retention.Unit {
+	c, log := r.core, r.core.run.log
+	now, known := c.node.time.TimeForAge(s.RetainAge, c.now)
+	units := log.Retention.Units(r.policy(&s), now)
+	hold := retention.HoldUncommitted
+	if !known {
+		hold = retention.HoldClocks
+		now = max(c.node.time.Time(c.now), chunk.Timestamp(c.now.UnixMilli()))
+	}
+	if r.justRestored(&s) {
+		hold = retention.HoldRestored
+		s.Restored = 0
+	}
+	policy := r.policy(&s)
+	if r.onlyUncommittedAreYoung(policy, now) {
+		policy.Aged = log.Tail().LSN
+	}
+	for i, u := range log.Retention.Units(policy, now) {
+		if u.Goes() && !units[i].Goes() {
+			units[i].Verdict = u.Verdict
+			units[i].Hold = hold
+		}
+	}
+	return units
+}
+
+// onlyUncommittedAreYoung reports whether the newest committed message is too old, and others
+// follow it. Those keep its unit on this replica, but the next leader may lack them.
+func (r *retainer) onlyUncommittedAreYoung(policy retention.Policy, now chunk.Timestamp) bool {
+	log := r.core.run.log
+	_, next := r.core.run.protocol.Commit()
+	if policy.AgeMax == 0 || next <= log.First() || next >= log.Next() {
+		return false
+	}
+	at, _, ok, err := log.TimestampAt(next - 1)
+	return ok && err == nil && policy.TooOld(at, now)
+}
