@@ -76,6 +76,7 @@ step torture-long make torture SEED=13 TIME=40m
 step torture-single make torture SEED=14 TIME=2m NODES=1
 step torture-upgrade make torture SEED=15 OLD=de96cd3
 step torture-upgrade-0.2 make torture SEED=16 OLD=70a901c
+step torture-upgrade-0.3 make torture SEED=18 OLD=e69d44f7
 step torture-stall make torture SEED=17 FAULTS=hung-disk-all
 step full-load integration cases/limits '^TestFullLoad_' FULL_LOAD=10m
 step torture-broken make torture BROKEN=1

@@ -22,7 +22,8 @@ type Release struct {
 var (
 	Release01 = newRelease("0.1", "de96cd3")
 	Release02 = newRelease("0.2", "70a901c")
-	Releases  = []*Release{Release01, Release02}
+	Release03 = newRelease("0.3", "e69d44f7")
+	Releases  = []*Release{Release01, Release02, Release03}
 )
 
 func newRelease(name, commit string) *Release {

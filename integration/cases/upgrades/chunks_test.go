@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -97,7 +98,7 @@ func TestUpgrade_extendedChunksWaitForTheLastNode(t *testing.T) {
 	rig.WantCommand(t, leader, "stream create s --initial-offset 5", 4, "with the same arguments")
 
 	upgrade(last)
-	rig.Eventually(t, "the leader raises its format", func() bool { return formatOf(t, leader) == 3 })
+	rig.Eventually(t, "the leader raises its format", func() bool { return formatOf(t, leader) == journal.Newest.Version })
 	publishSubBatches(t, leader, 8)
 	wantChunks(t, last, "s", 2, 2, 2, 2, 8)
 	rig.WantCommand(t, leader, importHoles, 0, "imported 7 messages")

@@ -37,8 +37,13 @@ func wantNoCopying(c *rig.LoadedCluster, names ...string) {
 			c.T.Errorf("%s has %d replicas after the upgrade, and had 2", name, got)
 		}
 	}
-	advice := rig.GetJSON[admin.Cluster](c.T, n, "/api/v1/cluster").Advice
-	if !slices.ContainsFunc(advice, func(p admin.Problem) bool { return p.Kind == "few_replicas" && strings.Contains(p.Text, names[0]) }) {
+}
+
+// wantAdviceOnReplicas checks that status names a stream that kept its few replicas in an upgrade.
+func wantAdviceOnReplicas(c *rig.LoadedCluster, name string) {
+	c.T.Helper()
+	advice := rig.GetJSON[admin.Cluster](c.T, c.Cluster.Nodes[0], "/api/v1/cluster").Advice
+	if !slices.ContainsFunc(advice, func(p admin.Problem) bool { return p.Kind == "few_replicas" && strings.Contains(p.Text, name) }) {
 		c.T.Errorf("no advice names the streams that could have more replicas: %+v", advice)
 	}
 }

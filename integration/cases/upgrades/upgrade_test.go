@@ -53,7 +53,10 @@ func upgradeUnderLoad(t *testing.T, release *harness.Release) {
 	restart(first, "upgraded", first.TryUpgrade)
 	createShort(c.LoadedCluster, last, "meanwhile")
 	const policy = "policy set week ^(before|meanwhile)$ --max-age 7d --yes"
-	rig.WantCommand(t, first, policy, 4, "needs version 0.3.0 on all nodes")
+	before03 := catalog.KnownBy(release.Name+".0") < catalog.Release03
+	if before03 {
+		rig.WantCommand(t, first, policy, 4, "needs version 0.3.0 on all nodes")
+	}
 	rig.WantCommand(t, last, "stream retention before --set max-age=30d", 0, "")
 	if release == harness.Release01 {
 		harness.Run(t, "stream", "create", "early", "--addr", first.HTTP)
@@ -77,6 +80,9 @@ func upgradeUnderLoad(t *testing.T, release *harness.Release) {
 	rig.WantCommand(t, first, policy, 0, "new limits for 1 stream;")
 	rig.WantCommand(t, first, "stream describe before", 0, "max-age=30D (max-age set on the stream)")
 	wantNoCopying(c.LoadedCluster, "before", "meanwhile")
+	if before03 {
+		wantAdviceOnReplicas(c.LoadedCluster, "before")
+	}
 	refusesTheOldRelease(c.LoadedCluster, first, release)
 	c.Judge()
 }
