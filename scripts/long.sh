@@ -1,32 +1,31 @@
 #!/usr/bin/env bash
 # Runs the tests that take too long for every change, and prints their figures at the
-# end. A step that passed is noted in build/long/COMMIT and skipped, so an interrupted run
-# resumes. COMMIT is the last one that changes more than Markdown, and uncommitted changes add
-# their hash. With a step's name as its argument, the script runs that step only.
+# end. A step that passed is noted in build/long with its commit, and later runs skip it. With a
+# step's name as its argument, the script runs that step only.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-commit=$(git log -1 --format=%h --abbrev=12 -- . ':!*.md')
-git diff --quiet HEAD -- . ':!*.md' || commit+=-$(git diff HEAD -- . ':!*.md' | git hash-object --stdin | cut -c 1-8)
-notes=build/long/$commit
+notes=build/long
 mkdir -p "$notes"
 only=${1:-}
 names=
 
 step() { # name command…
-  local name=$1 begin=$SECONDS
+  local name=$1 begin=$SECONDS commit
   shift
   names+=" $name"
   if [ -n "$only" ]; then
     [ "$only" = "$name" ] || return 0
   elif [ -e "$notes/$name.passed" ]; then
-    echo "=== $name: passed before"
+    echo "=== $name: passed $(cat "$notes/$name.passed")"
     return
   fi
   echo "=== $name: $*"
+  commit=$(git describe --always --dirty --exclude '*')
   rm -f "$notes/$name.passed"
   "$@" 2>&1 | tee "$notes/$name.log"
-  touch "$notes/$name.passed"
+  echo "on $commit, $(date +%F)" >"$notes/$name.passed"
+  rm -f "$notes/$name.results" # only an unfinished step resumes
   echo "--- $name: $((SECONDS - begin)) s"
 }
 
