@@ -76,6 +76,7 @@ func (c *Cluster) figures(stream string) ([]admin.Stream, error) {
 }
 
 // AwaitFollowed waits until every replica reaches the highest commit LSN at the time of the call.
+// A follower may learn a commit before its own ack arrives, so it waits for the acks too.
 func (c *Cluster) AwaitFollowed(stream string) error {
 	var most uint64
 	var list []admin.Stream
@@ -89,9 +90,15 @@ func (c *Cluster) AwaitFollowed(stream string) error {
 				most = max(most, s.CommittedLSN)
 			}
 		}
-		if !slices.ContainsFunc(list, func(s admin.Stream) bool { return s.CommittedLSN < most }) {
+		if !slices.ContainsFunc(list, func(s admin.Stream) bool { return !reached(s, most) }) {
 			return nil
 		}
 	}
 	return fmt.Errorf("stream %s: not all replicas follow up to chunk %d within %v: %w%s", stream, most, readyWithin, err, commits(list))
+}
+
+// reached reports whether a replica has committed an LSN and, if it leads, has every ack for it.
+func reached(s admin.Stream, lsn uint64) bool {
+	late := func(f admin.Follower) bool { return !f.Linked || s.CommittedLSN < lsn+f.Behind }
+	return s.CommittedLSN >= lsn && !slices.ContainsFunc(s.Followers, late)
 }

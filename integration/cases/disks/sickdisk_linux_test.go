@@ -206,8 +206,11 @@ func (s *sickDisks) allHang() {
 		d.freeze()
 	}
 	for _, n := range s.Cluster.Nodes { // the followers are idle now, so only their probes can tell
-		rig.Eventually(s.T, n.Name+" knows that all disks hang", func() bool {
-			return slices.Equal(s.kinds(n), []string{"disk_stalled", "disk_stalled", "disk_stalled"})
+		rig.Retry(s.T, rig.UsableWithin, func() error {
+			if kinds := s.kinds(n); !slices.Equal(kinds, []string{"disk_stalled", "disk_stalled", "disk_stalled"}) {
+				return fmt.Errorf("%s reports %v, want three stalled disks", n.Name, kinds)
+			}
+			return nil
 		})
 		if !isReady(n) {
 			s.T.Errorf("%s is not ready, although no other node could serve", n.Name)
