@@ -96,11 +96,18 @@ func (s *source) load(ctx context.Context, conn *client.Conn, name string) (err 
 func (s *source) run(name string) (stop func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var loading sync.WaitGroup
+	s.t.Cleanup(loading.Wait) // it must not log after the test
 	loading.Go(func() {
+		logged := ""
 		for ctx.Err() == nil {
-			if conn, err := client.Dial(ctx, client.Config{Addr: s.addr}); err == nil {
-				_ = s.load(ctx, conn, name) // the test kills the broker
+			conn, err := client.Dial(ctx, client.Config{Addr: s.addr})
+			if err == nil {
+				err = s.load(ctx, conn, name)
 				_ = conn.Close()
+			}
+			if err != nil && ctx.Err() == nil && err.Error() != logged { // no failure, because the test kills the broker
+				logged = err.Error()
+				s.t.Log("the load on RabbitMQ:", err)
 			}
 			time.Sleep(100 * time.Millisecond)
 		}

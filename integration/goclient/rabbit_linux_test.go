@@ -54,7 +54,7 @@ func startRabbit(t *testing.T, settings ...string) *rabbit {
 		plugins += ",rabbitmq_stream"
 	}
 	for name, text := range map[string]string{
-		"rabbit.conf": "listeners.tcp.1 = " + amqp + "\nmanagement.tcp.ip = 127.0.0.1\nmanagement.tcp.port = " + port + "\nlog.console.level = critical\n" + strings.Join(settings, "\n") + "\n",
+		"rabbit.conf": "listeners.tcp.1 = " + amqp + "\nmanagement.tcp.ip = 127.0.0.1\nmanagement.tcp.port = " + port + "\nlog.console.level = error\n" + strings.Join(settings, "\n") + "\n",
 		"plugins":     "[" + plugins + "].\n",
 	} {
 		must(0, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
@@ -75,7 +75,10 @@ func startRabbit(t *testing.T, settings ...string) *rabbit {
 }
 
 func (r *rabbit) launch(cmd *exec.Cmd) (kill func()) {
-	cmd.Dir, cmd.Env, cmd.Stdout = r.dir, r.env, os.Stdout
+	cmd.Dir = r.dir
+	cmd.Env = r.env
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	kill = must(speed.Start(cmd))
 	r.t.Cleanup(kill)
 	r.pid = cmd.Process.Pid
