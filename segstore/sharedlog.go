@@ -98,8 +98,9 @@ func (s *Store) finishReplay(proven map[chunk.Incarnation]journal.StreamState) e
 		}
 	}
 	if s.sharedLost = lost; lost != nil {
-		for _, stream := range s.List() {
-			if err := s.journal.Note(stream.Incarnation, func(kept *journal.StreamState) { kept.Aside = journal.AsideJournalLost }); err != nil {
+		// A folder that is away now may return.
+		for _, inc := range append(s.journal.Streams(), slices.Sorted(maps.Keys(s.dirs))...) {
+			if err := s.journal.Note(inc, func(kept *journal.StreamState) { kept.Aside = journal.AsideJournalLost }); err != nil {
 				return err
 			}
 		}

@@ -41,6 +41,7 @@ type writeBack struct {
 	size    int64 // of the file when it was opened
 	at      int64 // where the buffer goes
 	buffer  []byte
+	valid   *validParts // nil before the file's first doubtful record
 }
 
 // writeBackBytes is the size up to which adjacent records share a write.
@@ -94,17 +95,23 @@ func (w *writeBack) apply(r *wal.Record) error {
 			return err
 		}
 	}
-	// A cut may have cancelled a doubtful record. So it must not overwrite what came after that.
-	if w.file == nil || r.Doubtful && r.Position < w.size {
+	switch {
+	case w.file == nil:
 		return nil
+	case r.Doubtful:
+		return w.writeDoubtful(r.Data, r.Position)
 	}
-	if r.Position != w.at+int64(len(w.buffer)) || len(w.buffer) >= writeBackBytes {
+	return w.write(r.Data, r.Position)
+}
+
+func (w *writeBack) write(data []byte, at int64) error {
+	if at != w.at+int64(len(w.buffer)) || len(w.buffer) >= writeBackBytes {
 		if err := w.flush(); err != nil {
 			return err
 		}
-		w.at = r.Position
+		w.at = at
 	}
-	w.buffer = append(w.buffer, r.Data...)
+	w.buffer = append(w.buffer, data...)
 	return nil
 }
 
@@ -188,7 +195,9 @@ func (w *writeBack) openSegment(r *wal.Record) (err error) {
 	if isNew && w.starting {
 		flag = os.O_CREATE
 	}
-	w.segment, w.newNames = r.Segment, w.newNames || isNew
+	w.segment = r.Segment
+	w.newNames = w.newNames || isNew
+	w.valid = nil
 	w.file, w.size, err = w.open(segfile.SegmentFile(manifest.Name{FirstLSN: r.Segment}), flag)
 	return err
 }

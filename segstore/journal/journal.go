@@ -174,6 +174,13 @@ func (j *Journal) State(inc chunk.Incarnation) (StreamState, bool) {
 	return s, ok
 }
 
+// Streams returns the streams that have a state, in order.
+func (j *Journal) Streams() []chunk.Incarnation {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return slices.Sorted(maps.Keys(j.states))
+}
+
 // Promise remembers that the replica takes nothing below the epoch any more
 // (A2). It never goes down.
 func (j *Journal) Promise(inc chunk.Incarnation, epoch chunk.Epoch, done func(error)) {

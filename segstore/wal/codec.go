@@ -49,6 +49,7 @@ const (
 	fileHeadLength   = 16
 	batchHeadLength  = 24
 	recordHeadLength = 41
+	recordBytesMax   = recordHeadLength + DataBytesMax
 )
 
 var be = binary.BigEndian

@@ -37,6 +37,15 @@ func (x index) add(r *Record, file int, at int64) {
 	s.in[file] = true
 }
 
+// load adds a record that a start has found.
+func (x index) load(r *Record, file int, at int64) {
+	if r.Kind == void {
+		delete(x, r.Stream)
+	} else {
+		x.add(r, file, at)
+	}
+}
+
 // doubt marks all records so far.
 func (x index) doubt() {
 	for _, s := range x {

@@ -9,6 +9,8 @@ import (
 	"io"
 	"io/fs"
 	"math"
+
+	"github.com/millrace/millrace/segstore/segfile"
 )
 
 // load opens both files and indexes their records, the older file first.
@@ -55,20 +57,59 @@ func (l *Log) loadFile(i int, s *scanner) error {
 	for s.batch != nil {
 		if s.at != f.end || l.batches != 0 && s.number() != l.batches+1 {
 			l.lost = fmt.Errorf("%w: %s before byte %d", ErrDamaged, l.name(i), s.at)
+			if err := l.salvageBefore(i, s.at); err != nil {
+				return err
+			}
 			l.streams.doubt()
 		}
-		s.records(func(r *Record, at int64) {
-			if r.Kind == void {
-				delete(l.streams, r.Stream)
-			} else {
-				l.streams.add(r, i, at)
-			}
-		})
+		s.records(func(r *Record, at int64) { l.streams.load(r, i, at) })
 		l.batches, f.end = s.number(), s.at+int64(len(s.batch))
 		f.synced = f.end
 		if err := s.next(); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// salvageBefore indexes the intact records of the bad batches before a position. One batch may hold
+// records of all streams, and a wrong bit spoils only one of them.
+func (l *Log) salvageBefore(i int, at int64) error {
+	if older := 1 - i; i == l.current && l.files[i].empty() {
+		if err := l.salvage(older, l.files[older].size); err != nil {
+			return err
+		}
+	}
+	return l.salvage(i, at)
+}
+
+// salvage indexes the records between the known end of a file and a position.
+func (l *Log) salvage(i int, to int64) error {
+	f := &l.files[i]
+	return f.search(f.end, to, func(r *Record, at int64) {
+		l.streams.load(r, i, at)
+		f.end = at + int64(r.length())
+		f.synced = f.end
+	})
+}
+
+// search shows the valid records in a part of the file. It needs no batch around them.
+func (f *file) search(from, to int64, show func(r *Record, at int64)) error {
+	if from >= to {
+		return nil
+	}
+	b := make([]byte, to-from)
+	if err := segfile.ReadFull(f, b, from); err != nil {
+		return err
+	}
+	for i := 0; i < len(b); {
+		r, ok := decodeRecord(b[i:min(i+recordBytesMax, len(b))], f.salt, from+int64(i))
+		if !ok {
+			i++
+			continue
+		}
+		show(new(r), from+int64(i))
+		i += r.length()
 	}
 	return nil
 }

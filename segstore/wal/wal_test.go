@@ -86,15 +86,17 @@ func TestOpen(t *testing.T) {
 		"cut end":                    {[][]byte{fileOf(1, a, b)[:100], empty}, []string{"a"}, nil},
 		"old bytes after the end":    {[][]byte{append(fileOf(1, a), fileOf(2, b)[fileHeadLength:]...), empty}, []string{"a"}, nil},
 		"damage in the middle":       {[][]byte{flip(fileOf(1, a, b, c), 120), empty}, []string{"a?", "c"}, ErrDamaged},
-		"damage at the start":        {[][]byte{flip(fileOf(1, a, b), 20), empty}, []string{"b"}, ErrDamaged},
+		"damage at the start":        {[][]byte{flip(fileOf(1, a, b), 50), empty}, []string{"b"}, ErrDamaged},
 		"damage at the older end":    {[][]byte{flip(fileOf(1, a, b), -1), fileOf(3, c)}, []string{"a?", "c"}, ErrDamaged},
 		"damage over a long way": {
 			[][]byte{slices.Concat(empty, make([]byte, 100*(batchHeadLength+big.length())), fileOf(1, append(slices.Repeat([]Record{big}, 100), c)...)[fileHeadLength+100*(batchHeadLength+big.length()):]), empty},
 			[]string{"c"}, ErrDamaged,
 		},
-		"damaged head": {[][]byte{fileOf(1, a), flip(fileOf(2, b), 5)}, []string{"a?"}, ErrDamaged},
-		"empty file":   {[][]byte{fileOf(1, a), nil}, []string{"a?"}, ErrDamaged},
-		"missing file": {[][]byte{fileOf(1, a)}, []string{"a?"}, ErrMissing},
+		"damaged batch head":     {[][]byte{flip(fileOf(1, a, b, c), 90), empty}, []string{"a?", "b?", "c"}, ErrDamaged},
+		"last head of the older": {[][]byte{flip(fileOf(1, a, b), 90), fileOf(3, c)}, []string{"a?", "b?", "c"}, ErrDamaged},
+		"damaged head":           {[][]byte{fileOf(1, a), flip(fileOf(2, b), 5)}, []string{"a?"}, ErrDamaged},
+		"empty file":             {[][]byte{fileOf(1, a), nil}, []string{"a?"}, ErrDamaged},
+		"missing file":           {[][]byte{fileOf(1, a)}, []string{"a?"}, ErrMissing},
 	} {
 		if got, lost := replayed(t, test.files...); !slices.Equal(got, test.want) || !errors.Is(lost, test.lost) {
 			t.Errorf("%s: got %q and %v, want %q and %v", name, got, lost, test.want, test.lost)
