@@ -125,7 +125,7 @@ func (a clusterAPI) join(r *Request, body Joining) (any, error) {
 
 // remove starts a removal. The node leaves once its replicas have moved.
 func (a clusterAPI) remove(r *Request) (any, error) {
-	return Reply{Status: http.StatusAccepted}, r.audited(a.cluster.Members().Remove(r.Context(), r.node()), "node removal started", "node", r.node())
+	return Reply{Status: http.StatusAccepted}, r.audited(a.cluster.RemoveNode(r.Context(), r.node()), "node removal started", "node", r.node())
 }
 
 // drain moves leaders away from a node (PUT) or lets them return (DELETE).

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication/protocol"
 )
 
 // StopCheck lists what would fail if a node stopped.
@@ -38,8 +39,8 @@ func (a clusterAPI) stopCheck(r *Request) (any, error) {
 			affected = append(affected, stream)
 		}
 	}
-	for i, sample := range a.streams.sampleSync(r, affected) {
-		if why := streamWithout(affected[i], node, unfit, sample.outOfSync); why != "" {
+	for i, found := range a.streams.inspect(r, affected) {
+		if why := streamWithout(affected[i], node, unfit, found); why != "" {
 			check.Streams = append(check.Streams, affected[i].Name+": "+why)
 		}
 	}
@@ -97,20 +98,18 @@ func metadataWithout(c *Cluster, node string, unfit map[string]string) string {
 	return majorityWithout(voters, node, "voters must be up", func(n string) string { return unfit[n] })
 }
 
-// streamWithout returns why a stream would lose its majority without a node, or "". problem
-// returns why a replica is not in sync.
-func streamWithout(stream *catalog.Stream, node string, unfit map[string]string, problem func(node string) string) string {
+// streamWithout returns why a stream would lose its majority of good copies without a node, or "".
+func streamWithout(stream *catalog.Stream, node string, unfit map[string]string, found catalog.Findings) string {
+	survey := catalog.Survey{Up: func(protocol.NodeID) bool { return true }, Findings: found} // unfit has the others
 	var voters []string
-	refilling := map[string]string{}
+	flaws := map[string]string{}
 	for _, r := range stream.Replicas {
 		if r.Voter {
 			voters = append(voters, string(r.Node))
-			refilling[string(r.Node)] = when(r.Aside, "it is being filled")
+			flaws[string(r.Node)] = cmp.Or(when(r.Aside, "it is being filled"), survey.Flaw(r))
 		}
 	}
-	return majorityWithout(voters, node, "replicas must be in sync", func(n string) string {
-		return cmp.Or(unfit[n], refilling[n], problem(n))
-	})
+	return majorityWithout(voters, node, "replicas must be in sync", func(n string) string { return cmp.Or(unfit[n], flaws[n]) })
 }
 
 // majorityWithout returns why the other voters are no majority, or "". problem returns why

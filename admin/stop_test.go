@@ -18,6 +18,9 @@ func TestStop_decisions(t *testing.T) {
 		}
 		return s
 	}
+	lags := func(s *syncSample) catalog.Findings {
+		return catalog.Findings{"a": {Lag: s.outOfSync("a")}, "b": {Lag: s.outOfSync("b")}, "c": {Lag: s.outOfSync("c")}}
+	}
 	three := stream("", "a", "b", "c")
 	level := []Follower{{"b", true, 0}, {"c", true, 0}}
 	for _, row := range []struct {
@@ -46,13 +49,16 @@ func TestStop_decisions(t *testing.T) {
 		last := first
 		last.CommittedLSN += row.later
 		f := syncSample{first.CommittedLSN, last}
-		why := streamWithout(row.stream, row.node, row.unfit, f.outOfSync)
+		why := streamWithout(row.stream, row.node, row.unfit, lags(&f))
 		if (why == "") != (row.why == "") || !strings.Contains(why, row.why) {
 			t.Errorf("%s: %q, want %q", row.name, why, row.why)
 		}
 	}
+	if why := streamWithout(three, "c", nil, catalog.Findings{"b": {Damaged: true}}); !strings.Contains(why, "b: damaged") {
+		t.Errorf("beside a damaged copy: %q", why)
+	}
 	silent := syncSample{last: Stream{Leader: "a", FiguresOf: "b"}}
-	if streamWithout(three, "c", nil, silent.outOfSync) == "" {
+	if streamWithout(three, "c", nil, lags(&silent)) == "" {
 		t.Error("a stream whose leader is silent is no reason")
 	}
 }

@@ -216,7 +216,7 @@ func (s *Streams) Describe(r *Request, streams []*catalog.Stream) []Stream {
 			leaders = append(leaders, node)
 		}
 	}
-	answers := inParallel(leaders, func(node string) (map[string]*Figures, error) { return s.figuresAt(r, node, streams) })
+	answers := inParallel(leaders, func(node string) (map[string]*Figures, error) { return s.figuresAt(r, node, streams, leadingReplicas) })
 	for i := range list {
 		out := &list[i]
 		at := slices.Index(leaders, out.Leader)
@@ -232,9 +232,14 @@ func (s *Streams) Describe(r *Request, streams []*catalog.Stream) []Stream {
 	return list
 }
 
-// figuresAt fetches figures from a leading node, by incarnation. For a single stream it
-// avoids the list of all streams that the node leads.
-func (s *Streams) figuresAt(r *Request, node string, streams []*catalog.Stream) (map[string]*Figures, error) {
+// The lists of a node's replicas.
+const (
+	allReplicas     = "/api/v1/replicas"
+	leadingReplicas = allReplicas + "?leading=true"
+)
+
+// figuresAt fetches figures from a node, by incarnation. For a single stream it avoids the list.
+func (s *Streams) figuresAt(r *Request, node string, streams []*catalog.Stream, listPath string) (map[string]*Figures, error) {
 	if len(streams) == 1 {
 		one, err := fetch[Stream](s.peers, r, node, streamPath(streams[0]))
 		if err != nil || one.FiguresOf == "" {
@@ -242,7 +247,7 @@ func (s *Streams) figuresAt(r *Request, node string, streams []*catalog.Stream) 
 		}
 		return map[string]*Figures{one.Incarnation: &one.Figures}, nil
 	}
-	list, err := fetch[[]localReplica](s.peers, r, node, "/api/v1/replicas?leading=true")
+	list, err := fetch[[]localReplica](s.peers, r, node, listPath)
 	figures := make(map[string]*Figures, len(list))
 	for i := range list {
 		figures[list[i].Incarnation] = &list[i].Figures

@@ -46,6 +46,7 @@ type Cluster struct {
 	awaitLeaders func(context.Context, metaraft.None) error
 	creator      *creator
 	proposer     *proposer
+	surveyor     *surveyor
 	groups       *groups
 	deletions    deletions
 

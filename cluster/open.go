@@ -39,6 +39,8 @@ type Config struct {
 	Users []catalog.User
 	// Fencer reaches replicas. It must already answer while Open runs.
 	Fencer Fencer
+	// Inspector tells which copies are good. Without one, every voter that answers is.
+	Inspector Inspector
 	// Registered, if set, answers a registration that a local replica has Proposed. The replica
 	// must promise the epoch before it does anything else (D1).
 	Registered func(chunk.Incarnation, chunk.Epoch, protocol.Registration)
@@ -144,6 +146,8 @@ func assemble(config Config, id identity.Identity, addresses *identity.AddressBo
 	c.coordinator = election.New(c.raft, c.presence, config.Fencer, c.log)
 	c.coordinator.BalanceDelay, c.coordinator.LowDisks = config.BalanceDelay, c.Low
 	c.coordinator.Disks = c.Disks
+	c.surveyor = newSurveyor(c.life, config, c.raft.View, c.log)
+	c.coordinator.Lookup = c.surveyor.lookup
 	c.coordinator.ReplaceAfter = config.ReplaceAfter
 	c.resignations = election.NewResignations(c.coordinator)
 	c.awaitLeaders = metaraft.RegisterAction(c.raft, metaraft.MethodAwait, c.coordinator.AwaitAll)
@@ -169,7 +173,7 @@ func assemble(config Config, id identity.Identity, addresses *identity.AddressBo
 		wake: metaraft.NewSignal(), presenceChanged: metaraft.NewSignal(),
 	}
 	c.proposer = &proposer{
-		node: c.node, raft: c.raft, reachable: c.presence.Reachable, registered: config.Registered,
+		node: c.node, raft: c.raft, reachable: c.presence.Reachable, lookup: c.surveyor.lookup, registered: config.Registered,
 		wake: metaraft.NewSignal(), queue: catalog.NewProposals(c.node),
 	}
 	c.raft.Subscribe(c.proposer.catalogChanged)
@@ -206,7 +210,7 @@ func (c *Cluster) start(ctx context.Context, config Config) error {
 	}
 	c.tasks.Go(func() { c.raft.WhileLeading(leaderTasks...) })
 	for _, task := range []func(context.Context){
-		c.creator.run, c.proposer.run, c.resignations.Run, c.groups.run,
+		c.creator.run, c.proposer.run, c.surveyor.run, c.resignations.Run, c.groups.run,
 		c.raft.WatchSnapshots, c.local.WatchPeers, c.local.WatchNewcomers, c.local.WatchFiles, c.local.WatchReplacement,
 	} {
 		c.tasks.Go(func() { task(c.life) })

@@ -25,6 +25,7 @@ type proposer struct {
 	node       protocol.NodeID
 	raft       *metaraft.Raft
 	reachable  func(protocol.NodeID) bool
+	lookup     catalog.Lookup
 	registered func(chunk.Incarnation, chunk.Epoch, protocol.Registration)
 	wake       metaraft.Signal
 
@@ -58,6 +59,7 @@ func (p *proposer) run(ctx context.Context) {
 			_, _ = p.propose(ctx, body) // the replicas repeat these (D2)
 		}
 		p.changeVoters(ctx, list)
+		p.removeDemoted(ctx, list)
 	}
 }
 
@@ -80,7 +82,7 @@ func (p *proposer) register(ctx context.Context, list []catalog.Proposal) {
 
 // changeVoters changes the voters of streams that this node leads (D3).
 func (p *proposer) changeVoters(ctx context.Context, list []catalog.Proposal) {
-	body, settled, later := catalog.VoterChanges(p.raft.View(), p.node, list, p.reachable)
+	body, settled, later := catalog.VoterChanges(p.raft.View(), p.node, list, p.reachable, p.lookup)
 	if len(body.Changes) > 0 {
 		if _, err := p.propose(ctx, body); err != nil {
 			later = append(later, settled...)
@@ -88,6 +90,17 @@ func (p *proposer) changeVoters(ctx context.Context, list []catalog.Proposal) {
 	}
 	if len(later) > 0 {
 		p.retry(later...)
+	}
+}
+
+// removeDemoted removes the former voters of streams that this node leads (D5).
+func (p *proposer) removeDemoted(ctx context.Context, list []catalog.Proposal) {
+	body, again := catalog.Removals(p.raft.View(), p.node, list, p.reachable, p.lookup)
+	if len(body.Replicas) > 0 {
+		_, _ = p.propose(ctx, body) // the retry finds what is left
+	}
+	if len(again) > 0 {
+		p.retry(again...)
 	}
 }
 

@@ -83,6 +83,8 @@ func TestProposed_replacesAReplica(t *testing.T) {
 		says(c, protocol.ProposePromote, "n3")
 		eventually(t, c, "n3 is a voter", voter(c, "n3"))
 		says(c, protocol.ProposeSettled, "n1")
+		eventually(t, c, "n2 is no voter", func(*catalog.State) bool { return !voter(c, "n2")(nil) })
+		says(c, protocol.ProposeSettled, "n1")
 		eventually(t, c, "n2 is gone", func(*catalog.State) bool {
 			_, ok := stream(c).Replica("n2")
 			return !ok
@@ -151,6 +153,8 @@ func TestProposed_staysForTheMajority(t *testing.T) {
 					t.Fatal("n2 went, and n1 is left without a majority")
 				}
 				row.back(c)
+				eventually(t, c, "n2 is no voter", func(*catalog.State) bool { return !voter(c, "n2")(nil) })
+				says(c, protocol.ProposeSettled, "n1")
 				eventually(t, c, "n2 is gone", func(*catalog.State) bool {
 					_, ok := stream(c).Replica("n2")
 					return !ok

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication/protocol"
@@ -30,7 +31,11 @@ func (c *Cluster) RemoveReplica(ctx context.Context, stream chunk.Incarnation, n
 		if err := view.CanRemove(s, node, c.Up); err != nil {
 			return err
 		}
-		return c.raft.Do(ctx, &catalog.RetireReplicas{Replicas: []catalog.Retired{{Stream: stream, Node: node}}})
+		body := &catalog.RetireReplicas{Replicas: []catalog.Retired{{Stream: stream, Node: node}}}
+		if err := c.checkCopies(ctx, body); err != nil {
+			return err
+		}
+		return c.raft.Do(ctx, body)
 	})
 }
 
@@ -40,8 +45,70 @@ func (c *Cluster) MoveReplica(ctx context.Context, stream chunk.Incarnation, fro
 		if err := cmp.Or(view.CanMove(s, from, to, c.Up), c.checkRoom(to)); err != nil {
 			return err
 		}
-		return c.raft.Do(ctx, &catalog.AddReplicas{Replicas: []catalog.Added{{Stream: stream, Node: to, Instead: from}}})
+		body := &catalog.AddReplicas{Replicas: []catalog.Added{{Stream: stream, Node: to, Instead: from}}}
+		if err := c.checkCopies(ctx, body); err != nil {
+			return err
+		}
+		return c.raft.Do(ctx, body)
 	})
+}
+
+// RemoveNode starts to take a node out of the cluster; see membership.Members.Remove. It also
+// refuses if a stream would keep too few good copies.
+func (c *Cluster) RemoveNode(ctx context.Context, node protocol.NodeID) error {
+	if err := c.Current(ctx); err != nil {
+		return err
+	}
+	if err := c.members.CanRemove(node); err != nil {
+		return err
+	}
+	if err := c.checkCopies(ctx, &catalog.MarkNode{ID: node, Draining: true, Leaving: true}); err != nil {
+		return err
+	}
+	return c.members.Remove(ctx, node)
+}
+
+// checkPatience is how long a command waits for copies to become good. It covers an election.
+const checkPatience = 4 * time.Second
+
+// checkCopies refuses a command after which some stream would keep too few good copies (D5).
+func (c *Cluster) checkCopies(ctx context.Context, body catalog.Body) error {
+	for end := time.Now().Add(checkPatience); ; {
+		refused := c.refusals(ctx, body)
+		switch {
+		case ctx.Err() != nil:
+			return fmt.Errorf("%w: %w", ErrUnavailable, ctx.Err())
+		case len(refused) == 0:
+			return nil
+		case time.Now().Before(end):
+			time.Sleep(retryPause)
+		case len(refused) == 1:
+			return refused[0].err
+		default:
+			return fmt.Errorf("%w (%d streams are refused in all)", refused[0].err, len(refused))
+		}
+	}
+}
+
+// refusal says why one stream can't do without a copy.
+type refusal struct {
+	stream chunk.Incarnation
+	err    error
+}
+
+// refusals tries a command on the catalog, and surveys the streams from which it takes a voter.
+func (c *Cluster) refusals(ctx context.Context, body catalog.Body) (list []refusal) {
+	after, streams := c.View().Shrinking(body)
+	for i, found := range c.surveyor.inspect(ctx, streams) {
+		err := after.CanShrink(streams[i], catalog.Survey{Up: c.Up, Findings: found})
+		if err == nil && after.Agreed() < catalog.Release04 { // otherwise the command need not wait for that
+			err = c.surveyor.prove(after, streams[i], found)
+		}
+		if err != nil {
+			list = append(list, refusal{streams[i].Incarnation, err})
+		}
+	}
+	return list
 }
 
 // checkRoom refuses a copy that the coordinator would give up at once.
@@ -56,8 +123,11 @@ func (c *Cluster) checkRoom(node protocol.NodeID) error {
 const countsMax = 16_384
 
 // WantCopies sets how many replicas streams should have. The coordinator then adds and removes
-// replicas. A stream that was deleted meanwhile is no error.
-func (c *Cluster) WantCopies(ctx context.Context, counts []catalog.Count) error {
+// replicas. A stream that was deleted meanwhile is no error. With dry it only checks the change.
+func (c *Cluster) WantCopies(ctx context.Context, counts []catalog.Count, dry bool) error {
+	if err := c.checkCopies(ctx, &catalog.WantCopies{Streams: counts}); err != nil || dry {
+		return err
+	}
 	for part := range slices.Chunk(counts, countsMax) {
 		if err := c.raft.Do(ctx, &catalog.WantCopies{Streams: part}); err != nil && !errors.Is(err, catalog.ErrStreamMissing) {
 			return err
@@ -79,7 +149,8 @@ func (c *Cluster) withStream(i chunk.Incarnation, do func(*catalog.State, *catal
 type Balance struct {
 	Leaders  []catalog.Move
 	Replicas []catalog.Move
-	// Later counts the moves of replicas that must wait, because their nodes can't take more at once.
+	// Later counts the moves of replicas that must wait. Their nodes can't take more at once, or
+	// their streams have too few good copies.
 	Later int
 }
 
@@ -98,8 +169,13 @@ func (c *Cluster) Balance(ctx context.Context, all, dry bool) (Balance, error) {
 	}
 	if all {
 		var later []catalog.Move
-		b.Replicas, later = view.Room(catalog.BalanceReplicas(view, mayReceive))
-		b.Later = len(later)
+		moves := catalog.BalanceReplicas(view, mayReceive)
+		refused := map[chunk.Incarnation]bool{}
+		for _, r := range c.refusals(ctx, view.MoveReplicas(moves)) {
+			refused[r.stream] = true
+		}
+		b.Replicas, later = view.Room(slices.DeleteFunc(moves, func(m catalog.Move) bool { return refused[m.Stream] }))
+		b.Later = len(later) + len(refused)
 	}
 	if dry {
 		return b, nil

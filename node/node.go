@@ -47,6 +47,7 @@ type Node struct {
 	network      *network
 	cluster      *cluster.Cluster
 	metadata     deferredCluster // the cluster, for parts that open before it
+	inspector    inspector
 	clocks       *clocks
 	logins       *logins.Guard
 	guest        guestWatch
@@ -57,6 +58,7 @@ type Node struct {
 
 func newNode(c config.Config, version string, log hclog.Logger) *Node {
 	n := &Node{config: c, version: version, log: log, started: time.Now(), tasks: newTasks(log)}
+	n.inspector.opened = make(chan struct{})
 	n.http = httpServers{tasks: n.tasks, log: log.Named("http")}
 	n.network = newNetwork(&n.config, n.tasks, log.Named("link"))
 	n.clocks = newClocks(n.network, &n.metadata, n.tasks, log)
@@ -161,7 +163,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 		Fencer:    fencer, Registered: s.hosting.Registered, LowChanged: s.peerDisksChanged, Time: s.replicas.Time, Timed: s.times.Time,
 		Waiting: n.startup.wait, GroupPatience: n.config.Broker.GroupPatience, Log: n.log,
 		Rack: n.config.NodeRack, BalanceDelay: n.config.BalanceDelay(), UndeleteWindow: n.config.UndeleteWindow,
-		ReplaceAfter: n.config.ReplicasReplaceAfter, Format3: s.hasFormat3,
+		ReplaceAfter: n.config.ReplicasReplaceAfter, Format3: s.hasFormat3, Inspector: &n.inspector,
 	}
 	if err := n.network.configure(&settings); err != nil {
 		return err

@@ -61,6 +61,7 @@ func (n *Node) serveOperators(context.Context) error {
 	n.tasks.run(mirrors.Run)
 	n.http.management.Open(management.New(server, n.AdminParts()))
 	n.http.main.Open(server.Handler())
+	n.inspector.open(server.Streams)
 	n.stopping = newStopPreparer(n.cluster, server.Peers, n.log)
 	n.tasks.run(n.stopping.Resume)
 	n.tasks.run(func(ctx context.Context) { serveResets(ctx, n.config.DataDir, n.cluster, n.log) })

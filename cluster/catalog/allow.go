@@ -11,7 +11,8 @@ import (
 
 // These checks come before an operator's change of replicas or nodes. The replication
 // rules keep data safe in any case (D2, D3). The checks explain in advance why a change
-// would stall or cost a majority. up tells which nodes answer.
+// would stall or cost a majority. up tells which nodes answer. They need no request to another
+// node. A change that passes them and drops a voter must also pass CanShrink, with findings.
 
 // CanAdd says why a stream can't get a replica on a node now, or nil.
 func (s *State) CanAdd(stream *Stream, node protocol.NodeID, up func(protocol.NodeID) bool) error {
@@ -49,27 +50,11 @@ func (s *State) CanRemove(stream *Stream, node protocol.NodeID, up func(protocol
 	if r := stream.majority(up); r != nil {
 		return r
 	}
-	voters, missing := 0, []string{}
-	for _, r := range stream.Replicas {
-		if !r.Voter || r.Node == node || r.Leaving {
-			continue
-		}
-		voters++
-		switch {
-		case r.Aside:
-			missing = append(missing, string(r.Node)+" (catching up)")
-		case !up(r.Node):
-			missing = append(missing, string(r.Node)+" (does not answer)")
-		}
-	}
-	switch {
-	case voters == 0:
+	after := stream.Without(node)
+	if !slices.ContainsFunc(after.Replicas, func(r Replica) bool { return r.Voter && !r.Leaving }) {
 		return refuse(ErrUnsafe, "stream %q would be left without a replica; add one on another node first", stream.Name)
-	case 2*(voters-len(missing)) <= voters:
-		return refuse(ErrUnsafe, "without %q stream %q would have %d replicas, too few of which count: %s; bring these back, or remove them first",
-			node, stream.Name, voters, strings.Join(missing, ", "))
 	}
-	return nil
+	return s.CanShrink(after, Survey{Up: up})
 }
 
 // CanMove says why a replica can't go from one node to another, or nil.

@@ -52,7 +52,7 @@ func (d *decider) move(s *Stream) {
 	for _, r := range s.Replicas {
 		switch {
 		case r.Leaving:
-			if !r.Voter && s.Leader.Node != r.Node {
+			if !r.Voter && s.Leader.Node != r.Node && !d.leaderRemoves(r) {
 				d.steps.Removed = append(d.steps.Removed, Removed{s.Incarnation, r.Node, r.Registration})
 			}
 		case d.state.leaving(r.Node):
@@ -61,6 +61,9 @@ func (d *decider) move(s *Stream) {
 		}
 	}
 }
+
+// leaderRemoves tells whether a replica is left to Removals. Leaders of older releases lack that.
+func (d *decider) leaderRemoves(r Replica) bool { return demoted(r) && d.state.Agreed() >= Release04 }
 
 // replace finds a new node for the replica on a leaving node. If there is none, it retires
 // the replica anyway, as long as others remain. Reconcile adds one when a node comes.
@@ -121,9 +124,9 @@ func (d *decider) sharing(s *Stream, n *Node) int {
 // NextChange returns the next demotion that a stream's leader should propose, or nil.
 // settled is the configuration version that the leader knows to be settled (D3). Leaving
 // voters become learners once no replica is joining, and the leader goes last. A voter
-// stays while it is needed for a live majority; blocked reports that. Promotions come from
+// stays while it is needed for a majority of good copies (D5); blocked reports that. Promotions come from
 // the protocol, which knows when a learner has caught up.
-func NextChange(s *Stream, leader protocol.NodeID, settled protocol.ConfigVersion, up func(protocol.NodeID) bool) (next *VoterChange, blocked bool) {
+func NextChange(s *Stream, leader protocol.NodeID, settled protocol.ConfigVersion, up func(protocol.NodeID) bool, lookup Lookup) (next *VoterChange, blocked bool) {
 	if s.Leader.Node != leader || settled != s.ConfigVersion ||
 		slices.ContainsFunc(s.Replicas, func(r Replica) bool { return !r.Voter && !r.Leaving }) {
 		return nil, false
@@ -136,31 +139,26 @@ func NextChange(s *Stream, leader protocol.NodeID, settled protocol.ConfigVersio
 			continue
 		}
 		c := VoterChange{Stream: s.Incarnation, Epoch: s.Epoch, Version: settled, Node: r.Node, Registration: r.Registration}
-		switch {
-		case s.voterChangeable(&c, s.replica(r.Node)) != nil:
-		case !s.keepsMajority(&c, up):
-			blocked = true
-		default:
+		if s.voterChangeable(&c, s.replica(r.Node)) != nil {
+			continue
+		}
+		if found, ok := lookup(s); ok && s.keepsMajority(&c, Survey{up, found}) {
 			return &c, false
 		}
+		blocked = true
 	}
 	return nil, blocked
 }
 
-// keepsMajority tells whether, after a change, a majority of the voters is up and not set
-// aside. This never blocks the demotion of a dead voter: a stream that has a majority now
-// also has one without it.
-func (s *Stream) keepsMajority(c *VoterChange, up func(protocol.NodeID) bool) bool {
+// keepsMajority tells whether a majority of the voters is good after a change. The demotion of a
+// bad copy passes whenever the stream has such a majority now.
+func (s *Stream) keepsMajority(c *VoterChange, v Survey) bool {
 	after := slices.Clone(s.Replicas)
-	for i := range after {
-		r := &after[i]
-		if r.Node == c.Node {
-			r.Voter, r.Aside = c.Voter, r.Aside && !c.Voter
-		}
-		r.Aside = r.Aside || !up(r.Node)
+	if at := s.replica(c.Node); at >= 0 {
+		after[at].Voter = c.Voter
+		after[at].Aside = false
 	}
-	voters, there := count(after)
-	return 2*there > voters
+	return v.goodMajority(after)
 }
 
 // Departed returns the members that are to leave and hold nothing any more.

@@ -257,11 +257,11 @@ func TestNextSteps_leavingNode(t *testing.T) {
 	g.ok(&PutNode{ID: "n5", Disk: "d"})
 	g.refused(instead, ErrReplicaMissing) // replaced already
 	g.expect("s", "")                     // n4 catches up
-	if c, _ := NextChange(g.get("s"), "n2", g.get("s").ConfigVersion, everyone); c != nil {
+	if c, _ := NextChange(g.get("s"), "n2", g.get("s").ConfigVersion, everyone, NoFindings); c != nil {
 		t.Errorf("the newcomer is not awaited: %+v", c)
 	}
 	g.ok(g.change("s", "n4", true))
-	c, _ := NextChange(g.get("s"), "n2", g.get("s").ConfigVersion, everyone)
+	c, _ := NextChange(g.get("s"), "n2", g.get("s").ConfigVersion, everyone, NoFindings)
 	if c == nil || c.Node != "n1" || c.Voter {
 		t.Fatalf("change %+v", c)
 	}
@@ -340,11 +340,11 @@ func TestNextChange(t *testing.T) {
 			row.build(w)
 			s := w.get("s")
 			up := func(n protocol.NodeID) bool { return !slices.Contains(row.down, n) }
-			c, blocked := NextChange(s, row.by, s.ConfigVersion, up)
+			c, blocked := NextChange(s, row.by, s.ConfigVersion, up, NoFindings)
 			if c == nil && row.want != "" || c != nil && c.Node != row.want || blocked != row.blocked {
 				t.Fatalf("change %+v, blocked %v, want %q, %v", c, blocked, row.want, row.blocked)
 			}
-			if unsettled, _ := NextChange(s, row.by, s.ConfigVersion-1, up); unsettled != nil {
+			if unsettled, _ := NextChange(s, row.by, s.ConfigVersion-1, up, NoFindings); unsettled != nil {
 				t.Error("a change on a version that is not settled")
 			}
 			if c != nil {
@@ -365,7 +365,7 @@ func TestNextChange_lostNodesGo(t *testing.T) {
 		w.retire(n)
 	}
 	for {
-		c, blocked := NextChange(w.get("s"), "n1", w.get("s").ConfigVersion, up)
+		c, blocked := NextChange(w.get("s"), "n1", w.get("s").ConfigVersion, up, NoFindings)
 		if blocked {
 			t.Fatalf("behind %v the next one waits", gone)
 		}

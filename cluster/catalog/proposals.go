@@ -53,7 +53,7 @@ func (w *Proposals) Add(stream chunk.Incarnation, p protocol.Proposal) {
 }
 
 // Changed queues a check of each changed stream that this node leads and that has a
-// leaving voter. It reports whether there was one.
+// leaving or demoted voter. It reports whether there was one.
 func (w *Proposals) Changed(changes []Change) bool {
 	added := false
 	for _, x := range changes {
@@ -61,7 +61,7 @@ func (w *Proposals) Changed(changes []Change) bool {
 		case x.Kind != StreamChanged:
 		case x.Stream == nil:
 			delete(w.settled, x.Before.Incarnation)
-		case x.Stream.Leader.Node == w.node && slices.ContainsFunc(x.Stream.Replicas, leavingVoter):
+		case x.Stream.Leader.Node == w.node && slices.ContainsFunc(x.Stream.Replicas, func(r Replica) bool { return leavingVoter(r) || demoted(r) }):
 			at := w.settled[x.Stream.Incarnation]
 			w.Add(x.Stream.Incarnation, protocol.Proposal{Kind: protocol.ProposeSettled, Node: w.node, Epoch: at.epoch, Config: at.version})
 			added = true
@@ -122,13 +122,13 @@ func Clearings(list []Proposal) *ClearReplicas {
 
 // VoterChanges builds the command that promotes caught-up learners and demotes leaving
 // voters. It changes one voter for each stream, only from a settled configuration (D3),
-// and only if a live majority remains. A refusal means that the stream has changed, which
+// and only if a majority of good copies remains. A refusal means that the stream has changed, which
 // Changed notices.
 //
 // A leader says only once that its voters are settled, so the caller must queue such
 // proposals again: those in settled if the command fails, and those in later always. The
-// latter wait for more live voters, or for another change that may still fail.
-func VoterChanges(view *State, node protocol.NodeID, list []Proposal, up func(protocol.NodeID) bool) (body *ChangeVoters, settled, later []Proposal) {
+// latter wait for more good copies, or for another change that may still fail.
+func VoterChanges(view *State, node protocol.NodeID, list []Proposal, up func(protocol.NodeID) bool, lookup Lookup) (body *ChangeVoters, settled, later []Proposal) {
 	body = &ChangeVoters{}
 	changing := make(map[chunk.Incarnation]bool)
 	for _, x := range list {
@@ -146,12 +146,12 @@ func VoterChanges(view *State, node protocol.NodeID, list []Proposal, up func(pr
 		switch x.Kind {
 		case protocol.ProposePromote:
 			change = &VoterChange{Stream: x.Stream, Epoch: x.epoch, Version: x.version, Node: x.Node, Registration: x.Registration, Voter: true}
-			if !s.keepsMajority(change, up) {
+			if !s.keepsMajority(change, Survey{Up: up}) {
 				continue // the leader proposes it again
 			}
 		case protocol.ProposeSettled:
 			var blocked bool
-			if change, blocked = NextChange(s, node, x.version, up); blocked {
+			if change, blocked = NextChange(s, node, x.version, up, lookup); blocked {
 				later = append(later, x)
 			}
 			if change == nil {

@@ -16,13 +16,13 @@ func TestVoterChanges_settledBehindAnother(t *testing.T) {
 	w := NewProposals("n1")
 	w.Add(s.Incarnation, protocol.Proposal{Kind: protocol.ProposeSettled, Node: "n1", Epoch: s.Epoch, Config: s.ConfigVersion})
 	w.Add(s.Incarnation, protocol.Proposal{Kind: protocol.ProposePromote, Node: "n3", Epoch: s.Epoch, Config: s.ConfigVersion})
-	body, _, later := VoterChanges(g.state, "n1", w.Take(), everyone)
+	body, _, later := VoterChanges(g.state, "n1", w.Take(), everyone, NoFindings)
 	g.ok(body)
 	if r, _ := g.get("s").Replica("n2"); !r.Voter || len(later) != 1 {
 		t.Fatalf("n2 is %+v, and %d wishes are to come again; want a voter, and 1", r, len(later))
 	}
 	w.Add(later[0].Stream, later[0].Proposal)
-	body, _, _ = VoterChanges(g.state, "n1", w.Take(), everyone)
+	body, _, _ = VoterChanges(g.state, "n1", w.Take(), everyone, NoFindings)
 	g.ok(body)
 	if r, _ := g.get("s").Replica("n2"); r.Voter {
 		t.Errorf("n2 is %+v, want a learner", r)
@@ -44,7 +44,7 @@ func TestProposals_olderComesAgain(t *testing.T) {
 	settled(1)
 	newcomer, _ := g.get("s").Replica("n4")
 	w.Add(i, protocol.Proposal{Kind: protocol.ProposePromote, Node: "n4", Epoch: 1, Config: 2, Registration: newcomer.Registration})
-	body, _, _ := VoterChanges(g.state, "n1", w.Take(), everyone)
+	body, _, _ := VoterChanges(g.state, "n1", w.Take(), everyone, NoFindings)
 	g.ok(body)
 	if r, _ := g.get("s").Replica("n4"); !r.Voter {
 		t.Errorf("n4 is %+v, want a voter", r)
@@ -67,7 +67,7 @@ func TestVoterChanges_whoIsThere(t *testing.T) {
 		w.Add(i, protocol.Proposal{Kind: protocol.ProposeSettled, Node: "n1", Epoch: s.Epoch, Config: s.ConfigVersion})
 		w.Take()
 		w.Add(i, protocol.Proposal{Kind: kind, Node: node, Epoch: s.Epoch, Config: s.ConfigVersion, Registration: r.Registration})
-		body, _, later := VoterChanges(g.state, "n1", w.Take(), up)
+		body, _, later := VoterChanges(g.state, "n1", w.Take(), up, NoFindings)
 		g.ok(body)
 		return len(body.Changes), later
 	}

@@ -34,7 +34,7 @@ const (
 // Reconcile compares the replicas that each stream should have with those that it has. It returns
 // the steps Added and Retired that may start now, at most one for each stream:
 //
-//	more replicas than wanted       → retire the one that is missed least
+//	more replicas than wanted       → retire the one that is missed least, if enough good ones stay
 //	a learner on a full node        → add one in its place, or else give it up
 //	a replica on a lost node        → add one in its place
 //	fewer replicas than wanted      → add one
@@ -42,12 +42,12 @@ const (
 //
 // The old replica of a move leaves only when the new one counts (NextChange). A stream without a
 // leader or a live majority is never touched. Streams with the fewest live replicas go first.
-func Reconcile(s *State, standing map[protocol.NodeID]Standing) Steps {
+func Reconcile(s *State, standing map[protocol.NodeID]Standing, lookup Lookup) Steps {
 	if s.Agreed() < Release03 {
 		return Steps{}
 	}
 	r := reconciler{
-		state: s, standing: standing, nodes: map[protocol.NodeID]*Node{},
+		state: s, standing: standing, lookup: lookup, nodes: map[protocol.NodeID]*Node{},
 		filling: map[protocol.NodeID]int{}, feeding: map[protocol.NodeID]int{}, added: map[protocol.NodeID]int{},
 	}
 	for n := range s.Nodes() {
@@ -99,6 +99,7 @@ const (
 type reconciler struct {
 	state    *State
 	standing map[protocol.NodeID]Standing
+	lookup   Lookup
 	nodes    map[protocol.NodeID]*Node
 	ready    []*Node // the nodes that may get a replica, in order
 	steps    Steps
@@ -162,8 +163,10 @@ func (r *reconciler) examine(s *Stream) (gap, bool) {
 	case !s.Led() || !r.up(s.Leader.Node) || 2*g.live <= voters:
 		return g, false
 	case s.staying() > s.WantedCopies():
-		g.kind, g.from = surplus, r.missedLeast(s)
-		return g, true
+		found, ok := r.lookup(s)
+		survey := Survey{r.up, found}
+		g.kind, g.from = surplus, r.missedLeast(s, survey)
+		return g, ok && r.state.CanShrink(s, survey) == nil
 	case cramped != "":
 		g.kind, g.from = overflow, cramped
 		return g, true
@@ -192,11 +195,11 @@ func (r *reconciler) rackmates(s *Stream, n *Node, but protocol.NodeID) (mates i
 }
 
 // missedLeast returns the node of the staying replica that a stream can best do without.
-func (r *reconciler) missedLeast(s *Stream) protocol.NodeID {
+func (r *reconciler) missedLeast(s *Stream, v Survey) protocol.NodeID {
 	staying := slices.DeleteFunc(slices.Clone(s.Replicas), func(x Replica) bool { return x.Leaving })
 	return slices.MaxFunc(staying, func(a, b Replica) int {
 		return cmp.Or(
-			cmp.Compare(r.uselessness(a), r.uselessness(b)),
+			cmp.Compare(r.uselessness(a, v), r.uselessness(b, v)),
 			cmp.Compare(r.rackmates(s, r.nodes[a.Node], a.Node), r.rackmates(s, r.nodes[b.Node], b.Node)),
 			cmp.Compare(r.drained(a.Node), r.drained(b.Node)),
 			cmp.Compare(unlike(a.Node, s.Pinned), unlike(b.Node, s.Pinned)),
@@ -215,14 +218,16 @@ func (r *reconciler) drained(id protocol.NodeID) int {
 	return 0
 }
 
-// uselessness is 0 for a replica that counts and is up.
-func (r *reconciler) uselessness(x Replica) int {
+// uselessness is 0 for a good copy.
+func (r *reconciler) uselessness(x Replica, v Survey) int {
 	switch {
 	case r.standing[x.Node] == NodeLost:
-		return 3
+		return 4
 	case !x.Voter:
-		return 2
+		return 3
 	case x.Aside || !r.up(x.Node):
+		return 2
+	case v.Flaw(x) != "":
 		return 1
 	}
 	return 0
@@ -233,7 +238,7 @@ func (r *reconciler) mostCrowded(s *Stream) protocol.NodeID {
 	if !slices.ContainsFunc(s.Replicas, func(x Replica) bool { return r.rackmates(s, r.nodes[x.Node], x.Node) > 0 }) {
 		return ""
 	}
-	return r.missedLeast(s)
+	return r.missedLeast(s, Survey{Up: r.up})
 }
 
 // close starts the copy that closes a gap, if the pace allows it.

@@ -53,7 +53,7 @@ func (e *estate) up(n protocol.NodeID) bool { return e.standing[n] < NodeDown }
 // begin starts the steps of one call of Reconcile.
 func (e *estate) begin() Steps {
 	e.t.Helper()
-	steps := Reconcile(e.state, e.standing)
+	steps := Reconcile(e.state, e.standing, NoFindings)
 	e.ok(&AddReplicas{steps.Added})
 	e.ok(&RetireReplicas{steps.Retired})
 	return steps
@@ -86,7 +86,7 @@ func (e *estate) advance(s *Stream) {
 		}
 		return
 	}
-	if next, _ := NextChange(s, s.Leader.Node, s.ConfigVersion, e.up); next != nil {
+	if next, _ := NextChange(s, s.Leader.Node, s.ConfigVersion, e.up, NoFindings); next != nil {
 		e.ok(&ChangeVoters{[]VoterChange{*next}})
 	}
 }

@@ -117,7 +117,7 @@ func (c *simulatedCluster) leaders() (changed bool) {
 				body = &ClearReplicas{[]Cleared{{s.Incarnation, r.Node, r.Registration, s.Epoch}}}
 			}
 		}
-		if next, _ := NextChange(s, s.Leader.Node, s.ConfigVersion, c.up); next != nil && body == nil {
+		if next, _ := NextChange(s, s.Leader.Node, s.ConfigVersion, c.up, NoFindings); next != nil && body == nil {
 			body = &ChangeVoters{[]VoterChange{*next}}
 		}
 		if r, _ := s.Replica(s.Leader.Node); !r.Voter && body == nil { // it hands over by itself

@@ -83,7 +83,7 @@ func (s *Steps) Empty() bool {
 //	led, leader wanted elsewhere    → hand over   → HandedOver, HandoverFailed
 //	led, leader's disk is full      → hand over, if a majority has room
 //	replica on a leaving node       → add one elsewhere in its place
-//	learner that is to go           → remove it
+//	learner that is to go           → remove it, unless it was a voter (Removals)
 func NextSteps(s *State, g *Elections, streams []chunk.Incarnation, now protocol.Tick) Steps {
 	var steps Steps
 	d := decider{

@@ -44,6 +44,8 @@ type Coordinator struct {
 	// ReplaceAfter is how long a node must be gone before its replicas are replaced, or 0 for
 	// never. Set it before Run.
 	ReplaceAfter time.Duration
+	// Lookup reports on the copies of a stream. Set it before Run.
+	Lookup catalog.Lookup
 
 	raft     *metaraft.Raft
 	presence *identity.Presence
@@ -70,7 +72,7 @@ func (c *Coordinator) Run(ctx context.Context) {
 	t := &term{
 		c: c, ctx: ctx, plan: planner.New(), start: time.Now(),
 		leaderless: map[chunk.Incarnation]*outage{}, moves: map[chunk.Incarnation]*move{},
-		reconciler: planner.Reconciler{ReplaceAfter: protocol.Tick(c.ReplaceAfter.Milliseconds()), SteadyAfter: planner.SteadyAfter},
+		reconciler: planner.Reconciler{ReplaceAfter: protocol.Tick(c.ReplaceAfter.Milliseconds()), SteadyAfter: planner.SteadyAfter, Lookup: c.Lookup},
 	}
 	defer t.calls.Wait()
 	c.setRunning(true)

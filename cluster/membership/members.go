@@ -168,6 +168,14 @@ func (m *Members) Drain(ctx context.Context, node protocol.NodeID, drain bool) e
 func (m *Members) Remove(ctx context.Context, node protocol.NodeID) error { return m.remove(ctx, node) }
 
 func (m *Members) removeHere(ctx context.Context, node protocol.NodeID) error {
+	if err := m.CanRemove(node); err != nil {
+		return err
+	}
+	return m.c.Raft.Do(ctx, &catalog.MarkNode{ID: node, Draining: true, Leaving: true})
+}
+
+// CanRemove says why too few nodes answer to remove one, as this node sees them, or returns nil.
+func (m *Members) CanRemove(node protocol.NodeID) error {
 	view := m.c.Raft.View()
 	if _, ok := view.Node(node); !ok {
 		return nodeMissing(node)
@@ -178,7 +186,7 @@ func (m *Members) removeHere(ctx context.Context, node protocol.NodeID) error {
 	if streams := view.LostWithout(node, m.c.Presence.Up); len(streams) > 0 {
 		return fmt.Errorf("%w: without %q these streams have too few replicas that answer: %s", catalog.ErrUnsafe, node, some(streams))
 	}
-	return m.c.Raft.Do(ctx, &catalog.MarkNode{ID: node, Draining: true, Leaving: true})
+	return nil
 }
 
 // some lists the first few names and counts the rest.

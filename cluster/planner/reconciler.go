@@ -28,6 +28,8 @@ type Reconciler struct {
 	ReplaceAfter protocol.Tick
 	// SteadyAfter is how long a node must be up before it gets a replica.
 	SteadyAfter protocol.Tick
+	// Lookup, if set, reports on the copies of a stream that has too many.
+	Lookup catalog.Lookup
 
 	nodes map[protocol.NodeID]spell
 	disks map[protocol.NodeID]disks.State
@@ -83,8 +85,17 @@ func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, no
 	if view == r.idle && maps.Equal(standing, r.standing) {
 		return catalog.Steps{}
 	}
-	steps := catalog.Reconcile(view, standing)
-	if r.idle, r.standing = nil, standing; steps.Empty() {
+	surveyed := false // findings change although the catalog does not
+	steps := catalog.Reconcile(view, standing, func(s *catalog.Stream) (catalog.Findings, bool) {
+		surveyed = true
+		if r.Lookup == nil {
+			return nil, true
+		}
+		return r.Lookup(s)
+	})
+	r.idle = nil
+	r.standing = standing
+	if steps.Empty() && !surveyed {
 		r.idle = view
 	}
 	return steps

@@ -226,15 +226,18 @@ func (n *node) carryWishes(life int) {
 	}, func() {
 		clearings := catalog.Clearings(list)
 		n.wish(clearings, len(clearings.Replicas), nil, func() {
-			changes, _, later := catalog.VoterChanges(n.view, n.id, list, n.reached)
+			changes, _, later := catalog.VoterChanges(n.view, n.id, list, n.reached, catalog.NoFindings)
 			n.wish(changes, len(changes.Changes), nil, func() {
-				for _, x := range later {
-					again(x)
-				}
-				n.carrying = false
-				if !n.wishes.Empty() {
-					n.carrySoon()
-				}
+				removals, pending := catalog.Removals(n.view, n.id, list, n.reached, catalog.NoFindings)
+				n.wish(removals, len(removals.Replicas), nil, func() {
+					for _, x := range append(later, pending...) {
+						again(x)
+					}
+					n.carrying = false
+					if !n.wishes.Empty() {
+						n.carrySoon()
+					}
+				})
 			})
 		})
 	})

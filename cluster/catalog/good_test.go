@@ -1,0 +1,165 @@
+package catalog
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+var (
+	lagging = Finding{Lag: "it is 9 chunks behind"}
+	rotten  = Finding{Damaged: true}
+)
+
+func finds(found Findings) Lookup { return func(*Stream) (Findings, bool) { return found, true } }
+
+func pending(*Stream) (Findings, bool) { return nil, false }
+
+// newestEstate is an estate whose members all know Release04.
+func newestEstate(t *testing.T, nodes string) *estate {
+	e := newEstate(t, nodes)
+	for n := range e.state.Nodes() {
+		e.ok(&PutNode{ID: n.ID, Disk: n.Disk, Rack: n.Rack, Version: "0.4.0"})
+	}
+	e.ok(&RaiseVersion{To: Release04})
+	return e
+}
+
+func TestCanShrink(t *testing.T) {
+	type command func(chunk.Incarnation) Body
+	remove := func(n protocol.NodeID) command {
+		return func(i chunk.Incarnation) Body { return &RetireReplicas{[]Retired{{Stream: i, Node: n}}} }
+	}
+	move := func(from, to protocol.NodeID) command {
+		return func(i chunk.Incarnation) Body { return &AddReplicas{[]Added{{Stream: i, Node: to, Instead: from}}} }
+	}
+	count := func(n int) command { return func(i chunk.Incarnation) Body { return &WantCopies{[]Count{{i, n}}} } }
+	dismiss := func(n protocol.NodeID) command {
+		return func(chunk.Incarnation) Body { return &MarkNode{ID: n, Draining: true, Leaving: true} }
+	}
+	for _, row := range []struct {
+		name, nodes, on string
+		do              command
+		found           Findings
+		refusal         string
+		verified        int
+	}{
+		{"a good one of three", "n1 n2 n3", "n1 n2 n3", remove("n2"), nil, "", 0},
+		{"beside one that lags", "n1 n2 n3", "n1 n2 n3", remove("n2"), Findings{"n3": lagging}, "n3 (it is 9 chunks behind)", 0},
+		{"beside a damaged one", "n1 n2 n3", "n1 n2 n3", remove("n2"), Findings{"n1": rotten}, "n1 (damaged)", 0},
+		{"the bad one", "n1 n2 n3", "n1 n2 n3", remove("n3"), Findings{"n3": rotten}, "", 0},
+		{"one of two", "n1 n2", "n1 n2", remove("n2"), nil, "", 1},
+		{"a move beside one that lags", "n1 n2 n3 n4", "n1 n2 n3", move("n2", "n4"), Findings{"n3": lagging}, "", 0},
+		{"a move beside two bad ones", "n1 n2 n3 n4", "n1 n2 n3", move("n2", "n4"), Findings{"n1": rotten, "n3": lagging}, "n1 (damaged), n3", 0},
+		{"a move that nothing can fill", "n1 n2", "n1", move("n1", "n2"), Findings{"n1": rotten}, "n1 (damaged)", 0},
+		{"a count that drops the bad one", "n1 n2 n3", "n1 n2 n3", count(2), Findings{"n1": rotten}, "", 0},
+		{"a count that keeps a bad one", "n1 n2 n3", "n1 n2 n3", count(2), Findings{"n1": rotten, "n2": rotten}, "n2 (damaged)", 0},
+		{"a count of one", "n1 n2 n3", "n1 n2 n3", count(1), nil, "", 3},
+		{"a node without a successor", "n1 n2 n3", "n1 n2 n3", dismiss("n2"), Findings{"n3": lagging}, "n3 (it is", 0},
+		{"a node with a successor", "n1 n2 n3 n4", "n1 n2 n3", dismiss("n2"), Findings{"n3": lagging}, "", 0},
+		{"a node whose only copy waits for a place", "n1 n2~drain", "n1", dismiss("n1"), nil, "", 0},
+		{"a node beside the last copy", "n1 n2", "n1 n2", dismiss("n2"), nil, "", 1},
+	} {
+		t.Run(row.name, func(t *testing.T) {
+			e := newEstate(t, row.nodes)
+			e.led("s", ids(row.on)...)
+			e.want("s", len(ids(row.on)))
+			after, streams := e.state.Shrinking(row.do(e.get("s").Incarnation))
+			if len(streams) != 1 {
+				t.Fatalf("%d streams shrink", len(streams))
+			}
+			err := after.CanShrink(streams[0], Survey{everyone, row.found})
+			if (row.refusal != "") != errors.Is(err, ErrUnsafe) || err != nil && !strings.Contains(err.Error(), row.refusal) {
+				t.Errorf("refusal %v, want %q", err, row.refusal)
+			}
+			if last := after.LastCopies(streams[0]); len(last) != row.verified {
+				t.Errorf("%v must be verified, want %d", last, row.verified)
+			}
+		})
+	}
+}
+
+// A copy can go bad after the command. The leader's own check then keeps the leaving voter.
+func TestNextChange_keepsAGoodMajority(t *testing.T) {
+	for _, row := range []struct {
+		name, leave string
+		lookup      Lookup
+		want        protocol.NodeID
+	}{
+		{"all are good", "n2", NoFindings, "n2"},
+		{"nothing is known yet", "n2", pending, ""},
+		{"another lags", "n2", finds(Findings{"n3": lagging}), ""},
+		{"the leader is damaged", "n2", finds(Findings{"n1": rotten}), ""},
+		{"the bad one goes first", "n2 n3", finds(Findings{"n3": lagging}), "n3"},
+	} {
+		w := newWorld(t, "n1", "n2", "n3")
+		w.led("s", "n1", "n2", "n3")
+		for _, n := range ids(row.leave) {
+			w.retire(n)
+		}
+		c, blocked := NextChange(w.get("s"), "n1", w.get("s").ConfigVersion, everyone, row.lookup)
+		if blocked != (row.want == "") || c != nil && c.Node != row.want {
+			t.Errorf("%s: change %+v, blocked %v, want %q", row.name, c, blocked, row.want)
+		}
+	}
+}
+
+func TestReconcile_keepsTheGoodCopies(t *testing.T) {
+	for _, row := range []struct {
+		name   string
+		lookup Lookup
+		want   protocol.NodeID
+	}{
+		{"the damaged leader goes", finds(Findings{"n1": rotten}), "n1"},
+		{"the one that lags goes", finds(Findings{"n2": lagging}), "n2"},
+		{"too few are good", finds(Findings{"n2": lagging, "n3": rotten}), ""},
+		{"nothing is known yet", pending, ""},
+	} {
+		e := newEstate(t, "n1 n2 n3")
+		e.led("s", "n1", "n2", "n3")
+		e.want("s", 2)
+		var got protocol.NodeID
+		for _, x := range Reconcile(e.state, e.standing, row.lookup).Retired {
+			got = x.Node
+		}
+		if got != row.want {
+			t.Errorf("%s: %q goes, want %q", row.name, got, row.want)
+		}
+	}
+}
+
+// A demoted voter keeps its files until a leader says that the remaining voters hold the commit.
+func TestRemovals_waitForTheOthers(t *testing.T) {
+	e := newestEstate(t, "n1 n2 n3")
+	e.led("s", "n1", "n2", "n3")
+	e.retire("n2")
+	settled := func() []Proposal {
+		s := e.get("s")
+		w := NewProposals(s.Leader.Node)
+		w.Add(s.Incarnation, protocol.Proposal{Kind: protocol.ProposeSettled, Node: s.Leader.Node, Epoch: s.Epoch, Config: s.ConfigVersion})
+		return w.Take()
+	}
+	want := func(what string, list []Proposal, lookup Lookup, removed int) {
+		t.Helper()
+		if body, _ := Removals(e.state, e.get("s").Leader.Node, list, everyone, lookup); len(body.Replicas) != removed {
+			t.Errorf("%s: %v is removed", what, body.Replicas)
+		}
+	}
+	before := settled()
+	e.ok(e.change("s", "n2", false))
+	if steps := NextSteps(e.state, NewElections(), []chunk.Incarnation{e.get("s").Incarnation}, 1); len(steps.Removed) > 0 {
+		t.Error("the coordinator removes it at once")
+	}
+	want("not settled", before, NoFindings, 0)
+	want("another is damaged", settled(), finds(Findings{"n3": rotten}), 0)
+	want("settled", settled(), NoFindings, 1)
+
+	before = settled()
+	e.ok(&GrantEpochs{[]Grant{{Stream: e.get("s").Incarnation, Epoch: e.get("s").Epoch + 1}}})
+	e.elect(e.get("s"), "n3")
+	want("the leader has died", before, NoFindings, 0)
+	want("the next one is settled", settled(), NoFindings, 1)
+}
