@@ -77,7 +77,7 @@ func (c *creator) createSuperHere(ctx context.Context, request superCreation) er
 		return fmt.Errorf("%w: %d partitions with %d binding keys", catalog.ErrBadArgument, len(request.Streams), len(request.Partitions))
 	}
 	body := &catalog.CreateSuperStream{VHost: request.VHost, Name: request.Name}
-	placer := catalog.NewPlacer(c.raft.View(), c.up)
+	placer := c.placer()
 	for i, s := range request.Streams {
 		stream, err := c.place(placer, s)
 		if err != nil {
@@ -175,7 +175,7 @@ func (c *creator) run(ctx context.Context) {
 
 // propose places the streams of a batch and creates them.
 func (c *creator) propose(ctx context.Context, batch []*creation) {
-	placer := catalog.NewPlacer(c.raft.View(), c.up)
+	placer := c.placer()
 	var commands []catalog.Command
 	var proposed []*creation
 	for _, x := range batch {
@@ -217,6 +217,13 @@ func (c *creator) answer(ctx context.Context, batch []*creation) {
 	if err := c.undo(ctx, &catalog.DeleteStreams{Streams: unwanted, Unled: c.spareLed()}); err != nil {
 		c.log.Warn("streams of abandoned creates could not be deleted", "first", unwanted[0].Name, "streams", len(unwanted), "error", err)
 	}
+}
+
+// placer knows the nodes and their disks as they are now.
+func (c *creator) placer() *catalog.Placer {
+	p := catalog.NewPlacer(c.raft.View(), c.up)
+	p.SeeDisks(c.coordinator.Disks())
+	return p
 }
 
 // place chooses a stream's nodes. If the name is taken it ignores placement errors, so that the

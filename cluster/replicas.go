@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -111,12 +112,15 @@ func (c *Cluster) refusals(ctx context.Context, body catalog.Body) (list []refus
 	return list
 }
 
-// checkRoom refuses a copy that the coordinator would give up at once.
+// checkRoom refuses a copy that the coordinator would give up at once, or that could not begin.
 func (c *Cluster) checkRoom(node protocol.NodeID) error {
-	if c.Disks()[node].HasRoom() {
-		return nil
+	switch disk := c.Disks()[node]; {
+	case !disk.HasRoom():
+		return fmt.Errorf("%w: the disk of node %q has too little room for another replica; free some space, or choose another node", catalog.ErrUnsafe, node)
+	case disk.Is(disks.Stalled):
+		return fmt.Errorf("%w: the disk of node %q has stalled; choose another node", catalog.ErrUnsafe, node)
 	}
-	return fmt.Errorf("%w: the disk of node %q has too little room for another replica; free some space, or choose another node", catalog.ErrUnsafe, node)
+	return nil
 }
 
 // countsMax bounds one command of WantCopies, because raft holds several copies of an entry in memory.

@@ -52,10 +52,24 @@ func (d *decider) shunned(id protocol.NodeID) int {
 	return 0
 }
 
-// cramped ranks a node by its free space, for place.
-func (d *decider) cramped(id protocol.NodeID) int {
-	if d.elections.Disk(id).HasRoom() {
-		return 0
+// The ranks of a node for a new replica. Lower is better.
+const (
+	rankSound = iota
+	rankSlow
+	rankTight
+	rankDrained
+	rankUseless // its disk takes no message now
+)
+
+// diskRank ranks a node for a new replica by its disk.
+func diskRank(disk disks.State) int {
+	switch {
+	case disk.Is(disks.Full | disks.Stalled | disks.Withdrawn):
+		return rankUseless
+	case !disk.HasRoom():
+		return rankTight
+	case disk.Shunned():
+		return rankSlow
 	}
-	return 1
+	return rankSound
 }

@@ -96,7 +96,7 @@ func (d *decider) place(s *Stream) (to protocol.NodeID, ok bool) {
 			continue
 		}
 		if best == nil || cmp.Or(
-			cmp.Compare(d.cramped(n.ID), d.cramped(best.ID)),
+			cmp.Compare(diskRank(d.elections.Disk(n.ID)), diskRank(d.elections.Disk(best.ID))),
 			cmp.Compare(d.sharing(s, n), d.sharing(s, best)),
 			cmp.Compare(d.state.Load(n.ID).Replicas+d.learners[n.ID], d.state.Load(best.ID).Replicas+d.learners[best.ID]),
 			cmp.Compare(mix(uint64(s.Incarnation), n.ID), mix(uint64(s.Incarnation), best.ID)),

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -34,6 +35,7 @@ type Placement struct {
 type Placer struct {
 	nodes []*Node // the candidates, in order
 	up    func(protocol.NodeID) bool
+	disks map[protocol.NodeID]disks.State
 	loads map[protocol.NodeID]Load
 }
 
@@ -49,8 +51,11 @@ func NewPlacer(s *State, up func(protocol.NodeID) bool) *Placer {
 	return p
 }
 
-// Place chooses as many nodes as the arguments ask for, at most all. Nodes that
-// run go first, then racks that the stream is not yet in, then nodes that hold
+// SeeDisks notes the state of all disks. A node that is missing from states has a sound one.
+func (p *Placer) SeeDisks(states map[protocol.NodeID]disks.State) { p.disks = states }
+
+// Place chooses as many nodes as the arguments ask for, at most all. Nodes that run and
+// have a sound disk go first, then racks that the stream is not yet in, then nodes that hold
 // few replicas; the client's node is among them if the leader should be local.
 // Without a majority that runs it is ErrNotEnoughNodes.
 func (p *Placer) Place(w Wanted) (Placement, error) {
@@ -93,7 +98,7 @@ func (p *Placer) best(chosen []*Node, local protocol.NodeID, salt uint64) *Node 
 			continue
 		}
 		if best == nil || cmp.Or(
-			cmp.Compare(p.health(n), p.health(best)),
+			cmp.Compare(p.health(n, p.disks[n.ID]), p.health(best, p.disks[best.ID])),
 			cmp.Compare(distance(n, local), distance(best, local)),
 			cmp.Compare(sharing(n, chosen), sharing(best, chosen)),
 			cmp.Compare(p.loads[n.ID].Replicas, p.loads[best.ID].Replicas),
@@ -109,7 +114,7 @@ func (p *Placer) best(chosen []*Node, local protocol.NodeID, salt uint64) *Node 
 func (p *Placer) leader(chosen []*Node, local protocol.NodeID, salt uint64) protocol.NodeID {
 	return slices.MinFunc(chosen, func(a, b *Node) int {
 		return cmp.Or(
-			cmp.Compare(p.health(a), p.health(b)),
+			cmp.Compare(p.health(a, p.disks[a.ID]&^disks.Tight), p.health(b, p.disks[b.ID]&^disks.Tight)), // leading takes no room
 			cmp.Compare(distance(a, local), distance(b, local)),
 			cmp.Compare(p.loads[a.ID].Leaders, p.loads[b.ID].Leaders),
 			cmp.Compare(mix(salt, a.ID), mix(salt, b.ID)),
@@ -118,14 +123,15 @@ func (p *Placer) leader(chosen []*Node, local protocol.NodeID, salt uint64) prot
 }
 
 // health ranks a node for new replicas. Lower is better.
-func (p *Placer) health(n *Node) int {
-	switch {
+func (p *Placer) health(n *Node, disk disks.State) int {
+	switch rank := diskRank(disk); {
 	case !p.up(n.ID):
-		return 2
+		return rankUseless + 1
 	case n.Draining:
-		return 1
+		return max(rank, rankDrained)
+	default:
+		return rank
 	}
-	return 0
 }
 
 // distance is 0 for the wanted node and 1 for all others.

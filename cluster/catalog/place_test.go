@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -161,6 +162,34 @@ func TestPlace_racksBeforeLoads(t *testing.T) {
 	for _, id := range []protocol.NodeID{"n0", "n1", "n2"} {
 		if n := p.loads[id].Replicas; n < 99 || n > 101 {
 			t.Errorf("%s of the big rack holds %d of 300", id, n)
+		}
+	}
+}
+
+// The client is on n1, and asks for three replicas.
+func TestPlace_knowsTheDisks(t *testing.T) {
+	type states = map[protocol.NodeID]disks.State
+	for _, row := range []struct {
+		name, nodes string
+		disks       states
+		on          string
+		local       bool // n1 leads
+	}{
+		{"not on a full one", "n1 n2 n3 n4", states{"n1": disks.Full}, "n2 n3 n4", false},
+		{"nor on a stalled or a tight one", "n1 n2 n3 n4 n5", states{"n2": disks.Stalled, "n3": disks.Tight}, "n1 n4 n5", true},
+		{"room goes before racks", "n1/a n2/a n3/b n4/c", states{"n4": disks.Full}, "n1 n2 n3", true},
+		{"slow is better than tight", "n1 n2 n3 n4", states{"n3": disks.Tight, "n4": disks.Slow}, "n1 n2 n4", true},
+		{"drained is better than full", "n1 n2 n3 n4~drain", states{"n3": disks.Full}, "n1 n2 n4", true},
+		{"full is better than down", "n1 n2 n3 n4!down", states{"n3": disks.Full}, "n1 n2 n3", true},
+		{"a full one does not lead", "n1 n2 n3", states{"n1": disks.Full}, "n1 n2 n3", false},
+		{"a tight one does", "n1 n2 n3", states{"n1": disks.Tight}, "n1 n2 n3", true},
+	} {
+		w, up := cluster(t, strings.Fields(row.nodes)...)
+		placer := NewPlacer(w.state, up)
+		placer.SeeDisks(row.disks)
+		got, err := placer.Place(Wanted{Local: "n1"})
+		if err != nil || !slices.Equal(got.Replicas, ids(row.on)) || (got.Leader == "n1") != row.local {
+			t.Errorf("%s: %+v, %v", row.name, got, err)
 		}
 	}
 }
