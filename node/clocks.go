@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -47,6 +48,7 @@ type clocks struct {
 
 	ahead    atomic.Int64 // nanoseconds
 	pair     atomic.Bool  // only two clocks are known
+	dispute  atomic.Int64 // see retention.Timekeeper.Dispute
 	outvoted atomic.Bool  // a majority keeps another time
 
 	mu      sync.Mutex // guards the two below
@@ -126,7 +128,7 @@ func readClock(body []byte) (clock retention.OtherClock, err error) {
 	if err := json.Unmarshal(body, &clock); err != nil {
 		return clock, fmt.Errorf("%w: %w", errAnswer, err)
 	}
-	if clock.Wall <= 0 || clock.Time < 0 || len(clock.Shifts) > clockShiftsMax {
+	if clock.Wall <= 0 || clock.Time < 0 || len(clock.Shifts) > clockShiftsMax || !clock.Corrections.Valid() {
 		return clock, errAnswer
 	}
 	for _, s := range clock.Shifts {
@@ -167,7 +169,10 @@ func (k *clocks) now() map[protocol.NodeID]retention.OtherClock {
 			known[node] = answer.clock.After(passed.Milliseconds())
 		} else if wall, ok := pinged[node]; ok {
 			// Gossip does not tell the age of a reading, so it counts as the oldest possible.
-			known[node] = retention.OtherClock{Wall: chunk.Timestamp(wall.UnixMilli()), Age: clockFresh.Milliseconds()}
+			// A node of release 0.1 never says more.
+			known[node] = retention.OtherClock{
+				Wall: chunk.Timestamp(wall.UnixMilli()), Age: clockFresh.Milliseconds(), Unanswered: c.View().Agreed() > catalog.Release01,
+			}
 		}
 	}
 	return known
@@ -222,6 +227,11 @@ func (k *clocks) timeChanged(change retention.TimeChange, by time.Duration) {
 	}
 }
 
+// correctionsFailed implements replication.Config.CorrectionsFailed.
+func (k *clocks) correctionsFailed(err error) {
+	k.log.Warn("the corrections of the time can't be read or written; if they can't be read, the age of all messages counts from now", "error", err)
+}
+
 // clockOffShown is the deviation that is reported as a problem. A clock is ignored from
 // ClockSlack on; the margin avoids false alarms on busy machines.
 const clockOffShown = 5 * time.Second
@@ -234,7 +244,9 @@ func (k *clocks) compare() {
 	}
 	k.ahead.Store(int64(time.Since(most)))
 	k.pair.Store(len(k.now()) == 1)
-	k.outvoted.Store(k.replicas.Clock().Outvoted)
+	own := k.replicas.Clock()
+	k.outvoted.Store(own.Outvoted)
+	k.dispute.Store(own.Dispute)
 }
 
 // Ahead returns how far this node's clock was ahead of most others at the last poll, or 0 if
@@ -252,6 +264,14 @@ func (k *clocks) problem() string {
 		return fmt.Sprintf("%v ahead of %s", ahead, of)
 	case -ahead >= clockOffShown:
 		return fmt.Sprintf("%v behind %s", -ahead, of)
+	}
+	return ""
+}
+
+// disputeText says how far the only two known clocks are apart while the time is unknown, or returns "".
+func (k *clocks) disputeText() string {
+	if apart := time.Duration(k.dispute.Load()) * time.Millisecond; apart > 0 {
+		return fmt.Sprintf("they are %v apart", apart.Round(time.Second))
 	}
 	return ""
 }

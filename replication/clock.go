@@ -8,7 +8,7 @@ import "time"
 // readings into the cluster time. timerSet serves the deadlines of all replicas with one
 // system timer.
 //
-// The rules that decide between clocks that disagree are in segstore/plan.
+// The rules that decide between clocks that disagree are in segstore/retention.
 
 // Clock is the source of time. Tests replace it.
 type Clock interface {

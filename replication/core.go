@@ -187,6 +187,9 @@ func (c *core) write(p payload) bool {
 		return false
 	}
 	c.node.disk.wrote(p.chunk.Header.Length())
+	if s := &c.stream.Settings; p.chunk.Header.Type == chunk.User && !s.Restoring && !s.Mirror {
+		c.node.time.Wrote(p.chunk.Header.Timestamp, !p.received, c.now)
+	}
 	return true
 }
 

@@ -47,6 +47,8 @@ type Config struct {
 	Clocks func() retention.Clocks
 	// TimeChanged is called when clocks jump or disagree, for the operator's log.
 	TimeChanged func(change retention.TimeChange, by time.Duration)
+	// CorrectionsFailed is called when the corrections of the time can't be read or written.
+	CorrectionsFailed func(error)
 	// Neighbour returns the state of another node. Call DisksChanged when its answer
 	// changes.
 	Neighbour func(protocol.NodeID) Neighbour
@@ -115,7 +117,7 @@ func NewNode(c Config) *Node {
 	}
 	n := &Node{
 		config: c, started: c.Clock.Now(), timers: timerSet{Clock: c.Clock},
-		time:     newTimeKeeper(c.Clock, c.Clocks, c.TimeChanged),
+		time:     newTimeKeeper(&c),
 		replicas: map[chunk.Incarnation]*Replica{}, linked: map[protocol.NodeID]bool{}, stopped: make(chan struct{}),
 	}
 	n.sweepAt = n.started.Add(n.config.RetainEvery)
@@ -219,6 +221,7 @@ func (n *Node) Close(ctx context.Context) error {
 	err := n.compaction.close(ctx)
 	err = errors.Join(err, n.closeReplicas(ctx))
 	n.timers.Close()
+	n.time.file.close()
 	go func() {
 		n.config.Scheduler.Close()
 		<-n.compaction.ended

@@ -75,15 +75,14 @@ func (r *retainer) describe(q RetentionQuery) *RetentionReport {
 func (r *retainer) forecast(s Settings) []retention.Unit {
 	c, log := r.core, r.core.run.log
 	now, known := c.node.time.TimeForAge(s.RetainAge, c.now)
-	units := log.Retention.Units(r.policy(&s), now)
+	units := log.Retention.Units(r.policyNow(&s))
 	hold := retention.HoldUncommitted
 	if !known {
 		hold = retention.HoldClocks
-		now = max(c.node.time.Time(c.now), chunk.Timestamp(c.now.UnixMilli()))
+		now = max(c.node.time.Latest(c.now), chunk.Timestamp(c.now.UnixMilli()))
 	}
-	if r.justRestored(&s) {
+	if justRestored(&s, now) {
 		hold = retention.HoldRestored
-		s.Restored = 0
 	}
 	policy := r.policy(&s)
 	if r.onlyUncommittedAreYoung(policy, now) {

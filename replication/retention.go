@@ -104,8 +104,7 @@ func (r *retainer) moveStart() {
 		r.leaderStart = 0 // the protocol asks again when a snapshot is committed
 	}
 	if err == nil && s.retains() && c.epoch != 0 {
-		now, _ := c.node.time.TimeForAge(s.RetainAge, c.now)
-		_, err = log.Retention.Apply(r.policy(s), now)
+		_, err = log.Retention.Apply(r.policyNow(s))
 	}
 	if err != nil {
 		c.counters.fail(err)
@@ -117,18 +116,25 @@ func (r *retainer) moveStart() {
 	}
 }
 
+// policyNow returns the limits that apply at this moment, and the time for their age.
+func (r *retainer) policyNow(s *Settings) (retention.Policy, chunk.Timestamp) {
+	policy := r.policy(s)
+	now, known := r.core.node.time.TimeForAge(s.RetainAge, r.core.now)
+	if !known || justRestored(s, now) {
+		policy.AgeMax = 0
+	}
+	return policy, now
+}
+
 func (r *retainer) policy(s *Settings) retention.Policy {
 	age := s.RetainAge.Milliseconds()
-	if r.justRestored(s) {
-		age = 0
-	}
 	return retention.Policy{BytesMax: s.RetainBytes, AgeMax: age, Aged: r.sightings.Older(int64(r.core.steady), age), Trim: s.Trim}
 }
 
 // justRestored reports whether max-age is suspended. The messages of an old backup would
 // otherwise expire as soon as they are back.
-func (r *retainer) justRestored(s *Settings) bool {
-	return s.Restored != 0 && int64(r.core.node.time.Time(r.core.now)-s.Restored) <= s.RetainAge.Milliseconds()
+func justRestored(s *Settings, now chunk.Timestamp) bool {
+	return s.Restored != 0 && int64(now-s.Restored) <= s.RetainAge.Milliseconds()
 }
 
 // logInFuture reports whether the log's newest timestamp is ahead of the cluster time.

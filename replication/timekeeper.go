@@ -23,6 +23,7 @@ type timeKeeper struct {
 	started time.Time
 	clocks  func() retention.Clocks
 	changed func(change retention.TimeChange, by time.Duration)
+	file    correctionsFile
 
 	mu     sync.Mutex // guards the fields below
 	keeper retention.Timekeeper
@@ -30,10 +31,13 @@ type timeKeeper struct {
 	slept  time.Duration // how long the machine had been suspended at the last one
 }
 
-// newTimeKeeper returns a timeKeeper that reads the members' clocks from clocks and reports
-// jumps and disagreements to changed. Both may be nil; neither may block.
-func newTimeKeeper(clock Clock, clocks func() retention.Clocks, changed func(retention.TimeChange, time.Duration)) *timeKeeper {
-	k := &timeKeeper{clock: clock, started: clock.Now(), clocks: clocks, changed: changed}
+// newTimeKeeper returns a timeKeeper with the corrections of the node's last run.
+func newTimeKeeper(c *Config) *timeKeeper {
+	k := &timeKeeper{
+		clock: c.Clock, started: c.Clock.Now(), clocks: c.Clocks, changed: c.TimeChanged,
+		file: correctionsFile{store: c.Store, clock: c.Clock, failed: c.CorrectionsFailed},
+	}
+	k.keeper.Load(k.file.load())
 	k.compare(k.started)
 	return k
 }
@@ -72,6 +76,7 @@ func (k *timeKeeper) compare(now time.Time) (steady int64) {
 	}
 	steady = (passed + k.slept).Milliseconds()
 	change, by := k.keeper.Look(chunk.Timestamp(now.UnixMilli()), steady, clocks)
+	k.file.save(k.keeper.ToSave())
 	k.mu.Unlock()
 	if change != retention.TimeGoesOn && k.changed != nil {
 		k.changed(change, time.Duration(by)*time.Millisecond)
@@ -101,6 +106,24 @@ func (k *timeKeeper) Found(newest chunk.Timestamp) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.keeper.Found(newest)
+}
+
+// Wrote notes a new chunk of messages. own means that this node stamped it.
+func (k *timeKeeper) Wrote(stamp chunk.Timestamp, own bool, now time.Time) {
+	passed := k.Steady(now)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.keeper.Wrote(stamp, (passed + k.slept).Milliseconds(), own) {
+		k.file.save(k.keeper.ToSave())
+	}
+}
+
+// Latest returns the latest time that it may turn out to be.
+func (k *timeKeeper) Latest(now time.Time) chunk.Timestamp {
+	steady := k.compare(now)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.keeper.Latest(steady)
 }
 
 // Announcement returns the clock and cluster time that this node reports to others.

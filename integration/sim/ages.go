@@ -26,6 +26,8 @@ type ages struct {
 	set     int64 // when a clock was set last
 	// left lists the errors that running nodes' clocks have left since then, and when they did.
 	left []stored
+	// anyStamps means that nodes may have to write while they can't know which clock is right.
+	anyStamps bool
 }
 
 // stored says when a message was written, and how far its timestamp is off.
@@ -56,9 +58,8 @@ const (
 func (w *World) drawAges() {
 	o := &w.opts
 	const minute = 60 * second
-	w.ages = &ages{w: w, most: w.between(8*minute, 30*minute)}
-	age := time.Duration(w.ages.most) * time.Microsecond
-	o.settings.RetainBytes, o.settings.RetainAge, o.settings.Log.MaxAge = 0, age, age
+	w.ages = &ages{w: w}
+	w.ages.limit(w.between(8*minute, 30*minute))
 	o.pace = agesPace
 	o.retainEvery = 10 * time.Second
 	o.length = w.between(6, 12) * w.ages.most
@@ -73,6 +74,15 @@ func (w *World) drawAges() {
 	o.balanceEvery, o.leaveEvery, o.replaceEvery = 0, 0, 0
 	o.crashEvery, o.cutEvery, o.handoverEvery = 12*minute/agesPace, 20*minute/agesPace, 12*minute/agesPace
 	o.agesEvery = w.ages.most / agesPace
+}
+
+// limit gives the streams a max-age as their only limit.
+func (a *ages) limit(most int64) {
+	a.most = most
+	s := &a.w.opts.settings
+	s.RetainBytes = 0
+	s.RetainAge = time.Duration(most) * time.Microsecond
+	s.Log.MaxAge = s.RetainAge
 }
 
 // founded draws a node's initial clock error. About half of the clusters start with one
@@ -261,7 +271,7 @@ func (a *ages) checkStamp(n *node, s *stream, h *chunk.Header) {
 	w := a.w
 	off := time.UnixMilli(int64(h.Timestamp)).Sub(epochOfTime.Add(time.Duration(w.now) * time.Microsecond))
 	s.ghost.seen[h.Tail()] = stored{w.now, off}
-	if h.Type != chunk.User || w.now-max(a.set, n.began) < clocksNoticed {
+	if h.Type != chunk.User || a.anyStamps || w.now-max(a.set, n.began) < clocksNoticed {
 		return
 	}
 	highest := a.off

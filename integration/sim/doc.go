@@ -23,7 +23,8 @@
 // repairable: it hits only one node, and never the only copy of a chunk.
 //
 // Some seeds test retention by age with jumping clocks (ages.go). The nodes use the real
-// Timekeeper, and the World checks them against the true time.
+// Timekeeper, and the World checks them against the true time. starts_test.go scripts
+// every order of starts with one wrong clock.
 //
 // Some seeds have racks, and machines that never return (copies.go). After the calm, each stream
 // must have its wanted replicas, spread over the racks as far as the nodes allow.

@@ -25,12 +25,17 @@ type Result struct {
 
 // Run runs a seed.
 func Run(seed uint64, stretch int64, trace bool) Result {
-	w := &World{seed: seed, stretch: stretch, rng: rand.New(rand.NewPCG(seed, 0x5eed))}
-	w.load, w.operators, w.checker = workload{w: w}, operators{w: w}, checker{w: w}
-	w.faults = faults{w: w, wiped: -100 * second}
+	w := newWorld(seed, stretch)
 	w.trace.keep = trace
 	w.live()
 	return Result{seed, w.failure, w.trace.hash, w.stats, w.coverage, w.trace.lines}
+}
+
+func newWorld(seed uint64, stretch int64) *World {
+	w := &World{seed: seed, stretch: stretch, rng: rand.New(rand.NewPCG(seed, 0x5eed))}
+	w.load, w.operators, w.checker = workload{w: w}, operators{w: w}, checker{w: w}
+	w.faults = faults{w: w, wiped: -100 * second}
+	return w
 }
 
 // live is the run; a panic in it is a violation like others.

@@ -49,7 +49,7 @@ disk gets low.
 No single node's clock decides how old messages are. The time is what most nodes' clocks
 say, and nodes measure ages by clocks that nobody can set. So no message goes early because
 a clock is wrong or was changed. Only after all nodes were down do the clocks count as they
-are.`,
+are. If just two nodes run then and their clocks disagree, nothing goes by age.`,
 		Example: command.Examples(
 			"millrace stream retention orders", "limits, units, and what goes next",
 			"millrace stream retention orders --set max-bytes=20GB --set max-age=7d", "change the limits, effective at once",
@@ -206,7 +206,7 @@ func showRetention(w io.Writer, format string, r *admin.Retention, mode retentio
 		terminal.Fprintf(w, "Leader      another node; this replica deletes what the leader deletes\n")
 	}
 	if r.ClockDoubted {
-		terminal.Fprintf(w, "Clock       this node's differs from most nodes' clocks, or too few are known; it counts as %s\n", r.Now.UTC().Format("2006-01-02 15:04:05 MST"))
+		terminal.Fprintf(w, "Clock       this node's differs from most nodes' clocks, or too few agree to delete by age; it counts as %s\n", r.Now.UTC().Format("2006-01-02 15:04:05 MST"))
 	}
 	if err := units.Print(w, format); err != nil {
 		return err

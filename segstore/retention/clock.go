@@ -15,8 +15,8 @@ const (
 	// apartMax is how far apart the times of two nodes may be that agree. Each follows its
 	// own clock, which may be ClockSlack away from the median.
 	apartMax = 2 * ClockSlack
-	// ClocksWait is how long a node that has started waits for the clocks of
-	// members that don't answer. Until then no message is too old.
+	// ClocksWait is how long a node that has started waits for the other members, once a
+	// majority has answered. Until then no message is too old.
 	ClocksWait = 10_000
 	// A single node checks its clock against its newest record. If the clock is LoneJump
 	// ahead, the node was down for long or the clock is wrong. The clock counts once the
@@ -50,7 +50,9 @@ const (
 //     different times a day ago, the earliest counts: that node may have stamped it.
 //   - A node that starts, or that was cut off, takes over the time, and what it was
 //     before, from one that has kept running with a majority. If there is none, the
-//     clocks of a majority count.
+//     clocks of a majority count. If those are two and disagree, the time stays
+//     unknown and no message is too old (unsettled.go).
+//   - Corrections record which timestamps were too low. They outlast restarts.
 //
 // The zero value is ready to use. The parameter steady is a monotonic clock in milliseconds.
 type Timekeeper struct {
@@ -66,6 +68,16 @@ type Timekeeper struct {
 
 	// newest is the timestamp of the newest record that was found on disk.
 	newest chunk.Timestamp
+
+	// These fields count only until the time is settled.
+	answered bool            // a majority has answered
+	heard    int64           // since when, or when the clocks were set last
+	latest   chunk.Timestamp // the latest of the known clocks at the monotonic time at
+	dispute  int64           // see Dispute
+	guesses  Corrections     // one for the chunks that were written meanwhile, if any
+	loaded   Corrections     // from the disk, and still dated by the clocks
+
+	corrections Corrections // of the time before this node's start, and of its guesses
 
 	shifts []Shift
 	drift  Shift // gathers changes that are too small for a Shift of their own
@@ -132,7 +144,7 @@ func (k *Timekeeper) Look(wall chunk.Timestamp, steady int64, c Clocks) (change 
 	asked := c.majority()
 	k.lone = c.Members == 1
 	if !k.settled {
-		if change = k.settle(wall, steady, &c, asked); !k.settled {
+		if change = k.settle(wall, steady, &c); !k.settled {
 			return TimeGoesOn, 0
 		}
 	}
@@ -165,6 +177,7 @@ func (k *Timekeeper) Look(wall chunk.Timestamp, steady int64, c Clocks) (change 
 			k.laggards.add(timelineOf(&o, steady))
 		}
 	}
+	k.learn(steady, &c)
 	return change, by
 }
 
@@ -202,21 +215,6 @@ func (k *Timekeeper) yield(wall chunk.Timestamp, steady int64, c *Clocks) (moved
 	}
 	k.take(keeper, steady)
 	return int64(keeper.Time - now)
-}
-
-// settle starts to keep the time once enough clocks are known.
-func (k *Timekeeper) settle(wall chunk.Timestamp, steady int64, c *Clocks, asked bool) TimeChange {
-	if keeper := c.keeper(); keeper != nil {
-		k.take(keeper, steady)
-		return TimeTaken
-	}
-	most := c.most(wall, 0)
-	if magnitude(int64(most-k.most)-(steady-k.at)) > 2*ClockSlack {
-		k.since = steady
-	}
-	k.settled = asked && (len(c.Others)+1 >= c.Members || steady-k.since >= ClocksWait)
-	k.at, k.most, k.time, k.asked = steady, most, most, asked
-	return TimeBegins
 }
 
 // take adopts another node's time and its history of shifts.
@@ -257,12 +255,12 @@ func (k *Timekeeper) Settled() bool { return k.settled }
 
 // Most returns the median of the clocks, or false if too few are known.
 func (k *Timekeeper) Most(steady int64) (chunk.Timestamp, bool) {
-	return k.most + chunk.Timestamp(max(steady-k.at, 0)), k.settled && k.asked
+	return k.most + chunk.Timestamp(max(steady-k.at, 0)), k.asked && (k.settled || k.dispute > 0)
 }
 
 // Told returns this node's answer when another node reads its clock.
 func (k *Timekeeper) Told(wall chunk.Timestamp, steady int64) OtherClock {
-	told := OtherClock{Wall: wall}
+	told := OtherClock{Wall: wall, Corrections: k.toTell(wall, steady), Dispute: k.Dispute()}
 	if k.settled {
 		told.Time, told.Slow, told.Alone, told.Outvoted = k.Now(steady), k.time > k.most, !k.asked, k.outvoted.holds
 		for _, s := range k.shifts {
@@ -289,7 +287,8 @@ func (k *Timekeeper) ForAge(age, steady int64) (chunk.Timestamp, bool) {
 // before returns what the time was so many milliseconds ago.
 func (k *Timekeeper) before(steady, ago int64) chunk.Timestamp {
 	own := timeline{steady, k.Now(steady), k.shifts}
-	return k.laggards.earliest(steady-ago, own.at(steady-ago))
+	then := steady - ago
+	return k.corrections.earliest(then, k.laggards.earliest(then, own.at(then)))
 }
 
 // adjust sums up the small corrections that follow the clocks, and records them once they

@@ -37,6 +37,10 @@ func keeps(wall, time int64) OtherClock {
 	return OtherClock{Wall: chunk.Timestamp(noon + wall), Time: chunk.Timestamp(noon + time)}
 }
 
+func pinged(wall int64) OtherClock {
+	return OtherClock{Wall: chunk.Timestamp(noon + wall), Unanswered: true}
+}
+
 func alone(o OtherClock) OtherClock { o.Alone = true; return o }
 
 // read is a reading that was taken so many milliseconds ago.
@@ -81,7 +85,24 @@ func TestTimekeeper(t *testing.T) {
 			{2 * second, 2 * second, 2, others(says(-2 * hour)), 2 * second, TimeGoesOn, true},
 		}},
 		{"two start, and nobody knows who is right: the earlier one can be corrected", 0, []clockLook{
-			{0, 2 * hour, 2, others(says(0)), 0, TimeBegins, true},
+			{0, 2 * hour, 2, others(says(0)), 0, TimeGoesOn, false},
+			{second, second, 2, others(says(second)), second, TimeBegins, true},
+		}},
+		{"two of three disagree until the third starts", 0, []clockLook{
+			{0, 0, 3, others(says(-day)), -day, TimeGoesOn, false},
+			{hour, hour, 3, others(says(hour - day)), hour - day, TimeGoesOn, false},
+			{2 * hour, 2 * hour, 3, others(says(2*hour-day), says(2*hour)), 2 * hour, TimeBegins, true},
+		}},
+		{"the newest record rules out a clock, but lets no message go", -minute, []clockLook{
+			{0, -day, 3, others(says(0)), 0, TimeGoesOn, false},
+			{hour, hour - day, 3, others(says(hour)), hour, TimeGoesOn, false},
+		}},
+		{"a record that is ahead of both clocks rules out neither", 2 * day, []clockLook{{0, day, 3, others(says(0)), 0, TimeGoesOn, false}}},
+		{"gossip is no answer: the others may have kept the time", 0, []clockLook{
+			{0, 0, 3, others(pinged(0), pinged(0)), 0, TimeGoesOn, false},
+			{minute, minute, 3, others(pinged(minute), pinged(minute)), minute, TimeGoesOn, false},
+			{2 * minute, 2 * minute, 3, others(says(2*minute), pinged(2*minute)), 2 * minute, TimeGoesOn, false},
+			{2*minute + second, 2*minute + second, 3, others(says(2*minute+second), keeps(2*minute+second, hour)), hour, TimeTaken, true},
 		}},
 		{"the time of a node that has kept running counts", 0, []clockLook{
 			{0, -2 * hour, 3, others(keeps(0, 0)), 0, TimeTaken, true},

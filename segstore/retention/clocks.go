@@ -26,7 +26,14 @@ type OtherClock struct {
 	Slow   bool            `json:"slow,omitempty"`
 	Alone  bool            `json:"alone,omitempty"`
 	Shifts []Shift         `json:"shifts,omitempty"`
+	// Corrections are dated by Wall if the node keeps a time. Otherwise it can't tell how long
+	// ago they were, and they are dated by most clocks.
+	Corrections Corrections `json:"corrections,omitempty"`
 
+	// Unanswered means that the node runs and Wall is known from gossip, but the rest is not.
+	Unanswered bool `json:"-"`
+	// Dispute is Timekeeper.Dispute. It is for the node's own health.
+	Dispute int64 `json:"-"`
 	// Outvoted means that a majority keeps another time. It is for the node's own health.
 	Outvoted bool `json:"-"`
 	// Age is how many milliseconds ago the node said all this.
@@ -58,6 +65,19 @@ func (c *Clocks) majority() bool { return c.Members > 0 && 2*(len(c.Others)+1) >
 // within returns the readings that are at most so many milliseconds old.
 func (c *Clocks) within(age int64) Clocks {
 	return Clocks{c.Members, slices.DeleteFunc(slices.Clone(c.Others), func(o OtherClock) bool { return o.Age > age })}
+}
+
+// answered returns the readings of the nodes that have said all they know.
+func (c *Clocks) answered() Clocks {
+	return Clocks{c.Members, slices.DeleteFunc(slices.Clone(c.Others), func(o OtherClock) bool { return o.Unanswered })}
+}
+
+// latest returns the latest of all clocks.
+func (c *Clocks) latest(wall chunk.Timestamp) chunk.Timestamp {
+	for _, o := range c.Others {
+		wall = max(wall, o.Wall)
+	}
+	return wall
 }
 
 // keepers returns the nodes that keep a time and can read the clocks of a majority.

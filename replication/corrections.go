@@ -1,0 +1,86 @@
+package replication
+
+import (
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/retention"
+)
+
+// saveRetry is the pause after a failed write of the corrections.
+const saveRetry = 10 * time.Second
+
+// correctionsFile keeps the corrections of the time on disk. It writes on a goroutine of its
+// own, so a disk that hangs does not stop the node's time.
+type correctionsFile struct {
+	store  *segstore.Store
+	clock  Clock
+	failed func(error) // may be nil
+
+	mu      sync.Mutex            // guards the fields below
+	saved   retention.Corrections // on disk
+	wanted  retention.Corrections
+	writing bool
+	closed  bool
+}
+
+// load returns the corrections of the node's last run.
+func (f *correctionsFile) load() retention.Corrections {
+	list, err := f.store.Corrections()
+	if err != nil {
+		f.report(err)
+		list = retention.UnknownCorrections()
+	}
+	f.saved = list
+	f.wanted = list
+	return list
+}
+
+// save has the list written soon, unless the disk has it already. It never blocks.
+func (f *correctionsFile) save(list retention.Corrections) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.wanted = list
+	f.schedule(0)
+}
+
+func (f *correctionsFile) schedule(after time.Duration) {
+	if !f.writing && !f.closed && !f.wanted.Near(f.saved) {
+		f.writing = true
+		f.clock.AfterFunc(after, f.write)
+	}
+}
+
+func (f *correctionsFile) write() {
+	f.mu.Lock()
+	list, closed := f.wanted, f.closed
+	f.mu.Unlock()
+	if closed {
+		return
+	}
+	err := f.store.SaveCorrections(list)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.writing = false
+	if err != nil {
+		f.report(err)
+		f.schedule(saveRetry)
+		return
+	}
+	f.saved = list
+	f.schedule(0)
+}
+
+func (f *correctionsFile) report(err error) {
+	if f.failed != nil {
+		f.failed(err)
+	}
+}
+
+// close lets no further write begin.
+func (f *correctionsFile) close() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.closed = true
+}
