@@ -72,6 +72,9 @@ done
 step torture-11 make torture SEED=11 TIME=4m STREAMS=200 FAULTS=power-loss,power-loss-all
 step torture-12 make torture SEED=12 TIME=4m STREAMS=200 NODES=1 FAULTS=power-loss-all
 step torture-long make torture SEED=13 TIME=40m
+for run in {1..6}; do # three nodes and five take turns
+  step "operator-$run" make torture SEED=$((20 + run)) TIME=5m OPERATOR=1
+done
 step torture-single make torture SEED=14 TIME=2m NODES=1
 step torture-upgrade make torture SEED=15 OLD=de96cd3
 step torture-upgrade-0.2 make torture SEED=16 OLD=70a901c

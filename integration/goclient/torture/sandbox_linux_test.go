@@ -16,7 +16,9 @@ import (
 
 	"github.com/millrace/millrace/integration/goclient/torture/faults"
 	"github.com/millrace/millrace/integration/goclient/torture/history"
+	"github.com/millrace/millrace/integration/goclient/torture/operator"
 	"github.com/millrace/millrace/integration/goclient/torture/workload"
+	"github.com/millrace/millrace/integration/harness"
 )
 
 const (
@@ -80,12 +82,16 @@ func runInside(t *testing.T, spec string) {
 			t.Error(err)
 		}
 	}()
-	run := history.Run{Seed: j.Plan.Seed, Began: time.Now(), Defect: j.Defect, Skipped: j.Plan.Skipped()}
+	run := history.Run{Seed: j.Plan.Seed, Began: time.Now(), Defect: j.Defect, Skipped: j.Plan.Skipped(), Operator: j.Plan.Operator}
 	for i := range j.Plan.Nodes {
 		run.Nodes = append(run.Nodes, fmt.Sprint("n", i+1))
 	}
 	recorder.Record(history.Event{Run: &run})
 	workload.AddQuiet(j.Streams)
+	var operated []string
+	if j.Plan.Operator {
+		operated = workload.AddOperated()
+	}
 	injector := faults.Start(t, j.Plan, recorder, j.Dir, workload.NodeArgs...)
 	clients := workload.Start(t, injector.Cluster, recorder, j.Plan.Seed)
 	defer func() {
@@ -94,7 +100,17 @@ func runInside(t *testing.T, spec string) {
 		}
 		clients.Finish()
 	}()
-	injector.Run(workload.Streams(), clients.SetNodes)
+	announce := clients.SetNodes
+	if j.Plan.Operator {
+		o := operator.Start(t, j.Plan.Program, j.Plan.Seed, recorder, injector.Cluster.Nodes, operated)
+		defer o.Stop()
+		injector.Employ(o, operated)
+		announce = func(members []*harness.Node) {
+			clients.SetNodes(members)
+			o.SetNodes(members)
+		}
+	}
+	injector.Run(workload.Streams(), announce)
 }
 
 // initScript is process 1 of a sandbox with root. When it ends, the kernel kills the nodes and

@@ -48,6 +48,9 @@ func judge(dir string) (passed string, violated []string, err error) {
 	if h.Run.Defect == "" {
 		fmt.Printf("FIGURE torture: seed %d, %d nodes, %s; %s\n", h.Run.Seed, len(h.Run.Nodes), confirms(h), faultCounts(h))
 	}
+	if h.Run.Operator {
+		printCommands(h)
+	}
 	page := filepath.Join(dir, "report.html")
 	if err := report.Write(page, h, verdicts); err != nil {
 		return "", nil, err
@@ -56,6 +59,17 @@ func judge(dir string) (passed string, violated []string, err error) {
 		return "", violated, fmt.Errorf("seed %d: %s; see %s", h.Run.Seed, strings.Join(failed, ", "), page)
 	}
 	return fmt.Sprintf("seed %d: %d checkers found nothing; see %s", h.Run.Seed, len(verdicts), page), nil, nil
+}
+
+func printCommands(h *history.History) {
+	tallies := h.Tallies()
+	fmt.Printf("%-18s %5s %8s %8s %12s\n", "command", "ran", "refused", "unknown", "took effect")
+	for _, t := range tallies[:len(tallies)-1] {
+		fmt.Printf("%-18s %5d %8d %8d %12d\n", t.Name, t.Ran, t.Refused, t.Unknown, t.Changed)
+	}
+	sum := tallies[len(tallies)-1]
+	fmt.Printf("FIGURE operator: seed %d, %d commands ran, %d were refused, %d had an unknown result, %d took effect\n",
+		h.Run.Seed, sum.Ran, sum.Refused, sum.Unknown, sum.Changed)
 }
 
 // confirms counts the confirmed messages, and finds the longest time in which a stream confirmed
@@ -69,6 +83,9 @@ func confirms(h *history.History) string {
 			continue
 		}
 		gap := op.End - cmp.Or(last[op.Stream], op.End)
+		if slices.ContainsFunc(h.Streams, func(s *history.Stream) bool { return s.Name == op.Stream && s.Operated }) {
+			gap = 0 // it may rest, be deleted, or have one replica
+		}
 		if gap > withMajority && 2*faultyNodes(h, op.End-gap, op.End) < len(h.Run.Nodes) {
 			withMajority = gap
 		}

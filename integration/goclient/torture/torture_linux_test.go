@@ -30,6 +30,7 @@ var (
 	nodes   = flag.Int("NODES", 0, "1, 3 or 5; without it, odd seeds have 3 and even seeds 5")
 	streams = flag.Int("STREAMS", 0, "add quiet streams until there are this many")
 	rounds  = flag.String("FAULTS", "", "cause only these faults, such as kill-leader,cut-leader+power-loss")
+	operate = flag.Bool("OPERATOR", false, "let a random operator run commands during the faults")
 	binary  = flag.String("BINARY", "", "test this binary, not a build of the source")
 	old     = flag.String("OLD", "", "start with this commit or binary, and upgrade under load")
 	broken  = flag.String("BROKEN", "", "test the deliberate defects whose names match; 1 means all")
@@ -109,9 +110,12 @@ func torture(ctx context.Context, builds string) (passed string, err error) {
 }
 
 func makePlan(ctx context.Context) (plan faults.Plan, err error) {
-	plan = faults.Plan{Seed: *seed, Nodes: cmp.Or(*nodes, 5-2*int(*seed%2)), Time: *length, Rounds: list(*rounds), Patience: 5 * recovery}
+	plan = faults.Plan{Seed: *seed, Nodes: cmp.Or(*nodes, 5-2*int(*seed%2)), Time: *length, Rounds: list(*rounds), Patience: 5 * recovery, Operator: *operate}
 	if plan.Time == 0 && len(plan.Rounds) == 0 {
 		plan.Rounds = faults.Smoke
+		if plan.Operator {
+			plan.Rounds = slices.Concat(faults.Smoke, faults.OperatorSmoke)
+		}
 	}
 	plan.Clock = *binary == "" && *broken == "" && plan.Wants("clock-step")
 	why := trySandbox(ctx)

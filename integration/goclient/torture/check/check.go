@@ -1,6 +1,6 @@
 // Package check judges whether the cluster kept its promises in a history.
 //
-// It has the checkers V1 to V27 of integration/INVARIANTS.md. They read only the history. A checker
+// It has the checkers V1 to V31 of integration/INVARIANTS.md. They read only the history. A checker
 // reports what no correct cluster could have done, so it gives the cluster the benefit of every
 // doubt. It also counts what it has judged, and fails if that is nothing.
 //
@@ -9,6 +9,7 @@ package check
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/integration/goclient/torture/history"
@@ -22,7 +23,7 @@ const (
 	never       = time.Duration(1 << 62)
 )
 
-// checkers holds V1 to V27 in order. A checker judges either each stream or the whole history.
+// checkers holds V1 to V31 in order. A checker judges either each stream or the whole history.
 var checkers = []struct {
 	claim, unit string
 	stream      func(*verdict, *stream)
@@ -54,8 +55,15 @@ var checkers = []struct {
 	{"no node panics, exits or leaks", "samples and exits", nil, nodesSurvive},
 	{"a group has one active consumer, and skips no message", "turns", groups, nil},
 	{"publishers get confirms while a majority works", "waits", confirmsFlow, nil},
-	{"status names a problem while a stream confirms nothing", "answers", nil, statusTellsTheTruth},
+	{"status names a problem while a stream confirms nothing", "answers", statusTellsTheTruth, nil},
+	{"a command deletes only what its dry run named", "dry runs", dryRunsTellAll, nil},
+	{"a command leaves every confirmed message on a majority", "censuses", majorityHolds, nil},
+	{"status names a stream whose publisher waits", "answers", statusNamesTheStream, nil},
+	{"the operator's commands take effect during faults", "commands", nil, operatorWorked},
 }
+
+// ofOperator are the checkers that a run without the operator leaves out.
+var ofOperator = []string{"V28", "V29", "V31"}
 
 // All runs every checker.
 func All(h *history.History) (verdicts []history.Verdict) {
@@ -65,6 +73,9 @@ func All(h *history.History) (verdicts []history.Verdict) {
 	}
 	for i, c := range checkers {
 		v := &verdict{Verdict: history.Verdict{Checker: fmt.Sprint("V", i+1), Claim: c.claim, Unit: c.unit}}
+		if !h.Run.Operator && slices.Contains(ofOperator, v.Checker) {
+			continue
+		}
 		if c.whole != nil {
 			c.whole(v, h)
 		} else {

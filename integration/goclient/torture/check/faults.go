@@ -44,6 +44,10 @@ func (s *stream) hasMajority(list faults, at time.Duration) bool {
 			harmed[node] = true
 		}
 	}
+	if s.Operated { // its replicas change, and some of them do not count yet
+		i := sort.Search(len(s.censuses), func(i int) bool { return s.censuses[i].Start > at })
+		return len(harmed) == 0 || 2*len(harmed) < fewestVoters(s.censuses[:min(i+1, len(s.censuses))], at)
+	}
 	i := sort.Search(len(s.leaders), func(i int) bool { return s.leaders[i].At > at })
 	return len(harmed) == 0 || i > 0 && 2*len(harmed) < len(s.leaders[i-1].Replicas)
 }

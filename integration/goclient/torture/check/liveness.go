@@ -15,11 +15,8 @@ const (
 	confirmAfterCut  = 10 * time.Second
 )
 
-// These limits hold as they are.
-const (
-	confirmBesideSickDisk = 10 * time.Second
-	silenceWhileWell      = 15 * time.Second
-)
+// confirmBesideSickDisk holds as it is.
+const confirmBesideSickDisk = 10 * time.Second
 
 // recovered is V23.
 func recovered(v *verdict, h *history.History) {
@@ -77,49 +74,10 @@ func confirmsFlow(v *verdict, s *stream) {
 				limit = confirmBesideSickDisk
 			}
 			for since, at := last.End, last.End; op.End-since > limit; at += step {
-				if !s.hasMajority(meanwhile.during(at, at+step), at) {
+				if !s.hasMajority(meanwhile.during(at, at+step), at) || s.pauses.lastEnd(at) == at {
 					since = at + step
 				} else if at-since > limit {
 					v.fail(ops{op, last}, "%s got no confirm for over %v, although a majority worked", op.Client, limit)
-					break
-				}
-			}
-		}
-	}
-}
-
-// statusTellsTheTruth is V27. It judges a silence that never ends up to the end of the last fault.
-func statusTellsTheTruth(v *verdict, h *history.History) {
-	const apartMax = 3 * time.Second // a node that answers less often has not said that all is well
-	var horizon time.Duration
-	for _, f := range h.Faults {
-		horizon = max(horizon, f.End)
-	}
-	for _, stream := range h.Streams {
-		var confirms []time.Duration
-		for _, op := range h.Ops {
-			if op.Stream == stream.Name && op.Kind == history.Publish && succeeded(op) {
-				confirms = append(confirms, op.End)
-			}
-		}
-		slices.Sort(confirms)
-		for _, answers := range groupBy(h.Statuses, func(s *history.Status) string { return s.Node }) {
-			var wellSince, previous time.Duration = never, 0
-			for _, a := range answers {
-				v.Judged++
-				switch {
-				case len(a.Problems) > 0:
-					wellSince = never
-				case wellSince == never || a.At-previous > apartMax:
-					wellSince = a.At
-				}
-				previous = a.At
-				next, _ := slices.BinarySearch(confirms, a.At+1)
-				if next == 0 || next == len(confirms) && a.At > horizon {
-					continue // the publishers have not begun, or have ended
-				}
-				if a.At-max(wellSince, confirms[next-1]) >= silenceWhileWell {
-					v.failAt(a.At, "stream %s confirmed nothing for %v, and %s said that all is well", stream.Name, silenceWhileWell, a.Node)
 					break
 				}
 			}

@@ -29,12 +29,16 @@ func streamNames(v *verdict, h *history.History) {
 				}
 				continue
 			}
+			staleSince := faults(h.Faults).behindSince(op) - tolerance*catalogLag
+			if pausesOf(h, op.Stream).deleted(staleSince, op.End) {
+				continue // the operator has deleted it
+			}
 			v.Judged++
 			s := step{op: op, from: op.Start, to: op.End, needs: creates != succeeded(op)}
 			if succeeded(op) && op.Kind != history.Lookup {
 				s.sets = creates
 			} else {
-				s.from = faults(h.Faults).behindSince(op) - tolerance*catalogLag
+				s.from = staleSince
 			}
 			steps = append(steps, s)
 		}

@@ -87,25 +87,32 @@ const (
 	overdueSamplesMax = 60
 )
 
-// mayStartAt reports whether the stream's limits allow that all messages below an offset are gone
-// at a given time. The log can hold only messages that were sent, which bounds its size and ages.
+// mayStartAt reports whether the stream's limits or the operator's commands allow that all messages
+// below an offset are gone at a given time.
 func (s *stream) mayStartAt(first uint64, at time.Duration) bool {
+	return first == 0 || s.exceeds(history.Limits{BytesMax: s.BytesMax, AgeMax: s.AgeMax}, first, at) ||
+		slices.ContainsFunc(s.grants, func(g grant) bool { return g.names(first, at) || s.limitsAllow(g, first, at) })
+}
+
+// exceeds reports whether all messages below an offset may exceed limits at a given time. The log
+// can hold only messages that were sent, which bounds its size and ages.
+func (s *stream) exceeds(limits history.Limits, first uint64, at time.Duration) bool {
 	sentBy := func(t time.Duration) uint64 {
 		return uint64(sort.Search(len(s.sent), func(i int) bool { return s.sent[i].sent.Start > t }))
 	}
-	if first == 0 || s.AgeMax > 0 && first <= sentBy(at-s.AgeMax+retention.ClockSlack*time.Millisecond) {
+	if limits.AgeMax > 0 && first <= sentBy(at-limits.AgeMax+retention.ClockSlack*time.Millisecond) {
 		return true
 	}
 	// Retention removes whole segments, and the last chunk of a segment may exceed its size.
 	next := sentBy(at)
-	return s.BytesMax > 0 && first <= next && (next-first)*(s.MessageBytes+framingBytesMax)+2*s.SegmentBytes > s.BytesMax
+	return limits.BytesMax > 0 && first <= next && (next-first)*(s.MessageBytes+framingBytesMax)+2*s.SegmentBytes > limits.BytesMax
 }
 
 // retained is V21.
 func retained(v *verdict, s *stream) {
 	overdue := 0
 	for _, l := range s.leaders {
-		if s.BytesMax > 0 || s.AgeMax > 0 {
+		if s.BytesMax > 0 || s.AgeMax > 0 || s.Operated {
 			v.Judged++
 		}
 		if !s.mayStartAt(l.First, l.At) {

@@ -18,7 +18,13 @@ type stream struct {
 	ops      map[history.Kind]ops // in the order of recording
 	leaders  []*history.Leader
 	replicas []*history.Replica
+	statuses []*history.Status
 	finished time.Duration // the end of the last operation
+
+	commands []*history.Command // about this stream or about nodes, in the order of their ends
+	grants   []grant
+	pauses   pauses
+	censuses []*history.Census
 
 	messages map[id]*message
 	sent     []*message // in the order of their first attempts
@@ -79,6 +85,11 @@ func indexStream(h *history.History, config *history.Stream) *stream {
 	s := &stream{Stream: config, faults: h.Faults, ops: map[history.Kind]ops{}, messages: map[id]*message{}, log: map[uint64]entry{}}
 	s.leaders = filter(h.Leaders, func(l *history.Leader) bool { return l.Stream == s.Name })
 	s.replicas = filter(h.Replicas, func(r *history.Replica) bool { return r.Stream == s.Name })
+	s.statuses = h.Statuses
+	s.commands = filter(h.Commands, func(c *history.Command) bool { return c.Stream == s.Name || c.Stream == "" })
+	s.grants = grantsOf(s.commands, s.faults)
+	s.pauses = pausesOf(h, s.Name)
+	s.censuses = filter(h.Censuses, func(c *history.Census) bool { return c.Stream == s.Name })
 	for _, op := range h.Ops {
 		if op.Stream == s.Name {
 			s.ops[op.Kind] = append(s.ops[op.Kind], op)

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -39,9 +40,13 @@ func (d *disk) create(bytes int64) error {
 
 func (d *disk) mount() error { return run("mount", "-o", "loop,noinit_itable", d.image, d.dir) }
 
+// remount tries twice, because a child of this process holds our open files until its exec.
 func (d *disk) remount() error {
-	if err := run("umount", d.dir); err != nil {
-		return err
+	if run("umount", d.dir) != nil {
+		time.Sleep(time.Second)
+		if err := run("umount", d.dir); err != nil {
+			return err
+		}
 	}
 	return d.mount()
 }

@@ -21,7 +21,7 @@ import (
 func losePower(whom target) cause {
 	return func(f *fault) repair {
 		nodes, lost := f.hit(history.Down, whom(f)), true
-		f.kill(nodes...)
+		f.kill(f.damage(nodes...)...)
 		const canary, text = "canary", "never synced"
 		for _, n := range nodes {
 			f.must(os.WriteFile(filepath.Join(n.DataDir, canary), []byte(text), 0o600))
@@ -49,6 +49,9 @@ func fillDisk(whom target) cause {
 			f.must(os.Remove(f.disks[n].ballast()))
 			f.sleep(calm / 2) // a write may be failing right now
 			f.await("the disk of "+n.Name, func() error {
+				if n == f.leaving {
+					return nil
+				}
 				if !wantsRestart() {
 					return n.Call(http.MethodGet, "/readyz", nil, nil)
 				}
@@ -135,6 +138,7 @@ func slowDisk(f *fault) repair {
 func failDisk(f *fault) repair {
 	n := f.hit(history.Impaired, leader(f))[0]
 	noticed := watchLog(n, "input/output error")
+	f.damage(n)
 	f.must(f.disks[n].control(shutdown))
 	return func() bool {
 		f.kill(n)
@@ -150,6 +154,7 @@ func failDisk(f *fault) repair {
 func lyingDisk(f *fault) repair {
 	n := f.hit(history.Impaired, anyone(f))[0]
 	kept := n.DataDir + ".kept"
+	f.damage(n)
 	n.Pause()
 	f.await("a copy of the disk", func() error { // a system call may still be removing a file
 		f.must(os.RemoveAll(kept))
@@ -171,7 +176,7 @@ func lyingDisk(f *fault) repair {
 
 func emptyDisk(f *fault) repair {
 	n := f.hit(history.Down, f.choose(1, f.leader, f.metaLeader))[0]
-	f.kill(n)
+	f.kill(f.damage(n)...)
 	f.wipe(n)
 	return f.relaunch(true, n)
 }

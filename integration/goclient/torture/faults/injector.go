@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/integration/goclient/torture/history"
+	"github.com/millrace/millrace/integration/goclient/torture/operator"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/internal/nettest"
 )
@@ -45,8 +46,12 @@ type Injector struct {
 	keys     keys
 	spare    *harness.Node // is stopped, has an empty disk, and joins next
 
-	streams  []string
+	streams  []string // the faults aim at these
+	awaited  []string // settle waits for these
 	announce func(members []*harness.Node)
+
+	operator *operator.Operator // may be nil
+	operated []string           // its streams
 
 	running  map[*harness.Node]bool         // the nodes that must not exit
 	starting map[*harness.Node]func() error // waits until the node is ready
@@ -56,7 +61,8 @@ type Injector struct {
 	stream             string // the faults aim at this stream
 	leader, metaLeader *harness.Node
 	victims            []*harness.Node
-	until              time.Time // when the repairs begin
+	leaving            *harness.Node // the node that the operator has removed
+	until              time.Time     // when the repairs begin
 }
 
 // Start starts the nodes with the given flags. Their logs go to the folder logs when the test ends.
@@ -135,6 +141,7 @@ func (in *Injector) speaksAMQP(program string) bool {
 func (in *Injector) Run(streams []string, announce func(members []*harness.Node)) {
 	in.streams, in.announce = streams, announce
 	end := time.Now().Add(in.plan.Time)
+	in.releaseOperator()
 	in.sleep(calm)
 	for _, round := range in.plan.required() {
 		for attempt := 1; !in.round(round, streams[0], holdMin); attempt++ {
@@ -149,11 +156,13 @@ func (in *Injector) Run(streams []string, announce func(members []*harness.Node)
 		}
 		in.round(round, pick(in.random, streams), in.between(holdMin, holdMax))
 	}
+	in.finishOperator()
 }
 
 // round causes and repairs some faults, and reports whether all of them took effect.
 func (in *Injector) round(kinds []kind, stream string, hold time.Duration) bool {
 	in.stream, in.victims = stream, nil
+	in.prepareOperator(kinds[0])
 	in.settle()
 	var faults []*fault
 	var repairs []repair
@@ -166,7 +175,9 @@ func (in *Injector) round(kinds []kind, stream string, hold time.Duration) bool 
 		defer f.end() // the checkers need it even if the test ends here
 		faults, repairs = append(faults, f), append(repairs, k.cause(f))
 	}
+	in.releaseOperator()
 	in.sleep(time.Until(in.until))
+	in.endRemovals(kinds[0])
 	for i, f := range slices.Backward(faults) {
 		if !repairs[i]() {
 			f.event.Kind, f.event.Detail = NoEffect, strings.TrimSpace(f.event.Kind+" "+f.event.Detail)
@@ -178,6 +189,8 @@ func (in *Injector) round(kinds []kind, stream string, hold time.Duration) bool 
 	}
 	next := time.Now().Add(calm)
 	in.settle()
+	in.tidy()
+	in.releaseOperator()
 	in.sleep(time.Until(next))
 	return !slices.ContainsFunc(faults, func(f *fault) bool { return f.event.Kind == NoEffect })
 }

@@ -25,15 +25,17 @@ type (
 type traits int
 
 const (
-	peers  traits = 1 << iota // needs more than one node
-	root                      // needs loop devices or network namespaces
-	clock                     // needs a build whose clock can be set
-	old                       // needs a second build
-	links                     // changes the network; a round has at most one such fault
-	first                     // a second fault may follow while it lasts
-	paired                    // a second fault always follows
-	second                    // may be that second fault
-	once                      // is never chosen at random
+	peers    traits = 1 << iota // needs more than one node
+	root                        // needs loop devices or network namespaces
+	clock                       // needs a build whose clock can be set
+	old                         // needs a second build
+	links                       // changes the network; a round has at most one such fault
+	first                       // a second fault may follow while it lasts
+	paired                      // a second fault always follows
+	second                      // may be that second fault
+	once                        // is never chosen at random
+	destroys                    // loses data on a disk, so the streams need three replicas
+	operated                    // needs the operator
 
 	cut = peers | links | first
 )
@@ -66,7 +68,8 @@ var kinds = []kind{
 	{"cut-link", cut, separate(bothLeaders)},
 	{"cut-all", cut, separate(everyone)},
 	{"flicker", peers | links | second, flicker},
-	{"long-cut", peers | links | once, longCut},
+	{"long-cut", peers | links | once, cutLeaderFor(longCutLasts)},
+	{"held-cut", cut, cutLeaderFor(heldCutLasts)},
 	{"unplug", cut | root, unplug},
 	{"packet-loss", cut | root, shape(everyone, harness.Behaviour{Loss: 0.05})},
 	{"packet-delay", cut | root, shape(everyone, harness.Behaviour{Delay: 100 * time.Millisecond})},
@@ -84,8 +87,8 @@ var kinds = []kind{
 	{"hung-disk-all", root | once, hangAllDisks},
 	{"slow-disk", root | second, slowDisk},
 	{"failing-disk", root | peers, failDisk},
-	{"lying-disk", peers, lyingDisk},
-	{"empty-disk", peers, emptyDisk},
+	{"lying-disk", peers | destroys, lyingDisk},
+	{"empty-disk", peers | destroys, emptyDisk},
 	{"damaged-end", peers, damageEnd},
 	{"bit-flip", peers, flipBits},
 
@@ -94,6 +97,7 @@ var kinds = []kind{
 	{"replace-replica", peers | paired, replaceReplica},
 	{"join-node", peers | paired, joinNode},
 	{"remove-node", peers | paired, removeNode},
+	{"change-nodes", peers | paired | operated | once, changeNodes},
 	{"rotate-keys", peers, rotateKeys},
 	{"rolling-restart", 0, rollingRestart},
 	{"rolling-upgrade", old | once, rollingRestart},
@@ -105,6 +109,9 @@ var Smoke = []string{
 	"hung-disk-leader", "lasting-full-disk-meta-leader", "hung-disk-meta-leader", "lasting-full-disk-leader",
 	"full-disk-follower", "lying-disk", "remove-node+pause-leader", "rolling-restart",
 }
+
+// OperatorSmoke lists the further rounds of that run if it has the operator.
+var OperatorSmoke = []string{"held-cut", "change-nodes+kill-leader"}
 
 // parseRound reads "kind" or "kind+kind".
 func parseRound(text string) (round []kind, err error) {
@@ -127,5 +134,8 @@ func parseRound(text string) (round []kind, err error) {
 
 // admits reports whether another fault may start while this one lasts.
 func (k kind) admits(other kind) bool {
+	if k.has(operated) && other.has(first) {
+		return other.name != "drain" // the operator drains nodes itself
+	}
 	return k.has(first|paired) && other.has(second) && !(k.has(links) && other.has(links))
 }

@@ -100,13 +100,19 @@ func removeNode(f *fault) repair {
 // admit starts the spare node, and chooses the member that it will replace.
 func (f *fault) admit() (leaving *harness.Node) {
 	leaving = anyone(f)[0]
-	f.hit(history.Impaired, []*harness.Node{f.spare, leaving})
+	f.hit(history.Impaired, []*harness.Node{leaving})
 	f.event.Detail = f.spare.Name + " replaces " + leaving.Name
+	f.join()
+	return leaving
+}
+
+// join starts the spare node.
+func (f *fault) join() {
+	f.hit(history.Impaired, []*harness.Node{f.spare})
 	f.use(f.spare, f.plan.Program)
 	f.launch(f.spare)
 	f.Cluster.Nodes = append(f.Cluster.Nodes, f.spare)
 	f.announce(f.Cluster.Nodes)
-	return leaving
 }
 
 // dismiss removes a member, which then becomes the spare node.

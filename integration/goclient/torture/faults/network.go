@@ -25,8 +25,12 @@ const (
 	outbound
 )
 
-// longCutLasts is longer than gossip remembers a dead node.
-const longCutLasts = 100 * time.Second
+const (
+	// heldCutLasts is longer than a publisher may wait before status names its stream.
+	heldCutLasts = 18 * time.Second
+	// longCutLasts is longer than gossip remembers a dead node.
+	longCutLasts = 100 * time.Second
+)
 
 // disturb calls change for each direction between two members. The fault has taken effect if some
 // traffic has met it.
@@ -69,9 +73,12 @@ func separate(whom target) cause {
 	}
 }
 
-func longCut(f *fault) repair {
-	f.until = time.Now().Add(longCutLasts)
-	return isolate(leader, inbound|outbound)(f)
+// cutLeaderFor cuts a leader off for a fixed time.
+func cutLeaderFor(lasts time.Duration) cause {
+	return func(f *fault) repair {
+		f.until = time.Now().Add(lasts)
+		return isolate(leader, inbound|outbound)(f)
+	}
 }
 
 // flicker repeats short cuts, some of which end in the middle of an election.

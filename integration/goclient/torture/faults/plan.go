@@ -12,8 +12,12 @@ import (
 	"time"
 )
 
-// longCutFrom is the shortest run that has time for a long cut.
-const longCutFrom = 20 * time.Minute
+const (
+	// longCutFrom is the shortest run that has time for a long cut.
+	longCutFrom = 20 * time.Minute
+	// nodeChangeEvery is the number of random rounds between two in which the operator removes a node.
+	nodeChangeEvery = 4
+)
 
 // Plan describes a run.
 type Plan struct {
@@ -30,6 +34,8 @@ type Plan struct {
 	Clock bool
 	// Root is set if the run has private mount and network namespaces, and loop devices.
 	Root bool
+	// Operator is set if the random operator takes part.
+	Operator bool
 }
 
 // Validate reports a mistake in the plan.
@@ -37,13 +43,16 @@ func (p Plan) Validate() error {
 	if p.Nodes != 1 && p.Nodes != 3 && p.Nodes != 5 {
 		return fmt.Errorf("a run has 1, 3 or 5 nodes, not %d", p.Nodes)
 	}
+	if p.Operator && p.Nodes == 1 {
+		return errors.New("the operator needs 3 or 5 nodes")
+	}
 	for _, text := range p.Rounds {
 		if _, err := parseRound(text); err != nil {
 			return err
 		}
 	}
 	if len(p.Rounds) > 0 && len(p.named()) == 0 {
-		return errors.New("none of these faults is possible: they need more nodes, root, OLD or a build from this source")
+		return errors.New("none of these faults is possible: they need more nodes, root, OLD, OPERATOR or a build from this source")
 	}
 	return nil
 }
@@ -64,7 +73,8 @@ func (p Plan) Skipped() (names []string) {
 }
 
 func (p Plan) rulesOut(k kind) bool {
-	return k.has(peers) && p.Nodes == 1 || k.has(root) && !p.Root || k.has(clock) && !p.Clock || k.has(old) && p.Old == ""
+	return k.has(peers) && p.Nodes == 1 || k.has(root) && !p.Root || k.has(clock) && !p.Clock || k.has(old) && p.Old == "" ||
+		k.has(operated) && !p.Operator
 }
 
 // named returns the possible ones of the plan's Rounds.
@@ -112,8 +122,14 @@ func (p Plan) further() iter.Seq[[]kind] {
 // shuffled returns one round for each possible kind, so a long run misses none.
 func (p Plan) shuffled(random *rand.Rand) (rounds [][]kind) {
 	deck := slices.DeleteFunc(slices.Clone(kinds), func(k kind) bool { return k.has(once) || p.rulesOut(k) })
-	for _, i := range random.Perm(len(deck)) {
-		k := deck[i]
+	var firsts []kind
+	for n, i := range random.Perm(len(deck)) {
+		if p.Operator && n%nodeChangeEvery == 1 {
+			firsts = append(firsts, p.possible("change-nodes")[0]...)
+		}
+		firsts = append(firsts, deck[i])
+	}
+	for _, k := range firsts {
 		round := []kind{k}
 		seconds := slices.DeleteFunc(slices.Clone(deck), func(other kind) bool { return !k.admits(other) })
 		if p.Nodes > 1 && len(seconds) > 0 && (k.has(paired) || random.IntN(2) == 0) {

@@ -59,8 +59,7 @@ var crashLine = regexp.MustCompile(`(?m)^(panic|fatal error): `)
 
 // exited records the end of a process, with the start of its panic or else the end of its log.
 func (in *Injector) exited(n *harness.Node, expected bool) {
-	delete(in.running, n)
-	delete(in.starting, n)
+	in.forget(n)
 	log := n.LogSinceStart()
 	from := max(0, len(log)-logBytesMax)
 	if at := crashLine.FindStringIndex(log); at != nil {
@@ -100,7 +99,11 @@ func streamPath(stream string) string { return "/streams/%2F/" + stream }
 // It notes the leaders.
 func (in *Injector) settle() {
 	in.await("the members", in.membersReady)
-	for _, stream := range in.streams {
+	in.awaitReplicas(in.awaited)
+}
+
+func (in *Injector) awaitReplicas(streams []string) {
+	for _, stream := range streams {
 		var goal uint64
 		in.await("the replicas of "+stream, func() error { return in.caughtUp(stream, &goal) })
 	}

@@ -115,6 +115,7 @@ type Status struct {
 	At       time.Duration `json:"at"`
 	Node     string        `json:"node"`
 	Problems []string      `json:"problems,omitempty"` // none means that all is well
+	Blocked  []string      `json:"blocked,omitempty"`  // the streams whose publishers wait
 }
 
 // Leader is a node's own claim that it leads a stream, with its figures. It is sampled about once
@@ -156,6 +157,8 @@ type Stream struct {
 	SegmentBytes uint64        `json:"segment_bytes,omitempty"`
 	BytesMax     uint64        `json:"bytes_max,omitempty"`
 	AgeMax       time.Duration `json:"age_max,omitempty"`
+	// Operated means that the operator changes its limits and replicas, and deletes it for a while.
+	Operated bool `json:"operated,omitempty"`
 }
 
 // Replica is the content of a replica's files after the run.
@@ -186,6 +189,8 @@ type Run struct {
 	Nodes   []string  `json:"nodes"`             // at the start
 	Defect  string    `json:"defect,omitempty"`  // the deliberate defect in the build
 	Skipped []string  `json:"skipped,omitempty"` // the faults that this machine cannot cause
+	// Operator is set if the random operator takes part.
+	Operator bool `json:"operator,omitempty"`
 }
 
 // Finding is a violation that a checker has found.

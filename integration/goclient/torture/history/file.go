@@ -27,6 +27,9 @@ type Event struct {
 	Usage    *Usage    `json:"usage,omitempty"`
 	Recovery *Recovery `json:"recovery,omitempty"`
 	Replica  *Replica  `json:"replica,omitempty"`
+	Command  *Command  `json:"command,omitempty"`
+	Pause    *Pause    `json:"pause,omitempty"`
+	Census   *Census   `json:"census,omitempty"`
 }
 
 // History holds the events of a run, in the order in which they were recorded.
@@ -41,6 +44,9 @@ type History struct {
 	Usage      []*Usage
 	Recoveries []*Recovery
 	Replicas   []*Replica
+	Commands   []*Command
+	Pauses     []*Pause
+	Censuses   []*Census
 }
 
 // Read loads the history in a run's folder.
@@ -68,6 +74,9 @@ func Read(dir string) (*History, error) {
 		collect(&h.Usage, e.Usage)
 		collect(&h.Recoveries, e.Recovery)
 		collect(&h.Replicas, e.Replica)
+		collect(&h.Commands, e.Command)
+		collect(&h.Pauses, e.Pause)
+		collect(&h.Censuses, e.Census)
 	}
 	return h, nil
 }

@@ -21,6 +21,7 @@ import (
 // their files. The cluster's Nodes must be exactly its members. All failures go into the history.
 func (w *Workload) Finish() {
 	w.SetNodes(w.cluster.Nodes)
+	w.finishing.Store(true)
 	repaired := w.recorder.Now()
 	var all sync.WaitGroup
 	for name, succeeded := range w.succeeded {

@@ -31,11 +31,18 @@ func (w *Workload) watchLeaders() {
 
 // sampleCluster records a node's list of problems, and whether it leads the metadata.
 func (w *Workload) sampleCluster(n node) {
-	var c admin.Cluster
+	var c struct {
+		admin.Cluster
+		Blocked []struct{ Name string }
+	}
 	if n.get("/api/v1/cluster", &c) != nil {
 		return
 	}
-	w.recorder.Record(history.Event{Status: &history.Status{At: w.recorder.Now(), Node: n.name, Problems: c.Problems}})
+	status := history.Status{At: w.recorder.Now(), Node: n.name, Problems: c.Problems}
+	for _, stream := range c.Blocked {
+		status.Blocked = append(status.Blocked, stream.Name)
+	}
+	w.recorder.Record(history.Event{Status: &status})
 	if c.Leader == n.name {
 		w.recorder.Record(history.Event{Leader: &history.Leader{At: w.recorder.Now(), Node: n.name, Epoch: c.Term}})
 	}

@@ -18,6 +18,10 @@ const (
 	batchMax      = 6 // messages
 	bulkBatchMax  = 100
 	red           = "red"
+	// patientTimeout is longer than any wait that the checkers allow.
+	patientTimeout = time.Minute
+	// restMax is longer than most of the operator's age limits.
+	restMax = 14 * time.Second
 )
 
 var (
@@ -68,16 +72,40 @@ func (s *session) batchAfter(producer uint32, last uint64) history.Span {
 // namedPublisher resends each batch until it is confirmed. Sometimes it also resends a confirmed
 // batch, like an application that has lost count.
 func namedPublisher(producer uint32, declare declarer) behaviour {
+	return resendingPublisher(producer, declare, timeout)
+}
+
+// patientPublisher is a namedPublisher that waits until its node tells it something, as most
+// applications do.
+func patientPublisher(producer uint32, declare declarer) behaviour {
+	return resendingPublisher(producer, declare, patientTimeout)
+}
+
+func resendingPublisher(producer uint32, declare declarer, patience time.Duration) behaviour {
 	batch := history.Span{Producer: producer, First: 1, Count: 1}
 	return func(s *session) error {
 		p, err := declare(s, s.client)
 		for ok := err == nil; ok; ok = err == nil && s.pause() {
-			if err = p.publish(batch, timeout); err == nil && rand.N(10) > 0 {
+			if err = p.publish(batch, patience); err == nil && rand.N(10) > 0 {
 				batch = s.batchAfter(producer, batch.Last())
+			}
+			if err == nil && s.stream == idle && rand.N(4) == 0 {
+				s.rest()
 			}
 		}
 		return err
 	}
+}
+
+// rest records a time without publishing.
+func (s *session) rest() {
+	rest := history.Pause{Stream: s.stream.Name, Start: s.recorder.Now()}
+	end := rest.Start + restMax/2 + rand.N(restMax/2)
+	for running := true; running && s.recorder.Now() < end && !s.finishing.Load(); {
+		running = s.pause()
+	}
+	rest.End = s.recorder.Now()
+	s.recorder.Record(history.Event{Pause: &rest})
 }
 
 // unnamedPublisher sends each message once. Each session is a new producer, because the broker

@@ -9,6 +9,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -51,10 +52,25 @@ func AddQuiet(all int) {
 	}
 }
 
-// Streams names the streams that exist for the whole run. The first has the most clients.
+// The operator changes these streams. The publisher of idle often rests, so all its messages grow old.
+var (
+	busy   = &history.Stream{Name: "operated-busy", MessageBytes: 2000, SegmentBytes: 64 << 10, Operated: true}
+	steady = &history.Stream{Name: "operated-steady", MessageBytes: 2000, SegmentBytes: 64 << 10, Operated: true}
+	idle   = &history.Stream{Name: "operated-idle", MessageBytes: 100, Operated: true}
+)
+
+// AddOperated adds the operator's streams, and returns their names. Call it before Start.
+func AddOperated() []string {
+	streams = append(streams, busy, steady, idle)
+	return []string{busy.Name, steady.Name, idle.Name}
+}
+
+// Streams names the streams that have a replica on every node. The first has the most clients.
 func Streams() (names []string) {
 	for _, s := range streams {
-		names = append(names, s.Name)
+		if !s.Operated {
+			names = append(names, s.Name)
+		}
 	}
 	return names
 }
@@ -70,9 +86,10 @@ type Workload struct {
 	nodes    atomic.Pointer[[]node]
 	ids      atomic.Uint32 // numbers producers and sessions
 
-	ctx     context.Context // ends with Stop
-	cancel  context.CancelFunc
-	running sync.WaitGroup
+	ctx       context.Context // ends with Stop
+	cancel    context.CancelFunc
+	running   sync.WaitGroup
+	finishing atomic.Bool // publishers rest no more
 	// succeeded holds the start of each client's last successful operation. Clients that take turns
 	// share a name.
 	succeeded map[string]*atomic.Int64
@@ -100,6 +117,8 @@ func (w *Workload) startClients(pace time.Duration) {
 	w.start(ledger, "named publisher", pace, namedPublisher(w.ids.Add(1), declareAt(theLeader)))
 	w.start(ledger, "forwarded publisher", 2*pace, namedPublisher(w.ids.Add(1), declareAt(anyNode)))
 	w.start(ledger, "unnamed publisher", 2*pace, unnamedPublisher(declareAt(anyNode)))
+	w.start(ledger, "patient publisher", 3*pace, patientPublisher(w.ids.Add(1), declareAt(theLeader)))
+	w.start(ledger, "patient forwarded publisher", 3*pace, patientPublisher(w.ids.Add(1), declareAt(anyNode)))
 	w.start(ledger, "filtering consumer", pace, consumer(red, stayMax))
 	w.start(ledger, "roaming consumer", pace, consumer("", stayMax/3))
 	w.start(ledger, "offset writer", pace, offsetWriter("single", theLeader, rising()))
@@ -115,6 +134,12 @@ func (w *Workload) startClients(pace time.Duration) {
 	w.start(compacted, "named publisher", 5*pace, namedPublisher(w.ids.Add(1), declareAt(theLeader)))
 	w.start(bulk, "named publisher", pace, namedPublisher(w.ids.Add(1), declareAt(anyNode)))
 
+	if slices.Contains(streams, busy) {
+		w.start(busy, "named publisher", 2*pace, namedPublisher(w.ids.Add(1), declareAt(theLeader)))
+		w.start(busy, "patient publisher", 2*pace, patientPublisher(w.ids.Add(1), declareAt(anyNode)))
+		w.start(steady, "named publisher", 2*pace, namedPublisher(w.ids.Add(1), declareAt(anyNode)))
+		w.start(idle, "named publisher", 2*pace, namedPublisher(w.ids.Add(1), declareAt(anyNode)))
+	}
 	for _, s := range quiet {
 		w.start(s, "named publisher", 10*pace, namedPublisher(w.ids.Add(1), declareAt(anyNode)))
 	}
@@ -147,6 +172,9 @@ func (w *Workload) createStreams() error {
 	defer conn.Abort()
 	for _, s := range streams {
 		arguments := map[string]string{"initial-cluster-size": fmt.Sprint(len(w.cluster.Nodes)), "queue-leader-locator": "balanced"}
+		if s.Operated {
+			arguments["initial-cluster-size"] = "3"
+		}
 		if s.SegmentBytes > 0 {
 			arguments["stream-max-segment-size-bytes"] = fmt.Sprint(s.SegmentBytes)
 		}
