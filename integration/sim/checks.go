@@ -95,6 +95,9 @@ func (ck *checker) checkReplica(n *node, r *replication.Replica) {
 	if start := log.LogStart().LSN; start > s.ghost.commit+1 {
 		w.violate("I23", "%s begins %s at %d, committed is %d", n.id, s, start, s.ghost.commit)
 	}
+	if w.previews != nil && w.failure == nil {
+		w.previews.check(n, s, log.First())
+	}
 	if g.looked++; g.looked%64 == 0 {
 		w.checker.checkFold(n, s, log)
 	}

@@ -18,6 +18,8 @@ type workload struct {
 	uids     []published // indexed by uid
 	visitors int         // how many have come
 	body     []byte      // scratch
+	// restsUntil is when publishers send new messages again.
+	restsUntil int64
 }
 
 // client is somebody who uses a stream.
@@ -137,7 +139,7 @@ func (p *publisher) act() {
 		p.send([]message{p.fresh()})
 	case p.reference != "" && !w.calm && w.chance(15):
 		p.takeOver()
-	case len(p.pending) < 30 && !w.calm:
+	case len(p.pending) < 30 && !w.calm && w.now >= w.load.restsUntil:
 		var fresh []message
 		for range 1 + w.rng.IntN(4) {
 			fresh = append(fresh, p.fresh())

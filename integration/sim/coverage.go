@@ -102,6 +102,11 @@ const (
 	markHoleRewritten
 	markHoleInGap
 	markHoleWithoutManifest
+	markTrimmed
+	markNamedGone
+	markGoneSince
+	markCopyGoes
+	markGivenUp
 	marks
 )
 
@@ -200,6 +205,11 @@ var markNames = [marks][2]string{
 	markHoleRewritten:       {"I19", "a segment with holes is compacted or repaired"},
 	markHoleInGap:           {"C5", "a follower gets holes between gaps"},
 	markHoleWithoutManifest: {"I20", "a log with holes loses its MANIFEST"},
+	markTrimmed:             {"I32", "an operator trims a stream"},
+	markNamedGone:           {"I32", "messages go that a dry run has named"},
+	markGoneSince:           {"I32", "messages go that have exceeded a limit since its dry run"},
+	markCopyGoes:            {"I33", "a replica with committed chunks is removed"},
+	markGivenUp:             {"D3", "an operator gives up a new replica"},
 }
 
 // Coverage counts how often a run was in each of these states.

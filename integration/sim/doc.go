@@ -29,6 +29,10 @@
 // Some seeds have racks, and machines that never return (copies.go). After the calm, each stream
 // must have its wanted replicas, spread over the racks as far as the nodes allow.
 //
+// Some seeds have an operator who changes limits and policies, and trims (limits.go). It accepts
+// what the leader's dry run names, and nothing else may go (previews.go). In all seeds, a replica
+// may go only if a majority of the rest has its committed chunks (removals.go).
+//
 // Some seeds have holes in the offsets, and nodes that lose a MANIFEST (copier.go).
 //
 // Each node applies encoded commands or a snapshot to the real catalog, and the hashes must

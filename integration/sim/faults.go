@@ -31,6 +31,7 @@ func (fl *faults) plan() {
 		{o.drainEvery, w.operators.drainOne}, {o.balanceEvery, w.operators.balanceOne}, {o.leaveEvery, w.operators.leaveOne},
 		{o.replaceEvery, fl.replaceOne}, {o.hangEvery, fl.hangOne}, {o.agesEvery, w.ages.setClocksFar},
 		{o.countEvery, w.operators.countOne}, {o.vanishEvery, fl.vanishOne}, {o.manifestEvery, fl.loseManifestOne},
+		{o.limitEvery, w.operators.limitOne}, {o.restEvery, w.load.rest},
 	} {
 		if f.every > 0 {
 			fl.again(f.every, f.do)

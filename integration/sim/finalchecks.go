@@ -167,7 +167,7 @@ func (ck *checker) checkWhole(n *node, s *stream, log *segstore.Log) {
 	if most > 0 {
 		most = max(most-g.lostBytes, 1)
 	}
-	if kept := g.kept(most); log.First() > kept && w.ages == nil {
+	if kept := g.kept(most); log.First() > kept && w.ages == nil && w.previews == nil {
 		for _, u := range g.units {
 			w.log("unit", "s%d from %d: %d bytes", s.index, u.first, u.bytes)
 		}

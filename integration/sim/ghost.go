@@ -49,6 +49,7 @@ type facts struct {
 	records uint32
 	digest  chunk.Digest // after
 	dataCRC uint32
+	stamp   chunk.Timestamp
 	bytes   int64 // of a user chunk, as retention counts
 }
 
@@ -69,7 +70,7 @@ func newGhost(caps tracking.Caps) ghost {
 }
 
 func factsOf(h *chunk.Header) facts {
-	f := facts{h.Tail(), h.Type, h.BaseOffset, h.Records, h.DigestAfter(), h.DataCRC, 0}
+	f := facts{h.Tail(), h.Type, h.BaseOffset, h.Records, h.DigestAfter(), h.DataCRC, h.Timestamp, 0}
 	if h.Type == chunk.User {
 		f.bytes = h.UserBytes()
 	}
@@ -175,7 +176,7 @@ func (ck *checker) observeCommit(n *node, s *stream) {
 // keepCopy keeps a chunk for take, because retention may delete it in the turn that commits it.
 func (ck *checker) keepCopy(s *stream, v *segstore.View) {
 	g, at := &s.ghost, v.Header.Tail()
-	if _, kept := g.copies[at]; !kept && at.LSN > g.commit && (s.settings.RetainBytes > 0 || ck.w.ages != nil) {
+	if _, kept := g.copies[at]; !kept && at.LSN > g.commit && (s.settings.RetainBytes > 0 || ck.w.ages != nil || ck.w.previews != nil) {
 		g.copies[at] = segstore.View{Header: v.Header, Head: bytes.Clone(v.Head), Data: bytes.Clone(ck.data(v))}
 	}
 }

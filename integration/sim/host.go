@@ -7,7 +7,6 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/internal/hosting"
-	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -27,11 +26,12 @@ type host struct {
 }
 
 func newHost(n *node) *host {
-	return &host{n: n, life: n.life, roster: planner.NewRoster(n.id), removing: map[chunk.Incarnation]bool{}, local: hosting.Local{
+	h := &host{n: n, life: n.life, roster: planner.NewRoster(n.id), removing: map[chunk.Incarnation]bool{}, local: hosting.Local{
 		Node: n.id, Store: n.store, Replicas: n.repl, Propose: n.wishFor,
-		Settings: func(c *catalog.Stream) replication.Settings { return n.w.streamOf(c.Incarnation).settings.Settings },
 		EndEpoch: func(i chunk.Incarnation, e chunk.Epoch) { n.ended(i, e, "") },
 	}}
+	h.local.Settings = h.settings
+	return h
 }
 
 func (h *host) lives() bool { return h.n.lives(h.life) }

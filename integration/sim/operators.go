@@ -28,10 +28,14 @@ func (op *operators) operate(body func(n *node) catalog.Body) {
 		return
 	}
 	if b := body(n); b != nil {
-		x := &asked{n: n, life: n.life}
-		op.asked = append(op.asked, x)
-		op.w.meta.call(n, b, always, func(catalog.Result) { x.answered = true })
+		op.propose(n, b)
 	}
+}
+
+func (op *operators) propose(n *node, body catalog.Body) {
+	x := &asked{n: n, life: n.life}
+	op.asked = append(op.asked, x)
+	op.w.meta.call(n, body, always, func(catalog.Result) { x.answered = true })
 }
 
 // asked is what an operator has asked of a node in one of its lives.
@@ -57,6 +61,7 @@ func (op *operators) moveOne() {
 		case 0:
 			if n.view.CanAdd(c, to, n.seesUp) == nil {
 				w.log("add", "s%d on %s", s.index, to)
+				op.mayGiveUp(s, to)
 				return &catalog.AddReplicas{Replicas: []catalog.Added{{Stream: s.inc, Node: to}}}
 			}
 		case 1:
@@ -67,10 +72,30 @@ func (op *operators) moveOne() {
 		default:
 			if n.view.CanMove(c, from, to, n.seesUp) == nil {
 				w.log("move", "s%d %s→%s", s.index, from, to)
+				op.mayGiveUp(s, to)
 				return &catalog.AddReplicas{Replicas: []catalog.Added{{Stream: s.inc, Node: to, Instead: from}}}
 			}
 		}
 		return nil
+	})
+}
+
+// mayGiveUp sometimes removes a new replica again, at about the time when it begins to count.
+func (op *operators) mayGiveUp(s *stream, added protocol.NodeID) {
+	w := op.w
+	if !w.chance(300) {
+		return
+	}
+	w.after(w.between(millisecond, 300*millisecond), func() {
+		op.operate(func(n *node) catalog.Body {
+			c, ok := n.view.Incarnation(s.inc)
+			if !ok || w.calm || n.view.CanRemove(c, added, n.seesUp) != nil || !op.maySpare(min(s.want, staying(c))) {
+				return nil
+			}
+			w.log("give up", "s%d on %s", s.index, added)
+			w.reach(markGivenUp)
+			return &catalog.RetireReplicas{Replicas: []catalog.Retired{{Stream: s.inc, Node: added}}}
+		})
 	})
 }
 
@@ -245,6 +270,7 @@ func (op *operators) place(placer *catalog.Placer, s *stream, local protocol.Nod
 // tally updates the World's record of streams and nodes from the catalog.
 func (op *operators) tally(body catalog.Body, result catalog.Result, before, after *catalog.State) {
 	w := op.w
+	w.checker.checkRemovals(before, after)
 	done := func(i int) bool { return result.Outcomes[i].Refusal == nil }
 	switch c := body.(type) {
 	case *catalog.CreateStreams:

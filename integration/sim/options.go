@@ -37,6 +37,7 @@ type options struct {
 	strandEvery, drainEvery, balanceEvery, leaveEvery          int64
 	replaceEvery, agesEvery                                    int64
 	countEvery, vanishEvery, manifestEvery                     int64
+	limitEvery, restEvery                                      int64
 	midTurnPerMille                                            int // of crashes
 	downMax                                                    int64
 	policy                                                     vfstest.Policy

@@ -58,6 +58,9 @@ func (w *World) live() {
 	if w.seed%extendedEvery == 1 && w.sharesLog() && w.ages == nil && !w.opts.bookmarks {
 		w.drawExtended()
 	}
+	if w.seed%limitsEvery == 7 && w.ages == nil && !w.opts.extended && !w.opts.bookmarks {
+		w.drawLimits()
+	}
 	w.build()
 	w.load.startClients()
 	w.faults.plan()

@@ -36,7 +36,8 @@ type World struct {
 	operators operators
 	faults    faults
 	checker   checker
-	ages      *ages // nil: the run is of seconds
+	ages      *ages     // nil: the run is of seconds
+	previews  *previews // nil: no operator changes limits
 }
 
 // Counts tell how much happened, so that a report shows what was tried.
