@@ -56,6 +56,8 @@ type Config struct {
 	Timed func(write func() error) error
 	// Format3, if set, tells whether earlier releases refuse the data directory. Raft then syncs less often.
 	Format3 func() bool
+	// Syncs, if set, returns a number that rises when the node's replicas write. An idle node begins no generations.
+	Syncs func() uint64
 	// Waiting, if set, receives what Open is waiting for.
 	Waiting func(what string)
 	// GroupPatience is how long a node may be gone before its single active consumers are
@@ -91,6 +93,9 @@ func Open(ctx context.Context, config Config) (*Cluster, error) {
 	}
 	if config.Waiting == nil {
 		config.Waiting = func(string) {}
+	}
+	if config.Syncs == nil {
+		config.Syncs = func() uint64 { return 0 }
 	}
 	if config.Time == nil {
 		config.Time = time.Now
@@ -155,6 +160,7 @@ func assemble(config Config, id identity.Identity, addresses *identity.AddressBo
 		Dir: config.Dir, Node: c.node, Streams: config.Streams, Users: config.Users, Joins: config.Joins, ReplaceAfter: config.ReplaceAfter,
 		Endpoints: config.Endpoints, Rack: config.Rack, Version: catalog.Announce(config.Version),
 		Network: config.Network, Identity: c.identity, Addresses: addresses, Presence: c.presence, Raft: c.raft, Log: c.log,
+		Generations: identity.OpenGenerations(config.Dir), Syncs: config.Syncs,
 		Waiting: config.Waiting, Admitted: c.coordinator.Restarted, Forgotten: c.coordinator.PresenceChanged,
 	})
 	c.gossip = gossip.New(config.Gossip, gossip.Local{
@@ -212,6 +218,7 @@ func (c *Cluster) start(ctx context.Context, config Config) error {
 	for _, task := range []func(context.Context){
 		c.creator.run, c.proposer.run, c.surveyor.run, c.resignations.Run, c.groups.run,
 		c.raft.WatchSnapshots, c.local.WatchPeers, c.local.WatchNewcomers, c.local.WatchFiles, c.local.WatchReplacement,
+		c.local.WatchGenerations,
 	} {
 		c.tasks.Go(func() { task(c.life) })
 	}
@@ -282,6 +289,7 @@ func (c *Cluster) Close() (err error) {
 	c.closed.Do(func() {
 		c.stop()
 		c.tasks.Wait()
+		c.local.EndGeneration()
 		c.gossip.Close()
 		swapped := c.raft.CheckDir()
 		err = c.raft.Close()

@@ -160,6 +160,7 @@ func init() { // the registration table
 	enterSince[DeleteExchange](Release03)
 	enterSince[Bind](Release03)
 	enterSince[Unbind](Release03)
+	enterSince[MarkOutdated](Release04)
 }
 
 // Encode writes the command as JSON.

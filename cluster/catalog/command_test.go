@@ -123,6 +123,7 @@ func story() []Body {
 		&Bind{"/", "spare", Binding{"", "restored", false}},
 		&Unbind{"/", "spare", Binding{"", "restored", false}},
 		&DeleteExchange{"/", "spare", true},
+		&MarkOutdated{"n2"},
 	}
 }
 

@@ -135,11 +135,7 @@ func Load(dir string) (Identity, error) {
 
 // LostMetadata says what to do about a directory that has lost its identity or the
 // metadata.
-func LostMetadata(dir string) string {
-	return fmt.Sprintf("put it back from a backup; or, if other nodes of its cluster run, move %s and %s out of %s, leave all else there, "+
-		"and start with --join and the address of one of them: this node then joins anew and keeps its messages",
-		File, raftstore.Folder, dir)
-}
+func LostMetadata(dir string) string { return raftstore.Remedy(dir) }
 
 func readFile(path string) (Identity, error) {
 	text, err := os.ReadFile(path)

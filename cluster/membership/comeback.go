@@ -39,7 +39,10 @@ var errAlone = errors.New("too few of the cluster's other nodes answer")
 // record is what another node has on file about this one.
 type record struct {
 	identity.Peer
-	entered bool // that node has caught up with the catalog since its start
+	entered    bool // that node has caught up with the catalog since its start
+	outdated   bool // that node can't vote, because its data directory is an old copy or new
+	generation identity.Generation
+	address    string // of that node
 }
 
 // verdict says whether a data directory is its node's newest one.
@@ -98,11 +101,15 @@ func (l *Local) comeBack(ctx context.Context) (verdict, error) {
 		if err := l.peers.collectRecords(ctx, records, enough); err != nil {
 			return unsure, err
 		}
-		if v := judge(id, records, len(others)); v != unsure {
-			return v, nil
+		switch judge(id, records, len(others)) {
+		case replaced:
+			return replaced, nil
+		case current:
+			l.noticeOutdated(records)
+			return current, l.awaitMark(ctx)
+		case unsure:
 		}
-		answered := slices.Sorted(maps.Keys(records))
-		missing := slices.DeleteFunc(slices.Clone(others), func(n protocol.NodeID) bool { return slices.Contains(answered, n) })
+		answered, missing := slices.Sorted(maps.Keys(records)), silent(others, records)
 		l.Waiting(waitsForNodes(missing))
 		if time.Since(reported) >= reportEvery {
 			reported = time.Now()
@@ -114,8 +121,16 @@ func (l *Local) comeBack(ctx context.Context) (verdict, error) {
 	}
 }
 
-// collectRecords asks every linked node and every known address once. It stops early when enough
-// returns true. The only error is an ErrTwin.
+// silent returns the nodes that have sent no record.
+func silent(nodes []protocol.NodeID, records map[protocol.NodeID]record) []protocol.NodeID {
+	return slices.DeleteFunc(slices.Clone(nodes), func(n protocol.NodeID) bool {
+		_, answered := records[n]
+		return answered
+	})
+}
+
+// collectRecords asks every linked node and every known address once. When enough returns true, the
+// rest get answerPatience, because one of them may know a newer generation. The only error is an ErrTwin.
 func (p *peers) collectRecords(ctx context.Context, records map[protocol.NodeID]record, enough func() bool) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -132,24 +147,31 @@ func (p *peers) collectRecords(ctx context.Context, records map[protocol.NodeID]
 			if errors.Is(err, metaraft.ErrOtherCluster) {
 				p.Log.Error("another cluster's node is at an address that was given for this one's; it is left alone", "address", addr, "error", err)
 			}
-			answers <- answer{r.Me.Node, record{r.You, r.Me.Member}, err}
+			answers <- answer{r.Me.Node, record{r.You, r.Me.Member, r.Me.Outdated, r.YourGeneration, addr}, err}
 		}()
 	}
 	for _, node := range linked {
 		go func() {
 			s, err := p.status(ctx, node)
-			answers <- answer{node, record{s.You, s.Entered}, err}
+			answers <- answer{node, record{s.You, s.Entered, s.Outdated, s.YourGeneration, p.Addresses.Address(node)}, err}
 		}()
 	}
+	var late <-chan time.Time
 	for range cap(answers) {
-		switch a := <-answers; {
+		var a answer
+		select {
+		case a = <-answers:
+		case <-late:
+			return nil
+		}
+		switch {
 		case errors.Is(a.err, metaraft.ErrTwin):
 			return a.err
 		case a.err == nil && a.from != p.Node:
 			records[a.from] = a.record
 		}
-		if enough() {
-			break
+		if late == nil && enough() {
+			late = time.After(answerPatience)
 		}
 	}
 	return nil

@@ -11,7 +11,7 @@ import (
 func TestIdentity_judge(t *testing.T) {
 	t.Parallel()
 	says := func(disk string, version uint64, entered bool) record {
-		return record{identity.Peer{Disk: disk, Version: version}, entered}
+		return record{Peer: identity.Peer{Disk: disk, Version: version}, entered: entered}
 	}
 	for _, row := range []struct {
 		name    string

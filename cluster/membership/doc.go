@@ -17,5 +17,7 @@
 //     while its settings name other nodes.
 //   - A data directory takes part in nothing until a majority confirms that it is the node's
 //     newest one.
+//   - A directory that another node knows to be an old copy is marked in the catalog before its
+//     replicas run (generation.go, outdated.go).
 //   - Only raft and the catalog define membership. Links and gossip are hints.
 package membership

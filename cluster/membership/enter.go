@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -44,7 +46,10 @@ func (l *Local) Enter(ctx context.Context) error {
 	var reporter sync.WaitGroup
 	reporting, stop := context.WithCancel(ctx)
 	reporter.Go(func() { l.reportWaiting(reporting) })
-	err := l.Register(ctx)
+	err := l.markOutdated(ctx)
+	if err == nil {
+		err = l.Register(ctx)
+	}
 	stop()
 	reporter.Wait()
 	if err != nil {
@@ -55,6 +60,9 @@ func (l *Local) Enter(ctx context.Context) error {
 		id.Founding, id.Joining, id.Recovered = false, false, false
 		id.Since = cmp.Or(id.Since, l.Raft.View().Version())
 	})
+	_ = os.Remove(filepath.Join(l.Dir, AcceptFile)) // it holds for one start, and is usually missing
+	l.advance(0)
+	l.announce(ctx, answerPatience)
 	if err == nil && id.Founding {
 		l.Log.Info("cluster founded", "cluster", id.Cluster, "node", l.Node)
 	}

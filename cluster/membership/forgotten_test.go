@@ -8,7 +8,7 @@ import (
 )
 
 func TestForgotten(t *testing.T) {
-	known := record{identity.Peer{Disk: "d"}, true}
+	known := record{Peer: identity.Peer{Disk: "d"}, entered: true}
 	for name, row := range map[string]struct {
 		other record
 		want  bool

@@ -57,6 +57,7 @@ func emptyNode(t *testing.T) *Local {
 		t.Fatal(err)
 	}
 	c := &Config{Dir: dir, Node: "p", Joins: Joins{Expect: 3}, Identity: identity.NewStore(dir, id, func() error { return nil })}
+	c.Generations = identity.OpenGenerations(dir)
 	return &Local{Config: c, peers: &peers{Config: c}}
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -33,13 +34,16 @@ type Config struct {
 	// ReplaceAfter is how long a node must be gone before its vote moves, or 0 for never.
 	ReplaceAfter time.Duration
 
-	Network   Network // nil for a node that stays alone
-	Identity  *identity.Store
-	Addresses *identity.AddressBook
-	Presence  *identity.Presence
-	Raft      *metaraft.Raft
-	Log       hclog.Logger
+	Network     Network // nil for a node that stays alone
+	Identity    *identity.Store
+	Addresses   *identity.AddressBook
+	Generations *identity.Generations
+	Presence    *identity.Presence
+	Raft        *metaraft.Raft
+	Log         hclog.Logger
 
+	// Syncs returns a number that rises when the node's replicas write.
+	Syncs func() uint64
 	// Waiting receives what the start is waiting for.
 	Waiting func(what string)
 	// Admitted is called on the leader when another node has joined or restarted.
@@ -53,12 +57,17 @@ type Local struct {
 	*Config
 	peers   *peers
 	members *Members
+
+	advancing sync.Mutex // keeps gap in step with Generations
+	gap       gap
+	// These wake WatchGenerations: there is something to save, or a link has come up.
+	noted, linked metaraft.Signal
 }
 
 // New makes both sides of membership. Local answers knocks at once, before raft is open.
 func New(config Config) (*Local, *Members) {
 	p := &peers{Config: &config, boot: identity.NewID()}
-	l := &Local{Config: &config, peers: p, members: newMembers(&config, p)}
+	l := &Local{Config: &config, peers: p, members: newMembers(&config, p), noted: metaraft.NewSignal(), linked: metaraft.NewSignal()}
 	config.Raft.Subscribe(l.nodesChanged)
 	return l, l.members
 }

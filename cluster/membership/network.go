@@ -51,6 +51,7 @@ func (l *Local) Linked(node protocol.NodeID, up bool) {
 	if up {
 		l.Presence.Check(time.Now())
 		l.members.Wake()
+		l.linked.Notify()
 	}
 }
 
@@ -77,9 +78,11 @@ func (l *Local) Asked(ctx context.Context, from protocol.NodeID, method uint16, 
 	if method != metaraft.MethodWho {
 		return l.Raft.Serve(ctx, method, body)
 	}
-	peers := l.Addresses.Peers()
+	peers, before := l.Addresses.Peers(), l.peers.generationOf(from)
+	l.heard(from, body)
 	return metaraft.StatusDone, metaraft.Encode(status{
 		Boot: l.peers.boot, Entered: l.peers.entered.Load(), Applied: l.Raft.Applied(), You: peers[from], Members: peers,
+		Outdated: l.peers.outdated(), YourGeneration: before,
 	})
 }
 
@@ -102,6 +105,7 @@ func (l *Local) Knocked(ctx context.Context, from protocol.NodeID, text []byte) 
 		r.Others = l.peers.neighbours.addresses()
 	}
 	r.Me, r.You = l.peers.introduce(), l.Addresses.Peers()[from]
+	r.YourGeneration = l.peers.generationOf(from)
 	return metaraft.Encode(r)
 }
 
@@ -128,6 +132,8 @@ func (l *Local) respond(ctx context.Context, q question) (response, error) {
 		return response{Pledged: pledged}, err
 	case askJoin:
 		return l.forwardJoin(ctx, q)
+	case askMark:
+		return response{}, l.forwardMark(ctx, q.Me.Node)
 	}
 	return response{}, fmt.Errorf("unknown question %q; this node may be of an older version", q.Ask)
 }

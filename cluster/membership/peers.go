@@ -21,6 +21,7 @@ const (
 	askHello  = "hello"  // who are you?
 	askPledge = "pledge" // may I found a cluster with you?
 	askJoin   = "join"   // admit me, as a new or a returning member
+	askMark   = "mark"   // set my replicas aside, because my data directory is an old copy
 )
 
 const (
@@ -40,6 +41,8 @@ type introduction struct {
 	Member bool            `json:"member,omitempty"`
 	Expect int             `json:"expect,omitempty"`
 	Pledge identity.Pledge `json:"pledge,omitzero"`
+	// Outdated means that the node can't vote, because its data directory is an old copy or new.
+	Outdated bool `json:"outdated,omitempty"`
 }
 
 func byNode(a, b introduction) int { return cmp.Compare(a.Node, b.Node) }
@@ -62,6 +65,8 @@ type response struct {
 	Failure *metaraft.Failure                 `json:"failure,omitempty"`
 	// You is the asker's entry in the responder's address book.
 	You identity.Peer `json:"you,omitzero"`
+	// YourGeneration is the newest that the asker has announced to the responder.
+	YourGeneration identity.Generation `json:"your_generation,omitzero"`
 }
 
 // status is a linked node's answer to MethodWho.
@@ -73,6 +78,9 @@ type status struct {
 	You     identity.Peer `json:"you,omitzero"`
 	// Members is the node's address book. Release 0.1 neither sends nor reads it.
 	Members map[protocol.NodeID]identity.Peer `json:"members,omitempty"`
+	// These are as in a knock's response. YourGeneration is the one from before this request.
+	Outdated       bool                `json:"outdated,omitempty"`
+	YourGeneration identity.Generation `json:"your_generation,omitzero"`
 }
 
 // peers asks other nodes about themselves, and introduces this process to them.
@@ -88,9 +96,11 @@ func (p *peers) introduce() introduction {
 	id := p.Identity.Get()
 	return introduction{
 		Node: id.Node, Disk: id.Disk, Boot: p.boot, Address: p.Endpoints.Node, Cluster: id.Cluster,
-		Member: p.entered.Load(), Expect: p.Joins.Expect, Pledge: id.Pledge,
+		Member: p.entered.Load(), Expect: p.Joins.Expect, Pledge: id.Pledge, Outdated: p.outdated(),
 	}
 }
+
+func (p *peers) outdated() bool { return p.Generations.Missed() > 0 || p.Identity.Get().Joining }
 
 // known returns all configured, saved and overheard addresses except this node's own.
 func (p *peers) known() []string {
@@ -132,10 +142,15 @@ func final(err error) bool {
 }
 
 // status asks a linked node.
-func (p *peers) status(ctx context.Context, node protocol.NodeID) (s status, err error) {
+func (p *peers) status(ctx context.Context, node protocol.NodeID) (status, error) {
+	return p.ask(ctx, node, nil)
+}
+
+// ask is status with the body of an announcement.
+func (p *peers) ask(ctx context.Context, node protocol.NodeID, request []byte) (s status, err error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	_, body, err := p.Network.Ask(ctx, node, metaraft.MethodWho, nil)
+	_, body, err := p.Network.Ask(ctx, node, metaraft.MethodWho, request)
 	if err == nil {
 		err = json.Unmarshal(body, &s)
 	}

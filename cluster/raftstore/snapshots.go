@@ -18,7 +18,15 @@ import (
 
 // errStoreDamaged reports that entries of the metadata are lost. Raft alone would start
 // with an older or empty catalog, and the streams that it lacks would be orphaned.
-var errStoreDamaged = errors.New("metadata is damaged; put the folder back from a backup of this node, or empty the data directory and let the node join anew if others have its streams")
+var errStoreDamaged = errors.New("metadata is damaged; " + Remedy("the data directory"))
+
+// Remedy says how a node comes back that has lost its identity or its metadata. An old copy of
+// either would let it vote without what it has acknowledged.
+func Remedy(dir string) string {
+	return "if the cluster has other nodes, move node.json and " + Folder + " out of " + dir + ", leave all else there, " +
+		"and start with --join and the address of one of them: this node then joins anew and keeps its messages; " +
+		"only a cluster's sole node may take the two from a backup"
+}
 
 // soundSnapshots leaves out the snapshots that were damaged when the store was
 // opened, or could not be read since. Raft does so itself, but only for some

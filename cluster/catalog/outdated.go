@@ -1,0 +1,46 @@
+package catalog
+
+import "github.com/millrace/millrace/replication/protocol"
+
+// MarkOutdated records that a node runs on an earlier copy of its data directory. Its replicas
+// may lack what they have acknowledged, so they are set aside (D1).
+//
+// A voter stays if the other voters that count are no majority. Every election then needs all
+// of them, so the newest copy wins. That also lets copies of all nodes start, in any order.
+type MarkOutdated struct {
+	ID protocol.NodeID `json:"id"`
+}
+
+func (*MarkOutdated) kind() string { return "node.outdated" }
+
+func (c *MarkOutdated) apply(e *edit) []Outcome {
+	if !e.member(c.ID) {
+		return one(refuse(ErrNodeMissing, "%q", c.ID))
+	}
+	before := e.State
+	for _, d := range before.deleted.all() {
+		if len(d.Counting()) > d.Quorum() {
+			e.loseCopy(*d, c.ID)
+		}
+	}
+	for old := range before.Streams() {
+		if at := old.replica(c.ID); at >= 0 && !old.needsVote(at) {
+			s, _ := e.modify(old.Incarnation)
+			s.setAside(at)
+			e.putStream(s)
+		}
+	}
+	return one(nil)
+}
+
+// needsVote tells whether a replica counts, and the others that count are no majority.
+func (s *Stream) needsVote(at int) bool {
+	counting := 0
+	for _, r := range s.Replicas {
+		if r.Voter && !r.Aside {
+			counting++
+		}
+	}
+	r := s.Replicas[at]
+	return r.Voter && !r.Aside && counting <= s.Configuration().Quorum()
+}

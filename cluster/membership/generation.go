@@ -1,0 +1,182 @@
+package membership
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/identity"
+	"github.com/millrace/millrace/cluster/metaraft"
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/vfs"
+)
+
+// An earlier copy of a data directory has the right disk id, so comeback.go can't tell it from the
+// present one. Generations can. A node begins one at each start and stop, and every few seconds
+// while it writes. It syncs the number and then announces it, and the other nodes keep it. A node
+// that is remembered with a higher number than its directory has is outdated (outdated.go).
+//
+// The numbers follow the clock. Otherwise a copy that has run unnoticed would use them a second
+// time. A wrong clock does no harm, because they never fall.
+
+const (
+	// generationEvery is the shortest time between two generations of a running node. Beyond five
+	// members each adds a second, so that a node writes the file about once a second at most.
+	generationEvery = 5 * time.Second
+	// answerPatience is how long a start or a stop waits for nodes that it can do without.
+	answerPatience = 300 * time.Millisecond
+)
+
+// announcement is the request of MethodWho. Earlier releases send none, and ignore it.
+type announcement struct {
+	Generation identity.Generation `json:"generation"`
+}
+
+// gap holds the numbers that this directory has skipped at this start. Another node can know
+// one of them only if the directory is an earlier copy.
+type gap struct {
+	mu            sync.Mutex // guards all below
+	after, before uint64
+	begun         bool // this process has begun a generation
+}
+
+// begin records the step to a new generation. Only the first step leaves a gap. A step that
+// settles an outdated directory closes it.
+func (g *gap) begin(from, to uint64, settles bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if settles {
+		g.before = 0
+	} else if !g.begun {
+		g.after = from
+		g.before = to
+	}
+	g.begun = true
+}
+
+func (g *gap) holds(number uint64) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.after < number && number < g.before
+}
+
+func (g *gap) known() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.begun
+}
+
+func (p *peers) generation() identity.Generation { return p.Generations.Own(p.Identity.Get().Disk) }
+
+// generationOf returns what this node remembers of a member's present data directory.
+func (p *peers) generationOf(node protocol.NodeID) identity.Generation {
+	if g := p.Generations.Of(node); g.Disk == p.Addresses.Peers()[node].Disk {
+		return g
+	}
+	return identity.Generation{}
+}
+
+// heard takes the body of a MethodWho.
+func (l *Local) heard(from protocol.NodeID, body []byte) {
+	var a announcement
+	if json.Unmarshal(body, &a) == nil && a.Generation.Number > 0 && a.Generation.Disk == l.Addresses.Peers()[from].Disk {
+		l.Generations.Note(from, a.Generation)
+		l.noted.Notify()
+	}
+}
+
+// advance begins a generation, and settles what was missed up to settled. It does nothing while a
+// node of an earlier release could not follow a catalog.MarkOutdated.
+func (l *Local) advance(settled uint64) {
+	if settled == 0 && (!l.Identity.Get().Together || l.Raft.View().Agreed() < catalog.Release04) {
+		return
+	}
+	l.advancing.Lock()
+	defer l.advancing.Unlock()
+	last := l.peers.generation()
+	err := l.Generations.Advance(last.Disk, uint64(max(time.Now().UnixMilli(), 0)), settled, l.Raft.CheckDir)
+	if err == nil {
+		l.gap.begin(last.Number, l.peers.generation().Number, settled > 0)
+	}
+	l.logUnsaved(err)
+}
+
+// logUnsaved is silent about a full or lost disk, because other parts report those.
+func (l *Local) logUnsaved(err error) {
+	if err != nil && !vfs.Full(err) && !errors.Is(err, vfs.ErrGone) {
+		l.Log.Warn("an old copy of a data directory may go unnoticed; the write is tried again", "error", err)
+	}
+}
+
+// announce tells the linked nodes this directory's generation. Their answers may show that it is
+// outdated, if they were away at the start.
+func (l *Local) announce(ctx context.Context, patience time.Duration) {
+	if !l.gap.known() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	own := l.peers.generation()
+	var asking sync.WaitGroup
+	for _, node := range l.Presence.Nodes(true) {
+		asking.Go(func() {
+			s, err := l.peers.ask(ctx, node, metaraft.Encode(announcement{own}))
+			if err == nil && s.YourGeneration.Disk == own.Disk && l.gap.holds(s.YourGeneration.Number) {
+				l.Log.Error("this node has run on an old copy of its data directory; confirmed messages may be lost "+
+					"if a stream has elected a leader without the witness", "witness", node, "last_seen", timeOf(s.YourGeneration.Number))
+				l.Generations.Miss(s.YourGeneration.Number)
+				l.noted.Notify()
+			}
+		})
+	}
+	asking.Wait()
+}
+
+func timeOf(number uint64) string { return time.UnixMilli(int64(number)).UTC().Format(time.RFC3339) }
+
+// WatchGenerations saves what the other nodes announce, and announces this node's generations,
+// until ctx ends.
+func (l *Local) WatchGenerations(ctx context.Context) {
+	if l.Network == nil {
+		return
+	}
+	var written uint64
+	for due := time.After(generationEvery); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-l.noted:
+		case <-l.linked:
+			l.announce(ctx, statusTimeout)
+		case <-due:
+			due = time.After(max(generationEvery, time.Duration(len(l.Addresses.Peers()))*time.Second))
+			if now := l.Raft.Applied() + l.Syncs(); l.peers.entered.Load() && (now != written || !l.gap.known()) {
+				written = now
+				l.advance(0)
+				l.announce(ctx, statusTimeout)
+			}
+		}
+		l.logUnsaved(l.Generations.Save(l.Raft.CheckDir))
+		if l.peers.entered.Load() {
+			marking, cancel := context.WithTimeout(ctx, metaraft.CallTimeout)
+			_ = l.markOutdated(marking) // the next turn tries again
+			cancel()
+		}
+	}
+}
+
+// EndGeneration lets the other nodes tell the stopped node's directory from every copy that was
+// made while it ran. The links must still be open.
+func (l *Local) EndGeneration() {
+	if l.Network == nil {
+		return
+	}
+	if l.peers.entered.Load() && l.Raft.Err() == nil {
+		l.advance(0)
+		l.announce(context.Background(), answerPatience)
+	}
+	l.logUnsaved(l.Generations.Save(l.Raft.CheckDir))
+}
