@@ -176,8 +176,16 @@ func DialLeader(ctx context.Context, cfg Config, stream string) (*Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	seek := seeker{cfg: cfg.withDefaults(), stream: stream}
 	for {
-		addr, err := c.awaitLeader(ctx, stream)
+		addr, err := c.Leader(ctx, stream)
+		if errors.Is(err, ErrNoLeader) { // the broker may be cut off from its cluster
+			if other := seek.elsewhere(ctx, c); other != nil {
+				c.closeQuickly()
+				c = other
+			}
+			addr, err = c.awaitLeader(ctx, stream)
+		}
 		if err == nil && addr == c.Server.AdvertisedAddr {
 			return c, nil
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"slices"
@@ -73,12 +74,17 @@ func (s *seeker) connect(ctx context.Context, present *Conn, open opener) (*Conn
 // from asks entry for the stream's brokers and tries them.
 func (s *seeker) from(ctx context.Context, entry *Conn, open opener) (*Conn, error) {
 	until := time.Now().Add(electionWait)
-	for {
+	for first := true; ; first = false {
 		found, err := entry.topology(ctx, s.stream)
 		if err != nil {
 			return nil, err
 		}
 		s.learn(entry, found)
+		if first && found.leader == "" { // entry may be cut off from its cluster
+			if other := s.elsewhere(ctx, entry); other != nil {
+				return s.connect(ctx, other, open)
+			}
+		}
 		conn, err := s.atReplicas(ctx, entry, found, open)
 		if err == nil || isPermanent(err) {
 			return conn, err
@@ -163,8 +169,14 @@ func (s *seeker) dial(ctx context.Context, addr string) (*Conn, error) {
 	return Dial(ctx, s.cfg.at(addr))
 }
 
-// learn records the stream's metadata and the broker that supplied it.
+// learn records the stream's metadata and the broker that supplied it. A broker that names no leader
+// may see only itself, so the earlier addresses are kept.
 func (s *seeker) learn(entry *Conn, found topology) {
+	if found.leader == "" {
+		all := slices.Concat(found.replicas, s.found.replicas, []string{s.found.leader})
+		slices.Sort(all)
+		found.replicas = slices.DeleteFunc(slices.Compact(all), func(addr string) bool { return addr == "" })
+	}
 	s.entry = brokerAddress{entry.raw.conn.RemoteAddr(), entry.Server.AdvertisedAddr}
 	s.found = found
 }
@@ -182,7 +194,7 @@ func (s *seeker) known(ctx context.Context) Config {
 	return cfg
 }
 
-// elsewhere is called when a live connection stalls, for example because its broker is partitioned.
+// elsewhere is called when a broker stalls or names no leader, for example because it is partitioned.
 // It returns a connection to another broker if the stream works there, or else nil.
 func (s *seeker) elsewhere(ctx context.Context, present *Conn) *Conn {
 	cfg := s.known(ctx)
@@ -192,6 +204,8 @@ func (s *seeker) elsewhere(ctx context.Context, present *Conn) *Conn {
 	if cfg.Addr = ""; len(cfg.Addrs) == 0 {
 		return nil
 	}
+	// The first of them may be on the same side of the partition.
+	rand.Shuffle(len(cfg.Addrs), func(i, j int) { cfg.Addrs[i], cfg.Addrs[j] = cfg.Addrs[j], cfg.Addrs[i] })
 	ctx, cancel := context.WithTimeout(ctx, elsewhereWithin)
 	defer cancel()
 	other, err := Dial(ctx, cfg)

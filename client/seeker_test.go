@@ -106,3 +106,31 @@ func TestSeeker_missingStream(t *testing.T) {
 		}
 	})
 }
+
+// The first broker is cut off. It names no leader, and is the only one in its own answers.
+func TestSeeker_leavesABrokerWithoutALeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		first, second := newFakeServer(t), newFakeServer(t)
+		first.stream("s")
+		second.stream("s")
+		first.leader = "-"
+		both := Config{Addrs: []string{first.addr(), second.addr()}}.withDefaults()
+		var tried []string
+		configured := seeker{cfg: both, stream: "s"}
+		learned := seeker{cfg: Config{Addr: first.addr()}.withDefaults(), stream: "s", found: topology{leader: second.addr()}}
+		for name, connect := range map[string]func() (*Conn, error){
+			"configured": func() (*Conn, error) { return configured.connect(t.Context(), nil, where(&tried)) },
+			"learned":    func() (*Conn, error) { return learned.connect(t.Context(), nil, where(&tried)) },
+			"DialLeader": func() (*Conn, error) { return DialLeader(t.Context(), both, "s") },
+		} {
+			c, err := connect()
+			if err != nil {
+				t.Fatalf("%s: %v", name, err)
+			}
+			if c.Server.AdvertisedAddr != second.addr() {
+				t.Errorf("%s: it stays with the first broker", name)
+			}
+			c.Close()
+		}
+	})
+}
