@@ -192,7 +192,7 @@ func (v *HealthView) collect() *Seen {
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		defer cancel()
-		seen.Cluster = clusterOf(v.cluster.Members().Overview(ctx), v.peers.self, v.cluster.Disks(), v.broker.Behind(), view)
+		seen.Cluster = clusterOf(v.cluster.Members().Overview(ctx), v.peers.self, v.cluster.Disks(), v.broker.Obstacles().Behind, view)
 	})
 	up := slices.DeleteFunc(v.peers.others(view), func(node string) bool { return own.Removed || v.peers.checkUp(node) != nil })
 	for _, got := range inParallel(up, v.statusOf) {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/internal/admission"
-	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/wire"
@@ -95,23 +94,6 @@ func TestAMQP_offsetsHaveHoles(t *testing.T) {
 			c.send(1, &amqp091.BasicAck{DeliveryTag: 1})
 			synctest.Wait()
 		}
-	})
-}
-
-func TestAMQP_consumerLeavesAFollowerThatIsBehind(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := serve(t, nil)
-		p := filled(t, h)
-		p.consume("s", "reading", 1, "x-stream-offset", "first")
-		p.wantDeliveries("0:a")
-		p.consume("s", "waiting", 1)
-		p.wantSilence()
-		stream, _ := h.View().Stream("/", "s")
-		h.broker.SetBehind(replication.Behind{nodeName: {stream.Incarnation}})
-		if got := want[*amqp091.BasicCancel](p); got.Tag != "waiting" {
-			t.Errorf("%q is cancelled", got.Tag)
-		}
-		p.wantSilence()
 	})
 }
 

@@ -17,7 +17,6 @@ import (
 	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/internal/pace"
 	"github.com/millrace/millrace/internal/wait"
-	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -42,7 +41,8 @@ type Broker struct {
 	largeMetadata  chan struct{} // holds a token while a large Metadata request is handled
 	catchUps       catchUps
 	catalogChanged wait.Broadcast
-	behind         atomic.Pointer[replication.Behind]
+	obstacles      atomic.Pointer[Obstacles]
+	sentAway       sentAway
 
 	context context.Context // ends when the broker closes
 	cancel  context.CancelFunc
@@ -89,6 +89,7 @@ func New(config Config, directory Directory, replicas Replicas, peers Peers, gua
 		listeners:     map[net.Listener]struct{}{},
 		sessions:      map[*Client]Session{},
 	}
+	b.obstacles.Store(&Obstacles{})
 	b.context, b.cancel = context.WithCancel(context.Background())
 	b.router = route.New(b.context, route.Config{
 		Node: config.NodeName, Catalog: directory, Replicas: replicas, Peers: peers, RequestTimeout: config.RequestTimeout,

@@ -76,7 +76,6 @@ func (b *Broker) apply(changes []catalog.Change) {
 // streamUser is a connection's streamUses, or a Follower.
 type streamUser interface {
 	streamChanged(before, after *catalog.Stream)
-	dropWaiting(chunk.Incarnation)
 }
 
 // streamUsers finds the connections that use a stream.

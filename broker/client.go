@@ -46,6 +46,9 @@ type Session interface {
 	Describe(*Connection)
 	// RecheckAccess ends what the user may no longer do. It must not wait for the client.
 	RecheckAccess()
+	// RecheckService sends away the publishers and consumers that the node can't serve; see
+	// Client.Service. It must not wait for the client.
+	RecheckService()
 	// Dismiss closes the connection for an operator.
 	Dismiss(reason string)
 }

@@ -130,11 +130,9 @@ func (c *Client) AwaitStores(streams ...chunk.Incarnation) {
 type Follower struct {
 	Advanced func() // messages were committed
 	Changed  func() // the catalog has changed or deleted the stream
-	Behind   func() // the replica has stopped following its leader; see Broker.SetBehind
 }
 
 func (f *Follower) streamChanged(_, _ *catalog.Stream) { f.Changed() }
-func (f *Follower) dropWaiting(chunk.Incarnation)      { f.Behind() }
 
 // Follow counts a consumer, and tells it about its stream. Any goroutine may call cancel, once.
 func (c *Client) Follow(stream chunk.Incarnation, replica Replica, f *Follower) (cancel func()) {

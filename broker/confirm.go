@@ -118,7 +118,11 @@ func (c *confirmer) failed(p *publisher, b *replication.Batch, err error) {
 	if errors.Is(err, replication.ErrDisplaced) && !p.closed.Load() { // else the client has closed it
 		c.displaced.displace(p)
 	}
-	if !c.wantsOutcomes(p) || route.OutcomeUnknown(err) {
+	if route.OutcomeUnknown(err) {
+		c.uses.dropSoon(p)
+		return
+	}
+	if !c.wantsOutcomes(p) {
 		return
 	}
 	code := codeOf(err)

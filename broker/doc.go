@@ -17,6 +17,8 @@
 // The handlers are methods of session. The parts keep the state, and none of them points back to
 // the session. access, locator and flow know no frame of the stream protocol.
 //
+// service.go decides whether this node can serve a stream, and sendaway.go tells the clients if not.
+//
 // Package route finds the replica that carries out a command, on this node or on another. Package
 // socket moves bytes to and from a client. Packages admission and logins set the limits on clients.
 //

@@ -85,10 +85,10 @@ func (f *flow) belowLimits() bool {
 	return f.unconfirmed.Load() < f.config.UnconfirmedBytes && f.node.unconfirmed.Load() < f.config.UnconfirmedBytesNode
 }
 
-// hasRoom lets a closed publisher pass the disk alarm. Its stream has moved to another node, and
-// the client may be asking for the new leader on this connection.
+// hasRoom lets a closed publisher pass, because its batch fails at once. The client may be asking
+// for the new leader on this connection.
 func (f *flow) hasRoom(p *publisher) bool {
-	return f.belowLimits() && !f.node.alarm.Load() && (!f.node.diskAlarm.Load() || !p.local || p.closed.Load())
+	return f.belowLimits() && !f.node.alarm.Load() && (!f.node.diskAlarm.Load() || !p.local) || p.closed.Load()
 }
 
 // awaitRoom blocks while the connection or the node has too many unconfirmed bytes, or an alarm is on.

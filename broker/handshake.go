@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"runtime"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -37,6 +38,12 @@ func (s *session) peerProperties(q *wire.PeerProperties) error {
 		Correlation: q.Correlation, Code: wire.CodeOK, Properties: s.broker.properties,
 	})
 	return nil
+}
+
+// isLocator reports whether a library keeps this connection to ask where its publishers and consumers
+// should connect. The official libraries say so in the connection's name.
+func (h *handshake) isLocator() bool {
+	return strings.Contains(h.properties["connection_name"], "-locator")
 }
 
 // deletesNow reports whether the client wants no undelete for the streams that it deletes.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"math/rand/v2"
 	"net"
 	"strconv"
 	"time"
@@ -40,7 +41,7 @@ func limitLarge(run handler) handler {
 func (s *session) metadata(q *wire.Metadata) error {
 	s.awaitElections(q.Streams.All())
 	view := s.broker.directory.View()
-	nodes := &brokerList{broker: s.broker, secure: s.conn.Secure(), numbers: map[string]uint16{}}
+	nodes := &brokerList{broker: s.broker, secure: s.conn.Secure(), numbers: map[string]uint16{}, locator: s.handshake.isLocator()}
 	missing := codeOf(s.broker.router.Missing())
 	seen := map[string]struct{}{}
 	streams := wire.StreamsMetadataFrom(func(yield func(wire.StreamMetadata) bool) {
@@ -88,44 +89,38 @@ func (c *Client) awaitElections(names iter.Seq[string]) {
 }
 
 // expectsLeader reports whether a stream is about to get a leader. Either it has none, or the
-// leader's node is down and a majority of the voters is up.
+// leader's node is down and a majority of the voters is up. A node that is cut off would not hear of it.
 func (b *Broker) expectsLeader(stream *catalog.Stream) bool {
-	if !stream.Led() {
-		return true
-	}
-	if b.directory.Up(string(stream.Leader.Node)) {
+	if b.service(stream).CutOff {
 		return false
 	}
-	up, of := 0, 0
-	for _, replica := range stream.Replicas {
-		if !replica.Voter {
-			continue
-		}
-		of++
-		if b.directory.Up(string(replica.Node)) {
-			up++
-		}
-	}
-	return 2*up > of
+	return !stream.Led() || !b.directory.Up(string(stream.Leader.Node)) && isMajority(stream, b.directory.Up)
 }
 
 // brokerList numbers the nodes that one Metadata answer mentions.
 type brokerList struct {
 	broker  *Broker
 	secure  bool              // the client uses TLS
+	locator bool              // see handshake.isLocator
 	numbers map[string]uint16 // by endpoint
 	brokers []wire.Broker
 }
 
 // locate fills in the leader and the other replicas of a stream.
 func (l *brokerList) locate(m *wire.StreamMetadata, view *catalog.State, stream *catalog.Stream) {
+	cutOff := l.broker.service(stream).CutOff
+	if cutOff && l.locator {
+		l.pointElsewhere(m, view, stream)
+		return
+	}
 	for _, replica := range stream.Replicas {
-		leads := replica.Node == stream.Leader.Node
+		node := string(replica.Node)
+		leads := replica.Node == stream.Leader.Node && !cutOff
 		member, ok := view.Node(replica.Node)
-		if !ok || !leads && (!replica.Voter || member.Draining || !l.broker.directory.Up(string(replica.Node))) {
+		if !ok || !leads && (!replica.Voter || member.Draining || !l.broker.directory.Up(node)) {
 			continue // the replica is unreachable, about to go, or still catching up
 		}
-		if leads && drained(view, stream) || !leads && l.broker.Behind().Has(replica.Node, stream.Incarnation) {
+		if leads && Drained(view, stream) || !leads && !cutOff && l.broker.Obstacles().behind(node, stream) {
 			continue
 		}
 		reference, ok := l.reference(member)
@@ -139,16 +134,40 @@ func (l *brokerList) locate(m *wire.StreamMetadata, view *catalog.State, stream 
 	}
 }
 
-// drained reports whether all replicas of a stream are on drained nodes, and stay there. Metadata then
-// names no leader, like RabbitMQ in maintenance mode. If another node can take over, Metadata names
-// the old leader until it has, so that a drain does not interrupt clients.
-func drained(view *catalog.State, stream *catalog.Stream) bool {
+// pointElsewhere answers a locator on a node that is cut off.
+//
+// A locator would ask here for ever if it got no leader. Closing it does not help, because the official
+// Go client always returns to its first address. That client also reads no stream without a leader.
+// So the answer names the node of another replica, at random. If that node is with the majority, it
+// forwards publishers to the real leader. Consumers are sent here, since this may be the last living
+// node, unless this node has just sent consumers away.
+func (l *brokerList) pointElsewhere(m *wire.StreamMetadata, view *catalog.State, stream *catalog.Stream) {
+	var here, others []uint16
 	for _, replica := range stream.Replicas {
-		if node, ok := view.Node(replica.Node); ok && (!node.Draining || node.Leaving) {
-			return false
+		member, ok := view.Node(replica.Node)
+		if !ok {
+			continue
+		}
+		switch reference, ok := l.reference(member); {
+		case !ok:
+		case string(replica.Node) == l.broker.config.NodeName:
+			here = append(here, reference)
+		default:
+			others = append(others, reference)
 		}
 	}
-	return true
+	if len(others) == 0 {
+		others, here = here, nil
+	}
+	if len(others) == 0 {
+		return
+	}
+	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
+	m.Leader = others[0]
+	m.Replicas = here
+	if here == nil || l.broker.sentAway.has(stream.Incarnation) {
+		m.Replicas = others[1:]
+	}
 }
 
 // reference returns the number of a node that clients can connect to. Nodes with the same endpoint

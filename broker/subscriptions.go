@@ -26,6 +26,7 @@ type subscription struct {
 	member     *member // nil unless it is a single active consumer
 	slot       slot
 	log        *connectionLog
+	staysUntil time.Time // see Client.StaysUntil
 
 	// Guarded by outbox.mu; see schedule.go.
 	phase  phase
@@ -118,7 +119,7 @@ func (s *session) openSubscription(q *wire.Subscribe, replica Replica) (*subscri
 	}
 	sub := &subscription{
 		id: q.SubscriptionID, use: use, replica: replica, properties: shownProperties(q.Properties),
-		slot: slot{s.access.quota, &s.broker.stats.consumers}, log: &s.log,
+		slot: slot{s.access.quota, &s.broker.stats.consumers}, log: &s.log, staysUntil: s.StaysUntil(use.stream.Incarnation),
 	}
 	sub.matcher, sub.filtered = matcherOf(q.Properties)
 	sub.last.Store(-1)

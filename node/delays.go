@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
@@ -22,10 +23,17 @@ const methodBehind uint16 = groupDelays<<8 + 1
 // reportAgeMax is how long a report counts unless its sender repeats it. It outlasts one lost report.
 const reportAgeMax = 3 * replication.LookEvery
 
-// behindReport lists the followers that are behind in the streams that one node leads.
+// patienceLooks is the number of looks in a row at which a node or the metadata's leader must be
+// missing before clients suffer for it. It outlasts an election, and with the link's timeout leaves
+// three seconds to tell them within ten.
+const patienceLooks = 5
+
+// behindReport lists the delays of the streams that one node leads. Release 0.3 knows only Behind.
 type behindReport struct {
-	From   protocol.NodeID    `json:"from"`
-	Behind replication.Behind `json:"behind"`
+	From   protocol.NodeID     `json:"from"`
+	Behind replication.Behind  `json:"behind"`
+	Slow   []chunk.Incarnation `json:"slow,omitempty"`
+	Stuck  []chunk.Incarnation `json:"stuck,omitempty"`
 	// PassTo names the nodes that the sender can't reach. A follower that is cut off from its
 	// leader alone must hear that it is behind.
 	PassTo []protocol.NodeID `json:"pass_to,omitempty"`
@@ -33,48 +41,120 @@ type behindReport struct {
 	at time.Time // when it arrived
 }
 
-// delays shares which followers are behind. Only a leader can tell, but every node answers Metadata,
-// and the follower's node has its consumers. A healthy cluster sends nothing.
+func (r *behindReport) empty() bool { return len(r.Behind)+len(r.Slow)+len(r.Stuck) == 0 }
+
+// delays finds what keeps this node from serving streams, and tells the broker. Only a leader knows
+// how its stream does, but every node answers Metadata and has clients. So leaders send reports. A
+// healthy cluster sends nothing.
 type delays struct {
-	self      protocol.NodeID
-	view      func() *catalog.State
-	up        func(protocol.NodeID) bool
-	progress  func() []replication.LeaderProgress
-	send      func(ctx context.Context, to protocol.NodeID, method uint16, body []byte) ([]byte, error)
-	setBehind func(replication.Behind)
+	self         protocol.NodeID
+	view         func() *catalog.State
+	up           func(protocol.NodeID) bool
+	contact      func() time.Duration // with the metadata's leader
+	replicas     leaders
+	send         func(ctx context.Context, to protocol.NodeID, method uint16, body []byte) ([]byte, error)
+	setObstacles func(broker.Obstacles)
 
 	stuck atomic.Pointer[[]string] // the streams that this node leads and can't commit
 
-	mu      sync.Mutex // guards reports, and orders the calls of setBehind
-	reports map[protocol.NodeID]behindReport
+	mu           sync.Mutex // guards the fields below, and orders the calls of setObstacles
+	reports      map[protocol.NodeID]behindReport
+	missing      map[protocol.NodeID]int // looks in a row at which each node was down
+	outOfContact int                     // the same for the metadata's leader
+}
+
+// leaders is what delays needs of replication.Node.
+type leaders interface {
+	Progress() []replication.LeaderProgress
+	Leads(chunk.Incarnation) bool
+	GiveUp(stuck []chunk.Incarnation)
 }
 
 func (n *Node) watchDelays() {
 	d := &n.delays
-	d.self, d.view, d.up, d.send = n.cluster.Node(), n.cluster.View, n.cluster.Up, n.network.call
-	d.progress, d.setBehind, d.reports = n.storage.replicas.Progress, n.broker.SetBehind, map[protocol.NodeID]behindReport{}
+	d.self = n.cluster.Node()
+	d.view = n.cluster.View
+	d.up = n.cluster.Up
+	d.contact = n.cluster.Contact
+	d.replicas = n.storage.replicas
+	d.send = n.network.call
+	d.setObstacles = n.broker.SetObstacles
+	d.reports = map[protocol.NodeID]behindReport{}
 	n.network.requests.handleCalls(groupDelays, d.serve)
 	n.tasks.run(d.run)
 }
 
 func (d *delays) run(ctx context.Context) {
 	var watch replication.DelayWatch
+	var last behindReport
 	tick := time.NewTicker(replication.LookEvery)
 	defer tick.Stop()
-	for reported := false; ; {
+	for {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return
 		}
-		behind, stuck := watch.Look(time.Now(), d.progress())
-		d.stuck.Store(new(d.names(stuck)))
-		d.take(behindReport{From: d.self, Behind: behind})
-		if reported || len(behind) > 0 {
-			d.announce(ctx, behind)
+		found := watch.Look(time.Now(), d.replicas.Progress())
+		report := behindReport{From: d.self, Behind: found.Behind, Slow: found.Slow, Stuck: union(found.Stuck, d.stranded(d.lookAtLinks()))}
+		d.stuck.Store(new(d.names(union(report.Slow, report.Stuck))))
+		if len(last.Stuck)+len(report.Stuck) > 0 {
+			d.replicas.GiveUp(report.Stuck)
 		}
-		reported = len(behind) > 0
+		d.take(report)
+		if !last.empty() || !report.empty() {
+			d.announce(ctx, report)
+		}
+		last = report
 	}
+}
+
+func union(a, b []chunk.Incarnation) []chunk.Incarnation {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
+}
+
+// lookAtLinks counts one look, and returns what has been missing for long enough. It counts looks and
+// not time, so that a node which was paused first gets its links back.
+func (d *delays) lookAtLinks() broker.Obstacles {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	before := d.missing
+	d.missing = map[protocol.NodeID]int{}
+	for n := range d.view().Nodes() {
+		if !d.up(n.ID) {
+			d.missing[n.ID] = before[n.ID] + 1
+		}
+	}
+	d.outOfContact++
+	if d.contact() < replication.LookEvery {
+		d.outOfContact = 0
+	}
+	return d.linksLocked()
+}
+
+func (d *delays) linksLocked() broker.Obstacles {
+	o := broker.Obstacles{Stale: d.outOfContact >= patienceLooks}
+	for node, looks := range d.missing {
+		if looks >= patienceLooks && !d.up(node) {
+			o.Unreached = append(o.Unreached, string(node))
+		}
+	}
+	slices.Sort(o.Unreached)
+	return o
+}
+
+// stranded returns the streams that this node leads by its catalog, and that could commit no message.
+// They lack a majority, or their replicas were deposed and the catalog does not show it.
+func (d *delays) stranded(links broker.Obstacles) (streams []chunk.Incarnation) {
+	if links.None() {
+		return nil
+	}
+	for s := range d.view().Streams() {
+		if s.Leader.Node == d.self && (!links.ReachesMajority(s) || links.Stale && !d.replicas.Leads(s.Incarnation)) {
+			streams = append(streams, s.Incarnation)
+		}
+	}
+	return streams
 }
 
 func (d *delays) names(streams []chunk.Incarnation) (names []string) {
@@ -97,12 +177,11 @@ func (d *delays) stuckStreams() (count int, some []string) {
 	return 0, nil
 }
 
-func (d *delays) announce(ctx context.Context, behind replication.Behind) {
+func (d *delays) announce(ctx context.Context, report behindReport) {
 	view := d.view()
 	if view.Agreed() < catalog.Release03 {
 		return
 	}
-	report := behindReport{From: d.self, Behind: behind}
 	var to []protocol.NodeID
 	for n := range view.Nodes() {
 		if !d.up(n.ID) {
@@ -159,18 +238,26 @@ func (d *delays) take(report behindReport) {
 	report.at = time.Now()
 	d.reports[report.From] = report
 	maps.DeleteFunc(d.reports, func(_ protocol.NodeID, r behindReport) bool { return time.Since(r.at) > reportAgeMax })
-	view, all := d.view(), replication.Behind{}
+	view, all := d.view(), d.linksLocked()
+	all.Behind = replication.Behind{}
 	for from, r := range d.reports {
+		all.Slow = union(all.Slow, ledBy(view, from, r.Slow))
+		all.Stuck = union(all.Stuck, ledBy(view, from, r.Stuck))
 		for node, streams := range r.Behind {
-			for _, i := range streams {
-				if s, ok := view.Incarnation(i); ok && s.Leader.Node == from && node != from {
-					all[node] = append(all[node], i)
-				}
+			if streams = ledBy(view, from, streams); node != from && len(streams) > 0 {
+				all.Behind[node] = union(all.Behind[node], streams)
 			}
 		}
 	}
-	for _, streams := range all {
-		slices.Sort(streams)
+	d.setObstacles(all)
+}
+
+// ledBy returns those of the streams that a node leads.
+func ledBy(view *catalog.State, node protocol.NodeID, streams []chunk.Incarnation) (led []chunk.Incarnation) {
+	for _, i := range streams {
+		if s, ok := view.Incarnation(i); ok && s.Leader.Node == node {
+			led = append(led, i)
+		}
 	}
-	d.setBehind(all)
+	return led
 }

@@ -21,9 +21,11 @@ type assembly struct {
 	pacing     *pacing
 	publishers *publishers
 
-	// Any goroutine may use these two.
-	queued  atomic.Int64 // bytes that are published and not yet in the log
-	starved atomic.Bool  // low disks on other nodes stop the publishers
+	// Any goroutine may use these.
+	queued   atomic.Int64 // bytes that are published and not yet in the log
+	starved  atomic.Bool  // low disks on other nodes stop the publishers
+	stuck    atomic.Bool  // see Node.GiveUp
+	givingUp atomic.Bool  // a call of giveUp is in the inbox
 
 	held    ring.Queue[*Batch]  // batches that may not be appended yet
 	waiting ring.Queue[waiting] // batches that are in the log and not committed

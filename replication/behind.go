@@ -35,21 +35,43 @@ type LeaderProgress struct {
 	Epoch        chunk.Epoch
 	Tail, Commit chunk.LSN
 	Followers    []Follower
+	Confirmed    uint64 // entries; duplicates are confirmed without a commit
+	Pending      bool   // something waits for the log or for its commit
+	Full         bool   // a lack of disk space holds the publishers
 }
 
-// Progress describes the replicas that lead and have followers, sorted by stream. It waits for no
-// turn and no disk.
+// Progress describes the replicas that lead, sorted by stream. It leaves out idle ones without
+// followers. It waits for no turn and no disk.
 func (n *Node) Progress() (leaders []LeaderProgress) {
 	n.Replicas(func(r *Replica) {
-		commit, _ := r.committed.get()
-		c := &r.counters
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		if c.epoch != 0 && len(c.followers) > 0 {
-			leaders = append(leaders, LeaderProgress{r.Incarnation(), c.epoch, c.tail, commit, slices.Clone(c.followers)})
+		if l := r.progress(); l.Epoch != 0 && (len(l.Followers) > 0 || l.Pending) {
+			leaders = append(leaders, l)
 		}
 	})
 	return leaders
+}
+
+func (r *Replica) progress() LeaderProgress {
+	commit, _ := r.committed.get()
+	c := &r.counters
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return LeaderProgress{
+		Stream: r.Incarnation(), Epoch: c.epoch, Tail: c.tail, Commit: commit, Followers: slices.Clone(c.followers),
+		Confirmed: c.confirmed.Load(),
+		Pending:   c.tail > commit || r.assembly.queued.Load() > 0,
+		Full:      r.assembly.starved.Load() || r.core.node.disk.exhausted.Load(),
+	}
+}
+
+// Delays are the findings of one look. The streams are sorted.
+type Delays struct {
+	Behind Behind
+	// Slow lists the streams whose tail of DelayMax ago is not committed.
+	Slow []chunk.Incarnation
+	// Stuck lists those that have work, and have finished none of it for DelayMax. A slow stream that
+	// moves is not stuck, and neither is one that waits for disk space.
+	Stuck []chunk.Incarnation
 }
 
 // DelayWatch finds the followers that are behind, and the streams that commit nothing. It compares
@@ -65,6 +87,11 @@ type progressHistory struct {
 	samples []progressSample // oldest first; only the first may be older than DelayMax
 	// reached never falls. The leader forgets a follower's acks with its session.
 	reached map[protocol.NodeID]chunk.LSN
+	// still counts the looks in a row that found work, and this commit and number of confirms. A
+	// time would also count a pause of the process, after which the work ends at once.
+	still     int
+	commit    chunk.LSN
+	confirmed uint64
 }
 
 type progressSample struct {
@@ -72,11 +99,12 @@ type progressSample struct {
 	tail, commit chunk.LSN
 }
 
-// Look takes the result of Progress. A stream is stuck if its tail of DelayMax ago is not committed.
-func (w *DelayWatch) Look(now time.Time, leaders []LeaderProgress) (behind Behind, stuck []chunk.Incarnation) {
-	known := w.streams
-	w.streams, behind = make(map[chunk.Incarnation]*progressHistory, len(leaders)), Behind{}
-	for _, l := range leaders {
+// Look takes the result of Progress.
+func (w *DelayWatch) Look(now time.Time, leaders []LeaderProgress) Delays {
+	known, found := w.streams, Delays{Behind: Behind{}}
+	w.streams = make(map[chunk.Incarnation]*progressHistory, len(leaders))
+	for i := range leaders {
+		l := &leaders[i]
 		h := known[l.Stream]
 		if h == nil || h.epoch != l.Epoch {
 			h = &progressHistory{epoch: l.Epoch, reached: map[protocol.NodeID]chunk.LSN{}}
@@ -84,15 +112,33 @@ func (w *DelayWatch) Look(now time.Time, leaders []LeaderProgress) (behind Behin
 		w.streams[l.Stream] = h
 		due := h.add(progressSample{now, l.Tail, l.Commit})
 		if l.Commit < due.tail {
-			stuck = append(stuck, l.Stream)
+			found.Slow = append(found.Slow, l.Stream)
+		}
+		if h.standsStill(l) {
+			found.Stuck = append(found.Stuck, l.Stream)
 		}
 		for _, f := range l.Followers {
-			if h.reached[f.Node] = max(h.reached[f.Node], l.Tail-chunk.LSN(f.Behind)); h.reached[f.Node] < due.commit {
-				behind[f.Node] = append(behind[f.Node], l.Stream)
+			h.reached[f.Node] = max(h.reached[f.Node], l.Tail-chunk.LSN(f.Behind))
+			if h.reached[f.Node] < due.commit {
+				found.Behind[f.Node] = append(found.Behind[f.Node], l.Stream)
 			}
 		}
 	}
-	return behind, stuck
+	return found
+}
+
+// standsStill records a look, and reports whether the leader is stuck.
+func (h *progressHistory) standsStill(l *LeaderProgress) bool {
+	waits := l.Pending && !l.Full
+	if !waits || l.Commit != h.commit || l.Confirmed != h.confirmed {
+		h.still = 0
+	}
+	if waits {
+		h.still++
+	}
+	h.commit = l.Commit
+	h.confirmed = l.Confirmed
+	return h.still > int(DelayMax/LookEvery)
 }
 
 // add records a sample. It returns the state of DelayMax ago, or zero if the epoch is younger.

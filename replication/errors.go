@@ -34,6 +34,9 @@ var (
 	// ErrUnavailable: damage or a disk failure has ended the replica's run. Stats.Err has
 	// the reason.
 	ErrUnavailable = errors.New("replication: replica is not available")
+	// ErrStuck: the leader has no majority, or has committed nothing for DelayMax. A batch that
+	// fails with it may still be committed.
+	ErrStuck = fmt.Errorf("%w: no majority confirms the stream's messages", ErrUnavailable)
 	// ErrRestoring: the stream takes no publishers until its restore has finished.
 	ErrRestoring = fmt.Errorf("%w: the stream is being restored", ErrUnavailable)
 	// ErrRestoreBatch: a RestoreBatch is malformed or does not continue the log.

@@ -92,7 +92,7 @@ func (r *Replica) Publish(b *Batch) { r.assembly.enqueue(b) }
 // another session has the same reference, Config.Duplicates decides which one may publish
 // (F4).
 //
-// Errors: ErrNotLeader, ErrRestoring, ErrMirror, ErrStarved, ErrReferenceLength, ErrReferenceInUse.
+// Errors: ErrNotLeader, ErrRestoring, ErrMirror, ErrStarved, ErrStuck, ErrReferenceLength, ErrReferenceInUse.
 func (r *Replica) Declare(reference string) (*Publisher, error) {
 	if r.Restoring() {
 		return nil, ErrRestoring
@@ -102,6 +102,9 @@ func (r *Replica) Declare(reference string) (*Publisher, error) {
 	}
 	if r.assembly.starved.Load() {
 		return nil, ErrStarved
+	}
+	if r.assembly.stuck.Load() {
+		return nil, ErrStuck
 	}
 	return r.publishers.declare(reference)
 }

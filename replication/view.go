@@ -106,6 +106,12 @@ func storeIfChanged(to *atomic.Uint64, v uint64) {
 	}
 }
 
+// Leads reports whether this node's replica of a stream leads it. It waits for no turn.
+func (n *Node) Leads(stream chunk.Incarnation) bool {
+	r, ok := n.Replica(stream)
+	return ok && r.ElectionState().Leads != 0
+}
+
 // ElectionState returns the replica's election state. It takes no lock.
 func (r *Replica) ElectionState() ElectionState {
 	return ElectionState{

@@ -47,6 +47,8 @@ type consumer struct {
 	shown    map[string]string
 	bytes    int // the memory that it counts as
 	unfollow func()
+	// staysUntil is from Client.StaysUntil.
+	staysUntil time.Time
 
 	// Guarded by outbox.mu; see schedule.go.
 	phase    phase
@@ -55,6 +57,7 @@ type consumer struct {
 	caughtUp bool // it has read all that is committed, so only an advance queues it
 	window   window
 	consumed uint64
+	activeAt time.Time // of its start, or its last delivery or settlement
 
 	// Owned by the reader.
 	resumeAt chunk.Offset // the offset after the one that it has stored last
@@ -105,16 +108,12 @@ func (s *session) consume(ch *channel, q *amqp091.BasicConsume) error {
 	}
 	delete(c.shown, argumentFilter)
 	c.shown["name"] = c.tag
+	c.staysUntil = s.client.StaysUntil(stream.Incarnation)
 	c.bytes = consumerBytes + argumentsWeight*len(q.Arguments)
 
 	c.unfollow = s.client.Follow(stream.Incarnation, c.replica, &broker.Follower{
 		Advanced: func() { s.out.advanced(c) },
 		Changed:  func() { s.recheck(c) },
-		Behind: func() {
-			if s.out.isCaughtUp(c) {
-				s.cancel(c)
-			}
-		},
 	})
 	s.out.start(c, q.NoWait)
 	s.recheck(c) // a change may have come before the consumer was live
@@ -252,18 +251,36 @@ func (s *session) endConsumers(consumers ...*consumer) {
 	clear(s.stored)
 }
 
-// cancel ends a consumer that can't go on, and tells the client. Any goroutine may call it.
-func (s *session) cancel(c *consumer) {
-	if s.out.end(c, &amqp091.BasicCancel{Tag: c.tag, NoWait: true}) {
-		c.unfollow()
+// recheck cancels a consumer whose stream is deleted or forbidden. Nothing else cancels one, because
+// libraries take basic.cancel as final, and recover only from a lost connection. An election does not
+// affect a consumer, because it reads the local replica. Any goroutine may call recheck.
+func (s *session) recheck(c *consumer) (goesOn bool) {
+	now, exists := s.client.Directory().View().Incarnation(c.stream.Incarnation)
+	switch {
+	case !exists || now.Name != c.stream.Name || !s.client.May(catalog.Read, now.Name):
+		if s.out.end(c, &amqp091.BasicCancel{Tag: c.tag, NoWait: true}) {
+			c.unfollow()
+		}
+	case !route.HasReplica(now, s.client.Config().NodeName):
+		s.sendAway(c, "its replica has left this node")
+	default:
+		return true
+	}
+	return false
+}
+
+// logFailed handles a consumer that can't read its replica. The writer calls it.
+func (s *session) logFailed(c *consumer, err error) {
+	if s.recheck(c) {
+		s.client.Log().Warn("consumer lost its log", "stream", c.stream.Name, "error", err)
+		s.sendAway(c, "this node can't read its replica")
 	}
 }
 
-// recheck cancels a consumer that has lost its stream, its replica or its permission. An election
-// does not affect it, because it reads the local replica. Any goroutine may call it.
-func (s *session) recheck(c *consumer) {
-	now, exists := s.client.Directory().View().Incarnation(c.stream.Incarnation)
-	if !exists || now.Name != c.stream.Name || !route.HasReplica(now, s.client.Config().NodeName) || !s.client.May(catalog.Read, now.Name) {
-		s.cancel(c)
+// sendAway closes the connection of a live consumer, so that the client tries another node.
+func (s *session) sendAway(c *consumer, why string) {
+	if s.out.end(c, nil) {
+		c.unfollow()
+		s.dismissFor(c.stream.Name, why)
 	}
 }

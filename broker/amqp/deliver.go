@@ -22,7 +22,7 @@ type deliverer struct {
 	out    *outbox // decides whose turn it is; see schedule.go
 	memory *readerMemory
 	agreed *agreement
-	cancel func(*consumer)
+	failed func(*consumer, error)
 
 	kept  map[*cursor]keeping
 	sweep <-chan time.Time // fires when dropKept is due; nil while nothing is kept
@@ -54,7 +54,7 @@ func (d *deliverer) deliver(buf []byte) (longer []byte, more bool) {
 	return buf, true
 }
 
-// serve gives one consumer its turn. An error of the log ends just this consumer.
+// serve gives one consumer its turn.
 func (d *deliverer) serve(buf []byte, c *consumer, credit int) []byte {
 	d.turn = turn{memory: d.memory, client: d.client, stream: c.stream.Name}
 	t, firstTag := &d.turn, c.channel.delivered+1
@@ -80,10 +80,7 @@ func (d *deliverer) serve(buf []byte, c *consumer, credit int) []byte {
 		d.client.Lost("retention has overtaken a consumer, which goes on at the first message", "stream", c.stream.Name, "consumer", c.tag)
 	}
 	if broken != nil {
-		if _, exists := d.client.Directory().View().Incarnation(c.stream.Incarnation); exists {
-			d.client.Log().Warn("consumer lost its log", "stream", c.stream.Name, "error", broken)
-		}
-		d.cancel(c)
+		d.failed(c, broken)
 	}
 	return buf
 }

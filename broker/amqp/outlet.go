@@ -47,6 +47,7 @@ type outlet struct {
 	out      *outbox
 	holdRuns *sync.WaitGroup
 	atRisk   *atomic.Int64 // of the connection
+	made     time.Time
 
 	open *pendingBatch // is being filled; owned by the reader
 	sent uint64        // numbers the batches; owned by the reader
@@ -70,6 +71,7 @@ type lease struct {
 	heard    bool          // an answer has come since the probe was set
 	probing  bool          // the probe is set
 	retired  bool          // renew has waited for its answers; owned by hold
+	refusing time.Time     // when isUnanswered first found batches in flight; zero after an answer
 	closing  sync.Once
 }
 
@@ -276,6 +278,21 @@ func (o *outlet) retire(old *lease) bool {
 	return old.inFlight == 0
 }
 
+// isUnanswered reports whether a leader that refuses messages has kept batches for answersWait. It
+// returns them at once, unless its disk hangs. Call it repeatedly while the leader refuses.
+func (o *outlet) isUnanswered() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	l := o.lease
+	if l == nil || l.inFlight == 0 {
+		return false
+	}
+	if l.refusing.IsZero() {
+		l.refusing = time.Now()
+	}
+	return time.Since(l.refusing) >= answersWait
+}
+
 // close lets no batch be held again, and ends the lease once nothing is held.
 func (o *outlet) close() {
 	o.mu.Lock()
@@ -316,6 +333,7 @@ func (p *pendingBatch) answered(leaderGone bool) (held bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	l.ended, l.heard = l.ended || leaderGone, true
+	l.refusing = time.Time{}
 	l.leaveLocked()
 	if held = leaderGone && p.batch.Unstored && o.lease == l && !o.closed; held {
 		o.holdLocked(p)

@@ -3,6 +3,7 @@ package amqp
 import (
 	"cmp"
 	"encoding/binary"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -47,7 +48,7 @@ func (set *outlets) init(client *broker.Client, out *outbox) {
 func (set *outlets) of(stream *catalog.Stream) *outlet {
 	o := set.byStream[stream.Incarnation]
 	if o == nil {
-		o = &outlet{id: set.made, stream: stream.Incarnation, client: set.client, out: set.out, holdRuns: &set.holdRuns, atRisk: &set.atRisk}
+		o = &outlet{id: set.made, stream: stream.Incarnation, client: set.client, out: set.out, holdRuns: &set.holdRuns, atRisk: &set.atRisk, made: time.Now()}
 		set.made++
 		set.client.CountPublishers(1)
 		set.mu.Lock()
@@ -146,12 +147,17 @@ func (set *outlets) close() {
 	set.holdRuns.Wait()
 }
 
+// all returns the outlets. Any goroutine may call it.
+func (set *outlets) all() []*outlet {
+	set.mu.Lock()
+	defer set.mu.Unlock()
+	return slices.Collect(maps.Values(set.byStream))
+}
+
 // describe shows each outlet as a publisher. Any goroutine may call it.
 func (set *outlets) describe() (all []broker.Publisher) {
 	view := set.client.Directory().View()
-	set.mu.Lock()
-	defer set.mu.Unlock()
-	for _, o := range set.byStream {
+	for _, o := range set.all() {
 		if stream, exists := view.Incarnation(o.stream); exists {
 			all = append(all, broker.Publisher{
 				ID: o.id, Stream: stream.Name, Published: o.published.Load(), Confirmed: o.confirmed.Load(), Errored: o.errored.Load(),

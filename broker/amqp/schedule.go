@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/internal/admission"
@@ -34,6 +35,7 @@ const unsettledMax = 1 << 18
 func (o *outbox) start(c *consumer, noWait bool) {
 	o.mu.Lock()
 	c.id, c.live = o.made, true
+	c.activeAt = time.Now()
 	o.made++
 	o.consumers[c] = struct{}{}
 	o.held += c.bytes
@@ -119,10 +121,11 @@ func (o *outbox) consumerCount() int {
 	return len(o.consumers)
 }
 
-func (o *outbox) isCaughtUp(c *consumer) bool {
+// hasWaited reports whether a consumer has read all that is here, and has been idle for some time.
+func (o *outbox) hasWaited(c *consumer, atLeast time.Duration) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return c.phase == idle && c.caughtUp
+	return c.phase == idle && c.caughtUp && time.Since(c.activeAt) >= atLeast
 }
 
 // advanced queues a consumer whose stream has new committed messages. The replica calls it.
@@ -173,6 +176,9 @@ func (o *outbox) served(c *consumer, firstTag uint64, offsets []chunk.Offset, at
 	for i, offset := range offsets {
 		c.window.add(firstTag+uint64(i), offset)
 	}
+	if len(offsets) > 0 {
+		c.activeAt = time.Now()
+	}
 	c.consumed += uint64(len(offsets))
 	o.unsettled += len(offsets)
 	if !atEnd || c.advanced {
@@ -200,6 +206,7 @@ func (o *outbox) settle(ch *channel, q settlement, moved func(c *consumer, resum
 	for i := to - 1; i >= from; i-- { // backwards, because a consumer may leave the list
 		c := ch.consumers[i]
 		if count := c.window.settle(q); count > 0 {
+			c.activeAt = time.Now()
 			o.settledLocked(count)
 			o.account.Progress(admission.Queued)
 			moved(c, c.window.resumeAt())

@@ -2,6 +2,7 @@ package amqp
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"sync/atomic"
 	"time"
@@ -188,6 +189,32 @@ func (s *session) RecheckAccess() {
 	for _, c := range s.out.consumersOf(nil) {
 		s.recheck(c)
 	}
+}
+
+// RecheckService implements broker.Session. AMQP can't move one publisher or consumer, so the whole
+// connection closes. Each first gets RequestTimeout, in which the node may recover, and in which the
+// connection's other streams go on.
+func (s *session) RecheckService() {
+	patience := s.client.Config().RequestTimeout
+	for _, c := range s.out.consumersOf(nil) {
+		_, service := s.client.Service(c.stream.Incarnation)
+		if service.ConsumersMove && !time.Now().Before(c.staysUntil) && s.out.hasWaited(c, patience) {
+			s.sendAway(c, "its replica on this node does not follow a leader")
+		}
+	}
+	for _, o := range s.outlets.all() {
+		switch stream, service := s.client.Service(o.stream); {
+		case service.PublishersMove && time.Since(o.made) >= patience:
+			s.dismissFor(stream.Name, "this node reaches no leader that has a majority")
+		case service.Refuses && o.isUnanswered():
+			s.dismissFor(stream.Name, "its leader does not answer")
+		}
+	}
+}
+
+// dismissFor closes the connection because the node can't serve a stream.
+func (s *session) dismissFor(stream, why string) {
+	s.Dismiss(fmt.Sprintf("try another node for stream %q: %s", stream, why))
 }
 
 // Describe implements broker.Session.

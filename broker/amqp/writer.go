@@ -12,7 +12,7 @@ import (
 func (s *session) write() {
 	defer close(s.written)
 	w := &writer{out: &s.out, socket: s.client.NewWriter(), closed: s.client.Waiter().Closed}
-	w.deliveries = deliverer{client: s.client, out: &s.out, memory: s.memory, agreed: &s.agreed, cancel: s.cancel}
+	w.deliveries = deliverer{client: s.client, out: &s.out, memory: s.memory, agreed: &s.agreed, failed: s.logFailed}
 	defer w.deliveries.dropKept(true)
 	if err := w.run(); err != nil {
 		s.client.WriteFailed(err)

@@ -31,7 +31,8 @@ var (
 // Retry reports whether a command that failed with err may succeed after an election, or once the
 // link is back.
 func Retry(err error) bool {
-	return errors.Is(err, ErrUnavailable) || errors.Is(err, replication.ErrNotLeader)
+	return errors.Is(err, ErrUnavailable) || errors.Is(err, replication.ErrNotLeader) ||
+		errors.Is(err, replication.ErrStuck) || errors.Is(err, ErrPublisherUnknown)
 }
 
 // unreached marks a request that got no answer as temporary, whatever the link's reason is. The
@@ -94,11 +95,12 @@ var statuses = []struct {
 	{statusReferenceLength, replication.ErrReferenceLength},
 	{statusEntry, replication.ErrEntry},
 	{statusBacklog, replication.ErrBacklog},
+	{statusPublisher, ErrPublisherUnknown},
+	{statusPublisher, replication.ErrStuck}, // nodes of every release then send the publisher away
 	{statusUnavailable, replication.ErrUnavailable},
 	{statusUnavailable, ErrUnavailable},
 	{statusUnavailable, replication.ErrClosed},
 	{statusUnavailable, replication.ErrTrackingUnknown},
-	{statusPublisher, ErrPublisherUnknown},
 	{statusMalformed, errMalformedRequest},
 	{statusAlarm, ErrAlarm},
 	{statusAlarm, replication.ErrStarved},

@@ -75,16 +75,22 @@ func startApplication(t *testing.T, env *stream.Environment, leader *harness.Nod
 	if err != nil {
 		t.Fatal(err)
 	}
-	a.consumer, err = ha.NewReliableConsumer(env, name, stream.NewConsumerOptions().SetOffset(stream.OffsetSpecification{}.First()),
+	a.startConsumer(t, env)
+	return a
+}
+
+func (a *application) startConsumer(t *testing.T, env *stream.Environment) {
+	t.Helper()
+	var err error
+	a.consumer, err = ha.NewReliableConsumer(env, a.name, stream.NewConsumerOptions().SetOffset(stream.OffsetSpecification{}.First()),
 		func(_ stream.ConsumerContext, m *amqp.Message) {
 			if want := body(int(a.received.Add(1))); string(m.GetData()) != string(want) {
-				t.Errorf("%s: got %q, want %q", name, m.GetData(), want)
+				t.Errorf("%s: got %q, want %q", a.name, m.GetData(), want)
 			}
 		})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return a
 }
 
 // exchange resends the messages 1 to n until they are confirmed, and waits for their delivery.

@@ -368,7 +368,7 @@ func reportCut(c *rig.WatchedCluster, what string, gap, back time.Duration) {
 }
 
 func TestPartition(t *testing.T) {
-	// Not parallel: a cut must end within replication.DelayMax, or the node sends its consumers away.
+	// Not parallel: a cut must end within five seconds, or the node sends its clients away.
 	for name, cut := range map[string]func(*rig.WatchedCluster){"minority": cutMinority, "late": cutLate, "apart": cutApart} {
 		t.Run(name, func(t *testing.T) {
 			cluster, network := harness.StartPartitionable(t, 3, strayAllowance...)

@@ -1,0 +1,148 @@
+package broker
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// This file tells clients that the node can't serve their stream. service.go has the rule.
+
+const (
+	// returnedStay is how long a consumer stays that starts on a node which is cut off. It may have
+	// found the other nodes dead. Or it came by chance, so it is sent away again in the end.
+	returnedStay = time.Minute
+	// sentAwayFor covers the pause of a library before it reconnects a consumer, up to 11 s in the
+	// official Go client.
+	sentAwayFor = 15 * time.Second
+	// orphanWait is how long a publisher whose leader has gone waits for the next one. If it is
+	// elected sooner, the client finds it at the first attempt.
+	orphanWait = 5 * time.Second
+)
+
+// SetObstacles says what keeps this node from serving streams, and sends their clients away. Consumers
+// first read what is here, so the caller repeats the call while there are obstacles. Without any it
+// costs nothing. The lists must not change afterwards.
+func (b *Broker) SetObstacles(o Obstacles) {
+	b.obstacles.Store(&o)
+	b.sentAway.expire()
+	if o.None() {
+		return
+	}
+	for _, s := range b.openSessions() {
+		s.RecheckService()
+	}
+}
+
+// Obstacles returns the argument of the last SetObstacles. The caller must not change it.
+func (b *Broker) Obstacles() *Obstacles { return b.obstacles.Load() }
+
+func (b *Broker) service(stream *catalog.Stream) Service {
+	return b.Obstacles().Service(b.config.NodeName, stream)
+}
+
+// Service returns a stream, and what the node can do for its clients. Both are zero if the stream is
+// deleted. Any goroutine may call it.
+func (c *Client) Service(stream chunk.Incarnation) (*catalog.Stream, Service) {
+	now, exists := c.broker.directory.View().Incarnation(stream)
+	if !exists {
+		return nil, Service{}
+	}
+	return now, c.broker.service(now)
+}
+
+// StaysUntil returns the earliest time at which a consumer that starts now may be sent away.
+func (c *Client) StaysUntil(stream chunk.Incarnation) time.Time {
+	if _, service := c.Service(stream); service.CutOff {
+		return time.Now().Add(returnedStay)
+	}
+	return time.Time{}
+}
+
+// RecheckService implements Session. It sends at most one MetadataUpdate for each stream.
+func (s *session) RecheckService() {
+	for _, use := range s.uses.all() {
+		stream := use.stream.Incarnation
+		_, service := s.Service(stream)
+		if service == (Service{}) {
+			continue
+		}
+		var which selection
+		if service.Refuses {
+			which = allPublishers
+		}
+		if service.PublishersMove {
+			which.offsetsBefore = math.MaxUint64
+		}
+		if service.ConsumersMove {
+			waiting := s.out.waiting(use)
+			which.subscription = func(sub *subscription) bool {
+				// A node that is cut off delivers nothing to members of groups.
+				leaves := !time.Now().Before(sub.staysUntil) && (slices.Contains(waiting, sub) || service.CutOff && sub.member != nil)
+				if leaves {
+					s.broker.sentAway.add(stream)
+				}
+				return leaves
+			}
+		}
+		s.uses.drop(stream, which)
+	}
+}
+
+// waiting returns the subscriptions that have read all of the replica, or start beyond its end.
+func (o *outbox) waiting(use *streamUse) (subs []*subscription) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, sub := range use.readers {
+		if sub.phase == idle && (sub.caughtUp || sub.start.Ahead) {
+			subs = append(subs, sub)
+		}
+	}
+	return subs
+}
+
+// dropSoon ends a publisher after a batch with an unknown outcome. Only a MetadataUpdate answers such
+// a batch. The next leader brings one, but there may be no next leader.
+func (us *streamUses) dropSoon(p *publisher) {
+	if p.closed.Load() || p.orphaned.Swap(true) {
+		return
+	}
+	time.AfterFunc(orphanWait, func() {
+		if !p.closed.Load() {
+			us.drop(p.use.stream.Incarnation, allPublishers)
+		}
+	})
+}
+
+// sentAway knows the streams whose consumers this node has sent away within sentAwayFor.
+type sentAway struct {
+	mu sync.Mutex // guards at
+	at map[chunk.Incarnation]time.Time
+}
+
+func (s *sentAway) add(stream chunk.Incarnation) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.at == nil {
+		s.at = map[chunk.Incarnation]time.Time{}
+	}
+	s.at[stream] = time.Now()
+}
+
+func (s *sentAway) has(stream chunk.Incarnation) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, ok := s.at[stream]
+	return ok
+}
+
+func (s *sentAway) expire() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.at, func(_ chunk.Incarnation, at time.Time) bool { return time.Since(at) > sentAwayFor })
+}
