@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"syscall"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -23,6 +25,7 @@ import (
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/wal"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -63,6 +66,9 @@ const retryAfterMS = 250
 // reclaimMarginBytes covers what a fast disk takes between two measurements of its free space.
 const reclaimMarginBytes = 4 << 30
 
+// folderReturnsAfter is how long a stream's folder that is put back must stay unchanged.
+const folderReturnsAfter = 3 * time.Second
+
 // duplicates maps the values of the setting publisher.duplicate.
 var duplicates = map[string]replication.Duplicates{
 	"takeover": replication.Takeover, "refuse": replication.Refuse, "share": replication.Share,
@@ -75,16 +81,20 @@ func (s *storage) open(ctx context.Context, limits *limits, transport *transport
 	s.files = vfs.NewReclaimer(c.DataDir, limits.deleted, func(capacity uint64) uint64 { return c.Disk.Limits(capacity).Low + reclaimMarginBytes })
 	store, err := segstore.NewStore(segstore.Options{
 		Dir: c.DataDir, FS: s.times.FS(s.files), CacheBytes: limits.cache, HandlesMax: limits.segments, Damaged: s.damaged, Mended: s.fileRestored,
+		ReturnAfter: folderReturnsAfter,
 	})
 	if errors.Is(err, vfs.ErrLocked) {
 		return fmt.Errorf("%w: %s", ErrInUse, c.DataDir)
 	}
 	if err != nil {
-		return fmt.Errorf("open the data directory: %w", err)
+		return fmt.Errorf("open the data directory: %w%s", err, startRemedy(err))
 	}
 	s.store = store
 	if err := store.SharedLogLost(); err != nil {
 		s.log.Error("the newest messages of any stream may be missing here: all replicas of this node are set aside until they have caught up", "error", err)
+	}
+	if waiting := len(store.Waiting()); waiting > 0 {
+		s.log.Warn("the newest messages of some streams could not be written to their folders: these streams wait, and lose nothing", "streams", waiting)
 	}
 	closeToOthers(c.DataDir, s.log)
 	s.replicas = replication.NewNode(replication.Config{
@@ -110,6 +120,19 @@ func (s *storage) open(ctx context.Context, limits *limits, transport *transport
 	})
 	s.checks.Go(func() { s.watchRoom(ctx) })
 	return nil
+}
+
+// startRemedy returns what to do about a data directory that does not open, for the end of the error.
+func startRemedy(err error) string {
+	switch {
+	case vfs.Full(err):
+		return "; free some space, or move a stream's folder off the disk and put it back later"
+	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
+		return "" // the files are sound, and the command line has the remedy
+	case errors.Is(err, wal.ErrUnreadable):
+		return "; if the error stays, move that file away, which loses the newest messages that no other node has"
+	}
+	return ""
 }
 
 // storedName reads the node's name from package cluster's file, before the cluster is open.

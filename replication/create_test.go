@@ -51,8 +51,8 @@ func TestCreate_firstPromiseIsDurable(t *testing.T) {
 				}
 				disk.Lift(failure)
 			}
-			found := f.store.Find(f.stream.Name, streamUnderTest)
-			_, err := f.node.Open(f.stream, !found)
+			f.must(f.store.Find(f.stream.Name, streamUnderTest))
+			_, err := f.node.Open(f.stream, !f.store.Has(streamUnderTest))
 			f.must(err)
 			f.fence(1)
 

@@ -58,7 +58,7 @@ func (s *Store) CreateWithPromise(name string, inc chunk.Incarnation, promise ch
 func (s *Store) create(name string, inc chunk.Incarnation, promise chunk.Epoch) (unsynced bool, err error) {
 	dir := s.streamDir(name)
 	// The log may hold records of an earlier folder that has vanished.
-	if err := s.shared.Release(inc); err != nil {
+	if err := errors.Join(s.shared.Release(inc), s.shared.Waiting.Drop(inc)); err != nil {
 		return false, err
 	}
 	if err := s.fs.MkdirAll(dir, segfile.DirPerm); err != nil {

@@ -113,27 +113,6 @@ func (s *Store) openFailed(l *Log, err error) error {
 	return err
 }
 
-// Find looks for the files of a stream that were missing and may have been put
-// back, and reports whether they are there. name is the stream's full name.
-func (s *Store) Find(name string, inc chunk.Incarnation) bool {
-	if s.Has(inc) {
-		return true
-	}
-	dir := segfile.DirName(name, inc)
-	e, err := s.fs.Stat(s.streamDir(dir))
-	// The folder may be a fresh copy, and the shared log has given up its records.
-	back := writeBack{store: s, inc: inc, dir: s.streamDir(dir)}
-	if err != nil || !e.IsDir() || back.syncFolder() != nil || s.syncNames() != nil {
-		return false
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if _, known := s.dirs[inc]; !known && !s.closed {
-		s.dirs[inc] = dir
-	}
-	return true
-}
-
 func (s *Store) folder(inc chunk.Incarnation) (dir string, found bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

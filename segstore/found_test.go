@@ -81,7 +81,7 @@ func TestGone_folder(t *testing.T) {
 	}
 	f.must(f.log.Close())
 	for range 2 {
-		if _, _, err := f.store.Open(testIncarnation, f.config); !errors.Is(err, ErrMissing) || f.store.Find(testName, testIncarnation) {
+		if _, _, err := f.store.Open(testIncarnation, f.config); !errors.Is(err, ErrMissing) || f.store.Find(testName, testIncarnation) != nil || f.store.Has(testIncarnation) {
 			t.Fatalf("opened: %v", err)
 		}
 	}
@@ -89,9 +89,7 @@ func TestGone_folder(t *testing.T) {
 		t.Errorf("the journal has %+v", state)
 	}
 	f.must(f.mem().Rename("away", f.streamDir()))
-	if !f.store.Find(testName, testIncarnation) {
-		t.Fatal("not found where it is")
-	}
+	f.must(f.store.Find(testName, testIncarnation))
 	f.openLog()
 	f.wantAll(0, 6)
 }

@@ -46,6 +46,9 @@ func (s *Store) openSharedLog(bytes int64) (err error) {
 		return err
 	}
 	replayed, err := s.replay()
+	if err == nil && len(replayed.waiting) > 0 {
+		err = s.shared.Settle()
+	}
 	if err == nil {
 		err = s.syncNames() // also of folders that a killed process has left unsynced
 	}
@@ -63,43 +66,58 @@ func (s *Store) openSharedLog(bytes int64) (err error) {
 	return err
 }
 
-// replay writes the records to the streams' files, and returns what they prove about each stream.
-func (s *Store) replay() (map[chunk.Incarnation]journal.StreamState, error) {
+// replayed is the result of a replay.
+type replayed struct {
+	// proven is what the records prove about each stream.
+	proven map[chunk.Incarnation]journal.StreamState
+	// waiting has the streams whose records were not written back. The error is nil if the
+	// stream's folder is missing.
+	waiting map[chunk.Incarnation]error
+}
+
+// replay writes the records to the streams' files.
+func (s *Store) replay() (replayed, error) {
 	var mu sync.Mutex
-	proven := map[chunk.Incarnation]journal.StreamState{}
+	r := replayed{map[chunk.Incarnation]journal.StreamState{}, map[chunk.Incarnation]error{}}
 	write := func(syncedLater bool) error {
 		return s.shared.Replay(func(inc chunk.Incarnation, records iter.Seq2[*wal.Record, error]) error {
 			w := writeBack{store: s, inc: inc, starting: true, syncedLater: syncedLater}
 			err := w.run(records)
+			if w.unread {
+				return err
+			}
 			mu.Lock()
 			defer mu.Unlock()
-			proven[inc] = w.proven
-			return err
+			r.proven[inc] = w.proven
+			if err != nil || w.dir == "" {
+				r.waiting[inc] = err
+			}
+			return nil
 		})
 	}
 	if s.shared.Streams() < syncTreeStreamsMin {
-		return proven, write(false)
+		return r, write(false)
 	}
-	return proven, s.fs.SyncTree(path.Join(s.dir, segfile.StreamsDir), write)
+	return r, s.fs.SyncTree(path.Join(s.dir, segfile.StreamsDir), write)
 }
 
 // finishReplay tells the journal what the replay has found. Only then may the log be emptied.
-func (s *Store) finishReplay(proven map[chunk.Incarnation]journal.StreamState) error {
+func (s *Store) finishReplay(r replayed) error {
 	inForce, lost := s.journal.InForce(journal.Format3), s.shared.Lost()
 	if errors.Is(lost, wal.ErrMissing) && !inForce {
 		lost = nil // older formats have no shared log
 	}
-	for _, inc := range slices.Sorted(maps.Keys(proven)) {
+	for _, inc := range slices.Sorted(maps.Keys(r.proven)) {
 		// The mark also reveals a file or a folder that was lost together with the power.
-		if _, known := s.journal.State(inc); known || s.Has(inc) {
-			if err := s.journal.Note(inc, atLeast(proven[inc])); err != nil {
+		if _, known := s.journal.State(inc); known || s.Has(inc) || r.waiting[inc] != nil {
+			if err := s.journal.Note(inc, atLeast(r.proven[inc])); err != nil {
 				return err
 			}
 		}
 	}
 	if s.sharedLost = lost; lost != nil {
 		// A folder that is away now may return.
-		for _, inc := range append(s.journal.Streams(), slices.Sorted(maps.Keys(s.dirs))...) {
+		for _, inc := range slices.Concat(s.journal.Streams(), slices.Sorted(maps.Keys(s.dirs))) {
 			if err := s.journal.Note(inc, func(kept *journal.StreamState) { kept.Aside = journal.AsideJournalLost }); err != nil {
 				return err
 			}
@@ -108,12 +126,16 @@ func (s *Store) finishReplay(proven map[chunk.Incarnation]journal.StreamState) e
 	if err := s.syncer.Await(s.journal.Sync); err != nil {
 		return err
 	}
-	if errors.Is(lost, wal.ErrDamaged) {
+	if len(r.waiting) > 0 {
+		if err := s.shared.Shelve(slices.Sorted(maps.Keys(r.waiting))); err != nil {
+			return fmt.Errorf("keep the records that can't be written back: %w", err)
+		}
+	} else if errors.Is(lost, wal.ErrDamaged) {
 		if err := s.shared.Quarantine(s.quarantine.move); err != nil {
 			return err
 		}
 	}
-	if inForce || lost != nil || s.shared.Stats().Bytes > 0 {
+	if inForce || lost != nil || len(r.waiting) > 0 || s.shared.Stats().Bytes > 0 {
 		return s.shared.Start()
 	}
 	return nil

@@ -413,9 +413,7 @@ func TestSharedLog_folderThatComesBackIsSynced(t *testing.T) {
 	}
 	f.must(f.store.shared.Release(testIncarnation))
 	f.must(f.fs.Rename("data/away", dir))
-	if !f.store.Find(testName, testIncarnation) {
-		t.Fatal("the folder was not found")
-	}
+	f.must(f.store.Find(testName, testIncarnation))
 	f.openLog()
 	f.wantAfterPowerLoss(10)
 }

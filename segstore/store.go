@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/journal"
@@ -40,6 +41,9 @@ type Options struct {
 	// Mended, if set, is called when a vanished file was written again from memory. It must
 	// not block.
 	Mended func(file string)
+	// ReturnAfter is how long a folder that is put back must stay unchanged before Find takes it.
+	// It may be a copy in progress.
+	ReturnAfter time.Duration
 }
 
 // syncsMax bounds the syncs that a store's own Syncer runs at once.
@@ -62,6 +66,7 @@ type Store struct {
 	damaged    func(*Log, *DamageError)
 	mended     func(string)
 	search     search
+	returns    returns
 
 	// names syncs the directory streams/.
 	names vfs.SharedSync
@@ -96,6 +101,7 @@ func NewStore(o Options) (*Store, error) {
 	if s.syncer == nil {
 		s.syncer, s.ownsSyncer = vfs.NewSyncer(syncsMax), true
 	}
+	s.returns.after = o.ReturnAfter
 	s.candidates.wake = make(chan struct{}, 1)
 	s.cache.max = o.CacheBytes
 	if s.cache.max <= 0 {
@@ -302,7 +308,11 @@ func (s *Store) Open(inc chunk.Incarnation, c Config) (*Log, Recovery, error) {
 	case open != nil:
 		return nil, Recovery{}, fmt.Errorf("open %s: its log is open: %w", inc, ErrExists)
 	}
-	r, err := l.recover(fresh)
+	var r Recovery
+	err := s.restoreWaiting(inc)
+	if err == nil {
+		r, err = l.recover(fresh)
+	}
 	if err != nil {
 		return nil, r, fmt.Errorf("open %s: %w", dir, s.openFailed(l, err))
 	}
@@ -356,7 +366,7 @@ func (s *Store) openLogs() []*Log {
 // Remove deletes a stream's files, if there are any. It closes an open log without a last
 // sync. It may be retried, and the next start finishes a removal that a crash interrupted.
 func (s *Store) Remove(inc chunk.Incarnation) error {
-	if _, remembered := s.journal.State(inc); !remembered && !s.Has(inc) {
+	if _, remembered := s.journal.State(inc); !remembered && !s.Has(inc) && !s.Waits(inc) {
 		return nil
 	}
 	return s.removeFolder(inc, func() error {
@@ -373,7 +383,7 @@ func (s *Store) Discard(inc chunk.Incarnation) error {
 func (s *Store) removeFolder(inc chunk.Incarnation, gone func() error) error {
 	dir, found := s.shutLog(inc)
 	if !found {
-		if err := s.shared.Release(inc); err != nil { // the folder has vanished
+		if err := errors.Join(s.shared.Release(inc), s.shared.Waiting.Drop(inc)); err != nil { // the folder has vanished
 			return err
 		}
 		return gone()
@@ -385,6 +395,9 @@ func (s *Store) removeFolder(inc chunk.Incarnation, gone func() error) error {
 		}
 		return s.syncNames()
 	})
+	if err == nil {
+		err = s.shared.Waiting.Drop(inc)
+	}
 	if err != nil {
 		return fmt.Errorf("remove %s: %w", dir, err)
 	}
@@ -399,13 +412,13 @@ func (s *Store) removeFolder(inc chunk.Incarnation, gone func() error) error {
 }
 
 // Quarantine moves a stream's files out of the way and forgets the stream. It deletes
-// nothing, so it suits a stream that the catalog does not know.
+// no file, so it suits a stream that the catalog does not know. Waiting records without a folder go.
 func (s *Store) Quarantine(inc chunk.Incarnation) error {
 	dir, found := s.shutLog(inc)
 	if !found {
-		return nil
+		return s.shared.Waiting.Drop(inc)
 	}
-	if err := s.shared.Release(inc); err != nil {
+	if err := errors.Join(s.shared.Release(inc), s.restoreWaiting(inc)); err != nil {
 		return err
 	}
 	if err := s.quarantine.move(s.streamDir(dir)); err != nil {

@@ -351,7 +351,7 @@ func TestStore_syncsAnAdoptedFolder(t *testing.T) {
 	const inc = testIncarnation + 1
 	for name, adopt := range map[string]func(*fixture){
 		"at the start": (*fixture).kill,
-		"by Find":      func(f *fixture) { f.store.Find("other", inc) },
+		"by Find":      func(f *fixture) { f.must(f.store.Find("other", inc)) },
 	} {
 		f := newFixture(t, memFS(), "data")
 		must(t, f.fs.MkdirAll(f.store.streamDir(segfile.DirName("other", inc)), segfile.DirPerm))

@@ -30,6 +30,8 @@ type writeBack struct {
 	syncedLater bool
 	// proven is what the records say about the stream's state in the journal.
 	proven journal.StreamState
+	// unread means that the error came from the shared log, and not from the stream's folder.
+	unread bool
 
 	dir      string // empty if the stream has no folder
 	newNames bool   // the folder needs a sync
@@ -61,11 +63,13 @@ func (w *writeBack) run(records iter.Seq2[*wal.Record, error]) (err error) {
 		w.dir = w.store.streamDir(dir)
 	}
 	for r, unread := range records {
-		if err = unread; err == nil {
-			err = w.apply(r)
+		if unread != nil {
+			w.unread = true
+			return errors.Join(fmt.Errorf("%w: %w", wal.ErrUnreadable, unread), w.closeSegment())
 		}
-		if err != nil {
-			break
+		w.prove(r)
+		if err == nil {
+			err = w.apply(r)
 		}
 	}
 	if err = errors.Join(err, w.closeSegment()); err == nil && w.newNames && !w.syncedLater {
@@ -77,15 +81,21 @@ func (w *writeBack) run(records iter.Seq2[*wal.Record, error]) (err error) {
 	return nil
 }
 
+// prove notes what a record says about the stream's state in the journal.
+func (w *writeBack) prove(r *wal.Record) {
+	if r.Kind == wal.Create {
+		w.proven.Promise = chunk.Epoch(r.Last)
+	} else if !r.Doubtful {
+		w.proven.Mark = max(w.proven.Mark, chunk.LSN(r.Last))
+	}
+}
+
 func (w *writeBack) apply(r *wal.Record) error {
 	switch r.Kind {
 	case wal.Create:
 		return w.create(r)
 	case wal.Rotted:
 		return w.replaceRotted()
-	}
-	if !r.Doubtful {
-		w.proven.Mark = max(w.proven.Mark, chunk.LSN(r.Last))
 	}
 	if w.dir == "" {
 		return nil
@@ -117,7 +127,7 @@ func (w *writeBack) write(data []byte, at int64) error {
 
 // create makes a new stream's folder and MANIFEST.
 func (w *writeBack) create(r *wal.Record) error {
-	w.created, w.proven.Promise = true, chunk.Epoch(r.Last)
+	w.created = true
 	if name := string(r.Data); w.dir == "" && w.starting {
 		if _, inc, ours := segfile.ParseDirName(name); !ours || inc != w.inc {
 			return fmt.Errorf("%w: a new folder has the name %q", wal.ErrDamaged, name)
@@ -206,6 +216,9 @@ func (w *writeBack) flush() (err error) {
 	if len(w.buffer) > 0 {
 		_, err = w.file.WriteAt(w.buffer, w.at)
 		w.buffer = w.buffer[:0]
+	}
+	if w.starting && vfs.Full(err) {
+		_ = w.file.Truncate(w.size) // the records will wait, and the start needs the space
 	}
 	return err
 }

@@ -2,6 +2,7 @@ package hosting
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -120,8 +121,11 @@ func (h *Host) sweepFolders(c *cluster.Cluster) {
 	if c.Current(h.ctx) != nil {
 		return // the node stops, or the metadata has failed
 	}
+	streams := slices.DeleteFunc(h.local.Store.Waiting(), h.local.Store.Has)
 	for _, folder := range h.local.Store.List() {
-		i := folder.Incarnation
+		streams = append(streams, folder.Incarnation)
+	}
+	for _, i := range streams {
 		switch _, s := h.fate(i); h.roster.Folder(s, c.Deleted(i)) {
 		case planner.Keep:
 		case planner.Remove:

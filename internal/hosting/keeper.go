@@ -118,8 +118,9 @@ func (k *Keeper) expire(ctx context.Context, list []*catalog.Deleted) error {
 func (k *Keeper) reportLost(ctx context.Context, list []*catalog.Deleted) error {
 	report := &catalog.LoseCopies{Node: k.c.Cluster.Node()}
 	for _, d := range list {
-		_, remembered := k.c.Store.Journal().State(d.Stream.Incarnation)
-		if remembered && !k.c.Store.Has(d.Stream.Incarnation) && slices.Contains(d.Counting(), report.Node) {
+		i := d.Stream.Incarnation
+		_, remembered := k.c.Store.Journal().State(i)
+		if remembered && !k.c.Store.Has(i) && !k.c.Store.Waits(i) && slices.Contains(d.Counting(), report.Node) {
 			report.Streams = append(report.Streams, d.Deletion())
 		}
 	}

@@ -35,7 +35,9 @@ var ErrRegistering = errors.New("the replica has lost its files and is being ent
 // Open starts a replica that does not run, and reports which way it took.
 func (l *Local) Open(s *catalog.Stream) (how catalog.Residence, err error) {
 	stream := replication.Stream{Incarnation: s.Incarnation, Name: LogName(s.VHost, s.Name), Settings: l.Settings(s)}
-	l.Store.Find(stream.Name, s.Incarnation)
+	if err := l.Store.Find(stream.Name, s.Incarnation); err != nil {
+		return catalog.OpenFiles, err
+	}
 	switch how = s.Residence(l.Node, l.onDisk(s.Incarnation)); how {
 	case catalog.OpenFiles, catalog.MakeEmpty:
 		_, err = l.Replicas.Open(stream, how == catalog.MakeEmpty)
@@ -43,7 +45,7 @@ func (l *Local) Open(s *catalog.Stream) (how catalog.Residence, err error) {
 		entry, _ := s.Replica(l.Node)
 		_, err = l.Replicas.Join(stream, s.Epoch, entry.Registration)
 	case catalog.LostAlone:
-		err = fmt.Errorf("%w: they were the only ones of %q; put them back from a backup, or delete the stream", segstore.ErrMissing, s.Name)
+		err = &missingFolder{l.Store.Folder(stream.Name, s.Incarnation)}
 	case catalog.EnterAnew:
 		l.register(s.Incarnation)
 		err = ErrRegistering

@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/planner"
+	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -76,6 +77,9 @@ func (h *Host) startOrRetry(s *catalog.Stream) {
 	case err == nil, errors.Is(err, ErrRegistering):
 		h.succeeded(i)
 	case h.ctx.Err() == nil:
+		if errors.Is(err, segstore.ErrReturning) {
+			h.queue.resetDelay(i)
+		}
 		if h.stopped.record(i, LogName(s.VHost, s.Name), err) {
 			h.log.Warn("a replica can't start; it is tried again", "stream", s.Name, "vhost", s.VHost, "error", err)
 		}

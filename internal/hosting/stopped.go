@@ -1,11 +1,13 @@
 package hosting
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -22,6 +24,12 @@ type stoppedReplica struct {
 	why         error
 	restartedAt time.Time // zero until the replica has restarted
 }
+
+// missingFolder is why a stream's only replica can't start.
+type missingFolder struct{ path string }
+
+func (*missingFolder) Error() string { return "the folder of its only replica is missing" }
+func (*missingFolder) Unwrap() error { return segstore.ErrMissing }
 
 // steadyAfter is how long a restarted replica must run before it leaves the list.
 const steadyAfter = time.Second
@@ -88,4 +96,18 @@ func (s *Stopped) List() (count int, some []string) {
 	}
 	slices.Sort(some)
 	return count, some
+}
+
+// MissingFolders counts the stopped replicas that wait for their folders, and names some of them
+// with their paths.
+func (s *Stopped) MissingFolders() (count int, some []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range s.all {
+		if folder, missing := errors.AsType[*missingFolder](r.why); missing {
+			some = append(some, fmt.Sprintf("%s (%s)", r.name, folder.path))
+		}
+	}
+	slices.Sort(some)
+	return len(some), some[:min(len(some), namedMax)]
 }

@@ -124,23 +124,30 @@ type scanner struct {
 
 // newScanner reads the file's head and its first batch. Errors: ErrDamaged, I/O errors.
 func newScanner(f *file) (*scanner, error) {
-	size, err := f.Size()
-	if err != nil {
+	if err := f.readHead(); err != nil {
 		return nil, err
 	}
-	size = min(size, math.MaxUint32)
-	s := &scanner{in: bufio.NewReaderSize(io.NewSectionReader(f, 0, size), int(min(size+batchHeadLength, 2*batchBytesMax)))}
-	head, err := s.peek(fileHeadLength)
+	in := io.NewSectionReader(f, fileHeadLength, f.size-fileHeadLength)
+	s := &scanner{in: bufio.NewReaderSize(in, int(min(f.size+batchHeadLength, 2*batchBytesMax))), salt: f.salt, at: fileHeadLength}
+	return s, s.next()
+}
+
+// readHead fills in what the head of a file says. Errors: ErrDamaged, I/O errors.
+func (f *file) readHead() error {
+	size, err := f.Size()
 	if err != nil {
-		return nil, err
+		return err
+	}
+	head := make([]byte, min(size, fileHeadLength))
+	if err := segfile.ReadFull(f, head, 0); err != nil {
+		return err
 	}
 	salt, ok := decodeFileHead(head)
 	if !ok {
-		return nil, fmt.Errorf("%w: the first bytes of %s", ErrDamaged, f.Name())
+		return fmt.Errorf("%w: the first bytes of %s", ErrDamaged, f.Name())
 	}
-	*f = file{File: f.File, salt: salt, end: fileHeadLength, synced: fileHeadLength, size: size}
-	s.salt, s.batch = salt, head
-	return s, s.next()
+	*f = file{File: f.File, salt: salt, end: fileHeadLength, synced: fileHeadLength, size: min(size, math.MaxUint32)}
+	return nil
 }
 
 // number returns that of the current batch, or 0.

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"os"
 	"path"
 	"sync"
 	"sync/atomic"
@@ -19,6 +18,9 @@ var (
 	ErrMissing = errors.New("a file of the shared log is missing")
 	ErrDamaged = errors.New("the shared log is damaged")
 )
+
+// ErrUnreadable means that a file of the log gives an I/O error. Unlike damage, that may pass.
+var ErrUnreadable = errors.New("the shared log can't be read")
 
 // WriteBack writes one stream's records to its files, and makes them durable, except as Replay
 // allows. A record's Data is valid until the next record. It may run for several streams at once.
@@ -37,6 +39,9 @@ type Options struct {
 // Log is the shared log. Its methods may be called concurrently, except where they say otherwise.
 // The order of the locks is emptying, stream.writing, mu.
 type Log struct {
+	// Waiting holds the records that earlier starts have shelved.
+	Waiting *Waiting
+
 	fs        vfs.FS
 	syncer    *vfs.Syncer
 	dir       string
@@ -73,16 +78,20 @@ type Stats struct {
 }
 
 // Open reads the log and changes nothing. The owner calls Replay next, and then Start.
-func Open(o Options) (*Log, error) { return open(o, os.O_RDWR) }
+func Open(o Options) (*Log, error) { return open(o, readWrite) }
 
 func open(o Options, flag int) (*Log, error) {
 	l := &Log{
 		fs: o.FS, syncer: o.Syncer, dir: path.Join(o.DataDir, segfile.JournalDir), fileBytes: o.FileBytes, writeBack: o.WriteBack,
 		due: make(chan struct{}, 1), streams: index{},
 	}
+	l.Waiting = &Waiting{fs: l.fs, dir: l.dir, streams: map[chunk.Incarnation]*waiter{}}
+	if err := l.Waiting.load(flag); err != nil {
+		return nil, fmt.Errorf("open the waiting records of the shared log: %w", err)
+	}
 	if err := l.load(flag); err != nil {
 		l.closeFiles()
-		return nil, fmt.Errorf("read the shared log: %w", err)
+		return nil, fmt.Errorf("%w: %w", ErrUnreadable, err)
 	}
 	l.countBytes()
 	return l, nil
@@ -90,15 +99,25 @@ func open(o Options, flag int) (*Log, error) {
 
 // Read shows the records in a stopped node's log, one stream after the other. It changes nothing.
 func Read(fsys vfs.FS, dataDir string, show WriteBack) error {
-	l, err := open(Options{FS: fsys, Syncer: vfs.NewInlineSyncer(), DataDir: dataDir}, os.O_RDONLY)
+	l, err := open(Options{FS: fsys, Syncer: vfs.NewInlineSyncer(), DataDir: dataDir}, readOnly)
 	if err != nil {
 		return err
 	}
 	defer l.closeFiles()
+	for _, inc := range l.Waiting.Streams() {
+		if err := l.Waiting.Show(inc, show); err != nil {
+			return err
+		}
+	}
 	return l.Replay(show)
 }
 
-func (l *Log) name(file int) string { return path.Join(l.dir, fmt.Sprintf("WAL.%d", file)) }
+// FilePrefix begins the names of the log's two files.
+const FilePrefix = "WAL."
+
+func fileName(file int) string { return fmt.Sprint(FilePrefix, file) }
+
+func (l *Log) name(file int) string { return path.Join(l.dir, fileName(file)) }
 
 // Lost returns why Open may not have found all records, or nil. Errors: ErrMissing, ErrDamaged.
 func (l *Log) Lost() error { return l.lost }

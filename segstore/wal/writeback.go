@@ -2,6 +2,7 @@ package wal
 
 import (
 	"errors"
+	"iter"
 	"slices"
 
 	"github.com/millrace/millrace/segstore/chunk"
@@ -226,7 +227,18 @@ func (l *Log) writeStream(inc chunk.Incarnation, s *stream, writeBack WriteBack)
 	if len(places) == 0 {
 		return nil
 	}
-	err := writeBack(inc, func(yield func(*Record, error) bool) {
+	err := writeBack(inc, recordsAt(&files, inc, places))
+	if err == nil {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		s.places = slices.Clone(s.places[len(places):])
+	}
+	return err
+}
+
+// recordsAt reads a stream's records from their places.
+func recordsAt(files *[2]file, inc chunk.Incarnation, places []place) iter.Seq2[*Record, error] {
+	return func(yield func(*Record, error) bool) {
 		var buffer []byte
 		var r Record
 		for _, p := range places {
@@ -244,11 +256,5 @@ func (l *Log) writeStream(inc chunk.Incarnation, s *stream, writeBack WriteBack)
 				return
 			}
 		}
-	})
-	if err == nil {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		s.places = slices.Clone(s.places[len(places):])
 	}
-	return err
 }

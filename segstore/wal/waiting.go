@@ -1,0 +1,156 @@
+package wal
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/vfs"
+)
+
+// Waiting holds the records that a start could not write back, because their stream's folder was
+// away or took no write. Its methods may be called concurrently.
+type Waiting struct {
+	fs  vfs.FS
+	dir string
+
+	// working is held while a shelf is read or changed. It comes before mu.
+	working sync.Mutex
+	mu      sync.Mutex // guards streams
+	streams map[chunk.Incarnation]*waiter
+}
+
+// waiter is a stream with records on a shelf.
+type waiter struct {
+	Backlog
+	shelf  *shelf
+	places []place
+	voids  []place
+}
+
+// Backlog describes the waiting records of one stream.
+type Backlog struct {
+	Bytes int64
+	// Whole means that the records hold the stream from its beginning, so they need no folder.
+	Whole bool
+}
+
+// load finishes a move that a crash has interrupted, and reads all shelves.
+func (w *Waiting) load(flag int) error {
+	if flag == readWrite {
+		if err := w.finishShelf(); err != nil {
+			return err
+		}
+	}
+	found, err := w.fs.List(w.dir)
+	for _, e := range found {
+		if err == nil && e.IsDir() && strings.HasPrefix(e.Name, shelfPrefix) {
+			err = w.loadShelf(path.Join(w.dir, e.Name), flag)
+		}
+	}
+	return ignoreMissing(err)
+}
+
+func (w *Waiting) loadShelf(dir string, flag int) error {
+	if flag == readWrite {
+		// A process may have died before it had synced the removal of a marker.
+		if err := w.fs.SyncDir(dir); err != nil {
+			return err
+		}
+	}
+	waiters, err := readShelf(w.fs, dir)
+	if err != nil {
+		return err
+	}
+	if len(waiters) == 0 && flag == readWrite {
+		return vfs.RemoveAll(w.fs, dir)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	maps.Copy(w.streams, waiters)
+	return nil
+}
+
+func (w *Waiting) find(inc chunk.Incarnation) *waiter {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.streams[inc]
+}
+
+// Backlog returns what waits for a stream, and false if nothing does.
+func (w *Waiting) Backlog(inc chunk.Incarnation) (Backlog, bool) {
+	if s := w.find(inc); s != nil {
+		return s.Backlog, true
+	}
+	return Backlog{}, false
+}
+
+// Streams returns the streams that wait, in order.
+func (w *Waiting) Streams() []chunk.Incarnation {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.Sorted(maps.Keys(w.streams))
+}
+
+// Show passes a stream's records to a write-back, and keeps them. All are doubtful, because nobody
+// knows what has happened to the folder meanwhile.
+func (w *Waiting) Show(inc chunk.Incarnation, writeBack WriteBack) error {
+	w.working.Lock()
+	defer w.working.Unlock()
+	s := w.find(inc)
+	if s == nil {
+		return nil
+	}
+	return s.shelf.open(readOnly, func(files *[2]file) error { return writeBack(inc, recordsAt(files, inc, s.places)) })
+}
+
+// Drop durably gives up a stream's records, if it has any.
+func (w *Waiting) Drop(inc chunk.Incarnation) error {
+	if w.find(inc) == nil {
+		return nil
+	}
+	w.working.Lock()
+	defer w.working.Unlock()
+	s := w.find(inc)
+	if s == nil {
+		return nil
+	}
+	if err := s.shelf.unmark(inc); err != nil {
+		return fmt.Errorf("give up the waiting records: %w", err)
+	}
+	w.mu.Lock()
+	delete(w.streams, inc)
+	w.mu.Unlock()
+	if len(w.shelves()[s.shelf]) > 0 {
+		return nil
+	}
+	return errors.Join(vfs.RemoveAll(w.fs, s.shelf.dir), w.fs.SyncDir(w.dir))
+}
+
+// shelves returns the streams that wait on each shelf.
+func (w *Waiting) shelves() map[*shelf][]*waiter {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	shelves := map[*shelf][]*waiter{}
+	for _, s := range w.streams {
+		shelves[s.shelf] = append(shelves[s.shelf], s)
+	}
+	return shelves
+}
+
+// erase overwrites everything on the shelves but the records that wait.
+func (w *Waiting) erase() error {
+	w.working.Lock()
+	defer w.working.Unlock()
+	for shelf, waiters := range w.shelves() {
+		if err := shelf.erase(waiters); err != nil {
+			return err
+		}
+	}
+	return nil
+}
