@@ -201,7 +201,7 @@ paths:
     delete: &deleteSuper
       summary: Deletes a super stream with its partitions. They can be undeleted, unless now is true.
       parameters: &deleteNow
-        - {name: now, in: query, schema: {type: boolean}, description: Deletes for good.}
+        - {name: now, in: query, schema: {type: boolean}, description: "Deletes for good, and waits until the running nodes have erased the messages."}
       x-tag: administrator
       responses:
         '204': {description: It is gone.}
@@ -323,7 +323,7 @@ paths:
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/deleted-streams/purge:
     post:
-      summary: Removes a deleted stream or super stream for good.
+      summary: Removes a deleted stream or super stream for good, and waits until the running nodes have erased its messages.
       x-tag: administrator
       requestBody: *deletedRequest
       responses: *deletedResponses
@@ -1214,6 +1214,8 @@ components:
         clock_ahead_ms: {type: integer, description: 'how far it is ahead of most nodes'' clocks; below 0, behind'}
         stopped_replicas: {type: integer, description: replicas that should run on the node and don't}
         stopped: {type: array, items: {type: string}, description: some of them and why}
+        missing_folders: {type: integer, description: streams whose only replica has lost its folder on the node}
+        missing: {type: array, items: {type: string}, description: some of them with their paths}
         feeds:
           type: array
           description: Sums up the mirrors that the node leads.

@@ -34,6 +34,8 @@ type Health struct {
 	TimeOutvoted    bool     `json:"time_outvoted,omitempty"`    // most nodes keep another time
 	StoppedReplicas int      `json:"stopped_replicas,omitempty"` // replicas that should run and don't
 	Stopped         []string `json:"stopped,omitempty"`          // some of them, with reasons
+	MissingFolders  int      `json:"missing_folders,omitempty"`  // streams whose only replica has lost its folder here
+	Missing         []string `json:"missing,omitempty"`          // some of them, with their paths
 	StuckStreams    int      `json:"stuck_streams,omitempty"`    // streams that the node leads and can't commit
 	Stuck           []string `json:"stuck,omitempty"`            // some of them
 	// Feeds sums up the mirrors that the node leads.
@@ -147,6 +149,12 @@ var nodeConditions = []condition[Health]{{
 		return when(h.StoppedReplicas > 0, counted(uint64(h.StoppedReplicas), "replica")+" stopped: "+some(h.Stopped, h.StoppedReplicas))
 	},
 	remedy: "remove the cause; NODE then starts its replicas again",
+}, {
+	kind: "folder_missing", level: LevelCritical,
+	text: func(h *Health) string {
+		return when(h.MissingFolders > 0, "streams wait for their folders: "+some(h.Missing, h.MissingFolders))
+	},
+	remedy: "move each folder back to that path, and NODE opens it within half a minute; if it is lost for good, restore the stream from a backup",
 }, {
 	kind: "stream_stuck", level: LevelCritical,
 	text: func(h *Health) string {
