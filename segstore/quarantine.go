@@ -5,10 +5,13 @@ import (
 	"fmt"
 	"os"
 	"path"
+	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
+	"github.com/millrace/millrace/segstore/wal"
 )
 
 // quarantine is the folder in which unknown and untrusted files wait for an operator.
@@ -94,4 +97,26 @@ func copyFile(to, from vfs.File, holes bool) error {
 		at += int64(n)
 	}
 	return nil
+}
+
+// purge removes the folders and files of some streams, and overwrites their records in damaged
+// shared logs.
+func (q quarantine) purge(streams []chunk.Incarnation) error {
+	found, err := q.fs.List(q.dir())
+	if err != nil || len(found) == 0 {
+		return ignoreMissing(err)
+	}
+	for _, e := range found {
+		name := path.Join(q.dir(), e.Name)
+		dir, isStream := strings.CutPrefix(e.Name, segfile.StreamsDir+"~")
+		if end := strings.IndexAny(dir, "~."); end >= 0 {
+			dir = dir[:end]
+		}
+		if _, inc, ours := segfile.ParseDirName(dir); isStream && ours && slices.Contains(streams, inc) {
+			err = errors.Join(err, vfs.RemoveAll(q.fs, name))
+		} else if e.IsRegular() && strings.HasPrefix(e.Name, segfile.JournalDir+"~"+wal.FilePrefix) {
+			err = errors.Join(err, wal.EraseStreams(q.fs, name, streams))
+		}
+	}
+	return errors.Join(err, q.fs.SyncDir(q.dir()))
 }

@@ -27,6 +27,10 @@ const (
 	// takes a few hundred of a disk's writes a second.
 	checkpointPause = 10 * time.Millisecond
 
+	// eraseEvery is half of the time for which the log may keep the bytes of a deleted message. The
+	// other half is for the checkpoints.
+	eraseEvery = 5 * time.Minute
+
 	// syncTreeStreamsMin is the number of streams from which a replay syncs the whole file system.
 	// Fewer streams are not worth the wait for other programs' writes.
 	syncTreeStreamsMin = 128
@@ -161,9 +165,10 @@ func (s *Store) CheckpointStep() (more bool, err error) {
 	return progress != wal.Idle && err == nil, err
 }
 
-// RunCheckpoints keeps room in the shared log until ctx ends. It calls failed for the first of a
-// series of failures. Look retries a failed checkpoint.
+// RunCheckpoints keeps room in the shared log, and erases its old records, until ctx ends. It calls
+// failed for the first of a series of failures. Look retries a failed checkpoint.
 func (s *Store) RunCheckpoints(ctx context.Context, failed func(error)) {
+	erase := time.Tick(eraseEvery)
 	for failing := false; ctx.Err() == nil; {
 		progress, err := s.shared.Checkpoint()
 		if err != nil && !failing {
@@ -173,6 +178,10 @@ func (s *Store) RunCheckpoints(ctx context.Context, failed func(error)) {
 		case failing || progress == wal.Idle:
 			select {
 			case <-s.shared.Due():
+			case <-erase:
+				if err := s.shared.BeginErase(); err != nil {
+					failed(fmt.Errorf("erase old records of the shared log: %w", err))
+				}
 			case <-ctx.Done():
 			}
 		case progress == wal.Ahead:

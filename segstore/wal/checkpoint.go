@@ -54,7 +54,7 @@ func (l *Log) Look() {
 	if errors.Is(gone, vfs.ErrGone) && out.err == nil {
 		out.err = gone
 	}
-	if l.failed() || !l.files[1-l.current].empty() {
+	if l.failed() || !l.files[1-l.current].empty() || !l.erasures.done(l.erasures.asked) {
 		l.signal()
 	}
 }
@@ -76,13 +76,16 @@ func (l *Log) Checkpoint() (Progress, error) {
 	l.mu.Lock()
 	older, out := 1-l.current, l.out
 	f, filled := l.files[older], l.files[l.current].end
+	hurried := !l.erasures.done(l.erasures.hurried)
 	if out != nil && !f.empty() && l.round.streams == nil {
 		l.round.streams = slices.DeleteFunc(l.streams.sorted(), func(inc chunk.Incarnation) bool { return !l.streams[inc].in[older] })
 	}
 	l.mu.Unlock()
 	switch r := &l.round; {
-	case out == nil || f.empty():
+	case out == nil:
 		return Idle, nil
+	case f.empty():
+		return l.eraseStep(older)
 	case f.synced < f.end:
 		return Behind, l.syncer.Sync(out)
 	case r.done < len(r.streams):
@@ -91,7 +94,7 @@ func (l *Log) Checkpoint() (Progress, error) {
 			return Idle, err
 		}
 		// The round should end when the current file is three quarters full.
-		if r.done++; 3*int64(r.done)*l.fileBytes < 4*filled*int64(len(r.streams)) {
+		if r.done++; hurried || 3*int64(r.done)*l.fileBytes < 4*filled*int64(len(r.streams)) {
 			return Behind, nil
 		}
 		return Ahead, nil
@@ -101,5 +104,5 @@ func (l *Log) Checkpoint() (Progress, error) {
 	}
 	l.round = round{}
 	l.checkpoints.Add(1)
-	return Idle, nil
+	return l.eraseStep(older)
 }

@@ -1,7 +1,6 @@
 package wal
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -260,32 +259,6 @@ func writeZeros(f vfs.File, from, to int64) (err error) {
 		_, err = f.WriteAt(zeros[:min(to-from, int64(len(zeros)))], from)
 	}
 	return err
-}
-
-// EraseStreams overwrites the records of some streams in a file of a damaged log. It finds them by
-// their streams' numbers, because neither the salt nor a CRC can be trusted there.
-func EraseStreams(fsys vfs.FS, name string, streams []chunk.Incarnation) error {
-	b, err := vfs.ReadFile(fsys, name)
-	if err != nil {
-		return err
-	}
-	f, err := fsys.OpenFile(name, readWrite, 0)
-	if err != nil {
-		return err
-	}
-	const streamAt = 9 // in a record
-	for _, inc := range streams {
-		number := be.AppendUint64(nil, uint64(inc))
-		for at := 0; err == nil && at+streamAt < len(b); at++ {
-			i := bytes.Index(b[at+streamAt:], number)
-			if i < 0 {
-				break
-			}
-			at += i
-			err = writeZeros(f, int64(at), int64(min(at+int(min(be.Uint32(b[at+4:]), recordBytesMax)), len(b))))
-		}
-	}
-	return errors.Join(err, f.Datasync(), f.Close())
 }
 
 func ignoreMissing(err error) error {

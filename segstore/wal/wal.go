@@ -55,13 +55,15 @@ type Log struct {
 	emptying sync.RWMutex
 	round    round // only Checkpoint uses it
 
-	mu      sync.Mutex // guards the fields below
-	files   [2]file
-	current int       // the file that takes records
-	batches uint64    // the number of the last batch
-	out     *appender // nil before Start, during a restart, and after Close
-	started bool
-	streams index
+	mu        sync.Mutex // guards the fields below
+	files     [2]file
+	current   int       // the file that takes records
+	batches   uint64    // the number of the last batch
+	out       *appender // nil before Start, during a restart, and after Close
+	started   bool
+	streams   index
+	erasures  erasures
+	shrinking bool // the older file must take no record
 
 	// Stats reads these without mu, which a stalled disk can keep locked.
 	records, refusals, syncs, checkpoints atomic.Uint64
@@ -141,7 +143,7 @@ func (l *Log) Append(r *Record, done func(error)) bool {
 // take adds a record if there is room. It goes on to the other file when the current one is full.
 func (l *Log) take(r *Record) bool {
 	if f := &l.files[l.current]; !f.empty() && f.end+int64(batchHeadLength+r.length()) > l.fileBytes {
-		if other := &l.files[1-l.current]; !other.empty() || other.grow(fileHeadLength+int64(batchHeadLength+r.length()), l.step()) != nil {
+		if other := &l.files[1-l.current]; !other.empty() || l.shrinking || other.grow(fileHeadLength+int64(batchHeadLength+r.length()), l.step()) != nil {
 			return false
 		}
 		l.current = 1 - l.current
@@ -169,14 +171,17 @@ func (l *Log) countBytes() {
 	l.bytes.Store(max(l.files[0].end-fileHeadLength, 0) + max(l.files[1].end-fileHeadLength, 0))
 }
 
-// Close writes all records back and leaves the log empty. After an error the records stay for the
-// next start. No other method may run meanwhile.
+// Close writes all records back and erases them. After an error the records stay for the next
+// start. No other method may run meanwhile.
 func (l *Log) Close() (err error) {
 	defer l.closeFiles()
 	if l.started {
 		l.drain()
 		if l.Stats().Bytes > 0 {
 			err = l.empty()
+		}
+		if err == nil {
+			err = errors.Join(l.shrink(0), l.shrink(1), l.Waiting.erase())
 		}
 	}
 	l.started = false

@@ -1,0 +1,29 @@
+package segstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// Remove deletes a stream's folder. Its messages may also lie in the shared log and in quarantine.
+
+// PurgeQuarantine removes what the quarantine has of streams that are deleted for good.
+func (s *Store) PurgeQuarantine(streams ...chunk.Incarnation) error {
+	if err := s.quarantine.purge(streams); err != nil {
+		return fmt.Errorf("purge the quarantine: %w", err)
+	}
+	return nil
+}
+
+// Erase returns once the shared log holds no byte of the messages that were deleted before. It needs
+// RunCheckpoints, which does the same by itself within twice eraseEvery.
+func (s *Store) Erase(ctx context.Context) error {
+	// A power loss must not bring back the files that Remove has deleted.
+	if err := errors.Join(s.shared.Erase(ctx), s.syncNames()); err != nil {
+		return fmt.Errorf("erase the shared log: %w", err)
+	}
+	return nil
+}
