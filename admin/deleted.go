@@ -67,7 +67,8 @@ func ServeDeleted(server *Server, parts Parts, k *hosting.Keeper) {
 		NewRoute("POST", DeletedPath+"/undelete", Administrator, a.undelete),
 		NewRoute("POST", DeletedPath+"/purge", Administrator, a.purge),
 	)
-	server.ExtendPeers(NewRoute("POST", copiesPath, Administrator, a.serveCopies))
+	server.ExtendPeers(NewRoute("POST", copiesPath, Administrator, a.serveCopies), NewRoute("POST", erasePath, Administrator, a.serveErase))
+	server.deleted = a
 }
 
 func (a *deletedAPI) list(r *Request) (any, error) {

@@ -202,5 +202,5 @@ func (a *deletedAPI) purge(r *Request) (any, error) {
 	for _, s := range streams {
 		r.Audit("deleted stream purged", "stream", s.Name, "vhost", s.VHost)
 	}
-	return streams, nil
+	return streams, a.erase(r)
 }

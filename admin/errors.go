@@ -95,6 +95,7 @@ var statuses = []struct {
 	{catalog.ErrStreamDiffers, http.StatusConflict, StreamDiffers, "millrace stream retention STREAM --set changes the limits of a stream; with --dry-run it says first what would go"},
 	{catalog.ErrStreamMissing, http.StatusNotFound, "stream_missing", "see millrace stream list"},
 	{catalog.ErrNotKept, http.StatusNotFound, "not_kept", "see millrace stream deleted"},
+	{errNotErased, http.StatusGatewayTimeout, "not_erased", "the node goes on erasing by itself; millrace status shows whether its disk works"},
 	{catalog.ErrNameTaken, http.StatusConflict, "name_taken", "choose another name with millrace stream undelete STREAM --as NAME, or delete the new one first"},
 	{ErrManyDeleted, http.StatusConflict, "many_deleted", "choose one with --id; millrace stream deleted lists them"},
 	{catalog.ErrReplicaMissing, http.StatusConflict, "replica_missing", "millrace stream describe names the nodes that have one"},

@@ -95,6 +95,7 @@ type Request struct {
 	// user's rights, and it filters the answer.
 	fromPeer bool
 	stream   *catalog.Stream // set by withStream
+	deleted  *deletedAPI
 	writer   http.ResponseWriter
 	log      hclog.Logger
 	onAudit  func(user, message string, pairs []any)

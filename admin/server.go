@@ -49,6 +49,7 @@ type Server struct {
 	catchUp    func(context.Context) error // makes view current
 	hosts      hosts
 	throttle   throttle
+	deleted    *deletedAPI // set by ServeDeleted
 	log        hclog.Logger
 }
 
@@ -149,7 +150,7 @@ func (s *Server) router(routes []Route, explain func(error) (int, any)) *router.
 func (s *Server) handler(route Route, explain func(error) (int, any)) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		serve := func() error {
-			return s.serve(&route, &Request{Request: req, writer: w, log: s.log, onAudit: s.OnAudit})
+			return s.serve(&route, &Request{Request: req, writer: w, log: s.log, onAudit: s.OnAudit, deleted: s.deleted})
 		}
 		view := s.view()
 		err := serve()

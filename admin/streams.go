@@ -166,7 +166,7 @@ func (s *Streams) delete(r *Request, stream *catalog.Stream) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return nil, r.audited(s.cluster.DeleteStream(r.Context(), stream.VHost, stream.Name, finality), "stream deleted")
+	return nil, r.erased(finality, r.audited(s.cluster.DeleteStream(r.Context(), stream.VHost, stream.Name, finality), "stream deleted"))
 }
 
 // moveLeader answers once the requested node leads the stream and is pinned.

@@ -235,7 +235,7 @@ func (a superStreamsAPI) delete(r *Request, super *catalog.SuperStream) (any, er
 		return nil, err
 	}
 	err = a.cluster.DeleteSuperStream(r.Context(), super.VHost, super.Name, finality)
-	return nil, r.audited(err, "super stream deleted", "super_stream", super.Name, "vhost", super.VHost)
+	return nil, r.erased(finality, r.audited(err, "super stream deleted", "super_stream", super.Name, "vhost", super.VHost))
 }
 
 func (superStreamsAPI) route(r *Request, super *catalog.SuperStream) (any, error) {

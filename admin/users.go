@@ -159,7 +159,8 @@ func (a usersAPI) deleteVHost(r *Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return nil, r.audited(a.cluster.DeleteVHost(r.Context(), name, finality), "virtual host deleted with its streams", "vhost", name)
+	err = a.cluster.DeleteVHost(r.Context(), name, finality)
+	return nil, r.erased(finality, r.audited(err, "virtual host deleted with its streams", "vhost", name))
 }
 
 // Protection returns a handler that protects the path's virtual host from deletion, or ends that.

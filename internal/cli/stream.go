@@ -277,6 +277,7 @@ func streamDelete(t *terminal.Terminal) *cobra.Command {
 		}
 		if deletion.Now {
 			q.noteRemains(cmd.Context(), s)
+			q.AwaitErasure(cmd)
 		}
 		contents := command.Contents(s.FiguresOf != "", s.Messages, s.Bytes.User)
 		return deletion.Run(t, q.format, s.Name, contents, warning, func() error { return q.Call(cmd.Context(), "DELETE", path+deletion.Query(), nil, nil) })

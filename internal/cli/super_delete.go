@@ -35,6 +35,7 @@ func superDelete(t *terminal.Terminal) *cobra.Command {
 		}
 		if deletion.Now {
 			o.noteRemains(cmd.Context(), partitionsOf(&s)...)
+			o.AwaitErasure(cmd)
 		}
 		contents := output.Plural(len(s.Partitions), "partition") + " and " + command.Contents(figuresKnown(s.Partitions...), s.Messages, s.UserBytes)
 		return deletion.Run(t, o.format, s.Name, contents, "", func() error { return o.Call(cmd.Context(), "DELETE", o.superPath(args[0])+deletion.Query(), nil, nil) })

@@ -142,7 +142,7 @@ func (k deletedKind) PurgeCommand(t *terminal.Terminal) *cobra.Command {
 	line := "millrace " + k.group + " purge orders"
 	cmd := &cobra.Command{
 		Use: "purge NAME", Short: "remove a deleted " + k.noun + " for good", Args: command.Arguments(1, 1),
-		Long:    "Removes the files of a deleted " + k.noun + " from all nodes. It never touches a live stream.",
+		Long:    "Removes the files of a deleted " + k.noun + " from all nodes, and waits until the running ones have erased\nits messages. It never touches a live stream.",
 		Example: command.Examples(line, "asks for the name first", line+" --yes", "in scripts"),
 	}
 	o := k.addOptions(cmd, t)
@@ -168,6 +168,7 @@ func (k deletedKind) PurgeCommand(t *terminal.Terminal) *cobra.Command {
 			}
 		}
 		q.ID, q.DryRun = streams[0].ID, false // exactly the one that was shown
+		o.AwaitErasure(cmd)
 		if streams, err = o.send(cmd, "purge", q); err != nil {
 			return err
 		}

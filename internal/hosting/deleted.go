@@ -3,6 +3,7 @@ package hosting
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
@@ -63,4 +64,28 @@ func (h *Host) Discard(d catalog.Deletion) error {
 		return err
 	}
 	return h.local.Store.Discard(d.Stream)
+}
+
+// erasePoll is how often Erase looks whether this node has heard of a deletion.
+const erasePoll = 10 * time.Millisecond
+
+// Erase returns once no file of this node holds a message of the given streams. The metadata must
+// have deleted them for good.
+func (h *Host) Erase(ctx context.Context, streams []chunk.Incarnation) error {
+	for _, i := range streams {
+		for _, s := h.fate(i); s != nil; _, s = h.fate(i) {
+			select {
+			case <-time.After(erasePoll):
+			case <-ctx.Done():
+				return fmt.Errorf("the node has not heard of the deletion: %w", context.Cause(ctx))
+			}
+		}
+		h.queue.claim(i)
+		err := h.removeFiles(ctx, i)
+		h.queue.release(i)
+		if err != nil {
+			return err
+		}
+	}
+	return errors.Join(h.local.Store.PurgeQuarantine(streams...), h.local.Store.Erase(ctx))
 }

@@ -41,7 +41,7 @@ type Host struct {
 	cancel      context.CancelFunc
 	work        sync.WaitGroup
 	unsubscribe func()
-	removing    sync.Mutex // removals run one at a time, because nobody waits for them
+	removing    sync.Mutex // removals run one at a time, to leave the disk to the confirms
 
 	mu     sync.RWMutex // guards roster
 	roster *planner.Roster

@@ -208,3 +208,8 @@ func (k *Keeper) discard(d catalog.Deletion) error {
 	k.discarding = catalog.Deletion{}
 	return err
 }
+
+// Erase is Host.Erase.
+func (k *Keeper) Erase(ctx context.Context, streams []chunk.Incarnation) error {
+	return k.c.Host.Erase(ctx, streams)
+}

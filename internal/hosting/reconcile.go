@@ -1,6 +1,7 @@
 package hosting
 
 import (
+	"context"
 	"errors"
 
 	"github.com/millrace/millrace/cluster/catalog"
@@ -126,15 +127,23 @@ func (h *Host) start(s *catalog.Stream) error {
 
 // remove deletes a replica with its files.
 func (h *Host) remove(i chunk.Incarnation) {
-	h.removing.Lock()
-	defer h.removing.Unlock()
-	switch err := h.local.Replicas.Remove(h.ctx, i); {
+	err := h.removeFiles(h.ctx, i)
+	if _, s := h.fate(i); err == nil && s == nil { // the stream is gone for good, and has not just moved
+		err = h.local.Store.PurgeQuarantine(i)
+	}
+	switch {
 	case err == nil:
 		h.succeeded(i)
 	case h.ctx.Err() == nil:
 		h.log.Warn("remove a stream's files; it will be tried again", "stream", i.String(), "error", err)
 		h.queue.retry(i)
 	}
+}
+
+func (h *Host) removeFiles(ctx context.Context, i chunk.Incarnation) error {
+	h.removing.Lock()
+	defer h.removing.Unlock()
+	return h.local.Replicas.Remove(ctx, i)
 }
 
 func (h *Host) succeeded(i chunk.Incarnation) {

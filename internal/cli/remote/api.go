@@ -50,6 +50,13 @@ func (a *API) DefaultTimeout(cmd *cobra.Command, timeout time.Duration) {
 	flag.DefValue, a.Timeout = strings.TrimSuffix(timeout.String(), "0s"), timeout
 }
 
+// AwaitErasure lets the next calls wait while the nodes erase messages, unless --timeout is given.
+func (a *API) AwaitErasure(cmd *cobra.Command) {
+	if !cmd.Flags().Changed("timeout") {
+		a.Timeout += admin.EraseTimeout
+	}
+}
+
 // Call sends body and decodes the response into into. Either may be nil.
 //
 // The caller puts names into address as escaped path segments. Call moves them to the query, where

@@ -1,0 +1,108 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// A call that deletes for good answers once the messages have left the files of all running nodes.
+// The nodes erase them without this call too, only later.
+
+const (
+	// EraseTimeout bounds that wait.
+	EraseTimeout = time.Minute
+
+	erasePath = "/peer/deleted-streams/erase"
+	// eraseStreamsMax is the number of streams that fit into copiesBytesMax with room to spare.
+	eraseStreamsMax = 10_000
+)
+
+var errNotErased = errors.New("the deletion is final, but messages may still be on a disk")
+
+// erased follows a deletion that has returned err. If it was for good, erased waits for the nodes.
+func (r *Request) erased(f cluster.Finality, err error) error {
+	if err != nil || f != cluster.ForGood {
+		return err
+	}
+	return r.deleted.erase(r)
+}
+
+// goneSince lists the streams that an earlier view has, live or kept, and a later one lacks.
+func goneSince(before, after *catalog.State) (gone []chunk.Incarnation) {
+	for s := range before.Streams() {
+		gone = append(gone, s.Incarnation)
+	}
+	for _, d := range before.DeletedStreams() {
+		gone = append(gone, d.Stream.Incarnation)
+	}
+	return slices.DeleteFunc(gone, func(i chunk.Incarnation) bool {
+		_, live := after.Incarnation(i)
+		_, kept := after.Deleted(i)
+		return live || kept
+	})
+}
+
+// erase has all nodes erase the streams that went during a request. A node without a replica may
+// have had one earlier.
+func (a *deletedAPI) erase(r *Request) error {
+	ctx, cancel := context.WithTimeout(r.Context(), EraseTimeout)
+	defer cancel()
+	view := a.Cluster.View()
+	nodes := append(a.peers.others(view), a.peers.self)
+	for streams := range slices.Chunk(goneSince(r.View, view), eraseStreamsMax) {
+		body, _ := json.Marshal(streams) // numbers always encode
+		request := &PeerRequest{Method: http.MethodPost, Target: erasePath, User: r.User, Body: body}
+		for _, result := range inParallel(nodes, func(node string) (any, error) { return nil, a.eraseOn(ctx, node, request) }) {
+			if result.err != nil {
+				return fmt.Errorf("%w: %s: %s", errNotErased, result.node, ErrorText(result.err))
+			}
+		}
+	}
+	return nil
+}
+
+// eraseOn asks a node until it answers or counts as down. A node of an older release lacks the call.
+func (a *deletedAPI) eraseOn(ctx context.Context, node string, request *PeerRequest) (err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		_ = a.peers.awaitDown(ctx, node)
+		cancel()
+	}()
+	for a.peers.checkUp(node) == nil {
+		if ctx.Err() != nil {
+			return errors.Join(err, ctx.Err())
+		}
+		if _, err = Ask[struct{}](ctx, a.peers, node, request); err == nil {
+			return nil
+		}
+		switch _, failure := FailureOf(err); {
+		case failure.Code == NoSuchCall:
+			return nil
+		case failure.Code != NotReady && !errors.Is(err, ErrSilent):
+			return err
+		}
+		select {
+		case <-time.After(upCheckEvery):
+		case <-ctx.Done():
+		}
+	}
+	return nil
+}
+
+func (a *deletedAPI) serveErase(r *Request) (any, error) {
+	var streams []chunk.Incarnation
+	if err := r.ReadLenientJSON(&streams, copiesBytesMax); err != nil {
+		return nil, err
+	}
+	return struct{}{}, a.keeper.Erase(r.Context(), streams)
+}
