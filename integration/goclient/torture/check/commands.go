@@ -1,6 +1,8 @@
 package check
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -69,47 +71,52 @@ func dryRunsTellAll(v *verdict, s *stream) {
 	}
 	v.Judged += len(s.grants)
 	judged := map[uint64]bool{0: true}
+	keptUntil := map[string]time.Duration{} // by node: when its log certainly began earlier
 	for _, seen := range s.starts() {
-		if judged[seen.first] {
-			continue
+		if !judged[seen.first] {
+			s.explainDeletion(v, seen, keptUntil[seen.node])
 		}
 		judged[seen.first] = true
-		suspect := "no command"
-		explained := false
-		for _, g := range s.grants {
-			allowed := s.limitsAllow(g, seen.first, seen.at)
-			explained = explained || g.names(seen.first, seen.at) || allowed && !s.wasDue(g, seen.first)
-			if allowed {
-				suspect = describe(g.Command)
-			}
-		}
-		if !explained {
-			v.failAt(seen.at, "%s has deleted the messages below offset %d, which no dry run named; %s set a limit that allows it", seen.node, seen.first, suspect)
-		}
+		keptUntil[seen.node] = seen.from
 	}
 }
 
-// logStart is a node's first offset at one time.
+// explainDeletion looks for the grant that allows a deletion, which happened after a given time.
+func (s *stream) explainDeletion(v *verdict, seen logStart, after time.Duration) {
+	why := "no limit allows that"
+	for _, g := range s.grants {
+		allowed := g.until >= after && s.limitsAllow(g, seen.first, seen.to)
+		if g.names(seen.first, seen.to) || allowed && !s.wasDue(g, seen.first) {
+			return
+		}
+		if allowed {
+			why = fmt.Sprintf("the dry run of %s kept those from offset %d on, although they were beyond its limits", describe(g.Command), g.Preview.Keeps)
+		}
+	}
+	v.failAt(seen.to, "%s has deleted the messages below offset %d; %s", seen.node, seen.first, why)
+}
+
+// logStart is a node's first offset at some time of a period.
 type logStart struct {
-	at    time.Duration
-	node  string
-	first uint64
+	from, to time.Duration
+	node     string
+	first    uint64
 }
 
 // starts lists all first offsets that were seen, in the order of time.
 func (s *stream) starts() (list []logStart) {
 	for _, l := range s.leaders {
-		list = append(list, logStart{l.At, l.Node, l.First})
+		list = append(list, logStart{l.At - sampleAge, l.At, l.Node, l.First})
 	}
 	for _, census := range s.censuses {
-		for _, c := range census.Copies {
-			list = append(list, logStart{census.End, c.Node, c.First})
+		for _, c := range filter(census.Copies, func(c history.Copy) bool { return !c.Unknown }) {
+			list = append(list, logStart{census.Start, census.End, c.Node, c.First})
 		}
 	}
 	for _, r := range s.replicas {
-		list = append(list, logStart{s.finished, r.Node, r.First})
+		list = append(list, logStart{s.finished, s.finished, r.Node, r.First})
 	}
-	slices.SortStableFunc(list, func(a, b logStart) int { return int(a.at - b.at) })
+	slices.SortStableFunc(list, func(a, b logStart) int { return cmp.Compare(a.to, b.to) })
 	return list
 }
 
