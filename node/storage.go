@@ -100,7 +100,8 @@ func (s *storage) open(ctx context.Context, limits *limits, transport *transport
 	s.replicas = replication.NewNode(replication.Config{
 		ID: protocol.NodeID(c.NodeName), Store: store, Transport: transport, Limits: protocol.Limits{RetryAfter: retryAfterMS},
 		Duplicates: duplicates[c.PublisherDuplicate], RetainEvery: c.RetentionInterval, Clocks: clocks.all, TimeChanged: clocks.timeChanged,
-		Disk: replication.DiskConfig{Rule: c.Disk, Changed: s.diskChanged, Failed: s.diskFailed, Reclaim: s.reclaim}, Neighbour: s.peerDisks.neighbour,
+		CorrectionsFailed: clocks.correctionsFailed,
+		Disk:              replication.DiskConfig{Rule: c.Disk, Changed: s.diskChanged, Failed: s.diskFailed, Reclaim: s.reclaim}, Neighbour: s.peerDisks.neighbour,
 		Propose: s.propose, Yield: s.yield, Lost: s.runEnded, Evicted: s.evicted,
 		Begun: func(i chunk.Incarnation) { s.hosting.RunBegan(i) }, Missing: func(i chunk.Incarnation) { s.hosting.FilesMissing(i) },
 	})
