@@ -26,7 +26,7 @@ type Rights struct {
 
 type grant struct {
 	action                  catalog.Action
-	vhost, name, routingKey pattern
+	vhost, name, routingKey pattern // routingKey is nil if the scope has none
 }
 
 // MayEnter reports whether any scope matches a virtual host.
@@ -39,11 +39,20 @@ func (r *Rights) Allows(vhost string, action catalog.Action, name string) bool {
 	return slices.ContainsFunc(r.grants, func(g grant) bool { return g.covers(vhost, action, name) })
 }
 
-// AllowsKey is Allows for one routing key of a topic exchange.
+// AllowsKey is Allows for one routing key of a topic exchange. If scopes with a key cover the
+// exchange, only they count. A wide scope for streams would otherwise lift their limit.
 func (r *Rights) AllowsKey(vhost string, action catalog.Action, exchange, routingKey string) bool {
-	return slices.ContainsFunc(r.grants, func(g grant) bool {
-		return g.covers(vhost, action, exchange) && g.routingKey.matches(routingKey, vhost)
-	})
+	limited := false
+	for _, g := range r.grants {
+		if g.routingKey == nil || !g.covers(vhost, action, exchange) {
+			continue
+		}
+		if g.routingKey.matches(routingKey, vhost) {
+			return true
+		}
+		limited = true
+	}
+	return !limited && r.Allows(vhost, action, exchange)
 }
 
 func (g grant) covers(vhost string, action catalog.Action, name string) bool {
@@ -63,17 +72,16 @@ func (r *Rights) add(scope string, claims claims) bool {
 	}
 	action, known := actions[kind]
 	parts := strings.Split(rest, "/")
-	if len(parts) == 2 {
-		parts = append(parts, "*")
-	}
-	if !known || len(parts) != 3 {
+	if !known || len(parts) < 2 || len(parts) > 3 {
 		return false
 	}
-	g := grant{action, patternOf(parts[0], claims), patternOf(parts[1], claims), patternOf(parts[2], claims)}
-	if g.vhost == nil || g.name == nil || g.routingKey == nil {
-		return false
+	var patterns [3]pattern
+	for i, part := range parts {
+		if patterns[i] = patternOf(part, claims); patterns[i] == nil {
+			return false
+		}
 	}
-	r.grants = append(r.grants, g)
+	r.grants = append(r.grants, grant{action, patterns[0], patterns[1], patterns[2]})
 	return true
 }
 
