@@ -3,10 +3,37 @@ package tokens
 import (
 	"slices"
 	"strings"
+
+	"github.com/go-jose/go-jose/v4/json"
+	"github.com/go-jose/go-jose/v4/jwt"
 )
 
 // claims are the decoded payload of a token.
 type claims map[string]any
+
+// readClaims decodes a payload. Of the standard claims it fills only those that are checked, so that
+// an odd value in another one refuses no token.
+func readClaims(payload []byte) (all claims, standard jwt.Claims, _ error) {
+	var raw map[string]json.RawMessage
+	if json.Unmarshal(payload, &all) != nil || json.Unmarshal(payload, &raw) != nil {
+		return nil, standard, refusal("its claims are not a JSON object, or name a claim twice")
+	}
+	for _, claim := range []struct {
+		name string
+		into any
+	}{{"iss", &standard.Issuer}, {"aud", &standard.Audience}, {"exp", &standard.Expiry}, {"nbf", &standard.NotBefore}} {
+		if all[claim.name] != nil && json.Unmarshal(raw[claim.name], claim.into) != nil {
+			return nil, standard, refusal("its claim %s is malformed", claim.name)
+		}
+	}
+	if several := strings.Fields(all.text("aud")); len(several) > 1 {
+		standard.Audience = append(standard.Audience, several...)
+	}
+	if _, number := all["sub"].(float64); number {
+		all["sub"] = string(raw["sub"]) // as a float, two long numbers could name one user
+	}
+	return all, standard, nil
+}
 
 // text returns a claim that is a string, or "".
 func (c claims) text(name string) string {
@@ -57,8 +84,11 @@ type scopeReader struct {
 	aliases          map[string][]string
 }
 
+// usualScopeClaims are always read. Keycloak's authorization services fill the second.
+var usualScopeClaims = []string{"scope", "authorization.permissions.scopes"}
+
 func newScopeReader(c Config) scopeReader {
-	r := scopeReader{append([]string{"scope"}, c.ScopeClaims...), c.prefix(), c.ResourceServerID, map[string][]string{}}
+	r := scopeReader{slices.Concat(usualScopeClaims, c.ScopeClaims), c.prefix(), c.ResourceServerID, map[string][]string{}}
 	for _, line := range c.ScopeAliases {
 		alias, scopes := cutAlias(line)
 		r.aliases[alias] = append(r.aliases[alias], scopes...)

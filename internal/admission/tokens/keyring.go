@@ -34,7 +34,7 @@ type keyRing struct {
 
 // keySet is the outcome of a load.
 type keySet struct {
-	keys     []jose.JSONWebKey // of an earlier load, if err is set
+	keys     keyList // of an earlier load, if err is set
 	err      error
 	number   uint64        // of the load
 	replaced chan struct{} // closed when the next load has ended
@@ -92,12 +92,12 @@ func (k *keyRing) prove(ctx context.Context, signed *jose.JSONWebSignature) erro
 	for {
 		set := k.current.Load()
 		switch {
-		case slices.ContainsFunc(set.keys, func(key jose.JSONWebKey) bool { return proves(key, signed) }):
+		case slices.ContainsFunc(set.keys.usable, func(key jose.JSONWebKey) bool { return proves(key, signed) }):
 			return nil
 		case set.number > arrived && set.err != nil:
 			return fmt.Errorf("%w: %w", ErrNoKeys, set.err)
 		case set.number > arrived:
-			return refusal("no key of the issuer has made its signature (kid %.100q)", header.KeyID)
+			return refusal("no key of the issuer has made its signature (kid %.100q)%s", header.KeyID, set.keys.skippedText(header.KeyID))
 		}
 		wait.Signal(k.wanted)
 		select {

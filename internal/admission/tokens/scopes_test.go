@@ -65,6 +65,31 @@ func TestRights_routingKeys(t *testing.T) {
 	}
 }
 
+func TestRights_aScopeWithoutKeyLiftsNoLimit(t *testing.T) {
+	for _, row := range []struct {
+		scopes, key string
+		allowed     bool
+	}{
+		{"read:*/* read:*/amq.topic/eu.*", "#", false},
+		{"read:*/amq.topic/eu.* read:*/amq.topic", "us.ny", false},
+		{"read:*/* read:*/amq.topic/eu.*", "eu.de", true},
+		{"read:*/amq.topic/us.* read:*/amq.topic/eu.*", "eu.de", true},
+		{"read:*/*/* read:*/amq.topic/eu.*", "#", true},
+		{"read:*/* read:*/events/eu.*", "#", true},
+		{"read:*/* read:shop/amq.topic/eu.*", "#", true},
+		{"read:*/* write:*/amq.topic/eu.*", "#", true},
+		{"write:*/*", "#", false},
+	} {
+		var r Rights
+		for scope := range strings.FieldsSeq(row.scopes) {
+			r.add(scope, nil)
+		}
+		if r.AllowsKey("/", catalog.Read, "amq.topic", row.key) != row.allowed {
+			t.Errorf("%s, key %q: want %t", row.scopes, row.key, row.allowed)
+		}
+	}
+}
+
 func TestScopeReader(t *testing.T) {
 	aliases := []string{"CN=ops,O=shop=mq.tag:a mq.tag:b", "dev = mq.tag:c", "dev=mq.tag:d"}
 	for _, row := range []struct{ prefix, claim, payload, tags string }{
@@ -76,6 +101,7 @@ func TestScopeReader(t *testing.T) {
 		{"", "realm_access.roles", `{"realm_access": {"roles": ["dev"]}}`, "c d"},
 		{"", "https://example.com/roles", `{"https://example.com/roles": "dev"}`, "c d"},
 		{"", "authorization.permissions.scopes", `{"authorization": {"permissions": [{"scopes": ["mq.tag:a"]}, {"scopes": "mq.tag:b"}]}}`, "a b"},
+		{"", "", `{"authorization": {"permissions": [{"rsname": "x", "scopes": ["mq.tag:a"]}, {"rsname": "y"}]}}`, "a"},
 		{"", "rights", `{"rights": {"mq": ["tag:a"], "other": ["tag:b"]}}`, "a"},
 	} {
 		var c claims

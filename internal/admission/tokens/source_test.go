@@ -3,6 +3,7 @@ package tokens
 import (
 	"crypto/rsa"
 	"crypto/x509"
+	"encoding/base64"
 	"encoding/json"
 	"encoding/pem"
 	"fmt"
@@ -46,6 +47,8 @@ func TestKeysFile(t *testing.T) {
 	der, _ := x509.MarshalPKIXPublicKey(&key.PublicKey)
 	template := &x509.Certificate{SerialNumber: big.NewInt(1)}
 	certificate, _ := x509.CreateCertificate(nil, template, template, &key.PublicKey, key)
+	rsaWith := func(n, more string) string { return `{"kty": "RSA", "e": "AQAB", "n": "` + n + `"` + more + `}` }
+	n := base64.RawURLEncoding.EncodeToString(key.N.Bytes())
 	const none = "no public key"
 	for _, row := range []struct{ name, text, problem string }{
 		{"a set", set, ""},
@@ -53,6 +56,12 @@ func TestKeysFile(t *testing.T) {
 		{"UTF-16", "\xFF\xFE" + strings.Join(strings.Split(set, ""), "\x00") + "\x00", ""},
 		{"one key", one, ""},
 		{"beside unknown kinds", `{"keys": [{"kty": "future"}, 7, ` + one + `]}`, ""},
+		{"padded", rsaWith(base64.URLEncoding.EncodeToString(key.N.Bytes()), ""), ""},
+		{"standard base64", rsaWith(base64.StdEncoding.EncodeToString(key.N.Bytes()), ""), ""},
+		{"an odd thumbprint", rsaWith(n, `, "x5t": "AB:CD", "x5t#S256": "short"`), ""},
+		{"an odd certificate", rsaWith(n, `, "x5c": ["MIIB"], "x5u": "%"`), ""},
+		{"a broken key", rsaWith("?", `, "kid": "k"`), `key "k" is malformed`},
+		{"the token's key is skipped", `{"keys": [` + rsaWith(n[:100], `, "kid": "k"`) + "," + rsaWith(n, `, "kid": "other"`) + `]}`, `key "k" has 600 bits`},
 		{"PEM", inPEM("PUBLIC KEY", der), ""},
 		{"PEM out of YAML", "  " + strings.ReplaceAll(inPEM("PUBLIC KEY", der), "\n", "\r\n  "), ""},
 		{"PKCS 1", inPEM("RSA PUBLIC KEY", x509.MarshalPKCS1PublicKey(&key.PublicKey)), ""},
@@ -162,10 +171,10 @@ func FuzzParseKeys(f *testing.F) {
 	f.Add([]byte(inPEM("PUBLIC KEY", []byte{0x30, 0})))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		keys, err := parseKeys(text)
-		if (err == nil) == (len(keys) == 0) {
-			t.Fatalf("%d keys, %v", len(keys), err)
+		if (err == nil) == (len(keys.usable) == 0) {
+			t.Fatalf("%d keys, %v", len(keys.usable), err)
 		}
-		for _, key := range keys {
+		for _, key := range keys.usable {
 			if !key.IsPublic() {
 				t.Fatalf("a key of type %T", key.Key)
 			}

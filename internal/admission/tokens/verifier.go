@@ -76,7 +76,7 @@ func (v *Verifier) Run(ctx context.Context, changed func(error)) { v.keys.run(ct
 // Keys returns the number of keys in use, and why the last load failed.
 func (v *Verifier) Keys() (count int, err error) {
 	set := v.keys.current.Load()
-	return len(set.keys), set.err
+	return len(set.keys.usable), set.err
 }
 
 // Resembles reports whether a secret has the form of a token, valid or not: a JSON header that
@@ -106,11 +106,9 @@ func (v *Verifier) Verify(ctx context.Context, text []byte) (*Token, error) {
 		return nil, refusal("it is not a signed JSON Web Token")
 	}
 	// The claims come first, so that the tokens of other issuers cause no load of keys.
-	payload := signed.UnsafePayloadWithoutVerification()
-	var standard jwt.Claims
-	var all claims
-	if json.Unmarshal(payload, &all) != nil || json.Unmarshal(payload, &standard) != nil {
-		return nil, refusal("its claims are malformed")
+	all, standard, err := readClaims(signed.UnsafePayloadWithoutVerification())
+	if err != nil {
+		return nil, err
 	}
 	if err := v.checkClaims(standard, time.Now()); err != nil {
 		return nil, err
@@ -130,7 +128,7 @@ func (v *Verifier) checkClaims(c jwt.Claims, now time.Time) error {
 	case want.Issuer != "" && !sameIssuer(c.Issuer, want.Issuer):
 		return refusal("its issuer %.200q is not oauth.issuer", c.Issuer)
 	case want.VerifyAudience != "off" && !c.Audience.Contains(want.ResourceServerID):
-		return refusal("its audience %.200q does not have oauth.resource_server_id", strings.Join(c.Audience, " "))
+		return refusal("its audience %.200q does not have oauth.resource_server_id", strings.Join(c.Audience, ", "))
 	case c.Expiry == nil:
 		return refusal("it has no expiry")
 	case !now.Before(c.Expiry.Time()):

@@ -31,12 +31,12 @@ type world struct {
 func newWorld(t testing.TB, c Config) *world {
 	w := &world{issuer: tokentest.New(t), changes: make(chan error, 10)}
 	c.Issuer, c.ResourceServerID = w.issuer.URL, tokentest.Audience
-	w.Verifier = newVerifier(c, func(ctx context.Context) ([]jose.JSONWebKey, error) {
+	w.Verifier = newVerifier(c, func(ctx context.Context) (keyList, error) {
 		if w.loads.Add(1); w.hung.Load() {
 			<-ctx.Done()
 		}
 		if w.down.Load() || w.hung.Load() {
-			return nil, errors.New("down")
+			return keyList{}, errors.New("down")
 		}
 		return parseKeys(w.issuer.Keys())
 	})
@@ -83,6 +83,12 @@ func TestVerify(t *testing.T) {
 			{"preferred claim", token(with{"name": "Ann B."}), "Ann B.", ""},
 			{"a client", token(with{"sub": nil, "client_id": "app"}), "app", ""},
 			{"several audiences", token(with{"aud": []string{"account", "rabbitmq"}}), "ann", ""},
+			{"audiences with spaces", token(with{"aud": "account rabbitmq"}), "ann", ""},
+			{"a number as the user", token(with{"sub": int64(9007199254740993)}), "9007199254740993", ""},
+			{"a number as the token's id", token(with{"jti": 7}), "ann", ""},
+			{"a list as the user", token(with{"sub": []string{"ann"}}), "", "names no user"},
+			{"a number as the audience", token(with{"aud": 7}), "", "its claim aud is malformed"},
+			{"spaces in a listed audience", token(with{"aud": []string{"not rabbitmq"}}), "", "audience"},
 			{"issuer with a slash", token(with{"iss": w.issuer.URL + "/"}), "ann", ""},
 			{"issuer's clock is ahead", token(with{"nbf": now.Unix() + 50, "iat": now.Unix() + 50}), "ann", ""},
 			{"large", token(with{"groups": strings.Repeat("g", 23_000)}), "ann", ""},
@@ -99,7 +105,7 @@ func TestVerify(t *testing.T) {
 			{"wrong issuer", token(with{"iss": w.issuer.URL + "/other"}), "", "is not oauth.issuer"},
 			{"no issuer", token(with{"iss": nil}), "", "is not oauth.issuer"},
 			{"no expiry", token(with{"exp": nil}), "", "no expiry"},
-			{"expiry as text", token(with{"exp": "never"}), "", "malformed"},
+			{"expiry as text", token(with{"exp": "never"}), "", "its claim exp is malformed"},
 			{"not yet valid", token(with{"nbf": now.Unix() + 600}), "", "not valid before"},
 			{"no user", token(with{"sub": ""}), "", "names no user"},
 			{"a line in the user", token(with{"sub": "a\nb"}), "", "control character"},
