@@ -19,7 +19,6 @@ import (
 	"github.com/millrace/millrace/cluster/metaraft"
 	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/replication/protocol"
-	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // Config holds a node's settings and callbacks. No callback may block.
@@ -41,9 +40,6 @@ type Config struct {
 	Fencer Fencer
 	// Inspector tells which copies are good. Without one, every voter that answers is.
 	Inspector Inspector
-	// Registered, if set, answers a registration that a local replica has Proposed. The replica
-	// must promise the epoch before it does anything else (D1).
-	Registered func(chunk.Incarnation, chunk.Epoch, protocol.Registration)
 	// Network reaches the other nodes. It is nil for a node that stays alone.
 	Network Network
 	Gossip  gossip.Config
@@ -179,7 +175,7 @@ func assemble(config Config, id identity.Identity, addresses *identity.AddressBo
 		wake: metaraft.NewSignal(), presenceChanged: metaraft.NewSignal(),
 	}
 	c.proposer = &proposer{
-		node: c.node, raft: c.raft, reachable: c.presence.Reachable, lookup: c.surveyor.lookup, registered: config.Registered,
+		node: c.node, raft: c.raft, reachable: c.presence.Reachable, lookup: c.surveyor.lookup,
 		wake: metaraft.NewSignal(), queue: catalog.NewProposals(c.node),
 	}
 	c.raft.Subscribe(c.proposer.catalogChanged)

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -22,12 +21,11 @@ const retryPause = 100 * time.Millisecond
 
 // proposer turns the proposals of local replicas into commands, in batches.
 type proposer struct {
-	node       protocol.NodeID
-	raft       *metaraft.Raft
-	reachable  func(protocol.NodeID) bool
-	lookup     catalog.Lookup
-	registered func(chunk.Incarnation, chunk.Epoch, protocol.Registration)
-	wake       metaraft.Signal
+	node      protocol.NodeID
+	raft      *metaraft.Raft
+	reachable func(protocol.NodeID) bool
+	lookup    catalog.Lookup
+	wake      metaraft.Signal
 
 	mu    sync.Mutex // guards queue
 	queue *catalog.Proposals
@@ -63,20 +61,14 @@ func (p *proposer) run(ctx context.Context) {
 	}
 }
 
-// register registers local replicas again, and tells each which epoch to promise (D1).
+// register registers local replicas again (D1). They learn the outcome from the catalog.
 func (p *proposer) register(ctx context.Context, list []catalog.Proposal) {
 	body, asked := catalog.Registrations(p.raft.View(), p.node, list)
 	if len(asked) == 0 {
 		return
 	}
-	result, err := p.propose(ctx, body)
-	for i, x := range asked {
-		switch {
-		case err != nil, errors.Is(result.Outcomes[i].Err(), catalog.ErrStaleVersion):
-			p.retry(x)
-		case result.Outcomes[i].Refusal == nil && p.registered != nil:
-			p.registered(x.Stream, result.Outcomes[i].Epoch, result.Outcomes[i].Registration)
-		}
+	if _, err := p.propose(ctx, body); err != nil {
+		p.retry(asked...)
 	}
 }
 

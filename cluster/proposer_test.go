@@ -2,20 +2,18 @@ package cluster
 
 import (
 	"context"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication/protocol"
-	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // openThree has a stream "s" on n1 alone in a catalog that knows three nodes.
 // Only n1 takes part in raft; the fake replicas answer for all.
-func openThree(t *testing.T, registered func(chunk.Incarnation, chunk.Epoch, protocol.Registration)) *Cluster {
+func openThree(t *testing.T) *Cluster {
 	t.Helper()
-	c, err := Open(context.Background(), Config{Dir: t.TempDir(), Node: "n1", Fencer: newReplicas(newDisk(), 1), Registered: registered})
+	c, err := Open(context.Background(), Config{Dir: t.TempDir(), Node: "n1", Fencer: newReplicas(newDisk(), 1)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +55,7 @@ func voter(c *Cluster, node protocol.NodeID) func(*catalog.State) bool {
 // it has caught up and that the voters are settled; then the old one goes.
 func TestProposed_replacesAReplica(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
-		c := openThree(t, nil)
+		c := openThree(t)
 		ctx := within(t)
 		i := stream(c).Incarnation
 		if err := c.raft.Do(ctx, &catalog.AddReplicas{Replicas: []catalog.Added{{Stream: i, Node: "n2"}}}); err != nil {
@@ -96,7 +94,7 @@ func TestProposed_replacesAReplica(t *testing.T) {
 // its voters as settled.
 func TestProposed_settledUnheard(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
-		c := openThree(t, nil)
+		c := openThree(t)
 		ctx := within(t)
 		i := stream(c).Incarnation
 		if err := c.raft.Do(ctx, &catalog.AddReplicas{Replicas: []catalog.Added{{Stream: i, Node: "n2", Instead: "n1"}}}); err != nil {
@@ -131,7 +129,7 @@ func TestProposed_staysForTheMajority(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			inVirtualTime(t, func(t *testing.T) {
-				c := openThree(t, nil)
+				c := openThree(t)
 				ctx := within(t)
 				i := stream(c).Incarnation
 				for _, n := range []protocol.NodeID{"n2", "n3"} {
@@ -164,33 +162,23 @@ func TestProposed_staysForTheMajority(t *testing.T) {
 	}
 }
 
-func TestProposed_registersAndClears(t *testing.T) {
+// No other replica can vouch for a sole voter, so its election clears it (D2).
+func TestProposed_soleVoterCountsOnceElected(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
-		var mu sync.Mutex
-		told := make(chan protocol.Registration, 1)
-		c := openThree(t, func(_ chunk.Incarnation, e chunk.Epoch, r protocol.Registration) {
-			mu.Lock()
-			defer mu.Unlock()
-			if e != 2 { // it led epoch 1, which is over
-				t.Errorf("the promise to make is %d", e)
-			}
-			told <- r
-		})
+		c := openThree(t)
 		says(c, protocol.ProposeRegister, "n1")
-		r := <-told
-		if got, _ := stream(c).Replica("n1"); !got.Aside || got.Registration != r {
-			t.Errorf("replica %+v, told %d", got, r)
-		}
 		eventually(t, c, "the sole voter leads again", func(*catalog.State) bool { return stream(c).Led() && stream(c).Epoch == 2 })
-		says(c, protocol.ProposeClear, "n1")
 		eventually(t, c, "it counts again", voter(c, "n1"))
+		if err := c.View().CanAdd(stream(c), "n2", func(protocol.NodeID) bool { return true }); err != nil {
+			t.Errorf("it can't be copied: %v", err)
+		}
 	})
 }
 
 // An operator moves the leader, then drains the node that it went to.
 func TestCoordinator_movesLeaders(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
-		c := openThree(t, nil)
+		c := openThree(t)
 		ctx := within(t)
 		i := stream(c).Incarnation
 		if err := c.raft.Do(ctx, &catalog.AddReplicas{Replicas: []catalog.Added{{Stream: i, Node: "n2"}}}); err != nil {
@@ -217,7 +205,7 @@ func TestCoordinator_movesLeaders(t *testing.T) {
 // elsewhere.
 func TestSee_goneNode(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
-		c := openThree(t, nil)
+		c := openThree(t)
 		ctx := within(t)
 		i := stream(c).Incarnation
 		for _, n := range []protocol.NodeID{"n2", "n3"} {

@@ -160,7 +160,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 		Endpoints: catalog.Endpoints{Stream: addresses.Advertised, StreamTLS: addresses.AdvertisedTLS, HTTP: addresses.HTTP},
 		Users:     users,
 		Joins:     cluster.Joins{Addresses: n.config.Join, Expect: n.config.BootstrapExpect},
-		Fencer:    fencer, Registered: s.hosting.Registered, LowChanged: s.peerDisksChanged, Time: s.replicas.Time, Timed: s.times.Time,
+		Fencer:    fencer, LowChanged: s.peerDisksChanged, Time: s.replicas.Time, Timed: s.times.Time,
 		Waiting: n.startup.wait, GroupPatience: n.config.Broker.GroupPatience, Log: n.log,
 		Rack: n.config.NodeRack, BalanceDelay: n.config.BalanceDelay(), UndeleteWindow: n.config.UndeleteWindow,
 		ReplaceAfter: n.config.ReplicasReplaceAfter, Format3: s.hasFormat3, Inspector: &n.inspector,

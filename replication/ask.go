@@ -106,8 +106,8 @@ func (n *Node) Configure(ctx context.Context, stream chunk.Incarnation, c protoc
 	return await(ctx, func(done func(error)) { n.BeginConfigure(stream, c, done) })
 }
 
-// BeginRegistered gives a replica the new registration that it asked for, and the stream's
-// epoch at that moment (D1).
+// BeginRegistered offers a replica its registration in the metadata, and the stream's epoch.
+// The replica ignores one that it may have had before (D1).
 func (n *Node) BeginRegistered(stream chunk.Incarnation, epoch chunk.Epoch, as protocol.Registration, done func(error)) {
 	n.begin(stream, &protocol.Input{Kind: protocol.InRegistered, Epoch: epoch, Registration: as}, done)
 }

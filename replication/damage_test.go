@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
@@ -138,11 +139,7 @@ func TestDamage_filledAgain(t *testing.T) {
 		n2 := c.lead(2, "n2", "n3")
 		q := n2.declare("p")
 		n2.publish(q, numbered(2, 5, 10)...)
-		registered := make(chan error, 1)
-		register := func(as protocol.Registration) {
-			l.node.BeginRegistered(streamUnderTest, 2, as, func(err error) { registered <- err })
-			l.must(<-registered)
-		}
+		register := func(as protocol.Registration) { l.must(c.register(l, 2, as)) }
 		register(5)
 		if l.replica.Stats().Log.Tail != tail {
 			t.Error("something was cut while no leader had come")
@@ -200,7 +197,7 @@ func TestDamage_unsealed(t *testing.T) {
 				register := func(as protocol.Registration) {
 					t.Helper()
 					until(t, "it is entered anew", func() bool { // the replica backs off after a short run
-						return l.node.Registered(l.context(), streamUnderTest, 2, as) == nil
+						return c.register(l, 2, as) == nil
 					})
 				}
 				register(5)
@@ -268,7 +265,7 @@ func TestDamage_unsealedFollower(t *testing.T) {
 					if as > 8 {
 						t.Fatalf("n3 is at %+v", n3.replica.Stats().Log)
 					}
-					until(t, "it is entered anew", func() bool { return n3.node.Registered(n3.context(), streamUnderTest, 2, as) == nil })
+					until(t, "it is entered anew", func() bool { return c.register(n3, 2, as) == nil })
 					c.link("n3", false)
 					c.link("n3", true)
 					until(t, "it is level, or its run over", func() bool {
@@ -362,7 +359,7 @@ func TestDamage_unsealedGone(t *testing.T) {
 		}
 		l.publish(p, numbered(11, 10, 100)...)
 		until(t, "it is entered anew", func() bool {
-			return n3.node.Registered(n3.context(), streamUnderTest, 1, 5) == nil
+			return c.register(n3, 1, 5) == nil
 		})
 		c.link("n3", false)
 		c.link("n3", true)
@@ -456,10 +453,8 @@ func TestDamage_soleVotersEnd(t *testing.T) {
 			return len(b)
 		}
 		whole := size()
-		registered := make(chan error, 1)
-		f.node.BeginRegistered(streamUnderTest, 1, 5, func(err error) { registered <- err })
-		f.must(<-registered)
 		f.must(f.node.Configure(t.Context(), streamUnderTest, alone))
+		f.must(f.node.Registered(t.Context(), streamUnderTest, 1, 5))
 		if err := f.replica.log.Load().Err(); !errors.Is(err, segstore.ErrDamaged) {
 			t.Errorf("the end is damaged, the log says %v", err)
 		}
@@ -484,4 +479,12 @@ func TestDamage_belowCommit(t *testing.T) {
 			t.Errorf("%v with %d damaged", st.Role, st.Log.Damaged)
 		}
 	})
+}
+
+// register gives a damaged replica a new registration. Its run needs a configuration first (D1).
+func (c *cluster) register(f *fixture, epoch chunk.Epoch, as protocol.Registration) error {
+	if err := f.node.Configure(f.context(), streamUnderTest, c.config); err != nil {
+		return err
+	}
+	return f.node.Registered(f.context(), streamUnderTest, epoch, as)
 }

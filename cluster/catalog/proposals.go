@@ -43,13 +43,17 @@ func NewProposals(node protocol.NodeID) *Proposals {
 }
 
 // Add queues a new or a retried proposal. A retried one may be outdated, so the settled
-// configuration only moves forward.
+// configuration only moves forward, and so does the registration that is to be replaced.
 func (w *Proposals) Add(stream chunk.Incarnation, p protocol.Proposal) {
 	at := w.settled[stream]
 	if p.Kind == protocol.ProposeSettled && (p.Epoch > at.epoch || p.Epoch == at.epoch && p.Config > at.version) {
 		w.settled[stream] = settlement{p.Epoch, p.Config}
 	}
-	w.waiting[proposalKey{stream, p.Kind, p.Node}] = p
+	key := proposalKey{stream, p.Kind, p.Node}
+	if p.Kind == protocol.ProposeRegister {
+		p.Registration = max(p.Registration, w.waiting[key].Registration)
+	}
+	w.waiting[key] = p
 }
 
 // Changed queues a check of each changed stream that this node leads and that has a
@@ -89,7 +93,8 @@ func (w *Proposals) Take() []Proposal {
 }
 
 // Registrations builds the command that registers a node's emptied and damaged replicas
-// again (D1). asked holds the proposal for each part of the command.
+// again (D1). asked holds its proposals. A registration that is replaced already needs nothing:
+// the replica gets the new one from the catalog, or asks again.
 func Registrations(view *State, node protocol.NodeID, list []Proposal) (body *RegisterReplicas, asked []Proposal) {
 	body = &RegisterReplicas{Node: node}
 	for _, x := range list {
@@ -100,8 +105,8 @@ func Registrations(view *State, node protocol.NodeID, list []Proposal) (body *Re
 		if !ok {
 			continue
 		}
-		if r, ok := s.Replica(node); ok {
-			body.Streams = append(body.Streams, Registered{Stream: x.Stream, From: r.Registration})
+		if r, ok := s.Replica(node); ok && r.Registration <= x.Registration {
+			body.Streams = append(body.Streams, Registered{Stream: x.Stream, From: x.Registration})
 			asked = append(asked, x)
 		}
 	}

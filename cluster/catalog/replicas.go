@@ -67,7 +67,7 @@ type Cleared struct {
 
 // ClearReplicas lets set-aside replicas count again (D2). Only the leader of a stream's
 // newest epoch proposes it, once its barrier has committed and the replica holds
-// everything committed.
+// everything committed. The coordinator proposes it for a sole voter that leads.
 type ClearReplicas struct {
 	Replicas []Cleared `json:"replicas"`
 }

@@ -8,9 +8,8 @@ type Found struct {
 	// Remembered means that the node's journal lists the replica, with Registration.
 	Remembered   bool
 	Registration protocol.Registration
-	// Forgotten means that the replica's promises were lost with a journal. It accepts
-	// only a registration that it has requested itself, because the one in the catalog may
-	// predate the loss.
+	// Forgotten means that the replica's promises were lost with a journal. It requests a
+	// new registration itself, because the one in the catalog may predate the loss.
 	Forgotten bool
 }
 
@@ -49,18 +48,19 @@ type Entry int
 
 const (
 	EntryKnown   Entry = iota
-	EntryIsNew         // it was registered again: pass on the registration and the promise
+	EntryIsNew         // it may be registered again: offer the registration and the promise
 	EntryOfOther       // the catalog counts a registration that it never had: request a new one
 )
 
 // Entry compares the catalog's registration with the one in the node's journal.
 func (s *Stream) Entry(node protocol.NodeID, f Found) Entry {
 	entry, _ := s.Replica(node)
+	asks := f.Forgotten || f.Registration == protocol.Unregistered // the replica knows which one is new
 	switch {
-	case entry.Registration <= f.Registration, f.Forgotten:
-		return EntryKnown
-	case entry.Aside:
+	case entry.Aside && (asks || entry.Registration > f.Registration):
 		return EntryIsNew
+	case asks, entry.Registration <= f.Registration:
+		return EntryKnown
 	}
 	return EntryOfOther
 }

@@ -47,7 +47,8 @@ func TestStream_entry(t *testing.T) {
 		{"entered anew", Replica{Aside: true, Registration: 3}, Found{Registration: 1}, EntryIsNew},
 		{"heard already", Replica{Aside: true, Registration: 3}, Found{Registration: 3}, EntryKnown},
 		{"counts, of another", Replica{Voter: true, Registration: 3}, Found{Registration: 1}, EntryOfOther},
-		{"waits for its own", Replica{Aside: true, Registration: 3}, Found{Forgotten: true}, EntryKnown},
+		{"waits for its own", Replica{Aside: true, Registration: 3}, Found{Forgotten: true}, EntryIsNew},
+		{"asks by itself", Replica{Voter: true, Registration: 3}, Found{Forgotten: true}, EntryKnown},
 	} {
 		c.entry.Node = "n1"
 		s := &Stream{Replicas: []Replica{c.entry}}

@@ -56,6 +56,7 @@ type Steps struct {
 	Elected   []Assign // one AssignLeaders
 	Installs  []NodeInstalls
 	Handovers []Handover
+	Cleared   []Cleared // one ClearReplicas
 	Added     []Added   // one AddReplicas
 	Retired   []Retired // one RetireReplicas
 	Removed   []Removed // one RemoveReplicas
@@ -69,7 +70,7 @@ type Steps struct {
 // Empty says whether there is nothing to do now.
 func (s *Steps) Empty() bool {
 	return len(s.Grants)+len(s.Fences)+len(s.Elected)+len(s.Installs)+len(s.Handovers)+
-		len(s.Added)+len(s.Retired)+len(s.Removed) == 0
+		len(s.Cleared)+len(s.Added)+len(s.Retired)+len(s.Removed) == 0
 }
 
 // NextSteps says what each of the given streams needs next. It looks only at the current
@@ -80,6 +81,7 @@ func (s *Steps) Empty() bool {
 //	led, epoch over or leader gone  → grant the next epoch
 //	not led, voters not asked       → fence them  → Reported, FenceFailed
 //	not led, enough reports         → record the leader
+//	led, leader is set aside        → clear it
 //	led, leader wanted elsewhere    → hand over   → HandedOver, HandoverFailed
 //	led, leader's disk is full      → hand over, if a majority has room
 //	replica on a leaving node       → add one elsewhere in its place
@@ -133,6 +135,7 @@ func (d *decider) led(s *Stream) {
 	case p.over, d.elections.Present(s.Leader.Node) == Gone && d.majorityUp(s):
 		d.steps.Grants = append(d.steps.Grants, Grant{Stream: s.Incarnation, Epoch: s.Epoch + 1, Prefer: p.passed.heir(s)})
 	case p.installed:
+		d.clearLeader(s)
 		if !d.relieve(s, p) {
 			d.handOver(s, p)
 		}
@@ -146,6 +149,13 @@ func (d *decider) led(s *Stream) {
 		a, _ := s.Assignment()
 		p.installing = true
 		d.installs[a.Node] = append(d.installs[a.Node], Installation{a, p.inheritance})
+	}
+}
+
+// clearLeader lets a sole voter count again once it leads. No other replica can vouch for it (D2).
+func (d *decider) clearLeader(s *Stream) {
+	if r, _ := s.Replica(s.Leader.Node); r.Aside {
+		d.steps.Cleared = append(d.steps.Cleared, Cleared{s.Incarnation, r.Node, r.Registration, s.Epoch})
 	}
 }
 

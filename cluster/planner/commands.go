@@ -24,6 +24,8 @@ func Commands(steps *catalog.Steps) []Command {
 			func(part []catalog.Grant) catalog.Body { return &catalog.GrantEpochs{Streams: part} }),
 		split(steps.Elected, func(x catalog.Assign) chunk.Incarnation { return x.Stream },
 			func(part []catalog.Assign) catalog.Body { return &catalog.AssignLeaders{Leaders: part} }),
+		split(steps.Cleared, func(x catalog.Cleared) chunk.Incarnation { return x.Stream },
+			func(part []catalog.Cleared) catalog.Body { return &catalog.ClearReplicas{Replicas: part} }),
 		split(steps.Added, func(x catalog.Added) chunk.Incarnation { return x.Stream },
 			func(part []catalog.Added) catalog.Body { return &catalog.AddReplicas{Replicas: part} }),
 		split(steps.Retired, func(x catalog.Retired) chunk.Incarnation { return x.Stream },

@@ -71,9 +71,6 @@ func (fl *faults) maySpareDisk(n *node) bool {
 		if _, member := w.raft.truth.Node(other.id); !other.up || !other.entered || other.meta.emptied || !member {
 			return false
 		}
-		if other.carrying || w.now <= other.retryAt {
-			return false // a repeated registration may still set its replica aside (D1)
-		}
 	}
 	if fl.corruptible != nil && fl.corruptible != n {
 		return false // that is where the one bad copy may be

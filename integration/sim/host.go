@@ -7,7 +7,6 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/planner"
 	"github.com/millrace/millrace/internal/hosting"
-	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -213,10 +212,4 @@ func (h *host) remove(i chunk.Incarnation) {
 		}
 		delete(h.removing, i)
 	})
-}
-
-func (h *host) registered(i chunk.Incarnation, e chunk.Epoch, as protocol.Registration) {
-	if !h.local.Registered(i, e, as) {
-		h.reconcile(i)
-	}
 }

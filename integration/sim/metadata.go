@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/millrace/millrace/cluster/catalog"
@@ -213,14 +212,9 @@ func (n *node) carryWishes(life int) {
 	}
 	registrations, asked := catalog.Registrations(n.view, n.id, list)
 	n.wish(registrations, len(asked), func(result catalog.Result) {
-		for i, x := range asked {
-			switch o := result.Outcomes[i]; {
-			case errors.Is(o.Err(), catalog.ErrStaleVersion):
-				n.retryAt = n.w.now + wishPause
-				again(x)
-			case o.Refusal == nil:
+		for _, o := range result.Outcomes {
+			if o.Refusal == nil {
 				n.w.reach(markRegistered)
-				n.host.registered(x.Stream, o.Epoch, o.Registration)
 			}
 		}
 	}, func() {

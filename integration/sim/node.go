@@ -52,8 +52,7 @@ type node struct {
 	gone     map[protocol.NodeID]bool // whom this node sees as gone
 	linked   map[protocol.NodeID]bool // to whom it has a link now
 	wishes   *catalog.Proposals
-	carrying bool  // wishes are on their way
-	retryAt  int64 // when a refused registration is requested again
+	carrying bool // wishes are on their way
 	host     *host
 	courier  *courier
 

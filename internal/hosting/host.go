@@ -196,13 +196,6 @@ func (h *Host) StreamView(stream chunk.Incarnation, from protocol.NodeID) link.S
 	return out
 }
 
-// Registered takes the registration that a replica has asked for. It does not block.
-func (h *Host) Registered(i chunk.Incarnation, epoch chunk.Epoch, as protocol.Registration) {
-	if !h.local.Registered(i, epoch, as) {
-		h.queue.add(i)
-	}
-}
-
 // RunEnded records that a replica has stopped, and why.
 func (h *Host) RunEnded(i chunk.Incarnation, why error) {
 	name := i.String()

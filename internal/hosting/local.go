@@ -38,6 +38,9 @@ func (l *Local) Open(s *catalog.Stream) (how catalog.Residence, err error) {
 	if err := l.Store.Find(stream.Name, s.Incarnation); err != nil {
 		return catalog.OpenFiles, err
 	}
+	if err := l.noteSpent(s); err != nil {
+		return how, err
+	}
 	switch how = s.Residence(l.Node, l.onDisk(s.Incarnation)); how {
 	case catalog.OpenFiles, catalog.MakeEmpty:
 		_, err = l.Replicas.Open(stream, how == catalog.MakeEmpty)
@@ -47,7 +50,7 @@ func (l *Local) Open(s *catalog.Stream) (how catalog.Residence, err error) {
 	case catalog.LostAlone:
 		err = &missingFolder{l.Store.Folder(stream.Name, s.Incarnation)}
 	case catalog.EnterAnew:
-		l.register(s.Incarnation)
+		l.register(s)
 		err = ErrRegistering
 	}
 	return how, err
@@ -66,7 +69,7 @@ func (l *Local) Configure(s *catalog.Stream) {
 		entry, _ := s.Replica(l.Node)
 		l.Replicas.BeginRegistered(s.Incarnation, s.Epoch, entry.Registration, ignore)
 	case catalog.EntryOfOther:
-		l.register(s.Incarnation)
+		l.register(s)
 	case catalog.EntryKnown:
 	}
 	l.Replicas.BeginConfigure(s.Incarnation, s.Configuration(), ignore)
@@ -77,17 +80,6 @@ func (l *Local) Configure(s *catalog.Stream) {
 			l.EndEpoch(s.Incarnation, s.Epoch)
 		}
 	}
-}
-
-// Registered passes on the registration that a replica has asked for. A replica that lost
-// its journal accepts no other. If the replica does not run, Registered returns false and
-// the caller reconciles the stream: the view shows the registration now or soon.
-func (l *Local) Registered(i chunk.Incarnation, epoch chunk.Epoch, as protocol.Registration) bool {
-	runs := l.Runs(i)
-	if runs {
-		l.Replicas.BeginRegistered(i, epoch, as, ignore)
-	}
-	return runs
 }
 
 // InstallOutcome turns a replica's answer to an installation into the coordinator's. An
@@ -135,8 +127,20 @@ func (l *Local) onDisk(i chunk.Incarnation) catalog.Found {
 	}
 }
 
-func (l *Local) register(i chunk.Incarnation) {
-	l.Propose(i, protocol.Proposal{Kind: protocol.ProposeRegister, Node: l.Node})
+// register asks the metadata to replace the registration that s shows.
+func (l *Local) register(s *catalog.Stream) {
+	entry, _ := s.Replica(l.Node)
+	l.Propose(s.Incarnation, protocol.Proposal{Kind: protocol.ProposeRegister, Node: l.Node, Registration: entry.Registration})
+}
+
+// noteSpent prepares a replica that has lost its files while it waited for a registration. Its journal
+// must name the one to replace, or no later one would pass for new.
+func (l *Local) noteSpent(s *catalog.Stream) error {
+	if found := l.onDisk(s.Incarnation); found.Files || found.Registration != protocol.Unregistered {
+		return nil
+	}
+	entry, _ := s.Replica(l.Node)
+	return l.Store.Remember(s.Incarnation, func(state *journal.StreamState) { state.Registration = uint64(entry.Registration) })
 }
 
 func ignore(error) {}

@@ -88,16 +88,17 @@ func (h *Host) startOrRetry(s *catalog.Stream) {
 	}
 }
 
-// startFenced starts the replica that a fence asks for.
+// startFenced starts the replica that a fence asks for. It reads the stream's state under the claim,
+// so that a replica never gets an older state after a newer one (D1).
 func (h *Host) startFenced(carried *catalog.Stream) error {
+	h.queue.claim(carried.Incarnation)
+	defer h.queue.release(carried.Incarnation)
 	h.mu.Lock()
 	s, err := h.roster.Fenced(h.view(), carried)
 	h.mu.Unlock()
 	if err != nil {
 		return err
 	}
-	h.queue.claim(s.Incarnation)
-	defer h.queue.release(s.Incarnation)
 	if err = h.start(s); err == nil {
 		h.succeeded(s.Incarnation)
 	}

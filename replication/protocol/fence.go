@@ -107,6 +107,7 @@ func (r *Replica) configured(c *Configuration, out []Output) []Output {
 	switch {
 	case !ok:
 	case r.journal.Registration == Unregistered:
+		r.spent = max(r.spent, m.Registration)
 		out = r.askRegistration(out)
 	case r.journal.Aside && m.Counts() && m.Registration == r.journal.Registration:
 		r.journal.Aside, r.journal.Mark = false, chunk.Tail{}
@@ -115,14 +116,31 @@ func (r *Replica) configured(c *Configuration, out []Output) []Output {
 	return out
 }
 
+// askRegistration asks the metadata to replace the spent registration. The request names that
+// one, so a repeat changes nothing. A run without a configuration does not know it yet.
 func (r *Replica) askRegistration(out []Output) []Output {
+	if r.config.Members == nil {
+		return out
+	}
 	return append(out, Output{Kind: OutPropose, Proposal: Proposal{
-		Kind: ProposeRegister, Node: r.self, Epoch: r.journal.Promise, Config: r.config.Version}})
+		Kind: ProposeRegister, Node: r.self, Epoch: r.journal.Promise, Config: r.config.Version, Registration: r.spent}})
 }
 
-// registered records a new registration. The replica may have forgotten earlier promises,
+// fresh reports whether the replica has never had a registration, so that no leader can have
+// vouched for it under that one (D1).
+func (r *Replica) fresh(as Registration) bool {
+	if r.journal.Registration == Unregistered {
+		return r.config.Members != nil && as > r.spent
+	}
+	return as > r.journal.Registration
+}
+
+// registered records a fresh registration. The replica may have forgotten earlier promises,
 // so it first promises the metadata's current epoch (D1).
 func (r *Replica) registered(in *Input, out []Output) []Output {
+	if !r.fresh(in.Registration) {
+		return out
+	}
 	r.journal.Registration, r.journal.Aside = in.Registration, true
 	if in.Epoch > r.journal.Promise {
 		r.journal.Promise = in.Epoch
@@ -139,6 +157,9 @@ func (r *Replica) damaged(mark chunk.Tail, out []Output) []Output {
 }
 
 func (r *Replica) setAside(mark chunk.Tail) {
+	if r.journal.Registration != Unregistered {
+		r.spent = max(r.spent, r.journal.Registration)
+	}
 	r.journal.Aside, r.journal.Registration = true, Unregistered
 	if mark.Compare(r.journal.Mark) > 0 {
 		r.journal.Mark = mark

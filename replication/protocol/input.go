@@ -17,7 +17,8 @@ const (
 	InAssign
 	// InConfig brings the newest Config, to leader and followers alike.
 	InConfig
-	// InRegistered ends a registration (D1): Epoch and Registration.
+	// InRegistered offers the Registration of a replica that is set aside, with the stream's
+	// Epoch (D1). It comes before the InConfig that shows it, and may be repeated.
 	InRegistered
 	// InTransfer asks the leader to hand over to Peer. If Peer is empty, the leader
 	// chooses.

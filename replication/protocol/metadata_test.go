@@ -20,6 +20,9 @@ func (w *world) register(p *peer) {
 	if p.r.journal.Registration != Unregistered {
 		return
 	}
+	if p.r.config.Members == nil { // a new run takes no registration before its first configuration
+		p.r.Step(w.now, Input{Kind: InConfig, Config: ptr(w.config)}, nil)
+	}
 	var reg Registration
 	w.member(p.id, func(m *Member) {
 		m.Registration++

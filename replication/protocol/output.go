@@ -143,7 +143,8 @@ func (k ProposalKind) String() string {
 }
 
 // Proposal is a metadata command. The metadata accepts it only while Epoch and Config are
-// the stream's current ones.
+// the stream's current ones. ProposeRegister needs only that Registration is the replica's
+// current one.
 type Proposal struct {
 	Kind         ProposalKind
 	Node         NodeID

@@ -30,6 +30,9 @@ type Replica struct {
 
 	fence    fence
 	reported Report // this run's last report; Epoch is 0 if none is valid
+	// spent is the highest registration that the replica may have had before it lost data. The
+	// journal does not keep it, so a new run takes it from its first configuration.
+	spent Registration
 }
 
 // fence is a fence request that waits for its report.
