@@ -45,7 +45,8 @@ type Cluster struct {
 		count int
 		names []string // the first namedMax
 	}
-	census census
+	stranded tally // streams that can get no majority from the nodes that are up
+	census   census
 }
 
 // namedMax bounds the streams that a problem names.
@@ -168,6 +169,7 @@ func clusterOf(o membership.Overview, self string, states map[protocol.NodeID]di
 		return c // this node's catalog is out of date
 	}
 	down := c.down()
+	up := func(node protocol.NodeID) bool { return !slices.Contains(down, string(node)) }
 	c.census = takeCensus(c.Members, view)
 	for s := range view.Streams() {
 		c.Streams++
@@ -176,6 +178,9 @@ func clusterOf(o membership.Overview, self string, states map[protocol.NodeID]di
 			if len(c.leaderless) < namedMax {
 				c.leaderless = append(c.leaderless, s.Name)
 			}
+		}
+		if s.Stranded(up) {
+			c.stranded.add(s)
 		}
 		if s.Restoring() {
 			if c.restoring.count++; c.restoring.count <= namedMax {

@@ -520,6 +520,18 @@ paths:
           description: What was begun, or would be.
           content: {application/json: {schema: {$ref: '#/components/schemas/Balance'}}}
         default: {$ref: '#/components/responses/Failure'}
+  /api/v1/cluster/recover-streams:
+    post:
+      summary: Continues streams that have lost their majority, each from its best copy. Confirmed messages may be lost.
+      x-tag: administrator
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: '#/components/schemas/Recover'}}}
+      responses:
+        '200':
+          description: The selected streams without a majority, and how each continues or would continue.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Recovered'}}}
+        default: {$ref: '#/components/responses/Failure'}
   /api/v1/cluster/replicas:
     post:
       summary: Sets how many replicas streams should have. The cluster then adds and removes replicas.
@@ -1418,6 +1430,33 @@ components:
         leaders: {type: array, items: {$ref: '#/components/schemas/Move'}}
         replicas: {type: array, items: {$ref: '#/components/schemas/Move'}}
         later: {type: integer, description: moves of replicas for which nodes have no room at once}
+    Recover:
+      type: object
+      description: needs either streams or all
+      additionalProperties: false
+      properties:
+        vhost: {type: string, description: 'the default is / for streams, and every virtual host for all'}
+        streams: {type: array, items: {type: string}, description: streams or super streams}
+        all: {type: boolean}
+        dry_run: {type: boolean, description: only say what it would do}
+        plan: {type: string, description: that of a dry run; the request fails unless it would do the same}
+    Recovered:
+      type: object
+      properties:
+        dry_run: {type: boolean, description: nothing was changed}
+        plan: {type: string, description: names what is kept and lost}
+        streams: {type: array, items: {$ref: '#/components/schemas/RecoveredStream'}}
+    RecoveredStream:
+      type: object
+      properties:
+        vhost: {type: string}
+        stream: {type: string}
+        from: {type: string, description: the node with the best copy}
+        next_offset: {type: integer, description: where that copy ends; later messages may be lost}
+        complete: {type: boolean, description: no confirmed message is lost}
+        damaged_segments: {type: integer, description: unreadable segments that stay in the copy}
+        given_up: {type: array, items: {type: string}, description: the nodes whose replicas are dropped}
+        error: {type: string, description: why the stream does not continue}
     Recount:
       type: object
       description: needs either stream or all, and either wanted or declared

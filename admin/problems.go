@@ -234,6 +234,12 @@ var clusterConditions = []condition[Cluster]{{
 	},
 	remedy: "bring back a majority of the replicas in millrace replica list STREAM",
 }, {
+	kind: "stream_no_majority", level: LevelCritical,
+	text: func(c *Cluster) string {
+		return when(c.Seen && c.stranded.count > 0, "streams without a majority of good replicas: "+some(c.stranded.names, c.stranded.count))
+	},
+	remedy: "start the nodes that are down; if their data is lost for good, millrace stream recover --all says what may be lost, and asks",
+}, {
 	kind: "stream_restoring", level: LevelWarning,
 	text: func(c *Cluster) string {
 		return when(c.restoring.count > 0, "streams refuse clients until their restore has finished: "+some(c.restoring.names, c.restoring.count))

@@ -64,7 +64,7 @@ func New(p Parts) *Server {
 	metrics := newMetricsAPI(p, s.Health)
 	metrics.streams.expected.peers = s.Peers
 	s.Extend(append(s.apiRoutes(p), metrics.routes()...)...)
-	s.ExtendPeers(superReadersRoute(p.Replicas), NewRoute("POST", previewPath, Administrator, s.Policies.servePreview))
+	s.ExtendPeers(superReadersRoute(p.Replicas), remainsRoute(p.Replicas), NewRoute("POST", previewPath, Administrator, s.Policies.servePreview))
 	return s
 }
 
@@ -74,6 +74,7 @@ func (s *Server) apiRoutes(p Parts) []Route {
 		s.Streams.routes(), s.Policies.routes(), s.Clients.routes(), s.Health.routes(),
 		clusterAPI{p.Cluster, s.Health, s.Streams}.routes(),
 		replicasAPI{p.Cluster, s.Peers, s.Streams}.routes(),
+		recoveryAPI{p.Cluster, s.Peers}.routes(),
 		superStreamsAPI{p.Cluster, s.Peers, s.Streams}.routes(),
 		retentionAPI{p.Cluster, p.Replicas, s.Peers}.routes(),
 		segmentsAPI{p.Replicas, s.Peers}.routes(),

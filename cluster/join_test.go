@@ -98,15 +98,10 @@ func TestJoin_emptiedMember(t *testing.T) {
 		}
 		emptied.stop()
 		emptied.wipe()
-		// Its disk held the only replica of a stream: an empty one in its place would
-		// end the hope for the old one.
-		if err := emptied.refused(joins); !strings.Contains(err.Error(), "too few replicas that answer: lonely") {
-			t.Fatalf("an empty disk for a stream's only replica: %v", err)
-		}
-		if err := rest[0].DeleteStream(within(t), "/", "lonely", ForGood); err != nil {
-			t.Fatal(err)
-		}
 		emptied.start(joins)
+		if s, _ := emptied.View().Stream("/", "lonely"); s.Led() || !s.Stranded(emptied.Up) {
+			t.Errorf("the stream whose only replica was on the old disk must wait for an operator: %+v", s)
+		}
 		voting(t, sites, 3, 0)
 		after, _ := rest[0].View().Stream("/", "s")
 		was, _ := before.Replica(emptied.name)

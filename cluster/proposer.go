@@ -27,8 +27,9 @@ type proposer struct {
 	lookup    catalog.Lookup
 	wake      metaraft.Signal
 
-	mu    sync.Mutex // guards queue
+	mu    sync.Mutex // guards queue and later
 	queue *catalog.Proposals
+	later []catalog.Proposal // these wait for a retry
 }
 
 func (p *proposer) add(stream chunk.Incarnation, proposal protocol.Proposal) {
@@ -58,6 +59,7 @@ func (p *proposer) run(ctx context.Context) {
 		}
 		p.changeVoters(ctx, list)
 		p.removeDemoted(ctx, list)
+		p.pair(ctx, list)
 	}
 }
 
@@ -96,12 +98,37 @@ func (p *proposer) removeDemoted(ctx context.Context, list []catalog.Proposal) {
 	}
 }
 
+// pair records that the two voters of streams are settled (A8). It is refused, and retried, until all
+// nodes know the command.
+func (p *proposer) pair(ctx context.Context, list []catalog.Proposal) {
+	body, asked := catalog.Pairings(p.raft.View(), list)
+	if len(asked) == 0 {
+		return
+	}
+	if _, err := p.propose(ctx, body); err != nil {
+		p.retry(asked...)
+	}
+}
+
+// retry queues proposals again after a pause. They share one timer, so that a proposal that several
+// steps retry returns only once.
 func (p *proposer) retry(list ...catalog.Proposal) {
-	time.AfterFunc(retryPause, func() {
-		for _, x := range list {
-			p.add(x.Stream, x.Proposal)
-		}
-	})
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.later) == 0 {
+		time.AfterFunc(retryPause, p.requeue)
+	}
+	p.later = append(p.later, list...)
+}
+
+func (p *proposer) requeue() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, x := range p.later {
+		p.queue.Add(x.Stream, x.Proposal)
+	}
+	p.later = nil
+	p.wake.Notify()
 }
 
 func (p *proposer) propose(ctx context.Context, body catalog.Body) (catalog.Result, error) {

@@ -19,6 +19,8 @@ import (
 type FenceRequest struct {
 	Stream chunk.Incarnation
 	Epoch  chunk.Epoch
+	// Salvage lets a damaged replica cut off its damaged end and report the rest as whole (A9).
+	Salvage bool
 }
 
 // FenceResult is a replica's report or an error.
@@ -34,6 +36,10 @@ func (n *Node) BeginFence(q FenceRequest, answer func(FenceResult)) {
 	r, ok := n.Replica(q.Stream)
 	if !ok {
 		answer(FenceResult{Err: fmt.Errorf("fence %s: %w", q.Stream, ErrMissing)})
+		return
+	}
+	if q.Salvage {
+		n.salvageAndFence(r, q, answer)
 		return
 	}
 	r.inbox.ask(event{

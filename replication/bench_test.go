@@ -293,7 +293,7 @@ func BenchmarkManyStreams(b *testing.B) {
 	for i := range chunk.Incarnation(streams) {
 		r, err := f.node.Open(Stream{Incarnation: 1000 + i, Name: fmt.Sprint("stream ", i)}, true)
 		f.must(err)
-		result := f.node.Fence(f.context(), []FenceRequest{{1000 + i, 1}})[0]
+		result := f.node.Fence(f.context(), []FenceRequest{{Stream: 1000 + i, Epoch: 1}})[0]
 		f.must(result.Err)
 		f.must(f.node.Assign(f.context(), protocol.Assignment{
 			Stream: 1000 + i, Epoch: 1, Node: "n1", Run: result.Report.Run, Replicas: alone,

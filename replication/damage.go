@@ -67,7 +67,7 @@ func (d *damage) setAside(durable chunk.Tail) {
 // dropIfLed cuts the damage from the log once a leader has opened a session. A damaged
 // replica accepts a session only after it has registered again. A majority elected that
 // leader without this replica, so the leader has every committed chunk. Until then
-// nothing is cut: a stream's only replica keeps its damage and reports it at every start.
+// nothing is cut: a stream's only replica keeps its damage until an operator accepts the loss.
 func (d *damage) dropIfLed() {
 	if !d.core.healthy() {
 		return

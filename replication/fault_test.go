@@ -55,7 +55,7 @@ func TestDisk_failingForLong(t *testing.T) {
 					if f.replica.Stats().Role == RoleLeading {
 						continue
 					}
-					result := f.node.Fence(f.context(), []FenceRequest{{streamUnderTest, epoch}})[0]
+					result := f.node.Fence(f.context(), []FenceRequest{{Stream: streamUnderTest, Epoch: epoch}})[0]
 					if result.Err == nil {
 						_ = f.node.Assign(f.context(), protocol.Assignment{
 							Stream: streamUnderTest, Epoch: epoch, Node: "n1", Run: result.Report.Run, Replicas: alone,
@@ -359,7 +359,7 @@ func TestDamage(t *testing.T) {
 	segment := path.Join("/data/streams", dir[0].Name, "00000000000000000001.0.seg")
 	f.must(m.Edit(segment, func(b []byte) []byte { b[len(b)-3] ^= 1; return b }))
 	f.start(false)
-	result := f.node.Fence(f.context(), []FenceRequest{{streamUnderTest, 2}})[0]
+	result := f.node.Fence(f.context(), []FenceRequest{{Stream: streamUnderTest, Epoch: 2}})[0]
 	f.must(result.Err)
 	report := result.Report
 	if !report.Damaged || !report.Aside || report.Mark.LSN <= report.Tail.LSN {

@@ -98,7 +98,7 @@ func (f *fixture) must(err error) {
 // fence has the replica promise an epoch.
 func (f *fixture) fence(epoch chunk.Epoch) protocol.Report {
 	f.t.Helper()
-	result := f.node.Fence(f.context(), []FenceRequest{{streamUnderTest, epoch}})[0]
+	result := f.node.Fence(f.context(), []FenceRequest{{Stream: streamUnderTest, Epoch: epoch}})[0]
 	f.must(result.Err)
 	return result.Report
 }

@@ -137,7 +137,7 @@ func TestShort_oneGoneOneFull(t *testing.T) {
 			n2 := s.nodes["n2"]
 			elect := func(epoch chunk.Epoch) bool {
 				reports := []protocol.Report{n2.fence(epoch)}
-				full := s.nodes["n3"].node.Fence(n2.context(), []FenceRequest{{streamUnderTest, epoch}})[0]
+				full := s.nodes["n3"].node.Fence(n2.context(), []FenceRequest{{Stream: streamUnderTest, Epoch: epoch}})[0]
 				if full.Err != nil {
 					return false
 				}

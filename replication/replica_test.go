@@ -344,7 +344,7 @@ func TestFence_rules(t *testing.T) {
 	if state, _ := f.store.Journal().State(streamUnderTest); state.Promise != 3 {
 		t.Fatalf("the journal has promise %d", state.Promise)
 	}
-	if got := f.node.Fence(f.context(), []FenceRequest{{streamUnderTest, 2}})[0]; refusal(got.Err) != protocol.ReasonPromised {
+	if got := f.node.Fence(f.context(), []FenceRequest{{Stream: streamUnderTest, Epoch: 2}})[0]; refusal(got.Err) != protocol.ReasonPromised {
 		t.Fatalf("fence below the promise: %v", got.Err)
 	}
 	if got := refusal(assign(2, first.Run)); got != protocol.ReasonPromised {
@@ -367,7 +367,7 @@ func TestFence_rules(t *testing.T) {
 	if second.Run == first.Run || second.Tail.LSN < 2 || second.Commit != second.Tail.LSN {
 		t.Fatalf("report after a restart: %+v", second)
 	}
-	missing := f.node.Fence(f.context(), []FenceRequest{{streamUnderTest + 1, 1}, {streamUnderTest, 5}})
+	missing := f.node.Fence(f.context(), []FenceRequest{{Stream: streamUnderTest + 1, Epoch: 1}, {Stream: streamUnderTest, Epoch: 5}})
 	if !errors.Is(missing[0].Err, ErrMissing) || missing[1].Err != nil {
 		t.Fatalf("fence of two streams, one of them missing: %v", missing)
 	}
@@ -380,7 +380,7 @@ func TestFence_manyStreamsShareOneSync(t *testing.T) {
 	for i := range chunk.Incarnation(streams) {
 		_, err := f.node.Open(Stream{Incarnation: 100 + i, Name: fmt.Sprint("s", i)}, true)
 		f.must(err)
-		requests = append(requests, FenceRequest{100 + i, 1})
+		requests = append(requests, FenceRequest{Stream: 100 + i, Epoch: 1})
 	}
 	before := f.store.Stats().Syncs.Syncs
 	for _, result := range f.node.Fence(f.context(), requests) {

@@ -81,11 +81,16 @@ type ElectionState struct {
 	Leads chunk.Epoch
 	// Run is the id of the present run.
 	Run protocol.RunID
+	// Diverged means that the run has stopped, because its leader lacks committed chunks (B6).
+	Diverged bool
 }
 
 // epochs publishes ElectionState after each step of the protocol. The fields are read one by
 // one, so a reader may mix two steps and misjudge one frame.
-type epochs struct{ promise, leads, run atomic.Uint64 }
+type epochs struct {
+	promise, leads, run atomic.Uint64
+	diverged            atomic.Bool
+}
 
 // update must run before a step's outputs are performed, because a peer may answer a sent
 // message at once.
@@ -96,6 +101,9 @@ func (s *epochs) update(p *protocol.Replica) {
 		leads = uint64(leader.Epoch())
 	}
 	storeIfChanged(&s.leads, leads)
+	if p.Diverged() { // no other run follows
+		s.diverged.Store(true)
+	}
 }
 
 // storeIfChanged avoids dirtying a cache line that other cores read. Most steps change
@@ -116,6 +124,6 @@ func (n *Node) Leads(stream chunk.Incarnation) bool {
 func (r *Replica) ElectionState() ElectionState {
 	return ElectionState{
 		Promise: chunk.Epoch(r.epochs.promise.Load()), Leads: chunk.Epoch(r.epochs.leads.Load()),
-		Run: protocol.RunID(r.epochs.run.Load()),
+		Run: protocol.RunID(r.epochs.run.Load()), Diverged: r.epochs.diverged.Load(),
 	}
 }

@@ -161,6 +161,8 @@ func init() { // the registration table
 	enterSince[Bind](Release03)
 	enterSince[Unbind](Release03)
 	enterSince[MarkOutdated](Release04)
+	enterSince[PairVoters](Release04)
+	enterSince[RecoverStreams](Release04)
 }
 
 // Encode writes the command as JSON.

@@ -124,6 +124,10 @@ func story() []Body {
 		&Unbind{"/", "spare", Binding{"", "restored", false}},
 		&DeleteExchange{"/", "spare", true},
 		&MarkOutdated{"n2"},
+		&CreateStreams{[]NewStream{{VHost: "/", Name: "pair", Incarnation: 0x2, Replicas: full.Replicas}}},
+		&AssignLeaders{Leaders: []Assign{{0x2, 1, "n2", 1, 1}}},
+		&PairVoters{[]Pair{{0x2, 1, 1}}},
+		&RecoverStreams{[]Recovery{{0xc09, 1, 1, "n2", full.Replicas[1:]}}},
 	}
 }
 

@@ -55,6 +55,10 @@ func (e *edit) emptied(id protocol.NodeID) {
 		if at := old.replica(id); at >= 0 {
 			s, _ := e.modify(old.Incarnation)
 			s.setAside(at)
+			if r := &s.Replicas[at]; r.Voter && len(s.Voters()) == 1 && e.Agreed() >= Release04 {
+				r.Chosen = false
+				r.Replaced = true
+			}
 			e.putStream(s)
 		}
 	}
@@ -169,15 +173,12 @@ func (c *GiveUpNodes) apply(e *edit) []Outcome {
 			e.dropStream(old)
 			continue
 		}
-		if len(old.Replicas) == 1 && kept.Voter && !kept.Aside {
+		chosen := e.Agreed() >= Release04 // even a sole voter may have damage that the catalog does not know
+		if len(old.Replicas) == 1 && kept.Voter && !kept.Aside && !chosen {
 			continue
 		}
 		s, _ := e.modify(old.Incarnation)
-		kept.Voter, kept.Leaving, kept.Aside = true, false, false
-		s.Replicas = []Replica{kept}
-		s.ConfigVersion++
-		s.Epoch++
-		s.Leader, s.Preferred, s.Target, s.Pinned = Leader{}, c.Keep, "", ""
+		s.continueWith([]Replica{{Node: c.Keep, Voter: true, Registration: kept.Registration, Chosen: chosen}}, c.Keep)
 		e.putStream(s)
 	}
 	for n := range before.Nodes() {

@@ -24,11 +24,17 @@ func (c *MarkOutdated) apply(e *edit) []Outcome {
 		}
 	}
 	for old := range before.Streams() {
-		if at := old.replica(c.ID); at >= 0 && !old.needsVote(at) {
-			s, _ := e.modify(old.Incarnation)
-			s.setAside(at)
-			e.putStream(s)
+		at := old.replica(c.ID)
+		if at < 0 || old.needsVote(at) && !old.Paired {
+			continue
 		}
+		s, _ := e.modify(old.Incarnation)
+		if old.needsVote(at) {
+			s.Paired = false // this voter must not lead without the other (A8)
+		} else {
+			s.setAside(at)
+		}
+		e.putStream(s)
 	}
 	return one(nil)
 }

@@ -66,7 +66,7 @@ type Cleared struct {
 }
 
 // ClearReplicas lets set-aside replicas count again (D2). Only the leader of a stream's
-// newest epoch proposes it, once its barrier has committed and the replica holds
+// newest epoch proposes it, once the replica holds its barrier and
 // everything committed. The coordinator proposes it for a sole voter that leads.
 type ClearReplicas struct {
 	Replicas []Cleared `json:"replicas"`
@@ -90,8 +90,9 @@ func (c *ClearReplicas) apply(e *edit) []Outcome {
 			out[i].Refusal = r
 			continue
 		}
-		if s.Replicas[at].Aside {
+		if s.Replicas[at].Aside || s.Replicas[at].Chosen {
 			s.Replicas[at].Aside = false
+			s.Replicas[at].Chosen = false
 			s.ConfigVersion++
 			e.putStream(s)
 		}
@@ -242,6 +243,7 @@ func (e *edit) changeVoter(c *VoterChange) *Refusal {
 		return r
 	}
 	s.Replicas[at].Voter = c.Voter
+	s.Paired = false
 	if c.Voter {
 		s.Replicas[at].Aside = false
 	}

@@ -170,6 +170,10 @@ type Stream struct {
 	Copies Copies `json:"copies,omitzero" since:"4"`
 	// ConfigVersion counts the changes of Replicas; the first is 1.
 	ConfigVersion protocol.ConfigVersion `json:"config-version"`
+	// Paired means that there are two voters, and that a leader has called them settled (A8).
+	Paired bool `json:"paired,omitempty" since:"5"`
+	// Recovered is the first epoch after the last recovery. Chunks of earlier epochs may be lost (A9).
+	Recovered chunk.Epoch `json:"recovered,omitempty" since:"5"`
 	// Preferred breaks ties in elections: the place that was chosen for the
 	// leader, or the target of the last transfer.
 	Preferred protocol.NodeID `json:"preferred,omitempty"`
@@ -203,6 +207,12 @@ type Replica struct {
 	// Registration is the configuration version at which the replica was last registered
 	// (D1). It is 0 for an original replica.
 	Registration protocol.Registration `json:"registration,omitempty"`
+	// Chosen means that an operator continues the stream from this replica, whatever it has
+	// lost (A9). That ends when the replica leads.
+	Chosen bool `json:"chosen,omitempty" since:"5"`
+	// Replaced marks a sole voter whose node has come with another data directory. Its log may be
+	// an old one, so it leads only if it is chosen.
+	Replaced bool `json:"replaced,omitempty" since:"5"`
 }
 
 // Led says whether the newest epoch has a leader.
@@ -224,7 +234,7 @@ func (s *Stream) Replica(node protocol.NodeID) (Replica, bool) {
 
 // Configuration returns the replicas as the protocol sees them.
 func (s *Stream) Configuration() protocol.Configuration {
-	c := protocol.Configuration{Version: s.ConfigVersion, Members: make([]protocol.Member, len(s.Replicas))}
+	c := protocol.Configuration{Version: s.ConfigVersion, Members: make([]protocol.Member, len(s.Replicas)), Paired: s.Paired}
 	for i, r := range s.Replicas {
 		c.Members[i] = protocol.Member{Node: r.Node, Learner: !r.Voter, Aside: r.Aside, Registration: r.Registration}
 	}

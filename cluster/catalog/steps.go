@@ -143,6 +143,7 @@ func (d *decider) led(s *Stream) {
 	case d.elections.Present(s.Leader.Node) == Gone:
 		// No majority is up here, so no successor could be elected. A new epoch would only
 		// stop a leader that may still reach a majority. Wait until a node returns.
+		d.steps.Stuck = append(d.steps.Stuck, Stuck{s, fmt.Sprintf("its leader on %s is gone, and too few voters are up to elect another", s.Leader.Node)})
 	case p.retry > d.now:
 		d.wake(s, p.retry)
 	default:
@@ -154,7 +155,7 @@ func (d *decider) led(s *Stream) {
 
 // clearLeader lets a sole voter count again once it leads. No other replica can vouch for it (D2).
 func (d *decider) clearLeader(s *Stream) {
-	if r, _ := s.Replica(s.Leader.Node); r.Aside {
+	if r, _ := s.Replica(s.Leader.Node); r.Aside || r.Chosen {
 		d.steps.Cleared = append(d.steps.Cleared, Cleared{s.Incarnation, r.Node, r.Registration, s.Epoch})
 	}
 }
@@ -174,7 +175,7 @@ func (d *decider) elect(s *Stream) {
 	if p.retry <= d.now {
 		d.fence(s, p)
 	}
-	decision := protocol.SelectLeader(s.Epoch, p.reports, s.Configuration(), d.preference(s)...)
+	decision := s.selectLeader(p.reports, d.preference(s)...)
 	enough := decision.Kind == protocol.Elected
 	switch {
 	case enough && (p.decided(decision.Node) || d.now >= p.deadline(s)):
@@ -270,7 +271,7 @@ func (p *election) why(d protocol.Decision) string {
 		fmt.Fprintf(&b, "a damaged replica held chunks up to %s, the best undamaged one has %s; ", d.Mark, d.Tail)
 	}
 	if d.Kind == protocol.Lost {
-		b.WriteString("all voters have reported and too few of them count")
+		b.WriteString("all voters have reported and too few of them count (see millrace stream recover)")
 	} else {
 		fmt.Fprintf(&b, "no report from %v", d.Missing)
 	}

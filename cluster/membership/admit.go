@@ -82,9 +82,8 @@ func (m *Members) dropOldDisk(ctx context.Context, node protocol.NodeID, boot st
 	if err := catalog.MajorityWithout(votersOf(m.servers()), node, up); err != nil {
 		return fmt.Errorf("%w: %q comes with an empty disk: %w", catalog.ErrUnsafe, node, err)
 	}
-	if streams := m.c.Raft.View().LostWithout(node, up); len(streams) > 0 {
-		return fmt.Errorf("%w: %q comes with an empty disk, and without what it had these streams have too few replicas that answer: %s; "+
-			"bring its old data directory back, or delete them", catalog.ErrUnsafe, node, some(streams))
+	if err := m.c.Raft.View().CanReplaceDisk(node); err != nil {
+		return err
 	}
 	m.c.Log.Warn("a member comes back with another data directory: its replicas count again once they have caught up", "node", node)
 	return m.c.Raft.With(ctx, voterChange{dismiss, node}.apply)

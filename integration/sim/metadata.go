@@ -141,7 +141,7 @@ func (m *metadata) enterHere(leader, n *node, life int, again func()) {
 	}
 	if member && old.Disk != put.Disk {
 		up := func(id protocol.NodeID) bool { return id != n.id && (id == leader.id || leader.seesUp(id)) }
-		if n == leader || catalog.MajorityWithout(voters(leader.view), n.id, up) != nil || len(leader.view.LostWithout(n.id, up)) > 0 {
+		if n == leader || catalog.MajorityWithout(voters(leader.view), n.id, up) != nil || leader.view.CanReplaceDisk(n.id) != nil {
 			w.after(20*retryPause, retry)
 			return
 		}
@@ -227,14 +227,20 @@ func (n *node) carryWishes(life int) {
 					for _, x := range append(later, pending...) {
 						again(x)
 					}
-					n.carrying = false
-					if !n.wishes.Empty() {
-						n.carrySoon()
-					}
+					pairs, _ := catalog.Pairings(n.view, list)
+					n.wish(pairs, len(pairs.Streams), nil, n.carried)
 				})
 			})
 		})
 	})
+}
+
+// carried ends a round of wishes.
+func (n *node) carried() {
+	n.carrying = false
+	if !n.wishes.Empty() {
+		n.carrySoon()
+	}
 }
 
 // wish carries one command out, if there is anything in it, and then goes on.

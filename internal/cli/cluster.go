@@ -304,9 +304,10 @@ so many of the nodes that vote on metadata are lost for ever that no majority ca
 back.
 
 You lose the messages, stored offsets and changes that the lost nodes have confirmed and
-this one has not got. You also lose every stream without a replica on this node. The other
-nodes are no longer members. They must never come back with their old data, but they can
-join again with an empty directory.
+this one has not got. You also lose every stream without a replica on this node. A damaged
+replica goes on with the messages before its damaged end. The other nodes are no longer
+members. They must never come back with their old data, but they can join again with an
+empty directory. If only some streams have lost their majority, use millrace stream recover.
 
 Choose the node with the newest data, and start it afterwards as usual. Run the command as
 root or as the node's user; the files keep their owner.`,

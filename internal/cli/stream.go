@@ -30,7 +30,7 @@ func streamCommand(t *terminal.Terminal) *cobra.Command {
 			"millrace stream delete orders", "asks for the name first",
 			"millrace stream undelete orders", "bring it back within a day"),
 		backups.ExportCommand(t), backups.ImportCommand(t),
-		streamCreate(t), streamList(t), streamDescribe(t), streamRetention(t), streamTrim(t), streamDemote(t), streamDelete(t),
+		streamCreate(t), streamList(t), streamDescribe(t), streamRetention(t), streamTrim(t), streamDemote(t), streamRecover(t), streamDelete(t),
 		deletedList(t), deletedStreams.UndeleteCommand(t), deletedStreams.PurgeCommand(t))
 }
 

@@ -6,6 +6,7 @@
 //	placed here, never was       → create the replica, or join under the catalog's registration
 //	placed here, files are lost  → ask the metadata for a new registration (rule D1)
 //	placed here, runs            → pass on the newest configuration
+//	left behind by a recovery    → move the files to quarantine
 //	deleted, but still kept      → close the replica and leave the files
 //	placed elsewhere, or purged  → remove the files
 //

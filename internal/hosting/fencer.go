@@ -73,7 +73,7 @@ func (f Fencer) fence(ctx context.Context, requests []catalog.FenceRequest) []pl
 	var of []int // each fence's index in answers
 	for i, q := range requests {
 		if answers[i].Err == nil {
-			fences = append(fences, replication.FenceRequest{Stream: q.Stream.Incarnation, Epoch: q.Stream.Epoch})
+			fences = append(fences, f.Host.local.Fence(q))
 			of = append(of, i)
 		}
 	}

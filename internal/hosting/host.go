@@ -205,6 +205,9 @@ func (h *Host) RunEnded(i chunk.Incarnation, why error) {
 	if h.stopped.record(i, name, why) {
 		h.log.Warn("a replica has stopped; it is started again if that can help", "stream", name, "error", why)
 	}
+	if s := h.stream(i); s != nil && h.diverged(s) {
+		h.queue.add(i)
+	}
 }
 
 // RunBegan reconciles a replica that has restarted. The view may have named its previous

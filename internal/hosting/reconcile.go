@@ -29,7 +29,7 @@ func (h *Host) run() {
 			if !h.queue.tryClaim(i) {
 				continue
 			}
-			if s := h.stream(i); h.roster.Placed(s) && h.local.Runs(i) && !h.misnamed(s) {
+			if s := h.stream(i); h.roster.Placed(s) && h.local.Runs(i) && !h.misnamed(s) && !h.diverged(s) {
 				h.local.Configure(s) // does not wait for the disk, so it needs no slot
 				h.queue.release(i)
 				continue
@@ -107,6 +107,11 @@ func (h *Host) startFenced(carried *catalog.Stream) error {
 
 // start opens the replica of a claimed stream, if necessary, and configures it.
 func (h *Host) start(s *catalog.Stream) error {
+	if h.diverged(s) {
+		if err := h.keepApart(s); err != nil {
+			return err
+		}
+	}
 	if h.misnamed(s) {
 		h.close(s.Incarnation)
 		if err := h.local.Store.Rename(LogName(s.VHost, s.Name), s.Incarnation); err != nil {
@@ -128,7 +133,7 @@ func (h *Host) start(s *catalog.Stream) error {
 
 // remove deletes a replica with its files.
 func (h *Host) remove(i chunk.Incarnation) {
-	err := h.removeFiles(h.ctx, i)
+	err := h.dispose(i)
 	if _, s := h.fate(i); err == nil && s == nil { // the stream is gone for good, and has not just moved
 		err = h.local.Store.PurgeQuarantine(i)
 	}

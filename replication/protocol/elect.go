@@ -14,7 +14,7 @@ const (
 	Wait DecisionKind = iota
 	// Elected: Node becomes the leader, provided that its report is still true.
 	Elected
-	// Lost: every voter has reported, but too few of them count. An operator must decide.
+	// Lost: every voter has reported, but too few of them count. An operator must decide (A9).
 	Lost
 )
 
@@ -46,6 +46,8 @@ type Decision struct {
 // voters. Every majority that committed a chunk therefore shares a voter with the electing
 // majority, and that voter still has the chunk. A chunk that only damaged replicas held was
 // never committed.
+//
+// Of paired voters one is enough, once the other has reported that it does not count (A8).
 func SelectLeader(epoch chunk.Epoch, reports []Report, c Configuration, prefer ...NodeID) Decision {
 	var d Decision
 	var best *Report
@@ -78,7 +80,7 @@ func SelectLeader(epoch chunk.Epoch, reports []Report, c Configuration, prefer .
 		d.Tail = best.Tail
 	}
 	switch {
-	case clean >= c.Quorum():
+	case clean >= c.Quorum(), c.Paired && clean == 1 && len(d.Missing) == 0:
 		d.Kind, d.Node, d.Run = Elected, best.Node, best.Run
 		d.Mark = chunk.Tail{}
 	case len(d.Missing) > 0:

@@ -28,13 +28,19 @@ func (r *Replica) report(out []Output) []Output {
 		return out
 	}
 	r.fence.open = false
-	r.reported = Report{
-		Stream: r.stream, Epoch: r.fence.epoch, Node: r.self, Run: r.run, Registration: r.journal.Registration,
+	r.reported = r.Describe()
+	r.reported.Epoch = r.fence.epoch
+	rep := r.reported
+	return append(out, Output{Kind: OutReport, ID: r.fence.id, Epoch: rep.Epoch, Report: &rep})
+}
+
+// Describe returns what the replica would report now. It promises nothing, so it has no epoch.
+func (r *Replica) Describe() Report {
+	return Report{
+		Stream: r.stream, Node: r.self, Run: r.run, Registration: r.journal.Registration,
 		Tail: r.tailOf(r.reach()), Commit: r.commit, LogStart: r.start.LSN,
 		Aside: r.journal.Aside, Damaged: r.journal.Mark != chunk.Tail{}, Mark: r.journal.Mark,
 	}
-	rep := r.reported
-	return append(out, Output{Kind: OutReport, ID: r.fence.id, Epoch: rep.Epoch, Report: &rep})
 }
 
 // assigned makes this replica the leader if its report is still true (A5).

@@ -39,6 +39,8 @@ const (
 	InLogStart
 	// InDamaged: the log was durable up to Tail, but is damaged below it (A7).
 	InDamaged
+	// InSalvaged: an operator has accepted the loss, and the log ends before the damage (A9).
+	InSalvaged
 	// InFailed: a write or sync failed; this run of the replica is over.
 	InFailed
 	// InClosed: the replica was closed or removed; no input follows.
@@ -73,7 +75,7 @@ const (
 )
 
 var inputNames = [...]string{"none", "fence", "assign", "config", "registered", "transfer",
-	"persisted", "durable", "truncated", "reset", "log-start", "damaged", "failed", "closed", "append", "flushed",
+	"persisted", "durable", "truncated", "reset", "log-start", "damaged", "salvaged", "failed", "closed", "append", "flushed",
 	"stored", "query", "connected", "disconnected", "message", "read", "read-end", "tick"}
 
 func (k InputKind) String() string { return inputNames[k] }

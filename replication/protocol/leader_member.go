@@ -65,10 +65,11 @@ func (l *Leader) proposal(k ProposalKind, m Member) Output {
 		Kind: k, Node: m.Node, Epoch: l.epoch, Config: l.adopted.Version, Registration: m.Registration}}
 }
 
-// caughtUp reports whether the barrier is committed and the replica has acknowledged the
-// commit in this session (D2).
+// caughtUp reports whether the replica has acknowledged the barrier and the commit in this
+// session (D2). A voter need not wait until the barrier is committed, which may take its own ack.
 func (l *Leader) caughtUp(p *Progress) bool {
-	return p.phase == phaseStreaming && l.ready && p.acked >= l.commit
+	barrier := l.ready || !p.Member.Learner && l.count.First > 0 && p.acked >= l.count.First
+	return p.phase == phaseStreaming && barrier && p.acked >= l.commit
 }
 
 // transfer is a handover in progress (D4). Publishers are held only after the target has

@@ -57,6 +57,7 @@ func (w *world) propose(x Proposal) {
 	case ProposeSettled:
 		if current {
 			w.settled = true
+			w.config.Paired = w.config.Voters() == 2
 			w.say("meta: version %d settled in epoch %d", x.Config, x.Epoch)
 			return
 		}
@@ -69,6 +70,7 @@ func (w *world) propose(x Proposal) {
 	case ProposePromote:
 		if current && ok && m.Learner && m.Registration == x.Registration && w.settled {
 			w.settled = false
+			w.config.Paired = false
 			w.member(x.Node, func(m *Member) { m.Learner, m.Aside = false, false })
 			w.say("meta: %s is a voter, version %d", x.Node, w.config.Version)
 			return
@@ -93,6 +95,7 @@ func (w *world) change(a args) {
 		return
 	}
 	w.settled = false
+	w.config.Paired = false
 	w.config.Version++
 	w.config.Members = slices.DeleteFunc(slices.Clone(w.config.Members), func(m Member) bool { return m.Node == id })
 	w.say("meta: removes %s, version %d", id, w.config.Version)

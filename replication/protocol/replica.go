@@ -106,6 +106,9 @@ func (r *Replica) Step(now Tick, in Input, out []Output) []Output {
 		out = r.moved(*in.Start, out)
 	case InDamaged:
 		return r.damaged(in.Tail, out)
+	case InSalvaged:
+		r.journal.Mark = chunk.Tail{}
+		return r.persist(out)
 	case InFailed:
 		return r.stop(ReasonStorage, out)
 	case InClosed:
@@ -208,6 +211,12 @@ func (r *Replica) Promise() chunk.Epoch { return r.journal.Promise }
 
 // Aside reports whether the replica's own journal has it set aside.
 func (r *Replica) Aside() bool { return r.journal.Aside }
+
+// Diverged reports whether the run has stopped because its leader lacks chunks that it knows to be
+// committed (B6, C4).
+func (r *Replica) Diverged() bool {
+	return r.follower.stopReason == ReasonCutCommitted || r.follower.stopReason == ReasonResetCommitted
+}
 
 // Epochs are the log's epoch lines; the caller must not change them.
 func (r *Replica) Epochs() []EpochLine { return r.table.Lines() }

@@ -51,6 +51,9 @@ func (m Member) Counts() bool { return !m.Learner && !m.Aside }
 type Configuration struct {
 	Version ConfigVersion
 	Members []Member
+	// Paired means that there are two voters, and that each one holds every committed chunk
+	// unless it is set aside (A8). Only elections use it.
+	Paired bool
 }
 
 // Find returns the member of a node.
@@ -115,6 +118,15 @@ type Report struct {
 	// Pending holds up to 1 MiB of encoded stored offsets that are only in memory. The
 	// driver adds them, and the protocol does not read them.
 	Pending []byte
+}
+
+// Remains is what a recovery could keep of a replica (A9).
+type Remains struct {
+	Report              // without an epoch; Tail ends before any damage that must be cut
+	Next   chunk.Offset // the offset after Tail
+	Leads  chunk.Epoch  // the epoch that the replica leads, or 0
+	// DamagedSegments counts the unreadable segments that would stay in the log.
+	DamagedSegments int
 }
 
 // LogStart is the position where a log begins, with everything that another replica needs

@@ -1,0 +1,162 @@
+package catalog
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// A stream without a majority waits, because the missing replicas may hold confirmed messages.
+// An operator can give these up, and continue the stream from its best copy (A9).
+
+// selectLeader is protocol.SelectLeader with what the catalog knows about a sole voter.
+func (s *Stream) selectLeader(reports []protocol.Report, prefer ...protocol.NodeID) protocol.Decision {
+	reports = slices.Clone(reports)
+	for i := range reports {
+		r, _ := s.Replica(reports[i].Node)
+		reports[i].Aside = reports[i].Aside && !r.Chosen
+		reports[i].Damaged = reports[i].Damaged || r.Replaced
+	}
+	return protocol.SelectLeader(s.Epoch, reports, s.Configuration(), prefer...)
+}
+
+// NeedsRecovery tells whether the replicas that have answered can't confirm messages by themselves.
+func (s *Stream) NeedsRecovery(answers []protocol.Remains) bool {
+	var reports []protocol.Report
+	voters, leads := 0, false
+	for _, a := range answers {
+		a.Epoch = s.Epoch
+		reports = append(reports, a.Report)
+		if r, _ := s.Replica(a.Node); r.Voter {
+			voters++
+		}
+		leads = leads || a.Leads == s.Epoch
+	}
+	if leads && voters >= s.Configuration().Quorum() {
+		return false // the leader fills those that are set aside (D2)
+	}
+	return s.selectLeader(reports).Kind != protocol.Elected
+}
+
+// Stranded is NeedsRecovery as far as the catalog shows it. up tells which nodes answer.
+func (s *Stream) Stranded(up func(protocol.NodeID) bool) bool {
+	if !slices.ContainsFunc(s.Replicas, func(r Replica) bool { return r.Aside || !up(r.Node) }) {
+		return false
+	}
+	var answers []protocol.Remains
+	for _, r := range s.Replicas {
+		a := protocol.Remains{Report: protocol.Report{Node: r.Node, Registration: r.Registration, Aside: r.Aside}}
+		if r.Node == s.Leader.Node {
+			a.Leads = s.Epoch
+		}
+		if up(r.Node) {
+			answers = append(answers, a)
+		}
+	}
+	return s.NeedsRecovery(answers)
+}
+
+// RecoveryPlan says how a stream would continue.
+type RecoveryPlan struct {
+	Recovery
+	Best protocol.Remains
+	// Complete means that Best has every confirmed message.
+	Complete bool
+}
+
+// PlanRecovery chooses the best of the replicas that have answered. There must be one. The highest
+// tail wins, even if its replica is a learner or set aside.
+func (s *Stream) PlanRecovery(answers []protocol.Remains) RecoveryPlan {
+	best := slices.MaxFunc(answers, func(a, b protocol.Remains) int {
+		return cmp.Or(a.Tail.Compare(b.Tail), cmp.Compare(b.DamagedSegments, a.DamagedSegments), cmp.Compare(b.Node, a.Node))
+	})
+	plan := RecoveryPlan{Recovery: Recovery{Stream: s.Incarnation, Epoch: s.Epoch, Version: s.ConfigVersion, From: best.Node}, Best: best}
+	for _, r := range s.Replicas {
+		at := slices.IndexFunc(answers, func(a protocol.Remains) bool { return a.Node == r.Node })
+		if at < 0 {
+			plan.GivenUp = append(plan.GivenUp, r.Node)
+			continue
+		}
+		a := &answers[at]
+		whole := r.Voter && !r.Aside && !a.Aside && a.Registration == r.Registration
+		plan.Complete = plan.Complete || s.Paired && whole && best.DamagedSegments == 0
+	}
+	return plan
+}
+
+// Recovery continues one stream from one replica.
+type Recovery struct {
+	Stream chunk.Incarnation `json:"stream"`
+	// Epoch and Version are those that the plan has seen.
+	Epoch   chunk.Epoch            `json:"epoch"`
+	Version protocol.ConfigVersion `json:"version"`
+	From    protocol.NodeID        `json:"from"`
+	GivenUp []protocol.NodeID      `json:"given-up,omitempty"`
+}
+
+// RecoverStreams continues many streams independently. The chosen replica becomes the only voter
+// of a new epoch. The replicas in GivenUp are dropped, and the others become learners. All get a
+// new registration, so nothing that an earlier leader has said about them counts.
+type RecoverStreams struct {
+	Streams []Recovery `json:"streams"`
+}
+
+func (*RecoverStreams) kind() string { return "streams.recover" }
+
+func (c *RecoverStreams) apply(e *edit) []Outcome {
+	out := make([]Outcome, len(c.Streams))
+	for i, x := range c.Streams {
+		s, _, r := e.modifyReplica(x.Stream, x.From)
+		switch {
+		case r != nil:
+		case x.Epoch != s.Epoch || x.Version != s.ConfigVersion:
+			r = refuse(ErrStaleVersion, "stream %q has changed since the recovery was planned", s.Name)
+		case slices.Contains(x.GivenUp, x.From):
+			r = refuse(ErrBadArgument, "stream %q can't continue from a replica that is given up", s.Name)
+		}
+		if r != nil {
+			out[i].Refusal = r
+			continue
+		}
+		var kept []Replica
+		for _, old := range s.Replicas {
+			if chosen := old.Node == x.From; !slices.Contains(x.GivenUp, old.Node) {
+				kept = append(kept, Replica{Node: old.Node, Voter: chosen, Chosen: chosen, Aside: true, Registration: protocol.Registration(x.Version + 1)})
+			}
+		}
+		s.continueWith(kept, x.From)
+		s.Recovered = s.Epoch
+		e.putStream(s)
+		out[i].Epoch = s.Epoch
+	}
+	return out
+}
+
+// continueWith starts an epoch with replicas whose only voter is on a node.
+func (s *Stream) continueWith(replicas []Replica, voter protocol.NodeID) {
+	s.Replicas = replicas
+	s.ConfigVersion++
+	s.Paired = false
+	s.Epoch++
+	s.Leader = Leader{}
+	s.Preferred = voter
+	s.Target = ""
+	s.Pinned = ""
+}
+
+// CanReplaceDisk says why a member can't come back with another data directory, or returns nil.
+// Before Release04 the catalog can't mark a sole voter as replaced, and an old log might lead.
+func (s *State) CanReplaceDisk(node protocol.NodeID) error {
+	if s.Agreed() >= Release04 {
+		return nil
+	}
+	for stream := range s.Streams() {
+		if slices.Equal(stream.Voters(), []protocol.NodeID{node}) {
+			return refuse(ErrUnsafe, "%q comes with another data directory, and had the only replica of %q; "+
+				"bring its old data directory back, or delete the streams that were only there", node, stream.Name)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,135 @@
+package catalog
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// newStage04 is a stage on which all nodes know Release04.
+func newStage04(t *testing.T, nodes ...protocol.NodeID) *stage {
+	g := newStage(t)
+	for _, id := range nodes {
+		g.ok(&PutNode{ID: id, Disk: "disk-" + string(id), Version: "0.4.0"})
+	}
+	g.ok(g.state.Raise())
+	return g
+}
+
+func (g *stage) replaceDisk(node protocol.NodeID) {
+	g.t.Helper()
+	g.ok(&PutNode{ID: node, Disk: "another", Version: "0.4.0", Replace: true})
+}
+
+// remainsOf is the answer of a replica that agrees with the catalog.
+func remainsOf(s *Stream, node protocol.NodeID, tail chunk.Tail) protocol.Remains {
+	r, _ := s.Replica(node)
+	return protocol.Remains{Report: protocol.Report{Node: node, Tail: tail, Registration: r.Registration, Aside: r.Aside}}
+}
+
+func TestRecover_whichStreamsAreStranded(t *testing.T) {
+	type nodes = []protocol.NodeID
+	for _, row := range []struct {
+		name            string
+		voters          nodes // the first one leads
+		paired          bool
+		emptied, down   nodes
+		needsAnOperator bool
+	}{
+		{"one of three is down", nodes{"n1", "n2", "n3"}, false, nil, nodes{"n1"}, false},
+		{"two of three are down", nodes{"n1", "n2", "n3"}, false, nil, nodes{"n2", "n3"}, true},
+		{"the leader fills two", nodes{"n1", "n2", "n3"}, false, nodes{"n2", "n3"}, nil, false},
+		{"the leader and another are empty", nodes{"n1", "n2", "n3"}, false, nodes{"n1", "n2"}, nil, true},
+		{"one of a pair is empty", nodes{"n1", "n2"}, true, nodes{"n1"}, nil, false},
+		{"one of a pair is down", nodes{"n1", "n2"}, true, nil, nodes{"n1"}, true},
+		{"both of a pair are empty", nodes{"n1", "n2"}, true, nodes{"n1", "n2"}, nil, true},
+		{"one of two unsettled voters is empty", nodes{"n1", "n2"}, false, nodes{"n1"}, nil, true},
+		{"the only one is empty", nodes{"n1"}, false, nodes{"n1"}, nil, true},
+	} {
+		g := newStage04(t, "n1", "n2", "n3")
+		g.settle("s", row.voters...)
+		if s := g.get("s"); row.paired {
+			g.ok(&PairVoters{[]Pair{{s.Incarnation, s.Epoch, s.ConfigVersion}}})
+		}
+		for _, node := range row.emptied {
+			g.replaceDisk(node)
+		}
+		if got := g.get("s").Stranded(func(n protocol.NodeID) bool { return !slices.Contains(row.down, n) }); got != row.needsAnOperator {
+			t.Errorf("%s: stranded is %v", row.name, got)
+		}
+	}
+}
+
+func TestPairVoters_endsWithAChangeOfTheVoters(t *testing.T) {
+	g := newStage04(t, "n1", "n2", "n3")
+	g.settle("s", "n1", "n2")
+	s := g.get("s")
+	late := &PairVoters{[]Pair{{s.Incarnation, s.Epoch, s.ConfigVersion}}}
+	g.ok(late)
+	g.ok(&ChangeVoters{[]VoterChange{{Stream: s.Incarnation, Epoch: s.Epoch, Version: s.ConfigVersion, Node: "n2"}}})
+	g.ok(&ChangeVoters{[]VoterChange{{Stream: s.Incarnation, Epoch: s.Epoch, Version: s.ConfigVersion + 1, Node: "n2", Voter: true}}})
+	g.refused(late, ErrUnsettled)
+	if g.get("s").Paired {
+		t.Error("the new voter is paired before it is settled")
+	}
+}
+
+func TestPairVoters_endsWithAnOutdatedVoter(t *testing.T) {
+	g := newStage04(t, "n1", "n2")
+	g.settle("s", "n1", "n2")
+	s := g.get("s")
+	g.ok(&PairVoters{[]Pair{{s.Incarnation, s.Epoch, s.ConfigVersion}}})
+	g.replaceDisk("n1")
+	g.ok(&MarkOutdated{"n2"})
+	if !g.get("s").Stranded(everyone) {
+		t.Error("an earlier copy of n2 would lead alone")
+	}
+}
+
+// The highest tail wins although its replica is set aside. No command of the old leader counts afterwards.
+func TestRecover_continuesFromTheHighestTail(t *testing.T) {
+	g := newStage04(t, "n1", "n2", "n3", "n4", "n5")
+	g.settle("s", "n1", "n2", "n3", "n4", "n5")
+	g.replaceDisk("n4")
+	old := g.get("s")
+	plan := old.PlanRecovery([]protocol.Remains{remainsOf(old, "n3", chunk.Tail{Epoch: 1, LSN: 7}), remainsOf(old, "n4", chunk.Tail{Epoch: 1, LSN: 9})})
+	if plan.From != "n4" || plan.Complete || !slices.Equal(plan.GivenUp, []protocol.NodeID{"n1", "n2", "n5"}) {
+		t.Fatalf("the plan is %+v", plan)
+	}
+	command := &RecoverStreams{[]Recovery{plan.Recovery}}
+	g.ok(command)
+	g.refused(command, ErrStaleVersion)
+	s := g.get("s")
+	if !slices.Equal(s.Voters(), []protocol.NodeID{"n4"}) || len(s.Replicas) != 2 || s.Led() || s.Recovered != old.Epoch+1 {
+		t.Fatalf("the stream is %+v", s)
+	}
+	g.refused(&ClearReplicas{[]Cleared{{s.Incarnation, "n3", 0, old.Epoch}}}, ErrStaleEpoch)
+	empty := []protocol.Remains{remainsOf(s, "n4", chunk.Tail{})}
+	if s.NeedsRecovery(empty) {
+		t.Error("the chosen replica can't lead")
+	}
+	g.ok(&PutNode{ID: "n4", Disk: "a third", Version: "0.4.0", Replace: true})
+	if s = g.get("s"); !s.NeedsRecovery([]protocol.Remains{remainsOf(s, "n4", chunk.Tail{Epoch: 1, LSN: 3})}) {
+		t.Error("the choice holds for another disk")
+	}
+}
+
+func TestRecover_givingUpNodesChoosesEveryReplica(t *testing.T) {
+	g := newStage04(t, "n1")
+	g.settle("s", "n1")
+	g.ok(&GiveUpNodes{Keep: "n1"})
+	if s := g.get("s"); !s.Replicas[0].Chosen || s.Led() {
+		t.Errorf("the stream is %+v", s)
+	}
+}
+
+func TestCanReplaceDisk_keepsASoleVoterBeforeRelease04(t *testing.T) {
+	g := newStage(t, "n1", "n2")
+	g.settle("both", "n1", "n2")
+	g.settle("sole", "n1")
+	if sole, other := g.state.CanReplaceDisk("n1"), g.state.CanReplaceDisk("n2"); sole == nil || other != nil {
+		t.Errorf("for the sole voter: %v; for the other node: %v", sole, other)
+	}
+}

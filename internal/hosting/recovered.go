@@ -1,0 +1,46 @@
+package hosting
+
+import (
+	"errors"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// A replica that has missed a recovery may hold confirmed messages that the stream has lost (A9).
+// It must not serve them, because their offsets are used again. Its files go to quarantine, where
+// an operator can still read them.
+
+// diverged reports whether the replica has stopped because of chunks that a recovery has given up.
+// Any other replica that stops so has met a fault, and keeps its log (B6).
+func (h *Host) diverged(s *catalog.Stream) bool {
+	entry, _ := s.Replica(h.local.Node)
+	if s.Recovered == 0 || !entry.Aside {
+		return false
+	}
+	replica, runs := h.local.Replicas.Replica(s.Incarnation)
+	return runs && replica.ElectionState().Diverged && replica.Stats().Log.Tail.Epoch < s.Recovered
+}
+
+// dispose deletes a replica that is no longer placed here, unless a recovery has given it up.
+func (h *Host) dispose(i chunk.Incarnation) error {
+	kept, _ := h.local.Store.Journal().State(i)
+	if s := h.stream(i); s != nil && kept.Promise < s.Recovered && h.local.Store.Has(i) {
+		return h.keepApart(s)
+	}
+	return h.removeFiles(h.ctx, i)
+}
+
+// keepApart closes a replica and moves its files to quarantine.
+func (h *Host) keepApart(s *catalog.Stream) error {
+	if err := h.local.Replicas.Retire(h.ctx, s.Incarnation); err != nil {
+		return err
+	}
+	h.log.Warn("a stream was recovered without this replica: its folder goes to quarantine, where you can read or delete it",
+		"stream", s.Name, "vhost", s.VHost)
+	return h.local.Store.Quarantine(s.Incarnation)
+}
+
+// FolderMissing tells whether err says that a stream's only replica has no files. A recovery
+// continues such a stream empty.
+func FolderMissing(err error) bool { return errors.As(err, new(*missingFolder)) }

@@ -1,0 +1,130 @@
+package replication
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// An operator may continue a stream from a damaged replica (A9). Remains shows what that would
+// keep, and a fence with Salvage does it. Only the log's damaged end is cut. A damaged segment in
+// the middle stays, because cutting there would lose all the good ones after it.
+
+// Remains returns what a recovery could keep of the replica. It changes nothing.
+//
+// Errors: ErrUnavailable, ErrTrackingUnknown, ErrClosed, the context's error.
+func (r *Replica) Remains(ctx context.Context) (protocol.Remains, error) {
+	found := make(chan protocol.Remains, 1)
+	err := await(ctx, func(done func(error)) {
+		r.inbox.call(func(err error) {
+			var remains protocol.Remains
+			if err == nil {
+				remains, err = r.damage.remains()
+			}
+			found <- remains
+			done(err)
+		})
+	})
+	if err != nil {
+		return protocol.Remains{}, err
+	}
+	return <-found, nil
+}
+
+func (d *damage) remains() (protocol.Remains, error) {
+	c := d.core
+	if !c.healthy() || c.run.protocol.Role() == protocol.Stopped {
+		return protocol.Remains{}, ErrUnavailable
+	}
+	out := protocol.Remains{Report: c.run.protocol.Describe(), Leads: c.epoch}
+	switch base := d.damagedBase(); {
+	case base != nil:
+		out.Tail = tailAt(c.run.log, base.Segment.FirstLSN-1)
+	case !c.run.log.Tracking().Known():
+		return out, ErrTrackingUnknown
+	}
+	for _, s := range c.run.log.Segments() {
+		if s.Damage != nil && s.Damage.First <= out.Tail.LSN {
+			out.DamagedSegments++
+		}
+	}
+	out.Next = c.run.log.Next()
+	if out.Tail == c.run.log.Tail() {
+		return out, nil
+	}
+	var err error
+	out.Next, err = c.run.log.OffsetAfter(out.Tail.LSN)
+	return out, err
+}
+
+func tailAt(log *segstore.Log, n chunk.LSN) chunk.Tail {
+	tail := chunk.Tail{LSN: n}
+	for _, line := range log.Epochs() {
+		if line.LSN <= n {
+			tail.Epoch = line.Epoch
+		}
+	}
+	return tail
+}
+
+// damagedBase returns the damage that keeps tracking from reaching the tail, or nil. A leader needs its tracking
+// (A6), so the damaged segments at the end of such a log must go too.
+func (d *damage) damagedBase() (first *segstore.DamageError) {
+	log := d.core.run.log
+	if state := log.Tracking(); state.Known() && state.Last().LSN == log.Tail().LSN {
+		return nil
+	}
+	for _, s := range log.Segments() {
+		switch {
+		case s.Damage == nil && s.Snapshot.Last.LSN != 0:
+			first = nil
+		case first == nil:
+			first = s.Damage
+		}
+	}
+	return first
+}
+
+// salvageAndFence fails the fence if the cut ends the run. The coordinator then asks the next run.
+func (n *Node) salvageAndFence(r *Replica, q FenceRequest, answer func(FenceResult)) {
+	r.inbox.call(func(err error) {
+		if err == nil {
+			err = r.damage.salvage(q.Epoch)
+		}
+		if err != nil {
+			answer(FenceResult{Err: err})
+			return
+		}
+		n.BeginFence(FenceRequest{Stream: q.Stream, Epoch: q.Epoch}, answer)
+	})
+}
+
+// salvage cuts off the damaged end, and keeps a copy of its file in quarantine. A late fence cuts
+// nothing, because the damage may be newer than the operator's decision.
+func (d *damage) salvage(epoch chunk.Epoch) error {
+	c := d.core
+	if !c.healthy() {
+		return ErrUnavailable
+	}
+	if p := c.run.protocol; !d.suspect || epoch < p.Promise() || epoch <= p.Tail().Epoch {
+		return nil
+	}
+	d.dropEnd()
+	if base := d.damagedBase(); c.failed == nil && base != nil {
+		if _, err := c.run.log.DropFrom(base); err != nil {
+			c.fail(err)
+		}
+		c.fail(fmt.Errorf("%s dropped its damaged chunks for a recovery: %w", c.stream.Name, base))
+	}
+	if c.failed != nil {
+		return c.failed
+	}
+	d.suspect = false
+	d.unproven = chunk.Tail{}
+	d.retention.rollCheck = true // only a sealed segment can be repaired
+	c.step(protocol.Input{Kind: protocol.InSalvaged})
+	return nil
+}
