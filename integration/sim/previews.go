@@ -110,7 +110,8 @@ func (p *previews) exceeds(s *stream, l limit, from, to chunk.Offset) bool {
 }
 
 // wasDue reports whether the unit that ends at an offset was beyond a limit at each of its dry runs.
-// Retention adds ClockSlack to an age limit. A limit without any dry run comes from two commands that raced.
+// Retention adds ClockSlack to an age limit. A limit without a dry run comes from two commands that
+// raced, and nothing was due then.
 func (known *streamPreviews) wasDue(g *ghost, l limit, end chunk.Offset) (due bool) {
 	last := g.chunkOf(end - 1)
 	for _, dry := range known.accepted {
