@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/millrace/millrace/replication/protocol"
@@ -41,6 +42,58 @@ func (r *Replica) BeginCut(answer func(*Cut, error)) {
 		}
 		r.requests.awaitTail(func(err error) { answer(cut, err) })
 	})
+}
+
+// Copy describes what a replica holds, whether that is committed or not.
+type Copy struct {
+	Tail chunk.Tail
+	// Aside means that the replica does not count in elections, and Damaged that it knows of unreadable bytes.
+	Aside, Damaged bool
+	// TrackingKnown is false if the copy lacks its stored offsets and sequences.
+	TrackingKnown bool
+}
+
+// BeginCopy describes the replica's own log, and with withCut takes a cut at its end. It needs no
+// leader, so that a backup can save a stream that has none. The cut may lack confirmed messages,
+// and may hold unconfirmed ones.
+//
+// Errors: ErrUnavailable, ErrClosed.
+func (r *Replica) BeginCopy(withCut bool, answer func(Copy, *Cut, error)) {
+	r.inbox.call(func(err error) {
+		c := &r.core
+		if err == nil && c.run == nil {
+			err = ErrUnavailable
+		}
+		if err != nil {
+			answer(Copy{}, nil, err)
+			return
+		}
+		log := c.run.log
+		own := Copy{Tail: log.Tail(), Aside: c.run.protocol.Aside(), TrackingKnown: log.Tracking().Known()}
+		own.Damaged = len(log.Integrity.Damaged()) > 0 || log.Integrity.DamagedAbove(0) != nil || errors.Is(log.Err(), segstore.ErrDamaged)
+		if !withCut {
+			answer(own, nil, nil)
+			return
+		}
+		cut := &Cut{First: log.First(), Next: log.Next(), Holes: log.Stats().Holes}
+		cut.Time = c.node.time.Time(c.now)
+		if own.TrackingKnown {
+			cut.Tracked = *r.editor.list()
+		}
+		answer(own, cut, nil)
+	})
+}
+
+// PastDamage returns where reading may go on after a reader at an offset has met damage. That is
+// the next chunk if the damaged one's head is intact, or else the next segment. ok is false if
+// there is neither.
+func (r *Replica) PastDamage(at chunk.Offset, d *segstore.DamageError) (next chunk.Offset, ok bool) {
+	if log := r.log.Load(); log != nil {
+		if _, until, found, err := log.TimestampAt(at); err == nil && found {
+			return until, true
+		}
+	}
+	return d.Next, d.Next > at
 }
 
 // RestoreBatch is a part of a backup. Stored offsets and sequences come after the

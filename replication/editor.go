@@ -51,18 +51,23 @@ func (e *editor) tracked() (*Tracked, error) {
 	if !e.accepts() {
 		return nil, ErrNotLeader
 	}
-	state := e.core.run.log.Tracking()
-	if !state.Known() {
+	if !e.core.run.log.Tracking().Known() {
 		return nil, ErrTrackingUnknown
 	}
 	e.pacing.takeStores()
+	return e.list(), nil
+}
+
+// list works on any replica whose tracking is known.
+func (e *editor) list() *Tracked {
+	state := e.core.run.log.Tracking()
 	list := &Tracked{Time: e.core.node.time.Time(e.core.now), Offsets: e.pacing.pending.References(state)}
 	list.Offsets = slices.DeleteFunc(list.Offsets, func(o tracking.Reference) bool { return o.Ref == positionReference })
 	sessions := e.publishers.sessions()
 	for ref, s := range state.Publishers() {
 		list.Sequences = append(list.Sequences, TrackedSequence{ref, s.Last, s.LSN, sessions[ref]})
 	}
-	return list, nil
+	return list
 }
 
 // accepts reports whether the turn may change the stream's tracking.

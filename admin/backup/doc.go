@@ -3,7 +3,7 @@
 // The commands backup, restore, stream export and stream import use these calls, and so do
 // the mirrors of another cluster. They are not part of the public API.
 //
-//	export   stream ─▶ cut ─▶ chunks …
+//	export   stream ─▶ source ─▶ cut ─▶ chunks …
 //	import   room ─▶ probe ─▶ begin ─▶ cut ─▶ append … ─▶ chunks … ─▶ cut ─▶ finish
 //
 // A node keeps no state between calls, and every call may be repeated on any node. A command
@@ -14,5 +14,6 @@
 // could grant them anyway, and a backup must cover all virtual hosts.
 //
 // room.go keeps a restore from filling a disk. routes.go runs on the node that receives a
-// call, and leader.go on the stream's leader.
+// call, and leader.go on the stream's leader. survivor.go finds and reads the best copy of a
+// stream that has no leader.
 package backup

@@ -21,15 +21,15 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// leader answers a call on the node that leads its stream.
-type leader struct {
+// local answers a call from this node's replica. Except in survivor.go, that is the stream's leader.
+type local struct {
 	*admin.Parts
 	stream     *catalog.Stream
 	replica    *replication.Replica
 	mirrorCuts *mirrorCuts
 }
 
-func (s *service) atLeader(handle func(leader, *admin.Request) (any, error)) admin.Handler {
+func (s *service) atReplica(handle func(local, *admin.Request) (any, error)) admin.Handler {
 	return func(r *admin.Request) (any, error) {
 		stream, err := s.find(r)
 		if err != nil {
@@ -39,7 +39,7 @@ func (s *service) atLeader(handle func(leader, *admin.Request) (any, error)) adm
 		if !ok {
 			return nil, admin.ErrNotLed
 		}
-		result, err := handle(leader{&s.Parts, stream, replica, s.mirrorCuts}, r)
+		result, err := handle(local{&s.Parts, stream, replica, s.mirrorCuts}, r)
 		_, refused := errors.AsType[*replication.RefusedError](err)
 		switch {
 		case errors.Is(err, replication.ErrRestoreBatch):
@@ -47,6 +47,8 @@ func (s *service) atLeader(handle func(leader, *admin.Request) (any, error)) adm
 		case errors.Is(err, replication.ErrStarved):
 			return refusal(http.StatusInsufficientStorage, "low_disk", "free some space; millrace status shows the disks",
 				"the nodes of %q are low on disk space", stream.Name), nil
+		case errors.Is(err, errChanged):
+			return refusal(http.StatusGone, "changed", "run the same command again", "%v", err), nil
 		case refused, errors.Is(err, replication.ErrBacklog), errors.Is(err, segstore.ErrClosed):
 			err = fmt.Errorf("%w: %w", replication.ErrUnavailable, err)
 		}
@@ -67,7 +69,7 @@ func await(ctx context.Context, begin func(done func(error))) error {
 }
 
 // cut answers with the stream's description, stored offsets and sequences at one moment.
-func (l leader) cut(r *admin.Request) (any, error) {
+func (l local) cut(r *admin.Request) (any, error) {
 	var cut *replication.Cut
 	err := await(r.Context(), func(done func(error)) {
 		l.replica.BeginCut(func(c *replication.Cut, err error) {
@@ -78,6 +80,10 @@ func (l leader) cut(r *admin.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	return l.answerCut(r, cut), nil
+}
+
+func (l local) answerCut(r *admin.Request, cut *replication.Cut) any {
 	s := l.stream
 	batch := archive.Batch{Description: descriptionOf(s)}
 	batch.Description.Time, batch.Description.Extent = time.UnixMilli(int64(cut.Time)).UTC(), archive.Extent{First: cut.First, Next: cut.Next, Holes: cut.Holes}
@@ -94,12 +100,12 @@ func (l leader) cut(r *admin.Request) (any, error) {
 	body := batch.Encode()
 	if len(body) > forwardedCutBytesMax && r.Query("via") != l.Config.NodeName {
 		return refusal(http.StatusConflict, "elsewhere", "give the address of "+l.Config.NodeName+" in --addr",
-			"%q has more references than one node can pass to another", s.Name), nil
+			"%q has more references than one node can pass to another", s.Name)
 	}
 	if !s.Restoring() && (r.Query("for") != "mirror" || l.mirrorCuts.first(r.User, s.Incarnation)) {
 		r.Audit("export started", "stream", s.Name, "vhost", s.VHost)
 	}
-	return binary(body), nil
+	return binary(body)
 }
 
 // mirrorCuts lets the audit log name each user and stream once an hour. A mirror takes a cut every
@@ -129,44 +135,60 @@ func (m *mirrorCuts) first(user string, stream chunk.Incarnation) bool {
 // chunks answers with the first chunks from offset ?from= up to ?to=. It skips those that
 // retention has deleted. The commands of release 0.2 don't send ?shared=true, and get each
 // sub-batch in a chunk of its own.
-func (l leader) chunks(r *admin.Request) (any, error) {
-	from, errFrom := strconv.ParseUint(r.Query("from"), 10, 64)
-	to, errTo := strconv.ParseUint(r.Query("to"), 10, 64)
-	if errFrom != nil || errTo != nil {
-		return nil, fmt.Errorf("%w: from and to must be offsets", admin.ErrBadQuery)
-	}
-	commit, _ := l.replica.Committed()
-	reader, err := l.replica.Attach(segstore.Spec{Kind: segstore.AtOffset, Offset: chunk.Offset(from)})
+func (l local) chunks(r *admin.Request) (any, error) {
+	from, to, err := rangeOf(r)
 	if err != nil {
 		return nil, err
 	}
+	commit, _ := l.replica.Committed()
+	batch, err := l.read(from, to, commit, r.Query("shared") == "true")
+	if err != nil {
+		return nil, err
+	}
+	return binary(batch.Encode()), nil
+}
+
+func rangeOf(r *admin.Request) (_, _ chunk.Offset, _ error) {
+	from, errFrom := strconv.ParseUint(r.Query("from"), 10, 64)
+	to, errTo := strconv.ParseUint(r.Query("to"), 10, 64)
+	if errFrom != nil || errTo != nil {
+		return 0, 0, fmt.Errorf("%w: from and to must be offsets", admin.ErrBadQuery)
+	}
+	return chunk.Offset(from), chunk.Offset(to), nil
+}
+
+// read returns one batch of the chunks up to an LSN. With an error it returns the chunks before it.
+func (l local) read(from, to chunk.Offset, last chunk.LSN, shared bool) (batch archive.Batch, _ error) {
+	reader, err := l.replica.Attach(segstore.Spec{Kind: segstore.AtOffset, Offset: from})
+	if err != nil {
+		return batch, err
+	}
 	defer reader.Close()
 	reader.VerifyAll() // damage that the reader finds starts a repair
-	var batch archive.Batch
-	for size := 0; reader.Offset() < chunk.Offset(to); {
-		view, ok, err := reader.Next(commit)
+	for size := 0; reader.Offset() < to; {
+		view, ok, err := reader.Next(last)
 		if err != nil || !ok {
-			return nil, cmp.Or(err, admin.ErrNotLed) // a new leader does not know the commit at once
+			return batch, cmp.Or(err, admin.ErrNotLed) // a new leader does not know the commit at once
 		}
 		c, err := copyChunk(&view)
 		view.Release()
 		if err != nil {
-			return nil, fmt.Errorf("read the chunk at offset %d: %w", c.BaseOffset, err)
+			return batch, fmt.Errorf("read the chunk at offset %d: %w", c.BaseOffset, err)
 		}
 		if size += c.Size(); size > BatchBytes && len(batch.Chunks) > 0 {
 			break
 		}
-		if r.Query("shared") == "true" {
+		if shared {
 			batch.Chunks = append(batch.Chunks, c)
 			continue
 		}
 		for part := range c.Unshared {
-			if part.Next() > chunk.Offset(from) && part.Start() < chunk.Offset(to) {
+			if part.Next() > from && part.Start() < to {
 				batch.Chunks = append(batch.Chunks, part)
 			}
 		}
 	}
-	return binary(batch.Encode()), nil
+	return batch, nil
 }
 
 // copyChunk checks the data even if it comes from memory, because the backup gets new
@@ -189,7 +211,7 @@ func copyChunk(view *segstore.View) (archive.Chunk, error) {
 }
 
 // append answers when a majority has synced the batch in the body.
-func (l leader) append(r *admin.Request) (any, error) {
+func (l local) append(r *admin.Request) (any, error) {
 	if !l.stream.Restoring() {
 		return nil, fmt.Errorf("%w: %q is not being restored", catalog.ErrUnsafe, l.stream.Name)
 	}
@@ -218,7 +240,7 @@ func (l leader) append(r *admin.Request) (any, error) {
 }
 
 // finish opens the stream to clients, and answers when its leader takes publishers.
-func (l leader) finish(r *admin.Request) (any, error) {
+func (l local) finish(r *admin.Request) (any, error) {
 	result, err := l.Cluster.Propose(r.Context(), &catalog.FinishRestore{Stream: l.stream.Incarnation})
 	if err := cmp.Or(err, result.Err()); err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/admin"
@@ -27,6 +28,7 @@ const (
 	ChunkBytesMax = bodyBytesMax - 1<<10
 
 	leaderPrefix = "/leader"
+	copyPrefix   = "/copy"
 	ownRoomPath  = "/peer" + Path + "room"
 	// bodyBytesMax fits the largest message, and is less than a link's largest request.
 	bodyBytesMax = 16<<20 + 512<<10
@@ -81,6 +83,7 @@ func Extend(server *admin.Server, parts admin.Parts) {
 		route("GET", Path+"catalog", s.catalog),
 		route("GET", Path+"stream", s.lookUp),
 		route("GET", Path+"room", s.room),
+		route("GET", Path+"source", s.source),
 		route("POST", Path+"probe", probe),
 		route("POST", Path+"begin", s.begin),
 		route("GET", Path+"cut", s.forward),
@@ -90,10 +93,13 @@ func Extend(server *admin.Server, parts admin.Parts) {
 	)
 	server.ExtendPeers(
 		route("GET", ownRoomPath, s.ownRoom),
-		route("GET", leaderPrefix+Path+"cut", s.atLeader(leader.cut)),
-		route("GET", leaderPrefix+Path+"chunks", s.atLeader(leader.chunks)),
-		route("POST", leaderPrefix+Path+"append", s.atLeader(leader.append)),
-		route("POST", leaderPrefix+Path+"finish", s.atLeader(leader.finish)),
+		route("GET", leaderPrefix+Path+"cut", s.atReplica(local.cut)),
+		route("GET", leaderPrefix+Path+"chunks", s.atReplica(local.chunks)),
+		route("POST", leaderPrefix+Path+"append", s.atReplica(local.append)),
+		route("POST", leaderPrefix+Path+"finish", s.atReplica(local.finish)),
+		route("GET", copyPrefix+Path+"state", s.atReplica(local.copyState)),
+		route("GET", copyPrefix+Path+"cut", s.atReplica(local.copyCut)),
+		route("GET", copyPrefix+Path+"chunks", s.atReplica(local.copyChunks)),
 	)
 }
 
@@ -115,7 +121,11 @@ func gated(next admin.Handler) admin.Handler {
 }
 
 // refresh brings the request's view up to date. A stale view would leave streams out of a backup.
+// A command that has waited in vain for the metadata's majority accepts that with ?stale=true.
 func (s *service) refresh(r *admin.Request) error {
+	if r.Method == http.MethodGet && r.Query("stale") == "true" {
+		return nil
+	}
 	if err := s.Cluster.Current(r.Context()); err != nil {
 		return fmt.Errorf("%w: %w", cluster.ErrUnavailable, err)
 	}
@@ -231,14 +241,23 @@ func (s *service) find(r *admin.Request) (*catalog.Stream, error) {
 	return stream, nil
 }
 
-// forward passes a call to the stream's leader, which may be this node.
+// forward passes a call to the stream's leader, which may be this node. With ?node= it passes a
+// read to that node's copy.
 func (s *service) forward(r *admin.Request) (any, error) {
 	stream, err := s.find(r)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case !stream.Led():
+	}
+	node, prefix := string(stream.Leader.Node), leaderPrefix
+	switch named := r.Query("node"); {
+	case named == "" && !stream.Led():
 		return nil, admin.ErrNotLed
+	case named == "":
+	case r.Method != http.MethodGet || !slices.Contains(nodesOf(stream), named):
+		return nil, fmt.Errorf("%w: node must name a replica of %q, and only in a read", admin.ErrBadQuery, stream.Name)
+	default:
+		node = named
+		prefix = copyPrefix
 	}
 	select {
 	case s.slots <- struct{}{}:
@@ -258,8 +277,8 @@ func (s *service) forward(r *admin.Request) (any, error) {
 	}
 	query := r.URL.Query()
 	query.Set("via", s.Config.NodeName)
-	response, err := s.peers.SendBulk(r.Context(), string(stream.Leader.Node), admin.PeerRequest{
-		Method: r.Method, Target: leaderPrefix + r.URL.Path + "?" + query.Encode(), User: r.User, Body: body,
+	response, err := s.peers.SendBulk(r.Context(), node, admin.PeerRequest{
+		Method: r.Method, Target: prefix + r.URL.Path + "?" + query.Encode(), User: r.User, Body: body,
 	})
 	if response.Status == http.StatusOK {
 		return binary(response.Body), err

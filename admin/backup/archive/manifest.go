@@ -15,6 +15,8 @@ type Manifest struct {
 	Time    time.Time `json:"time"`
 	Streams []Entry   `json:"streams"`
 	Skipped []Skipped `json:"skipped_streams,omitempty"`
+	// Stale means that the metadata had no majority, so the newest streams and definitions may be missing.
+	Stale bool `json:"stale_metadata,omitempty"`
 	// Definitions has the virtual hosts, users, permissions, limits, streams and super streams
 	// in the form of a definitions file.
 	Definitions json.RawMessage `json:"definitions"`

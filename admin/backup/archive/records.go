@@ -56,6 +56,8 @@ type Description struct {
 	// Replicas is the wanted number of replicas if it differs from the declared one.
 	Replicas int       `json:"replicas,omitempty"`
 	Time     time.Time `json:"time"` // of the cut
+	// MayLack is set if the stream was not read from its leader. It says what may be missing.
+	MayLack string `json:"may_lack,omitempty"`
 	Extent
 }
 

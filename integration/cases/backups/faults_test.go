@@ -33,7 +33,8 @@ func TestBackup_skipsNamedStreams(t *testing.T) {
 	}
 	holder.Stop()
 	o.expect(0, `no stream "typo"`, "backup --dry-run --skip-stream shop/secret --skip-stream lost --skip-stream typo", folder)
-	o.expect(terminal.Unreachable, "--skip-stream lost", "backup --timeout 2s --skip-stream shop/secret", folder)
+	o.expect(terminal.Unreachable, "--skip-stream lost", "backup --timeout 2s --skip-stream shop/secret --skip-stream shop/lost", folder)
+	o.expect(terminal.NotFound, "no complete backup", "restore --dry-run", folder)
 	o.expect(0, "saved 1 stream", "backup --skip-stream shop/secret --skip-stream lost", folder)
 	o.expect(0, `"lost" in "/" is not in this backup`, "restore --dry-run --skip-existing", folder)
 	o.expect(terminal.NotFound, "--skip-stream", "restore --only lost --as copy", folder)

@@ -257,7 +257,8 @@ func TestCalls_checkRightsAndInput(t *testing.T) {
 	want := func(status int, user, call, stream string, body []byte) {
 		t.Helper()
 		method, name, _ := strings.Cut(call, " ")
-		address := o.HTTP + "/api/backup/" + name + "?from=0&to=1&incarnation=" + o.describe(stream).Incarnation
+		name, query, _ := strings.Cut(name, "?")
+		address := o.HTTP + "/api/backup/" + name + "?" + query + "&from=0&to=1&incarnation=" + o.describe(stream).Incarnation
 		req, err := http.NewRequest(method, address, bytes.NewReader(body))
 		must(t, err)
 		if user != "" {
@@ -271,12 +272,15 @@ func TestCalls_checkRightsAndInput(t *testing.T) {
 	for _, line := range []string{"user add ada", "user tags ada monitoring", "permission set ada / --read .*", "user add root", "user tags root administrator"} {
 		o.run(line)
 	}
-	for _, call := range []string{"GET ready", "GET catalog", "GET stream", "GET room", "POST probe", "POST begin", "GET cut", "GET chunks", "POST append", "POST finish"} {
+	for _, call := range []string{"GET ready", "GET catalog", "GET stream", "GET room", "GET source", "POST probe", "POST begin", "GET cut", "GET chunks", "POST append", "POST finish"} {
 		want(401, "", call, "orders", nil)
 		want(403, "ada", call, "orders", nil)
 	}
 	want(200, "root", "GET chunks", "orders", nil)
 	want(200, "root", "GET cut", "orders", nil)
+	for query, status := range map[string]int{"node=nobody": 400, "epoch=x&node=" + o.describe("orders").Leader: 400, "epoch=99&lsn=1&node=" + o.describe("orders").Leader: 410} {
+		want(status, "root", "GET cut?"+query, "orders", nil)
+	}
 
 	batch := func(c archive.Chunk) []byte { return (&archive.Batch{Chunks: []archive.Chunk{c}}).Encode() }
 	want(412, "root", "POST append", "orders", batch(oldChunk(1)))

@@ -44,12 +44,12 @@ func TestRestore_interruptedShowsAndFinishes(t *testing.T) {
 	must(t, err)
 	same(t, "the management API calls it down", strings.Contains(string(queue), `"state":"down"`), true)
 
-	o.expect(0, "the backup lacks", "backup", folder)
+	o.expect(terminal.Degraded, "the backup lacks", "backup", folder)
 	o.expect(0, `"sales-0" in "/" is not in this backup, because it was still being restored`, "restore --dry-run --skip-existing", newestIn(t, folder))
 
 	// A repeat that is killed after the last message still leaves its trace.
 	o.killAt("catalog", 2, "restore", folder)
-	o.run("backup", folder)
+	o.expect(terminal.Degraded, "still being restored", "backup", folder)
 	repeat := o.report("restore", folder)
 	same(t, "backup", repeat.Backup, saved.Backup)
 	same(t, "digests", repeat.digests(), saved.digests())

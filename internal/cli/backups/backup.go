@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -26,7 +27,9 @@ func BackupCommand(t *terminal.Terminal) *cobra.Command {
 		Long: `Saves all streams with their stored offsets and publisher sequences, and all super streams, exchanges,
 virtual hosts, users, permissions, policies and limits. It needs an administrator, but no permissions.
 Each run adds a full backup to the local FOLDER and keeps the earlier ones.
-Repeat an interrupted backup to continue it.`,
+Repeat an interrupted backup to continue it.
+A stream that stays without a leader is saved from its best copy, or left out if it has none. The command
+then saves the other streams, names what is or may be missing, and exits with 8.`,
 		Example: command.Examples("millrace backup backups", "", "millrace restore backups", "restores the newest one"),
 	}
 	skip := cmd.Flags().StringArray("skip-stream", nil, "leave out this stream, given as NAME or VHOST/NAME; can be repeated")
@@ -37,10 +40,16 @@ Repeat an interrupted backup to continue it.`,
 
 func (s *session) backUp(ctx context.Context, folder string, skip []string) (*clusterReport, error) {
 	report := &clusterReport{Backup: folder, Time: time.Now().UTC().Truncate(time.Second), DryRun: s.dryRun, verb: "would save"}
-	all, err := s.catalog(ctx)
+	var all backup.Catalog
+	err := s.orStale(ctx, func() (err error) {
+		all, err = s.catalog(ctx)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
+	report.Stale = s.stale
+	report.incomplete = s.stale
 	report.Skipped = s.skip(&all, skip)
 	for _, stream := range all.Streams {
 		if !stream.Readable {
@@ -69,7 +78,7 @@ func (s *session) backUp(ctx context.Context, folder string, skip []string) (*cl
 	if report.Skipped = append(report.Skipped, supers...); err != nil || s.dryRun {
 		return report, err
 	}
-	manifest := &archive.Manifest{Time: report.Time, Streams: entries, Skipped: report.Skipped, Version: versionOf(all.Definitions, report.Streams)}
+	manifest := &archive.Manifest{Time: report.Time, Streams: entries, Skipped: report.Skipped, Stale: s.stale, Version: versionOf(all.Definitions, report.Streams)}
 	if manifest.Definitions, err = json.Marshal(all.Definitions); err != nil {
 		return nil, err
 	}
@@ -112,9 +121,11 @@ func (s *session) checkFolder(ctx context.Context, folder string, streams []back
 }
 
 // exportAll exports streams into a folder, and adds them to the report. It leaves out those that
-// are incomplete or get deleted.
+// are incomplete, get deleted or can't be read. It fails if it can read none, because an empty
+// backup would become the newest one.
 func (s *session) exportAll(ctx context.Context, streams []backup.Stream, folder string, report *clusterReport) (entries []archive.Entry, err error) {
 	reports, lacking := make([]*streamReport, len(streams)), make([]archive.Skipped, len(streams))
+	failures := make([]error, len(streams))
 	err = s.each(ctx, len(streams), func(ctx context.Context, s *session, i int) (err error) {
 		stream := &streams[i]
 		if stream.Restoring {
@@ -126,13 +137,18 @@ func (s *session) exportAll(ctx context.Context, streams []backup.Stream, folder
 			lacking[i] = s.leaveOut(archive.Skipped{VHost: stream.VHost, Name: stream.Name, Reason: "it was deleted during the backup"})
 			return nil
 		}
-		if _, local := errors.AsType[*fs.PathError](err); err != nil && !local {
-			err = suggestSkip(stream, err)
+		if err == nil || ctx.Err() != nil || isLocal(err) || errors.Is(err, errNoAnswer) || hasCode(err, terminal.NotAllowed) {
+			return about(stream.VHost, stream.Name, err)
 		}
-		return about(stream.VHost, stream.Name, err)
+		lacking[i] = s.leaveOut(archive.Skipped{VHost: stream.VHost, Name: stream.Name, Reason: "it could not be saved: " + err.Error()})
+		failures[i] = about(stream.VHost, stream.Name, suggestSkip(stream, err))
+		return nil
 	})
 	report.Streams = []*streamReport{}
 	for i, saved := range reports {
+		if failures[i] != nil || streams[i].Restoring || saved != nil && saved.ReadFrom != "" {
+			report.incomplete = true
+		}
 		if saved == nil {
 			report.Skipped = append(report.Skipped, lacking[i])
 			continue
@@ -141,7 +157,16 @@ func (s *session) exportAll(ctx context.Context, streams []backup.Stream, folder
 		entry.Checksum = saved.checksum
 		report.Streams, entries = append(report.Streams, saved), append(entries, *entry)
 	}
+	if err == nil && len(entries) == 0 {
+		err = cmp.Or(failures...)
+	}
 	return entries, err
+}
+
+// isLocal reports whether an error comes from the command's own files.
+func isLocal(err error) bool {
+	_, local := errors.AsType[*fs.PathError](err)
+	return local
 }
 
 // isDeleted asks the catalog, because a 404 may also come from a proxy.

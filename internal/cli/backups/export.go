@@ -24,14 +24,19 @@ func ExportCommand(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "export NAME FILE", Short: "save a stream to a file", Args: withPath(2, 1),
 		Long: `Saves a stream's messages, stored offsets, publisher sequences and settings while clients use it.
-The file is called FILE.partial until it is complete. Repeat an interrupted export to continue it.`,
+The file is called FILE.partial until it is complete. Repeat an interrupted export to continue it.
+If the stream stays without a leader, the command saves its best copy, says what may be missing, and exits with 8.`,
 		Example: command.Examples("millrace stream export orders orders.export", ""),
 	}
 	vhost := cmd.Flags().String("vhost", "/", "virtual host")
 	overwrite := cmd.Flags().Bool("overwrite", false, "replace FILE once the new export is complete")
 	return define(cmd, t, func(ctx context.Context, s *session, args []string) (result, error) {
 		name, path := args[0], args[1]
-		stream, err := s.lookUp(ctx, *vhost, name)
+		var stream *backup.Stream
+		err := s.orStale(ctx, func() (err error) {
+			stream, err = s.lookUp(ctx, *vhost, name)
+			return err
+		})
 		switch {
 		case err != nil:
 			return nil, err
@@ -86,19 +91,36 @@ func (s *session) unreadable(stream *backup.Stream) error {
 }
 
 func (s *session) previewExport(ctx context.Context, stream *backup.Stream) (*streamReport, error) {
-	cut, err := s.cut(ctx, stream)
-	if err != nil {
-		return nil, err
-	}
-	return reportOf(wouldExport, &archive.Contents{Description: *cut.Description, Offsets: cut.Offsets, Sequences: cut.Sequences}), nil
+	return s.fromBestSource(ctx, stream, func(from *survivor) (_ *streamReport, err error) {
+		var cut *archive.Batch
+		if from == nil {
+			cut, err = s.cut(ctx, stream)
+		} else {
+			cut, err = s.survivorCut(ctx, stream, from)
+		}
+		if err != nil {
+			return nil, err
+		}
+		return reportOf(wouldExport, &archive.Contents{Description: *cut.Description, Offsets: cut.Offsets, Sequences: cut.Sequences}), nil
+	})
+}
+
+// export writes a stream to a file and syncs it.
+func (s *session) export(ctx context.Context, stream *backup.Stream, file *os.File) (*streamReport, error) {
+	return s.fromBestSource(ctx, stream, func(from *survivor) (*streamReport, error) {
+		if from == nil {
+			return s.exportLed(ctx, stream, file)
+		}
+		return s.exportSurvivor(ctx, stream, from, file)
+	})
 }
 
 // exportAttempts bounds how often an export starts over because of retention.
 const exportAttempts = 5
 
-// export writes a stream to a file and syncs it. A file can't have a gap, so an export that
-// retention overtakes starts over at the new first offset.
-func (s *session) export(ctx context.Context, stream *backup.Stream, file *os.File) (*streamReport, error) {
+// exportLed reads from the leader. A file can't have a gap, so an export that retention overtakes
+// starts over at the new first offset.
+func (s *session) exportLed(ctx context.Context, stream *backup.Stream, file *os.File) (*streamReport, error) {
 	prefix := archive.ReadPrefix(interruptible{ctx, file})
 	for range exportAttempts {
 		report, err := s.exportAfter(ctx, stream, file, prefix)
@@ -127,10 +149,10 @@ func (s *session) exportAfter(ctx context.Context, stream *backup.Stream, file *
 	if resumes {
 		keep = prefix.Length
 	}
-	if err := file.Truncate(keep); err != nil {
+	buffer, err := bufferAt(file, keep)
+	if err != nil {
 		return nil, err
 	}
-	buffer := bufio.NewWriterSize(io.NewOffsetWriter(file, keep), 256<<10)
 	var w *archive.Writer
 	if resumes {
 		w = prefix.Continue(buffer)
@@ -141,12 +163,24 @@ func (s *session) exportAfter(ctx context.Context, stream *backup.Stream, file *
 	if err := s.read(ctx, stream, w.Next(), cut.Description.Next, w.Add); err != nil {
 		return nil, err
 	}
+	report, err := finishExport(w, cut, buffer, file)
+	if err == nil {
+		report.Resumed = resumed
+	}
+	return report, err
+}
+
+// bufferAt cuts a file to a length, and returns a writer for what follows.
+func bufferAt(file *os.File, length int64) (*bufio.Writer, error) {
+	return bufio.NewWriterSize(io.NewOffsetWriter(file, length), 256<<10), file.Truncate(length)
+}
+
+func finishExport(w *archive.Writer, cut *archive.Batch, buffer *bufio.Writer, file *os.File) (*streamReport, error) {
 	contents, err := w.Finish(cut)
 	if err != nil {
 		return nil, err
 	}
 	report := reportOf(exported, contents)
-	report.Resumed = resumed
 	return report, errors.Join(buffer.Flush(), archive.SetVersion(file, report.version), file.Sync())
 }
 

@@ -177,8 +177,12 @@ func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stre
 	if j.until != archive.Forever && contents.Next == contents.First {
 		s.note("%q in %q gets no messages, because none in its file is as old as --until", j.name, j.vhost)
 	}
+	if contents.MayLack != "" {
+		s.note("%q in %q was saved from %s", j.name, j.vhost, contents.MayLack)
+	}
 	contents.VHost, contents.Name = j.vhost, j.name
 	j.begin = backup.Begin{Description: contents.Description, Origin: contents.Digest + originSuffix(contents.Checksum)}
+	j.begin.MayLack = "" // nodes of earlier releases refuse the field
 	j.report = reportOf(wouldImport, contents)
 	if existing == nil {
 		return nil

@@ -34,6 +34,9 @@ type streamReport struct {
 	archive.Extent
 	StoredOffsets int `json:"stored_offsets"`
 	Sequences     int `json:"sequences"`
+	// ReadFrom names the node whose copy this run has read in place of a leader's.
+	ReadFrom string `json:"read_from,omitempty"`
+	MayLack  string `json:"may_lack,omitempty"`
 
 	checksum uint32          // of the file
 	version  archive.Version // that the file needs
@@ -42,7 +45,7 @@ type streamReport struct {
 func reportOf(outcome string, c *archive.Contents) *streamReport {
 	return &streamReport{
 		VHost: c.VHost, Name: c.Name, Outcome: outcome, Messages: c.Messages(), Extent: c.Extent,
-		StoredOffsets: len(c.Offsets), Sequences: len(c.Sequences), checksum: c.Checksum, version: c.Version(),
+		StoredOffsets: len(c.Offsets), Sequences: len(c.Sequences), checksum: c.Checksum, version: c.Version(), MayLack: c.MayLack,
 	}
 }
 
@@ -59,6 +62,13 @@ func (s *session) amount(messages, bytes uint64, elapsed time.Duration) string {
 }
 
 func (r *streamReport) print(s *session, elapsed time.Duration) error {
+	if err := r.printResult(s, elapsed); err != nil || r.ReadFrom == "" {
+		return err
+	}
+	return terminal.Fail(terminal.Degraded, "the export may be incomplete; the note says how").Suggest("millrace status")
+}
+
+func (r *streamReport) printResult(s *session, elapsed time.Duration) error {
 	return output.PrintOne(s.Terminal.Out, s.format, r, func(w io.Writer) error {
 		text := fmt.Sprintf("%s %s\nwith     %s, %s\n", r.Outcome, s.amount(r.Messages, r.Bytes, elapsed),
 			output.Plural(r.StoredOffsets, "stored offset"), output.Plural(r.Sequences, "publisher sequence"))
@@ -83,12 +93,19 @@ type clusterReport struct {
 	Skipped     []archive.Skipped   `json:"skipped_streams,omitempty"`     // that the backup lacks
 	Refused     []definitions.Entry `json:"refused,omitempty"`             // by the cluster
 	Strangers   []string            `json:"users_not_in_backup,omitempty"` // that the cluster keeps
+	Stale       bool                `json:"stale_metadata,omitempty"`      // as in archive.Manifest
 
 	verb string
+	// incomplete means that this run has made a backup that lacks, or may lack, more than it was told to leave out.
+	incomplete bool
 }
 
 func (r *clusterReport) print(s *session, elapsed time.Duration) error {
-	if err := r.printResult(s, elapsed); err != nil || len(r.Refused) == 0 {
+	switch err := r.printResult(s, elapsed); {
+	case err == nil && r.incomplete:
+		return terminal.Fail(terminal.Degraded, "the backup is incomplete; the notes name what is or may be missing").
+			Suggest("millrace status", "--skip-stream NAME    leaves a stream out on purpose")
+	case err != nil || len(r.Refused) == 0:
 		return err
 	}
 	return terminal.Fail(terminal.Failed, "the cluster refuses %d of the backup's entries, such as %v", len(r.Refused), r.Refused[0]).

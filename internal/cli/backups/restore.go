@@ -94,6 +94,9 @@ func (r *restore) prepare(ctx context.Context, folder string) error {
 		r.note("the restore of %s is not finished, so this run continues it and ignores the newer %s", paths[at], paths[0])
 	}
 	err = r.load(paths[at])
+	if r.report.Stale {
+		r.note("this backup was made while the metadata had no majority, so it may lack the newest streams and definitions")
+	}
 	for _, lacking := range r.report.Skipped {
 		r.noteLacking(lacking, "is not in this backup")
 	}
@@ -111,6 +114,7 @@ func (r *restore) load(path string) error {
 		return err
 	}
 	r.report = clusterReport{Backup: path, Time: manifest.Time, DryRun: r.dryRun, Streams: []*streamReport{}, Skipped: manifest.Skipped, verb: "would restore"}
+	r.report.Stale = manifest.Stale
 	if r.definitions, err = definitions.Parse(manifest.Definitions); err != nil {
 		return fmt.Errorf("the definitions in %s: %w", filepath.Join(path, manifestName), err)
 	}

@@ -36,6 +36,8 @@ type session struct {
 	scanned                *atomic.Uint64 // bytes read from RabbitMQ's files
 	bodyBytesMax           *atomic.Int64  // of a batch; it falls when a proxy refuses one
 	notes                  *sync.Mutex    // guards standard error
+	waits                  *waits
+	stale                  bool // the metadata has no majority; see orStale
 }
 
 // A result is what a command prints.
@@ -45,7 +47,7 @@ type result interface {
 
 // define gives a command the common flags and makes it call run.
 func define(cmd *cobra.Command, t *terminal.Terminal, run func(context.Context, *session, []string) (result, error)) *cobra.Command {
-	s := &session{moved: new(atomic.Uint64), scanned: new(atomic.Uint64), bodyBytesMax: new(atomic.Int64), notes: new(sync.Mutex)}
+	s := &session{moved: new(atomic.Uint64), scanned: new(atomic.Uint64), bodyBytesMax: new(atomic.Int64), notes: new(sync.Mutex), waits: new(waits)}
 	s.bodyBytesMax.Store(math.MaxInt64)
 	s.AddFlags(cmd.Flags(), t)
 	s.DefaultTimeout(cmd, time.Minute)
@@ -152,15 +154,23 @@ func (s *session) each(ctx context.Context, n int, do func(context.Context, *ses
 }
 
 func (s *session) catalog(ctx context.Context) (all backup.Catalog, err error) {
-	err = s.retry(ctx, "GET", backup.Path+"catalog", nil, &all)
+	err = s.retry(ctx, "GET", backup.Path+"catalog?"+s.staleness(url.Values{}), nil, &all)
 	return all, err
 }
 
 // lookUp returns nil if the virtual host has no such stream.
 func (s *session) lookUp(ctx context.Context, vhost, name string) (stream *backup.Stream, err error) {
 	query := url.Values{"vhost": {vhost}, "name": {name}}
-	err = s.retry(ctx, "GET", backup.Path+"stream?"+query.Encode(), nil, &stream)
+	err = s.retry(ctx, "GET", backup.Path+"stream?"+s.staleness(query), nil, &stream)
 	return stream, err
+}
+
+// staleness encodes the query of a call that reads the metadata.
+func (s *session) staleness(query url.Values) string {
+	if s.stale {
+		query.Set("stale", "true")
+	}
+	return query.Encode()
 }
 
 func pathOf(call string, stream *backup.Stream) string {
@@ -181,7 +191,11 @@ func (s *session) fetch(ctx context.Context, path string) (*archive.Batch, error
 }
 
 func (s *session) cut(ctx context.Context, stream *backup.Stream) (*archive.Batch, error) {
-	cut, err := s.fetch(ctx, pathOf("cut", stream))
+	return s.cutAt(ctx, pathOf("cut", stream))
+}
+
+func (s *session) cutAt(ctx context.Context, path string) (*archive.Batch, error) {
+	cut, err := s.fetch(ctx, path)
 	if err == nil && cut.Description == nil {
 		err = terminal.Fail(terminal.Failed, "the answer of %s is incomplete", s.Addr)
 	}

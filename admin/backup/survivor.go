@@ -1,0 +1,184 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// surveyTimeout bounds the wait for a replica's description. A silent replica counts as away.
+const surveyTimeout = 3 * time.Second
+
+// Source tells a command where it can read a stream.
+type Source struct {
+	// Led means that the leader and a majority seem to run. The other fields are then empty.
+	Led bool `json:"led,omitempty"`
+	// Stranded means that too few voters answer and count to elect a leader.
+	Stranded bool `json:"stranded,omitempty"`
+	// Away lists the voters that don't answer.
+	Away []string `json:"away,omitempty"`
+	// Best has no Node if no copy answers that holds anything.
+	Best Copy `json:"best,omitzero"`
+}
+
+// Copy is what one replica holds.
+type Copy struct {
+	Node string `json:"node"`
+	// Epoch and LSN are the tail.
+	Epoch      chunk.Epoch `json:"epoch"`
+	LSN        chunk.LSN   `json:"lsn"`
+	Aside      bool        `json:"aside,omitempty"`
+	Damaged    bool        `json:"damaged,omitempty"`
+	NoTracking bool        `json:"no_tracking,omitempty"`
+}
+
+func (c Copy) tail() chunk.Tail { return chunk.Tail{Epoch: c.Epoch, LSN: c.LSN} }
+
+// beats prefers the higher tail, as an election does, and then the copy without damage.
+func (c Copy) beats(other Copy) bool {
+	order := c.tail().Compare(other.tail())
+	return order > 0 || order == 0 && other.Damaged && !c.Damaged
+}
+
+// source answers with a stream's Source. With ?survey=true it asks the replicas even if the stream seems led.
+func (s *service) source(r *admin.Request) (any, error) {
+	stream, err := s.find(r)
+	if err != nil {
+		return nil, err
+	}
+	if r.Query("survey") != "true" && seemsLed(stream, s.Cluster.Up) {
+		return Source{Led: true}, nil
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), surveyTimeout)
+	defer cancel()
+	target := copyPrefix + Path + "state?incarnation=" + stream.Incarnation.String()
+	copies := make([]Copy, len(stream.Replicas))
+	var asking sync.WaitGroup
+	for i, replica := range stream.Replicas {
+		if s.Cluster.Up(replica.Node) {
+			asking.Go(func() {
+				request := &admin.PeerRequest{Method: http.MethodGet, Target: target, User: r.User}
+				copies[i], _ = admin.Ask[Copy](ctx, s.peers, string(replica.Node), request) // an error leaves it away
+			})
+		}
+	}
+	asking.Wait()
+	return sourceOf(stream, copies), nil
+}
+
+func seemsLed(stream *catalog.Stream, up func(protocol.NodeID) bool) bool {
+	running := 0
+	for _, node := range stream.Voters() {
+		if up(node) {
+			running++
+		}
+	}
+	return stream.Led() && up(stream.Leader.Node) && running >= stream.Configuration().Quorum()
+}
+
+// sourceOf judges the answers of a stream's replicas. A missing answer has no Node.
+func sourceOf(stream *catalog.Stream, copies []Copy) (s Source) {
+	counting := 0
+	for i, replica := range stream.Replicas {
+		c := copies[i]
+		if c.LSN > 0 && c.beats(s.Best) {
+			s.Best = c
+		}
+		switch {
+		case !replica.Voter:
+		case c.Node == "":
+			s.Away = append(s.Away, string(replica.Node))
+		case !replica.Aside && !c.Aside:
+			counting++
+		}
+	}
+	s.Stranded = counting < stream.Configuration().Quorum()
+	return s
+}
+
+func (l local) ownCopy(ctx context.Context, withCut bool) (replication.Copy, *replication.Cut, error) {
+	var own replication.Copy
+	var cut *replication.Cut
+	err := await(ctx, func(done func(error)) {
+		l.replica.BeginCopy(withCut, func(c replication.Copy, at *replication.Cut, err error) {
+			own = c
+			cut = at
+			done(err)
+		})
+	})
+	if err != nil {
+		return replication.Copy{}, nil, err // the turn may still write the results
+	}
+	return own, cut, nil
+}
+
+// copyState answers with this node's Copy.
+func (l local) copyState(r *admin.Request) (any, error) {
+	own, _, err := l.ownCopy(r.Context(), false)
+	return Copy{l.Config.NodeName, own.Tail.Epoch, own.Tail.LSN, own.Aside, own.Damaged, !own.TrackingKnown}, err
+}
+
+var errChanged = errors.New("the copy has changed while it was read")
+
+// unchanged is ownCopy for a copy that must still continue the tail in ?epoch= and ?lsn=. Within
+// one epoch a log only grows, so all calls of an export then see one history.
+func (l local) unchanged(r *admin.Request, withCut bool) (replication.Copy, *replication.Cut, error) {
+	epoch, errEpoch := strconv.ParseUint(r.Query("epoch"), 10, 64)
+	lsn, errLSN := strconv.ParseUint(r.Query("lsn"), 10, 64)
+	if errEpoch != nil || errLSN != nil {
+		return replication.Copy{}, nil, fmt.Errorf("%w: epoch and lsn must be numbers", admin.ErrBadQuery)
+	}
+	own, cut, err := l.ownCopy(r.Context(), withCut)
+	if err == nil && (uint64(own.Tail.Epoch) != epoch || uint64(own.Tail.LSN) < lsn) {
+		err = errChanged
+	}
+	return own, cut, err
+}
+
+// copyCut is cut for any replica.
+func (l local) copyCut(r *admin.Request) (any, error) {
+	_, cut, err := l.unchanged(r, true)
+	if err != nil {
+		return nil, err
+	}
+	return l.answerCut(r, cut), nil
+}
+
+// copyChunks is chunks for any replica, up to its tail. It passes over damage, so the batch may
+// begin after ?from=. An empty batch means that nothing more can be read.
+func (l local) copyChunks(r *admin.Request) (any, error) {
+	from, to, err := rangeOf(r)
+	if err != nil {
+		return nil, err
+	}
+	own, _, err := l.unchanged(r, false)
+	if err != nil {
+		return nil, err
+	}
+	for {
+		batch, err := l.read(from, to, own.Tail.LSN, true)
+		damage, damaged := errors.AsType[*segstore.DamageError](err)
+		if err != nil && !damaged {
+			return nil, err
+		}
+		if damaged && len(batch.Chunks) == 0 {
+			if next, ok := l.replica.PastDamage(from, damage); ok && next < to {
+				from = next
+				continue
+			}
+		}
+		_, _, err = l.unchanged(r, false)
+		return binary(batch.Encode()), err
+	}
+}
