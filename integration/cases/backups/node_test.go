@@ -46,7 +46,7 @@ func TestExport_resumes(t *testing.T) {
 		o.Restart()
 	}
 	o.expect(4, "another file", "stream import", file+"2", "copy")
-	o.expect(0, "still being restored", "backup --dry-run unused")
+	o.expect(8, "still being restored", "backup --dry-run unused")
 	same(t, "digest", o.report("stream import", file, "copy").Digest, resumed.Digest)
 
 	// The start of another stream's export is not kept.
