@@ -84,7 +84,7 @@ func TestMoves_avoidSickDisks(t *testing.T) {
 // it back; undraining does.
 func TestDrain_ofALeavingNode(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
-		c := openThree(t, nil)
+		c := openThree(t)
 		ctx := within(t)
 		if err := c.raft.Do(ctx, &catalog.MarkNode{ID: "n2", Leaving: true}); err != nil {
 			t.Fatal(err)
