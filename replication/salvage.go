@@ -39,25 +39,20 @@ func (d *damage) remains() (protocol.Remains, error) {
 	if !c.healthy() || c.run.protocol.Role() == protocol.Stopped {
 		return protocol.Remains{}, ErrUnavailable
 	}
-	out := protocol.Remains{Report: c.run.protocol.Describe(), Leads: c.epoch}
+	out := protocol.Remains{Report: c.run.protocol.Describe(), Next: c.run.log.Next(), Leads: c.epoch}
 	switch base := d.damagedBase(); {
 	case base != nil:
-		out.Tail = tailAt(c.run.log, base.Segment.FirstLSN-1)
+		out.Tail = tailAt(c.run.log, base.FirstLSN-1)
+		out.Next = base.BaseOffset
 	case !c.run.log.Tracking().Known():
 		return out, ErrTrackingUnknown
 	}
 	for _, s := range c.run.log.Segments() {
-		if s.Damage != nil && s.Damage.First <= out.Tail.LSN {
+		if s.Damage != nil && s.FirstLSN <= out.Tail.LSN {
 			out.DamagedSegments++
 		}
 	}
-	out.Next = c.run.log.Next()
-	if out.Tail == c.run.log.Tail() {
-		return out, nil
-	}
-	var err error
-	out.Next, err = c.run.log.OffsetAfter(out.Tail.LSN)
-	return out, err
+	return out, nil
 }
 
 func tailAt(log *segstore.Log, n chunk.LSN) chunk.Tail {
@@ -70,9 +65,9 @@ func tailAt(log *segstore.Log, n chunk.LSN) chunk.Tail {
 	return tail
 }
 
-// damagedBase returns the damage that keeps tracking from reaching the tail, or nil. A leader needs its tracking
+// damagedBase returns the damaged segment that keeps tracking from reaching the tail, or nil. A leader needs its tracking
 // (A6), so the damaged segments at the end of such a log must go too.
-func (d *damage) damagedBase() (first *segstore.DamageError) {
+func (d *damage) damagedBase() (first *segstore.SegmentInfo) {
 	log := d.core.run.log
 	if state := log.Tracking(); state.Known() && state.Last().LSN == log.Tail().LSN {
 		return nil
@@ -81,8 +76,8 @@ func (d *damage) damagedBase() (first *segstore.DamageError) {
 		switch {
 		case s.Damage == nil && s.Snapshot.Last.LSN != 0:
 			first = nil
-		case first == nil:
-			first = s.Damage
+		case s.Damage != nil && first == nil:
+			first = &s
 		}
 	}
 	return first
@@ -114,10 +109,10 @@ func (d *damage) salvage(epoch chunk.Epoch) error {
 	}
 	d.dropEnd()
 	if base := d.damagedBase(); c.failed == nil && base != nil {
-		if _, err := c.run.log.DropFrom(base); err != nil {
+		if _, err := c.run.log.DropFrom(base.Damage); err != nil {
 			c.fail(err)
 		}
-		c.fail(fmt.Errorf("%s dropped its damaged chunks for a recovery: %w", c.stream.Name, base))
+		c.fail(fmt.Errorf("%s dropped its damaged chunks for a recovery: %w", c.stream.Name, base.Damage))
 	}
 	if c.failed != nil {
 		return c.failed

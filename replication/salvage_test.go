@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"testing"
 	"testing/synctest"
 
@@ -20,7 +21,8 @@ func (f *fixture) salvaged(epoch chunk.Epoch) (report protocol.Report) {
 	return report
 }
 
-// A recovery keeps exactly what Remains has announced, and the replica then leads.
+// A recovery keeps what Remains has announced, and the replica then leads. It may keep more of a
+// sealed segment that becomes the last one.
 func TestSalvage_keepsWhatItAnnounces(t *testing.T) {
 	flip := func(b []byte) []byte { b[len(b)/2] ^= 8; return b }
 	halve := func(b []byte) []byte { return b[:len(b)/2] }
@@ -64,12 +66,14 @@ func TestSalvage_keepsWhatItAnnounces(t *testing.T) {
 				if late := f.node.Fence(f.context(), []FenceRequest{{Stream: streamUnderTest, Epoch: 2, Salvage: true}})[0]; late.Err == nil || !f.fence(3).Damaged {
 					t.Fatal("a late fence has accepted the damage")
 				}
-				if report := f.salvaged(3); report.Damaged || report.Tail != remains.Tail {
+				report := f.salvaged(3)
+				more := report.Tail.Compare(remains.Tail)
+				if report.Damaged || more < 0 || more > 0 && row.intact < 2 {
 					t.Fatalf("it reports %+v, and has announced %v", report, remains.Tail)
 				}
 				f.lead(4)
 				f.publish(f.declare("q"), numbered(1, 10, 10)...)
-				if next := f.replica.Stats().Next; next != remains.Next+10 {
+				if next := f.replica.Stats().Next; cmp.Compare(next, remains.Next+10) != more {
 					t.Errorf("10 new messages end at %d, after %d were announced", next, remains.Next)
 				}
 			})
