@@ -97,6 +97,7 @@ binary() {
 launch() { # K BINARY
   local k=$1 join="" n
   for n in $(nodes); do join+="${join:+,}localhost:$(port "$n" node)"; done
+  [ "$(cat "$dir/nodes")" -gt 1 ] || join="" # a node that is told to join never founds a cluster alone
   : >"$dir/n$k.out"
   nohup "$2" server --data-dir "$dir/n$k" --node-name "n$k" --advertised-host localhost \
     --stream-addr "localhost:$(port "$k" stream)" --http-addr "localhost:$(port "$k" http)" \
@@ -120,7 +121,7 @@ await() {
 }
 
 start() {
-  local count=${1:-} begin k program started=()
+  local count=${1:-} begin k program ready started=()
   case $count in '' | [1-9] | [1-9][0-9]) ;; *) die "\"$count\" is no number of nodes" ;; esac
   if [ -e "$dir/nodes" ]; then
     [ -z "$count" ] || [ "$count" = "$(cat "$dir/nodes")" ] || die "the cluster in $dir has $(cat "$dir/nodes") nodes, not $count" \
@@ -140,7 +141,8 @@ start() {
   done
   [ ${#started[@]} -gt 0 ] || { echo "all nodes run already"; status; return; }
   await "${started[@]}"
-  echo "${#started[@]} nodes are ready after $((($(date +%s%N) - begin) / 1000000)) ms"
+  [ ${#started[@]} = 1 ] && ready="1 node is" || ready="${#started[@]} nodes are"
+  echo "$ready ready after $((($(date +%s%N) - begin) / 1000000)) ms"
   status
   echo "try: $program stream create orders${MILLRACE_CLUSTER_PORT:+ --addr http://localhost:$(port 1 http)}"
 }

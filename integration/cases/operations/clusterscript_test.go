@@ -90,6 +90,12 @@ func (s *clusterScript) state(node string) string {
 	return found[1]
 }
 
+func TestClusterScript_oneNode(t *testing.T) {
+	if out := newClusterScript(t).must("start", "1"); !strings.Contains(out, "1 node is ready") {
+		t.Errorf("start says\n%s", out)
+	}
+}
+
 func TestClusterScript(t *testing.T) {
 	s := newClusterScript(t)
 	out := s.must("start")
