@@ -17,7 +17,7 @@ import (
 // the expected number of nodes. A pledge is durable, and a node gives it to one founder only.
 // The other nodes then join as usual.
 //
-//	waiting ── sees enough, lowest name ──► pledged to itself ── enough pledges ──► founds
+//	waiting ── sees enough, comes first ──► pledged to itself ── enough pledges ──► founds
 //	   └────── asked by a founder ────────► pledged to it ─────── it is a member ──► joins
 //
 // A founder gives up when it meets a founder with a lower name. Its supporters learn that at
@@ -59,15 +59,24 @@ func (s *search) withdrawPledge() error {
 	return s.Identity.Change(func(id *identity.Identity) { id.Pledge = noPledge })
 }
 
+// precedes tells whether x is to found the cluster rather than y. The founder creates the first
+// user, so a node that would create guest comes last.
+func (x introduction) precedes(y introduction) bool {
+	if x.Administrator != y.Administrator {
+		return x.Administrator
+	}
+	return x.Node < y.Node
+}
+
 // volunteer makes this node the founder if it sees enough others, none of them is a founder,
-// and its own name is the lowest.
+// and it precedes them all.
 func (s *search) volunteer(me introduction, others []introduction) error {
 	s.obstacle = fmt.Sprintf("%d of %d expected nodes are here (%s)", len(others)+1, me.Expect, names(me, others))
 	if len(others)+1 < me.Expect {
 		return nil
 	}
 	for _, x := range others {
-		if x.Node < me.Node || x.isFounder() {
+		if x.precedes(me) || x.isFounder() {
 			s.obstacle = fmt.Sprintf("waiting for %s to found the cluster", x.Node)
 			return nil
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/cluster/metaraft"
+	"github.com/millrace/millrace/cluster/password"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -41,6 +42,8 @@ type introduction struct {
 	Member bool            `json:"member,omitempty"`
 	Expect int             `json:"expect,omitempty"`
 	Pledge identity.Pledge `json:"pledge,omitzero"`
+	// Administrator means that the node would found a cluster with another first user than guest.
+	Administrator bool `json:"administrator,omitempty"`
 	// Outdated means that the node can't vote, because its data directory is an old copy or new.
 	Outdated bool `json:"outdated,omitempty"`
 }
@@ -97,6 +100,7 @@ func (p *peers) introduce() introduction {
 	return introduction{
 		Node: id.Node, Disk: id.Disk, Boot: p.boot, Address: p.Endpoints.Node, Cluster: id.Cluster,
 		Member: p.entered.Load(), Expect: p.Joins.Expect, Pledge: id.Pledge, Outdated: p.outdated(),
+		Administrator: slices.ContainsFunc(p.Users, func(u catalog.User) bool { return u.Hash != password.GuestHash }),
 	}
 }
 

@@ -28,6 +28,17 @@ func TestLogins_firstAdministrator(t *testing.T) {
 	m.get("queues/%2F/orders")
 }
 
+// The node with the lowest name lacks the setting, and would create guest.
+func TestLogins_aNodeWithAnAdministratorFounds(t *testing.T) {
+	t.Parallel()
+	c := harness.NewCluster(t, 3)
+	for _, n := range c.Nodes[1:] {
+		n.AddArgs("MILLRACE_BOOTSTRAP__ADMIN_PASSWORD=admin")
+	}
+	c.Restart(c.Nodes...)
+	manager{t, c.Nodes[0], "admin"}.get("users", `[{"limits":{},"name":"admin","password_hash":"","tags":["administrator"]}]`)
+}
+
 // nginx forwards by HTTP/1.0 and adds no header, unless it is told otherwise.
 func TestLogins_guestThroughAPlainProxy(t *testing.T) {
 	t.Parallel()
@@ -52,6 +63,7 @@ func TestLogins_adviceOnGuest(t *testing.T) {
 	if said := m.command(0, "status"); !strings.Contains(said, advice) {
 		t.Fatalf("status gives no advice:\n%s", said)
 	}
+	rig.AwaitProblem(t, m.node, "guest_password").Names("user passwd")
 	m.command(0, "MILLRACE_NEW_PASSWORD=other", "user", "passwd", "guest")
 	if said := m.command(0, "MILLRACE_PASSWORD=other", "status"); strings.Contains(said, advice) {
 		t.Errorf("the advice stays:\n%s", said)
