@@ -25,7 +25,7 @@ const (
 	copiesPath  = "/peer/deleted-streams/copies"
 
 	copiesTimeout = 4 * time.Second
-	// copiesBytesMax fits a request for catalog.DeletedMax streams.
+	// copiesBytesMax fits a request for twice catalog.DeletedMax streams.
 	copiesBytesMax = 1 << 20
 )
 

@@ -55,7 +55,8 @@ func (q *DeletedRequest) find(view *catalog.State) ([]*catalog.Deleted, error) {
 	case len(list) == 0 && slices.ContainsFunc(view.DeletedStreams(), super.names):
 		return nil, fmt.Errorf("%w: %q is a super stream; use millrace super undelete or super purge", catalog.ErrNotKept, q.Name)
 	case len(list) == 0:
-		return nil, fmt.Errorf("%w: %q in virtual host %q; deleted streams go when their time is over or their space is needed", catalog.ErrNotKept, q.Name, q.VHost)
+		return nil, fmt.Errorf("%w: %q in virtual host %q; deleted streams go when their time is over, their space is needed, or more than %d are kept",
+			catalog.ErrNotKept, q.Name, q.VHost, catalog.DeletedMax)
 	case at < 0:
 		return nil, fmt.Errorf("%w: %q with id %q", catalog.ErrNotKept, q.Name, q.ID)
 	}

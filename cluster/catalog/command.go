@@ -160,6 +160,7 @@ func init() { // the registration table
 	enterSince[DeleteExchange](Release03)
 	enterSince[Bind](Release03)
 	enterSince[Unbind](Release03)
+	enterSince[ExamineDeleted](Release04)
 	enterSince[MarkOutdated](Release04)
 	enterSince[PairVoters](Release04)
 	enterSince[RecoverStreams](Release04)

@@ -102,6 +102,7 @@ func story() []Body {
 		&FinishRestore{0xbac},
 		&DeleteStreams{Streams: []OldStream{{"/", part.Name, part.Incarnation}}, KeepMillis: 9000},
 		&ExpireDeleted{[]Expiry{{Deletion{part.Incarnation, 1}, 5000}}},
+		&ExamineDeleted{Empty: []Deletion{{part.Incarnation, 1}}, Filled: []Deletion{{0xdead, 1}}},
 		&LoseCopies{"n4", []Deletion{{part.Incarnation, 1}}},
 		&UndeleteStreams{Streams: []Deletion{{part.Incarnation, 1}}, As: part.Name},
 		&WantCopies{[]Count{{part.Incarnation, 2}}},

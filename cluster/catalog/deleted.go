@@ -9,9 +9,6 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// DeletedMax bounds the deleted streams that are kept. The largest super stream fits twice.
-const DeletedMax = 2 * PartitionsMax
-
 // Deleted is a deleted stream whose replicas keep their files. UndeleteStreams gives it a
 // new epoch with the same voters, so an ordinary election finds every confirmed message (A4).
 //
@@ -30,6 +27,8 @@ type Deleted struct {
 	Bindings   []FormerBinding   `json:"exchange-bindings,omitempty" since:"4"`
 	// Orphan means that the virtual host was deleted. Its name may belong to another tenant now.
 	Orphan bool `json:"orphan,omitempty"`
+	// Content decides which streams go first when too many are kept.
+	Content Content `json:"content,omitempty" since:"5"`
 }
 
 // FormerBinding is a binding that led to a deleted stream.
@@ -141,28 +140,6 @@ func (e *edit) keepPartitions(super *SuperStream, dropped map[string]*Deleted) {
 			b.Key, b.Order = p.Key, super.Order(i)
 			d.Partitions = append(d.Partitions, b)
 		}
-	}
-}
-
-// limitDeleted enforces DeletedMax. It drops the oldest stream of the virtual host that has
-// the most, so that a busy tenant can't push out the streams of the others.
-func (e *edit) limitDeleted() {
-	if e.deleted.len() <= DeletedMax {
-		return
-	}
-	var vhosts []string
-	kept := map[string][]*Deleted{}
-	for _, d := range e.DeletedStreams() {
-		vhost := d.Stream.VHost
-		if kept[vhost] == nil {
-			vhosts = append(vhosts, vhost)
-		}
-		kept[vhost] = append(kept[vhost], d)
-	}
-	for e.deleted.len() > DeletedMax {
-		most := slices.MaxFunc(vhosts, func(a, b string) int { return cmp.Compare(len(kept[a]), len(kept[b])) })
-		e.purge(kept[most][0])
-		kept[most] = kept[most][1:]
 	}
 }
 

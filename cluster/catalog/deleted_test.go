@@ -129,3 +129,28 @@ func TestRestore_refusesBadDeletedStreams(t *testing.T) {
 		}
 	}
 }
+
+// A burst of empty streams pushes out no stream with messages, before or after a node has looked.
+func TestDeleted_emptyStreamsGoFirst(t *testing.T) {
+	w := newWorld(t, "n1")
+	w.deleteKeeping(w.stream("orders", "n1"))
+	orders := w.state.DeletedStreams()[0].Deletion()
+	w.ok(&ExamineDeleted{Filled: []Deletion{orders}})
+	w.ok(&ExamineDeleted{Empty: []Deletion{orders, {Stream: 0xdead}}}) // a late report, and one for a purged stream
+	for i := range DeletedMax + 1 {
+		w.deleteKeeping(w.stream(fmt.Sprint("s", i), "n1"))
+	}
+	want := func(count int, second string) {
+		t.Helper()
+		if list := w.state.DeletedStreams(); len(list) != count || list[0].Stream.Name != "orders" || list[1].Stream.Name != second {
+			t.Fatalf("%d are kept, beginning with %s and %s", len(list), list[0].Stream.Name, list[1].Stream.Name)
+		}
+	}
+	want(DeletedMax+1, "s1")
+	var report ExamineDeleted
+	for _, d := range w.state.DeletedStreams()[1:] {
+		report.Empty = append(report.Empty, d.Deletion())
+	}
+	w.ok(&report)
+	want(DeletedMax, "s2")
+}

@@ -57,6 +57,7 @@ type KeeperConfig struct {
 type Keeper struct {
 	c       KeeperConfig
 	started time.Time
+	filled  map[catalog.Deletion]bool // what examine has found; only Run uses it
 
 	mu         sync.Mutex // guards all below
 	countdown  countdown
@@ -90,7 +91,7 @@ func (k *Keeper) round(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
-	if err := errors.Join(k.expire(ctx, list), k.reportLost(ctx, list), k.releaseHolds(ctx)); err != nil {
+	if err := errors.Join(k.expire(ctx, list), k.reportLost(ctx, list), k.examine(ctx, list), k.releaseHolds(ctx)); err != nil {
 		k.c.Log.Debug("the list of deleted streams could not be updated", "error", err)
 	}
 }

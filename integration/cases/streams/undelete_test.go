@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 )
@@ -141,4 +143,22 @@ func TestSafety_undeleteWindowIgnoresClocks(t *testing.T) {
 	rig.RefusesUndelete(t, n, "second", "time is over")
 	harness.Run(t, "stream", "undelete", "day", "--addr", n.HTTP)
 	rig.WantFilled(t, n, "day", 50)
+}
+
+// The nodes tell the metadata which deleted streams have messages, so the empty ones go first.
+func TestUndelete_outlastsManyEmptyStreams(t *testing.T) {
+	t.Parallel()
+	n := harness.Start(t)
+	rig.WantCommand(t, n, "stream create orders", 0, "")
+	rig.FillAndDelete(t, n, "orders", 50)
+	for _, name := range []string{"a", "b"} {
+		rig.WantCommand(t, n, "super create "+name+" --partitions 1000 --timeout 2m", 0, "")
+		rig.WantCommand(t, n, "super delete "+name+" --yes --timeout 2m", 0, "")
+	}
+	rig.Eventually(t, "no more than the limit are kept", func() bool {
+		return len(rig.GetJSON[admin.DeletedList](t, n, admin.DeletedPath).Streams) == catalog.DeletedMax
+	})
+	rig.WantCommand(t, n, "stream undelete a-0", 3, "or more than 2000 are kept")
+	rig.WantCommand(t, n, "stream undelete orders", 0, "")
+	rig.WantFilled(t, n, "orders", 50)
 }
