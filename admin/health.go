@@ -45,6 +45,7 @@ type Certificate struct {
 	Subject string    `json:"subject"`
 	Issuer  string    `json:"issuer"`
 	Hosts   []string  `json:"hosts,omitempty"`
+	Begins  time.Time `json:"begins,omitzero"`
 	Ends    time.Time `json:"ends"`
 	// Error is set if the files have changed and can't be loaded. The node then keeps
 	// presenting the certificate described here.
@@ -208,6 +209,7 @@ func (v *HealthView) collect() *Seen {
 	leader.Wait()
 	seen.Cluster.guestPassword = own.GuestPassword
 	seen.addGossipedDisks(v.cluster.Disks())
+	seen.blameOddKeys()
 	seen.at = time.Now()
 	v.last.Store(seen)
 	return seen

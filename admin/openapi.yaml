@@ -1222,6 +1222,14 @@ components:
         connections_closed_for_memory: {type: integer, description: 'connections closed because they held the most memory for the longest time'}
         oauth_keys: {type: integer, description: the keys with which the node checks tokens}
         oauth_failure: {type: string, description: why the last load of these keys failed}
+        keys:
+          type: object
+          description: What is wrong with the node's secrets and certificates.
+          properties:
+            mismatched: {type: array, items: {type: string}, description: the nodes with which a new connection fails because of the keys of one side}
+            unloadable: {type: string, description: why changed files cannot be loaded}
+            expired: {type: string, description: a certificate that has ended}
+            expiring: {type: string, description: a certificate that ends soon}
         time_outvoted: {type: boolean, description: 'most nodes keep another time, so this node deletes nothing by age'}
         clock_ahead_ms: {type: integer, description: 'how far it is ahead of most nodes'' clocks; below 0, behind'}
         stopped_replicas: {type: integer, description: replicas that should run on the node and don't}
@@ -1331,6 +1339,7 @@ components:
         subject: {type: string}
         issuer: {type: string}
         hosts: {type: array, items: {type: string}}
+        begins: {type: string, format: date-time}
         ends: {type: string, format: date-time}
         error: {type: string, description: 'why the changed files cannot be loaded; the node keeps using this certificate'}
     Disk:

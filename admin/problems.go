@@ -45,6 +45,8 @@ type Health struct {
 	OAuthKeys    int    `json:"oauth_keys,omitempty"`    // the issuer's keys in use
 	OAuthFailure string `json:"oauth_failure,omitempty"` // why their last load failed
 
+	Keys Keys `json:"keys,omitzero"`
+
 	// GuestPassword means that guest has its first password. All nodes see the same, so none sends it.
 	GuestPassword bool `json:"-"`
 }
@@ -201,6 +203,27 @@ var nodeConditions = []condition[Health]{{
 		return when(h.OAuthKeys > 0, because("it checks tokens with the keys that it loaded earlier", h.OAuthFailure))
 	},
 	remedy: "check the issuer and the way to it from NODE; don't restart NODE meanwhile, because it would lose the keys",
+}, {
+	kind: "keys_differ", level: LevelCritical,
+	text: func(h *Health) string {
+		odd := h.Keys.oddAgainst
+		return when(len(odd) > 0, "its secret or certificates don't match those of "+some(odd[:min(len(odd), 5)], len(odd))+", so new links to them fail")
+	},
+	remedy: "give NODE the cluster.secret_file or node.tls.ca of the others, and a valid certificate; restart no node until then",
+}, {
+	kind: "keys_unloadable", level: LevelWarning,
+	text: func(h *Health) string {
+		return because("it uses its previous keys, and could not start again", h.Keys.Unloadable)
+	},
+	remedy: "mend that file on NODE, which then loads it by itself",
+}, {
+	kind: "certificate_expired", level: LevelCritical,
+	text:   func(h *Health) string { return h.Keys.Expired },
+	remedy: "replace the certificate's files on NODE, which then loads them by itself",
+}, {
+	kind: "certificate_expiring", level: LevelAdvice,
+	text:   func(h *Health) string { return h.Keys.Expiring },
+	remedy: "replace the certificate's files on NODE, which then loads them by itself",
 }, {
 	kind: "node_silent", level: LevelWarning,
 	text:   func(h *Health) string { return because("its health is unknown", h.Silent) },

@@ -33,6 +33,7 @@ func (n *Node) Health() admin.Health {
 		Clock: n.clocks.problem(), ClockAheadMS: n.clocks.Ahead().Milliseconds(), TimeOutvoted: n.clocks.outvoted.Load(),
 	}
 	h.SetDisk(disks.State(n.storage.state.Load()))
+	h.Keys = n.keys.health()
 	h.Waiting, _ = n.startup.waiting.Load().(string)
 	h.StuckStreams, h.Stuck = n.delays.stuckStreams()
 	h.StoppedReplicas, h.Stopped = n.storage.stopped.List()

@@ -41,7 +41,8 @@ func describeKeys(clients *certificates, nodes *peerSecurity) (all []admin.Certi
 
 func certificateOf(whom string, leaf *x509.Certificate) admin.Certificate {
 	c := admin.Certificate{
-		For: whom, Subject: leaf.Subject.String(), Issuer: leaf.Issuer.String(), Hosts: slices.Clone(leaf.DNSNames), Ends: leaf.NotAfter.UTC(),
+		For: whom, Subject: leaf.Subject.String(), Issuer: leaf.Issuer.String(), Hosts: slices.Clone(leaf.DNSNames),
+		Begins: leaf.NotBefore.UTC(), Ends: leaf.NotAfter.UTC(),
 	}
 	for _, ip := range leaf.IPAddresses {
 		c.Hosts = append(c.Hosts, ip.String())

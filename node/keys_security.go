@@ -2,7 +2,7 @@ package node
 
 import (
 	"bytes"
-	"context"
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -56,21 +56,11 @@ func (s *peerSecurity) Secrets() ([][]byte, error) {
 	return s.secrets, err
 }
 
-// Watch polls the files until ctx ends. Without it, a failed rotation would go unnoticed
-// until a link breaks.
-func (s *peerSecurity) Watch(ctx context.Context) {
-	tick := time.NewTicker(pollEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			s.mu.Lock()
-			_ = s.refresh() // Certificate and Secrets return this error too
-			s.mu.Unlock()
-		}
-	}
+// rejected returns why the files that are on disk now can't be loaded, or nil.
+func (s *peerSecurity) rejected() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return cmp.Or(s.refresh(), s.fault)
 }
 
 // refresh loads the files if they have changed. It fails only if they were never loaded,

@@ -55,7 +55,6 @@ func (n *network) listen(context.Context) error {
 	if n.keys = newPeerSecurity(*n.config, n.log); n.keys == nil {
 		return nil
 	}
-	n.tasks.run(n.keys.Watch)
 	l, err := net.Listen("tcp", n.config.NodeAddr)
 	if err != nil {
 		return err

@@ -51,6 +51,7 @@ type Node struct {
 	clocks       *clocks
 	logins       *logins.Guard
 	guest        guestWatch
+	keys         keyWatch
 	broker       *broker.Broker
 	delays       delays
 	stopping     *stopPreparer
@@ -175,6 +176,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 	}
 	n.cluster = meta
 	n.startup.cluster.Store(meta)
+	n.tasks.run(n.watchKeys)
 	n.startup.wait(waitsForLeaders)
 	s.peerDisks.up = meta.Up
 	n.metadata.open(meta)
