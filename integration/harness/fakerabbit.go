@@ -103,7 +103,8 @@ func (r *FakeRabbit) Follow(leader *FakeRabbit) {
 	r.leader = leader.addr
 }
 
-// SetDown ends all connections of the stream port. While down is true, it ends new ones too.
+// SetDown ends all connections of the stream port. While down is true, it ends new ones too, and
+// the HTTP API fails.
 func (r *FakeRabbit) SetDown(down bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -136,6 +137,10 @@ func (r *FakeRabbit) hangUp() {
 func (r *FakeRabbit) definitions(w http.ResponseWriter, req *http.Request) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.down {
+		w.WriteHeader(http.StatusServiceUnavailable)
+		return
+	}
 	if name, ok := strings.CutPrefix(req.URL.Path, "/api/queues///"); ok {
 		_ = json.NewEncoder(w).Encode(map[string]int{"messages": len(r.logs[name])})
 		return

@@ -158,7 +158,7 @@ func (n *Node) launch(stream, http, management string) (awaitReady func() error,
 	}
 	line = append(line, n.where...)
 	for _, arg := range n.args {
-		if strings.HasPrefix(arg, "MILLRACE_") {
+		if strings.HasPrefix(arg, "MILLRACE_") || strings.HasPrefix(arg, "GOMEMLIMIT=") {
 			environment = append(environment, arg)
 		} else {
 			line = append(line, arg)

@@ -39,6 +39,8 @@ func TestRestore_interruptedShowsAndFinishes(t *testing.T) {
 
 	o.killAt("append", 1, "restore", folder)
 	o.expect(terminal.Degraded, "until their restore has finished", "status")
+	remedy := rig.AwaitProblem(t, o.Node, "stream_restoring")
+	remedy.Names("restore")
 	o.expect(2, "until its restore or import has finished", "check stream sales-0")
 	_, queue, err := o.Manage("GET", "/api/queues/%2F/sales-0")
 	must(t, err)
@@ -54,6 +56,7 @@ func TestRestore_interruptedShowsAndFinishes(t *testing.T) {
 	same(t, "backup", repeat.Backup, saved.Backup)
 	same(t, "digests", repeat.digests(), saved.digests())
 	o.expect(0, "ada", "user list")
+	remedy.Ends()
 	o.run("status")
 }
 

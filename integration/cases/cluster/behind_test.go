@@ -64,6 +64,7 @@ func TestSafety_consumersLeaveAStuckFollower(t *testing.T) {
 	if now.UnderReplicated != 1 || !slices.ContainsFunc(now.ProblemDetails, func(p admin.Problem) bool { return p.Kind == "follower_behind" }) {
 		t.Errorf("status: %d under-replicated, %q", now.UnderReplicated, now.Problems)
 	}
+	rig.AwaitProblem(t, third, "follower_behind").Run("replica list "+s.Name, follower.Name)
 
 	network.Heal()
 	rig.Eventually(c.T, "the follower is offered again", func() bool {

@@ -3,7 +3,6 @@
 package upgrades
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/millrace/millrace/admin"
@@ -39,11 +38,17 @@ func wantNoCopying(c *rig.LoadedCluster, names ...string) {
 	}
 }
 
-// wantAdviceOnReplicas checks that status names a stream that kept its few replicas in an upgrade.
-func wantAdviceOnReplicas(c *rig.LoadedCluster, name string) {
+// followAdviceOnReplicas gives the streams that kept their few replicas in an upgrade the declared number.
+func followAdviceOnReplicas(c *rig.LoadedCluster, name string) {
 	c.T.Helper()
-	advice := rig.GetJSON[admin.Cluster](c.T, c.Cluster.Nodes[0], "/api/v1/cluster").Advice
-	if !slices.ContainsFunc(advice, func(p admin.Problem) bool { return p.Kind == "few_replicas" && strings.Contains(p.Text, name) }) {
-		c.T.Errorf("no advice names the streams that could have more replicas: %+v", advice)
+	n := c.Cluster.Nodes[0]
+	advice := rig.AwaitProblem(c.T, n, "few_replicas")
+	if !strings.Contains(advice.Text, name) {
+		c.T.Errorf("the advice does not name %s: %s", name, advice.Text)
 	}
+	advice.Run("replica count --all declared", "")
+	advice.Ends()
+	rig.Eventually(c.T, name+" gets its third replica", func() bool {
+		return len(rig.GetJSON[admin.Stream](c.T, n, "/api/v1/streams/%2F/"+name).Replicas) == 3
+	})
 }

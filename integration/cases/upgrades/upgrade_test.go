@@ -81,7 +81,7 @@ func upgradeUnderLoad(t *testing.T, release *harness.Release) {
 	rig.WantCommand(t, first, "stream describe before", 0, "max-age=30D (max-age set on the stream)")
 	wantNoCopying(c.LoadedCluster, "before", "meanwhile")
 	if before03 {
-		wantAdviceOnReplicas(c.LoadedCluster, "before")
+		followAdviceOnReplicas(c.LoadedCluster, "before")
 	}
 	refusesTheOldRelease(c.LoadedCluster, first, release)
 	c.Judge()
