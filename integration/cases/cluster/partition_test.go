@@ -3,6 +3,7 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -98,6 +99,7 @@ type stray struct {
 	confirmed uint64     // the highest id
 	all       []uint64   // every id confirmed
 	refused   []wire.PublishingError
+	sentAway  bool          // the node has ended the publisher
 	changed   chan struct{} // capacity 1
 }
 
@@ -133,6 +135,12 @@ func startStray(c *rig.WatchedCluster, s *rig.LoadedStream, leader *harness.Node
 				y.refused = append(y.refused, refused...)
 				note()
 			},
+			Ended: func(err error) {
+				y.mu.Lock()
+				defer y.mu.Unlock()
+				y.sentAway = errors.Is(err, client.ErrStreamUnavailable)
+				note()
+			},
 		})
 		return err
 	}
@@ -158,14 +166,28 @@ func (y *stray) send(c *rig.WatchedCluster, s *rig.LoadedStream, bytes int) {
 	}
 }
 
-// ended checks that a named publisher ends at its first refused message.
+// ended checks that a publisher has ended because the node can't take its messages.
 func (y *stray) ended(c *rig.WatchedCluster, err error) {
 	c.T.Helper()
+	if !errors.Is(err, client.ErrStreamUnavailable) {
+		c.T.Fatal(err)
+	}
+}
+
+// firstRefused waits until the node ends the publisher, and returns the first id that it refused.
+// That happens at its bound. On a busy machine the node may notice the cut first, and refuse none.
+func (y *stray) firstRefused(c *rig.WatchedCluster) uint64 {
+	c.T.Helper()
+	y.await(c, "the end of a publisher without a majority", func() bool { return y.sentAway })
 	y.mu.Lock()
 	defer y.mu.Unlock()
 	if len(y.refused) == 0 {
-		c.T.Fatal(err)
+		return y.next
 	}
+	if code := y.refused[0].Code; code != wire.CodeStreamNotAvailable {
+		c.T.Errorf("it refuses with code %d, not %d", code, wire.CodeStreamNotAvailable)
+	}
+	return y.refused[0].ID
 }
 
 // await waits for the wanted answer.
@@ -232,7 +254,7 @@ func cutMinority(c *rig.WatchedCluster) {
 	if err := y.conn.StoreOffset(strayName, s.Name, kept+1_000); err != nil {
 		c.T.Fatal(err)
 	}
-	y.await(c, "refusal of what is beyond the bound", func() bool { return len(y.refused) > 0 })
+	first := y.firstRefused(c)
 	refusedAfter := time.Since(at)
 	c.Flows()
 	gap := c.Gap()
@@ -241,15 +263,17 @@ func cutMinority(c *rig.WatchedCluster) {
 	if y.confirmed != kept {
 		c.T.Errorf("a leader without a majority confirmed %d messages", y.confirmed-kept)
 	}
-	first := y.refused[0]
-	if first.Code != wire.CodeStreamNotAvailable {
-		c.T.Errorf("it refuses with code %d, not %d", first.Code, wire.CodeStreamNotAvailable)
-	}
-	accepted := (first.ID - kept - 1) * strayBytes
+	accepted := (first - kept - 1) * strayBytes
 	y.mu.Unlock()
 	if accepted > uncommittedMax+uncommittedSlack/2 {
 		c.T.Errorf("it accepted %d bytes that nobody else had", accepted)
 	}
+	asker := c.Dial(leader)
+	defer asker.Close()
+	rig.Eventually(c.T, "the node names no leader, and so keeps a new consumer", func() bool {
+		_, err := asker.Leader(c.T.Context(), s.Name)
+		return errors.Is(err, client.ErrNoLeader)
+	})
 	awaitFirst := firstChunk(c, s, leader, wire.OffsetSpec{Type: wire.OffsetNext})
 	back := heal(c)
 	start := awaitFirst()
@@ -285,17 +309,13 @@ func cutApart(c *rig.WatchedCluster) {
 		}
 	})
 	y.send(c, s, uncommittedMax+uncommittedSlack)
-	y.await(c, "refusal of what is beyond the bound", func() bool { return len(y.refused) > 0 })
+	y.firstRefused(c)
 	back := heal(c)
 	c.Flows() // no replica got ahead during the cut, so they are level before the leader works again
-	y.mu.Lock()
-	from := y.refused[0].ID
-	y.mu.Unlock()
-	y.send(c, s, strayBytes)
-	if y.pub.Flush() != nil {
-		rig.Retry(c.T, rig.UsableWithin, y.declare)
-		from = y.pub.Last() + 1
-	}
+	y.next++
+	s.Ledger.Sent(strayProducer, y.next)
+	rig.Retry(c.T, rig.UsableWithin, y.declare)
+	from := y.pub.Last() + 1
 	for id := from; id <= y.next; id++ {
 		if err := y.pub.Send(id, harness.AppendMessage(nil, strayProducer, id, strayBytes)); err != nil {
 			c.T.Fatal(err)
@@ -368,7 +388,7 @@ func reportCut(c *rig.WatchedCluster, what string, gap, back time.Duration) {
 }
 
 func TestPartition(t *testing.T) {
-	// Not parallel: a cut must end within five seconds, or the node sends its clients away.
+	// Not parallel: it checks the publishers' longest gap.
 	for name, cut := range map[string]func(*rig.WatchedCluster){"minority": cutMinority, "late": cutLate, "apart": cutApart} {
 		t.Run(name, func(t *testing.T) {
 			cluster, network := harness.StartPartitionable(t, 3, strayAllowance...)
