@@ -32,16 +32,19 @@ type Cluster struct {
 	Streams         int    `json:"streams"`
 	WithoutLeader   int    `json:"without_leader"`   // streams
 	UnderReplicated int    `json:"under_replicated"` // streams with a replica that is missing, down or catching up
+	// BlockedStreams counts the streams whose publishers wait or are refused. Blocked lists the first 10,000.
+	BlockedStreams int             `json:"blocked_streams,omitempty"`
+	Blocked        []BlockedStream `json:"blocked,omitempty"`
 	// Problems lists why the cluster is degraded. ProblemDetails has the same for scripts.
 	Problems       []string  `json:"problems"`
 	ProblemDetails []Problem `json:"problem_details"`
 	// Advice lists what could be better. It does not make the cluster degraded.
 	Advice []Problem `json:"advice,omitempty"`
 
-	guestPassword bool     // guest has its first password
-	behind        []string // the nodes that are up, and have a voter that is behind
-	leaderless    []string // the first namedMax streams without a leader
-	restoring     struct {
+	guestPassword   bool     // guest has its first password
+	behind          []string // the nodes that are up, and have a voter that is behind
+	leaderless      []string // the first namedMax streams without a leader
+	restoring, held struct { // held counts the blocked streams that no other problem names
 		count int
 		names []string // the first namedMax
 	}

@@ -210,6 +210,7 @@ func (v *HealthView) collect() *Seen {
 	seen.Cluster.guestPassword = own.GuestPassword
 	seen.addGossipedDisks(v.cluster.Disks())
 	seen.blameOddKeys()
+	seen.findBlocked(view, v.broker.Obstacles())
 	seen.at = time.Now()
 	v.last.Store(seen)
 	return seen

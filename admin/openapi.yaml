@@ -1188,6 +1188,17 @@ components:
         streams: {type: integer}
         without_leader: {type: integer, description: streams}
         under_replicated: {type: integer, description: streams with a replica that is missing or does not count now}
+        blocked_streams: {type: integer, description: streams whose publishers wait or are refused}
+        blocked:
+          type: array
+          description: The first 10,000 of them, without mirrors. A node that is cut off lists those that it can't serve.
+          items:
+            type: object
+            properties:
+              vhost: {type: string}
+              name: {type: string}
+              cause: {type: string, enum: [no_leader, restoring, stuck, withdrawn, leader_unreachable, memory_alarm, disk_alarm, drained]}
+              node: {type: string, description: the node that has the cause}
         problems: {type: array, items: {type: string}, description: why the cluster is degraded}
         problem_details: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: the same for scripts}
         advice: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: what could be better; it does not make the cluster degraded}
@@ -1251,8 +1262,9 @@ components:
               stuck_mirrors: {type: integer}
               stuck: {type: array, items: {type: string}}
               failure: {type: string}
-        stuck_streams: {type: integer, description: streams that the node leads and whose messages have waited 8 s for a majority}
+        stuck_streams: {type: integer, description: 'streams that the node leads and that have no majority, or whose messages have waited 8 s for one'}
         stuck: {type: array, items: {type: string}, description: some of them}
+        unreached: {type: array, items: {type: string}, description: nodes to which it has had no link for 5 s}
         silent: {type: string, description: why another node could not be asked}
     Member:
       type: object

@@ -38,6 +38,7 @@ type Health struct {
 	Missing         []string `json:"missing,omitempty"`          // some of them, with their paths
 	StuckStreams    int      `json:"stuck_streams,omitempty"`    // streams that the node leads and can't commit
 	Stuck           []string `json:"stuck,omitempty"`            // some of them
+	Unreached       []string `json:"unreached,omitempty"`        // nodes to which it has had no link for some seconds
 	// Feeds sums up the mirrors that the node leads.
 	Feeds  []FeedHealth `json:"feeds,omitempty"`
 	Silent string       `json:"silent,omitempty"` // why the node did not report
@@ -268,6 +269,12 @@ var clusterConditions = []condition[Cluster]{{
 		return when(c.restoring.count > 0, "streams refuse clients until their restore has finished: "+some(c.restoring.names, c.restoring.count))
 	},
 	remedy: "if the millrace restore or stream import has stopped, run it again; to give up, delete these streams",
+}, {
+	kind: "stream_blocked", level: LevelWarning,
+	text: func(c *Cluster) string {
+		return when(c.held.count > 0, "publishers wait or are refused: "+some(c.held.names, c.held.count))
+	},
+	remedy: "end the alarm or the drain of the named node, or repair its link to the stream's leader",
 }, {
 	kind: "under_replicated", level: LevelWarning,
 	text: func(c *Cluster) string {

@@ -55,7 +55,8 @@ type delays struct {
 	send         func(ctx context.Context, to protocol.NodeID, method uint16, body []byte) ([]byte, error)
 	setObstacles func(broker.Obstacles)
 
-	stuck atomic.Pointer[[]string] // the streams that this node leads and can't commit
+	stuck     atomic.Pointer[[]string] // the streams that this node leads and can't commit
+	unreached atomic.Pointer[[]string] // as of the last look
 
 	mu           sync.Mutex // guards the fields below, and orders the calls of setObstacles
 	reports      map[protocol.NodeID]behindReport
@@ -96,7 +97,9 @@ func (d *delays) run(ctx context.Context) {
 			return
 		}
 		found := watch.Look(time.Now(), d.replicas.Progress())
-		report := behindReport{From: d.self, Behind: found.Behind, Slow: found.Slow, Stuck: union(found.Stuck, d.stranded(d.lookAtLinks()))}
+		links := d.lookAtLinks()
+		report := behindReport{From: d.self, Behind: found.Behind, Slow: found.Slow, Stuck: union(found.Stuck, d.stranded(links))}
+		d.unreached.Store(&links.Unreached)
 		d.stuck.Store(new(d.names(union(report.Slow, report.Stuck))))
 		if len(last.Stuck)+len(report.Stuck) > 0 {
 			d.replicas.GiveUp(report.Stuck)
@@ -175,6 +178,15 @@ func (d *delays) stuckStreams() (count int, some []string) {
 		return len(*names), (*names)[:min(len(*names), namesMax)]
 	}
 	return 0, nil
+}
+
+// unreachedNodes returns the nodes that have been missing for patienceLooks, and still are.
+func (d *delays) unreachedNodes() []string {
+	nodes := d.unreached.Load()
+	if nodes == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(*nodes), func(node string) bool { return d.up(protocol.NodeID(node)) })
 }
 
 func (d *delays) announce(ctx context.Context, report behindReport) {

@@ -36,6 +36,7 @@ func (n *Node) Health() admin.Health {
 	h.Keys = n.keys.health()
 	h.Waiting, _ = n.startup.waiting.Load().(string)
 	h.StuckStreams, h.Stuck = n.delays.stuckStreams()
+	h.Unreached = n.delays.unreachedNodes()
 	h.StoppedReplicas, h.Stopped = n.storage.stopped.List()
 	h.MissingFolders, h.Missing = n.storage.stopped.MissingFolders()
 	if n.tokens != nil {

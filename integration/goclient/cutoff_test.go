@@ -107,15 +107,23 @@ func awaitTold(t *testing.T, cutAt time.Time, clients map[string]func() bool) {
 	t.Logf("FIGURE %s: a node that is cut off told %s; limit %d ms", t.Name(), strings.Join(times, ", "), toldWithin.Milliseconds())
 }
 
-// wantCutOff checks that a node names no leader, and is readable all the same.
+// wantCutOff checks that a node names no leader, says why, and is readable all the same.
 func wantCutOff(t *testing.T, n *harness.Node, streams ...string) {
 	t.Helper()
 	conn := dial(t, n)
 	defer conn.Close()
+	blocked := rig.GetJSON[admin.Cluster](t, n, "/api/v1/cluster").Blocked
 	for _, name := range streams {
+		if !slices.ContainsFunc(blocked, func(b admin.BlockedStream) bool { return b.Name == name }) {
+			t.Errorf("its status does not name %s: %+v", name, blocked)
+		}
 		if leader, err := conn.Leader(t.Context(), name); err == nil {
 			t.Errorf("it names %s as the leader of %s", leader, name)
 		}
+	}
+	err := n.Call("POST", "/console/streams/%2F/"+streams[0]+"/messages", map[string]string{"body": "text"}, nil)
+	if err == nil || !strings.Contains(err.Error(), "no majority confirms") {
+		t.Errorf("publishing over HTTP: %v", err)
 	}
 	if got := harness.Run(t, "consume", "leading", "--offset", "first", "--count", "20", "--stream", n.Stream); strings.Count(got, "\n") != 20 {
 		t.Errorf("consume prints %q", got)
