@@ -164,6 +164,9 @@ func (in *Injector) round(kinds []kind, stream string, hold time.Duration) bool 
 	in.stream, in.victims = stream, nil
 	in.prepareOperator(kinds[0])
 	in.settle()
+	if !kinds[0].has(destroys) {
+		in.releaseOperator()
+	}
 	var faults []*fault
 	var repairs []repair
 	for i, k := range kinds {

@@ -35,6 +35,7 @@ const (
 	second                      // may be that second fault
 	once                        // is never chosen at random
 	destroys                    // loses data on a disk, so the streams need three replicas
+	removes                     // removes a node
 	operated                    // needs the operator
 
 	cut = peers | links | first
@@ -95,9 +96,9 @@ var kinds = []kind{
 	{"transfer", peers, transfer},
 	{"drain", peers | first, drain},
 	{"replace-replica", peers | paired, replaceReplica},
-	{"join-node", peers | paired, joinNode},
-	{"remove-node", peers | paired, removeNode},
-	{"change-nodes", peers | paired | operated | once, changeNodes},
+	{"join-node", peers | paired | removes, joinNode},
+	{"remove-node", peers | paired | removes, removeNode},
+	{"change-nodes", peers | paired | removes | operated | once, changeNodes},
 	{"rotate-keys", peers, rotateKeys},
 	{"rolling-restart", 0, rollingRestart},
 	{"rolling-upgrade", old | once, rollingRestart},

@@ -20,13 +20,16 @@ func (in *Injector) Employ(o *operator.Operator, streams []string) {
 }
 
 // prepareOperator comes before a round. The loss of a disk must meet streams with enough replicas,
-// so the operator restores them, and then waits until the damage is done. Before a node is
-// removed, it brings back its deleted streams.
+// so the operator restores them, and then waits until the damage is done. The removal of a
+// node can end a deleted stream for good, so it keeps all its streams in such a round.
 func (in *Injector) prepareOperator(first kind) {
-	if in.operator == nil || !first.has(destroys|operated) {
+	if in.operator == nil {
 		return
 	}
-	in.tidy()
+	in.operator.AllowDeletes(!first.has(removes))
+	if first.has(destroys | removes) {
+		in.tidy()
+	}
 	if first.has(destroys) {
 		in.await("enough replicas of the operator's streams", in.operator.Replicate)
 		in.awaited = slices.Concat(in.streams, in.operated)
@@ -82,7 +85,6 @@ func changeNodes(f *fault) repair {
 		f.awaitReady()
 	}
 	f.operator.AllowRemoval()
-	f.releaseOperator()
 	return func() bool {
 		removed := f.leaving
 		f.leaving = nil

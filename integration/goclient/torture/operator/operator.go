@@ -33,6 +33,8 @@ type Operator struct {
 	members *members
 	census  *census
 
+	mayDelete atomic.Bool
+
 	// turn is shared by running actions. Hold takes it exclusively.
 	turn    sync.RWMutex
 	held    bool // belongs to the goroutine that calls Hold and Release
@@ -59,7 +61,7 @@ func Start(t testing.TB, program string, seed uint64, recorder *history.Recorder
 	o.cancel = cancel
 	for i, name := range streams {
 		random := rand.New(rand.NewPCG(seed, uint64(3+i)))
-		s := &stream{shell: o.shell, name: name, random: random, members: o.members, policies: map[string]bool{}}
+		s := &stream{shell: o.shell, name: name, random: random, mayDelete: &o.mayDelete, policies: map[string]bool{}}
 		o.streams = append(o.streams, s)
 		o.running.Go(func() { o.work(ctx, s.act) })
 		o.running.Go(func() { o.census.watch(ctx, name) })
@@ -108,6 +110,9 @@ func (o *Operator) Hide(node string) { o.census.hide(node) }
 
 // Reveal lets the census read the files of all nodes again.
 func (o *Operator) Reveal() { o.census.reveal() }
+
+// AllowDeletes says whether the operator may delete its streams.
+func (o *Operator) AllowDeletes(allowed bool) { o.mayDelete.Store(allowed) }
 
 // AllowRemoval lets the operator drain nodes, and remove one.
 func (o *Operator) AllowRemoval() { o.members.allow() }

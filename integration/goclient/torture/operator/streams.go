@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/admin"
@@ -18,9 +19,9 @@ const sturdy = 3
 // stream is the operator's work on one stream.
 type stream struct {
 	*shell
-	name    string
-	random  *rand.Rand
-	members *members
+	name      string
+	random    *rand.Rand
+	mayDelete *atomic.Bool
 	// policies holds the kinds of policies that the stream probably has.
 	policies map[string]bool
 
@@ -187,7 +188,7 @@ func (s *stream) trim() {
 // delete deletes a stream that is sure to come back. A deleted stream loses its copy on a full
 // disk or a removed node, and nothing replaces that copy.
 func (s *stream) delete() {
-	if voters, err := s.at.voters(s.name); err != nil || min(voters, s.seen.WantedReplicas) < sturdy || s.members.changing() {
+	if voters, err := s.at.voters(s.name); err != nil || min(voters, s.seen.WantedReplicas) < sturdy || !s.mayDelete.Load() {
 		return
 	}
 	c := s.command("stream", "delete", s.name)
