@@ -190,7 +190,7 @@ func TestHealth_ofACluster(t *testing.T) {
 	n3.Kill()
 	agree(t, n1, "one node dead", true, "", "node_down", "under_replicated")
 	n2.Pause() // as if its machine hung: it refuses no connection
-	agree(t, n1, "no majority", false, "missing: n2, n3", "metadata_unled", "no_majority", "node_down", "under_replicated")
+	agree(t, n1, "no majority", false, "missing: n2, n3", "metadata_unled", "no_majority", "node_down", "stream_stuck", "under_replicated")
 	if !dials("http://" + n1.Stream) {
 		t.Error("readers can't come any more")
 	}
@@ -212,7 +212,7 @@ func TestHealth_ofALowDisk(t *testing.T) {
 	d.Leave(rig.LowBelow - rig.MiB)
 	agree(t, d.Node, "disk low", true, "", "disk_low")
 	d.Leave(rig.AlarmBelow - rig.MiB)
-	agree(t, d.Node, "disk alarm", true, "", "disk_alarm")
+	agree(t, d.Node, "disk alarm", true, "", "disk_alarm", "stream_blocked")
 }
 
 // A replica that can't write raises an alarm on every node. It does not count as in sync, nor
