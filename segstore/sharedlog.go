@@ -57,7 +57,7 @@ func (s *Store) openSharedLog(bytes int64) (err error) {
 		err = s.syncNames() // also of folders that a killed process has left unsynced
 	}
 	if err == nil {
-		err = s.openJournal()
+		err = s.openJournal(s.present(replayed))
 	}
 	if err == nil {
 		if err = s.finishReplay(replayed); err != nil {
@@ -105,6 +105,11 @@ func (s *Store) replay() (replayed, error) {
 	return r, s.fs.SyncTree(path.Join(s.dir, segfile.StreamsDir), write)
 }
 
+// present returns the streams that have a folder or waiting records.
+func (s *Store) present(r replayed) []chunk.Incarnation {
+	return slices.Concat(slices.Sorted(maps.Keys(s.dirs)), slices.Sorted(maps.Keys(r.waiting)), s.Waiting())
+}
+
 // finishReplay tells the journal what the replay has found. Only then may the log be emptied.
 func (s *Store) finishReplay(r replayed) error {
 	inForce, lost := s.journal.InForce(journal.Format3), s.shared.Lost()
@@ -121,7 +126,7 @@ func (s *Store) finishReplay(r replayed) error {
 	}
 	if s.sharedLost = lost; lost != nil {
 		// A folder that is away now may return.
-		for _, inc := range slices.Concat(s.journal.Streams(), slices.Sorted(maps.Keys(s.dirs))) {
+		for _, inc := range slices.Concat(s.journal.Streams(), s.present(r)) {
 			if err := s.journal.Note(inc, func(kept *journal.StreamState) { kept.Aside = journal.AsideJournalLost }); err != nil {
 				return err
 			}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -181,9 +180,9 @@ func (s *Store) openLocked(sharedLogBytes int64) error {
 	return s.openSharedLog(sharedLogBytes)
 }
 
-func (s *Store) openJournal() (err error) {
+func (s *Store) openJournal(streams []chunk.Incarnation) (err error) {
 	s.journal, err = journal.Open(journal.Options{
-		FS: s.fs, Syncer: s.syncer, DataDir: s.dir, Streams: maps.Keys(s.dirs), Quarantine: s.quarantine.move, Restored: s.mended,
+		FS: s.fs, Syncer: s.syncer, DataDir: s.dir, Streams: slices.Values(streams), Quarantine: s.quarantine.move, Restored: s.mended,
 		Prepare: s.prepareFormat,
 	})
 	return err

@@ -234,3 +234,20 @@ func TestFind_waitsForACopyInProgress(t *testing.T) {
 		wantWhole(t, store, 12)
 	})
 }
+
+// The replica's promises are unknown, although it has no folder to show that it was here.
+func TestWaiting_lossSetsItAside(t *testing.T) {
+	for name, harm := range map[string]func(*fixture){
+		"the journal":            func(f *fixture) { f.must(f.lose("data/journal/JOURNAL")) },
+		"its record of creation": func(f *fixture) { f.flip(firstSharedFile, 100) },
+	} {
+		f := sharedFixture(t)
+		f.losePower()
+		harm(f)
+		disk := vfstest.NewFaulty(f.fs)
+		disk.Add(vfstest.Rule{Ops: vfstest.OpMkdir, Path: "data/streams/*", Fault: vfstest.Fault{Err: syscall.ENOSPC}})
+		if state, _ := storeOn(t, disk).Journal().State(testIncarnation); state.Aside != journal.AsideJournalLost {
+			t.Errorf("after the loss of %s, the replica is %s", name, state.Aside)
+		}
+	}
+}
