@@ -18,8 +18,8 @@ import (
 // contradict each other.
 var ErrMismatch = errors.New("node identity does not fit")
 
-// Identity is what a data directory knows about its node. Node never changes, and neither
-// does Cluster once it is set.
+// Identity is what a data directory knows about its node. Node and Cluster never change once
+// Cluster is set.
 type Identity struct {
 	Format  int             `json:"format"` // 1
 	Node    protocol.NodeID `json:"node"`
@@ -64,6 +64,12 @@ type Pledge struct {
 func Open(dir string, node protocol.NodeID, join bool, streams int) (Identity, error) {
 	id, err := Load(dir)
 	switch {
+	case err == nil && id.Node != node && id.unused() && streams == 0:
+		// The cluster may have refused the first name. This is as good as a new directory.
+		id.Node = node
+		id.Disk = NewID()
+		err = id.Write(dir)
+		return id, err
 	case err == nil:
 		if err := id.Check(dir, node); err != nil {
 			return id, err
@@ -84,6 +90,11 @@ func Open(dir string, node protocol.NodeID, join bool, streams int) (Identity, e
 	}
 	err = id.Write(dir)
 	return id, err
+}
+
+// unused reports whether the node has neither found a cluster nor promised to found one.
+func (id Identity) unused() bool {
+	return id.Format == 1 && id.Joining && id.Cluster == "" && id.Pledge == Pledge{}
 }
 
 // StrayStreams explains why a node with streams but without metadata founds no cluster.
