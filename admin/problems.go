@@ -157,7 +157,7 @@ var nodeConditions = []condition[Health]{{
 	text: func(h *Health) string {
 		return when(h.MissingFolders > 0, "streams wait for their folders: "+some(h.Missing, h.MissingFolders))
 	},
-	remedy: "move each folder back to that path, and NODE opens it within half a minute; if it is lost for good, restore the stream from a backup",
+	remedy: "move each folder back to that path, and NODE opens it within half a minute; if it is lost for good, millrace stream recover STREAM goes on without its messages",
 }, {
 	kind: "stream_stuck", level: LevelCritical,
 	text: func(h *Health) string {

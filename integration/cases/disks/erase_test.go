@@ -75,6 +75,6 @@ func TestErase_commandsWait(t *testing.T) {
 			t.Errorf("%s has left the message in %v", row.remove, files)
 		}
 	}
-	rig.Eventually(t, "the other stream is led", func() bool { return c.Leader("stays") != nil })
+	stays.node = c.Leader("stays")
 	stays.wantAll()
 }

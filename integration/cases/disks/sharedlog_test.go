@@ -39,6 +39,7 @@ func losePower(t *testing.T, n *harness.Node, zeros bool, chunks int, names ...s
 			r.publish(1, 1000)
 		}
 	}
+	streams[0].waitForMark()
 	n.Kill()
 	for file, was := range synced {
 		written := len(rig.ReadFile(t, file))
