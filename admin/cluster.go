@@ -50,6 +50,9 @@ type Cluster struct {
 	}
 	stranded tally // streams that can get no majority from the nodes that are up
 	census   census
+
+	lagging replication.Behind
+	copies  copyReport
 }
 
 // namedMax bounds the streams that a problem names.
@@ -157,7 +160,7 @@ func httpAddress(e catalog.Endpoints) string {
 func clusterOf(o membership.Overview, self string, states map[protocol.NodeID]disks.State, behind replication.Behind, view *catalog.State) *Cluster {
 	c := &Cluster{
 		ID: o.Cluster, Node: self, Leader: string(o.Leader), Term: o.Term, Seen: o.Seen, Removed: o.Removed,
-		Members: []Member{}, CommonVersion: catalog.ReleaseOf(view.Agreed()),
+		Members: []Member{}, CommonVersion: catalog.ReleaseOf(view.Agreed()), lagging: behind,
 	}
 	for _, m := range o.Members {
 		addresses := map[string]string{"stream": m.Endpoints.Stream, "http": httpAddress(m.Endpoints), "node": m.Endpoints.Node, "gossip": m.Endpoints.Gossip}

@@ -211,6 +211,7 @@ func (v *HealthView) collect() *Seen {
 	seen.addGossipedDisks(v.cluster.Disks())
 	seen.blameOddKeys()
 	seen.findBlocked(view, v.broker.Obstacles())
+	seen.judgeCopies(view)
 	seen.at = time.Now()
 	v.last.Store(seen)
 	return seen

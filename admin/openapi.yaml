@@ -1245,6 +1245,16 @@ components:
         clock_ahead_ms: {type: integer, description: 'how far it is ahead of most nodes'' clocks; below 0, behind'}
         stopped_replicas: {type: integer, description: replicas that should run on the node and don't}
         stopped: {type: array, items: {type: string}, description: some of them and why}
+        damaged:
+          type: array
+          description: Up to 1,000 replicas on the node that have damaged segments.
+          items:
+            type: object
+            properties:
+              stream: {type: string, description: its incarnation}
+              offset: {type: integer, description: at which consumers stop}
+              first_offset: {type: integer}
+              resume_offset: {type: integer, description: the first that stays if a trim deletes the damage; absent while no trim can}
         missing_folders: {type: integer, description: streams whose only replica has lost its folder on the node}
         missing: {type: array, items: {type: string}, description: some of them with their paths}
         feeds:

@@ -1,12 +1,14 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/millrace/millrace/internal/disks"
+	"github.com/millrace/millrace/internal/hosting"
 )
 
 // Health is a node's report about itself. An empty field means no problem. A new condition
@@ -42,6 +44,8 @@ type Health struct {
 	// Feeds sums up the mirrors that the node leads.
 	Feeds  []FeedHealth `json:"feeds,omitempty"`
 	Silent string       `json:"silent,omitempty"` // why the node did not report
+
+	Damaged []hosting.Damage `json:"damaged,omitempty"` // replicas with damaged segments
 
 	OAuthKeys    int    `json:"oauth_keys,omitempty"`    // the issuer's keys in use
 	OAuthFailure string `json:"oauth_failure,omitempty"` // why their last load failed
@@ -85,6 +89,14 @@ type condition[T any] struct {
 	unready     bool            // the problem keeps the node from serving clients
 	text        func(*T) string // describes the problem, or returns ""
 	remedy      string          // in a node's condition, NODE stands for its name
+	particular  func(*T) string // in a cluster's condition, a remedy for the case at hand, or ""
+}
+
+func (c *condition[T]) remedyFor(t *T) string {
+	if c.particular == nil {
+		return c.remedy
+	}
+	return cmp.Or(c.particular(t), c.remedy)
 }
 
 // nodeConditions are the problems of a single node.
@@ -250,7 +262,20 @@ var clusterConditions = []condition[Cluster]{{
 		down := c.down()
 		return when(len(down) > 0, "down: "+strings.Join(down, ", "))
 	},
-	remedy: "start the node, or use millrace cluster remove if it is gone for good",
+	remedy:     "start the node, or use millrace cluster remove if it is gone for good",
+	particular: func(c *Cluster) string { return c.copies.downRemedy },
+}, {
+	kind: "stream_damaged", level: LevelCritical,
+	text: func(c *Cluster) string {
+		return c.copies.stranded.text("consumers stop at damage, and no good copy answers")
+	},
+	remedy:     "bring back a good copy, or delete the damage with millrace stream trim",
+	particular: func(c *Cluster) string { return c.copies.stranded.remedy },
+}, {
+	kind: "replica_damaged", level: LevelWarning,
+	text:       func(c *Cluster) string { return c.copies.repairable.text("damaged replicas are not repaired yet") },
+	remedy:     "millrace replica repair STREAM",
+	particular: func(c *Cluster) string { return c.copies.repairable.remedy },
 }, {
 	kind: "stream_unled", level: LevelCritical,
 	text: func(c *Cluster) string {
@@ -373,7 +398,7 @@ func (s *Seen) conditions() []Problem {
 	}
 	for _, c := range clusterConditions {
 		if text := c.text(s.Cluster); text != "" {
-			list = append(list, Problem{Kind: c.kind, Level: c.level, Text: text, Remedy: c.remedy})
+			list = append(list, Problem{Kind: c.kind, Level: c.level, Text: text, Remedy: c.remedyFor(s.Cluster)})
 		}
 	}
 	return list

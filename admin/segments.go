@@ -83,6 +83,7 @@ func (a segmentsAPI) verifyLocal(r *Request, replica *replication.Replica) (any,
 	if replica, err = a.local.find(r.stream.Incarnation); err != nil { // it may have been reopened
 		return nil, err
 	}
+	verdicts = append(verdicts, missingFiles(replica, verdicts)...)
 	for i, v := range verdicts {
 		verdicts[i].Node = a.peers.self
 		if len(v.Problems) > 0 && strings.HasSuffix(v.File, ".seg") {
@@ -93,6 +94,26 @@ func (a segmentsAPI) verifyLocal(r *Request, replica *replication.Replica) (any,
 		}
 	}
 	return verdicts, nil
+}
+
+// missingFiles returns a verdict for each segment of the log whose file is gone. StreamFolder.Verify
+// leaves these out, because it can't tell them from those that retention has just deleted.
+func missingFiles(replica *replication.Replica, read []Verdict) (list []Verdict) {
+	seen := map[string]bool{}
+	for _, v := range read {
+		seen[v.File] = true
+	}
+	segments, _ := replica.Segments() // none between two runs
+	for i := range segments {
+		file := segfile.SegmentFile(segments[i].Name())
+		if seen[file] {
+			continue
+		}
+		if damage, _ := replica.Check(file); damage != nil { // an error means that the log has dropped it
+			list = append(list, verdictOf(file, nil, []error{damage}))
+		}
+	}
+	return list
 }
 
 // repair makes all replicas, or the one on ?node=, fetch their damaged segments.

@@ -38,6 +38,7 @@ func (n *Node) Health() admin.Health {
 	h.StuckStreams, h.Stuck = n.delays.stuckStreams()
 	h.Unreached = n.delays.unreachedNodes()
 	h.StoppedReplicas, h.Stopped = n.storage.stopped.List()
+	h.Damaged = n.storage.repairer.Known()
 	h.MissingFolders, h.Missing = n.storage.stopped.MissingFolders()
 	if n.tokens != nil {
 		kept, err := n.tokens.Keys()

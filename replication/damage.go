@@ -3,6 +3,7 @@ package replication
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
@@ -54,6 +55,26 @@ func (d *damage) assess() {
 	}
 	d.setAside(c.run.protocol.Durable())
 	c.fail(fmt.Errorf("%s is set aside, with damage above its known commit %d: %w", c.stream.Name, commit, found))
+}
+
+// endsUnit tells whether a leader should begin a unit of retention because the newest one is
+// damaged, and no other voter has a copy. A trim is then the only way past the damage, and it
+// never deletes the newest unit (E4).
+func (d *damage) endsUnit() bool {
+	u := d.core.run
+	leader, leads := u.protocol.Leading()
+	if !leads || slices.ContainsFunc(leader.Peers(), func(p protocol.Progress) bool { return !p.Member.Learner }) {
+		return false
+	}
+	damaged, used := false, false
+	for _, s := range slices.Backward(u.log.Segments()) {
+		damaged = damaged || s.Damage != nil
+		used = used || s.Records > 0
+		if s.UnitStart {
+			break
+		}
+	}
+	return damaged && used
 }
 
 func (d *damage) setAside(durable chunk.Tail) {

@@ -121,7 +121,11 @@ func (r *Replica) appendDue() {
 	r.assembly.finishIfDue(flush)
 	r.pacing.writeDelta()
 	if r.retention.takeRollCheck() && c.failed == nil {
-		r.pacing.roll(plan.AppendingNothing)
+		if r.damage.endsUnit() {
+			r.pacing.startSegment(plan.RollDamage, nil)
+		} else {
+			r.pacing.roll(plan.AppendingNothing)
+		}
 	}
 	if r.flushWanted && c.failed == nil {
 		r.flushWanted = false

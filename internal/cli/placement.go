@@ -143,7 +143,8 @@ func replicaRemove(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "remove STREAM NODE", Short: "remove a stream's replica from a node", Args: command.Arguments(2, 2),
 		Long: `The node may run or be lost for ever. If the replica leads, another one takes over first.
-The command refuses (exit 7) if the stream would have no majority of replicas that answer.
+The command refuses (exit 7) unless most of the other replicas answer, are in sync, and have
+no known damage. If only one stays, the cluster first reads all its bytes.
 The node deletes the replica's files, at once or when it comes back. The stream's wanted
 number of replicas falls with it; millrace replica move keeps the number.`,
 		Example: command.Examples("millrace replica remove orders n3", "asks for the stream's name first", "millrace replica remove orders n3 --yes --wait", "in scripts"),
@@ -166,7 +167,8 @@ func replicaMove(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "move STREAM FROM TO", Short: "move a replica to another node", Args: command.Arguments(3, 3),
 		Long: `Adds a replica on TO, and removes the one on FROM once the new one counts. So the stream
-never has fewer replicas than before. FROM may be lost for ever.`,
+never has fewer replicas than before. FROM may be lost for ever. The command refuses (exit 7)
+if too few good copies would stay.`,
 		Example: command.Examples("millrace replica move orders n1 n4 --wait", "wait until the replica on n1 is removed"),
 	}
 	c.addFlags(cmd, t)
@@ -269,7 +271,7 @@ func showBalance(w io.Writer, b admin.Balance) error {
 		}
 	}
 	if b.Later > 0 {
-		if _, err := terminal.Fprintf(w, "%d more replicas have to wait for these; ask again once they are done\n", b.Later); err != nil {
+		if _, err := terminal.Fprintf(w, "%d more replicas have to wait, for other moves or for good copies; ask again later\n", b.Later); err != nil {
 			return err
 		}
 	}

@@ -29,7 +29,8 @@ of every stream. NUMBER may be "declared": the number that each stream was creat
 else 3. A smaller cluster keeps one replica on each node.
 
 The cluster then adds and removes replicas by itself, a few at a time. millrace stream list
-shows the progress. The command asks first if replicas would be deleted.`,
+shows the progress. The command asks first if replicas would be deleted. It refuses (exit 7)
+if a stream has too few good copies for a lower number. Bad copies go first.`,
 		Example: command.Examples(
 			"millrace replica count orders 5", "",
 			"millrace replica count --all declared --dry-run", "what streams from before 0.3 would get",

@@ -46,6 +46,8 @@ type Repairer struct {
 	try  func(ctx context.Context, stream chunk.Incarnation) bool
 	wake chan struct{} // capacity 1
 
+	known knownDamage
+
 	mu      sync.Mutex // guards all below
 	damaged map[chunk.Incarnation]*repairAttempt
 	running map[chunk.Incarnation]bool
@@ -78,6 +80,7 @@ func NewRepairer() *Repairer {
 func (r *Repairer) Start(ctx context.Context, config RepairConfig) {
 	r.config = config
 	r.work.Go(func() { r.run(ctx) })
+	r.work.Go(func() { r.known.run(ctx, config) })
 }
 
 // Wait returns when the background work has ended.
@@ -85,6 +88,7 @@ func (r *Repairer) Wait() { r.work.Wait() }
 
 // Damaged schedules the repair of a log. It does not block.
 func (r *Repairer) Damaged(stream chunk.Incarnation) {
+	r.known.report(stream)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.damaged[stream] = &repairAttempt{wait: repairRetryMin}

@@ -16,12 +16,15 @@ const (
 	// active segment is damaged, and only a new segment changes that. It begins no
 	// unit.
 	RollControl
+	// RollDamage: the unit is damaged, and no other replica can repair it. A trim can delete it
+	// only once another has begun. Roll never returns this, because it does not know the replicas.
+	RollDamage
 )
 
-func (k RollKind) String() string { return [...]string{"none", "size", "age", "control"}[k] }
+func (k RollKind) String() string { return [...]string{"none", "size", "age", "control", "damage"}[k] }
 
 // StartsUnit tells whether the new segment begins a unit of retention.
-func (k RollKind) StartsUnit() bool { return k == RollSize || k == RollAge }
+func (k RollKind) StartsUnit() bool { return k == RollSize || k == RollAge || k == RollDamage }
 
 // Appending says what is about to be appended. Only messages and time begin a retention
 // unit. If tracking could begin one, retention might remove the full unit before it although

@@ -4,8 +4,10 @@ package disks
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/admin"
@@ -50,6 +52,17 @@ func (r *damagedStream) awaitHolders(nodes ...string) {
 	rig.Eventually(r.t, fmt.Sprint(r.stream, " is on ", nodes), func() bool { return slices.Equal(r.holders(), nodes) })
 }
 
+// insist repeats a command until it exits with 0.
+func insist(t *testing.T, n *harness.Node, line string) {
+	t.Helper()
+	rig.Retry(t, rig.UsableWithin, func() error {
+		if exit, output := rig.Command(t, n, strings.Fields(line)...); exit != 0 {
+			return fmt.Errorf("%s: exit code %d: %s", line, exit, output)
+		}
+		return nil
+	})
+}
+
 // No command takes a copy away while the one that would stay has missed confirmed messages.
 func TestGoodCopies_oneIsBehind(t *testing.T) {
 	t.Parallel()
@@ -87,11 +100,28 @@ func TestGoodCopies_theLastIsVerified(t *testing.T) {
 	rig.WantCommand(t, counted.node, "replica count counted 1 --yes", 0, "")
 	rig.WantCommand(t, removed.node, "replica remove removed n3 --yes --wait", 0, "")
 	removed = removed.on(c.Nodes[1])
-	removed.rot(2)
+	removed.must(os.Remove(removed.files(".seg")[2]))
 	rig.WantCommand(t, removed.node, "replica remove removed n1 --yes --wait", 0, "")
 	for _, s := range []*damagedStream{counted, removed} {
 		rig.Eventually(t, "one replica is left", func() bool { return len(s.holders()) == 1 })
 		rig.WantCommand(t, s.node, "segment verify "+s.stream, 0, "")
 		s.on(c.Named(s.holders()[0])).wantAll()
 	}
+}
+
+// A leader of an older release verifies nothing, so the node that takes the command does that.
+func TestGoodCopies_duringAnUpgrade(t *testing.T) {
+	t.Parallel()
+	c := harness.Release03.StartCluster(t, 3)
+	upgraded := c.Nodes[2]
+	upgraded.Stop()
+	if err := upgraded.TryUpgrade(); err != nil {
+		t.Fatal(err)
+	}
+	s := newCopiedStream(t, c, "s")
+	rig.WantCommand(t, upgraded, "replica remove s n3 --yes --wait", 0, "")
+	s.rot(1)
+	insist(t, upgraded, "replica remove s n2 --yes --wait")
+	rig.WantCommand(t, s.node, "segment verify s", 0, "")
+	s.wantAll()
 }

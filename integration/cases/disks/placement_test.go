@@ -20,6 +20,7 @@ func TestPlacement_avoidsAFullDisk(t *testing.T) {
 	c := harness.StartClusterIn(t, []string{filepath.Join(disk, "data"), t.TempDir(), t.TempDir()},
 		"--disk-free-min", fmt.Sprint(rig.AlarmBelow), "--disk-free-min-percent", "0")
 	full, other := c.Nodes[0], c.Nodes[1]
+	newDamagedStream(t, full, "old") // a node without replicas raises no alarm
 	saved, file := newDamagedStream(t, full, "saved"), filepath.Join(t.TempDir(), "saved")
 	rig.WantCommand(t, full, "replica count saved 1 --yes", 0, "")
 	rig.Eventually(t, "one replica is left", func() bool { return len(saved.holders()) == 1 })
@@ -27,7 +28,7 @@ func TestPlacement_avoidsAFullDisk(t *testing.T) {
 	rig.WantCommand(t, full, "backup "+file, 0, "")
 	rig.WantCommand(t, full, "stream delete saved --yes --now", 0, "")
 
-	(&rig.LowDisk{NumberedNode: &rig.NumberedNode{T: t, Node: full}, Disk: disk}).Leave(rig.AlarmBelow - rig.MiB)
+	(&rig.LowDisk{NumberedNode: &rig.NumberedNode{T: t, Node: full}, Disk: disk}).Leave(rig.AlarmBelow / 2)
 	for _, n := range c.Nodes {
 		rig.Eventually(t, n.Name+" knows of the alarm", func() bool { return rig.GetJSON[admin.Cluster](t, n, "/api/v1/cluster").Members[0].DiskAlarm })
 	}
@@ -36,9 +37,9 @@ func TestPlacement_avoidsAFullDisk(t *testing.T) {
 	saved.must(conn.Create(t.Context(), "by-client", one))
 	saved.must(full.Call("POST", "/api/v1/streams", admin.CreateStream{Name: "by-http", Arguments: one}, nil))
 	rig.WantCommand(t, full, "super create super --partitions 3 --replicas 2", 0, "")
-	rig.WantCommand(t, full, "restore "+file, 0, "")
+	rig.WantCommand(t, full, "restore --only saved "+file, 0, "")
 
-	streams := rig.GetJSON[[]admin.Stream](t, other, "/api/v1/streams")
+	streams := slices.DeleteFunc(rig.GetJSON[[]admin.Stream](t, other, "/api/v1/streams"), func(s admin.Stream) bool { return s.Name == "old" })
 	if len(streams) != 6 {
 		t.Errorf("%d streams, want 6", len(streams))
 	}

@@ -1,0 +1,164 @@
+package admin
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/hosting"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// copyReport is what the problems need to know of the streams' copies. It uses the rule by which
+// commands refuse a removal, so no remedy advises one that they would refuse for what is known here.
+type copyReport struct {
+	repairable damageList // a good copy answers
+	stranded   damageList // none does
+	downRemedy string     // set if a node that is down must not be removed
+}
+
+// damageList names damaged streams, and has the remedy for the first one.
+type damageList struct {
+	count  int
+	names  []string
+	remedy string
+}
+
+func (l *damageList) add(name, remedy string) {
+	if l.count == 0 {
+		l.remedy = remedy
+	}
+	l.count++
+	if l.count <= namedMax {
+		l.names = append(l.names, name)
+	}
+}
+
+func (l *damageList) text(what string) string { return because(what, some(l.names, l.count)) }
+
+// copyJudge surveys streams by the nodes' health reports, without a further request.
+type copyJudge struct {
+	view   *catalog.State
+	down   []string
+	behind replication.Behind
+	damage map[chunk.Incarnation]map[protocol.NodeID]hosting.Damage
+}
+
+// judgeCopies fills in s.Cluster.copies.
+func (s *Seen) judgeCopies(view *catalog.State) {
+	c := s.Cluster
+	j := copyJudge{view, c.down(), c.lagging, map[chunk.Incarnation]map[protocol.NodeID]hosting.Damage{}}
+	for i := range s.Nodes {
+		for _, d := range s.Nodes[i].Damaged {
+			if j.damage[d.Stream] == nil {
+				j.damage[d.Stream] = map[protocol.NodeID]hosting.Damage{}
+			}
+			j.damage[d.Stream][protocol.NodeID(s.Nodes[i].Node)] = d
+		}
+	}
+	if len(j.damage) > 0 {
+		for stream := range view.Streams() {
+			j.judgeDamage(stream, &c.copies)
+		}
+	}
+	c.copies.downRemedy = j.downRemedy()
+}
+
+func (j *copyJudge) up(node protocol.NodeID) bool { return !slices.Contains(j.down, string(node)) }
+
+func (j *copyJudge) survey(stream *catalog.Stream) catalog.Survey {
+	found := catalog.Findings{}
+	for _, r := range stream.Replicas {
+		_, damaged := j.damage[stream.Incarnation][r.Node]
+		found[r.Node] = catalog.Finding{Damaged: damaged, Lag: when(j.behind.Has(r.Node, stream.Incarnation), "behind")}
+	}
+	return catalog.Survey{Up: j.up, Findings: found}
+}
+
+// judgeDamage adds a stream to the report if it has a damaged copy.
+func (j *copyJudge) judgeDamage(stream *catalog.Stream, report *copyReport) {
+	if j.damage[stream.Incarnation] == nil {
+		return
+	}
+	survey := j.survey(stream)
+	var damaged, absent []string // absent copies may be whole
+	var shown hosting.Damage     // the leader's, if it has any
+	good := false
+	for _, r := range stream.Replicas {
+		switch d, is := j.damage[stream.Incarnation][r.Node]; {
+		case is:
+			damaged = append(damaged, string(r.Node))
+			if len(damaged) == 1 || r.Node == stream.Leader.Node {
+				shown = d
+			}
+		case survey.Flaw(r) == "":
+			good = true
+		case r.Voter || !r.Aside:
+			absent = append(absent, string(r.Node))
+		}
+	}
+	name := fmt.Sprintf("%s at offset %d on %s", stream.Name, shown.Offset, strings.Join(damaged, " and "))
+	repair := "millrace replica repair " + argumentsOf(stream)
+	switch {
+	case len(damaged) == 0: // that replica was removed a moment ago
+	case good:
+		report.repairable.add(name, repair+" fetches the damaged segments now, or says why it can't")
+	case len(absent) > 0:
+		report.stranded.add(name, fmt.Sprintf("bring back %s, which may have the only good copy, and run %s; only if that copy is lost for good, %s",
+			strings.Join(absent, " or "), repair, trimRemedy(stream, shown)))
+	case len(damaged) > 1:
+		report.stranded.add(name, "try "+repair+"; if that fails, "+trimRemedy(stream, shown))
+	default:
+		report.stranded.add(name, "the stream has no other copy, so restore a backup of it, or "+trimRemedy(stream, shown))
+	}
+}
+
+// trimRemedy says how to give up the damaged messages, and what goes with them.
+func trimRemedy(stream *catalog.Stream, d hosting.Damage) string {
+	if d.Resume <= d.First {
+		return "trim the stream once a newer unit of retention has begun"
+	}
+	return fmt.Sprintf("let consumers read what they can, and then run millrace stream trim %s --before %d, which deletes the offsets %d to %d, the intact ones too",
+		argumentsOf(stream), d.Resume, d.First, d.Resume-1)
+}
+
+// downRemedy returns "" if all nodes that are down could be removed.
+func (j *copyJudge) downRemedy() string {
+	for _, name := range j.down {
+		node := protocol.NodeID(name)
+		if lost := j.view.LostWithout(node, j.up); len(lost) > 0 {
+			return fmt.Sprintf("start %s, because %s can't do without it; if it is gone for good, see millrace stream recover --help", node, firstOf(lost))
+		}
+		var needy []string
+		after, streams := j.view.Shrinking(&catalog.MarkNode{ID: node, Draining: true, Leaving: true})
+		for _, stream := range streams {
+			if after.CanShrink(stream, j.survey(stream)) != nil {
+				needy = append(needy, stream.Name)
+			}
+		}
+		if len(needy) > 0 {
+			return fmt.Sprintf("start %s, and don't remove it: too few other copies of %s are good", node, firstOf(needy))
+		}
+	}
+	return ""
+}
+
+func firstOf(names []string) string { return some(names[:min(len(names), namedMax)], len(names)) }
+
+var plainWord = regexp.MustCompile(`^[\w/][\w./:@-]*$`)
+
+// argumentsOf names a stream in a command. Users paste remedies into a shell, so a name that
+// would need quotes becomes a placeholder.
+func argumentsOf(stream *catalog.Stream) string {
+	word := func(name, placeholder string) string {
+		if plainWord.MatchString(name) {
+			return name
+		}
+		return placeholder
+	}
+	return word(stream.Name, "STREAM") + when(stream.VHost != "/", " --vhost "+word(stream.VHost, "VHOST"))
+}
