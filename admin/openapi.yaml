@@ -1241,6 +1241,7 @@ components:
             unloadable: {type: string, description: why changed files cannot be loaded}
             expired: {type: string, description: a certificate that has ended}
             expiring: {type: string, description: a certificate that ends soon}
+        clocks_disagree: {type: string, description: 'how far the only two known clocks are apart, while this node does not know the time and deletes nothing by age'}
         time_outvoted: {type: boolean, description: 'most nodes keep another time, so this node deletes nothing by age'}
         clock_ahead_ms: {type: integer, description: 'how far it is ahead of most nodes'' clocks; below 0, behind'}
         stopped_replicas: {type: integer, description: replicas that should run on the node and don't}

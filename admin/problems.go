@@ -34,6 +34,7 @@ type Health struct {
 	Clock           string   `json:"clock,omitempty"`            // how the clock differs from the others
 	ClockAheadMS    int64    `json:"clock_ahead_ms,omitempty"`   // negative if it is behind
 	TimeOutvoted    bool     `json:"time_outvoted,omitempty"`    // most nodes keep another time
+	ClocksDisagree  string   `json:"clocks_disagree,omitempty"`  // how far the only two known clocks are apart
 	StoppedReplicas int      `json:"stopped_replicas,omitempty"` // replicas that should run and don't
 	Stopped         []string `json:"stopped,omitempty"`          // some of them, with reasons
 	MissingFolders  int      `json:"missing_folders,omitempty"`  // streams whose only replica has lost its folder here
@@ -198,6 +199,12 @@ var nodeConditions = []condition[Health]{{
 	kind: "clock_off", level: LevelWarning,
 	text:   func(h *Health) string { return because("the clock is off", h.Clock) },
 	remedy: "set the clock of NODE, and check its time service",
+}, {
+	kind: "clocks_disagree", level: LevelWarning,
+	text: func(h *Health) string {
+		return because("it deletes nothing by age, because it knows only two clocks and they disagree", h.ClocksDisagree)
+	},
+	remedy: "correct the wrong one of the running nodes' clocks, or start a third node",
 }, {
 	kind: "time_outvoted", level: LevelWarning,
 	text: func(h *Health) string {

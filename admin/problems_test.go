@@ -23,6 +23,7 @@ func TestProblems_ofOneNode(t *testing.T) {
 		{"a low disk", Health{DiskLevel: "low"}, []string{"disk_low"}, ""},
 		{"a disk alarm", Health{DiskLevel: "alarm"}, []string{"disk_alarm"}, ""},
 		{"a clock that is off", Health{Clock: "2 h ahead"}, []string{"clock_off"}, ""},
+		{"two clocks that disagree", Health{ClocksDisagree: "they are 2 h apart"}, []string{"clocks_disagree"}, ""},
 		{"a time that most nodes don't keep", Health{TimeOutvoted: true}, []string{"time_outvoted"}, ""},
 		{"an issuer that was never reached", Health{OAuthFailure: "refused"}, []string{"oauth_no_keys"}, ""},
 		{"an issuer that has gone", Health{OAuthKeys: 2, OAuthFailure: "refused"}, []string{"oauth_old_keys"}, ""},

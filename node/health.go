@@ -30,7 +30,7 @@ func (n *Node) Health() admin.Health {
 		Node: n.config.NodeName, Version: n.version, Failure: admin.ErrorText(n.Err()),
 		Memory: n.memory.problem(), MemoryUsed: n.memory.used.Load(), MemoryLimit: n.memory.limit.Load(),
 		ConnectionsHold: n.limits.clients.Held(), ConnectionsClosed: n.limits.clients.Cuts(),
-		Clock: n.clocks.problem(), ClockAheadMS: n.clocks.Ahead().Milliseconds(), TimeOutvoted: n.clocks.outvoted.Load(),
+		Clock: n.clocks.problem(), ClockAheadMS: n.clocks.Ahead().Milliseconds(), TimeOutvoted: n.clocks.outvoted.Load(), ClocksDisagree: n.clocks.disputeText(),
 	}
 	h.SetDisk(disks.State(n.storage.state.Load()))
 	h.Keys = n.keys.health()

@@ -179,3 +179,42 @@ func TestSafety_timestampsToCome(t *testing.T) {
 	}
 	t.Logf("FIGURE max-age 3s, timestamps two hours ahead: %.1f s; goal 6 s", took.Seconds())
 }
+
+// Two of three nodes start after a power cut, and one clock is a day behind. What they take
+// outlasts the correction of that clock and a restart of all nodes.
+func TestSafety_twoClocksDisagree(t *testing.T) {
+	t.Parallel()
+	if _, err := harness.ClockBinary(); err != nil {
+		t.Fatal(err)
+	}
+	cluster := harness.StartClusterWithClocks(t, 3, nil, rig.RetainOften...)
+	c := &clockTest{Operators: rig.Operators{T: t, Cluster: cluster, Next: map[string]int{}}}
+	n1, n2, n3 := cluster.Nodes[0], cluster.Nodes[1], cluster.Nodes[2]
+	killAll := func() {
+		for _, n := range cluster.Nodes {
+			n.Kill()
+		}
+	}
+	killAll()
+	n2.SetClock(-24 * time.Hour)
+	cluster.Restart(n1, n2)
+	problem := rig.AwaitProblem(t, n1, "clocks_disagree")
+	c.stream("long", "1h")
+	c.stream("short", "1s")
+	c.Publish("long", 2*rig.UnitMessages)
+	c.Publish("short", 1)
+	rig.Eventually(t, "the short stream's message is too old", func() bool { return c.retained("short").Goes.Messages == 1 })
+	if r := c.retained("short"); r.FirstOffset != 0 || !r.ClockDoubted {
+		t.Errorf("while the clocks disagree: %+v", r)
+	}
+	n3.Restart()
+	problem.Ends()
+	n2.SetClock(0)
+	killAll()
+	cluster.Restart(cluster.Nodes...)
+	rig.Eventually(t, "messages go once the clocks agree", func() bool { return c.retained("short").FirstOffset == 1 })
+	rig.Eventually(t, "the leader knows the time", func() bool { return !c.retained("long").ClockDoubted })
+	if r := c.retained("long"); r.FirstOffset != 0 || r.Goes.Messages != 0 {
+		t.Errorf("messages of some seconds go by a max-age of an hour: %+v", r)
+	}
+}
