@@ -48,6 +48,9 @@ func (k *Keeper) examine(ctx context.Context, list []*catalog.Deleted) error {
 
 // hasMessages reads this node's copy. In doubt it has some.
 func (k *Keeper) hasMessages(s *catalog.Stream) bool {
+	if k.c.Store.Waits(s.Incarnation) {
+		return true // its messages may be only in the waiting records
+	}
 	if bytes, err := k.c.Store.FolderBytes(s.Incarnation); err != nil || bytes > examinedBytesMax {
 		return true
 	}
