@@ -14,8 +14,8 @@ import (
 // This file tells clients that the node can't serve their stream. service.go has the rule.
 
 const (
-	// returnedStay is how long a consumer stays that starts on a node which is cut off. It may have
-	// found the other nodes dead. Or it came by chance, so it is sent away again in the end.
+	// returnedStay is how long a node that is cut off keeps a new consumer. The consumer may have
+	// found the other nodes dead. But it may have come by chance, so it is sent away again in the end.
 	returnedStay = time.Minute
 	// sentAwayFor covers the pause of a library before it reconnects a consumer, up to 11 s in the
 	// official Go client.
@@ -85,7 +85,7 @@ func (s *session) RecheckService() {
 				// A node that is cut off delivers nothing to members of groups.
 				leaves := !time.Now().Before(sub.staysUntil) && (slices.Contains(waiting, sub) || service.CutOff && sub.member != nil)
 				if leaves {
-					s.broker.sentAway.add(stream)
+					s.broker.sentAway.add(stream, !sub.staysUntil.IsZero())
 				}
 				return leaves
 			}
@@ -120,14 +120,21 @@ func (us *streamUses) dropSoon(p *publisher) {
 }
 
 // sentAway knows the streams whose consumers this node has sent away within sentAwayFor.
+//
+// On the last living node, consumers come back and leave in turns without end. If each of them
+// prolonged that time, no locator would ever be pointed here. So they begin a new one only after a
+// pause of the same length.
 type sentAway struct {
 	mu sync.Mutex // guards at
 	at map[chunk.Incarnation]time.Time
 }
 
-func (s *sentAway) add(stream chunk.Incarnation) {
+func (s *sentAway) add(stream chunk.Incarnation, returned bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if _, recent := s.at[stream]; recent && returned {
+		return
+	}
 	if s.at == nil {
 		s.at = map[chunk.Incarnation]time.Time{}
 	}
@@ -137,12 +144,12 @@ func (s *sentAway) add(stream chunk.Incarnation) {
 func (s *sentAway) has(stream chunk.Incarnation) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_, ok := s.at[stream]
-	return ok
+	at, ok := s.at[stream]
+	return ok && time.Since(at) <= sentAwayFor
 }
 
 func (s *sentAway) expire() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.at, func(_ chunk.Incarnation, at time.Time) bool { return time.Since(at) > sentAwayFor })
+	maps.DeleteFunc(s.at, func(_ chunk.Incarnation, at time.Time) bool { return time.Since(at) > 2*sentAwayFor })
 }

@@ -230,6 +230,27 @@ func TestStuck_unblocksAConnection(t *testing.T) {
 	})
 }
 
+// On the last living node, consumers come back and are sent away in turns, for as long as the others
+// are dead. The locators' consumers must still get to read.
+func TestCutOff_returnedConsumersKeepNoLocatorOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, s := serveShared(t, nil)
+		h.suffers(0, h.cutOff(s))
+		var consumers []*peer
+		for i := range 6 {
+			consumers = append(consumers, h.openNamed(t, fmt.Sprint("c", i)))
+			consumers[i].subscribe(1, "s", wire.FromOffset(0), 1)
+			h.suffers(10, h.cutOff(s))
+		}
+		locator := h.openNamed(t, "go-stream-locator")
+		for i, want := range []string{"other []", "other []", "other [here]"} {
+			consumers[i].wantSentAway("s")
+			locator.wantPlaces("s", want)
+			h.suffers(10, h.cutOff(s))
+		}
+	})
+}
+
 // A batch with an unknown outcome gets no error. Its MetadataUpdate must not wait for an election.
 func TestPublisher_isToldWithoutANextLeader(t *testing.T) {
 	for _, cause := range []error{replication.ErrNotLeader, replication.ErrStuck} {
