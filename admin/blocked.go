@@ -25,6 +25,7 @@ const (
 	blockedMemory    = "memory_alarm"
 	blockedDisk      = "disk_alarm"
 	blockedDrained   = "drained"
+	blockedHeld      = "connection_blocked"
 )
 
 // blockedMax bounds Cluster.Blocked, and so its JSON to about a megabyte.
@@ -81,6 +82,11 @@ func (s *Seen) blocks(view *catalog.State, stream *catalog.Stream, obstacles *br
 			return blockedDisk, h.Node
 		case links.Service(h.Node, stream).Refuses:
 			return blockedUnreached, h.Node
+		}
+	}
+	for i := range s.Nodes {
+		if _, held := slices.BinarySearch(obstacles.Held[s.Nodes[i].Node], stream.Incarnation); held {
+			return blockedHeld, s.Nodes[i].Node
 		}
 	}
 	return "", ""

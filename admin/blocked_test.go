@@ -61,6 +61,7 @@ func TestBlocked_causes(t *testing.T) {
 		{name: "the leader is full", nodes: []Health{{Node: "n2"}, full("n1")}, want: "disk_alarm n1", problem: true},
 		{name: "both followers are full", nodes: []Health{full("n4"), full("n2"), full("n3")}, want: "disk_alarm n2", problem: true},
 		{name: "one is full and one dead", nodes: []Health{full("n2")}, down: "n3", want: "disk_alarm n2", problem: true},
+		{name: "behind another stream", obstacles: broker.Obstacles{Held: map[string][]chunk.Incarnation{"n5": {1}}}, want: "connection_blocked n5", problem: true},
 		{name: "all drain", commands: []catalog.Body{drain("n1"), drain("n2"), drain("n3")}, want: "drained n1", problem: true},
 	} {
 		seen := Seen{Nodes: append(row.nodes, Health{Node: "n5"}), Cluster: &Cluster{Seen: true}}

@@ -306,7 +306,7 @@ var clusterConditions = []condition[Cluster]{{
 	text: func(c *Cluster) string {
 		return when(c.held.count > 0, "publishers wait or are refused: "+some(c.held.names, c.held.count))
 	},
-	remedy: "end the alarm or the drain of the named node, or repair its link to the stream's leader",
+	remedy: "end the alarm or the drain of the named node, or repair its link to the stream's leader; a blocked connection goes on once its other streams do",
 }, {
 	kind: "under_replicated", level: LevelWarning,
 	text: func(c *Cluster) string {

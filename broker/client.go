@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/broker/socket"
 	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/internal/wait"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // Client is what a connection has on a node, whatever its protocol: a socket, a login, a place in the
@@ -49,6 +50,8 @@ type Session interface {
 	// RecheckService sends away the publishers and consumers that the node can't serve; see
 	// Client.Service. It must not wait for the client.
 	RecheckService()
+	// Publishing returns the stream of each publisher.
+	Publishing() []chunk.Incarnation
 	// Dismiss closes the connection for an operator.
 	Dismiss(reason string)
 }

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -9,6 +10,7 @@ import (
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // nodeFlow is the back pressure on all publishers of a node.
@@ -50,6 +52,7 @@ type flow struct {
 	waiter      *wait.Waiter
 	unconfirmed atomic.Int64  // bytes
 	room        chan struct{} // gets a token when a batch is released or a publisher is closed while the connection is blocked
+	waitsSince  atomic.Int64  // the uptime at which await has blocked, or 0
 }
 
 // batchBytes is the memory that an unconfirmed batch counts as.
@@ -102,6 +105,8 @@ func (f *flow) await(hasRoom func() bool) error {
 	}
 	f.waiter.Block()
 	defer f.waiter.Unblock()
+	f.waitsSince.Store(int64(uptime()))
+	defer f.waitsSince.Store(0)
 	for {
 		changed := f.node.room.Next()
 		if hasRoom() {
@@ -132,4 +137,31 @@ func (f *flow) awaitConfirms(limit time.Duration) {
 			return
 		}
 	}
+}
+
+// Held returns, in order, the streams that have a publisher on a connection which back pressure has
+// blocked for some time. The cause may be another stream. Held waits for no disk.
+func (b *Broker) Held(atLeast time.Duration) (streams []chunk.Incarnation) {
+	if b.stats.blocked.Load() == 0 {
+		return nil
+	}
+	for c, s := range b.openSessions() {
+		if since := time.Duration(c.flow.waitsSince.Load()); since != 0 && uptime()-since >= atLeast {
+			streams = append(streams, s.Publishing()...)
+		}
+	}
+	slices.Sort(streams)
+	return slices.Compact(streams)
+}
+
+// Publishing implements Session.
+func (s *session) Publishing() []chunk.Incarnation { return s.uses.publishing() }
+
+func (us *streamUses) publishing() (streams []chunk.Incarnation) {
+	us.mu.Lock()
+	defer us.mu.Unlock()
+	for _, p := range us.publishers {
+		streams = append(streams, p.use.stream.Incarnation)
+	}
+	return streams
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Obstacles are what keeps a node from serving streams. Each has lasted for some seconds, so an
-// election or a short cut is none. The zero value means that all is well.
+// Obstacles lists what keeps a node from serving streams. Each has lasted for some seconds, so an
+// election or a brief cut does not count. The zero value means that all is well.
 type Obstacles struct {
 	Unreached []string            // the nodes that this one has no link to
 	Stale     bool                // this node does not hear from the metadata's leader
@@ -17,6 +17,8 @@ type Obstacles struct {
 	Behind    replication.Behind
 	// Slow lists the streams whose commits take long, sorted. Their clients stay, and status names them.
 	Slow []chunk.Incarnation
+	// Held has each node's result of Broker.Held. These clients stay too, and status names the streams.
+	Held map[string][]chunk.Incarnation
 }
 
 // None reports whether the node serves every stream.

@@ -230,6 +230,31 @@ func TestStuck_unblocksAConnection(t *testing.T) {
 	})
 }
 
+// A stream that gets no confirms blocks the connection, and with it the publisher of a sound stream.
+func TestHeld_namesAllStreamsOfABlockedConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, _ := serveShared(t, func(c *broker.Config) { c.UnconfirmedBytes = 1 << 20 })
+		p, free := h.openNamed(t, "p"), h.openNamed(t, "free")
+		p.create("sound")
+		p.declare(1, "", "s")
+		p.declare(2, "", "sound")
+		free.create("elsewhere")
+		free.declare(1, "", "elsewhere")
+		h.replica(t, "s").hold()
+		for id := range uint64(3) {
+			p.publish(1, id, string(make([]byte, 600<<10)))
+		}
+		synctest.Wait()
+		if held := h.broker.Held(time.Second); len(held) != 0 {
+			t.Errorf("a short wait names %v", held)
+		}
+		time.Sleep(time.Second)
+		if held := h.broker.Held(time.Second); len(held) != 2 {
+			t.Errorf("got %v, want both streams of the connection", held)
+		}
+	})
+}
+
 // On the last living node, consumers come back and are sent away in turns, for as long as the others
 // are dead. The locators' consumers must still get to read.
 func TestCutOff_returnedConsumersKeepNoLocatorOut(t *testing.T) {

@@ -34,6 +34,8 @@ type behindReport struct {
 	Behind replication.Behind  `json:"behind"`
 	Slow   []chunk.Incarnation `json:"slow,omitempty"`
 	Stuck  []chunk.Incarnation `json:"stuck,omitempty"`
+	// Held is from Broker.Held, so other nodes may lead these streams.
+	Held []chunk.Incarnation `json:"held,omitempty"`
 	// PassTo names the nodes that the sender can't reach. A follower that is cut off from its
 	// leader alone must hear that it is behind.
 	PassTo []protocol.NodeID `json:"pass_to,omitempty"`
@@ -41,7 +43,7 @@ type behindReport struct {
 	at time.Time // when it arrived
 }
 
-func (r *behindReport) empty() bool { return len(r.Behind)+len(r.Slow)+len(r.Stuck) == 0 }
+func (r *behindReport) empty() bool { return len(r.Behind)+len(r.Slow)+len(r.Stuck)+len(r.Held) == 0 }
 
 // delays finds what keeps this node from serving streams, and tells the broker. Only a leader knows
 // how its stream does, but every node answers Metadata and has clients. So leaders send reports. A
@@ -52,6 +54,7 @@ type delays struct {
 	up           func(protocol.NodeID) bool
 	contact      func() time.Duration // with the metadata's leader
 	replicas     leaders
+	held         func(atLeast time.Duration) []chunk.Incarnation
 	send         func(ctx context.Context, to protocol.NodeID, method uint16, body []byte) ([]byte, error)
 	setObstacles func(broker.Obstacles)
 
@@ -78,6 +81,7 @@ func (n *Node) watchDelays() {
 	d.up = n.cluster.Up
 	d.contact = n.cluster.Contact
 	d.replicas = n.storage.replicas
+	d.held = n.broker.Held
 	d.send = n.network.call
 	d.setObstacles = n.broker.SetObstacles
 	d.reports = map[protocol.NodeID]behindReport{}
@@ -99,6 +103,7 @@ func (d *delays) run(ctx context.Context) {
 		found := watch.Look(time.Now(), d.replicas.Progress())
 		links := d.lookAtLinks()
 		report := behindReport{From: d.self, Behind: found.Behind, Slow: found.Slow, Stuck: union(found.Stuck, d.stranded(links))}
+		report.Held = d.held(replication.DelayMax)
 		d.unreached.Store(&links.Unreached)
 		d.stuck.Store(new(d.names(union(report.Slow, report.Stuck))))
 		if len(last.Stuck)+len(report.Stuck) > 0 {
@@ -252,7 +257,11 @@ func (d *delays) take(report behindReport) {
 	maps.DeleteFunc(d.reports, func(_ protocol.NodeID, r behindReport) bool { return time.Since(r.at) > reportAgeMax })
 	view, all := d.view(), d.linksLocked()
 	all.Behind = replication.Behind{}
+	all.Held = map[string][]chunk.Incarnation{}
 	for from, r := range d.reports {
+		if len(r.Held) > 0 {
+			all.Held[string(from)] = union(r.Held, nil)
+		}
 		all.Slow = union(all.Slow, ledBy(view, from, r.Slow))
 		all.Stuck = union(all.Stuck, ledBy(view, from, r.Stuck))
 		for node, streams := range r.Behind {

@@ -86,7 +86,8 @@ func TestDelays_followTheLinks(t *testing.T) {
 			replicas := &idleLeaders{leads: func() bool { return !is("d") }}
 			d := &delays{
 				self: "n1", view: other.view, replicas: replicas, reports: map[protocol.NodeID]behindReport{},
-				up: func(n protocol.NodeID) bool { return n == "n1" || !is("xm") && (n == "n2" || !is("fd")) },
+				held: func(time.Duration) []chunk.Incarnation { return nil },
+				up:   func(n protocol.NodeID) bool { return n == "n1" || !is("xm") && (n == "n2" || !is("fd")) },
 				contact: func() time.Duration {
 					if is("xd") {
 						return time.Second
@@ -129,4 +130,39 @@ func TestDelays_followTheLinks(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Status may ask any node, and the blocked connection may be on a node that does not lead the stream.
+func TestDelays_shareHeldStreams(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		view, stream := threeReplicas(t)
+		var known atomic.Pointer[broker.Obstacles]
+		var blocked atomic.Bool
+		other := &delays{
+			self: "n3", view: func() *catalog.State { return view }, up: func(protocol.NodeID) bool { return true },
+			setObstacles: func(o broker.Obstacles) { known.Store(&o) }, reports: map[protocol.NodeID]behindReport{},
+		}
+		d := &delays{
+			self: "n2", view: other.view, up: other.up, replicas: &idleLeaders{}, reports: map[protocol.NodeID]behindReport{},
+			contact: func() time.Duration { return 0 }, setObstacles: func(broker.Obstacles) {},
+			held: func(time.Duration) []chunk.Incarnation {
+				if blocked.Load() {
+					return []chunk.Incarnation{stream.Incarnation}
+				}
+				return nil
+			},
+			send: func(ctx context.Context, _ protocol.NodeID, method uint16, body []byte) ([]byte, error) {
+				return other.serve(ctx, method, body)
+			},
+		}
+		go d.run(t.Context())
+		for _, want := range []bool{true, false} {
+			blocked.Store(want)
+			time.Sleep(replication.LookEvery)
+			synctest.Wait()
+			if o := known.Load(); o == nil || slices.Contains(o.Held["n2"], stream.Incarnation) != want || !o.None() {
+				t.Errorf("blocked is %v, and n3 knows %+v", want, o)
+			}
+		}
+	})
 }

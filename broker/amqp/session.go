@@ -212,6 +212,14 @@ func (s *session) RecheckService() {
 	}
 }
 
+// Publishing implements broker.Session.
+func (s *session) Publishing() (streams []chunk.Incarnation) {
+	for _, o := range s.outlets.all() {
+		streams = append(streams, o.stream)
+	}
+	return streams
+}
+
 // dismissFor closes the connection because the node can't serve a stream.
 func (s *session) dismissFor(stream, why string) {
 	s.Dismiss(fmt.Sprintf("try another node for stream %q: %s", stream, why))
