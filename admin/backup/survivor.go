@@ -43,12 +43,15 @@ type Copy struct {
 	NoTracking bool        `json:"no_tracking,omitempty"`
 }
 
-func (c Copy) tail() chunk.Tail { return chunk.Tail{Epoch: c.Epoch, LSN: c.LSN} }
-
-// beats prefers the higher tail, as an election does, and then the copy without damage.
-func (c Copy) beats(other Copy) bool {
-	order := c.tail().Compare(other.tail())
-	return order > 0 || order == 0 && other.Damaged && !c.Damaged
+// remains is what a backup can keep of the copy. A recovery cuts a damaged end off, but a backup
+// reads past the damage, so the whole tail counts.
+func (c Copy) remains() (r protocol.Remains) {
+	r.Node = protocol.NodeID(c.Node)
+	r.Tail = chunk.Tail{Epoch: c.Epoch, LSN: c.LSN}
+	if c.Damaged {
+		r.DamagedSegments = 1
+	}
+	return r
 }
 
 // source answers with a stream's Source. With ?survey=true it asks the replicas even if the stream seems led.
@@ -92,7 +95,7 @@ func sourceOf(stream *catalog.Stream, copies []Copy) (s Source) {
 	counting := 0
 	for i, replica := range stream.Replicas {
 		c := copies[i]
-		if c.LSN > 0 && c.beats(s.Best) {
+		if c.LSN > 0 && c.remains().Compare(s.Best.remains()) > 0 {
 			s.Best = c
 		}
 		switch {

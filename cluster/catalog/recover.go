@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/millrace/millrace/replication/protocol"
@@ -69,9 +68,7 @@ type RecoveryPlan struct {
 // PlanRecovery chooses the best of the replicas that have answered. There must be one. The highest
 // tail wins, even if its replica is a learner or set aside.
 func (s *Stream) PlanRecovery(answers []protocol.Remains) RecoveryPlan {
-	best := slices.MaxFunc(answers, func(a, b protocol.Remains) int {
-		return cmp.Or(a.Tail.Compare(b.Tail), cmp.Compare(b.DamagedSegments, a.DamagedSegments), cmp.Compare(b.Node, a.Node))
-	})
+	best := slices.MaxFunc(answers, protocol.Remains.Compare)
 	plan := RecoveryPlan{Recovery: Recovery{Stream: s.Incarnation, Epoch: s.Epoch, Version: s.ConfigVersion, From: best.Node}, Best: best}
 	for _, r := range s.Replicas {
 		at := slices.IndexFunc(answers, func(a protocol.Remains) bool { return a.Node == r.Node })

@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/millrace/millrace/segstore/chunk"
@@ -127,6 +128,12 @@ type Remains struct {
 	Leads  chunk.Epoch  // the epoch that the replica leads, or 0
 	// DamagedSegments counts the unreadable segments that would stay in the log.
 	DamagedSegments int
+}
+
+// Compare ranks two copies of a stream without a majority, for recoveries and backups alike. It is
+// positive if a is better: by the higher tail, then by less damage, then by the lower name.
+func (a Remains) Compare(b Remains) int {
+	return cmp.Or(a.Tail.Compare(b.Tail), cmp.Compare(b.DamagedSegments, a.DamagedSegments), cmp.Compare(b.Node, a.Node))
 }
 
 // LogStart is the position where a log begins, with everything that another replica needs
