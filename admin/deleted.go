@@ -49,6 +49,8 @@ type DeletedStream struct {
 	Copies       []string `json:"copies"`
 	Silent       []string `json:"silent"`
 	CopiesNeeded int      `json:"copies_needed"`
+	// SurvivesRemoval means that the stream is still kept after any one node is removed.
+	SurvivesRemoval bool `json:"survives_removal,omitempty"`
 	// MaxAgeMS is the max-age that the stream gets back. Only an undelete answers with it.
 	MaxAgeMS int64 `json:"max_age_ms,omitempty"`
 }
@@ -90,6 +92,7 @@ func (a *deletedAPI) describe(r *Request, list []*catalog.Deleted, hold bool) []
 		s := DeletedStream{
 			VHost: d.Stream.VHost, Name: d.Stream.Name, ID: d.Stream.Incarnation.String(), Deleted: time.UnixMilli(int64(d.At)).UTC(),
 			LeftMS: a.keeper.Left(d).Milliseconds(), Copies: []string{}, Silent: []string{}, CopiesNeeded: d.Quorum(),
+			SurvivesRemoval: d.SurvivesRemoval(),
 		}
 		if len(d.Partitions) > 0 {
 			s.SuperStream = d.Partitions[0].Super

@@ -293,6 +293,7 @@ paths:
                         copies: {type: array, items: {type: string}, description: The nodes that have a copy.}
                         silent: {type: array, items: {type: string}, description: The nodes that may have one and did not answer.}
                         copies_needed: {type: integer}
+                        survives_removal: {type: boolean, description: The stream is still kept after any one node is removed.}
                         max_age_ms: {type: integer, description: The max-age that the stream gets back. Only an undelete answers with it.}
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/deleted-streams/undelete:

@@ -59,7 +59,7 @@ func (p *proposer) run(ctx context.Context) {
 		}
 		p.changeVoters(ctx, list)
 		p.removeDemoted(ctx, list)
-		p.pair(ctx, list)
+		p.settle(ctx, list)
 	}
 }
 
@@ -98,14 +98,17 @@ func (p *proposer) removeDemoted(ctx context.Context, list []catalog.Proposal) {
 	}
 }
 
-// pair records that the two voters of streams are settled (A8). It is refused, and retried, until all
-// nodes know the command.
-func (p *proposer) pair(ctx context.Context, list []catalog.Proposal) {
-	body, asked := catalog.Pairings(p.raft.View(), list)
+// settle records that the voters of streams are settled (A8). It waits until all nodes know the
+// command, because each refusal would cost a request to the metadata's leader.
+func (p *proposer) settle(ctx context.Context, list []catalog.Proposal) {
+	view := p.raft.View()
+	body, asked := catalog.Settlements(view, list)
 	if len(asked) == 0 {
 		return
 	}
-	if _, err := p.propose(ctx, body); err != nil {
+	if view.Agreed() < catalog.Release04 {
+		p.retry(asked...)
+	} else if _, err := p.propose(ctx, body); err != nil {
 		p.retry(asked...)
 	}
 }

@@ -162,7 +162,7 @@ func init() { // the registration table
 	enterSince[Unbind](Release03)
 	enterSince[ExamineDeleted](Release04)
 	enterSince[MarkOutdated](Release04)
-	enterSince[PairVoters](Release04)
+	enterSince[SettleVoters](Release04)
 	enterSince[RecoverStreams](Release04)
 }
 

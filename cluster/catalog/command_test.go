@@ -127,8 +127,8 @@ func story() []Body {
 		&MarkOutdated{"n2"},
 		&CreateStreams{[]NewStream{{VHost: "/", Name: "pair", Incarnation: 0x2, Replicas: full.Replicas}}},
 		&AssignLeaders{Leaders: []Assign{{0x2, 1, "n2", 1, 1}}},
-		&PairVoters{[]Pair{{0x2, 1, 1}}},
-		&RecoverStreams{[]Recovery{{0xc09, 1, 1, "n2", full.Replicas[1:]}}},
+		&SettleVoters{[]Settlement{{0x2, 1, 1}}},
+		&RecoverStreams{[]Recovery{{0xc09, 1, 2, "n2", full.Replicas[1:]}}},
 	}
 }
 

@@ -173,25 +173,41 @@ func (e *edit) loseCopy(d Deleted, node protocol.NodeID) {
 	}
 }
 
-// dropCopies takes a former member out of all records. A record survives only if its quorum
-// stays the same: a smaller majority might consist of replicas that lag.
+// dropCopies takes a former member out of all records.
 func (e *edit) dropCopies(node protocol.NodeID) {
 	for _, old := range e.deleted.all() {
-		at := old.Stream.replica(node)
-		if at < 0 {
-			continue
-		}
-		d, s := *old, *old.Stream
-		s.Replicas = slices.Clone(s.Replicas)
-		s.leave(at)
-		s.Replicas = slices.Delete(s.Replicas, at, at+1)
-		s.ConfigVersion++
-		if d.Stream = &s; d.Quorum() < old.Quorum() {
-			e.purge(old)
+		if d, survives := old.without(node); survives {
+			e.putDeleted(d)
 		} else {
-			e.putDeleted(&d)
+			e.purge(old)
 		}
 	}
+}
+
+// without returns the record without a node's copy, and whether an election would still find every
+// confirmed message. A smaller quorum might consist of replicas that lag, unless the voters were
+// settled. Then this is one change of the voters (D3), and no leader settles the result.
+func (d *Deleted) without(node protocol.NodeID) (_ *Deleted, survives bool) {
+	at := d.Stream.replica(node)
+	if at < 0 {
+		return d, true
+	}
+	after, s := *d, *d.Stream
+	s.Settled = s.Settled && !s.Replicas[at].Voter
+	s.Replicas = slices.Clone(s.Replicas)
+	s.leave(at)
+	s.Replicas = slices.Delete(s.Replicas, at, at+1)
+	s.ConfigVersion++
+	after.Stream = &s
+	return &after, len(after.Counting()) >= after.Quorum() && (after.Quorum() == d.Quorum() || d.Stream.Settled)
+}
+
+// SurvivesRemoval tells whether the stream is still kept after any one node is removed.
+func (d *Deleted) SurvivesRemoval() bool {
+	return !slices.ContainsFunc(d.Stream.Replicas, func(r Replica) bool {
+		_, survives := d.without(r.Node)
+		return !survives
+	})
 }
 
 func (e *edit) orphanDeleted(vhost string) {

@@ -67,6 +67,49 @@ func TestUndelete_needsAMajorityOfCopies(t *testing.T) {
 	}
 }
 
+// Settled voters may lose one, although their quorum falls. The rest are not settled.
+func TestUndelete_afterRemovalsFromAnEvenNumber(t *testing.T) {
+	nodes := []protocol.NodeID{"n1", "n2", "n3", "n4"}
+	for _, c := range []struct {
+		name              string
+		replicas, removed int
+		settled           bool
+		want              string // empty: the stream is purged
+	}{
+		{"one of four", 4, 1, true, "e2 v2 n2 n3 n4"},
+		{"two of four", 4, 2, true, "e2 v3 n3 n4"},
+		{"three of four", 4, 3, true, ""},
+		{"one of four that are not settled", 4, 1, false, ""},
+		{"one of two", 2, 1, true, "e2 v2 n2"},
+		{"one of two that are not settled", 2, 1, false, ""},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			g := newStage04(t, nodes...)
+			s := g.led("s", nodes[:c.replicas]...)
+			if c.settled {
+				g.ok(&SettleVoters{[]Settlement{{s.Incarnation, s.Epoch, s.ConfigVersion}}})
+			}
+			undelete := &UndeleteStreams{Streams: g.deleteKeeping(s)}
+			for _, node := range nodes[:c.removed] {
+				foreseen := g.state.DeletedStreams()[0].SurvivesRemoval()
+				g.ok(&RemoveNode{node})
+				if _, kept := g.state.Deleted(s.Incarnation); kept != foreseen {
+					t.Errorf("without %s the stream is kept: %v, and the forecast was %v", node, kept, foreseen)
+				}
+			}
+			if c.want == "" {
+				g.refused(undelete, ErrNotKept)
+				return
+			}
+			g.ok(undelete)
+			g.shape("s", c.want)
+			if g.get("s").Configuration().Paired {
+				t.Error("a voter that lags could lead alone")
+			}
+		})
+	}
+}
+
 func TestUndelete_refusesLateAndBadCommands(t *testing.T) {
 	w := newWorld(t, "n1")
 	first := w.deleteKeeping(w.led("s", "n1"))

@@ -19,24 +19,34 @@ func (c *MarkOutdated) apply(e *edit) []Outcome {
 	}
 	before := e.State
 	for _, d := range before.deleted.all() {
-		if len(d.Counting()) > d.Quorum() {
-			e.loseCopy(*d, c.ID)
-		}
+		e.outdateCopy(*d, c.ID)
 	}
 	for old := range before.Streams() {
 		at := old.replica(c.ID)
-		if at < 0 || old.needsVote(at) && !old.Paired {
+		if at < 0 {
 			continue
 		}
 		s, _ := e.modify(old.Incarnation)
 		if old.needsVote(at) {
-			s.Paired = false // this voter must not lead without the other (A8)
+			s.unsettle() // this voter must not lead without the others (A8)
 		} else {
 			s.setAside(at)
 		}
 		e.putStream(s)
 	}
 	return one(nil)
+}
+
+// outdateCopy does the same for a deleted stream.
+func (e *edit) outdateCopy(d Deleted, node protocol.NodeID) {
+	switch s := *d.Stream; {
+	case len(d.Counting()) > d.Quorum():
+		e.loseCopy(d, node)
+	case s.replica(node) >= 0:
+		s.unsettle()
+		d.Stream = &s
+		e.putDeleted(&d)
+	}
 }
 
 // needsVote tells whether a replica counts, and the others that count are no majority.

@@ -78,7 +78,7 @@ func (s *Stream) PlanRecovery(answers []protocol.Remains) RecoveryPlan {
 		}
 		a := &answers[at]
 		whole := r.Voter && !r.Aside && !a.Aside && a.Registration == r.Registration
-		plan.Complete = plan.Complete || s.Paired && whole && best.DamagedSegments == 0
+		plan.Complete = plan.Complete || s.paired() && whole && best.DamagedSegments == 0
 	}
 	return plan
 }
@@ -134,8 +134,7 @@ func (c *RecoverStreams) apply(e *edit) []Outcome {
 // continueWith starts an epoch with replicas whose only voter is on a node.
 func (s *Stream) continueWith(replicas []Replica, voter protocol.NodeID) {
 	s.Replicas = replicas
-	s.ConfigVersion++
-	s.Paired = false
+	s.unsettle()
 	s.Epoch++
 	s.Leader = Leader{}
 	s.Preferred = voter

@@ -51,7 +51,7 @@ func TestRecover_whichStreamsAreStranded(t *testing.T) {
 		g := newStage04(t, "n1", "n2", "n3")
 		g.settle("s", row.voters...)
 		if s := g.get("s"); row.paired {
-			g.ok(&PairVoters{[]Pair{{s.Incarnation, s.Epoch, s.ConfigVersion}}})
+			g.ok(&SettleVoters{[]Settlement{{s.Incarnation, s.Epoch, s.ConfigVersion}}})
 		}
 		for _, node := range row.emptied {
 			g.replaceDisk(node)
@@ -62,27 +62,61 @@ func TestRecover_whichStreamsAreStranded(t *testing.T) {
 	}
 }
 
-func TestPairVoters_endsWithAChangeOfTheVoters(t *testing.T) {
+func TestSettleVoters_pairsOnlyTwo(t *testing.T) {
+	g := newStage04(t, "n1", "n2", "n3", "n4")
+	s := g.led("s", "n1", "n2", "n3", "n4")
+	g.ok(&SettleVoters{[]Settlement{{s.Incarnation, s.Epoch, s.ConfigVersion}}})
+	if g.get("s").Configuration().Paired {
+		t.Error("one of four voters could lead alone")
+	}
+}
+
+func TestSettleVoters_endsWithAChangeOfTheVoters(t *testing.T) {
 	g := newStage04(t, "n1", "n2", "n3")
 	g.settle("s", "n1", "n2")
 	s := g.get("s")
-	late := &PairVoters{[]Pair{{s.Incarnation, s.Epoch, s.ConfigVersion}}}
+	late := &SettleVoters{[]Settlement{{s.Incarnation, s.Epoch, s.ConfigVersion}}}
 	g.ok(late)
 	g.ok(&ChangeVoters{[]VoterChange{{Stream: s.Incarnation, Epoch: s.Epoch, Version: s.ConfigVersion, Node: "n2"}}})
 	g.ok(&ChangeVoters{[]VoterChange{{Stream: s.Incarnation, Epoch: s.Epoch, Version: s.ConfigVersion + 1, Node: "n2", Voter: true}}})
 	g.refused(late, ErrUnsettled)
-	if g.get("s").Paired {
-		t.Error("the new voter is paired before it is settled")
+	if g.get("s").Settled {
+		t.Error("the new voters pass for settled")
 	}
 }
 
-func TestPairVoters_endsWithAnOutdatedVoter(t *testing.T) {
+func TestSettleVoters_endsWithAnOutdatedVoter(t *testing.T) {
 	g := newStage04(t, "n1", "n2")
 	g.settle("s", "n1", "n2")
 	s := g.get("s")
-	g.ok(&PairVoters{[]Pair{{s.Incarnation, s.Epoch, s.ConfigVersion}}})
+	g.ok(&SettleVoters{[]Settlement{{s.Incarnation, s.Epoch, s.ConfigVersion}}})
 	g.replaceDisk("n1")
 	g.ok(&MarkOutdated{"n2"})
+	if !g.get("s").Stranded(everyone) {
+		t.Error("an earlier copy of n2 would lead alone")
+	}
+}
+
+// A leader calls each configuration settled only once, so the mark must begin a new one.
+func TestSettleVoters_beginsAnewAfterAnOutdatedVoter(t *testing.T) {
+	g := newStage04(t, "n1", "n2")
+	g.settle("s", "n1", "n2")
+	s := g.get("s")
+	late := &SettleVoters{[]Settlement{{s.Incarnation, s.Epoch, s.ConfigVersion}}}
+	g.ok(&MarkOutdated{"n2"})
+	g.refused(late, ErrUnsettled)
+	g.ok(&SettleVoters{[]Settlement{{s.Incarnation, s.Epoch, s.ConfigVersion + 1}}})
+}
+
+func TestSettleVoters_endsWithAnOutdatedCopyOfADeletedStream(t *testing.T) {
+	g := newStage04(t, "n1", "n2")
+	g.settle("s", "n1", "n2")
+	s := g.get("s")
+	g.ok(&SettleVoters{[]Settlement{{s.Incarnation, s.Epoch, s.ConfigVersion}}})
+	deletion := g.deleteKeeping(s)
+	g.ok(&MarkOutdated{"n2"})
+	g.ok(&UndeleteStreams{Streams: deletion})
+	g.replaceDisk("n1")
 	if !g.get("s").Stranded(everyone) {
 		t.Error("an earlier copy of n2 would lead alone")
 	}

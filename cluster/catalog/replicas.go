@@ -243,11 +243,10 @@ func (e *edit) changeVoter(c *VoterChange) *Refusal {
 		return r
 	}
 	s.Replicas[at].Voter = c.Voter
-	s.Paired = false
 	if c.Voter {
 		s.Replicas[at].Aside = false
 	}
-	s.ConfigVersion++
+	s.unsettle()
 	e.putStream(s)
 	return nil
 }

@@ -170,8 +170,8 @@ type Stream struct {
 	Copies Copies `json:"copies,omitzero" since:"4"`
 	// ConfigVersion counts the changes of Replicas; the first is 1.
 	ConfigVersion protocol.ConfigVersion `json:"config-version"`
-	// Paired means that there are two voters, and that a leader has called them settled (A8).
-	Paired bool `json:"paired,omitempty" since:"5"`
+	// Settled means that the number of voters is even, and that a leader has called them settled (D3).
+	Settled bool `json:"settled,omitempty" since:"5"`
 	// Recovered is the first epoch after the last recovery. Chunks of earlier epochs may be lost (A9).
 	Recovered chunk.Epoch `json:"recovered,omitempty" since:"5"`
 	// Preferred breaks ties in elections: the place that was chosen for the
@@ -234,7 +234,7 @@ func (s *Stream) Replica(node protocol.NodeID) (Replica, bool) {
 
 // Configuration returns the replicas as the protocol sees them.
 func (s *Stream) Configuration() protocol.Configuration {
-	c := protocol.Configuration{Version: s.ConfigVersion, Members: make([]protocol.Member, len(s.Replicas)), Paired: s.Paired}
+	c := protocol.Configuration{Version: s.ConfigVersion, Members: make([]protocol.Member, len(s.Replicas)), Paired: s.paired()}
 	for i, r := range s.Replicas {
 		c.Members[i] = protocol.Member{Node: r.Node, Learner: !r.Voter, Aside: r.Aside, Registration: r.Registration}
 	}

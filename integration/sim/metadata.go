@@ -227,8 +227,8 @@ func (n *node) carryWishes(life int) {
 					for _, x := range append(later, pending...) {
 						again(x)
 					}
-					pairs, _ := catalog.Pairings(n.view, list)
-					n.wish(pairs, len(pairs.Streams), nil, n.carried)
+					settlements, _ := catalog.Settlements(n.view, list)
+					n.wish(settlements, len(settlements.Streams), nil, n.carried)
 				})
 			})
 		})

@@ -72,8 +72,8 @@ func (l *apiFlags) noteDown(ctx context.Context, holds func(admin.Member) bool) 
 func (l *apiFlags) noteLostCopies(ctx context.Context, node string) {
 	lost := l.kept(ctx, func(s admin.DeletedStream) bool {
 		nodes := slices.Concat(s.Copies, s.Silent)
-		// The record also ends if its majority would shrink, as it does from an even number.
-		return slices.Contains(nodes, node) && (len(nodes) <= s.CopiesNeeded || len(nodes)%2 == 0)
+		// Nodes before 0.4 never say SurvivesRemoval. There an even number ends too, because its majority would shrink.
+		return !s.SurvivesRemoval && slices.Contains(nodes, node) && (len(nodes) <= s.CopiesNeeded || len(nodes)%2 == 0)
 	})
 	if len(lost) > 0 {
 		l.note("without %s, %s may go for good%s; undelete first what you need", node, output.Plural(len(lost), "deleted stream"), nameList(namesOf(lost)))
