@@ -1,6 +1,9 @@
 package admin
 
 import (
+	"os"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -24,5 +27,34 @@ func TestConditions_haveRemedies(t *testing.T) {
 	got := Problems(&Seen{Nodes: []Health{{Node: "n2", DiskLevel: levelLow}}})
 	if len(got) != 1 || !strings.Contains(got[0].Remedy, "space on n2") {
 		t.Errorf("the remedy does not name the node: %+v", got)
+	}
+}
+
+// A remedy that names a command has a test with real nodes, which causes the problem and runs it.
+func TestConditions_remediesAreTried(t *testing.T) {
+	files, err := filepath.Glob("../integration/cases/*/*_test.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	tried, awaits := map[string]bool{}, regexp.MustCompile(`AwaitProblem\(.*?, "(\w+)"\)`)
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, found := range awaits.FindAllSubmatch(text, -1) {
+			tried[string(found[1])] = true
+		}
+	}
+	check := func(kind, remedy string) {
+		if strings.Contains(remedy, "millrace ") && !tried[kind] {
+			t.Errorf("no test in integration/cases calls rig.AwaitProblem for %s: %s", kind, remedy)
+		}
+	}
+	for _, c := range nodeConditions {
+		check(c.kind, c.remedy)
+	}
+	for _, c := range clusterConditions {
+		check(c.kind, c.remedy)
 	}
 }
