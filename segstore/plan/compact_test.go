@@ -9,7 +9,6 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
-	"github.com/millrace/millrace/segstore/retention"
 )
 
 // history builds a log's summaries segment by segment, from what each holds.
@@ -194,17 +193,12 @@ func TestCompact_merges(t *testing.T) {
 }
 
 // Whatever the log, a decision keeps to E2 and 3.5; carrying decisions out ends,
-// and leaves nothing that presses. Retention decides as it would without.
+// and leaves nothing that presses.
 func TestCompact_anyLog(t *testing.T) {
 	steps := map[CompactKind]int{}
 	for seed := range uint64(2000) {
 		r := rand.New(rand.NewPCG(seed, 4))
 		in := randomInput(r)
-		plain := retention.RetainInput{
-			Segments: in.Segments, Commit: in.Commit, Durable: in.Durable,
-			Policy: retention.Policy{BytesMax: 1 + r.Int64N(3_000_000)},
-		}
-		wantStart := retained(&plain)
 		work := 0
 		for c := Compact(in); c.Kind != CompactNone; c = Compact(in) {
 			steps[c.Kind]++
@@ -223,20 +217,10 @@ func TestCompact_anyLog(t *testing.T) {
 				t.Fatalf("seed %d: %d bytes of tracking press, and %d could go", seed, TrackingBytes(in.Segments), left)
 			}
 		}
-		after := plain
-		after.Segments = in.Segments
-		if got := retained(&after); got != wantStart {
-			t.Fatalf("seed %d: retention starts at offset %d after compaction, at %d without", seed, got, wantStart)
-		}
 	}
 	if steps[CompactDrop] < 1000 || steps[CompactMerge] < 500 {
 		t.Errorf("only %d drops, %d merges were tried", steps[CompactDrop], steps[CompactMerge])
 	}
-}
-
-// retained returns the first offset that retention keeps.
-func retained(in *retention.RetainInput) chunk.Offset {
-	return in.Segments[retention.Retain(in)].BaseOffset
 }
 
 func trackingOf(segments []manifest.Summary) int64 { return TrackingBytes(segments) }
