@@ -18,7 +18,7 @@ var asGuest = Options{User: "guest", Password: "guest", Proves: password.NewProv
 func newCluster(release string) *catalog.State {
 	s := catalog.New()
 	for _, body := range []catalog.Body{
-		&catalog.PutNode{ID: "n1", Disk: "d", Version: release}, &catalog.RaiseVersion{To: catalog.Version},
+		&catalog.PutNode{ID: "n1", Disk: "d", Version: release}, &catalog.RaiseVersion{To: catalog.KnownBy(release)},
 		&catalog.PutUser{Name: "guest", Hash: password.GuestHash, Tags: []string{"administrator"}}, &catalog.CreateVHost{Name: "/"},
 	} {
 		s, _, _ = s.Do(catalog.Command{Body: body})
