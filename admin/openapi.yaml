@@ -1198,7 +1198,7 @@ components:
             properties:
               vhost: {type: string}
               name: {type: string}
-              cause: {type: string, enum: [no_leader, restoring, stuck, withdrawn, leader_unreachable, memory_alarm, disk_alarm, drained]}
+              cause: {type: string, enum: [no_leader, restoring, stuck, withdrawn, leader_unreachable, memory_alarm, disk_alarm, drained, connection_blocked]}
               node: {type: string, description: the node that has the cause}
         problems: {type: array, items: {type: string}, description: why the cluster is degraded}
         problem_details: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: the same for scripts}
