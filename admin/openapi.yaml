@@ -907,6 +907,35 @@ paths:
       responses:
         '204': {description: It is taken away.}
         default: {$ref: '#/components/responses/Failure'}
+  /api/v1/topic-permissions:
+    get:
+      summary: The limits on users' keys for topic exchanges, in one virtual host (?vhost=), of one user (?user=), or all.
+      x-tag: administrator
+      responses:
+        '200':
+          description: The topic permissions.
+          content: {application/json: {schema: {type: array, items: {$ref: '#/components/schemas/TopicPermission'}}}}
+        default: {$ref: '#/components/responses/Failure'}
+  /api/v1/topic-permissions/{vhost}/{user}:
+    parameters:
+      - {name: vhost, in: path, required: true, schema: {type: string}}
+      - {name: user, in: path, required: true, schema: {type: string}}
+    put: &putTopicPermission
+      summary: Limits the keys that a user may use with one topic exchange. It applies to open connections at once.
+      x-tag: administrator
+      requestBody:
+        content: {application/json: {schema: {$ref: '#/components/schemas/TopicPatterns'}}}
+      responses:
+        '204': {description: It is set.}
+        default: {$ref: '#/components/responses/Failure'}
+    delete: &deleteTopicPermission
+      summary: Lets a user use every key of the exchange that ?exchange= names.
+      x-tag: administrator
+      parameters:
+        - {name: exchange, in: query, required: true, schema: {type: string}}
+      responses:
+        '204': {description: The limit is gone.}
+        default: {$ref: '#/components/responses/Failure'}
   /api/v1/vhosts/{vhost}/protection:
     parameters:
       - {name: vhost, in: path, required: true, schema: {type: string}}
@@ -1143,6 +1172,10 @@ paths:
       - {name: user, in: query, required: true, schema: {type: string}}
     put: *putPermission
     delete: *deletePermission
+  /api/v1/topic-permission:
+    parameters: *byVhostUser
+    put: *putTopicPermission
+    delete: *deleteTopicPermission
   /api/v1/connection:
     parameters: &byName
       - {name: name, in: query, required: true, schema: {type: string}}
@@ -1909,6 +1942,20 @@ components:
         configure: {type: string, description: 'regular expression, searched in names; the empty one allows nothing'}
         write: {type: string}
         read: {type: string}
+    TopicPermission:
+      type: object
+      properties:
+        user: {type: string}
+        vhost: {type: string}
+        exchange: {type: string}
+        write: {type: string}
+        read: {type: string}
+    TopicPatterns:
+      type: object
+      properties:
+        exchange: {type: string}
+        write: {type: string, description: 'regular expression, searched in routing keys; {username} and {vhost} stand for these names'}
+        read: {type: string, description: the same for binding keys}
     Connection:
       type: object
       properties:

@@ -140,7 +140,7 @@ func TestOpenAPI_describesEveryField(t *testing.T) {
 		Status{}, Stream{}, Bytes{}, Segment{}, Chunk{}, Verdict{}, Connection{}, Publisher{}, Consumer{}, CreateStream{}, LeaderRequest{}, Failure{},
 		Reference{}, SetOffset{}, CopyOffset{}, MovedOffset{}, ExpireOffsets{}, Retention{}, TrimRequest{}, Trimmed{}, Disk{}, Certificate{}, Cluster{}, Problem{}, Health{}, Member{}, Joining{}, StopCheck{}, Replica{}, Balance{}, Move{}, Group{}, GroupMember{}, ActivateGroup{},
 	}
-	values = append(values, VHost{}, NewVHost{}, User{}, NewUser{}, Secret{}, UserTags{}, Permission{}, Patterns{}) // access
+	values = append(values, VHost{}, NewVHost{}, User{}, NewUser{}, Secret{}, UserTags{}, Permission{}, Patterns{}, TopicPermission{}, TopicPatterns{}) // access
 	values = append(values, SuperStream{}, Partition{}, CreateSuperStream{}, Routed{}, ListedPolicy{}, PolicyRequest{}, PolicyEffect{})
 	for _, v := range values {
 		of := reflect.TypeOf(v)

@@ -122,6 +122,9 @@ func (a usersAPI) routes() []Route {
 		{"GET", "/api/v1/permissions", Administrator, here, a.listPermissions},
 		{"PUT", "/api/v1/permissions/{vhost}/{user}", Administrator, here, withBody(a.setPermission)},
 		{"DELETE", "/api/v1/permissions/{vhost}/{user}", Administrator, here, a.clearPermission},
+		{"GET", "/api/v1/topic-permissions", Administrator, here, a.listTopicPermissions},
+		{"PUT", "/api/v1/topic-permissions/{vhost}/{user}", Administrator, here, withBody(a.setTopicPermission)},
+		{"DELETE", "/api/v1/topic-permissions/{vhost}/{user}", Administrator, here, a.clearTopicPermission},
 	}
 }
 
@@ -246,8 +249,8 @@ func checkTags(tags []string) error {
 	return nil
 }
 
-// listPermissions lists all permissions. ?vhost= and ?user= narrow the list.
-func (usersAPI) listPermissions(r *Request) (any, error) {
+// permissionFilter reads ?vhost= and ?user=.
+func permissionFilter(r *Request) (selects func(vhost, user string) bool, _ error) {
 	query := r.URL.Query()
 	if _, err := r.VHost(query.Get("vhost")); query.Has("vhost") && err != nil {
 		return nil, err
@@ -255,9 +258,20 @@ func (usersAPI) listPermissions(r *Request) (any, error) {
 	if _, err := findUser(r.View, query.Get("user")); query.Has("user") && err != nil {
 		return nil, err
 	}
+	return func(vhost, user string) bool {
+		return (!query.Has("vhost") || vhost == query.Get("vhost")) && (!query.Has("user") || user == query.Get("user"))
+	}, nil
+}
+
+// listPermissions lists all permissions. ?vhost= and ?user= narrow the list.
+func (usersAPI) listPermissions(r *Request) (any, error) {
+	selects, err := permissionFilter(r)
+	if err != nil {
+		return nil, err
+	}
 	list := []Permission{}
 	for p := range r.View.Permissions() {
-		if query.Has("vhost") && p.VHost != query.Get("vhost") || query.Has("user") && p.User != query.Get("user") {
+		if !selects(p.VHost, p.User) {
 			continue
 		}
 		list = append(list, Permission{User: p.User, VHost: p.VHost, Configure: p.Configure, Write: p.Write, Read: p.Read})

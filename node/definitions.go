@@ -148,5 +148,9 @@ func keepingAccess(file *definitions.File, view *catalog.State) *definitions.Fil
 		_, exists := view.Permission(p.VHost, p.User)
 		return exists
 	})
+	f.TopicPermissions = slices.DeleteFunc(slices.Clone(f.TopicPermissions), func(p definitions.TopicPermission) bool {
+		_, exists := p.Existing(view)
+		return exists
+	})
 	return &f
 }

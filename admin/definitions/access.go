@@ -32,6 +32,20 @@ func (p *Plan) access(f *File) {
 			p.user(e, &u)
 		}
 	}
+	// The limits on keys come first, so that no user has a permission without its limit for a moment.
+	unlimited := p.topicPermissions(f, outOfScope)
+	p.permissions(f, unlimited, outOfScope)
+}
+
+// Reasons in a report.
+const (
+	replacedByLater = "a later entry of the file replaces it"
+	// WouldWiden says why a permission is left out.
+	WouldWiden = "it would allow every routing key, because the user's topic permission is skipped"
+)
+
+// permissions grants nothing to the unlimited users, whose limits on keys are skipped.
+func (p *Plan) permissions(f *File, unlimited map[[2]string]bool, outOfScope error) {
 	last := map[[2]string]int{}
 	for i, given := range f.Permissions {
 		last[[2]string{given.VHost, given.User}] = i
@@ -39,7 +53,7 @@ func (p *Plan) access(f *File) {
 	for i, given := range f.Permissions {
 		e := Entry{Kind: "permission", VHost: given.VHost, Name: given.User}
 		if i != last[[2]string{given.VHost, given.User}] {
-			p.note(e, Ignored, "a later entry of the file replaces it")
+			p.note(e, Ignored, replacedByLater)
 			continue
 		}
 		set, err := TranslatePermission(p.state, given)
@@ -51,7 +65,12 @@ func (p *Plan) access(f *File) {
 			e.Reason = "its patterns are translated to RE2 syntax"
 		}
 		old, exists := p.state.Permission(set.VHost, set.User)
-		p.change(e, outcomeOf(exists, exists && patterns == [3]string{old.Configure, old.Write, old.Read} && old.Written == set.Written), set)
+		outcome := outcomeOf(exists, exists && patterns == [3]string{old.Configure, old.Write, old.Read} && old.Written == set.Written)
+		if outcome != Unchanged && unlimited[[2]string{given.VHost, given.User}] {
+			p.note(e, Skipped, WouldWiden)
+			continue
+		}
+		p.change(e, outcome, set)
 	}
 }
 

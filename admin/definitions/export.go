@@ -15,7 +15,8 @@ import (
 func Export(view *catalog.State) *File {
 	f := emptyFile()
 	f.VHosts, f.Permissions = []VHost{}, []admin.Permission{}
-	f.TopicPermissions, f.GlobalParameters = []admin.Permission{}, []Parameter{}
+	f.TopicPermissions = []TopicPermission{}
+	f.GlobalParameters = []Parameter{}
 	for v := range view.VHosts() {
 		f.VHosts = append(f.VHosts, VHost{v.Name, detailsOf(v)})
 		f.addContents(view, v)
@@ -25,6 +26,9 @@ func Export(view *catalog.State) *File {
 	}
 	for p := range view.Permissions() {
 		f.Permissions = append(f.Permissions, PermissionOf(p))
+	}
+	for p := range view.TopicPermissions() {
+		f.TopicPermissions = append(f.TopicPermissions, TopicPermissionOf(p))
 	}
 	return f
 }

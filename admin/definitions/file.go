@@ -30,7 +30,7 @@ type File struct {
 	VHosts           []VHost            `json:"vhosts,omitzero"`
 	Users            []User             `json:"users,omitzero"`
 	Permissions      []admin.Permission `json:"permissions,omitzero"`
-	TopicPermissions []admin.Permission `json:"topic_permissions,omitzero"`
+	TopicPermissions []TopicPermission  `json:"topic_permissions,omitzero"`
 	GlobalParameters []Parameter        `json:"global_parameters,omitzero"`
 	Parameters       []Parameter        `json:"parameters"`
 	Policies         []Policy           `json:"policies"`

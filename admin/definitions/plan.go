@@ -106,7 +106,7 @@ func NewPlan(f *File, view *catalog.State, options Options) *Plan {
 	}
 	p.access(f)
 	if options.AccessOnly {
-		if n := len(f.Queues) + len(f.Exchanges) + len(f.Bindings) + len(f.Policies) + len(f.Parameters) + len(f.TopicPermissions); n > 0 {
+		if n := len(f.Queues) + len(f.Exchanges) + len(f.Bindings) + len(f.Policies) + len(f.Parameters); n > 0 {
 			p.note(Entry{Kind: "section", Name: "queues, exchanges, policies and others"}, Ignored, "use millrace import definitions for them")
 		}
 		return p
@@ -120,9 +120,6 @@ func NewPlan(f *File, view *catalog.State, options Options) *Plan {
 	p.streams(missing)
 	p.ties(f)
 	p.exchanges(f)
-	for _, t := range f.TopicPermissions {
-		p.note(Entry{Kind: "topic permission", VHost: t.VHost, Name: t.User}, Skipped, "Millrace has no permissions for routing keys")
-	}
 	for _, key := range f.unknown {
 		p.note(Entry{Kind: "section", Name: key}, Skipped, "Millrace does not know this section")
 	}

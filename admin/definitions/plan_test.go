@@ -49,7 +49,7 @@ func read(t testing.TB, name string) []byte {
 }
 
 func TestPlan_everyKindOfEntry(t *testing.T) {
-	first, report := plan(t, read(t, "everything.json"), newCluster("0.3.0"), asGuest)
+	first, report := plan(t, read(t, "everything.json"), newCluster("0.4.0"), asGuest)
 	if *rewrite {
 		if err := os.WriteFile("testdata/everything.txt", []byte(report), 0o644); err != nil {
 			t.Fatal(err)
@@ -62,18 +62,18 @@ func TestPlan_everyKindOfEntry(t *testing.T) {
 		t.Errorf("a second import changes something:\n%s", report)
 	}
 	exported := encode(Export(first.state))
-	if copied, report := plan(t, exported, newCluster("0.3.0"), asGuest); string(encode(Export(copied.state))) != string(exported) {
+	if copied, report := plan(t, exported, newCluster("0.4.0"), asGuest); string(encode(Export(copied.state))) != string(exported) {
 		t.Errorf("the import of an export gives another cluster:\n%s", report)
 	}
 }
 
 func TestPlan_realExport(t *testing.T) {
-	p, report := plan(t, read(t, "rabbitmqctl-3.10.8.json"), newCluster("0.3.0"), asGuest)
+	p, report := plan(t, read(t, "rabbitmqctl-3.10.8.json"), newCluster("0.4.0"), asGuest)
 	var skipped []string
 	for _, e := range p.Report.With(Skipped) {
 		skipped = append(skipped, e.Kind)
 	}
-	if strings.Join(skipped, ", ") != "classic queue, classic queue, topic permission" || p.state.StreamCount() != 5 {
+	if strings.Join(skipped, ", ") != "classic queue, classic queue" || p.state.StreamCount() != 5 {
 		t.Error(report)
 	}
 }

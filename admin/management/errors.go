@@ -83,8 +83,6 @@ func unsupported(r *admin.Request) (any, error) {
 		reason = "messages can't be read over HTTP; use a stream client or millrace consume"
 	case section == "parameters", section == "global-parameters":
 		reason = "Millrace has no parameters, shovels or federation"
-	case section == "topic-permissions":
-		reason = "Millrace has no permissions for routing keys"
 	}
 	if reason != "" {
 		return nil, fmt.Errorf("%w: %s", catalog.ErrBadArgument, reason)

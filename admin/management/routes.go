@@ -90,6 +90,11 @@ func routes(p *backend, f files) []admin.Route {
 		get(administrator, many(listPermissions), "permissions", "vhosts/{vhost}/permissions", "users/{user}/permissions"),
 		get(administrator, one(listPermissions), "permissions/{vhost}/{user}"),
 		change(administrator, "permissions/{vhost}/{user}", a.putPermission, a.deletePermission),
+		get(tenant, many(listTopicPermissions), "topic-permissions"),
+		get(administrator, many(listTopicPermissions), "vhosts/{vhost}/topic-permissions", "users/{user}/topic-permissions"),
+		get(administrator, many(findTopicPermissions), "topic-permissions/{vhost}/{user}", "topic-permissions/{vhost}/{user}/{exchange}"),
+		change(administrator, "topic-permissions/{vhost}/{user}", a.putTopicPermission, a.deleteTopicPermissions),
+		call("DELETE", administrator, "topic-permissions/{vhost}/{user}/{exchange}", a.deleteTopicPermissions),
 		get(tenant, many(listVHostLimits), "vhost-limits", "vhost-limits/{vhost}"),
 		change(administrator, "vhost-limits/{vhost}/{limit}", v.set, v.clear),
 		get(administrator, many(listUserLimits), "user-limits", "user-limits/{user}"),
@@ -103,7 +108,7 @@ func routes(p *backend, f files) []admin.Route {
 		change(administrator, "operator-policies/{vhost}/{policy}", operator.put, operator.delete),
 
 		// Monitoring tools read these lists, and an error would fail their whole run.
-		get(tenant, many(nothing), "channels", "parameters", "global-parameters", "topic-permissions", "federation-links", "federation-links/{vhost}"),
+		get(tenant, many(nothing), "channels", "parameters", "global-parameters", "federation-links", "federation-links/{vhost}"),
 	)
 }
 

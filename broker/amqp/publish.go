@@ -185,8 +185,8 @@ func (s *session) routeNow(id logins.Identity, m *incoming) ([]*catalog.Stream, 
 	if r.key != string(m.key) {
 		r.key = string(m.key)
 	}
-	if r.topic && !id.MayRoute(vhost, catalog.Write, r.exchange, r.key) {
-		return nil, cmp.Or(s.rules().RequireKey(catalog.Write, r.exchange, r.key), declare.ErrRefused) // the token may be newer now
+	if r.topic && !id.MayRoute(view, vhost, catalog.Write, r.exchange, r.key) {
+		return nil, cmp.Or(s.rules().RequireKey(catalog.Write, r.exchange, r.key), declare.ErrRefused) // the rights may be newer now
 	}
 	return r.router.Route(view, vhost, r.exchange, r.key)
 }

@@ -64,6 +64,9 @@ func (c *DeleteVHost) apply(e *edit) []Outcome {
 	for _, p := range within(before.permissions, c.Name) {
 		e.permissions = e.permissions.remove(key(p.VHost, p.User))
 	}
+	for k := range within(before.topics, c.Name) {
+		e.topics = e.topics.remove(k)
+	}
 	e.vhosts = e.vhosts.remove(c.Name)
 	e.accessChanged()
 	return one(nil)
@@ -165,6 +168,11 @@ func (c *DeleteUser) apply(e *edit) []Outcome {
 			e.permissions = e.permissions.remove(key(p.VHost, p.User))
 		}
 	}
+	for k, p := range before.topics.all() {
+		if p.User == c.Name {
+			e.topics = e.topics.remove(k)
+		}
+	}
 	e.accessChanged()
 	return one(nil)
 }
@@ -183,11 +191,8 @@ type SetPermission struct {
 func (*SetPermission) kind() string { return "permission.set" }
 
 func (c *SetPermission) apply(e *edit) []Outcome {
-	if _, ok := e.vhosts.get(c.VHost); !ok {
-		return one(refuse(ErrVHostMissing, "%q", c.VHost))
-	}
-	if _, ok := e.users.get(c.User); !ok {
-		return one(refuse(ErrUserMissing, "%q", c.User))
+	if r := e.refuseUnknown(c.VHost, c.User); r != nil {
+		return one(r)
 	}
 	p := &Permission{VHost: c.VHost, User: c.User, Configure: c.Configure, Write: c.Write, Read: c.Read, Written: c.Written}
 	if r := p.compile(); r != nil {
@@ -196,6 +201,17 @@ func (c *SetPermission) apply(e *edit) []Outcome {
 	e.permissions = e.permissions.put(key(c.VHost, c.User), p)
 	e.accessChanged()
 	return one(nil)
+}
+
+// refuseUnknown refuses a virtual host or a user that does not exist.
+func (e *edit) refuseUnknown(vhost, user string) *Refusal {
+	if _, ok := e.vhosts.get(vhost); !ok {
+		return refuse(ErrVHostMissing, "%q", vhost)
+	}
+	if _, ok := e.users.get(user); !ok {
+		return refuse(ErrUserMissing, "%q", user)
+	}
+	return nil
 }
 
 func (p *Permission) compile() *Refusal {
@@ -222,11 +238,8 @@ func (*ClearPermission) kind() string { return "permission.clear" }
 
 // apply also succeeds if the user has no permission there.
 func (c *ClearPermission) apply(e *edit) []Outcome {
-	if _, ok := e.vhosts.get(c.VHost); !ok {
-		return one(refuse(ErrVHostMissing, "%q", c.VHost))
-	}
-	if _, ok := e.users.get(c.User); !ok {
-		return one(refuse(ErrUserMissing, "%q", c.User))
+	if r := e.refuseUnknown(c.VHost, c.User); r != nil {
+		return one(r)
 	}
 	e.permissions = e.permissions.remove(key(c.VHost, c.User))
 	e.accessChanged()

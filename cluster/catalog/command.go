@@ -163,6 +163,8 @@ func init() { // the registration table
 	enterSince[ExamineDeleted](Release04)
 	enterSince[MarkOutdated](Release04)
 	enterSince[SettleVoters](Release04)
+	enterSince[SetTopicPermission](Release04)
+	enterSince[ClearTopicPermissions](Release04)
 	enterSince[RecoverStreams](Release04)
 }
 

@@ -24,6 +24,8 @@ type snapshot struct {
 	GossipKey   []byte        `json:"gossip-key,omitempty"`
 	Deleted     []*Deleted    `json:"deleted,omitempty" since:"3"`
 	Feeds       []*Feed       `json:"feeds,omitempty" since:"4"`
+
+	Topics []*TopicPermission `json:"topic-permissions,omitempty" since:"5"`
 }
 
 type request struct {
@@ -55,6 +57,7 @@ func (s *State) snapshot() *snapshot {
 		GossipKey:   s.gossipKey,
 		Deleted:     slices.Collect(values(s.deleted.all())),
 		Feeds:       slices.Collect(s.Feeds()),
+		Topics:      slices.Collect(s.TopicPermissions()),
 	}
 	for _, id := range s.requests.order.all() {
 		r, _ := s.requests.by.get(id)
@@ -110,6 +113,12 @@ func (shot *snapshot) state() (*State, error) {
 			return nil, fmt.Errorf("%w: snapshot: permission of %q in %q: %v", ErrMalformed, p.User, p.VHost, r)
 		}
 		e.permissions = e.permissions.put(key(p.VHost, p.User), p)
+	}
+	for _, p := range shot.Topics {
+		if p == nil || p.compile() != nil {
+			return nil, fmt.Errorf("%w: snapshot: a topic permission is null, or has a bad pattern", ErrMalformed)
+		}
+		e.topics = e.topics.put(p.key(), p)
 	}
 	for _, n := range shot.Nodes {
 		e.nodes = e.nodes.put(n.ID, n)

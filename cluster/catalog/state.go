@@ -24,7 +24,8 @@ type State struct {
 
 	vhosts      tree[string, *VHost]
 	users       tree[string, *User]
-	permissions tree[string, *Permission] // by key(vhost, user)
+	permissions tree[string, *Permission]      // by key(vhost, user)
+	topics      tree[string, *TopicPermission] // by key(vhost, user, exchange)
 	nodes       tree[protocol.NodeID, *Node]
 	names       tree[string, chunk.Incarnation] // streams by key(vhost, name)
 	streams     tree[chunk.Incarnation, *Stream]

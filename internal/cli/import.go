@@ -159,7 +159,7 @@ type imported struct {
 func (n *imported) count(e *definitions.Entry) {
 	switch {
 	case e.Outcome == definitions.Skipped, e.Outcome == definitions.Ignored:
-	case e.Kind == "permission":
+	case e.Kind == "permission", e.Kind == definitions.TopicPermissionKind:
 		n.Permissions++
 	case e.Outcome == definitions.Unchanged:
 		n.Present++

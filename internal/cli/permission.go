@@ -24,7 +24,7 @@ func permissionCommand(t *terminal.Terminal) *cobra.Command {
 			"millrace permission set shop --write '^orders' --configure '^orders'", "make, fill and delete streams with that prefix",
 			"millrace permission list --of billing", "",
 			"millrace permission clear billing", "revoke the permission"),
-		permissionSet(t), permissionList(t), permissionClear(t))
+		permissionSet(t), permissionList(t), permissionClear(t), topicPermissionCommand(t))
 }
 
 func permissionPath(vhost, user string) string {
@@ -81,26 +81,33 @@ user may not do any more.`,
 
 func pattern(text string) string { return cmp.Or(text, "nothing") }
 
+// addPermissionFilter adds the flags that narrow a list. The result returns them as a query.
+func addPermissionFilter(cmd *cobra.Command) func() string {
+	vhost := cmd.Flags().String("vhost", "", "only this virtual host")
+	of := cmd.Flags().String("of", "", "only this user")
+	return func() string {
+		query := url.Values{}
+		if *vhost != "" {
+			query.Set("vhost", *vhost)
+		}
+		if *of != "" {
+			query.Set("user", *of)
+		}
+		return query.Encode()
+	}
+}
+
 func permissionList(t *terminal.Terminal) *cobra.Command {
 	var l apiFlags
-	var vhost, of string
 	cmd := &cobra.Command{
 		Use: "list", Short: "list who may do what", Args: command.Arguments(0, 0),
 		Example: command.Examples("millrace permission list", "", "millrace permission list --of billing -o json", "of one user, for scripts"),
 	}
 	l.addFlags(cmd, t)
-	cmd.Flags().StringVar(&vhost, "vhost", "", "only this virtual host")
-	cmd.Flags().StringVar(&of, "of", "", "only this user")
+	query := addPermissionFilter(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		query := url.Values{}
-		if vhost != "" {
-			query.Set("vhost", vhost)
-		}
-		if of != "" {
-			query.Set("user", of)
-		}
 		out := output.NewListing(output.Left("USER"), output.Left("VHOST"), output.Left("CONFIGURE"), output.Left("WRITE"), output.Left("READ"))
-		return printList(cmd, &l, "/api/v1/permissions?"+query.Encode(), out, func(p admin.Permission) []any {
+		return printList(cmd, &l, "/api/v1/permissions?"+query(), out, func(p admin.Permission) []any {
 			return []any{p.User, p.VHost, cmp.Or(p.Configure, "-"), cmp.Or(p.Write, "-"), cmp.Or(p.Read, "-")}
 		})
 	}

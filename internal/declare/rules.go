@@ -64,7 +64,7 @@ type Rules struct {
 	// May reports whether the user has a right on a name.
 	May func(catalog.Action, string) bool
 	// MayRoute, if set, reports whether the user may use a key of a topic exchange.
-	MayRoute func(vhost string, action catalog.Action, exchange, key string) bool
+	MayRoute func(view *catalog.State, vhost string, action catalog.Action, exchange, key string) bool
 	// StreamsPerNode bounds the streams and the exchanges. With 0, no quota applies.
 	StreamsPerNode int
 }
@@ -82,13 +82,13 @@ func (r Rules) Require(action catalog.Action, names ...string) error {
 // RequireKey checks a routing key with Write, or a binding key with Read. Only those of topic
 // exchanges can be refused.
 func (r Rules) RequireKey(action catalog.Action, exchange, key string) error {
-	if r.MayRoute == nil || r.MayRoute(r.VHost, action, exchange, key) {
+	if r.MayRoute == nil || r.MayRoute(r.View, r.VHost, action, exchange, key) {
 		return nil
 	}
 	if x, ok := r.View.Exchange(r.VHost, exchange); !ok || x.Traits.Kind() != catalog.Topic {
 		return nil
 	}
-	return fmt.Errorf("%w: the token does not allow the routing key %q of exchange %q", ErrRefused, key, exchange)
+	return fmt.Errorf("%w: user %q has no %s permission for topic %q of exchange %q in virtual host %q", ErrRefused, r.User, action, key, exchange, r.VHost)
 }
 
 // RequireNew checks a name that is to be created. The cluster drops line breaks from a

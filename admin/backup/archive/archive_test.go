@@ -171,10 +171,10 @@ func TestVersion_risesOnlyWithNewContent(t *testing.T) {
 			t.Errorf("%s: the file has version %d, want %d", name, got, row.want)
 		}
 	}
-	for _, unknown := range []Version{0, Version2 + 1} {
+	for _, unknown := range []Version{0, Version3 + 1} {
 		var file bytes.Buffer
 		must(t, (&Manifest{Version: unknown}).Write(&file))
-		if err := manifestError(file.Bytes()); err == nil || !strings.Contains(err.Error(), "reads versions 1 to 2") {
+		if err := manifestError(file.Bytes()); err == nil || !strings.Contains(err.Error(), "reads versions 1 to 3") {
 			t.Errorf("version %d: %v", unknown, err)
 		}
 	}

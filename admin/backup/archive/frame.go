@@ -32,10 +32,11 @@ const (
 // older release reads what it can restore, and refuses the rest.
 type Version uint32
 
-// The versions. FORMAT.md lists what needs the second.
+// The versions. FORMAT.md lists what needs the later ones.
 const (
 	Version1 Version = 1 // of release 0.2
 	Version2 Version = 2 // of release 0.3
+	Version3 Version = 3 // of release 0.4
 )
 
 // The kinds of records.
@@ -109,9 +110,9 @@ func newDecoder(r io.Reader) (*decoder, error) {
 	if err != nil {
 		return nil, err
 	}
-	if d.version = Version(be.Uint32(head[len(magic):])); d.version < Version1 || d.version > Version2 {
+	if d.version = Version(be.Uint32(head[len(magic):])); d.version < Version1 || d.version > Version3 {
 		d.start = int64(len(magic))
-		return nil, d.bad("the format has version %d, and this release reads versions %d to %d", d.version, Version1, Version2)
+		return nil, d.bad("the format has version %d, and this release reads versions %d to %d", d.version, Version1, Version3)
 	}
 	return d, nil
 }

@@ -3,6 +3,7 @@
 package management
 
 import (
+	"encoding/json"
 	"maps"
 	"net/url"
 	"os"
@@ -103,8 +104,10 @@ func TestSafety_namesOnTheManagementPort(t *testing.T) {
 		fill := func(call string) string {
 			return placeOfName.ReplaceAllLiteralString(key.Replace(call), rig.InPath(name))
 		}
+		topic, _ := json.Marshal(map[string]string{"exchange": name})
 		steps := [][2]string{
 			{"PUT vhosts/{vhost}"}, {"PUT users/{user}", "{}"}, {"PUT permissions/{vhost}/{user}", "{}"},
+			{"PUT topic-permissions/{vhost}/{user}", string(topic)},
 			{"PUT vhost-limits/{vhost}/{limit}", `{"value": 1}`}, {"PUT user-limits/{user}/{limit}", `{"value": 1}`},
 			{"PUT queues/{vhost}/{stream}", streamQueue}, {"PUT stream/super-streams/{vhost}/{exchange}", `{"partitions": 1}`},
 			{"PUT exchanges/{vhost}/{exchange}", directExchange}, {"POST bindings/{vhost}/e/{exchange}/q/{stream}", messageTo(name)},
@@ -120,6 +123,7 @@ func TestSafety_namesOnTheManagementPort(t *testing.T) {
 		for path := range strings.FieldsSeq(`bindings/{vhost}/e/{exchange}/q/{stream}/{key} bindings/{vhost}/e/{exchange}/e/{destination}/{key}
 			exchanges/{vhost}/{exchange} queues/{vhost}/{stream}
 			policies/{vhost}/{policy} operator-policies/{vhost}/{policy} vhosts/{vhost}/deletion/protection
+			topic-permissions/{vhost}/{user}/{exchange} topic-permissions/{vhost}/{user}
 			user-limits/{user}/{limit} vhost-limits/{vhost}/{limit} permissions/{vhost}/{user} users/{user} vhosts/{vhost}`) {
 			steps = append(steps, [2]string{"DELETE " + path})
 		}

@@ -118,6 +118,8 @@ var calls = map[string]struct {
 	"DELETE /api/v1/super-streams/{vhost}/{super}":                 {effect: effect{"super": {rig.EntryKey("super", "shop", "NAME"), rig.EntryKey("stream", "shop", "NAME-0")}}},
 	"GET /api/v1/super-streams/{vhost}/{super}":                    {},
 	"GET /api/v1/super-streams/{vhost}/{super}/route":              {},
+	"DELETE /api/v1/topic-permissions/{vhost}/{user}":              {},
+	"PUT /api/v1/topic-permissions/{vhost}/{user}":                 {body: always(admin.TopicPatterns{Exchange: "amq.topic"})}, // the contents leave it out
 	"DELETE /api/v1/users/{user}":                                  {effect: effect{"user": {rig.EntryKey("user", "NAME"), rig.EntryKey("permission", "shop", "NAME")}}},
 	"DELETE /api/v1/vhosts/{vhost}":                                {effect: effect{"vhost": {rig.EntryKey("vhost", "NAME"), rig.EntryKey("permission", "NAME", "guest"), rig.EntryKey("permission", "NAME", "bob")}}},
 	"GET /api/v1/cluster/members/{node}/stop":                      {},

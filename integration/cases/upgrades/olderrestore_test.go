@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
 )
 
 // Release 0.2 knows no policies, and would restore a backup without them in silence.
@@ -50,4 +51,30 @@ func TestBackup_release02RestoresAllOrRefuses(t *testing.T) {
 		t.Fatal(err)
 	}
 	restore("the format has version 2")
+}
+
+// Release 0.3 knows no topic permissions, and would restore a user without that limit.
+func TestBackup_release03GetsNoWiderPermission(t *testing.T) {
+	t.Parallel()
+	n, old := harness.Start(t), harness.Release03.Start(t)
+	restoreByOld := func(says string) (folder string) {
+		t.Helper()
+		folder = t.TempDir()
+		rig.WantCommand(t, n, "backup "+folder, 0, "")
+		command := exec.Command(harness.Release03.Binary(t), "restore", folder, "--dry-run", "--addr", old.HTTP)
+		command.Env = []string{"MILLRACE_PROFILE=none"}
+		if out, err := command.CombinedOutput(); !strings.Contains(string(out), says) || (err == nil) != (says == "would restore") {
+			t.Errorf("want %q, got %v: %s", says, err, out)
+		}
+		return folder
+	}
+	rig.WantCommand(t, n, "vhost add shop", 0, "")
+	restoreByOld("would restore")
+	rig.WantCommand(t, n, "permission topic set guest shop --exchange amq.topic --read ^acme", 0, "")
+	folder := restoreByOld("the format has version 3")
+
+	rig.WantCommand(t, old, "restore "+folder, 1, "it would allow every routing key")
+	if list := harness.Run(t, "permission", "list", "--vhost", "shop", "--addr", old.HTTP); strings.Contains(list, "guest") {
+		t.Errorf("the old node has the permission without its limit:\n%s", list)
+	}
 }

@@ -131,6 +131,12 @@ export async function userActions() {
   assert.deepEqual(await api("permissions?user=ann"), [{ user: "ann", vhost: "shop", configure: "", write: "", read: ".*" }]);
   await act(button("Clear", row("permissions", "ann")), "permission clear ann shop");
   assert.deepEqual(await api("permissions?user=ann"), []);
+  await act(button("Limit keys"), "permission topic set ann shop --exchange amq.topic --read '.*'", {
+    choose: { User: "ann", "Virtual host": "shop" }, fill: { Exchange: "amq.topic", Read: ".*" },
+  });
+  assert.deepEqual(await api("topic-permissions"), [{ user: "ann", vhost: "shop", exchange: "amq.topic", write: "", read: ".*" }]);
+  await act(button("Clear", row("topic permissions", "ann")), "permission topic clear ann shop --exchange amq.topic");
+  assert.deepEqual(await api("topic-permissions"), []);
   await act(page.getByTitle("Delete virtual host shop"), "vhost delete shop", { confirm: "shop" });
   await act(page.getByTitle("Delete user ann"), "user delete ann", { confirm: "ann" });
   assert.deepEqual([...await api("users"), ...await api("vhosts")].map((x) => x.name), ["guest", "/"]);

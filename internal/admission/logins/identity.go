@@ -69,9 +69,12 @@ func (id Identity) Allowed(view *catalog.State, vhost string, action catalog.Act
 }
 
 // MayRoute reports whether the user may use a routing key of a topic exchange: Write to publish, and
-// Read to bind. Only a token can restrict that, so ask Allowed too.
-func (id Identity) MayRoute(vhost string, action catalog.Action, exchange, routingKey string) bool {
-	return !id.ByToken() || id.token.AllowsKey(vhost, action, exchange, routingKey)
+// Read to bind. Ask Allowed too.
+func (id Identity) MayRoute(view *catalog.State, vhost string, action catalog.Action, exchange, routingKey string) bool {
+	if id.ByToken() {
+		return id.token.AllowsKey(vhost, action, exchange, routingKey)
+	}
+	return view.AllowsKey(vhost, id.Name, action, exchange, routingKey)
 }
 
 // ErrOtherUser refuses a renewal.

@@ -89,6 +89,9 @@ func (s *session) backUp(ctx context.Context, folder string, skip []string) (*cl
 
 // versionOf returns the lowest version of the archive that holds a backup.
 func versionOf(f *definitions.File, streams []*streamReport) archive.Version {
+	if len(f.TopicPermissions) > 0 {
+		return archive.Version3
+	}
 	isOtherTag := func(tag string) bool { return !slices.Contains(admin.Tags, tag) }
 	if len(f.AllPolicies()) > 0 || hasExchanges(f) ||
 		slices.ContainsFunc(f.VHosts, func(v definitions.VHost) bool { return len(v.Metadata) > 0 }) ||

@@ -37,6 +37,13 @@ func preferExisting(f, existing *definitions.File) (kept []definitions.Entry) {
 			f.Permissions[i] = old
 		}
 	}
+	topics := indexBy(existing.TopicPermissions, definitions.TopicPermission.Key)
+	for i, p := range f.TopicPermissions {
+		if old, ok := topics[p.Key()]; ok {
+			keep(p.Write != old.Write || p.Read != old.Read, definitions.TopicPermissionKind, p.VHost, p.Entry().Name)
+			f.TopicPermissions[i] = old
+		}
+	}
 	vhostLimits := indexBy(existing.Parameters, func(p definitions.Parameter) key { return key{p.VHost, p.Component} })
 	for i, p := range f.Parameters {
 		limits, differ := mergeLimits(p.Value, vhostLimits[key{p.VHost, p.Component}].Value)

@@ -196,6 +196,7 @@ func (r *restore) tryAccess(ctx context.Context, cluster *definitions.File) ([]d
 	f := r.definitions
 	if r.skipUsers {
 		f.Users, f.Permissions = nil, nil
+		f.TopicPermissions = nil
 	} else if r.chosen.isEverything() {
 		r.noteStrangers(cluster)
 	}
@@ -204,6 +205,7 @@ func (r *restore) tryAccess(ctx context.Context, cluster *definitions.File) ([]d
 	}
 	created, refused, err := r.importDefinitions(ctx, accessOf(f), true)
 	r.refuse(refused...)
+	created = r.withholdPermissions(created, refused)
 	r.noteAccess(created)
 	return created, err
 }
@@ -263,5 +265,5 @@ func (r *restore) run(ctx context.Context) error {
 
 // accessOf returns the virtual hosts, users, permissions and limits.
 func accessOf(f *definitions.File) *definitions.File {
-	return &definitions.File{VHosts: f.VHosts, Users: f.Users, Permissions: f.Permissions, Parameters: f.Parameters}
+	return &definitions.File{VHosts: f.VHosts, Users: f.Users, Permissions: f.Permissions, TopicPermissions: f.TopicPermissions, Parameters: f.Parameters}
 }

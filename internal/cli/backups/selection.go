@@ -67,6 +67,7 @@ func (c selection) apply(f *definitions.File) (map[key]key, error) {
 func (c selection) keepNames(f *definitions.File) error {
 	named := func(vhost, name string) bool { return vhost == c.vhost && slices.Contains(c.names, name) }
 	f.Users, f.Permissions, f.Parameters, f.Policies = nil, nil, nil, nil
+	f.TopicPermissions = nil
 	f.Exchanges = slices.DeleteFunc(f.Exchanges, func(x definitions.Exchange) bool { return !named(x.VHost, x.Name) })
 	f.Bindings = slices.DeleteFunc(f.Bindings, func(b definitions.Binding) bool {
 		return !named(b.VHost, b.Source) || toExchange(b) && !named(b.VHost, b.Destination)
@@ -103,7 +104,11 @@ func (c selection) keepVHost(f *definitions.File) {
 	f.Parameters = slices.DeleteFunc(f.Parameters, func(p definitions.Parameter) bool { return p.VHost != c.vhost })
 	f.Policies = slices.DeleteFunc(f.Policies, func(p definitions.Policy) bool { return p.VHost != c.vhost })
 	f.Permissions = slices.DeleteFunc(f.Permissions, func(p admin.Permission) bool { return p.VHost != c.vhost })
+	f.TopicPermissions = slices.DeleteFunc(f.TopicPermissions, func(p definitions.TopicPermission) bool { return p.VHost != c.vhost })
 	permitted := map[string]bool{}
+	for _, p := range f.TopicPermissions {
+		permitted[p.User] = true
+	}
 	for _, p := range f.Permissions {
 		permitted[p.User] = true
 	}
@@ -127,5 +132,8 @@ func renameVHost(f *definitions.File, name string) {
 	}
 	for i := range f.Permissions {
 		f.Permissions[i].VHost = name
+	}
+	for i := range f.TopicPermissions {
+		f.TopicPermissions[i].VHost = name
 	}
 }

@@ -74,6 +74,36 @@ export const clearPermission = ({ user, vhost }) => ({
   run: () => call("DELETE", url("/api/v1/permission", { vhost, user })),
 });
 
+/** @typedef {{user: string, vhost: string, exchange: string, write: string, read: string}} TopicPermission */
+
+/**
+ * @param {string[]} users the names to choose from
+ * @param {string[]} vhosts
+ * @param {TopicPermission} [current] the one to change
+ */
+export const setTopicPermission = (users, vhosts, current) => ({
+  label: current ? "Change" : "Limit keys",
+  title: current ? `Change the keys of ${current.user} on ${current.exchange}` : "Limit a user's keys on a topic exchange",
+  fields: [
+    { key: "user", label: "User", options: users },
+    { key: "vhost", label: "Virtual host", options: vhosts },
+    { key: "exchange", label: "Exchange", required: true, ...(current && { options: [current.exchange] }) },
+    { key: "write", label: "Write", value: current?.write },
+    { key: "read", label: "Read", value: current?.read, hint: "Each is a regular expression for keys, and may have {username} and {vhost}. Use .* for all." },
+  ],
+  command: ({ user, vhost, ...patterns }) => command("permission topic set", [user, vhost], patterns) + (patterns.read ? "" : " --read ''"),
+  run: ({ user, vhost, ...patterns }) => call("PUT", url("/api/v1/topic-permission", { vhost, user }), patterns),
+});
+
+/** @param {TopicPermission} permission */
+export const clearTopicPermission = ({ user, vhost, exchange }) => ({
+  label: "Clear",
+  title: `Let ${user} use every key of ${exchange} in ${vhost}`,
+  danger: true,
+  command: () => command("permission topic clear", [user, vhost], { exchange }),
+  run: () => call("DELETE", url("/api/v1/topic-permission", { vhost, user, exchange })),
+});
+
 export const addVHost = () => ({
   label: "Add virtual host",
   title: "Add a virtual host",

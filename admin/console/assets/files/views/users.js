@@ -1,4 +1,6 @@
-import { addUser, addVHost, changePassword, changeTags, clearPermission, deleteUser, deleteVHost, setPermission } from "../actions/users.js";
+import {
+  addUser, addVHost, changePassword, changeTags, clearPermission, clearTopicPermission, deleteUser, deleteVHost, setPermission, setTopicPermission,
+} from "../actions/users.js";
 import { actionButton } from "../lib/dialog.js";
 import { html } from "../lib/html.js";
 import { useLive } from "../lib/live.js";
@@ -24,16 +26,28 @@ const permissionColumns = [
   text("Read", (p) => p.read, pattern, "Streams that the user may consume"),
   buttons((p) => [actionButton(setPermission([p.user], [p.vhost], p)), actionButton(clearPermission(p))]),
 ];
+const topicColumns = [
+  text("User", (p) => p.user),
+  text("Virtual host", (p) => p.vhost),
+  text("Exchange", (p) => p.exchange),
+  text("Write", (p) => p.write, pattern, "Routing keys that the user may publish with"),
+  text("Read", (p) => p.read, pattern, "Keys that the user may bind"),
+  buttons((p) => [actionButton(setTopicPermission([p.user], [p.vhost], p)), actionButton(clearTopicPermission(p))]),
+];
 const vhostColumns = [text("Name", nameOf), number("Streams", (v) => v.streams), limitsColumn, buttons((v) => actionButton(deleteVHost(v)))];
 
 export function Users() {
-  const [users, permissions, vhosts] = ["users", "permissions", "vhosts"].map((list) => useLive(`/api/v1/${list}`));
+  const [users, permissions, topics, vhosts] = ["users", "permissions", "topic-permissions", "vhosts"].map((list) => useLive(`/api/v1/${list}`));
   const grant = users.data && vhosts.data && actionButton(setPermission(users.data.map(nameOf), vhosts.data.map(nameOf)));
+  const limit = users.data && vhosts.data && actionButton(setTopicPermission(users.data.map(nameOf), vhosts.data.map(nameOf)));
   return html`
     <${Heading} title="Users">${actionButton(addUser(), "primary")}<//>
     <${Card} from=${users}>${(rows) => html`<${Table} name="users" rows=${rows} columns=${userColumns} rowKey=${nameOf} />`}<//>
     <${Card} title="Permissions" tools=${grant} from=${permissions}>
       ${(rows) => html`<${Table} name="permissions" rows=${rows} columns=${permissionColumns} rowKey=${(p) => `${p.vhost}\0${p.user}`} />`}
+    <//>
+    <${Card} title="Topic permissions" tools=${limit} from=${topics}>
+      ${(rows) => html`<${Table} name="topic permissions" rows=${rows} columns=${topicColumns} rowKey=${(p) => `${p.vhost}\0${p.user}\0${p.exchange}`} />`}
     <//>
     <${Card} title="Virtual hosts" tools=${actionButton(addVHost())} from=${vhosts}>
       ${(rows) => html`<${Table} name="virtual hosts" rows=${rows} columns=${vhostColumns} rowKey=${nameOf} />`}

@@ -1,0 +1,63 @@
+package definitions
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+func tenantFile(topics string) []byte {
+	return []byte(`{"users": [{"name": "acme"}], "permissions": [{"user": "acme", "vhost": "/", "write": ".*", "read": ".*"}],
+		"topic_permissions": [{"user": "acme", "vhost": "/", ` + topics + `}]}`)
+}
+
+func TestPlan_topicPermissions(t *testing.T) {
+	accessOnly := asGuest
+	accessOnly.AccessOnly = true
+	file := tenantFile(`"exchange": "amq.topic", "write": "^(?!{username}\\.secret$)", "read": "^acme\\."`)
+	for _, options := range []Options{asGuest, accessOnly} {
+		p, report := plan(t, file, newCluster("0.4.0"), options)
+		copied, _ := plan(t, encode(Export(p.state)), newCluster("0.4.0"), options)
+		for _, s := range []*catalog.State{p.state, copied.state} {
+			allows := func(a catalog.Action, key string) bool { return s.AllowsKey("/", "acme", a, "amq.topic", key) }
+			if !allows(catalog.Read, "acme.#") || allows(catalog.Read, "#") ||
+				!allows(catalog.Write, "acme.open") || allows(catalog.Write, "acme.secret") || allows(catalog.Write, "acme.secret\n") {
+				t.Errorf("the user has other keys than the file says:\n%s", report)
+			}
+		}
+		if _, last := p.steps[len(p.steps)-1].command.(*catalog.SetPermission); !last {
+			t.Errorf("the user has the permission before its limit:\n%s", report)
+		}
+		if again, report := plan(t, file, p.state, options); len(again.steps) > 0 {
+			t.Errorf("a second import changes something:\n%s", report)
+		}
+	}
+}
+
+func TestPlan_noPermissionWithoutItsTopicPermission(t *testing.T) {
+	older := catalog.New()
+	for _, body := range []catalog.Body{
+		&catalog.PutNode{ID: "n1", Disk: "d", Version: "0.3.0"}, &catalog.RaiseVersion{To: catalog.Release03}, &catalog.CreateVHost{Name: "/"},
+	} {
+		older, _, _ = older.Do(catalog.Command{Body: body})
+	}
+	for _, row := range []struct {
+		view         *catalog.State
+		topics, says string
+		granted      bool
+	}{
+		{older, `"exchange": "amq.topic", "write": ".*", "read": "^acme"`, "needs version 0.4.0", false},
+		{older, `"exchange": "amq.topic", "write": ".*", "read": ".*"`, "needs version 0.4.0", true},
+		{newCluster("0.4.0"), `"exchange": "amq.topic", "write": "(a)\\1", "read": ""`, "can't be translated", false},
+		{newCluster("0.4.0"), `"write": "^acme", "read": "^acme"`, "names no exchange", false},
+	} {
+		p, report := plan(t, tenantFile(row.topics), row.view, Options{})
+		_, granted := p.state.Permission("/", "acme")
+		named := slices.ContainsFunc(p.Report.With(Skipped), func(e Entry) bool { return e.Kind == "permission" })
+		if granted != row.granted || named == granted || !strings.Contains(report, row.says) {
+			t.Errorf("%s: granted %t, want %t and %q:\n%s", row.topics, granted, row.granted, row.says, report)
+		}
+	}
+}
