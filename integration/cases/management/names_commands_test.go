@@ -119,6 +119,7 @@ var namedCommands = []namedCommand{
 	{"stream describe --vhost shop -- NAME", nil},
 	{"stream describe --vhost shop --node=NAME orders", nil},
 	{"stream list --vhost=NAME", nil},
+	{"stream recover --vhost shop --yes -- NAME", nil},
 	// TestBackup_names takes these names through real files.
 	{"stream export --vhost shop --dry-run -- NAME unused", nil},
 	{"stream import --vhost shop -- FILE NAME", nil},
