@@ -28,6 +28,7 @@ type FakeRabbit struct {
 	mu       sync.Mutex // guards all below, and the sessions' fields
 	logs     map[string][]osiristest.Chunk
 	sessions map[*fakeSession]bool
+	apiDown  bool
 	down     bool
 	silent   bool
 	maxAge   string       // of all streams
@@ -103,13 +104,19 @@ func (r *FakeRabbit) Follow(leader *FakeRabbit) {
 	r.leader = leader.addr
 }
 
-// SetDown ends all connections of the stream port. While down is true, it ends new ones too, and
-// the HTTP API fails.
+// SetDown ends all connections of the stream port. While down is true, it ends new ones too.
 func (r *FakeRabbit) SetDown(down bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.down = down
 	r.hangUp()
+}
+
+// SetAPIDown lets the HTTP API fail while down is true.
+func (r *FakeRabbit) SetAPIDown(down bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.apiDown = down
 }
 
 // SetSilent withholds all chunks, as a new leader does while it waits for its replicas.
@@ -137,7 +144,7 @@ func (r *FakeRabbit) hangUp() {
 func (r *FakeRabbit) definitions(w http.ResponseWriter, req *http.Request) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.down {
+	if r.apiDown {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		return
 	}

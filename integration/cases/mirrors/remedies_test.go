@@ -27,6 +27,7 @@ func TestRemedy_ofMirrors(t *testing.T) {
 	site.Await("s", mirror.Level, 2)
 
 	source.SetDown(true)
+	source.SetAPIDown(true)
 	site.Kill()
 	site.Restart() // the feed then asks at once, not in half a minute
 	rig.Within(t, "the source has failed for long", 2*time.Minute, func() bool {
@@ -38,6 +39,7 @@ func TestRemedy_ofMirrors(t *testing.T) {
 	failing.Run("mirror list", "old")
 	source.Replace("s", log[:1]...)
 	source.SetDown(false)
+	source.SetAPIDown(false)
 	failing.Ends()
 
 	stopped := rig.AwaitProblem(t, site.Node, "mirror_stopped")
