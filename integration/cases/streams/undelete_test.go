@@ -75,7 +75,7 @@ func TestSafety_undeleteAfterCopiesWereGivenUp(t *testing.T) {
 	rig.FillAndDelete(t, leader, "s", 500)
 	rig.FillAndDelete(t, leader, "doomed", 500)
 	awaitClosed(t, leader)
-	leader.Kill()
+	leader.Stop() // after a kill, it would keep its records and wait for a missing folder to return
 	short.Kill()
 	short.AddArgs("--disk-free-min", "900TB")
 	c.Restart(short, lagging)
