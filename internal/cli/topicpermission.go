@@ -52,6 +52,10 @@ only the empty key. The limit applies to open connections at once. Existing bind
 		if err := l.Call(cmd.Context(), "PUT", topicPermissionPath(vhost, args[0]), p, nil); err != nil {
 			return err
 		}
+		exchange := "/api/v1/exchanges?" + url.Values{"vhost": {vhost}, "exchange": {p.Exchange}}.Encode()
+		if err := l.Call(cmd.Context(), "GET", exchange, nil, nil); err != nil && terminal.Explain(err).Code == terminal.NotFound {
+			l.note("there is no exchange %s yet, so this limits nothing until a client declares it", p.Exchange)
+		}
 		set := admin.TopicPermission{User: args[0], VHost: vhost, TopicPatterns: p}
 		return l.done(set, "%s on %s in %s: write %s, read %s\n", args[0], p.Exchange, vhost, cmp.Or(p.Write, "^$"), cmp.Or(p.Read, "^$"))
 	}
@@ -69,7 +73,7 @@ func topicPermissionList(t *terminal.Terminal) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		out := output.NewListing(output.Left("USER"), output.Left("VHOST"), output.Left("EXCHANGE"), output.Left("WRITE"), output.Left("READ"))
 		return printList(cmd, &l, "/api/v1/topic-permissions?"+query(), out, func(p admin.TopicPermission) []any {
-			return []any{p.User, p.VHost, cmp.Or(p.Exchange, "-"), cmp.Or(p.Write, "-"), cmp.Or(p.Read, "-")}
+			return []any{p.User, p.VHost, cmp.Or(p.Exchange, "-"), cmp.Or(p.Write, "^$"), cmp.Or(p.Read, "^$")}
 		})
 	}
 	return cmd
