@@ -88,7 +88,7 @@ func (q *streamFlags) confirmRecover(ctx context.Context, t *terminal.Terminal, 
 	if len(request.Streams) == 1 {
 		name = request.Streams[0]
 	} else {
-		warning += ` Their name here is "all".`
+		warning += ` The name to confirm is "all".`
 	}
 	return plan.Plan, terminal.Confirm(t, warning, name)
 }

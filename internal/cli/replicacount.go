@@ -99,7 +99,7 @@ func (q *streamFlags) confirmRecount(ctx context.Context, t *terminal.Terminal, 
 	}
 	warning := terminal.Sprintf("This deletes replicas of %s%s.", output.Plural(len(names), "stream"), nameList(names))
 	if request.All {
-		warning += ` Their name here is "all".`
+		warning += ` The name to confirm is "all".`
 	}
 	return terminal.Confirm(t, warning, cmp.Or(request.Stream, "all"))
 }
