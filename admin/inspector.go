@@ -60,11 +60,11 @@ func (s *Streams) inspect(r *Request, streams []*catalog.Stream) []catalog.Findi
 
 // Verify reads every byte of a stream's replica on a node. The node then repairs what it can.
 func (s *Streams) Verify(ctx context.Context, stream *catalog.Stream, node protocol.NodeID) error {
+	ctx, stop := context.WithTimeout(ctx, lastCopyTimeout)
+	defer stop()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() { cancel(s.peers.awaitDown(ctx, string(node))) }()
-	ctx, stop := context.WithTimeout(ctx, lastCopyTimeout)
-	defer stop()
 	verdicts, err := Ask[[]Verdict](ctx, s.peers, string(node), &PeerRequest{Method: http.MethodPost, Target: streamPath(stream) + "/verify"})
 	for _, v := range verdicts {
 		if len(v.Problems) > 0 && strings.HasSuffix(v.File, ".seg") {
