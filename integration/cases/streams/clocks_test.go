@@ -180,8 +180,8 @@ func TestSafety_timestampsToCome(t *testing.T) {
 	t.Logf("FIGURE max-age 3s, timestamps two hours ahead: %.1f s; goal 6 s", took.Seconds())
 }
 
-// Two of three nodes start after a power cut, and one clock is a day behind. What they take
-// outlasts the correction of that clock and a restart of all nodes.
+// Two of three nodes start after a power cut, and one clock is a day behind. The messages that they take
+// outlast the correction of that clock and a restart of all nodes.
 func TestSafety_twoClocksDisagree(t *testing.T) {
 	t.Parallel()
 	if _, err := harness.ClockBinary(); err != nil {
