@@ -36,7 +36,7 @@ type rabbit struct {
 func freePort() string { return strconv.Itoa(must(nettest.TakePort())) }
 
 // startRabbit installs RabbitMQ 4 into the folder that RABBITMQ names, unless it is there. More
-// lines for rabbitmq.conf also turn on the stream plugin.
+// lines for rabbitmq.conf also turn on the stream plugins.
 func startRabbit(t *testing.T, settings ...string) *rabbit {
 	prefix := os.Getenv("RABBITMQ")
 	if prefix == "" {
@@ -51,7 +51,7 @@ func startRabbit(t *testing.T, settings ...string) *rabbit {
 	dir, port, epmd, amqp := t.TempDir(), freePort(), freePort(), "127.0.0.1:"+freePort()
 	plugins := "rabbitmq_management"
 	if len(settings) > 0 {
-		plugins += ",rabbitmq_stream"
+		plugins += ",rabbitmq_stream,rabbitmq_stream_management"
 	}
 	for name, text := range map[string]string{
 		"rabbit.conf": "listeners.tcp.1 = " + amqp + "\nmanagement.tcp.ip = 127.0.0.1\nmanagement.tcp.port = " + port + "\nlog.console.level = error\n" + strings.Join(settings, "\n") + "\n",
