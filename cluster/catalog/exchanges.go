@@ -347,9 +347,43 @@ func (e *edit) dropBindingsTo(vhost string, gone Binding) {
 			spent = append(spent, x.Name)
 		}
 	}
-	for _, name := range spent {
-		e.dropExchange(vhost, name)
+	if spent == nil {
+		return
 	}
+	deleted := e.spentWith(vhost, spent)
+	for _, x := range within(e.exchanges, vhost) {
+		if deleted[x.Name] {
+			e.removeExchange(vhost, x.Name)
+		} else {
+			e.dropBindings(x, func(b Binding) bool { return b.ToExchange && deleted[b.To] })
+		}
+	}
+}
+
+// spentWith returns the given exchanges, and the auto-delete exchanges that lose their last binding with
+// them. It looks at each binding once, however long a chain is.
+func (s *State) spentWith(vhost string, spent []string) map[string]bool {
+	sources := map[string][]string{} // by destination, once for each binding
+	left := map[string]int{}         // bindings by source
+	for _, x := range within(s.exchanges, vhost) {
+		left[x.Name] = len(x.Bindings)
+		for _, b := range x.Bindings {
+			if b.ToExchange && x.Traits.AutoDelete {
+				sources[b.To] = append(sources[b.To], x.Name)
+			}
+		}
+	}
+	all := map[string]bool{}
+	for ; len(spent) > 0; spent = spent[1:] {
+		all[spent[0]] = true
+		for _, source := range sources[spent[0]] {
+			left[source]--
+			if left[source] == 0 {
+				spent = append(spent, source)
+			}
+		}
+	}
+	return all
 }
 
 func (e *edit) putExchange(x *Exchange) {

@@ -281,3 +281,28 @@ func BenchmarkRouter(b *testing.B) {
 		}
 	}
 }
+
+// One exchange leads to every link of a chain, and loses all these bindings in one step.
+func TestExchanges_aChainGoesAtOnce(t *testing.T) {
+	const links = 300
+	w := newRouting(t, "a", "b")
+	w.exchange("hub", Traits{Type: Fanout, AutoDelete: true})
+	w.bind("hub", "", "b")
+	next := "a"
+	for i := range links {
+		name := fmt.Sprint("link", i)
+		w.exchange(name, Traits{Type: Fanout, AutoDelete: true})
+		w.bind(name, "one", next)
+		w.bind(name, "two", next)
+		next = ">" + name
+		w.bind("hub", "", next)
+	}
+	e := &edit{State: *w.state}
+	e.dropBindingsTo("/", Binding{To: "a"})
+	if left := collect(e.exchanges); len(left) != 1 || !slices.Equal(left[0].Bindings, []Binding{{To: "b"}}) {
+		t.Errorf("left: %+v", left)
+	}
+	if most := links + 2; len(e.changes) > most {
+		t.Errorf("exchanges were written %d times, and %d are enough", len(e.changes), most)
+	}
+}
