@@ -28,11 +28,12 @@ func judge(dir string) (passed string, violated []string, err error) {
 		finding := history.Finding{Checker: "run", Text: "the run ended early; see " + filepath.Join(dir, outputFile)}
 		verdicts = append(verdicts, history.Verdict{Checker: "run", Claim: "the run reaches its end", Unit: "runs", Found: 1, Findings: []history.Finding{finding}})
 	}
-	var failed []string
+	var failed, causes []string
 	for _, v := range verdicts {
 		result := "ok"
 		if len(v.Findings) > 0 {
 			result, failed = "FAILED", append(failed, v.Checker)
+			causes = append(causes, describe(h, v.Findings[0]))
 			if v.Found > 0 {
 				violated = append(violated, v.Checker)
 			}
@@ -56,9 +57,21 @@ func judge(dir string) (passed string, violated []string, err error) {
 		return "", nil, err
 	}
 	if len(failed) > 0 {
-		return "", violated, fmt.Errorf("seed %d: %s; see %s", h.Run.Seed, strings.Join(failed, ", "), page)
+		return "", violated, fmt.Errorf("seed %d: %s; see %s\n%s", h.Run.Seed, strings.Join(failed, ", "), page, strings.Join(causes, "\n"))
 	}
 	return fmt.Sprintf("seed %d: %d checkers found nothing; see %s", h.Run.Seed, len(verdicts), page), nil, nil
+}
+
+// describe names a finding and the last fault before it. It ends the output of a failed run, which
+// may be all that a CI system keeps.
+func describe(h *history.History, f history.Finding) string {
+	text := fmt.Sprintf("%s at %.1f s: %s", f.Checker, f.At.Seconds(), f.Text)
+	for _, fault := range slices.Backward(h.Faults) {
+		if fault.Start <= f.At {
+			return fmt.Sprintf("%s (after %s of %s at %.1f s)", text, fault.Kind, strings.Join(fault.Nodes, ","), fault.Start.Seconds())
+		}
+	}
+	return text
 }
 
 func printCommands(h *history.History) {
