@@ -16,9 +16,11 @@ const (
 	SteadyAfter protocol.Tick = 3_000
 
 	// A copy that is given up frees the room that it took. So its node rests for restFirst before
-	// it gets another. The rest doubles each time up to restMost, since the copy may never fit.
-	restFirst protocol.Tick = 10 * 60_000
-	restMost                = 32 * restFirst
+	// it gets another. That is short, because another program may have filled the disk. The rest
+	// grows each time up to restMost, because the copy may never fit.
+	restFirst  protocol.Tick = 15_000
+	restGrowth               = 4
+	restMost                 = 1024 * restFirst
 )
 
 // Reconciler times the nodes for catalog.Reconcile during one raft term. A new term starts all
@@ -45,8 +47,24 @@ type spell struct {
 	rest  rest // outlasts the spell
 }
 
-// rest is a time in which a node gets no copy, because copies have filled its disk.
-type rest struct{ length, until protocol.Tick }
+// rest is a time in which a node gets no copy, because its disk became full during one.
+type rest struct {
+	length, until protocol.Tick
+	retrying      bool // copies run again, and have had room so far
+}
+
+// after returns the rest of a node that is seen in the given state.
+func (r rest) after(hasRoom, copying bool, now protocol.Tick) rest {
+	switch {
+	case copying && !hasRoom:
+		return r.renewed(now)
+	case copying && now >= r.until:
+		r.retrying = true
+	case r.retrying && hasRoom: // the copies did fit
+		return rest{}
+	}
+	return r
+}
 
 // renewed returns the rest of a node whose disk is too full for its copies now.
 func (r rest) renewed(now protocol.Tick) rest {
@@ -54,9 +72,9 @@ func (r rest) renewed(now protocol.Tick) rest {
 	case r.length == 0 || now >= r.until+restMost:
 		r.length = restFirst
 	case now >= r.until:
-		r.length = min(2*r.length, restMost)
+		r.length = min(restGrowth*r.length, restMost)
 	}
-	return rest{r.length, now + r.length}
+	return rest{length: r.length, until: now + r.length}
 }
 
 // SeeDisks notes the state of all disks. A node that is missing from states has a sound one.
@@ -76,9 +94,7 @@ func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, no
 			s.up, s.since = is, now
 		}
 		disk := r.disks[n.ID]
-		if !disk.HasRoom() && view.Load(n.ID).Learners > 0 {
-			s.rest = s.rest.renewed(now)
-		}
+		s.rest = s.rest.after(disk.HasRoom(), view.Load(n.ID).Learners > 0, now)
 		nodes[n.ID], standing[n.ID] = s, r.standingOf(s, disk, now)
 	}
 	r.nodes = nodes

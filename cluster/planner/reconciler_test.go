@@ -66,18 +66,22 @@ func TestReconciler_passesOverSickDisks(t *testing.T) {
 	}
 }
 
+// Another program may have filled the disk for a moment, so the first rest is short.
 func TestReconciler_restsAfterACopyThatDidNotFit(t *testing.T) {
+	const second, minute = 1000, 60_000
 	c := newShortTrio(t)
 	var r Reconciler
 	now := protocol.Tick(0)
-	for _, wait := range []protocol.Tick{restFirst, 2 * restFirst, 4 * restFirst} {
+	beginCopy := func() {
+		t.Helper()
 		added := r.Next(c.view, allAreUp, now).Added
 		if len(added) != 1 {
 			t.Fatalf("no copy starts at %d", now)
 		}
 		c.must(&catalog.AddReplicas{Replicas: added})
-		r.SeeDisks(map[protocol.NodeID]disks.State{"n4": disks.Tight})
-		c.must(&catalog.RetireReplicas{Replicas: r.Next(c.view, allAreUp, now).Retired})
+		r.Next(c.view, allAreUp, now)
+	}
+	dropLearner := func() {
 		s, _ := c.view.Incarnation(1)
 		if x, ok := s.Replica("n4"); ok {
 			if !x.Leaving {
@@ -85,6 +89,13 @@ func TestReconciler_restsAfterACopyThatDidNotFit(t *testing.T) {
 			}
 			c.must(&catalog.RemoveReplicas{Replicas: []catalog.Removed{{Stream: 1, Node: "n4", Registration: x.Registration}}})
 		}
+	}
+	overflow := func(wait protocol.Tick) {
+		t.Helper()
+		beginCopy()
+		r.SeeDisks(map[protocol.NodeID]disks.State{"n4": disks.Tight})
+		c.must(&catalog.RetireReplicas{Replicas: r.Next(c.view, allAreUp, now).Retired})
+		dropLearner()
 		if got := r.Rest("n4", now); got != wait {
 			t.Errorf("the node rests for %d ms, want %d", got, wait)
 		}
@@ -94,6 +105,15 @@ func TestReconciler_restsAfterACopyThatDidNotFit(t *testing.T) {
 			t.Fatalf("the copy starts again in less than %d ms", wait)
 		}
 	}
+	for _, wait := range []protocol.Tick{15 * second, minute, 4 * minute, 16 * minute, 64 * minute, 256 * minute, 256 * minute} {
+		overflow(wait)
+	}
+
+	// A copy that ends while the disk has room shows that the trouble is over.
+	beginCopy()
+	c.must(&catalog.RetireReplicas{Replicas: []catalog.Retired{{Stream: 1, Node: "n4", Automatic: true}}})
+	dropLearner()
+	overflow(15 * second)
 }
 
 // The nodes lead four streams each, but n1 leads four of six partitions.
