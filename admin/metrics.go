@@ -71,6 +71,10 @@ var trafficMetrics = []metric[broker.Stats]{
 	scalar("published_messages_total", "Messages received from publishers, including duplicates.", func(s *broker.Stats) uint64 { return s.Published }),
 	scalar("confirmed_messages_total", "Messages confirmed to publishers.", func(s *broker.Stats) uint64 { return s.Confirmed }),
 	scalar("refused_messages_total", "Messages answered with a publish error, or over AMQP not confirmed.", func(s *broker.Stats) uint64 { return s.Errored }),
+	family("unroutable_messages_total", "Messages that an exchange routed to no stream, by outcome: returned to the publisher, or dropped without an error.", func(s *broker.Stats, add addSeries) {
+		add(float64(s.Dropped), "dropped")
+		add(float64(s.Returned), "returned")
+	}, "outcome"),
 	scalar("delivered_messages_total", "Messages sent to consumers.", func(s *broker.Stats) uint64 { return s.Delivered }),
 	scalar("delivered_bytes_total", "Bytes of chunks sent to consumers.", func(s *broker.Stats) uint64 { return s.SentBytes }),
 	histogram("confirm_seconds", "Histogram of the time from reading a message to sending its confirm, on the publisher's node.", func(s *broker.Stats) broker.Histogram { return s.ConfirmTimes }),

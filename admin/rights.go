@@ -6,17 +6,18 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/admission/logins"
 )
 
-// Tags are the tags that a user can have. They apply to the HTTP APIs only, and they mean
-// the same as in RabbitMQ:
+// Tags are the tags that a user can have. They mean the same as in RabbitMQ:
 //
 //   - management sees the virtual hosts in which the user has a permission, their streams,
 //     and the user's own connections, publishers and consumers.
 //   - policymaker can also change the retention of those streams, and their policies.
 //   - monitoring sees all virtual hosts, clients and nodes.
 //   - administrator can do everything, including users, permissions and profiles.
-var Tags = []string{administratorTag, managementTag, monitoringTag, policymakerTag}
+//   - impersonator may publish with the user_id of another user. It opens no HTTP API.
+var Tags = []string{administratorTag, logins.ImpersonatorTag, managementTag, monitoringTag, policymakerTag}
 
 const (
 	administratorTag = catalog.AdministratorTag

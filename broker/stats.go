@@ -18,7 +18,8 @@ type counters struct {
 	sentBytes, receivedBytes       atomic.Uint64
 	cutConsumers, overtaken        atomic.Uint64
 	unanswered                     atomic.Uint64
-	publishers, consumers, blocked atomic.Int64 // now
+	returned, dropped              atomic.Uint64 // messages without a route
+	publishers, consumers, blocked atomic.Int64  // now
 	answers                        [codesCounted]atomic.Uint64
 	confirmTimes                   histogram
 }
@@ -57,6 +58,9 @@ type Stats struct {
 	ReceivedBytes   uint64
 	Unconfirmed     int64 // bytes, now
 
+	Returned uint64 // messages without a route whose publishers were told
+	Dropped  uint64 // the other messages without a route
+
 	FilterSent    uint64 // chunks that matched a subscription's filter
 	FilterSkipped uint64 // chunks that did not
 
@@ -70,6 +74,18 @@ type Stats struct {
 	Errors map[wire.ResponseCode]uint64
 }
 
+// CountUnroutable counts a message without a route. returned says that its publisher is told.
+func (b *Broker) CountUnroutable(returned bool) {
+	if returned {
+		b.stats.returned.Add(1)
+	} else {
+		b.stats.dropped.Add(1)
+	}
+}
+
+// CountUnroutable is Broker.CountUnroutable.
+func (c *Client) CountUnroutable(returned bool) { c.broker.CountUnroutable(returned) }
+
 // Stats returns the current figures.
 func (b *Broker) Stats() Stats {
 	c := &b.stats
@@ -81,6 +97,7 @@ func (b *Broker) Stats() Stats {
 		Delivered: c.delivered.Load(), DeliveredChunks: c.deliveredChunks.Load(),
 		SentBytes: c.sentBytes.Load(), ReceivedBytes: c.receivedBytes.Load(),
 		FilterSent: c.filterSent.Load(), FilterSkipped: c.filterSkipped.Load(), ConfirmTimes: c.confirmTimes.read(),
+		Returned: c.returned.Load(), Dropped: c.dropped.Load(),
 		Unconfirmed: b.flow.unconfirmed.Load(),
 		Errors:      map[wire.ResponseCode]uint64{},
 	}

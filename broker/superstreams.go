@@ -14,11 +14,10 @@ func (s *session) route(q *wire.Route) (wire.Command, error) {
 	if !s.access.may(catalog.Write, q.SuperStream) {
 		return nil, errAccess
 	}
-	super, ok := s.broker.directory.View().SuperStream(s.access.vhost, q.SuperStream)
-	if !ok {
-		return nil, catalog.ErrSuperStreamMissing
+	streams, err := s.broker.directory.View().RouteSuper(s.access.vhost, q.SuperStream, q.RoutingKey)
+	if err != nil {
+		return nil, err
 	}
-	streams := super.Route(q.RoutingKey)
 	if !s.access.may(catalog.Write, streams...) {
 		return nil, errAccess
 	}

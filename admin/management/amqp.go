@@ -1,14 +1,15 @@
 package management
 
 import (
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"maps"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/wire/convert"
 )
 
@@ -20,20 +21,28 @@ type message struct {
 	Properties definitions.Values `json:"properties"`
 }
 
-// encode returns the message as the AMQP port would store it, and its filter value.
-func (m *message) encode(exchange string, user logins.Identity) (encoded []byte, filter string, err error) {
+// A converted message is as the AMQP port would store it.
+type converted struct {
+	encoded []byte
+	filter  string
+	copies  []string // its further routing keys
+}
+
+func (m *message) convert(exchange string, r *admin.Request) (converted, error) {
 	payload, err := m.payload()
 	if err != nil {
-		return nil, "", err
+		return converted{}, err
 	}
 	p, err := convert.PropertiesOf(m.givenProperties())
-	if err == nil && p.UserID != nil && !user.Is(string(p.UserID)) {
-		err = fmt.Errorf("property user_id is %q, but the user is %q", p.UserID, user.Name)
+	if err == nil && p.UserID != nil && !r.Identity.MayPublishAs(r.View, string(p.UserID)) {
+		err = fmt.Errorf("property user_id is %q, but the user is %q", p.UserID, r.Identity.Name)
 	}
-	if err != nil {
-		return nil, "", fmt.Errorf("%w: %w", catalog.ErrBadArgument, err)
+	copies, errCopies := convert.CopyKeys(p.Headers)
+	if err := cmp.Or(err, errCopies); err != nil {
+		return converted{}, fmt.Errorf("%w: %w", catalog.ErrBadArgument, err)
 	}
-	return convert.Append(nil, []byte(exchange), []byte(m.RoutingKey), &p, []byte(payload)), string(convert.FilterValue(p.Headers)), nil
+	encoded := convert.Append(nil, []byte(exchange), []byte(m.RoutingKey), &p, []byte(payload))
+	return converted{encoded, string(convert.FilterValue(p.Headers)), copies}, nil
 }
 
 // givenProperties leaves out the empty fields of a form, and takes a list of pairs for the headers.

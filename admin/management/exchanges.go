@@ -39,6 +39,9 @@ func listExchanges(r *admin.Request) (list []object, err error) {
 	for _, x := range selected {
 		o := resource(definitions.ExchangeOf(x).Resource)
 		o["internal"] = x.Traits.Internal
+		if policy := r.View.PoliciesOf(x.VHost).OfExchange(x.Name); policy != nil {
+			o["policy"] = policy.Name
+		}
 		list = append(list, o)
 	}
 	return list, err

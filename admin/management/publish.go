@@ -37,25 +37,32 @@ func (m messages) publish(r *admin.Request) (any, error) {
 	if err := cmp.Or(rules.Require(catalog.Write, exchange), r.ReadLenientJSON(&body, admin.BodyBytesMax)); err != nil {
 		return nil, err
 	}
-	var names []string
 	if exchange == declare.DefaultExchange {
-		exchange, names = "", []string{body.RoutingKey} // so a refusal does not tell whether the stream exists
+		exchange = ""
 	}
-	streams, routeErr := new(catalog.Router).Route(r.View, rules.VHost, exchange, body.RoutingKey)
+	c, err := body.convert(exchange, r)
+	keys := append([]string{body.RoutingKey}, c.copies...)
+	var names []string
+	if exchange == "" {
+		names = slices.Clone(keys) // so a refusal does not tell whether a stream exists
+	}
+	streams, routeErr := new(catalog.Router).Route(r.View, rules.VHost, exchange, body.RoutingKey, c.copies...)
 	for _, stream := range streams {
 		names = append(names, stream.Name)
 	}
-	encoded, filter, err := body.encode(exchange, r.Identity)
-	if err := cmp.Or(routeErr, rules.RequireKey(catalog.Write, exchange, body.RoutingKey), rules.Require(catalog.Write, names...), err); err != nil {
+	if err := cmp.Or(routeErr, rules.RequireKey(catalog.Write, exchange, keys...), rules.Require(catalog.Write, names...), err); err != nil {
 		return nil, err
 	}
-	if most := int(m.Config.Broker.FrameMax); most > 0 && len(encoded) > most {
-		return nil, fmt.Errorf("%w: the message has %d bytes, and stream.frame_max is %d", catalog.ErrBadArgument, len(encoded), most)
+	if most := int(m.Config.Broker.FrameMax); most > 0 && len(c.encoded) > most {
+		return nil, fmt.Errorf("%w: the message has %d bytes, and stream.frame_max is %d", catalog.ErrBadArgument, len(c.encoded), most)
 	}
 	for _, stream := range streams {
-		if err := Append(r, m.Server.Peers, stream, encoded, filter); err != nil {
+		if err := Append(r, m.Server.Peers, stream, c.encoded, c.filter); err != nil {
 			return nil, fmt.Errorf("%w by %q: %w", errNotConfirmed, stream.Name, err)
 		}
+	}
+	if len(streams) == 0 {
+		m.Broker.CountUnroutable(true)
 	}
 	return object{"routed": len(streams) > 0}, nil
 }

@@ -97,15 +97,17 @@ func (s *session) content(ch *channel, frame amqp091.Frame) (err error) {
 // accept checks and routes a whole message, and adds it to the open batch of each of its streams.
 func (s *session) accept(ch *channel, m *incoming, body []byte) error {
 	id, filter := s.client.Login().Identity(), convert.FilterValue(m.properties.Headers)
-	if user := m.properties.UserID; user != nil && !id.Is(string(user)) {
-		return raise(amqp091.PreconditionFailed, "the property user_id is %q, but the connection's user is %q", user, id.Name)
-	}
-	if len(filter) > wire.StringMax {
-		return raise(amqp091.PreconditionFailed, "%s has %d bytes, and the limit is %d", convert.FilterHeader, len(filter), wire.StringMax)
-	}
-	streams, err := s.route(id, m)
-	if err != nil {
+	copies, errCopies := convert.CopyKeys(m.properties.Headers)
+	streams, err := s.route(id, m, copies)
+	switch user := m.properties.UserID; {
+	case err != nil:
 		return err
+	case errCopies != nil:
+		return raise(amqp091.PreconditionFailed, "invalid message: %w", errCopies)
+	case user != nil && !id.MayPublishAs(s.routes.view, string(user)):
+		return raise(amqp091.PreconditionFailed, "the property user_id is %q, but the connection's user is %q", user, id.Name)
+	case len(filter) > wire.StringMax:
+		return raise(amqp091.PreconditionFailed, "%s has %d bytes, and the limit is %d", convert.FilterHeader, len(filter), wire.StringMax)
 	}
 	if at := slices.IndexFunc(streams, (*catalog.Stream).Mirrored); at >= 0 {
 		return raise(amqp091.AccessRefused, "stream %q is a mirror: publish to its source, or promote it", streams[at].Name)
@@ -116,8 +118,11 @@ func (s *session) accept(ch *channel, m *incoming, body []byte) error {
 		s.outlets.atRisk.Add(1)
 		s.client.Lost("a message without a confirm has no route, and this node's metadata may be old", "exchange", string(m.exchange))
 	}
-	if len(streams) == 0 && m.mandatory && !(doubtful && ch.confirming) {
-		s.out.answerRaw(func(b []byte) []byte { return m.appendReturn(b, ch.id, body, s.agreed.frameMax) })
+	if len(streams) == 0 && !(doubtful && ch.confirming) {
+		s.client.CountUnroutable(m.mandatory)
+		if m.mandatory {
+			s.out.answerRaw(func(b []byte) []byte { return m.appendReturn(b, ch.id, body, s.agreed.frameMax) })
+		}
 	}
 	var to receipt
 	if ch.confirming {
@@ -137,7 +142,9 @@ func (m *incoming) appendReturn(b []byte, channel uint16, body []byte, frameMax 
 	b = amqp091.AppendMethod(b, channel, &amqp091.BasicReturn{
 		Code: amqp091.NoRoute, Text: amqp091.NoRoute.String(), Exchange: m.exchange, RoutingKey: m.key,
 	})
-	return amqp091.AppendBody(amqp091.AppendFrame(b, amqp091.FrameHeader, channel, m.header), channel, body, frameMax)
+	properties := m.properties
+	properties.Headers = convert.WithoutBlindCopies(properties.Headers)
+	return amqp091.AppendBody(amqp091.AppendHeader(b, channel, m.size, &properties), channel, body, frameMax)
 }
 
 // routes remembers the last exchange and key of a connection, which most messages repeat.
@@ -159,8 +166,8 @@ const catchUpEvery = 5 * time.Second
 
 // route returns the streams of a message. Another node may just have made the exchange or a binding,
 // so it catches up before it reports none.
-func (s *session) route(id logins.Identity, m *incoming) ([]*catalog.Stream, error) {
-	streams, err := s.routeNow(id, m)
+func (s *session) route(id logins.Identity, m *incoming, copies []string) ([]*catalog.Stream, error) {
+	streams, err := s.routeNow(id, m, copies)
 	unrouted := err == nil && len(streams) == 0 && time.Since(s.routes.caughtUp) >= catchUpEvery
 	if !unrouted && (err == nil || !isMissing(err)) {
 		return streams, err
@@ -170,10 +177,10 @@ func (s *session) route(id logins.Identity, m *incoming) ([]*catalog.Stream, err
 	if behind != nil && err != nil {
 		return nil, behind
 	}
-	return s.routeNow(id, m)
+	return s.routeNow(id, m, copies)
 }
 
-func (s *session) routeNow(id logins.Identity, m *incoming) ([]*catalog.Stream, error) {
+func (s *session) routeNow(id logins.Identity, m *incoming, copies []string) ([]*catalog.Stream, error) {
 	r, view, vhost := &s.routes, s.client.Directory().View(), s.client.VHost()
 	if view != r.view || id != r.id || r.exchange != string(m.exchange) {
 		exchange := string(m.exchange)
@@ -185,8 +192,9 @@ func (s *session) routeNow(id logins.Identity, m *incoming) ([]*catalog.Stream, 
 	if r.key != string(m.key) {
 		r.key = string(m.key)
 	}
-	if r.topic && !id.MayRoute(view, vhost, catalog.Write, r.exchange, r.key) {
-		return nil, cmp.Or(s.rules().RequireKey(catalog.Write, r.exchange, r.key), declare.ErrRefused) // the rights may be newer now
+	refused := func(key string) bool { return !id.MayRoute(view, vhost, catalog.Write, r.exchange, key) }
+	if r.topic && (refused(r.key) || slices.ContainsFunc(copies, refused)) {
+		return nil, cmp.Or(s.rules().RequireKey(catalog.Write, r.exchange, append(copies, r.key)...), declare.ErrRefused) // the rights may be newer now
 	}
-	return r.router.Route(view, vhost, r.exchange, r.key)
+	return r.router.Route(view, vhost, r.exchange, r.key, copies...)
 }

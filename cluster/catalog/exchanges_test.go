@@ -306,3 +306,46 @@ func TestExchanges_aChainGoesAtOnce(t *testing.T) {
 		t.Errorf("exchanges were written %d times, and %d are enough", len(e.changes), most)
 	}
 }
+
+func TestRouter_alternateFromAPolicy(t *testing.T) {
+	w := newRouting(t, "a", "b", "c")
+	w.exchange("plain", Traits{})
+	w.exchange("declared", Traits{Alternate: "amq.topic"})
+	w.bind("plain", "k", "a")
+	w.bind("amq.fanout", "", "b")
+	w.bind("amq.topic", "#", "c")
+	w.routes("plain", "other", "")
+	w.ok(setPolicies(false, policy("rest", ".*", 0, `{"alternate-exchange":"amq.fanout","message-ttl":5}`)))
+	w.routes("plain", "k", "a")
+	w.routes("plain", "other", "b")
+	w.routes("amq.direct", "other", "b")
+	w.routes("declared", "other", "c")
+	w.routes("", "none", "")
+
+	above := policy("above", "^plain$", 1, `{"max-age":"1h"}`)
+	above.ApplyTo = "queues"
+	w.ok(setPolicies(false, above, operatorPolicy("cap", "^plain$", 1, `{"alternate-exchange":"amq.topic"}`)))
+	w.routes("plain", "other", "b")
+	above.ApplyTo = "all"
+	w.ok(setPolicies(false, above))
+	w.routes("plain", "other", "")
+}
+
+func TestRouter_furtherKeys(t *testing.T) {
+	w := newRouting(t, "a", "b", "rest")
+	w.exchange("x", Traits{Alternate: "amq.fanout"})
+	w.bind("x", "1", "a")
+	w.bind("x", "2", ">amq.topic")
+	w.bind("amq.topic", "*.b", "b")
+	w.bind("amq.fanout", "", "rest")
+	var r Router
+	for _, row := range [][2]string{{"0", "rest"}, {"0 1", "a"}, {"0", "rest"}, {"0 3", "rest"}, {"1 1 2 to.b", "a b"}, {"2 0", ""}} {
+		keys := strings.Fields(row[0])
+		if streams, err := r.Route(w.state, "/", "x", keys[0], keys[1:]...); strings.Join(names(streams), " ") != row[1] {
+			t.Errorf("%q go to %q, %v; want %q", keys, names(streams), err, row[1])
+		}
+	}
+	if _, err := r.Route(w.state, "/", "x", "1", slices.Repeat([]string{"1"}, TopicStepsMax)...); !errors.Is(err, ErrLimit) {
+		t.Errorf("endless keys: %v", err)
+	}
+}

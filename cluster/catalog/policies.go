@@ -37,8 +37,8 @@ func (n PolicyName) Kind() string {
 	return string(ByPolicy)
 }
 
-// Policy gives retention limits to the streams whose names match its pattern. It is kept as it
-// was written, even if it can never apply to a stream, because tools read it back.
+// Policy gives settings to the streams and exchanges whose names match its pattern. It is kept as it
+// was written, even if it can never apply, because tools read it back.
 type Policy struct {
 	PolicyName
 	Pattern string `json:"pattern"`
@@ -54,6 +54,7 @@ type Policy struct {
 	size       int
 	rule       Rule
 	passedOver string
+	alternate  string // the alternate exchange that it gives to exchanges
 }
 
 // Rule is what one policy says about retention. A zero limit is one that it does not set.
@@ -70,6 +71,21 @@ func (p *Policy) Same(q *Policy) bool {
 
 // PassedOver says why a compiled policy never applies to a stream. It is "" if it can apply.
 func (p *Policy) PassedOver() string { return p.passedOver }
+
+// ForExchanges reports whether the policy applies to exchanges. Its keys don't matter for that.
+func (p *Policy) ForExchanges() bool {
+	return !p.Operator && (p.ApplyTo == "all" || p.ApplyTo == "exchanges")
+}
+
+// OfExchange returns the policy that governs an exchange, or nil. The list must be in the order of Precedence.
+func (list Policies) OfExchange(name string) *Policy {
+	if i := slices.IndexFunc(list, func(p *Policy) bool { return p.ForExchanges() && p.matcher.MatchString(name) }); i >= 0 {
+		return list[i]
+	}
+	return nil
+}
+
+const keyAlternate = "alternate-exchange"
 
 // queueKeys are the keys of policies that streams lack, besides dead-letter-*, ha-* and
 // max-in-memory-*.
@@ -145,6 +161,10 @@ func (p *Policy) compileDefinition() *Refusal {
 		return refuse(ErrBadArgument, "the definition has %d bytes, but at most %d are allowed", len(p.Definition), definitionBytesMax)
 	case json.Unmarshal([]byte(p.Definition), &values) != nil || len(values) == 0:
 		return refuse(ErrBadArgument, "the definition must be an object with at least one key, such as %s or %s", keyMaxAge, keyMaxLengthBytes)
+	}
+	p.alternate = ""
+	if p.ForExchanges() {
+		_ = json.Unmarshal(values[keyAlternate], &p.alternate) // only a string names one
 	}
 	if p.passedOver = PassOver(p.ApplyTo, values); p.passedOver != "" {
 		return nil

@@ -6,17 +6,18 @@ import (
 	"strings"
 )
 
-// TopicStepsMax bounds the work of matching one message, in all the topic exchanges that it passes.
+// TopicStepsMax bounds the work of routing one message, in all the exchanges that it passes.
 // A step tries one word of the key against all patterns that begin alike. Only many long patterns
-// with wildcards, together with a long key, come near it.
+// with wildcards, together with a long key, come near it. Steps also pay for the work that further
+// keys and policies add.
 const TopicStepsMax = 100_000
 
 // A Router finds the streams that get a message. The zero value is ready. It keeps its working
 // memory and its last answer between calls, so only one goroutine may use it.
 type Router struct {
-	// The last question that had an answer.
 	state                *State
 	vhost, exchange, key string
+	answered             bool // streams is the answer for the fields above
 
 	streams []*Stream
 	visited []*Exchange     // also the queue of the walk
@@ -24,48 +25,100 @@ type Router struct {
 	topic   topicMatcher
 }
 
-// Route returns the streams to which an exchange routes a key. Each is listed once, however many
-// bindings lead to it. The list is valid until the next call. The empty name is the default
-// exchange, which routes to the stream that the key names.
-func (r *Router) Route(s *State, vhost, exchange, key string) ([]*Stream, error) {
-	if s == r.state && key == r.key && exchange == r.exchange && vhost == r.vhost {
+// Route returns the streams to which an exchange routes a key, or any of the further keys in copies.
+// Each stream is listed once, however many bindings lead to it. The list is valid until the next call.
+// The empty name is the default exchange, which routes to the streams that the keys name.
+func (r *Router) Route(s *State, vhost, exchange, key string, copies ...string) ([]*Stream, error) {
+	if r.answered && len(copies) == 0 && s == r.state && key == r.key && exchange == r.exchange && vhost == r.vhost {
 		return r.streams, nil
 	}
 	r.state, r.vhost, r.exchange, r.key = s, vhost, exchange, key
+	r.answered = false
 	r.streams = r.streams[:0]
 	if exchange == "" {
 		r.addStream(key)
-		return r.streams, nil
-	}
-	x, ok := s.Exchange(vhost, exchange)
-	if !ok || x.Traits.Internal {
-		r.state = nil
-		if !ok {
-			return nil, MissingExchange(vhost, exchange)
+		for _, name := range copies {
+			r.addStream(name)
 		}
-		return nil, refuse(ErrExchangeInternal, "%q in virtual host %q", exchange, vhost)
-	}
-	r.visited = append(r.visited[:0], x)
-	clear(r.seen)
-	r.topic.steps = 0
-	for i := 0; i < len(r.visited); i++ {
-		r.visit(r.visited[i])
-		if r.topic.steps > TopicStepsMax {
-			r.state = nil
-			return nil, refuse(ErrLimit, "matching the routing key in exchange %q takes more than %d steps: use fewer words, or fewer patterns with wildcards",
-				r.visited[i].Name, TopicStepsMax)
-		}
+	} else if err := r.walk(copies); err != nil {
+		return nil, err
 	}
 	slices.SortFunc(r.streams, func(a, b *Stream) int { return strings.Compare(a.Name, b.Name) })
 	r.streams = slices.Compact(r.streams)
+	r.answered = len(copies) == 0
 	return r.streams, nil
 }
 
-func (r *Router) visit(x *Exchange) {
-	matched := false
-	follow := func(bindings []Binding) {
+// RouteSuper returns the names of the streams to which a super stream routes a key. Its partitions come
+// first, in their order. The others are reached through bindings to exchanges, or through its alternate.
+func (s *State) RouteSuper(vhost, name, key string) ([]string, error) {
+	super, ok := s.SuperStream(vhost, name)
+	if !ok {
+		return nil, ErrSuperStreamMissing
+	}
+	all, err := new(Router).Route(s, vhost, name, key)
+	partitions := super.Route(key)
+	names := slices.Clip(partitions)
+	for _, stream := range all {
+		if !slices.Contains(partitions, stream.Name) {
+			names = append(names, stream.Name)
+		}
+	}
+	return names, err
+}
+
+// walk visits each exchange that the message reaches.
+func (r *Router) walk(copies []string) error {
+	first, ok := r.state.Exchange(r.vhost, r.exchange)
+	if !ok {
+		return MissingExchange(r.vhost, r.exchange)
+	}
+	if first.Traits.Internal {
+		return refuse(ErrExchangeInternal, "%q in virtual host %q", r.exchange, r.vhost)
+	}
+	r.visited = append(r.visited[:0], first)
+	clear(r.seen)
+	r.topic.steps = 0
+	for i := 0; i < len(r.visited); i++ {
+		x := r.visited[i]
+		if r.visit(x, copies); r.topic.steps > TopicStepsMax {
+			return refuse(ErrLimit, "matching the routing key in exchange %q takes more than %d steps: use fewer words or keys, or fewer patterns with wildcards",
+				x.Name, TopicStepsMax)
+		}
+	}
+	return nil
+}
+
+// visit follows the bindings that match any key. If none does, the message goes to the alternate exchange.
+func (r *Router) visit(x *Exchange, copies []string) {
+	matches := r.follow(x, r.key)
+	if x.Traits.Kind() == Fanout {
+		copies = nil // they match the same bindings
+	}
+	for _, key := range copies {
+		if r.topic.steps > TopicStepsMax {
+			return
+		}
+		found := r.follow(x, key)
+		matches += found
+		r.topic.steps += 1 + found
+	}
+	if matches > 0 {
+		return
+	}
+	alternate, steps := r.state.alternateOf(x)
+	r.topic.steps += steps
+	if alternate != "" {
+		r.addExchange(alternate)
+	}
+}
+
+// follow follows the partitions and bindings that match a key, and returns their number.
+func (r *Router) follow(x *Exchange, key string) (matches int) {
+	take := func(bindings []Binding) {
+		matches += len(bindings)
 		for i := range bindings {
-			if matched = true; bindings[i].ToExchange {
+			if bindings[i].ToExchange {
 				r.addExchange(bindings[i].To)
 			} else {
 				r.addStream(bindings[i].To)
@@ -73,24 +126,50 @@ func (r *Router) visit(x *Exchange) {
 		}
 	}
 	for i := range x.Partitions {
-		if x.Partitions[i].Key == r.key {
+		if x.Partitions[i].Key == key {
+			matches++
 			r.addStream(x.Partitions[i].Stream)
 		}
 	}
 	switch x.Traits.Kind() {
 	case Direct:
-		equal, _ := keyRange{bindings: x.Bindings}.split(r.key)
-		follow(equal)
+		equal, _ := keyRange{bindings: x.Bindings}.split(key)
+		take(equal)
 	case Fanout:
-		follow(x.Bindings)
+		take(x.Bindings)
 	case Topic:
-		for _, bindings := range r.topic.match(x.Bindings, r.key) {
-			follow(bindings)
+		for _, bindings := range r.topic.match(x.Bindings, key) {
+			take(bindings)
 		}
 	}
-	if !matched && x.Traits.Alternate != "" {
-		r.addExchange(x.Traits.Alternate)
+	return matches
+}
+
+// Alternate returns the name of the exchange that gets the messages which match no binding of x, or "".
+// As in RabbitMQ, the declared one beats a policy.
+func (s *State) Alternate(x *Exchange) string {
+	name, _ := s.alternateOf(x)
+	return name
+}
+
+// alternateOf also returns the size of the patterns that it may have tried.
+func (s *State) alternateOf(x *Exchange) (name string, steps int) {
+	if x.Traits.Alternate != "" {
+		return x.Traits.Alternate, 0
 	}
+	list := s.PoliciesOf(x.VHost)
+	if !slices.ContainsFunc(list, func(p *Policy) bool { return p.alternate != "" }) {
+		return "", 0
+	}
+	for _, p := range list {
+		if p.ForExchanges() {
+			steps += p.size
+		}
+	}
+	if p := list.OfExchange(x.Name); p != nil {
+		name = p.alternate
+	}
+	return name, steps
 }
 
 func (r *Router) addStream(name string) {

@@ -79,16 +79,18 @@ func (r Rules) Require(action catalog.Action, names ...string) error {
 	return nil
 }
 
-// RequireKey checks a routing key with Write, or a binding key with Read. Only those of topic
+// RequireKey checks routing keys with Write, or binding keys with Read. Only those of topic
 // exchanges can be refused.
-func (r Rules) RequireKey(action catalog.Action, exchange, key string) error {
-	if r.MayRoute == nil || r.MayRoute(r.View, r.VHost, action, exchange, key) {
+func (r Rules) RequireKey(action catalog.Action, exchange string, keys ...string) error {
+	if x, ok := r.View.Exchange(r.VHost, exchange); !ok || x.Traits.Kind() != catalog.Topic || r.MayRoute == nil {
 		return nil
 	}
-	if x, ok := r.View.Exchange(r.VHost, exchange); !ok || x.Traits.Kind() != catalog.Topic {
-		return nil
+	for _, key := range keys {
+		if !r.MayRoute(r.View, r.VHost, action, exchange, key) {
+			return fmt.Errorf("%w: user %q has no %s permission for topic %q of exchange %q in virtual host %q", ErrRefused, r.User, action, key, exchange, r.VHost)
+		}
 	}
-	return fmt.Errorf("%w: user %q has no %s permission for topic %q of exchange %q in virtual host %q", ErrRefused, r.User, action, key, exchange, r.VHost)
+	return nil
 }
 
 // RequireNew checks a name that is to be created. The cluster drops line breaks from a

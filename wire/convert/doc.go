@@ -13,6 +13,7 @@
 //	timestamp                               creation-time in milliseconds
 //	user_id, app_id, type                   user-id, group-id, annotation x-basic-type
 //	headers that start with "x-"            annotations
+//	header CC                               annotation x-cc
 //	other headers                           application properties, without arrays and tables
 //
 // Invariants:
@@ -26,6 +27,7 @@ package convert
 const (
 	keyExchange     = "x-exchange"
 	keyRoutingKey   = "x-routing-key"
+	keyCopies       = "x-cc"
 	basicPrefix     = "x-basic-"
 	keyType         = basicPrefix + "type"
 	keyExpiration   = basicPrefix + "expiration"

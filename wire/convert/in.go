@@ -128,8 +128,13 @@ func appendAnnotations(dst, exchange, routingKey []byte, p *amqp091.Properties) 
 	if _, ok := ttl(p.Expiration); !ok && p.Expiration != nil {
 		put(keyExpiration, p.Expiration)
 	}
+	copies, _ := p.Headers.Get(copyHeader)
+	if copies.Type == amqp091.Array {
+		dst = appendValue(amqp10.AppendSized(dst, amqp10.Symbol, keyCopies), copies)
+		pairs.count += 2
+	}
 	for name, value := range p.Headers.All() {
-		if hasPrefix(name, "x-") && !isHidden(name) {
+		if hasPrefix(name, "x-") && !isHidden(name) && (string(name) != keyCopies || copies.Type != amqp091.Array) {
 			dst, pairs.count = appendValue(appendUTF8(dst, amqp10.Symbol, name), value), pairs.count+2
 		}
 	}

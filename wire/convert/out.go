@@ -103,6 +103,8 @@ func (d *Delivery) readAnnotation(name []byte, v value) {
 		if key := short(v.text()); key != nil {
 			d.RoutingKey = key
 		}
+	case keyCopies:
+		d.putHeader([]byte(copyHeader), v)
 	case keyType:
 		p.Type = short(v.text())
 	case keyExpiration:

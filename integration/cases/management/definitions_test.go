@@ -42,7 +42,7 @@ func TestDefinitions_importedTwice(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
 	m := manager{t, c.Others(c.MetaLeader())[0], "guest"}
-	leftOut := strings.Fields("MD5 impersonator (?<!x)y nobody shovel mqtt (?<=w)eb jobs votes broken sixth work plugins")
+	leftOut := strings.Fields("MD5 auditor (?<!x)y nobody shovel mqtt (?<=w)eb jobs votes broken sixth work plugins")
 	empty := m.get("definitions")
 	m.importFile(1, []string{everyDefinition, "--dry-run"}, append(leftOut, "ha-all", "federate", "segment-size", "would create   2 virtual hosts", "6 streams", "2 super streams, 1 exchange")...)
 	planned := m.importFile(1, []string{everyDefinition, "--dry-run", "-o", "csv"})

@@ -84,6 +84,31 @@ func TestExchanges_routeAndSurvive(t *testing.T) {
 	routes(2, 2)
 }
 
+func TestExchanges_publishFollowsCopiesAndPolicies(t *testing.T) {
+	t.Parallel()
+	m := manager{t, harness.Start(t), "guest"}
+	for _, name := range []string{"a", "b", "rest"} {
+		m.want(201, "PUT queues/%2F/"+name, streamQueue)
+		m.want(201, "POST bindings/%2F/e/amq.topic/q/"+name, fmt.Sprintf(`{"routing_key": %q}`, name))
+	}
+	const call, message = "POST exchanges/%2F/amq.topic/publish", `{"routing_key": "k", "payload": "p", "payload_encoding": "string", "properties": {"headers": %s}}`
+	m.want(200, call, fmt.Sprintf(message, `{"CC": ["a"], "BCC": ["b"]}`), "true")
+	m.want(400, call, fmt.Sprintf(message, `{"CC": "a"}`), "must be an array")
+	m.want(200, call, messageTo("k"), "false")
+	if n, err := m.node.Metric("/metrics", `millrace_unroutable_messages_total{outcome="returned"}`); n != 1 {
+		t.Errorf("%v messages are counted as returned: %v", n, err)
+	}
+	m.want(201, "POST bindings/%2F/e/amq.fanout/q/rest", "{}")
+	m.want(201, "PUT policies/%2F/ae", `{"pattern": "topic", "apply-to": "exchanges", "definition": {"alternate-exchange": "amq.fanout"}}`)
+	m.get("exchanges/%2F/amq.topic", `"policy":"ae"`)
+	m.want(200, call, messageTo("k"), "true")
+	m.send("PUT topic-permissions/%2F/guest", `{"exchange": "amq.topic", "write": "^[ka]$", "read": ""}`)
+	m.want(403, call, fmt.Sprintf(message, `{"CC": ["a"], "BCC": ["b"]}`), `topic \"b\"`)
+	for _, name := range []string{"a", "b", "rest"} {
+		m.get("queues/%2F/"+name, `"messages":1,`)
+	}
+}
+
 func TestExchanges_publishKeepsAllProperties(t *testing.T) {
 	t.Parallel()
 	m := manager{t, harness.Start(t), "guest"}

@@ -2,6 +2,7 @@ package logins
 
 import (
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,6 +33,18 @@ func (id Identity) Expired() bool { return id.ByToken() && !time.Now().Before(id
 // Is reports whether a client's own word for its user names this one.
 func (id Identity) Is(name string) bool {
 	return name == id.Name || id.ByToken() && name == id.token.User
+}
+
+// ImpersonatorTag lets a user publish messages whose user_id names somebody else.
+const ImpersonatorTag = "impersonator"
+
+// MayPublishAs reports whether the user may give a message this user_id.
+func (id Identity) MayPublishAs(view *catalog.State, name string) bool {
+	if id.Is(name) {
+		return true
+	}
+	tags, _ := id.Tags(view)
+	return slices.Contains(tags, ImpersonatorTag)
 }
 
 // Tags returns the user's tags. valid is false if the user is deleted or the token has expired.

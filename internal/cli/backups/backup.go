@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/admin/backup"
 	"github.com/millrace/millrace/admin/backup/archive"
 	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/internal/cli/command"
 	"github.com/millrace/millrace/internal/cli/terminal"
 )
@@ -92,7 +93,7 @@ func versionOf(f *definitions.File, streams []*streamReport) archive.Version {
 	if len(f.TopicPermissions) > 0 {
 		return archive.Version3
 	}
-	isOtherTag := func(tag string) bool { return !slices.Contains(admin.Tags, tag) }
+	isOtherTag := func(tag string) bool { return !slices.Contains(admin.Tags, tag) || tag == logins.ImpersonatorTag }
 	if len(f.AllPolicies()) > 0 || hasExchanges(f) ||
 		slices.ContainsFunc(f.VHosts, func(v definitions.VHost) bool { return len(v.Metadata) > 0 }) ||
 		slices.ContainsFunc(f.Users, func(u definitions.User) bool { return slices.ContainsFunc(u.TagList(), isOtherTag) }) ||

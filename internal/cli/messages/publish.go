@@ -443,7 +443,7 @@ func (p *publishRun) outletFor(ctx context.Context, key string) (*outlet, error)
 	}
 	i := slices.IndexFunc(outlets, func(out *outlet) bool { return out.stream == partition })
 	if i < 0 {
-		return nil, terminal.Fail(terminal.Conflict, "the partition %q was added after the command had started", partition)
+		return nil, terminal.Fail(terminal.Conflict, "the key leads to %q, which was no partition when the command started", partition)
 	}
 	return outlets[i], nil
 }
