@@ -1,6 +1,7 @@
 package management
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 
@@ -50,11 +51,14 @@ func (a access) putTopicPermission(r *admin.Request) (any, error) {
 }
 
 // deleteTopicPermissions clears that of the path's exchange, or else all of the user in the virtual host.
+// It proposes the command even if it answers 404, because this node's view may be behind.
 func (a access) deleteTopicPermissions(r *admin.Request) (any, error) {
 	command := &catalog.ClearTopicPermissions{VHost: r.PathValue("vhost"), User: r.PathValue("user")}
 	exchange := r.PathValue("exchange")
 	if exchange != "" {
 		command.Exchange = &exchange
 	}
-	return nil, a.propose(r, command, "topic permission cleared", "user", command.User, "vhost", command.VHost, "exchange", exchange)
+	err := a.propose(r, command, "topic permission cleared", "user", command.User, "vhost", command.VHost, "exchange", exchange)
+	_, missing := findTopicPermissions(r)
+	return nil, cmp.Or(err, missing)
 }

@@ -120,10 +120,11 @@ func TestSafety_namesOnTheManagementPort(t *testing.T) {
 				steps = append(steps, [2]string{call})
 			}
 		}
+		steps = append(steps, [2]string{"DELETE topic-permissions/{vhost}/{user}/{exchange}"}, [2]string{"PUT topic-permissions/{vhost}/{user}", string(topic)})
 		for path := range strings.FieldsSeq(`bindings/{vhost}/e/{exchange}/q/{stream}/{key} bindings/{vhost}/e/{exchange}/e/{destination}/{key}
 			exchanges/{vhost}/{exchange} queues/{vhost}/{stream}
 			policies/{vhost}/{policy} operator-policies/{vhost}/{policy} vhosts/{vhost}/deletion/protection
-			topic-permissions/{vhost}/{user}/{exchange} topic-permissions/{vhost}/{user}
+			topic-permissions/{vhost}/{user}
 			user-limits/{user}/{limit} vhost-limits/{vhost}/{limit} permissions/{vhost}/{user} users/{user} vhosts/{vhost}`) {
 			steps = append(steps, [2]string{"DELETE " + path})
 		}
