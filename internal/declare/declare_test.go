@@ -145,6 +145,8 @@ func TestRules_exchanges(t *testing.T) {
 		{`exchange x topic {"alternate-exchange": "y"}`, 406, "alternate"},
 
 		{"bind - write-only k", 403, "default"},
+		{"bind amq.default write-only k", 403, "default"},
+		{"bind x amq.default k exchange", 403, "default"},
 		{"bind x read-only k", 403, "write"},
 		{"bind write-only write-only k", 403, "read"},
 		{"bind x none k", 404, "stream"},

@@ -174,7 +174,7 @@ func (b Binding) Command(view *catalog.State, vhost string) (catalog.Body, error
 
 // RequireBind checks the rights to add or remove a binding.
 func (r Rules) RequireBind(b Binding) error {
-	if b.Source == "" || b.ToExchange && b.Destination == "" {
+	if RightName(b.Source) == DefaultExchange || b.ToExchange && RightName(b.Destination) == DefaultExchange {
 		return errDefault
 	}
 	return cmp.Or(r.Require(catalog.Read, b.Source), r.Require(catalog.Write, b.Destination))
