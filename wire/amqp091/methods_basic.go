@@ -169,6 +169,13 @@ type BasicRecover struct{ Requeue bool }
 func (*BasicRecover) ID() MethodID      { return 60<<16 | 110 }
 func (m *BasicRecover) fields(c *codec) { c.bits(&m.Requeue) }
 
+// BasicRecoverOK answers BasicRecover.
+type BasicRecoverOK struct{}
+
+// ID implements Method.
+func (*BasicRecoverOK) ID() MethodID  { return 60<<16 | 111 }
+func (*BasicRecoverOK) fields(*codec) {}
+
 // BasicNack is BasicReject for several deliveries, or fails published messages.
 type BasicNack struct {
 	DeliveryTag       uint64

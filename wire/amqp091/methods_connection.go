@@ -162,6 +162,13 @@ type ChannelFlow struct{ Active bool }
 func (*ChannelFlow) ID() MethodID      { return 20<<16 | 20 }
 func (m *ChannelFlow) fields(c *codec) { c.bits(&m.Active) }
 
+// ChannelFlowOK answers ChannelFlow.
+type ChannelFlowOK struct{ Active bool }
+
+// ID implements Method.
+func (*ChannelFlowOK) ID() MethodID      { return 20<<16 | 21 }
+func (m *ChannelFlowOK) fields(c *codec) { c.bits(&m.Active) }
+
 // ChannelClose ends a channel. Cause is the method that failed, if any.
 type ChannelClose struct {
 	Code  Code
