@@ -34,8 +34,8 @@ type Config struct {
 	ReleaseVersion string
 
 	// FrameMax [stream.frame_max] is the largest frame accepted after Open, in
-	// bytes without the four of its size, at most 16 MiB. Default 1 MiB, and up to
-	// 16 MiB for a client that asks for no limit.
+	// bytes without the four of its size, at most 16 MiB. By default the node proposes
+	// 1 MiB, and takes up to 16 MiB.
 	FrameMax uint32
 	// InitialFrameMax [stream.initial_frame_max] is the same before Open.
 	// Default 8 KiB, at most 64 KiB.
@@ -166,7 +166,7 @@ const (
 )
 
 // Defaults returns the configuration with every default filled in. FrameMax stays 0, because its
-// default depends on the client.
+// default depends on the memory.
 func Defaults() Config { return Config{}.withDefaults() }
 
 // withDefaults returns the configuration with every zero field filled in.
@@ -220,17 +220,24 @@ func (config *Config) proposedFrameMax() uint32 {
 // takes up to three times a frame's size, and unconfirmed messages may hold half of Memory.
 const framePart = 8
 
-// frameLimit returns the limit for a client that asks for one, or with 0 for none, and names what
-// sets it. A client can lower the proposal, but not raise it.
-func (config *Config) frameLimit(asked uint32) (limit uint32, from string) {
-	proposed := config.proposedFrameMax()
+// agreedFrameMax bounds the node's answers to a client that asks for a limit, or with 0 for none. A
+// client can lower the proposal, but not raise it.
+func (config *Config) agreedFrameMax(asked uint32) uint32 {
+	if asked == 0 {
+		limit, _ := config.frameLimit()
+		return limit
+	}
+	return min(asked, config.proposedFrameMax())
+}
+
+// frameLimit returns the largest frame that a client may send, and names what sets it. What the client
+// has agreed to does not count, because rstream 1.0.1 exceeds that and does not notice a refusal.
+func (config *Config) frameLimit() (limit uint32, from string) {
 	switch {
-	case asked > 0 && asked < proposed:
-		return asked, "the client's own choice, below stream.frame_max"
-	case asked > 0 || config.FrameMax > 0:
-		return proposed, "stream.frame_max"
+	case config.FrameMax > 0:
+		return config.FrameMax, "stream.frame_max"
 	case config.Memory.Max()/framePart < wire.FrameMaxCeiling:
-		return max(uint32(config.Memory.Max()/framePart), proposed), "from memory.limit, because stream.frame_max is not set"
+		return max(uint32(config.Memory.Max()/framePart), wire.FrameMaxDefault), "from memory.limit, because stream.frame_max is not set"
 	}
 	return wire.FrameMaxCeiling, "the highest stream.frame_max"
 }

@@ -27,8 +27,10 @@ func TestFrames_limit(t *testing.T) {
 		{"no limit", 0, 0, 128 << 20, 16 << 20, "highest stream.frame_max"},
 		{"no limit, little memory", 0, 0, 32 << 20, 4 << 20, "memory.limit"},
 		{"no limit, but a setting", 1 << 20, 0, 128 << 20, 1 << 20, "(stream.frame_max)"},
-		{"more than was proposed", 0, 2 << 20, 128 << 20, 1 << 20, "(stream.frame_max)"},
-		{"less than was proposed", 0, 9000, 128 << 20, 9000, "client's own choice"},
+		{"what was proposed", 0, 1 << 20, 32 << 20, 4 << 20, "memory.limit"},
+		{"less than was proposed", 0, 9000, 32 << 20, 4 << 20, "memory.limit"},
+		{"more than the setting", 1 << 20, 2 << 20, 128 << 20, 1 << 20, "(stream.frame_max)"},
+		{"less than the setting", 1 << 20, 9000, 128 << 20, 1 << 20, "(stream.frame_max)"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

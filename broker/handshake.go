@@ -23,8 +23,7 @@ type handshake struct {
 	state            state
 	properties       map[string]string // what the client says about itself
 	mechanism        string
-	frameMax         uint32 // in force from Open on
-	frameMaxFrom     string // what has set it, for the log
+	frameMax         uint32 // bounds the node's answers from Open on
 	heartbeatSeconds uint32
 	deliverV2        atomic.Bool // the client understands version 2 of Deliver
 	unshared         atomic.Bool // the client needs each sub-batch in a chunk of its own
@@ -91,7 +90,7 @@ func (s *session) saslAuthenticate(q *wire.SaslAuthenticate) error {
 	s.respond(q.Key(), q.Correlation, wire.CodeOK)
 	s.access.login.Begin(id, s.tokenExpired)
 	h.state, h.mechanism = tuning, q.Mechanism
-	h.frameMax, h.frameMaxFrom = s.config.frameLimit(s.config.proposedFrameMax()) // Open may come without Tune
+	h.frameMax = s.config.proposedFrameMax() // Open may come without Tune
 	s.out.answer(&wire.Tune{FrameMax: h.frameMax, Heartbeat: s.config.heartbeatSeconds()})
 	return nil
 }
@@ -120,7 +119,7 @@ func (s *session) refuseLater(q wire.Command, code wire.ResponseCode, cause erro
 func (s *session) tune(q *wire.Tune) error {
 	h := &s.handshake
 	h.state, h.heartbeatSeconds = tuned, q.Heartbeat
-	h.frameMax, h.frameMaxFrom = s.config.frameLimit(q.FrameMax)
+	h.frameMax = s.config.agreedFrameMax(q.FrameMax)
 	s.conn.Acknowledge() // Tune has no answer
 	s.out.setHeartbeat(h.heartbeatInterval() / 2)
 	return nil
@@ -128,7 +127,7 @@ func (s *session) tune(q *wire.Tune) error {
 
 // frameTooLarge adds the frame's size, the limit and its origin to err.
 func (s *session) frameTooLarge(err error) error {
-	limit, from := s.handshake.frameMax, s.handshake.frameMaxFrom
+	limit, from := s.config.frameLimit()
 	if s.handshake.state != open {
 		limit, from = s.config.InitialFrameMax, "stream.initial_frame_max"
 	}
@@ -150,7 +149,8 @@ func (s *session) open(q *wire.Open) error {
 		return answered{err}
 	}
 	h.state = open
-	s.Open(h.frameMax, h.heartbeatInterval())
+	limit, _ := s.config.frameLimit()
+	s.Open(limit, h.heartbeatInterval())
 	host, port := b.advertised(s.conn.Secure())
 	s.out.answer(&wire.OpenResponse{
 		Correlation: q.Correlation, Code: wire.CodeOK,

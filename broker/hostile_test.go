@@ -19,7 +19,7 @@ import (
 )
 
 func TestHostile_framesAboveTheLimit(t *testing.T) {
-	h := serve(t, nil)
+	h := serve(t, func(c *broker.Config) { c.FrameMax = 100_000 })
 	frame := func(size uint32) []byte { return binary.BigEndian.AppendUint32(nil, size) }
 	padded := func(size int) []byte {
 		// A Create whose argument fills the frame up to the size.
@@ -65,7 +65,7 @@ func TestHostile_framesAboveTheLimit(t *testing.T) {
 }
 
 func TestHostile_tuneIsClamped(t *testing.T) {
-	h := serve(t, nil)
+	h := serve(t, func(c *broker.Config) { c.FrameMax = 1 << 20 })
 	for _, tune := range []*wire.Tune{
 		{FrameMax: 1<<32 - 1, Heartbeat: 1<<32 - 1},
 		{FrameMax: 1<<20 + 1, Heartbeat: 1},
@@ -76,8 +76,10 @@ func TestHostile_tuneIsClamped(t *testing.T) {
 		p.wantClose(wire.CodeFrameTooLarge)
 	}
 	p := h.openAs(t, "guest", "guest", &wire.Tune{FrameMax: 1})
-	p.write(wireFrame(0x0017, 1))
-	p.wantClose(wire.CodeFrameTooLarge)
+	p.create("s")
+	p.declare(1, "", "s")
+	p.publish(1, 1, "a", "b")
+	p.wantConfirms(1, 1, 2) // although no confirm fits into one byte
 }
 
 func TestHostile_otherProtocols(t *testing.T) {

@@ -88,7 +88,7 @@ func (c *Config) settings() []setting {
 		row("log.format", &c.LogFormat, "text", oneOf(nil, "text", LogJSON), devToo,
 			"text, or json for one object per line"),
 		brokerRow("stream.frame_max", &c.Broker.FrameMax, sized(anyValue), serverOnly,
-			"largest frame accepted after Open, in bytes; 0 = 1MiB, and up to 16MiB from a client that asks for no limit"),
+			"largest frame accepted after Open, in bytes; 0 = the node proposes 1MiB, and takes up to 16MiB"),
 		brokerRow("stream.initial_frame_max", &c.Broker.InitialFrameMax, sized(anyValue), serverOnly,
 			"largest frame accepted before Open, in bytes; at least 33KiB if the node takes tokens"),
 		brokerRow("stream.heartbeat", &c.Broker.Heartbeat, heartbeat("1s", "1d"), serverOnly,

@@ -4,7 +4,6 @@ package limits
 
 import (
 	"bufio"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -23,31 +22,6 @@ import (
 const few = 3
 
 var limitsOfClients = map[string]func(*limit){
-	"frame": func(l *limit) {
-		conn := rig.Dial(l.T, l.common)
-		l.below(conn.Create(l.Context(), "frames", nil))
-		pub, err := conn.DeclarePublisher(l.Context(), client.PublisherConfig{Stream: "frames"})
-		if err != nil {
-			l.Fatal(err)
-		}
-		const publish = 2 + 2 + 1 + 4 + 8 + 4 // all of a Publish but the message
-		_, err = pub.Publish(make([]byte, l.value-publish))
-		l.below(errors.Join(err, pub.Drain(l.Context())))
-		_ = l.beyond(func() string {
-			if err := conn.SendFrames(binary.BigEndian.AppendUint32(nil, uint32(l.value+1))); err != nil {
-				l.Fatal(err)
-			}
-			select {
-			case <-conn.Done():
-			case <-time.After(10 * refusedWithin):
-			}
-			closed, ok := errors.AsType[*client.ClosedError](conn.Err())
-			if !ok || closed.Code != wire.CodeFrameTooLarge {
-				l.Errorf("the connection ends with %v, want code %d", conn.Err(), wire.CodeFrameTooLarge)
-			}
-			return errorText(conn.Err())
-		})
-	},
 	"frame before Open": func(l *limit) {
 		say := func(size int64) error {
 			conn, err := net.Dial("tcp", l.common.Stream)
