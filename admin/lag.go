@@ -210,7 +210,11 @@ func (s *lagState) update(tracked *replication.Tracked, lookups []lagLookup) []l
 		c.Messages, c.unread = Unread(o.Offset, s.Next), max(o.Offset+1, s.First)
 		s.consumers[i] = c
 	}
-	for _, reference := range s.Expected {
+	atStart := slices.Clone(s.Expected)
+	for _, o := range tracked.Starts {
+		atStart = append(atStart, o.Ref)
+	}
+	for _, reference := range atStart {
 		c := recallLag(before, reference)
 		c.Messages, c.unread = uint64(s.Next-min(s.First, s.Next)), s.First
 		s.consumers = append(s.consumers, c)

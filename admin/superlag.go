@@ -55,7 +55,7 @@ func ledSuperReaders(ctx context.Context, local *LocalReplicas, view *catalog.St
 			if err != nil {
 				return nil, err
 			}
-			for _, o := range tracked.Offsets {
+			for _, o := range slices.Concat(tracked.Offsets, tracked.Starts) {
 				names[o.Ref] = true
 			}
 		}

@@ -26,6 +26,7 @@ const (
 )
 
 // StateUnstored is the state of a reference that has no stored offset. Its lag is the whole stream.
+// A list has such references only for consumers that are known to begin at offset 0.
 const StateUnstored = "unstored"
 
 // Commands tell these refusals from others by their text.
@@ -166,14 +167,43 @@ func unstored(r *Request, replica *replication.Replica, name string) (Reference,
 	if err != nil {
 		return Reference{}, err
 	}
+	return wholeLag(replica, tracked.Time).named(name), nil
+}
+
+func (r Reference) named(name string) Reference {
+	r.Reference = name
+	r.ReferenceBase64 = rawBytes(name)
+	return r
+}
+
+// wholeLag returns the lag of all consumers that have read nothing.
+func wholeLag(replica *replication.Replica, now chunk.Timestamp) Reference {
 	stats := replica.Stats()
-	out := Reference{Reference: name, ReferenceBase64: rawBytes(name), Kind: KindOffset, State: StateUnstored, Lag: new(stats.Messages)}
+	out := Reference{Kind: KindOffset, State: StateUnstored, Lag: new(stats.Messages)}
 	if *out.Lag == 0 {
 		out.LagMS = new(int64)
 	} else if at, _, ok, err := replica.TimestampAt(stats.Log.First); ok && err == nil {
-		out.LagMS = new(max(int64(tracked.Time-at), 0))
+		out.LagMS = new(max(int64(now-at), 0))
 	}
-	return out, nil
+	return out
+}
+
+// starts describes the consumers that begin at offset 0.
+func starts(replica *replication.Replica, tracked *replication.Tracked, name string) (list []Reference) {
+	if len(tracked.Starts) == 0 {
+		return nil
+	}
+	all := wholeLag(replica, tracked.Time)
+	all.Stale = tracking.Overtaken(tracking.AtStart, replica.Stats().Log.First)
+	for _, o := range tracked.Starts {
+		if name == "" || name == o.Ref {
+			out := all.named(o.Ref)
+			out.Updated = new(timeOf(o.Updated))
+			out.AgeMS = new(max(int64(tracked.Time-o.Updated), 0))
+			list = append(list, out)
+		}
+	}
+	return list
 }
 
 func (trackingAPI) set(r *Request, replica *replication.Replica) (any, error) {
@@ -201,6 +231,8 @@ func (s *SetOffset) resolve(replica *replication.Replica) (offset uint64, remove
 	switch {
 	case (s.Offset == nil) == (s.At == ""):
 		return 0, false, fmt.Errorf("%w: give offset or at", ErrBadQuery)
+	case s.Offset != nil && chunk.Offset(*s.Offset) == tracking.AtStart:
+		return 0, false, fmt.Errorf("%w: offset %d is reserved", ErrBadQuery, *s.Offset)
 	case s.Offset != nil:
 		return *s.Offset, false, nil
 	case !known:
@@ -232,7 +264,7 @@ func (trackingAPI) copy(r *Request, replica *replication.Replica) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return storeOffset(r, replica, MovedOffset{Reference: to, Value: source.Value, DryRun: body.DryRun}, body.Overwrite)
+	return storeOffset(r, replica, MovedOffset{Reference: to, Value: source.Value, Removed: source.State == StateUnstored, DryRun: body.DryRun}, body.Overwrite)
 }
 
 // storeOffset stores m.Value, or removes the offset, and returns m with the previous value.
@@ -241,16 +273,18 @@ func storeOffset(r *Request, replica *replication.Replica, m MovedOffset, overwr
 	switch before, err := findReference(r, replica, KindOffset, m.Reference); {
 	case err == nil && !overwrite:
 		return nil, fmt.Errorf("%w: %q", errReferenceTaken, m.Reference)
-	case err == nil:
+	case err == nil && before.State != StateUnstored:
 		m.Before = &before.Value
-	case !errors.Is(err, errNoReference):
+	case err != nil && !errors.Is(err, errNoReference):
 		return nil, err
 	}
 	if m.DryRun {
 		return m, nil
 	}
 	if m.Removed {
-		_, err := changeReferences(r, replica, replication.TrackingChange{Reference: m.Reference, Forget: true})
+		// With the mark, an AMQP consumer reads offset 0 whatever start it names.
+		atStart := replication.TrackingChange{Reference: m.Reference, Offset: tracking.AtStart, Forget: r.View.Agreed() < catalog.Release04}
+		_, err := changeReferences(r, replica, atStart)
 		return m, r.audited(err, "reference deleted", "reference", m.Reference, "kind", KindOffset)
 	}
 	changed, err := changeReferences(r, replica, replication.TrackingChange{Reference: m.Reference, Offset: chunk.Offset(m.Value), New: !overwrite})
@@ -341,6 +375,7 @@ func references(r *Request, replica *replication.Replica, kind, name string) ([]
 	list := []Reference{}
 	if kind != KindWriter {
 		list = append(list, storedOffsets(replica, tracked, name)...)
+		list = append(list, starts(replica, tracked, name)...)
 	}
 	for _, s := range tracked.Sequences {
 		if kind != KindOffset && (name == "" || name == s.Reference) {

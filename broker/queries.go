@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -35,8 +36,8 @@ func (s *session) queryOffset(q *wire.QueryOffset) (wire.Command, error) {
 		return nil, route.ErrNoOffset // StoreOffset drops such references
 	}
 	offset, known, err := leader.QueryOffset(cmp.Or(q.Reference, emptyReference))
-	if err == nil && !known {
-		err = route.ErrNoOffset
+	if err == nil && (!known || offset == tracking.AtStart) {
+		return nil, route.ErrNoOffset
 	}
 	return &wire.QueryOffsetResponse{Correlation: q.Correlation, Code: wire.CodeOK, Offset: uint64(offset)}, err
 }

@@ -24,6 +24,7 @@ type editor struct {
 type Tracked struct {
 	Time      chunk.Timestamp      // when the snapshot was taken
 	Offsets   []tracking.Reference // the least recently stored first
+	Starts    []tracking.Reference // hold tracking.AtStart, and so have no offset
 	Sequences []TrackedSequence    // the least recently written first
 }
 
@@ -61,8 +62,18 @@ func (e *editor) tracked() (*Tracked, error) {
 // list works on any replica whose tracking is known.
 func (e *editor) list() *Tracked {
 	state := e.core.run.log.Tracking()
-	list := &Tracked{Time: e.core.node.time.Time(e.core.now), Offsets: e.pacing.pending.References(state)}
-	list.Offsets = slices.DeleteFunc(list.Offsets, func(o tracking.Reference) bool { return o.Ref == positionReference })
+	list := &Tracked{Time: e.core.node.time.Time(e.core.now)}
+	all := e.pacing.pending.References(state)
+	list.Offsets = all[:0]
+	for _, o := range all {
+		switch {
+		case o.Ref == positionReference:
+		case o.Offset == tracking.AtStart:
+			list.Starts = append(list.Starts, o)
+		default:
+			list.Offsets = append(list.Offsets, o)
+		}
+	}
 	sessions := e.publishers.sessions()
 	for ref, s := range state.Publishers() {
 		list.Sequences = append(list.Sequences, TrackedSequence{ref, s.Last, s.LSN, sessions[ref]})
@@ -148,7 +159,7 @@ func (e *editor) changeTracking(changes []TrackingChange, done func([]string, er
 				continue
 			}
 			writers = append(writers, tracking.SequenceUpdate{Ref: c.Reference, Forget: true})
-		case !e.pacing.change(c):
+		case c.Reference == positionReference, !e.pacing.change(c):
 			continue
 		}
 		changed = append(changed, c.Reference)

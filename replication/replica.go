@@ -166,7 +166,7 @@ func (r *Replica) StoreLate(node string, epoch chunk.Epoch, held []tracking.Held
 }
 
 // QueryOffset returns the offset stored under a reference and whether there is
-// one. It may wait for a turn.
+// one. The value may be tracking.AtStart. It may wait for a turn.
 //
 // Errors: ErrReferenceLength, ErrTrackingUnknown, ErrClosed.
 func (r *Replica) QueryOffset(reference string) (chunk.Offset, bool, error) {

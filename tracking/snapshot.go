@@ -104,7 +104,9 @@ func stale(e *entry[stored], o *SnapshotOptions) bool {
 
 // Overtaken reports whether a stream that begins at first has lost a message that follows the
 // stored offset. The offset just before first has missed nothing.
-func Overtaken(stored, first chunk.Offset) bool { return first > 0 && stored < first-1 }
+func Overtaken(stored, first chunk.Offset) bool {
+	return first > 0 && (stored < first-1 || stored == AtStart)
+}
 
 func lastUpdate(v *stored) chunk.Timestamp { return max(v.time, v.refreshed) }
 

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -93,6 +94,11 @@ func (l local) answerCut(r *admin.Request, cut *replication.Cut) any {
 	}
 	for _, o := range cut.Offsets {
 		batch.Offsets = append(batch.Offsets, archive.Offset{Reference: o.Ref, Offset: o.Offset})
+	}
+	if r.Query("starts") == "true" { // commands and mirrors of release 0.3 can't read them
+		for _, o := range cut.Starts {
+			batch.Offsets = append(batch.Offsets, archive.Offset{Reference: o.Ref, Offset: o.Offset})
+		}
 	}
 	for _, q := range cut.Sequences {
 		batch.Sequences = append(batch.Sequences, archive.Sequence{Reference: q.Reference, Sequence: q.Sequence, LSN: q.LSN})
@@ -225,6 +231,9 @@ func (l local) append(r *admin.Request) (any, error) {
 	batch, err := archive.DecodeBatch(body)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", catalog.ErrBadArgument, err)
+	}
+	if slices.ContainsFunc(batch.Offsets, archive.Offset.AtStart) && r.View.Agreed() < catalog.Release04 {
+		return nil, catalog.ErrOldMember
 	}
 	var restore replication.RestoreBatch
 	for _, c := range batch.Chunks {

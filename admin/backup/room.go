@@ -29,10 +29,12 @@ type Room struct {
 	// StoredOffsets and Sequences are the node's limits for each stream.
 	StoredOffsets int `json:"stored_offsets"`
 	Sequences     int `json:"sequences"`
+	// Starts is set if the cluster can keep a consumer's start at offset 0.
+	Starts bool `json:"starts,omitempty"`
 }
 
 // ownRoom measures the disk, because a restore can outrun the watcher's figure.
-func (s *service) ownRoom(*admin.Request) (any, error) {
+func (s *service) ownRoom(r *admin.Request) (any, error) {
 	free, err := vfs.OS{}.FreeSpace(s.Replicas.DataDir)
 	disk, watched := s.Replicas.Running.Disk()
 	low := disk.Limits.Low
@@ -41,7 +43,7 @@ func (s *service) ownRoom(*admin.Request) (any, error) {
 		low = hosting.UnwatchedLow(disk.Total)
 	}
 	limits := &s.Config.Tracking
-	return Room{s.Config.NodeName, true, free - min(free, low), limits.StoredOffsets, limits.Publishers}, err
+	return Room{s.Config.NodeName, true, free - min(free, low), limits.StoredOffsets, limits.Publishers, r.View.Agreed() >= catalog.Release04}, err
 }
 
 // room answers with the Room of each node that can get new replicas.

@@ -33,6 +33,7 @@ type reader struct {
 	Reference       string `json:"reference"`
 	ReferenceBase64 []byte `json:"reference_base64,omitempty"`
 	Value           uint64 `json:"value"`
+	State           string `json:"state"`
 	Lag             uint64 `json:"lag_messages"`
 	LagMS           *int64 `json:"lag_ms,omitempty"`
 	Stale           bool   `json:"stale,omitempty"`

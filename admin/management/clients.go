@@ -117,7 +117,8 @@ func queueConsumer(c *admin.Consumer) object {
 	}
 	if c.Protocol == broker.ProtocolAMQP {
 		channel["name"] = fmt.Sprintf("%s (%d)", c.Connection, c.Channel)
-		o["consumer_tag"], o["ack_required"] = c.Reference, true
+		o["consumer_tag"] = cmp.Or(c.Properties["consumer_tag"], c.Reference)
+		o["ack_required"] = true
 		delete(o["arguments"].(object), "name")
 	}
 	return o

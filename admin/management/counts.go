@@ -78,7 +78,9 @@ func (c counts) tracking(r *admin.Request) (any, error) {
 	references, err := c.Server.Streams.References(r, stream)
 	values := map[string]object{admin.KindOffset: {}, admin.KindWriter: {}}
 	for _, reference := range references {
-		values[reference.Kind][reference.Reference] = reference.Value
+		if reference.State != admin.StateUnstored {
+			values[reference.Kind][reference.Reference] = reference.Value
+		}
 	}
 	answer := object{"offsets": values[admin.KindOffset], "writers": values[admin.KindWriter]}
 	switch r.Query("type") {

@@ -116,6 +116,9 @@ func (c *destructiveFlags) removeOffset(ctx context.Context, p *admin.Stream, re
 	if isMissing(err) {
 		return m, nil
 	}
+	if r.State == admin.StateUnstored { // it begins at offset 0 already
+		return m, nil
+	}
 	if m.Before = &r.Value; err == nil && !dry {
 		err = c.change(ctx, "DELETE", path, nil, nil)
 	}

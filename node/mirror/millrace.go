@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/admin/backup"
 	"github.com/millrace/millrace/admin/backup/archive"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
@@ -60,7 +61,7 @@ func (f *fromMillrace) follow(ctx context.Context) error {
 
 func (f *fromMillrace) round(ctx context.Context, stream chunk.Incarnation) error {
 	began, t := time.Now(), f.tail
-	cut, err := f.source.cut(ctx, stream)
+	cut, err := f.source.cut(ctx, stream, f.parts.Cluster.View().Agreed() >= catalog.Release04)
 	if err != nil {
 		return err
 	}
@@ -199,8 +200,9 @@ func (s *source) batch(ctx context.Context, call string) (*archive.Batch, error)
 	return batch, nil
 }
 
-func (s *source) cut(ctx context.Context, stream chunk.Incarnation) (*archive.Batch, error) {
-	cut, err := s.batch(ctx, "cut?for=mirror&incarnation="+stream.String())
+// cut asks the source for a cut. With starts, its offsets include those that are tracking.AtStart.
+func (s *source) cut(ctx context.Context, stream chunk.Incarnation, starts bool) (*archive.Batch, error) {
+	cut, err := s.batch(ctx, fmt.Sprintf("cut?for=mirror&incarnation=%s&starts=%t", stream, starts))
 	if err == nil && (cut.Description == nil || cut.Description.Next > chunk.CopiedOffsetMax || cut.Description.First > cut.Description.Next) {
 		return nil, sourceFailed(errors.New("its cut is malformed"))
 	}
@@ -212,7 +214,7 @@ func (s *source) cutByName(ctx context.Context, name string) (*archive.Batch, er
 	if err != nil {
 		return nil, err
 	}
-	return s.cut(ctx, stream)
+	return s.cut(ctx, stream, false)
 }
 
 // chunks passes the chunks between two offsets to use. It fetches the next batch while use runs.

@@ -45,6 +45,7 @@ const (
 	kindChunk     = 'C'
 	kindAfterHole = 'H'
 	kindOffset    = 'O'
+	kindAtStart   = 'Z'
 	kindSequence  = 'S'
 	kindEnd       = 'E'
 	kindManifest  = 'M'

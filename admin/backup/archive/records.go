@@ -5,10 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/internal/fields"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 )
 
 // Chunk is a chunk of messages, with the sequences that its publishers had reached.
@@ -28,11 +30,14 @@ type Mark struct {
 	Sequence  uint64
 }
 
-// Offset is a consumer's stored offset.
+// Offset is a consumer's stored offset, or tracking.AtStart.
 type Offset struct {
 	Reference string
 	Offset    chunk.Offset
 }
+
+// AtStart reports whether the consumer begins at offset 0, and so has no offset. That needs Version3.
+func (o Offset) AtStart() bool { return o.Offset == tracking.AtStart }
 
 // Sequence is a publisher's last publishing id.
 type Sequence struct {
@@ -69,6 +74,14 @@ func (d *Description) Version() Version {
 	return Version1
 }
 
+// Version returns the version that the file needs.
+func (c *Contents) Version() Version {
+	if slices.ContainsFunc(c.Offsets, Offset.AtStart) {
+		return Version3
+	}
+	return c.Description.Version()
+}
+
 // A Batch is a run of records. The leader's cut is a Batch without chunks.
 type Batch struct {
 	Chunks      []Chunk
@@ -77,7 +90,7 @@ type Batch struct {
 	Description *Description
 }
 
-// Encode returns the batch as the body of a request or an answer. That has Version1 unless a chunk
+// Encode returns the batch as the body of a request or an answer. That has Version1 unless a record
 // needs more, so that the commands of release 0.2 can still save a stream.
 func (b *Batch) Encode() []byte {
 	size, version := 0, Version1
@@ -86,6 +99,9 @@ func (b *Batch) Encode() []byte {
 		if version == Version1 && b.Chunks[i].Extended() {
 			version = Version2
 		}
+	}
+	if slices.ContainsFunc(b.Offsets, Offset.AtStart) {
+		version = Version3
 	}
 	body := bytes.NewBuffer(make([]byte, 0, size))
 	b.encode(newEncoder(body, version))
@@ -107,7 +123,11 @@ func (b *Batch) encode(e *encoder) {
 		b.Chunks[i].encode(e)
 	}
 	for _, o := range b.Offsets {
-		e.record(kindOffset, appendShort(be.AppendUint64(nil, uint64(o.Offset)), o.Reference), nil)
+		if o.AtStart() {
+			e.record(kindAtStart, appendShort(nil, o.Reference), nil)
+		} else {
+			e.record(kindOffset, appendShort(be.AppendUint64(nil, uint64(o.Offset)), o.Reference), nil)
+		}
 	}
 	for _, s := range b.Sequences {
 		numbers := be.AppendUint64(be.AppendUint64(nil, s.Sequence), uint64(s.LSN))
@@ -143,6 +163,8 @@ func (b *Batch) readRecord(d *decoder) error {
 		b.Chunks, err = append(b.Chunks, c), c.Check()
 	case kindOffset:
 		b.Offsets = append(b.Offsets, Offset{Offset: chunk.Offset(f.U64()), Reference: readReference(&f)})
+	case kindAtStart:
+		b.Offsets = append(b.Offsets, Offset{Offset: tracking.AtStart, Reference: readReference(&f)})
 	case kindSequence:
 		b.Sequences = append(b.Sequences, Sequence{Sequence: f.U64(), LSN: chunk.LSN(f.U64()), Reference: readReference(&f)})
 	case kindEnd:

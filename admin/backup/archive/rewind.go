@@ -1,6 +1,10 @@
 package archive
 
-import "github.com/millrace/millrace/segstore/chunk"
+import (
+	"slices"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
 
 // rewinder works out the state of a stream at an earlier time.
 //
@@ -74,9 +78,11 @@ func (r *rewinder) rewind(c *Contents) {
 // RewindOffsets moves the stored offsets beyond the stream's end back to its last message.
 func (c *Contents) RewindOffsets() {
 	if c.Next == 0 {
-		c.Offsets = nil
+		c.Offsets = slices.DeleteFunc(c.Offsets, func(o Offset) bool { return !o.AtStart() })
 	}
-	for i := range c.Offsets {
-		c.Offsets[i].Offset = min(c.Offsets[i].Offset, c.Next-1)
+	for i, o := range c.Offsets {
+		if !o.AtStart() {
+			c.Offsets[i].Offset = min(o.Offset, c.Next-1)
+		}
 	}
 }

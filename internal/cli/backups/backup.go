@@ -90,7 +90,7 @@ func (s *session) backUp(ctx context.Context, folder string, skip []string) (*cl
 
 // versionOf returns the lowest version of the archive that holds a backup.
 func versionOf(f *definitions.File, streams []*streamReport) archive.Version {
-	if len(f.TopicPermissions) > 0 {
+	if len(f.TopicPermissions) > 0 || slices.ContainsFunc(streams, func(r *streamReport) bool { return r.version == archive.Version3 }) {
 		return archive.Version3
 	}
 	isOtherTag := func(tag string) bool { return !slices.Contains(admin.Tags, tag) || tag == logins.ImpersonatorTag }

@@ -414,7 +414,7 @@ func (s *session) verifyTracking(ctx context.Context, stream *backup.Stream, wan
 func liveOffsets(c *archive.Contents) map[archive.Offset]bool {
 	offsets := map[archive.Offset]bool{}
 	for _, o := range c.Offsets {
-		if o.Offset >= c.First {
+		if o.Offset >= c.First && (!o.AtStart() || c.First == 0) {
 			offsets[o] = true
 		}
 	}

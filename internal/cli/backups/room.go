@@ -36,7 +36,8 @@ type need struct {
 	nodes  []string // of the replicas; nil until the stream exists
 
 	offsets, sequences int
-	requestBytes       int // of its largest chunk, which can't be split
+	requestBytes       int  // of its largest chunk, which can't be split
+	starts             bool // a consumer begins at offset 0
 }
 
 func (n *need) add(c *archive.Chunk) {
@@ -47,6 +48,7 @@ func (n *need) add(c *archive.Chunk) {
 func (n *need) complete(c *archive.Contents) {
 	declared, _ := catalog.ParseArguments(c.Declared) // the node refuses bad ones
 	n.bytes += streamOverheadBytes
+	n.starts = slices.ContainsFunc(c.Offsets, archive.Offset.AtStart)
 	n.copies, n.offsets, n.sequences = cmp.Or(c.Replicas, declared.Copies()), len(liveOffsets(c)), len(c.Sequences)
 }
 
@@ -102,6 +104,10 @@ func (s *session) checkFit(ctx context.Context, jobs []*importJob) error {
 	}
 	requestBytes := 0
 	for _, j := range jobs {
+		if j.need.starts && !slices.ContainsFunc(rooms, func(r backup.Room) bool { return r.Starts }) {
+			return about(j.vhost, j.name, terminal.Fail(terminal.Failed, "the cluster can't keep the place of a consumer that begins at offset 0").
+				Suggest("upgrade all nodes to release 0.4, and run the same command again"))
+		}
 		if err := noRoomForReferences(j.need.offsets-most.StoredOffsets, j.need.sequences-most.Sequences); err != nil {
 			return about(j.vhost, j.name, err)
 		}

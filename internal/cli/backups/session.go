@@ -195,7 +195,7 @@ func (s *session) cut(ctx context.Context, stream *backup.Stream) (*archive.Batc
 }
 
 func (s *session) cutAt(ctx context.Context, path string) (*archive.Batch, error) {
-	cut, err := s.fetch(ctx, path)
+	cut, err := s.fetch(ctx, path+"&starts=true")
 	if err == nil && cut.Description == nil {
 		err = terminal.Fail(terminal.Failed, "the answer of %s is incomplete", s.Addr)
 	}

@@ -32,7 +32,7 @@ export const setOffset = (reader) => ({
   label: "Set offset",
   title: `Set the offset of ${reader.reference} on ${reader.stream}`,
   fields: [{
-    key: "to", label: "New position", value: String(reader.value), required: true,
+    key: "to", label: "New position", value: reader.state === "unstored" ? "first" : String(reader.value), required: true,
     hint: "The offset of the last message read, or first, last, next or @TIME. Stop the consumer first, or it overwrites the offset.",
   }],
   command: (v) => commandFor("tracking set", reader, v.to),
@@ -57,8 +57,9 @@ export const deleteOffset = (reader) => ({
   danger: true,
   command: () => commandFor("tracking delete", reader),
   async preview() {
-    const { value } = await get(pathOf(reader));
-    return { text: `This deletes the stored offset ${count(value)}. The consumer loses its position.`, confirm: reader.reference };
+    const { value, state } = await get(pathOf(reader));
+    const what = state === "unstored" ? "the start at offset 0" : `the stored offset ${count(value)}`;
+    return { text: `This deletes ${what}. The consumer loses its position.`, confirm: reader.reference };
   },
   run: () => call("DELETE", pathOf(reader)),
 });

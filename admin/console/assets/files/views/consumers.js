@@ -8,6 +8,10 @@ import { href } from "../lib/route.js";
 import { buttons, number, Table, text } from "../lib/table.js";
 
 export const readersOf = (streams) => streams.flatMap((s) => (s.readers ?? []).map((r) => ({ ...r, vhost: s.vhost, stream: s.name })));
+/** @param {{state?: string, value: number}} r @returns {number | undefined} nothing for a consumer that begins at offset 0 */
+const storedOf = (r) => (r.state === "unstored" ? undefined : r.value);
+/** @param {{state?: string, value: number}} r @returns {number} the offset that the consumer reads next */
+export const nextOf = (r) => (storedOf(r) ?? -1) + 1;
 export const streamColumn = text("Stream", (r) => r.stream, (stream, r) => streamLink(r.vhost, stream));
 export const connectionColumn = text("Connection", (c) => c.connection,
   (name) => html`<a href=${href("connections", { "connections.filter": name })} title=${name}>${name.split(" -> ")[0]}</a>`);
@@ -37,7 +41,7 @@ export function StoredOffsets({ readers, consumers = [], column }) {
     column,
     paceColumn,
     text("Subscribed", (r) => (connected.has(keyOf(r)) ? "yes" : ""), undefined, "A subscription has this name"),
-    number("Offset", (r) => r.value, count, "The last message that the consumer has read"),
+    number("Offset", storedOf, count, "The last message that the consumer has read"),
     number("Lag", (r) => r.lag_messages, count, "Messages after the stored offset"),
     number("Lag in time", (r) => r.lag_ms, period, "Age of the first unread message"),
     buttons((r) => [actionButton(setOffset(r)), actionButton(deleteOffset(r))]),

@@ -8,7 +8,7 @@ import { useLive } from "../lib/live.js";
 import { badge, Bar, Card, Facts, Heading, Loaded, time } from "../lib/parts.js";
 import { href } from "../lib/route.js";
 import { Grid, number, Table, text } from "../lib/table.js";
-import { connectionColumn, StoredOffsets } from "./consumers.js";
+import { connectionColumn, nextOf, StoredOffsets } from "./consumers.js";
 
 const tabs = { stream: "Summary", messages: "Messages", segments: "Segments" };
 const positionsMax = 200;
@@ -70,8 +70,8 @@ function retentionFacts(retention) {
 
 // Positions draws the stream from the retention edge to its end, with a line for each reader.
 function Positions({ stream, readers }) {
-  const lines = readers.toSorted((a, b) => a.value - b.value).slice(0, positionsMax)
-    .map((r) => ({ at: r.value + 1 - stream.first_offset, title: `${r.reference} at ${count(r.value)}` }));
+  const lines = readers.toSorted((a, b) => nextOf(a) - nextOf(b)).slice(0, positionsMax)
+    .map((r) => ({ at: nextOf(r) - stream.first_offset, title: `${r.reference} at ${nextOf(r) > 0 ? count(r.value) : "the start"}` }));
   return html`
     <div class="gauge">
       <${Bar} label="Positions of the consumers. All have read the filled part." whole=${stream.next_offset - stream.first_offset} parts=${[lines[0].at]} lines=${lines} />
@@ -104,7 +104,7 @@ export function Stream({ at, params }) {
   const consumers = useLive("/api/v1/consumers");
   const readers = (tracking.data ?? []).filter((r) => r.kind === "offset").map((r) => ({ ...r, ...at }));
   const sequences = (tracking.data ?? []).filter((r) => r.kind === "writer");
-  const deleted = text("Next message is deleted", (r) => retention.data && deletion(retention.data, r.value + 1));
+  const deleted = text("Next message is deleted", (r) => retention.data && deletion(retention.data, nextOf(r)));
   const actions = (s) => [
     actionButton(changeLimits(at, s.arguments)),
     s.replicas.length > 1 && actionButton(moveLeader(at, s.replicas.filter((node) => node !== s.leader))),
