@@ -30,6 +30,8 @@ func (instant) StoreOffsetFrom(replication.Origin, string, chunk.Offset) (uint64
 func (instant) StoreLate(string, chunk.Epoch, []tracking.Held) tracking.Receipt {
 	return tracking.Receipt{}
 }
+func (instant) BeginChangeTracking([]replication.TrackingChange, func([]string, error)) {}
+
 func (instant) QueryOffset(string) (chunk.Offset, bool, error) { return 0, false, nil }
 func (instant) Count(_, _ chunk.Offset) uint64                 { return 0 }
 func (instant) Committed() (chunk.LSN, chunk.Offset)           { return 0, 0 }

@@ -99,7 +99,7 @@ func (c *Client) FindStart(stream chunk.Incarnation, replica Replica, spec segst
 	return c.streams.findStart(stream, replica, spec)
 }
 
-// StoredOffset asks a stream's leader for the offset of a reference.
+// StoredOffset asks a stream's leader for the offset of a reference. The value may be tracking.AtStart.
 func (c *Client) StoredOffset(stream, reference string) (offset chunk.Offset, known bool, err error) {
 	known, err = awaitLeader(&c.streams, func() (known bool, err error) {
 		leader, err := c.streams.leader(stream)

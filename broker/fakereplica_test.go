@@ -301,6 +301,15 @@ func (r *fakeReplica) pause(on bool) {
 	r.paused = on
 }
 
+// BeginChangeTracking knows only changes with New.
+func (r *fakeReplica) BeginChangeTracking(changes []replication.TrackingChange, done func([]string, error)) {
+	var err error
+	if _, known, _ := r.QueryOffset(changes[0].Reference); !known {
+		err = r.StoreOffset(changes[0].Reference, changes[0].Offset)
+	}
+	done(nil, err)
+}
+
 func (r *fakeReplica) QueryOffset(reference string) (chunk.Offset, bool, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

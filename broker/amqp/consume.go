@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 	"github.com/millrace/millrace/wire/amqp091"
 )
 
@@ -24,6 +25,7 @@ const (
 	argumentFilter     = "x-stream-filter"
 	argumentUnfiltered = "x-stream-match-unfiltered"
 	argumentTracking   = "x-stream-automatic-offset-tracking"
+	argumentReference  = "x-stream-offset-reference"
 )
 
 const (
@@ -37,16 +39,16 @@ const (
 
 // consumer is one basic.consume.
 type consumer struct {
-	id       int
-	tag      string
-	channel  *channel
-	stream   *catalog.Stream // as it was at the start
-	replica  broker.Replica  // on this node
-	prefetch int
-	tracked  bool // its acks are stored as the offset of its tag
-	shown    map[string]string
-	bytes    int // the memory that it counts as
-	unfollow func()
+	id        int
+	tag       string
+	channel   *channel
+	stream    *catalog.Stream // as it was at the start
+	replica   broker.Replica  // on this node
+	prefetch  int
+	reference string // under which its acks are stored, or ""
+	shown     map[string]string
+	bytes     int // the memory that it counts as
+	unfollow  func()
 	// staysUntil is from Client.StaysUntil.
 	staysUntil time.Time
 
@@ -70,9 +72,9 @@ func (ch *channel) qos(q *amqp091.BasicQos) error {
 	switch {
 	case q.PrefetchSize != 0:
 		return raise(amqp091.NotImplemented, "a prefetch size is not supported: set only the prefetch count")
-	case q.Global && q.PrefetchCount != 0:
-		return raise(amqp091.NotImplemented, "streams don't support a global prefetch count: set one for each consumer")
-	case !q.Global:
+	case q.Global:
+		ch.sharesPrefetch = q.PrefetchCount != 0
+	default:
 		ch.prefetch = q.PrefetchCount
 	}
 	return nil
@@ -92,6 +94,8 @@ func (s *session) consume(ch *channel, q *amqp091.BasicConsume) error {
 		return err
 	case q.NoAck:
 		return raise(amqp091.NotImplemented, "stream %q does not support automatic acknowledgement: acks are a consumer's credit", name)
+	case ch.sharesPrefetch:
+		return raise(amqp091.NotImplemented, "stream %q does not support a global prefetch count: set one for each consumer", name)
 	case ch.prefetch == 0:
 		return raise(amqp091.PreconditionFailed, "consumer prefetch count is not set for stream %q: call basic.qos first", name)
 	case s.out.consumer(ch, q.Tag) != nil:
@@ -107,7 +111,10 @@ func (s *session) consume(ch *channel, q *amqp091.BasicConsume) error {
 		c.tag = "amq.ctag-" + rand.Text()
 	}
 	delete(c.shown, argumentFilter)
-	c.shown["name"] = c.tag
+	c.shown["name"] = cmp.Or(c.reference, c.tag)
+	if c.shown["name"] != c.tag {
+		c.shown["consumer_tag"] = c.tag
+	}
 	c.staysUntil = s.client.StaysUntil(stream.Incarnation)
 	c.bytes = consumerBytes + argumentsWeight*len(q.Arguments)
 
@@ -129,11 +136,8 @@ func (s *session) place(c *consumer, arguments amqp091.Table) (err error) {
 	if c.cursor.matcher, err = matcherOf(arguments); err != nil {
 		return err
 	}
-	if c.tracked, err = flagOf(arguments, argumentTracking); err != nil {
+	if c.reference, err = referenceOf(arguments, c.tag); err != nil {
 		return err
-	}
-	if c.tracked && c.tag == "" {
-		return raise(amqp091.PreconditionFailed, "%s needs a consumer tag: choose one that stays the same at each start", argumentTracking)
 	}
 	name := c.stream.Name
 	if c.replica, err = s.client.Replica(name); errors.Is(err, route.ErrNoReplica) {
@@ -141,12 +145,13 @@ func (s *session) place(c *consumer, arguments amqp091.Table) (err error) {
 	} else if err != nil {
 		return err
 	}
-	if c.tracked {
-		stored, known, err := s.client.StoredOffset(name, c.tag)
-		if err != nil {
+	if c.reference != "" {
+		switch stored, known, err := s.client.StoredOffset(name, c.reference); {
+		case err != nil:
 			return err
-		}
-		if known {
+		case stored == tracking.AtStart:
+			spec = segstore.Spec{Kind: segstore.First}
+		case known:
 			c.resumeAt = min(stored, math.MaxInt64) + 1
 			spec = segstore.Spec{Kind: segstore.AtOffset, Offset: c.resumeAt}
 		}
@@ -155,7 +160,52 @@ func (s *session) place(c *consumer, arguments amqp091.Table) (err error) {
 	if err != nil {
 		return err
 	}
-	return c.cursor.open(c.replica, start, spec.Offset)
+	if err := c.cursor.open(c.replica, start, spec.Offset); err != nil {
+		return err
+	}
+	if c.reference == "" || spec.Kind == segstore.First || spec.Kind == segstore.AtOffset {
+		return nil
+	}
+	if err = s.storeStart(c); err != nil {
+		c.cursor.drop()
+	}
+	return err
+}
+
+// storeStart stores a start that would name a later message next time. Otherwise a consumer that
+// ends before its first ack would never get its first messages again.
+func (s *session) storeStart(c *consumer) error {
+	switch start := c.cursor.start; {
+	case start.Spec.Kind == segstore.AtOffset:
+		c.resumeAt = start.Spec.Offset
+	case start.Ahead:
+		return route.ErrUnavailable // no node can tell which offset has that time
+	default:
+		_, next := c.replica.Committed()
+		c.resumeAt = min(c.cursor.reader.Offset(), next) // uncommitted messages may be truncated
+	}
+	return s.client.StoreStart(c.stream, c.reference, c.resumeAt)
+}
+
+// referenceOf reads under which name a consumer's acks are stored. It returns "" if they are not.
+func referenceOf(arguments amqp091.Table, tag string) (string, error) {
+	automatic, err := flagOf(arguments, argumentTracking)
+	_, decided := arguments.Get(argumentTracking)
+	value, named := arguments.Get(argumentReference)
+	reference, _ := value.Text()
+	switch {
+	case err != nil:
+		return "", err
+	case named && (reference == "" || len(reference) > tracking.ReferenceLengthMax):
+		return "", raise(amqp091.PreconditionFailed, "%s must be a string of 1 to %d bytes", argumentReference, tracking.ReferenceLengthMax)
+	case named && decided && !automatic:
+		return "", raise(amqp091.PreconditionFailed, "%s stores offsets, so %s can't be false", argumentReference, argumentTracking)
+	case named || !automatic:
+		return reference, nil
+	case tag == "":
+		return "", raise(amqp091.PreconditionFailed, "%s needs a consumer tag that stays the same at each start, or %s", argumentTracking, argumentReference)
+	}
+	return tag, nil
 }
 
 // specOf reads where a consumer wants to start.
@@ -174,15 +224,15 @@ func specOf(arguments amqp091.Table, now time.Time) (segstore.Spec, error) {
 		return segstore.Spec{Kind: segstore.First}, nil
 	case text == "last":
 		return segstore.Spec{Kind: segstore.Last}, nil
-	case isNumber && offset >= 0:
-		return segstore.Spec{Kind: segstore.AtOffset, Offset: chunk.Offset(offset)}, nil
+	case isNumber:
+		return segstore.Spec{Kind: segstore.AtOffset, Offset: chunk.Offset(max(offset, 0))}, nil
 	case isAge:
 		return at(now.Unix() - age), nil
 	case value.Type == amqp091.Timestamp:
 		return at(min(int64(value.Bits()), math.MaxInt64/1000)), nil
 	}
 	return segstore.Spec{}, raise(amqp091.PreconditionFailed,
-		"%s must be first, last, next, an integer from 0 on, a timestamp, or an age such as 7D", argumentOffset)
+		"%s must be first, last, next, an integer, a timestamp, or an age such as 7D", argumentOffset)
 }
 
 // matcherOf reads a consumer's filter. It returns nil without filter values.
@@ -225,7 +275,7 @@ func flagOf(arguments amqp091.Table, name string) (bool, error) {
 func (s *session) settle(ch *channel, q settlement) error {
 	s.credited = true
 	known := s.out.settle(ch, q, func(c *consumer, resumeAt chunk.Offset) {
-		if c.tracked && resumeAt > c.resumeAt {
+		if c.reference != "" && resumeAt > c.resumeAt {
 			c.resumeAt = resumeAt
 			if !c.storeDue {
 				c.storeDue = true
@@ -237,6 +287,14 @@ func (s *session) settle(ch *channel, q settlement) error {
 		return raise(amqp091.PreconditionFailed, "unknown delivery tag %d", q.tag)
 	}
 	return nil
+}
+
+// requeueAll carries out basic.recover. As with basic.nack, no message is delivered again.
+func (s *session) requeueAll(ch *channel, requeue bool) error {
+	if !requeue {
+		return raise(amqp091.NotImplemented, "requeue=false")
+	}
+	return s.settle(ch, settlement{multiple: true, requeue: true})
 }
 
 // endConsumers ends consumers at the client's wish. It waits for the connection's stored offsets,

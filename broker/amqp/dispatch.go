@@ -18,6 +18,8 @@ type channel struct {
 	prefetch   uint16    // of later consumers
 	incoming   *incoming // the message whose frames are arriving, or nil
 	lastQueue  string    // what an empty queue name stands for
+	// sharesPrefetch is set by a global prefetch count, which refuses later consumers.
+	sharesPrefetch bool
 
 	// Guarded by outbox.mu.
 	closed    bool
@@ -119,6 +121,11 @@ func (s *session) channelMethod(ch *channel, m amqp091.Method) error {
 		return s.closeChannel(ch, &amqp091.ChannelCloseOK{})
 	case *amqp091.ChannelOpen:
 		return raise(amqp091.ChannelError, "channel %d is open already", ch.id)
+	case *amqp091.ChannelFlow:
+		if !q.Active {
+			return raise(amqp091.NotImplemented, "active=false")
+		}
+		return s.reply(ch, false, &amqp091.ChannelFlowOK{Active: true}, nil)
 	case *amqp091.ConfirmSelect:
 		ch.confirming = true
 		return s.reply(ch, q.NoWait, &amqp091.ConfirmSelectOK{}, nil)
@@ -132,6 +139,10 @@ func (s *session) channelMethod(ch *channel, m amqp091.Method) error {
 			s.endConsumers(c)
 		}
 		return s.reply(ch, q.NoWait, &amqp091.BasicCancelOK{Tag: q.Tag}, nil)
+	case *amqp091.BasicRecover:
+		return s.reply(ch, false, &amqp091.BasicRecoverOK{}, s.requeueAll(ch, q.Requeue))
+	case *amqp091.BasicRecoverAsync:
+		return s.requeueAll(ch, q.Requeue)
 	case *amqp091.BasicCancelOK, *amqp091.ChannelCloseOK: // the second comes if both sides closed at once
 		return nil
 
@@ -154,8 +165,7 @@ func (s *session) channelMethod(ch *channel, m amqp091.Method) error {
 	case *amqp091.ExchangeUnbind:
 		return s.reply(ch, q.NoWait, &amqp091.ExchangeUnbindOK{}, s.unbind(exchangeBinding(q.Source, q.Destination, q.RoutingKey)))
 
-	case *amqp091.BasicGet, *amqp091.QueuePurge, *amqp091.BasicRecover, *amqp091.BasicRecoverAsync,
-		*amqp091.TxSelect, *amqp091.TxCommit, *amqp091.TxRollback, *amqp091.ChannelFlow:
+	case *amqp091.BasicGet, *amqp091.QueuePurge, *amqp091.TxSelect, *amqp091.TxCommit, *amqp091.TxRollback:
 		return raise(amqp091.NotImplemented, "Millrace has only streams, and they don't support %s", m.ID())
 	}
 	return raise(amqp091.CommandInvalid, "%s is not allowed on channel %d", m.ID(), ch.id)

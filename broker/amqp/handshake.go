@@ -22,6 +22,10 @@ const (
 	frameMax    = 128 << 10
 )
 
+// frameSlack is how much larger than agreed a client's frame may be. AMQPStorm, rabbitpy and aioamqp
+// don't count a frame's head and end, and RabbitMQ lets them.
+const frameSlack = 8
+
 // agreement is what the handshake has settled.
 type agreement struct {
 	properties   map[string]string // what the client says about itself
@@ -223,7 +227,7 @@ func (s *session) enter() error {
 		}
 		return e
 	}
-	s.client.Open(s.agreed.frameMax, s.agreed.heartbeat)
+	s.client.Open(s.agreed.frameMax+frameSlack, s.agreed.heartbeat)
 	s.out.answer(0, &amqp091.ConnectionOpenOK{})
 	s.RecheckAccess()
 	return nil

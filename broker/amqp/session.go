@@ -91,7 +91,7 @@ func (s *session) next(frameMax uint32) (amqp091.Frame, error) {
 		return amqp091.Frame{}, err
 	}
 	size := amqp091.FrameSize(held)
-	if size > uint64(frameMax) {
+	if size > uint64(frameMax)+frameSlack {
 		return amqp091.Frame{}, raise(amqp091.FrameError, "a frame has %d bytes, and the limit is %d", size, frameMax)
 	}
 	if held, err = s.frames.Peek(int(size)); err != nil {
@@ -113,7 +113,7 @@ func (s *session) flush() error {
 	}
 	for _, c := range s.acked {
 		if s.client.May(catalog.Read, c.stream.Name) {
-			s.client.StoreOffset(c.stream, c.tag, c.resumeAt-1)
+			s.client.StoreOffset(c.stream, c.reference, c.resumeAt-1)
 			s.stored[c.stream.Incarnation] = true
 		}
 		c.storeDue = false

@@ -45,6 +45,9 @@ const (
 	// u64, value u64, reference text. Answer: verdict u8, clock u64, and the index of each overtaken
 	// offset, u32 and ascending. See tracking.Parcel and tracking.Receipt.
 	methodStoreLate
+	// methodStoreFirst has the layout of methodStore, with one offset and a since of 0. The answer is
+	// empty, and comes when the reference has a committed value.
+	methodStoreFirst
 )
 
 // declaration is the body of methodDeclare.

@@ -29,6 +29,8 @@ type Replica interface {
 	StoreOffsetFrom(from replication.Origin, reference string, offset chunk.Offset) (position uint64, err error)
 	// StoreLate judges stores that a node has held, and takes those that nothing has overtaken.
 	StoreLate(node string, epoch chunk.Epoch, held []tracking.Held) tracking.Receipt
+	// BeginChangeTracking calls done once, from any goroutine, when the changes are committed.
+	BeginChangeTracking(changes []replication.TrackingChange, done func(changed []string, err error))
 	QueryOffset(reference string) (offset chunk.Offset, known bool, err error)
 	// Committed returns the last committed chunk and the offset after its records.
 	Committed() (chunk.LSN, chunk.Offset)

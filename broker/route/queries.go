@@ -21,6 +21,8 @@ var queries = map[Method]func(s *Server, body []byte, reply replyFunc){
 	methodBounds:   (*Server).bounds,
 	methodResolve:  (*Server).resolve,
 	methodInUse:    (*Server).inUse,
+
+	methodStoreFirst: (*Server).storeFirst,
 }
 
 // Sequence asks the leader for the last publishing id of a reference. It is 0 if there is none.
@@ -37,15 +39,23 @@ func (t *Target) Sequence(reference string) (uint64, error) {
 		}
 		done <- err
 	})
+	if err := t.await(done); err != nil {
+		return 0, err
+	}
+	return sequence, nil
+}
+
+// await waits for the answer of the local replica.
+func (t *Target) await(done <-chan error) error {
 	ctx, cancel := context.WithTimeout(t.router.context, t.router.config.RequestTimeout)
 	defer cancel()
 	select {
 	case err := <-done:
-		return sequence, err
+		return err
 	case <-ctx.Done():
-		return 0, ErrUnavailable
+		return ErrUnavailable
 	case <-t.waiter.Closed:
-		return 0, wait.ErrClosed
+		return wait.ErrClosed
 	}
 }
 
@@ -54,7 +64,7 @@ func (s *Server) sequence(body []byte, reply replyFunc) {
 }
 
 // QueryOffset asks the leader for the offset that is stored under a reference. It first waits for
-// the reference's store that this node holds.
+// the reference's store that this node holds. The value may be tracking.AtStart.
 func (t *Target) QueryOffset(reference string) (offset chunk.Offset, known bool, err error) {
 	config := &t.router.config
 	if !t.router.offsets.await(t.Stream.Incarnation, reference, false, config.RequestTimeout, t.waiter.Closed) {
@@ -77,6 +87,37 @@ func (s *Server) offset(body []byte, reply replyFunc) {
 			reply.known(uint64(offset), known, err)
 		}()
 	})
+}
+
+// StoreFirst gives a reference a value unless it has one, and waits for the commit. It needs metadata version 5.
+func (t *Target) StoreFirst(reference string, value chunk.Offset) error {
+	one := stored{stream: t.Stream.Incarnation, epoch: t.Stream.Epoch, offset: value, reference: reference}
+	if t.peer != nil {
+		_, err := t.peer.call(t.waiter, methodStoreFirst, one.append(nil))
+		return err
+	}
+	done := make(chan error, 1)
+	storeFirst(t.replica, one, func(err error) { done <- err })
+	return t.await(done)
+}
+
+func (s *Server) storeFirst(body []byte, reply replyFunc) {
+	list, err := decodeStored(body)
+	if err != nil || len(list) != 1 {
+		reply.with(nil, errMalformedRequest)
+		return
+	}
+	replica, err := s.leader(list[0].stream, list[0].epoch)
+	if err != nil {
+		reply.with(nil, err)
+		return
+	}
+	storeFirst(replica, list[0], func(err error) { reply.with(nil, err) })
+}
+
+func storeFirst(replica Replica, one stored, done func(error)) {
+	change := replication.TrackingChange{Reference: one.reference, Offset: one.offset, New: true}
+	replica.BeginChangeTracking([]replication.TrackingChange{change}, func(_ []string, err error) { done(err) })
 }
 
 // InUse asks the leader's node whether a publisher holds a reference.

@@ -1,0 +1,27 @@
+package broker
+
+import (
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
+)
+
+// StoreStart records where a consumer without a stored offset begins, and waits until that is committed.
+// While the cluster has a node of release 0.3, it is an ordinary store, and a start at 0 is left out.
+func (c *Client) StoreStart(stream *catalog.Stream, reference string, start chunk.Offset) error {
+	if c.broker.directory.View().Agreed() < catalog.Release04 {
+		if start > 0 {
+			c.StoreOffset(stream, reference, start-1)
+			c.AwaitStores(stream.Incarnation)
+		}
+		return nil
+	}
+	_, err := awaitLeader(&c.streams, func() (struct{}, error) {
+		leader, err := c.streams.leader(stream.Name)
+		if err == nil && leader.Stream.Incarnation == stream.Incarnation {
+			err = leader.StoreFirst(reference, tracking.Before(start))
+		}
+		return struct{}{}, err
+	})
+	return err
+}
