@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/internal/nettest"
 )
 
@@ -91,8 +92,23 @@ func expectHealthy(t *testing.T, address string) {
 	}
 }
 
+// FastStream invents a consumer tag at each start. Its second run must get no message of the first.
 func TestFastStream(t *testing.T) {
 	skipUnlessChosen(t, "faststream")
 	p := language{name: "faststream", build: pipInstall, command: python}.install(t)
-	p.start(t, "faststream", "PORT="+portOf(t, startWithAMQP(t).AMQP)).expectAll(linesOf("orders")...)
+	n := startWithAMQP(t)
+	conn := rig.Dial(t, n)
+	defer conn.Close()
+	for i, run := range []string{"first", "second"} {
+		application := p.start(t, "faststream", "PORT="+portOf(t, n.AMQP), "RUN="+run)
+		application.expectAll(linesOf(run)...)
+		rig.Eventually(t, "the last ack is the stored offset", func() bool {
+			offset, err := conn.QueryOffset(t.Context(), "billing", "orders")
+			return err == nil && int(offset) == (i+1)*applicationMessages-1
+		})
+		application.kill()
+	}
+	if references := rig.GetJSON[[]any](t, n, "/api/v1/streams/%2F/orders/tracking"); len(references) != 1 {
+		t.Errorf("the stream has the references %v", references)
+	}
 }

@@ -9,6 +9,7 @@
 //	java, amqp-java, spring, spring-cloud    JDK 17, Maven
 //	javascript, amqplib                      Node.js 20, npm
 //	python, pika, faststream                 Python 3.11, pip
+//	rstream-1.0, amqpstorm                   the same
 //	rust                                     cargo, a C compiler
 //	tools                                    Debian 12's apt-get, Python 3.11, pip, Node.js 20, npm
 //
@@ -56,5 +57,6 @@
 //	consume-properties    prints the properties and the body of each message as JSON
 //
 // The folders spring, spring-cloud and faststream hold applications that publish and consume by
-// themselves. applications_test.go checks what they print.
+// themselves. applications_test.go checks what they print. large_test.go does so for the folders
+// rstream-1.0 and amqpstorm.
 package clients

@@ -1,4 +1,4 @@
-"""A FastStream application that publishes to a stream, and prints what it reads there."""
+"""A FastStream application that publishes to a stream, and prints what it reads there after its stored offset."""
 
 import asyncio
 import os
@@ -9,17 +9,18 @@ from faststream.rabbit import Channel, QueueType, RabbitBroker, RabbitQueue
 broker = RabbitBroker(f"amqp://guest:guest@localhost:{os.environ['PORT']}/", logger=None)
 app = FastStream(broker, logger=None)
 orders = RabbitQueue("orders", durable=True, queue_type=QueueType.STREAM)
+arguments = {"x-stream-offset": "first", "x-stream-offset-reference": "billing"}
 
 
-@broker.subscriber(orders, channel=Channel(prefetch_count=10), consume_args={"x-stream-offset": "first"})
+@broker.subscriber(orders, channel=Channel(prefetch_count=10), consume_args=arguments)
 async def read(order: dict):
-    print("orders", order["number"])
+    print(order["run"], order["number"])
 
 
 @app.after_startup
 async def publish():
     for number in range(30):
-        await broker.publish({"number": number}, orders)
+        await broker.publish({"run": os.environ["RUN"], "number": number}, orders)
 
 
 asyncio.run(app.run())
