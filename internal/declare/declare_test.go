@@ -103,7 +103,7 @@ func TestRules_queues(t *testing.T) {
 		{"queue a transient" + stream, 406, "durable"},
 		{"queue a exclusive" + stream, 406, "exclusive"},
 		{"queue a auto" + stream, 406, "auto-delete"},
-		{"queue amq.a" + stream, 406, "reserved"},
+		{"queue amq.a" + stream, 403, "reserved"},
 		{`queue a {"x-queue-type": "stream", "x-max-age": "soon"}`, 406, "max-age"},
 		{"queue? a", 404, ""},
 		{"delete-queue a", 404, ""},

@@ -18,6 +18,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/admission"
@@ -96,6 +97,9 @@ func (r Rules) RequireKey(action catalog.Action, exchange string, keys ...string
 // RequireNew checks a name that is to be created. The cluster drops line breaks from a
 // name, and the result might be one for which the user has no permission.
 func (r Rules) RequireNew(name string) error {
+	if strings.HasPrefix(name, "amq.") {
+		return fmt.Errorf("%w: the name %q begins with \"amq.\", which is reserved", ErrRefused, name)
+	}
 	if stored, err := catalog.StreamName(name); stored != name || err != nil {
 		return cmp.Or(err, fmt.Errorf("%w: the name %q holds a line break", catalog.ErrBadArgument, name))
 	}
