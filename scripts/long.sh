@@ -64,6 +64,7 @@ step overtake env OVERTAKE_HOURS=24 OVERTAKE_MANY_HOURS=3 go test ./integration/
 step clients make clients
 step rabbit-hole go -C integration/goclient test -run '^TestRabbitHole_' -count 1 -v
 step rabbitmq env RABBITMQ="${RABBITMQ:-$PWD/build/rabbitmq}" go -C integration/goclient test -run '^TestRabbitMQ_' -count 1 -timeout 30m -v # needs micromamba
+step differential env RABBITMQ="${RABBITMQ:-$PWD/build/rabbitmq}" go -C integration/goclient test -run '^TestDifferential$' -count 1 -timeout 0 -v # the step defects shows that it can fail
 step mirror-rabbitmq mirrors "${RABBITMQ:-$PWD/build/rabbitmq}" '^TestMirror_'
 step mirror-rabbitmq-3.10 debian_mirrors # needs Debian 12, and root for Erlang
 for seed in {1..10}; do # odd seeds have three nodes, and even seeds five

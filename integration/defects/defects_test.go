@@ -1,6 +1,7 @@
 package defects
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"os"
@@ -64,10 +65,11 @@ func TestDefects(t *testing.T) {
 
 // notice runs a test with the defect built in and returns what it says of it.
 func notice(root, overlay, test string) (string, error) {
+	env := append(os.Environ(), "OVERTAKE_HOURS=2")
 	failure := func(pattern, dir string, arguments ...string) (string, error) {
 		run := exec.Command("go", append([]string{"test", "-vet=off", "-count=1", "-timeout=0", "-failfast", "-overlay", overlay}, arguments...)...)
 		run.Dir = filepath.Join(root, dir)
-		run.Env = append(os.Environ(), "OVERTAKE_HOURS=2")
+		run.Env = env
 		out, err := run.CombinedOutput()
 		line := regexp.MustCompile(`(?m)^.*(?:` + pattern + `).*$`).FindString(string(out))
 		switch {
@@ -95,6 +97,13 @@ func notice(root, overlay, test string) (string, error) {
 		return failure(failed, "segstore", "-skip", "^TestCrash_|^TestFaults_", "./...")
 	case "package":
 		return failure(failed, name, ".")
+	case "differential":
+		binary := filepath.Join(filepath.Dir(overlay), "millrace")
+		if out, err := exec.Command("go", "-C", root, "build", "-overlay", overlay, "-o", binary, "./cmd/millrace").CombinedOutput(); err != nil {
+			return "", fmt.Errorf("%w\n%s", err, out)
+		}
+		env = append(env, "MILLRACE_BINARY="+binary, "RABBITMQ="+cmp.Or(os.Getenv("RABBITMQ"), filepath.Join(root, "build", "rabbitmq")))
+		return failure(`seed \d+ differs`, "integration/goclient", "-run", "^TestDifferential$", ".")
 	case "nothing:":
 		return "does no harm: " + name, nil
 	}
