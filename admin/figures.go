@@ -14,9 +14,13 @@ import (
 
 // Figures describe the log of one replica.
 type Figures struct {
-	FirstOffset     uint64 `json:"first_offset"` // of the first readable record
-	NextOffset      uint64 `json:"next_offset"`  // of the next record to be committed
-	Messages        uint64 `json:"messages"`     // the difference of the two
+	FirstOffset uint64 `json:"first_offset"` // of the first readable record
+	NextOffset  uint64 `json:"next_offset"`  // of the next record to be committed, unless ContinuesAt is set
+	// ContinuesAt is the offset of the next record while the stream ends before a hole.
+	ContinuesAt uint64 `json:"continues_at,omitempty"`
+	// SkippedOffsets counts the offsets below NextOffset that a forced promotion or a recovery has skipped.
+	SkippedOffsets  uint64 `json:"skipped_offsets,omitempty"`
+	Messages        uint64 `json:"messages"` // the difference of the two
 	CommittedLSN    uint64 `json:"committed_lsn"`
 	Segments        int    `json:"segments"`
 	DamagedSegments int    `json:"damaged_segments"` // a damaged end of the log counts as one
@@ -44,6 +48,20 @@ type Figures struct {
 	// PublishersStopped is set if no majority of the stream's nodes has disk space.
 	PublishersStopped bool       `json:"publishers_stopped"`
 	Followers         []Follower `json:"followers,omitempty"`
+}
+
+// Published counts the offsets that the stream has used.
+func (f *Figures) Published() uint64 { return f.NextOffset - f.SkippedOffsets }
+
+// NextMessage returns the offset that the next message gets.
+func (f *Figures) NextMessage() uint64 { return max(f.NextOffset, f.ContinuesAt) }
+
+// continuesAt returns where the next message goes if a hole comes first, or else 0.
+func continuesAt(s *replication.Stats) uint64 {
+	if end := s.Holes.Reached(s.Next).End(); end > s.Next {
+		return uint64(end)
+	}
+	return 0
 }
 
 // Follower is the leader's view of another replica.
@@ -128,6 +146,7 @@ func (l *LocalReplicas) Figures(stream chunk.Incarnation) (Figures, error) {
 	log, tracked, c := &s.Log, &s.Tracking, &s.Log.Compaction
 	out := Figures{
 		FirstOffset: uint64(log.First), NextOffset: uint64(s.Next), Messages: s.Messages,
+		ContinuesAt: continuesAt(&s), SkippedOffsets: s.Holes.Between(0, s.Next),
 		CommittedLSN: uint64(s.Commit), Segments: log.Segments, DamagedSegments: log.Damaged,
 		StoredOffsets: tracked.Offsets, StoredOffsetsMax: tracked.OffsetsMax, StoredOffsetsEvicted: tracked.OffsetsEvicted,
 		StoredOffsetsPending: s.PendingOffsets, WindowMS: s.WindowMilliseconds,

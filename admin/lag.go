@@ -53,6 +53,8 @@ type lagStream struct {
 	Replica     lagReplica
 	First, Next chunk.Offset
 	Holes       uint64 // offsets between them without a message
+	// Skips are the holes that the catalog knows. They are too large to count even for one round.
+	Skips chunk.Holes
 	// Expected are references that should read the stream. One without a stored offset has read nothing.
 	Expected []string
 }
@@ -208,6 +210,7 @@ func (s *lagState) update(tracked *replication.Tracked, lookups []lagLookup) []l
 	for i, o := range tracked.Offsets {
 		c := recallLag(before, o.Ref)
 		c.Messages, c.unread = Unread(o.Offset, s.Next), max(o.Offset+1, s.First)
+		c.Messages -= s.Skips.Between(s.Next-chunk.Offset(c.Messages), min(s.First, s.Next))
 		s.consumers[i] = c
 	}
 	atStart := slices.Clone(s.Expected)
@@ -225,6 +228,9 @@ func (s *lagState) update(tracked *replication.Tracked, lookups []lagLookup) []l
 		c := &s.consumers[i]
 		if c.holes.count = min(c.holes.count, s.Holes); c.holes.count >= c.Messages {
 			c.holes = lagHoles{} // the consumer has passed them
+		}
+		if c.Messages > 0 && !s.knowsHoles(c) {
+			c.holes.count = max(c.holes.count, s.Skips.Between(c.unread, s.Next))
 		}
 		switch c.Messages -= c.holes.count; {
 		case c.Messages == 0:

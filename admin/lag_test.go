@@ -72,6 +72,19 @@ func TestMeter_leavesHolesOut(t *testing.T) {
 	}
 }
 
+// No read is needed, so a round that has used up its reads shows no lag of 10^12 either.
+func TestMeter_leavesSkipsOutWithoutReading(t *testing.T) {
+	skips := chunk.Holes{{From: 50, To: 1e12}}
+	l := &lagLog{offsets: []chunk.Offset{39, 70, 1e12, math.MaxUint64}}
+	for first, holes := range map[chunk.Offset]uint64{0: 1e12 - 50, 1e12 + 3: 0} {
+		s := lagState{lagStream: lagStream{First: first, Next: 1e12 + 5, Holes: holes, Skips: skips}}
+		l.BeginTracked(func(tracked *replication.Tracked, _ error) { s.update(tracked, nil) })
+		if got, want := describeLag(s.consumers), "15/? 5/? 4/? 0/0 "; got != want {
+			t.Errorf("from offset %d on: %q, want %q", first, got, want)
+		}
+	}
+}
+
 func describeLag(consumers []lagConsumer) (text string) {
 	for _, c := range consumers {
 		if c.AgeKnown {

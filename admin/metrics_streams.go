@@ -50,6 +50,7 @@ func byKind(kinds []streamKind) writeSeries {
 var streamMetrics = []streamMetric{
 	{"stream_first_offset", "Offset of the first readable record.", single(func(f *Figures) uint64 { return f.FirstOffset })},
 	{"stream_next_offset", "Offset that the next committed record gets.", single(func(f *Figures) uint64 { return f.NextOffset })},
+	{"stream_used_offsets", "Offsets below the next one, without the holes of forced promotions and recoveries.", single((*Figures).Published)},
 	{"stream_messages", "Records that can be read.", single(func(f *Figures) uint64 { return f.Messages })},
 	{"stream_segments", "Files of the log.", single(func(f *Figures) uint64 { return uint64(f.Segments) })},
 	{"stream_damaged_segments", "Segments that are known to be damaged; the log's end counts as one.", single(func(f *Figures) uint64 { return uint64(f.DamagedSegments) })},
@@ -187,7 +188,7 @@ func (a *streamScraper) gather(view *catalog.State) []streamFigures {
 			stores[stream.Incarnation] = f.StoredOffsets+f.StoredOffsetsPending > 0
 			led = append(led, lagStream{
 				ID: stream.Incarnation, Replica: replica, First: chunk.Offset(f.FirstOffset), Next: chunk.Offset(f.NextOffset),
-				Holes: f.NextOffset - min(f.FirstOffset, f.NextOffset) - f.Messages,
+				Holes: f.NextOffset - min(f.FirstOffset, f.NextOffset) - f.Messages, Skips: stream.Holes,
 			})
 		}
 	}

@@ -371,6 +371,7 @@ paths:
                         leader: {type: string}
                         began_at_offset: {type: integer}
                         next_offset: {type: integer}
+                        skipped_offsets: {type: integer, description: Offsets between those two that a forced promotion or a recovery has skipped.}
                         behind_offsets: {type: integer, description: What the source had at the last comparison and the mirror lacks.}
                         level_at: {type: string, format: date-time, description: The mirror has all that the source had at this time.}
                         lag_seconds: {type: number, description: Since level_at. Without that since its newest message.}
@@ -420,6 +421,7 @@ paths:
                 vhost: {type: string, default: /, description: Counts only without a feed.}
                 streams: {type: array, items: {type: string}, description: Streams or super streams. The default is all mirrors of the feed or all without one.}
                 force: {type: boolean, description: Promotes without comparing.}
+                no_hole: {type: boolean, description: A promoted stream continues at the end of its copy.}
                 dry_run: {type: boolean, description: Only for a promotion.}
                 accept_gap: {type: boolean, description: Resumes an overtaken mirror at the source's first message.}
       responses: &mirrorResponses
@@ -434,7 +436,9 @@ paths:
                   properties:
                     vhost: {type: string}
                     stream: {type: string}
-                    next_offset: {type: integer, description: After a promotion the offset of the stream's first own message.}
+                    next_offset: {type: integer, description: After a promotion the end of the copy.}
+                    continues_at: {type: integer, description: After a promotion the offset of the stream's first own message.}
+                    warning: {type: string, description: Why a forced promotion leaves no hole.}
                     error: {type: string}
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/mirrors/resume:
@@ -1505,6 +1509,7 @@ components:
         streams: {type: array, items: {type: string}, description: streams or super streams}
         all: {type: boolean}
         dry_run: {type: boolean, description: only say what it would do}
+        no_hole: {type: boolean, description: new messages get the offsets of the lost ones}
         plan: {type: string, description: that of a dry run; the request fails unless it would do the same}
     Recovered:
       type: object
@@ -1519,6 +1524,7 @@ components:
         stream: {type: string}
         from: {type: string, description: the node with the best copy}
         next_offset: {type: integer, description: where that copy ends; later messages may be lost}
+        continues_at: {type: integer, description: the offset of the next message}
         complete: {type: boolean, description: no confirmed message is lost}
         damaged_segments: {type: integer, description: unreadable segments that stay in the copy}
         given_up: {type: array, items: {type: string}, description: the nodes whose replicas are dropped}
@@ -1628,8 +1634,10 @@ components:
         figures_of: {type: string, description: the node whose replica tells the figures below; absent where they are unknown}
         unknown: {type: string, description: why the figures are unknown}
         first_offset: {type: integer}
-        next_offset: {type: integer, description: the offset that the next committed record gets}
-        messages: {type: integer, description: next_offset − first_offset}
+        next_offset: {type: integer, description: the offset that the next committed record gets unless continues_at is set}
+        continues_at: {type: integer, description: the offset of the next record while the stream ends before a hole}
+        skipped_offsets: {type: integer, description: offsets below next_offset that a forced promotion or a recovery has skipped}
+        messages: {type: integer, description: next_offset − first_offset without the holes}
         committed_lsn: {type: integer}
         segments: {type: integer}
         damaged_segments: {type: integer, description: known to be damaged; the log's end counts as one}

@@ -29,6 +29,7 @@ type Recover struct {
 	Streams []string `json:"streams,omitempty"`
 	All     bool     `json:"all,omitempty"`
 	DryRun  bool     `json:"dry_run,omitempty"`
+	NoHole  bool     `json:"no_hole,omitempty"` // new messages get the offsets of the lost ones
 	// Plan is that of a dry run. If it is set, the request fails unless it would do the same.
 	Plan string `json:"plan,omitempty"`
 }
@@ -47,6 +48,7 @@ type RecoveredStream struct {
 	From   string `json:"from,omitempty"` // the node with the best copy
 	// NextOffset is where that copy ends. Later messages are lost, unless Complete says that none was confirmed.
 	NextOffset      uint64   `json:"next_offset"`
+	ContinuesAt     uint64   `json:"continues_at"` // the offset of the next message
 	Complete        bool     `json:"complete"`
 	DamagedSegments int      `json:"damaged_segments,omitempty"` // they stay unreadable
 	GivenUp         []string `json:"given_up"`                   // the nodes whose replicas are dropped
@@ -87,7 +89,7 @@ func (a recoveryAPI) recover(r *Request, body Recover) (any, error) {
 	for part := range slices.Chunk(streams, recoverBatch) {
 		answers := a.survey(r, part)
 		for _, s := range part {
-			if entry, step, needed := planRecovery(s, answers[s.Incarnation]); needed {
+			if entry, step, needed := planRecovery(s, answers[s.Incarnation], body.NoHole); needed {
 				out.Streams = append(out.Streams, entry)
 				steps = append(steps, step)
 			}
@@ -194,7 +196,7 @@ func (a recoveryAPI) survey(r *Request, streams []*catalog.Stream) map[chunk.Inc
 
 // planRecovery decides how a stream continues. It never gives up a replica whose node is up and that
 // it can't judge, because that may be the best one.
-func planRecovery(s *catalog.Stream, answers []remains) (out RecoveredStream, step catalog.Recovery, needed bool) {
+func planRecovery(s *catalog.Stream, answers []remains, noHole bool) (out RecoveredStream, step catalog.Recovery, needed bool) {
 	var usable []protocol.Remains
 	var unknown []string
 	for i := range answers {
@@ -217,7 +219,10 @@ func planRecovery(s *catalog.Stream, answers []remains) (out RecoveredStream, st
 		plan := s.PlanRecovery(usable)
 		step = plan.Recovery
 		out.From = string(plan.From)
-		out.NextOffset = uint64(max(plan.Best.Next, s.Origin.FirstOffset))
+		next := max(plan.Best.Next, s.Origin.FirstOffset)
+		step.Holes = new(append(chunk.Holes{}, s.HolesAfterRecovery(next, plan.Complete, noHole)...)) // never null in JSON
+		out.NextOffset = uint64(next)
+		out.ContinuesAt = uint64(max(next, step.Holes.Reached(next).End()))
 		out.Complete = plan.Complete
 		out.DamagedSegments = plan.Best.DamagedSegments
 		for _, node := range plan.GivenUp {
@@ -232,7 +237,7 @@ func fingerprint(streams []RecoveredStream, steps []catalog.Recovery) string {
 	sum := sha256.New()
 	for i := range streams {
 		if s := &streams[i]; s.Error == "" {
-			fmt.Fprintf(sum, "%s %q %d %t %d %q\n", steps[i].Stream, s.From, s.NextOffset, s.Complete, s.DamagedSegments, s.GivenUp)
+			fmt.Fprintf(sum, "%s %q %d %d %t %d %q\n", steps[i].Stream, s.From, s.NextOffset, s.ContinuesAt, s.Complete, s.DamagedSegments, s.GivenUp)
 		}
 	}
 	return hex.EncodeToString(sum.Sum(nil)[:12])
@@ -261,7 +266,7 @@ func (a recoveryAPI) carryOut(r *Request, streams []RecoveredStream, steps []cat
 			s := &streams[i]
 			s.Error = ErrorText(result.Outcomes[k].Err())
 			if s.Error == "" {
-				r.Audit("stream recovered", "vhost", s.VHost, "stream", s.Stream, "from", s.From, "next_offset", s.NextOffset, "given_up", s.GivenUp)
+				r.Audit("stream recovered", "vhost", s.VHost, "stream", s.Stream, "from", s.From, "next_offset", s.NextOffset, "continues_at", s.ContinuesAt, "given_up", s.GivenUp)
 			}
 		}
 	}

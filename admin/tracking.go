@@ -48,7 +48,7 @@ type Reference struct {
 	Lag     *uint64    `json:"lag_messages,omitempty"` // committed messages after the offset
 	LagMS   *int64     `json:"lag_ms,omitempty"`       // age of the first unread message, if known
 	Updated *time.Time `json:"updated,omitempty"`
-	AgeMS   *int64     `json:"age_ms,omitempty"` // time since the last update
+	AgeMS   *int64     `json:"age_ms,omitempty"` // time since the last update; a mirror knows neither
 	Stale   bool       `json:"stale,omitempty"`  // retention has deleted unread messages
 	Ahead   bool       `json:"ahead,omitempty"`  // the offset is beyond the end of the log
 
@@ -316,7 +316,7 @@ func (trackingAPI) expire(r *Request, replica *replication.Replica) (any, error)
 		return nil, fmt.Errorf("%w: older_than_ms must be above 0", ErrBadQuery)
 	}
 	old, err := references(r, replica, KindOffset, "")
-	old = slices.DeleteFunc(old, func(o Reference) bool { return *o.AgeMS < body.OlderThanMS })
+	old = slices.DeleteFunc(old, func(o Reference) bool { return o.AgeMS == nil || *o.AgeMS < body.OlderThanMS })
 	if err != nil || body.DryRun || len(old) == 0 {
 		return old, err
 	}
@@ -377,6 +377,12 @@ func references(r *Request, replica *replication.Replica, kind, name string) ([]
 		list = append(list, storedOffsets(replica, tracked, name)...)
 		list = append(list, starts(replica, tracked, name)...)
 	}
+	if replica.Mirrored() { // its log has only the times of copied messages
+		for i := range list {
+			list[i].Updated = nil
+			list[i].AgeMS = nil
+		}
+	}
 	for _, s := range tracked.Sequences {
 		if kind != KindOffset && (name == "" || name == s.Reference) {
 			list = append(list, Reference{
@@ -402,14 +408,14 @@ func storedOffsets(replica *replication.Replica, tracked *replication.Tracked, n
 			continue
 		}
 		out := Reference{
-			Reference: o.Ref, ReferenceBase64: rawBytes(o.Ref), Kind: KindOffset, Value: uint64(o.Offset), State: "written", Ahead: o.Offset >= next,
+			Reference: o.Ref, ReferenceBase64: rawBytes(o.Ref), Kind: KindOffset, Value: uint64(o.Offset), State: "written", Ahead: o.Offset >= max(next, stats.Holes.End()),
 			Lag: new(Unread(o.Offset, next)), LagMS: new(int64), Updated: new(timeOf(o.Updated)), AgeMS: new(max(int64(tracked.Time-o.Updated), 0)),
 		}
 		if o.Pending {
 			out.State = "pending"
 		}
 		if *out.Lag > 0 {
-			if stats.Log.Holes > 0 {
+			if stats.Log.Holes > 0 || len(stats.Holes) > 0 {
 				*out.Lag = replica.Count(o.Offset+1, next)
 			}
 			if unread := max(o.Offset+1, first); unread >= chunkEnd {

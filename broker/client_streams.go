@@ -69,21 +69,25 @@ type catchUps struct {
 // AwaitElection waits a moment for the leader of a new stream.
 func (c *Client) AwaitElection(stream string) { c.awaitElections(slices.Values([]string{stream})) }
 
-// Messages counts the messages of a stream. It counts holes in the offsets too, unless this node's
-// replica has them.
+// Messages counts the messages of a stream. It counts the holes of a copy from RabbitMQ too, unless
+// this node's replica has them.
 func (c *Client) Messages(stream string) (uint64, error) {
 	bounds, err := awaitLeader(&c.streams, func() (route.Bounds, error) { return askReplicas(&c.streams, stream, (*route.Target).Bounds) })
 	if err != nil || bounds.First < 0 {
 		return 0, err
 	}
 	from, to := chunk.Offset(bounds.First), chunk.Offset(bounds.Next)
-	replica, err := c.broker.router.Local(c.access.vhost, stream)
-	if err != nil {
-		return uint64(to - from), nil
+	here, count := from, uint64(0)
+	if replica, err := c.broker.router.Local(c.access.vhost, stream); err == nil {
+		_, here = replica.Committed()
+		here = min(max(here, from), to)
+		count = replica.Count(from, here)
 	}
-	_, here := replica.Committed()
-	here = min(max(here, from), to)
-	return replica.Count(from, here) + uint64(to-here), nil
+	count += uint64(to - here)
+	if s, ok := c.access.stream(stream); ok {
+		count -= s.Holes.Between(here, to)
+	}
+	return count, nil
 }
 
 // Readers counts this node's AMQP consumers of a stream, and its stream connections that consume it.

@@ -239,8 +239,13 @@ func (a *assembly) finishChunk() bool {
 	built := a.growing
 	a.growing = nil
 	a.sequences = a.draft.sequences(a.sequences[:0])
-	trailer, offsetBytes := a.pacing.userTrailer(a.sequences, chunk.TrailerLengthMax-a.draft.trailerLength)
-	meta := a.core.meta(0)
+	meta, room := a.core.meta(0), chunk.TrailerLengthMax-a.draft.trailerLength
+	if end := a.core.stream.Settings.Holes.End(); meta.BaseOffset < end {
+		meta.Hole = end - meta.BaseOffset
+		meta.BaseOffset = end
+		room -= chunk.HoleLength
+	}
+	trailer, offsetBytes := a.pacing.userTrailer(a.sequences, room)
 	meta.Filter, meta.Trailer = a.draft.filter.Bytes(), trailer
 	built.Head, built.Data, built.Header = a.draft.builder.Finish(&meta)
 	dataLength := len(built.Data)

@@ -16,6 +16,8 @@ import (
 type Cut struct {
 	First, Next chunk.Offset
 	Holes       uint64 // offsets between them without a message
+	// Skips are Settings.Holes. They may also lie before First, or from Next on.
+	Skips chunk.Holes
 	Tracked
 }
 
@@ -35,7 +37,7 @@ func (r *Replica) BeginCut(answer func(*Cut, error)) {
 			return
 		}
 		log := r.core.run.log
-		cut := &Cut{First: log.First(), Next: log.Next(), Tracked: *tracked}
+		cut := &Cut{First: log.First(), Next: log.Next(), Skips: r.core.stream.Settings.Holes, Tracked: *tracked}
 		if cut.Holes, err = log.Holes(cut.First, cut.Next); err != nil {
 			answer(nil, err)
 			return
@@ -75,7 +77,7 @@ func (r *Replica) BeginCopy(withCut bool, answer func(Copy, *Cut, error)) {
 			answer(own, nil, nil)
 			return
 		}
-		cut := &Cut{First: log.First(), Next: log.Next(), Holes: log.Stats().Holes}
+		cut := &Cut{First: log.First(), Next: log.Next(), Holes: log.Stats().Holes, Skips: c.stream.Settings.Holes}
 		cut.Time = c.node.time.Time(c.now)
 		if own.TrackingKnown {
 			cut.Tracked = *r.editor.list()

@@ -28,6 +28,7 @@ type Replica struct {
 	log        atomic.Pointer[segstore.Log] // nil between runs
 	restoring  atomic.Bool                  // a copy of Settings.Restoring
 	mirrored   atomic.Bool                  // a copy of Settings.Mirror
+	holes      atomic.Pointer[chunk.Holes]  // a copy of Settings.Holes
 
 	// Turns own these. Each part points only to parts above it, except lifecycle.
 	core      core
@@ -69,6 +70,7 @@ func newReplica(n *Node, s Stream) *Replica {
 
 	r.restoring.Store(s.Settings.Restoring)
 	r.mirrored.Store(s.Settings.Mirror)
+	r.holes.Store(new(s.Settings.Holes))
 	r.retention.limited.Store(s.Settings.retains())
 	r.assembly.draft.filterLength = s.Settings.FilterLength
 	return r
@@ -263,6 +265,8 @@ type Settings struct {
 	Restored chunk.Timestamp
 	// Mirror means that only BeginMirror appends messages.
 	Mirror bool
+	// Holes are skipped: no published message gets an offset below their end.
+	Holes chunk.Holes
 }
 
 func (s *Settings) grace() int64 {
@@ -294,6 +298,7 @@ func (r *Replica) configure(s Settings) {
 	if promoted {
 		r.pacing.promoted()
 	}
+	r.holes.Store(new(s.Holes))
 	r.mirrored.Store(s.Mirror)
 	r.restoring.Store(s.Restoring)
 	r.retention.limited.Store(s.retains())

@@ -40,6 +40,7 @@ type Stats struct {
 	Commit    chunk.LSN
 	Next      chunk.Offset // the offset after the last committed record
 	Messages  uint64       // committed records that the log holds
+	Holes     chunk.Holes  // see Settings.Holes
 	Published uint64       // entries that were stored
 	Bytes     uint64       // data bytes of those entries
 	Confirmed uint64       // entries confirmed, including duplicates
@@ -176,6 +177,7 @@ func (r *Replica) Stats() Stats {
 		Stores: r.stores.stored(), Retained: c.retained.Load(),
 	}
 	st.Commit, st.Next = r.committed.get()
+	st.Holes = *r.holes.Load()
 	st.Starved = r.assembly.starved.Load()
 	c.mu.Lock()
 	st.Role, st.Epoch, st.Err = c.role, c.epoch, c.err
@@ -193,15 +195,25 @@ func (r *Replica) Stats() Stats {
 	return st
 }
 
-// Count returns the number of records from one offset up to another. It may read from the disk if
-// the stream has holes. A hole that retention has deleted counts as records. So do all holes of the
-// range if a chunk that the count needs can't be read.
+// Count returns the number of records from one offset up to another, including deleted ones. It may
+// read from the disk if the stream has holes. Where the log can't tell, because retention has deleted
+// that part or a chunk can't be read, only Settings.Holes are left out.
 func (r *Replica) Count(from, to chunk.Offset) uint64 {
-	var holes uint64
-	if log := r.log.Load(); log != nil && from < to {
-		holes, _ = log.Holes(from, to)
+	if from >= to {
+		return 0
 	}
-	return uint64(to-min(from, to)) - holes
+	listed := *r.holes.Load()
+	for log := r.log.Load(); log != nil; {
+		first := log.First()
+		held, err := log.Holes(from, to)
+		if err != nil {
+			break
+		}
+		if log.First() == first { // otherwise retention may have taken a hole meanwhile
+			return uint64(to-from) - held - listed.Between(from, min(first, to))
+		}
+	}
+	return uint64(to-from) - listed.Between(from, to)
 }
 
 // Segments describes the segments of the present run's log. Error:

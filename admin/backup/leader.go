@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -88,6 +89,7 @@ func (l local) answerCut(r *admin.Request, cut *replication.Cut) any {
 	s := l.stream
 	batch := archive.Batch{Description: descriptionOf(s)}
 	batch.Description.Time, batch.Description.Extent = time.UnixMilli(int64(cut.Time)).UTC(), archive.Extent{First: cut.First, Next: cut.Next, Holes: cut.Holes}
+	batch.Description.Skips = cut.Skips
 	// A cluster with an older node records no number, because that node would refuse the restore.
 	if wanted := s.ChosenCopies(); s.Copies.Wanted > 0 && wanted != s.Arguments.Copies() {
 		batch.Description.Replicas = wanted
@@ -250,7 +252,15 @@ func (l local) append(r *admin.Request) (any, error) {
 
 // finish opens the stream to clients, and answers when its leader takes publishers.
 func (l local) finish(r *admin.Request) (any, error) {
-	result, err := l.Cluster.Propose(r.Context(), &catalog.FinishRestore{Stream: l.stream.Incarnation})
+	var body Finish
+	if text, err := io.ReadAll(r.Body); err != nil || len(text) > 0 && json.Unmarshal(text, &body) != nil {
+		return nil, fmt.Errorf("%w: it does not list the stream's holes", admin.ErrBadBody)
+	}
+	command := &catalog.FinishRestore{Stream: l.stream.Incarnation}
+	if r.View.Agreed() >= catalog.Release04 { // otherwise begin has made sure that the chunks show all holes
+		command.Holes = body.Skips
+	}
+	result, err := l.Cluster.Propose(r.Context(), command)
 	if err := cmp.Or(err, result.Err()); err != nil {
 		return nil, err
 	}

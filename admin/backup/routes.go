@@ -65,6 +65,11 @@ type Begin struct {
 	Origin string `json:"origin"`
 }
 
+// Finish asks to open a restored stream. The commands of release 0.3 send none, and its nodes ignore it.
+type Finish struct {
+	Skips chunk.Holes `json:"skips,omitempty"`
+}
+
 type service struct {
 	admin.Parts
 	peers      *admin.Peers
@@ -198,6 +203,11 @@ func (s *service) begin(r *admin.Request) (any, error) {
 	if body.Extended() {
 		if err := r.View.Requires(catalog.Release03); err != nil {
 			return nil, fmt.Errorf("%q has holes, or sub-batches that share chunks: %w", body.Name, err)
+		}
+	}
+	if body.EndsBeforeHole() {
+		if err := r.View.Requires(catalog.Release04); err != nil {
+			return nil, fmt.Errorf("%q ends before a hole: %w", body.Name, err)
 		}
 	}
 	err = s.Cluster.CreateStream(r.Context(), cluster.CreateStream{

@@ -31,7 +31,7 @@ func (a access) vhosts(r *admin.Request) (list []object, err error) {
 		if len(o) > 0 {
 			var published uint64
 			for _, s := range described[v.Name] {
-				published += s.NextOffset
+				published += s.Published()
 			}
 			o["message_stats"] = object{"publish": published}
 		}

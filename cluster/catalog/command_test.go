@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write the golden files anew")
@@ -99,7 +101,7 @@ func story() []Body {
 		&TrimStream{full.Incarnation, Trim{1000, 1_600_000_000_000}},
 		&PinLeader{full.Incarnation, "n2"},
 		&CreateStreams{[]NewStream{{VHost: "/", Name: "restored", Incarnation: 0xbac, Replicas: full.Replicas, Origin: Origin{ID: "id", FirstOffset: 7}}}},
-		&FinishRestore{0xbac},
+		&FinishRestore{Stream: 0xbac},
 		&DeleteStreams{Streams: []OldStream{{"/", part.Name, part.Incarnation}}, KeepMillis: 9000},
 		&ExpireDeleted{[]Expiry{{Deletion{part.Incarnation, 1}, 5000}}},
 		&ExamineDeleted{Empty: []Deletion{{part.Incarnation, 1}}, Filled: []Deletion{{0xdead, 1}}},
@@ -130,7 +132,12 @@ func story() []Body {
 		&CreateStreams{[]NewStream{{VHost: "/", Name: "pair", Incarnation: 0x2, Replicas: full.Replicas}}},
 		&AssignLeaders{Leaders: []Assign{{0x2, 1, "n2", 1, 1}}},
 		&SettleVoters{[]Settlement{{0x2, 1, 1}}},
-		&RecoverStreams{[]Recovery{{0xc09, 1, 2, "n2", full.Replicas[1:]}}},
+		&ChangeMirror{Stream: 0xc09, Step: MirrorHoles, Epoch: 1, Holes: &chunk.Holes{{From: 5, To: 1e12}}},
+		&ChangeMirror{Stream: 0x2, Step: MirrorDemote},
+		&ChangeMirror{Stream: 0x2, Step: MirrorPromote, Epoch: 2, LiftMaxAge: true},
+		&ChangeMirror{Stream: 0x2, Step: MirrorDemote},
+		&FinishRestore{0xbac, chunk.Holes{{From: 7, To: 1e12}}},
+		&RecoverStreams{[]Recovery{{0xc09, 1, 2, "n2", full.Replicas[1:], &chunk.Holes{{From: 5, To: 2e12}}}}},
 	}
 }
 

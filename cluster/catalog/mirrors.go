@@ -51,6 +51,8 @@ type Mirror struct {
 	Halt Halt   `json:"halt,omitzero"`
 	// Gap, if given, is the end of the mirror at which an operator has accepted a gap.
 	Gap Number `json:"gap,omitzero"`
+	// Demoted means that it was an ordinary stream, and has followed no feed since.
+	Demoted bool `json:"demoted,omitempty" since:"5"`
 }
 
 // Halt says why a mirror has stopped copying. Only an operator lets it continue.
@@ -161,7 +163,7 @@ func (e *edit) dropFeed(f *Feed) { e.feeds = e.feeds.remove(f.Name) }
 // MirrorStep is what a ChangeMirror does.
 type MirrorStep string
 
-// The steps. Halting and promoting come from the stream's leader, and need its epoch.
+// The steps. Halting, promoting and MirrorHoles come from the stream's leader, and need its epoch.
 const (
 	// MirrorAttach makes a mirror without a feed follow one.
 	MirrorAttach MirrorStep = "attach"
@@ -170,6 +172,8 @@ const (
 	MirrorResume MirrorStep = "resume"
 	// MirrorAcceptGap lets an overtaken mirror continue at the source's first message.
 	MirrorAcceptGap MirrorStep = "accept-gap"
+	// MirrorHoles gives a mirror the holes of its source.
+	MirrorHoles MirrorStep = "holes"
 	// MirrorPromote makes a mirror an ordinary stream. A feed ends with its last mirror.
 	MirrorPromote MirrorStep = "promote"
 	// MirrorDemote makes an ordinary stream a mirror without a feed. A new epoch ends its publishers.
@@ -183,6 +187,10 @@ type ChangeMirror struct {
 	Feed   string            `json:"feed,omitempty"`
 	Epoch  chunk.Epoch       `json:"epoch,omitempty"`
 	Halt   Halt              `json:"halt,omitzero"`
+	// Holes, if set, replace those of the stream. Only MirrorHoles and MirrorPromote take them.
+	Holes *chunk.Holes `json:"holes,omitempty" since:"5"`
+	// LiftMaxAge sets the max-age of a promoted stream to none, before retention can use it.
+	LiftMaxAge bool `json:"lift-max-age,omitempty" since:"5"`
 }
 
 func (*ChangeMirror) kind() string { return "mirror.change" }
@@ -212,10 +220,11 @@ func (c *ChangeMirror) change(e *edit, s *Stream, feed *Feed) *Refusal {
 		if !s.Mirrored() {
 			m.Since, s.Preferred = max(e.at, 1), s.place()
 			s.Epoch, s.Leader = s.Epoch+1, Leader{}
+			m.Demoted = e.Agreed() >= Release04
 		}
 	case !s.Mirrored():
 		return refuse(ErrNoMirror, "%q in virtual host %q", s.Name, s.VHost)
-	case (c.Step == MirrorHalt || c.Step == MirrorPromote) && c.Epoch != s.Epoch:
+	case (c.Step == MirrorHalt || c.Step == MirrorHoles || c.Step == MirrorPromote) && c.Epoch != s.Epoch:
 		return refuse(ErrStaleEpoch, "stream %q is at epoch %d, not %d", s.Name, s.Epoch, c.Epoch)
 	case c.Step == MirrorAttach:
 		*m = Mirror{Since: m.Since, Feed: c.Feed}
@@ -233,8 +242,16 @@ func (c *ChangeMirror) change(e *edit, s *Stream, feed *Feed) *Refusal {
 		return refuse(ErrUnsafe, "%q is not overtaken, so it has no gap to accept", s.Name)
 	case c.Step == MirrorAcceptGap:
 		m.Halt, m.Gap = Halt{}, Given(int64(min(m.Halt.Next, chunk.CopiedOffsetMax)))
+	case c.Step == MirrorHoles && c.Holes != nil:
+		return s.setHoles(*c.Holes)
 	case c.Step == MirrorPromote:
 		*m = Mirror{}
+		if c.LiftMaxAge {
+			*s = *s.With(RetentionChange{MaxAge: new("")})
+		}
+		if c.Holes != nil {
+			return s.setHoles(*c.Holes)
+		}
 	default:
 		return refuse(ErrBadArgument, "%q is no step of a mirror, or it lacks its reason", c.Step)
 	}

@@ -83,6 +83,20 @@ func (s *Stream) PlanRecovery(answers []protocol.Remains) RecoveryPlan {
 	return plan
 }
 
+// HolesAfterRecovery returns the holes with which a stream continues from a copy that ends at next.
+// Consumers may have read beyond an incomplete copy, so new messages skip those offsets. A mirror
+// and a restore need no hole, because they copy the lost messages again.
+func (s *Stream) HolesAfterRecovery(next chunk.Offset, complete, noHole bool) chunk.Holes {
+	switch {
+	case complete, s.Restoring(), s.Mirrored() && !s.Mirror.Demoted:
+		return s.Holes
+	case noHole:
+		return s.Holes.Before(next)
+	}
+	holes, _ := s.Holes.Leave(next, 0) // they stay as they are if the offsets are used up
+	return holes
+}
+
 // Recovery continues one stream from one replica.
 type Recovery struct {
 	Stream chunk.Incarnation `json:"stream"`
@@ -91,6 +105,8 @@ type Recovery struct {
 	Version protocol.ConfigVersion `json:"version"`
 	From    protocol.NodeID        `json:"from"`
 	GivenUp []protocol.NodeID      `json:"given-up,omitempty"`
+	// Holes, if set, replace those of the stream.
+	Holes *chunk.Holes `json:"holes,omitempty"`
 }
 
 // RecoverStreams continues many streams independently. The chosen replica becomes the only voter
@@ -112,6 +128,8 @@ func (c *RecoverStreams) apply(e *edit) []Outcome {
 			r = refuse(ErrStaleVersion, "stream %q has changed since the recovery was planned", s.Name)
 		case slices.Contains(x.GivenUp, x.From):
 			r = refuse(ErrBadArgument, "stream %q can't continue from a replica that is given up", s.Name)
+		case x.Holes != nil:
+			r = s.setHoles(*x.Holes)
 		}
 		if r != nil {
 			out[i].Refusal = r

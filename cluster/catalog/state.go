@@ -160,6 +160,8 @@ type Stream struct {
 	Origin Origin `json:"origin,omitzero" since:"3"`
 	// Mirror is set while the stream takes no publishers, because it copies another one.
 	Mirror Mirror `json:"mirror,omitzero" since:"4"`
+	// Holes are the offsets that it skips, because a lost copy may have given them out.
+	Holes chunk.Holes `json:"holes,omitempty" since:"5"`
 
 	// Epoch is the newest that was given out (A1); it grows only.
 	Epoch chunk.Epoch `json:"epoch"`

@@ -49,17 +49,30 @@ func (s *Stream) Restoring() bool { return s.Origin.ID != "" && s.Origin.Finishe
 // FinishRestore opens a restored stream to clients.
 type FinishRestore struct {
 	Stream chunk.Incarnation `json:"stream"`
+	Holes  chunk.Holes       `json:"holes,omitempty" since:"5"` // of the saved stream
 }
 
 func (*FinishRestore) kind() string { return "stream.restored" }
 
 func (c *FinishRestore) apply(e *edit) []Outcome {
 	s, r := e.modify(c.Stream)
-	if r == nil && s.Restoring() {
-		s.Origin.Finished = max(e.at, 1)
-		e.putStream(s)
+	if r != nil || !s.Restoring() {
+		return one(r)
 	}
-	return one(r)
+	if r := s.setHoles(c.Holes); r != nil {
+		return one(r)
+	}
+	s.Origin.Finished = max(e.at, 1)
+	e.putStream(s)
+	return one(nil)
+}
+
+func (s *Stream) setHoles(holes chunk.Holes) *Refusal {
+	if err := holes.Check(); err != nil {
+		return refuse(ErrBadArgument, "stream %q: %v", s.Name, err)
+	}
+	s.Holes = append(chunk.Holes(nil), holes...) // nil if there is none, as after a snapshot
+	return nil
 }
 
 // CreateStreams creates many streams independently. A new stream has epoch

@@ -111,7 +111,11 @@ func (n *Node) ReadCopyWithin(stream string, first, next uint64, patience time.D
 			if len(c.Chunks) == 0 { // retention may have advanced the start
 				c.First, c.Next = d.Header.BaseOffset, d.Header.BaseOffset
 			}
-			c.add(&d.Header)
+			h := d.Header
+			if h.BaseOffset > c.Next && h.BaseOffset%1e12 == 0 { // a reader is not told of a hole, but the disks must state it
+				h.Hole = h.BaseOffset - c.Next
+			}
+			c.add(&h)
 			if uint64(c.Next) >= next {
 				end(nil)
 			}

@@ -267,7 +267,7 @@ func summaryOf(mirrors []mirror.Mirror) string {
 	return fmt.Sprintf("%d of %d level; %s copied, %s behind", level, len(mirrors), output.Plural(copied, "offset"), output.Count(behind))
 }
 
-func copiedBy(m mirror.Mirror) uint64 { return m.Next - min(m.First, m.Next) }
+func copiedBy(m mirror.Mirror) uint64 { return m.Next - min(m.First+m.Skipped, m.Next) }
 
 func printMirrors(q *apiFlags, report *mirror.Report) error {
 	out := output.NewListing(output.Left("STREAM"), output.Left("VHOST"), output.Left("FEED"), output.Left("STATE"), output.Right("NEXT").Named("next_offset"),

@@ -38,7 +38,7 @@ func (q *mirrorFlags) change(cmd *cobra.Command, call, done string) error {
 	}
 	out, failed := output.NewListing(output.Left("STREAM"), output.Left("VHOST")), 0
 	if call == "promote" {
-		out.Columns = append(out.Columns, output.Right("NEXT").Named("next_offset"))
+		out.Columns = append(out.Columns, output.Right("NEXT").Named("next_offset"), output.Right("CONTINUES AT").Named("continues_at"))
 	}
 	out.Columns = append(out.Columns, output.Left("RESULT"))
 	for _, o := range outcomes {
@@ -47,9 +47,12 @@ func (q *mirrorFlags) change(cmd *cobra.Command, call, done string) error {
 			failed++
 		}
 		if call == "promote" && o.Error != "" {
-			cells = append(cells, output.Unknown)
+			cells = append(cells, output.Unknown, output.Unknown)
 		} else if call == "promote" {
-			cells = append(cells, output.CountCell(o.Next))
+			cells = append(cells, output.CountCell(o.Next), output.CountCell(max(o.Next, o.ContinuesAt)))
+		}
+		if o.Warning != "" && o.Error == "" {
+			_, _ = terminal.Fprintf(q.Terminal.Err, "warning: %q: %s\n", o.Stream, o.Warning)
 		}
 		out.Add(o, append(cells, cmp.Or(o.Error, done))...)
 	}
@@ -68,9 +71,11 @@ func mirrorPromote(t *terminal.Terminal) *cobra.Command {
 		Use: "promote [FEED]", Short: "make mirrors ordinary streams", Args: command.Arguments(0, 1),
 		Long: `Opens mirrors to publishers. Stop the source's publishers and consumers first. The command compares
 each mirror with its source twice, 2 s apart, and promotes none if one differs or still changes.
-NEXT is the offset of a stream's first own message. A feed ends with its last mirror.
+NEXT is the end of the copy, and CONTINUES AT the offset of the first own message.
+A feed ends with its last mirror.
 
---force skips the comparison. The stream then lacks the uncopied messages, and new ones reuse their offsets.
+--force skips the comparison. The stream then lacks the uncopied messages. New ones follow a hole
+of at least 10^11 offsets, so that running consumers miss none. Undoing a demotion leaves no hole.
 Without FEED the command takes the mirrors in --vhost that have no feed, and needs --force.`,
 		Example: command.Examples(
 			"millrace mirror promote old --dry-run", "compare, and change nothing",
@@ -81,6 +86,7 @@ Without FEED the command takes the mirrors in --vhost that have no feed, and nee
 	q.addSelection(cmd)
 	cmd.Flags().StringVar(&q.request.VHost, "vhost", "/", "without FEED: the virtual host")
 	cmd.Flags().BoolVar(&q.request.Force, "force", false, "do not compare with the source")
+	cmd.Flags().BoolVar(&q.request.NoHole, "no-hole", false, "continue at NEXT; consumers that have read further on the source then skip new messages")
 	cmd.Flags().BoolVar(&q.request.DryRun, "dry-run", false, "show where each stream would end, and change nothing")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if q.request.Feed = strings.Join(args, ""); q.request.Feed == "" && !q.request.Force {

@@ -28,8 +28,8 @@ It leaves all other streams alone. A super stream stands for its partitions.
 
 Use it only if the missing replicas are lost for good, and make sure that their nodes are
 stopped. You lose the messages and stored offsets that only they have, and the damaged end of
-the copy. New messages get the offsets of the lost ones. The command says where each stream
-goes on, and asks.
+the copy. New messages follow a hole of at least 10^11 offsets, so that running consumers miss
+none. The command says where each stream goes on, and asks.
 
 The stream then has one replica until the cluster has copied it. A node that returns later
 moves its old replica to the folder quarantine in its data directory.`,
@@ -42,6 +42,7 @@ moves its old replica to the folder quarantine in its data directory.`,
 	q.DefaultTimeout(cmd, time.Minute)
 	cmd.Flags().BoolVar(&request.All, "all", false, "every stream that needs it, in all virtual hosts unless --vhost is given")
 	cmd.Flags().BoolVar(&request.DryRun, "dry-run", false, "only say what may be lost")
+	cmd.Flags().BoolVar(&request.NoHole, "no-hole", false, "reuse the offsets of the lost messages; consumers that have read those then skip new ones")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if request.All == (len(args) > 0) {
@@ -139,6 +140,9 @@ func recoveredText(s *admin.RecoveredStream, dryRun bool) string {
 		text += "; that copy is empty, so all messages are lost"
 	default:
 		text += fmt.Sprintf("; messages from offset %d on may be lost", s.NextOffset)
+	}
+	if s.ContinuesAt > s.NextOffset {
+		text += fmt.Sprintf("; new ones begin at offset %d", s.ContinuesAt)
 	}
 	if s.DamagedSegments > 0 {
 		text += "; it has " + output.Plural(s.DamagedSegments, "damaged segment")

@@ -184,13 +184,13 @@ Replicas     %s   leader %s   epoch %d
 	}
 	_, err := terminal.Fprintf(w, `Name         %s   vhost %s   created %s%s
 Arguments    %s
-Messages     %s   offsets %s up to %s
+Messages     %s   offsets %s up to %s%s
 Size         %s in %s   user %s   trailers %s   deltas %s   snapshots %s   filters %s   indexes %s
 %s
 Replicas     %s   leader %s   epoch %d   reported by %s
 `,
 		s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), by, arguments,
-		output.Count(s.Messages), output.Count(s.FirstOffset), output.Count(s.NextOffset),
+		output.Count(s.Messages), output.Count(s.FirstOffset), output.Count(s.NextOffset), holeText(&s.Figures),
 		output.Size(b.Disk), output.Plural(s.Segments, "segment"), output.Size(b.User), output.Size(b.Trailer), output.Size(b.Delta), output.Size(b.Snapshot), output.Size(b.Filter), output.Size(b.Index),
 		terminal.Paragraph(trackingText(&s, wide)),
 		strings.Join(s.Replicas, " "), leaderWithPin(s.Leader, s.Pinned), s.Epoch, s.FiguresOf)
@@ -283,4 +283,15 @@ func streamDelete(t *terminal.Terminal) *cobra.Command {
 		return deletion.Run(t, q.format, s.Name, contents, warning, func() error { return q.Call(cmd.Context(), "DELETE", path+deletion.Query(), nil, nil) })
 	}
 	return cmd
+}
+
+// holeText explains offsets that are far higher than the number of messages.
+func holeText(f *admin.Figures) (text string) {
+	if f.SkippedOffsets > 0 {
+		text += "   " + output.Count(f.SkippedOffsets) + " skipped"
+	}
+	if f.ContinuesAt > 0 {
+		text += "   continues at " + output.Count(f.ContinuesAt)
+	}
+	return text
 }

@@ -215,7 +215,7 @@ func (c *destructiveFlags) expireSuper(ctx context.Context, super *admin.SuperSt
 		list, err := c.superReferences(ctx, super, admin.KindOffset)
 		active := map[string]bool{}
 		for _, l := range list {
-			active[l.Reference.Reference] = active[l.Reference.Reference] || *l.AgeMS < age.Milliseconds()
+			active[l.Reference.Reference] = active[l.Reference.Reference] || l.AgeMS == nil || *l.AgeMS < age.Milliseconds()
 		}
 		return slices.DeleteFunc(list, func(l readerLag) bool { return active[l.Reference.Reference] }), err
 	}

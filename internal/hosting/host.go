@@ -59,6 +59,7 @@ func New(c *config.Config, store *segstore.Store, replicas *replication.Node, st
 			settings.Log.FirstOffset = s.Origin.FirstOffset
 			settings.Restoring, settings.Restored = s.Restoring(), s.Origin.Finished
 			settings.Mirror = s.Mirrored()
+			settings.Holes = s.Holes
 			return settings
 		},
 		// Nothing is lost while meta is nil: Follow reconciles every stream.

@@ -69,9 +69,15 @@ func (f *fromMillrace) round(ctx context.Context, stream chunk.Incarnation) erro
 		return sourceFailed(fmt.Errorf("it has renamed the stream to %q", name))
 	}
 	extent := cut.Description.Extent
-	f.note(func(p *progress) { p.end = extent.Next })
+	f.note(func(p *progress) {
+		p.end = extent.Next
+		p.holes = cut.Description.Skips
+	})
 	if halt := t.ends(extent.Next); halt != nil {
 		return halt
+	}
+	if err := f.adoptHoles(ctx, cut.Description.Skips, t.next); err != nil {
+		return err
 	}
 	if err := t.begins(extent.First); err != nil {
 		return err
@@ -203,7 +209,8 @@ func (s *source) batch(ctx context.Context, call string) (*archive.Batch, error)
 // cut asks the source for a cut. With starts, its offsets include those that are tracking.AtStart.
 func (s *source) cut(ctx context.Context, stream chunk.Incarnation, starts bool) (*archive.Batch, error) {
 	cut, err := s.batch(ctx, fmt.Sprintf("cut?for=mirror&incarnation=%s&starts=%t", stream, starts))
-	if err == nil && (cut.Description == nil || cut.Description.Next > chunk.CopiedOffsetMax || cut.Description.First > cut.Description.Next) {
+	if err == nil && (cut.Description == nil || cut.Description.Next > chunk.CopiedOffsetMax || cut.Description.First > cut.Description.Next ||
+		cut.Description.Skips.Check() != nil) {
 		return nil, sourceFailed(errors.New("its cut is malformed"))
 	}
 	return cut, err

@@ -20,13 +20,16 @@ const stillFor = 2 * time.Second
 // standing is the state of a mirror at one moment. Its leader gets it with each step of a promotion, and
 // returns the new one.
 type standing struct {
-	Stream  chunk.Incarnation
-	Force   bool
-	Epoch   chunk.Epoch
-	Began   int64 // tells the worker from another one of its epoch
-	Next    chunk.Offset
-	Changes uint64
-	Error   string
+	Stream      chunk.Incarnation
+	Force       bool
+	NoHole      bool
+	Epoch       chunk.Epoch
+	Began       int64 // tells the worker from another one of its epoch
+	Next        chunk.Offset
+	Changes     uint64
+	Error       string
+	ContinuesAt chunk.Offset // see holePlan
+	Warning     string
 }
 
 // standingsBytesMax bounds a request with standings for all streams that a cluster may have.
@@ -51,7 +54,7 @@ func (s *Service) promote(r *admin.Request, q Request) (any, error) {
 	}
 	standings := make([]standing, len(streams))
 	for i, stream := range streams {
-		standings[i] = standing{Stream: stream.Incarnation, Force: q.Force}
+		standings[i] = standing{Stream: stream.Incarnation, Force: q.Force, NoHole: q.NoHole}
 	}
 	if err := s.check(r, q, streams, standings); err != nil {
 		return nil, err
@@ -61,8 +64,13 @@ func (s *Service) promote(r *admin.Request, q Request) (any, error) {
 	}
 	outcomes := outcomesOf(streams)
 	for i, m := range standings {
+		if r.View.Agreed() < catalog.Release04 { // an older leader has planned nothing
+			m.Warning = planHole(r.View, streams[i], holeRequest{Force: q.Force, NoHole: q.NoHole}).Warning
+		}
+		outcomes[i].ContinuesAt = uint64(max(m.Next, m.ContinuesAt))
+		outcomes[i].Warning = m.Warning
 		if outcomes[i].Next, outcomes[i].Error = uint64(m.Next), m.Error; m.Error == "" && !q.DryRun {
-			r.Audit("mirror promoted", "stream", streams[i].Name, "vhost", streams[i].VHost, "next_offset", m.Next, "force", q.Force)
+			r.Audit("mirror promoted", "stream", streams[i].Name, "vhost", streams[i].VHost, "next_offset", m.Next, "continues_at", outcomes[i].ContinuesAt, "force", q.Force)
 		}
 	}
 	return outcomes, nil
@@ -253,7 +261,19 @@ func (w *worker) compareFor(ctx context.Context, m standing) (standing, error) {
 			return m, err
 		}
 	}
-	return w.settle(ctx, m)
+	m, err := w.settle(ctx, m)
+	w.planHole(&m)
+	return m, err
+}
+
+// planHole notes in a settled standing where the stream continues, and returns the holes for that.
+func (w *worker) planHole(m *standing) *chunk.Holes {
+	s := *w.stream
+	s.Holes = w.holes()
+	plan := planHole(w.parts.Cluster.View(), &s, holeRequest{m.Force, m.NoHole, m.Next, w.seen().end})
+	m.ContinuesAt = plan.ContinuesAt
+	m.Warning = plan.Warning
+	return plan.Holes
 }
 
 // promote returns when the stream takes publishers. The catalog refuses if another leader could have
@@ -269,7 +289,7 @@ func (w *worker) promote(ctx context.Context, compared standing) (standing, erro
 		err = m.since(compared)
 	}
 	if err == nil {
-		err = w.change(ctx, catalog.ChangeMirror{Step: catalog.MirrorPromote})
+		err = w.change(ctx, catalog.ChangeMirror{Step: catalog.MirrorPromote, Holes: w.planHole(&m)})
 	}
 	if err != nil {
 		return m, err

@@ -53,6 +53,7 @@ type Request struct {
 	// Streams narrows the selection. The name of a super stream stands for its partitions.
 	Streams   []string `json:"streams,omitempty"`
 	Force     bool     `json:"force,omitempty"`      // promote without comparing
+	NoHole    bool     `json:"no_hole,omitempty"`    // continue at the end of the copy
 	DryRun    bool     `json:"dry_run,omitempty"`    // of a promotion
 	AcceptGap bool     `json:"accept_gap,omitempty"` // resume at the source's first message
 }
@@ -61,9 +62,11 @@ type Request struct {
 type Outcome struct {
 	VHost  string `json:"vhost"`
 	Stream string `json:"stream"`
-	// Next is where a promoted stream ended. Its first own message gets this offset.
-	Next  uint64 `json:"next_offset"`
-	Error string `json:"error,omitempty"` // why the stream is unchanged, or may be
+	// Next is where a promoted stream ended. Its first own message gets the offset ContinuesAt.
+	Next        uint64 `json:"next_offset"`
+	ContinuesAt uint64 `json:"continues_at,omitempty"`
+	Warning     string `json:"warning,omitempty"` // why a forced promotion leaves no hole
+	Error       string `json:"error,omitempty"`   // why the stream is unchanged, or may be
 }
 
 func (s *Service) extend(server *admin.Server) {

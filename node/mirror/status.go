@@ -54,6 +54,8 @@ type Mirror struct {
 	Leader string `json:"leader,omitempty"`
 	First  uint64 `json:"began_at_offset"`
 	Next   uint64 `json:"next_offset"`
+	// Skipped counts the offsets between those two that a forced promotion or a recovery has skipped.
+	Skipped uint64 `json:"skipped_offsets,omitempty"`
 	// Behind counts the offsets that the source had at the last comparison, and the mirror lacks.
 	Behind uint64 `json:"behind_offsets"`
 	// LevelAt is a time at which the source had nothing that the mirror lacks now. LagSeconds have
@@ -77,6 +79,7 @@ func describe(s *catalog.Stream, hasFeed bool) Mirror {
 	}
 	if m.Feed = s.Mirror.Feed; s.Mirror.Halted() {
 		m.State, m.Reason, m.Next = haltedState(s.Mirror.Halt), s.Mirror.Halt.Reason, uint64(s.Mirror.Halt.Next)
+		m.Skipped = s.Holes.Between(s.Origin.FirstOffset, s.Mirror.Halt.Next)
 	}
 	return m
 }

@@ -59,6 +59,7 @@ type progress struct {
 	next     chunk.Offset
 	readTo   chunk.Offset // how far the source was read
 	end      chunk.Offset // of the source at the last comparison
+	holes    chunk.Holes  // likewise
 	changes  uint64       // counts copied chunks and offsets
 	raised   int
 }
@@ -66,7 +67,7 @@ type progress struct {
 func newWorker(parts *admin.Parts, stream *catalog.Stream, from *source) *worker {
 	return &worker{
 		parts: parts, stream: stream, source: from, hurry: make(chan struct{}, 1), writing: make(chan struct{}, 1),
-		offsets: storedOffsets{}, progress: progress{started: time.Now()},
+		offsets: storedOffsets{}, progress: progress{started: time.Now(), holes: stream.Holes},
 	}
 }
 
@@ -161,6 +162,9 @@ func (w *worker) attempt(ctx context.Context) error {
 	}
 	w.note(func(p *progress) { p.next, p.readTo, p.newest = t.next, max(t.next, t.position), w.newest(t) })
 	if w.source.rabbit != nil {
+		if err := w.adoptHoles(ctx, w.holes().Before(t.next), t.next); err != nil { // a demoted stream may end before one
+			return err
+		}
 		return (&fromRabbit{worker: w, tail: t}).follow(ctx)
 	}
 	return newFromMillrace(w, t, sequences).follow(ctx)
@@ -305,7 +309,9 @@ func (w *worker) compare(ctx context.Context) error {
 	}
 }
 
-func (p *progress) behind() uint64 { return uint64(p.end - min(p.readTo, p.end)) }
+func (p *progress) behind() uint64 {
+	return uint64(p.end-min(p.readTo, p.end)) - p.holes.Between(p.readTo, p.end)
+}
 
 // status describes the mirror.
 func (w *worker) status() Mirror {
@@ -315,6 +321,7 @@ func (w *worker) status() Mirror {
 		_, next := replica.Committed()
 		m.Next = uint64(max(next, p.next))
 	}
+	m.Skipped = p.holes.Between(chunk.Offset(m.First), chunk.Offset(m.Next))
 	if w.source != nil {
 		m.LagSeconds = max(time.Since(cmp.Or(p.levelAt, p.newest, p.started)), 0).Seconds()
 	}

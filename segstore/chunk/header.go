@@ -104,7 +104,7 @@ type Header struct {
 	FilterAlgorithm uint8 // 0 when there is no filter
 	HeadCRC         uint32
 	// Hole counts the offsets directly before BaseOffset that no message has. Only a stream that
-	// was copied from another broker has holes.
+	// was copied from another broker, or that skips offsets on purpose (see Holes), has holes.
 	Hole Offset
 
 	// The client header's fields follow. A control chunk has 0 entries, 0

@@ -161,6 +161,8 @@ func TestVersion_risesOnlyWithNewContent(t *testing.T) {
 		"other arguments":    {Description{OtherArguments: map[string]json.RawMessage{"x-team": []byte("1")}}, Version2},
 		"initial offset":     {Description{Declared: map[string]string{"stream-initial-offset": "100"}}, Version2},
 		"number of replicas": {Description{Replicas: 3}, Version2},
+		"a deleted hole":     {Description{Skips: chunk.Holes{{From: 1, To: 50}}, Extent: Extent{Next: 100}}, Version1},
+		"a hole at the end":  {Description{Skips: chunk.Holes{{From: 200, To: 1e12}}, Extent: Extent{Next: 200}}, Version3},
 	} {
 		var file bytes.Buffer
 		b := sample()
@@ -302,4 +304,14 @@ func FuzzRead(f *testing.F) {
 		_, err = DecodeBatch(batch.Encode())
 		must(t, err)
 	})
+}
+
+func TestScan_refusesHolesOutOfOrder(t *testing.T) {
+	var file bytes.Buffer
+	b := sample()
+	b.Description.Skips = chunk.Holes{{From: 50, To: 40}}
+	complete(t, NewWriter(&file, Version3, 1, 100), b)
+	if err := scanError(file.Bytes()); err == nil || !strings.Contains(err.Error(), "out of order") {
+		t.Error(err)
+	}
 }

@@ -63,11 +63,19 @@ type Description struct {
 	Time     time.Time `json:"time"` // of the cut
 	// MayLack is set if the stream was not read from its leader. It says what may be missing.
 	MayLack string `json:"may_lack,omitempty"`
+	// Skips are the holes that the stream leaves on purpose. They may also lie before First, or from Next on.
+	Skips chunk.Holes `json:"skips,omitempty"`
 	Extent
 }
 
+// EndsBeforeHole reports whether the stream's next message must skip offsets. No chunk shows that.
+func (d *Description) EndsBeforeHole() bool { return d.Skips.Reached(d.Next).End() > d.Next }
+
 // Version returns the version that the stream's file needs.
 func (d *Description) Version() Version {
+	if d.EndsBeforeHole() {
+		return Version3
+	}
 	if d.Set != nil || len(d.OtherArguments) > 0 || d.Replicas != 0 || d.Extended() || d.Declared["stream-initial-offset"] != "" {
 		return Version2
 	}

@@ -126,7 +126,7 @@ func TestRecover_majorityIsLost(t *testing.T) {
 
 	remedy := awaitStranded(t, asked)
 	awaitPlan(t, asked, "would continue from the copy on "+survivor.Name)
-	rig.WantCommand(t, asked, "stream recover --all", 2, "messages from offset 100 on may be lost")
+	rig.WantCommand(t, asked, "stream recover --all", 2, "messages from offset 100 on may be lost; new ones begin at offset 1000000000000")
 	if status, body, err := asked.Send("POST", "/api/v1/cluster/recover-streams", admin.Recover{All: true, Plan: "another"}); err != nil || status != 412 {
 		t.Errorf("with another plan: %d %s, %v", status, body, err)
 	}
@@ -139,6 +139,7 @@ func TestRecover_majorityIsLost(t *testing.T) {
 		}
 		return nil
 	})
+	s.Ledger.Hole(100, 1e12) // consumers have read up to 150
 	publishOrders(c, survivor, 2, 20)
 
 	c.Cluster.Restart(stranger, voter)
@@ -172,7 +173,7 @@ func TestRecover_soleReplicaOnAnotherDisk(t *testing.T) {
 	swapDisk(t, n, first)
 	c.Cluster.Restart(n)
 	awaitPlan(t, asked, "messages from offset 100 on may be lost")
-	awaitStranded(t, asked).Run("stream recover orders --yes", "continues")
+	awaitStranded(t, asked).Run("stream recover orders --yes --no-hole", "continues")
 	awaitHealthy(t, asked)
 	rig.WantCommand(t, asked, "replica add orders "+asked.Name, 0, "")
 	c.Await("the copy counts", s, rig.Counts(asked))

@@ -67,7 +67,7 @@ func TestFromMillrace_failsOverAndBack(t *testing.T) {
 	b.Expect(7, "still changes", "mirror promote dr")
 	var promoted []mirror.Outcome
 	must(t, json.Unmarshal([]byte(b.Run("mirror promote dr --force -o json")), &promoted))
-	end := promoted[0].Next
+	end, after := promoted[0].Next, promoted[0].ContinuesAt
 	must(t, traffic.AwaitConfirms(t.Context()))
 	must(t, traffic.Stop())
 	rig.SameMessages(t, messages(b, "orders", end), messages(a, "orders", end))
@@ -84,7 +84,7 @@ func TestFromMillrace_failsOverAndBack(t *testing.T) {
 
 	a.Expect(8, "name taken", "mirror create back --dry-run", from(b))
 	a.Run("mirror create back --replace", from(b))
-	a.Await("orders", mirror.Level, end+1)
+	a.Await("orders", mirror.Level, after+1)
 	rig.CheckStream(t, a.Node, "orders.before-failback", ledger, "the kept stream")
 	incarnation := describe(a, "orders").Incarnation
 
@@ -98,9 +98,9 @@ func TestFromMillrace_failsOverAndBack(t *testing.T) {
 	publish(t, a.Connect(), "orders", "late", 2)
 	before := describe(b, "orders").Incarnation
 	b.Run("mirror create dr --stream orders", from(a))
-	b.Await("orders", mirror.Level, end+2)
+	b.Await("orders", mirror.Level, after+2)
 	same(t, "the incarnations", []string{describe(a, "orders").Incarnation, describe(b, "orders").Incarnation}, []string{incarnation, before})
-	rig.SameMessages(t, messages(b, "orders", end+2), messages(a, "orders", end+2))
+	rig.SameMessages(t, messages(b, "orders", after+2), messages(a, "orders", after+2))
 	same(t, "tracking", tracked(b, "orders"), tracked(a, "orders"))
 
 	folder := filepath.Join(t.TempDir(), "backup")

@@ -203,7 +203,7 @@ func TestFromRabbit_forcedAfterASnapshot(t *testing.T) {
 	conn := site.Connect()
 	same(t, "tracking", rig.Tracking(t, conn, "cut", "p", "c"), "p published 100; c stored 0")
 	publish(t, conn, "cut", "p", 101)
-	same(t, "offsets", offsetsOf(rig.Messages(t, conn, "cut", 0, 2)), []int{0, 1})
+	same(t, "offsets", offsetsOf(rig.Messages(t, conn, "cut", 0, 1e12+1)), []int{0, 1e12})
 
 	source.Append("resumed", ot.Chunk{Offset: 2, Timestamp: began, Entries: ot.Messages("b")})
 	source.SetDown(false)
@@ -211,6 +211,20 @@ func TestFromRabbit_forcedAfterASnapshot(t *testing.T) {
 	site.Run("backup", filepath.Join(t.TempDir(), "backup"))
 	site.Run("mirror promote old --force")
 	same(t, "tracking", rig.Tracking(t, conn, "resumed", "p"), "p published 101")
+}
+
+// The log of a mirror without messages has no time at all, which must not pass for 1970.
+func TestFromRabbit_storedOffsetsHaveNoAge(t *testing.T) {
+	t.Parallel()
+	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
+	source.Replace("s")
+	site.Run("mirror create old", source.Flags...)
+	site.Await("s", mirror.Level, 0)
+	site.Run("tracking set s c 0")
+	site.Run("tracking expire s --older-than 1h --yes")
+	if list := site.Run("tracking list s"); !strings.Contains(list, "\nc ") || strings.Contains(list, " ago") {
+		t.Errorf("the stored offsets are:\n%s", list)
+	}
 }
 
 // A replica of RabbitMQ may lag, so it must not make a mirror look level.

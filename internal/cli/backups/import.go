@@ -105,6 +105,7 @@ type importJob struct {
 
 	// check sets these.
 	begin  backup.Begin
+	end    backup.Finish
 	report *streamReport
 	need   need
 
@@ -183,6 +184,10 @@ func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stre
 	contents.VHost, contents.Name = j.vhost, j.name
 	j.begin = backup.Begin{Description: contents.Description, Origin: contents.Digest + originSuffix(contents.Checksum)}
 	j.begin.MayLack = "" // nodes of earlier releases refuse the field
+	j.end.Skips = contents.Skips.Reached(contents.Next)
+	if !contents.EndsBeforeHole() {
+		j.begin.Skips = nil // they refuse this one too, which is right only if no chunk shows the hole
+	}
 	j.report = reportOf(wouldImport, contents)
 	if existing == nil {
 		return nil
@@ -287,7 +292,7 @@ func (j *importJob) fill(ctx context.Context, s *session) error {
 
 // finish opens the stream to clients.
 func (j *importJob) finish(ctx context.Context, s *session) error {
-	if err := s.retry(ctx, "POST", pathOf("finish", j.stream), nil, nil); err != nil {
+	if err := s.retry(ctx, "POST", pathOf("finish", j.stream), j.end, nil); err != nil {
 		return err
 	}
 	j.report.Outcome = imported

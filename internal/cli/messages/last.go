@@ -33,6 +33,37 @@ func startOfLast(ctx context.Context, conn *client.Conn, stream string, rest spa
 			n -= s.to - s.from
 		}
 		rest.to = window.from
+		if len(filled) == 0 && width >= wideHole {
+			if rest.to, err = startOfHole(ctx, conn, stream, rest, late); err != nil {
+				return 0, err
+			}
+			width = n
+		}
+	}
+	return rest.from, nil
+}
+
+// wideHole is the width from which an empty window is taken for the hole of a forced promotion.
+// Windows that double across such a hole would end by reading the whole stream.
+const wideHole = 1 << 10
+
+// startOfHole returns the offset after the last message of a range, by bisection. A message must follow the range.
+func startOfHole(ctx context.Context, conn *client.Conn, stream string, rest span, late <-chan time.Time) (uint64, error) {
+	for end := rest.to; rest.from < rest.to; {
+		middle := rest.from + (rest.to-rest.from)/2
+		var first span
+		err := readChunks(ctx, conn, stream, middle, late, func(s span) bool {
+			first = s
+			return s.to > middle
+		})
+		if err != nil {
+			return 0, err
+		}
+		if max(first.from, middle) < end {
+			rest.from = min(first.to, end)
+		} else {
+			rest.to = middle
+		}
 	}
 	return rest.from, nil
 }
@@ -40,29 +71,39 @@ func startOfLast(ctx context.Context, conn *client.Conn, stream string, rest spa
 // readSpans returns the parts of a window that have messages. It returns only when it has seen a
 // message at or after the window's last offset.
 func readSpans(ctx context.Context, conn *client.Conn, stream string, window span, late <-chan time.Time) ([]span, error) {
-	var filled []span // belongs to the connection's goroutine until done
+	var filled []span
+	err := readChunks(ctx, conn, stream, window.from, late, func(s span) bool {
+		s = span{max(s.from, window.from), min(s.to, window.to)}
+		if last := len(filled) - 1; last >= 0 && filled[last].to == s.from {
+			filled[last].to = s.to
+		} else if s.from < s.to {
+			filled = append(filled, s)
+		}
+		return s.to == window.to
+	})
+	if err != nil {
+		return nil, err
+	}
+	return filled, nil
+}
+
+// readChunks passes the offsets of each chunk from an offset on to visit, until that returns true.
+// visit runs on the connection's goroutine, and may still run after an error.
+func readChunks(ctx context.Context, conn *client.Conn, stream string, from uint64, late <-chan time.Time, visit func(span) bool) error {
 	var complete bool
 	done := make(chan error, 2) // Deliver and Ended each send once at most
 	consumer, err := conn.Subscribe(ctx, client.ConsumerConfig{
-		Stream: stream, Offset: wire.FromOffset(window.from), SkipCRC: true,
+		Stream: stream, Offset: wire.FromOffset(from), SkipCRC: true,
 		Ended: func(err error) { done <- err },
 		Deliver: func(d *client.Delivery) {
-			if complete {
-				return
-			}
-			s := span{max(uint64(d.Header.BaseOffset), window.from), min(uint64(d.Header.Next()), window.to)}
-			if last := len(filled) - 1; last >= 0 && filled[last].to == s.from {
-				filled[last].to = s.to
-			} else if s.from < s.to {
-				filled = append(filled, s)
-			}
-			if complete = s.to == window.to; complete {
+			if !complete && visit(span{uint64(d.Header.BaseOffset), uint64(d.Header.Next())}) {
+				complete = true
 				done <- nil
 			}
 		},
 	})
 	if err != nil {
-		return nil, err
+		return err
 	}
 	select {
 	case err = <-done:
@@ -74,8 +115,5 @@ func readSpans(ctx context.Context, conn *client.Conn, stream string, window spa
 	if errors.Is(err, client.ErrStreamUnavailable) { // another node may serve it
 		err = &client.CodeError{Command: wire.KeySubscribe, Code: wire.CodeStreamNotAvailable}
 	}
-	if err = cmp.Or(consumer.Close(ctx), err); err != nil {
-		return nil, err
-	}
-	return filled, nil
+	return cmp.Or(consumer.Close(ctx), err)
 }

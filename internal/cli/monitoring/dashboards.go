@@ -72,7 +72,7 @@ func oneStream() dashboard {
 
 		// A follower that catches up grows faster than the stream, so only the leader counts.
 		chart("Messages per second", "short",
-			query{"committed", "max(deriv(millrace_stream_next_offset" + ofStream + "[$__rate_interval]) and millrace_stream_leads" + ofStream + " == 1)"}),
+			query{"committed", "max(deriv(millrace_stream_used_offsets" + ofStream + "[$__rate_interval]) and millrace_stream_leads" + ofStream + " == 1)"}),
 		chart("Lag in messages", "short", query{"{{reference}}", "max by (reference, reference_base64) (millrace_consumer_lag_messages" + ofConsumers + ")"}),
 		chart("Lag in time", "s", query{"{{reference}}", "max by (reference, reference_base64) (millrace_consumer_lag_seconds" + ofConsumers + ")"}),
 

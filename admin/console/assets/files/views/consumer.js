@@ -51,7 +51,7 @@ export function Consumer({ at, params }) {
       ["Lag", count(r.lag_messages)],
       ["Lag in time", period(r.lag_ms)],
       ["Stored offset", count(hasOffset ? r.value : undefined)],
-      ["Last stored", hasOffset ? `${period(r.age_ms)} ago` : "never"],
+      ["Last stored", hasOffset ? (r.age_ms === undefined ? "unknown on a mirror" : `${period(r.age_ms)} ago`) : "never"],
     ]} />
     <div class="columns">
       <${Chart} title="Lag" from=${history} lines=${{ lag: "Messages" }} />

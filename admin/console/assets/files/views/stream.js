@@ -69,12 +69,13 @@ function retentionFacts(retention) {
 }
 
 // Positions draws the stream from the retention edge to its end, with a line for each reader.
+// It counts in messages, because offsets can have holes.
 function Positions({ stream, readers }) {
   const lines = readers.toSorted((a, b) => nextOf(a) - nextOf(b)).slice(0, positionsMax)
-    .map((r) => ({ at: nextOf(r) - stream.first_offset, title: `${r.reference} at ${nextOf(r) > 0 ? count(r.value) : "the start"}` }));
+    .map((r) => ({ at: stream.messages - r.lag_messages, title: `${r.reference} at ${nextOf(r) > 0 ? count(r.value) : "the start"}` }));
   return html`
     <div class="gauge">
-      <${Bar} label="Positions of the consumers. All have read the filled part." whole=${stream.next_offset - stream.first_offset} parts=${[lines[0].at]} lines=${lines} />
+      <${Bar} label="Positions of the consumers. All have read the filled part." whole=${stream.messages} parts=${[lines[0].at]} lines=${lines} />
       <p><small>Retention edge: ${count(stream.first_offset)}</small><small>End: ${count(stream.next_offset)}</small></p>
     </div>`;
 }
@@ -92,7 +93,7 @@ function Summary({ stream }) {
     <${Facts} kind="tiles" list=${[
       ["Messages", count(known(stream.messages))],
       ["Size", bytes(known(stream.bytes.disk))],
-      ["Next offset", count(known(stream.next_offset))],
+      ["Next offset", count(known(stream.continues_at ?? stream.next_offset))],
       ["Leader", stream.leader ?? "none"],
     ]} />`;
 }

@@ -1,0 +1,55 @@
+package catalog
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+func TestHoles_comeWithThePromotionOrNotAtAll(t *testing.T) {
+	w := mirrorWorld(t)
+	promote, holes := w.step("a", MirrorPromote), chunk.Holes{{From: 9, To: 1e12}}
+	promote.Holes = &chunk.Holes{{From: 9, To: 9}}
+	w.refused(promote, ErrBadArgument)
+	w.refused(w.step("a", MirrorHoles), ErrBadArgument)
+	promote.Holes = &holes
+	w.ok(promote)
+	late := w.step("a", MirrorHoles)
+	late.Holes = &chunk.Holes{}
+	w.refused(late, ErrNoMirror)
+
+	a := w.get("a")
+	w.ok(&DeleteStreams{Streams: []OldStream{{"/", "a", a.Incarnation}}, KeepMillis: 1})
+	w.ok(&UndeleteStreams{Streams: []Deletion{{a.Incarnation, a.Epoch}}, As: "c"})
+	w.ok(w.step("c", MirrorDemote))
+	if c := w.get("c"); !slices.Equal(c.Holes, holes) || !c.Mirror.Demoted {
+		t.Errorf("after an undelete and a demotion it has %v and %+v", c.Holes, c.Mirror)
+	}
+	w.ok(w.step("c", MirrorAttach))
+	w.ok(&DeleteFeed{"f"})
+	if w.get("c").Mirror.Demoted {
+		t.Error("a stream that has followed a feed passes for one that was only demoted")
+	}
+	checkState(t, w.state)
+}
+
+func TestHoles_afterARecovery(t *testing.T) {
+	earlier := chunk.Holes{{From: 900, To: 1e12}}
+	for name, row := range map[string]struct {
+		mirror           Mirror
+		complete, noHole bool
+		want             chunk.Holes
+	}{
+		"a copy from before a hole": {want: chunk.Holes{{From: 800, To: 2e12}}},
+		"a demoted stream":          {mirror: Mirror{Since: 1, Demoted: true}, want: chunk.Holes{{From: 800, To: 2e12}}},
+		"a complete copy":           {complete: true, want: earlier},
+		"a mirror":                  {mirror: Mirror{Since: 1}, want: earlier},
+		"no hole":                   {noHole: true},
+	} {
+		s := Stream{Holes: earlier, Mirror: row.mirror}
+		if got := s.HolesAfterRecovery(800, row.complete, row.noHole); !slices.Equal(got, row.want) {
+			t.Errorf("%s: %v, want %v", name, got, row.want)
+		}
+	}
+}

@@ -1,0 +1,165 @@
+//go:build cases
+
+package mirrors
+
+import (
+	"encoding/json"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/node/mirror"
+)
+
+// afterHole is where a young stream continues after its first forced promotion.
+const afterHole uint64 = 1e12
+
+// promoteOne returns the end of a stream's copy, and where the stream continues.
+func promoteOne(s rig.Site, line string) []uint64 {
+	s.T.Helper()
+	var rows []struct {
+		Next        uint64 `json:"next_offset"`
+		ContinuesAt uint64 `json:"continues_at"`
+	}
+	must(s.T, json.Unmarshal([]byte(s.Run("mirror promote -o json "+line)), &rows))
+	return []uint64{rows[0].Next, rows[0].ContinuesAt}
+}
+
+// mirrorOfThree gives a site the feed old, whose mirrors have the offsets 0 to 2.
+func mirrorOfThree(s rig.Site, streams ...string) {
+	source := harness.StartFakeRabbit(s.T)
+	for _, name := range streams {
+		source.Replace(name, user(0, "a"), user(1, "b"), user(2, "c"))
+	}
+	s.Run("mirror create old", source.Flags...)
+	for _, name := range streams {
+		s.Await(name, mirror.Level, 3)
+	}
+}
+
+// lags returns the lags of the references "behind" and "inside", and checks that the metrics agree.
+func lags(s rig.Site, stream string) (list []uint64) {
+	s.T.Helper()
+	for _, name := range []string{"behind", "inside"} {
+		r := rig.GetJSON[admin.Reference](s.T, s.Node, "/api/v1/streams/%2F/"+stream+"/tracking/"+name)
+		if r.Ahead {
+			s.T.Errorf("%s counts as beyond the end", name)
+		}
+		list = append(list, *r.Lag)
+		rig.Retry(s.T, time.Minute, func() error {
+			text, err := s.Get("/metrics/streams")
+			if want := fmt.Sprintf(`lag_messages{vhost="/",stream=%q,reference=%q} %d`+"\n", stream, name, *r.Lag); err == nil && !strings.Contains(string(text), want) {
+				err = fmt.Errorf("no %s in %s", want, text)
+			}
+			return err
+		})
+	}
+	return list
+}
+
+func published(s rig.Site, stream string) uint64 {
+	s.T.Helper()
+	var queue struct {
+		Stats struct{ Publish uint64 } `json:"message_stats"`
+	}
+	_, text, err := s.Manage("GET", "/api/queues/%2F/"+stream)
+	must(s.T, err)
+	must(s.T, json.Unmarshal(text, &queue))
+	return queue.Stats.Publish
+}
+
+func TestHole_outlastsLeadersAndCountsNowhere(t *testing.T) {
+	t.Parallel()
+	cluster := harness.StartCluster(t, 3)
+	b := rig.Site{T: t, Node: cluster.Nodes[0]}
+	mirrorOfThree(b, "s")
+	same(t, "the dry run", promoteOne(b, "old --force --dry-run"), []uint64{3, afterHole})
+	same(t, "the promotion", promoteOne(b, "old --force"), []uint64{3, afterHole})
+	b.Run("tracking set s behind 0")
+	b.Run("tracking set s inside 7")
+	b.Run("stream delete s --yes")
+	b.Run("stream undelete s")
+	leader := cluster.Leader("s")
+	leader.Kill()
+	b.Node = cluster.Others(leader)[0]
+	rig.Eventually(t, "another node leads", func() bool { return describe(b, "s").Leads })
+	b.Node = cluster.Named(describe(b, "s").Leader)
+	b.Expect(0, "continues at 1,000,000,000,000", "stream show s")
+	same(t, "the lags before the first message", lags(b, "s"), []int{2, 0})
+
+	conn := b.Connect()
+	publish(t, conn, "s", "p", 1)
+	publish(t, conn, "s", "p", 2)
+	same(t, "the offsets", offsetsOf(rig.Messages(t, conn, "s", 8, afterHole+2)), []uint64{afterHole, afterHole + 1})
+	same(t, "the lags", lags(b, "s"), []int{4, 2})
+	same(t, "the counts", []uint64{describe(b, "s").Messages, published(b, "s")}, []int{5, 5})
+	last := b.Run("consume s --last 4 -o json --url", "rabbitmq-stream://"+b.Stream)
+	same(t, "the last messages", []int{strings.Count(last, `"offset"`), strings.Count(last, `"offset":0`)}, []int{4, 0})
+
+	b.Run("stream retention s --set max-age=1s --yes")
+	rig.Eventually(t, "retention deletes the hole", func() bool { return describe(b, "s").FirstOffset > afterHole })
+	same(t, "the lags after retention", lags(b, "s"), []int{4, 2})
+	same(t, "the count after retention", published(b, "s"), 5)
+}
+
+func TestHole_travelsWithBackupsAndMirrors(t *testing.T) {
+	t.Parallel()
+	b, c := rig.Site{T: t, Node: harness.Start(t)}, rig.Site{T: t, Node: harness.Start(t)}
+	b.Run("user add mover --tags administrator")
+	mirrorOfThree(b, "idle", "busy", "narrow")
+	same(t, "with --no-hole", promoteOne(b, "old --stream narrow --force --no-hole"), []int{3, 3})
+	b.Run("stream demote narrow")
+	same(t, "an undone demotion", promoteOne(b, "--force"), []int{3, 3})
+	b.Run("mirror promote old --force")
+	publish(t, b.Connect(), "busy", "p", 1)
+
+	folder := t.TempDir()
+	for name, want := range map[string][]uint64{"idle": {afterHole + 1, 4}, "busy": {afterHole + 2, 5}} {
+		b.Run("stream export", name, filepath.Join(folder, name))
+		c.Run("stream import", filepath.Join(folder, name), name+".copy")
+		publish(t, c.Connect(), name+".copy", "q", 1)
+		same(t, "the import of "+name, []uint64{describe(c, name+".copy").NextOffset, published(c, name+".copy")}, want)
+	}
+
+	c.Run("mirror create dr", from(b))
+	c.Await("idle", mirror.Level, 3)
+	c.Await("narrow", mirror.Level, 3)
+	c.Await("busy", mirror.Level, afterHole+1)
+	c.Expect(0, "10 offsets copied, 0 behind", "mirror status dr")
+	b.Run("stream demote idle busy narrow")
+	same(t, "a planned promotion", promoteOne(c, "dr --stream idle"), []uint64{3, afterHole})
+	c.Run("mirror delete dr")
+	same(t, "a second disaster", promoteOne(c, "--stream busy --force"), []uint64{afterHole + 1, 2 * afterHole})
+	same(t, "a hole that is taken back", promoteOne(b, "--stream idle --force --no-hole"), []int{3, 3})
+	publish(t, b.Connect(), "idle", "p", 1)
+	same(t, "the end without that hole", describe(b, "idle").NextOffset, 4)
+}
+
+func TestHole_besideRelease03(t *testing.T) {
+	t.Parallel()
+	cluster, b := harness.Release03.StartCluster(t, 2), rig.Site{T: t, Node: harness.Start(t)}
+	cluster.Nodes[0].Stop()
+	must(t, cluster.Nodes[0].TryUpgrade())
+	mixed, old := rig.Site{T: t, Node: cluster.Nodes[0]}, rig.Site{T: t, Node: cluster.Nodes[1]}
+	b.Run("user add mover --tags administrator")
+	mirrorOfThree(b, "idle", "busy")
+	b.Run("mirror promote old --force")
+	publish(t, b.Connect(), "busy", "p", 1)
+
+	folder := t.TempDir()
+	b.Run("stream export idle", filepath.Join(folder, "idle"))
+	b.Run("stream export busy", filepath.Join(folder, "busy"))
+	mixed.Expect(7, "ends before a hole", "stream import", filepath.Join(folder, "idle"), "idle.copy")
+	old.Run("stream import", filepath.Join(folder, "busy"), "busy.copy")
+
+	old.Run("mirror create dr --stream busy", from(b))
+	old.Await("busy", mirror.Level, afterHole+1)
+	mixed.Expect(0, "needs version 0.4.0 on all nodes", "mirror promote dr --force")
+	publish(t, mixed.Connect(), "busy", "p", 2)
+	same(t, "the end", describe(mixed, "busy").NextOffset, afterHole+2)
+}

@@ -1,0 +1,80 @@
+package mirror
+
+import (
+	"context"
+	"slices"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// A lost source has given out offsets that its mirror lacks. Running consumers come back at those
+// offsets, and would skip new messages that got them again. So a forced promotion leaves a hole.
+
+// holeRequest describes the promotion of one mirror.
+type holeRequest struct {
+	Force, NoHole bool
+	// Next is the end of the mirror, and Shown the highest end that its source has shown.
+	Next, Shown chunk.Offset
+}
+
+// holePlan says how a promoted stream continues.
+type holePlan struct {
+	Holes       *chunk.Holes // for ChangeMirror; nil if they stay as they are
+	ContinuesAt chunk.Offset // the offset of its first own message
+	Warning     string       // why a forced promotion can leave no hole
+}
+
+const reusesOffsets = "; new messages reuse the offsets of those that were not copied, so restart the consumers"
+
+// planHole decides where a promoted stream continues. Without a new hole it keeps that of its source.
+func planHole(view *catalog.State, s *catalog.Stream, q holeRequest) (plan holePlan) {
+	holes, ok := s.Holes.Reached(q.Next), true
+	switch {
+	case q.NoHole:
+		holes = s.Holes.Before(q.Next)
+	case !q.Force, s.Mirror.Demoted:
+	case view.Agreed() < catalog.Release04:
+		plan.Warning = "it has no hole, because that needs version 0.4.0 on all nodes" + reusesOffsets
+	default:
+		if holes, ok = s.Holes.Leave(q.Next, q.Shown); !ok {
+			holes = s.Holes.Reached(q.Next)
+			plan.Warning = "it has no hole, because its offsets are too high for one" + reusesOffsets
+		}
+	}
+	if !slices.Equal(holes, s.Holes) {
+		plan.Holes = replacing(holes)
+	}
+	plan.ContinuesAt = max(q.Next, holes.End())
+	return plan
+}
+
+// replacing never points to a nil list, which JSON would turn into a nil pointer.
+func replacing(holes chunk.Holes) *chunk.Holes { return new(append(chunk.Holes{}, holes...)) }
+
+// holes returns the mirror's holes as the catalog has them now. They don't restart a worker.
+func (w *worker) holes() chunk.Holes {
+	if s, ok := w.parts.Cluster.View().Incarnation(w.stream.Incarnation); ok {
+		return s.Holes
+	}
+	return nil
+}
+
+// adoptHoles gives a mirror that ends at next the holes of its source, before it copies up to them.
+func (w *worker) adoptHoles(ctx context.Context, source chunk.Holes, next chunk.Offset) error {
+	own := w.holes()
+	holes := adopted(own, source, next)
+	if slices.Equal(holes, own) || w.parts.Cluster.View().Agreed() < catalog.Release04 {
+		return nil
+	}
+	return w.change(ctx, catalog.ChangeMirror{Step: catalog.MirrorHoles, Holes: replacing(holes)})
+}
+
+// adopted returns the source's holes, unless the mirror has messages inside one and so has diverged.
+// It then keeps its own, and notes how far the source has gone, which a forced promotion must pass.
+func adopted(own, source chunk.Holes, next chunk.Offset) chunk.Holes {
+	if slices.ContainsFunc(source, func(h chunk.Hole) bool { return h.From < next && next < h.To }) {
+		return own.With(chunk.Hole{From: next, To: source.End()})
+	}
+	return source
+}
