@@ -89,7 +89,11 @@ func (l *Listing) Print(w io.Writer, format string) error {
 		return l.printCSV(w)
 	case "name":
 		for _, row := range l.rows {
-			if _, err := fmt.Fprintln(w, row[0].Text); err != nil {
+			name := row[0].Text
+			if strings.ContainsAny(name, "\n\r") { // scripts would take it for several names
+				name = terminal.Quote(name)
+			}
+			if _, err := fmt.Fprintln(w, name); err != nil {
 				return err
 			}
 		}

@@ -3,6 +3,7 @@ package output
 import (
 	"bytes"
 	"encoding/json"
+	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/internal/cli/terminal"
@@ -31,5 +32,15 @@ func TestInert(t *testing.T) {
 		if got := escapeFormula(text); got != "'"+text {
 			t.Errorf("%q is %q, which a spreadsheet may run", text, got)
 		}
+	}
+}
+
+func TestListing_nameIsOneLine(t *testing.T) {
+	l := NewListing(Left("REFERENCE"))
+	l.Add(nil, "billing\nforged")
+	l.Add(nil, `$'\377'`) // the caller has quoted it
+	var text strings.Builder
+	if err := l.Print(&text, "name"); err != nil || text.String() != `$'billing\012forged'`+"\n"+`$'\377'`+"\n" {
+		t.Errorf("got %q (%v)", text.String(), err)
 	}
 }

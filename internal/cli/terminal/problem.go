@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"regexp"
 	"strings"
 )
 
@@ -83,9 +84,9 @@ func Report(w io.Writer, err error) int {
 	if p.Reported {
 		return p.Code
 	}
-	fmt.Fprintf(w, "error: %s\n", indent(p.What, "       "))
+	fmt.Fprintf(w, "error: %s\n", indent(hidePasswords(p.What), "       "))
 	if p.Why != "" {
-		fmt.Fprintf(w, "  why:   %s\n", indent(p.Why, "         "))
+		fmt.Fprintf(w, "  why:   %s\n", indent(hidePasswords(p.Why), "         "))
 	}
 	for i, line := range p.Try {
 		label := "  try:   "
@@ -95,6 +96,20 @@ func Report(w io.Writer, err error) int {
 		fmt.Fprintf(w, "%s%s\n", label, line)
 	}
 	return p.Code
+}
+
+// urlLogin matches a URL from its scheme's end to its last @, if a colon follows the first name.
+var urlLogin = regexp.MustCompile(`(://[^/:@\s]*:)(\d+/)?\S*@`)
+
+// hidePasswords replaces the passwords of URLs. Errors repeat what the user has typed, and end up in logs.
+func hidePasswords(text string) string {
+	return urlLogin.ReplaceAllStringFunc(text, func(match string) string {
+		parts := urlLogin.FindStringSubmatch(match)
+		if parts[2] != "" { // a port, and the @ is in the path
+			return match
+		}
+		return parts[1] + "xxxxx@"
+	})
 }
 
 // indent puts margin before every line but the first.
