@@ -11,8 +11,9 @@ import (
 // This file bounds how much of a node's memory client connections may hold.
 //
 // A connection holds memory while the node waits for its client: incomplete requests and unread
-// responses. A Budget bounds the total. When it is exceeded, the Budget closes the connections that
-// have held the most for the longest. Prompt clients hold little, briefly, and so are spared.
+// responses. A Budget bounds the total. When it is exceeded, the Budget closes connections of the tenant
+// that holds most, first those that have held the most for the longest. Prompt clients hold little,
+// briefly, and so are spared. Large amounts are reserved first, and counted apart; see room.go.
 //
 // Patience is the write timeout for a client that stops reading.
 //
@@ -25,6 +26,8 @@ type Budget struct {
 	began time.Time
 	held  atomic.Int64
 	cuts  atomic.Uint64
+
+	requests, answers, lists *room
 	// relieving is true while a caller chooses connections to close. Other callers don't wait for
 	// it.
 	relieving atomic.Bool
@@ -45,18 +48,31 @@ const (
 	// smallBytes is the largest amount that is not counted, so that idle connections and short
 	// requests don't touch the shared counter. For 10,000 connections that is 40 MiB per Use.
 	smallBytes = 4 << 10
+	// tightPercent is the usage from which connections save memory; see Account.Tight.
+	tightPercent = 60
 )
 
 // NewBudget returns a budget of the given size.
 func NewBudget(bytes int64) *Budget {
-	return &Budget{max: bytes, began: time.Now(), accounts: map[*Account]struct{}{}}
+	b := &Budget{max: bytes, began: time.Now(), accounts: map[*Account]struct{}{}}
+	b.requests = newRoom(b)
+	b.answers = newRoom(b)
+	b.lists = newRoom(b)
+	return b
 }
 
 // Max is the budget's size in bytes.
 func (b *Budget) Max() int64 { return b.max }
 
-// Held is how many bytes are in use.
-func (b *Budget) Held() int64 { return b.held.Load() }
+// Held is how many bytes are in use, including reserved ones.
+func (b *Budget) Held() int64 {
+	return b.held.Load() + b.requests.used.Load() + b.answers.used.Load() + b.lists.used.Load()
+}
+
+// Waiting counts the claims that wait for memory.
+func (b *Budget) Waiting() int64 {
+	return b.requests.waiters.Load() + b.answers.waiters.Load() + b.lists.waiters.Load()
+}
 
 // Cuts counts the connections that were closed to free memory.
 func (b *Budget) Cuts() uint64 { return b.cuts.Load() }
@@ -91,13 +107,27 @@ func (b *Budget) relieve() {
 	}
 }
 
-// choose marks the accounts to close, highest weight first. Accounts marked earlier count as freed,
-// although closing takes a moment.
+// close closes the connections that are not marked yet.
+func (b *Budget) close(accounts []*Account) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, a := range accounts {
+		if !a.dropped {
+			a.dropped = true
+			b.cuts.Add(1)
+			go a.cut()
+		}
+	}
+}
+
+// choose marks the accounts to close. Each is the one with the highest weight of the tenant that then
+// holds most. Accounts marked earlier count as freed, although closing takes a moment.
 func (b *Budget) choose(now int64) []*Account {
 	type load struct {
 		account *Account
 		bytes   int64
 		weight  float64
+		tenant  int64 // the bytes of this account, and of its tenant's accounts with less weight
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -109,13 +139,20 @@ func (b *Budget) choose(now int64) []*Account {
 		case a.dropped:
 			left -= bytes
 		default:
-			loads = append(loads, load{a, bytes, weight})
+			loads = append(loads, load{account: a, bytes: bytes, weight: weight})
 		}
 	}
 	if left <= b.max {
 		return nil
 	}
-	slices.SortFunc(loads, func(x, y load) int { return cmp.Compare(y.weight, x.weight) })
+	slices.SortFunc(loads, func(x, y load) int { return cmp.Compare(x.weight, y.weight) })
+	tenants := map[string]int64{}
+	for i, l := range loads {
+		name := l.account.tenantName()
+		tenants[name] += l.bytes
+		loads[i].tenant = tenants[name]
+	}
+	slices.SortFunc(loads, func(x, y load) int { return cmp.Compare(y.tenant, x.tenant) })
 	var victims []*Account
 	for _, l := range loads {
 		if left <= b.max/100*relievedPercent {

@@ -15,6 +15,8 @@ const (
 	Queued
 	// Answered counts response bytes that the client has not read.
 	Answered
+	// Declared counts the state of publishers and consumers, and of the streams that they use.
+	Declared
 	uses
 )
 
@@ -26,8 +28,16 @@ type Account struct {
 	held   [uses]atomic.Int64
 	// since is when the client last made progress, in nanoseconds since Budget.began.
 	since   [uses]atomic.Int64
-	dropped bool // chosen to be closed
+	tenant  atomic.Pointer[string] // nil before the login
+	dropped bool                   // chosen to be closed
 }
+
+const (
+	// LargeBytes is the size above which memory is always reserved first.
+	LargeBytes = 128 << 10
+	// TightBytes is that size while memory is tight. Connections then read and write as little at a time.
+	TightBytes = 16 << 10
+)
 
 // Open returns the account of a new connection. cut closes the connection; it may be
 // called after Close.
@@ -37,6 +47,27 @@ func (b *Budget) Open(cut func()) *Account {
 	defer b.mu.Unlock()
 	b.accounts[a] = struct{}{}
 	return a
+}
+
+// SetTenant says whose the connection is. A user of the HTTP ports has no virtual host.
+func (a *Account) SetTenant(user, vhost string) { a.tenant.Store(new(user + "\x00" + vhost)) }
+
+func (a *Account) tenantName() string {
+	if name := a.tenant.Load(); name != nil {
+		return *name
+	}
+	return ""
+}
+
+// Tight reports whether much of the budget is in use, or requests wait for memory. Connections then keep
+// their buffers small, so that many more of them fit before one is closed.
+func (a *Account) Tight() bool {
+	return a != nil && (a.budget.held.Load() > a.budget.max/100*tightPercent || a.budget.requests.waiters.Load() > 0)
+}
+
+// Large reports whether so many bytes need a Claim.
+func (a *Account) Large(bytes int) bool {
+	return a != nil && (bytes > LargeBytes || bytes > TightBytes && a.Tight())
 }
 
 // Hold says how many bytes the connection holds for a use now.

@@ -18,6 +18,10 @@ type httpConnection struct {
 	// while the client waits for the node.
 	waits atomic.Int64
 
+	reading  sync.Mutex // guards received and closed
+	received int        // bytes of the present request
+	closed   bool
+
 	writing  sync.Mutex // guards patience
 	patience *Patience
 	ended    sync.Once
@@ -28,6 +32,28 @@ type httpConnection struct {
 func (c *httpConnection) before(other *httpConnection) bool {
 	a, b := c.waits.Load(), other.waits.Load()
 	return a != 0 && (b == 0 || a < b)
+}
+
+// requestBytesMax is the most that a request counts as. Handlers of larger bodies look after their memory.
+const requestBytesMax = 2 * HeaderBytesMax
+
+// Read charges the account for the request.
+func (c *httpConnection) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.reading.Lock()
+	defer c.reading.Unlock()
+	if n > 0 && !c.closed {
+		c.received = min(c.received+n, requestBytesMax)
+		c.account.Hold(Received, c.received)
+	}
+	return n, err
+}
+
+func (c *httpConnection) forgetRequest() {
+	c.reading.Lock()
+	defer c.reading.Unlock()
+	c.received = 0
+	c.account.Hold(Received, 0)
 }
 
 // Write sends bytes for as long as the client goes on reading.
@@ -63,6 +89,9 @@ func (c *httpConnection) CloseWrite() error {
 func (c *httpConnection) Close() error {
 	c.ended.Do(func() {
 		c.guard.remove(c)
+		c.reading.Lock()
+		defer c.reading.Unlock()
+		c.closed = true
 		c.account.Close()
 	})
 	return c.Conn.Close()

@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"context"
 	"io"
 	"net/http"
 	"time"
@@ -24,9 +25,33 @@ func (g *HTTPGuard) watch(next http.Handler) http.Handler {
 				c.waits.Store(0)
 			}}
 		}
+		defer c.forgetRequest()
 		defer func() { c.waits.Store(time.Now().UnixNano()) }() // for the next request
 		next.ServeHTTP(&httpResponse{w, c.account}, req)
 	})
+}
+
+// ReserveForList waits for the memory of a large answer to a user's request. It fails when the request's
+// context ends. The caller reports progress, and releases the claim. That is nil without an HTTPGuard.
+//
+// Each answer takes at least a quarter of the room, because a handler knows only a part of its needs at first.
+func ReserveForList(ctx context.Context, user string, bytes int) (*Claim, error) {
+	c, ok := ctx.Value(connectionKey{}).(*httpConnection)
+	if !ok {
+		return nil, nil
+	}
+	c.account.SetTenant(user, "")
+	claim := &Claim{room: c.guard.memory.lists, account: c.account, granted: make(chan struct{}, 1)}
+	for !claim.Reserve(nil, max(bytes, int(claim.room.size/lightPart))) {
+		select {
+		case <-claim.granted:
+		case <-ctx.Done():
+			claim.Release()
+			return nil, ctx.Err()
+		}
+	}
+	claim.Excuse()
+	return claim, nil
 }
 
 // httpBody wraps a request's body and calls whole at its end.

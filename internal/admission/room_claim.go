@@ -1,0 +1,116 @@
+package admission
+
+import (
+	"sync/atomic"
+
+	"github.com/millrace/millrace/internal/wait"
+)
+
+// Claim is one goroutine's reservation of memory; see room.go. It can be used again after Release.
+type Claim struct {
+	room    *room
+	account *Account
+	granted chan struct{}
+	active  bool // it waits or holds; only its goroutine uses this
+
+	moved   atomic.Int64 // when the client last made progress, in nanoseconds since Budget.began
+	excused atomic.Bool
+
+	// Guarded by room.mu.
+	state  claimState
+	tenant string
+	bytes  int64
+	shared any
+	since  int64  // when the state began
+	ticket uint64 // its place among those that wait
+}
+
+type claimState uint8
+
+const (
+	unused claimState = iota
+	waiting
+	holding
+)
+
+// ClaimForRequests returns a Claim on the memory for large requests. The channel must have a
+// capacity of one. It gets a token when a call of Reserve that has failed is worth repeating.
+func (a *Account) ClaimForRequests(granted chan struct{}) *Claim {
+	return &Claim{room: a.budget.requests, account: a, granted: granted}
+}
+
+// ClaimForAnswers is ClaimForRequests for large deliveries. A nil Account needs none.
+func (a *Account) ClaimForAnswers(granted chan struct{}) *Claim {
+	if a == nil {
+		return nil
+	}
+	return &Claim{room: a.budget.answers, account: a, granted: granted}
+}
+
+// Reserve replaces what the claim holds by so many bytes. If it returns false, the claim holds nothing
+// and waits for its turn, until the next Reserve succeeds or Release is called.
+//
+// Claims that name the same shared object use the same memory. shared may be nil. An amount above half of the
+// room counts as half, so that every amount can be served.
+func (c *Claim) Reserve(shared any, bytes int) bool {
+	r := c.room
+	wanted := min(int64(bytes), r.size/2)
+	c.active = true
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !c.covers(shared, wanted) {
+		if c.state != waiting {
+			r.remove(c)
+			c.tenant = c.account.tenantName()
+		}
+		c.bytes = wanted
+		if len(r.waiting) > 0 || !r.fits(c.tenant, wanted) {
+			if c.state != waiting {
+				r.enqueue(c)
+			}
+			r.grant()
+			if c.state == waiting {
+				return false
+			}
+		}
+	}
+	r.remove(c)
+	c.tenant = c.account.tenantName()
+	r.hold(c, shared, wanted)
+	r.grant()
+	return true
+}
+
+// covers reports whether the memory is reserved already, by this claim or by one that shares it.
+func (c *Claim) covers(shared any, bytes int64) bool {
+	_, known := c.room.shares[shared]
+	return known || c.state == holding && c.shared == nil && c.bytes >= bytes
+}
+
+func (c *Claim) wake() { wait.Signal(c.granted) }
+
+// Release gives the memory back, or stops waiting. A nil Claim has nothing to release.
+func (c *Claim) Release() {
+	if c == nil || !c.active {
+		return
+	}
+	c.active = false
+	r := c.room
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.remove(c)
+	r.grant()
+}
+
+// Progress records that the client has sent or read a part of what the memory is for.
+func (c *Claim) Progress() {
+	if c == nil {
+		return
+	}
+	c.moved.Store(c.room.budget.now())
+	c.excused.Store(false)
+}
+
+// Excuse records that the memory waits for the node, and not for the client. The room does not close
+// the connection for it until the next Progress.
+func (c *Claim) Excuse() { c.excused.Store(true) }

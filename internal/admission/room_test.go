@@ -1,0 +1,109 @@
+package admission
+
+import (
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// A tenancy has rooms of 8 MiB.
+type tenancy struct {
+	*Budget
+	gone closed
+}
+
+func inTenancy(t *testing.T, test func(*testing.T, *tenancy)) {
+	synctest.Test(t, func(t *testing.T) { test(t, &tenancy{Budget: NewBudget(16 << 20)}) })
+}
+
+// claim reserves MiB for a new connection. The first letter of its name is its tenant.
+func (b *tenancy) claim(t *testing.T, name string, shared any, mib int, want bool) *Claim {
+	t.Helper()
+	a := b.gone.open(b.Budget, name)
+	a.SetTenant(name[:1], "/")
+	c := a.ClaimForAnswers(make(chan struct{}, 1))
+	t.Cleanup(c.Release)
+	if got := c.Reserve(shared, mib<<20); got != want {
+		t.Fatalf("%s has its memory: %v", name, got)
+	}
+	return c
+}
+
+func (b *tenancy) wantClosedAfter(t *testing.T, wait time.Duration, names ...string) {
+	t.Helper()
+	time.Sleep(wait)
+	if got := b.gone.list(); !slices.Equal(got, names) {
+		t.Fatalf("closed: %q, want %q", got, names)
+	}
+}
+
+func TestRoom_tenantWithLeastGoesFirst(t *testing.T) {
+	inTenancy(t, func(t *testing.T, b *tenancy) {
+		a1 := b.claim(t, "a1", nil, 3, true)
+		b.claim(t, "a2", nil, 3, true)
+		a3 := b.claim(t, "a3", nil, 1, false) // the last quarter is for others
+		b1 := b.claim(t, "b1", nil, 2, true)
+		c1 := b.claim(t, "c1", nil, 3, false)
+		a1.Release()
+		if len(a3.granted) != 0 || len(c1.granted) != 1 || !c1.Reserve(nil, 3<<20) {
+			t.Fatal("the tenant without memory has not got it")
+		}
+		b1.Release()
+		c1.Release()
+		if len(a3.granted) != 1 || b.Held() != 4<<20 || b.Waiting() != 0 {
+			t.Errorf("%d bytes are held, and %d claims wait", b.Held(), b.Waiting())
+		}
+	})
+}
+
+func TestRoom_sharedMemoryCountsOnce(t *testing.T) {
+	inTenancy(t, func(t *testing.T, b *tenancy) {
+		first := b.claim(t, "a1", "chunk", 100, true) // counts as half of the room
+		b.claim(t, "a2", nil, 4, false).Release()
+		second := b.claim(t, "a3", "chunk", 100, true)
+		if first.Release(); b.Held() != 4<<20 {
+			t.Errorf("%d bytes are held for the second", b.Held())
+		}
+		if second.Release(); b.Held() != 0 {
+			t.Errorf("%d bytes are held for nobody", b.Held())
+		}
+	})
+}
+
+func TestRoom_closesForAnotherTenant(t *testing.T) {
+	inTenancy(t, func(t *testing.T, b *tenancy) {
+		b.claim(t, "a alarm", nil, 2, true).Excuse()
+		b.claim(t, "b slow", nil, 2, true)
+		b.claim(t, "a slowest", nil, 2, true)
+		b.claim(t, "c slow", nil, 2, true)
+		b.claim(t, "d", nil, 2, false)
+		b.wantClosedAfter(t, keptMin-time.Millisecond)
+		b.wantClosedAfter(t, time.Second, "a slowest")
+	})
+}
+
+func TestRoom_closesOnlyStalledOnesForTheSameTenant(t *testing.T) {
+	inTenancy(t, func(t *testing.T, b *tenancy) {
+		slow := b.claim(t, "a slow", nil, 3, true)
+		b.claim(t, "a stalled", nil, 3, true)
+		b.claim(t, "a", nil, 3, false)
+		b.wantClosedAfter(t, stalledAfter-time.Second)
+		slow.Progress()
+		b.wantClosedAfter(t, 2*time.Second, "a stalled")
+	})
+}
+
+// An old connection with a few consumers weighs more than each of many new ones.
+func TestBudget_closesTheTenantThatHoldsMost(t *testing.T) {
+	inTenancy(t, func(t *testing.T, b *tenancy) {
+		b.claim(t, "old", nil, 0, true).account.Hold(Declared, 100<<10)
+		time.Sleep(time.Hour)
+		for range 17 {
+			b.claim(t, "new", nil, 0, true).account.Hold(Declared, 1<<20)
+		}
+		if gone := b.gone.list(); len(gone) == 0 || slices.Contains(gone, "old") {
+			t.Errorf("closed: %q", gone)
+		}
+	})
+}
