@@ -298,6 +298,7 @@ func TestAMQP_stopSendsConfirmsFirst(t *testing.T) {
 // TestAMQP_hostileClients: each client gets a refusal or holds bounded memory, while a healthy one goes on.
 func TestAMQP_hostileClients(t *testing.T) {
 	const memoryMax = 8 << 20
+	const reservedMax = 1 << 20 // for one message, beside the budget
 	large := strings.Repeat("m", 100<<10)
 	for name, misbehave := range map[string]func(*testing.T, *server, func()){
 		"half a frame": func(t *testing.T, h *server, check func()) {
@@ -383,7 +384,7 @@ func TestAMQP_hostileClients(t *testing.T) {
 				sent++
 				healthy.publish("s", "healthy")
 				healthy.wantAcks(sent)
-				if synctest.Wait(); memory.Held() > memoryMax {
+				if synctest.Wait(); memory.Held() > memoryMax+reservedMax {
 					t.Fatalf("the node holds %d bytes", memory.Held())
 				}
 			}

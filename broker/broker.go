@@ -39,6 +39,7 @@ type Broker struct {
 	warnings       pace.Limiter
 	losses         pace.Limiter  // see Client.Lost
 	largeMetadata  chan struct{} // holds a token while a large Metadata request is handled
+	sharedBytes    atomic.Int64  // see sharedPart
 	catchUps       catchUps
 	catalogChanged wait.Broadcast
 	obstacles      atomic.Pointer[Obstacles]

@@ -54,12 +54,12 @@ func (c *confirmer) appendOutcomes(outcomes []outcome) {
 		}
 		ids := append(c.ids[:0], b.IDs...)
 		times.observe(now-b.Received, len(b.IDs))
-		p.flow.release(b)
+		p.flow.told(b)
 		for j := i + 1; j < len(outcomes); j++ {
 			if outcomes[j].publisher == p && outcomes[j].err == nil && outcomes[j].batch != nil {
 				ids = append(ids, outcomes[j].batch.IDs...)
 				times.observe(now-outcomes[j].batch.Received, len(outcomes[j].batch.IDs))
-				p.flow.release(outcomes[j].batch)
+				p.flow.told(outcomes[j].batch)
 				outcomes[j].batch = nil
 			}
 		}
@@ -113,7 +113,7 @@ func (c *confirmer) appendConfirms(p *publisher, ids []uint64) {
 func (c *confirmer) failed(p *publisher, b *replication.Batch, err error) {
 	ids := append(c.ids[:0], b.IDs...)
 	c.ids = ids
-	p.flow.release(b)
+	p.flow.told(b)
 	p.errored.Add(uint64(len(ids)))
 	if errors.Is(err, replication.ErrDisplaced) && !p.closed.Load() { // else the client has closed it
 		c.displaced.displace(p)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
@@ -19,12 +20,11 @@ const (
 	// copiedBytesMax is the size up to which copying a chunk is cheaper than another I/O vector.
 	copiedBytesMax = 4 << 10
 	// readersKept is the number of subscriptions up to which a connection's readers keep their
-	// read-ahead between turns. Each holds 128 KiB for as long as the client does not read,
-	// and one chunk if the client gets it in parts.
+	// read-ahead between turns. Each holds 128 KiB for as long as the client does not read.
 	readersKept = 8
-	// sharedBytesKept bounds the chunks in parts that a connection with more subscriptions keeps.
-	// Beyond it a reader fetches its chunk again for each turn.
-	sharedBytesKept = 16 << 20
+	// sharedPart says which part of the memory for connections the node's readers may keep for clients that
+	// get chunks in parts. Beyond it a reader fetches its chunk again for each turn.
+	sharedPart = 4
 	// overtakenEvery limits how often the log reports that one subscription was overtaken.
 	overtakenEvery = time.Minute
 )
@@ -38,20 +38,28 @@ type deliverer struct {
 	groups      *groups
 	stats       *counters
 	roundBytes  int
-	sharedBytes atomic.Int64 // see sharedBytesKept; any goroutine may close a reader
+	memory      *admission.Budget
+	sharedBytes *atomic.Int64                    // of the node; see sharedPart
+	admit       func(shared any, bytes int) bool // socket.Admit
 }
 
 // deliver is the way out for messages. The ready subscriptions take turns to add chunks to the
-// writer's round. more is true if the round filled up before they were done.
+// writer's round. more is true if the round filled up before they were done. All wait while one
+// waits for memory.
 func (d *deliverer) deliver() (more bool, err error) {
-	for taken := 0; taken < d.roundBytes && !d.socket.Full(); {
+	for taken, most := 0, d.socket.RoundBytes(d.roundBytes); taken < most && !d.socket.Full(); {
 		sub, credit, seen := d.out.next()
 		if sub == nil {
+			d.socket.Release() // the subscription that waited may have ended
 			return false, nil
 		}
 		n, err := d.serve(sub, credit, seen)
 		if err != nil {
 			return false, err
+		}
+		if d.socket.EndTurn() {
+			d.out.favour(sub)
+			return false, nil
 		}
 		taken += n
 	}
@@ -68,10 +76,13 @@ func (d *deliverer) serve(sub *subscription, credit int, seen uint64) (bytes int
 	if stale || broken != nil || sub.start.Ahead {
 		credit, atEnd = 0, true
 	}
-	for used < credit && bytes < turnBytes && !d.socket.Full() {
+	for most := d.socket.RoundBytes(turnBytes); used < credit && bytes < most && !d.socket.Full(); {
 		commit, _ := sub.replica.Committed()
 		expected := reader.Offset()
 		view, ok, failure := d.next(reader, commit)
+		if errors.Is(failure, segstore.ErrNotAdmitted) {
+			break
+		}
 		caughtUp = reader.LSN() > commit
 		if jumps := reader.Jumps(); jumps != sub.jumps && ok {
 			d.overtaken(sub, jumps, expected, view.Header.BaseOffset)
@@ -96,10 +107,8 @@ func (d *deliverer) serve(sub *subscription, credit int, seen uint64) (bytes int
 		d.stats.filterSent.Add(uint64(used))
 		d.stats.filterSkipped.Add(uint64(skipped))
 	}
-	if d.uses.subscriptionCount() > readersKept {
-		reader.KeepShared(&d.sharedBytes, sharedBytesKept)
-		reader.Rest()
-	} else if used == credit {
+	reader.KeepShared(d.sharedBytes, d.memory.Max()/sharedPart)
+	if used == credit || d.socket.Tight() || d.uses.subscriptionCount() > readersKept {
 		reader.Rest()
 	}
 	switch {
@@ -115,6 +124,7 @@ func (d *deliverer) serve(sub *subscription, credit int, seen uint64) (bytes int
 
 // next returns the next chunk, or the next part of it for a client that can't read it whole.
 func (d *deliverer) next(reader *segstore.Reader, commit chunk.LSN) (segstore.View, bool, error) {
+	reader.Admit = d.admit
 	if d.handshake.unshared.Load() {
 		return reader.NextUnshared(commit)
 	}
@@ -170,12 +180,20 @@ func (d *deliverer) add(sub *subscription, view segstore.View) error {
 	}
 	header, data := view.Delivery()
 	d.socket.Buf = append(d.socket.Buf, header...)
-	if len(data) <= copiedBytesMax {
+	switch {
+	case d.socket.Reserved() && len(data) > admission.TightBytes:
+		defer view.Release()
+		if err := d.socket.Send(data); err != nil {
+			return err
+		}
+		return d.socket.Flush()
+	// A reference would keep the whole block or chunk that the data is a part of.
+	case len(data) <= copiedBytesMax, d.handshake.unshared.Load(), d.socket.Tight():
 		d.socket.Buf = append(d.socket.Buf, data...)
 		view.Release()
-		return nil
+	default:
+		d.socket.referTo(data, &view)
 	}
-	d.socket.referTo(data, &view)
 	return nil
 }
 

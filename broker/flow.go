@@ -57,8 +57,16 @@ type flow struct {
 
 // batchBytes is the memory that an unconfirmed batch counts as.
 func batchBytes(b *replication.Batch) int64 {
-	const perEntry = 8 + 4 // id and end
-	return int64(len(b.Data) + perEntry*len(b.IDs))
+	const (
+		perBatch  = 512   // the batch, its sink and its places in queues
+		perEntry  = 8 + 4 // id and end
+		perFilter = 24    // a slice
+	)
+	bytes := perBatch + len(b.Data) + perEntry*len(b.IDs)
+	for _, filter := range b.Filters {
+		bytes += perFilter + len(filter)
+	}
+	return int64(bytes)
 }
 
 // add counts a batch as unconfirmed.
@@ -71,16 +79,29 @@ func (f *flow) add(b *replication.Batch) {
 
 // release undoes add, and frees the batch.
 func (f *flow) release(b *replication.Batch) {
+	f.answered(b)
+	f.told(b)
+}
+
+// answered is the first half of release, for a batch that the leader has answered. It returns the
+// batch's bytes. They wait for the client from now on, and must not stop other connections.
+func (f *flow) answered(b *replication.Batch) int64 {
+	size := batchBytes(b)
+	f.config.Memory.Add(-size)
+	most := f.config.UnconfirmedBytesNode
+	if left := f.node.unconfirmed.Add(-size); left < most && left+size >= most {
+		f.node.room.Announce()
+	}
+	return size
+}
+
+// told is the second half of release.
+func (f *flow) told(b *replication.Batch) {
 	size := batchBytes(b)
 	route.FreeBatch(b)
 	f.unconfirmed.Add(-size)
 	if f.waiter.Blocked.Load() {
 		wait.Signal(f.room)
-	}
-	f.config.Memory.Add(-size)
-	most := f.config.UnconfirmedBytesNode
-	if left := f.node.unconfirmed.Add(-size); left < most && left+size >= most {
-		f.node.room.Announce()
 	}
 }
 

@@ -3,11 +3,9 @@ package broker_test
 import (
 	"encoding/binary"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/internal/admission"
@@ -53,24 +51,4 @@ func TestFrames_limit(t *testing.T) {
 			})
 		})
 	}
-}
-
-// Connections that each keep most of a large frame waiting can't hold more than the budget.
-func TestFrames_largeOnesShareTheBudget(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const clients, size = 12, 4 << 20
-		memory := admission.NewBudget(32 << 20)
-		h := serve(t, func(c *broker.Config) { c.Memory = memory })
-		begun := slices.Concat(binary.BigEndian.AppendUint32(nil, size), make([]byte, size-100))
-		for range clients {
-			time.Sleep(time.Second)                                         // the budget pauses between its choices
-			_, _ = h.openAs(t, "guest", "guest", &wire.Tune{}).Write(begun) // it may be cut meanwhile
-			if synctest.Wait(); memory.Held() > memory.Max() {
-				t.Fatalf("the connections hold %d bytes of %d", memory.Held(), memory.Max())
-			}
-		}
-		if memory.Cuts() == 0 {
-			t.Error("no connection was cut")
-		}
-	})
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/segstore"
 )
 
@@ -26,7 +27,7 @@ func TestServe_endOfStaleness(t *testing.T) {
 	defer server.Close()
 	defer client.Close()
 	directory := new(contacts)
-	b := &Broker{config: Config{}.withDefaults(), directory: directory, groups: newGroups(directory, "n1", Defaults().GroupPatience)}
+	b := &Broker{config: Config{Memory: admission.NewBudget(memoryMin)}.withDefaults(), directory: directory, groups: newGroups(directory, "n1", Defaults().GroupPatience)}
 	s := newSession(newClient(b, server, nil, nil))
 	sub := &subscription{use: &streamUse{}, member: new(member), credit: 1}
 	s.out.activate(sub, new(segstore.Reader), route.Start{})

@@ -85,6 +85,8 @@ func (c *Client) Enter(vhost string) (err error) {
 // none. Call it before the answer, so that a client that is connected is also listed. The caller must
 // check MayStay afterwards, because RecheckAccess could not find it before.
 func (c *Client) Open(frameMax uint32, heartbeat time.Duration) {
+	c.account.SetTenant(c.access.user(), c.access.vhost)
+	c.frames.ReserveLargeFrames(&c.waiter)
 	c.frames.SetLimit(frameMax)
 	c.frames.Until = time.Time{}
 	c.frames.IdleTimeout = heartbeat*2 + heartbeat/2

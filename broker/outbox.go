@@ -17,6 +17,7 @@ type outbox struct {
 	mu       sync.Mutex // guards all but the channels; never held during I/O
 	answers  []byte     // whole frames, in order
 	outcomes []outcome
+	untold   int  // the bytes of the batches in outcomes
 	holding  bool // notices go to held; see holdNotices
 	held     []byte
 	// ready lists the subscriptions whose phase is queued, each once, in order of arrival.
@@ -25,7 +26,7 @@ type outbox struct {
 	heartbeat time.Duration      // between two checks whether a heartbeat is due; 0 for never
 	finishing bool               // the writer ends once the outbox is empty
 	dead      bool               // nothing more will be written
-	account   *admission.Account // is charged for answers
+	account   *admission.Account // is charged for answers and outcomes
 
 	wake  chan struct{} // gets a token when the writer has work
 	space chan struct{} // gets a token when the writer has taken the answers
@@ -59,7 +60,7 @@ func (o *outbox) answerRaw(encode func([]byte) []byte) {
 	o.mu.Lock()
 	if !o.dead {
 		o.answers = encode(o.answers)
-		o.account.Hold(admission.Queued, len(o.answers))
+		o.account.Hold(admission.Queued, len(o.answers)+o.untold)
 	}
 	o.mu.Unlock()
 	wait.Signal(o.wake)
@@ -102,6 +103,8 @@ func (o *outbox) addOutcome(p *publisher, b *replication.Batch, err error) {
 		return
 	}
 	o.outcomes = append(o.outcomes, outcome{p, b, err})
+	o.untold += int(p.flow.answered(b))
+	o.account.Hold(admission.Queued, len(o.answers)+o.untold)
 	first := len(o.outcomes) == 1
 	o.mu.Unlock()
 	if first {
@@ -133,7 +136,7 @@ func (o *outbox) discard() {
 	o.account.Hold(admission.Queued, 0)
 	o.mu.Unlock()
 	for _, outcome := range lost {
-		outcome.publisher.flow.release(outcome.batch)
+		outcome.publisher.flow.told(outcome.batch)
 	}
 	wait.Signal(o.wake)
 }
@@ -173,6 +176,7 @@ func (o *outbox) take(w *writer) writerState {
 		w.socket.Buf = socket.TakeOutput()
 	}
 	w.outcomes, o.outcomes = o.outcomes, w.outcomes[:0]
+	o.untold = 0
 	o.account.Hold(admission.Queued, 0) // flush counts them from now on
 	o.mu.Unlock()
 	wait.Signal(o.space)

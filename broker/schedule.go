@@ -174,6 +174,15 @@ func (o *outbox) served(sub *subscription, used int, seen uint64, atEnd, caughtU
 	return true
 }
 
+// favour gives a subscription the next turn, if it is queued.
+func (o *outbox) favour(sub *subscription) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if sub.phase == queued {
+		o.ready = slices.Insert(without(o.ready, sub), 0, sub)
+	}
+}
+
 // activate starts deliveries to a member of a group. It returns false if the subscription is
 // closed, or if the writer is still in a turn with the previous reader.
 func (o *outbox) activate(sub *subscription, reader *segstore.Reader, start route.Start) bool {

@@ -54,6 +54,7 @@ func newSession(c *Client) *session {
 // Run implements Session.
 func (s *session) Run() error {
 	s.out.setAccount(s.account)
+	s.uses.setAccount(s.account)
 	go s.write()
 	err := s.serve()
 	if errors.Is(err, wait.ErrStopping) {
@@ -83,12 +84,13 @@ func (s *session) write() {
 func (s *session) newWriter() *writer {
 	stats := &s.broker.stats
 	w := &writer{out: &s.out}
-	w.socket.Writer = s.NewWriter()
+	w.socket.Writer = s.NewWriter(s.out.wake)
 	w.confirms = confirmer{socket: &w.socket, handshake: &s.handshake, uses: &s.uses, displaced: &s.displaced, stats: stats}
 	w.deliveries = deliverer{
 		socket: &w.socket, handshake: &s.handshake, uses: &s.uses, out: &s.out, groups: s.broker.groups, stats: stats,
-		roundBytes: s.config.DeliverBytes,
+		roundBytes: s.config.DeliverBytes, sharedBytes: &s.broker.sharedBytes, memory: s.config.Memory,
 	}
+	w.deliveries.admit = w.socket.Admit
 	return w
 }
 

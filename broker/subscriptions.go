@@ -23,6 +23,7 @@ type subscription struct {
 	properties map[string]string
 	matcher    chunk.Matcher
 	filtered   bool
+	bytes      int     // the memory that it counts as
 	member     *member // nil unless it is a single active consumer
 	slot       slot
 	log        *connectionLog
@@ -122,6 +123,7 @@ func (s *session) openSubscription(q *wire.Subscribe, replica Replica) (*subscri
 		slot: slot{s.access.quota, &s.broker.stats.consumers}, log: &s.log, staysUntil: s.StaysUntil(use.stream.Incarnation),
 	}
 	sub.matcher, sub.filtered = matcherOf(q.Properties)
+	sub.bytes = subscriptionBytes + propertiesBytes(sub.properties, q.Properties.Len())
 	sub.last.Store(-1)
 	if single, _ := q.Properties.Get(propertySAC); single == "true" {
 		sub.member, err = s.newMember(sub, q) // it gets its reader when it becomes active
@@ -155,6 +157,16 @@ func shownProperties(properties wire.Properties) map[string]string {
 		}
 	}
 	return kept
+}
+
+// propertiesBytes is the memory for the shown properties, and for the hashes of the filter values among all.
+func propertiesBytes(shown map[string]string, all int) int {
+	const perShown, perHash = 64, 16
+	bytes := perHash * all
+	for key, value := range shown {
+		bytes += perShown + len(key) + len(value)
+	}
+	return bytes
 }
 
 // specOf translates a client's offset specification for the log.

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/broker/socket"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -46,6 +47,28 @@ type streamUses struct {
 	byStream      map[chunk.Incarnation]*streamUse
 	publishers    map[uint8]*publisher
 	subscriptions map[uint8]*subscription
+	account       *admission.Account // is charged for all three
+}
+
+// The memory that each entry of the table counts as.
+const (
+	useBytes          = 256
+	publisherBytes    = 512
+	subscriptionBytes = 1 << 10
+)
+
+func (us *streamUses) setAccount(account *admission.Account) {
+	us.mu.Lock()
+	defer us.mu.Unlock()
+	us.account = account
+}
+
+func (us *streamUses) chargeLocked() {
+	bytes := useBytes*len(us.byStream) + publisherBytes*len(us.publishers)
+	for _, sub := range us.subscriptions {
+		bytes += sub.bytes
+	}
+	us.account.Hold(admission.Declared, bytes)
 }
 
 // publisher returns the publisher with an id, or nil.
@@ -117,6 +140,7 @@ func (us *streamUses) attach(use *streamUse, add func()) bool {
 		return false
 	}
 	add()
+	us.chargeLocked()
 	return true
 }
 
@@ -153,6 +177,7 @@ func (us *streamUses) pruneLocked(use *streamUse) {
 		delete(us.byStream, use.stream.Incarnation)
 		us.users.remove(use.stream.Incarnation, us)
 	}
+	us.chargeLocked()
 }
 
 func (us *streamUses) all() []*streamUse {

@@ -23,6 +23,7 @@ type writer struct {
 // run writes until the outbox is finished or dead, or the socket fails.
 func (w *writer) run() error {
 	defer w.heartbeat.stop()
+	defer w.socket.Release()
 	defer w.socket.releaseViews()
 	for {
 		state := w.out.take(w)

@@ -29,6 +29,10 @@ const (
 // cut, replaced or removed meanwhile. If retention removes chunks before the Reader gets
 // there, it skips them and counts that in Jumps.
 type Reader struct {
+	// Admit may be nil. The Reader asks it before it gives out a chunk's data in memory, and before it reads
+	// that from a file. shared identifies a cached chunk, and is nil otherwise.
+	Admit func(shared any, bytes int) bool
+
 	progress *progress
 	segments *segmentList
 	cache    *logCache
@@ -101,7 +105,7 @@ func (r *Reader) Close() {
 // Next returns the next chunk at or below the commit; ok is false when there is
 // none so far. It waits for a cut that is in progress. The caller releases the View.
 //
-// Errors: ErrClosed, I/O errors, or a *DamageError. The Reader stays at a damaged chunk
+// Errors: ErrClosed, ErrNotAdmitted, I/O errors, or a *DamageError. The Reader stays at a damaged chunk
 // until Skip is called.
 func (r *Reader) Next(commit chunk.LSN) (v View, ok bool, err error) {
 	if r.pending != nil && r.progress.closed() {
@@ -113,6 +117,10 @@ func (r *Reader) Next(commit chunk.LSN) (v View, ok bool, err error) {
 			return View{}, false, ErrClosed
 		}
 		if c := r.cache.get(r.lsn); c != nil {
+			if r.wants(&c.Header) && !r.admits(c, len(c.Data)) {
+				c.Release()
+				return View{}, false, ErrNotAdmitted
+			}
 			v, ok = r.fromCache(c)
 		} else {
 			lay := r.segments.layout.Load()
@@ -161,6 +169,26 @@ func (r *Reader) passed(h *chunk.Header) {
 // wants reports whether the Reader gives out a chunk.
 func (r *Reader) wants(h *chunk.Header) bool {
 	return r.all || h.Type == chunk.User && (r.pending == nil || r.pending.reachedBy(h))
+}
+
+// ErrNotAdmitted says that Reader.Admit has refused a chunk. The next call asks again.
+var ErrNotAdmitted = errors.New("segstore: no memory for the chunk")
+
+// admitBytesMin is the size up to which a Reader does not ask Admit.
+const admitBytesMin = 16 << 10
+
+func (r *Reader) admits(shared any, bytes int) bool {
+	if r.Admit == nil || bytes <= admitBytesMin {
+		return true
+	}
+	if shared == nil {
+		bytes = max(bytes, readAhead) // the chunk keeps its whole block
+	}
+	if r.Admit(shared, bytes) {
+		return true
+	}
+	r.Rest()
+	return false
 }
 
 func (r *Reader) fromCache(c *Chunk) (View, bool) {
@@ -319,6 +347,9 @@ func (r *Reader) view(h *chunk.Header, head []byte, at int64) (View, error) {
 		v.owner = r.block
 		return v, nil
 	}
+	if !r.admits(nil, h.Length()) {
+		return View{}, ErrNotAdmitted
+	}
 	b, err := r.bytes(h.Length())
 	if err != nil {
 		return View{}, err
@@ -329,6 +360,9 @@ func (r *Reader) view(h *chunk.Header, head []byte, at int64) (View, error) {
 	}
 	r.block.Retain()
 	v.owner = r.block
+	if h.Length() > readAhead {
+		r.Rest() // the block has nothing else, and must go with the View
+	}
 	return v, nil
 }
 

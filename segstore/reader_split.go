@@ -58,20 +58,18 @@ func (r *Reader) NextUnshared(commit chunk.LSN) (View, bool, error) {
 }
 
 // KeepShared bounds the chunks that several Readers keep for NextUnshared. It counts this Reader's chunk
-// in kept until its last part, or drops it if kept would exceed bytesMax. Only one goroutine may call it
-// for a counter.
+// in kept until its last part, or drops it if kept would exceed bytesMax.
 func (r *Reader) KeepShared(kept *atomic.Int64, bytesMax int64) {
 	s := &r.split
 	if !s.open() || s.kept != nil {
 		return
 	}
 	// A small chunk keeps the whole read that it came with.
-	if s.bytes = int64(max(len(s.whole.Data), readAhead)); kept.Load()+s.bytes > bytesMax {
-		r.DropShared()
-		return
-	}
+	s.bytes = int64(max(len(s.whole.Data), readAhead))
 	s.kept = kept
-	kept.Add(s.bytes)
+	if kept.Add(s.bytes) > bytesMax {
+		r.DropShared()
+	}
 }
 
 // DropShared gives back the chunk that NextUnshared keeps. The next call reads it again.

@@ -34,6 +34,9 @@ const (
 // claims: it doubles only when it is full. A claim above the limit fails as
 // soon as the four size bytes are there.
 type Splitter struct {
+	// Frugal lets the buffer grow only for a frame that does not fit.
+	Frugal bool
+
 	buf []byte
 	// Invariant: 0 <= start <= end <= len(buf); buf[start:end] is not yet taken.
 	start, end int
@@ -85,7 +88,7 @@ func (s *Splitter) Received(n int) {
 		s.roomy = 0
 	}
 	// More is waiting than fits: larger reads mean fewer of them.
-	if filled && len(s.buf) < min(spaceReads, readsPerLimit*int(s.limit)) {
+	if filled && !s.Frugal && len(s.buf) < min(spaceReads, readsPerLimit*int(s.limit)) {
 		s.resize(2 * len(s.buf))
 	}
 }
@@ -162,10 +165,13 @@ func (s *Splitter) makeRoom() {
 	s.resize(2 * len(s.buf))
 }
 
-func (s *Splitter) resize(size int) {
-	bigger := make([]byte, size)
-	s.end = copy(bigger, s.buf[s.start:s.end])
-	s.start, s.buf = 0, bigger
+func (s *Splitter) resize(size int) { s.Move(make([]byte, size)) }
+
+// Move replaces the buffer by another, which must have room for the held bytes.
+func (s *Splitter) Move(buf []byte) {
+	s.end = copy(buf, s.buf[s.start:s.end])
+	s.start = 0
+	s.buf = buf
 }
 
 // giveBack drops an empty buffer that has been far too large for a while.

@@ -10,6 +10,9 @@ import (
 // bytes does not count those that are committed, and wait only for an earlier message.
 const unconfirmedMax = 1 << 17
 
+// verdictBytes is the memory that such a message counts as.
+const verdictBytes = 8
+
 // confirms are the published messages of a channel that the client has no answer for. They are
 // answered in order, so that one frame with the flag multiple covers many.
 type confirms struct {

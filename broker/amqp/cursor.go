@@ -2,20 +2,26 @@ package amqp
 
 import (
 	"bytes"
+	"errors"
 	"sync"
 	"sync/atomic"
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire/compress"
+	"github.com/millrace/millrace/wire/convert"
 )
 
 // cursor reads the messages of a replica one by one.
 //
 // Credit counts messages, so a turn often ends within a chunk. The cursor then keeps the chunk, as
 // far as readerMemory allows. Otherwise it drops the chunk, and reads it again for the next turn.
+//
+// During a turn, the memory for a large chunk is reserved. If the cursor then finds that it needs more, and
+// the node has none, it drops the chunk and waits for the whole amount. So it never waits while it holds any.
 type cursor struct {
 	replica broker.Replica
 	matcher *chunk.Matcher   // nil without a filter
@@ -24,6 +30,7 @@ type cursor struct {
 	start   route.Start      // where the next reader begins
 	dropped bool             // the chunk at start was dropped
 	jumps   uint64           // of the reader, as far as they are counted
+	needs   int              // the memory to reserve for the chunk that was dropped, if that is more than its size
 
 	inChunk bool
 	view    segstore.View
@@ -36,14 +43,12 @@ type cursor struct {
 
 // readerMemory bounds what the consumers of a node hold beside their output.
 type readerMemory struct {
-	kept atomic.Int64 // bytes that cursors keep between turns
-	// large has a token while a turn has unpacked a large sub-batch. A few bytes can unpack to 64 MiB.
-	large     chan struct{}
-	unpackers sync.Pool // of *compress.Unpacker
+	kept      atomic.Int64 // bytes that cursors keep between turns
+	unpackers sync.Pool    // of *compress.Unpacker
 }
 
 func newReaderMemory() *readerMemory {
-	return &readerMemory{large: make(chan struct{}, 1), unpackers: sync.Pool{New: func() any { return new(compress.Unpacker) }}}
+	return &readerMemory{unpackers: sync.Pool{New: func() any { return new(compress.Unpacker) }}}
 }
 
 const (
@@ -51,8 +56,8 @@ const (
 	keptPart = 4
 	// readAheadBytes is the size of the block that a reader, or a small chunk from a file, holds on to.
 	readAheadBytes = 128 << 10
-	// largeBytes is the unpacked size from which a sub-batch needs readerMemory.large.
-	largeBytes = 1 << 20
+	// pooledBytes is the unpacked size up to which an unpacker returns to the pool.
+	pooledBytes = 1 << 20
 	// skippedBytes is what a chunk counts as in a turn, beside its messages.
 	skippedBytes = 1 << 10
 )
@@ -62,12 +67,14 @@ type turn struct {
 	memory *readerMemory
 	client *broker.Client
 	stream string
+	admit  func(shared any, bytes int) bool // replaces the turn's reservation
 
 	counts          broker.Deliveries
 	bytes           int  // the work so far
 	atEnd, caughtUp bool // no chunk is available; and none is committed either
 	unpacker        *compress.Unpacker
-	large           bool // the turn holds readerMemory.large
+	unpacked        int  // the size of the largest sub-batch that it has unpacked
+	starved         bool // it has ended for lack of memory
 }
 
 // open places the cursor. The position "next" must be fixed before the client gets its answer.
@@ -114,8 +121,13 @@ func (c *cursor) next(t *turn) (message []byte, offset chunk.Offset, found bool,
 		switch {
 		case end <= c.from:
 		case !entry.SubBatch:
+			if len(entry.Body) > admission.TightBytes && convert.CopiesBody(entry.Body) && !c.reserve(t, len(entry.Body)) {
+				return nil, 0, false, nil
+			}
 			c.from = end
 			return entry.Body, entry.Offset, true, nil
+		case entry.Compression != chunk.CompressionNone && !c.reserve(t, unpackWeight*int(entry.Uncompressed)):
+			return nil, 0, false, nil
 		default:
 			if err := c.unpack(t, &entry); err != nil {
 				t.client.Lost("a consumer skips a sub-batch that can't be unpacked", "stream", t.stream, "offset", entry.Offset, "error", err)
@@ -124,6 +136,23 @@ func (c *cursor) next(t *turn) (message []byte, offset chunk.Offset, found bool,
 			}
 		}
 	}
+}
+
+// unpackWeight is the memory for unpacking as a multiple of the result, whose buffer grows by doubling. A few
+// bytes can unpack to 64 MiB.
+const unpackWeight = 2
+
+// reserve makes sure of memory for so many bytes beside the chunk. If there is none, the turn ends.
+func (c *cursor) reserve(t *turn, bytes int) bool {
+	if !t.client.Account().Large(bytes) {
+		return true
+	}
+	all := len(c.view.Data) + unpackWeight*t.unpacked + bytes
+	if !t.admit(nil, all) {
+		c.needs = all
+		t.starved = true
+	}
+	return !t.starved
 }
 
 func (c *cursor) nextChunk(t *turn) error {
@@ -136,8 +165,21 @@ func (c *cursor) nextChunk(t *turn) error {
 			return err
 		}
 	}
+	c.reader.Admit = t.admit
+	if c.needs > 0 {
+		c.reader.Admit = nil
+		if !t.admit(nil, c.needs) {
+			t.starved = true
+			return nil
+		}
+		c.needs = 0
+	}
 	commit, _ := c.replica.Committed()
 	view, ok, err := c.reader.Next(commit)
+	if errors.Is(err, segstore.ErrNotAdmitted) {
+		t.starved = true
+		return nil
+	}
 	if err != nil || !ok {
 		t.atEnd, t.caughtUp = true, c.reader.LSN() > commit
 		return err
@@ -169,10 +211,7 @@ func (c *cursor) nextChunk(t *turn) error {
 func (c *cursor) unpack(t *turn, entry *chunk.Entry) (err error) {
 	plain, packed := entry.Body, entry.Compression != chunk.CompressionNone
 	if packed {
-		if entry.Uncompressed > largeBytes && !t.large {
-			t.memory.large <- struct{}{} // a turn does not wait for its client, so the token comes back soon
-			t.large = true
-		}
+		t.unpacked = max(t.unpacked, int(entry.Uncompressed))
 		if t.unpacker == nil {
 			t.unpacker = t.memory.unpackers.Get().(*compress.Unpacker)
 		}
@@ -236,10 +275,8 @@ func (c *cursor) drop() {
 
 // end returns what the turn has borrowed.
 func (t *turn) end() {
-	switch {
-	case t.large:
-		<-t.memory.large // its unpacker is too large for the pool
-	case t.unpacker != nil:
+	if t.unpacker != nil && t.unpacked <= pooledBytes {
 		t.memory.unpackers.Put(t.unpacker)
 	}
+	t.unpacker = nil
 }

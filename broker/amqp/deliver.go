@@ -1,9 +1,11 @@
 package amqp
 
 import (
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/socket"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire/amqp091"
 	"github.com/millrace/millrace/wire/convert"
@@ -19,7 +21,9 @@ const (
 // deliverer turns messages into deliveries. Only the writer goroutine uses it.
 type deliverer struct {
 	client *broker.Client
-	out    *outbox // decides whose turn it is; see schedule.go
+	socket *socket.Writer
+	admit  func(shared any, bytes int) bool // socket.Admit
+	out    *outbox                          // decides whose turn it is; see schedule.go
 	memory *readerMemory
 	agreed *agreement
 	failed func(*consumer, error)
@@ -41,56 +45,79 @@ type keeping struct {
 	used  bool // it has had a turn since the last sweep
 }
 
-// deliver lets the ready consumers take turns to append to buf. more is true if the round filled up
-// before they were done.
-func (d *deliverer) deliver(buf []byte) (longer []byte, more bool) {
-	for work := 0; work < d.client.Config().DeliverBytes; work += d.turn.bytes {
+// deliver lets the ready consumers take turns to add to the writer's round. more is true if the round
+// filled up before they were done. All wait while one waits for memory.
+func (d *deliverer) deliver() (more bool, err error) {
+	for work, most := 0, d.socket.RoundBytes(d.client.Config().DeliverBytes); work < most; work += d.turn.bytes {
 		c, credit := d.out.next()
 		if c == nil {
-			return buf, false
+			d.socket.Release() // the consumer that waited may have ended
+			return false, nil
 		}
-		buf = d.serve(buf, c, credit)
+		if err := d.serve(c, credit); err != nil {
+			return false, err
+		}
+		if d.socket.EndTurn() {
+			d.out.favour(c)
+			return false, nil
+		}
 	}
-	return buf, true
+	return true, nil
 }
 
-// serve gives one consumer its turn.
-func (d *deliverer) serve(buf []byte, c *consumer, credit int) []byte {
-	d.turn = turn{memory: d.memory, client: d.client, stream: c.stream.Name}
+// serve gives one consumer its turn. A large body ends the turn, and leaves straight from its chunk. It
+// returns only errors of the socket.
+func (d *deliverer) serve(c *consumer, credit int) (err error) {
+	d.turn = turn{memory: d.memory, client: d.client, stream: c.stream.Name, admit: d.admit}
 	t, firstTag := &d.turn, c.channel.delivered+1
 	d.offsets = d.offsets[:0]
 	var broken error
-	for len(d.offsets) < credit && t.bytes < turnBytes && !t.atEnd && broken == nil {
+	var large []byte
+	for most := d.socket.RoundBytes(turnBytes); len(d.offsets) < credit && t.bytes < most && large == nil && !t.atEnd && !t.starved && broken == nil; {
 		message, offset, found, err := c.cursor.next(t)
 		broken = err
 		if found {
-			before := len(buf)
-			buf = d.appendDelivery(buf, c, message, offset)
-			t.bytes += len(buf) - before
+			before := len(d.socket.Buf)
+			large = d.appendDelivery(c, message, offset)
+			t.bytes += len(d.socket.Buf) - before + len(large)
 			d.offsets = append(d.offsets, offset)
 		}
 	}
-	d.pause(&c.cursor, t)
-	t.end()
-	d.message.Body, d.message.Properties = nil, amqp091.Properties{} // they point into a chunk
 	t.counts.Messages = uint64(len(d.offsets))
 	d.client.CountDeliveries(t.counts)
-	d.out.served(c, firstTag, d.offsets, t.atEnd || broken != nil, t.caughtUp)
+	d.out.served(c, firstTag, d.offsets, t.atEnd || broken != nil, t.caughtUp) // before the client can settle anything
+	if large != nil {
+		err = d.sendBody(c.channel.id, large)
+		d.message = convert.Delivery{} // it may own the body
+	}
+	d.forgetMessage()
+	d.pause(&c.cursor, t)
+	t.end()
 	if t.counts.Overtaken > 0 {
 		d.client.Lost("retention has overtaken a consumer, which goes on at the first message", "stream", c.stream.Name, "consumer", c.tag)
 	}
 	if broken != nil {
 		d.failed(c, broken)
 	}
-	return buf
+	return err
 }
 
-func (d *deliverer) appendDelivery(buf []byte, c *consumer, stored []byte, offset chunk.Offset) []byte {
+// forgetMessage clears what points into the last message. It would keep the whole chunk in memory.
+func (d *deliverer) forgetMessage() {
+	d.method = amqp091.BasicDeliver{}
+	d.message.Exchange = nil
+	d.message.RoutingKey = nil
+	d.message.Properties = amqp091.Properties{}
+	d.message.Body = nil
+}
+
+// appendDelivery adds a message to the output. It leaves out a large body, and returns that.
+func (d *deliverer) appendDelivery(c *consumer, stored []byte, offset chunk.Offset) (large []byte) {
 	ch, m, frameMax := c.channel, &d.message, d.agreed.frameMax
 	m.Read(stored, c.stream.Name, uint64(offset))
 	ch.delivered++
 	d.method = amqp091.BasicDeliver{Tag: c.tag, DeliveryTag: ch.delivered, Exchange: m.Exchange, RoutingKey: m.RoutingKey}
-	buf = d.encoder.Method(buf, ch.id, &d.method)
+	buf := d.encoder.Method(d.socket.Buf, ch.id, &d.method)
 	headerAt, body := len(buf), m.Body
 	if buf = amqp091.AppendHeader(buf, ch.id, uint64(len(body)), &m.Properties); len(buf)-headerAt > int(frameMax) {
 		// A header can't be split, and clients close the connection at a frame that is too large.
@@ -98,14 +125,31 @@ func (d *deliverer) appendDelivery(buf []byte, c *consumer, stored []byte, offse
 		body = stored
 		buf = amqp091.AppendHeader(buf[:headerAt], ch.id, uint64(len(body)), &amqp091.Properties{Type: []byte("amqp-1.0"), Headers: headers})
 	}
-	return amqp091.AppendBody(buf, ch.id, body, frameMax)
+	if d.client.Account().Large(len(body)) {
+		d.socket.Buf = buf
+		return body
+	}
+	d.socket.Buf = amqp091.AppendBody(buf, ch.id, body, frameMax)
+	return nil
+}
+
+// sendBody writes a body without copying it.
+func (d *deliverer) sendBody(channel uint16, body []byte) error {
+	for piece := range slices.Chunk(body, int(d.agreed.frameMax)-amqp091.Overhead) {
+		d.socket.Buf = amqp091.AppendBodyHead(d.socket.Buf, channel, len(piece))
+		if err := d.socket.Send(piece); err != nil {
+			return err
+		}
+		d.socket.Buf = amqp091.AppendFrameEnd(d.socket.Buf)
+	}
+	return d.socket.Flush()
 }
 
 // pause lets a cursor keep its place in memory until its next turn, if the node has room for that.
 func (d *deliverer) pause(c *cursor, t *turn) {
 	before, size := d.kept[c].bytes, c.size(t)
 	budget := d.client.Config().Memory
-	if size > before && d.memory.kept.Load()+size-before > budget.Max()/keptPart {
+	if t.starved || size > before && d.memory.kept.Load()+size-before > budget.Max()/keptPart {
 		size = 0
 	}
 	d.count(size - before)

@@ -198,6 +198,7 @@ func (s *session) openChannel(id uint16, m amqp091.Method) error {
 	quota.ChannelOpened()
 	s.channels[id] = &channel{id: id}
 	s.channelCount.Add(1)
+	s.out.countChannels(1)
 	s.out.answer(id, &amqp091.ChannelOpenOK{})
 	return nil
 }
@@ -228,5 +229,6 @@ func (s *session) dropChannel(ch *channel) {
 	s.dropIncoming(ch)
 	delete(s.channels, ch.id)
 	s.channelCount.Add(-1)
+	s.out.countChannels(-1)
 	s.client.Quota().ChannelClosed()
 }

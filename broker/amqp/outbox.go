@@ -14,7 +14,7 @@ import (
 // and consumers in schedule.go. Any goroutine may add to it without blocking. Only the connection's
 // reader waits, in awaitSpace.
 type outbox struct {
-	account *admission.Account // is charged for answers, consumers and unsettled deliveries
+	account *admission.Account // is charged for answers, channels, consumers, deliveries and confirms
 	wake    chan struct{}      // gets a token when the writer has work
 	space   chan struct{}      // gets a token when the writer has taken the answers
 
@@ -33,7 +33,7 @@ type outbox struct {
 	ready     ring.Queue[*consumer]  // those whose phase is queued
 	made      int                    // numbers the consumers
 	unsettled int                    // deliveries of all consumers
-	held      int                    // the sum of the consumers' bytes
+	held      int                    // the bytes of the channels and consumers
 	stopped   bool                   // no consumer gets another turn
 }
 
@@ -68,7 +68,18 @@ func (o *outbox) appendLocked(channel uint16, m amqp091.Method) {
 }
 
 func (o *outbox) chargeLocked() {
-	o.account.Hold(admission.Queued, len(o.answers)+o.held+o.unsettled*deliveryBytes)
+	o.account.Hold(admission.Queued, len(o.answers)+o.held+o.unsettled*deliveryBytes+o.unconfirmed*verdictBytes)
+}
+
+// channelBytes is the memory that a channel counts as.
+const channelBytes = 256
+
+// countChannels changes the number of channels that the connection is charged for.
+func (o *outbox) countChannels(change int) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.held += change * channelBytes
+	o.chargeLocked()
 }
 
 // closeChannel queues a channel's last frame, and forgets its confirms and deliveries. Its consumers
@@ -111,6 +122,7 @@ func (o *outbox) finish(last amqp091.Method) {
 func (o *outbox) awaitSpace(most int, w *wait.Waiter) error {
 	for {
 		o.mu.Lock()
+		o.chargeLocked() // for the messages since the last flush
 		full := len(o.answers) > most || o.unconfirmed > unconfirmedMax
 		o.mu.Unlock()
 		if !full {

@@ -49,8 +49,10 @@ type outlet struct {
 	atRisk   *atomic.Int64 // of the connection
 	made     time.Time
 
-	open *pendingBatch // is being filled; owned by the reader
-	sent uint64        // numbers the batches; owned by the reader
+	// Owned by the reader.
+	open []span // its messages in the connection's stage
+	name string // of the stream
+	sent uint64 // numbers the batches
 
 	published, confirmed, errored atomic.Uint64 // messages, for operators
 
@@ -84,8 +86,7 @@ type pendingBatch struct {
 	name     string // of the stream
 	batch    *replication.Batch
 	receipts []receipt
-	untold   int64  // messages without a receipt
-	filters  []byte // the memory of batch.Filters
+	untold   int64 // messages without a receipt
 	lease    *lease
 	until    time.Time // when it stops waiting for a leader; zero until it is first held
 }

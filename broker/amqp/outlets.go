@@ -2,7 +2,6 @@ package amqp
 
 import (
 	"cmp"
-	"encoding/binary"
 	"maps"
 	"slices"
 	"sync"
@@ -10,16 +9,18 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker"
-	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire/amqp091"
-	"github.com/millrace/millrace/wire/convert"
 )
 
-// openBytesMax bounds the batches that a connection fills before it flushes. They are not counted
-// as unconfirmed yet, and one message may go to thousands of streams.
+// openBytesMax bounds what a connection gathers before it flushes.
 const openBytesMax = 256 << 10
+
+// outletBytes is the memory that an outlet counts as. That includes its publisher at the leader, and a part
+// of the goroutine that it has while it holds batches.
+const outletBytes = 2 << 10
 
 // pruneEvery is how often a connection looks for outlets of deleted streams.
 const pruneEvery = time.Second
@@ -29,13 +30,14 @@ type outlets struct {
 	client *broker.Client
 	out    *outbox
 
-	filling   []*outlet // those with an open batch
-	openBytes int
-	made      int // numbers the outlets
-	prunedIn  *catalog.State
-	prunedAt  time.Time
-	holdRuns  sync.WaitGroup // the goroutines of outlet.hold
-	atRisk    atomic.Int64   // messages without a confirm that have failed or are not committed yet, once for each stream
+	stage    stage
+	filling  []*outlet // those with messages in the stage
+	spans    int       // of all of them
+	made     int       // numbers the outlets
+	prunedIn *catalog.State
+	prunedAt time.Time
+	holdRuns sync.WaitGroup // the goroutines of outlet.hold
+	atRisk   atomic.Int64   // messages without a confirm that have failed or are not committed yet, once for each stream
 
 	mu       sync.Mutex // guards changes of byStream, and other goroutines' reads
 	byStream map[chunk.Incarnation]*outlet
@@ -58,39 +60,40 @@ func (set *outlets) of(stream *catalog.Stream) *outlet {
 	return o
 }
 
-// add converts a message into the open batch of a stream. It reports whether a flush is due.
-func (set *outlets) add(stream *catalog.Stream, to receipt, m *incoming, body, filter []byte) (full bool) {
-	o := set.of(stream)
-	if o.open == nil {
-		o.open = &pendingBatch{outlet: o, name: stream.Name, batch: route.EmptyBatch()}
-		o.open.batch.Sink = o.open
-		set.filling = append(set.filling, o)
+// add converts a message once, and notes it for each of its streams.
+func (set *outlets) add(streams []*catalog.Stream, to receipt, m *incoming, body, filter []byte) {
+	if len(streams) == 0 {
+		return
 	}
-	p, b := o.open, o.open.batch
-	const sizeLength = 4 // of a simple entry
-	start := len(b.Data)
-	b.Data = convert.Append(append(b.Data, 0, 0, 0, 0), m.exchange, m.key, &m.properties, body)
-	binary.BigEndian.PutUint32(b.Data[start:], uint32(len(b.Data)-start-sizeLength))
-	if len(filter) > 0 || b.Filters != nil {
-		p.filters = append(p.filters, filter...)
-		b.Filters = append(b.Filters, make([][]byte, len(b.IDs)-len(b.Filters))...)
-		b.Filters = append(b.Filters, p.filters[len(p.filters)-len(filter):])
+	at := set.stage.add(to, m, body, filter)
+	for _, stream := range streams {
+		o := set.of(stream)
+		if len(o.open) == 0 {
+			o.name = stream.Name
+			set.filling = append(set.filling, o)
+		}
+		if n := len(o.open); n > 0 && o.open[n-1].end == at {
+			o.open[n-1].end++
+			continue
+		}
+		o.open = append(o.open, span{at, at + 1})
+		set.spans++
 	}
-	b.IDs, b.Ends = append(b.IDs, uint64(len(b.IDs))), append(b.Ends, uint32(len(b.Data)))
-	p.receipts = to.appendTo(p.receipts)
-	if to.channel == nil {
-		p.untold++
-	}
-	set.openBytes += len(b.Data) - start
-	return set.openBytes >= openBytesMax
 }
 
-// flush sends the open batches. It blocks under back pressure, and can tell the client of an alarm.
-// After an error all of them have failed or are sent.
+// full reports whether a flush is due.
+func (set *outlets) full() bool { return set.stage.bytes()+set.spans*spanBytes >= openBytesMax }
+
+// flush sends a batch to each stream that has new messages. It blocks under back pressure, and can tell the
+// client of an alarm. After an error all batches have failed or are sent.
 func (set *outlets) flush(tellBlocked bool) (failure error) {
-	for _, o := range set.filling {
-		p, told := o.open, false
-		o.open = nil
+	// A larger message has reserved memory.
+	set.charge(min(set.stage.bytes(), openBytesMax) + set.spans*spanBytes)
+	for i, o := range set.filling {
+		p, told := set.stage.batchOf(o.open, i == len(set.filling)-1), false
+		p.outlet = o
+		p.name = o.name
+		o.open = emptied(o.open)
 		o.published.Add(uint64(len(p.batch.IDs)))
 		set.atRisk.Add(p.untold)
 		err := set.client.AddBatch(p.batch, p.name, func(reason string) {
@@ -108,10 +111,18 @@ func (set *outlets) flush(tellBlocked bool) (failure error) {
 		}
 		o.send(p)
 	}
+	set.stage.reset()
 	clear(set.filling)
-	set.filling, set.openBytes = set.filling[:0], 0
+	set.filling = set.filling[:0]
+	set.spans = 0
 	set.prune()
+	set.charge(0)
 	return failure
+}
+
+// charge counts the outlets, and so many further bytes.
+func (set *outlets) charge(bytes int) {
+	set.client.Account().Hold(admission.Declared, bytes+len(set.byStream)*outletBytes)
 }
 
 // prune closes the outlets of deleted streams.

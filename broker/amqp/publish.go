@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/admission"
 	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/internal/declare"
 	"github.com/millrace/millrace/wire"
@@ -15,7 +16,9 @@ import (
 )
 
 // incoming is a message whose frames are arriving. It owns its bytes, because frames of other
-// channels may come in between. The body grows with what arrives, never with what the header claims.
+// channels may come in between. The memory for a large body is reserved first. But a connection waits
+// for only one at a time, because it could not finish the first while it waits for a second. Other bodies
+// grow with what arrives.
 type incoming struct {
 	exchange, key []byte
 	mandatory     bool
@@ -24,16 +27,13 @@ type incoming struct {
 	size          uint64             // of the whole body
 	body          []byte             // stays empty if the body is one frame
 	charged       int                // its part of Reader.Assembled
+	claim         *admission.Claim   // covers the body; may be nil
 }
 
 var incomings = sync.Pool{New: func() any { return new(incoming) }}
 
-const (
-	// incomingBytes is the memory that a message counts as beside its header and body.
-	incomingBytes = 1 << 10
-	// incomingBytesKept is the size of the largest buffers that are kept for reuse.
-	incomingBytesKept = 4 << 20
-)
+// incomingBytes is the memory that a message counts as beside its header and body.
+const incomingBytes = 1 << 10
 
 func (s *session) publish(ch *channel, q *amqp091.BasicPublish) error {
 	if q.Immediate {
@@ -41,13 +41,17 @@ func (s *session) publish(ch *channel, q *amqp091.BasicPublish) error {
 	}
 	m := incomings.Get().(*incoming)
 	m.exchange, m.key, m.mandatory = append(m.exchange[:0], q.Exchange...), append(m.key[:0], q.RoutingKey...), q.Mandatory
+	*q = amqp091.BasicPublish{} // the decoder keeps q, which would keep the read buffer
 	ch.incoming = m
 	s.charge(m)
 	return nil
 }
 
 func (s *session) charge(m *incoming) {
-	held := incomingBytes + cap(m.header) + cap(m.body)
+	held := incomingBytes + cap(m.header)
+	if m.claim == nil {
+		held += cap(m.body)
+	}
 	s.frames.Assembled += held - m.charged
 	m.charged = held
 }
@@ -58,10 +62,26 @@ func (s *session) dropIncoming(ch *channel) {
 		return
 	}
 	s.frames.PassOn(m.charged)
-	ch.incoming, m.header, m.body, m.charged = nil, m.header[:0], m.body[:0], 0
-	if cap(m.body) <= incomingBytesKept {
-		incomings.Put(m)
+	if m.claim != nil {
+		s.frames.Unreserve()
 	}
+	ch.incoming = nil
+	*m = incoming{exchange: m.exchange, key: m.key, header: m.header[:0]}
+	incomings.Put(m)
+}
+
+// reserve waits for the memory of a large body.
+func (s *session) reserve(m *incoming) (err error) {
+	if !s.client.Account().Large(int(m.size)) || s.frames.Reserved() {
+		return nil
+	}
+	if err := s.flush(); err != nil {
+		return err
+	}
+	if m.claim, err = s.frames.Reserve(int(m.size)); err == nil {
+		m.body = make([]byte, 0, m.size)
+	}
+	return err
 }
 
 // content takes a header or a body frame, and passes the message on after its last frame.
@@ -78,6 +98,9 @@ func (s *session) content(ch *channel, frame amqp091.Frame) (err error) {
 		if most := s.client.MessageBytesMax(); m.size > uint64(most) {
 			return raise(amqp091.PreconditionFailed, "message size %d is larger than the limit of %d", m.size, most)
 		}
+		if err := s.reserve(m); err != nil {
+			return err
+		}
 	case uint64(len(m.body)+len(frame.Payload)) > m.size:
 		return raise(amqp091.FrameError, "a message's body is longer than the %d bytes that its header names", m.size)
 	case uint64(len(frame.Payload)) == m.size:
@@ -85,16 +108,24 @@ func (s *session) content(ch *channel, frame amqp091.Frame) (err error) {
 	default:
 		m.body = append(m.body, frame.Payload...)
 		body = m.body
+		m.claim.Progress()
 	}
 	s.charge(m)
 	if uint64(len(body)) < m.size {
 		return nil
 	}
 	defer s.dropIncoming(ch)
-	return s.accept(ch, m, body)
+	if m.claim != nil {
+		m.claim.Excuse()
+	}
+	if err := s.accept(ch, m, body); err != nil || m.claim == nil && !s.outlets.full() {
+		return err
+	}
+	m.body = nil // the claim covers the converted message from now on
+	return s.flush()
 }
 
-// accept checks and routes a whole message, and adds it to the open batch of each of its streams.
+// accept checks and routes a whole message, and adds it to the stage.
 func (s *session) accept(ch *channel, m *incoming, body []byte) error {
 	id, filter := s.client.Login().Identity(), convert.FilterValue(m.properties.Headers)
 	copies, errCopies := convert.CopyKeys(m.properties.Headers)
@@ -128,13 +159,7 @@ func (s *session) accept(ch *channel, m *incoming, body []byte) error {
 	if ch.confirming {
 		to = s.out.expect(ch, len(streams), doubtful)
 	}
-	for _, stream := range streams {
-		if s.outlets.add(stream, to, m, body, filter) {
-			if err := s.flush(); err != nil {
-				return err
-			}
-		}
-	}
+	s.outlets.add(streams, to, m, body, filter)
 	return nil
 }
 

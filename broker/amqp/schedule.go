@@ -165,6 +165,15 @@ func (o *outbox) next() (c *consumer, credit int) {
 	return c, o.creditLocked(c)
 }
 
+// favour gives a consumer the next turn, if it is queued.
+func (o *outbox) favour(c *consumer) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for c.phase == queued && c.live && *o.ready.At(0) != c {
+		o.ready.Push(o.ready.Pop())
+	}
+}
+
 // served ends a turn that has sent the offsets, with the delivery tags from firstTag on.
 func (o *outbox) served(c *consumer, firstTag uint64, offsets []chunk.Offset, atEnd, caughtUp bool) {
 	o.mu.Lock()
@@ -181,6 +190,7 @@ func (o *outbox) served(c *consumer, firstTag uint64, offsets []chunk.Offset, at
 	}
 	c.consumed += uint64(len(offsets))
 	o.unsettled += len(offsets)
+	o.chargeLocked()
 	if !atEnd || c.advanced {
 		o.enqueueLocked(c)
 	}

@@ -11,8 +11,11 @@ import (
 // a bounded amount of deliveries, and writes everything at once.
 func (s *session) write() {
 	defer close(s.written)
-	w := &writer{out: &s.out, socket: s.client.NewWriter(), closed: s.client.Waiter().Closed}
-	w.deliveries = deliverer{client: s.client, out: &s.out, memory: s.memory, agreed: &s.agreed, failed: s.logFailed}
+	w := &writer{out: &s.out, socket: s.client.NewWriter(s.out.wake), closed: s.client.Waiter().Closed}
+	w.deliveries = deliverer{
+		client: s.client, socket: &w.socket, admit: w.socket.Admit, out: &s.out, memory: s.memory, agreed: &s.agreed, failed: s.logFailed,
+	}
+	defer w.socket.Release()
 	defer w.deliveries.dropKept(true)
 	if err := w.run(); err != nil {
 		s.client.WriteFailed(err)
@@ -38,11 +41,16 @@ func (w *writer) run() error {
 		if heartbeat > 0 && w.heartbeats == nil {
 			w.heartbeats, w.quiet = time.Tick(heartbeat), true
 		}
-		buf, more := w.deliveries.deliver(buf)
-		w.socket.Buf, w.quiet = buf, w.quiet && len(buf) == 0
+		w.socket.Buf = buf
+		w.socket.Wrote = false
+		more, err := w.deliveries.deliver()
+		if err != nil {
+			return err
+		}
 		if err := w.socket.Flush(); err != nil || finishing {
 			return err
 		}
+		w.quiet = w.quiet && !w.socket.Wrote
 		if !w.await(more) {
 			return nil
 		}

@@ -5,11 +5,11 @@ import (
 	"sync"
 )
 
-// Read buffers come in powers of two from 4 KiB to 32 MiB. The smallest is enough for a handshake.
-// The largest holds a frame of the greatest frame_max together with its size field.
+// Pooled read buffers come in powers of two from 4 KiB to 2 MiB. The smallest is enough for a handshake.
+// The largest holds a frame of the default frame_max together with its size field.
 const (
 	bufferBitsMin = 12
-	bufferBitsMax = 25
+	bufferBitsMax = 21
 )
 
 // buffer is a pooled read buffer. Its slice always has the full length.
@@ -20,8 +20,11 @@ type bufferPools [bufferBitsMax - bufferBitsMin + 1]sync.Pool
 
 var buffers bufferPools
 
-// take returns a buffer of at least size bytes (at most 32 MiB).
+// take returns a buffer of bufferSize(size) bytes.
 func (pools *bufferPools) take(size int) *buffer {
+	if size > 1<<bufferBitsMax {
+		return &buffer{bytes: make([]byte, size)}
+	}
 	class := bufferClass(size)
 	if pooled, ok := pools[class].Get().(*buffer); ok {
 		return pooled
@@ -31,8 +34,13 @@ func (pools *bufferPools) take(size int) *buffer {
 
 // give returns a buffer to its pool. The caller must not use it afterwards.
 func (pools *bufferPools) give(b *buffer) {
-	pools[bufferClass(len(b.bytes))].Put(b)
+	if len(b.bytes) <= 1<<bufferBitsMax {
+		pools[bufferClass(len(b.bytes))].Put(b)
+	}
 }
+
+// bufferSize returns the size of the smallest buffer that holds so many bytes.
+func bufferSize(size int) int { return max(size, 1<<(bufferClass(size)+bufferBitsMin)) }
 
 func bufferClass(size int) int {
 	if size <= 1<<bufferBitsMin {
@@ -42,8 +50,12 @@ func bufferClass(size int) int {
 	return min(class, bufferBitsMax-bufferBitsMin)
 }
 
-// outputBytesKept is the largest output buffer that an idle connection keeps.
-const outputBytesKept = 4 << 10
+const (
+	// outputBytesKept is the largest output buffer that an idle connection keeps.
+	outputBytesKept = 4 << 10
+	// outputBytesPooled is the largest one in the pool. The next user is charged only for what it fills.
+	outputBytesPooled = 1 << 20
+)
 
 // outputs pools large, empty output buffers. A sync.Pool needs a pointer to each slice, so holders
 // pools these pointers. That way neither taking nor recycling allocates.
@@ -61,10 +73,13 @@ func TakeOutput() []byte {
 	return buf
 }
 
-// RecycleOutput puts a large empty buffer into the pool and returns nil. It returns a small one as it is.
+// RecycleOutput puts a large empty buffer into the pool or drops it, and returns nil. It returns a small one as it is.
 func RecycleOutput(buf []byte) []byte {
 	if cap(buf) <= outputBytesKept {
 		return buf
+	}
+	if cap(buf) > outputBytesPooled {
+		return nil
 	}
 	holder, ok := holders.Get().(*[]byte)
 	if !ok {

@@ -8,4 +8,5 @@
 //   - An idle connection holds no large buffer.
 //   - Reading or writing a frame allocates nothing.
 //   - Buffered bytes are charged to the connection's admission.Account.
+//   - The memory for a large frame is reserved before the frame is read.
 package socket

@@ -30,6 +30,7 @@ type Reader struct {
 	raw    syscall.RawConn // nil unless conn is a plain socket
 	socket socketReader
 
+	room     readerRoom // see reader_room.go
 	splitter wire.Splitter
 	buffer   *buffer   // the splitter's memory; nil while it has none
 	want     int       // size of the next buffer
@@ -59,7 +60,13 @@ func (r *Reader) Next() ([]byte, error) {
 		payload, err := r.splitter.Next()
 		if payload != nil || err != nil {
 			r.begun = time.Time{}
+			if r.room.inBuffer {
+				r.room.claim.Excuse()
+			}
 			return payload, err
+		}
+		if err := r.fitFrame(); err != nil {
+			return nil, err
 		}
 		if err := r.fill(); err != nil {
 			if errors.Is(err, io.EOF) && r.splitter.Buffered() > 0 {
@@ -145,20 +152,33 @@ func (r *Reader) Discard(until time.Time) error {
 // Release returns the buffer to its pool, and drops what is in it.
 func (r *Reader) Release() {
 	r.splitter = wire.Splitter{}
+	r.replaceBuffer(nil)
+	r.Unreserve()
+	r.charge()
+}
+
+// replaceBuffer returns the buffer to its pool. The splitter must have left it.
+func (r *Reader) replaceBuffer(next *buffer) {
 	if r.buffer != nil {
 		buffers.give(r.buffer)
-		r.buffer = nil
 	}
-	r.charge()
+	r.buffer = next
 }
 
 // charge records the buffer's size in the account. It is not called when a buffer is returned
 // between two successful reads, so a busy connection changes no shared counter.
-func (r *Reader) charge() { r.Account.Hold(admission.Received, r.splitter.Size()+r.Assembled) }
+func (r *Reader) charge() {
+	bytes := r.Assembled
+	if !r.room.inBuffer {
+		bytes += r.splitter.Size()
+	}
+	r.Account.Hold(admission.Received, bytes)
+}
 
 // fill waits for more bytes and appends them to the buffer.
 func (r *Reader) fill() error {
 	r.releaseIfEmpty()
+	r.splitter.Frugal = r.room.inBuffer || r.Account.Tight()
 	// The last frame was whole. But whole frames are no progress while most of what they began stays.
 	if r.begun.IsZero() && r.passed >= r.Assembled {
 		r.passed = 0
@@ -212,16 +232,23 @@ func (r *Reader) deadline(now time.Time) time.Time {
 
 // space returns the memory to read into. It takes a buffer if there is none.
 func (r *Reader) space() []byte {
+	tight := r.splitter.Frugal && !r.room.inBuffer
 	if r.buffer == nil {
+		if tight {
+			r.want = min(r.want, admission.TightBytes)
+		}
 		r.buffer = buffers.take(r.want)
 		r.splitter.Attach(r.buffer.bytes)
 	}
-	return r.splitter.Space()
+	space := r.splitter.Space()
+	if tight {
+		return space[:min(len(space), admission.TightBytes)]
+	}
+	return space
 }
 
-// wantMax bounds the buffer that a read begins with. After one huge frame, every heartbeat would
-// otherwise take a huge buffer.
-const wantMax = 4 << 20
+// wantMax bounds the buffer that a read begins with, which is not reserved.
+const wantMax = 256 << 10
 
 func (r *Reader) releaseIfEmpty() {
 	if r.buffer == nil {
@@ -242,6 +269,9 @@ func (r *Reader) count(n int) {
 	r.received += uint64(n)
 	if r.Counter != nil {
 		r.Counter.Add(uint64(n))
+	}
+	if r.room.inBuffer {
+		r.room.claim.Progress()
 	}
 	r.charge()
 }

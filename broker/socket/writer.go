@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -15,6 +16,8 @@ const (
 	vectorsMax = 1000
 	// sectionPiece is how much of a file is copied at a time where sendfile can't be used.
 	sectionPiece = 64 << 10
+	// sendPiece is how much of a large delivery counts as progress when the client has read it.
+	sendPiece = 256 << 10
 )
 
 // Writer gathers output and writes it with one system call. Bytes that the caller appends to Buf
@@ -30,17 +33,80 @@ type Writer struct {
 	counter  *atomic.Uint64 // of sent bytes
 	timeout  time.Duration
 	patience *admission.Patience
+	claim    *admission.Claim
+	reserved bool // the claim holds memory
+	starved  bool // it waits for memory
 
 	begun   int // Buf[begun:] is not in vectors yet
 	vectors net.Buffers
 	left    net.Buffers // the unwritten rest of vectors; a local variable would escape to the heap
 	size    int         // bytes in vectors
+	covered int         // those of them that the claim covers
 }
 
 // NewWriter returns a Writer that fails with ErrBlocked if the client reads nothing for the time
-// of timeout. A client that reads slowly is not an error.
-func NewWriter(conn *Conn, timeout time.Duration, account *admission.Account, counter *atomic.Uint64) Writer {
-	return Writer{conn: conn, account: account, counter: counter, timeout: timeout, patience: admission.NewPatience(conn.raw, timeout, account)}
+// of timeout. A client that reads slowly is not an error. wake gets a token when a starved Writer has its memory.
+func NewWriter(conn *Conn, timeout time.Duration, account *admission.Account, counter *atomic.Uint64, wake chan struct{}) Writer {
+	return Writer{
+		conn: conn, account: account, counter: counter, timeout: timeout,
+		patience: admission.NewPatience(conn.raw, timeout, account), claim: account.ClaimForAnswers(wake),
+	}
+}
+
+// Admit reserves the memory for a delivery if that is large, in place of the last one. It fits
+// segstore.Reader.Admit. If it returns false, the caller must drop what it had reserved memory for.
+func (w *Writer) Admit(shared any, bytes int) bool {
+	if !w.account.Large(bytes) {
+		return true
+	}
+	w.reserved = w.claim.Reserve(shared, bytes)
+	w.starved = !w.reserved
+	return w.reserved
+}
+
+// Reserved reports whether Admit has reserved memory during this turn.
+func (w *Writer) Reserved() bool { return w.reserved }
+
+// EndTurn gives reserved memory back, so no unflushed bytes may refer to it. It reports whether Admit has
+// failed during the turn. The Writer then stays in the queue, and the same consumer must have the next turn.
+func (w *Writer) EndTurn() (starved bool) {
+	starved = w.starved
+	if !starved {
+		w.claim.Release()
+	}
+	w.reserved = false
+	w.starved = false
+	return starved
+}
+
+// Release gives back reserved memory, or the place in the queue for it.
+func (w *Writer) Release() { w.claim.Release() }
+
+// Tight reports whether the node is short of memory for connections.
+func (w *Writer) Tight() bool { return w.account.Tight() }
+
+// RoundBytes returns how much to deliver before the next Flush, given the setting for that.
+func (w *Writer) RoundBytes(setting int) int {
+	if w.Tight() {
+		return min(setting, admission.TightBytes)
+	}
+	return setting
+}
+
+// Send is Refer for data that is counted elsewhere, such as by Admit. It flushes from time to time.
+func (w *Writer) Send(data []byte) error {
+	for piece := range slices.Chunk(data, sendPiece) {
+		w.Refer(piece)
+		w.covered += len(piece)
+		if w.covered < sendPiece && !w.Full() {
+			continue
+		}
+		if err := w.Flush(); err != nil {
+			return err
+		}
+		w.claim.Progress()
+	}
+	return nil
 }
 
 // Full reports whether the caller should flush before it calls Refer again.
@@ -69,7 +135,7 @@ func (w *Writer) Flush() error {
 		return nil
 	}
 	w.count(w.size)
-	w.account.Hold(admission.Answered, w.size)
+	w.account.Hold(admission.Answered, w.size-w.covered)
 	if w.conn.tls != nil {
 		return w.writeTLS(w.vectors...)
 	}
@@ -90,6 +156,7 @@ func (w *Writer) Flush() error {
 func (w *Writer) reset() {
 	clear(w.vectors)
 	w.vectors, w.Buf, w.begun, w.size = w.vectors[:0], w.Buf[:0], 0, 0
+	w.covered = 0
 }
 
 // Idle releases the Writer's memory. Call it after Flush, before waiting for more output.

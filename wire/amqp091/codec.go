@@ -50,7 +50,9 @@ func (d *Decoder) Method(payload []byte) (Method, error) {
 		m = kind.new()
 	}
 	m.fields(&d.codec)
-	if !d.codec.in.done() {
+	whole := d.codec.in.done()
+	d.codec = codec{} // it would keep the payload's buffer
+	if !whole {
 		return nil, ErrMalformed
 	}
 	return m, nil

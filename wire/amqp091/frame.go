@@ -74,6 +74,15 @@ func AppendBody(b []byte, channel uint16, body []byte, frameMax uint32) []byte {
 	return b
 }
 
+// AppendBodyHead begins a body frame whose payload the caller sends without a copy. AppendFrameEnd follows that.
+func AppendBodyHead(b []byte, channel uint16, size int) []byte {
+	b, start := beginFrame(b, FrameBody, channel)
+	return binary.BigEndian.AppendUint32(b[:start-4], uint32(size))
+}
+
+// AppendFrameEnd ends a frame that AppendBodyHead has begun.
+func AppendFrameEnd(b []byte) []byte { return append(b, frameEnd) }
+
 func beginFrame(b []byte, kind FrameType, channel uint16) (longer []byte, start int) {
 	return append(b, byte(kind), byte(channel>>8), byte(channel), 0, 0, 0, 0), len(b) + HeadSize
 }

@@ -47,6 +47,25 @@ func (d *Delivery) Read(message []byte, stream string, offset uint64) {
 	d.Properties.Headers = d.headers
 }
 
+// CopiesBody reports whether Read may copy the body of a message, because that has several parts.
+// Otherwise the Body is a part of the message.
+func CopiesBody(message []byte) bool {
+	var s sections
+	return s.cut(message) && hasData(s.moreData)
+}
+
+// hasData reports whether there is a data section among sections that cut has checked.
+func hasData(rest []byte) bool {
+	for len(rest) > 0 {
+		section, encoded, _ := amqp10.CutDescriptor(rest)
+		if section == amqp10.SectionData {
+			return true
+		}
+		_, rest, _ = cutValue(encoded)
+	}
+	return false
+}
+
 func (d *Delivery) reset(size int, stream string, offset uint64) {
 	*d = Delivery{headers: emptied(d.headers), texts: append(emptied(d.texts), stream...), values: size + spareValues}
 	d.RoutingKey = d.texts
@@ -226,7 +245,7 @@ func (d *Delivery) readBody(s *sections) {
 		d.Body, d.Properties.Type = s.encodedBody, d.keep(append(d.texts, typeEncoded...))
 		return
 	}
-	if d.Body = s.data; len(s.moreData) == 0 {
+	if d.Body = s.data; !hasData(s.moreData) {
 		return
 	}
 	joined := append(d.texts, s.data...)

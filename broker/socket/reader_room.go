@@ -1,0 +1,86 @@
+package socket
+
+import (
+	"time"
+
+	"github.com/millrace/millrace/internal/admission"
+	"github.com/millrace/millrace/internal/wait"
+	"github.com/millrace/millrace/wire"
+)
+
+// readerRoom is a Reader's reservation of memory. It is for one frame, or for one message of the owner.
+type readerRoom struct {
+	claim    *admission.Claim // nil before the login, when frames are small
+	granted  chan struct{}
+	waiter   *wait.Waiter
+	reserved bool
+	inBuffer bool // the reserved memory is the Reader's buffer, which holds exactly one frame
+}
+
+// ReserveLargeFrames makes Next wait for the memory of a large frame before it reads that.
+func (r *Reader) ReserveLargeFrames(waiter *wait.Waiter) {
+	granted := make(chan struct{}, 1)
+	r.room = readerRoom{claim: r.Account.ClaimForRequests(granted), granted: granted, waiter: waiter}
+}
+
+// Reserve waits for the memory of a message that the owner assembles from frames. It fails only if the
+// connection ends. It makes the bytes that Peek has returned invalid.
+func (r *Reader) Reserve(bytes int) (*admission.Claim, error) {
+	room := &r.room
+	for !room.claim.Reserve(nil, bytes) {
+		r.shrink()
+		if err := room.waiter.Pause(room.granted, nil); err != nil {
+			room.claim.Release()
+			return nil, err
+		}
+		r.begun = time.Time{} // the wait is not the client's fault
+	}
+	room.reserved = true
+	return room.claim, nil
+}
+
+// Reserved reports whether Reserve has succeeded since the last Unreserve.
+func (r *Reader) Reserved() bool { return r.room.reserved }
+
+// Unreserve undoes Reserve.
+func (r *Reader) Unreserve() {
+	r.room.reserved = false
+	r.room.inBuffer = false
+	r.room.claim.Release()
+}
+
+// shrink moves the held bytes to the smallest buffer that fits, because thousands of connections may wait.
+func (r *Reader) shrink() {
+	r.releaseIfEmpty()
+	if held := r.splitter.Buffered(); bufferSize(held) < r.splitter.Size() {
+		small := buffers.take(held)
+		r.splitter.Move(small.bytes)
+		r.replaceBuffer(small)
+	}
+	r.charge()
+}
+
+// fitFrame gives a large frame that has begun a buffer of its own, and ends that of the last one.
+func (r *Reader) fitFrame() error {
+	if r.room.inBuffer && r.splitter.Buffered() == 0 {
+		r.splitter.Detach()
+		r.replaceBuffer(nil)
+		r.Unreserve()
+		r.want = 0 // the next frame is probably large too, so only its size is of use
+	}
+	if r.room.claim == nil || r.splitter.Buffered() < wire.SizeSize {
+		return nil
+	}
+	size := wire.SizeSize + int(r.NextSize())
+	if size <= r.splitter.Size() || !r.Account.Large(size) {
+		return nil
+	}
+	if _, err := r.Reserve(bufferSize(size)); err != nil {
+		return err
+	}
+	whole := buffers.take(size)
+	r.splitter.Move(whole.bytes[:size])
+	r.replaceBuffer(whole)
+	r.room.inBuffer = true
+	return nil
+}
