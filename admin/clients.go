@@ -86,8 +86,17 @@ func (c *Clients) routes() []Route {
 	}
 }
 
+// reserve waits for the memory of a list of clients. It assumes that each node has as many as this one.
+func (c *Clients) reserve(r *Request) error {
+	own := c.broker.Stats()
+	return r.Reserve(int(own.Connections+own.Publishers+own.Consumers) * r.View.NodeCount() * ClientBytes)
+}
+
 // Connections lists the connections that the user may see, by node and name.
 func (c *Clients) Connections(r *Request) (Across[Connection], error) {
+	if err := c.reserve(r); err != nil {
+		return Across[Connection]{}, err
+	}
 	var own []Connection
 	for _, conn := range c.broker.Connections() {
 		own = append(own, Connection{
@@ -105,6 +114,9 @@ func (c *Clients) Connections(r *Request) (Across[Connection], error) {
 
 // Publishers lists the publishers that the user may see, by stream and reference.
 func (c *Clients) Publishers(r *Request) (Across[Publisher], error) {
+	if err := c.reserve(r); err != nil {
+		return Across[Publisher]{}, err
+	}
 	var own []Publisher
 	for _, conn := range c.broker.Connections() {
 		for _, p := range conn.Publishers {
@@ -116,6 +128,9 @@ func (c *Clients) Publishers(r *Request) (Across[Publisher], error) {
 
 // Consumers lists the consumers that the user may see, by stream and reference.
 func (c *Clients) Consumers(r *Request) (Across[Consumer], error) {
+	if err := c.reserve(r); err != nil {
+		return Across[Consumer]{}, err
+	}
 	var own []Consumer
 	for _, conn := range c.broker.Connections() {
 		for _, s := range conn.Consumers {

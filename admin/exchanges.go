@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -36,6 +37,9 @@ func exchangeRoutes() []Route {
 // visibleExchanges returns the exchanges that the user may see. ?exchange= selects those of one name.
 func visibleExchanges(r *Request) (list []*catalog.Exchange, err error) {
 	vhosts, err := r.VHosts()
+	if err != nil {
+		return nil, err
+	}
 	name := r.Query("exchange")
 	for _, v := range vhosts {
 		if name == "" {
@@ -44,24 +48,39 @@ func visibleExchanges(r *Request) (list []*catalog.Exchange, err error) {
 			list = append(list, x)
 		}
 	}
-	if err == nil && name != "" && list == nil {
-		err = fmt.Errorf("%w: %q", catalog.ErrExchangeMissing, name)
+	if name != "" && list == nil {
+		return nil, fmt.Errorf("%w: %q", catalog.ErrExchangeMissing, name)
 	}
-	return list, err
+	return list, nil
+}
+
+// ReserveForBindings is Reserve for a list of all that leads from some exchanges.
+func (r *Request) ReserveForBindings(exchanges []*catalog.Exchange) error {
+	count := 0
+	for _, x := range exchanges {
+		count += x.BindingCount()
+	}
+	return r.Reserve(count * BindingBytes)
 }
 
 func listExchanges(r *Request) (any, error) {
 	exchanges, err := visibleExchanges(r)
+	if err := cmp.Or(err, r.Reserve(len(exchanges)*ExchangeBytes)); err != nil {
+		return nil, err
+	}
 	list := []Exchange{}
 	for _, x := range exchanges {
 		t := x.Traits
 		list = append(list, Exchange{x.VHost, x.Name, t.Kind(), x.IsSuperStream(), t.AutoDelete, t.Internal, t.Alternate, x.BindingCount()})
 	}
-	return list, err
+	return list, nil
 }
 
 func listBindings(r *Request) (any, error) {
 	exchanges, err := visibleExchanges(r)
+	if err := cmp.Or(err, r.ReserveForBindings(exchanges)); err != nil {
+		return nil, err
+	}
 	list := []Binding{}
 	for _, x := range exchanges {
 		for _, p := range x.Partitions {
@@ -71,5 +90,5 @@ func listBindings(r *Request) (any, error) {
 			list = append(list, Binding{x.VHost, x.Name, b.Key, b.To, b.ToExchange})
 		}
 	}
-	return list, err
+	return list, nil
 }

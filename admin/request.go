@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"strconv"
 	"time"
@@ -25,6 +26,7 @@ import (
 //
 //	nil           204 without a body
 //	Reply         the given status and body
+//	List          200 with a JSON array
 //	http.Handler  whatever that handler writes
 //	other         200 with the value as JSON
 //
@@ -96,6 +98,7 @@ type Request struct {
 	fromPeer bool
 	stream   *catalog.Stream // set by withStream
 	deleted  *deletedAPI
+	turn     *turn // nil for a request of another node
 	writer   http.ResponseWriter
 	log      hclog.Logger
 	onAudit  func(user, message string, pairs []any)
@@ -157,7 +160,10 @@ func (r *Request) VHost(name string) (*catalog.VHost, error) {
 func (r *Request) VHosts() ([]*catalog.VHost, error) {
 	if r.URL.Query().Has("vhost") {
 		v, err := r.VHost(r.Query("vhost"))
-		return []*catalog.VHost{v}, err
+		if err != nil {
+			return nil, err
+		}
+		return []*catalog.VHost{v}, nil
 	}
 	var list []*catalog.VHost
 	for v := range r.View.VHosts() {
@@ -227,9 +233,28 @@ func (r *Request) respond(result any, err error) error {
 	case Reply:
 		writeJSON(r.writer, result.Status, result.Body)
 	default:
-		writeJSON(r.writer, http.StatusOK, result)
+		r.writeResult(result)
 	}
 	return nil
+}
+
+// writeResult writes a large list item by item. Any other result leaves in one piece, so that only its
+// text waits for a slow client. The connection is charged for that.
+func (r *Request) writeResult(result any) {
+	list, isList := result.(List)
+	pieceBytes := math.MaxInt
+	if r.turn != nil && r.turn.reserved {
+		pieceBytes = listPieceBytes
+		if !isList {
+			list, isList = listOf(result)
+		}
+	}
+	if !isList {
+		writeJSON(r.writer, http.StatusOK, result)
+		return
+	}
+	beginJSON(r.writer, http.StatusOK)
+	_ = list.write(r.writer, pieceBytes) // fails only if the client is gone
 }
 
 func writeJSON(w http.ResponseWriter, status int, body any) {
@@ -240,12 +265,14 @@ func writeJSON(w http.ResponseWriter, status int, body any) {
 		w.WriteHeader(status)
 		return
 	}
+	beginJSON(w, status)
+	_ = newEncoder(w).Encode(body) // fails only if the client is gone
+}
+
+func beginJSON(w http.ResponseWriter, status int) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(status)
-	enc := json.NewEncoder(w)
-	enc.SetEscapeHTML(false)
-	_ = enc.Encode(body) // fails only if the client is gone
 }
 
 // orEmpty makes a nil slice encode as [] instead of null.

@@ -2,8 +2,10 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -150,7 +152,8 @@ func (s *Server) router(routes []Route, explain func(error) (int, any)) *router.
 
 func (s *Server) handler(route Route, explain func(error) (int, any)) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
-		serve := func() error {
+		serve := func() (err error) {
+			defer s.recoverPanic(w, req, &err)
 			return s.serve(&route, &Request{Request: req, writer: w, log: s.log, onAudit: s.OnAudit, deleted: s.deleted})
 		}
 		view := s.view()
@@ -166,6 +169,25 @@ func (s *Server) handler(route Route, explain func(error) (int, any)) http.Handl
 			writeJSON(w, status, body)
 		}
 	}
+}
+
+// errPanic is the answer to a call whose handler has a bug.
+var errPanic = errors.New("the call has failed inside the node; its log has the details")
+
+// recoverPanic logs a handler's panic, and turns it into an error. Call it with defer.
+func (s *Server) recoverPanic(w http.ResponseWriter, req *http.Request, err *error) {
+	cause := recover()
+	if cause == nil {
+		return
+	}
+	if cause != http.ErrAbortHandler {
+		s.log.Error("an HTTP call has panicked", "method", req.Method, "path", req.URL.Path, "panic", cause, "stack", string(debug.Stack()))
+	}
+	_, forPeer := w.(*recorder)
+	if begun := w.Header().Get("Content-Type") != ""; begun && !forPeer {
+		panic(http.ErrAbortHandler) // the client must not take a part of the answer for all of it
+	}
+	*err = errPanic
 }
 
 // outdated catches up with the metadata's leader, and reports whether there is a newer view.
@@ -185,14 +207,18 @@ func (s *Server) serve(route *Route, r *Request) error {
 	if err != nil {
 		return err
 	}
-	if node != s.Peers.self {
-		return r.respond(s.Peers.forward(r, node, r.RequestURI, route.timeout()))
-	}
 	release, err := s.throttle.acquire(route, r)
 	if err != nil {
 		return err
 	}
 	defer release()
+	if err := r.Reserve(route.bytesUnseen()); err != nil {
+		return err
+	}
+	if node != s.Peers.self {
+		r.turn.leave() // the other node builds the answer
+		return r.respond(s.Peers.forward(r, node, r.RequestURI, route.timeout()))
+	}
 	r.View = s.view() // the request may have waited
 	return r.respond(route.Handle(r))
 }

@@ -100,6 +100,9 @@ func (s *Streams) list(r *Request) (any, error) {
 	for _, v := range vhosts {
 		list = slices.AppendSeq(list, r.View.StreamsOf(v.Name))
 	}
+	if err := r.Reserve(len(list) * StreamBytes); err != nil {
+		return nil, err
+	}
 	return s.Describe(r, list), nil
 }
 

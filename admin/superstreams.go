@@ -94,13 +94,17 @@ func (a superStreamsAPI) list(r *Request) (any, error) {
 		return nil, err
 	}
 	var supers []*catalog.SuperStream
-	partition := r.Query("partition")
+	partition, partitions := r.Query("partition"), 0
 	for _, v := range vhosts {
 		for super := range r.View.SuperStreamsOf(v.Name) {
 			if partition == "" || slices.Contains(super.Streams(), partition) {
 				supers = append(supers, super)
+				partitions += len(super.Partitions)
 			}
 		}
+	}
+	if err := r.Reserve(partitions * StreamBytes); err != nil {
+		return nil, err
 	}
 	return a.describe(r, supers...), nil
 }

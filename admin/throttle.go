@@ -1,45 +1,111 @@
 package admin
 
 import (
+	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
+
+	"github.com/millrace/millrace/internal/admission"
 )
 
-// answersAtOnce is the number of answers that a node builds at a time. Building a list of
-// 10,000 streams takes about 20 MB.
-const answersAtOnce = 16
+const (
+	// answersAtOnce is the number of small answers that a node builds at a time.
+	answersAtOnce = 16
+	// smallAnswerBytes is the memory up to which an answer is small.
+	smallAnswerBytes = 1 << 20
+)
 
-// A throttle bounds the memory of answers that are being built. admission.HTTPGuard bounds the
-// answers that clients have not read yet.
+// The memory that one item of a list needs while the answer is built and written. The management port's
+// form needs most.
+const (
+	StreamBytes   = 6 << 10
+	ClientBytes   = 2 << 10 // a connection, a publisher or a consumer
+	ExchangeBytes = 1 << 10
+	BindingBytes  = 256
+)
+
+// A throttle bounds the memory of small answers that are being built. admission.HTTPGuard bounds those that
+// clients have not read yet. Large answers reserve their memory instead; see Request.Reserve.
 type throttle chan struct{}
+
+// A turn is what a request may use to build its answer.
+type turn struct {
+	leave    func() // gives the throttle's slot back, if it has one
+	reserved bool
+	claim    *admission.Claim
+}
 
 // acquire waits for a free slot. The first write of the answer releases the slot, because
 // the client decides how long writing takes. The caller must call release in any case.
 func (t throttle) acquire(route *Route, r *Request) (release func(), err error) {
 	// A peer's request holds a slot on that peer. Taking another here could deadlock both.
-	if r.fromPeer || route.Method != http.MethodGet || route.Right == Anyone || strings.HasPrefix(route.Path, "/debug/") {
+	if r.fromPeer {
 		return func() {}, nil
 	}
-	select {
-	case t <- struct{}{}:
-	case <-r.Context().Done():
-		return nil, r.Context().Err()
+	own := &turn{leave: func() {}}
+	if route.Method == http.MethodGet && route.Right != Anyone && !strings.HasPrefix(route.Path, "/debug/") {
+		select {
+		case t <- struct{}{}:
+			own.leave = sync.OnceFunc(func() { <-t })
+		case <-r.Context().Done():
+			return nil, r.Context().Err()
+		}
+		r.writer = turnWriter{r.writer, own}
 	}
-	release = sync.OnceFunc(func() { <-t })
-	r.writer = releasingWriter{r.writer, release}
-	return release, nil
+	r.turn = own
+	return func() {
+		own.leave()
+		own.claim.Release()
+	}, nil
 }
 
-type releasingWriter struct {
+// Reserve must precede work that needs so many bytes, if those grow with the cluster. A request that needs
+// many waits for its turn, and keeps that until the client has read the answer. Only the handler's goroutine
+// may call Reserve.
+func (r *Request) Reserve(bytes int) (err error) {
+	t := r.turn
+	if t == nil || t.reserved || bytes <= smallAnswerBytes {
+		return nil
+	}
+	t.leave() // small answers must not wait behind large ones
+	if t.claim, err = admission.ReserveForList(r.Context(), r.User, bytes); err != nil {
+		return fmt.Errorf("wait for other large lists: %w", err)
+	}
+	t.reserved = true
+	return nil
+}
+
+// bytesUnseen returns what to reserve for a call whose size only the stream's leader knows. A stream may have
+// tens of thousands of references.
+func (route *Route) bytesUnseen() int {
+	if route.Method == http.MethodGet && strings.HasSuffix(strings.TrimSuffix(route.Path, "/{$}"), "/tracking") {
+		return 16 << 20
+	}
+	return 0
+}
+
+type turnWriter struct {
 	http.ResponseWriter
-	release func()
+	turn *turn
 }
 
-func (w releasingWriter) Write(p []byte) (int, error) {
-	w.release()
-	return w.ResponseWriter.Write(p)
+func (w turnWriter) Write(p []byte) (written int, err error) {
+	w.turn.leave()
+	if !w.turn.reserved {
+		return w.ResponseWriter.Write(p)
+	}
+	for piece := range slices.Chunk(p, listPieceBytes) {
+		w.turn.claim.Progress()
+		n, err := w.ResponseWriter.Write(piece)
+		written += n
+		if err != nil {
+			return written, err
+		}
+	}
+	return written, nil
 }
 
 // Unwrap lets an http.ResponseController find the connection.
-func (w releasingWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+func (w turnWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }

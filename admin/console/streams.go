@@ -46,6 +46,9 @@ func (s *survey) list(r *admin.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := r.Reserve(r.View.StreamCount() * admin.StreamBytes); err != nil {
+		return nil, err
+	}
 	reports, err := s.collect(r)
 	if err != nil {
 		return nil, err

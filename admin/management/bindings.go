@@ -20,24 +20,45 @@ func pathBinding(r *admin.Request) definitions.Binding {
 	return b
 }
 
-func listBindings(r *admin.Request) (list []object, err error) {
+// selectedBindings returns the bindings that match all names in the request's path.
+func selectedBindings(r *admin.Request) (list []definitions.Binding, err error) {
 	selected, err := selectedExchanges(r)
 	path := pathBinding(r)
-	for _, x := range selected {
-		for _, b := range definitions.BindingsOf(x) {
-			leadsThere := path.Destination == "" || b.Destination == path.Destination && b.DestinationType == path.DestinationType
-			if key := propertiesKey(b.RoutingKey); leadsThere && selects(r, "key", key) {
-				list = append(list, object{
-					"source": b.Source, "vhost": b.VHost, "destination": b.Destination, "destination_type": b.DestinationType,
-					"routing_key": b.RoutingKey, "arguments": objectOf(b.Arguments), "properties_key": key,
-				})
-			}
-		}
-	}
 	if _, ok := r.View.Exchange(r.PathValue("vhost"), path.Destination); !ok && path.DestinationType == definitions.ToExchange {
 		return nil, catalog.MissingExchange(r.PathValue("vhost"), path.Destination)
 	}
-	return list, cmp.Or(err, checkStream(r))
+	if err := cmp.Or(err, checkStream(r), r.ReserveForBindings(selected)); err != nil {
+		return nil, err
+	}
+	for _, x := range selected {
+		for _, b := range definitions.BindingsOf(x) {
+			leadsThere := path.Destination == "" || b.Destination == path.Destination && b.DestinationType == path.DestinationType
+			if leadsThere && selects(r, "key", propertiesKey(b.RoutingKey)) {
+				list = append(list, b)
+			}
+		}
+	}
+	return list, nil
+}
+
+func listBindings(r *admin.Request) (rows, error) {
+	list, err := selectedBindings(r)
+	return rows{len(list), func(i int) object { return binding(&list[i]) }}, err
+}
+
+func findBinding(r *admin.Request) ([]object, error) {
+	list, err := selectedBindings(r)
+	if len(list) == 0 {
+		return nil, err
+	}
+	return []object{binding(&list[0])}, nil
+}
+
+func binding(b *definitions.Binding) object {
+	return object{
+		"source": b.Source, "vhost": b.VHost, "destination": b.Destination, "destination_type": b.DestinationType,
+		"routing_key": b.RoutingKey, "arguments": objectOf(b.Arguments), "properties_key": propertiesKey(b.RoutingKey),
+	}
 }
 
 // propertiesKey names a binding in a path. A tilde stands for the empty routing key.
@@ -64,11 +85,11 @@ func (x exchanges) bind(r *admin.Request) (any, error) {
 
 func (x exchanges) unbind(r *admin.Request) (any, error) {
 	rules, b := x.rules(r), pathBinding(r)
-	found, err := listBindings(r)
+	found, err := selectedBindings(r)
 	if err := cmp.Or(rules.RequireBind(b.Declaration()), err); err != nil || len(found) == 0 {
 		return nil, cmp.Or(err, errNotFound)
 	}
-	b.RoutingKey, _ = found[0]["routing_key"].(string)
+	b.RoutingKey = found[0].RoutingKey
 	command, err := rules.Unbind(b.Declaration())
 	if err != nil {
 		return nil, err

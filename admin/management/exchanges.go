@@ -36,6 +36,9 @@ func selectedExchanges(r *admin.Request) (list []*catalog.Exchange, err error) {
 
 func listExchanges(r *admin.Request) (list []object, err error) {
 	selected, err := selectedExchanges(r)
+	if err := cmp.Or(err, r.Reserve(len(selected)*admin.ExchangeBytes)); err != nil {
+		return nil, err
+	}
 	for _, x := range selected {
 		o := resource(definitions.ExchangeOf(x).Resource)
 		o["internal"] = x.Traits.Internal
@@ -44,7 +47,7 @@ func listExchanges(r *admin.Request) (list []object, err error) {
 		}
 		list = append(list, o)
 	}
-	return list, err
+	return list, nil
 }
 
 func (x exchanges) declare(r *admin.Request) (any, error) {

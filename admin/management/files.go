@@ -1,6 +1,7 @@
 package management
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
@@ -17,7 +18,14 @@ type files struct {
 	proves func(hash string, password []byte) bool
 }
 
+// fileWeight is the memory that a definitions file needs, as a multiple of its size.
+const fileWeight = 8
+
 func export(r *admin.Request) (any, error) {
+	exchanges, err := selectedExchanges(r)
+	if err := cmp.Or(err, r.ReserveForBindings(exchanges), r.Reserve(r.View.StreamCount()*admin.StreamBytes)); err != nil {
+		return nil, err
+	}
 	if v, ok := r.View.VHost(r.PathValue("vhost")); ok {
 		return definitions.ExportVHost(r.View, v), nil
 	}
@@ -57,6 +65,13 @@ func (f files) importAll(r *admin.Request) (any, error) {
 
 func (f files) run(r *admin.Request, options definitions.Options, dryRun bool) (*definitions.Report, error) {
 	if _, err := r.VHost(options.VHost); err != nil && options.VHost != "" {
+		return nil, err
+	}
+	size := int64(definitions.BytesMax)
+	if r.ContentLength >= 0 {
+		size = min(size, r.ContentLength)
+	}
+	if err := r.Reserve(fileWeight * int(size)); err != nil {
 		return nil, err
 	}
 	file, err := readFile(r)

@@ -30,6 +30,13 @@ const (
 	filterBytesMax = 1 << 10
 )
 
+// rows are the items of a list. An object takes much more memory than what it shows, so a long list
+// makes each only when it is needed.
+type rows struct {
+	count int
+	at    func(i int) object
+}
+
 // one answers with the single object that the path names.
 func one(list lister) admin.Handler {
 	return func(r *admin.Request) (any, error) {
@@ -37,38 +44,62 @@ func one(list lister) admin.Handler {
 		if err != nil || len(items) == 0 {
 			return nil, cmp.Or(err, errNotFound)
 		}
-		if items, err = selectColumns(r, items[:1]); err != nil {
-			return nil, err
-		}
-		return items[0], nil
+		columns, err := columnsOf(r)
+		return items[0].only(columns), err
 	}
 }
 
 // many answers with a list, or with one page of it.
 func many(list lister) admin.Handler {
-	return func(r *admin.Request) (any, error) {
+	return manyRows(func(r *admin.Request) (rows, error) {
 		items, err := list(r)
+		return rows{len(items), func(i int) object { return items[i] }}, err
+	})
+}
+
+// manyRows is many for objects that are made on demand.
+func manyRows(list func(*admin.Request) (rows, error)) admin.Handler {
+	return func(r *admin.Request) (any, error) {
+		all, err := list(r)
 		if err != nil {
 			return nil, err
 		}
-		if key := r.Query("sort"); key != "" {
-			path := strings.Split(key, ".")
-			slices.SortStableFunc(items, func(a, b object) int { return compare(a.at(path), b.at(path)) })
+		columns, err := columnsOf(r)
+		if err != nil {
+			return nil, err
 		}
+		order := all.sorted(r.Query("sort"))
 		if r.Query("sort_reverse") == "true" {
-			slices.Reverse(items)
+			slices.Reverse(order)
 		}
 		if r.Query("page") != "" {
-			return page(r, items)
+			return page(r, all, order, columns)
 		}
-		return selectColumns(r, items)
+		return admin.List{Count: len(order), At: func(i int) any { return all.at(order[i]).only(columns) }}, nil
 	}
+}
+
+// sorted returns the indexes of the rows in the order of a field, which may be empty.
+func (all rows) sorted(field string) []int {
+	order := make([]int, all.count)
+	for i := range order {
+		order[i] = i
+	}
+	if field == "" {
+		return order
+	}
+	path, values := strings.Split(field, "."), make([]any, all.count)
+	for i := range values {
+		values[i] = all.at(i).at(path)
+	}
+	slices.SortStableFunc(order, func(a, b int) int { return compare(values[a], values[b]) })
+	return order
 }
 
 func nothing(*admin.Request) ([]object, error) { return nil, nil }
 
 // page filters by ?name= and cuts out one page.
-func page(r *admin.Request, items []object) (any, error) {
+func page(r *admin.Request, all rows, order []int, columns [][]string) (any, error) {
 	number, numberErr := strconv.Atoi(r.Query("page"))
 	size, sizeErr := strconv.Atoi(cmp.Or(r.Query("page_size"), strconv.Itoa(pageSizeDefault)))
 	if numberErr != nil || sizeErr != nil || number < 1 || size < 1 || size > pageSizeMax {
@@ -88,43 +119,49 @@ func page(r *admin.Request, items []object) (any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: name: %w", admin.ErrBadQuery, err)
 	}
-	total := len(items)
-	items = slices.DeleteFunc(items, func(o object) bool {
-		name, _ := o["name"].(string)
+	order = slices.DeleteFunc(order, func(i int) bool {
+		name, _ := all.at(i)["name"].(string)
 		return !filter.MatchString(name)
 	})
-	pages := (len(items) + size - 1) / size
+	pages := (len(order) + size - 1) / size
 	if number > max(pages, 1) {
 		return nil, fmt.Errorf("%w: page %d is out of range; there are %d", admin.ErrBadQuery, number, pages)
 	}
-	shown, err := selectColumns(r, items[(number-1)*size:min(number*size, len(items))])
+	shown := []object{}
+	for _, i := range order[(number-1)*size : min(number*size, len(order))] {
+		shown = append(shown, all.at(i).only(columns))
+	}
 	return object{
-		"items": shown, "item_count": len(shown), "filtered_count": len(items), "total_count": total,
+		"items": shown, "item_count": len(shown), "filtered_count": len(order), "total_count": all.count,
 		"page": number, "page_count": pages, "page_size": size,
-	}, err
+	}, nil
 }
 
-// selectColumns keeps the fields that ?columns= names. Its list is never nil.
-func selectColumns(r *admin.Request, items []object) ([]object, error) {
-	items = append([]object{}, items...)
+// columnsOf returns the paths of the fields that ?columns= names, or nil for all.
+func columnsOf(r *admin.Request) (paths [][]string, _ error) {
 	if r.Query("columns") == "" {
-		return items, nil
+		return nil, nil
 	}
-	var paths [][]string
 	for column := range strings.SplitSeq(r.Query("columns"), ",") {
 		if paths = append(paths, strings.Split(column, ".")); len(paths) > columnsMax {
 			return nil, fmt.Errorf("%w: at most %d columns are allowed", admin.ErrBadQuery, columnsMax)
 		}
 	}
-	for i, whole := range items {
-		items[i] = object{}
-		for _, path := range paths {
-			if value := whole.at(path); value != nil {
-				items[i].put(path, value)
-			}
+	return paths, nil
+}
+
+// only returns an object with some of the fields, or with nil all of them.
+func (o object) only(columns [][]string) object {
+	if columns == nil {
+		return o
+	}
+	part := object{}
+	for _, path := range columns {
+		if value := o.at(path); value != nil {
+			part.put(path, value)
 		}
 	}
-	return items, nil
+	return part
 }
 
 // at returns a nested field, or nil.
@@ -194,14 +231,21 @@ func selectedVHosts(r *admin.Request) (list []*catalog.VHost) {
 	return list
 }
 
-// selectedStreams returns the path's stream, or all streams of the selected virtual hosts.
+// selectedStreams returns the path's stream, or all streams of the selected virtual hosts. It reserves
+// the memory to describe them.
 func selectedStreams(r *admin.Request) (list []*catalog.Stream, err error) {
 	if r.PathValue("stream") != "" {
 		stream, err := r.Stream()
-		return []*catalog.Stream{stream}, err
+		if err != nil {
+			return nil, err
+		}
+		return []*catalog.Stream{stream}, nil
 	}
 	for _, v := range selectedVHosts(r) {
 		list = slices.AppendSeq(list, r.View.StreamsOf(v.Name))
+	}
+	if err := r.Reserve(len(list) * admin.StreamBytes); err != nil {
+		return nil, err
 	}
 	return list, nil
 }
