@@ -162,6 +162,8 @@ func init() { // the registration table
 	enterSince[Unbind](Release03)
 	enterSince[ExamineDeleted](Release04)
 	enterSince[MarkOutdated](Release04)
+	enterSince[MarkItems](Release04)
+	enterSince[FollowSource](Release04)
 	enterSince[SettleVoters](Release04)
 	enterSince[SetTopicPermission](Release04)
 	enterSince[ClearTopicPermissions](Release04)

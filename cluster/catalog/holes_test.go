@@ -27,7 +27,7 @@ func TestHoles_comeWithThePromotionOrNotAtAll(t *testing.T) {
 		t.Errorf("after an undelete and a demotion it has %v and %+v", c.Holes, c.Mirror)
 	}
 	w.ok(w.step("c", MirrorAttach))
-	w.ok(&DeleteFeed{"f"})
+	w.ok(&DeleteFeed{Name: "f"})
 	if w.get("c").Mirror.Demoted {
 		t.Error("a stream that has followed a feed passes for one that was only demoted")
 	}

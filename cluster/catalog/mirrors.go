@@ -13,18 +13,22 @@ import (
 // FeedsMax bounds the feeds of a cluster. The metadata's leader asks each source every 30 s.
 const FeedsMax = 100
 
-// Feed names a source, and the streams of it that mirrors in one virtual host follow.
+// Feed names a source, and the streams of it that mirrors follow.
 type Feed struct {
 	Name  string `json:"name"`
 	VHost string `json:"vhost"`
+	// All follows every virtual host, with the definitions. VHost, Match and Source.VHost are then empty.
+	All bool `json:"all,omitempty" since:"5"`
+	// Site is State.Site of the source, if All is set and the source has told it.
+	Site string `json:"site,omitempty" since:"5"`
 	// Match is a regular expression for the names of streams and super streams.
 	Match  string     `json:"match,omitempty"`
 	Source FeedSource `json:"source"`
 	// Replace lets the feed rename the older streams that have the names of its mirrors.
 	Replace bool            `json:"replace,omitempty"`
 	Created chunk.Timestamp `json:"created,omitempty"`
-	// Promoted names the streams that the feed no longer follows. release replaces the slice, and never
-	// changes it in place.
+	// Promoted names the streams that the feed no longer follows. Read it with Released. release replaces
+	// the slice, and never changes it in place.
 	Promoted []string `json:"promoted,omitempty"`
 }
 
@@ -46,6 +50,11 @@ type FeedSource struct {
 // Mirror marks a stream that takes no publishers, because it copies another one.
 type Mirror struct {
 	Since chunk.Timestamp `json:"since"` // never 0
+	// Home is State.Site of the cluster whose ordinary stream it follows, maybe through other mirrors.
+	Home string `json:"home,omitempty" since:"5"`
+	// References holds digests of the references that it has from its source. The others belong to its
+	// own consumers.
+	References string `json:"references,omitempty" since:"5"`
 	// Feed may be empty, or name a feed that is gone. Read it with State.FeedOf.
 	Feed string `json:"feed,omitempty"`
 	Halt Halt   `json:"halt,omitzero"`
@@ -78,20 +87,27 @@ func (s *State) Feeds() iter.Seq[*Feed] { return values(s.feeds.all()) }
 
 // FeedOf returns the feed that a stream follows, or nil.
 func (s *State) FeedOf(stream *Stream) *Feed {
-	if f, ok := s.feeds.get(stream.Mirror.Feed); ok && f.VHost == stream.VHost {
+	if f, ok := s.feeds.get(stream.Mirror.Feed); ok && f.Covers(stream.VHost) {
 		return f
 	}
 	return nil
 }
 
-// MirrorsOf returns the streams that follow a feed, by name.
-func (s *State) MirrorsOf(f *Feed) (list []*Stream) {
-	for stream := range s.StreamsOf(f.VHost) {
-		if stream.Mirror.Feed == f.Name {
-			list = append(list, stream)
+// MirrorsOf returns the streams that follow a feed, by virtual host and name.
+func (s *State) MirrorsOf(f *Feed) []*Stream { return slices.Collect(s.mirrorsOf(f)) }
+
+func (s *State) mirrorsOf(f *Feed) iter.Seq[*Stream] {
+	names := within(s.names, f.VHost)
+	if f.All {
+		names = s.names.all()
+	}
+	return func(yield func(*Stream) bool) {
+		for _, i := range names {
+			if stream, _ := s.streams.get(i); stream.Mirror.Feed == f.Name && !yield(stream) {
+				return
+			}
 		}
 	}
-	return list
 }
 
 // Matcher compiles the feed's pattern.
@@ -109,6 +125,9 @@ func (f *Feed) Matcher() (*regexp.Regexp, error) {
 // CreateFeed adds a feed. Package node/mirror then creates its mirrors.
 type CreateFeed struct {
 	Feed Feed `json:"feed"`
+	// Adopt lets a feed with All change and delete the existing definitions, except those of Caller.
+	Adopt  bool   `json:"adopt,omitempty" since:"5"`
+	Caller string `json:"caller,omitempty" since:"5"`
 }
 
 func (*CreateFeed) kind() string { return "feed.create" }
@@ -125,12 +144,19 @@ func (c *CreateFeed) apply(e *edit) []Outcome {
 	switch _, hosted := e.vhosts.get(f.VHost); {
 	case exists:
 		return one(refuse(ErrFeedExists, "%q", f.Name))
-	case !hosted:
+	case f.All && f.VHost+f.Match+f.Source.VHost != "":
+		return one(refuse(ErrBadArgument, "a feed of a whole cluster takes no virtual host and no pattern"))
+	case f.All && e.WholeFeed() != nil:
+		return one(refuse(ErrFeedExists, "%q follows a whole cluster, and only one feed may", e.WholeFeed().Name))
+	case !hosted && !f.All:
 		return one(refuse(ErrVHostMissing, "%q", f.VHost))
 	case len(f.Source.HTTP) == 0:
 		return one(refuse(ErrBadArgument, "a feed needs the URL of its source's HTTP API"))
 	case e.feeds.len() >= FeedsMax:
 		return one(refuse(ErrLimit, "the cluster has %d feeds, which is the most", FeedsMax))
+	}
+	if f.All && c.Adopt {
+		e.adoptItems(c.Caller)
 	}
 	f.Created, f.Promoted = e.at, nil
 	e.feeds = e.feeds.put(f.Name, &f)
@@ -140,6 +166,8 @@ func (c *CreateFeed) apply(e *edit) []Outcome {
 // DeleteFeed ends a feed. Its mirrors stay read-only, and another feed can adopt them.
 type DeleteFeed struct {
 	Name string `json:"name"`
+	// Promoted ends it as its last promotion does: the copied definitions become this cluster's own.
+	Promoted bool `json:"promoted,omitempty" since:"5"`
 }
 
 func (*DeleteFeed) kind() string { return "feed.delete" }
@@ -151,10 +179,13 @@ func (c *DeleteFeed) apply(e *edit) []Outcome {
 	}
 	for _, mirror := range e.MirrorsOf(f) {
 		s := *mirror
-		s.Mirror = Mirror{Since: s.Mirror.Since}
+		s.Mirror = Mirror{Since: s.Mirror.Since, References: s.Mirror.References}
 		e.putStream(&s)
 	}
 	e.dropFeed(f)
+	if c.Promoted && f.All {
+		e.forgetItems()
+	}
 	return one(nil)
 }
 
@@ -206,7 +237,10 @@ func (c *ChangeMirror) apply(e *edit) []Outcome {
 	}
 	e.putStream(s)
 	if c.Step == MirrorPromote && feed != nil {
-		e.release(*feed, s.Name)
+		e.release(*feed, s)
+	}
+	if c.Step == MirrorPromote && (feed == nil || feed.All) && e.WholeFeed() == nil {
+		e.forgetItems()
 	}
 	return one(nil)
 }
@@ -227,7 +261,7 @@ func (c *ChangeMirror) change(e *edit, s *Stream, feed *Feed) *Refusal {
 	case (c.Step == MirrorHalt || c.Step == MirrorHoles || c.Step == MirrorPromote) && c.Epoch != s.Epoch:
 		return refuse(ErrStaleEpoch, "stream %q is at epoch %d, not %d", s.Name, s.Epoch, c.Epoch)
 	case c.Step == MirrorAttach:
-		*m = Mirror{Since: m.Since, Feed: c.Feed}
+		*m = Mirror{Since: m.Since, Feed: c.Feed, References: m.References}
 		if e.FeedOf(s) == nil {
 			return refuse(ErrFeedMissing, "%q in virtual host %q", c.Feed, s.VHost)
 		}
@@ -259,13 +293,11 @@ func (c *ChangeMirror) change(e *edit, s *Stream, feed *Feed) *Refusal {
 }
 
 // release records that a feed's mirror was promoted.
-func (e *edit) release(f Feed, name string) {
-	for s := range e.StreamsOf(f.VHost) {
-		if s.Mirror.Feed == f.Name {
-			f.Promoted = append(slices.Clip(f.Promoted), name)
-			e.feeds = e.feeds.put(f.Name, &f)
-			return
-		}
+func (e *edit) release(f Feed, promoted *Stream) {
+	for range e.mirrorsOf(&f) {
+		f.Promoted = append(slices.Clip(f.Promoted), f.promotedName(promoted.VHost, promoted.Name))
+		e.feeds = e.feeds.put(f.Name, &f)
+		return
 	}
 	e.dropFeed(&f)
 }

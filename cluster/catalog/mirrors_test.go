@@ -6,7 +6,7 @@ import (
 )
 
 func feed(name string) *CreateFeed {
-	return &CreateFeed{Feed{Name: name, VHost: "/", Source: FeedSource{HTTP: []string{"http://a"}, VHost: "/", User: "u", Password: "p"}}}
+	return &CreateFeed{Feed: Feed{Name: name, VHost: "/", Source: FeedSource{HTTP: []string{"http://a"}, VHost: "/", User: "u", Password: "p"}}}
 }
 
 // mirrorWorld has the feed "f" with the mirrors "a" and "b".
@@ -32,7 +32,7 @@ func (w *world) step(name string, step MirrorStep) *ChangeMirror {
 func TestFeeds_areChecked(t *testing.T) {
 	w := mirrorWorld(t)
 	w.refused(feed("f"), ErrFeedExists)
-	w.refused(&DeleteFeed{"g"}, ErrFeedMissing)
+	w.refused(&DeleteFeed{Name: "g"}, ErrFeedMissing)
 	for _, spoil := range []func(*Feed){
 		func(f *Feed) { f.Name = "" }, func(f *Feed) { f.Match = "(" }, func(f *Feed) { f.Match = "(abcdefgh){1000}" }, func(f *Feed) { f.Source.HTTP = nil },
 	} {
@@ -86,7 +86,7 @@ func TestMirrors_passFromFeedToFeed(t *testing.T) {
 	w.ok(feed("g"))
 	attach := &ChangeMirror{Stream: w.get("a").Incarnation, Step: MirrorAttach, Feed: "g"}
 	w.refused(attach, ErrNameTaken)
-	w.ok(&DeleteFeed{"f"})
+	w.ok(&DeleteFeed{Name: "f"})
 	w.ok(attach)
 	if a, b := w.get("a"), w.get("b"); w.state.FeedOf(a).Name != "g" || w.state.FeedOf(b) != nil || !b.Mirrored() {
 		t.Errorf("the mirrors are %+v and %+v", a.Mirror, b.Mirror)

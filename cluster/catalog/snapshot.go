@@ -26,6 +26,7 @@ type snapshot struct {
 	Feeds       []*Feed       `json:"feeds,omitempty" since:"4"`
 
 	Topics []*TopicPermission `json:"topic-permissions,omitempty" since:"5"`
+	Copied []Item             `json:"copied,omitempty" since:"5"`
 }
 
 type request struct {
@@ -57,6 +58,7 @@ func (s *State) snapshot() *snapshot {
 		GossipKey:   s.gossipKey,
 		Deleted:     slices.Collect(values(s.deleted.all())),
 		Feeds:       slices.Collect(s.Feeds()),
+		Copied:      slices.Collect(s.CopiedItems()),
 		Topics:      slices.Collect(s.TopicPermissions()),
 	}
 	for _, id := range s.requests.order.all() {
@@ -150,6 +152,9 @@ func (shot *snapshot) state() (*State, error) {
 			return nil, fmt.Errorf("%w: snapshot: a feed is null", ErrMalformed)
 		}
 		e.feeds = e.feeds.put(f.Name, f)
+	}
+	for _, i := range shot.Copied {
+		e.copied = e.copied.put(i.key(), i)
 	}
 	for _, g := range shot.Groups {
 		e.groups = e.groups.put(key(g.VHost, g.Stream, g.Name), g)

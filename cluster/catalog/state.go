@@ -33,6 +33,7 @@ type State struct {
 	groups      tree[string, *Group]    // by key(vhost, stream, name)
 	deleted     tree[chunk.Incarnation, *Deleted]
 	feeds       tree[string, *Feed]
+	copied      tree[string, Item] // by Item.key
 	requests    memory
 	gossipKey   []byte
 

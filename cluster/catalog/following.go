@@ -1,0 +1,109 @@
+package catalog
+
+import (
+	"slices"
+	"strconv"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// Covers reports whether the feed may have mirrors in a virtual host.
+func (f *Feed) Covers(vhost string) bool { return f.All || f.VHost == vhost }
+
+// SourceVHost returns the source's name for a virtual host of this cluster.
+func (f *Feed) SourceVHost(vhost string) string {
+	if vhost == f.VHost {
+		return f.Source.VHost
+	}
+	return vhost
+}
+
+// Taker returns a test for the streams that the feed would mirror by their own names.
+func (f *Feed) Taker() func(vhost, name string) bool {
+	matcher, err := f.Matcher()
+	return func(vhost, name string) bool {
+		return err == nil && f.Covers(vhost) && matcher.MatchString(name) && !f.Released(vhost, name)
+	}
+}
+
+// Released reports whether a stream of the feed was promoted. The feed then leaves it alone.
+func (f *Feed) Released(vhost, name string) bool {
+	return f.Covers(vhost) && slices.Contains(f.Promoted, f.promotedName(vhost, name))
+}
+
+func (f *Feed) promotedName(vhost, name string) string {
+	if f.All {
+		return key(vhost, name)
+	}
+	return name
+}
+
+// WholeFeed returns the feed that follows a whole cluster, or nil. Two would undo each other's users.
+func (s *State) WholeFeed() *Feed {
+	for f := range s.Feeds() {
+		if f.All {
+			return f
+		}
+	}
+	return nil
+}
+
+// Site returns a name by which other clusters know this one. The id alone is not enough, because the
+// certificates of two sites may give them the same.
+func (s *State) Site(clusterID string) string {
+	var oldest chunk.Timestamp
+	for v := range s.VHosts() {
+		if oldest == 0 || v.Created < oldest {
+			oldest = v.Created
+		}
+	}
+	return clusterID + "@" + strconv.FormatInt(int64(oldest), 10)
+}
+
+// Capped names the limits of a mirror that an operator policy has lowered below those of its source.
+// The feed sets a limit on the stream whenever the policies here give another one.
+func (s *Stream) Capped() LimitSet {
+	r, set := s.Retention(), s.setLimits()
+	return LimitSet{
+		MaxLengthBytes: set.MaxLengthBytes && r.BytesFrom.Kind == ByOperatorPolicy,
+		MaxAge:         set.MaxAge && r.AgeFrom.Kind == ByOperatorPolicy,
+	}
+}
+
+// ReferencesBytesMax bounds Mirror.References.
+const ReferencesBytesMax = 8 << 10
+
+// FollowSource records what a feed has learned about the source of a mirror. It refuses an ordinary
+// stream, so it can't undo what a promotion has set. A nil field changes nothing.
+type FollowSource struct {
+	Stream     chunk.Incarnation `json:"stream"`
+	Limits     *RetentionChange  `json:"limits,omitempty"`
+	Home       *string           `json:"home,omitempty"`
+	References *string           `json:"references,omitempty"`
+}
+
+func (*FollowSource) kind() string { return "mirror.follow" }
+
+func (c *FollowSource) apply(e *edit) []Outcome {
+	s, r := e.modify(c.Stream)
+	if r != nil {
+		return one(r)
+	}
+	if !s.Mirrored() {
+		return one(refuse(ErrNoMirror, "%q in virtual host %q", s.Name, s.VHost))
+	}
+	assign(&s.Mirror.Home, c.Home)
+	assign(&s.Mirror.References, c.References)
+	if len(s.Mirror.Home)+len(s.Mirror.References) > ReferencesBytesMax+2*maxNameBytes {
+		return one(refuse(ErrLimit, "the notes on the source of %q are too long", s.Name))
+	}
+	if c.Limits != nil {
+		set := SetRetention{VHost: s.VHost, Name: s.Name, Incarnation: s.Incarnation, Change: *c.Limits}
+		if r := set.apply(e)[0].Refusal; r != nil {
+			return one(r)
+		}
+		s = s.With(*c.Limits)
+	}
+	e.putStream(s)
+	return one(nil)
+}
