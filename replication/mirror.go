@@ -63,6 +63,16 @@ func (r *Replica) BeginMirrorEnd(answer func(*MirrorEnd, error)) {
 	})
 }
 
+// SetSourceFirst lets the limits of a mirror delete the messages before the first one of its source.
+func (r *Replica) SetSourceFirst(first chunk.Offset) {
+	r.inbox.call(func(err error) {
+		if err == nil && r.core.stream.Settings.Mirror && r.retention.sourceFirst != first {
+			r.retention.sourceFirst = first
+			r.retention.request()
+		}
+	})
+}
+
 // BeginMirror applies a batch to a stream with Settings.Mirror. It answers when the chunks and
 // sequences are committed. Stored offsets are written as those of clients are. The replica takes
 // the chunks over, so the caller must not use them again, even after an error.

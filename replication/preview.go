@@ -12,6 +12,8 @@ type RetentionQuery struct {
 	// Bytes and Age, if set, replace the stream's limits in the report. Zero means no limit.
 	Bytes *int64
 	Age   *time.Duration
+	// Promoted reports on a mirror as if it were an ordinary stream.
+	Promoted bool
 	// Run also applies retention now, always with the stream's own limits.
 	Run bool
 }
@@ -62,6 +64,7 @@ func (r *retainer) describe(q RetentionQuery) *RetentionReport {
 	if q.Age != nil {
 		s.RetainAge = *q.Age
 	}
+	s.Mirror = s.Mirror && !q.Promoted
 	_, known := c.node.time.TimeForAge(s.RetainAge, c.now)
 	now := time.UnixMilli(int64(c.node.time.Time(c.now)))
 	return &RetentionReport{

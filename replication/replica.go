@@ -267,6 +267,8 @@ type Settings struct {
 	Mirror bool
 	// Holes are skipped: no published message gets an offset below their end.
 	Holes chunk.Holes
+	// BytesCap and AgeCap let a limit of a mirror delete messages that its source still has.
+	BytesCap, AgeCap bool
 }
 
 func (s *Settings) grace() int64 {
@@ -297,6 +299,7 @@ func (r *Replica) configure(s Settings) {
 	r.core.setStamp()
 	if promoted {
 		r.pacing.promoted()
+		r.retention.sourceFirst = 0
 	}
 	r.holes.Store(new(s.Holes))
 	r.mirrored.Store(s.Mirror)

@@ -23,6 +23,8 @@ type retainer struct {
 	leaderStart chunk.LSN // the log start that the protocol asks for, or 0
 	snapshot    chunk.LSN // the end of the newest snapshot, until it is committed
 	queries     []retentionQuery
+	// sourceFirst is where the source of a mirror begins, or 0 until this node has copied from it.
+	sourceFirst chunk.Offset
 
 	// A node with a wrong clock may have written a timestamp in the future. Timestamps
 	// never decrease, so all later messages repeat it until that time comes. Meanwhile
@@ -128,7 +130,11 @@ func (r *retainer) policyNow(s *Settings) (retention.Policy, chunk.Timestamp) {
 
 func (r *retainer) policy(s *Settings) retention.Policy {
 	age := s.RetainAge.Milliseconds()
-	return retention.Policy{BytesMax: s.RetainBytes, AgeMax: age, Aged: r.sightings.Older(int64(r.core.steady), age), Trim: s.Trim}
+	policy := retention.Policy{BytesMax: s.RetainBytes, AgeMax: age, Aged: r.sightings.Older(int64(r.core.steady), age), Trim: s.Trim}
+	if s.Mirror {
+		policy.Source = &retention.Source{First: r.sourceFirst, BytesCap: s.BytesCap, AgeCap: s.AgeCap}
+	}
+	return policy
 }
 
 // justRestored reports whether max-age is suspended. The messages of an old backup would

@@ -60,6 +60,8 @@ func New(c *config.Config, store *segstore.Store, replicas *replication.Node, st
 			settings.Restoring, settings.Restored = s.Restoring(), s.Origin.Finished
 			settings.Mirror = s.Mirrored()
 			settings.Holes = s.Holes
+			settings.BytesCap = s.Capped().MaxLengthBytes
+			settings.AgeCap = s.Capped().MaxAge
 			return settings
 		},
 		// Nothing is lost while meta is nil: Follow reconciles every stream.

@@ -16,6 +16,16 @@ type Policy struct {
 	// (Sightings); 0: none is known to be.
 	Aged chunk.LSN
 	Trim Trim
+	// Source, if set, spares the messages that the source of a mirror still has.
+	Source *Source
+}
+
+// Source says what a mirror keeps beyond its limits. Its source has other segments, and RabbitMQ
+// never deletes its newest one. So equal limits would not keep the same messages.
+type Source struct {
+	First chunk.Offset // the source has no message before this one; 0 if that is not known
+	// BytesCap and AgeCap mark the limits that apply all the same.
+	BytesCap, AgeCap bool
 }
 
 // TooOld tells whether a timestamp is beyond the age limit.
@@ -57,10 +67,29 @@ func Retain(in *RetainInput) int {
 // should go.
 func wanted(in *RetainInput, starts []int) (keep int, why Verdict) {
 	keep, why = withinLimits(in, starts)
+	if in.Policy.Source != nil {
+		keep = min(keep, unspared(in, starts))
+	}
 	if n := trimmed(in, starts); n > keep {
 		return n, Trimmed
 	}
 	return keep, why
+}
+
+// unspared returns the number of units that a mirror may delete.
+func unspared(in *RetainInput, starts []int) int {
+	source, caps := in.Policy.Source, *in
+	if !source.BytesCap {
+		caps.Policy.BytesMax = 0
+	}
+	if !source.AgeCap {
+		caps.Policy.AgeMax = 0
+	}
+	n, _ := withinLimits(&caps, starts)
+	for n+1 < len(starts) && in.Segments[starts[n+1]-1].NextOffset <= source.First {
+		n++
+	}
+	return n
 }
 
 // withinLimits is wanted for the limits of size and age alone.
