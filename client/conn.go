@@ -315,6 +315,9 @@ func (c *Conn) sendLoop() {
 	}
 }
 
+// Received returns the number of bytes that have come from the broker. It also grows within a large frame.
+func (c *Conn) Received() uint64 { return c.raw.received.Load() }
+
 // silentMax is how many half heartbeat intervals may pass without a byte from the
 // broker.
 const silentMax = 4

@@ -22,6 +22,8 @@ type Raw struct {
 	conn   net.Conn
 	frames *wire.Splitter
 	heard  atomic.Bool // set by every read; cleared by Conn.watchSilence
+	// received counts the bytes that were read.
+	received atomic.Uint64
 	// waits counts the calls of Next and Write that wait for the broker.
 	waits atomic.Int32
 }
@@ -73,6 +75,7 @@ func (r *Raw) Next() ([]byte, error) {
 		r.waits.Add(-1)
 		if n > 0 {
 			r.heard.Store(true)
+			r.received.Add(uint64(n))
 			r.frames.Received(n)
 		} else if errors.Is(err, io.EOF) && r.frames.Buffered() > 0 {
 			return nil, io.ErrUnexpectedEOF
