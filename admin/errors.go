@@ -104,7 +104,7 @@ var statuses = []struct {
 	{catalog.ErrVHostMissing, http.StatusNotFound, "vhost_missing", "see millrace vhost list"},
 	{catalog.ErrPolicyMissing, http.StatusNotFound, "policy_missing", "see millrace policy list; an operator policy needs --operator"},
 	{catalog.ErrShortens, http.StatusPreconditionFailed, Shortens, "shorten_retention accepts the lower limits"},
-	{ErrSource, http.StatusServiceUnavailable, "source_unreadable", "check the source's addresses, certificate and login; its user needs the tag administrator"},
+	{ErrSource, http.StatusServiceUnavailable, "source_unreadable", "check the source's addresses, certificate and login; its user needs the tag administrator, and on RabbitMQ the read permission"},
 	{catalog.ErrFeedExists, http.StatusConflict, "feed_exists", "choose another name, or delete the feed first; its mirrors then wait for the next one"},
 	{catalog.ErrFeedMissing, http.StatusNotFound, "feed_missing", "see millrace mirror list"},
 	{catalog.ErrNoMirror, http.StatusConflict, "no_mirror", "see millrace mirror status"},

@@ -349,6 +349,7 @@ paths:
                       properties:
                         name: {type: string}
                         vhost: {type: string}
+                        all: {type: boolean, description: 'It follows a whole cluster. Then vhost and from_vhost are empty.'}
                         match: {type: string}
                         from: {type: array, items: {type: string}}
                         from_http: {type: array, items: {type: string}}
@@ -357,6 +358,17 @@ paths:
                         replace: {type: boolean}
                         created: {type: string, format: date-time}
                         failure: {type: string, description: Why the source's definitions could not be taken over the last time.}
+                        left_out:
+                          type: array
+                          description: What a feed of a whole cluster can't copy.
+                          items: &feedDefinition
+                            type: object
+                            properties:
+                              kind: {type: string}
+                              vhost: {type: string}
+                              name: {type: string}
+                              reason: {type: string}
+                        deletions: {type: array, items: *feedDefinition, description: 'They wait for /api/v1/mirrors/resume. A dry run lists all that would go.'}
                   mirrors:
                     type: array
                     items:
@@ -391,6 +403,7 @@ paths:
               properties:
                 name: {type: string}
                 vhost: {type: string, default: /}
+                all: {type: boolean, description: 'Follows the whole cluster with its definitions. It takes no vhost, from_vhost or match.'}
                 match: {type: string, description: A regular expression for the names of streams and super streams.}
                 from: {type: array, items: {type: string}, description: 'Only for RabbitMQ: rabbitmq-stream://HOST:PORT or rabbitmq-stream+tls://HOST:PORT.'}
                 from_http: {type: array, items: {type: string}, description: URLs of RabbitMQ's management API or of Millrace's HTTP API.}
@@ -400,7 +413,7 @@ paths:
                 from_ca: {type: string, description: The authorities to trust in PEM.}
                 from_cert: {type: string, description: A client certificate in PEM.}
                 from_key: {type: string, writeOnly: true}
-                replace: {type: boolean, description: Keeps an existing stream as NAME.before-failback.}
+                replace: {type: boolean, description: Keeps an existing stream as NAME.before-failback. With all it also adopts the definitions.}
                 dry_run: {type: boolean}
       responses:
         '200': *mirrorReport

@@ -32,6 +32,8 @@ type Parts struct {
 	Health func() Health
 	Status func() Status
 	Log    hclog.Logger
+	// SourceStreams, if set, asks the sources of the feeds which streams they have.
+	SourceStreams func(context.Context) func(vhost, name string) (feed string)
 }
 
 // Server takes a request through login, rights and forwarding to its handler.

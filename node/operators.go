@@ -59,7 +59,9 @@ func (n *Node) serveOperators(context.Context) error {
 	mirrors := mirror.New(server, n.AdminParts())
 	n.startup.mirrors.Store(mirrors)
 	n.tasks.run(mirrors.Run)
-	n.http.management.Open(management.New(server, n.AdminParts()))
+	withFeeds := n.AdminParts()
+	withFeeds.SourceStreams = mirrors.SourceStreams
+	n.http.management.Open(management.New(server, withFeeds))
 	n.http.main.Open(server.Handler())
 	n.inspector.open(server.Streams)
 	n.stopping = newStopPreparer(n.cluster, server.Peers, n.log)

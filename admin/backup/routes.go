@@ -48,6 +48,7 @@ type Stream struct {
 	Origin      string            `json:"origin"` // catalog.Origin.ID
 	Restoring   bool              `json:"restoring"`
 	Mirror      bool              `json:"mirror,omitempty"`
+	Home        string            `json:"home,omitempty"` // catalog.Mirror.Home
 	// Readable is always true. Release 0.2 also asks administrators for the read permission.
 	Readable bool     `json:"readable"`
 	Nodes    []string `json:"nodes"` // of its replicas
@@ -57,6 +58,9 @@ type Stream struct {
 type Catalog struct {
 	Streams     []Stream          `json:"streams"`
 	Definitions *definitions.File `json:"definitions"`
+	// Site names the cluster for feeds. Follows is the Site that it follows as a whole, if any.
+	Site    string `json:"site,omitempty"`
+	Follows string `json:"follows,omitempty"`
 }
 
 // Begin asks for a stream to restore into.
@@ -139,7 +143,7 @@ func (s *service) refresh(r *admin.Request) error {
 }
 
 func describe(s *catalog.Stream) *Stream {
-	return &Stream{s.VHost, s.Name, s.Incarnation, s.Origin.ID, s.Restoring(), s.Mirrored(), true, nodesOf(s)}
+	return &Stream{s.VHost, s.Name, s.Incarnation, s.Origin.ID, s.Restoring(), s.Mirrored(), s.Mirror.Home, true, nodesOf(s)}
 }
 
 // catalog answers with all definitions. With ?vhost= it answers with that virtual host, without users.
@@ -152,19 +156,24 @@ func (s *service) catalog(r *admin.Request) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		one := Catalog{Definitions: definitions.ExportVHost(r.View, vhost)}
+		one := Catalog{Definitions: definitions.ExportVHost(r.View, vhost), Site: r.View.Site(s.Cluster.ID())}
 		for stream := range r.View.StreamsOf(vhost.Name) {
 			one.Streams = append(one.Streams, *describe(stream))
 		}
 		return one, nil
 	}
-	all := Catalog{Definitions: definitions.Export(r.View)}
+	all := Catalog{Definitions: definitions.Export(r.View), Site: r.View.Site(s.Cluster.ID())}
+	if f := r.View.WholeFeed(); f != nil {
+		all.Follows = f.Site
+	}
 	for vhost := range r.View.VHosts() {
 		for stream := range r.View.StreamsOf(vhost.Name) {
 			all.Streams = append(all.Streams, *describe(stream))
 		}
 	}
-	r.Audit("definitions exported with the hashes of passwords")
+	if r.Query("for") != "mirror" || s.mirrorCuts.first(r.User, 0) {
+		r.Audit("definitions exported with the hashes of passwords")
+	}
 	return all, nil
 }
 

@@ -37,7 +37,7 @@ func (p *Plan) queues(f *File) (existing, missing []plannedStream) {
 		arguments, unused, err := q.Declaration().SplitArguments()
 		// Without its changed limits, the stream might delete messages that it should keep.
 		changed, errChanged := q.changedLimits()
-		if !p.accept(e, cmp.Or(err, errChanged)) {
+		if !p.accept(e, cmp.Or(err, errChanged, p.leftToFeed(e))) {
 			continue
 		}
 		if arguments, err = arguments.WithOthers(unused); err != nil {

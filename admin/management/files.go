@@ -80,6 +80,9 @@ func (f files) run(r *admin.Request, options definitions.Options, dryRun bool) (
 	}
 	_, options.Password, _ = r.BasicAuth()
 	options.User, options.Proves = r.User, f.proves
+	if f.SourceStreams != nil && len(file.Queues) > 0 && !options.AccessOnly {
+		options.SourceStreams = f.SourceStreams(r.Context())
+	}
 	plan := definitions.NewPlan(file, f.Cluster.View(), options)
 	if dryRun {
 		return &plan.Report, nil

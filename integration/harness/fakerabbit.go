@@ -2,6 +2,7 @@ package harness
 
 import (
 	"encoding/json"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -33,9 +34,11 @@ type FakeRabbit struct {
 	silent   bool
 	maxAge   string       // of all streams
 	leader   *net.TCPAddr // of all streams
+	fakeOddities
 }
 
 type fakeSession struct {
+	name          string // of the connection
 	raw           *client.Raw
 	subscriptions map[uint8]*fakeSubscription
 }
@@ -65,7 +68,7 @@ func StartFakeRabbit(t testing.TB) *FakeRabbit {
 	})
 	go func() {
 		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
-			go r.serve(&fakeSession{client.NewRaw(conn), map[uint8]*fakeSubscription{}})
+			go r.serve(&fakeSession{raw: client.NewRaw(conn), subscriptions: map[uint8]*fakeSubscription{}})
 		}
 	}()
 	return r
@@ -149,7 +152,10 @@ func (r *FakeRabbit) definitions(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	if name, ok := strings.CutPrefix(req.URL.Path, "/api/queues///"); ok {
-		_ = json.NewEncoder(w).Encode(map[string]int{"messages": len(r.logs[name])})
+		_ = json.NewEncoder(w).Encode(map[string]any{"messages": len(r.logs[name]), "leader": "rabbit@" + r.leader.String()})
+		return
+	}
+	if r.describeNodes(w, req) {
 		return
 	}
 	queues, arguments := []any{}, map[string]string{"x-queue-type": "stream"}
@@ -157,9 +163,11 @@ func (r *FakeRabbit) definitions(w http.ResponseWriter, req *http.Request) {
 		arguments["x-max-age"] = r.maxAge
 	}
 	for name := range r.logs {
-		queues = append(queues, map[string]any{"name": name, "arguments": arguments})
+		queues = append(queues, map[string]any{"vhost": "/", "name": name, "arguments": r.argumentsOf(name, arguments)})
 	}
-	_ = json.NewEncoder(w).Encode(map[string]any{"queues": queues}) // the node may be gone
+	file := map[string]any{"queues": queues}
+	maps.Copy(file, r.sections)
+	_ = json.NewEncoder(w).Encode(file) // the node may be gone
 }
 
 func (r *FakeRabbit) serve(s *fakeSession) {
@@ -174,6 +182,10 @@ func (r *FakeRabbit) serve(s *fakeSession) {
 		}
 		command, err := wire.FromClient(payload)
 		r.mu.Lock()
+		if r.frozen {
+			r.mu.Unlock()
+			continue
+		}
 		if going = err == nil && r.sessions[s] && s.raw.Send(r.answer(s, command)...) == nil; going {
 			r.deliver(s)
 		}
@@ -187,22 +199,26 @@ func (r *FakeRabbit) answer(s *fakeSession, command wire.Command) []wire.Command
 	}
 	switch q := command.(type) {
 	case *wire.PeerProperties:
+		s.name, _ = q.Properties.Get("connection_name")
 		return []wire.Command{&wire.PeerPropertiesResponse{Correlation: q.Correlation, Code: wire.CodeOK, Properties: wire.PropertiesOf("product", "RabbitMQ", "version", "3.10.8")}}
 	case *wire.SaslHandshake:
 		return []wire.Command{&wire.SaslHandshakeResponse{Correlation: q.Correlation, Code: wire.CodeOK, Mechanisms: wire.StringsOf("PLAIN")}}
 	case *wire.SaslAuthenticate:
 		return []wire.Command{ok(q.Correlation), &wire.Tune{}}
 	case *wire.Open:
-		at := wire.PropertiesOf("advertised_host", "127.0.0.1", "advertised_port", strconv.Itoa(r.addr.Port))
+		at := wire.PropertiesOf("advertised_host", "127.0.0.1", "advertised_port", strconv.Itoa(r.advertised(r.addr)))
 		return []wire.Command{&wire.OpenResponse{Correlation: q.Correlation, Code: wire.CodeOK, Properties: at}}
 	case *wire.Metadata:
 		stream := wire.StreamMetadata{Stream: q.Streams.Slice()[0], Code: wire.CodeOK}
 		if _, exists := r.logs[stream.Stream]; !exists {
 			stream.Code = wire.CodeStreamDoesNotExist
 		}
-		return []wire.Command{&wire.MetadataResponse{
-			Correlation: q.Correlation, Brokers: wire.BrokersOf(wire.Broker{Host: "127.0.0.1", Port: uint32(r.leader.Port)}), Streams: wire.StreamsMetadataOf(stream),
-		}}
+		brokers := []wire.Broker{{Host: "127.0.0.1", Port: uint32(r.advertised(r.leader))}}
+		if r.balancer != nil {
+			brokers = append(brokers, wire.Broker{Reference: 1, Host: "127.0.0.1", Port: uint32(r.balancer.Port)})
+			stream.Replicas = []uint16{1}
+		}
+		return []wire.Command{&wire.MetadataResponse{Correlation: q.Correlation, Brokers: wire.BrokersOf(brokers...), Streams: wire.StreamsMetadataOf(stream)}}
 	case *wire.Subscribe:
 		selector, _ := q.Properties.Get("chunk_selector")
 		s.subscriptions[q.SubscriptionID] = &fakeSubscription{q.Stream, attach(r.logs[q.Stream], q.Offset), int(q.Credit), int(q.Credit) / 2, selector == "all"}
@@ -256,10 +272,13 @@ func attach(log []osiristest.Chunk, spec wire.OffsetSpec) int {
 
 func (r *FakeRabbit) deliver(s *fakeSession) {
 	for id, sub := range s.subscriptions {
-		if sub.credit <= sub.limit || r.silent {
+		if sub.credit <= sub.limit || r.silent || r.frozen {
 			continue
 		}
 		for log := r.logs[sub.stream]; sub.credit > 0 && sub.at < len(log); sub.at++ {
+			if r.breaks(s, sub.stream, log[sub.at].Offset) {
+				return
+			}
 			if c := log[sub.at]; sub.all || c.Type == chunk.User {
 				sub.credit--
 				_ = s.raw.Send(&wire.Deliver{Version: 1, SubscriptionID: id, Chunk: c.Delivered()}) // serve notices the end

@@ -24,8 +24,8 @@ import (
 func mirrorCommand(t *terminal.Terminal) *cobra.Command {
 	return command.Group("mirror", "follow the streams of RabbitMQ or of another cluster",
 		command.Examples(
-			"millrace mirror create old --from rabbitmq-stream://mover@rabbit --from-http http://rabbit:15672", "from RabbitMQ",
-			"millrace mirror create dr --from-http https://mover@site-a:7443", "from Millrace",
+			"millrace mirror create old --all --from rabbitmq-stream://mover@rabbit --from-http http://rabbit:15672", "from RabbitMQ",
+			"millrace mirror create dr --all --from-http https://mover@site-a:7443", "from Millrace",
 			"millrace mirror status old", "how far each stream is",
 			"millrace mirror promote old", "open the streams to publishers"),
 		mirrorCreate(t), mirrorList(t), mirrorStatus(t), mirrorPromote(t), mirrorResume(t), mirrorDelete(t))
@@ -46,15 +46,21 @@ func mirrorCreate(t *terminal.Terminal) *cobra.Command {
 		Long: `Creates a feed. It gives each matching stream of the source a read-only mirror with the same offsets,
 timestamps, stored offsets and publisher sequences. Every 30 s it takes over new streams, super
 streams and retention. The nodes connect to the source, whose user needs the tag administrator.
-On RabbitMQ that user also needs the read permission.`,
+On RabbitMQ that user also needs the read permission.
+
+--all follows every virtual host, with users, permissions, policies, limits, exchanges and bindings. What
+the source deletes of those goes here too, if the feed has made it. Users that exist here stay as they are.
+With --replace the feed adopts all definitions here, except those of the user who runs the command.
+The exit code is 8 if something is left out.`,
 		Example: command.Examples(
-			"millrace mirror create old --from rabbitmq-stream://mover@rabbit --from-http http://rabbit:15672 --from-password-file pw", "",
+			"millrace mirror create old --all --from rabbitmq-stream://mover@rabbit --from-http http://rabbit:15672 --from-password-file pw", "",
 			"millrace mirror create dr --from-http https://mover@site-a:7443 --from-password-file pw --match '^orders'", "",
-			"millrace mirror create back --from-http https://mover@site-b:7443 --from-password-file pw --replace", ""),
+			"millrace mirror create back --all --from-http https://mover@site-b:7443 --from-password-file pw --replace", ""),
 	}
 	q.addFlags(cmd, t)
 	q.DefaultTimeout(cmd, remote.LogTimeout)
 	flags := cmd.Flags()
+	flags.BoolVar(&s.feed.All, "all", false, "follow the whole cluster, with its definitions")
 	flags.StringSliceVar(&s.feed.From, "from", nil, "RabbitMQ's stream port as rabbitmq-stream://USER@HOST:PORT or rabbitmq-stream+tls://…; several with commas")
 	flags.StringSliceVar(&s.feed.FromHTTP, "from-http", nil, "URL of RabbitMQ's management API or of Millrace's HTTP API; several with commas")
 	flags.StringVar(&s.feed.FromVHost, "from-vhost", "", "the source's virtual host (default: that of --vhost)")
@@ -64,10 +70,15 @@ On RabbitMQ that user also needs the read permission.`,
 	flags.StringVar(&s.key, "from-key", "", "file with its key")
 	flags.StringVar(&s.feed.Match, "match", "", "regular expression for the names of streams and super streams (default: all)")
 	flags.StringArrayVar(&s.streams, "stream", nil, "a stream or super stream to follow, instead of --match; may be repeated")
-	flags.BoolVar(&s.feed.Replace, "replace", false, "keep an existing stream as NAME.before-failback, and mirror the source's")
+	flags.BoolVar(&s.feed.Replace, "replace", false, "keep an existing stream as NAME.before-failback, and mirror the source's; with --all, also adopt the definitions")
 	flags.BoolVar(&s.feed.DryRun, "dry-run", false, "try the source and show its streams, and create nothing")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		s.feed.Name, s.feed.VHost = args[0], q.vhost
+		s.feed.Name = args[0]
+		if !s.feed.All {
+			s.feed.VHost = q.vhost
+		} else if slices.ContainsFunc([]string{"vhost", "from-vhost", "match", "stream"}, flags.Changed) {
+			return terminal.Usage("--all follows everything, so it takes no --vhost, --from-vhost, --match or --stream")
+		}
 		if err := cmp.Or(s.readAddresses(), s.readNames(), s.readSecrets(t)); err != nil {
 			return err
 		}
@@ -151,8 +162,15 @@ func (s *sourceFlags) readSecrets(t *terminal.Terminal) (err error) {
 
 func printCreated(q *apiFlags, feed *mirror.NewFeed, report *mirror.Report) error {
 	out, fine := output.NewListing(output.Left("STREAM"), output.Left("STATE"), output.Left("NOTE")), 0
+	if feed.All {
+		out.Columns = slices.Insert(out.Columns, 1, output.Left("VHOST"))
+	}
 	for _, m := range report.Mirrors {
-		out.Add(m, m.Stream, string(m.State), cmp.Or(m.Reason, output.None))
+		cells := []any{m.Stream, string(m.State), cmp.Or(m.Reason, output.None)}
+		if feed.All {
+			cells = slices.Insert(cells, 1, any(m.VHost))
+		}
+		out.Add(m, cells...)
 		if m.State.Fine() {
 			fine++
 		}
@@ -164,8 +182,56 @@ func printCreated(q *apiFlags, feed *mirror.NewFeed, report *mirror.Report) erro
 	if err := printWithSummary(q, out, fmt.Sprintf("%s feed %s with %s", verb, terminal.Quote(feed.Name), output.Plural(fine, "mirror"))); err != nil {
 		return err
 	}
+	if err := printDefinitions(q, report); err != nil {
+		return err
+	}
 	if lacking := len(report.Mirrors) - fine; lacking > 0 {
 		return terminal.Fail(terminal.Degraded, "%s can't be mirrored now", output.Plural(lacking, "stream")).Suggest("remove the cause; a feed tries again every 30 s")
+	}
+	for _, f := range report.Feeds {
+		if len(f.LeftOut) > 0 {
+			return terminal.Fail(terminal.Degraded, "the feed leaves some definitions out").Because("it follows everything else")
+		}
+	}
+	if feed.DryRun {
+		return nil
+	}
+	return waitingDeletions(report)
+}
+
+// printDefinitions lists what feeds of whole clusters have not copied or deleted. Formats for programs keep
+// their one list, so there it goes to the standard error.
+func printDefinitions(q *apiFlags, report *mirror.Report) error {
+	out, rows := output.NewListing(output.Left("DEFINITION"), output.Left("NAME"), output.Left("VHOST"), output.Left("STATE"), output.Left("NOTE")), 0
+	add := func(state string, list []mirror.Definition) {
+		for _, d := range list {
+			out.Add(d, d.Kind, d.Name, cmp.Or(d.VHost, output.None), state, d.Reason)
+			rows++
+		}
+	}
+	for _, f := range report.Feeds {
+		add("to delete", f.Deletions)
+		add("left out", f.LeftOut)
+	}
+	if rows == 0 {
+		return nil
+	}
+	to := q.Terminal.Err
+	if q.format == "table" || q.format == "wide" {
+		to = q.Terminal.Out
+	}
+	if _, err := io.WriteString(to, "\n"); err != nil {
+		return err
+	}
+	return out.Print(to, "table")
+}
+
+func waitingDeletions(report *mirror.Report) error {
+	for _, f := range report.Feeds {
+		if len(f.Deletions) > 0 {
+			return terminal.Fail(terminal.Degraded, "the deletions of feed %q wait, because %s", f.Name, f.Deletions[0].Reason).
+				Suggest("millrace mirror resume " + terminal.Quote(f.Name) + "    accepts them")
+		}
 	}
 	return nil
 }
@@ -200,7 +266,7 @@ func mirrorList(t *terminal.Terminal) *cobra.Command {
 					level++
 				}
 			}
-			out.Add(f, f.Name, f.VHost, strings.Join(slices.Concat(f.From, f.FromHTTP), ","), f.FromVHost, f.FromUser,
+			out.Add(f, f.Name, cmp.Or(f.VHost, "(all)"), strings.Join(slices.Concat(f.From, f.FromHTTP), ","), cmp.Or(f.FromVHost, "(all)"), f.FromUser,
 				cmp.Or(f.Match, output.None), output.CountCell(streams), output.CountCell(level), cmp.Or(f.Failure, output.None))
 		}
 		return out.Print(t.Out, q.format)
@@ -213,8 +279,9 @@ func mirrorStatus(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "status [FEED]", Short: "show how far each mirror is", Args: command.Arguments(0, 1),
 		Long: `Shows the mirrors of one feed, or all. BEHIND and COPIED count offsets at the last comparison with the
-source. LAG is the time since the mirror was known to have everything. The exit code is 8 if a
-mirror has stopped or can't reach its source.`,
+source. LAG is the time since the mirror was known to have everything. For a feed with --all, a second
+table lists the definitions that it can't copy, and the deletions that wait for millrace mirror resume.
+The exit code is 8 if a mirror has stopped or can't reach its source, or if deletions wait.`,
 		Example: command.Examples("millrace mirror status old", "", "millrace mirror status old --wait", "until all are level"),
 	}
 	q.addFlags(cmd, t)
@@ -291,6 +358,9 @@ func printMirrors(q *apiFlags, report *mirror.Report) error {
 	if err := printWithSummary(q, out, summaryOf(report.Mirrors)); err != nil {
 		return err
 	}
+	if err := printDefinitions(q, report); err != nil {
+		return err
+	}
 	for _, f := range report.Feeds {
 		if f.Failure != "" {
 			return terminal.Fail(terminal.Degraded, "feed %q can't look for new streams: %s", f.Name, f.Failure)
@@ -299,5 +369,5 @@ func printMirrors(q *apiFlags, report *mirror.Report) error {
 	if len(troubled) > 0 {
 		return terminal.Fail(terminal.Degraded, "%s can't copy", output.Plural(len(troubled), "mirror")).Suggest("millrace mirror resume --help")
 	}
-	return nil
+	return waitingDeletions(report)
 }

@@ -89,12 +89,12 @@ func (f *fromMillrace) round(ctx context.Context, stream chunk.Incarnation) erro
 	}
 	f.checked, t.batch.Sequences = true, f.correctSequences(cut)
 	offsets := offsetsOf(cut, func(chunk.Offset) bool { return true })
-	for reference := range f.offsets {
-		if _, kept := offsets[reference]; !kept {
-			offsets[reference] = replication.TrackingChange{Reference: reference, Forget: true}
-		}
-	}
+	f.copied.forgetOthers(offsets)
 	if err := f.write(ctx, t, offsets, 0); err != nil {
+		return err
+	}
+	f.sourceBegins(extent.First)
+	if err := f.source.upstreamFailure(f.stream.Name); err != nil {
 		return err
 	}
 	f.level(began)
@@ -116,6 +116,9 @@ func (f *fromMillrace) copyChunks(ctx context.Context, stream chunk.Incarnation,
 			if err := t.add(replication.MirrorChunk{Content: c.Content, Sequences: f.sequencesOf(c, final[c.LSN])}); err != nil {
 				return err
 			}
+		}
+		if t.next > f.seen().next { // the source continues the mirror
+			f.sourceBegins(cut.Description.First)
 		}
 		if !t.writeDue() {
 			return f.submit(ctx, t)

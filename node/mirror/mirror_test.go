@@ -36,7 +36,7 @@ func chosen(t *testing.T, match, policyPattern string) *offer {
 	if err := json.Unmarshal(fmt.Appendf(nil, exported, policyPattern), &all); err != nil {
 		t.Fatal(err)
 	}
-	o, err := choose(&all, &catalog.Feed{Match: match, Source: catalog.FeedSource{VHost: "/"}})
+	o, err := choose(&all, &catalog.Feed{Match: match, Source: catalog.FeedSource{VHost: "/"}}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -133,9 +133,9 @@ func TestOpenAPI_describesEveryField(t *testing.T) {
 	}
 	_, calls, _ := strings.Cut(string(text), Path+":")
 	calls, _, _ = strings.Cut(calls, Path+"/demote:")
-	for _, value := range []any{Report{}, Feed{}, Mirror{}, NewFeed{}, Request{}, Outcome{}} {
+	for _, value := range []any{Report{}, Feed{}, Definition{}, Mirror{}, NewFeed{}, Request{}, Outcome{}} {
 		for _, f := range reflect.VisibleFields(reflect.TypeOf(value)) {
-			if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); !strings.Contains(calls, " "+name+":") {
+			if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); f.IsExported() && !strings.Contains(calls, " "+name+":") {
 				t.Errorf("openapi.yaml lacks %s of %T", name, value)
 			}
 		}

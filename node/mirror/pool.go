@@ -3,10 +3,10 @@ package mirror
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -29,28 +29,66 @@ const (
 	usersMax = 100
 	// dialsPerAddress lets a load balancer lead to each node in turn.
 	dialsPerAddress = 3
+	// idleFor is how long a connection stays without users. Learning its node can take seconds.
+	idleFor = 20 * time.Second
+	// A silent connection is asked something after probeAfter, and given up after frozenAfter. A short
+	// heartbeat would let RabbitMQ close connections that it keeps waiting itself.
+	probeAfter  = 2 * time.Second
+	frozenAfter = 5 * time.Second
 )
 
-// pool shares connections to RabbitMQ among the streams of a feed. It reads only from a stream's
-// leader, because a replica may lag without knowing it.
+var errNoRead = errors.New("the feed's user may not read there; give it the read permission")
+
+// pool shares connections to one virtual host of RabbitMQ among the streams of a feed. It looks for a
+// stream's leader, because a replica may lag without knowing it (leaders.go).
 type pool struct {
 	config client.Config
 	addrs  []string
 	memory *memory
+	// ask calls the management API.
+	ask func(ctx context.Context, path string, into any) error
 
 	dialing chan struct{} // held while a connection is looked for, so that streams share the result
-	// dialing also guards the last failed search.
+	// dialing also guards the last failed search, and the nodes that were not found.
 	failure    error
 	failedAddr string
 	failedAt   time.Time
+	missed     map[string]time.Time
 
-	mu    sync.Mutex // guards users
-	users map[*client.Conn]int
+	mu    sync.Mutex // guards the fields below
+	conns map[*client.Conn]*pooled
+	// misledAt is when a node last lacked a stream although it advertised the address of its leader.
+	misledAt time.Time
 }
 
-func newPool(f *catalog.Feed, settings *tls.Config, memory *memory) (*pool, error) {
-	p := &pool{memory: memory, dialing: make(chan struct{}, 1), users: map[*client.Conn]int{}, config: client.Config{
-		User: f.Source.User, Password: f.Source.Password, VirtualHost: f.Source.VHost, Name: "millrace mirror " + f.Name,
+// pooled is what the pool knows about a connection.
+type pooled struct {
+	name      string // unique, so that the management API can tell its node
+	node      string // RabbitMQ's name of that, or ""
+	lane      lane
+	users     int
+	idleSince time.Time
+}
+
+// A lane keeps users apart that could break each other's connections. RabbitMQ closes the whole
+// connection if it can't read one stream.
+type lane int
+
+const (
+	copying lane = iota
+	looking      // at the beginning of a stream that may have no mirror yet
+	alone        // for a stream that has lost a connection without any progress
+)
+
+// wish describes a connection. An empty address or node is any.
+type wish struct {
+	addr, node string
+	lane       lane
+}
+
+func newPool(f *catalog.Feed, vhost string, settings *tls.Config, memory *memory) (*pool, error) {
+	p := &pool{memory: memory, dialing: make(chan struct{}, 1), missed: map[string]time.Time{}, conns: map[*client.Conn]*pooled{}, config: client.Config{
+		User: f.Source.User, Password: f.Source.Password, VirtualHost: vhost, Name: "millrace mirror " + f.Name,
 		Heartbeat: 10 * time.Second, Timeout: sourceTimeout,
 	}}
 	for i, address := range f.Source.Rabbit {
@@ -65,29 +103,12 @@ func newPool(f *catalog.Feed, settings *tls.Config, memory *memory) (*pool, erro
 		case u.Path != "" && u.Path != "/":
 			return nil, fmt.Errorf("%w: an address of the stream port takes no virtual host; name that separately", catalog.ErrBadArgument)
 		case secure:
-			port, p.config.TLS = "5551", settings
+			port = "5551"
+			p.config.TLS = settings
 		}
 		p.addrs = append(p.addrs, net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port)))
 	}
 	return p, nil
-}
-
-// leader returns a connection to the leader of a stream. The caller must release it.
-func (p *pool) leader(ctx context.Context, stream string) (*client.Conn, error) {
-	entry, err := p.connect(ctx, "")
-	if err != nil {
-		return nil, sourceFailed(err)
-	}
-	defer p.release(entry)
-	addr, err := entry.Leader(ctx, stream)
-	if err != nil {
-		return nil, p.failed(entry, err)
-	}
-	conn, err := p.connect(ctx, addr)
-	if err != nil {
-		return nil, sourceFailed(fmt.Errorf("the stream's leader is %s: %w", addr, err))
-	}
-	return conn, nil
 }
 
 // failed classifies the error of a request. A connection that has not answered is closed, because
@@ -96,15 +117,28 @@ func (p *pool) failed(conn *client.Conn, err error) error {
 	if errors.Is(err, context.DeadlineExceeded) {
 		conn.Abort()
 	}
-	if client.Code(err) == wire.CodeStreamDoesNotExist {
+	switch client.Code(err) {
+	case wire.CodeStreamDoesNotExist:
 		return errMissing
+	case wire.CodeStreamNotAvailable:
+		p.mu.Lock()
+		p.misledAt = time.Now()
+		p.mu.Unlock()
+	}
+	return rabbitFailed(err)
+}
+
+// rabbitFailed is sourceFailed for an error of the stream port.
+func rabbitFailed(err error) error {
+	if code := client.Code(err); code == wire.CodeAccessRefused || code == wire.CodeVirtualHostAccessFailure {
+		err = fmt.Errorf("%w (%w)", errNoRead, err)
 	}
 	return sourceFailed(err)
 }
 
-// connect returns a connection to the node that advertises addr, or to any node if addr is empty.
-func (p *pool) connect(ctx context.Context, addr string) (conn *client.Conn, err error) {
-	if conn := p.share(addr); conn != nil {
+// connect returns a connection as wished. The caller must release it.
+func (p *pool) connect(ctx context.Context, w wish) (conn *client.Conn, err error) {
+	if conn := p.share(w); conn != nil {
 		return conn, nil
 	}
 	asked := time.Now().Add(-retryMin / 2)
@@ -114,95 +148,142 @@ func (p *pool) connect(ctx context.Context, addr string) (conn *client.Conn, err
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if conn := p.share(addr); conn != nil {
+	if conn := p.share(w); conn != nil {
 		return conn, nil
 	}
-	if p.failedAt.After(asked) && p.failedAddr == addr {
+	if w.node != "" {
+		return p.explore(ctx, w)
+	}
+	if p.failedAt.After(asked) && p.failedAddr == w.addr {
 		return nil, p.failure // many streams must not all try in turn
 	}
-	if conn, err = p.search(ctx, addr); err != nil {
-		p.failure, p.failedAt, p.failedAddr = err, time.Now(), addr
-		return nil, err
+	for err == nil { // another lane may take the new connection first
+		if conn, err = p.search(ctx, w.addr); err == nil {
+			err = conn.Err()
+		}
+		if conn := p.share(w); conn != nil {
+			return conn, nil
+		}
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.users[conn] = 1
-	return conn, nil
+	p.failure = err
+	p.failedAt = time.Now()
+	p.failedAddr = w.addr
+	return nil, err
 }
 
 // search tries the feed's addresses before the advertised one, which may not work from here.
-func (p *pool) search(ctx context.Context, addr string) (_ *client.Conn, failure error) {
+func (p *pool) search(ctx context.Context, addr string) (*client.Conn, error) {
 	tries := p.addrs
 	if addr != "" && !slices.Contains(p.addrs, addr) {
 		tries = append(slices.Repeat(p.addrs, dialsPerAddress), addr)
 	} else if addr != "" {
 		tries = append([]string{addr}, p.addrs...)
 	}
-	failed := map[string]bool{}
-	for _, at := range tries {
-		if failed[at] {
-			continue
+	var failures sync.Map // by address; one that has failed is not tried again
+	return race[*client.Conn]{tries: len(tries), spares: 1, patience: hedgeAfter, try: func(ctx context.Context, n int, _ func()) (*client.Conn, error) {
+		at := tries[n%len(tries)]
+		if failure, known := failures.Load(at); known {
+			return nil, failure.(error)
 		}
 		conn, err := p.dial(ctx, at)
-		if err == nil && (addr == "" || conn.Server.AdvertisedAddr == addr) {
-			return conn, nil
-		}
-		if failed[at] = err != nil; err == nil {
+		switch {
+		case err != nil:
+			failures.Store(at, err)
+		case addr != "" && conn.Server.AdvertisedAddr != addr:
 			err = fmt.Errorf("%s leads to the node %s", at, conn.Server.AdvertisedAddr)
-			_ = conn.Close() // it is of no use
 		}
-		failure = err
-	}
-	return nil, failure
+		return conn, err
+	}}.run(ctx)
 }
 
+// dial adds a connection without users.
 func (p *pool) dial(ctx context.Context, addr string) (*client.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	config := p.config
 	config.Addr = addr
+	config.Name += " " + rand.Text()[:8]
 	conn, err := client.Dial(ctx, config)
-	if err == nil && conn.Server.Properties["product"] == "Millrace" { // it would send no offsets and sequences
+	if err != nil {
+		return nil, err
+	}
+	if conn.Server.Properties["product"] == "Millrace" { // it would send no offsets and sequences
 		conn.Abort()
 		return nil, fmt.Errorf("%s is Millrace, which a feed reads through its HTTP API alone", addr)
 	}
-	return conn, err
-}
-
-// share returns an open connection with room, or nil.
-func (p *pool) share(addr string) *client.Conn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for conn, users := range p.users {
-		if conn.Err() == nil && (addr == "" || conn.Server.AdvertisedAddr == addr && users < usersMax) {
-			p.users[conn]++
-			return conn
+	p.conns[conn] = &pooled{name: config.Name, idleSince: time.Now()}
+	go p.watch(conn)
+	return conn, nil
+}
+
+// share returns an open connection with room, or nil. It prefers one that has users.
+func (p *pool) share(w wish) (found *client.Conn) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for conn, c := range p.conns {
+		reaches := conn.Err() == nil && (w.addr == "" || conn.Server.AdvertisedAddr == w.addr) && (w.node == "" || c.node == w.node)
+		room := c.users == 0 || c.lane == w.lane && w.lane != alone && (w.addr == "" || c.users < usersMax)
+		if reaches && room && (found == nil || c.users > p.conns[found].users) {
+			found = conn
 		}
 	}
-	return nil
-}
-
-// abort ends all connections, and so all waits for a source that hangs.
-func (p *pool) abort() {
-	p.mu.Lock()
-	conns := slices.Collect(maps.Keys(p.users))
-	p.mu.Unlock()
-	for _, conn := range conns {
-		conn.Abort()
+	if found != nil {
+		p.conns[found].users++
+		p.conns[found].lane = w.lane
 	}
+	return found
 }
 
-// release closes a connection with its last user.
 func (p *pool) release(conn *client.Conn) {
 	p.mu.Lock()
-	p.users[conn]--
-	unused := p.users[conn] == 0
-	if unused {
-		delete(p.users, conn)
+	defer p.mu.Unlock()
+	if c := p.conns[conn]; c != nil {
+		c.users--
+		c.idleSince = time.Now()
 	}
-	p.mu.Unlock()
-	if unused {
-		defer time.AfterFunc(time.Second, conn.Abort).Stop()
-		_ = conn.Close() // RabbitMQ only logs a warning without it
+}
+
+// watch ends a connection that is idle, or whose node is frozen. A stream that is alone gets the
+// whole timeout, because its own requests may be what keeps RabbitMQ silent.
+func (p *pool) watch(conn *client.Conn) {
+	var silent time.Duration
+	for received, tick := conn.Received(), time.Tick(time.Second); ; {
+		<-tick
+		if silent += time.Second; conn.Received() != received {
+			received = conn.Received()
+			silent = 0
+		}
+		p.mu.Lock()
+		c := *p.conns[conn]
+		ends := conn.Err() != nil || c.users == 0 && time.Since(c.idleSince) >= idleFor
+		if ends {
+			delete(p.conns, conn)
+		}
+		p.mu.Unlock()
+		switch {
+		case ends:
+			goodbye(conn)
+			return
+		case silent >= frozenAfter && c.lane != alone:
+			conn.Abort()
+		case silent == probeAfter:
+			go conn.Metadata(context.Background(), "millrace-probe") //nolint:errcheck // any answer counts
+		}
+	}
+}
+
+func goodbye(conn *client.Conn) {
+	defer time.AfterFunc(time.Second, conn.Abort).Stop()
+	_ = conn.Close() // RabbitMQ only logs a warning without it
+}
+
+// close ends all connections within a second, and so all waits for a source that hangs.
+func (p *pool) close() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for conn := range p.conns {
+		go goodbye(conn)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
@@ -46,22 +47,53 @@ type fromRabbit struct {
 	stored map[string]replication.TrackingChange
 	// goals are the oldest and the newest comparison that the mirror has not reached.
 	goals []goal
+	// compared tells whether the connection has had a comparison, and doubted whether the last one had a doubt.
+	compared, doubted bool
 }
 
 // goal is the end that the source had at a time.
 type goal struct {
-	end chunk.Offset
-	at  time.Time
+	end   chunk.Offset
+	at    time.Time
+	doubt error // see pool.doubt
 }
 
-func (f *fromRabbit) follow(ctx context.Context) (err error) {
-	pool := f.source.rabbit
-	if f.conn, err = pool.leader(ctx, f.stream.Name); err != nil {
+// errReconnect ends a subscription for the sake of a better connection.
+var errReconnect = errors.New("another connection is needed")
+
+func (f *fromRabbit) follow(ctx context.Context) error {
+	// Offsets may lag behind the messages after a crash, so the position can be the lower one.
+	f.readTo = min(f.tail.position, f.tail.anchor())
+	f.stored = map[string]replication.TrackingChange{}
+	for {
+		if err := f.followOnce(ctx); !errors.Is(err, errReconnect) {
+			return err
+		}
+	}
+}
+
+// followOnce copies over one connection. A stream that loses that without any progress may be what
+// breaks it. Such a stream gets a connection of its own until it is level.
+func (f *fromRabbit) followOnce(ctx context.Context) (err error) {
+	pool, began := f.source.rabbit, time.Now()
+	if f.conn, err = pool.leaderIn(ctx, f.stream.Name, f.lane); err != nil {
 		return err
 	}
 	defer pool.release(f.conn)
-	// Offsets may lag behind the messages after a crash, so the position can be the lower one.
-	f.readTo, f.stored = min(f.tail.position, f.tail.anchor()), map[string]replication.TrackingChange{}
+	f.compared = false
+	err = f.subscribeOn(ctx)
+	if errors.Is(err, errReconnect) || f.conn.Err() == nil {
+		return err
+	}
+	err = blame(f.conn, f.lane, err)
+	if p := f.seen(); latest(p.levelAt, p.movedAt).Before(began) {
+		f.lane = alone
+	}
+	return err
+}
+
+// subscribeOn subscribes again whenever the node has held too many chunks.
+func (f *fromRabbit) subscribeOn(ctx context.Context) error {
 	due := time.NewTimer(0)
 	defer due.Stop()
 	for {
@@ -85,7 +117,7 @@ func (f *fromRabbit) receive(ctx context.Context, due *time.Timer) error {
 	defer s.close(ctx, f.conn)
 	f.heardAt = time.Now()
 	for {
-		compares := true
+		compares, hurried := true, false
 		select {
 		case <-s.arrived:
 			compares = false
@@ -93,11 +125,12 @@ func (f *fromRabbit) receive(ctx context.Context, due *time.Timer) error {
 			compares = false
 		case <-due.C:
 		case <-f.hurry:
+			hurried = true
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 		if compares {
-			if err := f.compare(ctx); err != nil {
+			if err := f.compare(ctx, hurried); err != nil {
 				return err
 			}
 			due.Reset(compareBehindEvery)
@@ -108,6 +141,9 @@ func (f *fromRabbit) receive(ctx context.Context, due *time.Timer) error {
 		switch {
 		case len(f.goals) > 0 && time.Since(f.heardAt) > silentMax:
 			return sourceFailed(fmt.Errorf("it has sent nothing from offset %d on for %v", f.readTo, silentMax))
+		case f.lane == alone && f.compared && len(f.goals) == 0 && f.seen().failure == nil:
+			f.lane = copying
+			return errReconnect
 		case compares && len(f.goals) == 0:
 			due.Reset(compareEvery - rand.N(compareEvery/4))
 		}
@@ -128,18 +164,20 @@ func (f *fromRabbit) drain(ctx context.Context, s *subscription) error {
 			return err
 		}
 	}
-	var levelAt time.Time
-	for len(f.goals) > 0 && f.reached(f.goals[0].end) {
-		levelAt, f.goals = latest(levelAt, f.goals[0].at), f.goals[1:]
+	var met goal
+	for ; len(f.goals) > 0 && f.reached(f.goals[0].end); f.goals = f.goals[1:] {
+		if f.goals[0].at.After(met.at) {
+			met = f.goals[0]
+		}
 	}
 	caughtUp := f.readTo >= max(f.tail.position, f.tail.next)
 	lastChance := ended != nil && caughtUp
-	arrived, urgent := len(chunks) > 0, !levelAt.IsZero() || lastChance
+	arrived, urgent := len(chunks) > 0, !met.at.IsZero() || lastChance
 	if err := f.store(ctx, arrived, urgent); err != nil {
 		return err
 	}
-	if !levelAt.IsZero() {
-		f.level(levelAt)
+	if !met.at.IsZero() {
+		f.levelWith(met.at, met.doubt)
 	}
 	if arrived {
 		f.heardAt = time.Now()
@@ -211,8 +249,15 @@ func (f *fromRabbit) add(ctx context.Context, c received) error {
 			return err
 		}
 	}
+	complete := c.Type == chunk.Snapshot && c.BaseOffset >= t.position
+	if complete {
+		clear(f.stored)
+	}
 	for _, o := range step.Offsets {
 		f.stored[o.Reference] = replication.TrackingChange{Reference: o.Reference, Offset: chunk.Offset(o.Value)}
+	}
+	if complete { // RabbitMQ forgets the offsets that point before its first message
+		f.copied.forgetOthers(f.stored)
 	}
 	return nil
 }
@@ -238,26 +283,43 @@ func updatesOf(items []osiris.Item) (list []tracking.SequenceUpdate) {
 // compare looks for the source's end, and makes it a goal. A subscription at "last" begins with the
 // last chunk of messages. If many tracking chunks follow that, or it has none, a second look begins
 // where the worker is.
-func (f *fromRabbit) compare(ctx context.Context) error {
+func (f *fromRabbit) compare(ctx context.Context, hurried bool) error {
 	began := time.Now()
-	end, exact, err := f.endFrom(ctx, wire.OffsetSpec{Type: wire.OffsetLast})
+	end, exact, shared, err := f.endFrom(ctx, wire.OffsetSpec{Type: wire.OffsetLast})
 	if known := max(f.readTo, f.tail.next); err == nil && (!exact || end == 0) && end <= known {
 		var further chunk.Offset
-		further, exact, err = f.endFrom(ctx, wire.FromOffset(uint64(max(known, 1)-1)))
+		further, exact, shared, err = f.endFrom(ctx, wire.FromOffset(uint64(max(known, 1)-1)))
 		end = max(end, further)
 	}
 	if err != nil {
 		return err
 	}
-	f.note(func(p *progress) { p.end = end })
-	if halt := f.tail.ends(end); halt != nil && exact {
-		halt.doubtful = end == 0 // RabbitMQ sends nothing while a new leader waits for its replicas
-		return halt
+	var doubt error
+	if shared {
+		doubt = f.source.rabbit.doubt(ctx, f.conn, f.stream.Name)
 	}
+	// Looking for the leader can pause the copying, so a lasting doubt leads to it only for a promotion.
+	looks := doubt != nil && f.compared && (hurried || !f.doubted)
+	f.compared = true
+	f.doubted = doubt != nil
+	if looks {
+		return errReconnect
+	}
+	f.note(func(p *progress) { p.end = end })
 	if end == 0 && exact {
 		if exact, err = f.isEmpty(ctx); err != nil {
 			return err
 		}
+		if !exact && f.tail.hadMessages() {
+			return sourceFailed(errors.New("it sends no messages now, as while its new leader waits for the replicas"))
+		}
+	}
+	if halt := f.tail.ends(end); halt != nil && exact {
+		if doubt != nil {
+			return sourceFailed(doubt)
+		}
+		halt.doubtful = end == 0 // the statistics of a new leader may be empty too
+		return halt
 	}
 	if end > f.readTo && len(f.goals) == 0 {
 		f.heardAt = began
@@ -265,32 +327,66 @@ func (f *fromRabbit) compare(ctx context.Context) error {
 	if !exact {
 		began = time.Time{} // reaching this goal proves nothing
 	}
-	f.goals = append(f.goals[:min(len(f.goals), 1)], goal{end, began})
-	return nil
+	f.goals = append(f.goals[:min(len(f.goals), 1)], goal{end, began, doubt})
+	return f.followFirst(ctx)
+}
+
+// followFirst lets the mirror's limits delete what the source has deleted. The source must have continued the mirror.
+func (f *fromRabbit) followFirst(ctx context.Context) error {
+	if now, ok := f.parts.Cluster.View().Incarnation(f.stream.Incarnation); !ok || !f.continues() || !limited(now) {
+		return nil
+	}
+	if !f.hasStats() {
+		first, err := f.source.rabbit.firstOn(ctx, f.conn, f.stream.Name)
+		f.sourceBegins(first)
+		return err
+	}
+	first, err := f.firstChunk(ctx)
+	f.sourceBegins(chunk.Offset(max(first, 0)))
+	return err
+}
+
+// continues reports whether the source has passed the checks against the mirror's last chunk.
+func (f *fromRabbit) continues() bool { return f.started && f.readTo >= f.tail.next }
+
+func limited(s *catalog.Stream) bool {
+	r := s.Retention()
+	return r.MaxLengthBytes > 0 || r.MaxAge != ""
+}
+
+func (f *fromRabbit) hasStats() bool {
+	return slices.ContainsFunc(f.conn.Server.Versions, func(v wire.CommandVersion) bool { return v.Key == wire.KeyStreamStats })
+}
+
+// firstChunk returns the offset of the source's first chunk, or -1.
+func (f *fromRabbit) firstChunk(ctx context.Context) (int64, error) {
+	stats, err := f.conn.Stats(ctx, f.stream.Name)
+	if err != nil {
+		return -1, f.source.rabbit.failed(f.conn, err)
+	}
+	return stats["first_chunk_id"], nil
 }
 
 // isEmpty tells an empty stream from one whose new leader sends nothing yet.
 func (f *fromRabbit) isEmpty(ctx context.Context) (bool, error) {
-	if !slices.ContainsFunc(f.conn.Server.Versions, func(v wire.CommandVersion) bool { return v.Key == wire.KeyStreamStats }) {
+	if !f.hasStats() {
 		var queue struct{ Messages int64 } // some seconds old
 		err := f.source.getJSON(ctx, "/api/queues/"+url.PathEscape(f.source.VHost)+"/"+url.PathEscape(f.stream.Name), &queue)
 		return queue.Messages == 0, err
 	}
-	stats, err := f.conn.Stats(ctx, f.stream.Name)
-	if err != nil {
-		return false, f.source.rabbit.failed(f.conn, err)
-	}
-	return stats["first_chunk_id"] < 0, nil
+	first, err := f.firstChunk(ctx)
+	return first < 0, err
 }
 
 // endFrom returns the end of the chunks from a place on. It is exact if it includes all chunks that
 // the source had before the call.
-func (f *fromRabbit) endFrom(ctx context.Context, from wire.OffsetSpec) (end chunk.Offset, exact bool, _ error) {
-	headers, err := f.source.rabbit.peek(ctx, f.conn, client.ConsumerConfig{Stream: f.stream.Name, Offset: from, Properties: allChunks, Credit: peekChunks})
+func (f *fromRabbit) endFrom(ctx context.Context, from wire.OffsetSpec) (end chunk.Offset, exact, shared bool, _ error) {
+	seen, err := f.source.rabbit.peek(ctx, f.conn, client.ConsumerConfig{Stream: f.stream.Name, Offset: from, Properties: allChunks, Credit: peekChunks})
+	headers := seen.headers
 	if len(headers) == 0 {
-		return 0, true, err
+		return 0, true, seen.shared, err
 	}
 	// Messages after the last ones were written during the call.
 	newer := from.Type == wire.OffsetLast && slices.ContainsFunc(headers[1:], func(h chunk.Header) bool { return h.Type == chunk.User })
-	return headers[len(headers)-1].Next(), len(headers) < peekChunks || newer, nil
+	return headers[len(headers)-1].Next(), len(headers) < peekChunks || newer, seen.shared, nil
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -23,6 +24,7 @@ const Path = "/api/v1/mirrors"
 const (
 	ownPath        = "/peer/mirrors"
 	readPath       = ownPath + "/read"
+	acceptPath     = ownPath + "/accept"
 	comparePath    = ownPath + "/compare"
 	levelPath      = ownPath + "/level"
 	referencesPath = ownPath + "/references"
@@ -33,6 +35,7 @@ const (
 type NewFeed struct {
 	Name      string   `json:"name"`
 	VHost     string   `json:"vhost,omitempty"`
+	All       bool     `json:"all,omitempty"`
 	Match     string   `json:"match,omitempty"`
 	From      []string `json:"from,omitempty"`
 	FromHTTP  []string `json:"from_http"`
@@ -84,7 +87,10 @@ func (s *Service) extend(server *admin.Server) {
 	server.ExtendPeers(
 		admin.NewRoute("GET", ownPath, admin.Monitor, func(*admin.Request) (any, error) { return admin.Across[part]{Items: []part{s.own()}}, nil }),
 		change(readPath, withBody(s, func(r *admin.Request, q Request) (any, error) {
-			return struct{}{}, s.readFeed(r.Context(), q.Feed)
+			return struct{}{}, s.readFeed(r.Context(), q.Feed, false)
+		})),
+		change(acceptPath, withBody(s, func(r *admin.Request, q Request) (any, error) {
+			return struct{}{}, s.readFeed(r.Context(), q.Feed, true)
 		})),
 		change(comparePath, s.atLeader((*worker).compareFor)),
 		change(levelPath, s.atLeader((*worker).awaitLevel)),
@@ -138,15 +144,24 @@ func (s *Service) report(r *admin.Request, feed string) (*Report, error) {
 // create tries the source first, so that a wrong address or password creates nothing. It answers
 // when the mirrors exist.
 func (s *Service) create(r *admin.Request, body NewFeed) (_ any, err error) {
-	ctx, vhost := r.Context(), cmp.Or(body.VHost, "/")
-	f := &catalog.Feed{Name: body.Name, VHost: vhost, Match: body.Match, Replace: body.Replace, Source: catalog.FeedSource{
+	ctx, vhost := r.Context(), body.VHost
+	if !body.All {
+		vhost = cmp.Or(vhost, "/")
+	}
+	f := &catalog.Feed{Name: body.Name, VHost: vhost, All: body.All, Match: body.Match, Replace: body.Replace, Source: catalog.FeedSource{
 		Rabbit: body.From, VHost: cmp.Or(body.FromVHost, vhost), User: body.FromUser, Password: body.Password, CA: body.CA, Cert: body.Cert, Key: body.Key,
 	}}
 	for _, address := range body.FromHTTP {
 		f.Source.HTTP = append(f.Source.HTTP, strings.TrimRight(address, "/"))
 	}
-	if _, result, _ := r.View.Do(catalog.Command{Body: &catalog.CreateFeed{Feed: *f}}); result.Err() != nil {
-		return nil, result.Err()
+	command := &catalog.CreateFeed{Feed: *f}
+	if f.All && (f.Replace || handedOver(r.View)) {
+		command.Adopt = true
+		command.Caller = r.User
+	}
+	after, result, _ := r.View.Do(catalog.Command{Body: command})
+	if err := cmp.Or(r.View.Permits(catalog.Command{Body: command}), result.Err()); err != nil {
+		return nil, err
 	}
 	o, err := s.try(ctx, f)
 	if err != nil {
@@ -154,12 +169,19 @@ func (s *Service) create(r *admin.Request, body NewFeed) (_ any, err error) {
 	}
 	if body.DryRun {
 		f.Created = chunk.Timestamp(time.Now().UnixMilli())
-		return &Report{[]Feed{describeFeed(f)}, append([]Mirror{}, preview(r.View, f, o)...)}, nil
+		feed := describeFeed(f)
+		if f.All {
+			feed.LeftOut, feed.Deletions = previewWhole(after, f, o)
+		}
+		return &Report{[]Feed{feed}, append([]Mirror{}, preview(r.View, f, o)...)}, nil
 	}
-	if err := propose(ctx, &s.parts, &catalog.CreateFeed{Feed: *f}); err != nil {
+	if f.All {
+		command.Feed.Site = o.all.Site
+	}
+	if err := propose(ctx, &s.parts, command); err != nil {
 		return nil, err
 	}
-	r.Audit("feed created", "feed", f.Name, "vhost", vhost, "from", strings.Join(f.Source.HTTP, ","), "replace", f.Replace)
+	r.Audit("feed created", "feed", f.Name, "vhost", vhost, "all", f.All, "from", strings.Join(f.Source.HTTP, ","), "replace", f.Replace)
 	if err := s.readAtLeader(r, f.Name); err != nil {
 		return nil, fmt.Errorf("the feed exists and keeps trying, but: %w", err)
 	}
@@ -180,28 +202,52 @@ func (s *Service) try(ctx context.Context, f *catalog.Feed) (*offer, error) {
 	if f.Source.User == "" {
 		return nil, fmt.Errorf("%w: a feed needs the name of a user of its source", catalog.ErrBadArgument)
 	}
-	from, err := newSource(f, &s.memory)
+	from, err := s.newSource(f)
 	if err != nil {
 		return nil, err
 	}
 	defer from.close()
-	if from.rabbit != nil {
-		conn, err := from.rabbit.connect(ctx, "")
-		if err != nil {
-			return nil, sourceFailed(err)
+	if !f.All {
+		if err := from.tryStreamPort(ctx); err != nil {
+			return nil, err
 		}
-		from.rabbit.release(conn)
+		return from.narrowOffer(ctx, f)
 	}
-	return from.offer(ctx, f)
+	o, err := from.offer(ctx, f)
+	if err != nil {
+		return nil, err
+	}
+	for _, v := range o.all.Definitions.VHosts { // the report names those that the user may not read
+		if err = from.in(v.Name).tryStreamPort(ctx); !errors.Is(err, errNoRead) {
+			break
+		}
+	}
+	return o, err
+}
+
+func (s *source) tryStreamPort(ctx context.Context) error {
+	if s.rabbit == nil {
+		return nil
+	}
+	conn, err := s.rabbit.connect(ctx, wish{})
+	if err != nil {
+		return rabbitFailed(err)
+	}
+	s.rabbit.release(conn)
+	return nil
 }
 
 // readAtLeader makes the metadata's leader take over a source's definitions now.
 func (s *Service) readAtLeader(r *admin.Request, feed string) error {
+	return s.askMetadataLeader(r, readPath, feed)
+}
+
+func (s *Service) askMetadataLeader(r *admin.Request, path, feed string) error {
 	leader, ok := s.parts.Cluster.Leader()
 	if !ok {
 		return cluster.ErrNoLeader
 	}
-	_, err := ask[struct{}](r.Context(), r.User, s.peers, string(leader), readPath, Request{Feed: feed})
+	_, err := ask[struct{}](r.Context(), r.User, s.peers, string(leader), path, Request{Feed: feed})
 	return err
 }
 
@@ -230,8 +276,14 @@ func (s *Service) delete(r *admin.Request, q Request) (any, error) {
 	return outcomesOf(streams), nil
 }
 
-// resume lets the halted ones among the selected mirrors try again.
+// resume lets the halted ones among the selected mirrors try again. For a whole feed it also
+// accepts the deletions that wait.
 func (s *Service) resume(r *admin.Request, q Request) (any, error) {
+	if f, ok := r.View.Feed(q.Feed); ok && f.All && len(q.Streams) == 0 && !q.DryRun {
+		if err := s.acceptDeletions(r, f.Name); err != nil {
+			return nil, err
+		}
+	}
 	streams, unsettled, err := s.awaitHalts(r, q)
 	if err != nil {
 		return nil, err
@@ -243,6 +295,15 @@ func (s *Service) resume(r *admin.Request, q Request) (any, error) {
 	streams = slices.DeleteFunc(streams, func(s *catalog.Stream) bool { return !s.Mirror.Halted() })
 	outcomes, err := s.changeAll(r, q, streams, step, "mirror resumed")
 	return append(outcomes, unsettled...), err
+}
+
+func (s *Service) acceptDeletions(r *admin.Request, feed string) error {
+	report, err := s.report(r, feed)
+	if err != nil || len(report.Feeds[0].Deletions) == 0 {
+		return err
+	}
+	r.Audit("feed's deletions accepted", "feed", feed)
+	return s.askMetadataLeader(r, acceptPath, feed)
 }
 
 // haltWithin covers the pause before the second attempt, after which a worker records its halt.
@@ -318,13 +379,21 @@ func selected(view *catalog.State, q Request) ([]*catalog.Stream, error) {
 	f, ok := view.Feed(q.Feed)
 	vhost := cmp.Or(q.VHost, "/")
 	if ok {
-		vhost = f.VHost
+		vhost = cmp.Or(f.VHost, q.VHost)
 	} else if q.Feed != "" {
 		return nil, fmt.Errorf("%w: %q", catalog.ErrFeedMissing, q.Feed)
 	}
 	other := func(s *catalog.Stream) bool { return !s.Mirrored() || view.FeedOf(s) != f }
-	if len(q.Streams) == 0 {
+	var err error
+	switch {
+	case len(q.Streams) == 0 && ok && vhost == "":
+		return view.MirrorsOf(f), nil
+	case len(q.Streams) == 0:
 		return slices.DeleteFunc(slices.Collect(view.StreamsOf(vhost)), other), nil
+	case vhost == "":
+		if vhost, err = vhostOf(view, f, q.Streams); err != nil {
+			return nil, err
+		}
 	}
 	streams, err := named(view, vhost, q.Streams)
 	if at := slices.IndexFunc(streams, other); at >= 0 {
@@ -336,6 +405,24 @@ func selected(view *catalog.State, q Request) ([]*catalog.Stream, error) {
 		return nil, fmt.Errorf("%w: %q", catalog.ErrNoMirror, streams[at].Name)
 	}
 	return streams, err
+}
+
+// vhostOf returns the only virtual host in which a feed of a whole cluster has mirrors of these names.
+func vhostOf(view *catalog.State, f *catalog.Feed, names []string) (string, error) {
+	var found []string
+	for v := range view.VHosts() {
+		streams, _ := named(view, v.Name, names)
+		if slices.ContainsFunc(streams, func(s *catalog.Stream) bool { return s.Mirror.Feed == f.Name }) {
+			found = append(found, v.Name)
+		}
+	}
+	switch len(found) {
+	case 0:
+		return "", fmt.Errorf("%w: no virtual host has mirrors of all of %q", catalog.ErrStreamMissing, names)
+	case 1:
+		return found[0], nil
+	}
+	return "", fmt.Errorf("%w: the virtual hosts %q have such mirrors; name one with --vhost", catalog.ErrBadArgument, found)
 }
 
 // named returns the streams with the given names, and the partitions of such super streams.

@@ -13,8 +13,12 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// readEvery is how often the metadata's leader reads a source's definitions.
-const readEvery = 30 * time.Second
+// The metadata's leader reads a source's definitions every readEvery.
+// A feed of one virtual host reads those of the others only every readAllEvery, for its promotion.
+const (
+	readEvery    = 30 * time.Second
+	readAllEvery = 5 * time.Minute
+)
 
 // Service runs one node's workers, and serves the calls about mirrors.
 type Service struct {
@@ -41,10 +45,16 @@ type feedState struct {
 	source  *source
 	err     error         // why source is nil
 	reading chan struct{} // held while the definitions are taken over
+	// reading also guards when the whole source was last asked for.
+	readAllAt time.Time
+	// lasts ends with the feed, so that no reading changes a cluster that was promoted.
+	lasts context.Context
+	end   context.CancelFunc
 
 	// The last reading by this node, as the metadata's leader.
-	readAt       time.Time
-	notes        []Mirror
+	readAt time.Time
+	last   *offer // of the whole source
+	findings
 	failure      string
 	failingSince time.Time
 }
@@ -95,12 +105,26 @@ func (s *Service) feed(f *catalog.Feed) *feedState {
 	state := s.feeds[idOf(f)]
 	if state == nil {
 		state = &feedState{reading: make(chan struct{}, 1)}
-		if state.source, state.err = newSource(f, &s.memory); state.err != nil {
-			state.source = nil
-		}
+		state.lasts, state.end = context.WithCancel(context.Background())
+		state.source, state.err = s.newSource(f)
 		s.feeds[idOf(f)] = state
 	}
 	return state
+}
+
+func (s *Service) newSource(f *catalog.Feed) (*source, error) {
+	from, err := newSource(f, &s.memory)
+	if err == nil {
+		from.site = func() string { return s.parts.Cluster.View().Site(s.parts.Cluster.ID()) }
+	}
+	return from, err
+}
+
+// taskOf returns what a worker depends on. The rest of a mirror's entry only describes its source.
+func taskOf(m catalog.Mirror) catalog.Mirror {
+	m.Home = ""
+	m.References = ""
+	return m
 }
 
 // reconcile replaces a worker whenever its epoch, feed or halt has changed. The replica refuses the
@@ -118,11 +142,11 @@ func (s *Service) reconcile(ctx context.Context, view *catalog.State) {
 	s.workers = make(map[chunk.Incarnation]*worker, len(led))
 	for _, stream := range led {
 		var from *source
-		if f := view.FeedOf(stream); f != nil {
-			from = s.feed(f).source
+		if f := view.FeedOf(stream); f != nil && s.feed(f).source != nil {
+			from = s.feed(f).source.in(stream.VHost)
 		}
 		w := old[stream.Incarnation]
-		if w != nil && w.source == from && w.stream.Epoch == stream.Epoch && w.stream.Mirror == stream.Mirror {
+		if w != nil && w.source == from && w.stream.Epoch == stream.Epoch && taskOf(w.stream.Mirror) == taskOf(stream.Mirror) {
 			delete(old, stream.Incarnation)
 		} else {
 			w = s.start(ctx, stream, from)
@@ -135,7 +159,9 @@ func (s *Service) reconcile(ctx context.Context, view *catalog.State) {
 	for id, state := range s.feeds {
 		// A reading may know a feed that is newer than the view.
 		if f, ok := s.parts.Cluster.View().Feed(id.name); !ok || idOf(f) != id || ctx.Err() != nil {
-			if delete(s.feeds, id); state.source != nil {
+			delete(s.feeds, id)
+			state.end()
+			if state.source != nil {
 				state.source.close()
 			}
 		}
@@ -158,16 +184,19 @@ func (s *Service) readDue(ctx context.Context, view *catalog.State) {
 	for f := range view.Feeds() {
 		switch state := s.feed(f); {
 		case !leads:
-			state.readAt, state.notes, state.failure = time.Time{}, nil, ""
+			state.readAt = time.Time{}
+			state.findings = findings{}
+			state.failure = ""
 		case time.Since(state.readAt) >= readEvery && len(state.reading) == 0:
 			state.readAt = time.Now()
-			s.tasks.Go(func() { _ = s.readFeed(ctx, f.Name) }) // it records its failure
+			s.tasks.Go(func() { _ = s.readFeed(ctx, f.Name, false) }) // it records its failure
 		}
 	}
 }
 
-// readFeed takes over the present definitions of a feed's source.
-func (s *Service) readFeed(ctx context.Context, name string) error {
+// readFeed takes over the present definitions of a feed's source. With accept it also carries out
+// the deletions that the last reading has left waiting.
+func (s *Service) readFeed(ctx context.Context, name string, accept bool) error {
 	f, err := s.currentFeed(ctx, name)
 	if err != nil {
 		return err
@@ -175,18 +204,31 @@ func (s *Service) readFeed(ctx context.Context, name string) error {
 	s.mu.Lock()
 	state := s.feed(f)
 	state.readAt = time.Now()
+	var accepted []catalog.Item
+	if accept {
+		accepted = state.waiting
+	}
 	s.mu.Unlock()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(state.lasts, cancel)()
 	select {
 	case state.reading <- struct{}{}:
 		defer func() { <-state.reading }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	notes, err := s.readFrom(ctx, idOf(f), state)
+	found, err := s.readFrom(ctx, idOf(f), state, accepted)
+	if state.lasts.Err() != nil {
+		return nil
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err == nil {
-		state.notes = notes
+		if len(found.waiting) > 0 && len(state.waiting) == 0 {
+			s.parts.Log.Warn("a feed's deletions wait for millrace mirror resume", "feed", name, "why", found.whyWait)
+		}
+		state.findings = found
 	} else if state.failure == "" {
 		state.failingSince = time.Now()
 		s.parts.Log.Warn("a feed can't take over its source's definitions", "feed", name, "error", err)
@@ -195,19 +237,41 @@ func (s *Service) readFeed(ctx context.Context, name string) error {
 	return err
 }
 
-func (s *Service) readFrom(ctx context.Context, id feedID, state *feedState) ([]Mirror, error) {
+func (s *Service) readFrom(ctx context.Context, id feedID, state *feedState, accepted []catalog.Item) (none findings, _ error) {
 	f, ok := s.parts.Cluster.View().Feed(id.name)
 	if !ok || state.err != nil {
-		return nil, state.err
+		return none, state.err
 	}
-	o, err := state.source.offer(ctx, f)
+	o, err := s.offerFor(ctx, f, state)
 	if err != nil {
-		return nil, err
+		return none, err
 	}
 	if f, ok = s.parts.Cluster.View().Feed(id.name); !ok || idOf(f) != id { // it has ended while the source answered
-		return nil, nil
+		return none, nil
 	}
-	return s.takeOver(ctx, f, state.source, o)
+	return s.takeOver(ctx, f, state.source, o, accepted)
+}
+
+// offerFor reads as much of the source as is due. A feed of one virtual host goes on if the whole is too much.
+func (s *Service) offerFor(ctx context.Context, f *catalog.Feed, state *feedState) (*offer, error) {
+	due := f.All || time.Since(state.readAllAt) >= readAllEvery
+	if due {
+		o, err := state.source.offer(ctx, f)
+		if err == nil {
+			state.readAllAt = o.at
+			s.mu.Lock()
+			state.last = o
+			s.mu.Unlock()
+		}
+		if err == nil || f.All {
+			return o, err
+		}
+	}
+	o, err := state.source.narrowOffer(ctx, f)
+	if err == nil && due {
+		state.readAllAt = o.at
+	}
+	return o, err
 }
 
 func (s *Service) currentFeed(ctx context.Context, name string) (*catalog.Feed, error) {
@@ -227,6 +291,9 @@ func (s *Service) own() (p part) {
 	workers := slices.Collect(maps.Values(s.workers))
 	for id, state := range s.feeds {
 		p.Notes = append(p.Notes, state.notes...)
+		if len(state.leftOut)+len(state.waiting) > 0 {
+			p.Lists = append(p.Lists, lists{id.name, listed(state.leftOut), state.deletions()})
+		}
 		if state.failure != "" {
 			p.Failures = append(p.Failures, failure{id.name, state.failure, time.Since(state.failingSince) > stuckAfter})
 		}

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -11,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -31,18 +33,33 @@ func sourceFailed(err error) error { return fmt.Errorf("%w: %w", admin.ErrSource
 const (
 	// sourceTimeout bounds one request to a source.
 	sourceTimeout = 30 * time.Second
+	// listPatience is how long one node of the source may work on a list before the next is asked too.
+	listPatience = 8 * time.Second
 	// requestsAtOnce bounds one node's HTTP connections for a feed, and the batches in its memory.
 	requestsAtOnce = 16
 )
 
-// source holds one node's connections to the source of a feed.
+// source holds one node's connections to the source of a feed. Streams are read through in.
 type source struct {
 	catalog.FeedSource
-	http    *http.Client
-	current atomic.Int64  // index of the URL that has answered last
-	batches chan struct{} // has an entry for each batch in memory
-	memory  *memory
-	rabbit  *pool // nil if the source is Millrace
+	memory *memory
+	rabbit *pool // nil if the source is Millrace
+	*shared
+}
+
+// shared is what the virtual hosts of a source have in common.
+type shared struct {
+	feed *catalog.Feed
+	tls  *tls.Config
+	// site returns catalog.State.Site of this cluster.
+	site     func() string
+	http     *http.Client
+	current  atomic.Int64  // index of the URL that has answered last
+	batches  chan struct{} // has an entry for each batch in memory
+	upstream sourceMirrors
+
+	mu     sync.Mutex
+	vhosts map[string]*source // by their names here
 }
 
 // newSource checks the addresses and certificates, and connects to nothing yet.
@@ -56,7 +73,8 @@ func newSource(f *catalog.Feed, memory *memory) (*source, error) {
 			return nil, err
 		}
 	}
-	s := &source{FeedSource: f.Source, memory: memory, batches: make(chan struct{}, requestsAtOnce), http: &http.Client{
+	common := &shared{feed: f, tls: settings, site: func() string { return "" }, batches: make(chan struct{}, requestsAtOnce), vhosts: map[string]*source{}}
+	common.http = &http.Client{
 		Timeout: sourceTimeout,
 		// A redirect could take the password elsewhere.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
@@ -64,18 +82,43 @@ func newSource(f *catalog.Feed, memory *memory) (*source, error) {
 			DialContext: (&net.Dialer{Timeout: dialTimeout}).DialContext, TLSClientConfig: settings.Clone(), TLSHandshakeTimeout: dialTimeout,
 			MaxConnsPerHost: requestsAtOnce, MaxIdleConnsPerHost: requestsAtOnce, IdleConnTimeout: time.Minute,
 		},
-	}}
-	if len(f.Source.Rabbit) > 0 {
-		s.rabbit, err = newPool(f, settings, memory)
 	}
-	return s, err
+	return common.add(f.VHost, memory)
 }
 
-// close gives the workers a second to say goodbye to RabbitMQ.
+// add must be called under the lock, once others know c.
+func (c *shared) add(vhost string, memory *memory) (_ *source, err error) {
+	s := &source{FeedSource: c.feed.Source, memory: memory, shared: c}
+	s.VHost = c.feed.SourceVHost(vhost)
+	if len(s.Rabbit) > 0 {
+		if s.rabbit, err = newPool(c.feed, s.VHost, c.tls, memory); err != nil {
+			return nil, err
+		}
+		s.rabbit.ask = s.getJSON
+	}
+	c.vhosts[vhost] = s
+	return s, nil
+}
+
+// in returns the source for the mirrors in one virtual host of this cluster.
+func (s *source) in(vhost string) *source {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if known := s.vhosts[vhost]; known != nil {
+		return known
+	}
+	added, _ := s.add(vhost, s.memory) // newSource has checked the addresses
+	return added
+}
+
 func (s *source) close() {
 	s.http.CloseIdleConnections()
-	if s.rabbit != nil {
-		time.AfterFunc(time.Second, s.rabbit.abort)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, one := range s.vhosts {
+		if one.rabbit != nil {
+			one.rabbit.close()
+		}
 	}
 }
 
@@ -109,23 +152,37 @@ func tlsOf(s *catalog.FeedSource) (*tls.Config, error) {
 	return c, nil
 }
 
-// get asks one node of the source after the other, until one answers.
-func (s *source) get(ctx context.Context, path string) (body []byte, err error) {
-	first := int(s.current.Load())
-	for i := range s.HTTP {
-		at := (first + i) % len(s.HTTP)
-		if body, err = s.getFrom(ctx, s.HTTP[at], path); err == nil || errors.Is(err, errNotFound) {
-			s.current.Store(int64(at))
-			break
-		}
-	}
-	if err != nil {
-		return nil, sourceFailed(err)
-	}
-	return body, nil
+// get makes a request that the source answers at once. The spare tries outlast an election there.
+func (s *source) get(ctx context.Context, path string) ([]byte, error) {
+	return s.fetch(ctx, path, hedgeAfter, 3)
 }
 
-func (s *source) getFrom(ctx context.Context, base, path string) ([]byte, error) {
+// fetch asks one node of the source after the other, until one answers.
+func (s *source) fetch(ctx context.Context, path string, patience time.Duration, spares int) ([]byte, error) {
+	type answer struct {
+		body []byte
+		at   int
+		err  error // errNotFound
+	}
+	first := int(s.current.Load())
+	a, err := race[answer]{tries: len(s.HTTP), spares: spares, patience: patience, try: func(ctx context.Context, n int, alive func()) (answer, error) {
+		at := (first + n) % len(s.HTTP)
+		body, err := s.getFrom(ctx, s.HTTP[at], path, alive)
+		if err != nil && !errors.Is(err, errNotFound) {
+			return answer{}, err
+		}
+		return answer{body, at, err}, nil
+	}}.run(ctx)
+	if err == nil {
+		s.current.Store(int64(a.at))
+	}
+	if err := cmp.Or(err, a.err); err != nil {
+		return nil, sourceFailed(err)
+	}
+	return a.body, nil
+}
+
+func (s *source) getFrom(ctx context.Context, base, path string, alive func()) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+path, nil)
 	if err != nil {
 		return nil, err
@@ -138,7 +195,7 @@ func (s *source) getFrom(ctx context.Context, base, path string) ([]byte, error)
 		return nil, err
 	}
 	defer res.Body.Close()
-	body, err := io.ReadAll(http.MaxBytesReader(nil, res.Body, definitions.BytesMax))
+	body, err := io.ReadAll(http.MaxBytesReader(nil, livelyReader{res.Body, alive}, definitions.BytesMax))
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", base, err)
 	}
@@ -155,6 +212,16 @@ func (s *source) getFrom(ctx context.Context, base, path string) ([]byte, error)
 
 func (s *source) getJSON(ctx context.Context, path string, into any) error {
 	body, err := s.get(ctx, path)
+	return decodeAnswer(body, err, into)
+}
+
+// getList is getJSON for an answer that costs the source much, and so must not be asked for in haste.
+func (s *source) getList(ctx context.Context, path string, into any) error {
+	body, err := s.fetch(ctx, path, listPatience, 0)
+	return decodeAnswer(body, err, into)
+}
+
+func decodeAnswer(body []byte, err error, into any) error {
 	if err == nil {
 		if err = json.Unmarshal(body, into); err != nil {
 			return sourceFailed(fmt.Errorf("its answer is not the expected JSON: %w", err))

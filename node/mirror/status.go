@@ -20,7 +20,7 @@ const (
 	Overtaken   State = "overtaken"   // the source has deleted messages that the mirror lacks
 	Diverged    State = "diverged"    // the source does not have the mirror's messages
 	NameTaken   State = "name taken"  // another stream is in the place of the mirror
-	Refused     State = "refused"     // the mirror can't be created
+	Refused     State = "refused"     // the mirror can't be created, or can't take a chunk
 	Detached    State = "detached"    // it has no feed
 	Unknown     State = "unknown"     // its leader does not answer
 )
@@ -64,6 +64,8 @@ type Mirror struct {
 	LagSeconds float64   `json:"lag_seconds"`
 	// RaisedTimestamps counts the chunks that got a later timestamp from this leader.
 	RaisedTimestamps int `json:"raised_timestamps,omitempty"`
+
+	forbidden bool // the feed's user may not read the stream
 }
 
 func byName(a, b Mirror) int {
@@ -88,6 +90,7 @@ func describe(s *catalog.Stream, hasFeed bool) Mirror {
 type Feed struct {
 	Name      string    `json:"name"`
 	VHost     string    `json:"vhost"`
+	All       bool      `json:"all,omitempty"` // it follows a whole cluster, and has no virtual host of its own
 	Match     string    `json:"match"`
 	From      []string  `json:"from,omitempty"` // RabbitMQ's stream port
 	FromHTTP  []string  `json:"from_http"`
@@ -97,11 +100,14 @@ type Feed struct {
 	Created   time.Time `json:"created"`
 	// Failure says why the source's definitions could not be taken over the last time.
 	Failure string `json:"failure,omitempty"`
+	// LeftOut is what a feed of a whole cluster can't copy. Deletions wait until an operator accepts them.
+	LeftOut   []Definition `json:"left_out,omitempty"`
+	Deletions []Definition `json:"deletions,omitempty"`
 }
 
 func describeFeed(f *catalog.Feed) Feed {
 	return Feed{
-		Name: f.Name, VHost: f.VHost, Match: f.Match, Replace: f.Replace, Created: time.UnixMilli(int64(f.Created)).UTC(),
+		Name: f.Name, VHost: f.VHost, All: f.All, Match: f.Match, Replace: f.Replace, Created: time.UnixMilli(int64(f.Created)).UTC(),
 		From: f.Source.Rabbit, FromHTTP: f.Source.HTTP, FromVHost: f.Source.VHost, FromUser: f.Source.User,
 	}
 }
@@ -117,6 +123,12 @@ type part struct {
 	Mirrors  []Mirror
 	Notes    []Mirror // of readings; see takeOver
 	Failures []failure
+	Lists    []lists `json:",omitempty"`
+}
+
+type lists struct {
+	Feed               string
+	LeftOut, Deletions []Definition
 }
 
 type failure struct {
@@ -140,7 +152,11 @@ func reportOf(view *catalog.State, parts []part, name string) *Report {
 	type key struct{ vhost, stream string }
 	report := &Report{Feeds: []Feed{}, Mirrors: []Mirror{}}
 	led, notes, failures := map[key][]Mirror{}, map[key]Mirror{}, map[string]string{}
+	found := map[string]lists{}
 	for _, p := range parts {
+		for _, l := range p.Lists {
+			found[l.Feed] = l
+		}
 		for _, m := range p.Mirrors {
 			led[key{m.VHost, m.Stream}] = append(led[key{m.VHost, m.Stream}], m)
 		}
@@ -173,8 +189,11 @@ func reportOf(view *catalog.State, parts []part, name string) *Report {
 	}
 	for f := range view.Feeds() {
 		if name == "" || f.Name == name {
-			report.Feeds = append(report.Feeds, describeFeed(f))
-			report.Feeds[len(report.Feeds)-1].Failure = failures[f.Name]
+			feed := describeFeed(f)
+			feed.Failure = failures[f.Name]
+			feed.LeftOut = found[f.Name].LeftOut
+			feed.Deletions = found[f.Name].Deletions
+			report.Feeds = append(report.Feeds, feed)
 		}
 	}
 	report.Mirrors = slices.DeleteFunc(report.Mirrors, func(m Mirror) bool { return name != "" && m.Feed != name })

@@ -160,50 +160,80 @@ func unsubscribe(ctx context.Context, conn *client.Conn, c *client.Consumer) {
 	}
 }
 
+// sight is what one look at a stream has shown.
+type sight struct {
+	headers []chunk.Header
+	shared  bool // the connection may lead to a replica; see pool.doubt
+}
+
 // peek returns the headers of the first chunks at an offset, up to credit. RabbitMQ sends those that
 // exist before it answers the next request, which here is the check that it still leads the stream.
-func (p *pool) peek(ctx context.Context, conn *client.Conn, config client.ConsumerConfig) ([]chunk.Header, error) {
+func (p *pool) peek(ctx context.Context, conn *client.Conn, config client.ConsumerConfig) (seen sight, _ error) {
 	headers := make(chan chunk.Header, config.Credit)
-	config.ManualCredit, config.DeliverRaw = true, func(raw []byte) {
+	config.ManualCredit = true
+	config.DeliverRaw = func(raw []byte) {
 		if h, err := chunk.DecodeClient(raw); err == nil && len(headers) < cap(headers) {
 			headers <- h
 		}
 	}
 	consumer, err := conn.Subscribe(context.WithoutCancel(ctx), config)
 	if err != nil {
-		return nil, p.failed(conn, err)
+		return seen, p.failed(conn, err)
 	}
 	defer unsubscribe(ctx, conn, consumer)
-	leader, err := conn.Leader(ctx, config.Stream)
-	if err == nil && leader != conn.Server.AdvertisedAddr {
-		err = errors.New("the stream's leader has moved to " + leader)
-	}
+	leader, err := p.leaderOf(ctx, conn, config.Stream)
 	if err != nil {
-		return nil, p.failed(conn, err)
+		return seen, err
 	}
-	list := make([]chunk.Header, len(headers))
-	for i := range list {
-		list[i] = <-headers
+	if leader.addr != conn.Server.AdvertisedAddr {
+		return seen, sourceFailed(errors.New("the stream's leader has moved to " + leader.addr))
 	}
-	return list, nil
+	seen = sight{make([]chunk.Header, len(headers)), leader.shared}
+	for i := range seen.headers {
+		seen.headers[i] = <-headers
+	}
+	return seen, nil
 }
 
-// firstOffset returns the offset of a stream's first message. If retention has left only tracking
+// firstOffset returns the offset of a stream's first message. It tries again alone if the connection
+// breaks, because another stream may have caused that.
+func (p *pool) firstOffset(ctx context.Context, stream string) (first chunk.Offset, err error) {
+	for _, lane := range []lane{looking, alone} {
+		var conn *client.Conn
+		if conn, err = p.leaderIn(ctx, stream, lane); err != nil {
+			return 0, err
+		}
+		first, err = p.firstOn(ctx, conn, stream)
+		p.release(conn)
+		if err == nil || conn.Err() == nil {
+			break
+		}
+		err = blame(conn, lane, err)
+	}
+	return first, err
+}
+
+// firstOn returns the offset of a stream's first message. If retention has left only tracking
 // chunks, it returns the offset of the first of those. It returns 0 for an empty stream.
-func (p *pool) firstOffset(ctx context.Context, stream string) (chunk.Offset, error) {
-	conn, err := p.leader(ctx, stream)
-	if err != nil {
-		return 0, err
-	}
-	defer p.release(conn)
+func (p *pool) firstOn(ctx context.Context, conn *client.Conn, stream string) (chunk.Offset, error) {
 	config := client.ConsumerConfig{Stream: stream, Offset: wire.OffsetSpec{Type: wire.OffsetFirst}, Credit: 1}
-	headers, err := p.peek(ctx, conn, config)
-	if err == nil && len(headers) == 0 {
+	seen, err := p.peek(ctx, conn, config)
+	if err == nil && len(seen.headers) == 0 {
 		config.Properties = allChunks
-		headers, err = p.peek(ctx, conn, config)
+		seen, err = p.peek(ctx, conn, config)
 	}
-	if len(headers) == 0 {
+	if len(seen.headers) == 0 {
 		return 0, err
 	}
-	return min(headers[0].BaseOffset, chunk.CopiedOffsetMax), nil
+	return min(seen.headers[0].BaseOffset, chunk.CopiedOffsetMax), nil
+}
+
+var errHugeChunk = errors.New("the source has a chunk above 256 MiB, which a feed does not take; copy the stream's folder, and use millrace stream import FOLDER NAME")
+
+// blame returns errHugeChunk if a connection has ended at such a chunk, and had only one stream.
+func blame(conn *client.Conn, lane lane, err error) error {
+	if lane == alone && errors.Is(conn.Err(), wire.ErrFrameTooLarge) {
+		return errHugeChunk
+	}
+	return err
 }

@@ -141,8 +141,8 @@ func (t *tail) take() *replication.MirrorBatch {
 // delete the source's first segment between the creation of the mirror and its first chunk.
 const youngFor = time.Minute
 
-// readTail also returns the mirror's sequences.
-func readTail(ctx context.Context, replica *replication.Replica, s *catalog.Stream) (*tail, []replication.TrackedSequence, error) {
+// readTail also returns the mirror's stored offsets and sequences.
+func readTail(ctx context.Context, replica *replication.Replica, s *catalog.Stream) (*tail, *replication.MirrorEnd, error) {
 	end, err := readEnd(ctx, replica)
 	if err != nil {
 		return nil, nil, err
@@ -153,7 +153,7 @@ func readTail(ctx context.Context, replica *replication.Replica, s *catalog.Stre
 		t.gapAt = catalog.Given(int64(end.Next))
 	}
 	t.last, err = lastChunk(replica)
-	return t, end.Sequences, err
+	return t, end, err
 }
 
 // lastChunk returns nil if the replica holds no message.

@@ -43,6 +43,9 @@ type worker struct {
 	// offsets holds the source's values that were stored last. Only a new value overwrites what a
 	// consumer of the mirror has stored. The worker changes it under mu.
 	offsets storedOffsets
+	// Only the worker's own goroutine uses these.
+	copied copiedReferences
+	lane   lane
 
 	mu       sync.Mutex // guards progress
 	progress progress
@@ -52,6 +55,7 @@ type worker struct {
 type progress struct {
 	started  time.Time
 	levelAt  time.Time // the mirror has all that the source had at this time
+	doubt    error     // why that may be untrue
 	newest   time.Time // of the last copied message, or else when the stream became a mirror
 	movedAt  time.Time
 	failedAt time.Time
@@ -68,6 +72,7 @@ func newWorker(parts *admin.Parts, stream *catalog.Stream, from *source) *worker
 	return &worker{
 		parts: parts, stream: stream, source: from, hurry: make(chan struct{}, 1), writing: make(chan struct{}, 1),
 		offsets: storedOffsets{}, progress: progress{started: time.Now(), holes: stream.Holes},
+		copied: copiedReferences{names: map[string]bool{}, recorded: stream.Mirror.References},
 	}
 }
 
@@ -156,18 +161,19 @@ func (w *worker) attempt(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t, sequences, err := readTail(ctx, replica, w.stream)
+	t, end, err := readTail(ctx, replica, w.stream)
 	if err != nil {
 		return err
 	}
 	w.note(func(p *progress) { p.next, p.readTo, p.newest = t.next, max(t.next, t.position), w.newest(t) })
+	w.copied.recognize(end)
 	if w.source.rabbit != nil {
 		if err := w.adoptHoles(ctx, w.holes().Before(t.next), t.next); err != nil { // a demoted stream may end before one
 			return err
 		}
 		return (&fromRabbit{worker: w, tail: t}).follow(ctx)
 	}
-	return newFromMillrace(w, t, sequences).follow(ctx)
+	return newFromMillrace(w, t, end.Sequences).follow(ctx)
 }
 
 func (w *worker) newest(t *tail) time.Time {
@@ -224,6 +230,7 @@ func (w *worker) write(ctx context.Context, t *tail, offsets map[string]replicat
 			stores.Offsets = append(stores.Offsets, offsets[reference])
 		}
 	}
+	w.recordReferences(ctx, stores.Offsets)
 	release, err := w.freeze(ctx)
 	if err != nil {
 		return err
@@ -271,13 +278,29 @@ func (w *worker) remember(changes []replication.TrackingChange) {
 	for _, c := range changes {
 		if w.offsets[c.Reference] = c.Offset; c.Forget {
 			delete(w.offsets, c.Reference)
+			delete(w.copied.names, c.Reference)
 		}
 	}
 }
 
 // level records that the mirror has all that the source had at a time.
-func (w *worker) level(at time.Time) {
-	w.note(func(p *progress) { p.levelAt, p.failure, p.readTo = at, nil, max(p.readTo, p.end) })
+func (w *worker) level(at time.Time) { w.levelWith(at, nil) }
+
+// levelWith is level for a source that may be a replica.
+func (w *worker) levelWith(at time.Time, doubt error) {
+	w.note(func(p *progress) {
+		p.levelAt = at
+		p.doubt = doubt
+		p.failure = nil
+		p.readTo = max(p.readTo, p.end)
+	})
+}
+
+// sourceBegins tells retention which messages the source no longer has.
+func (w *worker) sourceBegins(first chunk.Offset) {
+	if replica, err := w.replica(); err == nil {
+		replica.SetSourceFirst(first)
+	}
 }
 
 // compareTimeout bounds the wait for a mirror to become level.
@@ -299,7 +322,7 @@ func (w *worker) compare(ctx context.Context) error {
 	for tick := time.Tick(20 * time.Millisecond); ; {
 		switch p := w.seen(); {
 		case p.levelAt.After(began):
-			return nil
+			return p.doubt
 		case p.failedAt.After(began) && p.failure != nil:
 			return p.failure
 		case ctx.Err() != nil:
@@ -332,6 +355,7 @@ func (w *worker) status() Mirror {
 		m.State, m.Reason = stateAfter(p.failure), p.failure.Error()
 	case time.Since(p.levelAt) < levelFor:
 		m.State = Level
+		m.Reason = admin.ErrorText(p.doubt)
 	default:
 		m.State = Copying
 	}
@@ -349,6 +373,8 @@ func stateAfter(err error) State {
 	switch {
 	case errors.Is(err, errMissing):
 		return Missing
+	case errors.Is(err, errHugeChunk):
+		return Refused
 	case errors.Is(err, admin.ErrSource):
 		return Unreachable
 	}

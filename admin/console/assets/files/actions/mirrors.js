@@ -5,6 +5,7 @@ import { command, counted } from "../lib/format.js";
 /**
  * @typedef {object} Mirror An entry of /api/v1/mirrors.
  * @property {string} [feed]
+ * @property {string} vhost
  * @property {string} stream
  * @property {string} state
  * @property {string} [reason]
@@ -37,7 +38,7 @@ export const promoteFeed = (feed) => ({
 });
 
 /** @param {Mirror} mirror */
-export function resumeMirror({ feed, stream, state, reason }) {
+export function resumeMirror({ feed, vhost, stream, state, reason }) {
   const gap = state === "overtaken";
   return {
     label: gap ? "Accept gap" : "Compare again",
@@ -45,6 +46,6 @@ export function resumeMirror({ feed, stream, state, reason }) {
     danger: gap,
     command: () => command("mirror resume", [feed], { stream, "accept-gap": gap }),
     preview: gap ? async () => ({ text: `The mirror will lack these messages for good: ${reason}.`, confirm: stream }) : undefined,
-    run: () => change("resume", { feed, streams: [stream], accept_gap: gap }),
+    run: () => change("resume", { feed, vhost, streams: [stream], accept_gap: gap }),
   };
 }

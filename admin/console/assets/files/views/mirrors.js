@@ -14,7 +14,7 @@ const stateBadge = ({ state, stuck }) => (stuck ? badge("warning", `${state}, st
 
 const feedColumns = [
   text("Feed", (f) => f.name),
-  text("Virtual host", (f) => f.vhost),
+  text("Virtual host", (f) => (f.all ? "all" : f.vhost)),
   text("Source", (f) => [...(f.from ?? []), ...f.from_http].join(", "), (words, f) => html`${words}${f.failure && html` <small>${f.failure}</small>`}`),
   text("Pattern", (f) => f.match, (pattern) => (pattern ? html`<code>${pattern}</code>` : "all")),
   buttons((f) => actionButton(promoteFeed(f.name))),
@@ -22,6 +22,7 @@ const feedColumns = [
 
 const mirrorColumns = [
   text("Stream", (m) => m.stream, (name, m) => (m.leader ? streamLink(m.vhost, name) : name)),
+  text("Virtual host", (m) => m.vhost),
   text("Feed", (m) => m.feed),
   text("State", (m) => m.state, (_, m) => html`${stateBadge(m)}${m.reason && html` <small>${m.reason}</small>`}`),
   number("Next offset", (m) => m.next_offset),
@@ -30,8 +31,19 @@ const mirrorColumns = [
   buttons((m) => ["overtaken", "diverged"].includes(m.state) && actionButton(resumeMirror(m))),
 ];
 
+const definitionColumns = [
+  text("Definition", (d) => d.kind),
+  text("Name", (d) => d.name),
+  text("Virtual host", (d) => d.vhost),
+  text("State", (d) => d.state, (state, d) => html`${badge("warning", state)} <small>${d.reason}</small>`),
+];
+
 export function Mirrors() {
   const report = useLive("/api/v1/mirrors");
+  const definitions = (report.data?.feeds ?? []).flatMap((f) => [
+    ...(f.deletions ?? []).map((d) => ({ ...d, state: "to delete" })),
+    ...(f.left_out ?? []).map((d) => ({ ...d, state: "left out" })),
+  ]);
   return html`
     <${Heading} title="Mirrors" note="A mirror is a read-only copy of a stream on RabbitMQ or on another cluster. A feed names the source." />
     <${Card} title="Feeds" from=${report}>
@@ -41,5 +53,9 @@ export function Mirrors() {
     ${report.data?.mirrors.length > 0 && html`
       <${Card} title="Streams">
         <${Table} name="mirrors" rows=${report.data.mirrors} columns=${mirrorColumns} rowKey=${(m) => `${m.feed}\0${m.vhost}\0${m.stream}`} />
+      <//>`}
+    ${definitions.length > 0 && html`
+      <${Card} title="Definitions that differ from the source">
+        <${Table} name="definitions" rows=${definitions} columns=${definitionColumns} rowKey=${(d) => `${d.state}\0${d.kind}\0${d.vhost}\0${d.name}`} />
       <//>`}`;
 }

@@ -1,0 +1,93 @@
+package mirror
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/base64"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication"
+)
+
+const (
+	// digestLength is that of one reference in catalog.Mirror.References.
+	digestLength = 8
+	// recordTimeout bounds the pause in copying while the metadata has no majority.
+	recordTimeout = 2 * time.Second
+)
+
+// copiedReferences are the references that a mirror has from its source. They go when the source forgets
+// them, and those of the mirror's own consumers stay. The log does not tell the two apart, so the catalog
+// keeps digests for the next leader.
+type copiedReferences struct {
+	names    map[string]bool
+	recorded string // as in the catalog
+	grown    bool   // since the last record
+	retryAt  time.Time
+}
+
+func digestOf(reference string) string {
+	sum := sha256.Sum256([]byte(reference))
+	return base64.RawURLEncoding.EncodeToString(sum[:digestLength*3/4])
+}
+
+// recognize adds those of the mirror's references that an earlier worker has recorded.
+func (c *copiedReferences) recognize(end *replication.MirrorEnd) {
+	digests := map[string]bool{}
+	for digest := range slices.Chunk([]byte(c.recorded), digestLength) {
+		digests[string(digest)] = true
+	}
+	for _, o := range end.Offsets {
+		if digests[digestOf(o.Ref)] {
+			c.names[o.Ref] = true
+		}
+	}
+}
+
+// forgetOthers adds a deletion to the source's complete offsets for each reference that they lack.
+func (c *copiedReferences) forgetOthers(offsets map[string]replication.TrackingChange) {
+	for name := range c.names {
+		if _, kept := offsets[name]; !kept {
+			offsets[name] = replication.TrackingChange{Reference: name, Forget: true}
+		}
+	}
+}
+
+func (c *copiedReferences) digests() string {
+	var list strings.Builder
+	names := slices.Sorted(maps.Keys(c.names))
+	for _, name := range names[:min(len(names), catalog.ReferencesBytesMax/digestLength)] {
+		list.WriteString(digestOf(name))
+	}
+	return list.String()
+}
+
+// recordReferences notes the references of offsets that are about to be stored. A failure only delays the record.
+func (w *worker) recordReferences(ctx context.Context, changes []replication.TrackingChange) {
+	c := &w.copied
+	for _, change := range changes {
+		if !change.Forget && !c.names[change.Reference] && len(c.names) < rememberedMax {
+			c.names[change.Reference] = true
+			c.grown = true
+		}
+	}
+	if !c.grown || time.Now().Before(c.retryAt) || w.parts.Cluster.View().Agreed() < catalog.Release04 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
+	defer cancel()
+	digests := c.digests()
+	if digests != c.recorded && propose(ctx, w.parts, &catalog.FollowSource{Stream: w.stream.Incarnation, References: &digests}) != nil {
+		c.retryAt = time.Now().Add(readEvery)
+		return
+	}
+	c.recorded = digests
+	c.grown = false
+	if len(c.names)*digestLength > catalog.ReferencesBytesMax/8 { // large records must not fill the metadata's log
+		c.retryAt = time.Now().Add(readEvery)
+	}
+}

@@ -1,0 +1,23 @@
+package mirror
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/tracking"
+)
+
+func TestCopiedReferences_recordABoundedNumber(t *testing.T) {
+	first, end := copiedReferences{names: map[string]bool{}}, &replication.MirrorEnd{Offsets: []tracking.Reference{{Ref: "own"}}}
+	for i := range 1025 {
+		first.names[fmt.Sprint(i)] = true
+		end.Offsets = append(end.Offsets, tracking.Reference{Ref: fmt.Sprint(i)})
+	}
+	next := copiedReferences{names: map[string]bool{}, recorded: first.digests()}
+	next.recognize(end)
+	if len(next.recorded) > catalog.ReferencesBytesMax || len(next.names) != 1024 || next.names["own"] {
+		t.Errorf("%d bytes tell the next leader %d references", len(next.recorded), len(next.names))
+	}
+}

@@ -1,0 +1,175 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/wire"
+)
+
+// Behind a load balancer all nodes of RabbitMQ may advertise one address. The stream protocol then does not
+// tell a leader from a replica, and only the management API names the nodes of streams and connections.
+const (
+	// exploreDials lead to each of a few nodes, even if the balancer picks at random.
+	exploreDials = 12
+	// namedWithin covers two rounds of RabbitMQ's statistics, which list a new connection.
+	namedWithin = 11 * time.Second
+	// missedFor is how long a node that was not found is not looked for again.
+	missedFor = time.Minute
+)
+
+// errMaybeReplica keeps a promotion from trusting a comparison. The feed goes on.
+var errMaybeReplica = errors.New("the feed may be reading from a replica that lags, because RabbitMQ's nodes advertise one address")
+
+// leader returns a connection for a short look at a stream. The caller must release it.
+func (p *pool) leader(ctx context.Context, stream string) (*client.Conn, error) {
+	return p.leaderIn(ctx, stream, copying)
+}
+
+// leaderIn returns a connection to the leader of a stream, or to a node that can't be told from it.
+func (p *pool) leaderIn(ctx context.Context, stream string, lane lane) (*client.Conn, error) {
+	entry, err := p.connect(ctx, wish{})
+	if err != nil {
+		return nil, rabbitFailed(err)
+	}
+	leader, err := p.leaderOf(ctx, entry, stream)
+	p.release(entry)
+	if err != nil {
+		return nil, err
+	}
+	p.mu.Lock()
+	misled := time.Since(p.misledAt) < missedFor
+	p.mu.Unlock()
+	if leader.shared || leader.sole && misled {
+		if node, err := p.leaderNode(ctx, stream); err == nil {
+			if conn, err := p.connect(ctx, wish{leader.addr, node, lane}); err == nil {
+				return conn, nil
+			}
+		}
+	}
+	conn, err := p.connect(ctx, wish{addr: leader.addr, lane: lane})
+	if err != nil {
+		return nil, rabbitFailed(fmt.Errorf("the stream's leader is %s: %w", leader.addr, err))
+	}
+	return conn, nil
+}
+
+// advertised is what the stream protocol tells about a stream's leader.
+type advertised struct {
+	addr   string
+	shared bool // a replica has the same address
+	sole   bool // there is no replica, so nothing shows whether other nodes have that address
+}
+
+func (p *pool) leaderOf(ctx context.Context, conn *client.Conn, stream string) (leader advertised, _ error) {
+	m, err := conn.Metadata(ctx, stream)
+	if err != nil {
+		return leader, p.failed(conn, err)
+	}
+	addrs := map[uint16]string{}
+	for b := range m.Brokers.All() {
+		addrs[b.Reference] = net.JoinHostPort(b.Host, strconv.FormatUint(uint64(b.Port), 10))
+	}
+	for s := range m.Streams.All() {
+		if s.Code == wire.CodeStreamDoesNotExist {
+			return leader, errMissing
+		}
+		if s.Code == wire.CodeOK {
+			leader = advertised{addr: addrs[s.Leader], sole: len(s.Replicas) == 0}
+		}
+		for _, replica := range s.Replicas {
+			leader.shared = leader.shared || addrs[replica] == leader.addr
+		}
+	}
+	if leader.addr == "" {
+		return leader, sourceFailed(client.ErrNoLeader)
+	}
+	return leader, nil
+}
+
+func (p *pool) leaderNode(ctx context.Context, stream string) (string, error) {
+	var queue struct{ Leader string }
+	err := p.ask(ctx, "/api/queues/"+url.PathEscape(p.config.VirtualHost)+"/"+url.PathEscape(stream)+"?disable_stats=true&columns=leader", &queue)
+	if err == nil && queue.Leader == "" {
+		err = errors.New("its management API names no leader")
+	}
+	return queue.Leader, err
+}
+
+// explore opens several connections, and learns their nodes. The caller must hold dialing.
+func (p *pool) explore(ctx context.Context, w wish) (*client.Conn, error) {
+	errMissed := fmt.Errorf("no address leads to %s", w.node)
+	if time.Since(p.missed[w.node]) < missedFor {
+		return nil, errMissed
+	}
+	addrs := append([]string{w.addr}, p.addrs...)
+	dials, cancel := context.WithTimeout(ctx, 2*hedgeAfter)
+	defer cancel()
+	each(max(exploreDials, len(addrs)), func(i int) { _, _ = p.dial(dials, addrs[i%len(addrs)]) }) // some may fail
+	for until := time.Now().Add(namedWithin); ; {
+		unnamed, err := p.learnNodes(ctx)
+		if conn := p.share(w); conn != nil {
+			return conn, nil
+		}
+		if ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
+		if err != nil || unnamed == 0 || time.Now().After(until) {
+			p.missed[w.node] = time.Now()
+			return nil, errMissed
+		}
+		time.Sleep(time.Second)
+	}
+}
+
+// learnNodes returns the number of connections whose node is still unknown.
+func (p *pool) learnNodes(ctx context.Context) (unnamed int, _ error) {
+	var list []struct {
+		Node       string
+		Properties struct {
+			Name string `json:"connection_name"`
+		} `json:"client_properties"`
+	}
+	if err := p.ask(ctx, "/api/vhosts/"+url.PathEscape(p.config.VirtualHost)+"/connections?columns=node,client_properties.connection_name", &list); err != nil {
+		return 0, err
+	}
+	nodes := map[string]string{}
+	for _, c := range list {
+		nodes[c.Properties.Name] = c.Node
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, c := range p.conns {
+		if c.node = cmp.Or(c.node, nodes[c.name]); c.node == "" {
+			unnamed++
+		}
+	}
+	return unnamed, nil
+}
+
+func (p *pool) nodeOf(conn *client.Conn) string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if c := p.conns[conn]; c != nil {
+		return c.node
+	}
+	return ""
+}
+
+// doubt returns an errMaybeReplica unless a connection leads to the node that the management API calls the leader.
+func (p *pool) doubt(ctx context.Context, conn *client.Conn, stream string) error {
+	switch leader, err := p.leaderNode(ctx, stream); {
+	case err != nil:
+		return fmt.Errorf("%w, and its leader is unknown: %v", errMaybeReplica, err)
+	case p.nodeOf(conn) != leader:
+		return fmt.Errorf("%w, and no connection is known to reach the leader %s; give the nodes' own addresses, and turn RabbitMQ's statistics on", errMaybeReplica, leader)
+	}
+	return nil
+}

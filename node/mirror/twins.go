@@ -1,0 +1,48 @@
+package mirror
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// twinsTimeout bounds the time for which an import waits for the sources.
+const twinsTimeout = 10 * time.Second
+
+// SourceStreams asks the sources of all feeds for their streams. The result names the feed whose source
+// has a stream, or returns "". A source that does not answer counts with all that its feed would take.
+func (s *Service) SourceStreams(ctx context.Context) func(vhost, name string) (feed string) {
+	ctx, cancel := context.WithTimeout(ctx, twinsTimeout)
+	defer cancel()
+	feeds := slices.Collect(s.parts.Cluster.View().Feeds())
+	has := make([]func(vhost, name string) bool, len(feeds))
+	each(len(feeds), func(i int) { has[i] = s.streamsOf(ctx, feeds[i]) })
+	return func(vhost, name string) string {
+		for i, f := range feeds {
+			if has[i](vhost, name) && !f.Released(vhost, name) {
+				return f.Name
+			}
+		}
+		return ""
+	}
+}
+
+func (s *Service) streamsOf(ctx context.Context, f *catalog.Feed) func(vhost, name string) bool {
+	s.mu.Lock()
+	from := s.feed(f).source
+	s.mu.Unlock()
+	if from == nil {
+		return f.Taker()
+	}
+	o, err := from.offer(ctx, f)
+	if err != nil {
+		return f.Taker()
+	}
+	streams := map[place]bool{}
+	for _, q := range o.all.Definitions.Queues {
+		streams[place{q.VHost, q.Name}] = kindOf(&q) == "stream"
+	}
+	return func(vhost, name string) bool { return streams[place{f.SourceVHost(vhost), name}] }
+}
