@@ -66,6 +66,7 @@ step rabbit-hole go -C integration/goclient test -run '^TestRabbitHole_' -count 
 step rabbitmq env RABBITMQ="${RABBITMQ:-$PWD/build/rabbitmq}" go -C integration/goclient test -run '^TestRabbitMQ_' -count 1 -timeout 30m -v # needs micromamba
 step differential env RABBITMQ="${RABBITMQ:-$PWD/build/rabbitmq}" go -C integration/goclient test -run '^TestDifferential$' -count 1 -timeout 0 -v # the step defects shows that it can fail
 step mirror-rabbitmq mirrors "${RABBITMQ:-$PWD/build/rabbitmq}" '^TestMirror_'
+step move-rabbitmq mirrors "${RABBITMQ:-$PWD/build/rabbitmq}" '^TestMove_'
 step mirror-rabbitmq-3.10 debian_mirrors # needs Debian 12, and root for Erlang
 for seed in {1..10}; do # odd seeds have three nodes, and even seeds five
   step "torture-$seed" make torture SEED="$seed" TIME=4m

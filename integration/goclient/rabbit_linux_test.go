@@ -38,6 +38,19 @@ func freePort() string { return strconv.Itoa(must(nettest.TakePort())) }
 // startRabbit installs RabbitMQ 4 into the folder that RABBITMQ names, unless it is there. More
 // lines for rabbitmq.conf also turn on the stream plugins.
 func startRabbit(t *testing.T, settings ...string) *rabbit {
+	epmd := freePort()
+	r := prepareRabbit(t, "rabbit", epmd, settings...)
+	r.startEpmd(epmd)
+	r.start()
+	return r
+}
+
+func (r *rabbit) startEpmd(port string) {
+	r.launch(exec.Command(r.prefix+"/bin/epmd", "-address", "127.0.0.1", "-port", port))
+}
+
+// prepareRabbit writes the files of a node, and starts nothing.
+func prepareRabbit(t *testing.T, name, epmd string, settings ...string) *rabbit {
 	prefix := os.Getenv("RABBITMQ")
 	if prefix == "" {
 		t.Skip("set RABBITMQ to an absolute path, into which micromamba installs RabbitMQ")
@@ -48,7 +61,7 @@ func startRabbit(t *testing.T, settings ...string) *rabbit {
 			t.Fatalf("micromamba: %v\n%s", err, out)
 		}
 	}
-	dir, port, epmd, amqp := t.TempDir(), freePort(), freePort(), "127.0.0.1:"+freePort()
+	dir, port, amqp := t.TempDir(), freePort(), "127.0.0.1:"+freePort()
 	plugins := "rabbitmq_management"
 	if len(settings) > 0 {
 		plugins += ",rabbitmq_stream,rabbitmq_stream_management"
@@ -63,14 +76,12 @@ func startRabbit(t *testing.T, settings ...string) *rabbit {
 	r := &rabbit{manager: newManager(t, "http://127.0.0.1:"+port), prefix: prefix, amqp: amqp, env: []string{
 		"PATH=" + prefix + "/bin:" + os.Getenv("PATH"), "HOME=" + dir, "LANG=C.UTF-8",
 		"RUNNING_UNDER_SYSTEMD=true", // the script then replaces itself with the broker
-		"ERL_EPMD_ADDRESS=127.0.0.1", "ERL_EPMD_PORT=" + epmd, "RABBITMQ_NODENAME=rabbit@localhost", "RABBITMQ_DIST_PORT=" + freePort(),
+		"ERL_EPMD_ADDRESS=127.0.0.1", "ERL_EPMD_PORT=" + epmd, "RABBITMQ_NODENAME=" + name + "@localhost", "RABBITMQ_DIST_PORT=" + freePort(),
 		"RABBITMQ_CONFIG_FILE=" + dir + "/rabbit.conf", "RABBITMQ_ENABLED_PLUGINS_FILE=" + dir + "/plugins", "RABBITMQ_CONF_ENV_FILE=" + dir + "/absent",
 		"RABBITMQ_MNESIA_BASE=" + dir, "RABBITMQ_LOG_BASE=" + dir, "RABBITMQ_LOGS=-", "RABBITMQ_SCHEDULER_BIND_TYPE=u",
 		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=" + loopback, "RABBITMQ_CTL_ERL_ARGS=" + loopback,
 	}}
 	r.dir = dir
-	r.launch(exec.Command(prefix+"/bin/epmd", "-address", "127.0.0.1", "-port", epmd))
-	r.start()
 	return r
 }
 
@@ -87,8 +98,16 @@ func (r *rabbit) launch(cmd *exec.Cmd) (kill func()) {
 
 // start starts the broker, and waits for its management API.
 func (r *rabbit) start() {
-	t := r.t
+	r.begin()
+	r.awaitAPI()
+}
+
+func (r *rabbit) begin() {
 	r.kill = r.launch(exec.Command(filepath.Join(r.prefix, "lib/rabbitmq/sbin/rabbitmq-server")))
+}
+
+func (r *rabbit) awaitAPI() {
+	t := r.t
 	for end := time.Now().Add(10 * time.Minute); ; time.Sleep(time.Second) {
 		overview, err := r.Overview()
 		if err == nil {
