@@ -89,16 +89,16 @@ func TestHole_outlastsLeadersAndCountsNowhere(t *testing.T) {
 	b.Node = cluster.Others(leader)[0]
 	rig.Eventually(t, "another node leads", func() bool { return describe(b, "s").Leads })
 	b.Node = cluster.Named(describe(b, "s").Leader)
-	b.Expect(0, "continues at 1,000,000,000,000", "stream show s")
+	b.Expect(0, "continues at 1,000,000,000,000", "stream describe s")
 	same(t, "the lags before the first message", lags(b, "s"), []int{2, 0})
 
 	conn := b.Connect()
-	publish(t, conn, "s", "p", 1)
-	publish(t, conn, "s", "p", 2)
+	publish(t, conn, "s", "own", 1)
+	publish(t, conn, "s", "own", 2)
 	same(t, "the offsets", offsetsOf(rig.Messages(t, conn, "s", 8, afterHole+2)), []uint64{afterHole, afterHole + 1})
 	same(t, "the lags", lags(b, "s"), []int{4, 2})
 	same(t, "the counts", []uint64{describe(b, "s").Messages, published(b, "s")}, []int{5, 5})
-	last := b.Run("consume s --last 4 -o json --url", "rabbitmq-stream://"+b.Stream)
+	last := b.Run("consume s --last 4 -o json --stream", b.Stream)
 	same(t, "the last messages", []int{strings.Count(last, `"offset"`), strings.Count(last, `"offset":0`)}, []int{4, 0})
 
 	b.Run("stream retention s --set max-age=1s --yes")
@@ -116,7 +116,7 @@ func TestHole_travelsWithBackupsAndMirrors(t *testing.T) {
 	b.Run("stream demote narrow")
 	same(t, "an undone demotion", promoteOne(b, "--force"), []int{3, 3})
 	b.Run("mirror promote old --force")
-	publish(t, b.Connect(), "busy", "p", 1)
+	publish(t, b.Connect(), "busy", "own", 1)
 
 	folder := t.TempDir()
 	for name, want := range map[string][]uint64{"idle": {afterHole + 1, 4}, "busy": {afterHole + 2, 5}} {
@@ -136,7 +136,7 @@ func TestHole_travelsWithBackupsAndMirrors(t *testing.T) {
 	c.Run("mirror delete dr")
 	same(t, "a second disaster", promoteOne(c, "--stream busy --force"), []uint64{afterHole + 1, 2 * afterHole})
 	same(t, "a hole that is taken back", promoteOne(b, "--stream idle --force --no-hole"), []int{3, 3})
-	publish(t, b.Connect(), "idle", "p", 1)
+	publish(t, b.Connect(), "idle", "own", 1)
 	same(t, "the end without that hole", describe(b, "idle").NextOffset, 4)
 }
 
@@ -149,17 +149,17 @@ func TestHole_besideRelease03(t *testing.T) {
 	b.Run("user add mover --tags administrator")
 	mirrorOfThree(b, "idle", "busy")
 	b.Run("mirror promote old --force")
-	publish(t, b.Connect(), "busy", "p", 1)
+	publish(t, b.Connect(), "busy", "own", 1)
 
 	folder := t.TempDir()
 	b.Run("stream export idle", filepath.Join(folder, "idle"))
 	b.Run("stream export busy", filepath.Join(folder, "busy"))
-	mixed.Expect(7, "ends before a hole", "stream import", filepath.Join(folder, "idle"), "idle.copy")
+	mixed.Expect(4, "ends before a hole", "stream import", filepath.Join(folder, "idle"), "idle.copy")
 	old.Run("stream import", filepath.Join(folder, "busy"), "busy.copy")
 
 	old.Run("mirror create dr --stream busy", from(b))
 	old.Await("busy", mirror.Level, afterHole+1)
 	mixed.Expect(0, "needs version 0.4.0 on all nodes", "mirror promote dr --force")
-	publish(t, mixed.Connect(), "busy", "p", 2)
+	publish(t, mixed.Connect(), "busy", "own", 2)
 	same(t, "the end", describe(mixed, "busy").NextOffset, afterHole+2)
 }
