@@ -17,7 +17,10 @@ import (
 //   - monitoring sees all virtual hosts, clients and nodes.
 //   - administrator can do everything, including users, permissions and profiles.
 //   - impersonator may publish with the user_id of another user. It opens no HTTP API.
-var Tags = []string{administratorTag, logins.ImpersonatorTag, managementTag, monitoringTag, policymakerTag}
+var Tags = []string{administratorTag, ImpersonatorTag, managementTag, monitoringTag, policymakerTag}
+
+// ImpersonatorTag is the one tag that counts on the AMQP port.
+const ImpersonatorTag = logins.ImpersonatorTag
 
 const (
 	administratorTag = catalog.AdministratorTag

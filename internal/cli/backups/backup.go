@@ -16,7 +16,6 @@ import (
 	"github.com/millrace/millrace/admin/backup"
 	"github.com/millrace/millrace/admin/backup/archive"
 	"github.com/millrace/millrace/admin/definitions"
-	"github.com/millrace/millrace/internal/admission/logins"
 	"github.com/millrace/millrace/internal/cli/command"
 	"github.com/millrace/millrace/internal/cli/terminal"
 )
@@ -93,7 +92,7 @@ func versionOf(f *definitions.File, streams []*streamReport) archive.Version {
 	if len(f.TopicPermissions) > 0 || slices.ContainsFunc(streams, func(r *streamReport) bool { return r.version == archive.Version3 }) {
 		return archive.Version3
 	}
-	isOtherTag := func(tag string) bool { return !slices.Contains(admin.Tags, tag) || tag == logins.ImpersonatorTag }
+	isOtherTag := func(tag string) bool { return !slices.Contains(admin.Tags, tag) || tag == admin.ImpersonatorTag }
 	if len(f.AllPolicies()) > 0 || hasExchanges(f) ||
 		slices.ContainsFunc(f.VHosts, func(v definitions.VHost) bool { return len(v.Metadata) > 0 }) ||
 		slices.ContainsFunc(f.Users, func(u definitions.User) bool { return slices.ContainsFunc(u.TagList(), isOtherTag) }) ||
