@@ -50,6 +50,7 @@ type Cluster struct {
 	}
 	stranded tally // streams that can get no majority from the nodes that are up
 	census   census
+	idle     idleSettings
 
 	lagging replication.Behind
 	copies  copyReport
@@ -177,6 +178,7 @@ func clusterOf(o membership.Overview, self string, states map[protocol.NodeID]di
 	down := c.down()
 	up := func(node protocol.NodeID) bool { return !slices.Contains(down, string(node)) }
 	c.census = takeCensus(c.Members, view)
+	c.idle = findIdleSettings(view)
 	for s := range view.Streams() {
 		c.Streams++
 		if !s.Led() || slices.Contains(down, string(s.Leader.Node)) {

@@ -331,6 +331,14 @@ var clusterConditions = []condition[Cluster]{{
 	kind: "rack_needed", level: LevelAdvice,
 	text:   func(c *Cluster) string { return c.census.racksText() },
 	remedy: "run nodes in three racks; millrace replica balance --all spreads replicas that don't move by themselves",
+}, {
+	kind: "policy_keys_idle", level: LevelAdvice,
+	text:   func(c *Cluster) string { return c.idle.policies.text("keys of policies have no effect") },
+	remedy: "correct a misspelled key or a bad value, and remove the keys of federation and sharding, which Millrace lacks",
+}, {
+	kind: "arguments_idle", level: LevelAdvice,
+	text:   func(c *Cluster) string { return c.idle.streams.text("arguments of streams have no effect") },
+	remedy: "millrace stream retention STREAM --set max-age=AGE gives a limit; the other features of queues need a change of the application",
 }}
 
 // Values of Disk.Level and Health.DiskLevel other than ok.

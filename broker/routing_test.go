@@ -130,3 +130,37 @@ func TestAMQP_impersonatorMayNameAnotherUser(t *testing.T) {
 		p.wantAcks(1)
 	})
 }
+
+// Frameworks go on after a refusal with "no queue" or "inequivalent arg".
+func TestAMQP_refusalsHaveRabbitMQsWords(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		_, p := serveRoutes(t)
+		for text, method := range map[string]amqp091.Method{
+			"NOT_FOUND - no queue 'n' in vhost '/'":                            &amqp091.QueueDeclare{Queue: "n", Passive: true},
+			"NOT_FOUND - no queue 'm' in vhost '/'":                            &amqp091.QueueBind{Queue: "m", Exchange: "amq.topic"},
+			"NOT_FOUND - no exchange 'n' in vhost '/'":                         &amqp091.QueueBind{Queue: "a", Exchange: "n"},
+			"PRECONDITION_FAILED - inequivalent arg 'x-max-age' for queue 'a'": streamQueue("a", "x-max-age", "1h"),
+			"has only streams": &amqp091.QueueDeclare{Queue: "n", Durable: true},
+		} {
+			p.send(1, method)
+			got := want[*amqp091.ChannelClose](p).Text
+			if !strings.Contains(got, text) || strings.Contains(got, "no queue") != strings.Contains(text, "no queue") {
+				t.Errorf("got %q, want %q", got, text)
+			}
+			p.send(1, &amqp091.ChannelCloseOK{})
+			p.openChannel(1)
+		}
+	})
+}
+
+func TestDeclare_ignoresTheFilterSizeOfAnExistingStream(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		h, p := serveRoutes(t)
+		p.declare("f", "x-stream-filter-size-bytes", 32)
+		p.declare("f")
+		q := h.open(t)
+		q.wantCode(q.ask(&wire.Create{Correlation: 1, Stream: "f"}), wire.CodeStreamAlreadyExists)
+	})
+}

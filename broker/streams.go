@@ -36,6 +36,9 @@ func (s *session) createStream(given string, properties wire.Properties) error {
 	if err != nil {
 		return err
 	}
+	if old, exists := s.access.stream(name); exists {
+		arguments = old.Redeclared(arguments)
+	}
 	if err := admission.CheckStreams(s.broker.directory.View(), s.access.vhost, name, 1, s.config.Streams); err != nil {
 		return err
 	}

@@ -27,6 +27,7 @@ func (b *Begin) Stream() (_ *catalog.Stream, had catalog.Retention, _ error) {
 	declared, errDeclared := catalog.ParseArguments(b.Declared)
 	inForce, errInForce := catalog.ParseArguments(b.Arguments)
 	declared, errOthers := declared.WithOthers(b.OtherArguments)
+	declared = declared.WithPreset(inForce)
 	setting, errSet := catalog.ParseRetention(b.Set)
 	saved := &catalog.Stream{Arguments: inForce, Declared: &declared}
 	if b.Set == nil {

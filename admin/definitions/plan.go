@@ -121,6 +121,7 @@ func NewPlan(f *File, view *catalog.State, options Options) *Plan {
 	p.policies(f)
 	p.streams(missing)
 	p.ties(f)
+	p.shortfalls(f)
 	p.exchanges(f)
 	for _, key := range f.unknown {
 		p.note(Entry{Kind: "section", Name: key}, Skipped, "Millrace does not know this section")

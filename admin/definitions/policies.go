@@ -76,7 +76,9 @@ func (p *Plan) policies(f *File) {
 		byVHost[vhost] = append(byVHost[vhost], policy)
 	}
 	for _, vhost := range slices.Sorted(maps.Keys(byVHost)) {
-		p.changePolicies(vhost, p.usable(vhost, byVHost[vhost]))
+		list := p.usable(vhost, byVHost[vhost])
+		p.changePolicies(vhost, list)
+		p.lackingKeys(vhost, list)
 	}
 }
 
@@ -118,7 +120,7 @@ func (p *Plan) changePolicies(vhost string, list []*catalog.Policy) {
 			p.note(e, Unchanged, "")
 			continue
 		}
-		e.Reason = withoutEffect(vhost, policy)
+		e.Reason = withoutEffect(policy)
 		entries, command.Set = append(entries, e), append(command.Set, *policy)
 	}
 	if len(entries) == 0 {
@@ -182,14 +184,63 @@ func rivalOf(winner *catalog.Policy, list catalog.Policies, s catalog.Stream) st
 }
 
 // withoutEffect names the part of a policy that is only kept, or returns "".
-func withoutEffect(vhost string, policy *catalog.Policy) string {
-	if why := policy.PassedOver(); why != "" {
+func withoutEffect(policy *catalog.Policy) string {
+	if why := policy.PassedOver(); why != "" && policy.Keys(catalog.KeyWorks) == nil {
 		return "it has no effect: " + why
 	}
-	if others := slices.DeleteFunc(Values(admin.PolicyOf(vhost, policy).Definition).Keys(), isRetention); len(others) > 0 {
-		return fmt.Sprintf("the keys %q have no effect", others)
+	if keys := policy.Keys(catalog.KeyIdle, catalog.KeyWrong); keys != nil {
+		return fmt.Sprintf("the keys %q have no effect", keys)
 	}
 	return ""
+}
+
+// PolicyKey is the kind of an entry for a key that moves messages on RabbitMQ. Its policy is imported whole.
+const PolicyKey = "policy key"
+
+func (p *Plan) lackingKeys(vhost string, list []*catalog.Policy) {
+	for _, policy := range list {
+		if keys := policy.Keys(catalog.KeyLacking); keys != nil {
+			p.note(Entry{Kind: PolicyKey, VHost: vhost, Name: policy.Name}, Skipped, fmt.Sprintf("Millrace has no federation or sharding, so %q move no messages", keys))
+		}
+	}
+}
+
+// shortfalls names the streams that keep less than they might under a policy that is skipped.
+func (p *Plan) shortfalls(f *File) {
+	named := map[*catalog.Stream]bool{}
+	for _, given := range f.AllPolicies() {
+		vhost := p.entry("", given.VHost, "").VHost
+		list := p.state.PoliciesOf(vhost)
+		skipped, err := given.Compile()
+		if err != nil { // a pattern that can't be read might match any stream
+			given.Pattern = new("")
+			skipped, err = given.Compile()
+		}
+		if err != nil || slices.ContainsFunc(list, skipped.Same) {
+			continue
+		}
+		for s := range p.state.StreamsOf(vhost) {
+			if cut := shortfall(s, skipped, list); cut != "" && !named[s] {
+				named[s] = true
+				p.note(Entry{Kind: "retention", VHost: vhost, Name: s.Name}, Skipped, fmt.Sprintf(
+					"the stream has %s, because %s %q is skipped and may have governed it", cut, skipped.Kind(), skipped.Name))
+			}
+		}
+	}
+}
+
+// shortfall describes the limits that would be higher if a policy joined the list, or returns "".
+func shortfall(s *catalog.Stream, joining *catalog.Policy, list catalog.Policies) string {
+	rivals := catalog.Policies{joining}
+	for _, name := range []catalog.PolicyName{{Name: s.Policy.Policy}, {Name: s.OperatorPolicy.Policy, Operator: true}} {
+		if winner := list.Find(name); winner != nil && name != joining.PolicyName {
+			rivals = append(rivals, winner)
+		}
+	}
+	slices.SortFunc(rivals, catalog.Precedence)
+	with := *s
+	rivals.Govern(&with)
+	return s.Retention().Cuts(with.Retention())
 }
 
 func isRetention(key string) bool { return key == "max-age" || key == "max-length-bytes" }

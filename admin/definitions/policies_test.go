@@ -152,3 +152,30 @@ func TestPlan_namesTies(t *testing.T) {
 		}
 	}
 }
+
+func TestPlan_namesStreamsThatASkippedPolicyWouldKeepLonger(t *testing.T) {
+	const file = `{"policies": [{"name": "year", "pattern": "(?<=s)", "definition": {"max-age": "1Y"}},
+		{"name": "above", "pattern": "^governed$", "priority": 1, "definition": {"max-age": "1h"}}],
+		"queues": [{"name": "short", "type": "stream", "arguments": {"x-max-age": "7D"}}, {"name": "governed", "type": "stream"},
+		{"name": "long", "type": "stream", "arguments": {"x-max-age": "2Y"}}, {"name": "endless", "type": "stream"}]}`
+	_, report := plan(t, []byte(file), newCluster("0.4.0"), asGuest)
+	if !strings.Contains(report, `skipped retention "short" in "/": the stream has max-age 7D as declared (was 1Y), because policy "year"`) || strings.Count(report, "skipped retention") != 1 {
+		t.Error(report)
+	}
+}
+
+func TestPlan_keysOfPolicies(t *testing.T) {
+	for definition, want := range map[string]string{
+		`"alternate-exchange": "rest", "initial-cluster-size": 1`: `created policy "p" in "/"`,
+		`"max-age": "1h", "maxage": "1h"`:                         `created policy "p" in "/": the keys ["maxage"] have no effect`,
+		`"stream-filter-size-bytes": 3`:                           `created policy "p" in "/": the keys ["stream-filter-size-bytes"] have no effect`,
+		`"alternate-exchange": "rest", "expires": 1`:              `created policy "p" in "/": the keys ["expires"] have no effect`,
+		`"max-age": "1h", "federation-upstream-set": "all"`: `created policy "p" in "/"
+skipped policy key "p" in "/": Millrace has no federation or sharding, so ["federation-upstream-set"] move no messages`,
+	} {
+		file := `{"policies": [{"name": "p", "pattern": "", "definition": {` + definition + `}}]}`
+		if _, report := plan(t, []byte(file), newCluster("0.4.0"), asGuest); report != want+"\n" {
+			t.Errorf("%s:\n%s", definition, report)
+		}
+	}
+}

@@ -3,6 +3,7 @@ package management
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -93,6 +94,7 @@ func (x exchanges) createSuperStream(r *admin.Request) (any, error) {
 		return nil, err
 	}
 	keys, keysErr := bindingKeys(body.Partitions, body.Keys)
+	body.Arguments = asQueueArguments(body.Arguments)
 	arguments, err := body.Declaration().StreamArguments("stream")
 	super := cluster.NewSuperStream{VHost: r.PathValue("vhost"), Name: r.PathValue("exchange"), Arguments: arguments, Creator: r.User}
 	rules := x.rules(r)
@@ -108,7 +110,23 @@ func (x exchanges) createSuperStream(r *admin.Request) (any, error) {
 	if err == nil {
 		err = x.Cluster.CreateSuperStream(r.Context(), super)
 	}
+	if errors.Is(err, catalog.ErrStreamExists) {
+		err = fmt.Errorf("%w: %s", catalog.ErrBadArgument, err.Error())
+	}
 	return admin.Reply{Status: http.StatusCreated}, audited(r, err, "super stream created", "super_stream", super.Name, "vhost", super.VHost)
+}
+
+// asQueueArguments also takes the stream protocol's names, which RabbitMQ expects for a super stream.
+func asQueueArguments(given definitions.Values) definitions.Values {
+	arguments := definitions.Values{}
+	for _, key := range given.Keys() { // sorted, so a key with "x-" wins
+		if catalog.IsArgument(key) {
+			arguments["x-"+key] = given[key]
+		} else {
+			arguments[key] = given[key]
+		}
+	}
+	return arguments
 }
 
 // bindingKeys returns the keys for a number of partitions, or those of a list.

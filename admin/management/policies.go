@@ -40,7 +40,13 @@ func (p policies) put(r *admin.Request) (any, error) {
 	if err := r.ReadLenientJSON(&body, admin.BodyBytesMax); err != nil {
 		return nil, err
 	}
-	_, err := p.Server.Policies.Set(r, p.request(r, &body))
+	request := p.request(r, &body)
+	if policy, err := request.Compile(); err == nil { // Set reports the other errors
+		if err := policy.CheckKeys(); err != nil {
+			return nil, err
+		}
+	}
+	_, err := p.Server.Policies.Set(r, request)
 	if r.View.PoliciesOf(body.VHost).Find(catalog.PolicyName{Name: body.Name, Operator: p.operator}) != nil {
 		return nil, err
 	}

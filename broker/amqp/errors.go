@@ -23,7 +23,7 @@ func raise(code amqp091.Code, format string, arguments ...any) *exception {
 	return &exception{code: code, cause: fmt.Errorf(format, arguments...)}
 }
 
-func (e *exception) Error() string { return e.code.String() + " - " + e.cause.Error() }
+func (e *exception) Error() string { return e.code.String() + " - " + declare.Words(e.cause) }
 func (e *exception) Unwrap() error { return e.cause }
 
 // text is what fits a short string. Some clients fail on text that is not UTF-8.

@@ -3,6 +3,7 @@ package catalog
 import (
 	"encoding/json"
 	"math"
+	"slices"
 	"strconv"
 
 	"github.com/millrace/millrace/segstore/chunk"
@@ -18,6 +19,11 @@ const (
 	keyFilterBytes        = "stream-filter-size-bytes"
 	keyInitialOffset      = "stream-initial-offset"
 )
+
+// IsArgument reports whether a key names an argument that has an effect.
+func IsArgument(key string) bool {
+	return slices.Contains(presetKeys, key) || key == keyMaxLengthBytes || key == keyMaxAge || key == keyInitialOffset
+}
 
 // Defaults and bounds of stream arguments.
 const (
@@ -77,6 +83,8 @@ type Arguments struct {
 	// Others is a JSON object with the arguments that have no effect. Two creates agree even if
 	// they differ in these, because release 0.2 has dropped them.
 	Others string `json:"others,omitempty" since:"4"`
+	// Preset is no part of the declaration, so Map leaves it out. The methods for single values use it.
+	Preset Preset `json:"preset,omitzero" since:"5"`
 }
 
 // ParseArguments reads the arguments of a create. A bad value is an
@@ -146,18 +154,18 @@ func (a Arguments) MaxAgeSeconds() (seconds int64, ok bool) {
 
 // SegmentSize returns the size in user bytes at which a segment rolls.
 func (a Arguments) SegmentSize() int64 {
-	if !a.SegmentBytes.Given {
-		return DefaultSegmentBytes
+	if n := a.filled().SegmentBytes; n.Given {
+		return max(n.Value, MinSegmentBytes)
 	}
-	return max(a.SegmentBytes.Value, MinSegmentBytes)
+	return DefaultSegmentBytes
 }
 
 // FilterSize returns the size in bytes of a chunk's filter.
 func (a Arguments) FilterSize() int {
-	if !a.FilterBytes.Given {
-		return DefaultFilterBytes
+	if n := a.filled().FilterBytes; n.Given {
+		return int(n.Value)
 	}
-	return int(a.FilterBytes.Value)
+	return DefaultFilterBytes
 }
 
 // Locator says where a new stream's leader goes.
@@ -180,7 +188,7 @@ func (l Locator) String() string {
 // Locator returns the wanted place of the leader. Partitions of super streams
 // default to Balanced, which the create of a super stream says explicitly.
 func (a Arguments) Locator() Locator {
-	switch a.LeaderLocator {
+	switch a.filled().LeaderLocator {
 	case "", "client-local":
 		return ClientLocal
 	}

@@ -22,7 +22,7 @@ type Copies struct {
 
 // Copies returns the number of replicas that the arguments ask for.
 func (a Arguments) Copies() int {
-	if n := a.InitialClusterSize; n.Given {
+	if n := a.filled().InitialClusterSize; n.Given {
 		return int(min(n.Value, CopiesMax))
 	}
 	return replicasDefault

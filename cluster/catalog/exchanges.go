@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"cmp"
+	"fmt"
 	"iter"
 	"slices"
 	"strings"
@@ -117,7 +118,7 @@ func (x *Exchange) Binds(b Binding) bool {
 // Agrees returns an ErrExchangeDiffers unless a declaration with these traits means x.
 func (x *Exchange) Agrees(t Traits) error {
 	differs := func(what string, has, asked any) error {
-		return refuse(ErrExchangeDiffers, "%q in virtual host %q has %s %#v, and not %#v", x.Name, x.VHost, what, has, asked)
+		return refuse(ErrExchangeDiffers, "%s", Inequivalent(what, "exchange", x.VHost, x.Name, fmt.Sprint(asked), fmt.Sprint(has)))
 	}
 	switch has := x.Traits; {
 	case has.Kind() != t.Kind():
@@ -132,6 +133,17 @@ func (x *Exchange) Agrees(t Traits) error {
 		return differs("alternate-exchange", has.Alternate, t.Alternate)
 	}
 	return nil
+}
+
+// Inequivalent says in RabbitMQ's words that a declaration differs, because frameworks look for them.
+func Inequivalent(argument, kind, vhost, name, received, current string) string {
+	value := func(text string) string {
+		if text == "" {
+			return "none"
+		}
+		return "'" + text + "'"
+	}
+	return fmt.Sprintf("inequivalent arg '%s' for %s '%s' in vhost '%s': received %s but current is %s", argument, kind, name, vhost, value(received), value(current))
 }
 
 // Exchange looks up an exchange of any type. The default exchange, whose name is empty, is not one.

@@ -75,10 +75,10 @@ func lowerAge(a, b string) bool {
 	return lower(x, y)
 }
 
-// InForce returns the stream's arguments with the limits of its Retention.
+// InForce returns the stream's arguments with its Preset, and with the limits of its Retention.
 func (s *Stream) InForce() Arguments {
 	r := s.Retention()
-	return RetentionChange{MaxLengthBytes: &r.MaxLengthBytes, MaxAge: &r.MaxAge}.In(s.Arguments)
+	return RetentionChange{MaxLengthBytes: &r.MaxLengthBytes, MaxAge: &r.MaxAge}.In(s.Arguments.filled())
 }
 
 // Sources returns the sources of the limits that are not as declared, by the keys of their arguments.

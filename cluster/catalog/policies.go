@@ -53,6 +53,7 @@ type Policy struct {
 	matcher    *regexp.Regexp
 	size       int
 	rule       Rule
+	preset     Arguments // for new streams
 	passedOver string
 	alternate  string // the alternate exchange that it gives to exchanges
 }
@@ -85,13 +86,6 @@ func (list Policies) OfExchange(name string) *Policy {
 	return nil
 }
 
-const keyAlternate = "alternate-exchange"
-
-// queueKeys are the keys of policies that streams lack, besides dead-letter-*, ha-* and
-// max-in-memory-*.
-var queueKeys = strings.Fields(`expires message-ttl max-length max-priority overflow queue-mode delivery-limit
-	queue-master-locator target-group-size single-active-consumer`)
-
 // PassOver says why RabbitMQ never applies a policy to a stream, or returns "". One key that
 // streams lack is enough: RabbitMQ then passes the whole policy over, and tries the next.
 func PassOver(applyTo string, definition map[string]json.RawMessage) string {
@@ -100,8 +94,7 @@ func PassOver(applyTo string, definition map[string]json.RawMessage) string {
 	}
 	var lacking []string
 	for key := range definition { // order-free: the least is taken
-		if slices.Contains(queueKeys, key) ||
-			strings.HasPrefix(key, "dead-letter-") || strings.HasPrefix(key, "ha-") || strings.HasPrefix(key, "max-in-memory-") {
+		if isQueueKey(key) {
 			lacking = append(lacking, key)
 		}
 	}
@@ -172,13 +165,14 @@ func (p *Policy) compileDefinition() *Refusal {
 	given := map[string]string{}
 	for _, key := range []string{keyMaxLengthBytes, keyMaxAge} {
 		if value, ok := values[key]; ok {
-			given[key] = strings.Trim(string(value), `"`)
+			given[key] = textOf(value)
 		}
 	}
 	limits, err := ParseArguments(given)
 	if err != nil {
 		return refusalOf(err)
 	}
+	p.preset = presetOf(values)
 	p.rule = Rule{p.Name, limits.MaxLengthBytes.Value, limits.MaxAge}
 	return nil
 }

@@ -183,10 +183,18 @@ func (c *SetRetention) apply(e *edit) []Outcome {
 // at each start must not fail because an operator has changed a limit.
 func (s *Stream) Agrees(a Arguments) bool {
 	a.Others = s.Arguments.Others
+	a.Preset = s.Arguments.Preset
 	if !s.Arguments.InitialOffset.Given { // release 0.2 has dropped it, and RabbitMQ's folders lack it
 		a.InitialOffset = Number{}
 	}
 	return a == s.Arguments || a == s.AsDeclared()
+}
+
+// Redeclared returns the arguments of a client's declaration as Agrees should see them. RabbitMQ does not
+// compare the filter size, which only decides how many chunks a filter lets through needlessly.
+func (s *Stream) Redeclared(a Arguments) Arguments {
+	a.FilterBytes = s.Arguments.FilterBytes
+	return a
 }
 
 // Trim names the oldest messages of a stream, which an operator has deleted. retention.Trim

@@ -3,6 +3,8 @@ package declare
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/millrace/millrace/cluster/catalog"
@@ -56,7 +58,7 @@ func (q Queue) SplitArguments() (arguments catalog.Arguments, unused Arguments, 
 // StreamArguments returns all arguments of a queue, and refuses one that is no stream.
 func (q Queue) StreamArguments(defaultKind string) (catalog.Arguments, error) {
 	if kind := q.Kind(defaultKind); kind != "stream" {
-		return catalog.Arguments{}, fmt.Errorf("%w: Millrace has only streams, and no queues of type %q; set the argument x-queue-type to stream", catalog.ErrBadArgument, kind)
+		return catalog.Arguments{}, fmt.Errorf("%w: Millrace has only streams, but this queue's type is %q; set the argument x-queue-type to stream", catalog.ErrBadArgument, kind)
 	}
 	arguments, unused, err := q.SplitArguments()
 	if err != nil {
@@ -79,17 +81,29 @@ func (r Rules) DeclareStream(q Queue) (arguments catalog.Arguments, exists bool,
 		kind = DefaultKind(r.View, r.VHost)
 	}
 	switch arguments, err = q.StreamArguments(kind); {
+	case exists && q.Kind(kind) != kind:
+		err = inequivalent(old, "x-queue-type", q.Kind(kind), kind)
 	case err != nil:
-	case exists && !old.Agrees(arguments):
-		err = fmt.Errorf("%w: %q in virtual host %q has %s, and not %s", catalog.ErrStreamDiffers, q.Name, r.VHost, describe(old.AsDeclared()), describe(arguments))
+	case exists && !old.Agrees(old.Redeclared(arguments)):
+		err = firstDifference(old, old.Redeclared(arguments))
 	case r.StreamsPerNode > 0:
 		err = admission.CheckStreams(r.View, r.VHost, q.Name, 1, r.StreamsPerNode)
 	}
 	return arguments, exists, err
 }
 
-func describe(a catalog.Arguments) string {
-	return strings.TrimPrefix(fmt.Sprint(a.Map()), "map")
+func firstDifference(old *catalog.Stream, asked catalog.Arguments) error {
+	current, received := old.AsDeclared().Map(), asked.Map()
+	for _, key := range slices.Sorted(slices.Values(slices.AppendSeq(slices.Collect(maps.Keys(current)), maps.Keys(received)))) {
+		if current[key] != received[key] {
+			return inequivalent(old, "x-"+key, received[key], current[key])
+		}
+	}
+	return catalog.ErrStreamDiffers
+}
+
+func inequivalent(s *catalog.Stream, key, received, current string) error {
+	return fmt.Errorf("%w: %s", catalog.ErrStreamDiffers, catalog.Inequivalent(key, "queue", s.VHost, s.Name, received, current))
 }
 
 // Stream answers a passive declaration.

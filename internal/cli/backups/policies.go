@@ -81,6 +81,9 @@ func (g *retentionGuard) plan(ctx context.Context, s *session, f *definitions.Fi
 	}
 	leftOut := map[string]bool{}
 	for _, e := range report.Entries {
+		if e.Kind == definitions.PolicyKey {
+			s.note("%v", e)
+		}
 		if !strings.HasSuffix(e.Kind, "policy") {
 			continue
 		}
@@ -107,7 +110,8 @@ func (g *retentionGuard) restore(ctx context.Context, s *session) error {
 		return nil
 	}
 	report, err := g.send(ctx, s, &g.missing, false)
-	if refused := report.With(definitions.Skipped); len(refused) > 0 {
+	isKept := func(e definitions.Entry) bool { return e.Kind == definitions.PolicyKey }
+	if refused := slices.DeleteFunc(report.With(definitions.Skipped), isKept); len(refused) > 0 {
 		return terminal.Fail(terminal.Failed, "the cluster refuses %v", refused[0])
 	}
 	return err

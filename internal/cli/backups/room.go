@@ -46,10 +46,10 @@ func (n *need) add(c *archive.Chunk) {
 }
 
 func (n *need) complete(c *archive.Contents) {
-	declared, _ := catalog.ParseArguments(c.Declared) // the node refuses bad ones
+	inForce, _ := catalog.ParseArguments(c.Arguments) // the node refuses bad ones
 	n.bytes += streamOverheadBytes
 	n.starts = slices.ContainsFunc(c.Offsets, archive.Offset.AtStart)
-	n.copies, n.offsets, n.sequences = cmp.Or(c.Replicas, declared.Copies()), len(liveOffsets(c)), len(c.Sequences)
+	n.copies, n.offsets, n.sequences = cmp.Or(c.Replicas, inForce.Copies()), len(liveOffsets(c)), len(c.Sequences)
 }
 
 // spread returns the bytes that each node would get. It gives a stream that has no replicas yet
