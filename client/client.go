@@ -107,9 +107,10 @@ func (c *Client) Close() error {
 }
 
 // DeclareStream creates a stream unless it exists. arguments may be nil, or hold limits such as
-// "max-age": "7D". It fails if the stream exists with other arguments.
+// "max-age": "7D" and "max-length-bytes": "1000000"; "max-bytes" is another name for the latter. It fails
+// if the stream exists with other arguments.
 func (c *Client) DeclareStream(ctx context.Context, name string, arguments map[string]string) error {
-	return c.declare(ctx, name, func(conn *Conn) error { return conn.Create(ctx, name, arguments) })
+	return c.declare(ctx, name, arguments, func(conn *Conn, arguments map[string]string) error { return conn.Create(ctx, name, arguments) })
 }
 
 // DeclareSuperStream creates a super stream with the partitions name-0, name-1 and so on, unless it exists.
@@ -118,7 +119,7 @@ func (c *Client) DeclareSuperStream(ctx context.Context, name string, partitions
 	for i := range partitions {
 		streams, keys = append(streams, name+"-"+strconv.Itoa(i)), append(keys, strconv.Itoa(i))
 	}
-	return c.declare(ctx, name, func(conn *Conn) error {
+	return c.declare(ctx, name, arguments, func(conn *Conn, arguments map[string]string) error {
 		err := conn.CreateSuperStream(ctx, name, streams, keys, arguments)
 		if Code(err) != wire.CodeStreamAlreadyExists {
 			return err
@@ -130,13 +131,6 @@ func (c *Client) DeclareSuperStream(ctx context.Context, name string, partitions
 		}
 		return err
 	})
-}
-
-func (c *Client) declare(ctx context.Context, name string, create func(*Conn) error) error {
-	if err := c.ask(ctx, c.patience(patienceDefault), create); err != nil && Code(err) != wire.CodeStreamAlreadyExists {
-		return fmt.Errorf("declare %q: %w", name, err)
-	}
-	return nil
 }
 
 func (c *Client) patience(otherwise time.Duration) time.Duration {

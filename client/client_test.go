@@ -279,6 +279,21 @@ func TestClient_bindingKeys(t *testing.T) {
 	}
 }
 
+func TestDeclareStream_limits(t *testing.T) {
+	f := newFront(t, client.Options{})
+	f.must(f.DeclareStream(f.ctx, "small", map[string]string{"max-bytes": "1000"}))
+	f.must(f.DeclareStream(f.ctx, "small", map[string]string{"max-length-bytes": "1000"}))
+	f.must(f.DeclareStream(f.ctx, "s", map[string]string{"max-bytes": "1000"}))
+	for _, row := range [][4]string{
+		{"new", "max-age", "7d", "such as 7D"}, {"new", "max-bytes", "20GB", "whole number of bytes"}, {"small", "max-bytes", "5", "other arguments"},
+	} {
+		err := f.DeclareStream(f.ctx, row[0], map[string]string{row[1]: row[2]})
+		if client.Code(err) != wire.CodePreconditionFailed || !strings.Contains(err.Error(), row[3]) {
+			t.Errorf("%q: %v", row, err)
+		}
+	}
+}
+
 func TestClient_failures(t *testing.T) {
 	f := newFront(t, client.Options{})
 	ignore := func(context.Context, client.Message) error { return nil }
