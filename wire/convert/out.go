@@ -132,6 +132,8 @@ func (d *Delivery) readAnnotation(name []byte, v value) {
 		p.DeliveryMode, p.HasDeliveryMode = octet(v)
 	case keyPriority:
 		p.Priority, p.HasPriority = octet(v)
+	case keyDeaths:
+		d.putDeaths(name, v)
 	default:
 		if hasPrefix(name, "x-") && !isHidden(name) {
 			d.putHeader(name, v)
