@@ -25,6 +25,8 @@ import (
 // damagedStream is a stream whose files a test damages while its node is down. One producer writes
 // all messages, numbered from 1.
 type damagedStream struct {
+	afterHole uint64 // the offset at which a recovery lets it continue, or 0
+
 	t      *testing.T
 	node   *harness.Node
 	stream string
@@ -71,7 +73,7 @@ func (r *damagedStream) declare(ctx context.Context, conn *client.Conn) (*client
 }
 
 // read reads to the stream's end or to the first error. The messages must be intact and in
-// order, with consecutive offsets.
+// order, with consecutive offsets but for the hole of a recovery.
 func (r *damagedStream) read(from wire.OffsetSpec) (messages []uint64, next uint64, err error) {
 	r.t.Helper()
 	conn := rig.Dial(r.t, r.node)
@@ -90,7 +92,7 @@ func (r *damagedStream) read(from wire.OffsetSpec) (messages []uint64, next uint
 		producer, counter, err := harness.ParseMessage(record.Message)
 		offset := uint64(record.Offset)
 		n := len(messages)
-		if err != nil || producer != 1 || counter == 0 || n > 0 && (counter <= messages[n-1] || offset != next) {
+		if err != nil || producer != 1 || counter == 0 || n > 0 && (counter <= messages[n-1] || offset != next && offset != r.afterHole) {
 			r.t.Errorf("offset %d holds message %d, and offset %d was due: %v", offset, counter, next, err)
 		}
 		messages, next = append(messages, counter), offset+1

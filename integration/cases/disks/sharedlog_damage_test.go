@@ -63,6 +63,9 @@ func TestSharedLog_thereIsAWayOn(t *testing.T) {
 				harm(t, n, streams)
 				problem := rig.AwaitProblem(t, n, "stream_no_majority")
 				way(t, n, problem)
+				for _, r := range streams {
+					r.afterHole = 1e12
+				}
 				problem.Ends()
 				wantHealthy(t, n, streams...)
 				backup := filepath.Join(t.TempDir(), "backup")
