@@ -116,6 +116,8 @@ func (s *side) consumeAMQP(ctx context.Context, ch *amqp091.Channel, step Step, 
 	arguments := amqp091.Table{}
 	switch from := step.text("from"); from {
 	case "default":
+	case "negative":
+		arguments["x-stream-offset"] = int64(-1)
 	case "message", "end", "beyond":
 		arguments["x-stream-offset"] = int64(s.offsetFor(ctx, step))
 	case "past", "future":

@@ -33,7 +33,7 @@ var guarded = []string{"amq.topic", "events", "orders"}
 const randomSteps = 40
 
 // Generate returns the program of a seed. It builds a topology, uses and changes it at random, and
-// then reads everything back. Its last step may ask for something that Millrace lacks.
+// then reads everything back. Its last steps ask for something on which the brokers differ.
 func Generate(seed uint64) []Step {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), declared: map[string]object{}}
 	g.priorities = g.Perm(len(policyNames))
@@ -389,7 +389,7 @@ func (g *generator) consume() {
 		with["unfiltered"] = g.oneIn(2)
 	}
 	if g.add("consume", g.stream(), with, amqpPort, streamPort).Port == amqpPort && with["from"] != "message" {
-		g.maybe(10, with, "from", "1h", "default", "yesterday")
+		g.maybe(6, with, "from", "1h", "default", "negative", "yesterday")
 	}
 }
 

@@ -78,10 +78,10 @@ var intended = []row{
 		},
 	},
 	{
-		topic: "a stream's arguments in lists", rabbitmq: "drops unknown arguments of the stream port, and adds `x-queue-leader-locator` to a partition", millrace: "[shows what was declared](management.md#what-a-tool-reads-back)",
+		topic: "a stream's arguments in lists", rabbitmq: "drops unknown arguments of the stream port and of a super stream, and adds `x-queue-leader-locator` to a partition", millrace: "[shows what was declared](management.md#what-a-tool-reads-back)",
 		reason: "Tools compare what they read with what they wrote.",
 		matches: []match{
-			{step: "http (list|find-stream)", field: `queues \S+ / arguments / x-owner$`, rabbitmq: none},
+			{step: "http (list|find-stream)", field: `queues \S+ / arguments / (x-)?owner$`, rabbitmq: none},
 			{step: "http (list|find-stream)", field: `queues \S+ / arguments / x-queue-leader-locator$`, rabbitmq: `"balanced"`, millrace: none, when: ofPartition},
 		},
 	},
@@ -141,6 +141,7 @@ var intended = []row{
 		matches: []match{
 			{step: `stream declare-super-stream .*("x-stream-filter-size-bytes":256|"x-initial-cluster-size":0|"nearest")`, field: "code", rabbitmq: "5 ", millrace: "15 "},
 			{step: "http publish", field: "code", rabbitmq: "400 406 .*(unacceptable_type_in_header|user_id)", millrace: noPermission, when: restricted},
+			{step: `http unbind ("" |.*"exchange":"")`, field: "code", rabbitmq: "404", millrace: "403 .*default exchange"},
 			{step: `http delete-exchange "amq.other"`, field: "code", rabbitmq: "404", millrace: "403 .*reserved"},
 			{step: "stream delete-super-stream", field: "code", rabbitmq: "16 ", millrace: "2 ", when: restricted},
 		},
