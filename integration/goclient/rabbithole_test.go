@@ -37,16 +37,16 @@ func (m manager) done(res *http.Response, err error) {
 
 // The tests write these values. Numbers have the type that a decoder gives them.
 var (
-	shop       = rabbithole.VhostSettings{Description: "The shop", Tags: []string{"live", "eu"}, DefaultQueueType: "stream"}
-	annTags    = rabbithole.UserTags{"policymaker", "impersonator", "management"}
-	annMay     = rabbithole.Permissions{Configure: `^(?!amq\.).*`, Write: "^orders$"}
-	ordersArgs = map[string]any{"x-queue-type": "stream", "x-max-age": "30D", "x-max-length-bytes": 5e9, "x-owner": "billing"}
-	week       = rabbithole.Policy{Vhost: "shop", Name: "week", Pattern: `^(?!tmp-).*`, ApplyTo: "streams", Priority: 3, Definition: map[string]any{"max-age": "7D"}}
-	capped     = rabbithole.OperatorPolicy{Vhost: "shop", Name: "cap", Pattern: ".*", ApplyTo: "queues", Definition: map[string]any{"max-length-bytes": 1e9}}
+	shopSettings = rabbithole.VhostSettings{Description: "The shop", Tags: []string{"live", "eu"}, DefaultQueueType: "stream"}
+	annTags      = rabbithole.UserTags{"policymaker", "impersonator", "management"}
+	annMay       = rabbithole.Permissions{Configure: `^(?!amq\.).*`, Write: "^orders$"}
+	ordersArgs   = map[string]any{"x-queue-type": "stream", "x-max-age": "30D", "x-max-length-bytes": 5e9, "x-owner": "billing"}
+	week         = rabbithole.Policy{Vhost: "shop", Name: "week", Pattern: `^(?!tmp-).*`, ApplyTo: "streams", Priority: 3, Definition: map[string]any{"max-age": "7D"}}
+	capped       = rabbithole.OperatorPolicy{Vhost: "shop", Name: "cap", Pattern: ".*", ApplyTo: "queues", Definition: map[string]any{"max-length-bytes": 1e9}}
 )
 
 func (m manager) write() {
-	m.done(m.PutVhost("shop", shop))
+	m.done(m.PutVhost("shop", shopSettings))
 	m.done(m.PutVhostLimits("shop", rabbithole.VhostLimitsValues{"max-queues": 50}))
 	m.done(m.PutUser("ann", rabbithole.UserSettings{Password: "a long password", Tags: annTags}))
 	m.done(m.PutUserLimits("ann", rabbithole.UserLimitsValues{"max-connections": 3}))
@@ -59,7 +59,7 @@ func (m manager) write() {
 func (m manager) readBack() {
 	m.t.Helper()
 	for _, row := range []struct{ got, want any }{
-		{settingsOf(must(m.GetVhost("shop"))), shop},
+		{settingsOf(must(m.GetVhost("shop"))), shopSettings},
 		{must(m.GetVhostLimits("shop"))[0].Value, rabbithole.VhostLimitsValues{"max-queues": 50}},
 		{must(m.GetUser("ann")).Tags, annTags},
 		{must(m.GetUserLimits("ann"))[0].Value, rabbithole.UserLimitsValues{"max-connections": 3}},
