@@ -76,6 +76,7 @@ func (ch *channel) qos(q *amqp091.BasicQos) error {
 		ch.sharesPrefetch = q.PrefetchCount != 0
 	default:
 		ch.prefetch = q.PrefetchCount
+		ch.sharesPrefetch = false // as in RabbitMQ
 	}
 	return nil
 }
@@ -94,10 +95,10 @@ func (s *session) consume(ch *channel, q *amqp091.BasicConsume) error {
 		return err
 	case q.NoAck:
 		return raise(amqp091.NotImplemented, "stream %q does not support automatic acknowledgement: acks are a consumer's credit", name)
-	case ch.sharesPrefetch:
-		return raise(amqp091.NotImplemented, "stream %q does not support a global prefetch count: set one for each consumer", name)
 	case ch.prefetch == 0:
 		return raise(amqp091.PreconditionFailed, "consumer prefetch count is not set for stream %q: call basic.qos first", name)
+	case ch.sharesPrefetch:
+		return raise(amqp091.NotImplemented, "stream %q does not support a global prefetch count: set one for each consumer", name)
 	case s.out.consumer(ch, q.Tag) != nil:
 		return raise(amqp091.NotAllowed, "consumer tag %q is in use on channel %d", q.Tag, ch.id)
 	case s.out.consumerCount() >= consumersMax:
