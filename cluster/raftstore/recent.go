@@ -11,7 +11,6 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
-	boltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/millrace/millrace/segstore/vfs"
 )
@@ -65,7 +64,7 @@ type recentLog struct {
 func openRecent(disk vfs.FS, folder string, db database) (*recentLog, error) {
 	l := &recentLog{db: db, fs: disk, path: filepath.Join(folder, RecentFile), allowed: func() bool { return false }}
 	var err error
-	if l.generation, err = db.GetUint64(generationKey); err != nil && !errors.Is(err, boltdb.ErrKeyNotFound) {
+	if l.generation, err = db.GetUint64(generationKey); err != nil && !errors.Is(err, errNoKey) {
 		return nil, err
 	}
 	if l.generation == 0 {

@@ -11,8 +11,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-	boltdb "github.com/hashicorp/raft-boltdb/v2"
-	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 
 	"github.com/millrace/millrace/segstore/vfs"
@@ -36,7 +34,7 @@ type Store struct {
 	Logs      raft.LogStore
 	Snapshots raft.SnapshotStore
 	*FailStop // the votes
-	bolt      *boltdb.BoltStore
+	bolt      *boltStore
 	recent    *recentLog
 	// file is a second handle on bolt's file, for Found.
 	file vfs.File
@@ -56,11 +54,7 @@ func Open(dir string, log hclog.Logger, failed func(error)) (*Store, error) {
 	if err := checkStoreFile(path); err != nil {
 		return nil, fmt.Errorf("open raft store: %s: %w", path, err)
 	}
-	bolt, err := boltdb.New(boltdb.Options{
-		Path: path,
-		// The free list is rebuilt at open, which spares a page in each sync.
-		BoltOptions: &bbolt.Options{Timeout: openTimeout, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType},
-	})
+	bolt, err := openBolt(path)
 	if errors.Is(err, bolterrors.ErrTimeout) {
 		return nil, fmt.Errorf("open raft store: %s is in use by another process", folder)
 	}
