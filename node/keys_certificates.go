@@ -100,7 +100,7 @@ func (t *certificates) files() (texts [3][]byte, sum [sha256.Size]byte, err erro
 func (t *certificates) parse(texts [3][]byte) (*keyMaterial, error) {
 	pair, err := tls.X509KeyPair(texts[0], texts[1])
 	if err != nil {
-		return nil, fmt.Errorf("tls.cert %s with tls.key %s: %w", t.cert, t.key, err)
+		return nil, fmt.Errorf("tls.cert %s with tls.key %s: %w", t.cert, t.key, usertext.ExplainKey(texts[1], err))
 	}
 	base := &tls.Config{
 		MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair},

@@ -115,7 +115,7 @@ func (s *peerSecurity) load() error {
 		}
 		both, err := tls.X509KeyPair(texts[0], texts[1])
 		if err != nil {
-			return fmt.Errorf("node.tls.cert %s with node.tls.key %s: %w", s.cert, s.key, err)
+			return fmt.Errorf("node.tls.cert %s with node.tls.key %s: %w", s.cert, s.key, usertext.ExplainKey(texts[1], err))
 		}
 		if roots, err = link.ParseAuthorities(texts[2]); err != nil {
 			return fmt.Errorf("node.tls.ca %s: %w", s.authorities, err)

@@ -65,7 +65,7 @@ func Parse(text []byte) (*File, error) {
 		} else if value, ok := errors.AsType[notAnObject](err); ok {
 			offset = value.offsetIn(text)
 		}
-		return nil, fmt.Errorf("line %d: this is not a definitions file: %w", usertext.Line(text, max(int(offset)-1, 0)), err)
+		return nil, fmt.Errorf("line %d: this is not a definitions file: %w", usertext.Line(text, max(int(offset)-1, 0)), usertext.ExplainJSON(text, err))
 	}
 	if at := usertext.HalfCharacter(text); at >= 0 {
 		return nil, fmt.Errorf("line %d: %w: %.6s is half of a character", usertext.Line(text, at), usertext.ErrEncoding, text[at:])

@@ -200,7 +200,7 @@ func readAuthority(dir string) (*link.Authority, error) {
 	}
 	a, err := link.ParseAuthority(cert, key)
 	if err != nil {
-		return nil, terminal.Fail(terminal.Failed, "%w", err)
+		return nil, terminal.Fail(terminal.Failed, "%w", usertext.ExplainKey(key, err))
 	}
 	return a, nil
 }

@@ -38,23 +38,12 @@ func Read(path string, bytesMax int64) ([]byte, error) {
 // Decode converts UTF-8 or UTF-16 to UTF-8 with \n line endings and no byte-order mark. For any
 // other encoding, the error names the first bad line.
 func Decode(path string, raw []byte) ([]byte, error) {
+	if err := OtherFormat(raw); err != nil {
+		return nil, fmt.Errorf("%s, %w", path, err)
+	}
 	text := unixLines(toUTF8(raw))
 	if err := check(text); err != nil {
 		return nil, fmt.Errorf("%s, %w", path, err)
-	}
-	return text, nil
-}
-
-// ReadPEM is Read for certificates and keys. It allows any bytes between the blocks, and indented
-// blocks such as those copied from YAML.
-func ReadPEM(path string) ([]byte, error) {
-	raw, err := read(path, PEMBytesMax)
-	if err != nil {
-		return nil, err
-	}
-	var text []byte
-	for line := range bytes.Lines(unixLines(toUTF8(raw))) {
-		text = append(append(text, bytes.TrimSpace(line)...), '\n')
 	}
 	return text, nil
 }

@@ -2,6 +2,10 @@ package usertext
 
 import (
 	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
 	"strconv"
 	"unicode"
 	"unicode/utf16"
@@ -32,4 +36,37 @@ func HalfCharacter(text []byte) int {
 		at++ // the next byte may be a backslash that starts nothing
 	}
 	return -1
+}
+
+// ExplainJSON adds the likely cause to a syntax error in text. It returns other errors unchanged.
+func ExplainJSON(text []byte, err error) error {
+	syntax, ok := errors.AsType[*json.SyntaxError](err)
+	if !ok {
+		return err
+	}
+	at := min(max(int(syntax.Offset)-1, 0), len(text))
+	before, rest := bytes.TrimSpace(text[:at]), text[at:]
+	starts := func(texts ...string) bool {
+		return slices.ContainsFunc(texts, func(s string) bool { return bytes.HasPrefix(rest, []byte(s)) })
+	}
+	var cause string
+	switch {
+	case len(bytes.TrimSpace(text)) == 0:
+		return errors.New("it is empty")
+	case len(before) == 0 && starts("<"):
+		cause = "it looks like a web page"
+	case starts("```"):
+		cause = "remove the lines with ```"
+	case starts("/", "#"):
+		cause = "JSON has no comments"
+	case starts("}", "]") && bytes.HasSuffix(before, []byte(",")):
+		cause = "remove the comma before it"
+	case starts("“", "”", "„", "‘", "'"):
+		cause = "use straight double quotes"
+	case starts("\u00a0"):
+		cause = "it is a no-break space"
+	default:
+		return err
+	}
+	return fmt.Errorf("%w: %s", err, cause)
 }

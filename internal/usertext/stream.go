@@ -9,14 +9,11 @@ import (
 	"unicode/utf8"
 )
 
-var (
-	errUTF32    = errors.New("the text is in UTF-32: save it as UTF-8")
-	errBadUTF16 = errors.New("the text began as UTF-16, but has half a character here")
-)
+var errBadUTF16 = errors.New("the text began as UTF-16, but has half a character here")
 
 // NewReader converts UTF-16 to UTF-8, and drops a byte-order mark at the start. Input in any
-// other encoding passes unchanged. The reader never holds a complete line back, so r may be a
-// pipe that stays open.
+// other encoding passes unchanged, unless OtherFormat names it. The reader never holds a complete
+// line back, so r may be a pipe that stays open.
 func NewReader(r io.Reader) io.Reader { return &reader{source: r, raw: make([]byte, 0, 64<<10)} }
 
 type reader struct {
@@ -63,9 +60,9 @@ func (r *reader) fill() {
 func (r *reader) detect() {
 	starts := func(mark string) bool { return bytes.HasPrefix(r.raw, []byte(mark)) }
 	r.known = true
-	switch {
-	case starts("\xFF\xFE\x00\x00"), starts("\x00\x00\xFE\xFF"):
-		r.failure = errUTF32
+	switch other := OtherFormat(r.raw); {
+	case other != nil:
+		r.failure = other
 	case starts("\xFF\xFE"), starts("\xFE\xFF"):
 		r.order = order(r.raw)
 		r.raw = append(r.raw[:0], r.raw[2:]...)

@@ -5,6 +5,8 @@ package operations
 import (
 	"encoding/json"
 	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -50,6 +52,11 @@ func TestSavedFiles_keys(t *testing.T) {
 			harness.Run(t, "stream", "list", "--addr", n.HTTP)
 		}
 	}
+	encrypted := rig.WriteFile(t, "key", "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n")
+	settings := fmt.Sprintf("[tls]\ncert = %q\nkey = %q\n", filepath.Join(dir, "localhost.crt"), encrypted)
+	if c := harness.StartCommand(t, nil, "config", "validate", rig.WriteFile(t, "m.toml", settings)); c.Wait(settingsWithin) == 0 || !strings.Contains(c.Err(), "passphrase") {
+		t.Errorf("an encrypted key: %s", c.Err())
+	}
 }
 
 // Imported users match their file, and log in with passwords from files in every form.
@@ -93,5 +100,55 @@ func TestSavedFiles_users(t *testing.T) {
 	c := harness.StartCommand(t, strings.NewReader("secret \r\n"), "user", "add", "windows", "--addr", n.HTTP)
 	if code := c.Wait(settingsWithin); code != 2 || !strings.Contains(c.Err(), "has a blank") {
 		t.Errorf("a password from echo on Windows: exit %d: %s", code, c.Err())
+	}
+}
+
+func TestSavedFiles_namedCauses(t *testing.T) {
+	t.Parallel()
+	n := harness.Start(t)
+	harness.Run(t, "stream", "create", "orders", "--addr", n.HTTP)
+	const gzipped, record = "\x1f\x8b\x08\x00\x00\x00", "{\"body\": \"a\"}\n"
+	for _, row := range []struct {
+		line, file string
+		exit       int
+		says       string
+	}{
+		{"publish orders FILE --json", record + record + "\n \n", 0, "2 messages"},
+		{"publish orders FILE --json", record + "\n" + record, 1, "line 2: it is empty"},
+		{"publish orders FILE", gzipped, 1, "gzip"},
+		{"stream import FILE copy", gzipped, 1, "gzip"},
+		{"import definitions FILE", "{\"users\": [],\n}", 2, "remove the comma"},
+		{"user list --password-file FILE", "", 5, "is empty"},
+	} {
+		rig.WantCommand(t, n, strings.Replace(row.line, "FILE", rig.WriteFile(t, "file", row.file), 1), row.exit, row.says)
+	}
+}
+
+// A body often comes from a file, as with curl --data-binary @FILE.
+func TestSavedFiles_bodies(t *testing.T) {
+	t.Parallel()
+	n := harness.Start(t)
+	put := func(body string) (status int, answer []byte) {
+		request, _ := http.NewRequest("PUT", n.Management+"/api/policies/%2F/p", strings.NewReader(body))
+		request.SetBasicAuth("guest", "guest")
+		response, err := http.DefaultClient.Do(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer response.Body.Close()
+		answer, _ = io.ReadAll(response.Body)
+		return response.StatusCode, answer
+	}
+	const policy = "{\"pattern\": \"^jörg\",\n\"definition\": {\"max-age\": \"7D\"}}\n"
+	for form, text := range rig.SavedForms(policy) {
+		if status, answer := put(text); status >= 300 {
+			t.Errorf("%s: %d %s", form, status, answer)
+		}
+		rig.WantCommand(t, n, "policy list", 0, "^jörg")
+	}
+	for text, says := range map[string]string{policy + policy: "more follows", "// note\n" + policy: "no comments", "": "it is empty"} {
+		if status, answer := put(text); status != http.StatusBadRequest || !strings.Contains(string(answer), says) {
+			t.Errorf("%q: %d %s", text, status, answer)
+		}
 	}
 }

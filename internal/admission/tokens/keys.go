@@ -41,7 +41,7 @@ func parseKeys(text []byte) (keys keyList, err error) {
 	if bytes.HasPrefix(bytes.TrimSpace(text), []byte("{")) {
 		err = keys.addJSON(text)
 	} else {
-		keys.addPEM(text)
+		err = keys.addPEM(text)
 	}
 	switch {
 	case err != nil:
@@ -131,11 +131,8 @@ func (k webKey) strict() []byte {
 	return text
 }
 
-func (l *keyList) addPEM(indented []byte) {
-	var text []byte
-	for line := range bytes.Lines(indented) {
-		text = append(append(text, bytes.TrimSpace(line)...), '\n')
-	}
+func (l *keyList) addPEM(saved []byte) error {
+	text, err := usertext.CleanPEM(saved)
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if key, err := x509.ParsePKIXPublicKey(block.Bytes); err == nil {
 			l.add(jose.JSONWebKey{Key: key})
@@ -145,4 +142,5 @@ func (l *keyList) addPEM(indented []byte) {
 			l.add(jose.JSONWebKey{Key: certificate.PublicKey})
 		}
 	}
+	return err
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/admin/backup/archive"
 	"github.com/millrace/millrace/internal/cli/terminal"
+	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -79,6 +80,11 @@ func scanFile(ctx context.Context, path string, until chunk.Timestamp, visit fun
 		return nil, err
 	}
 	defer file.Close()
+	start := make([]byte, 8)
+	n, _ := file.ReadAt(start, 0) // Scan reports a short or unreadable file
+	if err := usertext.OtherFormat(start[:n]); err != nil {
+		return nil, terminal.Fail(terminal.Failed, "%s, %w", path, err)
+	}
 	contents, err := archive.Scan(interruptible{ctx, file}, until, visit)
 	return contents, inFile(path, err)
 }

@@ -1,6 +1,7 @@
 package messages
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -375,6 +376,7 @@ func (p *publishRun) declare(ctx context.Context, stream string) (*outlet, error
 // slow pipe are not delayed. A fault of the input is a terminal.Problem.
 func (p *publishRun) send(ctx context.Context, lines *lineReader) error {
 	var message []byte
+	var blank uint64 // the first empty line, where JSON is expected
 	for n := uint64(1); ; n++ {
 		if lines.drained() { // checking ctx for every line would cost 10 %
 			if err := cmp.Or(ctx.Err(), p.each((*outlet).Flush)); err != nil {
@@ -389,6 +391,11 @@ func (p *publishRun) send(ctx context.Context, lines *lineReader) error {
 			return terminal.Fail(terminal.Failed, "can't read the input at line %d: %w", n, err)
 		case len(text) > frameMax:
 			return tooLarge(n, client.ErrTooLarge)
+		case (p.json || p.routingField != "") && len(bytes.TrimSpace(text)) == 0:
+			blank = cmp.Or(blank, n) // it does no harm at the end, but lines are counted by their numbers
+			continue
+		case blank != 0:
+			return terminal.Fail(terminal.Failed, "can't publish line %d: it is empty", blank)
 		case n == 1 && !p.json && isRecord(text):
 			fmt.Fprintln(p.notes, "note: each line of JSON becomes a body; --json publishes the messages that the lines describe")
 		}

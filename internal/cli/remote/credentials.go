@@ -2,6 +2,7 @@ package remote
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"os"
 	"strings"
@@ -88,7 +89,24 @@ func (c *credentials) tokenSource(password string) func() string {
 // ReadPassword reads a password file and strips trailing newlines.
 func ReadPassword(path string) (string, error) {
 	text, err := usertext.Read(path, usertext.SecretBytesMax)
-	return strings.TrimRight(string(text), "\n"), err
+	password := strings.TrimRight(string(text), "\n")
+	return cmp.Or(tokenIn(password), password), err
+}
+
+// tokenIn returns a token that was saved with quotes, line breaks or "Bearer", or within the issuer's
+// whole answer. It returns "" for other text.
+func tokenIn(text string) string {
+	var answer struct {
+		Token string `json:"access_token"`
+	}
+	if json.Unmarshal([]byte(text), &answer) == nil {
+		text = answer.Token
+	}
+	token := strings.TrimPrefix(strings.Trim(strings.Join(strings.Fields(text), ""), `"'`), "Bearer")
+	if !tokens.Resembles([]byte(token)) {
+		return ""
+	}
+	return token
 }
 
 // hasStraySpace reports whether a password has surrounding white space or several lines. That is usually a
@@ -97,10 +115,15 @@ func hasStraySpace(password string) bool {
 	return strings.TrimSpace(password) != password || strings.Contains(password, "\n")
 }
 
-// warnOfStraySpace warns once about such white space. The password is used unchanged, because it may
+// warnOfStraySpace warns once about such white space, or an empty file. The password is used unchanged, because it may
 // be correct.
 func (c *credentials) warnOfStraySpace(t *terminal.Terminal, password string) {
-	if hasStraySpace(password) && !c.warned {
+	switch {
+	case c.warned:
+	case password == "":
+		c.warned = true
+		fmt.Fprintf(t.Err, "note: the password file %s is empty\n", c.passwordFile)
+	case hasStraySpace(password):
 		c.warned = true
 		fmt.Fprintf(t.Err, "note: the password in %s has a blank before or after it, or a second line; it is used unchanged\n", c.passwordFile)
 	}
