@@ -1,16 +1,12 @@
 package admin
 
 import (
-	"bytes"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"math"
 	"net/http"
 	"strconv"
 	"time"
-	"unicode/utf8"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -203,16 +199,8 @@ func (r *Request) ReadLenientJSON(into any, bytesMax int64) error {
 
 func (r *Request) decode(into any, bytesMax int64, strict bool) error {
 	text, err := io.ReadAll(http.MaxBytesReader(r.writer, r.Body, bytesMax))
-	if err == nil && (!utf8.Valid(text) || usertext.HalfCharacter(text) >= 0) {
-		// The decoder would replace the bad bytes with U+FFFD, which changes names.
-		err = errors.New("it is not UTF-8")
-	}
 	if err == nil {
-		dec := json.NewDecoder(bytes.NewReader(text))
-		if strict {
-			dec.DisallowUnknownFields()
-		}
-		err = dec.Decode(into)
+		err = usertext.DecodeJSON(text, into, strict)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrBadBody, err)

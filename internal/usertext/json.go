@@ -5,10 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strconv"
 	"unicode"
 	"unicode/utf16"
+	"unicode/utf8"
 )
 
 // HalfCharacter returns the position of the first escape in JSON that is half of a UTF-16 pair,
@@ -36,6 +38,32 @@ func HalfCharacter(text []byte) int {
 		at++ // the next byte may be a backslash that starts nothing
 	}
 	return -1
+}
+
+// DecodeJSON decodes one value in UTF-8 or UTF-16. With strict, it rejects unknown fields. The error
+// for blank text wraps io.EOF.
+func DecodeJSON(raw []byte, into any, strict bool) error {
+	if err := OtherFormat(raw); err != nil {
+		return err
+	}
+	text := toUTF8(raw)
+	if !utf8.Valid(text) || HalfCharacter(text) >= 0 {
+		// The decoder would replace the bad bytes with U+FFFD, which changes names.
+		return errors.New("it is not UTF-8")
+	}
+	d := json.NewDecoder(bytes.NewReader(text))
+	if strict {
+		d.DisallowUnknownFields()
+	}
+	switch err := d.Decode(into); {
+	case errors.Is(err, io.EOF):
+		return fmt.Errorf("it is empty: %w", err)
+	case err != nil:
+		return ExplainJSON(text, err)
+	case len(bytes.TrimSpace(text[d.InputOffset():])) > 0:
+		return errors.New("more follows the first value")
+	}
+	return nil
 }
 
 // ExplainJSON adds the likely cause to a syntax error in text. It returns other errors unchanged.
