@@ -58,10 +58,13 @@ func (r *Replica) Retention(q RetentionQuery, answer func(*RetentionReport, erro
 // describe reports on the log as it is before this turn deletes anything.
 func (r *retainer) describe(q RetentionQuery) *RetentionReport {
 	c, s := r.core, r.core.stream.Settings
+	// Another limit may cap a mirror, and deletes at its promotion at the latest.
 	if q.Bytes != nil {
+		s.BytesCap = s.BytesCap || *q.Bytes != s.RetainBytes
 		s.RetainBytes = *q.Bytes
 	}
 	if q.Age != nil {
+		s.AgeCap = s.AgeCap || *q.Age != s.RetainAge
 		s.RetainAge = *q.Age
 	}
 	s.Mirror = s.Mirror && !q.Promoted
